@@ -370,7 +370,10 @@ func (r *running) loadReplicas(ctx context.Context) error {
 	r.control.serve()
 	r.loaded = true
 	im := r.control.image.Load()
-	return r.replicas.Load(ctx, im, r.topicConfigs(im))
+	if err := r.replicas.Load(ctx, im, r.topicConfigs(im)); err != nil || !r.settings.alone() {
+		return err
+	}
+	return r.control.restoreCounters(ctx, r.store.Logs(), r.meta)
 }
 
 // join applies the metadata, waits until the controller unfences this broker, and until its
