@@ -85,16 +85,25 @@ func (d *damageTable) write(t *testing.T) {
 	}
 }
 
-// String returns the rows as a table of Markdown.
+// String returns a Markdown table. Harms of one file with the same results share a row.
 func (d *damageTable) String() string {
+	type result struct{ file, stop, ours, apache string }
+	var order []result
+	harms := make(map[result][]string)
+	for _, r := range d.rows {
+		key := result{r.file, r.stop, r.seen["Moldau"].String(), "–"}
+		if s, ok := r.seen["Apache"]; ok {
+			key.apache = s.String()
+		}
+		if harms[key] == nil {
+			order = append(order, key)
+		}
+		harms[key] = append(harms[key], r.harm)
+	}
 	var b strings.Builder
 	b.WriteString("| file | harm | after | Moldau | Apache Kafka 4.2 |\n|---|---|---|---|---|\n")
-	for _, r := range d.rows {
-		apache := "–"
-		if s, ok := r.seen["Apache"]; ok {
-			apache = s.String()
-		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", r.file, r.harm, r.stop, r.seen["Moldau"], apache)
+	for _, r := range order {
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", r.file, strings.Join(harms[r], ", "), r.stop, r.ours, r.apache)
 	}
 	return b.String()
 }
@@ -107,7 +116,8 @@ func (d *damageTable) judge(t *testing.T) {
 		name := fmt.Sprintf("%s %s after %s", r.file, r.harm, r.stop)
 		apache, compared := r.seen["Apache"]
 		switch {
-		case compared && (apache.started && !ours.started || min(apache.records, apache.total) > ours.records || apache.kept > ours.kept):
+		case compared && (apache.started && !ours.started || min(apache.records, apache.total) > ours.records || apache.kept > ours.kept),
+			compared && apache.records == apache.total && apache.started && ours.records > ours.total: // Only ours shows aborted records.
 			t.Errorf("%s: %v; Apache Kafka: %v", name, ours, apache)
 		case r.file == "meta.properties":
 			// It cannot be made anew: Apache Kafka is the measure.

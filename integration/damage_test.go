@@ -3,11 +3,8 @@ package integration
 import (
 	"bytes"
 	"context"
-	bigendian "encoding/binary"
-	"errors"
 	"flag"
 	"fmt"
-	"hash/crc32"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,9 +14,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 var (
@@ -28,8 +23,6 @@ var (
 	damageFiles  = flag.String("damage.files", "", "TestDamagedFiles harms only the files whose names contain this")
 	damageReport = flag.String("damage.report", "", "the file to which TestDamagedFiles writes its table")
 )
-
-var big = bigendian.BigEndian
 
 // The ways in which a file is harmed. Nil deletes it.
 var harmNames = []string{"shortened", "emptied", "longer", "bits flipped", "garbage", "deleted"}
@@ -111,80 +104,94 @@ func mayLose(file, harm string) int {
 // Records outside of the harmed bytes must be there, and a new one must outlive kill -9. With
 // -damage.apache no harm may do more than it does to Apache Kafka.
 func TestDamagedFiles(t *testing.T) {
-	if !*damageAll && *damageFiles == "" {
-		// Without a choice of files it sometimes waits for ever: see docs/reports/0012-damaged-files.md.
-		t.Skip("SKIP damaged files: ask for them by -damage or -damage.files")
+	brokers := []damageBroker{{t: t, name: "Moldau"}}
+	if *damageApache {
+		apacheTool(t, "kafka-run-class")
+		brokers = append(brokers, damageBroker{t: t, name: "Apache"})
 	}
 	table := &damageTable{}
 	for _, stop := range []string{"clean stop", "kill -9"} {
 		base := filepath.Join(t.TempDir(), "base")
 		makeDamageBase(t, base, stop)
-		brokers := []damageBroker{{t: t, name: "Moldau"}}
-		if *damageApache {
-			brokers = append(brokers, damageBroker{t: t, name: "Apache"})
-		}
 		for _, b := range brokers {
-			// One start shows all harms, but for Apache Kafka: there one damaged partition may keep
-			// the broker from starting.
-			groups := [][]string{slices.Concat(coordinatorTopics, partitionFiles)}
-			if b.name == "Apache" {
-				groups = nil
-				for _, file := range apacheFiles(stop) {
-					groups = append(groups, []string{file})
-				}
-			}
-			for _, files := range groups {
-				files = slices.DeleteFunc(slices.Clone(files), func(file string) bool { return !strings.Contains(file, *damageFiles) })
-				if len(files) == 0 {
-					continue
-				}
-				dir := copyDir(t, base)
-				for _, file := range files {
-					for i, harm := range harmNames {
-						if slices.Contains(coordinatorTopics, file) {
-							harmFile(t, filepath.Join(dir, fmt.Sprintf("%s-%d", file, i)), "newest .log", harm)
-						} else {
-							harmFile(t, filepath.Join(dir, damageTopic(file, harm)+"-0"), file, harm)
-						}
-					}
-				}
-				got := b.look(dir, "d_", files)
-				for _, file := range files {
-					for _, harm := range harmNames {
-						table.add(file, harm, stop, b.name, got.of(damageTopic(file, harm)))
-					}
-				}
-				table.write(t) // Now and then: Apache Kafka takes minutes.
-			}
-		}
-		for _, file := range directoryFiles {
-			for i, harm := range harmNames {
-				if !*damageAll && i%4 != 0 || !strings.Contains(file, *damageFiles) {
-					continue
-				}
-				for _, b := range brokers {
-					if b.name == "Apache" && (file == ".moldau_manifest" || stop == "kill -9" || harm != "garbage") {
-						continue // Each start takes long.
-					}
-					dir := copyDir(t, base)
-					if !harmFile(t, dir, file, harm) {
-						continue // There is none after this stop.
-					}
-					table.add(file, harm, stop, b.name, b.look(dir, "d_partition.metadata", nil).all())
-				}
-				table.write(t)
-			}
+			s := damageSweep{b, base, stop, table}
+			s.partitions(chosenFiles(slices.Concat(coordinatorTopics, partitionFiles)), harmNames)
+			s.directory(chosenFiles(directoryFiles))
 		}
 	}
 	table.judge(t)
 }
 
-// apacheFiles are the files that are also harmed for Apache Kafka, each with a start of its own.
-func apacheFiles(stop string) []string {
-	if stop == "kill -9" {
-		return []string{"newest .log", "older .log"}
+// chosenFiles returns the files that -damage.files selects.
+func chosenFiles(files []string) []string {
+	return slices.DeleteFunc(slices.Clone(files), func(file string) bool { return !strings.Contains(file, *damageFiles) })
+}
+
+// damageSweep starts one kind of broker on harmed copies of a directory and fills the table.
+type damageSweep struct {
+	damageBroker
+	base, stop string
+	table      *damageTable
+}
+
+// partitions applies each harm to each file, every pair in a partition of its own. One start
+// shows them all. If that start fails, the files and then the harms are tried one by one.
+func (s damageSweep) partitions(files, harms []string) {
+	if len(files) == 0 {
+		return
 	}
-	return slices.Concat(partitionFiles, coordinatorTopics)
+	dir := copyDir(s.t, s.base)
+	var topics []string
+	for _, file := range files {
+		for _, harm := range harms {
+			topics = append(topics, damageTopic(file, harm))
+			if slices.Contains(coordinatorTopics, file) {
+				harmFile(s.t, filepath.Join(dir, fmt.Sprintf("%s-%d", file, slices.Index(harmNames, harm))), "newest .log", harm)
+			} else {
+				harmFile(s.t, filepath.Join(dir, damageTopic(file, harm)+"-0"), file, harm)
+			}
+		}
+	}
+	switch got := s.look(dir, topics); {
+	case !got.started && len(files) > 1:
+		for _, file := range files {
+			s.partitions([]string{file}, harms)
+		}
+	case !got.started && len(harms) > 1:
+		for _, harm := range harms {
+			s.partitions(files, []string{harm})
+		}
+	default:
+		for _, file := range files {
+			for _, harm := range harms {
+				s.table.add(file, harm, s.stop, s.name, got.of(damageTopic(file, harm)))
+			}
+		}
+		s.table.write(s.t)
+	}
+}
+
+// directory harms the files that concern the whole broker, one harm for each start. Six topics
+// stand for all.
+func (s damageSweep) directory(files []string) {
+	var topics []string
+	for _, harm := range harmNames {
+		topics = append(topics, damageTopic("partition.metadata", harm))
+	}
+	for _, file := range files {
+		if s.name == "Apache" && file == ".moldau_manifest" {
+			continue // Apache Kafka does not read it.
+		}
+		for _, harm := range harmNames {
+			if !*damageAll && harm != "shortened" && harm != "garbage" {
+				continue
+			}
+			if dir := copyDir(s.t, s.base); harmFile(s.t, dir, file, harm) { // Some files exist only after a clean stop.
+				s.table.add(file, harm, s.stop, s.name, s.look(dir, topics).all())
+				s.table.write(s.t)
+			}
+		}
+	}
 }
 
 // damageTopic names the topic whose file is harmed.
@@ -275,14 +282,18 @@ func fillCoordinators(t *testing.T, client *kgo.Client, addr, topic string) {
 	}
 }
 
-// lookCoordinators counts the groups and transactional ids that a broker still knows.
-func lookCoordinators(t *testing.T, client *kgo.Client, topic string, found map[string]readBack) {
+// lookCoordinators counts the groups and transactional ids that a broker still knows, for the
+// harms that wanted names.
+func lookCoordinators(t *testing.T, client *kgo.Client, topic string, wanted []string, found map[string]readBack) {
 	t.Helper()
 	adm := kadm.NewClient(client)
 	for _, harm := range harmNames {
+		if !slices.ContainsFunc(coordinatorTopics, func(file string) bool { return slices.Contains(wanted, damageTopic(file, harm)) }) {
+			continue
+		}
 		groups, ids := readBack{topics: 1, kept: 1, total: coordinatorKeys}, readBack{topics: 1, kept: 1, total: coordinatorKeys}
 		for n := range coordinatorKeys {
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), answerIn)
 			key := coordinatorKey(harm, n)
 			if got, err := adm.FetchOffsets(ctx, key); err == nil {
 				if o, ok := got.Lookup(topic, 0); ok && o.At == 3 {
@@ -302,7 +313,8 @@ func damageClient(t testing.TB, addr string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	client, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(addr), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RetryTimeout(20 * time.Second),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RetryTimeout(answerIn),
+		kgo.MetadataMinAge(50 * time.Millisecond),
 	}, opts...)...)
 	if err != nil {
 		t.Fatal(err)
@@ -357,217 +369,4 @@ func harmFile(t *testing.T, dir, file, harm string) bool {
 		}
 	}
 	return true
-}
-
-// damageBroker starts one kind of broker on harmed directories.
-type damageBroker struct {
-	t    *testing.T
-	name string
-}
-
-// start starts the broker and waits until it answers. end kills it.
-func (b damageBroker) start(dir string) (addr string, end func(), ok bool) {
-	b.t.Helper()
-	port, controller := freePorts(b.t)
-	addr = "127.0.0.1:" + port
-	cmd := exec.Command(binaryPath(b.t), "serve", "--listen", addr, "--data-dir", dir)
-	if b.name == "Apache" {
-		properties := filepath.Join(b.t.TempDir(), "server.properties")
-		text := fmt.Sprintf("process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:%s\n"+
-			"listeners=PLAINTEXT://%s,CONTROLLER://127.0.0.1:%[1]s\ncontroller.listener.names=CONTROLLER\nlog.dirs=%[3]s\n"+
-			"transaction.state.log.min.isr=1\n", controller, addr, dir)
-		if err := os.WriteFile(properties, []byte(text), 0o600); err != nil {
-			b.t.Fatal(err)
-		}
-		cmd = exec.Command("java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
-			"-Dlog4j2.configurationFile="+filepath.Join(apacheHome(), "bin", "log4j2-server.properties"),
-			"-cp", filepath.Join(apacheHome(), "libs", "*"), "kafka.Kafka", properties)
-	}
-	var log logBuffer
-	cmd.Stdout, cmd.Stderr = &log, &log
-	if err := cmd.Start(); err != nil {
-		b.t.Fatal(err)
-	}
-	ended := make(chan struct{})
-	go func() {
-		_ = cmd.Wait() // Killed, or it did not start.
-		close(ended)
-	}()
-	end = func() {
-		_ = cmd.Process.Kill() // It may have ended.
-		<-ended
-	}
-	client := damageClient(b.t, addr)
-	defer client.Close()
-	ctx, cancel := context.WithTimeout(b.t.Context(), readyIn)
-	defer cancel()
-	err := waitUntil(ctx, "the broker", func() bool {
-		select {
-		case <-ended:
-			cancel()
-			return false
-		default:
-			return client.Ping(ctx) == nil
-		}
-	})
-	if err != nil {
-		lines := strings.Split(strings.TrimSpace(log.String()), "\n")
-		if i := slices.IndexFunc(lines, func(line string) bool { return strings.Contains(line, "ERROR") }); i >= 0 {
-			lines = lines[i:][:1]
-		}
-		b.t.Logf("%s does not start: %s", b.name, lines[len(lines)-1])
-		end()
-	}
-	return addr, end, err == nil
-}
-
-// look starts the broker on a directory, reads the topics with a prefix, writes a record to
-// each, kills the broker and looks for those records. If files has topics of the coordinators,
-// it also counts their groups and transactional ids.
-func (b damageBroker) look(dir, prefix string, files []string) damageOutcome {
-	addr, end, ok := b.start(dir)
-	if !ok {
-		return damageOutcome{}
-	}
-	out := damageOutcome{started: true, topics: make(map[string]readBack)}
-	ends := make(map[string]int64)
-	client := damageClient(b.t, addr)
-	list, err := kadm.NewClient(client).ListTopics(b.t.Context())
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	for _, topic := range list.Names() {
-		if !strings.HasPrefix(topic, prefix) || b.name == "Apache" && files != nil && !slices.ContainsFunc(files, func(file string) bool {
-			return strings.HasPrefix(topic, damageTopic(file, ""))
-		}) {
-			continue
-		}
-		s := readBack{topics: 1, total: damageTotal}
-		s.records, s.notes = readDamaged(b.t, client, list[topic], 0)
-		r := client.ProduceSync(b.t.Context(), &kgo.Record{Topic: topic, Value: []byte("new")})
-		if r.FirstErr() != nil {
-			s.notes = append(s.notes, "refuses records")
-		} else {
-			ends[topic] = r[0].Record.Offset
-		}
-		out.topics[topic] = s
-	}
-	if slices.Contains(files, coordinatorTopics[0]) || slices.Contains(files, coordinatorTopics[1]) {
-		lookCoordinators(b.t, client, damageTopic(partitionFiles[0], harmNames[0]), out.topics)
-	}
-	client.Close()
-	end()
-	if b.name == "Apache" { // Its starts take long.
-		for topic, s := range out.topics {
-			s.kept = 1
-			out.topics[topic] = s
-		}
-		return out
-	}
-	if addr, end, ok = b.start(dir); !ok {
-		return out
-	}
-	defer end()
-	client = damageClient(b.t, addr)
-	defer client.Close()
-	for topic, offset := range ends {
-		if n, _ := readDamaged(b.t, client, list[topic], offset); n > 0 {
-			s := out.topics[topic]
-			s.kept = 1
-			out.topics[topic] = s
-		}
-	}
-	return out
-}
-
-// readDamaged reads the committed records of a partition from an offset on. Where a consumer
-// would stop for ever it goes on behind, and says so in a note.
-func readDamaged(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, from int64) (records int, notes []string) {
-	t.Helper()
-	note := func(text string) {
-		if !slices.Contains(notes, text) {
-			notes = append(notes, text)
-		}
-	}
-	for {
-		got, err := fetchDamaged(t, client, topic, from)
-		if err != nil {
-			return records, append(notes, "no answer")
-		}
-		if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
-			if errors.Is(err, kerr.OffsetOutOfRange) {
-				return records, notes
-			}
-			note(err.(*kerr.Error).Message)
-			if from++; from > got.HighWatermark && from > 1000 {
-				return records, notes
-			}
-			continue
-		}
-		if from >= got.LastStableOffset {
-			return records, notes
-		}
-		n, next, bad := countRecords(got, from)
-		records += n
-		if bad {
-			note("a wrong checksum")
-		}
-		if next == from { // A consumer would ask for this for ever.
-			note("hangs")
-			next++
-		}
-		if from = next; from >= got.LastStableOffset {
-			return records, notes
-		}
-	}
-}
-
-// fetchDamaged fetches committed records of a partition, once its leader is there.
-func fetchDamaged(t *testing.T, client *kgo.Client, topic kadm.TopicDetail, from int64) (got kmsg.FetchResponseTopicPartition, err error) {
-	t.Helper()
-	req := kmsg.NewPtrFetchRequest()
-	req.MaxBytes, req.MaxWaitMillis, req.MinBytes, req.IsolationLevel, req.SessionEpoch = 1<<20, 1, 1, 1, -1
-	p := kmsg.NewFetchRequestTopicPartition()
-	p.FetchOffset, p.PartitionMaxBytes = from, 1<<20
-	ft := kmsg.NewFetchRequestTopic()
-	ft.Topic, ft.TopicID, ft.Partitions = topic.Topic, topic.ID, []kmsg.FetchRequestTopicPartition{p}
-	req.Topics = []kmsg.FetchRequestTopic{ft}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	_ = waitUntil(ctx, "the leader", func() bool { // If none comes, the answer says so.
-		var raw kmsg.Response
-		if raw, err = client.Broker(1).Request(t.Context(), req); err != nil {
-			return true
-		}
-		got = raw.(*kmsg.FetchResponse).Topics[0].Partitions[0]
-		return got.ErrorCode != kerr.NotLeaderForPartition.Code
-	})
-	return got, err
-}
-
-// countRecords counts the records at or above from that a consumer is given, and returns the
-// offset that it asks for next.
-func countRecords(got kmsg.FetchResponseTopicPartition, from int64) (n int, next int64, bad bool) {
-	const header, overhead = 61, 12
-	next = from
-	for b := got.RecordBatches; len(b) >= header; {
-		size := int(int32(big.Uint32(b[8:]))) + overhead
-		if size < header || size > len(b) || b[16] != 2 {
-			break
-		}
-		base, delta := int64(big.Uint64(b)), int64(int32(big.Uint32(b[23:])))
-		producer := int64(big.Uint64(b[43:]))
-		count, control := int(big.Uint32(b[57:])), b[22]&0x20 != 0
-		aborted := slices.ContainsFunc(got.AbortedTransactions, func(a kmsg.FetchResponseTopicPartitionAbortedTransaction) bool {
-			// Aborted transactions are of one record here.
-			return a.ProducerID == producer && a.FirstOffset == base && count == 1
-		})
-		valid := crc32.Checksum(b[21:size], crc32.MakeTable(crc32.Castagnoli)) == big.Uint32(b[17:])
-		bad = bad || !valid
-		if valid && !control && !aborted && base+delta >= from {
-			n += count
-		}
-		next, b = max(next, base+delta+1), b[size:]
-	}
-	return n, next, bad
 }
