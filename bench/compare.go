@@ -410,7 +410,7 @@ func (c comparison) play(ctx context.Context, w workload, peers []*peer) (row, e
 		// Each run starts with another broker, so that none always runs after the same one.
 		first := n % len(peers)
 		for _, p := range slices.Concat(peers[first:], peers[:first]) {
-			if slices.Contains(w.except, p.name) || failedTwice(all[p.name]) || n >= c.runsOf(w) && !inexact(w, p.name, all[p.name]) {
+			if slices.Contains(w.except, p.name) || failedTwice(all[p.name]) || !c.needsRun(w, p.name, all[p.name], n) {
 				continue
 			}
 			if err := pause(ctx, settleFor); err != nil {

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"slices"
 	"time"
 )
 
@@ -43,7 +44,12 @@ func (c comparison) estimate(peers []*peer) *estimate {
 	}
 	e.steps = append(e.steps, first)
 	for _, w := range c.workloads() {
-		plays := c.runsOf(w) * (len(peers) - len(exceptOf(w, peers)))
+		plays := 0
+		for _, p := range peers {
+			if !slices.Contains(w.except, p.name) {
+				plays += c.runsOf(w, p.name)
+			}
+		}
 		e.steps = append(e.steps, time.Duration(plays)*(w.takes(s)+cellOverhead))
 	}
 	if c.wantsPartitions() {
@@ -65,18 +71,6 @@ func (c comparison) estimate(peers []*peer) *estimate {
 		e.steps = append(e.steps, step)
 	}
 	return e
-}
-
-// exceptOf returns the brokers that do not run a workload.
-func exceptOf(w workload, peers []*peer) (out []*peer) {
-	for _, p := range peers {
-		for _, name := range w.except {
-			if p.name == name {
-				out = append(out, p)
-			}
-		}
-	}
-	return out
 }
 
 // left returns the predicted time until the end.

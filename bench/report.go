@@ -56,7 +56,7 @@ func (f findings) markdown() string {
 	var b strings.Builder
 	m := f.machine
 	fmt.Fprintf(&b, "# Benchmarks\n\n")
-	fmt.Fprintf(&b, "Written by `make bench` at commit %s on %s. Scale %g, sum of %d runs.\n\n",
+	fmt.Fprintf(&b, "Written by `make bench` at commit %s on %s. Scale %g, sum of %d or more runs; of at most 3 for kfake and Apache Kafka.\n\n",
 		f.commit, m.when.Format("2006-01-02 15:04 MST"), f.scale, f.runs)
 	if f.cut != nil {
 		fmt.Fprintf(&b, "**Not complete**: the comparison ended after %d rows: %v.\n\n", len(f.rows)+len(f.restarted), f.cut)

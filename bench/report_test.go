@@ -119,7 +119,10 @@ func TestStandardError(t *testing.T) {
 	if got := standardError(cells, cpuPerGiB); math.Abs(got-0.1/math.Sqrt(3)) > 1e-9 {
 		t.Errorf("standard error %v", got)
 	}
-	w := workload{by: cpuPerGiB}
+	w := workload{by: cpuPerGiB, want: target{cpuToFloor: 1.2}}
+	if inexact(workload{by: cpuPerGiB}, nameOurs, cells) {
+		t.Error("a row without a target relative to the floor needs more runs")
+	}
 	if !inexact(w, nameOurs, cells) || inexact(w, nameApache, cells) || inexact(w, nameOurs, []cell{run(100), run(101)}) {
 		t.Error("the wrong brokers need more runs")
 	}

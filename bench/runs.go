@@ -6,19 +6,27 @@ import (
 	"slices"
 )
 
-func (c comparison) runsOf(w workload) int {
+// runsOf returns how often a broker plays a workload at least.
+func (c comparison) runsOf(w workload, name string) int {
+	runs := max(c.runs, 1)
 	if w.runs > 0 {
-		return min(w.runs, max(c.runs, 1))
+		runs = min(runs, w.runs)
 	}
-	return max(c.runs, 1)
+	if name == nameKfake || name == nameApache {
+		runs = min(runs, foreignRuns)
+	}
+	return runs
 }
 
-// wantsRun reports whether run n of a workload is needed, for any broker.
+// needsRun reports whether a broker with the results so far needs run n of a workload.
+func (c comparison) needsRun(w workload, name string, cells []cell, n int) bool {
+	least := c.runsOf(w, name)
+	return n < least || w.runs == 0 && n < mostRuns*least && inexact(w, name, cells)
+}
+
+// wantsRun reports whether any broker needs run n of a workload.
 func (c comparison) wantsRun(w workload, peers []*peer, all map[string][]cell, n int) bool {
-	if n < c.runsOf(w) {
-		return true
-	}
-	return w.runs == 0 && n < mostRuns*c.runsOf(w) && slices.ContainsFunc(peers, func(p *peer) bool { return inexact(w, p.name, all[p.name]) })
+	return slices.ContainsFunc(peers, func(p *peer) bool { return c.needsRun(w, p.name, all[p.name], n) })
 }
 
 const (
@@ -28,12 +36,14 @@ const (
 	// mostRuns limits the runs on a machine that is busy with other work, to so many times
 	// the usual number.
 	mostRuns = 4
+	// foreignRuns is enough for kfake and Apache Kafka, because their costs are not close to a target.
+	foreignRuns = 3
 )
 
-// inexact reports whether a broker needs more runs of a workload. kfake and Apache Kafka
-// never do, because their costs are not close to a target.
+// inexact reports whether a broker needs more runs of a workload. Only a target that is
+// relative to the floor needs this accuracy.
 func inexact(w workload, name string, cells []cell) bool {
-	return name != nameKfake && name != nameApache && standardError(cells, w.by) > exactError
+	return w.want.cpuToFloor > 0 && name != nameKfake && name != nameApache && standardError(cells, w.by) > exactError
 }
 
 // standardError returns the relative standard error of the mean of a measure. It is 0 after

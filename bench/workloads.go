@@ -160,9 +160,9 @@ func transactRow(name string, producers int) workload {
 // workloads returns the workloads in the order of the report.
 func workloads(s scale) []workload {
 	const kib = 1 << 10
-	plain := target{cpuToFloor: 1.5, rateToFloor: 0.65, below: []string{nameKfake, nameApache}}
+	plain := target{cpuToFloor: 1.2, rateToFloor: 0.65, below: []string{nameKfake, nameApache}}
 	packed := target{below: []string{nameApache}}
-	read := target{cpuToFloor: 1.3, below: []string{nameKfake, nameApache}}
+	read := target{cpuToFloor: 1.2, below: []string{nameKfake, nameApache}}
 	small := target{cpuToFloor: 1.5}
 	all := func(size int) ProduceLoad { return ProduceLoad{RecordBytes: size, Acks: -1} }
 	with := func(load ProduceLoad, change func(*ProduceLoad)) ProduceLoad { change(&load); return load }
