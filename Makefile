@@ -11,7 +11,7 @@ SCALE    ?= 0.25
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 
 # The control has nothing that it does otherwise on purpose.
-STRICT := $(if $(filter apache,$(BROKER)),--strict)
+STRICT := $(if $(filter apache apache-cluster,$(BROKER)),--strict)
 
 # Modules whose tests need nothing but Go: the broker, the compatibility suite, and
 # tests that play the suite against brokers in their own process.
