@@ -232,6 +232,9 @@ func (r *running) run(ctx context.Context) error {
 	}
 	select {
 	case <-ctx.Done():
+		if cause := context.Cause(ctx); errors.Is(cause, ErrAbort) {
+			return r.orFatal(cause)
+		}
 		return nil
 	case err := <-r.fatal:
 		return err

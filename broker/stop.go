@@ -12,6 +12,11 @@ import (
 // shutdownGrace is how long running requests may take when the broker stops.
 const shutdownGrace = time.Second
 
+// ErrAbort, as the cause of the end of Run's context (context.WithCancelCause), stops a broker
+// without waiting for other brokers to take over its partitions. The next start checks the logs
+// as after a crash.
+var ErrAbort = errors.New("the broker was aborted")
+
 // close stops the parts of the broker in reverse order. After any failure the data
 // directory is left as after a crash, so that the next start checks the logs.
 func (r *running) close(failure error) error {
