@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,48 +16,63 @@ import (
 // errDown is the error of Do while the broker is down.
 var errDown = errors.New("the broker is down: call Restart first")
 
-// Do sends any request to the broker without a client or connection and returns the response.
-// It sets the newest supported version. Hooks do not see the request, and it works while the
-// network is cut. Use it for requests that Cluster has no method for.
+// Do sends any request to a running node without a client or connection and returns the
+// response. It sets the newest supported version. Hooks do not see the request, and it works while
+// clients are cut off. Use it for requests that Cluster has no method for.
 func (c *Cluster) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	c.mu.Lock()
-	n := c.mu.node
-	if n == nil {
-		c.mu.Unlock()
+	ids := c.serving()
+	if len(ids) == 0 {
 		return nil, errDown
 	}
-	n.calls.Add(1)
+	if i := slices.IndexFunc(ids, c.links.reachesController); i >= 0 {
+		return c.DoAt(ctx, ids[i], req)
+	}
+	return c.DoAt(ctx, ids[0], req)
+}
+
+// DoAt is like Do for a request that a certain node must get, such as a leader or a coordinator.
+func (c *Cluster) DoAt(ctx context.Context, node int, req kmsg.Request) (kmsg.Response, error) {
+	if err := c.opts.checkNode(node); err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	p := c.mu.running[node]
+	if p == nil || !p.ready() {
+		c.mu.Unlock()
+		return nil, fmt.Errorf("node %d: %w", node, errDown)
+	}
+	p.calls.Add(1)
 	c.mu.Unlock()
-	defer n.calls.Done()
+	defer p.calls.Done()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(n.ctx, cancel)()
+	defer context.AfterFunc(p.ctx, cancel)()
 
 	versions := kmsg.NewPtrApiVersionsRequest()
-	resp, err := n.ask(ctx, versions)
+	resp, err := p.ask(ctx, versions)
 	if err != nil {
 		return nil, err
 	}
 	for _, k := range resp.(*kmsg.ApiVersionsResponse).ApiKeys {
 		if k.ApiKey == req.Key() {
 			req.SetVersion(min(k.MaxVersion, req.MaxVersion()))
-			return n.ask(ctx, req)
+			return p.ask(ctx, req)
 		}
 	}
 	return nil, fmt.Errorf("the broker does not serve %s", kmsg.NameForKey(req.Key()))
 }
 
 // ask passes a request to the broker's handler.
-func (n *node) ask(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+func (p *process) ask(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	id := "brokertest"
 	call := &api.Call{
 		Key: req.Key(), Version: req.GetVersion(), ClientID: &id, Body: req.AppendTo(nil),
 		Conn: &api.Conn{
-			Listener: "PLAINTEXT", Protocol: "PLAINTEXT", Authenticated: true, Principal: "User:ANONYMOUS",
+			Listener: clientListener, Protocol: "PLAINTEXT", Authenticated: true, Principal: "User:ANONYMOUS",
 			Peer: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, Local: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)},
 		},
 	}
-	a, err := n.handler.Serve(ctx, call)
+	a, err := p.handler.Serve(ctx, call)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +127,7 @@ func (c *Cluster) create(topics []topic) error {
 	var errs []error
 	for _, t := range resp.(*kmsg.CreateTopicsResponse).Topics {
 		err := kerr.ErrorForCode(t.ErrorCode)
-		if err == nil || (c.storage.keep && errors.Is(err, kerr.TopicAlreadyExists)) {
+		if err == nil || (c.opts.dir != "" && errors.Is(err, kerr.TopicAlreadyExists)) {
 			continue
 		}
 		if t.ErrorMessage != nil {
@@ -119,5 +135,20 @@ func (c *Cluster) create(topics []topic) error {
 		}
 		errs = append(errs, fmt.Errorf("topic %s was not made: %w", t.Topic, err))
 	}
-	return errors.Join(errs...)
+	if len(errs) > 0 || len(c.nodes) == 1 {
+		return errors.Join(errs...)
+	}
+	return await(context.Background(), func(ctx context.Context) error { return c.known(ctx, topics) })
+}
+
+// known returns an error unless all nodes know these topics.
+func (c *Cluster) known(ctx context.Context, topics []topic) error {
+	for _, n := range c.nodes {
+		for _, t := range topics {
+			if _, err := c.describeAt(ctx, n.id, t.name); err != nil {
+				return fmt.Errorf("topic %s at node %d: %w", t.name, n.id, err)
+			}
+		}
+	}
+	return nil
 }

@@ -13,9 +13,11 @@
 //
 //	kgo.Dialer(mb.Dial)
 //
+// With Nodes(3) the cluster has three nodes, which replicate their partitions.
+//
 // Tests can cause failures: of the machine and the network with Crash, Kill, Restart, Cut and Heal,
 // and of single requests with On. Reset prepares the cluster for the next test.
 //
 // Begin with Start and the functions that return an Option. docs/brokertest.md has examples, also for
-// users of franz-go's kfake. Clusters of several brokers are not supported.
+// users of franz-go's kfake.
 package brokertest

@@ -19,6 +19,7 @@ import (
 type hooked struct {
 	next  server.Handler
 	hooks *hooks
+	node  int
 }
 
 // Serve implements server.Handler. A panic fails the test, because the server recovers from it
@@ -43,7 +44,7 @@ func (h *hooked) Serve(ctx context.Context, call *api.Call) (api.Answer, error) 
 		return h.next.Serve(ctx, call)
 	}
 	x := &exchange{next: h.next, call: call, list: list}
-	x.req = Request{Body: body, ClientID: call.Client(), Peer: call.Conn.Peer, x: x}
+	x.req = Request{Body: body, ClientID: call.Client(), Peer: call.Conn.Peer, Node: h.node, x: x}
 	return x.run(ctx, 0)
 }
 

@@ -1,125 +1,119 @@
 package brokertest
 
 import (
-	"errors"
-	"fmt"
-
+	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// Crash simulates a power cut: the broker stops at once and loses everything that was not
-// fsynced. As in Kafka this may include acknowledged records, unless
-// log.flush.interval.messages=1 makes the broker fsync before it acknowledges. Connections of
-// clients break. Restart starts the broker again. Crash requires the data in memory.
-func (c *Cluster) Crash() {
+// Crash simulates a power cut of these nodes, or of all without arguments. A node stops at once
+// and loses everything that was not fsynced. As in Kafka this may include acknowledged records,
+// unless another replica has them or log.flush.interval.messages=1 makes the broker fsync before
+// it acknowledges. Restart starts the node again. Crash requires the data in memory.
+func (c *Cluster) Crash(nodes ...int) {
 	c.t.Helper()
-	<-c.turn
-	defer func() { c.turn <- struct{}{} }()
-	if c.storage.mem == nil {
+	if c.opts.disk || c.opts.dir != "" {
 		c.t.Fatal("Crash: a power cut can be played with data in memory only; use Kill, or leave out Disk and Dir")
 	}
-	c.crash(vfs.CrashLoseAll)
+	c.crash(c.pick(nodes), vfs.CrashLoseAll)
 }
 
-// Kill simulates kill -9: the broker stops at once, but everything that it wrote remains,
-// because the operating system keeps running. Restart starts the broker again.
-func (c *Cluster) Kill() {
+// Kill simulates kill -9 of these nodes, or of all without arguments. A node stops at once, but
+// everything that it wrote remains, because the operating system keeps running. Restart starts
+// the node again.
+func (c *Cluster) Kill(nodes ...int) {
+	c.t.Helper()
+	c.crash(c.pick(nodes), vfs.CrashKeepAll)
+}
+
+// crash stops nodes and keeps what the crash leaves of their disks. It first breaks the
+// connections, so that a node acknowledges no data that is missing in this copy.
+func (c *Cluster) crash(nodes []*node, mode vfs.CrashMode) {
+	<-c.turn
+	defer func() { c.turn <- struct{}{} }()
+	for _, n := range nodes {
+		c.disconnect(n)
+	}
+	for _, n := range nodes {
+		n.storage = n.storage.crash(c.chance, mode)
+	}
+	c.stop(nodes, broker.ErrAbort) //nolint:errcheck // The brokers may fail, because their disks are gone.
+}
+
+// Stop stops these nodes, or all without arguments, like SIGTERM. A node first hands its
+// partitions over to the others. Restart starts it again.
+func (c *Cluster) Stop(nodes ...int) {
 	c.t.Helper()
 	<-c.turn
 	defer func() { c.turn <- struct{}{} }()
-	if c.storage.mem != nil {
-		c.crash(vfs.CrashKeepAll)
+	c.check(c.stop(c.pick(nodes), nil))
+}
+
+// Restart starts these nodes, or all without arguments, on their data after Crash, Kill or Stop.
+// It first stops the running ones among them cleanly. Addresses do not change.
+//
+// Restart returns when the nodes serve clients. It does not wait for a node that may be unable
+// to reach an active controller, because too many nodes are down or because of Cut.
+func (c *Cluster) Restart(nodes ...int) {
+	c.t.Helper()
+	<-c.turn
+	defer func() { c.turn <- struct{}{} }()
+	picked := c.pick(nodes)
+	c.check(c.stop(picked, nil))
+	c.check(c.start(picked))
+}
+
+// Cut breaks connections and refuses new ones until Heal. All nodes keep running.
+//
+//	mb.Cut()     // Between the clients and all nodes.
+//	mb.Cut(1)    // Between node 1 and all other nodes. Clients still reach node 1.
+//	mb.Cut(1, 2) // Between node 1 and node 2.
+//
+// With more arguments it separates the first node from each of the rest.
+func (c *Cluster) Cut(nodes ...int) {
+	c.t.Helper()
+	if len(nodes) > 0 {
+		first := c.pick(nodes[:1])[0]
+		for _, other := range c.pick(nodes[1:]) {
+			if other != first {
+				c.links.cut(first.id, other.id)
+			}
+		}
 		return
 	}
-	c.net.sever()
-	killed := errors.New("killed by the test")
-	for _, op := range []vfs.Op{
-		vfs.OpOpen, vfs.OpWrite, vfs.OpTruncate, vfs.OpSync, vfs.OpAllocate, vfs.OpRemove,
-		vfs.OpRemoveAll, vfs.OpRename, vfs.OpMkdir, vfs.OpSyncDir,
-	} {
-		c.storage.fault.Inject(vfs.Rule{Op: op, Times: -1, Err: killed})
-	}
-	c.stop() //nolint:errcheck // It fails, because all writes fail now.
-	c.storage = onDisk(c.storage.dir, c.storage.keep)
-}
-
-// crash stops the broker and keeps what the crash leaves of its disk. It first breaks the
-// connections, so that no client gets an acknowledgement for data that is not in this copy.
-func (c *Cluster) crash(mode vfs.CrashMode) {
-	c.net.sever()
-	after := c.storage.mem.Crash(c.chance, mode)
-	c.stop() //nolint:errcheck // The result does not matter any more.
-	c.storage = inMemory(after)
-}
-
-// Stop stops the broker cleanly, like SIGTERM. Restart starts it again.
-func (c *Cluster) Stop() {
-	c.t.Helper()
-	<-c.turn
-	defer func() { c.turn <- struct{}{} }()
-	c.stopCleanly()
-}
-
-func (c *Cluster) stopCleanly() {
-	c.t.Helper()
-	err := c.stop()
-	c.net.sever()
-	if err != nil {
-		c.t.Fatalf("the broker failed: %v", err)
-	}
-}
-
-// Restart starts the broker on its data after Crash, Kill or Stop. If it is running, Restart
-// stops it cleanly first. The address does not change.
-func (c *Cluster) Restart() {
-	c.t.Helper()
-	<-c.turn
-	defer func() { c.turn <- struct{}{} }()
-	c.stopCleanly()
-	if err := c.start(); err != nil {
-		c.t.Fatal(err)
-	}
-}
-
-// Cut breaks all connections of clients and refuses new ones until Heal. The broker keeps
-// running.
-func (c *Cluster) Cut() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.cut = true
-	c.net.sever()
+	for _, n := range c.nodes {
+		n.net.sever()
+	}
 }
 
-// Heal lets clients connect again after Cut.
+// Heal ends every Cut.
 func (c *Cluster) Heal() {
+	c.links.heal()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.cut = false
-	if c.mu.node != nil {
-		c.net.mend()
+	for id := range c.mu.running {
+		c.nodes[id-1].net.mend()
 	}
 }
 
 // Reset returns the cluster to its state after Start, for tests that share it. It removes the
-// hooks, heals the network, and starts the broker on a new disk with the topics and records of
-// the options. The address does not change; connections break.
+// hooks, heals the network, and starts all nodes on new disks with the topics and records of
+// the options. Addresses do not change; connections break.
 func (c *Cluster) Reset() {
 	c.t.Helper()
 	<-c.turn
 	defer func() { c.turn <- struct{}{} }()
-	if c.storage.keep {
-		c.t.Fatalf("Reset: %s is not Start's to empty; use Disk in place of Dir", c.storage.dir)
+	if c.opts.dir != "" {
+		c.t.Fatalf("Reset: %s is not Start's to empty; use Disk in place of Dir", c.opts.dir)
 	}
 	c.hooks.clear()
-	c.stopCleanly()
-	c.mu.Lock()
-	c.mu.cut = false
-	c.mu.Unlock()
-	var err error
-	if c.storage, err = newStorage(c.t, c.opts); err == nil {
-		err = c.first()
+	c.check(c.stopAll())
+	c.Heal()
+	for _, n := range c.nodes {
+		n.storage = newStorage(c.t, c.opts, n.id)
 	}
-	if err != nil {
-		c.t.Fatal(fmt.Errorf("Reset: %w", err))
-	}
+	c.check(c.first())
 }

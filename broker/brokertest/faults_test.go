@@ -20,7 +20,7 @@ import (
 func TestEnds(t *testing.T) {
 	fsync := brokertest.Config("log.flush.interval.messages=1")
 	for name, tc := range map[string]struct {
-		end  func(*brokertest.Cluster)
+		end  func(*brokertest.Cluster, ...int)
 		opts []brokertest.Option
 		want string
 	}{
@@ -30,7 +30,7 @@ func TestEnds(t *testing.T) {
 		"kill -9 on disk":         {(*brokertest.Cluster).Kill, []brokertest.Option{brokertest.Disk()}, "a b"},
 		"power cut":               {(*brokertest.Cluster).Crash, nil, ""},
 		"power cut after fsync":   {(*brokertest.Cluster).Crash, []brokertest.Option{fsync}, "a b"},
-		"restart without any end": {func(*brokertest.Cluster) {}, nil, "a b"},
+		"restart without any end": {func(*brokertest.Cluster, ...int) {}, nil, "a b"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -82,7 +82,7 @@ func TestCrashIsAMoment(t *testing.T) {
 
 // A group goes on where it was, after each end.
 func TestGroupSurvives(t *testing.T) {
-	for name, end := range map[string]func(*brokertest.Cluster){
+	for name, end := range map[string]func(*brokertest.Cluster, ...int){
 		"stop": (*brokertest.Cluster).Stop, "kill -9": (*brokertest.Cluster).Kill,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -194,7 +194,8 @@ func TestBubbleOnDisk(t *testing.T) {
 func TestEndsAtOnce(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 1))
 	done := make(chan struct{})
-	for _, f := range []func(){mb.Restart, mb.Cut, mb.Heal, mb.Restart, mb.Kill, mb.Crash, mb.Reset} {
+	heal, reset := func(...int) { mb.Heal() }, func(...int) { mb.Reset() }
+	for _, f := range []func(...int){mb.Restart, mb.Cut, heal, mb.Restart, mb.Kill, mb.Crash, reset} {
 		go func() { f(); done <- struct{}{} }()
 	}
 	for range 7 {

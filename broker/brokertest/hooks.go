@@ -21,6 +21,8 @@ type Request struct {
 	ClientID string
 	// Peer is the client's address, which is different for each connection.
 	Peer net.Addr
+	// Node is the node that received the request.
+	Node int
 
 	x       *exchange
 	rest    int  // The index of the first hook that Serve passes the request to.
@@ -51,6 +53,7 @@ type Rule struct {
 	c      *Cluster
 	keys   []kmsg.Key
 	client string
+	node   int
 	accept func(*Request) bool
 	times  int
 }
@@ -58,6 +61,7 @@ type Rule struct {
 // On starts the definition of a hook for requests of these APIs, or of all APIs without arguments. One
 // of the methods Fail, Delay, Drop, LoseAnswer, CloseAfter, Observe and Handle completes it. A request
 // meets the hooks in the order of their definition. Each hook answers it or passes it on.
+// Hooks do not see the requests that nodes send to each other.
 //
 //	mb.On(kmsg.Produce).Times(2).Fail(kerr.NotLeaderForPartition.Code)
 func (c *Cluster) On(keys ...kmsg.Key) Rule { return Rule{c: c, keys: keys, times: -1} }
@@ -71,6 +75,14 @@ func (r Rule) Times(n int) Rule {
 // Client limits the hook to the client with this client.id.
 func (r Rule) Client(id string) Rule {
 	r.client = id
+	return r
+}
+
+// Node limits the hook to requests that this node receives.
+func (r Rule) Node(id int) Rule {
+	r.c.t.Helper()
+	r.c.check(r.c.opts.checkNode(id))
+	r.node = id
 	return r
 }
 
@@ -197,7 +209,7 @@ func (h *Hook) Remove() {
 func (h *Hook) matches(r *Request) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.mu.left == 0 || (h.rule.client != "" && h.rule.client != r.ClientID) {
+	if h.mu.left == 0 || (h.rule.client != "" && h.rule.client != r.ClientID) || (h.rule.node != 0 && h.rule.node != r.Node) {
 		return false
 	}
 	if h.rule.accept != nil && !h.rule.accept(r) {

@@ -1,6 +1,7 @@
 package brokertest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -13,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/memnet"
 )
 
-// network connects clients and the broker. It exists longer than one run of the broker, so
+// network connects clients and one node. It exists longer than one run of the broker, so
 // that the address stays the same.
 type network interface {
 	// addr returns the address as HOST:PORT.
@@ -27,6 +28,17 @@ type network interface {
 	close()
 }
 
+// newNetwork returns the network of a node.
+func newNetwork(o *options, id int) (network, error) {
+	switch {
+	case o.memoryNet || inBubble():
+		return newMemory(cmp.Or(o.port, 9092) + id - 1), nil
+	case o.port == 0:
+		return newSockets(0)
+	}
+	return newSockets(o.port + id - 1)
+}
+
 // memory is a network in memory.
 type memory struct {
 	mem     *memnet.Network
@@ -35,9 +47,6 @@ type memory struct {
 }
 
 func newMemory(port int) *memory {
-	if port == 0 {
-		port = 9092
-	}
 	return &memory{mem: memnet.New(), at: net.JoinHostPort("127.0.0.1", strconv.Itoa(port))}
 }
 
@@ -48,9 +57,6 @@ func (m *memory) listen(network, address string) (net.Listener, error) {
 }
 
 func (m *memory) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	if host, port, err := net.SplitHostPort(address); err == nil && host == "localhost" {
-		address = net.JoinHostPort("127.0.0.1", port)
-	}
 	refused := &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
 	if m.severed.Load() {
 		return nil, refused

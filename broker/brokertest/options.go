@@ -1,8 +1,11 @@
 package brokertest
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"strconv"
 	"strings"
 )
 
@@ -11,17 +14,41 @@ type Option func(*options)
 
 // options collects the values of all options.
 type options struct {
-	settings  map[string]string
-	topics    []topic
-	seeds     []seed
-	disk      bool
-	dir       string
-	memoryNet bool
-	port      int
-	clusterID string
-	logger    *slog.Logger
-	versions  func(key int16) (int16, bool)
-	errs      []error
+	nodes        int
+	settings     map[string]string
+	nodeSettings map[int]map[string]string
+	topics       []topic
+	seeds        []seed
+	disk         bool
+	dir          string
+	memoryNet    bool
+	port         int
+	clusterID    string
+	logger       *slog.Logger
+	versions     func(key int16) (int16, bool)
+	errs         []error
+}
+
+// collect applies and checks options.
+func collect(opts []Option) (*options, error) {
+	o := &options{nodes: 1, settings: map[string]string{}, nodeSettings: map[int]map[string]string{}}
+	for _, opt := range opts {
+		opt(o)
+	}
+	if o.nodes < 1 || o.nodes > maxNodes {
+		return nil, fmt.Errorf("a cluster has 1 to %d nodes, not %d", maxNodes, o.nodes)
+	}
+	for id := range o.nodeSettings {
+		o.errs = append(o.errs, o.checkNode(id))
+	}
+	return o, errors.Join(o.errs...)
+}
+
+func (o *options) checkNode(id int) error {
+	if id < 1 || id > o.nodes {
+		return fmt.Errorf("there is no node %d: the nodes are 1 to %d", id, o.nodes)
+	}
+	return nil
 }
 
 // topic is a topic to create in Start.
@@ -39,22 +66,33 @@ type seed struct {
 
 // defaults returns the settings that differ from Kafka's defaults, because they suit tests
 // better.
-func defaults() map[string]string {
-	return map[string]string{
+func defaults(nodes int) map[string]string {
+	replicas := min(nodes, 3)
+	factor, minISR := strconv.Itoa(replicas), strconv.Itoa(max(1, replicas-1))
+	settings := map[string]string{
 		// Kafka's default of 3 s would delay the first member of each group.
 		"group.initial.rebalance.delay.ms": "0",
 		// Each partition costs a log and a coordinator shard.
 		"offsets.topic.num.partitions":                 "1",
 		"transaction.state.log.num.partitions":         "1",
 		"share.coordinator.state.topic.num.partitions": "1",
-		// There is only one broker.
-		"offsets.topic.replication.factor":                 "1",
-		"transaction.state.log.replication.factor":         "1",
-		"transaction.state.log.min.isr":                    "1",
-		"share.coordinator.state.topic.replication.factor": "1",
-		"share.coordinator.state.topic.min.isr":            "1",
+		// There may be fewer than three brokers.
+		"offsets.topic.replication.factor":                 factor,
+		"transaction.state.log.replication.factor":         factor,
+		"transaction.state.log.min.isr":                    minISR,
+		"share.coordinator.state.topic.replication.factor": factor,
+		"share.coordinator.state.topic.min.isr":            minISR,
 	}
+	if nodes > 1 {
+		settings["default.replication.factor"] = factor
+	}
+	return settings
 }
+
+// Nodes sets the number of nodes. Default: 1. Each is a broker and a controller, so the cluster
+// needs a majority of them to elect leaders. Topics get a replica on every node, but at most
+// three, unless default.replication.factor says otherwise.
+func Nodes(n int) Option { return func(o *options) { o.nodes = n } }
 
 // Topic creates a topic. Its configs have the form "cleanup.policy=compact", with Kafka's
 // names.
@@ -88,22 +126,38 @@ func Config(config ...string) Option {
 	}
 }
 
+// NodeConfig is like Config for one node, for example NodeConfig(2, "broker.rack=west"). It
+// overrides Config.
+func NodeConfig(node int, config ...string) Option {
+	return func(o *options) {
+		set, err := lines(config)
+		if err != nil {
+			o.errs = append(o.errs, err)
+		}
+		if o.nodeSettings[node] == nil {
+			o.nodeSettings[node] = map[string]string{}
+		}
+		maps.Copy(o.nodeSettings[node], set)
+	}
+}
+
 // Disk stores the data in a temporary directory and not in memory, with real files and fsyncs.
 // It is removed after the test.
 func Disk() Option { return func(o *options) { o.disk = true } }
 
 // Dir stores the data in this directory and keeps it after the test. It may have data of an
-// earlier test. An empty or missing directory is formatted.
+// earlier test. An empty or missing directory is formatted. Several nodes use its folders
+// node-1, node-2 and so on.
 func Dir(dir string) Option { return func(o *options) { o.dir = dir } }
 
-// Port sets the port. Default: a free one.
+// Port sets the port of node 1. Further nodes get the next ports. Default: free ones.
 func Port(port int) Option { return func(o *options) { o.port = port } }
 
 // MemoryNetwork uses no sockets; clients must connect with Dial. It is faster and uses no
 // ports. In a testing/synctest bubble it is always on.
 func MemoryNetwork() Option { return func(o *options) { o.memoryNet = true } }
 
-// ClusterID sets the cluster id that clients see in Metadata. Default: a random one.
+// ClusterID sets the cluster id that clients see in Metadata. Default: the nodes choose one.
 func ClusterID(id string) Option { return func(o *options) { o.clusterID = id } }
 
 // Logger gets the broker's log. By default the last lines are kept and printed if the test

@@ -31,7 +31,7 @@ type Header struct {
 }
 
 // Produce writes records to a topic without a client. The records of a partition form one
-// uncompressed batch.
+// uncompressed batch. Produce waits for a leader and for all in-sync replicas.
 func (c *Cluster) Produce(topic string, records ...Record) {
 	c.t.Helper()
 	if err := c.write(c.t.Context(), topic, records); err != nil {
@@ -50,7 +50,7 @@ func (c *Cluster) Records(topic string) []Record {
 	return all
 }
 
-// write sends one Produce request.
+// write sends one batch to each partition that has records.
 func (c *Cluster) write(ctx context.Context, topic string, records []Record) error {
 	id, err := c.topicID(ctx, topic)
 	if err != nil {
@@ -72,32 +72,36 @@ func (c *Cluster) write(ctx context.Context, topic string, records []Record) err
 		}
 		batches[r.Partition].Append(at.UnixMilli(), r.Key, r.Value, headers...)
 	}
-	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = -1, 10_000
-	rt := kmsg.NewProduceRequestTopic()
-	rt.Topic, rt.TopicID = topic, id
-	for _, n := range slices.Sorted(maps.Keys(batches)) {
-		rp := kmsg.NewProduceRequestTopicPartition()
-		rp.Partition, rp.Records = n, batches[n].Build()
-		rt.Partitions = append(rt.Partitions, rp)
-	}
-	req.Topics = append(req.Topics, rt)
-	resp, err := c.Do(ctx, req)
-	if err != nil {
-		return fmt.Errorf("records of topic %s were not written: %w", topic, err)
-	}
 	var errs []error
-	for _, t := range resp.(*kmsg.ProduceResponse).Topics {
-		for _, p := range t.Partitions {
-			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-				if p.ErrorMessage != nil {
-					err = fmt.Errorf("%w (%s)", err, *p.ErrorMessage)
-				}
-				errs = append(errs, fmt.Errorf("records of topic %s partition %d were not written: %w", topic, p.Partition, err))
-			}
+	for _, n := range slices.Sorted(maps.Keys(batches)) {
+		if err := c.writeBatch(ctx, topic, id, n, batches[n].Build()); err != nil {
+			errs = append(errs, fmt.Errorf("records of topic %s partition %d were not written: %w", topic, n, err))
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// writeBatch sends a batch to the leader of a partition. It does not try again, because that
+// could write the records twice.
+func (c *Cluster) writeBatch(ctx context.Context, topic string, id [16]byte, partition int32, records []byte) error {
+	leader, err := c.leader(ctx, topic, partition)
+	if err != nil {
+		return err
+	}
+	req := kmsg.NewPtrProduceRequest()
+	req.Acks, req.TimeoutMillis = -1, int32(patience.Milliseconds())
+	req.Topics = []kmsg.ProduceRequestTopic{{
+		Topic: topic, TopicID: id, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: records}},
+	}}
+	resp, err := c.DoAt(ctx, leader, req)
+	if err != nil {
+		return err
+	}
+	p := resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+	if err = kerr.ErrorForCode(p.ErrorCode); err != nil && p.ErrorMessage != nil {
+		return fmt.Errorf("%w (%s)", err, *p.ErrorMessage)
+	}
+	return err
 }
 
 // topicID returns the id of a topic, which newer requests need.
@@ -106,13 +110,24 @@ func (c *Cluster) topicID(ctx context.Context, topic string) ([16]byte, error) {
 	return t.TopicID, err
 }
 
-// describe returns the metadata of a topic.
-func (c *Cluster) describe(ctx context.Context, topic string) (kmsg.MetadataResponseTopic, error) {
+// describe returns the metadata of a topic from the first node that knows it.
+func (c *Cluster) describe(ctx context.Context, topic string) (t kmsg.MetadataResponseTopic, err error) {
+	err = errDown
+	for _, id := range c.serving() {
+		if t, err = c.describeAt(ctx, id, topic); err == nil {
+			break
+		}
+	}
+	return t, err
+}
+
+// describeAt returns what a node knows about a topic.
+func (c *Cluster) describeAt(ctx context.Context, node int, topic string) (kmsg.MetadataResponseTopic, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	rt := kmsg.NewMetadataRequestTopic()
 	rt.Topic = &topic
 	req.Topics = append(req.Topics, rt)
-	resp, err := c.Do(ctx, req)
+	resp, err := c.DoAt(ctx, node, req)
 	if err != nil {
 		return kmsg.MetadataResponseTopic{}, err
 	}
@@ -128,14 +143,18 @@ func (c *Cluster) read(ctx context.Context, topic string) ([]Record, error) {
 	}
 	var all []Record
 	for n := range int32(len(t.Partitions)) {
-		start, err := c.offset(ctx, topic, n, earliest)
+		leader, err := c.leader(ctx, topic, n)
 		if err != nil {
 			return nil, fmt.Errorf("partition %d: %w", n, err)
 		}
-		end, err := c.offset(ctx, topic, n, latest)
+		start, err := c.offset(ctx, leader, topic, n, earliest)
+		if err != nil {
+			return nil, fmt.Errorf("partition %d: %w", n, err)
+		}
+		end, err := c.offset(ctx, leader, topic, n, latest)
 		for err == nil && start < end {
 			var p kmsg.FetchResponseTopicPartition
-			if p, err = c.fetch(ctx, topic, t.TopicID, n, start); err != nil {
+			if p, err = c.fetch(ctx, leader, topic, t.TopicID, n, start); err != nil {
 				break
 			}
 			from := start
@@ -155,7 +174,9 @@ const latest, earliest = -1, -2
 
 // offset returns the start or end offset of a partition. After a restart it waits until the
 // leader knows its high watermark.
-func (c *Cluster) offset(ctx context.Context, topic string, partition int32, which int64) (int64, error) {
+func (c *Cluster) offset(ctx context.Context, node int, topic string, partition int32, which int64) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
 	rt := kmsg.NewListOffsetsRequestTopic()
@@ -165,7 +186,7 @@ func (c *Cluster) offset(ctx context.Context, topic string, partition int32, whi
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	for {
-		resp, err := c.Do(ctx, req)
+		resp, err := c.DoAt(ctx, node, req)
 		if err != nil {
 			return 0, err
 		}
@@ -177,13 +198,13 @@ func (c *Cluster) offset(ctx context.Context, topic string, partition int32, whi
 		select {
 		case <-time.After(time.Millisecond):
 		case <-ctx.Done():
-			return 0, ctx.Err()
+			return 0, fmt.Errorf("%w: %w", ctx.Err(), err)
 		}
 	}
 }
 
 // fetch sends a Fetch request for one partition.
-func (c *Cluster) fetch(ctx context.Context, topic string, id [16]byte, partition int32, from int64) (kmsg.FetchResponseTopicPartition, error) {
+func (c *Cluster) fetch(ctx context.Context, node int, topic string, id [16]byte, partition int32, from int64) (kmsg.FetchResponseTopicPartition, error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxBytes, req.SessionEpoch = 16<<20, -1
 	rt := kmsg.NewFetchRequestTopic()
@@ -192,7 +213,7 @@ func (c *Cluster) fetch(ctx context.Context, topic string, id [16]byte, partitio
 	rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes, rp.CurrentLeaderEpoch = partition, from, 16<<20, -1
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
-	resp, err := c.Do(ctx, req)
+	resp, err := c.DoAt(ctx, node, req)
 	if err != nil {
 		return kmsg.FetchResponseTopicPartition{}, err
 	}

@@ -18,6 +18,7 @@ import (
 	"net"
 	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 )
@@ -108,10 +109,20 @@ func (n *Network) DialFrom(ctx context.Context, host, _, address string) (net.Co
 
 // Cut resets every connection to an address. The listener stays open.
 func (n *Network) Cut(address string) {
+	n.cutIf(func(_, to string) bool { return to == address })
+}
+
+// CutBetween resets every connection between two IPv4 addresses, whichever of them dialled.
+func (n *Network) CutBetween(a, b string) {
+	on := func(address, host string) bool { return strings.HasPrefix(address, host+":") }
+	n.cutIf(func(from, to string) bool { return on(from, a) && on(to, b) || on(from, b) && on(to, a) })
+}
+
+func (n *Network) cutIf(match func(from, to string) bool) {
 	n.mu.Lock()
 	var cut []*Conn
 	for c, to := range n.mu.conns {
-		if to == address {
+		if match(c.LocalAddr().String(), to) {
 			cut = append(cut, c)
 		}
 	}

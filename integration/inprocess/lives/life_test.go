@@ -56,7 +56,7 @@ func judge(t *testing.T, end scenario.Ended) {
 }
 
 // restart ends the broker in one of its ways and starts it again.
-func (l *life) restart(end func()) {
+func (l *life) restart(end func(...int)) {
 	end()
 	l.mb.Restart()
 	l.Reconnect()
@@ -69,8 +69,8 @@ func (l *life) sleep(d time.Duration) {
 }
 
 // ends are the ways in which a broker ends.
-func (l *life) ends() map[string]func() {
-	return map[string]func(){"stop": l.mb.Stop, "kill": l.mb.Kill}
+func (l *life) ends() map[string]func(...int) {
+	return map[string]func(...int){"stop": l.mb.Stop, "kill": l.mb.Kill}
 }
 
 // TestFreshBroker is case F23 and the first step of T15: a broker on which nothing was
@@ -258,7 +258,7 @@ func TestRecordsSurvive(t *testing.T) {
 	live(t, func(l *life) {
 		topic := l.Topic(1, "flush.messages=1")
 		next := int64(0)
-		for name, end := range map[string]func(){"stop": l.mb.Stop, "kill": l.mb.Kill, "power cut": l.mb.Crash} {
+		for name, end := range map[string]func(...int){"stop": l.mb.Stop, "kill": l.mb.Kill, "power cut": l.mb.Crash} {
 			for range 3 {
 				l.Part(name)
 				for range 5 {
@@ -289,7 +289,7 @@ func TestProducersSurvive(t *testing.T) {
 		// which a clean stop leaves, has Kafka's format and with it the last one only.
 		for _, end := range []struct {
 			name   string
-			run    func()
+			run    func(...int)
 			oldest int32
 		}{{"kill", l.mb.Kill, 2}, {"stop", l.mb.Stop, 6}} {
 			l.Part(end.name)

@@ -136,7 +136,7 @@ func TestScenariosAreWellFormed(t *testing.T) {
 // TestRestarts plays what restarts the broker, with the ways in which one ends. It does so
 // over sockets: clients that never rest would keep a bubble's time from passing.
 func TestRestarts(t *testing.T) {
-	for name, end := range map[string]func(*brokertest.Cluster){"stop": (*brokertest.Cluster).Stop, "kill": (*brokertest.Cluster).Kill} {
+	for name, end := range map[string]func(*brokertest.Cluster, ...int){"stop": (*brokertest.Cluster).Stop, "kill": (*brokertest.Cluster).Kill} {
 		t.Run(name, func(t *testing.T) {
 			mb := brokertest.Start(t)
 			restarting := slices.DeleteFunc(compat.Scenarios(), func(s compat.Scenario) bool { return !s.Restarts })

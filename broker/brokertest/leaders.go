@@ -1,0 +1,194 @@
+package brokertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// patience limits every wait for the cluster. It is well above the slowest reaction with Kafka's
+// defaults: a leader drops a silent follower after at most 45 s.
+const patience = 2 * time.Minute
+
+// await calls try until it succeeds. After patience it returns the last error.
+func await(ctx context.Context, try func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
+		err := try(ctx)
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return fmt.Errorf("gave up waiting for the cluster: %w", err)
+		}
+	}
+}
+
+// serving returns the nodes that serve clients. If some of them reach a majority of the nodes,
+// it leaves out the others, because their metadata may be old.
+func (c *Cluster) serving() []int {
+	var all, current []int
+	for _, n := range c.nodes {
+		if p := c.process(n.id); p != nil && p.ready() {
+			all = append(all, n.id)
+			if c.links.reachesMajority(n.id) {
+				current = append(current, n.id)
+			}
+		}
+	}
+	if len(current) > 0 {
+		return current
+	}
+	return all
+}
+
+// Leader returns the node that leads a partition. If the leader is down or cut off from the
+// majority, it waits for the next one.
+func (c *Cluster) Leader(topic string, partition int32) int {
+	c.t.Helper()
+	id, err := c.leader(c.t.Context(), topic, partition)
+	if err != nil {
+		c.t.Fatalf("topic %s partition %d: %v", topic, partition, err)
+	}
+	return id
+}
+
+func (c *Cluster) leader(ctx context.Context, topic string, partition int32) (id int, err error) {
+	if len(c.nodes) == 1 {
+		_, err = c.offset(ctx, 1, topic, partition, earliest)
+		return 1, err
+	}
+	if _, err := c.newestLeader(ctx, topic, partition); err != nil {
+		return 0, err // Waiting does not create the partition.
+	}
+	err = await(ctx, func(ctx context.Context) (err error) {
+		if id, err = c.newestLeader(ctx, topic, partition); err != nil {
+			return err
+		}
+		if !slices.Contains(c.serving(), id) {
+			return kerr.LeaderNotAvailable
+		}
+		_, err = c.offset(ctx, id, topic, partition, earliest) // Fails until the node has taken its role.
+		return err
+	})
+	return id, err
+}
+
+// newestLeader returns the leader of the highest leader epoch that any node knows, or -1 if that
+// epoch has none.
+func (c *Cluster) newestLeader(ctx context.Context, topic string, partition int32) (int, error) {
+	var newest *kmsg.MetadataResponseTopicPartition
+	for _, id := range c.serving() {
+		t, err := c.describeAt(ctx, id, topic)
+		if err != nil {
+			continue // Another node may know the topic already.
+		}
+		for _, p := range t.Partitions {
+			if p.Partition == partition && (newest == nil || p.LeaderEpoch > newest.LeaderEpoch) {
+				newest = &p
+			}
+		}
+	}
+	if newest == nil {
+		return 0, fmt.Errorf("no running node knows the partition: %w", kerr.UnknownTopicOrPartition)
+	}
+	return int(newest.Leader), nil
+}
+
+// Controller returns the node of the active controller. During an election it waits.
+func (c *Cluster) Controller() (id int) {
+	c.t.Helper()
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
+		Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
+	}}
+	c.check(await(c.t.Context(), func(ctx context.Context) error {
+		resp, err := c.Do(ctx, req)
+		if err != nil {
+			return err
+		}
+		for _, t := range resp.(*kmsg.DescribeQuorumResponse).Topics {
+			for _, p := range t.Partitions {
+				id = int(p.LeaderID)
+				return kerr.ErrorForCode(p.ErrorCode)
+			}
+		}
+		return errors.New("there is no active controller")
+	}))
+	return id
+}
+
+// Settle waits until the cluster has reacted to all failures and restarts so far. A node counts
+// as alive if it runs and reaches a majority of the nodes. After Settle these nodes list exactly
+// each other as brokers, they agree on all leaders, and the in-sync replicas of each partition
+// with a leader are its replicas on these nodes.
+//
+// Settle fails the test if that does not happen in two minutes, for example because two nodes
+// that are alive do not reach each other.
+func (c *Cluster) Settle() {
+	c.t.Helper()
+	c.check(await(c.t.Context(), c.settled))
+}
+
+// settled returns what Settle still waits for.
+func (c *Cluster) settled(ctx context.Context) error {
+	var alive []int32
+	for _, n := range c.nodes {
+		if c.links.reachesMajority(n.id) {
+			alive = append(alive, int32(n.id))
+		}
+	}
+	if len(alive) == 0 {
+		return errors.New("no node reaches a majority of the nodes: call Restart or Heal first")
+	}
+	var previous map[string]int32
+	for _, id := range alive {
+		resp, err := c.DoAt(ctx, int(id), kmsg.NewPtrMetadataRequest())
+		if err != nil {
+			return err
+		}
+		leaders, err := settledLeaders(resp.(*kmsg.MetadataResponse), alive)
+		if err != nil {
+			return fmt.Errorf("node %d says: %w", id, err)
+		}
+		if previous != nil && !maps.Equal(previous, leaders) {
+			return fmt.Errorf("nodes %d and %d name different leaders", alive[0], id)
+		}
+		previous = leaders
+	}
+	return nil
+}
+
+// settledLeaders returns the leader of each partition, or an error if the metadata does not fit
+// the nodes that are alive.
+func settledLeaders(m *kmsg.MetadataResponse, alive []int32) (map[string]int32, error) {
+	sorted := func(ids []int32) []int32 { return slices.Sorted(slices.Values(ids)) }
+	var brokers []int32
+	for _, b := range m.Brokers {
+		brokers = append(brokers, b.NodeID)
+	}
+	if !slices.Equal(sorted(brokers), alive) {
+		return nil, fmt.Errorf("the brokers are %v, not %v", brokers, alive)
+	}
+	leaders := map[string]int32{}
+	for _, t := range m.Topics {
+		for _, p := range t.Partitions {
+			name := fmt.Sprintf("%s-%d", *t.Topic, p.Partition)
+			want := slices.DeleteFunc(sorted(p.Replicas), func(id int32) bool { return !slices.Contains(alive, id) })
+			if p.Leader >= 0 && !slices.Equal(sorted(p.ISR), want) {
+				return nil, fmt.Errorf("the in-sync replicas of %s are %v, not %v", name, p.ISR, want)
+			}
+			leaders[name] = p.Leader
+		}
+	}
+	return leaders, nil
+}

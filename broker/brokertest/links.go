@@ -1,0 +1,121 @@
+package brokertest
+
+import (
+	"context"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"syscall"
+
+	"github.com/moldau-broker/moldau/broker/internal/memnet"
+)
+
+// The ports on which nodes serve each other. They are low, because all listeners of a node
+// need different ports and the port for clients may be any usual one.
+const controllerPort, brokerPort = 1, 2
+
+// maxNodes is the number of addresses that hostOf has.
+const maxNodes = 254
+
+// hostOf returns the address of a node in the network between nodes.
+func hostOf(id int) string { return "127.0.1." + strconv.Itoa(id) }
+
+// links is the network between the nodes. It is always in memory. It is safe for concurrent
+// use.
+type links struct {
+	mem *memnet.Network
+	ids map[string]int // By host. It never changes.
+
+	mu struct {
+		sync.Mutex
+
+		plugged map[int]bool
+		cut     map[[2]int]bool // Has both directions.
+	}
+}
+
+func newLinks(nodes int) *links {
+	l := &links{mem: memnet.New(), ids: map[string]int{}}
+	l.mu.plugged, l.mu.cut = map[int]bool{}, map[[2]int]bool{}
+	for id := 1; id <= nodes; id++ {
+		l.ids[hostOf(id)] = id
+	}
+	return l
+}
+
+// dialer returns the function with which a node connects to the others.
+func (l *links) dialer(from int) func(context.Context, string, string) (net.Conn, error) {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		host, _, err := net.SplitHostPort(address)
+		if err != nil {
+			return nil, err
+		}
+		conn, err := l.mem.DialFrom(ctx, hostOf(from), network, address)
+		// Check afterwards, because a cut during the dial may miss this connection.
+		if err == nil && !slices.Contains(l.reached(from), l.ids[host]) {
+			conn.Close()
+			return nil, &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("connect", syscall.EHOSTUNREACH)}
+		}
+		return conn, err
+	}
+}
+
+// plug connects a node that starts.
+func (l *links) plug(id int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.plugged[id] = true
+}
+
+// unplug disconnects a node that ends.
+func (l *links) unplug(id int) {
+	l.mu.Lock()
+	delete(l.mu.plugged, id)
+	l.mu.Unlock()
+	for host := range l.ids {
+		l.mem.CutBetween(hostOf(id), host)
+	}
+}
+
+// cut separates two nodes until heal.
+func (l *links) cut(a, b int) {
+	l.mu.Lock()
+	l.mu.cut[[2]int{a, b}], l.mu.cut[[2]int{b, a}] = true, true
+	l.mu.Unlock()
+	l.mem.CutBetween(hostOf(a), hostOf(b))
+}
+
+func (l *links) heal() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	clear(l.mu.cut)
+}
+
+// reached returns the nodes that a node can connect to, including itself.
+func (l *links) reached(from int) []int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var ids []int
+	for to := range l.mu.plugged {
+		if l.mu.plugged[from] && !l.mu.cut[[2]int{from, to}] {
+			ids = append(ids, to)
+		}
+	}
+	return ids
+}
+
+func (l *links) reachesMajority(id int) bool { return len(l.reached(id)) > len(l.ids)/2 }
+
+// reachesController reports whether there can be an active controller, and a node reaches
+// every node that could be it.
+func (l *links) reachesController(id int) bool {
+	reached := l.reached(id)
+	for _, other := range l.ids {
+		if l.reachesMajority(other) && !slices.Contains(reached, other) {
+			return false
+		}
+	}
+	return l.reachesMajority(id)
+}

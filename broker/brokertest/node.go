@@ -1,0 +1,189 @@
+package brokertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/server"
+)
+
+// The names of the listeners for clients and for other brokers.
+const clientListener, brokerListener = "PLAINTEXT", "INTERNAL"
+
+// node is one machine of the cluster. It exists for the whole test.
+type node struct {
+	id      int
+	net     network // For clients.
+	storage storage // Only the holder of Cluster.turn uses it.
+}
+
+// process is one run of a node's broker.
+type process struct {
+	broker  *broker.Broker
+	ctx     context.Context
+	stop    context.CancelCauseFunc
+	handler server.Handler // The broker's own handler, after all hooks. Valid when it is ready.
+	done    chan struct{}
+	err     error          // The error that ended it. Valid after done is closed.
+	calls   sync.WaitGroup // Running calls of DoAt.
+}
+
+func (p *process) ready() bool {
+	select {
+	case <-p.broker.Ready():
+		return true
+	default:
+		return false
+	}
+}
+
+// config returns the configuration of a node's broker.
+func (c *Cluster) config(n *node) broker.Config {
+	cfg := broker.Config{
+		Dir: n.storage.dir, FS: n.storage.fs, Settings: defaults(len(c.nodes)),
+		ClusterID: c.opts.clusterID, Logger: c.opts.logger,
+	}
+	maps.Copy(cfg.Settings, c.opts.settings)
+	maps.Copy(cfg.Settings, c.opts.nodeSettings[n.id])
+	if len(c.nodes) == 1 {
+		cfg.Listen, cfg.ListenFunc = n.net.addr(), n.net.listen
+		return cfg
+	}
+	var voters []string
+	for _, v := range c.nodes {
+		voters = append(voters, fmt.Sprintf("%d@%s:%d", v.id, hostOf(v.id), controllerPort))
+	}
+	maps.Copy(cfg.Settings, map[string]string{
+		"node.id":                        strconv.Itoa(n.id),
+		"controller.quorum.voters":       strings.Join(voters, ","),
+		"inter.broker.listener.name":     brokerListener,
+		"listener.security.protocol.map": clientListener + ":PLAINTEXT," + brokerListener + ":PLAINTEXT",
+	})
+	cfg.Settings["listeners"] = fmt.Sprintf("%s://%s,%s://%s:%d,CONTROLLER://%s:%d",
+		clientListener, n.net.addr(), brokerListener, hostOf(n.id), brokerPort, hostOf(n.id), controllerPort)
+	cfg.Logger = cfg.Logger.With(slog.Int("at_node", n.id))
+	cfg.DialFunc = c.links.dialer(n.id)
+	cfg.ListenFunc = func(network, address string) (net.Listener, error) {
+		if address == n.net.addr() {
+			return n.net.listen(network, address)
+		}
+		return c.links.mem.Listen(network, address)
+	}
+	return cfg
+}
+
+// byListener keeps the requests of other brokers away from hooks and from MaxVersions.
+type byListener struct{ clients, brokers server.Handler }
+
+// Serve implements server.Handler.
+func (h byListener) Serve(ctx context.Context, call *api.Call) (api.Answer, error) {
+	if call.Conn.Listener == brokerListener {
+		return h.brokers.Serve(ctx, call)
+	}
+	return h.clients.Serve(ctx, call)
+}
+
+// start runs nodes on their stored data. It waits for every node that is sure to reach the
+// active controller. The caller holds turn, or is Start.
+func (c *Cluster) start(nodes []*node) error {
+	for _, n := range nodes {
+		if err := c.launch(n); err != nil {
+			return err
+		}
+	}
+	limit := time.NewTimer(patience)
+	defer limit.Stop()
+	for _, n := range c.nodes {
+		p := c.process(n.id)
+		if p == nil || !c.links.reachesController(n.id) {
+			continue
+		}
+		select {
+		case <-p.broker.Ready():
+		case <-p.done:
+			return fmt.Errorf("the broker did not start: %w", c.stop([]*node{n}, nil))
+		case <-limit.C:
+			return fmt.Errorf("node %d did not start within %v: it waits for %s", n.id, patience, p.broker.Waiting())
+		}
+	}
+	return nil
+}
+
+// launch runs a node and does not wait for it.
+func (c *Cluster) launch(n *node) (err error) {
+	p := &process{done: make(chan struct{})}
+	cfg := c.config(n)
+	cfg.Wrap = func(next server.Handler) server.Handler {
+		p.handler = limit(next, c.opts.versions)
+		return byListener{
+			clients: &hooked{next: p.handler, hooks: c.hooks, node: n.id},
+			brokers: &hooked{next: next, hooks: &hooks{defect: c.hooks.defect}}, // Only to report panics.
+		}
+	}
+	if p.broker, err = broker.New(cfg); err != nil {
+		return err
+	}
+	c.links.plug(n.id)
+	p.ctx, p.stop = context.WithCancelCause(context.Background())
+	go func() {
+		defer close(p.done)
+		p.err = p.broker.Run(p.ctx)
+	}()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.running[n.id] = p
+	if !c.mu.cut {
+		n.net.mend()
+	}
+	return nil
+}
+
+// process returns the process of a node, or nil while the node is down.
+func (c *Cluster) process(id int) *process {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.running[id]
+}
+
+// stop stops nodes at the same time and returns their errors. The cause is nil for a clean
+// stop, or broker.ErrAbort.
+func (c *Cluster) stop(nodes []*node, cause error) error {
+	errs := make([]error, len(nodes))
+	var all sync.WaitGroup
+	for i, n := range nodes {
+		c.mu.Lock()
+		p := c.mu.running[n.id]
+		delete(c.mu.running, n.id)
+		c.mu.Unlock()
+		if p == nil {
+			continue
+		}
+		all.Go(func() {
+			p.stop(cause)
+			p.calls.Wait()
+			<-p.done
+			c.disconnect(n)
+			if p.err != nil {
+				errs[i] = fmt.Errorf("node %d: %w", n.id, p.err)
+			}
+		})
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
+// disconnect separates a node from clients and from the other nodes until it starts again.
+func (c *Cluster) disconnect(n *node) {
+	n.net.sever()
+	c.links.unplug(n.id)
+}

@@ -1,0 +1,54 @@
+package brokertest
+
+import (
+	"errors"
+	"math/rand/v2"
+	"path/filepath"
+	"strconv"
+	"testing"
+
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// storage is the disk of a node.
+type storage struct {
+	fs    vfs.FS
+	dir   string
+	mem   *vfs.Mem   // Nil unless the data is in memory.
+	fault *vfs.Fault // Nil unless the data is on disk.
+}
+
+func newStorage(t testing.TB, o *options, id int) storage {
+	switch {
+	case o.dir != "" && o.nodes > 1:
+		return onDisk(filepath.Join(o.dir, "node-"+strconv.Itoa(id)))
+	case o.dir != "":
+		return onDisk(o.dir)
+	case o.disk:
+		return onDisk(t.TempDir())
+	}
+	return inMemory(vfs.NewMem())
+}
+
+func inMemory(m *vfs.Mem) storage { return storage{fs: m, dir: "/data", mem: m} }
+
+func onDisk(dir string) storage {
+	f := vfs.NewFault(vfs.OS)
+	return storage{fs: f, dir: dir, fault: f}
+}
+
+// crash returns what a crash leaves of the disk. The running broker cannot change the result.
+// A real disk keeps everything, whatever the mode.
+func (s storage) crash(chance *rand.Rand, mode vfs.CrashMode) storage {
+	if s.mem != nil {
+		return inMemory(s.mem.Crash(chance, mode))
+	}
+	killed := errors.New("killed by the test")
+	for _, op := range []vfs.Op{
+		vfs.OpOpen, vfs.OpWrite, vfs.OpTruncate, vfs.OpSync, vfs.OpAllocate, vfs.OpRemove,
+		vfs.OpRemoveAll, vfs.OpRename, vfs.OpMkdir, vfs.OpSyncDir,
+	} {
+		s.fault.Inject(vfs.Rule{Op: op, Times: -1, Err: killed})
+	}
+	return onDisk(s.dir)
+}
