@@ -58,7 +58,7 @@ fuzz: ## every fuzz test for FUZZTIME (10s) each
 processes: ## the built binary as processes: real clients, kill -9, restarts
 	cd integration && $(GO) test -count=1 -timeout 30m ./...
 
-# image/build has the version from its environment, whoever calls it.
+# image/build reads VERSION from its environment. Both targets run it.
 image integration: export VERSION := $(VERSION)
 
 .PHONY: image

@@ -29,9 +29,8 @@ linters:
     - usetesting
   settings:
     depguard:
-      # Who may import whom among our own packages, and the one home of each
-      # heavy dependency, is judged by internal/conventions. Here only what must
-      # come in nowhere.
+      # internal/conventions checks imports between our own packages, and which folder may use
+      # each heavy dependency. These rules list only imports that are banned everywhere.
       rules:
         nowhere:
           deny:

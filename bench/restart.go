@@ -14,7 +14,7 @@ type restart struct {
 	name string
 	// done names the end of the measurement.
 	done string
-	// count is the number of units for the rate, or 0 without a rate.
+	// count is the number of items from which a rate is computed. 0 means no rate.
 	count int64
 	units string
 	want  restartTarget

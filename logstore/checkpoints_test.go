@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// unsyncedRename makes the next sync of the data directory fail: a checkpoint that is
-// written there has its new content, and nobody can say whether after a power cut, too.
+// unsyncedRename makes the next sync of the data directory fail. A checkpoint written there
+// has its new content, but may lose it in a power cut.
 func unsyncedRename(fs *vfs.Fault) {
 	fs.Inject(vfs.Rule{Op: vfs.OpSyncDir, Path: "data", Err: syscall.EIO})
 }

@@ -88,9 +88,9 @@ func (c *cleaning) run(p compact.Plan, list []compact.Segment) (compact.Stats, i
 	for below < len(list) && list[below].Base < keys.End() {
 		below++
 	}
-	// Compaction may remove batches from the end of a segment. If compaction is turned off
-	// later, a start after a crash would take that for lost records unless the recovery point
-	// is higher; see hole.
+	// Write the recovery point first, because compaction may remove the last batches of a
+	// segment. If compaction is later turned off, crash recovery treats such a gap above the
+	// recovery point as lost records; see hole.
 	if err := c.log.store.writePoints(); err != nil {
 		return compact.Stats{}, 0, err
 	}

@@ -151,7 +151,7 @@ func TestFailedRoll(t *testing.T) {
 	}
 }
 
-// TestSharedFlush: while a sync runs, all who want the next one share it.
+// TestSharedFlush: all callers that arrive during a sync share the next sync.
 func TestSharedFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewFault(vfs.NewMem())
@@ -190,8 +190,8 @@ func TestSharedFlush(t *testing.T) {
 	})
 }
 
-// TestReadersDoNotWait: a disk that hangs in a write holds up nobody who reads, moves
-// the high watermark or asks for the end.
+// TestReadersDoNotWait: a hanging disk write does not block reads, updates of the high
+// watermark or queries for the end offset.
 func TestReadersDoNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewFault(vfs.NewMem())

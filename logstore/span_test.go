@@ -181,8 +181,8 @@ func TestIdleLogsHoldNothing(t *testing.T) {
 	}
 }
 
-// TestManyAtOnce has an owner who appends, rolls, moves the high watermark and removes,
-// and readers, flushers and the upkeep around it; the race detector watches.
+// TestManyAtOnce is for the race detector. One goroutine appends, rolls, moves the high
+// watermark and removes segments, while others read, flush and run maintenance.
 func TestManyAtOnce(t *testing.T) {
 	cfg := Config{SegmentBytes: 3000, IndexIntervalBytes: 100, Delete: true, RetentionBytes: 20000, RetentionAge: -1, FlushMessages: 1}
 	s, l := onDisk(t, Options{MaxFiles: 4, MaxMaps: 2, RetentionInterval: 1, HighWatermarkInterval: 1, PointsInterval: 1, IdleAfter: 1}, cfg)

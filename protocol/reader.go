@@ -224,8 +224,8 @@ func (f *Reader) fill(n int) error {
 	if err := f.makeRoom(n); err != nil {
 		return err
 	}
-	// Read a large request to its end, but hardly further, because the next request's
-	// bytes would have to be moved.
+	// Read at most aheadBytes past the end of a large request, because those bytes belong to the
+	// next request and must be copied later.
 	end := len(f.buf.B)
 	if n > SmallBuffer {
 		end = min(end, f.r+n+aheadBytes)

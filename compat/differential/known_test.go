@@ -270,8 +270,8 @@ func TestStableBelowTheStart(t *testing.T) {
 	}
 }
 
-// TestTargetsAreCountedAlone: where one broker tells what a member is still to give up and
-// the other does not, who shall have which partition is explained all the same.
+// TestTargetsAreCountedAlone: different target assignments are a known difference even if
+// only one broker lists the partitions that a member must still revoke.
 func TestTargetsAreCountedAlone(t *testing.T) {
 	described := func(has int, target ...int32) kmsg.Response {
 		m := kmsg.NewConsumerGroupDescribeResponseGroupMember()

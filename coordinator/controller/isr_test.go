@@ -95,8 +95,8 @@ func TestAlterPartitionOfUnknownTopic(t *testing.T) {
 	}
 }
 
-// TestELRKeepsCleanLeaders: who left the ISR while it was below its bound has all
-// that was acknowledged, and may lead again without loss.
+// TestELRKeepsCleanLeaders: a replica that left the ISR while it was below
+// min.insync.replicas has all acknowledged records, so it may lead again without loss.
 func TestELRKeepsCleanLeaders(t *testing.T) {
 	c := newCluster(t, 3)
 	c.create(assigned("t", map[int32][]int32{0: {1, 2, 3}}, 0))

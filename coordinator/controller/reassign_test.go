@@ -80,8 +80,8 @@ func TestReassign(t *testing.T) {
 	}
 }
 
-// TestReassignCanceled: who was being added goes; the leader epoch rises, which
-// keeps it from fetching.
+// TestReassignCanceled: canceling removes the replica that was being added. The leader epoch
+// rises, which stops that replica's fetches.
 func TestReassignCanceled(t *testing.T) {
 	c := newCluster(t, 3)
 	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))
@@ -109,7 +109,7 @@ func TestReassignBack(t *testing.T) {
 	}
 }
 
-// TestReassignCanceledLate: who was added has caught up, and goes all the same.
+// TestReassignCanceledLate: canceling removes an added replica even if it has caught up.
 func TestReassignCanceledLate(t *testing.T) {
 	c := newCluster(t, 4)
 	c.create(assigned("t", map[int32][]int32{0: {1, 2}}, 0))

@@ -78,8 +78,8 @@ func (p *parser) visible() func(string) bool {
 	return func(topic string) bool { return !slices.Contains(hidden, topic) }
 }
 
-// consumerBeat parses "hb g member:=m epoch:=1 topics:=a+b owned:=a/0+1,b/0". Who
-// joins has nothing, and who stays says nothing of what it has, unless it is set.
+// consumerBeat parses "hb g member:=m epoch:=1 topics:=a+b owned:=a/0+1,b/0". Without owned,
+// a joining member sends an empty list of partitions and any other member sends null.
 func (p *parser) consumerBeat(group string) kmsg.Request {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.MemberID = int16(p.num("v", 1)), group, p.member()

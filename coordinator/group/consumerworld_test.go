@@ -263,8 +263,8 @@ func (w *consumerWorld) leave(t *rapid.T) {
 	w.clients = slices.DeleteFunc(w.clients, func(x *client) bool { return x == c })
 }
 
-// stray is a heartbeat of somebody who is no member, or no longer knows that it is
-// one.
+// stray sends a heartbeat from a client that is not a member or has forgotten its
+// membership.
 func (w *consumerWorld) stray(t *rapid.T) {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Version, req.Group, req.RebalanceTimeoutMillis = 1, "g", pick(t, "rebalance", int32(-1), 5000)
@@ -280,7 +280,7 @@ func (w *consumerWorld) stray(t *rapid.T) {
 		}
 	}
 	if slices.ContainsFunc(w.clients, func(c *client) bool { return c.id == req.MemberID }) {
-		return // It would hear what is meant for another, who would wait for ever.
+		return // It would take the real client's response, and that client would wait for ever.
 	}
 	w.ask(req)
 }
@@ -348,9 +348,8 @@ func (w *consumerWorld) actions() map[string]func(*rapid.T) {
 	}
 }
 
-// check holds the coordinator and the clients to the one thing that matters: who
-// is a member has no partition that the coordinator does not count as its own, and
-// that is nobody else's.
+// check verifies the main invariant: if a member holds a partition, the coordinator records
+// that member as its only owner.
 func (w *consumerWorld) check(t *rapid.T) {
 	shard := w.machine.Shard().(*Shard)
 	if err := shard.check(); err != nil {

@@ -173,8 +173,8 @@ func TestCleaningIsCutUp(t *testing.T) {
 	}
 }
 
-// TestRefusedInTheMiddle: who waits for deleted topics is told when a later part
-// of the work is refused, and the next one can go on.
+// TestRefusedInTheMiddle: if the log refuses a later batch of the cleanup for deleted
+// topics, the caller gets the error, and the next cleanup can proceed.
 func TestRefusedInTheMiddle(t *testing.T) {
 	cfg := DefaultConfig()
 	b := newBench(t, &cfg)

@@ -55,8 +55,8 @@ func (w *mixedWorld) see(im image) {
 	w.image, w.cluster = im, im
 }
 
-// change changes the cluster: a topic grows, goes or is made, or a group's settings
-// change. Who deletes a topic may be late to tell the shard.
+// change grows, deletes or creates a topic, or changes a group's settings. The shard may
+// learn of a deletion late.
 func (w *mixedWorld) change(t *rapid.T) {
 	name := pick(t, "topic", "t", "u", "v")
 	topic, ok := w.image.topics[name]
@@ -232,8 +232,8 @@ func (g *group) seen() seenGroup {
 	return seenGroup{}
 }
 
-// checkTarget: a new target gives every partition that somebody subscribes to, and
-// no other, to one who does.
+// checkTarget verifies that a new target assignment gives each subscribed partition to a
+// subscriber, and assigns no other partition.
 func (w *mixedWorld) checkTarget(c *consumers) error {
 	cluster := w.machine.Shard().(*Shard).cluster
 	given := make(assign.Partitions)

@@ -65,8 +65,8 @@ type Shard struct {
 	replayed int64
 	cluster  Cluster // The newest image from a request.
 
-	// The state of one step. If the log refuses its records, undo restores other state;
-	// nil if there is nothing to restore.
+	// These fields belong to the current step. If the log refuses the step's records, undo
+	// reverts the step's changes in memory. It is nil if there is nothing to revert.
 	now     time.Time
 	rand    interface{ Uint64() uint64 }
 	eff     coordinator.Effects

@@ -280,7 +280,7 @@ func TestFilterMemory(t *testing.T) {
 	}
 }
 
-// heap is memory that nobody has to give back.
+// heap allocates from the Go heap, so its release function does nothing.
 func heap(bytes int) ([]byte, func()) { return make([]byte, bytes), func() {} }
 
 // TestMapMemory: while a map grows it holds half as much again as it may take, and

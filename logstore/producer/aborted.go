@@ -8,9 +8,9 @@ import (
 // AbortedLen is the size of a transaction index entry in bytes.
 const AbortedLen = 34
 
-// Aborted is an aborted transaction in one partition: an entry of a .txnindex file, and partly
-// of a fetch response. A fetch of [from, upTo) needs those with Last >= from and First < upTo.
-// It can stop at the first entry with LastStable >= upTo.
+// Aborted is an aborted transaction in one partition, as a .txnindex file stores it. A fetch
+// of [from, upTo) needs the entries with Last >= from and First < upTo. It can stop at the
+// first entry with LastStable >= upTo.
 type Aborted struct {
 	ProducerID int64
 	First      int64 // Offset of its first batch, perhaps in an earlier segment.

@@ -100,7 +100,7 @@ func TestGuardKeepsOrder(t *testing.T) {
 	if err := try(s, head{epoch: 1, seq: 7}, Client, g); err != nil {
 		t.Errorf("sequence 7 of the next epoch: %v", err)
 	}
-	// Who gets an epoch for each transaction begins at 0.
+	// A producer that gets a new epoch for each transaction must begin at sequence 0.
 	s = New(expiry)
 	g, err := s.Verify(Verification{ProducerID: 9, FirstSequence: 3, EpochBump: true}, 0)
 	if err != nil {
@@ -111,8 +111,8 @@ func TestGuardKeepsOrder(t *testing.T) {
 	}
 }
 
-// TestGuardOfTheNextTransaction: whoever gets an epoch for each transaction may ask
-// for the next while the marker of the last is on its way.
+// TestGuardOfTheNextTransaction: a producer that gets a new epoch for each transaction may
+// verify its next transaction before the marker of the previous one arrives.
 func TestGuardOfTheNextTransaction(t *testing.T) {
 	for _, bump := range []bool{true, false} {
 		s := New(expiry)

@@ -17,7 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// asks are questions that nobody answers, as long as those who asked wait.
+// asks is a group coordinator that never answers. It counts the waiting callers.
 type asks struct {
 	api.Groups
 	waiting *atomic.Int32
@@ -38,9 +38,8 @@ func (a asks) Coordinator(ctx context.Context, _ string) (int32, error)      { r
 func (a asks) Mark(ctx context.Context, _ int32, _ coordinator.Marker) error { return a.wait(ctx) }
 func (a asks) OffsetsPartition(string) int32                                 { return 0 }
 
-// waits counts what waits at the partitions of a node: the watches of fetches, and who
-// waits for an offset. Nobody but replica has a use for these numbers, so they are
-// looked up where it keeps them.
+// waits counts the fetch watches and offset waiters of a node's partitions. It reads private
+// fields, because package replica does not export these numbers.
 func waits(t *testing.T, env *api.Env) (watches, offsets int) {
 	t.Helper()
 	for p := range env.Replicas.Partitions() {

@@ -43,7 +43,7 @@ func TestAuthorizedOperations(t *testing.T) {
 		req       func() kmsg.Request
 		kind, of  string
 		bits      func(kmsg.Response) int32
-		undecided int32 // What is told to who may not describe it.
+		undecided int32 // The value for a client that may not describe the resource.
 	}{
 		"Metadata of a topic":       {func() kmsg.Request { return metadata(8) }, "TOPIC", "t", topicOf, unasked},
 		"Metadata of a missing one": {func() kmsg.Request { return missing() }, "TOPIC", "none", topicOf, unasked},
@@ -104,8 +104,8 @@ func TestAuthorizedOperations(t *testing.T) {
 	}
 }
 
-// TestAuthorizedOperationsAreNotToldUnasked: who does not ask, or asks in a version that
-// no longer has them, gets none.
+// TestAuthorizedOperationsAreNotToldUnasked: a response has authorized operations only if
+// the client asks for them in a version that supports them.
 func TestAuthorizedOperationsAreNotToldUnasked(t *testing.T) {
 	env := rightsNode(t)
 	plain := ask(t, env, metadataOf(8, "t")).(*kmsg.MetadataResponse)

@@ -72,8 +72,8 @@ func TestDescribeQuorum(t *testing.T) {
 	}
 }
 
-// placementRequests ask for changes of where t-0 and t-1 are and who leads them. The
-// codes of an answer are that of the whole, and those of the partitions.
+// placementRequests returns requests that change the replicas or leaders of t-0 and t-1.
+// codes returns a response's top-level error code and those of its partitions.
 func placementRequests() map[string]struct {
 	req   kmsg.Request
 	codes func(kmsg.Response) []int16
@@ -111,8 +111,8 @@ func placementRequests() map[string]struct {
 	}
 }
 
-// TestPlacementRefused: who may not, and who asks while there is no controller, is
-// told so for the whole and for each partition.
+// TestPlacementRefused: if the client is not authorized or there is no controller, the
+// response has the error at the top level and for each partition.
 func TestPlacementRefused(t *testing.T) {
 	for name, r := range placementRequests() {
 		for _, tc := range []struct {

@@ -23,7 +23,7 @@ type alterCase struct {
 	name            string
 	ops             []alterOp
 	lacking, having string
-	older           string // What AlterConfigs answers to who lacks the right, if that differs.
+	older           string // The answer of AlterConfigs to an unauthorized client, if it differs.
 }
 
 type alterOp struct {
@@ -272,7 +272,7 @@ func TestDescribeConfigsOfNoKind(t *testing.T) {
 	}
 }
 
-// TestDocumentationOfConfigs is told to who asks.
+// TestDocumentationOfConfigs: DescribeConfigs includes documentation only on request.
 func TestDocumentationOfConfigs(t *testing.T) {
 	env := rightsNode(t)
 	for _, asked := range []bool{false, true} {

@@ -33,8 +33,8 @@ func TestConsumerGroupsThatAreOff(t *testing.T) {
 	}
 }
 
-// TestUnknownIDsAreNotDeleted: what this broker has not heard of yet goes on to the
-// controller only for who may delete every topic.
+// TestUnknownIDsAreNotDeleted: the broker forwards an unknown topic id to the controller
+// only if the client may delete every topic.
 func TestUnknownIDsAreNotDeleted(t *testing.T) {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version = 6
@@ -50,8 +50,8 @@ func TestUnknownIDsAreNotDeleted(t *testing.T) {
 	}
 }
 
-// TestNamedTwiceIsRefused: a topic that is named twice is the controller's to refuse,
-// whoever asks, and no other.
+// TestNamedTwiceIsRefused: the controller rejects a duplicate topic, whatever the client's
+// rights. The other topics of the request are not affected.
 func TestNamedTwiceIsRefused(t *testing.T) {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version = 6
@@ -159,7 +159,7 @@ func (n notingTxns) AskAll(_ context.Context, newInput func() any) ([]any, error
 	return nil, nil
 }
 
-// TestWhatShardsAreAsked: listings hand their filters on, and who asks.
+// TestWhatShardsAreAsked: list requests pass their filters and the caller to the shards.
 func TestWhatShardsAreAsked(t *testing.T) {
 	env := rightsNode(t)
 	var groups, txns any
@@ -202,8 +202,8 @@ func TestLogLevel(t *testing.T) {
 	}
 }
 
-// TestRunsOfProducerIDs come out of one block, as far as that goes, and wait for another
-// only as long as whoever asks does.
+// TestRunsOfProducerIDs: ids come from one block until it is used up. The wait for the next
+// block ends when the caller cancels.
 func TestRunsOfProducerIDs(t *testing.T) {
 	next, fail := int64(100), error(nil)
 	ids := NewProducerIDs(func(context.Context) (int64, int32, error) {

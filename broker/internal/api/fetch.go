@@ -284,8 +284,9 @@ func (f *fetching) read(r *reading, left int, minOne, again bool) {
 	}
 	res, err := r.partition.Read(time.Now(), q)
 	if errors.Is(err, syscall.EMFILE) && !minOne {
-		// Each partition with records takes a file until the answer is sent. The client
-		// gets what was read so far, and these records with its next request.
+		// The process has too many open files, and each partition with records keeps one open until
+		// the response is sent. Return no records for this partition; the client fetches them with
+		// its next request.
 		q.MaxBytes = 0
 		res, err = r.partition.Read(time.Now(), q)
 	}

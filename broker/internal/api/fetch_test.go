@@ -148,8 +148,8 @@ func TestFetchTellsWhoLeads(t *testing.T) {
 	}
 }
 
-// TestFetchTellsTheEpoch: a client whose epoch is older is told who leads in the one of
-// now, and one whose epoch nobody has begun is told nothing.
+// TestFetchTellsTheEpoch: a client with an old leader epoch is told the current leader. A
+// client with a future epoch is not.
 func TestFetchTellsTheEpoch(t *testing.T) {
 	n := newNode(t, 2)
 	id := n.topic("t", 1, 1)

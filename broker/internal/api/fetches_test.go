@@ -234,8 +234,7 @@ func TestFetchSessionRotates(t *testing.T) {
 	}
 }
 
-// TestWatchesEndWithTheirSession: who has closed a session, or lost it to another, is not
-// told of changes any more, and nothing is kept for it.
+// TestWatchesEndWithTheirSession: closing or evicting a fetch session removes its watches.
 func TestWatchesEndWithTheirSession(t *testing.T) {
 	for name, end := range map[string]func(n *node1, id int32){
 		"closed": func(n *node1, id int32) { askFetch(t, n, sessionFetch(id, -1, want1{0, 0})) },

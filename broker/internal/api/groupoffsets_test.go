@@ -220,8 +220,8 @@ func (deletingGroups) Ask(_ context.Context, name string, in any) (any, error) {
 	return resp, nil
 }
 
-// TestOffsetDelete: each topic has one entry in the answer, whoever answered for its
-// partitions, and a group that is not there is told alone.
+// TestOffsetDelete: each topic has one entry in the response, whether the broker or the
+// coordinator answered for its partitions. An unknown group gets only a top-level error.
 func TestOffsetDelete(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 2)

@@ -112,7 +112,7 @@ func TestMetadataOfVersion0(t *testing.T) {
 	}
 }
 
-// TestFencedBrokers: DescribeCluster tells of them only who asks.
+// TestFencedBrokers: DescribeCluster lists fenced brokers only on request.
 func TestFencedBrokers(t *testing.T) {
 	n := otherNode(t)
 	for asked, want := range map[bool]string{false: "1 4", true: "1 2 fenced 4"} {
@@ -151,7 +151,7 @@ func TestContact(t *testing.T) {
 	}
 }
 
-// coordinatedBy is a coordinator of groups that says who is.
+// coordinatedBy reports a fixed node as the coordinator of every group.
 type coordinatedBy struct {
 	groupsOf
 	node int32
@@ -181,7 +181,7 @@ func TestCoordinatorsThatAreNotReached(t *testing.T) {
 	}
 }
 
-// TestLeaderHints: who leads is told with where that is, once for each broker.
+// TestLeaderHints: leader hints include the leader's address, once for each broker.
 func TestLeaderHints(t *testing.T) {
 	n := otherNode(t)
 	v := n.view(callOf(kmsg.NewPtrMetadataRequest()))
@@ -202,8 +202,8 @@ func TestLeaderHints(t *testing.T) {
 	}
 }
 
-// TestReached: clients are told the address that they reached where nobody set one, of
-// this broker alone.
+// TestReached: without an advertised address, this broker advertises the address that the
+// client connected to. The addresses of other brokers do not change.
 func TestReached(t *testing.T) {
 	n := otherNode(t)
 	n.Reached = func(listener string) bool { return listener == "PLAINTEXT" }

@@ -219,8 +219,8 @@ func TestTransactionalProduceNeedsAnId(t *testing.T) {
 	}
 }
 
-// TestCutTransactionalBatchNeedsNoId: what is no whole batch is refused as such, for
-// its partition alone. Whether it would be transactional nobody asks.
+// TestCutTransactionalBatchNeedsNoId: a truncated batch fails only its own partition. The
+// broker does not check whether it is transactional.
 func TestCutTransactionalBatchNeedsNoId(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 2)

@@ -100,7 +100,8 @@ func TestProduceAsksAgain(t *testing.T) {
 	}
 }
 
-// TestProduceStopsAskingWithItsClient: who has left does not wait for a coordinator.
+// TestProduceStopsAskingWithItsClient: Produce stops waiting for the coordinator when the
+// client disconnects.
 func TestProduceStopsAskingWithItsClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
@@ -189,8 +190,8 @@ func TestProduceOfTwoEpochs(t *testing.T) {
 	}
 }
 
-// TestProduceEntersOnlyWhatIsHere: partitions that are not this broker's, and topics that
-// are nobody's to write to, do not come into a transaction.
+// TestProduceEntersOnlyWhatIsHere: Produce does not add other brokers' partitions or
+// internal topics to a transaction.
 func TestProduceEntersOnlyWhatIsHere(t *testing.T) {
 	n := newNode(t, 2)
 	n.topic("elsewhere", 1, 1, 2)

@@ -173,7 +173,7 @@ func TestCutShortBatchNeedsNoRight(t *testing.T) {
 	checkPartly(t, ", CORRUPT_MESSAGE", ask(t, n.Env, req).(*kmsg.ProduceResponse))
 }
 
-// TestUnreadableProduceWithoutAcks: who wants no answer has the connection closed.
+// TestUnreadableProduceWithoutAcks: with acks=0, the broker closes the connection.
 func TestUnreadableProduceWithoutAcks(t *testing.T) {
 	n, logs := nodeWithTxn(t)
 	req := producingTo(9, 0, "", sent{"t", records("a")}, sent{"t", withMagic(records("b"), 5)})

@@ -24,8 +24,8 @@ type Node struct {
 	Port      uint16
 }
 
-// Answer is what the node at one address said. A node that belongs to a cluster tells its
-// id; another tells who it is.
+// Answer is the response of the node at one address. A member of a cluster gives the cluster
+// id. Any other node gives its own identity.
 type Answer struct {
 	ClusterID string
 	Node      Node
@@ -48,9 +48,9 @@ type ConflictError struct{ Reason, Mend string }
 
 func (e *ConflictError) Error() string { return e.Reason + ": " + e.Mend }
 
-// Decide makes the plan of a node. The answers are by address; addresses that did not
-// answer are missing. self is nil for a node without the controller role, which founds
-// nothing.
+// Decide returns the Plan for a node with an empty data directory. answers is keyed by
+// address and omits servers that did not answer. self is nil for a node without the
+// controller role, which cannot create a cluster.
 func Decide(self *Node, servers []string, answers map[string]Answer) (Plan, error) {
 	cluster, at := "", ""
 	for _, server := range servers {

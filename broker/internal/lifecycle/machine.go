@@ -179,7 +179,7 @@ func (m *Machine) heard(now time.Time, resp *kmsg.BrokerHeartbeatResponse, out *
 	err := kerr.ErrorForCode(resp.ErrorCode)
 	switch {
 	case errors.Is(err, kerr.StaleBrokerEpoch), errors.Is(err, kerr.BrokerIDNotRegistered):
-		// Somebody unregistered this broker, or another process took its id.
+		// This broker was unregistered, or another process took its id.
 		if m.state == Leaving {
 			m.state = Left
 			return

@@ -25,8 +25,8 @@ func (e Endpoint) Address() string { return net.JoinHostPort(e.Host, strconv.Ito
 
 func (e Endpoint) String() string { return e.Listener + "://" + e.Address() }
 
-// Options are what the connections of a node have in common. A zero duration or size
-// is its default.
+// Options are shared by all connections of a node. A zero duration or size selects the
+// default.
 type Options struct {
 	// Dial opens a connection. It looks up the host's address anew each time.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
@@ -100,7 +100,7 @@ type Client struct {
 	end  context.CancelCauseFunc
 	turn chan struct{} // Holds a token while a request is under way.
 
-	// Of whoever has the turn.
+	// Only the goroutine that holds the token uses these fields.
 	conn    *conn // Nil while there is no connection.
 	backoff Backoff
 	retryAt time.Time

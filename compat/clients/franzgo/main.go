@@ -79,7 +79,8 @@ func (c *client) Producer(o script.Options) (script.Producer, error) {
 	return p, nil
 }
 
-// partitioner uses the partition of a record, and another partitioner for script.Any.
+// partitioner sends a record to the partition that the record names. If that is script.Any,
+// the embedded Partitioner chooses.
 type partitioner struct{ kgo.Partitioner }
 
 func (p partitioner) ForTopic(topic string) kgo.TopicPartitioner {

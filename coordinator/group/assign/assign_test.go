@@ -133,9 +133,8 @@ func drawGroup(t *rapid.T) Group {
 	return g
 }
 
-// TestAssignors: every partition that somebody subscribes to is assigned once, to
-// a subscriber; nothing else is assigned; the order of the members does not
-// matter; and what is asked for again stays as it is.
+// TestAssignors: each subscribed partition goes to exactly one subscriber, and nothing else
+// is assigned. The order of the members does not matter. A second run changes nothing.
 func TestAssignors(t *testing.T) {
 	for name, assignor := range map[string]Assignor{UniformName: Uniform, RangeName: Range} {
 		t.Run(name, rapid.MakeCheck(func(t *rapid.T) {

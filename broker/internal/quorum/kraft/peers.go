@@ -102,8 +102,8 @@ func (st *step) askForVotes() {
 	})
 }
 
-// announce tells the voters that do not fetch who leads. It does so again and again, for
-// they may have missed it.
+// announce sends this node's leadership to voters that do not fetch. It repeats the message,
+// because they may have missed it.
 func (st *step) announce() {
 	again := st.cfg.FetchTimeout / 2
 	others := false

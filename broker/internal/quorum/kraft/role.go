@@ -36,7 +36,7 @@ func (st *step) becomeFollower(epoch, leaderID int32, at Endpoint) {
 	st.setTimer(fetchTimer, st.cfg.FetchTimeout)
 }
 
-// setElection takes note of who leads. The vote stays within its epoch.
+// setElection records the epoch and its leader. A new epoch clears the vote.
 func (st *step) setElection(epoch, leaderID int32, at Endpoint) {
 	if epoch != st.election.Epoch {
 		st.election.Voted = noReplica

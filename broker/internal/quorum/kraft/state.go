@@ -335,7 +335,7 @@ func (st *step) synced() {
 	st.updateHighWatermark()
 }
 
-// mustSync says whether somebody relies on this node's log surviving a power cut.
+// mustSync reports whether this node's log must survive a power cut.
 // Observers that never become voters can copy it again.
 func (s *State) mustSync() bool { return s.cfg.Controller || s.isVoter() }
 

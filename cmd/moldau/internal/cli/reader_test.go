@@ -51,7 +51,7 @@ func printed(t *testing.T, got string, want []string) {
 	}
 }
 
-// TestConsumeOfASlowBroker: whoever is told that all went well has all of it.
+// TestConsumeOfASlowBroker: if the command succeeds, it has printed every record.
 func TestConsumeOfASlowBroker(t *testing.T) {
 	for name, args := range map[string][]string{"alone": {"orders"}, "group": {"orders", "-g", "readers"}} {
 		t.Run(name, func(t *testing.T) {
