@@ -2,12 +2,15 @@ package quorum
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // maxRecords and maxBytes bound one atomic append, as Kafka's controller does.
@@ -23,8 +26,10 @@ var errNotLeader = fmt.Errorf("%w: this node does not lead the metadata quorum",
 type Leadership struct {
 	node  *Node
 	epoch int32
-	begin int64  // The offset of its first record.
-	watch func() // Called when the commit moves; nil for nobody. Guarded by node.mu.
+	begin int64 // The offset of its first record.
+	// votersEnd is the offset after its last change of voters; 0 if there was none. Of the loop only.
+	votersEnd int64
+	watch     func() // Called when the commit moves; nil for nobody. Guarded by node.mu.
 }
 
 // Epoch is the epoch of this leadership.
@@ -32,7 +37,9 @@ func (l *Leadership) Epoch() int32 { return l.epoch }
 
 // From returns the log as the controller's shard takes it, if the shard knows already
 // what the records below an offset say. It must be committed up to there.
-func (l *Leadership) From(offset int64) coordinator.Log { return &shardLog{l, offset} }
+func (l *Leadership) From(offset int64) coordinator.Log {
+	return &shardLog{Leadership: l, from: offset}
+}
 
 // Resign ends the leadership. The voters elect the next leader, which may be this node
 // again.
@@ -42,26 +49,19 @@ func (l *Leadership) Resign(ctx context.Context) error {
 
 // write appends the batch that build makes for an offset, and returns the offset. The
 // batch is neither synced nor committed then.
-func (l *Leadership) write(build func(base int64) batch.Batch) (base int64, err error) {
+func (l *shardLog) write(build func(base int64) batch.Batch) (base int64, err error) {
 	n := l.node
 	derr := n.do(context.Background(), func() {
-		if n.leadership != l {
+		if n.leadership != l.Leadership {
 			err = errNotLeader
 			return
 		}
+		if l.seenEnd.Load() < l.votersEnd { // Records may contain their own offset.
+			err = &coordinator.RefusedError{Err: errors.New("the voters changed while the controller made these records")}
+			return
+		}
 		base = n.log.End().Offset
-		b := build(base)
-		// A full disk is found before anything is written. Any other failure is the end.
-		if err = n.log.Reserve(len(b)); err != nil {
-			err = &coordinator.RefusedError{Err: err}
-			return
-		}
-		if err = n.log.AppendReplica(time.Now(), b); err != nil {
-			n.failed = err
-			return
-		}
-		n.step(kraft.Appended{Batches: []kraft.Batch{{Base: base, Next: b.NextOffset(), Epoch: l.epoch}}}, input{})
-		err = n.failed
+		err = n.appendOwn(build(base), nil)
 	})
 	if derr != nil {
 		return 0, fmt.Errorf("%w: %w", coordinator.ErrNotCoordinator, derr)
@@ -69,11 +69,24 @@ func (l *Leadership) write(build func(base int64) batch.Batch) (base int64, err 
 	return base, err
 }
 
+// appendOwn appends a batch of this leader. voters are those that the batch names, or nil. On the
+// loop.
+func (n *Node) appendOwn(b batch.Batch, voters *metadata.Voters) error {
+	// A full disk is found before anything is written. Any other failure is the end.
+	if err := n.log.Reserve(len(b)); err != nil {
+		return &coordinator.RefusedError{Err: err}
+	}
+	n.failed = n.log.AppendReplica(time.Now(), b)
+	n.step(kraft.Appended{Batches: []kraft.Batch{{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch(), Voters: voters}}}, input{})
+	return n.failed
+}
+
 // shardLog is the coordinator.Log of the controller's shard.
 type shardLog struct {
 	*Leadership
 
-	from int64 // Replay begins here.
+	from    int64        // Replay begins here.
+	seenEnd atomic.Int64 // The last result of End.
 }
 
 var _ coordinator.Log = (*shardLog)(nil)
@@ -100,7 +113,11 @@ func (l *shardLog) Append(now time.Time, recs []coordinator.Record) (int64, erro
 }
 
 // End implements coordinator.Log.
-func (l *shardLog) End() int64 { return l.node.Status().End }
+func (l *shardLog) End() int64 {
+	end := l.node.Status().End
+	l.seenEnd.Store(end)
+	return end
+}
 
 // Committed implements coordinator.Log.
 func (l *shardLog) Committed() int64 { return l.node.Status().Committed }

@@ -102,6 +102,10 @@ type Status struct {
 	Committed int64
 	End       int64
 	Voters    []metadata.VoterNode
+	// KRaftVersion is 0 if the settings name the voters, and 1 if the log does.
+	KRaftVersion int16
+	// CatchingUp says that this node does not vote yet; see kraft.Election.
+	CatchingUp bool
 	// Leadership is the metadata log in the hands of this node. It is nil while this node
 	// does not lead, or has not committed a record of its epoch yet.
 	Leadership *Leadership
@@ -147,6 +151,10 @@ func Open(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A new node looks the same as one that has lost its disk.
+	if opts.Quorum.Controller && log.End == 0 && len(newestVoters(log, opts.Quorum)) != 1 {
+		stored.CatchingUp = true
+	}
 	n := &Node{
 		opts: opts, log: opts.Log, wire: kraft.Wire{ClusterID: opts.ClusterID, Listener: opts.Quorum.Listener},
 		work: make(chan func()), stopped: make(chan struct{}),
@@ -155,6 +163,7 @@ func Open(opts Options) (*Node, error) {
 		foreign: map[kraft.Endpoint]bool{},
 	}
 	n.state, n.begin = kraft.New(time.Now(), n.rand, opts.Quorum, kraft.Stored{Election: stored, Log: log})
+	n.begin.Persist = n.begin.Persist || stored.CatchingUp && stored.Epoch > 0 // A new epoch is stored in any case.
 	// The only voter leads by now. Any other node would wait for a leader that it cannot ask.
 	if n.state.Role() != kraft.Leader && n.others() == 0 {
 		return nil, &ForeignLogError{opts.Log.Dir(), opts.Quorum.Replica.ID}
@@ -346,6 +355,7 @@ func (n *Node) statusNow() Status {
 	st := Status{
 		LeaderID: leader.ID, Leader: leader.Endpoint, Epoch: n.state.Epoch(),
 		Committed: n.state.HighWatermark(), End: n.state.End(), Voters: n.state.Voters().Voters,
+		KRaftVersion: n.state.Voters().KRaftVersion, CatchingUp: n.state.Election().CatchingUp,
 	}
 	if l := n.leadership; l != nil && st.Committed > l.begin {
 		st.Leadership = l
@@ -368,6 +378,9 @@ func (n *Node) publish() {
 		watch = n.leadership.watch
 	}
 	n.mu.Unlock()
+	if next.LeaderID >= 0 && (next.LeaderID != last.LeaderID || next.Epoch != last.Epoch) && len(next.Voters) > 1 {
+		n.opts.Logger.Info("metadata quorum elected a leader", slog.Int("leader", int(next.LeaderID)), slog.Int("epoch", int(next.Epoch)))
+	}
 	if watch != nil && next.Committed != last.Committed {
 		watch()
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"syscall"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -65,7 +66,7 @@ func (n *Node) send(s kraft.Send) {
 		}
 		n.report(func() {
 			n.checkCluster(s.To, resp)
-			n.step(kraft.Answered{ID: s.ID, Response: resp}, in)
+			n.step(kraft.Answered{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
 		})
 	})
 }
@@ -162,8 +163,15 @@ func wholeBatches(records []byte) (whole []byte, summary []kraft.Batch, err erro
 }
 
 // Handle answers a request of another node: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch
-// of the metadata log, or FetchSnapshot. A fetch may wait for new records.
+// of the metadata log, or FetchSnapshot. A fetch may wait for new records. It also answers an
+// operator's AddRaftVoter and RemoveRaftVoter.
 func (n *Node) Handle(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	switch req := req.(type) {
+	case *kmsg.AddRaftVoterRequest:
+		return n.addVoter(ctx, req), nil
+	case *kmsg.RemoveRaftVoterRequest:
+		return n.removeVoter(ctx, req), nil
+	}
 	r, refusal := n.wire.DecodeRequest(req)
 	if r == nil {
 		return refusal, nil

@@ -30,6 +30,7 @@ type stateJSON struct {
 	VotedDirectoryID *string         `json:"votedDirectoryId,omitempty"` // From version 1 on.
 	AppliedOffset    *int64          `json:"appliedOffset,omitempty"`    // Version 0 only.
 	CurrentVoters    json.RawMessage `json:"currentVoters,omitempty"`    // Version 0 only.
+	CatchingUp       bool            `json:"catchingUp,omitempty"`       // Kafka does not have this field, and ignores it.
 	DataVersion      *int16          `json:"data_version"`
 }
 
@@ -37,6 +38,7 @@ type stateJSON struct {
 // then, as empty as Kafka writes them.
 func encodeState(e kraft.Election, kraftVersion int16) []byte {
 	j := stateJSON{LeaderID: e.LeaderID, LeaderEpoch: e.Epoch, VotedID: e.Voted.ID, DataVersion: new(min(kraftVersion, maxStateVersion))}
+	j.CatchingUp = e.CatchingUp
 	if kraftVersion == 0 {
 		j.ClusterID, j.AppliedOffset, j.CurrentVoters = new(""), new(int64(0)), json.RawMessage("[]")
 	} else {
@@ -71,7 +73,7 @@ func decodeState(in []byte) (kraft.Election, error) {
 	if j.LeaderEpoch < 0 {
 		return kraft.Election{}, fmt.Errorf("leaderEpoch %d is negative", j.LeaderEpoch)
 	}
-	e := kraft.Election{Epoch: j.LeaderEpoch, LeaderID: j.LeaderID, Voted: kraft.ReplicaKey{ID: j.VotedID}}
+	e := kraft.Election{Epoch: j.LeaderEpoch, LeaderID: j.LeaderID, Voted: kraft.ReplicaKey{ID: j.VotedID}, CatchingUp: j.CatchingUp}
 	if j.VotedDirectoryID != nil && *j.VotedDirectoryID != "" {
 		id, err := base64.RawURLEncoding.DecodeString(*j.VotedDirectoryID)
 		if err != nil || len(id) != len(e.Voted.DirectoryID) {

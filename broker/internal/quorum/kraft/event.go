@@ -27,6 +27,8 @@ type Answered struct {
 	// Response is nil if no usable response came: the connection broke, the time was
 	// up, or the content was damaged. A response with an error is a Response.
 	Response Response
+	// Refused says that the node refused the connection: no process listens on its port.
+	Refused bool
 }
 
 // Appended says that the owner has written batches to the end of the leader's log, in

@@ -29,7 +29,7 @@ func TestExplore(t *testing.T) {
 		"an empty cluster": {
 			(*explorer).empty,
 			bounds{elections: 2, crashes: 1, messages: 2, states: 60_000},
-			bounds{elections: 2, appends: 1, crashes: 1, messages: 3},
+			bounds{elections: 2, appends: 2, crashes: 1, messages: 3},
 		},
 		"two leaders were lost before their records were copied": {
 			(*explorer).lostLeaders,
@@ -196,7 +196,7 @@ func (x *explorer) empty() world {
 // now can still be overwritten.
 func (x *explorer) lostLeaders() world {
 	w := x.begin([nodes][]entry{0: {{epoch: 1, value: 100}}, 2: {{epoch: 2, value: 101}, {epoch: 2, value: 102}}},
-		[nodes]Election{{2, -1, noReplica}, {2, -1, ReplicaKey{2, [16]byte{15: 3}}}, {3, -1, noReplica}})
+		[nodes]Election{{2, -1, noReplica, false}, {2, -1, ReplicaKey{2, [16]byte{15: 3}}, false}, {3, -1, noReplica, false}})
 	w.leaders[1], w.leaders[2] = 1, 3
 	return w
 }
@@ -224,7 +224,7 @@ func (x *explorer) unsyncedCopy() world {
 // votersInLog is a cluster with kraft.version 1, whose first record names the voters.
 func (x *explorer) votersInLog() world {
 	log := []entry{{epoch: 1, value: 100, voters: x.voterSet(nodes)}}
-	w := x.begin([nodes][]entry{log, log, log}, [nodes]Election{{1, -1, noReplica}, {1, -1, noReplica}, {1, -1, noReplica}})
+	w := x.begin([nodes][]entry{log, log, log}, [nodes]Election{{1, -1, noReplica, false}, {1, -1, noReplica, false}, {1, -1, noReplica, false}})
 	w.leaders[1], w.committed = 1, x.logs.id(appendEntries(nil, log), log)
 	return w
 }

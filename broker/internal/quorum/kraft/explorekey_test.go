@@ -58,7 +58,7 @@ func (n *nodeState) appendState(b []byte, i int) []byte {
 	}
 	num(int64(i), int64(s.role), int64(n.written), int64(n.log), int64(n.log>>8), int64(n.log>>16))
 	for _, e := range []Election{s.election, n.disk} {
-		num(int64(e.Epoch), int64(e.LeaderID), int64(e.Voted.ID))
+		num(int64(e.Epoch), int64(e.LeaderID), int64(e.Voted.ID), int64(boolean(e.CatchingUp)))
 	}
 	num(int64(s.leaderEndpoint.Port&1), s.log.Flushed, s.syncing, s.hw)
 	for _, t := range s.timers {
@@ -70,7 +70,7 @@ func (n *nodeState) appendState(b []byte, i int) []byte {
 	}
 	ids(s.votes.granted)
 	ids(s.votes.refused)
-	num(int64(boolean(s.follower.fetched)), s.leader.epochStart, s.leader.committed)
+	num(int64(boolean(s.follower.fetched)), s.follower.catchUpTo, s.leader.epochStart, s.leader.committed)
 	for _, p := range s.leader.progress {
 		num(int64(p.Replica.ID), p.End)
 	}

@@ -72,7 +72,7 @@ func (x *explorer) step(i int, key stepKey) *outcome {
 			c.Batches = batchesOf(s.End(), trigger.entries)
 			resp = &c
 		}
-		input = Answered{requestID(trigger.to), resp}
+		input = Answered{ID: requestID(trigger.to), Response: resp}
 	}
 	s.lastID = 100 // New requests can be told from old ones.
 	eff := s.Step(epoch0, testRand(), input)

@@ -3,6 +3,7 @@ package kraft
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 )
@@ -11,6 +12,9 @@ import (
 type follower struct {
 	// fetched says that the leader has answered a fetch.
 	fetched bool
+	// catchUpTo is the first high watermark that the leader sent while Election.CatchingUp was
+	// set; 0 before.
+	catchUpTo int64
 	// snapshot is being fetched, and position is how much of it is there already; nil if
 	// none is.
 	snapshot *SnapshotID
@@ -53,9 +57,37 @@ func (st *step) fetchAnswered(r *FetchResponse) bool {
 			return false
 		}
 		st.hw = max(st.hw, min(r.HighWatermark, st.log.End))
+		if st.election.CatchingUp && st.follower.catchUpTo == 0 {
+			st.follower.catchUpTo = max(r.HighWatermark, 0)
+		}
+		st.checkCaughtUp()
 	}
 	st.leaderAnswered()
 	return true
+}
+
+// checkCaughtUp lets the node vote again once it has synced all that was committed when it found
+// its leader.
+func (st *step) checkCaughtUp() {
+	if to := st.follower.catchUpTo; to > 0 && st.log.Flushed >= to {
+		st.election.CatchingUp = false
+	}
+}
+
+// leaderRefused begins an election early, because the leader's process has ended. If the leader
+// only refuses this node, the other voters reject the pre-vote. Each voter waits for another time,
+// so that they do not split the vote.
+func (st *step) leaderRefused() {
+	rank := 1
+	for _, v := range st.Voters().Voters {
+		if v.ID < st.cfg.Replica.ID && v.ID != st.election.LeaderID {
+			rank++
+		}
+	}
+	st.follower.fetched = false
+	if at := st.now.Add(time.Duration(rank) * st.cfg.ElectionTimeout / 10); at.Before(st.timers[fetchTimer]) {
+		st.timers[fetchTimer] = at
+	}
 }
 
 // leaderAnswered lets a follower be patient with its leader for another while.

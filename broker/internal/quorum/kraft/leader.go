@@ -226,6 +226,7 @@ func (st *step) resetQuorumTimer() {
 		heard = append(heard, at)
 	}
 	if others == 0 {
+		st.timers[quorumTimer] = time.Time{} // The last other voter may have been removed.
 		return
 	}
 	slices.SortFunc(heard, func(a, b time.Time) int { return b.Compare(a) })

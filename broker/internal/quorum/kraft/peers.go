@@ -153,6 +153,9 @@ func (st *step) answered(ev Answered) {
 	}
 	id := st.peers[i].id
 	st.peers[i].request = 0
+	if ev.Refused && st.role == Follower && id == st.election.LeaderID {
+		st.leaderRefused()
+	}
 	if ev.Response != nil && st.response(id, ev.Response) {
 		return
 	}

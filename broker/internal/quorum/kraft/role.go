@@ -57,7 +57,7 @@ func (st *step) becomeProspective() {
 func (st *step) becomeCandidate() {
 	st.enter(Candidate)
 	st.setElection(st.election.Epoch+1, -1, Endpoint{})
-	st.election.Voted = st.cfg.Replica
+	st.election.Voted, st.election.CatchingUp = st.cfg.Replica, false
 	st.setTimer(electionTimer, st.electionTimeout())
 	st.votes.record(st.cfg.Replica.ID, true)
 	st.countVotes()

@@ -287,7 +287,7 @@ func (c *simCluster) send(n *simNode, s Send) {
 		if f, ok := resp.(*FetchResponse); ok && len(entries) > 0 {
 			f.Batches = batchesOf(s.Request.(*FetchRequest).Offset, entries)
 		}
-		c.step(n, Answered{s.ID, resp}, entries)
+		c.step(n, Answered{ID: s.ID, Response: resp}, entries)
 	}
 	c.after(2*time.Second, n, func() { answer(nil, nil) })
 	copies := 1

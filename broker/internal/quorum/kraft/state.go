@@ -58,7 +58,11 @@ type Stored struct {
 type Election struct {
 	Epoch    int32
 	LeaderID int32      // -1: unknown.
-	Voted    ReplicaKey // ID -1: nobody.
+	Voted    ReplicaKey // ID -1: no vote.
+	// CatchingUp says that the node may have lost records that it had acknowledged. Its vote could
+	// elect a leader without them. So it takes part only in the first election of an empty quorum,
+	// until it has copied the committed records from a leader.
+	CatchingUp bool
 }
 
 // NoElection is the Election of a node that has no file quorum-state.
@@ -160,7 +164,7 @@ func New(now time.Time, rnd *rand.Rand, cfg Config, stored Stored) (*State, Effe
 func (st *step) start() {
 	if last := st.log.lastEpoch(); last > st.election.Epoch {
 		// The file quorum-state is older than the log: it was lost, or restored.
-		st.election = Election{Epoch: last, LeaderID: -1, Voted: noReplica}
+		st.election = Election{Epoch: last, LeaderID: -1, Voted: noReplica, CatchingUp: st.election.CatchingUp}
 	}
 	switch {
 	case st.election.LeaderID == st.cfg.Replica.ID:
@@ -251,8 +255,8 @@ func (st *step) timeouts() bool {
 		st.becomeProspective() // And at once Candidate and Leader.
 		return true
 	}
-	if !st.isVoter() && (st.role == Unattached || st.role == Follower) {
-		// An observer does not stand for election. But it may become a voter at any time.
+	if !st.mayStand() && (st.role == Unattached || st.role == Follower) {
+		// The timers keep running, because the node may become able to stand at any time.
 		for _, t := range []timer{electionTimer, fetchTimer} {
 			if st.expired(t) {
 				st.setTimer(t, st.cfg.FetchTimeout)
@@ -282,7 +286,7 @@ func (st *step) timeouts() bool {
 			return true
 		}
 	case Leader:
-		if st.expired(quorumTimer) {
+		if st.expired(quorumTimer) || st.removedAsLeader() {
 			st.resign()
 			return true
 		}
@@ -333,6 +337,7 @@ func (st *step) synced() {
 	st.log.Flushed = max(st.log.Flushed, st.syncing)
 	st.syncing = -1
 	st.updateHighWatermark()
+	st.checkCaughtUp()
 }
 
 // mustSync reports whether this node's log must survive a power cut.

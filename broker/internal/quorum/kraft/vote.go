@@ -59,7 +59,7 @@ func (st *step) voteRequested(r *VoteRequest) *VoteResponse {
 	}
 	granted := st.wouldVote(r)
 	if granted && !r.PreVote && st.election.Voted.ID < 0 {
-		st.election.Voted = r.Candidate
+		st.election.Voted, st.election.CatchingUp = r.Candidate, false
 		if st.role == Prospective {
 			st.askAgain()
 		}
@@ -72,6 +72,9 @@ func (st *step) voteRequested(r *VoteRequest) *VoteResponse {
 // wouldVote says whether a candidate gets this node's vote in the current epoch.
 func (s *State) wouldVote(r *VoteRequest) bool {
 	upToDate := cmp.Or(cmp.Compare(r.LastEpoch, s.log.lastEpoch()), cmp.Compare(r.End, s.log.End)) >= 0
+	if s.election.CatchingUp && r.End > 0 {
+		return false
+	}
 	if r.PreVote {
 		// A follower that has reached its leader sees no need for an election. One that
 		// never has does not stand in the way of others.
@@ -85,6 +88,10 @@ func (s *State) wouldVote(r *VoteRequest) bool {
 	}
 	return upToDate && s.election.LeaderID < 0
 }
+
+// mayStand reports whether this node may stand for election. With an empty log it can win only
+// the votes of other empty nodes.
+func (s *State) mayStand() bool { return s.isVoter() && (!s.election.CatchingUp || s.log.End == 0) }
 
 // askAgain begins a pre-vote anew, as Kafka does after a vote for another node.
 func (st *step) askAgain() {

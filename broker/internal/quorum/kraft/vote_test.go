@@ -13,7 +13,7 @@ func TestVotes(t *testing.T) {
 		log[i].epoch = 3
 	}
 	fetched := func(s *State) {
-		s.Step(epoch0, testRand(), Answered{s.peers[0].request, &FetchResponse{
+		s.Step(epoch0, testRand(), Answered{ID: s.peers[0].request, Response: &FetchResponse{
 			ResponseHeader: ResponseHeader{LeaderID: 0, Epoch: 4, LeaderEndpoint: Endpoint{"node0", 9093}}, HighWatermark: 5,
 		}})
 	}
@@ -25,15 +25,15 @@ func TestVotes(t *testing.T) {
 		role          Role
 		preVote, vote bool // Whether a candidate gets them whose log is as long.
 	}{
-		"no vote yet":                      {Election{4, -1, noReplica}, same, Unattached, true, true},
-		"a vote for the candidate":         {Election{4, -1, testKey(1)}, same, Unattached, true, true},
-		"a vote for another node":          {Election{4, -1, testKey(0)}, same, Unattached, true, false},
-		"a leader that never answered":     {Election{4, 0, noReplica}, same, Follower, true, false},
-		"a leader that answered":           {Election{4, 0, noReplica}, fetched, Follower, false, false},
-		"no leader for a while":            {Election{4, -1, noReplica}, timeout, Prospective, true, true},
-		"a leader that was lost":           {Election{4, 0, noReplica}, timeout, Prospective, true, false},
-		"this node has led, and restarted": {Election{4, 2, testKey(2)}, same, Resigned, true, false},
-		"this node stood, and restarted":   {Election{4, -1, testKey(2)}, same, Unattached, true, false},
+		"no vote yet":                      {Election{4, -1, noReplica, false}, same, Unattached, true, true},
+		"a vote for the candidate":         {Election{4, -1, testKey(1), false}, same, Unattached, true, true},
+		"a vote for another node":          {Election{4, -1, testKey(0), false}, same, Unattached, true, false},
+		"a leader that never answered":     {Election{4, 0, noReplica, false}, same, Follower, true, false},
+		"a leader that answered":           {Election{4, 0, noReplica, false}, fetched, Follower, false, false},
+		"no leader for a while":            {Election{4, -1, noReplica, false}, timeout, Prospective, true, true},
+		"a leader that was lost":           {Election{4, 0, noReplica, false}, timeout, Prospective, true, false},
+		"this node has led, and restarted": {Election{4, 2, testKey(2), false}, same, Resigned, true, false},
+		"this node stood, and restarted":   {Election{4, -1, testKey(2), false}, same, Unattached, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, preVote := range []bool{true, false} {

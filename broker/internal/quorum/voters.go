@@ -1,0 +1,76 @@
+package quorum
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// addVoter serves AddRaftVoter (KIP-853).
+func (n *Node) addVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) kmsg.Response {
+	v := metadata.VoterNode{ID: req.VoterID, DirectoryID: req.VoterDirectoryID}
+	for _, l := range req.Listeners {
+		v.Endpoints = append(v.Endpoints, metadata.VoterEndpoint{Name: l.Name, Host: l.Host, Port: l.Port})
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(req.TimeoutMillis)*time.Millisecond)
+	defer cancel()
+	wait := req.Version == 0 || req.AckWhenCommitted // A node that adds itself does not fetch until it has the response.
+	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
+	resp.ErrorCode, resp.ErrorMessage = changeResult(n.changeVoters(ctx, req.ClusterID, wait, func() (*metadata.Voters, error) {
+		return n.state.WithVoter(time.Now(), v)
+	}))
+	return resp
+}
+
+// removeVoter serves RemoveRaftVoter (KIP-853).
+func (n *Node) removeVoter(ctx context.Context, req *kmsg.RemoveRaftVoterRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
+	resp.ErrorCode, resp.ErrorMessage = changeResult(n.changeVoters(ctx, req.ClusterID, true, func() (*metadata.Voters, error) {
+		return n.state.WithoutVoter(kraft.ReplicaKey{ID: req.VoterID, DirectoryID: req.VoterDirectoryID})
+	}))
+	return resp
+}
+
+// changeVoters appends the voters that decide returns. With wait, it waits for their commit or for
+// the end of the leadership. decide runs on the loop.
+func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, decide func() (*metadata.Voters, error)) error {
+	if clusterID != nil && *clusterID != n.opts.ClusterID {
+		return kerr.InconsistentClusterID
+	}
+	var b kraft.Batch
+	var refusal error
+	err := n.do(ctx, func() {
+		b = kraft.Batch{Base: n.state.End(), Next: n.state.End() + 1, Epoch: n.state.Epoch()}
+		if b.Voters, refusal = decide(); refusal == nil {
+			n.leadership.votersEnd = b.Next
+			refusal = n.appendOwn(controlBatch(time.Now().UnixMilli(), b.Base, b.Epoch, b.Voters), b.Voters)
+		}
+	})
+	if err := cmp.Or(err, refusal); err != nil || !wait {
+		return err
+	}
+	st, err := n.Await(ctx, func(st Status) bool { return st.Committed >= b.Next || st.Leadership == nil })
+	if err == nil && (st.Committed < b.Next || n.log.EpochAt(b.Base) != b.Epoch) {
+		return kerr.NotLeaderForPartition
+	}
+	return err
+}
+
+// changeResult returns the error code and message of a response.
+func changeResult(err error) (int16, *string) {
+	if err == nil {
+		return 0, nil
+	}
+	known, ok := errors.AsType[*kerr.Error](err)
+	if !ok {
+		known = kerr.RequestTimedOut
+	}
+	return known.Code, new(err.Error())
+}
