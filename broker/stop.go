@@ -88,7 +88,16 @@ func (r *running) shutdown(s *server.Server) {
 func (r *running) closeStore(clean bool) error {
 	switch {
 	case !r.loaded:
-		return r.store.Abandon()
+		// The partitions are as the last stop left them. If that was clean, the controller must
+		// still take the replicas for complete at the next registration (KIP-966).
+		epoch, _ := r.store.CleanShutdown()
+		if r.member != nil && epoch >= 0 {
+			epoch = max(epoch, r.member.epoch())
+		}
+		if err := r.store.Close(epoch); clean {
+			return err
+		}
+		return nil // The failure of the start says more.
 	case clean:
 		return r.replicas.Close(r.member.epoch())
 	}

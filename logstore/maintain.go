@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 // upkeep is when Maintain last did each task. Only Maintain uses it.
@@ -175,8 +176,8 @@ const closeThreads = 8
 // clean shutdown file with the broker epoch. If anything fails, it does not write that file,
 // and the next start checks the logs.
 //
-// If Load has not succeeded, Close leaves the checkpoints as they are and does not write the
-// clean shutdown file.
+// If Load has not succeeded, Close leaves the checkpoints as they are. It then writes the clean
+// shutdown file only if Open found one and Load was not called.
 func (s *Store) Close(brokerEpoch int64) error {
 	if !s.shut() {
 		return nil
@@ -188,8 +189,12 @@ func (s *Store) Close(brokerEpoch int64) error {
 		defer progress()
 		return l.close()
 	})
-	if err == nil && s.isLoaded() {
+	switch {
+	case err != nil:
+	case s.isLoaded():
 		err = s.markClean(brokerEpoch)
+	case s.clean && !s.loadBegun:
+		err = s.keepClean(brokerEpoch)
 	}
 	return errors.Join(err, s.lock.Close())
 }
@@ -197,6 +202,14 @@ func (s *Store) Close(brokerEpoch int64) error {
 // markClean writes the checkpoints, then the clean shutdown file.
 func (s *Store) markClean(brokerEpoch int64) error {
 	if err := errors.Join(s.writeHighWatermarks(), s.writePoints(), s.writeManifest()); err != nil {
+		return err
+	}
+	return checkpoint.WriteCleanShutdown(s.fs, s.dir, brokerEpoch)
+}
+
+// keepClean writes the files again that Open has removed.
+func (s *Store) keepClean(brokerEpoch int64) error {
+	if err := vfs.WriteFileAtomic(s.fs, s.path(manifestName), encodeManifest(s.manifest)); err != nil {
 		return err
 	}
 	return checkpoint.WriteCleanShutdown(s.fs, s.dir, brokerEpoch)

@@ -98,6 +98,7 @@ type Store struct {
 	sameBoot    bool  // The system was not restarted since the directory was used last.
 	brokerEpoch int64 // From the last clean stop; -1 if unknown.
 	clean       bool
+	loadBegun   bool // Load was called, and may have changed logs.
 
 	// From the checkpoints and the manifest. Nil after Load.
 	points   map[partitionKey]points

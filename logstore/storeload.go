@@ -41,6 +41,7 @@ const progressInterval = 10 * time.Second
 // scans what may not have been durable and logs its progress.
 func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32, id [16]byte) (Config, Keep)) error {
 	began := s.now()
+	s.loadBegun = true
 	found, err := s.scan()
 	if err != nil {
 		return err
