@@ -31,6 +31,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replication"
 	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -125,14 +126,15 @@ func (b *Broker) Run(ctx context.Context) error {
 		b.log.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("reason", w.Reason))
 	}
 	r := &running{Broker: b, fatal: make(chan error, 1)}
-	if !r.findCluster(ctx) {
-		return nil // The caller ended the start.
+	founding, err := r.findCluster(ctx)
+	if err != nil || ctx.Err() != nil {
+		return err
 	}
-	if err := r.open(); err != nil {
+	if err := r.open(founding); err != nil {
 		return err
 	}
 	failure := r.run(ctx)
-	err := r.close(failure)
+	err = r.close(failure)
 	if cause := context.Cause(ctx); cause != nil && (errors.Is(failure, cause) || errors.Is(failure, ctx.Err())) {
 		failure = nil // The caller ended the start.
 	}
@@ -175,12 +177,12 @@ type running struct {
 
 // open checks the ports first, so that the data directory stays untouched if one is in use,
 // and then opens the directory.
-func (r *running) open() error {
+func (r *running) open(f founding) error {
 	if err := r.tryPorts(); err != nil {
 		return err
 	}
 	r.setWaiting("opening the data directory")
-	store, meta, err := openDirectory(r.cfg, r.settings, logstore.Options{
+	store, meta, err := openDirectory(r.cfg, r.settings, f, logstore.Options{
 		Dir: r.settings.dir, FS: r.cfg.FS, Logger: r.log,
 		Metrics:               logstore.NewMetrics(r.cfg.Metrics),
 		MaxFiles:              maxOpenFiles(),
@@ -277,7 +279,12 @@ func (r *running) startController(ctx context.Context) error {
 			r.fail(err)
 		}
 	})
+	slow := time.AfterFunc(quorumPatience, r.warnNoQuorum)
 	err = r.control.await(ctx, 0)
+	slow.Stop()
+	if err == nil {
+		err = r.checkVoters(ctx)
+	}
 	if err == nil && r.settings.alone() {
 		err = r.control.restoreTopics(ctx, r.store, r.meta, newOffsetsTopic(r.settings), newTransactionsTopic(r.settings))
 	}
@@ -370,9 +377,9 @@ func (r *running) makePlanes() {
 // loadReplicas opens the logs that the metadata assigns to this broker.
 func (r *running) loadReplicas(ctx context.Context) error {
 	r.setWaiting("loading logs")
-	r.control.serve()
+	im := r.control.serve()
 	r.loaded = true
-	im := r.control.image.Load()
+	r.locateBrokers(im)
 	if err := r.replicas.Load(ctx, im, r.topicConfigs(im)); err != nil || !r.settings.alone() {
 		return err
 	}
@@ -400,6 +407,11 @@ func (r *running) join(ctx context.Context) error {
 		return err
 	}
 	r.control.waitApplied(ctx, r.control.node.Status().Committed)
+	// A remote controller's answer may arrive before its record.
+	r.control.awaitImage(ctx, func(im *controller.Image) bool {
+		b, ok := im.Broker(r.meta.NodeID)
+		return ok && !b.Fenced
+	})
 	r.loops.Go(func() { r.replicas.Run(lctx) })
 	r.loops.Go(func() { r.compact(lctx) })
 	r.loops.Go(func() { r.snapshots(lctx) })
@@ -465,7 +477,9 @@ func (r *running) applyImages() {
 	for _, im := range r.control.take() {
 		r.groups.countPartitions(im)
 		r.txns.countPartitions(im)
-		r.locateLeaders(im)
+		if d := im.Delta(); d.Full || len(d.Brokers) > 0 {
+			r.locateBrokers(im)
+		}
 		// Any other error concerns a single partition, which is offline then and logged.
 		if old, ok := errors.AsType[*replica.OldImageError](r.replicas.Apply(im, r.topicConfigs(im))); ok {
 			r.fail(old)

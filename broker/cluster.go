@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
 	"github.com/moldau-broker/moldau/logstore"
@@ -111,6 +112,8 @@ type quorumSettings struct {
 	// Servers are addresses of controllers of a dynamic quorum. Kafka's
 	// controller.quorum.bootstrap.servers. It is empty if there are Voters.
 	Servers []string
+	// ListsSelf says that this node's own address was among the Servers, and was removed.
+	ListsSelf bool
 }
 
 // parseQuorum reads the settings of the quorum, and checks them against the node's id and
@@ -163,7 +166,12 @@ func clusterID(voters []voter) string {
 	for _, v := range voters {
 		fmt.Fprintln(h, v)
 	}
-	for sum := h.Sum(nil); ; {
+	return derivedID(h.Sum(nil))
+}
+
+// derivedID turns a hash of at least 16 bytes into a cluster id that does not begin with a dash.
+func derivedID(sum []byte) string {
+	for {
 		if id := uuid([16]byte(sum)); !strings.HasPrefix(id, "-") {
 			return id
 		}
@@ -245,4 +253,13 @@ func (s *settings) newClusterID() (string, error) {
 		"a node with an empty data directory needs the id of the cluster that it joins; format the directory by " +
 			"kafka-storage format --cluster-id ID, or name the controllers in controller.quorum.voters",
 	}
+}
+
+// balanceInterval returns how often the controller moves leaderships back to the preferred
+// replicas; a negative value for never.
+func (s *settings) balanceInterval() time.Duration {
+	if !s.values.Bool("auto.leader.rebalance.enable") {
+		return -1
+	}
+	return time.Duration(s.values.Int("leader.imbalance.check.interval.seconds")) * time.Second
 }

@@ -18,8 +18,15 @@ func (r *running) serveControllers() error {
 		return nil
 	}
 	buffers := new(protocol.Pool)
+	var err error
+	r.controllers, err = r.listenAsController(&controllerHandler{env: r.env(buffers), control: r.control}, buffers)
+	return err
+}
+
+// listenAsController serves a handler on the controller listeners.
+func (r *running) listenAsController(h server.Handler, buffers *protocol.Pool) (*server.Server, error) {
 	cfg := server.Config{
-		Handler: &controllerHandler{env: r.env(buffers), control: r.control},
+		Handler: h,
 		Listen:  r.cfg.ListenFunc, Logger: r.log, Metrics: r.serverMetrics(), Buffers: buffers,
 		IdleTimeout: r.settings.values.Millis("connections.max.idle.ms"),
 	}
@@ -28,19 +35,19 @@ func (r *running) serveControllers() error {
 	}
 	srv, err := server.New(cfg)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	r.controllers = srv
 	for _, l := range r.settings.controllers {
 		if err := srv.Start(l.Name); err != nil {
-			return err
+			r.shutdown(srv)
+			return nil, err
 		}
 	}
-	return nil
+	return srv, nil
 }
 
 // errNoImage says that a request came before this node knows the cluster. The connection is
-// closed; whoever asked tries again.
+// closed; the sender tries again.
 var errNoImage = errors.New("this node has not read the metadata of the cluster yet")
 
 // controllerHandler answers the requests on controller listeners.
@@ -56,6 +63,8 @@ func (h *controllerHandler) Serve(ctx context.Context, call *api.Call) (api.Answ
 		switch kmsg.Key(call.Key) {
 		case kmsg.ApiVersions, kmsg.Vote, kmsg.BeginQuorumEpoch, kmsg.EndQuorumEpoch, kmsg.Fetch, kmsg.FetchSnapshot,
 			kmsg.BrokerRegistration, kmsg.BrokerHeartbeat, kmsg.Envelope:
+		case kmsg.DescribeCluster: // Empty nodes ask for the cluster id before they can vote.
+			return api.Identity{ClusterID: h.env.ClusterID}.Serve(ctx, call)
 		default:
 			return api.Answer{}, errNoImage
 		}

@@ -102,6 +102,8 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.Meta, cfg
 				Bootstrap:         bootstrapRecords(),
 				Supported:         supportedFeatures(),
 				Voters:            c.voters,
+				KRaftVersion:      func() int16 { return c.node.Status().KRaftVersion },
+				BalanceInterval:   s.balanceInterval(),
 			}, c.seed.Load())
 		},
 	})
@@ -145,7 +147,7 @@ func (c *controlPlane) replaceLog(lost *quorum.LostError, s *settings, store *lo
 	} else {
 		c.log.Error("metadata log lost, copying it from the other controllers", attrs...)
 	}
-	if err := formatMetadata(cfg, s, meta); err != nil {
+	if err := formatMetadata(cfg, s, meta, nil); err != nil {
 		return err
 	}
 	if err := quorum.CopyState(cfg.FS, kept, lost.Dir); err != nil {
@@ -168,6 +170,7 @@ func (c *controlPlane) voters() []int32 {
 func bootstrapRecords() []metadata.Record {
 	return []metadata.Record{
 		&metadata.FeatureLevel{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.Level42IV1)},
+		&metadata.FeatureLevel{Name: metadata.FeatureELR, FeatureLevel: 1},
 		&metadata.FeatureLevel{Name: metadata.FeatureGroup, FeatureLevel: 1},
 		&metadata.FeatureLevel{Name: metadata.FeatureTransaction, FeatureLevel: 2},
 	}
@@ -179,6 +182,7 @@ func supportedFeatures() map[string]controller.FeatureRange {
 	return map[string]controller.FeatureRange{
 		metadata.FeatureMetadataVersion: all[metadata.FeatureMetadataVersion],
 		metadata.FeatureKRaftVersion:    all[metadata.FeatureKRaftVersion],
+		metadata.FeatureELR:             all[metadata.FeatureELR],
 		metadata.FeatureGroup:           all[metadata.FeatureGroup],
 		metadata.FeatureTransaction:     all[metadata.FeatureTransaction],
 	}
@@ -234,12 +238,15 @@ func (c *controlPlane) follow(ctx context.Context) error {
 func (c *controlPlane) publish(im *controller.Image) {
 	// A request that finds the topic missing in the image must find its deletion too.
 	c.deletions.add(im.Delta().Deleted, time.Now())
-	c.image.Store(im)
 	c.mu.Lock()
-	c.mu.queue = append(c.mu.queue, im)
+	c.image.Store(im)
 	if !c.mu.serves {
-		c.setAppliedLocked(im.Offset) // There are no partitions yet to apply it to.
+		// There are no partitions yet. They must never see an image that is older than the one
+		// they are loaded with: it would give them old roles, and delete logs of newer topics.
+		c.mu.queue = nil
+		c.setAppliedLocked(im.Offset)
 	}
+	c.mu.queue = append(c.mu.queue, im)
 	c.mu.Unlock()
 	select {
 	case c.published <- struct{}{}:
@@ -396,11 +403,13 @@ func (c *controlPlane) progress() (applied int64, moved <-chan struct{}) {
 	return c.mu.applied, c.mu.moved
 }
 
-// serve says that images count as applied only after setApplied from now on.
-func (c *controlPlane) serve() {
+// serve says that images count as applied only after setApplied from now on. It returns the
+// first image that take will return. There must be one.
+func (c *controlPlane) serve() *controller.Image {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.serves = true
+	return c.mu.queue[0]
 }
 
 // setApplied records that this broker has applied the image of an offset.

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
@@ -53,7 +54,7 @@ func (e *MetaPropertiesError) Error() string {
 
 // openDirectory opens the data directory. It formats an empty one: as a cluster of one node,
 // or for the cluster that the settings name.
-func openDirectory(cfg Config, s *settings, opts logstore.Options) (*logstore.Store, logstore.Meta, error) {
+func openDirectory(cfg Config, s *settings, f founding, opts logstore.Options) (*logstore.Store, logstore.Meta, error) {
 	if err := checkDirectory(cfg.FS, s.dir); err != nil {
 		return nil, logstore.Meta{}, err
 	}
@@ -68,10 +69,15 @@ func openDirectory(cfg Config, s *settings, opts logstore.Options) (*logstore.St
 		return nil, logstore.Meta{}, err
 	}
 	meta, formatted := store.Meta()
-	if !formatted {
-		if meta, err = format(cfg, s, store); err != nil {
-			return nil, logstore.Meta{}, errors.Join(err, store.Abandon())
-		}
+	switch {
+	case !formatted:
+		meta, err = format(cfg, s, f, store)
+	case meta.DirectoryID == [16]byte{}: // Kafka before 3.7 wrote none, and a controller demands one.
+		meta.DirectoryID = newID()
+		err = store.Format(meta)
+	}
+	if err != nil {
+		return nil, logstore.Meta{}, errors.Join(err, store.Abandon())
 	}
 	return store, meta, nil
 }
@@ -95,25 +101,28 @@ func (s *settings) owns(cfg Config, meta logstore.Meta) error {
 }
 
 // format initializes the directory for a new node. If the settings name no other node, this one
-// is the only voter of a new cluster; if not, it has no voters of its own. The file
+// is the only voter of a new cluster; if not, the voters are those of f. The file
 // meta.properties comes last, so that a crash leaves a directory that is not formatted.
-func format(cfg Config, s *settings, store *logstore.Store) (logstore.Meta, error) {
-	meta := logstore.Meta{ClusterID: cfg.ClusterID, NodeID: s.nodeID, DirectoryID: newID()}
+func format(cfg Config, s *settings, f founding, store *logstore.Store) (logstore.Meta, error) {
+	meta := logstore.Meta{ClusterID: cfg.ClusterID, NodeID: s.nodeID, DirectoryID: cmp.Or(f.directory, newID())}
 	if meta.ClusterID == "" {
 		var err error
 		if meta.ClusterID, err = s.newClusterID(); err != nil {
 			return meta, err
 		}
 	}
-	if err := formatMetadata(cfg, s, meta); err != nil {
+	if err := formatMetadata(cfg, s, meta, f.voters); err != nil {
 		return meta, err
 	}
-	return meta, store.Format(meta)
+	if err := store.Format(meta); err != nil || f.directory == [16]byte{} {
+		return meta, err
+	}
+	return meta, cfg.FS.Remove(filepath.Join(s.dir, reservedIDFile))
 }
 
 // formatMetadata writes the snapshot with which the metadata log of a new node begins.
-func formatMetadata(cfg Config, s *settings, meta logstore.Meta) error {
-	var voters *metadata.Voters
+// voters is nil if the settings or the leader name them.
+func formatMetadata(cfg Config, s *settings, meta logstore.Meta, voters *metadata.Voters) error {
 	if s.alone() {
 		voters = &metadata.Voters{Voters: []metadata.VoterNode{{ID: meta.NodeID, DirectoryID: meta.DirectoryID, MaxKRaftVersion: 1}}}
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // env returns what the request handlers need from this broker.
@@ -73,6 +74,7 @@ func (r *running) features() api.Features {
 	f := api.Features{Epoch: -1, Supported: map[string]api.Levels{}}
 	if im := r.control.image.Load(); im != nil { // Controllers ask each other before the first.
 		f.Epoch, f.Finalized = im.Offset-1, im.Features()
+		f.Finalized[metadata.FeatureKRaftVersion] = r.control.node.Status().KRaftVersion
 	}
 	for name, levels := range supportedFeatures() {
 		f.Supported[name] = api.Levels{Min: levels.Min, Max: levels.Max}
@@ -96,7 +98,7 @@ func (r *running) writeMarkers(ctx context.Context, broker int32, req *kmsg.Writ
 // peers are the options of all connections to other nodes.
 func (r *running) peers() peer.Options {
 	return peer.Options{
-		Dial: r.cfg.DialFunc, ClientID: strconv.Itoa(int(r.meta.NodeID)), Logger: r.log,
+		Dial: r.cfg.DialFunc, ClientID: strconv.Itoa(int(r.settings.nodeID)), Logger: r.log,
 		RequestTimeout: r.settings.values.Millis("replica.socket.timeout.ms"),
 	}
 }

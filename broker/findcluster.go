@@ -1,61 +1,162 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"net"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/formation"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // askTimeout limits the question for the cluster id to one controller.
 const askTimeout = 500 * time.Millisecond
 
-// findCluster asks the controllers for the id of their cluster, if this node has an empty data
-// directory and nobody gave the id. So a node joins an existing cluster without a format step,
-// also one of Apache Kafka.
+// founding is what a controller needs to format its directory as one of the first voters of a
+// cluster with controller.quorum.bootstrap.servers. It is zero for all other nodes.
+type founding struct {
+	directory [16]byte
+	voters    *metadata.Voters // nil if another controller has formatted its directory first.
+}
+
+// findCluster finds the cluster of a node with an empty data directory, so that it needs no format
+// step. The cluster may be one of Apache Kafka. findCluster returns no error if ctx ends.
 //
-// A broker waits until a controller answers. A controller asks once: if there is no answer, it
-// starts together with the others, and they all derive the same id from their voters.
-//
-// It returns false if ctx ends first.
-func (r *running) findCluster(ctx context.Context) bool {
+// A broker waits until a controller tells the cluster id. A controller with static voters asks
+// once: without an answer it derives the id from the voters, as the others do. A controller with
+// bootstrap servers follows package formation.
+func (r *running) findCluster(ctx context.Context) (founding, error) {
 	s := r.settings
-	if r.cfg.ClusterID != "" || s.alone() {
-		return true
+	dynamic := s.roles.Controller && len(s.quorum.Servers) > 0
+	if s.alone() || r.cfg.ClusterID != "" && !dynamic {
+		return founding{}, nil
 	}
 	if _, err := r.cfg.FS.Stat(filepath.Join(s.dir, "meta.properties")); !errors.Is(err, fs.ErrNotExist) {
-		return true // Opening the directory reports any other error.
+		return founding{}, nil // Opening the directory reports any other error.
+	}
+	if err := checkDirectory(r.cfg.FS, s.dir); err != nil {
+		return founding{}, err
 	}
 	r.setWaiting("a controller that knows its cluster")
-	addresses := s.otherControllers()
-	for logged := false; ; logged = true {
-		for _, at := range addresses {
-			if id := r.askClusterID(ctx, at); id != "" {
-				r.log.Info("joining a cluster", slog.String("cluster_id", id), slog.String("controller", at.Address()))
-				r.cfg.ClusterID = id
-				return true
-			}
-		}
-		if s.roles.Controller {
-			return ctx.Err() == nil
-		}
-		if !logged {
-			r.log.Warn("no controller answers, this is tried until one does", slog.Any("controllers", addresses))
-		}
-		select {
-		case <-time.After(askTimeout / 2):
-		case <-ctx.Done():
-			return false
+	if dynamic {
+		return r.formCluster(ctx)
+	}
+	_, err := r.planCluster(ctx, nil, !s.roles.Controller)
+	return founding{}, err
+}
+
+// formCluster tells the other empty controllers who this node is, until there is a plan.
+func (r *running) formCluster(ctx context.Context) (f founding, err error) {
+	s := r.settings
+	if f.directory, err = reserveDirectoryID(r.cfg.FS, s.dir); err != nil {
+		return f, fmt.Errorf("data directory %s cannot be written: %w", s.dir, err)
+	}
+	self := formation.Node{ID: s.nodeID, Directory: f.directory}
+	for _, at := range s.kraftConfig(logstore.Meta{NodeID: s.nodeID}).Endpoints {
+		if at.Name == s.controllerListener() {
+			self.Host, self.Port = at.Host, at.Port
 		}
 	}
+	srv, err := r.listenAsController(api.Identity{Node: self}, new(protocol.Pool))
+	if err != nil {
+		return f, err
+	}
+	defer r.shutdown(srv)
+	plan, err := r.planCluster(ctx, &self, true)
+	if plan.Found == nil {
+		return f, err
+	}
+	f.voters = &metadata.Voters{}
+	for _, v := range plan.Found {
+		f.voters.Voters = append(f.voters.Voters, metadata.VoterNode{
+			ID: v.ID, DirectoryID: v.Directory, MaxKRaftVersion: 1,
+			Endpoints: []metadata.VoterEndpoint{{Name: s.controllerListener(), Host: v.Host, Port: v.Port}},
+		})
+	}
+	sum := formation.ClusterID(plan.Found)
+	r.cfg.ClusterID = cmp.Or(r.cfg.ClusterID, derivedID(sum[:]))
+	return f, nil
+}
+
+// reserveDirectoryID returns the id that an empty directory will be formatted with. The id survives
+// a restart, because other nodes may have made it a voter's meanwhile.
+func reserveDirectoryID(fsys vfs.FS, dir string) ([16]byte, error) {
+	path := filepath.Join(dir, reservedIDFile)
+	if stored, err := vfs.ReadFile(fsys, path); err == nil && len(stored) == 16 {
+		return [16]byte(stored), nil
+	}
+	if err := fsys.MkdirAll(dir, 0o755); err != nil {
+		return [16]byte{}, err
+	}
+	id := newID()
+	return id, errors.Join(fsys.SyncDir(filepath.Dir(dir)), vfs.WriteFileAtomic(fsys, path, id[:]))
+}
+
+// reservedIDFile holds the directory id until meta.properties does.
+const reservedIDFile = ".moldau_directory_id"
+
+// planCluster asks the controllers, once or until there is a plan. If the plan is to join a
+// cluster, it sets the cluster id. self is nil for a node that cannot found a cluster.
+func (r *running) planCluster(ctx context.Context, self *formation.Node, repeat bool) (formation.Plan, error) {
+	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: askTimeout / 2}
+	warn := time.After(quorumPatience)
+	for {
+		servers, answers := r.askControllers(ctx)
+		if self != nil && r.settings.quorum.ListsSelf {
+			servers, answers["this node"] = append(servers, "this node"), formation.Answer{Node: *self}
+		}
+		plan, err := formation.Decide(self, servers, answers)
+		if plan.Join != "" && r.cfg.ClusterID == "" {
+			r.log.Info("joining a cluster", slog.String("cluster_id", plan.Join))
+			r.cfg.ClusterID = plan.Join
+		}
+		if err != nil || len(plan.Wait) == 0 || !repeat {
+			return plan, err
+		}
+		select {
+		case <-warn:
+			r.log.Warn("this node has an empty data directory and waits for controllers: start them, or correct their addresses",
+				slog.Any("controllers", plan.Wait))
+		case <-time.After(backoff.Next()):
+		case <-ctx.Done():
+			return formation.Plan{}, nil
+		}
+	}
+}
+
+// askControllers asks all other controllers at once. It returns their addresses, and the answers
+// by address.
+func (r *running) askControllers(ctx context.Context) (servers []string, answers map[string]formation.Answer) {
+	answers = make(map[string]formation.Answer)
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for _, at := range r.settings.otherControllers() {
+		servers = append(servers, at.Address())
+		asking.Go(func() {
+			if id, ok := r.askIdentity(ctx, at); ok {
+				mu.Lock()
+				defer mu.Unlock()
+				answers[at.Address()] = formation.Answer(id)
+			}
+		})
+	}
+	asking.Wait()
+	return servers, answers
 }
 
 // otherControllers returns the addresses of the controllers that the settings name, without
@@ -75,19 +176,18 @@ func (s *settings) otherControllers() (out []peer.Endpoint) {
 	return out
 }
 
-// askClusterID returns the cluster id of a controller, or "" if it does not answer or does not
-// know it yet.
-func (r *running) askClusterID(ctx context.Context, at peer.Endpoint) string {
+// askIdentity asks one controller; false if it does not answer.
+func (r *running) askIdentity(ctx context.Context, at peer.Endpoint) (api.Identity, bool) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	c := peer.NewClient(peer.Options{Dial: r.cfg.DialFunc, ClientID: strconv.Itoa(int(r.settings.nodeID)), Logger: r.log}, at)
+	c := peer.NewClient(r.peers(), at)
 	defer c.Close()
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.Version, req.EndpointType = 1, 2 // Of the controllers (KIP-919).
 	resp, err := c.Do(ctx, req)
 	if err != nil {
 		r.log.Debug("a controller did not tell its cluster", slog.String("controller", at.Address()), slog.Any("err", err))
-		return ""
+		return api.Identity{}, false
 	}
-	return resp.(*kmsg.DescribeClusterResponse).ClusterID
+	return api.ReadIdentity(resp.(*kmsg.DescribeClusterResponse))
 }

@@ -46,7 +46,7 @@ func Format(cfg Config) ([]FeatureLevel, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = format(cfg, s, store)
+	_, err = format(cfg, s, founding{}, store)
 	if err := errors.Join(err, store.Abandon()); err != nil {
 		return nil, err
 	}

@@ -99,7 +99,7 @@ func serveInMemory(t *testing.T, log *logLines) (r *running, stop func()) {
 		t.Fatal(err)
 	}
 	r = &running{Broker: b, fatal: make(chan error, 1)}
-	if err := r.open(); err != nil {
+	if err := r.open(founding{}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())

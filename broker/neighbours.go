@@ -105,11 +105,8 @@ func (r *running) replicate() {
 		})
 }
 
-// locateLeaders tells the fetchers where the brokers of an image are.
-func (r *running) locateLeaders(im *controller.Image) {
-	if d := im.Delta(); d != nil && !d.Full && len(d.Brokers) == 0 {
-		return
-	}
+// locateBrokers tells the fetchers where the brokers of an image are.
+func (r *running) locateBrokers(im *controller.Image) {
 	at := map[int32]peer.Endpoint{}
 	for b := range im.Brokers() {
 		if e, ok := endpointOf(im, b.ID, r.settings.interBrokerListener()); ok && b.ID != r.meta.NodeID {

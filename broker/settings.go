@@ -207,6 +207,7 @@ func (s *settings) sockets() (err error) {
 	if s.listeners, s.controllers, err = parseListeners(s.values); err != nil {
 		return err
 	}
+	s.quorum.ListsSelf = slices.ContainsFunc(s.quorum.Servers, s.isThisNode)
 	s.quorum.Servers = slices.DeleteFunc(s.quorum.Servers, s.isThisNode)
 	switch {
 	case !s.roles.Broker:

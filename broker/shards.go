@@ -181,12 +181,20 @@ func createTopic(ctx context.Context, control *controlPlane, t kmsg.CreateTopics
 
 // awaitTopic waits until this broker serves a topic, at most appliedWait.
 func (c *controlPlane) awaitTopic(ctx context.Context, topic string) {
+	c.awaitImage(ctx, func(im *controller.Image) bool {
+		_, ok := im.Topic(topic)
+		return ok
+	})
+}
+
+// awaitImage waits until this broker has applied a wanted image, at most appliedWait.
+func (c *controlPlane) awaitImage(ctx context.Context, wanted func(*controller.Image) bool) {
 	ctx, cancel := context.WithTimeout(ctx, appliedWait)
 	defer cancel()
 	for {
 		applied, moved := c.progress()
 		im := c.image.Load()
-		if _, ok := im.Topic(topic); ok && applied >= im.Offset {
+		if wanted(im) && applied >= im.Offset {
 			return
 		}
 		select {

@@ -29,7 +29,7 @@ func TestFailureWhileStopping(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := &running{Broker: b, fatal: make(chan error, 1)}
-		if err := r.open(); err != nil {
+		if err := r.open(founding{}); err != nil {
 			t.Fatal(err)
 		}
 		ctx, stop := context.WithCancel(t.Context())

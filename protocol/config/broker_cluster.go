@@ -20,8 +20,8 @@ func clusterTable() []*Def {
 			Doc: "Whether asking for the metadata of a missing topic creates it.",
 		},
 		{
-			Name: "auto.leader.rebalance.enable", Type: Boolean, Default: "true",
-			Doc: "Setting of leader balancing; there is one broker yet.",
+			Name: "auto.leader.rebalance.enable", Type: Boolean, Default: "true", Class: Works,
+			Doc: "Whether the controller moves leaderships back to the preferred replicas.",
 		},
 		{
 			Name: "broker.heartbeat.interval.ms", Type: Int, Default: "2000", Class: Works,
@@ -120,8 +120,8 @@ func clusterTable() []*Def {
 			Doc: "The listener that brokers use between themselves.",
 		},
 		{
-			Name: "leader.imbalance.check.interval.seconds", Type: Long, Default: "300",
-			Doc: "Setting of leader balancing; there is one broker yet.",
+			Name: "leader.imbalance.check.interval.seconds", Type: Long, Default: "300", Class: Works,
+			Doc: "How often the controller moves leaderships back to the preferred replicas.",
 		},
 		{
 			Name: "metadata.log.dir", Type: String, NoDefault: true,
@@ -196,8 +196,8 @@ func clusterTable() []*Def {
 			Doc: "How often high watermarks are written.",
 		},
 		{
-			Name: "replica.lag.time.max.ms", Type: Long, Default: "30000",
-			Doc: "Setting of followers' fetching; there is one replica yet.",
+			Name: "replica.lag.time.max.ms", Type: Long, Default: "30000", Class: Works,
+			Doc: "How long a follower may be behind before it leaves the in-sync replicas.",
 		},
 		{
 			Name: "replica.selector.class", Type: String, NoDefault: true, Class: Ignored,

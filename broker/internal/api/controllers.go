@@ -76,6 +76,27 @@ func quorum[Q kmsg.Request, R kmsg.Response](ctx context.Context, env *Env, call
 		var none R
 		return none, kerr.ClusterAuthorizationFailed // Kafka closes the connection, too.
 	}
+	return askQuorum[R](ctx, env, req)
+}
+
+// addRaftVoter serves AddRaftVoter (80), versions 0 and 1: an observer becomes a voter (KIP-853).
+// Version 1 may ask for the response before the commit (KIP-1186).
+func addRaftVoter(ctx context.Context, env *Env, call *Call, req *kmsg.AddRaftVoterRequest) (*kmsg.AddRaftVoterResponse, error) {
+	if !env.mayCluster(call.Conn, kmsg.ACLOperationAlter) {
+		return &kmsg.AddRaftVoterResponse{ErrorCode: kerr.ClusterAuthorizationFailed.Code}, nil
+	}
+	return askQuorum[*kmsg.AddRaftVoterResponse](ctx, env, req)
+}
+
+// removeRaftVoter serves RemoveRaftVoter (81), version 0: a voter becomes an observer (KIP-853).
+func removeRaftVoter(ctx context.Context, env *Env, call *Call, req *kmsg.RemoveRaftVoterRequest) (*kmsg.RemoveRaftVoterResponse, error) {
+	if !env.mayCluster(call.Conn, kmsg.ACLOperationAlter) {
+		return &kmsg.RemoveRaftVoterResponse{ErrorCode: kerr.ClusterAuthorizationFailed.Code}, nil
+	}
+	return askQuorum[*kmsg.RemoveRaftVoterResponse](ctx, env, req)
+}
+
+func askQuorum[R kmsg.Response](ctx context.Context, env *Env, req kmsg.Request) (R, error) {
 	resp, err := env.MetadataLog(ctx, req)
 	if err != nil {
 		var none R

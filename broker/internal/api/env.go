@@ -60,7 +60,7 @@ type Env struct {
 	// Forward sends a client's request to the active controller in another process.
 	Forward func(ctx context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error)
 	// MetadataLog serves the requests of other nodes about the metadata log: Fetch,
-	// FetchSnapshot, Vote, BeginQuorumEpoch and EndQuorumEpoch.
+	// FetchSnapshot, Vote, BeginQuorumEpoch and EndQuorumEpoch. It also changes the voters.
 	MetadataLog func(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
 	// AutoCreate creates a topic with the default settings, for a Metadata request. Nil
 	// if auto.create.topics.enable is false.

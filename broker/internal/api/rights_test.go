@@ -226,6 +226,8 @@ var rightsOfCluster = []rightsRow{
 		return req
 	}, `{}`, `{CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}`),
 	ofCluster("UnregisterBroker", "ALTER", func() kmsg.Request { return kmsg.NewPtrUnregisterBrokerRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
+	ofCluster("AddRaftVoter", "ALTER", func() kmsg.Request { return kmsg.NewPtrAddRaftVoterRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
+	ofCluster("RemoveRaftVoter", "ALTER", func() kmsg.Request { return kmsg.NewPtrRemoveRaftVoterRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
 	ofCluster("DescribeAcls", "DESCRIBE", func() kmsg.Request {
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.Version = 3
@@ -398,6 +400,7 @@ func rightsNode(t *testing.T) *Env {
 	n.Groups, n.Transactions, n.Control = obligingGroups{}, obligingTxns{}, obligingControl
 	n.ProducerID = func(context.Context) (int64, error) { return 1000, nil }
 	n.Quorum = func(context.Context) (Quorum, error) { return Quorum{LeaderID: 1, Epoch: 3, HighWatermark: 9}, nil }
+	n.MetadataLog = func(_ context.Context, req kmsg.Request) (kmsg.Response, error) { return req.ResponseKind(), nil }
 	n.Layers = func(*controller.Image) config.Layers { return config.Layers{} }
 	n.Features = func() Features { return Features{Finalized: map[string]int16{groupFeature: 1}} }
 	n.AutoCreate = func(_ context.Context, topic string) error {

@@ -30,6 +30,8 @@ var routes = table(map[kmsg.Key]route{
 	kmsg.DescribeQuorum:          on(0, 2, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeQuorum).byController(),
 	kmsg.UpdateFeatures:          on(0, 2, need{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, updateFeatures).byController(),
 	kmsg.UnregisterBroker:        on(0, 0, need{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, unregisterBroker).byController(),
+	kmsg.AddRaftVoter:            on(0, 1, need{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, addRaftVoter).byController(),
+	kmsg.RemoveRaftVoter:         on(0, 0, need{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, removeRaftVoter).byController(),
 	kmsg.DescribeACLs:            on(0, 3, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeACLs).everywhere(),
 
 	kmsg.CreateTopics:     on(0, 7, need{kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic}, createTopics).byController(),

@@ -1,0 +1,94 @@
+package broker
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+)
+
+// quorumPatience is how long a node waits for its controllers before it logs a warning.
+const quorumPatience = 5 * time.Second
+
+// warnNoQuorum says why the start does not go on.
+func (r *running) warnNoQuorum() {
+	st, others := r.control.node.Status(), slog.Any("controllers", r.settings.otherControllers())
+	switch {
+	case r.settings.alone(): // It only reads a long log.
+	case st.CatchingUp && st.Epoch > 0:
+		r.log.Warn("this controller started without a metadata log and cannot vote until it has copied one: start the other controllers. "+
+			"If a majority is lost for good, stop this node and copy the directory of the metadata log from the most recent controller",
+			others, slog.String("metadata_log", r.control.metadataLog.Dir()))
+	default:
+		r.log.Warn("no leader of the metadata quorum was reached yet: a majority of the controllers must run and reach each other", others)
+	}
+}
+
+// checkVoters compares the voters that this controller assumes with the quorum's. There must be an
+// image.
+func (r *running) checkVoters(ctx context.Context) error {
+	st := r.control.node.Status()
+	if !r.settings.roles.Controller {
+		return nil
+	}
+	if st.KRaftVersion == 0 {
+		return r.checkStaticVoters(ctx)
+	}
+	for _, v := range st.Voters {
+		if v.ID == r.meta.NodeID && v.DirectoryID != r.meta.DirectoryID {
+			r.log.Error("this controller has a new disk and does not vote: run kafka-metadata-quorum remove-controller "+
+				"with the old directory id, then add-controller",
+				slog.Int("node_id", int(v.ID)), slog.String("old_directory_id", base64.RawURLEncoding.EncodeToString(v.DirectoryID[:])))
+		}
+	}
+	return nil
+}
+
+// checkStaticVoters returns an error if the leader has other voters in its settings. Two lists can
+// have two majorities, which would elect two leaders.
+func (r *running) checkStaticVoters(ctx context.Context) error {
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
+	for !r.control.active() {
+		try, cancel := context.WithTimeout(ctx, r.settings.values.Millis("controller.quorum.request.timeout.ms"))
+		resp, err := r.control.remote.Try(try, req)
+		cancel()
+		if err == nil {
+			if leader, theirs := describedVoters(resp.(*kmsg.DescribeQuorumResponse)); slices.Equal(theirs, r.control.voters()) {
+				return nil
+			} else if theirs != nil {
+				return &SettingError{
+					"controller.quorum.voters", r.settings.values("controller.quorum.voters"),
+					fmt.Sprintf("the active controller %d has the voters %v; give all controllers the same list", leader, theirs),
+				}
+			}
+		}
+		select {
+		case <-time.After(backoff.Next()):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// describedVoters returns the leader and the sorted ids of the voters; nil if the response is an
+// error.
+func describedVoters(resp *kmsg.DescribeQuorumResponse) (leader int32, ids []int32) {
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+		return -1, nil
+	}
+	p := resp.Topics[0].Partitions[0]
+	for _, v := range p.CurrentVoters {
+		ids = append(ids, v.ReplicaID)
+	}
+	slices.Sort(ids)
+	return p.LeaderID, ids
+}

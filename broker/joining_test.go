@@ -1,0 +1,274 @@
+package broker
+
+import (
+	"bytes"
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// launchThree starts nodes 1 to 3 and waits until they serve.
+func (n *nodes) launchThree(roles string) {
+	n.t.Helper()
+	for id := 1; id <= 3; id++ {
+		n.launch(id, roles)
+	}
+	n.await(1, 2, 3)
+}
+
+// useBootstrapServers makes the next nodes find each other as with Kafka's own server.properties.
+func (n *nodes) useBootstrapServers() {
+	n.extra["controller.quorum.voters"] = ""
+	n.extra["controller.quorum.bootstrap.servers"] = "node-1:9093,node-2:9093,node-3:9093"
+}
+
+// refused waits until a node ends, and checks that its error is one line with all the parts.
+func (n *nodes) refused(id int, parts ...string) {
+	n.t.Helper()
+	m := n.all[id]
+	select {
+	case err := <-m.done:
+		delete(n.all, id)
+		for _, part := range parts {
+			if err == nil || strings.Contains(err.Error(), "\n") || !strings.Contains(err.Error(), part) {
+				n.t.Errorf("node %d ended with %v, want one line with %q", id, err, part)
+			}
+		}
+	case <-time.After(5 * time.Minute):
+		n.t.Errorf("node %d runs\n%s", id, m.log)
+	}
+}
+
+// describe asks a node for the quorum.
+func (n *nodes) describe(of int) kmsg.DescribeQuorumResponseTopicPartition {
+	n.t.Helper()
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	resp, err := req.RequestWith(n.t.Context(), n.client(of))
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return resp.Topics[0].Partitions[0]
+}
+
+func TestBootstrapServersFormACluster(t *testing.T) {
+	for name, pause := range map[string]time.Duration{"together": 0, "one after the other": 7 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newNodes(t)
+				n.useBootstrapServers()
+				n.launch(7, "broker")
+				for _, id := range []int{3, 1, 2} {
+					time.Sleep(pause)
+					n.launch(id, "broker,controller")
+				}
+				began := time.Now()
+				n.await(1, 2, 3, 7)
+				if took := time.Since(began); pause == 0 && took >= time.Second {
+					t.Errorf("they served after %v", took)
+				}
+				n.end(n.leader(7))
+				if _, err := n.admin(7).CreateTopic(t.Context(), 1, 3, nil, "t"); err != nil {
+					t.Errorf("after the leader has stopped: %v", err)
+				}
+			})
+		})
+	}
+}
+
+// A controller with a new disk is an observer until the operator replaces the old voter.
+func TestReplaceVoter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.useBootstrapServers()
+		n.launchThree("broker,controller")
+		remove := func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState, want error) {
+			t.Helper()
+			req := &kmsg.RemoveRaftVoterRequest{VoterID: v.ReplicaID, VoterDirectoryID: v.ReplicaDirectoryID}
+			if resp, err := req.RequestWith(t.Context(), n.client(1).SeedBrokers()[0]); err != nil || !errors.Is(kerr.ErrorForCode(resp.ErrorCode), want) {
+				t.Fatalf("removing %d: %+v, %v, want %v", v.ReplicaID, resp, err, want)
+			}
+		}
+		add := func(directory [16]byte, want error) {
+			t.Helper()
+			req := &kmsg.AddRaftVoterRequest{
+				TimeoutMillis: 10_000, AckWhenCommitted: true, VoterID: 3, VoterDirectoryID: directory,
+				Listeners: []kmsg.AddRaftVoterRequestListener{{Name: "CONTROLLER", Host: "node-3", Port: 9093}},
+			}
+			if resp, err := req.RequestWith(t.Context(), n.client(1).SeedBrokers()[0]); err != nil || !errors.Is(kerr.ErrorForCode(resp.ErrorCode), want) {
+				t.Fatalf("adding: %+v, %v, want %v", resp, err, want)
+			}
+		}
+		n.end(3)
+		n.disks[3] = nil
+		m := n.launch(3, "broker,controller")
+		n.await(3)
+		if !strings.Contains(m.log.String(), "remove-controller") {
+			t.Errorf("the log does not say what to do:\n%s", m.log)
+		}
+		time.Sleep(5 * time.Second)
+		q := n.describe(1)
+		old, fresh := q.CurrentVoters[2], q.Observers[0]
+		add(fresh.ReplicaDirectoryID, kerr.DuplicateVoter)
+		remove(fresh, kerr.VoterNotFound)
+		remove(old, nil)
+		add(old.ReplicaDirectoryID, kerr.RequestTimedOut)
+		add(fresh.ReplicaDirectoryID, nil)
+
+		// Without the leader, the new voter is part of every majority.
+		remove(q.CurrentVoters[q.LeaderID-1], nil)
+		time.Sleep(10 * time.Second)
+		if now := n.describe(1); now.LeaderID == q.LeaderID || len(now.CurrentVoters) != 2 {
+			t.Errorf("after leader %d was removed: %+v", q.LeaderID, now)
+		}
+		if _, err := n.admin(int(q.LeaderID)).CreateTopic(t.Context(), 1, 3, nil, "t"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// Only nodes 1 and 2 have a committed topic. If node 2 loses its disk, it must not elect node 3.
+func TestWipedControllerDoesNotVote(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.launchThree("broker,controller")
+		n.end(3)
+		if _, err := n.admin(1).CreateTopic(t.Context(), 1, 1, nil, "committed"); err != nil {
+			t.Fatal(err)
+		}
+		n.end(1)
+		n.end(2)
+		n.disks[2] = nil
+		wiped := n.launch(2, "broker,controller")
+		n.launch(3, "broker,controller")
+		time.Sleep(30 * time.Second)
+		if wiped.Waiting() == "" || !strings.Contains(wiped.log.String(), "cannot vote") {
+			t.Fatalf("the wiped node serves, or does not say why it waits:\n%s", wiped.log)
+		}
+		n.launch(1, "broker,controller")
+		n.await(1, 2, 3)
+		n.end(1) // Node 2 has caught up, and votes again.
+		if _, err := n.admin(2).CreateTopic(t.Context(), 1, 1, nil, "committed"); !errors.Is(err, kerr.TopicAlreadyExists) {
+			t.Errorf("creating the topic again: %v", err)
+		}
+	})
+}
+
+func TestVoterListsDiffer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.launchThree("controller")
+		n.end(3)
+		n.extra["controller.quorum.voters"] = "1@node-1:9093,2@node-2:9093,3@node-3:9093,4@node-4:9093"
+		time.Sleep(5 * time.Second)
+		n.launch(3, "controller")
+		n.refused(3, "controller.quorum.voters", "[1 2 3]", "the same list")
+	})
+}
+
+func TestDuplicateBroker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.launchThree("controller")
+		n.launch(7, "broker")
+		n.await(7)
+		n.extra["node.id"] = "7"
+		n.launch(8, "broker")
+		n.refused(8, "another running broker has node.id 7")
+		if m, err := n.admin(7).BrokerMetadata(t.Context()); err != nil || len(m.Brokers) != 1 || m.Brokers[0].Host != "node-7" {
+			t.Errorf("brokers %+v, %v", m.Brokers, err)
+		}
+	})
+}
+
+// A start that ends before the logs are loaded leaves the mark of the last clean stop. Without it
+// the controller would take the broker's replicas for incomplete.
+func TestInterruptedStartKeepsCleanShutdown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.launchThree("broker,controller")
+		for id := 1; id <= 3; id++ {
+			n.end(id)
+		}
+		before, err := vfs.ReadFile(n.disks[1], "/data/.kafka_cleanshutdown")
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.launch(1, "broker,controller")
+		time.Sleep(10 * time.Second)
+		n.end(1)
+		if after, err := vfs.ReadFile(n.disks[1], "/data/.kafka_cleanshutdown"); err != nil || !bytes.Equal(before, after) {
+			t.Errorf("the mark was %s and is %s, %v", before, after, err)
+		}
+	})
+}
+
+// Images that a node publishes while it catches up are out of date when it loads its logs.
+func TestOnlyTheNewestImageIsAppliedAtStart(t *testing.T) {
+	c := &controlPlane{}
+	c.mu.moved = make(chan struct{})
+	shard := controller.New(controller.Config{})
+	for offset := range int64(3) {
+		c.publish(shard.Image(offset, 1))
+	}
+	first := c.serve()
+	next := shard.Image(3, 1)
+	c.publish(next)
+	if got := c.take(); first.Offset != 2 || !slices.Equal(got, []*controller.Image{first, next}) {
+		t.Errorf("the logs are loaded at offset %d, and %d images are applied", first.Offset, len(got))
+	}
+}
+
+// Kafka before 3.7 wrote no directory id.
+func TestDirectoryWithoutID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.launchThree("broker,controller")
+		n.end(3)
+		text, err := vfs.ReadFile(n.disks[3], "/data/meta.properties")
+		if err == nil {
+			err = vfs.WriteFileAtomic(n.disks[3], "/data/meta.properties", regexp.MustCompile(`directory\.id=.*\n`).ReplaceAll(text, nil))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.launch(3, "broker,controller")
+		n.await(3)
+	})
+}
+
+// The first nodes of a cluster must not create the groups' topic with too few replicas.
+func TestInternalTopicWaitsForItsReplicas(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.launch(1, "broker,controller")
+		n.launch(2, "broker,controller")
+		n.await(1, 2)
+		find := func() error {
+			req := &kmsg.FindCoordinatorRequest{CoordinatorKeys: []string{"g"}}
+			resp, err := req.RequestWith(t.Context(), n.client(1).SeedBrokers()[0])
+			if err != nil {
+				t.Fatal(err)
+			}
+			return kerr.ErrorForCode(resp.Coordinators[0].ErrorCode)
+		}
+		if err := find(); !errors.Is(err, kerr.CoordinatorNotAvailable) {
+			t.Errorf("with two brokers: %v", err)
+		}
+		n.launch(3, "broker,controller")
+		n.await(3)
+		if err := find(); err != nil {
+			t.Errorf("with three brokers: %v", err)
+		}
+	})
+}
