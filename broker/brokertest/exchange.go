@@ -35,6 +35,7 @@ func (h *hooked) Serve(ctx context.Context, call *api.Call) (api.Answer, error) 
 	if len(list) == 0 {
 		return h.next.Serve(ctx, call)
 	}
+	call.AllowLater = false // Hooks see and change the response.
 	call, err := readBody(call)
 	if err != nil {
 		return api.Answer{}, err

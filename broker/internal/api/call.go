@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"net"
 	"time"
 )
@@ -69,6 +70,8 @@ type Call struct {
 	// Wanted is closed while other requests wait for memory, if this request holds much
 	// of it. A handler that waits for records then answers at once. Nil never closes.
 	Wanted <-chan struct{}
+	// AllowLater is set if the caller handles Answer.Later.
+	AllowLater bool
 
 	table   map[int16]route // The routes of the listener, for ApiVersions.
 	charged int64           // Bytes that charge has counted but not reserved yet.
@@ -108,6 +111,10 @@ type Answer struct {
 	None bool
 	// Close is set if the connection must be closed after the response.
 	Close bool
+	// Later, if not nil, replaces all other fields: the request is carried out, but its
+	// response must wait. Later waits and returns the response. It may run on another
+	// goroutine while further Produce requests of the connection are served.
+	Later func(context.Context) Answer
 }
 
 // Part is a piece of a response: bytes in memory or a span of a log file.

@@ -32,16 +32,17 @@ import (
 // are refused together.
 func produce(ctx context.Context, env *Env, call *Call) (Answer, error) {
 	p := producing{clusterView: env.view(call), q: produceRequests.Get().(*produceRequest)}
-	defer p.q.recycle()
 	if err := p.append(ctx); err != nil {
 		if errors.Is(err, protocol.ErrFrameEnd) || errors.Is(err, errMalformed) || errors.Is(err, errTooMany) {
 			err = &decodeError{Key: call.Key, Version: call.Version, Reason: err.Error()}
 		}
+		p.q.recycle()
 		return Answer{}, err
 	}
-	p.waitCommitted(ctx)
-	p.tellLeaders()
-	return p.answer(), nil
+	if call.AllowLater && !p.committed() && p.small() {
+		return Answer{Later: p.detach().complete}, nil
+	}
+	return p.complete(ctx), nil
 }
 
 var produceRequests = sync.Pool{New: func() any { return new(produceRequest) }}
@@ -282,7 +283,7 @@ func (p *producing) appendOne(topic *controller.Topic, part *producePart, record
 	}
 	part.baseOffset, part.appendTimeMs, part.logStart = a.Base, a.AppendTimeMs, a.LogStart
 	if p.q.acks == -1 {
-		p.waiting = append(p.waiting, committing{r, len(p.q.parts), a.Last + 1})
+		p.waiting = append(p.waiting, committing{r, len(p.q.parts), a})
 	}
 }
 
@@ -318,39 +319,6 @@ func (q *produceRequest) checkRecords(records []byte) error {
 }
 
 func (q *produceRequest) allowsZstd() bool { return q.version >= 7 }
-
-// committing is a batch that is appended and waits to be committed.
-type committing struct {
-	replica *replica.Partition
-	part    int   // Index in the parts of the request.
-	end     int64 // The high watermark must reach this offset.
-}
-
-// waitCommitted waits until all batches are committed, or until the timeout of the
-// request. Batches that are not committed by then stay in the log, and the client gets
-// REQUEST_TIMED_OUT.
-func (p *producing) waitCommitted(ctx context.Context) {
-	// Most often all batches are committed already, and no timer is needed.
-	for _, w := range p.waiting {
-		if w.replica.HighWatermark() < w.end {
-			limited, cancel := context.WithTimeout(ctx, time.Duration(max(p.q.timeoutMs, 0))*time.Millisecond)
-			defer cancel()
-			p.awaitAll(limited)
-			return
-		}
-	}
-	p.awaitAll(ctx)
-}
-
-// awaitAll waits for each batch until ctx ends. Committed batches need no wait, even
-// after that.
-func (p *producing) awaitAll(ctx context.Context) {
-	for _, w := range p.waiting {
-		if err := w.replica.WaitCommitted(ctx, w.end); err != nil {
-			p.q.parts[w.part].code = code(err)
-		}
-	}
-}
 
 // tellLeaders adds the leaders of partitions that this broker does not lead.
 func (p *producing) tellLeaders() {

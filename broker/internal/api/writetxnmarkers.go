@@ -52,7 +52,7 @@ func WriteMarkers(ctx context.Context, replicas Replicas, groups Groups, req *km
 		}
 	}
 	for _, c := range w.appended {
-		*c.code = code(c.replica.WaitCommitted(ctx, c.end))
+		*c.code = code(c.replica.WaitCommitted(ctx, c.batch))
 	}
 	w.marking.Wait()
 	return resp
@@ -71,7 +71,7 @@ type markersWriting struct {
 // markerAppended is a marker that is appended but not known to be committed.
 type markerAppended struct {
 	replica *replica.Partition
-	end     int64
+	batch   replica.Appended
 	code    *int16
 }
 
@@ -101,7 +101,7 @@ func (w *markersWriting) write(m kmsg.WriteTxnMarkersRequestMarker, topic string
 		*result = code(err)
 		return
 	}
-	w.appended = append(w.appended, markerAppended{p, a.Last + 1, result})
+	w.appended = append(w.appended, markerAppended{p, a, result})
 }
 
 // markCode returns the code for a marker that a shard should write. If the shard does not

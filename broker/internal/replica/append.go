@@ -52,11 +52,13 @@ type Appended struct {
 	LogStart int64
 	// Duplicate is set if the batch was appended before, at Base.
 	Duplicate bool
+	// Resignations is how often the replica had lost the leadership before the append.
+	Resignations uint32
 }
 
 // Produce validates a client's batch and appends it if this broker leads the partition and
 // enough replicas are in sync. It returns when the batch is in the leader's log, and synced
-// if flush.messages asks for it. With AcksAll the caller then calls WaitCommitted(Last+1),
+// if flush.messages asks for it. With AcksAll the caller then calls WaitCommitted,
 // also for a duplicate. Produce changes the bytes of in.
 //
 // Errors are those of this package, of batch.Admit and of logstore.Log.Append.
@@ -102,6 +104,7 @@ func (p *Partition) mayAppendLocked(acks Acks) error {
 
 // Append is Produce for a batch that was validated already or that the broker itself wrote.
 func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (Appended, error) {
+	resignations := p.resignations.Load()
 	a, err := p.append(now, b, o, -1)
 	if err != nil {
 		return Appended{}, err
@@ -111,7 +114,7 @@ func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (Appen
 			return Appended{}, err
 		}
 	}
-	out := Appended{Base: a.Base, Last: a.Last, AppendTimeMs: -1, LogStart: p.LogStart(), Duplicate: a.Duplicate}
+	out := Appended{Base: a.Base, Last: a.Last, AppendTimeMs: -1, LogStart: p.LogStart(), Duplicate: a.Duplicate, Resignations: resignations}
 	if a.Duplicate || b.LogAppendTime() {
 		out.AppendTimeMs = a.TimestampMs
 	}
@@ -151,15 +154,22 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	return a, nil
 }
 
-// WaitCommitted waits until all records below offset are committed, for a produce with
+// WaitCommitted waits until an appended batch is committed, for a produce with
 // AcksAll. It returns *NotLeaderError or *OfflineError if that can no longer be known,
 // *NotEnoughReplicasError if the records are committed but too few replicas are in sync
 // now, and ctx's error if ctx ends first: the records may still become committed.
-func (p *Partition) WaitCommitted(ctx context.Context, offset int64) error {
+func (p *Partition) WaitCommitted(ctx context.Context, b Appended) error {
+	offset := b.Last + 1
 	p.owner.Lock()
 	if err := p.Err(); err != nil {
 		p.owner.Unlock()
 		return err
+	}
+	if p.resignations.Load() != b.Resignations {
+		// The replica may lead again, with other records at these offsets.
+		v := p.view.Load()
+		p.owner.Unlock()
+		return &NotLeaderError{Leader: v.Leader, Epoch: v.LeaderEpoch}
 	}
 	if done, err := p.owner.state.Committed(offset); done {
 		p.owner.Unlock()

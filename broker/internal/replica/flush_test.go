@@ -122,7 +122,7 @@ func TestFailedSyncTakesThePartitionOffline(t *testing.T) {
 	if _, err := p.Read(time.Now(), ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1}); !errors.As(err, &off) {
 		t.Error(err)
 	}
-	if err := p.WaitCommitted(t.Context(), 2); !errors.As(err, &off) {
+	if err := p.WaitCommitted(t.Context(), Appended{Last: 1}); !errors.As(err, &off) {
 		t.Error(err)
 	}
 	select {

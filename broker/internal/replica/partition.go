@@ -32,6 +32,10 @@ type Partition struct {
 	flushing atomic.Bool           // A flush in the background is on its way.
 	assigned *controller.Partition // What was applied last; Apply's own.
 
+	// resignations counts how often the replica has lost the leadership. It changes under
+	// the owner lock.
+	resignations atomic.Uint32
+
 	// owner guards the state and orders changes of the log. It is held during writes to the
 	// log, but not during a sync.
 	owner struct {
@@ -145,6 +149,9 @@ func (p *Partition) stepLocked(now time.Time, ev state.Event) state.Effects {
 	if eff.View {
 		v := p.owner.state.View()
 		was := p.view.Swap(v)
+		if was.Role == state.Leader && v.Role != state.Leader {
+			p.resignations.Add(1)
+		}
 		if v.Role != was.Role || v.Leader != was.Leader || v.LeaderEpoch != was.LeaderEpoch {
 			what |= changedRole
 		}

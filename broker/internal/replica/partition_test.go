@@ -30,10 +30,10 @@ func TestProduceToASingleReplica(t *testing.T) {
 	// It is committed at once: nobody else is needed.
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if err := p.WaitCommitted(ctx, a.Last+1); err != nil {
+	if err := p.WaitCommitted(ctx, a); err != nil {
 		t.Error(err)
 	}
-	if err := p.WaitCommitted(ctx, a.Last+2); !errors.Is(err, context.Canceled) {
+	if err := p.WaitCommitted(ctx, Appended{Last: a.Last + 1}); !errors.Is(err, context.Canceled) {
 		t.Error("committed beyond the end:", err)
 	}
 }
@@ -112,11 +112,11 @@ func TestWaitCommitted(t *testing.T) {
 		p := c.homes[0].partition()
 		a := mustProduce(t, p, "a")
 		errs := make(chan error, 3)
-		go func() { errs <- p.WaitCommitted(t.Context(), a.Last+1) }()
+		go func() { errs <- p.WaitCommitted(t.Context(), a) }()
 		go func() {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			errs <- p.WaitCommitted(ctx, a.Last+1)
+			errs <- p.WaitCommitted(ctx, a)
 		}()
 		time.Sleep(1001 * time.Millisecond)
 		synctest.Wait()
@@ -143,7 +143,7 @@ func TestWaitersHearOfLostLeadership(t *testing.T) {
 		p := c.homes[0].partition()
 		a := mustProduce(t, p, "a")
 		errs := make(chan error, 1)
-		go func() { errs <- p.WaitCommitted(t.Context(), a.Last+1) }()
+		go func() { errs <- p.WaitCommitted(t.Context(), a) }()
 		synctest.Wait()
 		c.commit(&metadata.PartitionChange{TopicID: id1, Leader: 2})
 		var lost *NotLeaderError
@@ -152,6 +152,28 @@ func TestWaitersHearOfLostLeadership(t *testing.T) {
 		}
 		if want := []string{"t-0 epoch 0 leads true", "t-0 epoch 0 leads false"}; !cmp.Equal(want, c.homes[0].led) {
 			t.Errorf("leadership %q", c.homes[0].led)
+		}
+	})
+}
+
+// A request waits for its partitions one after the other, so a wait may begin long after
+// the append.
+func TestReplacedBatchIsNotAcknowledged(t *testing.T) {
+	replicated(t, func(t *testing.T, c *cluster) {
+		p := c.homes[0].partition()
+		a := mustProduce(t, p, "cut off")
+		c.commit(&metadata.PartitionChange{TopicID: id1, Leader: 2})
+		mustProduce(t, c.homes[1].partition(), "replacement")
+		for range 4 {
+			pump(t, c.homes[1], c.homes[0])
+		}
+		c.commit(&metadata.PartitionChange{TopicID: id1, Leader: 1})
+		if p.HighWatermark() <= a.Last {
+			t.Fatal("the replacement is not committed")
+		}
+		var lost *NotLeaderError
+		if err := p.WaitCommitted(t.Context(), a); !errors.As(err, &lost) {
+			t.Errorf("got %v, want a NotLeaderError", err)
 		}
 	})
 }
@@ -171,7 +193,7 @@ func TestManyWaiters(t *testing.T) {
 				if err != nil {
 					t.Error(err)
 				}
-				switch err := p.WaitCommitted(ctx, a.Last+1); {
+				switch err := p.WaitCommitted(ctx, a); {
 				case err == nil:
 					ok.Add(1)
 				case errors.Is(err, context.DeadlineExceeded):

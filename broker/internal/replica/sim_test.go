@@ -177,7 +177,7 @@ func (s *simulation) acknowledge() {
 		for offset, v := range s.waiting {
 			ctx, cancel := context.WithCancel(context.Background())
 			cancel()
-			if h.partition().WaitCommitted(ctx, offset+1) == nil {
+			if p := h.partition(); p.WaitCommitted(ctx, Appended{Last: offset, Resignations: p.resignations.Load()}) == nil {
 				s.acked[offset] = v
 				delete(s.waiting, offset)
 			}

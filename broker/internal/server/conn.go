@@ -19,7 +19,7 @@ import (
 )
 
 // conn is one connection. It belongs to the goroutine that runs serve, except for what
-// watch.go describes.
+// watch.go and pending.go describe.
 type conn struct {
 	server   *Server
 	listener Listener
@@ -27,7 +27,8 @@ type conn struct {
 	nc       net.Conn     // raw, or the result of the listener's Upgrade.
 	tcp      *net.TCPConn // nc if it is a TCP connection, for sendfile and writev.
 	info     api.Conn
-	ctx      context.Context // Ends with the connection; handlers get it as callContext.
+	life     context.Context // Ends with the connection.
+	ctx      context.Context // life as a callContext, for handlers.
 	cancel   context.CancelCauseFunc
 	watch    watch
 	in       *protocol.Reader
@@ -40,6 +41,7 @@ type conn struct {
 	made     holding                 // Memory that the request holds of the decoding budget.
 	small    holding                 // Memory that it holds of the budget for small requests.
 	room     func(bytes int64) error // The method value of makeRoom, which would otherwise be allocated for each request.
+	pending  []chan struct{}         // One for each pending response, the oldest first. Closed when it is written.
 	counted  bool                    // The response that is being written counts in Server.unread.
 }
 
@@ -58,6 +60,7 @@ func (e *peerError) Unwrap() error { return e.err }
 // serve runs the connection until it ends and everything that it held is released.
 func (c *conn) serve(ctx context.Context) {
 	ctx, c.cancel = context.WithCancelCause(ctx)
+	c.life = ctx
 	c.watch.c = c
 	c.room = c.makeRoom
 	c.ctx = callContext{Context: ctx, watch: &c.watch}
@@ -70,6 +73,9 @@ func (c *conn) serve(ctx context.Context) {
 		for err == nil {
 			err = c.next()
 		}
+	}
+	if _, broken := errors.AsType[*peerError](err); broken || errors.Is(err, errShutdown) {
+		c.awaitPending(0) //nolint:errcheck // The connection ends anyway.
 	}
 	c.flush() //nolint:errcheck // Responses to earlier requests; the client may be gone.
 	c.report(err)
@@ -86,8 +92,12 @@ func (c *conn) next() error {
 		return err
 	}
 	throttle := answer.Throttle
-	err = c.finish(answer)
-	c.server.cfg.Metrics.observe(c.call.Key, time.Since(c.call.Received).Seconds())
+	if answer.Later != nil {
+		err = c.answerLater(answer.Later)
+	} else {
+		err = c.finish(answer, c.in.Ready())
+		c.server.cfg.Metrics.observe(c.call.Key, time.Since(c.call.Received).Seconds())
+	}
 	c.in.Release()
 	c.takeAhead()
 	if err == nil && throttle > 0 {
@@ -124,6 +134,9 @@ func (c *conn) serveCall(size int) (api.Answer, error) {
 		c.made.giveBack()
 		c.small.giveBack()
 	}()
+	if err := c.awaitTurn(); err != nil {
+		return api.Answer{}, err
+	}
 	if c.call.Key != int16(kmsg.Produce) && size > freeDecodeBytes {
 		if err := c.reserveDecoding(size); err != nil {
 			return api.Answer{}, err
@@ -136,14 +149,17 @@ func (c *conn) serveCall(size int) (api.Answer, error) {
 	if _, known := errors.AsType[*peerError](err); err != nil && !known {
 		err = &peerError{"request", err}
 	}
+	if err == nil && answer.Later == nil {
+		err = c.awaitPending(0) // The connection writes this response itself.
+	}
 	return answer, err
 }
 
 // finish writes the response, or holds it back if the next request has arrived already.
-func (c *conn) finish(a api.Answer) error {
+func (c *conn) finish(a api.Answer, nextArrived bool) error {
 	var err error
 	if !a.None {
-		more := c.in.Ready() && a.Throttle == 0 && !a.Close
+		more := nextArrived && a.Throttle == 0 && !a.Close
 		c.counted = c.server.unread.begin(c, a.Parts)
 		err = c.send(a.Parts, more)
 	}
@@ -227,6 +243,9 @@ func (c *conn) wake() {
 func (c *conn) close() {
 	c.cancel(net.ErrClosed)
 	c.nc.Close()
+	for _, done := range c.pending {
+		<-done
+	}
 	if c.in != nil {
 		c.in.Close()
 	}
@@ -242,15 +261,20 @@ func (c *conn) recovered() {
 	if r == nil {
 		return
 	}
+	c.reportPanic(r, c.attrs())
+	// A watch may still be reading.
+	c.nc.Close()
+	c.watch.disarm() //nolint:errcheck // The connection is lost anyway.
+}
+
+// reportPanic logs a recovered panic, or panics again if the process must stop.
+func (c *conn) reportPanic(r any, attrs []slog.Attr) {
 	if isFatal() {
 		panic(r)
 	}
 	c.server.cfg.Metrics.Panics.Inc()
 	c.server.cfg.Logger.LogAttrs(context.Background(), slog.LevelError, "connection lost to a defect",
-		append(c.attrs(), slog.Any("panic", r), slog.String("stack", string(debug.Stack())))...)
-	// A watch may still be reading.
-	c.nc.Close()
-	c.watch.disarm() //nolint:errcheck // The connection is lost anyway.
+		append(attrs, slog.Any("panic", r), slog.String("stack", string(debug.Stack())))...)
 }
 
 // report logs why the connection ended: a warning if the client was at fault, otherwise a
@@ -278,13 +302,18 @@ func (c *conn) report(err error) {
 	}
 }
 
-// attrs describe the connection and its last request in a log line.
-func (c *conn) attrs() []slog.Attr {
-	attrs := []slog.Attr{
+// peerAttrs describe the connection in a log line. Any goroutine may call it.
+func (c *conn) peerAttrs() []slog.Attr {
+	return []slog.Attr{
 		slog.Uint64("conn", c.info.ID),
 		slog.String("listener", c.info.Listener),
 		slog.Any("peer", c.info.Peer),
 	}
+}
+
+// attrs describe the connection and its last request in a log line.
+func (c *conn) attrs() []slog.Attr {
+	attrs := c.peerAttrs()
 	if c.call.Conn != nil {
 		attrs = append(attrs, slog.String("api", kmsg.NameForKey(c.call.Key)), slog.Int("version", int(c.call.Version)))
 	}

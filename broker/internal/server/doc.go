@@ -6,6 +6,7 @@
 // in one write. The handler gets a large Produce request while it still arrives. A silent
 // connection holds no buffer. If a handler waits (it has asked for ctx.Done), a second
 // goroutine reads one byte ahead, so that the wait ends when the client disconnects.
+// Only Produce requests that wait for replication overlap (pending.go).
 //
 // Everything that a client can make the server hold has a limit: the number of
 // connections (admit.go), the size of a request (protocol.Limits), the memory of all
@@ -13,7 +14,7 @@
 // progress (request.go, write.go).
 //
 // Begin with conn.go: serve, next and handle. Then read request.go (reading requests),
-// write.go (writing responses) and watch.go, the only part with a second goroutine.
+// write.go (writing responses) and the parts with further goroutines: watch.go, pending.go.
 //
 // Not here: what requests mean (api), TLS and SASL (Listener.Upgrade and the handler).
 package server

@@ -46,7 +46,7 @@ func (c *conn) receive() (size int, err error) {
 	}
 	c.call = api.Call{
 		Key: h.Key, Version: h.Version, Correlation: h.Correlation, ClientID: c.intern(h.ClientID),
-		Conn: &c.info, Received: time.Now(), Reserve: c.room,
+		Conn: &c.info, Received: time.Now(), Reserve: c.room, AllowLater: true,
 	}
 	if streams {
 		c.in.Skip(len(frame) - len(body))
@@ -109,7 +109,12 @@ func (r idleReader) Read(p []byte) (int, error) {
 			return 0, &peerError{"budget", errStalled}
 		}
 		if idle := c.server.cfg.IdleTimeout; idle > 0 && time.Since(began) >= idle {
-			return 0, err
+			if len(c.pending) == 0 {
+				return 0, err
+			}
+			// The client has spent some of this time waiting for the broker.
+			c.countPending()
+			began = time.Now()
 		}
 	}
 }

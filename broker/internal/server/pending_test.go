@@ -1,0 +1,122 @@
+package server
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/api"
+)
+
+// replicating is a handler that counts its calls. If the body of a request is a duration,
+// its response is pending for that time.
+type replicating struct{ calls atomic.Int32 }
+
+func (h *replicating) serve(_ context.Context, call *api.Call) (api.Answer, error) {
+	h.calls.Add(1)
+	answer := answerOf(call, []byte("alive"))
+	if d, _ := time.ParseDuration(string(call.Body)); d != 0 {
+		return api.Answer{Later: func(ctx context.Context) api.Answer {
+			if d < 0 {
+				panic("a defect")
+			}
+			select {
+			case <-time.After(d):
+			case <-ctx.Done():
+			}
+			return answer
+		}}, nil
+	}
+	return answer, nil
+}
+
+// sendAll sends a request for each word: Metadata for "metadata", otherwise Produce.
+func (c *client) sendAll(words string) (n int32) {
+	var frames [][]byte
+	for word := range strings.FieldsSeq(words) {
+		key := kmsg.Produce
+		if word == "metadata" {
+			key = kmsg.Metadata
+		}
+		frames = append(frames, request(key, n, word))
+		n++
+	}
+	c.send(frames...)
+	synctest.Wait()
+	return n
+}
+
+func TestPendingResponses(t *testing.T) {
+	for name, tc := range map[string]struct {
+		requests string
+		begun    int32 // Before any time has passed.
+		took     time.Duration
+	}{
+		"five wait together and keep their order": {"5s 4s 3s 2s 1s", 5, 5 * time.Second},
+		"the sixth waits for the first":           {"1s 1s 1s 1s 1s 1s", 5, 2 * time.Second},
+		"another API waits for all":               {"1s 2s metadata 1s", 2, 3 * time.Second},
+		"a complete response does not overtake":   {"now 1s now", 3, time.Second},
+		"a waiting connection is not idle":        {"150s", 1, 150 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var h replicating
+				c := start(t, h.serve, func(cfg *Config) { cfg.IdleTimeout = time.Minute }).dial()
+				began := time.Now()
+				n := c.sendAll(tc.requests)
+				if got := h.calls.Load(); got != tc.begun {
+					t.Errorf("%d requests have begun, want %d", got, tc.begun)
+				}
+				for i := range n {
+					c.want(i, "alive")
+				}
+				if took := time.Since(began); took != tc.took {
+					t.Errorf("the responses took %v, want %v", took, tc.took)
+				}
+				c.wantOpen()
+			})
+		})
+	}
+}
+
+func TestHangUpEndsPendingResponses(t *testing.T) {
+	for _, requests := range []string{"1h", "1h metadata", "1h now", "1h 1h 1h 1h 1h 1h"} {
+		synctest.Test(t, func(t *testing.T) {
+			r := start(t, new(replicating).serve, nil)
+			c := r.dial()
+			c.sendAll(requests)
+			c.Close()
+			synctest.Wait()
+			if n := r.Connections(); n != 0 {
+				t.Errorf("%s: %d connections are left", requests, n)
+			}
+		})
+	}
+}
+
+func TestShutdownWritesPendingResponses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := start(t, new(replicating).serve, nil)
+		c := r.dial()
+		c.sendAll("2s 1s")
+		go r.Shutdown(t.Context())
+		c.want(0, "alive")
+		c.want(1, "alive")
+		c.wantClosed()
+	})
+}
+
+func TestDefectInAPendingResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := start(t, new(replicating).serve, nil)
+		c := r.dial()
+		c.sendAll("1s -1s 1s")
+		c.wantClosed()
+		r.dial().wantOpen()
+	})
+}
