@@ -48,6 +48,9 @@ type Options struct {
 	// node for its versions: as Kafka does where metadata.version decides (see
 	// VersionAt).
 	FixedVersions bool
+	// ReuseMemory reads all responses of a connection into one buffer. The byte slices of a
+	// response are then valid only until the next request.
+	ReuseMemory bool
 }
 
 func (o Options) withDefaults() Options {
@@ -197,7 +200,7 @@ func (c *Client) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.conn = &conn{stream: stream, clientID: []byte(c.opts.ClientID), maxResponse: c.opts.MaxResponseBytes}
+	c.conn = &conn{stream: stream, clientID: []byte(c.opts.ClientID), maxResponse: c.opts.MaxResponseBytes, reuse: c.opts.ReuseMemory}
 	if c.opts.FixedVersions {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,6 +23,8 @@ type conn struct {
 	maxResponse int
 	correlation int32
 	versions    versions
+	reuse       bool   // Options.ReuseMemory.
+	kept        []byte // The buffer of the last response, with reuse.
 }
 
 // exchange sends a request in a version and reads its response. sent says whether the
@@ -79,11 +82,18 @@ func (c *conn) read() ([]byte, error) {
 		return nil, fmt.Errorf("a response of %d bytes, which is not between 4 and %d: does this port speak Kafka's protocol?", size, c.maxResponse)
 	}
 	const first = 64 << 10
-	in := bytes.NewBuffer(make([]byte, 0, min(size, first)))
-	if _, err := io.CopyN(in, c.stream, size); err != nil {
-		return nil, fmt.Errorf("after %d of %d bytes: %w", in.Len(), size, err)
+	in := c.kept[:0]
+	for left := int(size); left > 0; left = int(size) - len(in) {
+		in = slices.Grow(in, min(left, max(first, len(in))))
+		n, err := io.ReadFull(c.stream, in[len(in):min(cap(in), int(size))])
+		if in = in[:len(in)+n]; err != nil {
+			return nil, fmt.Errorf("after %d of %d bytes: %w", len(in), size, err)
+		}
 	}
-	return in.Bytes(), nil
+	if c.reuse {
+		c.kept = in
+	}
+	return in, nil
 }
 
 // decode reads the body of a response, which keeps parts of it.

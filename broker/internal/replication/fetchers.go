@@ -56,7 +56,7 @@ type Fetchers struct {
 
 // NewFetchers returns fetchers that know no broker yet.
 func NewFetchers(o Options) *Fetchers {
-	o.Peers.FixedVersions = true
+	o.Peers.FixedVersions, o.Peers.ReuseMemory = true, true
 	f := &Fetchers{opt: o}
 	f.mu.endpoints = map[int32]peer.Endpoint{}
 	f.mu.leaders = map[int32]*fetcher{}
