@@ -25,6 +25,9 @@ var errNews = errors.New("more partitions are fetched, or the leader has moved")
 // during a fetch: one image of the metadata often brings thousands.
 const gather = 5 * time.Millisecond
 
+// firstBackoff is the pause after the first request that fails.
+const firstBackoff = 10 * time.Millisecond
+
 // fetcher copies the partitions of one leader broker.
 type fetcher struct {
 	opt    *Options
@@ -46,6 +49,8 @@ type fetcher struct {
 	parts   map[session.Key]*replica.Partition
 	asked   map[session.Key]state.Fetch
 	paused  map[*replica.Partition]time.Time
+	resume  time.Time // The end of the next pause; zero if there is none.
+	backoff peer.Backoff
 	failing bool
 }
 
@@ -53,6 +58,7 @@ func newFetcher(opt *Options, leader int32, at peer.Endpoint, stop context.Cance
 	f := &fetcher{
 		opt: opt, leader: leader, stop: stop, wake: make(chan struct{}, 1), session: session.NewFollower(),
 		parts: map[session.Key]*replica.Partition{}, asked: map[session.Key]state.Fetch{}, paused: map[*replica.Partition]time.Time{},
+		backoff: peer.Backoff{Min: min(firstBackoff, opt.Backoff), Max: opt.Backoff},
 	}
 	f.mu.at, f.mu.news = at, map[*replica.Partition]struct{}{}
 	return f
@@ -98,9 +104,9 @@ func (f *fetcher) run(ctx context.Context) {
 		}
 	}()
 	for ctx.Err() == nil {
-		next := f.look(time.Now())
+		f.resume = f.look(time.Now())
 		if f.session.Len() == 0 || !f.connect() {
-			f.idle(ctx, next)
+			f.idle(ctx, f.resume)
 			continue
 		}
 		f.fetch(ctx)
@@ -210,6 +216,7 @@ func (f *fetcher) fetch(ctx context.Context) {
 	case err == nil:
 		if f.failing {
 			f.failing = false
+			f.backoff.Reset()
 			f.opt.Logger.Info("records are fetched from the leader again", slog.Int("leader", int(f.leader)))
 		}
 		f.session.Answered(resp.(*kmsg.FetchResponse).SessionID)
@@ -230,9 +237,10 @@ func (f *fetcher) fetch(ctx context.Context) {
 	f.pause(ctx)
 }
 
-// pause waits after a failure, but not longer than the leader's address stays the same.
+// pause waits after a failure, but not longer than the leader's address stays the same. The
+// first pauses are short, because the connection may be left from before the leader's restart.
 func (f *fetcher) pause(ctx context.Context) {
-	t := time.NewTimer(f.opt.Backoff)
+	t := time.NewTimer(f.backoff.Next())
 	defer t.Stop()
 	at := f.client.Endpoint()
 	for {
@@ -252,13 +260,22 @@ func (f *fetcher) pause(ctx context.Context) {
 	}
 }
 
+// maxWait returns how long the leader may hold the next fetch. A paused partition can only
+// join the fetch after it.
+func (f *fetcher) maxWait() time.Duration {
+	if f.resume.IsZero() {
+		return f.opt.MaxWait
+	}
+	return min(f.opt.MaxWait, max(time.Until(f.resume), 0)+time.Millisecond)
+}
+
 func (f *fetcher) request() *kmsg.FetchRequest {
 	next := f.session.Next()
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = peer.VersionAt(f.opt.Level(), kmsg.Fetch)
 	req.ReplicaID = f.opt.NodeID
 	req.ReplicaState.ID, req.ReplicaState.Epoch = f.opt.NodeID, f.opt.BrokerEpoch()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(f.opt.MaxWait.Milliseconds()), f.opt.MinBytes, f.opt.MaxBytes
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(f.maxWait().Milliseconds()), f.opt.MinBytes, f.opt.MaxBytes
 	req.SessionID, req.SessionEpoch = next.SessionID, next.Epoch
 	topics := map[[16]byte]int{}
 	for _, part := range next.Parts {
@@ -332,6 +349,8 @@ func failure(code int16) state.Failure {
 		return state.OutOfRange
 	case kerr.FencedLeaderEpoch.Code:
 		return state.Fenced
+	case kerr.UnknownLeaderEpoch.Code, kerr.NotLeaderForPartition.Code, kerr.UnknownTopicID.Code, kerr.UnknownTopicOrPartition.Code:
+		return state.Early
 	}
 	return state.Later
 }

@@ -76,3 +76,16 @@ func TestPartitionArrivesBeforeFetch(t *testing.T) {
 		}
 	})
 }
+
+func TestFetchEndsWithThePauseOfAnotherPartition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, _ := silentFetcher(peer.Endpoint{}, nil)
+		f.opt.MaxWait = 500 * time.Millisecond
+		for pause, want := range map[time.Duration]int32{-time.Second: 1, 10 * time.Millisecond: 11, time.Second: 500} {
+			f.resume = time.Now().Add(pause)
+			if got := f.request().MaxWaitMillis; got != want {
+				t.Errorf("with a pause of %v the fetch waits %d ms, want %d", pause, got, want)
+			}
+		}
+	})
+}

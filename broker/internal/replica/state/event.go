@@ -139,8 +139,10 @@ const (
 	// Fenced is FENCED_LEADER_EPOCH: the follower does not know the newest leader epoch.
 	Fenced
 	// Later is any other error, or no response. The follower fetches again after a pause.
-	// UNKNOWN_LEADER_EPOCH is one of them: the leader does not know the newest epoch yet.
 	Later
+	// Early means that the leader has not applied the metadata that makes it the leader,
+	// for example UNKNOWN_LEADER_EPOCH. The first pauses are short.
+	Early
 )
 
 // Bounds is the leader's answer to Effects.AskBounds.

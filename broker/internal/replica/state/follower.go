@@ -9,7 +9,8 @@ import (
 // end of the follower's log.
 type fetchState struct {
 	status fetchStatus
-	after  time.Time // No fetch before this time, after a failure.
+	after  time.Time     // No fetch before this time, after a failure.
+	early  time.Duration // The last pause after an Early failure in this leader epoch.
 
 	// From the response that is being appended.
 	leaderHW, leaderStart int64
@@ -18,6 +19,11 @@ type fetchState struct {
 	cutEnd   int64
 	cutEpoch int32
 }
+
+// firstEarlyPause is the pause after the first Early failure. It doubles up to
+// Config.Backoff. Brokers apply an election within milliseconds of each other, and producers
+// with acks=all wait during the pause.
+const firstEarlyPause = 10 * time.Millisecond
 
 type fetchStatus int8
 
@@ -101,6 +107,10 @@ func (s *State) fetched(now time.Time, ev Fetched) Effects {
 		return eff
 	case Fenced:
 		s.fetch.status = failed
+		return eff
+	case Early:
+		s.fetch.early = min(max(2*s.fetch.early, firstEarlyPause), s.cfg.Backoff)
+		s.fetch.after = now.Add(s.fetch.early)
 		return eff
 	default:
 		s.pause(now)

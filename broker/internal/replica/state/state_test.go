@@ -466,3 +466,15 @@ func BenchmarkAppendedThreeReplicas(b *testing.B) {
 		s.Step(epoch0, fetchOf(3, end, end))
 	}
 }
+
+func TestFollowerKnowsTheElectionFirst(t *testing.T) {
+	s, now := following(0, 0, 5), epoch0
+	for _, ms := range []int64{10, 20, 40, 80, 160, 320, 640, 1000, 1000} {
+		ask, _ := s.NextFetch(now)
+		s.Step(now, Fetched{Request: ask, Failure: Early})
+		if got := s.NotBefore().Sub(now); got.Milliseconds() != ms {
+			t.Fatalf("a pause of %v, want %d ms", got, ms)
+		}
+		now = s.NotBefore()
+	}
+}
