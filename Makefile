@@ -83,6 +83,10 @@ cover: ## test coverage by function, bin/cover.out
 bench: ## this broker, the floor, kfake and Apache Kafka in turn; writes docs/benchmarks.md (SCALE=1: longer)
 	.ci/bench --scale $(SCALE)
 
+.PHONY: bench-cluster
+bench-cluster: build apache-tools ## three nodes beside three of Apache Kafka; writes docs/benchmarks-cluster.md (PARTS=idle: ten idle minutes)
+	bin/moldau-bench cluster --apache $(or $(APACHE_HOME),.apache) --commit $(VERSION) --report docs/benchmarks-cluster.md $(if $(PARTS),--parts $(PARTS))
+
 .PHONY: benchstat
 benchstat: ## Go benchmarks, six runs; REF=main compares with that commit
 	.ci/benchstat $(REF)

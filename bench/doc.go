@@ -9,6 +9,8 @@
 // a probe that does only what every broker must do: frames, CRC, write and sendfile. Read
 // the ratio of a broker to the floor.
 //
+// `make bench-cluster` (cluster.go) compares clusters of three nodes.
+//
 // Begin with workloads.go, the list of what is measured, then measure.go.
 //
 // Not here: Go benchmarks of single functions, which are next to the functions (`make

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -158,6 +159,17 @@ func (p *peer) stop() error {
 	return nil
 }
 
+// kill ends the process as kill -9 does, and waits for its end.
+func (p *peer) kill() error {
+	if p.process == nil {
+		return nil
+	}
+	err := p.process.Kill()
+	<-p.exited
+	p.process = nil
+	return err
+}
+
 // untilAnswered sends ApiVersions until there is a response.
 func untilAnswered(ctx context.Context, addr string) error {
 	again := time.NewTicker(time.Millisecond)
@@ -204,6 +216,21 @@ func freeAddr() (addr, port string, err error) {
 	defer l.Close()
 	_, port, err = net.SplitHostPort(l.Addr().String())
 	return l.Addr().String(), port, err
+}
+
+// freeAddrs returns n different unused addresses.
+func freeAddrs(n int) ([]string, error) {
+	var addrs []string
+	for len(addrs) < n {
+		addr, _, err := freeAddr()
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains(addrs, addr) {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs, nil
 }
 
 // ourPeer returns this broker, which program serves, with settings.

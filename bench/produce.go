@@ -13,6 +13,8 @@ import (
 type ProduceLoad struct {
 	// RecordBytes is the size of each value; there is no key.
 	RecordBytes int
+	// BatchBytes limits a batch; 0 is the client's default of 1 MB.
+	BatchBytes int32
 	// Compression is none, gzip, snappy, lz4 or zstd.
 	Compression string
 	// Acks is 0, 1 or -1 for all. With all, the producer is idempotent.
@@ -117,6 +119,9 @@ func (load ProduceLoad) options(topic string) ([]kgo.Opt, error) {
 	}
 	if load.OneByOne {
 		opts = append(opts, kgo.ProducerLinger(0))
+	}
+	if load.BatchBytes > 0 {
+		opts = append(opts, kgo.ProducerBatchMaxBytes(load.BatchBytes))
 	}
 	switch load.Acks {
 	case -1:

@@ -22,12 +22,18 @@ type Target struct {
 	Topic string
 	// Partitions is the number of partitions of a created topic.
 	Partitions int
+	// Replicas is the replication factor of a created topic; 0 means 1.
+	Replicas int16
 	// TopicConfigs are the settings of a created topic.
 	TopicConfigs map[string]string
 }
 
 // client returns a client of the target.
 func (t Target) client(opts ...kgo.Opt) (*kgo.Client, error) {
+	if t.Replicas > 1 {
+		// A node may not know a new topic yet. By default the client asks again after 5 s.
+		opts = append([]kgo.Opt{kgo.MetadataMinAge(100 * time.Millisecond), kgo.UnknownTopicRetries(-1)}, opts...)
+	}
 	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(t.Bootstrap...), kgo.ClientID("moldau-bench")}, opts...)...)
 }
 
@@ -46,7 +52,7 @@ func (t Target) topic(ctx context.Context) (name string, remove func(), err erro
 	for key, value := range t.TopicConfigs {
 		configs[key] = &value
 	}
-	resp, err := adm.CreateTopic(ctx, int32(max(t.Partitions, 1)), 1, configs, name)
+	resp, err := adm.CreateTopic(ctx, int32(max(t.Partitions, 1)), max(t.Replicas, 1), configs, name)
 	if err == nil {
 		err = resp.Err
 	}

@@ -1,0 +1,139 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// clusterBench compares a cluster of this broker with a cluster of Apache Kafka.
+type clusterBench struct {
+	parts                               []string
+	scale                               float64
+	partitions                          int
+	idle                                time.Duration
+	moldau, apache, dir, report, commit string
+
+	clusters []*cluster // Ours, then Apache's if it takes part.
+	filled   bool       // Our cluster has the many partitions.
+}
+
+// clusterPart is a group of measurements with its own section in the report.
+type clusterPart struct {
+	name, title string
+	withApache  bool
+	measure     func(*clusterBench, context.Context) ([]figure, error)
+}
+
+// clusterParts run in this order. The idle time precedes the restart, because leaderships
+// move back some minutes after a restart.
+var clusterParts = []clusterPart{
+	{"speed", "Speed", true, (*clusterBench).speed},
+	{"failover", "A producer's longest pause", true, (*clusterBench).failover},
+	{"idle", "Idle partitions", false, (*clusterBench).idlePartitions},
+	{"restart", "Restart with many partitions", false, (*clusterBench).restartNode},
+}
+
+// partLimit limits a start and each part, not counting the idle time.
+const partLimit = 8 * time.Minute
+
+func clusterCommand() *cobra.Command {
+	var b clusterBench
+	cmd := &cobra.Command{
+		Use:    "cluster",
+		Hidden: true,
+		Short:  "Measure three nodes of this broker and three of Apache Kafka (make bench-cluster)",
+		Args:   cobra.NoArgs,
+		RunE:   func(cmd *cobra.Command, _ []string) error { return b.run(cmd.Context(), cmd.OutOrStdout()) },
+	}
+	set := cmd.Flags()
+	set.StringSliceVar(&b.parts, "parts", []string{"speed", "failover", "restart"}, "some of speed, failover, idle and restart")
+	set.Float64Var(&b.scale, "scale", 1, "a factor for the length of each run of the part speed")
+	set.IntVar(&b.partitions, "partitions", 10_000, "the number of partitions for the parts idle and restart")
+	set.DurationVar(&b.idle, "idle", 10*time.Minute, "the length of the part idle")
+	set.StringVar(&b.moldau, "moldau", "bin/moldau", "the `program` of this broker")
+	set.StringVar(&b.apache, "apache", "", "the `directory` that compat/apache/control has filled (default: leave Apache Kafka out)")
+	set.StringVar(&b.dir, "dir", "", "the `directory` for the data of the brokers (default: the system's temporary one)")
+	set.StringVar(&b.report, "report", "", "replace the sections of the measured parts in this Markdown `file`")
+	set.StringVar(&b.commit, "commit", "unknown", "the commit that the report names")
+	return cmd
+}
+
+// run measures the selected parts. A missed target is no error.
+func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
+	parts := slices.DeleteFunc(slices.Clone(clusterParts), func(p clusterPart) bool { return !slices.Contains(b.parts, p.name) })
+	if len(parts) == 0 || len(parts) != len(b.parts) {
+		return fmt.Errorf("--parts %v: use speed, failover, idle or restart, each at most once", b.parts)
+	}
+	if b.dir, err = os.MkdirTemp(b.dir, "moldau-bench-"); err != nil {
+		return err
+	}
+	defer func() {
+		b.keep(0)
+		err = errors.Join(err, os.RemoveAll(b.dir))
+	}()
+	if err := b.add(ctx, "Moldau", ourNode(b.moldau)); err != nil {
+		return err
+	}
+	if b.apache != "" && parts[0].withApache {
+		if err := b.add(ctx, nameApache, apacheNode(b.apache)); err != nil {
+			return err
+		}
+	}
+	for _, part := range parts {
+		err = errors.Join(err, b.runPart(ctx, part, out))
+	}
+	return err
+}
+
+// add starts a cluster.
+func (b *clusterBench) add(ctx context.Context, name string, command nodeCommand) error {
+	ctx, cancel := context.WithTimeout(ctx, partLimit)
+	defer cancel()
+	c := &cluster{name: name}
+	b.clusters = append(b.clusters, c)
+	return c.start(ctx, b.dir, command)
+}
+
+// keep kills all but the first n clusters.
+func (b *clusterBench) keep(n int) {
+	for _, c := range b.clusters[n:] {
+		c.kill()
+	}
+	b.clusters = b.clusters[:n]
+}
+
+// runPart measures a part, prints its section and writes it to the report.
+func (b *clusterBench) runPart(ctx context.Context, part clusterPart, out io.Writer) error {
+	limit := partLimit
+	if part.name == "idle" {
+		limit += b.idle
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if !part.withApache {
+		b.keep(1)
+	}
+	m := thisMachine()
+	figures, err := part.measure(b, ctx)
+	if err != nil {
+		return fmt.Errorf("%s: %w", part.name, err)
+	}
+	body := fmt.Sprintf("Commit %s, %s UTC, scale %g, took %s. %s, %d cores; load average %s before and %s after.\n\n%s",
+		b.commit, m.when.Format(time.DateTime), b.scale, short(time.Since(m.when)), m.model, m.cores, m.loadBefore, loadAverage(), figureTable(figures))
+	fmt.Fprint(out, withSection("", part.title, body))
+	if b.report == "" {
+		return nil
+	}
+	old, err := os.ReadFile(b.report)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return os.WriteFile(b.report, []byte(withSection(string(old), part.title, body)), 0o644)
+}

@@ -1,0 +1,131 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// sessionMs is the default of broker.session.timeout.ms.
+const sessionMs = 9000
+
+// outage is a way to end the leader of a partition.
+type outage struct {
+	name       string
+	end        func(*peer) error
+	controller bool // The leader is also the active controller.
+	goals      []goal
+}
+
+// failover measures how long a producer waits if the leader of its partition ends.
+func (b *clusterBench) failover(ctx context.Context) ([]figure, error) {
+	stopped := []goal{{text: "≤ 300 ms", limit: 300}}
+	killed := []goal{{text: "≤ session + 300 ms", limit: sessionMs + 300}, {text: "≤ Apache's", limit: 1, ofApache: true}}
+	outages := []outage{
+		{"clean stop of the leader", (*peer).stop, false, stopped},
+		{"clean stop of a leader that is the active controller", (*peer).stop, true, stopped},
+		{"kill -9 of the leader", (*peer).kill, false, killed},
+		{"kill -9 of a leader that is the active controller", (*peer).kill, true, killed},
+	}
+	figures := make([]figure, len(outages))
+	for i, o := range outages {
+		figures[i] = figure{name: o.name, format: "%.0f ms", goals: o.goals}
+	}
+	for _, c := range b.clusters {
+		for i, o := range outages {
+			d, err := c.longestPause(ctx, o)
+			if err != nil {
+				return nil, fmt.Errorf("%s, %s: %w", c.name, o.name, err)
+			}
+			figures[i].values = append(figures[i].values, d.Seconds()*1000)
+		}
+	}
+	return figures, nil
+}
+
+// longestPause ends a node under a producer, and starts it again afterwards.
+func (c *cluster) longestPause(ctx context.Context, o outage) (time.Duration, error) {
+	t := c.target(clusterSize)
+	topic, remove, err := t.topic(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer remove()
+	node, err := c.controller(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if !o.controller {
+		node = (node + 1) % clusterSize
+	}
+	// The client retries soon, so that its own pauses do not hide those of the cluster.
+	const retry = 20 * time.Millisecond
+	cl, err := t.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
+		kgo.MetadataMinAge(retry), kgo.RetryBackoffFn(func(int) time.Duration { return retry }))
+	if err != nil {
+		return 0, err
+	}
+	defer cl.CloseAllowingRebalance()
+	var partition int32
+	if err := retryUntil(ctx, func() (err error) {
+		partition, err = ledBy(ctx, cl, topic, node)
+		return err
+	}); err != nil {
+		return 0, err
+	}
+	longest, err := slowestDuring(ctx, func() error { return o.end(c.nodes[node]) }, func(ctx context.Context) error {
+		return cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: partition, Value: []byte("one")}).FirstErr()
+	})
+	if err != nil {
+		return 0, err
+	}
+	return longest, c.rejoin(ctx, node)
+}
+
+// ledBy returns a partition of the topic that the node leads.
+func ledBy(ctx context.Context, cl *kgo.Client, topic string, node int) (int32, error) {
+	topics, err := kadm.NewClient(cl).ListTopics(ctx, topic)
+	if err != nil {
+		return 0, err
+	}
+	for _, p := range topics[topic].Partitions {
+		if int(p.Leader) == node {
+			return p.Partition, nil
+		}
+	}
+	return 0, fmt.Errorf("node %d leads no partition of %s", node, topic)
+}
+
+// slowestDuring calls produce again and again, from before an event until after it. It
+// returns the time of the slowest call since the event began.
+func slowestDuring(ctx context.Context, event func() error, produce func(context.Context) error) (time.Duration, error) {
+	const margin = 100 // Calls before and after the event.
+	for range margin {
+		if err := produce(ctx); err != nil {
+			return 0, err
+		}
+	}
+	var over atomic.Bool
+	r, err := run(ctx, 0, 2, func(ctx context.Context, worker int, sum *tally) error {
+		if worker == 0 {
+			defer over.Store(true)
+			return event()
+		}
+		for left := margin; left > 0 && pause(ctx, time.Millisecond) == nil; {
+			began := time.Now()
+			if err := produce(ctx); err != nil {
+				return err
+			}
+			sum.latency.Add(time.Since(began))
+			if over.Load() {
+				left--
+			}
+		}
+		return nil
+	})
+	return r.Latency.Max, err
+}

@@ -1,0 +1,209 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// clusterSize is the number of nodes, and of replicas of each partition.
+const clusterSize = 3
+
+// nodeSettings is the server.properties of a node of either product. Kafka ignores the
+// admin listener.
+const nodeSettings = `process.roles=broker,controller
+node.id=%d
+controller.quorum.voters=%s
+listeners=PLAINTEXT://%s,CONTROLLER://%s
+inter.broker.listener.name=PLAINTEXT
+controller.listener.names=CONTROLLER
+log.dirs=%s
+min.insync.replicas=2
+log.segment.delete.delay.ms=1000
+log.initial.task.delay.ms=1000
+moldau.admin.listener=%s
+`
+
+// cluster is three processes of one product. Each is a broker and a controller.
+type cluster struct {
+	name   string
+	nodes  []*peer  // By node id.
+	admins []string // The addresses of the nodes' metrics.
+}
+
+// nodeCommand prepares a node with the given settings file, and returns its command line.
+type nodeCommand func(ctx context.Context, settings string) ([]string, error)
+
+func ourNode(program string) nodeCommand {
+	return func(_ context.Context, settings string) ([]string, error) {
+		return []string{program, "serve", "--config", settings}, nil
+	}
+}
+
+// apacheNode runs Apache Kafka with the heap and the garbage collector of its start script.
+func apacheNode(home string) nodeCommand {
+	return func(ctx context.Context, settings string) ([]string, error) {
+		format := exec.CommandContext(ctx, filepath.Join(home, "bin", "kafka-storage.sh"),
+			"format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", settings)
+		if out, err := format.CombinedOutput(); err != nil {
+			return nil, fmt.Errorf("kafka-storage format: %w\n%s", err, out)
+		}
+		return []string{
+			"java", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
+			"-Dlog4j2.configurationFile=" + filepath.Join(home, "bin", "log4j2-server.properties"),
+			"-cp", filepath.Join(home, "libs", "*"), "kafka.Kafka", settings,
+		}, nil
+	}
+}
+
+// start starts the nodes in dir and waits until they serve. The caller must call kill, also
+// after an error.
+func (c *cluster) start(ctx context.Context, dir string, command nodeCommand) error {
+	addrs, err := freeAddrs(3 * clusterSize)
+	if err != nil {
+		return err
+	}
+	controllers := addrs[clusterSize : 2*clusterSize]
+	c.admins = addrs[2*clusterSize:]
+	voters := make([]string, clusterSize)
+	for id, addr := range controllers {
+		voters[id] = fmt.Sprintf("%d@%s", id, addr)
+	}
+	for id := range clusterSize {
+		p := &peer{name: fmt.Sprintf("%s %d", c.name, id), addr: addrs[id]}
+		p.data = filepath.Join(dir, strings.ReplaceAll(p.name, " ", "-"))
+		p.log = p.data + ".log"
+		text := fmt.Appendf(nil, nodeSettings, id, strings.Join(voters, ","), p.addr, controllers[id], p.data, c.admins[id])
+		if err := os.WriteFile(p.data+".properties", text, 0o644); err != nil {
+			return err
+		}
+		if p.argv, err = command(ctx, p.data+".properties"); err != nil {
+			return err
+		}
+		if err := p.launch(); err != nil {
+			return err
+		}
+		c.nodes = append(c.nodes, p)
+	}
+	for _, p := range c.nodes {
+		if _, err := p.answers(ctx); err != nil {
+			return err
+		}
+	}
+	return c.awaitInSync(ctx, 0)
+}
+
+func (c *cluster) kill() {
+	for _, p := range c.nodes {
+		_ = p.kill() // The process may have ended already.
+	}
+}
+
+// target returns the cluster as the target of a load.
+func (c *cluster) target(partitions int) Target {
+	t := Target{Partitions: partitions, Replicas: clusterSize}
+	for _, p := range c.nodes {
+		t.Bootstrap = append(t.Bootstrap, p.addr)
+	}
+	return t
+}
+
+// cpuDuring returns the CPU time that all nodes spend while work runs.
+func (c *cluster) cpuDuring(work func() error) (time.Duration, error) {
+	before, err := c.cpu()
+	if err != nil {
+		return 0, err
+	}
+	if err := work(); err != nil {
+		return 0, err
+	}
+	after, err := c.cpu()
+	return after - before, err
+}
+
+func (c *cluster) cpu() (sum time.Duration, err error) {
+	for _, p := range c.nodes {
+		d, err := readCPU(p.pid())
+		if err != nil {
+			return 0, err
+		}
+		sum += d
+	}
+	return sum, nil
+}
+
+// request sends one request to one node.
+func (c *cluster) request(ctx context.Context, node int, req kmsg.Request) (kmsg.Response, error) {
+	cl, err := c.nodes[node].target().client()
+	if err != nil {
+		return nil, err
+	}
+	defer cl.CloseAllowingRebalance()
+	return cl.SeedBrokers()[0].Request(ctx, req)
+}
+
+// controller returns the id of the active controller.
+func (c *cluster) controller(ctx context.Context) (int, error) {
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	topic := kmsg.NewDescribeQuorumRequestTopic()
+	topic.Topic = "__cluster_metadata"
+	topic.Partitions = append(topic.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
+	req.Topics = append(req.Topics, topic)
+	resp, err := c.request(ctx, 0, req)
+	if err != nil {
+		return 0, err
+	}
+	topics := resp.(*kmsg.DescribeQuorumResponse).Topics
+	if len(topics) == 0 || len(topics[0].Partitions) == 0 || topics[0].Partitions[0].LeaderID < 0 {
+		return 0, errors.New("DescribeQuorum names no active controller")
+	}
+	p := topics[0].Partitions[0]
+	return int(p.LeaderID), kerr.ErrorForCode(p.ErrorCode)
+}
+
+// inSync returns an error unless a node knows all brokers, and all replicas as in sync.
+func (c *cluster) inSync(ctx context.Context, node int) error {
+	resp, err := c.request(ctx, node, kmsg.NewPtrMetadataRequest())
+	if err != nil {
+		return err
+	}
+	m := resp.(*kmsg.MetadataResponse)
+	if len(m.Brokers) < clusterSize {
+		return fmt.Errorf("only %d brokers serve", len(m.Brokers))
+	}
+	for _, t := range m.Topics {
+		for _, p := range t.Partitions {
+			if len(p.ISR) < len(p.Replicas) {
+				return fmt.Errorf("partition %d of %s has only the in-sync replicas %v", p.Partition, *t.Topic, p.ISR)
+			}
+		}
+	}
+	return nil
+}
+
+// awaitInSync waits for inSync. It asks seldom, because the response may be large.
+func (c *cluster) awaitInSync(ctx context.Context, node int) error {
+	for {
+		err := c.inSync(ctx, node)
+		if err == nil || pause(ctx, 100*time.Millisecond) != nil {
+			return err
+		}
+	}
+}
+
+// rejoin starts a stopped node and waits until its replicas are in sync. It asks another
+// node, which has seen them leave the ISR.
+func (c *cluster) rejoin(ctx context.Context, node int) error {
+	if _, err := c.nodes[node].start(ctx); err != nil {
+		return err
+	}
+	return c.awaitInSync(ctx, (node+1)%clusterSize)
+}

@@ -1,0 +1,24 @@
+package bench
+
+import "testing"
+
+func TestWithSection(t *testing.T) {
+	for name, tc := range map[string]struct{ page, want string }{
+		"a new section is appended": {"# T\n", "# T\n\n## A\n\nnew\n"},
+		"the last one is replaced":  {"# T\n\n## A\n\nold\n", "# T\n\n## A\n\nnew\n"},
+		"other sections stay":       {"# T\n\n## A\n\nold\n\n## B\n\nb\n", "# T\n\n## A\n\nnew\n\n## B\n\nb\n"},
+	} {
+		if got := withSection(tc.page, "A", "new\n"); got != tc.want {
+			t.Errorf("%s: got %q, want %q", name, got, tc.want)
+		}
+	}
+}
+
+func TestGoalRelativeToApache(t *testing.T) {
+	half := goal{text: "half", limit: 0.5, ofApache: true}
+	for want, values := range map[string][]float64{"half: met": {2, 4}, "half: **missed**": {2.1, 4}, "half: not measured": {0}} {
+		if got := half.judge(values); got != want {
+			t.Errorf("%v: got %q, want %q", values, got, want)
+		}
+	}
+}

@@ -1,0 +1,137 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Each load first runs without counting, so that the JVM compiles its code.
+const (
+	warmRuns    = 2
+	countedRuns = 3
+)
+
+// trial runs a load once and returns its figure.
+type trial func() (float64, error)
+
+// medians runs load on each cluster, and the further trials, in turn. It returns the median
+// of each.
+func (b *clusterBench) medians(ctx context.Context, load func(context.Context, *cluster) (float64, error), further ...trial) ([]float64, error) {
+	trials := make([]trial, 0, len(b.clusters)+len(further))
+	for _, c := range b.clusters {
+		trials = append(trials, func() (float64, error) { return load(ctx, c) })
+	}
+	trials = append(trials, further...)
+	runs := make([][]float64, len(trials))
+	for range warmRuns + countedRuns {
+		for i, try := range trials {
+			v, err := try()
+			if err != nil {
+				return nil, err
+			}
+			runs[i] = append(runs[i], v)
+		}
+	}
+	out := make([]float64, len(trials))
+	for i := range runs {
+		out[i] = slices.Sorted(slices.Values(runs[i][warmRuns:]))[countedRuns/2]
+	}
+	return out, nil
+}
+
+// speed measures throughput, latency and CPU time. The load with the most requests comes
+// first, because it warms the JVM for the others.
+func (b *clusterBench) speed(ctx context.Context) ([]figure, error) {
+	throughput, err := b.medians(ctx, b.oneConnection)
+	if err != nil {
+		return nil, err
+	}
+	p99, err := b.medians(ctx, b.latency)
+	if err != nil {
+		return nil, err
+	}
+	probe, err := floorPeer(b.dir)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := probe.start(ctx); err != nil {
+		return nil, err
+	}
+	defer func() { _ = probe.stop() }()
+	cpu, err := b.medians(ctx, b.cost, func() (float64, error) { return b.floorCost(ctx, probe) })
+	if err != nil {
+		return nil, err
+	}
+	cpu, floor := cpu[:len(b.clusters)], cpu[len(b.clusters)]
+	return []figure{
+		{"CPU of all nodes", "%.2f s/GiB", cpu, []goal{
+			{text: fmt.Sprintf("≤ 1.4 × the floor of %.2f s/GiB (is %.2f ×)", floor, cpu[0]/floor), limit: 1.4 * floor},
+			{text: "≤ half of Apache's", limit: 0.5, ofApache: true},
+		}},
+		{"one connection, one partition, batches of 16 KiB", "%.0f MiB/s", throughput, nil},
+		{"p99 from producer to consumer at 1,000 records/s", "%.2f ms", p99, []goal{{text: "≤ Apache's", limit: 1, ofApache: true}}},
+	}, nil
+}
+
+// oneConnection returns the MiB per second of a producer with the Java client's batch size.
+func (b *clusterBench) oneConnection(ctx context.Context, c *cluster) (float64, error) {
+	r, err := Produce(ctx, c.target(1), ProduceLoad{RecordBytes: 1024, Acks: -1, BatchBytes: 16 << 10, Count: int64(b.scale * (128 << 10))})
+	return r.BytesPerSecond() / (1 << 20), err
+}
+
+// latency returns the 99th percentile in milliseconds.
+func (b *clusterBench) latency(ctx context.Context, c *cluster) (float64, error) {
+	r, err := EndToEnd(ctx, c.target(1), EndToEndLoad{
+		RecordBytes: 1024, RatePerSecond: 1000, Acks: -1, Duration: time.Duration(b.scale * float64(2*time.Second)),
+	})
+	return r.Latency.P99.Seconds() * 1000, err
+}
+
+// bulk is the load for CPU time: half a GiB in large batches.
+func (b *clusterBench) bulk() ProduceLoad {
+	return ProduceLoad{RecordBytes: 1024, Acks: -1, Count: int64(b.scale * (512 << 10))}
+}
+
+// cost returns the CPU seconds of all nodes per GiB.
+func (b *clusterBench) cost(ctx context.Context, c *cluster) (float64, error) {
+	t := c.target(clusterSize)
+	topic, remove, err := t.topic(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer remove()
+	if err := warmPageCache(b.dir, clusterSize*b.bulk().Count<<10); err != nil {
+		return 0, err
+	}
+	var r Result
+	cpu, err := c.cpuDuring(func() (err error) {
+		r, err = produceTo(ctx, t, b.bulk(), topic)
+		return err
+	})
+	r.Broker = &Usage{CPU: cpu}
+	return r.CPUPerGiB(), err
+}
+
+// floorCost returns the CPU seconds per GiB that no cluster can avoid: each replica receives,
+// checks and writes the records, and the leader sends them to each follower.
+func (b *clusterBench) floorCost(ctx context.Context, probe *peer) (float64, error) {
+	t := probe.target()
+	t.Partitions = clusterSize
+	topic, remove, err := t.topic(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer remove()
+	t.Topic = topic
+	if err := warmPageCache(b.dir, b.bulk().Count<<10); err != nil {
+		return 0, err
+	}
+	written, err := Produce(ctx, t, b.bulk())
+	if err != nil {
+		return 0, err
+	}
+	sent, err := Consume(ctx, t, ConsumeLoad{})
+	return clusterSize*written.CPUPerGiB() + (clusterSize-1)*sent.CPUPerGiB(), err
+}
