@@ -107,7 +107,8 @@ func (c *change) completeReassignment() {
 
 // keepEligible keeps replicas that left the ISR as eligible leaders while the ISR is
 // smaller than minISR. Such a replica has every acknowledged record, unless its broker
-// shut down uncleanly.
+// shut down uncleanly. A replica that a reassignment removes is not eligible, because its
+// broker deletes the log.
 func (c *change) keepEligible() {
 	if !c.elr {
 		return
@@ -119,7 +120,7 @@ func (c *change) keepEligible() {
 	var eligible []int32
 	for _, ids := range [][]int32{c.eligible, c.p.ISR} {
 		for _, id := range ids {
-			if !slices.Contains(c.isr, id) && id != c.unclean && !slices.Contains(eligible, id) {
+			if slices.Contains(c.replicas, id) && !slices.Contains(c.isr, id) && id != c.unclean && !slices.Contains(eligible, id) {
 				eligible = append(eligible, id)
 			}
 		}

@@ -1,0 +1,21 @@
+package controller
+
+import (
+	"slices"
+	"testing"
+)
+
+// A broker deletes a replica that moved away. If the replica stayed eligible and later moved back,
+// it could be elected with an empty log.
+func TestRemovedReplicaIsNotEligible(t *testing.T) {
+	p := &Partition{Replicas: []int32{3, 2, 4, 1}, Adding: []int32{3}, Removing: []int32{1}, ISR: []int32{1}, ELR: []int32{4}, Leader: 1}
+	c := &change{
+		p: p, elr: true, minISR: 2, unclean: -1,
+		isr: []int32{1, 3}, replicas: p.Replicas, adding: p.Adding, removing: p.Removing, eligible: p.ELR,
+	}
+	c.completeReassignment()
+	c.keepEligible()
+	if !slices.Equal(c.isr, []int32{3}) || !slices.Equal(c.eligible, []int32{4}) {
+		t.Errorf("ISR %v and ELR %v, want [3] and [4]", c.isr, c.eligible)
+	}
+}
