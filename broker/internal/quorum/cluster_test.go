@@ -267,7 +267,7 @@ func TestCutOffLeaderIsOverwritten(t *testing.T) {
 		old := c.leader()
 		old.append(t, 1)
 		c.agree(1)
-		id := old.node.opts.Quorum.Replica.ID
+		id, committed := old.node.opts.Quorum.Replica.ID, old.End()
 		c.cutOff(id)
 		for range 3 {
 			if _, err := old.Append(time.Now(), []coordinator.Record{feature(99)}); err != nil {
@@ -283,6 +283,9 @@ func TestCutOffLeaderIsOverwritten(t *testing.T) {
 		c.alone.Store(0)
 		c.nodes[id] = cut
 		c.agree(1, 2)
+		if got := old.Committed(); got != committed {
+			t.Errorf("the old leader takes its records below %d for committed, want %d", got, committed)
+		}
 		if _, err := old.Append(time.Now(), []coordinator.Record{feature(99)}); !errors.Is(err, coordinator.ErrNotCoordinator) {
 			t.Errorf("append by the old leader after another's epoch: %v", err)
 		}

@@ -30,6 +30,8 @@ type Leadership struct {
 	// votersEnd is the offset after its last change of voters; 0 if there was none. Of the loop only.
 	votersEnd int64
 	watch     func() // Called when the commit moves; nil for nobody. Guarded by node.mu.
+	// committed is the last high watermark of this leadership.
+	committed atomic.Int64
 }
 
 // Epoch is the epoch of this leadership.
@@ -119,8 +121,9 @@ func (l *shardLog) End() int64 {
 	return end
 }
 
-// Committed implements coordinator.Log.
-func (l *shardLog) Committed() int64 { return l.node.Status().Committed }
+// Committed implements coordinator.Log. It stops rising when the leadership ends, because
+// another leader's records may then replace those of the controller.
+func (l *shardLog) Committed() int64 { return l.committed.Load() }
 
 // Err implements coordinator.Log. A metadata log that fails ends the whole broker.
 func (l *Leadership) Err() error { return nil }

@@ -359,6 +359,7 @@ func (n *Node) statusNow() Status {
 	}
 	if l := n.leadership; l != nil && st.Committed > l.begin {
 		st.Leadership = l
+		l.committed.Store(st.Committed)
 	}
 	return st
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/coordinator"
@@ -17,6 +18,8 @@ type shardLog struct {
 	p        *Partition
 	epoch    int32
 	onCommit func() // The runtime sets it, one call at a time.
+	// committed is the last high watermark that Committed saw during the epoch.
+	committed atomic.Int64
 }
 
 // ShardLog returns the partition as the log of a coordinator's shard. It accepts appends
@@ -99,8 +102,15 @@ func (l *shardLog) Err() error {
 // End implements coordinator.Log.
 func (l *shardLog) End() int64 { return l.p.End() }
 
-// Committed implements coordinator.Log.
-func (l *shardLog) Committed() int64 { return l.p.HighWatermark() }
+// Committed implements coordinator.Log. It stops rising when the epoch ends, because another
+// leader's records may then replace those of the shard.
+func (l *shardLog) Committed() int64 {
+	hw := l.p.HighWatermark() // Read before the epoch, which may end in between.
+	if l.p.View().LeaderEpoch == l.epoch {
+		l.committed.Store(hw)
+	}
+	return l.committed.Load()
+}
 
 // OnCommit implements coordinator.Log. A partition calls one such function. The log of an
 // earlier election removes only its own.

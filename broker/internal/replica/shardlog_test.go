@@ -81,6 +81,9 @@ func TestShardLogBelongsToItsEpoch(t *testing.T) {
 	if _, err := fresh.Append(time.Now(), recordsOf("y")); err != nil || calls != 1 {
 		t.Error(err, calls)
 	}
+	if old.Committed() != 0 || fresh.Committed() != 1 {
+		t.Errorf("committed: %d for the old epoch and %d for the new one, want 0 and 1", old.Committed(), fresh.Committed())
+	}
 	if got := replayed(t, fresh); got != "Y" {
 		t.Errorf("log holds %q", got)
 	}
