@@ -1,5 +1,5 @@
-# Every target in one line; "make" alone prints them. The floors of tests that
-# the names speak of are described in docs/CONTRIBUTING.md.
+# "make" without a target lists the targets. docs/CONTRIBUTING.md describes the levels of
+# tests ("floors").
 
 GO       ?= go
 DATA     ?= data

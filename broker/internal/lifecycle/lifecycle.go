@@ -66,8 +66,8 @@ type (
 	Applied struct{ Offset int64 }
 	// Answered has the response to the last request.
 	Answered struct{ Response kmsg.Response }
-	// Unanswered says that the last request got no response. Err is for people. Hopeless says
-	// that another attempt would fail in the same way: a broker that starts gives up then.
+	// Unanswered reports that the last request got no response. Err is used only in messages.
+	// Hopeless means that a retry would fail too, so a starting broker gives up.
 	Unanswered struct {
 		Err      error
 		Hopeless bool

@@ -18,7 +18,7 @@ const catchUpPoll = 10 * time.Millisecond
 // which makes most controlled shutdowns take two seconds.
 const shutdownPoll = 50 * time.Millisecond
 
-// Machine is the life of one broker process. One goroutine steps it.
+// Machine is the lifecycle state machine of one broker. It is not safe for concurrent use.
 type Machine struct {
 	cfg   Config
 	state State
@@ -95,8 +95,8 @@ func (m *Machine) Step(now time.Time, ev Event) Effects {
 	return out
 }
 
-// wake is the time of the next tick: the next request's, unless an answer has to come
-// first, or the deadline's. Zero means that no tick is needed.
+// wake returns the time of the next tick: when the next request is due or the deadline
+// expires. No request is due while one is in flight. Zero means that no tick is needed.
 func (m *Machine) wake() time.Time {
 	switch {
 	case m.inFlight:
@@ -121,9 +121,9 @@ func (m *Machine) hurry(now time.Time) {
 	m.urgent = m.inFlight
 }
 
-// apply notes how far the broker serves the metadata. The controller lets a broker go on
-// when it has applied its own registration, whose offset is the broker epoch: waiting for
-// the next regular heartbeat would only slow the start.
+// apply records the applied metadata offset. Once the broker has applied its own
+// registration (whose offset is the broker epoch), it sends a heartbeat at once, because the
+// controller waits for that offset.
 func (m *Machine) apply(now time.Time, offset int64) {
 	before := m.applied
 	m.applied = offset
@@ -205,7 +205,7 @@ func (m *Machine) heard(now time.Time, resp *kmsg.BrokerHeartbeatResponse, out *
 	case m.state == Leaving && resp.ShouldShutdown:
 		m.state = Left
 	case m.state == Leaving:
-		// A controller that answers has the time that it needs.
+		// Each response from the controller restarts the shutdown timeout.
 		wait, m.deadline = min(wait, shutdownPoll), after(now, m.cfg.ShutdownTimeout)
 	}
 	if !m.urgent {
@@ -236,7 +236,7 @@ func (m *Machine) stop(now time.Time, alone bool) {
 	}
 }
 
-// expire ends what took too long.
+// expire gives up the registration or the controlled shutdown after its deadline.
 func (m *Machine) expire(now time.Time, out *Effects) {
 	if m.deadline.IsZero() || now.Before(m.deadline) || out.Failure != nil {
 		return

@@ -132,8 +132,8 @@ func (c *Client) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error
 	return c.DoSince(ctx, req, 0)
 }
 
-// DoSince is Do for a request that means something else in versions before oldest: it is
-// not sent to a node that has only those.
+// DoSince is like Do, but fails with a *VersionError if the node supports only versions
+// below oldest.
 func (c *Client) DoSince(ctx context.Context, req kmsg.Request, oldest int16) (kmsg.Response, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -239,8 +239,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// guard makes the calls of a connection fail once ctx ends. The returned function lifts
-// that and reports whether ctx had ended.
+// guard makes reads and writes on stream fail once ctx ends. The returned function stops
+// watching ctx and reports whether it had ended.
 func guard(ctx context.Context, stream net.Conn) (lift func() (ended bool)) {
 	stop := context.AfterFunc(ctx, func() { _ = stream.SetDeadline(time.Unix(1, 0)) })
 	return func() bool { return !stop() }

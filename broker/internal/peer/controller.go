@@ -41,8 +41,8 @@ type Controller struct {
 	}
 }
 
-// NewController returns a client of the active controller. locate tells where it is as
-// far as this node knows, and false if it knows none; it returns at once.
+// NewController returns a client of the active controller. locate returns the controller's
+// last known endpoint, or false if there is none. It must not block.
 func NewController(opts Options, locate func() (Endpoint, bool)) *Controller {
 	return &Controller{opts: opts.withDefaults(), locate: locate}
 }
@@ -139,8 +139,7 @@ func refused(resp kmsg.Response) bool {
 	return hasError(reflect.ValueOf(resp), kerr.NotController.Code)
 }
 
-// hasError says whether a response has an error code, its own or that of something it
-// lists.
+// hasError reports whether a response has the error code at the top level or in any entry.
 func hasError(v reflect.Value, code int16) bool {
 	switch v.Kind() {
 	case reflect.Pointer:

@@ -64,8 +64,8 @@ func (c *conn) askVersions(ctx context.Context) (versions, error) {
 	}
 }
 
-// levelVersions are the versions of the APIs that brokers send each other without
-// asking for versions first: each from a metadata.version on, the newest first.
+// levelVersions has the request version for each metadata.version, newest first. Brokers use
+// it for the APIs that they send without an ApiVersions request.
 var levelVersions = map[kmsg.Key][]struct {
 	from    metadata.Level
 	version int16
