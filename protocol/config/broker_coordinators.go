@@ -185,7 +185,7 @@ func coordinatorTable() []*Def {
 		},
 		{
 			Name: "offsets.retention.check.interval.ms", Type: Long, Default: "600000", Class: Works,
-			Doc: "How often committed offsets are looked at for old ones.", check: atLeast(1),
+			Doc: "How often the broker checks for expired committed offsets.", check: atLeast(1),
 		},
 		{
 			Name: "offsets.retention.minutes", Type: Int, Default: "10080", Class: Works,
@@ -257,7 +257,7 @@ func coordinatorTable() []*Def {
 		},
 		{
 			Name: "transaction.abort.timed.out.transaction.cleanup.interval.ms", Type: Int, Default: "10000", Class: Works,
-			Doc: "How often transactions are looked for that have outlived their timeout.", check: atLeast(1),
+			Doc: "How often the broker checks for transactions that have timed out.", check: atLeast(1),
 		},
 		{
 			Name: "transaction.max.timeout.ms", Type: Int, Default: "900000", Class: Works,
@@ -269,7 +269,7 @@ func coordinatorTable() []*Def {
 		},
 		{
 			Name: "transaction.remove.expired.transaction.cleanup.interval.ms", Type: Int, Default: "3600000", Class: Works,
-			Doc: "How often transactional ids are looked for that nobody uses any more.", check: atLeast(1),
+			Doc: "How often the broker checks for expired transactional ids.", check: atLeast(1),
 		},
 		{
 			Name: "transaction.state.log.load.buffer.size", Type: Int, Default: "5242880",

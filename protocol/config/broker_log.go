@@ -74,7 +74,7 @@ func logTable() []*Def {
 		{Name: "log.retention.bytes", Type: Long, Default: "-1", Class: Works, Update: ClusterWide},
 		{
 			Name: "log.retention.check.interval.ms", Type: Long, Default: "300000", Class: Works,
-			Doc: "How often logs are looked at for segments to delete.", check: atLeast(1),
+			Doc: "How often the broker checks logs for segments to delete.", check: atLeast(1),
 		},
 		{Name: "log.retention.hours", Type: Int, Default: "168", Class: Works},
 		{Name: "log.retention.minutes", Type: Int, NoDefault: true, Class: Works},
