@@ -73,7 +73,7 @@ func (g *gen) version(api kmsg.Key) int16 {
 	if api == kmsg.Produce {
 		lo = max(lo, 3) // Kafka advertises lower versions but does not support them.
 	}
-	if g.one(3) {
+	if g.oneIn(3) {
 		return hi
 	}
 	return lo + int16(g.IntN(int(hi-lo)+1))
@@ -103,8 +103,8 @@ var reads = map[kmsg.Key]bool{
 	kmsg.DescribeACLs: true,
 }
 
-// one returns true once in n times.
-func (g *gen) one(n int) bool { return g.IntN(n) == 0 }
+// oneIn returns true once in n times.
+func (g *gen) oneIn(n int) bool { return g.IntN(n) == 0 }
 
 // pick returns a random element.
 func pick[V any](g *gen, all ...V) V { return all[g.IntN(len(all))] }
@@ -132,9 +132,9 @@ func unique[V comparable](all []V) []V {
 // topic draws a topic, mostly one that exists.
 func (g *gen) topic() string {
 	switch {
-	case g.one(25):
+	case g.oneIn(25):
 		return pick(g, badTopics...)
-	case g.one(10) || len(g.made) == 0:
+	case g.oneIn(10) || len(g.made) == 0:
 		return pick(g, topicNames...)
 	}
 	names := make([]string, 0, len(g.made))
@@ -154,9 +154,9 @@ func (g *gen) topicsOf(n int) []string { return unique(some(g, n, g.topic)) }
 // partition draws a partition of a topic, sometimes one that does not exist.
 func (g *gen) partition(topic string) int32 {
 	switch {
-	case g.one(25):
+	case g.oneIn(25):
 		return -1
-	case g.one(15):
+	case g.oneIn(15):
 		return max(1, g.made[topic])
 	}
 	return g.Int32N(max(1, g.made[topic]))
@@ -168,7 +168,7 @@ func (g *gen) partitions(topic string) []int32 {
 
 // off returns 0, sometimes 1 or -1.
 func (g *gen) off() int32 {
-	if g.one(8) {
+	if g.oneIn(8) {
 		return pick(g, int32(-1), 1)
 	}
 	return 0
@@ -176,7 +176,7 @@ func (g *gen) off() int32 {
 
 // offset draws an offset, mostly one near the few records of a log.
 func (g *gen) offset() int64 {
-	if g.one(8) {
+	if g.oneIn(8) {
 		return pick(g, int64(-1), -2, 1000)
 	}
 	return g.Int64N(12)
@@ -184,7 +184,7 @@ func (g *gen) offset() int64 {
 
 // maybe returns s or null.
 func (g *gen) maybe(s string) *string {
-	if g.one(2) {
+	if g.oneIn(2) {
 		return nil
 	}
 	return &s

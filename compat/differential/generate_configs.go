@@ -49,7 +49,7 @@ func (g *gen) settingValue(bad bool) (string, *string) {
 			continue
 		}
 		value := pick(g, values...)
-		if bad && g.one(6) {
+		if bad && g.oneIn(6) {
 			return s.name, nil
 		}
 		return s.name, &value
@@ -64,10 +64,10 @@ func (g *gen) topicSetting(bad bool) kmsg.CreateTopicsRequestTopicConfig {
 
 // resource draws a resource to describe or alter, mostly a topic.
 func (g *gen) resource() (kmsg.ConfigResourceType, string) {
-	if g.one(20) {
+	if g.oneIn(20) {
 		return pick(g, kmsg.ConfigResourceType(0), 3, 99), "x"
 	}
-	if g.one(20) {
+	if g.oneIn(20) {
 		return kmsg.ConfigResourceTypeBroker, pick(g, "!2", "!x", "!-1")
 	}
 	return kmsg.ConfigResourceTypeTopic, g.topic()
@@ -82,12 +82,12 @@ func (g *gen) describeConfigs() {
 	resources := some(g, 2, func() asked {
 		var a asked
 		a.kind, a.name = g.resource()
-		if !g.one(3) {
-			a.names = unique(some(g, 4, func() string { n, _ := g.settingValue(g.one(10)); return n }))
+		if !g.oneIn(3) {
+			a.names = unique(some(g, 4, func() string { n, _ := g.settingValue(g.oneIn(10)); return n }))
 		}
 		return a
 	})
-	synonyms, docs := g.one(2), g.one(4)
+	synonyms, docs := g.oneIn(2), g.oneIn(4)
 	g.ask(kmsg.DescribeConfigs, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.IncludeSynonyms, req.IncludeDocumentation = synonyms, docs
@@ -102,11 +102,11 @@ func (g *gen) describeConfigs() {
 
 func (g *gen) alterConfigs() {
 	kind, name := g.resource()
-	validate := g.one(5)
+	validate := g.oneIn(5)
 	var configs []kmsg.AlterConfigsRequestResourceConfig
 	for range g.IntN(3) {
 		c := kmsg.NewAlterConfigsRequestResourceConfig()
-		c.Name, c.Value = g.settingValue(g.one(6))
+		c.Name, c.Value = g.settingValue(g.oneIn(6))
 		configs = append(configs, c)
 	}
 	g.ask(kmsg.AlterConfigs, func(v *view, _ int16) kmsg.Request {
@@ -129,9 +129,9 @@ func (g *gen) incrementalAlterConfigs() {
 		a.kind, a.name = g.resource()
 		for range 1 + g.IntN(2) {
 			c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-			c.Name, c.Value = g.settingValue(g.one(6))
+			c.Name, c.Value = g.settingValue(g.oneIn(6))
 			c.Op = kmsg.IncrementalAlterConfigOpSet
-			if g.one(3) {
+			if g.oneIn(3) {
 				c.Op = pick(g, kmsg.IncrementalAlterConfigOpDelete, kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract)
 			}
 			a.configs = append(a.configs, c)
@@ -141,7 +141,7 @@ func (g *gen) incrementalAlterConfigs() {
 	if len(resources) == 2 && resources[0].name == resources[1].name {
 		resources = resources[:1] // A scenario tests a resource that is named twice.
 	}
-	validate := g.one(5)
+	validate := g.oneIn(5)
 	g.ask(kmsg.IncrementalAlterConfigs, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		req.ValidateOnly = validate

@@ -14,18 +14,18 @@ var consumerActions = []action{
 func (g *gen) consumerHeartbeat() {
 	group, name := g.group(consumerNames), pick(g, memberNames[:2]...)
 	key := group + "/" + name
-	join := !g.joined[key] || g.one(8)
-	leave := !join && g.one(6)
+	join := !g.joined[key] || g.oneIn(8)
+	leave := !join && g.oneIn(6)
 	g.joined[key] = !leave
 	off := g.off()
 	topics := unique(some(g, 2, func() string { return pick(g, topicNames...) }))
-	subscribe, own := join || g.one(4), g.one(2)
+	subscribe, own := join || g.oneIn(4), g.oneIn(2)
 	var assignor *string
-	if g.one(12) {
+	if g.oneIn(12) {
 		assignor = pick(g, new("range"), new("uniform"), new("odd"))
 	}
-	static, regex, timeout := g.one(10), g.one(10), int32(60000)
-	if g.one(20) {
+	static, regex, timeout := g.oneIn(10), g.oneIn(10), int32(60000)
+	if g.oneIn(20) {
 		timeout = pick(g, int32(-1), 0)
 	}
 	g.ask(kmsg.ConsumerGroupHeartbeat, func(v *view, version int16) kmsg.Request {
@@ -90,7 +90,7 @@ func (v *view) uuidName(id [16]byte) string { return v.symbol("topic", string(id
 
 func (g *gen) consumerDescribe() {
 	names := unique(some(g, 2, func() string { return g.group(consumerNames) }))
-	operations := g.one(5)
+	operations := g.oneIn(5)
 	g.ask(kmsg.ConsumerGroupDescribe, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrConsumerGroupDescribeRequest()
 		req.IncludeAuthorizedOperations = operations

@@ -38,13 +38,13 @@ func (g *gen) places(n int) []at { return unique(some(g, n, g.place)) }
 // batch draws a batch, mostly a valid one.
 func (g *gen) batch() batch {
 	b := batch{count: 1 + g.IntN(3), at: g.Int64N(1000), tag: len(g.steps) + 1}
-	if g.one(2) {
+	if g.oneIn(2) {
 		b.codec = int16(g.IntN(5))
 	}
-	if g.one(8) {
+	if g.oneIn(8) {
 		b.size = 400
 	}
-	if g.one(10) {
+	if g.oneIn(10) {
 		b.fault = pick(g, faultCRC, faultCount, faultDelta, faultMagic, faultEmpty, faultControl, faultTwice, faultCut, faultLogTime, faultSequence, faultKey)
 	}
 	return b
@@ -57,7 +57,7 @@ func (g *gen) producePlain() {
 		batches[i] = g.batch()
 	}
 	acks := pick(g, int16(-1), -1, -1, -1, 1)
-	if g.one(30) {
+	if g.oneIn(30) {
 		acks = 2
 	}
 	g.produce(acks, nil, places, batches, nil)
@@ -70,14 +70,14 @@ func (g *gen) produceIdempotent() {
 		g.initProducer(name, "", 0)
 	}
 	b := g.batch()
-	if g.one(3) {
+	if g.oneIn(3) {
 		b.fault = faultNone
 	}
 	b.producer = name
-	if g.one(5) {
+	if g.oneIn(5) {
 		b.sequence = pick(g, int32(-1), 1, -2, -int32(b.count))
 	}
-	if g.one(15) {
+	if g.oneIn(15) {
 		b.epoch = pick(g, int16(-1), 1)
 	}
 	place := g.place()
@@ -176,16 +176,16 @@ func (g *gen) fetched() []fetched {
 	var all []fetched
 	for _, p := range g.places(3) {
 		f := fetched{at: p, offset: g.offset(), max: 1 << 20, current: -1, epoch: -1}
-		if g.one(2) {
+		if g.oneIn(2) {
 			f.offset = 0
 		}
-		if g.one(6) {
+		if g.oneIn(6) {
 			f.max = pick(g, int32(0), 1, 200)
 		}
-		if g.one(6) {
+		if g.oneIn(6) {
 			f.current = pick(g, int32(0), 0, 1)
 		}
-		if g.one(8) {
+		if g.oneIn(8) {
 			f.epoch = pick(g, int32(0), 0, 1)
 		}
 		all = append(all, f)
@@ -242,13 +242,13 @@ func (g *gen) fetch() {
 func (g *gen) fetchSession() {
 	name := pick(g, "s0", "s1")
 	parts := g.fetched()
-	begin, none, strange, off := !g.began[name] || g.one(6), g.one(2), g.one(20), g.off()
+	begin, none, strange, off := !g.began[name] || g.oneIn(6), g.oneIn(2), g.oneIn(20), g.off()
 	g.began[name] = true
 	var forget []fetched
-	if g.one(4) {
+	if g.oneIn(4) {
 		forget = g.fetched()
 	}
-	isolation, last := int8(g.IntN(2)), g.one(12)
+	isolation, last := int8(g.IntN(2)), g.oneIn(12)
 	version := max(7, g.version(kmsg.Fetch))
 	g.askAt(kmsg.Fetch, version, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrFetchRequest()
@@ -303,13 +303,13 @@ func (g *gen) listOffsets() {
 	var parts []asked
 	for _, p := range g.places(3) {
 		a := asked{at: p, when: g.Int64N(1100), epoch: -1}
-		if !g.one(3) {
+		if !g.oneIn(3) {
 			a.when, a.literal = pick(g, int64(-1), -2, -3, -1, -2, -4, -5), true
 		}
-		if g.one(20) {
+		if g.oneIn(20) {
 			a.when, a.literal = pick(g, int64(-6), -7, -100, 0), true
 		}
-		if g.one(6) {
+		if g.oneIn(6) {
 			a.epoch = pick(g, int32(0), 1)
 		}
 		parts = append(parts, a)

@@ -20,11 +20,11 @@ var groupActions = []action{
 // group draws a group, mostly one of the usual ones.
 func (g *gen) group(usual []string) string {
 	switch {
-	case g.one(40):
+	case g.oneIn(40):
 		return "!"
-	case g.one(15):
+	case g.oneIn(15):
 		return pick(g, groupNames...)
-	case g.one(20):
+	case g.oneIn(20):
 		return "g9"
 	}
 	return pick(g, usual...)
@@ -49,25 +49,25 @@ func instance(v *view, member string, static bool) *string {
 	return &id
 }
 
-func (g *gen) joinGroup() { g.join(g.group(classicNames), pick(g, memberNames...), g.one(12)) }
+func (g *gen) joinGroup() { g.join(g.group(classicNames), pick(g, memberNames...), g.oneIn(12)) }
 
 // join adds the steps with which a member joins. A member without an id needs two requests
 // (KIP-394).
 func (g *gen) join(group, name string, static bool) {
 	protocols := []string{"range"}
-	if g.one(4) {
+	if g.oneIn(4) {
 		protocols = pick(g, []string{"range", "roundrobin"}, []string{"roundrobin"}, nil)
 	}
-	if g.one(60) {
+	if g.oneIn(60) {
 		protocols = []string{"range", "range"}
 	}
 	kind := "consumer"
-	if g.one(15) {
+	if g.oneIn(15) {
 		kind = pick(g, "connect", "")
 	}
 	topics := unique(some(g, 2, func() string { return pick(g, topicNames...) }))
-	junk, session, stranger := g.one(20), int32(60000), g.one(20)
-	if g.one(25) {
+	junk, session, stranger := g.oneIn(20), int32(60000), g.oneIn(20)
+	if g.oneIn(25) {
 		session = pick(g, int32(1), 0, 10_000_000, -1)
 	}
 	build := func(v *view, version int16) kmsg.Request {
@@ -109,7 +109,7 @@ func (g *gen) join(group, name string, static bool) {
 		v.members[group+"/"+name] = m
 	}
 	times := 1
-	if !g.joined[group+"/"+name] && !g.one(4) {
+	if !g.joined[group+"/"+name] && !g.oneIn(4) {
 		times = 2
 	}
 	g.joined[group+"/"+name] = true
@@ -140,11 +140,11 @@ func (g *gen) joinAndSync() {
 func (g *gen) syncGroup() { g.sync(g.group(classicNames), pick(g, memberNames...), g.off()) }
 
 func (g *gen) sync(group, name string, off int32) {
-	kind, protocol, static := "consumer", "range", g.one(15)
-	if g.one(15) {
+	kind, protocol, static := "consumer", "range", g.oneIn(15)
+	if g.oneIn(15) {
 		kind, protocol = pick(g, "consumer", "connect"), pick(g, "range", "roundrobin")
 	}
-	bare := g.one(20)
+	bare := g.oneIn(20)
 	g.ask(kmsg.SyncGroup, func(v *view, version int16) kmsg.Request {
 		m := v.member(group, name)
 		req := kmsg.NewPtrSyncGroupRequest()
@@ -175,7 +175,7 @@ func (g *gen) sync(group, name string, off int32) {
 func (v *view) memberName(id string) string { return v.word(id, "MemberID").text }
 
 func (g *gen) heartbeat() {
-	group, name, off, static := g.group(classicNames), pick(g, memberNames...), g.off(), g.one(12)
+	group, name, off, static := g.group(classicNames), pick(g, memberNames...), g.off(), g.oneIn(12)
 	g.ask(kmsg.Heartbeat, func(v *view, version int16) kmsg.Request {
 		m := v.member(group, name)
 		req := kmsg.NewPtrHeartbeatRequest()
@@ -188,7 +188,7 @@ func (g *gen) heartbeat() {
 }
 
 func (g *gen) leaveGroup() {
-	group, static := g.group(classicNames), g.one(6)
+	group, static := g.group(classicNames), g.oneIn(6)
 	names := unique(some(g, 2, func() string { return pick(g, memberNames...) }))
 	for _, n := range names {
 		delete(g.joined, group+"/"+n)
@@ -224,7 +224,7 @@ func (g *gen) leaveGroup() {
 
 func (g *gen) describeGroups() {
 	names := unique(some(g, 2, func() string { return g.group(classicNames) }))
-	operations := g.one(5)
+	operations := g.oneIn(5)
 	g.ask(kmsg.DescribeGroups, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.IncludeAuthorizedOperations = operations
@@ -237,12 +237,12 @@ func (g *gen) describeGroups() {
 
 func (g *gen) listGroups() {
 	var states, types []string
-	if g.one(2) {
+	if g.oneIn(2) {
 		states = some(g, 2, func() string {
 			return pick(g, "Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Dead", "stable", "Odd", "Reconciling", "Assigning")
 		})
 	}
-	if g.one(3) {
+	if g.oneIn(3) {
 		types = some(g, 2, func() string { return pick(g, "classic", "consumer", "Consumer", "odd") })
 	}
 	g.ask(kmsg.ListGroups, func(_ *view, version int16) kmsg.Request {

@@ -15,14 +15,14 @@ var offsetActions = []action{
 func (g *gen) offsetCommit() {
 	group, places := g.group(groupNames), g.places(3)
 	as, off, offset := "", g.off(), g.Int64N(30)
-	if g.one(2) {
+	if g.oneIn(2) {
 		as = pick(g, memberNames...)
 	}
-	if g.one(20) {
+	if g.oneIn(20) {
 		offset = -1
 	}
 	metadata := g.maybe("said")
-	if g.one(15) {
+	if g.oneIn(15) {
 		long := strings.Repeat("m", 5000)
 		metadata = &long
 	}
@@ -57,9 +57,9 @@ func (g *gen) offsetCommit() {
 
 func (g *gen) offsetFetch() {
 	groups := unique(some(g, 2, func() string { return g.group(groupNames) }))
-	places, all, stable := g.places(3), g.one(4), g.one(2)
+	places, all, stable := g.places(3), g.oneIn(4), g.oneIn(2)
 	as, off := "", g.off()
-	if g.one(5) {
+	if g.oneIn(5) {
 		as = pick(g, memberNames...)
 	}
 	g.ask(kmsg.OffsetFetch, func(v *view, version int16) kmsg.Request {

@@ -12,7 +12,7 @@ var otherActions = []action{
 
 func (g *gen) findCoordinator() {
 	kind := pick(g, int8(0), 0, 1, 1)
-	if g.one(15) {
+	if g.oneIn(15) {
 		kind = pick(g, int8(3), -1)
 	}
 	names := unique(some(g, 2, func() string { return pick(g, "g0", "x0", "c0", "!") }))
@@ -33,8 +33,8 @@ func (g *gen) findCoordinator() {
 }
 
 func (g *gen) describeCluster() {
-	operations, endpoint, fenced := g.one(3), int8(1), g.one(3)
-	if g.one(8) {
+	operations, endpoint, fenced := g.oneIn(3), int8(1), g.oneIn(3)
+	if g.oneIn(8) {
 		endpoint = pick(g, int8(0), 2, 9)
 	}
 	g.ask(kmsg.DescribeCluster, func(_ *view, version int16) kmsg.Request {

@@ -19,7 +19,7 @@ func (g *gen) createSome(names []string) {
 	for _, name := range names {
 		t := kmsg.NewCreateTopicsRequestTopic()
 		t.Topic, t.NumPartitions, t.ReplicationFactor = name, 1+g.Int32N(3), 1
-		if g.one(4) {
+		if g.oneIn(4) {
 			t.Configs = append(t.Configs, g.topicSetting(false))
 		}
 		g.made[name] = t.NumPartitions
@@ -43,25 +43,25 @@ func (g *gen) create(req *kmsg.CreateTopicsRequest) {
 
 func (g *gen) createTopics() {
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis, req.ValidateOnly = 10000, g.one(6)
+	req.TimeoutMillis, req.ValidateOnly = 10000, g.oneIn(6)
 	for range 1 + g.IntN(2) {
 		t := kmsg.NewCreateTopicsRequestTopic()
 		t.Topic, t.ReplicationFactor = pick(g, topicNames...), 1
 		t.NumPartitions = 1 + g.Int32N(3)
-		if g.one(12) {
+		if g.oneIn(12) {
 			t.Topic = pick(g, badTopics...)
 		}
-		if g.one(8) {
+		if g.oneIn(8) {
 			t.NumPartitions = pick(g, int32(0), -1, -2)
 		}
-		if g.one(8) {
+		if g.oneIn(8) {
 			t.ReplicationFactor = pick(g, int16(0), -1, 2, -2)
 		}
-		if g.one(6) {
+		if g.oneIn(6) {
 			t.NumPartitions, t.ReplicationFactor, t.ReplicaAssignment = g.assignment()
 		}
-		for g.one(3) {
-			t.Configs = append(t.Configs, g.topicSetting(g.one(4)))
+		for g.oneIn(3) {
+			t.Configs = append(t.Configs, g.topicSetting(g.oneIn(4)))
 		}
 		if !req.ValidateOnly && g.made[t.Topic] == 0 && t.ReplicationFactor == 1 && t.NumPartitions > 0 {
 			g.made[t.Topic] = t.NumPartitions
@@ -75,18 +75,18 @@ func (g *gen) createTopics() {
 func (g *gen) assignment() (int32, int16, []kmsg.CreateTopicsRequestTopicReplicaAssignment) {
 	var all []kmsg.CreateTopicsRequestTopicReplicaAssignment
 	first := int32(0)
-	if g.one(8) {
+	if g.oneIn(8) {
 		first = 1
 	}
 	for i := range 1 + g.Int32N(2) {
 		a := kmsg.NewCreateTopicsRequestTopicReplicaAssignment()
 		a.Partition, a.Replicas = first+i, []int32{1}
-		if g.one(6) {
+		if g.oneIn(6) {
 			a.Replicas = pick(g, []int32{}, []int32{5}, []int32{1, 1}, []int32{-1})
 		}
 		all = append(all, a)
 	}
-	if g.one(8) {
+	if g.oneIn(8) {
 		return 1, -1, all
 	}
 	return -1, -1, all
@@ -94,10 +94,10 @@ func (g *gen) assignment() (int32, int16, []kmsg.CreateTopicsRequestTopicReplica
 
 func (g *gen) deleteTopics() {
 	names := g.topicsOf(2)
-	if g.one(12) {
+	if g.oneIn(12) {
 		names = append(names, names[0])
 	}
-	byID, both := g.one(2), g.one(20)
+	byID, both := g.oneIn(2), g.oneIn(20)
 	for _, n := range names {
 		delete(g.made, n)
 	}
@@ -125,22 +125,22 @@ func (g *gen) deleteTopics() {
 
 func (g *gen) createPartitions() {
 	names := g.topicsOf(2)
-	if g.one(12) {
+	if g.oneIn(12) {
 		names = append(names, names[0])
 	}
 	var topics []kmsg.CreatePartitionsRequestTopic
-	validate := g.one(5)
+	validate := g.oneIn(5)
 	for _, n := range names {
 		t := kmsg.NewCreatePartitionsRequestTopic()
 		t.Topic, t.Count = n, g.made[n]+1
-		if g.one(4) {
+		if g.oneIn(4) {
 			t.Count = pick(g, g.made[n], 0, -1, g.made[n]-1)
 		}
-		if g.one(5) {
+		if g.oneIn(5) {
 			a := kmsg.NewCreatePartitionsRequestTopicAssignment()
 			a.Replicas = pick(g, []int32{1}, []int32{1}, []int32{7}, []int32{}, []int32{1, 1})
 			t.Assignment = append(t.Assignment, a)
-			if g.one(4) {
+			if g.oneIn(4) {
 				t.Assignment = append(t.Assignment, a)
 			}
 		}
@@ -162,7 +162,7 @@ func (g *gen) createPartitions() {
 
 func (g *gen) metadata() {
 	names := g.topicsOf(3)
-	all, byID, operations, create := g.one(8), g.one(3), g.one(5), g.one(12)
+	all, byID, operations, create := g.oneIn(8), g.oneIn(3), g.oneIn(5), g.oneIn(12)
 	g.ask(kmsg.Metadata, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrMetadataRequest()
 		req.AllowAutoTopicCreation = create
@@ -194,7 +194,7 @@ func (g *gen) describeTopicPartitions() {
 	names := g.topicsOf(3)
 	limit := pick(g, int32(2000), 2000, 1, 2, 3, 0)
 	cursor, at := "", int32(0)
-	if g.one(3) {
+	if g.oneIn(3) {
 		cursor, at = g.topic(), g.partition(names[0])
 	}
 	g.ask(kmsg.DescribeTopicPartitions, func(v *view, _ int16) kmsg.Request {

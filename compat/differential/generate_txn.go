@@ -20,19 +20,19 @@ func (g *gen) transaction() {
 	name := g.transactional()
 	for range 1 + g.IntN(2) {
 		place := g.place()
-		if g.one(2) {
+		if g.oneIn(2) {
 			g.addPartitionsFor(name, []at{place}, 0)
 		}
 		g.produceTransactional(name, place)
 	}
-	if g.one(4) {
-		if g.one(2) {
+	if g.oneIn(4) {
+		if g.oneIn(2) {
 			g.addOffsetsFor(name, pick(g, groupNames...), 0)
 		}
 		g.txnOffsetCommitFor(name, pick(g, groupNames...), 0)
 	}
-	if !g.one(4) {
-		g.endFor(name, g.one(2), 0)
+	if !g.oneIn(4) {
+		g.endFor(name, g.oneIn(2), 0)
 	}
 }
 
@@ -48,22 +48,22 @@ func (g *gen) transactional() string {
 
 func (g *gen) produceTransactional(name string, place at) {
 	b := g.batch()
-	if !g.one(3) {
+	if !g.oneIn(3) {
 		b.fault = faultNone
 	}
-	b.producer, b.txn = name, !g.one(15)
-	if g.one(12) {
+	b.producer, b.txn = name, !g.oneIn(15)
+	if g.oneIn(12) {
 		b.sequence = pick(g, int32(-1), 1, -int32(b.count))
 	}
-	if g.one(15) {
+	if g.oneIn(15) {
 		b.epoch = pick(g, int16(-1), 1)
 	}
 	id := name
-	if g.one(20) {
+	if g.oneIn(20) {
 		id = pick(g, "x0", "x1", "x9")
 	}
 	txn := &id
-	if g.one(20) {
+	if g.oneIn(20) {
 		txn = nil
 	}
 	g.produce(-1, txn, []at{place}, []batch{b}, countSent(b, place))
@@ -72,7 +72,7 @@ func (g *gen) produceTransactional(name string, place at) {
 // initProducer adds an InitProducerId request. Sometimes the producer sends its current id and
 // epoch, which may be wrong by one.
 func (g *gen) initProducer(name, transactional string, timeout int32) {
-	owns, off := transactional != "" && g.one(4), int16(g.off())
+	owns, off := transactional != "" && g.oneIn(4), int16(g.off())
 	if timeout == 0 {
 		timeout = 60000
 	}
@@ -95,15 +95,15 @@ func (g *gen) initProducer(name, transactional string, timeout int32) {
 }
 
 func (g *gen) initProducerID() {
-	if g.one(10) {
+	if g.oneIn(10) {
 		g.initProducer("x0", "!", 0)
 		return
 	}
-	if g.one(10) {
+	if g.oneIn(10) {
 		g.initProducer("x0", "x0", pick(g, int32(-1), 1_000_000_000, 1))
 		return
 	}
-	if g.one(3) {
+	if g.oneIn(3) {
 		name := pick(g, idempotentNames...)
 		g.began[name] = true
 		g.initProducer(name, "", 0)
@@ -116,7 +116,7 @@ func (g *gen) initProducerID() {
 
 // epochOff returns 0, sometimes 1 or -1.
 func (g *gen) epochOff() int16 {
-	if g.one(6) {
+	if g.oneIn(6) {
 		return pick(g, int16(-1), 1)
 	}
 	return 0
@@ -125,7 +125,7 @@ func (g *gen) epochOff() int16 {
 func (g *gen) addPartitions() { g.addPartitionsFor(g.transactional(), g.places(3), g.epochOff()) }
 
 func (g *gen) addPartitionsFor(name string, places []at, off int16) {
-	verify, stranger := g.one(6), g.one(30)
+	verify, stranger := g.oneIn(6), g.oneIn(30)
 	g.ask(kmsg.AddPartitionsToTxn, func(v *view, version int16) kmsg.Request {
 		p := v.producer(name)
 		if stranger {
@@ -173,7 +173,7 @@ func (g *gen) txnOffsetCommit() {
 func (g *gen) txnOffsetCommitFor(name, group string, off int16) {
 	places, offset := g.places(2), g.Int64N(20)
 	as, generation := "", g.off()
-	if g.one(3) {
+	if g.oneIn(3) {
 		as = pick(g, memberNames...)
 	}
 	g.ask(kmsg.TxnOffsetCommit, func(v *view, version int16) kmsg.Request {
@@ -199,10 +199,10 @@ func (g *gen) txnOffsetCommitFor(name, group string, off int16) {
 	}, nil)
 }
 
-func (g *gen) endTxn() { g.endFor(g.transactional(), g.one(2), g.epochOff()) }
+func (g *gen) endTxn() { g.endFor(g.transactional(), g.oneIn(2), g.epochOff()) }
 
 func (g *gen) endFor(name string, commit bool, off int16) {
-	again := g.one(10)
+	again := g.oneIn(10)
 	version := g.version(kmsg.EndTxn)
 	build := func(v *view, _ int16) kmsg.Request {
 		p := v.producer(name)
@@ -223,7 +223,7 @@ func (g *gen) endFor(name string, commit bool, off int16) {
 
 func (g *gen) describeTransactions() {
 	names := unique(some(g, 2, func() string { return pick(g, "x0", "x1", "x0", "x9") }))
-	if g.one(15) {
+	if g.oneIn(15) {
 		names = append(names, "!")
 	}
 	g.ask(kmsg.DescribeTransactions, func(v *view, _ int16) kmsg.Request {
@@ -237,13 +237,13 @@ func (g *gen) describeTransactions() {
 
 func (g *gen) listTransactions() {
 	var states []string
-	if g.one(3) {
+	if g.oneIn(3) {
 		states = some(g, 2, func() string {
 			return pick(g, "Ongoing", "CompleteCommit", "CompleteAbort", "Empty", "PrepareCommit", "ongoing", "Odd")
 		})
 	}
 	var of string
-	if g.one(4) {
+	if g.oneIn(4) {
 		of = pick(g, transactionalNames...)
 	}
 	duration := pick(g, int64(-1), -1, 0, 1_000_000)

@@ -130,23 +130,23 @@ func (ch *change) update(was, m *consumer, rq Request) *refusal {
 	if err != nil {
 		return err
 	}
-	assignor := ch.now.assignor(ch.preferred())
+	assignor := ch.now.assignor(ch.defaultAssignor())
 	if changed {
 		ch.draft().put(m)
 	}
 	ch.dropRegex(ch.oldPattern)
 	ch.refreshRegexes(rq)
-	ch.bump(renamed || matched || ch.now.epoch == 0 || ch.now.assignor(ch.preferred()) != assignor)
+	ch.bumpEpoch(renamed || matched || ch.now.epoch == 0 || ch.now.assignor(ch.defaultAssignor()) != assignor)
 	ch.assign()
 	return nil
 }
 
-// preferred returns the assignor to use if no member chooses one.
-func (ch *change) preferred() string { return ch.s.cfg.Consumer.Assignors[0] }
+// defaultAssignor returns the assignor to use if no member chooses one.
+func (ch *change) defaultAssignor() string { return ch.s.cfg.Consumer.Assignors[0] }
 
-// bump increases the group's epoch if must is set, or if the topics that the group reads
+// bumpEpoch increases the group's epoch if must is set, or if the topics that the group reads
 // have changed.
-func (ch *change) bump(must bool) {
+func (ch *change) bumpEpoch(must bool) {
 	version := ch.s.cluster.Version()
 	if !must && ch.hashedAt == version {
 		return
@@ -172,7 +172,7 @@ func (ch *change) assign() {
 		return
 	}
 	d := ch.draft()
-	name := d.assignor(ch.preferred())
+	name := d.assignor(ch.defaultAssignor())
 	assignor, ok := assign.ByName(name)
 	if !ok { // A newer release accepted this assignor.
 		assignor = assign.Uniform
@@ -200,7 +200,7 @@ func (ch *change) toAssign() assign.Group {
 	for _, id := range sortedKeys(ch.now.members) {
 		m := ch.now.members[id]
 		am := assign.Member{ID: id, Instance: m.instance, Assigned: ch.now.target[id]}
-		for _, name := range ch.now.names(m) {
+		for _, name := range ch.now.subscribedNames(m) {
 			if t, ok := ch.s.cluster.Topic(name); ok {
 				am.Topics = append(am.Topics, t.ID)
 				g.Counts[t.ID] = t.Partitions
@@ -219,10 +219,10 @@ func (ch *change) reconcile(m *consumer, owned assign.Partitions) (*consumer, *r
 		reads: func(topic assign.TopicID) bool { return reads[topic] },
 		owner: func(topic assign.TopicID, n int32) string { return ch.now.owners[topic][n] },
 	}
-	if !c.newSubscription && m.reached(c.epoch) {
+	if !c.newSubscription && m.hasReachedTarget(c.epoch) {
 		return m, nil
 	}
-	for _, name := range ch.now.names(m) {
+	for _, name := range ch.now.subscribedNames(m) {
 		if t, ok := ch.s.cluster.Topic(name); ok {
 			reads[t.ID] = true
 		}

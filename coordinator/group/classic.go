@@ -125,8 +125,8 @@ func (g *classic) isPending(id string) bool {
 	return ok
 }
 
-// to changes the state.
-func (g *classic) to(st state, nowMs int64) {
+// transitionTo changes the state.
+func (g *classic) transitionTo(st state, nowMs int64) {
 	valid := map[state][]state{
 		empty:      {preparing},
 		preparing:  {stable, completing, empty},
@@ -314,11 +314,11 @@ func (g *classic) nextGeneration(nowMs int64) {
 	g.pendingSync = nil
 	if len(g.members) == 0 {
 		g.protocol = nil
-		g.to(empty, nowMs)
+		g.transitionTo(empty, nowMs)
 	} else {
 		name := g.electProtocol()
 		g.protocol = &name
-		g.to(completing, nowMs)
+		g.transitionTo(completing, nowMs)
 	}
 	g.subscribed = g.subscriptions()
 }

@@ -219,8 +219,8 @@ func (s *Shard) syncConsumer(t coordinator.Ticket, req *kmsg.SyncGroupRequest, g
 	s.reply(t, resp)
 }
 
-// beatConsumer handles a Heartbeat request to a consumer group.
-func (s *Shard) beatConsumer(g *group, req *kmsg.HeartbeatRequest) int16 {
+// classicHeartbeatInConsumerGroup handles a Heartbeat request to a consumer group.
+func (s *Shard) classicHeartbeatInConsumerGroup(g *group, req *kmsg.HeartbeatRequest) int16 {
 	c := g.consumers
 	m, code := c.classicMemberOf(req.MemberID, req.InstanceID, req.Generation)
 	if code != 0 {

@@ -121,15 +121,15 @@ func (c *consumers) state() string {
 		return "Assigning"
 	}
 	for _, m := range c.members {
-		if !m.reached(c.assignmentEpoch) {
+		if !m.hasReachedTarget(c.assignmentEpoch) {
 			return "Reconciling"
 		}
 	}
 	return "Stable"
 }
 
-// reached reports whether a member has its whole target assignment of an epoch.
-func (m *consumer) reached(epoch int32) bool { return m.state == settled && m.epoch == epoch }
+// hasReachedTarget reports whether a member has its whole target assignment of an epoch.
+func (m *consumer) hasReachedTarget(epoch int32) bool { return m.state == settled && m.epoch == epoch }
 
 // holds returns the partitions that a member may be reading, including those that it
 // gives up.
@@ -233,9 +233,9 @@ func (c *consumers) draft() *consumers {
 	return &d
 }
 
-// names lists the topics to which a member subscribes, by name or pattern, sorted. A
+// subscribedNames lists the topics to which a member subscribes, by name or pattern, sorted. A
 // pattern matches nothing until its topics are looked up.
-func (c *consumers) names(m *consumer) []string {
+func (c *consumers) subscribedNames(m *consumer) []string {
 	if m.regex == "" {
 		return m.topics
 	}

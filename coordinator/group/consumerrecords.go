@@ -45,11 +45,11 @@ func consumerTombstone(typ int16, parts ...string) coordinator.Record {
 // newValue returns the start of a value.
 func newValue() []byte { return binary.BigEndian.AppendUint16(nil, consumerValue) }
 
-// untagged ends a structure that has no tagged fields.
-func untagged(b []byte) []byte { return append(b, 0) }
+// appendNoTags ends a structure that has no tagged fields.
+func appendNoTags(b []byte) []byte { return append(b, 0) }
 
-// tagged ends a structure with one tagged field.
-func tagged(b []byte, tag uint32, field []byte) []byte {
+// appendOneTag ends a structure with one tagged field.
+func appendOneTag(b []byte, tag uint32, field []byte) []byte {
 	b = kbin.AppendUvarint(append(b, 1), tag)
 	b = kbin.AppendUvarint(b, uint32(len(field)))
 	return append(b, field...)
@@ -58,9 +58,9 @@ func tagged(b []byte, tag uint32, field []byte) []byte {
 func epochRecord(group string, epoch int32, hash int64) coordinator.Record {
 	v := kbin.AppendInt32(newValue(), epoch)
 	if hash == 0 {
-		v = untagged(v)
+		v = appendNoTags(v)
 	} else {
-		v = tagged(v, tagHash, kbin.AppendInt64(nil, hash))
+		v = appendOneTag(v, tagHash, kbin.AppendInt64(nil, hash))
 	}
 	return coordinator.Record{Key: consumerKey(keyEpoch, group), Value: v}
 }
@@ -75,25 +75,25 @@ func memberRecord(group string, m *consumer) coordinator.Record {
 	v = kbin.AppendInt32(v, m.rebalanceMs)
 	v = kbin.AppendCompactNullableString(v, m.assignor)
 	if m.classic == nil {
-		return coordinator.Record{Key: consumerKey(keyMember, group, m.id), Value: tagged(v, tagClassic, []byte{0})}
+		return coordinator.Record{Key: consumerKey(keyMember, group, m.id), Value: appendOneTag(v, tagClassic, []byte{0})}
 	}
 	c := kbin.AppendInt32([]byte{1}, m.classic.sessionMs) // 1: not null.
 	c = kbin.AppendCompactArrayLen(c, len(m.classic.protocols))
 	for _, p := range m.classic.protocols {
 		c = kbin.AppendCompactString(c, p.Name)
-		c = untagged(kbin.AppendCompactBytes(c, p.Metadata))
+		c = appendNoTags(kbin.AppendCompactBytes(c, p.Metadata))
 	}
-	return coordinator.Record{Key: consumerKey(keyMember, group, m.id), Value: tagged(v, tagClassic, untagged(c))}
+	return coordinator.Record{Key: consumerKey(keyMember, group, m.id), Value: appendOneTag(v, tagClassic, appendNoTags(c))}
 }
 
 func targetEpochRecord(group string, epoch int32) coordinator.Record {
-	v := untagged(kbin.AppendInt32(newValue(), epoch))
+	v := appendNoTags(kbin.AppendInt32(newValue(), epoch))
 	return coordinator.Record{Key: consumerKey(keyTargetEpoch, group), Value: v}
 }
 
 func targetRecord(group, member string, p assign.Partitions) coordinator.Record {
 	return coordinator.Record{
-		Key: consumerKey(keyTarget, group, member), Value: untagged(appendPartitions(newValue(), p)),
+		Key: consumerKey(keyTarget, group, member), Value: appendNoTags(appendPartitions(newValue(), p)),
 	}
 }
 
@@ -102,14 +102,14 @@ func currentRecord(group string, m *consumer) coordinator.Record {
 	v = kbin.AppendInt32(v, m.previousEpoch)
 	v = kbin.AppendInt8(v, int8(m.state))
 	v = appendPartitions(v, m.assigned)
-	v = untagged(appendPartitions(v, m.revoking))
+	v = appendNoTags(appendPartitions(v, m.revoking))
 	return coordinator.Record{Key: consumerKey(keyCurrent, group, m.id), Value: v}
 }
 
 func regexRecord(group, regex string, r resolved) coordinator.Record {
 	v := appendStrings(newValue(), r.topics)
 	v = kbin.AppendInt64(v, r.version)
-	v = untagged(kbin.AppendInt64(v, r.atMs))
+	v = appendNoTags(kbin.AppendInt64(v, r.atMs))
 	return coordinator.Record{Key: consumerKey(keyRegex, group, regex), Value: v}
 }
 
@@ -129,7 +129,7 @@ func appendPartitions(b []byte, p assign.Partitions) []byte {
 		for _, n := range p[topic] {
 			b = kbin.AppendInt32(b, n)
 		}
-		b = untagged(b)
+		b = appendNoTags(b)
 	}
 	return b
 }

@@ -56,7 +56,7 @@ func (s *Shard) join(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupReques
 		undo = func() { g.classic = classic{sinceMs: s.nowMs()} }
 	}
 	switch {
-	case !s.accepts(g, req.MemberID):
+	case !s.hasRoomFor(g, req.MemberID):
 		s.reply(t, joinError(req, "", kerr.GroupMaxSizeReached.Code))
 		s.removeExcess(g, req.MemberID)
 	case !g.compatible(req.ProtocolType, req.Protocols):
@@ -73,9 +73,9 @@ func (s *Shard) join(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupReques
 	}
 }
 
-// accepts reports whether the group has room for one more member, or already has this
+// hasRoomFor reports whether the group has room for one more member, or already has this
 // one.
-func (s *Shard) accepts(g *group, id string) bool {
+func (s *Shard) hasRoomFor(g *group, id string) bool {
 	m := g.byID[id]
 	switch g.state {
 	case empty:

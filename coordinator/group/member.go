@@ -24,7 +24,7 @@ func (s *Shard) heartbeat(t coordinator.Ticket, req *kmsg.HeartbeatRequest) {
 	case g == nil:
 		resp.ErrorCode = kerr.UnknownMemberID.Code
 	case g.consumers != nil:
-		resp.ErrorCode = s.beatConsumer(g, req)
+		resp.ErrorCode = s.classicHeartbeatInConsumerGroup(g, req)
 	default:
 		resp.ErrorCode = s.beat(g, req)
 	}

@@ -238,7 +238,7 @@ func (w *mixedWorld) checkTarget(c *consumers) error {
 	cluster := w.machine.Shard().(*Shard).cluster
 	given := make(assign.Partitions)
 	for _, id := range sortedKeys(c.target) {
-		names := c.names(c.members[id])
+		names := c.subscribedNames(c.members[id])
 		for topic, list := range c.target[id] {
 			t, ok := cluster.TopicByID(topic)
 			if !ok || !slices.Contains(names, t.Name) {

@@ -27,7 +27,7 @@ func (s *Shard) prepareRebalance(g *group, reason string) {
 	first := g.state == empty
 	s.cfg.Logger.Info("group rebalances", slog.String("group", g.id), slog.String("from", g.state.String()),
 		slog.Int("generation", int(g.generation)), slog.Int("members", len(g.members)), slog.String("reason", reason))
-	g.to(preparing, s.nowMs())
+	g.transitionTo(preparing, s.nowMs())
 	if !first {
 		s.completeOrWait(g)
 		return

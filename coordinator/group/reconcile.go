@@ -23,7 +23,7 @@ type stepInput struct {
 // itself if the member has to wait or has reached its target. ok is false if m's state is
 // unknown.
 func (c stepInput) next(m *consumer) (next *consumer, ok bool) {
-	if !c.newSubscription && m.reached(c.epoch) {
+	if !c.newSubscription && m.hasReachedTarget(c.epoch) {
 		return m, true
 	}
 	switch m.state {

@@ -160,8 +160,8 @@ func (ch *change) refreshRegexes(rq Request) {
 	}
 }
 
-// resolved stores the result of a lookup.
-func (s *Shard) resolved(t coordinator.Ticket, in Resolved) {
+// storeResolved stores the result of a lookup.
+func (s *Shard) storeResolved(t coordinator.Ticket, in Resolved) {
 	defer s.reply(t, nil)
 	g := s.groups[in.Group]
 	if g == nil || g.consumers == nil {
@@ -186,6 +186,6 @@ func (s *Shard) resolved(t coordinator.Ticket, in Resolved) {
 	}
 	// Compare the hash again, because a new pattern's topics were not known until now.
 	ch.hashedAt = 0
-	ch.bump(differs)
+	ch.bumpEpoch(differs)
 	ch.apply()
 }

@@ -103,7 +103,7 @@ func (s *Shard) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordin
 	case TopicsDeleted:
 		s.topicsDeleted(t, in)
 	case Resolved:
-		s.resolved(t, in)
+		s.storeResolved(t, in)
 	default:
 		panic(fmt.Sprintf("BUG: group shard was given a %T", in))
 	}

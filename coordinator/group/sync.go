@@ -51,7 +51,7 @@ func (s *Shard) sync(t coordinator.Ticket, req *kmsg.SyncGroupRequest) {
 		}
 	case stable:
 		delete(g.pendingSync, m.id)
-		s.reply(t, synced(g, m, w))
+		s.reply(t, syncResponse(g, m, w))
 	}
 }
 
@@ -85,13 +85,13 @@ func (s *Shard) assign(g *group, req *kmsg.SyncGroupRequest) {
 	for _, m := range g.members {
 		if m.sync.waits() {
 			waiting[m] = m.sync
-			s.reply(m.sync.ticket, synced(g, m, m.sync))
+			s.reply(m.sync.ticket, syncResponse(g, m, m.sync))
 			m.sync = waitingRequest{}
 			s.resetSession(g, m)
 		}
 	}
 	record, since := g.record(), g.sinceMs
-	g.to(stable, s.nowMs())
+	g.transitionTo(stable, s.nowMs())
 	s.write(record)
 	s.cfg.Logger.Info("group is stable", slog.String("group", g.id), slog.Int("generation", int(g.generation)),
 		slog.Int("members", len(g.members)))
@@ -137,8 +137,8 @@ func (s *Shard) answerSync(m *member, code int16) {
 	}
 }
 
-// synced returns the response with a member's assignment.
-func synced(g *group, m *member, w waitingRequest) *kmsg.SyncGroupResponse {
+// syncResponse returns the response with a member's assignment.
+func syncResponse(g *group, m *member, w waitingRequest) *kmsg.SyncGroupResponse {
 	resp := syncFailure(w, 0)
 	resp.ProtocolType, resp.Protocol = new(g.protocolType), g.protocol
 	resp.MemberAssignment = m.assignment

@@ -40,21 +40,21 @@ const xxhSecret = "" +
 func xxh3(b []byte) uint64 {
 	switch n := len(b); {
 	case n == 0:
-		return avalanche64(secret(56) ^ secret(64))
+		return avalanche64(secretWord(56) ^ secretWord(64))
 	case n <= 3:
 		x := uint64(b[0])<<16 | uint64(b[n>>1])<<24 | uint64(b[n-1]) | uint64(n)<<8
-		return avalanche64(x ^ uint64(uint32(secret(0))^uint32(secret(4))))
+		return avalanche64(x ^ uint64(uint32(secretWord(0))^uint32(secretWord(4))))
 	case n <= 8:
 		first, last := binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint32(b[n-4:])
-		x := uint64(last) + uint64(first)<<32 ^ (secret(8) ^ secret(16))
+		x := uint64(last) + uint64(first)<<32 ^ (secretWord(8) ^ secretWord(16))
 		x ^= bits.RotateLeft64(x, 49) ^ bits.RotateLeft64(x, 24)
 		x *= primeMix2
 		x ^= x>>35 + uint64(n)
 		x *= primeMix2
 		return x ^ x>>28
 	case n <= 16:
-		lo := binary.LittleEndian.Uint64(b) ^ (secret(24) ^ secret(32))
-		hi := binary.LittleEndian.Uint64(b[n-8:]) ^ (secret(40) ^ secret(48))
+		lo := binary.LittleEndian.Uint64(b) ^ (secretWord(24) ^ secretWord(32))
+		hi := binary.LittleEndian.Uint64(b[n-8:]) ^ (secretWord(40) ^ secretWord(48))
 		return avalanche(uint64(n) + bits.ReverseBytes64(lo) + hi + fold(lo, hi))
 	case n <= 128:
 		acc := uint64(n) * prime64x1
@@ -87,7 +87,7 @@ func xxh3Long(b []byte) uint64 {
 	accumulate(&acc, b[len(b)-stripeBytes:], len(xxhSecret)-stripeBytes-lastStripeSkip)
 	sum := uint64(len(b)) * prime64x1
 	for i := range 4 {
-		sum += fold(acc[2*i]^secret(mergeSkip+16*i), acc[2*i+1]^secret(mergeSkip+16*i+8))
+		sum += fold(acc[2*i]^secretWord(mergeSkip+16*i), acc[2*i+1]^secretWord(mergeSkip+16*i+8))
 	}
 	return avalanche(sum)
 }
@@ -95,7 +95,7 @@ func xxh3Long(b []byte) uint64 {
 func accumulate(acc *[8]uint64, b []byte, at int) {
 	for i := range 8 {
 		v := binary.LittleEndian.Uint64(b[8*i:])
-		k := v ^ secret(at+8*i)
+		k := v ^ secretWord(at+8*i)
 		acc[i^1] += v
 		acc[i] += uint64(uint32(k)) * (k >> 32)
 	}
@@ -103,15 +103,15 @@ func accumulate(acc *[8]uint64, b []byte, at int) {
 
 func scramble(acc *[8]uint64) {
 	for i := range acc {
-		acc[i] = (acc[i] ^ acc[i]>>47 ^ secret(len(xxhSecret)-stripeBytes+8*i)) * prime32x1
+		acc[i] = (acc[i] ^ acc[i]>>47 ^ secretWord(len(xxhSecret)-stripeBytes+8*i)) * prime32x1
 	}
 }
 
-// secret returns the word at a position of the secret.
-func secret(at int) uint64 { return binary.LittleEndian.Uint64([]byte(xxhSecret[at : at+8])) }
+// secretWord returns the word at a position of the secret.
+func secretWord(at int) uint64 { return binary.LittleEndian.Uint64([]byte(xxhSecret[at : at+8])) }
 
 func mix(b []byte, at int) uint64 {
-	return fold(binary.LittleEndian.Uint64(b)^secret(at), binary.LittleEndian.Uint64(b[8:])^secret(at+8))
+	return fold(binary.LittleEndian.Uint64(b)^secretWord(at), binary.LittleEndian.Uint64(b[8:])^secretWord(at+8))
 }
 
 func fold(a, b uint64) uint64 {

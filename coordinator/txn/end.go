@@ -113,7 +113,7 @@ func (s *Shard) prepare(e *entry, commit bool, version int16) (done *entry, ok b
 		next.startMs = s.nowMs() // No transaction was open, so it starts and ends now.
 	}
 	if version >= epochBump {
-		if e.exhausted() {
+		if e.epochsExhausted() {
 			if next.nextProducerID, ok = s.takeID(); !ok {
 				return nil, false
 			}
@@ -144,6 +144,6 @@ func (s *Shard) fence(e *entry) (ok bool) {
 func (s *Shard) replyEnd(q pendingRequest, req *kmsg.EndTxnRequest, id int64, epoch, code int16) {
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 	resp.ProducerID, resp.ProducerEpoch = id, epoch
-	resp.ErrorCode = fenced(code, req.Version, endFenced)
+	resp.ErrorCode = fencedCode(code, req.Version, endFenced)
 	s.reply(q.ticket, resp)
 }

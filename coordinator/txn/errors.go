@@ -16,9 +16,9 @@ const (
 	endFenced  = 2
 )
 
-// fenced returns the error code for a request's version. since is the first version with
+// fencedCode returns the error code for a request's version. since is the first version with
 // PRODUCER_FENCED.
-func fenced(code, version, since int16) int16 {
+func fencedCode(code, version, since int16) int16 {
 	if code == kerr.ProducerFenced.Code && version < since {
 		return kerr.InvalidProducerEpoch.Code
 	}

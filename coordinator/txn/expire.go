@@ -21,8 +21,8 @@ func (s *Shard) startScanning() {
 	s.setTimer(timerKey{kind: scanTimer}, s.cfg.AbortInterval)
 }
 
-// scan aborts transactions that timed out.
-func (s *Shard) scan() {
+// abortTimedOut aborts transactions that timed out.
+func (s *Shard) abortTimedOut() {
 	for _, id := range slices.Sorted(maps.Keys(s.ongoing)) {
 		e := s.get(id)
 		if e.status != ongoing || !e.timedOut(s.nowMs()) {
@@ -54,7 +54,7 @@ func (t *transaction) timedOut(nowMs int64) bool {
 // expire deletes transactional ids that have not been used for IDExpiration.
 func (s *Shard) expire() {
 	next := s.cfg.IDExpirationInterval
-	for _, id := range s.expired() {
+	for _, id := range s.expiredIDs() {
 		if recordBytes(s.eff.Records) >= maxStepBytes {
 			next = 0 // Continue in another step.
 			break
@@ -68,9 +68,9 @@ func (s *Shard) expire() {
 	}
 }
 
-// expired lists the ids to delete, sorted. An id with an open or preparing transaction
+// expiredIDs lists the ids to delete, sorted. An id with an open or preparing transaction
 // never expires.
-func (s *Shard) expired() []string {
+func (s *Shard) expiredIDs() []string {
 	limit := s.now.Add(-s.cfg.IDExpiration).UnixMilli()
 	var ids []string
 	for id, e := range s.ids {

@@ -50,6 +50,6 @@ func (s *Shard) addIDs(in ProducerIDs) {
 	}
 	if s.flags.timeoutNeedsID {
 		s.flags.timeoutNeedsID = false
-		s.scan()
+		s.abortTimedOut()
 	}
 }

@@ -71,7 +71,7 @@ func (s *Shard) nextState(e *entry, id string, was producer) (next *entry, code 
 		// No client gets the abort's epoch. The client retries until the transaction is
 		// complete, and then gets the next epoch.
 		return nil, kerr.ConcurrentTransactions.Code, true
-	case e.exhausted() && (was.id == noID || was.epoch == e.epoch):
+	case e.epochsExhausted() && (was.id == noID || was.epoch == e.epoch):
 		next, ok = s.withNewID(e, was)
 		return next, 0, ok
 	}
@@ -121,6 +121,6 @@ func (e *entry) withNextEpoch(was producer) (*entry, int16) {
 func (s *Shard) replyInit(q pendingRequest, req *kmsg.InitProducerIDRequest, id int64, epoch, code int16) {
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	resp.ProducerID, resp.ProducerEpoch = id, epoch
-	resp.ErrorCode = fenced(code, req.Version, initFenced)
+	resp.ErrorCode = fencedCode(code, req.Version, initFenced)
 	s.reply(q.ticket, resp)
 }

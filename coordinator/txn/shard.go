@@ -234,7 +234,7 @@ func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
 	switch k := key.(timerKey); k.kind {
 	case scanTimer:
 		s.flags.scanning = false
-		s.scan()
+		s.abortTimedOut()
 	case expireTimer:
 		s.expire()
 	case completeTimer:

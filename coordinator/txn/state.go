@@ -87,8 +87,8 @@ func (t *transaction) commits() bool {
 	return t.status == prepareCommit || t.status == completeCommit
 }
 
-// exhausted reports whether the producer id has no epoch left for another client.
-func (t *transaction) exhausted() bool { return t.epoch >= lastEpoch }
+// epochsExhausted reports whether the producer id has no epoch left for another client.
+func (t *transaction) epochsExhausted() bool { return t.epoch >= lastEpoch }
 
 // nextEpoch returns the next epoch. The highest one is its own successor, because an
 // overflow would let every fenced producer write again.

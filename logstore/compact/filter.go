@@ -82,7 +82,7 @@ func (f *Filter) decide(b batch.Batch) (Result, error) {
 	kept, tombstones := int32(0), false
 	if !discard {
 		var err error
-		if kept, tombstones, err = f.choose(b); err != nil {
+		if kept, tombstones, err = f.chooseRecords(b); err != nil {
 			return Result{}, err
 		}
 	}
@@ -127,14 +127,14 @@ func (f *Filter) holdsSequence(b batch.Batch) bool {
 	}
 }
 
-// choose sets f.keep for each record. It returns how many records stay, and whether one of them
-// has no value.
-func (f *Filter) choose(b batch.Batch) (kept int32, tombstones bool, err error) {
+// chooseRecords sets f.keep for each record. It returns how many records stay, and whether
+// one of them has no value.
+func (f *Filter) chooseRecords(b batch.Batch) (kept int32, tombstones bool, err error) {
 	f.keep = f.keep[:0]
 	s := b.Scan()
 	defer s.Close()
 	for f.keys.scan(s) {
-		stays := b.Control() || f.stays(b, s)
+		stays := b.Control() || f.keepsRecord(b, s)
 		f.keep = append(f.keep, stays)
 		if stays {
 			kept++
@@ -144,8 +144,8 @@ func (f *Filter) choose(b batch.Batch) (kept int32, tombstones bool, err error) 
 	return kept, tombstones, s.Err()
 }
 
-// stays reports whether the current record of s, in batch b, stays.
-func (f *Filter) stays(b batch.Batch, s *batch.Scanner) bool {
+// keepsRecord reports whether the current record of s, in batch b, stays.
+func (f *Filter) keepsRecord(b batch.Batch, s *batch.Scanner) bool {
 	switch {
 	case s.Offset() >= f.keys.End():
 		return true // The map has no offsets from here on.

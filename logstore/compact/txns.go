@@ -33,8 +33,8 @@ func (t *Txns) Expect(list []producer.Aborted) {
 	t.ahead = slices.Compact(t.ahead)
 }
 
-// reach begins the transactions with a first offset at or below offset.
-func (t *Txns) reach(offset int64) {
+// beginUpTo begins the transactions with a first offset at or below offset.
+func (t *Txns) beginUpTo(offset int64) {
 	for len(t.ahead) > 0 && t.ahead[0].First <= offset {
 		a := t.ahead[0]
 		t.ahead = t.ahead[1:]
@@ -49,7 +49,7 @@ func (t *Txns) reach(offset int64) {
 
 // Data reports whether a batch belongs to an aborted transaction.
 func (t *Txns) Data(b batch.Batch) (aborted bool) {
-	t.reach(b.LastOffset())
+	t.beginUpTo(b.LastOffset())
 	if !b.Transactional() {
 		return false
 	}
@@ -67,7 +67,7 @@ func (t *Txns) Data(b batch.Batch) (aborted bool) {
 // Control handles a control batch. needless reports whether the transaction has no remaining
 // records. If entry is not nil, the marker needs this entry in the transaction index.
 func (t *Txns) Control(b batch.Batch) (needless bool, entry *producer.Aborted, err error) {
-	t.reach(b.LastOffset())
+	t.beginUpTo(b.LastOffset())
 	kind, ok, err := controlType(b)
 	switch {
 	case err != nil:

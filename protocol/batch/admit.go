@@ -42,8 +42,8 @@ type Rules struct {
 	MaxRecordBytes int64
 }
 
-// target returns the codec in which a batch is stored that the client sent with codec c.
-func (r *Rules) target(c codec.Codec) codec.Codec {
+// targetCodec returns the codec in which a batch is stored that the client sent with codec c.
+func (r *Rules) targetCodec(c codec.Codec) codec.Codec {
 	if r.Recompress {
 		return r.Codec
 	}
@@ -72,7 +72,7 @@ func Admit(in []byte, r Rules) (Batch, error) {
 	if err := checkHeader(b, &r); err != nil {
 		return nil, err
 	}
-	target := r.target(b.Codec())
+	target := r.targetCodec(b.Codec())
 	if r.HeaderOnly && target == b.Codec() && !r.Compacted && headerInBounds(b, &r) {
 		stamp(b, &r, b.MaxTimestamp())
 		return b, nil
@@ -99,7 +99,7 @@ func Only(in []byte, allowZstd bool) (Batch, error) {
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, invalid("there is no whole record batch in %d bytes", len(in))
-	case err != nil && legacy(err):
+	case err != nil && isLegacyFormat(err):
 		return nil, invalid("message format %d is not supported, only record batches are", in[atMagic])
 	case err != nil:
 		return nil, err
@@ -108,7 +108,7 @@ func Only(in []byte, allowZstd bool) (Batch, error) {
 		return nil, &CodecError{codec.Zstd}
 	}
 	switch _, _, err := Next(rest); {
-	case err == nil || legacy(err):
+	case err == nil || isLegacyFormat(err):
 		return nil, invalid("there is more than one record batch for the partition")
 	case !errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, err
@@ -116,7 +116,7 @@ func Only(in []byte, allowZstd bool) (Batch, error) {
 	return b, nil
 }
 
-func legacy(err error) bool {
+func isLegacyFormat(err error) bool {
 	bad, ok := errors.AsType[*CorruptError](err)
 	return ok && bad.Legacy
 }
@@ -158,12 +158,12 @@ func headerInBounds(b Batch, r *Rules) bool {
 	if b.LogAppendTime() {
 		return false
 	}
-	lo, hi := r.bounds()
+	lo, hi := r.timestampBounds()
 	return r.LogAppendTime || lo <= 0 && b.BaseTimestamp() <= hi && b.MaxTimestamp() <= hi
 }
 
-// bounds returns the smallest and the largest allowed timestamp.
-func (r *Rules) bounds() (lo, hi int64) {
+// timestampBounds returns the smallest and the largest allowed timestamp.
+func (r *Rules) timestampBounds() (lo, hi int64) {
 	if r.LogAppendTime {
 		return math.MinInt64, math.MaxInt64
 	}

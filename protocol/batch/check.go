@@ -33,14 +33,14 @@ type check struct {
 // found so far. Faults of readable records are collected. Kafka does the same.
 func checkRecords(b Batch, r *Rules) (newest int64, dense bool, err error) {
 	c := check{rules: *r, batch: b, newest: NoTimestamp}
-	c.lo, c.hi = r.bounds()
+	c.lo, c.hi = r.timestampBounds()
 	if b.LogAppendTime() {
 		c.lo, c.hi = math.MaxInt64, math.MinInt64
 	}
 	if b.Codec() == codec.None {
 		err = c.flat(b.Payload())
 	} else {
-		err = c.streamed()
+		err = c.checkCompressed()
 	}
 	if err == nil {
 		err = c.result()
@@ -98,9 +98,9 @@ func scanNext(p []byte) (s scanned, n int, err error) {
 	return s, n, err
 }
 
-// streamed checks compressed records while they are decompressed. It holds only a small
+// checkCompressed checks compressed records while they are decompressed. It holds only a small
 // part of them in memory.
-func (c *check) streamed() error {
+func (c *check) checkCompressed() error {
 	w, err := openWindow(c.batch)
 	if err != nil {
 		return unreadable(0, err)
@@ -143,7 +143,7 @@ func (c *check) streamed() error {
 // range and the topic uses the producers' timestamps.
 func (c *check) fault(index int32, ts int64, hasKey bool) {
 	r := &c.rules
-	lo, hi := r.bounds()
+	lo, hi := r.timestampBounds()
 	switch {
 	case r.Compacted && !hasKey:
 		c.note(index, "a compacted topic takes no record without a key")

@@ -39,9 +39,9 @@ func skip(i int, n int32) int {
 	return i
 }
 
-// short reads a varint of one or two bytes at p[i]. Two bytes must be readable. For a
+// shortVarint reads a varint of one or two bytes at p[i]. Two bytes must be readable. For a
 // longer varint the result is at least tooLong.
-func short(p []byte, i int) (u uint32, next int) {
+func shortVarint(p []byte, i int) (u uint32, next int) {
 	u = uint32(p[i])
 	if u < 0x80 {
 		return u, i + 1
@@ -60,11 +60,11 @@ func scanShort(p []byte) (s scanned, n int) {
 	if len(p) < 9 {
 		return s, 0
 	}
-	size, i := short(p, 0)
+	size, i := shortVarint(p, 0)
 	end := i + int(size>>1)
-	ts, i := short(p, i+1)
-	offset, i := short(p, i)
-	key, i := short(p, i)
+	ts, i := shortVarint(p, i+1)
+	offset, i := shortVarint(p, i)
+	key, i := shortVarint(p, i)
 	if (size|ts|offset|key) >= tooLong || size&1 != 0 {
 		return s, 0
 	}
@@ -72,7 +72,7 @@ func scanShort(p []byte) (s scanned, n int) {
 	if i+1 >= len(p) {
 		return s, 0
 	}
-	value, i := short(p, i)
+	value, i := shortVarint(p, i)
 	i += int(value>>1) * int(1-value&1)
 	if value >= tooLong || i >= len(p) || p[i] != 0 || i+1 != end {
 		return s, 0

@@ -39,7 +39,7 @@ const markersWait = 30 * time.Second
 func WriteMarkers(ctx context.Context, replicas Replicas, groups Groups, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
 	ctx, cancel := context.WithTimeout(ctx, markersWait)
 	defer cancel()
-	w := markersWriting{ctx: ctx, replicas: replicas, groups: groups, now: time.Now()}
+	w := markerWriter{ctx: ctx, replicas: replicas, groups: groups, now: time.Now()}
 	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 	for _, m := range req.Markers {
 		resp.Markers = append(resp.Markers, markerResults(m, func(string, int32) int16 { return 0 }))
@@ -58,8 +58,8 @@ func WriteMarkers(ctx context.Context, replicas Replicas, groups Groups, req *km
 	return resp
 }
 
-// markersWriting is the state of one request.
-type markersWriting struct {
+// markerWriter is the state of one request.
+type markerWriter struct {
 	ctx      context.Context
 	replicas Replicas
 	groups   Groups
@@ -76,7 +76,7 @@ type markerAppended struct {
 }
 
 // write writes one marker. result is valid after all markers have been waited for.
-func (w *markersWriting) write(m kmsg.WriteTxnMarkersRequestMarker, topic string, n int32, result *int16) {
+func (w *markerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic string, n int32, result *int16) {
 	p, err := w.replicas.Partition(topic, n)
 	if err != nil {
 		*result = kerr.UnknownTopicOrPartition.Code // Like Kafka, treat an offline partition as unknown.

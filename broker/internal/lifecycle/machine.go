@@ -63,7 +63,7 @@ func (m *Machine) Step(now time.Time, ev Event) Effects {
 		m.apply(now, ev.Offset)
 	case Loaded:
 		m.loaded = true
-		m.hurry(now)
+		m.sendNow(now)
 	case Stop:
 		m.stop(now, ev.Alone)
 	case Unanswered:
@@ -79,7 +79,7 @@ func (m *Machine) Step(now time.Time, ev Event) Effects {
 		case *kmsg.BrokerRegistrationResponse:
 			m.registered(now, resp, &out)
 		case *kmsg.BrokerHeartbeatResponse:
-			m.heard(now, resp, &out)
+			m.handleHeartbeat(now, resp, &out)
 		}
 	}
 	m.expire(now, &out)
@@ -115,8 +115,8 @@ func after(now time.Time, limit time.Duration) time.Time {
 	return now.Add(limit)
 }
 
-// hurry makes the next request due at once.
-func (m *Machine) hurry(now time.Time) {
+// sendNow makes the next request due at once.
+func (m *Machine) sendNow(now time.Time) {
 	m.next = now
 	m.urgent = m.inFlight
 }
@@ -128,7 +128,7 @@ func (m *Machine) apply(now time.Time, offset int64) {
 	before := m.applied
 	m.applied = offset
 	if m.epoch >= 0 && before < m.epoch && offset >= m.epoch && m.state < Running {
-		m.hurry(now)
+		m.sendNow(now)
 	}
 }
 
@@ -154,7 +154,7 @@ func (m *Machine) registered(now time.Time, resp *kmsg.BrokerRegistrationRespons
 		if m.state == Starting {
 			m.deadline = time.Time{}
 		}
-		m.hurry(now)
+		m.sendNow(now)
 		return
 	}
 	id := m.cfg.Registration.BrokerID
@@ -174,8 +174,8 @@ func (m *Machine) registered(now time.Time, resp *kmsg.BrokerRegistrationRespons
 	}
 }
 
-// heard takes the answer to a heartbeat.
-func (m *Machine) heard(now time.Time, resp *kmsg.BrokerHeartbeatResponse, out *Effects) {
+// handleHeartbeat takes the answer to a heartbeat.
+func (m *Machine) handleHeartbeat(now time.Time, resp *kmsg.BrokerHeartbeatResponse, out *Effects) {
 	err := kerr.ErrorForCode(resp.ErrorCode)
 	switch {
 	case errors.Is(err, kerr.StaleBrokerEpoch), errors.Is(err, kerr.BrokerIDNotRegistered):
@@ -230,7 +230,7 @@ func (m *Machine) stop(now time.Time, alone bool) {
 	switch {
 	case m.state == Running && !alone:
 		m.state, m.deadline = Leaving, after(now, m.cfg.ShutdownTimeout)
-		m.hurry(now)
+		m.sendNow(now)
 	case m.state < Leaving:
 		m.state = Left
 	}

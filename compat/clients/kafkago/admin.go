@@ -23,7 +23,7 @@ func ask[Q, A any](do func(context.Context, Q) (A, error), request Q, of func(A)
 	return answer, err
 }
 
-func first(errs map[string]error) error {
+func anyError(errs map[string]error) error {
 	for _, err := range errs {
 		if err != nil {
 			return err
@@ -80,7 +80,7 @@ func (c *client) CreateTopic(topic string, partitions int, config map[string]str
 		request.ConfigEntries = append(request.ConfigEntries, kafka.ConfigEntry{ConfigName: k, ConfigValue: v})
 	}
 	_, err := ask(c.kafka.CreateTopics, &kafka.CreateTopicsRequest{Topics: []kafka.TopicConfig{request}},
-		func(a *kafka.CreateTopicsResponse) error { return first(a.Errors) })
+		func(a *kafka.CreateTopicsResponse) error { return anyError(a.Errors) })
 	return err
 }
 
@@ -138,7 +138,7 @@ func (c *client) AlterConfig(topic, name, value string) error {
 func (c *client) AddPartitions(topic string, total int) error {
 	_, err := ask(c.kafka.CreatePartitions,
 		&kafka.CreatePartitionsRequest{Topics: []kafka.TopicPartitionsConfig{{Name: topic, Count: int32(total)}}},
-		func(a *kafka.CreatePartitionsResponse) error { return first(a.Errors) })
+		func(a *kafka.CreatePartitionsResponse) error { return anyError(a.Errors) })
 	return err
 }
 
@@ -161,13 +161,13 @@ func (c *client) Groups() ([]string, error) {
 
 func (c *client) DeleteGroup(group string) error {
 	_, err := ask(c.kafka.DeleteGroups, &kafka.DeleteGroupsRequest{GroupIDs: []string{group}},
-		func(a *kafka.DeleteGroupsResponse) error { return first(a.Errors) })
+		func(a *kafka.DeleteGroupsResponse) error { return anyError(a.Errors) })
 	return err
 }
 
 func (c *client) DeleteTopic(topic string) error {
 	_, err := ask(c.kafka.DeleteTopics, &kafka.DeleteTopicsRequest{Topics: []string{topic}},
-		func(a *kafka.DeleteTopicsResponse) error { return first(a.Errors) })
+		func(a *kafka.DeleteTopicsResponse) error { return anyError(a.Errors) })
 	return err
 }
 
