@@ -371,6 +371,10 @@ func (r *running) makePlanes() {
 			r.groups.lead(l)
 			r.txns.lead(l)
 		},
+		// Kafka, too, stops when its only log directory fails.
+		CannotLead: func(err error) {
+			r.fail(fmt.Errorf("%w; this broker stops so that other replicas take over: restart it when its disk works again", err))
+		},
 	})
 }
 

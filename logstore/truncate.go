@@ -129,7 +129,7 @@ func (l *Log) restart(now time.Time, start int64) error {
 			return nil
 		}
 		if err := l.createFiles(); err != nil { // The new start must be on disk.
-			return l.ioError("truncate", err)
+			return l.fail(err) // The state in memory has the new start already.
 		}
 		l.check()
 		return nil

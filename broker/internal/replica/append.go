@@ -149,6 +149,9 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 		p.stepLocked(now, state.Appended{End: end})
 	}
 	if err != nil {
+		if diskFailed(err) {
+			p.cannotWrite(err)
+		}
 		return logstore.Appended{}, p.failLocked(err)
 	}
 	return a, nil

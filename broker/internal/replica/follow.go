@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"errors"
 	"log/slog"
 	"time"
 
@@ -63,11 +62,11 @@ func (p *Partition) writeLocked(now time.Time, records []byte) (flush bool) {
 		return p.stepLocked(now, state.Written{End: end}).Flush
 	}
 	_ = p.failLocked(err)
-	_, corrupt := errors.AsType[*batch.CorruptError](err)
-	_, offset := errors.AsType[*logstore.AppendOffsetError](err)
-	p.logger.Error("records of the leader could not be appended", slog.String("topic", p.topic),
-		slog.Int("partition", int(p.number)), slog.Int64("log_end", end), slog.Any("err", err))
-	return p.stepLocked(now, state.WriteFailed{End: end, Corrupt: corrupt || offset}).Flush
+	if !is[*logstore.StorageError](err) { // The log reports these errors itself, and only once.
+		p.logger.Error("records of the leader could not be appended", slog.String("topic", p.topic),
+			slog.Int("partition", int(p.number)), slog.Int64("log_end", end), slog.Any("err", err))
+	}
+	return p.stepLocked(now, state.WriteFailed{End: end}).Flush
 }
 
 // upToEpoch drops batches of a later leader epoch than the one the request was sent in: the

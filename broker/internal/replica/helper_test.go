@@ -39,17 +39,18 @@ type cluster struct {
 
 // home is one broker: its disk and its partitions.
 type home struct {
-	c      *cluster
-	node   int32
-	mem    *vfs.Mem
-	fault  *vfs.Fault // Over mem.
-	store  *logstore.Store
-	m      *Manager
-	images *controller.Replica
-	cfg    map[string]TopicConfig
-	log    bytes.Buffer
-	led    []string // What Leadership told.
-	asked  []state.Proposal
+	c          *cluster
+	node       int32
+	mem        *vfs.Mem
+	fault      *vfs.Fault // Over mem.
+	store      *logstore.Store
+	m          *Manager
+	images     *controller.Replica
+	cfg        map[string]TopicConfig
+	log        bytes.Buffer
+	led        []string // What Leadership told.
+	asked      []state.Proposal
+	cannotLead error // What CannotLead told last.
 }
 
 // newCluster returns n brokers with ids from 1, registered and unfenced.
@@ -97,7 +98,8 @@ func (h *home) open() {
 	}
 	h.m = New(Options{
 		Store: h.store, NodeID: h.node, Logger: slog.New(slog.NewTextHandler(&h.log, nil)),
-		Propose: func(_ *Partition, p state.Proposal) { h.asked = append(h.asked, p) },
+		Propose:    func(_ *Partition, p state.Proposal) { h.asked = append(h.asked, p) },
+		CannotLead: func(err error) { h.cannotLead = err },
 		Leadership: func(l Leadership) {
 			gone := ""
 			if l.Gone {

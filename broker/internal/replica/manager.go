@@ -37,6 +37,10 @@ type Options struct {
 	// Leadership is called when this broker starts or stops leading a partition, and when
 	// it loses a replica. Apply calls it, in order. It must not block. Default: no call.
 	Leadership func(Leadership)
+	// CannotLead is called when this broker cannot write to a partition that it leads, while
+	// another replica is in sync. The controller elects that replica only if this broker goes
+	// away. It is called under the partition's lock and must not block. Default: no call.
+	CannotLead func(error)
 
 	background *sync.WaitGroup // Goroutines of partitions.
 }

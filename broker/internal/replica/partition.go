@@ -2,9 +2,12 @@ package replica
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -155,6 +158,9 @@ func (p *Partition) stepLocked(now time.Time, ev state.Event) state.Effects {
 		if v.Role != was.Role || v.Leader != was.Leader || v.LeaderEpoch != was.LeaderEpoch {
 			what |= changedRole
 		}
+		if off := p.offline.Load(); off != nil {
+			p.cannotWrite(off.Err) // An offline replica of an idle partition can be elected.
+		}
 	}
 	if eff.AssignEpoch >= 0 {
 		p.log.AssignEpoch(eff.AssignEpoch)
@@ -279,8 +285,22 @@ func (p *Partition) failLocked(err error) error {
 		if f := p.onCommit.Load(); f != nil {
 			(*f)()
 		}
+		p.cannotWrite(err)
 	}
 	return p.offline.Load()
+}
+
+// cannotWrite calls Options.CannotLead if this broker leads and another replica could.
+func (p *Partition) cannotWrite(err error) {
+	if v := p.view.Load(); v.Role == state.Leader && len(v.ISR) > 1 && p.opt.CannotLead != nil {
+		p.opt.CannotLead(fmt.Errorf("the leader of %s-%d cannot write: %w", p.topic, p.number, err))
+	}
+}
+
+// diskFailed reports whether the disk refused a write. A lack of file descriptors does not
+// count, because clients can cause it with their connections.
+func diskFailed(err error) bool {
+	return is[*logstore.StorageError](err) && !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE)
 }
 
 // answerLocked delivers the answer for a ticket. There may be no caller left: taking a

@@ -157,13 +157,9 @@ type Bounds struct {
 type Written struct{ End int64 }
 
 // WriteFailed reports that the follower could not append all records of a response. The log
-// ends at End.
-type WriteFailed struct {
-	End int64
-	// Corrupt is set if the records were damaged: the follower fetches them again.
-	// Otherwise its log failed, and it stops fetching.
-	Corrupt bool
-}
+// ends at End. The follower fetches the rest again after a pause, because the records may have
+// been damaged on their way, and a full disk may have space by then.
+type WriteFailed struct{ End int64 }
 
 // Truncated reports that the requested truncation is done.
 type Truncated struct{ Start, End int64 }

@@ -231,14 +231,10 @@ func (s *State) writeFailed(now time.Time, ev WriteFailed) Effects {
 		panic(fmt.Sprintf("BUG: follower failed to write, log ends at %d and ended at %d", ev.End, s.end))
 	}
 	s.end = ev.End
-	s.fetch.status = failed
+	s.fetch.status = fetching
+	s.pause(now)
 	eff := nothing()
-	if ev.Corrupt {
-		s.fetch.status = fetching
-		eff.Flush = s.wantsFlush()
-		s.pause(now)
-		eff.Fetch = true
-	}
+	eff.Flush, eff.Fetch = s.wantsFlush(), true
 	return eff
 }
 

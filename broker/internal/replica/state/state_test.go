@@ -372,10 +372,10 @@ func TestFetchFailures(t *testing.T) {
 	}
 	now := epoch0.Add(time.Second)
 	s.Step(now, Fetched{Request: ask, Records: true})
-	s.Step(now, WriteFailed{End: 5, Corrupt: true})
+	s.Step(now, WriteFailed{End: 5})
 	now = now.Add(time.Second)
 	if _, ok := s.NextFetch(now); !ok {
-		t.Error("corrupt records are not fetched again")
+		t.Error("records that were not written are not fetched again")
 	}
 	s.Step(now, Fetched{Request: ask, Failure: Fenced})
 	if _, ok := s.NextFetch(now.Add(time.Hour)); ok {

@@ -1,0 +1,78 @@
+package replica
+
+import (
+	"errors"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+func TestFollowerFetchesAgainAfterFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		c.create()
+		leader, follower := c.homes[0], c.homes[1]
+		mustProduce(t, leader.partition(), "x")
+		follower.fault.Inject(vfs.Rule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, Times: 1})
+		pump(t, leader, follower)
+		_, retry, ok := follower.partition().NextFetch(time.Now())
+		if ok || retry.IsZero() {
+			t.Fatalf("fetches at once: %v, again at %v; want a pause", ok, retry)
+		}
+		time.Sleep(time.Until(retry))
+		pump(t, leader, follower)
+		if end := follower.partition().End(); end != 1 || follower.cannotLead != nil {
+			t.Errorf("the log ends at %d and CannotLead got %v; want 1 and no call", end, follower.cannotLead)
+		}
+	})
+}
+
+func TestLeaderThatCannotWrite(t *testing.T) {
+	for name, tc := range map[string]struct {
+		isr    []int32
+		op     vfs.Op
+		err    error
+		giveUp bool
+	}{
+		"the disk is full":            {[]int32{1, 2}, vfs.OpWrite, syscall.ENOSPC, true},
+		"a sync fails":                {[]int32{1, 2}, vfs.OpSync, syscall.EIO, true},
+		"no other replica is in sync": {[]int32{1}, vfs.OpWrite, syscall.ENOSPC, false},
+		"no file descriptor is left":  {[]int32{1, 2}, vfs.OpWrite, syscall.EMFILE, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, 2)
+			c.commit(topic("t", id1, []int32{1, 2}, tc.isr)...)
+			h := c.homes[0]
+			mustProduce(t, h.partition(), "x")
+			h.fault.Inject(vfs.Rule{Op: tc.op, Path: "*.log", Err: tc.err, Times: 1})
+			p := h.partition()
+			_, err := p.Produce(time.Now(), values("y"), ProduceOptions{Acks: AcksLeader})
+			if err = errors.Join(err, p.flush(time.Now())); !errors.Is(err, tc.err) {
+				t.Fatalf("writing ended with %v, want %v", err, tc.err)
+			}
+			if errors.Is(h.cannotLead, tc.err) != tc.giveUp {
+				t.Errorf("CannotLead got %v; want a call: %v", h.cannotLead, tc.giveUp)
+			}
+		})
+	}
+}
+
+func TestOfflineReplicaIsElected(t *testing.T) {
+	c := newCluster(t, 2)
+	c.create()
+	leader, follower := c.homes[0], c.homes[1]
+	mustProduce(t, leader.partition(), "x")
+	pump(t, leader, follower)
+	follower.fault.Inject(vfs.Rule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Times: 1})
+	if err := follower.partition().flush(time.Now()); err == nil || follower.cannotLead != nil {
+		t.Fatalf("the sync ended with %v and CannotLead got %v; want an error and no call", err, follower.cannotLead)
+	}
+	c.commit(&metadata.PartitionChange{TopicID: id1, Leader: 2})
+	if !errors.Is(follower.cannotLead, syscall.EIO) {
+		t.Errorf("CannotLead got %v, want the error of the sync", follower.cannotLead)
+	}
+}
