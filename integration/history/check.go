@@ -19,6 +19,7 @@ func (a Anomaly) String() string { return a.Name + ": " + a.Text }
 func Check(h *History) []Anomaly {
 	c := newChecker(h)
 	c.places()
+	c.gaps()
 	c.reads()
 	c.writes()
 	c.polls()
@@ -87,6 +88,27 @@ func (c *checker) seen(f func(Record)) {
 	for _, records := range c.Final {
 		for _, r := range records {
 			f(r)
+		}
+	}
+	for _, records := range c.Logs {
+		for _, r := range records {
+			if r.Value != "" {
+				f(r)
+			}
+		}
+	}
+}
+
+// gaps finds logs whose offsets are not 0, 1, 2 and so on (offset-gap). Nothing deletes or
+// compacts records in these runs.
+func (c *checker) gaps() {
+	for p, records := range c.Logs {
+		var next int64
+		for _, r := range records {
+			if r.Offset != next {
+				c.add("offset-gap", "%s has offset %d in place of offset %d", p, r.Offset, next)
+			}
+			next = r.Offset + 1
 		}
 	}
 }
@@ -278,11 +300,15 @@ func ofValue(op *Op, value string) string {
 }
 
 // marks finds high watermarks and last stable offsets that decrease, and last stable offsets
-// above the high watermark.
+// above the high watermark. A replaced leader answers from its old state until it learns of its
+// successor, in Kafka too, so answers of an earlier epoch do not count.
 func (c *checker) marks() {
 	last := make(map[Partition]Mark)
 	for _, m := range c.Marks {
 		before := last[m.Partition]
+		if m.Epoch < before.Epoch {
+			continue
+		}
 		if m.High < before.High {
 			c.add("high-watermark-falls", "%s: %d after %d", m.Partition, m.High, before.High)
 		}
@@ -297,18 +323,22 @@ func (c *checker) marks() {
 }
 
 // commits finds committed offsets that decrease or disappear, although nothing resets them in
-// these runs.
+// these runs. As in marks, answers of an earlier epoch do not count.
 func (c *checker) commits() {
 	type key struct {
 		group     string
 		partition Partition
 	}
-	last := make(map[key]int64)
+	last := make(map[key]Commit)
 	for _, commit := range c.Commits {
 		k := key{commit.Group, commit.Partition}
-		if before, ok := last[k]; ok && commit.Offset < before {
-			c.add("committed-offset-falls", "group %s, %s: %d after %d", commit.Group, commit.Partition, commit.Offset, before)
+		before, ok := last[k]
+		if commit.Epoch < before.Epoch {
+			continue
 		}
-		last[k] = commit.Offset
+		if ok && commit.Offset < before.Offset {
+			c.add("committed-offset-falls", "group %s, %s: %d after %d", commit.Group, commit.Partition, commit.Offset, before.Offset)
+		}
+		last[k] = commit
 	}
 }

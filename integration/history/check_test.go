@@ -13,6 +13,7 @@ import (
 // run is a correct history, small enough to break by hand: process 1 commits a1 and
 // a2, aborts b1, and sends c1 and c2 without learning of their end, which was a
 // commit. Process 2 reads and derives in one transaction each, process 3 only reads.
+// The last mark and the last commit come from a replaced leader.
 func run() *History {
 	const in, out = Partition("in-0"), Partition("out-0")
 	at := func(offset int64, value string) Record { return Record{Partition: in, Offset: offset, Value: value} }
@@ -30,8 +31,11 @@ func run() *History {
 			{Process: 3, Begin: 45, End: 48, Outcome: Committed, Polls: []Record{at(5, "c1"), at(6, "c2")}},
 			{Process: 3, Begin: 60, End: 65, Outcome: Committed, Moved: true, Polls: []Record{at(1, "a2"), at(5, "c1")}},
 		},
-		Marks:     []Mark{{in, 0, 2}, {in, 3, 4}, {in, 8, 8}, {out, 6, 6}},
-		Commits:   []Commit{{"g", in, -1}, {"g", in, 3}, {"g", in, 8}},
+		Marks:   []Mark{{in, 0, 2, 0}, {in, 3, 4, 1}, {in, 8, 8, 1}, {out, 6, 6, 0}, {in, 0, 2, 0}},
+		Commits: []Commit{{"g", in, -1, 0}, {"g", in, 3, 0}, {"g", in, 8, 1}, {"g", in, 3, 0}},
+		Logs: map[Partition][]Record{
+			in: {at(0, "a1"), at(1, "a2"), at(2, ""), at(3, "b1"), at(4, ""), at(5, "c1"), at(6, "c2"), at(7, "")},
+		},
 		Processed: []Processing{{"g", []Partition{in}, []Partition{out}}},
 		Final: map[Partition][]Record{
 			in:  {at(0, "a1"), at(1, "a2"), at(5, "c1"), at(6, "c2")},
@@ -75,8 +79,11 @@ func TestAnomalies(t *testing.T) {
 		"stable-above-high":      func(h *History) { h.Marks[1].Stable = 5 },
 		"committed-offset-falls": func(h *History) { h.Commits[2].Offset = 2 },
 		"committed-offset-falls, to none": func(h *History) {
-			h.Commits = append(h.Commits, Commit{"g", "in-0", -1})
+			h.Commits = append(h.Commits, Commit{"g", "in-0", -1, 1})
 		},
+		"offset-gap":               func(h *History) { h.Logs["in-0"] = slices.Delete(h.Logs["in-0"], 2, 3) },
+		"offset-gap, at the start": func(h *History) { h.Logs["in-0"] = h.Logs["in-0"][1:] },
+		"duplicate, aborted":       func(h *History) { h.Logs["in-0"][4].Value = "b1" },
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := run()

@@ -48,6 +48,7 @@ type Mark struct {
 	Partition Partition
 	Stable    int64 // Last stable offset.
 	High      int64 // High watermark.
+	Epoch     int32 // Leader epoch of the broker that answered.
 }
 
 // Commit is a committed offset of a group as the observer saw it.
@@ -55,6 +56,7 @@ type Commit struct {
 	Group     string
 	Partition Partition
 	Offset    int64 // -1 means none.
+	Epoch     int32 // Leader epoch of the coordinator that answered.
 }
 
 // Processing is a group that derives one record from each record of its input partitions.
@@ -75,6 +77,9 @@ type History struct {
 	// Final has all records of each partition after all clients have stopped, read with
 	// read_committed.
 	Final map[Partition][]Record
+	// Logs is like Final, but read with read_uncommitted. A transaction marker is a record
+	// without a value.
+	Logs map[Partition][]Record
 
 	mu sync.Mutex
 }
