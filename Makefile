@@ -122,6 +122,11 @@ quorum: ## the metadata quorum at length: every order of events, planted faults,
 	compat/apache/control tools
 	$(GO) test -tags apache ./broker/internal/quorum/kraft -run TestApacheAgrees -v -timeout 1h
 
+.PHONY: faults
+faults: ## three nodes under drawn faults for DURATION (2m), from SEED; ONLY=rolling: rolling restarts; needs Linux
+	cd integration && $(GO) test -count=1 -timeout 0 -v -run '^TestFaults$$' . \
+		-faults $(or $(DURATION),2m) -faults.seed $(or $(SEED),1) -faults.only '$(ONLY)'
+
 .PHONY: nightly
 nightly: ## the long floors and a table of their times: LINES through every client, suites, bench, fuzzing (FLOORS="race fuzz": some)
 	LINES=$(LINES) .ci/nightly $(FLOORS)

@@ -38,20 +38,27 @@ type cluster struct {
 	nodes       []*Moldau
 	files       []string // The port files.
 	controllers []string // The addresses of the controller listeners.
+	client      *kgo.Client
 	adm         *kadm.Client
 }
 
 // newCluster starts three nodes.
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
-	var voters, addrs []string
-	for id := 1; id <= 3; id++ {
-		voters = append(voters, fmt.Sprintf("%d@%s", id, freeAddr(t)))
+	c := stoppedCluster(t, []string{freeAddr(t), freeAddr(t), freeAddr(t)}, []string{freeAddr(t), freeAddr(t), freeAddr(t)})
+	c.start(t)
+	return c
+}
+
+// stoppedCluster configures a node for each pair of a broker's and a controller's address.
+func stoppedCluster(t *testing.T, addrs, controllers []string) *cluster {
+	t.Helper()
+	var voters []string
+	for i, addr := range controllers {
+		voters = append(voters, fmt.Sprintf("%d@%s", i+1, addr))
 	}
-	c := &cluster{}
-	for i, voter := range voters {
-		addr := freeAddr(t)
-		addrs = append(addrs, addr)
+	c := &cluster{controllers: controllers}
+	for i, addr := range addrs {
 		file := filepath.Join(t.TempDir(), "port")
 		var args []string
 		for _, s := range []string{
@@ -69,22 +76,26 @@ func newCluster(t *testing.T) *cluster {
 		}
 		node := NewMoldau(t, args...)
 		node.addr = addr
-		_, controller, _ := strings.Cut(voter, "@")
-		c.nodes, c.files, c.controllers = append(c.nodes, node), append(c.files, file), append(c.controllers, controller)
+		c.nodes, c.files = append(c.nodes, node), append(c.files, file)
 	}
+	return c
+}
+
+// start starts all nodes for the first time.
+func (c *cluster) start(t *testing.T) {
+	t.Helper()
 	for i := range c.nodes {
 		c.launch(t, i)
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(addrs...), kgo.RetryTimeout(healIn), kgo.MetadataMinAge(50*time.Millisecond))
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.addrs()...), kgo.RetryTimeout(healIn), kgo.MetadataMinAge(50*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(client.Close)
-	c.adm = kadm.NewClient(client)
+	c.client, c.adm = client, kadm.NewClient(client)
 	for i := range c.nodes {
 		c.awaitReady(t, i)
 	}
-	return c
 }
 
 // launch starts the process of a node and does not wait for it, because it needs the others.
@@ -104,6 +115,9 @@ func (c *cluster) awaitReady(t *testing.T, i int) {
 	ctx, cancel := context.WithTimeout(t.Context(), readyIn)
 	defer cancel()
 	if err := waitUntil(ctx, fmt.Sprintf("node %d", i+1), func() bool {
+		if c.nodes[i].crashed() {
+			t.Fatalf("node %d has ended by itself", i+1)
+		}
 		_, err := os.Stat(c.files[i])
 		return err == nil
 	}); err != nil {
@@ -127,7 +141,7 @@ func (c *cluster) heal(t *testing.T) {
 	defer cancel()
 	state := ""
 	err := waitUntil(ctx, "full in-sync replicas", func() bool {
-		state = c.lacking(ctx)
+		state = c.lacking(t.Context())
 		return state == ""
 	})
 	if err != nil {
@@ -152,7 +166,29 @@ func (c *cluster) lacking(ctx context.Context) string {
 			missing = append(missing, fmt.Sprintf("%s-%d: leader %d, in sync %v, %v", p.Topic, p.Partition, p.Leader, p.ISR, p.Err))
 		}
 	})
-	return strings.Join(missing, "; ")
+	if len(missing) > 0 {
+		return strings.Join(missing, "; ")
+	}
+	return c.dissent(ctx)
+}
+
+// dissent names a node whose own metadata does not show all replicas in sync. One node's
+// answer is not enough, because that node may not have heard of the last fault yet.
+func (c *cluster) dissent(ctx context.Context) string {
+	for id := 1; id <= len(c.nodes); id++ {
+		m, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.client.Broker(id))
+		if err != nil {
+			return fmt.Sprintf("node %d: %v", id, err)
+		}
+		for _, topic := range m.Topics {
+			for _, p := range topic.Partitions {
+				if p.Leader < 0 || len(p.ISR) < len(c.nodes) {
+					return fmt.Sprintf("node %d: %s-%d has leader %d, in sync %v", id, *topic.Topic, p.Partition, p.Leader, p.ISR)
+				}
+			}
+		}
+	}
+	return ""
 }
 
 // A disturbance takes nodes away from the cluster and gives them back.

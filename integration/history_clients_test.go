@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,16 +18,51 @@ import (
 	"github.com/moldau-broker/moldau/integration/history"
 )
 
-// historyRun is what the clients of TestHistory share. A client that has an error
+// historyRun is what the clients of TestHistory or TestFaults share. A client that has an error
 // is closed, and its work goes on with a new one, as an application's would.
 type historyRun struct {
+	historyConfig
 	t         *testing.T
-	addr      string
 	groups    []historyGroup
 	began     time.Time
 	history   history.History
 	processes atomic.Int64
 	values    atomic.Int64
+
+	// operations outlives the clients' loops, so that each operation is seen to its end.
+	operations context.Context
+	// succeeded maps each of activities to the beginning of its last committed operation.
+	succeeded sync.Map
+}
+
+// activities names the kinds of work that a healthy cluster keeps going.
+func (r *historyRun) activities() []string {
+	return append([]string{"plain", "writer-0", "writer-1", "writer-2"}, r.topics()[1:]...)
+}
+
+// add records an operation of one of activities.
+func (r *historyRun) add(activity string, op history.Op) {
+	r.history.Add(op)
+	if op.Outcome == history.Committed {
+		r.succeeded.Store(activity, op.Begin)
+	}
+}
+
+// progress waits until each of activities has committed an operation that began after the call.
+func (r *historyRun) progress() {
+	r.t.Helper()
+	ctx, cancel := context.WithTimeout(r.t.Context(), 2*healIn)
+	defer cancel()
+	since := r.now()
+	for _, activity := range r.activities() {
+		if err := waitUntil(ctx, "progress of "+activity, func() bool {
+			began, ok := r.succeeded.Load(activity)
+			return ok && began.(time.Duration) > since
+		}); err != nil {
+			r.finalReader(kgo.ReadCommitted()).explain()
+			r.t.Fatal(err)
+		}
+	}
 }
 
 // now is a time of the history.
@@ -33,15 +70,15 @@ func (r *historyRun) now() time.Duration { return time.Since(r.began) }
 
 // random returns a source of numbers of its own for a client.
 func (r *historyRun) random(kind, n int) *rand.Rand {
-	return rand.New(rand.NewPCG(*historySeed, uint64(kind*100+n+1)))
+	return rand.New(rand.NewPCG(r.seed, uint64(kind*100+n+1)))
 }
 
 // options are what every client of the run has, and more.
 func (r *historyRun) options(more ...kgo.Opt) []kgo.Opt {
-	return append([]kgo.Opt{
-		kgo.SeedBrokers(r.addr), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	return slices.Concat([]kgo.Opt{
+		kgo.SeedBrokers(r.addrs...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.RetryTimeout(10 * time.Second), kgo.RecordDeliveryTimeout(10 * time.Second),
-	}, more...)
+	}, r.common, more)
 }
 
 // nextProcess returns the number of a new client as a process.
@@ -55,17 +92,20 @@ func (r *historyRun) clients(ctx context.Context, work func(cl *kgo.Client, proc
 			r.t.Error(err)
 			return
 		}
+		keep := context.AfterFunc(r.operations, cl.Close) // Only Close ends a batch in flight.
 		work(cl, r.nextProcess())
-		cl.Close()
+		if keep() {
+			cl.Close()
+		}
 	}
 }
 
 // pause waits between two operations; false: the run is over.
-func pause(ctx context.Context) bool {
+func (r *historyRun) pause(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-time.After(historyPause):
+	case <-time.After(r.interval):
 		return true
 	}
 }
@@ -114,24 +154,24 @@ func received(rec *kgo.Record) history.Record {
 // writeTransactions writes transactions of one to eight records, and aborts every
 // fifth.
 func (r *historyRun) writeTransactions(ctx context.Context, n int) {
-	random := r.random(0, n)
+	random, id := r.random(0, n), fmt.Sprint("writer-", n)
 	r.clients(ctx, func(cl *kgo.Client, process int) {
-		for pause(ctx) {
+		for r.pause(ctx) {
 			op := history.Op{Process: process, Begin: r.now(), Outcome: history.Aborted}
 			err := r.transact(cl, &op, r.records(random, 1+random.IntN(8)), random.IntN(5) != 0)
 			op.End = r.now()
-			r.history.Add(op)
+			r.add(id, op)
 			if err != nil {
 				return
 			}
 		}
-	}, kgo.TransactionalID(fmt.Sprint("writer-", n)), kgo.TransactionTimeout(historyTransactionTimeout))
+	}, kgo.TransactionalID(id), kgo.TransactionTimeout(historyTransactionTimeout))
 }
 
 // transact writes one transaction. After an error the client is of no use any more.
 // It does not end with the run: an operation is seen to its end.
 func (r *historyRun) transact(cl *kgo.Client, op *history.Op, records []*kgo.Record, commit bool) error {
-	ctx := r.t.Context()
+	ctx := r.operations
 	if err := cl.BeginTransaction(); err != nil {
 		return err
 	}
@@ -148,36 +188,37 @@ func (r *historyRun) transact(cl *kgo.Client, op *history.Op, records []*kgo.Rec
 	return nil
 }
 
-// writePlain sends records without transactions, one at a time.
+// writePlain sends records without transactions. It does not wait for their acknowledgements,
+// so that several batches are in flight when a broker fails.
 func (r *historyRun) writePlain(ctx context.Context) {
 	random := r.random(1, 0)
 	r.clients(ctx, func(cl *kgo.Client, process int) {
-		for pause(ctx) {
+		var failed atomic.Bool
+		for r.pause(ctx) && !failed.Load() {
 			op := history.Op{Process: process, Begin: r.now(), Outcome: history.Committed}
-			results := cl.ProduceSync(r.t.Context(), r.records(random, 1)...)
-			op.Sends, op.End = sent(results), r.now()
-			if results.FirstErr() != nil {
-				op.Outcome = history.Unknown
-			}
-			r.history.Add(op)
-			if op.Outcome != history.Committed {
-				return
-			}
+			cl.Produce(r.operations, r.records(random, 1)[0], func(rec *kgo.Record, err error) {
+				op.Sends, op.End = sent(kgo.ProduceResults{{Record: rec, Err: err}}), r.now()
+				if err != nil {
+					op.Outcome = history.Unknown
+					failed.Store(true)
+				}
+				r.add("plain", op)
+			})
 		}
-	})
+		_ = cl.Flush(r.operations) // It fails only if the test has failed.
+	}, kgo.ProducerLinger(0))
 }
 
-// read polls committed records of all topics, from the beginning on, and begins
-// anew now and then.
+// read polls committed records of all topics, and begins anew now and then.
 func (r *historyRun) read(ctx context.Context, n int) {
 	random := r.random(2, n)
 	r.clients(ctx, func(cl *kgo.Client, process int) {
-		for pause(ctx) && random.IntN(300) != 0 {
+		for r.pause(ctx) && random.IntN(300) != 0 {
 			op := history.Op{Process: process, Begin: r.now(), Outcome: history.Committed}
 			op.Polls, op.End = polled(cl.PollFetches(ctx)), r.now()
 			r.history.Add(op)
 		}
-	}, r.committed()...)
+	}, r.reading(r.readFrom, kgo.ReadCommitted())...)
 }
 
 // topics are all of the run.
@@ -189,13 +230,9 @@ func (r *historyRun) topics() []string {
 	return topics
 }
 
-// committed has a client read the committed records of all topics, from the beginning
-// on.
-func (r *historyRun) committed() []kgo.Opt {
-	return []kgo.Opt{
-		kgo.ConsumeTopics(r.topics()...), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-	}
+// reading has a client read all topics.
+func (r *historyRun) reading(from kgo.Offset, level kgo.IsolationLevel) []kgo.Opt {
+	return []kgo.Opt{kgo.ConsumeTopics(r.topics()...), kgo.ConsumeResetOffset(from), kgo.FetchIsolationLevel(level)}
 }
 
 // process derives a record from each of the input, in transactions that commit the
@@ -208,7 +245,7 @@ func (r *historyRun) process(ctx context.Context, g historyGroup, n int) {
 		kgo.TransactionalID(fmt.Sprintf("%s-%d", g.name, n)), kgo.TransactionTimeout(historyTransactionTimeout),
 		kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(historyIn), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RequireStableFetchOffsets(),
-		kgo.SessionTimeout(historySession), kgo.HeartbeatInterval(historySession/4),
+		kgo.SessionTimeout(r.session), kgo.HeartbeatInterval(r.session/4),
 		kgo.OnPartitionsAssigned(move), kgo.OnPartitionsRevoked(move), kgo.OnPartitionsLost(move),
 	)
 	for ctx.Err() == nil {
@@ -217,8 +254,11 @@ func (r *historyRun) process(ctx context.Context, g historyGroup, n int) {
 			r.t.Error(err)
 			return
 		}
+		keep := context.AfterFunc(r.operations, session.Close)
 		r.processAs(ctx, session, r.nextProcess(), g.out, random, &moved)
-		session.Close()
+		if keep() {
+			session.Close()
+		}
 	}
 }
 
@@ -227,8 +267,8 @@ func (r *historyRun) process(ctx context.Context, g historyGroup, n int) {
 func (r *historyRun) processAs(ctx context.Context, session *kgo.GroupTransactSession, process int, out string,
 	random *rand.Rand, moved *atomic.Bool,
 ) {
-	for pause(ctx) && random.IntN(200) != 0 {
-		fetches := session.PollRecords(ctx, 1+random.IntN(30))
+	for r.pause(ctx) && random.IntN(200) != 0 {
+		fetches := session.PollRecords(ctx, 1+random.IntN(r.maxPoll))
 		if fetches.NumRecords() == 0 {
 			continue
 		}
@@ -236,7 +276,7 @@ func (r *historyRun) processAs(ctx context.Context, session *kgo.GroupTransactSe
 		op.Moved, op.Polls = moved.Swap(false), polled(fetches)
 		err := r.derive(session, &op, out, random.IntN(10) != 0)
 		op.End = r.now()
-		r.history.Add(op)
+		r.add(out, op)
 		if err != nil {
 			return
 		}
@@ -249,7 +289,7 @@ func (r *historyRun) processAs(ctx context.Context, session *kgo.GroupTransactSe
 // derive writes what was derived from an operation's records, and ends the
 // transaction.
 func (r *historyRun) derive(session *kgo.GroupTransactSession, op *history.Op, out string, commit bool) error {
-	ctx := r.t.Context()
+	ctx := r.operations
 	if err := session.Begin(); err != nil {
 		return err
 	}
@@ -273,61 +313,27 @@ func (r *historyRun) derive(session *kgo.GroupTransactSession, op *history.Op, o
 	return err
 }
 
-// observe asks again and again for the ends of all partitions and the committed
-// offsets of all groups.
-func (r *historyRun) observe(ctx context.Context) {
-	adm := admin(r.t, r.addr)
-	for pause(ctx) {
-		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-		_ = r.observeOnce(ctx, adm) // While the broker is away there is nothing to see.
-		cancel()
-	}
-}
-
-func (r *historyRun) observeOnce(ctx context.Context, adm *kadm.Client) error {
-	stable, err := adm.ListCommittedOffsets(ctx, historyIn) // First: it may not be above what comes later.
-	if err != nil {
-		return err
-	}
-	high, err := adm.ListEndOffsets(ctx, historyIn)
-	if err = errors.Join(err, stable.Error(), high.Error()); err != nil {
-		return err
-	}
-	high.Each(func(o kadm.ListedOffset) {
-		s, _ := stable.Lookup(o.Topic, o.Partition)
-		r.history.Mark(history.Mark{Partition: partitionOf(o.Topic, o.Partition), Stable: s.Offset, High: o.Offset})
-	})
-	for _, g := range r.groups {
-		offsets, err := adm.FetchOffsetsForTopics(ctx, g.name, historyIn) // -1 where there is none.
-		if err = errors.Join(err, offsets.Error()); err != nil {
-			return err
-		}
-		offsets.Each(func(o kadm.OffsetResponse) {
-			r.history.Commit(history.Commit{Group: g.name, Partition: partitionOf(o.Topic, o.Partition), Offset: o.At})
-		})
-	}
-	return nil
-}
-
-// finalReader reads what is committed, from the beginning on.
+// finalReader reads all topics, from the beginning on.
 type finalReader struct {
 	*historyRun
 	cl   *kgo.Client
 	adm  *kadm.Client
 	seen map[history.Partition][]history.Record
 	next map[history.Partition]int64 // The offset behind what was read, markers included.
+
+	withMarkers map[history.Partition][]history.Record
 }
 
-func (r *historyRun) finalReader() *finalReader {
+func (r *historyRun) finalReader(level kgo.IsolationLevel) *finalReader {
 	r.t.Helper()
 	// A marker is the last that there is of a transaction.
-	cl, err := kgo.NewClient(r.options(append(r.committed(), kgo.KeepControlRecords())...)...)
+	cl, err := kgo.NewClient(r.options(append(r.reading(kgo.NewOffset().AtStart(), level), kgo.KeepControlRecords())...)...)
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	r.t.Cleanup(cl.Close)
 	return &finalReader{
-		historyRun: r, cl: cl, adm: kadm.NewClient(cl),
+		historyRun: r, cl: cl, adm: kadm.NewClient(cl), withMarkers: make(map[history.Partition][]history.Record),
 		seen: make(map[history.Partition][]history.Record), next: make(map[history.Partition]int64),
 	}
 }
@@ -359,9 +365,13 @@ func (f *finalReader) readAll(done func() bool) {
 func (f *finalReader) take(rec *kgo.Record) {
 	p := partitionOf(rec.Topic, rec.Partition)
 	f.next[p] = rec.Offset + 1
-	if !rec.Attrs.IsControl() {
-		f.seen[p] = append(f.seen[p], received(rec))
+	record := received(rec)
+	if rec.Attrs.IsControl() {
+		record.Value = ""
+	} else {
+		f.seen[p] = append(f.seen[p], record)
 	}
+	f.withMarkers[p] = append(f.withMarkers[p], record)
 }
 
 // atEnd reports that every partition was read to its high watermark.

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -21,16 +22,18 @@ var (
 
 const (
 	historyPartitions = 3
-	historyPause      = 10 * time.Millisecond // Between two operations of one client.
 
 	// A transaction that a client left open is aborted after this, so that it does
 	// not hold up those who read committed records for long.
 	historyTransactionTimeout = 5 * time.Second
-
-	// A member whose leaving a restarted broker has not on its disk expires after
-	// this, which must happen between two restarts: till then its group waits for it.
-	historySession = 2 * time.Second
 )
+
+// historySettings let the brokers notice soon that a client has gone.
+var historySettings = []string{
+	"--set", "group.initial.rebalance.delay.ms=0", "--set", "group.min.session.timeout.ms=1000",
+	"--set", "transaction.abort.timed.out.transaction.cleanup.interval.ms=500",
+	"--set", "group.consumer.heartbeat.interval.ms=1000", "--set", "group.consumer.min.heartbeat.interval.ms=500",
+}
 
 // TestHistory lets clients write and abort transactions, poll, and process exactly
 // once with groups of both protocols, while the broker is killed or stopped every
@@ -38,26 +41,58 @@ const (
 // Records go one way, from the writers over the groups to the readers: precommitted-read
 // and G1c but for real time, which need a way back, cannot come up.
 func TestHistory(t *testing.T) {
-	m := NewMoldau(t, "--set", "group.initial.rebalance.delay.ms=0", "--set", "group.min.session.timeout.ms=1000",
-		"--set", "transaction.abort.timed.out.transaction.cleanup.interval.ms=500",
-		"--set", "group.consumer.heartbeat.interval.ms=1000", "--set", "group.consumer.min.heartbeat.interval.ms=500")
+	m := NewMoldau(t, historySettings...)
 	m.Start(t)
-	r := &historyRun{t: t, addr: m.Addr(), began: time.Now(), groups: []historyGroup{
+	t.Logf("-history.seed %d", *historySeed)
+	r := newHistoryRun(t, historyConfig{
+		addrs: []string{m.Addr()}, seed: *historySeed,
+		interval: 10 * time.Millisecond, maxPoll: 30, readFrom: kgo.NewOffset().AtStart(),
+		// A member whose leaving a restarted broker has not on its disk expires after
+		// this, which must happen between two restarts: till then its group waits for it.
+		session: 2 * time.Second,
+	})
+	r.during(func() { t.Logf("%d restarts", restartAgainAndAgain(t, m)) })
+	t.Logf("%+v", r.check())
+}
+
+// historyConfig says how the clients of a run work.
+type historyConfig struct {
+	addrs    []string // All brokers. Each gets a replica of every partition.
+	seed     uint64
+	interval time.Duration // The pause between two operations of one client.
+	session  time.Duration // The session timeout of members of the classic group.
+	maxPoll  int           // The most records that a member processes in one transaction.
+	readFrom kgo.Offset    // Where a new reader begins.
+	common   []kgo.Opt     // More options for all clients.
+}
+
+// newHistoryRun creates the topics of a run.
+func newHistoryRun(t *testing.T, cfg historyConfig) *historyRun {
+	t.Helper()
+	r := &historyRun{historyConfig: cfg, t: t, began: time.Now(), groups: []historyGroup{
 		{name: "classic", out: "classic-out"},
 		{name: "consumer", out: "consumer-out", options: []kgo.Opt{kgo.ServerSideBalancer(), kgo.Balancers(kgo.RangeBalancer())}},
 	}}
-	adm := admin(t, m.Addr())
-	createTopic(t, adm, historyIn, historyPartitions)
+	created, err := admin(t, cfg.addrs[0]).CreateTopics(t.Context(), historyPartitions, int16(len(cfg.addrs)),
+		map[string]*string{"segment.bytes": new("1048576")}, r.topics()...)
+	if err := errors.Join(err, created.Error()); err != nil {
+		t.Fatal(err)
+	}
 	for _, g := range r.groups {
-		createTopic(t, adm, g.out, historyPartitions)
 		r.history.Processed = append(r.history.Processed, history.Processing{
 			Group: g.name, In: partitionsOf(historyIn), Out: partitionsOf(g.out),
 		})
 	}
-	t.Logf("-history.seed %d", *historySeed)
+	return r
+}
 
-	writing, stopWriting := context.WithCancel(t.Context())
-	processing, stopProcessing := context.WithCancel(t.Context())
+// during lets the clients work while faults runs. Then it waits until the groups have processed
+// all records, and reads the logs.
+func (r *historyRun) during(faults func()) {
+	var abandon context.CancelFunc
+	r.operations, abandon = context.WithCancel(r.t.Context())
+	writing, stopWriting := context.WithCancel(r.operations)
+	processing, stopProcessing := context.WithCancel(r.operations)
 	var writers, processors sync.WaitGroup
 	for n := range 3 {
 		writers.Go(func() { r.writeTransactions(writing, n) })
@@ -76,28 +111,49 @@ func TestHistory(t *testing.T) {
 	defer stopProcessing()
 	defer writers.Wait()
 	defer stopWriting()
+	defer abandon() // If the test fails, operations may never end.
 
-	restarts := restartAgainAndAgain(t, m)
+	faults()
 	stopWriting()
 	writers.Wait()
-	final := r.finalReader()
+	final := r.finalReader(kgo.ReadCommitted())
 	final.readAll(final.processed)
 	stopProcessing()
 	processors.Wait()
 	final.readAll(func() bool { return true })
-	r.history.Final = final.seen
+	logs := r.finalReader(kgo.ReadUncommitted())
+	logs.readAll(func() bool { return true })
+	r.history.Final, r.history.Logs = final.seen, logs.withMarkers
+}
 
-	var count [3]int
-	var polls int
+// historyCounts says how much a run has done.
+type historyCounts struct {
+	committed, aborted, unknown int // Transactions and plain sends.
+	acknowledged, polled        int // Records.
+	marks, commits              int // Observations.
+	anomalies                   int
+}
+
+// check fails the test if the history has an anomaly, or lacks a kind of operation.
+func (r *historyRun) check() historyCounts {
+	t := r.t
+	counts := historyCounts{marks: len(r.history.Marks), commits: len(r.history.Commits)}
 	for _, op := range r.history.Ops {
-		count[op.Outcome]++
-		polls += len(op.Polls)
+		counts.polled += len(op.Polls)
+		switch {
+		case len(op.Sends) == 0:
+		case op.Outcome == history.Committed:
+			counts.committed++
+			counts.acknowledged += len(op.Sends)
+		case op.Outcome == history.Aborted:
+			counts.aborted++
+		default:
+			counts.unknown++
+		}
 	}
-	t.Logf("%d restarts; operations: %d committed, %d aborted, %d unknown; %d records polled; %d marks, %d commits seen",
-		restarts, count[history.Committed], count[history.Aborted], count[history.Unknown], polls, len(r.history.Marks), len(r.history.Commits))
 	for what, n := range map[string]int{
-		"committed operation": count[history.Committed], "aborted operation": count[history.Aborted],
-		"polled record": polls, "mark": len(r.history.Marks), "commit": len(r.history.Commits),
+		"committed operation": counts.committed, "aborted operation": counts.aborted,
+		"polled record": counts.polled, "mark": counts.marks, "commit": counts.commits,
 	} {
 		if n == 0 {
 			t.Errorf("the run has no %s, and so shows nothing of any", what)
@@ -110,6 +166,8 @@ func TestHistory(t *testing.T) {
 	if len(found) > 20 {
 		t.Errorf("and %d more", len(found)-20)
 	}
+	counts.anomalies = len(found)
+	return counts
 }
 
 const historyIn = "in"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -22,7 +23,9 @@ type Moldau struct {
 	args     []string // More arguments than the data directory and the address.
 	env      []string // More variables than those of the test.
 	addr     string   // Empty until the first start has chosen a port.
+	wrapper  []string // A command that executes the binary, such as nsenter. Optional.
 	log      logBuffer
+	logFile  *os.File // Gets a copy of the log, which a failed test then does not print. Optional.
 
 	cmd    *exec.Cmd // Nil while it is stopped.
 	exited chan error
@@ -79,7 +82,7 @@ func NewMoldau(t testing.TB, args ...string) *Moldau {
 		if m.cmd != nil {
 			m.Kill(t)
 		}
-		if t.Failed() {
+		if t.Failed() && m.logFile == nil {
 			t.Logf("log of the broker:\n%s", m.log.String())
 		}
 	})
@@ -135,9 +138,14 @@ func (m *Moldau) startWith(t testing.TB, args ...string) {
 // run starts the process and does not wait for it.
 func (m *Moldau) run(t testing.TB, args []string) {
 	t.Helper()
-	cmd := exec.Command(m.bin, args...)
+	line := slices.Concat(m.wrapper, []string{m.bin}, args)
+	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Env = append(cmd.Environ(), m.env...)
-	cmd.Stdout, cmd.Stderr = &m.log, &m.log
+	var log io.Writer = &m.log
+	if m.logFile != nil {
+		log = io.MultiWriter(log, m.logFile)
+	}
+	cmd.Stdout, cmd.Stderr = log, log
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -145,6 +153,9 @@ func (m *Moldau) run(t testing.TB, args []string) {
 	m.cmd, m.exited = cmd, exited
 	go func() { exited <- cmd.Wait() }()
 }
+
+// crashed reports whether the process has ended without Stop or Kill.
+func (m *Moldau) crashed() bool { return m.cmd != nil && len(m.exited) > 0 }
 
 // Stop implements Broker. It fails the test if the shutdown takes long or ends with an error.
 func (m *Moldau) Stop(t testing.TB) {

@@ -1,0 +1,260 @@
+package integration
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/integration/testbed"
+)
+
+var (
+	faultsTime     = flag.Duration("faults", 0, "how long TestFaults draws faults; 0 skips the test")
+	faultsSeed     = flag.Uint64("faults.seed", 1, "the seed of the faults and transactions of TestFaults")
+	faultsOnly     = flag.String("faults.only", "", "the kinds of faults to draw, separated by commas; default: all")
+	faultsInterval = flag.Duration("faults.interval", 100*time.Millisecond, "the pause between two operations of a client of TestFaults")
+)
+
+// The ports of each node, in its own network namespace.
+const (
+	brokerPort     = 9092
+	controllerPort = 9093
+)
+
+// TestFaults runs the clients of TestHistory against three nodes that suffer drawn faults. The
+// history must have no anomaly, and the cluster must become whole again, with equal replicas.
+// The seed determines the faults, but not how they interleave with the clients.
+func TestFaults(t *testing.T) {
+	if *faultsTime == 0 {
+		t.Skip("SKIP live faults: they take minutes; run make faults")
+	}
+	if !testbed.Enter(t, "-binary", binaryPath(t)) {
+		return
+	}
+	kinds := chosenFaults(t)
+	r := newFaultRun(t)
+	var drawn map[string]int
+	r.load.during(func() { drawn = r.drawFaults(kinds) })
+	counts := r.load.check()
+	r.heal(t)
+	r.checkNodes()
+	r.checkLogs()
+	r.checkReplicas(t)
+	r.report(drawn, counts)
+}
+
+// chosenFaults returns the names of the faults that -faults.only allows.
+func chosenFaults(t *testing.T) []string {
+	all := slices.Sorted(maps.Keys(faultKinds))
+	if *faultsOnly == "" {
+		return all
+	}
+	chosen := strings.Split(*faultsOnly, ",")
+	for _, name := range chosen {
+		if faultKinds[name] == nil {
+			t.Fatalf("-faults.only: there is no fault %q; use some of %s", name, strings.Join(all, ","))
+		}
+	}
+	return chosen
+}
+
+// faultRun is a cluster on a testbed, and its clients. Only the test's goroutine uses it.
+type faultRun struct {
+	*cluster
+	t      *testing.T
+	hosts  []testbed.Host
+	disks  []testbed.Disk
+	load   *historyRun
+	random *rand.Rand
+	whole  bool // The cluster had recovered from the last fault when the current one began.
+}
+
+func newFaultRun(t *testing.T) *faultRun {
+	r := &faultRun{t: t, random: rand.New(rand.NewPCG(*faultsSeed, 0))}
+	// A round of all clients writes less than 8 KiB to each node.
+	diskBytes := 32<<20 + int64(*faultsTime / *faultsInterval)*8<<10
+	var addrs, controllers []string
+	for id := 1; id <= 3; id++ {
+		h := testbed.NewHost(t, id)
+		r.hosts, r.disks = append(r.hosts, h), append(r.disks, testbed.NewDisk(t, diskBytes))
+		addrs, controllers = append(addrs, fmt.Sprint(h.IP, ":", brokerPort)), append(controllers, fmt.Sprint(h.IP, ":", controllerPort))
+	}
+	evidence, err := os.MkdirTemp("", "moldau-faults-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Logf("seed %d; the nodes log to %s", *faultsSeed, evidence)
+	t.Cleanup(func() { r.keepIfFailed(evidence) }) // It runs after the nodes have ended.
+	r.cluster = stoppedCluster(t, addrs, controllers)
+	for i, n := range r.nodes {
+		n.wrapper, n.dir = r.hosts[i].Exec, filepath.Join(r.disks[i].Dir, "data")
+		// These times are short, so that the cluster reacts while a fault lasts.
+		n.args = slices.Concat(n.args, historySettings, []string{
+			"--set", "replica.lag.time.max.ms=3000", "--set", "leader.imbalance.check.interval.seconds=5",
+			"--set", "group.consumer.session.timeout.ms=6000", "--set", "group.consumer.min.session.timeout.ms=6000",
+			"--set", "metadata.log.max.record.bytes.between.snapshots=65536",
+		})
+		if n.logFile, err = os.Create(filepath.Join(evidence, fmt.Sprintf("node%d.log", i+1))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r.start(t)
+	r.heal(t)
+	r.load = newHistoryRun(t, historyConfig{
+		addrs: addrs, seed: *faultsSeed, interval: *faultsInterval, session: 6 * time.Second,
+		maxPoll: 200, readFrom: kgo.NewOffset().AtEnd().Relative(-500),
+		common: []kgo.Opt{
+			kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(3 * time.Second), kgo.DialTimeout(time.Second),
+			kgo.RequestTimeoutOverhead(*clusterSession), kgo.ProduceRequestTimeout(*clusterSession),
+			kgo.FetchMaxWait(time.Second), kgo.RebalanceTimeout(10 * time.Second),
+			kgo.RetryBackoffFn(func(int) time.Duration { return 200 * time.Millisecond }),
+		},
+	})
+	return r
+}
+
+// drawFaults causes faults for the time of -faults and counts them by kind. It draws without
+// replacement, so that a short run has many kinds.
+func (r *faultRun) drawFaults(kinds []string) map[string]int {
+	drawn := map[string]int{}
+	r.settle()
+	var deck []int
+	for end := time.Now().Add(*faultsTime); time.Now().Before(end); deck = deck[1:] {
+		if len(deck) == 0 {
+			deck = r.random.Perm(len(kinds))
+		}
+		kind, nodes := kinds[deck[0]], r.random.Perm(len(r.nodes))
+		r.logf("%s, nodes in the order %d %d %d", kind, nodes[0]+1, nodes[1]+1, nodes[2]+1)
+		faultKinds[kind](r, nodes)
+		drawn[kind]++
+		r.logf("  the fault has ended")
+		// One fault in three hits a cluster that is still recovering.
+		if r.whole = false; r.random.IntN(3) != 0 {
+			r.settle()
+		}
+		r.waitUpTo(*clusterSession)
+		r.checkNodes()
+	}
+	r.settle()
+	return drawn
+}
+
+// settle waits until all nodes serve, all replicas are in sync and all clients make progress.
+func (r *faultRun) settle() {
+	for i := range r.nodes {
+		r.awaitReady(r.t, i)
+	}
+	r.load.progress()
+	r.heal(r.t)
+	r.logf("  the cluster is whole")
+	r.whole = true
+}
+
+// await fails the test unless ok becomes true in time.
+func (r *faultRun) await(what string, ok func() bool) {
+	r.t.Helper()
+	ctx, cancel := context.WithTimeout(r.t.Context(), healIn)
+	defer cancel()
+	if err := waitUntil(ctx, what, ok); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// waitUpTo lets a drawn time pass.
+func (r *faultRun) waitUpTo(limit time.Duration) {
+	<-time.After(time.Duration(r.random.Int64N(int64(limit))))
+}
+
+// logf logs with the time of day, for comparison with the logs of the nodes.
+func (r *faultRun) logf(format string, args ...any) {
+	r.t.Helper()
+	r.t.Log(time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
+}
+
+// alarms are the words of log lines that none of the faults excuses.
+var alarms = regexp.MustCompile(`BUG:|panic|fatal error|committed records were cut off`)
+
+// checkNodes fails the test if a node has ended by itself.
+func (r *faultRun) checkNodes() {
+	for i, n := range r.nodes {
+		if n.crashed() {
+			r.t.Fatalf("node %d has ended by itself", i+1)
+		}
+	}
+}
+
+// checkLogs fails the test if a node has logged an alarm.
+func (r *faultRun) checkLogs() {
+	for i, n := range r.nodes {
+		for line := range strings.Lines(n.Log()) {
+			if alarms.MatchString(line) {
+				r.t.Errorf("node %d has logged: %s", i+1, line)
+				break
+			}
+		}
+	}
+}
+
+// keepIfFailed adds the data directories and the history to the nodes' logs in dir. If the test
+// has passed, it removes dir.
+func (r *faultRun) keepIfFailed(dir string) {
+	var err error
+	for _, n := range r.nodes {
+		err = errors.Join(err, n.logFile.Close())
+	}
+	if r.t.Failed() {
+		err = errors.Join(err, r.save(dir))
+		r.t.Logf("logs, data directories and history are kept in %s", dir)
+	} else {
+		err = errors.Join(err, os.RemoveAll(dir))
+	}
+	if err != nil {
+		r.t.Error(err)
+	}
+}
+
+func (r *faultRun) save(dir string) error {
+	for i, n := range r.nodes {
+		if err := os.CopyFS(filepath.Join(dir, fmt.Sprint("node", i+1)), os.DirFS(n.dir)); err != nil {
+			return err
+		}
+	}
+	if r.load == nil {
+		return nil
+	}
+	text, err := json.Marshal(&r.load.history)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(dir, "history.json"), text, 0o600)
+}
+
+// report prints the run as a row of the table in docs/reports/0014-live-faults.md.
+func (r *faultRun) report(drawn map[string]int, c historyCounts) {
+	var kinds []string
+	total := 0
+	for _, kind := range slices.Sorted(maps.Keys(drawn)) {
+		kinds = append(kinds, fmt.Sprint(drawn[kind], " ", kind))
+		total += drawn[kind]
+	}
+	result := "passed"
+	if r.t.Failed() {
+		result = "FAILED"
+	}
+	r.t.Logf("\n| time | seed | faults | writes committed | aborted | unknown | records acknowledged | records polled | ends seen | offsets seen | anomalies | result |"+
+		"\n| %v | %d | %d: %s | %d | %d | %d | %d | %d | %d | %d | %d | %s |", *faultsTime, *faultsSeed, total, strings.Join(kinds, ", "),
+		c.committed, c.aborted, c.unknown, c.acknowledged, c.polled, c.marks, c.commits, c.anomalies, result)
+}

@@ -1,0 +1,63 @@
+package testbed
+
+import (
+	"fmt"
+	"os"
+	"testing"
+)
+
+// Host is a network namespace with one address.
+type Host struct {
+	IP string
+	// Exec is the beginning of a command line that executes a program on the host.
+	Exec []string
+}
+
+// Router is the host of the test's own process.
+var Router = Host{IP: "10.0.0.254"}
+
+func startRouter(t *testing.T) {
+	t.Helper()
+	run(t, "mount", "-t", "tmpfs", "run", "/run") // ip keeps its namespaces there.
+	run(t, "ip", "link", "set", "lo", "up")
+	run(t, "nft", "add table ip testbed; add chain ip testbed cuts { type filter hook prerouting priority 0; }")
+	if err := os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// NewHost creates host number n, from 1 to 253, and connects it to the router.
+func NewHost(t *testing.T, n int) Host {
+	t.Helper()
+	name := fmt.Sprint("host", n)
+	h := Host{IP: fmt.Sprint("10.0.0.", n), Exec: []string{"nsenter", "--net=/run/netns/" + name}}
+	run(t, "ip", "netns", "add", name)
+	run(t, "ip", "link", "add", "name", name, "type", "veth", "peer", "name", "eth0", "netns", name)
+	run(t, "ip", "address", "add", Router.IP, "peer", h.IP, "dev", name)
+	run(t, "ip", "link", "set", name, "up")
+	run(t, append(h.Exec, "ip", "address", "add", h.IP, "peer", Router.IP, "dev", "eth0")...)
+	run(t, append(h.Exec, "ip", "link", "set", "lo", "up")...)
+	run(t, append(h.Exec, "ip", "link", "set", "eth0", "up")...)
+	run(t, append(h.Exec, "ip", "route", "add", "default", "via", Router.IP)...)
+	return h
+}
+
+// Drop drops the packets from one host to another until Reconnect; if ports are given, only
+// the packets to these ports. The sender gets no error, and TCP delivers the data late if the
+// connection survives. The sender must not be Router.
+func Drop(t *testing.T, from, to Host, ports ...int) {
+	t.Helper()
+	rule := fmt.Sprintf("add rule ip testbed cuts ip saddr %s ip daddr %s", from.IP, to.IP)
+	if len(ports) == 0 {
+		run(t, "nft", rule+" drop")
+	}
+	for _, port := range ports {
+		run(t, "nft", fmt.Sprintf("%s tcp dport %d drop", rule, port))
+	}
+}
+
+// Reconnect ends the effect of all calls of Drop.
+func Reconnect(t *testing.T) {
+	t.Helper()
+	run(t, "nft", "flush chain ip testbed cuts")
+}

@@ -1,0 +1,48 @@
+// Package testbed gives each process of a test its own network address and its own disk, so
+// that the test can drop packets and fill disks.
+//
+// The test runs again in new Linux namespaces (see Enter), which have no route to the outside and
+// end with the test. Each host is a network namespace, and the test's own namespace is the router
+// between the hosts. The package needs unprivileged user namespaces or root, and the programs
+// unshare, nsenter, mount, ip and nft.
+package testbed
+
+import (
+	"os"
+	"os/exec"
+	"slices"
+	"testing"
+)
+
+// insideVariable is set for the process that runs in the namespaces.
+const insideVariable = "MOLDAU_INSIDE_TESTBED"
+
+// Enter reports whether the test runs in its own namespaces. If not, Enter runs the test there,
+// with more flags, and adopts the result. The caller must then return.
+func Enter(t *testing.T, flags ...string) bool {
+	t.Helper()
+	if os.Getenv(insideVariable) != "" {
+		startRouter(t)
+		return true
+	}
+	cmd := exec.CommandContext(t.Context(), "unshare", slices.Concat(
+		[]string{"--user", "--map-root-user", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"},
+		os.Args, flags, []string{"-test.run=^" + t.Name() + "$", "-test.count=1"})...)
+	cmd.Env = append(cmd.Environ(), insideVariable+"=1", "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin")
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	if err := cmd.Run(); err != nil {
+		t.Errorf("the test in its own namespaces: %v", err)
+	}
+	return false
+}
+
+// run runs a program that changes the network or the mounts.
+func run(t *testing.T, line ...string) {
+	t.Helper()
+	if os.Getenv(insideVariable) == "" {
+		t.Fatalf("%q would change the real machine; call Enter first", line)
+	}
+	if out, err := exec.Command(line[0], line[1:]...).CombinedOutput(); err != nil {
+		t.Fatalf("%q: %v\n%s", line, err, out)
+	}
+}
