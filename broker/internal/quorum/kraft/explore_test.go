@@ -150,14 +150,14 @@ type explorer struct {
 	nodeIDs  map[string]uint32
 	messages table[*message]
 	logs     table[[]entry]
-	steps    map[stepKey]*outcome
+	steps    map[uint64]*outcome // By stepKey.number.
 	verdicts map[[nodes + 2]uint32]verdict
 
 	voters [nodes + 1]*metadata.Voters // By their number.
 	alike  world                       // The first world, if all its nodes are alike.
 
 	first   world
-	seen    map[uint64]struct{} // Hashes of worlds.
+	seen    hashSet // Hashes of worlds.
 	seed    maphash.Seed
 	buffer  []byte
 	all     []uint32
@@ -177,8 +177,8 @@ type found struct {
 
 func newExplorer(b bounds) *explorer {
 	x := &explorer{
-		bounds: b, nodeIDs: map[string]uint32{}, steps: map[stepKey]*outcome{},
-		verdicts: map[[nodes + 2]uint32]verdict{}, seen: map[uint64]struct{}{}, seed: maphash.MakeSeed(),
+		bounds: b, nodeIDs: map[string]uint32{}, steps: map[uint64]*outcome{},
+		verdicts: map[[nodes + 2]uint32]verdict{}, seed: maphash.MakeSeed(),
 	}
 	x.messages.byKey, x.logs.byKey = map[string]uint32{}, map[string]uint32{}
 	x.messages.id(nil, nil) // 0 is no message.
@@ -254,7 +254,8 @@ func (x *explorer) begin(logs [nodes][]entry, elections [nodes]Election) world {
 // are kept; of the others it keeps a hash, and how they came about.
 func (x *explorer) explore(first world) {
 	x.first = first
-	x.seen[x.hash(first)] = struct{}{}
+	x.seen = hashSet{} // An earlier search may have stopped before it followed its worlds.
+	x.seen.add(x.hash(first))
 	x.found = append(x.found, found{})
 	level, from := []world{first}, 0
 	var events []event
@@ -270,10 +271,8 @@ func (x *explorer) explore(first world) {
 					return
 				}
 				for lost, next := range worlds {
-					h := x.hash(next)
-					if _, ok := x.seen[h]; !ok {
+					if x.seen.add(x.hash(next)) {
 						ev.lost = uint8(lost)
-						x.seen[h] = struct{}{}
 						x.found = append(x.found, found{uint32(from + i), ev})
 						following = append(following, next)
 						if x.goal != nil && x.goal(next) {
@@ -380,10 +379,10 @@ func (x *explorer) next(w world, ev event) []world {
 		w.crashes--
 	}
 	key := stepKey{w.nodes[ev.node], ev, w.crashes == 0}
-	o := x.steps[key]
+	o := x.steps[key.number()]
 	if o == nil {
 		o = x.step(int(ev.node), key)
-		x.steps[key] = o
+		x.steps[key.number()] = o
 	}
 	if x.failure = o.failure; x.failure != "" {
 		return nil

@@ -26,6 +26,11 @@ type stepKey struct {
 	synced bool
 }
 
+// number packs the key for a fast look-up. There are far fewer than 2^24 messages.
+func (k stepKey) number() uint64 {
+	return uint64(k.node)<<32 | uint64(k.ev.arg)<<8 | uint64(k.ev.kind)<<4 | uint64(k.ev.node)<<1 | uint64(boolean(k.synced))
+}
+
 // step lets a node take an event.
 func (x *explorer) step(i int, key stepKey) *outcome {
 	old, ev := x.nodes[key.node], key.ev
