@@ -127,6 +127,12 @@ faults: ## three nodes under drawn faults for DURATION (2m), from SEED; ONLY=rol
 	cd integration && $(GO) test -count=1 -timeout 0 -v -run '^TestFaults$$' . \
 		-faults $(or $(DURATION),2m) -faults.seed $(or $(SEED),1) -faults.only '$(ONLY)'
 
+.PHONY: mixed
+mixed: build ## clusters of Moldau and Apache Kafka 4.2 and 4.4 together, judged by Apache's tools
+	compat/apache/control tools
+	APACHE_VERSION=4.4.0 APACHE_HOME=$${APACHE_HOME:-.apache}/4.4.0 compat/apache/control tools
+	cd integration && $(GO) test -tags mixed -count=1 -v -timeout 1h ./mixed
+
 .PHONY: nightly
 nightly: ## the long floors and a table of their times: LINES through every client, suites, bench, fuzzing (FLOORS="race fuzz": some)
 	LINES=$(LINES) .ci/nightly $(FLOORS)

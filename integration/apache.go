@@ -48,7 +48,6 @@ type Apache struct {
 	dir              string
 	port, controller string
 	running          bool
-	features         string // Levels to format the directory with: NAME=LEVEL, separated by blanks.
 }
 
 // NewApache returns a stopped Apache Kafka with an empty data directory.
@@ -96,7 +95,7 @@ func (a *Apache) control(t testing.TB, args ...string) {
 	t.Helper()
 	cmd := exec.Command("../compat/apache/control", args...)
 	cmd.Env = append(os.Environ(), "APACHE_HOME="+apacheHome(), "APACHE_PORT="+a.port,
-		"APACHE_CONTROLLER_PORT="+a.controller, "APACHE_DATA="+a.dir, "APACHE_FEATURES="+a.features)
+		"APACHE_CONTROLLER_PORT="+a.controller, "APACHE_DATA="+a.dir)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}

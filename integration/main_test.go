@@ -13,7 +13,6 @@ import (
 
 var (
 	against = flag.String("against", "moldau", "the broker under test: moldau, built from this tree, or apache, the control")
-	mixed   = flag.Bool("mixed", false, "also run a cluster of Apache Kafka and Moldau, which takes minutes")
 	lines   = flag.Int("lines", 20_000, "how many lines go through every client")
 )
 

@@ -1,254 +1,230 @@
-package integration
+//go:build mixed
+
+package mixed
 
 import (
 	"bytes"
-	"context"
+	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// mixedCluster is a cluster of one node of Apache Kafka, which is broker 1 and the controller, and
-// of Moldau as broker 7.
-type mixedCluster struct {
-	*testing.T
-	apache *Apache
-	moldau *Moldau
-	admin  *kadm.Client
-}
+var moves = flag.Int("moves", 50, "how often TestGuestBroker moves a leadership between the products")
 
-func startMixed(t *testing.T) *mixedCluster {
-	if !*mixed {
-		t.Skip("SKIP mixed cluster: it takes minutes; ask for it by -mixed")
-	}
-	apacheTool(t, "kafka-topics") // Skips without Apache Kafka.
-	c := &mixedCluster{T: t, apache: NewApache(t)}
-	// Moldau does not serve these features yet, so it could not join.
-	c.apache.features = "share.version=0 streams.version=0 eligible.leader.replicas.version=0"
-	c.apache.Start(t)
-	c.moldau = NewMoldau(t, "--set", "process.roles=broker", "--set", "node.id=7",
-		"--set", "controller.quorum.voters=1@127.0.0.1:"+c.apache.controller, "--set", "controller.listener.names=CONTROLLER")
-	c.moldau.Start(t)
-	c.admin = kadm.NewClient(c.client())
-	return c
-}
+// TestGuestBroker adds a broker of one product, node 2, to a cluster of the other. Topics, groups and
+// transactions live on the guest alone. It is killed, is fenced and comes back. The leadership of a
+// partition on both brokers moves back and forth under load.
+func TestGuestBroker(t *testing.T) {
+	for _, pair := range [][2]product{{apache, moldau}, {apache44, moldau}, {moldau, apache}} {
+		t.Run(fmt.Sprintf("%s in %s", pair[1], pair[0]), func(t *testing.T) {
+			guest := &node{product: pair[1], roles: broker}
+			// All brokers need the same numbers of partitions: Apache Kafka uses its own setting to
+			// place a group, even if another broker has created the topic with another number.
+			c := newCluster(t, staticVoters, "offsets.topic.num.partitions=4\ntransaction.state.log.num.partitions=4\ngroup.initial.rebalance.delay.ms=0\n",
+				&node{product: pair[0], roles: combined}, guest)
+			c.formatAndStart()
+			c.create("guest", 2)
+			c.create("both", 1, 2)
+			committed := c.transact("guest")
+			c.consumeInGroups("guest", committed)
 
-func (c *mixedCluster) client(opts ...kgo.Opt) *kgo.Client {
-	c.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(c.apache.Addr(), c.moldau.Addr()), kgo.MetadataMinAge(100 * time.Millisecond),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-	}, opts...)...)
-	if err != nil {
-		c.Fatal(err)
-	}
-	c.Cleanup(cl.Close)
-	return cl
-}
-
-// awaitISR waits until both brokers are in sync for all partitions of a topic.
-func (c *mixedCluster) awaitISR(ctx context.Context, topic string) {
-	c.Helper()
-	if err := waitUntil(ctx, "both replicas of "+topic+" to be in sync", func() bool {
-		topics, err := c.admin.ListTopics(ctx, topic)
-		if err != nil {
-			return false
-		}
-		for _, p := range topics[topic].Partitions {
-			if len(p.ISR) != 2 {
-				return false
+			progress, stop := c.load("both")
+			for i := range *moves {
+				c.lead("both", int32(2-i%2))
+				progress()
 			}
-		}
-		return true
-	}); err != nil {
-		c.Fatal(err)
-	}
-}
+			guest.kill()
+			c.awaitISR("both", 1)
+			progress()
+			c.start(guest)
+			c.awaitISR("both", 1, 2)
+			written := stop()
 
-// TestMixedCluster lets Moldau join a cluster of Apache Kafka. Records, transactions and groups
-// live on both brokers while the leadership of a partition moves between them, and Moldau is
-// killed and comes back. In the end both have the same bytes.
-func TestMixedCluster(t *testing.T) {
-	c := startMixed(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
-	c.createOnBoth(ctx, "both")
-
-	producer := c.client(kgo.DefaultProduceTopic("both"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	stop, done := make(chan struct{}), make(chan struct{})
-	var written atomic.Int64
-	go func() {
-		defer close(done)
-		for {
-			select {
-			case <-stop:
-				return
-			default:
-			}
-			if err := producer.ProduceSync(ctx, kgo.StringRecord(fmt.Sprint(written.Load()))).FirstErr(); err != nil {
-				t.Errorf("record %d: %v", written.Load(), err)
-				return
-			}
-			written.Add(1)
-		}
-	}()
-	for i := range 10 {
-		c.lead(ctx, "both", []int32{7, 1}[i%2])
-	}
-	c.transactions(ctx)
-	c.groups(ctx)
-
-	c.moldau.Kill(t)
-	before := written.Load()
-	if err := waitUntil(ctx, "records that Moldau lacks", func() bool { return written.Load() > before+10 }); err != nil {
-		t.Fatal(err)
-	}
-	c.moldau.Start(t)
-	c.awaitISR(ctx, "both")
-	close(stop)
-	<-done
-	n := int(written.Load())
-
-	reader := c.client(kgo.ConsumeTopics("both"))
-	for want := 0; want < n; {
-		fetches := reader.PollFetches(ctx)
-		if err := ctx.Err(); err != nil {
-			t.Fatalf("record %d of %d: %v", want, n, err)
-		}
-		fetches.EachRecord(func(r *kgo.Record) {
-			if string(r.Value) != fmt.Sprint(want) {
-				t.Fatalf("record %s at offset %d, want %d", r.Value, r.Offset, want)
-			}
-			want++
+			c.consumeInGroups("guest", c.transact("guest")) // The groups continue at their offsets.
+			c.read(c.client(kgo.ConsumeTopics("both")), written)
+			t.Logf("%d records, %d moves of the leadership, %d equal bytes", len(written), *moves, c.compareLogs("both-0"))
 		})
 	}
-	t.Logf("%d records, 10 changes of leader", n)
-	c.compareLogs(ctx, "both-0")
 }
 
-// createOnBoth creates a topic with one partition that both brokers have.
-func (c *mixedCluster) createOnBoth(ctx context.Context, topic string) {
-	c.Helper()
-	if _, err := c.admin.CreateTopic(ctx, 1, 2, nil, topic); err != nil {
-		c.Fatal(err)
+// TestNewerMetadataVersion lets a broker join a cluster with the default levels of Apache Kafka 4.4.
+func TestNewerMetadataVersion(t *testing.T) {
+	host, guest := &node{product: apache44, roles: controller}, &node{product: moldau, roles: broker}
+	c := newCluster(t, staticVoters, "", host, guest)
+	apache44.tool(t, "", "kafka-storage", "format", "-t", clusterID, "-c", host.settings())
+	c.start(host)
+	out, err := exec.CommandContext(c.limited(), *binary, "serve", "--config", guest.settings()).CombinedOutput()
+	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
+	last := lines[len(lines)-1]
+	t.Log(last)
+	if err == nil || !strings.Contains(last, "metadata.version is at level") || !strings.Contains(last, "start a release that supports it") {
+		t.Errorf("the broker ended with %v:\n%s", err, out)
 	}
-	c.awaitISR(ctx, topic)
 }
 
-// lead makes a broker the preferred leader of a partition and waits until it leads.
-func (c *mixedCluster) lead(ctx context.Context, topic string, leader int32) {
+// create creates a topic with one partition on the given brokers.
+func (c *cluster) create(topic string, replicas ...int32) {
+	c.Helper()
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{
+		Topic: topic, NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}},
+	}}
+	if resp, err := req.RequestWith(c.limited(), c.client()); err != nil || resp.Topics[0].ErrorCode != 0 {
+		c.Fatalf("creating %s: %+v, %v", topic, resp, err)
+	}
+	c.awaitISR(topic, replicas...)
+}
+
+// load writes a record every 2 ms. progress waits until a record from now on is acknowledged, and
+// stop returns all values.
+func (c *cluster) load(topic string) (progress func(), stop func() []string) {
+	producer := c.client(kgo.DefaultProduceTopic(topic), kgo.StopProducerOnDataLossDetected())
+	var sent, acked atomic.Int64
+	var stopped atomic.Bool
+	var values []string
+	var running sync.WaitGroup
+	running.Go(func() {
+		for tick := time.Tick(2 * time.Millisecond); !stopped.Load() && c.Context().Err() == nil; <-tick {
+			values = append(values, fmt.Sprint(sent.Add(1)))
+			producer.Produce(c.Context(), kgo.StringRecord(values[len(values)-1]), func(_ *kgo.Record, err error) {
+				if err == nil {
+					acked.Add(1)
+				}
+			})
+		}
+	})
+	reach := func(n int64) {
+		eventually(c.T, func() error {
+			if got := acked.Load(); got < n {
+				return fmt.Errorf("%d of %d records are acknowledged", got, n)
+			}
+			return nil
+		})
+	}
+	return func() { reach(sent.Load() + 1) }, func() []string {
+		stopped.Store(true)
+		running.Wait()
+		reach(sent.Load())
+		return values
+	}
+}
+
+// lead makes broker 1 or 2 the preferred leader of a partition and waits until it leads.
+func (c *cluster) lead(topic string, leader int32) {
 	c.Helper()
 	var req kadm.AlterPartitionAssignmentsReq
-	req.Assign(topic, 0, []int32{leader, 8 - leader})
-	if _, err := c.admin.AlterPartitionAssignments(ctx, req); err != nil {
+	req.Assign(topic, 0, []int32{leader, 3 - leader})
+	if _, err := c.admin.AlterPartitionAssignments(c.limited(), req); err != nil {
 		c.Fatal(err)
 	}
-	if err := waitUntil(ctx, fmt.Sprintf("broker %d to lead", leader), func() bool {
-		set := kadm.TopicsSet{}
-		set.Add(topic, 0)
-		_, _ = c.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, set) // It fails while the replica is not in sync.
-		topics, err := c.admin.ListTopics(ctx, topic)
-		return err == nil && topics[topic].Partitions[0].Leader == leader
-	}); err != nil {
-		c.Fatal(err)
-	}
+	eventually(c.T, func() error {
+		results, err := c.admin.ElectLeaders(c.limited(), kadm.ElectPreferredReplica, kadm.TopicsSet{topic: {0: {}}})
+		if err == nil && c.awaitISR(topic, 1, 2) != leader {
+			err = fmt.Errorf("broker %d does not lead: %v", leader, results)
+		}
+		return err
+	})
 }
 
-// transactions commits and aborts transactions whose coordinators are on both brokers.
-func (c *mixedCluster) transactions(ctx context.Context) {
+// keys are group ids and transactional ids, one for each partition of the coordinators' topics.
+var keys = []string{"key-0", "key-1", "key-2", "key-3"}
+
+// transact aborts and commits a transaction for each key, and returns the committed values.
+func (c *cluster) transact(topic string) (committed []string) {
 	c.Helper()
-	c.createOnBoth(ctx, "txn")
-	var want []string
-	for i := range 8 {
-		id := fmt.Sprint("txn-", i)
-		cl := c.client(kgo.TransactionalID(id), kgo.DefaultProduceTopic("txn"))
-		for _, commit := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort} {
-			if err := cl.BeginTransaction(); err != nil {
-				c.Fatal(err)
+	for _, id := range keys {
+		cl := c.client(kgo.TransactionalID(id), kgo.DefaultProduceTopic(topic))
+		for _, commit := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
+			value := fmt.Sprint(id, commit, time.Now().UnixNano())
+			err := cl.BeginTransaction()
+			if err == nil {
+				err = cl.ProduceSync(c.limited(), kgo.StringRecord(value)).FirstErr()
 			}
-			if err := cl.ProduceSync(ctx, kgo.StringRecord(fmt.Sprint(id, commit))).FirstErr(); err != nil {
+			if err == nil {
+				err = cl.EndTransaction(c.limited(), commit)
+			}
+			if err != nil {
 				c.Fatalf("%s: %v", id, err)
 			}
-			if err := cl.EndTransaction(ctx, commit); err != nil {
-				c.Fatalf("%s: %v", id, err)
-			}
-			if commit == kgo.TryCommit {
-				want = append(want, fmt.Sprint(id, commit))
+			if commit {
+				committed = append(committed, value)
 			}
 		}
 	}
-	reader := c.client(kgo.ConsumeTopics("txn"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	var got []string
-	for len(got) < len(want) && ctx.Err() == nil {
-		reader.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
-	}
-	if !slices.Equal(got, want) {
-		c.Errorf("committed records %v, want %v", got, want)
-	}
-	c.onBoth(ctx, "__transaction_state")
+	c.onBothBrokers(c.admin.FindTxnCoordinators(c.limited(), keys...))
+	return committed
 }
 
-// groups commits offsets of groups whose coordinators are on both brokers.
-func (c *mixedCluster) groups(ctx context.Context) {
+// consumeInGroups lets a member of each group read the values and commit its offset.
+func (c *cluster) consumeInGroups(topic string, want []string) {
 	c.Helper()
-	for i := range 8 {
-		group := fmt.Sprint("group-", i)
-		offsets := kadm.Offsets{}
-		offsets.AddOffset("both", 0, int64(i), -1)
-		if err := c.admin.CommitAllOffsets(ctx, group, offsets); err != nil {
+	for _, group := range keys {
+		cl := c.client(kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		c.read(cl, want)
+		if err := cl.CommitUncommittedOffsets(c.limited()); err != nil {
 			c.Fatalf("%s: %v", group, err)
 		}
-		got, err := c.admin.FetchOffsets(ctx, group)
-		if o, ok := got.Lookup("both", 0); err != nil || !ok || o.At != int64(i) {
-			c.Errorf("%s committed %+v, %v", group, o, err)
-		}
+		cl.LeaveGroup()
 	}
-	c.onBoth(ctx, "__consumer_offsets")
+	c.onBothBrokers(c.admin.FindGroupCoordinators(c.limited(), keys...))
 }
 
-// onBoth checks that each broker leads a partition of a coordinators' topic, so that the test
-// has asked both.
-func (c *mixedCluster) onBoth(ctx context.Context, topic string) {
+// read checks that a consumer gets exactly these values next.
+func (c *cluster) read(cl *kgo.Client, want []string) {
 	c.Helper()
-	details, err := c.admin.ListTopicsWithInternal(ctx, topic)
-	if err != nil {
-		c.Fatal(err)
+	var got []string
+	for ctx := c.limited(); len(got) < len(want) && ctx.Err() == nil; {
+		cl.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
 	}
-	leaders := map[int32]bool{}
-	for _, p := range details[topic].Partitions {
-		leaders[p.Leader] = true
-	}
-	if !leaders[1] || !leaders[7] {
-		c.Errorf("%s is led by %v, want both brokers", topic, leaders)
+	if !slices.Equal(want, got) {
+		c.Fatalf("records (-want +got):\n%s", cmp.Diff(want, got))
 	}
 }
 
-// compareLogs checks that both brokers have the same segments of a partition.
-func (c *mixedCluster) compareLogs(ctx context.Context, partition string) {
+// onBothBrokers checks that the test has used coordinators of both products.
+func (c *cluster) onBothBrokers(found kadm.FindCoordinatorResponses) {
 	c.Helper()
-	read := func(dir string) []byte {
-		files, _ := filepath.Glob(filepath.Join(dir, partition, "*.log"))
-		var all []byte
-		for _, f := range files {
-			b, err := os.ReadFile(f)
-			if err != nil {
-				c.Fatal(err)
-			}
-			all = append(all, b...)
+	used := map[int32]bool{}
+	for _, f := range found {
+		used[f.NodeID] = true
+	}
+	if !used[1] || !used[2] {
+		c.Errorf("coordinators %v, want some on each broker", found)
+	}
+}
+
+// compareLogs checks that both brokers have the same bytes of a partition, and that kafka-dump-log
+// finds them valid. It returns their number.
+func (c *cluster) compareLogs(partition string) int {
+	c.Helper()
+	var logs [2][]byte
+	for i, n := range c.nodes {
+		path := filepath.Join(n.dir(), partition, "00000000000000000000.log")
+		dump := apache.tool(c.T, "", "kafka-dump-log", "--deep-iteration", "--files", path)
+		if !strings.Contains(dump, "isvalid: true") || strings.Contains(dump, "isvalid: false") || strings.Contains(dump, "invalid bytes") {
+			c.Errorf("kafka-dump-log on %v:\n%s", n, dump)
 		}
-		return all
+		var err error
+		if logs[i], err = os.ReadFile(path); err != nil {
+			c.Fatal(err)
+		}
 	}
-	if err := waitUntil(ctx, "equal logs of "+partition, func() bool {
-		a, b := read(c.apache.Dir()), read(c.moldau.Dir())
-		return len(a) > 0 && bytes.Equal(a, b)
-	}); err != nil {
-		c.Errorf("%v: %d and %d bytes", err, len(read(c.apache.Dir())), len(read(c.moldau.Dir())))
+	if !bytes.Equal(logs[0], logs[1]) {
+		c.Errorf("the logs of %s differ: %d and %d bytes", partition, len(logs[0]), len(logs[1]))
 	}
+	return len(logs[0])
 }

@@ -1,0 +1,153 @@
+//go:build mixed
+
+package mixed
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// patience is the time limit of each wait. A JVM on a busy machine needs a minute to start.
+const patience = 3 * time.Minute
+
+// eventually calls try until it returns nil, and fails the test with the last error otherwise.
+func eventually(t *testing.T, try func() error) {
+	t.Helper()
+	began := time.Now()
+	for err := try(); err != nil; err = try() {
+		if time.Since(began) > patience {
+			t.Fatalf("after %v: %v", patience, err)
+		}
+		<-time.After(5*time.Millisecond + time.Since(began)/100) // Measured times are exact to 1 %.
+	}
+}
+
+// The settings by which nodes find their controllers.
+const (
+	staticVoters     = "controller.quorum.voters"
+	bootstrapServers = "controller.quorum.bootstrap.servers"
+)
+
+// cluster has nodes with the ids 1, 2 and so on.
+type cluster struct {
+	*testing.T
+	nodes []*node
+	admin *kadm.Client
+}
+
+// newCluster writes each node's settings: Kafka's own file, the node's id, addresses and directory,
+// and more lines. quorum is staticVoters or bootstrapServers.
+func newCluster(t *testing.T, quorum, more string, nodes ...*node) *cluster {
+	t.Helper()
+	shipped, err := os.ReadFile("testdata/server.properties")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var controllers []string
+	for i, n := range nodes {
+		n.id, n.addr, n.controllerAddr, n.home = int32(i+1), freeAddr(t), freeAddr(t), t.TempDir()
+		if n.is(controller) && quorum == staticVoters {
+			controllers = append(controllers, fmt.Sprintf("%d@%s", n.id, n.controllerAddr))
+		} else if n.is(controller) {
+			controllers = append(controllers, n.controllerAddr)
+		}
+	}
+	for _, n := range nodes {
+		listeners := strings.NewReplacer(broker, "PLAINTEXT://"+n.addr, controller, "CONTROLLER://"+n.controllerAddr).Replace(n.roles)
+		// The last line with a key wins.
+		text := fmt.Sprintf("%s\nprocess.roles=%s\nnode.id=%d\nlisteners=%s\nadvertised.listeners=%[4]s\nlog.dirs=%s\n%s=\n%s=%s\n%s",
+			shipped, n.roles, n.id, listeners, n.dir(), bootstrapServers, quorum, strings.Join(controllers, ","), more)
+		if err := os.WriteFile(n.settings(), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() {
+			n.kill()
+			if log := n.log(); t.Failed() {
+				t.Logf("the log of %v ends:\n%s", n, log[max(0, len(log)-5000):])
+			}
+		})
+	}
+	c := &cluster{T: t, nodes: nodes}
+	c.admin = kadm.NewClient(c.client())
+	return c
+}
+
+// formatAndStart formats all nodes but Moldau's brokers, which ask for the cluster id, and starts all.
+func (c *cluster) formatAndStart() {
+	c.Helper()
+	for _, n := range c.nodes {
+		if n.product != moldau || n.is(controller) {
+			n.format(c.T)
+		}
+	}
+	c.start(c.nodes...)
+}
+
+// start starts nodes together. It returns how long they took after the last process was created.
+func (c *cluster) start(nodes ...*node) time.Duration {
+	c.Helper()
+	for _, n := range nodes {
+		n.launch(c.T)
+	}
+	began := time.Now()
+	for _, n := range nodes {
+		n.await(c.T)
+	}
+	return time.Since(began)
+}
+
+// brokers returns the addresses for clients.
+func (c *cluster) brokers() (addrs []string) {
+	for _, n := range c.nodes {
+		if n.is(broker) {
+			addrs = append(addrs, n.addr)
+		}
+	}
+	return addrs
+}
+
+func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
+	c.Helper()
+	cl, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(c.brokers()...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.UnknownTopicRetries(-1), kgo.RetryTimeout(patience), kgo.RequestRetries(1000),
+	}, opts...)...)
+	if err != nil {
+		c.Fatal(err)
+	}
+	c.Cleanup(cl.Close)
+	return cl
+}
+
+// limited returns a context for one step of a test.
+func (c *cluster) limited() context.Context {
+	ctx, cancel := context.WithTimeout(c.Context(), patience)
+	c.Cleanup(cancel)
+	return ctx
+}
+
+// awaitISR waits until partition 0 of a topic has a leader and exactly these in-sync replicas, and
+// returns the leader.
+func (c *cluster) awaitISR(topic string, want ...int32) (leader int32) {
+	c.Helper()
+	eventually(c.T, func() error {
+		topics, err := c.admin.ListTopics(c.limited(), topic)
+		if err != nil {
+			return err
+		}
+		p := topics[topic].Partitions[0]
+		if leader = p.Leader; leader <= 0 || !slices.Equal(slices.Sorted(slices.Values(p.ISR)), want) {
+			return fmt.Errorf("%s has leader %d and the in-sync replicas %v, want %v", topic, leader, p.ISR, want)
+		}
+		return nil
+	})
+	return leader
+}

@@ -1,0 +1,156 @@
+//go:build mixed
+
+package mixed
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+var binary = flag.String("binary", "../../bin/moldau", "the binary under test")
+
+// product is the program that a node runs.
+type product string
+
+const (
+	moldau   product = "Moldau"
+	apache   product = "Apache 4.2"
+	apache44 product = "Apache 4.4"
+)
+
+// home returns the folder with the jars and tools of a release of Apache Kafka.
+func (p product) home() string {
+	home := cmp.Or(os.Getenv("APACHE_HOME"), "../../.apache")
+	if p == apache44 {
+		return filepath.Join(home, "4.4.0")
+	}
+	return home
+}
+
+// tool runs one of Apache's tools and returns its output.
+func (p product) tool(t *testing.T, input, name string, args ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), filepath.Join(p.home(), "bin", name+".sh"), args...)
+	var complaints strings.Builder
+	cmd.Stdin, cmd.Stderr = strings.NewReader(input), &complaints
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s%s", cmd, err, out, complaints.String())
+	}
+	return string(out)
+}
+
+// The values of process.roles.
+const (
+	broker     = "broker"
+	controller = "controller"
+	combined   = "broker,controller"
+)
+
+// clusterID is the id of every cluster that has a node of Apache Kafka.
+const clusterID = "4L6g3nShT-eMCtK--X86sw"
+
+// node is one process of a cluster. A test sets the first two fields.
+type node struct {
+	product product
+	roles   string
+
+	id                   int32
+	addr, controllerAddr string
+	home                 string    // Has the settings file, the log and the data directory.
+	cmd                  *exec.Cmd // nil while the node is stopped.
+}
+
+func (n *node) String() string { return fmt.Sprintf("node %d (%s)", n.id, n.product) }
+
+func (n *node) is(role string) bool { return strings.Contains(n.roles, role) }
+func (n *node) settings() string    { return filepath.Join(n.home, "server.properties") }
+func (n *node) dir() string         { return filepath.Join(n.home, "data") }
+
+// log returns the output since the last start.
+func (n *node) log() string {
+	text, _ := os.ReadFile(filepath.Join(n.home, "log")) // There is none before the first start.
+	return string(text)
+}
+
+// format formats the data directory, without the features that Moldau does not serve.
+func (n *node) format(t *testing.T, more ...string) {
+	t.Helper()
+	args := []string{"format", "-t", clusterID, "-c", n.settings()}
+	if n.product != moldau {
+		args = append(args, "--release-version", "4.2", "--feature", "share.version=0", "--feature", "streams.version=0")
+		n.product.tool(t, "", "kafka-storage", append(args, more...)...)
+		return
+	}
+	cmd := exec.Command(*binary, args...)
+	cmd.Args[0] = "kafka-storage" // The binary is the tool that it is called as.
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("formatting %v: %v\n%s", n, err, out)
+	}
+}
+
+// launch starts the process and does not wait for it.
+func (n *node) launch(t *testing.T) {
+	t.Helper()
+	cmd := exec.Command(*binary, "serve", "--config", n.settings())
+	if n.product != moldau {
+		cmd = exec.Command("java", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+			"-Dlog4j2.configurationFile="+filepath.Join(n.product.home(), "bin", "log4j2-server.properties"),
+			"-cp", filepath.Join(n.product.home(), "libs", "*"), "kafka.Kafka", n.settings())
+	}
+	log, err := os.Create(filepath.Join(n.home, "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	cmd.Stdout, cmd.Stderr = log, log
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	n.cmd = cmd
+}
+
+// await waits until the node has started.
+func (n *node) await(t *testing.T) {
+	t.Helper()
+	eventually(t, func() error {
+		if !strings.Contains(n.log(), "Kafka Server started") {
+			return fmt.Errorf("%v has not started", n)
+		}
+		return nil
+	})
+}
+
+// kill sends SIGKILL and waits until the process has ended.
+func (n *node) kill() {
+	if n.cmd != nil {
+		_ = n.cmd.Process.Kill() // It may have ended.
+		_ = n.cmd.Wait()         // The error is the signal.
+		n.cmd = nil
+	}
+}
+
+var portsTried atomic.Int32
+
+// freeAddr returns an address that stays free while its node restarts: the port is below those that
+// the system gives to outgoing connections.
+func freeAddr(t *testing.T) string {
+	t.Helper()
+	for range 1000 {
+		addr := fmt.Sprintf("127.0.0.1:%d", 10_000+os.Getpid()%40*200+int(portsTried.Add(1)))
+		if l, err := net.Listen("tcp", addr); err == nil {
+			l.Close()
+			return addr
+		}
+	}
+	t.Fatal("no free port")
+	return ""
+}

@@ -1,0 +1,220 @@
+//go:build mixed
+
+package mixed
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+var maxKills = flag.Int("kills", 100, "how often TestKilledLeaders kills the leader of a quorum at most")
+
+// TestKilledLeaders kills the active controller again and again while topics are created and
+// deleted. No acknowledged change may be lost, and all nodes must end with the same snapshot.
+func TestKilledLeaders(t *testing.T) {
+	for name, tc := range map[string]struct {
+		voters [3]product
+		kills  int
+	}{
+		"three of Moldau": {[3]product{moldau, moldau, moldau}, 100},
+		"one of Apache":   {[3]product{moldau, apache, moldau}, 30},
+		"two of Apache":   {[3]product{apache, moldau, apache}, 30},
+		"three of Apache": {[3]product{apache, apache, apache}, 10}, // To compare the times with.
+	} {
+		t.Run(name, func(t *testing.T) {
+			var nodes []*node
+			for _, p := range tc.voters {
+				nodes = append(nodes, &node{product: p, roles: controller})
+			}
+			c := newCluster(t, staticVoters, "metadata.log.max.snapshot.interval.ms=2000\n", append(nodes, &node{product: moldau, roles: broker})...)
+			c.formatAndStart()
+			q := c.watchQuorum()
+			stop := c.churnTopics()
+			var took []time.Duration
+			killed := map[product]int{}
+			for range min(tc.kills, *maxKills) {
+				leader := q.awaitFollowers()
+				began := time.Now()
+				leader.kill()
+				q.awaitLeader()
+				took = append(took, time.Since(began).Round(time.Millisecond))
+				killed[leader.product]++
+				c.start(leader)
+			}
+			topics, changes := stop()
+			records := c.compareSnapshots(topics)
+			slices.Sort(took)
+			t.Logf("killed %v; a new leader after %v to %v, median %v; %d topics created or deleted; 4 equal snapshots of %d records",
+				killed, took[0], took[len(took)-1], took[len(took)/2], changes, records)
+		})
+	}
+}
+
+// quorumWatch asks the controllers directly, so that no broker's retries add to the times.
+type quorumWatch struct {
+	*cluster
+	controllers map[*node]*kgo.Broker
+}
+
+func (c *cluster) watchQuorum() quorumWatch {
+	q := quorumWatch{c, map[*node]*kgo.Broker{}}
+	for _, n := range c.nodes {
+		if n.is(controller) {
+			q.controllers[n] = c.client(kgo.SeedBrokers(n.controllerAddr)).SeedBrokers()[0]
+		}
+	}
+	return q
+}
+
+// awaitLeader waits for a running leader, and returns what it says about the quorum.
+func (q quorumWatch) awaitLeader() (state kmsg.DescribeQuorumResponseTopicPartition) {
+	q.Helper()
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	eventually(q.T, func() error {
+		ctx, cancel := context.WithTimeout(q.Context(), 5*time.Second)
+		defer cancel()
+		for n, conn := range q.controllers {
+			if n.cmd == nil {
+				continue
+			}
+			if resp, err := req.RequestWith(ctx, conn); err == nil && len(resp.Topics) == 1 {
+				if state = resp.Topics[0].Partitions[0]; state.ErrorCode == 0 && state.LeaderID == n.id && state.HighWatermark > 0 {
+					return nil
+				}
+			}
+		}
+		return errors.New("the quorum has no leader")
+	})
+	return state
+}
+
+// awaitFollowers waits until all voters have some records that are written from now on, and returns
+// the leader.
+func (q quorumWatch) awaitFollowers() (leader *node) {
+	q.Helper()
+	want := q.awaitLeader().HighWatermark + 5
+	eventually(q.T, func() error {
+		state := q.awaitLeader()
+		leader = q.nodes[state.LeaderID-1]
+		for _, v := range state.CurrentVoters {
+			if v.LogEndOffset < want {
+				return fmt.Errorf("voter %d is at offset %d, want %d", v.ReplicaID, v.LogEndOffset, want)
+			}
+		}
+		return nil
+	})
+	return leader
+}
+
+// churnTopics creates topics and deletes every second one. stop returns whether each topic must
+// exist, and the number of acknowledged changes. Topics with an unknown outcome are left out.
+func (c *cluster) churnTopics() (stop func() (exists map[string]bool, changes int)) {
+	exists, changes := map[string]bool{}, 0
+	var stopped atomic.Bool
+	var running sync.WaitGroup
+	running.Go(func() {
+		tick := time.Tick(100 * time.Millisecond)
+		for i := 0; !stopped.Load() && c.Context().Err() == nil; i++ {
+			<-tick
+			topic := fmt.Sprint("t", i)
+			if _, err := c.admin.CreateTopic(c.Context(), 1, 1, map[string]*string{"retention.ms": new("1000")}, topic); err != nil {
+				continue
+			}
+			if changes++; i%2 == 0 {
+				exists[topic] = true
+			} else if _, err := c.admin.DeleteTopic(c.Context(), topic); err == nil || errors.Is(err, kerr.UnknownTopicOrPartition) {
+				exists[topic] = false
+				changes++
+			}
+		}
+	})
+	return func() (map[string]bool, int) {
+		stopped.Store(true)
+		running.Wait()
+		return exists, changes
+	}
+}
+
+// compareSnapshots waits until all nodes have a snapshot of the final state, compares the snapshots
+// with each other and with the topics, and returns the number of records.
+func (c *cluster) compareSnapshots(exists map[string]bool) int {
+	c.Helper()
+	const mark = "123456789"
+	var snapshots [][]string
+	for _, n := range c.nodes {
+		var content []byte
+		var name string
+		eventually(c.T, func() error {
+			// Apache Kafka considers a snapshot only after a new record. This one changes nothing
+			// after the first time.
+			if _, err := c.admin.AlterBrokerConfigs(c.limited(), []kadm.AlterConfig{{Name: "log.retention.bytes", Value: new(mark)}}); err != nil {
+				return err
+			}
+			if files, _ := filepath.Glob(filepath.Join(n.dir(), "__cluster_metadata-0", "*.checkpoint")); len(files) > 0 {
+				name = files[len(files)-1]
+				content, _ = os.ReadFile(name) // The node may have replaced it.
+			}
+			if !strings.Contains(string(content), mark) {
+				return fmt.Errorf("%v has no snapshot of the final state", n)
+			}
+			return nil
+		})
+		snapshots = append(snapshots, c.decodeSnapshot(filepath.Base(name), content))
+	}
+	for i, other := range snapshots[1:] {
+		if diff := cmp.Diff(snapshots[0], other); diff != "" {
+			c.Errorf("snapshots (-%v +%v):\n%.3000s", c.nodes[0], c.nodes[i+1], diff)
+		}
+	}
+	all := strings.Join(snapshots[0], "")
+	for _, topic := range slices.Sorted(maps.Keys(exists)) {
+		if got := strings.Contains(all, `{"name":"`+topic+`","topicId"`); got != exists[topic] {
+			c.Errorf("topic %s exists: %v, want %v", topic, got, exists[topic])
+		}
+	}
+	if len(exists) == 0 {
+		c.Error("no topic was created")
+	}
+	return len(snapshots[0])
+}
+
+// decodeSnapshot returns the metadata records as kafka-dump-log shows them. The records and their
+// lists of features are sorted, because Apache Kafka writes them in the order of hash maps.
+func (c *cluster) decodeSnapshot(name string, content []byte) (records []string) {
+	c.Helper()
+	path := filepath.Join(c.TempDir(), name)
+	if err := os.WriteFile(path, content, 0o600); err != nil {
+		c.Fatal(err)
+	}
+	for line := range strings.Lines(apache.tool(c.T, "", "kafka-dump-log", "--cluster-metadata-decoder", "--files", path)) {
+		_, record, ok := strings.Cut(line, " payload: ")
+		if !ok {
+			continue
+		}
+		if _, rest, ok := strings.Cut(record, `"features":[{`); ok {
+			list, _, _ := strings.Cut(rest, "}]")
+			record = strings.Replace(record, list, strings.Join(slices.Sorted(strings.SplitSeq(list, "},{")), "},{"), 1)
+		}
+		records = append(records, record)
+	}
+	slices.Sort(records)
+	return records
+}

@@ -1,0 +1,167 @@
+//go:build mixed
+
+package mixed
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// threeOf returns three nodes that are brokers and controllers.
+func threeOf(p product) []*node {
+	return []*node{{product: p, roles: combined}, {product: p, roles: combined}, {product: p, roles: combined}}
+}
+
+// TestStartWithoutFormat starts three empty nodes in every order, and prints how long they take.
+func TestStartWithoutFormat(t *testing.T) {
+	for _, quorum := range []string{bootstrapServers, staticVoters} {
+		var took []time.Duration
+		for _, order := range [][3]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
+			c := newCluster(t, quorum, "", threeOf(moldau)...)
+			took = append(took, c.start(c.nodes[order[0]], c.nodes[order[1]], c.nodes[order[2]]).Round(time.Millisecond))
+			c.create("t", 1, 2, 3)
+			for _, n := range c.nodes {
+				n.kill()
+			}
+		}
+		t.Logf("%s: all nodes served after %v", quorum, took)
+	}
+}
+
+// TestToolsAnswerAlike compares the output of Apache's tools for three nodes of each product.
+func TestToolsAnswerAlike(t *testing.T) {
+	theirs := newCluster(t, bootstrapServers, "", threeOf(apache)...)
+	var initial []string
+	for _, n := range theirs.nodes {
+		initial = append(initial, fmt.Sprintf("%d@%s:directory%[1]d00000000000A", n.id, n.controllerAddr))
+	}
+	for _, n := range theirs.nodes {
+		n.format(t, "--initial-controllers", strings.Join(initial, ","))
+	}
+	ours := newCluster(t, bootstrapServers, "", threeOf(moldau)...)
+	ours.start(slices.Concat(ours.nodes, theirs.nodes)...)
+
+	for _, command := range []string{
+		"kafka-metadata-quorum --bootstrap-server BROKER describe --status",
+		"kafka-metadata-quorum --bootstrap-server BROKER describe --replication",
+		"kafka-metadata-quorum --bootstrap-controller CONTROLLER describe --status",
+		"kafka-cluster cluster-id --bootstrap-server BROKER",
+		"kafka-cluster list-endpoints --bootstrap-server BROKER",
+		"kafka-cluster list-endpoints --bootstrap-controller CONTROLLER",
+		"kafka-features --bootstrap-server BROKER describe",
+	} {
+		var shapes [2][]string
+		for i, c := range []*cluster{theirs, ours} {
+			out := c.tool("", command)
+			t.Logf("%s on %s:\n%s", command, c.nodes[0].product, out)
+			shapes[i] = shape(out)
+		}
+		if diff := cmp.Diff(shapes[0], shapes[1]); diff != "" {
+			t.Errorf("%s (-Apache +Moldau):\n%s", command, diff)
+		}
+	}
+
+	// A client that is given the address of a controller gets the same refusal.
+	var refusals [2]string
+	for i, c := range []*cluster{theirs, ours} {
+		_, err := kmsg.NewPtrMetadataRequest().RequestWith(c.limited(), c.client(kgo.SeedBrokers(c.nodes[0].controllerAddr)).SeedBrokers()[0])
+		refusals[i] = fmt.Sprint(err)
+	}
+	if refusals[0] != refusals[1] {
+		t.Errorf("Metadata on a controller listener: %q, Apache Kafka: %q", refusals[1], refusals[0])
+	}
+}
+
+// tool runs a command line of Apache's tools. BROKER and CONTROLLER stand for addresses.
+func (c *cluster) tool(input, command string) string {
+	c.Helper()
+	n := c.nodes[slices.IndexFunc(c.nodes, func(n *node) bool { return n.cmd != nil })]
+	words := strings.Fields(strings.NewReplacer("BROKER", n.addr, "CONTROLLER", n.controllerAddr).Replace(command))
+	return apache.tool(c.T, input, words[0], words[1:]...)
+}
+
+var (
+	anyID     = regexp.MustCompile(`[\w-]{22}`)
+	anyNumber = regexp.MustCompile(`\d+`)
+)
+
+// shape returns the sorted lines of a tool's output, without the ids and numbers that differ between
+// any two clusters. Features keep their levels; those that Moldau does not serve are left out.
+func shape(out string) (lines []string) {
+	for line := range strings.Lines(out) {
+		if strings.Contains(line, "share.version") || strings.Contains(line, "streams.version") {
+			continue
+		}
+		if strings.HasPrefix(line, "Feature:") {
+			line, _, _ = strings.Cut(line, "Epoch:")
+		} else {
+			line = anyNumber.ReplaceAllString(anyID.ReplaceAllString(line, "ID"), "N")
+		}
+		lines = append(lines, strings.Join(strings.Fields(line), " "))
+	}
+	slices.Sort(lines)
+	return lines
+}
+
+// TestQuickStart plays Kafka's quick start for several brokers with Apache's scripts. Then it
+// replaces the disk of a controller.
+func TestQuickStart(t *testing.T) {
+	c := newCluster(t, bootstrapServers, "offsets.topic.replication.factor=3\n", threeOf(moldau)...)
+	c.start(c.nodes...)
+	describe := func(isr ...int32) *node {
+		t.Helper()
+		leader := c.awaitISR("quick", isr...)
+		out := c.tool("", "kafka-topics --bootstrap-server BROKER --describe --topic quick")
+		t.Log(out)
+		if !regexp.MustCompile(fmt.Sprintf(`Leader: %d\s+Replicas: \d,\d,\d\s+Isr: (\d,?){%d}\s`, leader, len(isr))).MatchString(out) {
+			t.Errorf("want leader %d and the in-sync replicas %v", leader, isr)
+		}
+		return c.nodes[leader-1]
+	}
+	var lines strings.Builder
+	for i := range 2000 {
+		fmt.Fprintln(&lines, "line", i)
+	}
+	consume := func() {
+		t.Helper()
+		got := c.tool("", "kafka-console-consumer --bootstrap-server BROKER --topic quick --from-beginning --max-messages 2000 --timeout-ms 120000")
+		if got != lines.String() {
+			t.Errorf("consumed %d of 2000 lines, or others", strings.Count(got, "\n"))
+		}
+	}
+	c.tool("", "kafka-topics --bootstrap-server BROKER --create --topic quick --partitions 1 --replication-factor 3")
+	leader := describe(1, 2, 3)
+	c.tool(lines.String(), "kafka-console-producer --bootstrap-server BROKER --topic quick")
+	consume()
+	leader.kill()
+	describe(slices.DeleteFunc([]int32{1, 2, 3}, func(id int32) bool { return id == leader.id })...)
+	consume()
+	c.start(leader)
+	describe(1, 2, 3)
+
+	wiped := c.nodes[2]
+	wiped.kill()
+	if err := os.RemoveAll(wiped.dir()); err != nil {
+		t.Fatal(err)
+	}
+	c.start(wiped)
+	old := regexp.MustCompile(`old_directory_id=(\S+)`).FindStringSubmatch(wiped.log())
+	if old == nil {
+		t.Fatal("the log does not name the old directory id")
+	}
+	c.tool("", "kafka-metadata-quorum --bootstrap-server BROKER remove-controller --controller-id 3 --controller-directory-id "+old[1])
+	c.tool("", "kafka-metadata-quorum --bootstrap-server BROKER --command-config "+wiped.settings()+" add-controller")
+	describe(1, 2, 3)
+	c.nodes[0].kill() // The quorum needs the new voter now.
+	describe(2, 3)
+	consume()
+}
