@@ -75,7 +75,7 @@ func (r *running) newServer() (*server.Server, error) {
 		return nil, err
 	}
 	if cfg.MaxConnectionsPerIP < 0 && len(cfg.PerIPOverrides) == 0 {
-		return nil, &SettingError{"max.connections.per.ip", "0", "nobody could connect; max.connections.per.ip.overrides has to name who may"}
+		return nil, &SettingError{"max.connections.per.ip", "0", "no client could connect; list the allowed addresses in max.connections.per.ip.overrides"}
 	}
 	for _, l := range r.settings.listeners {
 		cfg.Listeners = append(cfg.Listeners, server.Listener{Name: l.Name, Protocol: l.Protocol, Bind: l.Bind()})

@@ -239,8 +239,8 @@ func (s *settings) isThisNode(server string) bool {
 		})
 }
 
-// newClusterID is the id with which an empty data directory is formatted, if nobody gives
-// one.
+// newClusterID is the id with which an empty data directory is formatted, if the user gives
+// none.
 func (s *settings) newClusterID() (string, error) {
 	switch {
 	case s.alone():

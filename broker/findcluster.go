@@ -60,7 +60,7 @@ func (r *running) findCluster(ctx context.Context) (founding, error) {
 	return founding{}, err
 }
 
-// formCluster tells the other empty controllers who this node is, until there is a plan.
+// formCluster tells the other empty controllers this node's ids and address, until there is a plan.
 func (r *running) formCluster(ctx context.Context) (f founding, err error) {
 	s := r.settings
 	if f.directory, err = reserveDirectoryID(r.cfg.FS, s.dir); err != nil {

@@ -70,8 +70,8 @@ func (c *controlPlane) restoreTopics(ctx context.Context, store *logstore.Store,
 	return c.rewrite(ctx, r.records)
 }
 
-// rewrite appends records to the metadata log while no controller runs, and lets the next one
-// begin with them.
+// rewrite stops the controller, appends records to the metadata log, and starts a new controller
+// that has read them.
 func (c *controlPlane) rewrite(ctx context.Context, records []metadata.Record) error {
 	l, err := c.node.Lead(ctx)
 	if err != nil {
@@ -216,7 +216,7 @@ func (r *restoration) settings(name string) (partitions int32) {
 			return t.NumPartitions
 		}
 	}
-	// Nobody knows how long the topic was to keep its records, so none may expire.
+	// The topic's retention settings are lost, so no record may expire.
 	set(config.RetentionMs, "-1")
 	set(config.RetentionBytes, "-1")
 	return 0

@@ -221,7 +221,7 @@ func (s *settings) sockets() (err error) {
 	}
 	for _, l := range s.controllers {
 		if l.Protocol != "PLAINTEXT" && s.alone() {
-			s.controllers = nil // Nobody needs it.
+			s.controllers = nil // A single node needs no controller listener.
 			return nil
 		}
 		if l.Protocol != "PLAINTEXT" {

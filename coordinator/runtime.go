@@ -210,7 +210,7 @@ func (rt *Runtime) sorted() []*actor {
 }
 
 // newRand returns a shard's source of randomness. It uses ChaCha8 because member ids come
-// from it, and whoever guesses a member id can act as that member.
+// from it, and a client that guesses a member id can act as that member.
 func newRand() *rand.Rand {
 	var seed [32]byte
 	crand.Read(seed[:]) // Never fails.

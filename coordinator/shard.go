@@ -12,7 +12,7 @@ type Record struct {
 }
 
 // Ticket identifies a caller that waits for the reply to an input. The runtime chooses it;
-// a shard only stores it and copies it into a Reply. 0 means that nobody waits.
+// a shard only stores it and copies it into a Reply. 0 means that no caller waits.
 type Ticket uint64
 
 // Moment is what a shard knows of the outside world during one step.

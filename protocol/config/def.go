@@ -72,7 +72,7 @@ type Def struct {
 	Name    string
 	Type    Type
 	Default string // In the form that DescribeConfigs returns; see NoDefault.
-	// NoDefault means that the value is null unless somebody sets it.
+	// NoDefault means that the value is null unless the user sets it.
 	NoDefault bool
 	Class     Class
 	// Instead says what the broker does without an Ignored setting.

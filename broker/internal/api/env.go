@@ -22,7 +22,7 @@ type Env struct {
 	NodeID int32
 	// ClusterID is the cluster id of the data directory.
 	ClusterID string
-	// Logger gets lines that somebody may have to act on, never one for each call.
+	// Logger gets lines that an operator may have to act on, never one for each call.
 	Logger *slog.Logger
 	// Buffers is a pool for encoded responses. If it is nil, they are allocated.
 	Buffers *protocol.Pool

@@ -154,7 +154,7 @@ func (d *deletable) byName(name string) *kmsg.DeleteTopicsResponseTopic {
 
 // byID returns the topic name only if the client may describe the topic. The controller
 // may know an id that this broker does not know yet. Such an id goes to the controller
-// only if the client may delete every topic, because nobody can check the rights to an
+// only if the client may delete every topic, because the broker cannot check the rights to an
 // unknown topic.
 func (d *deletable) byID(id [16]byte) *kmsg.DeleteTopicsResponseTopic {
 	if d.ids[id] > 1 || d.every {

@@ -1,5 +1,5 @@
 // Package formation decides which cluster a node with an empty data directory belongs to,
-// so that nobody has to format directories by hand.
+// so that users need not format directories by hand.
 //
 // The node asks each address of controller.quorum.bootstrap.servers. If one of them belongs
 // to a cluster, the node joins that cluster. If all of them are empty controllers too, they

@@ -1,7 +1,7 @@
 // Package peer sends requests to other nodes of the cluster.
 //
 // A Client has one connection to one listener of one node. It sends one request at a
-// time, as Kafka's connections between nodes do; whoever must not wait behind others
+// time, as Kafka's connections between nodes do; a caller that must not wait behind others
 // (heartbeats, fetches of a follower) has a Client of its own. Requests and responses
 // are kmsg values. Controller does the same for the active controller, which moves.
 //

@@ -1,7 +1,7 @@
 // Package quorum keeps the metadata log __cluster_metadata-0, as a voter of the metadata
 // quorum or as an observer that copies the log.
 //
-// The package kraft below decides: who leads, who gets a vote, what is committed. This one
+// The package kraft below decides about leaders, votes and commits. This one
 // acts. Node.Run (node.go) is a loop that passes events to kraft.State and carries out
 // what it asks for: it writes the log, the file quorum-state and snapshots, sends requests
 // to other nodes, and answers theirs (requests.go). All files and messages are Kafka's.

@@ -44,7 +44,7 @@ func (n *Node) writeDownload(position int64, bytes []byte) error {
 // overwrites it.
 func (n *Node) dropDownload() {
 	if n.download != nil {
-		_ = n.download.file.Close() // Nobody needs what it holds.
+		_ = n.download.file.Close() // The content is not needed.
 		n.download = nil
 	}
 }

@@ -22,14 +22,14 @@ const (
 // errNotLeader says that another node leads, or none.
 var errNotLeader = fmt.Errorf("%w: this node does not lead the metadata quorum", coordinator.ErrNotCoordinator)
 
-// Leadership is the metadata log in the hands of the leader of one epoch.
+// Leadership lets the leader of one epoch append to the metadata log.
 type Leadership struct {
 	node  *Node
 	epoch int32
 	begin int64 // The offset of its first record.
 	// votersEnd is the offset after its last change of voters; 0 if there was none. Of the loop only.
 	votersEnd int64
-	watch     func() // Called when the commit moves; nil for nobody. Guarded by node.mu.
+	watch     func() // Called when the commit moves; may be nil. Guarded by node.mu.
 	// committed is the last high watermark of this leadership.
 	committed atomic.Int64
 }
@@ -71,7 +71,7 @@ func (l *shardLog) write(build func(base int64) batch.Batch) (base int64, err er
 	return base, err
 }
 
-// appendOwn appends a batch of this leader. voters are those that the batch names, or nil. On the
+// appendOwn appends a batch of this leader. voters are those that the batch names, or nil. It runs on the
 // loop.
 func (n *Node) appendOwn(b batch.Batch, voters *metadata.Voters) error {
 	// A full disk is found before anything is written. Any other failure is the end.

@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Options says which log a node keeps, who it is, and how it reaches the others.
+// Options configures a Node: its log, its identity, and its connections to other nodes.
 type Options struct {
 	Log       *logstore.Log
 	FS        vfs.FS
@@ -69,7 +69,7 @@ type Node struct {
 	work    chan func() // Run on the loop, one at a time.
 	stopped chan struct{}
 
-	// Of the loop only.
+	// Only the loop uses these fields.
 	state      *kraft.State
 	begin      kraft.Effects // What the state asks for before its first step.
 	rand       *rand.Rand
@@ -81,7 +81,7 @@ type Node struct {
 	foreign    map[kraft.Endpoint]bool
 	lastTicket kraft.Ticket
 	download   *download // Nil while no snapshot is being fetched.
-	failed     error     // Why an effect was not carried out: the end.
+	failed     error     // The first effect that failed. It ends the loop.
 	background sync.WaitGroup
 
 	mu struct {
@@ -92,7 +92,7 @@ type Node struct {
 	}
 }
 
-// Status is where the quorum stands, as far as this node knows.
+// Status is the state of the quorum, as far as this node knows.
 type Status struct {
 	LeaderID int32 // -1 unknown.
 	Leader   kraft.Endpoint
@@ -106,7 +106,7 @@ type Status struct {
 	KRaftVersion int16
 	// CatchingUp says that this node does not vote yet; see kraft.Election.
 	CatchingUp bool
-	// Leadership is the metadata log in the hands of this node. It is nil while this node
+	// Leadership lets this node append to the metadata log. It is nil while this node
 	// does not lead, or has not committed a record of its epoch yet.
 	Leadership *Leadership
 }
@@ -257,14 +257,14 @@ func (n *Node) report(f func()) {
 	}
 }
 
-// input is what came with an event and what the state does not look at.
+// input holds the bytes that arrived with an event. The state machine does not read them.
 type input struct {
 	records  []byte // Whole batches, of a FetchResponse.
 	snapshot []byte // Bytes of a FetchSnapshotResponse,
 	position int64  // and where in the snapshot they begin.
 }
 
-// step passes an event to the state and carries out what it asks for. On the loop.
+// step passes an event to the state and carries out what it asks for. It runs on the loop.
 func (n *Node) step(ev kraft.Event, in input) {
 	if n.failed == nil {
 		n.failed = n.carryOut(n.state.Step(time.Now(), n.rand, ev), in)
@@ -346,7 +346,7 @@ func (n *Node) sync() {
 	})
 }
 
-// statusNow is the status as the state has it. On the loop.
+// statusNow is the status as the state has it. It runs on the loop.
 func (n *Node) statusNow() Status {
 	if l := n.leadership; l != nil && (n.state.Role() != kraft.Leader || n.state.Epoch() != l.epoch) {
 		n.leadership = nil
@@ -364,7 +364,7 @@ func (n *Node) statusNow() Status {
 	return st
 }
 
-// publish makes the status known.
+// publish stores the new status and wakes the goroutines that wait for it.
 func (n *Node) publish() {
 	next := n.statusNow()
 	n.mu.Lock()
@@ -387,7 +387,7 @@ func (n *Node) publish() {
 	}
 }
 
-// Status is where the quorum stands, as far as this node knows.
+// Status returns the state of the quorum, as far as this node knows.
 func (n *Node) Status() Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -38,7 +38,7 @@ func (l *link) close() {
 }
 
 // linkTo returns the link to a node. If the node has moved, or if it still has a request
-// whose response no longer matters, the connection is a new one. On the loop.
+// whose response no longer matters, the connection is a new one. It runs on the loop.
 func (n *Node) linkTo(p kraft.Peer) (*link, context.Context) {
 	l := n.links[p.ID]
 	if l != nil && l.to != p.Endpoint {

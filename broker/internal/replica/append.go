@@ -34,7 +34,7 @@ type ProduceOptions struct {
 // AppendOptions describe how to append a batch.
 type AppendOptions struct {
 	Acks Acks
-	// Origin is who wrote the batch; it decides which producer checks apply.
+	// Origin is the writer of the batch; it decides which producer checks apply.
 	Origin producer.Origin
 	// Guard is what Verify gave for a batch that begins a transaction.
 	Guard producer.Guard

@@ -32,7 +32,7 @@ type Options struct {
 	Propose func(*Partition, state.Proposal)
 	// Fetch is called when what a follower's NextFetch returns may have changed. It is
 	// called under the partition's lock: it must not block, nor call the partition's
-	// methods, except View. Default: nobody fetches.
+	// methods, except View. Default: no partition is fetched.
 	Fetch func(*Partition)
 	// Leadership is called when this broker starts or stops leading a partition, and when
 	// it loses a replica. Apply calls it, in order. It must not block. Default: no call.

@@ -17,7 +17,7 @@ const (
 	EarliestPending int64 = -6 // The first offset not yet in tiered storage.
 )
 
-// ListOptions describe who asks for an offset.
+// ListOptions describe the sender of a request for an offset.
 type ListOptions struct {
 	CurrentEpoch int32 // -1 if not told.
 	// Client is set for consumers: Isolation limits what they see. Replicas see everything.

@@ -90,7 +90,7 @@ func (st *step) leaderRefused() {
 	}
 }
 
-// leaderAnswered lets a follower be patient with its leader for another while.
+// leaderAnswered restarts the follower's fetch timeout.
 func (st *step) leaderAnswered() {
 	st.follower.fetched = true
 	st.setTimer(fetchTimer, st.cfg.FetchTimeout)

@@ -82,7 +82,7 @@ func (st *step) countVoters() {
 	st.setTimer(announceTimer, 0)
 }
 
-// appended takes note of records that the owner has written for the leader.
+// appended records batches that the owner has written for the leader.
 func (st *step) appended(ev Appended) {
 	if st.role != Leader {
 		panic("BUG: records were appended to the metadata log by a node that does not lead")
@@ -167,7 +167,7 @@ func (st *step) answerWaiting(news bool) {
 	})
 }
 
-// fetchedBy takes note of how far a replica is.
+// fetchedBy records how far a replica is.
 func (st *step) fetchedBy(r *FetchRequest) {
 	if r.Replica.ID < 0 {
 		return // Not a replica, but a tool that reads the log.
@@ -182,7 +182,7 @@ func (st *step) fetchedBy(r *FetchRequest) {
 	st.updateHighWatermark()
 }
 
-// heardOf takes note that a replica is alive, and returns its progress.
+// heardOf records that a replica is alive, and returns its progress.
 func (st *step) heardOf(r ReplicaKey) *Progress {
 	l := &st.leader
 	l.progress = slices.DeleteFunc(slices.Clone(l.progress), func(p Progress) bool {

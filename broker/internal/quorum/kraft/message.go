@@ -101,7 +101,7 @@ type Response interface {
 	header() *ResponseHeader
 }
 
-// ResponseHeader is what every response tells: an error, and who leads as far as the
+// ResponseHeader is what every response tells: an error, and the leader as far as the
 // sender knows.
 type ResponseHeader struct {
 	Err      *kerr.Error // nil: none.

@@ -72,7 +72,7 @@ func (st *step) losePreVote() {
 	st.becomeUnattached(st.election.Epoch, st.election.LeaderID)
 }
 
-// learn takes note of the leader and epoch that a message names. It changes nothing if
+// learn records the leader and epoch that a message names. It changes nothing if
 // the message is older than what this node knows.
 func (st *step) learn(epoch, leaderID int32, at Endpoint) {
 	if leaderID == st.cfg.Replica.ID {
@@ -100,7 +100,7 @@ type resigned struct {
 	told       []int32 // Voters that know of the resignation.
 }
 
-// resign steps down. The epoch stays, so that nobody takes this node for its follower.
+// resign steps down. The epoch stays, so that no voter takes this node for its follower.
 func (st *step) resign() {
 	successors := st.successors()
 	st.enter(Resigned)

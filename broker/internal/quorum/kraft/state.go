@@ -131,7 +131,7 @@ type timer int
 const (
 	// electionTimer ends an election, or the wait for one.
 	electionTimer timer = iota
-	// fetchTimer ends the patience of a voter with a leader that does not answer.
+	// fetchTimer starts an election if the leader does not answer.
 	fetchTimer
 	// quorumTimer ends the leadership of a node from which too few voters fetch.
 	quorumTimer
@@ -249,7 +249,7 @@ func (st *step) finish(before *State) {
 func (st *step) timeouts() bool {
 	if st.stopping && st.role != Leader {
 		st.timers = [timerCount]time.Time{}
-		return false // Nobody should elect a node that is about to go.
+		return false // A node that stops must not be elected.
 	}
 	if st.onlyVoter() && st.role != Leader {
 		st.becomeProspective() // And at once Candidate and Leader.
@@ -292,7 +292,7 @@ func (st *step) timeouts() bool {
 		}
 	case Resigned:
 		if st.expired(electionTimer) {
-			// In the next epoch nobody takes this node for the leader any more.
+			// In the next epoch no voter takes this node for the leader any more.
 			st.becomeUnattached(st.election.Epoch+1, -1)
 			// Others go first. This node would be elected again, even if they hear of it but
 			// cannot reach it.
@@ -329,7 +329,7 @@ func (s *State) respond(err *kerr.Error) ResponseHeader {
 	return ResponseHeader{Err: err, LeaderID: s.election.LeaderID, Epoch: s.election.Epoch, LeaderEndpoint: s.leaderEndpoint}
 }
 
-// synced takes note that a sync has ended, and that a next one may begin.
+// synced records that a sync has ended, and that a next one may begin.
 func (st *step) synced() {
 	if st.syncing < 0 {
 		panic("BUG: the metadata log was synced without being asked")
@@ -355,8 +355,8 @@ func (st *step) expired(t timer) bool {
 func (st *step) electionTimeout() time.Duration {
 	t := st.cfg.ElectionTimeout
 	if first := st.cfg.FirstElectionTimeout; first > 0 && st.log.End == 0 && st.election.Epoch <= 1 {
-		// No voter follows a leader yet. If one does, it refuses the pre-vote. A network that
-		// is too slow for this timeout elects a leader in epoch 2.
+		// The short timeout cannot disturb a running quorum, because its voters refuse the pre-vote.
+		// From epoch 2 on the normal timeout applies, in case the network is too slow for this one.
 		t = first
 	}
 	t = max(t, time.Millisecond)

@@ -82,7 +82,7 @@ func Read(src Source) (Start, error) {
 	return start, nil
 }
 
-// Defaults returns the settings of a broker that nobody configured. They are those of
+// Defaults returns the settings of a broker without configuration. They are those of
 // the server.properties that Kafka ships, as far as they differ from Kafka's documented
 // defaults, without its listeners and directories. The rebalance delay is from the
 // broker.properties beside it, so that the first consumer reads at once.
