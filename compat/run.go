@@ -3,6 +3,7 @@ package compat
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -71,11 +72,21 @@ type Wire struct {
 	Response string `json:"response"`
 }
 
-// Run plays the scenarios. It returns an error only if the broker cannot be reached at all.
-func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (*Report, error) {
+// Run plays the scenarios. It returns an error only if the broker cannot be reached at all, or
+// if the coordinators of its cluster cannot be moved to it and back.
+func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Report, err error) {
 	target, err := scenario.NewTarget(ctx, r.Bootstrap, r.Dial)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", r.Bootstrap, err)
+	}
+	undo, err := target.Prepare(ctx)
+	defer func() {
+		if failed := undo(context.WithoutCancel(ctx)); failed != nil {
+			err = errors.Join(err, fmt.Errorf("%s: move the coordinators back: %w", r.Bootstrap, failed))
+		}
+	}()
+	if err != nil {
+		return nil, fmt.Errorf("%s: move the coordinators to this broker: %w", r.Bootstrap, err)
 	}
 	var together, alone, restarting []scenario.Scenario
 	for _, s := range scenarios {

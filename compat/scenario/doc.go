@@ -7,6 +7,11 @@
 // helpers that several areas use: topics, members of groups, transactional producers,
 // settings.
 //
+// The broker under test may be one of a cluster. Scenarios need not know that: the broker leads
+// the partitions of their topics (leaders.go), it coordinates all groups and transactions
+// (cluster.go), and Ask waits until all brokers know a change of metadata (barrier.go).
+// Scenarios about several brokers send requests to the others with Use and On (brokers.go).
+//
 // Play plays one scenario against a Target. Package compat plays many and reports on them; the
 // scenarios are in compat/scenarios.
 package scenario

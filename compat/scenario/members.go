@@ -55,9 +55,14 @@ func (t *T) Member(group string, protocols ...string) *Member {
 	if len(protocols) == 0 {
 		protocols = []string{"range"}
 	}
+	session := int32(10000)
+	if t.restarts != nil {
+		// In a cluster the session runs on at another coordinator while the broker restarts.
+		session = int32(RestartLimit.Milliseconds())
+	}
 	return &Member{
 		T: t, Conn: t.Dial(), Group: group, Kind: "compat", Protocols: protocols, Generation: -1,
-		Metadata: func(p string) []byte { return []byte("metadata of " + p) }, Session: 10000, Rebalance: 5000,
+		Metadata: func(p string) []byte { return []byte("metadata of " + p) }, Session: session, Rebalance: 5000,
 	}
 }
 

@@ -56,7 +56,7 @@ func Play(ctx context.Context, target *Target, s Scenario) (end Ended) {
 
 func newT(ctx context.Context, target *Target) *T {
 	return &T{
-		target: target, ctx: ctx,
+		target: target, ctx: ctx, node: target.node,
 		prefix: "compat-" + target.run + "-" + strconv.FormatInt(target.serial.Add(1), 10),
 	}
 }
@@ -96,7 +96,7 @@ func (t *T) exchanges() (all []Exchange) {
 // end runs the cleanups and closes the connections. It returns the errors of the cleanups.
 // They do not fail the scenario, but the broker may have leftovers.
 func (t *T) end() (left []string) {
-	t.part = ""
+	t.part, t.node = "", t.target.node
 	for _, f := range slices.Backward(t.cleanups) {
 		if end := t.guarded(func(*T) { f() }); end != nil {
 			left = append(left, end.text)

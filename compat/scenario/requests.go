@@ -46,7 +46,8 @@ func (t *T) Each(key kmsg.Key, lo, hi int16, f func(version int16)) {
 }
 
 // Ask sends a request on the scenario's first connection and returns the response. If the
-// version is not advertised, the scenario does not apply.
+// version is not advertised, the scenario does not apply. If the request changes the metadata
+// of a cluster, Ask returns after all brokers know the change.
 func Ask[R kmsg.Response](t *T, version int16, req kmsg.Request) R {
 	return AskOn[R](t, t.Conn(), version, req)
 }
@@ -61,6 +62,7 @@ func AskOn[R kmsg.Response](t *T, c *Conn, version int16, req kmsg.Request) R {
 	if err != nil {
 		t.Fatalf("%s version %d: %v", kmsg.NameForKey(req.Key()), version, err)
 	}
+	t.target.barrier.after(t, req)
 	return resp.(R)
 }
 

@@ -16,7 +16,8 @@ type T struct {
 	prefix string
 	serial int
 
-	main     *Conn
+	node     int32           // The broker that requests go to.
+	main     map[int32]*Conn // The first connection to each broker.
 	conns    []*Conn
 	cleanups []func()
 	topicIDs map[string][16]byte
@@ -50,14 +51,11 @@ func (t *T) Deviates(id, format string, args ...any) {
 // Part names the part of the scenario that runs. The messages of failures begin with it.
 func (t *T) Part(name string) { t.part = name }
 
-// Node returns the node id of the broker.
-func (t *T) Node() int32 { return t.target.node }
+// Node returns the node id of the broker that requests go to.
+func (t *T) Node() int32 { return t.node }
 
 // NodeName returns the node id as text, which is the resource name for the broker's configs.
 func (t *T) NodeName() string { return strconv.Itoa(int(t.Node())) }
-
-// Addr returns the broker's address for clients that dial with DialContext.
-func (t *T) Addr() string { return t.target.addr }
 
 // DialContext makes a connection that the caller closes.
 func (t *T) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -67,12 +65,15 @@ func (t *T) DialContext(ctx context.Context, network, addr string) (net.Conn, er
 // Context returns a context that ends with the scenario's time limit.
 func (t *T) Context() context.Context { return t.ctx }
 
-// Conn returns the first connection of the scenario.
+// Conn returns the scenario's first connection to the broker.
 func (t *T) Conn() *Conn {
 	if t.main == nil {
-		t.main = t.Dial()
+		t.main = map[int32]*Conn{}
 	}
-	return t.main
+	if t.main[t.node] == nil {
+		t.main[t.node] = t.Dial()
+	}
+	return t.main[t.node]
 }
 
 // Dial makes another connection, which is closed at the end of the scenario.
@@ -80,7 +81,7 @@ func (t *T) Dial() *Conn { return t.DialAs("moldau-compat") }
 
 // DialAs is like Dial for a client with this client id.
 func (t *T) DialAs(clientID string) *Conn {
-	c, err := dial(t.ctx, t.target.dial, t.target.addr, clientID)
+	c, err := dial(t.ctx, t.target.dial, t.Addr(), clientID)
 	if err != nil {
 		t.Fatalf("connect: %v", err)
 	}

@@ -22,9 +22,11 @@ type Target struct {
 	versions map[int16]kmsg.ApiVersionsResponseApiKey
 	answered *answered
 	node     int32
-	run      string        // Part of all names that this run creates.
-	serial   *atomic.Int64 // The number of the last scenario.
-	restarts *restarts     // Nil without RestartBy.
+	brokers  []kmsg.MetadataResponseBroker // Sorted by node id.
+	barrier  *barrier                      // Nil unless Prepare has found several brokers.
+	run      string                        // Part of all names that this run creates.
+	serial   *atomic.Int64                 // The number of the last scenario.
+	restarts *restarts                     // Nil without RestartBy.
 }
 
 // NewTarget connects to the broker at addr and reads the advertised versions and the node id.
@@ -61,8 +63,10 @@ func NewTarget(ctx context.Context, addr string, dialer func(ctx context.Context
 	if resp, err = c.Do(md); err != nil {
 		return nil, err
 	}
-	for _, b := range resp.(*kmsg.MetadataResponse).Brokers {
-		t.node = b.NodeID
+	t.brokers = resp.(*kmsg.MetadataResponse).Brokers
+	SortBrokers(t.brokers)
+	if t.node, err = nodeAt(addr, t.brokers); err != nil {
+		return nil, err
 	}
 	return t, nil
 }
@@ -84,7 +88,10 @@ func (t *Target) RestartBy(restart func(ctx context.Context) error) {
 		if err := restart(ctx); err != nil {
 			return err
 		}
-		return t.answers(ctx)
+		if err := t.answers(ctx); err != nil || !t.severalBrokers() {
+			return err
+		}
+		return t.do(ctx, (*T).GatherCoordinators)
 	})
 }
 

@@ -23,6 +23,13 @@ func (t *T) OldTopic(settings ...string) string {
 // CreateTopic is like Topic with a given name.
 func (t *T) CreateTopic(name string, partitions int32, settings ...string) {
 	req := CreateTopicRequest(name, partitions, settings...)
+	if t.target.severalBrokers() {
+		rt := &req.Topics[0]
+		rt.NumPartitions, rt.ReplicationFactor = -1, -1
+		for p := range partitions {
+			rt.ReplicaAssignment = append(rt.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: t.Replicas()})
+		}
+	}
 	resp := Ask[*kmsg.CreateTopicsResponse](t, t.Newest(kmsg.CreateTopics, 5), req)
 	t.OK("create "+name, One(t, "topics", resp.Topics).ErrorCode)
 	t.DeleteTopicAtEnd(name)
@@ -59,8 +66,14 @@ func (t *T) DeleteTopic(name string) int16 {
 }
 
 // WaitForPartitions waits until all partitions of a topic are available, which may be after the response
-// to CreateTopics.
+// to CreateTopics. In a cluster it moves partitions that another broker leads to this broker.
 func (t *T) WaitForPartitions(name string, partitions int32) {
+	if t.target.severalBrokers() {
+		t.OnEachBroker(func() {
+			t.Until("the metadata of "+name, func() bool { return len(t.Partitions(name)) >= int(partitions) })
+		})
+		t.MoveLeaders(name, t.node)
+	}
 	t.Until("partitions of "+name, func() bool {
 		req := kmsg.NewPtrListOffsetsRequest()
 		req.ReplicaID = -1

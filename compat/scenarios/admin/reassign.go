@@ -67,7 +67,7 @@ func reassignErrors(t *scenario.T) {
 func reassignSame(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
-		t.OK("reassign", reassign(t, v, topic, 0, []int32{t.Node()}))
+		t.OK("reassign", reassign(t, v, topic, 0, t.Replicas()))
 		t.Append(topic, scenario.PlainBatch("a"))
 	})
 }
@@ -80,7 +80,7 @@ func reassignFactor(t *scenario.T) {
 			req.AllowReplicationFactorChange = may
 			rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
 			rt.Topic = topic
-			for _, replicas := range [][]int32{{t.Node()}, {}} {
+			for _, replicas := range [][]int32{t.Replicas(), {}} {
 				rp := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
 				rp.Replicas = replicas
 				rt.Partitions = append(rt.Partitions, rp)
@@ -110,7 +110,7 @@ func reassignAnswers(t *scenario.T) {
 			}
 			req.Topics = append(req.Topics, rt)
 		}
-		node := []int32{t.Node()}
+		node := t.Replicas()
 		add(topic, map[int32][]int32{0: node, 1: nil, 2: node, -1: node})
 		add(missing, map[int32][]int32{0: node})
 		got := scenario.Ask[*kmsg.AlterPartitionAssignmentsResponse](t, v, req)

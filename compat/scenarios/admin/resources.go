@@ -153,8 +153,13 @@ func configResourceAnswers(t *scenario.T) {
 			return &kmsg.ListConfigResourcesResponse{ConfigResources: all}
 		}
 		scenario.EqualFields(t, "topics", list(2), answer(of(kmsg.ConfigResourceTypeTopic, topic)))
-		scenario.EqualFields(t, "brokers", list(4), answer(of(kmsg.ConfigResourceTypeBroker, t.NodeName())))
-		scenario.EqualFields(t, "loggers and brokers in one request", list(4, 8), answer(of(kmsg.ConfigResourceTypeBrokerLogger, t.NodeName()), of(kmsg.ConfigResourceTypeBroker, t.NodeName())))
+		var brokers, loggers []kmsg.ListConfigResourcesResponseConfigResource
+		for _, b := range t.Brokers() {
+			name := strconv.Itoa(int(b.NodeID))
+			brokers, loggers = append(brokers, of(kmsg.ConfigResourceTypeBroker, name)), append(loggers, of(kmsg.ConfigResourceTypeBrokerLogger, name))
+		}
+		scenario.EqualFields(t, "brokers", list(4), answer(brokers...))
+		scenario.EqualFields(t, "loggers and brokers in one request", list(4, 8), answer(slices.Concat(loggers, brokers)...))
 		for _, kind := range []int8{0, 1, 3, 7, 9, 15, 17, 31, 33} {
 			scenario.EqualFields(t, "kind "+strconv.Itoa(int(kind)), list(2, kind), &kmsg.ListConfigResourcesResponse{ErrorCode: kerr.UnsupportedVersion.Code})
 		}

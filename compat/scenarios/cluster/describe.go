@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -109,21 +110,30 @@ func updateFeatures(t *scenario.T) {
 }
 
 func describeClusterAnswers(t *scenario.T) {
-	b := t.Broker()
 	id := scenario.Ask[*kmsg.MetadataResponse](t, t.Newest(kmsg.Metadata, 9), scenario.MetadataRequest()).ClusterID
 	t.Each(kmsg.DescribeCluster, 0, 2, func(v int16) {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.EndpointType = 1
 		want := scenario.FilledPtr(func(r *kmsg.DescribeClusterResponse) {
-			r.EndpointType, r.ClusterID, r.ControllerID, r.ClusterAuthorizedOperations = 1, *id, t.Node(), scenario.NotAsked
-			r.Brokers = []kmsg.DescribeClusterResponseBroker{scenario.Filled(func(rb *kmsg.DescribeClusterResponseBroker) {
-				rb.NodeID, rb.Host, rb.Port, rb.Rack = b.NodeID, b.Host, b.Port, b.Rack
-			})}
+			r.EndpointType, r.ClusterID, r.ClusterAuthorizedOperations = 1, *id, scenario.NotAsked
+			for _, b := range t.Brokers() {
+				r.Brokers = append(r.Brokers, scenario.Filled(func(rb *kmsg.DescribeClusterResponseBroker) {
+					rb.NodeID, rb.Host, rb.Port, rb.Rack = b.NodeID, b.Host, b.Port, b.Rack
+				}))
+			}
 		})
-		scenario.EqualFields(t, "brokers", scenario.Ask[*kmsg.DescribeClusterResponse](t, v, req), want)
+		check := func(what string) {
+			got := scenario.Ask[*kmsg.DescribeClusterResponse](t, v, req)
+			slices.SortFunc(got.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return int(a.NodeID - b.NodeID) })
+			// Kafka names any broker as the controller.
+			scenario.Equal(t, "the controller is a broker", slices.ContainsFunc(want.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.NodeID == got.ControllerID }), true)
+			want.ControllerID = got.ControllerID
+			scenario.EqualFields(t, what, got, want)
+		}
+		check("brokers")
 		if v >= 2 {
 			req.IncludeFencedBrokers = true
-			scenario.EqualFields(t, "fenced brokers too", scenario.Ask[*kmsg.DescribeClusterResponse](t, v, req), want)
+			check("fenced brokers too")
 		}
 		if v < 1 {
 			return

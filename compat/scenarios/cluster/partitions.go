@@ -153,7 +153,7 @@ func topicPartitionsAnswers(t *scenario.T) {
 			for p := first; p < behind; p++ {
 				rt.Partitions = append(rt.Partitions, scenario.Filled(func(rp *kmsg.DescribeTopicPartitionsResponseTopicPartition) {
 					rp.Partition, rp.LeaderID, rp.LeaderEpoch = p, t.Node(), 0
-					rp.Replicas, rp.ISR = []int32{t.Node()}, []int32{t.Node()}
+					rp.Replicas, rp.ISR = t.Replicas(), t.Replicas()
 					rp.EligibleLeaderReplicas, rp.LastKnownELR = []int32{}, []int32{}
 				}))
 			}

@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -67,42 +69,45 @@ func describeQuorumErrors(t *scenario.T) {
 	})
 }
 
+// quorumAnswers expects that every broker is also a voter.
 func quorumAnswers(t *scenario.T) {
+	type replicaState = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
 	t.Each(kmsg.DescribeQuorum, 0, 2, func(v int16) {
 		got := scenario.Ask[*kmsg.DescribeQuorumResponse](t, v, quorumRequest("__cluster_metadata", 0))
 		p := scenario.One(t, "partitions", scenario.One(t, "topics", got.Topics).Partitions)
-		voter := scenario.One(t, "voters", p.CurrentVoters)
-		if p.LeaderEpoch <= 0 || p.HighWatermark <= 0 || voter.LogEndOffset < p.HighWatermark {
-			t.Fatalf("epoch %d, high watermark %d, log end %d", p.LeaderEpoch, p.HighWatermark, voter.LogEndOffset)
+		slices.SortFunc(p.CurrentVoters, func(a, b replicaState) int { return int(a.ReplicaID - b.ReplicaID) })
+		slices.SortFunc(got.Nodes, func(a, b kmsg.DescribeQuorumResponseNode) int { return int(a.NodeID - b.NodeID) })
+		scenario.Equal(t, "voters", len(p.CurrentVoters), len(t.Brokers()))
+		leader := slices.IndexFunc(p.CurrentVoters, func(s replicaState) bool { return s.ReplicaID == p.LeaderID })
+		if leader < 0 || p.LeaderEpoch <= 0 || p.HighWatermark <= 0 || p.CurrentVoters[leader].LogEndOffset < p.HighWatermark {
+			t.Fatalf("leader %d, epoch %d, high watermark %d, voters %s", p.LeaderID, p.LeaderEpoch, p.HighWatermark, scenario.Plain(p.CurrentVoters))
 		}
-		if v >= 1 {
-			t.Recent("last fetch", voter.LastFetchTimestamp)
-			t.Recent("last caught up", voter.LastCaughtUpTimestamp)
-		}
-		want := scenario.FilledPtr(func(r *kmsg.DescribeQuorumResponse) {
-			r.ErrorMessage = new("")
-			r.Topics = []kmsg.DescribeQuorumResponseTopic{scenario.Filled(func(rt *kmsg.DescribeQuorumResponseTopic) {
-				rt.Topic = "__cluster_metadata"
-				rt.Partitions = []kmsg.DescribeQuorumResponseTopicPartition{scenario.Filled(func(rp *kmsg.DescribeQuorumResponseTopicPartition) {
-					rp.ErrorMessage, rp.LeaderID, rp.LeaderEpoch, rp.HighWatermark = new(""), t.Node(), p.LeaderEpoch, p.HighWatermark
-					// The directory id is zero if the voters come from
-					// controller.quorum.voters.
-					rp.CurrentVoters = []kmsg.DescribeQuorumResponseTopicPartitionReplicaState{scenario.Filled(func(s *kmsg.DescribeQuorumResponseTopicPartitionReplicaState) {
-						s.ReplicaID, s.ReplicaDirectoryID, s.LogEndOffset = t.Node(), voter.ReplicaDirectoryID, voter.LogEndOffset
-						s.LastFetchTimestamp, s.LastCaughtUpTimestamp = voter.LastFetchTimestamp, voter.LastCaughtUpTimestamp
-					})}
-				})}
-			})}
-			r.Nodes = []kmsg.DescribeQuorumResponseNode{scenario.Filled(func(n *kmsg.DescribeQuorumResponseNode) { n.NodeID = t.Node() })}
-		})
-		if v >= 2 {
-			for _, l := range scenario.One(t, "nodes", got.Nodes).Listeners {
+		want, rp := kmsg.NewPtrDescribeQuorumResponse(), kmsg.NewDescribeQuorumResponseTopicPartition()
+		rp.ErrorMessage, rp.LeaderID, rp.LeaderEpoch, rp.HighWatermark = new(""), p.LeaderID, p.LeaderEpoch, p.HighWatermark
+		for i, b := range t.Brokers() {
+			voter := p.CurrentVoters[i]
+			if v >= 1 {
+				t.Recent("last fetch", voter.LastFetchTimestamp)
+				t.Recent("last caught up", voter.LastCaughtUpTimestamp)
+			}
+			// The directory id is zero if the voters come from controller.quorum.voters.
+			rp.CurrentVoters = append(rp.CurrentVoters, scenario.Filled(func(s *replicaState) {
+				s.ReplicaID, s.ReplicaDirectoryID, s.LogEndOffset = b.NodeID, voter.ReplicaDirectoryID, voter.LogEndOffset
+				s.LastFetchTimestamp, s.LastCaughtUpTimestamp = voter.LastFetchTimestamp, voter.LastCaughtUpTimestamp
+			}))
+			if v < 2 {
+				continue
+			}
+			scenario.Equal(t, "nodes", len(got.Nodes), len(p.CurrentVoters))
+			for _, l := range got.Nodes[i].Listeners {
 				if l.Name == "" || l.Host == "" || l.Port == 0 {
 					t.Fatalf("a listener of the quorum: %s", scenario.Plain(l))
 				}
 			}
-			want.Nodes[0].Listeners = got.Nodes[0].Listeners
+			want.Nodes = append(want.Nodes, kmsg.DescribeQuorumResponseNode{NodeID: b.NodeID, Listeners: got.Nodes[i].Listeners})
 		}
+		want.ErrorMessage = new("")
+		want.Topics = []kmsg.DescribeQuorumResponseTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumResponseTopicPartition{rp}}}
 		scenario.EqualFields(t, "DescribeQuorum", got, want)
 	})
 }

@@ -67,7 +67,7 @@ func fetchAsReplica(t *scenario.T) {
 	t.Append(topic, scenario.PlainBatch("a"))
 	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
 		for _, id := range []int32{0, 4711} {
-			if id == t.Node() {
+			if slices.Contains(t.Replicas(), id) {
 				continue
 			}
 			req := t.FetchRequest(v, topic, scenario.Fetching{})

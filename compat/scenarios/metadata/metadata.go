@@ -60,8 +60,8 @@ func metadataPartitions(t *scenario.T) {
 			if v >= 7 {
 				scenario.Equal(t, "leader epoch", p.LeaderEpoch, 0)
 			}
-			scenario.EqualLists(t, "replicas", p.Replicas, []int32{node})
-			scenario.EqualLists(t, "in sync", p.ISR, []int32{node})
+			scenario.EqualLists(t, "replicas", p.Replicas, t.Replicas())
+			scenario.EqualLists(t, "in sync", p.ISR, t.Replicas())
 			scenario.Equal(t, "offline", len(p.OfflineReplicas), 0)
 		}
 	})
@@ -137,7 +137,7 @@ func metadataTopic(t *scenario.T, name string, partitions int32) kmsg.MetadataRe
 		for p := range partitions {
 			rt.Partitions = append(rt.Partitions, scenario.Filled(func(rp *kmsg.MetadataResponseTopicPartition) {
 				rp.Partition, rp.Leader, rp.LeaderEpoch = p, t.Node(), 0
-				rp.Replicas, rp.ISR = []int32{t.Node()}, []int32{t.Node()}
+				rp.Replicas, rp.ISR = t.Replicas(), t.Replicas()
 			}))
 		}
 	})
@@ -150,12 +150,10 @@ func answeredCluster(t *scenario.T, v int16, got *kmsg.MetadataResponse, topics 
 	for i := range got.Topics {
 		slices.SortFunc(got.Topics[i].Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })
 	}
-	b := scenario.One(t, "brokers", got.Brokers)
+	scenario.SortBrokers(got.Brokers)
 	return scenario.FilledPtr(func(r *kmsg.MetadataResponse) {
-		r.ClusterID, r.ControllerID, r.AuthorizedOperations, r.Topics = got.ClusterID, t.Node(), scenario.NotAsked, topics
-		r.Brokers = []kmsg.MetadataResponseBroker{scenario.Filled(func(rb *kmsg.MetadataResponseBroker) {
-			rb.NodeID, rb.Host, rb.Port, rb.Rack = t.Node(), b.Host, b.Port, b.Rack
-		})}
+		r.ClusterID, r.ControllerID, r.AuthorizedOperations, r.Topics = got.ClusterID, got.ControllerID, scenario.NotAsked, topics
+		r.Brokers = t.Brokers()
 	})
 }
 

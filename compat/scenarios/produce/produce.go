@@ -36,7 +36,8 @@ func acks0NoResponse(t *scenario.T) {
 	md := kmsg.NewPtrMetadataRequest()
 	md.Topics = []kmsg.MetadataRequestTopic{}
 	scenario.AskOn[*kmsg.MetadataResponse](t, c, 4, md) // Fails if the Produce got a response.
-	scenario.EqualLists(t, "records", scenario.Values(t.Read(topic, 0)), []string{"a"})
+	t.Append(topic, scenario.PlainBatch("b"))           // Returns when the followers have both records.
+	scenario.EqualLists(t, "records", scenario.Values(t.Read(topic, 0)), []string{"a", "b"})
 }
 
 func acks0ErrorCloses(t *scenario.T) {

@@ -2,6 +2,7 @@ package produce
 
 import (
 	"encoding/binary"
+	"fmt"
 	"hash/crc32"
 	"math"
 	"slices"
@@ -268,7 +269,7 @@ func refuseLargerThanSegment(t *scenario.T) {
 }
 
 func minISRAboveReplicas(t *scenario.T) {
-	topic := t.Topic(1, "min.insync.replicas=2")
+	topic := t.Topic(1, fmt.Sprint("min.insync.replicas=", len(t.Replicas())+1))
 	t.Each(kmsg.Produce, 3, 13, func(v int16) {
 		// As Partition.effectiveMinIsr in Kafka.
 		t.OK("acks=all", t.Produce(v, topic, scenario.PlainBatch("a").Bytes()).ErrorCode)

@@ -75,8 +75,8 @@ func partitionsErrors(t *scenario.T) {
 	}
 	t.Each(kmsg.CreatePartitions, 0, 3, func(v int16) {
 		t.Code("unknown", t.CreatePartitions(v, t.Name("missing"), 3, nil).ErrorCode, kerr.UnknownTopicOrPartition)
-		t.Code("too few assignments", t.CreatePartitions(v, topic, 3, assign([]int32{node})).ErrorCode, kerr.InvalidReplicaAssignment)
-		t.Code("too many", t.CreatePartitions(v, topic, 2, assign([]int32{node}, []int32{node})).ErrorCode, kerr.InvalidReplicaAssignment)
+		t.Code("too few assignments", t.CreatePartitions(v, topic, 3, assign(t.Replicas())).ErrorCode, kerr.InvalidReplicaAssignment)
+		t.Code("too many", t.CreatePartitions(v, topic, 2, assign(t.Replicas(), t.Replicas())).ErrorCode, kerr.InvalidReplicaAssignment)
 		t.Code("no such broker", t.CreatePartitions(v, topic, 2, assign([]int32{node + 1000})).ErrorCode, kerr.InvalidReplicaAssignment)
 		t.Code("other replication factor", t.CreatePartitions(v, topic, 2, assign([]int32{node, node + 1000})).ErrorCode, kerr.InvalidReplicaAssignment)
 		req := kmsg.NewPtrCreatePartitionsRequest()

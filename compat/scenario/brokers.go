@@ -1,0 +1,89 @@
+package scenario
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// replication is the replication factor of T.Topic if the cluster has enough brokers.
+const replication = 3
+
+func addrOf(b kmsg.MetadataResponseBroker) string {
+	return net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+}
+
+// SortBrokers sorts brokers by their node ids. Kafka returns them in any order.
+func SortBrokers(brokers []kmsg.MetadataResponseBroker) {
+	slices.SortFunc(brokers, func(a, b kmsg.MetadataResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
+}
+
+// nodeAt returns the id of the broker that listens at addr. A host may have several names, so
+// the port is enough if only one broker has it.
+func nodeAt(addr string, brokers []kmsg.MetadataResponseBroker) (int32, error) {
+	_, port, _ := net.SplitHostPort(addr) // An address without a port matches no broker.
+	var samePort []int32
+	var advertised []string
+	for _, b := range brokers {
+		if len(brokers) == 1 || addrOf(b) == addr {
+			return b.NodeID, nil
+		}
+		if strconv.Itoa(int(b.Port)) == port {
+			samePort = append(samePort, b.NodeID)
+		}
+		advertised = append(advertised, addrOf(b))
+	}
+	if len(samePort) != 1 {
+		return 0, fmt.Errorf("no broker advertises this address: use one of %v", advertised)
+	}
+	return samePort[0], nil
+}
+
+// Brokers returns the brokers that the cluster had at the start of the run, sorted by node id.
+func (t *T) Brokers() []kmsg.MetadataResponseBroker { return slices.Clone(t.target.brokers) }
+
+// Replicas returns the replicas of the partitions that Topic creates: the broker under test,
+// which leads them, and up to two followers.
+func (t *T) Replicas() []int32 {
+	nodes := []int32{t.target.node}
+	for _, b := range t.target.brokers {
+		if b.NodeID != t.target.node && len(nodes) < replication {
+			nodes = append(nodes, b.NodeID)
+		}
+	}
+	return nodes
+}
+
+// Use sends the following requests of the scenario to another broker. Connections that Dial
+// has returned stay where they are. Cleanups begin at the broker under test.
+func (t *T) Use(node int32) { t.node = node }
+
+// On runs f with requests going to another broker.
+func (t *T) On(node int32, f func()) {
+	defer t.Use(t.node)
+	t.Use(node)
+	f()
+}
+
+// OnEachBroker runs f once for each broker, with requests going to that broker.
+func (t *T) OnEachBroker(f func()) {
+	for _, b := range t.target.brokers {
+		t.On(b.NodeID, f)
+	}
+}
+
+// Addr returns the broker's address for clients that dial with DialContext.
+func (t *T) Addr() string {
+	if t.node == t.target.node {
+		return t.target.addr
+	}
+	i := slices.IndexFunc(t.target.brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == t.node })
+	if i < 0 {
+		t.Fatalf("the cluster had no broker %d at the start of the run", t.node)
+	}
+	return addrOf(t.target.brokers[i])
+}
