@@ -35,6 +35,9 @@ type Runner struct {
 	// same address with the same data. If it is nil, scenarios that restart the broker do not
 	// apply.
 	Restart func(ctx context.Context) error
+	// Stop stops the broker until Restart is called. If it is nil, scenarios about a cluster
+	// with a stopped broker do not apply.
+	Stop func(ctx context.Context) error
 	// FailFast starts no further scenario after one has failed.
 	FailFast bool
 	// Progress, if not nil, is called with each result, never concurrently.
@@ -79,6 +82,10 @@ func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Repo
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", r.Bootstrap, err)
 	}
+	if r.Restart != nil {
+		target.RestartBy(r.Restart)
+	}
+	target.StopBy(r.Stop)
 	undo, err := target.Prepare(ctx)
 	defer func() {
 		if failed := undo(context.WithoutCancel(ctx)); failed != nil {
@@ -105,9 +112,6 @@ func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Repo
 	results := &results{failFast: r.FailFast, all: len(together) + len(alone) + len(restarting), progress: r.Progress}
 	r.play(ctx, target, together, cmp.Or(r.Parallel, 8), results)
 	r.play(ctx, target, alone, 1, results)
-	if r.Restart != nil {
-		target.RestartBy(r.Restart)
-	}
 	r.play(ctx, target, restarting, len(restarting), results) // All at once, because they wait for each other.
 	slices.SortFunc(results.list, func(a, b Result) int { return strings.Compare(a.ID, b.ID) })
 	return &Report{Name: r.Name, Bootstrap: r.Bootstrap, APIs: apis(target), Results: results.list}, ctx.Err()

@@ -15,6 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenarios/offsets"
 	"github.com/moldau-broker/moldau/compat/scenarios/produce"
 	"github.com/moldau-broker/moldau/compat/scenarios/protocol"
+	"github.com/moldau-broker/moldau/compat/scenarios/replication"
 	"github.com/moldau-broker/moldau/compat/scenarios/restart"
 	"github.com/moldau-broker/moldau/compat/scenarios/storage"
 	"github.com/moldau-broker/moldau/compat/scenarios/topics"
@@ -25,7 +26,7 @@ import (
 func Scenarios() []scenario.Scenario {
 	all := slices.Concat(
 		admin.All, clients.All, cluster.All, configs.All, fetch.All, groups.All,
-		metadata.All, offsets.All, produce.All, protocol.All, restart.All, storage.All,
+		metadata.All, offsets.All, produce.All, protocol.All, replication.All, restart.All, storage.All,
 		topics.All, transactions.All,
 	)
 	slices.SortFunc(all, func(a, b scenario.Scenario) int { return strings.Compare(a.ID, b.ID) })

@@ -69,10 +69,12 @@ func (t *T) On(node int32, f func()) {
 	f()
 }
 
-// OnEachBroker runs f once for each broker, with requests going to that broker.
+// OnEachBroker runs f once for each running broker, with requests going to that broker.
 func (t *T) OnEachBroker(f func()) {
 	for _, b := range t.target.brokers {
-		t.On(b.NodeID, f)
+		if b.NodeID != t.target.node || !t.target.stopped {
+			t.On(b.NodeID, f)
+		}
 	}
 }
 

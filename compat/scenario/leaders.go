@@ -20,8 +20,8 @@ func (t *T) Partitions(topic string) []kmsg.MetadataResponseTopicPartition {
 	return all
 }
 
-// Reassign gives partitions other replicas and waits until all of them are in sync.
-func (t *T) Reassign(topic string, to Assignment) {
+// StartReassignment asks for other replicas of partitions. Nil replicas cancel a reassignment.
+func (t *T) StartReassignment(topic string, to Assignment) {
 	rt := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic}
 	for p, replicas := range to {
 		rt.Partitions = append(rt.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: p, Replicas: replicas})
@@ -33,6 +33,11 @@ func (t *T) Reassign(topic string, to Assignment) {
 	for _, p := range One(t, "topics", resp.Topics).Partitions {
 		t.OK("reassign "+topic, p.ErrorCode)
 	}
+}
+
+// Reassign gives partitions other replicas and waits until all of them are in sync.
+func (t *T) Reassign(topic string, to Assignment) {
+	t.StartReassignment(topic, to)
 	t.OnEachBroker(func() {
 		t.Until(fmt.Sprintf("replicas %v of %s to be in sync", to, topic), func() bool {
 			now := t.Partitions(topic)

@@ -46,7 +46,11 @@ func Play(ctx context.Context, target *Target, s Scenario) (end Ended) {
 	}
 	end.Took = time.Since(began)
 
-	last, cancelLast := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	cleanupLimit := 10 * time.Second
+	if target.severalBrokers() {
+		cleanupLimit = prepareLimit // Cleanups may move the coordinators back, which later scenarios need.
+	}
+	last, cancelLast := context.WithTimeout(context.WithoutCancel(ctx), cleanupLimit)
 	defer cancelLast()
 	t.ctx = last
 	t.main = nil // Cleanups use a new connection: the old one has the scenario's deadline and may be broken.

@@ -113,3 +113,28 @@ func (t *T) Reconnect() {
 	}
 	t.conns, t.main = nil, nil
 }
+
+// WhileStopped stops the broker under test, runs f, and starts the broker again. f can talk to
+// the other brokers of the cluster. The scenario must be Alone.
+func (t *T) WhileStopped(f func()) {
+	target := t.target
+	if target.stop == nil || target.restarts == nil {
+		t.NotApplicable("no commands to stop and restart the broker were given")
+	}
+	if err := target.stop(t.ctx); err != nil {
+		t.Fatalf("stop the broker: %v", err)
+	}
+	t.Reconnect()
+	target.stopped = true
+	failed := t.guarded(func(*T) { f() })
+	target.stopped = false
+	// Later scenarios need the broker even if this one has failed or used up its time.
+	limited, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), restartLimit)
+	defer cancel()
+	if err := target.restarts.restart(limited); err != nil {
+		t.Fatalf("start the broker again: %v", err)
+	}
+	if failed != nil {
+		panic(failed)
+	}
+}

@@ -27,6 +27,9 @@ type Target struct {
 	run      string                        // Part of all names that this run creates.
 	serial   *atomic.Int64                 // The number of the last scenario.
 	restarts *restarts                     // Nil without RestartBy.
+
+	stop    func(ctx context.Context) error // Nil without StopBy.
+	stopped bool                            // True during T.WhileStopped.
 }
 
 // NewTarget connects to the broker at addr and reads the advertised versions and the node id.
@@ -94,6 +97,10 @@ func (t *Target) RestartBy(restart func(ctx context.Context) error) {
 		return t.do(ctx, (*T).GatherCoordinators)
 	})
 }
+
+// StopBy sets how to stop the broker. The function of RestartBy must start it again. Without
+// both, scenarios about a cluster with a stopped broker do not apply.
+func (t *Target) StopBy(stop func(ctx context.Context) error) { t.stop = stop }
 
 // answers waits until the broker answers.
 func (t *Target) answers(ctx context.Context) error {

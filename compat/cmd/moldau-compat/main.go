@@ -6,6 +6,9 @@
 // not pass and a percentage for each area. With --against it also plays them against a second
 // broker and prints only the differences. The exit code is 1 if a scenario failed or differs, and
 // 2 if the command line is wrong or a broker cannot be reached.
+//
+// If the broker is one of a cluster, all coordinators of groups and transactions move to it for
+// the run. Use a cluster that is meant for tests.
 package main
 
 import (
@@ -43,6 +46,7 @@ type options struct {
 	name, againstName          string
 	release                    string
 	restart, againstRestart    string
+	stop, againstStop          string
 	areas, cases               []string
 	parallel                   int
 	strict, quick, list        bool
@@ -72,6 +76,8 @@ func run(ctx context.Context, args []string, out, progress io.Writer) int {
 	f.StringVar(&o.release, "release", "", "compare with this Kafka `release`, such as 3.9: leave out newer behaviour")
 	f.StringVar(&o.restart, "restart", "", "a shell `command` that stops the broker and starts it again with its data; enables the scenarios that need a restart")
 	f.StringVar(&o.againstRestart, "against-restart", "", "the same `command` for the second broker")
+	f.StringVar(&o.stop, "stop", "", "a shell `command` that stops the broker until --restart runs; enables the scenarios about a cluster with a stopped broker")
+	f.StringVar(&o.againstStop, "against-stop", "", "the `command` of --stop for the second broker")
 	f.BoolVar(&o.quick, "quick", false, "leave out slow scenarios")
 	f.BoolVar(&o.failFast, "fail-fast", false, "start no further scenario after one has failed")
 	f.BoolVar(&o.list, "list", false, "print the scenarios and exit")
@@ -104,12 +110,15 @@ func (o options) play(ctx context.Context, out, progress io.Writer) error {
 	case !slices.Contains([]string{"table", "json", "junit", "html"}, o.format):
 		return fmt.Errorf("--format %s: want table, json, junit or html", o.format)
 	}
-	report, err := o.runner(o.name, o.bootstrap, o.restart, progress).Run(ctx, scenarios)
+	report, err := o.runner(o.name, o.bootstrap, o.restart, o.stop, progress).Run(ctx, scenarios)
 	if err != nil {
+		if report != nil { // The results so far may explain the error.
+			err = errors.Join(err, report.WriteTable(progress))
+		}
 		return err
 	}
 	if o.against != "" {
-		other, err := o.runner(o.againstName, o.against, o.againstRestart, progress).Run(ctx, scenarios)
+		other, err := o.runner(o.againstName, o.against, o.againstRestart, o.againstStop, progress).Run(ctx, scenarios)
 		if err != nil {
 			return err
 		}
@@ -150,10 +159,13 @@ func since(s compat.Scenario) string {
 	return " (since Kafka " + s.Since + ")"
 }
 
-func (o options) runner(name, addr, restart string, progress io.Writer) compat.Runner {
+func (o options) runner(name, addr, restart, stop string, progress io.Writer) compat.Runner {
 	r := compat.Runner{Name: name, Bootstrap: addr, Parallel: o.parallel, Strict: o.strict, Quick: o.quick, FailFast: o.failFast, Release: o.release}
 	if restart != "" {
 		r.Restart = func(ctx context.Context) error { return shell(ctx, restart) }
+	}
+	if stop != "" {
+		r.Stop = func(ctx context.Context) error { return shell(ctx, stop) }
 	}
 	if f, ok := progress.(*os.File); ok {
 		if info, err := f.Stat(); err == nil && info.Mode()&os.ModeCharDevice != 0 {

@@ -19,7 +19,7 @@ var unusualScenarios = []scenario.Scenario{
 	{ID: "fetch.no-topics", Says: "A fetch without topics returns at once.", Run: fetchNothing},
 	{ID: "fetch.replica.unknown", Says: "A fetch with the id of a broker that is not a replica is rejected.", Run: fetchAsReplica},
 	{ID: "fetch.debugging-consumer", Says: "A fetch with replica id -2 reads like a consumer.", Run: fetchDebugging},
-	{ID: "fetch.rack", Says: "The rack of a client changes nothing if the leader is the only replica.", Refs: []string{"KIP-392"}, Run: fetchRack},
+	{ID: "fetch.rack", Says: "The rack of a client changes nothing without replica.selector.class.", Refs: []string{"KIP-392"}, Run: fetchRack},
 	{ID: "fetch.whole-answer", Says: "In every version Fetch returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: fetchAnswers},
 }
 
