@@ -149,7 +149,9 @@ func (p *placer) shuffle() {
 func (s *Shard) place(rnd *rand.Rand, partitions, factor int) ([][]int32, string) {
 	var usable []*Broker
 	for b := range values(s.brokers) {
-		if !b.ShuttingDown && b.takesReplicas() {
+		// ShuttingDown stays set after the broker has stopped. It is fenced then, and gets
+		// replicas like any fenced broker.
+		if (b.Fenced || !b.ShuttingDown) && b.takesReplicas() {
 			usable = append(usable, b)
 		}
 	}

@@ -1,0 +1,36 @@
+package suite_test
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/compat"
+)
+
+// TestReplication plays the scenarios for several brokers against three nodes, with both ways in
+// which a node ends.
+func TestReplication(t *testing.T) {
+	for name, end := range map[string]func(*brokertest.Cluster, ...int){"stop": (*brokertest.Cluster).Stop, "kill": (*brokertest.Cluster).Kill} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Config("offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2"))
+				scenarios := slices.DeleteFunc(compat.Scenarios(), func(s compat.Scenario) bool { return s.Area() != "replication" })
+				report, err := compat.Runner{
+					Bootstrap: mb.Addrs()[0], Dial: mb.Dial,
+					Stop:    func(context.Context) error { end(mb, 1); return nil },
+					Restart: func(context.Context) error { mb.Restart(1); return nil },
+				}.Run(t.Context(), scenarios)
+				if err != nil {
+					t.Fatal(err)
+				}
+				judge(t, report)
+				if _, all := report.Counts(); all.Passed != len(scenarios) {
+					t.Errorf("%d of %d scenarios passed", all.Passed, len(scenarios))
+				}
+			})
+		})
+	}
+}
