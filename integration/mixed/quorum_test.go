@@ -131,11 +131,17 @@ func (c *cluster) churnTopics() (stop func() (exists map[string]bool, changes in
 	var stopped atomic.Bool
 	var running sync.WaitGroup
 	running.Go(func() {
-		tick := time.Tick(100 * time.Millisecond)
+		tick := time.Tick(200 * time.Millisecond)
 		for i := 0; !stopped.Load() && c.Context().Err() == nil; i++ {
 			<-tick
 			topic := fmt.Sprint("t", i)
-			if _, err := c.admin.CreateTopic(c.Context(), 1, 1, map[string]*string{"retention.ms": new("1000")}, topic); err != nil {
+			// Topics that will be deleted get no settings. Apache Kafka 4.2 keeps them in its image if it
+			// reads the creation and the deletion together (ConfigurationsDelta.java).
+			var settings map[string]*string
+			if i%2 == 0 {
+				settings = map[string]*string{"retention.ms": new("1000")}
+			}
+			if _, err := c.admin.CreateTopic(c.Context(), 1, 1, settings, topic); err != nil {
 				continue
 			}
 			if changes++; i%2 == 0 {
