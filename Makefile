@@ -42,7 +42,7 @@ test-later: ## the same as if it were 400 days later: no test may depend on the 
 
 .PHONY: race
 race: ## the same with the race detector and the costly invariants
-	@$(call each,$(GO) test -race -tags invariants ./...)
+	@$(call each,$(GO) test -race -timeout 1h -tags invariants ./...)
 
 .PHONY: lint
 lint: ## go vet, then golangci-lint (built from source the first time: minutes)
