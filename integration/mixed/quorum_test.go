@@ -61,7 +61,7 @@ func TestKilledLeaders(t *testing.T) {
 			topics, changes := stop()
 			records := c.compareSnapshots(topics)
 			slices.Sort(took)
-			t.Logf("killed %v; a new leader after %v to %v, median %v; %d topics created or deleted; 4 equal snapshots of %d records",
+			t.Logf("killed %v; a new leader after %v to %v, median %v; %d topics created or deleted; snapshots of %d records",
 				killed, took[0], took[len(took)-1], took[len(took)/2], changes, records)
 		})
 	}
