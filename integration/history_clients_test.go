@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -78,6 +79,7 @@ func (r *historyRun) options(more ...kgo.Opt) []kgo.Opt {
 	return slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(r.addrs...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.RetryTimeout(10 * time.Second), kgo.RecordDeliveryTimeout(10 * time.Second),
+		kgo.ConsumeResetOffset(kgo.NoResetOffset()), // See lostPosition.
 	}, r.common, more)
 }
 
@@ -145,6 +147,25 @@ func polled(fetches kgo.Fetches) []history.Record {
 	var list []history.Record
 	fetches.EachRecord(func(rec *kgo.Record) { list = append(list, received(rec)) })
 	return list
+}
+
+// lostPosition reports whether a broker did not have the position of a consumer, which must then
+// be replaced. That fails the test, with one exception in a cluster. A leader that is cut off lacks
+// the records of its successor and answers OFFSET_OUT_OF_RANGE. If the consumer reset its position
+// then, it would process records twice through no fault of the broker.
+func (r *historyRun) lostPosition(fetches kgo.Fetches) (lost bool) {
+	fetches.EachError(func(topic string, p int32, err error) {
+		_, truncated := errors.AsType[*kgo.ErrDataLoss](err)
+		if !truncated && !errors.Is(err, kerr.OffsetOutOfRange) {
+			return
+		}
+		lost = true
+		r.t.Logf("a consumer of %s: %v", partitionOf(topic, p), err)
+		if truncated || len(r.addrs) == 1 {
+			r.t.Fail()
+		}
+	})
+	return lost
 }
 
 func received(rec *kgo.Record) history.Record {
@@ -215,8 +236,12 @@ func (r *historyRun) read(ctx context.Context, n int) {
 	r.clients(ctx, func(cl *kgo.Client, process int) {
 		for r.pause(ctx) && random.IntN(300) != 0 {
 			op := history.Op{Process: process, Begin: r.now(), Outcome: history.Committed}
-			op.Polls, op.End = polled(cl.PollFetches(ctx)), r.now()
+			fetches := cl.PollFetches(ctx)
+			op.Polls, op.End = polled(fetches), r.now()
 			r.history.Add(op)
+			if r.lostPosition(fetches) {
+				return
+			}
 		}
 	}, r.reading(r.readFrom, kgo.ReadCommitted())...)
 }
@@ -232,7 +257,7 @@ func (r *historyRun) topics() []string {
 
 // reading has a client read all topics.
 func (r *historyRun) reading(from kgo.Offset, level kgo.IsolationLevel) []kgo.Opt {
-	return []kgo.Opt{kgo.ConsumeTopics(r.topics()...), kgo.ConsumeResetOffset(from), kgo.FetchIsolationLevel(level)}
+	return []kgo.Opt{kgo.ConsumeTopics(r.topics()...), kgo.ConsumeStartOffset(from), kgo.FetchIsolationLevel(level)}
 }
 
 // process derives a record from each of the input, in transactions that commit the
@@ -243,7 +268,7 @@ func (r *historyRun) process(ctx context.Context, g historyGroup, n int) {
 	move := func(context.Context, *kgo.Client, map[string][]int32) { moved.Store(true) }
 	opts := r.options(
 		kgo.TransactionalID(fmt.Sprintf("%s-%d", g.name, n)), kgo.TransactionTimeout(historyTransactionTimeout),
-		kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(historyIn), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(historyIn), kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RequireStableFetchOffsets(),
 		kgo.SessionTimeout(r.session), kgo.HeartbeatInterval(r.session/4),
 		kgo.OnPartitionsAssigned(move), kgo.OnPartitionsRevoked(move), kgo.OnPartitionsLost(move),
@@ -269,6 +294,9 @@ func (r *historyRun) processAs(ctx context.Context, session *kgo.GroupTransactSe
 ) {
 	for r.pause(ctx) && random.IntN(200) != 0 {
 		fetches := session.PollRecords(ctx, 1+random.IntN(r.maxPoll))
+		if r.lostPosition(fetches) {
+			return
+		}
 		if fetches.NumRecords() == 0 {
 			continue
 		}
