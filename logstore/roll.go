@@ -41,6 +41,9 @@ func (l *Log) roll(now time.Time, base int64) error {
 	if err := l.takeSnapshot(base); err != nil {
 		return err
 	}
+	if err := l.syncBeforeRoll(st); err != nil {
+		return l.fail(err)
+	}
 	fresh := segment.New(l.pool, l.dir, base, l.config.Load().IndexIntervalBytes, now)
 	if err := fresh.Make(l.reserveBytes()); err != nil {
 		return l.removeUnfinished(fresh, err)
@@ -59,6 +62,20 @@ func (l *Log) roll(now time.Time, base int64) error {
 		slog.Int64("sealed_bytes", old.Size()), slog.Int64("took_us", l.store.now().Sub(began).Microseconds()))
 	l.store.metrics.rolled()
 	return nil
+}
+
+// syncBeforeRoll prevents the losses that recovery cannot notice after a power cut. A lost first
+// segment looks like retention, and a gap in a compacted log looks like compaction. A follower
+// would never fetch such records again.
+func (l *Log) syncBeforeRoll(st *state) error {
+	if l.config.Load().Compact {
+		if err := st.active().Sync(false); err != nil {
+			return err
+		}
+	} else if len(st.segments) > 1 {
+		return nil
+	}
+	return l.syncNames()
 }
 
 // removeUnfinished durably removes the files of a segment that could not be created. The old
