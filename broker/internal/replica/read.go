@@ -140,6 +140,9 @@ func (p *Partition) aborted(from int64, span logstore.Span, upTo logstore.Mark) 
 func (p *Partition) followerRead(now time.Time, q ReadRequest, leaderEnd int64) error {
 	p.owner.Lock()
 	defer p.owner.Unlock()
+	if err := p.view.Load().CheckEpoch(q.CurrentEpoch); err != nil {
+		return err // The epoch ended during the read.
+	}
 	return p.stepLocked(now, state.FollowerFetched{
 		Replica: q.Follower.ID, BrokerEpoch: q.Follower.BrokerEpoch,
 		Offset: q.Offset, LogStart: q.Follower.LogStart, LeaderEnd: leaderEnd,

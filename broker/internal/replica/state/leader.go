@@ -58,7 +58,9 @@ func later(a, b time.Time) time.Time {
 func (s *State) lead(now time.Time, a Assigned) Effects {
 	eff := nothing()
 	eff.View = true
-	anew := s.role != Leader
+	// One image may hold several elections. In an epoch that this broker did not see, another
+	// broker may have led, and the followers may have truncated their logs.
+	anew := s.role != Leader || a.LeaderEpoch > s.known.LeaderEpoch+1
 	same := a.PartitionEpoch == s.known.PartitionEpoch && a.LeaderEpoch == s.known.LeaderEpoch && !anew
 	newEpoch := a.LeaderEpoch > s.known.LeaderEpoch
 

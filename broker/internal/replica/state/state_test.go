@@ -38,6 +38,18 @@ func fetchOf(id int32, offset, leaderEnd int64) FollowerFetched {
 	return FollowerFetched{Replica: id, BrokerEpoch: int64(10 + id), Offset: offset, LeaderEnd: leaderEnd, HasEpoch: true}
 }
 
+func TestLeaderForgetsProgressAfterAnEpochThatItMissed(t *testing.T) {
+	for epoch, want := range map[int32]int64{2: 5, 3: -1} {
+		s := leading(t, testConfig(), 3, 1, 2, 3)
+		s.Step(epoch0, Appended{End: 5})
+		s.Step(epoch0, fetchOf(2, 5, 5))
+		eff := s.Step(epoch0, Assigned{Leader: 1, LeaderEpoch: epoch, PartitionEpoch: 3, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}})
+		if eff.HighWatermark != want {
+			t.Errorf("from epoch 1 to %d: high watermark %d, want %d", epoch, eff.HighWatermark, want)
+		}
+	}
+}
+
 func TestFlushedOnlyLeaderCommitsWhatIsFlushed(t *testing.T) {
 	cfg := testConfig()
 	cfg.FlushedOnly = true
