@@ -115,6 +115,18 @@ segmentio: build ## kafka-go's own tests, on localhost:9092 (BROKER=apache: the 
 clients: build ## the same scripts through many Kafka clients, and the control; writes docs/reports/0005-clients.md
 	cd compat/clients && $(GO) run . --markdown ../../docs/reports/0005-clients.md --json .work/clients.json moldau apache
 
+# One run uses one core. More threads only pass its goroutines back and forth.
+SEEDS ?= 200
+FIRST ?= 1
+
+.PHONY: sim
+sim: ## a simulated cluster under faults: SEEDS (200) runs from seed FIRST (1)
+	GOGC=400 $(GO) test ./broker/internal/sim -run TestSeeds -count=1 -cpu 1 -v -timeout 0 -sim.seeds $(SEEDS) -sim.first $(FIRST) -sim.twice 50
+
+.PHONY: sim-faults
+sim-faults: ## plant faults in the broker, one at a time; the simulation must find each
+	GOGC=400 $(GO) test ./broker/internal/sim -run TestPlantedFaults -count=1 -v -timeout 1h -sim.faults
+
 .PHONY: quorum
 quorum: ## the metadata quorum at length: every order of events, planted faults, Apache Kafka's own client beside it
 	$(GO) test ./broker/internal/quorum/kraft -run 'TestExplore|TestSimulation' -kraft.all -kraft.seeds 5000 -v -timeout 2h

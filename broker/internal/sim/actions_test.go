@@ -1,0 +1,168 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/lifecycle"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// action is an operation that has found its target.
+type action struct {
+	operation
+	*process
+
+	dice *rand.Rand
+}
+
+var actions = map[situation]func(action){
+	"kill":         action.kill,
+	"power cut":    action.cutPower,
+	"stop":         action.stop,
+	"pause":        func(a action) { a.pausedUntil = max(a.pausedUntil, a.until()) },
+	"slow disk":    func(a action) { a.quorum.slowUntil = a.until() },
+	"sync":         action.syncLogs,
+	"isolate":      action.isolate,
+	"cut":          func(a action) { a.disturb(linkFault{loss: 1}) },
+	"lose":         func(a action) { a.disturb(linkFault{loss: 0.3}) },
+	"delay":        func(a action) { a.disturb(linkFault{delay: millis(pick(a.dice, 200, 900, 4000))}) },
+	"hold":         func(a action) { a.disturb(linkFault{hold: true}) },
+	"crash joiner": action.crashJoiner,
+	"straggle":     action.straggle,
+	"reassign":     func(a action) { a.assign([]int32{1, 2, 3, 4}) },
+	"elect":        func(a action) { a.assign(slices.Clone(a.w.history.assigned[a.Part].Replicas)) },
+}
+
+// operate carries out an operation, unless its target is down.
+func (w *world) operate(op operation) {
+	dice, at := rand.New(rand.NewPCG(op.Dice, 2)), w.history.assigned[op.Part]
+	id := pick(dice, at.Replicas...)
+	if op.Target == "controller" {
+		id = w.history.controller
+	} else if op.Target == "leader" && at.Leader > 0 {
+		id = at.Leader
+	}
+	if p := w.nodes[id-1].running; p != nil {
+		w.note("node %d: %+v", id, op)
+		w.sometimes(op.Action)
+		actions[op.Action](action{op, p, dice})
+	}
+}
+
+func (a action) until() time.Duration { return a.w.now() + millis(a.ForMs) }
+
+// kill ends the process. Its unsynced writes stay unsynced, so a later power cut may lose them.
+func (a action) kill() {
+	a.downtime = millis(a.ForMs)
+	a.end(false)
+}
+
+func (a action) cutPower() {
+	// If several replicas lose records at once, the run often ends early; see allowedLoss.
+	if len(a.w.history.assigned[a.Part].ISR) < minISR && a.dice.IntN(2) == 0 {
+		a.syncLogs()
+	}
+	disk := a.disk.Crash(a.dice, pick(a.dice, vfs.CrashModes()...))
+	a.kill()
+	a.disk, a.hadPowerCut = disk, true
+}
+
+// crashJoiner waits until a leader proposes to add a replica to the ISR. It holds the proposal back
+// while that replica loses its unsynced records and registers again (KIP-903). Independent
+// operations almost never line up like this.
+func (a action) crashJoiner() {
+	w := a.w
+	w.onJoin = func(leader, joiner int32) {
+		w.onJoin, a.process = nil, w.nodes[joiner-1].running
+		if a.process == nil || w.load.stopping {
+			return
+		}
+		until := a.until() + 2*sessionTimeout
+		w.network.faults = append(w.network.faults,
+			linkFault{from: leader, to: anyNode, traffic: controlTraffic, until: until, hold: true},
+			linkFault{from: joiner, to: leader, traffic: replicaTraffic, until: until, loss: 1})
+		a.after(0, a.cutPower)
+	}
+}
+
+func (a action) stop() {
+	a.downtime = millis(a.ForMs)
+	a.after(0, func() { a.stepLife(lifecycle.Stop{}) })
+}
+
+// syncLogs syncs the partitions, as flush.ms does.
+func (a action) syncLogs() {
+	for _, topic := range parts {
+		if log, ok := a.store.Log(topic, 0); ok {
+			must(log.Flush())
+		}
+	}
+}
+
+// straggle delays some messages between all nodes for so long that their senders have retried and
+// done much else when they arrive.
+func (a action) straggle() {
+	a.addFault(linkFault{delay: 15 * time.Second, spared: 0.95}, anyNode, anyNode)
+	a.Traffic = controlTraffic // These requests are rare.
+	a.addFault(linkFault{delay: 15 * time.Second, spared: 0.6}, anyNode, anyNode)
+}
+
+// isolate cuts the node off from the other nodes, but not from clients.
+func (a action) isolate() {
+	for _, n := range a.w.nodes {
+		a.addFault(linkFault{loss: 1}, a.id, n.id)
+		a.addFault(linkFault{loss: 1}, n.id, a.id)
+	}
+}
+
+// disturb hits the node's links to one other node or to all, in one direction or both.
+func (a action) disturb(f linkFault) {
+	other, directions := pick(a.dice, anyNode, anyNode, 1+a.dice.Int32N(nodeCount)), pick(a.dice, "in", "out", "both")
+	if directions != "in" {
+		a.addFault(f, a.id, other)
+	}
+	if directions != "out" {
+		a.addFault(f, other, a.id)
+	}
+}
+
+func (a action) addFault(f linkFault, from, to int32) {
+	f.from, f.to, f.traffic, f.until = from, to, a.Traffic, a.until()
+	a.w.network.faults = append(a.w.network.faults, f)
+}
+
+const replicationFactor = 3
+
+// assign moves the partition to some of the nodes, and then elects the preferred leaders.
+func (a action) assign(nodes []int32) {
+	w := a.w
+	if len(w.history.assigned[a.Part].Adding) > 0 {
+		return
+	}
+	a.dice.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
+		Topic: parts[a.Part], Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: nodes[:replicationFactor]}},
+	}}
+	w.clients.askController(w.history.controller, requestTraffic, req, func(kmsg.Response) {
+		w.clients.askController(w.history.controller, requestTraffic, &kmsg.ElectLeadersRequest{Version: 2}, func(kmsg.Response) {})
+	})
+}
+
+func (w *world) createTopics() {
+	req := &kmsg.CreateTopicsRequest{Version: 4}
+	for _, topic := range parts {
+		req.Topics = append(req.Topics, kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: 1, ReplicationFactor: replicationFactor})
+	}
+	w.load.busy++
+	w.clients.askController(w.history.controller, requestTraffic, req, func(resp kmsg.Response) {
+		if slices.Contains(w.history.assigned[:], nil) {
+			violated("commit before answer", "the topics do not exist after the response %+v", resp)
+		}
+		w.load.busy--
+	})
+}

@@ -1,0 +1,306 @@
+package sim
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/lifecycle"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// history is everything that was ever committed in the cluster. No node can see it.
+type history struct {
+	metadata  ledger
+	parts     [partCount]ledger
+	sequences map[sequenceKey]int32 // The next sequence of each producer.
+
+	images     *controller.Replica
+	assigned   [partCount]*controller.Partition // As committed last; nil before the topic exists.
+	controller int32                            // The leader of the quorum that was elected last.
+	leaders    map[int32]int32                  // The leaders of the quorum, by epoch.
+}
+
+type sequenceKey struct {
+	part  part
+	id    int64
+	epoch int16
+}
+
+// ledger holds the batches of one log that were below a high watermark at any node.
+type ledger struct {
+	batches map[int64]batch.Batch // By base offset.
+	end     int64
+}
+
+// cursor says up to which offset a node's log was found equal to the ledger.
+type cursor struct {
+	log *logstore.Log
+	end int64
+}
+
+// compare reports whether a log equals the ledger below an offset. It adds the batches that the
+// ledger lacks, and passes them to added.
+func (l *ledger) compare(c *cursor, log *logstore.Log, to int64, added func(batch.Batch)) bool {
+	if c.log != log || log.End().Offset < c.end {
+		*c = cursor{log: log}
+	}
+	if c.end >= to || log.End().Offset < to {
+		return c.end >= to
+	}
+	if l.batches == nil {
+		l.batches = map[int64]batch.Batch{}
+	}
+	for b, err := range log.Batches(c.end, to) {
+		must(err)
+		if c.end == l.end && b.BaseOffset() == l.end {
+			l.batches[c.end], l.end = slices.Clone(b), b.NextOffset()
+			added(b)
+		}
+		if !bytes.Equal(b, l.batches[c.end]) {
+			return false
+		}
+		c.end = b.NextOffset()
+	}
+	return c.end >= to
+}
+
+func (l *ledger) contains(text string) bool {
+	for at := l.end - 1; at >= 0; at-- {
+		if bytes.Contains(l.batches[at], []byte(text)) {
+			return true
+		}
+	}
+	return false
+}
+
+// check runs after each event of a process.
+func (w *world) check(p *process) {
+	metadataEnd := w.history.metadata.end
+	w.checkQuorum(p)
+	for k := range partCount {
+		end := w.history.parts[k].end
+		w.checkReplica(p, k)
+		if end == w.history.parts[k].end && metadataEnd == w.history.metadata.end {
+			continue
+		}
+		for _, n := range w.nodes { // More is demanded of the other replicas now.
+			w.checkReplica(n.running, k)
+		}
+	}
+}
+
+func (w *world) checkElected(p *process) {
+	h, epoch := &w.history, p.quorum.state.Epoch()
+	w.note("node %d leads the quorum in epoch %d", p.id, epoch)
+	if other, ok := h.leaders[epoch]; ok {
+		violated("one leader", "node %d leads the quorum in epoch %d, in which node %d has led", p.id, epoch, other)
+	}
+	if len(h.leaders) > 0 {
+		w.sometimes(controllerChanged)
+	}
+	h.leaders[epoch], h.controller = p.id, p.id
+}
+
+func (w *world) checkQuorum(p *process) {
+	h, q := &w.history, &p.quorum
+	if q.state.Election() != p.election {
+		violated("durable votes", "node %d acts on %+v, but has stored %+v", p.id, q.state.Election(), p.election)
+	}
+	p.syncedMetadata = min(max(p.syncedMetadata, q.log.Flushed()), q.log.End().Offset)
+	end := h.metadata.end
+	if !h.metadata.compare(&p.checkedMetadata, q.log, q.state.HighWatermark(), w.metadataCommitted) {
+		violated("stable commits", "node %d has other metadata at offset %d than was committed", p.id, p.checkedMetadata.end)
+	}
+	if end == h.metadata.end {
+		return
+	}
+	copies := 0
+	for _, n := range w.nodes[:voterCount] {
+		if n.syncedMetadata >= h.metadata.end {
+			copies++
+		}
+	}
+	if epoch := q.log.EpochAt(h.metadata.end - 1); copies <= voterCount/2 || epoch != q.state.Epoch() {
+		violated("durable metadata", "node %d in epoch %d commits a record of epoch %d that %d voters have synced", p.id, q.state.Epoch(), epoch, copies)
+	}
+}
+
+func (w *world) metadataCommitted(b batch.Batch) {
+	h := &w.history
+	w.digest.Write(b)
+	_, err := coordinator.ReplayBatch(h.images, b)
+	must(err)
+	im, ok := h.images.Image(b.NextOffset(), -1, b.LeaderEpoch())
+	if !ok {
+		return
+	}
+	for k, was := range h.assigned {
+		now, ok := im.Partition(parts[k], 0)
+		if !ok || now == was {
+			continue
+		}
+		w.note("%s: leader %d, epochs %d/%d, replicas %v, ISR %v, ELR %v, unclean %v",
+			parts[k], now.Leader, now.LeaderEpoch, now.PartitionEpoch, now.Replicas, now.ISR, now.ELR, now.Recovering)
+		h.assigned[k] = now
+		if was != nil {
+			w.checkChange(part(k), was, now)
+		}
+	}
+}
+
+func (w *world) checkChange(k part, was, now *controller.Partition) {
+	if len(was.Replicas) > len(now.Replicas) {
+		w.sometimes(replicaMoved)
+	}
+	for _, id := range now.Replicas {
+		added := slices.Contains(was.Adding, id) || !slices.Contains(was.Replicas, id)
+		if added && len(now.Adding)+len(now.Removing) == 0 && !slices.Contains(now.ISR, id) {
+			violated("safe reassignment", "%s has moved to node %d, which is not in sync", parts[k], id)
+		}
+	}
+	for _, id := range slices.Concat(now.ISR, now.ELR) {
+		if !slices.Contains(now.Replicas, id) {
+			violated("complete leaders", "node %d may lead %s, but is not among its replicas %v", id, parts[k], now.Replicas)
+		}
+	}
+	switch {
+	case now.Leader == was.Leader || now.Leader < 0:
+	case now.LeaderEpoch <= was.LeaderEpoch:
+		violated("one leader", "%s has a second leader in epoch %d", parts[k], now.LeaderEpoch)
+	case slices.Contains(was.ISR, now.Leader):
+		w.sometimes(leaderFromISR)
+	case slices.Contains(was.ELR, now.Leader):
+		w.sometimes(leaderFromELR)
+	case slices.Contains(was.LastKnownELR, now.Leader):
+		w.sometimes(lastLeaderElected)
+	case now.Recovering:
+		violated("complete leaders", "node %d leads %s by an unclean election", now.Leader, parts[k])
+	}
+}
+
+// checkProposal checks the members of an ISR that the controller may accept at any moment.
+func (w *world) checkProposal(k part, change state.Proposal) {
+	if change.PartitionEpoch != w.history.assigned[k].PartitionEpoch {
+		return
+	}
+	for _, m := range change.ISR {
+		p, end := w.nodes[m.ID-1].running, w.history.parts[k].end
+		if r := p.replica(k); r != nil && p.life.Epoch() == m.BrokerEpoch && r.End() < end {
+			violated("complete leaders", "node %d is proposed for the ISR of %s, but lacks committed records below offset %d", m.ID, parts[k], end)
+		}
+	}
+}
+
+// allowedLoss ends a run without a failure. If all replicas that could lead have crashed, the
+// controller elects the last leader (KIP-966). After a power cut it may lack committed records.
+var allowedLoss = &violation{}
+
+func (w *world) checkReplica(p *process, k part) {
+	if p == nil || p.replicas == nil {
+		return
+	}
+	log, ok := p.store.Log(parts[k], 0)
+	if !ok {
+		return
+	}
+	must(log.Err())
+	l, c, a := &w.history.parts[k], &p.checked[k], w.history.assigned[k]
+	if log.Flushed() > log.End().Offset {
+		violated("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.Flushed(), log.End().Offset)
+	}
+	if !l.compare(c, log, log.HighWatermark().Offset, func(b batch.Batch) { w.batchCommitted(k, b) }) {
+		violated("stable commits", "node %d has another batch in %s at offset %d than was committed", p.id, parts[k], c.end)
+	}
+	if !slices.Contains(a.ISR, p.id) && !slices.Contains(a.ELR, p.id) || l.compare(c, log, l.end, nil) {
+		return
+	}
+	if a.Recovering && p.hadPowerCut {
+		panic(allowedLoss)
+	}
+	violated("complete leaders", "node %d may lead %s (ISR %v, ELR %v), but lacks committed records below offset %d", p.id, parts[k], a.ISR, a.ELR, l.end)
+}
+
+func (w *world) batchCommitted(k part, b batch.Batch) {
+	w.digest.Write(b)
+	if k >= dataParts || b.ProducerID() < 0 || b.Control() {
+		return
+	}
+	key := sequenceKey{k, b.ProducerID(), b.ProducerEpoch()}
+	if want := w.history.sequences[key]; b.BaseSequence() != want {
+		violated("once and in order", "%s has sequence %d of producer %d at offset %d, want %d", parts[k], b.BaseSequence(), key.id, b.BaseOffset(), want)
+	}
+	w.history.sequences[key] += b.Count()
+}
+
+// checkAcknowledged runs when the leader of an epoch acknowledges a batch with acks=all.
+func (w *world) checkAcknowledged(k part, base int64, sent batch.Batch, epoch int32) {
+	b := w.history.parts[k].batches[base]
+	if b == nil || b.CRC() != sent.CRC() {
+		violated("commit before answer", "a batch is acknowledged at offset %d of %s, but is not committed there", base, parts[k])
+	}
+	w.sometimes(batchAcknowledged)
+	if b.LeaderEpoch() < epoch {
+		w.sometimes(duplicateAtNewLeader)
+	}
+}
+
+// healingTime is how long the cluster may need after the last fault has ended.
+const healingTime = 30 * time.Second
+
+// settle runs until the cluster is whole and idle.
+func (w *world) settle() {
+	for limit := w.now() + healingTime; w.unsettled() != ""; w.run(250 * time.Millisecond) {
+		if w.now() > limit {
+			violated("progress", "after %v without faults %s", healingTime, w.unsettled())
+		}
+	}
+}
+
+// unsettled says why the cluster is not whole and idle; "" if it is.
+func (w *world) unsettled() string {
+	for _, n := range w.nodes {
+		if p := n.running; p == nil || p.life.State() != lifecycle.Running || p.image.Offset != w.history.metadata.end {
+			return fmt.Sprintf("node %d does not serve the newest metadata", n.id)
+		}
+	}
+	for k, a := range w.history.assigned {
+		if a == nil {
+			continue
+		}
+		if a.Leader < 0 || len(a.ISR) != len(a.Replicas) {
+			return fmt.Sprintf("%s has leader %d and the ISR %v of %v", parts[k], a.Leader, a.ISR, a.Replicas)
+		}
+		for _, id := range a.Replicas {
+			if r := w.nodes[id-1].running.replica(part(k)); r == nil || r.Stable() != r.End() {
+				return fmt.Sprintf("node %d has uncommitted records or an open transaction in %s", id, parts[k])
+			}
+		}
+	}
+	if w.load.busy > 0 || slices.ContainsFunc(w.load.consumers, func(c *consumer) bool { return c.position != w.history.parts[c.part].end }) {
+		return "a client has not finished"
+	}
+	return ""
+}
+
+// checkDisks reads all logs again, stops the nodes, and verifies their files.
+func (w *world) checkDisks() {
+	for _, n := range w.nodes {
+		p := n.running
+		p.checked, p.checkedMetadata = [partCount]cursor{}, cursor{}
+		w.check(p)
+		logs := append(p.store.Logs(), p.quorum.log)
+		logs = slices.DeleteFunc(logs, func(l *logstore.Log) bool { return l.End().Offset == 0 }) // They may have no files.
+		p.end(true)
+		for _, log := range logs {
+			if err := logstore.Verify(n.disk, log.Dir(), true); err != nil {
+				violated("sound files", "node %d: %v", n.id, err)
+			}
+		}
+	}
+}

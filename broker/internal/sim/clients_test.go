@@ -1,0 +1,271 @@
+package sim
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// load is the state that the clients share with the checks.
+type load struct {
+	stopping     bool // Clients finish their work and begin no more.
+	busy         int  // The number of clients that have work.
+	consumers    []*consumer
+	transactions map[string]*transaction // By the value of their records.
+}
+
+// outcome is what a client makes of a response.
+type outcome int8
+
+const (
+	retry outcome = iota // The request may or may not have taken effect.
+	success
+	fenced     // The producer needs a new epoch.
+	outOfOrder // The leader expects another sequence.
+)
+
+func (w *world) startClients() {
+	w.load.transactions = map[string]*transaction{}
+	for k := range part(dataParts) {
+		w.repeat((&idempotentProducer{w: w, part: k}).send)
+		w.repeat(func(done func()) { w.sendUnsafely(k, done) })
+		for _, isolation := range []replica.Isolation{replica.Uncommitted, replica.Committed} {
+			c := &consumer{w: w, part: k, isolation: isolation}
+			w.load.consumers = append(w.load.consumers, c)
+			c.poll()
+		}
+	}
+	w.repeat((&committer{w: w}).commit)
+	for _, id := range []string{"x", "y"} {
+		w.repeat((&txnProducer{w: w, id: id}).transact)
+	}
+}
+
+// repeat runs a client's work again and again, with pauses.
+func (w *world) repeat(work func(done func())) {
+	w.clients.after(w.upTo(time.Second), func() {
+		if w.load.stopping {
+			return
+		}
+		w.load.busy++
+		work(func() {
+			w.load.busy--
+			w.repeat(work)
+		})
+	})
+}
+
+// findLeader asks any node for the leader of a partition, so the answer may be outdated.
+func (w *world) findLeader(k part) int32 { return w.nodes[w.rand.IntN(nodeCount)].running.leaderOf(k) }
+
+// request sends a client's request to the leader of a partition until the outcome is not retry.
+func (w *world) request(k part, serve func(at *process, reply func(outcome)), done func(outcome)) {
+	call(w.clients, w.findLeader(k), requestTraffic, func(at *process, reply func(outcome)) {
+		if at.replica(k) == nil {
+			reply(retry)
+			return
+		}
+		serve(at, reply)
+	}, func(o outcome) {
+		if o == retry {
+			w.clients.after(retryPause, func() { w.request(k, serve, done) })
+			return
+		}
+		done(o)
+	})
+}
+
+func newBatch(meta batch.Meta, value string, records int) batch.Batch {
+	b := batch.NewBuilder(meta)
+	for range records {
+		b.Append(time.Now().UnixMilli(), nil, []byte(value))
+	}
+	return b.Build()
+}
+
+// produce models the Produce handler for acks=all.
+func (p *process) produce(r *replica.Partition, b batch.Batch, guard producer.Guard, reply func(outcome)) {
+	a, err := r.Produce(time.Now(), slices.Clone(b), replica.ProduceOptions{Acks: replica.AcksAll, Guard: guard})
+	if is[*replica.NotEnoughReplicasError](err) {
+		p.w.sometimes(tooFewReplicas)
+	}
+	if err != nil {
+		reply(outcomeOf(err))
+		return
+	}
+	if isr := r.View().ISR; len(isr) < minISR {
+		violated("min.insync.replicas", "node %d appends to %s with the ISR %v", p.id, r.Topic(), isr)
+	}
+	epoch := r.View().LeaderEpoch
+	var behind time.Duration
+	if p.w.rand.IntN(10) == 0 { // The handler waits for other partitions of the request first.
+		behind = p.w.upTo(20 * time.Second)
+	}
+	p.after(behind, func() {
+		p.await(func() { err = r.WaitCommitted(p.ctx, a) }, func() {
+			if err == nil {
+				p.w.checkAcknowledged(partOf(r), a.Base, b, epoch)
+			}
+			reply(outcomeOf(err))
+		})
+	})
+}
+
+func outcomeOf(err error) outcome {
+	switch {
+	case err == nil:
+		return success
+	case is[*producer.SequenceError](err):
+		return outOfOrder
+	case is[*producer.EpochError](err), errors.Is(err, kerr.ProducerFenced), errors.Is(err, kerr.InvalidProducerEpoch),
+		errors.Is(err, kerr.InvalidTxnState):
+		return fenced
+	}
+	return retry
+}
+
+// idempotentProducer sends one batch at a time with acks=all, and repeats it until it succeeds.
+type idempotentProducer struct {
+	w        *world
+	part     part
+	sequence int32
+}
+
+func (c *idempotentProducer) send(done func()) {
+	const id = 1 << 40 // Far above the ids that the controller allocates.
+	b := newBatch(batch.Meta{ProducerID: id, BaseSequence: c.sequence}, "idempotent", 1+c.w.rand.IntN(3))
+	c.sequence += b.Count()
+	c.w.request(c.part, func(at *process, reply func(outcome)) {
+		at.produce(at.replica(c.part), b, producer.NoGuard, func(o outcome) {
+			if o == outOfOrder {
+				// A deposed leader lacks the newest batches. If the true leader answers this,
+				// the producer never finishes, and the run fails.
+				o = retry
+			}
+			reply(o)
+		})
+	}, func(outcome) { done() })
+}
+
+// sendUnsafely sends a batch once with acks=1. Such batches make the logs of replicas differ.
+func (w *world) sendUnsafely(k part, done func()) {
+	b := newBatch(batch.Plain(0, -1), strconv.Itoa(w.nextSerial()), 1+w.rand.IntN(3))
+	call(w.clients, w.findLeader(k), requestTraffic, func(at *process, _ func(any)) {
+		if r := at.replica(k); r != nil {
+			_, _ = r.Produce(time.Now(), b, replica.ProduceOptions{Acks: replica.AcksLeader})
+		}
+	}, func(any) {})
+	done()
+}
+
+// consumer reads one partition from its start.
+type consumer struct {
+	w         *world
+	part      part
+	isolation replica.Isolation
+	position  int64
+}
+
+func (c *consumer) poll() {
+	req := replica.ReadRequest{Offset: c.position, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 4096, MinOne: true, Isolation: c.isolation}
+	call(c.w.clients, c.w.findLeader(c.part), requestTraffic, func(at *process, reply func(*readResult)) {
+		at.serveFetch(c.part, req, reply)
+	}, func(res *readResult) {
+		if res != nil {
+			c.consume(res)
+		}
+		c.w.clients.after(c.w.upTo(time.Second), c.poll)
+	})
+}
+
+func (c *consumer) consume(res *readResult) {
+	for _, b := range split(res.records) {
+		if !bytes.Equal(b, c.w.history.parts[c.part].batches[c.position]) {
+			violated("committed reads", "a consumer of %s at offset %d gets a batch that is not committed there", parts[c.part], c.position)
+		}
+		c.position = b.NextOffset()
+		switch {
+		case c.isolation != replica.Committed || !b.Transactional() || b.Control():
+		case slices.ContainsFunc(res.Aborted, func(a producer.Aborted) bool {
+			return a.ProducerID == b.ProducerID() && a.First <= b.BaseOffset() && b.BaseOffset() < a.Last
+		}):
+			c.w.sometimes(abortedSkipped)
+		default:
+			c.w.sawTransaction(b)
+		}
+	}
+}
+
+// committer commits rising offsets of a group without being a member, and reads them back.
+type committer struct {
+	w      *world
+	offset int64
+	epoch  int32 // The leader epoch of the coordinator that acknowledged the offset.
+}
+
+func (c *committer) commit(done func()) {
+	c.offset++
+	offset, label := c.offset, fmt.Sprintf("<commit %d>", c.offset)
+	c.w.request(offsetsPart, func(at *process, reply func(outcome)) {
+		if offset != c.offset {
+			return // A late commit sets the offset back, in Kafka too.
+		}
+		epoch := at.replica(offsetsPart).View().LeaderEpoch
+		req := &kmsg.OffsetCommitRequest{Version: 8, Group: "plain", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{
+			Topic: parts[0], Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset, Metadata: &label}},
+		}}}
+		ask(at, at.shards.groups, group.Request{Body: req}, func(resp *kmsg.OffsetCommitResponse) {
+			if resp == nil || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+				reply(retry)
+				return
+			}
+			if !c.w.history.parts[offsetsPart].contains(label) {
+				violated("commit before answer", "node %d acknowledges the group's offset %d, which is not committed", at.id, offset)
+			}
+			c.epoch = max(c.epoch, epoch)
+			c.w.sometimes(offsetCommitted)
+			reply(success)
+		})
+	}, func(outcome) {
+		c.w.clients.after(c.w.upTo(time.Second), func() { c.w.expectOffset("plain", offset, c.epoch, done) })
+	})
+}
+
+// expectOffset fetches a group's offset from a coordinator of the given epoch or a later one. A
+// deposed coordinator may answer with an old offset, in Kafka too.
+func (w *world) expectOffset(id string, want int64, epoch int32, done func()) {
+	over := false
+	w.request(offsetsPart, func(at *process, reply func(outcome)) {
+		if at.replica(offsetsPart).View().LeaderEpoch < epoch {
+			reply(retry)
+			return
+		}
+		req := &kmsg.OffsetFetchRequest{
+			Version: 7, Group: id, RequireStable: true, Topics: []kmsg.OffsetFetchRequestTopic{{Topic: parts[0], Partitions: []int32{0}}},
+		}
+		ask(at, at.shards.groups, group.Request{Body: req}, func(resp *kmsg.OffsetFetchResponse) {
+			if over || resp == nil || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+				reply(retry)
+				return
+			}
+			if got := resp.Topics[0].Partitions[0].Offset; got != want {
+				violated("group offsets", "group %s has offset %d at node %d, want %d", id, got, at.id, want)
+			}
+			reply(success)
+		})
+	}, func(outcome) {
+		over = true
+		done()
+	})
+}

@@ -1,0 +1,165 @@
+package sim
+
+// fault is a mistake that the simulation must find.
+type fault struct {
+	name  string
+	edits []edit
+}
+
+// edit replaces code that a file has exactly once. In the replacement, CODE stands for that code,
+// and FAULT is true if the fault is switched on.
+type edit struct{ file, code, replacement string }
+
+const (
+	replicaDir    = "broker/internal/replica/"
+	stateDir      = "broker/internal/replica/state/"
+	kraftDir      = "broker/internal/quorum/kraft/"
+	controllerDir = "coordinator/controller/"
+)
+
+var faults = []fault{
+	{"a replica that joins the ISR does not hold the high watermark back", []edit{
+		{stateDir + "isr.go", "s.pending.adds == id", "!FAULT && CODE"},
+	}},
+	{"a replica that leaves the ISR stops counting at once", []edit{
+		{
+			stateDir + "isr.go",
+			"s.pending = p\n",
+			"if FAULT { s.isr = slices.DeleteFunc(slices.Clone(s.isr), func(id int32) bool { return !slices.Contains(isr, id) }) }; CODE",
+		},
+	}},
+	{"a pending ISR satisfies min.insync.replicas", []edit{
+		{stateDir + "leader.go", "acksAll && len(s.isr) < s.minISR()", "CODE && !(FAULT && s.maximalISR() >= s.minISR())"},
+	}},
+	{"a follower joins the ISR below the start of the leader epoch", []edit{
+		{stateDir + "isr.go", "p.End < s.epochStart", "!FAULT && CODE"},
+	}},
+	{"a diverging fetch counts as progress", []edit{
+		{replicaDir + "read.go", "r.Diverging = d", "if FAULT { _ = p.followerRead(now, q, r.End) }; CODE"},
+	}},
+	{"broker epochs of ISR members are not compared", []edit{
+		{stateDir + "isr.go", "p.BrokerEpoch == -1", "FAULT || CODE"},
+		{controllerDir + "isr.go", "m.BrokerEpoch != -1", "!FAULT && CODE"},
+	}},
+	{"a follower truncates at the leader's end of an epoch, ignoring its own", []edit{
+		{stateDir + "follower.go", "if d.Epoch < 0 {", "if FAULT || d.Epoch < 0 {"},
+	}},
+	{"a leader epoch without records is not recorded", []edit{
+		{stateDir + "leader.go", "eff.AssignEpoch = a.LeaderEpoch", "if !FAULT { CODE }"},
+	}},
+	{"the followers' progress survives a change of leader", []edit{
+		{
+			stateDir + "follower.go",
+			"s.isr, s.pending, s.followers, s.epochStart = nil, nil, nil, -1",
+			"s.isr, s.pending, s.epochStart = nil, nil, -1; if !FAULT { s.followers = nil }",
+		},
+		{stateDir + "leader.go", "s.resetFollowers(now, anew)", "s.resetFollowers(now, anew && !FAULT)"},
+	}},
+	{"a follower takes a response from an earlier leader epoch", []edit{
+		{stateDir + "follower.go", "ask.CurrentEpoch != ev.Request.CurrentEpoch", "!FAULT && CODE"},
+	}},
+	{"an unclean stop counts as clean", []edit{
+		{controllerDir + "leaders.go", "s.elr() && !clean", "!FAULT && CODE"},
+	}},
+	{"a reassignment completes before the new replicas are in sync", []edit{
+		{controllerDir + "change.go", "!containsAll(isr, c.adding)", "!FAULT && CODE"},
+	}},
+	{"a broker loads its logs before it has caught up with the metadata", []edit{
+		{"broker/internal/lifecycle/machine.go", "m.state == Starting && resp.IsCaughtUp", "m.state == Starting && (FAULT || resp.IsCaughtUp)"},
+	}},
+	{"producer state survives a truncation", []edit{
+		{"logstore/snapshots.go", "if err := l.loadProducers(st, end, now); err != nil {", "if FAULT { return nil }; CODE"},
+	}},
+	{"the recovery point stays above a truncation", []edit{
+		{"logstore/flush.go", "l.sync.flushed.Store(min(l.sync.flushed.Load(), offset))", "if !FAULT { CODE }"},
+	}},
+	{"a majority commits a metadata record of an older epoch", []edit{
+		{kraftDir + "leader.go", "end > st.leader.epochStart", "(FAULT || CODE)"},
+	}},
+	{"a vote is not stored", []edit{
+		{kraftDir + "state.go", "st.eff.Persist = st.election != before.election", "CODE && !(FAULT && st.election.Voted != before.election.Voted)"},
+	}},
+	{"the quorum's leader counts records that it has not synced", []edit{
+		{kraftDir + "leader.go", "ends[i] = st.log.Flushed", "CODE; if FAULT { ends[i] = st.log.End }"},
+	}},
+	{"the quorum's leader leads on after a restart", []edit{
+		{kraftDir + "state.go", "st.role = Resigned\n", "if FAULT { st.becomeLeader(); return }; CODE"},
+	}},
+	{"a coordinator answers before the commit", []edit{
+		{"coordinator/serve.go", "a.parked[n].end <= a.published", "(CODE || FAULT && a.parked[n].send == nil)"},
+	}},
+	{"markers leave before the decision is committed", []edit{
+		{
+			"coordinator/serve.go",
+			"a.parked = append(a.parked, parked{end: end, send: message})",
+			"if FAULT { a.rt.opts.Deliver(a.partition, a.epoch, message); continue }; CODE",
+		},
+	}},
+	{"a marker without a response counts as written", []edit{
+		{"coordinator/txn/marker/answer.go", "case !ok, ", "case !ok && !FAULT, "},
+	}},
+	{"a voter fetches before its log is synced", []edit{
+		{kraftDir + "follower.go", "!s.mustSync() ||", "FAULT || CODE"},
+	}},
+	{"a candidate with a shorter log gets votes", []edit{
+		{kraftDir + "vote.go", "upToDate := ", "CODEFAULT || "},
+	}},
+	{"the high watermark rises with too few in-sync replicas", []edit{
+		{stateDir + "leader.go", "if len(s.isr) >= s.minISR() {", "if FAULT || len(s.isr) >= s.minISR() {"},
+	}},
+	{"a follower joins the ISR below the high watermark", []edit{
+		{stateDir + "isr.go", "p.End < s.hw", "!FAULT && CODE"},
+	}},
+	{"a proposal without a response counts as refused", []edit{
+		{stateDir + "isr.go", "eff.Propose = &s.pending.Proposal", "if FAULT { s.pending = nil; return eff }; CODE"},
+	}},
+	{"a follower truncates to its high watermark in each leader epoch", []edit{
+		{stateDir + "follower.go", "s.epochs.LastEpoch() < 0 &&", "(FAULT || s.epochs.LastEpoch() < 0) &&"},
+	}},
+	{"a deposed leader acknowledges the produces that wait", []edit{
+		{
+			stateDir + "follower.go",
+			"range s.waits.all() {",
+			"CODE if FAULT { eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket}); continue }",
+		},
+	}},
+	{"the controller accepts a proposal with an old partition epoch", []edit{
+		{controllerDir + "isr.go", "rp.PartitionEpoch < p.PartitionEpoch", "!FAULT && CODE"},
+	}},
+	{"replicas stay eligible when the ISR is large enough again", []edit{
+		{controllerDir + "change.go", "len(c.isr) >= c.minISR", "!FAULT && CODE"},
+	}},
+	{"the controller elects a replica that is out of sync", []edit{
+		{controllerDir + "change.go", "if c.election == electUnclean {", "if FAULT || c.election == electUnclean {"},
+	}},
+	{"a removed replica stays an eligible leader", []edit{
+		{controllerDir + "change.go", "slices.Contains(c.replicas, id)", "(FAULT || CODE)"},
+	}},
+	{"a produce is acknowledged after its leader lost and regained the partition", []edit{
+		{replicaDir + "append.go", "p.resignations.Load() != b.Resignations", "!FAULT && CODE"},
+	}},
+	{"a compacted log rolls without a sync", []edit{
+		{"logstore/roll.go", "l.config.Load().Compact", "!FAULT && CODE"},
+	}},
+	{"a repeated batch is appended again", []edit{
+		{"logstore/producer/check.go", "return Verdict{Duplicate: true,", "if FAULT { return Verdict{}, nil }; CODE"},
+	}},
+	{"a new transaction coordinator does not send the missing markers", []edit{
+		{"coordinator/txn/shard.go", "e := s.ids[id]; e.preparing()", "e := s.ids[id]; !FAULT && e.preparing()"},
+	}},
+	{"a fenced producer's transaction is committed", []edit{
+		{"coordinator/txn/end.go", "s.prepare(e, false, version)", "s.prepare(e, FAULT, version)"},
+	}},
+	{"read_committed reads up to the high watermark", []edit{
+		{replicaDir + "read.go", "upTo := [...]", "if FAULT { stable = hw }; CODE"},
+	}},
+	{"consumers read up to the end of the log", []edit{
+		{replicaDir + "read.go", "span, err := p.log.Read(", "if FAULT { upTo = end }; CODE"},
+	}},
+	{"the offsets of an aborted transaction count", []edit{
+		{"coordinator/transaction.go", "m.Epoch, m.Commit)", "m.Epoch, FAULT || m.Commit)"},
+	}},
+	{"a starting broker applies images from before its registration (in the model)", []edit{
+		{"broker/internal/sim/node_test.go", "p.unapplied = p.unapplied[len(p.unapplied)-1:]", "if !FAULT { CODE }"},
+	}},
+}

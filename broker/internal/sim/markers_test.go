@@ -1,0 +1,87 @@
+package sim
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/txn"
+	"github.com/moldau-broker/moldau/coordinator/txn/marker"
+)
+
+// deliver handles a message of the transaction coordinator.
+func (p *process) deliver(epoch int32, m shardMessage) {
+	if end := p.w.history.parts[txnPart].end; m.end > end {
+		violated("commit before answer", "node %d sends %T for records up to %d, committed are %d", p.id, m.body, m.end, end)
+	}
+	switch body := m.body.(type) {
+	case txn.Markers:
+		p.stepMarkers(marker.Owed{Epoch: epoch, Markers: body})
+	case txn.WantProducerIDs:
+		req := &kmsg.AllocateProducerIDsRequest{BrokerID: p.id, BrokerEpoch: p.life.Epoch()}
+		p.askController(p.quorum.state.Leader().ID, controlTraffic, req, func(resp kmsg.Response) {
+			var ids txn.ProducerIDs
+			if r, ok := resp.(*kmsg.AllocateProducerIDsResponse); ok && r.ErrorCode == 0 {
+				ids = txn.ProducerIDs{First: r.ProducerIDStart, Count: r.ProducerIDLen}
+			}
+			ask(p, p.shards.txns, ids, func(any) {})
+		})
+	}
+}
+
+func (p *process) stepMarkers(ev any) {
+	eff := p.shards.markers.Step(time.Now(), ev)
+	p.setAlarm(&p.shards.markerAlarm, eff.Wake, func() { p.stepMarkers(marker.Due{}) })
+	for _, q := range eff.Requests {
+		call(p, q.Broker, requestTraffic, func(at *process, reply func(*kmsg.WriteTxnMarkersResponse)) {
+			at.writeMarkers(q.Body, reply)
+		}, func(resp *kmsg.WriteTxnMarkersResponse) {
+			if resp == nil {
+				p.w.sometimes(markerUnanswered)
+			}
+			p.stepMarkers(marker.Answered{Request: q.ID, Response: resp})
+		})
+	}
+	for _, d := range eff.Done {
+		ask(p, p.shards.txns, d.Written, func(any) {})
+	}
+}
+
+// writeMarkers calls the real handler once for each marker and topic, because it would write
+// several in an order that Go does not define.
+func (p *process) writeMarkers(req *kmsg.WriteTxnMarkersRequest, reply func(*kmsg.WriteTxnMarkersResponse)) {
+	if p.replicas == nil {
+		return
+	}
+	all, open := &kmsg.WriteTxnMarkersResponse{}, 0
+	for _, m := range req.Markers {
+		for topics := range slices.Chunk(m.Topics, 1) {
+			one := &kmsg.WriteTxnMarkersRequest{Version: req.Version, Markers: []kmsg.WriteTxnMarkersRequestMarker{m}}
+			one.Markers[0].Topics = topics
+			open++
+			var resp *kmsg.WriteTxnMarkersResponse
+			p.await(func() { resp = api.WriteMarkers(p.ctx, p.replicas, groupMarkers{runtime: p.shards.groups}, one) }, func() {
+				all.Markers = append(all.Markers, resp.Markers...)
+				if open--; open == 0 {
+					reply(all)
+				}
+			})
+		}
+	}
+}
+
+// groupMarkers is the part of api.Groups that api.WriteMarkers uses.
+type groupMarkers struct {
+	api.Groups
+
+	runtime *coordinator.Runtime
+}
+
+func (g groupMarkers) Mark(ctx context.Context, n int32, m coordinator.Marker) error {
+	_, err := g.runtime.Ask(ctx, n, m)
+	return err
+}

@@ -1,0 +1,260 @@
+package sim
+
+import (
+	"context"
+	"encoding/binary"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/lifecycle"
+	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/txn/marker"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// Nodes 1 to 3 are brokers and controllers. Node 4 is only a broker.
+const (
+	voterCount = 3
+	nodeCount  = 4
+	clusterID  = "c2ltdWxhdGVkLWNsdXN0ZQ"
+)
+
+// The times are shorter than Kafka's defaults, so that more happens in a run.
+const (
+	heartbeatInterval = 500 * time.Millisecond
+	sessionTimeout    = 2500 * time.Millisecond
+	lagTime           = 1500 * time.Millisecond
+	fetchWait         = 500 * time.Millisecond
+	retryPause        = 150 * time.Millisecond
+)
+
+// part names a partition by its index in parts.
+type part int
+
+const (
+	dataParts        = 2 // The first ones hold the clients' records.
+	offsetsPart part = 2
+	txnPart     part = 3
+	partCount   part = 4
+	minISR           = 2
+)
+
+// parts holds the topic of each part. Each topic has one partition.
+var parts = [partCount]string{"a", "b", "__consumer_offsets", "__transaction_state"}
+
+func partOf(r *replica.Partition) part { return part(slices.Index(parts[:], r.Topic())) }
+
+func topicConfig(topic string) replica.TopicConfig {
+	return replica.TopicConfig{
+		MinISR: minISR,
+		Log: logstore.Config{
+			SegmentBytes: 3000, IndexIntervalBytes: 300, RetentionBytes: -1, RetentionAge: -1,
+			Compact: strings.HasPrefix(topic, "__"), // No cleaner runs, but recovery differs.
+		},
+		Rules: batch.Rules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, MaxBytes: 1 << 20},
+	}
+}
+
+// node is a machine: everything that outlasts a process.
+type node struct {
+	id       int32
+	disk     *vfs.Mem
+	election kraft.Election // The file quorum-state.
+	running  *process       // Nil while the node is down.
+
+	// Only the checks use these.
+	syncedMetadata int64
+	hadPowerCut    bool
+}
+
+// process is one run of the broker on a node. It models package broker.
+type process struct {
+	*node
+
+	w           *world
+	ctx         context.Context
+	cancel      context.CancelFunc
+	dead        bool
+	pausedUntil time.Duration
+	downtime    time.Duration // From the end of this process to the start of the next.
+
+	store  *logstore.Store
+	quorum quorumNode
+	shards shards
+
+	life      *lifecycle.Machine
+	lifeAlarm *event
+	image     *controller.Image   // The newest; nil before the first.
+	unapplied []*controller.Image // Images that the replicas have not seen yet.
+
+	replicas *replica.Manager // Nil until the logs are loaded.
+	fetching [partCount]*state.Fetch
+	parked   []*parkedFetch
+
+	checked         [partCount]cursor
+	checkedMetadata cursor
+}
+
+// start starts a process on a node that is down.
+func (w *world) start(n *node) {
+	w.note("node %d starts", n.id)
+	store, err := logstore.Open(logstore.Options{
+		Dir: "/data", FS: n.disk, LoadThreads: 1, Rand: rand.New(rand.NewPCG(1, 1)),
+		HighWatermarkInterval: 2 * time.Second, PointsInterval: 2 * time.Second,
+	})
+	must(err)
+	if _, formatted := store.Meta(); !formatted {
+		must(store.Format(logstore.Meta{ClusterID: clusterID, NodeID: n.id, DirectoryID: n.directoryID()}))
+	}
+	p := &process{node: n, w: w, store: store}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.startShards()
+	n.running = p
+	previous, clean := store.CleanShutdown()
+	if !clean {
+		previous = -1
+	}
+	p.life = lifecycle.New(lifecycle.Config{
+		Registration: p.registration(), PreviousEpoch: previous,
+		HeartbeatInterval: heartbeatInterval, ShutdownTimeout: 2 * time.Second,
+	})
+	p.startQuorum()
+}
+
+func (n *node) directoryID() [16]byte { return [16]byte{1, byte(n.id)} }
+
+func (p *process) registration() *kmsg.BrokerRegistrationRequest {
+	req := &kmsg.BrokerRegistrationRequest{
+		Version: 4, BrokerID: p.id, ClusterID: clusterID, LogDirs: [][16]byte{p.directoryID()},
+		Listeners: []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: "node", Port: uint16(p.id)}},
+	}
+	binary.BigEndian.PutUint64(req.IncarnationID[:], p.w.rand.Uint64())
+	features := controller.SupportedFeatures()
+	for _, name := range slices.Sorted(maps.Keys(features)) {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
+			Name: name, MinSupportedVersion: features[name].Min, MaxSupportedVersion: features[name].Max,
+		})
+	}
+	return req
+}
+
+func (p *process) stepLife(ev lifecycle.Event) {
+	before := p.life.State()
+	eff := p.life.Step(time.Now(), ev)
+	must(eff.Failure)
+	p.setAlarm(&p.lifeAlarm, eff.Wake, func() { p.stepLife(lifecycle.Tick{}) })
+	if eff.Request != nil {
+		p.askController(p.quorum.state.Leader().ID, heartbeatTraffic, eff.Request, func(resp kmsg.Response) {
+			if resp == nil {
+				p.stepLife(lifecycle.Unanswered{})
+				return
+			}
+			p.stepLife(lifecycle.Answered{Response: resp})
+		})
+	}
+	switch now := p.life.State(); {
+	case now == before:
+	case now == lifecycle.Recovery:
+		p.loadReplicas()
+	case now == lifecycle.Left:
+		p.stepQuorum(kraft.Stop{}, nil)
+		p.after(20*time.Millisecond, func() { p.end(true) })
+	}
+}
+
+// publish takes a new image. The replicas get it a little later.
+func (p *process) publish(im *controller.Image) {
+	p.image = im
+	p.unapplied = append(p.unapplied, im)
+	if p.replicas == nil {
+		p.stepLife(lifecycle.Applied{Offset: im.Offset - 1})
+		return
+	}
+	p.after(p.w.upTo(30*time.Millisecond), p.applyImage)
+}
+
+func (p *process) loadReplicas() {
+	p.w.note("node %d loads its logs in broker epoch %d", p.id, p.life.Epoch())
+	p.replicas = replica.New(replica.Options{
+		Store: p.store, NodeID: p.id, Timing: replica.Timing{LagTime: lagTime, Backoff: retryPause},
+		Fetch: func(r *replica.Partition) { p.post(int(partOf(r)), func() { p.fetch(partOf(r)) }) },
+		Propose: func(r *replica.Partition, change state.Proposal) {
+			p.post(int(partOf(r)), func() { p.propose(r, change) })
+		},
+		Leadership: p.leadershipChanged,
+	})
+	must(p.replicas.Load(p.ctx, p.image, topicConfig))
+	p.unapplied = p.unapplied[len(p.unapplied)-1:]
+	for len(p.unapplied) > 0 {
+		p.applyImage()
+	}
+	p.stepLife(lifecycle.Loaded{})
+	p.maintain()
+}
+
+func (p *process) applyImage() {
+	im := p.unapplied[0]
+	p.unapplied = p.unapplied[1:]
+	must(p.replicas.Apply(im, topicConfig))
+	p.stepMarkers(marker.Moved{})
+	p.stepLife(lifecycle.Applied{Offset: im.Offset - 1})
+}
+
+func (p *process) maintain() {
+	must(p.store.Maintain(time.Now()))
+	p.replicas.Tick(time.Now())
+	p.after(lagTime/2, p.maintain)
+}
+
+// replica returns this process's copy of a partition, or nil. p may be nil.
+func (p *process) replica(k part) *replica.Partition {
+	if p == nil || p.replicas == nil {
+		return nil
+	}
+	r, _ := p.replicas.Partition(parts[k], 0)
+	return r
+}
+
+// leaderOf returns the leader of a partition in this process's image, or -1. p may be nil.
+func (p *process) leaderOf(k part) int32 {
+	if p != nil && p.image != nil {
+		if at, ok := p.image.Partition(parts[k], 0); ok {
+			return at.Leader
+		}
+	}
+	return -1
+}
+
+// halt ends the goroutines of a process.
+func (p *process) halt() {
+	p.dead, p.running = true, nil
+	p.cancel()
+	p.shards.close()
+	synctest.Wait()
+}
+
+// end ends a process and schedules the next one.
+func (p *process) end(clean bool) {
+	p.w.note("node %d ends, clean: %v", p.id, clean)
+	p.halt()
+	if clean && p.replicas != nil {
+		must(p.replicas.Close(p.life.Epoch()))
+		// A clean stop promises that everything is synced.
+		p.disk = p.disk.Crash(p.w.rand, vfs.CrashLoseAll)
+	} else {
+		must(p.store.Abandon())
+	}
+	p.w.schedule(nil, p.downtime, func() { p.w.start(p.node) })
+}

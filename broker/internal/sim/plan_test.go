@@ -1,0 +1,146 @@
+package sim
+
+import (
+	"encoding/json"
+	"hash/fnv"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/cryptotest"
+	"testing/synctest"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// plan decides a run. Seed decides what the operations leave open: delays, and the clients' work.
+type plan struct {
+	Seed       uint64      `json:"seed"`
+	Operations []operation `json:"operations"`
+}
+
+// operation is one fault or one request of an administrator. Each fault ends by itself, so any
+// operation can be left out of a plan.
+type operation struct {
+	AtMs   int       `json:"at_ms"`
+	Action situation `json:"action"`
+	// Target selects the node when the operation begins: the "controller", or the "leader" or a
+	// "replica" of Part.
+	Target  string  `json:"target"`
+	Part    part    `json:"part"`
+	ForMs   int     `json:"for_ms"`
+	Traffic traffic `json:"traffic"`
+	Dice    uint64  `json:"dice"` // The seed of the operation's other choices.
+}
+
+func millis(n int) time.Duration { return time.Duration(n) * time.Millisecond }
+
+func pick[T any](r *rand.Rand, from ...T) T { return from[r.IntN(len(from))] }
+
+// faultsMs is the time in which operations begin.
+const faultsMs = 30_000
+
+// drawPlan draws a plan. Each plan uses only some actions and aims most of them at one partition,
+// because deep faults need several similar blows in a row.
+func drawPlan(seed uint64) plan {
+	r := rand.New(rand.NewPCG(seed, 0))
+	var chosen []situation
+	for range 3 + r.IntN(8) {
+		chosen = append(chosen, pick(r, slices.Sorted(maps.Keys(actions))...))
+	}
+	p, focus, gap := plan{Seed: seed}, part(r.IntN(int(partCount))), pick(r, 1500, 3000, 5000)
+	for at := 1000; at < faultsMs; at += r.IntN(pick(r, 100, gap, gap)) {
+		p.Operations = append(p.Operations, operation{
+			AtMs: at, Action: pick(r, chosen...), Target: pick(r, "controller", "leader", "leader", "replica", "replica"),
+			Part: pick(r, focus, focus, part(r.IntN(int(partCount)))), ForMs: r.IntN(pick(r, 500, 4000, 8000)),
+			Traffic: pick(r, allTraffic, traffic(1+r.IntN(allTraffic)), traffic(1+r.IntN(allTraffic))), Dice: r.Uint64N(1000),
+		})
+	}
+	return p
+}
+
+// result is the end of a run.
+type result struct {
+	failure     *violation
+	lostRecords bool // The run ended early; see allowedLoss.
+	digest      uint64
+	counts      map[situation]int
+}
+
+// play runs a plan. trace may be nil.
+func (p plan) play(t *testing.T, trace func(string, ...any)) (res result) {
+	t.Helper()
+	cryptotest.SetGlobalRandom(t, p.Seed) // For topic ids and the names of deleted directories.
+	synctest.Test(t, func(*testing.T) {
+		w := &world{
+			rand: rand.New(rand.NewPCG(p.Seed, 1)), began: time.Now(), serial: int(partCount),
+			trace: trace, digest: fnv.New64a(), counts: map[situation]int{},
+			history: history{sequences: map[sequenceKey]int32{}, leaders: map[int32]int32{}, images: controller.NewReplica(clusterID, nil)},
+		}
+		defer func() {
+			r := recover()
+			res = result{lostRecords: r == allowedLoss, digest: w.digest.Sum64(), counts: w.counts}
+			if r != nil && !res.lostRecords {
+				res.failure = asViolation(r)
+			}
+			for _, n := range w.nodes {
+				if n.running != nil {
+					n.running.halt()
+				}
+			}
+		}()
+		w.play(p.Operations)
+	})
+	return res
+}
+
+func (w *world) play(operations []operation) {
+	w.clients = &process{node: &node{}, w: w}
+	for id := int32(1); id <= nodeCount; id++ {
+		w.nodes = append(w.nodes, &node{id: id, disk: vfs.NewMem(), election: kraft.NoElection})
+		w.start(w.nodes[id-1])
+	}
+	w.settle()
+	w.createTopics()
+	w.settle()
+	w.startClients()
+	end := faultsMs
+	for _, op := range operations {
+		w.schedule(nil, millis(op.AtMs), func() { w.operate(op) })
+		end = max(end, op.AtMs+op.ForMs)
+	}
+	w.run(millis(end))
+	w.load.stopping = true
+	w.settle()
+	w.checkTransactions()
+	w.settle()
+	w.checkDisks()
+}
+
+// shorten leaves out operations as long as the plan still fails: first many at once, then single
+// ones until each that is left is needed.
+func (p plan) shorten(fails func(plan) bool) plan {
+	for n := max(len(p.Operations)/2, 1); n > 0; {
+		before := len(p.Operations)
+		for i := before - n; i >= 0; i -= n {
+			if shorter := (plan{p.Seed, slices.Delete(slices.Clone(p.Operations), i, i+n)}); fails(shorter) {
+				p = shorter
+			}
+		}
+		if len(p.Operations) == before {
+			n /= 2
+		}
+	}
+	return p
+}
+
+// String returns the plan as JSON, with one operation in each line.
+func (p plan) String() string {
+	text, err := json.Marshal(p)
+	must(err)
+	return strings.ReplaceAll(string(text), `{"at_ms"`, "\n"+`{"at_ms"`)
+}

@@ -1,0 +1,216 @@
+package sim
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// quorumNode models quorum.Node, without snapshots, around the real state machine and log.
+type quorumNode struct {
+	state     *kraft.State
+	log       *logstore.Log
+	alarm     *event
+	replies   map[kraft.Ticket]func(quorumResponse)
+	slowUntil time.Duration // No sync ends before this time.
+
+	images *controller.Replica
+	read   int64          // The offset up to which images has the log.
+	leads  *controllerLog // Nil unless the active controller is here.
+}
+
+type quorumResponse struct {
+	body    kraft.Response
+	records []byte
+}
+
+func (p *process) startQuorum() {
+	log, err := p.store.OpenMetadataLog(logstore.Config{RetentionBytes: -1, RetentionAge: -1})
+	must(err)
+	cfg := kraft.Config{
+		Replica: kraft.ReplicaKey{ID: p.id, DirectoryID: p.directoryID()}, Controller: p.id <= voterCount, Listener: "CONTROLLER",
+		ElectionTimeout: 300 * time.Millisecond, FetchTimeout: 1200 * time.Millisecond,
+		ElectionBackoff: 300 * time.Millisecond, RetryBackoff: 50 * time.Millisecond,
+	}
+	for id := int32(1); id <= voterCount; id++ {
+		at := []metadata.VoterEndpoint{{Name: cfg.Listener, Host: "node", Port: uint16(id)}}
+		cfg.StaticVoters = append(cfg.StaticVoters, metadata.VoterNode{ID: id, Endpoints: at})
+		if id == p.id {
+			cfg.Endpoints = at
+		}
+	}
+	stored := kraft.Log{End: log.End().Offset, Flushed: min(log.Flushed(), log.End().Offset)}
+	for at := range stored.End {
+		if epoch := log.EpochAt(at); at == 0 || epoch != log.EpochAt(at-1) {
+			stored.Epochs = append(stored.Epochs, kraft.EpochStart{Epoch: epoch, Start: at})
+		}
+	}
+	s, eff := kraft.New(time.Now(), p.w.rand, cfg, kraft.Stored{Election: p.election, Log: stored})
+	p.quorum = quorumNode{state: s, log: log, replies: map[kraft.Ticket]func(quorumResponse){}, images: controller.NewReplica(clusterID, nil)}
+	p.carryOut(eff, nil)
+}
+
+func (p *process) stepQuorum(ev kraft.Event, fetched []byte) {
+	p.carryOut(p.quorum.state.Step(time.Now(), p.w.rand, ev), fetched)
+}
+
+func (p *process) carryOut(eff kraft.Effects, fetched []byte) {
+	q := &p.quorum
+	must(eff.Fatal)
+	if eff.Persist {
+		p.election = q.state.Election()
+	}
+	if eff.Truncate != nil {
+		p.w.sometimes(metadataTruncated)
+		must(q.log.Truncate(*eff.Truncate))
+	}
+	if eff.AppendControl != nil {
+		p.w.checkElected(p)
+		meta := batch.Plain(q.log.End().Offset, q.state.Epoch())
+		meta.Control = true
+		b := batch.NewBuilder(meta)
+		for _, r := range eff.AppendControl {
+			b.Append(time.Now().UnixMilli(), metadata.ControlKey(r.ControlType()), metadata.EncodeControl(r))
+		}
+		must(q.log.AppendReplica(time.Now(), b.Build()))
+	}
+	if eff.AppendFetched {
+		must(q.log.AppendReplica(time.Now(), fetched))
+	}
+	if eff.Sync {
+		p.after(max(p.w.upTo(20*time.Millisecond), q.slowUntil-p.w.now()), func() {
+			must(q.log.Flush())
+			p.stepQuorum(kraft.Synced{}, nil)
+		})
+	}
+	for _, s := range eff.Send {
+		p.sendToVoter(s)
+	}
+	for _, a := range eff.Answer {
+		p.answerQuorum(a)
+	}
+	if eff.Committed {
+		q.log.SetHighWatermark(q.state.HighWatermark())
+	}
+	if eff.Committed || eff.LeaderChanged {
+		p.after(0, p.followMetadata)
+	}
+	p.setAlarm(&q.alarm, q.state.Due(), func() { p.stepQuorum(kraft.Tick{}, nil) })
+}
+
+func (p *process) sendToVoter(s kraft.Send) {
+	call(p, int32(s.To.Port), quorumTraffic, func(at *process, reply func(quorumResponse)) {
+		ticket := kraft.Ticket(p.w.nextSerial())
+		at.quorum.replies[ticket] = reply
+		at.stepQuorum(kraft.Received{Ticket: ticket, Request: s.Request}, nil)
+	}, func(r quorumResponse) {
+		p.stepQuorum(kraft.Answered{ID: s.ID, Response: r.body}, r.records)
+	})
+}
+
+// answerQuorum sends a response. It may hold only some of the records, as if they were large.
+func (p *process) answerQuorum(a kraft.Answer) {
+	r := quorumResponse{body: a.Response}
+	if f, ok := a.Response.(*kraft.FetchResponse); ok && a.Read != (kraft.Range{}) {
+		for b, err := range p.quorum.log.Batches(a.Read.From, a.Read.To) {
+			must(err)
+			r.records = append(r.records, b...)
+			if p.w.rand.IntN(4) == 0 {
+				break
+			}
+		}
+		var err error
+		f.Batches, err = kraft.Summarize(split(r.records))
+		must(err)
+	}
+	p.quorum.replies[a.Ticket](r)
+	delete(p.quorum.replies, a.Ticket)
+}
+
+// followMetadata makes an image of the committed records, and starts or stops the controller.
+func (p *process) followMetadata() {
+	q := &p.quorum
+	if q.leads != nil && !q.leads.current() {
+		p.shards.controller.Resign(0, q.leads.epoch)
+		q.leads = nil
+	}
+	committed := q.state.HighWatermark()
+	if committed <= q.read {
+		return
+	}
+	for b, err := range q.log.Batches(q.read, committed) {
+		must(err)
+		_, err = coordinator.ReplayBatch(q.images, b)
+		must(err)
+	}
+	q.read = committed
+	if q.leads != nil {
+		q.leads.committed = committed
+		q.leads.onCommit()
+	} else if q.state.Role() == kraft.Leader && q.log.EpochAt(committed-1) == q.state.Epoch() {
+		q.leads = &controllerLog{p: p, epoch: q.state.Epoch(), from: committed, committed: committed, seed: q.images.Seed()}
+		p.elect(p.shards.controller, q.leads.epoch, q.leads)
+	}
+	if q.images.Empty() {
+		return
+	}
+	if im, ok := q.images.Image(committed, q.state.Leader().ID, q.state.Epoch()); ok {
+		p.publish(im)
+	}
+}
+
+// controllerLog models quorum.Leadership: the metadata log as the active controller sees it.
+type controllerLog struct {
+	p               *process
+	epoch           int32
+	seed            *controller.Seed // The state at offset from.
+	from, committed int64
+	onCommit        func()
+}
+
+func (l *controllerLog) current() bool {
+	return l.p.quorum.state.Role() == kraft.Leader && l.p.quorum.state.Epoch() == l.epoch
+}
+
+func (l *controllerLog) End() int64        { return l.p.quorum.state.End() }
+func (l *controllerLog) Committed() int64  { return l.committed }
+func (l *controllerLog) Err() error        { return nil }
+func (l *controllerLog) OnCommit(f func()) { l.onCommit = f }
+
+func (l *controllerLog) Append(now time.Time, recs []coordinator.Record) (int64, error) {
+	if !l.current() {
+		return 0, coordinator.ErrNotCoordinator
+	}
+	base := l.End()
+	b := batch.NewBuilder(batch.Plain(base, l.epoch))
+	for _, r := range recs {
+		b.Append(now.UnixMilli(), r.Key, r.Value)
+	}
+	must(l.p.quorum.log.AppendReplica(now, b.Build()))
+	l.p.stepQuorum(kraft.Appended{Batches: []kraft.Batch{{Base: base, Next: base + int64(len(recs)), Epoch: l.epoch}}}, nil)
+	return base, nil
+}
+
+func (l *controllerLog) Replay(_ context.Context, f func(batch.Batch) error) error {
+	for b, err := range l.p.quorum.log.Batches(l.from, l.End()) {
+		must(err)
+		must(f(b))
+	}
+	return nil
+}
+
+// askController sends a request to the controller of a node. The response is nil if none comes, or
+// if that controller is not active.
+func (p *process) askController(id int32, kind traffic, req kmsg.Request, done func(kmsg.Response)) {
+	call(p, id, kind, func(at *process, reply func(kmsg.Response)) {
+		ask(at, at.shards.controller, controller.Request{Body: req, Local: at == p}, reply)
+	}, done)
+}

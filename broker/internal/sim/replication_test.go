@@ -1,0 +1,198 @@
+package sim
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// This file models package replication and the Fetch handler. Each partition has its own requests,
+// and there are no fetch sessions.
+
+// readResult is the response to a fetch.
+type readResult struct {
+	replica.ReadResult
+
+	records []byte
+	err     error
+}
+
+// parkedFetch is a follower's fetch that waits for records at the leader.
+type parkedFetch struct {
+	replica *replica.Partition
+	request replica.ReadRequest
+	expiry  *event
+	reply   func(*readResult)
+}
+
+// fetch sends a follower's next fetch. In a new leader epoch it does not wait for the response to
+// the last one, which the replica then gets late.
+func (p *process) fetch(k part) {
+	r := p.replica(k)
+	if r == nil {
+		return
+	}
+	f, retry, ok := r.NextFetch(time.Now())
+	if !ok && retry.After(time.Now()) {
+		p.after(time.Until(retry), func() { p.fetch(k) })
+	}
+	if last := p.fetching[k]; !ok || last != nil && last.CurrentEpoch == f.CurrentEpoch {
+		return
+	}
+	p.fetching[k] = &f
+	req := replica.ReadRequest{
+		Offset: f.Offset, CurrentEpoch: f.CurrentEpoch, LastFetchedEpoch: f.LastEpoch,
+		MaxBytes: 1 << (6 + p.w.rand.IntN(7)), MinOne: true, Isolation: replica.LogEnd,
+		Follower: &replica.FollowerRead{ID: p.id, BrokerEpoch: p.life.Epoch(), LogStart: f.LogStart},
+	}
+	call(p, f.Leader, replicaTraffic, func(at *process, reply func(*readResult)) {
+		at.serveFetch(k, req, reply)
+	}, func(res *readResult) {
+		if p.fetching[k] == &f {
+			p.fetching[k] = nil
+		}
+		p.fetched(r, f, res)
+		p.fetch(k)
+	})
+}
+
+func (p *process) fetched(r *replica.Partition, f state.Fetch, res *readResult) {
+	if res == nil {
+		r.Deliver(time.Now(), state.Fetched{Request: f, Failure: state.Later}, nil)
+		return
+	}
+	end := r.End()
+	if r.Deliver(time.Now(), state.Fetched{
+		Request: f, Failure: failureOf(res.err), Diverging: res.Diverging, HighWatermark: res.HighWatermark, LogStart: res.LogStart,
+	}, res.records) {
+		// No records are ever deleted, and epochs explain every other difference.
+		violated("no failure", "node %d is out of range in %s with %+v: %v", p.id, r.Topic(), f, res.err)
+	}
+	if r.End() < end {
+		p.w.note("node %d truncates %s from %d to %d", p.id, r.Topic(), end, r.End())
+		p.w.sometimes(followerTruncated)
+	}
+}
+
+func failureOf(err error) state.Failure {
+	if e, ok := errors.AsType[*replica.EpochError](err); ok && e.Fenced() {
+		return state.Fenced
+	}
+	switch {
+	case is[*replica.OffsetError](err):
+		return state.OutOfRange
+	case err != nil:
+		return state.Later
+	}
+	return state.OK
+}
+
+func is[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
+}
+
+func (p *process) serveFetch(k part, req replica.ReadRequest, reply func(*readResult)) {
+	r := p.replica(k)
+	if r == nil {
+		reply(nil)
+		return
+	}
+	if res := read(r, req); req.Follower == nil || res.err != nil || res.Diverging != nil || len(res.records) > 0 {
+		reply(res)
+		return
+	}
+	req.Follower.Again = true
+	// The driver calls answerFetches after each event, so the event itself does nothing.
+	p.parked = append(p.parked, &parkedFetch{r, req, p.after(fetchWait, func() {}), reply})
+}
+
+// answerFetches answers the parked fetches that have news or have waited long enough.
+func (p *process) answerFetches() {
+	now := p.w.now()
+	p.parked = slices.DeleteFunc(p.parked, func(f *parkedFetch) bool {
+		if now < f.expiry.at && f.replica.End() == f.request.Offset && f.replica.View().LeaderEpoch == f.request.CurrentEpoch {
+			return false
+		}
+		f.expiry.cancel()
+		f.reply(read(f.replica, f.request))
+		return true
+	})
+}
+
+func read(r *replica.Partition, req replica.ReadRequest) *readResult {
+	res, err := r.Read(time.Now(), req)
+	defer res.Span.Release()
+	records := make([]byte, res.Span.Len())
+	if len(records) > 0 {
+		must(res.Span.Copy(records))
+	}
+	return &readResult{res, records, err}
+}
+
+// split returns the whole batches at the start of records.
+func split(records []byte) (all []batch.Batch) {
+	for len(records) > 0 {
+		b, rest, err := batch.Next(records)
+		if err != nil {
+			break
+		}
+		all, records = append(all, b), rest
+	}
+	return all
+}
+
+// propose sends a change of the ISR to the controller.
+func (p *process) propose(r *replica.Partition, change state.Proposal) {
+	p.w.note("node %d proposes for %s: %+v", p.id, r.Topic(), change)
+	p.w.checkProposal(partOf(r), change)
+	rp := kmsg.AlterPartitionRequestTopicPartition{LeaderEpoch: change.LeaderEpoch, PartitionEpoch: change.PartitionEpoch}
+	for _, m := range change.ISR {
+		if isr := r.View().ISR; p.w.onJoin != nil && isr != nil && !slices.Contains(isr, m.ID) {
+			p.w.onJoin(p.id, m.ID)
+		}
+		rp.NewEpochISR = append(rp.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: m.ID, BrokerEpoch: m.BrokerEpoch})
+	}
+	req := &kmsg.AlterPartitionRequest{
+		Version: 3, BrokerID: p.id, BrokerEpoch: p.life.Epoch(),
+		Topics: []kmsg.AlterPartitionRequestTopic{{TopicID: r.TopicID(), Partitions: []kmsg.AlterPartitionRequestTopicPartition{rp}}},
+	}
+	p.askController(p.quorum.state.Leader().ID, controlTraffic, req, func(resp kmsg.Response) {
+		a, pause := verdictOf(resp), time.Duration(0)
+		a.Proposal = change.ID
+		p.w.note("node %d hears for %s: %+v", p.id, r.Topic(), a)
+		switch a.Verdict {
+		case state.Accepted:
+		case state.Reverted:
+			p.w.sometimes(proposalRefused)
+		case state.Unsettled:
+			p.w.sometimes(proposalOutdated)
+		case state.Unanswered:
+			pause = retryPause
+		}
+		p.after(pause, func() { r.Answered(time.Now(), a) })
+	})
+}
+
+func verdictOf(resp kmsg.Response) state.Answered {
+	r, ok := resp.(*kmsg.AlterPartitionResponse)
+	if !ok || r.ErrorCode != 0 {
+		return state.Answered{Verdict: state.Unanswered}
+	}
+	switch rp := r.Topics[0].Partitions[0]; rp.ErrorCode {
+	case 0:
+		return state.Answered{Verdict: state.Accepted, LeaderEpoch: rp.LeaderEpoch, PartitionEpoch: rp.PartitionEpoch, ISR: rp.ISR}
+	case kerr.IneligibleReplica.Code:
+		return state.Answered{Verdict: state.Reverted}
+	case kerr.NotController.Code:
+		return state.Answered{Verdict: state.Unanswered}
+	}
+	return state.Answered{Verdict: state.Unsettled}
+}

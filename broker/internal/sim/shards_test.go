@@ -1,0 +1,207 @@
+package sim
+
+import (
+	"log/slog"
+	"slices"
+	"testing/synctest"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/txn"
+	"github.com/moldau-broker/moldau/coordinator/txn/marker"
+)
+
+// shards holds the real coordinators of a process.
+type shards struct {
+	controller, groups, txns *coordinator.Runtime
+
+	markers     *marker.Sender
+	markerAlarm *event
+}
+
+func (p *process) startShards() {
+	s := &p.shards
+	s.controller = p.newRuntime(func() coordinator.Shard {
+		return controller.NewFrom(controller.Config{
+			NodeID: p.id, ClusterID: clusterID, Schema: controller.Schema{}, MinInsyncReplicas: minISR,
+			SessionTimeout: sessionTimeout, BalanceInterval: 7 * time.Second, KRaftVersion: func() int16 { return 0 },
+		}, p.quorum.leads.seed)
+	})
+	s.groups = p.newRuntime(func() coordinator.Shard { return group.New(group.DefaultConfig()) })
+	s.txns = p.newRuntime(func() coordinator.Shard {
+		cfg := txn.DefaultConfig()
+		cfg.AbortInterval = time.Second
+		return txn.New(cfg)
+	})
+	s.markers = marker.New(marker.Config{Retry: 2 * retryPause, Leader: func(topic string, _ int32) (int32, bool) {
+		return p.leaderOf(part(slices.Index(parts[:], topic))), true
+	}})
+}
+
+func (s *shards) close() {
+	s.controller.Close()
+	s.groups.Close()
+	s.txns.Close()
+}
+
+func (p *process) newRuntime(newShard func() coordinator.Shard) (rt *coordinator.Runtime) {
+	order := p.w.nextSerial()
+	return coordinator.New(coordinator.Options{
+		Logger: slog.New(slog.NewTextHandler(errorLog{p}, &slog.HandlerOptions{Level: slog.LevelError})),
+		NewShard: func(int32) coordinator.Shard {
+			return &steppedShard{Shard: newShard(), p: p, runtime: rt, timers: map[any]*event{}}
+		},
+		Deliver: func(_, epoch int32, m any) { p.post(order, func() { p.deliver(epoch, m.(shardMessage)) }) },
+	})
+}
+
+// errorLog fails the run if the runtime logs an error, because the runtime hides a shard's panic.
+type errorLog struct{ p *process }
+
+func (l errorLog) Write(line []byte) (int, error) {
+	text := string(line)
+	l.p.post(0, func() { violated("no failure", "node %d: %s", l.p.id, text) })
+	return len(line), nil
+}
+
+// ask passes an input to a shard. done gets the zero value if the runtime returns an error.
+func ask[R any](p *process, rt *coordinator.Runtime, in any, done func(R)) {
+	var out any
+	p.await(func() { out, _ = rt.Ask(p.ctx, 0, in) }, func() {
+		r, _ := out.(R)
+		done(r)
+	})
+}
+
+// elect loads a shard.
+func (p *process) elect(rt *coordinator.Runtime, epoch int32, log coordinator.Log) {
+	rt.Elect(0, epoch, &steppedLog{log, p, p.w.nextSerial()})
+	synctest.Wait()
+}
+
+func (p *process) leadershipChanged(l replica.Leadership) {
+	k, rt := partOf(l.Partition), p.shards.groups
+	if p.dead || k < dataParts {
+		return
+	}
+	if k == txnPart {
+		rt = p.shards.txns
+	}
+	switch {
+	case l.Leads:
+		p.elect(rt, l.Epoch, l.Partition.ShardLog(l.Epoch))
+	case l.Gone:
+		rt.Resign(0, -1)
+	default:
+		rt.Resign(0, l.Epoch)
+	}
+	if k == txnPart && !l.Leads {
+		p.stepMarkers(marker.Resigned{Epoch: l.Epoch})
+	}
+}
+
+// steppedLog makes each notice of a commit an event. Otherwise the shard would run at the same
+// time as the driver.
+type steppedLog struct {
+	coordinator.Log
+
+	p     *process
+	order int
+}
+
+func (l *steppedLog) OnCommit(f func()) {
+	l.Log.OnCommit(func() {
+		if f != nil {
+			l.p.post(l.order, f)
+		}
+	})
+}
+
+func (l *steppedLog) AppendWithin(now time.Time, w coordinator.Within, recs []coordinator.Record) (int64, error) {
+	return l.Log.(coordinator.TxnLog).AppendWithin(now, w, recs)
+}
+
+func (l *steppedLog) AppendEnd(now time.Time, m coordinator.Marker) error {
+	return l.Log.(coordinator.TxnLog).AppendEnd(now, m)
+}
+
+// steppedShard makes the timers of a shard events, so that they have an order and stand still
+// while the process is paused. A timer that is due reaches the shard as an input.
+type steppedShard struct {
+	coordinator.Shard
+
+	p       *process
+	runtime *coordinator.Runtime
+	timers  map[any]*event
+	// pending holds the timers of the last step until the log has accepted its records.
+	pending []coordinator.Timer
+}
+
+type dueTimer struct {
+	shard *steppedShard
+	key   any
+}
+
+// shardMessage is a message of a shard, with the end of its log when it decided to send it.
+type shardMessage struct {
+	body any
+	end  int64
+}
+
+func (s *steppedShard) Loaded(m coordinator.Moment) coordinator.Effects {
+	return s.intercept(m, 0, s.Shard.Loaded(m))
+}
+
+func (s *steppedShard) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordinator.Effects {
+	switch due, ok := in.(dueTimer); {
+	case !ok:
+		return s.intercept(m, 0, s.Shard.Step(m, t, in))
+	case due.shard == s:
+		return s.intercept(m, t, s.Fired(m, due.key))
+	}
+	return s.intercept(m, t, coordinator.Effects{}) // The timer is from an earlier election.
+}
+
+func (s *steppedShard) Refused(m coordinator.Moment, t coordinator.Ticket, in any, err error) coordinator.Effects {
+	s.p.w.sometimes(shardRefused)
+	if due, ok := in.(dueTimer); ok {
+		return s.intercept(m, t, s.Shard.Refused(m, 0, due.key, err))
+	}
+	return s.intercept(m, 0, s.Shard.Refused(m, t, in, err))
+}
+
+func (s *steppedShard) Replay(at coordinator.At, r coordinator.Record) error {
+	s.setTimers()
+	return s.Shard.Replay(at, r)
+}
+
+func (s *steppedShard) Published(committed int64) {
+	if p, ok := s.Shard.(coordinator.Publisher); ok {
+		p.Published(committed)
+	}
+}
+
+// intercept takes the timers out of a step's effects, and answers the ticket of a dueTimer.
+func (s *steppedShard) intercept(m coordinator.Moment, due coordinator.Ticket, eff coordinator.Effects) coordinator.Effects {
+	eff.Replies = append(eff.Replies, coordinator.Reply{To: due})
+	for i, body := range eff.Sends {
+		eff.Sends[i] = shardMessage{body, m.NextOffset + int64(len(eff.Records))}
+	}
+	s.pending, eff.Timers = eff.Timers, nil
+	if len(eff.Records) == 0 {
+		s.setTimers()
+	}
+	return eff
+}
+
+func (s *steppedShard) setTimers() {
+	for _, t := range s.pending {
+		alarm := s.timers[t.Key]
+		s.p.setAlarm(&alarm, t.At, func() { ask(s.p, s.runtime, dueTimer{s, t.Key}, func(any) {}) })
+		s.timers[t.Key] = alarm
+	}
+	s.pending = nil
+}

@@ -1,0 +1,95 @@
+package sim
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"os"
+	"slices"
+	"testing"
+)
+
+const (
+	defaultSeeds = 4
+	// coveringSeeds is enough for every situation to happen many times.
+	coveringSeeds = 200
+)
+
+var (
+	seeds     = flag.Uint64("sim.seeds", defaultSeeds, "how many seeds to play")
+	firstSeed = flag.Uint64("sim.first", 1, "the first seed")
+	twice     = flag.Uint64("sim.twice", defaultSeeds, "how many of the seeds to play twice")
+	planFile  = flag.String("sim.plan", "", "a file with a plan for TestPlan")
+	shorten   = flag.Bool("sim.shorten", true, "shorten a plan that fails before its trace is printed")
+)
+
+func TestSeeds(t *testing.T) {
+	counts, early := map[situation]int{}, 0
+	for i := range *seeds {
+		p := drawPlan(*firstSeed + i)
+		res := p.play(t, nil)
+		if res.failure != nil {
+			t.Errorf("seed %d violates %s", p.Seed, res.failure)
+			explain(t, p, res.failure)
+			return
+		}
+		if i < *twice {
+			if again := p.play(t, nil); again.digest != res.digest {
+				t.Errorf("seed %d is not deterministic: digests %x and %x", p.Seed, res.digest, again.digest)
+			}
+		}
+		for s, n := range res.counts {
+			counts[s] += n
+		}
+		if res.lostRecords {
+			early++
+		}
+	}
+	t.Logf("%d seeds; %d ended early, because the last known leader was elected after it had lost records", *seeds, early)
+	reportSituations(t, counts, *seeds >= coveringSeeds)
+	if *seeds >= defaultSeeds && (counts[txnCommitted] == 0 || counts[leaderFromISR] == 0) {
+		t.Error("no transaction was committed, or no leader changed: the runs prove nothing")
+	}
+}
+
+// explain prints the shortest plan that violates the same invariant.
+func explain(t *testing.T, p plan, v *violation) {
+	t.Helper()
+	if !*shorten {
+		p.play(t, t.Logf)
+		return
+	}
+	short := p.shorten(func(p plan) bool {
+		f := p.play(t, nil).failure
+		return f != nil && f.invariant == v.invariant
+	})
+	t.Logf("%s\n%d of %d operations suffice; replay them with -run TestPlan -sim.plan FILE:\n%s",
+		short.play(t, t.Logf).failure, len(short.Operations), len(p.Operations), short)
+}
+
+// TestPlan replays a plan with its trace. A plan is no regression test, because any change of
+// timing makes it another run.
+func TestPlan(t *testing.T) {
+	if *planFile == "" {
+		t.Skip("needs -sim.plan")
+	}
+	var p plan
+	text, err := os.ReadFile(*planFile)
+	if err := errors.Join(err, json.Unmarshal(text, &p)); err != nil {
+		t.Fatal(err)
+	}
+	if res := p.play(t, t.Logf); res.failure != nil {
+		t.Error(res.failure)
+	}
+}
+
+func TestShortenKeepsOnlyNeededOperations(t *testing.T) {
+	p := drawPlan(1)
+	needed := []operation{p.Operations[0], p.Operations[7]}
+	got := p.shorten(func(p plan) bool {
+		return slices.Contains(p.Operations, needed[0]) && slices.Contains(p.Operations, needed[1])
+	})
+	if !slices.Equal(got.Operations, needed) {
+		t.Errorf("got %v, want %v", got, needed)
+	}
+}

@@ -1,0 +1,189 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/txn"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// transaction writes one batch to each data partition, and its number as the offset of a group.
+type transaction struct {
+	id         string // The transactional id, and the group's.
+	number     int64
+	producerID int64
+	epoch      int16
+
+	commitSent, committed bool
+	seen                  int // The batches that read_committed consumers have got.
+}
+
+func (t *transaction) String() string { return fmt.Sprintf("%s-%d", t.id, t.number) }
+
+// txnProducer runs transactions with a new epoch for each (KIP-890).
+type txnProducer struct {
+	w          *world
+	id         string
+	ready      bool // It has a producer id and epoch.
+	producerID int64
+	epoch      int16
+}
+
+func (c *txnProducer) transact(done func()) {
+	if !c.ready {
+		c.changeEpoch(&kmsg.InitProducerIDRequest{
+			Version: 5, TransactionalID: &c.id, TransactionTimeoutMillis: 4000, ProducerID: -1, ProducerEpoch: -1,
+		}, done)
+		return
+	}
+	t := &transaction{id: c.id, number: int64(len(c.w.load.transactions)), producerID: c.producerID, epoch: c.epoch}
+	c.w.load.transactions[t.String()] = t
+	c.write(t, 0, done)
+}
+
+// write writes to partition k and the following ones, and then ends the transaction.
+func (c *txnProducer) write(t *transaction, k part, done func()) {
+	b := newBatch(batch.Meta{ProducerID: t.producerID, ProducerEpoch: t.epoch, Transactional: true}, t.String(), 1)
+	c.w.request(k, func(at *process, reply func(outcome)) {
+		r := at.replica(k)
+		at.join(t, r, reply, func(guard producer.Guard) {
+			if k == offsetsPart {
+				at.commitWithin(t, guard, reply)
+				return
+			}
+			at.produce(r, b, guard, reply)
+		})
+	}, func(o outcome) {
+		switch {
+		case o != success:
+			c.w.sometimes(producerFenced)
+			fallthrough
+		case c.w.rand.IntN(30) == 0: // The application crashes.
+			c.ready = false
+			done()
+		case k < offsetsPart:
+			c.write(t, k+1, done)
+		default:
+			c.end(t, done)
+		}
+	})
+}
+
+func (c *txnProducer) end(t *transaction, done func()) {
+	t.commitSent = c.w.rand.IntN(3) > 0
+	c.changeEpoch(&kmsg.EndTxnRequest{
+		Version: 5, TransactionalID: t.id, ProducerID: t.producerID, ProducerEpoch: t.epoch, Commit: t.commitSent,
+	}, func() {
+		if t.committed = c.ready && t.commitSent; t.committed {
+			c.w.sometimes(txnCommitted)
+		}
+		done()
+	})
+}
+
+// changeEpoch sends InitProducerId or EndTxn until the producer has its next epoch or is fenced.
+func (c *txnProducer) changeEpoch(req kmsg.Request, done func()) {
+	call(c.w.clients, c.w.findLeader(txnPart), requestTraffic, func(at *process, reply func(kmsg.Response)) {
+		ask(at, at.shards.txns, txn.Request{Body: req}, reply)
+	}, func(resp kmsg.Response) {
+		code := kerr.RequestTimedOut.Code
+		switch r := resp.(type) {
+		case *kmsg.InitProducerIDResponse:
+			code, c.producerID, c.epoch = r.ErrorCode, r.ProducerID, r.ProducerEpoch
+		case *kmsg.EndTxnResponse:
+			code, c.producerID, c.epoch = r.ErrorCode, r.ProducerID, r.ProducerEpoch
+		}
+		if outcomeOf(kerr.ErrorForCode(code)) == retry {
+			c.w.clients.after(retryPause, func() { c.changeEpoch(req, done) })
+			return
+		}
+		c.w.note("producer %s: %T has code %d and epoch %d", c.id, resp, code, c.epoch)
+		c.ready = code == 0
+		done()
+	})
+}
+
+// join models how a leader adds its partition to a transaction before the first append.
+func (p *process) join(t *transaction, r *replica.Partition, fail func(outcome), then func(producer.Guard)) {
+	v := producer.Verification{ProducerID: t.producerID, Epoch: t.epoch, EpochBump: true}
+	if partOf(r) == offsetsPart {
+		v.FirstSequence = -1
+	}
+	guard, err := r.Verify(time.Now(), v)
+	if err != nil {
+		fail(outcomeOf(err))
+		return
+	}
+	if guard == producer.NoGuard {
+		then(guard)
+		return
+	}
+	add := txn.Add{ClientVersion: 2}
+	add.TransactionalID, add.ProducerID, add.ProducerEpoch = t.id, t.producerID, t.epoch
+	add.Topics = []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: r.Topic(), Partitions: []int32{0}}}
+	call(p, p.leaderOf(txnPart), requestTraffic, func(at *process, reply func(*kmsg.AddPartitionsToTxnResponseTransaction)) {
+		ask(at, at.shards.txns, add, reply)
+	}, func(resp *kmsg.AddPartitionsToTxnResponseTransaction) {
+		if resp == nil {
+			fail(retry)
+		} else if err := kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode); err != nil {
+			fail(outcomeOf(err))
+		} else {
+			then(guard)
+		}
+	})
+}
+
+// commitWithin models the TxnOffsetCommit handler.
+func (p *process) commitWithin(t *transaction, guard producer.Guard, reply func(outcome)) {
+	req := &kmsg.TxnOffsetCommitRequest{
+		Version: 5, TransactionalID: t.id, Group: t.id, ProducerID: t.producerID, ProducerEpoch: t.epoch, Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: parts[0], Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: t.number}}}},
+	}
+	ask(p, p.shards.groups, group.Request{Body: req, Guard: uint64(guard)}, func(resp *kmsg.TxnOffsetCommitResponse) {
+		if resp == nil {
+			reply(retry)
+			return
+		}
+		reply(outcomeOf(kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)))
+	})
+}
+
+// sawTransaction checks a transactional batch that a read_committed consumer has got.
+func (w *world) sawTransaction(b batch.Batch) {
+	it := b.Records(1 << 20)
+	defer it.Close()
+	it.Next()
+	t := w.load.transactions[string(it.Record().Value)]
+	if !t.commitSent {
+		violated("atomic transactions", "a consumer reads %s, which its producer has not committed", t)
+	}
+	t.seen++
+}
+
+// checkTransactions runs when the consumers have read everything. It sends requests for the
+// groups' offsets, so the clients are busy afterwards.
+func (w *world) checkTransactions() {
+	offsets := map[string]int64{}
+	for _, name := range slices.Sorted(maps.Keys(w.load.transactions)) {
+		switch t := w.load.transactions[name]; {
+		case t.seen == dataParts:
+			offsets[t.id] = max(offsets[t.id], t.number)
+		case t.seen > 0 || t.committed:
+			violated("atomic transactions", "consumers have read %d of %d batches of %s in epoch %d", t.seen, dataParts, t, t.epoch)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(offsets)) {
+		w.load.busy++
+		w.expectOffset(id, offsets[id], 0, func() { w.load.busy-- })
+	}
+}
