@@ -27,14 +27,18 @@ func alterConfigs(ctx context.Context, env *Env, call *Call, req *kmsg.AlterConf
 			rr.ResourceType, rr.ResourceName, rr.ErrorCode, rr.ErrorMessage = r.kind, r.name, errorCode, message
 			return rr
 		},
-		func(rest []kmsg.AlterConfigsRequestResource) ([]kmsg.AlterConfigsResponseResource, error) {
+		func(rest []kmsg.AlterConfigsRequestResource) (map[configResource]kmsg.AlterConfigsResponseResource, error) {
 			body := *req
 			body.Resources = rest
-			out, err := env.Control(ctx, controller.Request{Body: &body})
+			out, err := env.controlFor(ctx, call, &body)
 			if err != nil {
 				return nil, err
 			}
-			return out.(*kmsg.AlterConfigsResponse).Resources, nil
+			answers := map[configResource]kmsg.AlterConfigsResponseResource{}
+			for _, r := range out.(*kmsg.AlterConfigsResponse).Resources {
+				answers[configResource{r.ResourceType, r.ResourceName}] = r
+			}
+			return answers, nil
 		})
 	return resp, ctx.Err()
 }
@@ -56,22 +60,26 @@ func incrementalAlterConfigs(ctx context.Context, env *Env, call *Call, req *kms
 			rr.ResourceType, rr.ResourceName, rr.ErrorCode, rr.ErrorMessage = r.kind, r.name, errorCode, message
 			return rr
 		},
-		func(rest []kmsg.IncrementalAlterConfigsRequestResource) ([]kmsg.IncrementalAlterConfigsResponseResource, error) {
+		func(rest []kmsg.IncrementalAlterConfigsRequestResource) (map[configResource]kmsg.IncrementalAlterConfigsResponseResource, error) {
 			body := *req
 			body.Resources = rest
-			out, err := env.Control(ctx, controller.Request{Body: &body})
+			out, err := env.controlFor(ctx, call, &body)
 			if err != nil {
 				return nil, err
 			}
-			return out.(*kmsg.IncrementalAlterConfigsResponse).Resources, nil
+			answers := map[configResource]kmsg.IncrementalAlterConfigsResponseResource{}
+			for _, r := range out.(*kmsg.IncrementalAlterConfigsResponse).Resources {
+				answers[configResource{r.ResourceType, r.ResourceName}] = r
+			}
+			return answers, nil
 		})
 	return resp, ctx.Err()
 }
 
 // alterEach checks each resource of a request, sends the valid ones to the controller,
-// and returns the answers in the order of the request.
+// and returns the answers in the order of the request. Kafka's controller answers in any order.
 func alterEach[Q, R any](env *Env, call *Call, asked []Q, older bool, of func(Q) alteredResource,
-	refusal func(r configResource, errorCode int16, message *string) R, control func([]Q) ([]R, error),
+	refusal func(r configResource, errorCode int16, message *string) R, control func([]Q) (map[configResource]R, error),
 ) []R {
 	resources, times := make([]alteredResource, len(asked)), make(map[configResource]int)
 	for i, q := range asked {
@@ -98,11 +106,15 @@ func alterEach[Q, R any](env *Env, call *Call, asked []Q, older bool, of func(Q)
 		return out
 	}
 	answers, err := control(rest)
-	for n, i := range places {
-		if err != nil {
-			out[i] = refusal(resources[i].configResource, controlCode(err), nil)
-		} else {
-			out[i] = answers[n]
+	for _, i := range places {
+		r := resources[i].configResource
+		switch answer, ok := answers[r]; {
+		case err != nil:
+			out[i] = refusal(r, controlCode(err), nil)
+		case !ok:
+			out[i] = refusal(r, kerr.UnknownServerError.Code, new("The controller's response lacks this resource."))
+		default:
+			out[i] = answer
 		}
 	}
 	return out
@@ -141,17 +153,18 @@ func (e *Env) alterable(c *Conn, r alteredResource, times int, older bool) *cont
 		if logger {
 			return e.checkLogger(r.name)
 		}
-		return e.checkBroker(r)
+		return e.checkBroker(c, r)
 	}
 	return e.mayConfigs(c, kmsg.ACLOperationAlterConfigs, r.kind, r.name) // Kafka's controllers do send one.
 }
 
-// checkBroker refuses settings of other brokers and unknown operations.
-func (e *Env) checkBroker(r alteredResource) *controller.Refusal {
+// checkBroker refuses settings of other brokers and unknown operations. A controller takes the
+// settings of every broker.
+func (e *Env) checkBroker(c *Conn, r alteredResource) *controller.Refusal {
 	if r.name != "" {
 		if id, refusal := nodeID(r.name); refusal != nil {
 			return refusal
-		} else if id != e.NodeID {
+		} else if id != e.NodeID && !c.Controller {
 			return configRefusal(kerr.InvalidRequest, "Unexpected broker id, expected %d, but received %s", e.NodeID, r.name)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -29,6 +30,29 @@ func (e *Env) forward(ctx context.Context, call *Call) (answer Answer, ok bool) 
 	frame := append(make([]byte, 4, 4+len(resp.ResponseData)), resp.ResponseData...)
 	endFrame(frame, 0)
 	return Answer{Parts: []Part{{Bytes: frame}}}, true
+}
+
+// mustForward reports whether a client has asked a broker that is not the active controller.
+func (e *Env) mustForward(call *Call) bool {
+	return !call.Conn.Controller && e.Active != nil && !e.Active()
+}
+
+// controlFor sends req to the active controller in place of the call's own request, with the
+// rights of the client.
+func (e *Env) controlFor(ctx context.Context, call *Call, req kmsg.Request) (kmsg.Response, error) {
+	if e.mustForward(call) {
+		changed := *call
+		changed.Body = req.AppendTo(nil)
+		if answer, ok := e.forward(ctx, &changed); ok {
+			_, body, err := protocol.ReadResponseHeader(answer.Parts[0].Bytes[4:], call.Key, call.Version)
+			if err != nil {
+				return nil, err
+			}
+			resp := req.ResponseKind()
+			return resp, resp.ReadFrom(body)
+		}
+	}
+	return e.Control(ctx, controller.Request{Body: req})
 }
 
 func clientID(call *Call) []byte {

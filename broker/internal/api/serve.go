@@ -72,7 +72,7 @@ func (e *Env) Serve(ctx context.Context, call *Call) (Answer, error) {
 	if !call.Conn.Authenticated && !r.early {
 		return Answer{}, &loginError{Key: call.Key, Listener: call.Conn.Listener, Protocol: call.Conn.Protocol}
 	}
-	if r.forwarded && !call.Conn.Controller && e.Active != nil && !e.Active() {
+	if r.forwarded && !r.checksFirst && e.mustForward(call) {
 		if answer, ok := e.forward(ctx, call); ok {
 			return answer, nil
 		}

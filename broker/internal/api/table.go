@@ -44,8 +44,8 @@ var routes = table(map[kmsg.Key]route{
 
 	kmsg.ListConfigResources:     on(0, 1, need{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster}, listConfigResources),
 	kmsg.DescribeConfigs:         on(0, 4, need{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeTopic}, describeConfigs).everywhere(),
-	kmsg.AlterConfigs:            on(0, 2, need{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, alterConfigs).byController(),
-	kmsg.IncrementalAlterConfigs: on(0, 1, need{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, incrementalAlterConfigs).byController(),
+	kmsg.AlterConfigs:            on(0, 2, need{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, alterConfigs).byController().checkedFirst(),
+	kmsg.IncrementalAlterConfigs: on(0, 1, need{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, incrementalAlterConfigs).byController().checkedFirst(),
 
 	kmsg.AddPartitionsToTxn:   on(0, 5, writeTransactionalID, addPartitionsToTxn),
 	kmsg.AddOffsetsToTxn:      on(0, 4, writeTransactionalID, addOffsetsToTxn),
@@ -98,6 +98,7 @@ type route struct {
 	onController  bool // Also served on controller listeners.
 	early         bool // Also served before the client has authenticated.
 	forwarded     bool // Only the active controller serves it.
+	checksFirst   bool // The handler forwards the request, after checks on the broker.
 	serve         func(context.Context, *Env, *Call) (Answer, error)
 }
 
@@ -132,6 +133,13 @@ func (r route) everywhere() route {
 // other nodes forward the request to it.
 func (r route) byController() route {
 	r.onController, r.forwarded = true, true
+	return r
+}
+
+// checkedFirst lets the handler run on the broker that the client has asked. The handler passes
+// the valid part of the request to controlFor.
+func (r route) checkedFirst() route {
+	r.checksFirst = true
 	return r
 }
 

@@ -3,6 +3,7 @@ package replication
 import (
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,6 +16,7 @@ var placementScenarios = []scenario.Scenario{
 	{ID: "replication.create.placement", Says: "The controller puts the replicas of a partition on different brokers, all in sync, and spreads the leaders.", Run: inCluster(createPlacement)},
 	{ID: "replication.create.too-many-replicas", Says: "CreateTopics returns INVALID_REPLICATION_FACTOR for more replicas than brokers.", Run: inCluster(createTooMany)},
 	{ID: "replication.admin.any-broker", Says: "Every broker forwards requests that create, change and delete topics to the controller.", Refs: []string{"KIP-590"}, Since: "3.3", Run: inCluster(adminAnywhere)},
+	{ID: "replication.admin.broker-configs", Says: "Every broker accepts changes of its own configs and rejects those of other brokers, wherever the controller is.", Refs: []string{"KIP-226"}, Since: "3.3", Run: inCluster(brokerConfigs)},
 	{ID: "replication.describe.any-broker", Says: "All brokers return the same cluster id, brokers, quorum leader and partitions.", Since: "3.8", Run: inCluster(describeAnywhere)},
 	{ID: "replication.producer-ids", Says: "Different brokers never assign the same producer id.", Refs: []string{"KIP-730"}, Run: inCluster(producerIDs)},
 	{ID: "replication.reassign.records", Says: "A reassignment copies the records to the new replica, and the old replica deletes its log.", Refs: []string{"KIP-455"}, Since: "2.4", Run: reassignRecords},
@@ -65,6 +67,21 @@ func adminAnywhere(t *scenario.T) {
 		})
 		t.OK("delete", t.DeleteTopic(got.Topic))
 		t.OnEachBroker(func() { scenario.Equal(t, "the topic exists", t.TopicExists(got.Topic), false) })
+	})
+}
+
+func brokerConfigs(t *scenario.T) {
+	t.OnEachBroker(func() {
+		for _, b := range t.Brokers() {
+			req := scenario.IncrementalAlter(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(b.NodeID)), scenario.Set("log.retention.ms", "777777777"))
+			req.ValidateOnly = true
+			want := kerr.InvalidRequest
+			if b.NodeID == t.Node() {
+				want = nil
+			}
+			got := scenario.One(t, "resources", scenario.Ask[*kmsg.IncrementalAlterConfigsResponse](t, 1, req).Resources)
+			t.Code(fmt.Sprintf("alter broker %d at broker %d", b.NodeID, t.Node()), got.ErrorCode, want)
+		}
 	})
 }
 
