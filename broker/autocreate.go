@@ -18,13 +18,16 @@ import (
 // franz-go ask again after 250 ms, so the delay costs them one retry.
 const recreateDelay = 200 * time.Millisecond
 
-// autoCreate creates a topic with the broker's defaults for a Metadata request.
+// autoCreate creates a topic with the broker's defaults for a Metadata request. As in Kafka,
+// the defaults of the controller count only for CreateTopics.
 func (r *running) autoCreate(ctx context.Context, topic string) error {
 	if r.control.deletions.recent(topic, time.Now()) {
 		return kerr.UnknownTopicOrPartition
 	}
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = topic, -1, -1
+	t.Topic = topic
+	t.NumPartitions = int32(r.settings.values.Int("num.partitions"))
+	t.ReplicationFactor = int16(r.settings.values.Int("default.replication.factor"))
 	return createTopic(ctx, r.control, t)
 }
 

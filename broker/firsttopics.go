@@ -2,24 +2,49 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"slices"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
+
+// brokersWait is how long a starting node of a cluster waits for the brokers that the topics in
+// Config.Topics need for their replicas.
+const brokersWait = 30 * time.Second
 
 // createTopics creates the topics in Config.Topics that do not exist. A failure does not
 // affect the others.
 func (r *running) createTopics(ctx context.Context) {
+	until := time.Now().Add(brokersWait)
 	for _, topic := range r.cfg.Topics {
 		if _, ok := r.control.image.Load().Topic(topic.Name); ok {
 			continue
 		}
-		if err := createTopic(ctx, r.control, topic.request()); err != nil {
+		if err := r.createFirstTopic(ctx, topic, until); err != nil {
 			r.log.Error("a topic of the configuration could not be created", slog.String("topic", topic.Name), slog.Any("err", err))
 		} else {
 			r.log.Info("topic created at the start", slog.String("topic", topic.Name))
+		}
+	}
+}
+
+// createFirstTopic creates a topic. While a cluster has too few brokers it tries again, because
+// nodes start in any order.
+func (r *running) createFirstTopic(ctx context.Context, topic Topic, until time.Time) error {
+	for {
+		err := createTopic(ctx, r.control, topic.request())
+		if r.settings.alone() || !errors.Is(err, kerr.InvalidReplicationFactor) || time.Now().After(until) {
+			return err
+		}
+		r.setWaiting("enough brokers for the topic " + topic.Name)
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+			return err
 		}
 	}
 }

@@ -85,6 +85,7 @@ func newGroupPlane(s *settings, control *controlPlane, host Config) *groupPlane 
 		CommitTimeout: s.values.Millis("offsets.commit.timeout.ms"),
 		Metrics:       coordinator.NewMetrics(host.Metrics, "group"),
 	})
+	g.fewerReplicas = s.allowsFewerReplicas("offsets.topic.replication.factor")
 	return g
 }
 

@@ -27,6 +27,7 @@ type nodes struct {
 	extra map[string]string // Settings of every node.
 	// cluster is the id that is given to the next nodes; "" for none.
 	cluster string
+	topics  []Topic // That the next nodes create at their start.
 }
 
 // member is one running node.
@@ -64,7 +65,7 @@ func (n *nodes) launch(id int, roles string) *member {
 	var err error
 	m.Broker, err = New(Config{
 		Dir: "/data", ClusterID: n.cluster, Settings: settings, FS: n.disks[id], ListenFunc: n.net.Listen, DialFunc: n.net.Dial,
-		Logger: slog.New(slog.NewTextHandler(m.log, nil)),
+		Logger: slog.New(slog.NewTextHandler(m.log, nil)), Topics: n.topics,
 	})
 	if err != nil {
 		n.t.Fatal(err)

@@ -21,7 +21,10 @@ import (
 // called concurrently.
 type shardPlane struct {
 	// topic is the request that creates the topic if it does not exist.
-	topic   kmsg.CreateTopicsRequestTopic
+	topic kmsg.CreateTopicsRequestTopic
+	// fewerReplicas allows the topic to have fewer replicas if there are too few brokers.
+	fewerReplicas bool
+
 	control *controlPlane
 	runtime *coordinator.Runtime
 	log     *slog.Logger
@@ -97,7 +100,9 @@ func (p *shardPlane) Coordinator(ctx context.Context, key string) (int32, error)
 // answers COORDINATOR_NOT_AVAILABLE, and clients retry.
 func (p *shardPlane) create(ctx context.Context) error {
 	t := p.topic
-	t.ReplicationFactor = p.control.internalReplicas(t.ReplicationFactor)
+	if p.fewerReplicas {
+		t.ReplicationFactor = min(t.ReplicationFactor, max(p.control.liveBrokers(), 1))
+	}
 	if err := createTopic(ctx, p.control, t); err != nil {
 		return err
 	}
@@ -140,21 +145,23 @@ func shardTopic(name string, partitions, replicas int64, configs ...[2]string) k
 	return t
 }
 
-// internalReplicas is how many replicas an internal topic gets: as many as the setting says.
-// The only broker of a cluster of one node gets one, since Kafka's default of three would
-// leave its users without groups. Others wait until enough brokers live, as in Kafka: a topic
-// that is made by the first of three nodes would die with that node.
-func (c *controlPlane) internalReplicas(want int16) int16 {
-	if !c.single {
-		return want
-	}
+// allowsFewerReplicas reports whether an internal topic may get fewer replicas than a setting
+// says. That is so only for the default on a node that names no other node, because three
+// replicas would leave its users without groups. Otherwise the topic waits for enough brokers,
+// as in Kafka: a topic that the first of three nodes creates alone would be lost with that node.
+func (s *settings) allowsFewerReplicas(setting string) bool {
+	return s.alone() && s.static[setting] == ""
+}
+
+// liveBrokers counts the brokers that are not fenced.
+func (c *controlPlane) liveBrokers() int16 {
 	alive := int16(0)
 	for b := range c.image.Load().Brokers() {
 		if !b.Fenced {
 			alive++
 		}
 	}
-	return min(want, max(alive, 1))
+	return alive
 }
 
 // createTopic creates a topic and waits until this broker serves it. It is no error if the

@@ -59,6 +59,7 @@ func newTxnPlane(s *settings, control *controlPlane, host Config, ids func(conte
 		CommitTimeout: s.values.Millis("request.timeout.ms"),
 		Metrics:       coordinator.NewMetrics(host.Metrics, "transaction"),
 	})
+	t.fewerReplicas = s.allowsFewerReplicas("transaction.state.log.replication.factor")
 	t.markers = newMarkerSender(t, write)
 	return t
 }

@@ -1,0 +1,74 @@
+package broker
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// wantShape checks the partitions and replicas of a topic. The request may create the topic.
+func (n *nodes) wantShape(at int, topic string, partitions, replicas int) {
+	n.t.Helper()
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics, req.AllowAutoTopicCreation = []kmsg.MetadataRequestTopic{{Topic: &topic}}, true
+	resp, err := req.RequestWith(n.t.Context(), n.client(at).SeedBrokers()[0])
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	if got := resp.Topics[0].Partitions; len(got) != partitions || len(got[0].Replicas) != replicas {
+		n.t.Errorf("%s has %+v, want %d partitions with %d replicas", topic, got, partitions, replicas)
+	}
+}
+
+// Users set the defaults of topics on brokers, and the controllers may lack them.
+func TestAutoCreateUsesSettingsOfBroker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.launch(1, "controller")
+		n.launch(2, "controller")
+		n.extra["num.partitions"], n.extra["default.replication.factor"] = "4", "2"
+		n.launch(7, "broker")
+		n.launch(8, "broker")
+		n.await(7, 8)
+		n.wantShape(7, "orders", 4, 2)
+	})
+}
+
+func TestFirstTopicsWaitForBrokers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.topics = []Topic{{Name: "orders", Partitions: 2, Replicas: 3}, {Name: "impossible", Replicas: 4}, {Name: "last", Replicas: 2}}
+		n.launch(1, "broker,controller")
+		n.topics = nil
+		n.launch(2, "broker,controller")
+		time.Sleep(10 * time.Second)
+		n.launch(3, "broker,controller")
+		n.await(1, 2, 3)
+		n.wantShape(1, "orders", 2, 3)
+		n.wantShape(1, "last", 1, 2)
+	})
+}
+
+// The only controller cannot know that more brokers will come, but its settings say so.
+func TestInternalTopicWaitsForConfiguredReplicas(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.extra = map[string]string{
+			"controller.quorum.voters": "1@node-1:9093", "offsets.topic.replication.factor": "2", "offsets.topic.num.partitions": "1",
+		}
+		n.launch(1, "broker,controller")
+		n.await(1)
+		if n.admin(1).FindGroupCoordinators(t.Context(), "early").Ok() {
+			t.Error("one broker has made a coordinator")
+		}
+		n.launch(2, "broker")
+		n.await(2)
+		if err := n.admin(1).FindGroupCoordinators(t.Context(), "late").Error(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		n.wantShape(1, offsetsTopic, 1, 2)
+	})
+}
