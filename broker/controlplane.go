@@ -364,10 +364,28 @@ func (c *controlPlane) Ask(ctx context.Context, req controller.Request) (kmsg.Re
 	return out.(kmsg.Response), nil
 }
 
+// askWhenLoaded is like Ask, but waits while this node leads the quorum and its controller is not
+// loaded yet. Kafka's brokers hide this moment from clients, so some clients do not try again.
+func (c *controlPlane) askWhenLoaded(ctx context.Context, req controller.Request) (kmsg.Response, error) {
+	backoff := peer.Backoff{Min: time.Millisecond, Max: 100 * time.Millisecond}
+	for until := time.Now().Add(forwardTimeout); ; {
+		resp, err := c.Ask(ctx, req)
+		early := errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrLoading)
+		if !early || !c.active() || time.Now().After(until) {
+			return resp, err
+		}
+		select {
+		case <-time.After(backoff.Next()):
+		case <-ctx.Done():
+			return nil, err
+		}
+	}
+}
+
 // Control sends a request to the controller and waits until this broker has applied the
 // result, at most appliedWait.
 func (c *controlPlane) Control(ctx context.Context, req controller.Request) (kmsg.Response, error) {
-	resp, err := c.Ask(ctx, req)
+	resp, err := c.askWhenLoaded(ctx, req)
 	if err != nil {
 		return nil, err
 	}
