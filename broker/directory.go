@@ -117,7 +117,10 @@ func format(cfg Config, s *settings, f founding, store *logstore.Store) (logstor
 	if err := store.Format(meta); err != nil || f.directory == [16]byte{} {
 		return meta, err
 	}
-	return meta, cfg.FS.Remove(filepath.Join(s.dir, reservedIDFile))
+	if err := cfg.FS.Remove(filepath.Join(s.dir, reservedIDFile)); !errors.Is(err, fs.ErrNotExist) {
+		return meta, err
+	}
+	return meta, nil // The id came from the caller of Format.
 }
 
 // formatMetadata writes the snapshot with which the metadata log of a new node begins.

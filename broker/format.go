@@ -20,14 +20,18 @@ type FeatureLevel struct {
 // errFormatted means that the data directory is formatted already.
 var errFormatted = errors.New("the data directory is formatted already")
 
-// Format formats the data directory of cfg for a new cluster of one node. Run does that for
-// an empty directory, so Format is only needed to choose the cluster id beforehand. It
-// returns the initial feature levels.
-func Format(cfg Config) ([]FeatureLevel, error) {
+// Format formats the data directory of cfg. Run does that for an empty directory, so Format is
+// only needed to choose the cluster id or the first voters beforehand. It returns the initial
+// feature levels.
+func Format(cfg Config, first FirstVoters) ([]FeatureLevel, error) {
 	if cfg.FS == nil {
 		cfg.FS = vfs.OS
 	}
 	s, err := resolve(cfg)
+	if err != nil {
+		return nil, err
+	}
+	f, err := first.founding(s)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +50,7 @@ func Format(cfg Config) ([]FeatureLevel, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = format(cfg, s, founding{}, store)
+	_, err = format(cfg, s, f, store)
 	if err := errors.Join(err, store.Abandon()); err != nil {
 		return nil, err
 	}

@@ -2,7 +2,11 @@ package broker
 
 import (
 	"errors"
+	"fmt"
+	"maps"
+	"strconv"
 	"testing"
+	"testing/synctest"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -15,14 +19,14 @@ func TestFormatNamesTheCluster(t *testing.T) {
 		FS: disk, Dir: "/data", ClusterID: "4L6g3nShT-eMCtK--X86sw",
 		Settings: map[string]string{"listeners": "PLAINTEXT://127.0.0.1:0"},
 	}
-	levels, err := Format(cfg)
+	levels, err := Format(cfg, FirstVoters{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(levels) == 0 || levels[0].Name != "metadata.version" {
 		t.Errorf("begins with %v, want metadata.version first", levels)
 	}
-	if _, err := Format(cfg); !errors.Is(err, errFormatted) {
+	if _, err := Format(cfg, FirstVoters{}); !errors.Is(err, errFormatted) {
 		t.Errorf("formatted twice: %v", err)
 	}
 	cfg.ClusterID = "MkU3OEVBNTcwNTJENDM2Qk"
@@ -32,5 +36,52 @@ func TestFormatNamesTheCluster(t *testing.T) {
 	}
 	if _, ok := errors.AsType[*ForeignDirectoryError](b.Run(t.Context())); !ok {
 		t.Error("a broker of another cluster took the directory")
+	}
+}
+
+// formatNode formats the disk of a node that knows three bootstrap servers.
+func (n *nodes) formatNode(id int, first FirstVoters) error {
+	n.extra["controller.quorum.voters"] = ""
+	n.extra["controller.quorum.bootstrap.servers"] = "node-1:9093,node-2:9093,node-3:9093"
+	settings := maps.Clone(n.extra)
+	settings["node.id"] = strconv.Itoa(id)
+	settings["listeners"] = fmt.Sprintf("PLAINTEXT://node-%d:9092,CONTROLLER://node-%[1]d:9093", id)
+	n.disks[id] = vfs.NewMem()
+	_, err := Format(Config{FS: n.disks[id], Dir: "/data", ClusterID: "cluster", Settings: settings}, first)
+	return err
+}
+
+const firstVoter = "1@node-1:9093:AAAAAAAAAAAAAAAAAAAB1A"
+
+// Formatted nodes serve without node 3, which empty nodes would wait for.
+func TestFormatWithFirstVoters(t *testing.T) {
+	list := FirstVoters{List: firstVoter + ",2@node-2:9093:AAAAAAAAAAAAAAAAAAAB2A,3@node-3:9093:AAAAAAAAAAAAAAAAAAAB3A"}
+	for name, firsts := range map[string][]FirstVoters{
+		"two of three initial controllers":     {list, list},
+		"a standalone node and one that joins": {{Standalone: true}, {}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newNodes(t)
+				for i, first := range firsts {
+					if err := n.formatNode(i+1, first); err != nil {
+						t.Fatal(err)
+					}
+					n.launch(i+1, "broker,controller")
+				}
+				n.await(1, 2)
+				if _, err := n.admin(2).CreateTopic(t.Context(), 1, 2, nil, "orders"); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
+}
+
+func TestFormatRefusesWrongVoters(t *testing.T) {
+	for _, list := range []string{"1", "1@node-1:9093", firstVoter[2:], firstVoter + "A", firstVoter + "," + firstVoter} {
+		if newNodes(t).formatNode(1, FirstVoters{List: list}) == nil {
+			t.Errorf("%q was accepted", list)
+		}
 	}
 }

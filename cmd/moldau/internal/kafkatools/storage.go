@@ -19,8 +19,6 @@ import (
 // releaseVersion is the metadata.version of a newly formatted directory.
 const releaseVersion = "4.2-IV1"
 
-const oneNode = "a directory becomes that of a cluster of one node, which needs no such thing"
-
 var storageCommand = &command{prog: "kafka-storage", help: "Show or format the data directory of a broker.", subs: []*command{
 	{
 		prog: "kafka-storage info", help: "Show the data directory of this node.",
@@ -34,9 +32,9 @@ var storageCommand = &command{prog: "kafka-storage", help: "Show or format the d
 			{long: "--ignore-formatted", short: "-g", flag: true, help: "succeed if the directory is formatted already"},
 			{long: "--release-version", short: "-r", help: "only " + releaseVersion + ", the default"},
 			{long: "--feature", short: "-f", refused: "this release formats with the features that it serves"},
-			{long: "--standalone", short: "-s", flag: true, help: "without effect, because it is the default"},
-			{long: "--no-initial-controllers", short: "-N", flag: true, refused: oneNode},
-			{long: "--initial-controllers", short: "-I", refused: oneNode},
+			{long: "--standalone", short: "-s", flag: true, help: "this node is the only controller at first"},
+			{long: "--no-initial-controllers", short: "-N", flag: true, help: "this node joins existing controllers"},
+			{long: "--initial-controllers", short: "-I", help: "the first controllers, as ID@HOST:PORT:DIRECTORY-ID,..."},
 		},
 	},
 	{prog: "kafka-storage version-mapping", refused: "this release supports only " + releaseVersion},
@@ -199,11 +197,16 @@ func storageFormat(e *Env, p *parsed, settings properties, dirs []string) error 
 	if v := p.str("--release-version"); v != "" && v != releaseVersion {
 		return terse(e, "--release-version %s is not supported by moldau's tools: this release formats with %s", v, releaseVersion)
 	}
-	if p.has("--standalone") && settings["controller.quorum.voters"] != "" {
+	first := broker.FirstVoters{Standalone: p.has("--standalone"), List: p.str("--initial-controllers")}
+	founds, joins := first != broker.FirstVoters{}, p.has("--no-initial-controllers")
+	if founds && joins {
+		return terse(e, "--no-initial-controllers is not allowed with --standalone or --initial-controllers")
+	}
+	if founds && settings["controller.quorum.voters"] != "" {
 		return terse(e, "You cannot specify controller.quorum.voters and format the node with --initial-controllers or --standalone. "+
 			"If you want to use dynamic quorum, please remove controller.quorum.voters and specify controller.quorum.bootstrap.servers instead.")
 	}
-	if !p.has("--standalone") && settings["controller.quorum.voters"] == "" {
+	if !founds && !joins && strings.Contains(settings["process.roles"], "controller") && settings["controller.quorum.voters"] == "" {
 		return terse(e, "Because controller.quorum.voters is not set on this controller, you must specify one of the following: "+
 			"--standalone, --initial-controllers, or --no-initial-controllers.")
 	}
@@ -230,7 +233,7 @@ func storageFormat(e *Env, p *parsed, settings properties, dirs []string) error 
 		fmt.Fprintln(e.Out, "All of the log directories are already formatted.")
 		return nil
 	}
-	levels, err := broker.Format(broker.Config{Settings: settings, ClusterID: id})
+	levels, err := broker.Format(broker.Config{Settings: settings, ClusterID: id}, first)
 	if err != nil {
 		return terse(e, "%v", err)
 	}
@@ -240,6 +243,18 @@ func storageFormat(e *Env, p *parsed, settings properties, dirs []string) error 
 	}
 	fmt.Fprintf(e.Out, "Bootstrap metadata: BootstrapMetadata(records=[%s], metadataVersionLevel=%d, source=format command)\n",
 		strings.Join(records, ", "), levels[0].Level)
-	fmt.Fprintf(e.Out, "Formatting metadata directory %s with metadata.version %s.\n", dirs[0], releaseVersion)
+	fmt.Fprintf(e.Out, "Formatting %s %s with metadata.version %s.\n", directoryKind(first, settings["node.id"]), dirs[0], releaseVersion)
 	return nil
+}
+
+// directoryKind returns Kafka's name for the directory of a node.
+func directoryKind(first broker.FirstVoters, node string) string {
+	listed := slices.ContainsFunc(config.SplitList(first.List), func(voter string) bool { return strings.HasPrefix(voter, node+"@") })
+	switch {
+	case first.Standalone || listed:
+		return "dynamic metadata voter directory"
+	case first.List != "":
+		return "dynamic metadata directory"
+	}
+	return "metadata directory"
 }

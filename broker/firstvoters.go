@@ -1,0 +1,75 @@
+package broker
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// FirstVoters names the first voters of a new cluster without controller.quorum.voters (KIP-853).
+// With the zero value a node learns the voters from its settings or from the other controllers.
+type FirstVoters struct {
+	// Standalone makes this node the only voter. kafka-storage's --standalone.
+	Standalone bool
+	// List has the voters as ID@HOST:PORT:DIRECTORY-ID, with commas. kafka-storage's
+	// --initial-controllers.
+	List string
+}
+
+// founding returns the voters to store in a new directory, and the id of that directory.
+func (v FirstVoters) founding(s *settings) (founding, error) {
+	switch {
+	case v == FirstVoters{}:
+		return founding{}, nil
+	case len(s.quorum.Voters) > 0 || v.Standalone && v.List != "":
+		return founding{}, errors.New("name the first voters in one way only: by controller.quorum.voters, as standalone, or as a list")
+	case v.Standalone && !s.roles.Controller:
+		return founding{}, errors.New("a standalone node must be a controller; add controller to process.roles")
+	case v.Standalone:
+		self := metadata.VoterNode{
+			ID: s.nodeID, DirectoryID: newID(), MaxKRaftVersion: 1,
+			Endpoints: s.kraftConfig(logstore.Meta{NodeID: s.nodeID}).Endpoints,
+		}
+		return founding{directory: self.DirectoryID, voters: &metadata.Voters{Voters: []metadata.VoterNode{self}}}, nil
+	}
+	f := founding{voters: &metadata.Voters{}}
+	for _, item := range config.SplitList(v.List) {
+		node, ok := parseFirstVoter(item, s.controllerListener())
+		if !ok {
+			return f, fmt.Errorf("initial controller %q: write ID@HOST:PORT:DIRECTORY-ID; kafka-storage random-uuid prints a directory id", item)
+		}
+		if slices.ContainsFunc(f.voters.Voters, func(o metadata.VoterNode) bool { return o.ID == node.ID }) {
+			return f, fmt.Errorf("two initial controllers have the id %d; give each node an id of its own", node.ID)
+		}
+		if node.ID == s.nodeID {
+			f.directory = node.DirectoryID
+		} else if s.alone() {
+			return f, fmt.Errorf("initial controller %d is missing in controller.quorum.bootstrap.servers; add its address there", node.ID)
+		}
+		f.voters.Voters = append(f.voters.Voters, node)
+	}
+	return f, nil
+}
+
+// parseFirstVoter reads ID@HOST:PORT:DIRECTORY-ID.
+func parseFirstVoter(text, listener string) (metadata.VoterNode, bool) {
+	colon := strings.LastIndex(text, ":")
+	directory, err := base64.RawURLEncoding.DecodeString(text[colon+1:])
+	if colon < 0 || err != nil || len(directory) != 16 {
+		return metadata.VoterNode{}, false
+	}
+	at, err := parseVoters(text[:colon])
+	if err != nil || len(at) != 1 {
+		return metadata.VoterNode{}, false
+	}
+	return metadata.VoterNode{
+		ID: at[0].ID, DirectoryID: [16]byte(directory), MaxKRaftVersion: 1,
+		Endpoints: []metadata.VoterEndpoint{{Name: listener, Host: at[0].Host, Port: uint16(at[0].Port)}},
+	}, true
+}
