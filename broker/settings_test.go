@@ -156,7 +156,7 @@ func TestResolveSettings(t *testing.T) {
 		},
 		"the replica selector of compose files": {
 			map[string]string{"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"},
-			"", "replica.selector.class this release does not have it: this node has the only replica",
+			"", "replica.selector.class this release does not have it: every consumer reads from the leader",
 		},
 		"tiered storage": {
 			map[string]string{"remote.log.storage.system.enable": "true"}, "", "all records stay in the data directory",

@@ -33,7 +33,7 @@ func clusterTable() []*Def {
 		},
 		{
 			Name: "broker.rack", Type: String, NoDefault: true, Class: Works,
-			Doc: "The rack that this broker stands in, for placing replicas and for clients near it.",
+			Doc: "The rack of this broker; the replicas of a partition are spread over racks.",
 		},
 		{
 			Name: "broker.session.timeout.ms", Type: Int, Default: "9000", Class: Works,
@@ -49,11 +49,12 @@ func clusterTable() []*Def {
 		},
 		{
 			Name: "controller.quorum.append.linger.ms", Type: Int, Default: "25",
-			Doc: "Timing of the controllers' quorum; with one controller there is nobody to wait for.",
+			Doc: "How long the active controller collects records before it writes them; here it does not wait.",
 		},
 		{
-			Name: "controller.quorum.auto.join.enable", Type: Boolean, Default: "false",
-			Doc: "Timing of the controllers' quorum; with one controller there is nobody to wait for.",
+			Name: "controller.quorum.auto.join.enable", Type: Boolean, Default: "false", Class: Ignored,
+			Doc:     "Whether a new controller makes itself a voter.",
+			Instead: "add the controller with kafka-metadata-quorum add-controller",
 		},
 		{
 			Name: "controller.quorum.bootstrap.servers", Type: List, Class: Works,
@@ -93,7 +94,7 @@ func clusterTable() []*Def {
 		},
 		{
 			Name: "controller.socket.timeout.ms", Type: Int, Default: "30000",
-			Doc: "Timeout between broker and controller; they are one process yet.",
+			Doc: "Timeout of requests to the controller; here each kind of request has its own.",
 		},
 		{
 			Name: "create.topic.policy.class.name", Type: ClassRef, NoDefault: true, Class: Rejected,
@@ -169,7 +170,7 @@ func clusterTable() []*Def {
 		},
 		{
 			Name: "process.roles", Type: List, NoDefault: true, Class: Works,
-			Doc: "What this node does; broker,controller is the only combination served yet.", check: listOf(false, "broker", "controller"),
+			Doc: "What this node is: broker, controller, or both.", check: listOf(false, "broker", "controller"),
 		},
 		{
 			Name: "replica.fetch.backoff.ms", Type: Int, Default: "1000", Class: Works,
@@ -197,16 +198,16 @@ func clusterTable() []*Def {
 		},
 		{
 			Name: "replica.lag.time.max.ms", Type: Long, Default: "30000", Class: Works,
-			Doc: "How long a follower may be behind before it leaves the in-sync replicas.",
+			Doc: "How long a follower may lag before it leaves the in-sync replicas.",
 		},
 		{
 			Name: "replica.selector.class", Type: String, NoDefault: true, Class: Ignored,
-			Doc:     "The class that picks the replica a consumer reads from; there is one replica yet.",
-			Instead: "this node has the only replica, and every consumer reads from it",
+			Doc:     "The class that picks the replica a consumer reads from.",
+			Instead: "every consumer reads from the leader",
 		},
 		{
 			Name: "replica.socket.receive.buffer.bytes", Type: Int, Default: "65536",
-			Doc: "Setting of followers' fetching; there is one replica yet.",
+			Doc: "The socket buffer of a follower; here the operating system chooses it.",
 		},
 		{
 			Name: "replica.socket.timeout.ms", Type: Int, Default: "30000", Class: Works,
@@ -214,11 +215,11 @@ func clusterTable() []*Def {
 		},
 		{
 			Name: "replication.quota.window.num", Type: Int, Default: "11",
-			Doc: "Replication quota setting; there is one replica yet.", check: atLeast(1),
+			Doc: "Window of replication quotas; replication is not throttled here.", check: atLeast(1),
 		},
 		{
 			Name: "replication.quota.window.size.seconds", Type: Int, Default: "1",
-			Doc: "Replication quota setting; there is one replica yet.", check: atLeast(1),
+			Doc: "Window of replication quotas; replication is not throttled here.", check: atLeast(1),
 		},
 	}
 }

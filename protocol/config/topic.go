@@ -284,7 +284,7 @@ func topicTable() []*Def {
 			Doc:      "How old a segment grows before the next one begins.", check: atLeast(1),
 		},
 		{
-			Name: UncleanLeaderElection, Type: Boolean, Default: "false", Class: Inert, Synonyms: sameName(UncleanLeaderElection),
+			Name: UncleanLeaderElection, Type: Boolean, Default: "false", Class: Works, Synonyms: sameName(UncleanLeaderElection),
 			Doc: "Whether a replica that lacks records may lead when no other is left.",
 		},
 		{
