@@ -47,6 +47,7 @@ var tools = map[string]tool{
 	"kafka-console-producer":    consoleProducer,
 	"kafka-consumer-groups":     consumerGroups,
 	"kafka-delete-records":      deleteRecords,
+	"kafka-leader-election":     leaderElection,
 	"kafka-metadata-quorum":     metadataQuorum,
 	"kafka-get-offsets":         getOffsets,
 	"kafka-server-start":        serverStart,

@@ -18,6 +18,7 @@ var toolClasses = map[string]string{
 	"DeleteRecordsCommand":     "kafka-delete-records",
 	"GetOffsetShell":           "kafka-get-offsets",
 	"Kafka":                    "kafka-server-start",
+	"LeaderElectionCommand":    "kafka-leader-election",
 	"MetadataQuorumCommand":    "kafka-metadata-quorum",
 	"StorageTool":              "kafka-storage",
 	"TopicCommand":             "kafka-topics",

@@ -1,0 +1,169 @@
+package kafkatools
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+)
+
+var electionOptions = []option{
+	bootstrapServer,
+	{name: "election-type", arity: argument, help: "Required: preferred makes the first replica the leader; unclean gives an offline partition a leader that may lack records."},
+	{name: "all-topic-partitions", help: "Elect leaders for all partitions that need it."},
+	{name: "topic", arity: argument, help: "Elect a leader for one partition of this topic."},
+	{name: "partition", arity: argument, kind: integer, help: "The partition of --topic."},
+	{name: "path-to-json-file", arity: argument, help: `Elect leaders for the partitions in this file: {"partitions": [{"topic": "t", "partition": 0}]}.`},
+	{name: "admin.config", arity: argument, help: "The old name of --command-config."},
+	adminConfig,
+}
+
+var electionTypes = map[string]kadm.ElectLeadersHow{"PREFERRED": kadm.ElectPreferredReplica, "UNCLEAN": kadm.ElectLiveReplica}
+
+// leaderElection is kafka-leader-election.
+func leaderElection(ctx context.Context, e *Env, args []string) error {
+	err := runLeaderElection(ctx, e, args)
+	if _, ok := errors.AsType[*exit](err); ok || err == nil {
+		return err
+	}
+	return e.complain(err)
+}
+
+func runLeaderElection(ctx context.Context, e *Env, args []string) error {
+	o, err := electionArgs(e, args)
+	if err != nil {
+		return err
+	}
+	kind := strings.ToUpper(o.str("election-type"))
+	how, ok := electionTypes[kind]
+	if !ok {
+		return terse(e, "Cannot parse argument '%s' of option election-type", o.str("election-type"))
+	}
+	var partitions kadm.TopicsSet // Nil means all.
+	if o.has("topic") {
+		partitions.Add(o.str("topic"), int32(o.num("partition", 0)))
+	} else if o.has("path-to-json-file") {
+		if partitions, err = readElectionPlan(e, o.str("path-to-json-file")); err != nil || len(partitions) == 0 {
+			return err
+		}
+	}
+	file := o.str("command-config")
+	if o.has("admin.config") {
+		fmt.Fprintln(e.Out, "Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.")
+		file = o.str("admin.config")
+	}
+	settings, err := loadProperties(file)
+	if err != nil {
+		return err
+	}
+	seeds, err := e.seeds(ctx, o.str("bootstrap-server"))
+	if err != nil {
+		return clientNotCreated(noAdminClient)
+	}
+	cl, err := e.connect(ctx, connection{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "electLeaders"})
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	results, err := cl.ElectLeaders(ctx, how, partitions)
+	if err != nil {
+		return err
+	}
+	return printElections(e, kind, results)
+}
+
+// electionArgs parses the command line and checks which options may be combined.
+func electionArgs(e *Env, args []string) (*options, error) {
+	o, err := parseOptions(electionOptions, args)
+	if err != nil {
+		return nil, err
+	}
+	if err := e.helpOrVersion(o, args, "This tool attempts to elect a new leader for a set of topic partitions. "+
+		"The type of elections supported are preferred replicas and unclean replicas."); err != nil {
+		return nil, err
+	}
+	switch missing := slices.DeleteFunc([]string{"bootstrap-server", "election-type"}, o.has); {
+	case len(missing) > 0:
+		return nil, terse(e, "Missing required option(s): %s", strings.Join(missing, ", "))
+	case o.countOf("topic", "all-topic-partitions", "path-to-json-file") != 1:
+		return nil, terse(e, "One and only one of the following options is required: topic, all-topic-partitions, path-to-json-file")
+	case o.has("topic") && !o.has("partition"):
+		return nil, terse(e, "Missing required option(s): partition")
+	case o.has("partition") && !o.has("topic"):
+		return nil, terse(e, "Option partition is only allowed if topic is used")
+	}
+	if err := e.checkExclusive(o, "admin.config", "command-config"); err != nil {
+		return nil, err
+	}
+	return o, o.check("election-type", "path-to-json-file", "topic", "partition", "admin.config", "command-config", "bootstrap-server")
+}
+
+// readElectionPlan reads the file of --path-to-json-file.
+func readElectionPlan(e *Env, file string) (kadm.TopicsSet, error) {
+	content, err := os.ReadFile(file)
+	if err != nil {
+		return nil, terse(e, "java.io.IOException: Unable to read file %s", file)
+	}
+	var plan struct {
+		Partitions []struct {
+			Topic     string `json:"topic"`
+			Partition *int32 `json:"partition"`
+		} `json:"partitions"`
+	}
+	if err := json.Unmarshal(content, &plan); err != nil {
+		return nil, terse(e, "Replica election data is empty")
+	}
+	if plan.Partitions == nil {
+		return nil, terse(e, `Replica election data is missing "partitions" field`)
+	}
+	var set kadm.TopicsSet
+	for _, p := range plan.Partitions {
+		if p.Topic == "" || p.Partition == nil {
+			return nil, terse(e, `%s: each entry needs "topic" and "partition"`, file)
+		}
+		if set.Lookup(p.Topic, *p.Partition) {
+			return nil, terse(e, "Replica election data contains duplicate partitions: [%s-%d]", p.Topic, *p.Partition)
+		}
+		set.Add(p.Topic, *p.Partition)
+	}
+	return set, nil
+}
+
+func printElections(e *Env, kind string, results kadm.ElectLeadersResults) error {
+	var elected, unchanged, failed []string
+	for _, topic := range slices.Sorted(maps.Keys(results)) {
+		for _, n := range slices.Sorted(maps.Keys(results[topic])) {
+			r, name := results[topic][n], cluster.Partition{Topic: topic, Partition: n}.String()
+			switch known, refused := errors.AsType[*kerr.Error](r.Err); {
+			case !refused:
+				elected = append(elected, name)
+			case known.Code == kerr.ElectionNotNeeded.Code:
+				unchanged = append(unchanged, name)
+			default:
+				failed = append(failed, name+": "+knownFailure(known, r.ErrMessage).String())
+			}
+		}
+	}
+	if len(elected) > 0 {
+		fmt.Fprintf(e.Out, "Successfully completed leader election (%s) for partitions %s\n", kind, strings.Join(elected, ", "))
+	}
+	if len(unchanged) > 0 {
+		fmt.Fprintf(e.Out, "Valid replica already elected for partitions %s\n", strings.Join(unchanged, ", "))
+	}
+	for _, line := range failed {
+		fmt.Fprintf(e.Out, "Error completing leader election (%s) for partition: %s\n", kind, line)
+	}
+	if len(failed) > 0 {
+		return terse(e, "%d replica(s) could not be elected", len(failed))
+	}
+	return nil
+}
