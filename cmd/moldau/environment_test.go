@@ -74,3 +74,19 @@ func TestSettingsWithoutAFile(t *testing.T) {
 		}
 	}
 }
+
+// The defaults for a single node must not leave a cluster's groups on one broker.
+func TestClusterByFlagsReplicatesInternalTopics(t *testing.T) {
+	const factor = "offsets.topic.replication.factor"
+	for flags, want := range map[string]string{
+		"num.partitions=2":                                       "1",
+		"controller.quorum.voters=1@a:9093,2@b:9093":             "",
+		"controller.quorum.bootstrap.servers=a:9093":             "",
+		factor + "=1 controller.quorum.voters=1@a:9093,2@b:9093": "1",
+	} {
+		cfg, err := (&serveFlags{set: strings.Fields(flags)}).config()
+		if got := cfg.Settings[factor]; err != nil || got != want {
+			t.Errorf("%s: %s is %q (%v), want %q", flags, factor, got, err, want)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"strings"
@@ -46,8 +47,8 @@ func serveCommand() *cobra.Command {
 			"It formats an empty data directory as a cluster of one node. The other settings are\n" +
 			"those of the files that Kafka ships; with --config they are Kafka's documented\n" +
 			"defaults. `moldau config` lists all settings.\n\n" +
-			"Several nodes form a cluster if all have the same controller.quorum.voters. This\n" +
-			"release has no TLS, no authentication and no ACLs.\n\n" +
+			"Several nodes form a cluster if all have the same controller.quorum.voters; see\n" +
+			"docs/cluster.md. This release has no TLS, no authentication and no ACLs.\n\n" +
 			"Metrics and health are off until they have an address:\n" +
 			"  moldau serve --set moldau.admin.listener=localhost:9464\n" +
 			"serves /metrics for Prometheus, /livez, /readyz and /debug/pprof/ there.\n\n" +
@@ -119,12 +120,22 @@ func serve(ctx context.Context, f serveFlags) error {
 // settings file.
 func (f *serveFlags) config() (broker.Config, error) {
 	var cfg broker.Config
+	set := map[string]string{}
+	for _, pair := range f.set {
+		key, value, ok := strings.Cut(pair, "=")
+		if !ok || key == "" {
+			return cfg, &cli.UsageError{Err: fmt.Errorf("--set %s: write it as key=value", pair)}
+		}
+		set[strings.TrimSpace(key)] = value
+	}
 	var err error
 	switch {
 	case f.fromEnvironment:
 		err = f.environment(&cfg)
 	case f.configFile != "":
 		cfg.Settings, err = environment.ReadFile(f.configFile)
+	case set["controller.quorum.voters"] != "" || set["controller.quorum.bootstrap.servers"] != "":
+		cfg.Settings = environment.ClusterDefaults()
 	default:
 		cfg.Settings = environment.Defaults()
 	}
@@ -132,13 +143,7 @@ func (f *serveFlags) config() (broker.Config, error) {
 		return cfg, err
 	}
 	cfg.Dir, cfg.Listen = f.dataDir, f.listen
-	for _, pair := range f.set {
-		key, value, ok := strings.Cut(pair, "=")
-		if !ok || key == "" {
-			return cfg, &cli.UsageError{Err: fmt.Errorf("--set %s: write it as key=value", pair)}
-		}
-		cfg.Settings[strings.TrimSpace(key)] = value
-	}
+	maps.Copy(cfg.Settings, set)
 	if cfg.Dir == "" && cfg.Settings["log.dirs"] == "" && cfg.Settings["log.dir"] == "" {
 		cfg.Dir = defaultDataDir
 	}

@@ -97,6 +97,12 @@ func Defaults() map[string]string {
 	}
 }
 
+// ClusterDefaults is like Defaults for a node that names its controllers. Internal topics keep
+// their three replicas, so that groups and transactions survive the loss of a node.
+func ClusterDefaults() map[string]string {
+	return map[string]string{"group.initial.rebalance.delay.ms": "0"}
+}
+
 // packaged are the settings of a container that was given none. Clients are told the
 // address that they used, because there is no advertised.listeners.
 func packaged() map[string]string {
