@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -23,7 +24,8 @@ func healthCommand() *cobra.Command {
 		Short: "Check that the broker in this container answers",
 		Long: "Send a request to the first client listener in the settings of the broker. The exit\n" +
 			"code is 0 if the broker answers. Without --config the settings are those of\n" +
-			"`moldau serve --from-environment`.",
+			"`moldau serve --from-environment`. A node that is only a controller is asked at its\n" +
+			"controller listener.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.fromEnvironment = f.configFile == ""
@@ -43,12 +45,14 @@ func healthCommand() *cobra.Command {
 }
 
 // localAddress returns the address of the first client listener in the settings, for a
-// process on the same machine.
+// process on the same machine. A node that is only a controller has just controller listeners.
 func localAddress(settings map[string]string) (string, error) {
 	controllers := config.SplitList(settings["controller.listener.names"])
+	onlyController := strings.TrimSpace(settings["process.roles"]) == "controller"
 	for _, text := range config.SplitList(settings["listeners"]) {
 		name, address, _ := strings.Cut(text, "://")
-		if name == "" || slices.Contains(controllers, name) || name == "CONTROLLER" && len(controllers) == 0 {
+		ofController := slices.Contains(controllers, name) || name == "CONTROLLER" && len(controllers) == 0
+		if name == "" || ofController != onlyController {
 			continue
 		}
 		host, port, err := net.SplitHostPort(address)
@@ -74,7 +78,10 @@ func ping(ctx context.Context, addr string) error {
 		return err
 	}
 	defer cl.Close()
-	if err := cl.Ping(ctx); err != nil {
+	// Brokers and controllers both serve ApiVersions.
+	req := kmsg.NewPtrApiVersionsRequest()
+	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau-health", "1"
+	if _, err := cl.SeedBrokers()[0].Request(ctx, req); err != nil {
 		return fmt.Errorf("%s does not answer: %w", addr, err)
 	}
 	return nil
