@@ -1,63 +1,105 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
+	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
+// shownProblems limits the table of partitions, so that the nodes stay on the screen.
+const shownProblems = 20
+
 func clusterCommand(a *app) *cobra.Command {
+	var watch bool
+	var interval time.Duration
 	c := &cobra.Command{
 		Use: "cluster", Short: "Show the nodes, the quorum and partitions with problems", Args: exactly(),
+		Long: "Show the nodes of a cluster, their roles in the quorum of controllers, and the\n" +
+			"partitions that are offline (no leader) or under-replicated (a replica is not in sync).",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.ask(cmd, func(ctx context.Context, adm *cluster.Client) error { return a.cluster(ctx, cmd, adm) })
+			if interval <= 0 {
+				return usage("--interval %v: use a positive time, for example 1s", interval)
+			}
+			return a.ask(cmd, func(ctx context.Context, cl *cluster.Client) error {
+				if watch {
+					return a.watchCluster(cmd, cl, interval)
+				}
+				return a.showCluster(ctx, cmd.OutOrStdout(), cl)
+			})
 		},
 	}
+	c.Flags().BoolVarP(&watch, "watch", "w", false, "keep running, and print the state again whenever it changes")
+	c.Flags().DurationVar(&interval, "interval", time.Second, "how often --watch asks the cluster")
 	return a.withFormat(c)
 }
 
-func (a *app) cluster(ctx context.Context, cmd *cobra.Command, adm *cluster.Client) error {
-	m, err := adm.Metadata(ctx)
+// watchCluster prints every new state until the command is interrupted. It reports errors and
+// continues, because users watch a cluster while its nodes fail.
+func (a *app) watchCluster(cmd *cobra.Command, cl *cluster.Client, interval time.Duration) error {
+	ctx := cmd.Context()
+	for last := ""; ; {
+		var state bytes.Buffer
+		err := a.showCluster(ctx, &state, cl)
+		text, to := state.String(), cmd.OutOrStdout()
+		if err != nil {
+			text, to = a.explain(err).Error()+"\n", cmd.ErrOrStderr()
+		}
+		if text != last && ctx.Err() == nil {
+			last = text
+			if a.format != "json" {
+				text = time.Now().Format(time.TimeOnly) + " " + text + "\n"
+			}
+			if _, err := io.WriteString(to, text); err != nil {
+				return err
+			}
+		}
+		select {
+		case <-time.After(interval):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+func (a *app) showCluster(ctx context.Context, w io.Writer, cl *cluster.Client) error {
+	h, err := cl.Health(ctx)
 	if err != nil {
 		return err
 	}
-	leads, lagging, leaderless := map[int32]int{}, 0, 0
-	m.Topics.EachPartition(func(p kadm.PartitionDetail) {
-		leads[p.Leader]++
+	if a.format == "json" {
+		return writeJSON(w, h)
+	}
+	fmt.Fprintf(w, "cluster %s: %d brokers, %d topics, %d partitions under-replicated, %d offline\n",
+		h.ID, h.Brokers, h.Topics, h.UnderReplicated, h.Offline)
+	if h.QuorumError != "" {
+		fmt.Fprintf(w, "the state of the quorum is unknown: %s\n", h.QuorumError)
+	}
+	nodes := newTable("NODE", "ADDRESS", "RACK", "BROKER", "LEADS", "REPLICAS", "QUORUM")
+	for _, n := range h.Nodes {
+		nodes.add(n.ID, n.Address, n.Rack, n.Broker, n.Leads, n.Replicas, n.Quorum)
+	}
+	fmt.Fprintln(w)
+	if err := nodes.writeText(w); err != nil || len(h.Problems) == 0 {
+		return err
+	}
+	problems := newTable("TOPIC", "PARTITION", "PROBLEM", "LEADER", "REPLICAS", "ISR")
+	for _, p := range h.Problems[:min(len(h.Problems), shownProblems)] {
 		if p.Leader < 0 {
-			leaderless++
-		}
-		if len(p.ISR) < len(p.Replicas) {
-			lagging++
-		}
-	})
-	// A broker that does not describe the quorum leaves the column empty.
-	leader, voters := int32(-1), map[int32]string{}
-	if q, _, err := adm.Quorum(ctx); err == nil {
-		leader = q.LeaderID
-		for _, v := range q.CurrentVoters {
-			voters[v.ReplicaID] = "voter"
+			problems.add(p.Topic, p.Partition, "offline", nil, p.Replicas, p.ISR)
+		} else {
+			problems.add(p.Topic, p.Partition, "under-replicated", p.Leader, p.Replicas, p.ISR)
 		}
 	}
-	t := newTable("NODE", "HOST", "PORT", "RACK", "LEADS", "QUORUM")
-	for _, b := range m.Brokers {
-		role := voters[b.NodeID]
-		if b.NodeID == leader {
-			role = "leader"
-		}
-		var rack any
-		if b.Rack != nil {
-			rack = *b.Rack
-		}
-		t.add(b.NodeID, b.Host, b.Port, rack, leads[b.NodeID], role)
+	fmt.Fprintln(w)
+	err = problems.writeText(w)
+	if more := len(h.Problems) - shownProblems; more > 0 {
+		fmt.Fprintf(w, "and %d more; --format json lists all\n", more)
 	}
-	if a.format != "json" {
-		fmt.Fprintf(cmd.OutOrStdout(), "cluster %s: %d brokers, %d topics, %d partitions under-replicated, %d without a leader\n\n",
-			m.Cluster, len(m.Brokers), len(m.Topics), lagging, leaderless)
-	}
-	return a.print(cmd, t)
+	return err
 }

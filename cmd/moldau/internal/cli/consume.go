@@ -145,6 +145,9 @@ func (a *app) bounds(cmd *cobra.Command, topic string, f consumeFlags) (starts, 
 		if first.Error() != nil {
 			return missing("topic", topic, first.Error())
 		}
+		if last.Error() != nil { // Otherwise the partition would look empty.
+			return missing("topic", topic, last.Error())
+		}
 		at, err := startOffsets(ctx, adm, topic, f.from, first, last)
 		if err != nil {
 			return err

@@ -76,7 +76,11 @@ func (t *table) writeJSON(w io.Writer) error {
 			out[i][strings.ReplaceAll(strings.ToLower(t.columns[j]), " ", "_")] = c
 		}
 	}
+	return writeJSON(w, out)
+}
+
+func writeJSON(w io.Writer, v any) error {
 	enc := json.NewEncoder(w)
 	enc.SetIndent("", "  ")
-	return enc.Encode(out)
+	return enc.Encode(v)
 }

@@ -48,7 +48,8 @@ func (cl *Client) WhenCoordinated(ctx context.Context, f func() error) error {
 	defer cancel()
 	for {
 		err := f()
-		if !errors.Is(err, kerr.CoordinatorNotAvailable) && !errors.Is(err, kerr.CoordinatorLoadInProgress) && !errors.Is(err, kerr.NotCoordinator) {
+		if !errors.Is(err, kerr.CoordinatorNotAvailable) && !errors.Is(err, kerr.CoordinatorLoadInProgress) && !errors.Is(err, kerr.NotCoordinator) &&
+			!cl.moving(err) {
 			return err
 		}
 		select {

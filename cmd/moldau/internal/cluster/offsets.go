@@ -58,15 +58,22 @@ func (cl *Client) Offsets(ctx context.Context, partitions []Partition, timestamp
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	found := map[Partition]Offset{}
-	for _, shard := range cl.Raw.RequestSharded(ctx, req) {
-		if shard.Err != nil {
-			return nil, shard.Err
-		}
-		for _, rt := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
-			for _, rp := range rt.Partitions {
-				found[Partition{rt.Topic, rp.Partition}] = Offset{rp.Offset, kerr.ErrorForCode(rp.ErrorCode)}
+	err := cl.whenLed(ctx, func() error {
+		for _, shard := range cl.Raw.RequestSharded(ctx, req) {
+			if shard.Err != nil {
+				return shard.Err
+			}
+			for _, rt := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
+				for _, rp := range rt.Partitions {
+					err := kerr.ErrorForCode(rp.ErrorCode)
+					if cl.moving(err) {
+						return err
+					}
+					found[Partition{rt.Topic, rp.Partition}] = Offset{rp.Offset, err}
+				}
 			}
 		}
-	}
-	return found, nil
+		return nil
+	})
+	return found, err
 }

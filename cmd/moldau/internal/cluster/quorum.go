@@ -15,7 +15,7 @@ func (cl *Client) Quorum(ctx context.Context) (*kmsg.DescribeQuorumResponseTopic
 	rt.Topic = "__cluster_metadata"
 	rt.Partitions = append(rt.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
 	req.Topics = append(req.Topics, rt)
-	resp, err := Ask[*kmsg.DescribeQuorumResponse](ctx, cl, req)
+	resp, err := askAny[*kmsg.DescribeQuorumResponse](ctx, cl, req)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -1,0 +1,85 @@
+package cli
+
+import (
+	"context"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/brokertest"
+)
+
+// screens passes on each write of a command.
+type screens chan string
+
+func (s screens) Write(p []byte) (int, error) {
+	s <- string(p)
+	return len(p), nil
+}
+
+// The watch follows a cluster through the loss of its bootstrap node and of its quorum.
+func TestWatchCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Topic("orders", 21))
+		create := kmsg.NewPtrCreateTopicsRequest()
+		create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: "single", NumPartitions: 3, ReplicationFactor: 1}}
+		if _, err := mb.Do(t.Context(), create); err != nil {
+			t.Fatal(err)
+		}
+		out := make(screens, 1000)
+		cmd := clusterCommand(&app{bootstrap: mb.Addrs()[0], timeout: 30 * time.Second, dial: mb.Dial})
+		cmd.SetArgs([]string{"--watch"})
+		cmd.SetOut(out)
+		cmd.SetErr(out)
+		ctx, interrupt := context.WithCancel(t.Context())
+		done := make(chan error)
+		go func() { done <- cmd.ExecuteContext(ctx) }()
+		want := func(patterns ...string) {
+			t.Helper()
+			time.Sleep(30 * time.Second)
+			last := ""
+			for len(out) > 0 {
+				last = <-out
+			}
+			for _, pattern := range patterns {
+				if !regexp.MustCompile(pattern).MatchString(last) {
+					t.Errorf("no %q in:\n%s", pattern, last)
+				}
+			}
+		}
+
+		healthy := "3 brokers, 2 topics, 0 partitions under-replicated, 0 offline"
+		want(healthy, `2 +127.0.0.1:9093 +- +up +8 +22 `, ` leader\n`)
+		want(`^$`)
+		mb.Kill(1)
+		want("21 partitions under-replicated, 1 offline", `1 +- +- +down +0 +22 +silent voter`,
+			`ISR\nsingle +\d +offline +- +\[1\]`, `orders +0 +under-replicated`, "and 2 more")
+		mb.Kill(2)
+		want("no active controller answers")
+		mb.Restart(1, 2)
+		want(healthy)
+		interrupt()
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// The metadata still names the killed leader when the command begins.
+func TestConsumeWaitsForNewLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Records("orders", brokertest.Record{Value: []byte("tea")}))
+		mb.Kill(mb.Leader("orders", 0))
+		var out strings.Builder
+		cmd := consumeCommand(&app{bootstrap: mb.Addr(), timeout: 30 * time.Second, dial: mb.Dial})
+		cmd.SetArgs([]string{"orders"})
+		cmd.SetOut(&out)
+		if err := cmd.ExecuteContext(t.Context()); err != nil || out.String() != "tea\n" {
+			t.Errorf("%q, %v", out.String(), err)
+		}
+	})
+}

@@ -1,0 +1,143 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Health is the state of a cluster's nodes and partitions.
+type Health struct {
+	ID              string `json:"cluster"`
+	Brokers         int    `json:"brokers"` // Only those that are up.
+	Topics          int    `json:"topics"`
+	UnderReplicated int    `json:"under_replicated"` // Without the offline partitions.
+	Offline         int    `json:"offline"`
+	// QuorumError says why the roles in the quorum are missing.
+	QuorumError string    `json:"quorum_error,omitempty"`
+	Nodes       []Node    `json:"nodes"`    // By id.
+	Problems    []Problem `json:"problems"` // Offline partitions first.
+}
+
+// Node is a broker that is up or has replicas, or a member of the quorum.
+type Node struct {
+	ID       int32  `json:"node"`
+	Address  string `json:"address"` // For clients. Empty unless the broker is up.
+	Rack     string `json:"rack"`
+	Broker   string `json:"broker"` // "up", "down" or empty.
+	Leads    int    `json:"leads"`
+	Replicas int    `json:"replicas"`
+	Quorum   string `json:"quorum"` // "leader", "voter", "silent voter", "observer" or empty.
+}
+
+// Problem is a partition that is offline or under-replicated.
+type Problem struct {
+	Topic     string  `json:"topic"`
+	Partition int32   `json:"partition"`
+	Leader    int32   `json:"leader"` // -1 if it is offline.
+	Replicas  []int32 `json:"replicas"`
+	ISR       []int32 `json:"isr"`
+}
+
+// quorumSilence is the time after which a controller counts as absent. With Kafka's defaults
+// voters fetch twice a second, and they replace a lost leader in about four seconds.
+const quorumSilence = 5 * time.Second
+
+// Health describes the cluster. It also succeeds if the quorum has no leader.
+func (cl *Client) Health(ctx context.Context) (*Health, error) {
+	m, err := askAny[*kmsg.MetadataResponse](ctx, cl, kmsg.NewPtrMetadataRequest())
+	if err != nil {
+		return nil, err
+	}
+	h := &Health{ID: orEmpty(m.ClusterID), Brokers: len(m.Brokers), Topics: len(m.Topics), Problems: []Problem{}}
+	nodes := nodeSet{}
+	for _, b := range m.Brokers {
+		n := nodes.get(b.NodeID)
+		n.Broker, n.Address, n.Rack = "up", net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), orEmpty(b.Rack)
+	}
+	for _, t := range m.Topics {
+		for _, p := range t.Partitions {
+			nodes.addPartition(p)
+			h.addPartition(orEmpty(t.Topic), p)
+		}
+	}
+	slices.SortFunc(h.Problems, func(a, b Problem) int {
+		offlineFirst := cmp.Compare(min(a.Leader, 0), min(b.Leader, 0))
+		return cmp.Or(offlineFirst, cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+
+	ctx, cancel := context.WithTimeout(ctx, quorumSilence)
+	defer cancel()
+	switch q, _, err := cl.Quorum(ctx); {
+	case err == nil:
+		nodes.addQuorum(q)
+	case errors.Is(err, context.DeadlineExceeded):
+		h.QuorumError = "no active controller answers, so the rest may be out of date; a majority of the controllers must run"
+	default:
+		h.QuorumError = err.Error()
+	}
+	for _, id := range slices.Sorted(maps.Keys(nodes)) {
+		h.Nodes = append(h.Nodes, *nodes[id])
+	}
+	return h, nil
+}
+
+func (h *Health) addPartition(topic string, p kmsg.MetadataResponseTopicPartition) {
+	switch {
+	case p.Leader < 0:
+		h.Offline++
+	case len(p.ISR) < len(p.Replicas):
+		h.UnderReplicated++
+	default:
+		return
+	}
+	h.Problems = append(h.Problems, Problem{topic, p.Partition, p.Leader, p.Replicas, append([]int32{}, p.ISR...)})
+}
+
+// nodeSet collects what several responses say about each node.
+type nodeSet map[int32]*Node
+
+func (s nodeSet) get(id int32) *Node {
+	if s[id] == nil {
+		s[id] = &Node{ID: id}
+	}
+	return s[id]
+}
+
+func (s nodeSet) addPartition(p kmsg.MetadataResponseTopicPartition) {
+	for _, id := range p.Replicas {
+		n := s.get(id)
+		n.Broker = cmp.Or(n.Broker, "down")
+		n.Replicas++
+		if id == p.Leader {
+			n.Leads++
+		}
+	}
+}
+
+func (s nodeSet) addQuorum(q *kmsg.DescribeQuorumResponseTopicPartition) {
+	for _, o := range q.Observers {
+		s.get(o.ReplicaID).Quorum = "observer"
+	}
+	var now int64 // By the leader's clock: it reports the present as its own last fetch.
+	for _, v := range q.CurrentVoters {
+		now = max(now, v.LastFetchTimestamp)
+	}
+	for _, v := range q.CurrentVoters {
+		switch n := s.get(v.ReplicaID); {
+		case v.ReplicaID == q.LeaderID:
+			n.Quorum = "leader"
+		case now-v.LastFetchTimestamp > quorumSilence.Milliseconds():
+			n.Quorum = "silent voter"
+		default:
+			n.Quorum = "voter"
+		}
+	}
+}
