@@ -79,18 +79,10 @@ func newProject(t *testing.T, file string) *project {
 		need(t, "docker-compose")
 		compose = []string{"docker-compose"}
 	}
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, port, err := net.SplitHostPort(free.Addr().String())
-	free.Close()
-	if err != nil {
-		t.Fatal(err)
-	}
+	port := freePort(t)
 	p := &project{
 		name: "moldau" + port, addr: "localhost:" + port,
-		env: []string{"PORT=" + port, "MOLDAU_IMAGE=" + imageName()},
+		env: []string{"PORT=" + port, "PORT_2=" + freePort(t), "PORT_3=" + freePort(t), "MOLDAU_IMAGE=" + imageName()},
 	}
 	p.command = append(compose, "-f", "../compose/"+file, "-p", p.name)
 	t.Cleanup(func() {
@@ -103,6 +95,20 @@ func newProject(t *testing.T, file string) *project {
 		}
 	})
 	return p
+}
+
+func freePort(t *testing.T) string {
+	t.Helper()
+	free, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, port, err := net.SplitHostPort(free.Addr().String())
+	free.Close()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return port
 }
 
 func (p *project) run(ctx context.Context, args ...string) (string, error) {

@@ -1,0 +1,69 @@
+# Three nodes, each a broker and a controller. Any one of them may fail. Clients on this
+# machine connect to localhost:9092, 9093 and 9094. The variables are those of apache/kafka
+# and confluentinc/cp-kafka.
+x-node: &node
+  image: ${MOLDAU_IMAGE:-moldau:dev}
+
+x-settings: &settings
+  CLUSTER_ID: MkU3OEVBNTcwNTJENDM2Qk
+  KAFKA_PROCESS_ROLES: broker,controller
+  KAFKA_CONTROLLER_QUORUM_VOTERS: 1@kafka-1:9093,2@kafka-2:9093,3@kafka-3:9093
+  KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
+  KAFKA_LISTENERS: PLAINTEXT://:19092,CONTROLLER://:9093,PLAINTEXT_HOST://:9092
+  KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT
+  KAFKA_INTER_BROKER_LISTENER_NAME: PLAINTEXT
+  KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS: 0
+  KAFKA_DEFAULT_REPLICATION_FACTOR: 3
+  KAFKA_MIN_INSYNC_REPLICAS: 2
+  KAFKA_LOG_DIRS: /var/lib/kafka/data
+
+services:
+  kafka-1:
+    <<: *node
+    ports:
+      - "${PORT:-9092}:9092"
+    environment:
+      <<: *settings
+      KAFKA_NODE_ID: 1
+      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka-1:19092,PLAINTEXT_HOST://localhost:${PORT:-9092}
+    volumes:
+      - data-1:/var/lib/kafka/data
+
+  kafka-2:
+    <<: *node
+    ports:
+      - "${PORT_2:-9093}:9092"
+    environment:
+      <<: *settings
+      KAFKA_NODE_ID: 2
+      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka-2:19092,PLAINTEXT_HOST://localhost:${PORT_2:-9093}
+    volumes:
+      - data-2:/var/lib/kafka/data
+
+  kafka-3:
+    <<: *node
+    ports:
+      - "${PORT_3:-9094}:9092"
+    environment:
+      <<: *settings
+      KAFKA_NODE_ID: 3
+      KAFKA_ADVERTISED_LISTENERS: PLAINTEXT://kafka-3:19092,PLAINTEXT_HOST://localhost:${PORT_3:-9094}
+    volumes:
+      - data-3:/var/lib/kafka/data
+
+  # Any service of the project.
+  service:
+    image: ${MOLDAU_IMAGE:-moldau:dev}
+    depends_on:
+      kafka-1: {condition: service_healthy}
+      kafka-2: {condition: service_healthy}
+      kafka-3: {condition: service_healthy}
+    environment:
+      BOOTSTRAP: kafka-1:19092,kafka-2:19092,kafka-3:19092
+    command: sleep infinity
+    stop_grace_period: 0s # Nothing is lost with it.
+
+volumes:
+  data-1:
+  data-2:
+  data-3:

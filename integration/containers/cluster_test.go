@@ -1,0 +1,49 @@
+package containers
+
+import (
+	"strings"
+	"testing"
+)
+
+// A cluster of containers keeps its records when the leader is killed, and Kafka's tools give
+// the partition back to it afterwards.
+func TestComposeCluster(t *testing.T) {
+	for file, tc := range map[string]struct {
+		replicas string // The brokers kafka-2, kafka-3 and kafka-1.
+		others   []string
+		parts    string // Of a topic that a producer creates.
+	}{
+		"cluster.yml":          {replicas: "2:3:1", parts: "1"},
+		"cluster-isolated.yml": {replicas: "5:6:4", parts: "2", others: []string{"controller-1", "controller-2", "controller-3"}},
+	} {
+		t.Run(file, func(t *testing.T) {
+			t.Parallel()
+			p := newProject(t, file)
+			p.do(t, "up", "-d")
+			for _, service := range append(tc.others, "kafka-1", "kafka-2", "kafka-3") {
+				p.healthy(t, service)
+			}
+			p.waitForOutput(t, "moldau cluster -b $BOOTSTRAP", "3 brokers")
+			p.tool(t, "echo 1 | kafka-console-producer --bootstrap-server $BOOTSTRAP --topic made-by-its-writer")
+			p.waitForTopic(t, "made-by-its-writer "+tc.parts)
+			p.tool(t, "kafka-topics --bootstrap-server $BOOTSTRAP --create --topic numbers --replica-assignment "+tc.replicas)
+			produce(t, p.addr, "numbers", 0, 100)
+
+			p.do(t, "kill", "kafka-2")
+			produce(t, p.addr, "numbers", 100, 200)
+			p.do(t, "start", "kafka-2")
+			p.waitForOutput(t, "kafka-leader-election --bootstrap-server $BOOTSTRAP --election-type preferred --topic numbers --partition 0",
+				"Successfully completed")
+			consume(t, p.addr, "numbers", 200)
+		})
+	}
+}
+
+// waitForOutput repeats a line of shell until it succeeds and prints a text.
+func (p *project) waitForOutput(t *testing.T, line, want string) {
+	t.Helper()
+	eventually(t, want+" from "+line, func() bool {
+		out, err := p.exec(t, line)
+		return err == nil && strings.Contains(out, want)
+	})
+}
