@@ -32,6 +32,10 @@ build: ## build bin/moldau, bin/moldau-bench and bin/moldau-compat
 run: build ## build and serve on localhost:9092, data in ./data (LISTEN, DATA)
 	bin/moldau serve --listen $(LISTEN) --data-dir $(DATA)
 
+.PHONY: cluster
+cluster: build ## build and serve three nodes on 127.0.0.1:9092 to 9094, data in ./cluster-data (FIRST_PORT)
+	@.ci/local-cluster cluster-data $(FIRST_PORT)
+
 .PHONY: test
 test: ## every package's tests; needs nothing but Go
 	@$(call each,$(GO) test ./...)
