@@ -118,13 +118,27 @@ func (m *membership) run(ctx context.Context) error {
 		case ev = <-m.events:
 		case <-moved:
 			applied, moved = m.control.progress()
-			ev = lifecycle.Applied{Offset: applied - 1}
+			ev = lifecycle.Applied{Offset: applied - 1, Awaited: m.brokerLeaves()}
 		case <-tick.C:
 			ev = lifecycle.Tick{}
 		case <-ctx.Done():
 			return nil
 		}
 	}
+}
+
+// brokerLeaves reports whether a broker is in a controlled shutdown.
+func (m *membership) brokerLeaves() bool {
+	im := m.control.image.Load()
+	if im == nil {
+		return false
+	}
+	for b := range im.Brokers() {
+		if b.ShuttingDown && !b.Fenced {
+			return true
+		}
+	}
+	return false
 }
 
 // send sends one request to the active controller. Kafka gives up after the heartbeat

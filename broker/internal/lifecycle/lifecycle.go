@@ -63,7 +63,12 @@ type (
 	Tick struct{}
 	// Applied says that this broker serves the metadata up to Offset, the last offset
 	// included.
-	Applied struct{ Offset int64 }
+	// Awaited means that another broker shuts down. The controller lets it stop when all
+	// brokers have reported that they know the new leaders.
+	Applied struct {
+		Offset  int64
+		Awaited bool
+	}
 	// Answered has the response to the last request.
 	Answered struct{ Response kmsg.Response }
 	// Unanswered reports that the last request got no response. Err is used only in messages.

@@ -61,6 +61,9 @@ func (m *Machine) Step(now time.Time, ev Event) Effects {
 	case Tick:
 	case Applied:
 		m.apply(now, ev.Offset)
+		if ev.Awaited && m.state == Running {
+			m.sendNow(now)
+		}
 	case Loaded:
 		m.loaded = true
 		m.sendNow(now)

@@ -86,7 +86,7 @@ func (l *life) run() {
 	l.registration()
 	l.step(registered(40))
 	l.heartbeat()
-	l.step(Applied{40})
+	l.step(Applied{Offset: 40})
 	l.step(Answered{&kmsg.BrokerHeartbeatResponse{IsFenced: true}})
 	l.heartbeat()
 	l.step(Answered{&kmsg.BrokerHeartbeatResponse{IsFenced: true, IsCaughtUp: true}})
@@ -116,7 +116,7 @@ func TestHeartbeatSaysWhatTheBrokerServes(t *testing.T) {
 		t.Errorf("first heartbeat %+v", req)
 	}
 	l.step(Answered{&kmsg.BrokerHeartbeatResponse{IsFenced: true}})
-	l.step(Applied{55})
+	l.step(Applied{Offset: 55})
 	if req := l.heartbeat(); req.CurrentMetadataOffset != 55 || !req.WantFence {
 		t.Errorf("heartbeat after metadata was applied %+v", req)
 	}
@@ -295,7 +295,7 @@ func TestProperties(t *testing.T) {
 				return
 			}
 			l.now = l.now.Add(time.Duration(rapid.IntRange(0, 3000).Draw(rt, "ms")) * time.Millisecond)
-			events := []Event{Tick{}, Applied{rapid.Int64Range(0, 100).Draw(rt, "applied")}, Loaded{}, Stop{}}
+			events := []Event{Tick{}, Applied{Offset: rapid.Int64Range(0, 100).Draw(rt, "applied")}, Loaded{}, Stop{}}
 			if inFlight {
 				code := rapid.SampledFrom([]int16{0, 0, 0, kerr.StaleBrokerEpoch.Code, kerr.NotController.Code}).Draw(rt, "code")
 				answer := Event(Answered{&kmsg.BrokerHeartbeatResponse{
@@ -316,4 +316,16 @@ func TestProperties(t *testing.T) {
 			check()
 		}
 	})
+}
+
+func TestAwaitedOffsetIsReportedAtOnce(t *testing.T) {
+	l := newLife(t)
+	l.run()
+	if l.step(Applied{Offset: 50}).Request != nil {
+		t.Fatal("a heartbeat for an offset that no broker waits for")
+	}
+	l.step(Applied{Offset: 60, Awaited: true})
+	if got := l.heartbeat().CurrentMetadataOffset; got != 60 {
+		t.Errorf("the heartbeat has offset %d, want 60", got)
+	}
 }
