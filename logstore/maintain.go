@@ -1,11 +1,9 @@
 package logstore
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
@@ -182,13 +180,7 @@ func (s *Store) Close(brokerEpoch int64) error {
 	if !s.shut() {
 		return nil
 	}
-	logs := s.allLogs()
-	var closed atomic.Int64
-	progress := s.progress("logs closing", &closed, len(logs))
-	err := each(context.Background(), max(s.opt.LoadThreads, closeThreads), logs, func(l *Log) error {
-		defer progress()
-		return l.close()
-	})
+	err := s.closeLogs()
 	switch {
 	case err != nil:
 	case s.isLoaded():
@@ -242,49 +234,4 @@ func (s *Store) shut() bool {
 	was := s.mu.closed
 	s.mu.closed = true
 	return !was
-}
-
-// close completes the files of the log and syncs them.
-func (l *Log) close() error {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	if l.closed.Load() {
-		return nil
-	}
-	l.closed.Store(true)
-	defer l.release()
-	if !l.onDisk.Load() {
-		return nil
-	}
-	if err := l.Err(); err != nil {
-		return err
-	}
-	if !l.writer.touched {
-		if err := l.syncRest(); err != nil {
-			return l.fail(err)
-		}
-		return nil
-	}
-	st := l.state.Load()
-	if err := st.active().Seal(); err != nil {
-		return l.ioError("close", err)
-	}
-	// The next start only knows the end of the batches, not the end of the log.
-	if err := l.takeSnapshot(l.writer.tail); err != nil {
-		return l.ioError("close", err)
-	}
-	// Seal the active segment, so that one pass syncs its data and its indexes. With thousands
-	// of logs every sync counts.
-	if st.active().Dirty() || l.Flushed() < st.end.Offset {
-		l.sync.names.change() // Its index files may be new.
-		l.seal(st.active())
-	}
-	if err := l.flushSealed(); err != nil {
-		return err
-	}
-	if err := l.syncRest(); err != nil {
-		return l.fail(err)
-	}
-	l.sync.flushed.Store(min(l.sync.flushed.Load(), l.writer.tail)) // See recoveryPoint.
-	return nil
 }

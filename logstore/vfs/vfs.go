@@ -80,7 +80,7 @@ const tmpSuffix = ".tmp"
 // next call overwrites it. Calls for the same path must not overlap.
 func WriteFileAtomic(fsys FS, path string, data []byte) error {
 	tmp := path + tmpSuffix
-	if err := writeFileSync(fsys, tmp, data); err != nil {
+	if err := writeWhole(fsys, tmp, data, true); err != nil {
 		_ = fsys.Remove(tmp) // If this fails, the next call overwrites the file.
 		return err
 	}
@@ -91,8 +91,17 @@ func WriteFileAtomic(fsys FS, path string, data []byte) error {
 	return fsys.SyncDir(filepath.Dir(path))
 }
 
-// writeFileSync writes and syncs a file, but not its name.
-func writeFileSync(fsys FS, path string, data []byte) (err error) {
+// Stage writes the next content of path to path.tmp. Stage and Install are WriteFileAtomic for
+// a caller that calls Volume.SyncAll after each of them.
+func Stage(fsys FS, path string, data []byte) error {
+	return writeWhole(fsys, path+tmpSuffix, data, false)
+}
+
+// Install replaces path by the file that Stage has written.
+func Install(fsys FS, path string) error { return fsys.Rename(path+tmpSuffix, path) }
+
+// writeWhole writes a file. With sync it makes the content durable, but not the name.
+func writeWhole(fsys FS, path string, data []byte, sync bool) (err error) {
 	f, err := fsys.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
@@ -102,7 +111,7 @@ func writeFileSync(fsys FS, path string, data []byte) (err error) {
 			err = e
 		}
 	}()
-	if _, err := f.WriteAt(data, 0); err != nil {
+	if _, err := f.WriteAt(data, 0); err != nil || !sync {
 		return err
 	}
 	return f.Sync()

@@ -1,0 +1,101 @@
+package logstore
+
+import (
+	"errors"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// volumeFS is a file system whose lock is a vfs.Volume.
+type volumeFS struct {
+	vfs.FS
+	io.Closer
+
+	foreign bool
+	syncAll func() error
+}
+
+func (v *volumeFS) Holds(string) bool { return !v.foreign }
+func (v *volumeFS) SyncAll() error    { return v.syncAll() }
+func (v *volumeFS) Lock(name string) (_ io.Closer, err error) {
+	v.Closer, err = v.FS.Lock(name)
+	return v, err
+}
+
+// syncTree syncs all files and directories below dir. It adds the content of the files to into.
+func syncTree(t *testing.T, fsys vfs.FS, dir string, into map[string]string) {
+	t.Helper()
+	entries, err := fsys.ReadDir(dir)
+	if err = errors.Join(err, fsys.SyncDir(dir)); err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range entries {
+		path := filepath.Join(dir, e.Name())
+		if e.IsDir() {
+			syncTree(t, fsys, path, into)
+			continue
+		}
+		f, err := fsys.OpenFile(path, os.O_RDWR, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		content, err := vfs.ReadFile(fsys, path)
+		if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+			t.Fatal(err)
+		}
+		into[path] = string(content)
+	}
+}
+
+// closeMany closes a store with many changed logs and cuts the power. It returns the files that
+// are left, and the number of single syncs. Call number failAt of SyncAll fails.
+func closeMany(t *testing.T, foreign bool, failAt int) (files map[string]string, syncs int64) {
+	t.Helper()
+	mem, calls := vfs.NewMem(), 0
+	fault := vfs.NewFault(mem)
+	s := openStore(t, &volumeFS{FS: fault, foreign: foreign, syncAll: func() error {
+		if calls++; calls == failAt {
+			return errors.New("bad block")
+		}
+		syncTree(t, mem, dataDir, map[string]string{})
+		return nil
+	}}, Config{})
+	for n := range int32(manyLogs) {
+		l, err := s.Create("t", n, testID, Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		mustAppend(t, l, produced(7, 0, 0, 2, false, t0))
+	}
+	var count atomic.Int64
+	fault.BeforeSync(func(vfs.Event) { count.Add(1) })
+	closeStore(t, s)
+	files = map[string]string{}
+	syncTree(t, mem.Crash(rand.New(rand.NewPCG(1, 2)), vfs.CrashLoseAll), dataDir, files)
+	delete(files, filepath.Join(dataDir, manifestName)) // It has the times of files.
+	return files, count.Load()
+}
+
+// Syncing the file system must leave the same durable files as syncing each log.
+func TestManyLogsAreSyncedTogether(t *testing.T) {
+	want, oneByOne := closeMany(t, true, 0)
+	for name, failAt := range map[string]int{"both syncs work": 0, "the first fails": 1, "the second fails": 2} {
+		got, syncs := closeMany(t, false, failAt)
+		t.Logf("%s: %d syncs instead of %d", name, syncs, oneByOne)
+		if !maps.Equal(want, got) {
+			t.Errorf("%s: %s", name, cmp.Diff(want, got))
+		}
+		if together := syncs < manyLogs; together != (failAt == 0) {
+			t.Errorf("%s: %d syncs for %d logs", name, syncs, manyLogs)
+		}
+	}
+}

@@ -1,0 +1,55 @@
+package vfs
+
+import (
+	"fmt"
+	"io"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// volume is a locked file that implements Volume.
+type volume struct {
+	*os.File
+
+	stat unix.Stat_t
+}
+
+// withVolume returns the locked file, as a Volume on ext4 and XFS. On other file systems,
+// such as FUSE, syncfs may return before the data is durable.
+func withVolume(f *os.File) io.Closer {
+	v := &volume{File: f}
+	var kind unix.Statfs_t
+	if !syncfsReportsErrors() || unix.Fstat(int(f.Fd()), &v.stat) != nil || unix.Fstatfs(int(f.Fd()), &kind) != nil {
+		return f
+	}
+	if kind.Type != unix.EXT4_SUPER_MAGIC && kind.Type != unix.XFS_SUPER_MAGIC {
+		return f
+	}
+	return v
+}
+
+// syncfsReportsErrors reports whether this is Linux 5.17 or later. Earlier versions drop some
+// errors of syncfs.
+func syncfsReportsErrors() bool {
+	var name unix.Utsname
+	if unix.Uname(&name) != nil {
+		return false
+	}
+	var major, minor int
+	_, err := fmt.Sscanf(unix.ByteSliceToString(name.Release[:]), "%d.%d", &major, &minor)
+	return err == nil && (major > 5 || major == 5 && minor >= 17)
+}
+
+func (v *volume) Holds(dir string) bool {
+	var stat unix.Stat_t
+	return unix.Stat(dir, &stat) == nil && stat.Dev == v.stat.Dev
+}
+
+func (v *volume) SyncAll() error {
+	if err := retry(func() error { return unix.Syncfs(int(v.Fd())) }); err != nil {
+		return &os.PathError{Op: "syncfs", Path: v.Name(), Err: err}
+	}
+	// Without a journal, ext4 writes its last blocks after it has flushed the disk's cache.
+	return v.Sync()
+}
