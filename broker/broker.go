@@ -126,6 +126,9 @@ func (b *Broker) Run(ctx context.Context) error {
 		b.log.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("reason", w.Reason))
 	}
 	r := &running{Broker: b, fatal: make(chan error, 1)}
+	if err := r.checkUniqueVoter(ctx); err != nil {
+		return err
+	}
 	founding, err := r.findCluster(ctx)
 	if err != nil || ctx.Err() != nil {
 		return err
@@ -261,7 +264,7 @@ func (r *running) serveControllerOnly(context.Context) error {
 func (r *running) startController(ctx context.Context) error {
 	r.setWaiting("the metadata log")
 	var err error
-	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg); err != nil {
+	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, func() bool { return r.othersHaveLog(ctx) }); err != nil {
 		return err
 	}
 	if err := r.serveControllers(); err != nil {

@@ -30,6 +30,32 @@ func (r *running) warnNoQuorum() {
 	}
 }
 
+// checkUniqueVoter returns an error if a controller already answers at this static voter's address.
+func (r *running) checkUniqueVoter(ctx context.Context) error {
+	s := r.settings
+	for _, v := range s.quorum.Voters {
+		if v.ID != s.nodeID || s.alone() {
+			continue
+		}
+		at := peer.Endpoint{Listener: s.controllerListener(), Host: v.Host, Port: v.Port}
+		if _, taken := r.askIdentity(ctx, at); taken {
+			return &SettingError{"node.id", s.values("node.id"), "the controller with this id already runs at " + at.Address() + "; give each node an id of its own"}
+		}
+	}
+	return nil
+}
+
+// othersHaveLog reports whether another controller answers and has metadata records.
+func (r *running) othersHaveLog(ctx context.Context) bool {
+	_, answers := r.askControllers(ctx)
+	for _, a := range answers {
+		if a.HasLog {
+			return true
+		}
+	}
+	return false
+}
+
 // checkVoters compares the voters that this controller assumes with the quorum's. There must be an
 // image.
 func (r *running) checkVoters(ctx context.Context) error {

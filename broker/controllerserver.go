@@ -64,7 +64,7 @@ func (h *controllerHandler) Serve(ctx context.Context, call *api.Call) (api.Answ
 		case kmsg.ApiVersions, kmsg.Vote, kmsg.BeginQuorumEpoch, kmsg.EndQuorumEpoch, kmsg.Fetch, kmsg.FetchSnapshot,
 			kmsg.BrokerRegistration, kmsg.BrokerHeartbeat, kmsg.Envelope:
 		case kmsg.DescribeCluster: // Empty nodes ask for the cluster id before they can vote.
-			return api.Identity{ClusterID: h.env.ClusterID}.Serve(ctx, call)
+			return api.Identity{ClusterID: h.env.ClusterID, HasLog: h.control.node.Status().End > 0}.Serve(ctx, call)
 		default:
 			return api.Answer{}, errNoImage
 		}

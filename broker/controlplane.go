@@ -36,6 +36,8 @@ type controlPlane struct {
 	single      bool             // The settings name no other node.
 	image       atomic.Pointer[controller.Image]
 	deletions   deletions
+	// othersHaveLog asks the other controllers whether they have metadata records.
+	othersHaveLog func() bool
 	// published receives when there is a newer image.
 	published chan struct{}
 	ended     chan struct{} // Closed when follow has returned: there will be no more images.
@@ -67,10 +69,10 @@ type controlPlane struct {
 // applied the change. A client that creates a topic can then use it at once.
 const appliedWait = time.Second
 
-func newControlPlane(s *settings, store *logstore.Store, meta logstore.Meta, cfg Config) (*controlPlane, error) {
+func newControlPlane(s *settings, store *logstore.Store, meta logstore.Meta, cfg Config, othersHaveLog func() bool) (*controlPlane, error) {
 	c := &controlPlane{
 		log: cfg.Logger, clusterID: meta.ClusterID, single: s.alone(),
-		listener:  s.controllerListener(),
+		listener: s.controllerListener(), othersHaveLog: othersHaveLog,
 		published: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
 	c.mu.moved = make(chan struct{})
@@ -123,7 +125,7 @@ func (c *controlPlane) openLog(s *settings, store *logstore.Store, meta logstore
 	}
 	c.node, err = quorum.Open(quorum.Options{
 		Log: c.metadataLog, FS: cfg.FS, Logger: cfg.Logger, ClusterID: meta.ClusterID,
-		Quorum: s.kraftConfig(meta),
+		Quorum: s.kraftConfig(meta), OthersHaveLog: c.othersHaveLog,
 		Peers: peer.Options{
 			Dial: cfg.DialFunc, ClientID: strconv.Itoa(int(meta.NodeID)), Logger: cfg.Logger,
 			RequestTimeout: s.values.Millis("controller.quorum.request.timeout.ms"),

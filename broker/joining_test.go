@@ -272,3 +272,74 @@ func TestInternalTopicWaitsForItsReplicas(t *testing.T) {
 		}
 	})
 }
+
+// A controller that is started without its voters must not become a cluster of its own.
+func TestControllerWithoutItsVoters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.launchThree("broker,controller")
+		n.end(3)
+		for _, voters := range []string{"", "3@node-3:9093"} {
+			n.extra["controller.quorum.voters"] = voters
+			n.launch(3, "broker,controller")
+			n.refused(3, "voters [1 2 3]", "its own settings")
+		}
+		clear(n.extra)
+		n.launch(3, "broker,controller")
+		n.await(3)
+	})
+}
+
+// Two empty controllers are a majority, but must not replace the log that the third one has.
+func TestEmptyMajorityWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.launchThree("controller")
+		n.end(2)
+		n.end(3)
+		time.Sleep(10 * time.Second)
+		n.disks[2], n.disks[3] = nil, nil
+		n.launch(2, "controller")
+		wiped := n.launch(3, "controller")
+		time.Sleep(30 * time.Second)
+		if wiped.Waiting() == "" {
+			t.Errorf("the empty nodes have elected a leader:\n%s", wiped.log)
+		}
+	})
+}
+
+// A broker stops if its controllers come back without their logs, and does not start again.
+func TestConflictOutlivesRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.launchThree("controller")
+		n.launch(7, "broker")
+		n.await(7)
+		if _, err := n.admin(7).CreateTopic(t.Context(), 50, 1, nil, "t"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		for id := 1; id <= 3; id++ {
+			n.end(id)
+			damage(t, n.disks[id], "deleted", "*.log")
+		}
+		n.launchThree("controller")
+		n.refused(7, "lost records")
+		n.launch(7, "broker")
+		n.refused(7, "lost records", "quorum-conflict")
+	})
+}
+
+// Static voters are known by their ids only, so a second process would count towards commits.
+func TestDuplicateStaticVoter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.launchThree("controller")
+		n.extra["node.id"] = "2"
+		n.launch(8, "controller")
+		n.refused(8, "node.id", "node-2:9093")
+		if files, _ := n.disks[8].ReadDir("/data"); len(files) > 0 {
+			t.Errorf("the data directory has %v", files)
+		}
+	})
+}

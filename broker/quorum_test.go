@@ -267,6 +267,7 @@ func TestControllersRegister(t *testing.T) {
 func TestDuplicateController(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
+		n.useBootstrapServers() // A static voter does not even start.
 		for id := 1; id <= 3; id++ {
 			n.launch(id, "controller")
 		}

@@ -17,6 +17,9 @@ type Identity formation.Answer
 // nodes do not run before they are formatted.
 const directoryTag = 10_000
 
+// hasLogTag is the tagged field of a node that has metadata records, but has not applied them yet.
+const hasLogTag = 10_001
+
 // Serve answers ApiVersions and DescribeCluster, and closes the connection after other requests.
 func (id Identity) Serve(ctx context.Context, call *Call) (Answer, error) {
 	env := &Env{}
@@ -29,6 +32,9 @@ func (id Identity) Serve(ctx context.Context, call *Call) (Answer, error) {
 	}
 	resp := kmsg.NewPtrDescribeClusterResponse()
 	resp.EndpointType, resp.ClusterID = int8(endpointControllers), id.ClusterID
+	if id.HasLog {
+		resp.UnknownTags.Set(hasLogTag, []byte{1})
+	}
 	if id.ClusterID == "" {
 		self := kmsg.NewDescribeClusterResponseBroker()
 		self.NodeID, self.Host, self.Port = id.Node.ID, id.Node.Host, int32(id.Node.Port)
@@ -42,7 +48,9 @@ func (id Identity) Serve(ctx context.Context, call *Call) (Answer, error) {
 // neither a cluster nor an empty node.
 func ReadIdentity(resp *kmsg.DescribeClusterResponse) (id Identity, ok bool) {
 	if resp.ClusterID != "" || len(resp.Brokers) != 1 {
-		return Identity{ClusterID: resp.ClusterID}, resp.ClusterID != ""
+		id = Identity{ClusterID: resp.ClusterID, HasLog: len(resp.Brokers) > 0} // Registered controllers come from the log.
+		resp.UnknownTags.Each(func(tag uint32, _ []byte) { id.HasLog = id.HasLog || tag == hasLogTag })
+		return id, resp.ClusterID != ""
 	}
 	self := resp.Brokers[0]
 	self.UnknownTags.Each(func(tag uint32, value []byte) {

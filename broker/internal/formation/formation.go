@@ -29,6 +29,7 @@ type Node struct {
 type Answer struct {
 	ClusterID string
 	Node      Node
+	HasLog    bool // The node has metadata records.
 }
 
 // Plan is what the asking node does next.

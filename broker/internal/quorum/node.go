@@ -27,6 +27,9 @@ type Options struct {
 	// Peers opens the connections to other nodes. Its RequestTimeout is Kafka's
 	// controller.quorum.request.timeout.ms.
 	Peers peer.Options
+	// OthersHaveLog asks whether another controller has records. Open calls it if this controller has
+	// none. It may be nil.
+	OthersHaveLog func() bool
 	// RetentionBytes and RetentionAge bound what log and snapshots keep beside the
 	// newest snapshot; below zero is no bound. Kafka's metadata.max.retention.bytes
 	// and .ms.
@@ -131,9 +134,17 @@ func (e *ForeignLogError) Error() string {
 // do not suffice, the error is a *LostError. The node does not vote before Run.
 func Open(opts Options) (*Node, error) {
 	opts = opts.withDefaults()
+	if err := checkNoConflict(opts.FS, opts.Log.Dir()); err != nil {
+		return nil, err
+	}
 	log, err := readLog(opts.Log, opts.FS, opts.Logger)
 	if err != nil {
 		return nil, err
+	}
+	if opts.Quorum.Controller && log.End > 0 && len(log.VoterSets) == 0 {
+		if err := checkStoredVoters(opts.FS, opts.Log.Dir(), opts.Quorum.StaticVoters); err != nil {
+			return nil, err
+		}
 	}
 	if len(newestVoters(log, opts.Quorum)) == 0 && len(opts.Quorum.Bootstrap) == 0 {
 		return nil, &LostError{opts.Log.Dir(), "neither its records nor a snapshot name the voters"}
@@ -154,6 +165,7 @@ func Open(opts Options) (*Node, error) {
 	// A new node looks the same as one that has lost its disk.
 	if opts.Quorum.Controller && log.End == 0 && len(newestVoters(log, opts.Quorum)) != 1 {
 		stored.CatchingUp = true
+		opts.Quorum.OthersHaveLog = opts.OthersHaveLog != nil && opts.OthersHaveLog()
 	}
 	n := &Node{
 		opts: opts, log: opts.Log, wire: kraft.Wire{ClusterID: opts.ClusterID, Listener: opts.Quorum.Listener},
@@ -274,7 +286,7 @@ func (n *Node) step(ev kraft.Event, in input) {
 // carryOut does what the state asks for, in the order that it asks for.
 func (n *Node) carryOut(eff kraft.Effects, in input) error {
 	if eff.Persist {
-		if err := writeState(n.opts.FS, n.log.Dir(), n.state.Election(), n.state.Voters().KRaftVersion); err != nil {
+		if err := writeState(n.opts.FS, n.log.Dir(), n.state.Election(), n.state.Voters().KRaftVersion, n.opts.Quorum.StaticVoters...); err != nil {
 			return err
 		}
 	}
@@ -302,8 +314,11 @@ func (n *Node) carryOut(eff kraft.Effects, in input) error {
 		n.log.SetHighWatermark(n.state.HighWatermark())
 	}
 	n.publish()
-	if eff.Fatal != nil || eff.InstallSnapshot == nil {
-		return eff.Fatal
+	if eff.Fatal != nil {
+		return markConflict(n.opts.FS, n.log.Dir(), eff.Fatal)
+	}
+	if eff.InstallSnapshot == nil {
+		return nil
 	}
 	installed, err := n.install(*eff.InstallSnapshot)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // stateFile is Kafka's name for the file that holds the epoch and the vote.
@@ -23,24 +24,27 @@ const maxStateVersion = 1
 // too, and never a leader: such a file reads as the vote of a node that has lost its
 // leader, so its only voter goes on in the next epoch.
 type stateJSON struct {
-	ClusterID        *string         `json:"clusterId,omitempty"` // Version 0 only.
-	LeaderID         int32           `json:"leaderId"`
-	LeaderEpoch      int32           `json:"leaderEpoch"`
-	VotedID          int32           `json:"votedId"`
-	VotedDirectoryID *string         `json:"votedDirectoryId,omitempty"` // From version 1 on.
-	AppliedOffset    *int64          `json:"appliedOffset,omitempty"`    // Version 0 only.
-	CurrentVoters    json.RawMessage `json:"currentVoters,omitempty"`    // Version 0 only.
-	CatchingUp       bool            `json:"catchingUp,omitempty"`       // Kafka does not have this field, and ignores it.
-	DataVersion      *int16          `json:"data_version"`
+	ClusterID        *string     `json:"clusterId,omitempty"` // Version 0 only.
+	LeaderID         int32       `json:"leaderId"`
+	LeaderEpoch      int32       `json:"leaderEpoch"`
+	VotedID          int32       `json:"votedId"`
+	VotedDirectoryID *string     `json:"votedDirectoryId,omitempty"` // From version 1 on.
+	AppliedOffset    *int64      `json:"appliedOffset,omitempty"`    // Version 0 only.
+	CurrentVoters    []voterJSON `json:"currentVoters,omitzero"`     // Version 0 only.
+	CatchingUp       bool        `json:"catchingUp,omitempty"`       // Kafka does not have this field, and ignores it.
+	DataVersion      *int16      `json:"data_version"`
 }
 
 // encodeState writes the file. With kraft.version 0 it has the fields that Kafka demands
-// then, as empty as Kafka writes them.
-func encodeState(e kraft.Election, kraftVersion int16) []byte {
+// then, with the static voters.
+func encodeState(e kraft.Election, kraftVersion int16, static ...metadata.VoterNode) []byte {
 	j := stateJSON{LeaderID: e.LeaderID, LeaderEpoch: e.Epoch, VotedID: e.Voted.ID, DataVersion: new(min(kraftVersion, maxStateVersion))}
 	j.CatchingUp = e.CatchingUp
 	if kraftVersion == 0 {
-		j.ClusterID, j.AppliedOffset, j.CurrentVoters = new(""), new(int64(0)), json.RawMessage("[]")
+		j.ClusterID, j.AppliedOffset, j.CurrentVoters = new(""), new(int64(0)), []voterJSON{}
+		for _, v := range static {
+			j.CurrentVoters = append(j.CurrentVoters, voterJSON{v.ID})
+		}
 	} else {
 		j.VotedDirectoryID = new(base64.RawURLEncoding.EncodeToString(e.Voted.DirectoryID[:]))
 	}
@@ -106,8 +110,8 @@ func readState(fsys vfs.FS, dir string) (kraft.Election, error) {
 }
 
 // writeState writes dir's file. It is synced when writeState returns.
-func writeState(fsys vfs.FS, dir string, e kraft.Election, kraftVersion int16) error {
-	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, stateFile), encodeState(e, kraftVersion))
+func writeState(fsys vfs.FS, dir string, e kraft.Election, kraftVersion int16, static ...metadata.VoterNode) error {
+	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, stateFile), encodeState(e, kraftVersion, static...))
 }
 
 // CopyState copies the file with the epoch and the vote to the directory of a new log, so that

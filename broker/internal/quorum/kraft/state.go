@@ -17,6 +17,8 @@ type Config struct {
 	// Controller says that the node has the controller role, so that it may become a
 	// voter. It then syncs its log before it tells the leader how far it got.
 	Controller bool
+	// OthersHaveLog says that the first election is over, because another controller has records.
+	OthersHaveLog bool
 	// StaticVoters are the nodes of controller.quorum.voters, without directory ids.
 	// They count as long as neither the log nor a snapshot has a voter set.
 	StaticVoters []metadata.VoterNode

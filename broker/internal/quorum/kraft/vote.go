@@ -72,7 +72,7 @@ func (st *step) voteRequested(r *VoteRequest) *VoteResponse {
 // wouldVote says whether a candidate gets this node's vote in the current epoch.
 func (s *State) wouldVote(r *VoteRequest) bool {
 	upToDate := cmp.Or(cmp.Compare(r.LastEpoch, s.log.lastEpoch()), cmp.Compare(r.End, s.log.End)) >= 0
-	if s.election.CatchingUp && r.End > 0 {
+	if s.election.CatchingUp && (r.End > 0 || s.cfg.OthersHaveLog) {
 		return false
 	}
 	if r.PreVote {
@@ -91,7 +91,9 @@ func (s *State) wouldVote(r *VoteRequest) bool {
 
 // mayStand reports whether this node may stand for election. With an empty log it can win only
 // the votes of other empty nodes.
-func (s *State) mayStand() bool { return s.isVoter() && (!s.election.CatchingUp || s.log.End == 0) }
+func (s *State) mayStand() bool {
+	return s.isVoter() && (!s.election.CatchingUp || s.log.End == 0 && !s.cfg.OthersHaveLog)
+}
 
 // askAgain begins a pre-vote anew, as Kafka does after a vote for another node.
 func (st *step) askAgain() {

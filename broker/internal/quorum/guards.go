@@ -1,0 +1,65 @@
+package quorum
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// This file refuses starts that could destroy committed metadata.
+
+// conflictFile says that the node stopped because its leader lacked committed records. A restarted
+// node no longer knows which records were committed, and would delete what may be their last copy.
+const conflictFile = "quorum-conflict"
+
+// markConflict stores the reason in conflictFile, and returns it.
+func markConflict(fsys vfs.FS, dir string, reason error) error {
+	return errors.Join(reason, vfs.WriteFileAtomic(fsys, filepath.Join(dir, conflictFile), []byte(reason.Error())))
+}
+
+// checkNoConflict returns an error while conflictFile exists.
+func checkNoConflict(fsys vfs.FS, dir string) error {
+	path := filepath.Join(dir, conflictFile)
+	reason, err := vfs.ReadFile(fsys, path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("this node had stopped because %s; back up %s, decide which log is right, then delete %s", reason, dir, path)
+}
+
+// voterJSON is an element of currentVoters in the file quorum-state.
+type voterJSON struct {
+	ID int32 `json:"voterId"`
+}
+
+// checkStoredVoters returns an error if the static voters differ by more than one node from those of
+// the last run. Then they could elect a leader without a majority of the old voters.
+func checkStoredVoters(fsys vfs.FS, dir string, voters []metadata.VoterNode) error {
+	path := filepath.Join(dir, stateFile)
+	var stored stateJSON
+	if in, err := vfs.ReadFile(fsys, path); err != nil || json.Unmarshal(in, &stored) != nil || len(stored.CurrentVoters) < 2 {
+		return nil // readState reports a damaged file.
+	}
+	var before []int32
+	kept := 0
+	for _, old := range stored.CurrentVoters {
+		before = append(before, old.ID)
+		if slices.ContainsFunc(voters, func(v metadata.VoterNode) bool { return v.ID == old.ID }) {
+			kept++
+		}
+	}
+	if len(before)+len(voters)-2*kept <= 1 {
+		return nil
+	}
+	return fmt.Errorf("this node belongs to a cluster with the voters %v, but controller.quorum.voters names others or none: "+
+		"start it with its own settings; if the old list was wrong, delete %s", before, path)
+}
