@@ -89,17 +89,13 @@ func (c *change) record() *metadata.PartitionChange {
 	return r
 }
 
-// completeReassignment ends a reassignment once the ISR contains all added replicas and,
-// if the replication factor shrinks, all remaining replicas.
+// completeReassignment ends a reassignment once the ISR contains all target replicas.
 func (c *change) completeReassignment() {
 	if len(c.adding) == 0 && len(c.removing) == 0 {
 		return
 	}
 	isr, replicas := without(c.isr, c.removing), without(c.replicas, c.removing)
-	if len(c.removing) > 0 && (len(isr) == 0 || len(replicas) == 0) || !containsAll(isr, c.adding) {
-		return
-	}
-	if len(c.adding) < len(c.removing) && !containsAll(isr, replicas) {
+	if len(replicas) == 0 || !containsAll(isr, replicas) {
 		return
 	}
 	c.isr, c.replicas, c.adding, c.removing = isr, replicas, nil, nil
