@@ -28,7 +28,7 @@ type clusterBench struct {
 type clusterPart struct {
 	name, title string
 	withApache  bool
-	measure     func(*clusterBench, context.Context) ([]figure, error)
+	measure     func(*clusterBench, context.Context) ([]clusterRow, error)
 }
 
 // clusterParts run in this order. The idle time precedes the restart, because leaderships
@@ -75,7 +75,7 @@ func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 		return err
 	}
 	defer func() {
-		b.keep(0)
+		b.keepFirstClusters(0)
 		err = errors.Join(err, os.RemoveAll(b.dir))
 	}()
 	if err := b.add(ctx, "Moldau", ourNode(b.moldau)); err != nil {
@@ -101,8 +101,8 @@ func (b *clusterBench) add(ctx context.Context, name string, command nodeCommand
 	return c.start(ctx, b.dir, command)
 }
 
-// keep kills all but the first n clusters.
-func (b *clusterBench) keep(n int) {
+// keepFirstClusters kills all but the first n clusters.
+func (b *clusterBench) keepFirstClusters(n int) {
 	for _, c := range b.clusters[n:] {
 		c.kill()
 	}
@@ -118,7 +118,7 @@ func (b *clusterBench) runPart(ctx context.Context, part clusterPart, out io.Wri
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if !part.withApache {
-		b.keep(1)
+		b.keepFirstClusters(1)
 	}
 	m := thisMachine()
 	figures, err := part.measure(b, ctx)
@@ -126,7 +126,7 @@ func (b *clusterBench) runPart(ctx context.Context, part clusterPart, out io.Wri
 		return fmt.Errorf("%s: %w", part.name, err)
 	}
 	body := fmt.Sprintf("Commit %s, %s UTC, scale %g, took %s. %s, %d cores; load average %s before and %s after.\n\n%s",
-		b.commit, m.when.Format(time.DateTime), b.scale, short(time.Since(m.when)), m.model, m.cores, m.loadBefore, loadAverage(), figureTable(figures))
+		b.commit, m.when.Format(time.DateTime), b.scale, formatDuration(time.Since(m.when)), m.model, m.cores, m.loadBefore, loadAverage(), figureTable(figures))
 	fmt.Fprint(out, withSection("", part.title, body))
 	if b.report == "" {
 		return nil

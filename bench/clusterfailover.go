@@ -22,7 +22,7 @@ type outage struct {
 }
 
 // failover measures how long a producer waits if the leader of its partition ends.
-func (b *clusterBench) failover(ctx context.Context) ([]figure, error) {
+func (b *clusterBench) failover(ctx context.Context) ([]clusterRow, error) {
 	stopped := []goal{{text: "≤ 300 ms", limit: 300}}
 	killed := []goal{{text: "≤ session + 300 ms", limit: sessionMs + 300}, {text: "≤ Apache's", limit: 1, ofApache: true}}
 	outages := []outage{
@@ -31,9 +31,9 @@ func (b *clusterBench) failover(ctx context.Context) ([]figure, error) {
 		{"kill -9 of the leader", (*peer).kill, false, killed},
 		{"kill -9 of a leader that is the active controller", (*peer).kill, true, killed},
 	}
-	figures := make([]figure, len(outages))
+	figures := make([]clusterRow, len(outages))
 	for i, o := range outages {
-		figures[i] = figure{name: o.name, format: "%.0f ms", goals: o.goals}
+		figures[i] = clusterRow{name: o.name, format: "%.0f ms", goals: o.goals}
 	}
 	for _, c := range b.clusters {
 		for i, o := range outages {
@@ -110,7 +110,7 @@ func slowestDuring(ctx context.Context, event func() error, produce func(context
 		}
 	}
 	var over atomic.Bool
-	r, err := run(ctx, 0, 2, func(ctx context.Context, worker int, sum *tally) error {
+	r, err := run(ctx, 0, 2, func(ctx context.Context, worker int, sum *workerResult) error {
 		if worker == 0 {
 			defer over.Store(true)
 			return event()

@@ -94,7 +94,7 @@ func (c *cluster) start(ctx context.Context, dir string, command nodeCommand) er
 		c.nodes = append(c.nodes, p)
 	}
 	for _, p := range c.nodes {
-		if _, err := p.answers(ctx); err != nil {
+		if _, err := p.awaitFirstResponse(ctx); err != nil {
 			return err
 		}
 	}

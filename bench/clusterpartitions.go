@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// fill returns our cluster with many partitions of one record each.
-func (b *clusterBench) fill(ctx context.Context) (*cluster, error) {
+// fillPartitions returns our cluster with many partitions of one record each.
+func (b *clusterBench) fillPartitions(ctx context.Context) (*cluster, error) {
 	c := b.clusters[0]
 	if !b.filled {
 		topics, err := makePartitions(ctx, c.target(0), b.partitions)
@@ -28,8 +28,8 @@ func (b *clusterBench) fill(ctx context.Context) (*cluster, error) {
 }
 
 // restartNode measures a controlled restart of one node.
-func (b *clusterBench) restartNode(ctx context.Context) ([]figure, error) {
-	c, err := b.fill(ctx)
+func (b *clusterBench) restartNode(ctx context.Context) ([]clusterRow, error) {
+	c, err := b.fillPartitions(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -42,8 +42,8 @@ func (b *clusterBench) restartNode(ctx context.Context) ([]figure, error) {
 		return nil, err
 	}
 	took := time.Since(began)
-	resident, err := c.resident()
-	return []figure{
+	resident, err := c.residentMemory()
+	return []clusterRow{
 		{fmt.Sprintf("%d partitions: from SIGTERM until all replicas are in sync", b.partitions), "%.2f s", []float64{took.Seconds()}, []goal{{text: "≤ 5 s", limit: 5}}},
 		{"of that, until the process has ended", "%.2f s", []float64{stopped.Seconds()}, nil},
 		resident,
@@ -51,8 +51,8 @@ func (b *clusterBench) restartNode(ctx context.Context) ([]figure, error) {
 }
 
 // idlePartitions measures the cluster while no client uses it.
-func (b *clusterBench) idlePartitions(ctx context.Context) ([]figure, error) {
-	c, err := b.fill(ctx)
+func (b *clusterBench) idlePartitions(ctx context.Context) ([]clusterRow, error) {
+	c, err := b.fillPartitions(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -72,25 +72,25 @@ func (b *clusterBench) idlePartitions(ctx context.Context) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	resident, err := c.resident()
-	return []figure{
+	resident, err := c.residentMemory()
+	return []clusterRow{
 		{fmt.Sprintf("%d partitions: ISR changes in %s", b.partitions, b.idle), "%.0f", []float64{after - before}, []goal{{text: "none"}}},
 		{"CPU of all nodes", "%.1f %% of a core", []float64{100 * cpu.Seconds() / b.idle.Seconds()}, nil},
 		resident,
 	}, err
 }
 
-// resident returns the row about memory.
-func (c *cluster) resident() (figure, error) {
+// residentMemory returns the row about memory.
+func (c *cluster) residentMemory() (clusterRow, error) {
 	var most int64
 	for _, p := range c.nodes {
 		m, err := readMemory(p.pid())
 		if err != nil {
-			return figure{}, err
+			return clusterRow{}, err
 		}
 		most = max(most, m.anonBytes+m.fileBytes)
 	}
-	return figure{"resident memory of the largest node afterwards", "%.0f MiB", []float64{float64(most) / (1 << 20)}, []goal{{text: "≤ 200 MiB", limit: 200}}}, nil
+	return clusterRow{"resident memory of the largest node afterwards", "%.0f MiB", []float64{float64(most) / (1 << 20)}, []goal{{text: "≤ 200 MiB", limit: 200}}}, nil
 }
 
 // isrChanges returns how many changes of in-sync replicas the leaders have proposed.

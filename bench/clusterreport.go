@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// figure is a row in the report about clusters.
-type figure struct {
+// clusterRow is a row in the report about clusters.
+type clusterRow struct {
 	name   string
 	format string    // Prints a value with its unit.
 	values []float64 // Ours, then Apache's if it was measured.
@@ -33,7 +33,7 @@ func (g goal) judge(values []float64) string {
 	return g.text + ": **missed**"
 }
 
-func figureTable(figures []figure) string {
+func figureTable(figures []clusterRow) string {
 	var b strings.Builder
 	b.WriteString("| | Moldau | Apache Kafka | targets |\n|---|---|---|---|\n")
 	for _, f := range figures {

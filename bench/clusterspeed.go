@@ -43,7 +43,7 @@ func (b *clusterBench) medians(ctx context.Context, load func(context.Context, *
 
 // speed measures throughput, latency and CPU time. The load with the most requests comes
 // first, because it warms the JVM for the others.
-func (b *clusterBench) speed(ctx context.Context) ([]figure, error) {
+func (b *clusterBench) speed(ctx context.Context) ([]clusterRow, error) {
 	throughput, err := b.medians(ctx, b.oneConnection)
 	if err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func (b *clusterBench) speed(ctx context.Context) ([]figure, error) {
 		return nil, err
 	}
 	cpu, floor := cpu[:len(b.clusters)], cpu[len(b.clusters)]
-	return []figure{
+	return []clusterRow{
 		{"CPU of all nodes", "%.2f s/GiB", cpu, []goal{
 			{text: fmt.Sprintf("≤ 1.4 × the floor of %.2f s/GiB (is %.2f ×)", floor, cpu[0]/floor), limit: 1.4 * floor},
 			{text: "≤ half of Apache's", limit: 0.5, ofApache: true},
@@ -89,8 +89,8 @@ func (b *clusterBench) latency(ctx context.Context, c *cluster) (float64, error)
 	return r.Latency.P99.Seconds() * 1000, err
 }
 
-// bulk is the load for CPU time: half a GiB in large batches.
-func (b *clusterBench) bulk() ProduceLoad {
+// bulkLoad is the load for CPU time: half a GiB in large batches.
+func (b *clusterBench) bulkLoad() ProduceLoad {
 	return ProduceLoad{RecordBytes: 1024, Acks: -1, Count: int64(b.scale * (512 << 10))}
 }
 
@@ -102,12 +102,12 @@ func (b *clusterBench) cost(ctx context.Context, c *cluster) (float64, error) {
 		return 0, err
 	}
 	defer remove()
-	if err := warmPageCache(b.dir, clusterSize*b.bulk().Count<<10); err != nil {
+	if err := warmPageCache(b.dir, clusterSize*b.bulkLoad().Count<<10); err != nil {
 		return 0, err
 	}
 	var r Result
 	cpu, err := c.cpuDuring(func() (err error) {
-		r, err = produceTo(ctx, t, b.bulk(), topic)
+		r, err = produceTo(ctx, t, b.bulkLoad(), topic)
 		return err
 	})
 	r.Broker = &Usage{CPU: cpu}
@@ -125,10 +125,10 @@ func (b *clusterBench) floorCost(ctx context.Context, probe *peer) (float64, err
 	}
 	defer remove()
 	t.Topic = topic
-	if err := warmPageCache(b.dir, b.bulk().Count<<10); err != nil {
+	if err := warmPageCache(b.dir, b.bulkLoad().Count<<10); err != nil {
 		return 0, err
 	}
-	written, err := Produce(ctx, t, b.bulk())
+	written, err := Produce(ctx, t, b.bulkLoad())
 	if err != nil {
 		return 0, err
 	}

@@ -181,19 +181,19 @@ func (c comparison) measure(ctx context.Context, peers []*peer, f *findings) err
 		s := f.atRest[p.name]
 		s.idle, s.idleFor, s.idleErr = u, d, err
 	})
-	c.warm(ctx, peers)
-	left.done("starting, idling and warming", c)
+	c.warmUpBrokers(ctx, peers)
+	left.finishStep("starting, idling and warming", c)
 	for _, w := range c.workloads() {
-		r, err := c.play(ctx, w, peers)
+		r, err := c.runWorkload(ctx, w, peers)
 		if err != nil {
 			return err
 		}
 		f.rows = append(f.rows, r)
-		left.done(w.name, c)
+		left.finishStep(w.name, c)
 	}
 	if c.wantsPartitions() {
 		c.measurePartitions(ctx, peers, f.atRest)
-		left.done(c.partitionsRow(), c)
+		left.finishStep(c.partitionsRow(), c)
 	}
 	for _, r := range c.restarts() {
 		played, err := c.playRestart(ctx, r, peers)
@@ -203,7 +203,7 @@ func (c comparison) measure(ctx context.Context, peers []*peer, f *findings) err
 		if err != nil {
 			return err
 		}
-		left.done(r.name, c)
+		left.finishStep(r.name, c)
 	}
 	return context.Cause(ctx)
 }
@@ -260,7 +260,7 @@ func (c comparison) measureStart(ctx context.Context, p *peer, to *restResult) {
 		c.logf("%s: %v", p.name, to.startErr)
 		return
 	}
-	c.logf("%s started in %s", p.name, short(to.start))
+	c.logf("%s started in %s", p.name, formatDuration(to.start))
 }
 
 func (c comparison) startMedian(ctx context.Context, p *peer) (time.Duration, error) {
@@ -328,7 +328,7 @@ func (c comparison) watchIdle(ctx context.Context, peers []*peer, found func(*pe
 			found(p, Usage{}, 0, fmt.Errorf("%s does not run", p.name))
 			continue
 		}
-		m, err := watch(p.pid())
+		m, err := startMeter(p.pid())
 		if err != nil {
 			found(p, Usage{}, 0, err)
 			continue
@@ -338,7 +338,7 @@ func (c comparison) watchIdle(ctx context.Context, peers []*peer, found func(*pe
 	began := time.Now()
 	_ = pause(ctx, c.idle) // The caller checks ctx.
 	for p, m := range meters {
-		u, err := m.done()
+		u, err := m.finish()
 		if err != nil {
 			found(p, Usage{}, 0, err)
 			continue
@@ -355,10 +355,10 @@ func (c comparison) warmBytes(name string) int64 {
 	return scale(c.scale).bytes(gib / 8)
 }
 
-// warm puts a load on each broker before the measurements, because Apache Kafka's JVM
+// warmUpBrokers puts a load on each broker before the measurements, because Apache Kafka's JVM
 // compiles code while it runs. Errors occur again in the measurements, so they are only
 // logged.
-func (c comparison) warm(ctx context.Context, peers []*peer) {
+func (c comparison) warmUpBrokers(ctx context.Context, peers []*peer) {
 	for _, p := range peers {
 		if c.ensureRunning(ctx, p) != nil {
 			continue
@@ -402,9 +402,9 @@ const settleFor = 100 * time.Millisecond
 // cellLimit limits a workload on one broker.
 const cellLimit = 5 * time.Minute
 
-// play runs a workload on each broker in turn, as often as wanted, and combines the
+// runWorkload runs a workload on each broker in turn, as often as wanted, and combines the
 // results.
-func (c comparison) play(ctx context.Context, w workload, peers []*peer) (row, error) {
+func (c comparison) runWorkload(ctx context.Context, w workload, peers []*peer) (row, error) {
 	all := map[string][]cell{}
 	for n := 0; c.wantsRun(w, peers, all, n); n++ {
 		// Each run starts with another broker, so that none always runs after the same one.
@@ -430,7 +430,7 @@ func (c comparison) play(ctx context.Context, w workload, peers []*peer) (row, e
 	for name, cells := range all {
 		out.cells[name] = combine(cells, w.by)
 		if got := out.cells[name]; got.err == nil {
-			c.logf("%s: %s %s, %.0f records/s, p99 %s", w.name, name, w.by.text(got.Result), got.RecordsPerSecond(), short(got.Latency.P99))
+			c.logf("%s: %s %s, %.0f records/s, p99 %s", w.name, name, w.by.text(got.Result), got.RecordsPerSecond(), formatDuration(got.Latency.P99))
 		}
 	}
 	return out, nil
@@ -470,14 +470,14 @@ func (c comparison) measurePartitions(ctx context.Context, peers []*peer, to map
 		began := time.Now()
 		limited, cancel := p.whileRunning(ctx, cellLimit)
 		made, err := makePartitions(limited, p.target(), c.partitions)
-		defer c.cleanUp(ctx, p, made.remover(p.target()))
+		defer c.cleanUp(ctx, p, made.deleteFunc(p.target()))
 		s.created, s.err = time.Since(began), causeOf(limited, err)
 		cancel()
 		if s.err != nil {
 			c.logf("%s could not make %d partitions: %v", p.name, c.partitions, s.err)
 			continue
 		}
-		c.logf("%s made %d partitions in %s", p.name, c.partitions, short(s.created))
+		c.logf("%s made %d partitions in %s", p.name, c.partitions, formatDuration(s.created))
 		there = append(there, p)
 	}
 	c.watchIdle(ctx, there, func(p *peer, u Usage, d time.Duration, err error) {

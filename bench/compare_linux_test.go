@@ -93,14 +93,14 @@ func TestBrokerThatDies(t *testing.T) {
 		<-ctx.Done() // As a client that tries again for ever.
 		return Result{}, ctx.Err()
 	}}
-	r, err := c.play(t.Context(), killed, []*peer{p})
+	r, err := c.runWorkload(t.Context(), killed, []*peer{p})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if found := r.cells[nameFloor].err; found == nil || !strings.Contains(found.Error(), "floor ended by itself") {
 		t.Errorf("the row says %v", found)
 	}
-	r, err = c.play(t.Context(), workloads(scale(c.scale))[1], []*peer{p})
+	r, err = c.runWorkload(t.Context(), workloads(scale(c.scale))[1], []*peer{p})
 	if err != nil || r.cells[nameFloor].err != nil || r.cells[nameFloor].Records == 0 {
 		t.Errorf("the next row: %+v, %v", r.cells[nameFloor], err)
 	}

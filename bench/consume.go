@@ -37,13 +37,13 @@ func Consume(ctx context.Context, t Target, load ConsumeLoad) (Result, error) {
 			return Result{}, fmt.Errorf("filling the topic: %w", err)
 		}
 	}
-	ends, starts, err := t.bounds(ctx, topic)
+	ends, starts, err := t.offsetRanges(ctx, topic)
 	if err != nil {
 		return Result{}, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	passes := amount{count: int64(max(load.Consumers, 1)), cpu: load.CPU}
+	passes := loadLimit{count: int64(max(load.Consumers, 1)), cpu: load.CPU}
 	if load.CPU > 0 {
 		passes.count = 0
 	}
@@ -51,7 +51,7 @@ func Consume(ctx context.Context, t Target, load ConsumeLoad) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	return run(ctx, t.PID, max(load.Consumers, 1), func(ctx context.Context, _ int, sum *tally) error {
+	return run(ctx, t.PID, max(load.Consumers, 1), func(ctx context.Context, _ int, sum *workerResult) error {
 		for todo.take(1) == 1 {
 			if err := t.read(ctx, topic, starts, ends, sum); err != nil {
 				return err
@@ -61,8 +61,8 @@ func Consume(ctx context.Context, t Target, load ConsumeLoad) (Result, error) {
 	})
 }
 
-// bounds returns the first offset and the end of each partition with records.
-func (t Target) bounds(ctx context.Context, topic string) (ends map[int32]int64, starts map[int32]kgo.Offset, err error) {
+// offsetRanges returns the first offset and the end of each partition with records.
+func (t Target) offsetRanges(ctx context.Context, topic string) (ends map[int32]int64, starts map[int32]kgo.Offset, err error) {
 	cl, err := t.client()
 	if err != nil {
 		return nil, nil, err
@@ -98,7 +98,7 @@ func (t Target) bounds(ctx context.Context, topic string) (ends map[int32]int64,
 }
 
 // read consumes until every partition has reached its end.
-func (t Target) read(ctx context.Context, topic string, starts map[int32]kgo.Offset, ends map[int32]int64, sum *tally) error {
+func (t Target) read(ctx context.Context, topic string, starts map[int32]kgo.Offset, ends map[int32]int64, sum *workerResult) error {
 	fetches := &fetchTimes{}
 	cl, err := t.client(
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: starts}),

@@ -59,7 +59,7 @@ func EndToEnd(ctx context.Context, t Target, load EndToEndLoad) (Result, error) 
 	}
 	total := load.total(warmUp + load.Duration)
 	skip := load.total(warmUp)
-	r, err := run(ctx, t.PID, 2, func(ctx context.Context, worker int, sum *tally) error {
+	r, err := run(ctx, t.PID, 2, func(ctx context.Context, worker int, sum *workerResult) error {
 		if worker == 0 {
 			return sendAtRate(ctx, producer, load, total)
 		}
@@ -121,7 +121,7 @@ func sendAtRate(ctx context.Context, cl *kgo.Client, load EndToEndLoad, total in
 var epoch = time.Now()
 
 // receive reads total records and measures all but the first skip.
-func receive(ctx context.Context, cl *kgo.Client, skip, total int64, sum *tally) error {
+func receive(ctx context.Context, cl *kgo.Client, skip, total int64, sum *workerResult) error {
 	for seen := int64(0); seen < total; {
 		polled := cl.PollFetches(ctx)
 		now := time.Since(epoch)

@@ -73,8 +73,8 @@ func (c comparison) estimate(peers []*peer) *estimate {
 	return e
 }
 
-// left returns the predicted time until the end.
-func (e *estimate) left() time.Duration {
+// timeLeft returns the predicted time until the end.
+func (e *estimate) timeLeft() time.Duration {
 	var sum time.Duration
 	for _, step := range e.steps {
 		sum += step
@@ -86,15 +86,15 @@ func (e *estimate) left() time.Duration {
 }
 
 func (e *estimate) text() string {
-	d := e.left()
+	d := e.timeLeft()
 	if d < 2*time.Minute {
 		return d.Round(time.Second).String()
 	}
 	return d.Round(time.Minute).String()
 }
 
-// done ends a step and prints the rest of the time.
-func (e *estimate) done(what string, c comparison) {
+// finishStep ends a step and prints the rest of the time.
+func (e *estimate) finishStep(what string, c comparison) {
 	e.past += e.steps[0]
 	e.steps = e.steps[1:]
 	if len(e.steps) > 0 {

@@ -11,7 +11,7 @@ import (
 func TestEstimate(t *testing.T) {
 	peers := []*peer{{name: nameFloor}, {name: nameOurs}}
 	c := comparison{scale: 0.25, runs: 1, partitions: 100, groups: 100, progress: &strings.Builder{}}
-	base := c.estimate(peers).left()
+	base := c.estimate(peers).timeLeft()
 	for name, change := range map[string]func(*comparison){
 		"scale":      func(c *comparison) { c.scale = 1 },
 		"runs":       func(c *comparison) { c.runs = 3 },
@@ -21,16 +21,16 @@ func TestEstimate(t *testing.T) {
 	} {
 		more := c
 		change(&more)
-		if got := more.estimate(peers).left(); got <= base {
+		if got := more.estimate(peers).timeLeft(); got <= base {
 			t.Errorf("more of %s takes %v, less %v", name, got, base)
 		}
 	}
-	if got := c.estimate(append(peers, &peer{name: nameApache})).left(); got <= base {
+	if got := c.estimate(append(peers, &peer{name: nameApache})).timeLeft(); got <= base {
 		t.Errorf("Apache Kafka too takes %v, without it %v", got, base)
 	}
 	less := c
 	less.only = "end to end"
-	if got := less.estimate(peers).left(); got >= base {
+	if got := less.estimate(peers).timeLeft(); got >= base {
 		t.Errorf("one row takes %v, all %v", got, base)
 	}
 	e := c.estimate(peers)
@@ -38,9 +38,9 @@ func TestEstimate(t *testing.T) {
 		t.Fatalf("%d steps, want %d", len(e.steps), want)
 	}
 	for len(e.steps) > 0 {
-		e.done("a step", c)
+		e.finishStep("a step", c)
 	}
-	if e.left() != 0 {
-		t.Errorf("%v left at the end", e.left())
+	if e.timeLeft() != 0 {
+		t.Errorf("%v left at the end", e.timeLeft())
 	}
 }

@@ -39,7 +39,7 @@ type Floor struct {
 		topics     map[string]*floorTopic
 		producerID int64
 	}
-	appended signal
+	appended appendSignal
 }
 
 // NewFloor listens on addr. Its files go into dir, which must exist.
@@ -150,9 +150,9 @@ func (f *Floor) nextProducerID() int64 {
 	return f.mu.producerID
 }
 
-// signal wakes all waiting fetches after an append to any partition. That is enough for the
+// appendSignal wakes all waiting fetches after an append to any partition. That is enough for the
 // few consumers of these loads.
-type signal struct {
+type appendSignal struct {
 	mu struct {
 		sync.Mutex
 
@@ -162,14 +162,14 @@ type signal struct {
 }
 
 // wait returns a channel that the next call of raise closes.
-func (s *signal) wait() <-chan struct{} {
+func (s *appendSignal) wait() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.waiting = true
 	return s.mu.ch
 }
 
-func (s *signal) raise() {
+func (s *appendSignal) raise() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.waiting {

@@ -151,7 +151,7 @@ func TestFloorRefusesDamage(t *testing.T) {
 func TestBudget(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	b, err := newBudget(ctx, 0, amount{count: 20})
+	b, err := newBudget(ctx, 0, loadLimit{count: 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		b, err := newBudget(ctx, 0, amount{duration: time.Hour})
+		b, err := newBudget(ctx, 0, loadLimit{duration: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -188,7 +188,7 @@ func TestBudgetOfCPU(t *testing.T) {
 		t.Skip("only Linux tells the CPU time of a process: ", err)
 	}
 	const spend = 20 * time.Millisecond
-	b, err := newBudget(t.Context(), os.Getpid(), amount{cpu: spend})
+	b, err := newBudget(t.Context(), os.Getpid(), loadLimit{cpu: spend})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,8 +31,8 @@ const (
 	keyInitProducerID = 22
 )
 
-// served reports whether the probe supports the version of a request.
-func served(q request) bool {
+// servesVersion reports whether the probe supports the version of a request.
+func servesVersion(q request) bool {
 	for _, v := range floorVersions {
 		if v.key == q.key {
 			return v.low <= q.version && q.version <= v.high
@@ -41,12 +41,12 @@ func served(q request) bool {
 	return false
 }
 
-// flexible reports whether the header of a request has tagged fields.
-func flexible(q request) bool { return q.key != keyAPIVersions || q.version >= 3 }
+// hasFlexibleHeader reports whether the header of a request has tagged fields.
+func hasFlexibleHeader(q request) bool { return q.key != keyAPIVersions || q.version >= 3 }
 
 // answer handles one request.
 func (c *floorConn) answer(ctx context.Context, q request, r *frame) error {
-	if !served(q) {
+	if !servesVersion(q) {
 		if q.key == keyAPIVersions {
 			// Answer a version that is too new in version 0, as the protocol requires.
 			r.skip(r.left)

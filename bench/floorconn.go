@@ -130,7 +130,7 @@ func (c *floorConn) serve(ctx context.Context) error {
 		if n := r.int16(); n > 0 { // The client's id.
 			r.skip(int(n))
 		}
-		if flexible(q) {
+		if hasFlexibleHeader(q) {
 			r.tags()
 		}
 		if r.err != nil {
@@ -146,7 +146,7 @@ func (c *floorConn) serve(ctx context.Context) error {
 func (c *floorConn) begin(q request) {
 	c.out = binary.BigEndian.AppendUint32(c.out[:0], 0)
 	c.out = binary.BigEndian.AppendUint32(c.out, uint32(q.correlation))
-	if flexible(q) && q.key != keyAPIVersions {
+	if hasFlexibleHeader(q) && q.key != keyAPIVersions {
 		c.out = append(c.out, 0)
 	}
 }

@@ -26,8 +26,8 @@ func bucket(v uint64) int {
 	return (exponent+1)<<subBits + int(v>>exponent) - 1<<subBits
 }
 
-// upper returns the largest value in bucket i.
-func upper(i int) uint64 {
+// bucketMax returns the largest value in bucket i.
+func bucketMax(i int) uint64 {
 	if i < 1<<subBits {
 		return uint64(i)
 	}
@@ -67,7 +67,7 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	var seen uint64
 	for i, n := range h.counts {
 		if seen += n; seen >= rank {
-			return min(time.Duration(upper(i)), h.max)
+			return min(time.Duration(bucketMax(i)), h.max)
 		}
 	}
 	return h.max

@@ -24,10 +24,10 @@ type Result struct {
 const gib = 1 << 30
 
 // RecordsPerSecond returns the rate.
-func (r Result) RecordsPerSecond() float64 { return per(float64(r.Records), r.Elapsed.Seconds()) }
+func (r Result) RecordsPerSecond() float64 { return divide(float64(r.Records), r.Elapsed.Seconds()) }
 
 // BytesPerSecond returns the throughput.
-func (r Result) BytesPerSecond() float64 { return per(float64(r.Bytes), r.Elapsed.Seconds()) }
+func (r Result) BytesPerSecond() float64 { return divide(float64(r.Bytes), r.Elapsed.Seconds()) }
 
 // CPUPerGiB returns the broker's CPU time in seconds per GiB of records, or 0 if its process
 // was not measured.
@@ -35,7 +35,7 @@ func (r Result) CPUPerGiB() float64 {
 	if r.Broker == nil {
 		return 0
 	}
-	return per(r.Broker.CPU.Seconds(), float64(r.Bytes)/gib)
+	return divide(r.Broker.CPU.Seconds(), float64(r.Bytes)/gib)
 }
 
 // CPUPerRecord returns the broker's CPU time per record, or 0 if its process was not
@@ -47,29 +47,29 @@ func (r Result) CPUPerRecord() time.Duration {
 	return r.Broker.CPU / time.Duration(r.Records)
 }
 
-func per(a, b float64) float64 {
+func divide(a, b float64) float64 {
 	if b == 0 {
 		return 0
 	}
 	return a / b
 }
 
-// tally is the part of a result that one worker contributes.
-type tally struct {
+// workerResult is the part of a result that one worker contributes.
+type workerResult struct {
 	records, bytes int64
 	latency        Histogram
 }
 
 // run starts n workers, waits for them and adds their results. The first error ends all
 // workers.
-func run(ctx context.Context, pid, n int, work func(ctx context.Context, worker int, t *tally) error) (Result, error) {
+func run(ctx context.Context, pid, n int, work func(ctx context.Context, worker int, t *workerResult) error) (Result, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	m, err := watch(pid)
+	m, err := startMeter(pid)
 	if err != nil {
 		return Result{}, err
 	}
-	tallies := make([]tally, n)
+	tallies := make([]workerResult, n)
 	var wg sync.WaitGroup
 	start := time.Now()
 	for i := range n {
@@ -81,7 +81,7 @@ func run(ctx context.Context, pid, n int, work func(ctx context.Context, worker 
 	}
 	wg.Wait()
 	r := Result{Elapsed: time.Since(start)}
-	r.Broker, err = m.done()
+	r.Broker, err = m.finish()
 	if cause := context.Cause(ctx); cause != nil {
 		return r, errors.Join(cause, err)
 	}
@@ -95,8 +95,8 @@ func run(ctx context.Context, pid, n int, work func(ctx context.Context, worker 
 	return r, err
 }
 
-// amount says when a load ends. Only one of the fields is set.
-type amount struct {
+// loadLimit says when a load ends. Only one of the fields is set.
+type loadLimit struct {
 	count    int64         // After so many records, of all workers together.
 	duration time.Duration // After this time.
 	cpu      time.Duration // When the broker has spent this CPU time.
@@ -113,7 +113,7 @@ type budget struct {
 const cpuEvery = 5 * time.Millisecond
 
 // newBudget starts the budget's clock. It belongs to ctx, which the caller must end.
-func newBudget(ctx context.Context, pid int, a amount) (*budget, error) {
+func newBudget(ctx context.Context, pid int, a loadLimit) (*budget, error) {
 	b := &budget{counted: a.count > 0}
 	b.left.Store(a.count)
 	switch {

@@ -41,7 +41,7 @@ func (p *peer) start(ctx context.Context) (time.Duration, error) {
 	if err := p.launch(); err != nil {
 		return 0, err
 	}
-	return p.answers(ctx)
+	return p.awaitFirstResponse(ctx)
 }
 
 // launch starts the process and does not wait.
@@ -66,8 +66,8 @@ func (p *peer) launch() error {
 	return nil
 }
 
-// answers waits for the first response and returns the time since the start of the process.
-func (p *peer) answers(ctx context.Context) (time.Duration, error) {
+// awaitFirstResponse waits for the first response and returns the time since the start of the process.
+func (p *peer) awaitFirstResponse(ctx context.Context) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
 	answered := make(chan error, 1)
@@ -102,7 +102,7 @@ func (p *peer) running() bool {
 // whileRunning returns a context that ends with the process. Otherwise a client would retry.
 func (p *peer) whileRunning(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancelCause(ctx)
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done within %s", short(limit)))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done within %s", formatDuration(limit)))
 	go func(exited <-chan struct{}) {
 		select {
 		case <-exited:
@@ -154,7 +154,7 @@ func (p *peer) stop() error {
 	kill := time.AfterFunc(stopLimit, func() { _ = process.Kill() })
 	<-p.exited
 	if !kill.Stop() {
-		return fmt.Errorf("%s did not stop within %s and was killed", p.name, short(stopLimit))
+		return fmt.Errorf("%s did not stop within %s and was killed", p.name, formatDuration(stopLimit))
 	}
 	return nil
 }
@@ -175,7 +175,7 @@ func untilAnswered(ctx context.Context, addr string) error {
 	again := time.NewTicker(time.Millisecond)
 	defer again.Stop()
 	for {
-		err := ask(ctx, addr)
+		err := askAPIVersions(ctx, addr)
 		if err == nil {
 			return nil
 		}
@@ -187,8 +187,8 @@ func untilAnswered(ctx context.Context, addr string) error {
 	}
 }
 
-// ask sends one ApiVersions request, version 0, and waits for the response.
-func ask(ctx context.Context, addr string) error {
+// askAPIVersions sends one ApiVersions request, version 0, and waits for the response.
+func askAPIVersions(ctx context.Context, addr string) error {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return err

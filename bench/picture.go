@@ -29,8 +29,8 @@ var colours = map[string]string{
 // axis is a logarithmic scale.
 type axis struct{ low, high float64 }
 
-// x returns the position of a value, from the left edge of the plot.
-func (a axis) x(v float64) float64 {
+// position returns the position of a value, from the left edge of the plot.
+func (a axis) position(v float64) float64 {
 	v = min(max(v, a.low), a.high)
 	return plotWidth * math.Log2(v/a.low) / math.Log2(a.high/a.low)
 }
@@ -122,7 +122,7 @@ func (f findings) drawLegend(b *strings.Builder) {
 // draw draws the lines of the axis.
 func (a axis) draw(b *strings.Builder, bottom int) {
 	for v := a.low; v <= a.high; v *= 2 {
-		x := sideMargin + labelWidth + a.x(v)
+		x := sideMargin + labelWidth + a.position(v)
 		colour, text := "#dddddd", fmt.Sprintf("%g", v)
 		if v == 1 {
 			colour, text = "#000000", "floor"
@@ -134,7 +134,7 @@ func (a axis) draw(b *strings.Builder, bottom int) {
 
 // drawBar draws a bar from 1 to the ratio.
 func (a axis) drawBar(b *strings.Builder, y int, one bar) {
-	from, to := a.x(1), a.x(one.ratio)
+	from, to := a.position(1), a.position(one.ratio)
 	left := sideMargin + labelWidth + min(from, to)
 	right := sideMargin + labelWidth + max(from, to)
 	fmt.Fprintf(b, `<rect x="%.1f" y="%d" width="%.1f" height="%d" fill="%s"/>`,

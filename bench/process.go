@@ -71,8 +71,8 @@ type meter struct {
 	peak   chan memory
 }
 
-// watch starts to measure a process. With pid 0 it measures nothing.
-func watch(pid int) (*meter, error) {
+// startMeter starts to measure a process. With pid 0 it measures nothing.
+func startMeter(pid int) (*meter, error) {
 	m := &meter{pid: pid, stop: make(chan struct{}), peak: make(chan memory, 1)}
 	if pid == 0 {
 		return m, nil
@@ -107,8 +107,8 @@ func (m *meter) sample(peak memory) {
 	m.peak <- peak
 }
 
-// done ends the measurement. It returns nil if the meter has no process.
-func (m *meter) done() (*Usage, error) {
+// finish ends the measurement. It returns nil if the meter has no process.
+func (m *meter) finish() (*Usage, error) {
 	if m.pid == 0 {
 		return nil, nil //nolint:nilnil // No process, nothing spent, no fault.
 	}

@@ -24,7 +24,7 @@ func TestMeterSeesThisProcess(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux tells what a process costs")
 	}
-	m, err := watch(os.Getpid())
+	m, err := startMeter(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,13 +38,13 @@ func TestMeterSeesThisProcess(t *testing.T) {
 			break
 		}
 	}
-	use, err := m.done()
+	use, err := m.finish()
 	runtime.KeepAlive(hold)
 	if err != nil || use.CPU <= 0 || use.AnonPeakBytes < held || use.FilePeakBytes <= 0 {
 		t.Errorf("%+v, %v", use, err)
 	}
 	for _, pid := range []int{1 << 30, 1 << 22, -1} {
-		if _, err := watch(pid); err == nil || !strings.Contains(err.Error(), "--pid") {
+		if _, err := startMeter(pid); err == nil || !strings.Contains(err.Error(), "--pid") {
 			t.Errorf("process %d, which is not there: %v", pid, err)
 		}
 	}

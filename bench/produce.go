@@ -57,17 +57,17 @@ func produceTo(ctx context.Context, t Target, load ProduceLoad, topic string) (R
 		}
 		defer clients[i].CloseAllowingRebalance()
 	}
-	if err := load.first(ctx, clients, max(t.Partitions, 1)); err != nil {
+	if err := load.sendWarmUp(ctx, clients, max(t.Partitions, 1)); err != nil {
 		return Result{}, fmt.Errorf("%v did not accept the first record: %w", t.Bootstrap, err)
 	}
 	values := payloads(load.RecordBytes, 1)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	todo, err := newBudget(ctx, t.PID, amount{load.Count, load.Duration, load.CPU})
+	todo, err := newBudget(ctx, t.PID, loadLimit{load.Count, load.Duration, load.CPU})
 	if err != nil {
 		return Result{}, err
 	}
-	return run(ctx, t.PID, len(clients), func(ctx context.Context, worker int, sum *tally) error {
+	return run(ctx, t.PID, len(clients), func(ctx context.Context, worker int, sum *workerResult) error {
 		if load.OneByOne {
 			return sendOneByOne(ctx, clients[worker], values, todo, sum)
 		}
@@ -75,9 +75,9 @@ func produceTo(ctx context.Context, t Target, load ProduceLoad, topic string) (R
 	})
 }
 
-// first sends records that are not measured. They make each client fetch metadata and a
+// sendWarmUp sends records that are not measured. They make each client fetch metadata and a
 // producer id, and make the broker create the files of each partition.
-func (load ProduceLoad) first(ctx context.Context, clients []*kgo.Client, partitions int) error {
+func (load ProduceLoad) sendWarmUp(ctx context.Context, clients []*kgo.Client, partitions int) error {
 	for i, cl := range clients {
 		n := 1
 		if i == 0 {
@@ -135,7 +135,7 @@ func (load ProduceLoad) options(topic string) ([]kgo.Opt, error) {
 }
 
 // send keeps the buffer of a client full.
-func send(ctx context.Context, cl *kgo.Client, values [][]byte, todo *budget, sum *tally) error {
+func send(ctx context.Context, cl *kgo.Client, values [][]byte, todo *budget, sum *workerResult) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// The client calls promises one after the other, so they need no lock for sum.
@@ -173,7 +173,7 @@ func send(ctx context.Context, cl *kgo.Client, values [][]byte, todo *budget, su
 }
 
 // sendOneByOne waits for the acknowledgement of each record before it sends the next.
-func sendOneByOne(ctx context.Context, cl *kgo.Client, values [][]byte, todo *budget, sum *tally) error {
+func sendOneByOne(ctx context.Context, cl *kgo.Client, values [][]byte, todo *budget, sum *workerResult) error {
 	for next := 0; todo.take(1) == 1; next++ {
 		rec := &kgo.Record{Value: values[next%len(values)]}
 		start := time.Now()

@@ -123,7 +123,7 @@ func (f findings) writeRows(b *strings.Builder) {
 			}
 			fmt.Fprintf(b, "| %s | %s%s | %s | %s | %.0f | %.1f | %s | %s | %s | %s |\n",
 				r.name, name, c.failures(), ratioText(r.ratio(name)), r.cpu(c), c.RecordsPerSecond(), c.BytesPerSecond()/(1<<20),
-				short(c.Latency.P50), short(c.Latency.P99), short(c.Latency.P999), memoryText(c.Broker))
+				formatDuration(c.Latency.P50), formatDuration(c.Latency.P99), formatDuration(c.Latency.P999), memoryText(c.Broker))
 		}
 	}
 	b.WriteString("\nThe latency is the time of a record until its acknowledgement or until the consumer has it, of a fetch, or\n" +
@@ -173,7 +173,7 @@ func (f findings) writeAtRest(b *strings.Builder) {
 	fmt.Fprintf(b, "## At rest\n\nMeasured for %s without clients. The start ends with the first response; the data directory exists\n"+
 		"before it.\n\n"+
 		"| broker | start | idle CPU | anonymous | file-backed | making %d partitions | idle CPU with them | anonymous | file-backed |\n"+
-		"|---|---|---|---|---|---|---|---|---|\n", short(f.idle), f.partitions)
+		"|---|---|---|---|---|---|---|---|---|\n", formatDuration(f.idle), f.partitions)
 	for _, name := range f.peers {
 		s := f.atRest[name]
 		if s.startErr != nil {
@@ -190,9 +190,9 @@ func (f findings) writeAtRest(b *strings.Builder) {
 		case s.err != nil:
 			withPartitions = "failed: " + oneLine(s.err) + " | – | – | –"
 		case s.created > 0:
-			withPartitions = fmt.Sprintf("%s | %s | %s", short(s.created), coreText(s.partitions.CPU, s.idleFor), memoryText(&s.partitions))
+			withPartitions = fmt.Sprintf("%s | %s | %s", formatDuration(s.created), coreText(s.partitions.CPU, s.idleFor), memoryText(&s.partitions))
 		}
-		fmt.Fprintf(b, "| %s | %s | %s | %s |\n", name, short(s.start), idle, withPartitions)
+		fmt.Fprintf(b, "| %s | %s | %s | %s |\n", name, formatDuration(s.start), idle, withPartitions)
 	}
 }
 
@@ -218,8 +218,8 @@ func (f findings) writeRestarts(b *strings.Builder) {
 				fmt.Fprintf(b, "| %s | %s | failed: %s |\n", r.name, name, oneLine(found.err))
 				continue
 			}
-			fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s | %s | %.2f s | %s |\n", r.name, name, short(found.stopped),
-				short(found.first), r.done, short(found.done), r.rate(found), found.usage.CPU.Seconds(), memoryText(&found.usage))
+			fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s | %s | %.2f s | %s |\n", r.name, name, formatDuration(found.stopped),
+				formatDuration(found.first), r.done, formatDuration(found.done), r.rate(found), found.usage.CPU.Seconds(), memoryText(&found.usage))
 		}
 	}
 	b.WriteString("\n")
@@ -227,5 +227,5 @@ func (f findings) writeRestarts(b *strings.Builder) {
 
 // coreText formats a CPU time as a share of one core.
 func coreText(cpu, elapsed time.Duration) string {
-	return fmt.Sprintf("%.2f %%", 100*per(cpu.Seconds(), elapsed.Seconds()))
+	return fmt.Sprintf("%.2f %%", 100*divide(cpu.Seconds(), elapsed.Seconds()))
 }

@@ -120,10 +120,10 @@ func TestStandardError(t *testing.T) {
 		t.Errorf("standard error %v", got)
 	}
 	w := workload{by: cpuPerGiB, want: target{cpuToFloor: 1.2}}
-	if inexact(workload{by: cpuPerGiB}, nameOurs, cells) {
+	if needsMoreRuns(workload{by: cpuPerGiB}, nameOurs, cells) {
 		t.Error("a row without a target relative to the floor needs more runs")
 	}
-	if !inexact(w, nameOurs, cells) || inexact(w, nameApache, cells) || inexact(w, nameOurs, []cell{run(100), run(101)}) {
+	if !needsMoreRuns(w, nameOurs, cells) || needsMoreRuns(w, nameApache, cells) || needsMoreRuns(w, nameOurs, []cell{run(100), run(101)}) {
 		t.Error("the wrong brokers need more runs")
 	}
 	c, peers := comparison{runs: 3}, []*peer{{name: nameOurs}}
@@ -224,8 +224,8 @@ func TestAxis(t *testing.T) {
 	if a != (axis{0.25, 8}) {
 		t.Errorf("axis %+v", a)
 	}
-	if a.x(0.25) != 0 || a.x(8) != plotWidth || a.x(1) != plotWidth*2/5.0 || a.x(0) != 0 {
-		t.Errorf("places %v %v %v", a.x(0.25), a.x(8), a.x(1))
+	if a.position(0.25) != 0 || a.position(8) != plotWidth || a.position(1) != plotWidth*2/5.0 || a.position(0) != 0 {
+		t.Errorf("places %v %v %v", a.position(0.25), a.position(8), a.position(1))
 	}
 }
 

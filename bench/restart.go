@@ -20,7 +20,7 @@ type restart struct {
 	want  restartTarget
 	limit time.Duration // For each step except start and stop.
 	takes func(name string) time.Duration
-	fill  func(ctx context.Context, p *peer) (contents, error)
+	fill  func(ctx context.Context, p *peer) (brokerContents, error)
 }
 
 // restartTarget is what this broker must reach in a restart. A zero field sets no target.
@@ -31,8 +31,8 @@ type restartTarget struct {
 	residentBytes int64         // The same, with file-backed memory.
 }
 
-// contents is what a broker was filled with.
-type contents struct {
+// brokerContents is what a broker was filled with.
+type brokerContents struct {
 	// await waits until the broker has finished its work.
 	await func(ctx context.Context, p *peer) error
 	// check checks the result. It is nil if await does that.
@@ -90,7 +90,7 @@ func (c comparison) playRestart(ctx context.Context, r restart, peers []*peer) (
 			continue
 		}
 		c.logf("%s: %s first answer after %s, %s after %s, anonymous %s", r.name, p.name,
-			short(found.first), r.done, short(found.done), size(found.usage.AnonPeakBytes))
+			formatDuration(found.first), r.done, formatDuration(found.done), size(found.usage.AnonPeakBytes))
 	}
 	return out, nil
 }
@@ -122,22 +122,22 @@ func (c comparison) restartOne(ctx context.Context, r restart, p *peer) (found r
 }
 
 // measure starts the broker and waits until its work is finished.
-func (found *restartResult) measure(ctx context.Context, r restart, p *peer, given contents) error {
+func (found *restartResult) measure(ctx context.Context, r restart, p *peer, given brokerContents) error {
 	if err := p.launch(); err != nil {
 		return err
 	}
-	m, err := watch(p.pid())
+	m, err := startMeter(p.pid())
 	if err != nil {
 		return errors.Join(err, p.stop())
 	}
-	found.first, err = p.answers(ctx)
+	found.first, err = p.awaitFirstResponse(ctx)
 	if err == nil {
 		limited, cancel := p.whileRunning(ctx, r.limit)
 		err = causeOf(limited, given.await(limited, p))
 		found.done = time.Since(p.began)
 		cancel()
 	}
-	usage, gone := m.done()
+	usage, gone := m.finish()
 	if err := errors.Join(err, gone); err != nil {
 		return err
 	}
@@ -175,10 +175,10 @@ func (r restartRow) verdicts() []verdict {
 		all = append(all, verdict{r.name, promise, value, known && ok})
 	}
 	if limit := r.want.first; limit > 0 {
-		add("first answer after a clean stop < "+short(limit), short(found.first), found.first < limit)
+		add("first answer after a clean stop < "+formatDuration(limit), formatDuration(found.first), found.first < limit)
 	}
 	if limit := r.want.done; limit > 0 {
-		add(r.done+" < "+short(limit)+" from exec", short(found.done), found.done < limit)
+		add(r.done+" < "+formatDuration(limit)+" from exec", formatDuration(found.done), found.done < limit)
 	}
 	if limit := r.want.anonBytes; limit > 0 {
 		add("anonymous memory < "+size(limit), size(found.usage.AnonPeakBytes), found.usage.AnonPeakBytes < limit)
@@ -195,5 +195,5 @@ func (r restartRow) rate(found restartResult) string {
 	if r.count == 0 {
 		return "–"
 	}
-	return fmt.Sprintf("%.0f %s", per(float64(r.count), (found.done-found.first).Seconds()), r.units)
+	return fmt.Sprintf("%.0f %s", divide(float64(r.count), (found.done-found.first).Seconds()), r.units)
 }

@@ -45,11 +45,11 @@ func TestRestarts(t *testing.T) {
 func TestGroupsThatAreNotTheirs(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", partitionsOfGroup))
 	p := &peer{addr: mb.Addr()}
-	g := committed{topic: "orders", groups: []string{"a", "b"}}
+	g := committedGroups{topic: "orders", groups: []string{"a", "b"}}
 	if err := g.commit(t.Context(), p.target()); err != nil {
 		t.Fatal(err)
 	}
-	for name, g := range map[string]committed{
+	for name, g := range map[string]committedGroups{
 		"a group without offsets": {"orders", []string{"a", "b", "c"}},
 		"the offsets of another":  {"orders", []string{"b", "a"}},
 	} {
@@ -92,7 +92,7 @@ func TestShuffled(t *testing.T) {
 	for _, n := range []int64{1, 2, 100, 2000} {
 		var all []int64
 		for i := range n {
-			all = append(all, shuffled(i, n))
+			all = append(all, shuffledIndex(i, n))
 		}
 		if n == 2000 && slices.IsSorted(all) {
 			t.Error("keys come in order")

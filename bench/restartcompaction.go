@@ -27,10 +27,10 @@ const compactionBytes = 256 << 20
 // broker compacts soon after its start, so that its memory is mostly for the compaction.
 func compaction(n int64) restart {
 	return restart{
-		name: fmt.Sprintf("compaction of %s keys", millions(n)), done: "compacted", count: n, units: "keys",
+		name: fmt.Sprintf("compaction of %s keys", formatMillions(n)), done: "compacted", count: n, units: "keys",
 		want:  restartTarget{anonBytes: compactionBytes},
 		limit: compactionLimit,
-		fill:  func(ctx context.Context, p *peer) (contents, error) { return fillKeys(ctx, p, n) },
+		fill:  func(ctx context.Context, p *peer) (brokerContents, error) { return fillKeys(ctx, p, n) },
 		takes: func(name string) time.Duration {
 			if name == nameApache {
 				return startTakes(name) + rate(float64(n), 60_000)
@@ -44,8 +44,8 @@ func compaction(n int64) restart {
 // size, so the cleaner reads the log several times.
 const compactionLimit = 20 * time.Minute
 
-// millions formats a count.
-func millions(n int64) string {
+// formatMillions formats a count.
+func formatMillions(n int64) string {
 	if n < 100_000 {
 		return strconv.FormatInt(n, 10)
 	}
@@ -59,17 +59,17 @@ type keyedTopic struct {
 	end   int64 // Of the part to compact: the base offset of the active segment.
 }
 
-func fillKeys(ctx context.Context, p *peer, n int64) (contents, error) {
+func fillKeys(ctx context.Context, p *peer, n int64) (brokerContents, error) {
 	t := p.target()
 	if err := setBackoff(ctx, t, kadm.SetConfig); err != nil {
-		return contents{}, err
+		return brokerContents{}, err
 	}
 	topic, remove, err := t.topic(ctx)
 	if err != nil {
-		return contents{}, err
+		return brokerContents{}, err
 	}
 	k := &keyedTopic{topic: topic, keys: n}
-	given := contents{await: k.await, check: k.check, remove: func(ctx context.Context) {
+	given := brokerContents{await: k.await, check: k.check, remove: func(ctx context.Context) {
 		_ = setBackoff(ctx, t, kadm.DeleteConfig) // Without it, the cleaner only looks for work more often.
 		remove()
 	}}
@@ -110,8 +110,8 @@ func keyOf(i int64) []byte {
 	return binary.BigEndian.AppendUint64(fmt.Appendf(make([]byte, 0, keyBytes), "key-%04d", i%10_000), uint64(i))
 }
 
-// shuffled returns number i of a shuffled list of the numbers below n.
-func shuffled(i, n int64) int64 {
+// shuffledIndex returns number i of a shuffled list of the numbers below n.
+func shuffledIndex(i, n int64) int64 {
 	const prime = 2_147_483_647
 	if n%prime == 0 {
 		return i
@@ -146,9 +146,9 @@ func (k *keyedTopic) produce(ctx context.Context, t Target) error {
 		}
 	}
 	for i := int64(0); i < 2*k.keys && ctx.Err() == nil; i++ {
-		key, version := shuffled(i, k.keys), i/k.keys
+		key, version := shuffledIndex(i, k.keys), i/k.keys
 		if version == 1 {
-			key = shuffled(2*k.keys-1-i, k.keys)
+			key = shuffledIndex(2*k.keys-1-i, k.keys)
 		}
 		cl.Produce(ctx, &kgo.Record{Key: keyOf(key), Value: values[version][i%int64(len(texts))]}, taken)
 	}

@@ -22,25 +22,25 @@ func manyGroups(n int) restart {
 		name: fmt.Sprintf("%d groups", n), done: "offsets of all groups",
 		want:  restartTarget{done: 2 * time.Second},
 		limit: cellLimit,
-		fill:  func(ctx context.Context, p *peer) (contents, error) { return fillGroups(ctx, p, n) },
+		fill:  func(ctx context.Context, p *peer) (brokerContents, error) { return fillGroups(ctx, p, n) },
 		takes: func(name string) time.Duration {
 			return startTakes(name) + rate(float64(n), 1500) // Committing and deleting.
 		},
 	}
 }
 
-func fillGroups(ctx context.Context, p *peer, n int) (contents, error) {
+func fillGroups(ctx context.Context, p *peer, n int) (brokerContents, error) {
 	t := p.target()
 	t.Partitions = partitionsOfGroup
 	topic, remove, err := t.topic(ctx)
 	if err != nil {
-		return contents{}, err
+		return brokerContents{}, err
 	}
-	g := committed{topic: topic}
+	g := committedGroups{topic: topic}
 	for i := range n {
 		g.groups = append(g.groups, fmt.Sprintf("%s-%05d", topic, i))
 	}
-	return contents{
+	return brokerContents{
 		await: g.await,
 		remove: func(ctx context.Context) {
 			g.remove(ctx, p)
@@ -49,8 +49,8 @@ func fillGroups(ctx context.Context, p *peer, n int) (contents, error) {
 	}, g.commit(ctx, t)
 }
 
-// committed holds groups that have committed offsets for one topic.
-type committed struct {
+// committedGroups holds groups that have committed offsets for one topic.
+type committedGroups struct {
 	topic  string
 	groups []string
 }
@@ -59,7 +59,7 @@ type committed struct {
 func offset(group int, partition int32) int64 { return int64(group) + int64(partition) + 1 }
 
 // commit commits the offsets, as a client without a group protocol does.
-func (g committed) commit(ctx context.Context, t Target) error {
+func (g committedGroups) commit(ctx context.Context, t Target) error {
 	cl, err := t.client()
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ func (g committed) commit(ctx context.Context, t Target) error {
 		todo <- i
 	}
 	close(todo)
-	_, err = run(ctx, 0, atOnce, func(ctx context.Context, _ int, _ *tally) error {
+	_, err = run(ctx, 0, atOnce, func(ctx context.Context, _ int, _ *workerResult) error {
 		for i := range todo {
 			if err := g.commitOne(ctx, cl, i); err != nil {
 				return fmt.Errorf("the offsets of group %s: %w", g.groups[i], err)
@@ -82,7 +82,7 @@ func (g committed) commit(ctx context.Context, t Target) error {
 	return err
 }
 
-func (g committed) commitOne(ctx context.Context, cl *kgo.Client, group int) error {
+func (g committedGroups) commitOne(ctx context.Context, cl *kgo.Client, group int) error {
 	var offsets kadm.Offsets
 	for p := range int32(partitionsOfGroup) {
 		offsets.AddOffset(g.topic, p, offset(group, p), -1)
@@ -98,7 +98,7 @@ func (g committed) commitOne(ctx context.Context, cl *kgo.Client, group int) err
 const groupsOfRequest = 1000
 
 // await fetches the offsets of all groups until each group returns all of its offsets.
-func (g committed) await(ctx context.Context, p *peer) error {
+func (g committedGroups) await(ctx context.Context, p *peer) error {
 	cl, err := p.target().client()
 	if err != nil {
 		return err
@@ -115,7 +115,7 @@ func (g committed) await(ctx context.Context, p *peer) error {
 
 // fetch sends OffsetFetch directly to the broker, because the client would first look up the
 // coordinator and wait too long before it retries.
-func (g committed) fetch(ctx context.Context, cl *kgo.Client, from, upTo int) error {
+func (g committedGroups) fetch(ctx context.Context, cl *kgo.Client, from, upTo int) error {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	for _, name := range g.groups[from:upTo] {
 		group := kmsg.NewOffsetFetchRequestGroup()
@@ -142,7 +142,7 @@ func (g committed) fetch(ctx context.Context, cl *kgo.Client, from, upTo int) er
 }
 
 // compare returns an error if a group lacks a committed offset.
-func (g committed) compare(i int, group kmsg.OffsetFetchResponseGroup) error {
+func (g committedGroups) compare(i int, group kmsg.OffsetFetchResponseGroup) error {
 	seen := 0
 	for _, topic := range group.Topics {
 		for _, p := range topic.Partitions {
@@ -161,7 +161,7 @@ func (g committed) compare(i int, group kmsg.OffsetFetchResponseGroup) error {
 	return nil
 }
 
-func (g committed) remove(ctx context.Context, p *peer) {
+func (g committedGroups) remove(ctx context.Context, p *peer) {
 	cl, err := p.target().client()
 	if err != nil {
 		return

@@ -39,8 +39,8 @@ func makePartitions(ctx context.Context, t Target, n int) (createdTopics, error)
 	return c, nil
 }
 
-// remover returns a function that deletes the topics.
-func (c createdTopics) remover(t Target) func(context.Context) {
+// deleteFunc returns a function that deletes the topics.
+func (c createdTopics) deleteFunc(t Target) func(context.Context) {
 	return func(ctx context.Context) {
 		cl, err := t.client()
 		if err != nil {
@@ -60,13 +60,13 @@ func manyPartitions(n int) restart {
 		name: fmt.Sprintf("%d partitions with a record each", n), done: "offsets of all partitions",
 		want:  restartTarget{first: time.Second, done: 5 * time.Second, residentBytes: 200 << 20},
 		limit: partitionsLimit,
-		fill: func(ctx context.Context, p *peer) (contents, error) {
+		fill: func(ctx context.Context, p *peer) (brokerContents, error) {
 			t := p.target()
 			c, err := makePartitions(ctx, t, n)
 			if err == nil {
 				err = c.produce(ctx, t)
 			}
-			return contents{await: c.await, remove: c.remover(t)}, err
+			return brokerContents{await: c.await, remove: c.deleteFunc(t)}, err
 		},
 		takes: func(name string) time.Duration {
 			if name == nameApache {

@@ -21,7 +21,7 @@ func (c comparison) runsOf(w workload, name string) int {
 // needsRun reports whether a broker with the results so far needs run n of a workload.
 func (c comparison) needsRun(w workload, name string, cells []cell, n int) bool {
 	least := c.runsOf(w, name)
-	return n < least || w.runs == 0 && n < mostRuns*least && inexact(w, name, cells)
+	return n < least || w.runs == 0 && n < mostRuns*least && needsMoreRuns(w, name, cells)
 }
 
 // wantsRun reports whether any broker needs run n of a workload.
@@ -40,9 +40,9 @@ const (
 	foreignRuns = 3
 )
 
-// inexact reports whether a broker needs more runs of a workload. Only a target that is
+// needsMoreRuns reports whether a broker needs more runs of a workload. Only a target that is
 // relative to the floor needs this accuracy.
-func inexact(w workload, name string, cells []cell) bool {
+func needsMoreRuns(w workload, name string, cells []cell) bool {
 	return w.want.cpuToFloor > 0 && name != nameKfake && name != nameApache && standardError(cells, w.by) > exactError
 }
 
@@ -58,13 +58,13 @@ func standardError(cells []cell, by measure) float64 {
 		if c.err != nil {
 			return 0
 		}
-		sum += by.of(c.Result)
+		sum += by.valueOf(c.Result)
 	}
 	mean := sum / n
 	for _, c := range cells {
-		squares += (by.of(c.Result) - mean) * (by.of(c.Result) - mean)
+		squares += (by.valueOf(c.Result) - mean) * (by.valueOf(c.Result) - mean)
 	}
-	return per(math.Sqrt(squares/(n-1)/n), mean)
+	return divide(math.Sqrt(squares/(n-1)/n), mean)
 }
 
 // failedTwice reports whether a workload has failed twice on a broker. It is not tried
@@ -120,7 +120,7 @@ func median(cells []cell, by measure) cell {
 		case b.err != nil:
 			return -1
 		}
-		return cmp.Compare(by.of(a.Result), by.of(b.Result))
+		return cmp.Compare(by.valueOf(a.Result), by.valueOf(b.Result))
 	})
 	middle := sorted[(len(sorted)-1)/2]
 	middle.runs = len(sorted)

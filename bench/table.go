@@ -14,7 +14,7 @@ func (r Result) write(w io.Writer, format string) error {
 	case "json":
 		enc := json.NewEncoder(w)
 		enc.SetIndent("", "  ")
-		return enc.Encode(r.object())
+		return enc.Encode(r.jsonObject())
 	case "table":
 	default:
 		return fmt.Errorf("--format %s: use table or json", format)
@@ -22,20 +22,20 @@ func (r Result) write(w io.Writer, format string) error {
 	out := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(out, "records\t%d\n", r.Records)
 	fmt.Fprintf(out, "bytes\t%s\n", size(r.Bytes))
-	fmt.Fprintf(out, "took\t%s\n", short(r.Elapsed))
+	fmt.Fprintf(out, "took\t%s\n", formatDuration(r.Elapsed))
 	fmt.Fprintf(out, "rate\t%.0f records/s, %.1f MiB/s\n", r.RecordsPerSecond(), r.BytesPerSecond()/(1<<20))
 	l := r.Latency
 	fmt.Fprintf(out, "latency\tp50 %s, p90 %s, p99 %s, p99.9 %s, max %s (%d samples)\n",
-		short(l.P50), short(l.P90), short(l.P99), short(l.P999), short(l.Max), l.Samples)
+		formatDuration(l.P50), formatDuration(l.P90), formatDuration(l.P99), formatDuration(l.P999), formatDuration(l.Max), l.Samples)
 	if b := r.Broker; b != nil {
-		fmt.Fprintf(out, "broker CPU\t%s, %.2f s/GiB, %s a record\n", short(b.CPU), r.CPUPerGiB(), short(r.CPUPerRecord()))
+		fmt.Fprintf(out, "broker CPU\t%s, %.2f s/GiB, %s a record\n", formatDuration(b.CPU), r.CPUPerGiB(), formatDuration(r.CPUPerRecord()))
 		fmt.Fprintf(out, "broker memory\tanonymous %s, file-backed %s (peaks)\n", size(b.AnonPeakBytes), size(b.FilePeakBytes))
 	}
 	return out.Flush()
 }
 
-// object returns the result with its rates, for JSON.
-func (r Result) object() any {
+// jsonObject returns the result with its rates, for JSON.
+func (r Result) jsonObject() any {
 	return struct {
 		Result
 
@@ -59,8 +59,8 @@ func size(n int64) string {
 	return fmt.Sprintf("%d B", n)
 }
 
-// short formats a duration with about three digits.
-func short(d time.Duration) string {
+// formatDuration formats a duration with about three digits.
+func formatDuration(d time.Duration) string {
 	switch {
 	case d >= 10*time.Second:
 		return d.Round(100 * time.Millisecond).String()

@@ -57,11 +57,11 @@ func Transact(ctx context.Context, t Target, load TransactLoad) (Result, error) 
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	todo, err := newBudget(ctx, t.PID, amount{count: load.Count, cpu: load.CPU})
+	todo, err := newBudget(ctx, t.PID, loadLimit{count: load.Count, cpu: load.CPU})
 	if err != nil {
 		return Result{}, err
 	}
-	return run(ctx, t.PID, len(clients), func(ctx context.Context, worker int, sum *tally) error {
+	return run(ctx, t.PID, len(clients), func(ctx context.Context, worker int, sum *workerResult) error {
 		for next := 0; todo.take(1) == 1; next++ {
 			start := time.Now()
 			from := next * load.Records % len(values)

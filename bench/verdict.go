@@ -8,8 +8,8 @@ import (
 
 func contains(name, part string) bool { return strings.Contains(name, part) }
 
-// of returns the figure of a result.
-func (m measure) of(r Result) float64 {
+// valueOf returns the figure of a result.
+func (m measure) valueOf(r Result) float64 {
 	switch m {
 	case cpuPerGiB:
 		return r.CPUPerGiB()
@@ -29,7 +29,7 @@ func (m measure) text(r Result) string {
 	case cpuPerRecord:
 		return fmt.Sprintf("%.1f CPU us/record", float64(r.CPUPerRecord())/float64(time.Microsecond))
 	case latencyP99:
-		return "p99 " + short(r.Latency.P99)
+		return "p99 " + formatDuration(r.Latency.P99)
 	}
 	panic(fmt.Sprintf("BUG: measure %d", m))
 }
@@ -37,11 +37,11 @@ func (m measure) text(r Result) string {
 // ratio returns a broker's figure divided by the floor's. It is false if one of them is
 // unknown.
 func (r row) ratio(name string) (float64, bool) {
-	return r.over(name, nameFloor, r.by.of)
+	return r.ratioTo(name, nameFloor, r.by.valueOf)
 }
 
-// over returns one broker's figure divided by another's.
-func (r row) over(name, base string, of func(Result) float64) (float64, bool) {
+// ratioTo returns one broker's figure divided by another's.
+func (r row) ratioTo(name, base string, of func(Result) float64) (float64, bool) {
 	a, okA := r.cells[name]
 	b, okB := r.cells[base]
 	if !okA || !okB || a.err != nil || b.err != nil || of(b.Result) == 0 {
@@ -73,7 +73,7 @@ func (r row) verdicts() []verdict {
 		add(fmt.Sprintf("CPU ≤ %.1f × floor", limit), x, " ×", known, x <= limit)
 	}
 	if limit := r.want.rateToFloor; limit > 0 {
-		x, known := r.over(nameOurs, nameFloor, Result.RecordsPerSecond)
+		x, known := r.ratioTo(nameOurs, nameFloor, Result.RecordsPerSecond)
 		add(fmt.Sprintf("rate ≥ %.2f × floor", limit), x, " ×", known, x >= limit)
 	}
 	for _, other := range r.want.below {
@@ -84,14 +84,14 @@ func (r row) verdicts() []verdict {
 		if r.by == latencyP99 {
 			what = "p99"
 		}
-		x, known := r.over(nameOurs, other, r.by.of)
+		x, known := r.ratioTo(nameOurs, other, r.by.valueOf)
 		add(fmt.Sprintf("%s below %s", what, other), x, " ×", known, x < 1)
 	}
 	for _, other := range r.want.notSlower {
 		if _, there := r.cells[other]; !there {
 			continue
 		}
-		x, known := r.over(nameOurs, other, Result.RecordsPerSecond)
+		x, known := r.ratioTo(nameOurs, other, Result.RecordsPerSecond)
 		unit := " ×"
 		if n := float64(r.transactions); known && n > 0 {
 			unit += fmt.Sprintf(", %.0f/s", r.cells[nameOurs].RecordsPerSecond()/n)
@@ -123,9 +123,9 @@ const (
 
 func (s restResult) verdicts() []verdict {
 	idle := s.idle.AnonPeakBytes + s.idle.FilePeakBytes
-	core := per(s.idle.CPU.Seconds(), s.idleFor.Seconds())
+	core := divide(s.idle.CPU.Seconds(), s.idleFor.Seconds())
 	all := []verdict{
-		{"start to first answer", "< " + short(startTarget), short(s.start), s.start < startTarget},
+		{"start to first answer", "< " + formatDuration(startTarget), formatDuration(s.start), s.start < startTarget},
 		{"idle, resident memory", "< " + size(idleBytesTarget), size(idle), idle < idleBytesTarget},
 		{"idle, CPU", fmt.Sprintf("< %.1f %% of a core", 100*idleCoreTarget), fmt.Sprintf("%.2f %%", 100*core), core < idleCoreTarget},
 	}

@@ -73,9 +73,9 @@ func (s scale) seconds(n float64) time.Duration {
 	return max(time.Duration(float64(s)*n*float64(time.Second)), 3*time.Second)
 }
 
-// busy returns the estimate for a workload that lasts until the broker has spent its CPU
+// cpuBoundEstimate returns the estimate for a workload that lasts until the broker has spent its CPU
 // time, if it keeps a core busy for that share of the time.
-func busy(share float64) func(scale) time.Duration {
+func cpuBoundEstimate(share float64) func(scale) time.Duration {
 	return func(s scale) time.Duration { return time.Duration(float64(s.cpu()) / share) }
 }
 
@@ -86,7 +86,7 @@ func produceRow(name string, want target, load ProduceLoad, partitions int) work
 		share = 0.12 // The client compresses.
 	}
 	return workload{
-		name: name, by: cpuPerGiB, want: want, writes: 3 * gib, takes: busy(share),
+		name: name, by: cpuPerGiB, want: want, writes: 3 * gib, takes: cpuBoundEstimate(share),
 		play: func(ctx context.Context, t Target, s scale) (Result, error) {
 			t.Partitions = partitions
 			load := load
@@ -99,7 +99,7 @@ func produceRow(name string, want target, load ProduceLoad, partitions int) work
 // oneByOneRow is a workload of requests with one record each.
 func oneByOneRow(name string, want target, connections int, configs map[string]string) workload {
 	return workload{
-		name: name, by: cpuPerRecord, want: want, writes: gib / 8, takes: busy(0.6),
+		name: name, by: cpuPerRecord, want: want, writes: gib / 8, takes: cpuBoundEstimate(0.6),
 		play: func(ctx context.Context, t Target, s scale) (Result, error) {
 			t.TopicConfigs = maps.Clone(t.TopicConfigs)
 			maps.Copy(t.TopicConfigs, configs)
@@ -113,7 +113,7 @@ func oneByOneRow(name string, want target, connections int, configs map[string]s
 // consumeRow is a workload of consumers that read a topic again and again.
 func consumeRow(name string, want target, recordBytes, consumers int) workload {
 	return workload{
-		name: name, by: cpuPerGiB, want: want, writes: gib / 2, takes: busy(0.25),
+		name: name, by: cpuPerGiB, want: want, writes: gib / 2, takes: cpuBoundEstimate(0.25),
 		play: func(ctx context.Context, t Target, s scale) (Result, error) {
 			return Consume(ctx, t, ConsumeLoad{
 				Consumers: consumers,
@@ -145,7 +145,7 @@ const recordsOfTransaction = 100
 func transactRow(name string, producers int) workload {
 	return workload{
 		name: name, by: cpuPerRecord, want: target{notSlower: []string{nameApache}},
-		takes: busy(0.5), writes: gib / 2,
+		takes: cpuBoundEstimate(0.5), writes: gib / 2,
 		transactions: recordsOfTransaction,
 		// The floor does not support transactions.
 		except: []string{nameFloor},

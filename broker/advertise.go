@@ -14,13 +14,13 @@ import (
 
 // logListeners logs for each listener its address, the address that clients get, and which
 // clients can use that.
-func (r *running) logListeners() {
+func (r *runningNode) logListeners() {
 	for _, l := range r.settings.listeners {
 		bind := l.Bind()
 		if addr := r.ListenerAddr(l.Name); addr != nil {
 			bind = addr.String()
 		}
-		told, serves := l.told()
+		told, serves := l.advertisedAddress()
 		if told != "" && l.AdvertisedPort == 0 {
 			_, port, _ := net.SplitHostPort(bind)
 			told = net.JoinHostPort(l.AdvertisedHost, port)
@@ -30,10 +30,10 @@ func (r *running) logListeners() {
 	}
 }
 
-// told returns the address that the listener's clients get, and a description of the
+// advertisedAddress returns the address that the listener's clients get, and a description of the
 // clients that can reach it. The address is empty if each client gets the address that it
 // connected to.
-func (l listener) told() (address, serves string) {
+func (l listener) advertisedAddress() (address, serves string) {
 	switch {
 	case l.AdvertisedHost == "":
 		// A connection through a forwarded port arrives at the address that the port is
@@ -98,7 +98,7 @@ func (m *loopbackWarnings) warn(c *api.Conn, host string) {
 func (m *loopbackWarnings) suggest(c *api.Conn) string {
 	var out []string
 	for _, l := range m.listeners {
-		told, _ := l.told()
+		told, _ := l.advertisedAddress()
 		if l.Name == c.Listener {
 			told = c.Local.String()
 		}

@@ -116,7 +116,7 @@ func TestTold(t *testing.T) {
 		"an address": {listener{AdvertisedHost: "10.0.0.1", AdvertisedPort: 1}, "10.0.0.1:1", "whoever reaches 10.0.0.1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if address, serves := tc.l.told(); address != tc.address || serves != tc.serves {
+			if address, serves := tc.l.advertisedAddress(); address != tc.address || serves != tc.serves {
 				t.Errorf("%q for %q, want %q for %q", address, serves, tc.address, tc.serves)
 			}
 		})

@@ -20,7 +20,7 @@ const recreateDelay = 200 * time.Millisecond
 
 // autoCreate creates a topic with the broker's defaults for a Metadata request. As in Kafka,
 // the defaults of the controller count only for CreateTopics.
-func (r *running) autoCreate(ctx context.Context, topic string) error {
+func (r *runningNode) autoCreate(ctx context.Context, topic string) error {
 	if r.control.deletions.recent(topic, time.Now()) {
 		return kerr.UnknownTopicOrPartition
 	}

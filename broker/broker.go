@@ -125,7 +125,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	for _, w := range b.settings.warnings {
 		b.log.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("reason", w.Reason))
 	}
-	r := &running{Broker: b, fatal: make(chan error, 1)}
+	r := &runningNode{Broker: b, fatal: make(chan error, 1)}
 	if err := r.checkUniqueVoter(ctx); err != nil {
 		return err
 	}
@@ -144,8 +144,8 @@ func (b *Broker) Run(ctx context.Context) error {
 	return errors.Join(failure, err)
 }
 
-// running is the state of a Broker during Run.
-type running struct {
+// runningNode is the state of a Broker during Run.
+type runningNode struct {
 	*Broker
 	store    *logstore.Store
 	meta     logstore.Meta
@@ -180,7 +180,7 @@ type running struct {
 
 // open checks the ports first, so that the data directory stays untouched if one is in use,
 // and then opens the directory.
-func (r *running) open(f founding) error {
+func (r *runningNode) open(f initialQuorum) error {
 	if err := r.tryPorts(); err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func (r *running) open(f founding) error {
 }
 
 // tryPorts checks that the configured ports are free.
-func (r *running) tryPorts() error {
+func (r *runningNode) tryPorts() error {
 	for _, l := range slices.Concat(r.settings.listeners, r.settings.controllers) {
 		if l.Port == 0 {
 			continue
@@ -222,7 +222,7 @@ func (r *running) tryPorts() error {
 
 // run starts the parts of the broker in the order of their dependencies and waits for the
 // end.
-func (r *running) run(ctx context.Context) error {
+func (r *runningNode) run(ctx context.Context) error {
 	starting, abort := context.WithCancel(ctx)
 	defer abort()
 	r.abort = abort
@@ -247,10 +247,10 @@ func (r *running) run(ctx context.Context) error {
 }
 
 // serveControllerOnly starts what a node needs that is no broker.
-func (r *running) serveControllerOnly(context.Context) error {
+func (r *runningNode) serveControllerOnly(context.Context) error {
 	ctx, stop := context.WithCancel(context.Background())
 	r.loops.stop = stop
-	r.loops.Go(func() { r.snapshots(ctx) })
+	r.loops.Go(func() { r.snapshotLoop(ctx) })
 	if err := r.startAdmin(); err != nil {
 		return err
 	}
@@ -261,7 +261,7 @@ func (r *running) serveControllerOnly(context.Context) error {
 }
 
 // startController starts the metadata quorum and the controller.
-func (r *running) startController(ctx context.Context) error {
+func (r *runningNode) startController(ctx context.Context) error {
 	r.setWaiting("the metadata log")
 	var err error
 	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, func() bool { return r.othersHaveLog(ctx) }); err != nil {
@@ -278,7 +278,7 @@ func (r *running) startController(ctx context.Context) error {
 		}
 	})
 	r.quorum.Go(func() {
-		if err := r.control.follow(qctx); err != nil {
+		if err := r.control.followLog(qctx); err != nil {
 			r.fail(err)
 		}
 	})
@@ -288,7 +288,7 @@ func (r *running) startController(ctx context.Context) error {
 	if err == nil {
 		err = r.checkVoters(ctx)
 	}
-	if err == nil && r.settings.alone() {
+	if err == nil && r.settings.isSingleNode() {
 		err = r.control.restoreTopics(ctx, r.store, r.meta, newOffsetsTopic(r.settings), newTransactionsTopic(r.settings))
 	}
 	if errors.Is(err, errNoMetadata) {
@@ -304,7 +304,7 @@ func (r *running) startController(ctx context.Context) error {
 }
 
 // fail stops the broker because of an error.
-func (r *running) fail(err error) {
+func (r *runningNode) fail(err error) {
 	select {
 	case r.fatal <- err:
 	default:
@@ -314,7 +314,7 @@ func (r *running) fail(err error) {
 
 // orFatal returns the error that stopped the broker, if there is one, instead of err, which
 // may be its consequence.
-func (r *running) orFatal(err error) error {
+func (r *runningNode) orFatal(err error) error {
 	select {
 	case fatal := <-r.fatal:
 		return fatal
@@ -326,7 +326,7 @@ func (r *running) orFatal(err error) error {
 // register makes what serves requests, and registers this broker. It returns when the broker
 // has caught up with the metadata log: what the log says of partitions is out of date before,
 // and would make replicas stray that are still in sync.
-func (r *running) register(ctx context.Context) error {
+func (r *runningNode) register(ctx context.Context) error {
 	r.setWaiting("the controller")
 	r.makePlanes()
 	srv, err := r.newServer()
@@ -352,15 +352,15 @@ func (r *running) register(ctx context.Context) error {
 			r.fail(err)
 		}
 	})
-	return r.member.reach(ctx, lifecycle.Recovery)
+	return r.member.awaitState(ctx, lifecycle.Recovery)
 }
 
 // makePlanes makes the partitions and the coordinators, which lead nothing yet.
-func (r *running) makePlanes() {
+func (r *runningNode) makePlanes() {
 	r.groups = newGroupPlane(r.settings, r.control, r.cfg)
 	r.ids = api.NewProducerIDs(r.allocateProducerIDs)
 	r.txns = newTxnPlane(r.settings, r.control, r.cfg, r.ids.Run, r.writeMarkers)
-	r.replicate()
+	r.setUpReplication()
 	r.replicas = replica.New(replica.Options{
 		Store: r.store, NodeID: r.meta.NodeID, Logger: r.log,
 		Timing: replica.Timing{
@@ -371,8 +371,8 @@ func (r *running) makePlanes() {
 		Fetch:   r.fetchers.Changed,
 		Propose: func(p *replica.Partition, change state.Proposal) { r.proposals.Propose(p, change) },
 		Leadership: func(l replica.Leadership) {
-			r.groups.lead(l)
-			r.txns.lead(l)
+			r.groups.onLeadership(l)
+			r.txns.onLeadership(l)
 		},
 		// Kafka, too, stops when its only log directory fails.
 		CannotLead: func(err error) {
@@ -382,12 +382,12 @@ func (r *running) makePlanes() {
 }
 
 // loadReplicas opens the logs that the metadata assigns to this broker.
-func (r *running) loadReplicas(ctx context.Context) error {
+func (r *runningNode) loadReplicas(ctx context.Context) error {
 	r.setWaiting("loading logs")
-	im := r.control.serve()
+	im := r.control.beginApplying()
 	r.loaded = true
 	r.locateBrokers(im)
-	if err := r.replicas.Load(ctx, im, r.topicConfigs(im)); err != nil || !r.settings.alone() {
+	if err := r.replicas.Load(ctx, im, r.topicConfigs(im)); err != nil || !r.settings.isSingleNode() {
 		return err
 	}
 	return r.control.restoreCounters(ctx, r.store.Logs(), r.meta)
@@ -395,22 +395,22 @@ func (r *running) loadReplicas(ctx context.Context) error {
 
 // join applies the metadata, waits until the controller unfences this broker, and until its
 // coordinators are loaded.
-func (r *running) join(ctx context.Context) error {
+func (r *runningNode) join(ctx context.Context) error {
 	r.setWaiting("the controller")
 	r.applyImages()
 	lctx, stop := context.WithCancel(context.Background())
 	next := r.loops.stop
 	r.loops.stop = func() { stop(); next() }
-	r.loops.Go(func() { r.follow(lctx) })
+	r.loops.Go(func() { r.applyImagesLoop(lctx) })
 	r.loops.Go(func() { r.proposals.Run(lctx) })
-	if !r.settings.alone() {
+	if !r.settings.isSingleNode() {
 		// The followers of this broker's partitions come as soon as it is unfenced.
 		if err := r.openListeners(); err != nil {
 			return err
 		}
 	}
-	r.member.tell(lifecycle.Loaded{})
-	if err := r.member.reach(ctx, lifecycle.Running); err != nil {
+	r.member.sendEvent(lifecycle.Loaded{})
+	if err := r.member.awaitState(ctx, lifecycle.Running); err != nil {
 		return err
 	}
 	r.control.waitApplied(ctx, r.control.node.Status().Committed)
@@ -421,7 +421,7 @@ func (r *running) join(ctx context.Context) error {
 	})
 	r.loops.Go(func() { r.replicas.Run(lctx) })
 	r.loops.Go(func() { r.compact(lctx) })
-	r.loops.Go(func() { r.snapshots(lctx) })
+	r.loops.Go(func() { r.snapshotLoop(lctx) })
 	r.setWaiting("groups and transactions")
 	if err := r.replicas.AwaitFlushes(ctx); err != nil {
 		return err // Clients would take the end of the last checkpoint for all there is.
@@ -434,7 +434,7 @@ func (r *running) join(ctx context.Context) error {
 
 // serve creates the configured topics, opens the client listeners and reports that the
 // broker is ready.
-func (r *running) serve(ctx context.Context) error {
+func (r *runningNode) serve(ctx context.Context) error {
 	r.createTopics(ctx)
 	if err := r.openListeners(); err != nil {
 		return err
@@ -451,7 +451,7 @@ func (r *running) serve(ctx context.Context) error {
 
 // logStarted logs the lines with which Kafka reports its start, because test harnesses wait
 // for them.
-func (r *running) logStarted() {
+func (r *runningNode) logStarted() {
 	id := r.meta.NodeID
 	say := func(line, logger string) {
 		r.log.Info(line, slog.String("logger", logger)) //nolint:sloglint // Kafka's own words.
@@ -466,8 +466,8 @@ func (r *running) logStarted() {
 	}
 }
 
-// follow applies each image that is published, in order.
-func (r *running) follow(ctx context.Context) {
+// applyImagesLoop applies each image that is published, in order.
+func (r *runningNode) applyImagesLoop(ctx context.Context) {
 	for {
 		r.applyImages()
 		select {
@@ -480,8 +480,8 @@ func (r *running) follow(ctx context.Context) {
 
 // applyImages applies the images that were published since the last call. It must not wait
 // for a coordinator or a sync: otherwise the next image waits, too.
-func (r *running) applyImages() {
-	for _, im := range r.control.take() {
+func (r *runningNode) applyImages() {
+	for _, im := range r.control.takeImages() {
 		r.groups.countPartitions(im)
 		r.txns.countPartitions(im)
 		if d := im.Delta(); d.Full || len(d.Brokers) > 0 {
@@ -498,8 +498,8 @@ func (r *running) applyImages() {
 	}
 }
 
-// snapshots writes snapshots of the metadata, so that the log before them can be deleted.
-func (r *running) snapshots(ctx context.Context) {
+// snapshotLoop writes snapshots of the metadata, so that the log before them can be deleted.
+func (r *runningNode) snapshotLoop(ctx context.Context) {
 	every := snapshotEvery{
 		bytes: r.settings.values.Int("metadata.log.max.record.bytes.between.snapshots"),
 		age:   r.settings.values.Millis("metadata.log.max.snapshot.interval.ms"),
@@ -518,7 +518,7 @@ func (r *running) snapshots(ctx context.Context) {
 }
 
 // snapshot writes a snapshot if one is due. It logs the first failure, not each attempt.
-func (r *running) snapshot(ctx context.Context, now time.Time, every snapshotEvery, failing bool) bool {
+func (r *runningNode) snapshot(ctx context.Context, now time.Time, every snapshotEvery, failing bool) bool {
 	err := r.control.maybeSnapshot(ctx, now, every)
 	switch {
 	case ctx.Err() != nil:

@@ -17,10 +17,10 @@ import (
 const quorumPatience = 5 * time.Second
 
 // warnNoQuorum says why the start does not go on.
-func (r *running) warnNoQuorum() {
+func (r *runningNode) warnNoQuorum() {
 	st, others := r.control.node.Status(), slog.Any("controllers", r.settings.otherControllers())
 	switch {
-	case r.settings.alone(): // It only reads a long log.
+	case r.settings.isSingleNode(): // It only reads a long log.
 	case st.CatchingUp && st.Epoch > 0:
 		r.log.Warn("this controller started without a metadata log and cannot vote until it has copied one: start the other controllers. "+
 			"If a majority is lost for good, stop this node and copy the directory of the metadata log from the most recent controller",
@@ -31,10 +31,10 @@ func (r *running) warnNoQuorum() {
 }
 
 // checkUniqueVoter returns an error if a controller already answers at this static voter's address.
-func (r *running) checkUniqueVoter(ctx context.Context) error {
+func (r *runningNode) checkUniqueVoter(ctx context.Context) error {
 	s := r.settings
 	for _, v := range s.quorum.Voters {
-		if v.ID != s.nodeID || s.alone() {
+		if v.ID != s.nodeID || s.isSingleNode() {
 			continue
 		}
 		at := peer.Endpoint{Listener: s.controllerListener(), Host: v.Host, Port: v.Port}
@@ -46,7 +46,7 @@ func (r *running) checkUniqueVoter(ctx context.Context) error {
 }
 
 // othersHaveLog reports whether another controller answers and has metadata records.
-func (r *running) othersHaveLog(ctx context.Context) bool {
+func (r *runningNode) othersHaveLog(ctx context.Context) bool {
 	_, answers := r.askControllers(ctx)
 	for _, a := range answers {
 		if a.HasLog {
@@ -58,7 +58,7 @@ func (r *running) othersHaveLog(ctx context.Context) bool {
 
 // checkVoters compares the voters that this controller assumes with the quorum's. There must be an
 // image.
-func (r *running) checkVoters(ctx context.Context) error {
+func (r *runningNode) checkVoters(ctx context.Context) error {
 	st := r.control.node.Status()
 	if !r.settings.roles.Controller {
 		return nil
@@ -78,7 +78,7 @@ func (r *running) checkVoters(ctx context.Context) error {
 
 // checkStaticVoters returns an error if the leader has other voters in its settings. Two lists can
 // have two majorities, which would elect two leaders.
-func (r *running) checkStaticVoters(ctx context.Context) error {
+func (r *runningNode) checkStaticVoters(ctx context.Context) error {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}

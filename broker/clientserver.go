@@ -10,7 +10,7 @@ import (
 
 // endpoints returns the addresses to register for this broker's listeners. A listener with
 // port 0 is bound now, because its address includes the port.
-func (r *running) endpoints(srv *server.Server) ([]controllerEndpoint, error) {
+func (r *runningNode) endpoints(srv *server.Server) ([]controllerEndpoint, error) {
 	var out []controllerEndpoint
 	for _, l := range r.settings.listeners {
 		ep := controllerEndpoint{listener: l.Name, host: l.AdvertisedHost, port: uint16(l.AdvertisedPort)}
@@ -37,7 +37,7 @@ func (r *running) endpoints(srv *server.Server) ([]controllerEndpoint, error) {
 }
 
 // openListeners serves clients and other brokers. A second call does nothing.
-func (r *running) openListeners() error {
+func (r *runningNode) openListeners() error {
 	for _, l := range r.settings.listeners {
 		if err := r.mu.server.Start(l.Name); err != nil {
 			return err
@@ -47,7 +47,7 @@ func (r *running) openListeners() error {
 }
 
 // serverMetrics are shared by the servers of clients and of other nodes.
-func (r *running) serverMetrics() *server.Metrics {
+func (r *runningNode) serverMetrics() *server.Metrics {
 	if r.metrics == nil {
 		r.metrics = server.NewMetrics(r.cfg.Metrics)
 	}
@@ -55,7 +55,7 @@ func (r *running) serverMetrics() *server.Metrics {
 }
 
 // newServer returns the server of the client listeners.
-func (r *running) newServer() (*server.Server, error) {
+func (r *runningNode) newServer() (*server.Server, error) {
 	v := r.settings.values
 	buffers := new(protocol.Pool)
 	cfg := server.Config{
@@ -93,7 +93,7 @@ func zeroIsNone(limit int64) int {
 }
 
 // handler returns the handler of all client requests.
-func (r *running) handler(buffers *protocol.Pool) server.Handler {
+func (r *runningNode) handler(buffers *protocol.Pool) server.Handler {
 	if r.cfg.Wrap == nil {
 		return r.env(buffers)
 	}

@@ -243,7 +243,7 @@ func (s *settings) isThisNode(server string) bool {
 // none.
 func (s *settings) newClusterID() (string, error) {
 	switch {
-	case s.alone():
+	case s.isSingleNode():
 		return uuid(newID()), nil
 	case len(s.quorum.Voters) > 0:
 		return clusterID(s.quorum.Voters), nil

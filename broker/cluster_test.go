@@ -121,8 +121,8 @@ func TestAlone(t *testing.T) {
 				t.Fatal(err)
 			}
 			id, err := s.newClusterID()
-			if s.alone() != tt.alone || (err != nil) != (tt.id == "-") || err == nil && tt.id != "" && id != tt.id {
-				t.Errorf("alone %v, cluster id %q, %v", s.alone(), id, err)
+			if s.isSingleNode() != tt.alone || (err != nil) != (tt.id == "-") || err == nil && tt.id != "" && id != tt.id {
+				t.Errorf("alone %v, cluster id %q, %v", s.isSingleNode(), id, err)
 			}
 		})
 	}

@@ -8,7 +8,7 @@ import (
 
 // compact runs the log cleaner until ctx ends. All its settings except log.cleaner.enable
 // can be changed while it runs.
-func (r *running) compact(ctx context.Context) {
+func (r *runningNode) compact(ctx context.Context) {
 	if !r.settings.values.Bool("log.cleaner.enable") {
 		return
 	}

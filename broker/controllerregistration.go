@@ -16,7 +16,7 @@ import (
 // again if the registration is lost. It returns when ctx ends. There must be an image.
 //
 // The active controller raises a feature level only if all registered controllers support it.
-func (r *running) keepControllerRegistered(ctx context.Context) {
+func (r *runningNode) keepControllerRegistered(ctx context.Context) {
 	req := r.controllerRegistration()
 	backoff := peer.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Minute} // As in Kafka.
 	accepted, replaced := false, [16]byte{}
@@ -58,7 +58,7 @@ func (r *running) keepControllerRegistered(ctx context.Context) {
 	}
 }
 
-func (r *running) registerController(ctx context.Context, req *kmsg.ControllerRegistrationRequest) error {
+func (r *runningNode) registerController(ctx context.Context, req *kmsg.ControllerRegistrationRequest) error {
 	resp, err := r.control.toController(ctx, req)
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (r *running) registerController(ctx context.Context, req *kmsg.ControllerRe
 
 // controllerRegistration tells the active controller where this one is reached, and which
 // features it supports.
-func (r *running) controllerRegistration() *kmsg.ControllerRegistrationRequest {
+func (r *runningNode) controllerRegistration() *kmsg.ControllerRegistrationRequest {
 	req := kmsg.NewPtrControllerRegistrationRequest()
 	req.ControllerID, req.IncarnationID = r.meta.NodeID, newID()
 	for _, ep := range r.settings.kraftConfig(r.meta).Endpoints {

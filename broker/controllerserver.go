@@ -13,7 +13,7 @@ import (
 
 // serveControllers opens the controller listeners. They serve before the quorum has a leader,
 // since other nodes elect one through them.
-func (r *running) serveControllers() error {
+func (r *runningNode) serveControllers() error {
 	if len(r.settings.controllers) == 0 {
 		return nil
 	}
@@ -24,7 +24,7 @@ func (r *running) serveControllers() error {
 }
 
 // listenAsController serves a handler on the controller listeners.
-func (r *running) listenAsController(h server.Handler, buffers *protocol.Pool) (*server.Server, error) {
+func (r *runningNode) listenAsController(h server.Handler, buffers *protocol.Pool) (*server.Server, error) {
 	cfg := server.Config{
 		Handler: h,
 		Listen:  r.cfg.ListenFunc, Logger: r.log, Metrics: r.serverMetrics(), Buffers: buffers,

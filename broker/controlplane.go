@@ -40,7 +40,7 @@ type controlPlane struct {
 	othersHaveLog func() bool
 	// published receives when there is a newer image.
 	published chan struct{}
-	ended     chan struct{} // Closed when follow has returned: there will be no more images.
+	ended     chan struct{} // Closed when followLog has returned: there will be no more images.
 	// seed is what the newest shard begins with.
 	seed atomic.Pointer[controller.Seed]
 
@@ -71,7 +71,7 @@ const appliedWait = time.Second
 
 func newControlPlane(s *settings, store *logstore.Store, meta logstore.Meta, cfg Config, othersHaveLog func() bool) (*controlPlane, error) {
 	c := &controlPlane{
-		log: cfg.Logger, clusterID: meta.ClusterID, single: s.alone(),
+		log: cfg.Logger, clusterID: meta.ClusterID, single: s.isSingleNode(),
 		listener: s.controllerListener(), othersHaveLog: othersHaveLog,
 		published: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
@@ -86,7 +86,7 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.Meta, cfg
 	}
 	c.remote = peer.NewController(peer.Options{
 		Dial: cfg.DialFunc, ClientID: strconv.Itoa(int(meta.NodeID)), Logger: cfg.Logger,
-	}, c.locate)
+	}, c.locateController)
 	c.runtime = coordinator.New(coordinator.Options{
 		Name:    "controller",
 		Logger:  cfg.Logger,
@@ -190,10 +190,10 @@ func supportedFeatures() map[string]controller.FeatureRange {
 	}
 }
 
-// follow makes images of what the quorum has committed, and gives the controller's shard to
+// followLog makes images of what the quorum has committed, and gives the controller's shard to
 // the runtime while this node leads the quorum. It returns when ctx or the quorum ends, or
 // with the reason for which this node cannot follow the metadata log.
-func (c *controlPlane) follow(ctx context.Context) error {
+func (c *controlPlane) followLog(ctx context.Context) error {
 	defer close(c.ended)
 	reader := c.node.NewReader()
 	var replica *controller.Replica
@@ -256,8 +256,8 @@ func (c *controlPlane) publish(im *controller.Image) {
 	}
 }
 
-// take returns the images that were published since the last call.
-func (c *controlPlane) take() []*controller.Image {
+// takeImages returns the images that were published since the last call.
+func (c *controlPlane) takeImages() []*controller.Image {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	out := c.mu.queue
@@ -265,7 +265,7 @@ func (c *controlPlane) take() []*controller.Image {
 	return out
 }
 
-// errNoMetadata says that follow has returned before there was the image that is waited for.
+// errNoMetadata says that followLog ended before it made the awaited image.
 var errNoMetadata = errors.New("the metadata log cannot be read")
 
 // await waits for an image of an offset or a later one, and until the controller answers if
@@ -290,8 +290,8 @@ func (c *controlPlane) await(ctx context.Context, offset int64) error {
 // active reports whether the active controller is in this process.
 func (c *controlPlane) active() bool { return c.node.Status().Leadership != nil }
 
-// locate says where the active controller is, if it is in another process.
-func (c *controlPlane) locate() (peer.Endpoint, bool) {
+// locateController says where the active controller is, if it is in another process.
+func (c *controlPlane) locateController() (peer.Endpoint, bool) {
 	st := c.node.Status()
 	return peer.Endpoint{Listener: c.listener, Host: st.Leader.Host, Port: int(st.Leader.Port)}, st.Leader.Host != "" && st.Leadership == nil
 }
@@ -423,9 +423,9 @@ func (c *controlPlane) progress() (applied int64, moved <-chan struct{}) {
 	return c.mu.applied, c.mu.moved
 }
 
-// serve says that images count as applied only after setApplied from now on. It returns the
-// first image that take will return. There must be one.
-func (c *controlPlane) serve() *controller.Image {
+// beginApplying says that images count as applied only after setApplied from now on. It returns the
+// first image that takeImages will return. There must be one.
+func (c *controlPlane) beginApplying() *controller.Image {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.serves = true
@@ -462,7 +462,7 @@ func (c *controlPlane) maybeSnapshot(ctx context.Context, now time.Time, every s
 			return err
 		}
 	}
-	logBytes := c.written()
+	logBytes := c.logBytes()
 	im := c.image.Load()
 	old := every.age > 0 && now.Sub(last.at) >= every.age && im.Offset > last.offset
 	if logBytes-last.bytes < every.bytes && !old {
@@ -479,7 +479,7 @@ func (c *controlPlane) maybeSnapshot(ctx context.Context, now time.Time, every s
 		return fmt.Errorf("metadata snapshot: %w", err)
 	}
 	// Read the size again, because the snapshot may have deleted a part of the log.
-	last.at, last.bytes, last.offset = now, c.written(), im.Offset
+	last.at, last.bytes, last.offset = now, c.logBytes(), im.Offset
 	return nil
 }
 
@@ -490,7 +490,7 @@ func (c *controlPlane) findLastSnapshot() error {
 	if err != nil {
 		return fmt.Errorf("last metadata snapshot: %w", err)
 	}
-	before := c.written()
+	before := c.logBytes()
 	for b, err := range c.metadataLog.Batches(offset, c.metadataLog.End().Offset) {
 		if err != nil {
 			return err
@@ -501,8 +501,8 @@ func (c *controlPlane) findLastSnapshot() error {
 	return nil
 }
 
-// written returns the size of the metadata log.
-func (c *controlPlane) written() int64 { return c.metadataLog.Size() }
+// logBytes returns the size of the metadata log.
+func (c *controlPlane) logBytes() int64 { return c.metadataLog.Size() }
 
 // close ends the controller; the quorum's loop ends with its context.
 func (c *controlPlane) close() {

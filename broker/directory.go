@@ -54,7 +54,7 @@ func (e *MetaPropertiesError) Error() string {
 
 // openDirectory opens the data directory. It formats an empty one: as a cluster of one node,
 // or for the cluster that the settings name.
-func openDirectory(cfg Config, s *settings, f founding, opts logstore.Options) (*logstore.Store, logstore.Meta, error) {
+func openDirectory(cfg Config, s *settings, f initialQuorum, opts logstore.Options) (*logstore.Store, logstore.Meta, error) {
 	if err := checkDirectory(cfg.FS, s.dir); err != nil {
 		return nil, logstore.Meta{}, err
 	}
@@ -62,7 +62,7 @@ func openDirectory(cfg Config, s *settings, f founding, opts logstore.Options) (
 		if !formatted {
 			return nil
 		}
-		return s.owns(cfg, m)
+		return s.checkOwnership(cfg, m)
 	}
 	store, err := logstore.Open(opts)
 	if err != nil {
@@ -82,8 +82,8 @@ func openDirectory(cfg Config, s *settings, f founding, opts logstore.Options) (
 	return store, meta, nil
 }
 
-// owns checks that a formatted directory belongs to this node.
-func (s *settings) owns(cfg Config, meta logstore.Meta) error {
+// checkOwnership checks that a formatted directory belongs to this node.
+func (s *settings) checkOwnership(cfg Config, meta logstore.Meta) error {
 	if meta.NodeID < 0 {
 		return &MetaPropertiesError{s.dir, "is damaged, it has no node.id"}
 	}
@@ -103,7 +103,7 @@ func (s *settings) owns(cfg Config, meta logstore.Meta) error {
 // format initializes the directory for a new node. If the settings name no other node, this one
 // is the only voter of a new cluster; if not, the voters are those of f. The file
 // meta.properties comes last, so that a crash leaves a directory that is not formatted.
-func format(cfg Config, s *settings, f founding, store *logstore.Store) (logstore.Meta, error) {
+func format(cfg Config, s *settings, f initialQuorum, store *logstore.Store) (logstore.Meta, error) {
 	meta := logstore.Meta{ClusterID: cfg.ClusterID, NodeID: s.nodeID, DirectoryID: cmp.Or(f.directory, newID())}
 	if meta.ClusterID == "" {
 		var err error
@@ -126,7 +126,7 @@ func format(cfg Config, s *settings, f founding, store *logstore.Store) (logstor
 // formatMetadata writes the snapshot with which the metadata log of a new node begins.
 // voters is nil if the settings or the leader name them.
 func formatMetadata(cfg Config, s *settings, meta logstore.Meta, voters *metadata.Voters) error {
-	if s.alone() {
+	if s.isSingleNode() {
 		voters = &metadata.Voters{Voters: []metadata.VoterNode{{ID: meta.NodeID, DirectoryID: meta.DirectoryID, MaxKRaftVersion: 1}}}
 	}
 	var records [][]byte

@@ -26,7 +26,7 @@ import (
 )
 
 // env returns what the request handlers need from this broker.
-func (r *running) env(buffers *protocol.Pool) *api.Env {
+func (r *runningNode) env(buffers *protocol.Pool) *api.Env {
 	reached := map[string]bool{}
 	for _, l := range r.settings.listeners {
 		reached[l.Name] = l.AdvertisedHost == ""
@@ -70,7 +70,7 @@ func (r *running) env(buffers *protocol.Pool) *api.Env {
 }
 
 // features returns the features for ApiVersions.
-func (r *running) features() api.Features {
+func (r *runningNode) features() api.Features {
 	f := api.Features{Epoch: -1, Supported: map[string]api.Levels{}}
 	if im := r.control.image.Load(); im != nil { // Controllers ask each other before the first.
 		f.Epoch, f.Finalized = im.Offset-1, im.Features()
@@ -83,7 +83,7 @@ func (r *running) features() api.Features {
 }
 
 // writeMarkers implements the type of that name.
-func (r *running) writeMarkers(ctx context.Context, broker int32, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
+func (r *runningNode) writeMarkers(ctx context.Context, broker int32, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
 	if broker == r.meta.NodeID {
 		return api.WriteMarkers(ctx, r.replicas, r.groups, req)
 	}
@@ -95,8 +95,8 @@ func (r *running) writeMarkers(ctx context.Context, broker int32, req *kmsg.Writ
 	return resp.(*kmsg.WriteTxnMarkersResponse)
 }
 
-// peers are the options of all connections to other nodes.
-func (r *running) peers() peer.Options {
+// peerOptions are the options of all connections to other nodes.
+func (r *runningNode) peerOptions() peer.Options {
 	return peer.Options{
 		Dial: r.cfg.DialFunc, ClientID: strconv.Itoa(int(r.settings.nodeID)), Logger: r.log,
 		RequestTimeout: r.settings.values.Millis("replica.socket.timeout.ms"),
@@ -105,7 +105,7 @@ func (r *running) peers() peer.Options {
 
 // allocateProducerIDs requests a block of producer ids from the controller. It waits until
 // this broker is registered.
-func (r *running) allocateProducerIDs(ctx context.Context) (first int64, count int32, err error) {
+func (r *runningNode) allocateProducerIDs(ctx context.Context) (first int64, count int32, err error) {
 	select {
 	case <-r.ready:
 	case <-ctx.Done():
@@ -122,7 +122,7 @@ func (r *running) allocateProducerIDs(ctx context.Context) (first int64, count i
 }
 
 // describeQuorum returns the quorum's state for DescribeQuorum.
-func (r *running) describeQuorum(ctx context.Context) (api.Quorum, error) {
+func (r *runningNode) describeQuorum(ctx context.Context) (api.Quorum, error) {
 	st, voters, observers, err := r.control.node.Describe(ctx)
 	if err != nil {
 		return api.Quorum{}, err
@@ -148,7 +148,7 @@ func quorumReplica(p kraft.Progress) api.QuorumReplica {
 }
 
 // topicConfigs returns a function that resolves topics' configurations in an image.
-func (r *running) topicConfigs(im *controller.Image) func(topic string) replica.TopicConfig {
+func (r *runningNode) topicConfigs(im *controller.Image) func(topic string) replica.TopicConfig {
 	layers := layersOf(r.settings.static, im, r.meta.NodeID)
 	return func(topic string) replica.TopicConfig {
 		l := layers
@@ -194,7 +194,7 @@ func perIP(text string) (map[string]int, error) {
 }
 
 // startAdmin opens the admin listener for metrics and health, if one is configured.
-func (r *running) startAdmin() error {
+func (r *runningNode) startAdmin() error {
 	if r.settings.admin == "" {
 		return nil
 	}

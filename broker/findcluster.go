@@ -27,9 +27,9 @@ import (
 // askTimeout limits the question for the cluster id to one controller.
 const askTimeout = 500 * time.Millisecond
 
-// founding is what a controller needs to format its directory as one of the first voters of a
+// initialQuorum is what a controller needs to format its directory as one of the first voters of a
 // cluster with controller.quorum.bootstrap.servers. It is zero for all other nodes.
-type founding struct {
+type initialQuorum struct {
 	directory [16]byte
 	voters    *metadata.Voters // nil if another controller has formatted its directory first.
 }
@@ -40,28 +40,28 @@ type founding struct {
 // A broker waits until a controller tells the cluster id. A controller with static voters asks
 // once: without an answer it derives the id from the voters, as the others do. A controller with
 // bootstrap servers follows package formation.
-func (r *running) findCluster(ctx context.Context) (founding, error) {
+func (r *runningNode) findCluster(ctx context.Context) (initialQuorum, error) {
 	s := r.settings
 	dynamic := s.roles.Controller && len(s.quorum.Servers) > 0
-	if s.alone() || r.cfg.ClusterID != "" && !dynamic {
-		return founding{}, nil
+	if s.isSingleNode() || r.cfg.ClusterID != "" && !dynamic {
+		return initialQuorum{}, nil
 	}
 	if _, err := r.cfg.FS.Stat(filepath.Join(s.dir, "meta.properties")); !errors.Is(err, fs.ErrNotExist) {
-		return founding{}, nil // Opening the directory reports any other error.
+		return initialQuorum{}, nil // Opening the directory reports any other error.
 	}
 	if err := checkDirectory(r.cfg.FS, s.dir); err != nil {
-		return founding{}, err
+		return initialQuorum{}, err
 	}
 	r.setWaiting("a controller that knows its cluster")
 	if dynamic {
 		return r.formCluster(ctx)
 	}
 	_, err := r.planCluster(ctx, nil, !s.roles.Controller)
-	return founding{}, err
+	return initialQuorum{}, err
 }
 
 // formCluster tells the other empty controllers this node's ids and address, until there is a plan.
-func (r *running) formCluster(ctx context.Context) (f founding, err error) {
+func (r *runningNode) formCluster(ctx context.Context) (f initialQuorum, err error) {
 	s := r.settings
 	if f.directory, err = reserveDirectoryID(r.cfg.FS, s.dir); err != nil {
 		return f, fmt.Errorf("data directory %s cannot be written: %w", s.dir, err)
@@ -112,7 +112,7 @@ const reservedIDFile = ".moldau_directory_id"
 
 // planCluster asks the controllers, once or until there is a plan. If the plan is to join a
 // cluster, it sets the cluster id. self is nil for a node that cannot found a cluster.
-func (r *running) planCluster(ctx context.Context, self *formation.Node, repeat bool) (formation.Plan, error) {
+func (r *runningNode) planCluster(ctx context.Context, self *formation.Node, repeat bool) (formation.Plan, error) {
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: askTimeout / 2}
 	warn := time.After(quorumPatience)
 	for {
@@ -141,7 +141,7 @@ func (r *running) planCluster(ctx context.Context, self *formation.Node, repeat 
 
 // askControllers asks all other controllers at once. It returns their addresses, and the answers
 // by address.
-func (r *running) askControllers(ctx context.Context) (servers []string, answers map[string]formation.Answer) {
+func (r *runningNode) askControllers(ctx context.Context) (servers []string, answers map[string]formation.Answer) {
 	answers = make(map[string]formation.Answer)
 	var mu sync.Mutex
 	var asking sync.WaitGroup
@@ -177,10 +177,10 @@ func (s *settings) otherControllers() (out []peer.Endpoint) {
 }
 
 // askIdentity asks one controller; false if it does not answer.
-func (r *running) askIdentity(ctx context.Context, at peer.Endpoint) (api.Identity, bool) {
+func (r *runningNode) askIdentity(ctx context.Context, at peer.Endpoint) (api.Identity, bool) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	c := peer.NewClient(r.peers(), at)
+	c := peer.NewClient(r.peerOptions(), at)
 	defer c.Close()
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.Version, req.EndpointType = 1, 2 // Of the controllers (KIP-919).

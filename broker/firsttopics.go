@@ -18,7 +18,7 @@ const brokersWait = 30 * time.Second
 
 // createTopics creates the topics in Config.Topics that do not exist. A failure does not
 // affect the others.
-func (r *running) createTopics(ctx context.Context) {
+func (r *runningNode) createTopics(ctx context.Context) {
 	until := time.Now().Add(brokersWait)
 	for _, topic := range r.cfg.Topics {
 		if _, ok := r.control.image.Load().Topic(topic.Name); ok {
@@ -34,10 +34,10 @@ func (r *running) createTopics(ctx context.Context) {
 
 // createFirstTopic creates a topic. While a cluster has too few brokers it tries again, because
 // nodes start in any order.
-func (r *running) createFirstTopic(ctx context.Context, topic Topic, until time.Time) error {
+func (r *runningNode) createFirstTopic(ctx context.Context, topic Topic, until time.Time) error {
 	for {
 		err := createTopic(ctx, r.control, topic.request())
-		if r.settings.alone() || !errors.Is(err, kerr.InvalidReplicationFactor) || time.Now().After(until) {
+		if r.settings.isSingleNode() || !errors.Is(err, kerr.InvalidReplicationFactor) || time.Now().After(until) {
 			return err
 		}
 		r.setWaiting("enough brokers for the topic " + topic.Name)

@@ -23,22 +23,22 @@ type FirstVoters struct {
 }
 
 // founding returns the voters to store in a new directory, and the id of that directory.
-func (v FirstVoters) founding(s *settings) (founding, error) {
+func (v FirstVoters) founding(s *settings) (initialQuorum, error) {
 	switch {
 	case v == FirstVoters{}:
-		return founding{}, nil
+		return initialQuorum{}, nil
 	case len(s.quorum.Voters) > 0 || v.Standalone && v.List != "":
-		return founding{}, errors.New("name the first voters in one way only: by controller.quorum.voters, as standalone, or as a list")
+		return initialQuorum{}, errors.New("name the first voters in one way only: by controller.quorum.voters, as standalone, or as a list")
 	case v.Standalone && !s.roles.Controller:
-		return founding{}, errors.New("a standalone node must be a controller; add controller to process.roles")
+		return initialQuorum{}, errors.New("a standalone node must be a controller; add controller to process.roles")
 	case v.Standalone:
 		self := metadata.VoterNode{
 			ID: s.nodeID, DirectoryID: newID(), MaxKRaftVersion: 1,
 			Endpoints: s.kraftConfig(logstore.Meta{NodeID: s.nodeID}).Endpoints,
 		}
-		return founding{directory: self.DirectoryID, voters: &metadata.Voters{Voters: []metadata.VoterNode{self}}}, nil
+		return initialQuorum{directory: self.DirectoryID, voters: &metadata.Voters{Voters: []metadata.VoterNode{self}}}, nil
 	}
-	f := founding{voters: &metadata.Voters{}}
+	f := initialQuorum{voters: &metadata.Voters{}}
 	for _, item := range config.SplitList(v.List) {
 		node, ok := parseFirstVoter(item, s.controllerListener())
 		if !ok {
@@ -49,7 +49,7 @@ func (v FirstVoters) founding(s *settings) (founding, error) {
 		}
 		if node.ID == s.nodeID {
 			f.directory = node.DirectoryID
-		} else if s.alone() {
+		} else if s.isSingleNode() {
 			return f, fmt.Errorf("initial controller %d is missing in controller.quorum.bootstrap.servers; add its address there", node.ID)
 		}
 		f.voters.Voters = append(f.voters.Voters, node)

@@ -90,7 +90,7 @@ func newSiege(t *testing.T, seed uint64, most *allocations) *siege {
 }
 
 // serveInMemory runs a broker that has the topics t and u.
-func serveInMemory(t *testing.T, log *logLines) (r *running, stop func()) {
+func serveInMemory(t *testing.T, log *logLines) (r *runningNode, stop func()) {
 	b, err := New(Config{
 		Dir: "/data", FS: vfs.NewMem(), ListenFunc: noListener, Logger: slog.New(slog.NewTextHandler(log, nil)),
 		Settings: map[string]string{"offsets.topic.num.partitions": "2", "group.initial.rebalance.delay.ms": "0"},
@@ -98,8 +98,8 @@ func serveInMemory(t *testing.T, log *logLines) (r *running, stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r = &running{Broker: b, fatal: make(chan error, 1)}
-	if err := r.open(founding{}); err != nil {
+	r = &runningNode{Broker: b, fatal: make(chan error, 1)}
+	if err := r.open(initialQuorum{}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -221,10 +221,10 @@ func TestOnlyTheNewestImageIsAppliedAtStart(t *testing.T) {
 	for offset := range int64(3) {
 		c.publish(shard.Image(offset, 1))
 	}
-	first := c.serve()
+	first := c.beginApplying()
 	next := shard.Image(3, 1)
 	c.publish(next)
-	if got := c.take(); first.Offset != 2 || !slices.Equal(got, []*controller.Image{first, next}) {
+	if got := c.takeImages(); first.Offset != 2 || !slices.Equal(got, []*controller.Image{first, next}) {
 		t.Errorf("the logs are loaded at offset %d, and %d images are applied", first.Offset, len(got))
 	}
 }

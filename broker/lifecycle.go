@@ -167,8 +167,8 @@ func (m *membership) step(ev lifecycle.Event) lifecycle.Effects {
 	return eff
 }
 
-// tell passes on an event, unless the broker has left already.
-func (m *membership) tell(ev lifecycle.Event) {
+// sendEvent passes on an event, unless the broker has left already.
+func (m *membership) sendEvent(ev lifecycle.Event) {
 	select {
 	case m.events <- ev:
 	case <-m.ended:
@@ -188,8 +188,8 @@ func (m *membership) epoch() int64 {
 	return m.mu.machine.Epoch()
 }
 
-// reach waits until the broker is in a state or a later one.
-func (m *membership) reach(ctx context.Context, want lifecycle.State) error {
+// awaitState waits until the broker is in a state or a later one.
+func (m *membership) awaitState(ctx context.Context, want lifecycle.State) error {
 	for {
 		m.mu.Lock()
 		state, failure, changed := m.mu.machine.State(), m.mu.failure, m.mu.changed
@@ -208,6 +208,6 @@ func (m *membership) reach(ctx context.Context, want lifecycle.State) error {
 // leave has the controller move the leaderships of this broker away. The broker serves
 // meanwhile.
 func (m *membership) leave(alone bool) {
-	m.tell(lifecycle.Stop{Alone: alone})
+	m.sendEvent(lifecycle.Stop{Alone: alone})
 	<-m.ended
 }

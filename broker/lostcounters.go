@@ -45,7 +45,7 @@ func (c *controlPlane) restoreCounters(ctx context.Context, logs []*logstore.Log
 	}
 	r := restoration{im: im, node: meta.NodeID, directory: meta.DirectoryID}
 	for _, topic := range slices.Sorted(maps.Keys(ahead)) {
-		r.topic(topic, ahead[topic])
+		r.restoreTopic(topic, ahead[topic])
 	}
 	nextID := im.NextProducerID()
 	if highestID >= nextID {
@@ -57,5 +57,5 @@ func (c *controlPlane) restoreCounters(ctx context.Context, logs []*logstore.Log
 	}
 	c.log.Warn("partitions had higher leader epochs or producer ids than the metadata log, which was raised to match them",
 		slog.Any("topics", r.names), slog.Int64("next_producer_id", nextID), slog.String("metadata_log", c.metadataLog.Dir()))
-	return c.rewrite(ctx, r.records)
+	return c.appendRepairs(ctx, r.records)
 }

@@ -59,7 +59,7 @@ func (c *controlPlane) restoreTopics(ctx context.Context, store *logstore.Store,
 		found[d.Topic] = append(found[d.Topic], foundPartition{d.Partition, id, epoch})
 	}
 	for _, topic := range slices.Sorted(maps.Keys(found)) {
-		r.topic(topic, found[topic])
+		r.restoreTopic(topic, found[topic])
 	}
 	if len(r.records) == 0 {
 		return nil
@@ -67,12 +67,12 @@ func (c *controlPlane) restoreTopics(ctx context.Context, store *logstore.Store,
 	c.log.Error("the metadata log had lost topics, they were restored from their partitions: "+
 		"set their settings again, until then they keep all records",
 		slog.Any("topics", r.names), slog.String("metadata_log", c.metadataLog.Dir()), slog.Int64("metadata_end", im.Offset))
-	return c.rewrite(ctx, r.records)
+	return c.appendRepairs(ctx, r.records)
 }
 
-// rewrite stops the controller, appends records to the metadata log, and starts a new controller
+// appendRepairs stops the controller, appends records to the metadata log, and starts a new controller
 // that has read them.
-func (c *controlPlane) rewrite(ctx context.Context, records []metadata.Record) error {
+func (c *controlPlane) appendRepairs(ctx context.Context, records []metadata.Record) error {
 	l, err := c.node.Lead(ctx)
 	if err != nil {
 		return err
@@ -139,8 +139,8 @@ type restoration struct {
 	names   []string
 }
 
-// topic restores one topic, or the partitions that it lacks.
-func (r *restoration) topic(name string, found []foundPartition) {
+// restoreTopic restores one topic, or the partitions that it lacks.
+func (r *restoration) restoreTopic(name string, found []foundPartition) {
 	id := r.idOf(name, found)
 	known, ok := r.im.Topic(name)
 	if id == ([16]byte{}) {
@@ -160,7 +160,7 @@ func (r *restoration) topic(name string, found []foundPartition) {
 		fallthrough
 	default:
 		r.records = append(r.records, &metadata.Topic{Name: name, TopicID: id})
-		count = max(count, r.settings(name))
+		count = max(count, r.restoreSettings(name))
 	}
 	before := len(r.records)
 	for n := range max(count, int32(len(have))) {
@@ -200,9 +200,9 @@ func (r *restoration) idOf(name string, found []foundPartition) (id [16]byte) {
 	return id
 }
 
-// settings restores a topic's settings as far as they are known, and returns how many
+// restoreSettings restores a topic's settings as far as they are known, and returns how many
 // partitions it should have at least.
-func (r *restoration) settings(name string) (partitions int32) {
+func (r *restoration) restoreSettings(name string) (partitions int32) {
 	set := func(key, value string) {
 		r.records = append(r.records, &metadata.Config{
 			ResourceType: int8(controller.KindTopic), ResourceName: name, Name: key, Value: &value,

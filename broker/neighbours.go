@@ -83,14 +83,14 @@ func endpointOf(im *controller.Image, id int32, listener string) (peer.Endpoint,
 	return peer.Endpoint{}, false
 }
 
-// replicate makes what connects the replicas of this broker with the others.
-func (r *running) replicate() {
+// setUpReplication makes what connects the replicas of this broker with the others.
+func (r *runningNode) setUpReplication() {
 	v := r.settings.values
-	r.neighbours = newNeighbours(r.peers(), r.settings.interBrokerListener(), r.control.image.Load)
+	r.neighbours = newNeighbours(r.peerOptions(), r.settings.interBrokerListener(), r.control.image.Load)
 	r.fetchers = replication.NewFetchers(replication.Options{
 		NodeID: r.meta.NodeID, BrokerEpoch: func() int64 { return r.member.epoch() },
 		Level: func() metadata.Level { return r.control.image.Load().Level() },
-		Peers: r.peers(), Logger: r.log,
+		Peers: r.peerOptions(), Logger: r.log,
 		MaxWait: v.Millis("replica.fetch.wait.max.ms"), MinBytes: int32(v.Int("replica.fetch.min.bytes")),
 		MaxBytes: int32(v.Int("replica.fetch.response.max.bytes")), PartitionMaxBytes: int32(v.Int("replica.fetch.max.bytes")),
 		Backoff: v.Millis("replica.fetch.backoff.ms"),
@@ -106,7 +106,7 @@ func (r *running) replicate() {
 }
 
 // locateBrokers tells the fetchers where the brokers of an image are.
-func (r *running) locateBrokers(im *controller.Image) {
+func (r *runningNode) locateBrokers(im *controller.Image) {
 	at := map[int32]peer.Endpoint{}
 	for b := range im.Brokers() {
 		if e, ok := endpointOf(im, b.ID, r.settings.interBrokerListener()); ok && b.ID != r.meta.NodeID {
@@ -118,7 +118,7 @@ func (r *running) locateBrokers(im *controller.Image) {
 
 // addAtCoordinator adds partitions to a transaction, or asks whether they are in it, at the
 // transaction's coordinator, which may be another broker (KIP-890).
-func (r *running) addAtCoordinator(ctx context.Context, in txn.Add) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func (r *runningNode) addAtCoordinator(ctx context.Context, in txn.Add) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	id, err := r.txns.Coordinator(ctx, in.TransactionalID)
 	if err != nil {
 		return nil, err

@@ -61,7 +61,7 @@ func resolve(c Config) (*settings, error) {
 				"as your settings ask for, and requests to create ACLs are refused"})
 			continue
 		}
-		if err := s.take(name, c.Settings[name]); err != nil {
+		if err := s.addSetting(name, c.Settings[name]); err != nil {
 			return nil, err
 		}
 	}
@@ -80,13 +80,13 @@ func resolve(c Config) (*settings, error) {
 		}
 	}
 	s.values = config.Layers{Static: s.static}.BrokerValues()
-	if err := s.node(c); err != nil {
+	if err := s.readNode(c); err != nil {
 		return nil, err
 	}
-	if err := s.sockets(); err != nil {
+	if err := s.readListeners(); err != nil {
 		return nil, err
 	}
-	return s, s.interBroker()
+	return s, s.checkInterBroker()
 }
 
 // authorizerClass is the setting that enables ACLs.
@@ -121,8 +121,8 @@ func (s *settings) checkACLs(im *controller.Image) error {
 	return nil
 }
 
-// take checks and stores one setting of the user.
-func (s *settings) take(name, value string) error {
+// addSetting checks and stores one setting of the user.
+func (s *settings) addSetting(name, value string) error {
 	d, ok := config.Broker(name)
 	switch {
 	case ok && d.Class == config.Rejected && value != d.Default:
@@ -167,13 +167,13 @@ func (s *settings) warnUnsecured() {
 	}
 }
 
-// node reads this node's id, rack, role in the cluster and data directory.
-func (s *settings) node(c Config) error {
+// readNode reads this node's id, rack, role in the cluster and data directory.
+func (s *settings) readNode(c Config) error {
 	s.nodeID = int32(s.values.Int("node.id"))
 	s.rack = s.values("broker.rack")
 	s.admin = s.values(config.AdminListener)
 
-	if err := s.cluster(); err != nil {
+	if err := s.readQuorum(); err != nil {
 		return err
 	}
 	s.dir = c.Dir
@@ -190,8 +190,8 @@ func (s *settings) node(c Config) error {
 	return nil
 }
 
-// cluster reads what this node does in its cluster and how it finds the controllers.
-func (s *settings) cluster() (err error) {
+// readQuorum reads what this node does in its cluster and how it finds the controllers.
+func (s *settings) readQuorum() (err error) {
 	if s.roles, err = parseRoles(s.values("process.roles")); err != nil {
 		return err
 	}
@@ -199,11 +199,11 @@ func (s *settings) cluster() (err error) {
 	return err
 }
 
-// alone reports whether this node is its whole cluster.
-func (s *settings) alone() bool { return s.quorum.Alone(s.nodeID) }
+// isSingleNode reports whether this node is its whole cluster.
+func (s *settings) isSingleNode() bool { return s.quorum.Alone(s.nodeID) }
 
-// sockets reads the listeners, and checks that there are those that the node's roles need.
-func (s *settings) sockets() (err error) {
+// readListeners reads the listeners, and checks that there are those that the node's roles need.
+func (s *settings) readListeners() (err error) {
 	if s.listeners, s.controllers, err = parseListeners(s.values); err != nil {
 		return err
 	}
@@ -220,7 +220,7 @@ func (s *settings) sockets() (err error) {
 		return nil
 	}
 	for _, l := range s.controllers {
-		if l.Protocol != "PLAINTEXT" && s.alone() {
+		if l.Protocol != "PLAINTEXT" && s.isSingleNode() {
 			s.controllers = nil // A single node needs no controller listener.
 			return nil
 		}
@@ -232,7 +232,7 @@ func (s *settings) sockets() (err error) {
 		}
 	}
 	name, _, _ := strings.Cut(s.values("controller.listener.names"), ",")
-	if len(s.controllers) == 0 && !(s.alone() && s.roles.Broker) {
+	if len(s.controllers) == 0 && !(s.isSingleNode() && s.roles.Broker) {
 		return &SettingError{
 			"listeners", s.values("listeners"),
 			"other nodes cannot reach this controller; add " + name + "://:9093, with the port that controller.quorum.voters has for it",
@@ -241,8 +241,8 @@ func (s *settings) sockets() (err error) {
 	return nil
 }
 
-// interBroker checks that the inter-broker listener exists.
-func (s *settings) interBroker() error {
+// checkInterBroker checks that the inter-broker listener exists.
+func (s *settings) checkInterBroker() error {
 	if p := s.values("security.inter.broker.protocol"); p != "PLAINTEXT" {
 		return &SettingError{
 			"security.inter.broker.protocol", p,

@@ -109,9 +109,9 @@ func (p *shardPlane) create(ctx context.Context) error {
 	return p.runtime.Ready(ctx)
 }
 
-// lead starts or stops the shard of a partition when its leadership changes. It reports
+// onLeadership starts or stops the shard of a partition when its leadership changes. It reports
 // whether the partition belongs to the plane's topic.
-func (p *shardPlane) lead(l replica.Leadership) bool {
+func (p *shardPlane) onLeadership(l replica.Leadership) bool {
 	if l.Partition.Topic() != p.topic.Topic {
 		return false
 	}
@@ -150,7 +150,7 @@ func shardTopic(name string, partitions, replicas int64, configs ...[2]string) k
 // replicas would leave its users without groups. Otherwise the topic waits for enough brokers,
 // as in Kafka: a topic that the first of three nodes creates alone would be lost with that node.
 func (s *settings) allowsFewerReplicas(setting string) bool {
-	return s.alone() && s.static[setting] == ""
+	return s.isSingleNode() && s.static[setting] == ""
 }
 
 // liveBrokers counts the brokers that are not fenced.

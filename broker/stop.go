@@ -19,11 +19,11 @@ var ErrAbort = errors.New("the broker was aborted")
 
 // close stops the parts of the broker in reverse order. After any failure the data
 // directory is left as after a crash, so that the next start checks the logs.
-func (r *running) close(failure error) error {
+func (r *runningNode) close(failure error) error {
 	r.setWaiting("stopping")
 	began := time.Now()
 	if r.member != nil && failure == nil {
-		r.member.leave(r.alone())
+		r.member.leave(r.skipsHandover())
 	}
 	if r.mu.server != nil {
 		r.shutdown(r.mu.server)
@@ -61,9 +61,9 @@ func (r *running) close(failure error) error {
 	return err
 }
 
-// alone reports whether no other broker can take over leaderships, or whether Kafka's
+// skipsHandover reports whether no other broker can take over leaderships, or whether Kafka's
 // controlled.shutdown.enable says not to move them.
-func (r *running) alone() bool {
+func (r *runningNode) skipsHandover() bool {
 	if !r.settings.values.Bool("controlled.shutdown.enable") {
 		return true
 	}
@@ -76,7 +76,7 @@ func (r *running) alone() bool {
 }
 
 // shutdown stops a server. Requests under way may take shutdownGrace.
-func (r *running) shutdown(s *server.Server) {
+func (r *runningNode) shutdown(s *server.Server) {
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownGrace)
 	defer cancel()
 	if err := s.Shutdown(ctx); err != nil {
@@ -85,7 +85,7 @@ func (r *running) shutdown(s *server.Server) {
 }
 
 // closeStore closes the data directory. Its logs are not open if the start was cut short.
-func (r *running) closeStore(clean bool) error {
+func (r *runningNode) closeStore(clean bool) error {
 	switch {
 	case !r.loaded:
 		// The partitions are as the last stop left them. If that was clean, the controller must

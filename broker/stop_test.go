@@ -28,8 +28,8 @@ func TestFailureWhileStopping(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &running{Broker: b, fatal: make(chan error, 1)}
-		if err := r.open(founding{}); err != nil {
+		r := &runningNode{Broker: b, fatal: make(chan error, 1)}
+		if err := r.open(initialQuorum{}); err != nil {
 			t.Fatal(err)
 		}
 		ctx, stop := context.WithCancel(t.Context())

@@ -76,10 +76,10 @@ func newTransactionsTopic(s *settings) kmsg.CreateTopicsRequestTopic {
 	)
 }
 
-// lead is like shardPlane.lead. If the shard stops, its unsent markers are dropped.
-func (t *txnPlane) lead(l replica.Leadership) {
-	if t.shardPlane.lead(l) && !l.Leads {
-		t.markers.drop(l.Partition.Number(), l.Epoch)
+// onLeadership is like shardPlane.onLeadership. If the shard stops, its unsent markers are dropped.
+func (t *txnPlane) onLeadership(l replica.Leadership) {
+	if t.shardPlane.onLeadership(l) && !l.Leads {
+		t.markers.dropShard(l.Partition.Number(), l.Epoch)
 	}
 }
 
@@ -97,14 +97,14 @@ func (t *txnPlane) deliver(partition, epoch int32, message any) {
 				}
 				first, n = 0, 0
 			}
-			t.tell(partition, txn.ProducerIDs{First: first, Count: n})
+			t.sendToShard(partition, txn.ProducerIDs{First: first, Count: n})
 		})
 	}
 }
 
-// tell repeats an input until the shard has taken it. If the shard is loaded again
+// sendToShard repeats an input until the shard has taken it. If the shard is loaded again
 // meanwhile, it requests again what it needs.
-func (t *txnPlane) tell(partition int32, in any) {
+func (t *txnPlane) sendToShard(partition int32, in any) {
 	for {
 		_, err := t.runtime.Ask(t.ctx, partition, in)
 		if !errors.Is(err, coordinator.ErrUnavailable) || t.ctx.Err() != nil {

@@ -50,8 +50,8 @@ func (m *markerSender) add(partition, epoch int32, owes txn.Markers) {
 	m.step(marker.Owed{Partition: partition, Epoch: epoch, Markers: owes})
 }
 
-// drop drops the markers of a shard that this broker no longer leads.
-func (m *markerSender) drop(partition, epoch int32) {
+// dropShard drops the markers of a shard that this broker no longer leads.
+func (m *markerSender) dropShard(partition, epoch int32) {
 	m.step(marker.Resigned{Partition: partition, Epoch: epoch})
 }
 
@@ -79,7 +79,7 @@ func (m *markerSender) step(event any) {
 		m.txns.work.Go(func() { m.send(q) })
 	}
 	for _, d := range eff.Done {
-		m.txns.work.Go(func() { m.txns.tell(d.Partition, d.Written) })
+		m.txns.work.Go(func() { m.txns.sendToShard(d.Partition, d.Written) })
 	}
 	switch {
 	case eff.Wake.IsZero() && m.mu.alarm == nil:

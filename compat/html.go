@@ -224,7 +224,7 @@ func lines(s string) string {
 			i += n
 			continue
 		case '{', '[':
-			if n := closing(s[i:]); n <= short {
+			if n := structureLength(s[i:]); n <= short {
 				b.WriteString(s[i : i+n])
 				i += n
 				continue
@@ -271,8 +271,8 @@ func literal(s string) int {
 	return len(s)
 }
 
-// closing returns the length of the structure or list at the start of s.
-func closing(s string) int {
+// structureLength returns the length of the structure or list at the start of s.
+func structureLength(s string) int {
 	depth := 0
 	for i := 0; i < len(s); {
 		switch s[i] {

@@ -94,16 +94,16 @@ func (r *Report) Failed() bool {
 	return slices.ContainsFunc(r.Results, func(res Result) bool { return res.Outcome == Failed })
 }
 
-// since formats the first Kafka release that behaves as a scenario says.
-func since(release string) string {
+// formatSince formats the first Kafka release that behaves as a scenario says.
+func formatSince(release string) string {
 	if release == "" {
 		return ""
 	}
 	return " (since Kafka " + release + ")"
 }
 
-// left formats the cleanups that failed.
-func (r Result) left() []string {
+// failedCleanups formats the cleanups that failed.
+func (r Result) failedCleanups() []string {
 	var lines []string
 	for _, l := range r.Left {
 		lines = append(lines, "not undone: "+l)
@@ -119,8 +119,8 @@ func (r *Report) WriteTable(w io.Writer) error {
 		if res.Outcome == Passed && len(res.Left) == 0 {
 			continue
 		}
-		fmt.Fprintf(&b, "%s  %s\n    %s%s\n", res.Outcome, res.ID, res.Says, since(res.Since))
-		for _, line := range slices.Concat(strings.Split(res.Why, "\n"), res.left()) {
+		fmt.Fprintf(&b, "%s  %s\n    %s%s\n", res.Outcome, res.ID, res.Says, formatSince(res.Since))
+		for _, line := range slices.Concat(strings.Split(res.Why, "\n"), res.failedCleanups()) {
 			if line != "" {
 				fmt.Fprintf(&b, "    %s\n", line)
 			}
@@ -192,7 +192,7 @@ func (r *Report) WriteJUnit(w io.Writer) error {
 			c.Out = "deviates: " + res.Why
 		case Passed:
 		}
-		if left := strings.Join(res.left(), "\n"); left != "" {
+		if left := strings.Join(res.failedCleanups(), "\n"); left != "" {
 			c.Out = strings.TrimPrefix(c.Out+"\n"+left, "\n")
 		}
 		s.Cases = append(s.Cases, c)

@@ -144,8 +144,8 @@ func (rs *results) add(r Result) {
 	}
 }
 
-// enough reports whether FailFast ends the run.
-func (rs *results) enough() bool {
+// shouldStop reports whether FailFast ends the run.
+func (rs *results) shouldStop() bool {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	return rs.failFast && rs.failed
@@ -157,8 +157,8 @@ func (r Runner) play(ctx context.Context, target *scenario.Target, scenarios []s
 	for range workers {
 		wg.Go(func() {
 			for s := range queue {
-				if !results.enough() {
-					results.add(r.one(ctx, target, s))
+				if !results.shouldStop() {
+					results.add(r.playScenario(ctx, target, s))
 				}
 			}
 		})
@@ -173,8 +173,8 @@ func (r Runner) play(ctx context.Context, target *scenario.Target, scenarios []s
 	wg.Wait()
 }
 
-// one plays one scenario.
-func (r Runner) one(ctx context.Context, target *scenario.Target, s scenario.Scenario) Result {
+// playScenario plays one scenario.
+func (r Runner) playScenario(ctx context.Context, target *scenario.Target, s scenario.Scenario) Result {
 	res := Result{ID: s.ID, Area: s.Area(), Says: s.Says, Refs: s.Refs, Since: s.Since, Outcome: Passed}
 	if s.Newer(r.Release) {
 		res.Outcome, res.Why = NotApplicable, "Kafka does so since "+s.Since

@@ -58,8 +58,8 @@ type actor struct {
 	shard     Shard
 	timers    timers
 	alarm     *time.Timer
-	alarmAt   time.Time // When alarm fires; zero if it is not set.
-	parked    []parked  // Ordered by offset.
+	alarmAt   time.Time     // When alarm fires; zero if it is not set.
+	parked    []parkedReply // Ordered by offset.
 	published int64
 }
 
@@ -69,9 +69,9 @@ type job struct {
 	in     any
 }
 
-// parked is a reply, or a message if send is not nil, that waits until the log is committed
+// parkedReply is a reply, or a message if send is not nil, that waits until the log is committed
 // up to end.
-type parked struct {
+type parkedReply struct {
 	end   int64
 	since time.Time
 	reply Reply // To is 0 once it was answered because it waited too long.
@@ -182,12 +182,12 @@ func (a *actor) stop(err error) {
 	wake := a.wakeLocked()
 	a.mu.Unlock()
 	if wake {
-		a.end()
+		a.release()
 	}
 }
 
-// end releases everything. The owner calls it last.
-func (a *actor) end() {
+// release releases everything. The owner calls it last.
+func (a *actor) release() {
 	if a.alarm != nil {
 		a.alarm.Stop()
 	}
@@ -209,7 +209,7 @@ func (a *actor) fail(err error) {
 	a.mu.Lock()
 	if a.mu.phase == stopped {
 		a.mu.Unlock()
-		a.end()
+		a.release()
 		return
 	}
 	defer a.mu.Unlock()

@@ -20,7 +20,7 @@ func (a *actor) load() {
 		a.run(1) // Notices that the actor has stopped.
 		return
 	}
-	err := a.guard(a.replayAll)
+	err := a.recoverPanic(a.replayAll)
 	<-a.rt.loads
 	if err == nil {
 		a.mu.Lock()
@@ -29,7 +29,7 @@ func (a *actor) load() {
 			close(a.mu.settled)
 		}
 		a.mu.Unlock()
-		err = a.guard(a.start)
+		err = a.recoverPanic(a.start)
 	}
 	if err != nil {
 		if a.ctx.Err() == nil {

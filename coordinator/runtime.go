@@ -146,7 +146,7 @@ func (rt *Runtime) Ask(ctx context.Context, partition int32, in any) (any, error
 // meanwhile are left out; any other error ends the call, ErrLoading included.
 func (rt *Runtime) Broadcast(ctx context.Context, newInput func() any) ([]any, error) {
 	var waits []<-chan answer
-	for _, a := range rt.sorted() {
+	for _, a := range rt.sortedActors() {
 		w, err := a.post(newInput())
 		switch {
 		case errors.Is(err, ErrNotCoordinator):
@@ -172,7 +172,7 @@ func (rt *Runtime) Broadcast(ctx context.Context, newInput func() any) ([]any, e
 
 // Ready waits until no shard is loading, or until ctx ends.
 func (rt *Runtime) Ready(ctx context.Context) error {
-	for _, a := range rt.sorted() {
+	for _, a := range rt.sortedActors() {
 		select {
 		case <-a.loadEnded():
 		case <-ctx.Done():
@@ -188,7 +188,7 @@ func (rt *Runtime) Close() {
 	rt.mu.Lock()
 	rt.mu.closed = true
 	rt.mu.Unlock()
-	actors := rt.sorted()
+	actors := rt.sortedActors()
 	for _, a := range actors {
 		a.stop(ErrUnavailable)
 	}
@@ -197,8 +197,8 @@ func (rt *Runtime) Close() {
 	}
 }
 
-// sorted returns the shards, ordered by partition.
-func (rt *Runtime) sorted() []*actor {
+// sortedActors returns the shards, ordered by partition.
+func (rt *Runtime) sortedActors() []*actor {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	actors := make([]*actor, 0, len(rt.mu.actors))

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// work is what the owner handles in one round: changes, or one input.
-type work struct {
+// roundOfWork is what the owner handles in one round: changes, or one input.
+type roundOfWork struct {
 	commit, due bool
 	job         job // Its ticket is 0 if there is none.
 }
@@ -18,22 +18,22 @@ type work struct {
 // to another goroutine. The caller must be the owner and is not when run returns.
 func (a *actor) run(rounds int) {
 	for ; rounds != 0; rounds-- {
-		w, ok := a.take()
+		w, ok := a.takeWork()
 		if !ok {
 			return
 		}
-		if err := a.guard(func() error { return a.do(w) }); err != nil {
+		if err := a.recoverPanic(func() error { return a.handleWork(w) }); err != nil {
 			a.fail(err)
 			return
 		}
 	}
-	if a.more() {
+	if a.hasMoreWork() {
 		go a.run(-1)
 	}
 }
 
-// more reports whether there is more work. If not, the caller is no longer the owner.
-func (a *actor) more() bool {
+// hasMoreWork reports whether there is more work. If not, the caller is no longer the owner.
+func (a *actor) hasMoreWork() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.mu.phase == active && len(a.mu.queue) == 0 && !a.mu.commit && !a.mu.due {
@@ -43,17 +43,17 @@ func (a *actor) more() bool {
 	return true
 }
 
-// take returns the work of the next round. If there is none, the caller is no longer the
+// takeWork returns the work of the next round. If there is none, the caller is no longer the
 // owner. Commits come first, because they release the callers that have waited longest.
-func (a *actor) take() (work, bool) {
+func (a *actor) takeWork() (roundOfWork, bool) {
 	a.mu.Lock()
 	if a.mu.phase == stopped {
 		a.mu.Unlock()
-		a.end()
-		return work{}, false
+		a.release()
+		return roundOfWork{}, false
 	}
 	defer a.mu.Unlock()
-	w := work{commit: a.mu.commit, due: a.mu.due}
+	w := roundOfWork{commit: a.mu.commit, due: a.mu.due}
 	a.mu.commit, a.mu.due = false, false
 	if !w.commit && !w.due {
 		if len(a.mu.queue) == 0 {
@@ -68,8 +68,8 @@ func (a *actor) take() (work, bool) {
 	return w, true
 }
 
-// do handles one round. After an error the shard must be dropped.
-func (a *actor) do(w work) error {
+// handleWork handles one round. After an error the shard must be dropped.
+func (a *actor) handleWork(w roundOfWork) error {
 	if w.commit {
 		if err := a.log.Err(); err != nil {
 			return fmt.Errorf("the log failed: %w", err)
@@ -82,7 +82,7 @@ func (a *actor) do(w work) error {
 		}
 	}
 	if m, ok := w.job.in.(Marker); ok {
-		return a.mark(w.job.ticket, m)
+		return a.writeMarker(w.job.ticket, m)
 	}
 	if w.job.ticket != 0 {
 		return a.step(w.job.ticket, w.job.in, func(m Moment) Effects {
@@ -131,7 +131,7 @@ func (a *actor) step(t Ticket, in any, decide func(Moment) Effects) error {
 			}
 		}
 	}
-	a.carryOut(m.Now, eff)
+	a.applyEffects(m.Now, eff)
 	return nil
 }
 
@@ -164,17 +164,17 @@ func (a *actor) write(m Moment, eff Effects) (refused, err error) {
 	return nil, nil
 }
 
-// carryOut parks the replies and messages of a step, releases those whose records are
+// applyEffects parks the replies and messages of a step, releases those whose records are
 // committed, and sets the timers.
-func (a *actor) carryOut(now time.Time, eff Effects) {
+func (a *actor) applyEffects(now time.Time, eff Effects) {
 	end := a.log.End()
 	for _, r := range eff.Replies {
 		if r.To != 0 {
-			a.parked = append(a.parked, parked{end: end, since: now, reply: r})
+			a.parked = append(a.parked, parkedReply{end: end, since: now, reply: r})
 		}
 	}
 	for _, message := range eff.Sends {
-		a.parked = append(a.parked, parked{end: end, send: message})
+		a.parked = append(a.parked, parkedReply{end: end, send: message})
 	}
 	for _, t := range eff.Timers {
 		a.timers.set(t.Key, t.At)
@@ -229,7 +229,7 @@ func (a *actor) publish() {
 		} else if a.parked[n].reply.To != 0 {
 			a.send(a.parked[n].reply)
 		}
-		a.parked[n] = parked{}
+		a.parked[n] = parkedReply{}
 		n++
 	}
 	a.parked = a.parked[n:]
@@ -276,9 +276,9 @@ func (a *actor) setAlarm() {
 	}
 }
 
-// guard runs f and turns a panic into an error, so that a bug in one shard does not stop
+// recoverPanic runs f and turns a panic into an error, so that a bug in one shard does not stop
 // the others.
-func (a *actor) guard(f func() error) (err error) {
+func (a *actor) recoverPanic(f func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			a.rt.opts.Metrics.Panics.Inc()

@@ -58,19 +58,19 @@ func (a *actor) append(now time.Time, eff Effects) (base int64, err error) {
 	return a.log.Append(now, eff.Records)
 }
 
-// mark writes a transaction marker and replays it.
-func (a *actor) mark(t Ticket, m Marker) error {
+// writeMarker writes a transaction marker and replays it.
+func (a *actor) writeMarker(t Ticket, m Marker) error {
 	now := a.moment().Now
 	err := a.txnLog().AppendEnd(now, m)
 	if refused, ok := errors.AsType[*RefusedError](err); ok {
 		a.rt.opts.Metrics.Refused.Inc()
-		a.carryOut(now, Effects{Replies: []Reply{{To: t, Err: refused.Err}}})
+		a.applyEffects(now, Effects{Replies: []Reply{{To: t, Err: refused.Err}}})
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("append the marker of producer %d: %w", m.ProducerID, err)
 	}
 	a.shard.ReplayMarker(m.ProducerID, m.Epoch, m.Commit)
-	a.carryOut(now, Effects{Replies: []Reply{{To: t}}})
+	a.applyEffects(now, Effects{Replies: []Reply{{To: t}}})
 	return nil
 }

@@ -20,7 +20,7 @@ type consumer struct {
 	name  string
 	group bool // It is a consumer group and keeps reading over a restart of the broker.
 	// start returns the function that reads. start may skip the test.
-	start func(t *testing.T, addr, topic string) func(ctx context.Context, into *tally) error
+	start func(t *testing.T, addr, topic string) func(ctx context.Context, into *lineChecker) error
 }
 
 var consumers = []consumer{
@@ -30,9 +30,9 @@ var consumers = []consumer{
 	{"sarama", true, saramaGroup},
 }
 
-func kcatConsumer(t *testing.T, addr, topic string) func(context.Context, *tally) error {
+func kcatConsumer(t *testing.T, addr, topic string) func(context.Context, *lineChecker) error {
 	path := kcat(t)
-	return func(ctx context.Context, into *tally) error {
+	return func(ctx context.Context, into *lineChecker) error {
 		out := &lineWriter{to: into}
 		err := pipe(exec.CommandContext(ctx, path, "-C", "-b", addr, "-t", topic,
 			"-o", "beginning", "-e", "-q", "-X", "check.crcs=true"), nil, out)
@@ -40,9 +40,9 @@ func kcatConsumer(t *testing.T, addr, topic string) func(context.Context, *tally
 	}
 }
 
-func consoleConsumer(t *testing.T, addr, topic string) func(context.Context, *tally) error {
+func consoleConsumer(t *testing.T, addr, topic string) func(context.Context, *lineChecker) error {
 	path := apacheTool(t, "kafka-console-consumer")
-	return func(ctx context.Context, into *tally) error {
+	return func(ctx context.Context, into *lineChecker) error {
 		out := &lineWriter{to: into}
 		err := pipe(exec.CommandContext(ctx, path, "--bootstrap-server", addr, "--topic", topic,
 			"--from-beginning", "--max-messages", strconv.Itoa(into.want), "--timeout-ms", "30000"), nil, out)
@@ -53,9 +53,9 @@ func consoleConsumer(t *testing.T, addr, topic string) func(context.Context, *ta
 // members is the number of members in a group.
 const members = 3
 
-// seen detects records that a group reads again after a restart because their offsets were not
+// duplicateDetector detects records that a group reads again after a restart because their offsets were not
 // committed. Such records are no duplicates in the log. It is safe for concurrent use.
-type seen struct {
+type duplicateDetector struct {
 	mu struct {
 		sync.Mutex
 		next map[int32]int64 // The offset after the last added record of each partition.
@@ -64,7 +64,7 @@ type seen struct {
 
 // add adds a record to the tally unless its offset was added before. It returns an error if
 // records of a partition arrive out of order.
-func (s *seen) add(into *tally, partition int32, offset int64, value []byte) error {
+func (s *duplicateDetector) add(into *lineChecker, partition int32, offset int64, value []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.next == nil {
@@ -81,12 +81,12 @@ func (s *seen) add(into *tally, partition int32, offset int64, value []byte) err
 	return into.add(value)
 }
 
-func franzGroup(_ *testing.T, addr, topic string) func(context.Context, *tally) error {
-	return func(ctx context.Context, into *tally) error {
+func franzGroup(_ *testing.T, addr, topic string) func(context.Context, *lineChecker) error {
+	return func(ctx context.Context, into *lineChecker) error {
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
 		var all sync.WaitGroup
-		var once seen
+		var once duplicateDetector
 		for member := range members {
 			client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumeTopics(topic),
 				kgo.ConsumerGroup("group-"+topic), kgo.ClientID("member-"+strconv.Itoa(member)),
@@ -116,7 +116,7 @@ func franzGroup(_ *testing.T, addr, topic string) func(context.Context, *tally) 
 }
 
 // waitFull waits until the tally has every line. If ctx ends first, it returns the cause.
-func waitFull(ctx context.Context, into *tally) error {
+func waitFull(ctx context.Context, into *lineChecker) error {
 	select {
 	case <-into.full:
 		return nil
@@ -125,8 +125,8 @@ func waitFull(ctx context.Context, into *tally) error {
 	}
 }
 
-func saramaGroup(_ *testing.T, addr, topic string) func(context.Context, *tally) error {
-	return func(ctx context.Context, into *tally) error {
+func saramaGroup(_ *testing.T, addr, topic string) func(context.Context, *lineChecker) error {
+	return func(ctx context.Context, into *lineChecker) error {
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
 		h := &saramaHandler{into: into, stop: stop}
@@ -157,8 +157,8 @@ func saramaGroup(_ *testing.T, addr, topic string) func(context.Context, *tally)
 
 // saramaHandler adds the records of all claims to one tally.
 type saramaHandler struct {
-	into *tally
-	once seen
+	into *lineChecker
+	once duplicateDetector
 	stop context.CancelCauseFunc
 }
 

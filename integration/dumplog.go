@@ -23,7 +23,7 @@ func dumpLog(t *testing.T, dir string) {
 func dumpLogFinds(t *testing.T, dir string) []string {
 	t.Helper()
 	tool := apacheTool(t, "kafka-dump-log")
-	byDecoder, err := dumpable(dir)
+	byDecoder, err := dumpableFiles(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,9 +51,9 @@ func dumpLogFinds(t *testing.T, dir string) []string {
 	return found
 }
 
-// dumpable returns the files below dir that kafka-dump-log can read, by the decoder that their
+// dumpableFiles returns the files below dir that kafka-dump-log can read, by the decoder that their
 // topic needs. Topics of users need none.
-func dumpable(dir string) (map[string][]string, error) {
+func dumpableFiles(dir string) (map[string][]string, error) {
 	decoders := map[string]string{
 		"__cluster_metadata":  "--cluster-metadata-decoder",
 		"__consumer_offsets":  "--offsets-decoder",

@@ -53,9 +53,9 @@ func (r *text) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// tally compares the lines that were read with those that were written. It is safe for
+// lineChecker compares the lines that were read with those that were written. It is safe for
 // concurrent use.
-type tally struct {
+type lineChecker struct {
 	want    int
 	ordered bool // Lines must arrive in order, as from a single partition.
 
@@ -68,15 +68,15 @@ type tally struct {
 	full chan struct{} // Closed when all lines have arrived.
 }
 
-func newTally(want int, ordered bool) *tally {
-	c := &tally{want: want, ordered: ordered, full: make(chan struct{})}
+func newTally(want int, ordered bool) *lineChecker {
+	c := &lineChecker{want: want, ordered: ordered, full: make(chan struct{})}
 	c.mu.seen = make([]bool, want)
 	return c
 }
 
 // add adds a line that was read, without its newline. It returns an error if the line was
 // never written, was read before, or is out of order.
-func (c *tally) add(line []byte) error {
+func (c *lineChecker) add(line []byte) error {
 	head, _, _ := bytes.Cut(line, []byte(" "))
 	n, err := strconv.Atoi(string(head))
 	if err != nil || n < 0 || n >= c.want {
@@ -102,14 +102,14 @@ func (c *tally) add(line []byte) error {
 }
 
 // count returns how many lines have arrived.
-func (c *tally) count() int {
+func (c *lineChecker) count() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.count
 }
 
 // missing returns an error that names the missing lines, or nil.
-func (c *tally) missing() error {
+func (c *lineChecker) missing() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.count == c.want {
@@ -127,7 +127,7 @@ func (c *tally) missing() error {
 // lineWriter splits the output of a program into lines and adds them to a tally. It keeps the
 // first error.
 type lineWriter struct {
-	to   *tally
+	to   *lineChecker
 	rest []byte
 	err  error
 }

@@ -160,7 +160,7 @@ func (m *Moldau) crashed() bool { return m.cmd != nil && len(m.exited) > 0 }
 // Stop implements Broker. It fails the test if the shutdown takes long or ends with an error.
 func (m *Moldau) Stop(t testing.TB) {
 	t.Helper()
-	if err := m.end(t, syscall.SIGTERM); err != nil {
+	if err := m.signalAndWait(t, syscall.SIGTERM); err != nil {
 		t.Errorf("the broker ended after SIGTERM with %v", err)
 	}
 }
@@ -168,11 +168,11 @@ func (m *Moldau) Stop(t testing.TB) {
 // Kill implements Broker.
 func (m *Moldau) Kill(t testing.TB) {
 	t.Helper()
-	_ = m.end(t, syscall.SIGKILL) // The error is always "signal: killed".
+	_ = m.signalAndWait(t, syscall.SIGKILL) // The error is always "signal: killed".
 }
 
-// end sends a signal and waits until the process ends.
-func (m *Moldau) end(t testing.TB, signal syscall.Signal) error {
+// signalAndWait sends a signal and waits until the process ends.
+func (m *Moldau) signalAndWait(t testing.TB, signal syscall.Signal) error {
 	t.Helper()
 	if err := m.cmd.Process.Signal(signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		t.Fatal(err)

@@ -244,13 +244,13 @@ func (l *Log) tryWrite(now time.Time, batches []byte, x extent) error {
 			return l.fail(torn)
 		}
 		if active.Base() > l.writer.tail {
-			if undo := l.unroll(before); undo != nil {
+			if undo := l.undoRoll(before); undo != nil {
 				return l.fail(errors.Join(err, undo))
 			}
 		}
 		return l.ioError("append", err)
 	}
-	l.store.metrics.appended(len(batches))
+	l.store.metrics.observeAppend(len(batches))
 	return nil
 }
 
@@ -271,7 +271,7 @@ func (l *Log) noteAppended(now time.Time, b batch.Batch, m *producer.Marker) {
 		l.mu.epochsDirty, l.mu.epochWaits = true, false
 	}
 	done := l.mu.producers.Apply(b, m)
-	l.mu.recent.push(place{at, end.Offset, int64(len(b))})
+	l.mu.recent.push(batchPosition{at, end.Offset, int64(len(b))})
 	l.mu.unflushed += end.Offset - at.Offset
 	if l.mu.dirtySince.IsZero() {
 		l.mu.dirtySince = now

@@ -47,7 +47,7 @@ func offsetList(values map[partitionKey]int64) []checkpoint.Offset {
 
 // offsets collects a number from each log for which tell returns true. For logs that Load could
 // not open, found returns the number from the old checkpoint.
-func (s *Store) offsets(tell func(*Log) (int64, bool), found func(points) int64) map[partitionKey]int64 {
+func (s *Store) offsets(tell func(*Log) (int64, bool), found func(checkpointOffsets) int64) map[partitionKey]int64 {
 	all := make(map[partitionKey]int64)
 	s.mu.Lock()
 	for key, f := range s.mu.failed {
@@ -66,7 +66,7 @@ func (s *Store) offsets(tell func(*Log) (int64, bool), found func(points) int64)
 
 func (s *Store) writeHighWatermarks() error {
 	return s.highWatermarks.write(s, s.offsets(func(l *Log) (int64, bool) { return l.HighWatermark().Offset, true },
-		func(p points) int64 { return p.hw }))
+		func(p checkpointOffsets) int64 { return p.hw }))
 }
 
 // writePoints writes the recovery points and the log start offsets.
@@ -83,12 +83,12 @@ func (s *Store) writePoints() error {
 // of the first segment. They are needed here until the removal of older segments is durable.
 func (s *Store) writeStartsLocked() error {
 	return s.pointsFile.starts.write(s, s.offsets(func(l *Log) (int64, bool) { return l.Start(), l.Start() > 0 },
-		func(p points) int64 { return p.start }))
+		func(p checkpointOffsets) int64 { return p.start }))
 }
 
 func (s *Store) writeRecoveryPointsLocked() error {
 	return s.pointsFile.recovery.write(s, s.offsets(func(l *Log) (int64, bool) { return l.recoveryPoint(), true },
-		func(p points) int64 { return p.flushed }))
+		func(p checkpointOffsets) int64 { return p.flushed }))
 }
 
 // lowerPoints writes the recovery points and log start offsets at once if those on disk may be
@@ -112,5 +112,5 @@ func (s *Store) lowerPoints(l *Log) error {
 // skips some records.
 func (s *Store) writeCleaned() error {
 	return s.cleaned.write(s, s.offsets(func(l *Log) (int64, bool) { return l.cleaned.Load(), l.cleaned.Load() > 0 },
-		func(p points) int64 { return p.cleaned }))
+		func(p checkpointOffsets) int64 { return p.cleaned }))
 }

@@ -124,7 +124,7 @@ func TestUnsyncedStartKeepsFiles(t *testing.T) {
 			t.Fatal("retention without a sync of the directory")
 		}
 		for _, path := range []string{"00000000000000000000.log"} {
-			if _, err := disk.Stat(l.join(path)); err != nil {
+			if _, err := disk.Stat(l.filePath(path)); err != nil {
 				t.Errorf("file is gone before the start is durable: %v", err)
 			}
 		}

@@ -61,8 +61,8 @@ func (l *Log) planClean(now time.Time, st *state) (compact.Plan, []compact.Segme
 	return p, list, nil
 }
 
-// cleaning is one round of compaction of one log. Only the cleaner's goroutine uses it.
-type cleaning struct {
+// compactionRound is one round of compaction of one log. Only the cleaner's goroutine uses it.
+type compactionRound struct {
 	ctx  context.Context
 	log  *Log
 	now  time.Time
@@ -74,7 +74,7 @@ type cleaning struct {
 
 // run compacts the log. It returns statistics and the offset up to which the log is now
 // compacted.
-func (c *cleaning) run(p compact.Plan, list []compact.Segment) (compact.Stats, int64, error) {
+func (c *compactionRound) run(p compact.Plan, list []compact.Segment) (compact.Stats, int64, error) {
 	// Sync the old segments before they leave the log.
 	if err := c.log.flushSealed(); err != nil {
 		return compact.Stats{}, 0, err
@@ -90,7 +90,7 @@ func (c *cleaning) run(p compact.Plan, list []compact.Segment) (compact.Stats, i
 	}
 	// Write the recovery point first, because compaction may remove the last batches of a
 	// segment. If compaction is later turned off, crash recovery treats such a gap above the
-	// recovery point as lost records; see hole.
+	// recovery point as lost records; see gapAfter.
 	if err := c.log.store.writePoints(); err != nil {
 		return compact.Stats{}, 0, err
 	}
@@ -106,7 +106,7 @@ func (c *cleaning) run(p compact.Plan, list []compact.Segment) (compact.Stats, i
 }
 
 // stopped returns an error if the round must end.
-func (c *cleaning) stopped() error {
+func (c *compactionRound) stopped() error {
 	l := c.log
 	if c.ctx.Err() != nil || l.closed.Load() || l.Err() != nil || l.state.Load().cuts != c.st.cuts || !l.config.Load().Compact {
 		return errCleaningStopped
@@ -116,9 +116,9 @@ func (c *cleaning) stopped() error {
 
 // index returns a map from each key to its last offset, for the part of the log that is not
 // compacted yet. The caller closes it.
-func (c *cleaning) index(p compact.Plan) (*compact.Map, error) {
+func (c *compactionRound) index(p compact.Plan) (*compact.Map, error) {
 	var txns compact.Txns
-	aborted, err := c.st.aborted(p.From, p.UpTo)
+	aborted, err := c.st.abortedTxns(p.From, p.UpTo)
 	if err != nil {
 		return nil, err
 	}
@@ -167,11 +167,11 @@ func indexBatch(keys *compact.Map, txns *compact.Txns, b batch.Batch) (room bool
 
 // group merges segments into one, or into several if they are too large. end is the offset
 // after the last source.
-func (c *cleaning) group(f *compact.Filter, sources []*segment.Segment, end int64) (err error) {
+func (c *compactionRound) group(f *compact.Filter, sources []*segment.Segment, end int64) (err error) {
 	w := &cleanWriter{c: c, next: sources[0].Base()}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, w.drop())
+			err = errors.Join(err, w.deleteFiles())
 		}
 	}()
 	changed := len(sources) > 1
@@ -181,7 +181,7 @@ func (c *cleaning) group(f *compact.Filter, sources []*segment.Segment, end int6
 		if i+1 < len(sources) {
 			upTo = sources[i+1].Base()
 		}
-		aborted, err := c.st.aborted(seg.Base(), upTo)
+		aborted, err := c.st.abortedTxns(seg.Base(), upTo)
 		if err != nil {
 			return err
 		}
@@ -202,7 +202,7 @@ func (c *cleaning) group(f *compact.Filter, sources []*segment.Segment, end int6
 		}
 	}
 	if !changed {
-		return w.drop() // Nothing changed, so the sources stay.
+		return w.deleteFiles() // Nothing changed, so the sources stay.
 	}
 	if err := w.finish(filled); err != nil {
 		return err
@@ -211,7 +211,7 @@ func (c *cleaning) group(f *compact.Filter, sources []*segment.Segment, end int6
 }
 
 // filter returns what remains of one batch.
-func (c *cleaning) filter(f *compact.Filter, seg *segment.Segment, b batch.Batch, pos int64) (compact.Result, error) {
+func (c *compactionRound) filter(f *compact.Filter, seg *segment.Segment, b batch.Batch, pos int64) (compact.Result, error) {
 	if err := c.stopped(); err != nil {
 		return compact.Result{}, err
 	}
@@ -227,7 +227,7 @@ func (c *cleaning) filter(f *compact.Filter, seg *segment.Segment, b batch.Batch
 
 // cleanWriter writes the remaining batches of a group to .cleaned files.
 type cleanWriter struct {
-	c    *cleaning
+	c    *compactionRound
 	made []*segment.Segment // The last one is being written.
 	buf  []byte
 	next int64 // Base offset of the next segment.
@@ -316,8 +316,8 @@ func (w *cleanWriter) finish(filled int64) error {
 	return w.c.log.fs.SyncDir(w.c.log.Dir())
 }
 
-// drop deletes the files that were written.
-func (w *cleanWriter) drop() error {
+// deleteFiles deletes the files that were written.
+func (w *cleanWriter) deleteFiles() error {
 	var errs []error
 	for _, seg := range w.made {
 		errs = append(errs, seg.Remove())
@@ -333,7 +333,7 @@ func (w *cleanWriter) drop() error {
 // still is a .cleaned file, else it completes it. For that the .swap names must be durable
 // before a source is removed, and the sources must be durably removed before a fresh file gets
 // its final name.
-func (l *Log) swap(c *cleaning, sources, fresh []*segment.Segment, end int64) error {
+func (l *Log) swap(c *compactionRound, sources, fresh []*segment.Segment, end int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	st := l.state.Load()
@@ -361,8 +361,8 @@ func (l *Log) swap(c *cleaning, sources, fresh []*segment.Segment, end int64) er
 	}
 	l.publish(func(s *state) {
 		s.segments = slices.Concat(s.segments[:at], fresh, s.segments[at+len(sources):])
-		s.hw, s.stable, s.end = s.hw.above(sources, end), s.stable.above(sources, end), s.end.above(sources, end)
-		l.mu.recent.drop(end)
+		s.hw, s.stable, s.end = s.hw.moveToNextSegment(sources, end), s.stable.moveToNextSegment(sources, end), s.end.moveToNextSegment(sources, end)
+		l.mu.recent.removeBelow(end)
 	})
 	if err := l.replaceFiles(sources, fresh); err != nil {
 		return l.fail(fmt.Errorf("compaction: %w", err))
@@ -415,18 +415,18 @@ func (l *Log) replaceFiles(sources, fresh []*segment.Segment) error {
 	return l.removeSnapshots(func(offset int64) bool { return slices.Contains(gone, offset) })
 }
 
-// above moves a mark from behind the last batch of the sources to the beginning of the segment
+// moveToNextSegment moves a mark from behind the last batch of the sources to the beginning of the segment
 // that follows them.
-func (m Mark) above(sources []*segment.Segment, end int64) Mark {
+func (m Mark) moveToNextSegment(sources []*segment.Segment, end int64) Mark {
 	if m.Offset >= end && m.Segment >= sources[0].Base() && m.Segment < end {
 		return Mark{m.Offset, end, 0}
 	}
 	return m
 }
 
-// aborted is Aborted for one state of the log.
-func (s *state) aborted(from, upTo int64) (found []producer.Aborted, err error) {
-	for i := s.floor(from); i < len(s.segments); i++ {
+// abortedTxns is Aborted for one state of the log.
+func (s *state) abortedTxns(from, upTo int64) (found []producer.Aborted, err error) {
+	for i := s.segmentIndexOf(from); i < len(s.segments); i++ {
 		more, err := s.segments[i].Aborted(from, upTo, func(a producer.Aborted) { found = append(found, a) })
 		if err != nil || !more {
 			return found, err

@@ -34,10 +34,10 @@ type CleanerConfig struct {
 const minBackoff = 100 * time.Millisecond
 
 func (c CleanerConfig) withDefaults() CleanerConfig {
-	c.MapBytes = or(c.MapBytes, 128<<20)
-	c.MapLoad = or(c.MapLoad, 0.9)
-	c.BytesPerSecond = or(c.BytesPerSecond, math.Inf(1))
-	c.Backoff = max(or(c.Backoff, 15*time.Second), minBackoff)
+	c.MapBytes = orDefault(c.MapBytes, 128<<20)
+	c.MapLoad = orDefault(c.MapLoad, 0.9)
+	c.BytesPerSecond = orDefault(c.BytesPerSecond, math.Inf(1))
+	c.Backoff = max(orDefault(c.Backoff, 15*time.Second), minBackoff)
 	return c
 }
 
@@ -81,7 +81,7 @@ func (s *Store) compactAll(ctx context.Context, cfg CleanerConfig) {
 
 // round is a planned round of compaction.
 type round struct {
-	cleaning
+	compactionRound
 	plan compact.Plan
 	list []compact.Segment
 }
@@ -114,10 +114,10 @@ func (s *Store) dirtiest(ctx context.Context, cfg CleanerConfig, pace *pacer, ex
 		if !p.Due(logConfig.cleanRules()) || best != nil && p.Ratio() <= bestRound.plan.Ratio() {
 			continue
 		}
-		c := cleaning{ctx: ctx, log: l, now: now, st: st, cfg: logConfig, opt: cfg, pace: pace}
+		c := compactionRound{ctx: ctx, log: l, now: now, st: st, cfg: logConfig, opt: cfg, pace: pace}
 		best, bestRound = l, &round{c, p, list}
 	}
-	s.metrics.looked(ratio, damaged)
+	s.metrics.observeCleanerScan(ratio, damaged)
 	return best, bestRound, best != nil
 }
 

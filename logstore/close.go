@@ -37,7 +37,7 @@ func (s *Store) eachLog(what string, logs []*Log, do func(*Log) error) error {
 	progress := s.progress(what, &done, len(logs))
 	var failed sync.Once
 	var first error
-	err := each(context.Background(), max(s.opt.LoadThreads, closeThreads), logs, func(l *Log) error {
+	err := forEachParallel(context.Background(), max(s.opt.LoadThreads, closeThreads), logs, func(l *Log) error {
 		defer progress()
 		if err := do(l); err != nil {
 			failed.Do(func() { first = err })
@@ -148,7 +148,7 @@ func (l *Log) ifEpochsDirty(do func(path string, list checkpoint.Epochs) error) 
 	if !dirty {
 		return nil
 	}
-	return do(l.join(checkpoint.LeaderEpochs), list)
+	return do(l.filePath(checkpoint.LeaderEpochs), list)
 }
 
 // markSynced records that all files of a completed log are durable.

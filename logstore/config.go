@@ -71,21 +71,21 @@ type Config struct {
 
 // withDefaults returns c with defaults for all zero fields.
 func (c Config) withDefaults() Config {
-	c.SegmentBytes = or(c.SegmentBytes, 1<<30)
-	c.SegmentAge = or(c.SegmentAge, 7*24*time.Hour)
-	c.SegmentIndexBytes = or(c.SegmentIndexBytes, 10<<20)
-	c.IndexIntervalBytes = or(c.IndexIntervalBytes, 4096)
-	c.RetentionBytes = or(c.RetentionBytes, -1)
-	c.RetentionAge = or(c.RetentionAge, 7*24*time.Hour)
-	c.MinCleanableRatio = or(c.MinCleanableRatio, 0.5)
-	c.DeleteRetention = or(c.DeleteRetention, 24*time.Hour)
-	c.FlushMessages = or(c.FlushMessages, math.MaxInt64)
-	c.FileDeleteDelay = or(c.FileDeleteDelay, time.Minute)
-	c.ProducerIDExpiry = or(c.ProducerIDExpiry, 24*time.Hour)
+	c.SegmentBytes = orDefault(c.SegmentBytes, 1<<30)
+	c.SegmentAge = orDefault(c.SegmentAge, 7*24*time.Hour)
+	c.SegmentIndexBytes = orDefault(c.SegmentIndexBytes, 10<<20)
+	c.IndexIntervalBytes = orDefault(c.IndexIntervalBytes, 4096)
+	c.RetentionBytes = orDefault(c.RetentionBytes, -1)
+	c.RetentionAge = orDefault(c.RetentionAge, 7*24*time.Hour)
+	c.MinCleanableRatio = orDefault(c.MinCleanableRatio, 0.5)
+	c.DeleteRetention = orDefault(c.DeleteRetention, 24*time.Hour)
+	c.FlushMessages = orDefault(c.FlushMessages, math.MaxInt64)
+	c.FileDeleteDelay = orDefault(c.FileDeleteDelay, time.Minute)
+	c.ProducerIDExpiry = orDefault(c.ProducerIDExpiry, 24*time.Hour)
 	return c
 }
 
-func or[T comparable](v, def T) T {
+func orDefault[T comparable](v, def T) T {
 	var zero T
 	if v == zero {
 		return def

@@ -39,11 +39,11 @@ func (s *Store) Directories() ([]Directory, error) {
 func (s *Store) Inspect(d Directory) (topicID [16]byte, epoch int32, err error) {
 	dir := s.path(dirName(d.Topic, d.Partition))
 	topicID, err = checkpoint.ReadTopicID(s.fs, filepath.Join(dir, checkpoint.PartitionMetadata))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && rebuildable(err) == nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && checkpointDamage(err) == nil {
 		return topicID, -1, err
 	}
 	epochs, err := checkpoint.ReadEpochs(s.fs, filepath.Join(dir, checkpoint.LeaderEpochs))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && rebuildable(err) == nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && checkpointDamage(err) == nil {
 		return topicID, -1, err
 	}
 	epoch = -1

@@ -52,16 +52,16 @@ func (l *Log) EpochAt(offset int64) int32 {
 // loadEpochs reads the leader epoch file. If the file is damaged or contradicts the batches,
 // loadEpochs makes it again from the manifest, if the batches have not changed since, or from
 // the batches.
-func (l *Log) loadEpochs(segs []*segment.Segment, files dirFiles, start int64, was *recorded) error {
-	list, err := checkpoint.ReadEpochs(l.fs, l.join(checkpoint.LeaderEpochs))
-	reason := rebuildable(err)
+func (l *Log) loadEpochs(segs []*segment.Segment, files dirFiles, start int64, was *manifestEntry) error {
+	list, err := checkpoint.ReadEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs))
+	reason := checkpointDamage(err)
 	if reason == nil && err != nil {
 		return err
 	}
 	if was != nil && files[checkpoint.LeaderEpochs] != was.files[checkpoint.LeaderEpochs] && sameBatches(files, was.files) {
 		list, reason = was.epochs, errors.New("the file changed while the broker was stopped")
 	} else if reason == nil {
-		if reason, err = contradicted(list, segs, start); err != nil {
+		if reason, err = epochsMismatch(list, segs, start); err != nil {
 			return err
 		}
 		if reason != nil {
@@ -75,7 +75,7 @@ func (l *Log) loadEpochs(segs []*segment.Segment, files dirFiles, start int64, w
 	l.mu.epochs = list
 	if reason != nil {
 		l.mu.epochsDirty = true
-		l.logger.Warn("leader epochs rebuilt", slog.String("path", l.join(checkpoint.LeaderEpochs)), slog.Any("reason", reason))
+		l.logger.Warn("leader epochs rebuilt", slog.String("path", l.filePath(checkpoint.LeaderEpochs)), slog.Any("reason", reason))
 	}
 	return nil
 }
@@ -90,9 +90,9 @@ func sameBatches(a, b dirFiles) bool {
 	return maps.Equal(logs(a), logs(b))
 }
 
-// contradicted returns a reason if the leader epochs do not match the newest segment, else nil.
+// epochsMismatch returns a reason if the leader epochs do not match the newest segment, else nil.
 // start is the log start offset.
-func contradicted(e checkpoint.Epochs, segs []*segment.Segment, start int64) (reason, err error) {
+func epochsMismatch(e checkpoint.Epochs, segs []*segment.Segment, start int64) (reason, err error) {
 	for _, seg := range slices.Backward(segs) {
 		first, ok, err := firstHeader(seg)
 		if err != nil {
@@ -174,7 +174,7 @@ func (l *Log) writeEpochs() error {
 	if !dirty {
 		return nil
 	}
-	err := l.sync.names.during(func() error { return checkpoint.WriteEpochs(l.fs, l.join(checkpoint.LeaderEpochs), list) })
+	err := l.sync.names.trackSync(func() error { return checkpoint.WriteEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs), list) })
 	if err != nil {
 		l.mu.Lock()
 		l.mu.epochsDirty = true

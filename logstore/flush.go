@@ -14,9 +14,9 @@ import (
 
 // syncState tracks which changes are durable.
 type syncState struct {
-	flushed atomic.Int64 // Offsets below are durable.
-	names   unsynced     // Files created, renamed or removed in the partition's directory.
-	dirMade atomic.Int64 // Number of the change in Store.dirs that created the directory; 0 if there was none.
+	flushed atomic.Int64    // Offsets below are durable.
+	names   unsyncedChanges // Files created, renamed or removed in the partition's directory.
+	dirMade atomic.Int64    // Number of the change in Store.dirs that created the directory; 0 if there was none.
 
 	mu struct {
 		sync.Mutex // Never held during a system call.
@@ -26,34 +26,34 @@ type syncState struct {
 		snapshots []int64       // Producer snapshots that are not synced.
 		// sealed are segments whose index files are complete but not synced. The recovery point
 		// stays below them, because only a scan can make lost indexes again.
-		sealed []*sealed
+		sealed []*sealedSegment
 	}
 	epochs    sync.Mutex // Held while the leader epoch file is written.
 	snapshots sync.Mutex // Held while producer snapshots are synced.
 }
 
-// sealed is one call of Log.seal. A segment can be sealed again after a truncation made it the
+// sealedSegment is one call of Log.seal. A segment can be sealed again after a truncation made it the
 // active one.
-type sealed struct{ *segment.Segment }
+type sealedSegment struct{ *segment.Segment }
 
-// unsynced numbers the changes of a directory that are not durable yet. A sync covers only
+// unsyncedChanges numbers the changes of a directory that are not durable yet. A sync covers only
 // changes from before it began.
-type unsynced struct{ changed, synced atomic.Int64 }
+type unsyncedChanges struct{ changed, synced atomic.Int64 }
 
 // change counts a change and returns its number.
-func (u *unsynced) change() int64 { return u.changed.Add(1) }
+func (u *unsyncedChanges) change() int64 { return u.changed.Add(1) }
 
 // sync calls do, which syncs the directory, unless the change is already durable. Any goroutine
 // may call it.
-func (u *unsynced) sync(number int64, do func() error) error {
+func (u *unsyncedChanges) sync(number int64, do func() error) error {
 	if u.synced.Load() >= number {
 		return nil
 	}
-	return u.during(do)
+	return u.trackSync(do)
 }
 
-// during calls do, which syncs the directory, and records what that covers.
-func (u *unsynced) during(do func() error) error {
+// trackSync calls do, which syncs the directory, and records what that covers.
+func (u *unsyncedChanges) trackSync(do func() error) error {
 	upTo := u.changed.Load()
 	if err := do(); err != nil {
 		return err
@@ -160,7 +160,7 @@ func (l *Log) syncOnce(active bool) (end int64, err error) {
 	l.sync.mu.Unlock()
 	// The active segment is sealed at a stop, and when a truncation removed the segments after
 	// it.
-	amongSealed := slices.ContainsFunc(waiting, func(s *sealed) bool { return s.Segment == st.segments[last] })
+	amongSealed := slices.ContainsFunc(waiting, func(s *sealedSegment) bool { return s.Segment == st.segments[last] })
 	if !active && !amongSealed {
 		end = st.segments[last].Base()
 	}
@@ -178,7 +178,7 @@ func (l *Log) syncOnce(active bool) (end int64, err error) {
 		return 0, err
 	}
 	l.raiseFlushed(st, end, covered, active || amongSealed, waiting)
-	l.store.metrics.synced(l.store.now().Sub(began))
+	l.store.metrics.observeSync(l.store.now().Sub(began))
 	return end, nil
 }
 
@@ -226,7 +226,7 @@ func (l *Log) syncNames() error {
 
 // syncFile syncs a file, if it exists.
 func (l *Log) syncFile(name string) (err error) {
-	f, err := l.fs.OpenFile(l.join(name), os.O_RDWR, 0)
+	f, err := l.fs.OpenFile(l.filePath(name), os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -239,14 +239,14 @@ func (l *Log) syncFile(name string) (err error) {
 
 // raiseFlushed raises the flushed offset to end, unless the log was truncated after st. all
 // says that the active segment was synced.
-func (l *Log) raiseFlushed(st *state, end, covered int64, all bool, synced []*sealed) {
+func (l *Log) raiseFlushed(st *state, end, covered int64, all bool, synced []*sealedSegment) {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
 	if l.state.Load().cuts != st.cuts {
 		return
 	}
 	l.sync.flushed.Store(max(l.sync.flushed.Load(), end))
-	l.sync.mu.sealed = slices.DeleteFunc(l.sync.mu.sealed, func(s *sealed) bool { return slices.Contains(synced, s) })
+	l.sync.mu.sealed = slices.DeleteFunc(l.sync.mu.sealed, func(s *sealedSegment) bool { return slices.Contains(synced, s) })
 	if !all {
 		return
 	}

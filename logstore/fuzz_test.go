@@ -19,7 +19,7 @@ func FuzzSnapshot(f *testing.F) {
 		mustAppend(f, l, produced(7, 0, i*2, 2, false, t0))
 	}
 	closeStore(f, s)
-	newest := l.join("00000000000000000024.snapshot")
+	newest := l.filePath("00000000000000000024.snapshot")
 	good, err := vfs.ReadFile(disk, newest)
 	if err != nil {
 		f.Fatal(err)

@@ -219,7 +219,7 @@ func TestHoleBeforeDamage(t *testing.T) {
 			first, second := l.state.Load().segments[0], l.state.Load().segments[1]
 			all := batchesOf(t, l)
 			overwrite(t, disk, first.Path(), func(f vfs.File) error { return f.Truncate(int64(len(all[0]))) })
-			path := l.join(segment.FileName(second.Base(), damage.kind))
+			path := l.filePath(segment.FileName(second.Base(), damage.kind))
 			overwrite(t, disk, path, func(f vfs.File) error {
 				_, err := f.WriteAt([]byte(damage.bytes), damage.at)
 				return err
@@ -256,7 +256,7 @@ func TestEmptySegmentBeyondGap(t *testing.T) {
 		near := replicated(t, l, stamped(0, 1, "near"))
 		var after *vfs.Mem
 		fs.Hook(func(e vfs.Event) {
-			if e.Op == vfs.OpWrite && e.Path == l.join(segment.FileName(farOffset, segment.LogSuffix)) {
+			if e.Op == vfs.OpWrite && e.Path == l.filePath(segment.FileName(farOffset, segment.LogSuffix)) {
 				after = disk.Crash(nil, vfs.CrashKeepAll)
 			}
 		})

@@ -14,14 +14,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// points are the numbers for a log in the directory's checkpoints.
-type points struct {
+// checkpointOffsets are the numbers for a log in the directory's checkpoints.
+type checkpointOffsets struct {
 	start, flushed, hw, cleaned int64 // 0 if a checkpoint has no number.
 }
 
 // load opens a log whose directory exists. After an unclean stop it scans the segments that may
 // not have been durable. was is the manifest's entry if files have changed since, else nil.
-func (l *Log) load(now time.Time, clean bool, p points, was *recorded) error {
+func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifestEntry) error {
 	found, err := l.list()
 	if err != nil {
 		return err
@@ -46,7 +46,7 @@ func (l *Log) load(now time.Time, clean bool, p points, was *recorded) error {
 	}
 	scannedFrom := len(segs)
 	if !clean {
-		scannedFrom = (&state{segments: segs}).floor(p.flushed)
+		scannedFrom = (&state{segments: segs}).segmentIndexOf(p.flushed)
 	}
 	// The scan finds the epochs of later segments.
 	if err := l.loadEpochs(segs[:scannedFrom], found.files, p.start, was); err != nil {
@@ -62,7 +62,7 @@ func (l *Log) load(now time.Time, clean bool, p points, was *recorded) error {
 	if err != nil {
 		return err
 	}
-	st, err := l.assemble(now, segs, p)
+	st, err := l.assembleState(now, segs, p)
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func (f *listing) open(l *Log, now time.Time) []*segment.Segment {
 // If some files of a segment have changed and others have not, the segment is scanned. If all
 // have other modification times but the same sizes, the directory is probably a copy; then
 // reasonToScan only checks the indexes and the last batch.
-func reasonToScan(seg *segment.Segment, newest bool, files dirFiles, was *recorded) error {
+func reasonToScan(seg *segment.Segment, newest bool, files dirFiles, was *manifestEntry) error {
 	if was == nil {
 		if err := seg.Sane(newest); err != nil || !newest {
 			return err
@@ -286,11 +286,11 @@ func (l *Log) replayInto(seg *segment.Segment, p *producer.State) func(batch.Bat
 // at the first invalid batch, and what remains is a prefix of what was written. If the system
 // was not restarted, nothing can be missing, and an invalid batch is damage: then recover only
 // skips it.
-func (l *Log) recover(now time.Time, segs []*segment.Segment, p points) ([]*segment.Segment, *producer.State, error) {
+func (l *Log) recover(now time.Time, segs []*segment.Segment, p checkpointOffsets) ([]*segment.Segment, *producer.State, error) {
 	if len(segs) == 0 {
 		return nil, nil, nil
 	}
-	first := (&state{segments: segs}).floor(p.flushed)
+	first := (&state{segments: segs}).segmentIndexOf(p.flushed)
 	if err := l.repairIndexes(now, segs, first, func(i int) error { return segs[i].Sane(true) }); err != nil {
 		return nil, nil, err
 	}
@@ -327,7 +327,7 @@ func (l *Log) recover(now time.Time, segs []*segment.Segment, p points) ([]*segm
 		}
 		bytes, reason := found.TailBytes, found.Reason
 		if reason == nil {
-			if reason, err = l.hole(segs, i, max(p.start, p.cleaned)); err != nil {
+			if reason, err = l.gapAfter(segs, i, max(p.start, p.cleaned)); err != nil {
 				return nil, nil, err
 			}
 		}
@@ -352,11 +352,11 @@ func (l *Log) recover(now time.Time, segs []*segment.Segment, p points) ([]*segm
 	return segs, prod, nil
 }
 
-// hole returns a reason if batches are missing between the i-th segment and the next one. The
+// gapAfter returns a reason if batches are missing between the i-th segment and the next one. The
 // scan of the i-th segment cannot notice that, if it lost whole batches. A segment's base
 // offset is the end of the batches before it, unless compaction removed batches, or retention
 // was interrupted. Both only happen below offset from.
-func (l *Log) hole(segs []*segment.Segment, i int, from int64) (reason, err error) {
+func (l *Log) gapAfter(segs []*segment.Segment, i int, from int64) (reason, err error) {
 	if i+1 == len(segs) || segs[i+1].Base() <= from || l.config.Load().Compact {
 		return nil, nil
 	}
@@ -415,8 +415,8 @@ func (l *Log) producersAt(now time.Time, below []*segment.Segment, end int64) (*
 	return l.producersFrom(now, st, end)
 }
 
-// assemble returns the state of the log from its segments.
-func (l *Log) assemble(now time.Time, segs []*segment.Segment, p points) (*state, error) {
+// assembleState returns the state of the log from its segments.
+func (l *Log) assembleState(now time.Time, segs []*segment.Segment, p checkpointOffsets) (*state, error) {
 	end := p.start
 	if n := len(segs); n > 0 {
 		last, err := segs[n-1].End()
@@ -458,7 +458,7 @@ func (l *Log) assemble(now time.Time, segs []*segment.Segment, p points) (*state
 // does.
 func (l *Log) loadProducersAtStart(now time.Time, st *state, clean bool, scanned *producer.State) error {
 	none := len(l.writer.snapshots) == 0
-	if err := l.removeSnapshots(func(o int64) bool { return o > st.end.Offset || o < st.first() }); err != nil {
+	if err := l.removeSnapshots(func(o int64) bool { return o > st.end.Offset || o < st.firstOffset() }); err != nil {
 		return err
 	}
 	if err := l.keepSnapshots(st.segments); err != nil {
@@ -481,8 +481,8 @@ func (l *Log) loadProducersAtStart(now time.Time, st *state, clean bool, scanned
 	return l.takeSnapshot(st.end.Offset)
 }
 
-// transient reports whether a file is being compacted or removed.
-func transient(name string) bool {
+// isTransientFile reports whether a file is being compacted or removed.
+func isTransientFile(name string) bool {
 	return strings.HasSuffix(name, segment.DeletedSuffix) || strings.HasSuffix(name, segment.CleanedSuffix) ||
 		strings.HasSuffix(name, segment.SwapSuffix)
 }
@@ -550,5 +550,5 @@ func (l *Log) writeTopicID() error {
 	if id == ([16]byte{}) {
 		return nil
 	}
-	return checkpoint.WriteTopicID(l.fs, l.join(checkpoint.PartitionMetadata), id)
+	return checkpoint.WriteTopicID(l.fs, l.filePath(checkpoint.PartitionMetadata), id)
 }

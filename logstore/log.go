@@ -67,7 +67,7 @@ type Log struct {
 
 		producers   *producer.State
 		epochs      checkpoint.Epochs
-		recent      recent
+		recent      recentPositions
 		unstable    Mark // Position of the first offset of the oldest open transaction,
 		located     bool // valid if located is set.
 		topicID     [16]byte
@@ -92,8 +92,8 @@ type state struct {
 	cuts     int64 // Number of truncations. Positions from before a truncation are invalid.
 }
 
-// first returns the lowest offset that may be on disk.
-func (s *state) first() int64 {
+// firstOffset returns the lowest offset that may be on disk.
+func (s *state) firstOffset() int64 {
 	if len(s.segments) == 0 {
 		return s.start
 	}
@@ -103,8 +103,8 @@ func (s *state) first() int64 {
 // active returns the segment that appends go to.
 func (s *state) active() *segment.Segment { return s.segments[len(s.segments)-1] }
 
-// floor returns the index of the last segment whose base offset is at most offset, or 0.
-func (s *state) floor(offset int64) int {
+// segmentIndexOf returns the index of the last segment whose base offset is at most offset, or 0.
+func (s *state) segmentIndexOf(offset int64) int {
 	i := sort.Search(len(s.segments), func(i int) bool { return s.segments[i].Base() > offset })
 	return max(i-1, 0)
 }
@@ -168,7 +168,7 @@ func (l *Log) stableLocked(s *state) (missing int64, ok bool) {
 		return 0, true
 	}
 	if !l.mu.located || l.mu.unstable.Offset != first {
-		at, ok := l.mu.recent.at(first)
+		at, ok := l.mu.recent.positionOf(first)
 		if !ok {
 			return first, false
 		}
@@ -184,12 +184,12 @@ func (l *Log) locate(s *state, offset int64) (Mark, error) {
 		return Mark{offset, s.end.Segment, s.end.Position}, nil
 	}
 	l.mu.Lock()
-	at, ok := l.mu.recent.at(offset)
+	at, ok := l.mu.recent.positionOf(offset)
 	l.mu.Unlock()
 	if ok {
 		return at, nil
 	}
-	for i := s.floor(offset); i < len(s.segments); i++ {
+	for i := s.segmentIndexOf(offset); i < len(s.segments); i++ {
 		p, ok, err := s.segments[i].Locate(offset, s.limit(i, s.end))
 		if err != nil {
 			return Mark{}, l.ioError("locate", err)
@@ -306,7 +306,7 @@ func (l *Log) fail(err error) error {
 	if l.failed.CompareAndSwap(nil, f) {
 		l.logger.Error("log failed, writes are refused until restart",
 			slog.String("dir", l.Dir()), slog.Any("err", err))
-		l.store.metrics.failed()
+		l.store.metrics.countFailure()
 	}
 	return l.Err()
 }
@@ -328,4 +328,4 @@ func (l *Log) usableLocked() error {
 // name returns the name of the partition as in directories and checkpoints.
 func (l *Log) name() string { return dirName(l.topic, l.partition) }
 
-func (l *Log) join(name string) string { return filepath.Join(l.Dir(), name) }
+func (l *Log) filePath(name string) string { return filepath.Join(l.Dir(), name) }

@@ -177,7 +177,7 @@ const closeThreads = 8
 // If Load has not succeeded, Close leaves the checkpoints as they are. It then writes the clean
 // shutdown file only if Open found one and Load was not called.
 func (s *Store) Close(brokerEpoch int64) error {
-	if !s.shut() {
+	if !s.markClosed() {
 		return nil
 	}
 	err := s.closeLogs()
@@ -215,7 +215,7 @@ func (s *Store) isLoaded() bool {
 
 // Abandon closes all files without writing anything. The next start treats that like a crash.
 func (s *Store) Abandon() error {
-	if !s.shut() {
+	if !s.markClosed() {
 		return nil
 	}
 	for _, l := range s.allLogs() {
@@ -227,8 +227,8 @@ func (s *Store) Abandon() error {
 	return s.lock.Close()
 }
 
-// shut marks the store as closed, and reports whether it was open.
-func (s *Store) shut() bool {
+// markClosed marks the store as closed, and reports whether it was open.
+func (s *Store) markClosed() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	was := s.mu.closed

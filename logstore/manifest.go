@@ -27,8 +27,8 @@ const manifestName = ".moldau_manifest"
 // manifestVersion is the version of the format. Files of another version are ignored.
 const manifestVersion = 2
 
-// recorded is the manifest's entry for one log.
-type recorded struct {
+// manifestEntry is the manifest's entry for one log.
+type manifestEntry struct {
 	topicID   [16]byte
 	start     int64
 	hw        int64
@@ -59,7 +59,7 @@ func listFiles(fsys vfs.FS, dir string) (files dirFiles, unsettled bool, err err
 		if e.IsDir() {
 			continue
 		}
-		if transient(e.Name()) {
+		if isTransientFile(e.Name()) {
 			unsettled = true
 			continue
 		}
@@ -72,19 +72,19 @@ func listFiles(fsys vfs.FS, dir string) (files dirFiles, unsettled bool, err err
 	return files, unsettled, nil
 }
 
-// record returns the manifest's entry for a closed log; false if the next start must read the
+// manifestEntry returns the manifest's entry for a closed log; false if the next start must read the
 // log.
-func (l *Log) record() (recorded, bool) {
+func (l *Log) manifestEntry() (manifestEntry, bool) {
 	files, _, err := listFiles(l.fs, l.Dir())
 	if err != nil {
-		return recorded{}, false
+		return manifestEntry{}, false
 	}
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	// Segments that retention removed still have files, or no batch is at or above the log
 	// start.
 	if len(l.writer.retired) > 0 || l.writer.tail < l.Start() {
-		return recorded{}, false
+		return manifestEntry{}, false
 	}
 	var holes map[int64][]segment.Hole
 	for _, seg := range l.state.Load().segments {
@@ -97,7 +97,7 @@ func (l *Log) record() (recorded, bool) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return recorded{
+	return manifestEntry{
 		topicID: l.mu.topicID, start: l.Start(), hw: l.HighWatermark().Offset, end: l.writer.tail,
 		producers: l.mu.producers.Len() > 0, epochs: l.mu.epochs.Clone(), files: files, holes: holes,
 	}, true
@@ -105,12 +105,12 @@ func (l *Log) record() (recorded, bool) {
 
 // writeManifest writes the manifest after all logs are closed.
 func (s *Store) writeManifest() error {
-	all := make(map[partitionKey]recorded)
+	all := make(map[partitionKey]manifestEntry)
 	for _, l := range s.Logs() {
 		if !l.onDisk.Load() {
 			continue
 		}
-		if r, ok := l.record(); ok {
+		if r, ok := l.manifestEntry(); ok {
 			all[partitionKey{l.topic, l.partition}] = r
 		}
 	}
@@ -132,7 +132,7 @@ func (s *Store) takeManifest() ([]byte, error) {
 }
 
 // readManifest decodes the manifest if the last stop was clean.
-func (s *Store) readManifest(bytes []byte) map[partitionKey]recorded {
+func (s *Store) readManifest(bytes []byte) map[partitionKey]manifestEntry {
 	if !s.clean || bytes == nil {
 		return nil
 	}
@@ -145,7 +145,7 @@ func (s *Store) readManifest(bytes []byte) map[partitionKey]recorded {
 
 // loadRecorded loads a log from its entry in the manifest. It reads no file, except the newest
 // snapshot if there are producers.
-func (l *Log) loadRecorded(now time.Time, r recorded) error {
+func (l *Log) loadRecorded(now time.Time, r manifestEntry) error {
 	var found listing
 	found.addAll(r.files)
 	if len(found.bases) == 0 {
@@ -184,7 +184,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // encodeManifest writes the version and the checksum (CRC-32C), 4 bytes each, then varints: the
 // number of logs and each log.
-func encodeManifest(all map[partitionKey]recorded) []byte {
+func encodeManifest(all map[partitionKey]manifestEntry) []byte {
 	b := make([]byte, 8)
 	binary.BigEndian.PutUint32(b, manifestVersion)
 	b = binary.AppendVarint(b, int64(len(all)))
@@ -243,7 +243,7 @@ func sealManifest(b []byte) { binary.BigEndian.PutUint32(b[4:], crc32.Checksum(b
 
 var errManifest = errors.New("it is cut off or damaged")
 
-func decodeManifest(b []byte) (map[partitionKey]recorded, error) {
+func decodeManifest(b []byte) (map[partitionKey]manifestEntry, error) {
 	if len(b) < 8 {
 		return nil, errManifest
 	}
@@ -254,9 +254,9 @@ func decodeManifest(b []byte) (map[partitionKey]recorded, error) {
 		return nil, errManifest
 	}
 	c := manifestReader{rest: b[8:]}
-	all := make(map[partitionKey]recorded)
+	all := make(map[partitionKey]manifestEntry)
 	for range c.count() {
-		var r recorded
+		var r manifestEntry
 		topic := string(c.bytes(c.count()))
 		copy(r.topicID[:], c.bytes(len(r.topicID)))
 		key := partitionKey{topic, int32(c.int())}

@@ -81,7 +81,7 @@ func TestManifestTellsTheSame(t *testing.T) {
 // FuzzManifest: any bytes are a manifest or an error, and a manifest reads back.
 func FuzzManifest(f *testing.F) {
 	f.Add(encodeManifest(nil))
-	f.Add(encodeManifest(map[partitionKey]recorded{{"t", 3}: {
+	f.Add(encodeManifest(map[partitionKey]manifestEntry{{"t", 3}: {
 		topicID: testID, start: 1, hw: 6, end: 7, producers: true, epochs: checkpoint.Epochs{{Epoch: 1, Start: 2}},
 		files: dirFiles{"00000000000000000000.log": {1, 2}, "partition.metadata": {3, 4}, "notes": {5, 6}},
 	}}))
@@ -94,7 +94,7 @@ func FuzzManifest(f *testing.F) {
 			return
 		}
 		again, err := decodeManifest(encodeManifest(all))
-		if diff := cmp.Diff(all, again, cmp.AllowUnexported(recorded{}, partitionKey{}, fileStamp{})); err != nil || diff != "" {
+		if diff := cmp.Diff(all, again, cmp.AllowUnexported(manifestEntry{}, partitionKey{}, fileStamp{})); err != nil || diff != "" {
 			t.Fatalf("%v\n%s", err, diff)
 		}
 	})

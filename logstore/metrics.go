@@ -86,8 +86,8 @@ func (m *Metrics) compaction() {
 	})
 }
 
-// looked records what the cleaner found when it looked for work.
-func (m *Metrics) looked(ratio float64, damaged int) {
+// observeCleanerScan records what the cleaner found when it looked for work.
+func (m *Metrics) observeCleanerScan(ratio float64, damaged int) {
 	if m != nil {
 		m.DirtyRatio.Set(ratio)
 		m.UncompactableLogs.Set(float64(damaged))
@@ -103,7 +103,7 @@ func (m *Metrics) compacted(s compact.Stats, took time.Duration) {
 	}
 }
 
-func (m *Metrics) appended(bytes int) {
+func (m *Metrics) observeAppend(bytes int) {
 	if m != nil {
 		m.AppendBytes.Add(float64(bytes))
 	}
@@ -115,13 +115,13 @@ func (m *Metrics) rolled() {
 	}
 }
 
-func (m *Metrics) synced(took time.Duration) {
+func (m *Metrics) observeSync(took time.Duration) {
 	if m != nil {
 		m.SyncSeconds.Observe(took.Seconds())
 	}
 }
 
-func (m *Metrics) failed() {
+func (m *Metrics) countFailure() {
 	if m != nil {
 		m.FailedLogs.Inc()
 	}

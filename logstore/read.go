@@ -98,7 +98,7 @@ func (l *Log) lastBoundary(seg *segment.Segment, first segment.Place, limit int6
 // seek finds the first batch that ends at or above offset, and the position up to which its
 // segment may be read.
 func (l *Log) seek(st *state, offset int64, upTo Mark) (*segment.Segment, segment.Place, int64, bool, error) {
-	i := st.floor(offset)
+	i := st.segmentIndexOf(offset)
 	l.mu.Lock()
 	r, ok := l.mu.recent.find(offset)
 	l.mu.Unlock()
@@ -110,7 +110,7 @@ func (l *Log) seek(st *state, offset int64, upTo Mark) (*segment.Segment, segmen
 				return st.segments[i], p, limit, p.Position < limit, nil
 			}
 		}
-		i = st.floor(offset) // The batch is in a segment that is newer than the state.
+		i = st.segmentIndexOf(offset) // The batch is in a segment that is newer than the state.
 	}
 	for ; i < len(st.segments); i++ {
 		seg, limit := st.segments[i], st.limit(i, upTo)
@@ -161,7 +161,7 @@ func (l *Log) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 // batches is Batches for one state of the log. With past it skips damaged batches. It returns
 // nil if yield returned false.
 func (s *state) batches(from, to int64, past bool, yield func(batch.Batch, error) bool) error {
-	for i := s.floor(from); i < len(s.segments); i++ {
+	for i := s.segmentIndexOf(from); i < len(s.segments); i++ {
 		seg := s.segments[i]
 		if seg.Base() >= to {
 			break
@@ -195,7 +195,7 @@ func (l *Log) Aborted(from, upTo int64) ([]producer.Aborted, error) {
 	var found []producer.Aborted
 	err := l.onState(func(st *state) error {
 		found = nil
-		for i := st.floor(from); i < len(st.segments); i++ {
+		for i := st.segmentIndexOf(from); i < len(st.segments); i++ {
 			more, err := st.segments[i].Aborted(from, upTo, func(a producer.Aborted) { found = append(found, a) })
 			if err != nil {
 				return l.ioError("read", err)
@@ -215,7 +215,7 @@ func (l *Log) AbortedIn(s Span) ([]producer.Aborted, error) {
 	if s.r == nil {
 		return nil, nil
 	}
-	upTo, err := l.above(l.state.Load(), s.r.seg, s.r.at.Position+s.r.n)
+	upTo, err := l.offsetAbove(l.state.Load(), s.r.seg, s.r.at.Position+s.r.n)
 	if err != nil {
 		return nil, err
 	}
@@ -234,7 +234,7 @@ func (l *Log) AbortedAt(from int64, upTo Mark) (found []producer.Aborted, err er
 		if !ok {
 			return nil
 		}
-		end, err := l.above(st, seg, p.Position)
+		end, err := l.offsetAbove(st, seg, p.Position)
 		if err == nil {
 			found, err = l.Aborted(from, end)
 		}
@@ -243,10 +243,10 @@ func (l *Log) AbortedAt(from int64, upTo Mark) (found []producer.Aborted, err er
 	return found, err
 }
 
-// above returns an offset that is higher than all offsets of batches that begin below position.
-func (l *Log) above(st *state, seg *segment.Segment, position int64) (int64, error) {
+// offsetAbove returns an offset that is higher than all offsets of batches that begin below position.
+func (l *Log) offsetAbove(st *state, seg *segment.Segment, position int64) (int64, error) {
 	offset, ok, err := seg.Above(position)
-	switch i := st.floor(seg.Base()); {
+	switch i := st.segmentIndexOf(seg.Base()); {
 	case err != nil:
 		return 0, l.ioError("read", err)
 	case ok:

@@ -6,66 +6,66 @@ import "sort"
 // at the end of the log and for a high watermark a few fetches behind.
 const recentBatches = 32
 
-// recent remembers the positions of the newest batches, so that reads at the end of the log
+// recentPositions remembers the positions of the newest batches, so that reads at the end of the log
 // need no index lookup.
-type recent struct {
-	batches []place // Ascending; at most recentBatches.
+type recentPositions struct {
+	batches []batchPosition // Ascending; at most recentBatches.
 }
 
-// place is the position of one batch.
-type place struct {
+// batchPosition is the position of one batch.
+type batchPosition struct {
 	Mark            // Of the first offset.
 	next, sizeBytes int64
 }
 
-func (r *recent) push(p place) {
+func (r *recentPositions) push(p batchPosition) {
 	if len(r.batches) == recentBatches {
 		// Remove half of the entries at once, so that most appends move nothing.
 		n := copy(r.batches, r.batches[recentBatches/2:])
 		r.batches = r.batches[:n]
 	}
 	if r.batches == nil {
-		r.batches = make([]place, 0, recentBatches)
+		r.batches = make([]batchPosition, 0, recentBatches)
 	}
 	r.batches = append(r.batches, p)
 }
 
-// cut removes the batches that end above offset.
-func (r *recent) cut(offset int64) {
+// removeAbove removes the batches that end above offset.
+func (r *recentPositions) removeAbove(offset int64) {
 	i := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].next > offset })
 	r.batches = r.batches[:i]
 }
 
-// drop removes the batches below offset, because compaction has moved them.
-func (r *recent) drop(offset int64) {
+// removeBelow removes the batches below offset, because compaction has moved them.
+func (r *recentPositions) removeBelow(offset int64) {
 	i := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].Offset >= offset })
-	r.batches = append([]place(nil), r.batches[i:]...)
+	r.batches = append([]batchPosition(nil), r.batches[i:]...)
 }
 
 // clear removes all batches and frees the memory.
-func (r *recent) clear() { r.batches = nil }
+func (r *recentPositions) clear() { r.batches = nil }
 
 // find returns the batch that contains offset, or the next one; false if recent does not know.
-func (r *recent) find(offset int64) (place, bool) {
+func (r *recentPositions) find(offset int64) (batchPosition, bool) {
 	if len(r.batches) == 0 || offset < r.batches[0].Offset {
-		return place{}, false
+		return batchPosition{}, false
 	}
 	i := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].next > offset })
 	if i == len(r.batches) {
-		return place{}, false
+		return batchPosition{}, false
 	}
 	return r.batches[i], true
 }
 
-// at returns the position of the batch that contains offset.
-func (r *recent) at(offset int64) (Mark, bool) {
+// positionOf returns the position of the batch that contains offset.
+func (r *recentPositions) positionOf(offset int64) (Mark, bool) {
 	p, ok := r.find(offset)
 	return Mark{offset, p.Segment, p.Position}, ok
 }
 
 // lastEnd returns the last position at or below limit where a batch of a segment ends; false if
 // recent does not know.
-func (r *recent) lastEnd(segment, limit int64) (int64, bool) {
+func (r *recentPositions) lastEnd(segment, limit int64) (int64, bool) {
 	for i := len(r.batches) - 1; i >= 0; i-- {
 		if p := r.batches[i]; p.Segment == segment && p.Position <= limit {
 			if end := p.Position + p.sizeBytes; end <= limit {

@@ -24,20 +24,20 @@ func (l *Log) Retain(now time.Time) (removed int, err error) {
 	for _, rule := range []struct {
 		name string
 		on   bool
-		run  func([]retained, *Config, time.Time) int
+		run  func([]retentionInput, *Config, time.Time) int
 	}{
-		{"log start", true, func(s []retained, _ *Config, _ time.Time) int { return belowStart(s, l.Start()) }},
-		{"retention.bytes", cfg.Delete && cfg.RetentionBytes >= 0, func(s []retained, c *Config, _ time.Time) int { return aboveSize(s, c.RetentionBytes) }},
-		{"retention.ms", cfg.Delete && cfg.RetentionAge >= 0, func(s []retained, c *Config, now time.Time) int { return pastAge(s, c.RetentionAge, now) }},
+		{"log start", true, func(s []retentionInput, _ *Config, _ time.Time) int { return belowStart(s, l.Start()) }},
+		{"retention.bytes", cfg.Delete && cfg.RetentionBytes >= 0, func(s []retentionInput, c *Config, _ time.Time) int { return aboveSize(s, c.RetentionBytes) }},
+		{"retention.ms", cfg.Delete && cfg.RetentionAge >= 0, func(s []retentionInput, c *Config, now time.Time) int { return pastAge(s, c.RetentionAge, now) }},
 	} {
 		if !rule.on {
 			continue
 		}
-		segs, err := l.retained(rule.name == "retention.ms")
+		segs, err := l.retentionInputs(rule.name == "retention.ms")
 		if err != nil {
 			return removed, l.ioError("retention", err)
 		}
-		n := min(rule.run(segs, cfg, now), committed(segs, l.HighWatermark().Offset))
+		n := min(rule.run(segs, cfg, now), countCommitted(segs, l.HighWatermark().Offset))
 		if n == 0 {
 			continue
 		}
@@ -52,19 +52,19 @@ func (l *Log) Retain(now time.Time) (removed int, err error) {
 	return removed, nil
 }
 
-// retained is the input of the retention rules for one segment.
-type retained struct {
+// retentionInput is the input of the retention rules for one segment.
+type retentionInput struct {
 	end    int64 // The base offset of the next segment, or the end of the log.
 	active bool
 	bytes  int64
 	newest time.Time // The newest timestamp, or the time of the last write if no record has one.
 }
 
-func (l *Log) retained(withTimes bool) ([]retained, error) {
+func (l *Log) retentionInputs(withTimes bool) ([]retentionInput, error) {
 	st := l.state.Load()
-	list := make([]retained, len(st.segments))
+	list := make([]retentionInput, len(st.segments))
 	for i, s := range st.segments {
-		r := retained{end: st.end.Offset, active: true, bytes: s.Size()}
+		r := retentionInput{end: st.end.Offset, active: true, bytes: s.Size()}
 		if i+1 < len(st.segments) {
 			r.end, r.active = st.segments[i+1].Base(), false
 		}
@@ -97,18 +97,18 @@ func newest(s *segment.Segment) (time.Time, error) {
 // that must stay.
 
 // belowStart counts segments that are wholly below the log start.
-func belowStart(segs []retained, start int64) int {
-	return prefix(segs, func(r retained) bool { return !r.active && r.end <= start })
+func belowStart(segs []retentionInput, start int64) int {
+	return countPrefix(segs, func(r retentionInput) bool { return !r.active && r.end <= start })
 }
 
 // aboveSize counts segments that can be removed without making the log smaller than limit.
-func aboveSize(segs []retained, limit int64) int {
+func aboveSize(segs []retentionInput, limit int64) int {
 	var surplus int64
 	for _, r := range segs {
 		surplus += r.bytes
 	}
 	surplus -= limit
-	return prefix(segs, func(r retained) bool {
+	return countPrefix(segs, func(r retentionInput) bool {
 		if surplus < r.bytes {
 			return false
 		}
@@ -118,16 +118,16 @@ func aboveSize(segs []retained, limit int64) int {
 }
 
 // pastAge counts segments whose newest record is older than age.
-func pastAge(segs []retained, age time.Duration, now time.Time) int {
-	return prefix(segs, func(r retained) bool { return now.Sub(r.newest) > age })
+func pastAge(segs []retentionInput, age time.Duration, now time.Time) int {
+	return countPrefix(segs, func(r retentionInput) bool { return now.Sub(r.newest) > age })
 }
 
-// committed counts segments below the high watermark, except an empty active one.
-func committed(segs []retained, hw int64) int {
-	return prefix(segs, func(r retained) bool { return r.end <= hw && (!r.active || r.bytes > 0) })
+// countCommitted counts segments below the high watermark, except an empty active one.
+func countCommitted(segs []retentionInput, hw int64) int {
+	return countPrefix(segs, func(r retentionInput) bool { return r.end <= hw && (!r.active || r.bytes > 0) })
 }
 
-func prefix(segs []retained, goes func(retained) bool) int {
+func countPrefix(segs []retentionInput, goes func(retentionInput) bool) int {
 	for i, r := range segs {
 		if !goes(r) {
 			return i

@@ -9,16 +9,16 @@ import (
 )
 
 // sized makes segments of ten records each with the given bytes; the last is active.
-func sized(bytes ...int64) []retained {
-	list := make([]retained, len(bytes))
+func sized(bytes ...int64) []retentionInput {
+	list := make([]retentionInput, len(bytes))
 	for i, n := range bytes {
-		list[i] = retained{end: int64(i+1) * 10, bytes: n, active: i == len(bytes)-1}
+		list[i] = retentionInput{end: int64(i+1) * 10, bytes: n, active: i == len(bytes)-1}
 	}
 	return list
 }
 
 // aged is sized, of 100 bytes each, with the newest record so many hours before t0.
-func aged(hours ...int) []retained {
+func aged(hours ...int) []retentionInput {
 	list := sized(make([]int64, len(hours))...)
 	for i, h := range hours {
 		list[i].bytes, list[i].newest = 100, t0.Add(-time.Duration(h)*time.Hour)
@@ -27,13 +27,13 @@ func aged(hours ...int) []retained {
 }
 
 func TestRetentionRules(t *testing.T) {
-	size := func(limit int64) func([]retained) int {
-		return func(s []retained) int { return aboveSize(s, limit) }
+	size := func(limit int64) func([]retentionInput) int {
+		return func(s []retentionInput) int { return aboveSize(s, limit) }
 	}
-	age := func(s []retained) int { return pastAge(s, 5*time.Hour, t0) }
+	age := func(s []retentionInput) int { return pastAge(s, 5*time.Hour, t0) }
 	for name, tc := range map[string]struct {
-		segments []retained
-		rule     func([]retained) int
+		segments []retentionInput
+		rule     func([]retentionInput) int
 		want     int
 	}{
 		"size: what remains would be below the limit":   {sized(1000, 1000, 1000), size(2500), 0},
@@ -46,11 +46,11 @@ func TestRetentionRules(t *testing.T) {
 		"age: young one shields an old":                 {aged(9, 1, 9, 0), age, 1},
 		"age: a record from the future pins":            {aged(-1, 9), age, 0},
 		"age: the active one too":                       {aged(9), age, 1},
-		"start: inside the second":                      {sized(1, 1, 1), func(s []retained) int { return belowStart(s, 15) }, 1},
-		"start: at the beginning of the third":          {sized(1, 1, 1), func(s []retained) int { return belowStart(s, 20) }, 2},
-		"start: the active one stays":                   {sized(1, 1, 1), func(s []retained) int { return belowStart(s, 30) }, 2},
-		"committed: up to the high watermark":           {sized(1, 1, 1), func(s []retained) int { return committed(s, 25) }, 2},
-		"committed: an empty active one stays":          {sized(1, 1, 0), func(s []retained) int { return committed(s, 30) }, 2},
+		"start: inside the second":                      {sized(1, 1, 1), func(s []retentionInput) int { return belowStart(s, 15) }, 1},
+		"start: at the beginning of the third":          {sized(1, 1, 1), func(s []retentionInput) int { return belowStart(s, 20) }, 2},
+		"start: the active one stays":                   {sized(1, 1, 1), func(s []retentionInput) int { return belowStart(s, 30) }, 2},
+		"committed: up to the high watermark":           {sized(1, 1, 1), func(s []retentionInput) int { return countCommitted(s, 25) }, 2},
+		"committed: an empty active one stays":          {sized(1, 1, 0), func(s []retentionInput) int { return countCommitted(s, 30) }, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := tc.rule(tc.segments); got != tc.want {

@@ -88,11 +88,11 @@ func (l *Log) removeUnfinished(fresh *segment.Segment, why error) error {
 	return why
 }
 
-// unroll undoes a roll after the append that needed it has failed. It is only for a new segment
+// undoRoll undoes a roll after the append that needed it has failed. It is only for a new segment
 // that begins behind a gap: the next append may belong into the gap. before is the state before
 // the roll. The new file is durably removed before anything else is appended, so that a crash
 // cannot bring it back.
-func (l *Log) unroll(before *state) error {
+func (l *Log) undoRoll(before *state) error {
 	fresh, old := l.state.Load().active(), before.active()
 	l.publish(func(s *state) {
 		s.segments = slices.Clip(before.segments) // An append must not overwrite what readers see.
@@ -118,7 +118,7 @@ func (l *Log) unroll(before *state) error {
 func (l *Log) seal(seg *segment.Segment) {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
-	l.sync.mu.sealed = append(slices.Clip(l.sync.mu.sealed), &sealed{seg})
+	l.sync.mu.sealed = append(slices.Clip(l.sync.mu.sealed), &sealedSegment{seg})
 }
 
 // reserveBytes returns how much disk space to reserve for a new segment.

@@ -29,7 +29,7 @@ func (l *Log) finishCompaction() error {
 		return err
 	}
 	for _, name := range plan.remove {
-		if err := l.fs.Remove(l.join(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.fs.Remove(l.filePath(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -40,7 +40,7 @@ func (l *Log) finishCompaction() error {
 		}
 	}
 	for _, name := range plan.adopt {
-		if err := l.fs.Rename(l.join(name), l.join(strings.TrimSuffix(name, segment.SwapSuffix))); err != nil {
+		if err := l.fs.Rename(l.filePath(name), l.filePath(strings.TrimSuffix(name, segment.SwapSuffix))); err != nil {
 			return err
 		}
 	}
@@ -97,7 +97,7 @@ func planRecovery(entries []fs.DirEntry, swapRange func(base int64) (end int64, 
 	}
 	for _, e := range entries {
 		base, kind, ok := segment.ParseFileName(e.Name())
-		if ok && !e.IsDir() && base >= lo && base < hi && !transient(kind) {
+		if ok && !e.IsDir() && base >= lo && base < hi && !isTransientFile(kind) {
 			plan.remove = append(plan.remove, e.Name())
 		}
 	}
@@ -106,7 +106,7 @@ func planRecovery(entries []fs.DirEntry, swapRange func(base int64) (end int64, 
 
 // swapRange returns the offset after the last batch of a .swap segment.
 func (l *Log) swapRange(base int64) (end int64, err error) {
-	path := l.join(segment.FileName(base, segment.LogSuffix+segment.SwapSuffix))
+	path := l.filePath(segment.FileName(base, segment.LogSuffix+segment.SwapSuffix))
 	info, err := l.fs.Stat(path)
 	if err != nil {
 		return 0, err

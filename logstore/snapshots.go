@@ -41,7 +41,7 @@ func (l *Log) syncLater(offset int64) {
 }
 
 func (l *Log) writeSnapshot(offset int64, bytes []byte) (err error) {
-	name := l.join(segment.FileName(offset, segment.SnapshotSuffix))
+	name := l.filePath(segment.FileName(offset, segment.SnapshotSuffix))
 	f, err := l.fs.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func (l *Log) removeSnapshots(doomed func(offset int64) bool) error {
 		if !doomed(offset) {
 			return false
 		}
-		err := l.fs.Remove(l.join(segment.FileName(offset, segment.SnapshotSuffix)))
+		err := l.fs.Remove(l.filePath(segment.FileName(offset, segment.SnapshotSuffix)))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 			return false
@@ -93,7 +93,7 @@ func (l *Log) keepSnapshots(segs []*segment.Segment) error {
 // below end, and the batches after it. If a snapshot is damaged, it deletes it and uses the one
 // before. With an empty state, duplicates would be accepted.
 func (l *Log) loadProducers(st *state, end int64, now time.Time) error {
-	if err := l.removeSnapshots(func(o int64) bool { return o > end || o < st.first() }); err != nil {
+	if err := l.removeSnapshots(func(o int64) bool { return o > end || o < st.firstOffset() }); err != nil {
 		return err
 	}
 	p, err := l.producersFrom(now, st, end)
@@ -110,7 +110,7 @@ func (l *Log) loadProducers(st *state, end int64, now time.Time) error {
 // producersFrom returns the state that loadProducers sets.
 func (l *Log) producersFrom(now time.Time, st *state, end int64) (*producer.State, error) {
 	p := producer.New(l.config.Load().ProducerIDExpiry)
-	p.Reset(min(st.first(), end)) // Include records below the log start: they cannot be read, but they are part of the producers' state.
+	p.Reset(min(st.firstOffset(), end)) // Include records below the log start: they cannot be read, but they are part of the producers' state.
 	at := len(l.writer.snapshots)
 	for at > 0 && l.writer.snapshots[at-1] > end {
 		at--
@@ -135,7 +135,7 @@ func (l *Log) producersFrom(now time.Time, st *state, end int64) (*producer.Stat
 }
 
 func (l *Log) readSnapshot(offset int64) ([]producer.Entry, error) {
-	bytes, err := vfs.ReadFile(l.fs, l.join(segment.FileName(offset, segment.SnapshotSuffix)))
+	bytes, err := vfs.ReadFile(l.fs, l.filePath(segment.FileName(offset, segment.SnapshotSuffix)))
 	if err != nil {
 		return nil, err
 	}

@@ -146,7 +146,7 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 	if err := s.Maintain(s.now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Stat(l.join("00000000000000000000.log.deleted")); !os.IsNotExist(err) {
+	if _, err := os.Stat(l.filePath("00000000000000000000.log.deleted")); !os.IsNotExist(err) {
 		t.Errorf("the segment is still there: %v", err)
 	}
 	got := make([]byte, span.Len())

@@ -67,14 +67,14 @@ func (o Options) withDefaults() Options {
 	if o.Rand == nil {
 		o.Rand = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	}
-	o.LoadThreads = or(o.LoadThreads, 2)
-	o.MaxFiles = or(o.MaxFiles, 8192)
-	o.MaxMaps = or(o.MaxMaps, 16384)
-	o.HighWatermarkInterval = or(o.HighWatermarkInterval, 5*time.Second)
-	o.PointsInterval = or(o.PointsInterval, time.Minute)
-	o.RetentionInterval = or(o.RetentionInterval, 5*time.Minute)
-	o.IdleAfter = or(o.IdleAfter, 30*time.Second)
-	o.ProducerExpiryInterval = or(o.ProducerExpiryInterval, 10*time.Minute)
+	o.LoadThreads = orDefault(o.LoadThreads, 2)
+	o.MaxFiles = orDefault(o.MaxFiles, 8192)
+	o.MaxMaps = orDefault(o.MaxMaps, 16384)
+	o.HighWatermarkInterval = orDefault(o.HighWatermarkInterval, 5*time.Second)
+	o.PointsInterval = orDefault(o.PointsInterval, time.Minute)
+	o.RetentionInterval = orDefault(o.RetentionInterval, 5*time.Minute)
+	o.IdleAfter = orDefault(o.IdleAfter, 30*time.Second)
+	o.ProducerExpiryInterval = orDefault(o.ProducerExpiryInterval, 10*time.Minute)
 	return o
 }
 
@@ -101,8 +101,8 @@ type Store struct {
 	loadBegun   bool // Load was called, and may have changed logs.
 
 	// From the checkpoints and the manifest. Nil after Load.
-	points   map[partitionKey]points
-	manifest map[partitionKey]recorded
+	points   map[partitionKey]checkpointOffsets
+	manifest map[partitionKey]manifestEntry
 
 	mu struct {
 		sync.Mutex // Never held during a system call.
@@ -119,7 +119,7 @@ type Store struct {
 		*rand.Rand
 	}
 	upkeep upkeep
-	dirs   unsynced // Created directories of logs. One sync covers many.
+	dirs   unsyncedChanges // Created directories of logs. One sync covers many.
 
 	cleanerSecret  [16]byte    // See compact.NewMap.
 	cleaned        offsetsFile // Only the cleaner uses it.
@@ -228,20 +228,20 @@ func (s *Store) read() error {
 			return &NotWritableError{s.dir, err}
 		}
 	}
-	s.points = make(map[partitionKey]points)
+	s.points = make(map[partitionKey]checkpointOffsets)
 	for _, c := range []struct {
 		file  *offsetsFile
 		name  string
-		field func(*points) *int64
+		field func(*checkpointOffsets) *int64
 	}{
-		{&s.pointsFile.recovery, checkpoint.RecoveryPoints, func(p *points) *int64 { return &p.flushed }},
-		{&s.pointsFile.starts, checkpoint.LogStarts, func(p *points) *int64 { return &p.start }},
-		{&s.highWatermarks, checkpoint.HighWatermarks, func(p *points) *int64 { return &p.hw }},
-		{&s.cleaned, checkpoint.Cleaned, func(p *points) *int64 { return &p.cleaned }},
+		{&s.pointsFile.recovery, checkpoint.RecoveryPoints, func(p *checkpointOffsets) *int64 { return &p.flushed }},
+		{&s.pointsFile.starts, checkpoint.LogStarts, func(p *checkpointOffsets) *int64 { return &p.start }},
+		{&s.highWatermarks, checkpoint.HighWatermarks, func(p *checkpointOffsets) *int64 { return &p.hw }},
+		{&s.cleaned, checkpoint.Cleaned, func(p *checkpointOffsets) *int64 { return &p.cleaned }},
 	} {
 		*c.file = offsetsFile{name: c.name, most: make(map[partitionKey]int64)}
 		list, err := checkpoint.ReadOffsets(s.fs, s.path(c.name))
-		if reason := rebuildable(err); reason != nil {
+		if reason := checkpointDamage(err); reason != nil {
 			s.logger.Warn("damaged checkpoint ignored, its offsets are determined again", slog.String("path", s.path(c.name)), slog.Any("reason", reason))
 			c.file.doubtful = true
 			continue
@@ -283,9 +283,9 @@ func (s *Store) checkBootID() bool {
 	return false
 }
 
-// rebuildable returns err if it means that a checkpoint is damaged, else nil. The store works
+// checkpointDamage returns err if it means that a checkpoint is damaged, else nil. The store works
 // without a checkpoint: it finds the offsets again.
-func rebuildable(err error) error {
+func checkpointDamage(err error) error {
 	_, damaged := errors.AsType[*checkpoint.Error](err)
 	_, version := errors.AsType[*checkpoint.VersionError](err)
 	if damaged || version {

@@ -48,7 +48,7 @@ func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32
 	}
 	var loaded atomic.Int64
 	progress := s.progress("logs loading", &loaded, len(found))
-	err = each(ctx, s.opt.LoadThreads, found, func(key partitionKey) error {
+	err = forEachParallel(ctx, s.opt.LoadThreads, found, func(key partitionKey) error {
 		defer progress()
 		return s.loadOne(key, cfg)
 	})
@@ -101,8 +101,8 @@ func ignoredDir(name string) bool {
 
 // failedLog is a log that Load could not open.
 type failedLog struct {
-	id     [16]byte // Zero if unknown.
-	points points   // Later checkpoints keep them.
+	id     [16]byte          // Zero if unknown.
+	points checkpointOffsets // Later checkpoints keep them.
 	err    error
 }
 
@@ -150,7 +150,7 @@ func (s *Store) loadOne(key partitionKey, cfg func(string, int32, [16]byte) (Con
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if unusable(err) {
+	if isContentError(err) {
 		l.release()
 		s.mu.failed[key] = &failedLog{id, s.points[key], err}
 		s.logger.Error("log cannot be opened, the partition is offline", slog.String("path", path), slog.Any("err", err))
@@ -162,9 +162,9 @@ func (s *Store) loadOne(key partitionKey, cfg func(string, int32, [16]byte) (Con
 	return err
 }
 
-// unusable reports whether an error is about the content of a log's files. Other errors are
+// isContentError reports whether an error is about the content of a log's files. Other errors are
 // about the disk.
-func unusable(err error) bool {
+func isContentError(err error) bool {
 	_, corrupt := errors.AsType[*CorruptError](err)
 	_, batch := errors.AsType[*batch.CorruptError](err)
 	_, old := errors.AsType[*OldMagicError](err)
@@ -177,7 +177,7 @@ func unusable(err error) bool {
 func (s *Store) readTopicID(dir string, recorded [16]byte) ([16]byte, error) {
 	path := filepath.Join(dir, checkpoint.PartitionMetadata)
 	id, err := checkpoint.ReadTopicID(s.fs, path)
-	reason := rebuildable(err)
+	reason := checkpointDamage(err)
 	none := [16]byte{}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -228,7 +228,7 @@ func (s *Store) OpenMetadataLog(cfg Config) (*Log, error) {
 	case err != nil:
 		return nil, err
 	default:
-		if err := l.load(s.now(), s.clean, points{}, nil); err != nil {
+		if err := l.load(s.now(), s.clean, checkpointOffsets{}, nil); err != nil {
 			return nil, fmt.Errorf("open %s: %w", l.Dir(), newerFormat(err))
 		}
 	}
@@ -238,8 +238,8 @@ func (s *Store) OpenMetadataLog(cfg Config) (*Log, error) {
 	return l, nil
 }
 
-// each calls do for every item, n in parallel, until one call fails.
-func each[T any](ctx context.Context, n int, items []T, do func(T) error) error {
+// forEachParallel calls do for every item, n in parallel, until one call fails.
+func forEachParallel[T any](ctx context.Context, n int, items []T, do func(T) error) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	var next atomic.Int64

@@ -45,7 +45,7 @@ func (l *Log) truncateLocked(now time.Time, st *state, to int64) error {
 	// Change the state before the files, so that no new reader reads what is about to be
 	// removed. A running read gets an error, or bytes that fail the client's checksum.
 	l.writer.touched = true
-	i := st.floor(to)
+	i := st.segmentIndexOf(to)
 	seg, doomed := st.segments[i], st.segments[i+1:]
 	at, err := l.locate(st, to)
 	if err != nil {
@@ -89,7 +89,7 @@ func (l *Log) truncateLocked(now time.Time, st *state, to int64) error {
 func (l *Log) forgetAbove(offset int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.recent.cut(offset)
+	l.mu.recent.removeAbove(offset)
 	l.mu.located = false
 	if l.mu.epochs.CutEnd(offset) {
 		l.mu.epochsDirty = true

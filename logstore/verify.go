@@ -55,8 +55,8 @@ type verifier struct {
 	next   int64 // Offset after the last batch so far; -1 before the first one.
 }
 
-// verified is what the checks of the indexes need of a batch.
-type verified struct {
+// verifiedBatch is what the checks of the indexes need of a batch.
+type verifiedBatch struct {
 	pos, last, newest int64
 	empty             bool // Emptied by compaction: newest belongs to records that were removed.
 }
@@ -114,7 +114,7 @@ func (v *verifier) segment(base int64) error {
 		v.fault(path, "begins at %d, the one before it ends at %d", base, v.next)
 	}
 	v.next = max(v.next, base)
-	var batches []verified
+	var batches []verifiedBatch
 	for rest := bytes; len(rest) > 0; {
 		pos := int64(len(bytes) - len(rest))
 		b, after, err := batch.Next(rest)
@@ -123,7 +123,7 @@ func (v *verifier) segment(base int64) error {
 			break
 		}
 		v.batch(path, pos, b, base)
-		batches = append(batches, verified{pos, b.LastOffset(), b.MaxTimestamp(), b.Count() == 0})
+		batches = append(batches, verifiedBatch{pos, b.LastOffset(), b.MaxTimestamp(), b.Count() == 0})
 		rest = after
 	}
 	return errors.Join(v.offsetIndex(base, batches), v.timeIndex(base, batches), v.txnIndex(base))
@@ -187,11 +187,11 @@ func (v *verifier) index(base int64, kind string, size int, visit func(path stri
 	return nil
 }
 
-func (v *verifier) offsetIndex(base int64, batches []verified) error {
+func (v *verifier) offsetIndex(base int64, batches []verifiedBatch) error {
 	before := base
 	return v.index(base, segment.IndexSuffix, 8, func(path string, e []byte) {
 		offset, pos := base+int64(int32(binary.BigEndian.Uint32(e))), int64(int32(binary.BigEndian.Uint32(e[4:])))
-		i, ok := slices.BinarySearchFunc(batches, pos, func(b verified, pos int64) int { return int(b.pos - pos) })
+		i, ok := slices.BinarySearchFunc(batches, pos, func(b verifiedBatch, pos int64) int { return int(b.pos - pos) })
 		switch {
 		case !ok:
 			v.fault(path, "offset %d leads to %d, where no batch begins", offset, pos)
@@ -204,11 +204,11 @@ func (v *verifier) offsetIndex(base int64, batches []verified) error {
 	})
 }
 
-func (v *verifier) timeIndex(base int64, batches []verified) error {
+func (v *verifier) timeIndex(base int64, batches []verifiedBatch) error {
 	before := int64(batch.NoTimestamp)
 	return v.index(base, segment.TimeIndexSuffix, 12, func(path string, e []byte) {
 		ts, offset := int64(binary.BigEndian.Uint64(e)), base+int64(int32(binary.BigEndian.Uint32(e[8:])))
-		i, ok := slices.BinarySearchFunc(batches, offset, func(b verified, o int64) int { return int(b.last - o) })
+		i, ok := slices.BinarySearchFunc(batches, offset, func(b verifiedBatch, o int64) int { return int(b.last - o) })
 		switch {
 		case !ok:
 			v.fault(path, "offset %d is not the last of a batch", offset)

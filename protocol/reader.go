@@ -78,14 +78,14 @@ func (f *Reader) Begin(l Limits, authenticated bool) (key int16, err error) {
 		return 0, err
 	}
 	f.Release()
-	if err := f.need(sizeBytes); err != nil {
+	if err := f.awaitBytes(sizeBytes); err != nil {
 		return 0, err
 	}
 	size := f.size()
 	if err := l.Check(size, authenticated); err != nil {
 		return 0, err
 	}
-	if err := f.need(sizeBytes + 2); err != nil {
+	if err := f.awaitBytes(sizeBytes + 2); err != nil {
 		return 0, err
 	}
 	key = int16(binary.BigEndian.Uint16(f.buf.B[f.r+sizeBytes:]))
@@ -118,7 +118,7 @@ func (f *Reader) Peek(n int) ([]byte, error) {
 	if n < 0 || n > f.left {
 		return nil, ErrFrameEnd
 	}
-	if err := f.need(n); err != nil {
+	if err := f.awaitBytes(n); err != nil {
 		if errors.Is(err, io.EOF) && f.left > 0 {
 			err = io.ErrUnexpectedEOF
 		}
@@ -192,8 +192,8 @@ func (f *Reader) size() int64 {
 	return int64(int32(binary.BigEndian.Uint32(f.buf.B[f.r:])))
 }
 
-// need waits until n bytes are buffered.
-func (f *Reader) need(n int) error {
+// awaitBytes waits until n bytes are buffered.
+func (f *Reader) awaitBytes(n int) error {
 	for f.Buffered() < n {
 		if err := f.fill(n); err != nil {
 			if errors.Is(err, io.EOF) && f.Buffered() > 0 {
@@ -216,7 +216,7 @@ func (f *Reader) fill(n int) error {
 			f.buf = f.pool.Get(SmallBuffer)
 			f.r, f.w = 0, copy(f.buf.B, f.first[:got])
 		}
-		return f.note(got, err)
+		return f.keepError(got, err)
 	}
 	if f.r == f.w {
 		f.r, f.w = 0, 0 // The start of the buffer is in the processor's cache.
@@ -232,11 +232,11 @@ func (f *Reader) fill(n int) error {
 	}
 	got, err := f.src.Read(f.buf.B[f.w:end])
 	f.w += got
-	return f.note(got, err)
+	return f.keepError(got, err)
 }
 
-// note stores an error that came together with bytes, for the next call.
-func (f *Reader) note(got int, err error) error {
+// keepError stores an error that came together with bytes, for the next call.
+func (f *Reader) keepError(got int, err error) error {
 	if got == 0 {
 		if err == nil {
 			err = io.ErrNoProgress

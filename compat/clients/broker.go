@@ -52,7 +52,7 @@ func startMoldau(ctx context.Context, root string) (*broker, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("the broker cannot be started; make build makes it: %w", err)
 	}
-	b := &broker{name: "Moldau", version: described(root), stop: func() {
+	b := &broker{name: "Moldau", version: repositoryVersion(root), stop: func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		_ = cmd.Wait()
 		_ = log.Close()
@@ -71,8 +71,8 @@ func startMoldau(ctx context.Context, root string) (*broker, error) {
 	}
 }
 
-// described returns the version of this repository.
-func described(root string) string {
+// repositoryVersion returns the version of this repository.
+func repositoryVersion(root string) string {
 	out, err := exec.Command("git", "-C", root, "describe", "--tags", "--always").Output()
 	if err != nil {
 		return "?"

@@ -59,10 +59,10 @@ func clients(here string) []client {
 	kcat := step{"kcat", []string{"kcat", "-V"}, here}
 
 	python := func(name, module string) client {
-		return client{name, pinned(at("python/requirements.txt"), name+"=="), general, []step{venv, pip}, []string{filepath.Join(work, "venv", "bin", "python"), at("python/run_" + module + ".py")}}
+		return client{name, pinnedVersion(at("python/requirements.txt"), name+"=="), general, []step{venv, pip}, []string{filepath.Join(work, "venv", "bin", "python"), at("python/run_" + module + ".py")}}
 	}
 	gone := func(name, module, program string, args ...string) client {
-		return client{name, pinned(at("go.mod"), module+" "), general, []step{golang}, append([]string{bin(program)}, args...)}
+		return client{name, pinnedVersion(at("go.mod"), module+" "), general, []step{golang}, append([]string{bin(program)}, args...)}
 	}
 	java := func(name, folder, class, kind string) client {
 		jars := filepath.Join(work, "java-"+folder)
@@ -82,7 +82,7 @@ func clients(here string) []client {
 		{"kcat", "from PATH", general, []step{golang, kcat}, []string{bin("kcat")}},
 		python("aiokafka", "aiokafka"),
 		python("kafka-python", "kafka_python"),
-		{"kafkajs", pinned(at("node/package.json"), `"kafkajs": "`), general, []step{npm}, []string{"node", at("node/run.js")}},
+		{"kafkajs", pinnedVersion(at("node/package.json"), `"kafkajs": "`), general, []step{npm}, []string{"node", at("node/run.js")}},
 		gone("franz-go", "github.com/twmb/franz-go", "franzgo"),
 	}
 	for _, release := range []string{"1.0.0", "2.8.0", "4.0.0"} {
@@ -102,8 +102,8 @@ func clients(here string) []client {
 	return list
 }
 
-// pinned returns the version after a prefix in a file.
-func pinned(file, prefix string) string {
+// pinnedVersion returns the version after a prefix in a file.
+func pinnedVersion(file, prefix string) string {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return "?"

@@ -70,7 +70,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (red int, 
 	if err != nil {
 		return 0, err
 	}
-	chosen, err := choose(clients(here), s.only)
+	chosen, err := selectClients(clients(here), s.only)
 	if err != nil {
 		return 0, err
 	}
@@ -82,7 +82,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (red int, 
 
 	for _, name := range brokers {
 		begin := time.Now()
-		if err := against(ctx, here, name, s, chosen, &report, progress); err != nil {
+		if err := runAgainst(ctx, here, name, s, chosen, &report, progress); err != nil {
 			return 0, err
 		}
 		report.Brokers[len(report.Brokers)-1].Seconds = time.Since(begin).Round(time.Second).Seconds()
@@ -94,8 +94,8 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (red int, 
 	return report.Red(), err
 }
 
-// against runs all clients against one broker.
-func against(ctx context.Context, here, name string, s settings, chosen []client, report *Report, progress io.Writer) error {
+// runAgainst runs all clients against one broker.
+func runAgainst(ctx context.Context, here, name string, s settings, chosen []client, report *Report, progress io.Writer) error {
 	b, err := start(ctx, here, name)
 	if err != nil {
 		return err
@@ -122,8 +122,8 @@ func against(ctx context.Context, here, name string, s settings, chosen []client
 	return nil
 }
 
-// choose returns the clients that are named in only, or all if it is empty.
-func choose(all []client, only string) ([]client, error) {
+// selectClients returns the clients that are named in only, or all if it is empty.
+func selectClients(all []client, only string) ([]client, error) {
 	if only == "" {
 		return all, nil
 	}

@@ -57,8 +57,8 @@ type Difference struct {
 
 	sent    kmsg.Request // The request to Apache Kafka.
 	answers [2]kmsg.Response
-	near    [2]node // The innermost structures around the field.
-	line    int     // The index in Lines of the step that differs.
+	near    [2]valueNode // The innermost structures around the field.
+	line    int          // The index in Lines of the step that differs.
 }
 
 // signature groups similar differences.
@@ -125,7 +125,7 @@ type run struct {
 	printed time.Time
 }
 
-func (r *run) play(ctx context.Context, steps []Step, count bool) (*Difference, int, error) {
+func (r *run) playWorld(ctx context.Context, steps []Step, count bool) (*Difference, int, error) {
 	r.serial++
 	base := time.Now().Add(-10 * time.Hour).UnixMilli()
 	w := newWorld(r.Here, r.There, fmt.Sprintf("fz%s-%d-", r.tag, r.serial), base, r.Patience, func(d *Difference) {
@@ -139,7 +139,7 @@ func (r *run) play(ctx context.Context, steps []Step, count bool) (*Difference, 
 
 func (r *run) world(ctx context.Context, n int) error {
 	steps := r.Draw(n, r.offered)
-	d, asked, err := r.play(ctx, steps, true)
+	d, asked, err := r.playWorld(ctx, steps, true)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		r.tally.Found[tooLong]++
 		_, err := fmt.Fprintf(r.Out, "\n%s: seed %d, world %d, after %d of %d steps\n", tooLong, r.Seed, n, asked, len(steps))
@@ -164,7 +164,7 @@ func (r *run) world(ctx context.Context, n int) error {
 			cutAt(d.Lines[d.line].Request, 400), cutAt(d.HereAnswer, 400), cutAt(d.ThereAnswer, 400))
 		return err
 	}
-	return r.report(ctx, steps, d)
+	return r.reportDifference(ctx, steps, d)
 }
 
 // tooLong is reported in place of a difference if a world does not end in time.
@@ -173,8 +173,8 @@ const tooLong = "a world took longer than its limit"
 // shrinkLimit bounds the time to reduce a world.
 const shrinkLimit = time.Minute
 
-// report reduces the world of a difference and prints it.
-func (r *run) report(ctx context.Context, steps []Step, d *Difference) error {
+// reportDifference reduces the world of a difference and prints it.
+func (r *run) reportDifference(ctx context.Context, steps []Step, d *Difference) error {
 	for i, s := range steps { // The steps after the difference are not needed.
 		if s.Number == d.Lines[len(d.Lines)-1].Number {
 			steps = steps[:i+1]
@@ -186,7 +186,7 @@ func (r *run) report(ctx context.Context, steps []Step, d *Difference) error {
 		if time.Now().After(until) {
 			return false
 		}
-		again, _, err := r.play(ctx, some, false)
+		again, _, err := r.playWorld(ctx, some, false)
 		if err != nil || again == nil || again.signature() != d.signature() {
 			return false
 		}
@@ -267,11 +267,11 @@ func (t *Tally) String() string {
 type versions map[kmsg.Key][2]int16
 
 func (f Fuzzer) offered(ctx context.Context) (versions, error) {
-	here, err := advertised(ctx, f.Here)
+	here, err := advertisedVersions(ctx, f.Here)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.Here, err)
 	}
-	there, err := advertised(ctx, f.There)
+	there, err := advertisedVersions(ctx, f.There)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.There, err)
 	}
@@ -287,7 +287,7 @@ func (f Fuzzer) offered(ctx context.Context) (versions, error) {
 	return both, nil
 }
 
-func advertised(ctx context.Context, addr string) (versions, error) {
+func advertisedVersions(ctx context.Context, addr string) (versions, error) {
 	c, err := compat.Dial(ctx, addr, "fuzz")
 	if err != nil {
 		return nil, err

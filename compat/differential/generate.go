@@ -20,9 +20,9 @@ var (
 	transactionalNames = []string{"x0", "x1"}
 )
 
-// gen draws the steps of a world. Its state is a guess about the brokers that makes most
+// generator draws the steps of a world. Its state is a guess about the brokers that makes most
 // requests valid.
-type gen struct {
+type generator struct {
 	*rand.Rand
 	offered versions
 	steps   []Step
@@ -35,7 +35,7 @@ type gen struct {
 type action struct {
 	api    kmsg.Key // The API that it tests.
 	weight int
-	draw   func(g *gen)
+	draw   func(g *generator)
 }
 
 // actions returns all actions.
@@ -45,7 +45,7 @@ func actions() []action {
 
 // Draw returns the steps of a world.
 func (f Fuzzer) Draw(world int, offered versions) []Step {
-	g := &gen{Rand: f.source(world), offered: offered, made: map[string]int32{}, began: map[string]bool{}, joined: map[string]bool{}}
+	g := &generator{Rand: f.source(world), offered: offered, made: map[string]int32{}, began: map[string]bool{}, joined: map[string]bool{}}
 	var all []action
 	total := 0
 	for _, a := range actions() {
@@ -68,7 +68,7 @@ func (f Fuzzer) Draw(world int, offered versions) []Step {
 }
 
 // version draws a version of an API, mostly the newest.
-func (g *gen) version(api kmsg.Key) int16 {
+func (g *generator) version(api kmsg.Key) int16 {
 	lo, hi := g.offered[api][0], g.offered[api][1]
 	if api == kmsg.Produce {
 		lo = max(lo, 3) // Kafka advertises lower versions but does not support them.
@@ -79,12 +79,12 @@ func (g *gen) version(api kmsg.Key) int16 {
 	return lo + int16(g.IntN(int(hi-lo)+1))
 }
 
-// ask adds a step in a random version. build creates the request, learn reads the response.
-func (g *gen) ask(api kmsg.Key, build func(v *view, version int16) kmsg.Request, learn func(*view, kmsg.Response)) {
+// addRequest adds a step in a random version. build creates the request, learn reads the response.
+func (g *generator) addRequest(api kmsg.Key, build func(v *view, version int16) kmsg.Request, learn func(*view, kmsg.Response)) {
 	g.askAt(api, g.version(api), build, learn)
 }
 
-func (g *gen) askAt(api kmsg.Key, version int16, build func(v *view, version int16) kmsg.Request, learn func(*view, kmsg.Response)) {
+func (g *generator) askAt(api kmsg.Key, version int16, build func(v *view, version int16) kmsg.Request, learn func(*view, kmsg.Response)) {
 	if _, ok := g.offered[api]; !ok {
 		return
 	}
@@ -104,13 +104,13 @@ var reads = map[kmsg.Key]bool{
 }
 
 // oneIn returns true once in n times.
-func (g *gen) oneIn(n int) bool { return g.IntN(n) == 0 }
+func (g *generator) oneIn(n int) bool { return g.IntN(n) == 0 }
 
 // pick returns a random element.
-func pick[V any](g *gen, all ...V) V { return all[g.IntN(len(all))] }
+func pick[V any](g *generator, all ...V) V { return all[g.IntN(len(all))] }
 
-// some returns 1 to n drawn elements, which may be equal.
-func some[V any](g *gen, n int, draw func() V) []V {
+// drawSeveral returns 1 to n drawn elements, which may be equal.
+func drawSeveral[V any](g *generator, n int, draw func() V) []V {
 	all := make([]V, 1+g.IntN(n))
 	for i := range all {
 		all[i] = draw()
@@ -130,7 +130,7 @@ func unique[V comparable](all []V) []V {
 }
 
 // topic draws a topic, mostly one that exists.
-func (g *gen) topic() string {
+func (g *generator) topic() string {
 	switch {
 	case g.oneIn(25):
 		return pick(g, badTopics...)
@@ -149,10 +149,10 @@ func (g *gen) topic() string {
 	return pick(g, names...)
 }
 
-func (g *gen) topicsOf(n int) []string { return unique(some(g, n, g.topic)) }
+func (g *generator) topicsOf(n int) []string { return unique(drawSeveral(g, n, g.topic)) }
 
 // partition draws a partition of a topic, sometimes one that does not exist.
-func (g *gen) partition(topic string) int32 {
+func (g *generator) partition(topic string) int32 {
 	switch {
 	case g.oneIn(25):
 		return -1
@@ -162,12 +162,12 @@ func (g *gen) partition(topic string) int32 {
 	return g.Int32N(max(1, g.made[topic]))
 }
 
-func (g *gen) partitions(topic string) []int32 {
-	return unique(some(g, 2, func() int32 { return g.partition(topic) }))
+func (g *generator) partitions(topic string) []int32 {
+	return unique(drawSeveral(g, 2, func() int32 { return g.partition(topic) }))
 }
 
-// off returns 0, sometimes 1 or -1.
-func (g *gen) off() int32 {
+// drawOffByOne returns 0, sometimes 1 or -1.
+func (g *generator) drawOffByOne() int32 {
 	if g.oneIn(8) {
 		return pick(g, int32(-1), 1)
 	}
@@ -175,15 +175,15 @@ func (g *gen) off() int32 {
 }
 
 // offset draws an offset, mostly one near the few records of a log.
-func (g *gen) offset() int64 {
+func (g *generator) offset() int64 {
 	if g.oneIn(8) {
 		return pick(g, int64(-1), -2, 1000)
 	}
 	return g.Int64N(12)
 }
 
-// maybe returns s or null.
-func (g *gen) maybe(s string) *string {
+// maybeNull returns s or null.
+func (g *generator) maybeNull(s string) *string {
 	if g.oneIn(2) {
 		return nil
 	}

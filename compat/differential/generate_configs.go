@@ -5,9 +5,9 @@ import (
 )
 
 var configActions = []action{
-	{kmsg.DescribeConfigs, 3, (*gen).describeConfigs},
-	{kmsg.AlterConfigs, 1, (*gen).alterConfigs},
-	{kmsg.IncrementalAlterConfigs, 3, (*gen).incrementalAlterConfigs},
+	{kmsg.DescribeConfigs, 3, (*generator).describeConfigs},
+	{kmsg.AlterConfigs, 1, (*generator).alterConfigs},
+	{kmsg.IncrementalAlterConfigs, 3, (*generator).incrementalAlterConfigs},
 }
 
 // setting is a config of topics with valid and invalid values.
@@ -38,7 +38,7 @@ var settings = []setting{
 	{"no.such.setting", nil, []string{"1"}},
 }
 
-func (g *gen) settingValue(bad bool) (string, *string) {
+func (g *generator) settingValue(bad bool) (string, *string) {
 	for {
 		s := pick(g, settings...)
 		values := s.good
@@ -56,14 +56,14 @@ func (g *gen) settingValue(bad bool) (string, *string) {
 	}
 }
 
-func (g *gen) topicSetting(bad bool) kmsg.CreateTopicsRequestTopicConfig {
+func (g *generator) topicSetting(bad bool) kmsg.CreateTopicsRequestTopicConfig {
 	c := kmsg.NewCreateTopicsRequestTopicConfig()
 	c.Name, c.Value = g.settingValue(bad)
 	return c
 }
 
 // resource draws a resource to describe or alter, mostly a topic.
-func (g *gen) resource() (kmsg.ConfigResourceType, string) {
+func (g *generator) resource() (kmsg.ConfigResourceType, string) {
 	if g.oneIn(20) {
 		return pick(g, kmsg.ConfigResourceType(0), 3, 99), "x"
 	}
@@ -73,22 +73,22 @@ func (g *gen) resource() (kmsg.ConfigResourceType, string) {
 	return kmsg.ConfigResourceTypeTopic, g.topic()
 }
 
-func (g *gen) describeConfigs() {
+func (g *generator) describeConfigs() {
 	type asked struct {
 		kind  kmsg.ConfigResourceType
 		name  string
 		names []string
 	}
-	resources := some(g, 2, func() asked {
+	resources := drawSeveral(g, 2, func() asked {
 		var a asked
 		a.kind, a.name = g.resource()
 		if !g.oneIn(3) {
-			a.names = unique(some(g, 4, func() string { n, _ := g.settingValue(g.oneIn(10)); return n }))
+			a.names = unique(drawSeveral(g, 4, func() string { n, _ := g.settingValue(g.oneIn(10)); return n }))
 		}
 		return a
 	})
 	synonyms, docs := g.oneIn(2), g.oneIn(4)
-	g.ask(kmsg.DescribeConfigs, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.DescribeConfigs, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.IncludeSynonyms, req.IncludeDocumentation = synonyms, docs
 		for _, a := range resources {
@@ -100,7 +100,7 @@ func (g *gen) describeConfigs() {
 	}, nil)
 }
 
-func (g *gen) alterConfigs() {
+func (g *generator) alterConfigs() {
 	kind, name := g.resource()
 	validate := g.oneIn(5)
 	var configs []kmsg.AlterConfigsRequestResourceConfig
@@ -109,7 +109,7 @@ func (g *gen) alterConfigs() {
 		c.Name, c.Value = g.settingValue(g.oneIn(6))
 		configs = append(configs, c)
 	}
-	g.ask(kmsg.AlterConfigs, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.AlterConfigs, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrAlterConfigsRequest()
 		req.ValidateOnly = validate
 		r := kmsg.NewAlterConfigsRequestResource()
@@ -119,13 +119,13 @@ func (g *gen) alterConfigs() {
 	}, nil)
 }
 
-func (g *gen) incrementalAlterConfigs() {
+func (g *generator) incrementalAlterConfigs() {
 	type asked struct {
 		kind    kmsg.ConfigResourceType
 		name    string
 		configs []kmsg.IncrementalAlterConfigsRequestResourceConfig
 	}
-	resources := some(g, 2, func() (a asked) {
+	resources := drawSeveral(g, 2, func() (a asked) {
 		a.kind, a.name = g.resource()
 		for range 1 + g.IntN(2) {
 			c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
@@ -142,7 +142,7 @@ func (g *gen) incrementalAlterConfigs() {
 		resources = resources[:1] // A scenario tests a resource that is named twice.
 	}
 	validate := g.oneIn(5)
-	g.ask(kmsg.IncrementalAlterConfigs, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.IncrementalAlterConfigs, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		req.ValidateOnly = validate
 		for _, a := range resources {

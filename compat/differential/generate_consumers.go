@@ -7,18 +7,18 @@ import (
 )
 
 var consumerActions = []action{
-	{kmsg.ConsumerGroupHeartbeat, 12, (*gen).consumerHeartbeat},
-	{kmsg.ConsumerGroupDescribe, 4, (*gen).consumerDescribe},
+	{kmsg.ConsumerGroupHeartbeat, 12, (*generator).consumerHeartbeat},
+	{kmsg.ConsumerGroupDescribe, 4, (*generator).consumerDescribe},
 }
 
-func (g *gen) consumerHeartbeat() {
+func (g *generator) consumerHeartbeat() {
 	group, name := g.group(consumerNames), pick(g, memberNames[:2]...)
 	key := group + "/" + name
 	join := !g.joined[key] || g.oneIn(8)
 	leave := !join && g.oneIn(6)
 	g.joined[key] = !leave
-	off := g.off()
-	topics := unique(some(g, 2, func() string { return pick(g, topicNames...) }))
+	off := g.drawOffByOne()
+	topics := unique(drawSeveral(g, 2, func() string { return pick(g, topicNames...) }))
 	subscribe, own := join || g.oneIn(4), g.oneIn(2)
 	var assignor *string
 	if g.oneIn(12) {
@@ -28,7 +28,7 @@ func (g *gen) consumerHeartbeat() {
 	if g.oneIn(20) {
 		timeout = pick(g, int32(-1), 0)
 	}
-	g.ask(kmsg.ConsumerGroupHeartbeat, func(v *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.ConsumerGroupHeartbeat, func(v *view, version int16) kmsg.Request {
 		m := v.member(group, name)
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = v.name(group), m.id, m.generation+off, -1
@@ -88,10 +88,10 @@ func (g *gen) consumerHeartbeat() {
 // uuidName returns the name in the world for a topic id.
 func (v *view) uuidName(id [16]byte) string { return v.symbol("topic", string(id[:])) }
 
-func (g *gen) consumerDescribe() {
-	names := unique(some(g, 2, func() string { return g.group(consumerNames) }))
+func (g *generator) consumerDescribe() {
+	names := unique(drawSeveral(g, 2, func() string { return g.group(consumerNames) }))
 	operations := g.oneIn(5)
-	g.ask(kmsg.ConsumerGroupDescribe, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.ConsumerGroupDescribe, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrConsumerGroupDescribeRequest()
 		req.IncludeAuthorizedOperations = operations
 		for _, n := range names {

@@ -8,35 +8,37 @@ import (
 )
 
 var dataActions = []action{
-	{kmsg.Produce, 10, (*gen).producePlain},
-	{kmsg.Produce, 8, (*gen).produceIdempotent},
-	{kmsg.Fetch, 8, (*gen).fetch},
-	{kmsg.Fetch, 5, (*gen).fetchSession},
-	{kmsg.ListOffsets, 5, (*gen).listOffsets},
-	{kmsg.OffsetForLeaderEpoch, 3, (*gen).offsetForLeaderEpoch},
-	{kmsg.DeleteRecords, 3, (*gen).deleteRecords},
-	{kmsg.DescribeProducers, 2, (*gen).describeProducers},
-	{kmsg.DescribeLogDirs, 1, (*gen).describeLogDirs},
+	{kmsg.Produce, 10, (*generator).producePlain},
+	{kmsg.Produce, 8, (*generator).produceIdempotent},
+	{kmsg.Fetch, 8, (*generator).fetch},
+	{kmsg.Fetch, 5, (*generator).fetchSession},
+	{kmsg.ListOffsets, 5, (*generator).listOffsets},
+	{kmsg.OffsetForLeaderEpoch, 3, (*generator).offsetForLeaderEpoch},
+	{kmsg.DeleteRecords, 3, (*generator).deleteRecords},
+	{kmsg.DescribeProducers, 2, (*generator).describeProducers},
+	{kmsg.DescribeLogDirs, 1, (*generator).describeLogDirs},
 }
 
-// at is a partition of a topic.
-type at struct {
+// topicPartition is a partition of a topic.
+type topicPartition struct {
 	topic     string
 	partition int32
 }
 
-func (a at) String() string { return fmt.Sprintf("%s-%d", a.topic, a.partition) }
+func (a topicPartition) String() string { return fmt.Sprintf("%s-%d", a.topic, a.partition) }
 
-func (g *gen) place() at {
+func (g *generator) drawPartition() topicPartition {
 	t := g.topic()
-	return at{t, g.partition(t)}
+	return topicPartition{t, g.partition(t)}
 }
 
-// places draws a few different partitions.
-func (g *gen) places(n int) []at { return unique(some(g, n, g.place)) }
+// drawPartitions draws a few different partitions.
+func (g *generator) drawPartitions(n int) []topicPartition {
+	return unique(drawSeveral(g, n, g.drawPartition))
+}
 
 // batch draws a batch, mostly a valid one.
-func (g *gen) batch() batch {
+func (g *generator) batch() batch {
 	b := batch{count: 1 + g.IntN(3), at: g.Int64N(1000), tag: len(g.steps) + 1}
 	if g.oneIn(2) {
 		b.codec = int16(g.IntN(5))
@@ -50,8 +52,8 @@ func (g *gen) batch() batch {
 	return b
 }
 
-func (g *gen) producePlain() {
-	places := g.places(3)
+func (g *generator) producePlain() {
+	places := g.drawPartitions(3)
 	batches := make([]batch, len(places))
 	for i := range batches {
 		batches[i] = g.batch()
@@ -63,7 +65,7 @@ func (g *gen) producePlain() {
 	g.produce(acks, nil, places, batches, nil)
 }
 
-func (g *gen) produceIdempotent() {
+func (g *generator) produceIdempotent() {
 	name := pick(g, idempotentNames...)
 	if !g.began[name] {
 		g.began[name] = true
@@ -80,13 +82,13 @@ func (g *gen) produceIdempotent() {
 	if g.oneIn(15) {
 		b.epoch = pick(g, int16(-1), 1)
 	}
-	place := g.place()
-	g.produce(-1, nil, []at{place}, []batch{b}, countSent(b, place))
+	place := g.drawPartition()
+	g.produce(-1, nil, []topicPartition{place}, []batch{b}, countSent(b, place))
 }
 
 // countSent returns a function that counts the records of a batch if it was appended. It returns
 // nil for a batch with a wrong sequence or epoch.
-func countSent(b batch, place at) func(*view, kmsg.Response) {
+func countSent(b batch, place topicPartition) func(*view, kmsg.Response) {
 	if b.sequence != 0 || b.epoch != 0 {
 		return nil
 	}
@@ -102,8 +104,8 @@ func countSent(b batch, place at) func(*view, kmsg.Response) {
 }
 
 // produce adds a request with one batch for each partition.
-func (g *gen) produce(acks int16, txn *string, places []at, batches []batch, learn func(*view, kmsg.Response)) {
-	g.ask(kmsg.Produce, func(v *view, version int16) kmsg.Request {
+func (g *generator) produce(acks int16, txn *string, places []topicPartition, batches []batch, learn func(*view, kmsg.Response)) {
+	g.addRequest(kmsg.Produce, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrProduceRequest()
 		req.Acks, req.TimeoutMillis = acks, 10000
 		if txn != nil {
@@ -145,7 +147,7 @@ func (v *view) distinguishable(topics []string, byID bool) []string {
 }
 
 // topicsIn returns the topics of partitions in the order of their first partition.
-func topicsIn(places []at) []string {
+func topicsIn(places []topicPartition) []string {
 	var names []string
 	for _, p := range places {
 		names = append(names, p.topic)
@@ -154,7 +156,7 @@ func topicsIn(places []at) []string {
 }
 
 // partitionsIn returns the partitions of one topic.
-func partitionsIn(places []at, topic string) []int32 {
+func partitionsIn(places []topicPartition, topic string) []int32 {
 	var all []int32
 	for _, p := range places {
 		if p.topic == topic {
@@ -164,18 +166,18 @@ func partitionsIn(places []at, topic string) []int32 {
 	return all
 }
 
-// fetched is a partition in a Fetch request.
-type fetched struct {
-	at
+// fetchPartition is a partition in a Fetch request.
+type fetchPartition struct {
+	topicPartition
 	offset         int64
 	max            int32
 	current, epoch int32
 }
 
-func (g *gen) fetched() []fetched {
-	var all []fetched
-	for _, p := range g.places(3) {
-		f := fetched{at: p, offset: g.offset(), max: 1 << 20, current: -1, epoch: -1}
+func (g *generator) drawFetchPartition() []fetchPartition {
+	var all []fetchPartition
+	for _, p := range g.drawPartitions(3) {
+		f := fetchPartition{topicPartition: p, offset: g.offset(), max: 1 << 20, current: -1, epoch: -1}
 		if g.oneIn(2) {
 			f.offset = 0
 		}
@@ -193,11 +195,11 @@ func (g *gen) fetched() []fetched {
 	return all
 }
 
-func fetchTopics(v *view, version int16, parts []fetched) []kmsg.FetchRequestTopic {
+func fetchTopics(v *view, version int16, parts []fetchPartition) []kmsg.FetchRequestTopic {
 	var topics []kmsg.FetchRequestTopic
-	var named []at
+	var named []topicPartition
 	for _, f := range parts {
-		named = append(named, f.at)
+		named = append(named, f.topicPartition)
 	}
 	told := v.distinguishable(topicsIn(named), version >= 13)
 	for _, f := range parts {
@@ -227,9 +229,9 @@ func fetchTopics(v *view, version int16, parts []fetched) []kmsg.FetchRequestTop
 	return topics
 }
 
-func (g *gen) fetch() {
-	parts, isolation, bytes := g.fetched(), int8(g.IntN(2)), pick(g, int32(50<<20), 50<<20, 1, 0)
-	g.ask(kmsg.Fetch, func(v *view, version int16) kmsg.Request {
+func (g *generator) fetch() {
+	parts, isolation, bytes := g.drawFetchPartition(), int8(g.IntN(2)), pick(g, int32(50<<20), 50<<20, 1, 0)
+	g.addRequest(kmsg.Fetch, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.MaxBytes, req.IsolationLevel, req.SessionEpoch = -1, bytes, isolation, -1
 		req.Topics = fetchTopics(v, version, parts)
@@ -239,14 +241,14 @@ func (g *gen) fetch() {
 }
 
 // fetchSession starts a fetch session or continues one.
-func (g *gen) fetchSession() {
+func (g *generator) fetchSession() {
 	name := pick(g, "s0", "s1")
-	parts := g.fetched()
-	begin, none, strange, off := !g.began[name] || g.oneIn(6), g.oneIn(2), g.oneIn(20), g.off()
+	parts := g.drawFetchPartition()
+	begin, none, strange, off := !g.began[name] || g.oneIn(6), g.oneIn(2), g.oneIn(20), g.drawOffByOne()
 	g.began[name] = true
-	var forget []fetched
+	var forget []fetchPartition
 	if g.oneIn(4) {
-		forget = g.fetched()
+		forget = g.drawFetchPartition()
 	}
 	isolation, last := int8(g.IntN(2)), g.oneIn(12)
 	version := max(7, g.version(kmsg.Fetch))
@@ -293,16 +295,16 @@ func (g *gen) fetchSession() {
 	})
 }
 
-func (g *gen) listOffsets() {
+func (g *generator) listOffsets() {
 	type asked struct {
-		at
+		topicPartition
 		when    int64
 		literal bool
 		epoch   int32
 	}
 	var parts []asked
-	for _, p := range g.places(3) {
-		a := asked{at: p, when: g.Int64N(1100), epoch: -1}
+	for _, p := range g.drawPartitions(3) {
+		a := asked{topicPartition: p, when: g.Int64N(1100), epoch: -1}
 		if !g.oneIn(3) {
 			a.when, a.literal = pick(g, int64(-1), -2, -3, -1, -2, -4, -5), true
 		}
@@ -315,7 +317,7 @@ func (g *gen) listOffsets() {
 		parts = append(parts, a)
 	}
 	isolation := int8(g.IntN(2))
-	g.ask(kmsg.ListOffsets, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.ListOffsets, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrListOffsetsRequest()
 		req.ReplicaID, req.IsolationLevel, req.TimeoutMillis = -1, isolation, 5000
 		for _, a := range parts {
@@ -340,10 +342,10 @@ func (g *gen) listOffsets() {
 	}, nil)
 }
 
-func (g *gen) offsetForLeaderEpoch() {
-	places := g.places(3)
+func (g *generator) offsetForLeaderEpoch() {
+	places := g.drawPartitions(3)
 	epoch, current := pick(g, int32(0), 0, 0, 1, -1), pick(g, int32(-1), -1, 0, 1)
-	g.ask(kmsg.OffsetForLeaderEpoch, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.OffsetForLeaderEpoch, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 		req.ReplicaID = -1
 		for _, topic := range topicsIn(places) {
@@ -360,10 +362,10 @@ func (g *gen) offsetForLeaderEpoch() {
 	}, nil)
 }
 
-func (g *gen) deleteRecords() {
-	places := g.places(2)
+func (g *generator) deleteRecords() {
+	places := g.drawPartitions(2)
 	offset := pick(g, int64(-1), 0, 1, 2, 3, 1000, -2)
-	g.ask(kmsg.DeleteRecords, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.DeleteRecords, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.TimeoutMillis = 10000
 		for _, topic := range topicsIn(places) {
@@ -380,10 +382,10 @@ func (g *gen) deleteRecords() {
 	}, nil)
 }
 
-func (g *gen) describeProducers() {
+func (g *generator) describeProducers() {
 	names := g.topicsOf(2)
 	partitions := g.partitions(names[0])
-	g.ask(kmsg.DescribeProducers, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.DescribeProducers, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeProducersRequest()
 		for _, n := range names {
 			t := kmsg.NewDescribeProducersRequestTopic()
@@ -394,10 +396,10 @@ func (g *gen) describeProducers() {
 	}, nil)
 }
 
-func (g *gen) describeLogDirs() {
+func (g *generator) describeLogDirs() {
 	names := g.topicsOf(2)
 	partitions := g.partitions(names[0])
-	g.ask(kmsg.DescribeLogDirs, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.DescribeLogDirs, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		for _, n := range names {
 			t := kmsg.NewDescribeLogDirsRequestTopic()

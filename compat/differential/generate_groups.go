@@ -7,18 +7,18 @@ import (
 )
 
 var groupActions = []action{
-	{kmsg.JoinGroup, 6, (*gen).joinGroup},
-	{kmsg.JoinGroup, 4, (*gen).joinAndSync},
-	{kmsg.SyncGroup, 4, (*gen).syncGroup},
-	{kmsg.Heartbeat, 3, (*gen).heartbeat},
-	{kmsg.LeaveGroup, 2, (*gen).leaveGroup},
-	{kmsg.DescribeGroups, 3, (*gen).describeGroups},
-	{kmsg.ListGroups, 2, (*gen).listGroups},
-	{kmsg.DeleteGroups, 2, (*gen).deleteGroups},
+	{kmsg.JoinGroup, 6, (*generator).joinGroup},
+	{kmsg.JoinGroup, 4, (*generator).joinAndSync},
+	{kmsg.SyncGroup, 4, (*generator).syncGroup},
+	{kmsg.Heartbeat, 3, (*generator).heartbeat},
+	{kmsg.LeaveGroup, 2, (*generator).leaveGroup},
+	{kmsg.DescribeGroups, 3, (*generator).describeGroups},
+	{kmsg.ListGroups, 2, (*generator).listGroups},
+	{kmsg.DeleteGroups, 2, (*generator).deleteGroups},
 }
 
 // group draws a group, mostly one of the usual ones.
-func (g *gen) group(usual []string) string {
+func (g *generator) group(usual []string) string {
 	switch {
 	case g.oneIn(40):
 		return "!"
@@ -49,11 +49,11 @@ func instance(v *view, member string, static bool) *string {
 	return &id
 }
 
-func (g *gen) joinGroup() { g.join(g.group(classicNames), pick(g, memberNames...), g.oneIn(12)) }
+func (g *generator) joinGroup() { g.join(g.group(classicNames), pick(g, memberNames...), g.oneIn(12)) }
 
 // join adds the steps with which a member joins. A member without an id needs two requests
 // (KIP-394).
-func (g *gen) join(group, name string, static bool) {
+func (g *generator) join(group, name string, static bool) {
 	protocols := []string{"range"}
 	if g.oneIn(4) {
 		protocols = pick(g, []string{"range", "roundrobin"}, []string{"roundrobin"}, nil)
@@ -65,7 +65,7 @@ func (g *gen) join(group, name string, static bool) {
 	if g.oneIn(15) {
 		kind = pick(g, "connect", "")
 	}
-	topics := unique(some(g, 2, func() string { return pick(g, topicNames...) }))
+	topics := unique(drawSeveral(g, 2, func() string { return pick(g, topicNames...) }))
 	junk, session, stranger := g.oneIn(20), int32(60000), g.oneIn(20)
 	if g.oneIn(25) {
 		session = pick(g, int32(1), 0, 10_000_000, -1)
@@ -123,7 +123,7 @@ func (g *gen) join(group, name string, static bool) {
 }
 
 // joinAndSync adds a complete rebalance.
-func (g *gen) joinAndSync() {
+func (g *generator) joinAndSync() {
 	group := pick(g, classicNames...)
 	members := memberNames[:1+g.IntN(2)]
 	for _, m := range members {
@@ -137,15 +137,17 @@ func (g *gen) joinAndSync() {
 	}
 }
 
-func (g *gen) syncGroup() { g.sync(g.group(classicNames), pick(g, memberNames...), g.off()) }
+func (g *generator) syncGroup() {
+	g.sync(g.group(classicNames), pick(g, memberNames...), g.drawOffByOne())
+}
 
-func (g *gen) sync(group, name string, off int32) {
+func (g *generator) sync(group, name string, off int32) {
 	kind, protocol, static := "consumer", "range", g.oneIn(15)
 	if g.oneIn(15) {
 		kind, protocol = pick(g, "consumer", "connect"), pick(g, "range", "roundrobin")
 	}
 	bare := g.oneIn(20)
-	g.ask(kmsg.SyncGroup, func(v *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.SyncGroup, func(v *view, version int16) kmsg.Request {
 		m := v.member(group, name)
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Group, req.MemberID, req.Generation = v.name(group), m.id, m.generation+off
@@ -172,11 +174,11 @@ func (g *gen) sync(group, name string, off int32) {
 }
 
 // memberName returns the name in the world for a member id.
-func (v *view) memberName(id string) string { return v.word(id, "MemberID").text }
+func (v *view) memberName(id string) string { return v.normaliseString(id, "MemberID").text }
 
-func (g *gen) heartbeat() {
-	group, name, off, static := g.group(classicNames), pick(g, memberNames...), g.off(), g.oneIn(12)
-	g.ask(kmsg.Heartbeat, func(v *view, version int16) kmsg.Request {
+func (g *generator) heartbeat() {
+	group, name, off, static := g.group(classicNames), pick(g, memberNames...), g.drawOffByOne(), g.oneIn(12)
+	g.addRequest(kmsg.Heartbeat, func(v *view, version int16) kmsg.Request {
 		m := v.member(group, name)
 		req := kmsg.NewPtrHeartbeatRequest()
 		req.Group, req.MemberID, req.Generation = v.name(group), m.id, m.generation+off
@@ -187,13 +189,13 @@ func (g *gen) heartbeat() {
 	}, nil)
 }
 
-func (g *gen) leaveGroup() {
+func (g *generator) leaveGroup() {
 	group, static := g.group(classicNames), g.oneIn(6)
-	names := unique(some(g, 2, func() string { return pick(g, memberNames...) }))
+	names := unique(drawSeveral(g, 2, func() string { return pick(g, memberNames...) }))
 	for _, n := range names {
 		delete(g.joined, group+"/"+n)
 	}
-	g.ask(kmsg.LeaveGroup, func(v *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.LeaveGroup, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrLeaveGroupRequest()
 		req.Group = v.name(group)
 		for _, n := range names {
@@ -222,10 +224,10 @@ func (g *gen) leaveGroup() {
 	})
 }
 
-func (g *gen) describeGroups() {
-	names := unique(some(g, 2, func() string { return g.group(classicNames) }))
+func (g *generator) describeGroups() {
+	names := unique(drawSeveral(g, 2, func() string { return g.group(classicNames) }))
 	operations := g.oneIn(5)
-	g.ask(kmsg.DescribeGroups, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.DescribeGroups, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.IncludeAuthorizedOperations = operations
 		for _, n := range names {
@@ -235,17 +237,17 @@ func (g *gen) describeGroups() {
 	}, nil)
 }
 
-func (g *gen) listGroups() {
+func (g *generator) listGroups() {
 	var states, types []string
 	if g.oneIn(2) {
-		states = some(g, 2, func() string {
+		states = drawSeveral(g, 2, func() string {
 			return pick(g, "Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Dead", "stable", "Odd", "Reconciling", "Assigning")
 		})
 	}
 	if g.oneIn(3) {
-		types = some(g, 2, func() string { return pick(g, "classic", "consumer", "Consumer", "odd") })
+		types = drawSeveral(g, 2, func() string { return pick(g, "classic", "consumer", "Consumer", "odd") })
 	}
-	g.ask(kmsg.ListGroups, func(_ *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.ListGroups, func(_ *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrListGroupsRequest()
 		if version >= 4 {
 			req.StatesFilter = states
@@ -257,9 +259,9 @@ func (g *gen) listGroups() {
 	}, nil)
 }
 
-func (g *gen) deleteGroups() {
-	names := unique(some(g, 2, func() string { return g.group(groupNames) }))
-	g.ask(kmsg.DeleteGroups, func(v *view, _ int16) kmsg.Request {
+func (g *generator) deleteGroups() {
+	names := unique(drawSeveral(g, 2, func() string { return g.group(groupNames) }))
+	g.addRequest(kmsg.DeleteGroups, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDeleteGroupsRequest()
 		for _, n := range names {
 			req.Groups = append(req.Groups, v.name(n))

@@ -7,27 +7,27 @@ import (
 )
 
 var offsetActions = []action{
-	{kmsg.OffsetCommit, 6, (*gen).offsetCommit},
-	{kmsg.OffsetFetch, 6, (*gen).offsetFetch},
-	{kmsg.OffsetDelete, 2, (*gen).offsetDelete},
+	{kmsg.OffsetCommit, 6, (*generator).offsetCommit},
+	{kmsg.OffsetFetch, 6, (*generator).offsetFetch},
+	{kmsg.OffsetDelete, 2, (*generator).offsetDelete},
 }
 
-func (g *gen) offsetCommit() {
-	group, places := g.group(groupNames), g.places(3)
-	as, off, offset := "", g.off(), g.Int64N(30)
+func (g *generator) offsetCommit() {
+	group, places := g.group(groupNames), g.drawPartitions(3)
+	as, off, offset := "", g.drawOffByOne(), g.Int64N(30)
 	if g.oneIn(2) {
 		as = pick(g, memberNames...)
 	}
 	if g.oneIn(20) {
 		offset = -1
 	}
-	metadata := g.maybe("said")
+	metadata := g.maybeNull("said")
 	if g.oneIn(15) {
 		long := strings.Repeat("m", 5000)
 		metadata = &long
 	}
 	retention, epoch := pick(g, int64(-1), -1, 1000), pick(g, int32(-1), 0, 3)
-	g.ask(kmsg.OffsetCommit, func(v *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.OffsetCommit, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetCommitRequest()
 		req.Group, req.Generation, req.RetentionTimeMillis = v.name(group), -1, -1
 		if version <= 4 {
@@ -55,14 +55,14 @@ func (g *gen) offsetCommit() {
 	}, nil)
 }
 
-func (g *gen) offsetFetch() {
-	groups := unique(some(g, 2, func() string { return g.group(groupNames) }))
-	places, all, stable := g.places(3), g.oneIn(4), g.oneIn(2)
-	as, off := "", g.off()
+func (g *generator) offsetFetch() {
+	groups := unique(drawSeveral(g, 2, func() string { return g.group(groupNames) }))
+	places, all, stable := g.drawPartitions(3), g.oneIn(4), g.oneIn(2)
+	as, off := "", g.drawOffByOne()
 	if g.oneIn(5) {
 		as = pick(g, memberNames...)
 	}
-	g.ask(kmsg.OffsetFetch, func(v *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.OffsetFetch, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.RequireStable = stable && version >= 7
 		if version < 8 {
@@ -103,9 +103,9 @@ func (g *gen) offsetFetch() {
 	}, nil)
 }
 
-func (g *gen) offsetDelete() {
-	group, places := g.group(groupNames), g.places(2)
-	g.ask(kmsg.OffsetDelete, func(v *view, _ int16) kmsg.Request {
+func (g *generator) offsetDelete() {
+	group, places := g.group(groupNames), g.drawPartitions(2)
+	g.addRequest(kmsg.OffsetDelete, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetDeleteRequest()
 		req.Group = v.name(group)
 		for _, topic := range topicsIn(places) {

@@ -5,18 +5,18 @@ import (
 )
 
 var otherActions = []action{
-	{kmsg.FindCoordinator, 2, (*gen).findCoordinator},
-	{kmsg.DescribeCluster, 1, (*gen).describeCluster},
-	{kmsg.DescribeACLs, 1, (*gen).describeACLs},
+	{kmsg.FindCoordinator, 2, (*generator).findCoordinator},
+	{kmsg.DescribeCluster, 1, (*generator).describeCluster},
+	{kmsg.DescribeACLs, 1, (*generator).describeACLs},
 }
 
-func (g *gen) findCoordinator() {
+func (g *generator) findCoordinator() {
 	kind := pick(g, int8(0), 0, 1, 1)
 	if g.oneIn(15) {
 		kind = pick(g, int8(3), -1)
 	}
-	names := unique(some(g, 2, func() string { return pick(g, "g0", "x0", "c0", "!") }))
-	g.ask(kmsg.FindCoordinator, func(v *view, version int16) kmsg.Request {
+	names := unique(drawSeveral(g, 2, func() string { return pick(g, "g0", "x0", "c0", "!") }))
+	g.addRequest(kmsg.FindCoordinator, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorType = kind
 		if version < 1 {
@@ -32,12 +32,12 @@ func (g *gen) findCoordinator() {
 	}, nil)
 }
 
-func (g *gen) describeCluster() {
+func (g *generator) describeCluster() {
 	operations, endpoint, fenced := g.oneIn(3), int8(1), g.oneIn(3)
 	if g.oneIn(8) {
 		endpoint = pick(g, int8(0), 2, 9)
 	}
-	g.ask(kmsg.DescribeCluster, func(_ *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.DescribeCluster, func(_ *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.IncludeClusterAuthorizedOperations, req.EndpointType = operations, 1
 		if version >= 1 {
@@ -50,9 +50,9 @@ func (g *gen) describeCluster() {
 	}, nil)
 }
 
-func (g *gen) describeACLs() {
+func (g *generator) describeACLs() {
 	kind, pattern := pick(g, kmsg.ACLResourceTypeAny, kmsg.ACLResourceTypeTopic), pick(g, kmsg.ACLResourcePatternTypeAny, kmsg.ACLResourcePatternTypeLiteral)
-	g.ask(kmsg.DescribeACLs, func(_ *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.DescribeACLs, func(_ *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.ResourceType, req.ResourcePatternType = kind, pattern
 		req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny

@@ -5,15 +5,15 @@ import (
 )
 
 var topicActions = []action{
-	{kmsg.CreateTopics, 5, (*gen).createTopics},
-	{kmsg.DeleteTopics, 3, (*gen).deleteTopics},
-	{kmsg.CreatePartitions, 3, (*gen).createPartitions},
-	{kmsg.Metadata, 4, (*gen).metadata},
-	{kmsg.DescribeTopicPartitions, 3, (*gen).describeTopicPartitions},
+	{kmsg.CreateTopics, 5, (*generator).createTopics},
+	{kmsg.DeleteTopics, 3, (*generator).deleteTopics},
+	{kmsg.CreatePartitions, 3, (*generator).createPartitions},
+	{kmsg.Metadata, 4, (*generator).metadata},
+	{kmsg.DescribeTopicPartitions, 3, (*generator).describeTopicPartitions},
 }
 
 // createSome creates topics with a valid request.
-func (g *gen) createSome(names []string) {
+func (g *generator) createSome(names []string) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 10000
 	for _, name := range names {
@@ -29,8 +29,8 @@ func (g *gen) createSome(names []string) {
 }
 
 // create adds a CreateTopics request. The names in req are those of the world.
-func (g *gen) create(req *kmsg.CreateTopicsRequest) {
-	g.ask(kmsg.CreateTopics, func(v *view, _ int16) kmsg.Request {
+func (g *generator) create(req *kmsg.CreateTopicsRequest) {
+	g.addRequest(kmsg.CreateTopics, func(v *view, _ int16) kmsg.Request {
 		sent := *req
 		sent.Topics = nil
 		for _, t := range req.Topics {
@@ -41,7 +41,7 @@ func (g *gen) create(req *kmsg.CreateTopicsRequest) {
 	}, nil)
 }
 
-func (g *gen) createTopics() {
+func (g *generator) createTopics() {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis, req.ValidateOnly = 10000, g.oneIn(6)
 	for range 1 + g.IntN(2) {
@@ -72,7 +72,7 @@ func (g *gen) createTopics() {
 }
 
 // assignment draws a manual assignment to the only node or to unknown ones.
-func (g *gen) assignment() (int32, int16, []kmsg.CreateTopicsRequestTopicReplicaAssignment) {
+func (g *generator) assignment() (int32, int16, []kmsg.CreateTopicsRequestTopicReplicaAssignment) {
 	var all []kmsg.CreateTopicsRequestTopicReplicaAssignment
 	first := int32(0)
 	if g.oneIn(8) {
@@ -92,7 +92,7 @@ func (g *gen) assignment() (int32, int16, []kmsg.CreateTopicsRequestTopicReplica
 	return -1, -1, all
 }
 
-func (g *gen) deleteTopics() {
+func (g *generator) deleteTopics() {
 	names := g.topicsOf(2)
 	if g.oneIn(12) {
 		names = append(names, names[0])
@@ -101,7 +101,7 @@ func (g *gen) deleteTopics() {
 	for _, n := range names {
 		delete(g.made, n)
 	}
-	g.ask(kmsg.DeleteTopics, func(v *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.DeleteTopics, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.TimeoutMillis = 10000
 		for _, n := range names {
@@ -123,7 +123,7 @@ func (g *gen) deleteTopics() {
 	}, nil)
 }
 
-func (g *gen) createPartitions() {
+func (g *generator) createPartitions() {
 	names := g.topicsOf(2)
 	if g.oneIn(12) {
 		names = append(names, names[0])
@@ -149,7 +149,7 @@ func (g *gen) createPartitions() {
 		}
 		topics = append(topics, t)
 	}
-	g.ask(kmsg.CreatePartitions, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.CreatePartitions, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		req.TimeoutMillis, req.ValidateOnly = 10000, validate
 		for _, t := range topics {
@@ -160,10 +160,10 @@ func (g *gen) createPartitions() {
 	}, nil)
 }
 
-func (g *gen) metadata() {
+func (g *generator) metadata() {
 	names := g.topicsOf(3)
 	all, byID, operations, create := g.oneIn(8), g.oneIn(3), g.oneIn(5), g.oneIn(12)
-	g.ask(kmsg.Metadata, func(v *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.Metadata, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrMetadataRequest()
 		req.AllowAutoTopicCreation = create
 		req.IncludeTopicAuthorizedOperations, req.IncludeClusterAuthorizedOperations = operations, operations
@@ -190,14 +190,14 @@ func (g *gen) metadata() {
 	}, nil)
 }
 
-func (g *gen) describeTopicPartitions() {
+func (g *generator) describeTopicPartitions() {
 	names := g.topicsOf(3)
 	limit := pick(g, int32(2000), 2000, 1, 2, 3, 0)
 	cursor, at := "", int32(0)
 	if g.oneIn(3) {
 		cursor, at = g.topic(), g.partition(names[0])
 	}
-	g.ask(kmsg.DescribeTopicPartitions, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.DescribeTopicPartitions, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 		req.ResponsePartitionLimit = limit
 		for _, n := range names {

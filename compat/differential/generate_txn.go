@@ -5,23 +5,23 @@ import (
 )
 
 var transactionActions = []action{
-	{kmsg.EndTxn, 8, (*gen).transaction},
-	{kmsg.InitProducerID, 3, (*gen).initProducerID},
-	{kmsg.AddPartitionsToTxn, 2, (*gen).addPartitions},
-	{kmsg.AddOffsetsToTxn, 2, (*gen).addOffsets},
-	{kmsg.TxnOffsetCommit, 3, (*gen).txnOffsetCommit},
-	{kmsg.EndTxn, 3, (*gen).endTxn},
-	{kmsg.DescribeTransactions, 2, (*gen).describeTransactions},
-	{kmsg.ListTransactions, 2, (*gen).listTransactions},
+	{kmsg.EndTxn, 8, (*generator).transaction},
+	{kmsg.InitProducerID, 3, (*generator).initProducerID},
+	{kmsg.AddPartitionsToTxn, 2, (*generator).addPartitions},
+	{kmsg.AddOffsetsToTxn, 2, (*generator).addOffsets},
+	{kmsg.TxnOffsetCommit, 3, (*generator).txnOffsetCommit},
+	{kmsg.EndTxn, 3, (*generator).endTxn},
+	{kmsg.DescribeTransactions, 2, (*generator).describeTransactions},
+	{kmsg.ListTransactions, 2, (*generator).listTransactions},
 }
 
 // transaction adds most steps of a valid transaction.
-func (g *gen) transaction() {
+func (g *generator) transaction() {
 	name := g.transactional()
 	for range 1 + g.IntN(2) {
-		place := g.place()
+		place := g.drawPartition()
 		if g.oneIn(2) {
-			g.addPartitionsFor(name, []at{place}, 0)
+			g.addPartitionsFor(name, []topicPartition{place}, 0)
 		}
 		g.produceTransactional(name, place)
 	}
@@ -37,7 +37,7 @@ func (g *gen) transaction() {
 }
 
 // transactional draws a transactional producer, and initializes it if needed.
-func (g *gen) transactional() string {
+func (g *generator) transactional() string {
 	name := pick(g, transactionalNames...)
 	if !g.began[name] {
 		g.began[name] = true
@@ -46,7 +46,7 @@ func (g *gen) transactional() string {
 	return name
 }
 
-func (g *gen) produceTransactional(name string, place at) {
+func (g *generator) produceTransactional(name string, place topicPartition) {
 	b := g.batch()
 	if !g.oneIn(3) {
 		b.fault = faultNone
@@ -66,17 +66,17 @@ func (g *gen) produceTransactional(name string, place at) {
 	if g.oneIn(20) {
 		txn = nil
 	}
-	g.produce(-1, txn, []at{place}, []batch{b}, countSent(b, place))
+	g.produce(-1, txn, []topicPartition{place}, []batch{b}, countSent(b, place))
 }
 
 // initProducer adds an InitProducerId request. Sometimes the producer sends its current id and
 // epoch, which may be wrong by one.
-func (g *gen) initProducer(name, transactional string, timeout int32) {
-	owns, off := transactional != "" && g.oneIn(4), int16(g.off())
+func (g *generator) initProducer(name, transactional string, timeout int32) {
+	owns, off := transactional != "" && g.oneIn(4), int16(g.drawOffByOne())
 	if timeout == 0 {
 		timeout = 60000
 	}
-	g.ask(kmsg.InitProducerID, func(v *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.InitProducerID, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = timeout, -1, -1
 		if transactional != "" {
@@ -94,7 +94,7 @@ func (g *gen) initProducer(name, transactional string, timeout int32) {
 	})
 }
 
-func (g *gen) initProducerID() {
+func (g *generator) initProducerID() {
 	if g.oneIn(10) {
 		g.initProducer("x0", "!", 0)
 		return
@@ -115,18 +115,20 @@ func (g *gen) initProducerID() {
 }
 
 // epochOff returns 0, sometimes 1 or -1.
-func (g *gen) epochOff() int16 {
+func (g *generator) epochOff() int16 {
 	if g.oneIn(6) {
 		return pick(g, int16(-1), 1)
 	}
 	return 0
 }
 
-func (g *gen) addPartitions() { g.addPartitionsFor(g.transactional(), g.places(3), g.epochOff()) }
+func (g *generator) addPartitions() {
+	g.addPartitionsFor(g.transactional(), g.drawPartitions(3), g.epochOff())
+}
 
-func (g *gen) addPartitionsFor(name string, places []at, off int16) {
+func (g *generator) addPartitionsFor(name string, places []topicPartition, off int16) {
 	verify, stranger := g.oneIn(6), g.oneIn(30)
-	g.ask(kmsg.AddPartitionsToTxn, func(v *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.AddPartitionsToTxn, func(v *view, version int16) kmsg.Request {
 		p := v.producer(name)
 		if stranger {
 			p.id = strangerProducer
@@ -153,12 +155,12 @@ func (g *gen) addPartitionsFor(name string, places []at, off int16) {
 	}, nil)
 }
 
-func (g *gen) addOffsets() {
+func (g *generator) addOffsets() {
 	g.addOffsetsFor(g.transactional(), pick(g, groupNames...), g.epochOff())
 }
 
-func (g *gen) addOffsetsFor(name, group string, off int16) {
-	g.ask(kmsg.AddOffsetsToTxn, func(v *view, _ int16) kmsg.Request {
+func (g *generator) addOffsetsFor(name, group string, off int16) {
+	g.addRequest(kmsg.AddOffsetsToTxn, func(v *view, _ int16) kmsg.Request {
 		p := v.producer(name)
 		req := kmsg.NewPtrAddOffsetsToTxnRequest()
 		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = v.name(name), p.id, p.epoch+off, v.name(group)
@@ -166,17 +168,17 @@ func (g *gen) addOffsetsFor(name, group string, off int16) {
 	}, nil)
 }
 
-func (g *gen) txnOffsetCommit() {
+func (g *generator) txnOffsetCommit() {
 	g.txnOffsetCommitFor(g.transactional(), pick(g, groupNames...), g.epochOff())
 }
 
-func (g *gen) txnOffsetCommitFor(name, group string, off int16) {
-	places, offset := g.places(2), g.Int64N(20)
-	as, generation := "", g.off()
+func (g *generator) txnOffsetCommitFor(name, group string, off int16) {
+	places, offset := g.drawPartitions(2), g.Int64N(20)
+	as, generation := "", g.drawOffByOne()
 	if g.oneIn(3) {
 		as = pick(g, memberNames...)
 	}
-	g.ask(kmsg.TxnOffsetCommit, func(v *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.TxnOffsetCommit, func(v *view, version int16) kmsg.Request {
 		p := v.producer(name)
 		req := kmsg.NewPtrTxnOffsetCommitRequest()
 		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = v.name(name), p.id, p.epoch+off, v.name(group)
@@ -199,9 +201,9 @@ func (g *gen) txnOffsetCommitFor(name, group string, off int16) {
 	}, nil)
 }
 
-func (g *gen) endTxn() { g.endFor(g.transactional(), g.oneIn(2), g.epochOff()) }
+func (g *generator) endTxn() { g.endFor(g.transactional(), g.oneIn(2), g.epochOff()) }
 
-func (g *gen) endFor(name string, commit bool, off int16) {
+func (g *generator) endFor(name string, commit bool, off int16) {
 	again := g.oneIn(10)
 	version := g.version(kmsg.EndTxn)
 	build := func(v *view, _ int16) kmsg.Request {
@@ -221,12 +223,12 @@ func (g *gen) endFor(name string, commit bool, off int16) {
 	}
 }
 
-func (g *gen) describeTransactions() {
-	names := unique(some(g, 2, func() string { return pick(g, "x0", "x1", "x0", "x9") }))
+func (g *generator) describeTransactions() {
+	names := unique(drawSeveral(g, 2, func() string { return pick(g, "x0", "x1", "x0", "x9") }))
 	if g.oneIn(15) {
 		names = append(names, "!")
 	}
-	g.ask(kmsg.DescribeTransactions, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.DescribeTransactions, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeTransactionsRequest()
 		for _, n := range names {
 			req.TransactionalIDs = append(req.TransactionalIDs, v.name(n))
@@ -235,10 +237,10 @@ func (g *gen) describeTransactions() {
 	}, nil)
 }
 
-func (g *gen) listTransactions() {
+func (g *generator) listTransactions() {
 	var states []string
 	if g.oneIn(3) {
-		states = some(g, 2, func() string {
+		states = drawSeveral(g, 2, func() string {
 			return pick(g, "Ongoing", "CompleteCommit", "CompleteAbort", "Empty", "PrepareCommit", "ongoing", "Odd")
 		})
 	}
@@ -248,7 +250,7 @@ func (g *gen) listTransactions() {
 	}
 	duration := pick(g, int64(-1), -1, 0, 1_000_000)
 	pattern := pick(g, "", "", ".*x0", "[", "none")
-	g.ask(kmsg.ListTransactions, func(v *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.ListTransactions, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrListTransactionsRequest()
 		req.StateFilters, req.DurationFilterMillis = states, -1
 		if of != "" {

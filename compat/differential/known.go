@@ -74,10 +74,10 @@ var known = []Known{
 			}
 			here, there := count(d.answers[0]), count(d.answers[1])
 			// If there are fewer partitions than members, some members get none.
-			given := here > 0 && there > 0 || here+there > 0 && d.API == kmsg.ConsumerGroupHeartbeat && len(d.joined()) > 1
+			given := here > 0 && there > 0 || here+there > 0 && d.API == kmsg.ConsumerGroupHeartbeat && len(d.joinedMembers()) > 1
 			// The assignment of a classic member in a consumer group is in the response to
 			// SyncGroup.
-			assigned := d.API != kmsg.SyncGroup || d.assigns()
+			assigned := d.API != kmsg.SyncGroup || d.coordinatorAssigns()
 			return strings.Contains(d.Path, "Assignment") && given && assigned && here-there <= 1 && there-here <= 1
 		},
 		ends: true,
@@ -86,7 +86,7 @@ var known = []Known{
 		Name:      "Kafka never answers a waiting JoinGroup or SyncGroup after the same member has sent another one",
 		Reference: deviations + "overtaken-join", // ClassicGroupMember has room for one waiting request; a second one replaces it.
 		is: func(d *Difference) bool {
-			return blocks(d.API) && d.There == "no answer yet" && strings.Contains(d.Here, "ErrorCode:REBALANCE_IN_PROGRESS")
+			return isBlockingAPI(d.API) && d.There == "no answer yet" && strings.Contains(d.Here, "ErrorCode:REBALANCE_IN_PROGRESS")
 		},
 	},
 	{
@@ -100,7 +100,7 @@ var known = []Known{
 		Name:      "a failed conversion to a consumer group answers the waiting members of the classic group",
 		Reference: deviations + "failed-upgrade", // GroupMetadataManager.convertToConsumerGroup answers them before it knows whether the conversion succeeds.
 		is: func(d *Difference) bool {
-			return blocks(d.API) && d.Here == "no answer yet" && strings.Contains(d.There, "ErrorCode:REBALANCE_IN_PROGRESS") &&
+			return isBlockingAPI(d.API) && d.Here == "no answer yet" && strings.Contains(d.There, "ErrorCode:REBALANCE_IN_PROGRESS") &&
 				slices.ContainsFunc(d.sameGroup(), func(i int) bool {
 					l := d.Lines[i]
 					return i > d.line && strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") && strings.Contains(l.Answer, "ErrorCode:GROUP_ID_NOT_FOUND")
@@ -211,9 +211,9 @@ func (d *Difference) sameGroup() (lines []int) {
 // memberOf matches the member id in a response to a heartbeat.
 var memberOf = regexp.MustCompile(`\bMemberID:("[^"]*"|\S+)`)
 
-// joined returns the members with a successful heartbeat, and those of the classic group that
+// joinedMembers returns the members with a successful heartbeat, and those of the classic group that
 // the group was before.
-func (d *Difference) joined() map[string]bool {
+func (d *Difference) joinedMembers() map[string]bool {
 	members := map[string]bool{}
 	for _, i := range d.sameGroup() {
 		l := d.Lines[i]
@@ -229,9 +229,9 @@ func (d *Difference) joined() map[string]bool {
 	return members
 }
 
-// assigns reports whether the coordinator assigns the partitions of the group, because a
+// coordinatorAssigns reports whether the coordinator assigns the partitions of the group, because a
 // member has joined with the consumer protocol.
-func (d *Difference) assigns() bool {
+func (d *Difference) coordinatorAssigns() bool {
 	return slices.ContainsFunc(d.sameGroup(), func(i int) bool {
 		l := d.Lines[i]
 		return i < d.line && strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") && strings.Contains(l.Answer, "MemberEpoch:") && !strings.Contains(l.Answer, "ErrorCode:")

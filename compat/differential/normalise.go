@@ -13,14 +13,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// node is a value of a request or response after everything that a broker chooses itself was
+// valueNode is a value of a request or response after everything that a broker chooses itself was
 // replaced.
-type node struct {
+type valueNode struct {
 	text   string // A value that is no list and no structure.
 	zero   bool
 	list   bool
 	names  []string // The names of the fields of a structure.
-	inside []*node
+	inside []*valueNode
 }
 
 // hour is the length of the time range of a world, in ms.
@@ -79,16 +79,16 @@ var unordered = map[string]string{
 }
 
 // normalise returns the comparable form of a request or response.
-func (v *view) normalise(m any) *node {
+func (v *view) normalise(m any) *valueNode {
 	if f, ok := m.(*kmsg.FetchResponse); ok {
-		m = merged(f)
+		m = mergeTopics(f)
 	}
-	return v.node(reflect.ValueOf(m), "", "")
+	return v.normaliseValue(reflect.ValueOf(m), "", "")
 }
 
-// merged merges the entries of each topic in a Fetch response. Kafka starts a new entry
+// mergeTopics merges the entries of each topic in a Fetch response. Kafka starts a new entry
 // whenever the topic changes from one partition to the next.
-func merged(f *kmsg.FetchResponse) *kmsg.FetchResponse {
+func mergeTopics(f *kmsg.FetchResponse) *kmsg.FetchResponse {
 	out := *f
 	out.Topics = nil
 	for _, t := range f.Topics {
@@ -102,37 +102,37 @@ func merged(f *kmsg.FetchResponse) *kmsg.FetchResponse {
 	return &out
 }
 
-func (v *view) node(x reflect.Value, owner, field string) *node {
+func (v *view) normaliseValue(x reflect.Value, owner, field string) *valueNode {
 	switch x.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		if x.IsNil() || field == "ErrorMessage" && x.Elem().String() == "" {
-			return &node{text: "null", zero: true}
+			return &valueNode{text: "null", zero: true}
 		}
-		n := v.node(x.Elem(), owner, field)
+		n := v.normaliseValue(x.Elem(), owner, field)
 		n.zero = false // An empty string differs from null.
 		return n
 	case reflect.Struct:
-		return v.structure(x)
+		return v.normaliseStruct(x)
 	case reflect.Slice:
 		if x.Type().Elem().Kind() == reflect.Uint8 {
-			return v.raw(x, field)
+			return v.normaliseBytes(x, field)
 		}
-		return v.elements(x, owner, field)
+		return v.normaliseElements(x, owner, field)
 	case reflect.Array:
 		return v.uuid(x)
 	case reflect.String:
-		return v.word(x.String(), field)
+		return v.normaliseString(x.String(), field)
 	case reflect.Bool:
-		return &node{text: strconv.FormatBool(x.Bool()), zero: !x.Bool()}
+		return &valueNode{text: strconv.FormatBool(x.Bool()), zero: !x.Bool()}
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		return v.number(x.Int(), owner, field)
 	default:
-		return &node{text: fmt.Sprint(x.Interface()), zero: x.IsZero()}
+		return &valueNode{text: fmt.Sprint(x.Interface()), zero: x.IsZero()}
 	}
 }
 
-func (v *view) structure(x reflect.Value) *node {
-	n := &node{zero: true}
+func (v *view) normaliseStruct(x reflect.Value) *valueNode {
+	n := &valueNode{zero: true}
 	for i := range x.NumField() {
 		f := x.Type().Field(i)
 		switch f.Name {
@@ -142,15 +142,15 @@ func (v *view) structure(x reflect.Value) *node {
 		if !f.IsExported() {
 			continue
 		}
-		inner := v.node(x.Field(i), x.Type().Name(), f.Name)
+		inner := v.normaliseValue(x.Field(i), x.Type().Name(), f.Name)
 		n.names, n.inside = append(n.names, f.Name), append(n.inside, inner)
 		n.zero = n.zero && inner.zero
 	}
 	return n
 }
 
-func (v *view) elements(x reflect.Value, owner, field string) *node {
-	n := &node{list: true, zero: x.IsNil()}
+func (v *view) normaliseElements(x reflect.Value, owner, field string) *valueNode {
+	n := &valueNode{list: true, zero: x.IsNil()}
 	if _, filtered := v.ofOtherWorld(reflect.Zero(x.Type().Elem())); x.IsNil() && !filtered {
 		n.text = "null"
 	}
@@ -159,10 +159,10 @@ func (v *view) elements(x reflect.Value, owner, field string) *node {
 		if foreign, _ := v.ofOtherWorld(x.Index(i)); foreign {
 			continue
 		}
-		n.inside = append(n.inside, v.node(x.Index(i), x.Type().Elem().Name(), field))
+		n.inside = append(n.inside, v.normaliseValue(x.Index(i), x.Type().Elem().Name(), field))
 	}
 	if anyOrder {
-		slices.SortStableFunc(n.inside, func(a, b *node) int { return cmp.Compare(a.String(), b.String()) })
+		slices.SortStableFunc(n.inside, func(a, b *valueNode) int { return cmp.Compare(a.String(), b.String()) })
 	}
 	return n
 }
@@ -183,7 +183,7 @@ func (v *view) visitOrder(x reflect.Value, field string, anyOrder bool) []int {
 	before := v.peeks
 	v.peeks = true
 	for i := range said {
-		said[i] = v.node(x.Index(i), x.Type().Elem().Name(), field).String()
+		said[i] = v.normaliseValue(x.Index(i), x.Type().Elem().Name(), field).String()
 	}
 	v.peeks = before
 	slices.SortStableFunc(all, func(a, b int) int { return cmp.Compare(said[a], said[b]) })
@@ -204,11 +204,11 @@ func (v *view) ofOtherWorld(x reflect.Value) (foreign, filtered bool) {
 	return false, false
 }
 
-func (v *view) raw(x reflect.Value, field string) *node {
+func (v *view) normaliseBytes(x reflect.Value, field string) *valueNode {
 	b := x.Bytes()
 	switch {
 	case x.IsNil():
-		return &node{text: "null", zero: true}
+		return &valueNode{text: "null", zero: true}
 	case field == "RecordBatches" || field == "Records":
 		return v.batches(b)
 	case field == "MemberAssignment":
@@ -216,51 +216,51 @@ func (v *view) raw(x reflect.Value, field string) *node {
 			return n
 		}
 	}
-	return &node{text: fmt.Sprintf("%q", strings.ReplaceAll(string(b), v.prefix, ""))}
+	return &valueNode{text: fmt.Sprintf("%q", strings.ReplaceAll(string(b), v.prefix, ""))}
 }
 
 // assignment decodes an assignment as consumers do. It returns nil if b is something else.
-func (v *view) assignment(b []byte) *node {
+func (v *view) assignment(b []byte) *valueNode {
 	var a kmsg.ConsumerMemberAssignment
 	if a.ReadFrom(b) != nil || !bytes.Equal(a.AppendTo(nil), b) {
 		return nil
 	}
-	n := v.structure(reflect.ValueOf(a))
+	n := v.normaliseStruct(reflect.ValueOf(a))
 	n.names = append(n.names, "AssignmentVersion") // The version of the assignment, not of a request.
-	n.inside = append(n.inside, &node{text: strconv.Itoa(int(a.Version))})
+	n.inside = append(n.inside, &valueNode{text: strconv.Itoa(int(a.Version))})
 	n.zero = false
 	return n
 }
 
-func (v *view) uuid(x reflect.Value) *node {
+func (v *view) uuid(x reflect.Value) *valueNode {
 	b := make([]byte, x.Len())
 	reflect.Copy(reflect.ValueOf(b), x)
 	if x.IsZero() {
-		return &node{text: "0", zero: true}
+		return &valueNode{text: "0", zero: true}
 	}
 	if [16]byte(b) == strangerTopic {
-		return &node{text: "unknown-id"}
+		return &valueNode{text: "unknown-id"}
 	}
-	return &node{text: v.symbol("topic", string(b))}
+	return &valueNode{text: v.symbol("topic", string(b))}
 }
 
-// word normalises a string: it replaces ids and texts that each broker chooses.
-func (v *view) word(s, field string) *node {
+// normaliseString normalises a string: it replaces ids and texts that each broker chooses.
+func (v *view) normaliseString(s, field string) *valueNode {
 	switch field {
 	case "ClusterID", "Host", "LogDir", "Dir", "Documentation":
-		return &node{text: "a " + field, zero: s == ""}
+		return &valueNode{text: "a " + field, zero: s == ""}
 	case "ErrorMessage":
-		return &node{text: "said", zero: s == ""}
+		return &valueNode{text: "said", zero: s == ""}
 	case "MemberID", "LeaderID":
 		if name := strings.TrimPrefix(s, v.prefix); s != "" && name != "nobody" && !slices.Contains(memberNames, name) {
-			return &node{text: v.symbol("member", s)}
+			return &valueNode{text: v.symbol("member", s)}
 		}
 	}
-	return &node{text: strconv.Quote(strings.ReplaceAll(s, v.prefix, "")), zero: s == ""}
+	return &valueNode{text: strconv.Quote(strings.ReplaceAll(s, v.prefix, "")), zero: s == ""}
 }
 
-func (v *view) number(i int64, _, field string) *node {
-	n := &node{text: strconv.FormatInt(i, 10), zero: i == 0}
+func (v *view) number(i int64, _, field string) *valueNode {
+	n := &valueNode{text: strconv.FormatInt(i, 10), zero: i == 0}
 	switch {
 	case field == "ErrorCode":
 		n.text = codeName(int16(i))
@@ -308,13 +308,13 @@ func codeName(code int16) string {
 }
 
 // String formats a node for people, without fields that are zero.
-func (n *node) String() string {
+func (n *valueNode) String() string {
 	var b strings.Builder
 	n.write(&b)
 	return b.String()
 }
 
-func (n *node) write(b *strings.Builder) {
+func (n *valueNode) write(b *strings.Builder) {
 	switch {
 	case n.list && n.text == "null":
 		b.WriteString("null")
@@ -334,7 +334,7 @@ func (n *node) write(b *strings.Builder) {
 	}
 }
 
-func (n *node) writeFields(b *strings.Builder) {
+func (n *valueNode) writeFields(b *strings.Builder) {
 	b.WriteByte('{')
 	first := true
 	for i, name := range n.names {
@@ -351,45 +351,45 @@ func (n *node) writeFields(b *strings.Builder) {
 	b.WriteByte('}')
 }
 
-// place is a difference between two nodes.
-type place struct {
-	path        string  // Without indexes.
-	here, there string  // The values.
-	near        [2]node // The innermost structures around the field.
+// valueDifference is a difference between two nodes.
+type valueDifference struct {
+	path        string       // Without indexes.
+	here, there string       // The values.
+	near        [2]valueNode // The innermost structures around the field.
 }
 
 // onlyHereHasMessage reports whether only this broker has a message for an error. Messages may differ.
-func (p place) onlyHereHasMessage() bool {
+func (p valueDifference) onlyHereHasMessage() bool {
 	code := p.near[0].field("ErrorCode")
 	return strings.HasSuffix(p.path, ".ErrorMessage") && p.there == "null" && code != "" && code != "0"
 }
 
 // compareNodes returns the differences between two nodes.
-func compareNodes(a, b *node) []place {
-	var found []place
-	seek(a, b, "", [2]*node{a, b}, &found)
+func compareNodes(a, b *valueNode) []valueDifference {
+	var found []valueDifference
+	seek(a, b, "", [2]*valueNode{a, b}, &found)
 	return found
 }
 
-func seek(a, b *node, path string, near [2]*node, found *[]place) {
+func seek(a, b *valueNode, path string, near [2]*valueNode, found *[]valueDifference) {
 	switch {
 	case a.list != b.list, len(a.names) != len(b.names), (a.text == "null") != (b.text == "null"), len(a.inside) != len(b.inside):
-		*found = append(*found, place{path, a.String(), b.String(), [2]node{*near[0], *near[1]}})
+		*found = append(*found, valueDifference{path, a.String(), b.String(), [2]valueNode{*near[0], *near[1]}})
 	case a.list:
 		for i := range a.inside {
 			seek(a.inside[i], b.inside[i], path+"[]", near, found)
 		}
 	case a.names != nil:
 		for i := range a.inside {
-			seek(a.inside[i], b.inside[i], path+"."+a.names[i], [2]*node{a, b}, found)
+			seek(a.inside[i], b.inside[i], path+"."+a.names[i], [2]*valueNode{a, b}, found)
 		}
 	case a.text != b.text:
-		*found = append(*found, place{path, a.text, b.text, [2]node{*near[0], *near[1]}})
+		*found = append(*found, valueDifference{path, a.text, b.text, [2]valueNode{*near[0], *near[1]}})
 	}
 }
 
 // field returns the text of a field, or "" if the node does not have it.
-func (n *node) field(name string) string {
+func (n *valueNode) field(name string) string {
 	for i := range n.names {
 		if n.names[i] == name {
 			return n.inside[i].String()

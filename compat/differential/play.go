@@ -29,8 +29,8 @@ const (
 // passing matches the error codes after which a client repeats its request.
 var passing = regexp.MustCompile(`\b(COORDINATOR_LOAD_IN_PROGRESS|COORDINATOR_NOT_AVAILABLE|NOT_COORDINATOR|CONCURRENT_TRANSACTIONS)\b`)
 
-// side is one of the two brokers during a world.
-type side struct {
+// brokerSide is one of the two brokers during a world.
+type brokerSide struct {
 	addr string
 	view *view
 	conn *compat.Conn
@@ -39,7 +39,7 @@ type side struct {
 
 // answer is the result of a step on one broker.
 type answer struct {
-	request  *node
+	request  *valueNode
 	sent     kmsg.Request
 	response kmsg.Response
 	err      error
@@ -48,15 +48,15 @@ type answer struct {
 
 // world is a conversation with both brokers.
 type world struct {
-	sides   [2]*side
+	sides   [2]*brokerSide
 	reread  time.Duration // How long to wait for equal responses.
-	waiting []waiting
+	waiting []pendingStep
 	lines   []Line
 	known   func(*Difference)
 }
 
-// waiting is a step that neither broker has answered yet.
-type waiting struct {
+// pendingStep is a step that neither broker has answered yet.
+type pendingStep struct {
 	step Step
 	line int
 	sent [2]kmsg.Request
@@ -74,7 +74,7 @@ type Line struct {
 
 func newWorld(here, there, prefix string, base int64, reread time.Duration, known func(*Difference)) *world {
 	return &world{
-		sides: [2]*side{
+		sides: [2]*brokerSide{
 			{addr: here, view: newView(prefix, base)},
 			{addr: there, view: newView(prefix, base)},
 		},
@@ -82,8 +82,8 @@ func newWorld(here, there, prefix string, base int64, reread time.Duration, know
 	}
 }
 
-// both does the same on both sides at once.
-func (w *world) both(do func(i int, s *side)) {
+// onBothBrokers does the same on both sides at once.
+func (w *world) onBothBrokers(do func(i int, s *brokerSide)) {
 	var wg sync.WaitGroup
 	for i, s := range w.sides {
 		wg.Go(func() { do(i, s) })
@@ -111,13 +111,13 @@ func (w *world) play(ctx context.Context, steps []Step) (*Difference, error) {
 
 func (w *world) step(ctx context.Context, s Step) (*Difference, error) {
 	var got [2]answer
-	w.both(func(i int, side *side) { got[i] = side.ask(ctx, s) })
+	w.onBothBrokers(func(i int, side *brokerSide) { got[i] = side.sendWithRetries(ctx, s) })
 	if got[0].late != nil && got[1].late != nil {
 		w.lines = append(w.lines, Line{Number: s.Number, Request: s.title() + got[0].request.String()})
-		w.waiting = append(w.waiting, waiting{step: s, line: len(w.lines) - 1, sent: [2]kmsg.Request{got[0].sent, got[1].sent}, late: [2]chan answer{got[0].late, got[1].late}})
+		w.waiting = append(w.waiting, pendingStep{step: s, line: len(w.lines) - 1, sent: [2]kmsg.Request{got[0].sent, got[1].sent}, late: [2]chan answer{got[0].late, got[1].late}})
 		return nil, ctx.Err()
 	}
-	w.both(func(i int, _ *side) { got[i] = got[i].wait(ctx, otherLimit) })
+	w.onBothBrokers(func(i int, _ *brokerSide) { got[i] = got[i].wait(ctx, otherLimit) })
 	w.lines = append(w.lines, Line{Number: s.Number, Request: s.title() + got[0].request.String()})
 	d := w.compare(s, got, len(w.lines)-1, !s.Reads)
 	until := time.Now().Add(w.reread)
@@ -125,7 +125,7 @@ func (w *world) step(ctx context.Context, s Step) (*Difference, error) {
 		if err := pause(ctx, rereadEvery); err != nil {
 			return nil, err
 		}
-		w.both(func(i int, side *side) { got[i] = side.ask(ctx, s).wait(ctx, otherLimit) })
+		w.onBothBrokers(func(i int, side *brokerSide) { got[i] = side.sendWithRetries(ctx, s).wait(ctx, otherLimit) })
 		d = w.compare(s, got, len(w.lines)-1, false)
 	}
 	if ctx.Err() != nil {
@@ -137,14 +137,14 @@ func (w *world) step(ctx context.Context, s Step) (*Difference, error) {
 	if d != nil {
 		return d, nil
 	}
-	w.both(func(i int, side *side) { side.settle(ctx, got[i]) })
+	w.onBothBrokers(func(i int, side *brokerSide) { side.awaitVisible(ctx, got[i]) })
 	return nil, ctx.Err()
 }
 
 // compare reads both responses and returns the first difference that known.go does not
 // explain. If tell is true, it reports explained ones to w.known.
 func (w *world) compare(s Step, got [2]answer, line int, tell bool) *Difference {
-	var nodes [2]*node
+	var nodes [2]*valueNode
 	for i, side := range w.sides {
 		nodes[i] = side.read(s, got[i])
 	}
@@ -175,14 +175,14 @@ func (w *world) checkWaiting(ctx context.Context) (*Difference, error) {
 	if err := pause(ctx, pendingRest); err != nil {
 		return nil, err
 	}
-	var still []waiting
+	var still []pendingStep
 	for i, p := range w.waiting {
 		if !p.ready() {
 			still = append(still, p)
 			continue
 		}
 		var got [2]answer
-		w.both(func(i int, _ *side) {
+		w.onBothBrokers(func(i int, _ *brokerSide) {
 			got[i] = p.take(ctx, i)
 			got[i].sent = p.sent[i]
 		})
@@ -196,7 +196,7 @@ func (w *world) checkWaiting(ctx context.Context) (*Difference, error) {
 }
 
 // ready reports whether one of the brokers has answered.
-func (p *waiting) ready() bool {
+func (p *pendingStep) ready() bool {
 	for i := range p.late {
 		if p.got[i] != nil {
 			return true
@@ -211,7 +211,7 @@ func (p *waiting) ready() bool {
 	return false
 }
 
-func (p *waiting) take(ctx context.Context, i int) answer {
+func (p *pendingStep) take(ctx context.Context, i int) answer {
 	if p.got[i] != nil {
 		return *p.got[i]
 	}
@@ -219,14 +219,14 @@ func (p *waiting) take(ctx context.Context, i int) answer {
 }
 
 // read updates the view with a response and returns its comparable form.
-func (s *side) read(step Step, a answer) *node {
+func (s *brokerSide) read(step Step, a answer) *valueNode {
 	switch {
 	case a.late != nil:
-		return &node{text: "no answer yet"}
+		return &valueNode{text: "no answer yet"}
 	case errors.Is(a.err, compat.ErrClosed):
-		return &node{text: "the connection is closed"}
+		return &valueNode{text: "the connection is closed"}
 	case a.err != nil:
-		return &node{text: a.err.Error()}
+		return &valueNode{text: a.err.Error()}
 	}
 	if step.learn != nil {
 		step.learn(s.view, a.response)
@@ -234,14 +234,14 @@ func (s *side) read(step Step, a answer) *node {
 	return s.view.normalise(a.response)
 }
 
-// blocks reports whether a request of this API may wait for other members.
-func blocks(api kmsg.Key) bool { return api == kmsg.JoinGroup || api == kmsg.SyncGroup }
+// isBlockingAPI reports whether a request of this API may wait for other members.
+func isBlockingAPI(api kmsg.Key) bool { return api == kmsg.JoinGroup || api == kmsg.SyncGroup }
 
-// ask sends a step, and repeats it after a retriable error.
-func (s *side) ask(ctx context.Context, step Step) answer {
+// sendWithRetries sends a step, and repeats it after a retriable error.
+func (s *brokerSide) sendWithRetries(ctx context.Context, step Step) answer {
 	until := time.Now().Add(retryLimit)
 	for {
-		a := s.once(ctx, step)
+		a := s.sendOnce(ctx, step)
 		if a.late != nil || a.err != nil || !passing.MatchString(s.view.normalise(a.response).String()) || time.Now().After(until) {
 			return a
 		}
@@ -251,16 +251,16 @@ func (s *side) ask(ctx context.Context, step Step) answer {
 	}
 }
 
-func (s *side) once(ctx context.Context, step Step) answer {
+func (s *brokerSide) sendOnce(ctx context.Context, step Step) answer {
 	req := step.request(s.view)
-	a := s.exchange(ctx, req, blocks(step.API))
+	a := s.exchange(ctx, req, isBlockingAPI(step.API))
 	a.sent, a.request = req, s.view.normalise(req)
 	return a
 }
 
 // exchange sends a request on the connection of this side. It opens a new connection if the
 // last one was closed or waits for a response.
-func (s *side) exchange(ctx context.Context, req kmsg.Request, mayBlock bool) answer {
+func (s *brokerSide) exchange(ctx context.Context, req kmsg.Request, mayBlock bool) answer {
 	if s.conn == nil {
 		c, err := compat.Dial(ctx, s.addr, "fuzz")
 		if err != nil {

@@ -75,7 +75,7 @@ func (b batch) bytes(v *view, partition string) []byte {
 	for i := range b.count {
 		records = appendRecord(records, i, b)
 	}
-	b.spoil(&rb)
+	b.corruptHeader(&rb)
 	rb.Records = compress(records, b.codec)
 	if b.fault == faultEmpty {
 		rb.Records = nil
@@ -97,8 +97,8 @@ func (b batch) bytes(v *view, partition string) []byte {
 	return out
 }
 
-// spoil writes the fault into the header before the checksum is computed.
-func (b batch) spoil(rb *kmsg.RecordBatch) {
+// corruptHeader writes the fault into the header before the checksum is computed.
+func (b batch) corruptHeader(rb *kmsg.RecordBatch) {
 	switch b.fault {
 	case faultCount:
 		rb.NumRecords++
@@ -158,8 +158,8 @@ func compress(b []byte, codec int16) []byte {
 }
 
 // batches decodes a list of batches. Like clients, it ignores an incomplete batch at the end.
-func (v *view) batches(in []byte) *node {
-	list := &node{list: true, zero: len(in) == 0}
+func (v *view) batches(in []byte) *valueNode {
+	list := &valueNode{list: true, zero: len(in) == 0}
 	for len(in) >= 12 {
 		size := 12 + int(int32(binary.BigEndian.Uint32(in[8:])))
 		if size < 61 || size > len(in) {
@@ -171,10 +171,10 @@ func (v *view) batches(in []byte) *node {
 	return list
 }
 
-func (v *view) batch(in []byte) *node {
+func (v *view) batch(in []byte) *valueNode {
 	var rb kmsg.RecordBatch
 	if err := rb.ReadFrom(in); err != nil {
-		return &node{text: "unreadable: " + err.Error()}
+		return &valueNode{text: "unreadable: " + err.Error()}
 	}
 	body := rb.Records
 	if codec := rb.Attributes & 7; codec != 0 {
@@ -194,9 +194,9 @@ func (v *view) batch(in []byte) *node {
 	}
 	// Brokers may compress differently, so compare only the decompressed records.
 	rb.CRC, rb.Length, rb.Records = 0, 0, nil
-	n := v.structure(reflect.ValueOf(rb))
+	n := v.normaliseStruct(reflect.ValueOf(rb))
 	n.names = append(n.names, "Checksum", "Holds")
-	n.inside = append(n.inside, &node{text: sum, zero: sum == "good"}, &node{text: shorten(fmt.Sprintf("%q", body))})
+	n.inside = append(n.inside, &valueNode{text: sum, zero: sum == "good"}, &valueNode{text: shorten(fmt.Sprintf("%q", body))})
 	return n
 }
 

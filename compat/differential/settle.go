@@ -16,14 +16,14 @@ const (
 	anything = -1
 )
 
-// settle waits until the changes that a response confirms are visible to all requests. Kafka
+// awaitVisible waits until the changes that a response confirms are visible to all requests. Kafka
 // answers before all its parts have seen them.
-func (s *side) settle(ctx context.Context, a answer) {
+func (s *brokerSide) awaitVisible(ctx context.Context, a answer) {
 	if a.err != nil || a.late != nil {
 		return
 	}
 	for name, partitions := range s.changedTopics(a) {
-		s.until(ctx, func() bool { return s.hasPartitions(ctx, name, partitions) })
+		s.pollUntil(ctx, func() bool { return s.hasPartitions(ctx, name, partitions) })
 	}
 	switch resp := a.response.(type) {
 	case *kmsg.CreateTopicsResponse, *kmsg.DeleteTopicsResponse, *kmsg.CreatePartitionsResponse,
@@ -36,12 +36,12 @@ func (s *side) settle(ctx context.Context, a answer) {
 	case *kmsg.EndTxnResponse:
 		if resp.ErrorCode == 0 {
 			id := a.sent.(*kmsg.EndTxnRequest).TransactionalID
-			s.until(ctx, func() bool { return !s.isEnding(ctx, id) })
+			s.pollUntil(ctx, func() bool { return !s.isEnding(ctx, id) })
 		}
 	}
 }
 
-func (s *side) until(ctx context.Context, done func() bool) {
+func (s *brokerSide) pollUntil(ctx context.Context, done func() bool) {
 	for end := time.Now().Add(retryLimit); !done() && time.Now().Before(end); {
 		if pause(ctx, retryEvery) != nil {
 			return
@@ -51,7 +51,7 @@ func (s *side) until(ctx context.Context, done func() bool) {
 
 // changedTopics returns the topics that a response has changed, by their real names, with their new
 // number of partitions.
-func (s *side) changedTopics(a answer) map[string]int32 {
+func (s *brokerSide) changedTopics(a answer) map[string]int32 {
 	all := map[string]int32{}
 	switch resp := a.response.(type) {
 	case *kmsg.CreateTopicsResponse:
@@ -86,7 +86,7 @@ func (s *side) changedTopics(a answer) map[string]int32 {
 
 // hasPartitions reports whether a topic has the expected number of partitions and all are
 // available. It also records the topic id.
-func (s *side) hasPartitions(ctx context.Context, topic string, want int32) bool {
+func (s *brokerSide) hasPartitions(ctx context.Context, topic string, want int32) bool {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version = 12
 	rt := kmsg.NewMetadataRequestTopic()
@@ -112,7 +112,7 @@ func (s *side) hasPartitions(ctx context.Context, topic string, want int32) bool
 	return true
 }
 
-func (s *side) isServed(ctx context.Context, topic string, partition int32) bool {
+func (s *brokerSide) isServed(ctx context.Context, topic string, partition int32) bool {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version, req.ReplicaID = 7, -1
 	rp := kmsg.NewListOffsetsRequestTopicPartition()
@@ -125,7 +125,7 @@ func (s *side) isServed(ctx context.Context, topic string, partition int32) bool
 }
 
 // isEnding reports whether a transaction still waits for its markers.
-func (s *side) isEnding(ctx context.Context, id string) bool {
+func (s *brokerSide) isEnding(ctx context.Context, id string) bool {
 	req := kmsg.NewPtrDescribeTransactionsRequest()
 	req.TransactionalIDs = []string{id}
 	resp, ok := s.exchange(ctx, req, false).response.(*kmsg.DescribeTransactionsResponse)
@@ -134,7 +134,7 @@ func (s *side) isEnding(ctx context.Context, id string) bool {
 
 // cleanUp deletes what a world has created, as far as possible.
 func (w *world) cleanUp(ctx context.Context) {
-	w.both(func(_ int, s *side) {
+	w.onBothBrokers(func(_ int, s *brokerSide) {
 		groups := map[string]bool{}
 		for _, key := range slices.Sorted(maps.Keys(s.view.members)) {
 			group, name, _ := strings.Cut(key, "/")
@@ -158,7 +158,7 @@ func (w *world) cleanUp(ctx context.Context) {
 }
 
 // leave removes a member from its group of either protocol.
-func (s *side) leave(ctx context.Context, group, name string) {
+func (s *brokerSide) leave(ctx context.Context, group, name string) {
 	m := s.view.member(group, name)
 	if m.id == "" {
 		return
@@ -174,7 +174,7 @@ func (s *side) leave(ctx context.Context, group, name string) {
 }
 
 // endTransactions aborts open transactions by requesting a new epoch.
-func (s *side) endTransactions(ctx context.Context) {
+func (s *brokerSide) endTransactions(ctx context.Context) {
 	for _, name := range transactionalNames {
 		if _, ok := s.view.producers[name]; !ok {
 			continue
@@ -182,7 +182,7 @@ func (s *side) endTransactions(ctx context.Context) {
 		id := s.view.name(name)
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.Version, req.TransactionalID, req.TransactionTimeoutMillis = 2, &id, 60000
-		s.until(ctx, func() bool {
+		s.pollUntil(ctx, func() bool {
 			resp, ok := s.exchange(ctx, req, false).response.(*kmsg.InitProducerIDResponse)
 			return !ok || resp.ErrorCode != 51
 		})

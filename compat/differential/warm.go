@@ -13,7 +13,7 @@ const warmNames = 64
 
 // waitForCoordinators waits until the coordinators of a broker are available. Their topics are created by the
 // first request.
-func (s *side) waitForCoordinators(ctx context.Context) error {
+func (s *brokerSide) waitForCoordinators(ctx context.Context) error {
 	for kind := range int8(2) {
 		find := kmsg.NewPtrFindCoordinatorRequest()
 		find.Version, find.CoordinatorType, find.CoordinatorKeys = 4, kind, []string{s.view.name("warm")}

@@ -4,9 +4,9 @@ import (
 	"sync"
 )
 
-// answered records in which versions the broker answered, and whether each answer was
+// answeredVersions records in which versions the broker answered, and whether each answer was
 // well-formed. It is safe for concurrent use.
-type answered struct {
+type answeredVersions struct {
 	mu       sync.Mutex
 	versions map[[2]int16]Version
 }
@@ -18,8 +18,8 @@ type Version struct {
 	Unsound  bool  `json:"unsound,omitempty"` // A response could not be decoded or had extra bytes.
 }
 
-// note records an answer. err says why it could not be decoded; nil if it could.
-func (a *answered) note(key, version int16, err error) {
+// record records an answer. err says why it could not be decoded; nil if it could.
+func (a *answeredVersions) record(key, version int16, err error) {
 	if a == nil {
 		return
 	}
@@ -37,7 +37,7 @@ func (a *answered) note(key, version int16, err error) {
 const mostVersions = 256
 
 // between returns the versions from lo to hi.
-func (a *answered) between(key, lo, hi int16) []Version {
+func (a *answeredVersions) between(key, lo, hi int16) []Version {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var all []Version

@@ -8,11 +8,11 @@ import (
 
 // TestAnswersAreNoted: a version is sound until an answer of it is not.
 func TestAnswersAreNoted(t *testing.T) {
-	var a answered
-	a.note(3, 1, nil)
-	a.note(3, 2, nil)
-	a.note(3, 2, io.ErrUnexpectedEOF)
-	a.note(3, 2, nil)
+	var a answeredVersions
+	a.record(3, 1, nil)
+	a.record(3, 2, nil)
+	a.record(3, 2, io.ErrUnexpectedEOF)
+	a.record(3, 2, nil)
 	got := a.between(3, 0, 2)
 	if want := []Version{{0, false, false}, {1, true, false}, {2, true, true}}; !slices.Equal(got, want) {
 		t.Errorf("noted %+v", got)

@@ -23,7 +23,7 @@ type Conn struct {
 	client   string
 	next     int32 // The next correlation id.
 	exchange *Exchange
-	answered *answered // May be nil.
+	answered *answeredVersions // May be nil.
 }
 
 // Exchange is a request with its response, for the report of a failure.
@@ -119,7 +119,7 @@ func (c *Conn) receive(p Pending) (kmsg.Response, error) {
 	resp := p.Request.ResponseKind()
 	resp.SetVersion(p.Request.GetVersion())
 	err = c.read(resp, b[4:])
-	c.answered.note(resp.Key(), resp.GetVersion(), err)
+	c.answered.record(resp.Key(), resp.GetVersion(), err)
 	return resp, err
 }
 
@@ -136,12 +136,12 @@ func (c *Conn) read(resp kmsg.Response, body []byte) error {
 	if err := resp.ReadFrom(body); err != nil {
 		return fmt.Errorf("the response cannot be decoded as version %d: %w", resp.GetVersion(), err)
 	}
-	return c.exact(resp, body)
+	return c.checkNoTrailingBytes(resp, body)
 }
 
-// exact returns an error if the response has bytes after its last field. The decoder ignores
+// checkNoTrailingBytes returns an error if the response has bytes after its last field. The decoder ignores
 // such bytes, so exact encodes the response again and compares the lengths.
-func (c *Conn) exact(resp kmsg.Response, body []byte) error {
+func (c *Conn) checkNoTrailingBytes(resp kmsg.Response, body []byte) error {
 	if again := resp.AppendTo(nil); len(again) != len(body) {
 		return fmt.Errorf("the response has %d bytes, its fields take %d", len(body), len(again))
 	}

@@ -38,7 +38,7 @@ func Play(ctx context.Context, target *Target, s Scenario) (end Ended) {
 	began := time.Now()
 	t := newT(limited, target)
 	t.restarts = restarts
-	if f := t.guarded(s.Run); f != nil {
+	if f := t.catchFailure(s.Run); f != nil {
 		end.Failed, end.NotApplicable = !f.notApplicable, f.notApplicable
 		end.Why, end.Exchanges = f.text, f.exchanges
 	} else if t.deviation != "" {
@@ -54,7 +54,7 @@ func Play(ctx context.Context, target *Target, s Scenario) (end Ended) {
 	defer cancelLast()
 	t.ctx = last
 	t.main = nil // Cleanups use a new connection: the old one has the scenario's deadline and may be broken.
-	end.Left = t.end()
+	end.Left = t.cleanUp()
 	return end
 }
 
@@ -72,8 +72,8 @@ type failure struct {
 	exchanges     []Exchange
 }
 
-// guarded runs f and returns the failure that ended it early, or nil.
-func (t *T) guarded(f func(*T)) (end *failure) {
+// catchFailure runs f and returns the failure that ended it early, or nil.
+func (t *T) catchFailure(f func(*T)) (end *failure) {
 	defer func() {
 		switch p := recover().(type) {
 		case nil:
@@ -97,12 +97,12 @@ func (t *T) exchanges() (all []Exchange) {
 	return all
 }
 
-// end runs the cleanups and closes the connections. It returns the errors of the cleanups.
+// cleanUp runs the cleanups and closes the connections. It returns the errors of the cleanups.
 // They do not fail the scenario, but the broker may have leftovers.
-func (t *T) end() (left []string) {
+func (t *T) cleanUp() (left []string) {
 	t.part, t.node = "", t.target.node
 	for _, f := range slices.Backward(t.cleanups) {
-		if end := t.guarded(func(*T) { f() }); end != nil {
+		if end := t.catchFailure(func(*T) { f() }); end != nil {
 			left = append(left, end.text)
 		}
 	}

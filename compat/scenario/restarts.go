@@ -29,9 +29,9 @@ func newRestarts(do func(ctx context.Context) error) *restarts {
 	return r
 }
 
-// locked runs f while it owns the token of free, or returns the error of ctx. A mutex would
+// withLock runs f while it owns the token of free, or returns the error of ctx. A mutex would
 // not do, because a restart runs in f and takes long.
-func (r *restarts) locked(ctx context.Context, f func()) error {
+func (r *restarts) withLock(ctx context.Context, f func()) error {
 	select {
 	case <-r.free:
 		defer func() { r.free <- struct{}{} }()
@@ -44,11 +44,11 @@ func (r *restarts) locked(ctx context.Context, f func()) error {
 
 // begin counts a scenario as running.
 func (r *restarts) begin(ctx context.Context) error {
-	return r.locked(ctx, func() { r.playing++ })
+	return r.withLock(ctx, func() { r.playing++ })
 }
 
 func (r *restarts) end(ctx context.Context) {
-	_ = r.locked(context.WithoutCancel(ctx), func() {
+	_ = r.withLock(context.WithoutCancel(ctx), func() {
 		r.playing--
 		r.restartIfAllWait(ctx)
 	})
@@ -57,7 +57,7 @@ func (r *restarts) end(ctx context.Context) {
 // waitForRestart waits until the broker has been restarted.
 func (r *restarts) waitForRestart(ctx context.Context) error {
 	var mine *restart
-	if err := r.locked(ctx, func() {
+	if err := r.withLock(ctx, func() {
 		mine = r.next
 		r.waiting++
 		r.restartIfAllWait(ctx)
@@ -69,7 +69,7 @@ func (r *restarts) waitForRestart(ctx context.Context) error {
 		return mine.err
 	case <-ctx.Done():
 	}
-	_ = r.locked(context.WithoutCancel(ctx), func() {
+	_ = r.withLock(context.WithoutCancel(ctx), func() {
 		if mine == r.next {
 			r.waiting--
 		}
@@ -126,7 +126,7 @@ func (t *T) WhileStopped(f func()) {
 	}
 	t.Reconnect()
 	target.stopped = true
-	failed := t.guarded(func(*T) { f() })
+	failed := t.catchFailure(func(*T) { f() })
 	target.stopped = false
 	// Later scenarios need the broker even if this one has failed or used up its time.
 	limited, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), restartLimit)

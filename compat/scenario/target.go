@@ -20,7 +20,7 @@ type Target struct {
 	addr     string
 	dial     func(ctx context.Context, network, addr string) (net.Conn, error)
 	versions map[int16]kmsg.ApiVersionsResponseApiKey
-	answered *answered
+	answered *answeredVersions
 	node     int32
 	brokers  []kmsg.MetadataResponseBroker // Sorted by node id.
 	barrier  *barrier                      // Nil unless Prepare has found several brokers.
@@ -37,7 +37,7 @@ type Target struct {
 func NewTarget(ctx context.Context, addr string, dialer func(ctx context.Context, network, addr string) (net.Conn, error)) (*Target, error) {
 	t := &Target{
 		addr: addr, dial: dialer, versions: make(map[int16]kmsg.ApiVersionsResponseApiKey),
-		answered: new(answered), run: strconv.FormatInt(time.Now().UnixMilli(), 36), serial: new(atomic.Int64),
+		answered: new(answeredVersions), run: strconv.FormatInt(time.Now().UnixMilli(), 36), serial: new(atomic.Int64),
 	}
 	if t.dial == nil {
 		t.dial = new(net.Dialer).DialContext
@@ -91,7 +91,7 @@ func (t *Target) RestartBy(restart func(ctx context.Context) error) {
 		if err := restart(ctx); err != nil {
 			return err
 		}
-		if err := t.answers(ctx); err != nil || !t.severalBrokers() {
+		if err := t.awaitResponse(ctx); err != nil || !t.severalBrokers() {
 			return err
 		}
 		return t.do(ctx, (*T).GatherCoordinators)
@@ -102,8 +102,8 @@ func (t *Target) RestartBy(restart func(ctx context.Context) error) {
 // both, scenarios about a cluster with a stopped broker do not apply.
 func (t *Target) StopBy(stop func(ctx context.Context) error) { t.stop = stop }
 
-// answers waits until the broker answers.
-func (t *Target) answers(ctx context.Context) error {
+// awaitResponse waits until the broker answers.
+func (t *Target) awaitResponse(ctx context.Context) error {
 	for {
 		_, err := NewTarget(ctx, t.addr, t.dial)
 		if err == nil {

@@ -280,7 +280,7 @@ func (s *Shard) nextState(current controlState, b *Broker, ses *session, req *km
 			return controlStop
 		case req.WantFence:
 			return controlFenced
-		case req.WantShutdown && s.leads(b.ID):
+		case req.WantShutdown && s.leadsAnyPartition(b.ID):
 			return controlShutdown
 		case req.WantShutdown:
 			return controlStop
@@ -288,7 +288,7 @@ func (s *Shard) nextState(current controlState, b *Broker, ses *session, req *km
 		return controlUnfenced
 	}
 	// It may stop once it leads nothing and all other brokers know that.
-	if s.leads(b.ID) || ses.shutdown > s.lowestOffset() {
+	if s.leadsAnyPartition(b.ID) || ses.shutdown > s.lowestOffset() {
 		return controlShutdown
 	}
 	return controlStop

@@ -15,12 +15,12 @@ const (
 	electUnclean                   // Any replica, if no in-sync replica can lead. Records may be lost.
 )
 
-// change computes the new state of one partition from the wanted ISR, replicas and
+// partitionChange computes the new state of one partition from the wanted ISR, replicas and
 // directories. It completes a finished reassignment, updates the eligible leader replicas
 // (KIP-966), elects a leader, and returns all of this as one record.
 //
-// Create it with Shard.change, set the fields that differ, then call record.
-type change struct {
+// Create it with Shard.newChange, set the fields that differ, then call record.
+type partitionChange struct {
 	p     *Partition
 	topic [16]byte
 	// canHostLeader reports whether a broker can lead the partition: it is active and its
@@ -42,9 +42,9 @@ type change struct {
 	dirs       map[int32][16]byte
 }
 
-// change returns a change of a partition in which nothing differs yet.
-func (s *Shard) change(t *Topic, p *Partition, minISR int) *change {
-	c := &change{
+// newChange returns a change of a partition in which nothing differs yet.
+func (s *Shard) newChange(t *Topic, p *Partition, minISR int) *partitionChange {
+	c := &partitionChange{
 		p: p, topic: t.ID, defaultDir: s.defaultDir, level: s.level, elr: s.elr(), minISR: minISR,
 		isr: p.ISR, replicas: p.Replicas, removing: p.Removing, adding: p.Adding, eligible: p.ELR,
 		recovering: p.Recovering, unclean: metadata.NoLeader,
@@ -64,7 +64,7 @@ func (s *Shard) leaderFilter(p *Partition, active func(int32) bool) func(int32) 
 }
 
 // record returns the change as a record, or nil if nothing changes.
-func (c *change) record() *metadata.PartitionChange {
+func (c *partitionChange) record() *metadata.PartitionChange {
 	r := metadata.NewPartitionChange(c.topic, c.p.ID)
 	c.completeReassignment()
 	c.keepEligible()
@@ -90,7 +90,7 @@ func (c *change) record() *metadata.PartitionChange {
 }
 
 // completeReassignment ends a reassignment once the ISR contains all target replicas.
-func (c *change) completeReassignment() {
+func (c *partitionChange) completeReassignment() {
 	if len(c.adding) == 0 && len(c.removing) == 0 {
 		return
 	}
@@ -105,7 +105,7 @@ func (c *change) completeReassignment() {
 // smaller than minISR. Such a replica has every acknowledged record, unless its broker
 // shut down uncleanly. A replica that a reassignment removes is not eligible, because its
 // broker deletes the log.
-func (c *change) keepEligible() {
+func (c *partitionChange) keepEligible() {
 	if !c.elr {
 		return
 	}
@@ -126,7 +126,7 @@ func (c *change) keepEligible() {
 }
 
 // elect chooses a leader, and writes it to the record if it is not the current one.
-func (c *change) elect(r *metadata.PartitionChange) {
+func (c *partitionChange) elect(r *metadata.PartitionChange) {
 	leader, unclean := c.leader()
 	if leader == c.p.Leader {
 		return
@@ -148,7 +148,7 @@ func (c *change) elect(r *metadata.PartitionChange) {
 
 // leader returns the broker that should lead. unclean reports that it may lack
 // acknowledged records.
-func (c *change) leader() (broker int32, unclean bool) {
+func (c *partitionChange) leader() (broker int32, unclean bool) {
 	if c.election == electPreferred && len(c.replicas) > 0 && c.canLead(c.replicas[0]) {
 		return c.replicas[0], false
 	}
@@ -171,13 +171,13 @@ func (c *change) leader() (broker int32, unclean bool) {
 
 // canLead reports whether a replica has every acknowledged record and its broker can
 // lead.
-func (c *change) canLead(broker int32) bool {
+func (c *partitionChange) canLead(broker int32) bool {
 	has := slices.Contains(c.isr, broker) || len(c.isr) == 0 && slices.Contains(c.eligible, broker)
 	return has && c.canHostLeader(broker)
 }
 
 // recordISR writes changes to the ISR and to the eligible leader replicas.
-func (c *change) recordISR(r *metadata.PartitionChange) {
+func (c *partitionChange) recordISR(r *metadata.PartitionChange) {
 	if r.ISR != nil || !c.elr {
 		c.eligible = nil
 	}
@@ -196,7 +196,7 @@ func (c *change) recordISR(r *metadata.PartitionChange) {
 }
 
 // recordLastKnown stores the last leader while the partition has none.
-func (c *change) recordLastKnown(r *metadata.PartitionChange) {
+func (c *partitionChange) recordLastKnown(r *metadata.PartitionChange) {
 	switch {
 	case !c.elr:
 	case r.Leader == metadata.NoLeader && len(c.p.LastKnownELR) == 0:
@@ -206,7 +206,7 @@ func (c *change) recordLastKnown(r *metadata.PartitionChange) {
 	}
 }
 
-func (c *change) recordAssignment(r *metadata.PartitionChange) {
+func (c *partitionChange) recordAssignment(r *metadata.PartitionChange) {
 	if len(c.replicas) > 0 {
 		if !slices.Equal(c.replicas, c.p.Replicas) {
 			r.Replicas = c.replicas
@@ -223,7 +223,7 @@ func (c *change) recordAssignment(r *metadata.PartitionChange) {
 	}
 }
 
-func (c *change) directories() [][16]byte {
+func (c *partitionChange) directories() [][16]byte {
 	dirs := make([][16]byte, len(c.replicas))
 	for i, id := range c.replicas {
 		var ok bool

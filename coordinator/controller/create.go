@@ -127,7 +127,7 @@ func (s *Shard) checkNewTopic(name string) *Refusal {
 	if _, ok := s.topics.Get(name); ok {
 		return refuse(kerr.TopicAlreadyExists, "Topic '%s' already exists.", name)
 	}
-	if other, ok := s.colliding(name); ok {
+	if other, ok := s.collidingTopic(name); ok {
 		return refuse(kerr.InvalidTopicException, "Topic '%s' collides with existing topic: %s", name, other)
 	}
 	if why := CheckTopicName(name); why != "" {
@@ -155,7 +155,7 @@ func (s *Shard) newPartitions(rnd *rand.Rand, t *kmsg.CreateTopicsRequestTopic) 
 	if factor == -1 {
 		factor = s.cfg.ReplicationFactor
 	}
-	placed, why := s.place(rnd, int(count), int(factor))
+	placed, why := s.placeReplicas(rnd, int(count), int(factor))
 	if why != "" {
 		return nil, refuse(kerr.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): %s", factor, why)
 	}

@@ -9,7 +9,7 @@ import (
 // it could be elected with an empty log.
 func TestRemovedReplicaIsNotEligible(t *testing.T) {
 	p := &Partition{Replicas: []int32{3, 2, 4, 1}, Adding: []int32{3}, Removing: []int32{1}, ISR: []int32{1}, ELR: []int32{4}, Leader: 1}
-	c := &change{
+	c := &partitionChange{
 		p: p, elr: true, minISR: 2, unclean: -1,
 		isr: []int32{1, 3}, replicas: p.Replicas, adding: p.Adding, removing: p.Removing, eligible: p.ELR,
 	}

@@ -180,7 +180,7 @@ func (s *Shard) updateFeature(u kmsg.UpdateFeaturesRequestFeatureUpdate, version
 	if u.Feature == metadata.FeatureKRaftVersion {
 		current = s.cfg.KRaftVersion()
 	}
-	switch why := s.unsupported(u.Feature, u.MaxVersionLevel); {
+	switch why := s.unsupportedReason(u.Feature, u.MaxVersionLevel); {
 	case kind < upgrade || kind > unsafeDowngrade:
 		return nil, refusal("The controller does not support the given upgrade type.")
 	case u.MaxVersionLevel < 0:
@@ -219,9 +219,9 @@ func (s *Shard) updateLevel(to metadata.Level, kind int8) (metadata.Record, *Ref
 	return &metadata.FeatureLevel{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(to)}, nil
 }
 
-// unsupported returns a message about the first node that does not support a feature
+// unsupportedReason returns a message about the first node that does not support a feature
 // level, or "" if all do.
-func (s *Shard) unsupported(name string, level int16) string {
+func (s *Shard) unsupportedReason(name string, level int16) string {
 	reason := func(what string, r FeatureRange) string {
 		switch {
 		case r.contains(level):

@@ -237,7 +237,7 @@ func BenchmarkImage(b *testing.B) {
 func BenchmarkFollow(b *testing.B) {
 	s := big(b, 100_000).shard()
 	for b.Loop() {
-		if s.leads(99) {
+		if s.leadsAnyPartition(99) {
 			b.Fatal("broker 99 leads")
 		}
 	}

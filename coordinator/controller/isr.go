@@ -57,7 +57,7 @@ func (s *Shard) proposeISR(broker int32, t *Topic, rp *kmsg.AlterPartitionReques
 		op.ErrorCode = k.Code
 		return nil
 	}
-	c := s.change(t, p, s.minISR(t))
+	c := s.newChange(t, p, s.minISR(t))
 	if s.uncleanAllowed(t) {
 		c.election = electUnclean
 	}
@@ -184,7 +184,7 @@ func (s *Shard) assignDir(b *Broker, dir, topic [16]byte, partition int32) (meta
 	if !slices.Contains(p.Replicas, b.ID) {
 		return nil, kerr.NotLeaderForPartition
 	}
-	c := s.change(t, p, s.minISR(t))
+	c := s.newChange(t, p, s.minISR(t))
 	c.dirs = map[int32][16]byte{b.ID: dir}
 	if !b.hasDir(dir) {
 		// The directory is offline, so this replica cannot be in sync or lead.

@@ -62,7 +62,7 @@ func (s *Shard) updatePartitions(u brokerChange, pick func(*Partition) bool) (re
 					how = electUnclean
 				}
 			}
-			c := s.change(t, p, minISR)
+			c := s.newChange(t, p, minISR)
 			c.canHostLeader = s.leaderFilter(p, active)
 			c.election, c.unclean = how, u.unclean
 			c.isr = without(p.ISR, gone)
@@ -88,8 +88,8 @@ func inISROrELR(id int32) func(*Partition) bool {
 
 func leaderless(p *Partition) bool { return p.Leader == metadata.NoLeader }
 
-// leads reports whether a broker leads any partition.
-func (s *Shard) leads(id int32) bool {
+// leadsAnyPartition reports whether a broker leads any partition.
+func (s *Shard) leadsAnyPartition(id int32) bool {
 	for t := range values(s.topics) {
 		if slices.ContainsFunc(t.Partitions, func(p *Partition) bool { return p.Leader == id }) {
 			return true
@@ -167,8 +167,8 @@ func (s *Shard) removePrevious(id int32, clean bool) (recs []metadata.Record, do
 // maxElections is the most leaders that one run of a timer elects.
 const maxElections = 1000
 
-// balance moves leadership back to preferred replicas.
-func (s *Shard) balance() []metadata.Record {
+// balanceLeaders moves leadership back to preferred replicas.
+func (s *Shard) balanceLeaders() []metadata.Record {
 	return s.electLeadersOf(electPreferred, func(p *Partition) bool { return p.Leader != p.preferred() }, nil)
 }
 
@@ -190,7 +190,7 @@ func (s *Shard) electLeadersOf(how election, pick func(*Partition) bool, allow f
 			if !pick(p) || allow != nil && !allow(t) {
 				continue
 			}
-			c := s.change(t, p, s.minISR(t))
+			c := s.newChange(t, p, s.minISR(t))
 			c.election = how
 			if r := c.record(); r != nil {
 				recs = append(recs, r)
@@ -265,7 +265,7 @@ func (s *Shard) electLeader(topic string, partition int32, kind int8) (metadata.
 	if kind == preferredElection && p.Leader == p.preferred() || kind == uncleanElection && !leaderless(p) {
 		return nil, refuse(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
 	}
-	c := s.change(t, p, s.minISR(t))
+	c := s.newChange(t, p, s.minISR(t))
 	c.election = electPreferred
 	if kind == uncleanElection {
 		c.election = electUnclean

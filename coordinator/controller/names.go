@@ -41,8 +41,8 @@ func collisionKey(name string) (string, bool) {
 	return strings.ReplaceAll(name, ".", "_") + "\x00", true
 }
 
-// colliding returns a topic whose name collides with name.
-func (s *state) colliding(name string) (other string, ok bool) {
+// collidingTopic returns a topic whose name collides with name.
+func (s *state) collidingTopic(name string) (other string, ok bool) {
 	key, may := collisionKey(name)
 	if !may {
 		return "", false

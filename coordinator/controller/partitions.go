@@ -68,7 +68,7 @@ func (s *Shard) addPartitions(st *step, req *kmsg.CreatePartitionsRequestTopic, 
 	var placed [][]int32
 	if req.Assignment == nil {
 		var why string
-		if placed, why = s.place(st.Rand, add, factor); why != "" {
+		if placed, why = s.placeReplicas(st.Rand, add, factor); why != "" {
 			return nil, refuse(kerr.InvalidReplicationFactor, "%s", why)
 		}
 	}

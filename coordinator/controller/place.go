@@ -92,9 +92,9 @@ func newPlacer(rnd *rand.Rand, brokers []*Broker) *placer {
 	return p
 }
 
-// deal returns the replicas of the next partition, the leader first. There must be at
+// nextReplicas returns the replicas of the next partition, the leader first. There must be at
 // least factor brokers, and an active one among them.
-func (p *placer) deal(factor int) []int32 {
+func (p *placer) nextReplicas(factor int) []int32 {
 	if p.live > 1 && p.dealt == p.live {
 		p.shuffle()
 	}
@@ -144,9 +144,9 @@ func (p *placer) shuffle() {
 	p.dealt = 0
 }
 
-// place assigns replicas to new partitions, or returns Kafka's message about why that is
+// placeReplicas assigns replicas to new partitions, or returns Kafka's message about why that is
 // impossible.
-func (s *Shard) place(rnd *rand.Rand, partitions, factor int) ([][]int32, string) {
+func (s *Shard) placeReplicas(rnd *rand.Rand, partitions, factor int) ([][]int32, string) {
 	var usable []*Broker
 	for b := range values(s.brokers) {
 		// ShuttingDown stays set after the broker has stopped. It is fenced then, and gets
@@ -166,7 +166,7 @@ func (s *Shard) place(rnd *rand.Rand, partitions, factor int) ([][]int32, string
 	}
 	placed := make([][]int32, partitions)
 	for i := range placed {
-		placed[i] = p.deal(factor)
+		placed[i] = p.nextReplicas(factor)
 	}
 	return placed, ""
 }

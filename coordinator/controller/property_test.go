@@ -367,7 +367,7 @@ func TestPlacement(t *testing.T) {
 		p := newPlacer(newRand(rapid.Uint64().Draw(t, "seed")), brokers)
 		leaders := map[int32]int{}
 		for range 3 * live {
-			got := p.deal(factor)
+			got := p.nextReplicas(factor)
 			if len(got) != factor || hasDuplicates(got) || brokers[got[0]].Fenced {
 				t.Fatalf("%v of %d brokers, %d replicas", got, n, factor)
 			}

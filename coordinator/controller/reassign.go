@@ -47,12 +47,12 @@ func (s *Shard) reassignPartition(topic string, partition int32, target []int32,
 	if !ok {
 		return nil, refuse(kerr.UnknownTopicOrPartition, "Unable to find partition %s:%d.", topic, partition)
 	}
-	c := s.change(t, p, s.minISR(t))
+	c := s.newChange(t, p, s.minISR(t))
 	var refusal *Refusal
 	if target == nil {
-		refusal = s.cancel(c, t, p)
+		refusal = s.cancelReassignment(c, t, p)
 	} else {
-		refusal = s.move(c, p, target, mayResize)
+		refusal = s.startReassignment(c, p, target, mayResize)
 	}
 	if refusal != nil {
 		return nil, refusal
@@ -63,9 +63,9 @@ func (s *Shard) reassignPartition(topic string, partition int32, target []int32,
 	return nil, nil
 }
 
-// cancel cancels a reassignment: added replicas are removed, and replicas to be removed
+// cancelReassignment cancels a reassignment: added replicas are removed, and replicas to be removed
 // stay.
-func (s *Shard) cancel(c *change, t *Topic, p *Partition) *Refusal {
+func (s *Shard) cancelReassignment(c *partitionChange, t *Topic, p *Partition) *Refusal {
 	if !p.reassigning() {
 		return refuseSilent(kerr.NoReassignmentInProgress)
 	}
@@ -86,8 +86,8 @@ func (s *Shard) cancel(c *change, t *Topic, p *Partition) *Refusal {
 	return nil
 }
 
-// move starts a reassignment, or changes the target of one in progress.
-func (s *Shard) move(c *change, p *Partition, target []int32, mayResize bool) *Refusal {
+// startReassignment starts a reassignment, or changes the target of one in progress.
+func (s *Shard) startReassignment(c *partitionChange, p *Partition, target []int32, mayResize bool) *Refusal {
 	if refusal := s.checkAssignment(target, -1); refusal != nil {
 		return refusal
 	}

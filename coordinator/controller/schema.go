@@ -179,8 +179,8 @@ func checkClientMetrics(name string, after map[string]string) error {
 	return nil
 }
 
-// def returns the definition of a setting.
-func def(kind ConfigKind, key string) (*config.Def, bool) {
+// configDef returns the definition of a setting.
+func configDef(kind ConfigKind, key string) (*config.Def, bool) {
 	switch kind {
 	case KindTopic:
 		return config.Topic(key)
@@ -194,13 +194,13 @@ func def(kind ConfigKind, key string) (*config.Def, bool) {
 
 // IsList implements ConfigSchema.
 func (s Schema) IsList(kind ConfigKind, key string) bool {
-	d, ok := def(kind, key)
+	d, ok := configDef(kind, key)
 	return ok && d.Type == config.List
 }
 
 // Default implements ConfigSchema.
 func (s Schema) Default(kind ConfigKind, key string) string {
-	d, ok := def(kind, key)
+	d, ok := configDef(kind, key)
 	if !ok || d.NoDefault {
 		return ""
 	}

@@ -25,9 +25,9 @@ type Shard struct {
 	sessions      map[int32]*session            // By broker id.
 	registrations map[int32]pendingRegistration // By broker id.
 
-	waiting   []pending // Uncommitted images, by offset.
-	imageEnd  int64     // The log's end when the newest image was made.
-	published int64     // The offset of the last published image; -1 if none.
+	waiting   []pendingImage // Uncommitted images, by offset.
+	imageEnd  int64          // The log's end when the newest image was made.
+	published int64          // The offset of the last published image; -1 if none.
 }
 
 var (
@@ -35,8 +35,8 @@ var (
 	_ coordinator.Publisher = (*Shard)(nil)
 )
 
-// pending is an image that waits until its offset is committed.
-type pending struct {
+// pendingImage is an image that waits until its offset is committed.
+type pendingImage struct {
 	end     int64
 	state   state
 	changes *changes
@@ -97,23 +97,23 @@ func (s *Shard) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordin
 func (s *Shard) handle(st *step, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
 	switch req := body.(type) {
 	case *kmsg.CreateTopicsRequest:
-		return answer(s.createTopics(st, req))
+		return asResponse(s.createTopics(st, req))
 	case *kmsg.DeleteTopicsRequest:
-		return answer(s.deleteTopics(st, req))
+		return asResponse(s.deleteTopics(st, req))
 	case *kmsg.CreatePartitionsRequest:
-		return answer(s.createPartitions(st, req))
+		return asResponse(s.createPartitions(st, req))
 	case *kmsg.AlterConfigsRequest:
-		return answer(s.alterConfigs(st, req))
+		return asResponse(s.alterConfigs(st, req))
 	case *kmsg.IncrementalAlterConfigsRequest:
-		return answer(s.incrementalAlterConfigs(st, req))
+		return asResponse(s.incrementalAlterConfigs(st, req))
 	case *kmsg.UpdateFeaturesRequest:
-		return answer(s.updateFeatures(st, req))
+		return asResponse(s.updateFeatures(st, req))
 	case *kmsg.ElectLeadersRequest:
-		return answer(s.electLeaders(st, req))
+		return asResponse(s.electLeaders(st, req))
 	case *kmsg.AlterPartitionAssignmentsRequest:
-		return answer(s.reassign(st, req))
+		return asResponse(s.reassign(st, req))
 	case *kmsg.ListPartitionReassignmentsRequest:
-		return answer(s.listReassignments(st, req))
+		return asResponse(s.listReassignments(st, req))
 	}
 	return s.handleNode(st, body)
 }
@@ -122,23 +122,23 @@ func (s *Shard) handle(st *step, body kmsg.Request) ([]metadata.Record, kmsg.Res
 func (s *Shard) handleNode(st *step, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
 	switch req := body.(type) {
 	case *kmsg.BrokerHeartbeatRequest:
-		return answer(s.heartbeat(st, req))
+		return asResponse(s.heartbeat(st, req))
 	case *kmsg.UnregisterBrokerRequest:
-		return answer(s.unregisterBroker(st, req))
+		return asResponse(s.unregisterBroker(st, req))
 	case *kmsg.ControllerRegistrationRequest:
-		return answer(s.registerController(st, req))
+		return asResponse(s.registerController(st, req))
 	case *kmsg.AllocateProducerIDsRequest:
-		return answer(s.allocateProducerIDs(st, req))
+		return asResponse(s.allocateProducerIDs(st, req))
 	case *kmsg.AlterPartitionRequest:
-		return answer(s.alterPartition(st, req))
+		return asResponse(s.alterPartition(st, req))
 	case *kmsg.AssignReplicasToDirsRequest:
-		return answer(s.assignDirs(st, req))
+		return asResponse(s.assignDirs(st, req))
 	}
 	panic(fmt.Sprintf("BUG: the controller does not serve %T", body))
 }
 
-// answer converts a response to the interface kmsg.Response.
-func answer[R kmsg.Response](recs []metadata.Record, resp R) ([]metadata.Record, kmsg.Response) {
+// asResponse converts a response to the interface kmsg.Response.
+func asResponse[R kmsg.Response](recs []metadata.Record, resp R) ([]metadata.Record, kmsg.Response) {
 	return recs, resp
 }
 
@@ -192,7 +192,7 @@ func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
 		}
 	case balanceKey:
 		st.timer(key, m.Now.Add(s.cfg.BalanceInterval))
-		recs = s.balance()
+		recs = s.balanceLeaders()
 	case uncleanKey:
 		st.timer(key, m.Now.Add(s.cfg.UncleanInterval))
 		recs = s.electUncleanLeaders()
@@ -239,7 +239,7 @@ func (s *Shard) snapshotImage() {
 	if s.cfg.Publish == nil || s.end == s.imageEnd || s.before != nil {
 		return
 	}
-	s.waiting = append(s.waiting, pending{s.end, s.journal.copy(), s.changes})
+	s.waiting = append(s.waiting, pendingImage{s.end, s.journal.copy(), s.changes})
 	s.changes = newChanges()
 	s.imageEnd = s.end
 }

@@ -29,7 +29,7 @@ func (s *Shard) list(t coordinator.Ticket, req *kmsg.ListGroupsRequest) {
 		})
 	}
 	for _, id := range sortedKeys(s.groups) {
-		g := s.shown(id)
+		g := s.visibleGroup(id)
 		if g == nil {
 			continue
 		}
@@ -53,7 +53,7 @@ func (s *Shard) describe(t coordinator.Ticket, req *kmsg.DescribeGroupsRequest) 
 	for _, id := range req.Groups {
 		og := kmsg.NewDescribeGroupsResponseGroup()
 		og.Group = id
-		g := s.shown(id)
+		g := s.visibleGroup(id)
 		if g == nil || g.consumers != nil {
 			og.State = "Dead"
 			if req.Version >= describeNotFound {

@@ -16,17 +16,17 @@ type consumerMemory struct {
 	// hashedAt is the version of the cluster with which the group's hash was last
 	// compared; 0 if it was not since the load.
 	hashedAt int64
-	regexes  resolving
+	regexes  patternLookup
 	// toldToJoin holds the classic members that were told to join again.
 	toldToJoin map[string]struct{}
 }
 
-// change is one step of a consumer group: the group's next state and the records for it.
+// groupChange is one step of a consumer group: the group's next state and the records for it.
 // It takes effect with apply.
-type change struct {
+type groupChange struct {
 	s       *Shard
 	g       *group
-	now     *consumers
+	now     *consumerGroup
 	drafted bool // now is a copy that may be changed.
 	records []coordinator.Record
 	replies []coordinator.Reply
@@ -44,17 +44,17 @@ type change struct {
 }
 
 // startChange starts a step of a group.
-func (s *Shard) startChange(g *group) *change {
+func (s *Shard) startChange(g *group) *groupChange {
 	now := g.consumers
 	if now == nil {
 		now = newConsumers()
 	}
-	return &change{s: s, g: g, now: now, drafted: g.consumers == nil, hashedAt: g.memory.hashedAt}
+	return &groupChange{s: s, g: g, now: now, drafted: g.consumers == nil, hashedAt: g.memory.hashedAt}
 }
 
 // consumerGroup starts a step of a group. If joins is set, it may create the group, or
 // convert a classic one.
-func (s *Shard) consumerGroup(id string, joins bool) (*change, *refusal) {
+func (s *Shard) consumerGroup(id string, joins bool) (*groupChange, *refusal) {
 	g := s.groups[id]
 	switch {
 	case g == nil && !joins:
@@ -76,26 +76,28 @@ func (s *Shard) consumerGroup(id string, joins bool) (*change, *refusal) {
 
 // roomFor returns an error if the group has no room for a new member. A static member can
 // replace itself.
-func (ch *change) roomFor(id string, instance *string) *refusal {
+func (ch *groupChange) roomFor(id string, instance *string) *refusal {
 	most := ch.s.cfg.Consumer.MaxSize
-	if ch.now.static(instance) != nil || ch.now.members[id] != nil || len(ch.now.members) < most {
+	if ch.now.staticMember(instance) != nil || ch.now.members[id] != nil || len(ch.now.members) < most {
 		return nil
 	}
 	return refuse(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.", most)
 }
 
-func (ch *change) write(records ...coordinator.Record) { ch.records = append(ch.records, records...) }
+func (ch *groupChange) write(records ...coordinator.Record) {
+	ch.records = append(ch.records, records...)
+}
 
-// draft returns the group's next state for changes.
-func (ch *change) draft() *consumers {
+// nextState returns the group's next state for changes.
+func (ch *groupChange) nextState() *consumerGroup {
 	if !ch.drafted {
-		ch.now, ch.drafted = ch.now.draft(), true
+		ch.now, ch.drafted = ch.now.mutableCopy(), true
 	}
 	return ch.now
 }
 
 // apply adds the step's records, replies and timers to the shard's effects.
-func (ch *change) apply() {
+func (ch *groupChange) apply() {
 	s := ch.s
 	s.write(ch.records...)
 	s.eff.Replies = append(s.eff.Replies, ch.replies...)
@@ -119,7 +121,7 @@ func (ch *change) apply() {
 
 // update stores what a member reports about itself. If that changes the assignment, the
 // group gets a new epoch and a new target assignment.
-func (ch *change) update(was, m *consumer, rq Request) *refusal {
+func (ch *groupChange) update(was, m *consumerMember, rq Request) *refusal {
 	changed := ch.now.members[m.id] == nil || !was.sameMember(m)
 	renamed := !slices.Equal(was.topics, m.topics)
 	ch.newSubscription = renamed || was.regex != m.regex
@@ -132,7 +134,7 @@ func (ch *change) update(was, m *consumer, rq Request) *refusal {
 	}
 	assignor := ch.now.assignor(ch.defaultAssignor())
 	if changed {
-		ch.draft().put(m)
+		ch.nextState().putMember(m)
 	}
 	ch.dropRegex(ch.oldPattern)
 	ch.refreshRegexes(rq)
@@ -142,11 +144,11 @@ func (ch *change) update(was, m *consumer, rq Request) *refusal {
 }
 
 // defaultAssignor returns the assignor to use if no member chooses one.
-func (ch *change) defaultAssignor() string { return ch.s.cfg.Consumer.Assignors[0] }
+func (ch *groupChange) defaultAssignor() string { return ch.s.cfg.Consumer.Assignors[0] }
 
 // bumpEpoch increases the group's epoch if must is set, or if the topics that the group reads
 // have changed.
-func (ch *change) bumpEpoch(must bool) {
+func (ch *groupChange) bumpEpoch(must bool) {
 	version := ch.s.cluster.Version()
 	if !must && ch.hashedAt == version {
 		return
@@ -156,7 +158,7 @@ func (ch *change) bumpEpoch(must bool) {
 	if !must && hash == ch.now.hash {
 		return
 	}
-	d := ch.draft()
+	d := ch.nextState()
 	d.epoch++
 	d.hash = hash
 	ch.write(epochRecord(ch.g.id, d.epoch, d.hash))
@@ -167,11 +169,11 @@ func (ch *change) bumpEpoch(must bool) {
 }
 
 // assign computes a new target assignment if the group's epoch has increased.
-func (ch *change) assign() {
+func (ch *groupChange) assign() {
 	if ch.now.assignmentEpoch >= ch.now.epoch || ch.noAssign {
 		return
 	}
-	d := ch.draft()
+	d := ch.nextState()
 	name := d.assignor(ch.defaultAssignor())
 	assignor, ok := assign.ByName(name)
 	if !ok { // A newer release accepted this assignor.
@@ -195,7 +197,7 @@ func (ch *change) assign() {
 }
 
 // toAssign returns the group in the form that assignors need.
-func (ch *change) toAssign() assign.Group {
+func (ch *groupChange) toAssign() assign.Group {
 	g := assign.Group{Counts: make(map[assign.TopicID]int32)}
 	for _, id := range sortedKeys(ch.now.members) {
 		m := ch.now.members[id]
@@ -212,7 +214,7 @@ func (ch *change) toAssign() assign.Group {
 }
 
 // reconcile moves a member one step towards its target assignment.
-func (ch *change) reconcile(m *consumer, owned assign.Partitions) (*consumer, *refusal) {
+func (ch *groupChange) reconcile(m *consumerMember, owned assign.Partitions) (*consumerMember, *refusal) {
 	reads := make(map[assign.TopicID]bool)
 	c := stepInput{
 		epoch: ch.now.assignmentEpoch, target: ch.now.target[m.id], owned: owned, newSubscription: ch.newSubscription,
@@ -235,7 +237,7 @@ func (ch *change) reconcile(m *consumer, owned assign.Partitions) (*consumer, *r
 	if next.sameAssignment(m) {
 		return next, nil
 	}
-	ch.draft().put(next)
+	ch.nextState().putMember(next)
 	ch.write(currentRecord(ch.g.id, next))
 	key := timerKey{revokeTimer, ch.g.id, next.id}
 	switch {
@@ -250,17 +252,17 @@ func (ch *change) reconcile(m *consumer, owned assign.Partitions) (*consumer, *r
 
 // replace gives a static member a new id, with which it has come back. If another member
 // has this id, that member is removed.
-func (ch *change) replace(old *consumer, id string) *consumer {
+func (ch *groupChange) replace(old *consumerMember, id string) *consumerMember {
 	m := *old
 	m.id, m.epoch, m.previousEpoch = id, 0, 0
-	d := ch.draft()
+	d := ch.nextState()
 	target := d.target[old.id]
-	d.take(old.id)
+	d.removeMember(old.id)
 	delete(d.target, old.id)
 	if own := d.members[id]; own != nil {
 		ch.oldPattern = own.regex
 	}
-	d.put(&m)
+	d.putMember(&m)
 	d.target[id] = target
 	ch.write(
 		consumerTombstone(keyCurrent, ch.g.id, old.id),
@@ -276,22 +278,22 @@ func (ch *change) replace(old *consumer, id string) *consumer {
 	return &m
 }
 
-func (ch *change) setTimer(key timerKey, d time.Duration) {
+func (ch *groupChange) setTimer(key timerKey, d time.Duration) {
 	ch.timers = append(ch.timers, coordinator.Timer{Key: key, At: ch.s.now.Add(d)})
 }
 
-func (ch *change) cancelTimer(key timerKey) {
+func (ch *groupChange) cancelTimer(key timerKey) {
 	ch.timers = append(ch.timers, coordinator.Timer{Key: key})
 }
 
 // forgetTimer cancels a timer of a member that has joined again.
-func (ch *change) forgetTimer(key timerKey) {
+func (ch *groupChange) forgetTimer(key timerKey) {
 	delete(ch.g.memory.toldToJoin, key.member)
 	ch.cancelTimer(key)
 }
 
 // cancelTimers cancels all timers of a member that is removed.
-func (ch *change) cancelTimers(id string) {
+func (ch *groupChange) cancelTimers(id string) {
 	ch.forgetTimer(timerKey{joinTimer, ch.g.id, id})
 	for _, kind := range []timerKind{sessionTimer, revokeTimer, syncTimer} {
 		ch.cancelTimer(timerKey{kind, ch.g.id, id})
@@ -300,15 +302,15 @@ func (ch *change) cancelTimers(id string) {
 
 // remove removes members from the group. The next heartbeat of another member computes a
 // new assignment.
-func (ch *change) remove(members ...*consumer) {
-	d := ch.draft()
+func (ch *groupChange) remove(members ...*consumerMember) {
+	d := ch.nextState()
 	for _, m := range members {
 		ch.write(
 			consumerTombstone(keyCurrent, ch.g.id, m.id),
 			consumerTombstone(keyTarget, ch.g.id, m.id),
 			consumerTombstone(keyMember, ch.g.id, m.id),
 		)
-		d.take(m.id)
+		d.removeMember(m.id)
 		delete(d.target, m.id)
 		ch.cancelTimers(m.id)
 	}
@@ -323,7 +325,7 @@ func (ch *change) remove(members ...*consumer) {
 }
 
 // tombstones returns the tombstones of all records of a group.
-func (c *consumers) tombstones(group string) (out []coordinator.Record) {
+func (c *consumerGroup) tombstones(group string) (out []coordinator.Record) {
 	for _, typ := range []int16{keyCurrent, keyTarget, keyMember} {
 		for _, id := range sortedKeys(c.members) {
 			out = append(out, consumerTombstone(typ, group, id))

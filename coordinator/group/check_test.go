@@ -46,7 +46,7 @@ func (g *group) checkMembers() error {
 				return fmt.Errorf("instance %q is %q, want %q", *m.instance, g.statics[*m.instance], m.id)
 			}
 		}
-		if m.join.waits() {
+		if m.join.isWaiting() {
 			joining++
 		}
 		if g.isPending(m.id) {
@@ -93,9 +93,9 @@ func (g *group) checkState() error {
 	}
 	for _, m := range g.members {
 		switch {
-		case m.join.waits() && g.state != preparing:
+		case m.join.isWaiting() && g.state != preparing:
 			return fmt.Errorf("%q waits for a join", m.id)
-		case m.sync.waits() && g.state != completing:
+		case m.sync.isWaiting() && g.state != completing:
 			return fmt.Errorf("%q waits for a sync", m.id)
 		}
 	}

@@ -39,13 +39,13 @@ type group struct {
 
 	// consumers is the state of the consumer protocol; nil for a classic group. It is in
 	// the log.
-	consumers *consumers
+	consumers *consumerGroup
 	memory    consumerMemory
 
 	// stored is the last GroupMetadata record; nil if there is none.
 	stored *kmsg.GroupMetadataValue
 	// offsets holds the committed offsets by topic and partition. They are in the log.
-	offsets map[string]map[int32]committed
+	offsets map[string]map[int32]committedOffset
 	// open holds the producers with an open transaction that commits an offset, by topic
 	// and partition. It is in the log.
 	open map[string]map[int32]map[int64]struct{}
@@ -54,10 +54,10 @@ type group struct {
 	// as many records; see keepUnwritten.
 	shownFrom int64
 
-	classic
+	classicGroup
 }
 
-// classic is the state machine of the classic protocol. It is only in memory; a load
+// classicGroup is the state machine of the classic protocol. It is only in memory; a load
 // restores it from stored.
 //
 // Tests check these invariants:
@@ -66,7 +66,7 @@ type group struct {
 //	all members have at least one protocol in common
 //	leader is a member, or "" if there are none
 //	joining is the number of members with a waiting join
-type classic struct {
+type classicGroup struct {
 	state, previous state
 	sinceMs         int64 // When the group entered state; -1 if unknown.
 	generation      int32
@@ -112,21 +112,21 @@ type waitingRequest struct {
 	version int16
 }
 
-func (w waitingRequest) waits() bool { return w.ticket != 0 }
+func (w waitingRequest) isWaiting() bool { return w.ticket != 0 }
 
 func newGroup(id string, nowMs int64) *group {
-	return &group{id: id, classic: classic{sinceMs: nowMs}}
+	return &group{id: id, classicGroup: classicGroup{sinceMs: nowMs}}
 }
 
-func (g *classic) has(id string) bool { return g.byID[id] != nil }
+func (g *classicGroup) has(id string) bool { return g.byID[id] != nil }
 
-func (g *classic) isPending(id string) bool {
+func (g *classicGroup) isPending(id string) bool {
 	_, ok := g.pendingJoin[id]
 	return ok
 }
 
 // transitionTo changes the state.
-func (g *classic) transitionTo(st state, nowMs int64) {
+func (g *classicGroup) transitionTo(st state, nowMs int64) {
 	valid := map[state][]state{
 		empty:      {preparing},
 		preparing:  {stable, completing, empty},
@@ -141,10 +141,10 @@ func (g *classic) transitionTo(st state, nowMs int64) {
 
 // canRebalance reports whether a change of members must start a rebalance. If not, one is
 // already in progress.
-func (g *classic) canRebalance() bool { return g.state != preparing }
+func (g *classicGroup) canRebalance() bool { return g.state != preparing }
 
 // add adds a member.
-func (g *classic) add(m *member, protocolType string) {
+func (g *classicGroup) add(m *member, protocolType string) {
 	if g.byID == nil {
 		g.byID = make(map[string]*member)
 		g.statics = make(map[string]string)
@@ -165,7 +165,7 @@ func (g *classic) add(m *member, protocolType string) {
 	g.members = append(g.members, m)
 	g.byID[m.id] = m
 	g.count(m, 1)
-	if m.join.waits() {
+	if m.join.isWaiting() {
 		g.joining++
 	}
 	delete(g.pendingJoin, m.id)
@@ -173,9 +173,9 @@ func (g *classic) add(m *member, protocolType string) {
 
 // remove removes a member, or an id that has not joined. Its waiting requests must have
 // been answered. The rebalance that follows clears pendingSync.
-func (g *classic) remove(id string) {
+func (g *classicGroup) remove(id string) {
 	if m := g.byID[id]; m != nil {
-		if m.join.waits() || m.sync.waits() {
+		if m.join.isWaiting() || m.sync.isWaiting() {
 			panic(fmt.Sprintf("BUG: member %q is removed while it waits", id))
 		}
 		delete(g.byID, id)
@@ -195,7 +195,7 @@ func (g *classic) remove(id string) {
 }
 
 // rename changes the id of a static member. Its waiting requests must have been answered.
-func (g *classic) rename(m *member, id string) {
+func (g *classicGroup) rename(m *member, id string) {
 	delete(g.byID, m.id)
 	if g.leader == m.id {
 		g.leader = id
@@ -210,14 +210,14 @@ func (g *classic) rename(m *member, id string) {
 }
 
 // update stores the protocols and timeouts of a member that joins again.
-func (g *classic) update(m *member, protocols []kmsg.JoinGroupRequestProtocol, rebalanceMs, sessionMs int32) {
+func (g *classicGroup) update(m *member, protocols []kmsg.JoinGroupRequestProtocol, rebalanceMs, sessionMs int32) {
 	g.count(m, -1)
 	m.protocols, m.rebalanceMs, m.sessionMs = protocols, rebalanceMs, sessionMs
 	g.count(m, 1)
 }
 
 // count adds n to the count of each protocol that m supports. Duplicate names count once.
-func (g *classic) count(m *member, n int) {
+func (g *classicGroup) count(m *member, n int) {
 	for i, p := range m.protocols {
 		if slices.ContainsFunc(m.protocols[:i], func(q kmsg.JoinGroupRequestProtocol) bool { return q.Name == p.Name }) {
 			continue
@@ -229,30 +229,30 @@ func (g *classic) count(m *member, n int) {
 }
 
 // storeJoin stores a waiting join and returns the one that it replaces, if any.
-func (g *classic) storeJoin(m *member, w waitingRequest) (before waitingRequest) {
+func (g *classicGroup) storeJoin(m *member, w waitingRequest) (before waitingRequest) {
 	before, m.join = m.join, w
-	if !before.waits() {
+	if !before.isWaiting() {
 		g.joining++
 	}
 	return before
 }
 
 // takeJoin removes a waiting join and returns it, so that the caller can answer it.
-func (g *classic) takeJoin(m *member) waitingRequest {
+func (g *classicGroup) takeJoin(m *member) waitingRequest {
 	w := m.join
-	if w.waits() {
+	if w.isWaiting() {
 		m.join = waitingRequest{}
 		g.joining--
 	}
 	return w
 }
 
-func (g *classic) allJoined() bool {
+func (g *classicGroup) allJoined() bool {
 	return len(g.members) == g.joining && len(g.pendingJoin) == 0
 }
 
 // compatible reports whether a client with these protocols can be a member.
-func (g *classic) compatible(protocolType string, protocols []kmsg.JoinGroupRequestProtocol) bool {
+func (g *classicGroup) compatible(protocolType string, protocols []kmsg.JoinGroupRequestProtocol) bool {
 	if g.state == empty {
 		return protocolType != "" && len(protocols) > 0
 	}
@@ -265,7 +265,7 @@ func (g *classic) compatible(protocolType string, protocols []kmsg.JoinGroupRequ
 // electProtocol returns the protocol that most members prefer, among those that all
 // members support. If several have the same number of votes, it is the first that got a
 // vote.
-func (g *classic) electProtocol() string {
+func (g *classicGroup) electProtocol() string {
 	votes := make(map[string]int)
 	var names []string // In the order of their first votes.
 	for _, m := range g.members {
@@ -292,15 +292,15 @@ func (g *classic) electProtocol() string {
 
 // electLeader replaces a leader that has not joined by a member that has. It returns
 // false if no member has joined.
-func (g *classic) electLeader() bool {
+func (g *classicGroup) electLeader() bool {
 	if g.leader == "" {
 		return false
 	}
-	if g.byID[g.leader].join.waits() {
+	if g.byID[g.leader].join.isWaiting() {
 		return true
 	}
 	for _, m := range g.members {
-		if m.join.waits() {
+		if m.join.isWaiting() {
 			g.leader = m.id
 			return true
 		}
@@ -309,7 +309,7 @@ func (g *classic) electLeader() bool {
 }
 
 // nextGeneration starts the next generation with the current members.
-func (g *classic) nextGeneration(nowMs int64) {
+func (g *classicGroup) nextGeneration(nowMs int64) {
 	g.generation++
 	g.pendingSync = nil
 	if len(g.members) == 0 {
@@ -324,7 +324,7 @@ func (g *classic) nextGeneration(nowMs int64) {
 }
 
 // rebalanceTimeout returns the longest rebalance timeout of all members.
-func (g *classic) rebalanceTimeout() time.Duration {
+func (g *classicGroup) rebalanceTimeout() time.Duration {
 	var ms int32
 	for _, m := range g.members {
 		ms = max(ms, m.rebalanceMs)
@@ -333,7 +333,7 @@ func (g *classic) rebalanceTimeout() time.Duration {
 }
 
 // metadata returns m's metadata for the group's protocol.
-func (g *classic) metadata(m *member) []byte {
+func (g *classicGroup) metadata(m *member) []byte {
 	if g.protocol != nil {
 		for _, p := range m.protocols {
 			if p.Name == *g.protocol {
@@ -347,7 +347,7 @@ func (g *classic) metadata(m *member) []byte {
 // isWaiting reports whether m waits for a join or a sync and so cannot send heartbeats.
 // Its session then does not expire, unless it is a new member.
 func (m *member) isWaiting() bool {
-	return !m.isNew && (m.join.waits() || m.sync.waits())
+	return !m.isNew && (m.join.isWaiting() || m.sync.isWaiting())
 }
 
 func sameProtocols(a, b []kmsg.JoinGroupRequestProtocol) bool {
@@ -358,7 +358,7 @@ func sameProtocols(a, b []kmsg.JoinGroupRequestProtocol) bool {
 
 // isSubscribed reports whether a member may read the topic. It returns true if the
 // members' topics are unknown.
-func (g *classic) isSubscribed(topic string) bool {
+func (g *classicGroup) isSubscribed(topic string) bool {
 	if g.subscribed == nil {
 		return g.usesConsumerProtocol()
 	}
@@ -366,7 +366,7 @@ func (g *classic) isSubscribed(topic string) bool {
 	return ok
 }
 
-func (g *classic) usesConsumerProtocol() bool { return g.protocolType == consumerProtocol }
+func (g *classicGroup) usesConsumerProtocol() bool { return g.protocolType == consumerProtocol }
 
 // consumerProtocol is the protocol type of consumers. The broker cannot read the metadata
 // of other types, such as Kafka Connect's.
@@ -374,7 +374,7 @@ const consumerProtocol = "consumer"
 
 // subscriptions returns the topics that the members subscribe to; nil if they are
 // unknown.
-func (g *classic) subscriptions() map[string]struct{} {
+func (g *classicGroup) subscriptions() map[string]struct{} {
 	if !g.usesConsumerProtocol() {
 		return nil
 	}
@@ -398,8 +398,8 @@ func (g *classic) subscriptions() map[string]struct{} {
 }
 
 // fromRecord returns the state in a GroupMetadata record.
-func fromRecord(v *kmsg.GroupMetadataValue) classic {
-	g := classic{
+func fromRecord(v *kmsg.GroupMetadataValue) classicGroup {
+	g := classicGroup{
 		generation:   v.Generation,
 		protocolType: v.ProtocolType,
 		protocol:     v.Protocol,

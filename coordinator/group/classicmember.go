@@ -47,7 +47,7 @@ func (s *Shard) joinConsumers(t coordinator.Ticket, rq Request, req *kmsg.JoinGr
 }
 
 // join adds a member, or moves it one step on.
-func (ch *change) join(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, int16) {
+func (ch *groupChange) join(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, int16) {
 	c, isNew := ch.s.cfg.Consumer, req.MemberID == ""
 	id := req.MemberID
 	if isNew {
@@ -67,8 +67,8 @@ func (ch *change) join(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupR
 	if !ok {
 		return nil, kerr.InconsistentGroupProtocol.Code
 	}
-	replaced := ch.now.static(req.InstanceID)
-	was, code := ch.joining(id, isNew, req.InstanceID)
+	replaced := ch.now.staticMember(req.InstanceID)
+	was, code := ch.joiningMember(id, isNew, req.InstanceID)
 	if code != 0 {
 		return nil, code
 	}
@@ -78,7 +78,7 @@ func (ch *change) join(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupR
 		SubscribedTopicNames: said.topics, SubscribedTopicRegex: new(""),
 	})
 	m.classic = &classicMember{sessionMs: req.SessionTimeoutMillis, protocols: req.Protocols}
-	next, downgraded, code := ch.joined(was, &m, rq, ch.s.owned(said), replaced)
+	next, downgraded, code := ch.assignAfterJoin(was, &m, rq, ch.s.ownedPartitions(said), replaced)
 	if code != 0 {
 		return nil, code
 	}
@@ -94,10 +94,10 @@ func (ch *change) join(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupR
 	return resp, 0
 }
 
-// joined computes a new assignment with the member that joins, and moves the member one
+// assignAfterJoin computes a new assignment with the member that joins, and moves the member one
 // step on. If the member replaces the last one with the consumer protocol, the group
 // becomes a classic group.
-func (ch *change) joined(was, m *consumer, rq Request, owned assign.Partitions, replaced *consumer) (next *consumer, downgraded bool, code int16) {
+func (ch *groupChange) assignAfterJoin(was, m *consumerMember, rq Request, owned assign.Partitions, replaced *consumerMember) (next *consumerMember, downgraded bool, code int16) {
 	downgraded = replaced != nil && replaced.classic == nil && ch.mayDowngrade(1, m)
 	ch.noAssign = downgraded
 	if err := ch.update(was, m, rq); err != nil {
@@ -120,9 +120,9 @@ func (ch *change) joined(was, m *consumer, rq Request, owned assign.Partitions, 
 	return next, downgraded, 0
 }
 
-// joining returns the member that joins, which may be new.
-func (ch *change) joining(id string, isNew bool, instance *string) (*consumer, int16) {
-	old := ch.now.static(instance)
+// joiningMember returns the member that joins, which may be new.
+func (ch *groupChange) joiningMember(id string, isNew bool, instance *string) (*consumerMember, int16) {
+	old := ch.now.staticMember(instance)
 	switch m := ch.now.members[id]; {
 	case instance == nil && m != nil:
 		return m, 0
@@ -139,7 +139,7 @@ func (ch *change) joining(id string, isNew bool, instance *string) (*consumer, i
 }
 
 // compatible reports whether a client with these classic protocols can be a member.
-func (c *consumers) compatible(protocolType string, protocols []kmsg.JoinGroupRequestProtocol) bool {
+func (c *consumerGroup) compatible(protocolType string, protocols []kmsg.JoinGroupRequestProtocol) bool {
 	if protocolType != consumerProtocol || len(protocols) == 0 {
 		return false
 	}
@@ -164,8 +164,8 @@ func protocolNames(protocols []kmsg.JoinGroupRequestProtocol) map[string]bool {
 	return names
 }
 
-// owned returns the partitions that a member has according to its subscription.
-func (s *Shard) owned(said consumerMetadata) assign.Partitions {
+// ownedPartitions returns the partitions that a member has according to its subscription.
+func (s *Shard) ownedPartitions(said consumerMetadata) assign.Partitions {
 	p := make(assign.Partitions)
 	for _, o := range said.owned {
 		if t, ok := s.cluster.Topic(o.Topic); ok {
@@ -178,10 +178,10 @@ func (s *Shard) owned(said consumerMetadata) assign.Partitions {
 }
 
 // classicMemberOf returns the classic member that sent a request.
-func (c *consumers) classicMemberOf(id string, instance *string, generation int32) (*consumer, int16) {
+func (c *consumerGroup) classicMemberOf(id string, instance *string, generation int32) (*consumerMember, int16) {
 	m := c.members[id]
 	if instance != nil {
-		m = c.static(instance)
+		m = c.staticMember(instance)
 		if m != nil && m.id != id {
 			return nil, kerr.FencedInstanceID.Code
 		}
@@ -227,15 +227,15 @@ func (s *Shard) classicHeartbeatInConsumerGroup(g *group, req *kmsg.HeartbeatReq
 		return code
 	}
 	s.setTimer(timerKey{sessionTimer, g.id, m.id}, millis(m.classic.sessionMs))
-	if m.epoch < c.assignmentEpoch || m.state == unrevoked || m.state == unreleased && !c.waits(m) {
+	if m.epoch < c.assignmentEpoch || m.state == unrevoked || m.state == unreleased && !c.awaitsPartitions(m) {
 		s.awaitJoin(g, m)
 		return kerr.RebalanceInProgress.Code
 	}
 	return 0
 }
 
-// waits reports whether another member still has a partition of m's target assignment.
-func (c *consumers) waits(m *consumer) bool {
+// awaitsPartitions reports whether another member still has a partition of m's target assignment.
+func (c *consumerGroup) awaitsPartitions(m *consumerMember) bool {
 	for topic, list := range c.target[m.id] {
 		for _, n := range list {
 			if !m.assigned.Has(topic, n) && c.owners[topic][n] != "" {
@@ -248,7 +248,7 @@ func (c *consumers) waits(m *consumer) bool {
 
 // awaitJoin starts the time in which a member must join again, unless it was started
 // before.
-func (s *Shard) awaitJoin(g *group, m *consumer) {
+func (s *Shard) awaitJoin(g *group, m *consumerMember) {
 	if _, told := g.memory.toldToJoin[m.id]; told {
 		return
 	}
@@ -261,11 +261,11 @@ func (s *Shard) awaitJoin(g *group, m *consumer) {
 
 // leaveConsumers handles a LeaveGroup request to a consumer group.
 func (s *Shard) leaveConsumers(g *group, leaving []kmsg.LeaveGroupRequestMember) (codes []int16) {
-	var gone []*consumer
+	var gone []*consumerMember
 	for _, l := range leaving {
 		m, code := g.consumers.members[l.MemberID], int16(0)
 		if l.InstanceID != nil {
-			m = g.consumers.static(l.InstanceID)
+			m = g.consumers.staticMember(l.InstanceID)
 			if m != nil && l.MemberID != "" && l.MemberID != m.id {
 				code = kerr.FencedInstanceID.Code
 			}

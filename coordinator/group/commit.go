@@ -77,8 +77,8 @@ func (s *Shard) keepUnwritten(id string) {
 	s.groups[id] = g
 }
 
-// shown returns a group as requests that only read see it; nil if there is none.
-func (s *Shard) shown(id string) *group {
+// visibleGroup returns a group as requests that only read see it; nil if there is none.
+func (s *Shard) visibleGroup(id string) *group {
 	if g := s.groups[id]; g != nil && g.shownFrom <= s.replayed {
 		return g
 	}
@@ -87,7 +87,7 @@ func (s *Shard) shown(id string) *group {
 
 // validateCommit returns an error code unless this member may commit offsets in this
 // generation.
-func (g *classic) validateCommit(id string, instance *string, generation int32) int16 {
+func (g *classicGroup) validateCommit(id string, instance *string, generation int32) int16 {
 	switch {
 	case generation < 0 && g.state == empty:
 		return 0 // The client is a tool, or a consumer without group management.
@@ -111,7 +111,7 @@ func (g *classic) validateCommit(id string, instance *string, generation int32) 
 // commitOne writes one offset. It accepts any value, also lower than the last one or
 // beyond the end of the log.
 func (s *Shard) commitOne(req *kmsg.OffsetCommitRequest, rt kmsg.OffsetCommitRequestTopic, rp kmsg.OffsetCommitRequestTopicPartition) int16 {
-	c := committed{
+	c := committedOffset{
 		offset:      rp.Offset,
 		leaderEpoch: -1,
 		commitMs:    s.nowMs(),

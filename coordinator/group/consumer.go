@@ -9,7 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// consumers is the state of a group of the consumer protocol (KIP-848). The coordinator
+// consumerGroup is the state of a group of the consumer protocol (KIP-848). The coordinator
 // computes the assignment, and members follow it with heartbeats. All of the state is in
 // the log (consumerrecords.go).
 //
@@ -23,15 +23,15 @@ import (
 //	no partition is assigned to, or still being revoked from, two members
 //	owners agrees with the members
 //	assignmentEpoch is at most epoch, a member's epoch at most assignmentEpoch
-type consumers struct {
+type consumerGroup struct {
 	// epoch increases when the group needs a new assignment. assignmentEpoch is the epoch
 	// for which target was computed.
 	epoch, assignmentEpoch int32
 	// hash is the hash of the subscribed topics at epoch; see topicsHash.
 	hash    int64
-	members map[string]*consumer
+	members map[string]*consumerMember
 	target  map[string]assign.Partitions // The target assignment, by member id.
-	regexes map[string]resolved          // The topics that match each regular expression.
+	regexes map[string]resolvedPattern   // The topics that match each regular expression.
 	// oldMetadata means that the log has a record of a type that Kafka no longer writes.
 	oldMetadata bool
 
@@ -42,8 +42,8 @@ type consumers struct {
 	votes    map[string]int                      // and that choose each assignor.
 }
 
-// resolved holds the topics that match a regular expression.
-type resolved struct {
+// resolvedPattern holds the topics that match a regular expression.
+type resolvedPattern struct {
 	topics  []string // Sorted.
 	version int64    // The version of the Cluster.
 	atMs    int64
@@ -59,9 +59,9 @@ const (
 	unknown    memberState = 127
 )
 
-// consumer is a member. It is immutable: a step creates a changed copy, which takes
+// consumerMember is a member. It is immutable: a step creates a changed copy, which takes
 // effect when its records are written.
-type consumer struct {
+type consumerMember struct {
 	id          string
 	instance    *string // Nil unless the member is static.
 	rack        *string
@@ -94,11 +94,11 @@ const (
 	noRebalanceLimit = -1
 )
 
-func newConsumers() *consumers {
-	return &consumers{
-		members: make(map[string]*consumer),
+func newConsumers() *consumerGroup {
+	return &consumerGroup{
+		members: make(map[string]*consumerMember),
 		target:  make(map[string]assign.Partitions),
-		regexes: make(map[string]resolved),
+		regexes: make(map[string]resolvedPattern),
 		statics: make(map[string]string),
 		owners:  make(map[assign.TopicID]map[int32]string),
 
@@ -108,12 +108,12 @@ func newConsumers() *consumers {
 }
 
 // newConsumer returns a member that has not reported anything yet.
-func newConsumer(id string) *consumer {
-	return &consumer{id: id, rebalanceMs: noRebalanceLimit}
+func newConsumer(id string) *consumerMember {
+	return &consumerMember{id: id, rebalanceMs: noRebalanceLimit}
 }
 
 // state returns the group's state in ListGroups and ConsumerGroupDescribe.
-func (c *consumers) state() string {
+func (c *consumerGroup) state() string {
 	switch {
 	case len(c.members) == 0:
 		return "Empty"
@@ -129,11 +129,13 @@ func (c *consumers) state() string {
 }
 
 // hasReachedTarget reports whether a member has its whole target assignment of an epoch.
-func (m *consumer) hasReachedTarget(epoch int32) bool { return m.state == settled && m.epoch == epoch }
+func (m *consumerMember) hasReachedTarget(epoch int32) bool {
+	return m.state == settled && m.epoch == epoch
+}
 
 // holds returns the partitions that a member may be reading, including those that it
 // gives up.
-func (m *consumer) holds() assign.Partitions {
+func (m *consumerMember) holds() assign.Partitions {
 	has := m.assigned.Clone()
 	for topic, list := range m.revoking {
 		for _, n := range list {
@@ -143,17 +145,17 @@ func (m *consumer) holds() assign.Partitions {
 	return has
 }
 
-// static returns the member with this instance id.
-func (c *consumers) static(instance *string) *consumer {
+// staticMember returns the member with this instance id.
+func (c *consumerGroup) staticMember(instance *string) *consumerMember {
 	if instance == nil {
 		return nil
 	}
 	return c.members[c.statics[*instance]]
 }
 
-// put adds or replaces a member.
-func (c *consumers) put(m *consumer) {
-	c.take(m.id)
+// putMember adds or replaces a member.
+func (c *consumerGroup) putMember(m *consumerMember) {
+	c.removeMember(m.id)
 	c.members[m.id] = m
 	c.count(m, 1)
 	if m.instance != nil {
@@ -171,8 +173,8 @@ func (c *consumers) put(m *consumer) {
 	}
 }
 
-// take removes a member and frees its partitions.
-func (c *consumers) take(id string) {
+// removeMember removes a member and frees its partitions.
+func (c *consumerGroup) removeMember(id string) {
 	m := c.members[id]
 	if m == nil {
 		return
@@ -197,7 +199,7 @@ func (c *consumers) take(id string) {
 }
 
 // count adds n to the counts of m's pattern and assignor.
-func (c *consumers) count(m *consumer, n int) {
+func (c *consumerGroup) count(m *consumerMember, n int) {
 	add := func(counts map[string]int, name string) {
 		if counts[name] += n; counts[name] == 0 {
 			delete(counts, name)
@@ -212,7 +214,7 @@ func (c *consumers) count(m *consumer, n int) {
 }
 
 // subscribes reports whether a member subscribes to a topic, by name or pattern.
-func (c *consumers) subscribes(topic string) bool {
+func (c *consumerGroup) subscribes(topic string) bool {
 	for _, m := range c.members {
 		if slices.Contains(m.topics, topic) || slices.Contains(c.regexes[m.regex].topics, topic) {
 			return true
@@ -221,8 +223,8 @@ func (c *consumers) subscribes(topic string) bool {
 	return false
 }
 
-// draft returns a copy that a step may change.
-func (c *consumers) draft() *consumers {
+// mutableCopy returns a copy that a step may change.
+func (c *consumerGroup) mutableCopy() *consumerGroup {
 	d := *c
 	d.members, d.target, d.regexes = maps.Clone(c.members), maps.Clone(c.target), maps.Clone(c.regexes)
 	d.statics, d.patterns, d.votes = maps.Clone(c.statics), maps.Clone(c.patterns), maps.Clone(c.votes)
@@ -235,7 +237,7 @@ func (c *consumers) draft() *consumers {
 
 // subscribedNames lists the topics to which a member subscribes, by name or pattern, sorted. A
 // pattern matches nothing until its topics are looked up.
-func (c *consumers) subscribedNames(m *consumer) []string {
+func (c *consumerGroup) subscribedNames(m *consumerMember) []string {
 	if m.regex == "" {
 		return m.topics
 	}
@@ -247,7 +249,7 @@ func (c *consumers) subscribedNames(m *consumer) []string {
 }
 
 // allNames lists the topics to which any member subscribes, sorted.
-func (c *consumers) allNames() []string {
+func (c *consumerGroup) allNames() []string {
 	set := make(map[string]struct{})
 	for _, m := range c.members {
 		for _, name := range m.topics {
@@ -264,7 +266,7 @@ func (c *consumers) allNames() []string {
 // uniform and range have the same number of votes, it is uniform. Kafka takes the first
 // in a hash table (ConsumerGroup.preferredServerAssignor), which is also uniform,
 // whatever the order in group.consumer.assignors.
-func (c *consumers) assignor(unset string) string {
+func (c *consumerGroup) assignor(unset string) string {
 	best, most := unset, 0
 	for name, n := range c.votes {
 		if n > most || n == most && name > best {
@@ -275,7 +277,7 @@ func (c *consumers) assignor(unset string) string {
 }
 
 // sameMember reports whether two states of a member have the same member record.
-func (m *consumer) sameMember(o *consumer) bool {
+func (m *consumerMember) sameMember(o *consumerMember) bool {
 	same := func(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
 	return same(m.instance, o.instance) && same(m.rack, o.rack) && same(m.assignor, o.assignor) &&
 		m.clientID == o.clientID && m.clientHost == o.clientHost && slices.Equal(m.topics, o.topics) &&
@@ -284,7 +286,7 @@ func (m *consumer) sameMember(o *consumer) bool {
 
 // sameAssignment reports whether two states of a member have the same record of its
 // current assignment.
-func (m *consumer) sameAssignment(o *consumer) bool {
+func (m *consumerMember) sameAssignment(o *consumerMember) bool {
 	return m.epoch == o.epoch && m.previousEpoch == o.previousEpoch && m.state == o.state &&
 		m.assigned.Equal(o.assigned) && m.revoking.Equal(o.revoking)
 }

@@ -129,7 +129,7 @@ func (s *Shard) consumerStays(rq Request, req *kmsg.ConsumerGroupHeartbeatReques
 }
 
 // update stores what a member reports about itself. Omitted fields stay the same.
-func (m *consumer) update(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
+func (m *consumerMember) update(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
 	if req.InstanceID != nil {
 		m.instance = req.InstanceID
 	}
@@ -152,7 +152,7 @@ func (m *consumer) update(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
 }
 
 // member returns the member that sent a heartbeat, which may be new.
-func (ch *change) member(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, owned assign.Partitions) (*consumer, *refusal) {
+func (ch *groupChange) member(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, owned assign.Partitions) (*consumerMember, *refusal) {
 	if req.InstanceID != nil {
 		return ch.staticMember(req, joins, owned)
 	}
@@ -168,9 +168,9 @@ func (ch *change) member(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, ow
 
 // staticMember is member for a static member. A member that comes back replaces its
 // earlier id, if that one has left.
-func (ch *change) staticMember(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, owned assign.Partitions) (*consumer, *refusal) {
+func (ch *groupChange) staticMember(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, owned assign.Partitions) (*consumerMember, *refusal) {
 	instance := *req.InstanceID
-	old := ch.now.static(req.InstanceID)
+	old := ch.now.staticMember(req.InstanceID)
 	switch {
 	case old == nil && joins:
 		if m := ch.now.members[req.MemberID]; m != nil {
@@ -195,7 +195,7 @@ func (ch *change) staticMember(req *kmsg.ConsumerGroupHeartbeatRequest, joins bo
 // validateEpoch returns an error unless a heartbeat may carry this epoch. The previous
 // epoch is valid if the member may have missed the response with the new one: then it has
 // only partitions that are assigned to it.
-func (m *consumer) validateEpoch(epoch int32, owned assign.Partitions) *refusal {
+func (m *consumerMember) validateEpoch(epoch int32, owned assign.Partitions) *refusal {
 	const told = "The consumer group member has a %s member epoch (%d) than the one known by the group coordinator (%d). " +
 		"The member must abandon all its partitions and rejoin."
 	switch {
@@ -220,7 +220,7 @@ func (s *Shard) consumerLeaves(req *kmsg.ConsumerGroupHeartbeatRequest, resp *km
 	}
 	m := g.consumers.members[req.MemberID]
 	if req.InstanceID != nil {
-		m = g.consumers.static(req.InstanceID)
+		m = g.consumers.staticMember(req.InstanceID)
 		switch {
 		case m == nil:
 			return refuse(kerr.UnknownMemberID, "Instance id %s is unknown.", *req.InstanceID)
@@ -246,7 +246,7 @@ func (s *Shard) consumerLeaves(req *kmsg.ConsumerGroupHeartbeatRequest, resp *km
 }
 
 // fence removes members, whose partitions become free.
-func (s *Shard) fence(g *group, members ...*consumer) {
+func (s *Shard) fence(g *group, members ...*consumerMember) {
 	ch := s.startChange(g)
 	if ch.mayDowngrade(0, members...) {
 		ch.downgrade("the last member of the consumer protocol is gone", members...)
@@ -315,7 +315,7 @@ func (s *Shard) consumersLoaded(g *group) {
 }
 
 // sessionOf returns a member's session timeout.
-func (s *Shard) sessionOf(g *group, m *consumer) time.Duration {
+func (s *Shard) sessionOf(g *group, m *consumerMember) time.Duration {
 	if m.classic != nil {
 		return millis(m.classic.sessionMs)
 	}

@@ -21,7 +21,7 @@ func (s *Shard) describeConsumers(t coordinator.Ticket, req *kmsg.ConsumerGroupD
 	for _, id := range req.Groups {
 		og := kmsg.NewConsumerGroupDescribeResponseGroup()
 		og.Group = id
-		switch g := s.shown(id); {
+		switch g := s.visibleGroup(id); {
 		case id == "":
 			og.ErrorCode = kerr.InvalidGroupID.Code
 		case g == nil:
@@ -36,7 +36,7 @@ func (s *Shard) describeConsumers(t coordinator.Ticket, req *kmsg.ConsumerGroupD
 	s.reply(t, resp)
 }
 
-func (s *Shard) describeConsumerGroup(c *consumers, og *kmsg.ConsumerGroupDescribeResponseGroup) {
+func (s *Shard) describeConsumerGroup(c *consumerGroup, og *kmsg.ConsumerGroupDescribeResponseGroup) {
 	og.State, og.Epoch, og.AssignmentEpoch = c.state(), c.epoch, c.assignmentEpoch
 	og.AssignorName = c.assignor(s.cfg.Consumer.Assignors[0])
 	for _, id := range sortedKeys(c.members) {

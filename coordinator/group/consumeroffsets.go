@@ -11,7 +11,7 @@ const commitKnowsEpochs = 9
 // validateCommit returns an error code unless this member may commit offsets at this
 // epoch. It must be the member's current epoch, because after a change another member may
 // have the partition.
-func (c *consumers) validateCommit(id string, epoch int32, version int16) int16 {
+func (c *consumerGroup) validateCommit(id string, epoch int32, version int16) int16 {
 	if epoch < 0 && len(c.members) == 0 {
 		return 0 // The client is a tool, or a consumer without group management.
 	}
@@ -27,7 +27,7 @@ func (c *consumers) validateCommit(id string, epoch int32, version int16) int16 
 
 // validateTxnCommit is validateCommit for offsets in a transaction. It accepts a request
 // without a member, and never returns STALE_MEMBER_EPOCH.
-func (c *consumers) validateTxnCommit(id string, instance *string, epoch int32) int16 {
+func (c *consumerGroup) validateTxnCommit(id string, instance *string, epoch int32) int16 {
 	if epoch == -1 && id == "" && instance == nil || epoch < 0 && len(c.members) == 0 {
 		return 0
 	}
@@ -48,7 +48,7 @@ func (s *Shard) validateFetch(rg kmsg.OffsetFetchRequestGroup) int16 {
 	if g == nil || g.consumers == nil || rg.MemberID == nil && rg.MemberEpoch < 0 {
 		return 0
 	}
-	var m *consumer
+	var m *consumerMember
 	if rg.MemberID != nil {
 		m = g.consumers.members[*rg.MemberID]
 	}
@@ -58,7 +58,7 @@ func (s *Shard) validateFetch(rg kmsg.OffsetFetchRequestGroup) int16 {
 	return m.validateAt(rg.MemberEpoch)
 }
 
-func (m *consumer) validateAt(epoch int32) int16 {
+func (m *consumerMember) validateAt(epoch int32) int16 {
 	switch {
 	case epoch == m.epoch:
 		return 0

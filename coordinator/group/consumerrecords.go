@@ -65,7 +65,7 @@ func epochRecord(group string, epoch int32, hash int64) coordinator.Record {
 	return coordinator.Record{Key: consumerKey(keyEpoch, group), Value: v}
 }
 
-func memberRecord(group string, m *consumer) coordinator.Record {
+func memberRecord(group string, m *consumerMember) coordinator.Record {
 	v := kbin.AppendCompactNullableString(newValue(), m.instance)
 	v = kbin.AppendCompactNullableString(v, m.rack)
 	v = kbin.AppendCompactString(v, m.clientID)
@@ -97,7 +97,7 @@ func targetRecord(group, member string, p assign.Partitions) coordinator.Record 
 	}
 }
 
-func currentRecord(group string, m *consumer) coordinator.Record {
+func currentRecord(group string, m *consumerMember) coordinator.Record {
 	v := kbin.AppendInt32(newValue(), m.epoch)
 	v = kbin.AppendInt32(v, m.previousEpoch)
 	v = kbin.AppendInt8(v, int8(m.state))
@@ -106,7 +106,7 @@ func currentRecord(group string, m *consumer) coordinator.Record {
 	return coordinator.Record{Key: consumerKey(keyCurrent, group, m.id), Value: v}
 }
 
-func regexRecord(group, regex string, r resolved) coordinator.Record {
+func regexRecord(group, regex string, r resolvedPattern) coordinator.Record {
 	v := appendStrings(newValue(), r.topics)
 	v = kbin.AppendInt64(v, r.version)
 	v = appendNoTags(kbin.AppendInt64(v, r.atMs))
@@ -191,7 +191,7 @@ func (r *reader) classicMember() *classicMember {
 }
 
 // readMember reads what m reported about itself.
-func (r *reader) readMember(m *consumer) {
+func (r *reader) readMember(m *consumerMember) {
 	m.instance, m.rack = r.CompactNullableString(), r.CompactNullableString()
 	m.clientID, m.clientHost = r.CompactString(), r.CompactString()
 	m.topics, m.regex = r.strings(), ""
@@ -207,7 +207,7 @@ func (r *reader) readMember(m *consumer) {
 }
 
 // readCurrent reads m's current assignment.
-func (r *reader) readCurrent(m *consumer) {
+func (r *reader) readCurrent(m *consumerMember) {
 	m.epoch, m.previousEpoch, m.state = r.Int32(), r.Int32(), memberState(r.Int8())
 	if m.state < settled || m.state > unreleased {
 		m.state = unknown // A newer release wrote a state that this one does not know.
@@ -251,7 +251,7 @@ func (s *Shard) replayConsumer(at coordinator.At, typ int16, r coordinator.Recor
 	return nil
 }
 
-func (c *consumers) replay(typ int16, about string, v *reader) {
+func (c *consumerGroup) replay(typ int16, about string, v *reader) {
 	switch typ {
 	case keyEpoch:
 		c.epoch, c.hash = v.Int32(), 0
@@ -273,7 +273,7 @@ func (c *consumers) replay(typ int16, about string, v *reader) {
 		} else {
 			v.readCurrent(m)
 		}
-		c.put(m)
+		c.putMember(m)
 	case keyTargetEpoch:
 		c.assignmentEpoch = v.Int32()
 		v.tags(nil)
@@ -281,7 +281,7 @@ func (c *consumers) replay(typ int16, about string, v *reader) {
 		c.target[about] = v.partitions()
 		v.tags(nil)
 	case keyRegex:
-		c.regexes[about] = resolved{topics: v.strings(), version: v.Int64(), atMs: v.Int64()}
+		c.regexes[about] = resolvedPattern{topics: v.strings(), version: v.Int64(), atMs: v.Int64()}
 		v.tags(nil)
 	}
 }
@@ -300,7 +300,7 @@ func (s *Shard) replayConsumerTombstone(g *group, typ int16, about string) {
 	case keyOldMetadata:
 		c.oldMetadata = false
 	case keyMember:
-		c.take(about)
+		c.removeMember(about)
 	case keyTargetEpoch:
 		c.assignmentEpoch = 0
 	case keyTarget:
@@ -309,7 +309,7 @@ func (s *Shard) replayConsumerTombstone(g *group, typ int16, about string) {
 		if old := c.members[about]; old != nil {
 			m := *old
 			m.epoch, m.previousEpoch, m.state, m.assigned, m.revoking = epochLeaves, epochLeaves, settled, nil, nil
-			c.put(&m)
+			c.putMember(&m)
 		}
 	case keyRegex:
 		delete(c.regexes, about)

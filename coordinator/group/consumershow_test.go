@@ -211,7 +211,7 @@ func showConsumerRecord(typ int16, r coordinator.Record) string {
 	}[typ]()
 }
 
-func (m *consumer) showSaid() string {
+func (m *consumerMember) showSaid() string {
 	s := fmt.Sprintf("%s~%s", strings.Join(m.topics, "+"), m.regex)
 	for name, v := range map[string]*string{"instance": m.instance} {
 		if v != nil {
@@ -236,7 +236,7 @@ func (m *consumer) showSaid() string {
 	return s
 }
 
-func (m *consumer) showHas() string {
+func (m *consumerMember) showHas() string {
 	s := fmt.Sprintf("epoch=%d was=%d %s has %s", m.epoch, m.previousEpoch, stateNames[m.state], showPartitions(m.assigned))
 	if len(m.revoking) > 0 {
 		s += " gives " + showPartitions(m.revoking)
@@ -244,7 +244,7 @@ func (m *consumer) showHas() string {
 	return s
 }
 
-func (r resolved) String() string {
+func (r resolvedPattern) String() string {
 	return fmt.Sprintf("%s version=%d at=%s", strings.Join(r.topics, "+"), r.version, sinceStart(r.atMs))
 }
 

@@ -18,7 +18,7 @@ const newestConsumerProtocol = 3
 // upgrade turns a classic group into a consumer group, because a client joins with the
 // consumer protocol. The members stay, and their current partitions become their target.
 // Members that wait for a rebalance have to join again.
-func (s *Shard) upgrade(g *group) (*change, *refusal) {
+func (s *Shard) upgrade(g *group) (*groupChange, *refusal) {
 	if err := s.mayUpgrade(g); err != nil {
 		return nil, err
 	}
@@ -37,12 +37,12 @@ func (s *Shard) upgrade(g *group) (*change, *refusal) {
 				}
 			}
 		}
-		c.put(cm)
+		c.putMember(cm)
 		c.target[m.id] = cm.assigned
-		if m.join.waits() {
+		if m.join.isWaiting() {
 			ch.reply(m.join.ticket, joinFailure(m.join.version, m.id, kerr.RebalanceInProgress.Code))
 		}
-		if m.sync.waits() {
+		if m.sync.isWaiting() {
 			ch.reply(m.sync.ticket, syncFailure(m.sync, kerr.RebalanceInProgress.Code))
 		}
 		ch.setTimer(timerKey{sessionTimer, g.id, m.id}, millis(m.sessionMs))
@@ -75,7 +75,7 @@ func (s *Shard) mayUpgrade(g *group) *refusal {
 }
 
 // asConsumer converts a classic member.
-func (s *Shard) asConsumer(g *group, m *member) (*consumer, *refusal) {
+func (s *Shard) asConsumer(g *group, m *member) (*consumerMember, *refusal) {
 	const malformed = "the embedded consumer protocol is malformed"
 	name := ""
 	if g.protocol != nil {
@@ -87,7 +87,7 @@ func (s *Shard) asConsumer(g *group, m *member) (*consumer, *refusal) {
 	if !ok {
 		return nil, cannotUpgrade(g, malformed)
 	}
-	cm := &consumer{
+	cm := &consumerMember{
 		id: m.id, instance: m.instance, rack: said.rack, clientID: m.clientID, clientHost: m.clientHost,
 		topics: said.topics, rebalanceMs: m.rebalanceMs,
 		classic: &classicMember{sessionMs: m.sessionMs, protocols: m.protocols},
@@ -125,7 +125,7 @@ func (m *member) metadataOf(protocol string) []byte {
 }
 
 // writeAll writes all records of a group.
-func (ch *change) writeAll() {
+func (ch *groupChange) writeAll() {
 	id, c := ch.g.id, ch.now
 	ids := sortedKeys(c.members)
 	for _, m := range ids {
@@ -142,7 +142,7 @@ func (ch *change) writeAll() {
 }
 
 // cancelClassic cancels the timers of the classic group.
-func (ch *change) cancelClassic() {
+func (ch *groupChange) cancelClassic() {
 	id := ch.g.id
 	ch.cancelTimer(timerKey{kind: joinTimer, group: id})
 	ch.cancelTimer(timerKey{kind: syncTimer, group: id})
@@ -154,7 +154,7 @@ func (ch *change) cancelClassic() {
 // mayDowngrade reports whether the group becomes a classic group if the members in gone
 // leave and come members join. That requires that all remaining members are classic, and
 // that there is at least one.
-func (ch *change) mayDowngrade(come int, gone ...*consumer) bool {
+func (ch *groupChange) mayDowngrade(come int, gone ...*consumerMember) bool {
 	left := come
 	for _, m := range ch.now.members {
 		switch {
@@ -168,7 +168,7 @@ func (ch *change) mayDowngrade(come int, gone ...*consumer) bool {
 	return left > 0 && left <= ch.s.cfg.MaxSize && ch.s.cfg.Consumer.Downgrade
 }
 
-func isOneOf(m *consumer, list []*consumer) bool {
+func isOneOf(m *consumerMember, list []*consumerMember) bool {
 	for _, o := range list {
 		if o.id == m.id {
 			return true
@@ -183,9 +183,9 @@ func isOneOf(m *consumer, list []*consumer) bool {
 //
 // Kafka always writes the target assignment. If the group is then upgraded again before a
 // member has joined, Kafka assumes that the member has given up its other partitions.
-func (ch *change) downgrade(rebalance string, gone ...*consumer) {
+func (ch *groupChange) downgrade(rebalance string, gone ...*consumerMember) {
 	s, g := ch.s, ch.g
-	made := classic{
+	made := classicGroup{
 		generation: ch.now.epoch, protocolType: consumerProtocol,
 		state: stable, previous: completing, sinceMs: s.nowMs(),
 	}
@@ -211,15 +211,15 @@ func (ch *change) downgrade(rebalance string, gone ...*consumer) {
 		m.assignment = ch.encode(m.metadataOf(name), has)
 	}
 	ch.write(ch.now.tombstones(g.id)...)
-	ch.write((&group{id: g.id, classic: made}).record())
+	ch.write((&group{id: g.id, classicGroup: made}).record())
 	ch.apply()
 	s.cfg.Logger.Info("consumer group became a classic group", slog.String("group", g.id),
 		slog.Int("generation", int(made.generation)), slog.Int("members", len(made.members)))
 
 	undo := s.undo
-	g.classic = made
+	g.classicGroup = made
 	s.undo = func(code int16, err error) {
-		g.classic = classic{}
+		g.classicGroup = classicGroup{}
 		undo(code, err)
 	}
 	for _, m := range made.members {
@@ -232,7 +232,7 @@ func (ch *change) downgrade(rebalance string, gone ...*consumer) {
 
 // encode returns an assignment in the consumers' own format, in the version of the
 // member's subscription.
-func (ch *change) encode(subscription []byte, p assign.Partitions) []byte {
+func (ch *groupChange) encode(subscription []byte, p assign.Partitions) []byte {
 	var said kmsg.ConsumerMemberMetadata
 	a := kmsg.NewConsumerMemberAssignment()
 	if err := said.ReadFrom(subscription); err == nil {
@@ -246,6 +246,6 @@ func (ch *change) encode(subscription []byte, p assign.Partitions) []byte {
 	return a.AppendTo(nil)
 }
 
-func (ch *change) reply(t coordinator.Ticket, body any) {
+func (ch *groupChange) reply(t coordinator.Ticket, body any) {
 	ch.replies = append(ch.replies, coordinator.Reply{To: t, Body: body})
 }

@@ -154,7 +154,7 @@ func (s *Shard) expire(g *group) (done bool) {
 // expired reports whether an offset can be deleted. That requires that no member
 // subscribes to its topic. For an empty classic group, the retention time starts when the
 // last member left, otherwise with the commit.
-func (s *Shard) expired(g *group, k offsetKey, c committed) bool {
+func (s *Shard) expired(g *group, k offsetKey, c committedOffset) bool {
 	if g.isOpen(k.topic, k.partition) || g.reads(k.topic) {
 		return false
 	}

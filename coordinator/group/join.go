@@ -53,7 +53,7 @@ func (s *Shard) join(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupReques
 		s.groups[req.Group] = g
 	} else if isNew { // An empty consumer group becomes a classic group.
 		s.write(g.tombstones()...)
-		undo = func() { g.classic = classic{sinceMs: s.nowMs()} }
+		undo = func() { g.classicGroup = classicGroup{sinceMs: s.nowMs()} }
 	}
 	switch {
 	case !s.hasRoomFor(g, req.MemberID):
@@ -83,7 +83,7 @@ func (s *Shard) hasRoomFor(g *group, id string) bool {
 	case preparing:
 		// The first members to join stay. If the limit was lowered, the last ones to join
 		// again are removed.
-		return m != nil && m.join.waits() || g.joining < s.cfg.MaxSize
+		return m != nil && m.join.isWaiting() || g.joining < s.cfg.MaxSize
 	}
 	return m != nil || len(g.members) < s.cfg.MaxSize
 }
@@ -143,7 +143,7 @@ func (s *Shard) rejoin(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequ
 		s.updateMember(t, req, g, m, "a member joins")
 	case g.state == completing && same, g.state == stable && same && g.leader != m.id:
 		// The client may not have received the last response, so send it again.
-		s.reply(t, s.joined(g, m, req.Version))
+		s.reply(t, s.joinResponse(g, m, req.Version))
 	case g.state == stable && g.leader == m.id:
 		// The leader joins again when it notices a change that is not in the members'
 		// metadata, such as new partitions.
@@ -155,7 +155,7 @@ func (s *Shard) rejoin(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequ
 
 // validate returns an error code unless the sender of a request is the current holder of
 // its member id.
-func (g *classic) validate(id string, instance *string) (code int16) {
+func (g *classicGroup) validate(id string, instance *string) (code int16) {
 	if instance != nil {
 		holder, ok := g.statics[*instance]
 		switch {
@@ -203,7 +203,7 @@ func (s *Shard) updateMember(t coordinator.Ticket, req *kmsg.JoinGroupRequest, g
 // storeJoin stores a waiting join. If the member's earlier join still waits, the client has
 // given up on it. Kafka never answers that one; here it gets an error.
 func (s *Shard) storeJoin(g *group, m *member, w waitingRequest) {
-	if before := g.storeJoin(m, w); before.waits() {
+	if before := g.storeJoin(m, w); before.isWaiting() {
 		s.reply(before.ticket, joinFailure(before.version, m.id, kerr.RebalanceInProgress.Code))
 	}
 }
@@ -243,7 +243,7 @@ func (s *Shard) replaceStatic(t coordinator.Ticket, req *kmsg.JoinGroupRequest, 
 // persistReplacement finishes replaceStatic if no rebalance is needed. The new id must
 // still be written to the log, or the old one would return after a failover.
 func (s *Shard) persistReplacement(t coordinator.Ticket, req *kmsg.JoinGroupRequest, g *group, m *member, old member, oldLeader string) {
-	resp := s.joined(g, m, req.Version)
+	resp := s.joinResponse(g, m, req.Version)
 	if leads := g.leader == m.id; req.Version >= joinSkipsAssignment {
 		resp.SkipAssignment = leads
 	} else {
@@ -258,15 +258,15 @@ func (s *Shard) persistReplacement(t coordinator.Ticket, req *kmsg.JoinGroupRequ
 		g.rename(m, old.id)
 		g.update(m, old.protocols, old.rebalanceMs, old.sessionMs)
 		s.resetSession(g, m)
-		failed := s.joined(g, m, req.Version)
+		failed := s.joinResponse(g, m, req.Version)
 		failed.ErrorCode, failed.MemberID, failed.LeaderID, failed.Members = code, "", oldLeader, nil
 		s.reply(t, failed)
 	}
 }
 
-// joined returns the response to a join of this generation. Only the leader gets the list
+// joinResponse returns the response to a join of this generation. Only the leader gets the list
 // of members.
-func (s *Shard) joined(g *group, m *member, version int16) *kmsg.JoinGroupResponse {
+func (s *Shard) joinResponse(g *group, m *member, version int16) *kmsg.JoinGroupResponse {
 	resp := joinFailure(version, m.id, 0)
 	resp.Generation = g.generation
 	resp.ProtocolType = new(g.protocolType)
@@ -286,7 +286,7 @@ func (s *Shard) joined(g *group, m *member, version int16) *kmsg.JoinGroupRespon
 
 // answerJoin answers a waiting join with an error.
 func (s *Shard) answerJoin(g *group, m *member, id string, code int16) {
-	if w := g.takeJoin(m); w.waits() {
+	if w := g.takeJoin(m); w.isWaiting() {
 		s.reply(w.ticket, joinFailure(w.version, id, code))
 	}
 }

@@ -249,7 +249,7 @@ func TestCommitVersions(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := s.groups["g"].offsets["t"][0]
-		want := committed{offset: 1, leaderEpoch: -1, commitMs: coordtest.Start.UnixMilli(), expireMs: -1}
+		want := committedOffset{offset: 1, leaderEpoch: -1, commitMs: coordtest.Start.UnixMilli(), expireMs: -1}
 		if version <= 4 {
 			want.expireMs = want.commitMs + 500
 		}
@@ -271,7 +271,7 @@ func TestDeletedTopicsByID(t *testing.T) {
 	m := coordinator.Moment{Now: coordtest.Start}
 	old, again := [16]byte{1}, [16]byte{2}
 	for p, id := range [][16]byte{old, again, {}} {
-		r := offsetRecord(offsetKey{"g", "t", int32(p)}, committed{expireMs: -1, topicID: id})
+		r := offsetRecord(offsetKey{"g", "t", int32(p)}, committedOffset{expireMs: -1, topicID: id})
 		if err := s.Replay(coordinator.At{Offset: int64(p), ProducerID: -1}, r); err != nil {
 			t.Fatal(err)
 		}
@@ -312,7 +312,7 @@ func TestTooLarge(t *testing.T) {
 // that is damaged stops the load.
 func TestUnreadable(t *testing.T) {
 	typed := func(typ uint16, body ...byte) []byte { return append(binary.BigEndian.AppendUint16(nil, typ), body...) }
-	good := offsetRecord(offsetKey{"g", "t", 0}, committed{expireMs: -1})
+	good := offsetRecord(offsetKey{"g", "t", 0}, committedOffset{expireMs: -1})
 	for name, tc := range map[string]struct {
 		record coordinator.Record
 		fails  bool

@@ -154,7 +154,7 @@ func (w *mixedWorld) follow(t *rapid.T) {
 
 // followClassic joins and syncs as a member of the classic protocol does that was
 // told to.
-func (w *mixedWorld) followClassic(id string, m *consumer) {
+func (w *mixedWorld) followClassic(id string, m *consumerMember) {
 	said := kmsg.NewConsumerMemberMetadata()
 	said.Version, said.Topics = 1, m.topics
 	for _, topic := range m.assigned.Topics() {
@@ -234,7 +234,7 @@ func (g *group) seen() seenGroup {
 
 // checkTarget verifies that a new target assignment gives each subscribed partition to a
 // subscriber, and assigns no other partition.
-func (w *mixedWorld) checkTarget(c *consumers) error {
+func (w *mixedWorld) checkTarget(c *consumerGroup) error {
 	cluster := w.machine.Shard().(*Shard).cluster
 	given := make(assign.Partitions)
 	for _, id := range sortedKeys(c.target) {

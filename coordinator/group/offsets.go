@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// committed is one committed offset.
-type committed struct {
+// committedOffset is one committed offset.
+type committedOffset struct {
 	offset      int64
 	leaderEpoch int32 // -1 if the client did not send it.
 	metadata    string
@@ -30,7 +30,7 @@ func (s *Shard) replayOffset(at coordinator.At, k offsetKey, value []byte) error
 	if err := v.ReadFrom(value); err != nil {
 		return fmt.Errorf("offset of group %q topic %q partition %d at offset %d: %w", k.group, k.topic, k.partition, at.Offset, err)
 	}
-	c := committed{
+	c := committedOffset{
 		offset:      v.Offset,
 		leaderEpoch: -1,
 		metadata:    v.Metadata,
@@ -53,7 +53,7 @@ func (s *Shard) replayOffset(at coordinator.At, k offsetKey, value []byte) error
 		return nil
 	}
 	if s.pending[at.ProducerID] == nil {
-		s.pending[at.ProducerID] = make(map[offsetKey]committed)
+		s.pending[at.ProducerID] = make(map[offsetKey]committedOffset)
 	}
 	s.pending[at.ProducerID][k] = c
 	s.groups[k.group].openFor(k, at.ProducerID)
@@ -107,12 +107,12 @@ func (s *Shard) removeIfUnused(g *group) {
 	}
 }
 
-func (g *group) putOffset(k offsetKey, c committed) {
+func (g *group) putOffset(k offsetKey, c committedOffset) {
 	if g.offsets == nil {
-		g.offsets = make(map[string]map[int32]committed)
+		g.offsets = make(map[string]map[int32]committedOffset)
 	}
 	if g.offsets[k.topic] == nil {
-		g.offsets[k.topic] = make(map[int32]committed)
+		g.offsets[k.topic] = make(map[int32]committedOffset)
 	}
 	g.offsets[k.topic][k.partition] = c
 }

@@ -367,7 +367,7 @@ func (w *world) settle(t *rapid.T) {
 	switch g.state {
 	case preparing, empty:
 		for _, m := range members {
-			if m.join.waits() {
+			if m.join.isWaiting() {
 				continue
 			}
 			req := kmsg.NewPtrJoinGroupRequest()

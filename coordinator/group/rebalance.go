@@ -76,7 +76,7 @@ func (s *Shard) completeJoin(g *group) {
 	g.initial = initialDelay{}
 	s.cancelTimer(timerKey{kind: joinTimer, group: g.id})
 	for _, m := range slices.Clone(g.members) {
-		if !m.join.waits() && m.instance == nil {
+		if !m.join.isWaiting() && m.instance == nil {
 			g.remove(m.id)
 			s.cancelTimer(timerKey{sessionTimer, g.id, m.id})
 			s.cfg.Logger.Info("member did not join in time", slog.String("group", g.id), slog.String("member", m.id))
@@ -100,8 +100,8 @@ func (s *Shard) completeJoin(g *group) {
 		slog.String("protocol", *g.protocol), slog.String("leader", g.leader), slog.Any("members", memberIDs(g.members)))
 	g.pendingSync = make(map[string]struct{})
 	for _, m := range g.members {
-		if w := g.takeJoin(m); w.waits() {
-			s.reply(w.ticket, s.joined(g, m, w.version))
+		if w := g.takeJoin(m); w.isWaiting() {
+			s.reply(w.ticket, s.joinResponse(g, m, w.version))
 		}
 		m.isNew = false
 		s.resetSession(g, m)

@@ -22,7 +22,7 @@ type stepInput struct {
 // next moves a member one step towards its target and returns its next state. That is m
 // itself if the member has to wait or has reached its target. ok is false if m's state is
 // unknown.
-func (c stepInput) next(m *consumer) (next *consumer, ok bool) {
+func (c stepInput) next(m *consumerMember) (next *consumerMember, ok bool) {
 	if !c.newSubscription && m.hasReachedTarget(c.epoch) {
 		return m, true
 	}
@@ -30,28 +30,28 @@ func (c stepInput) next(m *consumer) (next *consumer, ok bool) {
 	case settled:
 		switch {
 		case m.epoch != c.epoch:
-			return c.advance(m), true
+			return c.moveToTarget(m), true
 		case c.newSubscription:
-			return c.drop(m), true
+			return c.dropUnsubscribed(m), true
 		}
 		return m, true
 	case unrevoked:
 		switch {
 		case !c.holds(m.revoking):
-			return c.advance(m), true
+			return c.moveToTarget(m), true
 		case c.newSubscription:
-			return c.drop(m), true
+			return c.dropUnsubscribed(m), true
 		}
 		return m, true
 	case unreleased:
-		return c.advance(m), true
+		return c.moveToTarget(m), true
 	}
 	if c.owned == nil || len(c.owned) > 0 {
 		return nil, false
 	}
 	fresh := *m
 	fresh.epoch, fresh.state = c.epoch, settled
-	return c.advance(&fresh), true
+	return c.moveToTarget(&fresh), true
 }
 
 // holds reports whether the member may still read some of p. It does until it reports a
@@ -60,10 +60,10 @@ func (c stepInput) holds(p assign.Partitions) bool {
 	return c.owned == nil || c.owned.Overlaps(p)
 }
 
-// advance compares a member's partitions with its target. First the member keeps its
+// moveToTarget compares a member's partitions with its target. First the member keeps its
 // epoch and gives up what is not in the target. Then it moves to the target's epoch and
 // gets the partitions that no other member has.
-func (c stepInput) advance(m *consumer) *consumer {
+func (c stepInput) moveToTarget(m *consumerMember) *consumerMember {
 	keep, revoke, add := make(assign.Partitions), make(assign.Partitions), make(assign.Partitions)
 	for topic, list := range m.assigned {
 		wanted := c.reads(topic)
@@ -110,9 +110,9 @@ func (c stepInput) advance(m *consumer) *consumer {
 	return &next
 }
 
-// drop makes a member give up topics to which it no longer subscribes, without waiting
+// dropUnsubscribed makes a member give up topics to which it no longer subscribes, without waiting
 // for a new target.
-func (c stepInput) drop(m *consumer) *consumer {
+func (c stepInput) dropUnsubscribed(m *consumerMember) *consumerMember {
 	keep, revoke := make(assign.Partitions), m.revoking.Clone()
 	for topic, list := range m.assigned {
 		if c.reads(topic) {

@@ -29,7 +29,7 @@ func offsetRecordKey(k offsetKey) []byte {
 	return key.AppendTo(nil)
 }
 
-func offsetRecord(k offsetKey, c committed) coordinator.Record {
+func offsetRecord(k offsetKey, c committedOffset) coordinator.Record {
 	v := kmsg.OffsetCommitValue{
 		Version:         offsetVersion,
 		Offset:          c.offset,
@@ -142,7 +142,7 @@ func (s *Shard) replayGroup(at coordinator.At, id string, value []byte) error {
 	}
 	g.stored = &v
 	if !s.loaded {
-		g.classic = fromRecord(&v)
+		g.classicGroup = fromRecord(&v)
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func (s *Shard) replayGroup(at coordinator.At, id string, value []byte) error {
 // only stores offsets.
 func (s *Shard) forget(g *group, nowMs int64) {
 	g.stored = nil
-	g.classic = classic{sinceMs: nowMs}
+	g.classicGroup = classicGroup{sinceMs: nowMs}
 	if len(g.offsets) == 0 && len(g.open) == 0 {
 		delete(s.groups, g.id)
 	}

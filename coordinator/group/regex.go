@@ -90,9 +90,9 @@ func validateRegex(expr string) *refusal {
 	return refuse(kerr.InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %s.", expr, why)
 }
 
-// resolving is the state of the lookup of a group's patterns. The log may have newer
+// patternLookup is the state of the lookup of a group's patterns. The log may have newer
 // results from another coordinator.
-type resolving struct {
+type patternLookup struct {
 	since   time.Time // When the lookup started; zero if none is in progress.
 	version int64     // The version of the last result, even if it changed nothing.
 	atMs    int64
@@ -101,7 +101,7 @@ type resolving struct {
 // changeRegex runs before a member changes its pattern. matched reports whether the
 // topics that the member reads have changed. It is false for a new pattern, whose topics
 // are not known yet.
-func (ch *change) changeRegex(was, is string) (matched bool, err *refusal) {
+func (ch *groupChange) changeRegex(was, is string) (matched bool, err *refusal) {
 	if was == is {
 		return false, nil
 	}
@@ -119,23 +119,23 @@ func (ch *change) changeRegex(was, is string) (matched bool, err *refusal) {
 }
 
 // dropRegex removes a pattern to which no member subscribes.
-func (ch *change) dropRegex(regex string) {
+func (ch *groupChange) dropRegex(regex string) {
 	if regex != "" && ch.now.patterns[regex] == 0 {
 		ch.forgetRegex(regex)
 	}
 }
 
-func (ch *change) forgetRegex(regex string) {
+func (ch *groupChange) forgetRegex(regex string) {
 	if _, ok := ch.now.regexes[regex]; !ok {
 		return
 	}
-	delete(ch.draft().regexes, regex)
+	delete(ch.nextState().regexes, regex)
 	ch.write(consumerTombstone(keyRegex, ch.g.id, regex))
 }
 
 // refreshRegexes starts a lookup of the group's patterns if a result is missing or old,
 // or if the cluster has changed.
-func (ch *change) refreshRegexes(rq Request) {
+func (ch *groupChange) refreshRegexes(rq Request) {
 	used := ch.now.patterns
 	if len(used) == 0 {
 		return
@@ -168,7 +168,7 @@ func (s *Shard) storeResolved(t coordinator.Ticket, in Resolved) {
 		return
 	}
 	now := s.nowMs()
-	g.memory.regexes = resolving{version: in.Version, atMs: now}
+	g.memory.regexes = patternLookup{version: in.Version, atMs: now}
 	ch, differs := s.startChange(g), false
 	for _, regex := range sortedKeys(in.Topics) {
 		if ch.now.patterns[regex] == 0 {
@@ -180,8 +180,8 @@ func (s *Shard) storeResolved(t coordinator.Ticket, in Resolved) {
 			continue
 		}
 		differs = differs || !same
-		r := resolved{topics: in.Topics[regex], version: in.Version, atMs: now}
-		ch.draft().regexes[regex] = r
+		r := resolvedPattern{topics: in.Topics[regex], version: in.Version, atMs: now}
+		ch.nextState().regexes[regex] = r
 		ch.write(regexRecord(g.id, regex, r))
 	}
 	// Compare the hash again, because a new pattern's topics were not known until now.

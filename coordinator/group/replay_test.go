@@ -45,7 +45,7 @@ func TestRecordVersions(t *testing.T) {
 			}
 			if g.state != stable || g.sinceMs != wantSince || m.rebalanceMs != wantRebalance || (m.instance != nil) != static ||
 				g.leader != "m" || g.generation != 7 || string(m.assignment) != "a" {
-				t.Errorf("group %+v, member %+v", g.classic, m)
+				t.Errorf("group %+v, member %+v", g.classicGroup, m)
 			}
 			if err := s.check(); err != nil {
 				t.Error(err)
@@ -56,7 +56,7 @@ func TestRecordVersions(t *testing.T) {
 				Version: version, Offset: 5, LeaderEpoch: 3, Metadata: "x",
 				CommitTimestamp: 10, ExpireTimestamp: 20, TopicID: [16]byte{9},
 			}
-			want := committed{offset: 5, leaderEpoch: -1, metadata: "x", commitMs: 10, expireMs: -1, at: 1}
+			want := committedOffset{offset: 5, leaderEpoch: -1, metadata: "x", commitMs: 10, expireMs: -1, at: 1}
 			switch version {
 			case 1:
 				want.expireMs = 20
@@ -72,7 +72,7 @@ func TestRecordVersions(t *testing.T) {
 				if err := s.Replay(coordinator.At{Offset: 1, ProducerID: -1}, r); err != nil {
 					t.Fatal(err)
 				}
-				if diff := cmp.Diff(want, s.groups["g"].offsets["t"][2], cmp.AllowUnexported(committed{})); diff != "" {
+				if diff := cmp.Diff(want, s.groups["g"].offsets["t"][2], cmp.AllowUnexported(committedOffset{})); diff != "" {
 					t.Errorf("key version %d (-want +got)\n%s", keyVersion, diff)
 				}
 			}
@@ -89,7 +89,7 @@ func TestTransactions(t *testing.T) {
 		coordtest.Log
 	}
 	save := func(l *log, producer, offset int64) {
-		r := offsetRecord(key, committed{offset: offset, expireMs: -1})
+		r := offsetRecord(key, committedOffset{offset: offset, expireMs: -1})
 		if _, err := l.AppendTxn(coordtest.Start, producer, 0, []coordinator.Record{r}); err != nil {
 			l.Fatal(err)
 		}
@@ -161,7 +161,7 @@ func TestPendingHoldsTheGroup(t *testing.T) {
 	cfg := DefaultConfig()
 	b := newBench(t, &cfg)
 	b.want("save g t/0=5 t/1=6", "saved t/0: t/1:")
-	r := offsetRecord(offsetKey{"g", "t", 0}, committed{offset: 1, expireMs: -1})
+	r := offsetRecord(offsetKey{"g", "t", 0}, committedOffset{offset: 1, expireMs: -1})
 	if _, err := b.Log.AppendTxn(b.Now(), 1, 0, []coordinator.Record{r}); err != nil {
 		t.Fatal(err)
 	}

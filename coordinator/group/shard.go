@@ -58,7 +58,7 @@ type Shard struct {
 	loaded bool
 	groups map[string]*group
 	// pending holds the offsets of open transactions by producer id. It is in the log.
-	pending map[int64]map[offsetKey]committed
+	pending map[int64]map[offsetKey]committedOffset
 	cleanup cleanup
 	skipped map[uint16]bool // Unknown record types that were skipped.
 	// replayed is the number of records and markers since the load began.
@@ -90,7 +90,7 @@ func New(cfg Config) *Shard {
 		cfg:     cfg,
 		cluster: noCluster{},
 		groups:  make(map[string]*group),
-		pending: make(map[int64]map[offsetKey]committed),
+		pending: make(map[int64]map[offsetKey]committedOffset),
 	}
 }
 

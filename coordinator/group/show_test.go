@@ -220,7 +220,7 @@ func (s *Shard) hard() string {
 	return out.String()
 }
 
-func showCommitted(c committed) string {
+func showCommitted(c committedOffset) string {
 	s := fmt.Sprintf("%d epoch=%d %q committed=%s at=%d", c.offset, c.leaderEpoch, c.metadata, sinceStart(c.commitMs), c.at)
 	if c.expireMs >= 0 {
 		s += fmt.Sprintf(" expires=%s", sinceStart(c.expireMs))
@@ -251,10 +251,10 @@ func (s *Shard) soft() string {
 		fmt.Fprintf(&out, "%s %s gen=%d leader=%s", id, g.state, g.generation, g.leader)
 		for _, m := range g.members {
 			fmt.Fprintf(&out, " %s", m.id)
-			if m.join.waits() {
+			if m.join.isWaiting() {
 				out.WriteString("(joins)")
 			}
-			if m.sync.waits() {
+			if m.sync.isWaiting() {
 				out.WriteString("(syncs)")
 			}
 		}

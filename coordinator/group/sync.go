@@ -55,7 +55,7 @@ func (s *Shard) sync(t coordinator.Ticket, req *kmsg.SyncGroupRequest) {
 	}
 }
 
-func (g *classic) validateSync(req *kmsg.SyncGroupRequest) int16 {
+func (g *classicGroup) validateSync(req *kmsg.SyncGroupRequest) int16 {
 	if code := g.validate(req.MemberID, req.InstanceID); code != 0 {
 		return code
 	}
@@ -83,7 +83,7 @@ func (s *Shard) assign(g *group, req *kmsg.SyncGroupRequest) {
 	}
 	waiting := make(map[*member]waitingRequest, len(g.members))
 	for _, m := range g.members {
-		if m.sync.waits() {
+		if m.sync.isWaiting() {
 			waiting[m] = m.sync
 			s.reply(m.sync.ticket, syncResponse(g, m, m.sync))
 			m.sync = waitingRequest{}
@@ -109,7 +109,7 @@ func (s *Shard) assign(g *group, req *kmsg.SyncGroupRequest) {
 func (s *Shard) resetAssignment(g *group, code int16) {
 	for _, m := range g.members {
 		m.assignment = []byte{}
-		if m.sync.waits() {
+		if m.sync.isWaiting() {
 			s.answerSync(m, code)
 			s.resetSession(g, m)
 		}
@@ -131,7 +131,7 @@ func (s *Shard) syncExpired(g *group) {
 
 // answerSync answers a waiting sync with an error.
 func (s *Shard) answerSync(m *member, code int16) {
-	if m.sync.waits() {
+	if m.sync.isWaiting() {
 		s.reply(m.sync.ticket, syncFailure(m.sync, code))
 		m.sync = waitingRequest{}
 	}

@@ -52,7 +52,7 @@ func (s *Shard) txnCommit(t coordinator.Ticket, guard uint64, req *kmsg.TxnOffse
 // transaction in this generation. A request without a member (always so up to version 2)
 // is accepted, because the producer's epoch fences old clients. Unlike other commits, it
 // is also accepted while the group waits for its assignment.
-func (g *classic) validateTxnCommit(id string, instance *string, generation int32) int16 {
+func (g *classicGroup) validateTxnCommit(id string, instance *string, generation int32) int16 {
 	switch {
 	case generation < 0 && g.state == empty:
 		return 0
@@ -70,7 +70,7 @@ func (g *classic) validateTxnCommit(id string, instance *string, generation int3
 
 // txnCommitOne writes one offset.
 func (s *Shard) txnCommitOne(req *kmsg.TxnOffsetCommitRequest, rt kmsg.TxnOffsetCommitRequestTopic, rp kmsg.TxnOffsetCommitRequestTopicPartition) int16 {
-	c := committed{offset: rp.Offset, leaderEpoch: -1, commitMs: s.nowMs(), expireMs: -1}
+	c := committedOffset{offset: rp.Offset, leaderEpoch: -1, commitMs: s.nowMs(), expireMs: -1}
 	if req.Version >= txnCommitHasEpoch {
 		c.leaderEpoch = rp.LeaderEpoch
 	}

@@ -44,7 +44,7 @@ func (e *entry) checkAdd(in Add) int16 {
 		return kerr.InvalidRequest.Code
 	case e == nil:
 		return kerr.InvalidProducerIDMapping.Code
-	case e.preparing():
+	case e.isPreparing():
 		return kerr.ConcurrentTransactions.Code
 	case e.producerID != in.ProducerID:
 		return kerr.InvalidProducerIDMapping.Code
@@ -78,7 +78,7 @@ func (s *Shard) verify(in Add) *kmsg.AddPartitionsToTxnResponseTransaction {
 		code = kerr.InvalidProducerIDMapping.Code
 	case e.epoch != in.ProducerEpoch:
 		code = kerr.ProducerFenced.Code
-	case e.preparing():
+	case e.isPreparing():
 		code = kerr.ConcurrentTransactions.Code
 	}
 	return addResult(in, func(topic string, partition int32) int16 {

@@ -15,7 +15,7 @@ func (t *transaction) markers() Markers {
 		TransactionalID: t.id,
 		ProducerID:      t.producerID,
 		Epoch:           t.epoch,
-		Commit:          t.commits(),
+		Commit:          t.willCommit(),
 		Version:         t.clientVersion,
 		Topics:          t.topics,
 	}
@@ -24,19 +24,19 @@ func (t *transaction) markers() Markers {
 // markersWritten completes a transaction, if it is still the current one of its id.
 func (s *Shard) markersWritten(in Written) {
 	e := s.ids[in.TransactionalID]
-	if e == nil || !e.preparing() || e.producerID != in.ProducerID || e.epoch != in.Epoch {
+	if e == nil || !e.isPreparing() || e.producerID != in.ProducerID || e.epoch != in.Epoch {
 		return
 	}
 	e.written = true
-	s.complete(e)
+	s.completeTxn(e)
 }
 
-// complete writes that a transaction is complete, and returns its new state.
-func (s *Shard) complete(e *entry) *entry {
+// completeTxn writes that a transaction is complete, and returns its new state.
+func (s *Shard) completeTxn(e *entry) *entry {
 	done := e.completed(s.nowMs())
 	s.write(done)
 	s.cfg.Logger.Debug("transaction was completed", slog.String("transactional_id", e.id),
-		slog.Int64("producer_id", e.producerID), slog.Int("epoch", int(e.epoch)), slog.Bool("committed", e.commits()))
+		slog.Int64("producer_id", e.producerID), slog.Int("epoch", int(e.epoch)), slog.Bool("committed", e.willCommit()))
 	return done
 }
 
@@ -45,7 +45,7 @@ func (s *Shard) complete(e *entry) *entry {
 func (e *entry) completed(nowMs int64) *entry {
 	done := *e
 	done.status = completeAbort
-	if e.commits() {
+	if e.willCommit() {
 		done.status = completeCommit
 	}
 	if e.nextProducerID != noID {

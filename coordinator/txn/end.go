@@ -61,11 +61,11 @@ func (e *entry) decideEndV1(ask endRequest) endDecision {
 		return endDecision{code: kerr.InvalidProducerIDMapping.Code}
 	case ask.epoch != e.epoch:
 		return endDecision{code: kerr.ProducerFenced.Code}
-	case e.preparing():
+	case e.isPreparing():
 		return endDecision{code: kerr.ConcurrentTransactions.Code}
 	case e.status == ongoing:
 		return endDecision{end: true}
-	case e.status != empty && e.commits() == ask.commit:
+	case e.status != empty && e.willCommit() == ask.commit:
 		return endDecision{}
 	}
 	return endDecision{code: kerr.InvalidTxnState.Code}
@@ -78,7 +78,7 @@ func (e *entry) decideEnd(ask endRequest) endDecision {
 	bumped := int(ask.epoch)+1 == int(e.epoch) && e.epoch != maxEpoch // maxEpoch comes from fencing, not from EndTxn.
 	rotated := ask.id == e.prevProducerID && ask.epoch == lastEpoch && e.epoch == 0
 	switch {
-	case e.preparing():
+	case e.isPreparing():
 		return endDecision{code: kerr.ConcurrentTransactions.Code}
 	case ask.id != e.producerID && !rotated:
 		return endDecision{code: kerr.InvalidProducerIDMapping.Code}
@@ -86,7 +86,7 @@ func (e *entry) decideEnd(ask endRequest) endDecision {
 	complete := e.status == completeCommit || e.status == completeAbort
 	switch {
 	case complete && (bumped || rotated):
-		if e.commits() == ask.commit {
+		if e.willCommit() == ask.commit {
 			return endDecision{}
 		}
 		return endDecision{code: kerr.InvalidTxnState.Code}
@@ -122,7 +122,7 @@ func (s *Shard) prepare(e *entry, commit bool, version int16) (done *entry, ok b
 	}
 	s.write(&next)
 	if len(next.topics) == 0 {
-		return s.complete(&next), true
+		return s.completeTxn(&next), true
 	}
 	s.eff.Sends = append(s.eff.Sends, next.markers())
 	return next.completed(s.nowMs()), true

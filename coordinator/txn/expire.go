@@ -74,7 +74,7 @@ func (s *Shard) expiredIDs() []string {
 	limit := s.now.Add(-s.cfg.IDExpiration).UnixMilli()
 	var ids []string
 	for id, e := range s.ids {
-		if e.status != ongoing && !e.preparing() && e.updateMs <= limit {
+		if e.status != ongoing && !e.isPreparing() && e.updateMs <= limit {
 			ids = append(ids, id)
 		}
 	}

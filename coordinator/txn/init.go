@@ -58,7 +58,7 @@ func (s *Shard) nextState(e *entry, id string, was producer) (next *entry, code 
 			transaction: transaction{id: id, producerID: pid, prevProducerID: noID, nextProducerID: noID},
 			last:        noEpoch,
 		}, 0, ok
-	case e.preparing():
+	case e.isPreparing():
 		// Check this first: if the transaction's end replaces an exhausted producer id,
 		// the client already has the new one and would be fenced.
 		return nil, kerr.ConcurrentTransactions.Code, true

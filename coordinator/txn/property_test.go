@@ -127,7 +127,7 @@ func (w *world) record(r coordinator.Record) {
 	must(key.ReadFrom(r.Key))
 	id, was := key.TransactionalID, w.newest[key.TransactionalID]
 	if r.Value == nil {
-		if was.preparing() || was.status == ongoing {
+		if was.isPreparing() || was.status == ongoing {
 			w.fail("%s was forgotten while %v", id, was.status)
 		}
 		delete(w.newest, id)
@@ -148,15 +148,15 @@ func (w *world) record(r coordinator.Record) {
 	if is.producerID == was.producerID && is.epoch < was.epoch {
 		w.fail("the epoch of %s fell from %d to %d", id, was.epoch, is.epoch)
 	}
-	if was.preparing() {
+	if was.isPreparing() {
 		switch {
-		case is.preparing(), is.commits() != was.commits():
+		case is.isPreparing(), is.willCommit() != was.willCommit():
 			w.fail("%s became %v after %v", id, is.status, was.status)
 		case len(was.topics) > 0 && !w.acked[Written{id, was.producerID, was.epoch}]:
 			w.fail("%s is complete before its markers are written", id)
 		}
 	}
-	if is.preparing() && is.clientVersion >= epochBump && is.epoch <= was.epoch && was.epoch != maxEpoch {
+	if is.isPreparing() && is.clientVersion >= epochBump && is.epoch <= was.epoch && was.epoch != maxEpoch {
 		w.fail("%s ended with epoch %d, not above %d", id, is.epoch, was.epoch)
 	}
 }
@@ -260,7 +260,7 @@ func (w *world) end(t *rapid.T) {
 	if slices.ContainsFunc(s.waiting, func(q pendingRequest) bool { return q.ticket == w.last }) {
 		return
 	}
-	if e := s.ids[c.id]; e == nil || e.status == empty || e.status == ongoing || e.commits() != req.Commit {
+	if e := s.ids[c.id]; e == nil || e.status == empty || e.status == ongoing || e.willCommit() != req.Commit {
 		w.decided[w.last] = fmt.Errorf("EndTxn commit=%v, and the id is now %v", req.Commit, e)
 	}
 }
@@ -407,7 +407,7 @@ func TestWorld(t *testing.T) {
 			}
 		}
 		for id, e := range w.machine.Shard().(*Shard).ids {
-			if e.status == ongoing || e.preparing() {
+			if e.status == ongoing || e.isPreparing() {
 				t.Fatalf("%s is %v in the end\n%s", id, e.status, w.log.String())
 			}
 		}

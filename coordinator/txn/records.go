@@ -101,7 +101,7 @@ func fromRecord(id string, v *kmsg.TxnMetadataValue) (transaction, error) {
 	if v.State < empty || v.State > completeAbort {
 		return t, fmt.Errorf("state %d (%v) is never written to the log", int8(v.State), v.State)
 	}
-	if v.Topics == nil && t.preparing() {
+	if v.Topics == nil && t.isPreparing() {
 		return t, fmt.Errorf("state %v without the transaction's partitions", t.status)
 	}
 	if t.prevProducerID == t.producerID {

@@ -238,8 +238,8 @@ func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
 	case expireTimer:
 		s.expire()
 	case completeTimer:
-		if e := s.ids[k.id]; e != nil && e.preparing() && e.written {
-			s.complete(e)
+		if e := s.ids[k.id]; e != nil && e.isPreparing() && e.written {
+			s.completeTxn(e)
 		}
 	}
 	return s.eff
@@ -250,7 +250,7 @@ func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
 func (s *Shard) Loaded(m coordinator.Moment) coordinator.Effects {
 	s.begin(m)
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
-		if e := s.ids[id]; e.preparing() {
+		if e := s.ids[id]; e.isPreparing() {
 			s.eff.Sends = append(s.eff.Sends, e.markers())
 		}
 	}

@@ -77,13 +77,13 @@ type Topic struct {
 	Partitions []int32
 }
 
-// preparing reports whether the outcome is decided, but not all markers are written.
-func (t *transaction) preparing() bool {
+// isPreparing reports whether the outcome is decided, but not all markers are written.
+func (t *transaction) isPreparing() bool {
 	return t.status == prepareCommit || t.status == prepareAbort
 }
 
-// commits reports whether the outcome is to commit.
-func (t *transaction) commits() bool {
+// willCommit reports whether the outcome is to commit.
+func (t *transaction) willCommit() bool {
 	return t.status == prepareCommit || t.status == completeCommit
 }
 

@@ -18,21 +18,21 @@ func (a Anomaly) String() string { return a.Name + ": " + a.Text }
 // Check returns the anomalies of a history.
 func Check(h *History) []Anomaly {
 	c := newChecker(h)
-	c.places()
-	c.gaps()
-	c.reads()
-	c.writes()
-	c.polls()
-	c.sends()
-	c.cycles()
-	c.processing()
-	c.marks()
-	c.commits()
+	c.checkOffsets()
+	c.checkGaps()
+	c.checkReads()
+	c.checkWrites()
+	c.checkPolls()
+	c.checkSends()
+	c.checkCycles()
+	c.checkProcessing()
+	c.checkWatermarks()
+	c.checkCommits()
 	return c.found
 }
 
-// place is the position of a record.
-type place struct {
+// recordPosition is the position of a record.
+type recordPosition struct {
 	partition Partition
 	offset    int64
 }
@@ -74,8 +74,8 @@ func (c *checker) add(name, format string, args ...any) {
 	c.found = append(c.found, Anomaly{name, fmt.Sprintf(format, args...)})
 }
 
-// seen calls f for every record with a known offset.
-func (c *checker) seen(f func(Record)) {
+// eachRecord calls f for every record with a known offset.
+func (c *checker) eachRecord(f func(Record)) {
 	for _, op := range c.ops {
 		for _, list := range [][]Record{op.Sends, op.Polls} {
 			for _, r := range list {
@@ -99,9 +99,9 @@ func (c *checker) seen(f func(Record)) {
 	}
 }
 
-// gaps finds logs whose offsets are not 0, 1, 2 and so on (offset-gap). Nothing deletes or
+// checkGaps finds logs whose offsets are not 0, 1, 2 and so on (offset-gap). Nothing deletes or
 // compacts records in these runs.
-func (c *checker) gaps() {
+func (c *checker) checkGaps() {
 	for p, records := range c.Logs {
 		var next int64
 		for _, r := range records {
@@ -113,12 +113,12 @@ func (c *checker) gaps() {
 	}
 }
 
-// places finds offsets with two values (inconsistent-offsets) and values with two offsets
+// checkOffsets finds offsets with two values (inconsistent-offsets) and values with two offsets
 // (duplicate).
-func (c *checker) places() {
-	values, offsets := make(map[place]string), make(map[string]place)
-	c.seen(func(r Record) {
-		p := place{r.Partition, r.Offset}
+func (c *checker) checkOffsets() {
+	values, offsets := make(map[recordPosition]string), make(map[string]recordPosition)
+	c.eachRecord(func(r Record) {
+		p := recordPosition{r.Partition, r.Offset}
 		if v, ok := values[p]; ok && v != r.Value {
 			c.add("inconsistent-offsets", "%s, offset %d is %s and %s", p.partition, p.offset, v, r.Value)
 		}
@@ -129,10 +129,10 @@ func (c *checker) places() {
 	})
 }
 
-// reads finds records that a client with read_committed must not get: aborted ones (G1a), ones
+// checkReads finds records that a client with read_committed must not get: aborted ones (G1a), ones
 // that nobody sent (phantom), and its own before its transaction has ended
 // (precommitted-read).
-func (c *checker) reads() {
+func (c *checker) checkReads() {
 	look := func(reader *Op, r Record) {
 		switch w := c.writer[r.Value]; {
 		case w == nil:
@@ -155,11 +155,11 @@ func (c *checker) reads() {
 	}
 }
 
-// writes finds committed records that are missing at the end. If later records of the
+// checkWrites finds committed records that are missing at the end. If later records of the
 // partition exist, that is a lost-write, else the record is unseen. It also finds transactions
 // with an unknown outcome of which only a part exists (torn). If a client has read a record of
 // such a transaction, the transaction was committed.
-func (c *checker) writes() {
+func (c *checker) checkWrites() {
 	last := make(map[Partition]int64)
 	for p, records := range c.Final {
 		for _, r := range records {
@@ -220,49 +220,49 @@ func (c *checker) eachStep(of func(*Op) []Record, f func(before *Record, r *Reco
 	}
 }
 
-// within returns the name of an anomaly. Anomalies within one operation have the prefix
+// anomalyName returns the name of an anomaly. Anomalies within one operation have the prefix
 // "int-".
-func within(name string, one bool) string {
+func anomalyName(name string, one bool) string {
 	if one {
 		return "int-" + name
 	}
 	return name
 }
 
-// polls finds consumers that go backwards (nonmonotonic-poll) or skip records that existed at
+// checkPolls finds consumers that go backwards (nonmonotonic-poll) or skip records that existed at
 // that time (poll-skip).
-func (c *checker) polls() {
+func (c *checker) checkPolls() {
 	c.eachStep(func(op *Op) []Record { return op.Polls }, func(before, r *Record, one bool) {
 		if before == nil {
 			return
 		}
 		if r.Offset <= before.Offset {
-			c.add(within("nonmonotonic-poll", one), "%s: offset %d after offset %d", r.Partition, r.Offset, before.Offset)
+			c.add(anomalyName("nonmonotonic-poll", one), "%s: offset %d after offset %d", r.Partition, r.Offset, before.Offset)
 			return
 		}
 		records := c.Final[r.Partition]
 		next := sort.Search(len(records), func(n int) bool { return records[n].Offset > before.Offset })
 		if next < len(records) && records[next].Offset < r.Offset {
-			c.add(within("poll-skip", one), "%s: offset %d after offset %d, and %s is at %d",
+			c.add(anomalyName("poll-skip", one), "%s: offset %d after offset %d, and %s is at %d",
 				r.Partition, r.Offset, before.Offset, records[next].Value, records[next].Offset)
 		}
 	})
 }
 
-// sends finds records of a producer that are not in the order of sending (nonmonotonic-send).
+// checkSends finds records of a producer that are not in the order of sending (nonmonotonic-send).
 // Records of others may be between them, because Kafka does not isolate writes.
-func (c *checker) sends() {
+func (c *checker) checkSends() {
 	c.eachStep(func(op *Op) []Record { return op.Sends }, func(before, r *Record, one bool) {
 		if before != nil && r.Offset <= before.Offset {
-			c.add(within("nonmonotonic-send", one), "%s: %s at offset %d was sent after %s at offset %d",
+			c.add(anomalyName("nonmonotonic-send", one), "%s: %s at offset %d was sent after %s at offset %d",
 				r.Partition, r.Value, r.Offset, before.Value, before.Offset)
 		}
 	})
 }
 
-// processing finds records from which an exactly-once group has derived no record
+// checkProcessing finds records from which an exactly-once group has derived no record
 // (unprocessed) or several (processed-twice).
-func (c *checker) processing() {
+func (c *checker) checkProcessing() {
 	for _, p := range c.Processed {
 		derived := make(map[string]int)
 		for _, out := range p.Out {
@@ -299,10 +299,10 @@ func ofValue(op *Op, value string) string {
 	return ""
 }
 
-// marks finds high watermarks and last stable offsets that decrease, and last stable offsets
+// checkWatermarks finds high watermarks and last stable offsets that decrease, and last stable offsets
 // above the high watermark. A replaced leader answers from its old state until it learns of its
 // successor, in Kafka too, so answers of an earlier epoch do not count.
-func (c *checker) marks() {
+func (c *checker) checkWatermarks() {
 	last := make(map[Partition]Mark)
 	for _, m := range c.Marks {
 		before := last[m.Partition]
@@ -322,9 +322,9 @@ func (c *checker) marks() {
 	}
 }
 
-// commits finds committed offsets that decrease or disappear, although nothing resets them in
+// checkCommits finds committed offsets that decrease or disappear, although nothing resets them in
 // these runs. As in marks, answers of an earlier epoch do not count.
-func (c *checker) commits() {
+func (c *checker) checkCommits() {
 	type key struct {
 		group     string
 		partition Partition

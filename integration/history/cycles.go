@@ -11,10 +11,10 @@ import (
 	"gonum.org/v1/gonum/graph/topo"
 )
 
-// cycles finds operations that cannot be ordered so that each reads only earlier writes (G1c),
+// checkCycles finds operations that cannot be ordered so that each reads only earlier writes (G1c),
 // also if the order must match real time (G1c-realtime). It ignores the order of writes,
 // because Kafka isolates writes only by fencing.
-func (c *checker) cycles() {
+func (c *checker) checkCycles() {
 	reads := simple.NewDirectedGraph()
 	for n := range c.ops {
 		reads.AddNode(simple.Node(n))

@@ -70,7 +70,7 @@ func run(ctx context.Context, root string, folders []string, after, count int, s
 	defer os.RemoveAll(dir)
 
 	p := planter{root: root, dir: dir, commands: commands, limit: limit}
-	if err := p.sound(ctx); err != nil {
+	if err := p.checkBaseline(ctx); err != nil {
 		return err
 	}
 	fmt.Printf("%d of %d places, seed %d, in %s\n\n", count, len(sites), seed, strings.Join(folders, ", "))
@@ -86,7 +86,7 @@ func run(ctx context.Context, root string, folders []string, after, count int, s
 			}
 			continue
 		}
-		verdict, err := p.try(ctx, s)
+		verdict, err := p.tryFault(ctx, s)
 		if err != nil {
 			return err
 		}
@@ -139,9 +139,9 @@ type planter struct {
 	limit     time.Duration
 }
 
-// sound returns an error if the commands fail without a fault, because then they prove
+// checkBaseline returns an error if the commands fail without a fault, because then they prove
 // nothing.
-func (p planter) sound(ctx context.Context) error {
+func (p planter) checkBaseline(ctx context.Context) error {
 	binary, err := p.build(ctx, nil)
 	if err != nil {
 		return err
@@ -154,8 +154,8 @@ func (p planter) sound(ctx context.Context) error {
 	}
 }
 
-// try plants a fault and returns the result.
-func (p planter) try(ctx context.Context, s site) (verdict string, err error) {
+// tryFault plants a fault and returns the result.
+func (p planter) tryFault(ctx context.Context, s site) (verdict string, err error) {
 	binary, err := p.plant(ctx, s)
 	if ctx.Err() != nil {
 		return "", ctx.Err()

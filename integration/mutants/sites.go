@@ -21,11 +21,11 @@ type site struct {
 }
 
 func (s site) String() string {
-	return fmt.Sprintf("%s:%d %s: %s -> %s", s.path, s.line, s.kind, short(s.old), short(s.text))
+	return fmt.Sprintf("%s:%d %s: %s -> %s", s.path, s.line, s.kind, oneLine(s.old), oneLine(s.text))
 }
 
-// short formats a text on one line.
-func short(text string) string {
+// oneLine formats a text on one line.
+func oneLine(text string) string {
 	text = strings.Join(strings.Fields(text), " ")
 	if text == "" {
 		return "(nothing)"
@@ -97,11 +97,11 @@ func fileSites(path string, source []byte) ([]site, error) {
 			}
 		case *ast.BlockStmt:
 			for _, s := range n.List {
-				dropped(s, add)
+				removableStatements(s, add)
 			}
 		case *ast.CaseClause:
 			for _, s := range n.Body {
-				dropped(s, add)
+				removableStatements(s, add)
 			}
 		case *ast.SelectorExpr:
 			if name := n.Sel.Name; isCode(n) && len(codes) > 1 {
@@ -114,9 +114,9 @@ func fileSites(path string, source []byte) ([]site, error) {
 	return sites, nil
 }
 
-// dropped adds the sites of statements that can be removed: assignments to fields, and calls
+// removableStatements adds the sites of statements that can be removed: assignments to fields, and calls
 // without used results.
-func dropped(s ast.Stmt, add func(kind string, from, to token.Pos, text string)) {
+func removableStatements(s ast.Stmt, add func(kind string, from, to token.Pos, text string)) {
 	switch s := s.(type) {
 	case *ast.AssignStmt:
 		if s.Tok != token.ASSIGN || len(s.Lhs) != 1 {

@@ -130,16 +130,16 @@ func (s *State) Check(h batch.Batch, o Origin, g Guard) (Verdict, error) {
 }
 
 // duplicate returns the earlier batch that has exactly the same sequences, if there is one.
-func (e *entry) duplicate(h batch.Batch) (appended, bool) {
+func (e *entry) duplicate(h batch.Batch) (appendedBatch, bool) {
 	if h.ProducerEpoch() != e.epoch || h.BaseSequence() < 0 {
-		return appended{}, false
+		return appendedBatch{}, false
 	}
 	for _, a := range e.window[:e.n] {
 		if a.lastSeq >= 0 && a.firstSeq() == h.BaseSequence() && a.lastSeq == h.LastSequence() {
 			return a, true
 		}
 	}
-	return appended{}, false
+	return appendedBatch{}, false
 }
 
 func (e *entry) checkData(h batch.Batch, o Origin) error {

@@ -62,19 +62,19 @@ type entry struct {
 	coordinatorEpoch int32 // From the last marker, or -1.
 	epoch            int16
 	n                int8 // Number of batches in window, oldest first.
-	window           [windowBatches]appended
+	window           [windowBatches]appendedBatch
 }
 
-// appended is a batch in a producer's window.
-type appended struct {
+// appendedBatch is a batch in a producer's window.
+type appendedBatch struct {
 	lastOffset  int64
 	timestampMs int64
 	lastSeq     int32
 	offsetDelta int32 // Last offset minus first offset.
 }
 
-func (a appended) firstSeq() int32    { return (a.lastSeq - a.offsetDelta) & math.MaxInt32 }
-func (a appended) firstOffset() int64 { return a.lastOffset - int64(a.offsetDelta) }
+func (a appendedBatch) firstSeq() int32    { return (a.lastSeq - a.offsetDelta) & math.MaxInt32 }
+func (a appendedBatch) firstOffset() int64 { return a.lastOffset - int64(a.offsetDelta) }
 
 // txn is a transaction. last is the offset of its marker, if it has ended.
 type txn struct {
@@ -155,7 +155,7 @@ func (s *State) applyData(h batch.Batch) {
 	e := s.entryOf(h.ProducerID())
 	e.setEpoch(h.ProducerEpoch())
 	e.timestampMs = h.MaxTimestamp()
-	e.remember(appended{
+	e.remember(appendedBatch{
 		lastOffset:  h.LastOffset(),
 		timestampMs: h.MaxTimestamp(),
 		lastSeq:     h.LastSequence(),
@@ -174,7 +174,7 @@ func (s *State) applyMarker(h batch.Batch, m Marker) (completed *Txn) {
 	e := s.entryOf(h.ProducerID())
 	if e.txnFirst >= 0 {
 		completed = &Txn{ProducerID: h.ProducerID(), First: e.txnFirst, Last: h.BaseOffset(), Aborted: m.Abort}
-		s.complete(completed)
+		s.completeTxn(completed)
 	}
 	e.setEpoch(h.ProducerEpoch())
 	e.coordinatorEpoch = m.CoordinatorEpoch
@@ -203,7 +203,7 @@ func (e *entry) setEpoch(epoch int16) {
 	}
 }
 
-func (e *entry) remember(a appended) {
+func (e *entry) remember(a appendedBatch) {
 	if e.n == windowBatches {
 		copy(e.window[:], e.window[1:])
 		e.n--
@@ -213,9 +213,9 @@ func (e *entry) remember(a appended) {
 }
 
 // last returns the producer's newest batch in its epoch.
-func (e *entry) last() (appended, bool) {
+func (e *entry) last() (appendedBatch, bool) {
 	if e.n == 0 {
-		return appended{}, false
+		return appendedBatch{}, false
 	}
 	return e.window[e.n-1], true
 }
@@ -226,8 +226,8 @@ func (s *State) begin(t txn) {
 	s.ongoing = slices.Insert(s.ongoing, i, t)
 }
 
-// complete moves a transaction from the open to the ended ones.
-func (s *State) complete(done *Txn) {
+// completeTxn moves a transaction from the open to the ended ones.
+func (s *State) completeTxn(done *Txn) {
 	mine := func(t txn) bool { return t.producerID == done.ProducerID }
 	i := slices.IndexFunc(s.ongoing, mine)
 	if i < 0 {
@@ -351,7 +351,7 @@ func (s *State) Load(entries []Entry, end, nowMs int64) {
 		e := s.entryOf(d.ProducerID)
 		e.epoch, e.timestampMs, e.coordinatorEpoch = d.Epoch, d.TimestampMs, d.CoordinatorEpoch
 		if d.LastOffset >= 0 {
-			e.remember(appended{d.LastOffset, d.TimestampMs, d.LastSequence, d.OffsetDelta})
+			e.remember(appendedBatch{d.LastOffset, d.TimestampMs, d.LastSequence, d.OffsetDelta})
 		}
 		if e.txnFirst = d.TxnFirst; e.txnFirst >= 0 {
 			s.begin(txn{first: e.txnFirst, last: -1, producerID: d.ProducerID})

@@ -69,13 +69,13 @@ func (m *Mem) Crash(rng *rand.Rand, mode CrashMode) *Mem {
 	}
 	after := NewMem()
 	after.mu.now = m.mu.now
-	after.mu.root = survivor(m.mu.root, entries, content)
+	after.mu.root = copyAfterCrash(m.mu.root, entries, content)
 	return after
 }
 
-// survivor copies a node and everything below it, in the order of names, so that the result
+// copyAfterCrash copies a node and everything below it, in the order of names, so that the result
 // depends only on the seed.
-func survivor(n *node, entries func(*node) map[string]*node, content func(*node) []byte) *node {
+func copyAfterCrash(n *node, entries func(*node) map[string]*node, content func(*node) []byte) *node {
 	if !n.isDir() {
 		data := content(n)
 		return &node{data: data, durable: slices.Clone(data), modTime: n.modTime}
@@ -83,7 +83,7 @@ func survivor(n *node, entries func(*node) map[string]*node, content func(*node)
 	cp := newDir(n.modTime)
 	children := entries(n)
 	for _, name := range slices.Sorted(maps.Keys(children)) {
-		child := survivor(children[name], entries, content)
+		child := copyAfterCrash(children[name], entries, content)
 		cp.entries[name], cp.synced[name] = child, child
 	}
 	return cp
@@ -262,10 +262,10 @@ func (o nameOp) apply(entries func(*node) map[string]*node) {
 // restsOn keeps earlier changes that kept changes depend on, because they concern the same
 // names. No file system loses an earlier change of a name and keeps a later one.
 func restsOn(ops []nameOp, keep []bool) {
-	needed := map[place]bool{}
+	needed := map[directoryName]bool{}
 	for i, op := range slices.Backward(ops) {
 		places := op.places()
-		keep[i] = keep[i] || slices.ContainsFunc(places, func(p place) bool { return needed[p] })
+		keep[i] = keep[i] || slices.ContainsFunc(places, func(p directoryName) bool { return needed[p] })
 		if keep[i] {
 			for _, p := range places {
 				needed[p] = true

@@ -120,7 +120,7 @@ type Fault struct {
 	mu struct {
 		sync.Mutex
 
-		rules   []*armed
+		rules   []*armedRule
 		hook    func(Event)
 		tracing func(Event) bool // Nil if calls are not recorded.
 		root    string
@@ -128,8 +128,8 @@ type Fault struct {
 	}
 }
 
-// armed is a rule and its number of matching calls.
-type armed struct {
+// armedRule is a rule and its number of matching calls.
+type armedRule struct {
 	Rule
 	seen int
 }
@@ -146,7 +146,7 @@ func (f *Fault) Inject(r Rule) {
 	matchTail(r.Path, "x") // Check the pattern now.
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mu.rules = append(f.mu.rules, &armed{Rule: r})
+	f.mu.rules = append(f.mu.rules, &armedRule{Rule: r})
 }
 
 // Heal removes all rules.
@@ -224,8 +224,8 @@ func (f *Fault) before(e Event) *Rule {
 	return failing
 }
 
-// after records the call and returns its error.
-func (f *Fault) after(e Event, err error) error {
+// recordCall records the call and returns its error.
+func (f *Fault) recordCall(e Event, err error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.tracing == nil || !f.mu.tracing(e) {
@@ -233,7 +233,7 @@ func (f *Fault) after(e Event, err error) error {
 	}
 	f.mu.trace.WriteString(f.lineLocked(e))
 	if err != nil {
-		fmt.Fprintf(&f.mu.trace, " ! %v", cause(err))
+		fmt.Fprintf(&f.mu.trace, " ! %v", unwrapPathError(err))
 	}
 	f.mu.trace.WriteByte('\n')
 	return err
@@ -266,8 +266,8 @@ func (f *Fault) shortLocked(name string) string {
 	return filepath.ToSlash(name)
 }
 
-// cause returns an error without the path around it.
-func cause(err error) error {
+// unwrapPathError returns an error without the path around it.
+func unwrapPathError(err error) error {
 	for {
 		u, ok := err.(interface{ Unwrap() error })
 		if !ok || u.Unwrap() == nil {
@@ -280,9 +280,9 @@ func cause(err error) error {
 // call makes a call that fails completely or not at all.
 func (f *Fault) call(e Event, do func() error) error {
 	if r := f.before(e); r != nil {
-		return f.after(e, &fs.PathError{Op: e.Op.String(), Path: e.Path, Err: r.Err})
+		return f.recordCall(e, &fs.PathError{Op: e.Op.String(), Path: e.Path, Err: r.Err})
 	}
-	return f.after(e, do())
+	return f.recordCall(e, do())
 }
 
 // result is call for functions with a result.

@@ -21,16 +21,16 @@ func (ff *faultFile) WriteAt(p []byte, off int64) (int, error) {
 	r := ff.f.before(e)
 	if r == nil {
 		n, err := ff.File.WriteAt(p, off)
-		return n, ff.f.after(e, err)
+		return n, ff.f.recordCall(e, err)
 	}
 	n := max(0, min(r.PartialBytes, len(p)-1))
 	if n > 0 {
 		var err error
 		if n, err = ff.File.WriteAt(p[:n], off); err != nil {
-			return n, ff.f.after(e, err)
+			return n, ff.f.recordCall(e, err)
 		}
 	}
-	return n, ff.f.after(e, &fs.PathError{Op: "write", Path: ff.path, Err: r.Err})
+	return n, ff.f.recordCall(e, &fs.PathError{Op: "write", Path: ff.path, Err: r.Err})
 }
 
 func (ff *faultFile) Truncate(size int64) error {
@@ -42,7 +42,7 @@ func (ff *faultFile) Sync() error {
 	e := Event{Op: OpSync, Path: ff.path}
 	r := ff.f.before(e)
 	if r == nil {
-		return ff.f.after(e, ff.File.Sync())
+		return ff.f.recordCall(e, ff.File.Sync())
 	}
 	if r.Discard {
 		d, ok := ff.File.(interface{ discard() })
@@ -51,7 +51,7 @@ func (ff *faultFile) Sync() error {
 		}
 		d.discard()
 	}
-	return ff.f.after(e, &fs.PathError{Op: "sync", Path: ff.path, Err: r.Err})
+	return ff.f.recordCall(e, &fs.PathError{Op: "sync", Path: ff.path, Err: r.Err})
 }
 
 func (ff *faultFile) Allocate(off, n int64) error {
@@ -67,7 +67,7 @@ func (ff *faultFile) Close() error {
 	e := Event{Op: OpClose, Path: ff.path}
 	if r := ff.f.before(e); r != nil {
 		_ = ff.File.Close()
-		return ff.f.after(e, &fs.PathError{Op: "close", Path: ff.path, Err: r.Err})
+		return ff.f.recordCall(e, &fs.PathError{Op: "close", Path: ff.path, Err: r.Err})
 	}
-	return ff.f.after(e, ff.File.Close())
+	return ff.f.recordCall(e, ff.File.Close())
 }

@@ -63,8 +63,8 @@ func (e edit) apply(buf []byte) []byte {
 	return writeInto(buf, e.off, e.data)
 }
 
-// place is a name in a directory.
-type place struct {
+// directoryName is a name in a directory.
+type directoryName struct {
 	dir  *node
 	name string
 }
@@ -73,12 +73,12 @@ type place struct {
 type nameOp struct {
 	seq      uint64
 	node     *node
-	from, to place
+	from, to directoryName
 }
 
-func (o nameOp) places() []place {
-	var ps []place
-	for _, p := range []place{o.from, o.to} {
+func (o nameOp) places() []directoryName {
+	var ps []directoryName
+	for _, p := range []directoryName{o.from, o.to} {
 		if p.dir != nil {
 			ps = append(ps, p)
 		}
@@ -130,24 +130,24 @@ func (m *Mem) findLocked(name string) (*node, error) {
 }
 
 // placeLocked returns the directory and the last element of a name. The directory must exist.
-func (m *Mem) placeLocked(name string) (place, error) {
+func (m *Mem) placeLocked(name string) (directoryName, error) {
 	elems := split(name)
 	if len(elems) == 0 {
-		return place{}, fs.ErrInvalid // The root.
+		return directoryName{}, fs.ErrInvalid // The root.
 	}
 	last := len(elems) - 1
 	dir, err := m.findLocked(strings.Join(elems[:last], "/"))
 	if err != nil {
-		return place{}, err
+		return directoryName{}, err
 	}
 	if !dir.isDir() {
-		return place{}, syscall.ENOTDIR
+		return directoryName{}, syscall.ENOTDIR
 	}
-	return place{dir, elems[last]}, nil
+	return directoryName{dir, elems[last]}, nil
 }
 
 // moveLocked applies a change of names and remembers it until the next SyncDir.
-func (m *Mem) moveLocked(n *node, from, to place) {
+func (m *Mem) moveLocked(n *node, from, to directoryName) {
 	if from.dir != nil {
 		delete(from.dir.entries, from.name)
 		from.dir.modTime = m.mu.now()
@@ -194,7 +194,7 @@ func (m *Mem) openLocked(name string, flag int) (*node, error) {
 		return nil, err
 	}
 	n = &node{modTime: m.mu.now()}
-	m.moveLocked(n, place{}, at)
+	m.moveLocked(n, directoryName{}, at)
 	return n, nil
 }
 
@@ -214,7 +214,7 @@ func (m *Mem) Remove(name string) error {
 		if len(n.entries) > 0 {
 			return syscall.ENOTEMPTY
 		}
-		m.moveLocked(n, at, place{})
+		m.moveLocked(n, at, directoryName{})
 		return nil
 	}()
 	if err != nil {
@@ -240,11 +240,11 @@ func (m *Mem) RemoveAll(name string) error {
 	return nil
 }
 
-func (m *Mem) removeAllLocked(n *node, at place) {
+func (m *Mem) removeAllLocked(n *node, at directoryName) {
 	for _, name := range slices.Sorted(maps.Keys(n.entries)) {
-		m.removeAllLocked(n.entries[name], place{n, name})
+		m.removeAllLocked(n.entries[name], directoryName{n, name})
 	}
-	m.moveLocked(n, at, place{})
+	m.moveLocked(n, at, directoryName{})
 }
 
 // Rename implements FS.
@@ -308,7 +308,7 @@ func (m *Mem) MkdirAll(name string, _ fs.FileMode) error {
 		next, ok := n.entries[elem]
 		if !ok {
 			next = newDir(m.mu.now())
-			m.moveLocked(next, place{}, place{n, elem})
+			m.moveLocked(next, directoryName{}, directoryName{n, elem})
 		}
 		if !next.isDir() {
 			return &fs.PathError{Op: "mkdir", Path: name, Err: syscall.ENOTDIR}

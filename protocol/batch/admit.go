@@ -74,7 +74,7 @@ func Admit(in []byte, r Rules) (Batch, error) {
 	}
 	target := r.targetCodec(b.Codec())
 	if r.HeaderOnly && target == b.Codec() && !r.Compacted && headerInBounds(b, &r) {
-		stamp(b, &r, b.MaxTimestamp())
+		setTimestamps(b, &r, b.MaxTimestamp())
 		return b, nil
 	}
 	newest, dense, err := checkRecords(b, &r)
@@ -87,7 +87,7 @@ func Admit(in []byte, r Rules) (Batch, error) {
 	case !dense:
 		return nil, invalid("offset deltas of the records are not 0, 1, 2, …")
 	}
-	stamp(b, &r, newest)
+	setTimestamps(b, &r, newest)
 	return b, nil
 }
 
@@ -180,12 +180,12 @@ func (r *Rules) timestampBounds() (lo, hi int64) {
 // StampAppendTime sets the timestamp of all records to the time of the append. The leader
 // of a topic with LogAppendTime does so with the broker's own batches.
 func (b Batch) StampAppendTime(nowMs int64) {
-	stamp(b, &Rules{LogAppendTime: true, NowMs: nowMs}, NoTimestamp)
+	setTimestamps(b, &Rules{LogAppendTime: true, NowMs: nowMs}, NoTimestamp)
 }
 
-// stamp sets the header's timestamp type and largest timestamp. newest is the largest
+// setTimestamps sets the header's timestamp type and largest timestamp. newest is the largest
 // timestamp of the records. It updates the CRC only after a change.
-func stamp(b Batch, r *Rules, newest int64) {
+func setTimestamps(b Batch, r *Rules, newest int64) {
 	attrs := b.Attributes() &^ attrLogAppendTime
 	if r.LogAppendTime {
 		attrs |= attrLogAppendTime

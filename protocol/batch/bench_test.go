@@ -111,7 +111,7 @@ func BenchmarkStamp(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		r.NowMs++
-		stamp(in, &r, 0)
+		setTimestamps(in, &r, 0)
 		in.setAttributes(in.Attributes() &^ attrLogAppendTime)
 	}
 }

@@ -38,7 +38,7 @@ func checkRecords(b Batch, r *Rules) (newest int64, dense bool, err error) {
 		c.lo, c.hi = math.MaxInt64, math.MinInt64
 	}
 	if b.Codec() == codec.None {
-		err = c.flat(b.Payload())
+		err = c.checkUncompressed(b.Payload())
 	} else {
 		err = c.checkCompressed()
 	}
@@ -48,8 +48,8 @@ func checkRecords(b Batch, r *Rules) (newest int64, dense bool, err error) {
 	return c.newest, !c.wrongDeltas, err
 }
 
-// flat checks uncompressed records in place.
-func (c *check) flat(p []byte) error {
+// checkUncompressed checks uncompressed records in place.
+func (c *check) checkUncompressed(p []byte) error {
 	base, count := c.batch.BaseTimestamp(), c.batch.Count()
 	needKey, fixed := c.rules.Compacted, c.batch.LogAppendTime()
 	if fixed {
@@ -88,7 +88,7 @@ func (c *check) flat(p []byte) error {
 
 // scanNext checks the record at the start of p, and returns its length including the
 // length field.
-func scanNext(p []byte) (s scanned, n int, err error) {
+func scanNext(p []byte) (s scannedRecord, n int, err error) {
 	size, at := varint32(p)
 	if at == 0 || size < 0 || int(size) > len(p)-at {
 		return s, 0, errRecordCut

@@ -17,7 +17,7 @@ var errFull = errors.New("batch is full")
 // decompressor to the compressor in pieces, so that only the new batch is held in
 // memory, which max.message.bytes bounds.
 func rebuild(b Batch, r *Rules, target codec.Codec) (Batch, error) {
-	out := bounded{b: append(make([]byte, 0, len(b)), b[:HeaderLen]...), max: r.MaxBytes}
+	out := boundedWriter{b: append(make([]byte, 0, len(b)), b[:HeaderLen]...), max: r.MaxBytes}
 	var base int64
 	newest := int64(NoTimestamp)
 	err := copyRecords(&out, target, r.Level, b, func(index int32, rec *recordStart) bool {
@@ -59,7 +59,7 @@ func (b Batch) Retain(keep func(index int32) bool, deleteHorizonMs int64) (Batch
 		base = deleteHorizonMs
 	}
 	count, newest := int32(0), int64(NoTimestamp)
-	out := bounded{b: append(make([]byte, 0, len(b)), b[:HeaderLen]...), max: math.MaxInt32}
+	out := boundedWriter{b: append(make([]byte, 0, len(b)), b[:HeaderLen]...), max: math.MaxInt32}
 	err := copyRecords(&out, b.Codec(), codec.DefaultLevel, b, func(index int32, rec *recordStart) bool {
 		if !keep(index) {
 			return false
@@ -161,14 +161,14 @@ func (b Batch) setLength() {
 	binary.BigEndian.PutUint32(b[atLength:], uint32(len(b)-lengthOverhead))
 }
 
-// bounded is a writer that appends to b, up to max bytes. Zero means no bound.
-type bounded struct {
+// boundedWriter is a writer that appends to b, up to max bytes. Zero means no bound.
+type boundedWriter struct {
 	b    []byte
 	size int // The length that b would have.
 	max  int
 }
 
-func (w *bounded) Write(p []byte) (int, error) {
+func (w *boundedWriter) Write(p []byte) (int, error) {
 	w.size = len(w.b) + len(p)
 	if w.max > 0 && w.size > w.max {
 		return 0, errFull

@@ -1,7 +1,7 @@
 package batch
 
-// scanned holds the fields of a record that the checks need.
-type scanned struct {
+// scannedRecord holds the fields of a record that the checks need.
+type scannedRecord struct {
 	timestampDelta int64
 	offsetDelta    int32
 	keyLen         int32 // Negative if the key is null.
@@ -56,7 +56,7 @@ const tooLong = 1 << 14
 // have at most two bytes. p starts with the record's length field, and n is the length of
 // the whole record. n is 0 if the record is different, invalid or close to the end of p;
 // then use scanRecord.
-func scanShort(p []byte) (s scanned, n int) {
+func scanShort(p []byte) (s scannedRecord, n int) {
 	if len(p) < 9 {
 		return s, 0
 	}
@@ -77,7 +77,7 @@ func scanShort(p []byte) (s scanned, n int) {
 	if value >= tooLong || i >= len(p) || p[i] != 0 || i+1 != end {
 		return s, 0
 	}
-	return scanned{
+	return scannedRecord{
 		timestampDelta: int64(ts>>1) ^ -int64(ts&1),
 		offsetDelta:    unzigzag32(offset),
 		keyLen:         unzigzag32(key),
@@ -87,7 +87,7 @@ func scanShort(p []byte) (s scanned, n int) {
 // scanRecord checks a record, whose bytes after the length field are p. It accepts the
 // same records as Record.parse but keeps almost nothing, because a Produce request calls
 // it for every record.
-func scanRecord(p []byte) (s scanned, err error) {
+func scanRecord(p []byte) (s scannedRecord, err error) {
 	if len(p) < minRecordLen-1 {
 		return s, errRecordFields
 	}

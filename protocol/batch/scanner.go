@@ -19,7 +19,7 @@ type Scanner struct {
 	batch    Batch // The header.
 	win      *window
 	left     int32 // Records not yet read.
-	record   scanned
+	record   scannedRecord
 	hasValue bool
 	err      error
 }

@@ -47,7 +47,7 @@ func bodyBytes(size int) int64 { return int64(5 + varintLen(int64(size)) + size)
 
 // bomb is a batch with one record whose key and value are size zeros.
 func bomb(t *testing.T, c codec.Codec, size int64) Batch {
-	out := bounded{b: make([]byte, HeaderLen)}
+	out := boundedWriter{b: make([]byte, HeaderLen)}
 	zw, err := codec.NewWriter(&out, c, codec.DefaultLevel)
 	if err != nil {
 		t.Fatal(err)

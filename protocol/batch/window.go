@@ -148,24 +148,24 @@ func (w *window) atEnd() error {
 
 // scan consumes one record of at most maxBytes bytes, without its length, and checks
 // it like scanRecord.
-func (w *window) scan(maxBytes int64) (scanned, error) {
+func (w *window) scan(maxBytes int64) (scannedRecord, error) {
 	if s, n := scanShort(w.unread()); n > 0 && int64(n) <= maxBytes {
 		w.advance(n)
 		return s, nil
 	}
 	size, ok := w.varint32()
 	if !ok || size < 0 {
-		return scanned{}, w.failure(errRecordCut)
+		return scannedRecord{}, w.failure(errRecordCut)
 	}
 	if int64(size) > maxBytes {
-		return scanned{}, &recordSizeError{int64(size), maxBytes}
+		return scannedRecord{}, &recordSizeError{int64(size), maxBytes}
 	}
 	if int(size) > len(w.buf) {
 		s, _, err := w.scanLarge(int64(size), nil)
 		return s, err
 	}
 	if !w.fill(int(size)) {
-		return scanned{}, w.failure(errRecordCut)
+		return scannedRecord{}, w.failure(errRecordCut)
 	}
 	s, err := scanRecord(w.unread()[:size])
 	w.advance(int(size))
@@ -174,7 +174,7 @@ func (w *window) scan(maxBytes int64) (scanned, error) {
 
 // scanWithKey is scan without a size limit. It writes the record's key to key and
 // reports whether the record has a value.
-func (w *window) scanWithKey(key io.Writer) (s scanned, hasValue bool, err error) {
+func (w *window) scanWithKey(key io.Writer) (s scannedRecord, hasValue bool, err error) {
 	size, ok := w.varint32()
 	if !ok || size < 0 {
 		return s, false, w.failure(errRecordCut)
@@ -201,7 +201,7 @@ func (w *window) scanWithKey(key io.Writer) (s scanned, hasValue bool, err error
 
 // scanLarge scans a record of size bytes that does not fit the window, field by field.
 // It writes the record's key to key, unless that is nil.
-func (w *window) scanLarge(size int64, key io.Writer) (s scanned, hasValue bool, err error) {
+func (w *window) scanLarge(size int64, key io.Writer) (s scannedRecord, hasValue bool, err error) {
 	end := w.consumed + size
 	s, hasValue, err = w.scanFields(end, key)
 	if err != nil && w.consumed < end && !w.fill(1) {
@@ -214,7 +214,7 @@ func (w *window) scanLarge(size int64, key io.Writer) (s scanned, hasValue bool,
 }
 
 // scanFields scans the fields of a record that ends at end.
-func (w *window) scanFields(end int64, key io.Writer) (s scanned, hasValue bool, err error) {
+func (w *window) scanFields(end int64, key io.Writer) (s scannedRecord, hasValue bool, err error) {
 	var ok [5]bool
 	var valueLen, headers int32
 	ok[0] = w.skip(1)

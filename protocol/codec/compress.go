@@ -16,9 +16,9 @@ type encoder interface {
 	Reset(w io.Writer)
 }
 
-// strength is a codec with the library's compression level. There is one pool for each,
+// codecLevel is a codec with the library's compression level. There is one pool for each,
 // and the libraries have few levels.
-type strength struct {
+type codecLevel struct {
 	codec Codec
 	level int
 }
@@ -27,16 +27,16 @@ type strength struct {
 var encoders sync.Map
 
 // strengthOf converts one of Kafka's levels.
-func strengthOf(c Codec, level int) strength {
+func strengthOf(c Codec, level int) codecLevel {
 	switch c {
 	case Gzip:
-		return strength{c, gzipLevel(level)}
+		return codecLevel{c, gzipLevel(level)}
 	case LZ4:
-		return strength{c, int(lz4Level(level))}
+		return codecLevel{c, int(lz4Level(level))}
 	case Zstd:
-		return strength{c, int(zstdLevel(level))}
+		return codecLevel{c, int(zstdLevel(level))}
 	default:
-		return strength{c, 0}
+		return codecLevel{c, 0}
 	}
 }
 
@@ -47,7 +47,7 @@ func strengthOf(c Codec, level int) strength {
 // data and does not close w.
 func NewWriter(w io.Writer, c Codec, level int) (io.WriteCloser, error) {
 	if c == None {
-		return &writer{enc: stored{w}}, nil
+		return &writer{enc: uncompressedEncoder{w}}, nil
 	}
 	if !c.Known() {
 		return nil, fmt.Errorf("%w %d", ErrUnknown, c)
@@ -62,7 +62,7 @@ func NewWriter(w io.Writer, c Codec, level int) (io.WriteCloser, error) {
 	return &writer{enc: enc, pool: pool.(*sync.Pool)}, nil
 }
 
-func newEncoder(s strength) encoder {
+func newEncoder(s codecLevel) encoder {
 	switch s.codec {
 	case Gzip:
 		return newGzipEncoder(s.level)
@@ -104,11 +104,11 @@ func (w *writer) Close() error {
 	return err
 }
 
-// stored is the encoder of None.
-type stored struct{ io.Writer }
+// uncompressedEncoder is the encoder of None.
+type uncompressedEncoder struct{ io.Writer }
 
-func (stored) Close() error    { return nil }
-func (stored) Reset(io.Writer) {}
+func (uncompressedEncoder) Close() error    { return nil }
+func (uncompressedEncoder) Reset(io.Writer) {}
 
 // Compress appends the compressed src to dst. For level see NewWriter.
 func Compress(dst []byte, c Codec, level int, src []byte) ([]byte, error) {

@@ -9,7 +9,7 @@ import (
 
 // gzipDecoder reads one or more gzip members, as Java's GZIPInputStream does.
 type gzipDecoder struct {
-	in plain
+	in uncompressedDecoder
 	zr gzip.Reader
 }
 

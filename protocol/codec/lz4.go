@@ -28,8 +28,8 @@ const (
 // produce, and the batch has a CRC anyway.
 type lz4Decoder struct {
 	head  [lz4LongestHeader]byte // Holds the bytes of start.
-	start plain                  // The changed header, if there is one.
-	in    plain                  // The rest of the input.
+	start uncompressedDecoder    // The changed header, if there is one.
+	in    uncompressedDecoder    // The rest of the input.
 	zr    *lz4.Reader
 }
 

@@ -38,13 +38,13 @@ func Open(c Codec, src []byte) (io.ReadCloser, error) {
 	s := &stream{codec: c}
 	switch {
 	case c == None:
-		s.dec = &plain{src}
+		s.dec = &uncompressedDecoder{src}
 		return s, nil
 	case !c.Known():
 		return nil, fmt.Errorf("%w %d", ErrUnknown, c)
 	}
 	s.dec = decoders[c].Get().(decoder)
-	if err := s.guard(func() error { return s.dec.reset(src) }); err != nil {
+	if err := s.recoverPanic(func() error { return s.dec.reset(src) }); err != nil {
 		_ = s.Close()
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func (s *stream) Read(p []byte) (n int, err error) {
 	if s.dec == nil {
 		return 0, errors.New("read of a closed " + s.codec.String() + " stream")
 	}
-	err = s.guard(func() error {
+	err = s.recoverPanic(func() error {
 		var err error
 		n, err = s.dec.Read(p)
 		return err
@@ -75,9 +75,9 @@ func (s *stream) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// guard calls a compression library with untrusted data. If the library panics, the data
+// recoverPanic calls a compression library with untrusted data. If the library panics, the data
 // counts as corrupt.
-func (s *stream) guard(call func() error) (err error) {
+func (s *stream) recoverPanic(call func() error) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			s.broken = true
@@ -108,18 +108,18 @@ func (s *stream) Close() error {
 	}
 	keep := false
 	// A decoder that has panicked may do so again.
-	_ = s.guard(func() error { keep = dec.release(); return nil })
+	_ = s.recoverPanic(func() error { keep = dec.release(); return nil })
 	if keep && !s.broken {
 		decoders[s.codec].Put(dec)
 	}
 	return nil
 }
 
-// plain is the decoder of None, and the input of the other decoders. bytes.Reader does
+// uncompressedDecoder is the decoder of None, and the input of the other decoders. bytes.Reader does
 // not work there, because zstd would take its buffer and decompress everything at once.
-type plain struct{ rest []byte }
+type uncompressedDecoder struct{ rest []byte }
 
-func (p *plain) Read(b []byte) (int, error) {
+func (p *uncompressedDecoder) Read(b []byte) (int, error) {
 	if len(p.rest) == 0 {
 		return 0, io.EOF
 	}
@@ -129,7 +129,7 @@ func (p *plain) Read(b []byte) (int, error) {
 }
 
 // ReadByte makes gzip read without its own buffer.
-func (p *plain) ReadByte() (byte, error) {
+func (p *uncompressedDecoder) ReadByte() (byte, error) {
 	if len(p.rest) == 0 {
 		return 0, io.EOF
 	}
@@ -138,5 +138,5 @@ func (p *plain) ReadByte() (byte, error) {
 	return b, nil
 }
 
-func (p *plain) reset(src []byte) error { p.rest = src; return nil }
-func (p *plain) release() bool          { p.rest = nil; return true }
+func (p *uncompressedDecoder) reset(src []byte) error { p.rest = src; return nil }
+func (p *uncompressedDecoder) release() bool          { p.rest = nil; return true }

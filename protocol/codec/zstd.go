@@ -16,7 +16,7 @@ const (
 	// window, and there is no window byte.
 	zstdSingleSegment = 1 << 5
 
-	// zstdWindowBytes is the largest window that a decoder gets at first; see narrow. The
+	// zstdWindowBytes is the largest window that a decoder gets at first; see limitWindow. The
 	// library allocates the frame's window before the first byte, so this bounds the memory
 	// of a hostile frame.
 	zstdWindowBytes = 8 << 20
@@ -34,9 +34,9 @@ const (
 
 // zstdDecoder reads zstd frames one after another.
 type zstdDecoder struct {
-	head [6]byte // The first frame's header, with a smaller window.
-	at   int     // Bytes of head that are read.
-	in   plain   // The rest of the input.
+	head [6]byte             // The first frame's header, with a smaller window.
+	at   int                 // Bytes of head that are read.
+	in   uncompressedDecoder // The rest of the input.
 
 	zr    *zstd.Decoder
 	large bool // The window is too large for the pool.
@@ -73,18 +73,18 @@ func (d *zstdDecoder) reset(src []byte) error {
 		return err
 	}
 	if !h.Skippable {
-		if err := d.narrow(src, h); err != nil {
+		if err := d.limitWindow(src, h); err != nil {
 			return err
 		}
 	}
 	return d.zr.Reset(zstdInput{d})
 }
 
-// narrow replaces a window larger than zstdWindowBytes in the frame's header. High
+// limitWindow replaces a window larger than zstdWindowBytes in the frame's header. High
 // compression levels request up to 128 MiB even for small inputs, but only the part of
 // the window that matches refer to is needed. If a match is further back than
 // zstdWindowBytes, Read starts again with the whole window.
-func (d *zstdDecoder) narrow(src []byte, h zstd.Header) error {
+func (d *zstdDecoder) limitWindow(src []byte, h zstd.Header) error {
 	window := h.WindowSize
 	if h.SingleSegment {
 		window = h.FrameContentSize
@@ -122,18 +122,18 @@ func (d *zstdDecoder) Read(p []byte) (int, error) {
 	if n > 0 {
 		return n, nil // The next call gets the error again.
 	}
-	if err := d.widen(); err != nil {
+	if err := d.restartWithFullWindow(); err != nil {
 		return 0, err
 	}
 	return d.wide.Read(p)
 }
 
-// widen starts again with the window that the frame asks for, and skips what was read.
-func (d *zstdDecoder) widen() error {
+// restartWithFullWindow starts again with the window that the frame asks for, and skips what was read.
+func (d *zstdDecoder) restartWithFullWindow() error {
 	wide := newZstdReader(zstdLongestWindowBytes)
 	zstdWide.Lock()
 	d.wide = wide
-	if err := d.wide.Reset(&plain{d.narrowed}); err != nil {
+	if err := d.wide.Reset(&uncompressedDecoder{d.narrowed}); err != nil {
 		return err
 	}
 	_, err := io.CopyN(io.Discard, struct{ io.Reader }{d.wide}, d.read)

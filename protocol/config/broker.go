@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-var brokerDefs = described(index(slices.Concat(
+var brokerDefs = addTopicDocs(index(slices.Concat(
 	networkTable(), logTable(), coordinatorTable(), clusterTable(), securityTable(), otherTable(), ownTable(),
 )), topicDefs)
 
@@ -140,9 +140,9 @@ func index(defs []*Def) table {
 
 func sortedKeys(m map[string]string) []string { return slices.Sorted(maps.Keys(m)) }
 
-// described sets the documentation of broker settings that are defaults of topic
+// addTopicDocs sets the documentation of broker settings that are defaults of topic
 // settings.
-func described(brokers, topics table) table {
+func addTopicDocs(brokers, topics table) table {
 	for _, t := range topics.byName {
 		for _, syn := range t.Synonyms {
 			d := brokers.byName[syn.Name]

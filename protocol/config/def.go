@@ -128,14 +128,14 @@ func (d *Def) Normalize(value string) (string, error) {
 	case Boolean:
 		v = strings.ToLower(v)
 		if v != "true" && v != "false" {
-			err = d.bad(value, "Expected value to be either true or false")
+			err = d.invalidValue(value, "Expected value to be either true or false")
 		}
 	case Int, Short, Long:
 		v, err = d.integer(value, v)
 	case Double:
 		f, perr := strconv.ParseFloat(strings.TrimRight(v, "fFdD"), 64)
 		if perr != nil || v == "" {
-			return "", d.bad(value, "Not a number of type "+d.Type.String())
+			return "", d.invalidValue(value, "Not a number of type "+d.Type.String())
 		}
 		if d.check.number != nil {
 			err = d.wrap(v, d.check.number(f))
@@ -151,7 +151,7 @@ func (d *Def) Normalize(value string) (string, error) {
 		if err == nil && d.check.text != nil {
 			for _, item := range items {
 				if why := d.check.text(item); why != "" {
-					return "", d.bad(item, why)
+					return "", d.invalidValue(item, why)
 				}
 			}
 		}
@@ -193,24 +193,24 @@ func (d *Def) integer(given, v string) (string, error) {
 	bits := map[Type]int{Short: 16, Int: 32, Long: 64}[d.Type]
 	n, err := strconv.ParseInt(v, 10, bits)
 	if err != nil {
-		return "", d.bad(given, "Not a number of type "+d.Type.String())
+		return "", d.invalidValue(given, "Not a number of type "+d.Type.String())
 	}
 	if d.check.number != nil {
 		// Kafka also compares as double, so bounds near 2^63 round in the same way.
 		if why := d.check.number(float64(n)); why != "" {
-			return "", d.bad(v, why)
+			return "", d.invalidValue(v, why)
 		}
 	}
 	return strconv.FormatInt(n, 10), nil
 }
 
-func (d *Def) bad(value, why string) error { return &ValueError{d.Name, value, why} }
+func (d *Def) invalidValue(value, why string) error { return &ValueError{d.Name, value, why} }
 
 func (d *Def) wrap(value, why string) error {
 	if why == "" {
 		return nil
 	}
-	return d.bad(value, why)
+	return d.invalidValue(value, why)
 }
 
 // SplitList splits a list at its commas and trims the items. An empty value is an empty

@@ -111,8 +111,8 @@ func cleanerName(name string) []Synonym { return []Synonym{{"log.cleaner." + nam
 
 var throttledReplicas = regexp.MustCompile(`^\d+:\d+$`)
 
-// throttled checks a list of throttled replicas: `*`, or pairs of partition and broker.
-func throttled() check {
+// checkThrottledReplicas checks a list of throttled replicas: `*`, or pairs of partition and broker.
+func checkThrottledReplicas() check {
 	return check{list: func(items []string) string {
 		if len(items) == 1 && items[0] == "*" {
 			return ""
@@ -178,11 +178,11 @@ func topicTable() []*Def {
 		},
 		{
 			Name: "follower.replication.throttled.replicas", Type: List, Default: "", Class: Inert,
-			Doc: "The replicas whose fetching is throttled while they are out of sync.", check: throttled(),
+			Doc: "The replicas whose fetching is throttled while they are out of sync.", check: checkThrottledReplicas(),
 		},
 		{
 			Name: "leader.replication.throttled.replicas", Type: List, Default: "", Class: Inert,
-			Doc: "The replicas whose serving to out-of-sync followers is throttled.", check: throttled(),
+			Doc: "The replicas whose serving to out-of-sync followers is throttled.", check: checkThrottledReplicas(),
 		},
 		{
 			Name: IndexIntervalBytes, Type: Int, Default: "4096", Class: Works, Synonyms: logName(IndexIntervalBytes),

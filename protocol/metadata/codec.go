@@ -27,8 +27,8 @@ func (c *codec) fail(format string, args ...any) {
 	c.in = nil
 }
 
-// take reads n bytes; it returns nil after a fault.
-func (c *codec) take(n int, what string) []byte {
+// readBytes reads n bytes; it returns nil after a fault.
+func (c *codec) readBytes(n int, what string) []byte {
 	if c.err != nil {
 		return nil
 	}
@@ -61,7 +61,7 @@ func (c *codec) uvarint(v *uint64) {
 func (c *codec) int8(v *int8) {
 	if !c.reading {
 		c.out = append(c.out, byte(*v))
-	} else if b := c.take(1, "int8"); b != nil {
+	} else if b := c.readBytes(1, "int8"); b != nil {
 		*v = int8(b[0])
 	}
 }
@@ -73,7 +73,7 @@ func (c *codec) bool(v *bool) {
 			b = 1
 		}
 		c.out = append(c.out, b)
-	} else if b := c.take(1, "bool"); b != nil {
+	} else if b := c.readBytes(1, "bool"); b != nil {
 		*v = b[0] != 0
 	}
 }
@@ -81,7 +81,7 @@ func (c *codec) bool(v *bool) {
 func (c *codec) int16(v *int16) {
 	if !c.reading {
 		c.out = binary.BigEndian.AppendUint16(c.out, uint16(*v))
-	} else if b := c.take(2, "int16"); b != nil {
+	} else if b := c.readBytes(2, "int16"); b != nil {
 		*v = int16(binary.BigEndian.Uint16(b))
 	}
 }
@@ -89,7 +89,7 @@ func (c *codec) int16(v *int16) {
 func (c *codec) uint16(v *uint16) {
 	if !c.reading {
 		c.out = binary.BigEndian.AppendUint16(c.out, *v)
-	} else if b := c.take(2, "uint16"); b != nil {
+	} else if b := c.readBytes(2, "uint16"); b != nil {
 		*v = binary.BigEndian.Uint16(b)
 	}
 }
@@ -97,7 +97,7 @@ func (c *codec) uint16(v *uint16) {
 func (c *codec) int32(v *int32) {
 	if !c.reading {
 		c.out = binary.BigEndian.AppendUint32(c.out, uint32(*v))
-	} else if b := c.take(4, "int32"); b != nil {
+	} else if b := c.readBytes(4, "int32"); b != nil {
 		*v = int32(binary.BigEndian.Uint32(b))
 	}
 }
@@ -105,7 +105,7 @@ func (c *codec) int32(v *int32) {
 func (c *codec) int64(v *int64) {
 	if !c.reading {
 		c.out = binary.BigEndian.AppendUint64(c.out, uint64(*v))
-	} else if b := c.take(8, "int64"); b != nil {
+	} else if b := c.readBytes(8, "int64"); b != nil {
 		*v = int64(binary.BigEndian.Uint64(b))
 	}
 }
@@ -113,7 +113,7 @@ func (c *codec) int64(v *int64) {
 func (c *codec) float64(v *float64) {
 	if !c.reading {
 		c.out = binary.BigEndian.AppendUint64(c.out, math.Float64bits(*v))
-	} else if b := c.take(8, "float64"); b != nil {
+	} else if b := c.readBytes(8, "float64"); b != nil {
 		*v = math.Float64frombits(binary.BigEndian.Uint64(b))
 	}
 }
@@ -121,7 +121,7 @@ func (c *codec) float64(v *float64) {
 func (c *codec) uuid(v *[16]byte) {
 	if !c.reading {
 		c.out = append(c.out, v[:]...)
-	} else if b := c.take(16, "uuid"); b != nil {
+	} else if b := c.readBytes(16, "uuid"); b != nil {
 		copy(v[:], b)
 	}
 }
@@ -148,8 +148,8 @@ func (c *codec) length(n int, null bool, size int, what string) int {
 	return -1
 }
 
-// required is length for a value that cannot be null.
-func (c *codec) required(n, size int, what string) int {
+// nonNullLength is length for a value that cannot be null.
+func (c *codec) nonNullLength(n, size int, what string) int {
 	got := c.length(n, false, size, what)
 	if got < 0 && c.err == nil {
 		c.fail("%s is null", what)
@@ -158,12 +158,12 @@ func (c *codec) required(n, size int, what string) int {
 }
 
 func (c *codec) string(v *string) {
-	n := c.required(len(*v), 1, "string")
+	n := c.nonNullLength(len(*v), 1, "string")
 	if !c.reading {
 		c.out = append(c.out, *v...)
 		return
 	}
-	*v = string(c.take(n, "string"))
+	*v = string(c.readBytes(n, "string"))
 }
 
 func (c *codec) nullString(v **string) {
@@ -178,18 +178,18 @@ func (c *codec) nullString(v **string) {
 	}
 	*v = nil
 	if n >= 0 {
-		*v = new(string(c.take(n, "string")))
+		*v = new(string(c.readBytes(n, "string")))
 	}
 }
 
 func (c *codec) bytes(v *[]byte) {
-	n := c.required(len(*v), 1, "bytes")
+	n := c.nonNullLength(len(*v), 1, "bytes")
 	if !c.reading {
 		c.out = append(c.out, *v...)
 		return
 	}
 	*v = nil
-	if b := c.take(n, "bytes"); len(b) > 0 {
+	if b := c.readBytes(n, "bytes"); len(b) > 0 {
 		*v = append([]byte(nil), b...)
 	}
 }
@@ -197,7 +197,7 @@ func (c *codec) bytes(v *[]byte) {
 // array reads or writes an array that cannot be null. An empty array reads as nil. size
 // is the smallest size of an element in bytes.
 func array[T any](c *codec, v *[]T, size int, walk func(*T)) {
-	n := c.required(len(*v), size, "array")
+	n := c.nonNullLength(len(*v), size, "array")
 	if c.reading {
 		*v = nil
 		if n > 0 {
@@ -230,9 +230,9 @@ func (c *codec) nullUUIDs(v *[][16]byte) {
 	nullArray(c, v, 16, c.uuid)
 }
 
-// since reads or writes a field that exists from version from on. When an older version
+// fieldSince reads or writes a field that exists from version from on. When an older version
 // is written, the field must have its default value.
-func (c *codec) since(from int16, set bool, walk func()) {
+func (c *codec) fieldSince(from int16, set bool, walk func()) {
 	switch {
 	case c.version >= from:
 		walk()
@@ -264,7 +264,7 @@ func (c *codec) tags(known ...tag) {
 	}
 	c.uvarint(&n)
 	for _, t := range known {
-		c.since(t.since, t.set, func() {
+		c.fieldSince(t.since, t.set, func() {
 			if t.set {
 				c.writeTag(t)
 			}
@@ -289,7 +289,7 @@ func (c *codec) readTags(known []tag) {
 		var number, size uint64
 		c.uvarint(&number)
 		c.uvarint(&size)
-		body := c.take(int(size), "tagged field")
+		body := c.readBytes(int(size), "tagged field")
 		after := c.in
 		for _, t := range known {
 			if t.number != number || c.version < t.since || c.err != nil {

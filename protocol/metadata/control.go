@@ -95,7 +95,7 @@ func (r *LeaderChange) controlFields(c *codec) {
 	c.version = r.Version
 	voter := func(v *Voter) {
 		c.int32(&v.ID)
-		c.since(1, v.DirectoryID != [16]byte{}, func() { c.uuid(&v.DirectoryID) })
+		c.fieldSince(1, v.DirectoryID != [16]byte{}, func() { c.uuid(&v.DirectoryID) })
 		c.tags()
 	}
 	c.int32(&r.LeaderID)

@@ -58,14 +58,14 @@ func (*RegisterBroker) Key() Key { return KeyRegisterBroker }
 
 func (r *RegisterBroker) fields(c *codec) {
 	c.int32(&r.BrokerID)
-	c.since(2, r.IsMigratingZkBroker, func() { c.bool(&r.IsMigratingZkBroker) })
+	c.fieldSince(2, r.IsMigratingZkBroker, func() { c.bool(&r.IsMigratingZkBroker) })
 	c.uuid(&r.IncarnationID)
 	c.int64(&r.BrokerEpoch)
 	array(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.fields(c) })
 	array(c, &r.Features, featureBytes, func(f *FeatureRange) { f.fields(c) })
 	c.nullString(&r.Rack)
 	c.bool(&r.Fenced)
-	c.since(1, r.InControlledShutdown, func() { c.bool(&r.InControlledShutdown) })
+	c.fieldSince(1, r.InControlledShutdown, func() { c.bool(&r.InControlledShutdown) })
 	c.tags(
 		tag{0, 3, len(r.LogDirs) > 0, func() { c.uuids(&r.LogDirs) }},
 		tag{1, 4, r.CordonedLogDirs != nil, func() { c.nullUUIDs(&r.CordonedLogDirs) }},

@@ -73,7 +73,7 @@ func (r *Partition) fields(c *codec) {
 	c.int32(&r.Leader)
 	c.int32(&r.LeaderEpoch)
 	c.int32(&r.PartitionEpoch)
-	c.since(1, len(r.Directories) > 0, func() { c.uuids(&r.Directories) })
+	c.fieldSince(1, len(r.Directories) > 0, func() { c.uuids(&r.Directories) })
 	c.tags(
 		tag{0, 0, r.LeaderRecoveryState != Recovered, func() { c.int8(&r.LeaderRecoveryState) }},
 		tag{1, 2, r.ELR != nil, func() { c.nullInt32s(&r.ELR) }},

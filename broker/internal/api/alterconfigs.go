@@ -91,7 +91,7 @@ func alterEach[Q, R any](env *Env, call *Call, asked []Q, older bool, of func(Q)
 	var places []int // The indexes in out of the answers for rest.
 	for i, q := range asked {
 		r := resources[i]
-		err := env.alterable(call.Conn, r, times[r.configResource], older)
+		err := env.checkAlterable(call.Conn, r, times[r.configResource], older)
 		if err == nil {
 			rest, places = append(rest, q), append(places, i)
 			continue
@@ -132,10 +132,10 @@ type alteredResource struct {
 	ops []controller.Alteration
 }
 
-// alterable returns a refusal if the settings of a resource cannot be changed through
+// checkAlterable returns a refusal if the settings of a resource cannot be changed through
 // this broker. times is how often the request names the resource. Like Kafka, it checks
 // the form of the request before the rights of the client.
-func (e *Env) alterable(c *Conn, r alteredResource, times int, older bool) *controller.Refusal {
+func (e *Env) checkAlterable(c *Conn, r alteredResource, times int, older bool) *controller.Refusal {
 	if times > 1 {
 		return configRefusal(kerr.InvalidRequest, "Each resource must appear at most once.")
 	}
@@ -144,7 +144,7 @@ func (e *Env) alterable(c *Conn, r alteredResource, times int, older bool) *cont
 	}
 	logger := r.kind == kmsg.ConfigResourceTypeBrokerLogger
 	switch {
-	case !describable(r.kind) || older && logger:
+	case !hasConfigs(r.kind) || older && logger:
 		return configRefusal(kerr.InvalidRequest, "Unknown resource type %d", int8(r.kind))
 	case logger || r.kind == kmsg.ConfigResourceTypeBroker:
 		if !e.mayCluster(c, kmsg.ACLOperationAlterConfigs) {

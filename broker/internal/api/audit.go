@@ -29,7 +29,7 @@ func unknowns(path string, v reflect.Value) (found []string) {
 			return unknowns(path, v.Elem())
 		}
 	case reflect.Slice:
-		if flat(v.Type().Elem()) {
+		if hasNoPointers(v.Type().Elem()) {
 			return nil
 		}
 		for i := range v.Len() {

@@ -58,7 +58,7 @@ func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.Descri
 		return resp, env.describeControllers(ctx, call, resp)
 	}
 	im := env.Image()
-	resp.ClusterID, resp.ControllerID = im.ClusterID, env.adminBroker(env.alive(call.Conn, im))
+	resp.ClusterID, resp.ControllerID = im.ClusterID, env.adminBroker(env.liveBrokers(call.Conn, im))
 	for b := range im.Brokers() {
 		host, port, ok := env.endpoint(call.Conn, b)
 		if !ok || b.Fenced && !req.IncludeFencedBrokers {
@@ -71,7 +71,7 @@ func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.Descri
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = 0
 		if env.mayCluster(call.Conn, kmsg.ACLOperationDescribe) {
-			resp.ClusterAuthorizedOperations = env.authorized(call.Conn, clusterOperations, kmsg.ACLResourceTypeCluster, clusterName)
+			resp.ClusterAuthorizedOperations = env.authorizedOperations(call.Conn, clusterOperations, kmsg.ACLResourceTypeCluster, clusterName)
 		}
 	}
 	return resp, nil
@@ -116,8 +116,8 @@ var (
 	}
 )
 
-// authorized returns the operations that the client may do on a resource, as a bit field.
-func (e *Env) authorized(c *Conn, ops []kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) int32 {
+// authorizedOperations returns the operations that the client may do on a resource, as a bit field.
+func (e *Env) authorizedOperations(c *Conn, ops []kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) int32 {
 	var bits int32
 	for _, op := range ops {
 		if e.May(c, op, kind, name) {
@@ -189,9 +189,9 @@ func splitAddr(a net.Addr) (host string, port int32, ok bool) {
 	return host, int32(n), err == nil
 }
 
-// alive lists the brokers that are not fenced and that clients of this listener can
+// liveBrokers lists the brokers that are not fenced and that clients of this listener can
 // reach, sorted by id.
-func (e *Env) alive(c *Conn, im *controller.Image) []*controller.Broker {
+func (e *Env) liveBrokers(c *Conn, im *controller.Image) []*controller.Broker {
 	var out []*controller.Broker
 	for b := range im.Brokers() {
 		if _, _, ok := e.endpoint(c, b); ok && !b.Fenced {
@@ -253,7 +253,7 @@ type QuorumEndpoint struct {
 func describeQuorum(ctx context.Context, env *Env, call *Call, req *kmsg.DescribeQuorumRequest) (*kmsg.DescribeQuorumResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
 	if !env.mayCluster(call.Conn, kmsg.ACLOperationDescribe) {
-		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, denied(kerr.ClusterAuthorizationFailed)
+		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, deniedMessage(kerr.ClusterAuthorizationFailed)
 		return resp, nil
 	}
 	resp.ErrorMessage = kmsg.StringPtr("")
@@ -442,7 +442,7 @@ func controlCode(err error) int16 {
 func updateFeatures(ctx context.Context, env *Env, call *Call, req *kmsg.UpdateFeaturesRequest) (*kmsg.UpdateFeaturesResponse, error) {
 	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 	if !env.mayCluster(call.Conn, kmsg.ACLOperationAlter) {
-		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, denied(kerr.ClusterAuthorizationFailed)
+		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, deniedMessage(kerr.ClusterAuthorizationFailed)
 		return resp, nil
 	}
 	out, err := env.Control(ctx, controller.Request{Body: req})
@@ -458,7 +458,7 @@ func updateFeatures(ctx context.Context, env *Env, call *Call, req *kmsg.UpdateF
 func describeACLs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeACLsRequest) (*kmsg.DescribeACLsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
 	if !env.mayCluster(call.Conn, kmsg.ACLOperationDescribe) {
-		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, denied(kerr.ClusterAuthorizationFailed)
+		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, deniedMessage(kerr.ClusterAuthorizationFailed)
 		return resp, nil
 	}
 	resp.ErrorCode = kerr.SecurityDisabled.Code

@@ -25,30 +25,30 @@ func init() {
 
 // betweenNodes are the APIs that only nodes of the cluster use.
 var betweenNodes = map[kmsg.Key]route{
-	kmsg.Fetch:            on(4, 18, clusterAction, quorum[*kmsg.FetchRequest, *kmsg.FetchResponse]),
-	kmsg.FetchSnapshot:    on(0, 1, clusterAction, quorum[*kmsg.FetchSnapshotRequest, *kmsg.FetchSnapshotResponse]),
-	kmsg.Vote:             on(0, 2, clusterAction, quorum[*kmsg.VoteRequest, *kmsg.VoteResponse]),
-	kmsg.BeginQuorumEpoch: on(0, 1, clusterAction, quorum[*kmsg.BeginQuorumEpochRequest, *kmsg.BeginQuorumEpochResponse]),
-	kmsg.EndQuorumEpoch:   on(0, 1, clusterAction, quorum[*kmsg.EndQuorumEpochRequest, *kmsg.EndQuorumEpochResponse]),
+	kmsg.Fetch:            decodedRoute(4, 18, clusterAction, serveQuorum[*kmsg.FetchRequest, *kmsg.FetchResponse]),
+	kmsg.FetchSnapshot:    decodedRoute(0, 1, clusterAction, serveQuorum[*kmsg.FetchSnapshotRequest, *kmsg.FetchSnapshotResponse]),
+	kmsg.Vote:             decodedRoute(0, 2, clusterAction, serveQuorum[*kmsg.VoteRequest, *kmsg.VoteResponse]),
+	kmsg.BeginQuorumEpoch: decodedRoute(0, 1, clusterAction, serveQuorum[*kmsg.BeginQuorumEpochRequest, *kmsg.BeginQuorumEpochResponse]),
+	kmsg.EndQuorumEpoch:   decodedRoute(0, 1, clusterAction, serveQuorum[*kmsg.EndQuorumEpochRequest, *kmsg.EndQuorumEpochResponse]),
 
-	kmsg.BrokerRegistration: on(0, 4, clusterAction, toController[*kmsg.BrokerRegistrationRequest](
+	kmsg.BrokerRegistration: decodedRoute(0, 4, clusterAction, toController[*kmsg.BrokerRegistrationRequest](
 		func(r *kmsg.BrokerRegistrationResponse) *int16 { return &r.ErrorCode })),
-	kmsg.BrokerHeartbeat: on(0, 1, clusterAction, toController[*kmsg.BrokerHeartbeatRequest](
+	kmsg.BrokerHeartbeat: decodedRoute(0, 1, clusterAction, toController[*kmsg.BrokerHeartbeatRequest](
 		func(r *kmsg.BrokerHeartbeatResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AlterPartition: on(2, 3, clusterAction, toController[*kmsg.AlterPartitionRequest](
+	kmsg.AlterPartition: decodedRoute(2, 3, clusterAction, toController[*kmsg.AlterPartitionRequest](
 		func(r *kmsg.AlterPartitionResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AllocateProducerIDs: on(0, 0, clusterAction, toController[*kmsg.AllocateProducerIDsRequest](
+	kmsg.AllocateProducerIDs: decodedRoute(0, 0, clusterAction, toController[*kmsg.AllocateProducerIDsRequest](
 		func(r *kmsg.AllocateProducerIDsResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AssignReplicasToDirs: on(0, 0, clusterAction, toController[*kmsg.AssignReplicasToDirsRequest](
+	kmsg.AssignReplicasToDirs: decodedRoute(0, 0, clusterAction, toController[*kmsg.AssignReplicasToDirsRequest](
 		func(r *kmsg.AssignReplicasToDirsResponse) *int16 { return &r.ErrorCode })),
-	kmsg.ControllerRegistration: on(0, 0, clusterAction, toController[*kmsg.ControllerRegistrationRequest](
+	kmsg.ControllerRegistration: decodedRoute(0, 0, clusterAction, toController[*kmsg.ControllerRegistrationRequest](
 		func(r *kmsg.ControllerRegistrationResponse) *int16 { return &r.ErrorCode })),
 
-	kmsg.Envelope: on(0, 0, clusterAction, envelope),
+	kmsg.Envelope: decodedRoute(0, 0, clusterAction, envelope),
 }
 
 // clusterAction is the right of the nodes of a cluster to talk to each other.
-var clusterAction = need{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}
+var clusterAction = requiredRight{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}
 
 // toController serves a request of another node to the active controller, which answers it
 // once its records are committed. code finds the field of the response for an error of the
@@ -69,9 +69,9 @@ func toController[Q kmsg.Request, R kmsg.Response](errorCode func(R) *int16) fun
 	}
 }
 
-// quorum serves a request about the metadata log: Fetch on a controller listener reads no
+// serveQuorum serves a request about the metadata log: Fetch on a controller listener reads no
 // other log.
-func quorum[Q kmsg.Request, R kmsg.Response](ctx context.Context, env *Env, call *Call, req Q) (R, error) {
+func serveQuorum[Q kmsg.Request, R kmsg.Response](ctx context.Context, env *Env, call *Call, req Q) (R, error) {
 	if !env.mayCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		var none R
 		return none, kerr.ClusterAuthorizationFailed // Kafka closes the connection, too.

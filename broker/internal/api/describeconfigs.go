@@ -22,13 +22,13 @@ import (
 func describeConfigs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeConfigsRequest) (*kmsg.DescribeConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	im := env.Image()
-	if slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool { return !describable(r.ResourceType) }) {
+	if slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool { return !hasConfigs(r.ResourceType) }) {
 		// Kafka also refuses all resources, without a specific message.
 		return refuseResources(req, configRefusal(kerr.InvalidRequest, "%s", kerr.InvalidRequest.Description)), nil
 	}
 	var hidden []kmsg.DescribeConfigsResponseResource // Kafka answers them last.
 	for _, r := range req.Resources {
-		d := describer{env: env, im: im, req: req, names: r.ConfigNames}
+		d := configDescriber{env: env, im: im, req: req, names: r.ConfigNames}
 		rr := kmsg.NewDescribeConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName, rr.ErrorMessage = r.ResourceType, r.ResourceName, kmsg.StringPtr("")
 		if refusal := env.mayConfigs(call.Conn, kmsg.ACLOperationDescribeConfigs, r.ResourceType, r.ResourceName); refusal != nil {
@@ -40,7 +40,7 @@ func describeConfigs(_ context.Context, env *Env, call *Call, req *kmsg.Describe
 		if refusal, ok := errors.AsType[*controller.Refusal](err); ok {
 			rr.ErrorCode, rr.ErrorMessage = refusal.Kerr.Code, kmsg.StringPtr(refusal.Message)
 		} else if err != nil {
-			rr.ErrorCode, rr.ErrorMessage = code(err), nil
+			rr.ErrorCode, rr.ErrorMessage = errorCodeOf(err), nil
 		}
 		rr.Configs = configs
 		if err := call.charge(&rr); err != nil {
@@ -52,8 +52,8 @@ func describeConfigs(_ context.Context, env *Env, call *Call, req *kmsg.Describe
 	return resp, nil
 }
 
-// describer answers one resource of a DescribeConfigs request.
-type describer struct {
+// configDescriber answers one resource of a DescribeConfigs request.
+type configDescriber struct {
 	env   *Env
 	im    *controller.Image
 	req   *kmsg.DescribeConfigsRequest
@@ -65,7 +65,7 @@ func configRefusal(k *kerr.Error, format string, args ...any) *controller.Refusa
 	return &controller.Refusal{Kerr: k, Message: fmt.Sprintf(format, args...)}
 }
 
-func (d *describer) resource(r kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+func (d *configDescriber) resource(r kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	switch r.ResourceType {
 	case kmsg.ConfigResourceTypeTopic:
 		return d.topic(r.ResourceName)
@@ -81,8 +81,8 @@ func (d *describer) resource(r kmsg.DescribeConfigsRequestResource) ([]kmsg.Desc
 	panic(fmt.Sprintf("BUG: api: settings of kind %d are describable and nobody describes them", r.ResourceType))
 }
 
-// describable reports whether a kind of resource has settings.
-func describable(kind kmsg.ConfigResourceType) bool {
+// hasConfigs reports whether a kind of resource has settings.
+func hasConfigs(kind kmsg.ConfigResourceType) bool {
 	switch kind {
 	case kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger,
 		kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigResourceTypeGroupConfig:
@@ -108,20 +108,20 @@ func refuseResources(req *kmsg.DescribeConfigsRequest, refusal *controller.Refus
 func (e *Env) mayConfigs(c *Conn, op kmsg.ACLOperation, kind kmsg.ConfigResourceType, name string) *controller.Refusal {
 	switch {
 	case kind == kmsg.ConfigResourceTypeTopic && !e.mayTopic(c, op, name):
-		return configRefusal(kerr.TopicAuthorizationFailed, "%s", *denied(kerr.TopicAuthorizationFailed))
+		return configRefusal(kerr.TopicAuthorizationFailed, "%s", *deniedMessage(kerr.TopicAuthorizationFailed))
 	case kind == kmsg.ConfigResourceTypeGroupConfig && !e.mayGroup(c, op, name):
-		return configRefusal(kerr.GroupAuthorizationFailed, "%s", *denied(kerr.GroupAuthorizationFailed))
+		return configRefusal(kerr.GroupAuthorizationFailed, "%s", *deniedMessage(kerr.GroupAuthorizationFailed))
 	case kind != kmsg.ConfigResourceTypeTopic && kind != kmsg.ConfigResourceTypeGroupConfig && !e.mayCluster(c, op):
-		return configRefusal(kerr.ClusterAuthorizationFailed, "%s", *denied(kerr.ClusterAuthorizationFailed))
+		return configRefusal(kerr.ClusterAuthorizationFailed, "%s", *deniedMessage(kerr.ClusterAuthorizationFailed))
 	}
 	return nil
 }
 
-func (d *describer) wanted(name string) bool {
+func (d *configDescriber) wanted(name string) bool {
 	return len(d.names) == 0 || slices.Contains(d.names, name)
 }
 
-func (d *describer) topic(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+func (d *configDescriber) topic(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	if why := controller.CheckTopicName(name); why != "" {
 		return nil, configRefusal(kerr.InvalidTopicException, "%s", why)
 	}
@@ -139,7 +139,7 @@ func (d *describer) topic(name string) ([]kmsg.DescribeConfigsResponseResourceCo
 	return out, nil
 }
 
-func (d *describer) broker(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+func (d *configDescriber) broker(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	layers := d.env.Layers(d.im)
 	if name == "" {
 		// The empty name means the dynamic defaults of all brokers.
@@ -148,7 +148,7 @@ func (d *describer) broker(name string) ([]kmsg.DescribeConfigsResponseResourceC
 		return nil, err
 	}
 	var out []kmsg.DescribeConfigsResponseResourceConfig
-	for _, def := range slices.Concat(config.Brokers(), unlisted(layers)) {
+	for _, def := range slices.Concat(config.Brokers(), unknownConfigDefs(layers)) {
 		if !d.wanted(def.Name) {
 			continue
 		}
@@ -168,10 +168,10 @@ func (d *describer) broker(name string) ([]kmsg.DescribeConfigsResponseResourceC
 	return out, nil
 }
 
-// unlisted returns definitions for broker settings that are set but not in Kafka's list:
+// unknownConfigDefs returns definitions for broker settings that are set but not in Kafka's list:
 // settings for one listener, and unknown names. Tools can delete a setting only if it is
 // described.
-func unlisted(layers config.Layers) []*config.Def {
+func unknownConfigDefs(layers config.Layers) []*config.Def {
 	names := map[string]bool{}
 	for _, layer := range []map[string]string{layers.Broker, layers.ClusterDefault, layers.Static} {
 		for name := range layer {
@@ -192,7 +192,7 @@ func unlisted(layers config.Layers) []*config.Def {
 }
 
 // thisBroker returns an error if name is not the id of this broker.
-func (d *describer) thisBroker(name, or string) error {
+func (d *configDescriber) thisBroker(name, or string) error {
 	id, err := strconv.ParseInt(name, 10, 32)
 	if err != nil {
 		return configRefusal(kerr.InvalidRequest, "Broker id must be an integer, but it is: %s", name)
@@ -204,7 +204,7 @@ func (d *describer) thisBroker(name, or string) error {
 }
 
 // loggers describes the only logger, root, by its level.
-func (d *describer) loggers(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+func (d *configDescriber) loggers(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	if name == "" {
 		return nil, configRefusal(kerr.InvalidRequest, "Broker id must not be empty")
 	}
@@ -232,23 +232,23 @@ func logLevel(l *slog.Logger) string {
 	return "OFF"
 }
 
-func (d *describer) group(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+func (d *configDescriber) group(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	if name == "" {
 		return nil, configRefusal(kerr.InvalidRequest, "Group name must not be empty")
 	}
-	return d.own(config.Groups(), d.im.Config(controller.KindGroup, name), config.SourceGroup, true), nil
+	return d.describeOwnValues(config.Groups(), d.im.Config(controller.KindGroup, name), config.SourceGroup, true), nil
 }
 
-func (d *describer) clientMetrics(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+func (d *configDescriber) clientMetrics(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	if name == "" {
 		return nil, configRefusal(kerr.InvalidRequest, "Client metrics subscription name must not be empty")
 	}
-	return d.own(config.ClientMetrics(), d.im.Config(controller.KindClientMetrics, name), config.SourceClientMetrics, false), nil
+	return d.describeOwnValues(config.ClientMetrics(), d.im.Config(controller.KindClientMetrics, name), config.SourceClientMetrics, false), nil
 }
 
-// own describes resources whose settings have only own values and defaults. The synonyms
+// describeOwnValues describes resources whose settings have only own values and defaults. The synonyms
 // of a setting are its own value or, with tellsDefault, its default.
-func (d *describer) own(defs []*config.Def, set map[string]string, source config.Source, tellsDefault bool) []kmsg.DescribeConfigsResponseResourceConfig {
+func (d *configDescriber) describeOwnValues(defs []*config.Def, set map[string]string, source config.Source, tellsDefault bool) []kmsg.DescribeConfigsResponseResourceConfig {
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	for _, def := range defs {
 		if !d.wanted(def.Name) {
@@ -265,8 +265,8 @@ func (d *describer) own(defs []*config.Def, set map[string]string, source config
 	return out
 }
 
-// shown returns a value in Kafka's form, which can differ from what the client has set.
-func shown(def *config.Def, value string) string {
+// displayValue returns a value in Kafka's form, which can differ from what the client has set.
+func displayValue(def *config.Def, value string) string {
 	if normal, err := def.Normalize(value); err == nil {
 		return normal
 	}
@@ -274,11 +274,11 @@ func shown(def *config.Def, value string) string {
 }
 
 // entry returns the description of one setting.
-func (d *describer) entry(def *config.Def, value string, readOnly bool, synonyms []config.Entry) kmsg.DescribeConfigsResponseResourceConfig {
+func (d *configDescriber) entry(def *config.Def, value string, readOnly bool, synonyms []config.Entry) kmsg.DescribeConfigsResponseResourceConfig {
 	e := kmsg.NewDescribeConfigsResponseResourceConfig()
 	e.Name, e.ReadOnly, e.IsSensitive = def.Name, readOnly, def.Sensitive()
 	if !def.Sensitive() {
-		e.Value = kmsg.StringPtr(shown(def, value))
+		e.Value = kmsg.StringPtr(displayValue(def, value))
 	}
 	source := config.SourceDefault
 	if len(synonyms) > 0 {
@@ -295,7 +295,7 @@ func (d *describer) entry(def *config.Def, value string, readOnly bool, synonyms
 			s := kmsg.NewDescribeConfigsResponseResourceConfigConfigSynonym()
 			s.Name, s.Source = syn.Name, kmsg.ConfigSource(syn.Source)
 			if !def.Sensitive() {
-				s.Value = kmsg.StringPtr(shown(def, syn.Value))
+				s.Value = kmsg.StringPtr(displayValue(def, syn.Value))
 			}
 			e.ConfigSynonyms = append(e.ConfigSynonyms, s)
 		}

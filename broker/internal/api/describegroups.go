@@ -51,7 +51,7 @@ func describeGroups(ctx context.Context, env *Env, call *Call, req *kmsg.Describ
 			}
 		}
 		if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
-			g.AuthorizedOperations = env.authorized(call.Conn, groupOperations, kmsg.ACLResourceTypeGroup, id)
+			g.AuthorizedOperations = env.authorizedOperations(call.Conn, groupOperations, kmsg.ACLResourceTypeGroup, id)
 		} else {
 			g.AuthorizedOperations = unasked
 		}
@@ -118,7 +118,7 @@ func consumerGroupDescribe(ctx context.Context, env *Env, call *Call, req *kmsg.
 		}
 		g.AuthorizedOperations = unasked
 		if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
-			g.AuthorizedOperations = env.authorized(call.Conn, groupOperations, kmsg.ACLResourceTypeGroup, id)
+			g.AuthorizedOperations = env.authorizedOperations(call.Conn, groupOperations, kmsg.ACLResourceTypeGroup, id)
 		}
 		resp.Groups = append(resp.Groups, g)
 	}

@@ -15,11 +15,11 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// code turns an error of another package into a Kafka error code. No other function does
+// errorCodeOf turns an error of another package into a Kafka error code. No other function does
 // this.
 //
 // An unknown error becomes UNKNOWN_SERVER_ERROR, which is a defect: see mayBeUnknown.
-func code(err error) int16 {
+func errorCodeOf(err error) int16 {
 	if err == nil {
 		return 0
 	}
@@ -65,19 +65,19 @@ func replicaCode(err error) (int16, bool) {
 		return kerr.NotEnoughReplicas.Code, true
 	}
 	switch {
-	case is[*replica.UnknownPartitionError](err):
+	case isError[*replica.UnknownPartitionError](err):
 		return kerr.UnknownTopicOrPartition.Code, true
-	case is[*replica.NotLeaderError](err), is[*replica.UnknownReplicaError](err), is[*replica.StaleBrokerError](err):
+	case isError[*replica.NotLeaderError](err), isError[*replica.UnknownReplicaError](err), isError[*replica.StaleBrokerError](err):
 		return kerr.NotLeaderForPartition.Code, true
-	case is[*replica.OfflineError](err), is[*logstore.StorageError](err), is[*logstore.FailedError](err), is[*logstore.ClosedError](err):
+	case isError[*replica.OfflineError](err), isError[*logstore.StorageError](err), isError[*logstore.FailedError](err), isError[*logstore.ClosedError](err):
 		return kerr.KafkaStorageError.Code, true
-	case is[*logstore.OffsetError](err):
+	case isError[*logstore.OffsetError](err):
 		return kerr.OffsetOutOfRange.Code, true
-	case is[*replica.OffsetNotAvailableError](err):
+	case isError[*replica.OffsetNotAvailableError](err):
 		return kerr.OffsetNotAvailable.Code, true
-	case is[*replica.PolicyError](err):
+	case isError[*replica.PolicyError](err):
 		return kerr.PolicyViolation.Code, true
-	case is[*logstore.BatchTooLargeError](err):
+	case isError[*logstore.BatchTooLargeError](err):
 		return kerr.RecordListTooLarge.Code, true
 	}
 	return 0, false
@@ -98,25 +98,25 @@ func batchCode(err error) (int16, bool) {
 		return kerr.CorruptMessage.Code, true
 	}
 	switch {
-	case is[*batch.TooLargeError](err):
+	case isError[*batch.TooLargeError](err):
 		return kerr.MessageTooLarge.Code, true
-	case is[*batch.CodecError](err):
+	case isError[*batch.CodecError](err):
 		return kerr.UnsupportedCompressionType.Code, true
-	case is[*producer.EpochError](err):
+	case isError[*producer.EpochError](err):
 		return kerr.InvalidProducerEpoch.Code, true
-	case is[*producer.SequenceError](err):
+	case isError[*producer.SequenceError](err):
 		return kerr.OutOfOrderSequenceNumber.Code, true
-	case is[*producer.TxnStateError](err), is[*producer.UnverifiedError](err):
+	case isError[*producer.TxnStateError](err), isError[*producer.UnverifiedError](err):
 		return kerr.InvalidTxnState.Code, true
-	case is[*producer.CoordinatorFencedError](err):
+	case isError[*producer.CoordinatorFencedError](err):
 		return kerr.TransactionCoordinatorFenced.Code, true
 	}
 	return 0, false
 }
 
-// denied returns Kafka's message for a missing right. The texts of package kerr are
+// deniedMessage returns Kafka's message for a missing right. The texts of package kerr are
 // longer, because they are from Kafka's documentation.
-func denied(err *kerr.Error) *string {
+func deniedMessage(err *kerr.Error) *string {
 	texts := map[*kerr.Error]string{
 		kerr.TopicAuthorizationFailed:           "Topic authorization failed.",
 		kerr.GroupAuthorizationFailed:           "Group authorization failed.",
@@ -130,8 +130,8 @@ func denied(err *kerr.Error) *string {
 	return &text
 }
 
-// is reports whether err wraps an error of type E.
-func is[E error](err error) bool {
+// isError reports whether err wraps an error of type E.
+func isError[E error](err error) bool {
 	_, ok := errors.AsType[E](err)
 	return ok
 }

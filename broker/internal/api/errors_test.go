@@ -61,12 +61,12 @@ func TestCode(t *testing.T) {
 		{errors.New("nobody thought of this"), kerr.UnknownServerError},
 	} {
 		for _, err := range []error{tc.err, fmt.Errorf("wrapped: %w", tc.err)} {
-			if got := code(err); got != tc.want.Code {
+			if got := errorCodeOf(err); got != tc.want.Code {
 				t.Errorf("%T %v: %v, want %v", err, err, kerr.TypedErrorForCode(got), tc.want)
 			}
 		}
 	}
-	if got := code(nil); got != 0 {
+	if got := errorCodeOf(nil); got != 0 {
 		t.Errorf("no error: %d", got)
 	}
 }

@@ -29,14 +29,14 @@ func fetch(ctx context.Context, env *Env, call *Call) (Answer, error) {
 		return Answer{}, err
 	}
 	req := decoded.(*kmsg.FetchRequest)
-	f := &fetching{clusterView: env.view(call), req: req, fetches: env.Fetches, began: time.Now()}
+	f := &fetchCall{clusterView: env.view(call), req: req, fetches: env.Fetches, began: time.Now()}
 	if f.fetches == nil {
 		f.fetches = NewFetches(session.Config{Slots: -1}, nil)
 	}
 	f.readRequest()
 	poll, err := f.fetches.begin(f.began, f.session(), f.isolation)
 	if err != nil {
-		return f.answer(code(err), session.NoSession), nil
+		return f.answer(errorCodeOf(err), session.NoSession), nil
 	}
 	f.poll = poll
 	if err := f.run(ctx); err != nil {
@@ -44,21 +44,21 @@ func fetch(ctx context.Context, env *Env, call *Call) (Answer, error) {
 		f.fetches.abandon(poll)
 		return Answer{}, err
 	}
-	id, err := f.fetches.done(time.Now(), poll, f.reads)
+	id, err := f.fetches.endPoll(time.Now(), poll, f.reads)
 	if err != nil {
 		f.release()
 		f.reads = nil
-		return f.answer(code(err), id), nil
+		return f.answer(errorCodeOf(err), id), nil
 	}
 	return f.answer(0, id), nil
 }
 
-// fetching is the state of one Fetch call.
-type fetching struct {
+// fetchCall is the state of one Fetch call.
+type fetchCall struct {
 	clusterView
 	req       *kmsg.FetchRequest
 	fetches   *Fetches
-	poll      polling
+	poll      sessionPoll
 	began     time.Time
 	isolation replica.Isolation
 	replicaID int32 // -1 for consumers, debugReplica for debugging, otherwise the id of a follower.
@@ -66,12 +66,12 @@ type fetching struct {
 	maxBytes  int
 	minBytes  int
 
-	reads []reading
-	nodes []node // The leaders of partitions that this broker does not lead.
+	reads []partitionRead
+	nodes []brokerAddress // The leaders of partitions that this broker does not lead.
 }
 
-// reading is one partition of a fetch.
-type reading struct {
+// partitionRead is one partition of a fetch.
+type partitionRead struct {
 	ask       session.Ask
 	topic     *controller.Topic  // Nil if the topic does not exist.
 	partition *replica.Partition // Nil if this broker cannot read the partition.
@@ -89,9 +89,9 @@ const debugReplica = -2
 // defaultFetchBytes is the default of fetch.max.bytes.
 const defaultFetchBytes = 55 << 20
 
-func (f *fetching) follower() bool { return f.replicaID >= 0 }
+func (f *fetchCall) follower() bool { return f.replicaID >= 0 }
 
-func (f *fetching) readRequest() {
+func (f *fetchCall) readRequest() {
 	f.replicaID, f.epoch = f.req.ReplicaID, -1
 	if f.req.Version >= 15 {
 		f.replicaID, f.epoch = f.req.ReplicaState.ID, f.req.ReplicaState.Epoch
@@ -113,7 +113,7 @@ func (f *fetching) readRequest() {
 }
 
 // session returns the session part of the request.
-func (f *fetching) session() session.Fetch {
+func (f *fetchCall) session() session.Fetch {
 	s := session.Fetch{
 		SessionID: session.NoSession, Epoch: session.FinalEpoch,
 		UsesIDs: f.req.Version >= 13, Follower: f.follower(),
@@ -142,14 +142,14 @@ func (f *fetching) session() session.Fetch {
 
 // run reads until there are enough records, or until the maximum wait time of the
 // request.
-func (f *fetching) run(ctx context.Context) error {
-	if f.look(false, !f.sessionless()) {
+func (f *fetchCall) run(ctx context.Context) error {
+	if f.readPartitions(false, !f.sessionless()) {
 		return nil
 	}
 	if f.sessionless() {
 		// Watch the partitions only now, because most fetches need not wait. Then read again.
 		f.release()
-		if f.look(true, true) {
+		if f.readPartitions(true, true) {
 			return nil
 		}
 	}
@@ -173,22 +173,22 @@ func (f *fetching) run(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 		f.image = f.env.Image()
-		if f.look(true, true) || last {
+		if f.readPartitions(true, true) || last {
 			return nil
 		}
 	}
 }
 
 // sessionless reports whether the client wants no session.
-func (f *fetching) sessionless() bool {
+func (f *fetchCall) sessionless() bool {
 	return f.req.Version < 7 || f.req.SessionEpoch == session.FinalEpoch
 }
 
-// look reads all partitions that may have news, and reports whether the request can be
+// readPartitions reads all partitions that may have news, and reports whether the request can be
 // answered. With watch it starts to watch them first, so that no change is missed.
-func (f *fetching) look(again, watch bool) (enough bool) {
+func (f *fetchCall) readPartitions(again, watch bool) (enough bool) {
 	f.reads = f.reads[:0]
-	asks, of, ok := f.fetches.asks(f.poll, f.topicName)
+	asks, of, ok := f.fetches.partitionsToRead(f.poll, f.topicName)
 	if !ok {
 		return true // The response will be an error.
 	}
@@ -221,7 +221,7 @@ func (f *fetching) look(again, watch bool) (enough bool) {
 }
 
 // topicName returns the name of a topic id, or an empty string.
-func (f *fetching) topicName(id [16]byte) string {
+func (f *fetchCall) topicName(id [16]byte) string {
 	if t, ok := f.image.TopicByID(id); ok {
 		return t.Name
 	}
@@ -229,8 +229,8 @@ func (f *fetching) topicName(id [16]byte) string {
 }
 
 // find finds the replica of a partition and checks whether the client may read it.
-func (f *fetching) find(a session.Ask) reading {
-	r := reading{ask: a}
+func (f *fetchCall) find(a session.Ask) partitionRead {
+	r := partitionRead{ask: a}
 	name := a.Topic
 	if f.req.Version >= 13 {
 		name = a.Name
@@ -238,7 +238,7 @@ func (f *fetching) find(a session.Ask) reading {
 	ok := false
 	r.topic, ok = f.image.Topic(name)
 	t := fetchTopic{a.Topic, a.TopicID}
-	refuse := func(errorCode int16) reading {
+	refuse := func(errorCode int16) partitionRead {
 		r.topic, r.refused, r.out = nil, true, failedFetch(t, a.Partition, errorCode)
 		r.out.aborted = []producer.Aborted{} // An empty list and not null, as in Kafka.
 		return r
@@ -272,7 +272,7 @@ func (f *fetching) find(a session.Ask) reading {
 
 // read reads at most left bytes of one partition. With minOne it returns the first batch
 // even if that is larger.
-func (f *fetching) read(r *reading, left int, minOne, again bool) {
+func (f *fetchCall) read(r *partitionRead, left int, minOne, again bool) {
 	q := replica.ReadRequest{
 		Offset: r.ask.Offset, CurrentEpoch: r.ask.CurrentEpoch, LastFetchedEpoch: r.ask.LastEpoch,
 		MaxBytes: max(0, min(int(r.ask.MaxBytes), left)), MinOne: minOne,
@@ -307,8 +307,8 @@ func (f *fetching) read(r *reading, left int, minOne, again bool) {
 }
 
 // code returns the code of an error. Up to version 5 there is no code for a failed disk.
-func (f *fetching) code(err error) int16 {
-	c := code(err)
+func (f *fetchCall) code(err error) int16 {
+	c := errorCodeOf(err)
 	if c == kerr.KafkaStorageError.Code && f.req.Version <= 5 {
 		return kerr.NotLeaderForPartition.Code
 	}
@@ -316,7 +316,7 @@ func (f *fetching) code(err error) int16 {
 }
 
 // release releases the records that were read.
-func (f *fetching) release() {
+func (f *fetchCall) release() {
 	for i := range f.reads {
 		f.reads[i].span.Release()
 		f.reads[i].span, f.reads[i].out.records = logstore.Span{}, nil
@@ -324,7 +324,7 @@ func (f *fetching) release() {
 }
 
 // answer encodes the response.
-func (f *fetching) answer(errorCode int16, sessionID int32) Answer {
+func (f *fetchCall) answer(errorCode int16, sessionID int32) Answer {
 	resp := fetchResponse{version: f.req.Version, code: errorCode, sessionID: sessionID}
 	for i := range f.reads {
 		if r := &f.reads[i]; r.included {
@@ -342,7 +342,7 @@ func (f *fetching) answer(errorCode int16, sessionID int32) Answer {
 	}
 	endFrame(out, records)
 	giveBack := f.env.giveBack(buf)
-	return Answer{Parts: splice(out, cuts), Release: func() {
+	return Answer{Parts: insertSpans(out, cuts), Release: func() {
 		f.release()
 		if giveBack != nil {
 			giveBack()
@@ -352,7 +352,7 @@ func (f *fetching) answer(errorCode int16, sessionID int32) Answer {
 
 // tellLeader adds the current leader of a partition if this broker does not lead it, or
 // if the client has an old leader epoch.
-func (f *fetching) tellLeader(r *reading) {
+func (f *fetchCall) tellLeader(r *partitionRead) {
 	if f.req.Version < 16 || r.topic == nil {
 		return
 	}

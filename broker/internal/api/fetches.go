@@ -44,33 +44,33 @@ type listener struct {
 	passed    chan struct{} // Gets a value if the change woke an older fetch of the session instead.
 }
 
-// watched is the Tag of an entry: the partition that is watched for it.
-type watched struct {
+// watchedPartition is the Tag of an entry: the partition that is watched for it.
+type watchedPartition struct {
 	partition *replica.Partition
 	watch     *replica.Watch
 }
 
-// polling is one fetch. Another connection may use its session at the same time, so the
+// sessionPoll is one fetch. Another connection may use its session at the same time, so the
 // session needs the lock of Fetches.
-type polling struct {
+type sessionPoll struct {
 	*session.Poll
 	listener *listener // The session's listener when the fetch began.
 }
 
 // begin finds the session of a fetch.
-func (f *Fetches) begin(now time.Time, q session.Fetch, isolation replica.Isolation) (polling, error) {
+func (f *Fetches) begin(now time.Time, q session.Fetch, isolation replica.Isolation) (sessionPoll, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	poll, err := f.mu.cache.Begin(now, q)
 	if err != nil {
-		return polling{}, err
+		return sessionPoll{}, err
 	}
 	for _, e := range poll.Removed {
 		unwatch(e)
 	}
 	f.dropLocked(poll)
 	if l, ok := poll.Session.Tag.(*listener); ok && l.isolation == isolation {
-		return polling{poll, l}, nil
+		return sessionPoll{poll, l}, nil
 	}
 	// The session is new, or its isolation level has changed. Read every partition again.
 	for e := range poll.Session.Entries() {
@@ -79,7 +79,7 @@ func (f *Fetches) begin(now time.Time, q session.Fetch, isolation replica.Isolat
 	}
 	l := &listener{replica.NewWaiter(), isolation, make(chan struct{}, 1)}
 	poll.Session.Tag = l
-	return polling{poll, l}, nil
+	return sessionPoll{poll, l}, nil
 }
 
 // dropLocked stops watching the partitions of sessions that have ended.
@@ -93,17 +93,17 @@ func (f *Fetches) dropLocked(poll *session.Poll) {
 }
 
 func unwatch(e *session.Entry) {
-	if w, ok := e.Tag.(*watched); ok {
+	if w, ok := e.Tag.(*watchedPartition); ok {
 		w.watch.Stop()
 		e.Tag = nil
 	}
 }
 
-// asks returns the partitions to read, including those that have changed since the last
+// partitionsToRead returns the partitions to read, including those that have changed since the last
 // call, and the number of partitions in the session. name returns the name of a topic id.
 // ok is false if a later fetch of the session runs on another connection. Then asks wakes
 // that fetch.
-func (f *Fetches) asks(poll polling, name func(id [16]byte) string) (asks []session.Ask, of int, ok bool) {
+func (f *Fetches) partitionsToRead(poll sessionPoll, name func(id [16]byte) string) (asks []session.Ask, of int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, w := range poll.listener.waiter.Take(nil) {
@@ -122,7 +122,7 @@ func (f *Fetches) asks(poll polling, name func(id [16]byte) string) (asks []sess
 
 // watch watches partitions for the session. Call it before reading them, so that no
 // change is missed.
-func (f *Fetches) watch(poll polling, reads []reading) {
+func (f *Fetches) watch(poll sessionPoll, reads []partitionRead) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	l := poll.listener
@@ -131,21 +131,21 @@ func (f *Fetches) watch(poll polling, reads []reading) {
 	}
 	for i := range reads {
 		e, p := reads[i].ask.Entry, reads[i].partition
-		if w, ok := e.Tag.(*watched); ok {
+		if w, ok := e.Tag.(*watchedPartition); ok {
 			if w.partition == p {
 				continue
 			}
 			unwatch(e)
 		}
 		if p != nil {
-			e.Tag = &watched{p, p.Watch(l.waiter, l.isolation, e)}
+			e.Tag = &watchedPartition{p, p.Watch(l.waiter, l.isolation, e)}
 		}
 	}
 }
 
-// done ends a poll. It marks the readings that the response must contain, and returns the
+// endPoll ends a poll. It marks the readings that the response must contain, and returns the
 // session id for the response.
-func (f *Fetches) done(now time.Time, poll polling, reads []reading) (id int32, err error) {
+func (f *Fetches) endPoll(now time.Time, poll sessionPoll, reads []partitionRead) (id int32, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range reads {
@@ -162,7 +162,7 @@ func (f *Fetches) done(now time.Time, poll polling, reads []reading) (id int32, 
 }
 
 // abandon ends a poll whose client has disconnected.
-func (f *Fetches) abandon(poll polling) {
+func (f *Fetches) abandon(poll sessionPoll) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.forgetLocked(poll.Poll)

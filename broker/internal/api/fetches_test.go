@@ -251,7 +251,7 @@ func TestWatchesEndWithTheirSession(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := n.Fetches.done(time.Now(), poll, nil); err != nil {
+			if _, err := n.Fetches.endPoll(time.Now(), poll, nil); err != nil {
 				t.Fatal(err)
 			}
 			watching := func() (count int) {

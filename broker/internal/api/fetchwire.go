@@ -11,7 +11,7 @@ type fetchResponse struct {
 	sessionID  int32
 	// parts has the partitions in order. Neighbours of the same topic share its header.
 	parts []fetchedPartition
-	nodes []node
+	nodes []brokerAddress
 }
 
 // fetchTopic is the name or the id of a topic in the response.
@@ -55,15 +55,15 @@ func (p *fetchedPartition) size() int {
 	return p.records.Len()
 }
 
-// cut is the position of a span in the response: after the first at encoded bytes.
-type cut struct {
+// spanPosition is the position of a span in the response: after the first at encoded bytes.
+type spanPosition struct {
 	at   int
 	span Span
 }
 
 // appendTo appends the encoded response without its records to dst, and the positions of
 // the records to cuts.
-func (f *fetchResponse) appendTo(dst []byte, cuts []cut) ([]byte, []cut) {
+func (f *fetchResponse) appendTo(dst []byte, cuts []spanPosition) ([]byte, []spanPosition) {
 	w := wireWriter{b: dst, flex: f.version >= 12}
 	w.int32(f.throttleMs)
 	if f.version >= 7 {
@@ -81,7 +81,7 @@ func (f *fetchResponse) appendTo(dst []byte, cuts []cut) ([]byte, []cut) {
 		w.length(n)
 		for i := range rest[:n] {
 			if at := rest[i].appendTo(&w, f.version); rest[i].size() > 0 {
-				cuts = append(cuts, cut{at, rest[i].records})
+				cuts = append(cuts, spanPosition{at, rest[i].records})
 			}
 			if w.flex {
 				rest[i].appendTags(&w)
@@ -162,9 +162,9 @@ func (p *fetchedPartition) appendTags(w *wireWriter) {
 	}
 }
 
-// splice returns the parts of an Answer: the encoded response with the spans at their
+// insertSpans returns the parts of an Answer: the encoded response with the spans at their
 // positions.
-func splice(encoded []byte, cuts []cut) []Part {
+func insertSpans(encoded []byte, cuts []spanPosition) []Part {
 	parts := make([]Part, 0, 2*len(cuts)+1)
 	from := 0
 	for _, c := range cuts {

@@ -90,7 +90,7 @@ func TestFetchResponseAsKmsgWritesIt(t *testing.T) {
 		}
 		encoded, cuts := f.appendTo([]byte("size and header"), nil)
 		var got []byte
-		for _, p := range splice(encoded, cuts) {
+		for _, p := range insertSpans(encoded, cuts) {
 			if p.Span != nil {
 				got = append(got, p.Span.(memSpan)...)
 			} else {

@@ -196,7 +196,7 @@ func (e *Env) fetchOffsets(ctx context.Context, call *Call, req *kmsg.OffsetFetc
 		rg.ErrorCode = kerr.GroupAuthorizationFailed.Code
 		return rg, nil
 	}
-	asked, refused := e.fetchable(call, req.Version, g)
+	asked, refused := e.splitFetchable(call, req.Version, g)
 	// Ask the group even if no topic is left, because an error of the group comes first.
 	out, err := e.Groups.Ask(ctx, g.Group, group.Request{ClientID: call.Client(), Body: oneGroupFetch(req, asked)})
 	if ctx.Err() != nil {
@@ -238,9 +238,9 @@ func oneGroupFetch(req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup)
 	return body
 }
 
-// fetchable splits the requested topics into those for the shard and those that are
+// splitFetchable splits the requested topics into those for the shard and those that are
 // answered here.
-func (e *Env) fetchable(call *Call, version int16, g kmsg.OffsetFetchRequestGroup) (asked kmsg.OffsetFetchRequestGroup, refused []kmsg.OffsetFetchResponseGroupTopic) {
+func (e *Env) splitFetchable(call *Call, version int16, g kmsg.OffsetFetchRequestGroup) (asked kmsg.OffsetFetchRequestGroup, refused []kmsg.OffsetFetchResponseGroupTopic) {
 	asked = g
 	if g.Topics == nil {
 		return asked, nil

@@ -101,7 +101,7 @@ func (e *Env) coordinatorOf(ctx context.Context, call *Call, kind int8, key stri
 		return c
 	}
 	deny := func(err *kerr.Error) kmsg.FindCoordinatorResponseCoordinator {
-		c.ErrorCode, c.ErrorMessage = err.Code, denied(err)
+		c.ErrorCode, c.ErrorMessage = err.Code, deniedMessage(err)
 		if call.Version >= 4 {
 			c.ErrorMessage = kmsg.StringPtr("") // The same.
 		}

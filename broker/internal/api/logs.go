@@ -76,7 +76,7 @@ func failedOffset(partition int32, errorCode int16) kmsg.ListOffsetsResponseTopi
 }
 
 func (v clusterView) listOffset(req *kmsg.ListOffsetsRequest, topic string, p kmsg.ListOffsetsRequestTopicPartition) (replica.Listed, error) {
-	r, err := v.named(topic, p.Partition)
+	r, err := v.partitionByName(topic, p.Partition)
 	if err != nil {
 		return replica.Listed{}, err
 	}
@@ -92,7 +92,7 @@ func (v clusterView) listOffset(req *kmsg.ListOffsetsRequest, topic string, p km
 // listOffsetsCode returns the code of an error. Versions below 5 have no code for a new
 // leader that does not know its high watermark yet (KIP-207).
 func listOffsetsCode(err error, version int16) int16 {
-	c := code(err)
+	c := errorCodeOf(err)
 	if c == kerr.OffsetNotAvailable.Code && version < 5 {
 		return kerr.LeaderNotAvailable.Code
 	}
@@ -148,10 +148,10 @@ func offsetForLeaderEpoch(_ context.Context, env *Env, call *Call, req *kmsg.Off
 			rp.Partition, rp.LeaderEpoch, rp.EndOffset = p.Partition, -1, -1
 			if !may {
 				rp.ErrorCode = kerr.TopicAuthorizationFailed.Code
-			} else if r, err := view.named(t.Topic, p.Partition); err != nil {
-				rp.ErrorCode = code(err)
+			} else if r, err := view.partitionByName(t.Topic, p.Partition); err != nil {
+				rp.ErrorCode = errorCodeOf(err)
 			} else if end, err := r.EpochEnd(p.CurrentLeaderEpoch, p.LeaderEpoch, false); err != nil {
-				rp.ErrorCode = code(err)
+				rp.ErrorCode = errorCodeOf(err)
 			} else {
 				rp.LeaderEpoch, rp.EndOffset = end.Epoch, end.End
 			}
@@ -194,10 +194,10 @@ func deleteRecords(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteRe
 				continue
 			}
 			waiting.Go(func() {
-				if r, err := view.named(t.Topic, p.Partition); err != nil {
-					rp.ErrorCode = code(err)
+				if r, err := view.partitionByName(t.Topic, p.Partition); err != nil {
+					rp.ErrorCode = errorCodeOf(err)
 				} else if low, err := r.DeleteRecords(ctx, p.Offset); err != nil {
-					rp.ErrorCode = code(err)
+					rp.ErrorCode = errorCodeOf(err)
 				} else {
 					rp.LowWatermark = low
 				}
@@ -264,7 +264,7 @@ func (v clusterView) mayDescribeProducers(topic string) (refusal int16, message 
 		return kerr.InvalidTopicException.Code, wrong
 	}
 	if !v.env.mayTopic(v.call.Conn, kmsg.ACLOperationRead, topic) {
-		return kerr.TopicAuthorizationFailed.Code, *denied(kerr.TopicAuthorizationFailed)
+		return kerr.TopicAuthorizationFailed.Code, *deniedMessage(kerr.TopicAuthorizationFailed)
 	}
 	if _, ok := v.image.Topic(topic); !ok {
 		return kerr.UnknownTopicOrPartition.Code, kerr.UnknownTopicOrPartition.Description
@@ -273,7 +273,7 @@ func (v clusterView) mayDescribeProducers(topic string) (refusal int16, message 
 }
 
 func (v clusterView) producers(topic string, n int32) ([]kmsg.DescribeProducersResponseTopicPartitionActiveProducer, int16) {
-	r, err := v.named(topic, n)
+	r, err := v.partitionByName(topic, n)
 	if err == nil {
 		err = r.Err()
 	}
@@ -281,7 +281,7 @@ func (v clusterView) producers(topic string, n int32) ([]kmsg.DescribeProducersR
 		err = r.View().CheckLeader()
 	}
 	if err != nil {
-		return nil, code(err)
+		return nil, errorCodeOf(err)
 	}
 	var active []kmsg.DescribeProducersResponseTopicPartitionActiveProducer
 	for _, e := range r.Producers() {

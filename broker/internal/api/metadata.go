@@ -24,7 +24,7 @@ import (
 func metadata(ctx context.Context, env *Env, call *Call, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	im := env.Image()
-	alive := env.alive(call.Conn, im)
+	alive := env.liveBrokers(call.Conn, im)
 	for _, b := range alive {
 		rb := kmsg.NewMetadataResponseBroker()
 		rb.NodeID, rb.Rack = b.ID, b.Rack
@@ -40,7 +40,7 @@ func metadata(ctx context.Context, env *Env, call *Call, req *kmsg.MetadataReque
 	if req.IncludeClusterAuthorizedOperations && req.Version >= 8 && req.Version <= 10 {
 		resp.AuthorizedOperations = 0
 		if env.mayCluster(call.Conn, kmsg.ACLOperationDescribe) {
-			resp.AuthorizedOperations = env.authorized(call.Conn, clusterOperations, kmsg.ACLResourceTypeCluster, clusterName)
+			resp.AuthorizedOperations = env.authorizedOperations(call.Conn, clusterOperations, kmsg.ACLResourceTypeCluster, clusterName)
 		}
 	}
 
@@ -82,7 +82,7 @@ func (m *metadataTopics) answer(ctx context.Context) []kmsg.MetadataResponseTopi
 func (m *metadataTopics) refuse() []kmsg.MetadataResponseTopic {
 	out := make([]kmsg.MetadataResponseTopic, 0, len(m.req.Topics))
 	for _, t := range m.req.Topics {
-		rt := m.failed(t.Topic, t.TopicID, kerr.InvalidRequest.Code)
+		rt := m.errorTopic(t.Topic, t.TopicID, kerr.InvalidRequest.Code)
 		if rt.Topic == nil {
 			rt.Topic = kmsg.StringPtr("")
 		}
@@ -115,10 +115,10 @@ func (m *metadataTopics) byID() []kmsg.MetadataResponseTopic {
 		t, ok := m.im.TopicByID(asked.TopicID)
 		switch {
 		case !ok:
-			unknown = append(unknown, m.failed(nil, asked.TopicID, kerr.UnknownTopicID.Code))
+			unknown = append(unknown, m.errorTopic(nil, asked.TopicID, kerr.UnknownTopicID.Code))
 		case !m.env.mayTopic(m.call.Conn, kmsg.ACLOperationDescribe, t.Name):
 			// Leave out the name, because the client may not describe this topic.
-			refused = append(refused, m.failed(nil, asked.TopicID, kerr.TopicAuthorizationFailed.Code))
+			refused = append(refused, m.errorTopic(nil, asked.TopicID, kerr.TopicAuthorizationFailed.Code))
 		default:
 			found = append(found, m.topic(t))
 		}
@@ -140,7 +140,7 @@ func (m *metadataTopics) byName(ctx context.Context) []kmsg.MetadataResponseTopi
 		}
 		seen[name] = true
 		if !m.env.mayTopic(m.call.Conn, kmsg.ACLOperationDescribe, name) {
-			refused = append(refused, m.failed(asked.Topic, [16]byte{}, kerr.TopicAuthorizationFailed.Code))
+			refused = append(refused, m.errorTopic(asked.Topic, [16]byte{}, kerr.TopicAuthorizationFailed.Code))
 			continue
 		}
 		if t, ok := m.im.Topic(name); ok {
@@ -152,7 +152,7 @@ func (m *metadataTopics) byName(ctx context.Context) []kmsg.MetadataResponseTopi
 			missing = append(missing, m.topic(t))
 			continue
 		}
-		rt := m.failed(asked.Topic, [16]byte{}, code(err))
+		rt := m.errorTopic(asked.Topic, [16]byte{}, errorCodeOf(err))
 		if rt.ErrorCode == kerr.TopicAuthorizationFailed.Code {
 			rt.IsInternal = isInternal(name)
 			uncreated = append(uncreated, rt)
@@ -191,7 +191,7 @@ func (m *metadataTopics) create(ctx context.Context, name string) (*controller.T
 
 // topic answers an existing topic.
 func (m *metadataTopics) topic(t *controller.Topic) kmsg.MetadataResponseTopic {
-	rt := m.failed(kmsg.StringPtr(t.Name), t.ID, 0)
+	rt := m.errorTopic(kmsg.StringPtr(t.Name), t.ID, 0)
 	rt.IsInternal = isInternal(t.Name)
 	rt.AuthorizedOperations = m.operations(t.Name)
 	rt.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
@@ -206,14 +206,14 @@ func (m *metadataTopics) operations(name string) int32 {
 	if !m.req.IncludeTopicAuthorizedOperations {
 		return unasked
 	}
-	return m.env.authorized(m.call.Conn, topicOperations, kmsg.ACLResourceTypeTopic, name)
+	return m.env.authorizedOperations(m.call.Conn, topicOperations, kmsg.ACLResourceTypeTopic, name)
 }
 
 func (m *metadataTopics) partition(p *controller.Partition) kmsg.MetadataResponseTopicPartition {
 	rp := kmsg.NewMetadataResponseTopicPartition()
 	rp.Partition, rp.Leader, rp.LeaderEpoch = p.ID, p.Leader, p.LeaderEpoch
 	rp.Replicas, rp.ISR = p.Replicas, p.ISR
-	rp.OfflineReplicas = m.env.offline(m.call.Conn, m.im, p)
+	rp.OfflineReplicas = m.env.offlineReplicas(m.call.Conn, m.im, p)
 	if m.req.Version == 0 { // Version 0 has no field for offline replicas.
 		m.onlyAlive(&rp)
 	}
@@ -246,8 +246,8 @@ func (m *metadataTopics) onlyAlive(rp *kmsg.MetadataResponseTopicPartition) {
 	rp.Replicas, rp.ISR = alive(rp.Replicas), alive(rp.ISR)
 }
 
-// offline lists the replicas of a partition that clients cannot reach.
-func (e *Env) offline(c *Conn, im *controller.Image, p *controller.Partition) []int32 {
+// offlineReplicas lists the replicas of a partition that clients cannot reach.
+func (e *Env) offlineReplicas(c *Conn, im *controller.Image, p *controller.Partition) []int32 {
 	var out []int32
 	for _, id := range p.Replicas {
 		b, ok := im.Broker(id)
@@ -261,8 +261,8 @@ func (e *Env) offline(c *Conn, im *controller.Image, p *controller.Partition) []
 	return out
 }
 
-// failed returns the answer for a topic without partitions.
-func (m *metadataTopics) failed(name *string, id [16]byte, errorCode int16) kmsg.MetadataResponseTopic {
+// errorTopic returns the answer for a topic without partitions.
+func (m *metadataTopics) errorTopic(name *string, id [16]byte, errorCode int16) kmsg.MetadataResponseTopic {
 	rt := kmsg.NewMetadataResponseTopic()
 	rt.Topic, rt.TopicID, rt.ErrorCode, rt.AuthorizedOperations = name, id, errorCode, unasked
 	if name == nil && m.req.Version < 12 && errorCode == 0 {
@@ -281,7 +281,7 @@ func describeTopicPartitions(_ context.Context, env *Env, call *Call, req *kmsg.
 	names, err := pageOfTopics(im, req)
 	if err != nil {
 		for _, t := range req.Topics {
-			resp.Topics = append(resp.Topics, describedTopic(t.Topic, code(err)))
+			resp.Topics = append(resp.Topics, describedTopic(t.Topic, errorCodeOf(err)))
 		}
 		return resp, nil
 	}
@@ -303,7 +303,7 @@ func describeTopicPartitions(_ context.Context, env *Env, call *Call, req *kmsg.
 			}
 			rt := describedTopic(name, errorCode)
 			rt.IsInternal = isInternal(name)
-			rt.AuthorizedOperations = env.authorized(call.Conn, topicOperations, kmsg.ACLResourceTypeTopic, name)
+			rt.AuthorizedOperations = env.authorizedOperations(call.Conn, topicOperations, kmsg.ACLResourceTypeTopic, name)
 			resp.Topics = append(resp.Topics, rt)
 			continue
 		}
@@ -314,7 +314,7 @@ func describeTopicPartitions(_ context.Context, env *Env, call *Call, req *kmsg.
 		next := first
 		rt := describedTopic(name, 0)
 		rt.TopicID, rt.IsInternal = t.ID, isInternal(name)
-		rt.AuthorizedOperations = env.authorized(call.Conn, topicOperations, kmsg.ACLResourceTypeTopic, name)
+		rt.AuthorizedOperations = env.authorizedOperations(call.Conn, topicOperations, kmsg.ACLResourceTypeTopic, name)
 		for ; next < int32(len(t.Partitions)) && left > 0; next++ {
 			rt.Partitions = append(rt.Partitions, env.describedPartition(call.Conn, im, t.Partitions[next]))
 			left--
@@ -386,7 +386,7 @@ func (e *Env) describedPartition(c *Conn, im *controller.Image, p *controller.Pa
 	rp.Partition, rp.LeaderEpoch = p.ID, p.LeaderEpoch
 	rp.Replicas, rp.ISR = p.Replicas, p.ISR
 	rp.EligibleLeaderReplicas, rp.LastKnownELR = notNull(p.ELR), notNull(p.LastKnownELR)
-	rp.OfflineReplicas = e.offline(c, im, p)
+	rp.OfflineReplicas = e.offlineReplicas(c, im, p)
 	rp.LeaderID = -1 // Unlike Metadata, there is no error code.
 	if leader, ok := im.Broker(p.Leader); ok {
 		if _, _, ok := e.endpoint(c, leader); ok {

@@ -145,7 +145,7 @@ func TestContact(t *testing.T) {
 	n := otherNode(t)
 	im := n.image()
 	for listener, want := range map[string]int32{"PLAINTEXT": 1, "OTHER": 3, "NONE": -1} {
-		if got := n.adminBroker(n.alive(&Conn{Listener: listener}, im)); got != want {
+		if got := n.adminBroker(n.liveBrokers(&Conn{Listener: listener}, im)); got != want {
 			t.Errorf("%s: broker %d, want %d", listener, got, want)
 		}
 	}
@@ -185,7 +185,7 @@ func TestCoordinatorsThatAreNotReached(t *testing.T) {
 func TestLeaderHints(t *testing.T) {
 	n := otherNode(t)
 	v := n.view(callOf(kmsg.NewPtrMetadataRequest()))
-	var nodes []node
+	var nodes []brokerAddress
 	for topic, want := range map[string]leaderHint{"of4": {4, 5}, "of2": {2, 5}, "of3": {3, 5}, "of5": {5, 5}, "none": noLeader} {
 		var hint leaderHint
 		for range 2 {

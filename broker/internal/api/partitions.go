@@ -32,7 +32,7 @@ func (v clusterView) partition(t *controller.Topic, n int32) (*replica.Partition
 	}
 	p, err := v.env.Replicas.Partition(t.Name, n)
 	switch {
-	case is[*replica.UnknownPartitionError](err):
+	case isError[*replica.UnknownPartitionError](err):
 		return nil, kerr.NotLeaderForPartition
 	case err != nil:
 		return nil, err
@@ -42,8 +42,8 @@ func (v clusterView) partition(t *controller.Topic, n int32) (*replica.Partition
 	return p, nil
 }
 
-// named is like partition, but takes the topic name.
-func (v clusterView) named(topic string, n int32) (*replica.Partition, error) {
+// partitionByName is like partition, but takes the topic name.
+func (v clusterView) partitionByName(topic string, n int32) (*replica.Partition, error) {
 	t, ok := v.image.Topic(topic)
 	if !ok {
 		return nil, kerr.UnknownTopicOrPartition
@@ -53,7 +53,7 @@ func (v clusterView) named(topic string, n int32) (*replica.Partition, error) {
 
 // leader returns the leader of a partition. It adds the address of that broker to nodes,
 // unless it is there already (KIP-951).
-func (v clusterView) leader(topic string, n int32, nodes []node) (leaderHint, []node) {
+func (v clusterView) leader(topic string, n int32, nodes []brokerAddress) (leaderHint, []brokerAddress) {
 	p, ok := v.image.Partition(topic, n)
 	if !ok {
 		return noLeader, nodes
@@ -69,7 +69,7 @@ func (v clusterView) leader(topic string, n int32, nodes []node) (leaderHint, []
 		return hint, nodes
 	}
 	if host, port, ok := v.env.endpoint(v.call.Conn, b); ok {
-		nodes = append(nodes, node{b.ID, host, port, b.Rack})
+		nodes = append(nodes, brokerAddress{b.ID, host, port, b.Rack})
 	}
 	return hint, nodes
 }

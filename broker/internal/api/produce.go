@@ -31,7 +31,7 @@ import (
 // refuses all. A transactional request is checked as a whole first, and its partitions
 // are refused together.
 func produce(ctx context.Context, env *Env, call *Call) (Answer, error) {
-	p := producing{clusterView: env.view(call), q: produceRequests.Get().(*produceRequest)}
+	p := produceCall{clusterView: env.view(call), q: produceRequests.Get().(*produceRequest)}
 	if err := p.append(ctx); err != nil {
 		if errors.Is(err, protocol.ErrFrameEnd) || errors.Is(err, errMalformed) || errors.Is(err, errTooMany) {
 			err = &decodeError{Key: call.Key, Version: call.Version, Reason: err.Error()}
@@ -39,10 +39,10 @@ func produce(ctx context.Context, env *Env, call *Call) (Answer, error) {
 		p.q.recycle()
 		return Answer{}, err
 	}
-	if call.AllowLater && !p.committed() && p.small() {
-		return Answer{Later: p.detach().complete}, nil
+	if call.AllowLater && !p.allCommitted() && p.needsNoReservation() {
+		return Answer{Later: p.detach().awaitCommits}, nil
 	}
-	return p.complete(ctx), nil
+	return p.awaitCommits(ctx), nil
 }
 
 var produceRequests = sync.Pool{New: func() any { return new(produceRequest) }}
@@ -58,12 +58,12 @@ func (q *produceRequest) recycle() {
 	produceRequests.Put(q)
 }
 
-// producing is the state of one Produce call.
-type producing struct {
+// produceCall is the state of one Produce call.
+type produceCall struct {
 	clusterView
 	q     *produceRequest
 	now   time.Time
-	nodes []node // The leaders of partitions that this broker does not lead.
+	nodes []brokerAddress // The leaders of partitions that this broker does not lead.
 
 	whole         bool                             // The whole request was checked before the first append.
 	refusal       int16                            // The code for all following partitions, if not 0.
@@ -72,15 +72,15 @@ type producing struct {
 	memory        int                              // Bytes of results that are not reserved yet.
 	mayTxn        bool                             // The client may use the transactional id, and there is a transactional batch.
 	txnPartitions map[topicPartition]*txnPartition // The partitions with transactional batches.
-	waiting       []committing
+	waiting       []pendingCommit
 }
 
 // append appends to all partitions. It begins while the request arrives, unless the whole
 // request must be checked first.
-func (p *producing) append(ctx context.Context) error {
+func (p *produceCall) append(ctx context.Context) error {
 	in := p.call.Stream
 	if in == nil || p.transactional(in) {
-		body := memory(p.call.Body)
+		body := memoryStream(p.call.Body)
 		if in != nil {
 			var err error
 			if body, err = in.Peek(in.Left()); err != nil {
@@ -88,7 +88,7 @@ func (p *producing) append(ctx context.Context) error {
 			}
 			in.Skip(len(body)) // The body stays in the buffer, and the watch can now see a disconnect.
 		}
-		if err := p.look(body); err != nil {
+		if err := p.checkRequest(body); err != nil {
 			return err
 		}
 		if p.mayTxn {
@@ -111,7 +111,7 @@ func (p *producing) append(ctx context.Context) error {
 
 // transactional reports whether the request has a transactional id. It ignores errors,
 // because reading the id will return them again.
-func (p *producing) transactional(in Stream) bool {
+func (p *produceCall) transactional(in Stream) bool {
 	if p.call.Version >= 9 {
 		b, _ := in.Peek(1)
 		return len(b) == 1 && b[0] != 0
@@ -120,8 +120,8 @@ func (p *producing) transactional(in Stream) bool {
 	return len(b) == 2 && b[0] != 0xff
 }
 
-// look checks the whole request before the first append.
-func (p *producing) look(body memory) error {
+// checkRequest checks the whole request before the first append.
+func (p *produceCall) checkRequest(body memoryStream) error {
 	head := body
 	r := newProduceReader(&head, p.call.Version)
 	r.header(p.q)
@@ -134,7 +134,7 @@ func (p *producing) look(body memory) error {
 // id and the right to use it. It refuses the following partitions if that fails, or if
 // records before it are malformed. Malformed records after it affect only their own
 // partition, as in Kafka.
-func (p *producing) check(records []byte) {
+func (p *produceCall) check(records []byte) {
 	if p.mayTxn || p.refusal != 0 {
 		return
 	}
@@ -142,7 +142,7 @@ func (p *producing) check(records []byte) {
 	id := p.q.txnID
 	switch {
 	case bad != nil:
-		p.refuse(code(bad), "the request has records that cannot be read: "+bad.Reason)
+		p.refuse(errorCodeOf(bad), "the request has records that cannot be read: "+bad.Reason)
 	case !transactional:
 	case id == nil || !p.env.May(p.call.Conn, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId, *id):
 		p.refusal = kerr.TransactionalIDAuthorizationFailed.Code
@@ -152,7 +152,7 @@ func (p *producing) check(records []byte) {
 }
 
 // refuse refuses all following partitions.
-func (p *producing) refuse(errorCode int16, because string) {
+func (p *produceCall) refuse(errorCode int16, because string) {
 	p.refusal, p.because = errorCode, &because
 }
 
@@ -180,7 +180,7 @@ func beginsTransactional(records []byte) (transactional bool, bad *batch.Corrupt
 const minBatchBytes = 26
 
 // appendTopic appends to the partitions of the next topic in r.
-func (p *producing) appendTopic(r *produceReader) {
+func (p *produceCall) appendTopic(r *produceReader) {
 	t := r.topic()
 	if p.elements += t.parts; p.elements > maxElements {
 		r.err = cmp.Or(r.err, errTooMany)
@@ -193,7 +193,7 @@ func (p *producing) appendTopic(r *produceReader) {
 		if !p.whole {
 			p.check(records)
 		}
-		part := producePart{index, failed(cmp.Or(p.refusal, refusal))}
+		part := producePart{index, failedPartition(cmp.Or(p.refusal, refusal))}
 		part.message = p.because
 		if part.code == 0 {
 			p.appendOne(topic, &part, records)
@@ -201,7 +201,7 @@ func (p *producing) appendTopic(r *produceReader) {
 		p.q.parts = append(p.q.parts, part)
 	}
 	for i := 0; i < t.parts && r.err == nil; i++ {
-		r.part(use)
+		r.readPartition(use)
 	}
 	p.q.topics = append(p.q.topics, t)
 	r.tags()
@@ -212,7 +212,7 @@ func (p *producing) appendTopic(r *produceReader) {
 const freeProduceMemory = 64 << 10
 
 // reserve counts n bytes of results, and reserves memory when there are many.
-func (p *producing) reserve(n int) error {
+func (p *produceCall) reserve(n int) error {
 	if p.memory += n; p.memory <= freeProduceMemory || p.call.Reserve == nil {
 		return nil
 	}
@@ -222,7 +222,7 @@ func (p *producing) reserve(n int) error {
 
 // topic finds a topic of the request in the image. A code other than 0 refuses all its
 // partitions.
-func (p *producing) topic(t *produceTopic) (*controller.Topic, int16) {
+func (p *produceCall) topic(t *produceTopic) (*controller.Topic, int16) {
 	var topic *controller.Topic
 	var ok bool
 	if p.q.version >= 13 {
@@ -243,14 +243,14 @@ func (p *producing) topic(t *produceTopic) (*controller.Topic, int16) {
 }
 
 // appendOne appends to one partition and stores the result.
-func (p *producing) appendOne(topic *controller.Topic, part *producePart, records []byte) {
-	refuse := func(c int16) { part.produceResult = failed(c) }
+func (p *produceCall) appendOne(topic *controller.Topic, part *producePart, records []byte) {
+	refuse := func(c int16) { part.produceResult = failedPartition(c) }
 	if part.index < 0 || int(part.index) >= len(topic.Partitions) {
 		refuse(kerr.UnknownTopicOrPartition.Code)
 		return
 	}
 	if err := p.q.checkRecords(records); err != nil {
-		refuse(code(err))
+		refuse(errorCodeOf(err))
 		return
 	}
 	switch {
@@ -263,7 +263,7 @@ func (p *producing) appendOne(topic *controller.Topic, part *producePart, record
 	}
 	r, err := p.partition(topic, part.index)
 	if err != nil {
-		refuse(code(err))
+		refuse(errorCodeOf(err))
 		return
 	}
 	var guard producer.Guard
@@ -283,7 +283,7 @@ func (p *producing) appendOne(topic *controller.Topic, part *producePart, record
 	}
 	part.baseOffset, part.appendTimeMs, part.logStart = a.Base, a.AppendTimeMs, a.LogStart
 	if p.q.acks == -1 {
-		p.waiting = append(p.waiting, committing{r, len(p.q.parts), a})
+		p.waiting = append(p.waiting, pendingCommit{r, len(p.q.parts), a})
 	}
 }
 
@@ -295,7 +295,7 @@ const adminClient = "__admin_client"
 // of the log or of the producer's state include the log start, and errors of single
 // records include a message.
 func refusedBatch(err error, r *replica.Partition) produceResult {
-	res := failed(code(err))
+	res := failedPartition(errorCodeOf(err))
 	switch res.code {
 	case kerr.InvalidProducerEpoch.Code, kerr.OutOfOrderSequenceNumber.Code, kerr.InvalidTxnState.Code, kerr.NotEnoughReplicas.Code:
 		res.logStart = r.LogStart()
@@ -321,7 +321,7 @@ func (q *produceRequest) checkRecords(records []byte) error {
 func (q *produceRequest) allowsZstd() bool { return q.version >= 7 }
 
 // tellLeaders adds the leaders of partitions that this broker does not lead.
-func (p *producing) tellLeaders() {
+func (p *produceCall) tellLeaders() {
 	if p.q.version < 10 {
 		return
 	}
@@ -338,7 +338,7 @@ func (p *producing) tellLeaders() {
 
 // answer returns the response. With acks=0 there is none. After an error the connection
 // is then closed, so that the client refreshes its metadata.
-func (p *producing) answer() Answer {
+func (p *produceCall) answer() Answer {
 	if p.q.acks == 0 {
 		a := Answer{None: true}
 		for i := range p.q.parts {

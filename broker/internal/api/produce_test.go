@@ -302,7 +302,7 @@ func TestProduceRefusesMalformedRequests(t *testing.T) {
 	for i := range call.Body {
 		cut := *call
 		cut.Body = call.Body[:i]
-		if _, err := n.Serve(t.Context(), &cut); !is[*decodeError](err) {
+		if _, err := n.Serve(t.Context(), &cut); !isError[*decodeError](err) {
 			t.Fatalf("%d of %d bytes: %v", i, len(call.Body), err)
 		}
 	}

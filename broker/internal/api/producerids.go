@@ -27,7 +27,7 @@ func NewProducerIDs(allot func(context.Context) (start int64, n int32, err error
 // Run returns between 1 and count consecutive new ids, beginning with first. It waits and
 // fails like Next.
 func (ids *ProducerIDs) Run(ctx context.Context, count int32) (first int64, n int32, err error) {
-	b, err := ids.take(ctx)
+	b, err := ids.takeBlock(ctx)
 	if err != nil {
 		return -1, 0, err
 	}
@@ -44,8 +44,8 @@ func (ids *ProducerIDs) Next(ctx context.Context) (int64, error) {
 	return id, err
 }
 
-// take takes out a block that is not used up. The caller must put it back.
-func (ids *ProducerIDs) take(ctx context.Context) (idBlock, error) {
+// takeBlock takes out a block that is not used up. The caller must put it back.
+func (ids *ProducerIDs) takeBlock(ctx context.Context) (idBlock, error) {
 	var b idBlock
 	select {
 	case b = <-ids.block:

@@ -23,7 +23,7 @@ const (
 // request to the coordinator. Often the coordinator still completes the previous
 // transaction. Then it asks again for a while, because the client would wait longer
 // and send its records again. An error is that of ctx.
-func (p *producing) joinTransaction(ctx context.Context, body memory) error {
+func (p *produceCall) joinTransaction(ctx context.Context, body memoryStream) error {
 	verify, parts := p.transactionalBatches(body)
 	if len(parts) == 0 {
 		return nil
@@ -70,7 +70,7 @@ func concurrent(parts []txnPartition) bool {
 
 // transactionalBatches finds the transactional batches that could be appended, and their producer. It
 // refuses a request with batches of several producers or epochs.
-func (p *producing) transactionalBatches(body memory) (verify producer.Verification, parts []txnPartition) {
+func (p *produceCall) transactionalBatches(body memoryStream) (verify producer.Verification, parts []txnPartition) {
 	r := newProduceReader(&body, p.call.Version)
 	var q produceRequest
 	first := true
@@ -96,7 +96,7 @@ func (p *producing) transactionalBatches(body memory) (verify producer.Verificat
 			}
 		}
 		for i := 0; i < t.parts && r.err == nil; i++ {
-			r.part(use)
+			r.readPartition(use)
 		}
 		r.tags()
 	}
@@ -111,7 +111,7 @@ func (p *producing) transactionalBatches(body memory) (verify producer.Verificat
 // request.
 func notJoined(c int16, mode joinMode) produceResult {
 	say := func(code int16, text string) produceResult {
-		res := failed(code)
+		res := failedPartition(code)
 		res.message = &text
 		return res
 	}
@@ -128,7 +128,7 @@ func notJoined(c int16, mode joinMode) produceResult {
 	case kerr.InvalidTxnState.Code:
 		return say(c, "the partition is not in the transaction")
 	}
-	return failed(c)
+	return failedPartition(c)
 }
 
 // joinMode says how partitions join a transaction (KIP-890). It follows from the version
@@ -189,7 +189,7 @@ func (e *Env) joinTransaction(ctx context.Context, id string, verify producer.Ve
 		verify.FirstSequence = p.seq
 		var err error
 		p.guard, err = p.replica.Verify(now, verify)
-		if p.code = code(err); p.code != 0 || p.guard == producer.NoGuard {
+		if p.code = errorCodeOf(err); p.code != 0 || p.guard == producer.NoGuard {
 			continue
 		}
 		t, ok := byTopic[p.topic]

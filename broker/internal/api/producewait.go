@@ -8,21 +8,21 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 )
 
-// committing is a batch that is appended and waits to be committed.
-type committing struct {
+// pendingCommit is a batch that is appended and waits to be committed.
+type pendingCommit struct {
 	replica *replica.Partition
 	part    int // Index in the parts of the request.
 	batch   replica.Appended
 }
 
-// committed reports whether the high watermarks have passed all batches.
-func (p *producing) committed() bool {
-	return !slices.ContainsFunc(p.waiting, func(w committing) bool { return w.replica.HighWatermark() <= w.batch.Last })
+// allCommitted reports whether the high watermarks have passed all batches.
+func (p *produceCall) allCommitted() bool {
+	return !slices.ContainsFunc(p.waiting, func(w pendingCommit) bool { return w.replica.HighWatermark() <= w.batch.Last })
 }
 
-// small reports whether the results may stay in memory without a reservation. Only accepted
+// needsNoReservation reports whether the results may stay in memory without a reservation. Only accepted
 // batches have results of a known size: error messages and unknown topic names may be long.
-func (p *producing) small() bool {
+func (p *produceCall) needsNoReservation() bool {
 	bytes := len(p.q.parts) * producePartMemory
 	for _, t := range p.q.topics {
 		bytes += produceTopicMemory + len(t.name)
@@ -31,24 +31,24 @@ func (p *producing) small() bool {
 }
 
 // detach returns a copy of p that stays valid when the connection reuses its Call.
-func (p *producing) detach() *producing {
+func (p *produceCall) detach() *produceCall {
 	call := &Call{Key: p.call.Key, Version: p.call.Version, Correlation: p.call.Correlation, Conn: p.call.Conn}
-	return &producing{clusterView: p.env.view(call), q: p.q, waiting: p.waiting}
+	return &produceCall{clusterView: p.env.view(call), q: p.q, waiting: p.waiting}
 }
 
-// complete waits until all batches are committed, or until the timeout of the request, and
+// awaitCommits waits until all batches are committed, or until the timeout of the request, and
 // returns the response. Batches that are not committed by then stay in the log, and the
 // client gets REQUEST_TIMED_OUT.
-func (p *producing) complete(ctx context.Context) Answer {
+func (p *produceCall) awaitCommits(ctx context.Context) Answer {
 	defer p.q.recycle()
-	if !p.committed() { // Partitions without followers need no timer.
+	if !p.allCommitted() { // Partitions without followers need no timer.
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(max(p.q.timeoutMs, 0))*time.Millisecond)
 		defer cancel()
 	}
 	for _, w := range p.waiting {
 		if err := w.replica.WaitCommitted(ctx, w.batch); err != nil {
-			p.q.parts[w.part].code = code(err)
+			p.q.parts[w.part].code = errorCodeOf(err)
 			p.image = p.env.Image() // The image from before the wait names this broker as the leader.
 		}
 	}

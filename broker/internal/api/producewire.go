@@ -37,8 +37,8 @@ type produceResult struct {
 	currentLeader leaderHint
 }
 
-// failed returns the result for a partition that nothing was appended to.
-func failed(code int16) produceResult {
+// failedPartition returns the result for a partition that nothing was appended to.
+func failedPartition(code int16) produceResult {
 	return produceResult{code: code, baseOffset: -1, appendTimeMs: -1, logStart: -1, currentLeader: noLeader}
 }
 
@@ -81,9 +81,9 @@ func (r *produceReader) topic() (t produceTopic) {
 	return t
 }
 
-// part reads a partition and calls use with its records, which use may change. It does
+// readPartition reads a partition and calls use with its records, which use may change. It does
 // not call use if the request ends too early.
-func (r *produceReader) part(use func(index int32, records []byte)) {
+func (r *produceReader) readPartition(use func(index int32, records []byte)) {
 	index := r.int32()
 	records := r.blob()
 	if r.err == nil {
@@ -99,7 +99,7 @@ func scanProduce(body []byte, version int16, use func(index int32, records []byt
 	if use == nil {
 		use = func(int32, []byte) {}
 	}
-	m := memory(body)
+	m := memoryStream(body)
 	r := newProduceReader(&m, version)
 	var q produceRequest
 	topics = r.header(&q)
@@ -109,7 +109,7 @@ func scanProduce(body []byte, version int16, use func(index int32, records []byt
 			return topics, parts, errTooMany
 		}
 		for j := 0; j < t.parts && r.err == nil; j++ {
-			r.part(use)
+			r.readPartition(use)
 		}
 		r.tags()
 	}
@@ -118,7 +118,7 @@ func scanProduce(body []byte, version int16, use func(index int32, records []byt
 }
 
 // appendTo appends the body of the response.
-func (q *produceRequest) appendTo(dst []byte, throttleMs int32, nodes []node) []byte {
+func (q *produceRequest) appendTo(dst []byte, throttleMs int32, nodes []brokerAddress) []byte {
 	w := wireWriter{b: dst, flex: q.version >= 9}
 	w.length(len(q.topics))
 	parts := q.parts

@@ -58,7 +58,7 @@ func readProduce(in Stream, version int16) (*kmsg.ProduceRequest, error) {
 		kt := kmsg.NewProduceRequestTopic()
 		kt.Topic, kt.TopicID = t.name, t.id
 		for i := 0; i < t.parts && r.err == nil; i++ {
-			r.part(func(index int32, records []byte) {
+			r.readPartition(func(index int32, records []byte) {
 				p := kmsg.NewProduceRequestTopicPartition()
 				p.Partition, p.Records = index, bytes.Clone(records)
 				kt.Partitions = append(kt.Partitions, p)
@@ -81,7 +81,7 @@ func TestProduceReaderAgreesWithKmsg(t *testing.T) {
 		if err != nil || topics != len(req.Topics) {
 			t.Fatalf("scanned %d topics, %v", topics, err)
 		}
-		m := memory(body)
+		m := memoryStream(body)
 		for name, in := range map[string]Stream{"in memory": &m, "arriving": arriving(body)} {
 			got, err := readProduce(in, req.Version)
 			if err != nil || in.Left() != 0 {
@@ -123,7 +123,7 @@ func TestProduceResponseAsKmsgReadsIt(t *testing.T) {
 			rt.Topic, rt.TopicID = topic.Topic, topic.TopicID
 			q.topics = append(q.topics, produceTopic{topic.Topic, topic.TopicID, len(topic.Partitions)})
 			for _, part := range topic.Partitions {
-				p := producePart{part.Partition, failed(0)}
+				p := producePart{part.Partition, failedPartition(0)}
 				rt.Partitions = append(rt.Partitions, drawResult(t, req.Version, &p))
 				q.parts = append(q.parts, p)
 			}
@@ -169,9 +169,9 @@ func drawResult(t *rapid.T, version int16, p *producePart) kmsg.ProduceResponseT
 	return k
 }
 
-func drawNodes(t *rapid.T) (nodes []node) {
+func drawNodes(t *rapid.T) (nodes []brokerAddress) {
 	for i := range rapid.IntRange(0, 2).Draw(t, "nodes") {
-		n := node{id: int32(i), host: "broker", port: 9092}
+		n := brokerAddress{id: int32(i), host: "broker", port: 9092}
 		if i == 1 {
 			n.rack = kmsg.StringPtr("rack")
 		}
@@ -180,7 +180,7 @@ func drawNodes(t *rapid.T) (nodes []node) {
 	return nodes
 }
 
-func brokersOfProduce(nodes []node) (brokers []kmsg.ProduceResponseBroker) {
+func brokersOfProduce(nodes []brokerAddress) (brokers []kmsg.ProduceResponseBroker) {
 	for _, n := range nodes {
 		b := kmsg.NewProduceResponseBroker()
 		b.NodeID, b.Host, b.Port, b.Rack = n.id, n.host, n.port, n.rack
@@ -212,7 +212,7 @@ func FuzzProduceReader(f *testing.F) {
 		if topics*minProduceTopicBytes > len(body) || parts*minProducePartBytes > len(body) {
 			t.Fatalf("%d topics and %d partitions in %d bytes", topics, parts, len(body))
 		}
-		m := memory(body)
+		m := memoryStream(body)
 		got, readErr := readProduce(&m, version)
 		if (err == nil) != (readErr == nil) {
 			t.Fatalf("scanned: %v; read: %v", err, readErr)

@@ -5,9 +5,9 @@ import (
 	"reflect"
 )
 
-// retained returns how many bytes a decoded request or response takes in memory. It uses
+// retainedBytes returns how many bytes a decoded request or response takes in memory. It uses
 // reflection, which is slow, so it is called only for large requests.
-func retained(v any) int64 {
+func retainedBytes(v any) int64 {
 	return int64(reflect.TypeOf(v).Elem().Size()) + pointedBytes(reflect.ValueOf(v).Elem())
 }
 
@@ -23,7 +23,7 @@ func pointedBytes(v reflect.Value) (n int64) {
 		return int64(v.Type().Elem().Size()) + pointedBytes(v.Elem())
 	case reflect.Slice:
 		n = int64(v.Cap()) * int64(v.Type().Elem().Size())
-		if flat(v.Type().Elem()) {
+		if hasNoPointers(v.Type().Elem()) {
 			return n
 		}
 		for i := range v.Len() {
@@ -39,13 +39,13 @@ func pointedBytes(v reflect.Value) (n int64) {
 	return n
 }
 
-// flat reports whether values of a type have no pointers.
-func flat(t reflect.Type) bool {
+// hasNoPointers reports whether values of a type have no pointers.
+func hasNoPointers(t reflect.Type) bool {
 	switch t.Kind() {
 	case reflect.String, reflect.Pointer, reflect.Slice, reflect.Map, reflect.Struct, reflect.Interface:
 		return false
 	case reflect.Array:
-		return flat(t.Elem())
+		return hasNoPointers(t.Elem())
 	}
 	return true
 }
@@ -57,27 +57,27 @@ const maxElements = 250_000
 
 var errTooMany = fmt.Errorf("its arrays have more than the %d elements allowed", maxElements)
 
-// elements returns the number of elements in all arrays of v.
-func elements(v reflect.Value) (n int) {
+// countElements returns the number of elements in all arrays of v.
+func countElements(v reflect.Value) (n int) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
-			return elements(v.Elem())
+			return countElements(v.Elem())
 		}
 	case reflect.Slice:
 		if v.Type().Elem().Kind() == reflect.Uint8 {
 			return 0
 		}
 		n = v.Len()
-		if n > maxElements || flat(v.Type().Elem()) || v.Type().Elem().Kind() == reflect.String {
+		if n > maxElements || hasNoPointers(v.Type().Elem()) || v.Type().Elem().Kind() == reflect.String {
 			return n
 		}
 		for i := range v.Len() {
-			n += elements(v.Index(i))
+			n += countElements(v.Index(i))
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			n += elements(v.Field(i))
+			n += countElements(v.Field(i))
 		}
 	}
 	return n
@@ -91,7 +91,7 @@ const chargeStep = 256 << 10
 // Use it for responses that can be much larger than their requests. The handler must
 // return the error.
 func (c *Call) charge(piece any) error {
-	c.charged += 2 * retained(piece)
+	c.charged += 2 * retainedBytes(piece)
 	if c.charged < chargeStep || c.Reserve == nil {
 		return nil
 	}

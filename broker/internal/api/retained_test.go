@@ -49,7 +49,7 @@ func TestTooManyElements(t *testing.T) {
 				t.Errorf("%d: %v", tc.fits, err)
 			}
 			tc.fill(tc.fits + 1)
-			if _, err := n.Serve(t.Context(), callOf(tc.request)); !is[*decodeError](err) {
+			if _, err := n.Serve(t.Context(), callOf(tc.request)); !isError[*decodeError](err) {
 				t.Errorf("%d: %v, want a decodeError", tc.fits+1, err)
 			}
 		})
@@ -147,7 +147,7 @@ func TestAnswersAreCharged(t *testing.T) {
 // TestChargeAtItsBound asks for memory when exactly a step has come together.
 func TestChargeAtItsBound(t *testing.T) {
 	piece := kmsg.NewDescribeConfigsResponseResource()
-	each := 2 * retained(&piece)
+	each := 2 * retainedBytes(&piece)
 	for name, tc := range map[string]struct{ before, want int64 }{
 		"one byte short": {chargeStep - each - 1, 0}, "just enough": {chargeStep - each, chargeStep},
 	} {

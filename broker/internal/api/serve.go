@@ -95,11 +95,11 @@ func decode(call *Call) (req kmsg.Request, err error) {
 	if err := req.ReadFrom(bytes.Clone(call.Body)); err != nil {
 		return nil, &decodeError{Key: call.Key, Version: call.Version, Reason: err.Error()}
 	}
-	if len(call.Body) > maxElements && elements(reflect.ValueOf(req)) > maxElements {
+	if len(call.Body) > maxElements && countElements(reflect.ValueOf(req)) > maxElements {
 		return nil, &decodeError{Key: call.Key, Version: call.Version, Reason: errTooMany.Error()}
 	}
 	if call.Retain != nil {
-		call.Retain(retained(req))
+		call.Retain(retainedBytes(req))
 	}
 	return req, nil
 }

@@ -100,7 +100,7 @@ func TestServeRefuses(t *testing.T) {
 // testRoute runs a handler through all that Serve does, under a key that is
 // taken for the test.
 func testRoute(h func(context.Context, *Env, *Call, *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error)) route {
-	return on(0, 9, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic}, h)
+	return decodedRoute(0, 9, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic}, h)
 }
 
 // TestDecodedRequestIsTheHandlersOwn overwrites the connection's buffer after
@@ -108,7 +108,7 @@ func testRoute(h func(context.Context, *Env, *Call, *kmsg.MetadataRequest) (*kms
 // kept unharmed.
 func TestDecodedRequestIsTheHandlersOwn(t *testing.T) {
 	var kept *kmsg.SyncGroupRequest
-	r := on(0, 5, nothing, func(_ context.Context, _ *Env, _ *Call, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
+	r := decodedRoute(0, 5, nothing, func(_ context.Context, _ *Env, _ *Call, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
 		kept = req
 		return kmsg.NewPtrSyncGroupResponse(), nil
 	})
@@ -180,7 +180,7 @@ func TestUnknowns(t *testing.T) {
 
 func TestRetained(t *testing.T) {
 	req := kmsg.NewPtrMetadataRequest()
-	empty := retained(req)
+	empty := retainedBytes(req)
 	for range 1000 {
 		topic := kmsg.NewMetadataRequestTopic()
 		topic.Topic = kmsg.StringPtr("twelve bytes")
@@ -188,7 +188,7 @@ func TestRetained(t *testing.T) {
 	}
 	// At least a pointer to a string header and its bytes a topic, at most
 	// twice that and what append set aside.
-	if got := (retained(req) - empty) / 1000; got < 12+16+24 || got > 200 {
+	if got := (retainedBytes(req) - empty) / 1000; got < 12+16+24 || got > 200 {
 		t.Errorf("%d bytes a topic", got)
 	}
 }

@@ -12,89 +12,89 @@ import (
 // The highest version is that of Kafka 4.2; kmsg knows newer ones. The lowest is below
 // that of Kafka 4, if kmsg can still decode what older clients send.
 var routes = table(map[kmsg.Key]route{
-	kmsg.ApiVersions: on(0, 4, nothing, apiVersions).everywhere().beforeLogin(),
+	kmsg.ApiVersions: decodedRoute(0, 4, nothing, apiVersions).onAllListeners().beforeLogin(),
 
-	kmsg.Produce: raw(3, 13, need{kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic}, produce).advertise(0),
-	kmsg.Fetch:   raw(4, 18, need{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, fetch),
+	kmsg.Produce: rawRoute(3, 13, requiredRight{kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic}, produce).advertise(0),
+	kmsg.Fetch:   rawRoute(4, 18, requiredRight{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, fetch),
 
-	kmsg.ListOffsets:          on(1, 11, describeTopic, listOffsets),
-	kmsg.OffsetForLeaderEpoch: on(0, 4, describeTopic, offsetForLeaderEpoch),
-	kmsg.DeleteRecords:        on(0, 2, need{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteRecords),
-	kmsg.DescribeProducers:    on(0, 0, need{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, describeProducers),
-	kmsg.DescribeLogDirs:      on(0, 4, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeLogDirs),
-	kmsg.InitProducerID:       on(0, 5, need{kmsg.ACLOperationIdempotentWrite, kmsg.ACLResourceTypeCluster}, initProducerID),
+	kmsg.ListOffsets:          decodedRoute(1, 11, describeTopic, listOffsets),
+	kmsg.OffsetForLeaderEpoch: decodedRoute(0, 4, describeTopic, offsetForLeaderEpoch),
+	kmsg.DeleteRecords:        decodedRoute(0, 2, requiredRight{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteRecords),
+	kmsg.DescribeProducers:    decodedRoute(0, 0, requiredRight{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, describeProducers),
+	kmsg.DescribeLogDirs:      decodedRoute(0, 4, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeLogDirs),
+	kmsg.InitProducerID:       decodedRoute(0, 5, requiredRight{kmsg.ACLOperationIdempotentWrite, kmsg.ACLResourceTypeCluster}, initProducerID),
 
-	kmsg.Metadata:                on(0, 13, describeTopic, metadata),
-	kmsg.DescribeCluster:         on(0, 2, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeCluster).everywhere(),
-	kmsg.DescribeTopicPartitions: on(0, 0, describeTopic, describeTopicPartitions),
-	kmsg.DescribeQuorum:          on(0, 2, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeQuorum).byController(),
-	kmsg.UpdateFeatures:          on(0, 2, need{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, updateFeatures).byController(),
-	kmsg.UnregisterBroker:        on(0, 0, need{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, unregisterBroker).byController(),
-	kmsg.AddRaftVoter:            on(0, 1, need{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, addRaftVoter).byController(),
-	kmsg.RemoveRaftVoter:         on(0, 0, need{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, removeRaftVoter).byController(),
-	kmsg.DescribeACLs:            on(0, 3, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeACLs).everywhere(),
+	kmsg.Metadata:                decodedRoute(0, 13, describeTopic, metadata),
+	kmsg.DescribeCluster:         decodedRoute(0, 2, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeCluster).onAllListeners(),
+	kmsg.DescribeTopicPartitions: decodedRoute(0, 0, describeTopic, describeTopicPartitions),
+	kmsg.DescribeQuorum:          decodedRoute(0, 2, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeQuorum).byController(),
+	kmsg.UpdateFeatures:          decodedRoute(0, 2, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, updateFeatures).byController(),
+	kmsg.UnregisterBroker:        decodedRoute(0, 0, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, unregisterBroker).byController(),
+	kmsg.AddRaftVoter:            decodedRoute(0, 1, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, addRaftVoter).byController(),
+	kmsg.RemoveRaftVoter:         decodedRoute(0, 0, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, removeRaftVoter).byController(),
+	kmsg.DescribeACLs:            decodedRoute(0, 3, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeACLs).onAllListeners(),
 
-	kmsg.CreateTopics:     on(0, 7, need{kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic}, createTopics).byController(),
-	kmsg.DeleteTopics:     on(0, 6, need{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteTopics).byController(),
-	kmsg.CreatePartitions: on(0, 3, need{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeTopic}, createPartitions).byController(),
+	kmsg.CreateTopics:     decodedRoute(0, 7, requiredRight{kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic}, createTopics).byController(),
+	kmsg.DeleteTopics:     decodedRoute(0, 6, requiredRight{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteTopics).byController(),
+	kmsg.CreatePartitions: decodedRoute(0, 3, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeTopic}, createPartitions).byController(),
 
-	kmsg.ElectLeaders:               on(0, 2, need{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, electLeaders).byController(),
-	kmsg.AlterPartitionAssignments:  on(0, 1, need{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, alterReassignments).byController(),
-	kmsg.ListPartitionReassignments: on(0, 0, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, listReassignments).byController(),
+	kmsg.ElectLeaders:               decodedRoute(0, 2, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, electLeaders).byController(),
+	kmsg.AlterPartitionAssignments:  decodedRoute(0, 1, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, alterReassignments).byController(),
+	kmsg.ListPartitionReassignments: decodedRoute(0, 0, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, listReassignments).byController(),
 
-	kmsg.ListConfigResources:     on(0, 1, need{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster}, listConfigResources),
-	kmsg.DescribeConfigs:         on(0, 4, need{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeTopic}, describeConfigs).everywhere(),
-	kmsg.AlterConfigs:            on(0, 2, need{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, alterConfigs).byController().checkedFirst(),
-	kmsg.IncrementalAlterConfigs: on(0, 1, need{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, incrementalAlterConfigs).byController().checkedFirst(),
+	kmsg.ListConfigResources:     decodedRoute(0, 1, requiredRight{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster}, listConfigResources),
+	kmsg.DescribeConfigs:         decodedRoute(0, 4, requiredRight{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeTopic}, describeConfigs).onAllListeners(),
+	kmsg.AlterConfigs:            decodedRoute(0, 2, requiredRight{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, alterConfigs).byController().checkedFirst(),
+	kmsg.IncrementalAlterConfigs: decodedRoute(0, 1, requiredRight{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, incrementalAlterConfigs).byController().checkedFirst(),
 
-	kmsg.AddPartitionsToTxn:   on(0, 5, writeTransactionalID, addPartitionsToTxn),
-	kmsg.AddOffsetsToTxn:      on(0, 4, writeTransactionalID, addOffsetsToTxn),
-	kmsg.EndTxn:               on(0, 5, writeTransactionalID, endTxn),
-	kmsg.WriteTxnMarkers:      on(1, 2, need{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}, writeTxnMarkers),
-	kmsg.TxnOffsetCommit:      on(0, 5, writeTransactionalID, txnOffsetCommit),
-	kmsg.DescribeTransactions: on(0, 0, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId}, describeTransactions),
-	kmsg.ListTransactions:     on(0, 2, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId}, listTransactions),
+	kmsg.AddPartitionsToTxn:   decodedRoute(0, 5, writeTransactionalID, addPartitionsToTxn),
+	kmsg.AddOffsetsToTxn:      decodedRoute(0, 4, writeTransactionalID, addOffsetsToTxn),
+	kmsg.EndTxn:               decodedRoute(0, 5, writeTransactionalID, endTxn),
+	kmsg.WriteTxnMarkers:      decodedRoute(1, 2, requiredRight{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}, writeTxnMarkers),
+	kmsg.TxnOffsetCommit:      decodedRoute(0, 5, writeTransactionalID, txnOffsetCommit),
+	kmsg.DescribeTransactions: decodedRoute(0, 0, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId}, describeTransactions),
+	kmsg.ListTransactions:     decodedRoute(0, 2, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId}, listTransactions),
 
-	kmsg.FindCoordinator: on(0, 6, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, findCoordinator),
-	kmsg.JoinGroup:       on(0, 9, readGroup, joinGroup),
-	kmsg.SyncGroup:       on(0, 5, readGroup, syncGroup),
-	kmsg.Heartbeat:       on(0, 4, readGroup, heartbeat),
-	kmsg.LeaveGroup:      on(0, 5, readGroup, leaveGroup),
-	kmsg.OffsetCommit:    on(0, 10, readGroup, offsetCommit),
-	kmsg.OffsetFetch:     on(0, 10, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, offsetFetch),
-	kmsg.OffsetDelete:    on(0, 0, need{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, offsetDelete),
-	kmsg.ListGroups:      on(0, 5, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, listGroups),
-	kmsg.DescribeGroups:  on(0, 6, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, describeGroups),
-	kmsg.DeleteGroups:    on(0, 2, need{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, deleteGroups),
+	kmsg.FindCoordinator: decodedRoute(0, 6, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, findCoordinator),
+	kmsg.JoinGroup:       decodedRoute(0, 9, readGroup, joinGroup),
+	kmsg.SyncGroup:       decodedRoute(0, 5, readGroup, syncGroup),
+	kmsg.Heartbeat:       decodedRoute(0, 4, readGroup, heartbeat),
+	kmsg.LeaveGroup:      decodedRoute(0, 5, readGroup, leaveGroup),
+	kmsg.OffsetCommit:    decodedRoute(0, 10, readGroup, offsetCommit),
+	kmsg.OffsetFetch:     decodedRoute(0, 10, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, offsetFetch),
+	kmsg.OffsetDelete:    decodedRoute(0, 0, requiredRight{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, offsetDelete),
+	kmsg.ListGroups:      decodedRoute(0, 5, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, listGroups),
+	kmsg.DescribeGroups:  decodedRoute(0, 6, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, describeGroups),
+	kmsg.DeleteGroups:    decodedRoute(0, 2, requiredRight{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, deleteGroups),
 
-	kmsg.ConsumerGroupHeartbeat: on(0, 1, readGroup, consumerGroupHeartbeat),
-	kmsg.ConsumerGroupDescribe:  on(0, 1, need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, consumerGroupDescribe),
+	kmsg.ConsumerGroupHeartbeat: decodedRoute(0, 1, readGroup, consumerGroupHeartbeat),
+	kmsg.ConsumerGroupDescribe:  decodedRoute(0, 1, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, consumerGroupDescribe),
 })
 
-// need is the right that an API requires: an operation on a kind of resource. If an API
+// requiredRight is the right that an API requires: an operation on a kind of resource. If an API
 // requires several, this is the one without which the client gets nothing. The handler
 // calls Env.May for each resource.
-type need struct {
+type requiredRight struct {
 	operation kmsg.ACLOperation
 	resource  kmsg.ACLResourceType
 }
 
 // nothing means that an API requires no right.
-var nothing = need{kmsg.ACLOperationAny, kmsg.ACLResourceTypeAny}
+var nothing = requiredRight{kmsg.ACLOperationAny, kmsg.ACLResourceTypeAny}
 
 // Rights that several APIs require.
 var (
-	describeTopic = need{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic}
-	readGroup     = need{kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup}
+	describeTopic = requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic}
+	readGroup     = requiredRight{kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup}
 
-	writeTransactionalID = need{kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId}
+	writeTransactionalID = requiredRight{kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId}
 )
 
 // route says how one API is served.
 type route struct {
 	min, max      int16
 	advertisedMin int16 // Equals min, except for Produce.
-	need          need
+	need          requiredRight
 	onController  bool // Also served on controller listeners.
 	early         bool // Also served before the client has authenticated.
 	forwarded     bool // Only the active controller serves it.
@@ -102,9 +102,9 @@ type route struct {
 	serve         func(context.Context, *Env, *Call) (Answer, error)
 }
 
-// on returns the route of an API whose handler takes a decoded request.
-func on[Q kmsg.Request, R kmsg.Response](min, max int16, n need, h func(context.Context, *Env, *Call, Q) (R, error)) route {
-	return raw(min, max, n, func(ctx context.Context, env *Env, call *Call) (Answer, error) {
+// decodedRoute returns the route of an API whose handler takes a decoded request.
+func decodedRoute[Q kmsg.Request, R kmsg.Response](min, max int16, n requiredRight, h func(context.Context, *Env, *Call, Q) (R, error)) route {
+	return rawRoute(min, max, n, func(ctx context.Context, env *Env, call *Call) (Answer, error) {
 		req, err := decode(call)
 		if err != nil {
 			return Answer{}, err
@@ -117,14 +117,14 @@ func on[Q kmsg.Request, R kmsg.Response](min, max int16, n need, h func(context.
 	})
 }
 
-// raw returns the route of an API that decodes its request and encodes its response
+// rawRoute returns the route of an API that decodes its request and encodes its response
 // itself.
-func raw(min, max int16, n need, serve func(context.Context, *Env, *Call) (Answer, error)) route {
+func rawRoute(min, max int16, n requiredRight, serve func(context.Context, *Env, *Call) (Answer, error)) route {
 	return route{min: min, max: max, advertisedMin: min, need: n, serve: serve}
 }
 
-// everywhere also serves the API on controller listeners.
-func (r route) everywhere() route {
+// onAllListeners also serves the API on controller listeners.
+func (r route) onAllListeners() route {
 	r.onController = true
 	return r
 }

@@ -91,9 +91,9 @@ func deleteTopics(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteTop
 	return resp, nil
 }
 
-// deletable checks which topics of a DeleteTopics request the client may delete. It skips
+// deleteAuthorizer checks which topics of a DeleteTopics request the client may delete. It skips
 // those that the controller rejects for every client.
-type deletable struct {
+type deleteAuthorizer struct {
 	env   *Env
 	conn  *Conn
 	im    *controller.Image
@@ -102,8 +102,8 @@ type deletable struct {
 	ids   map[[16]byte]int
 }
 
-func (e *Env) mayDelete(c *Conn, req *kmsg.DeleteTopicsRequest) deletable {
-	d := deletable{env: e, conn: c, im: e.Image(), names: map[string]int{}, ids: map[[16]byte]int{}}
+func (e *Env) mayDelete(c *Conn, req *kmsg.DeleteTopicsRequest) deleteAuthorizer {
+	d := deleteAuthorizer{env: e, conn: c, im: e.Image(), names: map[string]int{}, ids: map[[16]byte]int{}}
 	d.every = e.mayCluster(c, kmsg.ACLOperationDelete)
 	for _, name := range req.TopicNames {
 		d.names[name]++
@@ -119,12 +119,12 @@ func (e *Env) mayDelete(c *Conn, req *kmsg.DeleteTopicsRequest) deletable {
 	return d
 }
 
-func (d *deletable) may(op kmsg.ACLOperation, name string) bool {
+func (d *deleteAuthorizer) isAllowed(op kmsg.ACLOperation, name string) bool {
 	return d.every || d.env.mayTopic(d.conn, op, name)
 }
 
 // topic returns the refusal for a topic, or nil if the client may delete it.
-func (d *deletable) topic(t kmsg.DeleteTopicsRequestTopic) *kmsg.DeleteTopicsResponseTopic {
+func (d *deleteAuthorizer) topic(t kmsg.DeleteTopicsRequestTopic) *kmsg.DeleteTopicsResponseTopic {
 	byID := t.TopicID != [16]byte{}
 	switch {
 	case t.Topic != nil && !byID:
@@ -136,13 +136,13 @@ func (d *deletable) topic(t kmsg.DeleteTopicsRequestTopic) *kmsg.DeleteTopicsRes
 }
 
 // byName answers UNKNOWN_TOPIC_OR_PARTITION only if the client may describe the topic.
-func (d *deletable) byName(name string) *kmsg.DeleteTopicsResponseTopic {
+func (d *deleteAuthorizer) byName(name string) *kmsg.DeleteTopicsResponseTopic {
 	if d.names[name] > 1 {
 		return nil
 	}
 	err := kerr.TopicAuthorizationFailed
-	if d.may(kmsg.ACLOperationDescribe, name) {
-		if d.may(kmsg.ACLOperationDelete, name) {
+	if d.isAllowed(kmsg.ACLOperationDescribe, name) {
+		if d.isAllowed(kmsg.ACLOperationDelete, name) {
 			return nil
 		}
 		if _, ok := d.im.Topic(name); !ok {
@@ -156,7 +156,7 @@ func (d *deletable) byName(name string) *kmsg.DeleteTopicsResponseTopic {
 // may know an id that this broker does not know yet. Such an id goes to the controller
 // only if the client may delete every topic, because the broker cannot check the rights to an
 // unknown topic.
-func (d *deletable) byID(id [16]byte) *kmsg.DeleteTopicsResponseTopic {
+func (d *deleteAuthorizer) byID(id [16]byte) *kmsg.DeleteTopicsResponseTopic {
 	if d.ids[id] > 1 || d.every {
 		return nil
 	}
@@ -164,9 +164,9 @@ func (d *deletable) byID(id [16]byte) *kmsg.DeleteTopicsResponseTopic {
 	switch {
 	case !ok:
 		return refusedDeletion(nil, id, kerr.UnknownTopicID)
-	case d.may(kmsg.ACLOperationDelete, t.Name):
+	case d.isAllowed(kmsg.ACLOperationDelete, t.Name):
 		return nil
-	case d.may(kmsg.ACLOperationDescribe, t.Name):
+	case d.isAllowed(kmsg.ACLOperationDescribe, t.Name):
 		return refusedDeletion(&t.Name, id, kerr.TopicAuthorizationFailed)
 	}
 	return refusedDeletion(nil, id, kerr.TopicAuthorizationFailed)
@@ -176,7 +176,7 @@ func refusedDeletion(name *string, id [16]byte, err *kerr.Error) *kmsg.DeleteTop
 	rt := refusedDelete(name, id, err.Code)
 	rt.ErrorMessage = &err.Description
 	if err == kerr.TopicAuthorizationFailed {
-		rt.ErrorMessage = denied(err)
+		rt.ErrorMessage = deniedMessage(err)
 	}
 	return &rt
 }

@@ -104,7 +104,7 @@ func (e *Env) knownTxnCommits(call *Call, req *kmsg.TxnOffsetCommitRequest, refu
 // answer.
 func (e *Env) commitInTxn(ctx context.Context, call *Call, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, int16, error) {
 	n := e.Groups.OffsetsPartition(req.Group)
-	p, err := e.view(call).named(consumerOffsets, n)
+	p, err := e.view(call).partitionByName(consumerOffsets, n)
 	if err != nil {
 		return nil, kerr.NotCoordinator.Code, nil
 	}
@@ -128,7 +128,7 @@ func (e *Env) commitInTxn(ctx context.Context, call *Call, req *kmsg.TxnOffsetCo
 
 // txnCommitRefusal returns the code for a commit that was not appended.
 func txnCommitRefusal(err error) int16 {
-	if replicaOrBatch := code(err); replicaOrBatch != kerr.UnknownServerError.Code {
+	if replicaOrBatch := errorCodeOf(err); replicaOrBatch != kerr.UnknownServerError.Code {
 		return replicaOrBatch
 	}
 	return coordinatorCode(err)

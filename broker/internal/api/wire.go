@@ -21,8 +21,8 @@ type wireReader struct {
 // be null.
 var errMalformed = errors.New("a length or a null that cannot be")
 
-// take reads n bytes. They are valid until the next field is read.
-func (r *wireReader) take(n int) []byte {
+// readBytes reads n bytes. They are valid until the next field is read.
+func (r *wireReader) readBytes(n int) []byte {
 	b := r.peek(n)
 	r.in.Skip(len(b))
 	return b
@@ -44,21 +44,21 @@ func (r *wireReader) peek(n int) []byte {
 func (r *wireReader) fail() { r.err = cmp.Or(r.err, errMalformed) }
 
 func (r *wireReader) int16() int16 {
-	if b := r.take(2); b != nil {
+	if b := r.readBytes(2); b != nil {
 		return int16(binary.BigEndian.Uint16(b))
 	}
 	return 0
 }
 
 func (r *wireReader) int32() int32 {
-	if b := r.take(4); b != nil {
+	if b := r.readBytes(4); b != nil {
 		return int32(binary.BigEndian.Uint32(b))
 	}
 	return 0
 }
 
 func (r *wireReader) uuid() (id [16]byte) {
-	copy(id[:], r.take(16))
+	copy(id[:], r.readBytes(16))
 	return id
 }
 
@@ -103,7 +103,7 @@ func (r *wireReader) str() *string {
 	if r.err != nil || n == -1 {
 		return nil
 	}
-	s := string(r.take(n))
+	s := string(r.readBytes(n))
 	return &s
 }
 
@@ -140,15 +140,15 @@ func (r *wireReader) tags() {
 	}
 	for n := r.uvarint(); n > 0 && r.err == nil; n-- {
 		r.uvarint()
-		r.take(int(r.uvarint()))
+		r.readBytes(int(r.uvarint()))
 	}
 }
 
-// memory is a Stream of bytes in memory.
-type memory []byte
+// memoryStream is a Stream of bytes in memory.
+type memoryStream []byte
 
 // Peek implements Stream.
-func (m *memory) Peek(n int) ([]byte, error) {
+func (m *memoryStream) Peek(n int) ([]byte, error) {
 	if n < 0 || n > len(*m) {
 		return nil, protocol.ErrFrameEnd
 	}
@@ -159,10 +159,10 @@ func (m *memory) Peek(n int) ([]byte, error) {
 }
 
 // Skip implements Stream.
-func (m *memory) Skip(n int) { *m = (*m)[n:] }
+func (m *memoryStream) Skip(n int) { *m = (*m)[n:] }
 
 // Left implements Stream.
-func (m *memory) Left() int { return len(*m) }
+func (m *memoryStream) Left() int { return len(*m) }
 
 // wireWriter appends the fields of a response.
 type wireWriter struct {
@@ -233,7 +233,7 @@ func (w *wireWriter) leader(tag int, l leaderHint) {
 }
 
 // endpoints ends a response, with a NodeEndpoints field if there are nodes (KIP-951).
-func (w *wireWriter) endpoints(nodes []node) {
+func (w *wireWriter) endpoints(nodes []brokerAddress) {
 	if !w.flex {
 		return
 	}
@@ -261,8 +261,8 @@ type leaderHint struct{ id, epoch int32 }
 // noLeader means that the leader is unknown.
 var noLeader = leaderHint{-1, -1}
 
-// node is the address of a broker for clients of this listener.
-type node struct {
+// brokerAddress is the address of a broker for clients of this listener.
+type brokerAddress struct {
 	id   int32
 	host string
 	port int32

@@ -89,7 +89,7 @@ func TestWireReaderAtTheEnd(t *testing.T) {
 		"more tags than there are": {"\x02\x07\x02ab", true, tags, nil, errMalformed, 0},
 		"a tag without its size":   {"\x01\x07", true, tags, nil, errMalformed, 0},
 	} {
-		m := memory(tc.in)
+		m := memoryStream(tc.in)
 		r := wireReader{in: &m, flex: tc.flex}
 		if got := tc.read(&r); got != tc.want || !errors.Is(r.err, tc.err) || m.Left() != tc.left {
 			t.Errorf("%s: %#v, %v, with %d bytes left; want %#v, %v and %d", name, got, r.err, m.Left(), tc.want, tc.err, tc.left)
@@ -100,7 +100,7 @@ func TestWireReaderAtTheEnd(t *testing.T) {
 // TestWireReaderStopsAtAnError: what comes after a field that could not be read is empty,
 // and the first reason stays.
 func TestWireReaderStopsAtAnError(t *testing.T) {
-	m := memory("\x00\x09\x00\x00\x00\x01\x00\x01a")
+	m := memoryStream("\x00\x09\x00\x00\x00\x01\x00\x01a")
 	r := wireReader{in: &m}
 	if s := r.str(); s == nil || *s != "" {
 		t.Errorf("read %v", s)
@@ -125,7 +125,7 @@ func TestServeAtTheBounds(t *testing.T) {
 			call.Version = version
 			call.Body = nil // Which no version of any API but ApiVersions is.
 			_, err := rightsNode(t).Serve(t.Context(), call)
-			refused := is[*UnsupportedError](err)
+			refused := isError[*UnsupportedError](err)
 			if key == int16(kmsg.ApiVersions) {
 				served, refused = true, err != nil && refused
 			}

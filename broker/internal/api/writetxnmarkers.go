@@ -52,7 +52,7 @@ func WriteMarkers(ctx context.Context, replicas Replicas, groups Groups, req *km
 		}
 	}
 	for _, c := range w.appended {
-		*c.code = code(c.replica.WaitCommitted(ctx, c.batch))
+		*c.code = errorCodeOf(c.replica.WaitCommitted(ctx, c.batch))
 	}
 	w.marking.Wait()
 	return resp
@@ -98,7 +98,7 @@ func (w *markerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic string, 
 		Acks: replica.AcksAll, Origin: producer.Coordinator, TxnVersion: int16(m.TransactionVersion),
 	})
 	if err != nil {
-		*result = code(err)
+		*result = errorCodeOf(err)
 		return
 	}
 	w.appended = append(w.appended, markerAppended{p, a, result})
@@ -112,7 +112,7 @@ func markCode(err error) int16 {
 		errors.Is(err, coordinator.ErrNotCommitted):
 		return kerr.NotLeaderForPartition.Code
 	}
-	return code(err)
+	return errorCodeOf(err)
 }
 
 // markerResults returns a code for each partition of a marker.

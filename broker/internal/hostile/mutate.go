@@ -17,14 +17,14 @@ func Mutate(rng *rand.Rand, f, other Frame) (body []byte, how string) {
 		second := mutations[rng.IntN(len(mutations))]
 		g := f
 		g.Body = body
-		g.Fields = fitting(f.Fields, len(body))
+		g.Fields = fieldsWithin(f.Fields, len(body))
 		return second.do(rng, g, other), m.name + ", " + second.name
 	}
 	return body, m.name
 }
 
-// fitting returns the fields that lie within a body of the given length.
-func fitting(fields []Field, length int) []Field {
+// fieldsWithin returns the fields that lie within a body of the given length.
+func fieldsWithin(fields []Field, length int) []Field {
 	var in []Field
 	for _, f := range fields {
 		if f.Offset+f.Width <= length {

@@ -41,9 +41,9 @@ func Worst(f *Filler, key, version int16, limit int) iter.Seq[Bomb] {
 		for _, filled := range []bool{false, true} {
 			req := kmsg.RequestForKey(key)
 			req.SetVersion(version)
-			w := &worst{req: req, fill: f, filled: filled, limit: limit, yield: yield}
+			w := &worstCaseBuilder{req: req, fill: f, filled: filled, limit: limit, yield: yield}
 			root := reflect.ValueOf(req).Elem()
-			w.thin("", root)
+			w.fillOneElement("", root)
 			req.SetVersion(version)
 			if !w.walk(kmsg.NameForKey(key), root) {
 				return
@@ -52,7 +52,7 @@ func Worst(f *Filler, key, version int16, limit int) iter.Seq[Bomb] {
 	}
 }
 
-type worst struct {
+type worstCaseBuilder struct {
 	req    kmsg.Request
 	fill   *Filler
 	filled bool
@@ -60,13 +60,13 @@ type worst struct {
 	yield  func(Bomb) bool
 }
 
-// thin gives each array one element. With filled it also sets the fields.
-func (w *worst) thin(name string, v reflect.Value) {
+// fillOneElement gives each array one element. With filled it also sets the fields.
+func (w *worstCaseBuilder) fillOneElement(name string, v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if f := v.Type().Field(i); f.IsExported() && f.Name != "UnknownTags" && f.Name != "Version" {
-				w.thin(f.Name, v.Field(i))
+				w.fillOneElement(f.Name, v.Field(i))
 			}
 		}
 	case reflect.Slice:
@@ -74,7 +74,7 @@ func (w *worst) thin(name string, v reflect.Value) {
 			return
 		}
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		w.thin(name, v.Index(0))
+		w.fillOneElement(name, v.Index(0))
 	case reflect.Pointer:
 		if v.Type().Elem().Kind() == reflect.String && w.filled {
 			w.fill.fill(name, v, 9)
@@ -86,7 +86,7 @@ func (w *worst) thin(name string, v reflect.Value) {
 	}
 }
 
-func (w *worst) walk(path string, v reflect.Value) bool {
+func (w *worstCaseBuilder) walk(path string, v reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
@@ -110,7 +110,7 @@ func (w *worst) walk(path string, v reflect.Value) bool {
 
 // array yields the Bomb of one array. It encodes the request without elements and with
 // one; the difference is where the count and the elements are.
-func (w *worst) array(path string, v reflect.Value) bool {
+func (w *worstCaseBuilder) array(path string, v reflect.Value) bool {
 	one := reflect.MakeSlice(v.Type(), 1, 1)
 	if w.filled {
 		reflect.Copy(one, v)

@@ -54,7 +54,7 @@ func (m *Machine) Step(now time.Time, ev Event) Effects {
 		return Effects{}
 	}
 	if m.next.IsZero() { // The first step.
-		m.next, m.deadline = now, after(now, m.cfg.RegistrationTimeout)
+		m.next, m.deadline = now, deadlineAfter(now, m.cfg.RegistrationTimeout)
 	}
 	var out Effects
 	switch ev := ev.(type) {
@@ -80,7 +80,7 @@ func (m *Machine) Step(now time.Time, ev Event) Effects {
 		m.inFlight = false
 		switch resp := ev.Response.(type) {
 		case *kmsg.BrokerRegistrationResponse:
-			m.registered(now, resp, &out)
+			m.onRegistrationResponse(now, resp, &out)
 		case *kmsg.BrokerHeartbeatResponse:
 			m.handleHeartbeat(now, resp, &out)
 		}
@@ -94,13 +94,13 @@ func (m *Machine) Step(now time.Time, ev Event) Effects {
 		m.inFlight, m.urgent = true, false
 		m.next = now.Add(m.cfg.HeartbeatInterval)
 	}
-	out.Wake = m.wake()
+	out.Wake = m.nextTick()
 	return out
 }
 
-// wake returns the time of the next tick: when the next request is due or the deadline
+// nextTick returns the time of the next tick: when the next request is due or the deadline
 // expires. No request is due while one is in flight. Zero means that no tick is needed.
-func (m *Machine) wake() time.Time {
+func (m *Machine) nextTick() time.Time {
 	switch {
 	case m.inFlight:
 		return m.deadline
@@ -110,8 +110,8 @@ func (m *Machine) wake() time.Time {
 	return m.deadline
 }
 
-// after returns the end of a time limit, or zero if there is none.
-func after(now time.Time, limit time.Duration) time.Time {
+// deadlineAfter returns the end of a time limit, or zero if there is none.
+func deadlineAfter(now time.Time, limit time.Duration) time.Time {
 	if limit <= 0 {
 		return time.Time{}
 	}
@@ -149,8 +149,8 @@ func (m *Machine) request() kmsg.Request {
 	return req
 }
 
-// registered takes the answer to a registration.
-func (m *Machine) registered(now time.Time, resp *kmsg.BrokerRegistrationResponse, out *Effects) {
+// onRegistrationResponse takes the answer to a registration.
+func (m *Machine) onRegistrationResponse(now time.Time, resp *kmsg.BrokerRegistrationResponse, out *Effects) {
 	err := kerr.ErrorForCode(resp.ErrorCode)
 	if err == nil {
 		m.epoch, m.trouble = resp.BrokerEpoch, ""
@@ -209,7 +209,7 @@ func (m *Machine) handleHeartbeat(now time.Time, resp *kmsg.BrokerHeartbeatRespo
 		m.state = Left
 	case m.state == Leaving:
 		// Each response from the controller restarts the shutdown timeout.
-		wait, m.deadline = min(wait, shutdownPoll), after(now, m.cfg.ShutdownTimeout)
+		wait, m.deadline = min(wait, shutdownPoll), deadlineAfter(now, m.cfg.ShutdownTimeout)
 	}
 	if !m.urgent {
 		m.next = now.Add(wait)
@@ -232,7 +232,7 @@ func (m *Machine) retry(now time.Time, err error, out *Effects) {
 func (m *Machine) stop(now time.Time, alone bool) {
 	switch {
 	case m.state == Running && !alone:
-		m.state, m.deadline = Leaving, after(now, m.cfg.ShutdownTimeout)
+		m.state, m.deadline = Leaving, deadlineAfter(now, m.cfg.ShutdownTimeout)
 		m.sendNow(now)
 	case m.state < Leaving:
 		m.state = Left

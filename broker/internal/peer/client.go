@@ -166,7 +166,7 @@ func (c *Client) DoSince(ctx context.Context, req kmsg.Request, oldest int16) (k
 	}
 	resp, sent, err := c.conn.exchange(ctx, req, version)
 	if err != nil {
-		c.drop()
+		c.closeConn()
 		return nil, &ConnectionError{At: c.at, Unsent: !sent, Err: err}
 	}
 	return resp, nil
@@ -186,7 +186,7 @@ func (c *Client) connect(ctx context.Context) error {
 		c.backoff.Reset()
 		return nil
 	}
-	c.drop()
+	c.closeConn()
 	c.retryAt = time.Now().Add(c.backoff.Next())
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
@@ -208,8 +208,8 @@ func (c *Client) open(ctx context.Context) error {
 	return err
 }
 
-// drop closes the connection, if there is one.
-func (c *Client) drop() {
+// closeConn closes the connection, if there is one.
+func (c *Client) closeConn() {
 	if c.conn != nil {
 		_ = c.conn.stream.Close() // Nothing more is expected of it.
 		c.conn = nil
@@ -220,7 +220,7 @@ func (c *Client) drop() {
 func (c *Client) Close() {
 	c.end(ErrClosed)
 	c.turn <- struct{}{}
-	c.drop()
+	c.closeConn()
 	<-c.turn
 }
 
@@ -239,9 +239,9 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// guard makes reads and writes on stream fail once ctx ends. The returned function stops
+// interruptOnCancel makes reads and writes on stream fail once ctx ends. The returned function stops
 // watching ctx and reports whether it had ended.
-func guard(ctx context.Context, stream net.Conn) (lift func() (ended bool)) {
+func interruptOnCancel(ctx context.Context, stream net.Conn) (lift func() (ended bool)) {
 	stop := context.AfterFunc(ctx, func() { _ = stream.SetDeadline(time.Unix(1, 0)) })
 	return func() bool { return !stop() }
 }

@@ -30,7 +30,7 @@ type conn struct {
 // exchange sends a request in a version and reads its response. sent says whether the
 // whole request was written.
 func (c *conn) exchange(ctx context.Context, req kmsg.Request, version int16) (resp kmsg.Response, sent bool, err error) {
-	lift := guard(ctx, c.stream)
+	lift := interruptOnCancel(ctx, c.stream)
 	defer func() {
 		if ended := lift(); ended && err == nil {
 			err = context.Cause(ctx) // The connection has a deadline that has passed.

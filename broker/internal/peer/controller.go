@@ -70,7 +70,7 @@ func (c *Controller) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, e
 
 // Try sends a request once. Its error may also be a *ConnectionError or NOT_CONTROLLER.
 func (c *Controller) Try(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	client, err := c.current()
+	client, err := c.currentClient()
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (c *Controller) Try(ctx context.Context, req kmsg.Request) (kmsg.Response, 
 	if errors.Is(err, ErrClosed) && !c.isClosed() {
 		return nil, errMoved
 	}
-	if err == nil && refused(resp) {
+	if err == nil && isNotController(resp) {
 		return nil, fmt.Errorf("%s: %w", client.at, kerr.NotController)
 	}
 	return resp, err
@@ -87,19 +87,19 @@ func (c *Controller) Try(ctx context.Context, req kmsg.Request) (kmsg.Response, 
 // errMoved says that another request found that the controller had moved.
 var errMoved = errors.New("the active controller has changed")
 
-// current returns the client of the controller as this node knows it now.
-func (c *Controller) current() (*Client, error) {
+// currentClient returns the client of the controller as this node knows it now.
+func (c *Controller) currentClient() (*Client, error) {
 	at, known := c.locate()
-	client, old, err := c.replace(at, known)
+	client, old, err := c.replaceClient(at, known)
 	if old != nil {
 		old.Close() // Its requests fail with errMoved and go to the new controller.
 	}
 	return client, err
 }
 
-// replace makes sure that there is a client of the controller at an endpoint, and of no
+// replaceClient makes sure that there is a client of the controller at an endpoint, and of no
 // other. It returns the client that it replaced.
-func (c *Controller) replace(at Endpoint, known bool) (client, old *Client, err error) {
+func (c *Controller) replaceClient(at Endpoint, known bool) (client, old *Client, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.closed {
@@ -134,8 +134,8 @@ func (c *Controller) Close() {
 	}
 }
 
-// refused says whether the node that answered is not the active controller.
-func refused(resp kmsg.Response) bool {
+// isNotController says whether the node that answered is not the active controller.
+func isNotController(resp kmsg.Response) bool {
 	return hasError(reflect.ValueOf(resp), kerr.NotController.Code)
 }
 

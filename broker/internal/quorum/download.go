@@ -49,8 +49,8 @@ func (n *Node) dropDownload() {
 	}
 }
 
-// install puts a fetched snapshot in the place of the log.
-func (n *Node) install(id kraft.SnapshotID) (kraft.SnapshotInstalled, error) {
+// installSnapshot puts a fetched snapshot in the place of the log.
+func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, error) {
 	var out kraft.SnapshotInstalled
 	f := n.download.file
 	n.download = nil

@@ -46,14 +46,14 @@ func (l *Leadership) From(offset int64) coordinator.Log {
 // Resign ends the leadership. The voters elect the next leader, which may be this node
 // again.
 func (l *Leadership) Resign(ctx context.Context) error {
-	return l.node.do(ctx, func() { l.node.step(kraft.Resign{Epoch: l.epoch}, input{}) })
+	return l.node.runOnLoop(ctx, func() { l.node.step(kraft.Resign{Epoch: l.epoch}, eventPayload{}) })
 }
 
 // write appends the batch that build makes for an offset, and returns the offset. The
 // batch is neither synced nor committed then.
 func (l *shardLog) write(build func(base int64) batch.Batch) (base int64, err error) {
 	n := l.node
-	derr := n.do(context.Background(), func() {
+	derr := n.runOnLoop(context.Background(), func() {
 		if n.leadership != l.Leadership {
 			err = errNotLeader
 			return
@@ -79,7 +79,7 @@ func (n *Node) appendOwn(b batch.Batch, voters *metadata.Voters) error {
 		return &coordinator.RefusedError{Err: err}
 	}
 	n.failed = n.log.AppendReplica(time.Now(), b)
-	n.step(kraft.Appended{Batches: []kraft.Batch{{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch(), Voters: voters}}}, input{})
+	n.step(kraft.Appended{Batches: []kraft.Batch{{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch(), Voters: voters}}}, eventPayload{})
 	return n.failed
 }
 

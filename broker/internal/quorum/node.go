@@ -177,7 +177,7 @@ func Open(opts Options) (*Node, error) {
 	n.state, n.begin = kraft.New(time.Now(), n.rand, opts.Quorum, kraft.Stored{Election: stored, Log: log})
 	n.begin.Persist = n.begin.Persist || stored.CatchingUp && stored.Epoch > 0 // A new epoch is stored in any case.
 	// The only voter leads by now. Any other node would wait for a leader that it cannot ask.
-	if n.state.Role() != kraft.Leader && n.others() == 0 {
+	if n.state.Role() != kraft.Leader && n.countOtherNodes() == 0 {
 		return nil, &ForeignLogError{opts.Log.Dir(), opts.Quorum.Replica.ID}
 	}
 	n.mu.changed = make(chan struct{})
@@ -185,8 +185,8 @@ func Open(opts Options) (*Node, error) {
 	return n, nil
 }
 
-// others counts the addresses at which this node can ask for the leader.
-func (n *Node) others() int {
+// countOtherNodes counts the addresses at which this node can ask for the leader.
+func (n *Node) countOtherNodes() int {
 	count := len(n.opts.Quorum.Bootstrap)
 	if count > 0 {
 		return count
@@ -216,7 +216,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.background.Wait()
 		n.dropDownload()
 	}()
-	n.failed = n.carryOut(n.begin, input{})
+	n.failed = n.applyEffects(n.begin, eventPayload{})
 	tick := time.NewTimer(0)
 	defer tick.Stop()
 	stop := ctx.Done()
@@ -229,13 +229,13 @@ func (n *Node) Run(ctx context.Context) error {
 		select {
 		case <-stop:
 			stop, giveUp = nil, time.After(stopTimeout)
-			n.step(kraft.Stop{}, input{})
+			n.step(kraft.Stop{}, eventPayload{})
 		case <-giveUp:
 			return nil
 		case f := <-n.work:
 			f()
 		case <-tick.C:
-			n.step(kraft.Tick{}, input{})
+			n.step(kraft.Tick{}, eventPayload{})
 		}
 		if stop == nil && n.state.Stopped() && n.failed == nil {
 			return nil
@@ -247,8 +247,8 @@ func (n *Node) Run(ctx context.Context) error {
 	return fmt.Errorf("metadata log %s: %w; the broker cannot go on without it", n.log.Dir(), n.failed)
 }
 
-// do runs f on the loop and waits for it.
-func (n *Node) do(ctx context.Context, f func()) error {
+// runOnLoop runs f on the loop and waits for it.
+func (n *Node) runOnLoop(ctx context.Context, f func()) error {
 	done := make(chan struct{})
 	select {
 	case n.work <- func() { f(); close(done) }:
@@ -261,30 +261,30 @@ func (n *Node) do(ctx context.Context, f func()) error {
 	return nil
 }
 
-// report runs f on the loop, unless the loop has ended.
-func (n *Node) report(f func()) {
+// postToLoop runs f on the loop, unless the loop has ended.
+func (n *Node) postToLoop(f func()) {
 	select {
 	case n.work <- f:
 	case <-n.stopped:
 	}
 }
 
-// input holds the bytes that arrived with an event. The state machine does not read them.
-type input struct {
+// eventPayload holds the bytes that arrived with an event. The state machine does not read them.
+type eventPayload struct {
 	records  []byte // Whole batches, of a FetchResponse.
 	snapshot []byte // Bytes of a FetchSnapshotResponse,
 	position int64  // and where in the snapshot they begin.
 }
 
 // step passes an event to the state and carries out what it asks for. It runs on the loop.
-func (n *Node) step(ev kraft.Event, in input) {
+func (n *Node) step(ev kraft.Event, in eventPayload) {
 	if n.failed == nil {
-		n.failed = n.carryOut(n.state.Step(time.Now(), n.rand, ev), in)
+		n.failed = n.applyEffects(n.state.Step(time.Now(), n.rand, ev), in)
 	}
 }
 
-// carryOut does what the state asks for, in the order that it asks for.
-func (n *Node) carryOut(eff kraft.Effects, in input) error {
+// applyEffects does what the state asks for, in the order that it asks for.
+func (n *Node) applyEffects(eff kraft.Effects, in eventPayload) error {
 	if eff.Persist {
 		if err := writeState(n.opts.FS, n.log.Dir(), n.state.Election(), n.state.Voters().KRaftVersion, n.opts.Quorum.StaticVoters...); err != nil {
 			return err
@@ -320,15 +320,15 @@ func (n *Node) carryOut(eff kraft.Effects, in input) error {
 	if eff.InstallSnapshot == nil {
 		return nil
 	}
-	installed, err := n.install(*eff.InstallSnapshot)
+	installed, err := n.installSnapshot(*eff.InstallSnapshot)
 	if err != nil {
 		return err
 	}
-	return n.carryOut(n.state.Step(time.Now(), n.rand, installed), input{})
+	return n.applyEffects(n.state.Step(time.Now(), n.rand, installed), eventPayload{})
 }
 
 // write appends to the log, or to the snapshot that is being fetched.
-func (n *Node) write(eff kraft.Effects, in input) error {
+func (n *Node) write(eff kraft.Effects, in eventPayload) error {
 	if eff.AppendControl != nil {
 		base, epoch := n.log.End().Offset, n.state.Epoch()
 		n.leadership = &Leadership{node: n, epoch: epoch, begin: base}
@@ -352,11 +352,11 @@ func (n *Node) write(eff kraft.Effects, in input) error {
 func (n *Node) sync() {
 	n.background.Go(func() {
 		err := n.log.Flush()
-		n.report(func() {
+		n.postToLoop(func() {
 			if err != nil && n.failed == nil {
 				n.failed = err
 			}
-			n.step(kraft.Synced{}, input{})
+			n.step(kraft.Synced{}, eventPayload{})
 		})
 	})
 }
@@ -411,7 +411,7 @@ func (n *Node) Status() Status {
 
 // Describe returns the status, and what State.Describe knows of the replicas.
 func (n *Node) Describe(ctx context.Context) (st Status, voters, observers []kraft.Progress, err error) {
-	err = n.do(ctx, func() {
+	err = n.runOnLoop(ctx, func() {
 		st = n.statusNow()
 		voters, observers = n.state.Describe(time.Now())
 	})

@@ -64,7 +64,7 @@ func (n *Node) send(s kraft.Send) {
 		if err != nil {
 			n.opts.Logger.Debug("a controller did not answer", slog.Int("node", int(s.To.ID)), slog.Any("err", err))
 		}
-		n.report(func() {
+		n.postToLoop(func() {
 			n.checkCluster(s.To, resp)
 			n.step(kraft.Answered{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
 		})
@@ -100,13 +100,13 @@ func (n *Node) checkCluster(from kraft.Peer, resp kraft.Response) {
 		n.opts.Logger.Error("a controller was ignored", slog.Any("err", err))
 	}
 	n.foreign[from.Endpoint] = true
-	if len(n.foreign) >= n.others() && n.failed == nil {
+	if len(n.foreign) >= n.countOtherNodes() && n.failed == nil {
 		n.failed = err
 	}
 }
 
 // exchange sends a request and reads the response. Without a usable one resp is nil.
-func (n *Node) exchange(ctx context.Context, c *peer.Client, r kraft.Request) (resp kraft.Response, in input, err error) {
+func (n *Node) exchange(ctx context.Context, c *peer.Client, r kraft.Request) (resp kraft.Response, in eventPayload, err error) {
 	req := n.wire.EncodeRequest(r)
 	req.SetVersion(versions[kmsg.Key(req.Key())])
 	oldest := int16(0)
@@ -178,28 +178,28 @@ func (n *Node) Handle(ctx context.Context, req kmsg.Request) (kmsg.Response, err
 	}
 	reply := make(chan kraft.Answer, 1)
 	var ticket kraft.Ticket
-	if err := n.do(ctx, func() {
+	if err := n.runOnLoop(ctx, func() {
 		n.lastTicket++
 		ticket = n.lastTicket
 		n.tickets[ticket] = reply
-		n.step(kraft.Received{Ticket: ticket, Request: r}, input{})
+		n.step(kraft.Received{Ticket: ticket, Request: r}, eventPayload{})
 	}); err != nil {
 		return nil, err
 	}
 	select {
 	case a := <-reply:
-		return n.complete(req, a)
+		return n.buildResponse(req, a)
 	case <-n.stopped:
 		return nil, ErrStopped
 	case <-ctx.Done():
-		n.report(func() { delete(n.tickets, ticket) })
+		n.postToLoop(func() { delete(n.tickets, ticket) })
 		return nil, context.Cause(ctx)
 	}
 }
 
-// complete makes the response to a request, with the records or the bytes that the state
+// buildResponse makes the response to a request, with the records or the bytes that the state
 // does not know.
-func (n *Node) complete(req kmsg.Request, a kraft.Answer) (kmsg.Response, error) {
+func (n *Node) buildResponse(req kmsg.Request, a kraft.Answer) (kmsg.Response, error) {
 	resp := n.wire.EncodeResponse(req, a.Response)
 	switch r := resp.(type) {
 	case *kmsg.FetchResponse:

@@ -21,7 +21,7 @@ import (
 func (n *Node) Snapshot(ctx context.Context, offset int64, now time.Time, records iter.Seq[[]byte]) error {
 	c := snapshotContent{id: kraft.SnapshotID{End: offset, Epoch: n.log.EpochAt(offset - 1)}, records: records}
 	var err error
-	derr := n.do(ctx, func() {
+	derr := n.runOnLoop(ctx, func() {
 		if offset > n.state.HighWatermark() || offset < n.log.Start() {
 			err = fmt.Errorf("a metadata snapshot at offset %d: the committed log goes from %d to %d", offset, n.log.Start(), n.state.HighWatermark())
 			return
@@ -43,7 +43,7 @@ func (n *Node) Snapshot(ctx context.Context, offset int64, now time.Time, record
 	if err := writeSnapshot(n.opts.FS, n.log.Dir(), c.id, content); err != nil {
 		return err
 	}
-	derr = n.do(ctx, func() { err = n.retain(now) })
+	derr = n.runOnLoop(ctx, func() { err = n.retain(now) })
 	n.opts.Logger.LogAttrs(ctx, slog.LevelDebug, "metadata snapshot written",
 		slog.Int64("offset", offset), slog.Int("size_bytes", len(content)), slog.Int64("took_us", time.Since(began).Microseconds()))
 	return firstError(derr, err)
@@ -123,7 +123,7 @@ func (n *Node) retain(now time.Time) error {
 	if n.log.Start() > 0 {
 		taken.Oldest = ids[0]
 	}
-	n.step(taken, input{})
+	n.step(taken, eventPayload{})
 	return nil
 }
 

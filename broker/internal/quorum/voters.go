@@ -46,7 +46,7 @@ func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, d
 	}
 	var b kraft.Batch
 	var refusal error
-	err := n.do(ctx, func() {
+	err := n.runOnLoop(ctx, func() {
 		b = kraft.Batch{Base: n.state.End(), Next: n.state.End() + 1, Epoch: n.state.Epoch()}
 		if b.Voters, refusal = decide(); refusal == nil {
 			n.leadership.votersEnd = b.Next

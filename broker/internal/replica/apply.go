@@ -22,7 +22,7 @@ import (
 // Any other error concerns single partitions: they are offline, and each is logged.
 func (m *Manager) Apply(im *controller.Image, cfg func(topic string) TopicConfig) error {
 	now := time.Now()
-	a := &applying{m: m, im: im, cfg: cfg, now: now, configs: map[string]*TopicConfig{}}
+	a := &imageApplier{m: m, im: im, cfg: cfg, now: now, configs: map[string]*TopicConfig{}}
 	if im.Offset < m.apply.offset {
 		return &OldImageError{Offset: im.Offset, Applied: m.apply.offset}
 	}
@@ -37,8 +37,8 @@ func (m *Manager) Apply(im *controller.Image, cfg func(topic string) TopicConfig
 	return errors.Join(a.errs...)
 }
 
-// applying is the state of one call of Apply.
-type applying struct {
+// imageApplier is the state of one call of Apply.
+type imageApplier struct {
 	m   *Manager
 	im  *controller.Image
 	cfg func(topic string) TopicConfig
@@ -59,7 +59,7 @@ const maxFlushes = 16
 
 // flush syncs the logs of partitions with a new role in the background. Until then their
 // high watermark stays below the records that may not be on disk.
-func (a *applying) flush() {
+func (a *imageApplier) flush() {
 	if len(a.unflushed) == 0 {
 		return
 	}
@@ -98,7 +98,7 @@ func (m *Manager) AwaitFlushes(ctx context.Context) error {
 }
 
 // applyAll applies the whole image: at the start, and if images were skipped.
-func (a *applying) applyAll() {
+func (a *imageApplier) applyAll() {
 	a.applyBrokers()
 	a.unseen = true
 	a.m.table.Range(func(name, _ any) bool {
@@ -119,7 +119,7 @@ func (a *applying) applyAll() {
 }
 
 // applyDelta applies the changes since the previous image.
-func (a *applying) applyDelta(d *controller.Delta) {
+func (a *imageApplier) applyDelta(d *controller.Delta) {
 	if len(d.Brokers) > 0 {
 		a.applyBrokers()
 	}
@@ -136,7 +136,7 @@ func (a *applying) applyDelta(d *controller.Delta) {
 }
 
 // config returns a topic's configuration. All partitions of the topic share it.
-func (a *applying) config(topic string) *TopicConfig {
+func (a *imageApplier) config(topic string) *TopicConfig {
 	cfg := a.configs[topic]
 	if cfg == nil {
 		cfg = new(TopicConfig)
@@ -148,7 +148,7 @@ func (a *applying) config(topic string) *TopicConfig {
 
 // setChangedConfigs applies changed settings. Changed broker settings affect all partitions,
 // because they are the topics' defaults.
-func (a *applying) setChangedConfigs(changed []controller.ConfigResource) {
+func (a *imageApplier) setChangedConfigs(changed []controller.ConfigResource) {
 	if slices.ContainsFunc(changed, func(r controller.ConfigResource) bool { return r.Kind == controller.KindBroker }) {
 		for p := range a.m.Partitions() {
 			a.setConfig(p)
@@ -164,14 +164,14 @@ func (a *applying) setChangedConfigs(changed []controller.ConfigResource) {
 	}
 }
 
-func (a *applying) setConfig(p *Partition) {
+func (a *imageApplier) setConfig(p *Partition) {
 	if cfg := a.config(p.topic); *cfg != p.Config() {
 		p.setConfig(a.now, cfg)
 	}
 }
 
 // applyBrokers tells all partitions which brokers are alive.
-func (a *applying) applyBrokers() {
+func (a *imageApplier) applyBrokers() {
 	var all state.Brokers
 	for b := range a.im.Brokers() {
 		all = append(all, state.Broker{ID: b.ID, Epoch: b.Epoch, Fenced: b.Fenced, ShuttingDown: b.ShuttingDown})
@@ -183,20 +183,20 @@ func (a *applying) applyBrokers() {
 }
 
 // replicas returns this broker's partitions of a topic, ordered by number.
-func (a *applying) replicas(topic string) []*Partition {
+func (a *imageApplier) replicas(topic string) []*Partition {
 	h, ok := a.m.table.Load(topic)
 	if !ok {
 		return nil
 	}
-	return slices.SortedFunc(maps.Values(h.(*hosted).partitions), func(x, y *Partition) int { return int(x.number - y.number) })
+	return slices.SortedFunc(maps.Values(h.(*topicReplicas).partitions), func(x, y *Partition) int { return int(x.number - y.number) })
 }
 
 // removeOld removes the replicas of a deleted topic: those whose topic id differs from id.
-func (a *applying) removeOld(topic string, id [16]byte) {
-	if h, ok := a.m.table.Load(topic); !ok || !h.(*hosted).hasOther(id) {
+func (a *imageApplier) removeOld(topic string, id [16]byte) {
+	if h, ok := a.m.table.Load(topic); !ok || !h.(*topicReplicas).hasOther(id) {
 		return
 	}
-	next := a.m.hosted(topic)
+	next := a.m.copyReplicas(topic)
 	var gone []*Partition
 	for _, p := range a.replicas(topic) {
 		if p.id != id {
@@ -209,9 +209,9 @@ func (a *applying) removeOld(topic string, id [16]byte) {
 }
 
 // applyTopic creates, removes and assigns this broker's partitions of one topic.
-func (a *applying) applyTopic(t *controller.Topic) {
+func (a *imageApplier) applyTopic(t *controller.Topic) {
 	a.removeOld(t.Name, t.ID)
-	next := a.m.hosted(t.Name)
+	next := a.m.copyReplicas(t.Name)
 	var gone []*Partition
 	for _, want := range t.Partitions {
 		have := next.partitions[want.ID]
@@ -234,7 +234,7 @@ func (a *applying) applyTopic(t *controller.Topic) {
 }
 
 // assign gives a partition its role and calls Options.Leadership if it changed.
-func (a *applying) assign(p *Partition, want *controller.Partition) {
+func (a *imageApplier) assign(p *Partition, want *controller.Partition) {
 	if p.assigned == want {
 		return // Only another partition of the topic has changed.
 	}
@@ -260,7 +260,7 @@ func (a *applying) assign(p *Partition, want *controller.Partition) {
 
 // open creates a replica from the log on disk, or from a new one. If that fails, the
 // partition is offline until the broker restarts.
-func (a *applying) open(into *hosted, t *controller.Topic, n int32) {
+func (a *imageApplier) open(into *topicReplicas, t *controller.Topic, n int32) {
 	cfg := a.config(t.Name)
 	log, err := a.log(t, n, cfg.Log)
 	if err != nil {
@@ -276,7 +276,7 @@ func (a *applying) open(into *hosted, t *controller.Topic, n int32) {
 
 // log returns a partition's log from the store, or creates it. It deletes the log of an
 // earlier topic with the same name.
-func (a *applying) log(t *controller.Topic, n int32, cfg logstore.Config) (*logstore.Log, error) {
+func (a *imageApplier) log(t *controller.Topic, n int32, cfg logstore.Config) (*logstore.Log, error) {
 	if log, ok := a.m.store.Log(t.Name, n); ok {
 		if log.TopicID() == t.ID {
 			log.SetConfig(cfg)
@@ -291,14 +291,14 @@ func (a *applying) log(t *controller.Topic, n int32, cfg logstore.Config) (*logs
 
 // resign stops a partition and removes it from the topic's replicas. The caller passes it
 // to deleteLogs after publishing the change.
-func (a *applying) resign(from *hosted, p *Partition) *Partition {
+func (a *imageApplier) resign(from *topicReplicas, p *Partition) *Partition {
 	a.m.resign(a.now, p, true)
 	delete(from.partitions, p.number)
 	return p
 }
 
 // deleteLogs removes the logs of partitions that readers can no longer find.
-func (a *applying) deleteLogs(gone []*Partition) {
+func (a *imageApplier) deleteLogs(gone []*Partition) {
 	remove := a.m.store.Delete
 	if a.unseen {
 		remove = a.m.store.SetAside
@@ -314,22 +314,22 @@ func (a *applying) deleteLogs(gone []*Partition) {
 	}
 }
 
-func (a *applying) logFailure(message string, off *OfflineError) {
+func (a *imageApplier) logFailure(message string, off *OfflineError) {
 	a.errs = append(a.errs, off)
 	a.m.logger.Error(message, slog.String("topic", off.Topic), slog.Int("partition", int(off.Partition)), //nolint:sloglint // The callers' messages are literals.
 		slog.String("dir", a.m.store.Dir()), slog.Any("err", off.Err))
 }
 
-// hosted returns a copy of a topic's replicas, to be changed and published.
-func (m *Manager) hosted(topic string) *hosted {
+// copyReplicas returns a copy of a topic's replicas, to be changed and published.
+func (m *Manager) copyReplicas(topic string) *topicReplicas {
 	h, ok := m.table.Load(topic)
 	if !ok {
-		return &hosted{partitions: map[int32]*Partition{}, broken: map[int32]*OfflineError{}}
+		return &topicReplicas{partitions: map[int32]*Partition{}, broken: map[int32]*OfflineError{}}
 	}
-	return &hosted{partitions: maps.Clone(h.(*hosted).partitions), broken: maps.Clone(h.(*hosted).broken)}
+	return &topicReplicas{partitions: maps.Clone(h.(*topicReplicas).partitions), broken: maps.Clone(h.(*topicReplicas).broken)}
 }
 
-func (m *Manager) publish(topic string, h *hosted) {
+func (m *Manager) publish(topic string, h *topicReplicas) {
 	if len(h.partitions)+len(h.broken) == 0 {
 		m.table.Delete(topic)
 		return

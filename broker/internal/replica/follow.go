@@ -62,7 +62,7 @@ func (p *Partition) writeLocked(now time.Time, records []byte) (flush bool) {
 		return p.stepLocked(now, state.Written{End: end}).Flush
 	}
 	_ = p.failLocked(err)
-	if !is[*logstore.StorageError](err) { // The log reports these errors itself, and only once.
+	if !isError[*logstore.StorageError](err) { // The log reports these errors itself, and only once.
 		p.logger.Error("records of the leader could not be appended", slog.String("topic", p.topic),
 			slog.Int("partition", int(p.number)), slog.Int64("log_end", end), slog.Any("err", err))
 	}

@@ -93,14 +93,14 @@ type Manager struct {
 	}
 }
 
-// hosted holds the replicas of one topic. It is immutable.
-type hosted struct {
+// topicReplicas holds the replicas of one topic. It is immutable.
+type topicReplicas struct {
 	partitions map[int32]*Partition
 	broken     map[int32]*OfflineError // Partitions whose log could not be opened.
 }
 
 // hasOther reports whether a replica belongs to a topic with the same name but another id.
-func (h *hosted) hasOther(id [16]byte) bool {
+func (h *topicReplicas) hasOther(id [16]byte) bool {
 	for _, p := range h.partitions {
 		if p.id != id {
 			return true
@@ -170,7 +170,7 @@ func damagedID(id, want [16]byte) bool {
 // log could not be opened.
 func (m *Manager) Partition(topic string, n int32) (*Partition, error) {
 	if h, ok := m.table.Load(topic); ok {
-		h := h.(*hosted)
+		h := h.(*topicReplicas)
 		if p, ok := h.partitions[n]; ok {
 			return p, nil
 		}
@@ -185,7 +185,7 @@ func (m *Manager) Partition(topic string, n int32) (*Partition, error) {
 func (m *Manager) Partitions() iter.Seq[*Partition] {
 	return func(yield func(*Partition) bool) {
 		m.table.Range(func(_, h any) bool {
-			for _, p := range h.(*hosted).partitions {
+			for _, p := range h.(*topicReplicas).partitions {
 				if !yield(p) {
 					return false
 				}
@@ -276,7 +276,7 @@ func (m *Manager) refresh(now time.Time) {
 			offline++
 		}
 	}
-	m.table.Range(func(_, h any) bool { offline += len(h.(*hosted).broken); return true })
+	m.table.Range(func(_, h any) bool { offline += len(h.(*topicReplicas).broken); return true })
 	m.opt.Metrics.Leaders.Set(float64(leaders))
 	m.opt.Metrics.Offline.Set(float64(offline))
 }

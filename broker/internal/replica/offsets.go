@@ -42,7 +42,7 @@ var notFound = Listed{-1, -1, -1}
 // yet what its predecessor committed gives consumers no answer, because it might be lower
 // than an earlier one (KIP-207).
 func (p *Partition) ListOffset(timestampMs int64, o ListOptions) (Listed, error) {
-	if err := p.readable(o.CurrentEpoch, o.AnyReplica); err != nil {
+	if err := p.checkReadable(o.CurrentEpoch, o.AnyReplica); err != nil {
 		return notFound, err
 	}
 	v := p.view.Load()
@@ -90,7 +90,7 @@ func (p *Partition) ListOffset(timestampMs int64, o ListOptions) (Listed, error)
 // EpochEnd returns the largest leader epoch that is not above epoch, and the offset at
 // which it ends; -1 and -1 if unknown.
 func (p *Partition) EpochEnd(currentEpoch, epoch int32, anyReplica bool) (state.EpochEnd, error) {
-	if err := p.readable(currentEpoch, anyReplica); err != nil {
+	if err := p.checkReadable(currentEpoch, anyReplica); err != nil {
 		return state.EpochEnd{Epoch: -1, End: -1}, err
 	}
 	found, end := p.log.EpochEnd(epoch)

@@ -47,13 +47,13 @@ type Partition struct {
 		state   *state.State
 		waits   map[state.Ticket]chan state.Answer
 		tickets state.Ticket
-		marks   marks // As they were told to the watches.
+		marks   watchedOffsets // As they were told to the watches.
 		closed  bool
 	}
 }
 
-// marks are the offsets that watches report.
-type marks struct{ start, end, watermark, stable int64 }
+// watchedOffsets are the offsets that watches report.
+type watchedOffsets struct{ start, end, watermark, stable int64 }
 
 func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, o *Options) *Partition {
 	p := &Partition{
@@ -66,7 +66,7 @@ func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, o *Options) *
 		Start: log.Start(), End: log.End().Offset,
 		Flushed: log.Flushed(), HighWatermark: log.HighWatermark().Offset,
 	})
-	p.owner.marks = p.marks()
+	p.owner.marks = p.watchedOffsets()
 	p.view.Store(unassigned)
 	return p
 }
@@ -192,7 +192,7 @@ func (p *Partition) stepLocked(now time.Time, ev state.Event) state.Effects {
 
 // notifyLocked notifies the watches of offsets that changed since the last call.
 func (p *Partition) notifyLocked(what change) {
-	m, was := p.marks(), p.owner.marks
+	m, was := p.watchedOffsets(), p.owner.marks
 	p.owner.marks = m
 	if m.end != was.end {
 		what |= changedEnd
@@ -209,14 +209,14 @@ func (p *Partition) notifyLocked(what change) {
 	if what == 0 {
 		return
 	}
-	p.watches.mark(what)
+	p.watches.markChanged(what)
 	if f := p.onCommit.Load(); f != nil && what&changedWatermark != 0 {
 		(*f)()
 	}
 }
 
-func (p *Partition) marks() marks {
-	return marks{p.log.Start(), p.log.End().Offset, p.log.HighWatermark().Offset, p.log.Stable().Offset}
+func (p *Partition) watchedOffsets() watchedOffsets {
+	return watchedOffsets{p.log.Start(), p.log.End().Offset, p.log.HighWatermark().Offset, p.log.Stable().Offset}
 }
 
 func (p *Partition) truncateLocked(now time.Time, t state.Truncation) {
@@ -281,7 +281,7 @@ func (p *Partition) failLocked(err error) error {
 		for t := range p.owner.waits {
 			p.answerLocked(state.Answer{Ticket: t, Err: off, LowWatermark: -1})
 		}
-		p.watches.mark(changedRole)
+		p.watches.markChanged(changedRole)
 		if f := p.onCommit.Load(); f != nil {
 			(*f)()
 		}
@@ -300,7 +300,7 @@ func (p *Partition) cannotWrite(err error) {
 // diskFailed reports whether the disk refused a write. A lack of file descriptors does not
 // count, because clients can cause it with their connections.
 func diskFailed(err error) bool {
-	return is[*logstore.StorageError](err) && !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE)
+	return isError[*logstore.StorageError](err) && !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE)
 }
 
 // answerLocked delivers the answer for a ticket. There may be no caller left: taking a
@@ -321,7 +321,7 @@ func (p *Partition) close(now time.Time) {
 	})
 	p.owner.closed = true
 	p.owner.Unlock()
-	p.watches.end()
+	p.watches.notifyRemoved()
 }
 
 // setConfig applies changed settings.

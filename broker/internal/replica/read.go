@@ -59,7 +59,7 @@ type ReadResult struct {
 // after an election the new leader may not know yet what was committed, and a consumer that
 // was told OFFSET_OUT_OF_RANGE would reset its position.
 func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
-	if err := p.readable(q.CurrentEpoch, q.AnyReplica && q.Follower == nil); err != nil {
+	if err := p.checkReadable(q.CurrentEpoch, q.AnyReplica && q.Follower == nil); err != nil {
 		return ReadResult{}, err
 	}
 	if q.Follower != nil {
@@ -90,7 +90,7 @@ func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 	r.More = q.Offset < upTo.Offset
 	tooLong := q.MaxBytes > 0 && span.Len() == 0 && r.More // Kafka lists no transactions then.
 	if q.Isolation == Committed && !tooLong {
-		if r.Aborted, err = p.aborted(q.Offset, span, upTo); err != nil {
+		if r.Aborted, err = p.abortedTxns(q.Offset, span, upTo); err != nil {
 			span.Release()
 			return ReadResult{}, err
 		}
@@ -104,8 +104,8 @@ func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 	return r, nil
 }
 
-// readable reports why this replica may not serve a read in the given leader epoch.
-func (p *Partition) readable(epoch int32, anyReplica bool) error {
+// checkReadable reports why this replica may not serve a read in the given leader epoch.
+func (p *Partition) checkReadable(epoch int32, anyReplica bool) error {
 	if err := p.Err(); err != nil {
 		return err
 	}
@@ -119,9 +119,9 @@ func (p *Partition) readable(epoch int32, anyReplica bool) error {
 	return v.CheckLeader()
 }
 
-// aborted returns the aborted transactions for a reader of span, also if the limits left no
+// abortedTxns returns the aborted transactions for a reader of span, also if the limits left no
 // room for records.
-func (p *Partition) aborted(from int64, span logstore.Span, upTo logstore.Mark) (found []producer.Aborted, err error) {
+func (p *Partition) abortedTxns(from int64, span logstore.Span, upTo logstore.Mark) (found []producer.Aborted, err error) {
 	if span.Len() == 0 && from < upTo.Offset {
 		found, err = p.log.AbortedAt(from, upTo)
 	} else {

@@ -66,7 +66,7 @@ func (l *shardLog) append(now time.Time, b batch.Batch, o AppendOptions) (base i
 	o.Acks, o.Origin = AcksAll, producer.Coordinator
 	a, err := l.p.append(now, b, o, l.epoch)
 	if err != nil {
-		return 0, refused(err)
+		return 0, shardError(err)
 	}
 	if a.FlushDue {
 		// The shard does not wait for the sync. Its replies leave when the records are
@@ -76,17 +76,17 @@ func (l *shardLog) append(now time.Time, b batch.Batch, o AppendOptions) (base i
 	return a.Base, nil
 }
 
-// refused translates an error for the coordinator's runtime: ErrNotCoordinator if this
+// shardError translates an error for the coordinator's runtime: ErrNotCoordinator if this
 // broker can no longer write here, else *coordinator.RefusedError.
-func refused(err error) error {
+func shardError(err error) error {
 	switch {
-	case is[*NotLeaderError](err), is[*OfflineError](err), is[*logstore.FailedError](err):
+	case isError[*NotLeaderError](err), isError[*OfflineError](err), isError[*logstore.FailedError](err):
 		return fmt.Errorf("%w: %w", coordinator.ErrNotCoordinator, err)
 	}
 	return &coordinator.RefusedError{Err: err}
 }
 
-func is[E error](err error) bool {
+func isError[E error](err error) bool {
 	_, ok := errors.AsType[E](err)
 	return ok
 }
@@ -94,7 +94,7 @@ func is[E error](err error) bool {
 // Err implements coordinator.Log.
 func (l *shardLog) Err() error {
 	if err := l.p.Err(); err != nil {
-		return refused(err)
+		return shardError(err)
 	}
 	return nil
 }

@@ -52,9 +52,9 @@ func (w *Waiter) Take(dst []*Watch) []*Watch {
 	return dst
 }
 
-// mark adds c to the list of changed watches and wakes the receiver of C if wake is set. It
+// markChanged adds c to the list of changed watches and wakes the receiver of C if wake is set. It
 // is cheap for a watch that is in the list already, because abandoned sessions may be many.
-func (w *Waiter) mark(c *Watch, wake bool) {
+func (w *Waiter) markChanged(c *Watch, wake bool) {
 	want := marked
 	if wake {
 		want = woken
@@ -111,7 +111,7 @@ func (p *Partition) Watch(w *Waiter, isolation Isolation, tag any) *Watch {
 	ws.Lock()
 	defer ws.Unlock()
 	if ws.ended {
-		w.mark(c, true)
+		w.markChanged(c, true)
 		return c
 	}
 	root := &ws.root
@@ -157,7 +157,7 @@ var wakingChanges = [...]change{
 // responseChanges are changes that belong into the next response of any reader.
 const responseChanges = changedWatermark | changedStart | changedRole
 
-func (ws *watches) mark(what change) {
+func (ws *watches) markChanged(what change) {
 	ws.Lock()
 	defer ws.Unlock()
 	if ws.root.next == nil {
@@ -165,14 +165,14 @@ func (ws *watches) mark(what change) {
 	}
 	for c := ws.root.next; c != &ws.root; c = c.next {
 		if wake := what&wakingChanges[c.isolation] != 0; wake || what&responseChanges != 0 {
-			c.waiter.mark(c, wake)
+			c.waiter.markChanged(c, wake)
 		}
 	}
 }
 
-// end notifies all watches that this broker no longer has the partition.
-func (ws *watches) end() {
-	ws.mark(changedRole)
+// notifyRemoved notifies all watches that this broker no longer has the partition.
+func (ws *watches) notifyRemoved() {
+	ws.markChanged(changedRole)
 	ws.Lock()
 	ws.ended = true
 	ws.Unlock()

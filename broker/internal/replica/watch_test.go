@@ -172,6 +172,6 @@ func BenchmarkMarkHundredConsumers(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		p.watches.mark(changedWatermark)
+		p.watches.markChanged(changedWatermark)
 	}
 }

@@ -23,7 +23,7 @@ func (f *fetcher) askBounds(ctx context.Context, parts []*replica.Partition) {
 	now := time.Now()
 	for _, p := range parts {
 		p.DeliverBounds(now, *bounds[p])
-		f.ask(now, p)
+		f.updatePartition(now, p)
 	}
 }
 

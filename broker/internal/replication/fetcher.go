@@ -64,9 +64,9 @@ func newFetcher(opt *Options, leader int32, at peer.Endpoint, stop context.Cance
 	return f
 }
 
-// tell makes the fetcher look at a partition. arrives says that it was fetched from another
+// notify makes the fetcher look at a partition. arrives says that it was fetched from another
 // broker, or from none.
-func (f *fetcher) tell(p *replica.Partition, arrives bool) {
+func (f *fetcher) notify(p *replica.Partition, arrives bool) {
 	f.mu.Lock()
 	f.mu.news[p] = struct{}{}
 	if cut := f.mu.arrive; cut != nil && arrives {
@@ -84,8 +84,8 @@ func (f *fetcher) signal() {
 	}
 }
 
-// move tells where the leader is reached now.
-func (f *fetcher) move(at peer.Endpoint) {
+// setAddress tells where the leader is reached now.
+func (f *fetcher) setAddress(at peer.Endpoint) {
 	f.mu.Lock()
 	if cut := f.mu.arrive; cut != nil && f.mu.at != at {
 		f.mu.arrive = nil
@@ -104,17 +104,17 @@ func (f *fetcher) run(ctx context.Context) {
 		}
 	}()
 	for ctx.Err() == nil {
-		f.resume = f.look(time.Now())
+		f.resume = f.updateSession(time.Now())
 		if f.session.Len() == 0 || !f.connect() {
-			f.idle(ctx, f.resume)
+			f.waitForWork(ctx, f.resume)
 			continue
 		}
 		f.fetch(ctx)
 	}
 }
 
-// idle waits until there is something to fetch.
-func (f *fetcher) idle(ctx context.Context, next time.Time) {
+// waitForWork waits until there is something to fetch.
+func (f *fetcher) waitForWork(ctx context.Context, next time.Time) {
 	var due <-chan time.Time
 	if !next.IsZero() {
 		t := time.NewTimer(time.Until(next))
@@ -149,22 +149,22 @@ func (f *fetcher) connect() bool {
 	return true
 }
 
-// look asks the partitions that have changed, and those whose pause is over, what they want
+// updateSession asks the partitions that have changed, and those whose pause is over, what they want
 // of the leader. It returns the end of the next pause, or zero.
-func (f *fetcher) look(now time.Time) (next time.Time) {
+func (f *fetcher) updateSession(now time.Time) (next time.Time) {
 	f.mu.Lock()
 	news := f.mu.news
 	f.mu.news = map[*replica.Partition]struct{}{}
 	f.mu.Unlock()
 	for p := range news {
 		delete(f.paused, p)
-		f.ask(now, p)
+		f.updatePartition(now, p)
 	}
 	for p, until := range f.paused {
 		switch {
 		case !now.Before(until):
 			delete(f.paused, p)
-			f.ask(now, p)
+			f.updatePartition(now, p)
 		case next.IsZero() || until.Before(next):
 			next = until
 		}
@@ -172,8 +172,8 @@ func (f *fetcher) look(now time.Time) (next time.Time) {
 	return next
 }
 
-// ask takes one partition into the session as its state wants it, or out of it.
-func (f *fetcher) ask(now time.Time, p *replica.Partition) {
+// updatePartition takes one partition into the session as its state wants it, or out of it.
+func (f *fetcher) updatePartition(now time.Time, p *replica.Partition) {
 	key := session.Key{TopicID: p.TopicID(), Partition: p.Number()}
 	want, retry, ok := p.NextFetch(now)
 	if !ok || want.Leader != f.leader {
@@ -321,10 +321,10 @@ func (f *fetcher) deliver(ctx context.Context, resp *kmsg.FetchResponse) {
 			if !ok {
 				continue
 			}
-			if p.Deliver(now, fetched(f.asked[key], rp), rp.RecordBatches) {
+			if p.Deliver(now, toFetchedEvent(f.asked[key], rp), rp.RecordBatches) {
 				outside = append(outside, p)
 			}
-			f.ask(now, p)
+			f.updatePartition(now, p)
 		}
 	}
 	if len(outside) > 0 {
@@ -332,8 +332,8 @@ func (f *fetcher) deliver(ctx context.Context, resp *kmsg.FetchResponse) {
 	}
 }
 
-// fetched translates the response of one partition.
-func fetched(asked state.Fetch, rp *kmsg.FetchResponseTopicPartition) state.Fetched {
+// toFetchedEvent translates the response of one partition.
+func toFetchedEvent(asked state.Fetch, rp *kmsg.FetchResponseTopicPartition) state.Fetched {
 	out := state.Fetched{Request: asked, Failure: failure(rp.ErrorCode), HighWatermark: rp.HighWatermark, LogStart: rp.LogStartOffset}
 	if d := rp.DivergingEpoch; out.Failure == state.OK && d.Epoch >= 0 {
 		out.Diverging = &state.EpochEnd{Epoch: d.Epoch, End: d.EndOffset}

@@ -47,7 +47,7 @@ func TestLeaderMovesWhileItHangs(t *testing.T) {
 		}
 		synctest.Wait()
 		began := time.Now()
-		f.move(peer.Endpoint{Host: "new", Port: 2})
+		f.setAddress(peer.Endpoint{Host: "new", Port: 2})
 		if at := <-dialed; at != "new:2" {
 			t.Errorf("connected to %s, want new:2", at)
 		}
@@ -68,7 +68,7 @@ func TestPartitionArrivesBeforeFetch(t *testing.T) {
 		f, _ := silentFetcher(peer.Endpoint{Host: "leader", Port: 1}, stop)
 		f.connect()
 		defer f.client.Close()
-		f.tell(new(replica.Partition), true)
+		f.notify(new(replica.Partition), true)
 		began := time.Now()
 		f.fetch(ctx)
 		if d := time.Since(began); d > time.Second {

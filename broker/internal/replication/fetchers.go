@@ -72,16 +72,16 @@ func (f *Fetchers) Changed(p *replica.Partition) {
 	defer f.mu.Unlock()
 	was := f.mu.at[p]
 	if was != nil && was.leader == leader {
-		was.tell(p, false)
+		was.notify(p, false)
 		return
 	}
 	if was != nil {
-		was.tell(p, false) // It finds that the partition has another leader.
+		was.notify(p, false) // It finds that the partition has another leader.
 		delete(f.mu.at, p)
 	}
 	if next := f.fetcherLocked(leader); next != nil && leader != f.opt.NodeID {
 		f.mu.at[p] = next
-		next.tell(p, true)
+		next.notify(p, true)
 	}
 }
 
@@ -106,7 +106,7 @@ func (f *Fetchers) Brokers(endpoints map[int32]peer.Endpoint) {
 	defer f.mu.Unlock()
 	f.mu.endpoints = maps.Clone(endpoints)
 	for id, leader := range f.mu.leaders {
-		leader.move(endpoints[id])
+		leader.setAddress(endpoints[id])
 	}
 }
 

@@ -69,7 +69,7 @@ func (p *Proposals) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for batch := p.take(); len(batch) > 0; batch = p.take() {
+		for batch := p.takeBatch(); len(batch) > 0; batch = p.takeBatch() {
 			open, err := p.send(ctx, batch)
 			if len(open) == 0 {
 				backoff.Reset()
@@ -91,7 +91,7 @@ func (p *Proposals) Run(ctx context.Context) {
 
 // send makes one request and tells the partitions the answers. It returns the proposals
 // that are still open, and why.
-func (p *Proposals) send(ctx context.Context, batch []proposed) (open []proposed, err error) {
+func (p *Proposals) send(ctx context.Context, batch []partitionProposal) (open []partitionProposal, err error) {
 	resp, err := p.ask(ctx, p.request(batch))
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
@@ -116,7 +116,7 @@ func (p *Proposals) send(ctx context.Context, batch []proposed) (open []proposed
 			open = append(open, b)
 			continue
 		}
-		a := answered(b.ID, rp)
+		a := toAnsweredEvent(b.ID, rp)
 		if a.Verdict == state.Unanswered {
 			open, err = append(open, b), kerr.ErrorForCode(rp.ErrorCode)
 			continue
@@ -126,8 +126,8 @@ func (p *Proposals) send(ctx context.Context, batch []proposed) (open []proposed
 	return open, err
 }
 
-// proposed is one partition of a request.
-type proposed struct {
+// partitionProposal is one partition of a request.
+type partitionProposal struct {
 	Replica
 	state.Proposal
 }
@@ -135,23 +135,23 @@ type proposed struct {
 // maxProposals bounds one request. The controller makes one record of each.
 const maxProposals = 5000
 
-// take empties the queue, as far as one request has room.
-func (p *Proposals) take() []proposed {
+// takeBatch empties the queue, as far as one request has room.
+func (p *Proposals) takeBatch() []partitionProposal {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	out := make([]proposed, 0, min(len(p.mu.queue), maxProposals))
+	out := make([]partitionProposal, 0, min(len(p.mu.queue), maxProposals))
 	for r, change := range p.mu.queue {
 		if len(out) == maxProposals {
 			break
 		}
-		out = append(out, proposed{r, change})
+		out = append(out, partitionProposal{r, change})
 		delete(p.mu.queue, r)
 	}
 	return out
 }
 
 // putBack queues proposals again that have no answer.
-func (p *Proposals) putBack(batch []proposed) {
+func (p *Proposals) putBack(batch []partitionProposal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, b := range batch {
@@ -161,7 +161,7 @@ func (p *Proposals) putBack(batch []proposed) {
 	}
 }
 
-func (p *Proposals) request(batch []proposed) *kmsg.AlterPartitionRequest {
+func (p *Proposals) request(batch []partitionProposal) *kmsg.AlterPartitionRequest {
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.Version, req.BrokerID, req.BrokerEpoch = 3, p.node, p.epoch()
 	topics := map[[16]byte]int{}
@@ -186,8 +186,8 @@ func (p *Proposals) request(batch []proposed) *kmsg.AlterPartitionRequest {
 	return req
 }
 
-// answered translates the controller's answer for one partition.
-func answered(id uint64, rp *kmsg.AlterPartitionResponseTopicPartition) state.Answered {
+// toAnsweredEvent translates the controller's answer for one partition.
+func toAnsweredEvent(id uint64, rp *kmsg.AlterPartitionResponseTopicPartition) state.Answered {
 	a := state.Answered{Proposal: id}
 	switch rp.ErrorCode {
 	case 0:

@@ -41,7 +41,7 @@ func newAdmission(c Config) *admission {
 // the backlog of the socket, as with Kafka.
 func (a *admission) wait(ctx context.Context, l Listener) error {
 	for {
-		freed, pause := a.ask(l, time.Now())
+		freed, pause := a.mayAccept(l, time.Now())
 		if freed == nil && pause == 0 {
 			return nil
 		}
@@ -58,9 +58,9 @@ func (a *admission) wait(ctx context.Context, l Listener) error {
 	}
 }
 
-// ask reports whether a connection may be accepted now. If not, it returns a channel that
+// mayAccept reports whether a connection may be accepted now. If not, it returns a channel that
 // is closed when a connection ends, or the time until the rate allows the next one.
-func (a *admission) ask(l Listener, now time.Time) (freed <-chan struct{}, pause time.Duration) {
+func (a *admission) mayAccept(l Listener, now time.Time) (freed <-chan struct{}, pause time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.mu.open >= a.max || l.MaxConnections > 0 && a.mu.listeners[l.Name] >= l.MaxConnections {

@@ -21,7 +21,7 @@ type budget struct {
 	total  int64
 	wait   time.Duration // The longest time that a claim waits.
 	gauge  prometheus.Gauge
-	demand *demand
+	demand *memoryDemand
 
 	mu struct {
 		sync.Mutex
@@ -41,9 +41,9 @@ func newBudget(total int64, wait time.Duration, gauge prometheus.Gauge) *budget 
 	return &budget{total: total, wait: wait, gauge: gauge, demand: newDemand()}
 }
 
-// demand counts the claims that wait for memory, so that handlers which hold memory
+// memoryDemand counts the claims that wait for memory, so that handlers which hold memory
 // and only wait for news can give it back. Any goroutine may use it.
-type demand struct {
+type memoryDemand struct {
 	mu struct {
 		sync.Mutex
 
@@ -52,14 +52,14 @@ type demand struct {
 	}
 }
 
-func newDemand() *demand {
-	d := &demand{}
+func newDemand() *memoryDemand {
+	d := &memoryDemand{}
 	d.mu.some = make(chan struct{})
 	return d
 }
 
 // add changes the number of waiting claims.
-func (d *demand) add(n int) {
+func (d *memoryDemand) add(n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	before := d.mu.waiting
@@ -72,8 +72,8 @@ func (d *demand) add(n int) {
 	}
 }
 
-// some is closed when a claim waits.
-func (d *demand) some() <-chan struct{} {
+// contended is closed when a claim waits.
+func (d *memoryDemand) contended() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mu.some
@@ -142,11 +142,11 @@ func (b *budget) release(n int64) {
 // may claim it.
 const collectBytes = 16 << 20
 
-// collected returns n bytes to the budget whose memory is garbage now. If n is large, it
+// releaseGarbage returns n bytes to the budget whose memory is garbage now. If n is large, it
 // collects the garbage first. Otherwise the garbage would stay in memory beside the data
 // of the next request, and the process would use twice the budget. The connection that
 // sent the large request waits for the collection.
-func (b *budget) collected(n int64) {
+func (b *budget) releaseGarbage(n int64) {
 	if n >= collectBytes {
 		debug.FreeOSMemory()
 	}

@@ -30,7 +30,7 @@ type conn struct {
 	life     context.Context // Ends with the connection.
 	ctx      context.Context // life as a callContext, for handlers.
 	cancel   context.CancelCauseFunc
-	watch    watch
+	watch    disconnectWatch
 	in       *protocol.Reader
 	out      output
 	iov      net.Buffers             // The buffers of the next writev, reused.
@@ -38,8 +38,8 @@ type conn struct {
 	call     api.Call                // Reused: one request at a time.
 	clientID *string                 // Of the last request; the next one usually has the same.
 	reserved int                     // Bytes of the frames budget that the reader's buffer holds.
-	made     holding                 // Memory that the request holds of the decoding budget.
-	small    holding                 // Memory that it holds of the budget for small requests.
+	made     reservedMemory          // Memory that the request holds of the decoding budget.
+	small    reservedMemory          // Memory that it holds of the budget for small requests.
 	room     func(bytes int64) error // The method value of makeRoom, which would otherwise be allocated for each request.
 	pending  []chan struct{}         // One for each pending response, the oldest first. Closed when it is written.
 	counted  bool                    // The response that is being written counts in Server.unread.
@@ -65,7 +65,7 @@ func (c *conn) serve(ctx context.Context) {
 	c.room = c.makeRoom
 	c.ctx = callContext{Context: ctx, watch: &c.watch}
 	defer c.close()
-	defer c.recovered()
+	defer c.recoverPanic()
 
 	err := c.upgrade(ctx)
 	if err == nil {
@@ -78,7 +78,7 @@ func (c *conn) serve(ctx context.Context) {
 		c.awaitPending(0) //nolint:errcheck // The connection ends anyway.
 	}
 	c.flush() //nolint:errcheck // Responses to earlier requests; the client may be gone.
-	c.report(err)
+	c.logClose(err)
 }
 
 // next serves one request.
@@ -143,7 +143,7 @@ func (c *conn) serveCall(size int) (api.Answer, error) {
 		}
 	}
 	if c.made.bytes > 0 || c.reserved > 0 {
-		c.call.Wanted = c.server.demand.some()
+		c.call.Wanted = c.server.demand.contended()
 	}
 	answer, err := c.server.cfg.Handler.Serve(c.ctx, &c.call)
 	if _, known := errors.AsType[*peerError](err); err != nil && !known {
@@ -254,9 +254,9 @@ func (c *conn) close() {
 	c.server.forget(c)
 }
 
-// recovered ends only this connection after a panic, unless the panic must stop the
+// recoverPanic ends only this connection after a panic, unless the panic must stop the
 // process.
-func (c *conn) recovered() {
+func (c *conn) recoverPanic() {
 	r := recover()
 	if r == nil {
 		return
@@ -277,9 +277,9 @@ func (c *conn) reportPanic(r any, attrs []slog.Attr) {
 		append(attrs, slog.Any("panic", r), slog.String("stack", string(debug.Stack())))...)
 }
 
-// report logs why the connection ended: a warning if the client was at fault, otherwise a
+// logClose logs why the connection ended: a warning if the client was at fault, otherwise a
 // debug line.
-func (c *conn) report(err error) {
+func (c *conn) logClose(err error) {
 	peer, broken := errors.AsType[*peerError](err)
 	if broken {
 		c.server.cfg.Metrics.BrokenPeers.WithLabelValues(peer.reason).Inc()

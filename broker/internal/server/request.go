@@ -50,7 +50,7 @@ func (c *conn) receive() (size int, err error) {
 	}
 	if streams {
 		c.in.Skip(len(frame) - len(body))
-		c.call.Stream = arriving{c}
+		c.call.Stream = requestStream{c}
 	} else {
 		c.in.Skip(size)
 		c.call.Body = body
@@ -58,15 +58,15 @@ func (c *conn) receive() (size int, err error) {
 	return size, nil
 }
 
-// arriving is the api.Call.Stream of a request that still arrives. It tells the watch
+// requestStream is the api.Call.Stream of a request that still arrives. It tells the watch
 // when the request is complete.
-type arriving struct{ c *conn }
+type requestStream struct{ c *conn }
 
-func (a arriving) Peek(n int) ([]byte, error) { return a.c.in.Peek(n) }
-func (a arriving) Left() int                  { return a.c.in.Left() }
-func (a arriving) Skip(n int) {
+func (a requestStream) Peek(n int) ([]byte, error) { return a.c.in.Peek(n) }
+func (a requestStream) Left() int                  { return a.c.in.Left() }
+func (a requestStream) Skip(n int) {
 	if a.c.in.Skip(n); a.c.in.Left() == 0 {
-		a.c.watch.arrived()
+		a.c.watch.onRequestComplete()
 	}
 }
 
@@ -145,22 +145,22 @@ const freeDecodeBytes = 64 << 10 / protocol.DecodeFactor
 // Produce are.
 const smallDecodeBytes = 1 << 20
 
-// holding is the memory that a request has taken from a budget.
-type holding struct {
+// reservedMemory is the memory that a request has taken from a budget.
+type reservedMemory struct {
 	of    *budget
 	bytes int64
 }
 
 // giveBack returns the memory after the request.
-func (h *holding) giveBack() {
+func (h *reservedMemory) giveBack() {
 	if h.bytes > 0 {
-		h.of.collected(h.bytes)
+		h.of.releaseGarbage(h.bytes)
 		h.bytes = 0
 	}
 }
 
 // decodingFor picks the budget for n more bytes of the request.
-func (c *conn) decodingFor(n int64) *holding {
+func (c *conn) decodingFor(n int64) *reservedMemory {
 	if c.made.bytes == 0 && c.small.bytes+n <= smallDecodeBytes {
 		c.small.of = c.server.small
 		return &c.small
@@ -194,7 +194,7 @@ func (c *conn) reserveDecoding(size int) error {
 func (c *conn) reserve(n int) error {
 	if n < 0 {
 		c.reserved += n
-		c.server.frames.collected(int64(-n))
+		c.server.frames.releaseGarbage(int64(-n))
 		return nil
 	}
 	if int64(c.reserved+n) > c.server.frames.total {

@@ -51,7 +51,7 @@ const msgMore = 0x8000
 // own and wake the client too early.
 func (c *conn) writeMore() error {
 	iov := c.iov
-	defer c.emptied(iov)
+	defer c.resetBuffers(iov)
 	return writeBefore(iov, func(iov net.Buffers) error {
 		c.iov = iov
 		return c.writev()

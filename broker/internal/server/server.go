@@ -20,11 +20,11 @@ import (
 // must not be served before the broker is ready.
 type Server struct {
 	cfg       Config
-	frames    *budget // Memory for the bytes of large requests.
-	decoding  *budget // Memory for decoded requests.
-	small     *budget // The same for small requests, which must not wait behind large ones.
-	demand    *demand // Requests that wait for frames or decoding.
-	unread    *unread // Memory of unread responses.
+	frames    *budget          // Memory for the bytes of large requests.
+	decoding  *budget          // Memory for decoded requests.
+	small     *budget          // The same for small requests, which must not wait behind large ones.
+	demand    *memoryDemand    // Requests that wait for frames or decoding.
+	unread    *unreadResponses // Memory of unread responses.
 	admission *admission
 	warner    warner
 	ids       atomic.Uint64

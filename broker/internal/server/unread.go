@@ -20,7 +20,7 @@ const unreadGrace = time.Second
 // errUnread ends a connection whose client does not read its response.
 var errUnread = errors.New("the client did not read its response for longer than all others, and unread responses took too much memory (a share of queued.max.request.bytes)")
 
-// unread limits the memory of responses that clients have not read yet. A connection has
+// unreadResponses limits the memory of responses that clients have not read yet. A connection has
 // one such response at a time, but there may be many connections, and a client that does
 // not read keeps its response until the connection is idle for too long.
 //
@@ -28,7 +28,7 @@ var errUnread = errors.New("the client did not read its response for longer than
 // stalled longest is closed. Up to twice total, this happens only to clients that have
 // read nothing for unreadGrace, because many healthy clients may ask at once. Any
 // goroutine may use it.
-type unread struct {
+type unreadResponses struct {
 	total int64
 	gauge prometheus.Gauge
 
@@ -45,15 +45,15 @@ type unreadAnswer struct {
 	moved time.Time // When the client last read some of it, or when the response began.
 }
 
-func newUnread(total int64, gauge prometheus.Gauge) *unread {
-	u := &unread{total: total, gauge: gauge}
+func newUnread(total int64, gauge prometheus.Gauge) *unreadResponses {
+	u := &unreadResponses{total: total, gauge: gauge}
 	u.mu.answers = make(map[*conn]*unreadAnswer)
 	return u
 }
 
 // begin counts the response that c is about to write. It returns false for a small
 // response, which does not count.
-func (u *unread) begin(c *conn, parts []api.Part) bool {
+func (u *unreadResponses) begin(c *conn, parts []api.Part) bool {
 	n := int64(0)
 	for _, p := range parts {
 		n += int64(len(p.Bytes)) // Spans are in the page cache.
@@ -73,7 +73,7 @@ func (u *unread) begin(c *conn, parts []api.Part) bool {
 
 // cutLocked closes the connection other than c that has stalled longest. It returns false
 // if there is none, or if it has not stalled long enough.
-func (u *unread) cutLocked(c *conn) bool {
+func (u *unreadResponses) cutLocked(c *conn) bool {
 	var stalled *conn
 	for other, a := range u.mu.answers {
 		if other != c && (stalled == nil || a.moved.Before(u.mu.answers[stalled].moved)) {
@@ -89,8 +89,8 @@ func (u *unread) cutLocked(c *conn) bool {
 	return true
 }
 
-// moved notes that the client of c has read some of its response.
-func (u *unread) moved(c *conn) {
+// noteProgress notes that the client of c has read some of its response.
+func (u *unreadResponses) noteProgress(c *conn) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if a := u.mu.answers[c]; a != nil {
@@ -99,7 +99,7 @@ func (u *unread) moved(c *conn) {
 }
 
 // end removes the response of c. It returns false if cutLocked has closed the connection.
-func (u *unread) end(c *conn) bool {
+func (u *unreadResponses) end(c *conn) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	a := u.mu.answers[c]
@@ -112,7 +112,7 @@ func (u *unread) end(c *conn) bool {
 	return true
 }
 
-func (u *unread) used() int64 {
+func (u *unreadResponses) used() int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.mu.used

@@ -27,7 +27,7 @@ type warner struct {
 }
 
 func (w *warner) warn(ctx context.Context, msg string, attrs ...slog.Attr) {
-	suppressed, ok := w.take(time.Now())
+	suppressed, ok := w.mayLog(time.Now())
 	if !ok {
 		return
 	}
@@ -37,9 +37,9 @@ func (w *warner) warn(ctx context.Context, msg string, attrs ...slog.Attr) {
 	w.log.LogAttrs(ctx, slog.LevelWarn, msg, attrs...) //nolint:sloglint // The callers' messages are literals.
 }
 
-// take reports whether a line may be written now, and how many lines were suppressed
+// mayLog reports whether a line may be written now, and how many lines were suppressed
 // since the last one.
-func (w *warner) take(now time.Time) (suppressed int, ok bool) {
+func (w *warner) mayLog(now time.Time) (suppressed int, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.spent.Before(now) {

@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// watch notices that a client disconnects while its handler waits, as net/http does. It
+// disconnectWatch notices that a client disconnects while its handler waits, as net/http does. It
 // reads one byte ahead. If the read fails, it ends the context of the connection, and
 // with it the wait.
 //
 // Most handlers do not wait, and a goroutine for each request would double the cost of a
 // small one. So the watch starts only when the handler asks the context for its Done
 // channel.
-type watch struct {
+type disconnectWatch struct {
 	c *conn
 
 	mu struct {
@@ -37,7 +37,7 @@ type watch struct {
 // only for one request.
 type callContext struct {
 	context.Context
-	watch *watch
+	watch *disconnectWatch
 }
 
 // Done starts the watch and returns a channel that is closed when the client disconnects
@@ -49,29 +49,29 @@ func (x callContext) Done() <-chan struct{} {
 
 // arm allows the watch to start, but not before a request that is still arriving is
 // complete. The connection calls it before it calls a handler.
-func (w *watch) arm(arriving bool) {
+func (w *disconnectWatch) arm(arriving bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.serving, w.mu.arriving, w.mu.wanted = true, arriving, false
 }
 
 // begin is called when the handler asks for Done.
-func (w *watch) begin() {
+func (w *disconnectWatch) begin() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.wanted = true
 	w.startLocked()
 }
 
-// arrived is called when the whole request has arrived.
-func (w *watch) arrived() {
+// onRequestComplete is called when the whole request has arrived.
+func (w *disconnectWatch) onRequestComplete() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.arriving = false
 	w.startLocked()
 }
 
-func (w *watch) startLocked() {
+func (w *disconnectWatch) startLocked() {
 	if !w.mu.serving || w.mu.arriving || !w.mu.wanted || w.mu.done != nil {
 		return
 	}
@@ -79,19 +79,19 @@ func (w *watch) startLocked() {
 	w.mu.done = done
 	go func() {
 		defer close(done)
-		w.look()
+		w.flushAndWatch()
 	}()
 }
 
-// look writes the responses that were held back, because this one may take long. Then it
+// flushAndWatch writes the responses that were held back, because this one may take long. Then it
 // waits for a byte or for the end of the connection. It does not read if further requests
 // are buffered already.
-func (w *watch) look() {
+func (w *disconnectWatch) flushAndWatch() {
 	if err := w.c.flush(); err != nil {
-		w.lost(err)
+		w.cancelConn(err)
 		return
 	}
-	if w.c.in.Buffered() > 0 || !w.unlimited() {
+	if w.c.in.Buffered() > 0 || !w.clearDeadline() {
 		return
 	}
 	var b [1]byte
@@ -103,13 +103,13 @@ func (w *watch) look() {
 	// disarm and Shutdown set a deadline to end this read. It does not mean that the
 	// client left.
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-		w.lost(err)
+		w.cancelConn(err)
 	}
 }
 
-// unlimited removes the read deadline, because a handler may wait as long as it likes. It
+// clearDeadline removes the read deadline, because a handler may wait as long as it likes. It
 // returns false if the handler has ended.
-func (w *watch) unlimited() bool {
+func (w *disconnectWatch) clearDeadline() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.serving {
@@ -118,15 +118,15 @@ func (w *watch) unlimited() bool {
 	return w.mu.serving
 }
 
-// lost ends the connection's context.
-func (w *watch) lost(err error) {
+// cancelConn ends the connection's context.
+func (w *disconnectWatch) cancelConn(err error) {
 	w.err = err
 	w.c.cancel(err)
 }
 
 // disarm stops the watch after the handler has returned. It returns the error that the
 // watch found on the connection.
-func (w *watch) disarm() error {
+func (w *disconnectWatch) disarm() error {
 	w.mu.Lock()
 	w.mu.serving = false
 	done := w.mu.done

@@ -44,7 +44,7 @@ func (c *conn) send(parts []api.Part, more bool) error {
 	}
 	c.server.cfg.Metrics.ResponseBytes.Add(float64(total))
 	if !spans && more && c.out.n+total <= heldBytes {
-		c.hold(parts)
+		c.bufferResponse(parts)
 		return nil
 	}
 	if c.tcp == nil {
@@ -53,8 +53,8 @@ func (c *conn) send(parts []api.Part, more bool) error {
 	return c.sendTCP(parts)
 }
 
-// hold copies a small response into the buffer of held responses.
-func (c *conn) hold(parts []api.Part) {
+// bufferResponse copies a small response into the buffer of held responses.
+func (c *conn) bufferResponse(parts []api.Part) {
 	if c.out.held == nil {
 		c.out.held = c.server.cfg.Buffers.Get(heldBytes)
 	}
@@ -140,7 +140,7 @@ func (c *conn) writev() error {
 	if len(c.iov) == 0 {
 		return nil
 	}
-	defer c.emptied(c.iov) // WriteTo moves the slice on.
+	defer c.resetBuffers(c.iov) // WriteTo moves the slice on.
 	for {
 		c.extendWrite()
 		n, err := c.iov.WriteTo(c.tcp)
@@ -153,9 +153,9 @@ func (c *conn) writev() error {
 	}
 }
 
-// emptied clears a list of buffers that is written, and keeps its memory for the next
+// resetBuffers clears a list of buffers that is written, and keeps its memory for the next
 // one.
-func (c *conn) emptied(iov net.Buffers) {
+func (c *conn) resetBuffers(iov net.Buffers) {
 	clear(iov[:cap(iov)])
 	if cap(iov) > maxIOV {
 		iov = nil
@@ -171,7 +171,7 @@ func (c *conn) sendCopied(parts []api.Part) error {
 	defer c.server.cfg.Buffers.Put(buf)
 	staging := c.server.cfg.Buffers.Get(stagingBytes)
 	defer c.server.cfg.Buffers.Put(staging)
-	w := &gatherer{c: c, buf: staging.B}
+	w := &bufferedWriter{c: c, buf: staging.B}
 	if _, err := w.Write(held); err != nil {
 		return err
 	}
@@ -193,21 +193,21 @@ func (c *conn) sendCopied(parts []api.Part) error {
 func (c *conn) copySpan(s api.Span) error {
 	staging := c.server.cfg.Buffers.Get(stagingBytes)
 	defer c.server.cfg.Buffers.Put(staging)
-	w := &gatherer{c: c, buf: staging.B}
+	w := &bufferedWriter{c: c, buf: staging.B}
 	if err := w.span(s); err != nil {
 		return err
 	}
 	return w.flush()
 }
 
-// gatherer is a buffered writer to the connection.
-type gatherer struct {
+// bufferedWriter is a buffered writer to the connection.
+type bufferedWriter struct {
 	c   *conn
 	buf []byte
 	n   int
 }
 
-func (w *gatherer) Write(p []byte) (int, error) {
+func (w *bufferedWriter) Write(p []byte) (int, error) {
 	for written := 0; ; {
 		n := copy(w.buf[w.n:], p[written:])
 		w.n += n
@@ -220,7 +220,7 @@ func (w *gatherer) Write(p []byte) (int, error) {
 	}
 }
 
-func (w *gatherer) span(s api.Span) error {
+func (w *bufferedWriter) span(s api.Span) error {
 	for off := 0; off < s.Len(); {
 		if w.n == len(w.buf) {
 			if err := w.flush(); err != nil {
@@ -240,7 +240,7 @@ func (w *gatherer) span(s api.Span) error {
 	return nil
 }
 
-func (w *gatherer) flush() error {
+func (w *bufferedWriter) flush() error {
 	err := w.c.write(w.buf[:w.n])
 	w.n = 0
 	return err
@@ -262,7 +262,7 @@ func (c *conn) write(p []byte) error {
 // before each write.
 func (c *conn) extendWrite() {
 	if c.counted {
-		c.server.unread.moved(c)
+		c.server.unread.noteProgress(c)
 	}
 	if idle := c.server.cfg.IdleTimeout; idle > 0 {
 		c.nc.SetWriteDeadline(time.Now().Add(idle)) //nolint:errcheck // A closed connection fails in the write itself.

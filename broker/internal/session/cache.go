@@ -135,7 +135,7 @@ func (c *Cache) remove(s *Session) { delete(c.sessions, s.id) }
 // evicted.
 func (c *Cache) admit(now time.Time, rng *rand.Rand, s *Session) (evicted *Session, ok bool) {
 	if len(c.sessions) >= c.cfg.Slots {
-		evicted = c.victim(now, s)
+		evicted = c.evictionCandidate(now, s)
 		if evicted == nil {
 			return nil, false
 		}
@@ -152,12 +152,12 @@ func (c *Cache) admit(now time.Time, rng *rand.Rand, s *Session) (evicted *Sessi
 	return evicted, true
 }
 
-// victim returns the session that a new one may replace, or nil. A session that was not
+// evictionCandidate returns the session that a new one may replace, or nil. A session that was not
 // used for EvictAfter comes first. Otherwise it is the least valuable session, if the new
 // one is more valuable: followers are worth more than clients, then larger sessions more
 // than smaller ones. A client cannot replace a session that is younger than EvictAfter, a
 // follower can replace that of a client.
-func (c *Cache) victim(now time.Time, fresh *Session) *Session {
+func (c *Cache) evictionCandidate(now time.Time, fresh *Session) *Session {
 	all := make([]*Session, 0, len(c.sessions))
 	for _, s := range c.sessions {
 		all = append(all, s)

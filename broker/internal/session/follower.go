@@ -10,20 +10,20 @@ import (
 // so that a request has only changes. The caller must make one call at a time.
 type Follower struct {
 	id, epoch int32
-	parts     map[Key]*followed
+	parts     map[Key]*followedPartition
 	changed   []Key // Partitions for the next request, in the order of the changes.
 	dropped   []Key
 }
 
-// followed is one partition that is fetched.
-type followed struct {
+// followedPartition is one partition that is fetched.
+type followedPartition struct {
 	want    Want
 	told    bool // The leader knows the partition.
 	changed bool // The partition is in Follower.changed.
 }
 
 // NewFollower returns a follower that fetches nothing yet.
-func NewFollower() *Follower { return &Follower{parts: map[Key]*followed{}} }
+func NewFollower() *Follower { return &Follower{parts: map[Key]*followedPartition{}} }
 
 // Len returns the number of fetched partitions.
 func (f *Follower) Len() int { return len(f.parts) }
@@ -32,7 +32,7 @@ func (f *Follower) Len() int { return len(f.parts) }
 func (f *Follower) Set(k Key, want Want) {
 	p := f.parts[k]
 	if p == nil {
-		p = &followed{}
+		p = &followedPartition{}
 		f.parts[k] = p
 		// The leader still knows this partition, so the request changes it instead of removing it.
 		if i := slices.Index(f.dropped, k); i >= 0 {

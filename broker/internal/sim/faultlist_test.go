@@ -91,7 +91,7 @@ var faults = []fault{
 	{"markers leave before the decision is committed", []edit{
 		{
 			"coordinator/serve.go",
-			"a.parked = append(a.parked, parked{end: end, send: message})",
+			"a.parked = append(a.parked, parkedReply{end: end, send: message})",
 			"if FAULT { a.rt.opts.Deliver(a.partition, a.epoch, message); continue }; CODE",
 		},
 	}},
@@ -119,7 +119,7 @@ var faults = []fault{
 	{"a deposed leader acknowledges the produces that wait", []edit{
 		{
 			stateDir + "follower.go",
-			"range s.waits.all() {",
+			"range s.waits.takeAll() {",
 			"CODE if FAULT { eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket}); continue }",
 		},
 	}},
@@ -145,7 +145,7 @@ var faults = []fault{
 		{"logstore/producer/check.go", "return Verdict{Duplicate: true,", "if FAULT { return Verdict{}, nil }; CODE"},
 	}},
 	{"a new transaction coordinator does not send the missing markers", []edit{
-		{"coordinator/txn/shard.go", "e := s.ids[id]; e.preparing()", "e := s.ids[id]; !FAULT && e.preparing()"},
+		{"coordinator/txn/shard.go", "e := s.ids[id]; e.isPreparing()", "e := s.ids[id]; !FAULT && e.isPreparing()"},
 	}},
 	{"a fenced producer's transaction is committed", []edit{
 		{"coordinator/txn/end.go", "s.prepare(e, false, version)", "s.prepare(e, FAULT, version)"},

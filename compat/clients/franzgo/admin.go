@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// committed returns a callback that stores the error of a commit.
-func committed(failed *error) func(*kgo.Client, *kmsg.OffsetCommitRequest, *kmsg.OffsetCommitResponse, error) {
+// commitCallback returns a callback that stores the error of a commit.
+func commitCallback(failed *error) func(*kgo.Client, *kmsg.OffsetCommitRequest, *kmsg.OffsetCommitResponse, error) {
 	return func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, answer *kmsg.OffsetCommitResponse, err error) {
 		*failed = err
 		if err == nil {
@@ -53,7 +53,7 @@ func (p *producer) addOffset(ctx context.Context, group, member string, generati
 }
 
 func (c *client) Committed(group, topic string, partition int) (int64, error) {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	all, err := c.admin.FetchOffsets(ctx, group)
 	if err != nil {
@@ -64,7 +64,7 @@ func (c *client) Committed(group, topic string, partition int) (int64, error) {
 }
 
 func (c *client) Offsets(topic string, partition int) (begin, end int64, err error) {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	starts, err := c.admin.ListStartOffsets(ctx, topic)
 	if err != nil {
@@ -83,7 +83,7 @@ func (c *client) Offsets(topic string, partition int) (begin, end int64, err err
 }
 
 func (c *client) OffsetForTime(topic string, partition int, ms int64) (int64, error) {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	found, err := c.admin.ListOffsetsAfterMilli(ctx, ms, topic)
 	if err != nil {
@@ -97,7 +97,7 @@ func (c *client) OffsetForTime(topic string, partition int, ms int64) (int64, er
 }
 
 func (c *client) CreateTopic(topic string, partitions int, config map[string]string) error {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	entries := map[string]*string{}
 	for k, v := range config {
@@ -111,21 +111,21 @@ func (c *client) CreateTopic(topic string, partitions int, config map[string]str
 }
 
 func (c *client) Topics() ([]string, error) {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	topics, err := c.admin.ListTopics(ctx)
 	return topics.Names(), err
 }
 
 func (c *client) Partitions(topic string) (int, error) {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	topics, err := c.admin.ListTopics(ctx, topic)
 	return len(topics[topic].Partitions), err
 }
 
 func (c *client) Config(topic, name string) (string, error) {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	all, err := c.admin.DescribeTopicConfigs(ctx, topic)
 	if err != nil {
@@ -140,7 +140,7 @@ func (c *client) Config(topic, name string) (string, error) {
 }
 
 func (c *client) AlterConfig(topic, name, value string) error {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	answers, err := c.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: name, Value: &value}}, topic)
 	if err == nil {
@@ -150,7 +150,7 @@ func (c *client) AlterConfig(topic, name, value string) error {
 }
 
 func (c *client) AddPartitions(topic string, total int) error {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	answers, err := c.admin.UpdatePartitions(ctx, total, topic)
 	if err == nil {
@@ -160,7 +160,7 @@ func (c *client) AddPartitions(topic string, total int) error {
 }
 
 func (c *client) DeleteRecords(topic string, partition int, before int64) error {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	at := kadm.Offsets{}
 	at.AddOffset(topic, int32(partition), before, -1)
@@ -172,14 +172,14 @@ func (c *client) DeleteRecords(topic string, partition int, before int64) error 
 }
 
 func (c *client) Groups() ([]string, error) {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	groups, err := c.admin.ListGroups(ctx)
 	return groups.Groups(), err
 }
 
 func (c *client) DeleteGroup(group string) error {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	answer, err := c.admin.DeleteGroup(ctx, group)
 	if err == nil {
@@ -189,7 +189,7 @@ func (c *client) DeleteGroup(group string) error {
 }
 
 func (c *client) DeleteTopic(topic string) error {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	answer, err := c.admin.DeleteTopic(ctx, topic)
 	if err == nil {

@@ -40,7 +40,7 @@ type client struct {
 
 func (c *client) Has(string) error { return nil }
 
-func within() (context.Context, context.CancelFunc) {
+func withTimeout() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), wait)
 }
 
@@ -70,7 +70,7 @@ func (c *client) Producer(o script.Options) (script.Producer, error) {
 	p := &producer{cl}
 	if o.TransactionalID != "" {
 		// This requests the producer id now, because a second producer has to fence the first.
-		ctx, cancel := within()
+		ctx, cancel := withTimeout()
 		defer cancel()
 		if _, _, err := cl.ProducerID(ctx); err != nil {
 			return nil, err
@@ -109,7 +109,7 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Place, 
 			list[i].Headers = append(list[i].Headers, kgo.RecordHeader{Key: h.Key, Value: h.Value})
 		}
 	}
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	if err := p.cl.ProduceSync(ctx, list...).FirstErr(); err != nil {
 		return nil, err
@@ -124,7 +124,7 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Place, 
 func (p *producer) Begin() error { return p.cl.BeginTransaction() }
 
 func (p *producer) end(try kgo.TransactionEndTry) error {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	return p.cl.EndTransaction(ctx, try)
 }
@@ -133,7 +133,7 @@ func (p *producer) Commit() error { return p.end(kgo.TryCommit) }
 func (p *producer) Abort() error  { return p.end(kgo.TryAbort) }
 
 func (p *producer) SendOffset(m script.Consumer, group, topic string, partition int, offset int64) error {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	member, generation := m.(*consumer).cl.GroupMetadata()
 	return p.addOffset(ctx, group, member, generation, topic, partition, offset)
@@ -163,7 +163,7 @@ func (c *client) Reader(topic string, partitions int, committed bool, start int6
 }
 
 func (c *client) Member(group string, topics []string, protocol string) (script.Consumer, error) {
-	h := &holding{}
+	h := &ownedPartitions{}
 	opts := []kgo.Opt{
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topics...), kgo.DisableAutoCommit(),
 		kgo.SessionTimeout(10 * time.Second), kgo.HeartbeatInterval(500 * time.Millisecond),
@@ -176,17 +176,17 @@ func (c *client) Member(group string, topics []string, protocol string) (script.
 	if err != nil {
 		return nil, err
 	}
-	m.holding = h
+	m.ownedPartitions = h
 	return m, nil
 }
 
-// holding has the partitions of a member.
-type holding struct {
+// ownedPartitions has the partitions of a member.
+type ownedPartitions struct {
 	mu   sync.Mutex
 	held []string
 }
 
-func (h *holding) change(of map[string][]int32, do func(string)) {
+func (h *ownedPartitions) change(of map[string][]int32, do func(string)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for t, ps := range of {
@@ -196,11 +196,11 @@ func (h *holding) change(of map[string][]int32, do func(string)) {
 	}
 }
 
-func (h *holding) add(_ context.Context, _ *kgo.Client, of map[string][]int32) {
+func (h *ownedPartitions) add(_ context.Context, _ *kgo.Client, of map[string][]int32) {
 	h.change(of, func(p string) { h.held = append(h.held, p) })
 }
 
-func (h *holding) remove(_ context.Context, _ *kgo.Client, of map[string][]int32) {
+func (h *ownedPartitions) remove(_ context.Context, _ *kgo.Client, of map[string][]int32) {
 	h.change(of, func(p string) {
 		h.held = slices.DeleteFunc(h.held, func(have string) bool { return have == p })
 	})
@@ -208,7 +208,7 @@ func (h *holding) remove(_ context.Context, _ *kgo.Client, of map[string][]int32
 
 type consumer struct {
 	cl *kgo.Client
-	*holding
+	*ownedPartitions
 }
 
 func (c *consumer) Poll(within time.Duration) ([]script.Record, error) {
@@ -238,17 +238,17 @@ func (c *consumer) Held() []string {
 }
 
 func (c *consumer) Commit() error {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	return c.cl.CommitUncommittedOffsets(ctx)
 }
 
 func (c *consumer) CommitAt(topic string, partition int, offset int64) error {
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	var failed error
 	at := map[string]map[int32]kgo.EpochOffset{topic: {int32(partition): {Epoch: -1, Offset: offset}}}
-	c.cl.CommitOffsetsSync(ctx, at, committed(&failed))
+	c.cl.CommitOffsetsSync(ctx, at, commitCallback(&failed))
 	return failed
 }
 

@@ -12,9 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/compat/clients/script"
 )
 
-// ask sends a request with a time limit. of returns the error in the response.
-func ask[Q, A any](do func(context.Context, Q) (A, error), request Q, of func(A) error) (A, error) {
-	ctx, cancel := within()
+// sendRequest sends a request with a time limit. of returns the error in the response.
+func sendRequest[Q, A any](do func(context.Context, Q) (A, error), request Q, of func(A) error) (A, error) {
+	ctx, cancel := withTimeout()
 	defer cancel()
 	answer, err := do(ctx, request)
 	if err == nil {
@@ -33,7 +33,7 @@ func anyError(errs map[string]error) error {
 }
 
 func (c *client) Committed(group, topic string, partition int) (int64, error) {
-	answer, err := ask(c.kafka.OffsetFetch,
+	answer, err := sendRequest(c.kafka.OffsetFetch,
 		&kafka.OffsetFetchRequest{GroupID: group, Topics: map[string][]int{topic: {partition}}},
 		func(a *kafka.OffsetFetchResponse) error { return a.Error })
 	if err != nil {
@@ -44,7 +44,7 @@ func (c *client) Committed(group, topic string, partition int) (int64, error) {
 }
 
 func (c *client) list(topic string, request kafka.OffsetRequest) (kafka.PartitionOffsets, error) {
-	answer, err := ask(c.kafka.ListOffsets,
+	answer, err := sendRequest(c.kafka.ListOffsets,
 		&kafka.ListOffsetsRequest{Topics: map[string][]kafka.OffsetRequest{topic: {request}}},
 		func(a *kafka.ListOffsetsResponse) error { return a.Topics[topic][0].Error })
 	if err != nil {
@@ -79,13 +79,13 @@ func (c *client) CreateTopic(topic string, partitions int, config map[string]str
 	for k, v := range config {
 		request.ConfigEntries = append(request.ConfigEntries, kafka.ConfigEntry{ConfigName: k, ConfigValue: v})
 	}
-	_, err := ask(c.kafka.CreateTopics, &kafka.CreateTopicsRequest{Topics: []kafka.TopicConfig{request}},
+	_, err := sendRequest(c.kafka.CreateTopics, &kafka.CreateTopicsRequest{Topics: []kafka.TopicConfig{request}},
 		func(a *kafka.CreateTopicsResponse) error { return anyError(a.Errors) })
 	return err
 }
 
 func (c *client) topics() ([]kafka.Topic, error) {
-	answer, err := ask(c.kafka.Metadata, &kafka.MetadataRequest{}, func(*kafka.MetadataResponse) error { return nil })
+	answer, err := sendRequest(c.kafka.Metadata, &kafka.MetadataRequest{}, func(*kafka.MetadataResponse) error { return nil })
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (c *client) Partitions(topic string) (int, error) {
 }
 
 func (c *client) Config(topic, name string) (string, error) {
-	answer, err := ask(c.kafka.DescribeConfigs,
+	answer, err := sendRequest(c.kafka.DescribeConfigs,
 		&kafka.DescribeConfigsRequest{Resources: []kafka.DescribeConfigRequestResource{
 			{ResourceType: kafka.ResourceTypeTopic, ResourceName: topic, ConfigNames: []string{name}},
 		}},
@@ -126,7 +126,7 @@ func (c *client) Config(topic, name string) (string, error) {
 }
 
 func (c *client) AlterConfig(topic, name, value string) error {
-	_, err := ask(c.kafka.IncrementalAlterConfigs,
+	_, err := sendRequest(c.kafka.IncrementalAlterConfigs,
 		&kafka.IncrementalAlterConfigsRequest{Resources: []kafka.IncrementalAlterConfigsRequestResource{{
 			ResourceType: kafka.ResourceTypeTopic, ResourceName: topic,
 			Configs: []kafka.IncrementalAlterConfigsRequestConfig{{Name: name, Value: value, ConfigOperation: kafka.ConfigOperationSet}},
@@ -136,7 +136,7 @@ func (c *client) AlterConfig(topic, name, value string) error {
 }
 
 func (c *client) AddPartitions(topic string, total int) error {
-	_, err := ask(c.kafka.CreatePartitions,
+	_, err := sendRequest(c.kafka.CreatePartitions,
 		&kafka.CreatePartitionsRequest{Topics: []kafka.TopicPartitionsConfig{{Name: topic, Count: int32(total)}}},
 		func(a *kafka.CreatePartitionsResponse) error { return anyError(a.Errors) })
 	return err
@@ -147,7 +147,7 @@ func (c *client) DeleteRecords(string, int, int64) error {
 }
 
 func (c *client) Groups() ([]string, error) {
-	answer, err := ask(c.kafka.ListGroups, &kafka.ListGroupsRequest{},
+	answer, err := sendRequest(c.kafka.ListGroups, &kafka.ListGroupsRequest{},
 		func(a *kafka.ListGroupsResponse) error { return a.Error })
 	if err != nil {
 		return nil, err
@@ -160,13 +160,13 @@ func (c *client) Groups() ([]string, error) {
 }
 
 func (c *client) DeleteGroup(group string) error {
-	_, err := ask(c.kafka.DeleteGroups, &kafka.DeleteGroupsRequest{GroupIDs: []string{group}},
+	_, err := sendRequest(c.kafka.DeleteGroups, &kafka.DeleteGroupsRequest{GroupIDs: []string{group}},
 		func(a *kafka.DeleteGroupsResponse) error { return anyError(a.Errors) })
 	return err
 }
 
 func (c *client) DeleteTopic(topic string) error {
-	_, err := ask(c.kafka.DeleteTopics, &kafka.DeleteTopicsRequest{Topics: []string{topic}},
+	_, err := sendRequest(c.kafka.DeleteTopics, &kafka.DeleteTopicsRequest{Topics: []string{topic}},
 		func(a *kafka.DeleteTopicsResponse) error { return anyError(a.Errors) })
 	return err
 }

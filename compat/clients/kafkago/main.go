@@ -47,7 +47,7 @@ func (c *client) Has(feature string) error {
 	return nil
 }
 
-func within() (context.Context, context.CancelFunc) {
+func withTimeout() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), wait)
 }
 
@@ -91,7 +91,7 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Place, 
 			list[i].Headers = append(list[i].Headers, kafka.Header{Key: h.Key, Value: h.Value})
 		}
 	}
-	ctx, cancel := within()
+	ctx, cancel := withTimeout()
 	defer cancel()
 	return nil, p.w.WriteMessages(ctx, list...)
 }
@@ -180,14 +180,14 @@ func (c *client) Member(group string, topics []string, _ string) (script.Consume
 				out.Fail(err)
 				return
 			}
-			out.live(generation)
+			out.runGeneration(generation)
 		}
 	})
 	return out, nil
 }
 
-// live reads the partitions of a generation until it ends.
-func (c *consumer) live(g *kafka.Generation) {
+// runGeneration reads the partitions of a generation until it ends.
+func (c *consumer) runGeneration(g *kafka.Generation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.generation = g

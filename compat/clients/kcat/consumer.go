@@ -46,7 +46,7 @@ func (c *client) consume(args ...string) (*consumer, error) {
 		return nil, err
 	}
 	go out.read(bufio.NewReader(stdout))
-	go out.watch(bufio.NewScanner(stderr))
+	go out.watchGroup(bufio.NewScanner(stderr))
 	return out, nil
 }
 
@@ -99,8 +99,8 @@ var (
 	part     = regexp.MustCompile(`(\S+) \[(\d+)\]`)
 )
 
-// watch reads the messages of kcat about its group.
-func (c *consumer) watch(lines *bufio.Scanner) {
+// watchGroup reads the messages of kcat about its group.
+func (c *consumer) watchGroup(lines *bufio.Scanner) {
 	for lines.Scan() {
 		m := assigned.FindStringSubmatch(lines.Text())
 		if m == nil {

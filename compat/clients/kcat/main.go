@@ -104,7 +104,7 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Place, 
 	slices.SortStableFunc(records, func(a, b script.Record) int { return a.Partition - b.Partition })
 	for len(records) > 0 {
 		n := 1
-		for n < len(records) && alike(records[0], records[n]) {
+		for n < len(records) && fitOneRun(records[0], records[n]) {
 			n++
 		}
 		if err := p.send(topic, records[:n]); err != nil {
@@ -120,9 +120,9 @@ func text(r script.Record) bool {
 	return len(r.Headers) == 0 && len(r.Value) > 0 && len(r.Value) < 1000 && !bytes.ContainsAny(append(slices.Clone(r.Key), r.Value...), "\n\t\x00") && (r.Key == nil || len(r.Key) > 0)
 }
 
-// alike reports whether two records fit into one run of kcat: both are lines of text, or both
+// fitOneRun reports whether two records fit into one run of kcat: both are lines of text, or both
 // are files with the same key and headers.
-func alike(a, b script.Record) bool {
+func fitOneRun(a, b script.Record) bool {
 	if a.Partition != b.Partition || (a.Key == nil) != (b.Key == nil) {
 		return false
 	}

@@ -173,11 +173,11 @@ func (m *member) leave(r *Run) {
 	case <-time.After(30 * time.Second):
 		r.Fail("a member did not leave within 30 s")
 	}
-	_ = m.look(r)
+	_ = m.recordsRead(r)
 }
 
-// look returns the records read so far. It ends the script if the member has failed.
-func (m *member) look(r *Run) []Record {
+// recordsRead returns the records read so far. It ends the script if the member has failed.
+func (m *member) recordsRead(r *Run) []Record {
 	m.mu.Lock()
 	records, err := m.mu.records, m.mu.err
 	m.mu.Unlock()
@@ -185,7 +185,7 @@ func (m *member) look(r *Run) []Record {
 	return records
 }
 
-func (m *member) held() []string {
+func (m *member) ownedPartitions() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.held

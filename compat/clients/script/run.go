@@ -92,7 +92,7 @@ func (r *Run) Part(what string, err error) bool {
 // with a wrong value, to show that the script can fail.
 func (r *Run) Same(what string, got, want any) {
 	if r.corrupt {
-		want = altered(want)
+		want = differentValue(want)
 	}
 	if !reflect.DeepEqual(got, want) {
 		r.Fail("%s: got %s, want %s", what, short(got), short(want))
@@ -110,8 +110,8 @@ func (r *Run) Until(what string, within time.Duration, done func() bool) {
 	}
 }
 
-// altered returns a different value of the same type.
-func altered(value any) any {
+// differentValue returns a different value of the same type.
+func differentValue(value any) any {
 	switch v := value.(type) {
 	case bool:
 		return !v
@@ -154,13 +154,13 @@ func payload(seed, size int) []byte {
 	return value
 }
 
-// one is a script with its name.
-type one struct {
+// namedScript is a script with its name.
+type namedScript struct {
 	name string
 	run  func(Client, *Run)
 }
 
-func (o one) do(dial func(string) (Client, error), bootstrap string, corrupt bool) Result {
+func (o namedScript) do(dial func(string) (Client, error), bootstrap string, corrupt bool) Result {
 	r := &Run{id: fmt.Sprintf("%010x", rand.Uint64()>>24), corrupt: corrupt}
 	r.mu.result.Script = o.name
 	r.Waits("a first answer of " + bootstrap)

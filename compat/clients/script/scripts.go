@@ -9,25 +9,25 @@ import (
 )
 
 // all has the scripts in the order of the table. README.md describes them.
-var all = []one{
+var all = []namedScript{
 	{"codecs", codecs},
 	{"headers", headers},
-	{"order", order},
-	{"large", large},
+	{"order", orderScript},
+	{"large", largeRecordScript},
 	{"group", group},
-	{"rebalance", func(c Client, r *Run) { moving(c, r, "classic") }},
+	{"rebalance", func(c Client, r *Run) { movingPartitionsScript(c, r, "classic") }},
 	{"resume", resume},
 	{"offsets", offsets},
 	{"idempotent", idempotent},
 	{"transactions", transactions},
 	{"admin", admin},
-	{"kip848", func(c Client, r *Run) { r.Must(c.Has("kip848")); moving(c, r, "consumer") }},
+	{"kip848", func(c Client, r *Run) { r.Must(c.Has("kip848")); movingPartitionsScript(c, r, "consumer") }},
 }
 
 // sizes has the number of records of each size.
 var sizes = []struct{ bytes, records int }{{1, 20}, {100, 20}, {10_000, 6}, {300_000, 2}}
 
-func numbered(n int, prefix string, partitions int) []Record {
+func numberedRecords(n int, prefix string, partitions int) []Record {
 	records := make([]Record, n)
 	for i := range records {
 		records[i] = Record{Value: fmt.Appendf(nil, "%s-%d", prefix, i), Partition: i % partitions}
@@ -97,8 +97,8 @@ func tryProduce(r *Run, c Client, topic string, records []Record, o Options) ([]
 	return places, err
 }
 
-// take polls until it has want records.
-func take(r *Run, c Consumer, want int, what string) []Record {
+// pollRecords polls until it has want records.
+func pollRecords(r *Run, c Consumer, want int, what string) []Record {
 	var got []Record
 	r.Until(fmt.Sprintf("%d records of %s", want, what), 40*time.Second, func() bool {
 		more, err := c.Poll(200 * time.Millisecond)
@@ -114,7 +114,7 @@ func read(r *Run, c Client, topic string, want, partitions int, committed bool) 
 	reader, err := c.Reader(topic, partitions, committed, 0)
 	r.Must(err)
 	defer func() { _ = reader.Close() }()
-	got := take(r, reader, want, topic)
+	got := pollRecords(r, reader, want, topic)
 	// Surplus records were fetched with the others or arrive at once.
 	more, err := reader.Poll(300 * time.Millisecond)
 	r.Must(err)
@@ -205,7 +205,7 @@ func headers(c Client, r *Run) {
 	}
 }
 
-func order(c Client, r *Run) {
+func orderScript(c Client, r *Run) {
 	topic := r.Name("order")
 	r.Must(c.CreateTopic(topic, 3, nil))
 	records := make([]Record, 3000)
@@ -241,7 +241,7 @@ func order(c Client, r *Run) {
 	}
 }
 
-func large(c Client, r *Run) {
+func largeRecordScript(c Client, r *Run) {
 	topic := r.Name("large")
 	r.Must(c.CreateTopic(topic, 1, map[string]string{"max.message.bytes": strconv.Itoa(4 << 20)}))
 	big := Record{Value: payload(7, 3<<20)}
@@ -263,22 +263,22 @@ func large(c Client, r *Run) {
 
 func total(r *Run, members []*member) (records []Record) {
 	for _, m := range members {
-		records = append(records, m.look(r)...)
+		records = append(records, m.recordsRead(r)...)
 	}
 	return records
 }
 
-// shared waits until the members own all partitions, each member at least one and no partition
+// awaitBalanced waits until the members own all partitions, each member at least one and no partition
 // twice.
-func shared(r *Run, members []*member, partitions []string) {
+func awaitBalanced(r *Run, members []*member, partitions []string) {
 	r.Until(fmt.Sprintf("%d members that share %d partitions", len(members), len(partitions)), 40*time.Second, func() bool {
 		_ = total(r, members)
 		var held []string
 		for _, m := range members {
-			if len(m.held()) == 0 {
+			if len(m.ownedPartitions()) == 0 {
 				return false
 			}
-			held = append(held, m.held()...)
+			held = append(held, m.ownedPartitions()...)
 		}
 		return slices.Equal(sorted(held), sorted(partitions))
 	})
@@ -296,14 +296,14 @@ func group(c Client, r *Run) {
 	for _, t := range topics {
 		r.Must(c.CreateTopic(t, 2, nil))
 		every = append(every, t+"/0", t+"/1")
-		want = append(want, texts(numbered(1000, t, 2))...)
+		want = append(want, texts(numberedRecords(1000, t, 2))...)
 	}
 	pair := []*member{join(r, c, r.Name("pair"), topics, "classic"), join(r, c, r.Name("pair"), topics, "classic")}
 	alone := []*member{join(r, c, r.Name("alone"), topics, "classic")}
-	shared(r, pair, every)
-	shared(r, alone, every)
+	awaitBalanced(r, pair, every)
+	awaitBalanced(r, alone, every)
 	for _, t := range topics {
-		produce(r, c, t, numbered(1000, t, 2), Options{})
+		produce(r, c, t, numberedRecords(1000, t, 2), Options{})
 	}
 	await(r, pair, 2000)
 	await(r, alone, 2000)
@@ -323,38 +323,38 @@ func group(c Client, r *Run) {
 	}
 }
 
-func moving(c Client, r *Run, protocol string) {
+func movingPartitionsScript(c Client, r *Run, protocol string) {
 	topic, name := r.Name("moving"), r.Name(protocol)
 	r.Must(c.CreateTopic(topic, 4, nil))
 	every := []string{topic + "/0", topic + "/1", topic + "/2", topic + "/3"}
 
 	first := join(r, c, name, []string{topic}, protocol)
-	shared(r, []*member{first}, every)
-	produce(r, c, topic, numbered(200, "one", 4), Options{})
+	awaitBalanced(r, []*member{first}, every)
+	produce(r, c, topic, numberedRecords(200, "one", 4), Options{})
 	await(r, []*member{first}, 200)
 
 	second := join(r, c, name, []string{topic}, protocol)
 	both := []*member{first, second}
-	shared(r, both, every)
-	r.Same("partitions of the first", len(first.held()), 2)
-	produce(r, c, topic, numbered(200, "two", 4), Options{})
+	awaitBalanced(r, both, every)
+	r.Same("partitions of the first", len(first.ownedPartitions()), 2)
+	produce(r, c, topic, numberedRecords(200, "two", 4), Options{})
 	await(r, both, 400)
-	r.Same("records of the second", len(second.look(r)), 100)
+	r.Same("records of the second", len(second.recordsRead(r)), 100)
 
 	first.leave(r)
-	shared(r, []*member{second}, every)
-	produce(r, c, topic, numbered(200, "three", 4), Options{})
+	awaitBalanced(r, []*member{second}, every)
+	produce(r, c, topic, numberedRecords(200, "three", 4), Options{})
 	await(r, both, 600)
 	second.leave(r)
 
 	var want []string
 	for _, w := range []string{"one", "two", "three"} {
-		want = append(want, texts(numbered(200, w, 4))...)
+		want = append(want, texts(numberedRecords(200, w, 4))...)
 	}
 	r.Same("what was read", sorted(texts(total(r, both))), sorted(want))
 	for p := range 4 {
 		for _, m := range both {
-			mine := offsetsOf(in(p, m.look(r)))
+			mine := offsetsOf(in(p, m.recordsRead(r)))
 			r.Same(fmt.Sprintf("order in partition %d", p), mine, sorted(mine))
 		}
 		at, err := c.Committed(name, topic, p)
@@ -366,11 +366,11 @@ func moving(c Client, r *Run, protocol string) {
 func resume(c Client, r *Run) {
 	topic, name := r.Name("resume"), r.Name("resume")
 	r.Must(c.CreateTopic(topic, 1, nil))
-	produce(r, c, topic, numbered(100, "r", 1), Options{})
+	produce(r, c, topic, numberedRecords(100, "r", 1), Options{})
 	part := func(want int, commit int64) []Record {
 		m, err := c.Member(name, []string{topic}, "classic")
 		r.Must(err)
-		got := take(r, m, want, topic)
+		got := pollRecords(r, m, want, topic)
 		r.Must(m.CommitAt(topic, 0, commit))
 		r.Must(m.Close())
 		at, err := c.Committed(name, topic, 0)
@@ -379,14 +379,14 @@ func resume(c Client, r *Run) {
 		return got
 	}
 	r.Same("first offset", part(37, 37)[0].Offset, int64(0))
-	r.Same("what came after", texts(part(63, 100)), texts(numbered(100, "r", 1)[37:]))
+	r.Same("what came after", texts(part(63, 100)), texts(numberedRecords(100, "r", 1)[37:]))
 }
 
 func offsets(c Client, r *Run) {
 	topic := r.Name("offsets")
 	r.Must(c.CreateTopic(topic, 1, nil))
 	const start = 1_700_000_000_000
-	records := numbered(20, "o", 1)
+	records := numberedRecords(20, "o", 1)
 	times := r.Part("timestamps", c.Has("timestamps"))
 	for i := range records {
 		if times {
@@ -409,7 +409,7 @@ func offsets(c Client, r *Run) {
 	}
 	reader, err := c.Reader(topic, 1, false, 12)
 	r.Must(err)
-	got := take(r, reader, 8, topic+" from offset 12")
+	got := pollRecords(r, reader, 8, topic+" from offset 12")
 	r.Must(reader.Close())
 	r.Same("records from offset 12", texts(got), texts(records[12:]))
 }
@@ -463,7 +463,7 @@ func admin(c Client, r *Run) {
 	r.Must(c.AddPartitions(topic, 4))
 	r.Until("four partitions", 10*time.Second, partitions(4))
 
-	produce(r, c, topic, numbered(10, "a", 1), Options{})
+	produce(r, c, topic, numberedRecords(10, "a", 1), Options{})
 	left := count(0, 10)
 	if r.Part("delete records", c.DeleteRecords(topic, 0, 4)) {
 		left = left[4:]
@@ -474,7 +474,7 @@ func admin(c Client, r *Run) {
 	m := join(r, c, name, []string{topic}, "classic")
 	await(r, []*member{m}, len(left))
 	m.leave(r)
-	r.Same("records that are left", offsetsOf(m.look(r)), left)
+	r.Same("records that are left", offsetsOf(m.recordsRead(r)), left)
 	listed := func() bool { list, err := c.Groups(); r.Must(err); return slices.Contains(list, name) }
 	r.Same("the group in the list", listed(), true)
 	if r.Part("delete groups", c.Has("delete groups")) {

@@ -8,7 +8,7 @@ func transactions(c Client, r *Run) {
 	source, topic, name := r.Name("txn-in"), r.Name("txn-out"), r.Name("txn")
 	r.Must(c.CreateTopic(source, 1, nil))
 	r.Must(c.CreateTopic(topic, 1, nil))
-	produce(r, c, source, numbered(10, "in", 1), Options{})
+	produce(r, c, source, numberedRecords(10, "in", 1), Options{})
 
 	p, err := c.Producer(Options{TransactionalID: name})
 	r.Must(err)
@@ -18,14 +18,14 @@ func transactions(c Client, r *Run) {
 		r.Must(err)
 	}
 	r.Waits("a first transaction")
-	send(p, numbered(10, "committed", 1))
+	send(p, numberedRecords(10, "committed", 1))
 	r.Must(p.Commit())
 	r.Waits("an aborted transaction")
-	send(p, numbered(10, "aborted", 1))
+	send(p, numberedRecords(10, "aborted", 1))
 	r.Must(p.Abort())
 
-	committed := texts(numbered(10, "committed", 1))
-	everything := append(slices.Clone(committed), texts(numbered(10, "aborted", 1))...)
+	committed := texts(numberedRecords(10, "committed", 1))
+	everything := append(slices.Clone(committed), texts(numberedRecords(10, "aborted", 1))...)
 	out := transactionOffsets(c, r, p, send, source, name)
 	committed = append(committed, out...)
 	everything = append(append(everything, out...), "aborted-too-0")
@@ -39,7 +39,7 @@ func transactions(c Client, r *Run) {
 	outcome := "not fenced"
 	err = p.Begin()
 	if err == nil {
-		_, err = p.Send(topic, numbered(1, "fenced", 1))
+		_, err = p.Send(topic, numberedRecords(1, "fenced", 1))
 	}
 	if err == nil {
 		err = p.Commit()
@@ -51,7 +51,7 @@ func transactions(c Client, r *Run) {
 		}
 	}
 	r.Same("the first producer", outcome, "fenced")
-	send(second, numbered(1, "second", 1))
+	send(second, numberedRecords(1, "second", 1))
 	r.Must(second.Commit())
 	r.Must(second.Close())
 	_ = p.Close() // It may return the fencing error again.
@@ -69,7 +69,7 @@ func transactionOffsets(c Client, r *Run, p Producer, send func(Producer, []Reco
 	}
 	m, err := c.Member(name, []string{source}, "classic")
 	r.Must(err)
-	got := take(r, m, 10, source)
+	got := pollRecords(r, m, 10, source)
 	out := make([]Record, len(got))
 	for i, record := range got {
 		out[i] = Record{Value: append([]byte("out-"), record.Value...)}
@@ -84,8 +84,8 @@ func transactionOffsets(c Client, r *Run, p Producer, send func(Producer, []Reco
 	r.Waits("an aborted transaction with offsets")
 	m, err = c.Member(name, []string{source}, "classic")
 	r.Must(err)
-	r.Same("where the group went on", offsetsOf(take(r, m, 3, source)), count(7, 10))
-	send(p, numbered(1, "aborted-too", 1))
+	r.Same("where the group went on", offsetsOf(pollRecords(r, m, 3, source)), count(7, 10))
+	send(p, numberedRecords(1, "aborted-too", 1))
 	r.Must(p.SendOffset(m, name, source, 0, 10))
 	r.Must(p.Abort())
 	r.Must(m.Close())

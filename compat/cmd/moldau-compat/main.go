@@ -61,7 +61,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) int {
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return o.play(cmd.Context(), out, progress) },
+		RunE:          func(cmd *cobra.Command, _ []string) error { return o.runScenarios(cmd.Context(), out, progress) },
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.bootstrap, "bootstrap", "", "the broker's HOST:PORT")
@@ -96,8 +96,8 @@ func run(ctx context.Context, args []string, out, progress io.Writer) int {
 	}
 }
 
-func (o options) play(ctx context.Context, out, progress io.Writer) error {
-	scenarios := o.choose(compat.Scenarios())
+func (o options) runScenarios(ctx context.Context, out, progress io.Writer) error {
+	scenarios := o.selectScenarios(compat.Scenarios())
 	switch {
 	case len(scenarios) == 0:
 		return errors.New("no scenario matches --area and --case; --list prints all")
@@ -134,8 +134,8 @@ func (o options) play(ctx context.Context, out, progress io.Writer) error {
 	return nil
 }
 
-// choose returns the scenarios that match the flags.
-func (o options) choose(all []compat.Scenario) []compat.Scenario {
+// selectScenarios returns the scenarios that match the flags.
+func (o options) selectScenarios(all []compat.Scenario) []compat.Scenario {
 	return slices.DeleteFunc(all, func(s compat.Scenario) bool {
 		named := slices.ContainsFunc(o.cases, func(id string) bool { return s.ID == id || strings.HasPrefix(s.ID, id+".") })
 		return len(o.areas) > 0 && !slices.Contains(o.areas, s.Area()) || len(o.cases) > 0 && !named
@@ -144,15 +144,15 @@ func (o options) choose(all []compat.Scenario) []compat.Scenario {
 
 func list(out io.Writer, scenarios []compat.Scenario) error {
 	for _, s := range scenarios {
-		if _, err := fmt.Fprintf(out, "%s\n    %s%s\n", s.ID, s.Says, since(s)); err != nil {
+		if _, err := fmt.Fprintf(out, "%s\n    %s%s\n", s.ID, s.Says, formatSince(s)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// since formats the first Kafka release that behaves as a scenario says.
-func since(s compat.Scenario) string {
+// formatSince formats the first Kafka release that behaves as a scenario says.
+func formatSince(s compat.Scenario) string {
 	if s.Since == "" {
 		return ""
 	}

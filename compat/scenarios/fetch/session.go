@@ -24,8 +24,8 @@ var sessionScenarios = []scenario.Scenario{
 	{ID: "fetch.session.deleted-topic", Says: "In a session with topic ids a deleted topic returns UNKNOWN_TOPIC_OR_PARTITION, and a recreated one INCONSISTENT_TOPIC_ID.", Refs: []string{"KIP-516"}, Since: "3.1", Run: sessionDeletedTopic}, // Found by a differential run.
 }
 
-// parts returns the partitions of a response in their order.
-func parts(resp *kmsg.FetchResponse) []int32 {
+// responsePartitions returns the partitions of a response in their order.
+func responsePartitions(resp *kmsg.FetchResponse) []int32 {
 	var all []int32
 	for _, rt := range resp.Topics {
 		for _, p := range rt.Partitions {
@@ -40,15 +40,15 @@ func sessionIncremental(t *scenario.T) {
 	t.Each(kmsg.Fetch, 7, 18, func(v int16) {
 		end := t.EndOffset(topic)
 		s, resp := t.Session(v, topic, scenario.Fetching{Partition: 0, Offset: end}, scenario.Fetching{Partition: 1})
-		scenario.EqualLists(t, "first", parts(resp), []int32{0, 1})
-		scenario.EqualLists(t, "nothing new", parts(s.Poll(nil)), nil)
+		scenario.EqualLists(t, "first", responsePartitions(resp), []int32{0, 1})
+		scenario.EqualLists(t, "nothing new", responsePartitions(s.Poll(nil)), nil)
 		t.AppendTo(topic, 0, scenario.PlainBatch("a"))
 		resp = s.Poll(nil)
-		scenario.EqualLists(t, "after an append", parts(resp), []int32{0})
+		scenario.EqualLists(t, "after an append", responsePartitions(resp), []int32{0})
 		scenario.EqualLists(t, "records", scenario.Values(t.Records(resp.Topics[0].Partitions[0].RecordBatches)), []string{"a"})
 		resp = s.Poll(nil)
-		scenario.EqualLists(t, "the same offset again", parts(resp), []int32{0})
-		scenario.EqualLists(t, "after its offset was fetched", parts(s.Poll(nil, scenario.Fetching{Partition: 0, Offset: end + 1})), nil)
+		scenario.EqualLists(t, "the same offset again", responsePartitions(resp), []int32{0})
+		scenario.EqualLists(t, "after its offset was fetched", responsePartitions(s.Poll(nil, scenario.Fetching{Partition: 0, Offset: end + 1})), nil)
 	})
 }
 
@@ -85,7 +85,7 @@ func sessionClose(t *scenario.T) {
 	resp := s.Poll(func(r *kmsg.FetchRequest) { r.SessionEpoch = -1 }, scenario.Fetching{})
 	t.OK("the last fetch", resp.ErrorCode)
 	scenario.Equal(t, "session", resp.SessionID, 0)
-	scenario.EqualLists(t, "partitions", parts(resp), []int32{0})
+	scenario.EqualLists(t, "partitions", responsePartitions(resp), []int32{0})
 	req := t.FetchRequest(version, topic, scenario.Fetching{})
 	req.SessionID, req.SessionEpoch = id, 1
 	t.Code("after it", scenario.Ask[*kmsg.FetchResponse](t, version, req).ErrorCode, kerr.FetchSessionIDNotFound)
@@ -104,7 +104,7 @@ func sessionForget(t *scenario.T) {
 			r.ForgottenTopics = append(r.ForgottenTopics, f)
 		})
 		t.AppendTo(topic, 0, scenario.PlainBatch("a"))
-		scenario.EqualLists(t, "after it is forgotten", parts(s.Poll(nil)), nil)
+		scenario.EqualLists(t, "after it is forgotten", responsePartitions(s.Poll(nil)), nil)
 	})
 }
 
@@ -115,9 +115,9 @@ func sessionAdd(t *scenario.T) {
 	t.Each(kmsg.Fetch, 7, 18, func(v int16) {
 		s, _ := t.Session(v, topic, scenario.Fetching{Partition: 0, Offset: 1})
 		resp := s.Poll(nil, scenario.Fetching{Partition: 2}, scenario.Fetching{Partition: 1, Offset: 2})
-		scenario.EqualLists(t, "new ones", parts(resp), []int32{2, 1})
+		scenario.EqualLists(t, "new ones", responsePartitions(resp), []int32{2, 1})
 		resp = s.Poll(nil, scenario.Fetching{Partition: 0, Offset: 0})
-		scenario.EqualLists(t, "offset set back", parts(resp), []int32{0})
+		scenario.EqualLists(t, "offset set back", responsePartitions(resp), []int32{0})
 		scenario.EqualLists(t, "records", scenario.Values(t.Records(resp.Topics[0].Partitions[0].RecordBatches)), []string{"a"})
 	})
 }
@@ -162,22 +162,22 @@ func sessionLogStart(t *scenario.T) {
 	}
 	version := t.Newest(kmsg.Fetch, 11)
 	s, _ := t.Session(version, topic, scenario.Fetching{Offset: 5})
-	scenario.EqualLists(t, "nothing new", parts(s.Poll(nil)), nil)
+	scenario.EqualLists(t, "nothing new", responsePartitions(s.Poll(nil)), nil)
 	t.DeleteRecords(topic, 2)
 	resp := s.Poll(nil)
-	scenario.EqualLists(t, "after the log start moved", parts(resp), []int32{0})
+	scenario.EqualLists(t, "after the log start moved", responsePartitions(resp), []int32{0})
 	scenario.Equal(t, "log start", resp.Topics[0].Partitions[0].LogStartOffset, 2)
-	scenario.EqualLists(t, "and then", parts(s.Poll(nil)), nil)
+	scenario.EqualLists(t, "and then", responsePartitions(s.Poll(nil)), nil)
 }
 
 func sessionErrorAgain(t *scenario.T) {
 	topic := t.Topic(1)
 	version := t.Newest(kmsg.Fetch, 11)
 	s, resp := t.Session(version, topic, scenario.Fetching{Partition: 0}, scenario.Fetching{Partition: 5})
-	scenario.EqualLists(t, "first", parts(resp), []int32{0, 5})
+	scenario.EqualLists(t, "first", responsePartitions(resp), []int32{0, 5})
 	for range 3 {
 		resp = s.Poll(nil)
-		scenario.EqualLists(t, "again", parts(resp), []int32{5})
+		scenario.EqualLists(t, "again", responsePartitions(resp), []int32{5})
 		t.Code("partition 5", resp.Topics[0].Partitions[0].ErrorCode, kerr.UnknownTopicOrPartition)
 	}
 }

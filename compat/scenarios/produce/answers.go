@@ -21,8 +21,8 @@ var answersScenarios = []scenario.Scenario{
 	{ID: "produce.transactional.not-added", Says: "A partition that the transaction does not have returns INVALID_TXN_STATE, and TRANSACTION_ABORTABLE in version 11.", Refs: []string{"KIP-890"}, Alone: true, Run: produceNotAdded},
 }
 
-// producing returns a Produce request for several topics, of which missing does not exist.
-func producing(t *scenario.T, version int16, topics map[string][]scenario.Portion, missing string) *kmsg.ProduceRequest {
+// produceRequest returns a Produce request for several topics, of which missing does not exist.
+func produceRequest(t *scenario.T, version int16, topics map[string][]scenario.Portion, missing string) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 5000
 	for name, portions := range topics {
@@ -77,7 +77,7 @@ func produceAnswers(t *scenario.T) {
 		one := func(n int32) scenario.Portion {
 			return scenario.Portion{Partition: n, Records: scenario.PlainBatch("x").Bytes()}
 		}
-		got := scenario.ProducedInOrder(scenario.Ask[*kmsg.ProduceResponse](t, v, producing(t, v, map[string][]scenario.Portion{
+		got := scenario.ProducedInOrder(scenario.Ask[*kmsg.ProduceResponse](t, v, produceRequest(t, v, map[string][]scenario.Portion{
 			topic: {one(0), one(1), one(2), one(-1)}, stamped: {one(0), one(1)}, missing: {one(0)},
 		}, missing)))
 		at := int64(-1)
@@ -160,7 +160,7 @@ func produceTags(t *scenario.T) {
 					}
 				}
 			}
-			req := producing(t, v, batches, "")
+			req := produceRequest(t, v, batches, "")
 			if transactional {
 				req.TransactionID = &p.TxnID
 			}
@@ -194,7 +194,7 @@ func produceTransactionAnswers(t *scenario.T) {
 		p.AddPartitions(topic, 0, 1)
 		p.AddPartitions(other, 0)
 		one := func(n int32) scenario.Portion { return scenario.Portion{Partition: n, Records: p.Batch(n, 1).Bytes()} }
-		req := producing(t, v, map[string][]scenario.Portion{topic: {one(0), one(1), one(2), one(-1)}, other: {one(0), one(1)}, missing: {one(0)}}, missing)
+		req := produceRequest(t, v, map[string][]scenario.Portion{topic: {one(0), one(1), one(2), one(-1)}, other: {one(0), one(1)}, missing: {one(0)}}, missing)
 		req.TransactionID = &p.TxnID
 		unknown := kerr.UnknownTopicOrPartition
 		want := map[string][]kmsg.ProduceResponseTopicPartition{

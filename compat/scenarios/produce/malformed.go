@@ -34,9 +34,9 @@ func withChecksum(b []byte) []byte {
 	return b
 }
 
-// refused produces a batch. It fails the scenario unless the response has one of the codes and
+// wantRefused produces a batch. It fails the scenario unless the response has one of the codes and
 // nothing was appended.
-func refused(t *scenario.T, what, topic string, records []byte, codes ...*kerr.Error) {
+func wantRefused(t *scenario.T, what, topic string, records []byte, codes ...*kerr.Error) {
 	before := t.EndOffset(topic)
 	got := t.Produce(t.Newest(kmsg.Produce, 9), topic, records).ErrorCode
 	for _, want := range codes {
@@ -53,7 +53,7 @@ func malformedCutOff(t *scenario.T) {
 	t.Append(topic, scenario.PlainBatch("before"))
 	whole := scenario.PlainBatch("a", "b").Bytes()
 	for _, n := range []int{1, 11, 12, 16, 17, 20, 21, 60, 61, 62, len(whole) - 1} {
-		refused(t, fmt.Sprint(n, " bytes"), topic, whole[:n], kerr.InvalidRecord, kerr.CorruptMessage)
+		wantRefused(t, fmt.Sprint(n, " bytes"), topic, whole[:n], kerr.InvalidRecord, kerr.CorruptMessage)
 	}
 }
 
@@ -66,7 +66,7 @@ func malformedTrailing(t *scenario.T) {
 	t.Append(topic, scenario.PlainBatch("c"))
 	scenario.EqualLists(t, "records", scenario.Values(t.Read(topic, at)), []string{"a", "b", "c"})
 	for _, extra := range [][]byte{make([]byte, 12), make([]byte, 100)} {
-		refused(t, fmt.Sprint(len(extra), " bytes more"), topic, append(scenario.PlainBatch("a").Bytes(), extra...), kerr.InvalidRecord, kerr.CorruptMessage)
+		wantRefused(t, fmt.Sprint(len(extra), " bytes more"), topic, append(scenario.PlainBatch("a").Bytes(), extra...), kerr.InvalidRecord, kerr.CorruptMessage)
 	}
 }
 
@@ -76,7 +76,7 @@ func malformedLength(t *scenario.T) {
 	for _, n := range []int32{0, -1, 1, 10, 48} {
 		b := scenario.PlainBatch("a").Bytes()
 		binary.BigEndian.PutUint32(b[8:], uint32(n))
-		refused(t, fmt.Sprint("length ", n), topic, b, kerr.CorruptMessage, kerr.InvalidRecord)
+		wantRefused(t, fmt.Sprint("length ", n), topic, b, kerr.CorruptMessage, kerr.InvalidRecord)
 	}
 }
 
@@ -121,7 +121,7 @@ func malformedRecords(t *scenario.T) {
 			return b.Bytes()
 		}(),
 	} {
-		refused(t, what, topic, b, kerr.InvalidRecord, kerr.CorruptMessage)
+		wantRefused(t, what, topic, b, kerr.InvalidRecord, kerr.CorruptMessage)
 	}
 }
 
@@ -147,7 +147,7 @@ func malformedMagic(t *scenario.T) {
 	b := scenario.PlainBatch("a")
 	b.Magic = new(int8(3))
 	t.Append(topic, scenario.PlainBatch("before"))
-	refused(t, "magic 3", topic, b.Bytes(), kerr.InvalidRecord, kerr.CorruptMessage)
+	wantRefused(t, "magic 3", topic, b.Bytes(), kerr.InvalidRecord, kerr.CorruptMessage)
 }
 
 func malformedEpoch(t *scenario.T) {

@@ -20,16 +20,16 @@ var refuseScenarios = []scenario.Scenario{
 	{ID: "produce.refuse.acks", Says: "An acks value other than -1, 0 and 1 is rejected for every partition.", Run: refuseAcks},
 	{ID: "produce.refuse.unknown-topic", Says: "Produce never creates a topic; an unknown topic returns an error.", Run: refuseUnknownTopic},
 	{ID: "produce.refuse.unknown-topic-id", Says: "Produce 13 names topics by id and returns UNKNOWN_TOPIC_ID for an unknown one.", Refs: []string{"KIP-516"}, Since: "4.1", Run: refuseUnknownTopicID},
-	{ID: "produce.refuse.two-batches", Says: "A partition in a Produce request must have exactly one batch.", Run: refusing(twoBatches, kerr.InvalidRecord)},
+	{ID: "produce.refuse.two-batches", Says: "A partition in a Produce request must have exactly one batch.", Run: refusalScenario(twoBatches, kerr.InvalidRecord)},
 	{ID: "produce.refuse.no-batch", Says: "A partition in a Produce request must have a batch.", Run: refuseNoBatch},
-	{ID: "produce.refuse.crc", Says: "A batch with a wrong checksum returns CORRUPT_MESSAGE.", Run: refusing(wrongCRC, kerr.CorruptMessage)},
-	{ID: "produce.refuse.magic1", Says: "A batch in message format 1 is rejected.", Refs: []string{"KIP-724", "case P19"}, Since: "4.0", Run: refusing(messageSet1, kerr.InvalidRecord)},
-	{ID: "produce.refuse.empty-batch", Says: "A batch without records is rejected.", Run: refusing(func() []byte { return scenario.Batch{}.Bytes() }, kerr.InvalidRecord)},
-	{ID: "produce.refuse.base-offset", Says: "The base offset in a batch of a client must be 0.", Run: refusing(func() []byte { b := scenario.PlainBatch("a"); b.Base = 5; return b.Bytes() }, kerr.InvalidRecord)},
-	{ID: "produce.refuse.count", Says: "The record count of a batch must be its last offset delta plus one.", Run: refusing(func() []byte { b := scenario.PlainBatch("a", "b"); b.Count = new(int32(3)); return b.Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.refuse.crc", Says: "A batch with a wrong checksum returns CORRUPT_MESSAGE.", Run: refusalScenario(wrongCRC, kerr.CorruptMessage)},
+	{ID: "produce.refuse.magic1", Says: "A batch in message format 1 is rejected.", Refs: []string{"KIP-724", "case P19"}, Since: "4.0", Run: refusalScenario(messageSet1, kerr.InvalidRecord)},
+	{ID: "produce.refuse.empty-batch", Says: "A batch without records is rejected.", Run: refusalScenario(func() []byte { return scenario.Batch{}.Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.refuse.base-offset", Says: "The base offset in a batch of a client must be 0.", Run: refusalScenario(func() []byte { b := scenario.PlainBatch("a"); b.Base = 5; return b.Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.refuse.count", Says: "The record count of a batch must be its last offset delta plus one.", Run: refusalScenario(func() []byte { b := scenario.PlainBatch("a", "b"); b.Count = new(int32(3)); return b.Bytes() }, kerr.InvalidRecord)},
 	{ID: "produce.refuse.deltas", Says: "Offset deltas of compressed records must be 0, 1, 2 and so on; those of uncompressed records are not checked.", Run: refuseDeltas},
-	{ID: "produce.refuse.control-batch", Says: "Clients cannot write control batches.", Refs: []string{"franz-go kfake@60b88eaa", "case P11"}, Run: refusing(controlBatch, kerr.InvalidRecord)},
-	{ID: "produce.refuse.negative-sequence", Says: "A batch with a producer id must have a sequence.", Run: refusing(func() []byte { return scenario.NumberedBatch(1, 0, -1, 1).Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.refuse.control-batch", Says: "Clients cannot write control batches.", Refs: []string{"franz-go kfake@60b88eaa", "case P11"}, Run: refusalScenario(controlBatch, kerr.InvalidRecord)},
+	{ID: "produce.refuse.negative-sequence", Says: "A batch with a producer id must have a sequence.", Run: refusalScenario(func() []byte { return scenario.NumberedBatch(1, 0, -1, 1).Bytes() }, kerr.InvalidRecord)},
 	{ID: "produce.refuse.zstd-before-v7", Says: "Produce below version 7 must not have zstd batches.", Refs: []string{"KIP-110"}, Run: refuseOldZstd},
 	{ID: "produce.refuse.compacted-keyless", Says: "A compacted topic rejects records without a key, and the response lists them.", Refs: []string{"KAFKA-8729", "KIP-467", "case P05"}, Run: refuseKeyless},
 	{ID: "produce.refuse.timestamp-bounds", Says: "Timestamps outside of message.timestamp.before.max.ms and message.timestamp.after.max.ms return INVALID_TIMESTAMP.", Refs: []string{"KIP-937"}, Since: "3.6", Run: refuseTimestamps},
@@ -60,9 +60,9 @@ func produceMaxMessageBytes(t *scenario.T) {
 	})
 }
 
-// refusing returns a scenario for a batch that every version rejects with this code and does
+// refusalScenario returns a scenario for a batch that every version rejects with this code and does
 // not append.
-func refusing(make func() []byte, want *kerr.Error) func(*scenario.T) {
+func refusalScenario(make func() []byte, want *kerr.Error) func(*scenario.T) {
 	return func(t *scenario.T) {
 		topic := t.Topic(1)
 		t.Append(topic, scenario.PlainBatch("before"))
@@ -141,7 +141,7 @@ func messageSet1() []byte {
 	msg = append(be.AppendUint32(msg, 1), 'v')
 	out := be.AppendUint64(nil, 0)
 	out = be.AppendUint32(out, uint32(4+len(msg)))
-	out = be.AppendUint32(out, ieee(msg))
+	out = be.AppendUint32(out, legacyChecksum(msg))
 	return append(out, msg...)
 }
 
@@ -286,8 +286,8 @@ func refuseTransactionalWithoutID(t *scenario.T) {
 	scenario.Equal(t, "end of the log", t.EndOffset(topic), 0)
 }
 
-// ieee returns the checksum for message formats 0 and 1.
-func ieee(b []byte) uint32 { return crc32.ChecksumIEEE(b) }
+// legacyChecksum returns the checksum for message formats 0 and 1.
+func legacyChecksum(b []byte) uint32 { return crc32.ChecksumIEEE(b) }
 
 func unfitInTransaction(t *scenario.T) {
 	topic, id := t.Topic(1), t.Name("x")

@@ -93,9 +93,9 @@ func createDefaults(t *scenario.T) {
 	})
 }
 
-// assigned returns a request for a topic with a manual assignment. replicas maps partitions to
+// assignedTopic returns a request for a topic with a manual assignment. replicas maps partitions to
 // brokers.
-func assigned(name string, replicas map[int32][]int32) *kmsg.CreateTopicsRequest {
+func assignedTopic(name string, replicas map[int32][]int32) *kmsg.CreateTopicsRequest {
 	req := scenario.CreateTopicRequest(name, -1)
 	req.Topics[0].ReplicationFactor = -1
 	for p := range int32(10) {
@@ -112,7 +112,7 @@ func createAssignment(t *scenario.T) {
 	node := t.Node()
 	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
 		name := t.Name("t")
-		got := t.TryCreateTopic(v, assigned(name, map[int32][]int32{0: {node}, 1: {node}, 2: {node}}))
+		got := t.TryCreateTopic(v, assignedTopic(name, map[int32][]int32{0: {node}, 1: {node}, 2: {node}}))
 		t.DeleteTopicAtEnd(name)
 		t.OK("create", got.ErrorCode)
 		t.WaitForPartitions(name, 3)
@@ -135,7 +135,7 @@ func createBadAssignment(t *scenario.T) {
 			"a negative broker":            {0: {-1}},
 			"a partition without replicas": {0: {node}, 1: {}},
 		} {
-			got := t.TryCreateTopic(v, assigned(t.Name("t"), a))
+			got := t.TryCreateTopic(v, assignedTopic(t.Name("t"), a))
 			t.Code(what, got.ErrorCode, kerr.InvalidReplicaAssignment)
 		}
 	})
@@ -143,10 +143,10 @@ func createBadAssignment(t *scenario.T) {
 
 func createAssignmentAndCounts(t *scenario.T) {
 	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
-		req := assigned(t.Name("t"), map[int32][]int32{0: {t.Node()}})
+		req := assignedTopic(t.Name("t"), map[int32][]int32{0: {t.Node()}})
 		req.Topics[0].NumPartitions = 1
 		t.Code("with partitions", t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidRequest)
-		req = assigned(t.Name("t"), map[int32][]int32{0: {t.Node()}})
+		req = assignedTopic(t.Name("t"), map[int32][]int32{0: {t.Node()}})
 		req.Topics[0].ReplicationFactor = 1
 		t.Code("with replicas", t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidRequest)
 	})

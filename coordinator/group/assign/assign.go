@@ -37,7 +37,7 @@ func (p Partitions) Add(topic TopicID, partition int32) {
 }
 
 // Topics lists the topics, sorted.
-func (p Partitions) Topics() []TopicID { return sorted(maps.Keys(p)) }
+func (p Partitions) Topics() []TopicID { return sortedTopicIDs(maps.Keys(p)) }
 
 // Len returns the number of partitions.
 func (p Partitions) Len() (n int) {
@@ -130,12 +130,12 @@ func (g Group) sameTopics() bool {
 	if len(g.Members) == 0 {
 		return true
 	}
-	first := sorted(slices.Values(g.Members[0].Topics))
+	first := sortedTopicIDs(slices.Values(g.Members[0].Topics))
 	for _, m := range g.Members[1:] {
 		if slices.Equal(m.Topics, g.Members[0].Topics) {
 			continue // The usual case.
 		}
-		if !slices.Equal(first, sorted(slices.Values(m.Topics))) {
+		if !slices.Equal(first, sortedTopicIDs(slices.Values(m.Topics))) {
 			return false
 		}
 	}
@@ -157,7 +157,7 @@ func (g Group) byID() []Member {
 
 func compareTopics(a, b TopicID) int { return bytes.Compare(a[:], b[:]) }
 
-// sorted returns topic ids sorted and without duplicates.
-func sorted(ids func(func(TopicID) bool)) []TopicID {
+// sortedTopicIDs returns topic ids sorted and without duplicates.
+func sortedTopicIDs(ids func(func(TopicID) bool)) []TopicID {
 	return slices.Compact(slices.SortedFunc(ids, compareTopics))
 }

@@ -10,8 +10,8 @@ import (
 // after one or two.
 const balanceRounds = 16
 
-// mixed is the state of uniformMixed. Members are represented by their index, by id.
-type mixed struct {
+// mixedState is the state of uniformMixed. Members are represented by their index, by id.
+type mixedState struct {
 	counts  map[TopicID]int32
 	members []Member
 	readers map[TopicID][]int // The subscribers of each topic.
@@ -29,7 +29,7 @@ func uniformMixed(g Group) map[string]Partitions {
 	b := newMixed(g)
 	topics := b.inOrder()
 	for _, topic := range topics {
-		b.give(topic)
+		b.assignUnowned(topic)
 	}
 	last := -1 // The last topic with a partition that moved.
 	for range balanceRounds {
@@ -45,14 +45,14 @@ func uniformMixed(g Group) map[string]Partitions {
 	return b.result()
 }
 
-func newMixed(g Group) *mixed {
-	b := &mixed{
+func newMixed(g Group) *mixedState {
+	b := &mixedState{
 		counts: g.Counts, members: g.byID(),
 		readers: make(map[TopicID][]int), owners: make(map[TopicID][]int),
 		load: make([]int, len(g.Members)),
 	}
 	for i, m := range b.members {
-		for _, topic := range sorted(slices.Values(m.Topics)) {
+		for _, topic := range sortedTopicIDs(slices.Values(m.Topics)) {
 			if b.counts[topic] > 0 {
 				b.readers[topic] = append(b.readers[topic], i)
 			}
@@ -78,8 +78,8 @@ func newMixed(g Group) *mixed {
 
 // inOrder lists the topics that leave the least choice first: those with the most
 // partitions per subscriber, then those with the fewest subscribers.
-func (b *mixed) inOrder() []TopicID {
-	topics := sorted(func(yield func(TopicID) bool) {
+func (b *mixedState) inOrder() []TopicID {
+	topics := sortedTopicIDs(func(yield func(TopicID) bool) {
 		for topic := range b.readers {
 			if !yield(topic) {
 				return
@@ -96,16 +96,16 @@ func (b *mixed) inOrder() []TopicID {
 	return topics
 }
 
-// least returns the subscriber with the fewest partitions; the first one if there are
+// leastLoaded returns the subscriber with the fewest partitions; the first one if there are
 // several.
-func (b *mixed) least(topic TopicID) int {
+func (b *mixedState) leastLoaded(topic TopicID) int {
 	return slices.MinFunc(b.readers[topic], func(i, j int) int {
 		return cmp.Or(cmp.Compare(b.load[i], b.load[j]), cmp.Compare(i, j))
 	})
 }
 
-// give assigns the partitions of a topic that have no owner.
-func (b *mixed) give(topic TopicID) {
+// assignUnowned assigns the partitions of a topic that have no owner.
+func (b *mixedState) assignUnowned(topic TopicID) {
 	queue := &byLoad{members: slices.Clone(b.readers[topic]), load: b.load}
 	heap.Init(queue)
 	for n, owner := range b.owners[topic] {
@@ -140,13 +140,13 @@ func (q *byLoad) Less(i, j int) bool {
 // balance moves partitions of one topic from the subscriber with the most partitions to
 // the one with the fewest, as long as that makes them more equal. It reports whether any
 // partition moved.
-func (b *mixed) balance(topic TopicID) (moved bool) {
+func (b *mixedState) balance(topic TopicID) (moved bool) {
 	has := make(map[int][]int) // The topic's partitions by owner, sorted.
 	for n, owner := range b.owners[topic] {
 		has[owner] = append(has[owner], n)
 	}
 	for {
-		to := b.least(topic)
+		to := b.leastLoaded(topic)
 		from := nobody
 		for _, i := range b.readers[topic] {
 			if len(has[i]) > 0 && (from == nobody || b.load[i] >= b.load[from]) {
@@ -166,7 +166,7 @@ func (b *mixed) balance(topic TopicID) (moved bool) {
 	}
 }
 
-func (b *mixed) result() map[string]Partitions {
+func (b *mixedState) result() map[string]Partitions {
 	out := make(map[string]Partitions, len(b.members))
 	for _, m := range b.members {
 		out[m.ID] = make(Partitions)

@@ -32,7 +32,7 @@ func Range(g Group) map[string]Partitions {
 	out := make(map[string]Partitions, len(members))
 	for _, m := range members {
 		has := make(Partitions)
-		for _, topic := range sorted(slices.Values(m.Topics)) {
+		for _, topic := range sortedTopicIDs(slices.Values(m.Topics)) {
 			count, n := g.Counts[topic], readers[topic]
 			run := given[topic]
 			end := run.next + count/n

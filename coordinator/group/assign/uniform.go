@@ -23,7 +23,7 @@ type quota struct {
 // keeps its partitions up to its share, and the others go to members with less.
 func uniformAlike(g Group) map[string]Partitions {
 	members := g.byID()
-	topics := sorted(func(yield func(TopicID) bool) {
+	topics := sortedTopicIDs(func(yield func(TopicID) bool) {
 		for _, id := range members[0].Topics {
 			if !yield(id) {
 				return
@@ -42,9 +42,9 @@ func uniformAlike(g Group) map[string]Partitions {
 		return a.out
 	}
 	for i, m := range members {
-		a.keep(m, g.Counts, subscribed(topics), len(members)-i)
+		a.keepOwned(m, g.Counts, subscribed(topics), len(members)-i)
 	}
-	a.fill(topics, g.Counts)
+	a.assignRest(topics, g.Counts)
 	return a.out
 }
 
@@ -57,9 +57,9 @@ type uniformState struct {
 	taken  Partitions
 }
 
-// keep lets a member keep its partitions, up to its share. left is the number of members
+// keepOwned lets a member keep its partitions, up to its share. left is the number of members
 // that are not handled yet, including this one.
-func (a *uniformState) keep(m Member, counts map[TopicID]int32, topics map[TopicID]bool, left int) {
+func (a *uniformState) keepOwned(m Member, counts map[TopicID]int32, topics map[TopicID]bool, left int) {
 	room, one := a.share, a.larger > 0
 	if one {
 		room++
@@ -95,8 +95,8 @@ func (a *uniformState) keep(m Member, counts map[TopicID]int32, topics map[Topic
 	a.out[m.ID] = kept
 }
 
-// fill assigns the partitions that no member has kept.
-func (a *uniformState) fill(topics []TopicID, counts map[TopicID]int32) {
+// assignRest assigns the partitions that no member has kept.
+func (a *uniformState) assignRest(topics []TopicID, counts map[TopicID]int32) {
 	for _, topic := range topics {
 		for n := range counts[topic] {
 			if a.taken.Has(topic, n) {

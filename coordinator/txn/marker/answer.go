@@ -37,9 +37,9 @@ type markerKey struct {
 	partition
 }
 
-// answered handles the response to a request. Markers that the response does not mention
+// onResponse handles the response to a request. Markers that the response does not mention
 // are retried: writing a marker twice does no harm.
-func (s *Sender) answered(now time.Time, a Answered) {
+func (s *Sender) onResponse(now time.Time, a Answered) {
 	f := s.requests[a.Request]
 	if f == nil {
 		return

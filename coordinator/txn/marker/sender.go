@@ -174,7 +174,7 @@ func (s *Sender) Step(now time.Time, event any) Effects {
 			return k.partition == ev.Partition && j.Epoch <= ev.Epoch
 		})
 	case Answered:
-		s.answered(now, ev)
+		s.onResponse(now, ev)
 	case Moved:
 		s.reroute(now)
 		s.retry(now, func(delayedItem) bool { return true })
@@ -183,7 +183,7 @@ func (s *Sender) Step(now time.Time, event any) Effects {
 		panic(fmt.Sprintf("BUG: marker sender was given a %T", event))
 	}
 	s.retry(now, func(d delayedItem) bool { return !d.at.After(now) })
-	s.fill()
+	s.makeRequests()
 	if len(s.retries) > 0 {
 		s.eff.Wake = s.retries[0].at
 	}
@@ -303,12 +303,12 @@ func (s *Sender) retry(now time.Time, ready func(delayedItem) bool) {
 	}
 }
 
-// fill turns queues into requests, up to the limit of open requests.
-func (s *Sender) fill() {
+// makeRequests turns queues into requests, up to the limit of open requests.
+func (s *Sender) makeRequests() {
 	for _, id := range slices.Sorted(maps.Keys(s.brokers)) {
 		b := s.brokers[id]
 		for b.inFlight < s.cfg.InFlight {
-			items := s.take(b)
+			items := s.takePartitions(b)
 			if len(items) == 0 {
 				break
 			}
@@ -323,8 +323,8 @@ func (s *Sender) fill() {
 	}
 }
 
-// take removes the partitions of one request from a queue.
-func (s *Sender) take(b *broker) (items []item) {
+// takePartitions removes the partitions of one request from a queue.
+func (s *Sender) takePartitions(b *broker) (items []item) {
 	room := s.cfg.RequestPartitions
 	for room > 0 && len(b.queue) > 0 {
 		it := b.queue[0]

@@ -12,7 +12,7 @@ import (
 // indexes. If the write fails, it truncates the file to its old size. If that fails, too, the
 // error is a *TornError.
 func (s *Segment) WriteBatches(batches []byte) error {
-	if err := s.ready(); err != nil {
+	if err := s.loadTimestamps(); err != nil {
 		return err
 	}
 	f, err := s.data.Pin(false)
@@ -29,7 +29,7 @@ func (s *Segment) WriteBatches(batches []byte) error {
 	}
 	for rest := batches; len(rest) > 0; {
 		h := batch.Batch(rest)
-		s.note(h, pos)
+		s.indexBatch(h, pos)
 		pos += int64(h.Size())
 		rest = rest[h.Size():]
 	}
@@ -51,9 +51,9 @@ func (s *Segment) Reserve(n int64) error {
 	return nil
 }
 
-// ready loads the newest timestamp and the end of the time index, if the segment was opened
+// loadTimestamps loads the newest timestamp and the end of the time index, if the segment was opened
 // from disk.
-func (s *Segment) ready() error {
+func (s *Segment) loadTimestamps() error {
 	if s.lastTime.known {
 		return nil
 	}
@@ -68,9 +68,9 @@ func (s *Segment) ready() error {
 	return nil
 }
 
-// note adds index entries for the batch h at pos, if the interval since the last entry is long
+// indexBatch adds index entries for the batch h at pos, if the interval since the last entry is long
 // enough.
-func (s *Segment) note(h batch.Batch, pos int64) {
+func (s *Segment) indexBatch(h batch.Batch, pos int64) {
 	last, ts := h.LastOffset(), newestOf(h)
 	if pos == 0 {
 		s.firstTime = optionalInt64{ts, true}
@@ -112,10 +112,10 @@ func (s *Segment) noteTime(ts, offset int64) {
 // writeIndexes writes the index entries collected in memory, if there are enough. It ignores
 // errors, because the entries stay in memory; Seal writes them again and reports errors.
 func (s *Segment) writeIndexes() {
-	if s.offsets.pending() && s.offsets.flush() == nil {
+	if s.offsets.needsFlush() && s.offsets.flush() == nil {
 		s.dirty.Store(true)
 	}
-	if s.times.pending() && s.times.flush() == nil {
+	if s.times.needsFlush() && s.times.flush() == nil {
 		s.dirty.Store(true)
 	}
 }
@@ -124,7 +124,7 @@ func (s *Segment) writeIndexes() {
 // entries to disk. It is called before the segment is closed for writing and at a clean stop.
 // It may be called again.
 func (s *Segment) Seal() error {
-	if err := s.ready(); err != nil {
+	if err := s.loadTimestamps(); err != nil {
 		return err
 	}
 	newest, off, err := s.Newest()
@@ -260,7 +260,7 @@ func (s *Segment) lastTimeEntry() (ts, offset int64, err error) {
 		return NoTimestamp, s.base, nil
 	}
 	var b [timeEntryBytes]byte
-	if err := s.times.at(n-1, b[:]); err != nil {
+	if err := s.times.readEntry(n-1, b[:]); err != nil {
 		return 0, 0, err
 	}
 	e := parseTimeEntry(b[:])

@@ -47,8 +47,8 @@ func (x *index) add(entry []byte) {
 	x.mu.Unlock()
 }
 
-// pending reports whether there are enough entries in memory for a write.
-func (x *index) pending() bool { return len(x.tail) >= tailBytes } // Only the writer changes tail.
+// needsFlush reports whether there are enough entries in memory for a write.
+func (x *index) needsFlush() bool { return len(x.tail) >= tailBytes } // Only the writer changes tail.
 
 // flush writes the entries in memory. It creates the file even if there are none, because a
 // closed segment must have its index files. After an error the entries stay in memory, and the
@@ -84,8 +84,8 @@ func (x *index) sync() error {
 	return f.Sync()
 }
 
-// cut keeps the first n entries. Only the writer may call it.
-func (x *index) cut(n int64) error {
+// truncate keeps the first n entries. Only the writer may call it.
+func (x *index) truncate(n int64) error {
 	size := n * x.entrySize
 	if size < x.stored {
 		f, err := x.file.Pin(true)
@@ -174,8 +174,8 @@ func (x *index) searchFile(n int64, above func([]byte) bool) (int64, error) {
 	return lo + searchBytes(block, x.entrySize, above), nil
 }
 
-// at copies the i-th entry to dst.
-func (x *index) at(i int64, dst []byte) error {
+// readEntry copies the i-th entry to dst.
+func (x *index) readEntry(i int64, dst []byte) error {
 	x.mu.Lock()
 	stored, tail := x.stored, x.tail
 	x.mu.Unlock()

@@ -60,7 +60,7 @@ func (s *Segment) startBelow(w *walker, offset int64) (int64, error) {
 	for tried := 0; err == nil && i > 0 && tried < maxBadEntries; tried++ {
 		i--
 		var b [offsetEntryBytes]byte
-		if err := s.offsets.at(i, b[:]); err != nil {
+		if err := s.offsets.readEntry(i, b[:]); err != nil {
 			return 0, ignoreEOF(err)
 		}
 		e := parseOffsetEntry(b[:])
@@ -98,7 +98,7 @@ func (s *Segment) Above(position int64) (int64, bool, error) {
 		return 0, false, err
 	}
 	var b [offsetEntryBytes]byte
-	if err := s.offsets.at(i, b[:]); err != nil {
+	if err := s.offsets.readEntry(i, b[:]); err != nil {
 		return 0, false, ignoreEOF(err)
 	}
 	return s.base + int64(parseOffsetEntry(b[:]).rel), true, nil
@@ -116,7 +116,7 @@ func (s *Segment) LastEnd(from, limit int64) (int64, error) {
 	pos := from
 	if i > 0 {
 		var b [offsetEntryBytes]byte
-		if err := s.offsets.at(i-1, b[:]); err != nil {
+		if err := s.offsets.readEntry(i-1, b[:]); err != nil {
 			return from, ignoreEOF(err)
 		}
 		if at := int64(parseOffsetEntry(b[:]).pos); at > from && at <= limit {

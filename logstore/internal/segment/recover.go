@@ -103,7 +103,7 @@ func (c *scan) run(past bool, visit func(batch.Batch) error) (valid int64, err e
 		}
 		if why == nil {
 			c.next, c.epoch = b.NextOffset(), max(c.epoch, b.LeaderEpoch())
-			c.s.note(b, pos)
+			c.s.indexBatch(b, pos)
 			if err := visit(b); err != nil {
 				return 0, err
 			}
@@ -134,19 +134,19 @@ func (c *scan) run(past bool, visit func(batch.Batch) error) (valid int64, err e
 // batch returns the batch at pos, or the reason why it is not valid.
 func (c *scan) batch(pos int64, past bool) (b batch.Batch, why, err error) {
 	if past {
-		if why := c.contradicted(pos); why != nil {
+		if why := c.checkAgainstNext(pos); why != nil {
 			return nil, why, nil
 		}
 	}
 	b, why, err = c.s.validBatch(c.r, pos, c.size)
 	if why == nil && err == nil {
-		why = c.follows(b, pos)
+		why = c.checkOrder(b, pos)
 	}
 	return b, why, err
 }
 
-// follows returns a reason if the batch does not follow the ones before, else nil.
-func (c *scan) follows(h batch.Batch, pos int64) error {
+// checkOrder returns a reason if the batch does not follow the ones before, else nil.
+func (c *scan) checkOrder(h batch.Batch, pos int64) error {
 	switch {
 	case h.BaseOffset() < c.next:
 		return &CorruptError{c.s.Path(), pos, fmt.Sprintf("offset %d follows %d", h.BaseOffset(), c.next-1)}
@@ -156,10 +156,10 @@ func (c *scan) follows(h batch.Batch, pos int64) error {
 	return nil
 }
 
-// contradicted returns a reason if the offset or the leader epoch of the batch at pos is
+// checkAgainstNext returns a reason if the offset or the leader epoch of the batch at pos is
 // damaged, else nil. The checksum does not cover these fields. They are damaged if the next
 // batch follows the ones before, but not this one.
-func (c *scan) contradicted(pos int64) error {
+func (c *scan) checkAgainstNext(pos int64) error {
 	h, err := c.r.bytes(pos, batch.HeaderLen)
 	if err != nil || c.s.checkHeader(h, pos, c.size) != nil {
 		return nil // validBatch returns the reason.
@@ -170,7 +170,7 @@ func (c *scan) contradicted(pos int64) error {
 	}
 	after := pos + int64(b.Size())
 	h, err = c.r.bytes(after, batch.HeaderLen)
-	if err != nil || c.s.checkHeader(h, after, c.size) != nil || c.follows(h, after) != nil {
+	if err != nil || c.s.checkHeader(h, after, c.size) != nil || c.checkOrder(h, after) != nil {
 		return nil
 	}
 	if a := batch.Batch(h); a.BaseOffset() >= b.NextOffset() && (a.LeaderEpoch() >= b.LeaderEpoch() || a.LeaderEpoch() < 0) {
@@ -183,7 +183,7 @@ func (c *scan) contradicted(pos int64) error {
 func (s *Segment) validBatch(r *reader, pos, size int64) (b batch.Batch, why, err error) {
 	h, err := r.bytes(pos, batch.HeaderLen)
 	if err != nil {
-		return nil, s.torn(pos, err), unlessTorn(err)
+		return nil, s.tornBatchError(pos, err), unlessTorn(err)
 	}
 	if err := s.checkHeader(h, pos, size); err != nil {
 		if old, ok := errors.AsType[*OldMagicError](err); ok && s.isOldFormat(r, h, pos) {
@@ -193,7 +193,7 @@ func (s *Segment) validBatch(r *reader, pos, size int64) (b batch.Batch, why, er
 	}
 	whole, err := r.bytes(pos, int64(batch.Batch(h).Size()))
 	if err != nil {
-		return nil, s.torn(pos, err), unlessTorn(err)
+		return nil, s.tornBatchError(pos, err), unlessTorn(err)
 	}
 	b = whole
 	if err := b.CheckCRC(); err != nil {
@@ -202,7 +202,7 @@ func (s *Segment) validBatch(r *reader, pos, size int64) (b batch.Batch, why, er
 	return b, nil, nil
 }
 
-func (s *Segment) torn(pos int64, err error) error {
+func (s *Segment) tornBatchError(pos int64, err error) error {
 	if unlessTorn(err) != nil {
 		return nil
 	}

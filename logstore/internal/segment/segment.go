@@ -147,7 +147,7 @@ func (s *Segment) Sane(thorough bool) error {
 	case s.times.stored%timeEntryBytes != 0:
 		return fmt.Errorf("time index has %d bytes, not a multiple of %d", s.times.stored, timeEntryBytes)
 	}
-	if err := s.txns.sane(s.base, thorough); err != nil {
+	if err := s.txns.validate(s.base, thorough); err != nil {
 		return err
 	}
 	if !thorough {
@@ -162,7 +162,7 @@ func (s *Segment) lastOffsetSane() error {
 		return nil
 	}
 	var b [offsetEntryBytes]byte
-	if err := s.offsets.at(n-1, b[:]); err != nil {
+	if err := s.offsets.readEntry(n-1, b[:]); err != nil {
 		return err
 	}
 	if e := parseOffsetEntry(b[:]); e.rel <= 0 || int64(e.pos) >= s.Size() || e.pos <= 0 {
@@ -177,7 +177,7 @@ func (s *Segment) lastTimeSane() error {
 		return nil
 	}
 	var first, last [timeEntryBytes]byte
-	if err := errors.Join(s.times.at(0, first[:]), s.times.at(n-1, last[:])); err != nil {
+	if err := errors.Join(s.times.readEntry(0, first[:]), s.times.readEntry(n-1, last[:])); err != nil {
 		return err
 	}
 	f, l := parseTimeEntry(first[:]), parseTimeEntry(last[:])

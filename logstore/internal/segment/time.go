@@ -48,7 +48,7 @@ func (s *Segment) floorTime(ts, from int64) (int64, error) {
 	}
 	if i > 0 {
 		var b [timeEntryBytes]byte
-		if err := s.times.at(i-1, b[:]); err != nil {
+		if err := s.times.readEntry(i-1, b[:]); err != nil {
 			return 0, ignoreEOF(err)
 		}
 		from = max(from, s.base+int64(parseTimeEntry(b[:]).rel))

@@ -54,7 +54,7 @@ func (s *Segment) cutIndexes(to int64) error {
 		return err
 	}
 	s.dirty.Store(true)
-	return errors.Join(s.offsets.cut(i), s.times.cut(j), s.txns.cut(to))
+	return errors.Join(s.offsets.truncate(i), s.times.truncate(j), s.txns.truncate(to))
 }
 
 // reloadNewest updates the newest timestamp after a truncation. It is in the last time index

@@ -112,8 +112,8 @@ func (x *txnIndex) firstEnding(offset int64) (int64, error) {
 	return int64(i), failed
 }
 
-// cut removes the entries whose marker is at or above offset.
-func (x *txnIndex) cut(offset int64) error {
+// truncate removes the entries whose marker is at or above offset.
+func (x *txnIndex) truncate(offset int64) error {
 	i, err := x.firstEnding(offset)
 	if err != nil {
 		return err
@@ -131,9 +131,9 @@ func (x *txnIndex) cut(offset int64) error {
 	return f.Truncate(i * txnEntryBytes)
 }
 
-// sane returns a reason if the file cannot be used, else nil. It reads the entries only if
+// validate returns a reason if the file cannot be used, else nil. It reads the entries only if
 // thorough is set.
-func (x *txnIndex) sane(base int64, thorough bool) error {
+func (x *txnIndex) validate(base int64, thorough bool) error {
 	if n := x.size.Load(); n%txnEntryBytes != 0 {
 		return fmt.Errorf("transaction index has %d bytes, not a multiple of %d", n, txnEntryBytes)
 	}

@@ -23,16 +23,16 @@ type follower struct {
 	installing *SnapshotID
 }
 
-// begins handles the news that a leader has been elected.
-func (st *step) begins(r *BeginQuorumEpochRequest) ResponseHeader {
+// onBeginEpoch handles the news that a leader has been elected.
+func (st *step) onBeginEpoch(r *BeginQuorumEpochRequest) ResponseHeader {
 	if err := st.checkVoterRequest(r.Epoch, r.Leader); err != nil {
-		return st.respond(err)
+		return st.responseHeader(err)
 	}
-	st.learn(r.Epoch, r.Leader, r.LeaderEndpoint)
+	st.learnLeader(r.Epoch, r.Leader, r.LeaderEndpoint)
 	if !st.isMe(r.Voter) {
-		return st.respond(kerr.InvalidVoterKey)
+		return st.responseHeader(kerr.InvalidVoterKey)
 	}
-	return st.respond(nil)
+	return st.responseHeader(nil)
 }
 
 // fetchAnswered takes what the leader has sent: records, or what has to be done before
@@ -42,11 +42,11 @@ func (st *step) fetchAnswered(r *FetchResponse) bool {
 	case st.role != Follower:
 		return false
 	case r.Diverging != nil:
-		st.truncate(st.log.agreement(*r.Diverging))
+		st.truncate(st.log.truncationOffset(*r.Diverging))
 	case r.Snapshot != nil:
-		if r.Snapshot.End < st.committed() {
+		if r.Snapshot.End < st.committedOffset() {
 			st.eff.Fatal = fmt.Errorf("leader %d of the metadata quorum offers a snapshot up to offset %d, but this node has committed records up to %d: "+
-				"the leader has lost records", st.election.LeaderID, r.Snapshot.End, st.committed())
+				"the leader has lost records", st.election.LeaderID, r.Snapshot.End, st.committedOffset())
 			return false
 		}
 		if f := &st.follower; f.snapshot == nil || *f.snapshot != *r.Snapshot {
@@ -96,14 +96,14 @@ func (st *step) leaderAnswered() {
 	st.setTimer(fetchTimer, st.cfg.FetchTimeout)
 }
 
-// committed is the offset below which this node must never remove a record.
-func (s *State) committed() int64 { return max(s.hw, s.log.Newest.End) }
+// committedOffset is the offset below which this node must never remove a record.
+func (s *State) committedOffset() int64 { return max(s.hw, s.log.Newest.End) }
 
 // truncate removes records that the leader does not have.
 func (st *step) truncate(to int64) {
-	if to < st.committed() {
+	if to < st.committedOffset() {
 		st.eff.Fatal = fmt.Errorf("leader %d of the metadata quorum has other records than this node from offset %d on, but records up to %d are committed: "+
-			"the logs cannot belong to the same quorum, or the leader has lost records", st.election.LeaderID, to, st.committed())
+			"the logs cannot belong to the same quorum, or the leader has lost records", st.election.LeaderID, to, st.committedOffset())
 		return
 	}
 	st.log.truncate(to)

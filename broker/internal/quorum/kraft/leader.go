@@ -50,7 +50,7 @@ type waitingFetch struct {
 // becomeLeader begins the epoch for which this node was elected, with a record of it.
 func (st *step) becomeLeader() {
 	granted := st.votes.granted
-	st.enter(Leader)
+	st.enterRole(Leader)
 	st.setElection(st.election.Epoch, st.cfg.Replica.ID, st.ownEndpoint())
 	st.leader = leader{epochStart: st.log.End, committed: -1, elected: st.now}
 	st.countVoters()
@@ -82,8 +82,8 @@ func (st *step) countVoters() {
 	st.setTimer(announceTimer, 0)
 }
 
-// appended records batches that the owner has written for the leader.
-func (st *step) appended(ev Appended) {
+// onAppended records batches that the owner has written for the leader.
+func (st *step) onAppended(ev Appended) {
 	if st.role != Leader {
 		panic("BUG: records were appended to the metadata log by a node that does not lead")
 	}
@@ -115,25 +115,25 @@ func (s *State) checkLeaderRequest(epoch int32) *kerr.Error {
 func (st *step) fetchRequested(t Ticket, r *FetchRequest) {
 	resp, read := st.fetch(r)
 	if resp.Err == nil && resp.Diverging == nil && resp.Snapshot == nil {
-		st.fetchedBy(r)
+		st.recordFetch(r)
 		resp.HighWatermark = st.leader.committed
 	}
-	if !isNews(r, resp, read) && r.MaxWait > 0 {
+	if !informsFollower(r, resp, read) && r.MaxWait > 0 {
 		st.waiting = append(slices.Clip(st.waiting), waitingFetch{t, r, st.now.Add(r.MaxWait)})
 		return
 	}
 	st.eff.Answer = append(st.eff.Answer, Answer{Ticket: t, Response: resp, Read: read})
 }
 
-// isNews says whether a response tells the follower anything that it does not know.
-func isNews(r *FetchRequest, resp *FetchResponse, read Range) bool {
+// informsFollower says whether a response tells the follower anything that it does not know.
+func informsFollower(r *FetchRequest, resp *FetchResponse, read Range) bool {
 	return read != (Range{}) || resp.Err != nil || resp.Diverging != nil || resp.Snapshot != nil ||
 		r.HighWatermark < resp.HighWatermark
 }
 
 // fetch makes the response to a fetch from the log as it is now.
 func (s *State) fetch(r *FetchRequest) (*FetchResponse, Range) {
-	resp := &FetchResponse{ResponseHeader: s.respond(nil), HighWatermark: -1, LogStart: s.log.Start}
+	resp := &FetchResponse{ResponseHeader: s.responseHeader(nil), HighWatermark: -1, LogStart: s.log.Start}
 	if r.Offset < 0 || r.LastEpoch < 0 || r.LastEpoch > r.Epoch || r.MaxWait < 0 || r.Replica.ID == s.cfg.Replica.ID {
 		resp.Err = kerr.InvalidRequest
 		return resp, Range{}
@@ -159,7 +159,7 @@ func (st *step) answerWaiting(news bool) {
 		if st.role != Leader {
 			resp.Err = kerr.NotLeaderForPartition // As Kafka says, whatever the epoch is now.
 		}
-		if !isNews(w.request, resp, read) && st.now.Before(w.until) {
+		if !informsFollower(w.request, resp, read) && st.now.Before(w.until) {
 			return false
 		}
 		st.eff.Answer = append(st.eff.Answer, Answer{Ticket: w.ticket, Response: resp, Read: read})
@@ -167,12 +167,12 @@ func (st *step) answerWaiting(news bool) {
 	})
 }
 
-// fetchedBy records how far a replica is.
-func (st *step) fetchedBy(r *FetchRequest) {
+// recordFetch records how far a replica is.
+func (st *step) recordFetch(r *FetchRequest) {
 	if r.Replica.ID < 0 {
 		return // Not a replica, but a tool that reads the log.
 	}
-	p := st.heardOf(r.Replica)
+	p := st.noteAlive(r.Replica)
 	if r.Offset >= st.log.End {
 		p.CaughtUpAt = st.now
 	} else if p.leaderEnd > 0 && r.Offset >= p.leaderEnd {
@@ -182,8 +182,8 @@ func (st *step) fetchedBy(r *FetchRequest) {
 	st.updateHighWatermark()
 }
 
-// heardOf records that a replica is alive, and returns its progress.
-func (st *step) heardOf(r ReplicaKey) *Progress {
+// noteAlive records that a replica is alive, and returns its progress.
+func (st *step) noteAlive(r ReplicaKey) *Progress {
 	l := &st.leader
 	l.progress = slices.DeleteFunc(slices.Clone(l.progress), func(p Progress) bool {
 		return st.now.Sub(p.heardAt) >= observerTimeout && st.Voters().find(p.Replica) == nil
@@ -202,7 +202,7 @@ func (st *step) heardOf(r ReplicaKey) *Progress {
 func (s *State) progressOf(v *metadata.VoterNode) Progress {
 	var newest Progress
 	for _, p := range s.leader.progress {
-		if is(v, p.Replica) && !p.heardAt.Before(newest.heardAt) {
+		if sameReplica(v, p.Replica) && !p.heardAt.Before(newest.heardAt) {
 			newest = p
 		}
 	}
@@ -215,7 +215,7 @@ func (st *step) resetQuorumTimer() {
 	var heard []time.Time
 	others := st.majority()
 	for i, v := range st.Voters().Voters {
-		if is(&v, st.cfg.Replica) {
+		if sameReplica(&v, st.cfg.Replica) {
 			others--
 			continue
 		}
@@ -241,7 +241,7 @@ func (st *step) updateHighWatermark() {
 	voters := st.Voters().Voters
 	ends := make([]int64, len(voters))
 	for i := range voters {
-		if is(&voters[i], st.cfg.Replica) {
+		if sameReplica(&voters[i], st.cfg.Replica) {
 			// What is not synced may be gone after a power cut.
 			ends[i] = st.log.Flushed
 		} else {
@@ -257,7 +257,7 @@ func (st *step) updateHighWatermark() {
 
 // snapshotRequested checks a request for a piece of a snapshot. The owner adds the bytes.
 func (st *step) snapshotRequested(r *FetchSnapshotRequest) *FetchSnapshotResponse {
-	resp := &FetchSnapshotResponse{ResponseHeader: st.respond(st.checkLeaderRequest(r.Epoch)), Snapshot: r.Snapshot, Position: r.Position}
+	resp := &FetchSnapshotResponse{ResponseHeader: st.responseHeader(st.checkLeaderRequest(r.Epoch)), Snapshot: r.Snapshot, Position: r.Position}
 	switch {
 	case resp.Err != nil:
 	case r.Snapshot == SnapshotID{}:
@@ -265,7 +265,7 @@ func (st *step) snapshotRequested(r *FetchSnapshotRequest) *FetchSnapshotRespons
 	case r.Position < 0:
 		resp.Err = kerr.PositionOutOfRange
 	case r.Replica.ID >= 0:
-		st.heardOf(r.Replica)
+		st.noteAlive(r.Replica)
 	}
 	return resp
 }
@@ -278,7 +278,7 @@ func (s *State) successors() []ReplicaKey {
 	}
 	var others []voter
 	for i, v := range s.Voters().Voters {
-		if !is(&v, s.cfg.Replica) {
+		if !sameReplica(&v, s.cfg.Replica) {
 			others = append(others, voter{keyOf(&v), s.progressOf(&s.Voters().Voters[i]).End})
 		}
 	}
@@ -300,7 +300,7 @@ func (s *State) Describe(now time.Time) (voters, observers []Progress) {
 	for i, v := range set.Voters {
 		p := s.progressOf(&set.Voters[i])
 		switch {
-		case s.role == Leader && is(&v, s.cfg.Replica):
+		case s.role == Leader && sameReplica(&v, s.cfg.Replica):
 			p.End, p.FetchedAt, p.CaughtUpAt = s.log.End, now, now
 		case p.FetchedAt.IsZero():
 			p.End = -1

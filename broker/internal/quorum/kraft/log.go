@@ -192,13 +192,13 @@ func (l *Log) compare(offset int64, lastEpoch int32) (*EpochEnd, *SnapshotID) {
 	return nil, nil
 }
 
-// agreement is the offset up to which this log certainly agrees with the leader's, whose
+// truncationOffset is the offset up to which this log certainly agrees with the leader's, whose
 // epoch d.Epoch ends at d.End.
 //
 // If this log has that epoch too, both agree up to where it ends first. If not, they
 // agree at most up to the end of the epoch before: the log is cut there, and the leader
 // asked again (KIP-101, KIP-279).
-func (l *Log) agreement(d EpochEnd) int64 {
+func (l *Log) truncationOffset(d EpochEnd) int64 {
 	if d.Epoch == 0 {
 		return min(d.End, l.End)
 	}

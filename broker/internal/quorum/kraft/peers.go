@@ -17,15 +17,15 @@ type peer struct {
 	retryAt time.Time // Not before this may another request be sent; zero: at once.
 }
 
-// ready says whether a request may be sent to a node.
-func (s *State) ready(id int32) bool {
+// maySendTo says whether a request may be sent to a node.
+func (s *State) maySendTo(id int32) bool {
 	return !slices.ContainsFunc(s.peers, func(p peer) bool {
 		return p.id == id && (p.request != 0 || !p.retryAt.IsZero())
 	})
 }
 
 func (st *step) send(to Peer, r Request) {
-	if to.Endpoint == (Endpoint{}) || !st.ready(to.ID) {
+	if to.Endpoint == (Endpoint{}) || !st.maySendTo(to.ID) {
 		return
 	}
 	st.lastID++
@@ -48,13 +48,13 @@ func (st *step) sendRequests() {
 	switch st.role {
 	case Unattached:
 		if st.canFetch() {
-			st.askAnyone()
+			st.fetchFromAnyNode()
 		}
 	case Follower:
 		switch {
 		case !st.canFetch():
-		case !st.ready(st.election.LeaderID):
-			st.askAnyone() // There may be another leader by now.
+		case !st.maySendTo(st.election.LeaderID):
+			st.fetchFromAnyNode() // There may be another leader by now.
 		case st.follower.snapshot != nil:
 			st.send(st.Leader(), st.fetchSnapshotRequest())
 		default:
@@ -69,7 +69,7 @@ func (st *step) sendRequests() {
 			st.announce()
 		}
 	case Resigned:
-		st.toOthers(func(voter ReplicaKey) Request {
+		st.sendToOtherVoters(func(voter ReplicaKey) Request {
 			if slices.Contains(st.resigned.told, voter.ID) {
 				return nil
 			}
@@ -78,20 +78,20 @@ func (st *step) sendRequests() {
 	}
 }
 
-// toOthers sends a request to each other voter for which there is one.
-func (st *step) toOthers(request func(voter ReplicaKey) Request) {
+// sendToOtherVoters sends a request to each other voter for which there is one.
+func (st *step) sendToOtherVoters(request func(voter ReplicaKey) Request) {
 	for _, v := range st.Voters().Voters {
-		if is(&v, st.cfg.Replica) {
+		if sameReplica(&v, st.cfg.Replica) {
 			continue
 		}
 		if r := request(keyOf(&v)); r != nil {
-			st.send(Peer{v.ID, st.pick(v.Endpoints)}, r)
+			st.send(Peer{v.ID, st.controllerEndpoint(v.Endpoints)}, r)
 		}
 	}
 }
 
 func (st *step) askForVotes() {
-	st.toOthers(func(voter ReplicaKey) Request {
+	st.sendToOtherVoters(func(voter ReplicaKey) Request {
 		if slices.Contains(st.votes.granted, voter.ID) || slices.Contains(st.votes.refused, voter.ID) {
 			return nil
 		}
@@ -107,7 +107,7 @@ func (st *step) askForVotes() {
 func (st *step) announce() {
 	again := st.cfg.FetchTimeout / 2
 	others := false
-	st.toOthers(func(voter ReplicaKey) Request {
+	st.sendToOtherVoters(func(voter ReplicaKey) Request {
 		others = true
 		for _, p := range st.leader.progress {
 			if p.Replica.ID == voter.ID && st.now.Sub(p.FetchedAt) < again {
@@ -124,8 +124,8 @@ func (st *step) announce() {
 	}
 }
 
-// askAnyone fetches from a node that may know the leader.
-func (st *step) askAnyone() {
+// fetchFromAnyNode fetches from a node that may know the leader.
+func (st *step) fetchFromAnyNode() {
 	var nodes []Peer
 	for i, at := range st.cfg.Bootstrap {
 		if at != st.ownEndpoint() {
@@ -135,18 +135,18 @@ func (st *step) askAnyone() {
 	if len(nodes) == 0 {
 		for _, v := range st.Voters().Voters {
 			if v.ID != st.cfg.Replica.ID {
-				nodes = append(nodes, Peer{v.ID, st.pick(v.Endpoints)})
+				nodes = append(nodes, Peer{v.ID, st.controllerEndpoint(v.Endpoints)})
 			}
 		}
 	}
-	nodes = slices.DeleteFunc(nodes, func(p Peer) bool { return !st.ready(p.ID) })
+	nodes = slices.DeleteFunc(nodes, func(p Peer) bool { return !st.maySendTo(p.ID) })
 	if len(nodes) > 0 {
 		st.send(nodes[st.rand.IntN(len(nodes))], st.fetchRequest())
 	}
 }
 
-// answered handles the response to a request, if it still matters.
-func (st *step) answered(ev Answered) {
+// onAnswered handles the response to a request, if it still matters.
+func (st *step) onAnswered(ev Answered) {
 	i := slices.IndexFunc(st.peers, func(p peer) bool { return p.request == ev.ID })
 	if i < 0 {
 		return // The role for which it was sent has ended.
@@ -156,7 +156,7 @@ func (st *step) answered(ev Answered) {
 	if ev.Refused && st.role == Follower && id == st.election.LeaderID {
 		st.leaderRefused()
 	}
-	if ev.Response != nil && st.response(id, ev.Response) {
+	if ev.Response != nil && st.handleResponse(id, ev.Response) {
 		return
 	}
 	if i := slices.IndexFunc(st.peers, func(p peer) bool { return p.id == id }); i >= 0 {
@@ -164,16 +164,16 @@ func (st *step) answered(ev Answered) {
 	}
 }
 
-// response handles a response, and says whether it was of use. If not, the node is left
+// handleResponse handles a response, and says whether it was of use. If not, the node is left
 // alone for a moment.
-func (st *step) response(from int32, resp Response) bool {
+func (st *step) handleResponse(from int32, resp Response) bool {
 	h := resp.header()
 	if _, vote := resp.(*VoteResponse); vote && h.Err == kerr.UnsupportedVersion && st.role == Prospective {
 		st.becomeCandidate() // The voter is too old to know pre-votes.
 		return true
 	}
 	role, epoch := st.role, st.election.Epoch
-	st.learn(h.Epoch, h.LeaderID, h.LeaderEndpoint)
+	st.learnLeader(h.Epoch, h.LeaderID, h.LeaderEndpoint)
 	if st.election.Epoch != epoch {
 		return true
 	}

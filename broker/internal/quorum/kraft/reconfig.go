@@ -19,7 +19,7 @@ func (s *State) WithVoter(now time.Time, v metadata.VoterNode) (*metadata.Voters
 	}
 	voters := s.Voters().Voters
 	switch {
-	case v.ID < 0 || v.DirectoryID == [16]byte{} || s.pick(v.Endpoints) == Endpoint{}:
+	case v.ID < 0 || v.DirectoryID == [16]byte{} || s.controllerEndpoint(v.Endpoints) == Endpoint{}:
 		return nil, fmt.Errorf("a voter needs a node id, a directory id and the listener %s: %w", s.cfg.Listener, kerr.InvalidRequest)
 	case slices.ContainsFunc(voters, func(o metadata.VoterNode) bool { return o.ID == v.ID }):
 		return nil, fmt.Errorf("node %d is a voter already: %w", v.ID, kerr.DuplicateVoter)
@@ -36,7 +36,7 @@ func (s *State) WithoutVoter(r ReplicaKey) (*metadata.Voters, error) {
 	if err := s.checkChange(); err != nil {
 		return nil, err
 	}
-	rest := slices.DeleteFunc(slices.Clone(s.Voters().Voters), func(v metadata.VoterNode) bool { return is(&v, r) })
+	rest := slices.DeleteFunc(slices.Clone(s.Voters().Voters), func(v metadata.VoterNode) bool { return sameReplica(&v, r) })
 	if len(rest) == len(s.Voters().Voters) || len(rest) == 0 {
 		return nil, fmt.Errorf("node %d with this directory id is no voter, or the only one: %w", r.ID, kerr.VoterNotFound)
 	}

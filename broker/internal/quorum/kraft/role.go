@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// enter changes the role. What belonged to the role before is forgotten: its timers,
+// enterRole changes the role. What belonged to the role before is forgotten: its timers,
 // the requests that are on their way, and the progress of its followers.
-func (st *step) enter(r Role) {
+func (st *step) enterRole(r Role) {
 	st.role = r
 	st.timers = [timerCount]time.Time{}
 	st.peers = nil // Responses that still come are ignored.
@@ -21,7 +21,7 @@ func (st *step) becomeUnattached(epoch, leaderID int32) {
 	if st.role == Prospective && st.votes.lost(st.majority(), len(st.Voters().Voters)) {
 		left = time.Time{}
 	}
-	st.enter(Unattached)
+	st.enterRole(Unattached)
 	st.setElection(epoch, leaderID, Endpoint{})
 	if left.IsZero() {
 		left = st.now.Add(st.electionTimeout())
@@ -31,7 +31,7 @@ func (st *step) becomeUnattached(epoch, leaderID int32) {
 
 // becomeFollower follows the leader of an epoch, whose endpoint must be known.
 func (st *step) becomeFollower(epoch, leaderID int32, at Endpoint) {
-	st.enter(Follower)
+	st.enterRole(Follower)
 	st.setElection(epoch, leaderID, at)
 	st.setTimer(fetchTimer, st.cfg.FetchTimeout)
 }
@@ -47,7 +47,7 @@ func (st *step) setElection(epoch, leaderID int32, at Endpoint) {
 
 // becomeProspective begins to ask for pre-votes. Epoch, vote and leader stay.
 func (st *step) becomeProspective() {
-	st.enter(Prospective)
+	st.enterRole(Prospective)
 	st.setTimer(electionTimer, st.electionTimeout())
 	st.votes.record(st.cfg.Replica.ID, true)
 	st.countVotes()
@@ -55,7 +55,7 @@ func (st *step) becomeProspective() {
 
 // becomeCandidate begins an election in the next epoch.
 func (st *step) becomeCandidate() {
-	st.enter(Candidate)
+	st.enterRole(Candidate)
 	st.setElection(st.election.Epoch+1, -1, Endpoint{})
 	st.election.Voted, st.election.CatchingUp = st.cfg.Replica, false
 	st.setTimer(electionTimer, st.electionTimeout())
@@ -72,9 +72,9 @@ func (st *step) losePreVote() {
 	st.becomeUnattached(st.election.Epoch, st.election.LeaderID)
 }
 
-// learn records the leader and epoch that a message names. It changes nothing if
+// learnLeader records the leader and epoch that a message names. It changes nothing if
 // the message is older than what this node knows.
-func (st *step) learn(epoch, leaderID int32, at Endpoint) {
+func (st *step) learnLeader(epoch, leaderID int32, at Endpoint) {
 	if leaderID == st.cfg.Replica.ID {
 		leaderID = -1 // This node knows best whether it leads.
 	}
@@ -103,21 +103,21 @@ type resigned struct {
 // resign steps down. The epoch stays, so that no voter takes this node for its follower.
 func (st *step) resign() {
 	successors := st.successors()
-	st.enter(Resigned)
+	st.enterRole(Resigned)
 	st.resigned.successors = successors
 	st.setTimer(electionTimer, st.electionTimeout())
 }
 
-// ends handles the news that a leader steps down.
-func (st *step) ends(r *EndQuorumEpochRequest) ResponseHeader {
+// onEndEpoch handles the news that a leader steps down.
+func (st *step) onEndEpoch(r *EndQuorumEpochRequest) ResponseHeader {
 	if err := st.checkVoterRequest(r.Epoch, r.Leader); err != nil {
-		return st.respond(err)
+		return st.responseHeader(err)
 	}
-	st.learn(r.Epoch, r.Leader, r.LeaderEndpoint)
+	st.learnLeader(r.Epoch, r.Leader, r.LeaderEndpoint)
 	if st.role == Follower && st.election.LeaderID == r.Leader {
 		st.setTimer(fetchTimer, st.successionDelay(r.Successors))
 	}
-	return st.respond(nil)
+	return st.responseHeader(nil)
 }
 
 // successionDelay is how long a follower waits before it stands for election after its

@@ -199,13 +199,13 @@ func (s *State) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 	switch ev := ev.(type) {
 	case Tick:
 	case Received:
-		st.received(ev)
+		st.onRequest(ev)
 	case Answered:
-		st.answered(ev)
+		st.onAnswered(ev)
 	case Appended:
-		st.appended(ev)
+		st.onAppended(ev)
 	case Synced:
-		st.synced()
+		st.onSynced()
 	case SnapshotTaken:
 		s.log.Start, s.log.Newest, s.log.Oldest = ev.Oldest.End, ev.Newest, ev.Oldest
 		s.log.forgetBelowStart()
@@ -231,7 +231,7 @@ func (s *State) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 // compares the state with the one before the step.
 func (st *step) finish(before *State) {
 	if st.follower.installing == nil && st.eff.Fatal == nil {
-		for st.timeouts() {
+		for st.handleTimeouts() {
 		}
 		st.sendRequests()
 	}
@@ -247,8 +247,8 @@ func (st *step) finish(before *State) {
 	st.check(before)
 }
 
-// timeouts changes the role if a timer asks for it, and says whether one did.
-func (st *step) timeouts() bool {
+// handleTimeouts changes the role if a timer asks for it, and says whether one did.
+func (st *step) handleTimeouts() bool {
 	if st.stopping && st.role != Leader {
 		st.timers = [timerCount]time.Time{}
 		return false // A node that stops must not be elected.
@@ -305,16 +305,16 @@ func (st *step) timeouts() bool {
 	return false
 }
 
-// received answers a request, or lets it wait.
-func (st *step) received(ev Received) {
+// onRequest answers a request, or lets it wait.
+func (st *step) onRequest(ev Received) {
 	var resp Response
 	switch r := ev.Request.(type) {
 	case *VoteRequest:
 		resp = st.voteRequested(r)
 	case *BeginQuorumEpochRequest:
-		resp = &BeginQuorumEpochResponse{st.begins(r)}
+		resp = &BeginQuorumEpochResponse{st.onBeginEpoch(r)}
 	case *EndQuorumEpochRequest:
-		resp = &EndQuorumEpochResponse{st.ends(r)}
+		resp = &EndQuorumEpochResponse{st.onEndEpoch(r)}
 	case *FetchRequest:
 		st.fetchRequested(ev.Ticket, r)
 		return
@@ -326,13 +326,13 @@ func (st *step) received(ev Received) {
 	st.eff.Answer = append(st.eff.Answer, Answer{Ticket: ev.Ticket, Response: resp})
 }
 
-// respond is the header of a response.
-func (s *State) respond(err *kerr.Error) ResponseHeader {
+// responseHeader is the header of a response.
+func (s *State) responseHeader(err *kerr.Error) ResponseHeader {
 	return ResponseHeader{Err: err, LeaderID: s.election.LeaderID, Epoch: s.election.Epoch, LeaderEndpoint: s.leaderEndpoint}
 }
 
-// synced records that a sync has ended, and that a next one may begin.
-func (st *step) synced() {
+// onSynced records that a sync has ended, and that a next one may begin.
+func (st *step) onSynced() {
 	if st.syncing < 0 {
 		panic("BUG: the metadata log was synced without being asked")
 	}

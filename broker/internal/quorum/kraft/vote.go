@@ -38,7 +38,7 @@ func (st *step) countVotes() {
 
 // voteRequested decides about the vote that another node asks for.
 func (st *step) voteRequested(r *VoteRequest) *VoteResponse {
-	refuse := func(err *kerr.Error) *VoteResponse { return &VoteResponse{ResponseHeader: st.respond(err)} }
+	refuse := func(err *kerr.Error) *VoteResponse { return &VoteResponse{ResponseHeader: st.responseHeader(err)} }
 
 	// A candidate has just begun its epoch, so its log cannot have a record of it.
 	newest := r.Epoch - 1
@@ -61,12 +61,12 @@ func (st *step) voteRequested(r *VoteRequest) *VoteResponse {
 	if granted && !r.PreVote && st.election.Voted.ID < 0 {
 		st.election.Voted, st.election.CatchingUp = r.Candidate, false
 		if st.role == Prospective {
-			st.askAgain()
+			st.restartPreVote()
 		}
 		// The candidate has at least as good a chance as this node.
 		st.setTimer(electionTimer, st.electionTimeout())
 	}
-	return &VoteResponse{ResponseHeader: st.respond(nil), Granted: granted}
+	return &VoteResponse{ResponseHeader: st.responseHeader(nil), Granted: granted}
 }
 
 // wouldVote says whether a candidate gets this node's vote in the current epoch.
@@ -95,8 +95,8 @@ func (s *State) mayStand() bool {
 	return s.isVoter() && (!s.election.CatchingUp || s.log.End == 0 && !s.cfg.OthersHaveLog)
 }
 
-// askAgain begins a pre-vote anew, as Kafka does after a vote for another node.
-func (st *step) askAgain() {
+// restartPreVote begins a pre-vote anew, as Kafka does after a vote for another node.
+func (st *step) restartPreVote() {
 	st.votes = votes{}
 	st.votes.record(st.cfg.Replica.ID, true)
 }

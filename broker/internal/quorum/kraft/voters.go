@@ -26,9 +26,9 @@ func (s *State) VotersAt(offset int64) VoterSet {
 	return VoterSet{Offset: -1, Voters: s.cfg.StaticVoters}
 }
 
-// is says whether a voter is the given replica. A voter without a directory id is known
+// sameReplica says whether a voter is the given replica. A voter without a directory id is known
 // by its node id alone.
-func is(v *metadata.VoterNode, r ReplicaKey) bool {
+func sameReplica(v *metadata.VoterNode, r ReplicaKey) bool {
 	return v.ID == r.ID && (v.DirectoryID == [16]byte{} || v.DirectoryID == r.DirectoryID)
 }
 
@@ -37,7 +37,7 @@ func keyOf(v *metadata.VoterNode) ReplicaKey { return ReplicaKey{v.ID, v.Directo
 // find returns the voter that is the given replica; nil if there is none.
 func (v VoterSet) find(r ReplicaKey) *metadata.VoterNode {
 	for i := range v.Voters {
-		if is(&v.Voters[i], r) {
+		if sameReplica(&v.Voters[i], r) {
 			return &v.Voters[i]
 		}
 	}
@@ -57,17 +57,17 @@ func (s *State) majority() int { return len(s.Voters().Voters)/2 + 1 }
 func (s *State) endpointOf(id int32) Endpoint {
 	for _, v := range s.Voters().Voters {
 		if v.ID == id {
-			return s.pick(v.Endpoints)
+			return s.controllerEndpoint(v.Endpoints)
 		}
 	}
 	return Endpoint{}
 }
 
 // ownEndpoint is where other nodes reach this one.
-func (s *State) ownEndpoint() Endpoint { return s.pick(s.cfg.Endpoints) }
+func (s *State) ownEndpoint() Endpoint { return s.controllerEndpoint(s.cfg.Endpoints) }
 
-// pick chooses the listener by which this node reaches the controllers.
-func (s *State) pick(endpoints []metadata.VoterEndpoint) Endpoint {
+// controllerEndpoint chooses the listener by which this node reaches the controllers.
+func (s *State) controllerEndpoint(endpoints []metadata.VoterEndpoint) Endpoint {
 	for _, e := range endpoints {
 		if e.Name == s.cfg.Listener {
 			return Endpoint{e.Host, e.Port}
@@ -91,7 +91,7 @@ func (s *State) ownVoterRecords() []metadata.Control {
 		ID: s.cfg.Replica.ID, DirectoryID: s.cfg.Replica.DirectoryID,
 		Endpoints: s.cfg.Endpoints, MaxKRaftVersion: maxKRaftVersion,
 	}
-	i := slices.IndexFunc(set.Voters, func(v metadata.VoterNode) bool { return is(&v, s.cfg.Replica) })
+	i := slices.IndexFunc(set.Voters, func(v metadata.VoterNode) bool { return sameReplica(&v, s.cfg.Replica) })
 	if i < 0 {
 		return nil
 	}

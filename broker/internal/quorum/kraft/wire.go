@@ -268,7 +268,7 @@ func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
 	switch resp := resp.(type) {
 	case *kmsg.VoteResponse:
 		if resp.ErrorCode != 0 {
-			return &VoteResponse{ResponseHeader: refused(resp.ErrorCode)}, nil
+			return &VoteResponse{ResponseHeader: errorHeader(resp.ErrorCode)}, nil
 		}
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 			return nil, errNoPartition
@@ -281,7 +281,7 @@ func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
 		return &VoteResponse{h, p.VoteGranted}, nil
 	case *kmsg.BeginQuorumEpochResponse:
 		if resp.ErrorCode != 0 {
-			return &BeginQuorumEpochResponse{refused(resp.ErrorCode)}, nil
+			return &BeginQuorumEpochResponse{errorHeader(resp.ErrorCode)}, nil
 		}
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 			return nil, errNoPartition
@@ -294,7 +294,7 @@ func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
 		return &BeginQuorumEpochResponse{h}, nil
 	case *kmsg.EndQuorumEpochResponse:
 		if resp.ErrorCode != 0 {
-			return &EndQuorumEpochResponse{refused(resp.ErrorCode)}, nil
+			return &EndQuorumEpochResponse{errorHeader(resp.ErrorCode)}, nil
 		}
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 			return nil, errNoPartition
@@ -309,7 +309,7 @@ func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
 		return decodeFetchResponse(resp)
 	case *kmsg.FetchSnapshotResponse:
 		if resp.ErrorCode != 0 {
-			return &FetchSnapshotResponse{ResponseHeader: refused(resp.ErrorCode)}, nil
+			return &FetchSnapshotResponse{ResponseHeader: errorHeader(resp.ErrorCode)}, nil
 		}
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 			return nil, errNoPartition
@@ -329,7 +329,7 @@ func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
 
 func decodeFetchResponse(resp *kmsg.FetchResponse) (Response, error) {
 	if resp.ErrorCode != 0 {
-		return &FetchResponse{ResponseHeader: refused(resp.ErrorCode), HighWatermark: -1}, nil
+		return &FetchResponse{ResponseHeader: errorHeader(resp.ErrorCode), HighWatermark: -1}, nil
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 		return nil, errNoPartition
@@ -355,8 +355,8 @@ func decodeFetchResponse(resp *kmsg.FetchResponse) (Response, error) {
 	return out, nil
 }
 
-// refused is the header of a response that has only an error: the node tells no epoch.
-func refused(code int16) ResponseHeader { return headerOf(code, -1, -1) }
+// errorHeader is the header of a response that has only an error: the node tells no epoch.
+func errorHeader(code int16) ResponseHeader { return headerOf(code, -1, -1) }
 
 func headerOf(code int16, leaderID, epoch int32) ResponseHeader {
 	return ResponseHeader{Err: kerr.TypedErrorForCode(code), LeaderID: leaderID, Epoch: epoch}

@@ -216,8 +216,8 @@ type Effects struct {
 	Fetch bool
 }
 
-// nothing returns the effects of an event that changes nothing.
-func nothing() Effects {
+// noEffects returns the effects of an event that changes nothing.
+func noEffects() Effects {
 	return Effects{AssignEpoch: -1, HighWatermark: -1, AdvanceStart: -1}
 }
 

@@ -36,18 +36,18 @@ const (
 	failed  // No fetch until the next leader epoch.
 )
 
-// follow makes this broker a follower, or handles a new assignment of a follower.
-func (s *State) follow(a Assigned) Effects {
-	eff := nothing()
+// becomeFollower makes this broker a follower, or handles a new assignment of a follower.
+func (s *State) becomeFollower(a Assigned) Effects {
+	eff := noEffects()
 	eff.View = true
 	newEpoch := a.LeaderEpoch > s.known.LeaderEpoch || s.role != Follower
 	s.role = Follower
 	s.known = a
 	s.isr, s.pending, s.followers, s.epochStart = nil, nil, nil, -1
-	for _, w := range s.waits.all() {
+	for _, w := range s.waits.takeAll() {
 		eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket, Err: s.notLeader()})
 	}
-	for _, w := range s.lowWaits.all() {
+	for _, w := range s.lowWaits.takeAll() {
 		eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket, Err: s.notLeader(), LowWatermark: -1})
 	}
 	if !newEpoch {
@@ -62,7 +62,7 @@ func (s *State) follow(a Assigned) Effects {
 	if s.epochs.LastEpoch() < 0 && s.end > s.hw {
 		// A log without epochs cannot be compared with the leader's, so only committed
 		// records are kept.
-		s.cut(To, s.hw, &eff)
+		s.requestTruncation(To, s.hw, &eff)
 	}
 	return eff
 }
@@ -91,10 +91,10 @@ func (s *State) NotBefore() time.Time {
 	return s.fetch.after
 }
 
-// fetched handles the leader's response. It is discarded if NextFetch would return another
+// onFetched handles the leader's response. It is discarded if NextFetch would return another
 // request now: the leader has changed or the log was truncated since.
-func (s *State) fetched(now time.Time, ev Fetched) Effects {
-	eff := nothing()
+func (s *State) onFetched(now time.Time, ev Fetched) Effects {
+	eff := noEffects()
 	if ask, ok := s.NextFetch(now); !ok || ask.CurrentEpoch != ev.Request.CurrentEpoch ||
 		ask.Offset != ev.Request.Offset || ask.LastEpoch != ev.Request.LastEpoch {
 		return eff
@@ -119,7 +119,7 @@ func (s *State) fetched(now time.Time, ev Fetched) Effects {
 	if ev.Diverging != nil {
 		// The high watermark and log start of this response are not used, because the logs
 		// still differ.
-		s.cut(To, s.commonEnd(*ev.Diverging), &eff)
+		s.requestTruncation(To, s.commonEnd(*ev.Diverging), &eff)
 		return eff
 	}
 	s.fetch.leaderHW, s.fetch.leaderStart = ev.HighWatermark, ev.LogStart
@@ -158,15 +158,15 @@ func (s *State) commonEnd(d EpochEnd) int64 {
 	return min(end, d.End, s.end)
 }
 
-// cut asks for a truncation. It is needed even if it removes no records, because it removes
+// requestTruncation asks for a truncation. It is needed even if it removes no records, because it removes
 // epochs that begin at the log's end.
-func (s *State) cut(kind TruncationKind, offset int64, eff *Effects) {
+func (s *State) requestTruncation(kind TruncationKind, offset int64, eff *Effects) {
 	s.fetch.status = cutting
 	s.fetch.cutEnd, s.fetch.cutEpoch = s.end, s.epochs.LastEpoch()
 	eff.Truncate = Truncation{Kind: kind, Offset: offset, BelowHW: offset < s.hw}
 }
 
-func (s *State) truncated(now time.Time, ev Truncated) Effects {
+func (s *State) onTruncated(now time.Time, ev Truncated) Effects {
 	if s.fetch.status != cutting {
 		panic("BUG: log truncated, which was not asked for")
 	}
@@ -178,16 +178,16 @@ func (s *State) truncated(now time.Time, ev Truncated) Effects {
 		// The truncation changed nothing, so the leader would give the same answer again.
 		s.pause(now)
 	}
-	eff := nothing()
+	eff := noEffects()
 	eff.Fetch = true
 	return eff
 }
 
 func (s *State) pause(now time.Time) { s.fetch.after = now.Add(s.cfg.Backoff) }
 
-// bounds handles the leader's earliest and latest offset, after an OFFSET_OUT_OF_RANGE.
-func (s *State) bounds(now time.Time, ev Bounds) Effects {
-	eff := nothing()
+// onLeaderBounds handles the leader's earliest and latest offset, after an OFFSET_OUT_OF_RANGE.
+func (s *State) onLeaderBounds(now time.Time, ev Bounds) Effects {
+	eff := noEffects()
 	if s.fetch.status != asking || ev.CurrentEpoch != s.known.LeaderEpoch {
 		return eff
 	}
@@ -199,13 +199,13 @@ func (s *State) bounds(now time.Time, ev Bounds) Effects {
 		s.pause(now)
 		eff.Fetch = true
 	case ev.End < s.start:
-		s.cut(Fully, ev.End, &eff)
+		s.requestTruncation(Fully, ev.End, &eff)
 	case ev.End < s.end:
 		// The records above were never committed, or an unclean election discarded them.
-		s.cut(To, ev.End, &eff)
+		s.requestTruncation(To, ev.End, &eff)
 	case ev.Start > s.end:
 		// The leader has deleted all records that this log lacks.
-		s.cut(Fully, ev.Start, &eff)
+		s.requestTruncation(Fully, ev.Start, &eff)
 	default:
 		s.fetch.status = fetching
 		s.pause(now)
@@ -214,11 +214,11 @@ func (s *State) bounds(now time.Time, ev Bounds) Effects {
 	return eff
 }
 
-func (s *State) written(ev Written) Effects {
+func (s *State) onWritten(ev Written) Effects {
 	if s.fetch.status != writing || ev.End < s.end {
 		panic(fmt.Sprintf("BUG: follower wrote up to %d, log ended at %d", ev.End, s.end))
 	}
-	eff := nothing()
+	eff := noEffects()
 	s.end = ev.End
 	s.fetch.status = fetching
 	eff.Flush = s.wantsFlush()
@@ -233,7 +233,7 @@ func (s *State) writeFailed(now time.Time, ev WriteFailed) Effects {
 	s.end = ev.End
 	s.fetch.status = fetching
 	s.pause(now)
-	eff := nothing()
+	eff := noEffects()
 	eff.Flush, eff.Fetch = s.wantsFlush(), true
 	return eff
 }

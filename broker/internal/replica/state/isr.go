@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// pending is a proposed change of the ISR whose outcome is unknown.
-type pending struct {
+// pendingISR is a proposed change of the ISR whose outcome is unknown.
+type pendingISR struct {
 	Proposal
 	adds int32 // The replica that joins the ISR; -1 if replicas leave it.
 }
@@ -28,18 +28,18 @@ func (s *State) maximalISR() int {
 	return n
 }
 
-// eligible reports whether a follower may join the ISR: it is alive, not shutting down, and
+// mayJoinISR reports whether a follower may join the ISR: it is alive, not shutting down, and
 // has fetched since its last registration (KIP-903).
-func (s *State) eligible(p *Progress) bool {
+func (s *State) mayJoinISR(p *Progress) bool {
 	b, ok := s.brokers.find(p.ID)
 	return ok && !b.Fenced && !b.ShuttingDown && p.HasEpoch && (p.BrokerEpoch == -1 || p.BrokerEpoch == b.Epoch)
 }
 
-// expand proposes to add a follower to the ISR if it has all committed records. It must
+// expandISR proposes to add a follower to the ISR if it has all committed records. It must
 // also have reached the start of this leader epoch: below it there may be records that the
 // last leader committed without this broker knowing.
-func (s *State) expand(p *Progress, eff *Effects) {
-	if s.pending != nil || slices.Contains(s.isr, p.ID) || !s.eligible(p) || p.End < s.hw || p.End < s.epochStart {
+func (s *State) expandISR(p *Progress, eff *Effects) {
+	if s.pending != nil || slices.Contains(s.isr, p.ID) || !s.mayJoinISR(p) || p.End < s.hw || p.End < s.epochStart {
 		return
 	}
 	s.propose(append(slices.Clone(s.isr), p.ID), p.ID, eff)
@@ -55,7 +55,7 @@ func (s *State) expandIdle(eff *Effects) {
 	}
 	for i := range s.followers {
 		if p := &s.followers[i]; p.End == s.end {
-			s.expand(p, eff)
+			s.expandISR(p, eff)
 		}
 	}
 }
@@ -64,7 +64,7 @@ func (s *State) expandIdle(eff *Effects) {
 // proposes again to add an idle follower, because the controller may have refused that before.
 func (s *State) tick(now time.Time) Effects {
 	if s.role != Leader {
-		return nothing()
+		return noEffects()
 	}
 	// A follower outside of the ISR may have held back the high watermark and lag by now.
 	eff := s.updateWatermarks(now)
@@ -89,7 +89,7 @@ func (s *State) tick(now time.Time) Effects {
 
 func (s *State) propose(isr []int32, adds int32, eff *Effects) {
 	s.proposals++
-	p := &pending{adds: adds, Proposal: Proposal{
+	p := &pendingISR{adds: adds, Proposal: Proposal{
 		ID:             s.proposals,
 		LeaderEpoch:    s.known.LeaderEpoch,
 		PartitionEpoch: s.known.PartitionEpoch,
@@ -109,16 +109,16 @@ func (s *State) propose(isr []int32, adds int32, eff *Effects) {
 	eff.Propose = &p.Proposal
 }
 
-// answered handles the controller's answer. An answer to another proposal than the pending
+// onISRResponse handles the controller's answer. An answer to another proposal than the pending
 // one is outdated.
-func (s *State) answered(now time.Time, ev Answered) Effects {
+func (s *State) onISRResponse(now time.Time, ev Answered) Effects {
 	if s.pending == nil || s.pending.ID != ev.Proposal {
-		return nothing()
+		return noEffects()
 	}
 	switch ev.Verdict {
 	case Accepted:
 		if ev.LeaderEpoch != s.known.LeaderEpoch || ev.PartitionEpoch < s.known.PartitionEpoch {
-			return nothing()
+			return noEffects()
 		}
 		s.pending = nil
 		s.isr = slices.Clone(ev.ISR)
@@ -131,9 +131,9 @@ func (s *State) answered(now time.Time, ev Answered) Effects {
 	case Reverted:
 		s.pending = nil
 	case Unsettled:
-		return nothing()
+		return noEffects()
 	case Unanswered:
-		eff := nothing()
+		eff := noEffects()
 		eff.Propose = &s.pending.Proposal
 		return eff
 	}

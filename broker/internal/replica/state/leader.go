@@ -31,15 +31,15 @@ func (p *Progress) caughtUp(now time.Time, leaderEnd int64, lag time.Duration) b
 	return p.End == leaderEnd || now.Sub(p.LastCaughtUp) <= lag
 }
 
-// fetched records a fetch. Under constant load a follower never reaches the leader's
+// recordFetch records a fetch. Under constant load a follower never reaches the leader's
 // current end. If it reaches the leader's end of its previous fetch, it was caught up at
 // the time of that fetch.
-func (p *Progress) fetched(now time.Time, ev FollowerFetched) {
+func (p *Progress) recordFetch(now time.Time, ev FollowerFetched) {
 	switch {
 	case ev.Offset >= ev.LeaderEnd:
-		p.LastCaughtUp = later(p.LastCaughtUp, now)
+		p.LastCaughtUp = laterOf(p.LastCaughtUp, now)
 	case ev.Offset >= p.LeaderEnd:
-		p.LastCaughtUp = later(p.LastCaughtUp, p.LastFetch)
+		p.LastCaughtUp = laterOf(p.LastCaughtUp, p.LastFetch)
 	}
 	p.End, p.LogStart = ev.Offset, ev.LogStart
 	p.LeaderEnd = max(p.LeaderEnd, ev.LeaderEnd)
@@ -47,16 +47,16 @@ func (p *Progress) fetched(now time.Time, ev FollowerFetched) {
 	p.BrokerEpoch, p.HasEpoch = ev.BrokerEpoch, true
 }
 
-func later(a, b time.Time) time.Time {
+func laterOf(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b
 	}
 	return a
 }
 
-// lead makes this broker the leader, or handles a new assignment of the leader.
-func (s *State) lead(now time.Time, a Assigned) Effects {
-	eff := nothing()
+// becomeLeader makes this broker the leader, or handles a new assignment of the leader.
+func (s *State) becomeLeader(now time.Time, a Assigned) Effects {
+	eff := noEffects()
 	eff.View = true
 	// One image may hold several elections. In an epoch that this broker did not see, another
 	// broker may have led, and the followers may have truncated their logs.
@@ -81,7 +81,7 @@ func (s *State) lead(now time.Time, a Assigned) Effects {
 		eff.AssignEpoch = a.LeaderEpoch
 		s.resetFollowers(now, anew)
 	}
-	s.advance(now, &eff)
+	s.advanceHighWatermark(now, &eff)
 	s.answerLowWaits(&eff)
 	if !newEpoch && !anew {
 		s.expandIdle(&eff) // This assignment may come before the answer to the pending proposal.
@@ -149,7 +149,7 @@ func (s *State) minISR() int {
 	return min(max(s.cfg.MinISR, 1), len(s.followers)+1)
 }
 
-func (s *State) appended(now time.Time, ev Appended) Effects {
+func (s *State) onAppended(now time.Time, ev Appended) Effects {
 	if s.role != Leader || ev.End < s.end {
 		panic(fmt.Sprintf("BUG: %s appended to %d, log ended at %d", s.role, ev.End, s.end))
 	}
@@ -158,7 +158,7 @@ func (s *State) appended(now time.Time, ev Appended) Effects {
 		// it.
 		for i := range s.followers {
 			if p := &s.followers[i]; p.End == s.end {
-				p.LastCaughtUp = later(p.LastCaughtUp, now)
+				p.LastCaughtUp = laterOf(p.LastCaughtUp, now)
 			}
 		}
 	}
@@ -169,26 +169,26 @@ func (s *State) appended(now time.Time, ev Appended) Effects {
 // updateWatermarks updates the high and the low watermark and answers the callers that wait for
 // them.
 func (s *State) updateWatermarks(now time.Time) Effects {
-	eff := nothing()
+	eff := noEffects()
 	if s.role == Leader {
-		s.advance(now, &eff)
+		s.advanceHighWatermark(now, &eff)
 		s.answerLowWaits(&eff)
 	}
 	return eff
 }
 
-// advance raises the high watermark to the smallest end of the replicas that are in sync,
+// advanceHighWatermark raises the high watermark to the smallest end of the replicas that are in sync,
 // or may be without this leader knowing it yet, and answers the callers that wait for it.
 //
 // A follower that has caught up and may join the ISR counts, too. Otherwise the high
 // watermark would stay ahead of the follower, which could then never join. While fewer
 // replicas than min.insync.replicas are in sync, nothing is committed (KIP-966).
-func (s *State) advance(now time.Time, eff *Effects) {
+func (s *State) advanceHighWatermark(now time.Time, eff *Effects) {
 	if len(s.isr) >= s.minISR() {
 		hw := s.countedEnd()
 		for i := range s.followers {
 			p := &s.followers[i]
-			if p.End < hw && (s.maybeInSync(p.ID) || p.caughtUp(now, s.end, s.cfg.LagTime) && s.eligible(p)) {
+			if p.End < hw && (s.maybeInSync(p.ID) || p.caughtUp(now, s.end, s.cfg.LagTime) && s.mayJoinISR(p)) {
 				hw = p.End
 			}
 		}
@@ -197,7 +197,7 @@ func (s *State) advance(now time.Time, eff *Effects) {
 			eff.HighWatermark = hw
 		}
 	}
-	for _, w := range s.waits.take(s.hw) {
+	for _, w := range s.waits.takeReached(s.hw) {
 		eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket, Err: s.commitError()})
 	}
 }
@@ -212,7 +212,7 @@ func (s *State) commitError() error {
 }
 
 func (s *State) wait(ev Wait) Effects {
-	eff := nothing()
+	eff := noEffects()
 	switch {
 	case s.role != Leader:
 		eff.Answers = []Answer{{Ticket: ev.Ticket, Err: s.notLeader()}}
@@ -237,7 +237,7 @@ func (s *State) Committed(offset int64) (done bool, err error) {
 }
 
 func (s *State) followerFetched(now time.Time, ev FollowerFetched) Effects {
-	eff := nothing()
+	eff := noEffects()
 	if s.role != Leader {
 		eff.Err = s.notLeader()
 		return eff
@@ -254,10 +254,10 @@ func (s *State) followerFetched(now time.Time, ev FollowerFetched) Effects {
 	}
 	p := &s.followers[i]
 	before := p.End
-	p.fetched(now, ev)
-	s.expand(p, &eff)
+	p.recordFetch(now, ev)
+	s.expandISR(p, &eff)
 	if p.End != before {
-		s.advance(now, &eff)
+		s.advanceHighWatermark(now, &eff)
 	}
 	s.answerLowWaits(&eff)
 	return eff
@@ -277,7 +277,7 @@ func (s *State) LowWatermark() int64 {
 }
 
 func (s *State) waitLow(ev WaitLow) Effects {
-	eff := nothing()
+	eff := noEffects()
 	if s.role != Leader {
 		eff.Answers = []Answer{{Ticket: ev.Ticket, Err: s.notLeader(), LowWatermark: -1}}
 		return eff
@@ -292,7 +292,7 @@ func (s *State) answerLowWaits(eff *Effects) {
 		return
 	}
 	low := s.LowWatermark()
-	for _, w := range s.lowWaits.take(low) {
+	for _, w := range s.lowWaits.takeReached(low) {
 		eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket, LowWatermark: low})
 	}
 }

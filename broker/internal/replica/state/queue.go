@@ -4,9 +4,9 @@ import "slices"
 
 // queue holds waiting callers, ordered by offset. Producers mostly wait in the order of
 // their offsets, so put rarely searches.
-type queue []waiting
+type queue []offsetWaiter
 
-type waiting struct {
+type offsetWaiter struct {
 	ticket Ticket
 	offset int64
 }
@@ -16,11 +16,11 @@ func (q *queue) put(t Ticket, offset int64) {
 	for i > 0 && (*q)[i-1].offset > offset {
 		i--
 	}
-	*q = slices.Insert(*q, i, waiting{t, offset})
+	*q = slices.Insert(*q, i, offsetWaiter{t, offset})
 }
 
-// take removes and returns the callers whose offset is reached.
-func (q *queue) take(reached int64) []waiting {
+// takeReached removes and returns the callers whose offset is reached.
+func (q *queue) takeReached(reached int64) []offsetWaiter {
 	n := 0
 	for n < len(*q) && (*q)[n].offset <= reached {
 		n++
@@ -33,13 +33,13 @@ func (q *queue) take(reached int64) []waiting {
 	return done
 }
 
-// all removes and returns all callers.
-func (q *queue) all() []waiting {
+// takeAll removes and returns all callers.
+func (q *queue) takeAll() []offsetWaiter {
 	done := *q
 	*q = nil
 	return done
 }
 
 func (q *queue) drop(t Ticket) {
-	*q = slices.DeleteFunc(*q, func(w waiting) bool { return w.ticket == t })
+	*q = slices.DeleteFunc(*q, func(w offsetWaiter) bool { return w.ticket == t })
 }

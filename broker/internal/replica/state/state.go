@@ -71,7 +71,7 @@ type State struct {
 
 	// Used by a leader.
 	isr        []int32 // As the controller committed them.
-	pending    *pending
+	pending    *pendingISR
 	epochStart int64 // End of the log when this leader epoch began; -1.
 	followers  []Progress
 	brokers    Brokers
@@ -102,7 +102,7 @@ func (s *State) Step(now time.Time, ev Event) Effects {
 func (s *State) step(now time.Time, ev Event) Effects {
 	switch ev := ev.(type) {
 	case Appended:
-		return s.appended(now, ev)
+		return s.onAppended(now, ev)
 	case Flushed:
 		return s.onFlush(now, ev)
 	case Wait:
@@ -110,7 +110,7 @@ func (s *State) step(now time.Time, ev Event) Effects {
 	case FollowerFetched:
 		return s.followerFetched(now, ev)
 	case Assigned:
-		return s.assigned(now, ev)
+		return s.onAssigned(now, ev)
 	case Brokers:
 		s.brokers = ev
 		eff := s.updateWatermarks(now)
@@ -122,41 +122,41 @@ func (s *State) step(now time.Time, ev Event) Effects {
 		eff.Flush = s.wantsFlush()
 		return eff
 	case Started:
-		return s.started(ev)
+		return s.onLogStart(ev)
 	case WaitLow:
 		return s.waitLow(ev)
 	case Forget:
 		s.waits.drop(ev.Ticket)
 		s.lowWaits.drop(ev.Ticket)
-		return nothing()
+		return noEffects()
 	case Tick:
 		return s.tick(now)
 	case Answered:
-		return s.answered(now, ev)
+		return s.onISRResponse(now, ev)
 	case Fetched:
-		return s.fetched(now, ev)
+		return s.onFetched(now, ev)
 	case Bounds:
-		return s.bounds(now, ev)
+		return s.onLeaderBounds(now, ev)
 	case Written:
-		return s.written(ev)
+		return s.onWritten(ev)
 	case WriteFailed:
 		return s.writeFailed(now, ev)
 	case Truncated:
-		return s.truncated(now, ev)
+		return s.onTruncated(now, ev)
 	}
 	panic("BUG: replication state stepped with an unknown event") // Printing ev would allocate every event on the heap.
 }
 
-// assigned handles the assignment that the controller published.
-func (s *State) assigned(now time.Time, a Assigned) Effects {
+// onAssigned handles the assignment that the controller published.
+func (s *State) onAssigned(now time.Time, a Assigned) Effects {
 	if a.PartitionEpoch < s.known.PartitionEpoch || a.LeaderEpoch < s.known.LeaderEpoch {
-		return nothing()
+		return noEffects()
 	}
 	var eff Effects
 	if a.Leader == s.node {
-		eff = s.lead(now, a)
+		eff = s.becomeLeader(now, a)
 	} else {
-		eff = s.follow(a)
+		eff = s.becomeFollower(a)
 	}
 	eff.Flush = s.wantsFlush()
 	return eff
@@ -173,12 +173,12 @@ func (s *State) countedEnd() int64 {
 	return s.end
 }
 
-func (s *State) started(ev Started) Effects {
+func (s *State) onLogStart(ev Started) Effects {
 	if ev.Start <= s.start {
-		return nothing()
+		return noEffects()
 	}
 	s.start = ev.Start
-	eff := nothing()
+	eff := noEffects()
 	s.answerLowWaits(&eff)
 	return eff
 }
@@ -186,12 +186,12 @@ func (s *State) started(ev Started) Effects {
 func (s *State) onFlush(now time.Time, ev Flushed) Effects {
 	s.flushed = max(s.flushed, min(ev.To, s.end))
 	if !s.cfg.FlushedOnly {
-		return nothing()
+		return noEffects()
 	}
 	if s.role == Leader {
 		return s.updateWatermarks(now)
 	}
-	eff := nothing()
+	eff := noEffects()
 	s.followHighWatermark(&eff)
 	eff.Fetch = true
 	return eff

@@ -105,8 +105,8 @@ func (a *app) client(opts ...kgo.Opt) (*cluster.Client, error) {
 	return cl, nil
 }
 
-// ask runs f with a client and the timeout of the command.
-func (a *app) ask(cmd *cobra.Command, f func(context.Context, *cluster.Client) error) error {
+// withClient runs f with a client and the timeout of the command.
+func (a *app) withClient(cmd *cobra.Command, f func(context.Context, *cluster.Client) error) error {
 	if a.format != "" && a.format != "table" && a.format != "json" {
 		return usage("--format %s: use table or json", a.format)
 	}
@@ -134,8 +134,8 @@ func (a *app) explain(err error) error {
 	return err
 }
 
-// exactly requires one argument for each name.
-func exactly(names ...string) cobra.PositionalArgs {
+// requireArgs requires one argument for each name.
+func requireArgs(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != len(names) {
 			return usage("%s takes %s; see %[1]s --help", cmd.CommandPath(), strings.Join(names, " "))

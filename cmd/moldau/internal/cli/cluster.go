@@ -19,14 +19,14 @@ func clusterCommand(a *app) *cobra.Command {
 	var watch bool
 	var interval time.Duration
 	c := &cobra.Command{
-		Use: "cluster", Short: "Show the nodes, the quorum and partitions with problems", Args: exactly(),
+		Use: "cluster", Short: "Show the nodes, the quorum and partitions with problems", Args: requireArgs(),
 		Long: "Show the nodes of a cluster, their roles in the quorum of controllers, and the\n" +
 			"partitions that are offline (no leader) or under-replicated (a replica is not in sync).",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if interval <= 0 {
 				return usage("--interval %v: use a positive time, for example 1s", interval)
 			}
-			return a.ask(cmd, func(ctx context.Context, cl *cluster.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
 				if watch {
 					return a.watchCluster(cmd, cl, interval)
 				}

@@ -49,13 +49,13 @@ func configsDescribe(a *app) *cobra.Command {
 	var r resource
 	var all bool
 	c := &cobra.Command{
-		Use: "describe", Short: "Show the settings that differ from the defaults, or all", Args: exactly(),
+		Use: "describe", Short: "Show the settings that differ from the defaults, or all", Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ids, err := r.brokers()
 			if err != nil {
 				return err
 			}
-			return a.ask(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				var got kadm.ResourceConfigs
 				if r.topic != "" {
 					got, err = adm.DescribeTopicConfigs(ctx, r.topic)
@@ -68,7 +68,7 @@ func configsDescribe(a *app) *cobra.Command {
 				t := newTable("SETTING", "VALUE", "SOURCE")
 				for _, rc := range got {
 					if rc.Err != nil {
-						return missing("topic", rc.Name, rc.Err)
+						return asNotThere("topic", rc.Name, rc.Err)
 					}
 					slices.SortFunc(rc.Configs, func(x, y kadm.Config) int { return strings.Compare(x.Key, y.Key) })
 					for _, c := range rc.Configs {
@@ -90,7 +90,7 @@ func configsAlter(a *app) *cobra.Command {
 	var r resource
 	var set, unset []string
 	c := &cobra.Command{
-		Use: "alter", Short: "Change settings, or reset them to their defaults", Args: exactly(),
+		Use: "alter", Short: "Change settings, or reset them to their defaults", Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ids, err := r.brokers()
 			if err != nil {
@@ -103,7 +103,7 @@ func configsAlter(a *app) *cobra.Command {
 			if len(changes) == 0 {
 				return usage("nothing to change: give --set or --unset")
 			}
-			return a.ask(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				var got kadm.AlterConfigsResponses
 				if r.topic != "" {
 					got, err = adm.AlterTopicConfigs(ctx, changes, r.topic)

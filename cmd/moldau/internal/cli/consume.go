@@ -39,7 +39,7 @@ The output format may contain
   %v value   %k key   %h headers as key=value,...   %t topic   %p partition
   %o offset  %d timestamp in milliseconds   %T the same in RFC 3339   %% a percent sign
   \n \t \\   and any other text.`,
-		Args: exactly("TOPIC"),
+		Args: requireArgs("TOPIC"),
 		RunE: func(cmd *cobra.Command, args []string) error { return a.consume(cmd, args[0], f) },
 	}
 	flags := c.Flags()
@@ -78,12 +78,12 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 		opts = append(opts, r.membership()...)
 	}
 	if f.group == "" || !f.follow {
-		starts, ends, err := a.bounds(cmd, topic, f)
+		starts, ends, err := a.startAndEndOffsets(cmd, topic, f)
 		if err != nil {
 			return err
 		}
 		if !f.follow {
-			r.bound(starts, ends, f.group == "")
+			r.setEndOffsets(starts, ends, f.group == "")
 			if len(ends) == 0 {
 				return nil
 			}
@@ -126,14 +126,14 @@ func offsetsAt(starts map[int32]int64) map[int32]kgo.Offset {
 	return out
 }
 
-// bounds returns where to start in each partition, and the current end of each partition
+// startAndEndOffsets returns where to start in each partition, and the current end of each partition
 // that has records from there on.
-func (a *app) bounds(cmd *cobra.Command, topic string, f consumeFlags) (starts, ends map[int32]int64, err error) {
+func (a *app) startAndEndOffsets(cmd *cobra.Command, topic string, f consumeFlags) (starts, ends map[int32]int64, err error) {
 	starts, ends = map[int32]int64{}, map[int32]int64{}
 	if f.group != "" {
 		f.from = "beginning" // The client looks up the committed offsets itself.
 	}
-	err = a.ask(cmd, func(ctx context.Context, adm *cluster.Client) error {
+	err = a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 		first, err := adm.ListStartOffsets(ctx, topic)
 		if err != nil {
 			return err
@@ -143,10 +143,10 @@ func (a *app) bounds(cmd *cobra.Command, topic string, f consumeFlags) (starts, 
 			return err
 		}
 		if first.Error() != nil {
-			return missing("topic", topic, first.Error())
+			return asNotThere("topic", topic, first.Error())
 		}
 		if last.Error() != nil { // Otherwise the partition would look empty.
-			return missing("topic", topic, last.Error())
+			return asNotThere("topic", topic, last.Error())
 		}
 		at, err := startOffsets(ctx, adm, topic, f.from, first, last)
 		if err != nil {
@@ -216,12 +216,12 @@ func startOffsets(ctx context.Context, adm *cluster.Client, topic, from string, 
 	return out, bad
 }
 
-// piece writes one part of the output for a record.
-type piece func(io.Writer, *kgo.Record) error
+// formatPart writes one part of the output for a record.
+type formatPart func(io.Writer, *kgo.Record) error
 
 // parseLayout parses an output format.
-func parseLayout(format string) ([]piece, error) {
-	var out []piece
+func parseLayout(format string) ([]formatPart, error) {
+	var out []formatPart
 	var plain strings.Builder
 	flush := func() {
 		if s := plain.String(); s != "" {
@@ -263,7 +263,7 @@ func parseLayout(format string) ([]piece, error) {
 }
 
 // fields maps the letters after % to the parts of a record.
-var fields = map[byte]piece{
+var fields = map[byte]formatPart{
 	'v': func(w io.Writer, r *kgo.Record) error { _, err := w.Write(r.Value); return err },
 	'k': func(w io.Writer, r *kgo.Record) error { _, err := w.Write(r.Key); return err },
 	't': func(w io.Writer, r *kgo.Record) error { _, err := io.WriteString(w, r.Topic); return err },

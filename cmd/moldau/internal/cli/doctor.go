@@ -24,7 +24,7 @@ func doctorCommand(a *app) *cobra.Command {
 		Short: "Find out why clients cannot connect",
 		Long: "Ask a broker for the addresses that it advertises, connect to each of them from here,\n" +
 			"and say what to change if that fails.",
-		Args: exactly(),
+		Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.doctor(cmd) },
 	}
 }
@@ -50,7 +50,7 @@ func (a *app) doctor(cmd *cobra.Command) error {
 		return errors.New("no bootstrap address can be reached")
 	}
 	unwell := false
-	err := a.ask(cmd, func(ctx context.Context, adm *cluster.Client) error {
+	err := a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 		m, err := adm.BrokerMetadata(ctx)
 		if err != nil {
 			fmt.Fprintf(out, "metadata: %v\n  the address accepts connections, but not Kafka's protocol in plain text: "+

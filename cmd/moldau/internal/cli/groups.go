@@ -23,9 +23,9 @@ func groupsCommand(a *app) *cobra.Command {
 func groupsList(a *app) *cobra.Command {
 	var states []string
 	c := &cobra.Command{
-		Use: "list", Short: "List groups", Args: exactly(),
+		Use: "list", Short: "List groups", Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.ask(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				groups, err := adm.ListGroups(ctx, states...)
 				if err != nil {
 					return err
@@ -47,12 +47,12 @@ func groupsDescribe(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "describe GROUP...", Short: "Show the committed offsets of groups and their lag", Args: atLeastOne("GROUP"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.ask(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				var groups []cluster.Group
 				for _, name := range names {
 					g, err := adm.Groups(ctx, name)
 					if err != nil {
-						return missing("group", name, err)
+						return asNotThere("group", name, err)
 					}
 					if g[0].State == "Dead" {
 						return &NotThereError{fmt.Sprintf("group %s does not exist", name)}
@@ -122,12 +122,12 @@ func groupsReset(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "reset-offsets GROUP",
 		Short: "Change the committed offsets of a group without members",
-		Args:  exactly("GROUP"),
+		Args:  requireArgs("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if to == "" {
 				return usage("--to is needed: beginning, end, an offset, +N or -N from the committed offset, or a time (RFC 3339)")
 			}
-			return a.ask(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				return a.resetOffsets(ctx, cmd, adm, args[0], to, topics, dryRun)
 			})
 		},
@@ -141,7 +141,7 @@ func groupsReset(a *app) *cobra.Command {
 func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *cluster.Client, name, to string, topics []string, dryRun bool) error {
 	committed, err := adm.FetchOffsets(ctx, name)
 	if err != nil {
-		return missing("group", name, err)
+		return asNotThere("group", name, err)
 	}
 	if len(topics) == 0 {
 		topics = slices.Sorted(maps.Keys(committed))
@@ -221,7 +221,7 @@ func groupsDelete(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete GROUP...", Short: "Delete groups without members, and their committed offsets", Args: atLeastOne("GROUP"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.ask(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				resps, err := adm.DeleteGroups(ctx, names...)
 				if err != nil {
 					return err
@@ -229,7 +229,7 @@ func groupsDelete(a *app) *cobra.Command {
 				var errs []error
 				for _, r := range resps.Sorted() {
 					if r.Err != nil {
-						errs = append(errs, missing("group", r.Group, r.Err))
+						errs = append(errs, asNotThere("group", r.Group, r.Err))
 						continue
 					}
 					fmt.Fprintf(cmd.OutOrStdout(), "deleted group %s\n", r.Group)

@@ -38,7 +38,7 @@ func produceCommand(a *app) *cobra.Command {
 		Short: "Send each line of a file, or of standard input, as a record",
 		Long: "Send each line of a file, or of standard input, as a record.\n\n" +
 			"With --key-separator the part of a line before the first separator is the key.",
-		Args: exactly("TOPIC"),
+		Args: requireArgs("TOPIC"),
 		RunE: func(cmd *cobra.Command, args []string) error { return a.produce(cmd, args[0], f) },
 	}
 	flags := c.Flags()
@@ -76,7 +76,7 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	if err != nil {
 		return err
 	}
-	headers, err := pairs("--header", f.headers)
+	headers, err := parsePairs("--header", f.headers)
 	if err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	ctx, cancel := context.WithCancelCause(cmd.Context())
 	defer cancel(nil)
 	s.fail = cancel
-	defer s.watch(a.timeout)()
+	defer s.watchForStall(a.timeout)()
 	if !f.quiet && isTerminal(cmd.ErrOrStderr()) {
 		stop := s.progress(cmd.ErrOrStderr())
 		defer stop()
@@ -156,10 +156,10 @@ func (s *sender) send(ctx context.Context, in io.Reader) error {
 	return ctx.Err()
 }
 
-// watch calls s.fail if records wait and the broker acknowledges none for the timeout. The
+// watchForStall calls s.fail if records wait and the broker acknowledges none for the timeout. The
 // client itself would retry without end while it does not know whether a record has
 // arrived. stop ends it.
-func (s *sender) watch(timeout time.Duration) (stop func()) {
+func (s *sender) watchForStall(timeout time.Duration) (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		tick := time.NewTicker(max(timeout/10, time.Millisecond))

@@ -18,7 +18,7 @@ import (
 // reader prints the records of a topic. It stops at the ends that it was given, or never.
 type reader struct {
 	topic     string
-	layout    []piece
+	layout    []formatPart
 	committed bool // Skip records of open and aborted transactions.
 	out       *bufio.Writer
 	max       int64
@@ -37,16 +37,16 @@ type reader struct {
 	}
 }
 
-func newReader(topic string, layout []piece, f consumeFlags, out io.Writer) *reader {
+func newReader(topic string, layout []formatPart, f consumeFlags, out io.Writer) *reader {
 	return &reader{
 		topic: topic, layout: layout, committed: f.committed, max: f.max,
 		last: map[int32]*kgo.Record{}, out: bufio.NewWriterSize(out, 64<<10),
 	}
 }
 
-// bound sets where the reader stops. If it is alone and not in a group, it reads all
+// setEndOffsets sets where the reader stops. If it is alone and not in a group, it reads all
 // partitions, from starts on.
-func (r *reader) bound(starts, ends map[int32]int64, alone bool) {
+func (r *reader) setEndOffsets(starts, ends map[int32]int64, alone bool) {
 	r.ends = ends
 	if alone {
 		r.assign(starts)
@@ -120,8 +120,8 @@ func (r *reader) advance(partition int32, next int64) {
 	}
 }
 
-// left returns the next offset of each partition that is not at its end.
-func (r *reader) left() (next map[int32]int64, assigned bool) {
+// remainingOffsets returns the next offset of each partition that is not at its end.
+func (r *reader) remainingOffsets() (next map[int32]int64, assigned bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return maps.Clone(r.mu.next), r.mu.assigned
@@ -135,7 +135,7 @@ func (r *reader) done() bool {
 	if r.ends == nil {
 		return false
 	}
-	next, assigned := r.left()
+	next, assigned := r.remainingOffsets()
 	return assigned && len(next) == 0
 }
 
@@ -150,10 +150,10 @@ func (r *reader) read(ctx context.Context, cl *kgo.Client, patience time.Duratio
 		if ctx.Err() != nil {
 			return nil // Interrupted. The records read so far are printed.
 		}
-		if err := r.take(fs); err != nil {
+		if err := r.printRecords(fs); err != nil {
 			return err
 		}
-		next, assigned := r.left()
+		next, assigned := r.remainingOffsets()
 		switch {
 		case fs.NumRecords() > 0 || r.ends == nil || !assigned:
 			heard = time.Now()
@@ -168,8 +168,8 @@ func (r *reader) read(ctx context.Context, cl *kgo.Client, patience time.Duratio
 	return nil
 }
 
-// take prints the records of a poll.
-func (r *reader) take(fs kgo.Fetches) error {
+// printRecords prints the records of a poll.
+func (r *reader) printRecords(fs kgo.Fetches) error {
 	for _, e := range fs.Errors() {
 		if !errors.Is(e.Err, context.DeadlineExceeded) {
 			return fmt.Errorf("reading partition %d of %s: %w", e.Partition, r.topic, e.Err)
@@ -207,7 +207,7 @@ func (r *reader) print(rec *kgo.Record) error {
 
 // timeoutError returns an error that names the partitions that are not at their end.
 func (r *reader) timeoutError(patience time.Duration) error {
-	next, _ := r.left()
+	next, _ := r.remainingOffsets()
 	var all []string
 	for _, p := range slices.Sorted(maps.Keys(next)) {
 		all = append(all, fmt.Sprintf("partition %d has reached offset %d of %d", p, next[p], r.ends[p]))

@@ -22,9 +22,9 @@ func topicsCommand(a *app) *cobra.Command {
 func topicsList(a *app) *cobra.Command {
 	var internal bool
 	c := &cobra.Command{
-		Use: "list", Short: "List topics", Args: exactly(),
+		Use: "list", Short: "List topics", Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.ask(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				topics, err := adm.ListTopicsWithInternal(ctx)
 				if err != nil {
 					return err
@@ -51,7 +51,7 @@ func topicsCreate(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "create TOPIC...", Short: "Create topics", Args: atLeastOne("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			set, err := pairs("--config", settings)
+			set, err := parsePairs("--config", settings)
 			if err != nil {
 				return err
 			}
@@ -59,7 +59,7 @@ func topicsCreate(a *app) *cobra.Command {
 			for k, v := range set {
 				configs[k] = &v
 			}
-			return a.ask(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				resps, err := adm.CreateTopics(ctx, partitions, replicas, configs, names...)
 				if err != nil {
 					return err
@@ -105,8 +105,8 @@ func (e *refusedError) Unwrap() error { return e.err }
 
 func failure(what string, err error, message string) error { return &refusedError{what, err, message} }
 
-// pairs parses the key=value items of a flag.
-func pairs(flag string, items []string) (map[string]string, error) {
+// parsePairs parses the key=value items of a flag.
+func parsePairs(flag string, items []string) (map[string]string, error) {
 	out := map[string]string{}
 	for _, item := range items {
 		k, v, ok := strings.Cut(item, "=")
@@ -122,7 +122,7 @@ func topicsDescribe(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "describe TOPIC...", Short: "Show the partitions of topics", Args: atLeastOne("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.ask(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				topics, err := adm.ListTopicsWithInternal(ctx, names...)
 				if err != nil {
 					return err
@@ -138,7 +138,7 @@ func topicsDescribe(a *app) *cobra.Command {
 				t := newTable("TOPIC", "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "START", "END")
 				for _, d := range topics.Sorted() {
 					if d.Err != nil {
-						return missing("topic", d.Topic, d.Err)
+						return asNotThere("topic", d.Topic, d.Err)
 					}
 					for _, p := range d.Partitions.Sorted() {
 						start, _ := starts.Lookup(d.Topic, p.Partition)
@@ -153,8 +153,8 @@ func topicsDescribe(a *app) *cobra.Command {
 	return a.withFormat(c)
 }
 
-// missing returns a NotThereError if err means that the topic or group does not exist.
-func missing(kind, name string, err error) error {
+// asNotThere returns a NotThereError if err means that the topic or group does not exist.
+func asNotThere(kind, name string, err error) error {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.GroupIDNotFound) {
 		return &NotThereError{fmt.Sprintf("%s %s does not exist", kind, name)}
 	}
@@ -174,7 +174,7 @@ func topicsAlter(a *app) *cobra.Command {
 			if partitions <= 0 && len(changes) == 0 {
 				return usage("nothing to change: give --partitions, --set or --unset")
 			}
-			return a.ask(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				var errs []error
 				if partitions > 0 {
 					resps, err := adm.UpdatePartitions(ctx, partitions, names...)
@@ -210,7 +210,7 @@ func topicsAlter(a *app) *cobra.Command {
 
 // alterations returns the changes that --set and --unset ask for, sorted by name.
 func alterations(set, unset []string) ([]kadm.AlterConfig, error) {
-	values, err := pairs("--set", set)
+	values, err := parsePairs("--set", set)
 	if err != nil {
 		return nil, err
 	}
@@ -230,7 +230,7 @@ func topicsDelete(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete TOPIC...", Short: "Delete topics and their records", Args: atLeastOne("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.ask(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				resps, err := adm.DeleteTopics(ctx, names...)
 				if err != nil {
 					return err
@@ -240,7 +240,7 @@ func topicsDelete(a *app) *cobra.Command {
 					switch {
 					case ifExists && errors.Is(r.Err, kerr.UnknownTopicOrPartition):
 					case r.Err != nil:
-						errs = append(errs, missing("topic", r.Topic, r.Err))
+						errs = append(errs, asNotThere("topic", r.Topic, r.Err))
 					default:
 						fmt.Fprintf(cmd.OutOrStdout(), "deleted topic %s\n", r.Topic)
 					}

@@ -69,7 +69,7 @@ func Read(src Source) (Start, error) {
 	case src.File != nil:
 		start.Settings = maps.Clone(src.File)
 	case len(named) == 0:
-		start.Settings = packaged()
+		start.Settings = imageDefaults()
 	default:
 		start.Settings = map[string]string{}
 	}
@@ -103,9 +103,9 @@ func ClusterDefaults() map[string]string {
 	return map[string]string{"group.initial.rebalance.delay.ms": "0"}
 }
 
-// packaged are the settings of a container that was given none. Clients are told the
+// imageDefaults are the settings of a container that was given none. Clients are told the
 // address that they used, because there is no advertised.listeners.
-func packaged() map[string]string {
+func imageDefaults() map[string]string {
 	settings := Defaults()
 	settings["listeners"] = "PLAINTEXT://:9092"
 	return settings
@@ -130,7 +130,7 @@ func settings(env map[string]string) (map[string]string, []string) {
 	names := slices.Sorted(maps.Keys(env))
 	for _, name := range names {
 		switch {
-		case !strings.HasPrefix(name, prefix), strings.HasPrefix(name, bitnamiPrefix), ignored(name):
+		case !strings.HasPrefix(name, prefix), strings.HasPrefix(name, bitnamiPrefix), isIgnoredVariable(name):
 		case isServiceLink(name, env[name]):
 			links = append(links, name)
 		default:
@@ -140,7 +140,7 @@ func settings(env map[string]string) (map[string]string, []string) {
 		}
 	}
 	for _, name := range names {
-		if strings.HasPrefix(name, bitnamiPrefix) && !ignored(name) {
+		if strings.HasPrefix(name, bitnamiPrefix) && !isIgnoredVariable(name) {
 			out[bitnamiName(name)] = env[name]
 		}
 	}

@@ -55,10 +55,10 @@ func TestRead(t *testing.T) {
 		src     Source // Without Environ.
 		want    Start
 	}{
-		"nothing": {want: Start{Settings: with(packaged())}},
+		"nothing": {want: Start{Settings: with(imageDefaults())}},
 		"no variable of Kafka's": {
 			environ: []string{"PATH=/bin", "HOME=/", "broken", "MY_KAFKA_NODE_ID=3"},
-			want:    Start{Settings: with(packaged())},
+			want:    Start{Settings: with(imageDefaults())},
 		},
 		"one variable drops what is packed, and the listeners follow": {
 			environ: []string{"KAFKA_NUM_PARTITIONS=3"},
@@ -103,7 +103,7 @@ func TestRead(t *testing.T) {
 				"KAFKA_HEAP_OPTS=-Xmx1g", "KAFKA_JMX_PORT=9101", "KAFKA_JMX_HOSTNAME=localhost", "KAFKA_OPTS=-Dx=y",
 				"KAFKA_REST_HOST_NAME=rest", "KAFKA_VERSION=4.0", "KAFKA_LOG4J_LOGGERS=kafka=WARN", "KAFKA_GC_LOG_OPTS=", "CONFLUENT_SUPPORT_X=1",
 			},
-			want: Start{Settings: with(packaged())},
+			want: Start{Settings: with(imageDefaults())},
 		},
 		"a typo of an old image is a setting, if an unknown one": {
 			environ: []string{"KAFKA_HEAP_OPT=-Xmx1g"},
@@ -151,17 +151,17 @@ func TestRead(t *testing.T) {
 			environ: []string{"KAFKA_CREATE_TOPICS=a:2\n b::1\n", "KAFKA_CREATE_TOPICS_SEPARATOR=\n"},
 			want: Start{
 				Topics:   []broker.Topic{{Name: "a", Partitions: 2}, {Name: "b", Replicas: 1}},
-				Settings: with(packaged()),
+				Settings: with(imageDefaults()),
 			},
 		},
 		"a level": {
 			environ: []string{"KAFKA_LOG4J_ROOT_LOGLEVEL=WARN"},
-			want:    Start{LogLevel: "warn", Settings: with(packaged())},
+			want:    Start{LogLevel: "warn", Settings: with(imageDefaults())},
 		},
 		"a level that there is not": {
 			environ: []string{"KAFKA_LOG4J_ROOT_LOGLEVEL=LOUD"},
 			want: Start{
-				Settings: with(packaged()),
+				Settings: with(imageDefaults()),
 				Warnings: []string{"KAFKA_LOG4J_ROOT_LOGLEVEL=LOUD is unknown, so the level is INFO; use TRACE, DEBUG, INFO, WARN, ERROR, FATAL or OFF"},
 			},
 		},
@@ -171,7 +171,7 @@ func TestRead(t *testing.T) {
 				"KAFKA_SERVICE_HOST=10.0.0.1", "KAFKA_SERVICE_PORT=9092", "KAFKA_UI_SERVICE_PORT_HTTP=80",
 			},
 			want: Start{
-				Settings: with(packaged()),
+				Settings: with(imageDefaults()),
 				Warnings: []string{"Kubernetes sets KAFKA_PORT, KAFKA_PORT_9092_TCP, KAFKA_PORT_9092_TCP_ADDR, KAFKA_SERVICE_HOST, " +
 					"KAFKA_SERVICE_PORT, KAFKA_UI_SERVICE_PORT_HTTP for a service called kafka. They are not settings and are ignored; " +
 					"enableServiceLinks: false in the pod removes them"},

@@ -48,9 +48,9 @@ var noSettings = []string{
 	"KAFKA_CREATE_TOPICS", "KAFKA_CREATE_TOPICS_SEPARATOR",
 }
 
-// ignored reports whether a variable names no setting. KAFKA_REST_ variables are for the
+// isIgnoredVariable reports whether a variable names no setting. KAFKA_REST_ variables are for the
 // REST proxy in confluent-local's image.
-func ignored(variable string) bool {
+func isIgnoredVariable(variable string) bool {
 	return slices.Contains(noSettings, variable) || strings.HasPrefix(variable, "KAFKA_REST_")
 }
 

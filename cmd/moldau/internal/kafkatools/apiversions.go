@@ -32,7 +32,7 @@ const apiVersionsClient = "admin-1"
 func apiVersions(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(apiVersionOptions, args)
 	if err != nil {
-		return e.complain(err)
+		return e.exitWithError(err)
 	}
 	if err := e.helpOrVersion(o, args, "This tool helps to retrieve broker version information."); err != nil {
 		return err
@@ -41,7 +41,7 @@ func apiVersions(ctx context.Context, e *Env, args []string) error {
 		return err
 	}
 	if err := o.check("command-config", "bootstrap-server"); err != nil {
-		return e.complain(err)
+		return e.exitWithError(err)
 	}
 	settings, err := loadProperties(o.str("command-config"))
 	var seeds []string
@@ -49,13 +49,13 @@ func apiVersions(ctx context.Context, e *Env, args []string) error {
 		seeds, err = e.seeds(ctx, o.str("bootstrap-server"))
 	}
 	if err != nil {
-		return e.complain(err)
+		return e.exitWithError(err)
 	}
 	cl, err := e.connect(ctx, connection{
 		seeds: seeds, settings: settings, clientID: apiVersionsClient, opts: []kgo.Opt{kgo.RequestRetries(0)},
 	})
 	if err != nil {
-		return e.complain(err)
+		return e.exitWithError(err)
 	}
 	defer cl.Close()
 	brokers, err := cl.ListBrokers(ctx)
@@ -90,7 +90,7 @@ func (e *Env) noMetadata(seeds []string) error {
 		e.warnUnavailable("LegacyAdminClient", apiVersionsClient, -1-i, seed)
 	}
 	fmt.Fprintf(e.Err, "Request METADATA failed on brokers [%s]\n", strings.Join(nodes, ", "))
-	return &exit{1}
+	return &exitError{1}
 }
 
 // apiList formats the supported versions of a broker, sorted by API key.

@@ -34,21 +34,21 @@ func clusterParams() []param {
 // clusterTool is kafka-cluster.
 func clusterTool(ctx context.Context, e *Env, args []string) error {
 	p, err := clusterCommand.parse(e, args)
-	if _, ok := errors.AsType[*exit](err); ok {
-		return &exit{1} // Also for --help, unlike the other tools that use argparse4j.
+	if _, ok := errors.AsType[*exitError](err); ok {
+		return &exitError{1} // Also for --help, unlike the other tools that use argparse4j.
 	}
 	if err != nil {
-		return refused(e, err)
+		return exitWithRefusal(e, err)
 	}
 	err = runClusterTool(ctx, e, p)
-	if _, ok := errors.AsType[*exit](err); ok || err == nil {
+	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	return e.complain(err)
+	return e.exitWithError(err)
 }
 
-func runClusterTool(ctx context.Context, e *Env, p *parsed) error {
-	sub := clusterCommand.sub(p.command)
+func runClusterTool(ctx context.Context, e *Env, p *parsedArgs) error {
+	sub := clusterCommand.subcommand(p.command)
 	if !p.has("--bootstrap-server") {
 		return sub.usageError(e, "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required")
 	}
@@ -97,7 +97,7 @@ func executionException(err error) error {
 }
 
 // clusterSettings reads the file of --command-config, or of the older --config.
-func clusterSettings(e *Env, p *parsed) (properties, error) {
+func clusterSettings(e *Env, p *parsedArgs) (properties, error) {
 	file := p.str("--command-config")
 	if p.has("--config") {
 		if file != "" {

@@ -75,22 +75,22 @@ type configTool struct {
 func configs(ctx context.Context, e *Env, args []string) error {
 	t := &configTool{e: e}
 	err := t.run(ctx, args)
-	if _, ok := errors.AsType[*exit](err); ok || err == nil {
+	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
 	if r, ok := errors.AsType[*refusal](err); ok {
-		return refused(e, r)
+		return exitWithRefusal(e, r)
 	}
 	f := exceptionOf(err)
 	switch f.class {
 	case "java.lang.IllegalArgumentException", errorsPackage + "InvalidConfigurationException", errorsPackage + "UnsupportedVersionException",
 		errorsPackage + "InvalidTopicException":
 		if _, local := errors.AsType[*brokerError](err); !local {
-			return e.complain(err)
+			return e.exitWithError(err)
 		}
 	}
 	if strings.HasPrefix(f.class, "joptsimple.") {
-		return e.complain(err)
+		return e.exitWithError(err)
 	}
 	fmt.Fprintf(e.Err, "Error while executing config command with args '%s'\n", strings.Join(args, " "))
 	if _, ok := errors.AsType[*brokerError](err); ok {
@@ -98,7 +98,7 @@ func configs(ctx context.Context, e *Env, args []string) error {
 	} else {
 		fmt.Fprintln(e.Err, f.String())
 	}
-	return &exit{1}
+	return &exitError{1}
 }
 
 // brokerError is an error from a broker. Kafka's tools get it inside an ExecutionException.
@@ -236,8 +236,8 @@ func (t *configTool) entityRules() error {
 // readEntities reads the entities from --entity-type and --entity-name, or from options such
 // as --topic.
 func (t *configTool) readEntities() {
-	t.types = slices.Clone(t.o.all("entity-type"))
-	names := t.o.all("entity-name")
+	t.types = slices.Clone(t.o.allValues("entity-type"))
+	names := t.o.allValues("entity-name")
 	for _, given := range t.o.given {
 		switch {
 		case given == "entity-name" && len(names) > 0:
@@ -285,7 +285,7 @@ func (t *configTool) changes() ([]kmsg.IncrementalAlterConfigsRequestResourceCon
 		}
 	}
 	var out []kmsg.IncrementalAlterConfigsRequestResourceConfig
-	for _, name := range t.o.all("delete-config") {
+	for _, name := range t.o.allValues("delete-config") {
 		c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
 		c.Name, c.Op = strings.TrimSpace(name), kmsg.IncrementalAlterConfigOpDelete
 		c.Value = kmsg.StringPtr("")
@@ -352,12 +352,12 @@ func (t *configTool) alter(ctx context.Context, changes []kmsg.IncrementalAlterC
 
 // checkDeletable returns an error if a setting that is to be deleted is not set.
 func (t *configTool) checkDeletable(ctx context.Context, kind, name string) error {
-	resp, err := t.ask(ctx, kind, name)
+	resp, err := t.describeEntity(ctx, kind, name)
 	if err != nil {
 		return err
 	}
 	var invalid []string
-	for _, key := range t.o.all("delete-config") {
+	for _, key := range t.o.allValues("delete-config") {
 		key = strings.TrimSpace(key)
 		if !slices.ContainsFunc(resp.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
 			return c.Name == key && c.Source == sourceOf(kind, name)

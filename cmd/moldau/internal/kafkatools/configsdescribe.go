@@ -42,7 +42,7 @@ func (t *configTool) describe(ctx context.Context) error {
 		default:
 			fmt.Fprintf(t.e.Out, "Dynamic configs for %s %s are:\n", singular, name)
 		}
-		resp, err := t.ask(ctx, kind, name)
+		resp, err := t.describeEntity(ctx, kind, name)
 		if err != nil {
 			return err
 		}
@@ -64,8 +64,8 @@ func synonyms(of []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym) stri
 	return strings.Join(out, ", ")
 }
 
-// ask returns the settings of one entity, and the source of each.
-func (t *configTool) ask(ctx context.Context, kind, name string) (*kmsg.DescribeConfigsResponseResource, error) {
+// describeEntity returns the settings of one entity, and the source of each.
+func (t *configTool) describeEntity(ctx context.Context, kind, name string) (*kmsg.DescribeConfigsResponseResource, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms = true
 	r := kmsg.NewDescribeConfigsRequestResource()

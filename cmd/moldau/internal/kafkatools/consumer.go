@@ -62,24 +62,24 @@ func consoleConsumer(ctx context.Context, e *Env, args []string) error {
 	if err == nil {
 		err = c.run(ctx, opts)
 	}
-	if _, ok := errors.AsType[*exit](err); ok || err == nil {
+	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
 	e.log("ERROR", consumerLogger, "Unknown error when running consumer: ")
 	fmt.Fprintln(e.Err, exceptionOf(err).String())
-	return &exit{1}
+	return &exitError{1}
 }
 
 // javaException prints an exception as Java does if the program does not catch it.
 func (e *Env) javaException(err error) error {
-	if _, ok := errors.AsType[*exit](err); ok {
+	if _, ok := errors.AsType[*exitError](err); ok {
 		return err
 	}
 	if r, ok := errors.AsType[*refusal](err); ok {
-		return refused(e, r)
+		return exitWithRefusal(e, r)
 	}
 	fmt.Fprintln(e.Err, `Exception in thread "main"`, exceptionOf(err).String())
-	return &exit{1}
+	return &exitError{1}
 }
 
 func consumerArgs(e *Env, args []string) (*options, error) {
@@ -107,7 +107,7 @@ func consumerArgs(e *Env, args []string) (*options, error) {
 	if err := e.checkRequired(o, "bootstrap-server"); err != nil {
 		return nil, err
 	}
-	names := []renamed{
+	names := []renamedOption{
 		{"consumer-property", "command-property", "Option --consumer-property is deprecated and will be removed in a future version. Use --command-property instead."},
 		{"consumer.config", "command-config", "Option --consumer.config is deprecated and will be removed in a future version. Use --command-config instead."},
 	}
@@ -143,8 +143,8 @@ func (c *consumerTool) configure() error {
 	if err != nil {
 		return err
 	}
-	own := properties{}.with(c.o.all("command-property"))
-	c.settings = file.with(c.o.all("command-property"))
+	own := properties{}.with(c.o.allValues("command-property"))
+	c.settings = file.with(c.o.allValues("command-property"))
 	var groups []string
 	for _, g := range []struct {
 		name string
@@ -164,7 +164,7 @@ func (c *consumerTool) configure() error {
 		}
 	}
 	if reset, ok := c.settings["auto.offset.reset"]; ok && c.o.has("from-beginning") && reset != "earliest" {
-		return terse(c.e, "Can't simultaneously specify --from-beginning and 'auto.offset.reset=%s', please remove one option", reset)
+		return exitWithLine(c.e, "Can't simultaneously specify --from-beginning and 'auto.offset.reset=%s', please remove one option", reset)
 	} else if !ok {
 		c.settings["auto.offset.reset"] = "latest"
 		if c.o.has("from-beginning") {
@@ -306,7 +306,7 @@ func (c *consumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 		fmt.Fprintln(c.e.Out, "shutdown_complete")
 	}
 	if ctx.Err() != nil && err == nil {
-		return &exit{130} // As a shell reports SIGINT.
+		return &exitError{130} // As a shell reports SIGINT.
 	}
 	return err
 }

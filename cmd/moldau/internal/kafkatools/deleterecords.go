@@ -34,10 +34,10 @@ type deletePlan struct {
 // deleteRecords is kafka-delete-records.
 func deleteRecords(ctx context.Context, e *Env, args []string) error {
 	err := runDeleteRecords(ctx, e, args)
-	if _, ok := errors.AsType[*exit](err); ok || err == nil {
+	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	return e.complain(err)
+	return e.exitWithError(err)
 }
 
 func runDeleteRecords(ctx context.Context, e *Env, args []string) error {

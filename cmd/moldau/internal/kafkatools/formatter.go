@@ -30,7 +30,7 @@ func newFormatter(e *Env, o *options) (formatter, error) {
 	switch short {
 	case "DefaultMessageFormatter", "LoggingMessageFormatter", "NoOpMessageFormatter":
 	case "OffsetsMessageFormatter", "GroupMetadataMessageFormatter", "TransactionLogMessageFormatter", "ShareGroupMessageFormatter":
-		return nil, terse(e, "--formatter %s is not supported by moldau's tools; moldau dump-log reads these records on disk", class)
+		return nil, exitWithLine(e, "--formatter %s is not supported by moldau's tools; moldau dump-log reads these records on disk", class)
 	default:
 		ours = false
 	}
@@ -40,7 +40,7 @@ func newFormatter(e *Env, o *options) (formatter, error) {
 	if o.has("property") && o.has("formatter-property") {
 		return nil, e.usage(consumerOptions, "Options --property and --formatter-property cannot be specified together.")
 	}
-	o.rename(e, renamed{
+	o.rename(e, renamedOption{
 		"property", "formatter-property",
 		"Option --property is deprecated and will be removed in a future version. Use --formatter-property instead.",
 	})
@@ -57,9 +57,9 @@ func newFormatter(e *Env, o *options) (formatter, error) {
 	case "NoOpMessageFormatter":
 		return noFormatter{}, nil
 	case "LoggingMessageFormatter":
-		return logFormatter{e, newDefaultFormatter(e, file.with(o.all("formatter-property")))}, nil
+		return logFormatter{e, newDefaultFormatter(e, file.with(o.allValues("formatter-property")))}, nil
 	}
-	return newDefaultFormatter(e, file.with(o.all("formatter-property"))), nil
+	return newDefaultFormatter(e, file.with(o.allValues("formatter-property"))), nil
 }
 
 // noFormatter is NoOpMessageFormatter: it prints nothing.
@@ -198,8 +198,8 @@ type deserializer func(to, b []byte) ([]byte, error)
 
 func asText(to, b []byte) ([]byte, error) { return append(to, b...), nil }
 
-// sized returns a deserializer for values of a fixed size.
-func sized(name string, size int, text func(b []byte) string) deserializer {
+// fixedSizeDeserializer returns a deserializer for values of a fixed size.
+func fixedSizeDeserializer(name string, size int, text func(b []byte) string) deserializer {
 	return func(to, b []byte) ([]byte, error) {
 		if len(b) != size {
 			return nil, &failure{errorsPackage + "SerializationException", fmt.Sprintf("Size of data received by %s is not %d", name, size)}
@@ -211,16 +211,16 @@ func sized(name string, size int, text func(b []byte) string) deserializer {
 // deserializers are those of Kafka's whose values have a text form.
 var deserializers = map[string]deserializer{
 	"StringDeserializer":  asText,
-	"ShortDeserializer":   sized("ShortDeserializer", 2, func(b []byte) string { return strconv.Itoa(int(int16(binary.BigEndian.Uint16(b)))) }),
-	"IntegerDeserializer": sized("IntegerDeserializer", 4, func(b []byte) string { return strconv.Itoa(int(int32(binary.BigEndian.Uint32(b)))) }),
-	"LongDeserializer":    sized("LongDeserializer", 8, func(b []byte) string { return strconv.FormatInt(int64(binary.BigEndian.Uint64(b)), 10) }),
-	"FloatDeserializer": sized("FloatDeserializer", 4, func(b []byte) string {
+	"ShortDeserializer":   fixedSizeDeserializer("ShortDeserializer", 2, func(b []byte) string { return strconv.Itoa(int(int16(binary.BigEndian.Uint16(b)))) }),
+	"IntegerDeserializer": fixedSizeDeserializer("IntegerDeserializer", 4, func(b []byte) string { return strconv.Itoa(int(int32(binary.BigEndian.Uint32(b)))) }),
+	"LongDeserializer":    fixedSizeDeserializer("LongDeserializer", 8, func(b []byte) string { return strconv.FormatInt(int64(binary.BigEndian.Uint64(b)), 10) }),
+	"FloatDeserializer": fixedSizeDeserializer("FloatDeserializer", 4, func(b []byte) string {
 		return javaFloat(float64(math.Float32frombits(binary.BigEndian.Uint32(b))), 32)
 	}),
-	"DoubleDeserializer": sized("DoubleDeserializer", 8, func(b []byte) string {
+	"DoubleDeserializer": fixedSizeDeserializer("DoubleDeserializer", 8, func(b []byte) string {
 		return javaFloat(math.Float64frombits(binary.BigEndian.Uint64(b)), 64)
 	}),
-	"BooleanDeserializer": sized("BooleanDeserializer", 1, func(b []byte) string { return strconv.FormatBool(b[0] == 1) }),
+	"BooleanDeserializer": fixedSizeDeserializer("BooleanDeserializer", 1, func(b []byte) string { return strconv.FormatBool(b[0] == 1) }),
 	"BytesDeserializer": func(to, b []byte) ([]byte, error) {
 		for _, c := range b {
 			if c >= ' ' && c <= '~' && c != '\\' {

@@ -28,10 +28,10 @@ var getOffsetsOptions = []option{
 // getOffsets is kafka-get-offsets.
 func getOffsets(ctx context.Context, e *Env, args []string) error {
 	failed := func(err error) error {
-		if _, ok := errors.AsType[*exit](err); ok {
+		if _, ok := errors.AsType[*exitError](err); ok {
 			return err
 		}
-		return terse(e, "Error occurred: %s", exceptionOf(err).message)
+		return exitWithLine(e, "Error occurred: %s", exceptionOf(err).message)
 	}
 	const about = "An interactive shell for getting topic-partition offsets."
 	if len(args) == 0 {

@@ -77,7 +77,7 @@ func consumerGroups(ctx context.Context, e *Env, args []string) error {
 		return nil
 	}
 	err = t.run(ctx)
-	if _, ok := errors.AsType[*exit](err); ok || err == nil {
+	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
 	f := exceptionOf(err)
@@ -257,9 +257,9 @@ var (
 	groupTypes  = []string{"Classic", "Consumer"}
 )
 
-// listed returns the consumer groups. A group without a protocol type counts, because it may
+// listGroups returns the consumer groups. A group without a protocol type counts, because it may
 // only have committed offsets.
-func (t *groupTool) listed(ctx context.Context, types, states []string) ([]kadm.ListedGroup, error) {
+func (t *groupTool) listGroups(ctx context.Context, types, states []string) ([]kadm.ListedGroup, error) {
 	all, err := t.cl.ListGroupsByType(ctx, types, states...)
 	if err != nil {
 		return nil, err
@@ -278,7 +278,7 @@ func typeName(s string) string {
 }
 
 func (t *groupTool) list(ctx context.Context, types, states []string) error {
-	groups, err := t.listed(ctx, types, states)
+	groups, err := t.listGroups(ctx, types, states)
 	if err != nil {
 		return err
 	}
@@ -309,14 +309,14 @@ func (t *groupTool) list(ctx context.Context, types, states []string) error {
 	return nil
 }
 
-// named returns the groups that the options name, or all groups.
-func (t *groupTool) named(ctx context.Context) ([]string, error) {
+// selectedGroups returns the groups that the options name, or all groups.
+func (t *groupTool) selectedGroups(ctx context.Context) ([]string, error) {
 	if !t.o.has("all-groups") {
-		names := slices.Clone(t.o.all("group"))
+		names := slices.Clone(t.o.allValues("group"))
 		slices.Sort(names)
 		return slices.Compact(names), nil
 	}
-	groups, err := t.listed(ctx, nil, nil)
+	groups, err := t.listGroups(ctx, nil, nil)
 	var names []string
 	for _, g := range groups {
 		names = append(names, g.Group)
@@ -324,13 +324,13 @@ func (t *groupTool) named(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-// say prints an error as this tool does: on standard output, after an empty line.
-func (t *groupTool) say(format string, args ...any) {
+// printError prints an error as this tool does: on standard output, after an empty line.
+func (t *groupTool) printError(format string, args ...any) {
 	fmt.Fprintf(t.e.Out, "\nError: "+format+"\n", args...)
 }
 
 func (t *groupTool) delete(ctx context.Context) error {
-	names, err := t.named(ctx)
+	names, err := t.selectedGroups(ctx)
 	if err != nil {
 		return err
 	}
@@ -356,7 +356,7 @@ func (t *groupTool) delete(ctx context.Context) error {
 		fmt.Fprintf(t.e.Out, "Deletion of requested consumer groups (%s) was successful.\n", strings.Join(done, ", "))
 		return nil
 	}
-	t.say("Deletion of some consumer groups failed:")
+	t.printError("Deletion of some consumer groups failed:")
 	for _, name := range slices.Sorted(maps.Keys(failed)) {
 		fmt.Fprintf(t.e.Out, "* Group '%s' could not be deleted due to: %s\n", name, exceptionOf(failed[name]).String())
 	}
@@ -373,7 +373,7 @@ func (t *groupTool) deleteOffsets(ctx context.Context) error {
 	}
 	group := t.o.str("group")
 	outcome := map[cluster.Partition]error{}
-	partitions, err := t.partitionsOf(ctx, t.o.all("topic"), func(topic string, err error) error {
+	partitions, err := t.partitionsOf(ctx, t.o.allValues("topic"), func(topic string, err error) error {
 		outcome[cluster.Partition{Topic: topic, Partition: -1}] = err
 		return nil
 	})
@@ -416,11 +416,11 @@ func (t *groupTool) printDeleted(group string, outcome map[cluster.Partition]err
 	case first == nil:
 		fmt.Fprintf(t.e.Out, "Request succeeded for deleting offsets from group %s.\n", group)
 	case errors.Is(first, kerr.GroupIDNotFound), errors.Is(first, kerr.InvalidGroupID), errors.Is(first, kerr.NonEmptyGroup), errors.Is(first, kerr.GroupAuthorizationFailed):
-		t.say("%s", exceptionOf(first).message)
+		t.printError("%s", exceptionOf(first).message)
 	case errors.Is(first, kerr.GroupSubscribedToTopic), errors.Is(first, kerr.TopicAuthorizationFailed), errors.Is(first, kerr.UnknownTopicOrPartition):
-		t.say("Encountered some partition-level error, see the follow-up details.")
+		t.printError("Encountered some partition-level error, see the follow-up details.")
 	default:
-		t.say("Encountered some unknown error: %v", first)
+		t.printError("Encountered some unknown error: %v", first)
 	}
 	row := func(topic, partition, status string) {
 		fmt.Fprintf(t.e.Out, "\n%-*s %-10s %-15s", width, topic, partition, status)

@@ -22,7 +22,7 @@ func (t *groupTool) groups(ctx context.Context, names []string) ([]cluster.Group
 }
 
 func (t *groupTool) describe(ctx context.Context) error {
-	names, err := t.named(ctx)
+	names, err := t.selectedGroups(ctx)
 	if err != nil || len(names) == 0 {
 		return err
 	}
@@ -51,7 +51,7 @@ func (t *groupTool) describe(ctx context.Context) error {
 func (t *groupTool) active(g cluster.Group, rows int) bool {
 	switch g.State {
 	case "Dead":
-		t.say("Consumer group '%s' does not exist.", g.Name)
+		t.printError("Consumer group '%s' does not exist.", g.Name)
 	case "Empty":
 		fmt.Fprintf(t.e.Err, "\nConsumer group '%s' has no active members.\n", g.Name)
 	case "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling":

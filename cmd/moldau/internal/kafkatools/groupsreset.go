@@ -68,7 +68,7 @@ type groupOffsets struct {
 }
 
 func (t *groupTool) reset(ctx context.Context) error {
-	names, err := t.named(ctx)
+	names, err := t.selectedGroups(ctx)
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (t *groupTool) reset(ctx context.Context) error {
 		case err != nil:
 			return err
 		case state != "Empty" && state != "Dead":
-			t.say("Assignments can only be reset if the group '%s' is inactive, but the current state is %s.", name, state)
+			t.printError("Assignments can only be reset if the group '%s' is inactive, but the current state is %s.", name, state)
 		default:
 			if m.to, err = t.target(ctx, name); err != nil {
 				return err
@@ -155,7 +155,7 @@ func (t *groupTool) exportCSV(moves []groupOffsets) error {
 	for _, m := range moves {
 		for _, p := range sortedPartitions(m.to) {
 			record := []string{p.Topic, strconv.Itoa(int(p.Partition)), strconv.FormatInt(m.to[p], 10)}
-			if len(t.o.all("group")) != 1 {
+			if len(t.o.allValues("group")) != 1 {
 				record = append([]string{m.group}, record...)
 			}
 			if err := w.Write(record); err != nil {
@@ -240,7 +240,7 @@ func (t *groupTool) selectedPartitions(ctx context.Context, committed kadm.Offse
 		}
 		return out, nil
 	case t.o.has("topic"):
-		return t.partitionsOf(ctx, t.o.all("topic"), func(_ string, err error) error { return err })
+		return t.partitionsOf(ctx, t.o.allValues("topic"), func(_ string, err error) error { return err })
 	case t.o.has("from-file"):
 		return nil, nil
 	}
@@ -399,7 +399,7 @@ func (t *groupTool) fromFile(group string) (map[cluster.Partition]int64, error) 
 		out[cluster.Partition{Topic: strings.TrimSpace(rec[0]), Partition: int32(p)}] = at
 	}
 	if !found {
-		t.say("No reset plan for group %s found.", group)
+		t.printError("No reset plan for group %s found.", group)
 	}
 	return out, nil
 }

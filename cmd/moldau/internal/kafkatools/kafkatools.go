@@ -84,7 +84,7 @@ func Run(ctx context.Context, e *Env, name string, args []string) int {
 	if err == nil {
 		return 0
 	}
-	if x, ok := errors.AsType[*exit](err); ok {
+	if x, ok := errors.AsType[*exitError](err); ok {
 		return x.code
 	}
 	// The JVM prints an exception that the tool does not catch, and exits with 1.
@@ -92,10 +92,10 @@ func Run(ctx context.Context, e *Env, name string, args []string) int {
 	return 1
 }
 
-// exit ends a tool with an exit code. The tool has already printed the reason.
-type exit struct{ code int }
+// exitError ends a tool with an exit code. The tool has already printed the reason.
+type exitError struct{ code int }
 
-func (x *exit) Error() string { return fmt.Sprintf("exit code %d", x.code) }
+func (x *exitError) Error() string { return fmt.Sprintf("exit code %d", x.code) }
 
 // log writes a line to standard error in the log layout of Kafka's tools.
 func (e *Env) log(level, class, message string) {

@@ -32,10 +32,10 @@ var electionTypes = map[string]kadm.ElectLeadersHow{"PREFERRED": kadm.ElectPrefe
 // leaderElection is kafka-leader-election.
 func leaderElection(ctx context.Context, e *Env, args []string) error {
 	err := runLeaderElection(ctx, e, args)
-	if _, ok := errors.AsType[*exit](err); ok || err == nil {
+	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	return e.complain(err)
+	return e.exitWithError(err)
 }
 
 func runLeaderElection(ctx context.Context, e *Env, args []string) error {
@@ -46,7 +46,7 @@ func runLeaderElection(ctx context.Context, e *Env, args []string) error {
 	kind := strings.ToUpper(o.str("election-type"))
 	how, ok := electionTypes[kind]
 	if !ok {
-		return terse(e, "Cannot parse argument '%s' of option election-type", o.str("election-type"))
+		return exitWithLine(e, "Cannot parse argument '%s' of option election-type", o.str("election-type"))
 	}
 	var partitions kadm.TopicsSet // Nil means all.
 	if o.has("topic") {
@@ -93,13 +93,13 @@ func electionArgs(e *Env, args []string) (*options, error) {
 	}
 	switch missing := slices.DeleteFunc([]string{"bootstrap-server", "election-type"}, o.has); {
 	case len(missing) > 0:
-		return nil, terse(e, "Missing required option(s): %s", strings.Join(missing, ", "))
+		return nil, exitWithLine(e, "Missing required option(s): %s", strings.Join(missing, ", "))
 	case o.countOf("topic", "all-topic-partitions", "path-to-json-file") != 1:
-		return nil, terse(e, "One and only one of the following options is required: topic, all-topic-partitions, path-to-json-file")
+		return nil, exitWithLine(e, "One and only one of the following options is required: topic, all-topic-partitions, path-to-json-file")
 	case o.has("topic") && !o.has("partition"):
-		return nil, terse(e, "Missing required option(s): partition")
+		return nil, exitWithLine(e, "Missing required option(s): partition")
 	case o.has("partition") && !o.has("topic"):
-		return nil, terse(e, "Option partition is only allowed if topic is used")
+		return nil, exitWithLine(e, "Option partition is only allowed if topic is used")
 	}
 	if err := e.checkExclusive(o, "admin.config", "command-config"); err != nil {
 		return nil, err
@@ -111,7 +111,7 @@ func electionArgs(e *Env, args []string) (*options, error) {
 func readElectionPlan(e *Env, file string) (kadm.TopicsSet, error) {
 	content, err := os.ReadFile(file)
 	if err != nil {
-		return nil, terse(e, "java.io.IOException: Unable to read file %s", file)
+		return nil, exitWithLine(e, "java.io.IOException: Unable to read file %s", file)
 	}
 	var plan struct {
 		Partitions []struct {
@@ -120,18 +120,18 @@ func readElectionPlan(e *Env, file string) (kadm.TopicsSet, error) {
 		} `json:"partitions"`
 	}
 	if err := json.Unmarshal(content, &plan); err != nil {
-		return nil, terse(e, "Replica election data is empty")
+		return nil, exitWithLine(e, "Replica election data is empty")
 	}
 	if plan.Partitions == nil {
-		return nil, terse(e, `Replica election data is missing "partitions" field`)
+		return nil, exitWithLine(e, `Replica election data is missing "partitions" field`)
 	}
 	var set kadm.TopicsSet
 	for _, p := range plan.Partitions {
 		if p.Topic == "" || p.Partition == nil {
-			return nil, terse(e, `%s: each entry needs "topic" and "partition"`, file)
+			return nil, exitWithLine(e, `%s: each entry needs "topic" and "partition"`, file)
 		}
 		if set.Lookup(p.Topic, *p.Partition) {
-			return nil, terse(e, "Replica election data contains duplicate partitions: [%s-%d]", p.Topic, *p.Partition)
+			return nil, exitWithLine(e, "Replica election data contains duplicate partitions: [%s-%d]", p.Topic, *p.Partition)
 		}
 		set.Add(p.Topic, *p.Partition)
 	}
@@ -163,7 +163,7 @@ func printElections(e *Env, kind string, results kadm.ElectLeadersResults) error
 		fmt.Fprintf(e.Out, "Error completing leader election (%s) for partition: %s\n", kind, line)
 	}
 	if len(failed) > 0 {
-		return terse(e, "%d replica(s) could not be elected", len(failed))
+		return exitWithLine(e, "%d replica(s) could not be elected", len(failed))
 	}
 	return nil
 }

@@ -80,9 +80,9 @@ func parseOptions(known []option, words []string) (*options, error) {
 		case word == "--":
 			return o, o.refusal()
 		case strings.HasPrefix(word, "--"):
-			words, err = o.long(word[2:], words)
+			words, err = o.parseLong(word[2:], words)
 		case strings.HasPrefix(word, "-") && word != "-":
-			words, err = o.short(word[1:], words)
+			words, err = o.parseShort(word[1:], words)
 		}
 		if err != nil {
 			return nil, err
@@ -99,8 +99,8 @@ func (o *options) find(name string) (option, bool) {
 	return o.known[i], true
 }
 
-// long parses an option with two dashes and returns the words after it.
-func (o *options) long(word string, words []string) ([]string, error) {
+// parseLong parses an option with two dashes and returns the words after it.
+func (o *options) parseLong(word string, words []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word, "=")
 	opt, ok := o.find(name)
 	if !ok {
@@ -109,9 +109,9 @@ func (o *options) long(word string, words []string) ([]string, error) {
 	return o.take(opt, value, hasValue, words)
 }
 
-// short parses an option with one dash and returns the words after it. If the name is
+// parseShort parses an option with one dash and returns the words after it. If the name is
 // unknown, joptsimple reads each letter as an option, but no tool has such options.
-func (o *options) short(word string, words []string) ([]string, error) {
+func (o *options) parseShort(word string, words []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word, "=")
 	opt, ok := o.find(name)
 	if !ok {
@@ -158,8 +158,8 @@ func (o *options) refusal() error {
 // has reports whether the command line has an option.
 func (o *options) has(name string) bool { return slices.Contains(o.given, name) }
 
-// all returns the arguments of an option that may be repeated.
-func (o *options) all(name string) []string { return o.args[name] }
+// allValues returns the arguments of an option that may be repeated.
+func (o *options) allValues(name string) []string { return o.args[name] }
 
 // str returns the argument of an option, or "". Call check first to reject repeated
 // options.
@@ -217,7 +217,7 @@ func (r *refusal) Error() string {
 func (e *Env) usage(known []option, format string, args ...any) error {
 	fmt.Fprintf(e.Err, format+"\n", args...)
 	printOptions(e.Err, slices.Concat(defaultOptions, known))
-	return &exit{1}
+	return &exitError{1}
 }
 
 // printOptions prints a line for each option, sorted by name.
@@ -256,7 +256,7 @@ func (e *Env) helpOrVersion(o *options, words []string, message string) error {
 	}
 	if o.has("version") {
 		fmt.Fprintln(e.Out, kafkaVersion)
-		return &exit{0}
+		return &exitError{0}
 	}
 	return nil
 }

@@ -45,8 +45,8 @@ var producerOptions = []option{
 	{name: "command-config", arity: argument, help: "A properties file for the producer."},
 }
 
-// renamed is an option with an old and a new name. Using both is an error.
-type renamed struct{ old, now, warning string }
+// renamedOption is an option with an old and a new name. Using both is an error.
+type renamedOption struct{ old, now, warning string }
 
 // consoleProducer is kafka-console-producer. Each line of standard input is a record.
 func consoleProducer(ctx context.Context, e *Env, args []string) error {
@@ -87,7 +87,7 @@ func consoleProducer(ctx context.Context, e *Env, args []string) error {
 
 // javaTrace prints an exception that ends the program.
 func (e *Env) javaTrace(err error) error {
-	if _, ok := errors.AsType[*exit](err); ok {
+	if _, ok := errors.AsType[*exitError](err); ok {
 		return err
 	}
 	f := exceptionOf(err)
@@ -96,7 +96,7 @@ func (e *Env) javaTrace(err error) error {
 	} else {
 		fmt.Fprintln(e.Err, f.String())
 	}
-	return &exit{1}
+	return &exitError{1}
 }
 
 func producerArgs(e *Env, args []string) (*options, error) {
@@ -110,7 +110,7 @@ func producerArgs(e *Env, args []string) (*options, error) {
 	if err := e.checkRequired(o, "topic"); err != nil {
 		return nil, err
 	}
-	names := []renamed{
+	names := []renamedOption{
 		{"producer.config", "command-config", "Warning: --producer.config is deprecated and will be removed in a future version. Use --command-config instead."},
 		{"producer-property", "command-property", "Warning: --producer-property is deprecated and will be removed in a future version. Use --command-property instead."},
 		{"property", "reader-property", "Warning: --property is deprecated and will be removed in a future version. Use --reader-property instead."},
@@ -120,20 +120,20 @@ func producerArgs(e *Env, args []string) (*options, error) {
 			return nil, e.usage(producerOptions, "Options --%s and --%s cannot be specified together.", r.now, r.old)
 		}
 	}
-	for _, r := range []renamed{names[1], names[0], names[2]} {
+	for _, r := range []renamedOption{names[1], names[0], names[2]} {
 		o.rename(e, r)
 	}
 	if o.has("max-partition-memory-bytes") {
 		fmt.Fprintln(e.Out, "Warning: --max-partition-memory-bytes is deprecated and will be removed in Apache Kafka 5.0. Use --batch-size instead.")
 	}
 	if reader := o.str("line-reader"); reader != "" && reader != "org.apache.kafka.tools.LineMessageReader" {
-		return nil, terse(e, "--line-reader %s is not supported by moldau's tools: only Kafka's LineMessageReader, which is the default", reader)
+		return nil, exitWithLine(e, "--line-reader %s is not supported by moldau's tools: only Kafka's LineMessageReader, which is the default", reader)
 	}
 	return o, e.validServers(o)
 }
 
 // rename moves the arguments of the old name to the new one, and prints a warning.
-func (o *options) rename(e *Env, r renamed) {
+func (o *options) rename(e *Env, r renamedOption) {
 	if !o.has(r.old) {
 		return
 	}
@@ -165,7 +165,7 @@ func producerSettings(o *options) (properties, *lineReader, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	reader, err := newLineReader(file.with(o.all("reader-property")))
+	reader, err := newLineReader(file.with(o.allValues("reader-property")))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -173,7 +173,7 @@ func producerSettings(o *options) (properties, *lineReader, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	settings = settings.with(o.all("command-property"))
+	settings = settings.with(o.allValues("command-property"))
 	settings["compression.type"] = "none"
 	if o.has("compression-codec") {
 		settings["compression.type"] = o.str("compression-codec")

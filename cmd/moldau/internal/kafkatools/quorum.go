@@ -41,19 +41,19 @@ func metadataQuorum(ctx context.Context, e *Env, args []string) error {
 	if err == nil {
 		err = describeQuorum(ctx, e, p)
 	}
-	if _, ok := errors.AsType[*exit](err); ok || err == nil {
+	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
 	if r, ok := errors.AsType[*refusal](err); ok {
-		return refused(e, r)
+		return exitWithRefusal(e, r)
 	}
-	return e.complain(err)
+	return e.exitWithError(err)
 }
 
-func describeQuorum(ctx context.Context, e *Env, p *parsed) error {
+func describeQuorum(ctx context.Context, e *Env, p *parsedArgs) error {
 	settings, err := loadProperties(p.str("--command-config"))
 	if err != nil {
-		return terse(e, "Properties file %s does not exist.", p.str("--command-config"))
+		return exitWithLine(e, "Properties file %s does not exist.", p.str("--command-config"))
 	}
 	seeds, err := e.seeds(ctx, p.str("--bootstrap-server"))
 	if err != nil {
@@ -61,11 +61,11 @@ func describeQuorum(ctx context.Context, e *Env, p *parsed) error {
 	}
 	switch {
 	case p.has("--status") && p.has("--replication"):
-		return terse(e, "Only one of --status or --replication should be specified with describe sub-command")
+		return exitWithLine(e, "Only one of --status or --replication should be specified with describe sub-command")
 	case !p.has("--status") && !p.has("--replication"):
-		return terse(e, "One of --status or --replication must be specified with describe sub-command")
+		return exitWithLine(e, "One of --status or --replication must be specified with describe sub-command")
 	case p.has("--status") && p.has("--human-readable"):
-		return terse(e, "The option --human-readable is only supported along with --replication")
+		return exitWithLine(e, "The option --human-readable is only supported along with --replication")
 	}
 	call := "describeMetadataQuorum"
 	if p.has("--status") {

@@ -40,13 +40,13 @@ func netcat(ctx context.Context, e *Env, args []string) error {
 				}
 				seconds, err := strconv.Atoi(value)
 				if err != nil {
-					return terse(e, "nc: -%c %q is not a number of seconds", letter, value)
+					return exitWithLine(e, "nc: -%c %q is not a number of seconds", letter, value)
 				}
 				if letter == 'w' && seconds > 0 {
 					wait = time.Duration(seconds) * time.Second
 				}
 			default:
-				return terse(e, "nc: -%c is not supported: moldau's nc only looks whether a port is open, nc -z [-v] [-w SECONDS] HOST PORT", letter)
+				return exitWithLine(e, "nc: -%c is not supported: moldau's nc only looks whether a port is open, nc -z [-v] [-w SECONDS] HOST PORT", letter)
 			}
 			if strings.ContainsRune("wqi", letter) {
 				break
@@ -54,14 +54,14 @@ func netcat(ctx context.Context, e *Env, args []string) error {
 		}
 	}
 	if !zero || len(rest) != 2 {
-		return terse(e, "nc: moldau's nc only looks whether a port is open: nc -z [-v] [-w SECONDS] HOST PORT")
+		return exitWithLine(e, "nc: moldau's nc only looks whether a port is open: nc -z [-v] [-w SECONDS] HOST PORT")
 	}
 	conn, err := (&net.Dialer{Timeout: wait}).DialContext(ctx, "tcp", net.JoinHostPort(rest[0], rest[1]))
 	if err != nil {
 		if verbose {
 			fmt.Fprintf(e.Err, "nc: connect to %s port %s (tcp) failed: %v\n", rest[0], rest[1], err)
 		}
-		return &exit{1}
+		return &exitError{1}
 	}
 	defer conn.Close()
 	if verbose {
@@ -74,7 +74,7 @@ func netcat(ctx context.Context, e *Env, args []string) error {
 // BROKERS SECONDS.
 func cub(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 || args[0] != "kafka-ready" {
-		return terse(e, "cub: moldau knows only cub kafka-ready [-b HOST:PORT] [-c FILE] BROKERS SECONDS")
+		return exitWithLine(e, "cub: moldau knows only cub kafka-ready [-b HOST:PORT] [-c FILE] BROKERS SECONDS")
 	}
 	return kafkaReady(ctx, e, "cub", args[1:])
 }
@@ -99,26 +99,26 @@ func kafkaReady(ctx context.Context, e *Env, tool string, args []string) error {
 			file = take()
 		case "-s", "--security", "--security-protocol":
 			if p := take(); p != "PLAINTEXT" {
-				return terse(e, "%s: security protocol %s is not supported by moldau's tools: use PLAINTEXT", tool, p)
+				return exitWithLine(e, "%s: security protocol %s is not supported by moldau's tools: use PLAINTEXT", tool, p)
 			}
 		default:
 			if strings.HasPrefix(name, "-") {
-				return terse(e, "%s kafka-ready: %s is not supported by moldau's tools", tool, name)
+				return exitWithLine(e, "%s kafka-ready: %s is not supported by moldau's tools", tool, name)
 			}
 			rest = append(rest, args[i])
 		}
 	}
 	if servers == "" || len(rest) != 2 {
-		return terse(e, "%s kafka-ready needs the number of brokers, the seconds to wait, and -b HOST:PORT", tool)
+		return exitWithLine(e, "%s kafka-ready needs the number of brokers, the seconds to wait, and -b HOST:PORT", tool)
 	}
 	brokers, err1 := strconv.Atoi(rest[0])
 	seconds, err2 := strconv.Atoi(rest[1])
 	if err1 != nil || err2 != nil {
-		return terse(e, "%s kafka-ready: %s brokers and %s seconds must be numbers", tool, rest[0], rest[1])
+		return exitWithLine(e, "%s kafka-ready: %s brokers and %s seconds must be numbers", tool, rest[0], rest[1])
 	}
 	settings, err := loadProperties(file)
 	if err != nil {
-		return e.complain(err)
+		return e.exitWithError(err)
 	}
 	return awaitBrokers(ctx, e, servers, settings, brokers, time.Duration(seconds)*time.Second)
 }
@@ -134,7 +134,7 @@ func awaitBrokers(ctx context.Context, e *Env, servers string, settings properti
 	}
 	if err != nil {
 		fmt.Fprintf(e.Err, "Kafka is not ready at %s: %v\n", servers, err)
-		return &exit{1}
+		return &exitError{1}
 	}
 	defer cl.Close()
 	found := 0
@@ -147,7 +147,7 @@ func awaitBrokers(ctx context.Context, e *Env, servers string, settings properti
 		select {
 		case <-ctx.Done():
 			fmt.Fprintf(e.Err, "Expected %d brokers but found only %d.\n", brokers, found)
-			return &exit{1}
+			return &exitError{1}
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
@@ -157,7 +157,7 @@ func awaitBrokers(ctx context.Context, e *Env, servers string, settings properti
 // images use, except templates.
 func ub(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 {
-		return terse(e, "ub: name a command: kafka-ready, ensure, ensure-atleast-one, path or listeners")
+		return exitWithLine(e, "ub: name a command: kafka-ready, ensure, ensure-atleast-one, path or listeners")
 	}
 	rest := args[1:]
 	switch args[0] {
@@ -166,7 +166,7 @@ func ub(ctx context.Context, e *Env, args []string) error {
 	case "ensure":
 		for _, name := range rest {
 			if _, ok := os.LookupEnv(name); !ok {
-				return terse(e, "environment variable %q is not set", name)
+				return exitWithLine(e, "environment variable %q is not set", name)
 			}
 		}
 		return nil
@@ -176,24 +176,24 @@ func ub(ctx context.Context, e *Env, args []string) error {
 				return nil
 			}
 		}
-		return terse(e, "none of the environment variables %s is set", strings.Join(rest, ", "))
+		return exitWithLine(e, "none of the environment variables %s is set", strings.Join(rest, ", "))
 	case "path":
 		return checkPath(e, rest)
 	case "listeners":
 		if len(rest) != 1 || rest[0] == "" {
-			return terse(e, "ub listeners needs the advertised listeners")
+			return exitWithLine(e, "ub listeners needs the advertised listeners")
 		}
 		fmt.Fprintln(e.Out, environment.EveryInterface(rest[0]))
 		return nil
 	}
-	return terse(e, "ub: %s is not supported by moldau's tools", args[0])
+	return exitWithLine(e, "ub: %s is not supported by moldau's tools", args[0])
 }
 
 // checkPath checks a path: whether it exists, or whether this process may read, write or
 // execute it.
 func checkPath(e *Env, args []string) error {
 	if len(args) != 2 {
-		return terse(e, "ub path needs a path and one of existence, readable, writable, executable")
+		return exitWithLine(e, "ub path needs a path and one of existence, readable, writable, executable")
 	}
 	path, way := args[0], args[1]
 	st, err := os.Stat(path)
@@ -212,11 +212,11 @@ func checkPath(e *Env, args []string) error {
 				err = os.ErrPermission
 			}
 		default:
-			return terse(e, "ub path: %q is none of existence, readable, writable, executable", way)
+			return exitWithLine(e, "ub path: %q is none of existence, readable, writable, executable", way)
 		}
 	}
 	if err != nil {
-		return terse(e, "path %s fails the check %q: %v", path, way, err)
+		return exitWithLine(e, "path %s fails the check %q: %v", path, way, err)
 	}
 	return nil
 }

@@ -38,18 +38,18 @@ func runClass(ctx context.Context, e *Env, args []string) error {
 			output, args = args[1]+".out", args[1:]
 		case args[0] == "-loggc", strings.HasPrefix(args[0], "-D"), strings.HasPrefix(args[0], "-X"): // For the JVM.
 		default:
-			return terse(e, "kafka-run-class: %s is not supported by moldau's tools", args[0])
+			return exitWithLine(e, "kafka-run-class: %s is not supported by moldau's tools", args[0])
 		}
 		args = args[1:]
 	}
 	if len(args) == 0 {
 		fmt.Fprintln(e.Out, "USAGE: kafka-run-class [-daemon] [-name servicename] [-loggc] classname [opts]")
-		return &exit{1}
+		return &exitError{1}
 	}
 	class := args[0]
 	name, known := toolClasses[class[strings.LastIndex(class, ".")+1:]]
 	if !known || !strings.HasPrefix(class, "kafka.") && !strings.HasPrefix(class, "org.apache.kafka.") {
-		return terse(e, "Error: Could not find or load main class %s\nmoldau has no Java classes; its kafka-run-class knows those of the tools that it has: moldau tool --help", class)
+		return exitWithLine(e, "Error: Could not find or load main class %s\nmoldau has no Java classes; its kafka-run-class knows those of the tools that it has: moldau tool --help", class)
 	}
 	if daemon {
 		return startDaemon(name, output, args[1:])

@@ -18,7 +18,7 @@ var serverOptions = []option{{name: "override", arity: argument, help: "property
 func serverStart(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 {
 		fmt.Fprintln(e.Out, "USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*")
-		return &exit{1}
+		return &exitError{1}
 	}
 	if args[0] == "-daemon" {
 		return startDaemon("kafka-server-start", "kafkaServer.out", args[1:])
@@ -32,22 +32,22 @@ func serverStart(ctx context.Context, e *Env, args []string) error {
 	}
 	o, err := parseOptions(serverOptions, args[1:])
 	if err != nil {
-		return e.complain(err)
+		return e.exitWithError(err)
 	}
 	if words := nonOptions(args[1:]); len(words) > 0 {
 		return e.usage(serverOptions, "Found non argument parameters: %s", strings.Join(words, ","))
 	}
 	settings, err := loadProperties(args[0])
 	if err != nil {
-		return e.complain(err)
+		return e.exitWithError(err)
 	}
-	overrides := properties{}.with(o.all("override"))
-	merged := settings.with(o.all("override"))
+	overrides := properties{}.with(o.allValues("override"))
+	merged := settings.with(o.allValues("override"))
 	if merged["log.dirs"] == "" && merged["log.dir"] == "" {
 		overrides["log.dir"] = "/tmp/kafka-logs" // Kafka's default. moldau serve has another.
 	}
 	if err := e.Serve(ctx, args[0], overrides); err != nil {
-		return terse(e, "moldau: %v", err)
+		return exitWithLine(e, "moldau: %v", err)
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func serverStop(_ context.Context, e *Env, args []string) error {
 		case "--process-role":
 			role = value
 		default:
-			return terse(e, "kafka-server-stop: unknown option %s; use --node-id=ID or --process-role=ROLE", arg)
+			return exitWithLine(e, "kafka-server-stop: unknown option %s; use --node-id=ID or --process-role=ROLE", arg)
 		}
 	}
 	if nodeID != "" && role != "" {
@@ -112,11 +112,11 @@ func serverStop(_ context.Context, e *Env, args []string) error {
 	}
 	servers, err := runningServers("/proc")
 	if err != nil {
-		return terse(e, "kafka-server-stop needs /proc, which this system lacks: %v; end the process by its id", err)
+		return exitWithLine(e, "kafka-server-stop needs /proc, which this system lacks: %v; end the process by its id", err)
 	}
 	if len(servers) == 0 {
 		fmt.Fprintln(e.Out, "No kafka server to stop")
-		return &exit{1}
+		return &exitError{1}
 	}
 	for _, s := range servers {
 		if nodeID != "" && s.settings["node.id"] != nodeID || nodeID == "" && role != "" && s.settings["process.roles"] != role {

@@ -46,7 +46,7 @@ var storageCommand = &command{prog: "kafka-storage", help: "Show or format the d
 func storage(_ context.Context, e *Env, args []string) error {
 	p, err := storageCommand.parse(e, args)
 	if err != nil {
-		return refused(e, err)
+		return exitWithRefusal(e, err)
 	}
 	if p.command == "random-uuid" {
 		fmt.Fprintln(e.Out, randomID())
@@ -66,11 +66,11 @@ func storage(_ context.Context, e *Env, args []string) error {
 	return storageFormat(e, p, settings, dirs)
 }
 
-// refused prints a refusal and ends the tool.
-func refused(e *Env, err error) error {
+// exitWithRefusal prints a refusal and ends the tool.
+func exitWithRefusal(e *Env, err error) error {
 	if r, ok := errors.AsType[*refusal](err); ok {
 		fmt.Fprintln(e.Err, r.Error())
-		return &exit{1}
+		return &exitError{1}
 	}
 	return err
 }
@@ -166,7 +166,7 @@ func storageInfo(e *Env, dirs []string) error {
 	}
 	printParagraph(e, "Found problem:", "Found problems:", problems)
 	if len(problems) > 0 {
-		return &exit{1}
+		return &exitError{1}
 	}
 	return nil
 }
@@ -187,27 +187,27 @@ func printParagraph(e *Env, one, several string, lines []string) {
 	fmt.Fprintln(e.Out)
 }
 
-// terse prints one line on standard error and ends the tool with 1.
-func terse(e *Env, format string, args ...any) error {
+// exitWithLine prints one line on standard error and ends the tool with 1.
+func exitWithLine(e *Env, format string, args ...any) error {
 	fmt.Fprintf(e.Err, format+"\n", args...)
-	return &exit{1}
+	return &exitError{1}
 }
 
-func storageFormat(e *Env, p *parsed, settings properties, dirs []string) error {
+func storageFormat(e *Env, p *parsedArgs, settings properties, dirs []string) error {
 	if v := p.str("--release-version"); v != "" && v != releaseVersion {
-		return terse(e, "--release-version %s is not supported by moldau's tools: this release formats with %s", v, releaseVersion)
+		return exitWithLine(e, "--release-version %s is not supported by moldau's tools: this release formats with %s", v, releaseVersion)
 	}
 	first := broker.FirstVoters{Standalone: p.has("--standalone"), List: p.str("--initial-controllers")}
 	founds, joins := first != broker.FirstVoters{}, p.has("--no-initial-controllers")
 	if founds && joins {
-		return terse(e, "--no-initial-controllers is not allowed with --standalone or --initial-controllers")
+		return exitWithLine(e, "--no-initial-controllers is not allowed with --standalone or --initial-controllers")
 	}
 	if founds && settings["controller.quorum.voters"] != "" {
-		return terse(e, "You cannot specify controller.quorum.voters and format the node with --initial-controllers or --standalone. "+
+		return exitWithLine(e, "You cannot specify controller.quorum.voters and format the node with --initial-controllers or --standalone. "+
 			"If you want to use dynamic quorum, please remove controller.quorum.voters and specify controller.quorum.bootstrap.servers instead.")
 	}
 	if !founds && !joins && strings.Contains(settings["process.roles"], "controller") && settings["controller.quorum.voters"] == "" {
-		return terse(e, "Because controller.quorum.voters is not set on this controller, you must specify one of the following: "+
+		return exitWithLine(e, "Because controller.quorum.voters is not set on this controller, you must specify one of the following: "+
 			"--standalone, --initial-controllers, or --no-initial-controllers.")
 	}
 	id := p.str("--cluster-id")
@@ -226,7 +226,7 @@ func storageFormat(e *Env, p *parsed, settings properties, dirs []string) error 
 				filepath.Join(dir, "meta.properties"), id, meta["cluster.id"])}
 		}
 		if !p.has("--ignore-formatted") {
-			return terse(e, "Log directory %s is already formatted. Use --ignore-formatted to ignore this directory and format the others.", dir)
+			return exitWithLine(e, "Log directory %s is already formatted. Use --ignore-formatted to ignore this directory and format the others.", dir)
 		}
 	}
 	if unformatted == 0 {
@@ -235,7 +235,7 @@ func storageFormat(e *Env, p *parsed, settings properties, dirs []string) error 
 	}
 	levels, err := broker.Format(broker.Config{Settings: settings, ClusterID: id}, first)
 	if err != nil {
-		return terse(e, "%v", err)
+		return exitWithLine(e, "%v", err)
 	}
 	var records []string
 	for _, l := range levels {

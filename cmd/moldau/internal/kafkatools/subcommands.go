@@ -28,15 +28,15 @@ type command struct {
 	refused string
 }
 
-// parsed is a parsed command line.
-type parsed struct {
+// parsedArgs is a parsed command line.
+type parsedArgs struct {
 	command string // The subcommand; empty if there are none.
 	values  map[string][]string
 }
 
-func (p *parsed) has(long string) bool { _, ok := p.values[long]; return ok }
+func (p *parsedArgs) has(long string) bool { _, ok := p.values[long]; return ok }
 
-func (p *parsed) str(long string) string {
+func (p *parsedArgs) str(long string) string {
 	if v := p.values[long]; len(v) > 0 {
 		return v[len(v)-1]
 	}
@@ -44,18 +44,18 @@ func (p *parsed) str(long string) string {
 }
 
 // parse parses a command line. It prints errors and --help itself, and both end the tool.
-func (c *command) parse(e *Env, words []string) (*parsed, error) {
-	p := &parsed{values: map[string][]string{}}
+func (c *command) parse(e *Env, words []string) (*parsedArgs, error) {
+	p := &parsedArgs{values: map[string][]string{}}
 	return p, c.parseInto(e, p, words)
 }
 
-func (c *command) parseInto(e *Env, p *parsed, words []string) error {
+func (c *command) parseInto(e *Env, p *parsedArgs, words []string) error {
 	for len(words) > 0 {
 		word := words[0]
 		words = words[1:]
 		if word == "-h" || word == "--help" {
 			c.printHelp(e.Out)
-			return &exit{0}
+			return &exitError{0}
 		}
 		if !strings.HasPrefix(word, "-") || word == "-" {
 			if len(c.subs) == 0 {
@@ -69,13 +69,13 @@ func (c *command) parseInto(e *Env, p *parsed, words []string) error {
 				return err
 			}
 			if why := c.subs[i].refused; why != "" {
-				return terse(e, "%s is not supported by moldau's tools: %s", c.subs[i].prog, why)
+				return exitWithLine(e, "%s is not supported by moldau's tools: %s", c.subs[i].prog, why)
 			}
 			p.command = word
 			return c.subs[i].parseInto(e, p, words)
 		}
 		var err error
-		if words, err = c.take(e, p, word, words); err != nil {
+		if words, err = c.parseArgument(e, p, word, words); err != nil {
 			return err
 		}
 	}
@@ -88,8 +88,8 @@ func (c *command) parseInto(e *Env, p *parsed, words []string) error {
 	return nil
 }
 
-// take parses one argument with its value and returns the words after it.
-func (c *command) take(e *Env, p *parsed, word string, words []string) ([]string, error) {
+// parseArgument parses one argument with its value and returns the words after it.
+func (c *command) parseArgument(e *Env, p *parsedArgs, word string, words []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word, "=")
 	fits := c.matchingParams(name)
 	if len(fits) == 0 && !strings.HasPrefix(word, "--") && len(word) > 2 {
@@ -114,7 +114,7 @@ func (c *command) take(e *Env, p *parsed, word string, words []string) ([]string
 		p.values[it.long] = nil
 		return words, nil
 	case hasValue:
-	case len(words) == 0 || c.known(words[0]):
+	case len(words) == 0 || c.isArgument(words[0]):
 		return nil, c.usageError(e, "argument %s: expected one argument", it.names())
 	default:
 		value, words = words[0], words[1:]
@@ -137,14 +137,14 @@ func (c *command) matchingParams(name string) []param {
 	return fits
 }
 
-// known reports whether a word is the name of an argument.
-func (c *command) known(word string) bool {
+// isArgument reports whether a word is the name of an argument.
+func (c *command) isArgument(word string) bool {
 	name, _, _ := strings.Cut(word, "=")
 	return strings.HasPrefix(word, "-") && len(c.matchingParams(name)) > 0
 }
 
 // checkComplete returns an error if a required argument is missing.
-func (c *command) checkComplete(e *Env, p *parsed) error {
+func (c *command) checkComplete(e *Env, p *parsedArgs) error {
 	for _, it := range c.params {
 		if it.required && !p.has(it.long) {
 			return c.usageError(e, "argument %s is required", it.names())
@@ -155,8 +155,8 @@ func (c *command) checkComplete(e *Env, p *parsed) error {
 
 func (c *command) name() string { return c.prog[strings.LastIndex(c.prog, " ")+1:] }
 
-// sub returns the subcommand with a name.
-func (c *command) sub(name string) *command {
+// subcommand returns the subcommand with a name.
+func (c *command) subcommand(name string) *command {
 	return c.subs[slices.IndexFunc(c.subs, func(s *command) bool { return s.name() == name })]
 }
 
@@ -180,7 +180,7 @@ func (c *command) usageError(e *Env, format string, args ...any) error {
 	c.printUsage(e.Err)
 	tool, _, _ := strings.Cut(c.prog, " ")
 	fmt.Fprintf(e.Err, tool+": error: "+format+"\n", args...)
-	return &exit{1}
+	return &exitError{1}
 }
 
 // usageWidth is the width at which argparse4j wraps the usage.

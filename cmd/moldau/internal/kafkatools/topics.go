@@ -62,30 +62,30 @@ func topics(ctx context.Context, e *Env, args []string) error {
 	if err == nil {
 		settings, err = loadProperties(o.str("command-config"))
 	}
-	if _, ok := errors.AsType[*exit](err); ok {
+	if _, ok := errors.AsType[*exitError](err); ok {
 		return err
 	}
 	if err != nil {
-		return e.complain(err)
+		return e.exitWithError(err)
 	}
 	seeds, err := e.seeds(ctx, o.str("bootstrap-server"))
 	if err != nil {
-		return e.complain(clientNotCreated(noAdminClient))
+		return e.exitWithError(clientNotCreated(noAdminClient))
 	}
 	t := &topicTool{e: e, o: o, connection: connection{seeds: seeds, settings: settings, clientID: "adminclient-1"}}
 	if err := t.run(ctx); err != nil {
 		f := exceptionOf(err)
 		fmt.Fprintf(e.Out, "Error while executing topic command : %s\n", f.message)
 		e.log("ERROR", topicLogger, f.stack())
-		return &exit{1}
+		return &exitError{1}
 	}
 	return nil
 }
 
-// complain prints an error and ends the tool with 1.
-func (e *Env) complain(err error) error {
+// exitWithError prints an error and ends the tool with 1.
+func (e *Env) exitWithError(err error) error {
 	fmt.Fprintln(e.Err, exceptionOf(err).message)
-	return &exit{1}
+	return &exitError{1}
 }
 
 // topicArgs parses the command line and checks which options may be combined.
@@ -215,7 +215,7 @@ func (t *topicTool) newTopic() (*kmsg.CreateTopicsRequestTopic, error) {
 	if topic.ReplicaAssignment, err = replicaAssignment(t.o.str("replica-assignment")); err != nil {
 		return nil, err
 	}
-	if topic.Configs, err = topicConfigs(t.o.all("config")); err != nil {
+	if topic.Configs, err = topicConfigs(t.o.allValues("config")); err != nil {
 		return nil, err
 	}
 	if t.o.has("create") {
@@ -372,8 +372,8 @@ func (t *topicTool) names(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// existing is like names, but fails if no topic matches --topic.
-func (t *topicTool) existing(ctx context.Context) ([]string, error) {
+// existingTopics is like names, but fails if no topic matches --topic.
+func (t *topicTool) existingTopics(ctx context.Context) ([]string, error) {
 	names, err := t.names(ctx)
 	if err == nil && len(names) == 0 && t.o.str("topic") != "" && !t.o.has("if-exists") {
 		err = illegalArgument(fmt.Sprintf("Topic '%s' does not exist as expected", t.o.str("topic")))
@@ -391,7 +391,7 @@ func (t *topicTool) list(ctx context.Context) error {
 }
 
 func (t *topicTool) delete(ctx context.Context) error {
-	names, err := t.existing(ctx)
+	names, err := t.existingTopics(ctx)
 	if err != nil || len(names) == 0 {
 		return err
 	}
@@ -420,7 +420,7 @@ func (t *topicTool) alter(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	names, err := t.existing(ctx)
+	names, err := t.existingTopics(ctx)
 	if err != nil || len(names) == 0 {
 		return err
 	}

@@ -37,7 +37,7 @@ func (t *topicTool) describe(ctx context.Context) error {
 	if err := t.o.check("topic-id", "topic", "partition-size-limit-per-response"); err != nil {
 		return err
 	}
-	described, err := t.described(ctx)
+	described, err := t.describeTopics(ctx)
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (t *topicTool) describe(ctx context.Context) error {
 		}
 		for _, p := range d.partitions {
 			p.minInsync = minInsync
-			if !t.o.has("topics-with-overrides") && (!reports || t.reported(p)) {
+			if !t.o.has("topics-with-overrides") && (!reports || t.isInReport(p)) {
 				t.printPartition(d.name, p)
 			}
 		}
@@ -68,16 +68,16 @@ func (t *topicTool) describe(ctx context.Context) error {
 	return nil
 }
 
-// reported reports whether p belongs into the selected reports.
-func (t *topicTool) reported(p partitionDescription) bool {
-	return t.o.has("under-replicated-partitions") && p.factor() > len(p.isr) ||
+// isInReport reports whether p belongs into the selected reports.
+func (t *topicTool) isInReport(p partitionDescription) bool {
+	return t.o.has("under-replicated-partitions") && p.replicationFactor() > len(p.isr) ||
 		t.o.has("unavailable-partitions") && !p.leaderIsAlive ||
 		t.o.has("under-min-isr-partitions") && (p.leader < 0 || len(p.isr) < p.minInsync) ||
 		t.o.has("at-min-isr-partitions") && len(p.isr) == p.minInsync
 }
 
-// factor returns the number of replicas after a running reassignment.
-func (p partitionDescription) factor() int {
+// replicationFactor returns the number of replicas after a running reassignment.
+func (p partitionDescription) replicationFactor() int {
 	if p.reassigned {
 		return len(p.replicas) - len(p.adding)
 	}
@@ -95,7 +95,7 @@ func (t *topicTool) printTopic(d *topicDescription) {
 		return
 	}
 	fmt.Fprintf(t.e.Out, "Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s\n",
-		d.name, base64ID(d.id), len(d.partitions), d.partitions[0].factor(), strings.Join(own, ","))
+		d.name, base64ID(d.id), len(d.partitions), d.partitions[0].replicationFactor(), strings.Join(own, ","))
 }
 
 func (t *topicTool) printPartition(topic string, p partitionDescription) {
@@ -129,8 +129,8 @@ func deref(s *string, without string) string {
 	return *s
 }
 
-// described returns the topics that the options name, by id or by name.
-func (t *topicTool) described(ctx context.Context) ([]*topicDescription, error) {
+// describeTopics returns the topics that the options name, by id or by name.
+func (t *topicTool) describeTopics(ctx context.Context) ([]*topicDescription, error) {
 	if id := t.o.str("topic-id"); id != "" {
 		parsed, err := parseID(id)
 		if err != nil {
@@ -140,7 +140,7 @@ func (t *topicTool) described(ctx context.Context) ([]*topicDescription, error) 
 			return t.describedByID(ctx, id, parsed)
 		}
 	}
-	names, err := t.existing(ctx)
+	names, err := t.existingTopics(ctx)
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
@@ -209,7 +209,7 @@ func (t *topicTool) describedByName(ctx context.Context, names []string) ([]*top
 			}
 		}
 		if resp.NextCursor == nil {
-			return sorted(found), nil
+			return sortTopics(found), nil
 		}
 		cursor := kmsg.NewDescribeTopicPartitionsRequestCursor()
 		cursor.Topic, cursor.Partition = resp.NextCursor.Topic, resp.NextCursor.Partition
@@ -253,12 +253,12 @@ func (t *topicTool) describedByMetadata(ctx context.Context, names []string) ([]
 		}
 		found = append(found, d)
 	}
-	return sorted(found), nil
+	return sortTopics(found), nil
 }
 
-// sorted sorts topics by name and partitions by number. Kafka's tool prints topics in the
+// sortTopics sorts topics by name and partitions by number. Kafka's tool prints topics in the
 // order of a hash map.
-func sorted(found []*topicDescription) []*topicDescription {
+func sortTopics(found []*topicDescription) []*topicDescription {
 	slices.SortFunc(found, func(a, b *topicDescription) int { return strings.Compare(a.name, b.name) })
 	for _, d := range found {
 		slices.SortFunc(d.partitions, func(a, b partitionDescription) int { return cmp.Compare(a.number, b.number) })
