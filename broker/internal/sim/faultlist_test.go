@@ -62,7 +62,7 @@ var faults = []fault{
 		{controllerDir + "leaders.go", "s.elr() && !clean", "!FAULT && CODE"},
 	}},
 	{"a reassignment completes before the new replicas are in sync", []edit{
-		{controllerDir + "change.go", "!containsAll(isr, c.adding)", "!FAULT && CODE"},
+		{controllerDir + "change.go", "!containsAll(isr, replicas)", "(len(isr) == 0 || !FAULT && CODE)"},
 	}},
 	{"a broker loads its logs before it has caught up with the metadata", []edit{
 		{"broker/internal/lifecycle/machine.go", "m.state == Starting && resp.IsCaughtUp", "m.state == Starting && (FAULT || resp.IsCaughtUp)"},
