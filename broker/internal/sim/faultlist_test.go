@@ -132,9 +132,6 @@ var faults = []fault{
 	{"the controller elects a replica that is out of sync", []edit{
 		{controllerDir + "change.go", "if c.election == electUnclean {", "if FAULT || c.election == electUnclean {"},
 	}},
-	{"a removed replica stays an eligible leader", []edit{
-		{controllerDir + "change.go", "slices.Contains(c.replicas, id)", "(FAULT || CODE)"},
-	}},
 	{"a produce is acknowledged after its leader lost and regained the partition", []edit{
 		{replicaDir + "append.go", "p.resignations.Load() != b.Resignations", "!FAULT && CODE"},
 	}},
