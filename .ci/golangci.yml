@@ -137,4 +137,4 @@ formatters:
       sections:
         - standard
         - default
-        - localmodule
+        - prefix(github.com/moldau-broker/moldau)

@@ -34,7 +34,7 @@ func (r *runningNode) keepControllerRegistered(ctx context.Context) {
 		case replaced == req.IncarnationID && registered != [16]byte{}:
 			// Both would replace each other's registration for ever.
 			r.log.Error("another controller runs with the node.id of this one: give each node an id of its own",
-				slog.Int("node.id", int(req.ControllerID)))
+				slog.Int("node_id", int(req.ControllerID)))
 			replaced = registered
 			moved, retry = nil, time.After(time.Minute)
 		case accepted && registered == replaced:

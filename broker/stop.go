@@ -12,7 +12,7 @@ import (
 // shutdownGrace is how long running requests may take when the broker stops.
 const shutdownGrace = time.Second
 
-// ErrAbort, as the cause of the end of Run's context (context.WithCancelCause), stops a broker
+// ErrAbort is a cause for the end of Run's context (context.WithCancelCause). It stops a broker
 // without waiting for other brokers to take over its partitions. The next start checks the logs
 // as after a crash.
 var ErrAbort = errors.New("the broker was aborted")

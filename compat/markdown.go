@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -86,7 +87,7 @@ func (r *Report) unanswered() string {
 		var versions []string
 		for _, v := range a.Versions {
 			if !v.Answered || v.Unsound {
-				versions = append(versions, fmt.Sprint(v.Version))
+				versions = append(versions, strconv.Itoa(int(v.Version)))
 			}
 		}
 		if len(versions) > 0 {

@@ -37,7 +37,7 @@ func (t endpointType) String() string {
 // controllers, which must fit the listener. Version 2 can include fenced brokers.
 func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
-	own := endpointType(endpointBrokers)
+	own := endpointBrokers
 	if call.Conn.Controller {
 		own = endpointControllers
 	}

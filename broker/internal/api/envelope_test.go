@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"net"
 	"reflect"
 	"testing"
@@ -160,7 +161,7 @@ func TestDescribeClusterFitsTheListener(t *testing.T) {
 			}
 			resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
 			readAnswer(t, answer, resp)
-			if got := kerr.ErrorForCode(resp.ErrorCode); got != error(tt.want) && !(got == nil && tt.want == nil) {
+			if got := kerr.ErrorForCode(resp.ErrorCode); !errors.Is(got, tt.want) && !(got == nil && tt.want == nil) {
 				t.Errorf("code %v, want %v", got, tt.want)
 			}
 			if tt.controller && tt.want == nil && (resp.ControllerID != 2 || len(resp.Brokers) != 1 || resp.Brokers[0].Port != 9) {
