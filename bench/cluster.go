@@ -20,8 +20,8 @@ type clusterBench struct {
 	idle                                time.Duration
 	moldau, apache, dir, report, commit string
 
-	clusters []*cluster // Ours, then Apache's if it takes part.
-	filled   bool       // Our cluster has the many partitions.
+	clusters []*cluster // Moldau's, then Apache Kafka's if it is measured.
+	filled   bool       // fillPartitions has already run.
 }
 
 // clusterPart is a group of measurements with its own section in the report.
@@ -31,16 +31,17 @@ type clusterPart struct {
 	measure     func(*clusterBench, context.Context) ([]clusterRow, error)
 }
 
-// clusterParts run in this order. The idle time precedes the restart, because leaderships
-// move back some minutes after a restart.
+// clusterParts run in this order. The idle measurement comes before the restart, because
+// partition leadership moves back to a node some minutes after it restarts.
 var clusterParts = []clusterPart{
-	{"speed", "Speed", true, (*clusterBench).speed},
+	{"speed", "Speed", true, (*clusterBench).measureSpeed},
 	{"failover", "A producer's longest pause", true, (*clusterBench).failover},
 	{"idle", "Idle partitions", false, (*clusterBench).idlePartitions},
 	{"restart", "Restart with many partitions", false, (*clusterBench).restartNode},
 }
 
-// partLimit limits a start and each part, not counting the idle time.
+// partLimit is the timeout for starting a cluster and for each part of the benchmark, not
+// counting the idle time.
 const partLimit = 8 * time.Minute
 
 func clusterCommand() *cobra.Command {
@@ -65,7 +66,7 @@ func clusterCommand() *cobra.Command {
 	return cmd
 }
 
-// run measures the selected parts. A missed target is no error.
+// run runs the selected parts of the benchmark. Missing a performance target is not an error.
 func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 	parts := slices.DeleteFunc(slices.Clone(clusterParts), func(p clusterPart) bool { return !slices.Contains(b.parts, p.name) })
 	if len(parts) == 0 || len(parts) != len(b.parts) {
@@ -78,11 +79,11 @@ func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 		b.keepFirstClusters(0)
 		err = errors.Join(err, os.RemoveAll(b.dir))
 	}()
-	if err := b.add(ctx, "Moldau", ourNode(b.moldau)); err != nil {
+	if err := b.startCluster(ctx, "Moldau", moldauNode(b.moldau)); err != nil {
 		return err
 	}
 	if b.apache != "" && parts[0].withApache {
-		if err := b.add(ctx, nameApache, apacheNode(b.apache)); err != nil {
+		if err := b.startCluster(ctx, nameApache, apacheNode(b.apache)); err != nil {
 			return err
 		}
 	}
@@ -92,8 +93,8 @@ func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 	return err
 }
 
-// add starts a cluster.
-func (b *clusterBench) add(ctx context.Context, name string, command nodeCommand) error {
+// startCluster starts a cluster.
+func (b *clusterBench) startCluster(ctx context.Context, name string, command nodeCommand) error {
 	ctx, cancel := context.WithTimeout(ctx, partLimit)
 	defer cancel()
 	c := &cluster{name: name}
@@ -126,7 +127,7 @@ func (b *clusterBench) runPart(ctx context.Context, part clusterPart, out io.Wri
 		return fmt.Errorf("%s: %w", part.name, err)
 	}
 	body := fmt.Sprintf("Commit %s, %s UTC, scale %g, took %s. %s, %d cores; load average %s before and %s after.\n\n%s",
-		b.commit, m.when.Format(time.DateTime), b.scale, formatDuration(time.Since(m.when)), m.model, m.cores, m.loadBefore, loadAverage(), figureTable(figures))
+		b.commit, m.when.Format(time.DateTime), b.scale, formatDuration(time.Since(m.when)), m.model, m.cores, m.loadBefore, loadAverage(), formatClusterTable(figures))
 	fmt.Fprint(out, withSection("", part.title, body))
 	if b.report == "" {
 		return nil

@@ -13,7 +13,7 @@ import (
 // sessionMs is the default of broker.session.timeout.ms.
 const sessionMs = 9000
 
-// outage is a way to end the leader of a partition.
+// outage is a way to stop or kill the leader of a partition.
 type outage struct {
 	name       string
 	end        func(*peer) error
@@ -21,7 +21,8 @@ type outage struct {
 	goals      []goal
 }
 
-// failover measures how long a producer waits if the leader of its partition ends.
+// failover measures how long a producer waits when the leader of its partition is stopped or
+// killed.
 func (b *clusterBench) failover(ctx context.Context) ([]clusterRow, error) {
 	stopped := []goal{{text: "≤ 300 ms", limit: 300}}
 	killed := []goal{{text: "≤ session + 300 ms", limit: sessionMs + 300}, {text: "≤ Apache's", limit: 1, ofApache: true}}
@@ -47,7 +48,8 @@ func (b *clusterBench) failover(ctx context.Context) ([]clusterRow, error) {
 	return figures, nil
 }
 
-// longestPause ends a node under a producer, and starts it again afterwards.
+// longestPause stops or kills a node while a producer is running, and returns the producer's
+// longest pause. It restarts the node afterwards.
 func (c *cluster) longestPause(ctx context.Context, o outage) (time.Duration, error) {
 	t := c.target(clusterSize)
 	topic, remove, err := t.topic(ctx)
@@ -62,7 +64,8 @@ func (c *cluster) longestPause(ctx context.Context, o outage) (time.Duration, er
 	if !o.controller {
 		node = (node + 1) % clusterSize
 	}
-	// The client retries soon, so that its own pauses do not hide those of the cluster.
+	// Use a short retry backoff, so that the result shows the cluster's pause and not the
+	// client's backoff.
 	const retry = 20 * time.Millisecond
 	cl, err := t.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
 		kgo.MetadataMinAge(retry), kgo.RetryBackoffFn(func(int) time.Duration { return retry }))
@@ -71,13 +74,13 @@ func (c *cluster) longestPause(ctx context.Context, o outage) (time.Duration, er
 	}
 	defer cl.CloseAllowingRebalance()
 	var partition int32
-	if err := retryUntil(ctx, func() (err error) {
-		partition, err = ledBy(ctx, cl, topic, node)
+	if err := retryUntilSuccess(ctx, func() (err error) {
+		partition, err = partitionLedBy(ctx, cl, topic, node)
 		return err
 	}); err != nil {
 		return 0, err
 	}
-	longest, err := slowestDuring(ctx, func() error { return o.end(c.nodes[node]) }, func(ctx context.Context) error {
+	longest, err := slowestProduceDuring(ctx, func() error { return o.end(c.nodes[node]) }, func(ctx context.Context) error {
 		return cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: partition, Value: []byte("one")}).FirstErr()
 	})
 	if err != nil {
@@ -86,8 +89,8 @@ func (c *cluster) longestPause(ctx context.Context, o outage) (time.Duration, er
 	return longest, c.rejoin(ctx, node)
 }
 
-// ledBy returns a partition of the topic that the node leads.
-func ledBy(ctx context.Context, cl *kgo.Client, topic string, node int) (int32, error) {
+// partitionLedBy returns a partition of the topic that the node leads.
+func partitionLedBy(ctx context.Context, cl *kgo.Client, topic string, node int) (int32, error) {
 	topics, err := kadm.NewClient(cl).ListTopics(ctx, topic)
 	if err != nil {
 		return 0, err
@@ -100,9 +103,9 @@ func ledBy(ctx context.Context, cl *kgo.Client, topic string, node int) (int32, 
 	return 0, fmt.Errorf("node %d leads no partition of %s", node, topic)
 }
 
-// slowestDuring calls produce again and again, from before an event until after it. It
-// returns the time of the slowest call since the event began.
-func slowestDuring(ctx context.Context, event func() error, produce func(context.Context) error) (time.Duration, error) {
+// slowestProduceDuring calls produce repeatedly before, during and after event. It returns the
+// duration of the slowest call since the event began.
+func slowestProduceDuring(ctx context.Context, event func() error, produce func(context.Context) error) (time.Duration, error) {
 	const margin = 100 // Calls before and after the event.
 	for range margin {
 		if err := produce(ctx); err != nil {

@@ -17,8 +17,8 @@ import (
 // clusterSize is the number of nodes, and of replicas of each partition.
 const clusterSize = 3
 
-// nodeSettings is the server.properties of a node of either product. Kafka ignores the
-// admin listener.
+// nodeSettings is the server.properties template for both Moldau and Apache Kafka. Kafka
+// ignores the admin listener.
 const nodeSettings = `process.roles=broker,controller
 node.id=%d
 controller.quorum.voters=%s
@@ -32,7 +32,8 @@ log.initial.task.delay.ms=1000
 moldau.admin.listener=%s
 `
 
-// cluster is three processes of one product. Each is a broker and a controller.
+// cluster is three processes of either Moldau or Apache Kafka. Each process is both a broker
+// and a controller.
 type cluster struct {
 	name   string
 	nodes  []*peer  // By node id.
@@ -42,7 +43,7 @@ type cluster struct {
 // nodeCommand prepares a node with the given settings file, and returns its command line.
 type nodeCommand func(ctx context.Context, settings string) ([]string, error)
 
-func ourNode(program string) nodeCommand {
+func moldauNode(program string) nodeCommand {
 	return func(_ context.Context, settings string) ([]string, error) {
 		return []string{program, "serve", "--config", settings}, nil
 	}
@@ -169,7 +170,8 @@ func (c *cluster) controller(ctx context.Context) (int, error) {
 	return int(p.LeaderID), kerr.ErrorForCode(p.ErrorCode)
 }
 
-// inSync returns an error unless a node knows all brokers, and all replicas as in sync.
+// inSync returns an error unless the node's metadata lists all brokers and shows all replicas
+// as in sync.
 func (c *cluster) inSync(ctx context.Context, node int) error {
 	resp, err := c.request(ctx, node, kmsg.NewPtrMetadataRequest())
 	if err != nil {
@@ -189,7 +191,8 @@ func (c *cluster) inSync(ctx context.Context, node int) error {
 	return nil
 }
 
-// awaitInSync waits for inSync. It asks seldom, because the response may be large.
+// awaitInSync polls until inSync succeeds. It pauses between requests, because the Metadata
+// response may be large.
 func (c *cluster) awaitInSync(ctx context.Context, node int) error {
 	for {
 		err := c.inSync(ctx, node)
@@ -199,8 +202,8 @@ func (c *cluster) awaitInSync(ctx context.Context, node int) error {
 	}
 }
 
-// rejoin starts a stopped node and waits until its replicas are in sync. It asks another
-// node, which has seen them leave the ISR.
+// rejoin starts a stopped node and waits until its replicas are in sync. It polls a different
+// node, because that node has seen the replicas leave the ISR.
 func (c *cluster) rejoin(ctx context.Context, node int) error {
 	if _, err := c.nodes[node].start(ctx); err != nil {
 		return err

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// fillPartitions returns our cluster with many partitions of one record each.
+// fillPartitions creates many partitions with one record each on the Moldau cluster, unless
+// that was already done, and returns the cluster.
 func (b *clusterBench) fillPartitions(ctx context.Context) (*cluster, error) {
 	c := b.clusters[0]
 	if !b.filled {
@@ -64,7 +65,8 @@ func (b *clusterBench) idlePartitions(ctx context.Context) ([]clusterRow, error)
 	if err != nil {
 		return nil, err
 	}
-	// If the controller has removed a replica, its return counts as a change.
+	// Wait until all replicas are in sync: if the controller removed a replica from the ISR,
+	// adding it back is counted as an ISR change.
 	if err := c.awaitInSync(ctx, 0); err != nil {
 		return nil, err
 	}
@@ -80,7 +82,7 @@ func (b *clusterBench) idlePartitions(ctx context.Context) ([]clusterRow, error)
 	}, err
 }
 
-// residentMemory returns the row about memory.
+// residentMemory returns the report row with the largest resident memory of any node.
 func (c *cluster) residentMemory() (clusterRow, error) {
 	var most int64
 	for _, p := range c.nodes {

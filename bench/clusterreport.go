@@ -9,18 +9,18 @@ import (
 type clusterRow struct {
 	name   string
 	format string    // Prints a value with its unit.
-	values []float64 // Ours, then Apache's if it was measured.
+	values []float64 // Moldau's, then Apache Kafka's if measured.
 	goals  []goal
 }
 
-// goal is an upper limit for our value.
+// goal is a performance target: an upper limit for a value measured on Moldau.
 type goal struct {
 	text     string
 	limit    float64
-	ofApache bool // The limit is a factor for Apache's value.
+	ofApache bool // limit is multiplied by Apache Kafka's value.
 }
 
-func (g goal) judge(values []float64) string {
+func (g goal) verdict(values []float64) string {
 	if g.ofApache {
 		if len(values) < 2 {
 			return g.text + ": not measured"
@@ -33,7 +33,7 @@ func (g goal) judge(values []float64) string {
 	return g.text + ": **missed**"
 }
 
-func figureTable(figures []clusterRow) string {
+func formatClusterTable(figures []clusterRow) string {
 	var b strings.Builder
 	b.WriteString("| | Moldau | Apache Kafka | targets |\n|---|---|---|---|\n")
 	for _, f := range figures {
@@ -43,7 +43,7 @@ func figureTable(figures []clusterRow) string {
 		}
 		verdicts := make([]string, len(f.goals))
 		for i, g := range f.goals {
-			verdicts[i] = g.judge(f.values)
+			verdicts[i] = g.verdict(f.values)
 		}
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", f.name, cells[0], cells[1], strings.Join(verdicts, "; "))
 	}

@@ -17,7 +17,7 @@ func TestWithSection(t *testing.T) {
 func TestGoalRelativeToApache(t *testing.T) {
 	half := goal{text: "half", limit: 0.5, ofApache: true}
 	for want, values := range map[string][]float64{"half: met": {2, 4}, "half: **missed**": {2.1, 4}, "half: not measured": {0}} {
-		if got := half.judge(values); got != want {
+		if got := half.verdict(values); got != want {
 			t.Errorf("%v: got %q, want %q", values, got, want)
 		}
 	}

@@ -7,17 +7,18 @@ import (
 	"time"
 )
 
-// Each load first runs without counting, so that the JVM compiles its code.
+// Each load starts with warm-up runs that are not counted, so that the JVM has time to compile
+// its code.
 const (
 	warmRuns    = 2
 	countedRuns = 3
 )
 
-// trial runs a load once and returns its figure.
+// trial runs a load once and returns the measured value.
 type trial func() (float64, error)
 
-// medians runs load on each cluster, and the further trials, in turn. It returns the median
-// of each.
+// medians repeatedly runs load on each cluster, followed by the trials in further. It returns
+// the median result for each cluster and each further trial.
 func (b *clusterBench) medians(ctx context.Context, load func(context.Context, *cluster) (float64, error), further ...trial) ([]float64, error) {
 	trials := make([]trial, 0, len(b.clusters)+len(further))
 	for _, c := range b.clusters {
@@ -41,10 +42,10 @@ func (b *clusterBench) medians(ctx context.Context, load func(context.Context, *
 	return out, nil
 }
 
-// speed measures throughput, latency and CPU time. The load with the most requests comes
+// measureSpeed measures throughput, latency and CPU time. The load with the most requests comes
 // first, because it warms the JVM for the others.
-func (b *clusterBench) speed(ctx context.Context) ([]clusterRow, error) {
-	throughput, err := b.medians(ctx, b.oneConnection)
+func (b *clusterBench) measureSpeed(ctx context.Context) ([]clusterRow, error) {
+	throughput, err := b.medians(ctx, b.singleConnectionThroughput)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +61,7 @@ func (b *clusterBench) speed(ctx context.Context) ([]clusterRow, error) {
 		return nil, err
 	}
 	defer func() { _ = probe.stop() }()
-	cpu, err := b.medians(ctx, b.cost, func() (float64, error) { return b.floorCost(ctx, probe) })
+	cpu, err := b.medians(ctx, b.cpuSecondsPerGiB, func() (float64, error) { return b.baselineCPUPerGiB(ctx, probe) })
 	if err != nil {
 		return nil, err
 	}
@@ -75,8 +76,8 @@ func (b *clusterBench) speed(ctx context.Context) ([]clusterRow, error) {
 	}, nil
 }
 
-// oneConnection returns the MiB per second of a producer with the Java client's batch size.
-func (b *clusterBench) oneConnection(ctx context.Context, c *cluster) (float64, error) {
+// singleConnectionThroughput returns the MiB per second of a producer with the Java client's batch size.
+func (b *clusterBench) singleConnectionThroughput(ctx context.Context, c *cluster) (float64, error) {
 	r, err := Produce(ctx, c.target(1), ProduceLoad{RecordBytes: 1024, Acks: -1, BatchBytes: 16 << 10, Count: int64(b.scale * (128 << 10))})
 	return r.BytesPerSecond() / (1 << 20), err
 }
@@ -89,13 +90,13 @@ func (b *clusterBench) latency(ctx context.Context, c *cluster) (float64, error)
 	return r.Latency.P99.Seconds() * 1000, err
 }
 
-// bulkLoad is the load for CPU time: half a GiB in large batches.
+// bulkLoad returns the load used to measure CPU time: half a GiB in large batches.
 func (b *clusterBench) bulkLoad() ProduceLoad {
 	return ProduceLoad{RecordBytes: 1024, Acks: -1, Count: int64(b.scale * (512 << 10))}
 }
 
-// cost returns the CPU seconds of all nodes per GiB.
-func (b *clusterBench) cost(ctx context.Context, c *cluster) (float64, error) {
+// cpuSecondsPerGiB returns the CPU seconds of all nodes per GiB.
+func (b *clusterBench) cpuSecondsPerGiB(ctx context.Context, c *cluster) (float64, error) {
 	t := c.target(clusterSize)
 	topic, remove, err := t.topic(ctx)
 	if err != nil {
@@ -114,9 +115,9 @@ func (b *clusterBench) cost(ctx context.Context, c *cluster) (float64, error) {
 	return r.CPUPerGiB(), err
 }
 
-// floorCost returns the CPU seconds per GiB that no cluster can avoid: each replica receives,
+// baselineCPUPerGiB returns the CPU seconds per GiB that no cluster can avoid: each replica receives,
 // checks and writes the records, and the leader sends them to each follower.
-func (b *clusterBench) floorCost(ctx context.Context, probe *peer) (float64, error) {
+func (b *clusterBench) baselineCPUPerGiB(ctx context.Context, probe *peer) (float64, error) {
 	t := probe.target()
 	t.Partitions = clusterSize
 	topic, remove, err := t.topic(ctx)

@@ -35,7 +35,7 @@ func Command() *cobra.Command {
 	return cmd
 }
 
-func (f *flags) add(cmd *cobra.Command) {
+func (f *flags) addCommonFlags(cmd *cobra.Command) {
 	set := cmd.Flags()
 	set.StringSliceVar(&f.target.Bootstrap, "bootstrap", []string{"localhost:9092"}, "the broker's `HOST:PORT`")
 	set.IntVar(&f.target.PID, "pid", 0, "the broker's process `id`, to report its CPU and memory (Linux)")
@@ -46,7 +46,7 @@ func (f *flags) add(cmd *cobra.Command) {
 	set.DurationVar(&f.timeout, "timeout", 10*time.Minute, "give up after this time")
 }
 
-func (f *flags) addProduce(cmd *cobra.Command) {
+func (f *flags) addProduceFlags(cmd *cobra.Command) {
 	set := cmd.Flags()
 	set.IntVar(&f.produce.RecordBytes, "record-size", 1024, "the size of each value in `bytes`")
 	set.StringVar(&f.produce.Compression, "compression", "none", "none, gzip, snappy, lz4 or zstd")
@@ -85,8 +85,8 @@ func produceCommand() *cobra.Command {
 			return f.run(cmd, func(ctx context.Context) (Result, error) { return Produce(ctx, f.target, f.produce) })
 		},
 	}
-	f.add(cmd)
-	f.addProduce(cmd)
+	f.addCommonFlags(cmd)
+	f.addProduceFlags(cmd)
 	cmd.Flags().BoolVar(&f.produce.OneByOne, "one-by-one", false, "each client waits for the answer before it sends the next record")
 	cmd.Flags().DurationVar(&f.produce.Duration, "duration", 10*time.Second, "how long to produce, without --count")
 	return cmd
@@ -113,8 +113,8 @@ func consumeCommand() *cobra.Command {
 			})
 		},
 	}
-	f.add(cmd)
-	f.addProduce(cmd)
+	f.addCommonFlags(cmd)
+	f.addProduceFlags(cmd)
 	cmd.Flags().Lookup("count").Usage = "the number of records in the new topic (default: 1 GiB of records)"
 	cmd.Flags().IntVar(&consumers, "consumers", 1, "the number of clients, each of which reads the whole topic")
 	return cmd
@@ -138,7 +138,7 @@ func e2eCommand() *cobra.Command {
 			})
 		},
 	}
-	f.add(cmd)
+	f.addCommonFlags(cmd)
 	set := cmd.Flags()
 	set.IntVar(&f.produce.RecordBytes, "record-size", 1024, "size of each value in `bytes`, at least 8")
 	set.StringVar(&f.acks, "acks", "all", "0, 1 or all")
@@ -162,7 +162,7 @@ func floorCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer func() { _ = os.RemoveAll(data) }() // In a temporary directory: left over at worst.
+			defer func() { _ = os.RemoveAll(data) }() // At worst, temporary files remain.
 			f, err := NewFloor(listen, data, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
 			if err != nil {
 				return err

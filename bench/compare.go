@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// comparison is the flags of `moldau-bench compare`.
+// comparison holds the flags of `moldau-bench compare`.
 type comparison struct {
 	scale      float64
 	runs       int
@@ -87,8 +87,8 @@ type row struct {
 	cells map[string]cell
 }
 
-// restResult is the start time of a broker, and its costs while no client uses it.
-type restResult struct {
+// idleResult holds the startup time of a broker and its resource usage while idle.
+type idleResult struct {
 	start      time.Duration // Process start to first answered request, median.
 	startErr   error
 	idle       Usage
@@ -96,7 +96,7 @@ type restResult struct {
 	idleFor    time.Duration
 	created    time.Duration // The time to create the idle partitions.
 	partitions Usage
-	err        error // Of the idle partitions.
+	err        error // The error from measuring idle partitions.
 }
 
 // findings holds all results of a comparison.
@@ -106,19 +106,19 @@ type findings struct {
 	peers     []string
 	rows      []row
 	restarted []restartRow
-	atRest    map[string]*restResult
+	atRest    map[string]*idleResult
 	machine   machine
 	cut       error // Why the comparison ended early, or nil.
 }
 
-// run runs the whole comparison. It reports the failures of a broker and continues. Only the
-// end of ctx stops it.
+// run runs the whole comparison. If a broker fails, run reports the failure and continues. It
+// stops early only if ctx is done.
 func (c comparison) run(ctx context.Context, out io.Writer) error {
 	dir, err := os.MkdirTemp(c.dir, "moldau-bench-")
 	if err != nil {
 		return err
 	}
-	defer func() { _ = os.RemoveAll(dir) }() // In a temporary directory: left over at worst.
+	defer func() { _ = os.RemoveAll(dir) }() // At worst, temporary files remain.
 	peers, err := c.peers(ctx, dir)
 	if err != nil {
 		return err
@@ -128,10 +128,10 @@ func (c comparison) run(ctx context.Context, out io.Writer) error {
 			_ = p.stop()
 		}
 	}()
-	f := findings{comparison: c, atRest: map[string]*restResult{}, machine: thisMachine()}
+	f := findings{comparison: c, atRest: map[string]*idleResult{}, machine: thisMachine()}
 	for _, p := range peers {
 		f.peers = append(f.peers, p.name)
-		f.atRest[p.name] = &restResult{}
+		f.atRest[p.name] = &idleResult{}
 	}
 	if err := c.measure(ctx, peers, &f); err != nil {
 		return f.writePartial(out, err)
@@ -169,15 +169,15 @@ func (f findings) failed() error {
 	return fmt.Errorf("%d measurements failed; the report says which and why", n)
 }
 
-// measure starts the brokers, runs all rows and measures idle brokers. It returns an error
-// only if ctx ends.
+// measure starts the brokers, runs all workloads and measures the brokers while idle. It
+// returns an error only if ctx is done.
 func (c comparison) measure(ctx context.Context, peers []*peer, f *findings) error {
 	left := c.estimate(peers)
 	c.logf("all of it takes about %s on a quiet machine of two cores", left.text())
 	for _, p := range peers {
 		c.measureStart(ctx, p, f.atRest[p.name])
 	}
-	c.watchIdle(ctx, peers, func(p *peer, u Usage, d time.Duration, err error) {
+	c.measureIdle(ctx, peers, func(p *peer, u Usage, d time.Duration, err error) {
 		s := f.atRest[p.name]
 		s.idle, s.idleFor, s.idleErr = u, d, err
 	})
@@ -191,13 +191,13 @@ func (c comparison) measure(ctx context.Context, peers []*peer, f *findings) err
 		f.rows = append(f.rows, r)
 		left.finishStep(w.name, c)
 	}
-	if c.wantsPartitions() {
+	if c.idlePartitionsSelected() {
 		c.measurePartitions(ctx, peers, f.atRest)
-		left.finishStep(c.partitionsRow(), c)
+		left.finishStep(c.idlePartitionsRowName(), c)
 	}
 	for _, r := range c.restarts() {
-		played, err := c.playRestart(ctx, r, peers)
-		if len(played.found) > 0 { // Also report it if a later broker was interrupted.
+		played, err := c.runRestartBenchmark(ctx, r, peers)
+		if len(played.found) > 0 { // Report partial results after an interruption.
 			f.restarted = append(f.restarted, played)
 		}
 		if err != nil {
@@ -213,15 +213,17 @@ func (c comparison) workloads() []workload {
 	return slices.DeleteFunc(workloads(scale(c.scale)), func(w workload) bool { return !contains(w.name, c.only) })
 }
 
-// partitionsRow is the name of the row about idle partitions.
-func (c comparison) partitionsRow() string { return fmt.Sprintf("%d idle partitions", c.partitions) }
-
-// wantsPartitions reports whether --only selects that row.
-func (c comparison) wantsPartitions() bool {
-	return c.partitions > 0 && contains(c.partitionsRow(), c.only)
+// idlePartitionsRowName is the name of the row about idle partitions.
+func (c comparison) idlePartitionsRowName() string {
+	return fmt.Sprintf("%d idle partitions", c.partitions)
 }
 
-// peers prepares the brokers. It starts none.
+// idlePartitionsSelected reports whether --only selects the measurement of idle partitions.
+func (c comparison) idlePartitionsSelected() bool {
+	return c.partitions > 0 && contains(c.idlePartitionsRowName(), c.only)
+}
+
+// peers prepares the brokers to compare. They are not running when it returns.
 func (c comparison) peers(ctx context.Context, dir string) ([]*peer, error) {
 	var peers []*peer
 	var errs []error
@@ -229,10 +231,10 @@ func (c comparison) peers(ctx context.Context, dir string) ([]*peer, error) {
 		peers, errs = append(peers, p), append(errs, err)
 	}
 	add(floorPeer(dir))
-	add(ourPeer(nameOurs, c.moldau, dir))
-	add(ourPeer(nameHeader, c.moldau, dir, "moldau.produce.validation=header"))
+	add(moldauPeer(nameOurs, c.moldau, dir))
+	add(moldauPeer(nameHeader, c.moldau, dir, "moldau.produce.validation=header"))
 	if c.other != "" {
-		add(ourPeer(nameOther, c.other, dir))
+		add(moldauPeer(nameOther, c.other, dir))
 	}
 	if c.kfake != "" {
 		add(kfakePeer(dir, c.kfake))
@@ -254,8 +256,8 @@ func (c comparison) logf(format string, args ...any) {
 }
 
 // measureStart measures the start of a broker and leaves it running.
-func (c comparison) measureStart(ctx context.Context, p *peer, to *restResult) {
-	to.start, to.startErr = c.startMedian(ctx, p)
+func (c comparison) measureStart(ctx context.Context, p *peer, to *idleResult) {
+	to.start, to.startErr = c.medianStartupTime(ctx, p)
 	if to.startErr != nil {
 		c.logf("%s: %v", p.name, to.startErr)
 		return
@@ -263,7 +265,7 @@ func (c comparison) measureStart(ctx context.Context, p *peer, to *restResult) {
 	c.logf("%s started in %s", p.name, formatDuration(to.start))
 }
 
-func (c comparison) startMedian(ctx context.Context, p *peer) (time.Duration, error) {
+func (c comparison) medianStartupTime(ctx context.Context, p *peer) (time.Duration, error) {
 	// The first start does not count: it creates the data directory and reads the program
 	// from disk.
 	if err := c.ensureRunning(ctx, p); err != nil {
@@ -288,11 +290,12 @@ func (c comparison) startMedian(ctx context.Context, p *peer) (time.Duration, er
 	return took[len(took)/2], nil
 }
 
-// apacheStarts limits the starts of Apache Kafka, because each takes seconds.
+// apacheStarts limits how many times the startup of Apache Kafka is measured, because each
+// startup takes seconds.
 const apacheStarts = 2
 
-// ensureRunning starts a broker if it does not run. If that fails, the broker takes no
-// further part.
+// ensureRunning starts a broker if it is not running. If that fails, the broker is excluded
+// from the rest of the comparison.
 func (c comparison) ensureRunning(ctx context.Context, p *peer) error {
 	if p.lost != nil || p.running() {
 		return p.lost
@@ -309,7 +312,8 @@ func (c comparison) ensureRunning(ctx context.Context, p *peer) error {
 	return nil
 }
 
-// causeOf returns the cause of the end of ctx if it has ended, else err.
+// causeOf returns context.Cause(ctx) if err is not nil and ctx is done. Otherwise it returns
+// err.
 func causeOf(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); err != nil && cause != nil {
 		return cause
@@ -317,9 +321,9 @@ func causeOf(ctx context.Context, err error) error {
 	return err
 }
 
-// watchIdle measures all brokers at the same time while no client uses them.
-func (c comparison) watchIdle(ctx context.Context, peers []*peer, found func(*peer, Usage, time.Duration, error)) {
-	if pause(ctx, min(3*time.Second, c.idle)) != nil { // Wait for the rest of the start.
+// measureIdle measures all brokers at the same time while no client uses them.
+func (c comparison) measureIdle(ctx context.Context, peers []*peer, found func(*peer, Usage, time.Duration, error)) {
+	if pause(ctx, min(3*time.Second, c.idle)) != nil { // Let the brokers finish starting.
 		return
 	}
 	meters := map[*peer]*meter{}
@@ -347,8 +351,8 @@ func (c comparison) watchIdle(ctx context.Context, peers []*peer, found func(*pe
 	}
 }
 
-// warmBytes returns how many bytes a broker handles before the measurements.
-func (c comparison) warmBytes(name string) int64 {
+// warmUpBytes returns how many bytes a broker handles before the measurements.
+func (c comparison) warmUpBytes(name string) int64 {
 	if name == nameApache {
 		return scale(c.scale).bytes(4 * gib)
 	}
@@ -356,25 +360,25 @@ func (c comparison) warmBytes(name string) int64 {
 }
 
 // warmUpBrokers puts a load on each broker before the measurements, because Apache Kafka's JVM
-// compiles code while it runs. Errors occur again in the measurements, so they are only
-// logged.
+// compiles code while it runs. Errors are only logged, because the measurements will hit the
+// same errors.
 func (c comparison) warmUpBrokers(ctx context.Context, peers []*peer) {
 	for _, p := range peers {
 		if c.ensureRunning(ctx, p) != nil {
 			continue
 		}
-		c.logf("warming %s with %s", p.name, size(c.warmBytes(p.name)))
-		limited, cancel := p.whileRunning(ctx, cellLimit)
-		if err := causeOf(limited, c.warmOne(limited, p)); err != nil {
+		c.logf("warming %s with %s", p.name, formatBytes(c.warmUpBytes(p.name)))
+		limited, cancel := p.contextUntilExit(ctx, cellLimit)
+		if err := causeOf(limited, c.warmUpBroker(limited, p)); err != nil {
 			c.logf("warming %s failed: %v", p.name, err)
 		}
 		cancel()
 	}
 }
 
-func (c comparison) warmOne(ctx context.Context, p *peer) error {
+func (c comparison) warmUpBroker(ctx context.Context, p *peer) error {
 	for range 4 {
-		load := ConsumeLoad{Fill: ProduceLoad{RecordBytes: 1 << 10, Acks: -1, Count: c.warmBytes(p.name) / 4 >> 10}}
+		load := ConsumeLoad{Fill: ProduceLoad{RecordBytes: 1 << 10, Acks: -1, Count: c.warmUpBytes(p.name) / 4 >> 10}}
 		if _, err := Consume(ctx, p.target(), load); err != nil {
 			return err
 		}
@@ -387,8 +391,9 @@ func (c comparison) warmOne(ctx context.Context, p *peer) error {
 // warmSmall is the number of single-record requests that warm each broker.
 const warmSmall = 40_000
 
-// target returns the broker as a Target. Its topics release their files at once: by default
-// Kafka keeps them for a minute, and with them the page cache that the next broker needs.
+// target returns the broker as a Target whose topics delete their files without delay. By
+// default Kafka keeps deleted files for a minute, and they would occupy page cache that the
+// next broker needs.
 func (p *peer) target() Target {
 	return Target{
 		Bootstrap: []string{p.addr}, PID: p.pid(),
@@ -399,15 +404,16 @@ func (p *peer) target() Target {
 // settleFor is how long brokers get to delete a topic before the next measurement.
 const settleFor = 100 * time.Millisecond
 
-// cellLimit limits a workload on one broker.
+// cellLimit is the timeout for one workload on one broker.
 const cellLimit = 5 * time.Minute
 
-// runWorkload runs a workload on each broker in turn, as often as wanted, and combines the
-// results.
+// runWorkload repeats a workload on each broker in turn until there are enough runs, and
+// combines the results.
 func (c comparison) runWorkload(ctx context.Context, w workload, peers []*peer) (row, error) {
 	all := map[string][]cell{}
-	for n := 0; c.wantsRun(w, peers, all, n); n++ {
-		// Each run starts with another broker, so that none always runs after the same one.
+	for n := 0; c.anyBrokerNeedsRun(w, peers, all, n); n++ {
+		// Start each round with a different broker, so that no broker always runs after the
+		// same other broker.
 		first := n % len(peers)
 		for _, p := range slices.Concat(peers[first:], peers[:first]) {
 			if slices.Contains(w.except, p.name) || failedTwice(all[p.name]) || !c.needsRun(w, p.name, all[p.name], n) {
@@ -416,7 +422,7 @@ func (c comparison) runWorkload(ctx context.Context, w workload, peers []*peer) 
 			if err := pause(ctx, settleFor); err != nil {
 				return row{}, err
 			}
-			r, err := c.playOnce(ctx, w, p)
+			r, err := c.runWorkloadOnce(ctx, w, p)
 			if ctx.Err() != nil {
 				return row{}, context.Cause(ctx)
 			}
@@ -428,7 +434,7 @@ func (c comparison) runWorkload(ctx context.Context, w workload, peers []*peer) 
 	}
 	out := row{workload: w, cells: map[string]cell{}}
 	for name, cells := range all {
-		out.cells[name] = combine(cells, w.by)
+		out.cells[name] = combineRuns(cells, w.by)
 		if got := out.cells[name]; got.err == nil {
 			c.logf("%s: %s %s, %.0f records/s, p99 %s", w.name, name, w.by.text(got.Result), got.RecordsPerSecond(), formatDuration(got.Latency.P99))
 		}
@@ -436,9 +442,9 @@ func (c comparison) runWorkload(ctx context.Context, w workload, peers []*peer) 
 	return out, nil
 }
 
-// playOnce runs a workload on one broker. It stops a broker that has used all of its time,
-// so that the next row starts it again.
-func (c comparison) playOnce(ctx context.Context, w workload, p *peer) (Result, error) {
+// runWorkloadOnce runs a workload once on one broker. If the run times out, it stops the broker, so
+// that the next workload restarts it.
+func (c comparison) runWorkloadOnce(ctx context.Context, w workload, p *peer) (Result, error) {
 	if err := c.ensureRunning(ctx, p); err != nil {
 		return Result{}, err
 	}
@@ -446,7 +452,7 @@ func (c comparison) playOnce(ctx context.Context, w workload, p *peer) (Result, 
 		return Result{}, err
 	}
 	runtime.GC() // This process is the client. Each run starts with a clean heap.
-	limited, cancel := p.whileRunning(ctx, c.limit)
+	limited, cancel := p.contextUntilExit(ctx, c.limit)
 	defer cancel()
 	r, err := w.play(limited, p.target(), scale(c.scale))
 	err = causeOf(limited, err)
@@ -456,8 +462,9 @@ func (c comparison) playOnce(ctx context.Context, w workload, p *peer) (Result, 
 	return r, err
 }
 
-// measurePartitions creates many partitions on each broker and measures it idle again.
-func (c comparison) measurePartitions(ctx context.Context, peers []*peer, to map[string]*restResult) {
+// measurePartitions creates many partitions on each broker and then measures the broker's idle
+// resource usage again.
+func (c comparison) measurePartitions(ctx context.Context, peers []*peer, to map[string]*idleResult) {
 	var there []*peer
 	for _, p := range peers {
 		if p.name == nameFloor || p.name == nameHeader {
@@ -468,7 +475,7 @@ func (c comparison) measurePartitions(ctx context.Context, peers []*peer, to map
 			continue
 		}
 		began := time.Now()
-		limited, cancel := p.whileRunning(ctx, cellLimit)
+		limited, cancel := p.contextUntilExit(ctx, cellLimit)
 		made, err := makePartitions(limited, p.target(), c.partitions)
 		defer c.cleanUp(ctx, p, made.deleteFunc(p.target()))
 		s.created, s.err = time.Since(began), causeOf(limited, err)
@@ -480,7 +487,7 @@ func (c comparison) measurePartitions(ctx context.Context, peers []*peer, to map
 		c.logf("%s made %d partitions in %s", p.name, c.partitions, formatDuration(s.created))
 		there = append(there, p)
 	}
-	c.watchIdle(ctx, there, func(p *peer, u Usage, d time.Duration, err error) {
+	c.measureIdle(ctx, there, func(p *peer, u Usage, d time.Duration, err error) {
 		s := to[p.name]
 		s.partitions, s.err = u, err
 		if s.idleFor == 0 {

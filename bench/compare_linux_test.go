@@ -117,7 +117,7 @@ func TestStuckBroker(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := p.pid()
-	_, err = c.playOnce(t.Context(), workload{play: func(ctx context.Context, _ Target, _ scale) (Result, error) {
+	_, err = c.runWorkloadOnce(t.Context(), workload{play: func(ctx context.Context, _ Target, _ scale) (Result, error) {
 		<-ctx.Done()
 		return Result{}, ctx.Err()
 	}}, p)

@@ -18,7 +18,8 @@ type ConsumeLoad struct {
 	// CPU makes the clients read the topic again until the broker has spent this CPU time.
 	// With 0 they read it once. Each pass uses a new client.
 	CPU time.Duration
-	// Fill is produced first if Target.Topic is empty. This is not measured.
+	// Fill is the load that fills the topic before it is consumed, if Target.Topic is empty.
+	// Filling is not measured.
 	Fill ProduceLoad
 }
 

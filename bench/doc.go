@@ -4,10 +4,10 @@
 // throughput and latency, and for a process on the same machine also its CPU time and
 // memory.
 //
-// Absolute figures depend on the machine and its other load. So `make bench` (compare.go)
-// runs each workload against several brokers in turn. One of them is the floor (floor.go),
-// a probe that does only what every broker must do: frames, CRC, write and sendfile. Read
-// the ratio of a broker to the floor.
+// Absolute numbers depend on the machine and on what else runs on it. So `make bench`
+// (compare.go) runs each workload against several brokers in turn. One of them is the floor
+// (floor.go), a baseline server that does only what every broker must do: framing, CRC, write
+// and sendfile. The meaningful result is the ratio of a broker to the floor.
 //
 // `make bench-cluster` (cluster.go) compares clusters of three nodes.
 //

@@ -15,7 +15,7 @@ type EndToEndLoad struct {
 	RecordBytes int
 	// RatePerSecond is the number of records per second, at even intervals.
 	RatePerSecond int
-	// Duration is the time of the measurement, after the time warmUp.
+	// Duration is how long the measurement lasts, not counting the warm-up.
 	Duration time.Duration
 	// Acks is as in ProduceLoad.
 	Acks int
@@ -54,11 +54,11 @@ func EndToEnd(ctx context.Context, t Target, load EndToEndLoad) (Result, error) 
 	}
 	defer consumer.CloseAllowingRebalance()
 
-	if err := untilReceived(ctx, producer, consumer); err != nil {
+	if err := produceUntilReceived(ctx, producer, consumer); err != nil {
 		return Result{}, err
 	}
-	total := load.total(warmUp + load.Duration)
-	skip := load.total(warmUp)
+	total := load.recordCount(warmUp + load.Duration)
+	skip := load.recordCount(warmUp)
 	r, err := run(ctx, t.PID, 2, func(ctx context.Context, worker int, sum *workerResult) error {
 		if worker == 0 {
 			return sendAtRate(ctx, producer, load, total)
@@ -68,13 +68,13 @@ func EndToEnd(ctx context.Context, t Target, load EndToEndLoad) (Result, error) 
 	return r, err
 }
 
-func (load EndToEndLoad) total(d time.Duration) int64 {
+func (load EndToEndLoad) recordCount(d time.Duration) int64 {
 	return int64(d.Seconds() * float64(load.RatePerSecond))
 }
 
-// untilReceived sends records that do not count until one arrives, because the consumer
-// starts at the end and misses earlier records.
-func untilReceived(ctx context.Context, producer, consumer *kgo.Client) error {
+// produceUntilReceived sends unmeasured records until the consumer receives one. This is needed
+// because the consumer starts at the end of the log and misses earlier records.
+func produceUntilReceived(ctx context.Context, producer, consumer *kgo.Client) error {
 	for {
 		if err := producer.ProduceSync(ctx, &kgo.Record{Value: []byte("first")}).FirstErr(); err != nil {
 			return fmt.Errorf("the first record was not accepted: %w", err)
@@ -116,11 +116,12 @@ func sendAtRate(ctx context.Context, cl *kgo.Client, load EndToEndLoad, total in
 	return context.Cause(ctx)
 }
 
-// epoch is the start of the times in records. Durations since epoch use the monotonic clock,
-// so changes of the wall clock do not matter.
+// epoch is the reference point for the send times stored in records. Durations since epoch use
+// the monotonic clock, so changes of the wall clock do not matter.
 var epoch = time.Now()
 
-// receive reads total records and measures all but the first skip.
+// receive reads total records and measures their latency. The parameter skip is the number of
+// initial records that are not measured.
 func receive(ctx context.Context, cl *kgo.Client, skip, total int64, sum *workerResult) error {
 	for seen := int64(0); seen < total; {
 		polled := cl.PollFetches(ctx)
@@ -130,7 +131,7 @@ func receive(ctx context.Context, cl *kgo.Client, skip, total int64, sum *worker
 		}
 		polled.EachRecord(func(rec *kgo.Record) {
 			if len(rec.Value) < 8 {
-				return // A late record of untilReceived.
+				return // A late record from produceUntilReceived.
 			}
 			sum.records++
 			sum.bytes += int64(len(rec.Value))

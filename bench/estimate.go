@@ -5,24 +5,25 @@ import (
 	"time"
 )
 
-// rate returns how long n units take.
-func rate(n, perSecond float64) time.Duration {
+// durationAtRate returns how long it takes to process n units at perSecond units per second.
+func durationAtRate(n, perSecond float64) time.Duration {
 	return time.Duration(n / perSecond * float64(time.Second))
 }
 
 // cellOverhead is the time of a run without its load: creating and deleting the topic.
 const cellOverhead = 400 * time.Millisecond
 
-// startTakes returns how long a broker takes to start and stop.
-func startTakes(name string) time.Duration {
+// estimatedStartStopTime returns how long a broker takes to start and stop.
+func estimatedStartStopTime(name string) time.Duration {
 	if name == nameApache {
 		return 7 * time.Second
 	}
 	return 100 * time.Millisecond
 }
 
-// estimate predicts how long the rest of a comparison takes. Its figures are for a quiet
-// machine with two cores. It corrects them by the time that the finished steps took.
+// estimate predicts how long the rest of a comparison takes. The predictions assume an
+// otherwise idle machine with two cores, and are scaled by how long the finished steps
+// actually took.
 type estimate struct {
 	steps []time.Duration // The remaining steps.
 	past  time.Duration   // The predicted time of the finished steps.
@@ -38,25 +39,25 @@ func (c comparison) estimate(peers []*peer) *estimate {
 		if p.name == nameApache {
 			starts = min(starts, apacheStarts)
 		}
-		first += time.Duration(1+max(starts, 1)) * startTakes(p.name)
-		warm := float64(c.warmBytes(p.name))
-		first += rate(warm, 280<<20) + rate(warm, 550<<20) + rate(float64(s.count(warmSmall)), 7000)
+		first += time.Duration(1+max(starts, 1)) * estimatedStartStopTime(p.name)
+		warm := float64(c.warmUpBytes(p.name))
+		first += durationAtRate(warm, 280<<20) + durationAtRate(warm, 550<<20) + durationAtRate(float64(s.count(warmSmall)), 7000)
 	}
 	e.steps = append(e.steps, first)
 	for _, w := range c.workloads() {
 		plays := 0
 		for _, p := range peers {
 			if !slices.Contains(w.except, p.name) {
-				plays += c.runsOf(w, p.name)
+				plays += c.minRuns(w, p.name)
 			}
 		}
 		e.steps = append(e.steps, time.Duration(plays)*(w.takes(s)+cellOverhead))
 	}
-	if c.wantsPartitions() {
+	if c.idlePartitionsSelected() {
 		step := 3*time.Second + c.idle
 		for _, p := range peers {
 			if p.name == nameApache {
-				step += rate(float64(c.partitions), 250)
+				step += durationAtRate(float64(c.partitions), 250)
 			}
 		}
 		e.steps = append(e.steps, step)
@@ -64,7 +65,7 @@ func (c comparison) estimate(peers []*peer) *estimate {
 	for _, r := range c.restarts() {
 		var step time.Duration
 		for _, p := range peers {
-			if hasRestarts(p.name) {
+			if runsRestartBenchmarks(p.name) {
 				step += r.takes(p.name)
 			}
 		}
@@ -93,7 +94,8 @@ func (e *estimate) text() string {
 	return d.Round(time.Minute).String()
 }
 
-// finishStep ends a step and prints the rest of the time.
+// finishStep marks the current step of the comparison as done and logs the estimated remaining
+// time.
 func (e *estimate) finishStep(what string, c comparison) {
 	e.past += e.steps[0]
 	e.steps = e.steps[1:]

@@ -13,8 +13,8 @@ import (
 	"sync"
 )
 
-// Floor is a probe, not a broker. It does only what every broker must do, so its cost is
-// the least that the protocol, the kernel and the client allow. It
+// Floor is a baseline server for benchmarks, not a real broker. It does only what every broker
+// must do, so its cost is the minimum that the protocol, the kernel and the client allow. It
 //
 //   - reads frames, and Produce requests batch by batch, so that the bytes are still in
 //     the processor's cache for CRC and write;
@@ -23,9 +23,9 @@ import (
 //   - answers a Fetch with parts of these files by sendfile, or by pread and one write if
 //     they are small. A Fetch without new records waits.
 //
-// It ignores records, producer ids, sequences, epochs, sessions, quotas and access rights.
-// It has no index, segments, retention, recovery or replication, and loses everything when
-// it stops.
+// Floor ignores individual records, producer ids, sequences, epochs, sessions, quotas and
+// access rights. It has no index, segments, retention, recovery or replication, and loses all
+// data when it stops.
 type Floor struct {
 	dir      string
 	listener net.Listener
@@ -62,7 +62,7 @@ func NewFloor(addr, dir string, log *slog.Logger) (*Floor, error) {
 	return f, nil
 }
 
-// Addr returns the address on which the probe listens.
+// Addr returns the address on which the server listens.
 func (f *Floor) Addr() net.Addr { return f.listener.Addr() }
 
 // Serve accepts connections until ctx ends.
@@ -88,10 +88,10 @@ func (f *Floor) Serve(ctx context.Context) error {
 	}
 }
 
-// floorTopic is a topic of the probe.
+// floorTopic is a topic of the baseline server Floor.
 type floorTopic struct {
 	name       string
-	flush      bool // flush.messages=1.
+	flush      bool // The topic has flush.messages=1.
 	partitions []*floorPartition
 }
 
@@ -129,7 +129,7 @@ func (f *Floor) remove(name string) {
 	}
 	for _, p := range t.partitions {
 		p.close()
-		_ = os.Remove(p.path) // It may never have been written.
+		_ = os.Remove(p.path) // The file may not exist.
 	}
 }
 

@@ -21,8 +21,8 @@ func datasync(file *os.File) error {
 	return failed
 }
 
-// sendMore sends b with MSG_MORE, so that the kernel puts it into one segment with the
-// following file data.
+// sendMore sends b with MSG_MORE, so that the kernel puts b and the file data that follows
+// into the same TCP segment.
 func sendMore(conn *net.TCPConn, b []byte) error {
 	const more = 0x8000 // MSG_MORE.
 	raw, err := conn.SyscallConn()
@@ -50,7 +50,7 @@ func sendMore(conn *net.TCPConn, b []byte) error {
 	return failed
 }
 
-// sendFile sends a span with sendfile.
+// sendFile sends a range of a file with sendfile.
 func sendFile(conn *net.TCPConn, s floorSpan) error {
 	to, err := conn.SyscallConn()
 	if err != nil {

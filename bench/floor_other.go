@@ -8,7 +8,8 @@ import (
 	"os"
 )
 
-// On other systems than Linux the probe works, but its cost is not the least possible.
+// On systems other than Linux the baseline server works, but its cost is not the minimum
+// possible.
 
 func datasync(file *os.File) error { return file.Sync() }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// floorVersions are the supported API versions. franz-go needs them to create a topic, write
-// to it and read it. Each API has only versions with the same wire format.
+// floorVersions are the API versions that Floor supports. franz-go needs them to create a
+// topic, write to it and read it. All listed versions of an API have the same wire format.
 var floorVersions = []struct{ key, low, high int16 }{
 	{keyProduce, 9, 11},
 	{keyFetch, 12, 12},
@@ -31,7 +31,7 @@ const (
 	keyInitProducerID = 22
 )
 
-// servesVersion reports whether the probe supports the version of a request.
+// servesVersion reports whether Floor supports the version of a request.
 func servesVersion(q request) bool {
 	for _, v := range floorVersions {
 		if v.key == q.key {
@@ -44,11 +44,12 @@ func servesVersion(q request) bool {
 // hasFlexibleHeader reports whether the header of a request has tagged fields.
 func hasFlexibleHeader(q request) bool { return q.key != keyAPIVersions || q.version >= 3 }
 
-// answer handles one request.
-func (c *floorConn) answer(ctx context.Context, q request, r *frame) error {
+// handleRequest handles one request.
+func (c *floorConn) handleRequest(ctx context.Context, q request, r *frame) error {
 	if !servesVersion(q) {
 		if q.key == keyAPIVersions {
-			// Answer a version that is too new in version 0, as the protocol requires.
+			// If the request version is too new, respond with version 0, as the protocol
+			// requires.
 			r.skip(r.left)
 			resp := c.floor.apiVersions()
 			resp.ErrorCode = codeBadVersion
@@ -94,9 +95,9 @@ func (c *floorConn) answer(ctx context.Context, q request, r *frame) error {
 
 func (c *floorConn) send(q request, resp kmsg.Response) error {
 	resp.SetVersion(q.version)
-	c.begin(q)
+	c.beginResponse(q)
 	c.out = resp.AppendTo(c.out)
-	c.finish(0)
+	c.finishResponse(0)
 	_, err := c.conn.Write(c.out)
 	return err
 }
@@ -123,19 +124,19 @@ func (f *Floor) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	defer f.mu.Unlock()
 	if req.Topics == nil {
 		for _, t := range f.mu.topics {
-			resp.Topics = append(resp.Topics, describe(t.name, t))
+			resp.Topics = append(resp.Topics, topicMetadata(t.name, t))
 		}
 	}
 	for _, t := range req.Topics {
 		if t.Topic != nil {
-			resp.Topics = append(resp.Topics, describe(*t.Topic, f.mu.topics[*t.Topic]))
+			resp.Topics = append(resp.Topics, topicMetadata(*t.Topic, f.mu.topics[*t.Topic]))
 		}
 	}
 	return resp
 }
 
-// describe returns the metadata of a topic. t is nil if the topic does not exist.
-func describe(name string, t *floorTopic) kmsg.MetadataResponseTopic {
+// topicMetadata returns the metadata of a topic. t is nil if the topic does not exist.
+func topicMetadata(name string, t *floorTopic) kmsg.MetadataResponseTopic {
 	d := kmsg.NewMetadataResponseTopic()
 	d.Topic = &name
 	if t == nil {
@@ -151,8 +152,8 @@ func describe(name string, t *floorTopic) kmsg.MetadataResponseTopic {
 	return d
 }
 
-// timestampEarliest asks ListOffsets for the first offset. The probe answers every other
-// timestamp with the end offset.
+// timestampEarliest is the ListOffsets timestamp that requests the first offset. For any other
+// timestamp, Floor returns the end offset.
 const timestampEarliest = -2
 
 func (f *Floor) listOffsets(req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsResponse {

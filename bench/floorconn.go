@@ -15,14 +15,14 @@ type floorConn struct {
 	floor  *Floor
 	conn   *net.TCPConn
 	in     *bufio.Reader
-	name   [256]byte // The topic being read.
-	batch  []byte    // The batch being received; grows to the largest.
-	out    []byte    // The answer being made.
-	splits []splitAt // Where the records of a fetch go.
+	name   [256]byte       // The topic being read.
+	batch  []byte          // The batch being received; the buffer is reused.
+	out    []byte          // The response being built.
+	splits []spanInsertion // Where to insert fetched records into out.
 }
 
 const (
-	// smallRead is the size of the read buffer. Larger batches are read without it.
+	// smallRead is the size of the read buffer. Larger batches bypass the buffer.
 	smallRead = 16 << 10
 	// largestFrame and largestBatch limit the sizes that a client may send.
 	largestFrame = 128 << 20
@@ -82,8 +82,8 @@ func (r *frame) uvarint() int {
 	return 0
 }
 
-// count reads the length of a compact array or string. Null counts as 0.
-func (r *frame) count() int { return max(r.uvarint()-1, 0) }
+// compactLength reads the length of a compact array or string. Null counts as 0.
+func (r *frame) compactLength() int { return max(r.uvarint()-1, 0) }
 
 func (r *frame) skip(n int) {
 	if r.err == nil && n > r.left {
@@ -96,8 +96,8 @@ func (r *frame) skip(n int) {
 	}
 }
 
-// tags skips tagged fields.
-func (r *frame) tags() {
+// skipTaggedFields skips tagged fields.
+func (r *frame) skipTaggedFields() {
 	for range r.uvarint() {
 		r.uvarint()
 		r.skip(r.uvarint())
@@ -131,19 +131,19 @@ func (c *floorConn) serve(ctx context.Context) error {
 			r.skip(int(n))
 		}
 		if hasFlexibleHeader(q) {
-			r.tags()
+			r.skipTaggedFields()
 		}
 		if r.err != nil {
 			return r.err
 		}
-		if err := c.answer(ctx, q, r); err != nil {
+		if err := c.handleRequest(ctx, q, r); err != nil {
 			return err
 		}
 	}
 }
 
-// begin starts a response with its header.
-func (c *floorConn) begin(q request) {
+// beginResponse starts a response with its header.
+func (c *floorConn) beginResponse(q request) {
 	c.out = binary.BigEndian.AppendUint32(c.out[:0], 0)
 	c.out = binary.BigEndian.AppendUint32(c.out, uint32(q.correlation))
 	if hasFlexibleHeader(q) && q.key != keyAPIVersions {
@@ -151,39 +151,40 @@ func (c *floorConn) begin(q request) {
 	}
 }
 
-// finish sets the length of the response: c.out and spanBytes more.
-func (c *floorConn) finish(spanBytes int64) {
+// finishResponse writes the length prefix of the response, which covers c.out plus spanBytes of file
+// data.
+func (c *floorConn) finishResponse(spanBytes int64) {
 	binary.BigEndian.PutUint32(c.out, uint32(int64(len(c.out)-4)+spanBytes))
 }
 
 // produce handles Produce 9 to 11, batch by batch.
 func (c *floorConn) produce(q request, r *frame) error {
-	r.skip(r.count()) // The transactional id.
+	r.skip(r.compactLength()) // The transactional id.
 	acks := r.int16()
 	r.int32() // The timeout.
-	c.begin(q)
-	topics := r.count()
+	c.beginResponse(q)
+	topics := r.compactLength()
 	c.out = binary.AppendUvarint(c.out, uint64(topics+1))
 	for range topics {
-		name := c.name[:min(r.count(), len(c.name))]
+		name := c.name[:min(r.compactLength(), len(c.name))]
 		r.bytes(name)
 		topic := c.floor.topic(string(name))
 		c.out = binary.AppendUvarint(c.out, uint64(len(name)+1))
 		c.out = append(c.out, name...)
-		partitions := r.count()
+		partitions := r.compactLength()
 		c.out = binary.AppendUvarint(c.out, uint64(partitions+1))
 		for range partitions {
 			if err := c.producePartition(topic, r); err != nil {
 				return err
 			}
 		}
-		r.tags()
+		r.skipTaggedFields()
 		c.out = append(c.out, 0)
 		if r.err != nil {
 			return r.err
 		}
 	}
-	r.tags()
+	r.skipTaggedFields()
 	if r.err != nil {
 		return r.err
 	}
@@ -192,12 +193,12 @@ func (c *floorConn) produce(q request, r *frame) error {
 	if acks == 0 {
 		return nil
 	}
-	c.finish(0)
+	c.finishResponse(0)
 	_, err := c.conn.Write(c.out)
 	return err
 }
 
-// Error codes of the probe.
+// Kafka error codes that Floor returns.
 const (
 	codeUnknownTopic   = 3
 	codeCorruptMessage = 2
@@ -207,7 +208,7 @@ const (
 
 func (c *floorConn) producePartition(topic *floorTopic, r *frame) error {
 	index := r.int32()
-	size := r.count()
+	size := r.compactLength()
 	if size > largestBatch || size > r.left {
 		return errFrame
 	}
@@ -216,7 +217,7 @@ func (c *floorConn) producePartition(topic *floorTopic, r *frame) error {
 	}
 	batch := c.batch[:size]
 	r.bytes(batch)
-	r.tags()
+	r.skipTaggedFields()
 	if r.err != nil {
 		return r.err
 	}

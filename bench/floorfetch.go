@@ -18,8 +18,8 @@ func (c *floorConn) fetch(ctx context.Context, q request, req *kmsg.FetchRequest
 	deadline := time.Duration(req.MaxWaitMillis) * time.Millisecond
 	var timer <-chan time.Time
 	for {
-		appended := c.floor.appended.wait() // Before reading, to miss no append.
-		total, unknown := c.makeFetch(q, req)
+		appended := c.floor.appended.wait() // Before reading, so no append is missed.
+		total, unknown := c.buildFetchResponse(q, req)
 		if total > 0 || unknown || req.MinBytes <= 0 || deadline <= 0 {
 			return c.sendFetch(total)
 		}
@@ -38,16 +38,17 @@ func (c *floorConn) fetch(ctx context.Context, q request, req *kmsg.FetchRequest
 	}
 }
 
-// splitAt marks the place of a span in floorConn.out.
-type splitAt struct {
+// spanInsertion marks the position in floorConn.out where a range of a file is inserted into the
+// response.
+type spanInsertion struct {
 	at   int
 	span floorSpan
 }
 
-// makeFetch writes the response without records into c.out, and the spans of the records
-// into c.splits. It returns the size of all spans.
-func (c *floorConn) makeFetch(q request, req *kmsg.FetchRequest) (total int64, unknown bool) {
-	c.begin(q)
+// buildFetchResponse writes the Fetch response without records into c.out, and the file ranges of the
+// records into c.splits. It returns the total size of these ranges.
+func (c *floorConn) buildFetchResponse(q request, req *kmsg.FetchRequest) (total int64, unknown bool) {
+	c.beginResponse(q)
 	c.splits = c.splits[:0]
 	c.out = append(c.out, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0) // Throttle, error, session id.
 	c.out = binary.AppendUvarint(c.out, uint64(len(req.Topics)+1))
@@ -76,7 +77,7 @@ func (c *floorConn) makeFetch(q request, req *kmsg.FetchRequest) (total int64, u
 		c.out = append(c.out, 0)
 	}
 	c.out = append(c.out, 0)
-	c.finish(total)
+	c.finishResponse(total)
 	return total, unknown
 }
 
@@ -90,12 +91,13 @@ func (c *floorConn) fetchPartition(n int32, code int16, end int64, span floorSpa
 	c.out = append(c.out, 0xff, 0xff, 0xff, 0xff)             // No preferred replica.
 	c.out = binary.AppendUvarint(c.out, uint64(span.size+1))
 	if span.size > 0 {
-		c.splits = append(c.splits, splitAt{len(c.out), span})
+		c.splits = append(c.splits, spanInsertion{len(c.out), span})
 	}
 	c.out = append(c.out, 0)
 }
 
-// sendFetch sends c.out with the spans in their places.
+// sendFetch sends the Fetch response in c.out, with the file ranges of c.splits inserted at
+// their positions.
 func (c *floorConn) sendFetch(total int64) error {
 	if total <= copyBelow {
 		return c.sendCopied(total)

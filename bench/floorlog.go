@@ -108,12 +108,12 @@ func (p *floorPartition) read(offset, maxBytes int64) (floorSpan, int64) {
 	all := p.mu.batches
 	first := sort.Search(len(all), func(i int) bool { return all[i].base > offset }) - 1
 	start := all[first].position
-	last := first + sort.Search(len(all)-first, func(i int) bool { return p.stop(first+i)-start > maxBytes })
-	return floorSpan{p.mu.file, start, p.stop(max(last-1, first)) - start}, p.mu.end
+	last := first + sort.Search(len(all)-first, func(i int) bool { return p.batchEndPosition(first+i)-start > maxBytes })
+	return floorSpan{p.mu.file, start, p.batchEndPosition(max(last-1, first)) - start}, p.mu.end
 }
 
-// stop returns the position after batch i. The caller holds the lock.
-func (p *floorPartition) stop(i int) int64 {
+// batchEndPosition returns the position after batch i. The caller holds the lock.
+func (p *floorPartition) batchEndPosition(i int) int64 {
 	if i+1 < len(p.mu.batches) {
 		return p.mu.batches[i+1].position
 	}

@@ -53,8 +53,8 @@ func (h *Histogram) Merge(other *Histogram) {
 	h.max = max(h.max, other.max)
 }
 
-// Quantile returns the duration that a share q of the counted durations do not exceed, 0 < q
-// <= 1. It is zero if the histogram is empty.
+// Quantile returns the q-quantile of the recorded durations, for 0 < q <= 1. It returns zero
+// if the histogram is empty.
 func (h *Histogram) Quantile(q float64) time.Duration {
 	if h.total == 0 {
 		return 0

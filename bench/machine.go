@@ -24,10 +24,10 @@ func thisMachine() machine {
 		model: "unknown processor", cores: runtime.NumCPU(), loadBefore: loadAverage(), when: time.Now().UTC(),
 		goVersion: runtime.Version(), goos: runtime.GOOS, gar: runtime.GOARCH,
 	}
-	if name, ok := lookUp("/proc/cpuinfo", "model name"); ok {
+	if name, ok := readProcField("/proc/cpuinfo", "model name"); ok {
 		m.model = name
 	}
-	if total, ok := lookUp("/proc/meminfo", "MemTotal"); ok {
+	if total, ok := readProcField("/proc/meminfo", "MemTotal"); ok {
 		var kib int64
 		if _, err := fmt.Sscan(total, &kib); err == nil {
 			m.memoryBytes = kib << 10
@@ -39,8 +39,8 @@ func thisMachine() machine {
 	return m
 }
 
-// lookUp returns the value of a name in a file of "name: value" lines.
-func lookUp(path, name string) (string, bool) {
+// readProcField returns the value of a name in a file of "name: value" lines.
+func readProcField(path, name string) (string, bool) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return "", false

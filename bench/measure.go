@@ -10,14 +10,16 @@ import (
 
 // Result is the result of one measurement.
 type Result struct {
-	// Records and Bytes count the records and their keys and values, uncompressed.
+	// Records is the number of records. Bytes is the uncompressed size of their keys and
+	// values.
 	Records int64         `json:"records"`
 	Bytes   int64         `json:"bytes"`
 	Elapsed time.Duration `json:"elapsed_ns"`
-	// Latency is the time of a record from Produce to its acknowledgement (Produce) or to
-	// the consumer (EndToEnd), of a fetch (Consume), or of a transaction (Transact).
+	// Latency depends on the load. For Produce it is the time until a record is acknowledged,
+	// and for EndToEnd until the consumer has the record. For Consume it is the duration of a
+	// fetch, and for Transact of a transaction.
 	Latency Latency `json:"latency"`
-	// Broker is the usage of the process Target.PID.
+	// Broker is the CPU and memory usage of the broker process, Target.PID.
 	Broker *Usage `json:"broker,omitempty"`
 }
 
@@ -97,12 +99,13 @@ func run(ctx context.Context, pid, n int, work func(ctx context.Context, worker 
 
 // loadLimit says when a load ends. Only one of the fields is set.
 type loadLimit struct {
-	count    int64         // After so many records, of all workers together.
+	count    int64         // After this many records, summed over all workers.
 	duration time.Duration // After this time.
 	cpu      time.Duration // When the broker has spent this CPU time.
 }
 
-// budget hands out work to the workers of a load until its amount is done.
+// budget tells the workers of a load how many records they may send, until the loadLimit is
+// reached.
 type budget struct {
 	counted bool
 	left    atomic.Int64
@@ -112,7 +115,8 @@ type budget struct {
 // cpuEvery is how often a budget looks at the CPU time of the broker.
 const cpuEvery = 5 * time.Millisecond
 
-// newBudget starts the budget's clock. It belongs to ctx, which the caller must end.
+// newBudget returns a budget that starts counting now. The caller must cancel ctx to release
+// the budget's resources.
 func newBudget(ctx context.Context, pid int, a loadLimit) (*budget, error) {
 	b := &budget{counted: a.count > 0}
 	b.left.Store(a.count)
@@ -145,8 +149,8 @@ func newBudget(ctx context.Context, pid int, a loadLimit) (*budget, error) {
 	return b, nil
 }
 
-// take returns how many of the wanted records a worker may send next. After 0 the
-// worker ends.
+// take returns how many records a worker may send next, at most want. Zero means that the
+// worker must stop.
 func (b *budget) take(want int64) int64 {
 	if b.done.Load() {
 		return 0

@@ -26,10 +26,10 @@ type peer struct {
 	log  string   // The file with its output.
 	data string   // Its data directory, or empty.
 
-	process *os.Process   // Nil if it does not run.
+	process *os.Process   // Nil if the broker is not running.
 	exited  chan struct{} // Closed when the process has ended.
 	began   time.Time     // When it was started.
-	lost    error         // Why it takes no further part, or nil.
+	lost    error         // Why the broker was excluded, or nil.
 }
 
 // startLimit limits the time until a broker answers. Apache Kafka with ten thousand
@@ -60,7 +60,7 @@ func (p *peer) launch() error {
 	}
 	p.process, p.exited = cmd.Process, make(chan struct{})
 	go func(exited chan struct{}) {
-		_ = cmd.Wait() // Why it ended is in its log.
+		_ = cmd.Wait() // The broker's log has the exit reason.
 		close(exited)
 	}(p.exited)
 	return nil
@@ -71,7 +71,7 @@ func (p *peer) awaitFirstResponse(ctx context.Context) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
 	answered := make(chan error, 1)
-	go func() { answered <- untilAnswered(ctx, p.addr) }()
+	go func() { answered <- pollUntilResponding(ctx, p.addr) }()
 	select {
 	case <-p.exited:
 		p.process = nil
@@ -99,8 +99,9 @@ func (p *peer) running() bool {
 	}
 }
 
-// whileRunning returns a context that ends with the process. Otherwise a client would retry.
-func (p *peer) whileRunning(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+// contextUntilExit returns a context that is canceled when the process exits or limit has passed.
+// Without it, a client would keep retrying against a dead broker.
+func (p *peer) contextUntilExit(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancelCause(ctx)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done within %s", formatDuration(limit)))
 	go func(exited <-chan struct{}) {
@@ -114,7 +115,7 @@ func (p *peer) whileRunning(ctx context.Context, limit time.Duration) (context.C
 	return ctx, cancel
 }
 
-// logTail returns the end of the log of the process, for an error.
+// logTail returns the end of the process's log, for use in an error message.
 func (p *peer) logTail() string {
 	const most = 300
 	text, err := os.ReadFile(p.log)
@@ -137,8 +138,8 @@ func (p *peer) pid() int {
 // ten thousand logs one after the other.
 const stopLimit = 3 * time.Minute
 
-// stop sends SIGTERM and waits for the end of the process. It fails if the process had ended
-// before or had to be killed.
+// stop sends SIGTERM and waits for the process to exit. It fails if the process had already
+// exited or had to be killed.
 func (p *peer) stop() error {
 	if p.process == nil {
 		return nil
@@ -170,8 +171,8 @@ func (p *peer) kill() error {
 	return err
 }
 
-// untilAnswered sends ApiVersions until there is a response.
-func untilAnswered(ctx context.Context, addr string) error {
+// pollUntilResponding sends ApiVersions until there is a response.
+func pollUntilResponding(ctx context.Context, addr string) error {
 	again := time.NewTicker(time.Millisecond)
 	defer again.Stop()
 	for {
@@ -233,8 +234,8 @@ func freeAddrs(n int) ([]string, error) {
 	return addrs, nil
 }
 
-// ourPeer returns this broker, which program serves, with settings.
-func ourPeer(name, program, dir string, settings ...string) (*peer, error) {
+// moldauPeer returns a peer that runs the Moldau executable program with the given settings.
+func moldauPeer(name, program, dir string, settings ...string) (*peer, error) {
 	addr, _, err := freeAddr()
 	if err != nil {
 		return nil, err
@@ -247,7 +248,7 @@ func ourPeer(name, program, dir string, settings ...string) (*peer, error) {
 	return &peer{name: name, addr: addr, argv: argv, log: home + ".log", data: home}, nil
 }
 
-// floorPeer returns the probe, which this program serves.
+// floorPeer returns a peer that runs the baseline server Floor from the current executable.
 func floorPeer(dir string) (*peer, error) {
 	addr, _, err := freeAddr()
 	if err != nil {
@@ -269,16 +270,16 @@ func kfakePeer(dir, program string) (*peer, error) {
 // servingPID matches the process id in the output of compat/apache/control.
 var servingPID = regexp.MustCompile(`serves on (\S+), pid (\d+)`)
 
-// Ports of Apache Kafka. They are fixed, because the control script has a folder for each
-// port.
+// Ports of Apache Kafka. They are fixed, because the script compat/apache/control keeps a
+// directory for each port.
 const (
 	apachePort       = "19392"
 	apacheController = "19393"
 )
 
-// apachePeer returns Apache Kafka on its own port and data directory. The control script
-// starts it once, which fetches the jars and formats the directory. Then apachePeer copies
-// the command line of the process and stops it.
+// apachePeer returns a peer that runs Apache Kafka with its own port and data directory. It
+// starts Kafka once with the script compat/apache/control, which fetches the jars and formats
+// the directory. Then it copies the command line of the process and stops the process.
 func apachePeer(ctx context.Context, dir, control string) (*peer, error) {
 	data := filepath.Join(dir, "apache")
 	env := []string{"APACHE_PORT=" + apachePort, "APACHE_CONTROLLER_PORT=" + apacheController, "APACHE_DATA=" + data}

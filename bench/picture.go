@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Measures of the picture, in pixels.
+// Dimensions of the chart, in pixels.
 const (
 	labelWidth = 250
 	plotWidth  = 560
@@ -49,7 +49,7 @@ func axisFor(ratios []float64) axis {
 	return a
 }
 
-// bar is the ratio of one broker.
+// bar is one bar of the chart: the ratio of a broker's cost to the baseline's cost.
 type bar struct {
 	name  string
 	ratio float64
@@ -66,7 +66,8 @@ func (f findings) bars(r row) []bar {
 	return found
 }
 
-// svg draws the ratio of each broker to the floor. Each bar starts at 1, the floor.
+// svg draws a bar chart of each broker's cost relative to the baseline server Floor. Each bar
+// starts at 1, the baseline.
 func (f findings) svg() string {
 	var all []float64
 	height := topMargin

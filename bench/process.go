@@ -63,7 +63,7 @@ func readMemory(pid int) (memory, error) {
 // µs.
 const sampleEvery = 50 * time.Millisecond
 
-// meter measures a process until done is called.
+// meter measures the CPU time and memory of a process until finish is called.
 type meter struct {
 	pid    int
 	before time.Duration

@@ -24,15 +24,15 @@ type ProduceLoad struct {
 	// OneByOne makes each client wait for the acknowledgement before it sends the next
 	// record. So each request has one record.
 	OneByOne bool
-	// Count is how many records are sent in all. If it is 0, the load ends when the
-	// broker has spent the time CPU, or else after Duration.
+	// Count is the total number of records to send. If it is 0, the load ends when the
+	// broker's CPU time reaches the field CPU or, if CPU is 0 too, after Duration.
 	Count    int64
 	CPU      time.Duration
 	Duration time.Duration
 }
 
-// everyNth is the interval between records whose latency is measured. Reading the clock for
-// each record would cost more than a small record does.
+// everyNth is the sampling interval for latency, in records. Reading the clock for every
+// record would cost more than sending a small record.
 const everyNth = 16
 
 // Produce sends records to the partitions in turn, and returns when all are acknowledged.
@@ -71,7 +71,7 @@ func produceTo(ctx context.Context, t Target, load ProduceLoad, topic string) (R
 		if load.OneByOne {
 			return sendOneByOne(ctx, clients[worker], values, todo, sum)
 		}
-		return send(ctx, clients[worker], values, todo, sum)
+		return sendAsync(ctx, clients[worker], values, todo, sum)
 	})
 }
 
@@ -114,7 +114,8 @@ func (load ProduceLoad) options(topic string) ([]kgo.Opt, error) {
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
 		kgo.ProducerBatchCompression(codec),
 		kgo.MaxBufferedRecords(1 << 20),
-		// Enough to keep each connection busy, but limited for all clients together.
+		// Buffer enough to keep each connection busy, but limit the total memory of all
+		// clients.
 		kgo.MaxBufferedBytes(max(64<<20/max(load.Connections, 1), 4<<20)),
 	}
 	if load.OneByOne {
@@ -134,11 +135,11 @@ func (load ProduceLoad) options(topic string) ([]kgo.Opt, error) {
 	return nil, fmt.Errorf("acks %d: use 0, 1 or -1 (all)", load.Acks)
 }
 
-// send keeps the buffer of a client full.
-func send(ctx context.Context, cl *kgo.Client, values [][]byte, todo *budget, sum *workerResult) error {
+// sendAsync produces records asynchronously, fast enough to keep the client's buffer full.
+func sendAsync(ctx context.Context, cl *kgo.Client, values [][]byte, todo *budget, sum *workerResult) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	// The client calls promises one after the other, so they need no lock for sum.
+	// The client calls produce callbacks one at a time, so they can update sum without a lock.
 	acked := func(rec *kgo.Record, err error) {
 		if err != nil {
 			cancel(fmt.Errorf("a record was not accepted: %w", err))

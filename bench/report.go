@@ -63,7 +63,7 @@ func (f findings) markdown() string {
 	}
 	fmt.Fprintf(&b, "Machine: %s, %d cores, %s of memory, %s %s on %s, %s. It runs the client and the brokers; "+
 		"the load average was %s before and %s after, including this comparison.\n\n",
-		m.model, m.cores, size(m.memoryBytes), m.goos, m.kernel, m.gar, m.goVersion, m.loadBefore, m.loadAfter)
+		m.model, m.cores, formatBytes(m.memoryBytes), m.goos, m.kernel, m.gar, m.goVersion, m.loadBefore, m.loadAfter)
 	b.WriteString("All brokers run at the same time, and one client measures them in turn. The *floor* is a probe that does\n" +
 		"only what every broker must do: frames, CRC, write and sendfile. Absolute figures depend on the\n" +
 		"machine, so read the ratio to the floor, which was measured in the same minutes. CPU is the user and\n" +
@@ -75,7 +75,7 @@ func (f findings) markdown() string {
 	f.writeVerdicts(&b)
 	f.writeRows(&b)
 	f.writeRestarts(&b)
-	f.writeAtRest(&b)
+	f.writeIdleResults(&b)
 	return b.String()
 }
 
@@ -118,7 +118,7 @@ func (f findings) writeRows(b *strings.Builder) {
 				continue
 			}
 			if c.err != nil {
-				fmt.Fprintf(b, "| %s | %s%s | failed: %s |\n", r.name, name, c.failures(), oneLine(c.err))
+				fmt.Fprintf(b, "| %s | %s%s | failed: %s |\n", r.name, name, c.failures(), errorCellText(c.err))
 				continue
 			}
 			fmt.Fprintf(b, "| %s | %s%s | %s | %s | %.0f | %.1f | %s | %s | %s | %s |\n",
@@ -130,8 +130,8 @@ func (f findings) writeRows(b *strings.Builder) {
 		"of a transaction. A producer at full speed mostly waits in its own buffer.\n\n")
 }
 
-// oneLine formats an error for a cell of a table.
-func oneLine(err error) string {
+// errorCellText formats an error for a cell of a table.
+func errorCellText(err error) string {
 	return strings.NewReplacer("\n", " ", "|", "\\|").Replace(err.Error())
 }
 
@@ -161,15 +161,15 @@ func ratioText(x float64, known bool) string {
 	return fmt.Sprintf("%.2f", x)
 }
 
-// memoryText formats two cells.
+// memoryText formats the peak anonymous and file-backed memory as two table cells.
 func memoryText(u *Usage) string {
 	if u == nil {
 		return "– | –"
 	}
-	return size(u.AnonPeakBytes) + " | " + size(u.FilePeakBytes)
+	return formatBytes(u.AnonPeakBytes) + " | " + formatBytes(u.FilePeakBytes)
 }
 
-func (f findings) writeAtRest(b *strings.Builder) {
+func (f findings) writeIdleResults(b *strings.Builder) {
 	fmt.Fprintf(b, "## At rest\n\nMeasured for %s without clients. The start ends with the first response; the data directory exists\n"+
 		"before it.\n\n"+
 		"| broker | start | idle CPU | anonymous | file-backed | making %d partitions | idle CPU with them | anonymous | file-backed |\n"+
@@ -177,20 +177,20 @@ func (f findings) writeAtRest(b *strings.Builder) {
 	for _, name := range f.peers {
 		s := f.atRest[name]
 		if s.startErr != nil {
-			fmt.Fprintf(b, "| %s | failed: %s |\n", name, oneLine(s.startErr))
+			fmt.Fprintf(b, "| %s | failed: %s |\n", name, errorCellText(s.startErr))
 			continue
 		}
 		idle, withPartitions := "– | – | –", "– | – | – | –"
 		if s.idleErr != nil {
-			idle = "failed: " + oneLine(s.idleErr) + " | – | –"
+			idle = "failed: " + errorCellText(s.idleErr) + " | – | –"
 		} else if s.idleFor > 0 {
-			idle = coreText(s.idle.CPU, s.idleFor) + " | " + memoryText(&s.idle)
+			idle = formatCoreUsage(s.idle.CPU, s.idleFor) + " | " + memoryText(&s.idle)
 		}
 		switch {
 		case s.err != nil:
-			withPartitions = "failed: " + oneLine(s.err) + " | – | – | –"
+			withPartitions = "failed: " + errorCellText(s.err) + " | – | – | –"
 		case s.created > 0:
-			withPartitions = fmt.Sprintf("%s | %s | %s", formatDuration(s.created), coreText(s.partitions.CPU, s.idleFor), memoryText(&s.partitions))
+			withPartitions = fmt.Sprintf("%s | %s | %s", formatDuration(s.created), formatCoreUsage(s.partitions.CPU, s.idleFor), memoryText(&s.partitions))
 		}
 		fmt.Fprintf(b, "| %s | %s | %s | %s |\n", name, formatDuration(s.start), idle, withPartitions)
 	}
@@ -215,7 +215,7 @@ func (f findings) writeRestarts(b *strings.Builder) {
 				continue
 			}
 			if found.err != nil {
-				fmt.Fprintf(b, "| %s | %s | failed: %s |\n", r.name, name, oneLine(found.err))
+				fmt.Fprintf(b, "| %s | %s | failed: %s |\n", r.name, name, errorCellText(found.err))
 				continue
 			}
 			fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s | %s | %.2f s | %s |\n", r.name, name, formatDuration(found.stopped),
@@ -225,7 +225,7 @@ func (f findings) writeRestarts(b *strings.Builder) {
 	b.WriteString("\n")
 }
 
-// coreText formats a CPU time as a share of one core.
-func coreText(cpu, elapsed time.Duration) string {
+// formatCoreUsage formats a CPU time as a share of one core.
+func formatCoreUsage(cpu, elapsed time.Duration) string {
 	return fmt.Sprintf("%.2f %%", 100*divide(cpu.Seconds(), elapsed.Seconds()))
 }

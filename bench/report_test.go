@@ -128,7 +128,7 @@ func TestStandardError(t *testing.T) {
 	}
 	c, peers := comparison{runs: 3}, []*peer{{name: nameOurs}}
 	for n, want := range map[int]bool{2: true, 3: true, 11: true, 12: false} {
-		if got := c.wantsRun(w, peers, map[string][]cell{nameOurs: cells}, n); got != want {
+		if got := c.anyBrokerNeedsRun(w, peers, map[string][]cell{nameOurs: cells}, n); got != want {
 			t.Errorf("run %d is wanted: %v", n, got)
 		}
 	}
@@ -141,12 +141,12 @@ func TestCombine(t *testing.T) {
 		r.Latency.P99, r.Broker.AnonPeakBytes = p99, anon
 		return cell{Result: r}
 	}
-	got := combine([]cell{run(3, 30, 1), run(1, 10, 9), {err: errors.New("no")}, run(2, 20, 5)}, cpuPerGiB)
+	got := combineRuns([]cell{run(3, 30, 1), run(1, 10, 9), {err: errors.New("no")}, run(2, 20, 5)}, cpuPerGiB)
 	if got.Broker.CPU != 6 || got.Bytes != 3*gib || got.Records != 3_000_000 || got.Broker.AnonPeakBytes != 9 ||
 		got.Latency.P99 != 20 || got.failed != 1 || got.runs != 4 || got.RecordsPerSecond() != 1000 {
 		t.Errorf("%+v with %+v", got, got.Broker)
 	}
-	if got := combine([]cell{{err: errors.New("no")}}, cpuPerGiB); got.err == nil {
+	if got := combineRuns([]cell{{err: errors.New("no")}}, cpuPerGiB); got.err == nil {
 		t.Error("a failed run is a result")
 	}
 }
@@ -165,7 +165,7 @@ func TestReport(t *testing.T) {
 		restarted: []restartRow{{restart{name: "comeback", done: "all of it", count: 50, units: "things", want: restartTarget{done: 2 * time.Second}}, map[string]restartResult{
 			nameOurs: {first: time.Second, done: 3 * time.Second}, nameApache: {err: errors.New("a|b")},
 		}}},
-		atRest:  map[string]*restResult{nameFloor: {}, nameOurs: {start: 31 * time.Millisecond}, nameApache: {err: errors.New("no")}},
+		atRest:  map[string]*idleResult{nameFloor: {}, nameOurs: {start: 31 * time.Millisecond}, nameApache: {err: errors.New("no")}},
 		machine: thisMachine(),
 	}
 	if err := f.write(io.Discard); err != nil {
@@ -263,7 +263,7 @@ func TestCutShort(t *testing.T) {
 			nameFloor: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1250*time.Millisecond, 900)},
 		}}},
 		restarted: []restartRow{{restart{name: "comeback", done: "all of it"}, map[string]restartResult{nameOurs: {first: time.Second, done: 3 * time.Second}}}},
-		atRest:    map[string]*restResult{nameFloor: {}, nameOurs: {}},
+		atRest:    map[string]*idleResult{nameFloor: {}, nameOurs: {}},
 		machine:   thisMachine(),
 	}
 	var out strings.Builder

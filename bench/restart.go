@@ -8,34 +8,36 @@ import (
 	"time"
 )
 
-// restart is a row about a broker that is filled, stopped and started again. It measures the
-// time until the broker has finished its work after the start.
+// restart is a benchmark in which a broker is filled with data, stopped and started again. It
+// measures the time until the broker has finished its work after startup.
 type restart struct {
 	name string
-	// done names the end of the measurement.
+	// done describes, for the report, the event that ends the measurement.
 	done string
 	// count is the number of items from which a rate is computed. 0 means no rate.
 	count int64
 	units string
 	want  restartTarget
-	limit time.Duration // For each step except start and stop.
+	limit time.Duration // Timeout of each phase except startup and shutdown.
 	takes func(name string) time.Duration
 	fill  func(ctx context.Context, p *peer) (brokerContents, error)
 }
 
-// restartTarget is what this broker must reach in a restart. A zero field sets no target.
+// restartTarget holds Moldau's performance targets for a restart benchmark. A zero field sets
+// no target.
 type restartTarget struct {
-	first         time.Duration // From exec to the first answered request.
-	done          time.Duration // From exec.
+	first         time.Duration // From process start to the first response.
+	done          time.Duration // From process start until the work is finished.
 	anonBytes     int64         // The peak until the end of the measurement.
-	residentBytes int64         // The same, with file-backed memory.
+	residentBytes int64         // Peak of anonymous plus file-backed memory.
 }
 
-// brokerContents is what a broker was filled with.
+// brokerContents holds the operations on the test data that a broker was filled with before a
+// restart.
 type brokerContents struct {
 	// await waits until the broker has finished its work.
 	await func(ctx context.Context, p *peer) error
-	// check checks the result. It is nil if await does that.
+	// check verifies the data after the restart. It is nil if await already verifies the data.
 	check func(ctx context.Context, p *peer) error
 	// remove deletes the contents.
 	remove func(ctx context.Context)
@@ -44,8 +46,8 @@ type brokerContents struct {
 // restartResult is the result of a restart on one broker.
 type restartResult struct {
 	filled, stopped time.Duration
-	first, done     time.Duration // From exec.
-	usage           Usage         // From exec until done.
+	first, done     time.Duration // Measured from process start.
+	usage           Usage         // From process start until the work is finished.
 	err             error
 }
 
@@ -56,31 +58,33 @@ type restartRow struct {
 	found map[string]restartResult
 }
 
-// restarts returns the restarts that follow the workloads. Groups come last, because their
-// deleted records stay in the log for a while and would slow down the next start.
+// restarts returns the restart benchmarks, which run after the workloads. The one with
+// consumer groups comes last, because the records of deleted groups stay in the log for a
+// while and would slow down the next startup.
 func (c comparison) restarts() []restart {
-	rows := []restart{compaction(scale(c.scale).count(10_000_000))}
+	rows := []restart{compactionBenchmark(scale(c.scale).count(10_000_000))}
 	if c.partitions > 0 {
-		rows = append(rows, manyPartitions(c.partitions))
+		rows = append(rows, manyPartitionsBenchmark(c.partitions))
 	}
 	if c.groups > 0 {
-		rows = append(rows, manyGroups(c.groups))
+		rows = append(rows, manyGroupsBenchmark(c.groups))
 	}
 	return slices.DeleteFunc(rows, func(r restart) bool { return !contains(r.name, c.only) })
 }
 
-// hasRestarts reports whether a broker runs the restarts. The floor and kfake store nothing,
-// and the other settings of this broker change nothing here.
-func hasRestarts(name string) bool { return name == nameOurs || name == nameApache }
+// runsRestartBenchmarks reports whether the restart benchmarks run on the named broker. The baseline
+// server and kfake persist nothing, and the variants of Moldau would give the same results as
+// Moldau itself.
+func runsRestartBenchmarks(name string) bool { return name == nameOurs || name == nameApache }
 
-// playRestart runs a restart on each broker in turn.
-func (c comparison) playRestart(ctx context.Context, r restart, peers []*peer) (restartRow, error) {
+// runRestartBenchmark runs a restart benchmark on each broker in turn.
+func (c comparison) runRestartBenchmark(ctx context.Context, r restart, peers []*peer) (restartRow, error) {
 	out := restartRow{restart: r, found: map[string]restartResult{}}
 	for _, p := range peers {
-		if !hasRestarts(p.name) {
+		if !runsRestartBenchmarks(p.name) {
 			continue
 		}
-		found := c.restartOne(ctx, r, p)
+		found := c.measureRestart(ctx, r, p)
 		if ctx.Err() != nil {
 			return out, context.Cause(ctx)
 		}
@@ -90,17 +94,17 @@ func (c comparison) playRestart(ctx context.Context, r restart, peers []*peer) (
 			continue
 		}
 		c.logf("%s: %s first answer after %s, %s after %s, anonymous %s", r.name, p.name,
-			formatDuration(found.first), r.done, formatDuration(found.done), size(found.usage.AnonPeakBytes))
+			formatDuration(found.first), r.done, formatDuration(found.done), formatBytes(found.usage.AnonPeakBytes))
 	}
 	return out, nil
 }
 
-func (c comparison) restartOne(ctx context.Context, r restart, p *peer) (found restartResult) {
+func (c comparison) measureRestart(ctx context.Context, r restart, p *peer) (found restartResult) {
 	if found.err = c.ensureRunning(ctx, p); found.err != nil {
 		return found
 	}
 	began := time.Now()
-	limited, cancel := p.whileRunning(ctx, r.limit)
+	limited, cancel := p.contextUntilExit(ctx, r.limit)
 	given, err := r.fill(limited, p)
 	if given.remove != nil {
 		defer func() { c.cleanUp(ctx, p, given.remove) }()
@@ -132,7 +136,7 @@ func (found *restartResult) measure(ctx context.Context, r restart, p *peer, giv
 	}
 	found.first, err = p.awaitFirstResponse(ctx)
 	if err == nil {
-		limited, cancel := p.whileRunning(ctx, r.limit)
+		limited, cancel := p.contextUntilExit(ctx, r.limit)
 		err = causeOf(limited, given.await(limited, p))
 		found.done = time.Since(p.began)
 		cancel()
@@ -145,25 +149,25 @@ func (found *restartResult) measure(ctx context.Context, r restart, p *peer, giv
 	if given.check == nil {
 		return nil
 	}
-	limited, cancel := p.whileRunning(ctx, r.limit)
+	limited, cancel := p.contextUntilExit(ctx, r.limit)
 	defer cancel()
 	return causeOf(limited, given.check(limited, p))
 }
 
-// cleanUp removes the contents if the broker runs.
+// cleanUp removes the test data if the broker is running.
 func (c comparison) cleanUp(ctx context.Context, p *peer, remove func(context.Context)) {
 	if !p.running() {
 		return
 	}
-	limited, cancel := p.whileRunning(context.WithoutCancel(ctx), removeLimit)
+	limited, cancel := p.contextUntilExit(context.WithoutCancel(ctx), removeLimit)
 	defer cancel()
 	remove(limited)
 }
 
-// removeLimit limits the removal of the contents.
+// removeLimit is the timeout for removing the test data.
 const removeLimit = time.Minute
 
-// verdicts compares the result of this broker with its target.
+// verdicts compares Moldau's result with its performance targets.
 func (r restartRow) verdicts() []verdict {
 	found, there := r.found[nameOurs]
 	known := there && found.err == nil
@@ -181,16 +185,17 @@ func (r restartRow) verdicts() []verdict {
 		add(r.done+" < "+formatDuration(limit)+" from exec", formatDuration(found.done), found.done < limit)
 	}
 	if limit := r.want.anonBytes; limit > 0 {
-		add("anonymous memory < "+size(limit), size(found.usage.AnonPeakBytes), found.usage.AnonPeakBytes < limit)
+		add("anonymous memory < "+formatBytes(limit), formatBytes(found.usage.AnonPeakBytes), found.usage.AnonPeakBytes < limit)
 	}
 	if limit := r.want.residentBytes; limit > 0 {
 		bytes := found.usage.AnonPeakBytes + found.usage.FilePeakBytes
-		add("resident memory < "+size(limit), size(bytes), bytes < limit)
+		add("resident memory < "+formatBytes(limit), formatBytes(bytes), bytes < limit)
 	}
 	return all
 }
 
-// rate returns the units per second, without the time until the first response.
+// rate formats the number of items processed per second, not counting the time before the
+// broker's first response.
 func (r restartRow) rate(found restartResult) string {
 	if r.count == 0 {
 		return "–"

@@ -16,7 +16,7 @@ import (
 // again; and has what is missing noticed.
 func TestRestarts(t *testing.T) {
 	for name, r := range map[string]restart{
-		"groups": manyGroups(25), "partitions": manyPartitions(25), "compaction": compaction(2000),
+		"groups": manyGroupsBenchmark(25), "partitions": manyPartitionsBenchmark(25), "compaction": compactionBenchmark(2000),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -53,7 +53,7 @@ func TestGroupsThatAreNotTheirs(t *testing.T) {
 		"a group without offsets": {"orders", []string{"a", "b", "c"}},
 		"the offsets of another":  {"orders", []string{"b", "a"}},
 	} {
-		if _, wrong := errors.AsType[*wrongError](g.await(t.Context(), p)); !wrong {
+		if _, wrong := errors.AsType[*wrongResponseError](g.awaitOffsets(t.Context(), p)); !wrong {
 			t.Errorf("%s: not noticed", name)
 		}
 	}
@@ -63,13 +63,13 @@ func TestPartitionsThatAreNotAsTheyWere(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 2))
 	p := &peer{addr: mb.Addr()}
 	c := createdTopics{topics: []string{"orders"}, sizes: []int{2}}
-	if _, wrong := errors.AsType[*wrongError](c.await(t.Context(), p)); !wrong {
+	if _, wrong := errors.AsType[*wrongResponseError](c.awaitEndOffsets(t.Context(), p)); !wrong {
 		t.Error("empty partitions are taken for those with a record")
 	}
 	if err := c.produce(t.Context(), p.target()); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.await(t.Context(), p); err != nil {
+	if err := c.awaitEndOffsets(t.Context(), p); err != nil {
 		t.Error(err)
 	}
 }
@@ -79,7 +79,7 @@ func TestKeysThatAreNotCompacted(t *testing.T) {
 	dir := t.TempDir()
 	mb := brokertest.Start(t, brokertest.Dir(dir), brokertest.Config("log.cleaner.enable=false"))
 	p := &peer{addr: mb.Addr(), data: dir}
-	given, err := compaction(500).fill(t.Context(), p)
+	given, err := compactionBenchmark(500).fill(t.Context(), p)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,15 +17,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// compactionBytes is the target for anonymous memory during compaction:
-// log.cleaner.dedupe.buffer.size (128 MiB by default), half of it again while the table of
-// keys grows, and 64 MiB for the rest of the broker.
+// compactionBytes is the target for anonymous memory during compaction. It is the sum of
+// log.cleaner.dedupe.buffer.size (128 MiB by default), another half of that size while the key
+// table grows, and 64 MiB for the rest of the broker.
 const compactionBytes = 256 << 20
 
-// compaction is a restart with a log of n keys, each written twice. Its topic has just
-// become a compacted one. The restart ends when the cleaner's checkpoint covers the log. A
-// broker compacts soon after its start, so that its memory is mostly for the compaction.
-func compaction(n int64) restart {
+// compactionBenchmark returns a restart benchmark with a log of n keys, each written twice, in a topic
+// that has just been switched to compaction. It ends when the cleaner's checkpoint covers the
+// log. The broker compacts soon after startup, so most of the measured memory is used for
+// compaction.
+func compactionBenchmark(n int64) restart {
 	return restart{
 		name: fmt.Sprintf("compaction of %s keys", formatMillions(n)), done: "compacted", count: n, units: "keys",
 		want:  restartTarget{anonBytes: compactionBytes},
@@ -33,15 +34,15 @@ func compaction(n int64) restart {
 		fill:  func(ctx context.Context, p *peer) (brokerContents, error) { return fillKeys(ctx, p, n) },
 		takes: func(name string) time.Duration {
 			if name == nameApache {
-				return startTakes(name) + rate(float64(n), 60_000)
+				return estimatedStartStopTime(name) + durationAtRate(float64(n), 60_000)
 			}
-			return startTakes(name) + rate(float64(n), 100_000)
+			return estimatedStartStopTime(name) + durationAtRate(float64(n), 100_000)
 		},
 	}
 }
 
-// compactionLimit limits each step. Ten million keys do not fit into a table of the default
-// size, so the cleaner reads the log several times.
+// compactionLimit is the timeout for each phase of the compaction benchmark. Ten million keys
+// do not fit into a key table of the default size, so the cleaner reads the log several times.
 const compactionLimit = 20 * time.Minute
 
 // formatMillions formats a count.
@@ -56,12 +57,12 @@ func formatMillions(n int64) string {
 type keyedTopic struct {
 	topic string
 	keys  int64
-	end   int64 // Of the part to compact: the base offset of the active segment.
+	end   int64 // Where compaction ends: the active segment's base offset.
 }
 
 func fillKeys(ctx context.Context, p *peer, n int64) (brokerContents, error) {
 	t := p.target()
-	if err := setBackoff(ctx, t, kadm.SetConfig); err != nil {
+	if err := setCleanerBackoff(ctx, t, kadm.SetConfig); err != nil {
 		return brokerContents{}, err
 	}
 	topic, remove, err := t.topic(ctx)
@@ -69,19 +70,19 @@ func fillKeys(ctx context.Context, p *peer, n int64) (brokerContents, error) {
 		return brokerContents{}, err
 	}
 	k := &keyedTopic{topic: topic, keys: n}
-	given := brokerContents{await: k.await, check: k.check, remove: func(ctx context.Context) {
-		_ = setBackoff(ctx, t, kadm.DeleteConfig) // Without it, the cleaner only looks for work more often.
+	given := brokerContents{await: k.awaitCompaction, check: k.check, remove: func(ctx context.Context) {
+		_ = setCleanerBackoff(ctx, t, kadm.DeleteConfig) // On failure, the cleaner just keeps polling more often.
 		remove()
 	}}
 	if err := k.produce(ctx, t); err != nil {
 		return given, err
 	}
-	return given, k.roll(ctx, p)
+	return given, k.enableCompactionAndRoll(ctx, p)
 }
 
-// setBackoff makes the cleaner look for work more often, or resets the interval. Otherwise a
-// broker that looks before it has loaded its topics waits for 15 s.
-func setBackoff(ctx context.Context, t Target, op kadm.IncrementalOp) error {
+// setCleanerBackoff lowers or resets log.cleaner.backoff.ms, depending on op. With the default value,
+// a cleaner that looks for work before the topics are loaded waits 15 s before it looks again.
+func setCleanerBackoff(ctx context.Context, t Target, op kadm.IncrementalOp) error {
 	cl, err := t.client()
 	if err != nil {
 		return err
@@ -104,13 +105,13 @@ const (
 	versionBytes = 40
 )
 
-// keyOf returns the key with a number. Its last 8 bytes hold the number in binary, for the
-// check.
+// keyOf returns key number i. Its last 8 bytes hold i in binary, so that keyedTopic.check can
+// read the number back.
 func keyOf(i int64) []byte {
 	return binary.BigEndian.AppendUint64(fmt.Appendf(make([]byte, 0, keyBytes), "key-%04d", i%10_000), uint64(i))
 }
 
-// shuffledIndex returns number i of a shuffled list of the numbers below n.
+// shuffledIndex returns element i of a fixed permutation of the numbers 0 to n-1.
 func shuffledIndex(i, n int64) int64 {
 	const prime = 2_147_483_647
 	if n%prime == 0 {
@@ -158,9 +159,9 @@ func (k *keyedTopic) produce(ctx context.Context, t Target) error {
 	return context.Cause(ctx)
 }
 
-// roll turns the topic into a compacted one and closes the segment with the last keys,
+// enableCompactionAndRoll turns the topic into a compacted one and closes the segment with the last keys,
 // because the cleaner does not touch the active segment.
-func (k *keyedTopic) roll(ctx context.Context, p *peer) error {
+func (k *keyedTopic) enableCompactionAndRoll(ctx context.Context, p *peer) error {
 	cl, err := p.target().client(kgo.DefaultProduceTopic(k.topic))
 	if err != nil {
 		return err
@@ -202,9 +203,9 @@ func lastSegment(dir string) (int64, error) {
 	return strconv.ParseInt(strings.TrimSuffix(filepath.Base(slices.Max(paths)), ".log"), 10, 64)
 }
 
-// await waits until the cleaner's checkpoint has reached the end.
-func (k *keyedTopic) await(ctx context.Context, p *peer) error {
-	return retryUntil(ctx, func() error {
+// awaitCompaction waits until the cleaner's checkpoint has reached the end.
+func (k *keyedTopic) awaitCompaction(ctx context.Context, p *peer) error {
+	return retryUntilSuccess(ctx, func() error {
 		cleaned, err := checkpointOffset(filepath.Join(p.data, "cleaner-offset-checkpoint"), k.topic)
 		if err == nil && cleaned < k.end {
 			err = fmt.Errorf("compacted up to offset %d of %d", cleaned, k.end)
@@ -219,7 +220,7 @@ func checkpointOffset(path, topic string) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer func() { _ = f.Close() }() // Only read.
+	defer func() { _ = f.Close() }() // The file was only read.
 	lines := bufio.NewScanner(f)
 	for lines.Scan() {
 		if rest, ok := strings.CutPrefix(lines.Text(), topic+" 0 "); ok {

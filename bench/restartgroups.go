@@ -15,16 +15,16 @@ import (
 // partitionsOfGroup is the number of committed offsets of each group.
 const partitionsOfGroup = 10
 
-// manyGroups is a restart with n groups that have committed offsets. It ends when the broker
-// has answered OffsetFetch for all of them.
-func manyGroups(n int) restart {
+// manyGroupsBenchmark returns a restart benchmark with n consumer groups that have committed offsets.
+// It ends when the broker has answered OffsetFetch for all groups.
+func manyGroupsBenchmark(n int) restart {
 	return restart{
 		name: fmt.Sprintf("%d groups", n), done: "offsets of all groups",
 		want:  restartTarget{done: 2 * time.Second},
 		limit: cellLimit,
 		fill:  func(ctx context.Context, p *peer) (brokerContents, error) { return fillGroups(ctx, p, n) },
 		takes: func(name string) time.Duration {
-			return startTakes(name) + rate(float64(n), 1500) // Committing and deleting.
+			return estimatedStartStopTime(name) + durationAtRate(float64(n), 1500) // Committing and deleting.
 		},
 	}
 }
@@ -41,7 +41,7 @@ func fillGroups(ctx context.Context, p *peer, n int) (brokerContents, error) {
 		g.groups = append(g.groups, fmt.Sprintf("%s-%05d", topic, i))
 	}
 	return brokerContents{
-		await: g.await,
+		await: g.awaitOffsets,
 		remove: func(ctx context.Context) {
 			g.remove(ctx, p)
 			remove()
@@ -58,7 +58,7 @@ type committedGroups struct {
 // offset returns the committed offset of a group for a partition.
 func offset(group int, partition int32) int64 { return int64(group) + int64(partition) + 1 }
 
-// commit commits the offsets, as a client without a group protocol does.
+// commit commits the offsets of all groups without joining the groups.
 func (g committedGroups) commit(ctx context.Context, t Target) error {
 	cl, err := t.client()
 	if err != nil {
@@ -97,8 +97,8 @@ func (g committedGroups) commitOne(ctx context.Context, cl *kgo.Client, group in
 // groupsOfRequest is the number of groups in one request.
 const groupsOfRequest = 1000
 
-// await fetches the offsets of all groups until each group returns all of its offsets.
-func (g committedGroups) await(ctx context.Context, p *peer) error {
+// awaitOffsets fetches the offsets of all groups until each group returns all of its offsets.
+func (g committedGroups) awaitOffsets(ctx context.Context, p *peer) error {
 	cl, err := p.target().client()
 	if err != nil {
 		return err
@@ -106,7 +106,7 @@ func (g committedGroups) await(ctx context.Context, p *peer) error {
 	defer cl.CloseAllowingRebalance()
 	for from := 0; from < len(g.groups); from += groupsOfRequest {
 		upTo := min(from+groupsOfRequest, len(g.groups))
-		if err := retryUntil(ctx, func() error { return g.fetch(ctx, cl, from, upTo) }); err != nil {
+		if err := retryUntilSuccess(ctx, func() error { return g.fetch(ctx, cl, from, upTo) }); err != nil {
 			return err
 		}
 	}
@@ -121,7 +121,7 @@ func (g committedGroups) fetch(ctx context.Context, cl *kgo.Client, from, upTo i
 		group := kmsg.NewOffsetFetchRequestGroup()
 		group.Group = name
 		group.MemberEpoch = -1
-		req.Groups = append(req.Groups, group) // All of its topics.
+		req.Groups = append(req.Groups, group) // No topic list means all topics.
 	}
 	resp, err := req.RequestWith(ctx, cl.SeedBrokers()[0])
 	if err != nil {
@@ -134,15 +134,15 @@ func (g committedGroups) fetch(ctx context.Context, cl *kgo.Client, from, upTo i
 		if err := kerr.ErrorForCode(group.ErrorCode); err != nil {
 			return err
 		}
-		if err := g.compare(from+i, group); err != nil {
-			return &wrongError{err}
+		if err := g.verifyOffsets(from+i, group); err != nil {
+			return &wrongResponseError{err}
 		}
 	}
 	return nil
 }
 
-// compare returns an error if a group lacks a committed offset.
-func (g committedGroups) compare(i int, group kmsg.OffsetFetchResponseGroup) error {
+// verifyOffsets returns an error if a group lacks a committed offset.
+func (g committedGroups) verifyOffsets(i int, group kmsg.OffsetFetchResponseGroup) error {
 	seen := 0
 	for _, topic := range group.Topics {
 		for _, p := range topic.Partitions {
@@ -172,19 +172,19 @@ func (g committedGroups) remove(ctx context.Context, p *peer) {
 	}
 }
 
-// wrongError is a wrong response. Asking again does not help.
-type wrongError struct{ err error }
+// wrongResponseError reports a response with incorrect contents. Retrying does not help.
+type wrongResponseError struct{ err error }
 
-func (e *wrongError) Error() string { return e.err.Error() }
-func (e *wrongError) Unwrap() error { return e.err }
+func (e *wrongResponseError) Error() string { return e.err.Error() }
+func (e *wrongResponseError) Unwrap() error { return e.err }
 
-// retryUntil calls ask every few milliseconds until it succeeds.
-func retryUntil(ctx context.Context, ask func() error) error {
+// retryUntilSuccess calls ask every few milliseconds until it succeeds.
+func retryUntilSuccess(ctx context.Context, ask func() error) error {
 	again := time.NewTicker(2 * time.Millisecond)
 	defer again.Stop()
 	for {
 		err := ask()
-		if _, wrong := errors.AsType[*wrongError](err); err == nil || wrong {
+		if _, wrong := errors.AsType[*wrongResponseError](err); err == nil || wrong {
 			return err
 		}
 		select {

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// createdTopicCount is the number of topics for many partitions. Kafka refuses a request
-// that needs more than 10,000 metadata records.
+// createdTopicCount is the number of topics over which the partitions are spread, because
+// Kafka rejects a request that needs more than 10,000 metadata records.
 const createdTopicCount = 10
 
 // createdTopics are new topics and their numbers of partitions.
@@ -21,8 +21,8 @@ type createdTopics struct {
 	sizes  []int
 }
 
-// makePartitions creates topics with n partitions together. After an error it returns the
-// topics that it has created.
+// makePartitions creates topics with n partitions in total. On error it also returns the
+// topics created so far.
 func makePartitions(ctx context.Context, t Target, n int) (createdTopics, error) {
 	var c createdTopics
 	for left, topics := n, createdTopicCount; topics > 0; topics-- {
@@ -53,9 +53,9 @@ func (c createdTopics) deleteFunc(t Target) func(context.Context) {
 	}
 }
 
-// manyPartitions is a restart with n partitions of one record each. It ends when the broker
-// has answered ListOffsets for all of them.
-func manyPartitions(n int) restart {
+// manyPartitionsBenchmark returns a restart benchmark with n partitions of one record each. It ends
+// when the broker has answered ListOffsets for all partitions.
+func manyPartitionsBenchmark(n int) restart {
 	return restart{
 		name: fmt.Sprintf("%d partitions with a record each", n), done: "offsets of all partitions",
 		want:  restartTarget{first: time.Second, done: 5 * time.Second, residentBytes: 200 << 20},
@@ -66,19 +66,20 @@ func manyPartitions(n int) restart {
 			if err == nil {
 				err = c.produce(ctx, t)
 			}
-			return brokerContents{await: c.await, remove: c.deleteFunc(t)}, err
+			return brokerContents{await: c.awaitEndOffsets, remove: c.deleteFunc(t)}, err
 		},
 		takes: func(name string) time.Duration {
 			if name == nameApache {
-				return startTakes(name) + rate(float64(n), 100)
+				return estimatedStartStopTime(name) + durationAtRate(float64(n), 100)
 			}
-			return startTakes(name) + rate(float64(n), 2000)
+			return estimatedStartStopTime(name) + durationAtRate(float64(n), 2000)
 		},
 	}
 }
 
-// partitionsLimit limits each step. Apache Kafka creates some hundred partitions per second
-// on a quiet machine, and creates their files with the first record.
+// partitionsLimit is the timeout for each phase of the restart benchmark with many partitions.
+// Apache Kafka creates a few hundred partitions per second on an idle machine, and creates
+// their files when the first record arrives.
 const partitionsLimit = 15 * time.Minute
 
 // produce sends a record to each partition.
@@ -100,24 +101,24 @@ func (c createdTopics) produce(ctx context.Context, t Target) error {
 	return first.Err()
 }
 
-// await requests the end offset of each partition until all have answered.
-func (c createdTopics) await(ctx context.Context, p *peer) error {
+// awaitEndOffsets requests the end offset of each partition until all have answered.
+func (c createdTopics) awaitEndOffsets(ctx context.Context, p *peer) error {
 	cl, err := p.target().client()
 	if err != nil {
 		return err
 	}
 	defer cl.CloseAllowingRebalance()
 	for i := range c.topics {
-		if err := retryUntil(ctx, func() error { return c.list(ctx, cl, i) }); err != nil {
+		if err := retryUntilSuccess(ctx, func() error { return c.listEndOffsets(ctx, cl, i) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// list sends ListOffsets for one topic directly to the broker, because the client would wait
+// listEndOffsets sends ListOffsets for one topic directly to the broker, because the client would wait
 // too long before it retries.
-func (c createdTopics) list(ctx context.Context, cl *kgo.Client, i int) error {
+func (c createdTopics) listEndOffsets(ctx context.Context, cl *kgo.Client, i int) error {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
 	topic := kmsg.NewListOffsetsRequestTopic()
@@ -125,7 +126,7 @@ func (c createdTopics) list(ctx context.Context, cl *kgo.Client, i int) error {
 	for p := range c.sizes[i] {
 		partition := kmsg.NewListOffsetsRequestTopicPartition()
 		partition.Partition = int32(p)
-		partition.Timestamp = -1 // The end.
+		partition.Timestamp = -1 // The latest offset.
 		topic.Partitions = append(topic.Partitions, partition)
 	}
 	req.Topics = append(req.Topics, topic)
@@ -140,13 +141,13 @@ func (c createdTopics) list(ctx context.Context, cl *kgo.Client, i int) error {
 				return err
 			}
 			if p.Offset != 1 {
-				return &wrongError{fmt.Errorf("partition %d of %s ends at %d and not at 1", p.Partition, topic.Topic, p.Offset)}
+				return &wrongResponseError{fmt.Errorf("partition %d of %s ends at %d and not at 1", p.Partition, topic.Topic, p.Offset)}
 			}
 			seen++
 		}
 	}
 	if seen != c.sizes[i] {
-		return &wrongError{fmt.Errorf("ListOffsets answered for %d of %d partitions of %s", seen, c.sizes[i], c.topics[i])}
+		return &wrongResponseError{fmt.Errorf("ListOffsets answered for %d of %d partitions of %s", seen, c.sizes[i], c.topics[i])}
 	}
 	return nil
 }

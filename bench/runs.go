@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// runsOf returns how often a broker plays a workload at least.
-func (c comparison) runsOf(w workload, name string) int {
+// minRuns returns the minimum number of runs of a workload on the named broker.
+func (c comparison) minRuns(w workload, name string) int {
 	runs := max(c.runs, 1)
 	if w.runs > 0 {
 		runs = min(runs, w.runs)
@@ -18,30 +18,32 @@ func (c comparison) runsOf(w workload, name string) int {
 	return runs
 }
 
-// needsRun reports whether a broker with the results so far needs run n of a workload.
+// needsRun reports whether run number n of a workload is needed on a broker, given the
+// broker's results so far in cells.
 func (c comparison) needsRun(w workload, name string, cells []cell, n int) bool {
-	least := c.runsOf(w, name)
+	least := c.minRuns(w, name)
 	return n < least || w.runs == 0 && n < mostRuns*least && needsMoreRuns(w, name, cells)
 }
 
-// wantsRun reports whether any broker needs run n of a workload.
-func (c comparison) wantsRun(w workload, peers []*peer, all map[string][]cell, n int) bool {
+// anyBrokerNeedsRun reports whether any broker needs run n of a workload.
+func (c comparison) anyBrokerNeedsRun(w workload, peers []*peer, all map[string][]cell, n int) bool {
 	return slices.ContainsFunc(peers, func(p *peer) bool { return c.needsRun(w, p.name, all[p.name], n) })
 }
 
 const (
-	// exactError is the standard error of a broker's cost that is small enough: two
-	// measurements then differ by less than 5 % in 19 of 20 cases.
+	// exactError is the relative standard error at which a broker's measured cost is precise
+	// enough: two measurements then differ by less than 5 % in 19 of 20 cases.
 	exactError = 0.018
-	// mostRuns limits the runs on a machine that is busy with other work, to so many times
-	// the usual number.
+	// mostRuns is the maximum number of runs, as a multiple of the usual number. It matters on
+	// a busy machine, where results vary more.
 	mostRuns = 4
-	// foreignRuns is enough for kfake and Apache Kafka, because their costs are not close to a target.
+	// foreignRuns is the maximum number of runs for kfake and Apache Kafka. A few runs are
+	// enough, because their costs are not close to any target.
 	foreignRuns = 3
 )
 
-// needsMoreRuns reports whether a broker needs more runs of a workload. Only a target that is
-// relative to the floor needs this accuracy.
+// needsMoreRuns reports whether a broker's results for a workload still vary too much. Only
+// targets that are relative to the baseline server need this precision.
 func needsMoreRuns(w workload, name string, cells []cell) bool {
 	return w.want.cpuToFloor > 0 && name != nameKfake && name != nameApache && standardError(cells, w.by) > exactError
 }
@@ -73,10 +75,10 @@ func failedTwice(cells []cell) bool {
 	return len(cells) == 2 && cells[0].err != nil && cells[1].err != nil
 }
 
-// combine returns the sum of all runs that succeeded. CPU time for the same work varies
+// combineRuns returns the sum of all runs that succeeded. CPU time for the same work varies
 // by a tenth from run to run, so a sum of many short runs is more exact than the median of
 // a few long ones. Latencies cannot be added: they are those of the median run.
-func combine(cells []cell, by measure) cell {
+func combineRuns(cells []cell, by measure) cell {
 	all := median(cells, by)
 	if all.err != nil {
 		return all
@@ -107,8 +109,8 @@ func (r *Result) add(other Result) {
 	r.Broker.FilePeakBytes = max(r.Broker.FilePeakBytes, other.Broker.FilePeakBytes)
 }
 
-// median returns the middle cell by a measure. A failed run counts as worse than every
-// other.
+// median returns the median run according to the given measure. A failed run counts as worse
+// than any successful run.
 func median(cells []cell, by measure) cell {
 	sorted := slices.Clone(cells)
 	slices.SortStableFunc(sorted, func(a, b cell) int {

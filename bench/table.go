@@ -21,7 +21,7 @@ func (r Result) write(w io.Writer, format string) error {
 	}
 	out := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(out, "records\t%d\n", r.Records)
-	fmt.Fprintf(out, "bytes\t%s\n", size(r.Bytes))
+	fmt.Fprintf(out, "bytes\t%s\n", formatBytes(r.Bytes))
 	fmt.Fprintf(out, "took\t%s\n", formatDuration(r.Elapsed))
 	fmt.Fprintf(out, "rate\t%.0f records/s, %.1f MiB/s\n", r.RecordsPerSecond(), r.BytesPerSecond()/(1<<20))
 	l := r.Latency
@@ -29,7 +29,7 @@ func (r Result) write(w io.Writer, format string) error {
 		formatDuration(l.P50), formatDuration(l.P90), formatDuration(l.P99), formatDuration(l.P999), formatDuration(l.Max), l.Samples)
 	if b := r.Broker; b != nil {
 		fmt.Fprintf(out, "broker CPU\t%s, %.2f s/GiB, %s a record\n", formatDuration(b.CPU), r.CPUPerGiB(), formatDuration(r.CPUPerRecord()))
-		fmt.Fprintf(out, "broker memory\tanonymous %s, file-backed %s (peaks)\n", size(b.AnonPeakBytes), size(b.FilePeakBytes))
+		fmt.Fprintf(out, "broker memory\tanonymous %s, file-backed %s (peaks)\n", formatBytes(b.AnonPeakBytes), formatBytes(b.FilePeakBytes))
 	}
 	return out.Flush()
 }
@@ -46,8 +46,8 @@ func (r Result) jsonObject() any {
 	}{r, r.RecordsPerSecond(), r.BytesPerSecond(), r.CPUPerGiB(), r.CPUPerRecord()}
 }
 
-// size formats a number of bytes.
-func size(n int64) string {
+// formatBytes formats a number of bytes.
+func formatBytes(n int64) string {
 	for _, unit := range []struct {
 		bytes int64
 		name  string

@@ -31,7 +31,8 @@ type Target struct {
 // client returns a client of the target.
 func (t Target) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	if t.Replicas > 1 {
-		// A node may not know a new topic yet. By default the client asks again after 5 s.
+		// A node may not know a new topic yet, so refresh metadata sooner than the client's
+		// default of 5 s.
 		opts = append([]kgo.Opt{kgo.MetadataMinAge(100 * time.Millisecond), kgo.UnknownTopicRetries(-1)}, opts...)
 	}
 	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(t.Bootstrap...), kgo.ClientID("moldau-bench")}, opts...)...)

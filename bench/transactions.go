@@ -18,8 +18,8 @@ type TransactLoad struct {
 	// Producers is the number of clients. Each has its own transactional id, connection and
 	// partition.
 	Producers int
-	// Count is the number of transactions of all clients together. If it is 0, the load ends
-	// when the broker has spent the time CPU.
+	// Count is the total number of transactions of all clients. If it is 0, the load ends when
+	// the broker's CPU time reaches the field CPU.
 	Count int64
 	CPU   time.Duration
 }

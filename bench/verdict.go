@@ -8,7 +8,7 @@ import (
 
 func contains(name, part string) bool { return strings.Contains(name, part) }
 
-// valueOf returns the figure of a result.
+// valueOf returns the value of the metric m in r.
 func (m measure) valueOf(r Result) float64 {
 	switch m {
 	case cpuPerGiB:
@@ -21,7 +21,7 @@ func (m measure) valueOf(r Result) float64 {
 	panic(fmt.Sprintf("BUG: measure %d", m))
 }
 
-// text formats the figure.
+// text formats the value of the metric m in r, with its unit.
 func (m measure) text(r Result) string {
 	switch m {
 	case cpuPerGiB:
@@ -34,13 +34,13 @@ func (m measure) text(r Result) string {
 	panic(fmt.Sprintf("BUG: measure %d", m))
 }
 
-// ratio returns a broker's figure divided by the floor's. It is false if one of them is
-// unknown.
+// ratio returns the named broker's measured value divided by the baseline server's. It returns
+// false if either value is unknown.
 func (r row) ratio(name string) (float64, bool) {
 	return r.ratioTo(name, nameFloor, r.by.valueOf)
 }
 
-// ratioTo returns one broker's figure divided by another's.
+// ratioTo returns the measured value of the broker name divided by that of the broker base.
 func (r row) ratioTo(name, base string, of func(Result) float64) (float64, bool) {
 	a, okA := r.cells[name]
 	b, okB := r.cells[base]
@@ -50,7 +50,7 @@ func (r row) ratioTo(name, base string, of func(Result) float64) (float64, bool)
 	return of(a.Result) / of(b.Result), true
 }
 
-// verdict is a target and whether this broker reaches it.
+// verdict holds a performance target and whether Moldau meets it.
 type verdict struct {
 	what    string
 	promise string
@@ -78,7 +78,7 @@ func (r row) verdicts() []verdict {
 	}
 	for _, other := range r.want.below {
 		if _, there := r.cells[other]; !there {
-			continue // It takes no part.
+			continue // That broker is not measured.
 		}
 		what := "CPU"
 		if r.by == latencyP99 {
@@ -121,12 +121,12 @@ const (
 	idleCoreTarget  = 0.001
 )
 
-func (s restResult) verdicts() []verdict {
+func (s idleResult) verdicts() []verdict {
 	idle := s.idle.AnonPeakBytes + s.idle.FilePeakBytes
 	core := divide(s.idle.CPU.Seconds(), s.idleFor.Seconds())
 	all := []verdict{
 		{"start to first answer", "< " + formatDuration(startTarget), formatDuration(s.start), s.start < startTarget},
-		{"idle, resident memory", "< " + size(idleBytesTarget), size(idle), idle < idleBytesTarget},
+		{"idle, resident memory", "< " + formatBytes(idleBytesTarget), formatBytes(idle), idle < idleBytesTarget},
 		{"idle, CPU", fmt.Sprintf("< %.1f %% of a core", 100*idleCoreTarget), fmt.Sprintf("%.2f %%", 100*core), core < idleCoreTarget},
 	}
 	for i := range all {

@@ -17,7 +17,7 @@ const (
 	nameApache = "Apache Kafka"
 )
 
-// measure is the figure of a workload that ratios compare.
+// measure selects the metric by which brokers are compared in a workload.
 type measure int
 
 const (
@@ -30,13 +30,13 @@ const (
 type workload struct {
 	name string
 	by   measure
-	// want is the target for this broker.
+	// want is the performance target for Moldau.
 	want target
 	// transactions is the number of records in each transaction, 0 without transactions.
 	transactions int64
-	// except lists brokers that do not run it.
+	// except lists the brokers that skip this workload.
 	except []string
-	// runs limits how often it is played, because it takes long. 0 is no limit.
+	// runs limits the number of runs of a slow workload. 0 means no limit.
 	runs int
 	// writes is about how many bytes a run writes at scale 1.
 	writes int64
@@ -45,10 +45,10 @@ type workload struct {
 	play  func(ctx context.Context, t Target, s scale) (Result, error)
 }
 
-// target is what this broker must reach in a workload. A zero field sets no target.
+// target holds Moldau's performance targets for a workload. A zero field sets no target.
 type target struct {
-	cpuToFloor  float64  // At most this multiple of the floor's CPU time.
-	rateToFloor float64  // At least this part of the floor's rate.
+	cpuToFloor  float64  // At most this multiple of the baseline's CPU time.
+	rateToFloor float64  // At least this fraction of the baseline's rate.
 	below       []string // Less CPU time than these brokers.
 	notSlower   []string // At least the rate of these brokers.
 	anonBytes   int64
@@ -58,9 +58,9 @@ type target struct {
 // scale sets how much work the comparison does.
 type scale float64
 
-// cpu is the CPU time that the broker spends in a run of most workloads: with the default
-// scale and 7 runs more than 2 s in all. Some brokers need so little for a workload of
-// fixed size that two measurements of one binary differ by a quarter.
+// cpu returns the broker CPU time after which a run of most workloads ends. With the default
+// scale, 7 runs add up to more than 2 s. Runs do not have a fixed size, because some brokers
+// would then use so little CPU time that two measurements of the same binary differ by 25 %.
 func (s scale) cpu() time.Duration {
 	return max(time.Duration(float64(s)*1200)*time.Millisecond, time.Millisecond)
 }
@@ -73,14 +73,15 @@ func (s scale) seconds(n float64) time.Duration {
 	return max(time.Duration(float64(s)*n*float64(time.Second)), 3*time.Second)
 }
 
-// cpuBoundEstimate returns the estimate for a workload that lasts until the broker has spent its CPU
-// time, if it keeps a core busy for that share of the time.
+// cpuBoundEstimate returns a function that estimates the duration of a run that ends when the
+// broker has used its CPU time budget. share is the fraction of the time that the broker keeps
+// one core busy.
 func cpuBoundEstimate(share float64) func(scale) time.Duration {
 	return func(s scale) time.Duration { return time.Duration(float64(s.cpu()) / share) }
 }
 
-// produceRow is a workload that produces as fast as possible.
-func produceRow(name string, want target, load ProduceLoad, partitions int) workload {
+// produceWorkload is a workload that produces as fast as possible.
+func produceWorkload(name string, want target, load ProduceLoad, partitions int) workload {
 	share := 0.6
 	if load.Compression != "" {
 		share = 0.12 // The client compresses.
@@ -96,8 +97,8 @@ func produceRow(name string, want target, load ProduceLoad, partitions int) work
 	}
 }
 
-// oneByOneRow is a workload of requests with one record each.
-func oneByOneRow(name string, want target, connections int, configs map[string]string) workload {
+// singleRecordWorkload is a workload of requests with one record each.
+func singleRecordWorkload(name string, want target, connections int, configs map[string]string) workload {
 	return workload{
 		name: name, by: cpuPerRecord, want: want, writes: gib / 8, takes: cpuBoundEstimate(0.6),
 		play: func(ctx context.Context, t Target, s scale) (Result, error) {
@@ -110,8 +111,8 @@ func oneByOneRow(name string, want target, connections int, configs map[string]s
 	}
 }
 
-// consumeRow is a workload of consumers that read a topic again and again.
-func consumeRow(name string, want target, recordBytes, consumers int) workload {
+// consumeWorkload is a workload of consumers that read a topic again and again.
+func consumeWorkload(name string, want target, recordBytes, consumers int) workload {
 	return workload{
 		name: name, by: cpuPerGiB, want: want, writes: gib / 2, takes: cpuBoundEstimate(0.25),
 		play: func(ctx context.Context, t Target, s scale) (Result, error) {
@@ -124,14 +125,14 @@ func consumeRow(name string, want target, recordBytes, consumers int) workload {
 	}
 }
 
-// longRow is a workload that reads a large topic once. Its name says how large, because
-// the memory that it may take is promised for that size.
-func longRow(s scale) workload {
+// largeTopicWorkload returns a workload that reads a large topic once. The workload's name includes the
+// topic size, because the memory target applies to that size.
+func largeTopicWorkload(s scale) workload {
 	const bytes, recordBytes = 10 * gib, 10 << 10
 	return workload{
-		name: fmt.Sprintf("consume %s of 10 KiB, once", size(s.bytes(bytes))), by: cpuPerGiB, runs: 1, writes: bytes,
+		name: fmt.Sprintf("consume %s of 10 KiB, once", formatBytes(s.bytes(bytes))), by: cpuPerGiB, runs: 1, writes: bytes,
 		want:  target{anonBytes: 64 << 20, fileBytes: 256 << 20},
-		takes: func(s scale) time.Duration { return rate(float64(s.bytes(bytes)), 190<<20) },
+		takes: func(s scale) time.Duration { return durationAtRate(float64(s.bytes(bytes)), 190<<20) },
 		play: func(ctx context.Context, t Target, s scale) (Result, error) {
 			return Consume(ctx, t, ConsumeLoad{Fill: ProduceLoad{RecordBytes: recordBytes, Acks: -1, Count: s.bytes(bytes) / recordBytes}})
 		},
@@ -141,13 +142,13 @@ func longRow(s scale) workload {
 // recordsOfTransaction is the number of records in each transaction.
 const recordsOfTransaction = 100
 
-// transactRow is a workload of transactions.
-func transactRow(name string, producers int) workload {
+// transactionWorkload is a workload of transactions.
+func transactionWorkload(name string, producers int) workload {
 	return workload{
 		name: name, by: cpuPerRecord, want: target{notSlower: []string{nameApache}},
 		takes: cpuBoundEstimate(0.5), writes: gib / 2,
 		transactions: recordsOfTransaction,
-		// The floor does not support transactions.
+		// The baseline server does not support transactions.
 		except: []string{nameFloor},
 		play: func(ctx context.Context, t Target, s scale) (Result, error) {
 			return Transact(ctx, t, TransactLoad{
@@ -167,26 +168,26 @@ func workloads(s scale) []workload {
 	all := func(size int) ProduceLoad { return ProduceLoad{RecordBytes: size, Acks: -1} }
 	with := func(load ProduceLoad, change func(*ProduceLoad)) ProduceLoad { change(&load); return load }
 	rows := []workload{
-		produceRow("produce 100 B", plain, all(100), 1),
-		produceRow("produce 1 KiB", plain, all(kib), 1),
-		produceRow("produce 10 KiB", plain, all(10*kib), 1),
-		produceRow("produce 1 KiB, acks 1", plain, with(all(kib), func(l *ProduceLoad) { l.Acks = 1 }), 1),
-		produceRow("produce 1 KiB, 100 partitions", plain, all(kib), 100),
-		produceRow("produce 1 KiB, 8 connections", plain, with(all(kib), func(l *ProduceLoad) { l.Connections = 8 }), 8),
-		produceRow("produce 1 KiB, 64 connections", plain, with(all(kib), func(l *ProduceLoad) { l.Connections = 64 }), 8),
-		produceRow("produce 1 KiB, lz4", packed, with(all(kib), func(l *ProduceLoad) { l.Compression = "lz4" }), 1),
-		produceRow("produce 1 KiB, zstd", packed, with(all(kib), func(l *ProduceLoad) { l.Compression = "zstd" }), 1),
-		oneByOneRow("one record a request", small, 1, nil),
-		oneByOneRow("one record a request, 8 connections", small, 8, nil),
-		oneByOneRow("one record a request, 64 connections", small, 64, nil),
-		oneByOneRow("flush.messages=1, 1 connection", target{}, 1, map[string]string{"flush.messages": "1"}),
-		oneByOneRow("flush.messages=1, 64 connections", target{}, 64, map[string]string{"flush.messages": "1"}),
-		consumeRow("consume 100 B", read, 100, 1),
-		consumeRow("consume 1 KiB", read, kib, 1),
-		consumeRow("consume 10 KiB", read, 10*kib, 1),
-		consumeRow("consume 1 KiB, 8 consumers", read, kib, 8),
-		transactRow("transactions of 100 records", 1),
-		transactRow("transactions of 100 records, 4 producers", 4),
+		produceWorkload("produce 100 B", plain, all(100), 1),
+		produceWorkload("produce 1 KiB", plain, all(kib), 1),
+		produceWorkload("produce 10 KiB", plain, all(10*kib), 1),
+		produceWorkload("produce 1 KiB, acks 1", plain, with(all(kib), func(l *ProduceLoad) { l.Acks = 1 }), 1),
+		produceWorkload("produce 1 KiB, 100 partitions", plain, all(kib), 100),
+		produceWorkload("produce 1 KiB, 8 connections", plain, with(all(kib), func(l *ProduceLoad) { l.Connections = 8 }), 8),
+		produceWorkload("produce 1 KiB, 64 connections", plain, with(all(kib), func(l *ProduceLoad) { l.Connections = 64 }), 8),
+		produceWorkload("produce 1 KiB, lz4", packed, with(all(kib), func(l *ProduceLoad) { l.Compression = "lz4" }), 1),
+		produceWorkload("produce 1 KiB, zstd", packed, with(all(kib), func(l *ProduceLoad) { l.Compression = "zstd" }), 1),
+		singleRecordWorkload("one record a request", small, 1, nil),
+		singleRecordWorkload("one record a request, 8 connections", small, 8, nil),
+		singleRecordWorkload("one record a request, 64 connections", small, 64, nil),
+		singleRecordWorkload("flush.messages=1, 1 connection", target{}, 1, map[string]string{"flush.messages": "1"}),
+		singleRecordWorkload("flush.messages=1, 64 connections", target{}, 64, map[string]string{"flush.messages": "1"}),
+		consumeWorkload("consume 100 B", read, 100, 1),
+		consumeWorkload("consume 1 KiB", read, kib, 1),
+		consumeWorkload("consume 10 KiB", read, 10*kib, 1),
+		consumeWorkload("consume 1 KiB, 8 consumers", read, kib, 8),
+		transactionWorkload("transactions of 100 records", 1),
+		transactionWorkload("transactions of 100 records, 4 producers", 4),
 		{
 			name: "end to end, 1,000 a second", by: latencyP99, runs: 3, want: target{below: []string{nameApache}},
 			takes: func(s scale) time.Duration { return s.seconds(12) + 2*warmUp },
@@ -195,17 +196,18 @@ func workloads(s scale) []workload {
 			},
 		},
 	}
-	long := longRow(s)
+	long := largeTopicWorkload(s)
 	rows = append(rows, long)
 	for i := range rows {
 		switch rows[i].name {
 		case "flush.messages=1, 1 connection", "flush.messages=1, 64 connections", long.name:
-			// kfake keeps records in memory. It flushes nothing and cannot hold the long row.
+			// kfake keeps records in memory, so it never flushes and cannot hold the large
+			// topic.
 			rows[i].except = append(rows[i].except, nameKfake)
 		}
 		switch rows[i].name {
 		case "produce 1 KiB", "produce 1 KiB, lz4", "produce 1 KiB, zstd":
-		default: // In other rows the header check saves the same, or does nothing.
+		default: // Elsewhere, header-only checks save the same or nothing.
 			rows[i].except = append(rows[i].except, nameHeader)
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 )
 
-// logListeners logs for each listener its address, the address that clients get, and which
-// clients can use that.
+// logListeners logs, for each listener, its bind address, its advertised address, and which
+// clients can reach the advertised address.
 func (r *runningNode) logListeners() {
 	for _, l := range r.settings.listeners {
 		bind := l.Bind()
@@ -30,17 +30,18 @@ func (r *runningNode) logListeners() {
 	}
 }
 
-// advertisedAddress returns the address that the listener's clients get, and a description of the
-// clients that can reach it. The address is empty if each client gets the address that it
-// connected to.
+// advertisedAddress returns the address that the listener advertises, and a description of the
+// clients that can reach it. The address is empty if the listener advertises to each client
+// the address that the client connected to.
 func (l listener) advertisedAddress() (address, serves string) {
 	switch {
 	case l.AdvertisedHost == "":
-		// A connection through a forwarded port arrives at the address that the port is
-		// forwarded to. On Linux, a container's address is reachable from its host, but not
-		// from other machines or from a host that runs containers in a virtual machine.
+		// With port forwarding, the broker sees and advertises the destination address of the
+		// forwarding, such as a container's address. On Linux, that address is reachable from
+		// the container's host, but not from other machines or from a host that runs
+		// containers in a virtual machine.
 		return "", "whoever reaches that address itself, by a forwarded port or without"
-	case loopback(l.AdvertisedHost):
+	case isLoopback(l.AdvertisedHost):
 		serves = "clients on this machine"
 	case net.ParseIP(l.AdvertisedHost) != nil:
 		serves = "whoever reaches " + l.AdvertisedHost
@@ -50,13 +51,13 @@ func (l listener) advertisedAddress() (address, serves string) {
 	return net.JoinHostPort(l.AdvertisedHost, strconv.Itoa(cmp.Or(l.AdvertisedPort, l.Port))), serves
 }
 
-func loopback(host string) bool {
+func isLoopback(host string) bool {
 	ip := net.ParseIP(host)
 	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }
 
-// loopbackWarnings warns about clients on other machines that get a loopback address, once for each
-// listener. Methods may be called concurrently.
+// loopbackWarnings logs a warning, once per listener, when a loopback address is advertised to
+// a client on another machine. Its methods may be called concurrently.
 type loopbackWarnings struct {
 	log       *slog.Logger
 	listeners []listener
@@ -69,9 +70,9 @@ type loopbackWarnings struct {
 	}
 }
 
-// warn logs the warning with the setting that helps. It stays silent if the client may be
-// the gateway of a container network: that is the container's host, which reaches a
-// published port by the loopback address.
+// warn logs the warning and suggests a value for advertised.listeners. It logs nothing if the
+// client's address may be the gateway of a container network, because that client is the
+// container's host, which can reach a published port through the loopback address.
 func (m *loopbackWarnings) warn(c *api.Conn, host string) {
 	peer, err := netip.ParseAddrPort(c.Peer.String())
 	if err != nil {
@@ -79,7 +80,7 @@ func (m *loopbackWarnings) warn(c *api.Conn, host string) {
 	}
 	m.mu.Lock()
 	if m.mu.gateways == nil {
-		m.mu.warned, m.mu.gateways = map[string]bool{}, gateways(interfaces())
+		m.mu.warned, m.mu.gateways = map[string]bool{}, containerGateways(localNetworks())
 	}
 	quiet := m.mu.warned[c.Listener] || m.mu.gateways[peer.Addr().Unmap()]
 	m.mu.warned[c.Listener] = m.mu.warned[c.Listener] || !quiet
@@ -87,15 +88,16 @@ func (m *loopbackWarnings) warn(c *api.Conn, host string) {
 	if quiet {
 		return
 	}
-	mend := m.suggest(c)
+	mend := m.suggestAdvertisedListeners(c)
 	m.log.Warn("a client was told an address that is its own machine's, and will not find this broker there",
 		slog.String("listener", c.Listener), slog.String("client", peer.Addr().Unmap().String()), slog.String("told", host),
 		slog.String("mend", "advertised.listeners="+mend),
 		slog.String("mend_in_a_container", "KAFKA_ADVERTISED_LISTENERS="+mend))
 }
 
-// suggest returns advertised.listeners with the address that the client connected to.
-func (m *loopbackWarnings) suggest(c *api.Conn) string {
+// suggestAdvertisedListeners returns a suggested value for advertised.listeners that uses the address that the
+// client connected to.
+func (m *loopbackWarnings) suggestAdvertisedListeners(c *api.Conn) string {
 	var out []string
 	for _, l := range m.listeners {
 		told, _ := l.advertisedAddress()
@@ -109,8 +111,8 @@ func (m *loopbackWarnings) suggest(c *api.Conn) string {
 	return strings.Join(out, ",")
 }
 
-// interfaces returns the addresses of this machine with their networks.
-func interfaces() []netip.Prefix {
+// localNetworks returns the addresses of this machine with their networks.
+func localNetworks() []netip.Prefix {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
 		return nil // Then no client counts as a gateway.
@@ -124,9 +126,9 @@ func interfaces() []netip.Prefix {
 	return out
 }
 
-// gateways returns the addresses that container engines give to their host: the first
+// containerGateways returns the addresses that container engines give to their host: the first
 // address of each network, unless it is this machine's.
-func gateways(own []netip.Prefix) map[netip.Addr]bool {
+func containerGateways(own []netip.Prefix) map[netip.Addr]bool {
 	out := map[netip.Addr]bool{}
 	for _, p := range own {
 		if first := p.Masked().Addr().Next(); first != p.Addr() && !p.IsSingleIP() {

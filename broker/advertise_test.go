@@ -132,7 +132,7 @@ func TestGateways(t *testing.T) {
 		own = append(own, netip.MustParsePrefix(p))
 	}
 	want := map[netip.Addr]bool{netip.MustParseAddr("172.18.0.1"): true, netip.MustParseAddr("fd00::1"): true}
-	if diff := cmp.Diff(want, gateways(own), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
+	if diff := cmp.Diff(want, containerGateways(own), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// recreateDelay is how long a deleted topic is not created again by a Metadata
-// request. Running clients of the topic ask for it at once, and a test that deletes a
-// topic and creates it with other settings would find it there. Apache Kafka behaves
-// alike, because its brokers know the old topic for 20 to 100 ms longer. sarama and
-// franz-go ask again after 250 ms, so the delay costs them one retry.
+// recreateDelay is how long after a topic's deletion Metadata requests do not auto-create it.
+// Without the delay, running clients would recreate the topic at once, and a test that deletes
+// a topic to create it with other settings would find that it already exists. Apache Kafka
+// behaves similarly, because its brokers still know the old topic for 20 to 100 ms. sarama and
+// franz-go retry after 250 ms, so the delay costs them one retry.
 const recreateDelay = 200 * time.Millisecond
 
-// autoCreate creates a topic with the broker's defaults for a Metadata request. As in Kafka,
-// the defaults of the controller count only for CreateTopics.
+// autoCreate creates a topic for a Metadata request, using the broker's defaults. As in Kafka,
+// the controller's defaults apply only to CreateTopics.
 func (r *runningNode) autoCreate(ctx context.Context, topic string) error {
 	if r.control.deletions.recent(topic, time.Now()) {
 		return kerr.UnknownTopicOrPartition
@@ -31,9 +31,9 @@ func (r *runningNode) autoCreate(ctx context.Context, topic string) error {
 	return createTopic(ctx, r.control, t)
 }
 
-// deletions remembers which topics were deleted during the last recreateDelay. Any
+// recentTopicDeletions remembers which topics were deleted during the last recreateDelay. Any
 // goroutine may use it.
-type deletions struct {
+type recentTopicDeletions struct {
 	mu struct {
 		sync.Mutex
 
@@ -41,8 +41,8 @@ type deletions struct {
 	}
 }
 
-// add notes topics that were deleted now, and forgets older deletions.
-func (d *deletions) add(topics []*controller.Topic, now time.Time) {
+// add records that the topics were deleted at time now, and drops expired entries.
+func (d *recentTopicDeletions) add(topics []*controller.Topic, now time.Time) {
 	if len(topics) == 0 {
 		return
 	}
@@ -62,7 +62,7 @@ func (d *deletions) add(topics []*controller.Topic, now time.Time) {
 }
 
 // recent reports whether a topic was deleted during the last recreateDelay.
-func (d *deletions) recent(topic string, now time.Time) bool {
+func (d *recentTopicDeletions) recent(topic string, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	at, ok := d.mu.at[topic]

@@ -36,11 +36,12 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// firstRetention is the delay of the first retention after a start. Kafka's
-// log.initial.task.delay.ms.
+// firstRetention is the delay between startup and the first retention check. It corresponds to
+// Kafka's log.initial.task.delay.ms.
 const firstRetention = 30 * time.Second
 
-// Broker is one node, controller and broker in one. New opens nothing; Run does the work.
+// Broker is one node, which can be both controller and broker. It opens no files or ports
+// until Run is called.
 type Broker struct {
 	cfg      Config
 	settings *settings
@@ -55,7 +56,8 @@ type Broker struct {
 	}
 }
 
-// New checks the configuration. Its error names the setting and what to change.
+// New validates the configuration and returns a Broker. A validation error names the setting
+// and says what to change.
 func New(cfg Config) (*Broker, error) {
 	if cfg.FS == nil {
 		cfg.FS = vfs.OS
@@ -75,7 +77,7 @@ func New(cfg Config) (*Broker, error) {
 	if cfg.Gatherer == nil {
 		cfg.Gatherer, _ = cfg.Metrics.(prometheus.Gatherer)
 	}
-	s, err := resolve(cfg)
+	s, err := resolveSettings(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +107,8 @@ func (b *Broker) ListenerAddr(name string) net.Addr {
 	return b.mu.server.Addr(name)
 }
 
-// Waiting returns what the start is waiting for; "" when clients are served.
+// Waiting describes what the broker is waiting for during startup. It returns "" once the
+// broker serves clients.
 func (b *Broker) Waiting() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -118,9 +121,9 @@ func (b *Broker) setWaiting(what string) {
 	b.mu.waiting = what
 }
 
-// Run runs the broker until ctx ends and then stops it cleanly. It returns nil in this
-// case, also if ctx ends during the start. Any other end is an error of one line. Run can
-// be called once.
+// Run runs the broker until ctx is done and then shuts it down cleanly. In that case it
+// returns nil, even if startup had not finished. If the broker stops for any other reason, Run
+// returns an error with a one-line message. Run must be called only once.
 func (b *Broker) Run(ctx context.Context) error {
 	for _, w := range b.settings.warnings {
 		b.log.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("reason", w.Reason))
@@ -139,7 +142,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	failure := r.run(ctx)
 	err = r.close(failure)
 	if cause := context.Cause(ctx); cause != nil && (errors.Is(failure, cause) || errors.Is(failure, ctx.Err())) {
-		failure = nil // The caller ended the start.
+		failure = nil // The caller canceled the startup.
 	}
 	return errors.Join(failure, err)
 }
@@ -157,16 +160,16 @@ type runningNode struct {
 	ids      *api.ProducerIDs
 	member   *membership
 
-	// controllers serves other nodes; nil without a controller listener.
+	// controllers is the server for the controller listeners, or nil if the node has none.
 	controllers *server.Server
-	metrics     *server.Metrics // Of both servers.
+	metrics     *server.Metrics // Shared by the client and controller servers.
 
 	neighbours *neighbours
 	fetchers   *replication.Fetchers
 	proposals  *replication.Proposals
 
 	fatal chan error // An error that stops the broker, such as a failed metadata log.
-	abort func()     // Ends a start that cannot succeed any more.
+	abort func()     // Cancels startup after a fatal error.
 
 	quorum struct {
 		stop context.CancelFunc
@@ -178,10 +181,10 @@ type runningNode struct {
 	}
 }
 
-// open checks the ports first, so that the data directory stays untouched if one is in use,
-// and then opens the directory.
+// open opens the data directory. It checks the ports first, so that the directory stays
+// untouched if a port is in use.
 func (r *runningNode) open(f initialQuorum) error {
-	if err := r.tryPorts(); err != nil {
+	if err := r.checkPortsFree(); err != nil {
 		return err
 	}
 	r.setWaiting("opening the data directory")
@@ -202,8 +205,8 @@ func (r *runningNode) open(f initialQuorum) error {
 	return nil
 }
 
-// tryPorts checks that the configured ports are free.
-func (r *runningNode) tryPorts() error {
+// checkPortsFree checks that the configured ports are free.
+func (r *runningNode) checkPortsFree() error {
 	for _, l := range slices.Concat(r.settings.listeners, r.settings.controllers) {
 		if l.Port == 0 {
 			continue
@@ -220,25 +223,25 @@ func (r *runningNode) tryPorts() error {
 	return nil
 }
 
-// run starts the parts of the broker in the order of their dependencies and waits for the
-// end.
+// run starts the broker's components in dependency order and blocks until the broker must shut
+// down.
 func (r *runningNode) run(ctx context.Context) error {
 	starting, abort := context.WithCancel(ctx)
 	defer abort()
 	r.abort = abort
-	steps := []func(context.Context) error{r.startController, r.register, r.loadReplicas, r.join, r.serve}
+	steps := []func(context.Context) error{r.startController, r.register, r.loadReplicas, r.joinCluster, r.serve}
 	if !r.settings.roles.Broker {
 		steps = []func(context.Context) error{r.startController, r.serveControllerOnly}
 	}
 	for _, step := range steps {
 		if err := step(starting); err != nil {
-			return r.orFatal(err)
+			return r.preferFatalError(err)
 		}
 	}
 	select {
 	case <-ctx.Done():
 		if cause := context.Cause(ctx); errors.Is(cause, ErrAbort) {
-			return r.orFatal(cause)
+			return r.preferFatalError(cause)
 		}
 		return nil
 	case err := <-r.fatal:
@@ -246,7 +249,7 @@ func (r *runningNode) run(ctx context.Context) error {
 	}
 }
 
-// serveControllerOnly starts what a node needs that is no broker.
+// serveControllerOnly finishes the startup of a node that has only the controller role.
 func (r *runningNode) serveControllerOnly(context.Context) error {
 	ctx, stop := context.WithCancel(context.Background())
 	r.loops.stop = stop
@@ -264,7 +267,7 @@ func (r *runningNode) serveControllerOnly(context.Context) error {
 func (r *runningNode) startController(ctx context.Context) error {
 	r.setWaiting("the metadata log")
 	var err error
-	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, func() bool { return r.othersHaveLog(ctx) }); err != nil {
+	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, func() bool { return r.otherControllerHasLog(ctx) }); err != nil {
 		return err
 	}
 	if err := r.serveControllers(); err != nil {
@@ -283,7 +286,7 @@ func (r *runningNode) startController(ctx context.Context) error {
 		}
 	})
 	slow := time.AfterFunc(quorumPatience, r.warnNoQuorum)
-	err = r.control.await(ctx, 0)
+	err = r.control.awaitMetadataOffset(ctx, 0)
 	slow.Stop()
 	if err == nil {
 		err = r.checkVoters(ctx)
@@ -292,10 +295,10 @@ func (r *runningNode) startController(ctx context.Context) error {
 		err = r.control.restoreTopics(ctx, r.store, r.meta, newOffsetsTopic(r.settings), newTransactionsTopic(r.settings))
 	}
 	if errors.Is(err, errNoMetadata) {
-		return <-r.fatal // The reason, from one of the two.
+		return <-r.fatal // The error from node.Run or followLog.
 	}
 	if err != nil {
-		return r.orFatal(err)
+		return r.preferFatalError(err)
 	}
 	if len(r.settings.controllers) > 0 {
 		r.quorum.Go(func() { r.keepControllerRegistered(qctx) })
@@ -312,9 +315,9 @@ func (r *runningNode) fail(err error) {
 	r.abort()
 }
 
-// orFatal returns the error that stopped the broker, if there is one, instead of err, which
-// may be its consequence.
-func (r *runningNode) orFatal(err error) error {
+// preferFatalError returns the fatal error that stopped the broker, or err if there is none. The fatal
+// error is preferred because it may have caused err.
+func (r *runningNode) preferFatalError(err error) error {
 	select {
 	case fatal := <-r.fatal:
 		return fatal
@@ -323,12 +326,12 @@ func (r *runningNode) orFatal(err error) error {
 	}
 }
 
-// register makes what serves requests, and registers this broker. It returns when the broker
-// has caught up with the metadata log: what the log says of partitions is out of date before,
-// and would make replicas stray that are still in sync.
+// register creates the components that serve requests, and registers this broker with the
+// controller. It returns only after the broker has caught up with the metadata log, because
+// with outdated partition assignments the broker would treat in-sync replicas as stray.
 func (r *runningNode) register(ctx context.Context) error {
 	r.setWaiting("the controller")
-	r.makePlanes()
+	r.createReplicasAndCoordinators()
 	srv, err := r.newServer()
 	if err != nil {
 		return err
@@ -355,8 +358,9 @@ func (r *runningNode) register(ctx context.Context) error {
 	return r.member.awaitState(ctx, lifecycle.Recovery)
 }
 
-// makePlanes makes the partitions and the coordinators, which lead nothing yet.
-func (r *runningNode) makePlanes() {
+// createReplicasAndCoordinators creates the replica manager and the group and transaction coordinators. They do
+// not lead any partition yet.
+func (r *runningNode) createReplicasAndCoordinators() {
 	r.groups = newGroupPlane(r.settings, r.control, r.cfg)
 	r.ids = api.NewProducerIDs(r.allocateProducerIDs)
 	r.txns = newTxnPlane(r.settings, r.control, r.cfg, r.ids.Run, r.writeMarkers)
@@ -386,16 +390,16 @@ func (r *runningNode) loadReplicas(ctx context.Context) error {
 	r.setWaiting("loading logs")
 	im := r.control.beginApplying()
 	r.loaded = true
-	r.locateBrokers(im)
+	r.updateFetcherEndpoints(im)
 	if err := r.replicas.Load(ctx, im, r.topicConfigs(im)); err != nil || !r.settings.isSingleNode() {
 		return err
 	}
 	return r.control.restoreCounters(ctx, r.store.Logs(), r.meta)
 }
 
-// join applies the metadata, waits until the controller unfences this broker, and until its
+// joinCluster applies the metadata, waits until the controller unfences this broker, and until its
 // coordinators are loaded.
-func (r *runningNode) join(ctx context.Context) error {
+func (r *runningNode) joinCluster(ctx context.Context) error {
 	r.setWaiting("the controller")
 	r.applyImages()
 	lctx, stop := context.WithCancel(context.Background())
@@ -404,7 +408,8 @@ func (r *runningNode) join(ctx context.Context) error {
 	r.loops.Go(func() { r.applyImagesLoop(lctx) })
 	r.loops.Go(func() { r.proposals.Run(lctx) })
 	if !r.settings.isSingleNode() {
-		// The followers of this broker's partitions come as soon as it is unfenced.
+		// Open the listeners now, because followers start fetching from this broker as soon as
+		// it is unfenced.
 		if err := r.openListeners(); err != nil {
 			return err
 		}
@@ -414,17 +419,18 @@ func (r *runningNode) join(ctx context.Context) error {
 		return err
 	}
 	r.control.waitApplied(ctx, r.control.node.Status().Committed)
-	// A remote controller's answer may arrive before its record.
+	// A remote controller's response may arrive before the metadata record that unfences this
+	// broker, so wait for that record.
 	r.control.awaitImage(ctx, func(im *controller.Image) bool {
 		b, ok := im.Broker(r.meta.NodeID)
 		return ok && !b.Fenced
 	})
 	r.loops.Go(func() { r.replicas.Run(lctx) })
-	r.loops.Go(func() { r.compact(lctx) })
+	r.loops.Go(func() { r.runLogCleaner(lctx) })
 	r.loops.Go(func() { r.snapshotLoop(lctx) })
 	r.setWaiting("groups and transactions")
 	if err := r.replicas.AwaitFlushes(ctx); err != nil {
-		return err // Clients would take the end of the last checkpoint for all there is.
+		return err // Serving now would hide records after the last checkpoint.
 	}
 	if err := r.groups.runtime.Ready(ctx); err != nil {
 		return err
@@ -466,7 +472,7 @@ func (r *runningNode) logStarted() {
 	}
 }
 
-// applyImagesLoop applies each image that is published, in order.
+// applyImagesLoop applies each published metadata image, in order.
 func (r *runningNode) applyImagesLoop(ctx context.Context) {
 	for {
 		r.applyImages()
@@ -478,16 +484,17 @@ func (r *runningNode) applyImagesLoop(ctx context.Context) {
 	}
 }
 
-// applyImages applies the images that were published since the last call. It must not wait
-// for a coordinator or a sync: otherwise the next image waits, too.
+// applyImages applies the metadata images that were published since the last call. It must not
+// wait for a coordinator or a disk sync, because that would delay the next image.
 func (r *runningNode) applyImages() {
 	for _, im := range r.control.takeImages() {
 		r.groups.countPartitions(im)
 		r.txns.countPartitions(im)
 		if d := im.Delta(); d.Full || len(d.Brokers) > 0 {
-			r.locateBrokers(im)
+			r.updateFetcherEndpoints(im)
 		}
-		// Any other error concerns a single partition, which is offline then and logged.
+		// Only OldImageError is fatal. Any other error affects a single partition: the error
+		// is logged and the partition goes offline.
 		if old, ok := errors.AsType[*replica.OldImageError](r.replicas.Apply(im, r.topicConfigs(im))); ok {
 			r.fail(old)
 			return
@@ -500,7 +507,7 @@ func (r *runningNode) applyImages() {
 
 // snapshotLoop writes snapshots of the metadata, so that the log before them can be deleted.
 func (r *runningNode) snapshotLoop(ctx context.Context) {
-	every := snapshotEvery{
+	every := snapshotThresholds{
 		bytes: r.settings.values.Int("metadata.log.max.record.bytes.between.snapshots"),
 		age:   r.settings.values.Millis("metadata.log.max.snapshot.interval.ms"),
 	}
@@ -518,7 +525,7 @@ func (r *runningNode) snapshotLoop(ctx context.Context) {
 }
 
 // snapshot writes a snapshot if one is due. It logs the first failure, not each attempt.
-func (r *runningNode) snapshot(ctx context.Context, now time.Time, every snapshotEvery, failing bool) bool {
+func (r *runningNode) snapshot(ctx context.Context, now time.Time, every snapshotThresholds, failing bool) bool {
 	err := r.control.maybeSnapshot(ctx, now, every)
 	switch {
 	case ctx.Err() != nil:

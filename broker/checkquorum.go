@@ -16,11 +16,11 @@ import (
 // quorumPatience is how long a node waits for its controllers before it logs a warning.
 const quorumPatience = 5 * time.Second
 
-// warnNoQuorum says why the start does not go on.
+// warnNoQuorum logs why startup is still waiting for the controller quorum.
 func (r *runningNode) warnNoQuorum() {
 	st, others := r.control.node.Status(), slog.Any("controllers", r.settings.otherControllers())
 	switch {
-	case r.settings.isSingleNode(): // It only reads a long log.
+	case r.settings.isSingleNode(): // A single node is just replaying a long log.
 	case st.CatchingUp && st.Epoch > 0:
 		r.log.Warn("this controller started without a metadata log and cannot vote until it has copied one: start the other controllers. "+
 			"If a majority is lost for good, stop this node and copy the directory of the metadata log from the most recent controller",
@@ -38,16 +38,16 @@ func (r *runningNode) checkUniqueVoter(ctx context.Context) error {
 			continue
 		}
 		at := peer.Endpoint{Listener: s.controllerListener(), Host: v.Host, Port: v.Port}
-		if _, taken := r.askIdentity(ctx, at); taken {
+		if _, taken := r.fetchControllerIdentity(ctx, at); taken {
 			return &SettingError{"node.id", s.values("node.id"), "the controller with this id already runs at " + at.Address() + "; give each node an id of its own"}
 		}
 	}
 	return nil
 }
 
-// othersHaveLog reports whether another controller answers and has metadata records.
-func (r *runningNode) othersHaveLog(ctx context.Context) bool {
-	_, answers := r.askControllers(ctx)
+// otherControllerHasLog reports whether another controller answers and has metadata records.
+func (r *runningNode) otherControllerHasLog(ctx context.Context) bool {
+	_, answers := r.fetchControllerIdentities(ctx)
 	for _, a := range answers {
 		if a.HasLog {
 			return true
@@ -56,8 +56,8 @@ func (r *runningNode) othersHaveLog(ctx context.Context) bool {
 	return false
 }
 
-// checkVoters compares the voters that this controller assumes with the quorum's. There must be an
-// image.
+// checkVoters checks that this controller's view of the voters matches the quorum's. It must
+// be called after the first metadata image is available.
 func (r *runningNode) checkVoters(ctx context.Context) error {
 	st := r.control.node.Status()
 	if !r.settings.roles.Controller {
@@ -76,13 +76,13 @@ func (r *runningNode) checkVoters(ctx context.Context) error {
 	return nil
 }
 
-// checkStaticVoters returns an error if the leader has other voters in its settings. Two lists can
-// have two majorities, which would elect two leaders.
+// checkStaticVoters returns an error if the leader is configured with different voters than
+// this node. Different voter lists can form two majorities, which would elect two leaders.
 func (r *runningNode) checkStaticVoters(ctx context.Context) error {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
-	for !r.control.active() {
+	for !r.control.isActiveController() {
 		try, cancel := context.WithTimeout(ctx, r.settings.values.Millis("controller.quorum.request.timeout.ms"))
 		resp, err := r.control.remote.Try(try, req)
 		cancel()

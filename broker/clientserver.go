@@ -27,8 +27,8 @@ func (r *runningNode) endpoints(srv *server.Server) ([]controllerEndpoint, error
 			}
 		}
 		if ep.host == "" {
-			// The listener's clients get the address that they connected to; other nodes
-			// get this machine's name.
+			// Register this machine's host name for other nodes to use. Clients of this
+			// listener are instead given the address that they connected to.
 			ep.host = hostName()
 		}
 		out = append(out, ep)
@@ -36,7 +36,8 @@ func (r *runningNode) endpoints(srv *server.Server) ([]controllerEndpoint, error
 	return out, nil
 }
 
-// openListeners serves clients and other brokers. A second call does nothing.
+// openListeners starts accepting connections from clients and other brokers. A second call
+// does nothing.
 func (r *runningNode) openListeners() error {
 	for _, l := range r.settings.listeners {
 		if err := r.mu.server.Start(l.Name); err != nil {
@@ -46,7 +47,7 @@ func (r *runningNode) openListeners() error {
 	return nil
 }
 
-// serverMetrics are shared by the servers of clients and of other nodes.
+// serverMetrics returns the metrics that the client server and the controller server share.
 func (r *runningNode) serverMetrics() *server.Metrics {
 	if r.metrics == nil {
 		r.metrics = server.NewMetrics(r.cfg.Metrics)
@@ -62,16 +63,16 @@ func (r *runningNode) newServer() (*server.Server, error) {
 		Handler: r.handler(buffers), Listen: r.cfg.ListenFunc, Logger: r.log,
 		Metrics: r.serverMetrics(), Buffers: buffers,
 		Limits:              protocol.Limits{Produce: int(v.Int("socket.request.max.bytes"))},
-		MaxConnections:      zeroIsNone(v.Int("max.connections")),
-		MaxConnectionsPerIP: zeroIsNone(v.Int("max.connections.per.ip")),
-		AcceptRate:          max(1, int(v.Int("max.connection.creation.rate"))), // Kafka waits a second at most.
+		MaxConnections:      toServerLimit(v.Int("max.connections")),
+		MaxConnectionsPerIP: toServerLimit(v.Int("max.connections.per.ip")),
+		AcceptRate:          max(1, int(v.Int("max.connection.creation.rate"))), // Kafka delays a connection by 1 s at most.
 		IdleTimeout:         v.Millis("connections.max.idle.ms"),
 	}
 	if n := v.Int("queued.max.request.bytes"); n > 0 {
 		cfg.QueuedBytes = n
 	}
 	var err error
-	if cfg.PerIPOverrides, err = perIP(v("max.connections.per.ip.overrides")); err != nil {
+	if cfg.PerIPOverrides, err = parsePerIPLimits(v("max.connections.per.ip.overrides")); err != nil {
 		return nil, err
 	}
 	if cfg.MaxConnectionsPerIP < 0 && len(cfg.PerIPOverrides) == 0 {
@@ -83,9 +84,9 @@ func (r *runningNode) newServer() (*server.Server, error) {
 	return server.New(cfg)
 }
 
-// zeroIsNone converts a limit for package server, which takes 0 for its default and -1 for
-// 0.
-func zeroIsNone(limit int64) int {
+// toServerLimit converts a limit of 0 to -1, because in package server 0 means the default and -1
+// means a limit of zero.
+func toServerLimit(limit int64) int {
 	if limit == 0 {
 		return -1
 	}

@@ -76,8 +76,8 @@ func parseVoters(text string) ([]voter, error) {
 	return out, nil
 }
 
-// parseServers reads controller.quorum.bootstrap.servers: HOST:PORT items.
-func parseServers(text string) ([]string, error) {
+// parseBootstrapServers reads controller.quorum.bootstrap.servers: HOST:PORT items.
+func parseBootstrapServers(text string) ([]string, error) {
 	const key = "controller.quorum.bootstrap.servers"
 	var out []string
 	for _, item := range nonEmpty(config.SplitList(text)) {
@@ -123,12 +123,12 @@ func parseQuorum(v config.Values, node int32, r roles) (quorumSettings, error) {
 	if err != nil {
 		return quorumSettings{}, err
 	}
-	servers, err := parseServers(v("controller.quorum.bootstrap.servers"))
+	servers, err := parseBootstrapServers(v("controller.quorum.bootstrap.servers"))
 	if err != nil {
 		return quorumSettings{}, err
 	}
 	if len(voters) > 0 {
-		servers = nil // Kafka ignores them then, too.
+		servers = nil // Kafka also ignores them if voters are set.
 	}
 	q := quorumSettings{Voters: voters, Servers: servers}
 	listed := slices.ContainsFunc(voters, func(o voter) bool { return o.ID == node })
@@ -152,25 +152,25 @@ func parseQuorum(v config.Values, node int32, r roles) (quorumSettings, error) {
 	return q, nil
 }
 
-// Alone reports whether the settings of a node name no other node. Such a node may format
-// its data directory as a cluster of its own.
+// Alone reports whether the quorum settings mention no node other than the given one. Such a
+// node may format its data directory as a single-node cluster.
 func (q quorumSettings) Alone(node int32) bool {
 	return len(q.Servers) == 0 && !slices.ContainsFunc(q.Voters, func(v voter) bool { return v.ID != node })
 }
 
-// clusterID derives the id of a new cluster from its static voters. All nodes with the
-// same list get the same id without talking to each other; nodes with different lists
-// refuse each other by their cluster ids.
+// clusterID derives the id of a new cluster from its static voters. All nodes with the same
+// list get the same id without communicating. Nodes with different lists reject each other
+// because their cluster ids differ.
 func clusterID(voters []voter) string {
 	h := sha256.New()
 	for _, v := range voters {
 		fmt.Fprintln(h, v)
 	}
-	return derivedID(h.Sum(nil))
+	return clusterIDFromHash(h.Sum(nil))
 }
 
-// derivedID turns a hash of at least 16 bytes into a cluster id that does not begin with a dash.
-func derivedID(sum []byte) string {
+// clusterIDFromHash turns a hash of at least 16 bytes into a cluster id that does not begin with a dash.
+func clusterIDFromHash(sum []byte) string {
 	for {
 		if id := uuid([16]byte(sum)); !strings.HasPrefix(id, "-") {
 			return id
@@ -180,15 +180,15 @@ func derivedID(sum []byte) string {
 	}
 }
 
-// uuid writes bytes as Kafka writes a random UUID (version 4).
+// uuid formats id the way Kafka formats a random (version 4) UUID.
 func uuid(id [16]byte) string {
 	id[6] = id[6]&0x0f | 0x40
 	id[8] = id[8]&0x3f | 0x80
 	return base64.RawURLEncoding.EncodeToString(id[:])
 }
 
-// controllerListener is the name of the listener by which this node reaches controllers.
-// Kafka's first of controller.listener.names.
+// controllerListener returns the name of the listener that this node uses to reach
+// controllers. As in Kafka, it is the first entry of controller.listener.names.
 func (s *settings) controllerListener() string {
 	name, _, _ := strings.Cut(s.values("controller.listener.names"), ",")
 	return strings.ToUpper(strings.TrimSpace(name))
@@ -215,12 +215,12 @@ func (s *settings) kraftConfig(meta logstore.Meta) kraft.Config {
 		at := []metadata.VoterEndpoint{{Name: listener, Host: v.Host, Port: uint16(v.Port)}}
 		c.StaticVoters = append(c.StaticVoters, metadata.VoterNode{ID: v.ID, Endpoints: at})
 		if v.ID == meta.NodeID {
-			c.Endpoints = at // As the others reach this node, too.
+			c.Endpoints = at // The address that other nodes use for this node.
 		}
 	}
 	for _, server := range s.quorum.Servers {
 		host, portText, _ := net.SplitHostPort(server)
-		port, _ := strconv.ParseUint(portText, 10, 16) // It was checked when it was read.
+		port, _ := strconv.ParseUint(portText, 10, 16) // Validated when the settings were parsed.
 		c.Bootstrap = append(c.Bootstrap, kraft.Endpoint{Host: host, Port: uint16(port)})
 	}
 	return c
@@ -233,7 +233,7 @@ func (s *settings) isThisNode(server string) bool {
 	if !slices.ContainsFunc(s.controllers, func(l listener) bool { return strconv.Itoa(cmp.Or(l.AdvertisedPort, l.Port)) == port }) {
 		return false
 	}
-	return loopback(host) || strings.EqualFold(host, hostName()) ||
+	return isLoopback(host) || strings.EqualFold(host, hostName()) ||
 		slices.ContainsFunc(slices.Concat(s.listeners, s.controllers), func(l listener) bool {
 			return strings.EqualFold(host, l.AdvertisedHost) || strings.EqualFold(host, l.Host)
 		})
@@ -255,9 +255,9 @@ func (s *settings) newClusterID() (string, error) {
 	}
 }
 
-// balanceInterval returns how often the controller moves leaderships back to the preferred
+// leaderRebalanceInterval returns how often the controller moves leaderships back to the preferred
 // replicas; a negative value for never.
-func (s *settings) balanceInterval() time.Duration {
+func (s *settings) leaderRebalanceInterval() time.Duration {
 	if !s.values.Bool("auto.leader.rebalance.enable") {
 		return -1
 	}

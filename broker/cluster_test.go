@@ -116,7 +116,7 @@ func TestAlone(t *testing.T) {
 		"a broker beside two voters": {map[string]string{"node.id": "3", "process.roles": "broker", "controller.quorum.voters": "2@b:9093,1@a:9093"}, false, "xLHavau2QJmNUqwWHhMnhQ"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, err := resolve(Config{Dir: "d", Settings: tt.settings})
+			s, err := resolveSettings(Config{Dir: "d", Settings: tt.settings})
 			if err != nil {
 				t.Fatal(err)
 			}

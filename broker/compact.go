@@ -6,14 +6,14 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 )
 
-// compact runs the log cleaner until ctx ends. All its settings except log.cleaner.enable
+// runLogCleaner runs the log cleaner until ctx ends. All its settings except log.cleaner.enable
 // can be changed while it runs.
-func (r *runningNode) compact(ctx context.Context) {
+func (r *runningNode) runLogCleaner(ctx context.Context) {
 	if !r.settings.values.Bool("log.cleaner.enable") {
 		return
 	}
 	r.store.Compact(ctx, func() logstore.CleanerConfig {
-		v := layersOf(r.settings.static, r.control.image.Load(), r.meta.NodeID).BrokerValues()
+		v := configLayers(r.settings.static, r.control.image.Load(), r.meta.NodeID).BrokerValues()
 		return logstore.CleanerConfig{
 			MapBytes:       v.Int("log.cleaner.dedupe.buffer.size"),
 			MapLoad:        v.Float("log.cleaner.io.buffer.load.factor"),

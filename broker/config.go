@@ -26,8 +26,8 @@ type Config struct {
 	// ClusterID is the cluster id. An empty directory is formatted with it, and a formatted
 	// one must have it. If it is empty, a new cluster gets a random id.
 	ClusterID string
-	// KeepClusterID allows a formatted directory to have another id than ClusterID, with a
-	// warning. Kafka's images behave like that.
+	// KeepClusterID allows an already formatted directory to keep an id that differs from
+	// ClusterID, with a warning. Kafka's Docker images behave the same way.
 	KeepClusterID bool
 	// Topics are created before clients are served, unless they exist. If that fails, the
 	// broker logs an error and continues.
@@ -52,10 +52,10 @@ type Config struct {
 	Gatherer prometheus.Gatherer
 }
 
-// Topic is a topic that is created at the start.
+// Topic is a topic to create at startup.
 type Topic struct {
 	Name       string
 	Partitions int32             // 0 is num.partitions.
 	Replicas   int16             // 0 is default.replication.factor.
-	Configs    map[string]string // By Kafka's names of topic settings.
+	Configs    map[string]string // Keyed by Kafka's topic config names.
 }

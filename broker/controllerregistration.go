@@ -13,7 +13,8 @@ import (
 )
 
 // keepControllerRegistered registers this controller with the active controller (KIP-919), and
-// again if the registration is lost. It returns when ctx ends. There must be an image.
+// registers it again if the registration is lost. It returns when ctx is done. It must be
+// called after the first metadata image is available.
 //
 // The active controller raises a feature level only if all registered controllers support it.
 func (r *runningNode) keepControllerRegistered(ctx context.Context) {
@@ -21,7 +22,7 @@ func (r *runningNode) keepControllerRegistered(ctx context.Context) {
 	backoff := peer.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Minute} // As in Kafka.
 	accepted, replaced := false, [16]byte{}
 	for {
-		_, moved := r.control.progress()
+		_, moved := r.control.appliedOffset()
 		im := r.control.image.Load()
 		var registered [16]byte
 		if c, ok := im.Controller(req.ControllerID); ok {
@@ -32,7 +33,8 @@ func (r *runningNode) keepControllerRegistered(ctx context.Context) {
 		case registered == req.IncarnationID:
 			accepted, replaced = false, registered
 		case replaced == req.IncarnationID && registered != [16]byte{}:
-			// Both would replace each other's registration for ever.
+			// Two controllers with the same id would overwrite each other's registration
+			// forever.
 			r.log.Error("another controller runs with the node.id of this one: give each node an id of its own",
 				slog.Int("node_id", int(req.ControllerID)))
 			replaced = registered
@@ -59,15 +61,15 @@ func (r *runningNode) keepControllerRegistered(ctx context.Context) {
 }
 
 func (r *runningNode) registerController(ctx context.Context, req *kmsg.ControllerRegistrationRequest) error {
-	resp, err := r.control.toController(ctx, req)
+	resp, err := r.control.sendToController(ctx, req)
 	if err != nil {
 		return err
 	}
 	return kerr.ErrorForCode(resp.(*kmsg.ControllerRegistrationResponse).ErrorCode)
 }
 
-// controllerRegistration tells the active controller where this one is reached, and which
-// features it supports.
+// controllerRegistration returns the request that registers this controller's endpoints and
+// supported features with the active controller.
 func (r *runningNode) controllerRegistration() *kmsg.ControllerRegistrationRequest {
 	req := kmsg.NewPtrControllerRegistrationRequest()
 	req.ControllerID, req.IncarnationID = r.meta.NodeID, newID()

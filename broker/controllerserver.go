@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// serveControllers opens the controller listeners. They serve before the quorum has a leader,
-// since other nodes elect one through them.
+// serveControllers opens the controller listeners. They must accept requests before the quorum
+// has a leader, because the election uses them.
 func (r *runningNode) serveControllers() error {
 	if len(r.settings.controllers) == 0 {
 		return nil
@@ -46,8 +46,8 @@ func (r *runningNode) listenAsController(h server.Handler, buffers *protocol.Poo
 	return srv, nil
 }
 
-// errNoImage says that a request came before this node knows the cluster. The connection is
-// closed; the sender tries again.
+// errNoImage means that a request arrived before this node had loaded the cluster metadata.
+// The connection is closed, and the sender retries.
 var errNoImage = errors.New("this node has not read the metadata of the cluster yet")
 
 // controllerHandler answers the requests on controller listeners.
@@ -56,14 +56,14 @@ type controllerHandler struct {
 	control *controlPlane
 }
 
-// Serve implements server.Handler. Until this node has an image of the cluster, it serves only
-// what needs none.
+// Serve implements server.Handler. Until this node has a metadata image, it serves only the
+// requests that do not need metadata.
 func (h *controllerHandler) Serve(ctx context.Context, call *api.Call) (api.Answer, error) {
 	if h.control.image.Load() == nil {
 		switch kmsg.Key(call.Key) {
 		case kmsg.ApiVersions, kmsg.Vote, kmsg.BeginQuorumEpoch, kmsg.EndQuorumEpoch, kmsg.Fetch, kmsg.FetchSnapshot,
 			kmsg.BrokerRegistration, kmsg.BrokerHeartbeat, kmsg.Envelope:
-		case kmsg.DescribeCluster: // Empty nodes ask for the cluster id before they can vote.
+		case kmsg.DescribeCluster: // Unformatted nodes need the cluster id before they can vote.
 			return api.Identity{ClusterID: h.env.ClusterID, HasLog: h.control.node.Status().End > 0}.Serve(ctx, call)
 		default:
 			return api.Answer{}, errNoImage

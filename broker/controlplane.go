@@ -22,9 +22,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// controlPlane connects this process to the controllers of the cluster: the quorum with the
-// metadata log, the newest image, and the controller's shard while this node leads. Methods
-// may be called concurrently, unless they say otherwise.
+// controlPlane connects this process to the controllers of the cluster. It holds the quorum
+// node with the metadata log, the newest metadata image and, while this node leads the quorum,
+// the controller's state machine. Its methods may be called concurrently unless noted
+// otherwise.
 type controlPlane struct {
 	log         *slog.Logger
 	clusterID   string
@@ -33,15 +34,15 @@ type controlPlane struct {
 	runtime     *coordinator.Runtime
 	remote      *peer.Controller // The active controller in another process.
 	listener    string           // The name of the controllers' listener.
-	single      bool             // The settings name no other node.
+	single      bool             // The cluster is configured with only this node.
 	image       atomic.Pointer[controller.Image]
-	deletions   deletions
+	deletions   recentTopicDeletions
 	// othersHaveLog asks the other controllers whether they have metadata records.
 	othersHaveLog func() bool
-	// published receives when there is a newer image.
+	// published is signaled when a new metadata image is available.
 	published chan struct{}
 	ended     chan struct{} // Closed when followLog has returned: there will be no more images.
-	// seed is what the newest shard begins with.
+	// seed is the initial state for the newest instance of the controller's state machine.
 	seed atomic.Pointer[controller.Seed]
 
 	// snapshotted describes the last snapshot: its offset, when it was written, and the
@@ -60,7 +61,7 @@ type controlPlane struct {
 		// Images share their unchanged parts, so they are small.
 		queue   []*controller.Image
 		applied int64         // Offset of the newest applied image.
-		serves  bool          // Images are applied to partitions, not only published.
+		serves  bool          // Set once images are also applied to partitions.
 		moved   chan struct{} // Closed and replaced when applied changes.
 	}
 }
@@ -79,7 +80,7 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.Meta, cfg
 	c.mu.applied = -1
 	err := c.openLog(s, store, meta, cfg)
 	if lost, ok := errors.AsType[*quorum.LostError](err); ok {
-		err = c.replaceLog(lost, s, store, meta, cfg)
+		err = c.replaceLostLog(lost, s, store, meta, cfg)
 	}
 	if err != nil {
 		return nil, err
@@ -105,7 +106,7 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.Meta, cfg
 				Supported:         supportedFeatures(),
 				Voters:            c.voters,
 				KRaftVersion:      func() int16 { return c.node.Status().KRaftVersion },
-				BalanceInterval:   s.balanceInterval(),
+				BalanceInterval:   s.leaderRebalanceInterval(),
 			}, c.seed.Load())
 		},
 	})
@@ -118,7 +119,7 @@ func (c *controlPlane) openLog(s *settings, store *logstore.Store, meta logstore
 	c.metadataLog, err = store.OpenMetadataLog(logstore.Config{
 		SegmentBytes:   s.values.Int("metadata.log.segment.bytes"),
 		SegmentAge:     s.values.Millis("metadata.log.segment.ms"),
-		RetentionBytes: -1, RetentionAge: -1, // Only snapshots allow to delete records.
+		RetentionBytes: -1, RetentionAge: -1, // Records are deleted only after a snapshot.
 	})
 	if err != nil {
 		return err
@@ -136,9 +137,10 @@ func (c *controlPlane) openLog(s *settings, store *logstore.Store, meta logstore
 	return err
 }
 
-// replaceLog begins a new metadata log and keeps the files of the lost one. The other
-// controllers send the records. If there are none, restoreTopics restores the topics.
-func (c *controlPlane) replaceLog(lost *quorum.LostError, s *settings, store *logstore.Store, meta logstore.Meta, cfg Config) error {
+// replaceLostLog starts a new metadata log and keeps the files of the unusable one. The other
+// controllers then replicate the records to this node. If there are no other controllers,
+// restoreTopics restores the topics.
+func (c *controlPlane) replaceLostLog(lost *quorum.LostError, s *settings, store *logstore.Store, meta logstore.Meta, cfg Config) error {
 	if err := store.SetAside(c.metadataLog); err != nil {
 		return err
 	}
@@ -190,9 +192,9 @@ func supportedFeatures() map[string]controller.FeatureRange {
 	}
 }
 
-// followLog makes images of what the quorum has committed, and gives the controller's shard to
-// the runtime while this node leads the quorum. It returns when ctx or the quorum ends, or
-// with the reason for which this node cannot follow the metadata log.
+// followLog builds metadata images from the records that the quorum has committed, and runs
+// the active controller while this node leads the quorum. It returns when ctx is done or the
+// quorum node stops. It returns an error if this node cannot follow the metadata log.
 func (c *controlPlane) followLog(ctx context.Context) error {
 	defer close(c.ended)
 	reader := c.node.NewReader()
@@ -200,7 +202,7 @@ func (c *controlPlane) followLog(ctx context.Context) error {
 	var leads *quorum.Leadership
 	defer func() {
 		if leads != nil {
-			c.runtime.Resign(0, leads.Epoch()) // Nothing is committed any more.
+			c.runtime.Resign(0, leads.Epoch()) // No more records can be committed.
 		}
 	}()
 	last := int64(-1) // Offset of the newest image.
@@ -236,15 +238,17 @@ func (c *controlPlane) followLog(ctx context.Context) error {
 	}
 }
 
-// publish takes a new image. It does not block.
+// publish makes im the current metadata image and queues it to be applied. It does not block.
 func (c *controlPlane) publish(im *controller.Image) {
-	// A request that finds the topic missing in the image must find its deletion too.
+	// Record deletions before storing the image, so that a request that finds a topic missing
+	// also sees that it was just deleted.
 	c.deletions.add(im.Delta().Deleted, time.Now())
 	c.mu.Lock()
 	c.image.Store(im)
 	if !c.mu.serves {
-		// There are no partitions yet. They must never see an image that is older than the one
-		// they are loaded with: it would give them old roles, and delete logs of newer topics.
+		// The partitions are not loaded yet, so drop the older images. Applying an image older
+		// than the one used for loading would give partitions outdated roles and delete the
+		// logs of newer topics.
 		c.mu.queue = nil
 		c.setAppliedLocked(im.Offset)
 	}
@@ -265,12 +269,13 @@ func (c *controlPlane) takeImages() []*controller.Image {
 	return out
 }
 
-// errNoMetadata says that followLog ended before it made the awaited image.
+// errNoMetadata means that followLog returned before it built the metadata image that the
+// caller was waiting for.
 var errNoMetadata = errors.New("the metadata log cannot be read")
 
-// await waits for an image of an offset or a later one, and until the controller answers if
-// it is in this process.
-func (c *controlPlane) await(ctx context.Context, offset int64) error {
+// awaitMetadataOffset waits until the metadata image has reached offset. If the active controller is in this
+// process, it also waits until the controller accepts requests.
+func (c *controlPlane) awaitMetadataOffset(ctx context.Context, offset int64) error {
 	for im := c.image.Load(); im == nil || im.Offset < offset; im = c.image.Load() {
 		select {
 		case <-c.published:
@@ -281,14 +286,14 @@ func (c *controlPlane) await(ctx context.Context, offset int64) error {
 		}
 	}
 	select {
-	case c.published <- struct{}{}: // For applyImages.
+	case c.published <- struct{}{}: // Pass the signal on to applyImagesLoop.
 	default:
 	}
 	return c.runtime.Ready(ctx)
 }
 
-// active reports whether the active controller is in this process.
-func (c *controlPlane) active() bool { return c.node.Status().Leadership != nil }
+// isActiveController reports whether the active controller is in this process.
+func (c *controlPlane) isActiveController() bool { return c.node.Status().Leadership != nil }
 
 // locateController says where the active controller is, if it is in another process.
 func (c *controlPlane) locateController() (peer.Endpoint, bool) {
@@ -296,12 +301,12 @@ func (c *controlPlane) locateController() (peer.Endpoint, bool) {
 	return peer.Endpoint{Listener: c.listener, Host: st.Leader.Host, Port: int(st.Leader.Port)}, st.Leader.Host != "" && st.Leadership == nil
 }
 
-// toController sends a request of this broker to the active controller, wherever that is. It
-// tries again until ctx ends, while there is no controller or it changes.
-func (c *controlPlane) toController(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+// sendToController sends a request from this broker to the active controller, local or remote.
+// While there is no active controller or it is changing, it retries until ctx is done.
+func (c *controlPlane) sendToController(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
 	for {
-		resp, err := c.tryController(ctx, req)
+		resp, err := c.trySendToController(ctx, req)
 		if err == nil || ctx.Err() != nil || !errors.Is(err, errMoved) {
 			return resp, err
 		}
@@ -316,8 +321,8 @@ func (c *controlPlane) toController(ctx context.Context, req kmsg.Request) (kmsg
 // errMoved says that a request did not reach the active controller and may be sent again.
 var errMoved = errors.New("the active controller was not reached")
 
-func (c *controlPlane) tryController(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	if c.active() {
+func (c *controlPlane) trySendToController(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	if c.isActiveController() {
 		resp, err := c.Ask(ctx, controller.Request{Body: req, Local: true})
 		if errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrLoading) || errors.Is(err, coordinator.ErrUnavailable) {
 			err = fmt.Errorf("%w: %w", errMoved, err)
@@ -331,8 +336,8 @@ func (c *controlPlane) tryController(ctx context.Context, req kmsg.Request) (kms
 	return resp, err
 }
 
-// forwardTimeout is how long a client's admin request may look for the active controller.
-// The request's own time limit is the controller's business.
+// forwardTimeout is how long the broker tries to reach the active controller for a client's
+// admin request. The timeout inside the request is left to the controller.
 const forwardTimeout = 30 * time.Second
 
 // forward sends a client's request to the active controller in another process.
@@ -340,7 +345,7 @@ func (c *controlPlane) forward(ctx context.Context, req *kmsg.EnvelopeRequest) (
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
-	for !c.active() {
+	for !c.isActiveController() {
 		resp, err := c.remote.Try(ctx, req)
 		if err == nil {
 			return resp.(*kmsg.EnvelopeResponse), nil
@@ -354,10 +359,10 @@ func (c *controlPlane) forward(ctx context.Context, req *kmsg.EnvelopeRequest) (
 			return nil, fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}
-	return nil, kerr.NotController // This node leads by now, and serves the request itself.
+	return nil, kerr.NotController // This node is now the active controller and handles the request.
 }
 
-// Ask asks the controller in this process.
+// Ask sends a request to the controller in this process and returns its response.
 func (c *controlPlane) Ask(ctx context.Context, req controller.Request) (kmsg.Response, error) {
 	out, err := c.runtime.Ask(ctx, 0, req)
 	if err != nil {
@@ -366,14 +371,15 @@ func (c *controlPlane) Ask(ctx context.Context, req controller.Request) (kmsg.Re
 	return out.(kmsg.Response), nil
 }
 
-// askWhenLoaded is like Ask, but waits while this node leads the quorum and its controller is not
-// loaded yet. Kafka's brokers hide this moment from clients, so some clients do not try again.
+// askWhenLoaded is like Ask, but waits if this node leads the quorum and its controller is
+// still loading. Kafka's brokers never expose this state to clients, so some clients would not
+// retry.
 func (c *controlPlane) askWhenLoaded(ctx context.Context, req controller.Request) (kmsg.Response, error) {
 	backoff := peer.Backoff{Min: time.Millisecond, Max: 100 * time.Millisecond}
 	for until := time.Now().Add(forwardTimeout); ; {
 		resp, err := c.Ask(ctx, req)
 		early := errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrLoading)
-		if !early || !c.active() || time.Now().After(until) {
+		if !early || !c.isActiveController() || time.Now().After(until) {
 			return resp, err
 		}
 		select {
@@ -397,8 +403,8 @@ func (c *controlPlane) Control(ctx context.Context, req controller.Request) (kms
 	return resp, nil
 }
 
-// waitApplied waits until this broker has applied the image of an offset, or until ctx
-// ends.
+// waitApplied waits until this broker has applied the metadata up to offset, or until ctx is
+// done.
 func (c *controlPlane) waitApplied(ctx context.Context, offset int64) {
 	for {
 		c.mu.Lock()
@@ -415,16 +421,17 @@ func (c *controlPlane) waitApplied(ctx context.Context, offset int64) {
 	}
 }
 
-// progress returns the offset of the newest applied image, and a channel that is closed when
+// appliedOffset returns the offset of the newest applied image, and a channel that is closed when
 // a newer one is applied.
-func (c *controlPlane) progress() (applied int64, moved <-chan struct{}) {
+func (c *controlPlane) appliedOffset() (applied int64, moved <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.applied, c.mu.moved
 }
 
-// beginApplying says that images count as applied only after setApplied from now on. It returns the
-// first image that takeImages will return. There must be one.
+// beginApplying marks the point from which a metadata image counts as applied only when
+// setApplied is called, instead of when it is published. It returns the first image that
+// takeImages will return. At least one image must have been published.
 func (c *controlPlane) beginApplying() *controller.Image {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -432,7 +439,7 @@ func (c *controlPlane) beginApplying() *controller.Image {
 	return c.mu.queue[0]
 }
 
-// setApplied records that this broker has applied the image of an offset.
+// setApplied records that this broker has applied the metadata up to offset.
 func (c *controlPlane) setApplied(offset int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -445,17 +452,17 @@ func (c *controlPlane) setAppliedLocked(offset int64) {
 	c.mu.moved = make(chan struct{})
 }
 
-// snapshotEvery says when a snapshot is due: after this many bytes of records, or at this
+// snapshotThresholds says when a snapshot is due: after this many bytes of records, or at this
 // age. Kafka's metadata.log.max.record.bytes.between.snapshots and
 // metadata.log.max.snapshot.interval.ms.
-type snapshotEvery struct {
+type snapshotThresholds struct {
 	bytes int64
 	age   time.Duration
 }
 
 // maybeSnapshot writes a snapshot of the newest image if one is due. After a failure the
 // next call tries again.
-func (c *controlPlane) maybeSnapshot(ctx context.Context, now time.Time, every snapshotEvery) error {
+func (c *controlPlane) maybeSnapshot(ctx context.Context, now time.Time, every snapshotThresholds) error {
 	last := &c.snapshotted
 	if last.at.IsZero() {
 		if err := c.findLastSnapshot(); err != nil {
@@ -483,8 +490,8 @@ func (c *controlPlane) maybeSnapshot(ctx context.Context, now time.Time, every s
 	return nil
 }
 
-// findLastSnapshot reads from disk when the last snapshot was written, and how much of the
-// log came after it: many short runs of a broker must not postpone the next one.
+// findLastSnapshot reads from disk when the last snapshot was written and how much of the log
+// follows it. Without this, frequent restarts would keep postponing the next snapshot.
 func (c *controlPlane) findLastSnapshot() error {
 	offset, at, err := c.node.LastSnapshot()
 	if err != nil {
@@ -504,7 +511,7 @@ func (c *controlPlane) findLastSnapshot() error {
 // logBytes returns the size of the metadata log.
 func (c *controlPlane) logBytes() int64 { return c.metadataLog.Size() }
 
-// close ends the controller; the quorum's loop ends with its context.
+// close stops the controller. The quorum node is stopped separately, by canceling its context.
 func (c *controlPlane) close() {
 	c.remote.Close()
 	c.runtime.Close()

@@ -34,7 +34,7 @@ func (e *ForeignDirectoryError) Error() string {
 		"configure %[3]s, or give this broker a directory of its own", e.Dir, e.What, e.There, e.Asked)
 }
 
-// A NotEmptyError means that a directory has files, but none of a broker.
+// A NotEmptyError means that a data directory is not formatted but contains unrelated files.
 type NotEmptyError struct{ Dir, Found string }
 
 func (e *NotEmptyError) Error() string {
@@ -72,7 +72,7 @@ func openDirectory(cfg Config, s *settings, f initialQuorum, opts logstore.Optio
 	switch {
 	case !formatted:
 		meta, err = format(cfg, s, f, store)
-	case meta.DirectoryID == [16]byte{}: // Kafka before 3.7 wrote none, and a controller demands one.
+	case meta.DirectoryID == [16]byte{}: // Kafka before 3.7 wrote no directory id, but controllers need it.
 		meta.DirectoryID = newID()
 		err = store.Format(meta)
 	}
@@ -100,9 +100,9 @@ func (s *settings) checkOwnership(cfg Config, meta logstore.Meta) error {
 	return nil
 }
 
-// format initializes the directory for a new node. If the settings name no other node, this one
-// is the only voter of a new cluster; if not, the voters are those of f. The file
-// meta.properties comes last, so that a crash leaves a directory that is not formatted.
+// format initializes the data directory for a new node. A single node becomes the only voter
+// of a new cluster; otherwise the voters come from f. meta.properties is written last, so that
+// after a crash the directory still counts as unformatted.
 func format(cfg Config, s *settings, f initialQuorum, store *logstore.Store) (logstore.Meta, error) {
 	meta := logstore.Meta{ClusterID: cfg.ClusterID, NodeID: s.nodeID, DirectoryID: cmp.Or(f.directory, newID())}
 	if meta.ClusterID == "" {
@@ -123,8 +123,8 @@ func format(cfg Config, s *settings, f initialQuorum, store *logstore.Store) (lo
 	return meta, nil // The id came from the caller of Format.
 }
 
-// formatMetadata writes the snapshot with which the metadata log of a new node begins.
-// voters is nil if the settings or the leader name them.
+// formatMetadata writes the initial snapshot of a new node's metadata log. voters is nil if
+// the node learns the voters from its settings or from the leader.
 func formatMetadata(cfg Config, s *settings, meta logstore.Meta, voters *metadata.Voters) error {
 	if s.isSingleNode() {
 		voters = &metadata.Voters{Voters: []metadata.VoterNode{{ID: meta.NodeID, DirectoryID: meta.DirectoryID, MaxKRaftVersion: 1}}}
@@ -136,8 +136,8 @@ func formatMetadata(cfg Config, s *settings, meta logstore.Meta, voters *metadat
 	return quorum.Format(cfg.FS, filepath.Join(s.dir, metadataDir), voters, records, time.Now().UnixMilli())
 }
 
-// newID returns a random id. Like Kafka's it does not begin with a dash in base64, because
-// command lines would take it for a flag.
+// newID returns a random id. As in Kafka, its base64 form never starts with a dash, because
+// command-line tools would mistake it for a flag.
 func newID() [16]byte {
 	for {
 		var id [16]byte
@@ -150,7 +150,8 @@ func newID() [16]byte {
 	}
 }
 
-// checkDirectory returns an error if the directory is not a broker's and has other files.
+// checkDirectory returns an error if dir is not a broker's data directory and contains
+// unrelated files.
 func checkDirectory(fsys vfs.FS, dir string) error {
 	files, err := fsys.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -31,7 +31,7 @@ func (r *runningNode) env(buffers *protocol.Pool) *api.Env {
 	for _, l := range r.settings.listeners {
 		reached[l.Name] = l.AdvertisedHost == ""
 	}
-	layers := func(im *controller.Image) config.Layers { return layersOf(r.settings.static, im, r.meta.NodeID) }
+	layers := func(im *controller.Image) config.Layers { return configLayers(r.settings.static, im, r.meta.NodeID) }
 	settings := func() config.Values { return layers(r.control.image.Load()).BrokerValues() }
 	slots := int(r.settings.values.Int("max.incremental.fetch.session.cache.slots"))
 	if slots == 0 {
@@ -47,7 +47,7 @@ func (r *runningNode) env(buffers *protocol.Pool) *api.Env {
 		Features: r.features,
 		Control:  r.control.Control,
 		Ask:      r.control.Ask,
-		Active:   r.control.active,
+		Active:   r.control.isActiveController,
 		Forward:  r.control.forward,
 
 		MetadataLog: r.control.node.Handle,
@@ -56,7 +56,7 @@ func (r *runningNode) env(buffers *protocol.Pool) *api.Env {
 		Groups: r.groups,
 
 		Transactions:     r.txns,
-		AddAtCoordinator: r.addAtCoordinator,
+		AddAtCoordinator: r.addPartitionsToTxn,
 
 		Replicas:      r.replicas,
 		Fetches:       api.NewFetches(session.Config{Slots: slots}, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
@@ -72,7 +72,7 @@ func (r *runningNode) env(buffers *protocol.Pool) *api.Env {
 // features returns the features for ApiVersions.
 func (r *runningNode) features() api.Features {
 	f := api.Features{Epoch: -1, Supported: map[string]api.Levels{}}
-	if im := r.control.image.Load(); im != nil { // Controllers ask each other before the first.
+	if im := r.control.image.Load(); im != nil { // Nil if another controller asks before metadata is loaded.
 		f.Epoch, f.Finalized = im.Offset-1, im.Features()
 		f.Finalized[metadata.FeatureKRaftVersion] = r.control.node.Status().KRaftVersion
 	}
@@ -82,7 +82,8 @@ func (r *runningNode) features() api.Features {
 	return f
 }
 
-// writeMarkers implements the type of that name.
+// writeMarkers writes transaction markers on the given broker, which may be this one. It
+// returns nil if the request to another broker fails.
 func (r *runningNode) writeMarkers(ctx context.Context, broker int32, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
 	if broker == r.meta.NodeID {
 		return api.WriteMarkers(ctx, r.replicas, r.groups, req)
@@ -113,7 +114,7 @@ func (r *runningNode) allocateProducerIDs(ctx context.Context) (first int64, cou
 	}
 	req := kmsg.NewPtrAllocateProducerIDsRequest()
 	req.BrokerID, req.BrokerEpoch = r.meta.NodeID, r.member.epoch()
-	resp, err := r.control.toController(ctx, req)
+	resp, err := r.control.sendToController(ctx, req)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -149,7 +150,7 @@ func quorumReplica(p kraft.Progress) api.QuorumReplica {
 
 // topicConfigs returns a function that resolves topics' configurations in an image.
 func (r *runningNode) topicConfigs(im *controller.Image) func(topic string) replica.TopicConfig {
-	layers := layersOf(r.settings.static, im, r.meta.NodeID)
+	layers := configLayers(r.settings.static, im, r.meta.NodeID)
 	return func(topic string) replica.TopicConfig {
 		l := layers
 		l.Topic = im.Config(controller.KindTopic, topic)
@@ -169,8 +170,8 @@ func hostName() string {
 	return name
 }
 
-// perIP parses max.connections.per.ip.overrides: a list of ADDRESS:LIMIT.
-func perIP(text string) (map[string]int, error) {
+// parsePerIPLimits parses max.connections.per.ip.overrides: a list of ADDRESS:LIMIT.
+func parsePerIPLimits(text string) (map[string]int, error) {
 	out := map[string]int{}
 	for _, item := range nonEmpty(config.SplitList(text)) {
 		i := strings.LastIndex(item, ":")

@@ -24,7 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// askTimeout limits the question for the cluster id to one controller.
+// askTimeout is the timeout for asking one controller for the cluster id.
 const askTimeout = 500 * time.Millisecond
 
 // initialQuorum is what a controller needs to format its directory as one of the first voters of a
@@ -34,12 +34,13 @@ type initialQuorum struct {
 	voters    *metadata.Voters // nil if another controller has formatted its directory first.
 }
 
-// findCluster finds the cluster of a node with an empty data directory, so that it needs no format
-// step. The cluster may be one of Apache Kafka. findCluster returns no error if ctx ends.
+// findCluster discovers which cluster a node with an empty data directory belongs to, so that
+// the user need not format the directory. The cluster may be an Apache Kafka cluster.
+// findCluster returns no error if ctx is canceled.
 //
-// A broker waits until a controller tells the cluster id. A controller with static voters asks
-// once: without an answer it derives the id from the voters, as the others do. A controller with
-// bootstrap servers follows package formation.
+// A broker waits until a controller reports the cluster id. A controller with static voters
+// asks once; if nobody answers, it derives the id from the voter list, as the other
+// controllers do. A controller with bootstrap servers uses the protocol in package formation.
 func (r *runningNode) findCluster(ctx context.Context) (initialQuorum, error) {
 	s := r.settings
 	dynamic := s.roles.Controller && len(s.quorum.Servers) > 0
@@ -60,7 +61,8 @@ func (r *runningNode) findCluster(ctx context.Context) (initialQuorum, error) {
 	return initialQuorum{}, err
 }
 
-// formCluster tells the other empty controllers this node's ids and address, until there is a plan.
+// formCluster shares this node's ids and address with the other unformatted controllers, until
+// it is decided whether this node creates a new cluster or joins an existing one.
 func (r *runningNode) formCluster(ctx context.Context) (f initialQuorum, err error) {
 	s := r.settings
 	if f.directory, err = reserveDirectoryID(r.cfg.FS, s.dir); err != nil {
@@ -89,12 +91,13 @@ func (r *runningNode) formCluster(ctx context.Context) (f initialQuorum, err err
 		})
 	}
 	sum := formation.ClusterID(plan.Found)
-	r.cfg.ClusterID = cmp.Or(r.cfg.ClusterID, derivedID(sum[:]))
+	r.cfg.ClusterID = cmp.Or(r.cfg.ClusterID, clusterIDFromHash(sum[:]))
 	return f, nil
 }
 
-// reserveDirectoryID returns the id that an empty directory will be formatted with. The id survives
-// a restart, because other nodes may have made it a voter's meanwhile.
+// reserveDirectoryID returns the id that an empty directory will be formatted with. The id is
+// saved to survive a restart, because other nodes may already have stored it in their voter
+// set.
 func reserveDirectoryID(fsys vfs.FS, dir string) ([16]byte, error) {
 	path := filepath.Join(dir, reservedIDFile)
 	if stored, err := vfs.ReadFile(fsys, path); err == nil && len(stored) == 16 {
@@ -107,16 +110,17 @@ func reserveDirectoryID(fsys vfs.FS, dir string) ([16]byte, error) {
 	return id, errors.Join(fsys.SyncDir(filepath.Dir(dir)), vfs.WriteFileAtomic(fsys, path, id[:]))
 }
 
-// reservedIDFile holds the directory id until meta.properties does.
+// reservedIDFile stores the directory id until meta.properties is written.
 const reservedIDFile = ".moldau_directory_id"
 
-// planCluster asks the controllers, once or until there is a plan. If the plan is to join a
-// cluster, it sets the cluster id. self is nil for a node that cannot found a cluster.
+// planCluster queries the other controllers to decide whether to create a cluster or join one.
+// If repeat is true, it retries until there is a decision. When joining, it sets the cluster
+// id. self is nil for a node that cannot create a cluster.
 func (r *runningNode) planCluster(ctx context.Context, self *formation.Node, repeat bool) (formation.Plan, error) {
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: askTimeout / 2}
 	warn := time.After(quorumPatience)
 	for {
-		servers, answers := r.askControllers(ctx)
+		servers, answers := r.fetchControllerIdentities(ctx)
 		if self != nil && r.settings.quorum.ListsSelf {
 			servers, answers["this node"] = append(servers, "this node"), formation.Answer{Node: *self}
 		}
@@ -139,16 +143,16 @@ func (r *runningNode) planCluster(ctx context.Context, self *formation.Node, rep
 	}
 }
 
-// askControllers asks all other controllers at once. It returns their addresses, and the answers
-// by address.
-func (r *runningNode) askControllers(ctx context.Context) (servers []string, answers map[string]formation.Answer) {
+// fetchControllerIdentities queries the identity of all other controllers concurrently. It returns their
+// addresses, and the answers keyed by address.
+func (r *runningNode) fetchControllerIdentities(ctx context.Context) (servers []string, answers map[string]formation.Answer) {
 	answers = make(map[string]formation.Answer)
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, at := range r.settings.otherControllers() {
 		servers = append(servers, at.Address())
 		asking.Go(func() {
-			if id, ok := r.askIdentity(ctx, at); ok {
+			if id, ok := r.fetchControllerIdentity(ctx, at); ok {
 				mu.Lock()
 				defer mu.Unlock()
 				answers[at.Address()] = formation.Answer(id)
@@ -170,20 +174,21 @@ func (s *settings) otherControllers() (out []peer.Endpoint) {
 	}
 	for _, server := range s.quorum.Servers {
 		host, portText, _ := net.SplitHostPort(server)
-		port, _ := strconv.Atoi(portText) // It was checked when it was read.
+		port, _ := strconv.Atoi(portText) // Validated when the settings were parsed.
 		out = append(out, peer.Endpoint{Listener: listener, Host: host, Port: port})
 	}
 	return out
 }
 
-// askIdentity asks one controller; false if it does not answer.
-func (r *runningNode) askIdentity(ctx context.Context, at peer.Endpoint) (api.Identity, bool) {
+// fetchControllerIdentity requests the identity of one controller with DescribeCluster. It returns false
+// if the controller does not answer.
+func (r *runningNode) fetchControllerIdentity(ctx context.Context, at peer.Endpoint) (api.Identity, bool) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	c := peer.NewClient(r.peerOptions(), at)
 	defer c.Close()
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.Version, req.EndpointType = 1, 2 // Of the controllers (KIP-919).
+	req.Version, req.EndpointType = 1, 2 // 2 means controller endpoints (KIP-919).
 	resp, err := c.Do(ctx, req)
 	if err != nil {
 		r.log.Debug("a controller did not tell its cluster", slog.String("controller", at.Address()), slog.Any("err", err))

@@ -12,19 +12,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// brokersWait is how long a starting node of a cluster waits for the brokers that the topics in
-// Config.Topics need for their replicas.
+// brokersWait is how long a starting node waits for enough brokers to hold the replicas of the
+// topics in Config.Topics.
 const brokersWait = 30 * time.Second
 
-// createTopics creates the topics in Config.Topics that do not exist. A failure does not
-// affect the others.
+// createTopics creates the topics in Config.Topics that do not exist. If one topic fails, the
+// others are still created.
 func (r *runningNode) createTopics(ctx context.Context) {
 	until := time.Now().Add(brokersWait)
 	for _, topic := range r.cfg.Topics {
 		if _, ok := r.control.image.Load().Topic(topic.Name); ok {
 			continue
 		}
-		if err := r.createFirstTopic(ctx, topic, until); err != nil {
+		if err := r.createConfiguredTopic(ctx, topic, until); err != nil {
 			r.log.Error("a topic of the configuration could not be created", slog.String("topic", topic.Name), slog.Any("err", err))
 		} else {
 			r.log.Info("topic created at the start", slog.String("topic", topic.Name))
@@ -32,9 +32,9 @@ func (r *runningNode) createTopics(ctx context.Context) {
 	}
 }
 
-// createFirstTopic creates a topic. While a cluster has too few brokers it tries again, because
-// nodes start in any order.
-func (r *runningNode) createFirstTopic(ctx context.Context, topic Topic, until time.Time) error {
+// createConfiguredTopic creates a topic from Config.Topics. It retries while the cluster has too
+// few brokers, because nodes can start in any order.
+func (r *runningNode) createConfiguredTopic(ctx context.Context, topic Topic, until time.Time) error {
 	for {
 		err := createTopic(ctx, r.control, topic.request())
 		if r.settings.isSingleNode() || !errors.Is(err, kerr.InvalidReplicationFactor) || time.Now().After(until) {

@@ -12,8 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// FirstVoters names the first voters of a new cluster without controller.quorum.voters (KIP-853).
-// With the zero value a node learns the voters from its settings or from the other controllers.
+// FirstVoters specifies the initial voters of a new cluster that does not use
+// controller.quorum.voters (KIP-853). With the zero value, a node learns the voters from its
+// settings or from the other controllers.
 type FirstVoters struct {
 	// Standalone makes this node the only voter. kafka-storage's --standalone.
 	Standalone bool
@@ -22,8 +23,8 @@ type FirstVoters struct {
 	List string
 }
 
-// founding returns the voters to store in a new directory, and the id of that directory.
-func (v FirstVoters) founding(s *settings) (initialQuorum, error) {
+// toInitialQuorum returns the voters to store in a new directory, and the id of that directory.
+func (v FirstVoters) toInitialQuorum(s *settings) (initialQuorum, error) {
 	switch {
 	case v == FirstVoters{}:
 		return initialQuorum{}, nil

@@ -27,11 +27,11 @@ func Format(cfg Config, first FirstVoters) ([]FeatureLevel, error) {
 	if cfg.FS == nil {
 		cfg.FS = vfs.OS
 	}
-	s, err := resolve(cfg)
+	s, err := resolveSettings(cfg)
 	if err != nil {
 		return nil, err
 	}
-	f, err := first.founding(s)
+	f, err := first.toInitialQuorum(s)
 	if err != nil {
 		return nil, err
 	}

@@ -23,21 +23,23 @@ const offsetsTopic = "__consumer_offsets"
 type groupPlane struct {
 	*shardPlane
 	nodeID  int32
-	lookups chan struct{} // Holds a token for each running lookUp.
+	lookups chan struct{} // Semaphore that limits calls of resolveTopicPatterns.
 
 	deletions struct {
 		sync.Mutex
 
-		// pending holds the deleted topics that a partition's shard has not been told yet.
-		// A partition is in the map while a goroutine tells its shard.
+		// pending holds, for each partition of __consumer_offsets, the deleted topics that its
+		// coordinator shard has not been notified of yet. A partition stays in the map while a
+		// goroutine is notifying its shard.
 		pending map[int32][]*controller.Topic
 	}
 }
 
 var _ api.Groups = (*groupPlane)(nil)
 
-// assignors reads group.consumer.assignors. Files for Kafka before 4.0 name the classes.
-func assignors(list string) []string {
+// parseAssignors parses group.consumer.assignors. Configuration files for Kafka before 4.0 list the
+// assignors by Java class name.
+func parseAssignors(list string) []string {
 	const classes = "org.apache.kafka.coordinator.group.assignor."
 	var names []string
 	for _, name := range nonEmpty(config.SplitList(list)) {
@@ -67,7 +69,7 @@ func newGroupPlane(s *settings, control *controlPlane, host Config) *groupPlane 
 			Session:           s.values.Millis("group.consumer.session.timeout.ms"),
 			HeartbeatInterval: s.values.Millis("group.consumer.heartbeat.interval.ms"),
 			MaxSize:           int(s.values.Int("group.consumer.max.size")),
-			Assignors:         assignors(s.values("group.consumer.assignors")),
+			Assignors:         parseAssignors(s.values("group.consumer.assignors")),
 			Upgrade:           policy == "bidirectional" || policy == "upgrade",
 			Downgrade:         policy == "bidirectional" || policy == "downgrade",
 			RegexRefresh:      group.DefaultConfig().Consumer.RegexRefresh,
@@ -79,7 +81,7 @@ func newGroupPlane(s *settings, control *controlPlane, host Config) *groupPlane 
 	g.shardPlane = newShardPlane(newOffsetsTopic(s), control, coordinator.Options{
 		Name:     "group",
 		NewShard: func(int32) coordinator.Shard { return group.New(cfg) },
-		Deliver:  g.lookUp,
+		Deliver:  g.resolveTopicPatterns,
 		Logger:   host.Logger,
 
 		CommitTimeout: s.values.Millis("offsets.commit.timeout.ms"),
@@ -91,7 +93,7 @@ func newGroupPlane(s *settings, control *controlPlane, host Config) *groupPlane 
 
 // newOffsetsTopic returns the request that creates __consumer_offsets.
 func newOffsetsTopic(s *settings) kmsg.CreateTopicsRequestTopic {
-	return shardTopic(offsetsTopic,
+	return internalTopicRequest(offsetsTopic,
 		s.values.Int("offsets.topic.num.partitions"), s.values.Int("offsets.topic.replication.factor"),
 		[2]string{"cleanup.policy", "compact"},
 		[2]string{"compression.type", "producer"},
@@ -99,13 +101,14 @@ func newOffsetsTopic(s *settings) kmsg.CreateTopicsRequestTopic {
 	)
 }
 
-// maxLookups is how many groups' patterns are matched at the same time. Matching uses only
-// the processor.
+// maxLookups limits how many groups can have their subscription patterns matched against
+// topics at the same time. Matching is CPU-bound.
 const maxLookups = 4
 
-// lookUp finds the topics that match a group's patterns and tells the group's shard. If
-// maxLookups are running, it does nothing and the shard asks again.
-func (g *groupPlane) lookUp(partition, _ int32, message any) {
+// resolveTopicPatterns finds the topics that match a group's subscription patterns and sends them to the
+// group's coordinator shard. If maxLookups lookups are already running, it does nothing, and
+// the shard retries later.
+func (g *groupPlane) resolveTopicPatterns(partition, _ int32, message any) {
 	select {
 	case g.lookups <- struct{}{}:
 	default:
@@ -113,7 +116,8 @@ func (g *groupPlane) lookUp(partition, _ int32, message any) {
 	}
 	g.work.Go(func() {
 		defer func() { <-g.lookups }()
-		// If the shard has moved to another broker, it asks there again.
+		// Ignore errors: if the shard has moved to another broker, it repeats the lookup
+		// there.
 		_, _ = g.runtime.Ask(g.ctx, partition, message.(group.Resolve).Match())
 	})
 }
@@ -127,8 +131,9 @@ func (g *groupPlane) Mark(ctx context.Context, partition int32, m coordinator.Ma
 	return err
 }
 
-// removeOffsets removes the offsets of the topics that an image deletes. It does not wait:
-// each partition's shard is told in the background, as soon as it can remove them.
+// removeOffsets removes the committed offsets of the topics that im deletes. It does not
+// block: each coordinator shard is notified in the background, as soon as it is able to remove
+// the offsets.
 func (g *groupPlane) removeOffsets(im *controller.Image) {
 	offsets, ok := im.Topic(offsetsTopic)
 	if !ok || len(im.Delta().Deleted) == 0 {
@@ -143,13 +148,14 @@ func (g *groupPlane) removeOffsets(im *controller.Image) {
 		topics, telling := g.deletions.pending[p.ID]
 		g.deletions.pending[p.ID] = append(topics, im.Delta().Deleted...)
 		if !telling {
-			g.work.Go(func() { g.tellDeletedTopics(p.ID) })
+			g.work.Go(func() { g.notifyDeletedTopics(p.ID) })
 		}
 	}
 }
 
-// tellDeletedTopics tells a partition's shard about deleted topics until there are no more.
-func (g *groupPlane) tellDeletedTopics(partition int32) {
+// notifyDeletedTopics notifies a partition's coordinator shard of deleted topics until none are
+// pending.
+func (g *groupPlane) notifyDeletedTopics(partition int32) {
 	for {
 		g.deletions.Lock()
 		topics := g.deletions.pending[partition]
@@ -164,14 +170,14 @@ func (g *groupPlane) tellDeletedTopics(partition int32) {
 		for _, t := range topics {
 			in.Names, in.IDs = append(in.Names, t.Name), append(in.IDs, t.ID)
 		}
-		g.untilDone(partition, in)
+		g.sendToShardWithRetry(partition, in)
 	}
 }
 
-// untilDone repeats an input until the shard has answered it. The shard may be loading,
-// offline or short of replicas for a while. untilDone gives up if the broker stops or no
-// longer leads the partition.
-func (g *groupPlane) untilDone(partition int32, in any) {
+// sendToShardWithRetry sends a request to a coordinator shard and retries until it succeeds, because the
+// shard may temporarily be loading, offline or short of replicas. It gives up if the broker
+// shuts down or no longer leads the partition.
+func (g *groupPlane) sendToShardWithRetry(partition int32, in any) {
 	for pause := retryAsking; ; pause = min(2*pause, maxRetryAsking) {
 		if _, err := g.runtime.Ask(g.ctx, partition, in); err == nil {
 			return

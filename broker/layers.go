@@ -7,9 +7,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// layersOf returns a broker's settings: those of its file, and those stored in the
+// configLayers returns a broker's settings: those of its file, and those stored in the
 // metadata.
-func layersOf(static map[string]string, im *controller.Image, nodeID int32) config.Layers {
+func configLayers(static map[string]string, im *controller.Image, nodeID int32) config.Layers {
 	return config.Layers{
 		Broker:         im.Config(controller.KindBroker, strconv.Itoa(int(nodeID))),
 		ClusterDefault: im.Config(controller.KindBroker, ""),

@@ -13,16 +13,16 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 )
 
-// shutdownTimeout is how long a broker that stops waits for a controller that does not
-// answer. Kafka waits for five minutes; container engines kill after ten seconds.
+// shutdownTimeout is how long a broker waits for an unresponsive controller during shutdown.
+// Kafka waits five minutes, but container engines kill the process after ten seconds.
 const shutdownTimeout = 5 * time.Second
 
-// membership keeps this broker registered with the controller: the shell of package
-// lifecycle. Any goroutine may use it.
+// membership keeps this broker registered with the controller. It performs the I/O for the
+// state machine in package lifecycle. It is safe for concurrent use.
 type membership struct {
 	control  *controlPlane
 	log      *slog.Logger
-	interval time.Duration // Of heartbeats, and the limit of one request.
+	interval time.Duration // Heartbeat interval, also the request timeout.
 	events   chan lifecycle.Event
 	ended    chan struct{} // Closed when run has returned.
 
@@ -30,12 +30,12 @@ type membership struct {
 		sync.Mutex
 
 		machine *lifecycle.Machine
-		changed chan struct{} // Closed and renewed when the machine's state changes.
+		changed chan struct{} // Closed and replaced on each state change.
 		failure error
 	}
 }
 
-// controllerEndpoint is a listener as it is registered.
+// controllerEndpoint is a listener of this broker, as registered with the controller.
 type controllerEndpoint struct {
 	listener, host string
 	port           uint16
@@ -62,7 +62,7 @@ func newMembership(control *controlPlane, s *settings, meta logstore.Meta, endpo
 	return m
 }
 
-// registration is what the controller is told of this broker.
+// registration returns the request that registers this broker with the controller.
 func registration(s *settings, meta logstore.Meta, endpoints []controllerEndpoint) *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = 4
@@ -84,8 +84,8 @@ func registration(s *settings, meta logstore.Meta, endpoints []controllerEndpoin
 	return req
 }
 
-// run takes the machine's steps until the broker has left its cluster or ctx ends. The error
-// says why the broker can never join.
+// run drives the lifecycle state machine until the broker has left the cluster or ctx is done.
+// It returns an error if the broker can never join the cluster.
 func (m *membership) run(ctx context.Context) error {
 	defer close(m.ended)
 	ctx, stop := context.WithCancel(ctx)
@@ -96,7 +96,7 @@ func (m *membership) run(ctx context.Context) error {
 	answers := make(chan lifecycle.Event, 1)
 	tick := time.NewTimer(0)
 	defer tick.Stop()
-	applied, moved := m.control.progress()
+	applied, moved := m.control.appliedOffset()
 	ev := lifecycle.Event(lifecycle.Applied{Offset: applied - 1})
 	for {
 		eff := m.step(ev)
@@ -117,8 +117,8 @@ func (m *membership) run(ctx context.Context) error {
 		case ev = <-answers:
 		case ev = <-m.events:
 		case <-moved:
-			applied, moved = m.control.progress()
-			ev = lifecycle.Applied{Offset: applied - 1, Awaited: m.brokerLeaves()}
+			applied, moved = m.control.appliedOffset()
+			ev = lifecycle.Applied{Offset: applied - 1, Awaited: m.anyBrokerShuttingDown()}
 		case <-tick.C:
 			ev = lifecycle.Tick{}
 		case <-ctx.Done():
@@ -127,8 +127,8 @@ func (m *membership) run(ctx context.Context) error {
 	}
 }
 
-// brokerLeaves reports whether a broker is in a controlled shutdown.
-func (m *membership) brokerLeaves() bool {
+// anyBrokerShuttingDown reports whether any unfenced broker in the cluster is in controlled shutdown.
+func (m *membership) anyBrokerShuttingDown() bool {
 	im := m.control.image.Load()
 	if im == nil {
 		return false
@@ -141,14 +141,14 @@ func (m *membership) brokerLeaves() bool {
 	return false
 }
 
-// send sends one request to the active controller. Kafka gives up after the heartbeat
-// interval, too.
+// send sends one request to the active controller. As in Kafka, the timeout is the heartbeat
+// interval.
 func (m *membership) send(ctx context.Context, req kmsg.Request) lifecycle.Event {
 	ctx, cancel := context.WithTimeout(ctx, m.interval)
 	defer cancel()
-	resp, err := m.control.toController(ctx, req)
+	resp, err := m.control.sendToController(ctx, req)
 	if err != nil {
-		hopeless := m.control.active() && !errors.Is(err, errMoved) && ctx.Err() == nil
+		hopeless := m.control.isActiveController() && !errors.Is(err, errMoved) && ctx.Err() == nil
 		return lifecycle.Unanswered{Err: err, Hopeless: hopeless}
 	}
 	return lifecycle.Answered{Response: resp}
@@ -167,7 +167,8 @@ func (m *membership) step(ev lifecycle.Event) lifecycle.Effects {
 	return eff
 }
 
-// sendEvent passes on an event, unless the broker has left already.
+// sendEvent passes an event to the lifecycle state machine, unless the broker has already left
+// the cluster.
 func (m *membership) sendEvent(ev lifecycle.Event) {
 	select {
 	case m.events <- ev:
@@ -188,7 +189,7 @@ func (m *membership) epoch() int64 {
 	return m.mu.machine.Epoch()
 }
 
-// awaitState waits until the broker is in a state or a later one.
+// awaitState waits until the broker has reached or passed the lifecycle state want.
 func (m *membership) awaitState(ctx context.Context, want lifecycle.State) error {
 	for {
 		m.mu.Lock()
@@ -205,8 +206,8 @@ func (m *membership) awaitState(ctx context.Context, want lifecycle.State) error
 	}
 }
 
-// leave has the controller move the leaderships of this broker away. The broker serves
-// meanwhile.
+// leave asks the controller to move partition leadership away from this broker, and waits. The
+// broker keeps serving requests in the meantime.
 func (m *membership) leave(alone bool) {
 	m.sendEvent(lifecycle.Stop{Alone: alone})
 	<-m.ended

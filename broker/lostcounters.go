@@ -11,21 +11,25 @@ import (
 )
 
 const (
-	// producerIDGap is how many ids are skipped above the highest one in any partition. Producers
-	// that have written nothing yet may hold some of them.
+	// producerIDGap is how many producer ids to skip above the highest id found in any
+	// partition, because producers that have not written yet may already have higher ids.
 	producerIDGap = 1_000_000
-	// maxPlausibleProducerID bounds the ids that count as given out by the controller. A client can
-	// write any id, and must not be able to use up the rest.
+	// maxPlausibleProducerID is the upper bound for producer ids that are assumed to come from
+	// the controller. A client can write any id to a log, and a huge id must not exhaust the
+	// id space.
 	maxPlausibleProducerID = 1 << 48
 )
 
 // restoreCounters raises the leader epochs and the next producer id in the metadata log above
-// those in the loaded logs. They are lower only if the metadata log has lost its end.
+// the values found in the partition logs. The metadata can be behind only if the tail of the
+// metadata log was lost.
 //
-// Both would lose acknowledged records. A partition drops the first batch of a producer with a
-// reused id as a duplicate. Recovery takes a batch with a lower epoch than the one before for damage.
+// A producer id or leader epoch that is too low would lose acknowledged records. If a producer
+// id is reused, the partition drops the new producer's first batch as a duplicate. If a batch
+// has a lower epoch than the previous batch, recovery treats it as corruption.
 //
-// Nothing happens if there are other voters: then their metadata is right.
+// restoreCounters does nothing if the quorum has other voters, because their metadata is
+// authoritative.
 func (c *controlPlane) restoreCounters(ctx context.Context, logs []*logstore.Log, meta logstore.Meta) error {
 	if len(c.node.Status().Voters) != 1 {
 		return nil

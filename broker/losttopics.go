@@ -20,19 +20,21 @@ import (
 )
 
 const (
-	// maxRestored bounds the partitions of a restored topic: their number comes from the
-	// name of a directory.
+	// maxRestored limits the partition count of a restored topic, because the count is derived
+	// from directory names, which can contain any number.
 	maxRestored = 10_000
 	// restoreBatch is how many metadata records are appended at once.
 	restoreBatch = 1_000
 )
 
-// restoreTopics writes topics into the metadata log that it has lost because its files were
-// damaged, cut or deleted. It finds them by the directories of their partitions, which would
-// otherwise be set aside as stray. Settings that are lost stay lost.
+// restoreTopics adds topics back to the metadata log after they were lost because the log's
+// files were corrupted, truncated or deleted. It finds the topics from their partition
+// directories, which would otherwise be set aside as stray. Lost topic settings cannot be
+// recovered.
 //
-// internal are the coordinators' topics as this broker creates them. Nothing happens if there
-// are other voters: then their metadata is right.
+// The parameter internal describes the coordinators' internal topics as this broker would
+// create them. restoreTopics does nothing if the quorum has other voters, because their
+// metadata is authoritative.
 func (c *controlPlane) restoreTopics(ctx context.Context, store *logstore.Store, meta logstore.Meta, internal ...kmsg.CreateTopicsRequestTopic) error {
 	dirs, err := store.Directories()
 	if err != nil {
@@ -93,7 +95,7 @@ func (c *controlPlane) appendRepairs(ctx context.Context, records []metadata.Rec
 	if err := l.Resign(ctx); err != nil {
 		return err
 	}
-	return c.await(ctx, end+1) // The next epoch begins with a record.
+	return c.awaitMetadataOffset(ctx, end+1) // +1 for the record that starts the next epoch.
 }
 
 // deletedTopics returns the ids of the topics whose deletion is in the metadata log.
@@ -119,15 +121,15 @@ func (c *controlPlane) deletedTopics(ctx context.Context) (map[[16]byte]bool, er
 	return ids, err
 }
 
-// foundPartition is what a partition's directory tells. The id is zero and the epoch -1 if
-// it does not tell them.
+// foundPartition is the information read from a partition's directory. If unknown, the topic
+// id is zero and the epoch is -1.
 type foundPartition struct {
 	number int32
 	id     [16]byte
 	epoch  int32 // The newest leader epoch of its records.
 }
 
-// restoration decides which records restore lost topics.
+// restoration builds the metadata records that restore lost topics.
 type restoration struct {
 	im        *controller.Image
 	deleted   map[[16]byte]bool
@@ -141,7 +143,7 @@ type restoration struct {
 
 // restoreTopic restores one topic, or the partitions that it lacks.
 func (r *restoration) restoreTopic(name string, found []foundPartition) {
-	id := r.idOf(name, found)
+	id := r.topicID(name, found)
 	known, ok := r.im.Topic(name)
 	if id == ([16]byte{}) {
 		return
@@ -185,9 +187,10 @@ func (r *restoration) restoreTopic(name string, found []foundPartition) {
 	}
 }
 
-// idOf returns the id of the topic to which the directories of a name belong. It is zero if
-// that topic was deleted, or if no directory has an id: then it may not be a partition.
-func (r *restoration) idOf(name string, found []foundPartition) (id [16]byte) {
+// topicID returns the id of the topic that the found partition directories belong to. It returns
+// zero if that topic was deleted. It also returns zero if no directory has a topic id, because
+// such directories might not be partitions at all.
+func (r *restoration) topicID(name string, found []foundPartition) (id [16]byte) {
 	known, ok := r.im.Topic(name)
 	for _, p := range found {
 		if ok && (p.id == known.ID || p.id == [16]byte{}) {

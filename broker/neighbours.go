@@ -21,7 +21,7 @@ import (
 // Any goroutine may use it.
 type neighbours struct {
 	opts     peer.Options
-	listener string // Of the brokers among themselves.
+	listener string // Name of the inter-broker listener.
 	image    func() *controller.Image
 
 	mu struct {
@@ -55,14 +55,14 @@ func (n *neighbours) client(id int32, at peer.Endpoint) *peer.Client {
 		return c
 	}
 	if c != nil {
-		go c.Close() // It waits for the request under way.
+		go c.Close() // Close blocks on the in-flight request.
 	}
 	c = peer.NewClient(n.opts, at)
 	n.mu.clients[id] = c
 	return c
 }
 
-// close ends all requests.
+// close closes the connections to all other brokers, which ends in-flight requests.
 func (n *neighbours) close() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -83,7 +83,8 @@ func endpointOf(im *controller.Image, id int32, listener string) (peer.Endpoint,
 	return peer.Endpoint{}, false
 }
 
-// setUpReplication makes what connects the replicas of this broker with the others.
+// setUpReplication creates the components that connect this broker's replicas to those on
+// other brokers.
 func (r *runningNode) setUpReplication() {
 	v := r.settings.values
 	r.neighbours = newNeighbours(r.peerOptions(), r.settings.interBrokerListener(), r.control.image.Load)
@@ -97,7 +98,7 @@ func (r *runningNode) setUpReplication() {
 	})
 	r.proposals = replication.NewProposals(r.meta.NodeID, func() int64 { return r.member.epoch() }, r.log,
 		func(ctx context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
-			resp, err := r.control.toController(ctx, req)
+			resp, err := r.control.sendToController(ctx, req)
 			if err != nil {
 				return nil, err
 			}
@@ -105,8 +106,8 @@ func (r *runningNode) setUpReplication() {
 		})
 }
 
-// locateBrokers tells the fetchers where the brokers of an image are.
-func (r *runningNode) locateBrokers(im *controller.Image) {
+// updateFetcherEndpoints gives the replica fetchers the addresses of the other brokers in im.
+func (r *runningNode) updateFetcherEndpoints(im *controller.Image) {
 	at := map[int32]peer.Endpoint{}
 	for b := range im.Brokers() {
 		if e, ok := endpointOf(im, b.ID, r.settings.interBrokerListener()); ok && b.ID != r.meta.NodeID {
@@ -116,9 +117,9 @@ func (r *runningNode) locateBrokers(im *controller.Image) {
 	r.fetchers.Brokers(at)
 }
 
-// addAtCoordinator adds partitions to a transaction, or asks whether they are in it, at the
-// transaction's coordinator, which may be another broker (KIP-890).
-func (r *runningNode) addAtCoordinator(ctx context.Context, in txn.Add) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+// addPartitionsToTxn asks the transaction coordinator to add partitions to a transaction, or to
+// verify that they are already part of it (KIP-890). The coordinator may be on another broker.
+func (r *runningNode) addPartitionsToTxn(ctx context.Context, in txn.Add) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	id, err := r.txns.Coordinator(ctx, in.TransactionalID)
 	if err != nil {
 		return nil, err

@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// settings is a checked Config with all defaults.
+// settings is a validated Config with the defaults filled in.
 type settings struct {
 	nodeID    int32
 	rack      string
@@ -18,8 +18,8 @@ type settings struct {
 	roles     roles
 	quorum    quorumSettings
 	listeners []listener // For clients.
-	// controllers are the listeners for other nodes, of which the first is for controllers to
-	// reach each other. It is empty if this node is its whole cluster and has none.
+	// controllers are the controller listeners, which serve other nodes. Controllers reach
+	// each other through the first one. A single-node cluster may have none.
 	controllers []listener
 	admin       string // HOST:PORT; empty for none.
 	static      map[string]string
@@ -50,12 +50,12 @@ func defaults() map[string]string {
 	}
 }
 
-// resolve checks a Config and adds the defaults. It returns the first error and opens
+// resolveSettings checks a Config and adds the defaults. It returns the first error and opens
 // nothing.
-func resolve(c Config) (*settings, error) {
+func resolveSettings(c Config) (*settings, error) {
 	s := &settings{static: map[string]string{}}
 	for _, name := range slices.Sorted(maps.Keys(c.Settings)) {
-		if name == authorizerClass && allowsAll(c.Settings) {
+		if name == authorizerClass && authorizerAllowsAll(c.Settings) {
 			s.static[name] = strings.TrimSpace(c.Settings[name])
 			s.warnings = append(s.warnings, warning{name, "this release has no ACLs: everything is allowed, " +
 				"as your settings ask for, and requests to create ACLs are refused"})
@@ -86,16 +86,16 @@ func resolve(c Config) (*settings, error) {
 	if err := s.readListeners(); err != nil {
 		return nil, err
 	}
-	return s, s.checkInterBroker()
+	return s, s.checkInterBrokerListener()
 }
 
 // authorizerClass is the setting that enables ACLs.
 const authorizerClass = "authorizer.class.name"
 
-// allowsAll reports whether Kafka's authorizer would allow everything to User:ANONYMOUS,
+// authorizerAllowsAll reports whether Kafka's authorizer would allow everything to User:ANONYMOUS,
 // the user of all PLAINTEXT clients, while there are no ACLs. Many compose files for tests
 // have such settings.
-func allowsAll(given map[string]string) bool {
+func authorizerAllowsAll(given map[string]string) bool {
 	switch strings.TrimSpace(given[authorizerClass]) {
 	case "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer":
@@ -190,7 +190,7 @@ func (s *settings) readNode(c Config) error {
 	return nil
 }
 
-// readQuorum reads what this node does in its cluster and how it finds the controllers.
+// readQuorum reads this node's roles and the settings for finding the controllers.
 func (s *settings) readQuorum() (err error) {
 	if s.roles, err = parseRoles(s.values("process.roles")); err != nil {
 		return err
@@ -199,10 +199,11 @@ func (s *settings) readQuorum() (err error) {
 	return err
 }
 
-// isSingleNode reports whether this node is its whole cluster.
+// isSingleNode reports whether the cluster consists of only this node.
 func (s *settings) isSingleNode() bool { return s.quorum.Alone(s.nodeID) }
 
-// readListeners reads the listeners, and checks that there are those that the node's roles need.
+// readListeners reads the listeners, and checks that the node has the listeners that its roles
+// require.
 func (s *settings) readListeners() (err error) {
 	if s.listeners, s.controllers, err = parseListeners(s.values); err != nil {
 		return err
@@ -211,7 +212,7 @@ func (s *settings) readListeners() (err error) {
 	s.quorum.Servers = slices.DeleteFunc(s.quorum.Servers, s.isThisNode)
 	switch {
 	case !s.roles.Broker:
-		s.listeners = nil // Kafka has none, either.
+		s.listeners = nil // As in Kafka, a pure controller has no client listeners.
 	case len(s.listeners) == 0:
 		return &SettingError{"listeners", s.values("listeners"), "there is no listener for clients; add PLAINTEXT://:9092"}
 	}
@@ -241,8 +242,8 @@ func (s *settings) readListeners() (err error) {
 	return nil
 }
 
-// checkInterBroker checks that the inter-broker listener exists.
-func (s *settings) checkInterBroker() error {
+// checkInterBrokerListener checks that the inter-broker listener exists.
+func (s *settings) checkInterBrokerListener() error {
 	if p := s.values("security.inter.broker.protocol"); p != "PLAINTEXT" {
 		return &SettingError{
 			"security.inter.broker.protocol", p,

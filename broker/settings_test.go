@@ -84,7 +84,7 @@ func TestResolveListeners(t *testing.T) {
 		"controller only": {settings: map[string]string{"listeners": "CONTROLLER://:9093"}, wantErr: "no listener for clients"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, err := resolve(Config{Dir: "d", Listen: tc.listen, Settings: tc.settings})
+			s, err := resolveSettings(Config{Dir: "d", Listen: tc.listen, Settings: tc.settings})
 			if tc.wantErr != "" {
 				if err == nil || !strings.Contains(err.Error(), tc.wantErr) {
 					t.Fatalf("error %v, want one about %q", err, tc.wantErr)
@@ -191,7 +191,7 @@ func TestResolveSettings(t *testing.T) {
 		"inert settings stay unspoken": {map[string]string{"num.io.threads": "4"}, "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, err := resolve(Config{Settings: tc.settings})
+			s, err := resolveSettings(Config{Settings: tc.settings})
 			if tc.wantErr != "" {
 				if err == nil || !strings.Contains(err.Error(), tc.wantErr) {
 					t.Fatalf("error %v, want one about %q", err, tc.wantErr)
@@ -210,7 +210,7 @@ func TestResolveSettings(t *testing.T) {
 
 // A data directory with ACLs, written by Apache Kafka, is not served to everybody.
 func TestACLsOfTheDataDirectory(t *testing.T) {
-	s, err := resolve(Config{Settings: map[string]string{
+	s, err := resolveSettings(Config{Settings: map[string]string{
 		"authorizer.class.name":          "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"allow.everyone.if.no.acl.found": "true",
 	}})

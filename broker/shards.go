@@ -16,9 +16,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// shardPlane is the common part of the group coordinator and the transaction coordinator: a
-// topic, and a shard for each of its partitions that this broker leads. Methods may be
-// called concurrently.
+// shardPlane is the common part of the group coordinator and the transaction coordinator. It
+// manages an internal topic and runs one shard (a coordinator state machine) for each
+// partition of the topic that this broker leads. Its methods may be called concurrently.
 type shardPlane struct {
 	// topic is the request that creates the topic if it does not exist.
 	topic kmsg.CreateTopicsRequestTopic
@@ -28,11 +28,11 @@ type shardPlane struct {
 	control *controlPlane
 	runtime *coordinator.Runtime
 	log     *slog.Logger
-	count   atomic.Pointer[partitionCount] // nil if the topic has not existed yet.
+	count   atomic.Pointer[partitionCount] // Nil until the topic is first seen.
 
 	ctx  context.Context // Ends when the broker stops.
 	stop context.CancelFunc
-	work sync.WaitGroup // Goroutines that ask shards.
+	work sync.WaitGroup // Goroutines that send requests to shards.
 }
 
 // partitionCount is the number of partitions that a topic had when it was first seen.
@@ -42,16 +42,16 @@ type partitionCount struct {
 	seen  int64 // Offset of the image.
 }
 
-// newShardPlane returns a plane that leads no partition yet.
+// newShardPlane returns a shardPlane that does not lead any partition yet.
 func newShardPlane(topic kmsg.CreateTopicsRequestTopic, control *controlPlane, opts coordinator.Options) *shardPlane {
 	p := &shardPlane{topic: topic, control: control, log: opts.Logger, runtime: coordinator.New(opts)}
 	p.ctx, p.stop = context.WithCancel(context.Background())
 	return p
 }
 
-// countPartitions returns the number of partitions over which keys are distributed.
-// Partitions that are added while the broker runs do not count, as in Kafka, so that keys
-// keep their partitions.
+// countPartitions returns the number of partitions over which keys (group ids or transactional
+// ids) are distributed. As in Kafka, partitions added while the broker is running are ignored,
+// so that each key stays in its partition.
 func (p *shardPlane) countPartitions(im *controller.Image) int32 {
 	t, ok := im.Topic(p.topic.Topic)
 	if !ok {
@@ -71,12 +71,13 @@ func (p *shardPlane) partitionOf(key string) int32 {
 	return coordinator.Partition(key, p.countPartitions(p.control.image.Load()))
 }
 
-// Ask passes an input to the shard of a key and waits for the reply.
+// Ask sends a request to the coordinator shard that is responsible for key, and waits for the
+// reply.
 func (p *shardPlane) Ask(ctx context.Context, key string, in any) (any, error) {
 	return p.runtime.Ask(ctx, p.partitionOf(key), in)
 }
 
-// AskAll passes an input to every shard of this broker.
+// AskAll sends a request to every coordinator shard on this broker and returns the replies.
 func (p *shardPlane) AskAll(ctx context.Context, newInput func() any) ([]any, error) {
 	return p.runtime.Broadcast(ctx, newInput)
 }
@@ -109,8 +110,8 @@ func (p *shardPlane) create(ctx context.Context) error {
 	return p.runtime.Ready(ctx)
 }
 
-// onLeadership starts or stops the shard of a partition when its leadership changes. It reports
-// whether the partition belongs to the plane's topic.
+// onLeadership starts or stops the coordinator shard of a partition when its leadership
+// changes. It reports whether the partition belongs to this coordinator's internal topic.
 func (p *shardPlane) onLeadership(l replica.Leadership) bool {
 	if l.Partition.Topic() != p.topic.Topic {
 		return false
@@ -119,7 +120,7 @@ func (p *shardPlane) onLeadership(l replica.Leadership) bool {
 	case l.Leads:
 		p.runtime.Elect(n, l.Epoch, l.Partition.ShardLog(l.Epoch))
 	case l.Gone:
-		p.runtime.Resign(n, -1) // The epochs of a new topic begin at 0.
+		p.runtime.Resign(n, -1) // A recreated topic starts again at epoch 0.
 	default:
 		p.runtime.Resign(n, l.Epoch)
 	}
@@ -133,8 +134,8 @@ func (p *shardPlane) close() {
 	p.work.Wait()
 }
 
-// shardTopic returns the request that creates a coordinator's topic.
-func shardTopic(name string, partitions, replicas int64, configs ...[2]string) kmsg.CreateTopicsRequestTopic {
+// internalTopicRequest returns the request that creates a coordinator's topic.
+func internalTopicRequest(name string, partitions, replicas int64, configs ...[2]string) kmsg.CreateTopicsRequestTopic {
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = name, int32(partitions), int16(replicas)
 	for _, pair := range configs {
@@ -145,10 +146,11 @@ func shardTopic(name string, partitions, replicas int64, configs ...[2]string) k
 	return t
 }
 
-// allowsFewerReplicas reports whether an internal topic may get fewer replicas than a setting
-// says. That is so only for the default on a node that names no other node, because three
-// replicas would leave its users without groups. Otherwise the topic waits for enough brokers,
-// as in Kafka: a topic that the first of three nodes creates alone would be lost with that node.
+// allowsFewerReplicas reports whether an internal topic may be created with fewer replicas
+// than the given setting requires. This is allowed only on a single-node cluster that uses the
+// setting's default, because requiring three replicas there would make consumer groups
+// unusable. Otherwise, as in Kafka, creation waits for enough brokers: a topic created only on
+// the first of three nodes would be lost with that node.
 func (s *settings) allowsFewerReplicas(setting string) bool {
 	return s.isSingleNode() && s.static[setting] == ""
 }
@@ -170,7 +172,7 @@ func createTopic(ctx context.Context, control *controlPlane, t kmsg.CreateTopics
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version = 7
 	req.Topics = []kmsg.CreateTopicsRequestTopic{t}
-	resp, err := control.toController(ctx, req)
+	resp, err := control.sendToController(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -194,12 +196,13 @@ func (c *controlPlane) awaitTopic(ctx context.Context, topic string) {
 	})
 }
 
-// awaitImage waits until this broker has applied a wanted image, at most appliedWait.
+// awaitImage waits until this broker has applied a metadata image for which wanted returns
+// true, but no longer than appliedWait.
 func (c *controlPlane) awaitImage(ctx context.Context, wanted func(*controller.Image) bool) {
 	ctx, cancel := context.WithTimeout(ctx, appliedWait)
 	defer cancel()
 	for {
-		applied, moved := c.progress()
+		applied, moved := c.appliedOffset()
 		im := c.image.Load()
 		if wanted(im) && applied >= im.Offset {
 			return

@@ -12,18 +12,18 @@ import (
 // shutdownGrace is how long running requests may take when the broker stops.
 const shutdownGrace = time.Second
 
-// ErrAbort is a cause for the end of Run's context (context.WithCancelCause). It stops a broker
-// without waiting for other brokers to take over its partitions. The next start checks the logs
-// as after a crash.
+// ErrAbort can be passed as the cause when canceling Run's context (see
+// context.WithCancelCause). The broker then stops without waiting for other brokers to take
+// over its partitions. The next startup checks the logs as it would after a crash.
 var ErrAbort = errors.New("the broker was aborted")
 
-// close stops the parts of the broker in reverse order. After any failure the data
-// directory is left as after a crash, so that the next start checks the logs.
+// close stops the broker's components in reverse startup order. After any failure the data
+// directory is not marked as cleanly shut down, so that the next startup checks the logs.
 func (r *runningNode) close(failure error) error {
 	r.setWaiting("stopping")
 	began := time.Now()
 	if r.member != nil && failure == nil {
-		r.member.leave(r.skipsHandover())
+		r.member.leave(r.skipsControlledShutdown())
 	}
 	if r.mu.server != nil {
 		r.shutdown(r.mu.server)
@@ -49,9 +49,9 @@ func (r *runningNode) close(failure error) error {
 			r.quorum.stop()
 			r.quorum.Wait()
 		}
-		err = r.orFatal(nil)
+		err = r.preferFatalError(nil)
 	}
-	if r.controllers != nil { // A leader has handed over by now.
+	if r.controllers != nil { // Quorum leadership has been handed over by now.
 		r.shutdown(r.controllers)
 	}
 	err = errors.Join(err, r.closeStore(failure == nil && err == nil))
@@ -61,9 +61,9 @@ func (r *runningNode) close(failure error) error {
 	return err
 }
 
-// skipsHandover reports whether no other broker can take over leaderships, or whether Kafka's
-// controlled.shutdown.enable says not to move them.
-func (r *runningNode) skipsHandover() bool {
+// skipsControlledShutdown reports whether the broker shuts down without moving partition leadership,
+// either because no other broker can take over or because controlled.shutdown.enable is false.
+func (r *runningNode) skipsControlledShutdown() bool {
 	if !r.settings.values.Bool("controlled.shutdown.enable") {
 		return true
 	}
@@ -75,7 +75,7 @@ func (r *runningNode) skipsHandover() bool {
 	return true
 }
 
-// shutdown stops a server. Requests under way may take shutdownGrace.
+// shutdown stops a server. In-flight requests get up to shutdownGrace to finish.
 func (r *runningNode) shutdown(s *server.Server) {
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownGrace)
 	defer cancel()
@@ -84,12 +84,14 @@ func (r *runningNode) shutdown(s *server.Server) {
 	}
 }
 
-// closeStore closes the data directory. Its logs are not open if the start was cut short.
+// closeStore closes the data directory. If startup was interrupted, the logs may never have
+// been opened.
 func (r *runningNode) closeStore(clean bool) error {
 	switch {
 	case !r.loaded:
-		// The partitions are as the last stop left them. If that was clean, the controller must
-		// still take the replicas for complete at the next registration (KIP-966).
+		// The partitions are unchanged since the previous shutdown. If that shutdown was
+		// clean, the controller must still treat the replicas as complete at the next
+		// registration (KIP-966).
 		epoch, _ := r.store.CleanShutdown()
 		if r.member != nil && epoch >= 0 {
 			epoch = max(epoch, r.member.epoch())
@@ -97,7 +99,7 @@ func (r *runningNode) closeStore(clean bool) error {
 		if err := r.store.Close(epoch); clean {
 			return err
 		}
-		return nil // The failure of the start says more.
+		return nil // The startup error is more informative.
 	case clean:
 		return r.replicas.Close(r.member.epoch())
 	}

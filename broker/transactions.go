@@ -18,8 +18,8 @@ import (
 // transactionsTopic is the topic that stores the state of transactions.
 const transactionsTopic = "__transaction_state"
 
-// A shard that could not take an input is asked again after retryAsking. If the pause
-// grows, maxRetryAsking is its limit.
+// retryAsking is the delay before retrying a request that a coordinator shard could not
+// accept. maxRetryAsking is the maximum delay when the retries back off.
 const (
 	retryAsking    = 100 * time.Millisecond
 	maxRetryAsking = 10 * time.Second
@@ -38,8 +38,8 @@ type txnPlane struct {
 
 var _ api.Transactions = (*txnPlane)(nil)
 
-// newTxnPlane returns a plane that leads no partition yet. write writes markers to
-// partitions of any broker.
+// newTxnPlane returns a transaction coordinator that does not lead any partition yet. It calls
+// write to write transaction markers to partitions on any broker.
 func newTxnPlane(s *settings, control *controlPlane, host Config, ids func(context.Context, int32) (int64, int32, error), write writeMarkers) *txnPlane {
 	t := &txnPlane{ids: ids}
 	cfg := txn.Config{
@@ -53,9 +53,10 @@ func newTxnPlane(s *settings, control *controlPlane, host Config, ids func(conte
 	t.shardPlane = newShardPlane(newTransactionsTopic(s), control, coordinator.Options{
 		Name:     "transaction",
 		NewShard: func(int32) coordinator.Shard { return txn.New(cfg) },
-		Deliver:  t.deliver,
+		Deliver:  t.handleShardMessage,
 		Logger:   host.Logger,
-		// Kafka uses the transaction's timeout, but clients wait no longer than this.
+		// Kafka uses the transaction's timeout here, but clients wait no longer than
+		// request.timeout.ms anyway.
 		CommitTimeout: s.values.Millis("request.timeout.ms"),
 		Metrics:       coordinator.NewMetrics(host.Metrics, "transaction"),
 	})
@@ -66,7 +67,7 @@ func newTxnPlane(s *settings, control *controlPlane, host Config, ids func(conte
 
 // newTransactionsTopic returns the request that creates __transaction_state.
 func newTransactionsTopic(s *settings) kmsg.CreateTopicsRequestTopic {
-	return shardTopic(transactionsTopic,
+	return internalTopicRequest(transactionsTopic,
 		s.values.Int("transaction.state.log.num.partitions"), s.values.Int("transaction.state.log.replication.factor"),
 		[2]string{"cleanup.policy", "compact"},
 		[2]string{"compression.type", "uncompressed"},
@@ -83,8 +84,9 @@ func (t *txnPlane) onLeadership(l replica.Leadership) {
 	}
 }
 
-// deliver handles the messages of shards. It must not wait or ask a shard.
-func (t *txnPlane) deliver(partition, epoch int32, message any) {
+// handleShardMessage handles a message from a coordinator shard. It must not block or send a request to a
+// shard.
+func (t *txnPlane) handleShardMessage(partition, epoch int32, message any) {
 	switch m := message.(type) {
 	case txn.Markers:
 		t.markers.add(partition, epoch, m)
@@ -102,8 +104,9 @@ func (t *txnPlane) deliver(partition, epoch int32, message any) {
 	}
 }
 
-// sendToShard repeats an input until the shard has taken it. If the shard is loaded again
-// meanwhile, it requests again what it needs.
+// sendToShard sends a request to a coordinator shard and retries while the shard is
+// unavailable. If the shard is reloaded in the meantime, the shard itself asks again for any
+// data it still needs.
 func (t *txnPlane) sendToShard(partition int32, in any) {
 	for {
 		_, err := t.runtime.Ask(t.ctx, partition, in)
@@ -118,7 +121,7 @@ func (t *txnPlane) sendToShard(partition int32, in any) {
 	}
 }
 
-// close stops the markers and then the shards.
+// close stops the transaction marker sender and then the coordinator shards.
 func (t *txnPlane) close() {
 	t.markers.close()
 	t.shardPlane.close()

@@ -15,8 +15,9 @@ import (
 // committed. It returns nil if the broker does not answer.
 type writeMarkers func(ctx context.Context, broker int32, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse
 
-// markerSender sends the transaction markers of this broker's transaction coordinators.
-// marker.Sender decides; markerSender carries that out. Methods may be called concurrently.
+// markerSender sends the transaction markers of this broker's transaction coordinators. The
+// state machine marker.Sender decides what to send, and markerSender performs the I/O. Its
+// methods may be called concurrently.
 type markerSender struct {
 	txns  *txnPlane
 	write writeMarkers
@@ -45,30 +46,30 @@ func newMarkerSender(t *txnPlane, write writeMarkers) *markerSender {
 	return m
 }
 
-// add adds the markers that a shard wants to be written.
+// add queues the transaction markers that a coordinator shard needs to have written.
 func (m *markerSender) add(partition, epoch int32, owes txn.Markers) {
-	m.step(marker.Owed{Partition: partition, Epoch: epoch, Markers: owes})
+	m.handleEvent(marker.Owed{Partition: partition, Epoch: epoch, Markers: owes})
 }
 
 // dropShard drops the markers of a shard that this broker no longer leads.
 func (m *markerSender) dropShard(partition, epoch int32) {
-	m.step(marker.Resigned{Partition: partition, Epoch: epoch})
+	m.handleEvent(marker.Resigned{Partition: partition, Epoch: epoch})
 }
 
-// imageChanged tells the sender about a new image: partitions of waiting markers may have another
-// leader, or may be deleted.
+// imageChanged notifies the sender of a new metadata image, because partitions with pending
+// markers may have a new leader or may have been deleted.
 func (m *markerSender) imageChanged() {
 	m.mu.Lock()
 	waiting := m.mu.sender.Waiting()
 	m.mu.Unlock()
 	if waiting > 0 {
-		m.step(marker.Moved{})
+		m.handleEvent(marker.Moved{})
 	}
 }
 
-// step passes an event to the sender and runs the resulting work in goroutines, because the
-// caller may be a shard, which must not wait.
-func (m *markerSender) step(event any) {
+// handleEvent passes an event to the marker.Sender state machine and runs the resulting work in
+// goroutines, because the caller may be a coordinator shard, which must not block.
+func (m *markerSender) handleEvent(event any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.closed {
@@ -86,18 +87,19 @@ func (m *markerSender) step(event any) {
 	case eff.Wake.IsZero():
 		m.mu.alarm.Stop()
 	case m.mu.alarm == nil:
-		m.mu.alarm = time.AfterFunc(time.Until(eff.Wake), func() { m.step(marker.Due{}) })
+		m.mu.alarm = time.AfterFunc(time.Until(eff.Wake), func() { m.handleEvent(marker.Due{}) })
 	default:
 		m.mu.alarm.Reset(time.Until(eff.Wake))
 	}
 }
 
-// send sends one request and reports the response.
+// send sends one WriteTxnMarkers request and passes the response to the state machine.
 func (m *markerSender) send(q marker.Request) {
-	m.step(marker.Answered{Request: q.ID, Response: m.write(m.txns.ctx, q.Broker, q.Body)})
+	m.handleEvent(marker.Answered{Request: q.ID, Response: m.write(m.txns.ctx, q.Broker, q.Body)})
 }
 
-// close stops sending. The shards send their markers again after the next start.
+// close stops sending markers. The coordinator shards resend pending markers after the next
+// startup.
 func (m *markerSender) close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -6,13 +6,14 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// Programs that only play scenarios need these types, but not package scenario.
+// These aliases let a program run scenarios without importing package scenario.
 type (
-	// Scenario is a conversation with a broker and the expected results.
+	// Scenario is a test case: a sequence of requests to a broker and the expected results.
 	Scenario = scenario.Scenario
-	// T is what a scenario uses to talk to the broker.
+	// T is the handle through which a running scenario talks to the broker.
 	T = scenario.T
-	// Version is one version of an API, and how the broker answered in it.
+	// Version is one version of an API. It records whether the broker responded in that
+	// version and whether the responses were well-formed.
 	Version = scenario.Version
 	// Conn is a connection that sends exactly the requests and bytes that it is given.
 	Conn = scenario.Conn
@@ -22,7 +23,7 @@ type (
 	Pending = scenario.Pending
 )
 
-// Time limits of scenarios that set none.
+// Default time limits for scenarios that do not set their own.
 const (
 	DefaultLimit = scenario.DefaultLimit
 	RestartLimit = scenario.RestartLimit
@@ -37,7 +38,7 @@ func Dial(ctx context.Context, addr, clientID string) (*Conn, error) {
 	return scenario.Dial(ctx, addr, clientID)
 }
 
-// Readable formats a request or response for people.
+// Readable formats a request or response as human-readable text.
 func Readable(m any) string { return scenario.Readable(m) }
 
 // ValidRelease reports whether a text is a release of Kafka, such as 3.9 or 4.0.1.

@@ -1,19 +1,21 @@
 // Package compat tests how closely a broker behaves like Apache Kafka.
 //
-// It plays scenarios against the broker. A scenario is a small conversation with a stable id
-// and one sentence that says what Kafka does. Scenarios send raw requests over a plain
-// connection, because they check exact versions, error codes and bytes. A Runner plays them
-// and returns a Report. Two reports can be compared.
+// The package runs scenarios against the broker. A scenario is a small test case with a stable
+// ID and one sentence that describes Kafka's behavior. Scenarios send raw requests over a
+// plain connection, because they check exact versions, error codes and bytes. A Runner runs
+// the scenarios and returns a Report. Two reports can be compared.
 //
-// Apache Kafka is the reference: a scenario that Kafka 4.2 does not pass is wrong. A scenario
-// may also accept a deliberate difference of Moldau (docs/deviations.md). The report shows it
-// as such, and with Runner.Strict it is a failure.
+// Apache Kafka is the reference: if Kafka 4.2 fails a scenario, the scenario is wrong. A
+// scenario may also accept behavior in which Moldau deliberately differs from Kafka
+// (docs/deviations.md). The report marks such a result as a deviation, or as a failure if
+// Runner.Strict is set.
 //
-// The scenarios are in compat/scenarios, one folder for each area (the first word of the id);
-// compat/scenarios/produce is a good first one to read. Package compat/scenario has what they
-// are written with. Command compat/cmd/moldau-compat plays them from a shell.
+// The scenarios are in compat/scenarios, with one folder for each area (the first word of a
+// scenario ID). Start reading at compat/scenarios/produce. Package compat/scenario is the
+// framework for writing scenarios, and compat/cmd/moldau-compat runs them from the command
+// line.
 //
-// This module does not import the broker. Tests that play the scenarios against brokers in
-// their own process are in integration/inprocess. The test suites of clients have folders of
-// their own, such as compat/franz-go.
+// This module does not import the broker. The tests that run the scenarios against in-process
+// brokers are in integration/inprocess. The test suites of client libraries are in separate
+// folders, such as compat/franz-go.
 package compat

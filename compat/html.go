@@ -21,9 +21,9 @@ var page = template.Must(template.New("page").Funcs(template.FuncMap{
 	"percent": percent,
 	"seconds": func(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) },
 	"join":    func(all []string) string { return strings.Join(all, ", ") },
-	"lines":   lines,
-	"state":   state,
-	"title":   title,
+	"lines":   indentMessage,
+	"state":   versionCSSClass,
+	"title":   versionTooltip,
 }).Parse(pageText))
 
 // percent rounds down, so that a single failure among thousands does not become 100 %.
@@ -37,10 +37,10 @@ func (r *Report) WriteHTML(w io.Writer, against *Report) error {
 	return page.Execute(w, newPageView(r, against))
 }
 
-// pageView is the data of the page.
+// pageView is the data passed to the HTML report template.
 type pageView struct {
 	Title     string
-	Sides     []pageSide
+	Sides     []pageBrokerReport
 	Against   bool
 	Different int
 	Areas     []pageArea
@@ -48,15 +48,16 @@ type pageView struct {
 	APIs      []pageAPI
 }
 
-// pageSide is the report of one broker.
-type pageSide struct {
+// pageBrokerReport is one broker's report, as shown on the HTML page.
+type pageBrokerReport struct {
 	*Report
 
 	All  Count
 	Took time.Duration
 }
 
-// pageArea is an area with its counts, one for each broker.
+// pageArea is one area (category) of scenarios on the HTML page, with the outcome counts for
+// each broker.
 type pageArea struct {
 	Name      string
 	Counts    []Count
@@ -67,14 +68,14 @@ type pageArea struct {
 type pageScenario struct {
 	Result
 
-	Is   string // The words by which the filter of the page finds it.
+	Is   string // Keywords that the page's filter matches against.
 	Open bool
-	Ends []pageEnd
+	Ends []pageResult
 }
 
-// pageEnd is the result of a scenario on one broker. If the reason has the form of gotWant,
-// its parts are separate fields.
-type pageEnd struct {
+// pageResult is the result of a scenario on one broker. A failure message of the form "X: got Y,
+// want Z" is split into the fields At, Got and Want.
+type pageResult struct {
 	Result
 
 	Broker        string
@@ -88,8 +89,8 @@ type pageAPI struct {
 	Versions [][]scenario.Version
 }
 
-// state returns the CSS class of a version.
-func state(v scenario.Version) string {
+// versionCSSClass returns the CSS class for an API version in the HTML report.
+func versionCSSClass(v scenario.Version) string {
 	switch {
 	case v.Unsound:
 		return "unsound"
@@ -99,13 +100,13 @@ func state(v scenario.Version) string {
 	return "unasked"
 }
 
-// title returns the tooltip of a version.
-func title(v scenario.Version) string {
+// versionTooltip returns the tooltip for an API version in the HTML report.
+func versionTooltip(v scenario.Version) string {
 	return map[string]string{
 		"sound":   "advertised, answered, and exactly as the version says",
 		"unsound": "advertised and answered, but not as the version says",
 		"unasked": "advertised; no answer was read",
-	}[state(v)]
+	}[versionCSSClass(v)]
 }
 
 func newPageView(r, against *Report) pageView {
@@ -117,7 +118,7 @@ func newPageView(r, against *Report) pageView {
 		v.Different = len(r.Differences(against))
 	}
 	for _, one := range reports {
-		side := pageSide{Report: one}
+		side := pageBrokerReport{Report: one}
 		_, side.All = one.Counts()
 		for _, res := range one.Results {
 			side.Took += res.Took
@@ -134,15 +135,15 @@ func newPageView(r, against *Report) pageView {
 	}
 	for i := range v.Areas {
 		for _, one := range reports {
-			v.Areas[i].Counts = append(v.Areas[i].Counts, one.count(v.Areas[i].Name))
+			v.Areas[i].Counts = append(v.Areas[i].Counts, one.countOutcomes(v.Areas[i].Name))
 		}
 	}
 	v.APIs = pageAPIs(reports)
 	return v
 }
 
-// count returns the counts of one area.
-func (r *Report) count(area string) Count {
+// countOutcomes counts the outcomes of the scenarios in one area.
+func (r *Report) countOutcomes(area string) Count {
 	c := Count{Area: area}
 	for _, res := range r.Results {
 		if res.Area == area {
@@ -161,7 +162,7 @@ func pageScenarios(reports []*Report) []pageScenario {
 			if !found {
 				all = slices.Insert(all, i, pageScenario{Result: res})
 			}
-			all[i].Ends = append(all[i].Ends, newPageEnd(r.Broker(), res))
+			all[i].Ends = append(all[i].Ends, newPageResult(r.Broker(), res))
 		}
 	}
 	var differ []string
@@ -188,8 +189,8 @@ func pageScenarios(reports []*Report) []pageScenario {
 // gotWant matches the message of a failed comparison (see scenario.Equal).
 var gotWant = regexp.MustCompile(`(?s)^(.*?): got (.*), want (.*)$`)
 
-func newPageEnd(broker string, res Result) pageEnd {
-	end := pageEnd{Result: res, Broker: broker}
+func newPageResult(broker string, res Result) pageResult {
+	end := pageResult{Result: res, Broker: broker}
 	if m := gotWant.FindStringSubmatch(res.Why); m != nil && res.Outcome == Failed {
 		end.At, end.Got, end.Want, end.Why = m[1], m[2], m[3], ""
 	}
@@ -210,16 +211,16 @@ func pageAPIs(reports []*Report) []pageAPI {
 	return all
 }
 
-// lines breaks a readable request or response into indented lines. Short lists and structures
+// indentMessage breaks a readable request or response into indented lines. Short lists and structures
 // stay on one line.
-func lines(s string) string {
+func indentMessage(s string) string {
 	const short = 72
 	var b strings.Builder
 	depth := 0
 	for i := 0; i < len(s); {
 		switch c := s[i]; c {
 		case '"', '<':
-			n := literal(s[i:])
+			n := literalLength(s[i:])
 			b.WriteString(s[i : i+n])
 			i += n
 			continue
@@ -254,8 +255,8 @@ func newLine(b *strings.Builder, depth int) {
 	b.WriteString("\n" + strings.Repeat("  ", depth))
 }
 
-// literal returns the length of the string or byte literal at the start of s.
-func literal(s string) int {
+// literalLength returns the length of the string or byte literal at the start of s.
+func literalLength(s string) int {
 	end := byte('>')
 	if s[0] == '"' {
 		end = '"'
@@ -277,7 +278,7 @@ func structureLength(s string) int {
 	for i := 0; i < len(s); {
 		switch s[i] {
 		case '"', '<':
-			i += literal(s[i:])
+			i += literalLength(s[i:])
 			continue
 		case '{', '[':
 			depth++

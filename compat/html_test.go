@@ -15,7 +15,7 @@ func TestLines(t *testing.T) {
 		"}]":                                                   "\n}\n]",
 		`"`:                                                    `"`,
 	} {
-		if got := lines(in); got != want {
+		if got := indentMessage(in); got != want {
 			t.Errorf("%s became\n%s", in, got)
 		}
 	}

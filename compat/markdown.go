@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// WriteMarkdown writes a table of several reports, one column for each, with a row for
-// each area. Below the table it lists the scenarios of the first report that did not
-// simply pass, and the versions of APIs that the scenarios got no well-formed answer in.
+// WriteMarkdown writes a table with one column per report and one row per scenario area. Below
+// the table it lists the first report's scenarios whose outcome is not Passed, and the API
+// versions for which no well-formed response was received.
 func WriteMarkdown(w io.Writer, reports ...*Report) error {
 	var b strings.Builder
 	b.WriteString("| area |")
@@ -18,10 +18,10 @@ func WriteMarkdown(w io.Writer, reports ...*Report) error {
 		fmt.Fprintf(&b, " %s |", r.Broker())
 	}
 	b.WriteString("\n|---|" + strings.Repeat("--:|", len(reports)) + "\n")
-	for _, area := range areasOf(reports) {
+	for _, area := range scenarioAreas(reports) {
 		fmt.Fprintf(&b, "| %s |", area)
 		for _, r := range reports {
-			fmt.Fprintf(&b, " %s |", r.share(area))
+			fmt.Fprintf(&b, " %s |", r.formatPassRate(area))
 		}
 		b.WriteByte('\n')
 	}
@@ -34,15 +34,15 @@ func WriteMarkdown(w io.Writer, reports ...*Report) error {
 		{Deviates, "These end differently from Kafka on purpose. They count as passed:"},
 		{NotApplicable, "These do not apply, because the broker does not offer what they need:"},
 	} {
-		b.WriteString(first.list(l.outcome, l.head))
+		b.WriteString(first.formatScenarioList(l.outcome, l.head))
 	}
-	b.WriteString(first.unanswered())
+	b.WriteString(first.formatUnansweredVersions())
 	_, err := io.WriteString(w, b.String())
 	return err
 }
 
-// areasOf returns the areas of all reports in order, and "all" at the end.
-func areasOf(reports []*Report) []string {
+// scenarioAreas returns the areas of all reports in order, and "all" at the end.
+func scenarioAreas(reports []*Report) []string {
 	var areas []string
 	for _, r := range reports {
 		for _, res := range r.Results {
@@ -53,8 +53,9 @@ func areasOf(reports []*Report) []string {
 	return append(slices.Compact(areas), "all")
 }
 
-// share formats how many scenarios of an area did not fail, of those that apply.
-func (r *Report) share(area string) string {
+// formatPassRate formats the percentage and the number of an area's applicable scenarios that did not
+// fail.
+func (r *Report) formatPassRate(area string) string {
 	areas, all := r.Counts()
 	for _, c := range append(areas, all) {
 		if n := c.Passed + c.Deviates + c.Failed; c.Area == area && n > 0 {
@@ -64,8 +65,9 @@ func (r *Report) share(area string) string {
 	return "–"
 }
 
-// list formats the scenarios with an outcome as a list below a heading, or returns "".
-func (r *Report) list(outcome Outcome, head string) string {
+// formatScenarioList formats the scenarios that have the given outcome as a list under a heading. It returns
+// "" if there are none.
+func (r *Report) formatScenarioList(outcome Outcome, head string) string {
 	var b strings.Builder
 	for _, res := range r.Results {
 		if res.Outcome != outcome {
@@ -80,8 +82,9 @@ func (r *Report) list(outcome Outcome, head string) string {
 	return b.String()
 }
 
-// unanswered lists the advertised versions without an answer or with a malformed one.
-func (r *Report) unanswered() string {
+// formatUnansweredVersions lists the advertised API versions for which no response, or a malformed response,
+// was received.
+func (r *Report) formatUnansweredVersions() string {
 	var b strings.Builder
 	for _, a := range r.APIs {
 		var versions []string

@@ -33,11 +33,12 @@ type API struct {
 	Name string `json:"name"`
 	Min  int16  `json:"min"`
 	Max  int16  `json:"max"`
-	// Versions are all versions from Min to Max, and how the broker answered in them.
+	// Versions has one entry for each version from Min to Max, which records whether the
+	// broker's responses in that version were well-formed.
 	Versions []scenario.Version `json:"versions"`
 }
 
-func apis(t *scenario.Target) []API {
+func advertisedAPIs(t *scenario.Target) []API {
 	var all []API
 	for _, k := range t.Advertised() {
 		all = append(all, API{k.ApiKey, kmsg.NameForKey(k.ApiKey), k.MinVersion, k.MaxVersion, t.Seen(k)})
@@ -45,7 +46,7 @@ func apis(t *scenario.Target) []API {
 	return all
 }
 
-// Count counts the outcomes of an area.
+// Count holds the number of scenarios with each outcome in one area, such as "produce".
 type Count struct {
 	Area          string `json:"area"`
 	Passed        int    `json:"passed"`
@@ -94,7 +95,8 @@ func (r *Report) Failed() bool {
 	return slices.ContainsFunc(r.Results, func(res Result) bool { return res.Outcome == Failed })
 }
 
-// formatSince formats the first Kafka release that behaves as a scenario says.
+// formatSince formats the note "(since Kafka X)", where X is the first release with the
+// behavior that a scenario expects.
 func formatSince(release string) string {
 	if release == "" {
 		return ""
@@ -111,8 +113,8 @@ func (r Result) failedCleanups() []string {
 	return lines
 }
 
-// WriteTable writes the report for people: the scenarios that did not pass or left something
-// behind, and the counts.
+// WriteTable writes a human-readable report: the scenarios that did not pass or whose cleanup
+// failed, and the outcome counts.
 func (r *Report) WriteTable(w io.Writer) error {
 	var b strings.Builder
 	for _, res := range r.Results {
@@ -143,7 +145,7 @@ func (r *Report) WriteTable(w io.Writer) error {
 	return err
 }
 
-// WriteJSON writes the report for programs.
+// WriteJSON writes the report as JSON.
 func (r *Report) WriteJSON(w io.Writer) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
@@ -221,8 +223,8 @@ type Difference struct {
 // ownNames matches the names that the scenarios generate, which are different in each run.
 var ownNames = regexp.MustCompile(`compat-[0-9a-z]+-[0-9]+\.`)
 
-// sameReason reports whether two failures have the same text apart from generated names.
-func sameReason(a, b string) bool {
+// sameFailureMessage reports whether two failures have the same text apart from generated names.
+func sameFailureMessage(a, b string) bool {
 	return ownNames.ReplaceAllString(a, "") == ownNames.ReplaceAllString(b, "")
 }
 
@@ -234,7 +236,7 @@ func (r *Report) Differences(other *Report) []Difference {
 	}
 	var all []Difference
 	for _, res := range r.Results {
-		if o, ok := there[res.ID]; ok && (o.Outcome != res.Outcome || o.Outcome == Failed && !sameReason(o.Why, res.Why)) {
+		if o, ok := there[res.ID]; ok && (o.Outcome != res.Outcome || o.Outcome == Failed && !sameFailureMessage(o.Why, res.Why)) {
 			all = append(all, Difference{res.ID, res.Outcome, o.Outcome, res.Why, o.Why})
 		}
 	}

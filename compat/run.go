@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// Runner plays scenarios against one broker.
+// Runner runs test scenarios against one broker.
 type Runner struct {
 	// Name is the broker's name in the report. Default: its address.
 	Name string
@@ -26,8 +26,8 @@ type Runner struct {
 	Parallel int
 	// Strict counts deliberate differences as failures. Use it for Apache Kafka itself.
 	Strict bool
-	// Release is the Kafka release to compare with, such as 3.9. Scenarios of newer behaviour
-	// do not apply then. Default: the newest release.
+	// Release is the Kafka release to compare with, such as 3.9. Scenarios that test behavior
+	// added in later releases are skipped. Default: the newest release.
 	Release string
 	// Quick leaves out slow scenarios.
 	Quick bool
@@ -35,8 +35,8 @@ type Runner struct {
 	// same address with the same data. If it is nil, scenarios that restart the broker do not
 	// apply.
 	Restart func(ctx context.Context) error
-	// Stop stops the broker until Restart is called. If it is nil, scenarios about a cluster
-	// with a stopped broker do not apply.
+	// Stop stops the broker until Restart is called. If Stop is nil, scenarios that need a
+	// cluster with a stopped broker are skipped.
 	Stop func(ctx context.Context) error
 	// FailFast starts no further scenario after one has failed.
 	FailFast bool
@@ -47,7 +47,7 @@ type Runner struct {
 // Outcome is the result of a scenario in one word.
 type Outcome string
 
-// The outcomes.
+// The possible outcomes of a scenario.
 const (
 	Passed        Outcome = "passed"
 	Deviates      Outcome = "deviates"       // It differs from Kafka as a row of docs/deviations.md describes.
@@ -75,8 +75,9 @@ type Wire struct {
 	Response string `json:"response"`
 }
 
-// Run plays the scenarios. It returns an error only if the broker cannot be reached at all, or
-// if the coordinators of its cluster cannot be moved to it and back.
+// Run runs the scenarios. It returns an error only if the broker is unreachable, or if the
+// cluster's coordinators cannot be moved to this broker before the run and moved back
+// afterwards.
 func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Report, err error) {
 	target, err := scenario.NewTarget(ctx, r.Bootstrap, r.Dial)
 	if err != nil {
@@ -107,17 +108,18 @@ func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Repo
 			together = append(together, s)
 		}
 	}
-	// Start the slow scenarios first, so that the others run while these wait.
-	slices.SortStableFunc(together, func(a, b scenario.Scenario) int { return cmp.Compare(order(a), order(b)) })
+	// Start the slow scenarios first, so that the fast ones can run while the slow ones are
+	// waiting.
+	slices.SortStableFunc(together, func(a, b scenario.Scenario) int { return cmp.Compare(slowFirstSortKey(a), slowFirstSortKey(b)) })
 	results := &results{failFast: r.FailFast, all: len(together) + len(alone) + len(restarting), progress: r.Progress}
-	r.play(ctx, target, together, cmp.Or(r.Parallel, 8), results)
-	r.play(ctx, target, alone, 1, results)
-	r.play(ctx, target, restarting, len(restarting), results) // All at once, because they wait for each other.
+	r.runScenarios(ctx, target, together, cmp.Or(r.Parallel, 8), results)
+	r.runScenarios(ctx, target, alone, 1, results)
+	r.runScenarios(ctx, target, restarting, len(restarting), results) // Restart scenarios wait for each other, so all must run concurrently.
 	slices.SortFunc(results.list, func(a, b Result) int { return strings.Compare(a.ID, b.ID) })
-	return &Report{Name: r.Name, Bootstrap: r.Bootstrap, APIs: apis(target), Results: results.list}, ctx.Err()
+	return &Report{Name: r.Name, Bootstrap: r.Bootstrap, APIs: advertisedAPIs(target), Results: results.list}, ctx.Err()
 }
 
-func order(s scenario.Scenario) int {
+func slowFirstSortKey(s scenario.Scenario) int {
 	if s.Slow {
 		return 0
 	}
@@ -151,14 +153,14 @@ func (rs *results) shouldStop() bool {
 	return rs.failFast && rs.failed
 }
 
-func (r Runner) play(ctx context.Context, target *scenario.Target, scenarios []scenario.Scenario, workers int, results *results) {
+func (r Runner) runScenarios(ctx context.Context, target *scenario.Target, scenarios []scenario.Scenario, workers int, results *results) {
 	queue := make(chan scenario.Scenario)
 	var wg sync.WaitGroup
 	for range workers {
 		wg.Go(func() {
 			for s := range queue {
 				if !results.shouldStop() {
-					results.add(r.playScenario(ctx, target, s))
+					results.add(r.runScenario(ctx, target, s))
 				}
 			}
 		})
@@ -173,15 +175,15 @@ func (r Runner) play(ctx context.Context, target *scenario.Target, scenarios []s
 	wg.Wait()
 }
 
-// playScenario plays one scenario.
-func (r Runner) playScenario(ctx context.Context, target *scenario.Target, s scenario.Scenario) Result {
+// runScenario runs one scenario and returns its result.
+func (r Runner) runScenario(ctx context.Context, target *scenario.Target, s scenario.Scenario) Result {
 	res := Result{ID: s.ID, Area: s.Area(), Says: s.Says, Refs: s.Refs, Since: s.Since, Outcome: Passed}
 	if s.Newer(r.Release) {
 		res.Outcome, res.Why = NotApplicable, "Kafka does so since "+s.Since
 		return res
 	}
 	end := scenario.Play(ctx, target, s)
-	res.Why, res.Wire, res.Left, res.Took = end.Why, wire(end.Exchanges), end.Left, end.Took
+	res.Why, res.Wire, res.Left, res.Took = end.Why, formatExchanges(end.Exchanges), end.Left, end.Took
 	switch {
 	case end.Failed, end.Deviates && r.Strict:
 		res.Outcome = Failed
@@ -193,7 +195,7 @@ func (r Runner) playScenario(ctx context.Context, target *scenario.Target, s sce
 	return res
 }
 
-func wire(exchanges []scenario.Exchange) (all []Wire) {
+func formatExchanges(exchanges []scenario.Exchange) (all []Wire) {
 	for _, e := range exchanges {
 		request, response := e.Readable()
 		all = append(all, Wire{request, response})

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// reloadPause is how soon after a failure a second one takes a shard offline. Otherwise a
-// shard that fails on every load would read its log forever. After this time, loading has
-// evidently helped.
+// reloadPause is the minimum time between two reloads of a failing shard. A shard that fails
+// again sooner is taken offline, so that a shard that fails on every load does not re-read its
+// log forever. If the shard ran for longer, the last reload evidently helped.
 const reloadPause = time.Hour
 
 // phase is the state of an actor.
@@ -22,36 +22,37 @@ const (
 	loading phase = iota // The log is being read.
 	active               // The shard handles inputs.
 	offline              // The shard failed twice and waits for the next election.
-	stopped              // The election is over, or the runtime was closed.
+	stopped              // The leadership has ended, or the runtime was closed.
 )
 
-// actor runs one shard during one election.
+// actor runs one shard (the state machine of a coordinator partition) for one term of
+// leadership.
 //
-// The goroutine that sets mu.running owns the shard and all fields below mu, until it finds
-// no more work and clears mu.running. Any goroutine that holds the lock may use the fields
-// in mu.
+// The goroutine that sets mu.running is called the owner. It has exclusive access to the shard
+// and to all fields declared after mu, until it runs out of work and clears mu.running. Any
+// goroutine that holds the lock may use the fields inside mu.
 type actor struct {
 	rt        *Runtime
 	partition int32
 	epoch     int32
 	log       Log
 	logger    *slog.Logger
-	ctx       context.Context // Ends with the election.
+	ctx       context.Context // Canceled when the leadership ends.
 	cancel    context.CancelFunc
-	done      chan struct{} // Closed when the actor has stopped and has no owner.
+	done      chan struct{} // Closed when the actor has stopped and no goroutine runs it.
 
 	mu struct {
 		sync.Mutex
 		phase    phase
-		err      error // The error of post while the phase is not active.
+		err      error // Returned by post while the phase is not active.
 		running  bool
 		queue    []job
 		waiters  map[Ticket]chan<- answer
 		last     Ticket
-		commit   bool          // Committed or Err of the log has changed.
+		commit   bool          // The result of log.Committed or log.Err has changed.
 		due      bool          // A timer is due.
 		settled  chan struct{} // Closed when the phase is no longer loading.
-		failedAt time.Time     // The last failure; zero if there was none.
+		failedAt time.Time     // The time of the last failure; zero if there was none.
 	}
 
 	rand      *rand.Rand
@@ -69,12 +70,12 @@ type job struct {
 	in     any
 }
 
-// parkedReply is a reply, or a message if send is not nil, that waits until the log is committed
-// up to end.
+// parkedReply is a reply that is held back until the log is committed up to the offset end. If
+// send is not nil, it is an outgoing message instead of a reply.
 type parkedReply struct {
 	end   int64
 	since time.Time
-	reply Reply // To is 0 once it was answered because it waited too long.
+	reply Reply // reply.To is set to 0 after the caller got a timeout error.
 	send  any
 }
 
@@ -91,14 +92,14 @@ func newActor(rt *Runtime, partition, epoch int32, log Log) *actor {
 	}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	a.mu.phase, a.mu.err = loading, ErrLoading
-	a.mu.running = true // begin is the first owner.
+	a.mu.running = true // The goroutine that calls begin owns the shard first.
 	a.mu.waiters = make(map[Ticket]chan<- answer)
 	a.mu.settled = make(chan struct{})
 	return a
 }
 
-// begin loads the shard, after the actor of the previous election has ended: its last
-// append may still be running.
+// begin loads the shard. It first waits for the actor of the previous leader epoch to stop,
+// because that actor may still be appending to the log.
 func (a *actor) begin(old *actor) {
 	if old != nil {
 		<-old.done
@@ -124,7 +125,7 @@ func (a *actor) post(in any) (<-chan answer, error) {
 	a.mu.last++
 	a.mu.waiters[a.mu.last] = answers
 	a.mu.queue = append(a.mu.queue, job{a.mu.last, in})
-	wake := a.wakeLocked()
+	wake := a.tryMarkRunningLocked()
 	a.mu.Unlock()
 	if wake {
 		a.run(1)
@@ -132,12 +133,12 @@ func (a *actor) post(in any) (<-chan answer, error) {
 	return answers, nil
 }
 
-// onCommit is called when Committed or Err of the log has changed. It may be called while
-// the log's lock is held, so another goroutine runs the shard.
+// onCommit is called when the result of log.Committed or log.Err has changed. It runs the
+// shard on a new goroutine, because the caller may hold the log's lock.
 func (a *actor) onCommit() {
 	a.mu.Lock()
 	a.mu.commit = true
-	wake := a.mu.phase == active && a.wakeLocked()
+	wake := a.mu.phase == active && a.tryMarkRunningLocked()
 	a.mu.Unlock()
 	if wake {
 		go a.run(-1)
@@ -148,15 +149,16 @@ func (a *actor) onCommit() {
 func (a *actor) onAlarm() {
 	a.mu.Lock()
 	a.mu.due = true
-	wake := a.mu.phase == active && a.wakeLocked()
+	wake := a.mu.phase == active && a.tryMarkRunningLocked()
 	a.mu.Unlock()
 	if wake {
 		a.run(-1)
 	}
 }
 
-// wakeLocked makes the caller the owner if there is none.
-func (a *actor) wakeLocked() bool {
+// tryMarkRunningLocked gives the calling goroutine exclusive ownership of the shard. It returns false if
+// another goroutine is already running the shard.
+func (a *actor) tryMarkRunningLocked() bool {
 	if a.mu.running {
 		return false
 	}
@@ -164,7 +166,8 @@ func (a *actor) wakeLocked() bool {
 	return true
 }
 
-// stop ends the actor. Waiting callers get err at once; a running step completes.
+// stop stops the actor. Waiting callers get err immediately. If the shard is handling an
+// input, it finishes that input.
 func (a *actor) stop(err error) {
 	a.cancel()
 	a.mu.Lock()
@@ -179,14 +182,15 @@ func (a *actor) stop(err error) {
 	if was == loading {
 		close(a.mu.settled)
 	}
-	wake := a.wakeLocked()
+	wake := a.tryMarkRunningLocked()
 	a.mu.Unlock()
 	if wake {
 		a.release()
 	}
 }
 
-// release releases everything. The owner calls it last.
+// release frees the resources of a stopped actor and closes a.done. It is the last call of the
+// goroutine that runs the shard.
 func (a *actor) release() {
 	if a.alarm != nil {
 		a.alarm.Stop()
@@ -196,15 +200,16 @@ func (a *actor) release() {
 	close(a.done)
 }
 
-// fail drops the shard. Waiting callers get an error, and the shard is loaded again unless
-// it failed a short time ago. A lost leadership is not a failure. The owner calls fail and
-// is not the owner afterwards.
+// fail discards the shard after an error, and sends an error to all waiting callers. The shard
+// is reloaded, unless it already failed within reloadPause. Losing the leadership does not
+// count as a failure and causes no reload. The calling goroutine must own the shard, and gives
+// up ownership.
 func (a *actor) fail(err error) {
 	if a.alarm != nil {
 		a.alarm.Stop()
 	}
 	a.shard, a.parked, a.timers, a.alarmAt = nil, nil, timers{}, time.Time{}
-	a.published = -1 // The next shard knows of no commit yet.
+	a.published = -1 // The reloaded shard must be told the committed offset again.
 
 	a.mu.Lock()
 	if a.mu.phase == stopped {
@@ -232,11 +237,11 @@ func (a *actor) fail(err error) {
 	switch {
 	case again:
 		a.mu.phase, a.mu.err = loading, ErrLoading
-		go a.load() // The new goroutine is the owner.
+		go a.load() // The new goroutine takes over the shard.
 		return
 	case lost:
-		// The next election or resignation follows soon, so loading again now would be
-		// useless.
+		// The leadership was lost, so Elect or Resign will be called soon. Reloading the shard
+		// now would be useless.
 		a.mu.phase, a.mu.err = offline, ErrNotCoordinator
 	default:
 		a.mu.phase, a.mu.err = offline, fmt.Errorf("%w: partition %d is offline after a failure", ErrUnavailable, a.partition)

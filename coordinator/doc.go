@@ -1,15 +1,15 @@
 // Package coordinator runs coordinators: state machines whose state is stored in a log.
 //
-// A Shard decides: Step takes the time and one input, and returns effects as data (records,
-// replies, timers). The Runtime carries them out: it appends the records to the shard's
-// Log, replays them into the shard, and sends each reply once all records that the shard
-// had seen by then are committed. The state of a shard comes only from its log, so a start,
-// a failover and a test all use the same code.
+// A Shard is the state machine of one partition. Its Step method takes the current time and
+// one input, and returns the effects as data (records, replies, timers). The Runtime executes
+// the effects: it appends the records to the shard's Log, replays them into the shard, and
+// sends each reply once all records that the shard had seen by then are committed. The state
+// of a shard comes only from its log, so startup, failover and tests all use the same code.
 //
-// Begin with shard.go, the contract of a shard. Then read runtime.go and serve.go, the loop
-// around it, and load.go.
+// Start reading at shard.go, which defines the Shard interface. Then read runtime.go and
+// serve.go, which hold the event loop that calls the shard, and load.go.
 //
-// Not here: the decisions of the shards (packages controller, group and txn), and the log.
-// This package declares the Log interface; the broker implements it for a partition and for
-// the metadata quorum.
+// This package contains neither the logic of the shards (see packages controller, group and
+// txn) nor the log. It declares the Log interface, which the broker implements for a partition
+// and for the metadata quorum.
 package coordinator

@@ -22,8 +22,9 @@ var (
 	ErrNotCommitted = errors.New("coordinator's log was not committed in time")
 )
 
-// RefusedError is the error of Log.Append if it wrote nothing. The input fails and the
-// shard continues. After any other error it is unknown what was written.
+// RefusedError is returned by Log.Append if the append failed and nothing was written. Only
+// the current input fails; the shard keeps running. After any other error it is unknown which
+// records were written.
 type RefusedError struct {
 	Err error // The reason; never nil.
 }

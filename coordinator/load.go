@@ -8,16 +8,17 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// maxRecordBytes bounds the size of one record at load. Kafka's records are at most
-// message.max.bytes before compression.
+// maxRecordBytes limits the size of a single record when the log is loaded. Kafka's records
+// are at most message.max.bytes before compression.
 const maxRecordBytes = 128 << 20
 
-// load reads the log into a new shard and then handles its queue. The caller is the owner.
+// load replays the log into a new shard and then handles the queued inputs. The calling
+// goroutine must own the shard (mu.running).
 func (a *actor) load() {
 	select {
 	case a.rt.loads <- struct{}{}:
 	case <-a.ctx.Done():
-		a.run(1) // Notices that the actor has stopped.
+		a.run(1) // run sees that the actor has stopped, and cleans up.
 		return
 	}
 	err := a.recoverPanic(a.replayAll)
@@ -60,27 +61,29 @@ func (a *actor) replayAll() error {
 	a.shard = shard
 	took := time.Since(began)
 	a.rt.opts.Metrics.LoadSeconds.Observe(took.Seconds())
-	a.logger.LogAttrs(a.ctx, loadLevel(took), "shard loaded",
+	a.logger.LogAttrs(a.ctx, logLevelForLoadTime(took), "shard loaded",
 		slog.Int("records", records), slog.Int64("end", a.log.End()), slog.Int64("took_us", took.Microseconds()))
 	return nil
 }
 
-// loadLevel returns the level of the log line about a load. Only slow loads are logged at
-// info, because there may be dozens.
-func loadLevel(took time.Duration) slog.Level {
+// logLevelForLoadTime returns the log level for the message that a shard was loaded. Only slow loads are
+// logged at info level, because a broker may load dozens of shards.
+func logLevelForLoadTime(took time.Duration) slog.Level {
 	if took >= time.Second {
 		return slog.LevelInfo
 	}
 	return slog.LevelDebug
 }
 
-// start calls Loaded, which may write records like any step.
+// start calls Shard.Loaded and executes the effects it returns, which may include writing
+// records.
 func (a *actor) start() error {
-	a.publish()
+	a.publishCommittedOffset()
 	return a.step(0, nil, a.shard.Loaded)
 }
 
-// A Replayer follows a log: a Shard, or something that only reads what a shard has written.
+// A Replayer applies the records of a coordinator log. It is either a Shard or a read-only
+// consumer of a shard's log.
 type Replayer interface {
 	Replay(At, Record) error
 	ReplayMarker(producerID int64, epoch int16, commit bool)
@@ -90,7 +93,7 @@ type Replayer interface {
 // number of records.
 func ReplayBatch(s Replayer, b batch.Batch) (records int, err error) {
 	if b.Control() {
-		return 0, replayControl(s, b)
+		return 0, replayControlBatch(s, b)
 	}
 	at := At{ProducerID: -1, ProducerEpoch: -1}
 	if b.Transactional() {
@@ -101,7 +104,8 @@ func ReplayBatch(s Replayer, b batch.Batch) (records int, err error) {
 	for it.Next() {
 		at.Offset, at.TimestampMs = it.Offset(), it.Timestamp()
 		r := it.Record()
-		// The iterator reuses its buffers, but a shard keeps the record.
+		// Copy the key and the value, because the iterator reuses its buffers and the shard
+		// may keep the record.
 		if err := s.Replay(at, Record{Key: clone(r.Key), Value: clone(r.Value)}); err != nil {
 			return records, fmt.Errorf("offset %d: %w", at.Offset, err)
 		}
@@ -113,9 +117,8 @@ func ReplayBatch(s Replayer, b batch.Batch) (records int, err error) {
 	return records, nil
 }
 
-// replayControl passes a transaction marker to the Replayer. Other control records do not
-// concern it.
-func replayControl(s Replayer, b batch.Batch) error {
+// replayControlBatch passes a transaction marker to the Replayer. It ignores other control records.
+func replayControlBatch(s Replayer, b batch.Batch) error {
 	it := b.Records(maxRecordBytes)
 	defer it.Close()
 	for it.Next() {

@@ -7,9 +7,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Log stores the state of a shard: a partition, or the metadata log. Each election has its
-// own Log value. When that leadership ends, Append returns an error that is
-// ErrNotCoordinator.
+// Log is the log in which a shard stores its state: a topic partition or the metadata log. A
+// Log value is valid for one term of leadership. After that leadership ends, Append returns an
+// error that matches ErrNotCoordinator.
 //
 // The runtime calls Append from one goroutine at a time, and never during Replay.
 type Log interface {
@@ -22,12 +22,13 @@ type Log interface {
 	// End returns the offset of the next record.
 	End() int64
 
-	// Committed returns the first offset that is not committed. It never decreases during
-	// an election.
+	// Committed returns the first offset that is not committed. It never decreases during one
+	// term of leadership.
 	Committed() int64
 
-	// Err returns why the log commits nothing more, for example after a failed sync, or
-	// nil. It is ErrNotCoordinator if another broker should lead now.
+	// Err returns the error that stops the log from committing more records, for example a
+	// failed fsync, or nil if the log works. The error is ErrNotCoordinator if another broker
+	// should be the leader now.
 	Err() error
 
 	// OnCommit sets the function to call when the result of Committed or Err has changed;

@@ -2,7 +2,7 @@ package coordinator
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// Metrics of one runtime. The label coordinator is Options.Name.
+// Metrics holds the metrics of one Runtime. Their "coordinator" label is set to Options.Name.
 type Metrics struct {
 	Records     prometheus.Counter   // moldau_coordinator_records_total
 	Refused     prometheus.Counter   // moldau_coordinator_refused_appends_total

@@ -5,10 +5,10 @@ import (
 	"unicode/utf16"
 )
 
-// Partition returns the coordinator partition, out of n, of a group id or transactional id.
-// Like Kafka it uses the absolute value of Java's String.hashCode modulo n, and 0 for
-// math.MinInt32, which has no absolute value. Clearing the sign bit instead would move half
-// of all keys.
+// Partition maps a group id or transactional id to one of n coordinator partitions. Like
+// Kafka, it computes abs(hash) % n with Java's String.hashCode, and uses 0 for math.MinInt32,
+// which has no absolute value. Clearing the sign bit instead would map half of all keys to a
+// different partition than Kafka does.
 func Partition(key string, n int32) int32 {
 	var h int32
 	for _, u := range utf16.Encode([]rune(key)) {

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// DefaultQueueLimit is how many inputs may wait for one shard. Each connection waits for
-// the answer to its input, so this many connections must use one shard before an input is
-// rejected.
+// DefaultQueueLimit is the default number of inputs that may be queued for one shard. A
+// connection waits for the reply before it sends its next input, so the queue fills up only if
+// this many connections use the same shard.
 const DefaultQueueLimit = 16384
 
 // Options configure a Runtime. Only NewShard is required.
@@ -24,7 +24,7 @@ type Options struct {
 	// NewShard returns an empty shard for a partition. It is called for each load, from any
 	// goroutine.
 	NewShard func(partition int32) Shard
-	// Deliver receives the messages in Effects.Sends, with the epoch of the election. It
+	// Deliver is called with each message in Effects.Sends and the shard's leader epoch. It
 	// must not block or call the runtime. Required only if shards send messages.
 	Deliver func(partition, epoch int32, message any)
 	// Logger defaults to slog.Default().
@@ -33,8 +33,8 @@ type Options struct {
 	QueueLimit int
 	// LoadLimit is how many shards may load at the same time. Default GOMAXPROCS.
 	LoadLimit int
-	// CommitTimeout is how long a reply may wait for the commit of the records before it.
-	// Then the caller gets ErrNotCommitted. Default: no limit.
+	// CommitTimeout is how long a reply may wait for the preceding records to be committed.
+	// After the timeout the caller gets ErrNotCommitted. Default: no limit.
 	CommitTimeout time.Duration
 	// Metrics of this runtime. Default: unregistered metrics.
 	Metrics *Metrics
@@ -82,9 +82,9 @@ func New(opts Options) *Runtime {
 	return rt
 }
 
-// Elect makes this process the leader of a partition from a leader epoch on. It loads the
-// shard from log in the background; until then Ask returns ErrLoading. An epoch that is not
-// newer than the last known one is ignored.
+// Elect makes this process the leader of a partition, starting at the given leader epoch. It
+// loads the shard from log in the background; Ask returns ErrLoading until loading is done.
+// The call is ignored if the epoch is not newer than the last known epoch.
 func (rt *Runtime) Elect(partition, epoch int32, log Log) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
@@ -116,7 +116,7 @@ func (rt *Runtime) Resign(partition, epoch int32) {
 		delete(rt.mu.epochs, partition)
 	}
 	if a := rt.mu.actors[partition]; a != nil {
-		a.stop(ErrNotCoordinator) // It stays in the map, because the next election and Close wait for its end.
+		a.stop(ErrNotCoordinator) // The actor stays in the map, so that the next Elect and Close can wait for it to exit.
 	}
 }
 
@@ -182,8 +182,8 @@ func (rt *Runtime) Ready(ctx context.Context) error {
 	return nil
 }
 
-// Close stops all shards and waits for those at work. Waiting callers get ErrUnavailable.
-// Close writes nothing.
+// Close stops all shards and waits for running shards to finish. Waiting callers get
+// ErrUnavailable. Close writes nothing to the logs.
 func (rt *Runtime) Close() {
 	rt.mu.Lock()
 	rt.mu.closed = true
@@ -197,7 +197,7 @@ func (rt *Runtime) Close() {
 	}
 }
 
-// sortedActors returns the shards, ordered by partition.
+// sortedActors returns the actors of all shards, ordered by partition.
 func (rt *Runtime) sortedActors() []*actor {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
@@ -217,7 +217,7 @@ func newRand() *rand.Rand {
 	return rand.New(rand.NewChaCha8(seed))
 }
 
-// answer is the result for one ticket.
+// answer is the reply or the error that a waiting caller receives.
 type answer struct {
 	body any
 	err  error

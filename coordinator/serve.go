@@ -8,14 +8,16 @@ import (
 	"time"
 )
 
-// roundOfWork is what the owner handles in one round: changes, or one input.
+// roundOfWork is the work for one iteration of the actor's loop: either notifications (a
+// commit, due timers) or one input.
 type roundOfWork struct {
 	commit, due bool
-	job         job // Its ticket is 0 if there is none.
+	job         job // job.ticket is 0 if this round has no input.
 }
 
-// run handles at most the given number of rounds, or all if it is -1, and leaves the rest
-// to another goroutine. The caller must be the owner and is not when run returns.
+// run handles at most the given number of rounds of work (-1 means no limit), and hands any
+// remaining work to a new goroutine. The calling goroutine must own the shard, and no longer
+// owns it when run returns.
 func (a *actor) run(rounds int) {
 	for ; rounds != 0; rounds-- {
 		w, ok := a.takeWork()
@@ -32,7 +34,8 @@ func (a *actor) run(rounds int) {
 	}
 }
 
-// hasMoreWork reports whether there is more work. If not, the caller is no longer the owner.
+// hasMoreWork reports whether the actor has more work. If not, it clears mu.running, so the
+// calling goroutine no longer owns the shard.
 func (a *actor) hasMoreWork() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -43,8 +46,9 @@ func (a *actor) hasMoreWork() bool {
 	return true
 }
 
-// takeWork returns the work of the next round. If there is none, the caller is no longer the
-// owner. Commits come first, because they release the callers that have waited longest.
+// takeWork returns the next work to do. If there is none, the calling goroutine gives up
+// ownership of the shard. Commit notifications come first, because they unblock the callers
+// that have waited longest.
 func (a *actor) takeWork() (roundOfWork, bool) {
 	a.mu.Lock()
 	if a.mu.phase == stopped {
@@ -57,7 +61,7 @@ func (a *actor) takeWork() (roundOfWork, bool) {
 	a.mu.commit, a.mu.due = false, false
 	if !w.commit && !w.due {
 		if len(a.mu.queue) == 0 {
-			a.mu.queue = nil // Frees the memory of a burst.
+			a.mu.queue = nil // Frees the array, which may have grown during a burst.
 			a.mu.running = false
 			return w, false
 		}
@@ -68,16 +72,17 @@ func (a *actor) takeWork() (roundOfWork, bool) {
 	return w, true
 }
 
-// handleWork handles one round. After an error the shard must be dropped.
+// handleWork handles one round of work. If it returns an error, the caller must discard the
+// shard.
 func (a *actor) handleWork(w roundOfWork) error {
 	if w.commit {
 		if err := a.log.Err(); err != nil {
 			return fmt.Errorf("the log failed: %w", err)
 		}
-		a.publish()
+		a.publishCommittedOffset()
 	}
 	if w.due {
-		if err := a.fireDue(); err != nil {
+		if err := a.fireDueTimers(); err != nil {
 			return err
 		}
 	}
@@ -92,9 +97,9 @@ func (a *actor) handleWork(w roundOfWork) error {
 	return nil
 }
 
-// fireDue fires the timers that are due. A timer that is set to the past meanwhile waits
-// for the next round, so that a shard cannot occupy its owner forever.
-func (a *actor) fireDue() error {
+// fireDueTimers fires the timers that are due. If the shard meanwhile sets a timer that is already
+// due, that timer waits for the next round, so that this loop cannot run forever.
+func (a *actor) fireDueTimers() error {
 	a.alarmAt = time.Time{}
 	now := a.moment().Now
 	for range len(a.timers.heap) {
@@ -115,7 +120,8 @@ func (a *actor) fireDue() error {
 	return nil
 }
 
-// step calls decide and carries out its effects.
+// step runs one transition of the shard's state machine: it calls decide and executes the
+// returned effects.
 func (a *actor) step(t Ticket, in any, decide func(Moment) Effects) error {
 	m := a.moment()
 	eff := decide(m)
@@ -135,8 +141,9 @@ func (a *actor) step(t Ticket, in any, decide func(Moment) Effects) error {
 	return nil
 }
 
-// write appends a step's records and replays them. refused is set if the log refused them
-// and the shard may continue.
+// write appends eff.Records to the log and replays them into the shard. If the log rejected
+// the records without writing any, write returns that error as refused, and the shard can keep
+// running.
 func (a *actor) write(m Moment, eff Effects) (refused, err error) {
 	recs := eff.Records
 	base, err := a.append(m.Now, eff)
@@ -164,8 +171,8 @@ func (a *actor) write(m Moment, eff Effects) (refused, err error) {
 	return nil, nil
 }
 
-// applyEffects parks the replies and messages of a step, releases those whose records are
-// committed, and sets the timers.
+// applyEffects queues the replies and messages of eff until their records are committed, sends
+// those that need not wait, and sets the timers.
 func (a *actor) applyEffects(now time.Time, eff Effects) {
 	end := a.log.End()
 	for _, r := range eff.Replies {
@@ -179,7 +186,7 @@ func (a *actor) applyEffects(now time.Time, eff Effects) {
 	for _, t := range eff.Timers {
 		a.timers.set(t.Key, t.At)
 	}
-	a.publish()
+	a.publishCommittedOffset()
 	limit := a.rt.opts.CommitTimeout
 	parked := limit > 0 && len(a.parked) > 0 && !a.timers.has(commitTimer{})
 	if parked {
@@ -190,8 +197,8 @@ func (a *actor) applyEffects(now time.Time, eff Effects) {
 	}
 }
 
-// commitTimer is the key of the runtime's own timer among those of the shard: the oldest
-// parked reply may have waited for CommitTimeout.
+// commitTimer is the key of the timer that fires when the oldest waiting reply may have
+// reached CommitTimeout. The runtime keeps this timer in the same queue as the shard's timers.
 type commitTimer struct{}
 
 // expireReplies sends an error for each reply that has waited for CommitTimeout, and sets
@@ -207,14 +214,14 @@ func (a *actor) expireReplies(now time.Time) {
 			a.timers.set(commitTimer{}, p.since.Add(limit))
 			return
 		}
-		a.send(Reply{To: p.reply.To, Err: ErrNotCommitted})
+		a.sendReply(Reply{To: p.reply.To, Err: ErrNotCommitted})
 		p.reply.To = 0
 	}
 }
 
-// publish tells the shard what is committed, and releases the replies and messages that
-// waited for it.
-func (a *actor) publish() {
+// publishCommittedOffset reports the committed offset to the shard, and sends the replies and messages that
+// were waiting for this commit.
+func (a *actor) publishCommittedOffset() {
 	committed := a.log.Committed()
 	if committed > a.published {
 		a.published = committed
@@ -227,7 +234,7 @@ func (a *actor) publish() {
 		if message := a.parked[n].send; message != nil {
 			a.rt.opts.Deliver(a.partition, a.epoch, message)
 		} else if a.parked[n].reply.To != 0 {
-			a.send(a.parked[n].reply)
+			a.sendReply(a.parked[n].reply)
 		}
 		a.parked[n] = parkedReply{}
 		n++
@@ -238,14 +245,14 @@ func (a *actor) publish() {
 	}
 }
 
-// send answers a ticket.
-func (a *actor) send(r Reply) {
+// sendReply delivers a reply to the caller that waits for it.
+func (a *actor) sendReply(r Reply) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	w, ok := a.mu.waiters[r.To]
 	if !ok {
 		if a.mu.phase != active {
-			return // All waiting callers have got an error already.
+			return // All waiting callers have already received an error.
 		}
 		panic(fmt.Sprintf("BUG: shard answers ticket %d, which is answered already or was never given: %+v", r.To, r.Body))
 	}
@@ -253,16 +260,17 @@ func (a *actor) send(r Reply) {
 	w <- answer{r.Body, r.Err}
 }
 
-// moment returns the Moment of the next step.
+// moment returns the current time, the random source and the log end offset, for the next call
+// into the shard.
 func (a *actor) moment() Moment {
 	return Moment{Now: time.Now(), Rand: a.rand, NextOffset: a.log.End()}
 }
 
-// setAlarm sets the only real timer to the shard's next timer.
+// setAlarm sets the actor's single time.Timer to fire when the shard's earliest timer is due.
 func (a *actor) setAlarm() {
 	at, ok := a.timers.next()
 	if at.Equal(a.alarmAt) {
-		return // The usual case: heartbeats move a timer that is not the next.
+		return // The usual case: a heartbeat reset a timer other than the earliest one.
 	}
 	a.alarmAt = at
 	switch {

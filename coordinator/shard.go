@@ -15,43 +15,45 @@ type Record struct {
 // a shard only stores it and copies it into a Reply. 0 means that no caller waits.
 type Ticket uint64
 
-// Moment is what a shard knows of the outside world during one step.
+// Moment holds the external values that a shard may use during one call: the time, a random
+// source and the log end offset.
 type Moment struct {
-	// Now is the time of the step. It has a monotonic clock reading, so Sub and After never
-	// see time go backwards between the steps of one load, and timers rely on that. The
-	// wall-clock time, which is written to logs, may go backwards.
+	// Now is the current time. It has a monotonic clock reading, so Sub and After never see
+	// time go backwards while the shard stays loaded; timers rely on this. The wall-clock
+	// time, which is written to logs, may go backwards.
 	Now time.Time
 	// Rand is the only source of randomness. Tests pass a seeded one.
 	Rand *rand.Rand
-	// NextOffset is the offset of the first record that this step writes.
+	// NextOffset is the offset that the first record returned by this call will get.
 	NextOffset int64
 }
 
-// Effects lists what a step wants done. The runtime appends the records first, as one
-// batch. It sends the replies, and then the messages in Sends, once all records that the
-// shard had seen are committed. It drops replies without a ticket, and sets the timers
-// last.
+// Effects lists the actions that a shard asks the runtime to execute. The runtime first
+// appends the records as one batch. Once all records that the shard had seen are committed, it
+// sends the replies and then the messages in Sends. It drops replies for which no caller waits
+// (To is 0), and sets the timers last.
 type Effects struct {
 	Records []Record
 	// Within is the transaction to which the records belong; nil for none.
 	Within  *Within
 	Replies []Reply
-	// Sends are messages for Options.Deliver, in order. A message is lost if the election
-	// ends or the shard fails before it is delivered, so Loaded must send what may not be
-	// lost again.
+	// Sends are messages for Options.Deliver, in order. A message is lost if the leadership
+	// ends or the shard fails before delivery, so Shard.Loaded must resend every message that
+	// must not be lost.
 	Sends  []any
 	Timers []Timer
 }
 
-// Reply answers one ticket. A second reply to a ticket is a bug.
+// Reply is the reply to the waiting caller that To identifies. Replying to the same caller
+// twice is a bug.
 type Reply struct {
 	To   Ticket
 	Body any
 	Err  error
 }
 
-// Timer asks for a call of Fired with Key at or after At. Each key has one timer: setting
-// it again replaces it, and the zero time cancels it.
+// Timer asks the runtime to call Shard.Fired with Key once the time At is reached. Each key
+// has at most one timer: setting the key again replaces the timer, and a zero At cancels it.
 type Timer struct {
 	Key any // Must be comparable.
 	At  time.Time
@@ -61,8 +63,8 @@ type Timer struct {
 type At struct {
 	Offset      int64
 	TimestampMs int64
-	// ProducerID and ProducerEpoch are set for records of a transaction, which do not count
-	// until ReplayMarker commits them; -1 for other records.
+	// ProducerID and ProducerEpoch are set for transactional records, and are -1 for other
+	// records. Transactional records take effect only when ReplayMarker commits them.
 	ProducerID    int64
 	ProducerEpoch int16
 }
@@ -76,36 +78,37 @@ type At struct {
 //
 // No method blocks, does I/O, starts a goroutine or reads a clock.
 type Shard interface {
-	// Step handles one input. The shard answers t with a Reply of this step or of a later
-	// one.
+	// Step handles one input. t identifies the waiting caller. The shard returns the Reply for
+	// t either from this call or from a later call.
 	Step(m Moment, t Ticket, in any) Effects
 
-	// Refused is called instead of Replay if the log refused the records of a step. Nothing
-	// was written, and the replies and timers of that step are dropped; the effects of
-	// Refused replace them and must not contain records. t and in are those of Step; after
-	// Fired they are 0 and the timer's key, after Loaded 0 and nil.
+	// Refused is called instead of Replay if the log rejected the records that Step, Fired or
+	// Loaded returned. Nothing was written, and the replies and timers of that call are
+	// dropped. The effects of Refused replace them and must not contain records. After Step, t
+	// and in are the arguments of Step. After Fired they are 0 and the timer's key, and after
+	// Loaded they are 0 and nil.
 	Refused(m Moment, t Ticket, in any, err error) Effects
 
 	// Fired is called when a timer is due. The timer is no longer set.
 	Fired(m Moment, key any) Effects
 
-	// Replay applies one record to the hard state: during a load, and after each append. An
-	// error means that the log is unreadable, and stops the shard. The shard may keep the
-	// record's bytes, but must not modify them.
+	// Replay applies one record to the shard's persistent (hard) state. It is called while the
+	// log is loaded, and after each append. An error means that the log is unreadable, and
+	// stops the shard. The shard may keep the record's bytes, but must not modify them.
 	Replay(at At, r Record) error
 
-	// ReplayMarker ends a producer's transaction. If commit is true, its records count from
-	// now on, otherwise never.
+	// ReplayMarker ends a producer's transaction. If commit is true, the transaction's records
+	// take effect now; otherwise they are discarded.
 	ReplayMarker(producerID int64, epoch int16, commit bool)
 
-	// Loaded is called once, after the log was replayed and before the first step, to set
-	// timers.
+	// Loaded lets the shard set its timers. It is called once, after the log was replayed and
+	// before the first call of Step.
 	Loaded(m Moment) Effects
 }
 
 // Publisher is a Shard that needs to know which of its records are committed.
 type Publisher interface {
-	// Published reports that all records below committed are committed. The offset never
-	// decreases. It is not called during a step.
+	// Published tells the shard that all records below the given offset are committed. The
+	// offset never decreases. Published is not called while the shard handles an input.
 	Published(committed int64)
 }

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// timers is the queue of a shard's timers. Only the owner of the shard uses it. Timers with
-// the same time fire in the order in which they were set, so that runs can be repeated.
+// timers is the queue of a shard's timers. Only the goroutine that runs the shard uses it.
+// Timers with the same deadline fire in the order in which they were set, which keeps runs
+// deterministic.
 type timers struct {
 	byKey map[any]*timer
 	heap  timerHeap
@@ -17,7 +18,7 @@ type timer struct {
 	key   any
 	at    time.Time
 	seq   uint64
-	index int // Within the heap.
+	index int // The timer's position in the heap.
 }
 
 // set sets the timer of a key, or cancels it if at is zero.

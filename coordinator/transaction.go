@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Within is the transaction to which a step's records belong. They count once a Marker
-// commits it, and never if a Marker aborts it.
+// Within identifies the transaction to which Effects.Records belong. The records take effect
+// when a Marker commits the transaction, and are discarded if a Marker aborts it.
 type Within struct {
 	ProducerID int64
 	Epoch      int16
@@ -34,7 +34,7 @@ type Marker struct {
 type TxnLog interface {
 	Log
 
-	// AppendWithin is Append for records of a transaction.
+	// AppendWithin is like Append, but writes the records as part of the transaction w.
 	AppendWithin(now time.Time, w Within, recs []Record) (base int64, err error)
 
 	// AppendEnd writes a transaction marker.
@@ -50,7 +50,7 @@ func (a *actor) txnLog() TxnLog {
 	return l
 }
 
-// append appends a step's records.
+// append appends eff.Records to the log, as part of a transaction if eff.Within is set.
 func (a *actor) append(now time.Time, eff Effects) (base int64, err error) {
 	if eff.Within != nil {
 		return a.txnLog().AppendWithin(now, *eff.Within, eff.Records)

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// apacheHome returns the folder with the jars and tools of Apache Kafka, which "make
-// apache-tools" fills.
+// apacheHome returns the directory into which "make apache-tools" installs the jars and tools
+// of Apache Kafka.
 func apacheHome() string {
 	if home := os.Getenv("APACHE_HOME"); home != "" {
 		return home
@@ -32,8 +32,8 @@ func apacheTool(t testing.TB, name string) string {
 	return path
 }
 
-// kcat returns the path of kcat. It skips the test if kcat is missing.
-func kcat(t testing.TB) string {
+// kcatPath returns the path of kcat. It skips the test if kcat is missing.
+func kcatPath(t testing.TB) string {
 	t.Helper()
 	path, err := exec.LookPath("kcat")
 	if err != nil {
@@ -53,7 +53,7 @@ type Apache struct {
 // NewApache returns a stopped Apache Kafka with an empty data directory.
 func NewApache(t testing.TB) *Apache {
 	t.Helper()
-	// Both ports are chosen separately, because the one after a free port may be in use.
+	// Pick the two ports independently, because port+1 may be in use even if port is free.
 	port, controller := freePorts(t)
 	a := &Apache{dir: filepath.Join(t.TempDir(), "data"), port: port, controller: controller}
 	t.Cleanup(func() {
@@ -73,7 +73,7 @@ func (a *Apache) Dir() string { return a.dir }
 // Start implements Broker.
 func (a *Apache) Start(t testing.TB) {
 	t.Helper()
-	a.control(t, "start")
+	a.runControlScript(t, "start")
 	a.running = true
 }
 
@@ -81,17 +81,17 @@ func (a *Apache) Start(t testing.TB) {
 func (a *Apache) Stop(t testing.TB) {
 	t.Helper()
 	a.running = false
-	a.control(t, "stop")
+	a.runControlScript(t, "stop")
 }
 
 // Kill implements Broker.
 func (a *Apache) Kill(t testing.TB) {
 	t.Helper()
 	a.running = false
-	a.control(t, "stop", "kill")
+	a.runControlScript(t, "stop", "kill")
 }
 
-func (a *Apache) control(t testing.TB, args ...string) {
+func (a *Apache) runControlScript(t testing.TB, args ...string) {
 	t.Helper()
 	cmd := exec.Command("../compat/apache/control", args...)
 	cmd.Env = append(os.Environ(), "APACHE_HOME="+apacheHome(), "APACHE_PORT="+a.port,

@@ -24,7 +24,8 @@ type Broker interface {
 	Kill(t testing.TB)
 }
 
-// readyIn is the time limit for a start. Apache Kafka needs about 5 s on two idle cores.
+// readyIn is the time limit for a broker to start. Apache Kafka needs about 5 s on two idle
+// cores.
 const readyIn = 2 * time.Minute
 
 // waitUntil calls ok every few milliseconds until it returns true. If ctx ends first, the error
@@ -42,8 +43,8 @@ func waitUntil(ctx context.Context, what string, ok func() bool) error {
 	return nil
 }
 
-// freeAddr returns a free loopback address. Another process may take it before the broker
-// listens; the broker reports that.
+// freeAddr returns a free loopback address. If another process takes the address before the
+// broker listens on it, the broker reports an error.
 func freeAddr(t testing.TB) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -14,27 +14,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// consumer is a client that reads a topic from the beginning into a tally, until the tally is
-// full or the topic ends.
+// consumer is a client that reads a topic from the beginning and passes each record to a
+// lineChecker, until all expected lines have arrived or the topic ends.
 type consumer struct {
 	name  string
-	group bool // It is a consumer group and keeps reading over a restart of the broker.
-	// start returns the function that reads. start may skip the test.
+	group bool // The client uses a consumer group and survives a broker restart.
+	// start returns the function that consumes the topic. start may skip the test.
 	start func(t *testing.T, addr, topic string) func(ctx context.Context, into *lineChecker) error
 }
 
 var consumers = []consumer{
 	{"kcat", false, kcatConsumer},
 	{"console", false, consoleConsumer},
-	{"franz-go", true, franzGroup},
-	{"sarama", true, saramaGroup},
+	{"franz-go", true, franzGroupConsumer},
+	{"sarama", true, saramaGroupConsumer},
 }
 
 func kcatConsumer(t *testing.T, addr, topic string) func(context.Context, *lineChecker) error {
-	path := kcat(t)
+	path := kcatPath(t)
 	return func(ctx context.Context, into *lineChecker) error {
 		out := &lineWriter{to: into}
-		err := pipe(exec.CommandContext(ctx, path, "-C", "-b", addr, "-t", topic,
+		err := runClientCommand(exec.CommandContext(ctx, path, "-C", "-b", addr, "-t", topic,
 			"-o", "beginning", "-e", "-q", "-X", "check.crcs=true"), nil, out)
 		return errors.Join(out.err, err)
 	}
@@ -44,17 +44,18 @@ func consoleConsumer(t *testing.T, addr, topic string) func(context.Context, *li
 	path := apacheTool(t, "kafka-console-consumer")
 	return func(ctx context.Context, into *lineChecker) error {
 		out := &lineWriter{to: into}
-		err := pipe(exec.CommandContext(ctx, path, "--bootstrap-server", addr, "--topic", topic,
+		err := runClientCommand(exec.CommandContext(ctx, path, "--bootstrap-server", addr, "--topic", topic,
 			"--from-beginning", "--max-messages", strconv.Itoa(into.want), "--timeout-ms", "30000"), nil, out)
 		return errors.Join(out.err, err)
 	}
 }
 
-// members is the number of members in a group.
+// members is the number of members in each consumer group of the test.
 const members = 3
 
-// duplicateDetector detects records that a group reads again after a restart because their offsets were not
-// committed. Such records are no duplicates in the log. It is safe for concurrent use.
+// duplicateDetector detects records that a consumer group reads again after a restart because
+// their offsets were not committed. Such records are redeliveries, not duplicates in the log.
+// It is safe for concurrent use.
 type duplicateDetector struct {
 	mu struct {
 		sync.Mutex
@@ -62,8 +63,8 @@ type duplicateDetector struct {
 	}
 }
 
-// add adds a record to the tally unless its offset was added before. It returns an error if
-// records of a partition arrive out of order.
+// add passes a record to the lineChecker unless its offset was added before. It returns an
+// error if records of a partition arrive out of order.
 func (s *duplicateDetector) add(into *lineChecker, partition int32, offset int64, value []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,7 +82,7 @@ func (s *duplicateDetector) add(into *lineChecker, partition int32, offset int64
 	return into.add(value)
 }
 
-func franzGroup(_ *testing.T, addr, topic string) func(context.Context, *lineChecker) error {
+func franzGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, *lineChecker) error {
 	return func(ctx context.Context, into *lineChecker) error {
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
@@ -108,15 +109,16 @@ func franzGroup(_ *testing.T, addr, topic string) func(context.Context, *lineChe
 				}
 			})
 		}
-		err := waitFull(ctx, into)
+		err := waitForAllLines(ctx, into)
 		stop(nil)
 		all.Wait()
 		return err
 	}
 }
 
-// waitFull waits until the tally has every line. If ctx ends first, it returns the cause.
-func waitFull(ctx context.Context, into *lineChecker) error {
+// waitForAllLines waits until the lineChecker has received every line. If ctx ends first, it returns
+// context.Cause(ctx).
+func waitForAllLines(ctx context.Context, into *lineChecker) error {
 	select {
 	case <-into.full:
 		return nil
@@ -125,7 +127,7 @@ func waitFull(ctx context.Context, into *lineChecker) error {
 	}
 }
 
-func saramaGroup(_ *testing.T, addr, topic string) func(context.Context, *lineChecker) error {
+func saramaGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, *lineChecker) error {
 	return func(ctx context.Context, into *lineChecker) error {
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
@@ -148,14 +150,14 @@ func saramaGroup(_ *testing.T, addr, topic string) func(context.Context, *lineCh
 				}
 			})
 		}
-		err := waitFull(ctx, into)
+		err := waitForAllLines(ctx, into)
 		stop(nil)
 		all.Wait()
 		return err
 	}
 }
 
-// saramaHandler adds the records of all claims to one tally.
+// saramaHandler passes the records of all claimed partitions to one lineChecker.
 type saramaHandler struct {
 	into *lineChecker
 	once duplicateDetector

@@ -10,9 +10,10 @@
 // (javatxn_test.go), Kafka Streams with exactly-once processing (streams_test.go) and consumer groups
 // with a pattern (javagroup_test.go), each while the broker is killed.
 //
-// cluster_test.go runs three nodes and kills, pauses and stops them while clients write and read.
-// faults_test.go adds network partitions and full disks (package testbed), draws the faults from a
-// seed, and lets package history judge; make faults runs it.
+// cluster_test.go runs three nodes and kills, pauses and stops them while clients write and
+// read. faults_test.go adds network partitions and full disks (package testbed), chooses the
+// faults randomly from a seed, and checks the results with package history. Run it with "make
+// faults".
 //
 //	go test ./...                       # our binary, 20,000 lines
 //	go test ./... -lines 1000000        # the long run

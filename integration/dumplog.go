@@ -10,17 +10,17 @@ import (
 	"testing"
 )
 
-// dumpLog runs Apache's kafka-dump-log on every file of a data directory and fails the test
+// verifyWithDumpLog runs Apache's kafka-dump-log on every file of a data directory and fails the test
 // for each problem that it reports. The broker must not be running.
-func dumpLog(t *testing.T, dir string) {
+func verifyWithDumpLog(t *testing.T, dir string) {
 	t.Helper()
-	for _, wrong := range dumpLogFinds(t, dir) {
+	for _, wrong := range dumpLogProblems(t, dir) {
 		t.Error(wrong)
 	}
 }
 
-// dumpLogFinds returns the problems that kafka-dump-log reports.
-func dumpLogFinds(t *testing.T, dir string) []string {
+// dumpLogProblems returns the problems that kafka-dump-log reports.
+func dumpLogProblems(t *testing.T, dir string) []string {
 	t.Helper()
 	tool := apacheTool(t, "kafka-dump-log")
 	byDecoder, err := dumpableFiles(dir)
@@ -42,7 +42,7 @@ func dumpLogFinds(t *testing.T, dir string) []string {
 			cmd := exec.Command(tool, args...)
 			cmd.Stderr = &complaints
 			out, err := cmd.Output()
-			found = append(found, dumpComplaints(string(out), complaints.String(), chunk)...)
+			found = append(found, parseDumpLogProblems(string(out), complaints.String(), chunk)...)
 			if err != nil {
 				found = append(found, fmt.Sprintf("kafka-dump-log %s: %v", decoder, err))
 			}
@@ -51,8 +51,8 @@ func dumpLogFinds(t *testing.T, dir string) []string {
 	return found
 }
 
-// dumpableFiles returns the files below dir that kafka-dump-log can read, by the decoder that their
-// topic needs. Topics of users need none.
+// dumpableFiles returns the files under dir that kafka-dump-log can read, grouped by the
+// decoder flag that their topic needs. User topics need no decoder.
 func dumpableFiles(dir string) (map[string][]string, error) {
 	decoders := map[string]string{
 		"__cluster_metadata":  "--cluster-metadata-decoder",
@@ -83,9 +83,9 @@ func dumpableFiles(dir string) (map[string][]string, error) {
 	return found, err
 }
 
-// dumpComplaints returns the problems in the output of kafka-dump-log for these files. The
+// parseDumpLogProblems returns the problems in the output of kafka-dump-log for these files. The
 // tool always exits with 0.
-func dumpComplaints(stdout, stderr string, files []string) []string {
+func parseDumpLogProblems(stdout, stderr string, files []string) []string {
 	var found []string
 	file := ""
 	read := 0

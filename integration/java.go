@@ -22,7 +22,7 @@ var javaClasses = sync.OnceValues(func() (string, error) {
 			return "", errNoJava(tool + " is not in PATH")
 		}
 	}
-	jars, err := javaClients()
+	jars, err := fetchJavaClients()
 	if err != nil {
 		return "", err
 	}
@@ -47,19 +47,19 @@ type errNoJava string
 
 func (e errNoJava) Error() string { return string(e) }
 
-// compiled is the folder of the classes. TestMain removes it.
+// compiled is the directory of the compiled Java classes. TestMain removes it.
 var compiled string
 
 // removeClasses removes the compiled classes.
 func removeClasses() {
 	if compiled != "" {
-		_ = os.RemoveAll(compiled) // The system cleans this folder up in any case.
+		_ = os.RemoveAll(compiled) // Best effort: it is a temporary directory.
 	}
 }
 
-// javaClients fetches the jars of java/pom.xml with Maven, if that file has changed since the
+// fetchJavaClients fetches the jars of java/pom.xml with Maven, if that file has changed since the
 // last time, and returns them as a class path.
-func javaClients() (string, error) {
+func fetchJavaClients() (string, error) {
 	dir := filepath.Join(apacheHome(), "clients")
 	stamp := filepath.Join(dir, ".pom")
 	pom, err := os.ReadFile("java/pom.xml")
@@ -90,7 +90,8 @@ type program struct {
 	exited chan error
 }
 
-// programEndsIn is how long a program may take to end after close.
+// programEndsIn is how long a Java program may take to exit after its standard input is
+// closed.
 const programEndsIn = 2 * time.Minute
 
 // requireJava returns the class path. It skips the test if Java programs cannot run here.
@@ -155,7 +156,8 @@ func (p *program) close(t testing.TB) {
 	}
 }
 
-// wait waits until the program has ended successfully and all its lines were passed on.
+// wait waits until the program has exited successfully and all its output lines were passed to
+// the callback.
 func (p *program) wait(t testing.TB, within time.Duration) {
 	t.Helper()
 	select {
@@ -169,8 +171,8 @@ func (p *program) wait(t testing.TB, within time.Duration) {
 	}
 }
 
-// end calls close and wait.
-func (p *program) end(t testing.TB) {
+// closeAndWait closes the program's standard input and waits for the program to exit.
+func (p *program) closeAndWait(t testing.TB) {
 	t.Helper()
 	p.close(t)
 	p.wait(t, programEndsIn)

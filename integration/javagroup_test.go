@@ -52,7 +52,7 @@ func TestJavaPatternGroupAcrossKill(t *testing.T) {
 	g.waitUntil("each member to own three partitions", func() bool { return owns(members) == "3 3 3" })
 	g.waitUntil("all to be taken", func() bool { return g.count() >= 3900 })
 
-	members[1].program.end(t)
+	members[1].program.closeAndWait(t)
 	members = append(members[:1], members[2])
 	g.waitUntil("the rest of the members to own all", func() bool { s := owns(members); return s == "4 5" || s == "5 4" })
 	g.produce("orders-eu", 1500)
@@ -64,7 +64,7 @@ func TestJavaPatternGroupAcrossKill(t *testing.T) {
 	g.waitUntil("the newcomer to own its share", func() bool { return owns(members) == "3 3 3" })
 	g.waitUntil("the rest to be taken", func() bool { return g.count() >= 6000 })
 	for _, m := range members {
-		m.program.end(t)
+		m.program.closeAndWait(t)
 	}
 	g.check(adm)
 }

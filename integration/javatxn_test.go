@@ -53,7 +53,7 @@ func TestJavaTransactionsAcrossKill(t *testing.T) {
 	if got := done.Load(); got != writers*writerTransactions {
 		t.Errorf("%d transactions were told of, want %d", got, writers*writerTransactions)
 	}
-	reader.end(t)
+	reader.closeAndWait(t)
 	for p := range int32(writerPartitions) {
 		for w := range writers {
 			compareLists(t, fmt.Sprintf("partition %d of %s", p, writerID(w)), read.of(p, writerID(w)+"/"), committedValues(w, p))
@@ -65,12 +65,12 @@ func TestJavaTransactionsAcrossKill(t *testing.T) {
 
 	// What was aborted is there for who reads all, or the above has shown nothing.
 	var uncommitted valuesByPartition
-	startProgram(t, uncommitted.add, "Reader", b.Addr(), txnTopic, "read_uncommitted").end(t)
+	startProgram(t, uncommitted.add, "Reader", b.Addr(), txnTopic, "read_uncommitted").closeAndWait(t)
 	if got, least := uncommitted.len(), writers*writerTransactions*writerRecords; got < least {
 		t.Errorf("%d records with the aborted ones, want at least %d", got, least)
 	}
 	b.Stop(t)
-	dumpLog(t, b.Dir())
+	verifyWithDumpLog(t, b.Dir())
 }
 
 func writerID(w int) string { return fmt.Sprint("writer-", w) }

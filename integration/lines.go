@@ -26,12 +26,14 @@ func appendLine(dst []byte, n int) []byte {
 	return strconv.AppendUint(dst, x, 36)
 }
 
-// text reads the first n lines, each with its newline.
+// text is an io.Reader that generates the first n lines of the test data, each with its
+// newline.
 type text struct {
 	n, next int
 	rest    []byte
 
-	// If until is not nil, the lines from gate on are held back until it is closed.
+	// If the channel until is not nil, Read blocks at line number gate and continues when the
+	// channel is closed.
 	gate  int
 	until <-chan struct{}
 }
@@ -68,7 +70,7 @@ type lineChecker struct {
 	full chan struct{} // Closed when all lines have arrived.
 }
 
-func newTally(want int, ordered bool) *lineChecker {
+func newLineChecker(want int, ordered bool) *lineChecker {
 	c := &lineChecker{want: want, ordered: ordered, full: make(chan struct{})}
 	c.mu.seen = make([]bool, want)
 	return c
@@ -124,8 +126,8 @@ func (c *lineChecker) missing() error {
 	return fmt.Errorf("%d of %d lines lost, the first of them %v", c.want-c.mu.count, c.want, first)
 }
 
-// lineWriter splits the output of a program into lines and adds them to a tally. It keeps the
-// first error.
+// lineWriter splits the output of a program into lines and passes them to a lineChecker. It
+// keeps the first error.
 type lineWriter struct {
 	to   *lineChecker
 	rest []byte

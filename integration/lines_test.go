@@ -39,11 +39,11 @@ func TestLines(t *testing.T) {
 	if *against != "apache" {
 		// Apache Kafka preallocates its indexes, and kafka-dump-log takes the zeros at
 		// the front of one without entries for an entry.
-		t.Run("dump-log after kill", func(t *testing.T) { dumpLog(t, b.Dir()) })
+		t.Run("dump-log after kill", func(t *testing.T) { verifyWithDumpLog(t, b.Dir()) })
 	}
 	b.Start(t)
 	b.Stop(t)
-	t.Run("dump-log after stop", func(t *testing.T) { dumpLog(t, b.Dir()) })
+	t.Run("dump-log after stop", func(t *testing.T) { verifyWithDumpLog(t, b.Dir()) })
 }
 
 // patience is how long one client may take over the text.
@@ -101,7 +101,7 @@ func consumeAll(t *testing.T, b Broker, c consumer, topic string, ordered, kill 
 	ctx, cancel := context.WithTimeout(t.Context(), patience())
 	defer cancel()
 
-	into := newTally(*lines, ordered)
+	into := newLineChecker(*lines, ordered)
 	done := make(chan error, 1)
 	go func() { done <- run(ctx, into) }()
 	if kill {

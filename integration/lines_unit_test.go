@@ -51,7 +51,7 @@ func TestTally(t *testing.T) {
 		"one empty":               {false, []string{line(0), "", line(1), line(2)}, "never went in"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newTally(3, tc.ordered)
+			c := newLineChecker(3, tc.ordered)
 			w := &lineWriter{to: c}
 			_, err := io.WriteString(w, strings.Join(tc.lines, "\n")+"\n")
 			if err == nil {

@@ -20,26 +20,26 @@ import (
 // Moldau is a process of the binary under test.
 type Moldau struct {
 	bin, dir string
-	args     []string // More arguments than the data directory and the address.
-	env      []string // More variables than those of the test.
+	args     []string // Arguments in addition to the data directory and the address.
+	env      []string // Environment variables added to the test's environment.
 	addr     string   // Empty until the first start has chosen a port.
 	wrapper  []string // A command that executes the binary, such as nsenter. Optional.
 	log      logBuffer
-	logFile  *os.File // Gets a copy of the log, which a failed test then does not print. Optional.
+	logFile  *os.File // Optional. Receives the log, so a failed test does not print it.
 
-	cmd    *exec.Cmd // Nil while it is stopped.
+	cmd    *exec.Cmd // Nil while the broker is stopped.
 	exited chan error
 }
 
 var binary = flag.String("binary", "", "the binary under test; default: built from this tree")
 
-// built is the folder of the binary. TestMain removes it.
+// built is the directory of the built binary. TestMain removes it.
 var built string
 
 // removeBinary removes the binary.
 func removeBinary() {
 	if built != "" {
-		_ = os.RemoveAll(built) // The system cleans this folder up in any case.
+		_ = os.RemoveAll(built) // Best effort: it is a temporary directory.
 	}
 }
 
@@ -109,7 +109,7 @@ func (m *Moldau) Start(t testing.TB) {
 	m.startWith(t, "--listen", listen)
 }
 
-// startWith is like Start with other arguments for the address.
+// startWith is like Start, but passes args to the broker instead of the --listen flag.
 func (m *Moldau) startWith(t testing.TB, args ...string) {
 	t.Helper()
 	portFile := filepath.Join(t.TempDir(), "port")

@@ -19,11 +19,11 @@ import (
 // producer is a client that writes each line of a text into a topic as one record.
 type producer struct {
 	name string
-	// start returns the function that writes. start may skip the test.
+	// start returns the function that produces the lines. start may skip the test.
 	start func(t *testing.T, addr, topic string) func(ctx context.Context, lines io.Reader) error
 }
 
-// producers has the clients that write a text. All are idempotent, use acks=all and retry
+// producers lists the producer clients under test. All are idempotent, use acks=all and retry
 // during a restart, so each acknowledged line must be in the log exactly once.
 var producers = []producer{
 	{"kcat", kcatProducer},
@@ -33,10 +33,10 @@ var producers = []producer{
 }
 
 func kcatProducer(t *testing.T, addr, topic string) func(context.Context, io.Reader) error {
-	path := kcat(t)
+	path := kcatPath(t)
 	return func(ctx context.Context, lines io.Reader) error {
 		// With -E kcat keeps running while its only broker is down.
-		return pipe(exec.CommandContext(ctx, path, "-P", "-E", "-b", addr, "-t", topic,
+		return runClientCommand(exec.CommandContext(ctx, path, "-P", "-E", "-b", addr, "-t", topic,
 			"-X", "enable.idempotence=true", "-X", "acks=all", "-X", "message.timeout.ms=120000",
 			"-X", "reconnect.backoff.max.ms=500"), lines, nil)
 	}
@@ -45,17 +45,17 @@ func kcatProducer(t *testing.T, addr, topic string) func(context.Context, io.Rea
 func consoleProducer(t *testing.T, addr, topic string) func(context.Context, io.Reader) error {
 	path := apacheTool(t, "kafka-console-producer")
 	return func(ctx context.Context, lines io.Reader) error {
-		return pipe(exec.CommandContext(ctx, path, "--bootstrap-server", addr, "--topic", topic,
+		return runClientCommand(exec.CommandContext(ctx, path, "--bootstrap-server", addr, "--topic", topic,
 			"--message-send-max-retries", "2147483647", "--timeout", "20",
 			"--command-property", "enable.idempotence=true", "--command-property", "acks=all",
 			"--command-property", "reconnect.backoff.max.ms=500"), lines, nil)
 	}
 }
 
-// pipe runs a program with lines as input and out as output. It also returns an error if
+// runClientCommand runs a program with lines as input and out as output. It also returns an error if
 // standard error reports a line that was not delivered, because the console producer exits
 // with 0 then.
-func pipe(cmd *exec.Cmd, lines io.Reader, out io.Writer) error {
+func runClientCommand(cmd *exec.Cmd, lines io.Reader, out io.Writer) error {
 	var stderr bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = lines, out, &stderr
 	if err := cmd.Run(); err != nil {

@@ -69,12 +69,12 @@ func TestStreamsExactlyOnceAcrossKill(t *testing.T) {
 	}
 	app = run()
 	counted(3 * wordsOfPart)
-	app.end(t)
-	reader.end(t) // Whatever comes besides, it sees.
+	app.closeAndWait(t)
+	reader.closeAndWait(t) // Whatever comes besides, it sees.
 
 	checkCounts(t, &out, want)
 	b.Stop(t)
-	dumpLog(t, b.Dir())
+	verifyWithDumpLog(t, b.Dir())
 }
 
 // produceLines produces a part of the input and adds its words to what is counted

@@ -30,9 +30,8 @@ type Appended struct {
 // Append appends one batch as the leader. It sets the offsets and the leader epoch in b and
 // writes it. The caller has checked the batch with batch.Admit.
 //
-// If the batch is refused, the error is one of those of producer.Check or a
-// *BatchTooLargeError. After a *StorageError the log is unchanged. After a *FailedError it
-// refuses all writes.
+// If the batch is rejected, the error comes from producer.Check or is a *BatchTooLargeError.
+// After a *StorageError the log is unchanged. After a *FailedError the log rejects all writes.
 //
 // Append does not check whether the transaction coordinator knows of the batch's transaction;
 // see AppendGuarded.
@@ -40,14 +39,14 @@ func (l *Log) Append(now time.Time, b batch.Batch, epoch int32, o producer.Origi
 	return l.appendAsLeader(now, b, epoch, o, producer.Trusted, 0)
 }
 
-// AppendGuarded is Append for a batch that may begin a transaction. g is the guard that Verify
-// returned for it.
+// AppendGuarded is like Append, for a batch that may begin a transaction. g is the
+// verification guard that Verify returned for the batch.
 func (l *Log) AppendGuarded(now time.Time, b batch.Batch, epoch int32, o producer.Origin, g producer.Guard) (Appended, error) {
 	return l.appendAsLeader(now, b, epoch, o, g, 0)
 }
 
-// Verify returns the guard for a transactional batch; see producer.State.Verify. Any goroutine
-// may call it.
+// Verify returns the verification guard (KIP-890) for a transactional batch; see
+// producer.State.Verify. Any goroutine may call it.
 func (l *Log) Verify(now time.Time, v producer.Verification) (producer.Guard, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -64,7 +63,7 @@ func (l *Log) AppendMarker(now time.Time, b batch.Batch, epoch int32, txnVersion
 func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o producer.Origin, g producer.Guard, txnVersion int16) (Appended, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	if err := l.usableLocked(); err != nil {
+	if err := l.checkWritableLocked(); err != nil {
 		return Appended{}, err
 	}
 	if limit := l.config.Load().SegmentBytes; int64(len(b)) > limit {
@@ -78,7 +77,8 @@ func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o produc
 	case err != nil:
 		return Appended{}, err
 	case v.Duplicate:
-		// The caller must flush all the same: the first append may not be durable yet.
+		// The caller must flush even for a duplicate, because the original append may not be
+		// durable yet.
 		return Appended{Base: v.Base, Last: v.Last, TimestampMs: v.TimestampMs, Duplicate: true, FlushDue: l.FlushDue()}, nil
 	}
 	b.SetBaseOffset(l.End().Offset)
@@ -86,7 +86,7 @@ func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o produc
 	if err := l.write(now, b, extentOf(b)); err != nil {
 		return Appended{}, err
 	}
-	l.noteAppended(now, b, marker)
+	l.updateStateAfterAppend(now, b, marker)
 	return Appended{Base: b.BaseOffset(), Last: b.LastOffset(), TimestampMs: b.MaxTimestamp(), FlushDue: l.FlushDue()}, l.Err()
 }
 
@@ -103,16 +103,16 @@ func (l *Log) checkProducer(b batch.Batch, m *producer.Marker, o producer.Origin
 // Offsets may have gaps. It checks checksums and order before it writes anything. If the
 // batches begin below the end of the log, the error is an *AppendOffsetError.
 //
-// The leader's log start may be in the middle of its first batch. A follower that begins there
-// receives the whole batch: its log then begins at the batch's first offset, but Start stays
-// the same.
+// The leader's log start offset may be in the middle of a batch. A follower that starts
+// fetching at that offset receives the whole batch. The follower's data then begins at the
+// batch's base offset, but its log start offset (Start) does not change.
 func (l *Log) AppendReplica(now time.Time, batches []byte) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	if err := l.usableLocked(); err != nil {
+	if err := l.checkWritableLocked(); err != nil {
 		return err
 	}
-	x, err := l.inspect(batches)
+	x, err := l.validateReplicaBatches(batches)
 	if err != nil || x.sizeBytes == 0 {
 		return err
 	}
@@ -122,7 +122,7 @@ func (l *Log) AppendReplica(now time.Time, batches []byte) error {
 		if end != start || x.last < end {
 			return &AppendOffsetError{x.first, end}
 		}
-		if err := l.restart(now, x.first); err != nil {
+		if err := l.resetToEmptyAt(now, x.first); err != nil {
 			return err
 		}
 	}
@@ -130,12 +130,12 @@ func (l *Log) AppendReplica(now time.Time, batches []byte) error {
 		return err
 	}
 	for rest := batches; len(rest) > 0; {
-		b, after, _ := batch.Next(rest) // Checked by inspect.
+		b, after, _ := batch.Next(rest) // Already validated by validateReplicaBatches.
 		marker, err := markerOf(b)
 		if err != nil {
-			marker = nil // The leader accepted it; clients decide what to make of it.
+			marker = nil // Keep the batch anyway, because the leader accepted it.
 		}
-		l.noteAppended(now, b, marker)
+		l.updateStateAfterAppend(now, b, marker)
 		rest = after
 	}
 	if l.Start() < start {
@@ -147,9 +147,9 @@ func (l *Log) AppendReplica(now time.Time, batches []byte) error {
 	return l.Err()
 }
 
-// Reserve reserves disk space for the next append of up to n bytes, if the file system supports
-// that. It is for callers that cannot undo what they are about to append. Only the owner may
-// call it.
+// Reserve reserves disk space for the next append of up to n bytes, if the file system
+// supports that. It is for callers that cannot roll back if the append fails. Only the log's
+// single writer may call it.
 func (l *Log) Reserve(n int) error {
 	if err := l.Err(); err != nil {
 		return err
@@ -165,7 +165,7 @@ func (l *Log) Reserve(n int) error {
 
 // extent describes batches that are written together.
 type extent struct {
-	first, last int64 // Offsets.
+	first, last int64 // Offsets of the first and the last record.
 	newest      int64 // Newest timestamp.
 	sizeBytes   int64
 }
@@ -174,9 +174,9 @@ func extentOf(b batch.Batch) extent {
 	return extent{b.BaseOffset(), b.LastOffset(), b.MaxTimestamp(), int64(len(b))}
 }
 
-// inspect checks the batches that a follower received. It ignores an incomplete batch at the
+// validateReplicaBatches checks the batches that a follower received. It ignores an incomplete batch at the
 // end.
-func (l *Log) inspect(batches []byte) (extent, error) {
+func (l *Log) validateReplicaBatches(batches []byte) (extent, error) {
 	x := extent{newest: segment.NoTimestamp}
 	for rest := batches; len(rest) > 0; {
 		b, after, err := batch.Next(rest)
@@ -195,7 +195,7 @@ func (l *Log) inspect(batches []byte) (extent, error) {
 		if x.sizeBytes == 0 {
 			x.first = b.BaseOffset()
 		}
-		if b.LastOffset()-x.first > maxRelative { // One segment cannot hold both offsets.
+		if b.LastOffset()-x.first > maxRelative { // The offset range is too wide for one segment.
 			return extent{}, &batch.CorruptError{Offset: b.BaseOffset(), Reason: fmt.Sprintf("offset is too far above %d for one append", x.first)}
 		}
 		x.last, x.newest = b.LastOffset(), max(x.newest, b.MaxTimestamp())
@@ -231,7 +231,7 @@ func (l *Log) tryWrite(now time.Time, batches []byte, x extent) error {
 	if err == nil && due {
 		base := l.writer.tail
 		if x.last-base > maxRelative {
-			base = x.first // Compaction on the leader left such a wide gap.
+			base = x.first // Compaction on the leader left a very large offset gap.
 		}
 		err = l.roll(now, base)
 	}
@@ -254,9 +254,9 @@ func (l *Log) tryWrite(now time.Time, batches []byte, x extent) error {
 	return nil
 }
 
-// noteAppended updates the leader epochs, the producer state, the transaction index and the end
+// updateStateAfterAppend updates the leader epochs, the producer state, the transaction index and the end
 // of the log after a batch was written.
-func (l *Log) noteAppended(now time.Time, b batch.Batch, m *producer.Marker) {
+func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.Marker) {
 	st := l.state.Load()
 	active := st.active()
 	at := Mark{b.BaseOffset(), active.Base(), st.end.Position}
@@ -279,14 +279,15 @@ func (l *Log) noteAppended(now time.Time, b batch.Batch, m *producer.Marker) {
 	l.mu.Unlock()
 
 	if done != nil && done.Aborted {
-		l.sync.names.change() // The transaction index may be a new file.
-		// The batch is in the log, so the end moves even if the index cannot be written.
-		// Without the entry, readers would see aborted records as committed. So the log fails,
-		// and the next start makes the index again.
+		l.sync.names.recordChange() // The index file may be new, so the directory needs a sync.
+		// The batch is already written, so the log end offset advances even if the transaction
+		// index cannot be updated. Without the index entry, readers would see aborted records
+		// as committed. Therefore the log is marked as failed, and the next startup rebuilds
+		// the index.
 		if err := active.AddAborted(done.Index()); err != nil {
 			_ = l.fail(fmt.Errorf("transaction index of segment %d: %w", active.Base(), err))
 		}
 	}
 	l.publish(func(s *state) { s.end = end })
-	l.wantMaintain()
+	l.requestMaintenance()
 }

@@ -8,12 +8,13 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 )
 
-// offsetsFile is one of the directory's checkpoints, with one number for each log. After a
-// failed write the file may have the old or the new content. Then the higher numbers count,
-// because a number that is too high does harm, and the next write always happens.
+// offsetsFile is a checkpoint file of the data directory, with one offset for each log. After
+// a failed write, the file may have the old or the new content. The store then assumes the
+// higher of each log's two offsets, because an offset that is too high is the dangerous case,
+// and it does not skip the next write.
 type offsetsFile struct {
 	name     string
-	most     map[partitionKey]int64 // The highest numbers that the file may have.
+	most     map[partitionKey]int64 // The highest offsets that the file on disk may contain.
 	doubtful bool                   // The last write failed.
 }
 
@@ -45,9 +46,10 @@ func offsetList(values map[partitionKey]int64) []checkpoint.Offset {
 	return list
 }
 
-// offsets collects a number from each log for which tell returns true. For logs that Load could
-// not open, found returns the number from the old checkpoint.
-func (s *Store) offsets(tell func(*Log) (int64, bool), found func(checkpointOffsets) int64) map[partitionKey]int64 {
+// collectCheckpointOffsets collects the checkpoint offset of each log by calling tell, and omits logs for which
+// tell returns false. For a log that Load could not open, it calls found to get the offset
+// from the old checkpoint.
+func (s *Store) collectCheckpointOffsets(tell func(*Log) (int64, bool), found func(checkpointOffsets) int64) map[partitionKey]int64 {
 	all := make(map[partitionKey]int64)
 	s.mu.Lock()
 	for key, f := range s.mu.failed {
@@ -65,40 +67,41 @@ func (s *Store) offsets(tell func(*Log) (int64, bool), found func(checkpointOffs
 }
 
 func (s *Store) writeHighWatermarks() error {
-	return s.highWatermarks.write(s, s.offsets(func(l *Log) (int64, bool) { return l.HighWatermark().Offset, true },
+	return s.highWatermarks.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.HighWatermark().Offset, true },
 		func(p checkpointOffsets) int64 { return p.hw }))
 }
 
-// writePoints writes the recovery points and the log start offsets.
-func (s *Store) writePoints() error {
+// writeRecoveryAndStartOffsets writes the recovery points and the log start offsets.
+func (s *Store) writeRecoveryAndStartOffsets() error {
 	s.pointsFile.Lock()
 	defer s.pointsFile.Unlock()
-	if err := s.writeStartsLocked(); err != nil {
+	if err := s.writeStartOffsetsLocked(); err != nil {
 		return err
 	}
 	return s.writeRecoveryPointsLocked()
 }
 
-// writeStartsLocked writes the log start offsets. Kafka omits those that equal the base offset
-// of the first segment. They are needed here until the removal of older segments is durable.
-func (s *Store) writeStartsLocked() error {
-	return s.pointsFile.starts.write(s, s.offsets(func(l *Log) (int64, bool) { return l.Start(), l.Start() > 0 },
+// writeStartOffsetsLocked writes the checkpoint of log start offsets. Unlike Kafka, it includes
+// start offsets that equal the first segment's base offset, because they are needed until the
+// removal of older segments is durable.
+func (s *Store) writeStartOffsetsLocked() error {
+	return s.pointsFile.starts.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.Start(), l.Start() > 0 },
 		func(p checkpointOffsets) int64 { return p.start }))
 }
 
 func (s *Store) writeRecoveryPointsLocked() error {
-	return s.pointsFile.recovery.write(s, s.offsets(func(l *Log) (int64, bool) { return l.recoveryPoint(), true },
+	return s.pointsFile.recovery.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.recoveryPoint(), true },
 		func(p checkpointOffsets) int64 { return p.flushed }))
 }
 
-// lowerPoints writes the recovery points and log start offsets at once if those on disk may be
-// higher than the current ones of l.
-func (s *Store) lowerPoints(l *Log) error {
+// rewriteCheckpointsIfTooHigh immediately rewrites the checkpoints of recovery points and log start offsets if
+// l's values on disk may be higher than its current values.
+func (s *Store) rewriteCheckpointsIfTooHigh(l *Log) error {
 	key := partitionKey{l.topic, l.partition}
 	s.pointsFile.Lock()
 	defer s.pointsFile.Unlock()
 	if s.pointsFile.starts.most[key] > l.Start() {
-		if err := s.writeStartsLocked(); err != nil {
+		if err := s.writeStartOffsetsLocked(); err != nil {
 			return err
 		}
 	}
@@ -108,9 +111,9 @@ func (s *Store) lowerPoints(l *Log) error {
 	return nil
 }
 
-// writeCleaned writes the cleaner's checkpoint. If a number in it is too high, compaction only
-// skips some records.
-func (s *Store) writeCleaned() error {
-	return s.cleaned.write(s, s.offsets(func(l *Log) (int64, bool) { return l.cleaned.Load(), l.cleaned.Load() > 0 },
+// writeCleanerCheckpoint writes the log cleaner's checkpoint. An offset that is too high is safe in this
+// file: it only makes compaction skip some records.
+func (s *Store) writeCleanerCheckpoint() error {
+	return s.cleaned.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.cleaned.Load(), l.cleaned.Load() > 0 },
 		func(p checkpointOffsets) int64 { return p.cleaned }))
 }

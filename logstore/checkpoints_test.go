@@ -51,7 +51,7 @@ func TestUnsyncedRecoveryPoint(t *testing.T) {
 				t.Fatal(err)
 			}
 			unsyncedRename(fs)
-			if err := s.writePoints(); err == nil {
+			if err := s.writeRecoveryAndStartOffsets(); err == nil {
 				t.Fatal("points written without a sync of the directory")
 			}
 			if pointOf(t, disk, checkpoint.RecoveryPoints) == 0 {
@@ -82,7 +82,7 @@ func TestUnsyncedLogStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	unsyncedRename(fs)
-	if err := s.writePoints(); err == nil {
+	if err := s.writeRecoveryAndStartOffsets(); err == nil {
 		t.Fatal("points written without a sync of the directory")
 	}
 	if got := pointOf(t, disk, checkpoint.LogStarts); got != 15 {

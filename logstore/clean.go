@@ -27,10 +27,10 @@ const maxCleanedBytes = math.MaxInt32
 // cleanBufferBytes is how many bytes are collected before they are written.
 const cleanBufferBytes = 1 << 20
 
-// planClean returns the plan for a round of compaction, and the closed segments.
-func (l *Log) planClean(now time.Time, st *state) (compact.Plan, []compact.Segment, error) {
-	rules := l.config.Load().cleanRules()
-	if rules.MaxLag > 0 { // FirstTime may only be called with this lock.
+// planCompaction returns the plan for a round of compaction, and the closed segments.
+func (l *Log) planCompaction(now time.Time, st *state) (compact.Plan, []compact.Segment, error) {
+	rules := l.config.Load().compactionRules()
+	if rules.MaxLag > 0 { // Segment.FirstTime requires the writer lock.
 		l.writer.Lock()
 		defer l.writer.Unlock()
 	}
@@ -40,7 +40,7 @@ func (l *Log) planClean(now time.Time, st *state) (compact.Plan, []compact.Segme
 		c := compact.Segment{Base: seg.Base(), End: st.segments[i+1].Base(), SizeBytes: seg.Size()}
 		c.IndexBytes, c.TimesBytes = seg.IndexBytes()
 		if rules.MinLag > 0 {
-			at, err := newest(seg)
+			at, err := newestRecordTime(seg)
 			if err != nil {
 				return compact.Plan{}, nil, err
 			}
@@ -66,7 +66,7 @@ type compactionRound struct {
 	ctx  context.Context
 	log  *Log
 	now  time.Time
-	st   *state // At the beginning of the round. Only a truncation changes its closed segments.
+	st   *state // Log state at the start of the round. Only a truncation changes its closed segments.
 	cfg  *Config
 	opt  CleanerConfig
 	pace *pacer
@@ -75,11 +75,11 @@ type compactionRound struct {
 // run compacts the log. It returns statistics and the offset up to which the log is now
 // compacted.
 func (c *compactionRound) run(p compact.Plan, list []compact.Segment) (compact.Stats, int64, error) {
-	// Sync the old segments before they leave the log.
+	// Sync the old segments before compaction replaces them.
 	if err := c.log.flushSealed(); err != nil {
 		return compact.Stats{}, 0, err
 	}
-	keys, err := c.index(p)
+	keys, err := c.buildOffsetMap(p)
 	if err != nil {
 		return compact.Stats{}, 0, err
 	}
@@ -88,16 +88,17 @@ func (c *compactionRound) run(p compact.Plan, list []compact.Segment) (compact.S
 	for below < len(list) && list[below].Base < keys.End() {
 		below++
 	}
-	// Write the recovery point first, because compaction may remove the last batches of a
-	// segment. If compaction is later turned off, crash recovery treats such a gap above the
-	// recovery point as lost records; see gapAfter.
-	if err := c.log.store.writePoints(); err != nil {
+	// Checkpoint the recovery point first, because compaction may remove the last batches of a
+	// segment, which leaves an offset gap. If that gap were above the recovery point and
+	// compaction were later turned off, crash recovery would mistake the gap for lost records;
+	// see gapAfter.
+	if err := c.log.store.writeRecoveryAndStartOffsets(); err != nil {
 		return compact.Stats{}, 0, err
 	}
 	filter := compact.NewFilter(keys, c.now, c.cfg.DeleteRetention, c.log.Producers(), c.st.hw.Offset)
 	from := 0
 	for _, to := range compact.Groups(list[:below], compact.Limits{SizeBytes: c.cfg.SegmentBytes, IndexBytes: c.cfg.SegmentIndexBytes}) {
-		if err := c.group(filter, c.st.segments[from:to], c.st.segments[to].Base()); err != nil {
+		if err := c.compactSegments(filter, c.st.segments[from:to], c.st.segments[to].Base()); err != nil {
 			return filter.Stats(), 0, err
 		}
 		from = to
@@ -105,8 +106,8 @@ func (c *compactionRound) run(p compact.Plan, list []compact.Segment) (compact.S
 	return filter.Stats(), keys.End(), nil
 }
 
-// stopped returns an error if the round must end.
-func (c *compactionRound) stopped() error {
+// errIfStopped returns errCleaningStopped if the compaction round must end early.
+func (c *compactionRound) errIfStopped() error {
 	l := c.log
 	if c.ctx.Err() != nil || l.closed.Load() || l.Err() != nil || l.state.Load().cuts != c.st.cuts || !l.config.Load().Compact {
 		return errCleaningStopped
@@ -114,9 +115,9 @@ func (c *compactionRound) stopped() error {
 	return nil
 }
 
-// index returns a map from each key to its last offset, for the part of the log that is not
+// buildOffsetMap returns a map from each key to its last offset, for the part of the log that is not
 // compacted yet. The caller closes it.
-func (c *compactionRound) index(p compact.Plan) (*compact.Map, error) {
+func (c *compactionRound) buildOffsetMap(p compact.Plan) (*compact.Map, error) {
 	var txns compact.Txns
 	aborted, err := c.st.abortedTxns(p.From, p.UpTo)
 	if err != nil {
@@ -127,10 +128,10 @@ func (c *compactionRound) index(p compact.Plan) (*compact.Map, error) {
 	var failed error
 	err = c.st.batches(p.From, p.UpTo, false, func(b batch.Batch, err error) bool {
 		if err == nil {
-			err = c.stopped()
+			err = c.errIfStopped()
 		}
 		if err == nil {
-			err = c.pace.spend(c.ctx, len(b))
+			err = c.pace.throttle(c.ctx, len(b))
 		}
 		room := true
 		if err == nil {
@@ -165,9 +166,9 @@ func indexBatch(keys *compact.Map, txns *compact.Txns, b batch.Batch) (room bool
 	return true, nil
 }
 
-// group merges segments into one, or into several if they are too large. end is the offset
-// after the last source.
-func (c *compactionRound) group(f *compact.Filter, sources []*segment.Segment, end int64) (err error) {
+// compactSegments compacts consecutive source segments into one new segment, or into several if the
+// result is too large. end is the offset after the last source segment.
+func (c *compactionRound) compactSegments(f *compact.Filter, sources []*segment.Segment, end int64) (err error) {
 	w := &cleanWriter{c: c, next: sources[0].Base()}
 	defer func() {
 		if err != nil {
@@ -175,7 +176,7 @@ func (c *compactionRound) group(f *compact.Filter, sources []*segment.Segment, e
 		}
 	}()
 	changed := len(sources) > 1
-	filled := sources[0].Base() // Base offset of the last source that has batches.
+	filled := sources[0].Base() // Base offset of the last non-empty source segment.
 	for i, seg := range sources {
 		upTo := end
 		if i+1 < len(sources) {
@@ -202,17 +203,17 @@ func (c *compactionRound) group(f *compact.Filter, sources []*segment.Segment, e
 		}
 	}
 	if !changed {
-		return w.deleteFiles() // Nothing changed, so the sources stay.
+		return w.deleteFiles() // Nothing changed, so keep the original segments.
 	}
 	if err := w.finish(filled); err != nil {
 		return err
 	}
-	return c.log.swap(c, sources, w.made, end)
+	return c.log.swapInCompactedSegments(c, sources, w.made, end)
 }
 
-// filter returns what remains of one batch.
+// filter applies the compaction filter to one batch and returns the part to keep.
 func (c *compactionRound) filter(f *compact.Filter, seg *segment.Segment, b batch.Batch, pos int64) (compact.Result, error) {
-	if err := c.stopped(); err != nil {
+	if err := c.errIfStopped(); err != nil {
 		return compact.Result{}, err
 	}
 	if err := b.CheckCRC(); err != nil {
@@ -222,21 +223,22 @@ func (c *compactionRound) filter(f *compact.Filter, seg *segment.Segment, b batc
 	if err != nil {
 		return compact.Result{}, &CorruptError{Path: seg.Path(), Position: pos, Reason: err.Error()}
 	}
-	return r, c.pace.spend(c.ctx, len(b)+len(r.Batch))
+	return r, c.pace.throttle(c.ctx, len(b)+len(r.Batch))
 }
 
-// cleanWriter writes the remaining batches of a group to .cleaned files.
+// cleanWriter writes the batches that survive compaction to new segment files with the suffix
+// .cleaned.
 type cleanWriter struct {
 	c    *compactionRound
-	made []*segment.Segment // The last one is being written.
+	made []*segment.Segment // The new segments; the last one is being written.
 	buf  []byte
 	next int64 // Base offset of the next segment.
 }
 
-// put writes what remains of one batch.
+// put writes the part of a batch that survived compaction.
 func (w *cleanWriter) put(r compact.Result) error {
 	if len(w.made) == 0 {
-		if err := w.begin(); err != nil {
+		if err := w.startSegment(); err != nil {
 			return err
 		}
 	}
@@ -249,7 +251,7 @@ func (w *cleanWriter) put(r compact.Result) error {
 		if r.Batch.LastOffset()-w.next > maxRelative {
 			w.next = r.Batch.BaseOffset()
 		}
-		if err := errors.Join(w.flush(), w.begin()); err != nil {
+		if err := errors.Join(w.flush(), w.startSegment()); err != nil {
 			return err
 		}
 		cur = w.made[len(w.made)-1]
@@ -267,7 +269,7 @@ func (w *cleanWriter) put(r compact.Result) error {
 	return nil
 }
 
-func (w *cleanWriter) begin() error {
+func (w *cleanWriter) startSegment() error {
 	l := w.c.log
 	seg := segment.New(l.pool, l.dir, w.next, w.c.cfg.IndexIntervalBytes, w.c.now)
 	seg.SetSuffix(segment.CleanedSuffix)
@@ -284,15 +286,16 @@ func (w *cleanWriter) flush() error {
 	return err
 }
 
-// finish completes the files and syncs them and their names before anything else happens.
+// finish completes the .cleaned files and syncs them and their directory. This must happen
+// before they replace the source segments.
 //
-// After a crash, sources that still exist are recognized because their base offsets lie below
-// the end of the new segments. If no batch at or above filled remains, an empty segment at
-// filled marks the end. Otherwise an old source could come back and show a value that was
-// deleted.
+// Crash recovery recognizes leftover source segments by their base offsets, which lie below
+// the end of the new segments. filled is the base offset of the last non-empty source. If
+// compaction removed all batches from that offset on, finish adds an empty segment there to
+// mark the end. Otherwise recovery could keep an old segment and bring back a deleted value.
 func (w *cleanWriter) finish(filled int64) error {
-	if len(w.made) == 0 { // The sources had no batches.
-		if err := w.begin(); err != nil {
+	if len(w.made) == 0 { // The source segments had no batches.
+		if err := w.startSegment(); err != nil {
 			return err
 		}
 	}
@@ -301,7 +304,7 @@ func (w *cleanWriter) finish(filled int64) error {
 	}
 	if filled >= w.next && filled > w.made[len(w.made)-1].Base() {
 		w.next = filled
-		if err := w.begin(); err != nil {
+		if err := w.startSegment(); err != nil {
 			return err
 		}
 	}
@@ -326,20 +329,21 @@ func (w *cleanWriter) deleteFiles() error {
 	return errors.Join(errs...)
 }
 
-// swap replaces the sources, which end at offset end, by the fresh segments, whose files are
-// durable. Running reads of the sources continue. Appends wait meanwhile.
+// swapInCompactedSegments replaces the source segments, which end at offset end, with the compacted segments in
+// fresh, whose files are already durable. Reads that are in progress on the source segments
+// continue. Appends wait during the swap.
 //
-// After a crash, finishCompaction either undoes or completes a swap. It undoes it if there
-// still is a .cleaned file, else it completes it. For that the .swap names must be durable
-// before a source is removed, and the sources must be durably removed before a fresh file gets
-// its final name.
-func (l *Log) swap(c *compactionRound, sources, fresh []*segment.Segment, end int64) error {
+// After a crash, finishCompaction undoes the swap if a .cleaned file still exists, and
+// completes the swap otherwise. Therefore the renames to .swap must be durable before a source
+// segment is removed, and the removals must be durable before a compacted file gets its final
+// name.
+func (l *Log) swapInCompactedSegments(c *compactionRound, sources, fresh []*segment.Segment, end int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	st := l.state.Load()
 	at := slices.Index(st.segments, sources[0])
 	switch {
-	case c.stopped() != nil, at < 0, st.stable.Offset < end,
+	case c.errIfStopped() != nil, at < 0, st.stable.Offset < end,
 		len(st.segments)-at <= len(sources), !slices.Equal(st.segments[at:at+len(sources)], sources):
 		return errCleaningStopped
 	}
@@ -349,7 +353,7 @@ func (l *Log) swap(c *compactionRound, sources, fresh []*segment.Segment, end in
 			return l.undoSwap(fresh, err)
 		}
 		if err := l.fs.SyncDir(l.Dir()); err != nil {
-			return l.fail(fmt.Errorf("compaction: %w", err)) // The names may or may not be durable.
+			return l.fail(fmt.Errorf("compaction: %w", err)) // The renames may or may not be durable.
 		}
 	}
 	for _, seg := range fresh {
@@ -371,8 +375,9 @@ func (l *Log) swap(c *compactionRound, sources, fresh []*segment.Segment, end in
 	return nil
 }
 
-// undoSwap deletes the files of an incomplete swap. If that fails, the log must fail, because a
-// later start would complete the swap.
+// undoSwap deletes the compacted files of an incomplete segment swap. If the deletion fails,
+// it marks the log as failed, because the next startup would find the files and complete the
+// swap.
 func (l *Log) undoSwap(fresh []*segment.Segment, why error) error {
 	for _, seg := range fresh {
 		for _, suffix := range []string{segment.SwapSuffix, segment.CleanedSuffix} {
@@ -388,10 +393,10 @@ func (l *Log) undoSwap(fresh []*segment.Segment, why error) error {
 	return l.ioError("compact", why)
 }
 
-// replaceFiles removes the files of the sources and gives the fresh files their final names.
-// The caller holds writer.
+// replaceFiles removes the files of the source segments and gives the compacted files their
+// final names. The caller holds l.writer.
 func (l *Log) replaceFiles(sources, fresh []*segment.Segment) error {
-	due := l.store.now().Add(l.config.Load().FileDeleteDelay) // Not c.now, because the round may have taken longer than the delay.
+	due := l.store.now().Add(l.config.Load().FileDeleteDelay) // Use the current time: compaction may have taken longer than the delay.
 	var gone []int64
 	for _, seg := range sources {
 		paths, err := seg.MarkDeleted()
@@ -406,7 +411,7 @@ func (l *Log) replaceFiles(sources, fresh []*segment.Segment) error {
 	if err := l.fs.SyncDir(l.Dir()); err != nil {
 		return err
 	}
-	l.sync.names.change()
+	l.sync.names.recordChange()
 	for _, seg := range fresh {
 		if err := seg.Rename(""); err != nil {
 			return err
@@ -415,8 +420,9 @@ func (l *Log) replaceFiles(sources, fresh []*segment.Segment) error {
 	return l.removeSnapshots(func(offset int64) bool { return slices.Contains(gone, offset) })
 }
 
-// moveToNextSegment moves a mark from behind the last batch of the sources to the beginning of the segment
-// that follows them.
+// moveToNextSegment adjusts a log position after compaction. If m points past the last batch
+// of the replaced segments (sources), the result points to the beginning of the following
+// segment.
 func (m Mark) moveToNextSegment(sources []*segment.Segment, end int64) Mark {
 	if m.Offset >= end && m.Segment >= sources[0].Base() && m.Segment < end {
 		return Mark{m.Offset, end, 0}
@@ -424,7 +430,7 @@ func (m Mark) moveToNextSegment(sources []*segment.Segment, end int64) Mark {
 	return m
 }
 
-// abortedTxns is Aborted for one state of the log.
+// abortedTxns is like Log.Aborted, but searches this snapshot of the log's state.
 func (s *state) abortedTxns(from, upTo int64) (found []producer.Aborted, err error) {
 	for i := s.segmentIndexOf(from); i < len(s.segments); i++ {
 		more, err := s.segments[i].Aborted(from, upTo, func(a producer.Aborted) { found = append(found, a) })

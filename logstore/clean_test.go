@@ -460,7 +460,7 @@ func TestCompactionStops(t *testing.T) {
 					}
 				}
 			})
-			p, list, err := l.planClean(t0, st)
+			p, list, err := l.planCompaction(t0, st)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -492,7 +492,7 @@ func TestPacer(t *testing.T) {
 		p := &pacer{bytesPerSecond: 1000}
 		began := time.Now()
 		for range 500 {
-			if err := p.spend(t.Context(), 10); err != nil {
+			if err := p.throttle(t.Context(), 10); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -501,7 +501,7 @@ func TestPacer(t *testing.T) {
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, stop)
-		if err := p.spend(ctx, 1e6); !errors.Is(err, errCleaningStopped) {
+		if err := p.throttle(ctx, 1e6); !errors.Is(err, errCleaningStopped) {
 			t.Error(err)
 		}
 	})

@@ -15,12 +15,12 @@ import (
 // CleanerConfig limits the resources of compaction. The zero value of a field means its
 // default.
 type CleanerConfig struct {
-	// MapBytes limits the memory for the keys of a round. Each key takes 24 bytes, whatever its
-	// length. While the map grows it takes half as much again. Default 128 MiB. Kafka's
-	// log.cleaner.dedupe.buffer.size.
+	// MapBytes limits the memory of the key-to-offset map of a compaction round. Each key
+	// takes 24 bytes, regardless of its length. While the map is being resized, it temporarily
+	// needs 50% more. Default 128 MiB. Kafka's log.cleaner.dedupe.buffer.size.
 	MapBytes int64
-	// MapLoad is the usable share of the map, from 0 to 1. Default 0.9. Kafka's
-	// log.cleaner.io.buffer.load.factor.
+	// MapLoad is the maximum load factor of the key-to-offset map, from 0 to 1. Default 0.9.
+	// Kafka's log.cleaner.io.buffer.load.factor.
 	MapLoad float64
 	// BytesPerSecond limits reads and writes together. Default: no limit. Kafka's
 	// log.cleaner.io.max.bytes.per.second.
@@ -41,12 +41,12 @@ func (c CleanerConfig) withDefaults() CleanerConfig {
 	return c
 }
 
-// Compact compacts logs, one at a time, until ctx ends. The log with the largest share of new
-// records is first. Call it once, after Load; it must return before Close. It calls settings
-// before each round, so that they can change.
+// Compact compacts logs, one at a time, until ctx ends. It starts with the log that has the
+// highest dirty ratio. Call it once, after Load; it must return before Close. It calls
+// settings before each round, so the configuration can change at run time.
 //
-// If a log is damaged, Compact logs an error and skips it until the next start. After a disk
-// error it tries the log again later.
+// If a log is damaged, Compact logs an error and skips that log until the broker restarts.
+// After a disk error it retries the log later.
 func (s *Store) Compact(ctx context.Context, settings func() CleanerConfig) {
 	for ctx.Err() == nil {
 		cfg := settings().withDefaults()
@@ -60,16 +60,17 @@ func (s *Store) Compact(ctx context.Context, settings func() CleanerConfig) {
 	}
 }
 
-// compactAll compacts until no log needs it. It tries a log that failed only once.
+// compactAll compacts logs until none needs compaction. A log whose compaction fails is not
+// retried within this call.
 func (s *Store) compactAll(ctx context.Context, cfg CleanerConfig) {
 	pace := &pacer{bytesPerSecond: cfg.BytesPerSecond}
 	tried := make(map[*Log]bool)
 	for ctx.Err() == nil {
-		l, c, ok := s.dirtiest(ctx, cfg, pace, tried)
+		l, c, ok := s.dirtiestLog(ctx, cfg, pace, tried)
 		if ok && l.compact(c) != nil {
 			tried[l] = true
 		}
-		if err := s.writeCleaned(); err != nil {
+		if err := s.writeCleanerCheckpoint(); err != nil {
 			s.logger.Warn("cleaner checkpoint not written, logs may be compacted again after a restart",
 				slog.String("dir", s.dir), slog.Any("err", err))
 		}
@@ -79,18 +80,17 @@ func (s *Store) compactAll(ctx context.Context, cfg CleanerConfig) {
 	}
 }
 
-// round is a planned round of compaction.
-type round struct {
+// plannedCompaction is a planned round of compaction.
+type plannedCompaction struct {
 	compactionRound
 	plan compact.Plan
 	list []compact.Segment
 }
 
-// dirtiest returns the log with the largest share of new records among those that need
-// compaction.
-func (s *Store) dirtiest(ctx context.Context, cfg CleanerConfig, pace *pacer, except map[*Log]bool) (*Log, *round, bool) {
+// dirtiestLog returns the log with the highest dirty ratio among the logs that need compaction.
+func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *pacer, except map[*Log]bool) (*Log, *plannedCompaction, bool) {
 	var best *Log
-	var bestRound *round
+	var bestRound *plannedCompaction
 	now, ratio, damaged := s.now(), 0.0, 0
 	for _, l := range s.Logs() {
 		logConfig := l.config.Load()
@@ -102,42 +102,42 @@ func (s *Store) dirtiest(ctx context.Context, cfg CleanerConfig, pace *pacer, ex
 			continue
 		}
 		st := l.state.Load()
-		p, list, err := l.planClean(now, st)
+		p, list, err := l.planCompaction(now, st)
 		if err != nil {
 			except[l] = true
-			if !errors.Is(err, fs.ErrNotExist) || l.state.Load() == st { // Otherwise retention removed the file.
+			if !errors.Is(err, fs.ErrNotExist) || l.state.Load() == st { // Ignore a file that retention has just removed.
 				l.logger.Warn("log cannot be compacted, trying again later", slog.String("dir", l.Dir()), slog.Any("err", err))
 			}
 			continue
 		}
 		ratio = max(ratio, p.Ratio())
-		if !p.Due(logConfig.cleanRules()) || best != nil && p.Ratio() <= bestRound.plan.Ratio() {
+		if !p.Due(logConfig.compactionRules()) || best != nil && p.Ratio() <= bestRound.plan.Ratio() {
 			continue
 		}
 		c := compactionRound{ctx: ctx, log: l, now: now, st: st, cfg: logConfig, opt: cfg, pace: pace}
-		best, bestRound = l, &round{c, p, list}
+		best, bestRound = l, &plannedCompaction{c, p, list}
 	}
 	s.metrics.observeCleanerScan(ratio, damaged)
 	return best, bestRound, best != nil
 }
 
-// compact runs one round.
-func (l *Log) compact(r *round) error {
+// compact runs one planned round of compaction on the log.
+func (l *Log) compact(r *plannedCompaction) error {
 	began := l.store.now()
 	stats, end, err := r.run(r.plan, r.list)
-	l.store.metrics.compacted(stats, l.store.now().Sub(began))
+	l.store.metrics.observeCompaction(stats, l.store.now().Sub(began))
 	_, corrupt := errors.AsType[*CorruptError](err)
 	if _, inside := errors.AsType[*batch.CorruptError](err); inside {
 		corrupt = true
 	}
 	switch {
 	case err == nil:
-		l.raiseCleaned(end, r.st.cuts)
+		l.advanceCompactedOffset(end, r.st.cuts)
 		l.logger.Info("log compacted", slog.String("dir", l.Dir()), slog.Int64("from", r.plan.From), slog.Int64("to", end),
 			slog.Int64("records", stats.Records), slog.Int64("records_kept", stats.RecordsKept),
 			slog.Int64("bytes", stats.Bytes), slog.Int64("bytes_kept", stats.BytesKept),
 			slog.Int64("took_ms", l.store.now().Sub(began).Milliseconds()))
-	case errors.Is(err, errCleaningStopped), r.stopped() != nil:
+	case errors.Is(err, errCleaningStopped), r.errIfStopped() != nil:
 		l.logger.Info("compaction interrupted", slog.String("dir", l.Dir()))
 	case corrupt:
 		l.damaged.Store(true)
@@ -149,9 +149,9 @@ func (l *Log) compact(r *round) error {
 	return err
 }
 
-// raiseCleaned records that the log is compacted up to offset, unless it was truncated
+// advanceCompactedOffset records that the log is compacted up to offset, unless it was truncated
 // meanwhile.
-func (l *Log) raiseCleaned(offset, cuts int64) {
+func (l *Log) advanceCompactedOffset(offset, cuts int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.state.Load().cuts == cuts {
@@ -159,8 +159,8 @@ func (l *Log) raiseCleaned(offset, cuts int64) {
 	}
 }
 
-// lowerCleaned records that nothing at or above offset is compacted.
-func (l *Log) lowerCleaned(offset int64) {
+// lowerCompactedOffset records that nothing at or above offset is compacted.
+func (l *Log) lowerCompactedOffset(offset int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.cleaned.Store(min(l.cleaned.Load(), offset))
@@ -170,17 +170,19 @@ func (l *Log) lowerCleaned(offset int64) {
 type pacer struct {
 	bytesPerSecond float64
 	since          time.Time
-	spent          float64 // Bytes since then.
+	spent          float64 // Bytes processed in the current period.
 }
 
-// A wait is at least pacerNap long. Unused time older than pacerWindow does not count.
+// pacerNap is the minimum time that the compaction throttle sleeps. pacerWindow limits how
+// much idle time can be saved up for a later burst.
 const (
 	pacerNap    = 50 * time.Millisecond
 	pacerWindow = 300 * time.Millisecond
 )
 
-// spend counts bytes and waits if there were too many. It returns an error if ctx ends.
-func (p *pacer) spend(ctx context.Context, bytes int) error {
+// throttle charges bytes against the rate limit and sleeps if the limit is exceeded. It returns
+// an error if ctx ends.
+func (p *pacer) throttle(ctx context.Context, bytes int) error {
 	if math.IsInf(p.bytesPerSecond, 1) || p.bytesPerSecond == math.MaxFloat64 {
 		return nil
 	}

@@ -13,28 +13,28 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// manyLogs is the number of changed logs from which a stop syncs the whole file system. One
-// log needs six syncs. For a few logs that is better than waiting for the writes of other
-// programs.
+// manyLogs is the minimum number of changed logs for which shutdown syncs the whole file
+// system instead of each log. Syncing one log takes six fsync calls. For a few logs that is
+// still faster, because a file system sync also waits for the writes of other programs.
 const manyLogs = 256
 
 // closeLogs completes the files of all logs and syncs them. A log that fails does not keep
 // the others from being synced.
 func (s *Store) closeLogs() error {
 	open := slices.DeleteFunc(s.allLogs(), func(l *Log) bool { return l.closed.Load() })
-	completed := s.eachLog("logs closing", open, (*Log).complete)
+	completed := s.eachLog("logs closing", open, (*Log).prepareClose)
 	if v, ok := s.lock.(vfs.Volume); ok && completed == nil {
-		if err := s.syncTogether(v, open); err != nil {
+		if err := s.syncWholeFileSystem(v, open); err != nil {
 			s.logger.Warn("file system could not be synced, logs are synced one by one", slog.String("dir", s.dir), slog.Any("err", err))
 		}
 	}
-	return cmp.Or(completed, s.eachLog("logs syncing", open, (*Log).syncCompleted))
+	return cmp.Or(completed, s.eachLog("logs syncing", open, (*Log).syncAndCloseFiles))
 }
 
 // eachLog calls do for all logs in parallel, also after an error. It returns the first error.
 func (s *Store) eachLog(what string, logs []*Log, do func(*Log) error) error {
 	var done atomic.Int64
-	progress := s.progress(what, &done, len(logs))
+	progress := s.newProgressLogger(what, &done, len(logs))
 	var failed sync.Once
 	var first error
 	err := forEachParallel(context.Background(), max(s.opt.LoadThreads, closeThreads), logs, func(l *Log) error {
@@ -47,8 +47,9 @@ func (s *Store) eachLog(what string, logs []*Log, do func(*Log) error) error {
 	return errors.Join(first, err)
 }
 
-// complete ends all appends, and writes the indexes and the producer snapshot.
-func (l *Log) complete() error {
+// prepareClose prepares the log for closing: it rejects further appends, and writes the indexes
+// and the producer snapshot.
+func (l *Log) prepareClose() error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	l.closed.Store(true)
@@ -62,23 +63,26 @@ func (l *Log) complete() error {
 	if err := st.active().Seal(); err != nil {
 		return l.ioError("close", err)
 	}
-	// The next start only knows the end of the batches, not the end of the log.
+	// Take the snapshot at the end of the last batch on disk, because that offset becomes the
+	// log end offset at the next startup. The current log end offset can be higher after a
+	// truncation.
 	if err := l.takeSnapshot(l.writer.tail); err != nil {
 		return l.ioError("close", err)
 	}
 	// Seal the active segment, so that one pass syncs its data and its indexes.
 	if st.active().Dirty() || l.Flushed() < st.end.Offset {
-		l.sync.names.change() // Its index files may be new.
+		l.sync.names.recordChange() // New index files may need a directory sync.
 		l.seal(st.active())
 	}
 	return nil
 }
 
-// syncCompleted syncs what is not durable yet after complete, and closes the files.
-func (l *Log) syncCompleted() error {
+// syncAndCloseFiles runs after prepareClose. It syncs all data that is not durable yet, and closes
+// the files.
+func (l *Log) syncAndCloseFiles() error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	defer l.release()
+	defer l.closeIdleFiles()
 	if !l.onDisk.Load() {
 		return nil
 	}
@@ -90,7 +94,7 @@ func (l *Log) syncCompleted() error {
 			return err
 		}
 	}
-	if err := l.syncRest(); err != nil {
+	if err := l.syncAuxiliaryFiles(); err != nil {
 		return l.fail(err)
 	}
 	if l.writer.touched {
@@ -99,15 +103,15 @@ func (l *Log) syncCompleted() error {
 	return nil
 }
 
-// syncTogether makes many completed logs durable with two syncs of their file system. The
-// leader epoch files are replaced between the two, when their new content is durable. After an
-// error, no log counts as synced.
-func (s *Store) syncTogether(v vfs.Volume, logs []*Log) error {
-	logs = slices.DeleteFunc(slices.Clone(logs), func(l *Log) bool { return !l.onlyActiveSealed() || !v.Holds(l.Dir()) })
+// syncWholeFileSystem makes many logs durable at shutdown by syncing their whole file system twice.
+// The first sync makes the new content of the leader epoch files durable, and these files are
+// renamed into place before the second sync. After an error, no log is marked as synced.
+func (s *Store) syncWholeFileSystem(v vfs.Volume, logs []*Log) error {
+	logs = slices.DeleteFunc(slices.Clone(logs), func(l *Log) bool { return !l.onlyActiveSegmentNeedsSync() || !v.Holds(l.Dir()) })
 	if len(logs) < manyLogs {
 		return nil
 	}
-	for _, step := range []func(*Log) error{(*Log).stageEpochs, (*Log).installEpochs} {
+	for _, step := range []func(*Log) error{(*Log).writeTempEpochFile, (*Log).renameTempEpochFile} {
 		if err := s.eachLog("logs syncing", logs, step); err != nil {
 			return err
 		}
@@ -121,20 +125,21 @@ func (s *Store) syncTogether(v vfs.Volume, logs []*Log) error {
 	return nil
 }
 
-// onlyActiveSealed reports whether the active segment, and no other, waits for a sync.
-func (l *Log) onlyActiveSealed() bool {
+// onlyActiveSegmentNeedsSync reports whether the active segment is the only sealed segment that still
+// needs a sync.
+func (l *Log) onlyActiveSegmentNeedsSync() bool {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
 	return len(l.sync.mu.sealed) == 1 && l.sync.mu.sealed[0].Segment == l.state.Load().active()
 }
 
-func (l *Log) stageEpochs() error {
+func (l *Log) writeTempEpochFile() error {
 	return l.ifEpochsDirty(func(path string, list checkpoint.Epochs) error {
 		return vfs.Stage(l.fs, path, checkpoint.EncodeEpochs(list))
 	})
 }
 
-func (l *Log) installEpochs() error {
+func (l *Log) renameTempEpochFile() error {
 	return l.ifEpochsDirty(func(path string, _ checkpoint.Epochs) error { return vfs.Install(l.fs, path) })
 }
 
@@ -151,7 +156,7 @@ func (l *Log) ifEpochsDirty(do func(path string, list checkpoint.Epochs) error) 
 	return do(l.filePath(checkpoint.LeaderEpochs), list)
 }
 
-// markSynced records that all files of a completed log are durable.
+// markSynced records, at shutdown, that all files of the log are durable.
 func (l *Log) markSynced() {
 	l.mu.Lock()
 	l.mu.epochsDirty = false

@@ -17,8 +17,9 @@ type Config struct {
 	// SegmentAge is the maximum difference between timestamps in a segment. Default 7 days.
 	// Kafka's segment.ms.
 	SegmentAge time.Duration
-	// SegmentJitter shortens SegmentAge by a random time up to this, so that many logs do not
-	// begin new segments at once. Default 0. Kafka's segment.jitter.ms.
+	// SegmentJitter is the maximum random time that is subtracted from SegmentAge, so that
+	// many logs do not roll their segments at the same time. Default 0. Kafka's
+	// segment.jitter.ms.
 	SegmentJitter time.Duration
 	// SegmentIndexBytes is the maximum size of each index of a segment. Default 10 MiB. Kafka's
 	// segment.index.bytes.
@@ -51,8 +52,8 @@ type Config struct {
 	// without remaining records. Default 24 hours. Kafka's delete.retention.ms.
 	DeleteRetention time.Duration
 
-	// FlushMessages is the number of unsynced records from which on Appended.FlushDue is set.
-	// Default: never. Kafka's flush.messages.
+	// FlushMessages is the number of unsynced records at which Append starts to set
+	// Appended.FlushDue. Default: never. Kafka's flush.messages.
 	FlushMessages int64
 	// FlushInterval is the age of an unsynced record after which Store.Maintain syncs the log.
 	// Default: never. Kafka's flush.ms.
@@ -93,8 +94,8 @@ func orDefault[T comparable](v, def T) T {
 	return v
 }
 
-// cleanRules returns the settings that decide when the log is compacted.
-func (c *Config) cleanRules() compact.Rules {
+// compactionRules returns the settings that decide when the log is compacted.
+func (c *Config) compactionRules() compact.Rules {
 	return compact.Rules{MinRatio: max(c.MinCleanableRatio, 0), MinLag: c.MinCompactionLag, MaxLag: c.MaxCompactionLag}
 }
 

@@ -14,8 +14,8 @@ type Directory struct {
 	Partition int32
 }
 
-// Directories lists the partitions that the data directory holds. Those that were deleted
-// or set aside are not among them.
+// Directories lists the partitions in the data directory, except those whose directories were
+// renamed as deleted or stray.
 func (s *Store) Directories() ([]Directory, error) {
 	entries, err := s.fs.ReadDir(s.dir)
 	if err != nil {

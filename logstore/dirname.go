@@ -25,16 +25,16 @@ func dirName(topic string, partition int32) string {
 	return topic + "-" + strconv.Itoa(int(partition))
 }
 
-// leavingName returns a unique name for a directory that is to be deleted or set aside. It
-// shortens a long topic name.
-func leavingName(topic string, partition int32, suffix string) string {
+// uniqueDirNameWithSuffix returns a unique new name for a partition directory that is being marked as
+// deleted or stray. It shortens a long topic name.
+func uniqueDirNameWithSuffix(topic string, partition int32, suffix string) string {
 	var id [16]byte
 	_, _ = rand.Read(id[:]) // Never fails.
 	tail := fmt.Sprintf("-%d.%s%s", partition, hex.EncodeToString(id[:]), suffix)
 	return topic[:min(len(topic), maxNameBytes-len(tail))] + tail
 }
 
-// dirKind is the kind of a directory by its name.
+// dirKind classifies a partition directory by the suffix of its name.
 type dirKind int
 
 const (
@@ -44,14 +44,14 @@ const (
 	futureDir
 )
 
-// parseDirName splits the name of a partition's directory. If it is no such name, reason says
-// why.
+// parseDirName parses the name of a partition's directory. If the name is not valid, reason
+// says why.
 func parseDirName(name string) (topic string, partition int32, kind dirKind, reason string) {
 	for suffix, k := range map[string]dirKind{deleteSuffix: deletedDir, straySuffix: strayDir, futureSuffix: futureDir} {
 		if rest, ok := strings.CutSuffix(name, suffix); ok {
 			dot := strings.LastIndexByte(rest, '.')
 			if dot < 0 {
-				break // A topic may be called "x-delete"; then a partition number follows.
+				break // Without the ".<id>" part, this is not a special suffix.
 			}
 			name, kind = rest[:dot], k
 			break

@@ -15,7 +15,7 @@
 // read-only mapping or with sendfile. Go code must not read mapped memory, because a truncated
 // file would crash the process. Use Span.Copy to get the bytes.
 //
-// # Marks
+// # Log state and positions
 //
 // A Log publishes an immutable state: its segments, its start, and three marks (end, high
 // watermark and last stable offset). A Mark is an offset and its position on disk. A reader
@@ -23,21 +23,22 @@
 //
 // # Concurrency
 //
-// Only the owner of a partition may call Append, AppendReplica, Truncate, TruncateFully,
-// AssignEpoch, SetHighWatermark and AdvanceStart, one at a time. Any goroutine may call
-// everything else.
+// A log has a single writer: only the code that manages the partition may call Append,
+// AppendReplica, Truncate, TruncateFully, AssignEpoch, SetHighWatermark and AdvanceStart, and
+// never concurrently. Any goroutine may call the other methods.
 //
 // # Crashes
 //
-// If a write fails, its incomplete bytes are removed before the next write. After kill -9
-// nothing is lost, because the kernel still has the data. After a power cut the start scans all
-// segments from the recovery point on, truncates the log at the first invalid batch, and makes
-// the indexes and the producer state again. Everything below the recovery point was synced.
-// After a clean stop nothing is scanned; the manifest (manifest.go) even saves reading the
-// logs. If a sync fails, the log refuses writes until the broker restarts, because the kernel
-// may have dropped the data.
+// If a write fails, its partial bytes are removed before the next write. After kill -9 nothing
+// is lost, because the kernel still has the data. After a power failure, startup scans all
+// segments from the recovery point on, truncates the log at the first invalid batch, and
+// rebuilds the indexes and the producer state. Everything below the recovery point was synced.
+// After a clean shutdown nothing is scanned, and the manifest (manifest.go) avoids reading the
+// logs at all. If a sync fails, the log refuses writes until the broker restarts, because the
+// kernel may have dropped the data.
 //
-// A power cut must never leave a gap in a log, because no checksum would show it. So:
+// A power failure must never leave a gap in a log, because checksums cannot detect a missing
+// batch. These rules prevent gaps:
 //
 //   - A truncation removes segments from the end, each durably before the next.
 //   - Retention removes files only after the new log start is durable.
@@ -48,9 +49,9 @@
 //
 // # Damaged files
 //
-// Files may have been damaged while the broker was stopped. Indexes, checkpoints and leader
-// epochs are made again. Damaged batches are skipped and logged, and all others can be read.
-// If a log cannot be opened at all, only that partition is offline.
+// Files may have been damaged while the broker was stopped. Damaged indexes, checkpoints and
+// leader epoch files are rebuilt. Damaged batches are skipped and logged, and all other
+// batches can be read. If a log cannot be opened at all, only that partition is offline.
 //
 // # Invariants
 //
@@ -64,10 +65,11 @@
 //
 // # Where to begin
 //
-// log.go has the Log and its state, append.go and read.go the two paths above. load.go opens a
-// log, store.go a directory. verify.go checks the files of a log independently, for tests.
+// log.go defines Log and its state. append.go and read.go contain the write path and the read
+// path. load.go opens a log, and store.go opens a data directory. verify.go checks the files
+// of a log independently, for tests.
 //
-// Replication and the decision how far clients may read are in the broker, the checks of a
-// client's batch in protocol/batch, the rules of idempotence in logstore/producer, and the
-// rules of compaction in logstore/compact.
+// The broker implements replication and decides how far clients may read. Package
+// protocol/batch validates client batches, logstore/producer implements idempotence, and
+// logstore/compact contains the rules of compaction.
 package logstore

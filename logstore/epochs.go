@@ -50,26 +50,26 @@ func (l *Log) EpochAt(offset int64) int32 {
 }
 
 // loadEpochs reads the leader epoch file. If the file is damaged or contradicts the batches,
-// loadEpochs makes it again from the manifest, if the batches have not changed since, or from
-// the batches.
+// loadEpochs rebuilds it: from the manifest if the batches have not changed since the manifest
+// was written, and otherwise from the batches.
 func (l *Log) loadEpochs(segs []*segment.Segment, files dirFiles, start int64, was *manifestEntry) error {
 	list, err := checkpoint.ReadEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs))
 	reason := checkpointDamage(err)
 	if reason == nil && err != nil {
 		return err
 	}
-	if was != nil && files[checkpoint.LeaderEpochs] != was.files[checkpoint.LeaderEpochs] && sameBatches(files, was.files) {
+	if was != nil && files[checkpoint.LeaderEpochs] != was.files[checkpoint.LeaderEpochs] && sameLogFiles(files, was.files) {
 		list, reason = was.epochs, errors.New("the file changed while the broker was stopped")
 	} else if reason == nil {
 		if reason, err = epochsMismatch(list, segs, start); err != nil {
 			return err
 		}
 		if reason != nil {
-			if list, err = epochsOf(segs); err != nil {
+			if list, err = epochsFromBatches(segs); err != nil {
 				return err
 			}
 		}
-	} else if list, err = epochsOf(segs); err != nil {
+	} else if list, err = epochsFromBatches(segs); err != nil {
 		return err
 	}
 	l.mu.epochs = list
@@ -80,8 +80,8 @@ func (l *Log) loadEpochs(segs []*segment.Segment, files dirFiles, start int64, w
 	return nil
 }
 
-// sameBatches reports whether the two listings have the same .log files.
-func sameBatches(a, b dirFiles) bool {
+// sameLogFiles reports whether the two listings have the same .log files.
+func sameLogFiles(a, b dirFiles) bool {
 	logs := func(files dirFiles) dirFiles {
 		only := maps.Clone(files)
 		maps.DeleteFunc(only, func(name string, _ fileStamp) bool { return !strings.HasSuffix(name, segment.LogSuffix) })
@@ -109,9 +109,9 @@ func epochsMismatch(e checkpoint.Epochs, segs []*segment.Segment, start int64) (
 	return nil, nil
 }
 
-// epochsOf makes the leader epochs from the batches. Epochs never decrease, so it reads a
-// segment only if the next one begins with another epoch.
-func epochsOf(segs []*segment.Segment) (checkpoint.Epochs, error) {
+// epochsFromBatches rebuilds the list of leader epochs from the batch headers. Because epochs never
+// decrease, it scans a segment only if the next segment begins with a different epoch.
+func epochsFromBatches(segs []*segment.Segment) (checkpoint.Epochs, error) {
 	var epochs checkpoint.Epochs
 	note := func(h batch.Batch) {
 		if h.LeaderEpoch() >= 0 {
@@ -161,9 +161,9 @@ func latestEpoch(e checkpoint.Epochs) int32 {
 	return last.Epoch
 }
 
-// writeEpochs writes the leader epoch file if it is out of date. That takes two syncs, so it
-// only happens before the recovery point moves up. After a crash, the scan finds the epochs
-// above the recovery point in the batches.
+// writeEpochs writes the leader epoch file if it is out of date. Writing takes two syncs, so
+// it is delayed until the recovery point is about to advance. That is safe because crash
+// recovery reads the epochs above the recovery point from the batches.
 func (l *Log) writeEpochs() error {
 	l.sync.epochs.Lock()
 	defer l.sync.epochs.Unlock()

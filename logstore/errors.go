@@ -91,14 +91,14 @@ type NotWritableError struct {
 
 func (e *NotWritableError) Error() string {
 	return fmt.Sprintf("data directory %s is not writable%s: %v; check its owner and mode, and that the volume is mounted read-write",
-		e.Dir, byWhom(), e.Err)
+		e.Dir, describeProcessUser(), e.Err)
 }
 
 func (e *NotWritableError) Unwrap() error { return e.Err }
 
-// byWhom returns the user and group id of this process for an error message. It returns nothing
+// describeProcessUser returns the user and group id of this process for an error message. It returns nothing
 // on Windows.
-func byWhom() string {
+func describeProcessUser() string {
 	uid := os.Getuid()
 	if uid < 0 {
 		return ""

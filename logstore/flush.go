@@ -14,9 +14,9 @@ import (
 
 // syncState tracks which changes are durable.
 type syncState struct {
-	flushed atomic.Int64    // Offsets below are durable.
+	flushed atomic.Int64    // All offsets below this one are durable.
 	names   unsyncedChanges // Files created, renamed or removed in the partition's directory.
-	dirMade atomic.Int64    // Number of the change in Store.dirs that created the directory; 0 if there was none.
+	dirMade atomic.Int64    // Sequence number in Store.dirs of the directory's creation, or 0.
 
 	mu struct {
 		sync.Mutex // Never held during a system call.
@@ -24,27 +24,29 @@ type syncState struct {
 		running   bool
 		done      chan struct{} // Closed when the running sync ends.
 		snapshots []int64       // Producer snapshots that are not synced.
-		// sealed are segments whose index files are complete but not synced. The recovery point
-		// stays below them, because only a scan can make lost indexes again.
+		// sealed lists the segments whose index files are complete but not synced. The
+		// recovery point must not advance past them, because only the recovery scan can
+		// rebuild lost indexes.
 		sealed []*sealedSegment
 	}
 	epochs    sync.Mutex // Held while the leader epoch file is written.
 	snapshots sync.Mutex // Held while producer snapshots are synced.
 }
 
-// sealedSegment is one call of Log.seal. A segment can be sealed again after a truncation made it the
-// active one.
+// sealedSegment is an entry in the list of segments that wait for a sync. Each call of
+// Log.seal creates a distinct entry, because a segment can be sealed again after a truncation
+// has made it active.
 type sealedSegment struct{ *segment.Segment }
 
-// unsyncedChanges numbers the changes of a directory that are not durable yet. A sync covers only
-// changes from before it began.
+// unsyncedChanges tracks which changes to a directory are durable, by giving each change a
+// sequence number. A sync covers only the changes made before the sync began.
 type unsyncedChanges struct{ changed, synced atomic.Int64 }
 
-// change counts a change and returns its number.
-func (u *unsyncedChanges) change() int64 { return u.changed.Add(1) }
+// recordChange records a change to the directory and returns the change's sequence number.
+func (u *unsyncedChanges) recordChange() int64 { return u.changed.Add(1) }
 
-// sync calls do, which syncs the directory, unless the change is already durable. Any goroutine
-// may call it.
+// sync calls do to sync the directory, unless the change with the given sequence number is
+// already durable. Any goroutine may call it.
 func (u *unsyncedChanges) sync(number int64, do func() error) error {
 	if u.synced.Load() >= number {
 		return nil
@@ -52,7 +54,8 @@ func (u *unsyncedChanges) sync(number int64, do func() error) error {
 	return u.trackSync(do)
 }
 
-// trackSync calls do, which syncs the directory, and records what that covers.
+// trackSync calls do to sync the directory, and then marks all changes made before the call as
+// durable.
 func (u *unsyncedChanges) trackSync(do func() error) error {
 	upTo := u.changed.Load()
 	if err := do(); err != nil {
@@ -68,10 +71,10 @@ func (u *unsyncedChanges) trackSync(do func() error) error {
 // Flushed returns the offset below which all records are durable.
 func (l *Log) Flushed() int64 { return l.sync.flushed.Load() }
 
-// recoveryPoint returns the offset below which a start after a crash checks nothing: batches
-// and indexes are durable. While the log is open, the recovery point is at most the base offset
-// of the active segment, whose indexes are not durable. After a clean stop it is the end of the
-// log.
+// recoveryPoint returns the offset below which batches and indexes are durable, so crash
+// recovery need not check them. While the log is open, the recovery point is at most the base
+// offset of the active segment, whose indexes are not durable. After a clean shutdown it is
+// the log end offset.
 func (l *Log) recoveryPoint() int64 {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
@@ -92,14 +95,14 @@ func (l *Log) Flush() error { return l.flushTo(l.End().Offset, true) }
 
 // flushSealed syncs all segments but the active one, and their indexes.
 func (l *Log) flushSealed() error {
-	if !l.hasSealed() {
+	if !l.hasUnsyncedSealedSegments() {
 		return nil
 	}
 	return l.flushTo(l.state.Load().active().Base(), false)
 }
 
-// hasSealed reports whether sealed segments are not synced.
-func (l *Log) hasSealed() bool {
+// hasUnsyncedSealedSegments reports whether any sealed segment still needs a sync.
+func (l *Log) hasUnsyncedSealedSegments() bool {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
 	return len(l.sync.mu.sealed) > 0
@@ -108,7 +111,7 @@ func (l *Log) hasSealed() bool {
 // flushTo returns when everything below target is durable. If active is false, the indexes of
 // sealed segments are durable, too.
 func (l *Log) flushTo(target int64, active bool) error {
-	for l.sync.flushed.Load() < target || !active && l.hasSealed() {
+	for l.sync.flushed.Load() < target || !active && l.hasUnsyncedSealedSegments() {
 		if err := l.Err(); err != nil {
 			return err
 		}
@@ -145,8 +148,8 @@ func (l *Log) flushTo(target int64, active bool) error {
 	return nil
 }
 
-// syncOnce syncs what has been appended and returns the end offset of that. Only one call runs
-// at a time.
+// syncOnce syncs the appended records and returns the offset up to which they are now durable.
+// Only one call runs at a time.
 func (l *Log) syncOnce(active bool) (end int64, err error) {
 	began := l.store.now()
 	l.mu.Lock()
@@ -158,8 +161,8 @@ func (l *Log) syncOnce(active bool) (end int64, err error) {
 	l.sync.mu.Lock()
 	waiting := l.sync.mu.sealed
 	l.sync.mu.Unlock()
-	// The active segment is sealed at a stop, and when a truncation removed the segments after
-	// it.
+	// The active segment can also be in the list of sealed segments: at shutdown, or if a
+	// truncation removed the segments after it.
 	amongSealed := slices.ContainsFunc(waiting, func(s *sealedSegment) bool { return s.Segment == st.segments[last] })
 	if !active && !amongSealed {
 		end = st.segments[last].Base()
@@ -174,10 +177,10 @@ func (l *Log) syncOnce(active bool) (end int64, err error) {
 			return 0, err
 		}
 	}
-	if err := l.syncRest(); err != nil {
+	if err := l.syncAuxiliaryFiles(); err != nil {
 		return 0, err
 	}
-	l.raiseFlushed(st, end, covered, active || amongSealed, waiting)
+	l.advanceFlushedOffset(st, end, covered, active || amongSealed, waiting)
 	l.store.metrics.observeSync(l.store.now().Sub(began))
 	return end, nil
 }
@@ -187,21 +190,21 @@ func (l *Log) fileRemoved(seg *segment.Segment, err error) bool {
 	return errors.Is(err, fs.ErrNotExist) && !slices.Contains(l.state.Load().segments, seg)
 }
 
-// syncRest syncs what must be durable before the recovery point moves up: producer snapshots,
-// leader epochs and file names.
-func (l *Log) syncRest() error {
+// syncAuxiliaryFiles syncs the producer snapshots, the leader epoch file and the directory entries. They
+// must be durable before the recovery point advances.
+func (l *Log) syncAuxiliaryFiles() error {
 	if err := l.syncSnapshots(); err != nil {
 		return err
 	}
 	if err := l.writeEpochs(); err != nil {
 		return err
 	}
-	return l.syncNames()
+	return l.syncDirectories()
 }
 
 // syncSnapshots syncs the producer snapshots written so far.
 func (l *Log) syncSnapshots() error {
-	l.sync.snapshots.Lock() // A concurrent caller must wait until they are synced.
+	l.sync.snapshots.Lock() // Concurrent callers must wait until the snapshots are synced.
 	defer l.sync.snapshots.Unlock()
 	l.sync.mu.Lock()
 	list := l.sync.mu.snapshots
@@ -215,8 +218,9 @@ func (l *Log) syncSnapshots() error {
 	return nil
 }
 
-// syncNames syncs the names of the files and of the partition's directory.
-func (l *Log) syncNames() error {
+// syncDirectories syncs the partition's directory and its parent, if they have unsynced entries for
+// this log.
+func (l *Log) syncDirectories() error {
 	err := l.sync.names.sync(l.sync.names.changed.Load(), func() error { return l.fs.SyncDir(l.Dir()) })
 	if err != nil {
 		return err
@@ -237,9 +241,9 @@ func (l *Log) syncFile(name string) (err error) {
 	return f.Sync()
 }
 
-// raiseFlushed raises the flushed offset to end, unless the log was truncated after st. all
-// says that the active segment was synced.
-func (l *Log) raiseFlushed(st *state, end, covered int64, all bool, synced []*sealedSegment) {
+// advanceFlushedOffset advances the flushed offset to end, unless the log was truncated since the
+// state st was loaded. The parameter all is true if the active segment was synced too.
+func (l *Log) advanceFlushedOffset(st *state, end, covered int64, all bool, synced []*sealedSegment) {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
 	if l.state.Load().cuts != st.cuts {
@@ -259,17 +263,18 @@ func (l *Log) raiseFlushed(st *state, end, covered int64, all bool, synced []*se
 	}
 }
 
-// lowerFlushed lowers the flushed offset, after a truncation. If the recovery point on disk is
-// higher, it writes a new one at once, because a start after a crash checks nothing below it.
-func (l *Log) lowerFlushed(offset int64) error {
+// lowerFlushedOffset lowers the flushed offset after a truncation. If the recovery point on disk is
+// higher, it rewrites that checkpoint immediately, because crash recovery does not check data
+// below the recovery point.
+func (l *Log) lowerFlushedOffset(offset int64) error {
 	l.sync.mu.Lock()
 	l.sync.flushed.Store(min(l.sync.flushed.Load(), offset))
 	l.sync.mu.Unlock()
-	l.lowerCleaned(offset)
+	l.lowerCompactedOffset(offset)
 	l.mu.Lock()
 	l.mu.unflushed, l.mu.dirtySince = 0, time.Time{}
 	l.mu.Unlock()
-	return l.store.lowerPoints(l)
+	return l.store.rewriteCheckpointsIfTooHigh(l)
 }
 
 // flushOverdue reports whether the oldest record that is not synced is older than

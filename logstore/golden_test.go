@@ -284,10 +284,10 @@ func compareIndexes(t *testing.T, fsys vfs.FS, l *Log, want goldenLog) {
 	for _, s := range want.Segments {
 		got := goldenSegment{Index: [][2]int64{}, TimeIndex: [][2]int64{}}
 		err := errors.Join(
-			v.index(s.Base, ".index", 8, func(_ string, e []byte) {
+			v.forEachIndexEntry(s.Base, ".index", 8, func(_ string, e []byte) {
 				got.Index = append(got.Index, [2]int64{s.Base + int64(be32(e)), int64(be32(e[4:]))})
 			}),
-			v.index(s.Base, ".timeindex", 12, func(_ string, e []byte) {
+			v.forEachIndexEntry(s.Base, ".timeindex", 12, func(_ string, e []byte) {
 				got.TimeIndex = append(got.TimeIndex, [2]int64{int64(be32(e))<<32 | int64(be32(e[4:])), s.Base + int64(be32(e[8:]))})
 			}))
 		if err != nil {

@@ -14,27 +14,28 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// checkpointOffsets are the numbers for a log in the directory's checkpoints.
+// checkpointOffsets holds one log's offsets from the checkpoint files of the data directory.
 type checkpointOffsets struct {
-	start, flushed, hw, cleaned int64 // 0 if a checkpoint has no number.
+	start, flushed, hw, cleaned int64 // 0 if the checkpoint has no entry for the log.
 }
 
-// load opens a log whose directory exists. After an unclean stop it scans the segments that may
-// not have been durable. was is the manifest's entry if files have changed since, else nil.
+// load opens a log whose directory exists. After an unclean shutdown it scans the segments
+// that may not have been durable. The parameter was is the log's manifest entry if files have
+// changed since the manifest was written, and nil otherwise.
 func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifestEntry) error {
-	found, err := l.list()
+	found, err := l.listDirectory()
 	if err != nil {
 		return err
 	}
 	l.writer.snapshots = found.snapshots
 	l.onDisk.Store(true)
 	l.writer.touched = true // Loading may write files.
-	l.wantMaintain()
+	l.requestMaintenance()
 
-	segs := found.open(l, now)
+	segs := found.openSegments(l, now)
 	if was != nil {
 		for _, seg := range segs {
-			seg.SetHoles(was.holes[seg.Base()]) // Only for segments that are not scanned now.
+			seg.SetHoles(was.holes[seg.Base()]) // Known damaged ranges; only needed if the segment is not rescanned.
 		}
 	}
 	if clean && l.topic == metadataTopic {
@@ -48,13 +49,14 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifest
 	if !clean {
 		scannedFrom = (&state{segments: segs}).segmentIndexOf(p.flushed)
 	}
-	// The scan finds the epochs of later segments.
+	// Load the leader epochs only for the segments before scannedFrom. The recovery scan finds
+	// the epochs of the later segments.
 	if err := l.loadEpochs(segs[:scannedFrom], found.files, p.start, was); err != nil {
 		return err
 	}
 	var scanned *producer.State
 	if !clean {
-		l.sync.names.change() // By the process that was killed.
+		l.sync.names.recordChange() // The crashed process may have left unsynced directory changes.
 		segs, scanned, err = l.recover(now, segs, p)
 	} else {
 		err = l.repairIndexes(now, segs, len(segs), func(i int) error { return reasonToScan(segs[i], i+1 == len(segs), found.files, was) })
@@ -75,7 +77,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifest
 	}
 	l.mu.producers.OnHighWatermark(st.hw.Offset)
 	l.publish(func(s *state) { *s = *st })
-	if clean { // The file must be right below the recovery point.
+	if clean { // The leader epoch file must be correct up to the recovery point.
 		return l.writeEpochs()
 	}
 	return nil
@@ -86,11 +88,11 @@ type listing struct {
 	files     dirFiles
 	segments  map[int64]segment.Files
 	bases     []int64 // Base offsets of the segments, ascending.
-	snapshots []int64 // Ascending.
+	snapshots []int64 // Offsets of the producer snapshots, ascending.
 }
 
-// list lists the directory after finishCompaction has cleaned it up.
-func (l *Log) list() (listing, error) {
+// listDirectory lists the directory after finishCompaction has cleaned it up.
+func (l *Log) listDirectory() (listing, error) {
 	files, unsettled, err := listFiles(l.fs, l.Dir())
 	if err != nil {
 		return listing{}, err
@@ -105,7 +107,7 @@ func (l *Log) list() (listing, error) {
 	}
 	var found listing
 	orphans := found.addAll(files)
-	return found, l.dropOrphans(orphans)
+	return found, l.deleteOrphanedIndexes(orphans)
 }
 
 // addAll adds the files of the directory. It returns the base offsets of index files that have
@@ -115,7 +117,7 @@ func (f *listing) addAll(files dirFiles) (orphans []int64) {
 	for name, stamp := range files {
 		base, kind, ok := segment.ParseFileName(name)
 		if !ok {
-			continue // A checkpoint, for example.
+			continue // Not a segment file; for example, a checkpoint.
 		}
 		if kind == segment.SnapshotSuffix {
 			f.snapshots = append(f.snapshots, base)
@@ -147,8 +149,8 @@ func (f *listing) addAll(files dirFiles) (orphans []int64) {
 	return orphans
 }
 
-// dropOrphans deletes index files that have no .log file.
-func (l *Log) dropOrphans(bases []int64) error {
+// deleteOrphanedIndexes deletes index files that have no .log file.
+func (l *Log) deleteOrphanedIndexes(bases []int64) error {
 	for _, base := range bases {
 		l.logger.Warn("index files without a segment removed", slog.String("dir", l.Dir()), slog.Int64("base_offset", base))
 		if err := segment.Open(l.pool, l.dir, base, 0, segment.Files{}, time.Time{}).Remove(); err != nil {
@@ -158,7 +160,7 @@ func (l *Log) dropOrphans(bases []int64) error {
 	return nil
 }
 
-func (f *listing) open(l *Log, now time.Time) []*segment.Segment {
+func (f *listing) openSegments(l *Log, now time.Time) []*segment.Segment {
 	segs := make([]*segment.Segment, len(f.bases))
 	for i, base := range f.bases {
 		segs[i] = segment.Open(l.pool, l.dir, base, l.config.Load().IndexIntervalBytes, f.segments[base], now)
@@ -166,12 +168,12 @@ func (f *listing) open(l *Log, now time.Time) []*segment.Segment {
 	return segs
 }
 
-// reasonToScan returns a reason to scan a segment after a clean stop, or nil. was is the manifest's
-// entry for the log, or nil.
+// reasonToScan returns the reason why a segment must be scanned despite a clean shutdown, or
+// nil. The parameter was is the log's manifest entry, or nil.
 //
-// If some files of a segment have changed and others have not, the segment is scanned. If all
-// have other modification times but the same sizes, the directory is probably a copy; then
-// reasonToScan only checks the indexes and the last batch.
+// If only some files of a segment have changed, the segment is scanned. If all files have new
+// modification times but unchanged sizes, the directory was probably copied; then reasonToScan
+// checks only the indexes and the last batch.
 func reasonToScan(seg *segment.Segment, newest bool, files dirFiles, was *manifestEntry) error {
 	if was == nil {
 		if err := seg.Sane(newest); err != nil || !newest {
@@ -215,9 +217,9 @@ func checkBatches(segs []*segment.Segment) error {
 	return nil
 }
 
-// repairIndexes scans the segments for which reasonToScan returns a reason, among the first n, and
-// makes their indexes again. It does not change the batches. Only at the end of the log it
-// removes invalid bytes, because the next batch would follow them.
+// repairIndexes rebuilds the indexes of each of the first n segments for which reasonToScan
+// returns a reason. It does not change the batches. It removes invalid bytes only at the end
+// of the log, because new batches would otherwise be appended after those bytes.
 func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reasonToScan func(i int) error) error {
 	for i, seg := range segs[:n] {
 		reason := reasonToScan(i)
@@ -233,13 +235,13 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reaso
 		if err != nil {
 			return err
 		}
-		l.reportLost(seg, found)
+		l.reportLostRecords(seg, found)
 		if found.TailBytes > 0 && i+1 == len(segs) {
 			if err := seg.CutInvalid(found.TailBytes); err != nil {
 				return err
 			}
 		}
-		l.sync.names.change()
+		l.sync.names.recordChange()
 		if err := seg.Sync(true); err != nil {
 			return err
 		}
@@ -247,8 +249,8 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reaso
 	return nil
 }
 
-// reportLost logs which records a scan found damaged.
-func (l *Log) reportLost(seg *segment.Segment, found segment.Recovered) {
+// reportLostRecords logs which records a scan found damaged.
+func (l *Log) reportLostRecords(seg *segment.Segment, found segment.Recovered) {
 	for _, d := range found.Damage {
 		l.store.reportDamage(d)
 	}
@@ -270,7 +272,7 @@ func (l *Log) replayInto(seg *segment.Segment, p *producer.State) func(batch.Bat
 	return func(b batch.Batch) error {
 		m, err := markerOf(b)
 		if err != nil {
-			m = nil // The checksum is right, so the batch was written like this.
+			m = nil // Not disk damage, because the checksum is valid.
 		}
 		if done := p.Apply(b, m); done != nil && done.Aborted {
 			return seg.AddAborted(done.Index())
@@ -282,10 +284,10 @@ func (l *Log) replayInto(seg *segment.Segment, p *producer.State) func(batch.Bat
 // recover scans the segments from the recovery point on. It returns the remaining segments and
 // the producer state at their end.
 //
-// After a power cut, any data that was not synced may be missing. So recover truncates the log
-// at the first invalid batch, and what remains is a prefix of what was written. If the system
-// was not restarted, nothing can be missing, and an invalid batch is damage: then recover only
-// skips it.
+// After a power failure, any unsynced data may be missing, so recover truncates the log at the
+// first invalid batch. The remaining log is a prefix of the written data. If the machine was
+// not rebooted, the kernel has kept all writes, so an invalid batch means corruption, and
+// recover skips only that batch.
 func (l *Log) recover(now time.Time, segs []*segment.Segment, p checkpointOffsets) ([]*segment.Segment, *producer.State, error) {
 	if len(segs) == 0 {
 		return nil, nil, nil
@@ -298,12 +300,12 @@ func (l *Log) recover(now time.Time, segs []*segment.Segment, p checkpointOffset
 	if err != nil {
 		return nil, nil, err
 	}
-	l.mu.producers = prod // For takeSnapshot.
-	// Later snapshots may be damaged, too, so make them again.
+	l.mu.producers = prod // takeSnapshot reads this field.
+	// Later producer snapshots may also be damaged, so delete and rebuild them.
 	if err := l.removeSnapshots(func(o int64) bool { return o > segs[first].Base() }); err != nil {
 		return nil, nil, err
 	}
-	l.syncLater(segs[first].Base())
+	l.queueSnapshotSync(segs[first].Base())
 	past := l.store.sameBoot && l.topic != metadataTopic // The metadata log must have no gap.
 	for i := first; i < len(segs); i++ {
 		if i > first {
@@ -313,14 +315,14 @@ func (l *Log) recover(now time.Time, segs []*segment.Segment, p checkpointOffset
 		}
 		replay := l.replayInto(segs[i], prod)
 		found, err := segs[i].Recover(past, func(b batch.Batch) error {
-			l.reviseEpochs(b, p.start)
+			l.updateEpochsFromBatch(b, p.start)
 			return replay(b)
 		})
 		if err != nil {
 			return nil, nil, err
 		}
 		if past {
-			l.reportLost(segs[i], found)
+			l.reportLostRecords(segs[i], found)
 			if i+1 < len(segs) {
 				continue
 			}
@@ -336,9 +338,10 @@ func (l *Log) recover(now time.Time, segs []*segment.Segment, p checkpointOffset
 		}
 		l.logger.Warn("log truncated at the first invalid batch", slog.String("dir", l.Dir()),
 			slog.Int64("cut_bytes", bytes), slog.Int("segments_removed", len(segs)-i-1), slog.Any("reason", reason))
-		// Remove the last segment first. After a power cut, a gap before a remaining segment
-		// would look like the result of a compaction.
-		if err := l.cutOff(segs[i+1:]); err != nil {
+		// Remove the segments from newest to oldest. Otherwise a power failure could leave a
+		// gap between segments, and recovery would mistake that gap for the result of
+		// compaction.
+		if err := l.removeTrailingSegments(segs[i+1:]); err != nil {
 			return nil, nil, err
 		}
 		if err := segs[i].CutInvalid(bytes); err != nil {
@@ -347,15 +350,15 @@ func (l *Log) recover(now time.Time, segs []*segment.Segment, p checkpointOffset
 		segs = segs[:i+1]
 	}
 	for _, seg := range segs[first : len(segs)-1] {
-		l.seal(seg) // The scan did not sync them.
+		l.seal(seg) // Queue a sync, because the scan did not sync the segment.
 	}
 	return segs, prod, nil
 }
 
-// gapAfter returns a reason if batches are missing between the i-th segment and the next one. The
-// scan of the i-th segment cannot notice that, if it lost whole batches. A segment's base
-// offset is the end of the batches before it, unless compaction removed batches, or retention
-// was interrupted. Both only happen below offset from.
+// gapAfter returns a reason if batches are missing between the i-th segment and the next one.
+// Scanning a segment cannot detect that whole batches were lost at its end. Normally each
+// segment's base offset equals the end offset of the previous segment. Compaction and
+// interrupted retention also leave gaps, but only below the offset "from".
 func (l *Log) gapAfter(segs []*segment.Segment, i int, from int64) (reason, err error) {
 	if i+1 == len(segs) || segs[i+1].Base() <= from || l.config.Load().Compact {
 		return nil, nil
@@ -364,7 +367,7 @@ func (l *Log) gapAfter(segs []*segment.Segment, i int, from int64) (reason, err 
 	if err != nil || segs[i+1].Base() <= end {
 		return nil, err
 	}
-	if wide, err := tooFarAbove(segs[i+1], end); wide || err != nil {
+	if wide, err := overflowsRelativeOffset(segs[i+1], end); wide || err != nil {
 		return nil, err
 	}
 	return &CorruptError{
@@ -373,27 +376,28 @@ func (l *Log) gapAfter(segs []*segment.Segment, i int, from int64) (reason, err 
 	}, nil
 }
 
-// tooFarAbove reports whether a segment's first valid batches are too far above offset from to
-// be in a segment that begins there. It does not use the indexes.
-func tooFarAbove(seg *segment.Segment, from int64) (beyond bool, err error) {
+// overflowsRelativeOffset reports whether the offsets of the segment's leading valid batches would
+// overflow the relative offsets of a segment whose base offset is "from". It does not use the
+// indexes.
+func overflowsRelativeOffset(seg *segment.Segment, from int64) (beyond bool, err error) {
 	err = seg.Batches(0, seg.Size(), func(b batch.Batch, _ int64) (bool, error) {
 		if b.CheckCRC() != nil {
-			return false, nil // The scan will stop here.
+			return false, nil // The recovery scan will stop at this batch.
 		}
 		beyond = b.LastOffset()-from > maxRelative
 		return !beyond, nil
 	})
 	_, corrupt := errors.AsType[*CorruptError](err)
 	_, old := errors.AsType[*segment.OldMagicError](err)
-	if corrupt || old { // The scan will report the reason.
+	if corrupt || old { // The recovery scan will report this error.
 		err = nil
 	}
 	return beyond, err
 }
 
-// reviseEpochs adds the leader epoch of a scanned batch. If the leader epoch file is out of
-// date, the batches are right.
-func (l *Log) reviseEpochs(b batch.Batch, start int64) {
+// updateEpochsFromBatch records the leader epoch of a batch found during recovery. If the batch and the
+// leader epoch file disagree, the batch takes precedence.
+func (l *Log) updateEpochsFromBatch(b batch.Batch, start int64) {
 	epoch, from := b.LeaderEpoch(), max(b.BaseOffset(), start)
 	if epoch < 0 || b.NextOffset() <= start {
 		return
@@ -412,7 +416,7 @@ func (l *Log) producersAt(now time.Time, below []*segment.Segment, end int64) (*
 	if n := len(below); n > 0 {
 		st.end = Mark{end, below[n-1].Base(), below[n-1].Size()}
 	}
-	return l.producersFrom(now, st, end)
+	return l.rebuildProducerState(now, st, end)
 }
 
 // assembleState returns the state of the log from its segments.
@@ -426,7 +430,7 @@ func (l *Log) assembleState(now time.Time, segs []*segment.Segment, p checkpoint
 		if end = last; end < p.start {
 			l.logger.Warn("log ends below its start offset because files are missing, starting with an empty log", slog.String("dir", l.Dir()),
 				slog.Int64("end", end), slog.Int64("start", p.start))
-			if err := l.cutOff(segs); err != nil {
+			if err := l.removeTrailingSegments(segs); err != nil {
 				return nil, err
 			}
 			if err := l.removeSnapshots(func(int64) bool { return true }); err != nil {
@@ -437,11 +441,11 @@ func (l *Log) assembleState(now time.Time, segs []*segment.Segment, p checkpoint
 	}
 	if len(segs) == 0 {
 		fresh := segment.New(l.pool, l.dir, end, l.config.Load().IndexIntervalBytes, now)
-		if err := fresh.Make(l.reserveBytes()); err != nil {
+		if err := fresh.Make(l.preallocationBytes()); err != nil {
 			return nil, err
 		}
 		segs = append(segs, fresh)
-		l.sync.names.change()
+		l.sync.names.recordChange()
 	}
 	l.writer.tail = end
 	last := segs[len(segs)-1]
@@ -453,15 +457,15 @@ func (l *Log) assembleState(now time.Time, segs []*segment.Segment, p checkpoint
 	return st, err
 }
 
-// loadProducersAtStart sets the producer state. If the segments were scanned, it uses the state
-// from the scan. If there is no snapshot after a clean stop, it writes empty snapshots as Kafka
-// does.
+// loadProducersAtStart initializes the producer state at startup. If the segments were
+// scanned, it uses the state from the scan. If there is no snapshot after a clean shutdown, it
+// writes empty snapshots as Kafka does.
 func (l *Log) loadProducersAtStart(now time.Time, st *state, clean bool, scanned *producer.State) error {
 	none := len(l.writer.snapshots) == 0
 	if err := l.removeSnapshots(func(o int64) bool { return o > st.end.Offset || o < st.firstOffset() }); err != nil {
 		return err
 	}
-	if err := l.keepSnapshots(st.segments); err != nil {
+	if err := l.pruneSnapshots(st.segments); err != nil {
 		return err
 	}
 	if scanned != nil && scanned.MapEnd() <= st.end.Offset && st.end.Offset > st.start {
@@ -499,27 +503,27 @@ func (l *Log) createFiles() error {
 	if err := l.writeTopicID(); err != nil {
 		return err
 	}
-	if err := l.state.Load().active().Make(l.reserveBytes()); err != nil {
+	if err := l.state.Load().active().Make(l.preallocationBytes()); err != nil {
 		return err
 	}
-	l.sync.names.change()
-	// The checkpoints may still have numbers of a deleted log with the same name.
-	if err := l.store.lowerPoints(l); err != nil {
+	l.sync.names.recordChange()
+	// The checkpoint files may still contain offsets of a deleted log with the same name.
+	if err := l.store.rewriteCheckpointsIfTooHigh(l); err != nil {
 		return err
 	}
 	l.onDisk.Store(true)
 	return nil
 }
 
-// makeDir creates the directory of a log. If one exists, it belongs to a log that was not
-// loaded, for example because its deletion failed. makeDir renames it, so that its segments do
-// not become part of this log.
+// makeDir creates the directory of a log. If the directory already exists, it belongs to an
+// old log that was not loaded, for example because its deletion failed. makeDir renames the
+// old directory, so that its segments do not become part of this log.
 func (l *Log) makeDir() error {
 	if l.sync.dirMade.Load() > 0 {
 		return nil // An earlier attempt created it.
 	}
 	if _, err := l.fs.Stat(l.Dir()); err == nil {
-		to := l.store.path(leavingName(l.topic, l.partition, straySuffix))
+		to := l.store.path(uniqueDirNameWithSuffix(l.topic, l.partition, straySuffix))
 		l.logger.Warn("existing directory renamed to make room for a new partition", slog.String("from", l.Dir()), slog.String("to", to))
 		if err := l.fs.Rename(l.Dir(), to); err != nil {
 			return err
@@ -528,7 +532,7 @@ func (l *Log) makeDir() error {
 	if err := l.fs.MkdirAll(l.Dir(), 0o755); err != nil {
 		return err
 	}
-	l.sync.dirMade.Store(l.store.dirs.change())
+	l.sync.dirMade.Store(l.store.dirs.recordChange())
 	return nil
 }
 
@@ -540,7 +544,7 @@ func (l *Log) SetTopicID(id [16]byte) error {
 	l.mu.topicID = id
 	l.mu.Unlock()
 	if !l.onDisk.Load() {
-		return nil // Written together with the directory.
+		return nil // The id is written when the directory is created.
 	}
 	return l.writeTopicID()
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// Mark is a position in a log: an offset, and where in the files the batch with that offset
-// begins. If the mark is an end, Offset is the first offset not included.
+// Mark is a position in a log: an offset, together with the segment and byte position of the
+// batch with that offset. If a Mark is used as an upper bound, Offset is exclusive.
 type Mark struct {
 	Offset   int64
 	Segment  int64 // Base offset of the segment.
@@ -24,9 +24,9 @@ type Mark struct {
 
 // Log is the data of one partition on disk.
 //
-// Only the partition's owner may call Append, AppendReplica, Truncate, TruncateFully,
-// AssignEpoch, SetHighWatermark, AdvanceStart, SetTopicID and SetConfig, one at a time. Any
-// goroutine may call the other methods.
+// A Log has a single writer: only the code that manages the partition may call Append,
+// AppendReplica, Truncate, TruncateFully, AssignEpoch, SetHighWatermark, AdvanceStart,
+// SetTopicID and SetConfig, and never concurrently. Any goroutine may call the other methods.
 type Log struct {
 	store     *Store
 	fs        vfs.FS
@@ -41,7 +41,7 @@ type Log struct {
 	failed atomic.Pointer[FailedError]
 	onDisk atomic.Bool // The directory and its files exist.
 	closed atomic.Bool // The store was closed or the log was deleted.
-	due    atomic.Bool // Maintain must look at this log; see wantMaintain.
+	due    atomic.Bool // The next Store.Maintain must process this log.
 
 	cleaned atomic.Int64 // Offset up to which the log is compacted. Changed under mu.
 	damaged atomic.Bool  // Compaction found a damaged batch and skips this log.
@@ -54,11 +54,12 @@ type Log struct {
 		retired   []*segment.Segment // Removed by retention, but their files still exist.
 		snapshots []int64            // Offsets of the producer snapshots on disk, ascending.
 		jitter    time.Duration
-		touched   bool // The files have changed since the last clean stop.
+		touched   bool // The files have changed since the last clean shutdown.
 		refused   bool // The last write failed, for example because the disk was full.
-		// tail is the offset after the last batch on disk. It is lower than the end of the log
-		// if a truncation removed a batch that began below the new end. A new segment is named
-		// by tail, so that recovery notices when the segment before it has lost batches.
+		// tail is the offset after the last batch on disk. It is lower than the log end offset
+		// after a truncation into the middle of a batch, which removes the whole batch. A new
+		// segment uses tail as its base offset, so that recovery can detect lost batches at
+		// the end of the previous segment.
 		tail int64
 	}
 
@@ -68,19 +69,20 @@ type Log struct {
 		producers   *producer.State
 		epochs      checkpoint.Epochs
 		recent      recentPositions
-		unstable    Mark // Position of the first offset of the oldest open transaction,
-		located     bool // valid if located is set.
+		unstable    Mark // Position at which the oldest open transaction begins.
+		located     bool // Whether the field unstable is valid.
 		topicID     [16]byte
 		unflushed   int64     // Records appended since the last flush.
-		dirtySince  time.Time // When the oldest of them was appended; zero if there are none.
-		epochsDirty bool      // The checkpoint file is out of date.
-		epochWaits  bool      // The newest epoch has no batch yet and need not be in the file.
+		dirtySince  time.Time // Append time of the oldest unflushed record; zero if none.
+		epochsDirty bool      // The leader epoch file is out of date.
+		epochWaits  bool      // The newest leader epoch has no batch yet, so it need not be persisted.
 	}
 
 	sync syncState
 }
 
-// state is what readers see of a log. It never changes; publish replaces it.
+// state is an immutable snapshot of a log for readers. publish replaces it with a new
+// snapshot.
 type state struct {
 	// segments has at least one element. Later states share the array, so elements are never
 	// overwritten.
@@ -109,16 +111,16 @@ func (s *state) segmentIndexOf(offset int64) int {
 	return max(i-1, 0)
 }
 
-// limit returns the position in the i-th segment up to which a reader may read if it may read
-// offsets below mark.
-func (s *state) limit(i int, mark Mark) int64 {
+// readLimitInSegment returns the byte position in the i-th segment at which a read must stop, given the
+// exclusive upper bound mark.
+func (s *state) readLimitInSegment(i int, mark Mark) int64 {
 	switch seg := s.segments[i]; {
 	case i == len(s.segments)-1 && seg.Base() < mark.Segment:
-		return s.end.Position // The mark is newer than the state.
+		return s.end.Position // mark is in a segment created after this snapshot.
 	case seg.Base() < mark.Segment:
 		return seg.Size()
 	case seg.Base() == mark.Segment:
-		return min(mark.Position, seg.Size()) // The mark may be older than a compaction.
+		return min(mark.Position, seg.Size()) // Compaction may have shrunk the segment since mark was taken.
 	default:
 		return 0
 	}
@@ -132,7 +134,7 @@ func (l *Log) publish(change func(*state)) {
 		l.mu.Lock()
 		*next = *l.state.Load()
 		change(next)
-		missing, ok := l.stableLocked(next)
+		missing, ok := l.updateLastStableOffsetLocked(next)
 		if ok {
 			l.state.Store(next)
 		}
@@ -141,13 +143,13 @@ func (l *Log) publish(change func(*state)) {
 			l.check()
 			return
 		}
-		// Find the position on disk without the lock. No truncation can happen meanwhile,
-		// because the owner makes one call at a time.
+		// Look up the position on disk without holding l.mu. No truncation can run
+		// concurrently, because the log has a single writer.
 		at, err := l.locate(next, missing)
 		if err != nil {
 			l.logger.Error("last stable offset cannot be read from disk, read_committed consumers receive no more records",
 				slog.String("dir", l.Dir()), slog.Int64("offset", missing), slog.Any("err", err))
-			at = Mark{Offset: missing, Segment: -1} // Readers of committed records get nothing from here on.
+			at = Mark{Offset: missing, Segment: -1} // read_committed consumers receive no more records.
 		}
 		l.mu.Lock()
 		l.mu.unstable, l.mu.located = at, true
@@ -155,9 +157,9 @@ func (l *Log) publish(change func(*state)) {
 	}
 }
 
-// stableLocked sets the last stable offset of s. If it does not know the position of that
+// updateLastStableOffsetLocked sets the last stable offset of s. If it does not know the position of that
 // offset, it returns false and the offset.
-func (l *Log) stableLocked(s *state) (missing int64, ok bool) {
+func (l *Log) updateLastStableOffsetLocked(s *state) (missing int64, ok bool) {
 	s.stable = s.hw
 	first, unstable := l.mu.producers.FirstUnstable()
 	if !unstable {
@@ -190,7 +192,7 @@ func (l *Log) locate(s *state, offset int64) (Mark, error) {
 		return at, nil
 	}
 	for i := s.segmentIndexOf(offset); i < len(s.segments); i++ {
-		p, ok, err := s.segments[i].Locate(offset, s.limit(i, s.end))
+		p, ok, err := s.segments[i].Locate(offset, s.readLimitInSegment(i, s.end))
 		if err != nil {
 			return Mark{}, l.ioError("locate", err)
 		}
@@ -316,9 +318,9 @@ func (l *Log) ioError(op string, err error) error {
 	return &StorageError{Op: op, Dir: l.Dir(), Err: err}
 }
 
-// usableLocked returns an error if the log is closed or refuses writes. The caller holds
+// checkWritableLocked returns an error if the log is closed or refuses writes. The caller holds
 // writer.
-func (l *Log) usableLocked() error {
+func (l *Log) checkWritableLocked() error {
 	if l.closed.Load() {
 		return &ClosedError{l.Dir()}
 	}

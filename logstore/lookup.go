@@ -10,7 +10,7 @@ type Found = segment.Found
 // OffsetByTime returns the first record with a timestamp at or after tsMs; false if there is
 // none. Timestamps need not increase. The result is exact, even inside a compressed batch.
 func (l *Log) OffsetByTime(tsMs int64) (f Found, ok bool, err error) {
-	err = l.onState(func(st *state) error {
+	err = l.withStateRetry(func(st *state) error {
 		f, ok, err = l.offsetByTime(st, tsMs)
 		return err
 	})
@@ -26,12 +26,12 @@ func (l *Log) offsetByTime(st *state, tsMs int64) (Found, bool, error) {
 		if newest < tsMs {
 			continue
 		}
-		f, ok, err := seg.FirstAtOrAfter(tsMs, st.start, st.limit(i, st.end))
+		f, ok, err := seg.FirstAtOrAfter(tsMs, st.start, st.readLimitInSegment(i, st.end))
 		if err != nil {
 			return Found{}, false, l.ioError("look up a timestamp", err)
 		}
-		// Kafka only searches this segment. All its matching records may be below the log
-		// start; then continue with the next segment.
+		// Kafka searches only this segment. This code continues with the next segment if all
+		// matching records in this one are below the log start offset.
 		if ok {
 			return f, true, nil
 		}
@@ -42,7 +42,7 @@ func (l *Log) offsetByTime(st *state, tsMs int64) (Found, bool, error) {
 // OffsetOfMaxTime returns the first record with the newest timestamp of the log; false if the
 // log is empty.
 func (l *Log) OffsetOfMaxTime() (f Found, ok bool, err error) {
-	err = l.onState(func(st *state) error {
+	err = l.withStateRetry(func(st *state) error {
 		f, ok, err = l.offsetOfMaxTime(st)
 		return err
 	})
@@ -60,7 +60,7 @@ func (l *Log) offsetOfMaxTime(st *state) (Found, bool, error) {
 			best, bestTS, bestOffset = i, ts, offset
 		}
 	}
-	f, ok, err := st.segments[best].FirstNewest(bestTS, bestOffset, st.limit(best, st.end))
+	f, ok, err := st.segments[best].FirstNewest(bestTS, bestOffset, st.readLimitInSegment(best, st.end))
 	if err != nil {
 		return Found{}, false, l.ioError("look up a timestamp", err)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// upkeep is when Maintain last did each task. Only Maintain uses it.
-type upkeep struct {
+// lastMaintenanceTimes records when Maintain last ran each periodic task. Only Maintain uses it.
+type lastMaintenanceTimes struct {
 	highWatermarks, points, retention, idle, producers time.Time
 }
 
@@ -56,7 +56,7 @@ func (s *Store) Maintain(now time.Time) error {
 	if s.upkeep.retention.IsZero() {
 		s.upkeep.retention = now.Add(min(s.opt.FirstRetention, s.opt.RetentionInterval) - s.opt.RetentionInterval)
 	}
-	every(s.opt.RetentionInterval, &s.upkeep.retention, func() error { return s.retain(now) })
+	every(s.opt.RetentionInterval, &s.upkeep.retention, func() error { return s.applyRetention(now) })
 	every(s.opt.ProducerExpiryInterval, &s.upkeep.producers, func() error {
 		for _, l := range logs {
 			l.mu.Lock()
@@ -66,32 +66,33 @@ func (s *Store) Maintain(now time.Time) error {
 		return nil
 	})
 	every(s.opt.HighWatermarkInterval, &s.upkeep.highWatermarks, s.writeHighWatermarks)
-	every(s.opt.PointsInterval, &s.upkeep.points, s.writePoints)
+	every(s.opt.PointsInterval, &s.upkeep.points, s.writeRecoveryAndStartOffsets)
 	every(s.opt.IdleAfter, &s.upkeep.idle, func() error { s.pool.Sweep(); return nil })
-	errs = append(errs, s.deleteDue(now))
+	errs = append(errs, s.deleteDueFiles(now))
 	return errors.Join(errs...)
 }
 
-// retain applies retention to all logs and removes the files of removed segments.
-func (s *Store) retain(now time.Time) error {
+// applyRetention applies retention to all logs and removes the files of removed segments.
+func (s *Store) applyRetention(now time.Time) error {
 	var errs []error
 	began := s.now()
 	logs := s.allLogs()
 	for _, l := range logs {
 		if l.topic == metadataTopic {
-			continue // The quorum removes its segments after a snapshot.
+			continue // The Raft layer deletes metadata segments after a snapshot.
 		}
 		_, err := l.Retain(now)
 		errs = append(errs, ignoreClosed(err))
 	}
 	s.pointsFile.Lock()
-	err := s.writeStartsLocked()
+	err := s.writeStartOffsetsLocked()
 	s.pointsFile.Unlock()
 	if err != nil {
 		return errors.Join(append(errs, err)...)
 	}
 	for _, l := range logs {
-		// The looks at all logs may have taken long, and the delay of a file begins now.
+		// Add the elapsed time to now, because checking all logs may have taken long, and the
+		// file deletion delay must start at the current time.
 		errs = append(errs, ignoreClosed(l.removeRetired(now.Add(s.now().Sub(began)))))
 	}
 	return errors.Join(errs...)
@@ -108,21 +109,22 @@ func (s *Store) allLogs() []*Log {
 	return logs
 }
 
-// wantMaintain makes the next Maintain look at this log. Maintain skips all others, so idle
-// logs cost almost nothing.
-func (l *Log) wantMaintain() {
+// requestMaintenance marks the log for the next call of Store.Maintain. Maintain skips unmarked
+// logs, so idle logs cost almost nothing.
+func (l *Log) requestMaintenance() {
 	if !l.due.Load() {
 		l.due.Store(true)
 	}
 }
 
-// maintain syncs what is due in one log.
+// maintain flushes the whole log if its flush interval has elapsed, and otherwise syncs only
+// the sealed segments.
 func (l *Log) maintain(now time.Time) (err error) {
 	if l.Err() != nil {
-		return nil // Logged when it failed.
+		return nil // The log's failure was already reported.
 	}
 	if l.config.Load().FlushInterval > 0 && l.Flushed() < l.End().Offset {
-		l.wantMaintain() // Look again later.
+		l.requestMaintenance() // Check the flush interval again in the next call.
 	}
 	if l.flushOverdue(now) {
 		err = l.Flush()
@@ -130,7 +132,7 @@ func (l *Log) maintain(now time.Time) (err error) {
 		err = l.flushSealed()
 	}
 	if err != nil {
-		l.wantMaintain()
+		l.requestMaintenance()
 	}
 	return err
 }
@@ -140,14 +142,14 @@ func ignoreClosed(err error) error {
 		return nil
 	}
 	if _, ok := errors.AsType[*FailedError](err); ok {
-		return nil // Logged when it failed.
+		return nil // The log's failure was already reported.
 	}
 	return err
 }
 
-// deleteDue deletes what is due. If a deletion fails, it logs a warning and the next start tries
-// again.
-func (s *Store) deleteDue(now time.Time) error {
+// deleteDueFiles deletes the files and directories whose deletion delay has expired. If a deletion
+// fails, it logs a warning, and the next startup tries again.
+func (s *Store) deleteDueFiles(now time.Time) error {
 	s.mu.Lock()
 	var due []string
 	s.mu.toDelete = slices.DeleteFunc(s.mu.toDelete, func(b pendingDelete) bool {
@@ -184,23 +186,23 @@ func (s *Store) Close(brokerEpoch int64) error {
 	switch {
 	case err != nil:
 	case s.isLoaded():
-		err = s.markClean(brokerEpoch)
+		err = s.markCleanShutdown(brokerEpoch)
 	case s.clean && !s.loadBegun:
-		err = s.keepClean(brokerEpoch)
+		err = s.restoreCleanShutdownFiles(brokerEpoch)
 	}
 	return errors.Join(err, s.lock.Close())
 }
 
-// markClean writes the checkpoints, then the clean shutdown file.
-func (s *Store) markClean(brokerEpoch int64) error {
-	if err := errors.Join(s.writeHighWatermarks(), s.writePoints(), s.writeManifest()); err != nil {
+// markCleanShutdown writes the checkpoints, then the clean shutdown file.
+func (s *Store) markCleanShutdown(brokerEpoch int64) error {
+	if err := errors.Join(s.writeHighWatermarks(), s.writeRecoveryAndStartOffsets(), s.writeManifest()); err != nil {
 		return err
 	}
 	return checkpoint.WriteCleanShutdown(s.fs, s.dir, brokerEpoch)
 }
 
-// keepClean writes the files again that Open has removed.
-func (s *Store) keepClean(brokerEpoch int64) error {
+// restoreCleanShutdownFiles rewrites the manifest and the clean shutdown file, which Open has removed.
+func (s *Store) restoreCleanShutdownFiles(brokerEpoch int64) error {
 	if err := vfs.WriteFileAtomic(s.fs, s.path(manifestName), encodeManifest(s.manifest)); err != nil {
 		return err
 	}
@@ -213,7 +215,8 @@ func (s *Store) isLoaded() bool {
 	return s.mu.loaded
 }
 
-// Abandon closes all files without writing anything. The next start treats that like a crash.
+// Abandon closes all files without writing anything. The next startup recovers as after a
+// crash.
 func (s *Store) Abandon() error {
 	if !s.markClosed() {
 		return nil
@@ -222,7 +225,7 @@ func (s *Store) Abandon() error {
 		l.writer.Lock()
 		l.closed.Store(true)
 		l.writer.Unlock()
-		l.release()
+		l.closeIdleFiles()
 	}
 	return s.lock.Close()
 }

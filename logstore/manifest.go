@@ -17,11 +17,12 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// manifestName is the only file in a data directory that Kafka does not have. A clean stop
-// writes it, so that the next start need not read each log. A start without it takes longer.
+// manifestName is the file name of the manifest, a summary of all logs. It is the only file in
+// a data directory that Kafka does not have. A clean shutdown writes it, so that the next
+// startup need not read each log. Without it, startup takes longer.
 //
-// It is only used after a clean stop, and only for partitions whose files all have the recorded
-// sizes and modification times.
+// The manifest is used only after a clean shutdown, and only for partitions whose files all
+// have the recorded sizes and modification times.
 const manifestName = ".moldau_manifest"
 
 // manifestVersion is the version of the format. Files of another version are ignored.
@@ -43,12 +44,12 @@ type manifestEntry struct {
 // not changed.
 type fileStamp struct{ sizeBytes, modTimeNs int64 }
 
-// dirFiles are the files of a partition's directory by name, except those that finishCompaction
-// looks after.
+// dirFiles holds the size and modification time of each file in a partition's directory, by
+// name. It excludes the temporary files that finishCompaction cleans up.
 type dirFiles map[string]fileStamp
 
-// listFiles lists the files in a directory. unsettled reports whether there are files to be
-// removed, or files of a compaction.
+// listFiles lists the files in a directory. unsettled is true if the directory contains files
+// that await deletion, or temporary files of a compaction.
 func listFiles(fsys vfs.FS, dir string) (files dirFiles, unsettled bool, err error) {
 	entries, err := fsys.ReadDir(dir)
 	if err != nil {
@@ -72,8 +73,8 @@ func listFiles(fsys vfs.FS, dir string) (files dirFiles, unsettled bool, err err
 	return files, unsettled, nil
 }
 
-// manifestEntry returns the manifest's entry for a closed log; false if the next start must read the
-// log.
+// manifestEntry returns the manifest entry for a closed log. It returns false if the next
+// startup must read the log's files instead.
 func (l *Log) manifestEntry() (manifestEntry, bool) {
 	files, _, err := listFiles(l.fs, l.Dir())
 	if err != nil {
@@ -81,8 +82,8 @@ func (l *Log) manifestEntry() (manifestEntry, bool) {
 	}
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	// Segments that retention removed still have files, or no batch is at or above the log
-	// start.
+	// Omit the log from the manifest if segments removed by retention still have files, or if
+	// all batches are below the log start offset.
 	if len(l.writer.retired) > 0 || l.writer.tail < l.Start() {
 		return manifestEntry{}, false
 	}
@@ -117,9 +118,10 @@ func (s *Store) writeManifest() error {
 	return vfs.WriteFileAtomic(s.fs, s.path(manifestName), encodeManifest(all))
 }
 
-// takeManifest reads and removes the manifest, because it describes only one stop. The clean
-// shutdown file is removed after it, so that a manifest never remains without that file.
-func (s *Store) takeManifest() ([]byte, error) {
+// readAndDeleteManifest reads and deletes the manifest, because it is valid only for the most recent
+// shutdown. The clean shutdown file is deleted afterwards, so that a manifest never remains
+// without that file.
+func (s *Store) readAndDeleteManifest() ([]byte, error) {
 	path := s.path(manifestName)
 	bytes, err := vfs.ReadFile(s.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -131,7 +133,7 @@ func (s *Store) takeManifest() ([]byte, error) {
 	return bytes, s.fs.Remove(path)
 }
 
-// readManifest decodes the manifest if the last stop was clean.
+// readManifest decodes the manifest if the last shutdown was clean.
 func (s *Store) readManifest(bytes []byte) map[partitionKey]manifestEntry {
 	if !s.clean || bytes == nil {
 		return nil
@@ -143,22 +145,22 @@ func (s *Store) readManifest(bytes []byte) map[partitionKey]manifestEntry {
 	return all
 }
 
-// loadRecorded loads a log from its entry in the manifest. It reads no file, except the newest
+// loadFromManifest loads a log from its entry in the manifest. It reads no file, except the newest
 // snapshot if there are producers.
-func (l *Log) loadRecorded(now time.Time, r manifestEntry) error {
+func (l *Log) loadFromManifest(now time.Time, r manifestEntry) error {
 	var found listing
 	found.addAll(r.files)
 	if len(found.bases) == 0 {
 		return errManifest
 	}
 	l.mu.epochs, l.writer.snapshots, l.writer.tail = r.epochs, found.snapshots, r.end
-	// The manifest also has a newest epoch without a batch, which the leader epoch file need
-	// not have.
+	// If the newest leader epoch has no batch yet, the manifest includes that epoch, but the
+	// leader epoch file may not.
 	if e, ok := l.mu.epochs.Latest(); ok {
 		l.mu.epochWaits = e.Start >= r.end
 	}
 	l.onDisk.Store(true)
-	segs := found.open(l, now)
+	segs := found.openSegments(l, now)
 	for _, seg := range segs {
 		seg.SetHoles(r.holes[seg.Base()])
 	}
@@ -215,12 +217,13 @@ func encodeManifest(all map[partitionKey]manifestEntry) []byte {
 			}
 		}
 	}
-	sealManifest(b)
+	setManifestChecksum(b)
 	return b
 }
 
-// fileKinds are the names and suffixes that the manifest writes as their index here. A base
-// offset follows a suffix. Index 0 is followed by the full name.
+// fileKinds lists common file names and suffixes. The manifest encodes a file name as an index
+// into this list. The index of a suffix is followed by the segment's base offset, and index 0
+// is followed by the full name.
 var fileKinds = [...]string{
 	"", checkpoint.PartitionMetadata, checkpoint.LeaderEpochs,
 	segment.LogSuffix, segment.IndexSuffix, segment.TimeIndexSuffix, segment.TxnIndexSuffix, segment.SnapshotSuffix,
@@ -238,8 +241,10 @@ func appendFileName(b []byte, name string) []byte {
 	return append(binary.AppendVarint(binary.AppendVarint(b, 0), int64(len(name))), name...)
 }
 
-// sealManifest writes the checksum.
-func sealManifest(b []byte) { binary.BigEndian.PutUint32(b[4:], crc32.Checksum(b[8:], castagnoli)) }
+// setManifestChecksum stores the checksum in the header of an encoded manifest.
+func setManifestChecksum(b []byte) {
+	binary.BigEndian.PutUint32(b[4:], crc32.Checksum(b[8:], castagnoli))
+}
 
 var errManifest = errors.New("it is cut off or damaged")
 
@@ -320,7 +325,8 @@ func (c *manifestReader) fileName() string {
 	}
 }
 
-// count reads a number of elements. Each of them takes at least one byte.
+// count reads the length of a list. A length above the number of remaining bytes is an error,
+// because each element takes at least one byte.
 func (c *manifestReader) count() int {
 	v := c.int()
 	if v < 0 || v > int64(len(c.rest)) || v > math.MaxInt32 {

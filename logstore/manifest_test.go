@@ -87,7 +87,7 @@ func FuzzManifest(f *testing.F) {
 	}}))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		if len(in) >= 8 {
-			sealManifest(in)
+			setManifestChecksum(in)
 		}
 		all, err := decodeManifest(in)
 		if err != nil {

@@ -51,14 +51,14 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Help: "Bytes of record batches that left logs: by retention, truncation and deletion.",
 		}),
 	}
-	m.compaction()
+	m.initCompactionMetrics()
 	reg.MustRegister(m.AppendBytes, m.Rolls, m.SyncSeconds, m.FailedLogs, m.RemovedBytes,
 		m.CompactSeconds, m.CompactReadBytes, m.CompactedBytes, m.CompactedRecords, m.DirtyRatio, m.UncompactableLogs)
 	return m
 }
 
-// compaction creates the metrics of the cleaner.
-func (m *Metrics) compaction() {
+// initCompactionMetrics creates the metrics of the cleaner.
+func (m *Metrics) initCompactionMetrics() {
 	m.CompactSeconds = prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name:    "moldau_logstore_compact_duration_seconds",
 		Help:    "Time of one round of compaction over one log.",
@@ -86,7 +86,8 @@ func (m *Metrics) compaction() {
 	})
 }
 
-// observeCleanerScan records what the cleaner found when it looked for work.
+// observeCleanerScan records the highest dirty ratio and the number of damaged logs that the
+// log cleaner found.
 func (m *Metrics) observeCleanerScan(ratio float64, damaged int) {
 	if m != nil {
 		m.DirtyRatio.Set(ratio)
@@ -94,7 +95,7 @@ func (m *Metrics) observeCleanerScan(ratio float64, damaged int) {
 	}
 }
 
-func (m *Metrics) compacted(s compact.Stats, took time.Duration) {
+func (m *Metrics) observeCompaction(s compact.Stats, took time.Duration) {
 	if m != nil {
 		m.CompactSeconds.Observe(took.Seconds())
 		m.CompactReadBytes.Add(float64(s.Bytes))
@@ -109,7 +110,7 @@ func (m *Metrics) observeAppend(bytes int) {
 	}
 }
 
-func (m *Metrics) rolled() {
+func (m *Metrics) countSegmentRoll() {
 	if m != nil {
 		m.Rolls.Inc()
 	}
@@ -127,7 +128,7 @@ func (m *Metrics) countFailure() {
 	}
 }
 
-func (m *Metrics) removed(bytes int64) {
+func (m *Metrics) countRemovedBytes(bytes int64) {
 	if m != nil {
 		m.RemovedBytes.Add(float64(bytes))
 	}

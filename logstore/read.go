@@ -10,27 +10,27 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Read returns the batches from the one that contains from, or the next one, up to the mark
-// upTo. It returns whole batches of one segment, together at most maxBytes. With minOne it
-// returns the first batch even if that is larger. The span is empty if the first batch does not
-// fit or if there is no record below upTo.
+// Read returns whole batches from a single segment, at most maxBytes in total. It starts with
+// the batch that contains the offset "from", or else the next batch, and stops before upTo. If
+// minOne is set, it returns the first batch even if that batch exceeds maxBytes. The span is
+// empty if the first batch does not fit or if there is no record below upTo.
 //
 // If from is below the start or above the end of the log, the error is an *OffsetError.
 func (l *Log) Read(from int64, maxBytes int, upTo Mark, minOne bool) (span Span, err error) {
-	err = l.onState(func(st *state) error {
-		span, err = l.readState(st, from, maxBytes, upTo, minOne)
+	err = l.withStateRetry(func(st *state) error {
+		span, err = l.readFromState(st, from, maxBytes, upTo, minOne)
 		return err
 	})
 	return span, err
 }
 
-// maxReadTries is how often a read starts again after the files that it was reading were
-// removed.
+// maxReadTries is the maximum number of attempts for a read whose segment files are removed
+// concurrently.
 const maxReadTries = 5
 
-// onState calls do with the current state. If a file does not exist because its segment was
+// withStateRetry calls do with the current state. If a file does not exist because its segment was
 // removed meanwhile, it calls do again with the new state.
-func (l *Log) onState(do func(*state) error) error {
+func (l *Log) withStateRetry(do func(*state) error) error {
 	for try := 1; ; try++ {
 		st := l.state.Load()
 		err := do(st)
@@ -40,12 +40,12 @@ func (l *Log) onState(do func(*state) error) error {
 	}
 }
 
-func (l *Log) readState(st *state, from int64, maxBytes int, upTo Mark, minOne bool) (Span, error) {
+func (l *Log) readFromState(st *state, from int64, maxBytes int, upTo Mark, minOne bool) (Span, error) {
 	if from < st.start || from > st.end.Offset {
 		return Span{}, &OffsetError{from, st.start, st.end.Offset}
 	}
 	if upTo.Offset > st.end.Offset {
-		upTo = st.end // The log was truncated after the caller read the mark.
+		upTo = st.end // The log was truncated after the caller obtained upTo.
 	}
 	if from >= upTo.Offset {
 		return Span{}, nil
@@ -70,7 +70,7 @@ func (l *Log) readState(st *state, from int64, maxBytes int, upTo Mark, minOne b
 	}
 	held := int64(0)
 	if n > p.SizeBytes && p.Position+n < limit {
-		end, err := l.lastBoundary(seg, p, p.Position+n)
+		end, err := l.lastBatchBoundary(seg, p, p.Position+n)
 		if err != nil {
 			return Span{}, l.ioError("read", err)
 		}
@@ -83,11 +83,11 @@ func (l *Log) readState(st *state, from int64, maxBytes int, upTo Mark, minOne b
 	return Span{&spanRange{seg: seg, handle: handle, at: Mark{from, seg.Base(), p.Position}, n: n, held: held}}, nil
 }
 
-// lastBoundary returns the last position at or below limit where a batch ends. The batch at
-// first ends below limit.
-func (l *Log) lastBoundary(seg *segment.Segment, first segment.Place, limit int64) (int64, error) {
+// lastBatchBoundary returns the last byte position at or below limit where a batch ends. The search
+// starts after the batch "first", which must end below limit.
+func (l *Log) lastBatchBoundary(seg *segment.Segment, first segment.Place, limit int64) (int64, error) {
 	l.mu.Lock()
-	end, ok := l.mu.recent.lastEnd(seg.Base(), limit)
+	end, ok := l.mu.recent.lastBatchEnd(seg.Base(), limit)
 	l.mu.Unlock()
 	if ok {
 		return end, nil
@@ -106,14 +106,14 @@ func (l *Log) seek(st *state, offset int64, upTo Mark) (*segment.Segment, segmen
 		for ; i < len(st.segments); i++ {
 			if st.segments[i].Base() == r.Segment {
 				p := segment.Place{Base: r.Offset, Next: r.next, Position: r.Position, SizeBytes: r.sizeBytes}
-				limit := st.limit(i, upTo)
+				limit := st.readLimitInSegment(i, upTo)
 				return st.segments[i], p, limit, p.Position < limit, nil
 			}
 		}
-		i = st.segmentIndexOf(offset) // The batch is in a segment that is newer than the state.
+		i = st.segmentIndexOf(offset) // The cached batch is in a segment created after the snapshot st.
 	}
 	for ; i < len(st.segments); i++ {
-		seg, limit := st.segments[i], st.limit(i, upTo)
+		seg, limit := st.segments[i], st.readLimitInSegment(i, upTo)
 		if limit == 0 && seg.Base() > upTo.Segment {
 			break
 		}
@@ -158,15 +158,15 @@ func (l *Log) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 	}
 }
 
-// batches is Batches for one state of the log. With past it skips damaged batches. It returns
-// nil if yield returned false.
+// batches is like Log.Batches, but reads this snapshot of the log's state. If past is true, it
+// skips damaged batches. It returns nil if yield returned false.
 func (s *state) batches(from, to int64, past bool, yield func(batch.Batch, error) bool) error {
 	for i := s.segmentIndexOf(from); i < len(s.segments); i++ {
 		seg := s.segments[i]
 		if seg.Base() >= to {
 			break
 		}
-		limit := s.limit(i, s.end)
+		limit := s.readLimitInSegment(i, s.end)
 		p, ok, err := seg.Locate(from, limit)
 		if _, corrupt := errors.AsType[*CorruptError](err); corrupt && past {
 			continue // No valid batch follows in this segment.
@@ -193,7 +193,7 @@ func (s *state) batches(from, to int64, past bool, yield func(batch.Batch, error
 // their markers.
 func (l *Log) Aborted(from, upTo int64) ([]producer.Aborted, error) {
 	var found []producer.Aborted
-	err := l.onState(func(st *state) error {
+	err := l.withStateRetry(func(st *state) error {
 		found = nil
 		for i := st.segmentIndexOf(from); i < len(st.segments); i++ {
 			more, err := st.segments[i].Aborted(from, upTo, func(a producer.Aborted) { found = append(found, a) })
@@ -209,24 +209,24 @@ func (l *Log) Aborted(from, upTo int64) ([]producer.Aborted, error) {
 	return found, err
 }
 
-// AbortedIn returns the aborted transactions that a reader of the span needs. Like Kafka it may
-// also return some that end behind the span.
+// AbortedIn returns the aborted transactions that a reader of the span needs. Like Kafka, it
+// may also return some that end after the span.
 func (l *Log) AbortedIn(s Span) ([]producer.Aborted, error) {
 	if s.r == nil {
 		return nil, nil
 	}
-	upTo, err := l.offsetAbove(l.state.Load(), s.r.seg, s.r.at.Position+s.r.n)
+	upTo, err := l.offsetUpperBoundAt(l.state.Load(), s.r.seg, s.r.at.Position+s.r.n)
 	if err != nil {
 		return nil, err
 	}
 	return l.Aborted(s.r.at.Offset, upTo)
 }
 
-// AbortedAt returns the aborted transactions for a reader at offset from whose limit was too
-// small for the first batch. Kafka tells such a reader the same as if it had received that
-// batch.
+// AbortedAt returns the aborted transactions for a fetch at the offset "from" whose size limit
+// was too small for the first batch. As in Kafka, the result is the same as if that batch had
+// been returned.
 func (l *Log) AbortedAt(from int64, upTo Mark) (found []producer.Aborted, err error) {
-	err = l.onState(func(st *state) error {
+	err = l.withStateRetry(func(st *state) error {
 		seg, p, _, ok, err := l.seek(st, from, upTo)
 		if err != nil {
 			return l.ioError("read", err)
@@ -234,7 +234,7 @@ func (l *Log) AbortedAt(from int64, upTo Mark) (found []producer.Aborted, err er
 		if !ok {
 			return nil
 		}
-		end, err := l.offsetAbove(st, seg, p.Position)
+		end, err := l.offsetUpperBoundAt(st, seg, p.Position)
 		if err == nil {
 			found, err = l.Aborted(from, end)
 		}
@@ -243,8 +243,9 @@ func (l *Log) AbortedAt(from int64, upTo Mark) (found []producer.Aborted, err er
 	return found, err
 }
 
-// offsetAbove returns an offset that is higher than all offsets of batches that begin below position.
-func (l *Log) offsetAbove(st *state, seg *segment.Segment, position int64) (int64, error) {
+// offsetUpperBoundAt returns an exclusive upper bound for the offsets of all batches that begin
+// before the given byte position in seg.
+func (l *Log) offsetUpperBoundAt(st *state, seg *segment.Segment, position int64) (int64, error) {
 	offset, ok, err := seg.Above(position)
 	switch i := st.segmentIndexOf(seg.Base()); {
 	case err != nil:

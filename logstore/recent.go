@@ -2,8 +2,9 @@ package logstore
 
 import "sort"
 
-// recentBatches is how many of the newest batches a log remembers. It is enough for consumers
-// at the end of the log and for a high watermark a few fetches behind.
+// recentBatches is the number of newest batches whose file positions a log caches. It is
+// enough to serve consumers at the end of the log, and to locate a high watermark that lags by
+// a few fetches.
 const recentBatches = 32
 
 // recentPositions remembers the positions of the newest batches, so that reads at the end of the log
@@ -14,13 +15,13 @@ type recentPositions struct {
 
 // batchPosition is the position of one batch.
 type batchPosition struct {
-	Mark            // Of the first offset.
+	Mark            // The batch's base offset and file position.
 	next, sizeBytes int64
 }
 
 func (r *recentPositions) push(p batchPosition) {
 	if len(r.batches) == recentBatches {
-		// Remove half of the entries at once, so that most appends move nothing.
+		// Evict half of the entries at once, so that most appends need not shift the slice.
 		n := copy(r.batches, r.batches[recentBatches/2:])
 		r.batches = r.batches[:n]
 	}
@@ -36,7 +37,8 @@ func (r *recentPositions) removeAbove(offset int64) {
 	r.batches = r.batches[:i]
 }
 
-// removeBelow removes the batches below offset, because compaction has moved them.
+// removeBelow evicts the cached positions of batches below offset, because compaction has
+// moved those batches.
 func (r *recentPositions) removeBelow(offset int64) {
 	i := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].Offset >= offset })
 	r.batches = append([]batchPosition(nil), r.batches[i:]...)
@@ -45,7 +47,8 @@ func (r *recentPositions) removeBelow(offset int64) {
 // clear removes all batches and frees the memory.
 func (r *recentPositions) clear() { r.batches = nil }
 
-// find returns the batch that contains offset, or the next one; false if recent does not know.
+// find returns the cached position of the batch that contains offset, or of the next batch. It
+// returns false on a cache miss.
 func (r *recentPositions) find(offset int64) (batchPosition, bool) {
 	if len(r.batches) == 0 || offset < r.batches[0].Offset {
 		return batchPosition{}, false
@@ -63,9 +66,9 @@ func (r *recentPositions) positionOf(offset int64) (Mark, bool) {
 	return Mark{offset, p.Segment, p.Position}, ok
 }
 
-// lastEnd returns the last position at or below limit where a batch of a segment ends; false if
-// recent does not know.
-func (r *recentPositions) lastEnd(segment, limit int64) (int64, bool) {
+// lastBatchEnd returns the last byte position at or below limit where a batch of the segment ends.
+// It returns false on a cache miss.
+func (r *recentPositions) lastBatchEnd(segment, limit int64) (int64, bool) {
 	for i := len(r.batches) - 1; i >= 0; i-- {
 		if p := r.batches[i]; p.Segment == segment && p.Position <= limit {
 			if end := p.Position + p.sizeBytes; end <= limit {

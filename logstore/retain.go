@@ -12,12 +12,13 @@ import (
 // keeps one segment. A segment expires by the timestamps of its records, so a timestamp in the
 // far future keeps it.
 //
-// The removed segments can no longer be read. Store.Maintain removes their files once the new
-// log start is durable. Otherwise a crash could undo some of the removals and leave a gap.
+// The removed segments can no longer be read, but Store.Maintain deletes their files only
+// after the new log start offset is durable. Otherwise a crash could bring back some of the
+// files and leave a gap in the log.
 func (l *Log) Retain(now time.Time) (removed int, err error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	if err := l.usableLocked(); err != nil {
+	if err := l.checkWritableLocked(); err != nil {
 		return 0, err
 	}
 	cfg := l.config.Load()
@@ -26,9 +27,13 @@ func (l *Log) Retain(now time.Time) (removed int, err error) {
 		on   bool
 		run  func([]retentionInput, *Config, time.Time) int
 	}{
-		{"log start", true, func(s []retentionInput, _ *Config, _ time.Time) int { return belowStart(s, l.Start()) }},
-		{"retention.bytes", cfg.Delete && cfg.RetentionBytes >= 0, func(s []retentionInput, c *Config, _ time.Time) int { return aboveSize(s, c.RetentionBytes) }},
-		{"retention.ms", cfg.Delete && cfg.RetentionAge >= 0, func(s []retentionInput, c *Config, now time.Time) int { return pastAge(s, c.RetentionAge, now) }},
+		{"log start", true, func(s []retentionInput, _ *Config, _ time.Time) int { return countSegmentsBelowStart(s, l.Start()) }},
+		{"retention.bytes", cfg.Delete && cfg.RetentionBytes >= 0, func(s []retentionInput, c *Config, _ time.Time) int {
+			return countSegmentsOverSizeLimit(s, c.RetentionBytes)
+		}},
+		{"retention.ms", cfg.Delete && cfg.RetentionAge >= 0, func(s []retentionInput, c *Config, now time.Time) int {
+			return countExpiredSegments(s, c.RetentionAge, now)
+		}},
 	} {
 		if !rule.on {
 			continue
@@ -37,11 +42,11 @@ func (l *Log) Retain(now time.Time) (removed int, err error) {
 		if err != nil {
 			return removed, l.ioError("retention", err)
 		}
-		n := min(rule.run(segs, cfg, now), countCommitted(segs, l.HighWatermark().Offset))
+		n := min(rule.run(segs, cfg, now), countCommittedSegments(segs, l.HighWatermark().Offset))
 		if n == 0 {
 			continue
 		}
-		if err := l.removeOldest(now, n); err != nil {
+		if err := l.removeOldestSegments(now, n); err != nil {
 			return removed, err
 		}
 		removed += n
@@ -70,7 +75,7 @@ func (l *Log) retentionInputs(withTimes bool) ([]retentionInput, error) {
 		}
 		if withTimes {
 			var err error
-			if r.newest, err = newest(s); err != nil {
+			if r.newest, err = newestRecordTime(s); err != nil {
 				return nil, err
 			}
 		}
@@ -79,9 +84,9 @@ func (l *Log) retentionInputs(withTimes bool) ([]retentionInput, error) {
 	return list, nil
 }
 
-func newest(s *segment.Segment) (time.Time, error) {
+func newestRecordTime(s *segment.Segment) (time.Time, error) {
 	if s.Size() == 0 {
-		return time.Time{}, nil // Not used: an empty segment is never removed.
+		return time.Time{}, nil // The time is unused: an empty segment is never removed.
 	}
 	ts, _, err := s.Newest()
 	if err != nil {
@@ -93,16 +98,16 @@ func newest(s *segment.Segment) (time.Time, error) {
 	return time.UnixMilli(ts), nil
 }
 
-// Each rule returns how many of the oldest segments to remove. It stops at the first segment
-// that must stay.
+// Each retention rule below returns how many of the oldest segments to remove. A rule stops at
+// the first segment that must be kept.
 
-// belowStart counts segments that are wholly below the log start.
-func belowStart(segs []retentionInput, start int64) int {
+// countSegmentsBelowStart counts segments that are wholly below the log start.
+func countSegmentsBelowStart(segs []retentionInput, start int64) int {
 	return countPrefix(segs, func(r retentionInput) bool { return !r.active && r.end <= start })
 }
 
-// aboveSize counts segments that can be removed without making the log smaller than limit.
-func aboveSize(segs []retentionInput, limit int64) int {
+// countSegmentsOverSizeLimit counts segments that can be removed without making the log smaller than limit.
+func countSegmentsOverSizeLimit(segs []retentionInput, limit int64) int {
 	var surplus int64
 	for _, r := range segs {
 		surplus += r.bytes
@@ -117,13 +122,13 @@ func aboveSize(segs []retentionInput, limit int64) int {
 	})
 }
 
-// pastAge counts segments whose newest record is older than age.
-func pastAge(segs []retentionInput, age time.Duration, now time.Time) int {
+// countExpiredSegments counts segments whose newest record is older than age.
+func countExpiredSegments(segs []retentionInput, age time.Duration, now time.Time) int {
 	return countPrefix(segs, func(r retentionInput) bool { return now.Sub(r.newest) > age })
 }
 
-// countCommitted counts segments below the high watermark, except an empty active one.
-func countCommitted(segs []retentionInput, hw int64) int {
+// countCommittedSegments counts segments below the high watermark, except an empty active one.
+func countCommittedSegments(segs []retentionInput, hw int64) int {
 	return countPrefix(segs, func(r retentionInput) bool { return r.end <= hw && (!r.active || r.bytes > 0) })
 }
 
@@ -136,10 +141,10 @@ func countPrefix(segs []retentionInput, goes func(retentionInput) bool) int {
 	return len(segs)
 }
 
-// removeOldest removes the n oldest segments. If that includes the active segment, it begins a
+// removeOldestSegments removes the n oldest segments. If that includes the active segment, it begins a
 // new one first. It moves the log start before it removes anything, so that no new reader reads
 // a removed segment.
-func (l *Log) removeOldest(now time.Time, n int) error {
+func (l *Log) removeOldestSegments(now time.Time, n int) error {
 	st := l.state.Load()
 	start := st.end.Offset
 	if n == len(st.segments) {
@@ -156,25 +161,25 @@ func (l *Log) removeOldest(now time.Time, n int) error {
 	return nil
 }
 
-// removeRetired removes the files of segments that Retain removed. The new log start is durable
-// by now. Only the metadata log has no checkpoint of its start: there the oldest segment is the
-// start, so the segments are removed one by one.
+// removeRetired removes the files of the segments that Retain dropped from the log. The new
+// log start offset must already be durable. The metadata log has no checkpoint for that offset
+// and starts at its oldest segment, so its segments are removed one at a time.
 func (l *Log) removeRetired(now time.Time) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	if err := l.usableLocked(); err != nil {
+	if err := l.checkWritableLocked(); err != nil {
 		return err
 	}
 	doomed := l.writer.retired
 	l.writer.retired = nil
 	if l.topic != metadataTopic {
-		return l.retire(now, doomed)
+		return l.scheduleSegmentDeletion(now, doomed)
 	}
 	for i := range doomed {
-		if err := l.retire(now, doomed[i:i+1]); err != nil {
+		if err := l.scheduleSegmentDeletion(now, doomed[i:i+1]); err != nil {
 			return err
 		}
-		if err := l.syncNames(); err != nil {
+		if err := l.syncDirectories(); err != nil {
 			return l.fail(err)
 		}
 	}

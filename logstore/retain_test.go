@@ -28,9 +28,9 @@ func aged(hours ...int) []retentionInput {
 
 func TestRetentionRules(t *testing.T) {
 	size := func(limit int64) func([]retentionInput) int {
-		return func(s []retentionInput) int { return aboveSize(s, limit) }
+		return func(s []retentionInput) int { return countSegmentsOverSizeLimit(s, limit) }
 	}
-	age := func(s []retentionInput) int { return pastAge(s, 5*time.Hour, t0) }
+	age := func(s []retentionInput) int { return countExpiredSegments(s, 5*time.Hour, t0) }
 	for name, tc := range map[string]struct {
 		segments []retentionInput
 		rule     func([]retentionInput) int
@@ -46,11 +46,11 @@ func TestRetentionRules(t *testing.T) {
 		"age: young one shields an old":                 {aged(9, 1, 9, 0), age, 1},
 		"age: a record from the future pins":            {aged(-1, 9), age, 0},
 		"age: the active one too":                       {aged(9), age, 1},
-		"start: inside the second":                      {sized(1, 1, 1), func(s []retentionInput) int { return belowStart(s, 15) }, 1},
-		"start: at the beginning of the third":          {sized(1, 1, 1), func(s []retentionInput) int { return belowStart(s, 20) }, 2},
-		"start: the active one stays":                   {sized(1, 1, 1), func(s []retentionInput) int { return belowStart(s, 30) }, 2},
-		"committed: up to the high watermark":           {sized(1, 1, 1), func(s []retentionInput) int { return countCommitted(s, 25) }, 2},
-		"committed: an empty active one stays":          {sized(1, 1, 0), func(s []retentionInput) int { return countCommitted(s, 30) }, 2},
+		"start: inside the second":                      {sized(1, 1, 1), func(s []retentionInput) int { return countSegmentsBelowStart(s, 15) }, 1},
+		"start: at the beginning of the third":          {sized(1, 1, 1), func(s []retentionInput) int { return countSegmentsBelowStart(s, 20) }, 2},
+		"start: the active one stays":                   {sized(1, 1, 1), func(s []retentionInput) int { return countSegmentsBelowStart(s, 30) }, 2},
+		"committed: up to the high watermark":           {sized(1, 1, 1), func(s []retentionInput) int { return countCommittedSegments(s, 25) }, 2},
+		"committed: an empty active one stays":          {sized(1, 1, 0), func(s []retentionInput) int { return countCommittedSegments(s, 30) }, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := tc.rule(tc.segments); got != tc.want {

@@ -45,10 +45,10 @@ func (l *Log) roll(now time.Time, base int64) error {
 		return l.fail(err)
 	}
 	fresh := segment.New(l.pool, l.dir, base, l.config.Load().IndexIntervalBytes, now)
-	if err := fresh.Make(l.reserveBytes()); err != nil {
-		return l.removeUnfinished(fresh, err)
+	if err := fresh.Make(l.preallocationBytes()); err != nil {
+		return l.removeUnfinishedSegment(fresh, err)
 	}
-	l.sync.names.change()
+	l.sync.names.recordChange()
 	l.seal(old)
 	l.writer.jitter = l.store.jitter(l.config.Load().SegmentJitter)
 	l.publish(func(s *state) {
@@ -60,13 +60,13 @@ func (l *Log) roll(now time.Time, base int64) error {
 	})
 	l.logger.Debug("segment rolled", slog.String("dir", l.Dir()), slog.Int64("base_offset", base),
 		slog.Int64("sealed_bytes", old.Size()), slog.Int64("took_us", l.store.now().Sub(began).Microseconds()))
-	l.store.metrics.rolled()
+	l.store.metrics.countSegmentRoll()
 	return nil
 }
 
-// syncBeforeRoll prevents the losses that recovery cannot notice after a power cut. A lost first
-// segment looks like retention, and a gap in a compacted log looks like compaction. A follower
-// would never fetch such records again.
+// syncBeforeRoll syncs data whose loss in a power failure could not be detected by recovery: a
+// lost first segment looks like the result of retention, and a gap in a compacted log looks
+// like the result of compaction. A follower would never fetch the lost records again.
 func (l *Log) syncBeforeRoll(st *state) error {
 	if l.config.Load().Compact {
 		if err := st.active().Sync(false); err != nil {
@@ -75,43 +75,44 @@ func (l *Log) syncBeforeRoll(st *state) error {
 	} else if len(st.segments) > 1 {
 		return nil
 	}
-	return l.syncNames()
+	return l.syncDirectories()
 }
 
-// removeUnfinished durably removes the files of a segment that could not be created. The old
-// segment may grow beyond base, so these files must not come back after a crash.
-func (l *Log) removeUnfinished(fresh *segment.Segment, why error) error {
-	l.sync.names.change()
-	if err := errors.Join(fresh.Remove(), l.syncNames()); err != nil {
+// removeUnfinishedSegment durably removes the files of a new segment whose creation failed. The files
+// must not reappear after a crash, because the old segment stays active and may grow past the
+// new segment's base offset.
+func (l *Log) removeUnfinishedSegment(fresh *segment.Segment, why error) error {
+	l.sync.names.recordChange()
+	if err := errors.Join(fresh.Remove(), l.syncDirectories()); err != nil {
 		return l.fail(errors.Join(why, err))
 	}
 	return why
 }
 
-// undoRoll undoes a roll after the append that needed it has failed. It is only for a new segment
-// that begins behind a gap: the next append may belong into the gap. before is the state before
-// the roll. The new file is durably removed before anything else is appended, so that a crash
-// cannot bring it back.
+// undoRoll reverts a segment roll after the append that caused it has failed. This is needed
+// only if the new segment begins after an offset gap, because the next append may have offsets
+// inside that gap. before is the log state before the roll. The new file is durably removed
+// before any further append, so that a crash cannot bring it back.
 func (l *Log) undoRoll(before *state) error {
 	fresh, old := l.state.Load().active(), before.active()
 	l.publish(func(s *state) {
-		s.segments = slices.Clip(before.segments) // An append must not overwrite what readers see.
+		s.segments = slices.Clip(before.segments) // Clip, so that append cannot modify the array that readers share.
 		s.end = Mark{s.end.Offset, old.Base(), old.Size()}
-		s.cuts++ // A running sync that saw the new segment must not raise the flushed offset to its base.
+		s.cuts++ // Count as a truncation, so a concurrent sync does not advance the flushed offset.
 		if s.hw.Offset == s.end.Offset {
 			s.hw = s.end
 		}
 	})
-	if err := l.cutOff([]*segment.Segment{fresh}); err != nil {
+	if err := l.removeTrailingSegments([]*segment.Segment{fresh}); err != nil {
 		return err
 	}
 	if err := l.removeSnapshots(func(offset int64) bool { return offset > l.writer.tail }); err != nil {
 		return err
 	}
-	if err := l.lowerFlushed(l.writer.tail); err != nil {
+	if err := l.lowerFlushedOffset(l.writer.tail); err != nil {
 		return err
 	}
-	return l.syncNames()
+	return l.syncDirectories()
 }
 
 // seal marks the files of a segment as complete, to be synced by the next flush.
@@ -121,8 +122,8 @@ func (l *Log) seal(seg *segment.Segment) {
 	l.sync.mu.sealed = append(slices.Clip(l.sync.mu.sealed), &sealedSegment{seg})
 }
 
-// reserveBytes returns how much disk space to reserve for a new segment.
-func (l *Log) reserveBytes() int64 {
+// preallocationBytes returns how much disk space to reserve for a new segment.
+func (l *Log) preallocationBytes() int64 {
 	if cfg := l.config.Load(); cfg.Preallocate {
 		return cfg.SegmentBytes
 	}

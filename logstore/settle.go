@@ -14,17 +14,17 @@ import (
 // finishCompaction undoes or completes a compaction that was interrupted, and deletes removed
 // files.
 //
-// Compaction writes .cleaned files, renames them to .swap, the highest base offset first, and
-// then replaces the old segments. If there still is a .cleaned file, the old segments are
-// complete, so finishCompaction deletes the .cleaned files and the .swap files above them.
-// Otherwise the .swap files are complete, and finishCompaction replaces the old segments by
-// them.
+// Compaction writes .cleaned files, renames them to .swap in descending order of base offset,
+// and then replaces the old segments. If a .cleaned file still exists, the old segments are
+// intact, so finishCompaction deletes the .cleaned files and the .swap files with higher base
+// offsets. Otherwise the .swap files are complete, and finishCompaction replaces the old
+// segments with them.
 func (l *Log) finishCompaction() error {
 	entries, err := l.fs.ReadDir(l.Dir())
 	if err != nil {
 		return err
 	}
-	plan, err := planRecovery(entries, l.swapRange)
+	plan, err := planRecovery(entries, l.swapSegmentEndOffset)
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,8 @@ func (l *Log) finishCompaction() error {
 		}
 	}
 	if len(plan.remove) > 0 && len(plan.adopt) > 0 {
-		// The old segment must not come back once the new one has its final name.
+		// Make the removals durable before the renames, so that a crash cannot bring back an
+		// old segment after its replacement has its final name.
 		if err := l.fs.SyncDir(l.Dir()); err != nil {
 			return err
 		}
@@ -47,8 +48,8 @@ func (l *Log) finishCompaction() error {
 	if len(plan.adopt) > 0 {
 		l.logger.Info("interrupted compaction completed", slog.String("dir", l.Dir()), slog.Int("files", len(plan.adopt)))
 	}
-	// Sync now: if the new segment could vanish again after its old ones are gone, the log
-	// would have a gap.
+	// Sync the renames now. The old segments are already deleted, so losing the new segment in
+	// a crash would leave a gap in the log.
 	return l.fs.SyncDir(l.Dir())
 }
 
@@ -58,8 +59,8 @@ type recoveryPlan struct {
 	adopt  []string // .swap files that get their final names.
 }
 
-// planRecovery returns what to do with the files of a directory. swapRange returns the end offset
-// of a .swap segment.
+// planRecovery decides which files to remove or rename after an interrupted compaction.
+// swapRange returns the end offset of a .swap segment.
 func planRecovery(entries []fs.DirEntry, swapRange func(base int64) (end int64, err error)) (recoveryPlan, error) {
 	var plan recoveryPlan
 	var swaps []string
@@ -104,8 +105,8 @@ func planRecovery(entries []fs.DirEntry, swapRange func(base int64) (end int64, 
 	return plan, nil
 }
 
-// swapRange returns the offset after the last batch of a .swap segment.
-func (l *Log) swapRange(base int64) (end int64, err error) {
+// swapSegmentEndOffset returns the offset after the last batch of a .swap segment.
+func (l *Log) swapSegmentEndOffset(base int64) (end int64, err error) {
 	path := l.filePath(segment.FileName(base, segment.LogSuffix+segment.SwapSuffix))
 	info, err := l.fs.Stat(path)
 	if err != nil {

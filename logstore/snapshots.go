@@ -14,8 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// takeSnapshot writes the producer state as of offset, unless there is a snapshot at or above
-// it. The recovery point passes it only after it is synced. The caller holds writer.
+// takeSnapshot writes a snapshot of the producer state as of offset, unless a snapshot at or
+// above offset exists. The recovery point does not advance past the snapshot until the
+// snapshot is synced. The caller holds l.writer.
 func (l *Log) takeSnapshot(offset int64) error {
 	if n := len(l.writer.snapshots); offset <= 0 || n > 0 && l.writer.snapshots[n-1] >= offset {
 		return nil
@@ -28,13 +29,13 @@ func (l *Log) takeSnapshot(offset int64) error {
 		return err
 	}
 	l.writer.snapshots = append(l.writer.snapshots, offset)
-	l.sync.names.change()
-	l.syncLater(offset)
+	l.sync.names.recordChange()
+	l.queueSnapshotSync(offset)
 	return nil
 }
 
-// syncLater makes the next flush sync the snapshot at an offset.
-func (l *Log) syncLater(offset int64) {
+// queueSnapshotSync queues the producer snapshot at offset to be synced by the next flush.
+func (l *Log) queueSnapshotSync(offset int64) {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
 	l.sync.mu.snapshots = append(l.sync.mu.snapshots, offset)
@@ -48,7 +49,7 @@ func (l *Log) writeSnapshot(offset int64, bytes []byte) (err error) {
 	}
 	defer func() {
 		if err = errors.Join(err, f.Close()); err != nil {
-			_ = l.fs.Remove(name) // The next start would have to skip an incomplete one.
+			_ = l.fs.Remove(name) // Do not leave an incomplete snapshot for the next startup.
 		}
 	}()
 	_, err = f.WriteAt(bytes, 0)
@@ -67,15 +68,15 @@ func (l *Log) removeSnapshots(doomed func(offset int64) bool) error {
 			errs = append(errs, err)
 			return false
 		}
-		l.sync.names.change()
+		l.sync.names.recordChange()
 		return true
 	})
 	return errors.Join(errs...)
 }
 
-// keepSnapshots deletes all snapshots except those at the base offset of a segment and the
-// newest one, if that is higher.
-func (l *Log) keepSnapshots(segs []*segment.Segment) error {
+// pruneSnapshots deletes unneeded producer snapshots. It keeps the snapshot at each segment's
+// base offset, and the newest snapshot if it is above the last segment's base offset.
+func (l *Log) pruneSnapshots(segs []*segment.Segment) error {
 	newest := int64(-1)
 	if n := len(l.writer.snapshots); n > 0 {
 		newest = l.writer.snapshots[n-1]
@@ -89,14 +90,14 @@ func (l *Log) keepSnapshots(segs []*segment.Segment) error {
 	})
 }
 
-// loadProducers makes the producer state as of offset end. It reads the newest snapshot at or
-// below end, and the batches after it. If a snapshot is damaged, it deletes it and uses the one
-// before. With an empty state, duplicates would be accepted.
+// loadProducers rebuilds the producer state as of offset end. It reads the newest snapshot at
+// or below end, and replays the batches after it. It deletes a damaged snapshot and falls back
+// to the previous one, because starting with an empty state would let duplicate batches in.
 func (l *Log) loadProducers(st *state, end int64, now time.Time) error {
 	if err := l.removeSnapshots(func(o int64) bool { return o > end || o < st.firstOffset() }); err != nil {
 		return err
 	}
-	p, err := l.producersFrom(now, st, end)
+	p, err := l.rebuildProducerState(now, st, end)
 	if err != nil {
 		return err
 	}
@@ -107,8 +108,8 @@ func (l *Log) loadProducers(st *state, end int64, now time.Time) error {
 	return nil
 }
 
-// producersFrom returns the state that loadProducers sets.
-func (l *Log) producersFrom(now time.Time, st *state, end int64) (*producer.State, error) {
+// rebuildProducerState builds and returns the producer state as of offset end; see loadProducers.
+func (l *Log) rebuildProducerState(now time.Time, st *state, end int64) (*producer.State, error) {
 	p := producer.New(l.config.Load().ProducerIDExpiry)
 	p.Reset(min(st.firstOffset(), end)) // Include records below the log start: they cannot be read, but they are part of the producers' state.
 	at := len(l.writer.snapshots)
@@ -142,7 +143,7 @@ func (l *Log) readSnapshot(offset int64) ([]producer.Entry, error) {
 	return producer.Decode(bytes)
 }
 
-// replayProducers applies the batches up to offset end.
+// replayProducers applies the batches up to offset end to the producer state p.
 func replayProducers(p *producer.State, st *state, end int64) error {
 	var failed error
 	err := st.batches(p.MapEnd(), end, true, func(b batch.Batch, err error) bool {

@@ -12,17 +12,17 @@ import (
 // Span is a range of whole batches in a segment file. The file stays open and mapped until
 // Release, even if the log is truncated or deleted.
 //
-// The zero Span is empty. Copies of a Span share one Release.
+// The zero Span is empty. Calling Release on one copy of a Span releases all copies.
 type Span struct{ r *spanRange }
 
 type spanRange struct {
 	seg      *segment.Segment
 	handle   *segment.Handle
-	mapping  *mmap.Map // Pinned by Buffers.
-	bytes    []byte    // The span in the mapping.
+	mapping  *mmap.Map // Memory mapping of the file; pinned by Span.Buffers.
+	bytes    []byte    // The span's bytes within the memory mapping.
 	at       Mark      // First offset asked for, and position of the first batch.
 	n        int64
-	held     int64 // See HeldBack.
+	held     int64 // Size of the omitted partial batch; see HeldBack.
 	released atomic.Bool
 }
 
@@ -34,9 +34,9 @@ func (s Span) Len() int {
 	return int(s.r.n)
 }
 
-// HeldBack returns the size of the incomplete batch that would still fit into the reader's
-// limit. It is not part of the span, because clients ignore it. Kafka sends it and counts it
-// for fetch.min.bytes.
+// HeldBack returns how many bytes of the next, partial batch would still fit within the fetch
+// size limit. The span omits these bytes, because clients ignore a partial batch. Kafka sends
+// them and counts them towards fetch.min.bytes.
 func (s Span) HeldBack() int {
 	if s.r == nil {
 		return 0

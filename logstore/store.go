@@ -43,17 +43,19 @@ type Options struct {
 	// Defaults 5 s, 60 s, 5 min. Kafka's replica.high.watermark.checkpoint.interval.ms,
 	// log.flush.(start.)offset.checkpoint.interval.ms, log.retention.check.interval.ms.
 	HighWatermarkInterval, PointsInterval, RetentionInterval time.Duration
-	// FirstRetention is the time from the first Maintain to the first retention check, at most
-	// RetentionInterval. Default 0. Kafka's log.initial.task.delay.ms, there 30 s.
+	// FirstRetention is the delay between the first call of Maintain and the first retention
+	// check, at most RetentionInterval. Default 0. Kafka's log.initial.task.delay.ms, which
+	// defaults to 30 s.
 	FirstRetention time.Duration
-	// IdleAfter is after how long an unused file is closed. Default 30 s.
+	// IdleAfter is how long a file may be unused before it is closed. Default 30 s.
 	IdleAfter time.Duration
 	// ProducerExpiryInterval is how often expired producers are removed; see
 	// Config.ProducerIDExpiry. Default 10 min. Kafka's
 	// producer.id.expiration.check.interval.ms.
 	ProducerExpiryInterval time.Duration
-	// Accept checks whether this is the right directory, before Open changes anything. Open
-	// returns its error. Default: accept every directory.
+	// Accept is called with the content of meta.properties before Open changes anything. If
+	// Accept rejects the directory with an error, Open returns that error. Default: accept
+	// every directory.
 	Accept func(m Meta, formatted bool) error
 }
 
@@ -95,12 +97,13 @@ type Store struct {
 
 	meta        Meta
 	formatted   bool
-	sameBoot    bool  // The system was not restarted since the directory was used last.
-	brokerEpoch int64 // From the last clean stop; -1 if unknown.
+	sameBoot    bool  // The machine was not rebooted since the directory was last used.
+	brokerEpoch int64 // Saved by the last clean shutdown; -1 if unknown.
 	clean       bool
 	loadBegun   bool // Load was called, and may have changed logs.
 
-	// From the checkpoints and the manifest. Nil after Load.
+	// These maps hold the content of the checkpoint files and the manifest, as read by Open.
+	// They are nil after Load.
 	points   map[partitionKey]checkpointOffsets
 	manifest map[partitionKey]manifestEntry
 
@@ -118,14 +121,15 @@ type Store struct {
 		sync.Mutex
 		*rand.Rand
 	}
-	upkeep upkeep
-	dirs   unsyncedChanges // Created directories of logs. One sync covers many.
+	upkeep lastMaintenanceTimes
+	dirs   unsyncedChanges // Tracks unsynced creations of partition directories; one sync covers many.
 
-	cleanerSecret  [16]byte    // See compact.NewMap.
-	cleaned        offsetsFile // Only the cleaner uses it.
-	highWatermarks offsetsFile // Only Maintain uses it.
-	// pointsFile is locked while the checkpoints of recovery points and log start offsets are
-	// written. After a crash, numbers that are too high would lose records.
+	cleanerSecret  [16]byte    // Secret for hashing record keys; see compact.NewMap.
+	cleaned        offsetsFile // The log cleaner's checkpoint; used only by the cleaner.
+	highWatermarks offsetsFile // The high watermark checkpoint; used only by Maintain.
+	// pointsFile holds the checkpoints of recovery points and log start offsets, and is locked
+	// while they are written. If these files held offsets that are too high, records would be
+	// lost after a crash.
 	pointsFile struct {
 		sync.Mutex
 		recovery, starts offsetsFile
@@ -172,7 +176,7 @@ func Open(o Options) (*Store, error) {
 		return nil, &NotWritableError{s.dir, err}
 	}
 	s.lock = lock
-	if err := s.read(); err != nil {
+	if err := s.readTopLevelFiles(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	return s, nil
@@ -198,14 +202,15 @@ func makeDir(fsys vfs.FS, path string) error {
 	return fsys.SyncDir(parent)
 }
 
-// read reads the files of the data directory itself.
-func (s *Store) read() error {
+// readTopLevelFiles reads the top-level files of the data directory, such as meta.properties and the
+// checkpoints.
+func (s *Store) readTopLevelFiles() error {
 	m, err := checkpoint.ReadMeta(s.fs, s.path(checkpoint.MetaProperties))
 	switch {
 	case err == nil:
 		s.meta, s.formatted = Meta{m.ClusterID, m.NodeID, m.Directory}, true
 	case !errors.Is(err, fs.ErrNotExist):
-		return newerFormat(err)
+		return toNewerFormatError(err)
 	}
 	if s.opt.Accept != nil {
 		if err := s.opt.Accept(s.meta, s.formatted); err != nil {
@@ -213,17 +218,17 @@ func (s *Store) read() error {
 		}
 	}
 	s.sameBoot = s.checkBootID()
-	manifest, err := s.takeManifest()
+	manifest, err := s.readAndDeleteManifest()
 	if err != nil {
 		return err
 	}
 	s.brokerEpoch, s.clean, err = checkpoint.TakeCleanShutdown(s.fs, s.dir)
 	if err != nil {
-		return newerFormat(err)
+		return toNewerFormatError(err)
 	}
 	if !s.clean {
-		// Make file names durable that a killed process has left, because the checks after this
-		// rely on them.
+		// Sync the directory, because a killed process may have left unsynced directory
+		// entries, and the following checks assume that those entries are durable.
 		if err := s.fs.SyncDir(s.dir); err != nil {
 			return &NotWritableError{s.dir, err}
 		}
@@ -260,9 +265,9 @@ func (s *Store) read() error {
 	return nil
 }
 
-// checkBootID reports whether the system was not restarted since the directory was used last.
-// Then everything that was written is still there, synced or not. The lock file contains the
-// boot id. If the system has none, checkBootID returns false.
+// checkBootID reports whether the machine has stayed up since the directory was last used. If
+// so, even unsynced writes are intact. It compares the current boot id with the one in the
+// lock file, and returns false if the system has no boot id.
 func (s *Store) checkBootID() bool {
 	id := vfs.BootID(s.fs)
 	if id == "" {
@@ -283,8 +288,8 @@ func (s *Store) checkBootID() bool {
 	return false
 }
 
-// checkpointDamage returns err if it means that a checkpoint is damaged, else nil. The store works
-// without a checkpoint: it finds the offsets again.
+// checkpointDamage returns err if it means that a checkpoint file is damaged, and nil
+// otherwise. Such an error is not fatal, because the store can recompute the offsets.
 func checkpointDamage(err error) error {
 	_, damaged := errors.AsType[*checkpoint.Error](err)
 	_, version := errors.AsType[*checkpoint.VersionError](err)
@@ -294,8 +299,8 @@ func checkpointDamage(err error) error {
 	return nil
 }
 
-// newerFormat converts a *checkpoint.VersionError to a *NewerFormatError.
-func newerFormat(err error) error {
+// toNewerFormatError converts a *checkpoint.VersionError to a *NewerFormatError.
+func toNewerFormatError(err error) error {
 	if v, ok := errors.AsType[*checkpoint.VersionError](err); ok {
 		return &NewerFormatError{v.Path, v.Version, v.Max}
 	}
@@ -322,8 +327,8 @@ func (s *Store) Format(m Meta) error {
 	return nil
 }
 
-// CleanShutdown reports whether the last stop was clean, and the broker epoch that was passed
-// to Close; -1 if unknown.
+// CleanShutdown reports whether the last shutdown was clean. It also returns the broker epoch
+// that was passed to Close, or -1 if unknown.
 func (s *Store) CleanShutdown() (brokerEpoch int64, clean bool) { return s.brokerEpoch, s.clean }
 
 // Usage returns the size of the volume in bytes, and how many bytes may still be written.
@@ -358,7 +363,7 @@ func (s *Store) Create(topic string, partition int32, id [16]byte, cfg Config) (
 	key := partitionKey{topic, partition}
 	l := s.newLog(topic, partition, cfg)
 	l.mu.topicID = id
-	l.begin(s.now())
+	l.initEmpty(s.now())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.closed {
@@ -386,8 +391,8 @@ func (s *Store) newLog(topic string, partition int32, cfg Config) *Log {
 	return l
 }
 
-// begin makes the log an empty one without files.
-func (l *Log) begin(now time.Time) {
+// initEmpty initializes the log as empty, without creating any files.
+func (l *Log) initEmpty(now time.Time) {
 	first := segment.New(l.pool, l.dir, 0, l.config.Load().IndexIntervalBytes, now)
 	l.state.Store(&state{segments: []*segment.Segment{first}})
 }
@@ -417,9 +422,9 @@ func (s *Store) remove(l *Log, suffix string) error {
 	if !l.onDisk.Load() {
 		return nil
 	}
-	s.metrics.removed(l.Size())
-	l.release()
-	to := s.path(leavingName(l.topic, l.partition, suffix))
+	s.metrics.countRemovedBytes(l.Size())
+	l.closeIdleFiles()
+	to := s.path(uniqueDirNameWithSuffix(l.topic, l.partition, suffix))
 	if err := s.fs.Rename(l.Dir(), to); err != nil {
 		return l.ioError("delete", err)
 	}
@@ -433,17 +438,18 @@ func (s *Store) remove(l *Log, suffix string) error {
 	return nil
 }
 
-// release closes the log's idle files.
-func (l *Log) release() {
+// closeIdleFiles closes the log's idle files.
+func (l *Log) closeIdleFiles() {
 	for _, seg := range l.state.Load().segments {
 		seg.Release()
 	}
 }
 
-// now returns the current time. The pure packages receive the time as an argument.
+// now returns the current time. The store passes it as an argument to the packages that never
+// read the clock themselves.
 func (s *Store) now() time.Time { return time.Now() }
 
-// jitter returns a random duration below most.
+// jitter returns a random duration in the range [0, most).
 func (s *Store) jitter(most time.Duration) time.Duration {
 	if most <= 0 {
 		return 0

@@ -111,7 +111,7 @@ func TestParseDirName(t *testing.T) {
 			t.Errorf("%s: %s, want %s", name, got, want)
 		}
 	}
-	long := leavingName(strings.Repeat("t", 249), 12345, deleteSuffix)
+	long := uniqueDirNameWithSuffix(strings.Repeat("t", 249), 12345, deleteSuffix)
 	if len(long) > maxNameBytes {
 		t.Errorf("name of %d bytes", len(long))
 	}

@@ -26,31 +26,32 @@ type Keep int
 const (
 	// KeepLog opens the log.
 	KeepLog Keep = iota
-	// KeepStray renames the directory to one that ends in -stray. The metadata does not assign
-	// the partition to this broker; an operator decides.
+	// KeepStray renames the directory with the suffix -stray. It is for a partition that the
+	// metadata does not assign to this broker; an operator decides what to do with the data.
 	KeepStray
-	// KeepDelete deletes the directory like that of a deleted log.
+	// KeepDelete deletes the directory in the same way as Store.Delete.
 	KeepDelete
 )
 
 // progressInterval is how often loading and closing log their progress.
 const progressInterval = 10 * time.Second
 
-// Load opens the logs in the directory, several in parallel. It calls cfg for each partition,
-// with the topic id from its directory, or zero if that is unknown. After an unclean stop Load
-// scans what may not have been durable and logs its progress.
+// Load opens the logs in the data directory, several in parallel. It calls cfg for each
+// partition, with the topic id from the partition's directory, or zero if the id is unknown.
+// After an unclean shutdown, Load scans the segments that may not have been synced and logs
+// its progress.
 func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32, id [16]byte) (Config, Keep)) error {
 	began := s.now()
 	s.loadBegun = true
-	found, err := s.scan()
+	found, err := s.scanPartitionDirs()
 	if err != nil {
 		return err
 	}
 	var loaded atomic.Int64
-	progress := s.progress("logs loading", &loaded, len(found))
+	progress := s.newProgressLogger("logs loading", &loaded, len(found))
 	err = forEachParallel(ctx, s.opt.LoadThreads, found, func(key partitionKey) error {
 		defer progress()
-		return s.loadOne(key, cfg)
+		return s.loadPartition(key, cfg)
 	})
 	if err != nil {
 		return err
@@ -64,8 +65,8 @@ func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32
 	return nil
 }
 
-// scan returns the partitions in the directory, and schedules deleted ones for removal.
-func (s *Store) scan() ([]partitionKey, error) {
+// scanPartitionDirs returns the partitions in the directory, and schedules deleted ones for removal.
+func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 	entries, err := s.fs.ReadDir(s.dir)
 	if err != nil {
 		return nil, err
@@ -101,14 +102,14 @@ func ignoredDir(name string) bool {
 
 // failedLog is a log that Load could not open.
 type failedLog struct {
-	id     [16]byte          // Zero if unknown.
-	points checkpointOffsets // Later checkpoints keep them.
+	id     [16]byte          // The topic id; zero if unknown.
+	points checkpointOffsets // Copied unchanged into later checkpoints.
 	err    error
 }
 
-// loadOne opens the log of one partition. If its files are damaged beyond repair, only that
+// loadPartition opens the log of one partition. If its files are damaged beyond repair, only that
 // partition is offline: Create returns the error.
-func (s *Store) loadOne(key partitionKey, cfg func(string, int32, [16]byte) (Config, Keep)) error {
+func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte) (Config, Keep)) error {
 	path := s.path(dirName(key.topic, key.partition))
 	files, unsettled, err := listFiles(s.fs, path)
 	if err != nil {
@@ -119,7 +120,7 @@ func (s *Store) loadOne(key partitionKey, cfg func(string, int32, [16]byte) (Con
 	id := r.topicID
 	if !same {
 		recorded := [16]byte{}
-		if known && sameBatches(files, r.files) {
+		if known && sameLogFiles(files, r.files) {
 			recorded = r.topicID
 		}
 		if id, err = s.readTopicID(path, recorded); err != nil {
@@ -136,22 +137,22 @@ func (s *Store) loadOne(key partitionKey, cfg func(string, int32, [16]byte) (Con
 	l := s.newLog(key.topic, key.partition, c)
 	l.mu.topicID = id
 	l.cleaned.Store(s.points[key].cleaned)
-	l.begin(s.now())
+	l.initEmpty(s.now())
 	switch {
 	case same:
-		err = l.loadRecorded(s.now(), r)
+		err = l.loadFromManifest(s.now(), r)
 	case known:
 		err = l.load(s.now(), s.clean, s.points[key], &r)
 	default:
 		err = l.load(s.now(), s.clean, s.points[key], nil)
 	}
 	if err != nil {
-		err = fmt.Errorf("open %s: %w", path, newerFormat(err))
+		err = fmt.Errorf("open %s: %w", path, toNewerFormatError(err))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if isContentError(err) {
-		l.release()
+		l.closeIdleFiles()
 		s.mu.failed[key] = &failedLog{id, s.points[key], err}
 		s.logger.Error("log cannot be opened, the partition is offline", slog.String("path", path), slog.Any("err", err))
 		return nil
@@ -203,7 +204,7 @@ func (s *Store) renameUnassigned(key partitionKey, path string, keep Keep) error
 	if keep == KeepDelete {
 		suffix = deleteSuffix
 	}
-	to := s.path(leavingName(key.topic, key.partition, suffix))
+	to := s.path(uniqueDirNameWithSuffix(key.topic, key.partition, suffix))
 	if err := s.fs.Rename(path, to); err != nil {
 		return err
 	}
@@ -214,22 +215,22 @@ func (s *Store) renameUnassigned(key partitionKey, path string, keep Keep) error
 	return s.fs.SyncDir(s.dir)
 }
 
-// OpenMetadataLog opens or creates the metadata log. As in Kafka it has no checkpoints, so an
-// unclean stop makes it scan the whole log.
+// OpenMetadataLog opens or creates the metadata log. As in Kafka, this log has no checkpoints,
+// so it is scanned completely after an unclean shutdown.
 func (s *Store) OpenMetadataLog(cfg Config) (*Log, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("configuration of %s: %w", metadataTopic, err)
 	}
 	l := s.newLog(metadataTopic, 0, cfg)
-	l.mu.topicID = [16]byte{15: 1} // Fixed by Kafka.
-	l.begin(s.now())
+	l.mu.topicID = [16]byte{15: 1} // Kafka's fixed id of the metadata topic.
+	l.initEmpty(s.now())
 	switch _, err := s.fs.Stat(l.Dir()); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return nil, err
 	default:
 		if err := l.load(s.now(), s.clean, checkpointOffsets{}, nil); err != nil {
-			return nil, fmt.Errorf("open %s: %w", l.Dir(), newerFormat(err))
+			return nil, fmt.Errorf("open %s: %w", l.Dir(), toNewerFormatError(err))
 		}
 	}
 	s.mu.Lock()
@@ -261,9 +262,9 @@ func forEachParallel[T any](ctx context.Context, n int, items []T, do func(T) er
 	return context.Cause(ctx)
 }
 
-// progress returns a function to call after each of total steps. It logs the progress now and
+// newProgressLogger returns a function to call after each of total steps. It logs the progress now and
 // then.
-func (s *Store) progress(what string, done *atomic.Int64, total int) func() {
+func (s *Store) newProgressLogger(what string, done *atomic.Int64, total int) func() {
 	var mu sync.Mutex
 	told := s.now()
 	return func() {

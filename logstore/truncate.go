@@ -13,12 +13,13 @@ import (
 func (l *Log) Truncate(to int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	if err := l.usableLocked(); err != nil {
+	if err := l.checkWritableLocked(); err != nil {
 		return err
 	}
 	st := l.state.Load()
 	if to >= st.end.Offset {
-		// This broker may have been the leader for an epoch without appending anything.
+		// There are no records to remove, but the leader epochs may still need truncation:
+		// this broker may have been the leader for an epoch without appending anything.
 		l.mu.Lock()
 		if l.mu.epochs.CutEnd(st.end.Offset) {
 			l.mu.epochsDirty = true
@@ -32,7 +33,7 @@ func (l *Log) Truncate(to int64) error {
 	}
 	now := l.store.now()
 	if to < st.segments[0].Base() {
-		return l.restart(now, to)
+		return l.resetToEmptyAt(now, to)
 	}
 	if err := l.truncateLocked(now, st, to); err != nil {
 		return l.fail(err) // The state in memory no longer matches the files.
@@ -42,8 +43,9 @@ func (l *Log) Truncate(to int64) error {
 }
 
 func (l *Log) truncateLocked(now time.Time, st *state, to int64) error {
-	// Change the state before the files, so that no new reader reads what is about to be
-	// removed. A running read gets an error, or bytes that fail the client's checksum.
+	// Publish the new state before changing the files, so that new reads do not see the data
+	// being removed. A read in progress gets an error, or bytes that fail the client's
+	// checksum.
 	l.writer.touched = true
 	i := st.segmentIndexOf(to)
 	seg, doomed := st.segments[i], st.segments[i+1:]
@@ -55,17 +57,17 @@ func (l *Log) truncateLocked(now time.Time, st *state, to int64) error {
 	if at.Segment == seg.Base() {
 		end.Position = at.Position
 	}
-	l.forgetAbove(to)
+	l.invalidateCachesAbove(to)
 	l.publish(func(s *state) {
-		s.segments = slices.Clip(s.segments[:i+1]) // An append must not overwrite what readers see.
+		s.segments = slices.Clip(s.segments[:i+1]) // Clip, so that append cannot modify the array that readers share.
 		s.end = end
 		s.start = min(s.start, to)
 		s.cuts++
-		if s.hw.Offset >= to || s.hw.Segment > end.Segment { // The high watermark is in a gap at the new end.
+		if s.hw.Offset >= to || s.hw.Segment > end.Segment { // The second case: the high watermark is in an offset gap at the new end.
 			s.hw = Mark{min(s.hw.Offset, to), end.Segment, end.Position}
 		}
 	})
-	if err := l.cutOff(doomed); err != nil {
+	if err := l.removeTrailingSegments(doomed); err != nil {
 		return err
 	}
 	if err := seg.Truncate(to, now); err != nil {
@@ -74,19 +76,19 @@ func (l *Log) truncateLocked(now time.Time, st *state, to int64) error {
 	if l.writer.tail, err = seg.End(); err != nil {
 		return err
 	}
-	// If the recovery point on disk stayed above the new end, a start after a crash would not
-	// check later appends.
-	if err := l.lowerFlushed(to); err != nil {
+	// Lower the recovery point on disk. If it stayed above the new end of the log, crash
+	// recovery would not check the records that are appended next.
+	if err := l.lowerFlushedOffset(to); err != nil {
 		return err
 	}
 	if err := l.reloadProducers(now, to); err != nil {
 		return err
 	}
-	return l.syncNames() // Removed snapshots must not come back after a crash: they describe the removed batches.
+	return l.syncDirectories() // Snapshots of the truncated batches must not reappear after a crash.
 }
 
-// forgetAbove removes what is cached about batches that end above offset.
-func (l *Log) forgetAbove(offset int64) {
+// invalidateCachesAbove removes what is cached about batches that end above offset.
+func (l *Log) invalidateCachesAbove(offset int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.recent.removeAbove(offset)
@@ -100,14 +102,14 @@ func (l *Log) forgetAbove(offset int64) {
 func (l *Log) TruncateFully(start int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	if err := l.usableLocked(); err != nil {
+	if err := l.checkWritableLocked(); err != nil {
 		return err
 	}
-	return l.restart(l.store.now(), start)
+	return l.resetToEmptyAt(l.store.now(), start)
 }
 
-// restart replaces all segments by an empty one at offset start.
-func (l *Log) restart(now time.Time, start int64) error {
+// resetToEmptyAt replaces all segments by an empty one at offset start.
+func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 	doomed := slices.Concat(l.writer.retired, l.state.Load().segments)
 	l.writer.retired, l.writer.touched = nil, true
 	fresh := segment.New(l.pool, l.dir, start, l.config.Load().IndexIntervalBytes, now)
@@ -128,25 +130,25 @@ func (l *Log) restart(now time.Time, start int64) error {
 		if start == 0 {
 			return nil
 		}
-		if err := l.createFiles(); err != nil { // The new start must be on disk.
-			return l.fail(err) // The state in memory has the new start already.
+		if err := l.createFiles(); err != nil { // The new log start offset must be stored on disk.
+			return l.fail(err) // The in-memory state already has the new start offset.
 		}
 		l.check()
 		return nil
 	}
-	err := l.cutOff(doomed)
+	err := l.removeTrailingSegments(doomed)
 	if err == nil {
-		err = fresh.Make(l.reserveBytes())
-		l.sync.names.change()
+		err = fresh.Make(l.preallocationBytes())
+		l.sync.names.recordChange()
 	}
 	if err == nil {
 		err = l.removeSnapshots(func(int64) bool { return true })
 	}
 	if err == nil {
-		err = l.lowerFlushed(start)
+		err = l.lowerFlushedOffset(start)
 	}
 	if err == nil {
-		err = l.syncNames()
+		err = l.syncDirectories()
 	}
 	if err != nil {
 		return l.fail(err)
@@ -180,34 +182,34 @@ func (l *Log) advanceStart(offset int64) {
 	l.mu.producers.AdvanceStart(offset)
 	l.mu.Unlock()
 	l.publish(func(s *state) { s.start = max(s.start, offset) })
-	l.wantMaintain()
+	l.requestMaintenance()
 }
 
-// cutOff removes segments from the end of the log, the last one first. Each removal is durable
+// removeTrailingSegments removes segments from the end of the log, the last one first. Each removal is durable
 // before the next one, so that a crash leaves no gap.
-func (l *Log) cutOff(doomed []*segment.Segment) error {
+func (l *Log) removeTrailingSegments(doomed []*segment.Segment) error {
 	for i := len(doomed) - 1; i >= 0; i-- {
-		if err := l.retire(l.store.now(), doomed[i:i+1]); err != nil {
+		if err := l.scheduleSegmentDeletion(l.store.now(), doomed[i:i+1]); err != nil {
 			return err
 		}
-		if err := l.syncNames(); err != nil {
+		if err := l.syncDirectories(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// retire renames the files of removed segments, and deletes their producer snapshots. The
+// scheduleSegmentDeletion renames the files of removed segments, and deletes their producer snapshots. The
 // renamed files are deleted Config.FileDeleteDelay after now, because readers may still use
 // them.
-func (l *Log) retire(now time.Time, doomed []*segment.Segment) error {
+func (l *Log) scheduleSegmentDeletion(now time.Time, doomed []*segment.Segment) error {
 	if len(doomed) == 0 || !l.onDisk.Load() {
 		return nil
 	}
 	due := now.Add(l.config.Load().FileDeleteDelay)
 	gone := make([]int64, 0, len(doomed))
 	for _, s := range doomed {
-		l.store.metrics.removed(s.Size())
+		l.store.metrics.countRemovedBytes(s.Size())
 		paths, err := s.MarkDeleted()
 		l.store.deleteLater(due, paths...)
 		if err != nil {
@@ -215,7 +217,7 @@ func (l *Log) retire(now time.Time, doomed []*segment.Segment) error {
 		}
 		gone = append(gone, s.Base())
 	}
-	l.sync.names.change()
+	l.sync.names.recordChange()
 	return l.removeSnapshots(func(offset int64) bool {
 		_, is := slices.BinarySearch(gone, offset)
 		return is

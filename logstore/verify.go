@@ -36,7 +36,8 @@ func (f *Fault) Error() string { return f.Path + ": " + f.What }
 //	transaction indexes and producer snapshots can be decoded;
 //	the leader epoch file matches the batches.
 //
-// It only shares the decoders of whole files with the code that writes them.
+// To be an independent check, Verify shares only the whole-file decoders with the rest of the
+// storage code.
 func Verify(fsys vfs.FS, dir string, dense bool) error {
 	v := &verifier{fs: fsys, dir: dir, dense: dense}
 	if err := v.run(); err != nil {
@@ -55,13 +56,13 @@ type verifier struct {
 	next   int64 // Offset after the last batch so far; -1 before the first one.
 }
 
-// verifiedBatch is what the checks of the indexes need of a batch.
+// verifiedBatch holds the properties of a batch that are needed to verify index entries.
 type verifiedBatch struct {
 	pos, last, newest int64
-	empty             bool // Emptied by compaction: newest belongs to records that were removed.
+	empty             bool // Emptied by compaction; its timestamp comes from removed records.
 }
 
-func (v *verifier) fault(path, format string, args ...any) {
+func (v *verifier) addFault(path, format string, args ...any) {
 	v.faults = append(v.faults, &Fault{path, fmt.Sprintf(format, args...)})
 }
 
@@ -81,7 +82,7 @@ func (v *verifier) run() error {
 		}
 		switch kind {
 		case segment.LogSuffix:
-			if err := v.segment(base); err != nil {
+			if err := v.verifySegment(base); err != nil {
 				return err
 			}
 		case segment.SnapshotSuffix:
@@ -90,11 +91,11 @@ func (v *verifier) run() error {
 				return err
 			}
 			if _, err := producer.Decode(bytes); err != nil {
-				v.fault(v.path(e.Name()), "%v", err)
+				v.addFault(v.path(e.Name()), "%v", err)
 			}
 		case segment.IndexSuffix, segment.TimeIndexSuffix, segment.TxnIndexSuffix:
 			if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == segment.FileName(base, segment.LogSuffix) }) {
-				v.fault(v.path(e.Name()), "no segment belongs to it")
+				v.addFault(v.path(e.Name()), "no segment belongs to it")
 			}
 		}
 	}
@@ -103,15 +104,15 @@ func (v *verifier) run() error {
 
 func (v *verifier) path(name string) string { return filepath.Join(v.dir, name) }
 
-// segment checks one segment and its indexes.
-func (v *verifier) segment(base int64) error {
+// verifySegment checks one segment and its indexes.
+func (v *verifier) verifySegment(base int64) error {
 	path := v.path(segment.FileName(base, segment.LogSuffix))
 	bytes, err := vfs.ReadFile(v.fs, path)
 	if err != nil {
 		return err
 	}
 	if base < v.next {
-		v.fault(path, "begins at %d, the one before it ends at %d", base, v.next)
+		v.addFault(path, "begins at %d, the one before it ends at %d", base, v.next)
 	}
 	v.next = max(v.next, base)
 	var batches []verifiedBatch
@@ -119,57 +120,58 @@ func (v *verifier) segment(base int64) error {
 		pos := int64(len(bytes) - len(rest))
 		b, after, err := batch.Next(rest)
 		if err != nil {
-			v.fault(path, "%d bytes at %d are no batch: %v", len(rest), pos, err)
+			v.addFault(path, "%d bytes at %d are no batch: %v", len(rest), pos, err)
 			break
 		}
-		v.batch(path, pos, b, base)
+		v.verifyBatch(path, pos, b, base)
 		batches = append(batches, verifiedBatch{pos, b.LastOffset(), b.MaxTimestamp(), b.Count() == 0})
 		rest = after
 	}
-	return errors.Join(v.offsetIndex(base, batches), v.timeIndex(base, batches), v.txnIndex(base))
+	return errors.Join(v.verifyOffsetIndex(base, batches), v.verifyTimeIndex(base, batches), v.verifyTxnIndex(base))
 }
 
-func (v *verifier) batch(path string, pos int64, b batch.Batch, base int64) {
+func (v *verifier) verifyBatch(path string, pos int64, b batch.Batch, base int64) {
 	if err := b.CheckCRC(); err != nil {
-		v.fault(path, "at %d: %v", pos, err)
+		v.addFault(path, "at %d: %v", pos, err)
 		return
 	}
 	if b.BaseOffset() < v.next || v.dense && b.BaseOffset() != v.next {
-		v.fault(path, "at %d: offset %d follows %d", pos, b.BaseOffset(), v.next-1)
+		v.addFault(path, "at %d: offset %d follows %d", pos, b.BaseOffset(), v.next-1)
 	}
 	if b.LastOffset()-base > maxRelative {
-		v.fault(path, "at %d: offset %d is too far from the base", pos, b.LastOffset())
+		v.addFault(path, "at %d: offset %d is too far from the base", pos, b.LastOffset())
 	}
 	if e := b.LeaderEpoch(); e >= 0 && len(v.epochs) > 0 && v.epochs[0].Start <= b.BaseOffset() && v.epochs.At(b.BaseOffset()) != e {
-		v.fault(path, "at %d: leader epoch %d, the checkpoint says %d", pos, e, v.epochs.At(b.BaseOffset()))
+		v.addFault(path, "at %d: leader epoch %d, the checkpoint says %d", pos, e, v.epochs.At(b.BaseOffset()))
 	}
-	v.records(path, pos, b)
+	v.verifyRecords(path, pos, b)
 	v.next = max(v.next, b.NextOffset())
 }
 
-// records compares the records of a batch with its header.
-func (v *verifier) records(path string, pos int64, b batch.Batch) {
+// verifyRecords compares the records of a batch with its header.
+func (v *verifier) verifyRecords(path string, pos int64, b batch.Batch) {
 	newest, count, last := int64(batch.NoTimestamp), int32(0), b.BaseOffset()-1
 	it := b.Scan()
 	defer it.Close()
 	for it.Next(io.Discard) {
 		if it.Offset() <= last || v.dense && it.Offset() != last+1 {
-			v.fault(path, "at %d: record %d follows %d", pos, it.Offset(), last)
+			v.addFault(path, "at %d: record %d follows %d", pos, it.Offset(), last)
 		}
 		last, newest, count = it.Offset(), max(newest, it.Timestamp()), count+1
 	}
 	switch {
 	case it.Err() != nil:
-		v.fault(path, "at %d: %v", pos, it.Err())
+		v.addFault(path, "at %d: %v", pos, it.Err())
 	case count != b.Count() || last > b.LastOffset() || v.dense && last != b.LastOffset():
-		v.fault(path, "at %d: %d records up to %d, the header says %d up to %d", pos, count, last, b.Count(), b.LastOffset())
+		v.addFault(path, "at %d: %d records up to %d, the header says %d up to %d", pos, count, last, b.Count(), b.LastOffset())
 	case count > 0 && newest != b.MaxTimestamp():
-		v.fault(path, "at %d: newest timestamp is %d, the header says %d", pos, newest, b.MaxTimestamp())
+		v.addFault(path, "at %d: newest timestamp is %d, the header says %d", pos, newest, b.MaxTimestamp())
 	}
 }
 
-// index reads an index file with entries of size bytes. A missing file has none.
-func (v *verifier) index(base int64, kind string, size int, visit func(path string, entry []byte)) error {
+// forEachIndexEntry calls visit for each entry of an index file. size is the entry size in bytes. A
+// missing file is treated as empty.
+func (v *verifier) forEachIndexEntry(base int64, kind string, size int, visit func(path string, entry []byte)) error {
 	path := v.path(segment.FileName(base, kind))
 	bytes, err := vfs.ReadFile(v.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -179,7 +181,7 @@ func (v *verifier) index(base int64, kind string, size int, visit func(path stri
 		return err
 	}
 	if len(bytes)%size != 0 {
-		v.fault(path, "%d bytes are not a multiple of %d", len(bytes), size)
+		v.addFault(path, "%d bytes are not a multiple of %d", len(bytes), size)
 	}
 	for ; len(bytes) >= size; bytes = bytes[size:] {
 		visit(path, bytes[:size])
@@ -187,39 +189,39 @@ func (v *verifier) index(base int64, kind string, size int, visit func(path stri
 	return nil
 }
 
-func (v *verifier) offsetIndex(base int64, batches []verifiedBatch) error {
+func (v *verifier) verifyOffsetIndex(base int64, batches []verifiedBatch) error {
 	before := base
-	return v.index(base, segment.IndexSuffix, 8, func(path string, e []byte) {
+	return v.forEachIndexEntry(base, segment.IndexSuffix, 8, func(path string, e []byte) {
 		offset, pos := base+int64(int32(binary.BigEndian.Uint32(e))), int64(int32(binary.BigEndian.Uint32(e[4:])))
 		i, ok := slices.BinarySearchFunc(batches, pos, func(b verifiedBatch, pos int64) int { return int(b.pos - pos) })
 		switch {
 		case !ok:
-			v.fault(path, "offset %d leads to %d, where no batch begins", offset, pos)
+			v.addFault(path, "offset %d leads to %d, where no batch begins", offset, pos)
 		case batches[i].last != offset:
-			v.fault(path, "offset %d leads to the batch that ends at %d", offset, batches[i].last)
+			v.addFault(path, "offset %d leads to the batch that ends at %d", offset, batches[i].last)
 		case offset <= before:
-			v.fault(path, "offset %d follows %d", offset, before)
+			v.addFault(path, "offset %d follows %d", offset, before)
 		}
 		before = offset
 	})
 }
 
-func (v *verifier) timeIndex(base int64, batches []verifiedBatch) error {
+func (v *verifier) verifyTimeIndex(base int64, batches []verifiedBatch) error {
 	before := int64(batch.NoTimestamp)
-	return v.index(base, segment.TimeIndexSuffix, 12, func(path string, e []byte) {
+	return v.forEachIndexEntry(base, segment.TimeIndexSuffix, 12, func(path string, e []byte) {
 		ts, offset := int64(binary.BigEndian.Uint64(e)), base+int64(int32(binary.BigEndian.Uint32(e[8:])))
 		i, ok := slices.BinarySearchFunc(batches, offset, func(b verifiedBatch, o int64) int { return int(b.last - o) })
 		switch {
 		case !ok:
-			v.fault(path, "offset %d is not the last of a batch", offset)
+			v.addFault(path, "offset %d is not the last of a batch", offset)
 		case batches[i].newest != ts:
-			v.fault(path, "timestamp %d of the batch up to %d, whose newest is %d", ts, offset, batches[i].newest)
+			v.addFault(path, "timestamp %d of the batch up to %d, whose newest is %d", ts, offset, batches[i].newest)
 		case ts <= before:
-			v.fault(path, "timestamp %d follows %d", ts, before)
+			v.addFault(path, "timestamp %d follows %d", ts, before)
 		default:
 			for _, b := range batches[:i] {
 				if b.newest > ts && !b.empty {
-					v.fault(path, "timestamp %d up to offset %d, but the batch up to %d has %d", ts, offset, b.last, b.newest)
+					v.addFault(path, "timestamp %d up to offset %d, but the batch up to %d has %d", ts, offset, b.last, b.newest)
 				}
 			}
 		}
@@ -227,7 +229,7 @@ func (v *verifier) timeIndex(base int64, batches []verifiedBatch) error {
 	})
 }
 
-func (v *verifier) txnIndex(base int64) error {
+func (v *verifier) verifyTxnIndex(base int64) error {
 	path := v.path(segment.FileName(base, segment.TxnIndexSuffix))
 	bytes, err := vfs.ReadFile(v.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -237,7 +239,7 @@ func (v *verifier) txnIndex(base int64) error {
 		return err
 	}
 	if _, err := producer.DecodeAborted(bytes, base); err != nil {
-		v.fault(path, "%v", err)
+		v.addFault(path, "%v", err)
 	}
 	return nil
 }

@@ -8,7 +8,6 @@
 //
 // This package itself holds request frames and their headers.
 //
-// Not here: the Go types of requests and responses (franz-go's kmsg), and error codes.
-// These packages return typed errors, and only the broker's API layer turns them into
-// Kafka's codes.
+// These packages define neither the request and response types (see franz-go's kmsg) nor error
+// codes. They return typed errors, which the broker's API layer maps to Kafka's error codes.
 package protocol

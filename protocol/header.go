@@ -19,14 +19,14 @@ type RequestHeader struct {
 	Key         int16
 	Version     int16
 	Correlation int32
-	// ClientID is the client's client.id. Kafka treats null (nil) as empty. The bytes are
-	// part of the frame.
+	// ClientID is the client's client.id. Kafka treats null (nil) as empty. The slice shares
+	// the request frame's memory.
 	ClientID []byte
 }
 
 // HeaderError reports a frame that does not start with a valid request header.
 type HeaderError struct {
-	Key    int16 // The API key in the first two bytes; -1 if there are none.
+	Key    int16 // API key from the first two bytes; -1 if the frame is shorter.
 	Reason string
 }
 
@@ -37,9 +37,9 @@ func (e *HeaderError) Error() string {
 // ReadRequestHeader parses the header of a request frame and returns the body after it.
 // Both share the frame's memory.
 //
-// An unknown API is an error, because the end of its header is unknown. An unknown
-// version is not: its header is like that of the newest version. The broker can then
-// answer ApiVersions, and name the client in a warning.
+// An unknown API key is an error, because the header's length cannot be determined. An unknown
+// version is accepted, and its header is parsed as in the newest version. This lets the broker
+// respond to ApiVersions and include the client id in a warning.
 func ReadRequestHeader(frame []byte) (h RequestHeader, body []byte, err error) {
 	if len(frame) < 2 {
 		return h, nil, &HeaderError{Key: -1, Reason: "no API key"}

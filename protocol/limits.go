@@ -14,10 +14,10 @@ const (
 	DefaultUnauthenticatedBytes = 512 << 10
 )
 
-// DecodeFactor is how many times larger than its frame a decoded request may be. kmsg
-// checks the length of an array against the remaining bytes, then allocates the elements.
-// The worst element, a topic of Produce v12, takes 88 times more memory than bytes on the
-// wire.
+// DecodeFactor bounds the memory of a decoded request, as a multiple of its size on the wire.
+// kmsg allocates all elements of an array after checking only the array length against the
+// remaining bytes. In the worst case, a topic in Produce v12, an element takes 88 times its
+// wire size.
 const DecodeFactor = 90
 
 // Limits bounds the size of request frames in bytes, without the 4 bytes of the size
@@ -47,7 +47,7 @@ func (l Limits) WithDefaults() Limits {
 // SizeError reports a frame whose size field is out of range. Nothing after the size
 // field was read.
 type SizeError struct {
-	Key  int16 // The API; -1 if the size is wrong for any API.
+	Key  int16 // API key; -1 if the size is invalid for all APIs.
 	Size int64 // The size in the frame's size field.
 	Max  int64 // The largest allowed size.
 }
@@ -58,18 +58,18 @@ func (e *SizeError) Error() string {
 		what = "a " + kmsg.NameForKey(e.Key) + " request"
 	}
 	if e.Size < MinRequestBytes {
-		return fmt.Sprintf("%s of %d bytes, fewer than a request has%s", what, e.Size, e.hint())
+		return fmt.Sprintf("%s of %d bytes, fewer than a request has%s", what, e.Size, e.wrongProtocolHint())
 	}
 	setting := " (socket.request.max.bytes)"
 	if e.Key >= 0 {
 		setting = " (a share of queued.max.request.bytes)"
 	}
-	return fmt.Sprintf("%s of %d bytes, more than the %d allowed%s%s", what, e.Size, e.Max, setting, e.hint())
+	return fmt.Sprintf("%s of %d bytes, more than the %d allowed%s%s", what, e.Size, e.Max, setting, e.wrongProtocolHint())
 }
 
-// hint explains a size that is really the start of another protocol, which is the most
-// common cause.
-func (e *SizeError) hint() string {
+// wrongProtocolHint returns a hint for the error message if the size field is really the first bytes of
+// another protocol, such as TLS or HTTP. That is the most common cause of an invalid size.
+func (e *SizeError) wrongProtocolHint() string {
 	first := string([]byte{byte(e.Size >> 24), byte(e.Size >> 16), byte(e.Size >> 8), byte(e.Size)})
 	switch {
 	case first[0] == 0x16 && first[1] == 3, first[0] == 0x15 && first[1] == 3:
@@ -80,7 +80,8 @@ func (e *SizeError) hint() string {
 	return ""
 }
 
-// Check returns an error if no request may have this size.
+// Check returns an error if size is outside the limits that apply to all requests, regardless
+// of their API.
 func (l Limits) Check(size int64, authenticated bool) error {
 	most := int64(max(l.Produce, l.Other))
 	if !authenticated {
@@ -92,7 +93,7 @@ func (l Limits) Check(size int64, authenticated bool) error {
 	return nil
 }
 
-// CheckAPI returns an error if requests of this API may not have this size.
+// CheckAPI returns an error if size exceeds the request size limit of the given API.
 func (l Limits) CheckAPI(key int16, size int64) error {
 	if key != int16(kmsg.Produce) && size > int64(l.Other) {
 		return &SizeError{Key: key, Size: size, Max: int64(l.Other)}

@@ -2,8 +2,8 @@ package protocol
 
 import "sync"
 
-// Buffer is a buffer from a Pool. After Put, its owner must not use B or a slice of it
-// any more.
+// Buffer is a buffer from a Pool. After Put, the caller must no longer use B or any slice of
+// it.
 type Buffer struct {
 	B     []byte
 	class int8 // Index into Pool.classes; -1 if the buffer is too large for the pool.
@@ -14,7 +14,7 @@ type Buffer struct {
 const (
 	minClassBits = 12
 	classes      = 6
-	classStep    = 2 // Each class is 1<<classStep times the one before.
+	classStep    = 2 // Each size class is 1<<classStep times as large as the previous one.
 )
 
 // The smallest and the largest pooled buffer, in bytes.
@@ -30,7 +30,7 @@ type Pool struct {
 	classes [classes]sync.Pool
 }
 
-// Get returns a buffer with at least n bytes. It still holds data of its last use.
+// Get returns a buffer of at least n bytes. The buffer is not zeroed and may contain old data.
 func (p *Pool) Get(n int) *Buffer {
 	for c := range p.classes {
 		size := SmallBuffer << (c * classStep)
@@ -52,7 +52,7 @@ func (p *Pool) Put(b *Buffer) {
 	}
 	b.B = b.B[:cap(b.B)]
 	if len(b.B) != SmallBuffer<<(int(b.class)*classStep) {
-		return // The owner has replaced the memory.
+		return // The caller has replaced b.B, so it no longer fits its size class.
 	}
 	poison(b.B)
 	p.classes[b.class].Put(b)

@@ -10,13 +10,13 @@ import (
 // sizeBytes is the length of a frame's size field.
 const sizeBytes = 4
 
-// freeBytes is the largest buffer that a frame gets before its bytes have arrived. A
-// typical Produce request then needs one read.
+// freeBytes is the largest buffer that is allocated for a frame before its data has been
+// received. It is large enough to receive a typical Produce request in one read.
 const freeBytes = 64 << 10
 
-// aheadBytes is how many bytes may be read beyond those needed. That is enough for the
-// fields between the batches of a large request, and few enough to be moved cheaply to
-// the start of the buffer.
+// aheadBytes is the read-ahead limit for large requests. It is large enough for the fields
+// between two batches, and small enough that moving these bytes to the start of the buffer is
+// cheap.
 const aheadBytes = 64
 
 // ErrFrameEnd reports that the frame has fewer bytes than requested.
@@ -36,21 +36,21 @@ type Reader struct {
 	pool    *Pool
 	reserve Reserve
 	small   [512]byte // Large enough for most requests without records.
-	first   []byte    // Receives the first bytes of a frame: small, or a larger array from growFirst.
+	first   []byte    // Buffer for a frame's first read: f.small, or a larger one from growInitialBuffer.
 
 	buf  *Buffer // From the pool; nil while nothing is buffered.
 	r, w int     // buf.B[r:w] is buffered and not consumed.
 	left int     // Bytes of the current frame that are not consumed.
-	err  error   // The error of src, which is returned after all buffered bytes.
+	err  error   // Read error from src; returned once the buffered bytes are consumed.
 }
 
-// Reserve accounts for buffers above freeBytes. A Reader calls it with a positive n
-// before it takes n more bytes, and with a negative n when it returns them. Reserve may
-// block or return an error, which Peek then returns.
+// Reserve is a callback that accounts for buffer memory beyond the first 64 KiB (freeBytes). A
+// Reader calls it with a positive n before it uses n more bytes, and with a negative n when it
+// releases them. Reserve may block or return an error, which Peek then returns.
 type Reserve func(n int) error
 
-// NewReader returns a Reader of the frames in src, with buffers from pool. A nil reserve
-// allows all buffers.
+// NewReader returns a Reader of the frames in src, with buffers from pool. If reserve is nil,
+// buffer memory is not limited.
 func NewReader(src io.Reader, pool *Pool, reserve Reserve) *Reader {
 	if reserve == nil {
 		reserve = func(int) error { return nil }
@@ -65,11 +65,11 @@ func (f *Reader) Buffered() int { return f.w - f.r }
 
 // Ready reports whether a whole frame is buffered, so that Begin and Peek do not block.
 func (f *Reader) Ready() bool {
-	return f.Buffered() >= sizeBytes && int64(f.Buffered()-sizeBytes) >= f.size()
+	return f.Buffered() >= sizeBytes && int64(f.Buffered()-sizeBytes) >= f.frameSize()
 }
 
-// Begin waits for the next frame and returns its API key. It skips the rest of the frame
-// before. authenticated selects the limits.
+// Begin waits for the next frame and returns its API key. It first skips any unread part of
+// the previous frame. The size limit depends on whether the client is authenticated.
 //
 // The error is io.EOF at the end of the stream, or io.ErrUnexpectedEOF if the stream ends
 // inside a frame.
@@ -81,7 +81,7 @@ func (f *Reader) Begin(l Limits, authenticated bool) (key int16, err error) {
 	if err := f.awaitBytes(sizeBytes); err != nil {
 		return 0, err
 	}
-	size := f.size()
+	size := f.frameSize()
 	if err := l.Check(size, authenticated); err != nil {
 		return 0, err
 	}
@@ -94,15 +94,15 @@ func (f *Reader) Begin(l Limits, authenticated bool) (key int16, err error) {
 	}
 	f.r += sizeBytes
 	f.left = int(size)
-	f.growFirst(sizeBytes + f.left)
+	f.growInitialBuffer(sizeBytes + f.left)
 	return key, nil
 }
 
-// growFirst makes the first read of later frames large enough for n bytes. A client that
-// sends one record per request sends frames of nearly the same size again and again, and
-// a second read for each takes a tenth of the time to serve it. Larger frames need
-// several reads anyway.
-func (f *Reader) growFirst(n int) {
+// growInitialBuffer grows the buffer for a frame's first read to hold n bytes, so that later frames of
+// this size need only one read. A client that sends one record per request sends many frames
+// of similar size, and a second read would cost a tenth of each request's processing time.
+// Frames above SmallBuffer need several reads anyway.
+func (f *Reader) growInitialBuffer(n int) {
 	if len(f.first) < n && n <= SmallBuffer {
 		f.first = make([]byte, 1<<bits.Len(uint(n-1)))
 	}
@@ -151,9 +151,9 @@ func (f *Reader) SkipFrame() error {
 	return nil
 }
 
-// Release returns the buffer to the pool if it is empty. Bytes from Peek are then no
-// longer valid. Begin calls it too; a caller may call it earlier, before it does
-// something else.
+// Release returns the buffer to the pool if all its bytes are consumed. Slices returned by
+// Peek then become invalid. Begin also calls Release, but a caller may call it earlier to free
+// the buffer before doing other work.
 func (f *Reader) Release() {
 	if f.buf != nil && f.r == f.w {
 		f.Close()
@@ -165,7 +165,7 @@ func (f *Reader) Close() {
 	if f.buf == nil {
 		return
 	}
-	n := beyondFree(f.buf)
+	n := bytesToReserve(f.buf)
 	f.pool.Put(f.buf)
 	f.buf, f.r, f.w, f.left = nil, 0, 0, 0
 	if n > 0 {
@@ -173,11 +173,12 @@ func (f *Reader) Close() {
 	}
 }
 
-// beyondFree returns how many bytes of b must be reserved.
-func beyondFree(b *Buffer) int { return max(0, len(b.B)-freeBytes) }
+// bytesToReserve returns the size of b in excess of freeBytes. Only this part is accounted for by
+// the Reserve callback.
+func bytesToReserve(b *Buffer) int { return max(0, len(b.B)-freeBytes) }
 
-// Unread puts back a byte that the caller read directly from the stream. Nothing may be
-// buffered.
+// Unread pushes back a byte that the caller read directly from the stream. The Reader's buffer
+// must be empty.
 func (f *Reader) Unread(b byte) {
 	f.Release()
 	if f.buf != nil {
@@ -188,7 +189,7 @@ func (f *Reader) Unread(b byte) {
 	f.r, f.w = 0, 1
 }
 
-func (f *Reader) size() int64 {
+func (f *Reader) frameSize() int64 {
 	return int64(int32(binary.BigEndian.Uint32(f.buf.B[f.r:])))
 }
 
@@ -216,10 +217,10 @@ func (f *Reader) fill(n int) error {
 			f.buf = f.pool.Get(SmallBuffer)
 			f.r, f.w = 0, copy(f.buf.B, f.first[:got])
 		}
-		return f.keepError(got, err)
+		return f.handleReadError(got, err)
 	}
 	if f.r == f.w {
-		f.r, f.w = 0, 0 // The start of the buffer is in the processor's cache.
+		f.r, f.w = 0, 0 // Reuse the start of the buffer, which is in the CPU cache.
 	}
 	if err := f.makeRoom(n); err != nil {
 		return err
@@ -232,11 +233,12 @@ func (f *Reader) fill(n int) error {
 	}
 	got, err := f.src.Read(f.buf.B[f.w:end])
 	f.w += got
-	return f.keepError(got, err)
+	return f.handleReadError(got, err)
 }
 
-// keepError stores an error that came together with bytes, for the next call.
-func (f *Reader) keepError(got int, err error) error {
+// handleReadError handles a Read that returned both data and an error. It saves io.EOF for the next
+// call, and returns other errors immediately.
+func (f *Reader) handleReadError(got int, err error) error {
 	if got == 0 {
 		if err == nil {
 			err = io.ErrNoProgress
@@ -250,7 +252,8 @@ func (f *Reader) keepError(got int, err error) error {
 	return nil
 }
 
-// makeRoom makes space after w for at least one of the n bytes that are needed from r on.
+// makeRoom compacts or grows the buffer so that at least one more byte can be read into it. n
+// is the total number of unconsumed bytes that the caller needs.
 func (f *Reader) makeRoom(n int) error {
 	switch {
 	case f.r+n <= len(f.buf.B):
@@ -265,7 +268,7 @@ func (f *Reader) makeRoom(n int) error {
 
 func (f *Reader) grow(n int) error {
 	bigger := f.pool.Get(n)
-	if more := beyondFree(bigger) - beyondFree(f.buf); more > 0 {
+	if more := bytesToReserve(bigger) - bytesToReserve(f.buf); more > 0 {
 		if err := f.reserve(more); err != nil {
 			f.pool.Put(bigger)
 			return err

@@ -20,7 +20,7 @@ var errDown = errors.New("the broker is down: call Restart first")
 // response. It sets the newest supported version. Hooks do not see the request, and it works while
 // clients are cut off. Use it for requests that Cluster has no method for.
 func (c *Cluster) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	ids := c.serving()
+	ids := c.servingNodes()
 	if len(ids) == 0 {
 		return nil, errDown
 	}
@@ -30,7 +30,8 @@ func (c *Cluster) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, erro
 	return c.DoAt(ctx, ids[0], req)
 }
 
-// DoAt is like Do for a request that a certain node must get, such as a leader or a coordinator.
+// DoAt is like Do, but sends the request to a specific node, such as a leader or a
+// coordinator.
 func (c *Cluster) DoAt(ctx context.Context, node int, req kmsg.Request) (kmsg.Response, error) {
 	if err := c.opts.checkNode(node); err != nil {
 		return nil, err
@@ -49,21 +50,21 @@ func (c *Cluster) DoAt(ctx context.Context, node int, req kmsg.Request) (kmsg.Re
 	defer context.AfterFunc(p.ctx, cancel)()
 
 	versions := kmsg.NewPtrApiVersionsRequest()
-	resp, err := p.ask(ctx, versions)
+	resp, err := p.callHandler(ctx, versions)
 	if err != nil {
 		return nil, err
 	}
 	for _, k := range resp.(*kmsg.ApiVersionsResponse).ApiKeys {
 		if k.ApiKey == req.Key() {
 			req.SetVersion(min(k.MaxVersion, req.MaxVersion()))
-			return p.ask(ctx, req)
+			return p.callHandler(ctx, req)
 		}
 	}
 	return nil, fmt.Errorf("the broker does not serve %s", kmsg.NameForKey(req.Key()))
 }
 
-// ask passes a request to the broker's handler.
-func (p *process) ask(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+// callHandler passes a request to the broker's handler.
+func (p *process) callHandler(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	id := "brokertest"
 	call := &api.Call{
 		Key: req.Key(), Version: req.GetVersion(), ClientID: &id, Body: req.AppendTo(nil),
@@ -80,8 +81,8 @@ func (p *process) ask(ctx context.Context, req kmsg.Request) (kmsg.Response, err
 	return resp, err
 }
 
-// fill creates the topics and records of the options.
-func (c *Cluster) fill() error {
+// createInitialData creates the topics and records specified by the Topic and Records options.
+func (c *Cluster) createInitialData() error {
 	topics := c.opts.topics
 	named := map[string]bool{}
 	for _, t := range topics {
@@ -93,7 +94,7 @@ func (c *Cluster) fill() error {
 			topics = append(topics, topic{name: s.topic, partitions: 1})
 		}
 	}
-	if err := c.create(topics); err != nil {
+	if err := c.createTopics(topics); err != nil {
 		return err
 	}
 	for _, s := range c.opts.seeds {
@@ -104,8 +105,8 @@ func (c *Cluster) fill() error {
 	return nil
 }
 
-// create creates topics. It leaves topics that exist in the directory unchanged.
-func (c *Cluster) create(topics []topic) error {
+// createTopics creates topics. Topics that already exist in the data directory are left unchanged.
+func (c *Cluster) createTopics(topics []topic) error {
 	if len(topics) == 0 {
 		return nil
 	}
@@ -138,11 +139,11 @@ func (c *Cluster) create(topics []topic) error {
 	if len(errs) > 0 || len(c.nodes) == 1 {
 		return errors.Join(errs...)
 	}
-	return await(context.Background(), func(ctx context.Context) error { return c.known(ctx, topics) })
+	return await(context.Background(), func(ctx context.Context) error { return c.checkTopicsKnown(ctx, topics) })
 }
 
-// known returns an error unless all nodes know these topics.
-func (c *Cluster) known(ctx context.Context, topics []topic) error {
+// checkTopicsKnown returns an error unless all nodes know these topics.
+func (c *Cluster) checkTopicsKnown(ctx context.Context, topics []topic) error {
 	for _, n := range c.nodes {
 		for _, t := range topics {
 			if _, err := c.describeAt(ctx, n.id, t.name); err != nil {

@@ -22,15 +22,15 @@ type Cluster struct {
 	nodes  []*node
 	links  *links
 	hooks  *hooks
-	log    *tail
-	chance *rand.Rand    // For power cuts. Only the holder of turn uses it.
-	turn   chan struct{} // Holds one token. Its holder may start and stop nodes.
+	log    *logTail
+	chance *rand.Rand    // Randomness for simulated power cuts. Guarded by turn.
+	turn   chan struct{} // A lock that must be held to start or stop nodes.
 
 	mu struct {
 		sync.Mutex
 
 		running map[int]*process // By node.
-		cut     bool             // Clients are cut off. A restart does not change it.
+		cut     bool             // Clients are cut off; stays set across restarts.
 	}
 }
 
@@ -38,12 +38,12 @@ type Cluster struct {
 // test if a node does not start.
 func Start(t testing.TB, opts ...Option) *Cluster {
 	t.Helper()
-	o, err := collect(opts)
+	o, err := applyOptions(opts)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := &Cluster{
-		t: t, opts: o, links: newLinks(o.nodes), hooks: &hooks{defect: t.Errorf}, log: new(tail),
+		t: t, opts: o, links: newLinks(o.nodes), hooks: &hooks{defect: t.Errorf}, log: new(logTail),
 		chance: rand.New(rand.NewPCG(1, 1)), turn: make(chan struct{}, 1),
 	}
 	c.mu.running = map[int]*process{}
@@ -54,18 +54,18 @@ func Start(t testing.TB, opts ...Option) *Cluster {
 	for id := 1; id <= o.nodes; id++ {
 		n := &node{id: id, storage: newStorage(t, o, id)}
 		n.net, err = newNetwork(o, id)
-		c.check(err)
+		c.failOnError(err)
 		t.Cleanup(n.net.close)
 		c.nodes = append(c.nodes, n)
 	}
-	t.Cleanup(c.end)
-	c.check(c.first())
+	t.Cleanup(c.cleanup)
+	c.failOnError(c.startWithInitialData())
 	return c
 }
 
-// inBubble reports whether the caller runs in a testing/synctest bubble, whose clock starts at
+// inSynctestBubble reports whether the caller runs in a testing/synctest bubble, whose clock starts at
 // midnight of 2000-01-01.
-func inBubble() bool { return time.Now().Year() < 2020 }
+func inSynctestBubble() bool { return time.Now().Year() < 2020 }
 
 // Addrs returns the addresses of all nodes in their order, each as HOST:PORT. They do not change
 // after a restart.
@@ -77,13 +77,13 @@ func (c *Cluster) Addrs() []string {
 	return addrs
 }
 
-// Addr returns Addrs as one string with commas, which many clients take.
+// Addr returns Addrs as one comma-separated string, the format that many clients expect.
 func (c *Cluster) Addr() string { return strings.Join(c.Addrs(), ",") }
 
-// Dial connects to a node. Clients in a testing/synctest bubble and with MemoryNetwork
-// must use it. Otherwise it does the same as net.Dialer.
+// Dial connects to a node. Clients must use Dial inside a testing/synctest bubble or with
+// MemoryNetwork. Otherwise it behaves like net.Dialer.
 func (c *Cluster) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	to := c.nodes[0] // Its network also handles unknown addresses.
+	to := c.nodes[0] // Unknown addresses use the first node's network.
 	for _, n := range c.nodes {
 		if n.net.addr() == strings.Replace(address, "localhost:", "127.0.0.1:", 1) {
 			to, address = n, n.net.addr()
@@ -92,38 +92,38 @@ func (c *Cluster) Dial(ctx context.Context, network, address string) (net.Conn, 
 	return to.net.dial(ctx, network, address)
 }
 
-// check fails the test if there is an error.
-func (c *Cluster) check(err error) {
+// failOnError fails the test if there is an error.
+func (c *Cluster) failOnError(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-// pick returns the nodes with these numbers, or all nodes if there are no numbers.
-func (c *Cluster) pick(ids []int) []*node {
+// selectNodes returns the nodes with the given ids, or all nodes if ids is empty.
+func (c *Cluster) selectNodes(ids []int) []*node {
 	c.t.Helper()
 	for _, id := range ids {
-		c.check(c.opts.checkNode(id))
+		c.failOnError(c.opts.checkNode(id))
 	}
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return len(ids) > 0 && !slices.Contains(ids, n.id) })
 }
 
-// first starts all nodes and creates the topics and records of the options.
-func (c *Cluster) first() error {
+// startWithInitialData starts all nodes and creates the topics and records specified by the options.
+func (c *Cluster) startWithInitialData() error {
 	if err := c.start(c.nodes); err != nil {
 		return err
 	}
 	if len(c.nodes) > 1 {
-		if err := await(context.Background(), c.settled); err != nil {
+		if err := await(context.Background(), c.checkSettled); err != nil {
 			return err
 		}
 	}
-	return c.fill()
+	return c.createInitialData()
 }
 
-// stopAll stops all nodes. If their data is not kept, several nodes skip the handover of their
-// partitions, because the last node would wait for a controller that is gone.
+// stopAll stops all nodes. A multi-node cluster whose data is not kept skips controlled
+// shutdown, because the last node would wait for a controller that has already stopped.
 func (c *Cluster) stopAll() error {
 	for _, n := range c.nodes {
 		n.net.sever() // So that the broker does not wait for its clients.
@@ -134,8 +134,8 @@ func (c *Cluster) stopAll() error {
 	return c.stop(c.nodes, nil)
 }
 
-// end stops everything at the end of the test.
-func (c *Cluster) end() {
+// cleanup stops everything at the end of the test.
+func (c *Cluster) cleanup() {
 	<-c.turn
 	if err := c.stopAll(); err != nil {
 		c.t.Errorf("the broker failed: %v", err)

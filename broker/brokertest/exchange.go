@@ -15,27 +15,27 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// hooked passes requests through the hooks of a cluster to the broker's handler.
-type hooked struct {
+// hookHandler passes requests through the hooks of a cluster to the broker's handler.
+type hookHandler struct {
 	next  server.Handler
 	hooks *hooks
 	node  int
 }
 
-// Serve implements server.Handler. A panic fails the test, because the server recovers from it
-// and the test might pass otherwise.
-func (h *hooked) Serve(ctx context.Context, call *api.Call) (api.Answer, error) {
+// Serve implements server.Handler. It fails the test on a panic, because the server recovers
+// from panics and the test might otherwise pass.
+func (h *hookHandler) Serve(ctx context.Context, call *api.Call) (api.Answer, error) {
 	defer func() {
 		if r := recover(); r != nil {
 			h.hooks.defect("panic under a %s request: %v\n%s", kmsg.NameForKey(call.Key), r, debug.Stack())
 			panic(r)
 		}
 	}()
-	list := h.hooks.of(call.Key)
+	list := h.hooks.forAPIKey(call.Key)
 	if len(list) == 0 {
 		return h.next.Serve(ctx, call)
 	}
-	call.AllowLater = false // Hooks see and change the response.
+	call.AllowLater = false // No deferred response: hooks must see it.
 	call, err := readBody(call)
 	if err != nil {
 		return api.Answer{}, err
@@ -49,9 +49,9 @@ func (h *hooked) Serve(ctx context.Context, call *api.Call) (api.Answer, error) 
 	return x.run(ctx, 0)
 }
 
-// untilDrained returns a context that also ends when the broker starts to stop, so that the
-// broker does not wait for hooks.
-func untilDrained(ctx context.Context, draining <-chan struct{}) (context.Context, context.CancelFunc) {
+// cancelOnShutdown returns a context that is also canceled when the broker starts shutting down,
+// so that shutdown does not wait for hooks.
+func cancelOnShutdown(ctx context.Context, draining <-chan struct{}) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -98,7 +98,7 @@ func (x *exchange) run(ctx context.Context, from int) (api.Answer, error) {
 
 // handle calls a Handler.
 func (x *exchange) handle(ctx context.Context, h Handler, rest int) (api.Answer, error) {
-	hctx, cancel := untilDrained(ctx, x.call.Conn.Draining)
+	hctx, cancel := cancelOnShutdown(ctx, x.call.Conn.Draining)
 	defer cancel()
 	r := *x.request(rest)
 	r.handled = true
@@ -116,12 +116,12 @@ func (x *exchange) handle(ctx context.Context, h Handler, rest int) (api.Answer,
 	case passed != nil:
 		return passed.answer, passed.err
 	}
-	x.update()
+	x.applyRequestChanges()
 	return x.run(ctx, rest)
 }
 
-// update passes the changes that a Handler made to the request on to the broker.
-func (x *exchange) update() {
+// applyRequestChanges passes the changes that a Handler made to the request on to the broker.
+func (x *exchange) applyRequestChanges() {
 	if x.req.Body.GetVersion() != x.call.Version {
 		panic(fmt.Sprintf("a hook changed the version of a %s request from %d to %d: a client cannot read the answer",
 			kmsg.NameForKey(x.call.Key), x.call.Version, x.req.Body.GetVersion()))
@@ -142,7 +142,7 @@ func (x *exchange) serve(ctx context.Context, r *Request) (kmsg.Response, error)
 		panic("Request.Serve was called twice for one request")
 	}
 	x.req.Body = r.Body
-	x.update()
+	x.applyRequestChanges()
 	a, err := x.run(ctx, r.rest)
 	x.passed = &outcome{err: err}
 	if err != nil {
@@ -161,13 +161,13 @@ func (x *exchange) serve(ctx context.Context, r *Request) (kmsg.Response, error)
 // connection is closed, as in Kafka.
 func (x *exchange) answer(resp kmsg.Response) api.Answer {
 	if p, ok := x.req.Body.(*kmsg.ProduceRequest); ok && p.Acks == 0 {
-		return api.Answer{None: true, Close: failed(resp)}
+		return api.Answer{None: true, Close: responseHasError(resp)}
 	}
 	return encodeAnswer(x.call, resp)
 }
 
-// readBody reads the whole body of a request that arrives in pieces, because hooks see complete
-// requests.
+// readBody reads the whole body of a streamed request into memory, because hooks need the
+// complete request.
 func readBody(call *api.Call) (*api.Call, error) {
 	if call.Stream == nil {
 		return call, nil
@@ -202,8 +202,8 @@ func decodeRequest(call *api.Call) (req kmsg.Request, err error) {
 	return req, req.ReadFrom(bytes.Clone(call.Body))
 }
 
-// decodeAnswer decodes an answer and returns also its bytes. It releases the answer. The
-// response is nil if there is none.
+// decodeAnswer decodes a and then releases it. It returns the response and its encoded bytes.
+// The response is nil if the request gets no response.
 func decodeAnswer(call *api.Call, a api.Answer) (kmsg.Response, []byte, error) {
 	if a.Release != nil {
 		defer a.Release()
@@ -226,7 +226,7 @@ func decodeAnswer(call *api.Call, a api.Answer) (kmsg.Response, []byte, error) {
 	resp := kmsg.ResponseForKey(call.Key)
 	version := call.Version
 	header := len(protocol.AppendResponseHeader(make([]byte, 4), call.Key, version, call.Correlation))
-	if call.Key == int16(kmsg.ApiVersions) && unsupported(frame[header:]) {
+	if call.Key == int16(kmsg.ApiVersions) && isUnsupportedVersion(frame[header:]) {
 		version = 0 // The response to an unknown version of ApiVersions has version 0.
 	}
 	resp.SetVersion(version)
@@ -236,8 +236,8 @@ func decodeAnswer(call *api.Call, a api.Answer) (kmsg.Response, []byte, error) {
 	return resp, frame, nil
 }
 
-// unsupported reports whether an ApiVersions response says that the version is unknown.
-func unsupported(body []byte) bool {
+// isUnsupportedVersion reports whether an ApiVersions response says that the version is unknown.
+func isUnsupportedVersion(body []byte) bool {
 	return len(body) >= 2 && binary.BigEndian.Uint16(body) == 35
 }
 

@@ -6,20 +6,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// failure returns the response to a request that fails as a whole: every element of the
-// request comes back with the error code. Responses without a field for it, such as Metadata
-// for all topics, get no code.
+// errorResponse builds the response to a request that fails as a whole: each element of the request,
+// such as a topic or partition, is returned with the error code. A response without an error
+// code field, such as Metadata for all topics, carries no error.
 //
-// It works for all APIs, because kmsg uses the same field names in requests and responses. The
-// exceptions are in sources.
-func failure(req kmsg.Request, code int16) kmsg.Response {
+// errorResponse works for all APIs, because kmsg uses the same field names in requests and
+// responses. The map sources lists the exceptions.
+func errorResponse(req kmsg.Request, code int16) kmsg.Response {
 	resp := req.ResponseKind()
-	mirror(reflect.ValueOf(req).Elem(), reflect.ValueOf(resp).Elem(), code)
+	fillErrorElement(reflect.ValueOf(req).Elem(), reflect.ValueOf(resp).Elem(), code)
 	return resp
 }
 
-// sources maps lists of responses to the lists of requests that they are about, if the names
-// differ.
+// sources maps the name of a list field in a response to the names of the corresponding list
+// fields in requests, where the names differ.
 var sources = map[string][]string{
 	"Coordinators":      {"CoordinatorKeys"},
 	"Topics":            {"Topics", "TopicNames"},
@@ -41,11 +41,11 @@ var unknowns = map[string]bool{
 	"HighWatermark": true, "LastStableOffset": true, "LowWatermark": true, "LeaderEpoch": true, "EndOffset": true,
 }
 
-// mirror fills an element of a response from an element of the request, which may be a struct
+// fillErrorElement fills an element of a response from an element of the request, which may be a struct
 // or a plain name or number.
-func mirror(src, dst reflect.Value, code int16) {
+func fillErrorElement(src, dst reflect.Value, code int16) {
 	if src.Kind() != reflect.Struct {
-		identify(src, dst)
+		setIdentityField(src, dst)
 	}
 	for i := range dst.NumField() {
 		name, field := dst.Type().Field(i).Name, dst.Field(i)
@@ -58,13 +58,13 @@ func mirror(src, dst reflect.Value, code int16) {
 		case identities[name]:
 			assign(field, src.FieldByName(name))
 		case field.Kind() == reflect.Slice && field.Type().Elem().Kind() == reflect.Struct:
-			mirrorList(src, field, name, code)
+			fillErrorList(src, field, name, code)
 		}
 	}
 }
 
-// mirrorList fills a list of a response with one element for each element of the request.
-func mirrorList(src, dst reflect.Value, name string, code int16) {
+// fillErrorList fills a list of a response with one element for each element of the request.
+func fillErrorList(src, dst reflect.Value, name string, code int16) {
 	from := sources[name]
 	if from == nil {
 		from = []string{name}
@@ -79,14 +79,15 @@ func mirrorList(src, dst reflect.Value, name string, code int16) {
 			if d, ok := elem.Interface().(interface{ Default() }); ok {
 				d.Default()
 			}
-			mirror(list.Index(i), elem.Elem(), code)
+			fillErrorElement(list.Index(i), elem.Elem(), code)
 			dst.Set(reflect.Append(dst, elem.Elem()))
 		}
 	}
 }
 
-// identify sets the first identifying field of a matching type.
-func identify(src, dst reflect.Value) {
+// setIdentityField copies src into the first field of dst that is listed in identities and has a
+// matching type.
+func setIdentityField(src, dst reflect.Value) {
 	for i := range dst.NumField() {
 		if identities[dst.Type().Field(i).Name] && assign(dst.Field(i), src) {
 			return
@@ -94,7 +95,8 @@ func identify(src, dst reflect.Value) {
 	}
 }
 
-// assign copies a value, also between a type and a pointer to it.
+// assign copies src to dst, converting between T and *T if needed. It reports whether it
+// copied the value.
 func assign(dst, src reflect.Value) bool {
 	switch {
 	case !src.IsValid():
@@ -112,10 +114,10 @@ func assign(dst, src reflect.Value) bool {
 	return true
 }
 
-// failed reports whether a response has an error code anywhere.
-func failed(resp kmsg.Response) bool { return hasCode(reflect.ValueOf(resp).Elem()) }
+// responseHasError reports whether a response has an error code anywhere.
+func responseHasError(resp kmsg.Response) bool { return hasErrorCode(reflect.ValueOf(resp).Elem()) }
 
-func hasCode(v reflect.Value) bool {
+func hasErrorCode(v reflect.Value) bool {
 	for i := range v.NumField() {
 		f := v.Field(i)
 		switch {
@@ -123,7 +125,7 @@ func hasCode(v reflect.Value) bool {
 			return true
 		case f.Kind() == reflect.Slice && f.Type().Elem().Kind() == reflect.Struct:
 			for j := range f.Len() {
-				if hasCode(f.Index(j)) {
+				if hasErrorCode(f.Index(j)) {
 					return true
 				}
 			}

@@ -34,7 +34,7 @@ func TestEveryRequestCanFail(t *testing.T) {
 			if err := in.ReadFrom(q.AppendTo(nil)); err != nil {
 				t.Fatalf("%s version %d: %v", key.Name(), v, err)
 			}
-			resp := failure(in, code)
+			resp := errorResponse(in, code)
 			resp.SetVersion(v)
 			out := in.ResponseKind()
 			out.SetVersion(v)
@@ -42,7 +42,7 @@ func TestEveryRequestCanFail(t *testing.T) {
 				t.Fatalf("%s version %d: %v", key.Name(), v, err)
 			}
 			last, listed := noRoom[key]
-			if want := !listed || v > last; failed(out) != want {
+			if want := !listed || v > last; responseHasError(out) != want {
 				t.Errorf("%s version %d: has the answer a code? %v, want %v: %+v", key.Name(), v, !want, want, out)
 			}
 		}
@@ -109,7 +109,7 @@ func TestFailureNamesTheSame(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if diff := cmp.Diff(tc.want, failure(tc.req, code), cmp.AllowUnexported(kmsg.Tags{})); diff != "" {
+			if diff := cmp.Diff(tc.want, errorResponse(tc.req, code), cmp.AllowUnexported(kmsg.Tags{})); diff != "" {
 				t.Error(diff)
 			}
 		})

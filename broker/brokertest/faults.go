@@ -14,7 +14,7 @@ func (c *Cluster) Crash(nodes ...int) {
 	if c.opts.disk || c.opts.dir != "" {
 		c.t.Fatal("Crash: a power cut can be played with data in memory only; use Kill, or leave out Disk and Dir")
 	}
-	c.crash(c.pick(nodes), vfs.CrashLoseAll)
+	c.crash(c.selectNodes(nodes), vfs.CrashLoseAll)
 }
 
 // Kill simulates kill -9 of these nodes, or of all without arguments. A node stops at once, but
@@ -22,11 +22,12 @@ func (c *Cluster) Crash(nodes ...int) {
 // the node again.
 func (c *Cluster) Kill(nodes ...int) {
 	c.t.Helper()
-	c.crash(c.pick(nodes), vfs.CrashKeepAll)
+	c.crash(c.selectNodes(nodes), vfs.CrashKeepAll)
 }
 
-// crash stops nodes and keeps what the crash leaves of their disks. It first breaks the
-// connections, so that a node acknowledges no data that is missing in this copy.
+// crash stops nodes and replaces each node's disk with a copy of the data that survives the
+// crash. It breaks the connections first, so that a node cannot acknowledge data that is
+// missing from the copy.
 func (c *Cluster) crash(nodes []*node, mode vfs.CrashMode) {
 	<-c.turn
 	defer func() { c.turn <- struct{}{} }()
@@ -39,17 +40,18 @@ func (c *Cluster) crash(nodes []*node, mode vfs.CrashMode) {
 	c.stop(nodes, broker.ErrAbort) //nolint:errcheck // The brokers may fail, because their disks are gone.
 }
 
-// Stop stops these nodes, or all without arguments, like SIGTERM. A node first hands its
-// partitions over to the others. Restart starts it again.
+// Stop shuts down the given nodes, or all nodes if none are given, as SIGTERM would. Each node
+// first hands its partitions over to the other nodes. Restart starts a node again.
 func (c *Cluster) Stop(nodes ...int) {
 	c.t.Helper()
 	<-c.turn
 	defer func() { c.turn <- struct{}{} }()
-	c.check(c.stop(c.pick(nodes), nil))
+	c.failOnError(c.stop(c.selectNodes(nodes), nil))
 }
 
-// Restart starts these nodes, or all without arguments, on their data after Crash, Kill or Stop.
-// It first stops the running ones among them cleanly. Addresses do not change.
+// Restart starts the given nodes, or all nodes if none are given, with their existing data
+// after Crash, Kill or Stop. Nodes that are still running are first shut down cleanly.
+// Addresses do not change.
 //
 // Restart returns when the nodes serve clients. It does not wait for a node that may be unable
 // to reach an active controller, because too many nodes are down or because of Cut.
@@ -57,9 +59,9 @@ func (c *Cluster) Restart(nodes ...int) {
 	c.t.Helper()
 	<-c.turn
 	defer func() { c.turn <- struct{}{} }()
-	picked := c.pick(nodes)
-	c.check(c.stop(picked, nil))
-	c.check(c.start(picked))
+	picked := c.selectNodes(nodes)
+	c.failOnError(c.stop(picked, nil))
+	c.failOnError(c.start(picked))
 }
 
 // Cut breaks connections and refuses new ones until Heal. All nodes keep running.
@@ -68,12 +70,13 @@ func (c *Cluster) Restart(nodes ...int) {
 //	mb.Cut(1)    // Between node 1 and all other nodes. Clients still reach node 1.
 //	mb.Cut(1, 2) // Between node 1 and node 2.
 //
-// With more arguments it separates the first node from each of the rest.
+// With more than two arguments, Cut disconnects the first node from each of the other given
+// nodes.
 func (c *Cluster) Cut(nodes ...int) {
 	c.t.Helper()
 	if len(nodes) > 0 {
-		first := c.pick(nodes[:1])[0]
-		for _, other := range c.pick(nodes[1:]) {
+		first := c.selectNodes(nodes[:1])[0]
+		for _, other := range c.selectNodes(nodes[1:]) {
 			if other != first {
 				c.links.cut(first.id, other.id)
 			}
@@ -88,7 +91,7 @@ func (c *Cluster) Cut(nodes ...int) {
 	}
 }
 
-// Heal ends every Cut.
+// Heal undoes all earlier calls of Cut.
 func (c *Cluster) Heal() {
 	c.links.heal()
 	c.mu.Lock()
@@ -110,10 +113,10 @@ func (c *Cluster) Reset() {
 		c.t.Fatalf("Reset: %s is not Start's to empty; use Disk in place of Dir", c.opts.dir)
 	}
 	c.hooks.clear()
-	c.check(c.stopAll())
+	c.failOnError(c.stopAll())
 	c.Heal()
 	for _, n := range c.nodes {
 		n.storage = newStorage(c.t, c.opts, n.id)
 	}
-	c.check(c.first())
+	c.failOnError(c.startWithInitialData())
 }

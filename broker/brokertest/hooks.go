@@ -58,10 +58,10 @@ type Rule struct {
 	times  int
 }
 
-// On starts the definition of a hook for requests of these APIs, or of all APIs without arguments. One
-// of the methods Fail, Delay, Drop, LoseAnswer, CloseAfter, Observe and Handle completes it. A request
-// meets the hooks in the order of their definition. Each hook answers it or passes it on.
-// Hooks do not see the requests that nodes send to each other.
+// On starts the definition of a hook for requests of the given APIs, or of all APIs if none
+// are given. Complete the definition with Fail, Delay, Drop, LoseAnswer, CloseAfter, Observe
+// or Handle. Hooks run in the order in which they were defined, and each one either answers
+// the request or passes it on. Hooks do not see the requests that nodes send to each other.
 //
 //	mb.On(kmsg.Produce).Times(2).Fail(kerr.NotLeaderForPartition.Code)
 func (c *Cluster) On(keys ...kmsg.Key) Rule { return Rule{c: c, keys: keys, times: -1} }
@@ -81,7 +81,7 @@ func (r Rule) Client(id string) Rule {
 // Node limits the hook to requests that this node receives.
 func (r Rule) Node(id int) Rule {
 	r.c.t.Helper()
-	r.c.check(r.c.opts.checkNode(id))
+	r.c.failOnError(r.c.opts.checkNode(id))
 	r.node = id
 	return r
 }
@@ -93,12 +93,12 @@ func (r Rule) If(accept func(*Request) bool) Rule {
 	return r
 }
 
-// Fail answers with an error code of Kafka, such as kerr.NotLeaderForPartition.Code, in every
-// field for one. The broker does not process the request. For a Produce with acks=0 it closes
-// the connection.
+// Fail responds with a Kafka error code, such as kerr.NotLeaderForPartition.Code, in every
+// error code field of the response. The broker does not process the request. For a Produce
+// request with acks=0, Fail closes the connection instead.
 func (r Rule) Fail(code int16) *Hook {
 	return r.add(func(_ context.Context, x *exchange, _ int) (api.Answer, error) {
-		return x.answer(failure(x.req.Body, code)), nil
+		return x.answer(errorResponse(x.req.Body, code)), nil
 	})
 }
 
@@ -158,7 +158,7 @@ func (r Rule) Observe(fn func(*Request)) *Hook {
 	})
 }
 
-// Handle lets h answer.
+// Handle adds a hook that passes matching requests to h.
 func (r Rule) Handle(h Handler) *Hook {
 	return r.add(func(ctx context.Context, x *exchange, rest int) (api.Answer, error) {
 		return x.handle(ctx, h, rest)
@@ -205,7 +205,8 @@ func (h *Hook) Remove() {
 	h.hooks.mu.list = slices.DeleteFunc(slices.Clone(h.hooks.mu.list), func(o *Hook) bool { return o == h })
 }
 
-// matches reports whether the hook matches a request, and counts it then.
+// matches reports whether the hook matches a request. A match increments the hook's request
+// count.
 func (h *Hook) matches(r *Request) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -224,7 +225,7 @@ func (h *Hook) matches(r *Request) bool {
 
 // hooks has the hooks of a cluster in the order of their definition.
 type hooks struct {
-	// defect fails the test because of a mistake in a hook or in the broker.
+	// defect fails the test to report a bug in a hook or in the broker.
 	defect func(format string, args ...any)
 
 	mu struct {
@@ -240,8 +241,8 @@ func (h *hooks) clear() {
 	h.mu.list = nil
 }
 
-// of returns the hooks for an API.
-func (h *hooks) of(key int16) []*Hook {
+// forAPIKey returns the hooks for an API.
+func (h *hooks) forAPIKey(key int16) []*Hook {
 	h.mu.Lock()
 	list := h.mu.list
 	h.mu.Unlock()

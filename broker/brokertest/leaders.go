@@ -12,11 +12,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// patience limits every wait for the cluster. It is well above the slowest reaction with Kafka's
-// defaults: a leader drops a silent follower after at most 45 s.
+// patience is the timeout for every wait on the cluster. It is well above the slowest reaction
+// with Kafka's defaults: a leader removes an unresponsive follower from the ISR after at most
+// 45 s.
 const patience = 2 * time.Minute
 
-// await calls try until it succeeds. After patience it returns the last error.
+// await calls try until it succeeds. If the timeout (patience) expires first, it returns the
+// last error.
 func await(ctx context.Context, try func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -33,9 +35,9 @@ func await(ctx context.Context, try func(context.Context) error) error {
 	}
 }
 
-// serving returns the nodes that serve clients. If some of them reach a majority of the nodes,
-// it leaves out the others, because their metadata may be old.
-func (c *Cluster) serving() []int {
+// servingNodes returns the nodes that serve clients. If some of these nodes can reach a majority of
+// the cluster, it returns only those, because the others may have stale metadata.
+func (c *Cluster) servingNodes() []int {
 	var all, current []int
 	for _, n := range c.nodes {
 		if p := c.process(n.id); p != nil && p.ready() {
@@ -68,16 +70,16 @@ func (c *Cluster) leader(ctx context.Context, topic string, partition int32) (id
 		return 1, err
 	}
 	if _, err := c.newestLeader(ctx, topic, partition); err != nil {
-		return 0, err // Waiting does not create the partition.
+		return 0, err // The partition does not exist, so do not wait.
 	}
 	err = await(ctx, func(ctx context.Context) (err error) {
 		if id, err = c.newestLeader(ctx, topic, partition); err != nil {
 			return err
 		}
-		if !slices.Contains(c.serving(), id) {
+		if !slices.Contains(c.servingNodes(), id) {
 			return kerr.LeaderNotAvailable
 		}
-		_, err = c.offset(ctx, id, topic, partition, earliest) // Fails until the node has taken its role.
+		_, err = c.offset(ctx, id, topic, partition, earliest) // Fails until the node acts as leader.
 		return err
 	})
 	return id, err
@@ -87,7 +89,7 @@ func (c *Cluster) leader(ctx context.Context, topic string, partition int32) (id
 // epoch has none.
 func (c *Cluster) newestLeader(ctx context.Context, topic string, partition int32) (int, error) {
 	var newest *kmsg.MetadataResponseTopicPartition
-	for _, id := range c.serving() {
+	for _, id := range c.servingNodes() {
 		t, err := c.describeAt(ctx, id, topic)
 		if err != nil {
 			continue // Another node may know the topic already.
@@ -111,7 +113,7 @@ func (c *Cluster) Controller() (id int) {
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
 		Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
 	}}
-	c.check(await(c.t.Context(), func(ctx context.Context) error {
+	c.failOnError(await(c.t.Context(), func(ctx context.Context) error {
 		resp, err := c.Do(ctx, req)
 		if err != nil {
 			return err
@@ -127,20 +129,21 @@ func (c *Cluster) Controller() (id int) {
 	return id
 }
 
-// Settle waits until the cluster has reacted to all failures and restarts so far. A node counts
-// as alive if it runs and reaches a majority of the nodes. After Settle these nodes list exactly
-// each other as brokers, they agree on all leaders, and the in-sync replicas of each partition
-// with a leader are its replicas on these nodes.
+// Settle waits until the cluster has reacted to all failures and restarts so far. A node
+// counts as alive if it is running and can reach a majority of the nodes. After Settle, every
+// live node lists exactly the live nodes as brokers, all live nodes agree on the leaders, and
+// the ISR of each partition with a leader consists of its replicas on live nodes.
 //
-// Settle fails the test if that does not happen in two minutes, for example because two nodes
-// that are alive do not reach each other.
+// Settle fails the test if the cluster is not stable within two minutes, for example because
+// two live nodes cannot reach each other.
 func (c *Cluster) Settle() {
 	c.t.Helper()
-	c.check(await(c.t.Context(), c.settled))
+	c.failOnError(await(c.t.Context(), c.checkSettled))
 }
 
-// settled returns what Settle still waits for.
-func (c *Cluster) settled(ctx context.Context) error {
+// checkSettled returns nil if the cluster is stable as defined by Settle. Otherwise the error
+// describes the unmet condition.
+func (c *Cluster) checkSettled(ctx context.Context) error {
 	var alive []int32
 	for _, n := range c.nodes {
 		if c.links.reachesMajority(n.id) {

@@ -12,11 +12,12 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/memnet"
 )
 
-// The ports on which nodes serve each other. They are low, because all listeners of a node
-// need different ports and the port for clients may be any usual one.
+// The ports for traffic between nodes. They are unusually low so that they do not collide with
+// the client port, because all listeners of a node need different ports.
 const controllerPort, brokerPort = 1, 2
 
-// maxNodes is the number of addresses that hostOf has.
+// maxNodes is the maximum cluster size, limited by the number of IP addresses that hostOf can
+// return.
 const maxNodes = 254
 
 // hostOf returns the address of a node in the network between nodes.
@@ -26,13 +27,13 @@ func hostOf(id int) string { return "127.0.1." + strconv.Itoa(id) }
 // use.
 type links struct {
 	mem *memnet.Network
-	ids map[string]int // By host. It never changes.
+	ids map[string]int // Node ids by host. Never modified.
 
 	mu struct {
 		sync.Mutex
 
 		plugged map[int]bool
-		cut     map[[2]int]bool // Has both directions.
+		cut     map[[2]int]bool // Disconnected node pairs, in both orders.
 	}
 }
 
@@ -53,8 +54,9 @@ func (l *links) dialer(from int) func(context.Context, string, string) (net.Conn
 			return nil, err
 		}
 		conn, err := l.mem.DialFrom(ctx, hostOf(from), network, address)
-		// Check afterwards, because a cut during the dial may miss this connection.
-		if err == nil && !slices.Contains(l.reached(from), l.ids[host]) {
+		// Check reachability after dialing, because a concurrent call of cut may miss this
+		// connection.
+		if err == nil && !slices.Contains(l.reachableNodes(from), l.ids[host]) {
 			conn.Close()
 			return nil, &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("connect", syscall.EHOSTUNREACH)}
 		}
@@ -62,15 +64,15 @@ func (l *links) dialer(from int) func(context.Context, string, string) (net.Conn
 	}
 }
 
-// plug connects a node that starts.
-func (l *links) plug(id int) {
+// connectNode connects a starting node to the network.
+func (l *links) connectNode(id int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.plugged[id] = true
 }
 
-// unplug disconnects a node that ends.
-func (l *links) unplug(id int) {
+// disconnectNode disconnects a stopping node from the network.
+func (l *links) disconnectNode(id int) {
 	l.mu.Lock()
 	delete(l.mu.plugged, id)
 	l.mu.Unlock()
@@ -79,7 +81,7 @@ func (l *links) unplug(id int) {
 	}
 }
 
-// cut separates two nodes until heal.
+// cut disconnects two nodes from each other until heal is called.
 func (l *links) cut(a, b int) {
 	l.mu.Lock()
 	l.mu.cut[[2]int{a, b}], l.mu.cut[[2]int{b, a}] = true, true
@@ -93,8 +95,8 @@ func (l *links) heal() {
 	clear(l.mu.cut)
 }
 
-// reached returns the nodes that a node can connect to, including itself.
-func (l *links) reached(from int) []int {
+// reachableNodes returns the nodes that a node can connect to, including itself.
+func (l *links) reachableNodes(from int) []int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var ids []int
@@ -106,12 +108,12 @@ func (l *links) reached(from int) []int {
 	return ids
 }
 
-func (l *links) reachesMajority(id int) bool { return len(l.reached(id)) > len(l.ids)/2 }
+func (l *links) reachesMajority(id int) bool { return len(l.reachableNodes(id)) > len(l.ids)/2 }
 
-// reachesController reports whether there can be an active controller, and a node reaches
-// every node that could be it.
+// reachesController reports whether a controller can be elected and the given node can reach
+// every node that could be the active controller.
 func (l *links) reachesController(id int) bool {
-	reached := l.reached(id)
+	reached := l.reachableNodes(id)
 	for _, other := range l.ids {
 		if l.reachesMajority(other) && !slices.Contains(reached, other) {
 			return false

@@ -9,8 +9,8 @@ import (
 // tailLines is how many lines of the log are kept for a failed test.
 const tailLines = 400
 
-// tail keeps the last lines of a log. It is safe for concurrent use.
-type tail struct {
+// logTail keeps the last lines of a log. It is safe for concurrent use.
+type logTail struct {
 	mu struct {
 		sync.Mutex
 
@@ -20,8 +20,8 @@ type tail struct {
 	}
 }
 
-// Write takes one line, which is how handlers of slog write.
-func (l *tail) Write(p []byte) (int, error) {
+// Write stores p as one log line, because slog handlers write one line per call.
+func (l *logTail) Write(p []byte) (int, error) {
 	line := string(bytes.TrimRight(p, "\n"))
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -36,7 +36,7 @@ func (l *tail) Write(p []byte) (int, error) {
 }
 
 // String returns the kept lines, oldest first.
-func (l *tail) String() string {
+func (l *logTail) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var b strings.Builder

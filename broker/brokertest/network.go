@@ -14,15 +14,15 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/memnet"
 )
 
-// network connects clients and one node. It exists longer than one run of the broker, so
-// that the address stays the same.
+// network connects clients to one node. It survives restarts of the broker, so that the
+// address stays the same.
 type network interface {
 	// addr returns the address as HOST:PORT.
 	addr() string
 	// listen returns the broker's listener. Only one may exist at a time.
 	listen(network, address string) (net.Listener, error)
 	dial(ctx context.Context, network, address string) (net.Conn, error)
-	// sever resets all connections and refuses new ones until mend.
+	// sever resets all connections and refuses new ones until mend is called.
 	sever()
 	mend()
 	close()
@@ -31,32 +31,32 @@ type network interface {
 // newNetwork returns the network of a node.
 func newNetwork(o *options, id int) (network, error) {
 	switch {
-	case o.memoryNet || inBubble():
-		return newMemory(cmp.Or(o.port, 9092) + id - 1), nil
+	case o.memoryNet || inSynctestBubble():
+		return newMemoryNetwork(cmp.Or(o.port, 9092) + id - 1), nil
 	case o.port == 0:
-		return newSockets(0)
+		return newTCPNetwork(0)
 	}
-	return newSockets(o.port + id - 1)
+	return newTCPNetwork(o.port + id - 1)
 }
 
-// memory is a network in memory.
-type memory struct {
+// memoryNetwork is a network in memory.
+type memoryNetwork struct {
 	mem     *memnet.Network
 	at      string
 	severed atomic.Bool
 }
 
-func newMemory(port int) *memory {
-	return &memory{mem: memnet.New(), at: net.JoinHostPort("127.0.0.1", strconv.Itoa(port))}
+func newMemoryNetwork(port int) *memoryNetwork {
+	return &memoryNetwork{mem: memnet.New(), at: net.JoinHostPort("127.0.0.1", strconv.Itoa(port))}
 }
 
-func (m *memory) addr() string { return m.at }
+func (m *memoryNetwork) addr() string { return m.at }
 
-func (m *memory) listen(network, address string) (net.Listener, error) {
+func (m *memoryNetwork) listen(network, address string) (net.Listener, error) {
 	return m.mem.Listen(network, address)
 }
 
-func (m *memory) dial(ctx context.Context, network, address string) (net.Conn, error) {
+func (m *memoryNetwork) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	refused := &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
 	if m.severed.Load() {
 		return nil, refused
@@ -69,18 +69,18 @@ func (m *memory) dial(ctx context.Context, network, address string) (net.Conn, e
 	return c, err
 }
 
-func (m *memory) sever() {
+func (m *memoryNetwork) sever() {
 	m.severed.Store(true)
 	m.mem.Cut(m.at)
 }
 
-func (m *memory) mend() { m.severed.Store(false) }
+func (m *memoryNetwork) mend() { m.severed.Store(false) }
 
-func (m *memory) close() { m.sever() }
+func (m *memoryNetwork) close() { m.sever() }
 
-// sockets holds a TCP port for the whole test, so that no other process gets it while the
-// broker is down. During that time it resets new connections.
-type sockets struct {
+// tcpNetwork holds a TCP port for the whole test, so that no other process can take the port
+// while the broker is down. While the broker is down, it resets new connections.
+type tcpNetwork struct {
 	listener *net.TCPListener
 	done     chan struct{}
 
@@ -88,31 +88,31 @@ type sockets struct {
 		sync.Mutex
 
 		severed bool
-		broker  *door // The broker's listener. Nil while the broker is down.
+		broker  *handoffListener // The broker's listener. Nil while the broker is down.
 		conns   []*net.TCPConn
 		prune   int // The length of conns at which closed ones are removed.
 	}
 }
 
-func newSockets(port int) (*sockets, error) {
+func newTCPNetwork(port int) (*tcpNetwork, error) {
 	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 	if err != nil {
 		return nil, err
 	}
-	s := &sockets{listener: l.(*net.TCPListener), done: make(chan struct{})}
+	s := &tcpNetwork{listener: l.(*net.TCPListener), done: make(chan struct{})}
 	s.mu.prune = 64
 	go s.run()
 	return s, nil
 }
 
-func (s *sockets) addr() string { return s.listener.Addr().String() }
+func (s *tcpNetwork) addr() string { return s.listener.Addr().String() }
 
-func (s *sockets) dial(ctx context.Context, network, address string) (net.Conn, error) {
+func (s *tcpNetwork) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, network, address)
 }
 
 // run accepts connections until close.
-func (s *sockets) run() {
+func (s *tcpNetwork) run() {
 	defer close(s.done)
 	for {
 		c, err := s.listener.AcceptTCP()
@@ -126,7 +126,7 @@ func (s *sockets) run() {
 			reset(c)
 			continue
 		}
-		s.rememberLocked(c)
+		s.trackConnLocked(c)
 		s.mu.Unlock()
 		select {
 		case d.conns <- c:
@@ -136,8 +136,9 @@ func (s *sockets) run() {
 	}
 }
 
-// rememberLocked adds a connection for sever. Now and then it removes closed ones.
-func (s *sockets) rememberLocked(c *net.TCPConn) {
+// trackConnLocked tracks a connection so that sever can reset it. It occasionally removes
+// closed connections from the list.
+func (s *tcpNetwork) trackConnLocked(c *net.TCPConn) {
 	if len(s.mu.conns) >= s.mu.prune {
 		open := s.mu.conns[:0]
 		for _, c := range s.mu.conns {
@@ -158,7 +159,7 @@ func reset(c *net.TCPConn) {
 	c.Close()      //nolint:errcheck // Nor does it need this.
 }
 
-func (s *sockets) sever() {
+func (s *tcpNetwork) sever() {
 	s.mu.Lock()
 	s.mu.severed = true
 	conns := s.mu.conns
@@ -169,19 +170,19 @@ func (s *sockets) sever() {
 	}
 }
 
-func (s *sockets) mend() {
+func (s *tcpNetwork) mend() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.severed = false
 }
 
-func (s *sockets) close() {
+func (s *tcpNetwork) close() {
 	s.listener.Close() //nolint:errcheck // The port is released in any case.
 	<-s.done
 	s.sever()
 }
 
-func (s *sockets) listen(_, address string) (net.Listener, error) {
+func (s *tcpNetwork) listen(_, address string) (net.Listener, error) {
 	if address != s.addr() {
 		return nil, fmt.Errorf("this test's broker listens on %s only, not on %s", s.addr(), address)
 	}
@@ -190,20 +191,21 @@ func (s *sockets) listen(_, address string) (net.Listener, error) {
 	if s.mu.broker != nil {
 		return nil, &net.OpError{Op: "listen", Net: "tcp", Addr: s.listener.Addr(), Err: os.NewSyscallError("bind", syscall.EADDRINUSE)}
 	}
-	s.mu.broker = &door{sockets: s, conns: make(chan *net.TCPConn), done: make(chan struct{})}
+	s.mu.broker = &handoffListener{sockets: s, conns: make(chan *net.TCPConn), done: make(chan struct{})}
 	return s.mu.broker, nil
 }
 
-// door is the broker's listener. It gets its connections from sockets.
-type door struct {
-	sockets *sockets
+// handoffListener is the net.Listener given to the broker. It receives the connections that tcpNetwork
+// accepts.
+type handoffListener struct {
+	sockets *tcpNetwork
 	conns   chan *net.TCPConn
 	once    sync.Once
 	done    chan struct{}
 }
 
 // Accept implements net.Listener.
-func (d *door) Accept() (net.Conn, error) {
+func (d *handoffListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-d.conns:
 		return c, nil
@@ -212,8 +214,8 @@ func (d *door) Accept() (net.Conn, error) {
 	}
 }
 
-// Close implements net.Listener. sockets keeps the port.
-func (d *door) Close() error {
+// Close implements net.Listener. The TCP port stays bound, because tcpNetwork owns it.
+func (d *handoffListener) Close() error {
 	d.once.Do(func() {
 		d.sockets.mu.Lock()
 		d.sockets.mu.broker = nil
@@ -224,4 +226,4 @@ func (d *door) Close() error {
 }
 
 // Addr implements net.Listener.
-func (d *door) Addr() net.Addr { return d.sockets.listener.Addr() }
+func (d *handoffListener) Addr() net.Addr { return d.sockets.listener.Addr() }

@@ -24,7 +24,7 @@ const clientListener, brokerListener = "PLAINTEXT", "INTERNAL"
 type node struct {
 	id      int
 	net     network // For clients.
-	storage storage // Only the holder of Cluster.turn uses it.
+	storage storage // Guarded by Cluster.turn.
 }
 
 // process is one run of a node's broker.
@@ -32,9 +32,9 @@ type process struct {
 	broker  *broker.Broker
 	ctx     context.Context
 	stop    context.CancelCauseFunc
-	handler server.Handler // The broker's own handler, after all hooks. Valid when it is ready.
+	handler server.Handler // The broker's handler without hooks. Valid once ready.
 	done    chan struct{}
-	err     error          // The error that ended it. Valid after done is closed.
+	err     error          // Why the broker stopped. Valid after done is closed.
 	calls   sync.WaitGroup // Running calls of DoAt.
 }
 
@@ -82,19 +82,20 @@ func (c *Cluster) config(n *node) broker.Config {
 	return cfg
 }
 
-// byListener keeps the requests of other brokers away from hooks and from MaxVersions.
-type byListener struct{ clients, brokers server.Handler }
+// listenerRouter routes requests by listener, so that requests from other brokers bypass hooks and
+// MaxVersions.
+type listenerRouter struct{ clients, brokers server.Handler }
 
 // Serve implements server.Handler.
-func (h byListener) Serve(ctx context.Context, call *api.Call) (api.Answer, error) {
+func (h listenerRouter) Serve(ctx context.Context, call *api.Call) (api.Answer, error) {
 	if call.Conn.Listener == brokerListener {
 		return h.brokers.Serve(ctx, call)
 	}
 	return h.clients.Serve(ctx, call)
 }
 
-// start runs nodes on their stored data. It waits for every node that is sure to reach the
-// active controller. The caller holds turn, or is Start.
+// start starts nodes with their stored data. It waits for every node that is certain to reach
+// the active controller. Every caller except Start must hold the lock c.turn.
 func (c *Cluster) start(nodes []*node) error {
 	for _, n := range nodes {
 		if err := c.launch(n); err != nil {
@@ -124,16 +125,16 @@ func (c *Cluster) launch(n *node) (err error) {
 	p := &process{done: make(chan struct{})}
 	cfg := c.config(n)
 	cfg.Wrap = func(next server.Handler) server.Handler {
-		p.handler = limit(next, c.opts.versions)
-		return byListener{
-			clients: &hooked{next: p.handler, hooks: c.hooks, node: n.id},
-			brokers: &hooked{next: next, hooks: &hooks{defect: c.hooks.defect}}, // Only to report panics.
+		p.handler = limitVersions(next, c.opts.versions)
+		return listenerRouter{
+			clients: &hookHandler{next: p.handler, hooks: c.hooks, node: n.id},
+			brokers: &hookHandler{next: next, hooks: &hooks{defect: c.hooks.defect}}, // Only to report panics.
 		}
 	}
 	if p.broker, err = broker.New(cfg); err != nil {
 		return err
 	}
-	c.links.plug(n.id)
+	c.links.connectNode(n.id)
 	p.ctx, p.stop = context.WithCancelCause(context.Background())
 	go func() {
 		defer close(p.done)
@@ -185,5 +186,5 @@ func (c *Cluster) stop(nodes []*node, cause error) error {
 // disconnect separates a node from clients and from the other nodes until it starts again.
 func (c *Cluster) disconnect(n *node) {
 	n.net.sever()
-	c.links.unplug(n.id)
+	c.links.disconnectNode(n.id)
 }

@@ -29,8 +29,8 @@ type options struct {
 	errs         []error
 }
 
-// collect applies and checks options.
-func collect(opts []Option) (*options, error) {
+// applyOptions applies and checks options.
+func applyOptions(opts []Option) (*options, error) {
 	o := &options{nodes: 1, settings: map[string]string{}, nodeSettings: map[int]map[string]string{}}
 	for _, opt := range opts {
 		opt(o)
@@ -98,7 +98,7 @@ func Nodes(n int) Option { return func(o *options) { o.nodes = n } }
 // names.
 func Topic(name string, partitions int, config ...string) Option {
 	return func(o *options) {
-		set, err := lines(config)
+		set, err := parseSettings(config)
 		if err != nil {
 			o.errs = append(o.errs, fmt.Errorf("topic %s: %w", name, err))
 		}
@@ -106,7 +106,8 @@ func Topic(name string, partitions int, config ...string) Option {
 	}
 }
 
-// Records writes records to a topic. If no Topic option creates it, it gets one partition.
+// Records writes records to a topic. If no Topic option creates the topic, it is created with
+// one partition.
 func Records(topic string, records ...Record) Option {
 	return func(o *options) { o.seeds = append(o.seeds, seed{topic, records}) }
 }
@@ -116,7 +117,7 @@ func Records(topic string, records ...Record) Option {
 // more members (group.initial.rebalance.delay.ms=0), and internal topics have one partition.
 func Config(config ...string) Option {
 	return func(o *options) {
-		set, err := lines(config)
+		set, err := parseSettings(config)
 		if err != nil {
 			o.errs = append(o.errs, err)
 		}
@@ -130,7 +131,7 @@ func Config(config ...string) Option {
 // overrides Config.
 func NodeConfig(node int, config ...string) Option {
 	return func(o *options) {
-		set, err := lines(config)
+		set, err := parseSettings(config)
 		if err != nil {
 			o.errs = append(o.errs, err)
 		}
@@ -145,9 +146,9 @@ func NodeConfig(node int, config ...string) Option {
 // It is removed after the test.
 func Disk() Option { return func(o *options) { o.disk = true } }
 
-// Dir stores the data in this directory and keeps it after the test. It may have data of an
-// earlier test. An empty or missing directory is formatted. Several nodes use its folders
-// node-1, node-2 and so on.
+// Dir stores the data in dir and keeps it after the test. The directory may contain data from
+// an earlier test. An empty or missing directory is formatted. A multi-node cluster uses the
+// subdirectories node-1, node-2 and so on.
 func Dir(dir string) Option { return func(o *options) { o.dir = dir } }
 
 // Port sets the port of node 1. Further nodes get the next ports. Default: free ones.
@@ -164,15 +165,15 @@ func ClusterID(id string) Option { return func(o *options) { o.clusterID = id } 
 // fails.
 func Logger(l *slog.Logger) Option { return func(o *options) { o.logger = l } }
 
-// MaxVersions makes the broker look like an older one. It supports no API above the version
-// that lookup returns, and no API for which lookup returns false. An example of lookup is
-// kversion.V2_8_0().LookupMaxKeyVersion of franz-go.
+// MaxVersions makes the broker look like an older release. For each API, lookup returns the
+// highest version to support, or false to disable the API. For example, pass franz-go's
+// kversion.V2_8_0().LookupMaxKeyVersion.
 func MaxVersions(lookup func(key int16) (highest int16, ok bool)) Option {
 	return func(o *options) { o.versions = lookup }
 }
 
-// lines parses settings of the form name=value.
-func lines(config []string) (map[string]string, error) {
+// parseSettings parses settings of the form name=value.
+func parseSettings(config []string) (map[string]string, error) {
 	set := map[string]string{}
 	for _, line := range config {
 		name, value, ok := strings.Cut(line, "=")

@@ -18,7 +18,7 @@ import (
 type Record struct {
 	Partition int32
 	Offset    int64     // Ignored when writing.
-	Time      time.Time // Has milliseconds. When writing, zero means now.
+	Time      time.Time // Millisecond precision. When writing, zero means now.
 	// Key and Value are nil for null.
 	Key, Value []byte
 	Headers    []Header
@@ -113,7 +113,7 @@ func (c *Cluster) topicID(ctx context.Context, topic string) ([16]byte, error) {
 // describe returns the metadata of a topic from the first node that knows it.
 func (c *Cluster) describe(ctx context.Context, topic string) (t kmsg.MetadataResponseTopic, err error) {
 	err = errDown
-	for _, id := range c.serving() {
+	for _, id := range c.servingNodes() {
 		if t, err = c.describeAt(ctx, id, topic); err == nil {
 			break
 		}
@@ -158,7 +158,7 @@ func (c *Cluster) read(ctx context.Context, topic string) ([]Record, error) {
 				break
 			}
 			from := start
-			if all, start, err = unpack(all, p.RecordBatches, n, from); err == nil && start == from {
+			if all, start, err = appendDecodedRecords(all, p.RecordBatches, n, from); err == nil && start == from {
 				err = fmt.Errorf("nothing was read at offset %d, before the end at %d", from, end)
 			}
 		}
@@ -233,16 +233,16 @@ func (c *Cluster) fetch(ctx context.Context, node int, topic string, id [16]byte
 // can use it to see what a client writes or reads. Partition is always zero. In a Produce
 // request the offsets are not final, because the broker assigns them.
 func BatchRecords(batches []byte) ([]Record, error) {
-	records, _, err := unpack(nil, batches, 0, 0)
+	records, _, err := appendDecodedRecords(nil, batches, 0, 0)
 	return records, err
 }
 
 // maxRecordBytes is the greatest size of a decompressed record.
 const maxRecordBytes = 1 << 30
 
-// unpack appends the records with an offset of at least from, and returns the offset after the
-// last one.
-func unpack(all []Record, in []byte, partition int32, from int64) ([]Record, int64, error) {
+// appendDecodedRecords decodes record batches and appends their records to the slice all, skipping offsets
+// below from. It also returns the offset after the last record.
+func appendDecodedRecords(all []Record, in []byte, partition int32, from int64) ([]Record, int64, error) {
 	for len(in) > 0 {
 		b, rest, err := batch.Next(in)
 		if err != nil {

@@ -37,8 +37,8 @@ func onDisk(dir string) storage {
 	return storage{fs: f, dir: dir, fault: f}
 }
 
-// crash returns what a crash leaves of the disk. The running broker cannot change the result.
-// A real disk keeps everything, whatever the mode.
+// crash returns a storage with the data that survives a crash. Later writes by the running
+// broker do not affect the result. On a real disk all data survives, regardless of mode.
 func (s storage) crash(chance *rand.Rand, mode vfs.CrashMode) storage {
 	if s.mem != nil {
 		return inMemory(s.mem.Crash(chance, mode))

@@ -10,23 +10,23 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/server"
 )
 
-// limited supports each API only up to the version that highest returns, and no API for which
-// it returns false.
-type limited struct {
+// versionLimiter is a handler that supports each API only up to the version returned by its function
+// highest. It rejects APIs for which highest returns false.
+type versionLimiter struct {
 	next    server.Handler
 	highest func(key int16) (int16, bool)
 }
 
-// limit applies MaxVersions to a handler.
-func limit(next server.Handler, highest func(key int16) (int16, bool)) server.Handler {
+// limitVersions applies MaxVersions to a handler.
+func limitVersions(next server.Handler, highest func(key int16) (int16, bool)) server.Handler {
 	if highest == nil {
 		return next
 	}
-	return limited{next, highest}
+	return versionLimiter{next, highest}
 }
 
 // Serve implements server.Handler.
-func (l limited) Serve(ctx context.Context, call *api.Call) (api.Answer, error) {
+func (l versionLimiter) Serve(ctx context.Context, call *api.Call) (api.Answer, error) {
 	top, ok := l.highest(call.Key)
 	asksVersions := call.Key == int16(kmsg.ApiVersions)
 	switch {
@@ -55,7 +55,7 @@ func (l limited) Serve(ctx context.Context, call *api.Call) (api.Answer, error) 
 }
 
 // filter removes unsupported APIs and versions from a response.
-func (l limited) filter(resp *kmsg.ApiVersionsResponse) {
+func (l versionLimiter) filter(resp *kmsg.ApiVersionsResponse) {
 	var kept []kmsg.ApiVersionsResponseApiKey
 	for _, k := range resp.ApiKeys {
 		top, ok := l.highest(k.ApiKey)

@@ -1,5 +1,5 @@
-// Command moldau-bench measures what a Kafka broker's work costs: CPU, memory,
-// throughput and latency. It works with any broker that speaks Kafka's protocol.
+// Command moldau-bench measures a Kafka broker's CPU usage, memory usage, throughput and
+// latency. It works with any broker that speaks the Kafka protocol.
 //
 // The exit code is 0 if everything was measured, else 1.
 package main

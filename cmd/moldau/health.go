@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// healthCommand asks the broker in this container for a response. The container engine
-// runs it every few seconds.
+// healthCommand checks that the broker in this container responds to a request. The container
+// engine runs it every few seconds.
 func healthCommand() *cobra.Command {
 	f := serveFlags{}
 	cmd := &cobra.Command{
@@ -44,8 +44,9 @@ func healthCommand() *cobra.Command {
 	return cmd
 }
 
-// localAddress returns the address of the first client listener in the settings, for a
-// process on the same machine. A node that is only a controller has just controller listeners.
+// localAddress returns the address at which a process on the same machine reaches the first
+// client listener in the settings. For a controller-only node, which has no client listeners,
+// it uses the first controller listener.
 func localAddress(settings map[string]string) (string, error) {
 	controllers := config.SplitList(settings["controller.listener.names"])
 	onlyController := strings.TrimSpace(settings["process.roles"]) == "controller"
@@ -67,7 +68,7 @@ func localAddress(settings map[string]string) (string, error) {
 	return "", fmt.Errorf("listeners: %q has no listener for clients", settings["listeners"])
 }
 
-// pingTimeout is shorter than the 3 s after which the image ends the health check.
+// pingTimeout is shorter than the container image's health check timeout of 3 s.
 const pingTimeout = 2 * time.Second
 
 func ping(ctx context.Context, addr string) error {

@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// initCommand runs as the first process of a container, in place of a shell script. The
-// kernel delivers only signals that a first process handles, and a shell handles none
-// while it waits for the broker. So the engine would have to kill the container 10 s
-// after each request to stop.
+// initCommand runs as PID 1 of a container, in place of a shell script. The kernel delivers a
+// signal to PID 1 only if that process handles it, and a shell handles no signals while it
+// waits for the broker. Without this command, a stop request would be ignored, and the
+// container engine would kill the container after 10 s.
 func initCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:                "init COMMAND...",
@@ -37,8 +37,8 @@ func initCommand() *cobra.Command {
 	}
 }
 
-// runInit runs a command and returns its exit code. It forwards each signal to every
-// process of the container. After a signal it waits for all of them, not only for the
+// runInit runs a command and returns its exit code. It forwards each signal to every process
+// of the container. After a signal it waits for all processes to exit, not only for the
 // command.
 func runInit(args []string) (int, error) {
 	path, err := exec.LookPath(args[0])
@@ -59,7 +59,8 @@ func runInit(args []string) (int, error) {
 		select {
 		case s := <-signals:
 			stopping = true
-			// Outside a container, -1 would signal every process of the user.
+			// Signal all processes (pid -1) only when running as PID 1. Outside a container,
+			// that would hit every process of the user.
 			to := child.Pid
 			if os.Getpid() == 1 {
 				to = -1
@@ -80,8 +81,9 @@ func runInit(args []string) (int, error) {
 	}
 }
 
-// reap waits for every child of this process, including those that it inherits. It sends
-// the exit code of process pid to ended, and closes none after the last child.
+// reap waits for every child of this process, including inherited orphans. It sends the exit
+// code of process pid on the channel "ended", and closes the channel "none" when no children
+// are left.
 func reap(pid int, ended chan<- int, none chan<- struct{}) {
 	defer close(none)
 	for {

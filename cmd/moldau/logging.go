@@ -11,40 +11,40 @@ import (
 	"time"
 )
 
-// kafkaHandler writes log lines in the default layout of Kafka's log, because test tools
+// kafkaLogHandler writes log lines in the default layout of Kafka's log, because test tools
 // search the log for such lines:
 //
 //	[2026-11-30 12:04:20,977] INFO message key=value (logger)
 //
 // The attribute "logger" sets the name in parentheses.
-type kafkaHandler struct {
+type kafkaLogHandler struct {
 	out   io.Writer
 	mu    *sync.Mutex // Held for one Write. Handlers derived from this one share it.
 	level slog.Leveler
 	kafka slog.Leveler // For loggers whose name begins with "kafka.".
-	attrs string       // Formatted, each after a space.
+	attrs string       // Preformatted attributes, each preceded by a space.
 	name  string
 	group string
 }
 
-func newKafkaHandler(out io.Writer, level slog.Leveler) *kafkaHandler {
-	return &kafkaHandler{out: out, mu: &sync.Mutex{}, level: level, kafka: level}
+func newKafkaLogHandler(out io.Writer, level slog.Leveler) *kafkaLogHandler {
+	return &kafkaLogHandler{out: out, mu: &sync.Mutex{}, level: level, kafka: level}
 }
 
-// newImageHandler returns a handler for the level that a container's variables set for
-// the root logger. Loggers below kafka.* still write INFO lines if that level is higher,
-// as in Kafka's images, because test tools wait for these lines.
-func newImageHandler(out io.Writer, root slog.Level) *kafkaHandler {
-	h := newKafkaHandler(out, root)
+// newContainerLogHandler returns the log handler for the container image. root is the root logger's
+// level from the environment variables. As in Kafka's images, the kafka.* loggers write INFO
+// lines even if the root level is higher, because test tools wait for those lines.
+func newContainerLogHandler(out io.Writer, root slog.Level) *kafkaLogHandler {
+	h := newKafkaLogHandler(out, root)
 	h.kafka = min(root, slog.LevelInfo)
 	return h
 }
 
-func (h *kafkaHandler) Enabled(_ context.Context, l slog.Level) bool {
+func (h *kafkaLogHandler) Enabled(_ context.Context, l slog.Level) bool {
 	return l >= min(h.level.Level(), h.kafka.Level())
 }
 
-func (h *kafkaHandler) Handle(_ context.Context, r slog.Record) error {
+func (h *kafkaLogHandler) Handle(_ context.Context, r slog.Record) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "[%s] %s %s", r.Time.Format("2006-01-02 15:04:05,000"), levelName(r.Level), r.Message)
 	b.WriteString(h.attrs)
@@ -70,14 +70,14 @@ func (h *kafkaHandler) Handle(_ context.Context, r slog.Record) error {
 	return err
 }
 
-func (h *kafkaHandler) levelOf(logger string) slog.Level {
+func (h *kafkaLogHandler) levelOf(logger string) slog.Level {
 	if strings.HasPrefix(logger, "kafka.") {
 		return h.kafka.Level()
 	}
 	return h.level.Level()
 }
 
-func (h *kafkaHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+func (h *kafkaLogHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	next := *h
 	var b strings.Builder
 	for _, a := range attrs {
@@ -91,7 +91,7 @@ func (h *kafkaHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return &next
 }
 
-func (h *kafkaHandler) WithGroup(name string) slog.Handler {
+func (h *kafkaLogHandler) WithGroup(name string) slog.Handler {
 	next := *h
 	next.group += name + "."
 	return &next

@@ -12,7 +12,7 @@ import (
 // Kafka's to the character.
 func TestKafkaLayout(t *testing.T) {
 	var out bytes.Buffer
-	log := slog.New(newKafkaHandler(&out, slog.LevelInfo))
+	log := slog.New(newKafkaLogHandler(&out, slog.LevelInfo))
 	log.Debug("unseen")
 	log.Info("[KafkaRaftServer nodeId=1] Kafka Server started", slog.String("logger", "kafka.server.KafkaRaftServer"))
 	log.With(slog.String("dir", "/a b")).WithGroup("g").Warn("slow", slog.Int("took_us", 5), slog.Any("err", errors.New("")))
@@ -28,7 +28,7 @@ $`)
 // harnesses wait for.
 func TestImageLevel(t *testing.T) {
 	var out bytes.Buffer
-	log := slog.New(newImageHandler(&out, slog.LevelError))
+	log := slog.New(newContainerLogHandler(&out, slog.LevelError))
 	log.Info("opened")
 	log.Warn("slow")
 	log.Error("broken")

@@ -23,7 +23,7 @@ func main() {
 func run(argv []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if name, args, ok := asTool(argv); ok {
+	if name, args, ok := parseToolInvocation(argv); ok {
 		return runTool(ctx, name, args)
 	}
 	cmd := rootCommand()

@@ -30,7 +30,7 @@ type serveFlags struct {
 	logLevel        string
 	levelGiven      bool // The command line has --log-level.
 
-	warnings  []string // About the environment variables.
+	warnings  []string // Warnings about the environment variables.
 	rootLevel bool     // logLevel comes from the environment and is for the root logger.
 }
 
@@ -84,9 +84,9 @@ func serve(ctx context.Context, f serveFlags) error {
 	if err := level.UnmarshalText([]byte(f.logLevel)); err != nil {
 		return &cli.UsageError{Err: fmt.Errorf("--log-level %s: use debug, info, warn or error", f.logLevel)}
 	}
-	cfg.Logger = slog.New(newKafkaHandler(os.Stdout, level))
+	cfg.Logger = slog.New(newKafkaLogHandler(os.Stdout, level))
 	if f.rootLevel {
-		cfg.Logger = slog.New(newImageHandler(os.Stdout, level))
+		cfg.Logger = slog.New(newContainerLogHandler(os.Stdout, level))
 	}
 	for _, w := range f.warnings {
 		cfg.Logger.Warn(w) //nolint:sloglint // Each warning is a whole sentence.
@@ -131,7 +131,7 @@ func (f *serveFlags) config() (broker.Config, error) {
 	var err error
 	switch {
 	case f.fromEnvironment:
-		err = f.environment(&cfg)
+		err = f.loadEnvironment(&cfg)
 	case f.configFile != "":
 		cfg.Settings, err = environment.ReadFile(f.configFile)
 	case set["controller.quorum.voters"] != "" || set["controller.quorum.bootstrap.servers"] != "":
@@ -150,8 +150,8 @@ func (f *serveFlags) config() (broker.Config, error) {
 	return cfg, nil
 }
 
-// environment reads the variables and the mounted files of a container.
-func (f *serveFlags) environment(cfg *broker.Config) error {
+// loadEnvironment reads the variables and the mounted files of a container.
+func (f *serveFlags) loadEnvironment(cfg *broker.Config) error {
 	src, err := environment.OfContainer(f.configFile)
 	if err != nil {
 		return err
@@ -161,7 +161,8 @@ func (f *serveFlags) environment(cfg *broker.Config) error {
 		return err
 	}
 	cfg.Settings, cfg.Topics = start.Settings, start.Topics
-	// As in Kafka's images, the variable has no effect on a formatted directory.
+	// As in Kafka's container images, the cluster id from the environment is ignored if the
+	// data directory is already formatted.
 	cfg.ClusterID, cfg.KeepClusterID = start.ClusterID, true
 	if start.LogLevel != "" && !f.levelGiven {
 		f.logLevel, f.rootLevel = start.LogLevel, true

@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/kafkatools"
 )
 
-// toolCommand runs one of Kafka's tools if there is no link to the binary under the name
-// of the tool.
+// toolCommand returns `moldau tool NAME`, which runs one of Kafka's command-line tools without
+// needing a link named after that tool.
 func toolCommand() *cobra.Command {
 	names := kafkatools.Names()
 	return &cobra.Command{
@@ -24,7 +24,8 @@ func toolCommand() *cobra.Command {
 			".sh, for example through a symbolic link.\n\nTools: " + strings.Join(names, ", ") + ".",
 		DisableFlagParsing: true,
 		ValidArgs:          names,
-		// run handles the tools before cobra. Only help and unknown names arrive here.
+		// The function run dispatches known tools before cobra parses the arguments, so only
+		// help requests and unknown tool names reach this code.
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && args[0] != "--help" && args[0] != "-h" {
 				return &cli.UsageError{Err: fmt.Errorf("moldau has no tool %q; see moldau tool --help", args[0])}
@@ -34,8 +35,8 @@ func toolCommand() *cobra.Command {
 	}
 }
 
-// asTool returns the name and arguments of a Kafka tool if the command line runs one.
-func asTool(argv []string) (name string, args []string, ok bool) {
+// parseToolInvocation returns the name and arguments of a Kafka tool if the command line runs one.
+func parseToolInvocation(argv []string) (name string, args []string, ok bool) {
 	if name = kafkatools.Name(argv[0]); name != "" {
 		return name, argv[1:], true
 	}

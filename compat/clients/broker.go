@@ -20,8 +20,9 @@ type broker struct {
 	stop func()
 }
 
-// start starts bin/moldau or Apache Kafka by name, or uses the broker at HOST:PORT.
-func start(ctx context.Context, here, name string) (*broker, error) {
+// startBroker starts bin/moldau if name is "moldau", or Apache Kafka if name is "apache". Any other
+// name is the HOST:PORT of a running broker.
+func startBroker(ctx context.Context, here, name string) (*broker, error) {
 	root := filepath.Dir(filepath.Dir(here))
 	switch name {
 	case "moldau":
@@ -45,7 +46,8 @@ func startMoldau(ctx context.Context, root string) (*broker, error) {
 		return nil, err
 	}
 	portFile := filepath.Join(work, "port")
-	// Like the Apache Kafka of these tests: a new group does not wait for more members.
+	// Disable the initial rebalance delay, to match the configuration of Apache Kafka in these
+	// tests.
 	cmd := exec.Command(filepath.Join(root, "bin", "moldau"), "serve", "--data-dir", filepath.Join(work, "data"),
 		"--listen", "127.0.0.1:0", "--port-file", portFile, "--set", "group.initial.rebalance.delay.ms=0")
 	cmd.Stdout, cmd.Stderr = log, log
@@ -98,7 +100,7 @@ func startApache(ctx context.Context, root string) (*broker, error) {
 		_, _ = control(context.Background(), "stop")
 		_ = os.RemoveAll(data)
 	}}
-	b.version = xml(filepath.Join(root, "compat", "apache", "pom.xml"), "kafka.version")
+	b.version = readXMLElement(filepath.Join(root, "compat", "apache", "pom.xml"), "kafka.version")
 	if out, err := control(ctx, "start"); err != nil {
 		b.stop()
 		return nil, fmt.Errorf("the control cannot be started: %w: %s", err, bytes.TrimSpace(out))
@@ -106,8 +108,8 @@ func startApache(ctx context.Context, root string) (*broker, error) {
 	return b, nil
 }
 
-// xml returns the text of an element in an XML file.
-func xml(file, element string) string {
+// readXMLElement returns the text of an element in an XML file.
+func readXMLElement(file, element string) string {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return "?"

@@ -18,7 +18,8 @@ import (
 	"github.com/moldau-broker/moldau/compat/clients/script"
 )
 
-// The tables of the matrix. Kafka Streams and Kafka Connect run scripts of their own.
+// The kinds of clients. Each kind has its own table in the report, because Kafka Streams and
+// Kafka Connect run their own test scripts.
 const (
 	general      = "clients"
 	kafkaStreams = "Kafka Streams"
@@ -28,12 +29,12 @@ const (
 // client is a client with the commands to install and run it.
 type client struct {
 	name, version, kind string
-	needs               []step   // Installation steps, in order.
-	command             []string // The program that runs the scripts.
+	needs               []installStep // Installation steps, in order.
+	command             []string      // The program that runs the scripts.
 }
 
-// step is an installation step. Several clients may share it.
-type step struct {
+// installStep is an installation step. Several clients may share it.
+type installStep struct {
 	name string
 	run  []string
 	dir  string
@@ -43,32 +44,32 @@ type step struct {
 // own.
 const allowance = 6 * time.Minute
 
-// clients returns all clients in the order of the matrix. here is the folder of this module.
-// The lock files set the versions.
+// clients returns all clients, in the order in which the report lists them. The parameter here
+// is this module's directory. The client versions come from the lock files.
 func clients(here string) []client {
 	work := filepath.Join(here, ".work")
 	bin := func(name string) string { return filepath.Join(work, "bin", name) }
 	at := func(dir string) string { return filepath.Join(here, dir) }
 
-	venv := step{"a Python environment", []string{"python3", "-m", "venv", filepath.Join(work, "venv")}, here}
-	pip := step{"Python's clients", []string{
+	venv := installStep{"a Python environment", []string{"python3", "-m", "venv", filepath.Join(work, "venv")}, here}
+	pip := installStep{"Python's clients", []string{
 		filepath.Join(work, "venv", "bin", "pip"), "install", "-q", "--disable-pip-version-check", "-r", at("python/requirements.txt"),
 	}, here}
-	npm := step{"JavaScript's clients", []string{"npm", "ci", "--silent"}, at("node")}
-	golang := step{"Go's clients", []string{"go", "build", "-o", filepath.Join(work, "bin") + "/", "./franzgo", "./sarama", "./kafkago", "./kcat"}, here}
-	kcat := step{"kcat", []string{"kcat", "-V"}, here}
+	npm := installStep{"JavaScript's clients", []string{"npm", "ci", "--silent"}, at("node")}
+	golang := installStep{"Go's clients", []string{"go", "build", "-o", filepath.Join(work, "bin") + "/", "./franzgo", "./sarama", "./kafkago", "./kcat"}, here}
+	kcat := installStep{"kcat", []string{"kcat", "-V"}, here}
 
 	python := func(name, module string) client {
-		return client{name, pinnedVersion(at("python/requirements.txt"), name+"=="), general, []step{venv, pip}, []string{filepath.Join(work, "venv", "bin", "python"), at("python/run_" + module + ".py")}}
+		return client{name, pinnedVersion(at("python/requirements.txt"), name+"=="), general, []installStep{venv, pip}, []string{filepath.Join(work, "venv", "bin", "python"), at("python/run_" + module + ".py")}}
 	}
 	gone := func(name, module, program string, args ...string) client {
-		return client{name, pinnedVersion(at("go.mod"), module+" "), general, []step{golang}, append([]string{bin(program)}, args...)}
+		return client{name, pinnedVersion(at("go.mod"), module+" "), general, []installStep{golang}, append([]string{bin(program)}, args...)}
 	}
 	java := func(name, folder, class, kind string) client {
 		jars := filepath.Join(work, "java-"+folder)
 		return client{
-			name, xml(at("java/"+folder+"/pom.xml"), "kafka.version"), kind,
-			[]step{{"Java's " + folder + " clients", []string{at("java/build"), folder, work}, here}},
+			name, readXMLElement(at("java/"+folder+"/pom.xml"), "kafka.version"), kind,
+			[]installStep{{"Java's " + folder + " clients", []string{at("java/build"), folder, work}, here}},
 			[]string{
 				"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
 				"-cp", filepath.Join(jars, "classes") + ":" + filepath.Join(jars, "libs", "*"), class,
@@ -79,10 +80,10 @@ func clients(here string) []client {
 		java("kafka-clients", "current", "Clients", general),
 		java("kafka-clients-old", "old", "Clients", general),
 		python("confluent-kafka", "confluent"),
-		{"kcat", "from PATH", general, []step{golang, kcat}, []string{bin("kcat")}},
+		{"kcat", "from PATH", general, []installStep{golang, kcat}, []string{bin("kcat")}},
 		python("aiokafka", "aiokafka"),
 		python("kafka-python", "kafka_python"),
-		{"kafkajs", pinnedVersion(at("node/package.json"), `"kafkajs": "`), general, []step{npm}, []string{"node", at("node/run.js")}},
+		{"kafkajs", pinnedVersion(at("node/package.json"), `"kafkajs": "`), general, []installStep{npm}, []string{"node", at("node/run.js")}},
 		gone("franz-go", "github.com/twmb/franz-go", "franzgo"),
 	}
 	for _, release := range []string{"1.0.0", "2.8.0", "4.0.0"} {
@@ -134,7 +135,7 @@ func install(ctx context.Context, here string, list []client, columns []Column, 
 	}
 }
 
-func (s step) do(ctx context.Context) error {
+func (s installStep) do(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, s.run[0], s.run[1:]...)
@@ -146,8 +147,8 @@ func (s step) do(ctx context.Context) error {
 	return nil
 }
 
-// run runs the scripts of a client and returns their results. Other output of the client goes
-// to a file in work.
+// run runs a client's test scripts and returns their results. The client's other output goes
+// to a file in the work directory.
 func (c client) run(ctx context.Context, bootstrap string, s settings, work string) []script.Result {
 	ctx, cancel := context.WithTimeout(ctx, allowance)
 	defer cancel()
@@ -165,7 +166,7 @@ func (c client) run(ctx context.Context, bootstrap string, s settings, work stri
 		cmd.Stderr = log
 	}
 	err := cmd.Run()
-	results, bad := read(&out)
+	results, bad := readResults(&out)
 	if err == nil {
 		err = bad
 	}
@@ -178,8 +179,8 @@ func (c client) run(ctx context.Context, bootstrap string, s settings, work stri
 	return results
 }
 
-// read reads the results from the output of a client.
-func read(out io.Reader) ([]script.Result, error) {
+// readResults reads the results from the output of a client.
+func readResults(out io.Reader) ([]script.Result, error) {
 	var results []script.Result
 	lines := bufio.NewScanner(out)
 	lines.Buffer(nil, 1<<20)

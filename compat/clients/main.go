@@ -37,14 +37,14 @@ func main() {
 	}
 }
 
-// settings has the flags.
+// settings holds the command-line flags.
 type settings struct {
 	only, script   string
 	corrupt        bool
 	markdown, json string
 }
 
-func parse(args []string) (settings, []string, error) {
+func parseFlags(args []string) (settings, []string, error) {
 	var s settings
 	flags := flag.NewFlagSet("clients", flag.ContinueOnError)
 	flags.StringVar(&s.only, "only", "", "the clients to run, by name and separated by commas; empty is all")
@@ -62,11 +62,11 @@ func parse(args []string) (settings, []string, error) {
 }
 
 func run(ctx context.Context, args []string, out, progress io.Writer) (red int, err error) {
-	s, brokers, err := parse(args)
+	s, brokers, err := parseFlags(args)
 	if err != nil {
 		return 0, err
 	}
-	here, err := folder()
+	here, err := moduleDir()
 	if err != nil {
 		return 0, err
 	}
@@ -82,7 +82,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (red int, 
 
 	for _, name := range brokers {
 		begin := time.Now()
-		if err := runAgainst(ctx, here, name, s, chosen, &report, progress); err != nil {
+		if err := runAgainstBroker(ctx, here, name, s, chosen, &report, progress); err != nil {
 			return 0, err
 		}
 		report.Brokers[len(report.Brokers)-1].Seconds = time.Since(begin).Round(time.Second).Seconds()
@@ -94,9 +94,9 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (red int, 
 	return report.Red(), err
 }
 
-// runAgainst runs all clients against one broker.
-func runAgainst(ctx context.Context, here, name string, s settings, chosen []client, report *Report, progress io.Writer) error {
-	b, err := start(ctx, here, name)
+// runAgainstBroker runs all clients against one broker.
+func runAgainstBroker(ctx context.Context, here, name string, s settings, chosen []client, report *Report, progress io.Writer) error {
+	b, err := startBroker(ctx, here, name)
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,8 @@ func runAgainst(ctx context.Context, here, name string, s settings, chosen []cli
 	return nil
 }
 
-// selectClients returns the clients that are named in only, or all if it is empty.
+// selectClients returns the clients named in the comma-separated list only, or all clients if
+// the list is empty.
 func selectClients(all []client, only string) ([]client, error) {
 	if only == "" {
 		return all, nil
@@ -142,8 +143,8 @@ func selectClients(all []client, only string) ([]client, error) {
 	return chosen, nil
 }
 
-// folder returns the folder of this module. The program must be started there.
-func folder() (string, error) {
+// moduleDir returns the folder of this module. The program must be started there.
+func moduleDir() (string, error) {
 	here, err := os.Getwd()
 	if err != nil {
 		return "", err
@@ -154,7 +155,8 @@ func folder() (string, error) {
 	return here, nil
 }
 
-// write writes the report to these files, unless their names are empty.
+// write writes the report to a Markdown file and a JSON file. It skips a file whose name is
+// empty.
 func (r Report) write(markdown, list string) error {
 	if markdown != "" {
 		if err := os.WriteFile(markdown, []byte(r.Markdown()), 0o644); err != nil {

@@ -31,8 +31,8 @@ type Column struct {
 	Results [][]script.Result `json:"results,omitempty"` // One list for each broker.
 }
 
-// outcome returns the result of a script in one word.
-func outcome(results []script.Result, name string) string {
+// scriptOutcome returns the result of a script in one word.
+func scriptOutcome(results []script.Result, name string) string {
 	i := slices.IndexFunc(results, func(r script.Result) bool { return r.Script == name })
 	switch {
 	case i < 0:
@@ -45,14 +45,15 @@ func outcome(results []script.Result, name string) string {
 	return "**failed**"
 }
 
-// cell formats the results of a script with all brokers, as one word if they are equal.
-func (c Column) cell(name string) string {
+// formatCell formats one table cell: the outcome of a script against each broker, separated by
+// slashes. If every outcome is a dash, it returns a single dash.
+func (c Column) formatCell(name string) string {
 	if c.NotHad != "" {
 		return "not installed"
 	}
 	var words []string
 	for _, results := range c.Results {
-		words = append(words, outcome(results, name))
+		words = append(words, scriptOutcome(results, name))
 	}
 	if all := slices.Compact(slices.Clone(words)); len(all) == 1 && all[0] == "–" {
 		return "–"
@@ -60,8 +61,8 @@ func (c Column) cell(name string) string {
 	return strings.Join(words, " / ")
 }
 
-// scripts returns the names of the scripts that clients of a kind ran, in order.
-func (r Report) scripts(kind string) []string {
+// scriptNames returns the names of the scripts that clients of a kind ran, in order.
+func (r Report) scriptNames(kind string) []string {
 	var names []string
 	for _, c := range r.Clients {
 		for _, results := range c.Results {
@@ -83,8 +84,8 @@ func (r Report) Red() int {
 		if len(c.Results) == 0 {
 			continue
 		}
-		for _, name := range r.scripts(c.Kind) {
-			first, last := outcome(c.Results[0], name), outcome(c.Results[len(c.Results)-1], name)
+		for _, name := range r.scriptNames(c.Kind) {
+			first, last := scriptOutcome(c.Results[0], name), scriptOutcome(c.Results[len(c.Results)-1], name)
 			bad := first != "ok" && first != "–" && !(first == "did not run" && last == "did not run")
 			if bad && (len(c.Results) == 1 || first != last) {
 				red++
@@ -106,9 +107,9 @@ func (r Report) Markdown() string {
 		b.WriteString("\n**This was a corrupt run: every script compared with wrong values, so none may pass.**\n")
 	}
 	for _, kind := range []string{general, kafkaStreams, kafkaConnect} {
-		r.table(&b, kind)
+		r.writeTable(&b, kind)
 	}
-	r.notes(&b)
+	r.writeNotes(&b)
 	b.WriteString("\n## Time\n\n")
 	for _, broker := range r.Brokers {
 		fmt.Fprintf(&b, "- %s: %.0f s for all clients, one after the other\n", broker.Name, broker.Seconds)
@@ -116,8 +117,8 @@ func (r Report) Markdown() string {
 	return b.String()
 }
 
-func (r Report) table(b *strings.Builder, kind string) {
-	names := r.scripts(kind)
+func (r Report) writeTable(b *strings.Builder, kind string) {
+	names := r.scriptNames(kind)
 	if len(names) == 0 {
 		return
 	}
@@ -128,14 +129,14 @@ func (r Report) table(b *strings.Builder, kind string) {
 		}
 		fmt.Fprintf(b, "| %s | %s |", c.Name, c.Version)
 		for _, name := range names {
-			fmt.Fprintf(b, " %s |", c.cell(name))
+			fmt.Fprintf(b, " %s |", c.formatCell(name))
 		}
 		b.WriteString("\n")
 	}
 }
 
-// notes lists failures, skipped scripts and clients that could not be installed.
-func (r Report) notes(b *strings.Builder) {
+// writeNotes lists failures, skipped scripts and clients that could not be installed.
+func (r Report) writeNotes(b *strings.Builder) {
 	var failed, left, missing []string
 	for _, c := range r.Clients {
 		if c.NotHad != "" {
@@ -147,7 +148,7 @@ func (r Report) notes(b *strings.Builder) {
 					failed = append(failed, fmt.Sprintf("- %s, %s, with %s: %s", c.Name, result.Script, r.Brokers[i].Name, oneLine(result.Error)))
 				}
 				if i > 0 {
-					continue // Features that a client does not have are the same for every broker.
+					continue // Missing client features do not depend on the broker, so list them once.
 				}
 				if result.NotApplicable != "" {
 					left = append(left, fmt.Sprintf("- %s, %s: %s", c.Name, result.Script, oneLine(result.NotApplicable)))
@@ -168,7 +169,7 @@ func (r Report) notes(b *strings.Builder) {
 	}
 }
 
-// oneLine formats a text for a list entry.
+// oneLine collapses text into a single line and truncates it after 400 characters.
 func oneLine(text string) string {
 	text = strings.Join(strings.Fields(text), " ")
 	if short := []rune(text); len(short) > 400 {

@@ -1,5 +1,5 @@
-// Package suite imports confluent-kafka-go so that go.mod sets the version of its tests. The
-// script "run" runs them.
+// Package suite imports confluent-kafka-go only to pin its version in go.mod. The "run" script
+// runs that version's test suite.
 package suite
 
 import _ "github.com/confluentinc/confluent-kafka-go/v2/kafka"

@@ -73,7 +73,7 @@ func TestNormalise(t *testing.T) {
 		v := newView(prefix, 1_000_000)
 		v.setProducer("p0", producer, 3)
 		v.setTopic("t0", [16]byte{topic}, 1)
-		v.symbol("member", member)
+		v.symbolicName("member", member)
 		return v
 	}
 	a, b := view("a-", 7, 1, "m-uuid-a"), view("b-", 4000, 2, "m-uuid-b")
@@ -176,7 +176,7 @@ func assigned(version int16, topics ...string) []byte {
 // change of it is seen.
 func TestBatchesAreRead(t *testing.T) {
 	v := newView("p-", 1_000_000)
-	read := func(b batch) string { return v.batches(b.bytes(v, "t0-0")).String() }
+	read := func(b batch) string { return v.normaliseBatches(b.bytes(v, "t0-0")).String() }
 	for codec := range int16(5) {
 		b := batch{count: 2, codec: codec, at: 5, tag: 9}
 		got := read(b)

@@ -1,18 +1,19 @@
 // Package differential sends the same random requests to two brokers and compares the
 // responses.
 //
-// A world is a random conversation drawn from a seed: a few topics, producers, transactional
-// ids and groups, and some dozens of requests about them. Most requests are valid, some are
-// slightly wrong. Steps refer to things by names in the world, such as "the id of producer p0"
-// or "one generation too low". Each broker gets its own values for these names, and before the
-// comparison the values in the responses are replaced by the names again. So ids and times
-// that a broker chooses make no difference. A step can also be left out without changing the
-// others, and this is how a world with a difference is reduced to the steps that the
-// difference needs.
+// A "world" is one random test case, generated from a seed: a few topics, producers,
+// transactional IDs and groups, and a few dozen requests ("steps") that use them. Most
+// requests are valid; some are slightly wrong. Steps use symbolic values, such as "the ID of
+// producer p0" or "the current generation minus one". These are resolved separately for each
+// broker, and the real values in responses are mapped back to symbolic names before the
+// comparison. IDs and timestamps chosen by a broker therefore cause no differences. A step can
+// also be removed without changing the others, so a failing test case can be shrunk to the
+// steps that reproduce the difference.
 //
-// Apache Kafka is right unless known.go explains a difference.
+// Apache Kafka's response is considered correct, unless known.go lists the difference as
+// expected.
 //
-// Begin with step.go, then read generate.go (drawing a world), play.go (sending its requests)
-// and normalise.go (making responses comparable). This package does not find differences that
-// need load, several nodes or restarts.
+// Start reading at step.go, then generate.go (generating a test case), play.go (sending its
+// requests) and normalise.go (making responses comparable). This package does not find
+// differences that appear only under load, with several nodes or after restarts.
 package differential

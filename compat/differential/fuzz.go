@@ -18,27 +18,32 @@ import (
 	"github.com/moldau-broker/moldau/compat"
 )
 
-// Fuzzer plays worlds on two brokers.
+// Fuzzer runs random test cases, called worlds, against two brokers and compares the
+// responses.
 type Fuzzer struct {
-	// Here is the broker under test, There is Apache Kafka.
+	// Here and There are the addresses of the broker under test and of Apache Kafka,
+	// respectively.
 	Here, There string
-	// Seed determines the worlds. First is the number of the first world to play.
+	// Seed is the random seed from which the test cases are generated. First is the index of
+	// the first test case to run.
 	Seed  uint64
 	First int
-	// Worlds and Duration bound the run. Zero means no bound.
+	// Worlds limits the number of test cases, and Duration limits the running time. Zero means
+	// no limit.
 	Worlds   int
 	Duration time.Duration
-	// Steps is the number of requests in a world. Default 40.
+	// Steps is the number of requests in each test case. Default 40.
 	Steps int
-	// APIs limits the run to these APIs, except for requests that prepare a world. Empty means
-	// all.
+	// APIs restricts the generated requests to these APIs, except for the setup requests of a
+	// test case. Empty means all APIs.
 	APIs []string
-	// Patience is how long to wait for equal responses, because changes may become visible a
-	// little later. Default 3 s.
+	// Patience is how long to wait for the two brokers' responses to match, because a change
+	// may become visible with a short delay. Default 3 s.
 	Patience time.Duration
-	// KeepGoing continues after a difference that known.go does not explain.
+	// KeepGoing makes the run continue after an unexpected difference, that is, one not listed
+	// in known.go.
 	KeepGoing bool
-	// Out gets the differences, and once a minute the progress.
+	// Out receives the differences found, and a progress line once a minute.
 	Out io.Writer
 }
 
@@ -48,33 +53,33 @@ type Difference struct {
 	World       int
 	API         kmsg.Key
 	Version     int16
-	Path        string // The field.
-	Here, There string // The values.
+	Path        string // Path of the field that differs.
+	Here, There string // The field's value on the broker under test and on Kafka.
 
 	HereAnswer, ThereAnswer string
-	Lines                   []Line // The steps of the world up to the difference.
+	Lines                   []Line // The requests and responses that led to the difference.
 	Known                   *Known
 
 	sent    kmsg.Request // The request to Apache Kafka.
 	answers [2]kmsg.Response
-	near    [2]valueNode // The innermost structures around the field.
-	line    int          // The index in Lines of the step that differs.
+	near    [2]valueNode // The struct that contains the differing field, in each response.
+	line    int          // Index in Lines of the request whose responses differ.
 }
 
-// signature groups similar differences.
+// signature returns a key that is equal for similar differences, so that they can be grouped.
 func (d *Difference) signature() string {
-	return fmt.Sprintf("%s%s: %s, not %s", d.API.Name(), d.Path, kind(d.Here), kind(d.There))
+	return fmt.Sprintf("%s%s: %s, not %s", d.API.Name(), d.Path, elideLongValue(d.Here), elideLongValue(d.There))
 }
 
-// kind returns short values such as error codes unchanged, and "…" for others.
-func kind(s string) string {
+// elideLongValue returns short values such as error codes unchanged, and "…" for others.
+func elideLongValue(s string) string {
 	if strings.ContainsAny(s, "{[") || len(s) > 60 {
 		return "…"
 	}
 	return s
 }
 
-// Tally is the result of a run.
+// Tally holds the statistics of a fuzzing run.
 type Tally struct {
 	Worlds, Requests int
 	Known            map[string]int
@@ -82,10 +87,10 @@ type Tally struct {
 	APIs             map[string]int // Number of requests, by API.
 }
 
-// Run plays worlds until a bound of f is reached.
+// Run generates and runs test cases until the limit f.Worlds or f.Duration is reached.
 func (f Fuzzer) Run(ctx context.Context) (*Tally, error) {
 	f.Steps, f.Patience = cmp.Or(f.Steps, 40), cmp.Or(f.Patience, 3*time.Second)
-	offered, err := f.offered(ctx)
+	offered, err := f.commonAPIVersions(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +106,7 @@ func (f Fuzzer) Run(ctx context.Context) (*Tally, error) {
 		if f.Duration > 0 && time.Since(begin) > f.Duration || ctx.Err() != nil {
 			break
 		}
-		if err := r.world(ctx, n); err != nil {
+		if err := r.runTestCase(ctx, n); err != nil {
 			if errors.Is(err, context.Canceled) {
 				break
 			}
@@ -110,12 +115,12 @@ func (f Fuzzer) Run(ctx context.Context) (*Tally, error) {
 		if len(r.tally.Found) > 0 && !f.KeepGoing {
 			break
 		}
-		r.progress(time.Since(begin))
+		r.printProgress(time.Since(begin))
 	}
 	return &r.tally, nil
 }
 
-// run is the state of Run.
+// run holds the state of one call to Fuzzer.Run.
 type run struct {
 	Fuzzer
 	offered versions
@@ -125,7 +130,7 @@ type run struct {
 	printed time.Time
 }
 
-func (r *run) playWorld(ctx context.Context, steps []Step, count bool) (*Difference, int, error) {
+func (r *run) runSteps(ctx context.Context, steps []Step, count bool) (*Difference, int, error) {
 	r.serial++
 	base := time.Now().Add(-10 * time.Hour).UnixMilli()
 	w := newWorld(r.Here, r.There, fmt.Sprintf("fz%s-%d-", r.tag, r.serial), base, r.Patience, func(d *Difference) {
@@ -133,13 +138,13 @@ func (r *run) playWorld(ctx context.Context, steps []Step, count bool) (*Differe
 			r.tally.Known[d.Known.Name]++
 		}
 	})
-	d, err := w.play(ctx, steps)
+	d, err := w.runSteps(ctx, steps)
 	return d, len(w.lines), err
 }
 
-func (r *run) world(ctx context.Context, n int) error {
+func (r *run) runTestCase(ctx context.Context, n int) error {
 	steps := r.Draw(n, r.offered)
-	d, asked, err := r.playWorld(ctx, steps, true)
+	d, asked, err := r.runSteps(ctx, steps, true)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		r.tally.Found[tooLong]++
 		_, err := fmt.Fprintf(r.Out, "\n%s: seed %d, world %d, after %d of %d steps\n", tooLong, r.Seed, n, asked, len(steps))
@@ -159,21 +164,21 @@ func (r *run) world(ctx context.Context, n int) error {
 	d.Seed, d.World = r.Seed, n
 	sig := d.signature()
 	r.tally.Found[sig]++
-	if r.tally.Found[sig] > 1 { // Do not reduce the same difference again. It may have another cause, though.
+	if r.tally.Found[sig] > 1 { // Shrink only the first difference with this signature, although the causes may differ.
 		_, err := fmt.Fprintf(r.Out, "\nagain %s (seed %d, world %d)\n  %s\n  here:    %s\n  control: %s\n", sig, d.Seed, d.World,
-			cutAt(d.Lines[d.line].Request, 400), cutAt(d.HereAnswer, 400), cutAt(d.ThereAnswer, 400))
+			truncateTo(d.Lines[d.line].Request, 400), truncateTo(d.HereAnswer, 400), truncateTo(d.ThereAnswer, 400))
 		return err
 	}
 	return r.reportDifference(ctx, steps, d)
 }
 
-// tooLong is reported in place of a difference if a world does not end in time.
+// tooLong is the message reported when a test case exceeds its time limit.
 const tooLong = "a world took longer than its limit"
 
-// shrinkLimit bounds the time to reduce a world.
+// shrinkLimit is the maximum time spent on shrinking a failing test case.
 const shrinkLimit = time.Minute
 
-// reportDifference reduces the world of a difference and prints it.
+// reportDifference shrinks the test case that produced a difference, and prints the result.
 func (r *run) reportDifference(ctx context.Context, steps []Step, d *Difference) error {
 	for i, s := range steps { // The steps after the difference are not needed.
 		if s.Number == d.Lines[len(d.Lines)-1].Number {
@@ -186,7 +191,7 @@ func (r *run) reportDifference(ctx context.Context, steps []Step, d *Difference)
 		if time.Now().After(until) {
 			return false
 		}
-		again, _, err := r.playWorld(ctx, some, false)
+		again, _, err := r.runSteps(ctx, some, false)
 		if err != nil || again == nil || again.signature() != d.signature() {
 			return false
 		}
@@ -202,14 +207,14 @@ func (r *run) reportDifference(ctx context.Context, steps []Step, d *Difference)
 func (d *Difference) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n%s (seed %d, world %d)\n", d.signature(), d.Seed, d.World)
-	fmt.Fprintf(&b, "  here:    %s\n  control: %s\n", cutAt(d.near[0].String(), 400), cutAt(d.near[1].String(), 400))
+	fmt.Fprintf(&b, "  here:    %s\n  control: %s\n", truncateTo(d.near[0].String(), 400), truncateTo(d.near[1].String(), 400))
 	for i, l := range d.Lines {
-		fmt.Fprintf(&b, "  %2d. %s\n", l.Number, cut(l.Request))
+		fmt.Fprintf(&b, "  %2d. %s\n", l.Number, truncateLongText(l.Request))
 		switch {
 		case i == d.line:
-			fmt.Fprintf(&b, "      here:    %s\n      control: %s\n", cut(d.HereAnswer), cut(d.ThereAnswer))
+			fmt.Fprintf(&b, "      here:    %s\n      control: %s\n", truncateLongText(d.HereAnswer), truncateLongText(d.ThereAnswer))
 		case l.Answered:
-			fmt.Fprintf(&b, "      → %s\n", cut(l.Answer))
+			fmt.Fprintf(&b, "      → %s\n", truncateLongText(l.Answer))
 		default:
 			fmt.Fprintln(&b, "      → waits")
 		}
@@ -217,17 +222,17 @@ func (d *Difference) String() string {
 	return b.String()
 }
 
-func cut(s string) string { return cutAt(s, 3000) }
+func truncateLongText(s string) string { return truncateTo(s, 3000) }
 
-func cutAt(s string, n int) string {
+func truncateTo(s string, n int) string {
 	if len(s) <= n {
 		return s
 	}
 	return s[:n] + "…"
 }
 
-// progress prints the progress at most once a minute.
-func (r *run) progress(since time.Duration) {
+// printProgress prints the progress at most once a minute.
+func (r *run) printProgress(since time.Duration) {
 	if time.Since(r.printed) < time.Minute {
 		return
 	}
@@ -266,7 +271,7 @@ func (t *Tally) String() string {
 // versions has the lowest and highest version of each API that both brokers advertise.
 type versions map[kmsg.Key][2]int16
 
-func (f Fuzzer) offered(ctx context.Context) (versions, error) {
+func (f Fuzzer) commonAPIVersions(ctx context.Context) (versions, error) {
 	here, err := advertisedVersions(ctx, f.Here)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.Here, err)
@@ -308,5 +313,5 @@ func advertisedVersions(ctx context.Context, addr string) (versions, error) {
 	return all, nil
 }
 
-// source returns the random source of a world.
-func (f Fuzzer) source(world int) *rand.Rand { return rand.New(rand.NewPCG(f.Seed, uint64(world))) }
+// newRand returns the seeded random number generator for the test case with the given index.
+func (f Fuzzer) newRand(world int) *rand.Rand { return rand.New(rand.NewPCG(f.Seed, uint64(world))) }

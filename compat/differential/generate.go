@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Names in a world.
+// The symbolic names that generated test cases use for topics, groups, members and producers.
 var (
 	topicNames         = []string{"t0", "t1", "t2", "t3"}
 	badTopics          = []string{"!", "!.", "!..", "!a/b", "!" + strings.Repeat("x", 250), "!a b"}
@@ -20,8 +20,8 @@ var (
 	transactionalNames = []string{"x0", "x1"}
 )
 
-// generator draws the steps of a world. Its state is a guess about the brokers that makes most
-// requests valid.
+// generator generates the random requests of a test case. It tracks the brokers' probable
+// state, so that most requests are valid.
 type generator struct {
 	*rand.Rand
 	offered versions
@@ -31,21 +31,22 @@ type generator struct {
 	joined  map[string]bool  // Members that have joined.
 }
 
-// action draws a few steps.
+// action is a weighted choice for the generator. When chosen, it adds a few random requests to
+// the test case.
 type action struct {
-	api    kmsg.Key // The API that it tests.
+	api    kmsg.Key // The API that the action tests.
 	weight int
 	draw   func(g *generator)
 }
 
-// actions returns all actions.
+// actions returns all actions that the request generator can choose from.
 func actions() []action {
 	return slices.Concat(topicActions, configActions, dataActions, transactionActions, groupActions, consumerActions, offsetActions, otherActions)
 }
 
-// Draw returns the steps of a world.
+// Draw generates the requests of the random test case (world) with the given index.
 func (f Fuzzer) Draw(world int, offered versions) []Step {
-	g := &generator{Rand: f.source(world), offered: offered, made: map[string]int32{}, began: map[string]bool{}, joined: map[string]bool{}}
+	g := &generator{Rand: f.newRand(world), offered: offered, made: map[string]int32{}, began: map[string]bool{}, joined: map[string]bool{}}
 	var all []action
 	total := 0
 	for _, a := range actions() {
@@ -54,7 +55,7 @@ func (f Fuzzer) Draw(world int, offered versions) []Step {
 			all, total = append(all, a), total+a.weight
 		}
 	}
-	g.createSome(topicNames[:1+g.IntN(3)])
+	g.createValidTopics(topicNames[:1+g.IntN(3)])
 	for len(g.steps) < f.Steps && total > 0 {
 		at := g.IntN(total)
 		for _, a := range all {
@@ -67,8 +68,8 @@ func (f Fuzzer) Draw(world int, offered versions) []Step {
 	return g.steps
 }
 
-// version draws a version of an API, mostly the newest.
-func (g *generator) version(api kmsg.Key) int16 {
+// randomVersion picks a random version of an API, with a bias towards the newest.
+func (g *generator) randomVersion(api kmsg.Key) int16 {
 	lo, hi := g.offered[api][0], g.offered[api][1]
 	if api == kmsg.Produce {
 		lo = max(lo, 3) // Kafka advertises lower versions but does not support them.
@@ -79,12 +80,13 @@ func (g *generator) version(api kmsg.Key) int16 {
 	return lo + int16(g.IntN(int(hi-lo)+1))
 }
 
-// addRequest adds a step in a random version. build creates the request, learn reads the response.
+// addRequest adds a request with a random API version to the test case. The build callback
+// creates the request, and the learn callback records state from the response.
 func (g *generator) addRequest(api kmsg.Key, build func(v *view, version int16) kmsg.Request, learn func(*view, kmsg.Response)) {
-	g.askAt(api, g.version(api), build, learn)
+	g.addRequestWithVersion(api, g.randomVersion(api), build, learn)
 }
 
-func (g *generator) askAt(api kmsg.Key, version int16, build func(v *view, version int16) kmsg.Request, learn func(*view, kmsg.Response)) {
+func (g *generator) addRequestWithVersion(api kmsg.Key, version int16, build func(v *view, version int16) kmsg.Request, learn func(*view, kmsg.Response)) {
 	if _, ok := g.offered[api]; !ok {
 		return
 	}
@@ -94,7 +96,7 @@ func (g *generator) askAt(api kmsg.Key, version int16, build func(v *view, versi
 	})
 }
 
-// reads has the APIs that change nothing.
+// reads is the set of read-only APIs.
 var reads = map[kmsg.Key]bool{
 	kmsg.Metadata: true, kmsg.DescribeTopicPartitions: true, kmsg.ListOffsets: true, kmsg.OffsetForLeaderEpoch: true,
 	kmsg.DescribeConfigs: true, kmsg.DescribeProducers: true, kmsg.DescribeTransactions: true, kmsg.ListTransactions: true,
@@ -103,14 +105,15 @@ var reads = map[kmsg.Key]bool{
 	kmsg.DescribeACLs: true,
 }
 
-// oneIn returns true once in n times.
+// oneIn returns true with probability 1/n.
 func (g *generator) oneIn(n int) bool { return g.IntN(n) == 0 }
 
 // pick returns a random element.
 func pick[V any](g *generator, all ...V) V { return all[g.IntN(len(all))] }
 
-// drawSeveral returns 1 to n drawn elements, which may be equal.
-func drawSeveral[V any](g *generator, n int, draw func() V) []V {
+// randomList calls draw a random number of times, from 1 to n, and returns the results. They
+// may contain duplicates.
+func randomList[V any](g *generator, n int, draw func() V) []V {
 	all := make([]V, 1+g.IntN(n))
 	for i := range all {
 		all[i] = draw()
@@ -129,8 +132,8 @@ func unique[V comparable](all []V) []V {
 	return left
 }
 
-// topic draws a topic, mostly one that exists.
-func (g *generator) topic() string {
+// randomTopic picks a random topic name, usually of an existing topic.
+func (g *generator) randomTopic() string {
 	switch {
 	case g.oneIn(25):
 		return pick(g, badTopics...)
@@ -149,10 +152,10 @@ func (g *generator) topic() string {
 	return pick(g, names...)
 }
 
-func (g *generator) topicsOf(n int) []string { return unique(drawSeveral(g, n, g.topic)) }
+func (g *generator) randomTopics(n int) []string { return unique(randomList(g, n, g.randomTopic)) }
 
-// partition draws a partition of a topic, sometimes one that does not exist.
-func (g *generator) partition(topic string) int32 {
+// randomPartition picks a random partition of a topic. Occasionally the partition does not exist.
+func (g *generator) randomPartition(topic string) int32 {
 	switch {
 	case g.oneIn(25):
 		return -1
@@ -162,27 +165,28 @@ func (g *generator) partition(topic string) int32 {
 	return g.Int32N(max(1, g.made[topic]))
 }
 
-func (g *generator) partitions(topic string) []int32 {
-	return unique(drawSeveral(g, 2, func() int32 { return g.partition(topic) }))
+func (g *generator) randomPartitions(topic string) []int32 {
+	return unique(randomList(g, 2, func() int32 { return g.randomPartition(topic) }))
 }
 
-// drawOffByOne returns 0, sometimes 1 or -1.
-func (g *generator) drawOffByOne() int32 {
+// randomOffByOne usually returns 0, and occasionally 1 or -1 to inject an off-by-one error.
+func (g *generator) randomOffByOne() int32 {
 	if g.oneIn(8) {
 		return pick(g, int32(-1), 1)
 	}
 	return 0
 }
 
-// offset draws an offset, mostly one near the few records of a log.
-func (g *generator) offset() int64 {
+// randomOffset picks a random offset. It is usually small, because the test logs hold only a few
+// records.
+func (g *generator) randomOffset() int64 {
 	if g.oneIn(8) {
 		return pick(g, int64(-1), -2, 1000)
 	}
 	return g.Int64N(12)
 }
 
-// maybeNull returns s or null.
+// maybeNull returns either a pointer to s or nil, at random.
 func (g *generator) maybeNull(s string) *string {
 	if g.oneIn(2) {
 		return nil

@@ -10,7 +10,7 @@ var configActions = []action{
 	{kmsg.IncrementalAlterConfigs, 3, (*generator).incrementalAlterConfigs},
 }
 
-// setting is a config of topics with valid and invalid values.
+// setting is a topic configuration key with examples of valid and invalid values.
 type setting struct {
 	name      string
 	good, bad []string
@@ -62,15 +62,15 @@ func (g *generator) topicSetting(bad bool) kmsg.CreateTopicsRequestTopicConfig {
 	return c
 }
 
-// resource draws a resource to describe or alter, mostly a topic.
-func (g *generator) resource() (kmsg.ConfigResourceType, string) {
+// randomConfigResource picks a random config resource to describe or alter, usually a topic.
+func (g *generator) randomConfigResource() (kmsg.ConfigResourceType, string) {
 	if g.oneIn(20) {
 		return pick(g, kmsg.ConfigResourceType(0), 3, 99), "x"
 	}
 	if g.oneIn(20) {
 		return kmsg.ConfigResourceTypeBroker, pick(g, "!2", "!x", "!-1")
 	}
-	return kmsg.ConfigResourceTypeTopic, g.topic()
+	return kmsg.ConfigResourceTypeTopic, g.randomTopic()
 }
 
 func (g *generator) describeConfigs() {
@@ -79,11 +79,11 @@ func (g *generator) describeConfigs() {
 		name  string
 		names []string
 	}
-	resources := drawSeveral(g, 2, func() asked {
+	resources := randomList(g, 2, func() asked {
 		var a asked
-		a.kind, a.name = g.resource()
+		a.kind, a.name = g.randomConfigResource()
 		if !g.oneIn(3) {
-			a.names = unique(drawSeveral(g, 4, func() string { n, _ := g.settingValue(g.oneIn(10)); return n }))
+			a.names = unique(randomList(g, 4, func() string { n, _ := g.settingValue(g.oneIn(10)); return n }))
 		}
 		return a
 	})
@@ -93,7 +93,7 @@ func (g *generator) describeConfigs() {
 		req.IncludeSynonyms, req.IncludeDocumentation = synonyms, docs
 		for _, a := range resources {
 			r := kmsg.NewDescribeConfigsRequestResource()
-			r.ResourceType, r.ResourceName, r.ConfigNames = a.kind, v.name(a.name), a.names
+			r.ResourceType, r.ResourceName, r.ConfigNames = a.kind, v.resolveName(a.name), a.names
 			req.Resources = append(req.Resources, r)
 		}
 		return req
@@ -101,7 +101,7 @@ func (g *generator) describeConfigs() {
 }
 
 func (g *generator) alterConfigs() {
-	kind, name := g.resource()
+	kind, name := g.randomConfigResource()
 	validate := g.oneIn(5)
 	var configs []kmsg.AlterConfigsRequestResourceConfig
 	for range g.IntN(3) {
@@ -113,7 +113,7 @@ func (g *generator) alterConfigs() {
 		req := kmsg.NewPtrAlterConfigsRequest()
 		req.ValidateOnly = validate
 		r := kmsg.NewAlterConfigsRequestResource()
-		r.ResourceType, r.ResourceName, r.Configs = kind, v.name(name), configs
+		r.ResourceType, r.ResourceName, r.Configs = kind, v.resolveName(name), configs
 		req.Resources = append(req.Resources, r)
 		return req
 	}, nil)
@@ -125,8 +125,8 @@ func (g *generator) incrementalAlterConfigs() {
 		name    string
 		configs []kmsg.IncrementalAlterConfigsRequestResourceConfig
 	}
-	resources := drawSeveral(g, 2, func() (a asked) {
-		a.kind, a.name = g.resource()
+	resources := randomList(g, 2, func() (a asked) {
+		a.kind, a.name = g.randomConfigResource()
 		for range 1 + g.IntN(2) {
 			c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
 			c.Name, c.Value = g.settingValue(g.oneIn(6))
@@ -139,7 +139,7 @@ func (g *generator) incrementalAlterConfigs() {
 		return a
 	})
 	if len(resources) == 2 && resources[0].name == resources[1].name {
-		resources = resources[:1] // A scenario tests a resource that is named twice.
+		resources = resources[:1] // Duplicate resources are covered by a separate compat test.
 	}
 	validate := g.oneIn(5)
 	g.addRequest(kmsg.IncrementalAlterConfigs, func(v *view, _ int16) kmsg.Request {
@@ -147,7 +147,7 @@ func (g *generator) incrementalAlterConfigs() {
 		req.ValidateOnly = validate
 		for _, a := range resources {
 			r := kmsg.NewIncrementalAlterConfigsRequestResource()
-			r.ResourceType, r.ResourceName, r.Configs = a.kind, v.name(a.name), a.configs
+			r.ResourceType, r.ResourceName, r.Configs = a.kind, v.resolveName(a.name), a.configs
 			req.Resources = append(req.Resources, r)
 		}
 		return req

@@ -12,13 +12,13 @@ var consumerActions = []action{
 }
 
 func (g *generator) consumerHeartbeat() {
-	group, name := g.group(consumerNames), pick(g, memberNames[:2]...)
+	group, name := g.randomGroup(consumerNames), pick(g, memberNames[:2]...)
 	key := group + "/" + name
 	join := !g.joined[key] || g.oneIn(8)
 	leave := !join && g.oneIn(6)
 	g.joined[key] = !leave
-	off := g.drawOffByOne()
-	topics := unique(drawSeveral(g, 2, func() string { return pick(g, topicNames...) }))
+	off := g.randomOffByOne()
+	topics := unique(randomList(g, 2, func() string { return pick(g, topicNames...) }))
 	subscribe, own := join || g.oneIn(4), g.oneIn(2)
 	var assignor *string
 	if g.oneIn(12) {
@@ -31,11 +31,11 @@ func (g *generator) consumerHeartbeat() {
 	g.addRequest(kmsg.ConsumerGroupHeartbeat, func(v *view, version int16) kmsg.Request {
 		m := v.member(group, name)
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = v.name(group), m.id, m.generation+off, -1
+		req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = v.resolveName(group), m.id, m.generation+off, -1
 		if m.id == "" && version >= 1 {
-			req.MemberID = v.name(name) // From version 1 members choose their own id.
+			req.MemberID = v.resolveName(name) // From version 1 members choose their own id.
 		}
-		req.InstanceID = instance(v, name, static)
+		req.InstanceID = staticInstanceID(v, name, static)
 		switch {
 		case join:
 			req.MemberEpoch, req.RebalanceTimeoutMillis = 0, timeout
@@ -53,11 +53,11 @@ func (g *generator) consumerHeartbeat() {
 		if subscribe {
 			req.SubscribedTopicNames = []string{}
 			for _, t := range topics {
-				req.SubscribedTopicNames = append(req.SubscribedTopicNames, v.name(t))
+				req.SubscribedTopicNames = append(req.SubscribedTopicNames, v.resolveName(t))
 			}
 		}
 		if regex && version >= 1 {
-			pattern := v.name("t.*")
+			pattern := v.resolveName("t.*")
 			req.SubscribedTopicNames, req.SubscribedTopicRegex = nil, &pattern
 		}
 		return req
@@ -78,24 +78,24 @@ func (g *generator) consumerHeartbeat() {
 				m.owned = append(m.owned, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})
 			}
 			slices.SortFunc(m.owned, func(a, b kmsg.ConsumerGroupHeartbeatRequestTopic) int {
-				return slices.Compare([]byte(v.uuidName(a.TopicID)), []byte(v.uuidName(b.TopicID)))
+				return slices.Compare([]byte(v.topicIDSymbol(a.TopicID)), []byte(v.topicIDSymbol(b.TopicID)))
 			})
 		}
 		v.members[key] = m
 	})
 }
 
-// uuidName returns the name in the world for a topic id.
-func (v *view) uuidName(id [16]byte) string { return v.symbol("topic", string(id[:])) }
+// topicIDSymbol returns the symbolic name of a topic ID.
+func (v *view) topicIDSymbol(id [16]byte) string { return v.symbolicName("topic", string(id[:])) }
 
 func (g *generator) consumerDescribe() {
-	names := unique(drawSeveral(g, 2, func() string { return g.group(consumerNames) }))
+	names := unique(randomList(g, 2, func() string { return g.randomGroup(consumerNames) }))
 	operations := g.oneIn(5)
 	g.addRequest(kmsg.ConsumerGroupDescribe, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrConsumerGroupDescribeRequest()
 		req.IncludeAuthorizedOperations = operations
 		for _, n := range names {
-			req.Groups = append(req.Groups, v.name(n))
+			req.Groups = append(req.Groups, v.resolveName(n))
 		}
 		return req
 	}, nil)

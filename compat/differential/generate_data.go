@@ -27,18 +27,18 @@ type topicPartition struct {
 
 func (a topicPartition) String() string { return fmt.Sprintf("%s-%d", a.topic, a.partition) }
 
-func (g *generator) drawPartition() topicPartition {
-	t := g.topic()
-	return topicPartition{t, g.partition(t)}
+func (g *generator) randomTopicPartition() topicPartition {
+	t := g.randomTopic()
+	return topicPartition{t, g.randomPartition(t)}
 }
 
-// drawPartitions draws a few different partitions.
-func (g *generator) drawPartitions(n int) []topicPartition {
-	return unique(drawSeveral(g, n, g.drawPartition))
+// randomTopicPartitions picks up to n distinct random partitions.
+func (g *generator) randomTopicPartitions(n int) []topicPartition {
+	return unique(randomList(g, n, g.randomTopicPartition))
 }
 
-// batch draws a batch, mostly a valid one.
-func (g *generator) batch() batch {
+// randomBatch generates a random record batch, which is usually valid.
+func (g *generator) randomBatch() batch {
 	b := batch{count: 1 + g.IntN(3), at: g.Int64N(1000), tag: len(g.steps) + 1}
 	if g.oneIn(2) {
 		b.codec = int16(g.IntN(5))
@@ -53,10 +53,10 @@ func (g *generator) batch() batch {
 }
 
 func (g *generator) producePlain() {
-	places := g.drawPartitions(3)
+	places := g.randomTopicPartitions(3)
 	batches := make([]batch, len(places))
 	for i := range batches {
-		batches[i] = g.batch()
+		batches[i] = g.randomBatch()
 	}
 	acks := pick(g, int16(-1), -1, -1, -1, 1)
 	if g.oneIn(30) {
@@ -71,7 +71,7 @@ func (g *generator) produceIdempotent() {
 		g.began[name] = true
 		g.initProducer(name, "", 0)
 	}
-	b := g.batch()
+	b := g.randomBatch()
 	if g.oneIn(3) {
 		b.fault = faultNone
 	}
@@ -82,13 +82,14 @@ func (g *generator) produceIdempotent() {
 	if g.oneIn(15) {
 		b.epoch = pick(g, int16(-1), 1)
 	}
-	place := g.drawPartition()
-	g.produce(-1, nil, []topicPartition{place}, []batch{b}, countSent(b, place))
+	place := g.randomTopicPartition()
+	g.produce(-1, nil, []topicPartition{place}, []batch{b}, advanceSequenceOnSuccess(b, place))
 }
 
-// countSent returns a function that counts the records of a batch if it was appended. It returns
-// nil for a batch with a wrong sequence or epoch.
-func countSent(b batch, place topicPartition) func(*view, kmsg.Response) {
+// advanceSequenceOnSuccess returns a response callback that advances the producer's next sequence number if
+// the batch was appended. It returns nil for a batch with a deliberately wrong sequence or
+// epoch.
+func advanceSequenceOnSuccess(b batch, place topicPartition) func(*view, kmsg.Response) {
 	if b.sequence != 0 || b.epoch != 0 {
 		return nil
 	}
@@ -103,21 +104,21 @@ func countSent(b batch, place topicPartition) func(*view, kmsg.Response) {
 	}
 }
 
-// produce adds a request with one batch for each partition.
+// produce adds a Produce request with one batch for each partition to the test case.
 func (g *generator) produce(acks int16, txn *string, places []topicPartition, batches []batch, learn func(*view, kmsg.Response)) {
 	g.addRequest(kmsg.Produce, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrProduceRequest()
 		req.Acks, req.TimeoutMillis = acks, 10000
 		if txn != nil {
-			id := v.name(*txn)
+			id := v.resolveName(*txn)
 			req.TransactionID = &id
 		}
-		for _, topic := range v.distinguishable(topicsIn(places), version >= 13) {
+		for _, topic := range v.dedupeUnknownTopics(distinctTopics(places), version >= 13) {
 			t := kmsg.NewProduceRequestTopic()
 			if version >= 13 {
 				t.TopicID = v.topicID(topic)
 			} else {
-				t.Topic = v.name(topic)
+				t.Topic = v.resolveName(topic)
 			}
 			for i, place := range places {
 				if place.topic == topic {
@@ -132,9 +133,10 @@ func (g *generator) produce(acks int16, txn *string, places []topicPartition, ba
 	}, learn)
 }
 
-// distinguishable returns the topics that stay different in a request. If the request uses ids, all
-// unknown topics have the same id, so only the first of them stays.
-func (v *view) distinguishable(topics []string, byID bool) []string {
+// dedupeUnknownTopics removes topics that would be duplicates in a request. If the request
+// identifies topics by ID, all unknown topics share one placeholder ID, so only the first
+// unknown topic is kept.
+func (v *view) dedupeUnknownTopics(topics []string, byID bool) []string {
 	strange := false
 	return slices.DeleteFunc(topics, func(name string) bool {
 		if !byID || v.topicID(name) != strangerTopic {
@@ -146,8 +148,8 @@ func (v *view) distinguishable(topics []string, byID bool) []string {
 	})
 }
 
-// topicsIn returns the topics of partitions in the order of their first partition.
-func topicsIn(places []topicPartition) []string {
+// distinctTopics returns the distinct topics of the given partitions, in order of first appearance.
+func distinctTopics(places []topicPartition) []string {
 	var names []string
 	for _, p := range places {
 		names = append(names, p.topic)
@@ -155,8 +157,8 @@ func topicsIn(places []topicPartition) []string {
 	return unique(names)
 }
 
-// partitionsIn returns the partitions of one topic.
-func partitionsIn(places []topicPartition, topic string) []int32 {
+// partitionsOfTopic returns the partitions of one topic.
+func partitionsOfTopic(places []topicPartition, topic string) []int32 {
 	var all []int32
 	for _, p := range places {
 		if p.topic == topic {
@@ -174,10 +176,10 @@ type fetchPartition struct {
 	current, epoch int32
 }
 
-func (g *generator) drawFetchPartition() []fetchPartition {
+func (g *generator) randomFetchPartitions() []fetchPartition {
 	var all []fetchPartition
-	for _, p := range g.drawPartitions(3) {
-		f := fetchPartition{topicPartition: p, offset: g.offset(), max: 1 << 20, current: -1, epoch: -1}
+	for _, p := range g.randomTopicPartitions(3) {
+		f := fetchPartition{topicPartition: p, offset: g.randomOffset(), max: 1 << 20, current: -1, epoch: -1}
 		if g.oneIn(2) {
 			f.offset = 0
 		}
@@ -201,7 +203,7 @@ func fetchTopics(v *view, version int16, parts []fetchPartition) []kmsg.FetchReq
 	for _, f := range parts {
 		named = append(named, f.topicPartition)
 	}
-	told := v.distinguishable(topicsIn(named), version >= 13)
+	told := v.dedupeUnknownTopics(distinctTopics(named), version >= 13)
 	for _, f := range parts {
 		if !slices.Contains(told, f.topic) {
 			continue
@@ -209,7 +211,7 @@ func fetchTopics(v *view, version int16, parts []fetchPartition) []kmsg.FetchReq
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.FetchOffset, p.PartitionMaxBytes = f.partition, f.offset, f.max
 		p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.LogStartOffset = f.current, f.epoch, -1
-		name, id := v.name(f.topic), v.topicID(f.topic)
+		name, id := v.resolveName(f.topic), v.topicID(f.topic)
 		found := false
 		for i := range topics {
 			if topics[i].Topic == name {
@@ -230,7 +232,7 @@ func fetchTopics(v *view, version int16, parts []fetchPartition) []kmsg.FetchReq
 }
 
 func (g *generator) fetch() {
-	parts, isolation, bytes := g.drawFetchPartition(), int8(g.IntN(2)), pick(g, int32(50<<20), 50<<20, 1, 0)
+	parts, isolation, bytes := g.randomFetchPartitions(), int8(g.IntN(2)), pick(g, int32(50<<20), 50<<20, 1, 0)
 	g.addRequest(kmsg.Fetch, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.MaxBytes, req.IsolationLevel, req.SessionEpoch = -1, bytes, isolation, -1
@@ -243,16 +245,16 @@ func (g *generator) fetch() {
 // fetchSession starts a fetch session or continues one.
 func (g *generator) fetchSession() {
 	name := pick(g, "s0", "s1")
-	parts := g.drawFetchPartition()
-	begin, none, strange, off := !g.began[name] || g.oneIn(6), g.oneIn(2), g.oneIn(20), g.drawOffByOne()
+	parts := g.randomFetchPartitions()
+	begin, none, strange, off := !g.began[name] || g.oneIn(6), g.oneIn(2), g.oneIn(20), g.randomOffByOne()
 	g.began[name] = true
 	var forget []fetchPartition
 	if g.oneIn(4) {
-		forget = g.drawFetchPartition()
+		forget = g.randomFetchPartitions()
 	}
 	isolation, last := int8(g.IntN(2)), g.oneIn(12)
-	version := max(7, g.version(kmsg.Fetch))
-	g.askAt(kmsg.Fetch, version, func(v *view, version int16) kmsg.Request {
+	version := max(7, g.randomVersion(kmsg.Fetch))
+	g.addRequestWithVersion(kmsg.Fetch, version, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.MaxBytes, req.IsolationLevel = -1, 50<<20, isolation
 		s := v.sessions[name]
@@ -303,7 +305,7 @@ func (g *generator) listOffsets() {
 		epoch   int32
 	}
 	var parts []asked
-	for _, p := range g.drawPartitions(3) {
+	for _, p := range g.randomTopicPartitions(3) {
 		a := asked{topicPartition: p, when: g.Int64N(1100), epoch: -1}
 		if !g.oneIn(3) {
 			a.when, a.literal = pick(g, int64(-1), -2, -3, -1, -2, -4, -5), true
@@ -328,13 +330,13 @@ func (g *generator) listOffsets() {
 			}
 			found := false
 			for i := range req.Topics {
-				if req.Topics[i].Topic == v.name(a.topic) {
+				if req.Topics[i].Topic == v.resolveName(a.topic) {
 					req.Topics[i].Partitions, found = append(req.Topics[i].Partitions, p), true
 				}
 			}
 			if !found {
 				t := kmsg.NewListOffsetsRequestTopic()
-				t.Topic, t.Partitions = v.name(a.topic), append(t.Partitions, p)
+				t.Topic, t.Partitions = v.resolveName(a.topic), append(t.Partitions, p)
 				req.Topics = append(req.Topics, t)
 			}
 		}
@@ -343,15 +345,15 @@ func (g *generator) listOffsets() {
 }
 
 func (g *generator) offsetForLeaderEpoch() {
-	places := g.drawPartitions(3)
+	places := g.randomTopicPartitions(3)
 	epoch, current := pick(g, int32(0), 0, 0, 1, -1), pick(g, int32(-1), -1, 0, 1)
 	g.addRequest(kmsg.OffsetForLeaderEpoch, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 		req.ReplicaID = -1
-		for _, topic := range topicsIn(places) {
+		for _, topic := range distinctTopics(places) {
 			t := kmsg.NewOffsetForLeaderEpochRequestTopic()
-			t.Topic = v.name(topic)
-			for _, n := range partitionsIn(places, topic) {
+			t.Topic = v.resolveName(topic)
+			for _, n := range partitionsOfTopic(places, topic) {
 				p := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
 				p.Partition, p.LeaderEpoch, p.CurrentLeaderEpoch = n, epoch, current
 				t.Partitions = append(t.Partitions, p)
@@ -363,15 +365,15 @@ func (g *generator) offsetForLeaderEpoch() {
 }
 
 func (g *generator) deleteRecords() {
-	places := g.drawPartitions(2)
+	places := g.randomTopicPartitions(2)
 	offset := pick(g, int64(-1), 0, 1, 2, 3, 1000, -2)
 	g.addRequest(kmsg.DeleteRecords, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.TimeoutMillis = 10000
-		for _, topic := range topicsIn(places) {
+		for _, topic := range distinctTopics(places) {
 			t := kmsg.NewDeleteRecordsRequestTopic()
-			t.Topic = v.name(topic)
-			for _, n := range partitionsIn(places, topic) {
+			t.Topic = v.resolveName(topic)
+			for _, n := range partitionsOfTopic(places, topic) {
 				p := kmsg.NewDeleteRecordsRequestTopicPartition()
 				p.Partition, p.Offset = n, offset
 				t.Partitions = append(t.Partitions, p)
@@ -383,13 +385,13 @@ func (g *generator) deleteRecords() {
 }
 
 func (g *generator) describeProducers() {
-	names := g.topicsOf(2)
-	partitions := g.partitions(names[0])
+	names := g.randomTopics(2)
+	partitions := g.randomPartitions(names[0])
 	g.addRequest(kmsg.DescribeProducers, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeProducersRequest()
 		for _, n := range names {
 			t := kmsg.NewDescribeProducersRequestTopic()
-			t.Topic, t.Partitions = v.name(n), partitions
+			t.Topic, t.Partitions = v.resolveName(n), partitions
 			req.Topics = append(req.Topics, t)
 		}
 		return req
@@ -397,13 +399,13 @@ func (g *generator) describeProducers() {
 }
 
 func (g *generator) describeLogDirs() {
-	names := g.topicsOf(2)
-	partitions := g.partitions(names[0])
+	names := g.randomTopics(2)
+	partitions := g.randomPartitions(names[0])
 	g.addRequest(kmsg.DescribeLogDirs, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		for _, n := range names {
 			t := kmsg.NewDescribeLogDirsRequestTopic()
-			t.Topic, t.Partitions = v.name(n), partitions
+			t.Topic, t.Partitions = v.resolveName(n), partitions
 			req.Topics = append(req.Topics, t)
 		}
 		return req

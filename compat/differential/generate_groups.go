@@ -17,8 +17,8 @@ var groupActions = []action{
 	{kmsg.DeleteGroups, 2, (*generator).deleteGroups},
 }
 
-// group draws a group, mostly one of the usual ones.
-func (g *generator) group(usual []string) string {
+// randomGroup picks a random group name, usually from the given list.
+func (g *generator) randomGroup(usual []string) string {
 	switch {
 	case g.oneIn(40):
 		return "!"
@@ -30,29 +30,31 @@ func (g *generator) group(usual []string) string {
 	return pick(g, usual...)
 }
 
-// subscription encodes the subscription of a classic member.
-func subscription(v *view, topics []string) []byte {
+// encodeSubscription encodes the subscription of a classic member.
+func encodeSubscription(v *view, topics []string) []byte {
 	m := kmsg.NewConsumerMemberMetadata()
 	m.Version = 1
 	for _, t := range topics {
-		m.Topics = append(m.Topics, v.name(t))
+		m.Topics = append(m.Topics, v.resolveName(t))
 	}
 	return m.AppendTo(nil)
 }
 
-// instance returns the instance id of a static member, else nil.
-func instance(v *view, member string, static bool) *string {
+// staticInstanceID returns the instance id of a static member, else nil.
+func staticInstanceID(v *view, member string, static bool) *string {
 	if !static {
 		return nil
 	}
-	id := v.name("static-" + member)
+	id := v.resolveName("static-" + member)
 	return &id
 }
 
-func (g *generator) joinGroup() { g.join(g.group(classicNames), pick(g, memberNames...), g.oneIn(12)) }
+func (g *generator) joinGroup() {
+	g.join(g.randomGroup(classicNames), pick(g, memberNames...), g.oneIn(12))
+}
 
-// join adds the steps with which a member joins. A member without an id needs two requests
-// (KIP-394).
+// join adds the JoinGroup requests for one member to the test case. A member without an ID
+// needs two requests (KIP-394).
 func (g *generator) join(group, name string, static bool) {
 	protocols := []string{"range"}
 	if g.oneIn(4) {
@@ -65,24 +67,24 @@ func (g *generator) join(group, name string, static bool) {
 	if g.oneIn(15) {
 		kind = pick(g, "connect", "")
 	}
-	topics := unique(drawSeveral(g, 2, func() string { return pick(g, topicNames...) }))
+	topics := unique(randomList(g, 2, func() string { return pick(g, topicNames...) }))
 	junk, session, stranger := g.oneIn(20), int32(60000), g.oneIn(20)
 	if g.oneIn(25) {
 		session = pick(g, int32(1), 0, 10_000_000, -1)
 	}
 	build := func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrJoinGroupRequest()
-		req.Group, req.MemberID, req.ProtocolType = v.name(group), v.member(group, name).id, kind
+		req.Group, req.MemberID, req.ProtocolType = v.resolveName(group), v.member(group, name).id, kind
 		if stranger {
-			req.MemberID = v.name("nobody")
+			req.MemberID = v.resolveName("nobody")
 		}
 		req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = session, 60000
 		if version >= 5 {
-			req.InstanceID = instance(v, name, static)
+			req.InstanceID = staticInstanceID(v, name, static)
 		}
 		for _, p := range protocols {
 			jp := kmsg.NewJoinGroupRequestProtocol()
-			jp.Name, jp.Metadata = p, subscription(v, topics)
+			jp.Name, jp.Metadata = p, encodeSubscription(v, topics)
 			if junk {
 				jp.Metadata = []byte("junk")
 			}
@@ -113,16 +115,17 @@ func (g *generator) join(group, name string, static bool) {
 		times = 2
 	}
 	g.joined[group+"/"+name] = true
-	version := g.version(kmsg.JoinGroup)
+	version := g.randomVersion(kmsg.JoinGroup)
 	if version < 4 || static {
 		times = 1
 	}
 	for range times {
-		g.askAt(kmsg.JoinGroup, version, build, learn)
+		g.addRequestWithVersion(kmsg.JoinGroup, version, build, learn)
 	}
 }
 
-// joinAndSync adds a complete rebalance.
+// joinAndSync adds the JoinGroup and SyncGroup requests of a complete rebalance to the test
+// case.
 func (g *generator) joinAndSync() {
 	group := pick(g, classicNames...)
 	members := memberNames[:1+g.IntN(2)]
@@ -138,7 +141,7 @@ func (g *generator) joinAndSync() {
 }
 
 func (g *generator) syncGroup() {
-	g.sync(g.group(classicNames), pick(g, memberNames...), g.drawOffByOne())
+	g.sync(g.randomGroup(classicNames), pick(g, memberNames...), g.randomOffByOne())
 }
 
 func (g *generator) sync(group, name string, off int32) {
@@ -150,16 +153,17 @@ func (g *generator) sync(group, name string, off int32) {
 	g.addRequest(kmsg.SyncGroup, func(v *view, version int16) kmsg.Request {
 		m := v.member(group, name)
 		req := kmsg.NewPtrSyncGroupRequest()
-		req.Group, req.MemberID, req.Generation = v.name(group), m.id, m.generation+off
+		req.Group, req.MemberID, req.Generation = v.resolveName(group), m.id, m.generation+off
 		if version >= 3 {
-			req.InstanceID = instance(v, name, static)
+			req.InstanceID = staticInstanceID(v, name, static)
 		}
 		if !bare {
 			req.ProtocolType, req.Protocol = &kind, &protocol
 		}
 		if m.leader {
-			// Member ids have a different order on each broker. So the assignments contain the
-			// names of the members, and are sorted by them.
+			// Each broker generates different member IDs, which sort differently. To keep the
+			// requests comparable, each assignment contains the member's symbolic name, and
+			// the list is sorted by that name.
 			for _, id := range m.others {
 				a := kmsg.NewSyncGroupRequestGroupAssignment()
 				a.MemberID, a.MemberAssignment = id, []byte("for "+v.memberName(id))
@@ -173,38 +177,38 @@ func (g *generator) sync(group, name string, off int32) {
 	}, func(*view, kmsg.Response) {})
 }
 
-// memberName returns the name in the world for a member id.
+// memberName returns the symbolic name of a member ID.
 func (v *view) memberName(id string) string { return v.normaliseString(id, "MemberID").text }
 
 func (g *generator) heartbeat() {
-	group, name, off, static := g.group(classicNames), pick(g, memberNames...), g.drawOffByOne(), g.oneIn(12)
+	group, name, off, static := g.randomGroup(classicNames), pick(g, memberNames...), g.randomOffByOne(), g.oneIn(12)
 	g.addRequest(kmsg.Heartbeat, func(v *view, version int16) kmsg.Request {
 		m := v.member(group, name)
 		req := kmsg.NewPtrHeartbeatRequest()
-		req.Group, req.MemberID, req.Generation = v.name(group), m.id, m.generation+off
+		req.Group, req.MemberID, req.Generation = v.resolveName(group), m.id, m.generation+off
 		if version >= 3 {
-			req.InstanceID = instance(v, name, static)
+			req.InstanceID = staticInstanceID(v, name, static)
 		}
 		return req
 	}, nil)
 }
 
 func (g *generator) leaveGroup() {
-	group, static := g.group(classicNames), g.oneIn(6)
-	names := unique(drawSeveral(g, 2, func() string { return pick(g, memberNames...) }))
+	group, static := g.randomGroup(classicNames), g.oneIn(6)
+	names := unique(randomList(g, 2, func() string { return pick(g, memberNames...) }))
 	for _, n := range names {
 		delete(g.joined, group+"/"+n)
 	}
 	g.addRequest(kmsg.LeaveGroup, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrLeaveGroupRequest()
-		req.Group = v.name(group)
+		req.Group = v.resolveName(group)
 		for _, n := range names {
 			if version < 3 {
 				req.MemberID = v.member(group, n).id
 				break
 			}
 			m := kmsg.NewLeaveGroupRequestMember()
-			m.MemberID, m.InstanceID = v.member(group, n).id, instance(v, n, static)
+			m.MemberID, m.InstanceID = v.member(group, n).id, staticInstanceID(v, n, static)
 			if static {
 				m.MemberID = ""
 			}
@@ -225,13 +229,13 @@ func (g *generator) leaveGroup() {
 }
 
 func (g *generator) describeGroups() {
-	names := unique(drawSeveral(g, 2, func() string { return g.group(classicNames) }))
+	names := unique(randomList(g, 2, func() string { return g.randomGroup(classicNames) }))
 	operations := g.oneIn(5)
 	g.addRequest(kmsg.DescribeGroups, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.IncludeAuthorizedOperations = operations
 		for _, n := range names {
-			req.Groups = append(req.Groups, v.name(n))
+			req.Groups = append(req.Groups, v.resolveName(n))
 		}
 		return req
 	}, nil)
@@ -240,12 +244,12 @@ func (g *generator) describeGroups() {
 func (g *generator) listGroups() {
 	var states, types []string
 	if g.oneIn(2) {
-		states = drawSeveral(g, 2, func() string {
+		states = randomList(g, 2, func() string {
 			return pick(g, "Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Dead", "stable", "Odd", "Reconciling", "Assigning")
 		})
 	}
 	if g.oneIn(3) {
-		types = drawSeveral(g, 2, func() string { return pick(g, "classic", "consumer", "Consumer", "odd") })
+		types = randomList(g, 2, func() string { return pick(g, "classic", "consumer", "Consumer", "odd") })
 	}
 	g.addRequest(kmsg.ListGroups, func(_ *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrListGroupsRequest()
@@ -260,11 +264,11 @@ func (g *generator) listGroups() {
 }
 
 func (g *generator) deleteGroups() {
-	names := unique(drawSeveral(g, 2, func() string { return g.group(groupNames) }))
+	names := unique(randomList(g, 2, func() string { return g.randomGroup(groupNames) }))
 	g.addRequest(kmsg.DeleteGroups, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDeleteGroupsRequest()
 		for _, n := range names {
-			req.Groups = append(req.Groups, v.name(n))
+			req.Groups = append(req.Groups, v.resolveName(n))
 		}
 		return req
 	}, nil)

@@ -13,8 +13,8 @@ var offsetActions = []action{
 }
 
 func (g *generator) offsetCommit() {
-	group, places := g.group(groupNames), g.drawPartitions(3)
-	as, off, offset := "", g.drawOffByOne(), g.Int64N(30)
+	group, places := g.randomGroup(groupNames), g.randomTopicPartitions(3)
+	as, off, offset := "", g.randomOffByOne(), g.Int64N(30)
 	if g.oneIn(2) {
 		as = pick(g, memberNames...)
 	}
@@ -29,7 +29,7 @@ func (g *generator) offsetCommit() {
 	retention, epoch := pick(g, int64(-1), -1, 1000), pick(g, int32(-1), 0, 3)
 	g.addRequest(kmsg.OffsetCommit, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetCommitRequest()
-		req.Group, req.Generation, req.RetentionTimeMillis = v.name(group), -1, -1
+		req.Group, req.Generation, req.RetentionTimeMillis = v.resolveName(group), -1, -1
 		if version <= 4 {
 			req.RetentionTimeMillis = retention
 		}
@@ -37,14 +37,14 @@ func (g *generator) offsetCommit() {
 			m := v.member(group, as)
 			req.MemberID, req.Generation = m.id, m.generation+off
 		}
-		for _, topic := range v.distinguishable(topicsIn(places), version >= 10) {
+		for _, topic := range v.dedupeUnknownTopics(distinctTopics(places), version >= 10) {
 			t := kmsg.NewOffsetCommitRequestTopic()
 			if version >= 10 {
 				t.TopicID = v.topicID(topic)
 			} else {
-				t.Topic = v.name(topic)
+				t.Topic = v.resolveName(topic)
 			}
-			for _, n := range partitionsIn(places, topic) {
+			for _, n := range partitionsOfTopic(places, topic) {
 				p := kmsg.NewOffsetCommitRequestTopicPartition()
 				p.Partition, p.Offset, p.Metadata, p.LeaderEpoch = n, offset, metadata, epoch
 				t.Partitions = append(t.Partitions, p)
@@ -56,9 +56,9 @@ func (g *generator) offsetCommit() {
 }
 
 func (g *generator) offsetFetch() {
-	groups := unique(drawSeveral(g, 2, func() string { return g.group(groupNames) }))
-	places, all, stable := g.drawPartitions(3), g.oneIn(4), g.oneIn(2)
-	as, off := "", g.drawOffByOne()
+	groups := unique(randomList(g, 2, func() string { return g.randomGroup(groupNames) }))
+	places, all, stable := g.randomTopicPartitions(3), g.oneIn(4), g.oneIn(2)
+	as, off := "", g.randomOffByOne()
 	if g.oneIn(5) {
 		as = pick(g, memberNames...)
 	}
@@ -66,10 +66,10 @@ func (g *generator) offsetFetch() {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.RequireStable = stable && version >= 7
 		if version < 8 {
-			req.Group = v.name(groups[0])
-			for _, topic := range topicsIn(places) {
+			req.Group = v.resolveName(groups[0])
+			for _, topic := range distinctTopics(places) {
 				t := kmsg.NewOffsetFetchRequestTopic()
-				t.Topic, t.Partitions = v.name(topic), partitionsIn(places, topic)
+				t.Topic, t.Partitions = v.resolveName(topic), partitionsOfTopic(places, topic)
 				req.Topics = append(req.Topics, t)
 			}
 			if all && version >= 2 {
@@ -79,18 +79,18 @@ func (g *generator) offsetFetch() {
 		}
 		for _, name := range groups {
 			r := kmsg.NewOffsetFetchRequestGroup()
-			r.Group, r.MemberEpoch = v.name(name), -1
+			r.Group, r.MemberEpoch = v.resolveName(name), -1
 			if as != "" && version >= 9 {
 				m := v.member(name, as)
 				r.MemberID, r.MemberEpoch = &m.id, m.generation+off
 			}
-			for _, topic := range v.distinguishable(topicsIn(places), version >= 10) {
+			for _, topic := range v.dedupeUnknownTopics(distinctTopics(places), version >= 10) {
 				t := kmsg.NewOffsetFetchRequestGroupTopic()
-				t.Partitions = partitionsIn(places, topic)
+				t.Partitions = partitionsOfTopic(places, topic)
 				if version >= 10 {
 					t.TopicID = v.topicID(topic)
 				} else {
-					t.Topic = v.name(topic)
+					t.Topic = v.resolveName(topic)
 				}
 				r.Topics = append(r.Topics, t)
 			}
@@ -104,14 +104,14 @@ func (g *generator) offsetFetch() {
 }
 
 func (g *generator) offsetDelete() {
-	group, places := g.group(groupNames), g.drawPartitions(2)
+	group, places := g.randomGroup(groupNames), g.randomTopicPartitions(2)
 	g.addRequest(kmsg.OffsetDelete, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetDeleteRequest()
-		req.Group = v.name(group)
-		for _, topic := range topicsIn(places) {
+		req.Group = v.resolveName(group)
+		for _, topic := range distinctTopics(places) {
 			t := kmsg.NewOffsetDeleteRequestTopic()
-			t.Topic = v.name(topic)
-			for _, n := range partitionsIn(places, topic) {
+			t.Topic = v.resolveName(topic)
+			for _, n := range partitionsOfTopic(places, topic) {
 				p := kmsg.NewOffsetDeleteRequestTopicPartition()
 				p.Partition = n
 				t.Partitions = append(t.Partitions, p)

@@ -15,7 +15,7 @@ func (g *generator) findCoordinator() {
 	if g.oneIn(15) {
 		kind = pick(g, int8(3), -1)
 	}
-	names := unique(drawSeveral(g, 2, func() string { return pick(g, "g0", "x0", "c0", "!") }))
+	names := unique(randomList(g, 2, func() string { return pick(g, "g0", "x0", "c0", "!") }))
 	g.addRequest(kmsg.FindCoordinator, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorType = kind
@@ -23,10 +23,10 @@ func (g *generator) findCoordinator() {
 			req.CoordinatorType = 0
 		}
 		for _, n := range names {
-			req.CoordinatorKeys = append(req.CoordinatorKeys, v.name(n))
+			req.CoordinatorKeys = append(req.CoordinatorKeys, v.resolveName(n))
 		}
 		if version < 4 {
-			req.CoordinatorKey, req.CoordinatorKeys = v.name(names[0]), nil
+			req.CoordinatorKey, req.CoordinatorKeys = v.resolveName(names[0]), nil
 		}
 		return req
 	}, nil)

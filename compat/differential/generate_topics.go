@@ -12,8 +12,8 @@ var topicActions = []action{
 	{kmsg.DescribeTopicPartitions, 3, (*generator).describeTopicPartitions},
 }
 
-// createSome creates topics with a valid request.
-func (g *generator) createSome(names []string) {
+// createValidTopics creates topics with a valid request.
+func (g *generator) createValidTopics(names []string) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 10000
 	for _, name := range names {
@@ -25,16 +25,17 @@ func (g *generator) createSome(names []string) {
 		g.made[name] = t.NumPartitions
 		req.Topics = append(req.Topics, t)
 	}
-	g.create(req)
+	g.addCreateTopicsRequest(req)
 }
 
-// create adds a CreateTopics request. The names in req are those of the world.
-func (g *generator) create(req *kmsg.CreateTopicsRequest) {
+// addCreateTopicsRequest adds a CreateTopics request to the test case. The topic names in req are symbolic;
+// they are replaced with real names when the request is sent.
+func (g *generator) addCreateTopicsRequest(req *kmsg.CreateTopicsRequest) {
 	g.addRequest(kmsg.CreateTopics, func(v *view, _ int16) kmsg.Request {
 		sent := *req
 		sent.Topics = nil
 		for _, t := range req.Topics {
-			t.Topic = v.name(t.Topic)
+			t.Topic = v.resolveName(t.Topic)
 			sent.Topics = append(sent.Topics, t)
 		}
 		return &sent
@@ -58,7 +59,7 @@ func (g *generator) createTopics() {
 			t.ReplicationFactor = pick(g, int16(0), -1, 2, -2)
 		}
 		if g.oneIn(6) {
-			t.NumPartitions, t.ReplicationFactor, t.ReplicaAssignment = g.assignment()
+			t.NumPartitions, t.ReplicationFactor, t.ReplicaAssignment = g.randomReplicaAssignment()
 		}
 		for g.oneIn(3) {
 			t.Configs = append(t.Configs, g.topicSetting(g.oneIn(4)))
@@ -68,11 +69,12 @@ func (g *generator) createTopics() {
 		}
 		req.Topics = append(req.Topics, t)
 	}
-	g.create(req)
+	g.addCreateTopicsRequest(req)
 }
 
-// assignment draws a manual assignment to the only node or to unknown ones.
-func (g *generator) assignment() (int32, int16, []kmsg.CreateTopicsRequestTopicReplicaAssignment) {
+// randomReplicaAssignment generates a random manual replica assignment, which uses either the cluster's
+// only broker or unknown brokers.
+func (g *generator) randomReplicaAssignment() (int32, int16, []kmsg.CreateTopicsRequestTopicReplicaAssignment) {
 	var all []kmsg.CreateTopicsRequestTopicReplicaAssignment
 	first := int32(0)
 	if g.oneIn(8) {
@@ -93,7 +95,7 @@ func (g *generator) assignment() (int32, int16, []kmsg.CreateTopicsRequestTopicR
 }
 
 func (g *generator) deleteTopics() {
-	names := g.topicsOf(2)
+	names := g.randomTopics(2)
 	if g.oneIn(12) {
 		names = append(names, names[0])
 	}
@@ -105,7 +107,7 @@ func (g *generator) deleteTopics() {
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.TimeoutMillis = 10000
 		for _, n := range names {
-			name := v.name(n)
+			name := v.resolveName(n)
 			if version < 6 {
 				req.TopicNames = append(req.TopicNames, name)
 				continue
@@ -124,7 +126,7 @@ func (g *generator) deleteTopics() {
 }
 
 func (g *generator) createPartitions() {
-	names := g.topicsOf(2)
+	names := g.randomTopics(2)
 	if g.oneIn(12) {
 		names = append(names, names[0])
 	}
@@ -153,7 +155,7 @@ func (g *generator) createPartitions() {
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		req.TimeoutMillis, req.ValidateOnly = 10000, validate
 		for _, t := range topics {
-			t.Topic = v.name(t.Topic)
+			t.Topic = v.resolveName(t.Topic)
 			req.Topics = append(req.Topics, t)
 		}
 		return req
@@ -161,7 +163,7 @@ func (g *generator) createPartitions() {
 }
 
 func (g *generator) metadata() {
-	names := g.topicsOf(3)
+	names := g.randomTopics(3)
 	all, byID, operations, create := g.oneIn(8), g.oneIn(3), g.oneIn(5), g.oneIn(12)
 	g.addRequest(kmsg.Metadata, func(v *view, version int16) kmsg.Request {
 		req := kmsg.NewPtrMetadataRequest()
@@ -175,7 +177,7 @@ func (g *generator) metadata() {
 		}
 		for _, n := range names {
 			t := kmsg.NewMetadataRequestTopic()
-			name := v.name(n)
+			name := v.resolveName(n)
 			t.Topic = &name
 			if byID && version >= 12 {
 				t.Topic, t.TopicID = nil, v.topicID(n)
@@ -183,7 +185,8 @@ func (g *generator) metadata() {
 			req.Topics = append(req.Topics, t)
 		}
 		if version < 4 {
-			// These versions create missing topics, so ask for all existing ones instead.
+			// Metadata versions before 4 auto-create missing topics, so request all existing
+			// topics instead.
 			req.Topics = nil
 		}
 		return req
@@ -191,23 +194,23 @@ func (g *generator) metadata() {
 }
 
 func (g *generator) describeTopicPartitions() {
-	names := g.topicsOf(3)
+	names := g.randomTopics(3)
 	limit := pick(g, int32(2000), 2000, 1, 2, 3, 0)
 	cursor, at := "", int32(0)
 	if g.oneIn(3) {
-		cursor, at = g.topic(), g.partition(names[0])
+		cursor, at = g.randomTopic(), g.randomPartition(names[0])
 	}
 	g.addRequest(kmsg.DescribeTopicPartitions, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 		req.ResponsePartitionLimit = limit
 		for _, n := range names {
 			t := kmsg.NewDescribeTopicPartitionsRequestTopic()
-			t.Topic = v.name(n)
+			t.Topic = v.resolveName(n)
 			req.Topics = append(req.Topics, t)
 		}
 		if cursor != "" {
 			c := kmsg.NewDescribeTopicPartitionsRequestCursor()
-			c.Topic, c.Partition = v.name(cursor), at
+			c.Topic, c.Partition = v.resolveName(cursor), at
 			req.Cursor = &c
 		}
 		return req

@@ -15,29 +15,30 @@ var transactionActions = []action{
 	{kmsg.ListTransactions, 2, (*generator).listTransactions},
 }
 
-// transaction adds most steps of a valid transaction.
+// transaction adds most of the requests of a valid transaction to the test case.
 func (g *generator) transaction() {
-	name := g.transactional()
+	name := g.randomTransactionalProducer()
 	for range 1 + g.IntN(2) {
-		place := g.drawPartition()
+		place := g.randomTopicPartition()
 		if g.oneIn(2) {
-			g.addPartitionsFor(name, []topicPartition{place}, 0)
+			g.addPartitionsToTxn(name, []topicPartition{place}, 0)
 		}
 		g.produceTransactional(name, place)
 	}
 	if g.oneIn(4) {
 		if g.oneIn(2) {
-			g.addOffsetsFor(name, pick(g, groupNames...), 0)
+			g.addOffsetsToTxn(name, pick(g, groupNames...), 0)
 		}
-		g.txnOffsetCommitFor(name, pick(g, groupNames...), 0)
+		g.addTxnOffsetCommitRequest(name, pick(g, groupNames...), 0)
 	}
 	if !g.oneIn(4) {
-		g.endFor(name, g.oneIn(2), 0)
+		g.addEndTxnRequest(name, g.oneIn(2), 0)
 	}
 }
 
-// transactional draws a transactional producer, and initializes it if needed.
-func (g *generator) transactional() string {
+// randomTransactionalProducer picks a random transactional producer, and adds an InitProducerId request if
+// the producer is not initialized yet.
+func (g *generator) randomTransactionalProducer() string {
 	name := pick(g, transactionalNames...)
 	if !g.began[name] {
 		g.began[name] = true
@@ -47,7 +48,7 @@ func (g *generator) transactional() string {
 }
 
 func (g *generator) produceTransactional(name string, place topicPartition) {
-	b := g.batch()
+	b := g.randomBatch()
 	if !g.oneIn(3) {
 		b.fault = faultNone
 	}
@@ -66,13 +67,13 @@ func (g *generator) produceTransactional(name string, place topicPartition) {
 	if g.oneIn(20) {
 		txn = nil
 	}
-	g.produce(-1, txn, []topicPartition{place}, []batch{b}, countSent(b, place))
+	g.produce(-1, txn, []topicPartition{place}, []batch{b}, advanceSequenceOnSuccess(b, place))
 }
 
-// initProducer adds an InitProducerId request. Sometimes the producer sends its current id and
-// epoch, which may be wrong by one.
+// initProducer adds an InitProducerId request to the test case. Sometimes the request includes
+// the producer's current ID and epoch, possibly with a deliberate off-by-one error.
 func (g *generator) initProducer(name, transactional string, timeout int32) {
-	owns, off := transactional != "" && g.oneIn(4), int16(g.drawOffByOne())
+	owns, off := transactional != "" && g.oneIn(4), int16(g.randomOffByOne())
 	if timeout == 0 {
 		timeout = 60000
 	}
@@ -80,7 +81,7 @@ func (g *generator) initProducer(name, transactional string, timeout int32) {
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = timeout, -1, -1
 		if transactional != "" {
-			id := v.name(transactional)
+			id := v.resolveName(transactional)
 			req.TransactionalID = &id
 		}
 		if p, ok := v.producers[name]; ok && owns && version >= 3 {
@@ -114,8 +115,9 @@ func (g *generator) initProducerID() {
 	g.initProducer(name, name, 0)
 }
 
-// epochOff returns 0, sometimes 1 or -1.
-func (g *generator) epochOff() int16 {
+// randomEpochDelta returns a value to add to a producer epoch: usually 0, and occasionally 1 or -1 to
+// make the epoch wrong.
+func (g *generator) randomEpochDelta() int16 {
 	if g.oneIn(6) {
 		return pick(g, int16(-1), 1)
 	}
@@ -123,10 +125,10 @@ func (g *generator) epochOff() int16 {
 }
 
 func (g *generator) addPartitions() {
-	g.addPartitionsFor(g.transactional(), g.drawPartitions(3), g.epochOff())
+	g.addPartitionsToTxn(g.randomTransactionalProducer(), g.randomTopicPartitions(3), g.randomEpochDelta())
 }
 
-func (g *generator) addPartitionsFor(name string, places []topicPartition, off int16) {
+func (g *generator) addPartitionsToTxn(name string, places []topicPartition, off int16) {
 	verify, stranger := g.oneIn(6), g.oneIn(30)
 	g.addRequest(kmsg.AddPartitionsToTxn, func(v *view, version int16) kmsg.Request {
 		p := v.producer(name)
@@ -135,19 +137,19 @@ func (g *generator) addPartitionsFor(name string, places []topicPartition, off i
 		}
 		req := kmsg.NewPtrAddPartitionsToTxnRequest()
 		if version < 4 {
-			req.TransactionalID, req.ProducerID, req.ProducerEpoch = v.name(name), p.id, p.epoch+off
-			for _, topic := range topicsIn(places) {
+			req.TransactionalID, req.ProducerID, req.ProducerEpoch = v.resolveName(name), p.id, p.epoch+off
+			for _, topic := range distinctTopics(places) {
 				t := kmsg.NewAddPartitionsToTxnRequestTopic()
-				t.Topic, t.Partitions = v.name(topic), partitionsIn(places, topic)
+				t.Topic, t.Partitions = v.resolveName(topic), partitionsOfTopic(places, topic)
 				req.Topics = append(req.Topics, t)
 			}
 			return req
 		}
 		txn := kmsg.NewAddPartitionsToTxnRequestTransaction()
-		txn.TransactionalID, txn.ProducerID, txn.ProducerEpoch, txn.VerifyOnly = v.name(name), p.id, p.epoch+off, verify
-		for _, topic := range topicsIn(places) {
+		txn.TransactionalID, txn.ProducerID, txn.ProducerEpoch, txn.VerifyOnly = v.resolveName(name), p.id, p.epoch+off, verify
+		for _, topic := range distinctTopics(places) {
 			t := kmsg.NewAddPartitionsToTxnRequestTransactionTopic()
-			t.Topic, t.Partitions = v.name(topic), partitionsIn(places, topic)
+			t.Topic, t.Partitions = v.resolveName(topic), partitionsOfTopic(places, topic)
 			txn.Topics = append(txn.Topics, t)
 		}
 		req.Transactions = append(req.Transactions, txn)
@@ -156,41 +158,41 @@ func (g *generator) addPartitionsFor(name string, places []topicPartition, off i
 }
 
 func (g *generator) addOffsets() {
-	g.addOffsetsFor(g.transactional(), pick(g, groupNames...), g.epochOff())
+	g.addOffsetsToTxn(g.randomTransactionalProducer(), pick(g, groupNames...), g.randomEpochDelta())
 }
 
-func (g *generator) addOffsetsFor(name, group string, off int16) {
+func (g *generator) addOffsetsToTxn(name, group string, off int16) {
 	g.addRequest(kmsg.AddOffsetsToTxn, func(v *view, _ int16) kmsg.Request {
 		p := v.producer(name)
 		req := kmsg.NewPtrAddOffsetsToTxnRequest()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = v.name(name), p.id, p.epoch+off, v.name(group)
+		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = v.resolveName(name), p.id, p.epoch+off, v.resolveName(group)
 		return req
 	}, nil)
 }
 
 func (g *generator) txnOffsetCommit() {
-	g.txnOffsetCommitFor(g.transactional(), pick(g, groupNames...), g.epochOff())
+	g.addTxnOffsetCommitRequest(g.randomTransactionalProducer(), pick(g, groupNames...), g.randomEpochDelta())
 }
 
-func (g *generator) txnOffsetCommitFor(name, group string, off int16) {
-	places, offset := g.drawPartitions(2), g.Int64N(20)
-	as, generation := "", g.drawOffByOne()
+func (g *generator) addTxnOffsetCommitRequest(name, group string, off int16) {
+	places, offset := g.randomTopicPartitions(2), g.Int64N(20)
+	as, generation := "", g.randomOffByOne()
 	if g.oneIn(3) {
 		as = pick(g, memberNames...)
 	}
 	g.addRequest(kmsg.TxnOffsetCommit, func(v *view, version int16) kmsg.Request {
 		p := v.producer(name)
 		req := kmsg.NewPtrTxnOffsetCommitRequest()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = v.name(name), p.id, p.epoch+off, v.name(group)
+		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = v.resolveName(name), p.id, p.epoch+off, v.resolveName(group)
 		req.Generation = -1
 		if as != "" && version >= 3 {
 			m := v.member(group, as)
 			req.MemberID, req.Generation = m.id, m.generation+generation
 		}
-		for _, topic := range topicsIn(places) {
+		for _, topic := range distinctTopics(places) {
 			t := kmsg.NewTxnOffsetCommitRequestTopic()
-			t.Topic = v.name(topic)
-			for _, n := range partitionsIn(places, topic) {
+			t.Topic = v.resolveName(topic)
+			for _, n := range partitionsOfTopic(places, topic) {
 				tp := kmsg.NewTxnOffsetCommitRequestTopicPartition()
 				tp.Partition, tp.Offset, tp.LeaderEpoch = n, offset, -1
 				t.Partitions = append(t.Partitions, tp)
@@ -201,15 +203,17 @@ func (g *generator) txnOffsetCommitFor(name, group string, off int16) {
 	}, nil)
 }
 
-func (g *generator) endTxn() { g.endFor(g.transactional(), g.oneIn(2), g.epochOff()) }
+func (g *generator) endTxn() {
+	g.addEndTxnRequest(g.randomTransactionalProducer(), g.oneIn(2), g.randomEpochDelta())
+}
 
-func (g *generator) endFor(name string, commit bool, off int16) {
+func (g *generator) addEndTxnRequest(name string, commit bool, off int16) {
 	again := g.oneIn(10)
-	version := g.version(kmsg.EndTxn)
+	version := g.randomVersion(kmsg.EndTxn)
 	build := func(v *view, _ int16) kmsg.Request {
 		p := v.producer(name)
 		req := kmsg.NewPtrEndTxnRequest()
-		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = v.name(name), p.id, p.epoch+off, commit
+		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = v.resolveName(name), p.id, p.epoch+off, commit
 		return req
 	}
 	learn := func(v *view, resp kmsg.Response) {
@@ -217,21 +221,21 @@ func (g *generator) endFor(name string, commit bool, off int16) {
 			v.setProducer(name, r.ProducerID, r.ProducerEpoch)
 		}
 	}
-	g.askAt(kmsg.EndTxn, version, build, learn)
+	g.addRequestWithVersion(kmsg.EndTxn, version, build, learn)
 	if again {
-		g.askAt(kmsg.EndTxn, version, build, learn)
+		g.addRequestWithVersion(kmsg.EndTxn, version, build, learn)
 	}
 }
 
 func (g *generator) describeTransactions() {
-	names := unique(drawSeveral(g, 2, func() string { return pick(g, "x0", "x1", "x0", "x9") }))
+	names := unique(randomList(g, 2, func() string { return pick(g, "x0", "x1", "x0", "x9") }))
 	if g.oneIn(15) {
 		names = append(names, "!")
 	}
 	g.addRequest(kmsg.DescribeTransactions, func(v *view, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeTransactionsRequest()
 		for _, n := range names {
-			req.TransactionalIDs = append(req.TransactionalIDs, v.name(n))
+			req.TransactionalIDs = append(req.TransactionalIDs, v.resolveName(n))
 		}
 		return req
 	}, nil)
@@ -240,7 +244,7 @@ func (g *generator) describeTransactions() {
 func (g *generator) listTransactions() {
 	var states []string
 	if g.oneIn(3) {
-		states = drawSeveral(g, 2, func() string {
+		states = randomList(g, 2, func() string {
 			return pick(g, "Ongoing", "CompleteCommit", "CompleteAbort", "Empty", "PrepareCommit", "ongoing", "Odd")
 		})
 	}

@@ -10,22 +10,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Known explains a difference that is intended, or that is a mistake of Kafka.
+// Known describes an expected difference between the two brokers: either an intended deviation
+// or a bug in Kafka.
 type Known struct {
 	// Name is a short description for the summary.
 	Name string
-	// Reference is a row of docs/deviations.md (the constant deviations and the row's id), or
-	// a fact about Kafka.
+	// Reference justifies the difference. It is either a link to a row of docs/deviations.md
+	// or a statement about Kafka's behavior.
 	Reference string
 
 	is   func(d *Difference) bool
-	ends bool // After it the worlds differ, so the comparison stops.
+	ends bool // If true, the brokers' states have diverged, so the test case stops.
 }
 
-// deviations is the start of a reference to a row of docs/deviations.md.
+// deviations is the prefix of a link to a row of docs/deviations.md.
 const deviations = "docs/deviations.md#"
 
-// known has all explained differences.
+// known lists all expected differences between this broker and Kafka.
 var known = []Known{
 	{
 		Name:      "min.insync.replicas is a config of the whole cluster",
@@ -68,16 +69,16 @@ var known = []Known{
 		Name:      "the order of members and partitions in the uniform assignor",
 		Reference: deviations + "uniform-order",
 		is: func(d *Difference) bool {
-			count := assignedPartitions
-			if strings.Contains(d.Path, ".TargetAssignment") { // What members own now may differ for other reasons.
-				count = targetPartitions
+			count := countAssignedPartitions
+			if strings.Contains(d.Path, ".TargetAssignment") { // Ignore current assignments, which may differ for other reasons.
+				count = countTargetPartitions
 			}
 			here, there := count(d.answers[0]), count(d.answers[1])
 			// If there are fewer partitions than members, some members get none.
 			given := here > 0 && there > 0 || here+there > 0 && d.API == kmsg.ConsumerGroupHeartbeat && len(d.joinedMembers()) > 1
 			// The assignment of a classic member in a consumer group is in the response to
 			// SyncGroup.
-			assigned := d.API != kmsg.SyncGroup || d.coordinatorAssigns()
+			assigned := d.API != kmsg.SyncGroup || d.usesServerSideAssignment()
 			return strings.Contains(d.Path, "Assignment") && given && assigned && here-there <= 1 && there-here <= 1
 		},
 		ends: true,
@@ -93,26 +94,26 @@ var known = []Known{
 		Name:      "Kafka never answers a waiting SyncGroup after its member has left",
 		Reference: deviations + "sync-after-leave", // GroupMetadataManager.removeMemberAndUpdateClassicGroup answers only members that wait for JoinGroup.
 		is: func(d *Difference) bool {
-			return d.API == kmsg.SyncGroup && d.There == "no answer yet" && strings.Contains(d.Here, "ErrorCode:UNKNOWN_MEMBER_ID") && hasLeft(d)
+			return d.API == kmsg.SyncGroup && d.There == "no answer yet" && strings.Contains(d.Here, "ErrorCode:UNKNOWN_MEMBER_ID") && memberHasLeftGroup(d)
 		},
 	},
 	{
 		Name:      "a failed conversion to a consumer group answers the waiting members of the classic group",
-		Reference: deviations + "failed-upgrade", // GroupMetadataManager.convertToConsumerGroup answers them before it knows whether the conversion succeeds.
+		Reference: deviations + "failed-upgrade", // Kafka's GroupMetadataManager.convertToConsumerGroup responds to waiting members even if the conversion then fails.
 		is: func(d *Difference) bool {
 			return isBlockingAPI(d.API) && d.Here == "no answer yet" && strings.Contains(d.There, "ErrorCode:REBALANCE_IN_PROGRESS") &&
-				slices.ContainsFunc(d.sameGroup(), func(i int) bool {
+				slices.ContainsFunc(d.linesForSameGroup(), func(i int) bool {
 					l := d.Lines[i]
 					return i > d.line && strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") && strings.Contains(l.Answer, "ErrorCode:GROUP_ID_NOT_FOUND")
 				})
 		},
-		ends: true, // Members that got an answer have to join again, the others still wait.
+		ends: true, // On Kafka the members must now rejoin; on Moldau they are still waiting.
 	},
 	{
 		Name:      "a JoinGroup that names a protocol twice",
 		Reference: "ClassicGroup.supportedProtocols counts the protocol twice, so no protocol is common to all members: UNKNOWN_SERVER_ERROR or no response, and INCONSISTENT_GROUP_PROTOCOL for members that join later",
 		is: func(d *Difference) bool {
-			return slices.ContainsFunc(d.sameGroup(), func(i int) bool {
+			return slices.ContainsFunc(d.linesForSameGroup(), func(i int) bool {
 				l, failed := d.Lines[i], !d.Lines[i].Answered
 				if i == d.line {
 					failed = d.There == "no answer yet" || d.There == "UNKNOWN_SERVER_ERROR"
@@ -137,7 +138,7 @@ var known = []Known{
 		is: func(d *Difference) bool {
 			req, ok := d.sent.(*kmsg.ConsumerGroupHeartbeatRequest)
 			return ok && req.MemberEpoch == 0 && req.InstanceID != nil && strings.Contains(d.Path, "Assignment") &&
-				assignedPartitions(d.answers[0]) > 0 && assignedPartitions(d.answers[1]) == 0 && wasDynamicMember(d)
+				countAssignedPartitions(d.answers[0]) > 0 && countAssignedPartitions(d.answers[1]) == 0 && wasDynamicMember(d)
 		},
 		ends: true,
 	},
@@ -146,12 +147,12 @@ var known = []Known{
 		Reference: deviations + "revoked-partitions",
 		is: func(d *Difference) bool {
 			return d.API == kmsg.ConsumerGroupDescribe && strings.Contains(d.Path, ".Assignment.TopicPartitions") &&
-				assignedPartitions(d.answers[0]) > assignedPartitions(d.answers[1])
+				countAssignedPartitions(d.answers[0]) > countAssignedPartitions(d.answers[1])
 		},
 	},
 	{
 		Name:      "a fetch session that continues in a version without diverging epochs",
-		Reference: deviations + "fetch-session-older-version", // The diverging epoch in FetchResponse.json is not ignorable.
+		Reference: deviations + "fetch-session-older-version", // Kafka's FetchResponse.json does not mark the diverging epoch as "ignorable".
 		is: func(d *Difference) bool {
 			req, ok := d.sent.(*kmsg.FetchRequest)
 			resp, answered := d.answers[1].(*kmsg.FetchResponse)
@@ -193,12 +194,12 @@ var compressesItself = regexp.MustCompile(`Name:"compression\.type" (Op:\d+ )?Va
 // epoch.
 var divergedFetch = regexp.MustCompile(`^Fetch v1[2-9] `)
 
-// groupOf matches the group in a request.
+// groupOf extracts the group ID from a formatted request.
 var groupOf = regexp.MustCompile(`\bGroup:("[^"]*")`)
 
-// sameGroup returns the lines about the group that the differing line or the differing
-// structure names.
-func (d *Difference) sameGroup() (lines []int) {
+// linesForSameGroup returns the indexes in d.Lines of all requests for the consumer group in which the
+// difference occurred.
+func (d *Difference) linesForSameGroup() (lines []int) {
 	about := d.Lines[d.line].Request + d.near[0].String() + d.near[1].String()
 	for i, l := range d.Lines {
 		if m := groupOf.FindStringSubmatch(l.Request); m != nil && strings.Contains(about, m[1]) {
@@ -211,11 +212,11 @@ func (d *Difference) sameGroup() (lines []int) {
 // memberOf matches the member id in a response to a heartbeat.
 var memberOf = regexp.MustCompile(`\bMemberID:("[^"]*"|\S+)`)
 
-// joinedMembers returns the members with a successful heartbeat, and those of the classic group that
-// the group was before.
+// joinedMembers returns the group members that sent a successful heartbeat. If the group was
+// converted from a classic group, the classic members are included.
 func (d *Difference) joinedMembers() map[string]bool {
 	members := map[string]bool{}
-	for _, i := range d.sameGroup() {
+	for _, i := range d.linesForSameGroup() {
 		l := d.Lines[i]
 		m := memberOf.FindStringSubmatch(l.Answer)
 		if i == d.line {
@@ -229,19 +230,20 @@ func (d *Difference) joinedMembers() map[string]bool {
 	return members
 }
 
-// coordinatorAssigns reports whether the coordinator assigns the partitions of the group, because a
+// usesServerSideAssignment reports whether the coordinator assigns the partitions of the group, because a
 // member has joined with the consumer protocol.
-func (d *Difference) coordinatorAssigns() bool {
-	return slices.ContainsFunc(d.sameGroup(), func(i int) bool {
+func (d *Difference) usesServerSideAssignment() bool {
+	return slices.ContainsFunc(d.linesForSameGroup(), func(i int) bool {
 		l := d.Lines[i]
 		return i < d.line && strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") && strings.Contains(l.Answer, "MemberEpoch:") && !strings.Contains(l.Answer, "ErrorCode:")
 	})
 }
 
-// hasLeft reports whether the waiting member has left the group since its request.
-func hasLeft(d *Difference) bool {
+// memberHasLeftGroup reports whether the member that sent the pending request has left the group since
+// then.
+func memberHasLeftGroup(d *Difference) bool {
 	who := memberOf.FindStringSubmatch(d.Lines[d.line].Request)
-	return who != nil && slices.ContainsFunc(d.sameGroup(), func(i int) bool {
+	return who != nil && slices.ContainsFunc(d.linesForSameGroup(), func(i int) bool {
 		l := d.Lines[i]
 		leaves := func(m []string) bool { return strings.TrimRight(m[1], "}]") == who[1] }
 		return i > d.line && strings.HasPrefix(l.Request, "LeaveGroup") && !strings.Contains(l.Answer, "ErrorCode:") &&
@@ -249,9 +251,10 @@ func hasLeft(d *Difference) bool {
 	})
 }
 
-// assignorRequests returns the lines in which members asked for an assignor without an error.
+// assignorRequests returns the indexes in d.Lines of the group's successful heartbeats that
+// requested a server-side assignor.
 func assignorRequests(d *Difference) []int {
-	return slices.DeleteFunc(d.sameGroup(), func(i int) bool {
+	return slices.DeleteFunc(d.linesForSameGroup(), func(i int) bool {
 		l := d.Lines[i]
 		return !strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") || !strings.Contains(l.Request, "ServerAssignor:") || strings.Contains(l.Answer, "ErrorCode:")
 	})
@@ -261,7 +264,7 @@ func assignorRequests(d *Difference) []int {
 // instance id.
 func wasDynamicMember(d *Difference) bool {
 	who := memberOf.FindStringSubmatch(d.Lines[d.line].Request)
-	return who != nil && slices.ContainsFunc(d.sameGroup(), func(i int) bool {
+	return who != nil && slices.ContainsFunc(d.linesForSameGroup(), func(i int) bool {
 		l := d.Lines[i]
 		m := memberOf.FindStringSubmatch(l.Request)
 		joins := strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") || strings.HasPrefix(l.Request, "JoinGroup")
@@ -269,8 +272,8 @@ func wasDynamicMember(d *Difference) bool {
 	})
 }
 
-// assignedPartitions counts the partitions in the current or target assignments of a response.
-func assignedPartitions(resp kmsg.Response) (n int) {
+// countAssignedPartitions counts the partitions in the current or target assignments of a response.
+func countAssignedPartitions(resp kmsg.Response) (n int) {
 	switch r := resp.(type) {
 	case *kmsg.ConsumerGroupHeartbeatResponse:
 		if r.Assignment != nil {
@@ -297,8 +300,9 @@ func assignedPartitions(resp kmsg.Response) (n int) {
 	return n
 }
 
-// targetPartitions counts the partitions in the target assignments of a description.
-func targetPartitions(resp kmsg.Response) (n int) {
+// countTargetPartitions counts the partitions in the target assignments of a ConsumerGroupDescribe
+// response.
+func countTargetPartitions(resp kmsg.Response) (n int) {
 	if r, ok := resp.(*kmsg.ConsumerGroupDescribeResponse); ok {
 		for _, g := range r.Groups {
 			for _, m := range g.Members {
@@ -329,8 +333,8 @@ func sentBatches(sent kmsg.Request) []kmsg.RecordBatch {
 	return all
 }
 
-// explain returns the entry of known that explains a difference, or nil.
-func explain(d *Difference) *Known {
+// findKnownDifference returns the entry in the list of known differences that matches d, or nil.
+func findKnownDifference(d *Difference) *Known {
 	for i := range known {
 		if known[i].is(d) {
 			return &known[i]

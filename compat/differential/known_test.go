@@ -87,7 +87,7 @@ func TestKnownIsNarrow(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := ""
-			if k := explain(&Difference{API: c.api, Path: c.path, Here: c.here, There: c.there, Lines: c.lines, line: len(c.lines) - 1}); k != nil {
+			if k := findKnownDifference(&Difference{API: c.api, Path: c.path, Here: c.here, There: c.there, Lines: c.lines, line: len(c.lines) - 1}); k != nil {
 				got = k.Name
 			}
 			if got != c.want {
@@ -126,7 +126,7 @@ func TestWhoIsGivenThePartition(t *testing.T) {
 			API: kmsg.ConsumerGroupHeartbeat, Path: ".Assignment.Topics", HereAnswer: "{MemberID:member-1 MemberEpoch:2}",
 			Lines: append(c.before, beat("member-1")), line: len(c.before), answers: [2]kmsg.Response{c.here, c.there},
 		}
-		if k := explain(d); (k != nil) != c.want {
+		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}
 	}
@@ -152,7 +152,7 @@ func TestSyncOfWhoLeaves(t *testing.T) {
 			API: kmsg.SyncGroup, Here: `{ErrorCode:UNKNOWN_MEMBER_ID MemberAssignment:""}`, There: "no answer yet",
 			Lines: []Line{{Request: `SyncGroup v5 {Group:"g0" Generation:2 MemberID:member-2 ProtocolType:"consumer"}`}, c.after},
 		}
-		if k := explain(d); (k != nil) != c.want {
+		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}
 	}
@@ -176,7 +176,7 @@ func TestWhoWaitsForAFailedUpgrade(t *testing.T) {
 		"it is of another group": {[]Line{waits, beat("g1", "{ErrorCode:GROUP_ID_NOT_FOUND ErrorMessage:said}")}, 0, false},
 	} {
 		d := &Difference{API: kmsg.JoinGroup, Here: "no answer yet", There: "{ErrorCode:REBALANCE_IN_PROGRESS Generation:-1}", Lines: c.lines, line: c.at}
-		if k := explain(d); (k != nil) != c.want {
+		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}
 	}
@@ -204,7 +204,7 @@ func TestWhoTakesOnAnInstanceID(t *testing.T) {
 			Lines:   []Line{{Request: c.before, Answer: "{}"}, {Request: `ConsumerGroupHeartbeat v1 {Group:"c0" MemberID:member-1 InstanceID:"i"}`, Answer: "{}"}},
 			answers: [2]kmsg.Response{given, kmsg.NewPtrConsumerGroupHeartbeatResponse()},
 		}
-		if k := explain(d); (k != nil) != c.want {
+		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}
 	}
@@ -239,7 +239,7 @@ func TestWhoIsSyncedWhat(t *testing.T) {
 			API: kmsg.SyncGroup, Path: "MemberAssignment.Topics[].Partitions", line: 1, answers: [2]kmsg.Response{c.here, c.there},
 			Lines: []Line{c.before, {Request: `SyncGroup v5 {Group:"g1" Generation:4 MemberID:member-2}`}},
 		}
-		if k := explain(d); (k != nil) != c.want {
+		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}
 	}
@@ -264,7 +264,7 @@ func TestStableBelowTheStart(t *testing.T) {
 		"ours is the lower":     {fetched(2, 2), fetched(3, 2), false},
 	} {
 		d := &Difference{API: kmsg.Fetch, Path: ".Topics[].Partitions[].LastStableOffset", near: [2]valueNode{c.here, c.there}, Lines: []Line{{Request: "Fetch v10 {}"}}}
-		if k := explain(d); (k != nil) != c.want {
+		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}
 	}
@@ -293,7 +293,7 @@ func TestTargetsAreCountedAlone(t *testing.T) {
 		"three more, and had":    {".Assignment.TopicPartitions", described(3, 0), described(6, 1), false},
 	} {
 		d := &Difference{API: kmsg.ConsumerGroupDescribe, Path: "Groups[].Members[]" + c.path, Lines: []Line{{}}, answers: [2]kmsg.Response{c.here, c.there}}
-		if k := explain(d); (k != nil) != c.want {
+		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}
 	}
@@ -316,7 +316,7 @@ func TestSessionsThatGoBack(t *testing.T) {
 		req := kmsg.NewPtrFetchRequest()
 		req.Version, req.SessionEpoch = c.version, c.epoch
 		d := &Difference{API: kmsg.Fetch, sent: req, answers: [2]kmsg.Response{nil, &kmsg.FetchResponse{ErrorCode: 35}}, line: 1, Lines: []Line{{Request: c.before}, {Request: "Fetch"}}}
-		if k := explain(d); (k != nil) != c.want {
+		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}
 	}

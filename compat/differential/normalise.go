@@ -13,21 +13,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// valueNode is a value of a request or response after everything that a broker chooses itself was
-// replaced.
+// valueNode is a node in the normalised tree form of a request or response. Values that a
+// broker chooses, such as IDs, are replaced with symbolic names.
 type valueNode struct {
-	text   string // A value that is no list and no structure.
+	text   string // The text of a scalar value.
 	zero   bool
 	list   bool
 	names  []string // The names of the fields of a structure.
 	inside []*valueNode
 }
 
-// hour is the length of the time range of a world, in ms.
+// hour is one hour in milliseconds. The generated timestamps of a test case lie within a range
+// of this length.
 const hour = 3_600_000
 
-// unordered has the lists whose order is not defined in Kafka, each with the reason. Keys are
-// the type of the elements or the field. The order of all other lists must be equal.
+// unordered identifies the lists whose order Kafka does not define. The key is the element
+// type or the field name, and the value is the reason. All other lists must have the same
+// order on both brokers.
 var unordered = map[string]string{
 	"MetadataResponseTopic":                                        "Kafka keeps the topics of a request in a set",
 	"MetadataResponseTopicPartition":                               "and a topic's partitions in a map",
@@ -119,13 +121,13 @@ func (v *view) normaliseValue(x reflect.Value, owner, field string) *valueNode {
 		}
 		return v.normaliseElements(x, owner, field)
 	case reflect.Array:
-		return v.uuid(x)
+		return v.normaliseUUID(x)
 	case reflect.String:
 		return v.normaliseString(x.String(), field)
 	case reflect.Bool:
 		return &valueNode{text: strconv.FormatBool(x.Bool()), zero: !x.Bool()}
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		return v.number(x.Int(), owner, field)
+		return v.normaliseNumber(x.Int(), owner, field)
 	default:
 		return &valueNode{text: fmt.Sprint(x.Interface()), zero: x.IsZero()}
 	}
@@ -151,12 +153,12 @@ func (v *view) normaliseStruct(x reflect.Value) *valueNode {
 
 func (v *view) normaliseElements(x reflect.Value, owner, field string) *valueNode {
 	n := &valueNode{list: true, zero: x.IsNil()}
-	if _, filtered := v.ofOtherWorld(reflect.Zero(x.Type().Elem())); x.IsNil() && !filtered {
+	if _, filtered := v.belongsToOtherTestCase(reflect.Zero(x.Type().Elem())); x.IsNil() && !filtered {
 		n.text = "null"
 	}
 	anyOrder := unordered[x.Type().Elem().Name()] != "" || unordered[owner+"."+field] != ""
 	for _, i := range v.visitOrder(x, field, anyOrder) {
-		if foreign, _ := v.ofOtherWorld(x.Index(i)); foreign {
+		if foreign, _ := v.belongsToOtherTestCase(x.Index(i)); foreign {
 			continue
 		}
 		n.inside = append(n.inside, v.normaliseValue(x.Index(i), x.Type().Elem().Name(), field))
@@ -167,10 +169,10 @@ func (v *view) normaliseElements(x reflect.Value, owner, field string) *valueNod
 	return n
 }
 
-// visitOrder returns the order in which to visit the elements of a list. The order matters because
-// values that a broker chooses are named in the order of their first visit. An unordered list
-// is sorted by everything else in the elements, so that the same element is first on both
-// sides.
+// visitOrder returns the order in which to normalise the elements of a list. The order matters
+// because broker-generated values, such as IDs, are numbered as they are first seen. An
+// unordered list is sorted by its elements' other fields, so that the numbering is the same
+// for both brokers.
 func (v *view) visitOrder(x reflect.Value, field string, anyOrder bool) []int {
 	all := make([]int, x.Len())
 	said := make([]string, x.Len())
@@ -190,15 +192,16 @@ func (v *view) visitOrder(x reflect.Value, field string, anyOrder bool) []int {
 	return all
 }
 
-// ofOtherWorld reports whether an element of a list belongs to another world, and whether the list
-// is of a kind that has such elements.
-func (v *view) ofOtherWorld(x reflect.Value) (foreign, filtered bool) {
+// belongsToOtherTestCase reports whether a list element, such as a topic or group, belongs to another
+// test case (foreign), and whether lists of this type can contain such elements at all
+// (filtered).
+func (v *view) belongsToOtherTestCase(x reflect.Value) (foreign, filtered bool) {
 	switch e := x.Interface().(type) {
 	case kmsg.ListGroupsResponseGroup:
 		return !strings.HasPrefix(e.Group, v.prefix), true
 	case kmsg.ListTransactionsResponseTransactionState:
 		return !strings.HasPrefix(e.TransactionalID, v.prefix), true
-	case kmsg.MetadataResponseTopic: // A topic that was requested by an invalid name has an error.
+	case kmsg.MetadataResponseTopic: // Keep topics with an error: an invalid name lacks the prefix.
 		return e.ErrorCode == 0 && e.Topic != nil && !strings.HasPrefix(*e.Topic, v.prefix), true
 	}
 	return false, false
@@ -210,17 +213,18 @@ func (v *view) normaliseBytes(x reflect.Value, field string) *valueNode {
 	case x.IsNil():
 		return &valueNode{text: "null", zero: true}
 	case field == "RecordBatches" || field == "Records":
-		return v.batches(b)
+		return v.normaliseBatches(b)
 	case field == "MemberAssignment":
-		if n := v.assignment(b); n != nil {
+		if n := v.normaliseAssignment(b); n != nil {
 			return n
 		}
 	}
 	return &valueNode{text: fmt.Sprintf("%q", strings.ReplaceAll(string(b), v.prefix, ""))}
 }
 
-// assignment decodes an assignment as consumers do. It returns nil if b is something else.
-func (v *view) assignment(b []byte) *valueNode {
+// normaliseAssignment decodes b as a consumer protocol assignment. It returns nil if b is not a valid
+// assignment.
+func (v *view) normaliseAssignment(b []byte) *valueNode {
 	var a kmsg.ConsumerMemberAssignment
 	if a.ReadFrom(b) != nil || !bytes.Equal(a.AppendTo(nil), b) {
 		return nil
@@ -232,7 +236,7 @@ func (v *view) assignment(b []byte) *valueNode {
 	return n
 }
 
-func (v *view) uuid(x reflect.Value) *valueNode {
+func (v *view) normaliseUUID(x reflect.Value) *valueNode {
 	b := make([]byte, x.Len())
 	reflect.Copy(reflect.ValueOf(b), x)
 	if x.IsZero() {
@@ -241,10 +245,11 @@ func (v *view) uuid(x reflect.Value) *valueNode {
 	if [16]byte(b) == strangerTopic {
 		return &valueNode{text: "unknown-id"}
 	}
-	return &valueNode{text: v.symbol("topic", string(b))}
+	return &valueNode{text: v.symbolicName("topic", string(b))}
 }
 
-// normaliseString normalises a string: it replaces ids and texts that each broker chooses.
+// normaliseString replaces broker-specific strings, such as IDs and error messages, with
+// placeholders.
 func (v *view) normaliseString(s, field string) *valueNode {
 	switch field {
 	case "ClusterID", "Host", "LogDir", "Dir", "Documentation":
@@ -253,27 +258,27 @@ func (v *view) normaliseString(s, field string) *valueNode {
 		return &valueNode{text: "said", zero: s == ""}
 	case "MemberID", "LeaderID":
 		if name := strings.TrimPrefix(s, v.prefix); s != "" && name != "nobody" && !slices.Contains(memberNames, name) {
-			return &valueNode{text: v.symbol("member", s)}
+			return &valueNode{text: v.symbolicName("member", s)}
 		}
 	}
 	return &valueNode{text: strconv.Quote(strings.ReplaceAll(s, v.prefix, "")), zero: s == ""}
 }
 
-func (v *view) number(i int64, _, field string) *valueNode {
+func (v *view) normaliseNumber(i int64, _, field string) *valueNode {
 	n := &valueNode{text: strconv.FormatInt(i, 10), zero: i == 0}
 	switch {
 	case field == "ErrorCode":
-		n.text = codeName(int16(i))
+		n.text = errorCodeName(int16(i))
 	case field == "Port" && i > 0, field == "TotalBytes" && i > 0, field == "UsableBytes" && i > 0:
 		n.text = "a " + field
-	case field == "CoordinatorEpoch" && i >= 0: // It counts restarts.
+	case field == "CoordinatorEpoch" && i >= 0: // The epoch depends on the number of broker restarts.
 		n.text, n.zero = "an epoch", false
 	case field == "SessionID" && i != 0 && i != strangerSession:
-		n.text = v.symbol("session", n.text)
+		n.text = v.symbolicName("session", n.text)
 	case (field == "ProducerID" || field == "ProducerIDs" || field == "ProducerIDFilters") && i >= 0:
 		n.text, n.zero = v.producerName(i), false
 	case (strings.Contains(field, "Timestamp") || field == "LogAppendTime") && i >= v.base && i < 1<<62:
-		n.text = v.time(i)
+		n.text = v.normaliseTimestamp(i)
 	}
 	return n
 }
@@ -288,16 +293,16 @@ func (v *view) producerName(id int64) string {
 	return "a producer never seen"
 }
 
-// time formats a timestamp relative to the start of the world's time range, or as "now" if the
-// broker has set it.
-func (v *view) time(at int64) string {
+// normaliseTimestamp formats a timestamp relative to the test case's base time, or as "now" if the broker
+// assigned the timestamp.
+func (v *view) normaliseTimestamp(at int64) string {
 	if at < v.base+hour {
 		return fmt.Sprintf("t+%d", at-v.base)
 	}
 	return "now"
 }
 
-func codeName(code int16) string {
+func errorCodeName(code int16) string {
 	if code == 0 {
 		return "0"
 	}
@@ -307,7 +312,7 @@ func codeName(code int16) string {
 	return strconv.Itoa(int(code))
 }
 
-// String formats a node for people, without fields that are zero.
+// String formats the value as human-readable text, omitting fields that are zero.
 func (n *valueNode) String() string {
 	var b strings.Builder
 	n.write(&b)
@@ -351,15 +356,16 @@ func (n *valueNode) writeFields(b *strings.Builder) {
 	b.WriteByte('}')
 }
 
-// valueDifference is a difference between two nodes.
+// valueDifference describes a field that differs between two normalised responses.
 type valueDifference struct {
-	path        string       // Without indexes.
-	here, there string       // The values.
-	near        [2]valueNode // The innermost structures around the field.
+	path        string       // Path of the field, without list indexes.
+	here, there string       // The field's value on the broker under test and on Kafka.
+	near        [2]valueNode // The struct that contains the differing field, in each response.
 }
 
-// onlyHereHasMessage reports whether only this broker has a message for an error. Messages may differ.
-func (p valueDifference) onlyHereHasMessage() bool {
+// isExtraErrorMessage reports whether the broker under test returned an error message where
+// Kafka returned null. This difference is allowed.
+func (p valueDifference) isExtraErrorMessage() bool {
 	code := p.near[0].field("ErrorCode")
 	return strings.HasSuffix(p.path, ".ErrorMessage") && p.there == "null" && code != "" && code != "0"
 }
@@ -367,21 +373,21 @@ func (p valueDifference) onlyHereHasMessage() bool {
 // compareNodes returns the differences between two nodes.
 func compareNodes(a, b *valueNode) []valueDifference {
 	var found []valueDifference
-	seek(a, b, "", [2]*valueNode{a, b}, &found)
+	collectDifferences(a, b, "", [2]*valueNode{a, b}, &found)
 	return found
 }
 
-func seek(a, b *valueNode, path string, near [2]*valueNode, found *[]valueDifference) {
+func collectDifferences(a, b *valueNode, path string, near [2]*valueNode, found *[]valueDifference) {
 	switch {
 	case a.list != b.list, len(a.names) != len(b.names), (a.text == "null") != (b.text == "null"), len(a.inside) != len(b.inside):
 		*found = append(*found, valueDifference{path, a.String(), b.String(), [2]valueNode{*near[0], *near[1]}})
 	case a.list:
 		for i := range a.inside {
-			seek(a.inside[i], b.inside[i], path+"[]", near, found)
+			collectDifferences(a.inside[i], b.inside[i], path+"[]", near, found)
 		}
 	case a.names != nil:
 		for i := range a.inside {
-			seek(a.inside[i], b.inside[i], path+"."+a.names[i], [2]*valueNode{a, b}, found)
+			collectDifferences(a.inside[i], b.inside[i], path+"."+a.names[i], [2]*valueNode{a, b}, found)
 		}
 	case a.text != b.text:
 		*found = append(*found, valueDifference{path, a.text, b.text, [2]valueNode{*near[0], *near[1]}})

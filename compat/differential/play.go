@@ -17,19 +17,19 @@ import (
 const (
 	worldLimit  = 3 * time.Minute
 	stepLimit   = 20 * time.Second
-	blockAfter  = 300 * time.Millisecond // After this time JoinGroup and SyncGroup count as waiting for other members.
-	otherLimit  = 3 * time.Second        // How much later than the first broker the other one may answer.
+	blockAfter  = 300 * time.Millisecond // A JoinGroup or SyncGroup that takes longer is considered blocked.
+	otherLimit  = 3 * time.Second        // How long to wait for the second broker after the first responds.
 	retryLimit  = 5 * time.Second        // How long to repeat a request after a retriable error.
 	retryEvery  = 20 * time.Millisecond
 	rereadEvery = 150 * time.Millisecond
-	pendingRest = 60 * time.Millisecond // How long a waiting request may take to see the effect of another one.
+	pendingRest = 60 * time.Millisecond // Time allowed for a blocked request to complete after another request.
 	configRest  = 120 * time.Millisecond
 )
 
-// passing matches the error codes after which a client repeats its request.
+// passing matches the names of retriable error codes.
 var passing = regexp.MustCompile(`\b(COORDINATOR_LOAD_IN_PROGRESS|COORDINATOR_NOT_AVAILABLE|NOT_COORDINATOR|CONCURRENT_TRANSACTIONS)\b`)
 
-// brokerSide is one of the two brokers during a world.
+// brokerSide holds the connections and state for one of the two brokers during a test case.
 type brokerSide struct {
 	addr string
 	view *view
@@ -37,25 +37,25 @@ type brokerSide struct {
 	all  []*compat.Conn
 }
 
-// answer is the result of a step on one broker.
+// answer is the result of sending one request to one broker.
 type answer struct {
 	request  *valueNode
 	sent     kmsg.Request
 	response kmsg.Response
 	err      error
-	late     chan answer // Gets the response if it has not arrived yet.
+	late     chan answer // Set if the response is still pending; delivers it later.
 }
 
-// world is a conversation with both brokers.
+// world is one running test case: a sequence of requests sent to both brokers.
 type world struct {
 	sides   [2]*brokerSide
-	reread  time.Duration // How long to wait for equal responses.
+	reread  time.Duration // How long to wait for the two brokers' responses to match.
 	waiting []pendingStep
 	lines   []Line
 	known   func(*Difference)
 }
 
-// pendingStep is a step that neither broker has answered yet.
+// pendingStep is a request that neither broker has responded to yet.
 type pendingStep struct {
 	step Step
 	line int
@@ -64,7 +64,7 @@ type pendingStep struct {
 	got  [2]*answer
 }
 
-// Line is a step with its request and response.
+// Line is one entry in the transcript of a test case: a request and its response as text.
 type Line struct {
 	Number   int
 	Request  string
@@ -82,7 +82,7 @@ func newWorld(here, there, prefix string, base int64, reread time.Duration, know
 	}
 }
 
-// onBothBrokers does the same on both sides at once.
+// onBothBrokers calls do concurrently for both brokers and waits for both calls to return.
 func (w *world) onBothBrokers(do func(i int, s *brokerSide)) {
 	var wg sync.WaitGroup
 	for i, s := range w.sides {
@@ -91,16 +91,16 @@ func (w *world) onBothBrokers(do func(i int, s *brokerSide)) {
 	wg.Wait()
 }
 
-// play asks step after step, until the brokers differ or none is left.
-func (w *world) play(ctx context.Context, steps []Step) (*Difference, error) {
+// runSteps sends the requests to both brokers in order, and stops early if their responses differ.
+func (w *world) runSteps(ctx context.Context, steps []Step) (*Difference, error) {
 	ctx, cancel := context.WithTimeout(ctx, worldLimit)
 	defer cancel()
 	defer w.close()
 	defer w.cleanUp(ctx)
 	for _, s := range steps {
-		d, err := w.step(ctx, s)
+		d, err := w.runStep(ctx, s)
 		if d == nil && err == nil && len(w.waiting) > 0 {
-			d, err = w.checkWaiting(ctx)
+			d, err = w.checkPendingRequests(ctx)
 		}
 		if d != nil || err != nil {
 			return d, err
@@ -109,7 +109,7 @@ func (w *world) play(ctx context.Context, steps []Step) (*Difference, error) {
 	return nil, nil
 }
 
-func (w *world) step(ctx context.Context, s Step) (*Difference, error) {
+func (w *world) runStep(ctx context.Context, s Step) (*Difference, error) {
 	var got [2]answer
 	w.onBothBrokers(func(i int, side *brokerSide) { got[i] = side.sendWithRetries(ctx, s) })
 	if got[0].late != nil && got[1].late != nil {
@@ -119,38 +119,39 @@ func (w *world) step(ctx context.Context, s Step) (*Difference, error) {
 	}
 	w.onBothBrokers(func(i int, _ *brokerSide) { got[i] = got[i].wait(ctx, otherLimit) })
 	w.lines = append(w.lines, Line{Number: s.Number, Request: s.title() + got[0].request.String()})
-	d := w.compare(s, got, len(w.lines)-1, !s.Reads)
+	d := w.compareResponses(s, got, len(w.lines)-1, !s.Reads)
 	until := time.Now().Add(w.reread)
 	for d != nil && s.Reads && time.Now().Before(until) {
 		if err := pause(ctx, rereadEvery); err != nil {
 			return nil, err
 		}
 		w.onBothBrokers(func(i int, side *brokerSide) { got[i] = side.sendWithRetries(ctx, s).wait(ctx, otherLimit) })
-		d = w.compare(s, got, len(w.lines)-1, false)
+		d = w.compareResponses(s, got, len(w.lines)-1, false)
 	}
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
 	if s.Reads {
-		d = w.compare(s, got, len(w.lines)-1, true)
+		d = w.compareResponses(s, got, len(w.lines)-1, true)
 	}
 	if d != nil {
 		return d, nil
 	}
-	w.onBothBrokers(func(i int, side *brokerSide) { side.awaitVisible(ctx, got[i]) })
+	w.onBothBrokers(func(i int, side *brokerSide) { side.awaitChangesVisible(ctx, got[i]) })
 	return nil, ctx.Err()
 }
 
-// compare reads both responses and returns the first difference that known.go does not
-// explain. If tell is true, it reports explained ones to w.known.
-func (w *world) compare(s Step, got [2]answer, line int, tell bool) *Difference {
+// compareResponses compares the two brokers' responses and returns the first difference that is not
+// listed in known.go. If tell is true, it passes the listed differences to the w.known
+// callback.
+func (w *world) compareResponses(s Step, got [2]answer, line int, tell bool) *Difference {
 	var nodes [2]*valueNode
 	for i, side := range w.sides {
-		nodes[i] = side.read(s, got[i])
+		nodes[i] = side.processResponse(s, got[i])
 	}
 	w.lines[line].Answer, w.lines[line].Answered = nodes[1].String(), true
 	for _, p := range compareNodes(nodes[0], nodes[1]) {
-		if p.onlyHereHasMessage() {
+		if p.isExtraErrorMessage() {
 			continue
 		}
 		d := &Difference{
@@ -159,7 +160,7 @@ func (w *world) compare(s Step, got [2]answer, line int, tell bool) *Difference 
 			HereAnswer: nodes[0].String(), ThereAnswer: nodes[1].String(),
 			Lines: append([]Line(nil), w.lines...), line: line,
 		}
-		d.Known = explain(d)
+		d.Known = findKnownDifference(d)
 		if d.Known != nil && tell {
 			w.known(d)
 		}
@@ -170,23 +171,24 @@ func (w *world) compare(s Step, got [2]answer, line int, tell bool) *Difference 
 	return nil
 }
 
-// checkWaiting checks whether waiting steps were answered. Both brokers must answer the same steps.
-func (w *world) checkWaiting(ctx context.Context) (*Difference, error) {
+// checkPendingRequests checks whether any blocked requests have received a response. If one broker has
+// responded to a request, the other broker must respond too.
+func (w *world) checkPendingRequests(ctx context.Context) (*Difference, error) {
 	if err := pause(ctx, pendingRest); err != nil {
 		return nil, err
 	}
 	var still []pendingStep
 	for i, p := range w.waiting {
-		if !p.ready() {
+		if !p.hasResponse() {
 			still = append(still, p)
 			continue
 		}
 		var got [2]answer
 		w.onBothBrokers(func(i int, _ *brokerSide) {
-			got[i] = p.take(ctx, i)
+			got[i] = p.awaitResponse(ctx, i)
 			got[i].sent = p.sent[i]
 		})
-		if d := w.compare(p.step, got, p.line, true); d != nil {
+		if d := w.compareResponses(p.step, got, p.line, true); d != nil {
 			w.waiting = append(still, w.waiting[i+1:]...)
 			return d, nil
 		}
@@ -195,8 +197,8 @@ func (w *world) checkWaiting(ctx context.Context) (*Difference, error) {
 	return nil, ctx.Err()
 }
 
-// ready reports whether one of the brokers has answered.
-func (p *pendingStep) ready() bool {
+// hasResponse reports whether one of the brokers has answered.
+func (p *pendingStep) hasResponse() bool {
 	for i := range p.late {
 		if p.got[i] != nil {
 			return true
@@ -211,15 +213,16 @@ func (p *pendingStep) ready() bool {
 	return false
 }
 
-func (p *pendingStep) take(ctx context.Context, i int) answer {
+func (p *pendingStep) awaitResponse(ctx context.Context, i int) answer {
 	if p.got[i] != nil {
 		return *p.got[i]
 	}
 	return answer{late: p.late[i]}.wait(ctx, otherLimit)
 }
 
-// read updates the view with a response and returns its comparable form.
-func (s *brokerSide) read(step Step, a answer) *valueNode {
+// processResponse updates the tracked broker state from a response, and returns the response normalised
+// for comparison.
+func (s *brokerSide) processResponse(step Step, a answer) *valueNode {
 	switch {
 	case a.late != nil:
 		return &valueNode{text: "no answer yet"}
@@ -237,7 +240,7 @@ func (s *brokerSide) read(step Step, a answer) *valueNode {
 // isBlockingAPI reports whether a request of this API may wait for other members.
 func isBlockingAPI(api kmsg.Key) bool { return api == kmsg.JoinGroup || api == kmsg.SyncGroup }
 
-// sendWithRetries sends a step, and repeats it after a retriable error.
+// sendWithRetries sends the step's request, and retries it after a retriable error.
 func (s *brokerSide) sendWithRetries(ctx context.Context, step Step) answer {
 	until := time.Now().Add(retryLimit)
 	for {
@@ -258,8 +261,8 @@ func (s *brokerSide) sendOnce(ctx context.Context, step Step) answer {
 	return a
 }
 
-// exchange sends a request on the connection of this side. It opens a new connection if the
-// last one was closed or waits for a response.
+// exchange sends a request to this broker. It opens a new connection if the previous one is
+// closed or is still waiting for a response.
 func (s *brokerSide) exchange(ctx context.Context, req kmsg.Request, mayBlock bool) answer {
 	if s.conn == nil {
 		c, err := compat.Dial(ctx, s.addr, "fuzz")
@@ -285,7 +288,7 @@ func (s *brokerSide) exchange(ctx context.Context, req kmsg.Request, mayBlock bo
 	return a
 }
 
-// wait waits for a late response, at most for limit.
+// wait waits up to limit for a response that is still pending.
 func (a answer) wait(ctx context.Context, limit time.Duration) answer {
 	if a.late == nil {
 		return a
@@ -305,12 +308,12 @@ func (a answer) wait(ctx context.Context, limit time.Duration) answer {
 func (w *world) close() {
 	for _, s := range w.sides {
 		for _, c := range s.all {
-			_ = c.Close() // This ends the requests that wait on it.
+			_ = c.Close() // Closing also ends the connection's pending requests.
 		}
 	}
 }
 
-// pause waits for d, or returns the error of ctx.
+// pause sleeps for d. It returns ctx.Err() if ctx is done first.
 func pause(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// fault is a mistake in a batch.
+// fault is a defect that is deliberately injected into a record batch.
 type fault string
 
 const (
@@ -31,33 +31,35 @@ const (
 	faultKey      fault = "no key"
 )
 
-// batch is a record batch with names of the world.
+// batch describes a record batch in broker-independent form, with a symbolic producer name and
+// relative values.
 type batch struct {
 	count    int
 	codec    int16
-	at       int64  // Timestamp relative to the world's time range, or one far in the past.
-	tag      int    // Makes the values of each step unique.
+	at       int64  // Timestamp in ms, relative to the test case's base time.
+	tag      int    // Included in record values to make them unique per request.
 	size     int    // Length of each value without its tag.
-	producer string // Empty for none.
+	producer string // Symbolic producer name; empty if there is no producer ID.
 	txn      bool
-	sequence int32 // Distance from the next sequence.
-	epoch    int16 // Distance from the epoch of the producer.
+	sequence int32 // Added to the producer's next sequence number; 0 is valid.
+	epoch    int16 // Added to the producer's current epoch; 0 is valid.
 	fault    fault
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Offsets in an encoded batch.
+// Byte positions in an encoded batch.
 const (
 	magicAt  = 16
 	crcAt    = 17
 	afterCRC = 21
 )
 
-// controlBatch is the attribute of transaction markers.
+// controlBatch is the attribute bit that marks a control batch, such as a transaction marker.
 const controlBatch = 1 << 5
 
-// bytes encodes the batch for a partition of one broker.
+// bytes encodes the batch for the given partition, using the broker-specific producer state in
+// v.
 func (b batch) bytes(v *view, partition string) []byte {
 	rb := kmsg.RecordBatch{
 		PartitionLeaderEpoch: -1, Magic: 2, LastOffsetDelta: int32(b.count - 1), NumRecords: int32(b.count),
@@ -97,7 +99,8 @@ func (b batch) bytes(v *view, partition string) []byte {
 	return out
 }
 
-// corruptHeader writes the fault into the header before the checksum is computed.
+// corruptHeader applies the batch's injected defect to the header. It runs before the checksum
+// is computed.
 func (b batch) corruptHeader(rb *kmsg.RecordBatch) {
 	switch b.fault {
 	case faultCount:
@@ -157,21 +160,21 @@ func compress(b []byte, codec int16) []byte {
 	return bytes.Clone(out)
 }
 
-// batches decodes a list of batches. Like clients, it ignores an incomplete batch at the end.
-func (v *view) batches(in []byte) *valueNode {
+// normaliseBatches decodes a list of batches. Like clients, it ignores an incomplete batch at the end.
+func (v *view) normaliseBatches(in []byte) *valueNode {
 	list := &valueNode{list: true, zero: len(in) == 0}
 	for len(in) >= 12 {
 		size := 12 + int(int32(binary.BigEndian.Uint32(in[8:])))
 		if size < 61 || size > len(in) {
 			break
 		}
-		list.inside = append(list.inside, v.batch(in[:size]))
+		list.inside = append(list.inside, v.normaliseBatch(in[:size]))
 		in = in[size:]
 	}
 	return list
 }
 
-func (v *view) batch(in []byte) *valueNode {
+func (v *view) normaliseBatch(in []byte) *valueNode {
 	var rb kmsg.RecordBatch
 	if err := rb.ReadFrom(in); err != nil {
 		return &valueNode{text: "unreadable: " + err.Error()}
@@ -188,7 +191,8 @@ func (v *view) batch(in []byte) *valueNode {
 		sum = "bad"
 	}
 	if rb.Attributes&controlBatch != 0 && len(body) > 5 {
-		// The value of a marker ends with the coordinator epoch, which counts restarts.
+		// Zero the coordinator epoch at the end of a transaction marker's value, because the
+		// epoch depends on the number of broker restarts.
 		body = slices.Clone(body)
 		clear(body[len(body)-5 : len(body)-1])
 	}

@@ -16,9 +16,10 @@ const (
 	anything = -1
 )
 
-// awaitVisible waits until the changes that a response confirms are visible to all requests. Kafka
-// answers before all its parts have seen them.
-func (s *brokerSide) awaitVisible(ctx context.Context, a answer) {
+// awaitChangesVisible waits until a change that the broker has acknowledged is visible to later
+// requests. This is needed because Kafka responds before all of its components have applied
+// the change.
+func (s *brokerSide) awaitChangesVisible(ctx context.Context, a answer) {
 	if a.err != nil || a.late != nil {
 		return
 	}
@@ -28,15 +29,15 @@ func (s *brokerSide) awaitVisible(ctx context.Context, a answer) {
 	switch resp := a.response.(type) {
 	case *kmsg.CreateTopicsResponse, *kmsg.DeleteTopicsResponse, *kmsg.CreatePartitionsResponse,
 		*kmsg.AlterConfigsResponse, *kmsg.IncrementalAlterConfigsResponse:
-		_ = pause(ctx, configRest) // The next step sees the error of ctx.
+		_ = pause(ctx, configRest) // If ctx is cancelled, the next request reports the error.
 	case *kmsg.ConsumerGroupHeartbeatResponse:
 		if pattern := a.sent.(*kmsg.ConsumerGroupHeartbeatRequest).SubscribedTopicRegex; resp.ErrorCode == 0 && pattern != nil && *pattern != "" {
-			_ = pause(ctx, configRest) // The coordinator resolves the pattern in the background, and no response shows when it is done.
+			_ = pause(ctx, configRest) // The coordinator resolves the regex asynchronously and does not signal completion.
 		}
 	case *kmsg.EndTxnResponse:
 		if resp.ErrorCode == 0 {
 			id := a.sent.(*kmsg.EndTxnRequest).TransactionalID
-			s.pollUntil(ctx, func() bool { return !s.isEnding(ctx, id) })
+			s.pollUntil(ctx, func() bool { return !s.isTransactionCompleting(ctx, id) })
 		}
 	}
 }
@@ -49,8 +50,8 @@ func (s *brokerSide) pollUntil(ctx context.Context, done func() bool) {
 	}
 }
 
-// changedTopics returns the topics that a response has changed, by their real names, with their new
-// number of partitions.
+// changedTopics returns the new partition count of each topic that a request changed, keyed by
+// the topic's name on the broker.
 func (s *brokerSide) changedTopics(a answer) map[string]int32 {
 	all := map[string]int32{}
 	switch resp := a.response.(type) {
@@ -75,7 +76,7 @@ func (s *brokerSide) changedTopics(a answer) map[string]int32 {
 			}
 		}
 	case *kmsg.MetadataResponse:
-		for _, t := range resp.Topics { // Metadata may have created the topic.
+		for _, t := range resp.Topics { // A Metadata request may have auto-created the topic.
 			if req := a.sent.(*kmsg.MetadataRequest); req.AllowAutoTopicCreation && t.Topic != nil && strings.HasPrefix(*t.Topic, s.view.prefix) {
 				all[*t.Topic] = anything
 			}
@@ -104,7 +105,7 @@ func (s *brokerSide) hasPartitions(ctx context.Context, topic string, want int32
 		return false
 	}
 	for _, p := range t.Partitions {
-		if p.ErrorCode != 0 || !s.isServed(ctx, topic, p.Partition) {
+		if p.ErrorCode != 0 || !s.isPartitionAvailable(ctx, topic, p.Partition) {
 			return false
 		}
 	}
@@ -112,7 +113,7 @@ func (s *brokerSide) hasPartitions(ctx context.Context, topic string, want int32
 	return true
 }
 
-func (s *brokerSide) isServed(ctx context.Context, topic string, partition int32) bool {
+func (s *brokerSide) isPartitionAvailable(ctx context.Context, topic string, partition int32) bool {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version, req.ReplicaID = 7, -1
 	rp := kmsg.NewListOffsetsRequestTopicPartition()
@@ -124,41 +125,43 @@ func (s *brokerSide) isServed(ctx context.Context, topic string, partition int32
 	return ok && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 && resp.Topics[0].Partitions[0].ErrorCode == 0
 }
 
-// isEnding reports whether a transaction still waits for its markers.
-func (s *brokerSide) isEnding(ctx context.Context, id string) bool {
+// isTransactionCompleting reports whether a transaction is still waiting for its commit or abort markers to
+// be written.
+func (s *brokerSide) isTransactionCompleting(ctx context.Context, id string) bool {
 	req := kmsg.NewPtrDescribeTransactionsRequest()
 	req.TransactionalIDs = []string{id}
 	resp, ok := s.exchange(ctx, req, false).response.(*kmsg.DescribeTransactionsResponse)
 	return ok && len(resp.TransactionStates) == 1 && strings.HasPrefix(resp.TransactionStates[0].State, "Prepare")
 }
 
-// cleanUp deletes what a world has created, as far as possible.
+// cleanUp deletes the resources that the test case created, on a best-effort basis.
 func (w *world) cleanUp(ctx context.Context) {
 	w.onBothBrokers(func(_ int, s *brokerSide) {
 		groups := map[string]bool{}
 		for _, key := range slices.Sorted(maps.Keys(s.view.members)) {
 			group, name, _ := strings.Cut(key, "/")
 			groups[group] = true
-			s.leave(ctx, group, name)
+			s.leaveGroup(ctx, group, name)
 		}
 		s.endTransactions(ctx)
 		del := kmsg.NewPtrDeleteGroupsRequest()
-		for _, g := range slices.Concat(groupNames, []string{"!", "g9"}) { // The empty group id belongs to all worlds.
-			del.Groups = append(del.Groups, s.view.name(g))
+		for _, g := range slices.Concat(groupNames, []string{"!", "g9"}) { // "!" is the empty group ID, which all test cases share.
+			del.Groups = append(del.Groups, s.view.resolveName(g))
 		}
 		del.Version = 2
 		s.exchange(ctx, del, false)
 		topics := kmsg.NewPtrDeleteTopicsRequest()
 		topics.Version, topics.TimeoutMillis = 5, 10000
 		for name := range s.view.topics {
-			topics.TopicNames = append(topics.TopicNames, s.view.name(name))
+			topics.TopicNames = append(topics.TopicNames, s.view.resolveName(name))
 		}
 		s.exchange(ctx, topics, false)
 	})
 }
 
-// leave removes a member from its group of either protocol.
-func (s *brokerSide) leave(ctx context.Context, group, name string) {
+// leaveGroup removes a member from its group, whether the group uses the classic or the consumer
+// protocol.
+func (s *brokerSide) leaveGroup(ctx context.Context, group, name string) {
 	m := s.view.member(group, name)
 	if m.id == "" {
 		return
@@ -166,10 +169,10 @@ func (s *brokerSide) leave(ctx context.Context, group, name string) {
 	classic := kmsg.NewPtrLeaveGroupRequest()
 	lm := kmsg.NewLeaveGroupRequestMember()
 	lm.MemberID = m.id
-	classic.Version, classic.Group, classic.Members = 4, s.view.name(group), append(classic.Members, lm)
+	classic.Version, classic.Group, classic.Members = 4, s.view.resolveName(group), append(classic.Members, lm)
 	s.exchange(ctx, classic, false)
 	next := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	next.Group, next.MemberID, next.MemberEpoch = s.view.name(group), m.id, -1
+	next.Group, next.MemberID, next.MemberEpoch = s.view.resolveName(group), m.id, -1
 	s.exchange(ctx, next, false)
 }
 
@@ -179,7 +182,7 @@ func (s *brokerSide) endTransactions(ctx context.Context) {
 		if _, ok := s.view.producers[name]; !ok {
 			continue
 		}
-		id := s.view.name(name)
+		id := s.view.resolveName(name)
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.Version, req.TransactionalID, req.TransactionTimeoutMillis = 2, &id, 60000
 		s.pollUntil(ctx, func() bool {

@@ -1,7 +1,8 @@
 package differential
 
-// shrink removes steps, first many at once and then fewer, while still returns true for the
-// remaining ones. It calls still at most budget times.
+// shrink minimises a failing test case by removing steps, first in large chunks and then in
+// smaller ones. It keeps a removal if the callback returns true for the remaining steps. The
+// callback is called at most budget times.
 func shrink[S any](steps []S, budget int, still func([]S) bool) []S {
 	for size := len(steps) / 2; size >= 1 && budget > 0; {
 		left := false

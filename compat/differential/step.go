@@ -4,14 +4,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Step is a request of a world, with names of the world in place of real values.
+// Step is one request of a generated test case. It uses symbolic names, which are resolved to
+// real values separately for each broker.
 type Step struct {
-	// Number is the position in the world as it was drawn.
+	// Number is the step's position in the original test case, before shrinking.
 	Number int
-	// API and Version are those of the request. Both brokers advertise them.
+	// API and Version are the request's API key and version. Both brokers advertise this
+	// version.
 	API     kmsg.Key
 	Version int16
-	// Reads marks requests that change nothing and can be repeated.
+	// Reads is true for a read-only request, which is safe to repeat.
 	Reads bool
 
 	build func(v *view) kmsg.Request // Must not use random values, because it is called for each broker.

@@ -8,15 +8,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// view maps the names of a world to the values that one broker has given them. It is not safe
-// for concurrent use.
+// view maps the symbolic names of a test case, such as "p0", to the real values that one
+// broker assigned, such as a producer ID. It is not safe for concurrent use.
 type view struct {
-	prefix    string // The start of all real names of this world.
-	base      int64  // The start of the world's time range, in ms. It is hours ago, so that no timestamp in it equals the current time.
+	prefix    string // Prepended to names to make them unique to this test case.
+	base      int64  // Base of generated timestamps, in ms. Hours in the past, so none equals the current time.
 	topics    map[string]topic
 	producers map[string]producer
 	members   map[string]member  // By group and member, such as "g0/m1".
-	peeks     bool               // If true, new values get no name (see turns).
+	peeks     bool               // If true, symbolicName does not register new values (see visitOrder).
 	sessions  map[string]session // Fetch sessions.
 	symbols   map[string]map[string]string
 }
@@ -34,18 +34,19 @@ type producer struct {
 	next  map[string]int32 // The next sequence of each "topic-partition".
 }
 
-// member is a member of a group of either protocol.
+// member is the state of a group member, in either the classic or the consumer protocol.
 type member struct {
 	id         string
-	generation int32 // Or the epoch of the member.
+	generation int32 // The member epoch in the consumer protocol.
 	leader     bool
-	others     []string // Member ids that the leader got.
+	others     []string // The member IDs that the group leader received.
 	owned      []kmsg.ConsumerGroupHeartbeatRequestTopic
 }
 
 type session struct{ id, epoch int32 }
 
-// These values are never assigned by a broker.
+// Placeholder IDs for unknown producers and fetch sessions. A broker never assigns these
+// values.
 const (
 	strangerProducer = 9_000_000_000_001
 	strangerSession  = 77
@@ -62,9 +63,10 @@ func newView(prefix string, base int64) *view {
 	}
 }
 
-// name returns the real name for a name of the world. Names with a leading "!" are invalid and
-// sent without a prefix.
-func (v *view) name(n string) string {
+// resolveName converts a symbolic name to the name sent to the broker, by adding the test case's
+// prefix. A leading "!" marks a deliberately invalid name, which is sent without the "!" and
+// without the prefix.
+func (v *view) resolveName(n string) string {
 	if bad, ok := strings.CutPrefix(n, "!"); ok {
 		return bad
 	}
@@ -91,7 +93,7 @@ func (v *view) setProducer(name string, id int64, epoch int16) {
 	if id < 0 {
 		return
 	}
-	v.symbol("producer", strconv.FormatInt(id, 10))
+	v.symbolicName("producer", strconv.FormatInt(id, 10))
 	if p, ok := v.producers[name]; ok && p.id == id && p.epoch == epoch {
 		return
 	}
@@ -105,7 +107,8 @@ func (v *view) member(group, name string) member {
 	return member{generation: -1}
 }
 
-// setTopic records the id of a topic. A recreated topic gets a new name for its id.
+// setTopic records the ID of a topic. If the topic was recreated, its new ID gets a new
+// symbolic name, such as "t0#2".
 func (v *view) setTopic(name string, id [16]byte, partitions int32) {
 	if v.topics[name].id != id {
 		incarnation := 1
@@ -114,22 +117,22 @@ func (v *view) setTopic(name string, id [16]byte, partitions int32) {
 				incarnation++
 			}
 		}
-		v.class("topic")[string(id[:])] = fmt.Sprintf("%s#%d", name, incarnation)
+		v.symbolTable("topic")[string(id[:])] = fmt.Sprintf("%s#%d", name, incarnation)
 	}
 	v.topics[name] = topic{id, partitions}
 }
 
-func (v *view) class(class string) map[string]string {
+func (v *view) symbolTable(class string) map[string]string {
 	if v.symbols[class] == nil {
 		v.symbols[class] = map[string]string{}
 	}
 	return v.symbols[class]
 }
 
-// symbol returns the name for a value that the broker has chosen. Values of a class are
-// numbered in the order of their first appearance.
-func (v *view) symbol(class, value string) string {
-	known := v.class(class)
+// symbolicName returns the symbolic name of a broker-generated value, such as "producer-1" for a
+// producer ID. Values of the same class are numbered in order of first appearance.
+func (v *view) symbolicName(class, value string) string {
+	known := v.symbolTable(class)
 	if _, ok := known[value]; !ok && v.peeks {
 		return class + "-?"
 	} else if !ok {

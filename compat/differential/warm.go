@@ -8,21 +8,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// warmNames is large enough that the names cover all partitions of the coordinators' topics.
+// warmNames is the number of group and transactional IDs used to warm up the coordinators. It
+// is large enough to cover all partitions of the coordinators' internal topics.
 const warmNames = 64
 
-// waitForCoordinators waits until the coordinators of a broker are available. Their topics are created by the
-// first request.
+// waitForCoordinators waits until the broker's group and transaction coordinators are
+// available. Their internal topics are created only on first use.
 func (s *brokerSide) waitForCoordinators(ctx context.Context) error {
 	for kind := range int8(2) {
 		find := kmsg.NewPtrFindCoordinatorRequest()
-		find.Version, find.CoordinatorType, find.CoordinatorKeys = 4, kind, []string{s.view.name("warm")}
+		find.Version, find.CoordinatorType, find.CoordinatorKeys = 4, kind, []string{s.view.resolveName("warm")}
 		groups := kmsg.NewPtrDescribeGroupsRequest()
 		groups.Version = 5
 		txns := kmsg.NewPtrDescribeTransactionsRequest()
 		for i := range warmNames {
-			groups.Groups = append(groups.Groups, s.view.name(fmt.Sprint("warm", i)))
-			txns.TransactionalIDs = append(txns.TransactionalIDs, s.view.name(fmt.Sprint("warm", i)))
+			groups.Groups = append(groups.Groups, s.view.resolveName(fmt.Sprint("warm", i)))
+			txns.TransactionalIDs = append(txns.TransactionalIDs, s.view.resolveName(fmt.Sprint("warm", i)))
 		}
 		requests := []kmsg.Request{find, groups}
 		if kind == 1 {

@@ -23,9 +23,9 @@ func main() {
 	all := flag.Bool("all", false, "the broker has every feature: what tests.excluded names must pass too")
 	excluded := flag.Bool("excluded", false, "only what the control is said to fail ran, on the control: nothing of it may pass")
 	flag.Parse()
-	rules := judge
+	rules := checkResults
 	if *excluded {
-		rules = judgeExcluded
+		rules = checkExcludedTests
 	}
 	if err := run(os.Stdin, os.Stdout, *all, rules); err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", *suite, err)
@@ -33,7 +33,7 @@ func main() {
 	}
 }
 
-func run(stream io.Reader, out io.Writer, all bool, judge rules) error {
+func run(stream io.Reader, out io.Writer, all bool, judge resultChecker) error {
 	allow, err := readList("tests.allow")
 	if err != nil {
 		return err
@@ -42,7 +42,7 @@ func run(stream io.Reader, out io.Writer, all bool, judge rules) error {
 	if err != nil {
 		return err
 	}
-	results, err := read(stream)
+	results, err := readTestResults(stream)
 	if err != nil {
 		return err
 	}
@@ -63,12 +63,12 @@ func run(stream io.Reader, out io.Writer, all bool, judge rules) error {
 
 // result is the result of a test or subtest.
 type result struct {
-	action  string // pass, fail or skip; run if the test did not end.
+	action  string // "pass", "fail" or "skip"; "run" if the test never finished.
 	seconds float64
 }
 
-// read reads results from the output of "go test -json".
-func read(stream io.Reader) (map[string]result, error) {
+// readTestResults reads results from the output of "go test -json".
+func readTestResults(stream io.Reader) (map[string]result, error) {
 	results := map[string]result{}
 	in := bufio.NewScanner(stream)
 	in.Buffer(nil, 16<<20)
@@ -91,12 +91,12 @@ func read(stream io.Reader) (map[string]result, error) {
 	return results, in.Err()
 }
 
-// rules checks results and returns what is wrong with them.
-type rules func(results map[string]result, allow, excluded map[string]string, all bool) []string
+// resultChecker is a function that checks test results and returns a message for each violation.
+type resultChecker func(results map[string]result, allow, excluded map[string]string, all bool) []string
 
-// judgeExcluded checks a run against Apache Kafka: a test that is excluded with the reason
-// "control" must not pass there, else the reason is wrong.
-func judgeExcluded(results map[string]result, _, excluded map[string]string, _ bool) []string {
+// checkExcludedTests checks a run against Apache Kafka. The exclusion reason "control" claims that
+// a test fails on Kafka too, so such a test must not pass in this run.
+func checkExcludedTests(results map[string]result, _, excluded map[string]string, _ bool) []string {
 	var wrong []string
 	for name, reason := range excluded {
 		if reason != "control" {
@@ -112,9 +112,9 @@ func judgeExcluded(results map[string]result, _, excluded map[string]string, _ b
 	return wrong
 }
 
-// judge returns the allowed tests that did not pass, and the skipped tests that are not
+// checkResults returns the allowed tests that did not pass, and the skipped tests that are not
 // excluded. If all is true, excluded tests have to pass too.
-func judge(results map[string]result, allow, excluded map[string]string, all bool) []string {
+func checkResults(results map[string]result, allow, excluded map[string]string, all bool) []string {
 	var wrong []string
 	for name, r := range results {
 		_, listed := excluded[name]
@@ -145,16 +145,18 @@ func judge(results map[string]result, allow, excluded map[string]string, all boo
 	return wrong
 }
 
-// mustRun reports whether a broker with every feature has to run an excluded test. Parts of
-// tests are exempt, because the suite may skip them before it knows what the broker supports.
+// mustRun reports whether an excluded test must still run against a broker that has every
+// feature. Subtests are exempt, because the suite may skip them before it knows what the
+// broker supports.
 func mustRun(name string, excluded map[string]string) bool {
 	return !strings.Contains(name, "/") && !slices.Contains([]string{"sasl", "control"}, excluded[name])
 }
 
-// reasons has the valid reasons to exclude a test. The first line has features that this
-// broker does not have. In the second line, Apache Kafka fails the test too (control), the
-// suite skips it itself (suite), its result depends on timing (race), or it has a run of its
-// own in which Metadata answers like Kafka (answer).
+// reasons lists the valid reasons for excluding a test. The first line names features that
+// this broker lacks. "control" means that Apache Kafka fails the test too. "suite" means that
+// the suite itself skips the test. "race" means that the result depends on timing. "answer"
+// means that the test runs separately, with the broker configured to answer Metadata requests
+// like Kafka.
 var reasons = []string{
 	"share-groups", "sasl", "acls", "scram", "quotas", "several-brokers",
 	"control", "suite", "race", "answer",

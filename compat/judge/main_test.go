@@ -34,11 +34,11 @@ func TestJudge(t *testing.T) {
 					stream.WriteString(`{"Action":"` + action + `","Test":"` + test + `","Elapsed":1}` + "\n")
 				}
 			}
-			results, err := read(strings.NewReader(stream.String()))
+			results, err := readTestResults(strings.NewReader(stream.String()))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := judge(results, allow, excluded, tc.all); !slices.Equal(got, tc.want) {
+			if got := checkResults(results, allow, excluded, tc.all); !slices.Equal(got, tc.want) {
 				t.Errorf("wrong %q, want %q", got, tc.want)
 			}
 		})
@@ -58,7 +58,7 @@ func TestJudgeExcluded(t *testing.T) {
 		"one did not run": {map[string]result{"TestB/part": {action: "fail"}}, []string{"TestA: did not run"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := judgeExcluded(tc.results, nil, excluded, false); !slices.Equal(got, tc.want) {
+			if got := checkExcludedTests(tc.results, nil, excluded, false); !slices.Equal(got, tc.want) {
 				t.Errorf("wrong %q, want %q", got, tc.want)
 			}
 		})

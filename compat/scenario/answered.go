@@ -4,21 +4,23 @@ import (
 	"sync"
 )
 
-// answeredVersions records in which versions the broker answered, and whether each answer was
-// well-formed. It is safe for concurrent use.
+// answeredVersions records the API versions in which the broker responded, and whether the
+// responses were well-formed. It is safe for concurrent use.
 type answeredVersions struct {
 	mu       sync.Mutex
 	versions map[[2]int16]Version
 }
 
-// Version is one version of an API, and how the broker answered in it.
+// Version is one version of an API. It records whether the broker responded in that version
+// and whether the responses were well-formed.
 type Version struct {
 	Version  int16 `json:"version"`
 	Answered bool  `json:"answered,omitempty"`
 	Unsound  bool  `json:"unsound,omitempty"` // A response could not be decoded or had extra bytes.
 }
 
-// record records an answer. err says why it could not be decoded; nil if it could.
+// record notes that the broker responded in the given API version. err is the decoding error,
+// or nil if the response was well-formed.
 func (a *answeredVersions) record(key, version int16, err error) {
 	if a == nil {
 		return
@@ -33,15 +35,16 @@ func (a *answeredVersions) record(key, version int16, err error) {
 	a.versions[[2]int16{key, version}] = v
 }
 
-// mostVersions bounds the list for a broker that advertises thousands of versions.
+// mostVersions limits the number of versions listed per API, in case a broker advertises
+// thousands.
 const mostVersions = 256
 
-// between returns the versions from lo to hi.
-func (a *answeredVersions) between(key, lo, hi int16) []Version {
+// inRange returns the recorded results for versions lo through hi of an API.
+func (a *answeredVersions) inRange(key, lo, hi int16) []Version {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var all []Version
-	for v := int(lo); v <= int(hi) && len(all) < mostVersions; v++ { // An int16 could not pass the highest.
+	for v := int(lo); v <= int(hi) && len(all) < mostVersions; v++ { // An int16 counter would overflow if hi is MaxInt16.
 		one := a.versions[[2]int16{key, int16(v)}]
 		one.Version = int16(v)
 		all = append(all, one)

@@ -13,11 +13,11 @@ func TestAnswersAreNoted(t *testing.T) {
 	a.record(3, 2, nil)
 	a.record(3, 2, io.ErrUnexpectedEOF)
 	a.record(3, 2, nil)
-	got := a.between(3, 0, 2)
+	got := a.inRange(3, 0, 2)
 	if want := []Version{{0, false, false}, {1, true, false}, {2, true, true}}; !slices.Equal(got, want) {
 		t.Errorf("noted %+v", got)
 	}
-	if n := len(a.between(3, -32768, 32767)); n != mostVersions {
+	if n := len(a.inRange(3, -32768, 32767)); n != mostVersions {
 		t.Errorf("%d versions are told", n)
 	}
 }

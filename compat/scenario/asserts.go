@@ -10,7 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Code fails the scenario unless got is the code of want. A nil want stands for no error.
+// Code fails the scenario unless the error code got equals want.Code. If want is nil, it
+// expects no error.
 func (t *T) Code(what string, got int16, want *kerr.Error) {
 	var code int16
 	if want != nil {

@@ -8,25 +8,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// barrier waits until all brokers know what the controller has decided so far. It writes a
-// number into a config of its topic and waits until every broker returns that number. This is
-// enough because brokers apply metadata in order. Any goroutine may use it.
+// barrier waits until all brokers have applied the controller's metadata changes so far. In
+// each round, it writes a number to a config of a dedicated topic and waits until every broker
+// returns that number. Brokers apply metadata in order, so they have then applied all earlier
+// changes too. It is safe for concurrent use.
 type barrier struct {
 	topic   string
 	started atomic.Int64  // The number of the last round that has started.
-	busy    chan struct{} // Holds a token during a round. Its owner may use done.
+	busy    chan struct{} // A lock held during a round; guards done.
 	done    int64         // The number of the last round that is complete.
 }
 
-// changesMetadata has the requests that the controller answers before the brokers know the
-// change.
+// changesMetadata lists the APIs that change metadata. The controller responds to these
+// requests before the brokers have learned of the change.
 var changesMetadata = []kmsg.Key{
 	kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.AlterConfigs,
 	kmsg.IncrementalAlterConfigs, kmsg.AlterPartitionAssignments, kmsg.ElectLeaders,
 }
 
-// after waits until all brokers know the effect of a request. A nil barrier does not wait.
-func (b *barrier) after(t *T, req kmsg.Request) {
+// awaitPropagation waits until all brokers have applied the metadata change made by req. A nil barrier
+// does not wait.
+func (b *barrier) awaitPropagation(t *T, req kmsg.Request) {
 	if b == nil || !slices.Contains(changesMetadata, kmsg.Key(req.Key())) {
 		return
 	}
@@ -38,12 +40,12 @@ func (b *barrier) after(t *T, req kmsg.Request) {
 		t.Fatalf("waited in vain for all brokers to know a change")
 	}
 	if b.done > tooEarly {
-		return // Another scenario has completed a round that started after the request.
+		return // Another scenario's barrier round already covered this request.
 	}
 	round := b.started.Add(1)
 	value := strconv.FormatInt(round, 10)
-	// The round has its own connections, so that the report of a failure shows the scenario's
-	// last exchange.
+	// Use separate connections, so that a failure report shows the scenario's last request
+	// instead of a barrier request.
 	own := &T{target: t.target, ctx: t.ctx, node: t.node, part: "waiting for all brokers to know a change"}
 	defer own.Reconnect()
 	sent := own.Send(own.Conn(), 0, IncrementalAlter(kmsg.ConfigResourceTypeTopic, b.topic, Set("retention.bytes", value)))

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Codecs, as in the attributes of a batch.
+// Compression codec IDs, as stored in the attributes of a record batch.
 const (
 	CodecNone   = 0
 	CodecGzip   = 1
@@ -27,11 +27,12 @@ const (
 	AttrControl       = 1 << 5
 )
 
-// EpochStart stands for timestamp 0 in Record.At, whose own 0 means "now".
+// EpochStart is a special value of Record.At that means timestamp 0. It is needed because At
+// == 0 means "now".
 const EpochStart = math.MinInt64
 
-// BatchHead is the length of a batch before its records. sizeAt is the length of the part that
-// the length field of the batch does not count.
+// BatchHead is the size of a batch header in bytes. sizeAt is the size of the base offset and
+// length fields, which the batch length does not include.
 const (
 	BatchHead = 61
 	sizeAt    = 12
@@ -42,11 +43,11 @@ var Castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Record is a record to send.
 type Record struct {
-	At      int64 // Timestamp in ms. 0 stands for now, EpochStart for 0.
+	At      int64 // Timestamp in ms. 0 means now; use EpochStart for timestamp 0.
 	Key     []byte
 	Value   []byte
 	Headers []Header
-	Delta   *int32 // Offset delta, if it is not the record's index.
+	Delta   *int32 // Overrides the offset delta, which defaults to the record's index.
 }
 
 // Header is a header of a record.
@@ -55,8 +56,8 @@ type Header struct {
 	Value []byte
 }
 
-// Batch is a record batch (magic 2) to send. The fields after the empty line override computed
-// values, for malformed batches.
+// Batch is a record batch (magic 2) to send. The last group of fields overrides values that
+// are normally computed, so that tests can build malformed batches.
 type Batch struct {
 	Records  []Record
 	Codec    int16
@@ -296,7 +297,7 @@ func (r *reader) varint() int64 {
 	return v
 }
 
-func (r *reader) nullable() []byte {
+func (r *reader) nullableBytes() []byte {
 	n := r.varint()
 	if n < 0 {
 		return nil
@@ -322,12 +323,12 @@ func (r *reader) record(b GotBatch) GotRecord {
 		at = b.MaxTime
 	}
 	got := GotRecord{At: at, Offset: b.Base + r.varint()}
-	got.Key, got.Value = r.nullable(), r.nullable()
+	got.Key, got.Value = r.nullableBytes(), r.nullableBytes()
 	for range r.varint() {
 		if r.short {
 			break
 		}
-		got.Headers = append(got.Headers, Header{Key: string(r.nullable()), Value: r.nullable()})
+		got.Headers = append(got.Headers, Header{Key: string(r.nullableBytes()), Value: r.nullableBytes()})
 	}
 	return got
 }

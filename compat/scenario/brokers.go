@@ -10,7 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// replication is the replication factor of T.Topic if the cluster has enough brokers.
+// replication is the replication factor of the topics that T.Topic creates, if the cluster has
+// enough brokers.
 const replication = 3
 
 func addrOf(b kmsg.MetadataResponseBroker) string {
@@ -22,9 +23,9 @@ func SortBrokers(brokers []kmsg.MetadataResponseBroker) {
 	slices.SortFunc(brokers, func(a, b kmsg.MetadataResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
 }
 
-// nodeAt returns the id of the broker that listens at addr. A host may have several names, so
-// the port is enough if only one broker has it.
-func nodeAt(addr string, brokers []kmsg.MetadataResponseBroker) (int32, error) {
+// nodeIDForAddress returns the ID of the broker that listens at addr. Because a host may have several
+// names, a match on the port alone is accepted if only one broker uses that port.
+func nodeIDForAddress(addr string, brokers []kmsg.MetadataResponseBroker) (int32, error) {
 	_, port, _ := net.SplitHostPort(addr) // An address without a port matches no broker.
 	var samePort []int32
 	var advertised []string
@@ -58,8 +59,9 @@ func (t *T) Replicas() []int32 {
 	return nodes
 }
 
-// Use sends the following requests of the scenario to another broker. Connections that Dial
-// has returned stay where they are. Cleanups begin at the broker under test.
+// Use directs the scenario's later requests to the given broker. Connections already returned
+// by Dial are not affected. Cleanup functions start with their requests directed to the broker
+// under test.
 func (t *T) Use(node int32) { t.node = node }
 
 // On runs f with requests going to another broker.

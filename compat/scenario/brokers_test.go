@@ -19,7 +19,7 @@ func TestNodeAt(t *testing.T) {
 		"a port of two brokers is an error": {"localhost:1", 3, 0},
 		"an unknown address is an error":    {"proxy:9", 3, 0},
 	} {
-		if got, err := nodeAt(c.addr, brokers[:c.brokers]); got != c.want || (err != nil) != (c.want == 0) {
+		if got, err := nodeIDForAddress(c.addr, brokers[:c.brokers]); got != c.want || (err != nil) != (c.want == 0) {
 			t.Errorf("%s: got node %d and error %v", name, got, err)
 		}
 	}

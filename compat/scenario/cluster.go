@@ -14,35 +14,36 @@ const (
 	TransactionsTopic = "__transaction_state"
 )
 
-// prepareLimit bounds the preparation of a cluster, and also its undoing.
+// prepareLimit is the timeout for preparing a cluster for the scenarios, and for restoring it
+// afterwards.
 const prepareLimit = 2 * time.Minute
 
-func (t *Target) severalBrokers() bool { return len(t.brokers) > 1 }
+func (t *Target) hasMultipleBrokers() bool { return len(t.brokers) > 1 }
 
-// Prepare makes one broker of a cluster ready for scenarios: the broker becomes the coordinator
-// of all groups and transactions. undo restores the assignments of the internal topics; call it
-// also after an error. With a single broker both do nothing.
+// Prepare makes the broker under test the coordinator of all groups and transactions in its
+// cluster. The returned undo function restores the replica assignments of the internal topics;
+// call it even if Prepare fails. In a single-broker cluster, Prepare and undo do nothing.
 func (t *Target) Prepare(ctx context.Context) (undo func(context.Context) error, err error) {
-	if !t.severalBrokers() {
+	if !t.hasMultipleBrokers() {
 		return func(context.Context) error { return nil }, nil
 	}
 	marker := "compat-" + t.run + "-marker"
 	before := map[string]Assignment{}
 	undo = func(ctx context.Context) error {
 		t.barrier = nil
-		return t.do(ctx, func(s *T) {
+		return t.runAsScenario(ctx, func(s *T) {
 			s.DeleteTopicAtEnd(marker)
 			for topic, assignment := range before {
-				s.place(topic, assignment)
+				s.reassignAndElectLeaders(topic, assignment)
 			}
 		})
 	}
-	return undo, t.do(ctx, func(s *T) {
+	return undo, t.runAsScenario(ctx, func(s *T) {
 		s.OK("create "+marker, s.TryCreateTopic(s.Newest(kmsg.CreateTopics, 5), CreateTopicRequest(marker, 1)).ErrorCode)
 		s.OnEachBroker(func() { s.Until(marker, func() bool { return s.TopicExists(marker) }) })
 		t.barrier = &barrier{topic: marker, busy: make(chan struct{}, 1)}
 		for keyType, topic := range []string{OffsetsTopic, TransactionsTopic} {
-			s.Coordinator(int8(keyType), marker) // Creates the topic.
+			s.Coordinator(int8(keyType), marker) // Looking up a coordinator creates the internal topic.
 			before[topic] = Assignment{}
 			for _, p := range s.Partitions(topic) {
 				before[topic][p.Partition] = p.Replicas
@@ -52,8 +53,9 @@ func (t *Target) Prepare(ctx context.Context) (undo func(context.Context) error,
 	})
 }
 
-// do runs steps that belong to no scenario.
-func (t *Target) do(ctx context.Context, steps func(*T)) error {
+// runAsScenario runs a setup or teardown function as an unnamed scenario and returns its failure as an
+// error.
+func (t *Target) runAsScenario(ctx context.Context, steps func(*T)) error {
 	if end := Play(ctx, t, Scenario{Limit: prepareLimit, Run: steps}); end.Why != "" {
 		return errors.New(end.Why)
 	}

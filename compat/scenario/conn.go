@@ -15,8 +15,8 @@ import (
 // maxFrame is the largest response that is read. Kafka's clients have the same limit.
 const maxFrame = 100 << 20
 
-// Conn is a connection that sends exactly what it is given: requests of any version, several
-// before the first response, or any bytes. It is not safe for concurrent use.
+// Conn is a low-level broker connection that sends exactly what the caller provides: requests
+// of any version, pipelined requests, or raw bytes. It is not safe for concurrent use.
 type Conn struct {
 	net      net.Conn
 	in       *bufio.Reader
@@ -85,7 +85,8 @@ func (c *Conn) SendRaw(b []byte) error {
 	return closedError(err)
 }
 
-// ReadFrame reads one response without its length: correlation id, header, body.
+// ReadFrame reads one response and returns it without the length prefix: the correlation ID,
+// the rest of the header, and the body.
 func (c *Conn) ReadFrame() ([]byte, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(c.in, size[:]); err != nil {
@@ -118,13 +119,13 @@ func (c *Conn) receive(p Pending) (kmsg.Response, error) {
 	}
 	resp := p.Request.ResponseKind()
 	resp.SetVersion(p.Request.GetVersion())
-	err = c.read(resp, b[4:])
+	err = c.decodeResponse(resp, b[4:])
 	c.answered.record(resp.Key(), resp.GetVersion(), err)
 	return resp, err
 }
 
-// read decodes a response without its correlation id.
-func (c *Conn) read(resp kmsg.Response, body []byte) error {
+// decodeResponse decodes the part of a response that follows the correlation ID.
+func (c *Conn) decodeResponse(resp kmsg.Response, body []byte) error {
 	// The response header of ApiVersions never has tagged fields, because a client reads it
 	// before it knows which versions the broker supports.
 	if resp.IsFlexible() && resp.Key() != kmsg.ApiVersions.Int16() {
@@ -139,8 +140,8 @@ func (c *Conn) read(resp kmsg.Response, body []byte) error {
 	return c.checkNoTrailingBytes(resp, body)
 }
 
-// checkNoTrailingBytes returns an error if the response has bytes after its last field. The decoder ignores
-// such bytes, so exact encodes the response again and compares the lengths.
+// checkNoTrailingBytes returns an error if the response has bytes after its last field. The
+// decoder ignores such bytes, so this method re-encodes the response and compares the lengths.
 func (c *Conn) checkNoTrailingBytes(resp kmsg.Response, body []byte) error {
 	if again := resp.AppendTo(nil); len(again) != len(body) {
 		return fmt.Errorf("the response has %d bytes, its fields take %d", len(body), len(again))

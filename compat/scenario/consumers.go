@@ -17,7 +17,7 @@ type ConsumerMember struct {
 	Topics    []string
 	Regex     *string
 	Assignor  *string
-	Rebalance int32 // ms
+	Rebalance int32 // Rebalance timeout in ms.
 	Epoch     int32
 	Has       []kmsg.ConsumerGroupHeartbeatRequestTopic
 }
@@ -34,13 +34,14 @@ func (t *T) ConsumerMember(group, id string, topics ...string) *ConsumerMember {
 	return m
 }
 
-// version returns the newest version in which members generate their own id.
+// version returns the ConsumerGroupHeartbeat version to use. It is at least 1, the first
+// version in which members generate their own ID.
 func (m *ConsumerMember) version() int16 {
 	return max(1, m.t.Newest(kmsg.ConsumerGroupHeartbeat, 1))
 }
 
-// TryBeat sends a heartbeat with all fields set, after change has modified it, and returns the
-// response, also if it is an error.
+// TryBeat builds a heartbeat with all fields set, lets the change callback modify it, and
+// sends it. It returns the response without checking the error code.
 func (m *ConsumerMember) TryBeat(change func(r *kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatResponse {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Group, req.MemberID, req.MemberEpoch, req.InstanceID = m.group, m.ID, m.Epoch, m.Instance
@@ -53,7 +54,7 @@ func (m *ConsumerMember) TryBeat(change func(r *kmsg.ConsumerGroupHeartbeatReque
 }
 
 // Beat sends a heartbeat, which must succeed, and returns the assignment in the response, or
-// nil. The member owns these partitions only after Take.
+// nil. Call Take to make the member accept the assignment.
 func (m *ConsumerMember) Beat() (told *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
 	resp := m.TryBeat(nil)
 	m.t.OK("heartbeat of "+m.ID, resp.ErrorCode)
@@ -61,7 +62,8 @@ func (m *ConsumerMember) Beat() (told *kmsg.ConsumerGroupHeartbeatResponseAssign
 	return resp.Assignment
 }
 
-// Take makes the member own the partitions of an assignment. Nil changes nothing.
+// Take accepts an assignment, so that later heartbeats report its partitions as owned. A nil
+// assignment changes nothing.
 func (m *ConsumerMember) Take(told *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
 	if told == nil {
 		return
@@ -95,7 +97,8 @@ func SettleAll(t *T, members []*ConsumerMember, want ...int) {
 	})
 }
 
-// Leave leaves the group. Epoch -1 is for good, -2 for a static member that comes back.
+// Leave leaves the group. Pass epoch -1 to leave permanently, or -2 for a static member that
+// will rejoin.
 func (m *ConsumerMember) Leave(epoch int32) {
 	resp := m.TryBeat(func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = epoch })
 	m.t.OK("leave of "+m.ID, resp.ErrorCode)

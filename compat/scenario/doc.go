@@ -1,17 +1,18 @@
-// Package scenario defines scenarios and has what they are written with.
+// Package scenario is the framework for writing scenarios, the test cases that check a
+// broker's compatibility with Kafka.
 //
-// Begin with scenario.go, then read t.go: a scenario gets a T, which connects to the broker,
-// sends requests, checks the responses and reports failures. Requests go over a plain
-// connection (conn.go). Record batches are encoded and decoded here (batches.go) and not with
-// the broker's code, which could have the same mistake on both sides. The other files have
-// helpers that several areas use: topics, members of groups, transactional producers,
-// settings.
+// Start reading at scenario.go, then t.go. Each scenario receives a T, which connects to the
+// broker, sends requests, checks the responses and reports failures. Requests use a plain
+// connection (conn.go). The package has its own record batch encoder and decoder (batches.go),
+// because reusing the broker's code could hide a bug in that code. The other files contain
+// shared helpers for topics, group members, transactional producers and settings.
 //
-// The broker under test may be one of a cluster. Scenarios need not know that: the broker leads
-// the partitions of their topics (leaders.go), it coordinates all groups and transactions
-// (cluster.go), and Ask waits until all brokers know a change of metadata (barrier.go).
-// Scenarios about several brokers send requests to the others with Use and On (brokers.go).
+// The broker under test may be part of a cluster. Scenarios can ignore this, because that
+// broker leads the partitions of their topics (leaders.go) and coordinates all groups and
+// transactions (cluster.go), and because Ask waits until a metadata change has reached all
+// brokers (barrier.go). Multi-broker scenarios send requests to other brokers with T.Use and
+// T.On (brokers.go).
 //
-// Play plays one scenario against a Target. Package compat plays many and reports on them; the
-// scenarios are in compat/scenarios.
+// Play runs one scenario against a Target. Package compat runs many scenarios and reports the
+// results. The scenarios themselves are in compat/scenarios.
 package scenario

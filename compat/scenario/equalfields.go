@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// EqualFields fails the scenario unless every field of a response is equal. want may have fields
-// that the version of got does not have; they are ignored.
+// EqualFields fails the scenario unless the two responses are equal in every field. Fields
+// that do not exist in the API version of the received response are ignored.
 func EqualFields[R kmsg.Response](t *T, what string, got, want R) {
 	want.SetVersion(got.GetVersion())
 	said := want.RequestKind().ResponseKind()
@@ -59,7 +59,8 @@ func differences(at string, got, want reflect.Value) []string {
 	return nil
 }
 
-// Filled returns a struct of the protocol with default values, modified by set.
+// Filled returns a Kafka protocol struct that is initialized with its default values and then
+// modified by the set callback.
 func Filled[V any, P interface {
 	*V
 	Default()

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Assignment has the replicas of partitions of one topic. The first replica is the preferred
-// leader.
+// Assignment maps each partition of a topic to its replicas. The first replica is the
+// preferred leader.
 type Assignment map[int32][]int32
 
 // Partitions returns the metadata of a topic's partitions in their order. It returns none if
@@ -20,7 +20,8 @@ func (t *T) Partitions(topic string) []kmsg.MetadataResponseTopicPartition {
 	return all
 }
 
-// StartReassignment asks for other replicas of partitions. Nil replicas cancel a reassignment.
+// StartReassignment starts reassigning partitions to the given replicas. A nil replica list
+// cancels that partition's reassignment.
 func (t *T) StartReassignment(topic string, to Assignment) {
 	rt := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic}
 	for p, replicas := range to {
@@ -35,7 +36,7 @@ func (t *T) StartReassignment(topic string, to Assignment) {
 	}
 }
 
-// Reassign gives partitions other replicas and waits until all of them are in sync.
+// Reassign moves partitions to the given replicas and waits until all replicas are in sync.
 func (t *T) Reassign(topic string, to Assignment) {
 	t.StartReassignment(topic, to)
 	t.OnEachBroker(func() {
@@ -61,8 +62,8 @@ func (t *T) ElectPreferred(topic string, partition int32) int16 {
 	return One(t, "partitions", One(t, "topics", resp.Topics).Partitions).ErrorCode
 }
 
-// place reassigns partitions and waits until their preferred leaders serve them.
-func (t *T) place(topic string, to Assignment) {
+// reassignAndElectLeaders reassigns partitions and waits until their preferred leaders serve them.
+func (t *T) reassignAndElectLeaders(topic string, to Assignment) {
 	if len(to) == 0 {
 		return
 	}
@@ -89,5 +90,5 @@ func (t *T) MoveLeaders(topic string, node int32) {
 			to[p.Partition] = append([]int32{node}, others...)[:len(p.Replicas)]
 		}
 	}
-	t.place(topic, to)
+	t.reassignAndElectLeaders(topic, to)
 }

@@ -50,14 +50,16 @@ type Member struct {
 	Rebalance  int32 // ms
 }
 
-// Member returns a member that has not joined yet. Without protocols it supports "range".
+// Member returns a group member that has not joined yet. If no protocols are given, the member
+// supports "range".
 func (t *T) Member(group string, protocols ...string) *Member {
 	if len(protocols) == 0 {
 		protocols = []string{"range"}
 	}
 	session := int32(10000)
 	if t.restarts != nil {
-		// In a cluster the session runs on at another coordinator while the broker restarts.
+		// Use a long session timeout, because in a cluster another coordinator takes over and
+		// could expire the session while the broker restarts.
 		session = int32(RestartLimit.Milliseconds())
 	}
 	return &Member{
@@ -82,7 +84,7 @@ func (m *Member) JoinRequest() *kmsg.JoinGroupRequest {
 // Version returns the newest advertised version of JoinGroup, at most 8.
 func (m *Member) Version() int16 { return m.T.Newest(kmsg.JoinGroup, 8) }
 
-// TryJoin sends one JoinGroup and returns the response, also if it is an error.
+// TryJoin sends one JoinGroup request and returns the response, even if it contains an error.
 func (m *Member) TryJoin(version int16) *kmsg.JoinGroupResponse {
 	return AskOn[*kmsg.JoinGroupResponse](m.T, m.Conn, version, m.JoinRequest())
 }
@@ -104,7 +106,8 @@ func (m *Member) SendJoin() Pending {
 	return m.T.Send(m.Conn, m.Version(), m.JoinRequest())
 }
 
-// Joined reads the response of SendJoin, which must be a success.
+// Joined reads the response to the request sent by SendJoin and stores the member id and
+// generation. An error fails the scenario.
 func (m *Member) Joined(p Pending) *kmsg.JoinGroupResponse {
 	resp := Receive[*kmsg.JoinGroupResponse](m.T, m.Conn, p)
 	m.T.OK("join", resp.ErrorCode)
@@ -155,8 +158,8 @@ func (m *Member) Leave() int16 {
 	return One(m.T, "members", resp.Members).ErrorCode
 }
 
-// LeaveAtEnd lets the member leave at the end of the scenario, because only empty groups can
-// be deleted.
+// LeaveAtEnd makes the member leave its group at the end of the scenario, because only empty
+// groups can be deleted.
 func (m *Member) LeaveAtEnd() *Member {
 	m.T.Cleanup(func() {
 		m.Conn = m.T.Dial()
@@ -171,7 +174,8 @@ func (t *T) Stable(group string, protocols ...string) *Member {
 	return m.Settle()
 }
 
-// Settle joins and syncs. The member must be alone in its group.
+// Settle sends JoinGroup and SyncGroup, so that the group becomes stable. The member must be
+// the only one in its group.
 func (m *Member) Settle() *Member {
 	m.LeaveAtEnd()
 	m.Join()
@@ -179,7 +183,8 @@ func (m *Member) Settle() *Member {
 	return m
 }
 
-// Pair creates a group of two members that have joined and not synced.
+// Pair creates a group of two members that have completed JoinGroup but have not yet sent
+// SyncGroup.
 func (t *T) Pair(group string) (leader, follower *Member) {
 	leader, follower = t.Member(group), t.Member(group)
 	leader.LeaveAtEnd()
@@ -225,7 +230,8 @@ type Committing struct {
 	Metadata  *string
 }
 
-// CommitRequest returns an OffsetCommit of a client that is no member of the group.
+// CommitRequest returns an OffsetCommit request from a client that is not a member of the
+// group.
 func (t *T) CommitRequest(version int16, group, topic string, commits ...Committing) *kmsg.OffsetCommitRequest {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation, req.RetentionTimeMillis = group, -1, -1
@@ -243,8 +249,8 @@ func (t *T) CommitRequest(version int16, group, topic string, commits ...Committ
 	return req
 }
 
-// Commit commits offsets as a client that is no member, and returns the error codes in the
-// order of the partitions.
+// Commit commits offsets as a client that is not a member of the group, and returns the error
+// codes in the order of the partitions.
 func (t *T) Commit(version int16, group, topic string, commits ...Committing) []int16 {
 	return t.CommitCodes(version, t.CommitRequest(version, group, topic, commits...))
 }

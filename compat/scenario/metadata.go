@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// MetadataOf returns the metadata of one topic. The request does not create the topic if the
-// version can say so.
+// MetadataOf returns the metadata of one topic. It disables automatic topic creation if the
+// request version supports that.
 func (t *T) MetadataOf(version int16, name string) kmsg.MetadataResponseTopic {
 	return One(t, "topics", Ask[*kmsg.MetadataResponse](t, version, MetadataRequest(name)).Topics)
 }
@@ -47,15 +47,16 @@ func (t *T) CheckBrokers(v int16, resp *kmsg.MetadataResponse) {
 	}
 }
 
-// All authorized operations as bits, as a client with every right gets them. On topics: read,
-// write, create, delete, alter, describe, describe configs, alter configs. On clusters:
-// create, alter, describe, cluster action, describe configs, alter configs, idempotent write.
+// These bit masks are the authorized operations reported to a client that has every
+// permission. On topics: read, write, create, delete, alter, describe, describe configs, alter
+// configs. On clusters: create, alter, describe, cluster action, describe configs, alter
+// configs, idempotent write.
 const (
 	TopicOperations   = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<10 | 1<<11
 	ClusterOperations = 1<<5 | 1<<7 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12
 )
 
-// Broker returns the entry of this broker in Metadata.
+// Broker returns the Metadata entry of the broker that the scenario sends its requests to.
 func (t *T) Broker() kmsg.MetadataResponseBroker {
 	resp := Ask[*kmsg.MetadataResponse](t, t.Newest(kmsg.Metadata, 9), MetadataRequest())
 	i := slices.IndexFunc(resp.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == t.Node() })
@@ -65,5 +66,6 @@ func (t *T) Broker() kmsg.MetadataResponseBroker {
 	return resp.Brokers[i]
 }
 
-// NotAsked is the value of authorized operations that the request did not ask for.
+// NotAsked is the value of an AuthorizedOperations response field if the request did not ask
+// for authorized operations.
 const NotAsked = math.MinInt32

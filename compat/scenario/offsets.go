@@ -20,7 +20,8 @@ func (t *T) OffsetOf(topic string, at int64) kmsg.ListOffsetsResponseTopicPartit
 	return p
 }
 
-// ListOffset is like OffsetOf in this version, but also returns errors.
+// ListOffset is like OffsetOf, but uses the given request version and returns the response
+// even if it contains an error.
 func (t *T) ListOffset(version int16, topic string, at int64) kmsg.ListOffsetsResponseTopicPartition {
 	return t.ListOffsetOf(version, topic, 0, at, -1)
 }

@@ -13,27 +13,28 @@ import (
 type Ended struct {
 	Failed        bool
 	NotApplicable bool   // The broker does not offer what the scenario needs.
-	Deviates      bool   // It differs from Kafka as a row of docs/deviations.md describes.
-	Why           string // The reason, unless it passed.
-	// Exchanges has the last exchange of each connection, if the scenario failed or deviates.
+	Deviates      bool   // The broker differs from Kafka in a way listed in docs/deviations.md.
+	Why           string // Why the scenario did not pass.
+	// Exchanges holds the last request and response of each connection, if Failed or Deviates
+	// is set.
 	Exchanges []Exchange
 	Left      []string // Cleanups that failed, each with its error.
 	Took      time.Duration
 }
 
-// Play plays one scenario and runs its cleanups.
+// Play runs one scenario and then its cleanups.
 func Play(ctx context.Context, target *Target, s Scenario) (end Ended) {
 	var restarts *restarts
 	if s.Restarts {
 		if restarts = target.restarts; restarts == nil {
 			return Ended{NotApplicable: true, Why: "no command to restart the broker was given"}
 		}
-		if err := restarts.begin(ctx); err != nil {
+		if err := restarts.beginScenario(ctx); err != nil {
 			return Ended{Failed: true, Why: err.Error()}
 		}
-		defer restarts.end(ctx)
+		defer restarts.endScenario(ctx)
 	}
-	limited, cancel := context.WithTimeout(ctx, s.limit())
+	limited, cancel := context.WithTimeout(ctx, s.timeLimit())
 	defer cancel()
 	began := time.Now()
 	t := newT(limited, target)
@@ -42,13 +43,13 @@ func Play(ctx context.Context, target *Target, s Scenario) (end Ended) {
 		end.Failed, end.NotApplicable = !f.notApplicable, f.notApplicable
 		end.Why, end.Exchanges = f.text, f.exchanges
 	} else if t.deviation != "" {
-		end.Deviates, end.Why, end.Exchanges = true, t.deviation, t.exchanges()
+		end.Deviates, end.Why, end.Exchanges = true, t.deviation, t.lastExchanges()
 	}
 	end.Took = time.Since(began)
 
 	cleanupLimit := 10 * time.Second
-	if target.severalBrokers() {
-		cleanupLimit = prepareLimit // Cleanups may move the coordinators back, which later scenarios need.
+	if target.hasMultipleBrokers() {
+		cleanupLimit = prepareLimit // Allow time to move the coordinators back for later scenarios.
 	}
 	last, cancelLast := context.WithTimeout(context.WithoutCancel(ctx), cleanupLimit)
 	defer cancelLast()
@@ -65,7 +66,8 @@ func newT(ctx context.Context, target *Target) *T {
 	}
 }
 
-// failure ends a scenario early. Either it failed, or it does not apply.
+// failure is the panic value that ends a scenario early, because the scenario either failed or
+// does not apply to the broker.
 type failure struct {
 	text          string
 	notApplicable bool
@@ -87,8 +89,8 @@ func (t *T) catchFailure(f func(*T)) (end *failure) {
 	return nil
 }
 
-// exchanges returns the last exchange of each connection.
-func (t *T) exchanges() (all []Exchange) {
+// lastExchanges returns the last request and response of each connection.
+func (t *T) lastExchanges() (all []Exchange) {
 	for _, c := range t.conns {
 		if c.exchange != nil {
 			all = append(all, *c.exchange)
@@ -97,8 +99,8 @@ func (t *T) exchanges() (all []Exchange) {
 	return all
 }
 
-// cleanUp runs the cleanups and closes the connections. It returns the errors of the cleanups.
-// They do not fail the scenario, but the broker may have leftovers.
+// cleanUp runs the cleanups, closes the connections and returns the errors of the cleanups.
+// These errors do not fail the scenario, but test data may remain on the broker.
 func (t *T) cleanUp() (left []string) {
 	t.part, t.node = "", t.target.node
 	for _, f := range slices.Backward(t.cleanups) {

@@ -10,8 +10,8 @@ import (
 // NoTopic is a topic id that does not exist.
 var NoTopic = [16]byte{5, 5, 5}
 
-// ProducedAnswer returns a Produce response with these partitions of each topic. The topic
-// called missing gets the id NoTopic.
+// ProducedAnswer builds an expected Produce response from the given partitions of each topic.
+// The topic named by the argument missing gets the id NoTopic.
 func (t *T) ProducedAnswer(topics map[string][]kmsg.ProduceResponseTopicPartition, missing string) *kmsg.ProduceResponse {
 	resp := kmsg.NewPtrProduceResponse()
 	for name, partitions := range topics {
@@ -35,14 +35,16 @@ func ProducedInOrder(resp *kmsg.ProduceResponse) *kmsg.ProduceResponse {
 	return resp
 }
 
-// Written returns the response of a partition after a successful write.
+// Written returns the expected Produce response for partition n after a successful write, with
+// the given base offset and log start offset.
 func Written(n int32, base, start int64) kmsg.ProduceResponseTopicPartition {
 	return Filled(func(p *kmsg.ProduceResponseTopicPartition) {
 		p.Partition, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = n, base, -1, start
 	})
 }
 
-// RetryProduce repeats a Produce request until no partition returns a code of CoordinatorBusy.
+// RetryProduce repeats a Produce request while any partition returns an error code for which
+// CoordinatorBusy is true.
 func (t *T) RetryProduce(v int16, req *kmsg.ProduceRequest) *kmsg.ProduceResponse {
 	return ProducedInOrder(RetryBusy(t, v, req, func(r *kmsg.ProduceResponse) (codes []int16) {
 		for _, rt := range r.Topics {

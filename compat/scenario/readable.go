@@ -13,8 +13,8 @@ import (
 // maxReadable is the greatest length of a formatted request or response.
 const maxReadable = 2000
 
-// Readable formats a request or response for people: its name, its version, and the fields
-// that are not zero.
+// Readable formats a request or response as human-readable text: its name, its version and its
+// non-zero fields.
 func Readable(m any) string {
 	if m == nil || reflect.ValueOf(m).Kind() == reflect.Pointer && reflect.ValueOf(m).IsNil() {
 		return "nothing"
@@ -26,10 +26,11 @@ func Readable(m any) string {
 	case kmsg.Response:
 		name = fmt.Sprintf("%sResponse v%d ", kmsg.NameForKey(m.Key()), m.GetVersion())
 	}
-	return cut(name+Plain(m), maxReadable)
+	return truncateText(name+Plain(m), maxReadable)
 }
 
-// Readable formats the request and the response, or the error in its place.
+// Readable formats the request and the response. If the request failed, the error text
+// replaces the response.
 func (e Exchange) Readable() (request, response string) {
 	if e.Err != nil {
 		return Readable(e.Request), e.Err.Error()
@@ -37,7 +38,7 @@ func (e Exchange) Readable() (request, response string) {
 	return Readable(e.Request), Readable(e.Response)
 }
 
-func cut(s string, n int) string {
+func truncateText(s string, n int) string {
 	if len(s) <= n {
 		return s
 	}
@@ -50,24 +51,24 @@ func cut(s string, n int) string {
 // Plain formats a value without zero fields, type names and pointers.
 func Plain(v any) string {
 	var b strings.Builder
-	write(&b, reflect.ValueOf(v))
+	writeValue(&b, reflect.ValueOf(v))
 	return b.String()
 }
 
-func write(b *strings.Builder, v reflect.Value) {
+func writeValue(b *strings.Builder, v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		if v.IsNil() {
 			b.WriteString("null")
 			return
 		}
-		write(b, v.Elem())
+		writeValue(b, v.Elem())
 	case reflect.Struct:
 		writeStruct(b, v)
 	case reflect.Slice, reflect.Array:
 		writeList(b, v)
 	case reflect.String:
-		b.WriteString(strconv.Quote(cut(v.String(), 200)))
+		b.WriteString(strconv.Quote(truncateText(v.String(), 200)))
 	case reflect.Invalid:
 		b.WriteString("null")
 	default:
@@ -93,7 +94,7 @@ func writeStruct(b *strings.Builder, v reflect.Value) {
 			b.WriteString(CodeName(int16(v.Field(i).Int())))
 			continue
 		}
-		write(b, v.Field(i))
+		writeValue(b, v.Field(i))
 	}
 	b.WriteByte('}')
 }
@@ -112,7 +113,7 @@ func writeList(b *strings.Builder, v reflect.Value) {
 			fmt.Fprintf(b, "… %d more", v.Len()-i)
 			break
 		}
-		write(b, v.Index(i))
+		writeValue(b, v.Index(i))
 	}
 	b.WriteByte(']')
 }

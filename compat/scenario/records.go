@@ -56,11 +56,11 @@ type Fetching struct {
 	Partition    int32
 	Offset       int64
 	MaxBytes     int32 // Default 1 MiB.
-	currentEpoch int32 // 0 leaves it out. Requests with epoch 0 are built by hand.
-	LastEpoch    int32 // Same as currentEpoch.
+	currentEpoch int32 // 0 means unset; to send epoch 0, build the request manually.
+	LastEpoch    int32 // 0 means unset.
 }
 
-// FetchRequest returns a Fetch request without a session that does not wait for data.
+// FetchRequest returns a Fetch request that uses no fetch session and does not wait for data.
 func (t *T) FetchRequest(version int16, topic string, parts ...Fetching) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = -1, 0, 1, 50<<20

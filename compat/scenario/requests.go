@@ -52,7 +52,7 @@ func Ask[R kmsg.Response](t *T, version int16, req kmsg.Request) R {
 	return AskOn[R](t, t.Conn(), version, req)
 }
 
-// AskOn is like Ask on any connection.
+// AskOn is like Ask, but uses the given connection.
 func AskOn[R kmsg.Response](t *T, c *Conn, version int16, req kmsg.Request) R {
 	if !t.Has(kmsg.Key(req.Key()), version) {
 		t.NotApplicable("%s version %d is not advertised", kmsg.NameForKey(req.Key()), version)
@@ -62,7 +62,7 @@ func AskOn[R kmsg.Response](t *T, c *Conn, version int16, req kmsg.Request) R {
 	if err != nil {
 		t.Fatalf("%s version %d: %v", kmsg.NameForKey(req.Key()), version, err)
 	}
-	t.target.barrier.after(t, req)
+	t.target.barrier.awaitPropagation(t, req)
 	return resp.(R)
 }
 

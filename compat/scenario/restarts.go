@@ -11,13 +11,13 @@ import (
 type restarts struct {
 	restart func(ctx context.Context) error
 
-	free    chan struct{} // Holds one token. Its owner may use the fields below.
+	free    chan struct{} // Acts as a lock for the fields below: receive to lock, send to unlock.
 	playing int           // Number of running scenarios.
 	waiting int           // Number of scenarios that wait for the restart.
 	next    *restart
 }
 
-// restart is a restart that scenarios wait for.
+// restart is one pending broker restart that scenarios are waiting for.
 type restart struct {
 	done chan struct{}
 	err  error // Valid after done is closed.
@@ -29,8 +29,9 @@ func newRestarts(do func(ctx context.Context) error) *restarts {
 	return r
 }
 
-// withLock runs f while it owns the token of free, or returns the error of ctx. A mutex would
-// not do, because a restart runs in f and takes long.
+// withLock runs f while holding the lock r.free, or returns ctx.Err() if ctx is done first.
+// The lock is a channel instead of a mutex so that waiting can be cancelled, because f may
+// perform a slow broker restart.
 func (r *restarts) withLock(ctx context.Context, f func()) error {
 	select {
 	case <-r.free:
@@ -42,12 +43,12 @@ func (r *restarts) withLock(ctx context.Context, f func()) error {
 	}
 }
 
-// begin counts a scenario as running.
-func (r *restarts) begin(ctx context.Context) error {
+// beginScenario increments the number of running scenarios.
+func (r *restarts) beginScenario(ctx context.Context) error {
 	return r.withLock(ctx, func() { r.playing++ })
 }
 
-func (r *restarts) end(ctx context.Context) {
+func (r *restarts) endScenario(ctx context.Context) {
 	_ = r.withLock(context.WithoutCancel(ctx), func() {
 		r.playing--
 		r.restartIfAllWait(ctx)
@@ -77,16 +78,17 @@ func (r *restarts) waitForRestart(ctx context.Context) error {
 	return fmt.Errorf("while waiting for the other scenarios or the restart: %w", context.Cause(ctx))
 }
 
-// restartLimit bounds a restart, including the wait until the broker answers.
+// restartLimit is the timeout for a broker restart, including the wait until the broker
+// responds again.
 const restartLimit = 2 * time.Minute
 
-// restartIfAllWait restarts the broker if every running scenario waits for it.
+// restartIfAllWait restarts the broker if every running scenario is waiting for a restart.
 func (r *restarts) restartIfAllWait(ctx context.Context) {
 	if r.waiting == 0 || r.waiting < r.playing {
 		return
 	}
-	// ctx belongs to the scenario that asked last and may end soon. The others may have more
-	// time.
+	// Ignore the cancellation of ctx: it belongs to a single scenario and may expire soon,
+	// while the other waiting scenarios may still have time.
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), restartLimit)
 	defer cancel()
 	r.next.err = r.restart(limited)
@@ -115,7 +117,7 @@ func (t *T) Reconnect() {
 }
 
 // WhileStopped stops the broker under test, runs f, and starts the broker again. f can talk to
-// the other brokers of the cluster. The scenario must be Alone.
+// the other brokers of the cluster. The scenario must set Scenario.Alone.
 func (t *T) WhileStopped(f func()) {
 	target := t.target
 	if target.stop == nil || target.restarts == nil {
@@ -128,7 +130,8 @@ func (t *T) WhileStopped(f func()) {
 	target.stopped = true
 	failed := t.catchFailure(func(*T) { f() })
 	target.stopped = false
-	// Later scenarios need the broker even if this one has failed or used up its time.
+	// Restart the broker even if this scenario has failed or timed out, because later
+	// scenarios need it.
 	limited, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), restartLimit)
 	defer cancel()
 	if err := target.restarts.restart(limited); err != nil {

@@ -24,7 +24,7 @@ func plays(t *testing.T, r *restarts, limit time.Duration, scenarios ...[]time.D
 	t.Helper()
 	errs := make([]error, len(scenarios))
 	for range scenarios {
-		if err := r.begin(t.Context()); err != nil {
+		if err := r.beginScenario(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -32,7 +32,7 @@ func plays(t *testing.T, r *restarts, limit time.Duration, scenarios ...[]time.D
 	for i, asks := range scenarios {
 		go func() {
 			defer func() { done <- struct{}{} }()
-			defer r.end(t.Context())
+			defer r.endScenario(t.Context())
 			ctx, cancel := context.WithTimeout(t.Context(), limit)
 			defer cancel()
 			for _, after := range asks {
@@ -91,13 +91,13 @@ func TestWhoCannotWait(t *testing.T) {
 		times := 0
 		r := counted(&times, nil)
 		for range 2 {
-			if err := r.begin(t.Context()); err != nil {
+			if err := r.beginScenario(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
 		late := make(chan error)
 		go func() {
-			defer r.end(t.Context())
+			defer r.endScenario(t.Context())
 			time.Sleep(time.Hour)
 			late <- r.waitForRestart(t.Context())
 		}()
@@ -106,7 +106,7 @@ func TestWhoCannotWait(t *testing.T) {
 		if err := r.waitForRestart(hasty); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("the hasty one was told %v", err)
 		}
-		r.end(t.Context())
+		r.endScenario(t.Context())
 		if err := <-late; err != nil || times != 1 {
 			t.Errorf("the other was told %v after %d restarts", err, times)
 		}

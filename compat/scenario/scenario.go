@@ -9,15 +9,16 @@ import (
 	"time"
 )
 
-// Scenario is a conversation with a broker and the expected results.
+// Scenario is a compatibility test case: it sends requests to a broker and checks the
+// responses.
 type Scenario struct {
 	// ID is the stable name: the area, then words from general to specific, with dots between
 	// them (produce.idempotent.duplicate-within-5).
 	ID string
-	// Says is one sentence that says what Kafka does.
+	// Says describes the expected Kafka behavior in one sentence.
 	Says string
-	// Refs has the sources: KIPs, JIRA issues, issues of other brokers, and cases of
-	// docs/reports/0004-cases.md.
+	// Refs lists references for the expected behavior: KIPs, JIRA issues, issues of other
+	// brokers, and cases in docs/reports/0004-cases.md.
 	Refs []string
 	// Since is the first Kafka release that behaves like this. Empty means 2.1, the oldest
 	// release whose clients Kafka 4 supports.
@@ -33,7 +34,7 @@ type Scenario struct {
 	// Restarts marks scenarios that call T.Restart. They run after all others, at the same
 	// time, and share the restarts. Their default limit is RestartLimit.
 	Restarts bool
-	// Run plays the scenario. Methods of T end it early.
+	// Run executes the scenario. Methods such as T.Fatalf and T.NotApplicable end it early.
 	Run func(t *T)
 }
 
@@ -43,10 +44,10 @@ func (s Scenario) Area() string {
 	return area
 }
 
-// Newer reports whether Kafka behaves like this only since a later release than the given one.
-// It returns false for an empty release.
+// Newer reports whether the scenario requires a Kafka release newer than the given one. It
+// returns false if release is empty.
 func (s Scenario) Newer(release string) bool {
-	return release != "" && s.Since != "" && slices.Compare(numbers(s.Since), numbers(release)) > 0
+	return release != "" && s.Since != "" && slices.Compare(parseRelease(s.Since), parseRelease(release)) > 0
 }
 
 // ValidRelease reports whether a text is a release of Kafka, such as 3.9 or 4.0.1.
@@ -54,8 +55,8 @@ func ValidRelease(release string) bool { return releases.MatchString(release) }
 
 var releases = regexp.MustCompile(`^\d+(\.\d+)+$`)
 
-// numbers returns the numbers of a release.
-func numbers(release string) []int {
+// parseRelease splits a release such as "4.0.1" into its numeric components.
+func parseRelease(release string) []int {
 	var all []int
 	for part := range strings.SplitSeq(release, ".") {
 		n, _ := strconv.Atoi(part) // ValidRelease has checked the text.
@@ -71,7 +72,7 @@ const DefaultLimit = 20 * time.Second
 // because they wait for each other.
 const RestartLimit = 3 * time.Minute
 
-func (s Scenario) limit() time.Duration {
+func (s Scenario) timeLimit() time.Duration {
 	if s.Restarts {
 		return cmp.Or(s.Limit, RestartLimit)
 	}

@@ -110,8 +110,8 @@ func (t *T) UnsetAtEnd(version int16, kind kmsg.ConfigResourceType, name string,
 	})
 }
 
-// WaitForSetting waits until a config of a topic has this value. Kafka answers the change before all
-// its parts have seen it.
+// WaitForSetting waits until a topic config has the wanted value. This is needed because Kafka
+// acknowledges a config change before all its components have applied it.
 func (t *T) WaitForSetting(topic, key, want string) {
 	got := ""
 	t.Until(fmt.Sprintf("%s of %s becoming %q", key, topic, want), func() bool {

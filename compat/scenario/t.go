@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// T is what a scenario uses to talk to the broker and to report failures. It creates topics
-// and groups of the scenario's own. It is not safe for concurrent use.
+// T is the handle through which a scenario talks to the broker and reports failures, similar
+// to testing.T. It creates topics and groups that are private to the scenario. It is not safe
+// for concurrent use.
 type T struct {
 	target *Target
 	ctx    context.Context //nolint:containedctx // The run is the scope of T, as with testing.T.
@@ -23,7 +24,7 @@ type T struct {
 	topicIDs map[string][16]byte
 	restarts *restarts // Nil unless the scenario restarts the broker.
 
-	part      string // The running part, for messages of failures, such as "v7".
+	part      string // Current part of the scenario, such as "v7"; prefixes failure messages.
 	deviation string
 }
 
@@ -33,7 +34,7 @@ func (t *T) Fatalf(format string, args ...any) {
 	if t.part != "" {
 		f.text = t.part + ": " + f.text
 	}
-	f.exchanges = t.exchanges()
+	f.exchanges = t.lastExchanges()
 	panic(f)
 }
 
@@ -42,13 +43,14 @@ func (t *T) NotApplicable(format string, args ...any) {
 	panic(&failure{text: fmt.Sprintf(format, args...), notApplicable: true})
 }
 
-// Deviates records that the broker differs from Kafka as the row id of
-// docs/deviations.md describes. The scenario continues.
+// Deviates records a known difference between the broker and Kafka. id identifies the row of
+// docs/deviations.md that describes the difference. The scenario continues.
 func (t *T) Deviates(id, format string, args ...any) {
 	t.deviation = fmt.Sprintf(format, args...) + " (" + id + ")"
 }
 
-// Part names the part of the scenario that runs. The messages of failures begin with it.
+// Part sets the name of the current part of the scenario. Failure messages are prefixed with
+// this name.
 func (t *T) Part(name string) { t.part = name }
 
 // Node returns the node id of the broker that requests go to.
@@ -57,7 +59,7 @@ func (t *T) Node() int32 { return t.node }
 // NodeName returns the node id as text, which is the resource name for the broker's configs.
 func (t *T) NodeName() string { return strconv.Itoa(int(t.Node())) }
 
-// DialContext makes a connection that the caller closes.
+// DialContext opens a connection. The caller must close it.
 func (t *T) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
 	return t.target.dial(ctx, network, addr)
 }
@@ -94,7 +96,7 @@ func (t *T) DialAs(clientID string) *Conn {
 // first.
 func (t *T) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
 
-// Name returns a name that is unique on the broker.
+// Name returns a new name, for example for a topic or group, that is unique on the broker.
 func (t *T) Name(kind string) string {
 	t.serial++
 	return fmt.Sprintf("%s.%s%d", t.prefix, kind, t.serial)
@@ -114,7 +116,8 @@ func (t *T) Until(what string, done func() bool) {
 	}
 }
 
-// Pause waits for a time that must pass on the broker.
+// Pause sleeps for d, so that time passes on the broker. It fails the scenario if the time
+// limit expires first.
 func (t *T) Pause(d time.Duration) {
 	select {
 	case <-t.ctx.Done():

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Target is a broker that scenarios are played against.
+// Target is the broker that scenarios run against.
 type Target struct {
 	addr     string
 	dial     func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -24,11 +24,11 @@ type Target struct {
 	node     int32
 	brokers  []kmsg.MetadataResponseBroker // Sorted by node id.
 	barrier  *barrier                      // Nil unless Prepare has found several brokers.
-	run      string                        // Part of all names that this run creates.
-	serial   *atomic.Int64                 // The number of the last scenario.
-	restarts *restarts                     // Nil without RestartBy.
+	run      string                        // Id of this run; included in generated topic and group names.
+	serial   *atomic.Int64                 // Sequence number of the most recently started scenario.
+	restarts *restarts                     // Nil unless RestartBy was called.
 
-	stop    func(ctx context.Context) error // Nil without StopBy.
+	stop    func(ctx context.Context) error // Nil unless StopBy was called.
 	stopped bool                            // True during T.WhileStopped.
 }
 
@@ -68,7 +68,7 @@ func NewTarget(ctx context.Context, addr string, dialer func(ctx context.Context
 	}
 	t.brokers = resp.(*kmsg.MetadataResponse).Brokers
 	SortBrokers(t.brokers)
-	if t.node, err = nodeAt(addr, t.brokers); err != nil {
+	if t.node, err = nodeIDForAddress(addr, t.brokers); err != nil {
 		return nil, err
 	}
 	return t, nil
@@ -81,7 +81,7 @@ func (t *Target) Advertised() []kmsg.ApiVersionsResponseApiKey {
 
 // Seen returns all advertised versions of an API, and how the broker answered in them so far.
 func (t *Target) Seen(k kmsg.ApiVersionsResponseApiKey) []Version {
-	return t.answered.between(k.ApiKey, k.MinVersion, k.MaxVersion)
+	return t.answered.inRange(k.ApiKey, k.MinVersion, k.MaxVersion)
 }
 
 // RestartBy sets how to stop the broker and start it again with the same address and data.
@@ -91,19 +91,20 @@ func (t *Target) RestartBy(restart func(ctx context.Context) error) {
 		if err := restart(ctx); err != nil {
 			return err
 		}
-		if err := t.awaitResponse(ctx); err != nil || !t.severalBrokers() {
+		if err := t.waitUntilResponsive(ctx); err != nil || !t.hasMultipleBrokers() {
 			return err
 		}
-		return t.do(ctx, (*T).GatherCoordinators)
+		return t.runAsScenario(ctx, (*T).GatherCoordinators)
 	})
 }
 
-// StopBy sets how to stop the broker. The function of RestartBy must start it again. Without
-// both, scenarios about a cluster with a stopped broker do not apply.
+// StopBy sets the function that stops the broker. The function passed to RestartBy must be
+// able to start it again. Unless both are set, scenarios that need a cluster with a stopped
+// broker do not apply.
 func (t *Target) StopBy(stop func(ctx context.Context) error) { t.stop = stop }
 
-// awaitResponse waits until the broker answers.
-func (t *Target) awaitResponse(ctx context.Context) error {
+// waitUntilResponsive waits until the broker answers.
+func (t *Target) waitUntilResponsive(ctx context.Context) error {
 	for {
 		_, err := NewTarget(ctx, t.addr, t.dial)
 		if err == nil {

@@ -15,7 +15,8 @@ func (t *T) Topic(partitions int32, settings ...string) string {
 	return name
 }
 
-// OldTopic creates a topic with one partition that keeps records with old timestamps.
+// OldTopic creates a topic with one partition and unlimited retention, so that records with
+// old timestamps are not deleted.
 func (t *T) OldTopic(settings ...string) string {
 	return t.Topic(1, append(settings, "retention.ms=-1")...)
 }
@@ -23,7 +24,7 @@ func (t *T) OldTopic(settings ...string) string {
 // CreateTopic is like Topic with a given name.
 func (t *T) CreateTopic(name string, partitions int32, settings ...string) {
 	req := CreateTopicRequest(name, partitions, settings...)
-	if t.target.severalBrokers() {
+	if t.target.hasMultipleBrokers() {
 		rt := &req.Topics[0]
 		rt.NumPartitions, rt.ReplicationFactor = -1, -1
 		for p := range partitions {
@@ -65,10 +66,11 @@ func (t *T) DeleteTopic(name string) int16 {
 	return One(t, "topics", resp.Topics).ErrorCode
 }
 
-// WaitForPartitions waits until all partitions of a topic are available, which may be after the response
-// to CreateTopics. In a cluster it moves partitions that another broker leads to this broker.
+// WaitForPartitions waits until all partitions of a topic are available, which may be later
+// than the CreateTopics response. In a cluster it also makes the scenario's current broker the
+// leader of all these partitions.
 func (t *T) WaitForPartitions(name string, partitions int32) {
-	if t.target.severalBrokers() {
+	if t.target.hasMultipleBrokers() {
 		t.OnEachBroker(func() {
 			t.Until("the metadata of "+name, func() bool { return len(t.Partitions(name)) >= int(partitions) })
 		})
@@ -119,11 +121,11 @@ func (t *T) SetTopicID(name string, id [16]byte) {
 	t.topicIDs[name] = id
 }
 
-// ForgetTopicIDs makes TopicID ask Metadata again.
+// ForgetTopicIDs clears the cached topic ids, so that TopicID sends a new Metadata request.
 func (t *T) ForgetTopicIDs() { t.topicIDs = nil }
 
-// TryCreateTopic sends a CreateTopics request for one topic and returns the response, also if
-// it is an error.
+// TryCreateTopic sends a CreateTopics request for one topic and returns the response, even if
+// it contains an error.
 func (t *T) TryCreateTopic(version int16, req *kmsg.CreateTopicsRequest) kmsg.CreateTopicsResponseTopic {
 	resp := Ask[*kmsg.CreateTopicsResponse](t, version, req)
 	got := One(t, "topics", resp.Topics)

@@ -18,7 +18,8 @@ type Transactor struct {
 	Added  map[string]bool // Topics that are part of the open transaction.
 }
 
-// ByBoth plays a scenario with each transaction protocol that the broker supports.
+// ByBoth returns a scenario function that calls run once for each transaction protocol version
+// that the broker supports.
 func ByBoth(run func(p *Transactor)) func(t *T) {
 	return func(t *T) {
 		for _, modern := range []bool{false, true} {
@@ -37,8 +38,8 @@ func ByBoth(run func(p *Transactor)) func(t *T) {
 	}
 }
 
-// CoordinatorBusy reports whether the client should repeat the request: the coordinator is
-// still loading, or still completes the last transaction.
+// CoordinatorBusy reports whether an error code tells the client to retry, because the
+// coordinator is still loading or is still completing the previous transaction.
 func CoordinatorBusy(code int16) bool {
 	return slices.Contains([]int16{kerr.CoordinatorLoadInProgress.Code, kerr.CoordinatorNotAvailable.Code, kerr.NotCoordinator.Code, kerr.ConcurrentTransactions.Code}, code)
 }
@@ -81,7 +82,8 @@ func (p *Transactor) Init() {
 	p.Next, p.Added = map[int32]int32{}, map[string]bool{}
 }
 
-// AddPartitions adds partitions to the transaction. In the newer protocol Produce does this.
+// AddPartitions adds partitions to the transaction. It does nothing in transaction protocol
+// version 2, where Produce adds them implicitly.
 func (p *Transactor) AddPartitions(topic string, partitions ...int32) {
 	if p.Modern || p.Added[topic] {
 		return
@@ -117,7 +119,7 @@ func (p *Transactor) Batch(partition int32, n int) Batch {
 	return b
 }
 
-func (p *Transactor) version() int16 {
+func (p *Transactor) produceVersion() int16 {
 	if p.Modern {
 		return 12
 	}
@@ -131,10 +133,10 @@ func (p *Transactor) Write(topic string, n int, partitions ...int32) {
 	for _, i := range partitions {
 		portions = append(portions, Portion{i, p.Batch(i, n).Bytes()})
 	}
-	req := p.T.ProduceRequest(p.version(), -1, topic, portions...)
+	req := p.T.ProduceRequest(p.produceVersion(), -1, topic, portions...)
 	req.TransactionID = &p.TxnID
 	p.T.Until("producing to "+topic, func() bool {
-		resp := Ask[*kmsg.ProduceResponse](p.T, p.version(), req)
+		resp := Ask[*kmsg.ProduceResponse](p.T, p.produceVersion(), req)
 		for _, rp := range One(p.T, "topics", resp.Topics).Partitions {
 			if CoordinatorBusy(rp.ErrorCode) { // The last transaction is not complete yet.
 				return false
@@ -191,7 +193,8 @@ func (t *T) OlderTransactor() *Transactor {
 	return p
 }
 
-// RetryBusy repeats a request until the response has no code of CoordinatorBusy.
+// RetryBusy repeats a request while the response contains an error code for which
+// CoordinatorBusy is true.
 func RetryBusy[R kmsg.Response](t *T, version int16, req kmsg.Request, codes func(R) []int16) R {
 	var resp R
 	t.Until("an answer of the coordinator", func() bool {

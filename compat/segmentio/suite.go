@@ -1,5 +1,5 @@
-// Package suite imports kafka-go so that go.mod sets the version of its tests. The script
-// "run" runs them.
+// Package suite imports kafka-go only to pin its version in go.mod. The script "run" runs
+// kafka-go's own tests at that version.
 package suite
 
 import _ "github.com/segmentio/kafka-go"

@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// session holds what a broker's heartbeats told.
+// session holds the state that the controller tracks from a broker's heartbeats.
 type session struct {
 	epoch   int64     // The epoch of the broker's registration.
 	contact time.Time // The time of the last heartbeat; zero if there was none.
@@ -19,11 +19,11 @@ type session struct {
 	// shutdown is the offset of the last record that moved leadership away from the
 	// broker; -1 if it is not shutting down.
 	shutdown int64
-	fencing  bool // The session expired, and fencing the broker takes several steps.
+	fencing  bool // The session expired, and fencing is in progress over several batches.
 }
 
-// sessionKey is the timer that expires a broker's session.
-type sessionKey struct{ id int32 }
+// sessionTimerKey is the key of the timer that expires a broker's session.
+type sessionTimerKey struct{ id int32 }
 
 // session returns the session of a broker. A new registration epoch gets a new session.
 func (s *Shard) session(b *Broker) *session {
@@ -53,18 +53,19 @@ func (s *Shard) checkEpoch(id int32, epoch int64) (*Broker, *Refusal) {
 	return b, nil
 }
 
-// pendingRegistration is a BrokerRegistration request that takes more than one step, because the
-// broker's previous incarnation is in very many ISRs.
+// pendingRegistration is a BrokerRegistration request that needs several batches of records,
+// because the broker's previous incarnation must be removed from very many ISRs.
 type pendingRegistration struct {
 	ticket coordinator.Ticket
 	req    *kmsg.BrokerRegistrationRequest
 	local  bool
 }
 
-// registrationKey is the timer that continues a registration.
-type registrationKey struct{ id int32 }
+// registrationTimerKey is the key of the timer that resumes a pending broker registration.
+type registrationTimerKey struct{ id int32 }
 
-// register registers a broker, in this step or in several.
+// register registers a broker. If the changes do not fit into one batch of records, a timer
+// resumes the registration later.
 func (s *Shard) register(st *step, j pendingRegistration) ([]metadata.Record, []coordinator.Reply) {
 	id := j.req.BrokerID
 	var replies []coordinator.Reply
@@ -77,7 +78,7 @@ func (s *Shard) register(st *step, j pendingRegistration) ([]metadata.Record, []
 	recs, resp := s.registerBroker(st, j.req)
 	if resp == nil {
 		s.registrations[id] = j
-		st.timer(registrationKey{id}, st.Now)
+		st.setTimer(registrationTimerKey{id}, st.Now)
 		return recs, replies
 	}
 	delete(s.registrations, id)
@@ -85,9 +86,9 @@ func (s *Shard) register(st *step, j pendingRegistration) ([]metadata.Record, []
 }
 
 // registerBroker handles BrokerRegistration. A new incarnation stays fenced until its
-// heartbeats show that it has caught up with the metadata log. Its epoch is the offset of
-// the step's first record. A nil response means that another step has to remove the
-// previous incarnation from more ISRs first.
+// heartbeats show that it has caught up with the metadata log. Its broker epoch is the offset
+// of the first returned record. A nil response means that registerBroker must be called again,
+// because the previous incarnation is still in some ISRs.
 func (s *Shard) registerBroker(st *step, req *kmsg.BrokerRegistrationRequest) ([]metadata.Record, *kmsg.BrokerRegistrationResponse) {
 	resp := req.ResponseKind().(*kmsg.BrokerRegistrationResponse)
 	existing, _ := s.brokers.Get(req.BrokerID)
@@ -112,15 +113,15 @@ func (s *Shard) registerBroker(st *step, req *kmsg.BrokerRegistrationRequest) ([
 	} else {
 		clean := existing != nil && req.Version >= 3 && req.PreviousBrokerEpoch == existing.Epoch
 		var done bool
-		if recs, done = s.removePrevious(req.BrokerID, clean); !done {
+		if recs, done = s.removePreviousIncarnation(req.BrokerID, clean); !done {
 			return recs, nil
 		}
 		delete(s.sessions, req.BrokerID)
-		st.timer(sessionKey{req.BrokerID}, time.Time{})
+		st.setTimer(sessionTimerKey{req.BrokerID}, time.Time{})
 	}
 	resp.BrokerEpoch = b.Epoch
-	// The registration is the last record: once a broker sees it, its previous
-	// incarnation is gone from all ISRs.
+	// Write the registration record last, so that the previous incarnation has left all ISRs
+	// by the time a broker sees this record.
 	return append(recs, b.record(s.level)), resp
 }
 
@@ -151,7 +152,7 @@ func (s *Shard) checkDirs(req *kmsg.BrokerRegistrationRequest) *Refusal {
 	}
 	for i, dir := range req.LogDirs {
 		switch {
-		case reservedDir(dir):
+		case isReservedDirID(dir):
 			return refuse(kerr.InvalidRegistration, "Reserved directory ID in request")
 		case slices.Contains(req.LogDirs[:i], dir):
 			return refuse(kerr.InvalidRegistration, "Duplicate directory ID in request")
@@ -206,8 +207,8 @@ type controlState int8
 const (
 	controlFenced controlState = iota
 	controlUnfenced
-	controlShutdown // Its leadership is being moved to other brokers.
-	controlStop     // It is fenced and may stop now.
+	controlShutdown // The broker's leaderships are being moved to other brokers.
+	controlStop     // The broker is fenced and may shut down now.
 )
 
 // heartbeat handles BrokerHeartbeat.
@@ -221,11 +222,11 @@ func (s *Shard) heartbeat(st *step, req *kmsg.BrokerHeartbeatRequest) ([]metadat
 	ses := s.session(b)
 	ses.contact = st.Now
 	current := s.controlState(b, ses)
-	next := s.nextState(current, b, ses, req)
-	recs, next := s.changeState(st, current, next, b)
+	next := s.nextBrokerState(current, b, ses, req)
+	recs, next := s.changeBrokerState(st, current, next, b)
 	ses.offset = req.CurrentMetadataOffset
 	if s.level.Directories() {
-		recs = append(recs, s.dirsOffline(b, req.OfflineLogDirs)...)
+		recs = append(recs, s.handleOfflineDirs(b, req.OfflineLogDirs)...)
 	}
 	if req.CordonedLogDirs != nil && s.level.RegisterBrokerVersion() >= 4 && !slices.Equal(req.CordonedLogDirs, b.Cordoned) {
 		recs = append(recs, &metadata.BrokerRegistrationChange{BrokerID: b.ID, BrokerEpoch: b.Epoch, CordonedLogDirs: req.CordonedLogDirs})
@@ -237,14 +238,14 @@ func (s *Shard) heartbeat(st *step, req *kmsg.BrokerHeartbeatRequest) ([]metadat
 		}
 		fallthrough
 	case controlUnfenced:
-		st.timer(sessionKey{b.ID}, st.Now.Add(s.cfg.SessionTimeout))
+		st.setTimer(sessionTimerKey{b.ID}, st.Now.Add(s.cfg.SessionTimeout))
 	default:
 		ses.shutdown = -1
-		st.timer(sessionKey{b.ID}, time.Time{})
+		st.setTimer(sessionTimerKey{b.ID}, time.Time{})
 	}
 	if next == controlStop {
-		// The broker stops now. Without this its next incarnation could not register
-		// until the session expires.
+		// The broker shuts down now, so end its session. Otherwise the restarted broker could
+		// not register until the session expires.
 		ses.contact = time.Time{}
 	}
 	resp.IsCaughtUp = req.CurrentMetadataOffset >= b.registered
@@ -263,8 +264,8 @@ func (s *Shard) controlState(b *Broker, ses *session) controlState {
 	return controlUnfenced
 }
 
-// nextState returns a broker's state after a heartbeat.
-func (s *Shard) nextState(current controlState, b *Broker, ses *session, req *kmsg.BrokerHeartbeatRequest) controlState {
+// nextBrokerState returns a broker's state after a heartbeat.
+func (s *Shard) nextBrokerState(current controlState, b *Broker, ses *session, req *kmsg.BrokerHeartbeatRequest) controlState {
 	switch current {
 	case controlFenced:
 		switch {
@@ -287,16 +288,18 @@ func (s *Shard) nextState(current controlState, b *Broker, ses *session, req *km
 		}
 		return controlUnfenced
 	}
-	// It may stop once it leads nothing and all other brokers know that.
-	if s.leadsAnyPartition(b.ID) || ses.shutdown > s.lowestOffset() {
+	// The broker may shut down once it leads no partition and all other brokers have applied
+	// the leader changes.
+	if s.leadsAnyPartition(b.ID) || ses.shutdown > s.lowestAppliedOffset() {
 		return controlShutdown
 	}
 	return controlStop
 }
 
-// changeState returns the records that bring a broker from state current to state next.
-// The returned state is still current if more steps are needed.
-func (s *Shard) changeState(st *step, current, next controlState, b *Broker) ([]metadata.Record, controlState) {
+// changeBrokerState returns the records that move a broker from the state current to the state next,
+// and the state that the broker reaches. The state stays unchanged if the transition needs
+// more batches of records.
+func (s *Shard) changeBrokerState(st *step, current, next controlState, b *Broker) ([]metadata.Record, controlState) {
 	switch {
 	case next == controlShutdown:
 		return s.moveLeaderships(b), next
@@ -312,9 +315,9 @@ func (s *Shard) changeState(st *step, current, next controlState, b *Broker) ([]
 	return recs, next
 }
 
-// lowestOffset returns the offset that all brokers have applied, except fenced ones and
-// those that shut down.
-func (s *Shard) lowestOffset() int64 {
+// lowestAppliedOffset returns the metadata offset that all brokers have applied. It ignores brokers
+// that are fenced or shutting down.
+func (s *Shard) lowestAppliedOffset() int64 {
 	lowest := int64(1<<63 - 1)
 	for b := range values(s.brokers) {
 		if ses := s.session(b); !b.Fenced && ses.shutdown < 0 {
@@ -324,8 +327,8 @@ func (s *Shard) lowestOffset() int64 {
 	return lowest
 }
 
-// dirsOffline removes replicas in failed directories from their ISRs.
-func (s *Shard) dirsOffline(b *Broker, offline [][16]byte) []metadata.Record {
+// handleOfflineDirs removes replicas in failed directories from their ISRs.
+func (s *Shard) handleOfflineDirs(b *Broker, offline [][16]byte) []metadata.Record {
 	online := slices.DeleteFunc(slices.Clone(b.Dirs), func(d [16]byte) bool { return slices.Contains(offline, d) })
 	if len(online) == len(b.Dirs) {
 		return nil
@@ -337,22 +340,22 @@ func (s *Shard) dirsOffline(b *Broker, offline [][16]byte) []metadata.Record {
 		return assigned && slices.Contains(offline, dir) && slices.Contains(b.Dirs, dir)
 	})
 	if len(online) == 0 || !done {
-		// A broker without any directory stops by itself, and the record cannot express
-		// that none is left. If done is false, the next heartbeat reports the same
-		// directories again.
+		// Do not update the broker's list of directories. If no directory is online, the
+		// broker shuts down by itself, and the record cannot express an empty list. If done is
+		// false, the next heartbeat reports the same offline directories again.
 		return recs
 	}
 	return append(recs, &metadata.BrokerRegistrationChange{BrokerID: b.ID, BrokerEpoch: b.Epoch, LogDirs: online})
 }
 
-// lateTimer is how late a session timer may fire. If it is later, the controller itself
-// was stalled. Heartbeats may then still wait in its queue, so the brokers get this much
-// time to be heard.
+// lateTimer is the longest normal delay of a session timer. A longer delay means that the
+// controller itself was stalled, and heartbeats may still be waiting in its queue. The
+// controller then waits for another lateTimer before it fences a broker.
 const lateTimer = time.Second
 
-// sessionDue fences a broker whose session has expired. Each step fences one broker, so
-// that the next one sees the resulting leaders.
-func (s *Shard) sessionDue(st *step, key sessionKey) []metadata.Record {
+// fenceIfSessionExpired fences a broker whose session has expired. Each call fences only one broker, so
+// that the next call sees the newly elected leaders.
+func (s *Shard) fenceIfSessionExpired(st *step, key sessionTimerKey) []metadata.Record {
 	b, ok := s.brokers.Get(key.id)
 	if !ok || b.Fenced {
 		return nil
@@ -361,16 +364,16 @@ func (s *Shard) sessionDue(st *step, key sessionKey) []metadata.Record {
 	due := ses.contact.Add(s.cfg.SessionTimeout)
 	switch {
 	case st.Now.Before(due):
-		st.timer(key, due)
+		st.setTimer(key, due)
 		return nil
 	case st.Now.Sub(due) > lateTimer && !ses.fencing:
 		ses.contact = st.Now.Add(lateTimer - s.cfg.SessionTimeout)
-		st.timer(key, st.Now.Add(lateTimer))
+		st.setTimer(key, st.Now.Add(lateTimer))
 		return nil
 	}
 	recs, done := s.fence(b)
 	if ses.fencing = !done; !done {
-		st.timer(key, st.Now)
+		st.setTimer(key, st.Now)
 		return recs
 	}
 	ses.shutdown = -1
@@ -394,7 +397,7 @@ func (s *Shard) unregisterBroker(st *step, req *kmsg.UnregisterBrokerRequest) ([
 		resp.ErrorCode, resp.ErrorMessage = refusal.code(), refusal.text()
 		return nil, resp
 	}
-	st.timer(sessionKey{b.ID}, time.Time{})
+	st.setTimer(sessionTimerKey{b.ID}, time.Time{})
 	return append(recs, &metadata.UnregisterBroker{BrokerID: b.ID, BrokerEpoch: b.Epoch}), resp
 }
 
@@ -430,7 +433,7 @@ func (s *Shard) allocateProducerIDs(_ *step, req *kmsg.AllocateProducerIDsReques
 	}
 	first := max(s.producerID, 0)
 	if first > 1<<63-1-ProducerIDBlock {
-		resp.ErrorCode = kerr.UnknownServerError.Code // All ids are used up. Kafka answers the same.
+		resp.ErrorCode = kerr.UnknownServerError.Code // No producer ids are left. Kafka returns the same error.
 		return nil, resp
 	}
 	resp.ProducerIDStart, resp.ProducerIDLen = first, ProducerIDBlock

@@ -19,7 +19,8 @@ const (
 // directories. It completes a finished reassignment, updates the eligible leader replicas
 // (KIP-966), elects a leader, and returns all of this as one record.
 //
-// Create it with Shard.newChange, set the fields that differ, then call record.
+// Create a partitionChange with Shard.newPartitionChange, set the fields that should change,
+// then call its record method.
 type partitionChange struct {
 	p     *Partition
 	topic [16]byte
@@ -29,7 +30,7 @@ type partitionChange struct {
 	defaultDir    func(broker int32) [16]byte
 	level         metadata.Level
 	elr           bool
-	minISR        int // Below this size of the ISR, eligible leader replicas are kept.
+	minISR        int // If the ISR is smaller than this, eligible leader replicas are tracked.
 
 	election   election
 	isr        []int32
@@ -42,24 +43,24 @@ type partitionChange struct {
 	dirs       map[int32][16]byte
 }
 
-// newChange returns a change of a partition in which nothing differs yet.
-func (s *Shard) newChange(t *Topic, p *Partition, minISR int) *partitionChange {
+// newPartitionChange returns a partitionChange that is initialized with the partition's current state.
+func (s *Shard) newPartitionChange(t *Topic, p *Partition, minISR int) *partitionChange {
 	c := &partitionChange{
-		p: p, topic: t.ID, defaultDir: s.defaultDir, level: s.level, elr: s.elr(), minISR: minISR,
+		p: p, topic: t.ID, defaultDir: s.defaultDir, level: s.level, elr: s.elrEnabled(), minISR: minISR,
 		isr: p.ISR, replicas: p.Replicas, removing: p.Removing, adding: p.Adding, eligible: p.ELR,
 		recovering: p.Recovering, unclean: metadata.NoLeader,
 	}
-	c.canHostLeader = s.leaderFilter(p, s.active)
+	c.canHostLeader = s.leaderFilter(p, s.isBrokerActive)
 	return c
 }
 
 // leaderFilter returns a function that reports whether a broker can lead the partition:
-// active accepts it, and its directory is online.
+// active(broker) must be true, and the replica's log directory must be online.
 func (s *Shard) leaderFilter(p *Partition, active func(int32) bool) func(int32) bool {
 	return func(broker int32) bool {
 		b, registered := s.brokers.Get(broker)
 		dir, assigned := p.directory(broker)
-		return registered && assigned && active(broker) && b.hasDir(dir)
+		return registered && assigned && active(broker) && b.isDirOnline(dir)
 	}
 }
 
@@ -67,7 +68,7 @@ func (s *Shard) leaderFilter(p *Partition, active func(int32) bool) func(int32) 
 func (c *partitionChange) record() *metadata.PartitionChange {
 	r := metadata.NewPartitionChange(c.topic, c.p.ID)
 	c.completeReassignment()
-	c.keepEligible()
+	c.updateEligibleLeaders()
 	c.elect(r)
 	if r.Leader == metadata.LeaderAsBefore && !containsAll(c.replicas, c.p.Replicas) {
 		// A removed replica must not fetch or count as in sync any more. A new leader
@@ -75,7 +76,7 @@ func (c *partitionChange) record() *metadata.PartitionChange {
 		r.Leader = c.p.Leader
 	}
 	c.recordISR(r)
-	c.recordLastKnown(r)
+	c.recordLastKnownLeader(r)
 	c.recordAssignment(r)
 	if c.recovering != c.p.Recovering {
 		r.LeaderRecoveryState = metadata.Recovered
@@ -101,11 +102,11 @@ func (c *partitionChange) completeReassignment() {
 	c.isr, c.replicas, c.adding, c.removing = isr, replicas, nil, nil
 }
 
-// keepEligible keeps replicas that left the ISR as eligible leaders while the ISR is
+// updateEligibleLeaders keeps replicas that left the ISR as eligible leaders while the ISR is
 // smaller than minISR. Such a replica has every acknowledged record, unless its broker
 // shut down uncleanly. A replica that a reassignment removes is not eligible, because its
 // broker deletes the log.
-func (c *partitionChange) keepEligible() {
+func (c *partitionChange) updateEligibleLeaders() {
 	if !c.elr {
 		return
 	}
@@ -184,8 +185,8 @@ func (c *partitionChange) recordISR(r *metadata.PartitionChange) {
 	if !slices.Equal(c.eligible, c.p.ELR) {
 		r.ELR = nonNil(c.eligible)
 	}
-	// Without ELR the ISR keeps its last member, because only that one may become leader
-	// later.
+	// Without eligible leader replicas (ELR), the last replica is never removed from the ISR,
+	// because only that replica may become leader later.
 	if r.ISR == nil && (len(c.isr) > 0 || c.elr) && !slices.Equal(c.isr, c.p.ISR) {
 		r.ISR = nonNil(c.isr)
 	}
@@ -195,8 +196,9 @@ func (c *partitionChange) recordISR(r *metadata.PartitionChange) {
 	}
 }
 
-// recordLastKnown stores the last leader while the partition has none.
-func (c *partitionChange) recordLastKnown(r *metadata.PartitionChange) {
+// recordLastKnownLeader stores the previous leader in LastKnownELR when the partition loses its
+// leader, and clears the field when a new leader is elected.
+func (c *partitionChange) recordLastKnownLeader(r *metadata.PartitionChange) {
 	switch {
 	case !c.elr:
 	case r.Leader == metadata.NoLeader && len(c.p.LastKnownELR) == 0:

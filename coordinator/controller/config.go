@@ -18,7 +18,8 @@ type Config struct {
 	ClusterID string
 	// Schema validates the settings of topics, brokers, groups and client metrics.
 	Schema ConfigSchema
-	// Bootstrap holds the first records of an empty log. Default Bootstrap(Level42IV1).
+	// Bootstrap holds the records that the controller writes first if the metadata log is
+	// empty. Default Bootstrap(Level42IV1).
 	Bootstrap []metadata.Record
 	// Supported holds the feature levels that this controller supports. Default
 	// SupportedFeatures().
@@ -27,8 +28,8 @@ type Config struct {
 	// Default 1 and 1. Kafka's num.partitions and default.replication.factor.
 	NumPartitions     int32
 	ReplicationFactor int16
-	// MinInsyncReplicas is the value that a new cluster sets for all topics. Default 1.
-	// Kafka's min.insync.replicas.
+	// MinInsyncReplicas is the cluster-wide min.insync.replicas that is set when a new cluster
+	// is created. Default 1.
 	MinInsyncReplicas int
 	// NoTopicDeletion rejects DeleteTopics. Kafka's delete.topic.enable=false.
 	NoTopicDeletion bool
@@ -39,20 +40,21 @@ type Config struct {
 	// replicas. Default 5m; a negative value turns this off. Kafka's
 	// leader.imbalance.check.interval.seconds and auto.leader.rebalance.enable.
 	BalanceInterval time.Duration
-	// UncleanInterval is how often the controller elects replicas that are not in sync
-	// for partitions without a leader, if the topic allows it. Default 5m; a negative
-	// value turns this off. Kafka's unclean.leader.election.interval.ms.
+	// UncleanInterval is how often the controller runs unclean leader elections for leaderless
+	// partitions whose topic allows them. Default 5m; a negative value turns this off. Kafka's
+	// unclean.leader.election.interval.ms.
 	UncleanInterval time.Duration
 	// KRaftVersion returns the finalized level of kraft.version, which is not in the
 	// log's ordinary records. Default: always 1.
 	KRaftVersion func() int16
 	// Voters returns the node ids of the quorum's voters. Default: only NodeID.
 	Voters func() []int32
-	// Leader returns the quorum's leader and its epoch, for the images. Default NodeID
-	// and 0.
+	// Leader returns the quorum's leader id and epoch, which are stored in each metadata
+	// image. Default NodeID and 0.
 	Leader func() (id, epoch int32)
-	// Publish receives the images, by increasing offset. The shard calls it between
-	// steps, so it must return at once. Nil if a Replica makes the images.
+	// Publish is called with each new metadata image, in offset order. It must return
+	// immediately, because the controller handles no input during the call. It is nil if a
+	// Replica builds the images instead.
 	Publish func(*Image)
 }
 
@@ -89,7 +91,7 @@ type ConfigKind int8
 // its own.
 const (
 	KindTopic         ConfigKind = 2
-	KindBroker        ConfigKind = 4 // The name is the broker's id; "" is every broker.
+	KindBroker        ConfigKind = 4 // The resource name is the broker id, or "" for all brokers.
 	KindClientMetrics ConfigKind = 16
 	KindGroup         ConfigKind = 32
 )
@@ -108,13 +110,13 @@ type ConfigSchema interface {
 	Check(r ConfigResource, before, after map[string]string) error
 	// IsList reports whether a setting is a list, which takes APPEND and SUBTRACT.
 	IsList(kind ConfigKind, key string) bool
-	// Default returns a setting's default value, which APPEND and SUBTRACT change if the
-	// resource does not set it.
+	// Default returns a setting's default value. APPEND and SUBTRACT start from this value if
+	// the resource does not override the setting.
 	Default(kind ConfigKind, key string) string
 	// Ignored reports whether a setting is accepted but not stored.
 	Ignored(kind ConfigKind, key string) bool
-	// TopicValue returns the value of a topic's setting, given the topic's own settings,
-	// those of one broker, and those of every broker.
+	// TopicValue returns the effective value of a topic setting, given the topic's own
+	// settings, the per-broker settings and the cluster-wide settings.
 	TopicValue(key string, topic, broker, cluster map[string]string) string
 	// TopicConfigs lists the settings of a topic by name, for a CreateTopics response.
 	TopicConfigs(topic, broker, cluster map[string]string) []kmsg.CreateTopicsResponseTopicConfig

@@ -20,13 +20,13 @@ const (
 	uncleanLeaderElection = "unclean.leader.election.enable"
 )
 
-// nodeConfig returns the dynamic settings of this node only.
+// nodeConfig returns this node's per-broker dynamic settings, without the cluster-wide ones.
 func (s *Shard) nodeConfig() map[string]string {
 	return s.config(ConfigResource{KindBroker, strconv.Itoa(int(s.cfg.NodeID))})
 }
 
-// topicValue returns the effective value of a topic's setting.
-func (s *Shard) topicValue(topic, key string) string {
+// topicConfigValue returns the effective value of a topic's setting.
+func (s *Shard) topicConfigValue(topic, key string) string {
 	return s.cfg.Schema.TopicValue(key, s.config(ConfigResource{KindTopic, topic}), s.nodeConfig(), s.clusterConfig())
 }
 
@@ -34,13 +34,13 @@ func (s *Shard) topicValue(topic, key string) string {
 type Alteration struct {
 	Key   string
 	Op    kmsg.IncrementalAlterConfigOp
-	Value *string // Nil is null.
+	Value *string // Nil if the request has a null value.
 }
 
-// CheckAlterations checks the form of the changes to one resource. It returns
-// INVALID_REQUEST for duplicate keys, and for a null value in anything but a deletion.
-// Brokers call it before authorization, as Kafka does. The controller calls it again,
-// because it cannot know whether a broker did.
+// CheckAlterations checks that the config changes for one resource are well-formed. It returns
+// INVALID_REQUEST for duplicate keys, and for a null value in any operation except DELETE.
+// Brokers call it before authorization, as Kafka does. The controller calls it again, because
+// it cannot know whether a broker has checked the request.
 func CheckAlterations(ops []Alteration) *Refusal {
 	seen := make(map[string]bool, len(ops))
 	var null []string
@@ -68,7 +68,7 @@ func (s *Shard) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) (recs []metada
 		if c.Value == nil {
 			null = append(null, c.Name)
 		}
-		// The last value of a duplicate name counts.
+		// If a config name appears more than once, the last value wins.
 		ops = slices.DeleteFunc(ops, func(o Alteration) bool { return o.Key == c.Name })
 		ops = append(ops, Alteration{c.Name, kmsg.IncrementalAlterConfigOpSet, c.Value})
 	}
@@ -76,13 +76,13 @@ func (s *Shard) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) (recs []metada
 		return nil, nil, refuse(kerr.InvalidConfig, "Null value not supported for topic configs: %s", strings.Join(null, ","))
 	}
 	r := ConfigResource{KindTopic, t.Topic}
-	recs, after, refusal := s.alter(r, ops)
+	recs, after, refusal := s.applyConfigAlterations(r, ops)
 	return recs, after, refusal
 }
 
-// alter applies changes to a resource's settings. It returns the records and the settings
+// applyConfigAlterations applies changes to a resource's settings. It returns the records and the settings
 // after the change. It does not check that the resource exists.
-func (s *Shard) alter(r ConfigResource, ops []Alteration) ([]metadata.Record, map[string]string, *Refusal) {
+func (s *Shard) applyConfigAlterations(r ConfigResource, ops []Alteration) ([]metadata.Record, map[string]string, *Refusal) {
 	before := s.config(r)
 	after := map[string]string{}
 	maps.Copy(after, before)
@@ -96,14 +96,15 @@ func (s *Shard) alter(r ConfigResource, ops []Alteration) ([]metadata.Record, ma
 		if refusal != nil {
 			return nil, nil, refusal
 		}
-		// Write a broker's setting even if it stays the same, because brokers then read
-		// the files again that it names, such as key stores.
+		// Write a record for a broker setting even if the value is unchanged, because the
+		// record makes brokers reload the files that the setting refers to, such as key
+		// stores.
 		same := value == nil && !had || value != nil && had && *value == old
 		if !same || r.Kind == KindBroker {
 			recs = append(recs, &metadata.Config{ResourceType: int8(r.Kind), ResourceName: r.Name, Name: op.Key, Value: value})
 		}
 	}
-	return recs, after, s.checkAltered(r, recs, before, after)
+	return recs, after, s.validateAlteredConfigs(r, recs, before, after)
 }
 
 // alteredValue returns a setting's value after one change; nil if it is deleted.
@@ -147,11 +148,12 @@ func splitComma(s string) []string {
 	return parts
 }
 
-// checkAltered applies the records to after, and validates the result.
-func (s *Shard) checkAltered(r ConfigResource, recs []metadata.Record, before, after map[string]string) *Refusal {
+// validateAlteredConfigs applies the config records to the map named after, and validates the resulting
+// settings.
+func (s *Shard) validateAlteredConfigs(r ConfigResource, recs []metadata.Record, before, after map[string]string) *Refusal {
 	for _, rec := range recs {
 		c := rec.(*metadata.Config)
-		elrBound := c.Name == minInsyncReplicas && r.Kind == KindBroker && s.elr()
+		elrBound := c.Name == minInsyncReplicas && r.Kind == KindBroker && s.elrEnabled()
 		switch {
 		case elrBound && r.Name != "":
 			return refuse(kerr.InvalidConfig, "Broker-level %s cannot be altered while ELR is enabled.", minInsyncReplicas)
@@ -216,8 +218,8 @@ func checkResourceName(r ConfigResource) *Refusal {
 	return nil
 }
 
-// checkExists returns an error if a resource does not exist.
-func (s *Shard) checkExists(r ConfigResource) *Refusal {
+// checkResourceExists returns an error if a resource does not exist.
+func (s *Shard) checkResourceExists(r ConfigResource) *Refusal {
 	switch r.Kind {
 	case KindTopic:
 		if _, ok := s.topics.Get(r.Name); !ok {
@@ -227,7 +229,7 @@ func (s *Shard) checkExists(r ConfigResource) *Refusal {
 		if r.Name == "" {
 			return nil
 		}
-		id, _ := strconv.ParseInt(r.Name, 10, 32) // checkResourceName has validated it.
+		id, _ := strconv.ParseInt(r.Name, 10, 32) // checkResourceName has validated the name.
 		_, broker := s.brokers.Get(int32(id))
 		_, controller := s.controllers.Get(int32(id))
 		if !broker && !controller && !slices.Contains(s.cfg.Voters(), int32(id)) {
@@ -241,11 +243,11 @@ func (s *Shard) checkExists(r ConfigResource) *Refusal {
 type resourceChange struct {
 	ConfigResource
 	ops     []Alteration
-	replace bool // AlterConfigs deletes the settings that it does not list.
+	replace bool // Set for AlterConfigs, which deletes all settings not listed.
 }
 
-// incrementalAlterConfigs handles IncrementalAlterConfigs. All changes of a resource are
-// applied, or none. Brokers handle their loggers themselves.
+// incrementalAlterConfigs handles IncrementalAlterConfigs. The changes to each resource are
+// applied atomically. Changes to broker loggers are handled by the brokers, not here.
 func (s *Shard) incrementalAlterConfigs(_ *step, req *kmsg.IncrementalAlterConfigsRequest) ([]metadata.Record, *kmsg.IncrementalAlterConfigsResponse) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	changes := make([]resourceChange, len(req.Resources))
@@ -321,7 +323,7 @@ func (s *Shard) changeConfigs(changes []resourceChange) ([]metadata.Record, []*R
 }
 
 func (s *Shard) changeConfig(c resourceChange) ([]metadata.Record, *Refusal) {
-	if refusal := c.checkForm(); refusal != nil {
+	if refusal := c.checkWellFormed(); refusal != nil {
 		return nil, refusal
 	}
 	if c.replace {
@@ -331,15 +333,16 @@ func (s *Shard) changeConfig(c resourceChange) ([]metadata.Record, *Refusal) {
 			}
 		}
 	}
-	recs, _, refusal := s.alter(c.ConfigResource, c.ops)
+	recs, _, refusal := s.applyConfigAlterations(c.ConfigResource, c.ops)
 	if refusal == nil {
-		refusal = s.checkExists(c.ConfigResource)
+		refusal = s.checkResourceExists(c.ConfigResource)
 	}
 	return recs, refusal
 }
 
-// checkForm checks a resource without looking at the meaning of its settings.
-func (c *resourceChange) checkForm() *Refusal {
+// checkWellFormed checks that the change is well-formed. It does not validate the values of the
+// settings.
+func (c *resourceChange) checkWellFormed() *Refusal {
 	if refusal := CheckAlterations(c.ops); refusal != nil {
 		return refusal
 	}
@@ -352,19 +355,19 @@ func (c *resourceChange) checkForm() *Refusal {
 		if op.Op < kmsg.IncrementalAlterConfigOpSet || op.Op > kmsg.IncrementalAlterConfigOpSubtract {
 			// Kafka's controller fails with a NullPointerException here, which gives this
 			// error.
-			return refuseSilent(kerr.UnknownServerError)
+			return refuseWithoutMessage(kerr.UnknownServerError)
 		}
 	}
 	return nil
 }
 
-// clearELR returns records that clear the eligible leader replicas of topics whose
-// min.insync.replicas changes, because they depend on it.
+// clearELR returns records that clear the eligible leader replicas (ELR) of topics whose
+// min.insync.replicas changes, because the ELR was computed from the old value.
 func (s *Shard) clearELR(recs []metadata.Record) []metadata.Record {
 	var out []metadata.Record
 	for _, r := range recs {
 		c, ok := r.(*metadata.Config)
-		if !ok || c.Name != minInsyncReplicas || !s.elr() {
+		if !ok || c.Name != minInsyncReplicas || !s.elrEnabled() {
 			continue
 		}
 		clear := &metadata.ClearELR{}

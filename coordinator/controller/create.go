@@ -10,12 +10,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// maxPartitionsPerRequest bounds the partitions of a CreateTopics request before memory
-// is allocated for them.
+// maxPartitionsPerRequest limits the total number of partitions in a CreateTopics request. It
+// is checked before memory is allocated for the partitions.
 const maxPartitionsPerRequest = 10_000
 
-// createTopics handles CreateTopics. Each topic succeeds or fails on its own. As in
-// Kafka, the response lists duplicate topics and the metadata log's name last.
+// createTopics handles CreateTopics. Each topic succeeds or fails on its own. As in Kafka, the
+// errors for duplicate topics and for __cluster_metadata come last in the response.
 func (s *Shard) createTopics(st *step, req *kmsg.CreateTopicsRequest) ([]metadata.Record, *kmsg.CreateTopicsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
 	times := map[string]int{}
@@ -136,11 +136,11 @@ func (s *Shard) checkNewTopic(name string) *Refusal {
 	return nil
 }
 
-// newPartitions assigns replicas to a new topic's partitions, either as the request lists
-// them or with the placer.
+// newPartitions creates the partitions of a new topic. It uses the request's replica
+// assignment if there is one, and otherwise places the replicas automatically.
 func (s *Shard) newPartitions(rnd *rand.Rand, t *kmsg.CreateTopicsRequestTopic) ([]*Partition, *Refusal) {
 	if len(t.ReplicaAssignment) > 0 {
-		return s.assignedPartitions(t)
+		return s.partitionsFromAssignment(t)
 	}
 	if t.ReplicationFactor < -1 || t.ReplicationFactor == 0 {
 		return nil, refuse(kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
@@ -166,8 +166,9 @@ func (s *Shard) newPartitions(rnd *rand.Rand, t *kmsg.CreateTopicsRequestTopic) 
 	return parts, nil
 }
 
-// assignedPartitions uses the replicas that the request lists.
-func (s *Shard) assignedPartitions(t *kmsg.CreateTopicsRequestTopic) ([]*Partition, *Refusal) {
+// partitionsFromAssignment creates the partitions of a new topic from the manual replica assignment
+// in the request.
+func (s *Shard) partitionsFromAssignment(t *kmsg.CreateTopicsRequestTopic) ([]*Partition, *Refusal) {
 	const manual = "A manual partition assignment was specified, but "
 	if t.ReplicationFactor != -1 {
 		return nil, refuse(kerr.InvalidRequest, manual+"replication factor was not set to -1.")
@@ -187,7 +188,7 @@ func (s *Shard) assignedPartitions(t *kmsg.CreateTopicsRequestTopic) ([]*Partiti
 		factor = len(a.Replicas)
 		p := s.newPartition(a.Partition, a.Replicas)
 		if p == nil {
-			return nil, allFenced(a.Partition)
+			return nil, allBrokersFencedError(a.Partition)
 		}
 		byID[a.Partition] = p
 	}
@@ -200,7 +201,7 @@ func (s *Shard) assignedPartitions(t *kmsg.CreateTopicsRequestTopic) ([]*Partiti
 	return parts, nil
 }
 
-func allFenced(partition int32) *Refusal {
+func allBrokersFencedError(partition int32) *Refusal {
 	return refuse(kerr.InvalidReplicaAssignment,
 		"All brokers specified in the manual partition assignment for partition %d are fenced or in controlled shutdown.", partition)
 }
@@ -211,7 +212,7 @@ func (s *Shard) newPartition(id int32, replicas []int32) *Partition {
 	p := &Partition{ID: id, Replicas: replicas}
 	for _, r := range replicas {
 		p.Directories = append(p.Directories, s.defaultDir(r))
-		if s.active(r) {
+		if s.isBrokerActive(r) {
 			p.ISR = append(p.ISR, r)
 		}
 	}
@@ -222,8 +223,8 @@ func (s *Shard) newPartition(id int32, replicas []int32) *Partition {
 	return p
 }
 
-// newTopicID returns a random UUID. As in Kafka, its text does not start with a dash,
-// because command lines would take it for an option.
+// newTopicID returns a random UUID. As in Kafka, its base64 form never starts with a dash,
+// because command-line tools would parse such an id as an option.
 func (s *Shard) newTopicID(rnd *rand.Rand) [16]byte {
 	for {
 		var id [16]byte
@@ -242,8 +243,8 @@ func (s *Shard) newTopicID(rnd *rand.Rand) [16]byte {
 	}
 }
 
-// deleteTopics handles DeleteTopics. Up to version 5 the request holds names, later names
-// or ids.
+// deleteTopics handles DeleteTopics. Versions up to 5 identify topics by name; later versions
+// identify them by name or by id.
 func (s *Shard) deleteTopics(_ *step, req *kmsg.DeleteTopicsRequest) ([]metadata.Record, *kmsg.DeleteTopicsResponse) {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	topics := req.Topics
@@ -253,7 +254,7 @@ func (s *Shard) deleteTopics(_ *step, req *kmsg.DeleteTopicsRequest) ([]metadata
 		topics = append(topics, t)
 	}
 	if s.cfg.NoTopicDeletion {
-		refusal := refuseDefault(kerr.TopicDeletionDisabled)
+		refusal := refuseWithDefaultMessage(kerr.TopicDeletionDisabled)
 		if req.Version < 3 {
 			refusal = refuse(kerr.InvalidRequest, "This version does not support topic deletion.")
 		}
@@ -293,8 +294,8 @@ type deletion struct {
 	refusal *Refusal
 }
 
-// findDeletions looks up the topics of a DeleteTopics request. A duplicate gets one
-// answer.
+// findDeletions looks up the topics of a DeleteTopics request. A topic that is listed more
+// than once gets a single result.
 func (s *Shard) findDeletions(topics []kmsg.DeleteTopicsRequestTopic) []deletion {
 	names, ids := map[string]int{}, map[[16]byte]int{}
 	for _, t := range topics {
@@ -315,7 +316,7 @@ func (s *Shard) findDeletions(topics []kmsg.DeleteTopicsRequestTopic) []deletion
 			d = deletion{t.Topic, t.TopicID, refuse(kerr.InvalidRequest, "You may not specify both topic name and topic id.")}
 		case t.Topic == nil:
 			n := ids[t.TopicID]
-			if ids[t.TopicID] = 0; n == 0 || n == 1 && s.alsoNamed(t.TopicID, topics) {
+			if ids[t.TopicID] = 0; n == 0 || n == 1 && s.isAlsoListedByName(t.TopicID, topics) {
 				continue
 			}
 			d = s.deleteByID(t.TopicID, n)
@@ -331,10 +332,10 @@ func (s *Shard) findDeletions(topics []kmsg.DeleteTopicsRequestTopic) []deletion
 	return out
 }
 
-// alsoNamed reports whether the request also holds, exactly once, the name of the topic
-// with this id. The response then has one error for the name, and the topic is not
-// deleted.
-func (s *Shard) alsoNamed(id [16]byte, topics []kmsg.DeleteTopicsRequestTopic) bool {
+// isAlsoListedByName reports whether the topic with this id is also listed by name, exactly once, in
+// the request. In that case the topic is not deleted, and the response has a single error, for
+// the name.
+func (s *Shard) isAlsoListedByName(id [16]byte, topics []kmsg.DeleteTopicsRequestTopic) bool {
 	t, ok := s.topicByID(id)
 	n := 0
 	for _, other := range topics {
@@ -351,7 +352,7 @@ func (s *Shard) deleteByID(id [16]byte, times int) deletion {
 	}
 	t, ok := s.topicByID(id)
 	if !ok {
-		return deletion{nil, id, refuseDefault(kerr.UnknownTopicID)}
+		return deletion{nil, id, refuseWithDefaultMessage(kerr.UnknownTopicID)}
 	}
 	return deletion{name: new(t.Name), id: id}
 }
@@ -362,7 +363,7 @@ func (s *Shard) deleteByName(name *string, times int, topics []kmsg.DeleteTopics
 	}
 	t, ok := s.topics.Get(*name)
 	if !ok {
-		return deletion{name: name, refusal: refuseDefault(kerr.UnknownTopicOrPartition)}
+		return deletion{name: name, refusal: refuseWithDefaultMessage(kerr.UnknownTopicOrPartition)}
 	}
 	for _, other := range topics {
 		if other.Topic == nil && other.TopicID == t.ID {

@@ -9,15 +9,16 @@ import (
 // Delta lists the differences between an image and the image published before it, so that
 // readers need not compare images. Lists are sorted by name or id.
 type Delta struct {
-	// Since is the offset of the earlier image. A reader whose image has another offset
-	// has missed some images and must take the new one as a whole.
+	// Since is the offset of the previous image. If a reader's last image has a different
+	// offset, the reader has missed some images and must process the whole new image instead
+	// of this delta.
 	Since int64
 	// Full says that there was no earlier image, so everything is new. The lists are then
 	// empty.
 	Full bool
-	// Created, Changed and Deleted are topics. A topic that was deleted and created again
-	// with the same name is in both Deleted and Created. Deleted holds the topics' last
-	// state.
+	// Created, Changed and Deleted list the affected topics. A topic that was deleted and
+	// recreated with the same name is in both Deleted and Created. Deleted holds the last
+	// state of each deleted topic.
 	Created, Changed, Deleted []*Topic
 	// Configs are the resources whose own settings changed, including the settings of
 	// deleted topics.
@@ -29,8 +30,8 @@ type Delta struct {
 	Features, Security, Quotas bool
 }
 
-// changes collects the content of a Delta. A nil *changes collects nothing, because there
-// is no earlier image to compare with.
+// changes accumulates the metadata changes from which a Delta is built. A nil *changes ignores
+// all changes; it is used when there is no earlier image to compare with.
 type changes struct {
 	topics   map[[16]byte]topicChange
 	gone     map[[16]byte]*Topic
@@ -58,69 +59,70 @@ func newChanges() *changes {
 	}
 }
 
-func (c *changes) created(id [16]byte) {
+func (c *changes) markTopicCreated(id [16]byte) {
 	if c != nil {
 		c.topics[id] = topicCreated
 	}
 }
 
-func (c *changes) changed(id [16]byte) {
+func (c *changes) markTopicChanged(id [16]byte) {
 	if c != nil && c.topics[id] == 0 {
 		c.topics[id] = topicChanged
 	}
 }
 
-func (c *changes) deleted(t *Topic) {
+func (c *changes) markTopicDeleted(t *Topic) {
 	if c == nil {
 		return
 	}
-	// Readers never saw a topic that was created and deleted between two images.
+	// If the topic was created after the last image, readers never saw it, so do not report
+	// its deletion.
 	if c.topics[t.ID] != topicCreated {
 		c.gone[t.ID] = t
 	}
 	delete(c.topics, t.ID)
 }
 
-func (c *changes) config(r ConfigResource) {
+func (c *changes) markConfigChanged(r ConfigResource) {
 	if c != nil {
 		c.configs[r] = true
 	}
 }
 
-func (c *changes) broker(id int32) {
+func (c *changes) markBrokerChanged(id int32) {
 	if c != nil {
 		c.brokers[id] = true
 	}
 }
 
-func (c *changes) feature() {
+func (c *changes) markFeaturesChanged() {
 	if c != nil {
 		c.features = true
 	}
 }
 
-func (c *changes) security() {
+func (c *changes) markSecurityChanged() {
 	if c != nil {
 		c.secure = true
 	}
 }
 
-func (c *changes) quotas() {
+func (c *changes) markQuotasChanged() {
 	if c != nil {
 		c.quota = true
 	}
 }
 
-// merge adds later changes.
+// merge adds a newer set of changes to c.
 func (c *changes) merge(later *changes) {
 	for _, t := range later.gone {
-		c.deleted(t)
+		c.markTopicDeleted(t)
 	}
 	for id, f := range later.topics {
 		if f == topicCreated {
-			c.created(id)
+			c.markTopicCreated(id)
 		} else {
-			c.changed(id)
+			c.markTopicChanged(id)
 		}
 	}
 	maps.Copy(c.configs, later.configs)
@@ -130,7 +132,8 @@ func (c *changes) merge(later *changes) {
 	c.quota = c.quota || later.quota
 }
 
-// delta returns the collected changes as a Delta from the image at since to the state s.
+// delta converts the collected changes to a Delta. since is the offset of the previous image,
+// and s is the new state.
 func (c *changes) delta(since int64, s *state) *Delta {
 	if c == nil {
 		return &Delta{Since: since, Full: true}

@@ -14,7 +14,7 @@ func TestRemovedReplicaIsNotEligible(t *testing.T) {
 		isr: []int32{1, 3}, replicas: p.Replicas, adding: p.Adding, removing: p.Removing, eligible: p.ELR,
 	}
 	c.completeReassignment()
-	c.keepEligible()
+	c.updateEligibleLeaders()
 	if !slices.Equal(c.isr, []int32{3}) || len(c.eligible) > 0 {
 		t.Errorf("ISR %v and ELR %v, want [3] and []", c.isr, c.eligible)
 	}

@@ -15,10 +15,10 @@ import (
 // feature describes one feature other than metadata.version.
 type feature struct {
 	max int16
-	// bootstrap[i] is the metadata.version from which on a new cluster finalizes level
-	// i+1.
+	// bootstrap[i] is the lowest metadata.version at which a new cluster starts with level i+1
+	// of this feature.
 	bootstrap []metadata.Level
-	// needs is the metadata.version that level 1 requires.
+	// needs is the minimum metadata.version that level 1 of this feature requires.
 	needs metadata.Level
 }
 
@@ -62,15 +62,15 @@ func Bootstrap(level metadata.Level) []metadata.Record {
 }
 
 // activationRecords returns the records that a new controller writes before it handles
-// requests. For an empty log these are the bootstrap records, in one metadata
-// transaction. If the previous controller left a metadata transaction open, they abort it
-// first.
+// requests. For an empty log these are the bootstrap records, in one metadata transaction. If
+// the previous controller left a metadata transaction open, the first record aborts that
+// transaction.
 func (s *Shard) activationRecords() []metadata.Record {
 	var out []metadata.Record
 	level := s.level
 	if s.before != nil {
 		out = append(out, &metadata.AbortTransaction{Reason: new("Controller failover")})
-		level = s.before.level // The open transaction may hold the bootstrap records.
+		level = s.before.level // Ignore any metadata.version that the aborted transaction set.
 	}
 	if level != 0 {
 		return out
@@ -143,15 +143,15 @@ func (s *Shard) updateFeatures(_ *step, req *kmsg.UpdateFeaturesRequest) ([]meta
 	}
 	for _, u := range req.FeatureUpdates {
 		if u.Feature == metadata.FeatureELR && u.MaxVersionLevel > 0 {
-			recs = append(s.uniformMinISR(), recs...)
+			recs = append(s.clusterWideMinISRRecords(), recs...)
 		}
 	}
 	return recs, resp
 }
 
-// uniformMinISR returns records that give all brokers the same min.insync.replicas, which
+// clusterWideMinISRRecords returns records that give all brokers the same min.insync.replicas, which
 // ELR requires.
-func (s *Shard) uniformMinISR() []metadata.Record {
+func (s *Shard) clusterWideMinISRRecords() []metadata.Record {
 	var recs []metadata.Record
 	if _, ok := s.clusterConfig()[minInsyncReplicas]; !ok {
 		recs = append(recs, minISRConfig(new(strconv.Itoa(s.cfg.MinInsyncReplicas)), ""))
@@ -192,9 +192,10 @@ func (s *Shard) updateFeature(u kmsg.UpdateFeaturesRequestFeatureUpdate, version
 	case u.MaxVersionLevel > current && kind != upgrade:
 		return nil, refusal("Can't downgrade to a newer version.")
 	case u.Feature == metadata.FeatureMetadataVersion:
-		return s.updateLevel(metadata.Level(u.MaxVersionLevel), kind)
+		return s.updateMetadataVersion(metadata.Level(u.MaxVersionLevel), kind)
 	case u.Feature == metadata.FeatureKRaftVersion && u.MaxVersionLevel != current:
-		// kraft.version is in a control record, which only the quorum writes.
+		// kraft.version cannot be changed here, because it is stored in a control record,
+		// which only the Raft quorum writes.
 		return nil, refusal("Can't change the version of this feature here.")
 	case u.Feature == metadata.FeatureKRaftVersion:
 		return &metadata.NoOp{}, nil
@@ -206,9 +207,9 @@ func (s *Shard) updateFeature(u kmsg.UpdateFeaturesRequestFeatureUpdate, version
 	return &metadata.FeatureLevel{Name: u.Feature, FeatureLevel: u.MaxVersionLevel}, nil
 }
 
-// updateLevel validates an update of metadata.version. A downgrade must not lose
+// updateMetadataVersion validates an update of metadata.version. A downgrade must not lose
 // metadata.
-func (s *Shard) updateLevel(to metadata.Level, kind int8) (metadata.Record, *Refusal) {
+func (s *Shard) updateMetadataVersion(to metadata.Level, kind int8) (metadata.Record, *Refusal) {
 	if to < s.level && s.level.ChangedSince(to) {
 		why := "Refusing to perform the requested downgrade because it might delete metadata information."
 		if kind == unsafeDowngrade {

@@ -13,8 +13,8 @@ import (
 // any goroutine may read it; the values it returns are read-only. A request should use
 // one image from beginning to end.
 //
-// Making an image takes the same time for any size of the cluster, because it shares
-// everything unchanged with earlier images.
+// Creating an image takes constant time regardless of the cluster size, because the image
+// shares all unchanged data with earlier images.
 type Image struct {
 	// Offset is the first offset that the image does not contain. Kafka's protocol uses
 	// the last offset that an image contains, which is one less.
@@ -32,7 +32,7 @@ type Image struct {
 // ControllerID returns the active controller's id, or -1 if it is unknown.
 func (im *Image) ControllerID() int32 { return im.controller }
 
-// Delta returns the changes since the image published before.
+// Delta returns the changes since the previously published image.
 func (im *Image) Delta() *Delta { return im.delta }
 
 // Topic finds a topic by name.
@@ -47,7 +47,7 @@ func (im *Image) Topics() iter.Seq[*Topic] { return values(im.state.topics) }
 // TopicCount returns the number of topics.
 func (im *Image) TopicCount() int { return im.state.topics.Len() }
 
-// Partition finds a partition of a topic by name.
+// Partition finds a partition by topic name and partition id.
 func (im *Image) Partition(topic string, id int32) (*Partition, bool) {
 	t, ok := im.Topic(topic)
 	if !ok {
@@ -95,8 +95,8 @@ func (im *Image) ConfigResources() iter.Seq[ConfigResource] {
 	}
 }
 
-// Feature returns the finalized level of a feature, or 0 if it has none. It does not know
-// kraft.version, which belongs to the quorum.
+// Feature returns the finalized level of a feature, or 0 if it has none. It does not cover
+// kraft.version, which the Raft quorum manages.
 func (im *Image) Feature(name string) int16 { return im.state.feature(name) }
 
 // Features returns the finalized levels of all features that have one.
@@ -112,7 +112,7 @@ func (im *Image) Features() map[string]int16 {
 func (im *Image) Level() metadata.Level { return im.state.level }
 
 // ELR reports whether eligible leader replicas are enabled (KIP-966).
-func (im *Image) ELR() bool { return im.state.elr() }
+func (im *Image) ELR() bool { return im.state.elrEnabled() }
 
 // NextProducerID returns the first producer id that is not allocated yet.
 func (im *Image) NextProducerID() int64 { return max(im.state.producerID, 0) }

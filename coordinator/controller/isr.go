@@ -53,11 +53,11 @@ func (s *Shard) proposeISR(broker int32, t *Topic, rp *kmsg.AlterPartitionReques
 		op.ErrorCode = kerr.UnknownTopicOrPartition.Code
 		return nil
 	}
-	if k := s.checkProposal(broker, p, rp); k != nil {
+	if k := s.checkProposedISR(broker, p, rp); k != nil {
 		op.ErrorCode = k.Code
 		return nil
 	}
-	c := s.newChange(t, p, s.minISR(t))
+	c := s.newPartitionChange(t, p, s.minISR(t))
 	if s.uncleanAllowed(t) {
 		c.election = electUnclean
 	}
@@ -94,9 +94,9 @@ func proposedISR(rp *kmsg.AlterPartitionRequestTopicPartition) []int32 {
 	return isr
 }
 
-// checkProposal validates a proposed ISR. The checks are in Kafka's order, because
-// leaders react to the error they get.
-func (s *Shard) checkProposal(broker int32, p *Partition, rp *kmsg.AlterPartitionRequestTopicPartition) *kerr.Error {
+// checkProposedISR validates a proposed ISR. The checks run in the same order as in Kafka,
+// because the leader's reaction depends on which error it gets.
+func (s *Shard) checkProposedISR(broker int32, p *Partition, rp *kmsg.AlterPartitionRequestTopicPartition) *kerr.Error {
 	isr := proposedISR(rp)
 	switch {
 	case rp.LeaderEpoch > p.LeaderEpoch, rp.PartitionEpoch > p.PartitionEpoch:
@@ -184,12 +184,12 @@ func (s *Shard) assignDir(b *Broker, dir, topic [16]byte, partition int32) (meta
 	if !slices.Contains(p.Replicas, b.ID) {
 		return nil, kerr.NotLeaderForPartition
 	}
-	c := s.newChange(t, p, s.minISR(t))
+	c := s.newPartitionChange(t, p, s.minISR(t))
 	c.dirs = map[int32][16]byte{b.ID: dir}
-	if !b.hasDir(dir) {
+	if !b.isDirOnline(dir) {
 		// The directory is offline, so this replica cannot be in sync or lead.
 		c.isr = without(p.ISR, []int32{b.ID})
-		c.canHostLeader = s.leaderFilter(p, func(id int32) bool { return id != b.ID && s.active(id) })
+		c.canHostLeader = s.leaderFilter(p, func(id int32) bool { return id != b.ID && s.isBrokerActive(id) })
 		if s.uncleanAllowed(t) {
 			c.election = electUnclean
 		}

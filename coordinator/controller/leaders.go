@@ -12,7 +12,7 @@ import (
 
 // minISR returns min.insync.replicas of a topic, but at most its replication factor.
 func (s *Shard) minISR(t *Topic) int {
-	n, err := strconv.Atoi(s.topicValue(t.Name, minInsyncReplicas))
+	n, err := strconv.Atoi(s.topicConfigValue(t.Name, minInsyncReplicas))
 	if err != nil || len(t.Partitions) == 0 {
 		return 1
 	}
@@ -20,34 +20,33 @@ func (s *Shard) minISR(t *Topic) int {
 }
 
 func (s *Shard) uncleanAllowed(t *Topic) bool {
-	return s.topicValue(t.Name, uncleanLeaderElection) == "true"
+	return s.topicConfigValue(t.Name, uncleanLeaderElection) == "true"
 }
 
-// brokerChange is a change to brokers that changes leaders and ISRs. Each field is a
-// broker id, or -1.
+// brokerChange describes a change of broker state that affects partition leaders and ISRs.
+// Each field is a broker id, or -1 for none.
 type brokerChange struct {
-	remove  int32 // It leaves all ISRs and leads nothing.
-	add     int32 // It may lead, although the state still shows it as fenced.
-	unclean int32 // It leaves all ISRs and is not eligible, because it may have lost records.
+	remove  int32 // This broker leaves all ISRs and loses its leaderships.
+	add     int32 // This broker may become leader, although it is still marked as fenced.
+	unclean int32 // This broker leaves all ISRs and ELRs, because it may have lost records.
 }
 
 func noBrokerChange() brokerChange { return brokerChange{-1, -1, -1} }
 
-// maxPartitionChanges is the most partitions that one step changes. It leaves room for a
-// few other records in the batch, which takes maxRecords. Later steps change the other
-// partitions.
+// maxPartitionChanges is the maximum number of partition changes in one batch. A batch holds
+// up to maxRecords records, so this leaves room for a few other records. The remaining
+// partitions are changed in later batches.
 const maxPartitionChanges = maxRecords - 10
 
-// updatePartitions returns the changes to the partitions that pick selects, in the order
-// of topics and partitions. done is false if more partitions are left than one step can
-// change.
+// updatePartitions returns the change records for the partitions that pick selects, ordered by
+// topic and partition. done is false if the changes do not all fit into one batch.
 //
-// It looks at every partition. With 100,000 partitions that takes some milliseconds, and
-// it only happens when a broker comes or goes. An index of partitions by broker would
-// have to be kept consistent for little gain.
+// updatePartitions scans all partitions. The scan takes a few milliseconds for 100,000
+// partitions, and only runs when a broker joins or leaves, so an index of partitions by broker
+// is not worth maintaining.
 func (s *Shard) updatePartitions(u brokerChange, pick func(*Partition) bool) (recs []metadata.Record, done bool) {
 	active := func(id int32) bool {
-		return id != u.remove && id != u.unclean && (id == u.add || s.active(id))
+		return id != u.remove && id != u.unclean && (id == u.add || s.isBrokerActive(id))
 	}
 	gone := []int32{u.remove, u.unclean}
 	for t := range values(s.topics) {
@@ -62,7 +61,7 @@ func (s *Shard) updatePartitions(u brokerChange, pick func(*Partition) bool) (re
 					how = electUnclean
 				}
 			}
-			c := s.newChange(t, p, minISR)
+			c := s.newPartitionChange(t, p, minISR)
 			c.canHostLeader = s.leaderFilter(p, active)
 			c.election, c.unclean = how, u.unclean
 			c.isr = without(p.ISR, gone)
@@ -114,32 +113,33 @@ func (s *Shard) fence(b *Broker) (recs []metadata.Record, done bool) {
 func (s *Shard) unfence(st *step, b *Broker) []metadata.Record {
 	unfenced := &metadata.BrokerRegistrationChange{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.Unfence}
 	if b.ShuttingDown {
-		return []metadata.Record{unfenced} // It was fenced while it shuts down, which still goes on.
+		return []metadata.Record{unfenced} // Elect no leaders: the broker is still in controlled shutdown.
 	}
 	u := noBrokerChange()
 	u.add = b.ID
 	recs, done := s.updatePartitions(u, leaderless)
 	if !done {
-		st.timer(electKey{}, st.Now)
+		st.setTimer(electionTimerKey{}, st.Now)
 	}
 	return append([]metadata.Record{unfenced}, recs...)
 }
 
-// electKey is the timer that continues electing leaders.
-type electKey struct{}
+// electionTimerKey is the key of the timer that resumes leader elections that did not fit into one
+// batch.
+type electionTimerKey struct{}
 
-// electRemaining elects leaders for partitions without one that unfence left to later
-// steps.
-func (s *Shard) electRemaining(st *step) []metadata.Record {
+// electRemainingLeaders elects leaders for the leaderless partitions that did not fit into the batch
+// written when a broker was unfenced.
+func (s *Shard) electRemainingLeaders(st *step) []metadata.Record {
 	recs, done := s.updatePartitions(noBrokerChange(), leaderless)
 	if !done {
-		st.timer(electKey{}, st.Now)
+		st.setTimer(electionTimerKey{}, st.Now)
 	}
 	return recs
 }
 
-// moveLeaderships moves leadership away from a broker in controlled shutdown. If one step
-// cannot move all, the broker's next heartbeat continues.
+// moveLeaderships moves partition leaderships away from a broker in controlled shutdown. If
+// the changes do not fit into one batch, the rest are made at the broker's next heartbeat.
 func (s *Shard) moveLeaderships(b *Broker) []metadata.Record {
 	u := noBrokerChange()
 	u.remove = b.ID
@@ -151,12 +151,12 @@ func (s *Shard) moveLeaderships(b *Broker) []metadata.Record {
 	return recs
 }
 
-// removePrevious removes a broker's previous incarnation from the ISRs when a new one
+// removePreviousIncarnation removes a broker's previous incarnation from the ISRs when a new one
 // registers. If the previous one did not shut down cleanly, it may have lost unflushed
 // records.
-func (s *Shard) removePrevious(id int32, clean bool) (recs []metadata.Record, done bool) {
+func (s *Shard) removePreviousIncarnation(id int32, clean bool) (recs []metadata.Record, done bool) {
 	u := noBrokerChange()
-	if s.elr() && !clean {
+	if s.elrEnabled() && !clean {
 		u.unclean = id
 		return s.updatePartitions(u, inISROrELR(id))
 	}
@@ -164,23 +164,23 @@ func (s *Shard) removePrevious(id int32, clean bool) (recs []metadata.Record, do
 	return s.updatePartitions(u, inISR(id))
 }
 
-// maxElections is the most leaders that one run of a timer elects.
+// maxElections is the maximum number of leaders that one periodic election run elects.
 const maxElections = 1000
 
 // balanceLeaders moves leadership back to preferred replicas.
 func (s *Shard) balanceLeaders() []metadata.Record {
-	return s.electLeadersOf(electPreferred, func(p *Partition) bool { return p.Leader != p.preferred() }, nil)
+	return s.electLeadersForPartitions(electPreferred, func(p *Partition) bool { return p.Leader != p.preferredLeader() }, nil)
 }
 
-// electUncleanLeaders elects replicas that are not in sync for partitions without a
-// leader, in topics that allow it. Records may be lost.
+// electUncleanLeaders runs unclean leader elections for leaderless partitions whose topic
+// allows them. Records may be lost.
 func (s *Shard) electUncleanLeaders() []metadata.Record {
-	return s.electLeadersOf(electUnclean, leaderless, s.uncleanAllowed)
+	return s.electLeadersForPartitions(electUnclean, leaderless, s.uncleanAllowed)
 }
 
-// electLeadersOf elects leaders for partitions that pick selects, in topics for which allow
+// electLeadersForPartitions elects leaders for partitions that pick selects, in topics for which allow
 // returns true. A nil allow allows all topics.
-func (s *Shard) electLeadersOf(how election, pick func(*Partition) bool, allow func(*Topic) bool) []metadata.Record {
+func (s *Shard) electLeadersForPartitions(how election, pick func(*Partition) bool, allow func(*Topic) bool) []metadata.Record {
 	var recs []metadata.Record
 	for t := range values(s.topics) {
 		for _, p := range t.Partitions {
@@ -190,7 +190,7 @@ func (s *Shard) electLeadersOf(how election, pick func(*Partition) bool, allow f
 			if !pick(p) || allow != nil && !allow(t) {
 				continue
 			}
-			c := s.newChange(t, p, s.minISR(t))
+			c := s.newPartitionChange(t, p, s.minISR(t))
 			c.election = how
 			if r := c.record(); r != nil {
 				recs = append(recs, r)
@@ -206,8 +206,8 @@ const (
 	uncleanElection   int8 = 1
 )
 
-// electLeaders handles ElectLeaders. A request without topics is about all partitions;
-// the response then omits those that need no election.
+// electLeaders handles ElectLeaders. A request without topics applies to all partitions; the
+// response then omits the partitions that need no election.
 func (s *Shard) electLeaders(_ *step, req *kmsg.ElectLeadersRequest) ([]metadata.Record, *kmsg.ElectLeadersResponse) {
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	unknown := req.ElectionType != preferredElection && req.ElectionType != uncleanElection
@@ -262,10 +262,10 @@ func (s *Shard) electLeader(topic string, partition int32, kind int8) (metadata.
 	if !ok {
 		return nil, refuse(kerr.UnknownTopicOrPartition, "No such partition as %s-%d", topic, partition)
 	}
-	if kind == preferredElection && p.Leader == p.preferred() || kind == uncleanElection && !leaderless(p) {
+	if kind == preferredElection && p.Leader == p.preferredLeader() || kind == uncleanElection && !leaderless(p) {
 		return nil, refuse(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
 	}
-	c := s.newChange(t, p, s.minISR(t))
+	c := s.newPartitionChange(t, p, s.minISR(t))
 	c.election = electPreferred
 	if kind == uncleanElection {
 		c.election = electUnclean

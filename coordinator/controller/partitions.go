@@ -39,12 +39,12 @@ func (s *Shard) createPartitions(st *step, req *kmsg.CreatePartitionsRequest) ([
 	return recs, resp
 }
 
-// addPartitions validates the new partitions of one topic and returns their records, at
-// most room.
+// addPartitions validates the new partitions of one topic and returns their records. It fails
+// if the number of records would exceed room.
 func (s *Shard) addPartitions(st *step, req *kmsg.CreatePartitionsRequestTopic, room int) ([]metadata.Record, *Refusal) {
 	t, ok := s.topics.Get(req.Topic)
 	if !ok {
-		return nil, refuseSilent(kerr.UnknownTopicOrPartition)
+		return nil, refuseWithoutMessage(kerr.UnknownTopicOrPartition)
 	}
 	have := len(t.Partitions)
 	switch {
@@ -62,7 +62,7 @@ func (s *Shard) addPartitions(st *step, req *kmsg.CreatePartitionsRequestTopic, 
 	if add > room {
 		// Kafka gives the same error, because its list of records overflows. Unlike
 		// Kafka, this controller then creates no partition at all.
-		return nil, refuseSilent(kerr.UnknownServerError)
+		return nil, refuseWithoutMessage(kerr.UnknownServerError)
 	}
 	factor := len(t.Partitions[0].Replicas)
 	var placed [][]int32
@@ -82,7 +82,7 @@ func (s *Shard) addPartitions(st *step, req *kmsg.CreatePartitionsRequestTopic, 
 	for i, replicas := range placed {
 		p := s.newPartition(int32(have+i), replicas)
 		if p == nil {
-			return nil, allFenced(int32(have + i))
+			return nil, allBrokersFencedError(int32(have + i))
 		}
 		recs = append(recs, s.partitionRecord(t.ID, p))
 	}
@@ -102,7 +102,7 @@ func (s *Shard) checkAssignment(replicas []int32, factor int) *Refusal {
 		switch {
 		case !ok:
 			return refuse(kerr.InvalidReplicaAssignment, manual+"broker %d, but no such broker is registered.", id)
-		case !b.takesReplicas():
+		case !b.acceptsNewReplicas():
 			return refuse(kerr.InvalidReplicaAssignment, manual+"broker %d, but all its log directories are cordoned.", id)
 		case i > 0 && sorted[i-1] == id:
 			return refuse(kerr.InvalidReplicaAssignment, manual+"the broker %d more than once.", id)

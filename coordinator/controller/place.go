@@ -11,13 +11,13 @@ import (
 // the brokers of each rack. The replicas of a partition are on different racks if
 // possible, and on active brokers before fenced ones.
 //
-// The placer walks around the racks, and around the brokers of each rack, from a random
-// start that moves on by one for each partition. After each round it shuffles racks and
-// brokers, so that the same brokers do not always share partitions.
+// The placer picks racks round-robin, and brokers round-robin within each rack. It starts at a
+// random position, which advances by one for each partition. After each full round it shuffles
+// racks and brokers, so that the same brokers do not always share partitions.
 type placer struct {
 	rand  *rand.Rand
 	racks []*rack
-	live  int // Active brokers.
+	live  int // The number of active brokers.
 	total int
 	dealt int // Partitions placed since the last shuffle.
 	first int // The first rack to try for the next leader.
@@ -32,7 +32,7 @@ type rack struct {
 type ring struct {
 	ids   []int32
 	start int // The first broker for the current partition.
-	taken int // How many brokers the current partition has taken.
+	taken int // The number of brokers already picked for the current partition.
 }
 
 func (r *ring) next() (int32, bool) {
@@ -44,8 +44,8 @@ func (r *ring) next() (int32, bool) {
 	return id, true
 }
 
-// nextPartition starts a new partition. If the last one took a broker, the start moves on
-// by one.
+// nextPartition prepares the ring for the next partition. If the previous partition used a
+// broker of this ring, the start position advances by one.
 func (r *ring) nextPartition() {
 	if r.taken > 0 {
 		r.start = (r.start + 1) % len(r.ids)
@@ -61,7 +61,7 @@ func newPlacer(rnd *rand.Rand, brokers []*Broker) *placer {
 	for _, b := range brokers {
 		var name string
 		if b.Rack != nil {
-			name = "r" + *b.Rack // The prefix keeps an empty rack name apart from no rack.
+			name = "r" + *b.Rack // The prefix distinguishes an empty rack name from no rack.
 		}
 		r := byName[name]
 		if r == nil {
@@ -112,7 +112,8 @@ func (p *placer) nextReplicas(factor int) []int32 {
 			leaders = (leaders + 1) % n
 		}
 	}
-	// In the first walk around the racks, skip the leader's rack.
+	// Skip the leader's rack in the first pass over the racks, because it already has a
+	// replica.
 	for i := p.first; len(replicas) < factor; i = (i + 1) % n {
 		if i == leaders {
 			leaders = -1
@@ -149,9 +150,9 @@ func (p *placer) shuffle() {
 func (s *Shard) placeReplicas(rnd *rand.Rand, partitions, factor int) ([][]int32, string) {
 	var usable []*Broker
 	for b := range values(s.brokers) {
-		// ShuttingDown stays set after the broker has stopped. It is fenced then, and gets
-		// replicas like any fenced broker.
-		if (b.Fenced || !b.ShuttingDown) && b.takesReplicas() {
+		// ShuttingDown stays set after a broker has stopped. A stopped broker is also fenced,
+		// and can be assigned replicas like any other fenced broker.
+		if (b.Fenced || !b.ShuttingDown) && b.acceptsNewReplicas() {
 			usable = append(usable, b)
 		}
 	}

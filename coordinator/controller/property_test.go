@@ -243,9 +243,9 @@ func (w *world) checkPartition(s *Shard, t *Topic, p *Partition, id int32) {
 		w.fail("not replicas, in %s", where)
 	case p.Leader >= 0 && !slices.Contains(p.ISR, p.Leader):
 		w.fail("the leader is not in the ISR of %s", where)
-	case p.Leader >= 0 && !s.active(p.Leader):
+	case p.Leader >= 0 && !s.isBrokerActive(p.Leader):
 		w.fail("the leader is not active in %s", where)
-	case s.elr() && slices.ContainsFunc(p.ELR, func(r int32) bool { return slices.Contains(p.ISR, r) }):
+	case s.elrEnabled() && slices.ContainsFunc(p.ELR, func(r int32) bool { return slices.Contains(p.ISR, r) }):
 		w.fail("in ISR and in ELR of %s", where)
 	}
 	key := fmt.Sprintf("%x-%d", t.ID, id)

@@ -47,7 +47,7 @@ func (s *Shard) reassignPartition(topic string, partition int32, target []int32,
 	if !ok {
 		return nil, refuse(kerr.UnknownTopicOrPartition, "Unable to find partition %s:%d.", topic, partition)
 	}
-	c := s.newChange(t, p, s.minISR(t))
+	c := s.newPartitionChange(t, p, s.minISR(t))
 	var refusal *Refusal
 	if target == nil {
 		refusal = s.cancelReassignment(c, t, p)
@@ -67,7 +67,7 @@ func (s *Shard) reassignPartition(topic string, partition int32, target []int32,
 // stay.
 func (s *Shard) cancelReassignment(c *partitionChange, t *Topic, p *Partition) *Refusal {
 	if !p.reassigning() {
-		return refuseSilent(kerr.NoReassignmentInProgress)
+		return refuseWithoutMessage(kerr.NoReassignmentInProgress)
 	}
 	unclean := s.uncleanAllowed(t)
 	c.replicas, c.isr = without(p.Replicas, p.Adding), without(p.ISR, p.Adding)
@@ -96,7 +96,8 @@ func (s *Shard) startReassignment(c *partitionChange, p *Partition, target []int
 	}
 	removing := slices.Sorted(slices.Values(without(p.Replicas, target)))
 	adding := slices.Sorted(slices.Values(without(target, p.Replicas)))
-	// A replica that the earlier target also added may still not be in sync.
+	// Keep the replicas that the previous reassignment was adding in the adding list if they
+	// are in the new target, because they may not be in sync yet.
 	for _, id := range p.Adding {
 		if slices.Contains(target, id) {
 			adding = append(adding, id)

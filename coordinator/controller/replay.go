@@ -17,19 +17,19 @@ var (
 	dirLost       = [16]byte{15: 2} // The directory failed.
 )
 
-func reservedDir(id [16]byte) bool {
+func isReservedDirID(id [16]byte) bool {
 	return [15]byte(id[:15]) == [15]byte{} && id[15] < 100
 }
 
 // journal applies records to a state and collects the changes since the last image.
 //
-// Records between BeginTransaction and EndTransaction are applied at once, but images
-// must not show them before the transaction ends. Meanwhile before holds the state from
-// the transaction's beginning, to which an abort returns.
+// Records between BeginTransaction and EndTransaction are applied immediately, but must not be
+// visible in images until the transaction ends. While the transaction is open, journal.before
+// holds the state at its start. An abort restores that state.
 type journal struct {
 	state
 	supported map[string]FeatureRange
-	changes   *changes // Since the last image; nil if there was none.
+	changes   *changes // The changes since the last image; nil before the first image.
 
 	before        *state // The state before the open transaction; nil if none is open.
 	beforeChanges *changes
@@ -107,29 +107,29 @@ func (j *journal) applySecurity(r metadata.Record) error {
 	switch r := r.(type) {
 	case *metadata.AccessControlEntry:
 		j.acls.Set(string(r.ID[:]), r)
-		j.changes.security()
+		j.changes.markSecurityChanged()
 	case *metadata.RemoveAccessControlEntry:
 		j.acls.Delete(string(r.ID[:]))
-		j.changes.security()
+		j.changes.markSecurityChanged()
 	case *metadata.UserScramCredential:
 		j.credentials.Set(credentialKey(r.Mechanism, r.Name), r)
-		j.changes.security()
+		j.changes.markSecurityChanged()
 	case *metadata.RemoveUserScramCredential:
 		j.credentials.Delete(credentialKey(r.Mechanism, r.Name))
-		j.changes.security()
+		j.changes.markSecurityChanged()
 	case *metadata.DelegationToken:
 		j.tokens.Set(r.TokenID, r)
-		j.changes.security()
+		j.changes.markSecurityChanged()
 	case *metadata.RemoveDelegationToken:
 		j.tokens.Delete(r.TokenID)
-		j.changes.security()
+		j.changes.markSecurityChanged()
 	case *metadata.ClientQuota:
 		if r.Remove {
 			j.quotas.Delete(quotaKey(r))
 		} else {
 			j.quotas.Set(quotaKey(r), r)
 		}
-		j.changes.quotas()
+		j.changes.markQuotasChanged()
 	default:
 		panic(fmt.Sprintf("BUG: the controller cannot apply %s", r.Key()))
 	}
@@ -138,8 +138,8 @@ func (j *journal) applySecurity(r metadata.Record) error {
 
 func credentialKey(mechanism int8, user string) string { return string(byte(mechanism)) + user }
 
-// quotaKey returns the key of a quota. It sorts by entity, whatever the order of the
-// entity's parts, then by the name of the quota.
+// quotaKey returns the map key of a quota. Keys sort by entity and then by quota name. The
+// order of the entity's components does not affect the key.
 func quotaKey(r *metadata.ClientQuota) string {
 	parts := slices.SortedFunc(slices.Values(r.Entity), func(a, b metadata.QuotaEntity) int {
 		return cmp.Compare(a.Type, b.Type)
@@ -166,7 +166,7 @@ func (j *journal) applyTopic(r *metadata.Topic) error {
 	if key, ok := collisionKey(r.Name); ok {
 		j.collisions.Set(key+r.Name, r.Name)
 	}
-	j.changes.created(r.TopicID)
+	j.changes.markTopicCreated(r.TopicID)
 	return nil
 }
 
@@ -188,7 +188,7 @@ func (j *journal) applyPartition(r *metadata.Partition) error {
 		Leader: r.Leader, LeaderEpoch: r.LeaderEpoch, PartitionEpoch: r.PartitionEpoch,
 		Recovering: r.LeaderRecoveryState == metadata.Recovering,
 	})
-	j.changes.changed(r.TopicID)
+	j.changes.markTopicChanged(r.TopicID)
 	return nil
 }
 
@@ -204,7 +204,8 @@ func replicaDirs(dirs [][16]byte, replicas int) ([][16]byte, error) {
 	return dirs, nil
 }
 
-// nilIfEmpty returns nil for an empty list, so that equal states have equal values.
+// nilIfEmpty returns nil for an empty list, so that an empty list has only one representation
+// when states are compared.
 func nilIfEmpty[T any](v []T) []T {
 	if len(v) == 0 {
 		return nil
@@ -226,21 +227,21 @@ func (j *journal) applyPartitionChange(r *metadata.PartitionChange) error {
 		return fmt.Errorf("partition %s-%d: %w", t.Name, p.ID, err)
 	}
 	j.setPartition(t, next)
-	j.changes.changed(r.TopicID)
+	j.changes.markTopicChanged(r.TopicID)
 	return nil
 }
 
-// merge returns the partition after a change.
+// merge returns a copy of the partition with the change record applied.
 func (p *Partition) merge(r *metadata.PartitionChange) (*Partition, error) {
 	n := *p
 	n.PartitionEpoch++
-	replace(&n.ISR, r.ISR)
-	replace(&n.Replicas, r.Replicas)
-	replace(&n.Removing, r.RemovingReplicas)
-	replace(&n.Adding, r.AddingReplicas)
-	replace(&n.ELR, r.ELR)
-	replace(&n.LastKnownELR, r.LastKnownELR)
-	replace(&n.Directories, r.Directories)
+	replaceIfSet(&n.ISR, r.ISR)
+	replaceIfSet(&n.Replicas, r.Replicas)
+	replaceIfSet(&n.Removing, r.RemovingReplicas)
+	replaceIfSet(&n.Adding, r.AddingReplicas)
+	replaceIfSet(&n.ELR, r.ELR)
+	replaceIfSet(&n.LastKnownELR, r.LastKnownELR)
+	replaceIfSet(&n.Directories, r.Directories)
 	if r.Leader != metadata.LeaderAsBefore {
 		n.Leader = r.Leader
 		n.LeaderEpoch++
@@ -253,7 +254,7 @@ func (p *Partition) merge(r *metadata.PartitionChange) (*Partition, error) {
 	return &n, err
 }
 
-func replace[T any](v *[]T, with []T) {
+func replaceIfSet[T any](v *[]T, with []T) {
 	if with != nil {
 		*v = nilIfEmpty(with)
 	}
@@ -268,10 +269,10 @@ func (j *journal) applyRemoveTopic(r *metadata.RemoveTopic) error {
 	if key, ok := collisionKey(t.Name); ok {
 		j.collisions.Delete(key + t.Name)
 	}
-	j.changes.deleted(t)
+	j.changes.markTopicDeleted(t)
 	resource := ConfigResource{KindTopic, t.Name}
 	if _, ok := j.configs.Delete(configKey(resource)); ok {
-		j.changes.config(resource)
+		j.changes.markConfigChanged(resource)
 	}
 	return nil
 }
@@ -295,9 +296,9 @@ func (j *journal) applyClearELR(r *metadata.ClearELR) error {
 			n := *p
 			n.ELR, n.LastKnownELR = nil, nil
 			n.PartitionEpoch++
-			t = j.ownTopic(t)
+			t = j.mutableTopic(t)
 			t.Partitions[i] = &n
-			j.changes.changed(t.ID)
+			j.changes.markTopicChanged(t.ID)
 		}
 	}
 	return nil
@@ -320,7 +321,7 @@ func (j *journal) applyConfig(r *metadata.Config) {
 	} else {
 		j.configs.Set(configKey(resource), next)
 	}
-	j.changes.config(resource)
+	j.changes.markConfigChanged(resource)
 }
 
 func (j *journal) applyFeature(r *metadata.FeatureLevel) error {
@@ -339,7 +340,7 @@ func (j *journal) applyFeature(r *metadata.FeatureLevel) error {
 	default:
 		j.features.Set(r.Name, r.FeatureLevel)
 	}
-	j.changes.feature()
+	j.changes.markFeaturesChanged()
 	return nil
 }
 
@@ -362,7 +363,7 @@ func (j *journal) applyTransaction(r metadata.Record) error {
 		}
 		j.before, j.beforeChanges = nil, nil
 	case *metadata.AbortTransaction:
-		// Images may share the state before, so copy it.
+		// Restore a copy of j.before, because images may share that state.
 		generation, end := j.generation, j.end
 		j.state, j.changes = j.before.copy(), j.beforeChanges
 		j.generation, j.end = generation+1, end

@@ -19,11 +19,11 @@ func (j *journal) applyBroker(r metadata.Record) error {
 		})
 		return nil
 	case *metadata.UnregisterBroker:
-		if _, err := j.brokerAt(r.BrokerID, r.BrokerEpoch); err != nil {
+		if _, err := j.brokerWithEpoch(r.BrokerID, r.BrokerEpoch); err != nil {
 			return err
 		}
 		j.brokers.Delete(r.BrokerID)
-		j.changes.broker(r.BrokerID)
+		j.changes.markBrokerChanged(r.BrokerID)
 		return nil
 	case *metadata.FenceBroker:
 		return j.changeBroker(&metadata.BrokerRegistrationChange{BrokerID: r.ID, BrokerEpoch: r.Epoch, Fenced: metadata.Fence})
@@ -37,11 +37,12 @@ func (j *journal) applyBroker(r metadata.Record) error {
 
 func (j *journal) setBroker(b *Broker) {
 	j.brokers.Set(b.ID, b)
-	j.changes.broker(b.ID)
+	j.changes.markBrokerChanged(b.ID)
 }
 
-// brokerAt returns a broker, whose epoch must be the given one.
-func (j *journal) brokerAt(id int32, epoch int64) (*Broker, error) {
+// brokerWithEpoch returns the broker with the given id. It fails if the broker is not registered or
+// has a different epoch.
+func (j *journal) brokerWithEpoch(id int32, epoch int64) (*Broker, error) {
 	b, ok := j.brokers.Get(id)
 	if !ok {
 		return nil, fmt.Errorf("broker %d is not registered", id)
@@ -53,7 +54,7 @@ func (j *journal) brokerAt(id int32, epoch int64) (*Broker, error) {
 }
 
 func (j *journal) changeBroker(r *metadata.BrokerRegistrationChange) error {
-	b, err := j.brokerAt(r.BrokerID, r.BrokerEpoch)
+	b, err := j.brokerWithEpoch(r.BrokerID, r.BrokerEpoch)
 	if err != nil {
 		return err
 	}
@@ -100,8 +101,8 @@ func featureRanges(in []metadata.FeatureRange) map[string]FeatureRange {
 	return out
 }
 
-// hasDir reports whether a replica in this directory of the broker is online.
-func (b *Broker) hasDir(dir [16]byte) bool {
+// isDirOnline reports whether the broker's log directory dir is considered online.
+func (b *Broker) isDirOnline(dir [16]byte) bool {
 	switch dir {
 	case dirUnassigned, dirMigrating:
 		return true
@@ -112,16 +113,17 @@ func (b *Broker) hasDir(dir [16]byte) bool {
 	return len(b.Dirs) == 0 || slices.Contains(b.Dirs, dir)
 }
 
-// takesReplicas reports whether new replicas may be placed on the broker.
-func (b *Broker) takesReplicas() bool {
+// acceptsNewReplicas reports whether new replicas may be placed on the broker.
+func (b *Broker) acceptsNewReplicas() bool {
 	if len(b.Cordoned) == 0 {
 		return true
 	}
 	return slices.ContainsFunc(b.Dirs, func(d [16]byte) bool { return !slices.Contains(b.Cordoned, d) })
 }
 
-// defaultDir returns the directory of a new replica on a broker, as far as the controller
-// knows it. A broker with several directories chooses one itself.
+// defaultDir returns the log directory to record for a new replica on a broker. If the broker
+// has several directories, the replica is left unassigned, because the broker chooses the
+// directory itself.
 func (s *state) defaultDir(broker int32) [16]byte {
 	b, ok := s.brokers.Get(broker)
 	switch {

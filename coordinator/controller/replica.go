@@ -2,17 +2,17 @@ package controller
 
 import "github.com/moldau-broker/moldau/coordinator"
 
-// Replica makes images from the metadata log of another controller. It is given only
-// committed records: those of a snapshot, then the log after it. Only one goroutine may
-// use it.
+// Replica builds metadata images by replaying the log that the active controller wrote. It
+// receives only committed records: first those of a snapshot, then those that follow in the
+// log. Only one goroutine may use it.
 type Replica struct {
 	clusterID string
 	journal   *journal
 	published int64
 }
 
-// NewReplica returns the replica of an empty log. supported holds the feature levels that
-// this node supports; nil means SupportedFeatures().
+// NewReplica returns a Replica that has not replayed any records. supported holds the feature
+// levels that this node supports; nil means SupportedFeatures().
 func NewReplica(clusterID string, supported map[string]FeatureRange) *Replica {
 	if supported == nil {
 		supported = SupportedFeatures()
@@ -28,13 +28,13 @@ func (r *Replica) Replay(at coordinator.At, rec coordinator.Record) error {
 // ReplayMarker does nothing: the metadata log has no producers.
 func (r *Replica) ReplayMarker(int64, int16, bool) {}
 
-// Empty reports whether the metadata log does not have the cluster's first records yet,
-// which say what its metadata.version is.
+// Empty reports whether the replica has not yet replayed the cluster's bootstrap records,
+// which set metadata.version.
 func (r *Replica) Empty() bool { return r.journal.level == 0 }
 
-// Image returns the image at offset, which must be the end of the records replayed so
-// far. It returns false while a metadata transaction is open, because no image may show a
-// part of one. The image's delta starts at the image returned before.
+// Image returns the image at offset, which must be the end of the records replayed so far. It
+// returns false while a metadata transaction is open, because an image must not contain a
+// partial transaction. The image's delta is relative to the previously returned image.
 func (r *Replica) Image(offset int64, controllerID, epoch int32) (*Image, bool) {
 	j := r.journal
 	if j.before != nil {
@@ -47,11 +47,12 @@ func (r *Replica) Image(offset int64, controllerID, epoch int32) (*Image, bool) 
 	return im, true
 }
 
-// Seed is what a Replica knows at one moment. It takes no time that depends on the
-// cluster's size.
+// Seed is a point-in-time copy of a Replica's state, from which a new active controller
+// starts. Creating a Seed takes constant time regardless of the cluster size.
 type Seed struct{ state, before *state }
 
-// Seed returns what the replica knows, for a new leader's shard to begin with.
+// Seed returns a copy of the replica's state. A newly elected controller passes it to NewFrom
+// as its initial state.
 func (r *Replica) Seed() *Seed {
 	s := &Seed{state: r.journal.fork()}
 	if r.journal.before != nil {
@@ -60,15 +61,16 @@ func (r *Replica) Seed() *Seed {
 	return s
 }
 
-// fork returns a copy that may change, as the receiver may.
+// fork returns a writable copy of the state. The copy and the original can be modified
+// independently.
 func (s *state) fork() *state {
 	c := s.copy()
-	c.generation++ // The topics so far are shared with the receiver.
+	c.generation++ // Marks the existing topics as shared, so they are copied on write.
 	return &c
 }
 
-// NewFrom returns the controller of a log whose records up to now a Replica was given.
-// Calls with the same seed must not overlap.
+// NewFrom returns a controller whose initial state is seed, the state that a Replica built
+// from the log so far. It must not be called concurrently with the same seed.
 func NewFrom(cfg Config, seed *Seed) *Shard {
 	s := New(cfg)
 	s.state = *seed.state.fork()

@@ -10,14 +10,15 @@ import (
 // Request is the input of Shard.Step. The reply is the kmsg response to Body, in the same
 // version.
 type Request struct {
-	// Body is one of the requests that Shard.handle and handleNode list.
+	// Body is the Kafka request. Its type must be one that Shard.handle or
+	// Shard.handleNodeRequest accepts.
 	Body kmsg.Request
 	// Describable reports whether the client may describe a topic, and so see its
 	// settings in a CreateTopics response. Nil allows all topics.
 	Describable func(topic string) bool
-	// Local says that the request comes from the broker in the controller's own process.
-	// That broker registers at once, although the session of its previous incarnation has
-	// not expired: the incarnation ended with the process.
+	// Local is true if the request comes from the broker in the controller's own process. That
+	// broker may register before the session of its previous incarnation has expired, because
+	// the previous incarnation certainly ended when the process restarted.
 	Local bool
 }
 
@@ -32,17 +33,17 @@ func (r *Refusal) Error() string { return r.Kerr.Message + ": " + r.Message }
 // Unwrap returns the Kafka error.
 func (r *Refusal) Unwrap() error { return r.Kerr }
 
-// refuse returns a refusal with its own message.
+// refuse returns a Refusal with the Kafka error k and a formatted message.
 func refuse(k *kerr.Error, format string, args ...any) *Refusal {
 	return &Refusal{k, fmt.Sprintf(format, args...)}
 }
 
-// refuseDefault returns a refusal with Kafka's standard message for the error.
-func refuseDefault(k *kerr.Error) *Refusal { return &Refusal{k, k.Description} }
+// refuseWithDefaultMessage returns a refusal with Kafka's standard message for the error.
+func refuseWithDefaultMessage(k *kerr.Error) *Refusal { return &Refusal{k, k.Description} }
 
-// refuseSilent returns a refusal without a message, as Kafka sends when an exception has
-// none.
-func refuseSilent(k *kerr.Error) *Refusal { return &Refusal{Kerr: k} }
+// refuseWithoutMessage returns a Refusal without an error message. Kafka responds this way when its
+// Java exception has no message.
+func refuseWithoutMessage(k *kerr.Error) *Refusal { return &Refusal{Kerr: k} }
 
 // code returns the error code for a response; 0 if r is nil.
 func (r *Refusal) code() int16 {

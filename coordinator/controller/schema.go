@@ -34,7 +34,7 @@ func (s Schema) Check(r ConfigResource, before, after map[string]string) error {
 	case KindClientMetrics:
 		return checkClientMetrics(r.Name, after)
 	}
-	return checkBroker(r.Name != "", before, after)
+	return checkBrokerConfigs(r.Name != "", before, after)
 }
 
 // checkGroup validates a group's settings, also against the broker's bounds. For example,
@@ -58,8 +58,8 @@ func (s Schema) checkGroup(after map[string]string) error {
 func (s Schema) checkGroupBounds(name, value string) error {
 	kind, what, _ := strings.Cut(name, ".")
 	what = strings.TrimPrefix(what, "num.")
-	low, least := s.brokerNumber("group." + kind + ".min." + what)
-	high, most := s.brokerNumber("group." + kind + ".max." + what)
+	low, least := s.numericBrokerConfig("group." + kind + ".min." + what)
+	high, most := s.numericBrokerConfig("group." + kind + ".max." + what)
 	if !least && !most {
 		return nil
 	}
@@ -85,7 +85,7 @@ func (s Schema) checkGroupSessions(after map[string]string) error {
 				n, err := strconv.ParseInt(v, 10, 64)
 				return n, err == nil
 			}
-			n, _ = s.brokerNumber("group." + kind + "." + what)
+			n, _ = s.numericBrokerConfig("group." + kind + "." + what)
 			return n, false
 		}
 		session, a := number("session.timeout.ms")
@@ -97,9 +97,9 @@ func (s Schema) checkGroupSessions(after map[string]string) error {
 	return nil
 }
 
-// brokerNumber returns the value of a numeric broker setting; false if there is no such
+// numericBrokerConfig returns the value of a numeric broker setting; false if there is no such
 // setting.
-func (s Schema) brokerNumber(name string) (int64, bool) {
+func (s Schema) numericBrokerConfig(name string) (int64, bool) {
 	d, ok := config.Broker(name)
 	if !ok {
 		return 0, false
@@ -108,9 +108,10 @@ func (s Schema) brokerNumber(name string) (int64, bool) {
 	return n, err == nil
 }
 
-// checkBroker validates the changed dynamic settings of a broker. Unchanged ones were
-// validated before, perhaps by another release with other rules.
-func checkBroker(one bool, before, after map[string]string) error {
+// checkBrokerConfigs validates only those dynamic broker settings that have changed. The unchanged
+// settings were validated when they were set, possibly by another release with different
+// rules.
+func checkBrokerConfigs(one bool, before, after map[string]string) error {
 	var fixed, perBroker []string
 	for _, name := range slices.Sorted(maps.Keys(after)) {
 		if old, ok := before[name]; ok && old == after[name] {

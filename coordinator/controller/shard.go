@@ -10,15 +10,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// maxRecords is the most records that one client request may create. It is Kafka's bound
-// and keeps a batch below 8 MiB.
+// maxRecords is the maximum number of metadata records that one client request may create.
+// Kafka has the same limit. It keeps a batch below 8 MiB.
 const maxRecords = 10_000
 
 // Shard is the active controller. It implements coordinator.Shard and
 // coordinator.Publisher. Only the runtime calls it.
 //
-// Only Replay changes the embedded journal, which is the replicated state. The other
-// fields are this process's own: broker sessions, and images that wait for their commit.
+// The embedded journal is the replicated state, and only Replay changes it. The other fields
+// are local to this process: broker sessions, and images whose records are not committed yet.
 type Shard struct {
 	*journal
 	cfg           Config
@@ -26,7 +26,7 @@ type Shard struct {
 	registrations map[int32]pendingRegistration // By broker id.
 
 	waiting   []pendingImage // Uncommitted images, by offset.
-	imageEnd  int64          // The log's end when the newest image was made.
+	imageEnd  int64          // The log end offset when the newest image was created.
 	published int64          // The offset of the last published image; -1 if none.
 }
 
@@ -42,7 +42,7 @@ type pendingImage struct {
 	changes *changes
 }
 
-// New returns the controller of an empty log.
+// New returns a controller with empty state.
 func New(cfg Config) *Shard {
 	cfg = cfg.withDefaults()
 	return &Shard{
@@ -62,7 +62,7 @@ type step struct {
 	timers      []coordinator.Timer
 }
 
-func (st *step) timer(key any, at time.Time) {
+func (st *step) setTimer(key any, at time.Time) {
 	st.timers = append(st.timers, coordinator.Timer{Key: key, At: at})
 }
 
@@ -74,7 +74,8 @@ func (s *Shard) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordin
 		panic(fmt.Sprintf("BUG: the controller was given a %T", in))
 	}
 	if s.level == 0 {
-		// The log could not take its first records yet. A timer writes them again.
+		// The bootstrap records could not be appended to the log yet. A timer retries the
+		// append.
 		return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: coordinator.ErrLoading}}}
 	}
 	st := &step{Moment: m, describable: req.Describable, local: req.Local}
@@ -115,11 +116,12 @@ func (s *Shard) handle(st *step, body kmsg.Request) ([]metadata.Record, kmsg.Res
 	case *kmsg.ListPartitionReassignmentsRequest:
 		return asResponse(s.listReassignments(st, req))
 	}
-	return s.handleNode(st, body)
+	return s.handleNodeRequest(st, body)
 }
 
-// handleNode handles requests from brokers and controllers, and requests about them.
-func (s *Shard) handleNode(st *step, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
+// handleNodeRequest handles the requests that brokers and controllers send, and admin requests about
+// these nodes.
+func (s *Shard) handleNodeRequest(st *step, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
 	switch req := body.(type) {
 	case *kmsg.BrokerHeartbeatRequest:
 		return asResponse(s.heartbeat(st, req))
@@ -142,7 +144,8 @@ func asResponse[R kmsg.Response](recs []metadata.Record, resp R) ([]metadata.Rec
 	return recs, resp
 }
 
-// effects encodes the records of a step.
+// effects returns the coordinator.Effects that append recs to the log and set the timers
+// collected in st.
 func (s *Shard) effects(st *step, recs []metadata.Record) coordinator.Effects {
 	eff := coordinator.Effects{Timers: st.timers}
 	for _, r := range recs {
@@ -155,9 +158,10 @@ func (s *Shard) effects(st *step, recs []metadata.Record) coordinator.Effects {
 func (s *Shard) Refused(m coordinator.Moment, t coordinator.Ticket, in any, err error) coordinator.Effects {
 	if t == 0 {
 		if in == nil {
-			in = activateKey{} // Loaded wrote the first records.
+			in = activationTimerKey{} // The rejected records are the activation records from Loaded.
 		}
-		// The log refused the records of a timer: let the timer fire again.
+		// The log rejected the records that a timer produced. Retry by firing the timer again
+		// in one second.
 		return coordinator.Effects{Timers: []coordinator.Timer{{Key: in, At: m.Now.Add(time.Second)}}}
 	}
 	if req, ok := in.(Request).Body.(*kmsg.BrokerRegistrationRequest); ok {
@@ -166,11 +170,11 @@ func (s *Shard) Refused(m coordinator.Moment, t coordinator.Ticket, in any, err 
 	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: err}}}
 }
 
-// Timers. The others are in broker.go and leaders.go.
+// Keys of the controller's timers. More timer keys are declared in broker.go and leaders.go.
 type (
-	activateKey struct{} // Writes the first records again after the log refused them.
-	balanceKey  struct{}
-	uncleanKey  struct{}
+	activationTimerKey      struct{} // Retries the activation records after the log rejected them.
+	leaderBalanceTimerKey   struct{}
+	uncleanElectionTimerKey struct{}
 )
 
 // Fired implements coordinator.Shard.
@@ -180,21 +184,21 @@ func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
 	var recs []metadata.Record
 	var replies []coordinator.Reply
 	switch key := key.(type) {
-	case sessionKey:
-		recs = s.sessionDue(st, key)
-	case activateKey:
+	case sessionTimerKey:
+		recs = s.fenceIfSessionExpired(st, key)
+	case activationTimerKey:
 		recs = s.activationRecords()
-	case electKey:
-		recs = s.electRemaining(st)
-	case registrationKey:
+	case electionTimerKey:
+		recs = s.electRemainingLeaders(st)
+	case registrationTimerKey:
 		if j, ok := s.registrations[key.id]; ok {
 			recs, replies = s.register(st, j)
 		}
-	case balanceKey:
-		st.timer(key, m.Now.Add(s.cfg.BalanceInterval))
+	case leaderBalanceTimerKey:
+		st.setTimer(key, m.Now.Add(s.cfg.BalanceInterval))
 		recs = s.balanceLeaders()
-	case uncleanKey:
-		st.timer(key, m.Now.Add(s.cfg.UncleanInterval))
+	case uncleanElectionTimerKey:
+		st.setTimer(key, m.Now.Add(s.cfg.UncleanInterval))
 		recs = s.electUncleanLeaders()
 	default:
 		panic(fmt.Sprintf("BUG: the controller has no timer %T", key))
@@ -212,29 +216,29 @@ func (s *Shard) Replay(at coordinator.At, r coordinator.Record) error {
 // ReplayMarker implements coordinator.Shard. The metadata log has no transaction markers.
 func (s *Shard) ReplayMarker(int64, int16, bool) {}
 
-// Loaded implements coordinator.Shard. If the log is empty, it writes the first records.
-// Every broker gets a new session, because it could not send heartbeats while there was
-// no controller.
+// Loaded implements coordinator.Shard. If the log is empty, it writes the bootstrap records.
+// Every unfenced broker gets a new session, because brokers could not send heartbeats while
+// there was no controller.
 func (s *Shard) Loaded(m coordinator.Moment) coordinator.Effects {
 	st := &step{Moment: m}
 	for b := range values(s.brokers) {
 		if !b.Fenced {
 			s.session(b).contact = m.Now
-			st.timer(sessionKey{b.ID}, m.Now.Add(s.cfg.SessionTimeout))
+			st.setTimer(sessionTimerKey{b.ID}, m.Now.Add(s.cfg.SessionTimeout))
 		}
 	}
 	if s.cfg.BalanceInterval > 0 {
-		st.timer(balanceKey{}, m.Now.Add(s.cfg.BalanceInterval))
+		st.setTimer(leaderBalanceTimerKey{}, m.Now.Add(s.cfg.BalanceInterval))
 	}
 	if s.cfg.UncleanInterval > 0 {
-		st.timer(uncleanKey{}, m.Now.Add(s.cfg.UncleanInterval))
+		st.setTimer(uncleanElectionTimerKey{}, m.Now.Add(s.cfg.UncleanInterval))
 	}
 	return s.effects(st, s.activationRecords())
 }
 
-// snapshotImage queues an image of the current state, unless nothing changed or a
-// metadata transaction is open. It runs before each step, so that each batch of the log
-// gets its own image.
+// snapshotImage queues an image of the current state for publishing, unless nothing changed or
+// a metadata transaction is open. It runs before each request or timer is handled, so that
+// each batch in the log gets its own image.
 func (s *Shard) snapshotImage() {
 	if s.cfg.Publish == nil || s.end == s.imageEnd || s.before != nil {
 		return
@@ -254,7 +258,8 @@ func (s *Shard) Published(committed int64) {
 	if n == 0 {
 		return
 	}
-	// Publish only the newest committed image, with the changes of all of them.
+	// Publish only the newest committed image. Its delta includes the changes of the skipped
+	// images.
 	newest := s.waiting[n-1]
 	all := s.waiting[0].changes
 	for _, p := range s.waiting[1:n] {
@@ -266,7 +271,7 @@ func (s *Shard) Published(committed int64) {
 	s.waiting = s.waiting[n:]
 	offset := newest.end
 	if len(s.waiting) == 0 {
-		offset = committed // The rest are control records, which do not concern the shard.
+		offset = committed // The remaining records are control records, which do not change the state.
 	}
 	im := s.image(offset, newest.state)
 	im.delta = all.delta(s.published, &im.state)
@@ -279,8 +284,9 @@ func (s *Shard) image(offset int64, st state) *Image {
 	return &Image{Offset: offset, Epoch: epoch, ClusterID: s.cfg.ClusterID, controller: id, state: st}
 }
 
-// Image returns the current state as the image at offset, also if it is not committed. It
-// takes the same time for any size of the cluster. The image's delta is Full.
+// Image returns the current state, including uncommitted changes, as an image at the given
+// offset. It takes constant time regardless of the cluster size. The image's Delta.Full is
+// true.
 func (s *Shard) Image(offset int64, epoch int32) *Image {
 	im := s.image(offset, s.journal.copy())
 	im.Epoch = epoch

@@ -24,7 +24,7 @@ func Snapshot(im *Image) iter.Seq[coordinator.Record] {
 	}
 }
 
-// records lists the records of Snapshot, not encoded.
+// records returns the same records as Snapshot, but without encoding them.
 func (s *state) records() iter.Seq[metadata.Record] {
 	return func(yield func(metadata.Record) bool) {
 		_ = s.featureRecords(yield) && s.nodeRecords(yield) && s.topicRecords(yield) &&

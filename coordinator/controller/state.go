@@ -8,14 +8,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Topic is a topic. It does not change once it is in an image.
+// Topic holds the metadata of one topic. It is immutable once it is part of an image.
 type Topic struct {
 	ID         [16]byte
 	Name       string
 	Partitions []*Partition // By partition id.
 
-	// owner is the generation of the state that may change the topic in place; see
-	// ownTopic.
+	// owner implements copy-on-write: a state may modify this Topic in place only if
+	// state.generation equals owner. See mutableTopic.
 	owner uint64
 }
 
@@ -29,7 +29,7 @@ type Partition struct {
 	Directories    [][16]byte // The directory of each replica.
 	ELR            []int32    // Eligible leader replicas.
 	LastKnownELR   []int32    // The last leader, while the partition has none.
-	Leader         int32      // -1: none.
+	Leader         int32      // The leader's broker id, or -1 if there is no leader.
 	LeaderEpoch    int32
 	PartitionEpoch int32
 	Recovering     bool // An unclean election chose the leader, which has not recovered yet.
@@ -46,7 +46,7 @@ type Endpoint struct {
 // Broker is a registered broker. It is immutable.
 type Broker struct {
 	ID           int32
-	Epoch        int64 // The offset of its registration.
+	Epoch        int64 // The metadata log offset at which the broker registered.
 	Incarnation  [16]byte
 	Endpoints    []Endpoint
 	Rack         *string
@@ -56,8 +56,8 @@ type Broker struct {
 	Dirs         [][16]byte // Online log directories.
 	Cordoned     [][16]byte // Directories that take no new replicas; nil until the broker reports them.
 
-	// registered is the offset of the registration's record. The broker must have applied
-	// it before it is unfenced. It may be above Epoch.
+	// registered is the offset of the broker's registration record, which may be greater than
+	// Epoch. The broker is not unfenced until it has applied this record.
 	registered int64
 }
 
@@ -72,21 +72,22 @@ type Controller struct {
 	Features    map[string]FeatureRange
 }
 
-// state is the cluster's state after all records replayed so far. A copy takes the same
-// time for any size, because the trees share their nodes until one copy changes them.
+// state is the cluster's state after all records replayed so far. Copying it takes constant
+// time, because the B-trees are copy-on-write.
 type state struct {
 	end      int64 // The offset after the last record applied.
 	level    metadata.Level
-	features *btree.Map[string, int16] // Finalized levels except that of metadata.version. None is 0.
+	features *btree.Map[string, int16] // Finalized levels, except metadata.version. Level 0 is not stored.
 
 	brokers     *btree.Map[int32, *Broker]
 	controllers *btree.Map[int32, *Controller]
 	topics      *btree.Map[string, *Topic]
-	topicIDs    *btree.Map[string, *Topic] // By the 16 bytes of the id.
+	topicIDs    *btree.Map[string, *Topic] // Keyed by the raw 16-byte topic id.
 	configs     *btree.Map[string, map[string]string]
 	producerID  int64 // The next producer id to allocate; -1 before the first allocation.
-	// collisions holds the topics with '.' or '_' in their names. The key is the name
-	// that Kafka's metrics use, followed by the topic's own name.
+	// collisions indexes the topics with '.' or '_' in their names, to detect names that
+	// differ only in these characters. The key is the name with '.' replaced by '_', as in
+	// Kafka's metrics, followed by the real name.
 	collisions *btree.Map[string, string]
 
 	quotas      *btree.Map[string, *metadata.ClientQuota]
@@ -94,8 +95,8 @@ type state struct {
 	credentials *btree.Map[string, *metadata.UserScramCredential]
 	tokens      *btree.Map[string, *metadata.DelegationToken]
 
-	// generation increases with each copy. A topic with another owner is shared with a
-	// copy and must not be changed in place.
+	// generation increases each time the state is copied. If Topic.owner differs from
+	// generation, the topic is shared with a copy and must not be modified in place.
 	generation uint64
 }
 
@@ -143,9 +144,9 @@ func (s *state) setTopic(t *Topic) {
 	s.topicIDs.Set(string(t.ID[:]), t)
 }
 
-// ownTopic returns a topic that no image shares. Many changes to one topic then copy its
-// list of partitions only once.
-func (s *state) ownTopic(t *Topic) *Topic {
+// mutableTopic returns a version of t that may be modified in place. It copies t only if an image
+// shares it, so many changes to one topic copy the partition list only once.
+func (s *state) mutableTopic(t *Topic) *Topic {
 	if t.owner == s.generation {
 		return t
 	}
@@ -157,7 +158,7 @@ func (s *state) ownTopic(t *Topic) *Topic {
 }
 
 func (s *state) setPartition(t *Topic, p *Partition) {
-	t = s.ownTopic(t)
+	t = s.mutableTopic(t)
 	if int(p.ID) == len(t.Partitions) {
 		t.Partitions = append(t.Partitions, p)
 		return
@@ -176,8 +177,8 @@ func (s *state) config(r ConfigResource) map[string]string {
 // clusterConfig returns the dynamic settings that apply to every broker.
 func (s *state) clusterConfig() map[string]string { return s.config(ConfigResource{KindBroker, ""}) }
 
-// feature returns the finalized level of a feature; 0 if it has none. It does not know
-// kraft.version, which is not in the log's ordinary records.
+// feature returns the finalized level of a feature, or 0 if it has none. It does not cover
+// kraft.version, which is stored in control records.
 func (s *state) feature(name string) int16 {
 	if name == metadata.FeatureMetadataVersion {
 		return int16(s.level)
@@ -186,11 +187,11 @@ func (s *state) feature(name string) int16 {
 	return level
 }
 
-// elr reports whether the feature eligible.leader.replicas.version is on (KIP-966).
-func (s *state) elr() bool { return s.feature(metadata.FeatureELR) >= 1 }
+// elrEnabled reports whether the feature eligible.leader.replicas.version is on (KIP-966).
+func (s *state) elrEnabled() bool { return s.feature(metadata.FeatureELR) >= 1 }
 
-// active reports whether a broker may be in an ISR and lead partitions.
-func (s *state) active(id int32) bool {
+// isBrokerActive reports whether a broker may be in an ISR and lead partitions.
+func (s *state) isBrokerActive(id int32) bool {
 	b, ok := s.brokers.Get(id)
 	return ok && b.Active()
 }
@@ -206,8 +207,8 @@ func (t *Topic) partition(id int32) (*Partition, bool) {
 // reassigning reports whether a reassignment of the partition is in progress.
 func (p *Partition) reassigning() bool { return len(p.Adding) > 0 || len(p.Removing) > 0 }
 
-// preferred returns the replica that should lead: the first one.
-func (p *Partition) preferred() int32 {
+// preferredLeader returns the replica that should lead: the first one.
+func (p *Partition) preferredLeader() int32 {
 	if len(p.Replicas) == 0 {
 		return metadata.NoLeader
 	}

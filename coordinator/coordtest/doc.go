@@ -1,7 +1,8 @@
-// Package coordtest runs one coordinator shard in a test, without goroutines, clock or
-// disk. A Machine steps a shard as coordinator.Runtime does, with a Log in memory. Run
-// plays a script of commands on a Machine and compares the results with the expected text
-// between the commands.
+// Package coordtest runs one coordinator shard in a test, without goroutines, a real clock or
+// a disk. A Machine drives a shard in the same way as coordinator.Runtime, using an in-memory
+// Log. Run executes a script of commands on a Machine and compares the output of each command
+// with the expected output in the script.
 //
-// Begin with script.go. Package coordinator tests the runtime itself with the same Log.
+// Start reading at script.go. The tests of coordinator.Runtime also use this package's
+// in-memory Log.
 package coordtest

@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Log is a coordinator.Log in memory. It commits records at once, except after Hold. Any
-// goroutine may use it.
+// Log is an in-memory coordinator.Log. It commits records immediately, unless Hold was called.
+// It is safe for concurrent use.
 type Log struct {
 	mu struct {
 		sync.Mutex
@@ -26,10 +26,10 @@ type Log struct {
 	}
 }
 
-// failure is the error that an append will return.
+// failure is an injected error that a future append will return.
 type failure struct {
 	err   error
-	wrote bool // The records are appended all the same.
+	wrote bool // The records are appended despite the error.
 }
 
 var _ coordinator.TxnLog = (*Log)(nil)
@@ -106,7 +106,7 @@ func (l *Log) addLocked(b batch.Batch, n int64) (base int64) {
 	return base
 }
 
-// notify calls the function from OnCommit. The lock must not be held.
+// notify calls the callback that was registered with OnCommit. The caller must not hold l.mu.
 func (l *Log) notify() {
 	l.mu.Lock()
 	f := l.mu.onCommit
@@ -163,7 +163,8 @@ func (l *Log) Replay(ctx context.Context, f func(batch.Batch) error) error {
 	return nil
 }
 
-// Hold keeps later records uncommitted until Commit or Release.
+// Hold pauses automatic commits: records appended afterwards stay uncommitted until Commit or
+// Release is called.
 func (l *Log) Hold() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -189,8 +190,8 @@ func (l *Log) CommitTo(offset int64) {
 	l.notify()
 }
 
-// Fail makes the next append fail with err and write nothing. Several calls affect as
-// many appends. Nil cancels failures that have not happened yet.
+// Fail makes the next append return err and write nothing. Calling Fail n times makes the next
+// n appends fail. A nil err clears all pending failures.
 func (l *Log) Fail(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -201,8 +202,8 @@ func (l *Log) Fail(err error) {
 	l.mu.failing = append(l.mu.failing, failure{err: err})
 }
 
-// FailSync makes the log fail between appends, as a failed sync in the background does.
-// Nothing more is committed.
+// FailSync simulates a failed background fsync: Err returns err from now on, and no more
+// records are committed.
 func (l *Log) FailSync(err error) {
 	l.mu.Lock()
 	l.mu.err, l.mu.held = err, true

@@ -11,12 +11,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Machine steps one shard as the runtime does, with its own clock. It panics in cases in
-// which the runtime would stop the shard. Only one goroutine may use it.
+// Machine is a test driver that runs one shard in the same way as coordinator.Runtime, but
+// with a simulated clock. It panics on errors for which the runtime would stop the shard. Only
+// one goroutine may use it.
 type Machine struct {
 	// Log holds the shard's records.
 	Log *Log
-	// Replies holds the replies that were sent, by ticket.
+	// Replies holds the replies that were sent, keyed by the ticket (request id) that Do
+	// returned.
 	Replies map[coordinator.Ticket]coordinator.Reply
 	// OnEvent, if set, is called for each event.
 	OnEvent func(Event)
@@ -55,7 +57,7 @@ type pendingOutput struct {
 	send  any // If set, the entry is a message, not a reply.
 }
 
-// Start is the time at which every machine starts.
+// Start is the initial time of every Machine's simulated clock.
 var Start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // NewMachine returns a machine with a new shard that has loaded an empty log. Machines
@@ -78,7 +80,8 @@ func (m *Machine) Now() time.Time { return m.now }
 // Shard returns the current shard.
 func (m *Machine) Shard() coordinator.Shard { return m.shard }
 
-// Do gives the shard an input and returns its ticket.
+// Do passes an input to the shard. It returns the ticket under which the reply will be stored
+// in Replies.
 func (m *Machine) Do(in any) coordinator.Ticket {
 	m.last++
 	t := m.last
@@ -90,17 +93,18 @@ func (m *Machine) Do(in any) coordinator.Ticket {
 	return t
 }
 
-// Ask gives the shard an input and returns its reply, and whether there is one yet.
+// Ask passes an input to the shard and returns the reply. It returns false if the shard has
+// not replied yet.
 func (m *Machine) Ask(in any) (coordinator.Reply, bool) {
 	r, ok := m.Replies[m.Do(in)]
 	return r, ok
 }
 
-// Tick advances the clock by d. Timers fire at their times.
+// Tick advances the clock by d, and fires each timer that becomes due at its scheduled time.
 func (m *Machine) Tick(d time.Duration) {
 	until := m.now.Add(d)
 	for {
-		key, at, ok := m.next()
+		key, at, ok := m.nextTimer()
 		if !ok || at.After(until) {
 			break
 		}
@@ -108,14 +112,14 @@ func (m *Machine) Tick(d time.Duration) {
 		if at.After(m.now) {
 			m.now = at
 		}
-		m.event(Event{Due: key})
+		m.emitEvent(Event{Due: key})
 		m.step(0, key, func(at coordinator.Moment) coordinator.Effects { return m.shard.Fired(at, key) })
 	}
 	m.now = until
 }
 
-// SetClock moves the wall clock by d, which may be negative. Timers still fire after the
-// same delay.
+// SetClock simulates a jump of the wall clock by d, which may be negative. The remaining time
+// of each timer does not change.
 func (m *Machine) SetClock(d time.Duration) {
 	m.now = m.now.Add(d)
 	for key, t := range m.timers {
@@ -124,20 +128,22 @@ func (m *Machine) SetClock(d time.Duration) {
 	}
 }
 
-// Commit commits the log and sends everything that waited for it.
+// Commit commits all records in the log, and sends the replies and messages that were waiting
+// for the commit.
 func (m *Machine) Commit() {
 	m.Log.Commit()
 	m.flush()
 }
 
-// Failover loads the log into a new shard, as the next leader does. Open requests get no
-// reply.
+// Failover simulates a leader change by loading the log into a new shard. Pending requests get
+// no reply.
 func (m *Machine) Failover() {
 	m.pending = nil
 	m.load()
 }
 
-// Replayed returns a new shard that has only replayed the log.
+// Replayed returns a new shard into which the log has been replayed. It does not call the
+// shard's Loaded method.
 func (m *Machine) Replayed() coordinator.Shard {
 	shard := m.newShard()
 	if err := Replay(shard, m.Log); err != nil {
@@ -180,7 +186,7 @@ func (m *Machine) step(t coordinator.Ticket, in any, decide func(coordinator.Mom
 			if err := m.shard.Replay(at, r); err != nil {
 				panic(fmt.Sprintf("BUG: replay of own record: %v", err))
 			}
-			m.event(Event{Record: &r, Offset: at.Offset, Within: eff.Within})
+			m.emitEvent(Event{Record: &r, Offset: at.Offset, Within: eff.Within})
 		}
 	}
 	for _, r := range eff.Replies {
@@ -233,26 +239,26 @@ func (m *Machine) flush() {
 		r, message := m.pending[0].reply, m.pending[0].send
 		m.pending = m.pending[1:]
 		if message != nil {
-			m.event(Event{Send: message})
+			m.emitEvent(Event{Send: message})
 			continue
 		}
 		if _, ok := m.Replies[r.To]; ok || r.To > m.last {
 			panic(fmt.Sprintf("BUG: ticket %d answered twice or never given", r.To))
 		}
 		m.Replies[r.To] = r
-		m.event(Event{Reply: &r})
+		m.emitEvent(Event{Reply: &r})
 	}
 }
 
-func (m *Machine) event(e Event) {
+func (m *Machine) emitEvent(e Event) {
 	if m.OnEvent != nil {
 		m.OnEvent(e)
 	}
 }
 
-// next returns the next timer to fire. Timers with the same time fire in the order in
+// nextTimer returns the next timer to fire. Timers with the same time fire in the order in
 // which they were set.
-func (m *Machine) next() (key any, at time.Time, ok bool) {
+func (m *Machine) nextTimer() (key any, at time.Time, ok bool) {
 	var best timer
 	for k, t := range m.timers {
 		if c := t.at.Compare(best.at); !ok || c < 0 || c == 0 && t.seq < best.seq {

@@ -16,36 +16,40 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the output in scripts instead of comparing with it")
 
-// Update reports whether the flag -update is set, for tests with other golden files.
+// Update reports whether the -update flag is set. Tests that have their own golden files use
+// it to decide whether to rewrite them.
 func Update() bool { return *update }
 
-// Script connects the commands of a script to a kind of shard, and prints the results.
+// Script holds the callbacks that Run needs to test one type of shard: they create the shard,
+// parse script commands and format the results.
 type Script struct {
 	// NewShard makes an empty shard.
 	NewShard func() coordinator.Shard
-	// Parse turns a command into an input of the shard, unless it is one of the script's
-	// own commands.
+	// Parse converts a script command to an input for the shard. It is not called for the
+	// built-in commands; see Run.
 	Parse func(command string) (any, error)
-	// ShowRecord, ShowReply and ShowTimer return one line each. ShowReply may get a nil
-	// body together with an error.
+	// ShowRecord, ShowReply and ShowTimer each format their argument as one line of output.
+	// The reply passed to ShowReply may have an error and a nil body.
 	ShowRecord func(coordinator.Record) string
 	ShowReply  func(coordinator.Reply) string
 	ShowTimer  func(key any) string
-	// ShowSend returns a message of the shard as one line. Only shards that send messages
-	// need it.
+	// ShowSend formats a message that the shard sent as one line of output. It is only needed
+	// for shards that send messages.
 	ShowSend func(message any) string
-	// ShowState prints the state that is in the log. Its lines end in \n.
+	// ShowState formats the shard's persistent state, which is stored in the log. Each line
+	// ends in \n.
 	ShowState func(coordinator.Shard) string
-	// ShowSoft prints the state that is not in the log, for the command soft. Optional.
+	// ShowSoft formats the shard's in-memory state, which is not stored in the log, for the
+	// script command "soft". Optional.
 	ShowSoft func(coordinator.Shard) string
 }
 
-// Run plays the script in the file at path.
+// Run runs the test script in the file at path.
 //
-// A line that starts in the first column is a command. The indented lines below it are
-// the expected output; -update rewrites them. If a timer fires n times in a row without
-// other output, that is one line ending in xn. Empty lines and lines that start with #
-// are ignored. The commands are
+// An unindented line is a command. The indented lines below it are the expected output; the
+// -update flag rewrites them. If a timer fires several times in a row without other output, it
+// is printed once with a count, such as "x3". Empty lines and lines that start with # are
+// ignored. The built-in commands are:
 //
 //	tick 10s     advance the clock; timers fire at their times
 //	hold         keep later records uncommitted
@@ -56,16 +60,17 @@ type Script struct {
 //	state        print the state that is in the log
 //	soft         print the other state
 //
-// and all that Parse knows. Run plays every script twice, and the output must be the
-// same. At the end a new shard that replays the log must have the same state.
+// All other commands are passed to Script.Parse. Run executes every script twice, and both
+// runs must give the same output. Finally it replays the log into a new shard, which must
+// reach the same state.
 func Run(t *testing.T, s Script, path string) {
 	t.Helper()
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, m := s.play(t, string(raw))
-	if again, _ := s.play(t, string(raw)); again != got {
+	got, m := s.runCommands(t, string(raw))
+	if again, _ := s.runCommands(t, string(raw)); again != got {
 		t.Fatalf("%s: the second run printed something else:\n%s", path, cmp.Diff(got, again))
 	}
 	if live, replayed := s.ShowState(m.Shard()), s.ShowState(m.Replayed()); live != replayed {
@@ -82,11 +87,12 @@ func Run(t *testing.T, s Script, path string) {
 	}
 }
 
-// play runs the commands and returns the script with its new output.
-func (s Script) play(t *testing.T, text string) (string, *Machine) {
+// runCommands runs the script's commands and returns the script text with the actual output in place
+// of the expected output.
+func (s Script) runCommands(t *testing.T, text string) (string, *Machine) {
 	t.Helper()
 	var out strings.Builder
-	var due string // The last line, if it is about a timer.
+	var due string // The last output line, if it reports a fired timer.
 	var times int
 	flush := func() {
 		if times > 1 {
@@ -122,13 +128,13 @@ func (s Script) play(t *testing.T, text string) (string, *Machine) {
 		line = strings.TrimRight(line, "\n")
 		switch {
 		case strings.HasPrefix(line, " "), strings.HasPrefix(line, "\t"):
-			continue // Old output.
+			continue // Skip the expected output.
 		case line == "", strings.HasPrefix(line, "#"):
 			fmt.Fprintln(&out, line)
 			continue
 		}
 		fmt.Fprintln(&out, line)
-		if err := s.command(m, line, &out); err != nil {
+		if err := s.runCommand(m, line, &out); err != nil {
 			t.Fatalf("%q: %v", line, err)
 		}
 		flush()
@@ -136,7 +142,7 @@ func (s Script) play(t *testing.T, text string) (string, *Machine) {
 	return out.String(), m
 }
 
-func (s Script) command(m *Machine, line string, out *strings.Builder) error {
+func (s Script) runCommand(m *Machine, line string, out *strings.Builder) error {
 	word, rest, _ := strings.Cut(line, " ")
 	switch word {
 	case "tick":
@@ -170,7 +176,7 @@ func (s Script) command(m *Machine, line string, out *strings.Builder) error {
 	return nil
 }
 
-// indent prints lines as output of a command.
+// indent writes the lines to out with indentation, which marks them as a command's output.
 func indent(out *strings.Builder, lines string) {
 	for l := range strings.Lines(lines) {
 		fmt.Fprintf(out, "  %s", l)

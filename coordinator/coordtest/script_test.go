@@ -69,8 +69,8 @@ func TestRun(t *testing.T) { Run(t, counterScript(), "testdata/counter.script") 
 // TestPlayReplacesOutput: what stands in a script does not matter to what comes
 // out, so that a wrong line is found.
 func TestPlayReplacesOutput(t *testing.T) {
-	clean, _ := counterScript().play(t, "count\nstate\n")
-	wrong, _ := counterScript().play(t, "count\n  reply to 1: 99\nstate\n  n=7\n  n=8\n")
+	clean, _ := counterScript().runCommands(t, "count\nstate\n")
+	wrong, _ := counterScript().runCommands(t, "count\n  reply to 1: 99\nstate\n  n=7\n  n=8\n")
 	if clean != wrong || !strings.Contains(clean, "  reply to 1: 1\n") {
 		t.Errorf("%q and %q", clean, wrong)
 	}

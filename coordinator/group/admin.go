@@ -16,8 +16,8 @@ const (
 	consumerType = "consumer"
 )
 
-// describeNotFound is the DescribeGroups version from which on a missing group is an
-// error. Older versions return a group in the state Dead.
+// describeNotFound is the first DescribeGroups version that returns an error for a missing
+// group. Older versions return a group in the state Dead.
 const describeNotFound = 6
 
 // list handles ListGroups (16), versions 0 to 5, for this shard's groups.
@@ -85,9 +85,9 @@ func (s *Shard) describe(t coordinator.Ticket, req *kmsg.DescribeGroupsRequest) 
 	s.reply(t, resp)
 }
 
-// deleteGroups handles DeleteGroups (42), versions 0 to 2, for this shard's groups. It
-// deletes a group and its offsets in one batch, so that a load never finds only a part of
-// them.
+// deleteGroups handles DeleteGroups (42), versions 0 to 2, for this shard's groups. It deletes
+// a group and its offsets in one batch, so that replaying the log never finds a partly deleted
+// group.
 func (s *Shard) deleteGroups(t coordinator.Ticket, req *kmsg.DeleteGroupsRequest) {
 	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
 	seen := make(map[string]bool)
@@ -103,14 +103,14 @@ func (s *Shard) deleteGroups(t coordinator.Ticket, req *kmsg.DeleteGroupsRequest
 		case !g.isEmpty():
 			resp.Groups = append(resp.Groups, deleteResult(id, kerr.NonEmptyGroup.Code))
 		default:
-			for _, k := range g.everyOffset() {
+			for _, k := range g.allOffsetKeys() {
 				s.write(offsetTombstone(k))
 			}
 			s.write(g.tombstones()...)
 			for _, member := range sortedKeys(g.pendingJoin) {
 				s.cancelTimer(timerKey{sessionTimer, id, member})
 			}
-			s.undo = func(int16, error) {} // Keep the timers, because the group stays.
+			s.undo = func(int16, error) {} // If the append fails, the group still exists and keeps its timers.
 			resp.Groups = append(resp.Groups, deleteResult(id, 0))
 		}
 	}
@@ -131,7 +131,8 @@ func (g *group) isEmpty() bool {
 	return g.state == empty
 }
 
-// tombstones returns the tombstones of a group's records, except those of its offsets.
+// tombstones returns the tombstones that delete the group's metadata records. They do not
+// delete its committed offsets.
 func (g *group) tombstones() []coordinator.Record {
 	if g.consumers != nil {
 		return g.consumers.tombstones(g.id)

@@ -11,50 +11,50 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// consumerMemory is the state of a consumer group that is only in memory.
-type consumerMemory struct {
-	// hashedAt is the version of the cluster with which the group's hash was last
-	// compared; 0 if it was not since the load.
+// consumerInMemoryState is the part of a consumer group's state that is not persisted in the log.
+type consumerInMemoryState struct {
+	// hashedAt is the Cluster.Version at which the hash of the group's subscribed topics was
+	// last checked. It is 0 if there was no check since the shard was loaded.
 	hashedAt int64
 	regexes  patternLookup
 	// toldToJoin holds the classic members that were told to join again.
 	toldToJoin map[string]struct{}
 }
 
-// groupChange is one step of a consumer group: the group's next state and the records for it.
-// It takes effect with apply.
+// groupChange is a pending update of a consumer group. It collects the group's next state and
+// the records that persist it. The update takes effect when apply is called.
 type groupChange struct {
 	s       *Shard
 	g       *group
 	now     *consumerGroup
-	drafted bool // now is a copy that may be changed.
+	drafted bool // The field "now" is a private copy that may be modified.
 	records []coordinator.Record
 	replies []coordinator.Reply
 	timers  []coordinator.Timer
 	sends   []any
-	// hashedAt is the new value of modern.hashedAt.
+	// hashedAt is the value that apply stores in the group's memory.hashedAt.
 	hashedAt int64
 	// newSubscription means that the member has changed its subscription.
 	newSubscription bool
-	// oldPattern is the earlier pattern of a member that takes the place of another one.
+	// oldPattern is the regex that a member subscribed to before it replaced another member.
 	oldPattern string
-	// noAssign skips the new target assignment, because the group becomes a classic
-	// group.
+	// noAssign skips computing a new target assignment. It is set when the group is being
+	// downgraded to a classic group.
 	noAssign bool
 }
 
-// startChange starts a step of a group.
+// startChange returns an empty groupChange, which collects updates to g.
 func (s *Shard) startChange(g *group) *groupChange {
 	now := g.consumers
 	if now == nil {
-		now = newConsumers()
+		now = newConsumerGroup()
 	}
 	return &groupChange{s: s, g: g, now: now, drafted: g.consumers == nil, hashedAt: g.memory.hashedAt}
 }
 
-// consumerGroup starts a step of a group. If joins is set, it may create the group, or
-// convert a classic one.
-func (s *Shard) consumerGroup(id string, joins bool) (*groupChange, *refusal) {
+// startConsumerGroupChange looks up a consumer group by id and starts a change to it. If joins is true (a
+// member is joining), it may create the group, or convert a classic group to a consumer group.
+func (s *Shard) startConsumerGroupChange(id string, joins bool) (*groupChange, *refusal) {
 	g := s.groups[id]
 	switch {
 	case g == nil && !joins:
@@ -70,13 +70,13 @@ func (s *Shard) consumerGroup(id string, joins bool) (*groupChange, *refusal) {
 	}
 	ch := s.startChange(g)
 	ch.write(groupTombstone(id))
-	ch.cancelClassic()
+	ch.cancelClassicTimers()
 	return ch, nil
 }
 
-// roomFor returns an error if the group has no room for a new member. A static member can
-// replace itself.
-func (ch *groupChange) roomFor(id string, instance *string) *refusal {
+// checkGroupCapacity returns an error if the member is new and the group has reached its maximum size. A
+// static member that rejoins with a known instance id does not count as new.
+func (ch *groupChange) checkGroupCapacity(id string, instance *string) *refusal {
 	most := ch.s.cfg.Consumer.MaxSize
 	if ch.now.staticMember(instance) != nil || ch.now.members[id] != nil || len(ch.now.members) < most {
 		return nil
@@ -88,15 +88,17 @@ func (ch *groupChange) write(records ...coordinator.Record) {
 	ch.records = append(ch.records, records...)
 }
 
-// nextState returns the group's next state for changes.
-func (ch *groupChange) nextState() *consumerGroup {
+// mutableState returns a copy of the group's state that this change may modify. The state is
+// copied at most once.
+func (ch *groupChange) mutableState() *consumerGroup {
 	if !ch.drafted {
 		ch.now, ch.drafted = ch.now.mutableCopy(), true
 	}
 	return ch.now
 }
 
-// apply adds the step's records, replies and timers to the shard's effects.
+// apply adds the records, replies and timers of this change to the effects that the shard
+// returns to the runtime.
 func (ch *groupChange) apply() {
 	s := ch.s
 	s.write(ch.records...)
@@ -119,10 +121,10 @@ func (ch *groupChange) apply() {
 	}
 }
 
-// update stores what a member reports about itself. If that changes the assignment, the
-// group gets a new epoch and a new target assignment.
+// update stores a member's updated metadata, such as its subscription. If the update affects
+// the assignment, the group gets a new epoch and a new target assignment.
 func (ch *groupChange) update(was, m *consumerMember, rq Request) *refusal {
-	changed := ch.now.members[m.id] == nil || !was.sameMember(m)
+	changed := ch.now.members[m.id] == nil || !was.sameMetadata(m)
 	renamed := !slices.Equal(was.topics, m.topics)
 	ch.newSubscription = renamed || was.regex != m.regex
 	if changed {
@@ -134,9 +136,9 @@ func (ch *groupChange) update(was, m *consumerMember, rq Request) *refusal {
 	}
 	assignor := ch.now.assignor(ch.defaultAssignor())
 	if changed {
-		ch.nextState().putMember(m)
+		ch.mutableState().putMember(m)
 	}
-	ch.dropRegex(ch.oldPattern)
+	ch.dropRegexIfUnused(ch.oldPattern)
 	ch.refreshRegexes(rq)
 	ch.bumpEpoch(renamed || matched || ch.now.epoch == 0 || ch.now.assignor(ch.defaultAssignor()) != assignor)
 	ch.assign()
@@ -146,19 +148,19 @@ func (ch *groupChange) update(was, m *consumerMember, rq Request) *refusal {
 // defaultAssignor returns the assignor to use if no member chooses one.
 func (ch *groupChange) defaultAssignor() string { return ch.s.cfg.Consumer.Assignors[0] }
 
-// bumpEpoch increases the group's epoch if must is set, or if the topics that the group reads
-// have changed.
+// bumpEpoch increments the group epoch if the metadata hash of the subscribed topics has
+// changed. If the argument "must" is true, it always increments the epoch.
 func (ch *groupChange) bumpEpoch(must bool) {
 	version := ch.s.cluster.Version()
 	if !must && ch.hashedAt == version {
 		return
 	}
 	ch.hashedAt = version
-	hash := topicsHash(ch.now.allNames(), ch.s.cluster)
+	hash := topicsHash(ch.now.allSubscribedTopics(), ch.s.cluster)
 	if !must && hash == ch.now.hash {
 		return
 	}
-	d := ch.nextState()
+	d := ch.mutableState()
 	d.epoch++
 	d.hash = hash
 	ch.write(epochRecord(ch.g.id, d.epoch, d.hash))
@@ -173,13 +175,13 @@ func (ch *groupChange) assign() {
 	if ch.now.assignmentEpoch >= ch.now.epoch || ch.noAssign {
 		return
 	}
-	d := ch.nextState()
+	d := ch.mutableState()
 	name := d.assignor(ch.defaultAssignor())
 	assignor, ok := assign.ByName(name)
-	if !ok { // A newer release accepted this assignor.
+	if !ok { // A newer release stored an assignor that this one lacks.
 		assignor = assign.Uniform
 	}
-	target := assignor(ch.toAssign())
+	target := assignor(ch.assignorInput())
 	for _, id := range sortedKeys(d.members) {
 		p := target[id]
 		if p == nil {
@@ -187,7 +189,7 @@ func (ch *groupChange) assign() {
 		}
 		if old, ok := d.target[id]; !ok || !old.Equal(p) {
 			d.target[id] = p
-			ch.write(targetRecord(ch.g.id, id, p))
+			ch.write(targetAssignmentRecord(ch.g.id, id, p))
 		}
 	}
 	d.assignmentEpoch = d.epoch
@@ -196,13 +198,13 @@ func (ch *groupChange) assign() {
 		slog.String("assignor", name), slog.Int("members", len(d.members)))
 }
 
-// toAssign returns the group in the form that assignors need.
-func (ch *groupChange) toAssign() assign.Group {
+// assignorInput converts the group to the input type of the assignors.
+func (ch *groupChange) assignorInput() assign.Group {
 	g := assign.Group{Counts: make(map[assign.TopicID]int32)}
 	for _, id := range sortedKeys(ch.now.members) {
 		m := ch.now.members[id]
 		am := assign.Member{ID: id, Instance: m.instance, Assigned: ch.now.target[id]}
-		for _, name := range ch.now.subscribedNames(m) {
+		for _, name := range ch.now.subscribedTopicNames(m) {
 			if t, ok := ch.s.cluster.Topic(name); ok {
 				am.Topics = append(am.Topics, t.ID)
 				g.Counts[t.ID] = t.Partitions
@@ -216,7 +218,7 @@ func (ch *groupChange) toAssign() assign.Group {
 // reconcile moves a member one step towards its target assignment.
 func (ch *groupChange) reconcile(m *consumerMember, owned assign.Partitions) (*consumerMember, *refusal) {
 	reads := make(map[assign.TopicID]bool)
-	c := stepInput{
+	c := reconcileInput{
 		epoch: ch.now.assignmentEpoch, target: ch.now.target[m.id], owned: owned, newSubscription: ch.newSubscription,
 		reads: func(topic assign.TopicID) bool { return reads[topic] },
 		owner: func(topic assign.TopicID, n int32) string { return ch.now.owners[topic][n] },
@@ -224,7 +226,7 @@ func (ch *groupChange) reconcile(m *consumerMember, owned assign.Partitions) (*c
 	if !c.newSubscription && m.hasReachedTarget(c.epoch) {
 		return m, nil
 	}
-	for _, name := range ch.now.subscribedNames(m) {
+	for _, name := range ch.now.subscribedTopicNames(m) {
 		if t, ok := ch.s.cluster.Topic(name); ok {
 			reads[t.ID] = true
 		}
@@ -237,11 +239,11 @@ func (ch *groupChange) reconcile(m *consumerMember, owned assign.Partitions) (*c
 	if next.sameAssignment(m) {
 		return next, nil
 	}
-	ch.nextState().putMember(next)
-	ch.write(currentRecord(ch.g.id, next))
+	ch.mutableState().putMember(next)
+	ch.write(currentAssignmentRecord(ch.g.id, next))
 	key := timerKey{revokeTimer, ch.g.id, next.id}
 	switch {
-	case next.classic != nil: // A classic member has to join again and to sync in time.
+	case next.classic != nil: // A classic member has join and sync timeouts instead.
 	case next.state == unrevoked:
 		ch.setTimer(key, millis(next.rebalanceMs))
 	default:
@@ -250,12 +252,12 @@ func (ch *groupChange) reconcile(m *consumerMember, owned assign.Partitions) (*c
 	return next, nil
 }
 
-// replace gives a static member a new id, with which it has come back. If another member
-// has this id, that member is removed.
-func (ch *groupChange) replace(old *consumerMember, id string) *consumerMember {
+// replaceStaticMember moves a static member to the new member id with which it has rejoined. If another
+// member already has this id, that member is removed.
+func (ch *groupChange) replaceStaticMember(old *consumerMember, id string) *consumerMember {
 	m := *old
 	m.id, m.epoch, m.previousEpoch = id, 0, 0
-	d := ch.nextState()
+	d := ch.mutableState()
 	target := d.target[old.id]
 	d.removeMember(old.id)
 	delete(d.target, old.id)
@@ -269,8 +271,8 @@ func (ch *groupChange) replace(old *consumerMember, id string) *consumerMember {
 		consumerTombstone(keyTarget, ch.g.id, old.id),
 		consumerTombstone(keyMember, ch.g.id, old.id),
 		memberRecord(ch.g.id, &m),
-		targetRecord(ch.g.id, id, target),
-		currentRecord(ch.g.id, &m),
+		targetAssignmentRecord(ch.g.id, id, target),
+		currentAssignmentRecord(ch.g.id, &m),
 	)
 	ch.cancelTimers(old.id)
 	ch.s.cfg.Logger.Info("static member was replaced", slog.String("group", ch.g.id),
@@ -286,15 +288,15 @@ func (ch *groupChange) cancelTimer(key timerKey) {
 	ch.timers = append(ch.timers, coordinator.Timer{Key: key})
 }
 
-// forgetTimer cancels a timer of a member that has joined again.
-func (ch *groupChange) forgetTimer(key timerKey) {
+// cancelRejoinTimer cancels a timer of a member that has joined again.
+func (ch *groupChange) cancelRejoinTimer(key timerKey) {
 	delete(ch.g.memory.toldToJoin, key.member)
 	ch.cancelTimer(key)
 }
 
 // cancelTimers cancels all timers of a member that is removed.
 func (ch *groupChange) cancelTimers(id string) {
-	ch.forgetTimer(timerKey{joinTimer, ch.g.id, id})
+	ch.cancelRejoinTimer(timerKey{joinTimer, ch.g.id, id})
 	for _, kind := range []timerKind{sessionTimer, revokeTimer, syncTimer} {
 		ch.cancelTimer(timerKey{kind, ch.g.id, id})
 	}
@@ -303,7 +305,7 @@ func (ch *groupChange) cancelTimers(id string) {
 // remove removes members from the group. The next heartbeat of another member computes a
 // new assignment.
 func (ch *groupChange) remove(members ...*consumerMember) {
-	d := ch.nextState()
+	d := ch.mutableState()
 	for _, m := range members {
 		ch.write(
 			consumerTombstone(keyCurrent, ch.g.id, m.id),
@@ -315,11 +317,11 @@ func (ch *groupChange) remove(members ...*consumerMember) {
 		ch.cancelTimers(m.id)
 	}
 	for _, m := range members {
-		ch.dropRegex(m.regex)
+		ch.dropRegexIfUnused(m.regex)
 	}
 	d.epoch++
-	if v := ch.s.cluster.Version(); v >= 0 { // Otherwise no request has come since the load, so the topics are unknown.
-		d.hash = topicsHash(d.allNames(), ch.s.cluster)
+	if v := ch.s.cluster.Version(); v >= 0 { // The version is negative until a request brings cluster metadata.
+		d.hash = topicsHash(d.allSubscribedTopics(), ch.s.cluster)
 	}
 	ch.write(epochRecord(ch.g.id, d.epoch, d.hash))
 }

@@ -70,7 +70,7 @@ func (g *group) checkMembers() error {
 		return fmt.Errorf("%d static members, %d instances", static, len(g.statics))
 	case fmt.Sprint(supports) != fmt.Sprint(g.supports) && len(supports)+len(g.supports) > 0:
 		return fmt.Errorf("members support %v, counted %v", supports, g.supports)
-	case len(g.members) > 0 && !g.has(g.leader):
+	case len(g.members) > 0 && !g.hasMember(g.leader):
 		return fmt.Errorf("leader %q is not a member", g.leader)
 	case len(g.members) == 0 && g.leader != "":
 		return fmt.Errorf("leader %q of nobody", g.leader)
@@ -87,7 +87,7 @@ func (g *group) checkState() error {
 		return fmt.Errorf("no protocol is shared by all: %v", g.supports)
 	}
 	for id := range g.pendingSync {
-		if !g.has(id) {
+		if !g.hasMember(id) {
 			return fmt.Errorf("sync of %q is awaited, who is not a member", id)
 		}
 	}

@@ -32,33 +32,34 @@ func (st state) String() string {
 	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable"}[st]
 }
 
-// group is the state of one group. It is a consumer group if consumers is not nil, else a
-// classic group. Only Replay changes the fields that are in the log.
+// group is the state of one group. It is a consumer group (KIP-848) if consumers is not nil,
+// and a classic group otherwise. Only Replay changes the fields that are persisted in the log.
 type group struct {
 	id string
 
-	// consumers is the state of the consumer protocol; nil for a classic group. It is in
-	// the log.
+	// consumers is the state of a KIP-848 consumer group, or nil for a classic group. It is
+	// persisted in the log.
 	consumers *consumerGroup
-	memory    consumerMemory
+	memory    consumerInMemoryState
 
 	// stored is the last GroupMetadata record; nil if there is none.
 	stored *kmsg.GroupMetadataValue
-	// offsets holds the committed offsets by topic and partition. They are in the log.
+	// offsets holds the committed offsets by topic and partition. They are persisted in the
+	// log.
 	offsets map[string]map[int32]committedOffset
-	// open holds the producers with an open transaction that commits an offset, by topic
-	// and partition. It is in the log.
+	// open holds, by topic and partition, the ids of producers that have an offset commit
+	// pending in an open transaction. It is derived from the log.
 	open map[string]map[int32]map[int64]struct{}
 
-	// shownFrom hides the group from requests that only read until the shard has replayed
-	// as many records; see keepUnwritten.
+	// shownFrom hides the group from read-only requests until Shard.replayed, the number of
+	// replayed records, reaches this value. See keepUnpersistedGroup.
 	shownFrom int64
 
 	classicGroup
 }
 
-// classicGroup is the state machine of the classic protocol. It is only in memory; a load
-// restores it from stored.
+// classicGroup is the state machine of the classic protocol. It is kept only in memory. When
+// the shard is loaded, it is rebuilt from the last GroupMetadata record (group.stored).
 //
 // Tests check these invariants:
 //
@@ -68,7 +69,7 @@ type group struct {
 //	joining is the number of members with a waiting join
 type classicGroup struct {
 	state, previous state
-	sinceMs         int64 // When the group entered state; -1 if unknown.
+	sinceMs         int64 // When the group entered its current state; -1 if unknown.
 	generation      int32
 	protocolType    string // Empty if the group only stores offsets.
 	protocol        *string
@@ -77,7 +78,7 @@ type classicGroup struct {
 	byID            map[string]*member
 	statics         map[string]string   // Member ids by instance id.
 	pendingJoin     map[string]struct{} // Ids that were given to clients that have not joined yet.
-	pendingSync     map[string]struct{} // Members of this generation that have not synced.
+	pendingSync     map[string]struct{} // Members of this generation that have not sent SyncGroup.
 	joining         int
 	supports        map[string]int // The number of members that support each protocol.
 	// subscribed holds the topics that members subscribe to; nil if unknown.
@@ -89,7 +90,7 @@ type classicGroup struct {
 // members.
 type initialDelay struct {
 	delay, remaining time.Duration
-	grew             bool // A member has joined since the last extension.
+	grew             bool // A member has joined since the delay was last extended.
 }
 
 // member is one member of a classic group.
@@ -106,7 +107,8 @@ type member struct {
 	isNew       bool // The member waits for its first rebalance.
 }
 
-// waitingRequest is a request that waits for its response. The zero waiter is none.
+// waitingRequest is a JoinGroup or SyncGroup request that has not been answered yet. The zero
+// value means that no request is waiting.
 type waitingRequest struct {
 	ticket  coordinator.Ticket
 	version int16
@@ -118,7 +120,7 @@ func newGroup(id string, nowMs int64) *group {
 	return &group{id: id, classicGroup: classicGroup{sinceMs: nowMs}}
 }
 
-func (g *classicGroup) has(id string) bool { return g.byID[id] != nil }
+func (g *classicGroup) hasMember(id string) bool { return g.byID[id] != nil }
 
 func (g *classicGroup) isPending(id string) bool {
 	_, ok := g.pendingJoin[id]
@@ -139,8 +141,8 @@ func (g *classicGroup) transitionTo(st state, nowMs int64) {
 	g.previous, g.state, g.sinceMs = g.state, st, nowMs
 }
 
-// canRebalance reports whether a change of members must start a rebalance. If not, one is
-// already in progress.
+// canRebalance reports whether a membership change must start a new rebalance. It returns
+// false if the group is already preparing a rebalance.
 func (g *classicGroup) canRebalance() bool { return g.state != preparing }
 
 // add adds a member.
@@ -150,7 +152,7 @@ func (g *classicGroup) add(m *member, protocolType string) {
 		g.statics = make(map[string]string)
 		g.supports = make(map[string]int)
 	}
-	if g.has(m.id) {
+	if g.hasMember(m.id) {
 		panic(fmt.Sprintf("BUG: member %q is added twice", m.id))
 	}
 	if m.instance != nil {
@@ -164,15 +166,16 @@ func (g *classicGroup) add(m *member, protocolType string) {
 	}
 	g.members = append(g.members, m)
 	g.byID[m.id] = m
-	g.count(m, 1)
+	g.adjustProtocolCounts(m, 1)
 	if m.join.isWaiting() {
 		g.joining++
 	}
 	delete(g.pendingJoin, m.id)
 }
 
-// remove removes a member, or an id that has not joined. Its waiting requests must have
-// been answered. The rebalance that follows clears pendingSync.
+// remove removes a member, or a pending member id that has not joined yet. The caller must
+// first answer the member's waiting requests. pendingSync is not updated here, because the
+// following rebalance clears it.
 func (g *classicGroup) remove(id string) {
 	if m := g.byID[id]; m != nil {
 		if m.join.isWaiting() || m.sync.isWaiting() {
@@ -180,7 +183,7 @@ func (g *classicGroup) remove(id string) {
 		}
 		delete(g.byID, id)
 		g.members = slices.DeleteFunc(g.members, func(x *member) bool { return x == m })
-		g.count(m, -1)
+		g.adjustProtocolCounts(m, -1)
 		if m.instance != nil {
 			delete(g.statics, *m.instance)
 		}
@@ -194,8 +197,8 @@ func (g *classicGroup) remove(id string) {
 	delete(g.pendingJoin, id)
 }
 
-// rename changes the id of a static member. Its waiting requests must have been answered.
-func (g *classicGroup) rename(m *member, id string) {
+// changeMemberID changes the id of a static member. Its waiting requests must have been answered.
+func (g *classicGroup) changeMemberID(m *member, id string) {
 	delete(g.byID, m.id)
 	if g.leader == m.id {
 		g.leader = id
@@ -211,13 +214,13 @@ func (g *classicGroup) rename(m *member, id string) {
 
 // update stores the protocols and timeouts of a member that joins again.
 func (g *classicGroup) update(m *member, protocols []kmsg.JoinGroupRequestProtocol, rebalanceMs, sessionMs int32) {
-	g.count(m, -1)
+	g.adjustProtocolCounts(m, -1)
 	m.protocols, m.rebalanceMs, m.sessionMs = protocols, rebalanceMs, sessionMs
-	g.count(m, 1)
+	g.adjustProtocolCounts(m, 1)
 }
 
-// count adds n to the count of each protocol that m supports. Duplicate names count once.
-func (g *classicGroup) count(m *member, n int) {
+// adjustProtocolCounts adds n to the count of each protocol that m supports. Duplicate names count once.
+func (g *classicGroup) adjustProtocolCounts(m *member, n int) {
 	for i, p := range m.protocols {
 		if slices.ContainsFunc(m.protocols[:i], func(q kmsg.JoinGroupRequestProtocol) bool { return q.Name == p.Name }) {
 			continue
@@ -228,7 +231,8 @@ func (g *classicGroup) count(m *member, n int) {
 	}
 }
 
-// storeJoin stores a waiting join and returns the one that it replaces, if any.
+// storeJoin stores w as the member's waiting JoinGroup request. It returns the request that
+// was waiting before, if any.
 func (g *classicGroup) storeJoin(m *member, w waitingRequest) (before waitingRequest) {
 	before, m.join = m.join, w
 	if !before.isWaiting() {
@@ -237,7 +241,8 @@ func (g *classicGroup) storeJoin(m *member, w waitingRequest) (before waitingReq
 	return before
 }
 
-// takeJoin removes a waiting join and returns it, so that the caller can answer it.
+// takeJoin removes and returns the member's waiting JoinGroup request, so that the caller can
+// answer it.
 func (g *classicGroup) takeJoin(m *member) waitingRequest {
 	w := m.join
 	if w.isWaiting() {
@@ -251,8 +256,8 @@ func (g *classicGroup) allJoined() bool {
 	return len(g.members) == g.joining && len(g.pendingJoin) == 0
 }
 
-// compatible reports whether a client with these protocols can be a member.
-func (g *classicGroup) compatible(protocolType string, protocols []kmsg.JoinGroupRequestProtocol) bool {
+// supportsProtocols reports whether a client with these protocols can be a member.
+func (g *classicGroup) supportsProtocols(protocolType string, protocols []kmsg.JoinGroupRequestProtocol) bool {
 	if g.state == empty {
 		return protocolType != "" && len(protocols) > 0
 	}
@@ -262,12 +267,11 @@ func (g *classicGroup) compatible(protocolType string, protocols []kmsg.JoinGrou
 		})
 }
 
-// electProtocol returns the protocol that most members prefer, among those that all
-// members support. If several have the same number of votes, it is the first that got a
-// vote.
+// electProtocol returns the protocol that most members prefer, among those that all members
+// support. In a tie, the protocol that received a vote first wins.
 func (g *classicGroup) electProtocol() string {
 	votes := make(map[string]int)
-	var names []string // In the order of their first votes.
+	var names []string // Protocol names, ordered by when they got their first vote.
 	for _, m := range g.members {
 		for _, p := range m.protocols {
 			if g.supports[p.Name] == len(g.members) {
@@ -290,8 +294,8 @@ func (g *classicGroup) electProtocol() string {
 	return best
 }
 
-// electLeader replaces a leader that has not joined by a member that has. It returns
-// false if no member has joined.
+// electLeader keeps the group leader if it has rejoined, and otherwise makes a member that has
+// joined the new leader. It returns false if no member has joined.
 func (g *classicGroup) electLeader() bool {
 	if g.leader == "" {
 		return false
@@ -344,8 +348,9 @@ func (g *classicGroup) metadata(m *member) []byte {
 	panic(fmt.Sprintf("BUG: member %q does not know the group's protocol", m.id))
 }
 
-// isWaiting reports whether m waits for a join or a sync and so cannot send heartbeats.
-// Its session then does not expire, unless it is a new member.
+// isWaiting reports whether m is waiting for a JoinGroup or SyncGroup response. Such a member
+// cannot send heartbeats, so its session must not expire. isWaiting always returns false for a
+// new member, whose session may expire while it waits.
 func (m *member) isWaiting() bool {
 	return !m.isNew && (m.join.isWaiting() || m.sync.isWaiting())
 }
@@ -356,8 +361,8 @@ func sameProtocols(a, b []kmsg.JoinGroupRequestProtocol) bool {
 	})
 }
 
-// isSubscribed reports whether a member may read the topic. It returns true if the
-// members' topics are unknown.
+// isSubscribed reports whether any member subscribes to the topic. If the subscriptions are
+// unknown, it returns true for groups of protocol type "consumer".
 func (g *classicGroup) isSubscribed(topic string) bool {
 	if g.subscribed == nil {
 		return g.usesConsumerProtocol()
@@ -397,8 +402,8 @@ func (g *classicGroup) subscriptions() map[string]struct{} {
 	return all
 }
 
-// fromRecord returns the state in a GroupMetadata record.
-func fromRecord(v *kmsg.GroupMetadataValue) classicGroup {
+// classicGroupFromRecord builds a classic group from a GroupMetadata record.
+func classicGroupFromRecord(v *kmsg.GroupMetadataValue) classicGroup {
 	g := classicGroup{
 		generation:   v.Generation,
 		protocolType: v.ProtocolType,
@@ -422,8 +427,8 @@ func fromRecord(v *kmsg.GroupMetadataValue) classicGroup {
 		if g.protocol == nil {
 			g.protocol = new(string)
 		}
-		if g.has(m.id) {
-			continue // A duplicate, which no coordinator writes.
+		if g.hasMember(m.id) {
+			continue // Skip a duplicate member; a valid record has none.
 		}
 		m.protocols = []kmsg.JoinGroupRequestProtocol{{Name: *g.protocol, Metadata: vm.Subscription}}
 		g.add(m, v.ProtocolType)
@@ -431,7 +436,7 @@ func fromRecord(v *kmsg.GroupMetadataValue) classicGroup {
 	if len(g.members) > 0 {
 		g.state = stable
 	}
-	if v.Leader != nil && g.has(*v.Leader) {
+	if v.Leader != nil && g.hasMember(*v.Leader) {
 		g.leader = *v.Leader
 	}
 	g.subscribed = g.subscriptions()

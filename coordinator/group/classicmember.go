@@ -10,11 +10,11 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// Members can use the classic protocol in a consumer group, so that a group's clients can
-// be upgraded one by one. They take the same steps as other members: a join reports the
-// member's partitions and moves it one step on, a sync returns its assignment, and a
-// heartbeat tells it to join again for the next step. Its generation is its member epoch,
-// and it is never the leader.
+// A KIP-848 consumer group can have members that use the classic protocol, so that its clients
+// can be upgraded one by one. These members are reconciled like all others. JoinGroup reports
+// the member's partitions and advances its reconciliation, SyncGroup returns its assignment,
+// and Heartbeat tells it to rejoin when the reconciliation can continue. The generation of
+// such a member is its member epoch, and it is never the group leader.
 
 // consumerMetadata is the metadata of a consumer that joins with the classic protocol.
 type consumerMetadata struct {
@@ -35,8 +35,8 @@ func readSubscription(metadata []byte) (s consumerMetadata, ok bool) {
 	return s, true
 }
 
-// joinConsumers handles a JoinGroup request to a consumer group.
-func (s *Shard) joinConsumers(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequest, g *group) {
+// classicJoinToConsumerGroup handles a classic JoinGroup request for a KIP-848 consumer group.
+func (s *Shard) classicJoinToConsumerGroup(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequest, g *group) {
 	ch := s.startChange(g)
 	resp, code := ch.join(rq, req)
 	if code != 0 {
@@ -46,7 +46,8 @@ func (s *Shard) joinConsumers(t coordinator.Ticket, rq Request, req *kmsg.JoinGr
 	s.reply(t, resp)
 }
 
-// join adds a member, or moves it one step on.
+// join adds a classic member to the consumer group, or advances an existing member towards its
+// target assignment.
 func (ch *groupChange) join(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, int16) {
 	c, isNew := ch.s.cfg.Consumer, req.MemberID == ""
 	id := req.MemberID
@@ -56,9 +57,9 @@ func (ch *groupChange) join(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinG
 	switch {
 	case !c.Upgrade && !c.Downgrade:
 		return nil, kerr.InconsistentGroupProtocol.Code
-	case ch.roomFor(id, req.InstanceID) != nil:
+	case ch.checkGroupCapacity(id, req.InstanceID) != nil:
 		return nil, kerr.GroupMaxSizeReached.Code
-	case !ch.now.compatible(req.ProtocolType, req.Protocols):
+	case !ch.now.supportsClassicProtocols(req.ProtocolType, req.Protocols):
 		return nil, kerr.InconsistentGroupProtocol.Code
 	case isNew && req.InstanceID == nil && req.Version >= joinNeedsMemberID:
 		return joinFailure(req.Version, id, kerr.MemberIDRequired.Code), 0
@@ -82,7 +83,7 @@ func (ch *groupChange) join(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinG
 	if code != 0 {
 		return nil, code
 	}
-	ch.forgetTimer(timerKey{joinTimer, ch.g.id, m.id})
+	ch.cancelRejoinTimer(timerKey{joinTimer, ch.g.id, m.id})
 	if !downgraded {
 		ch.setTimer(timerKey{sessionTimer, ch.g.id, m.id}, millis(req.SessionTimeoutMillis))
 		ch.setTimer(timerKey{syncTimer, ch.g.id, m.id}, millis(req.RebalanceTimeoutMillis))
@@ -94,9 +95,9 @@ func (ch *groupChange) join(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinG
 	return resp, 0
 }
 
-// assignAfterJoin computes a new assignment with the member that joins, and moves the member one
-// step on. If the member replaces the last one with the consumer protocol, the group
-// becomes a classic group.
+// assignAfterJoin computes a new target assignment that includes the joining member, and
+// advances that member towards its target. If the member replaces the last member that used
+// the consumer protocol, the group is downgraded to a classic group.
 func (ch *groupChange) assignAfterJoin(was, m *consumerMember, rq Request, owned assign.Partitions, replaced *consumerMember) (next *consumerMember, downgraded bool, code int16) {
 	downgraded = replaced != nil && replaced.classic == nil && ch.mayDowngrade(1, m)
 	ch.noAssign = downgraded
@@ -120,7 +121,7 @@ func (ch *groupChange) assignAfterJoin(was, m *consumerMember, rq Request, owned
 	return next, downgraded, 0
 }
 
-// joiningMember returns the member that joins, which may be new.
+// joiningMember looks up the member that sent a JoinGroup request, or creates it if it is new.
 func (ch *groupChange) joiningMember(id string, isNew bool, instance *string) (*consumerMember, int16) {
 	old := ch.now.staticMember(instance)
 	switch m := ch.now.members[id]; {
@@ -131,15 +132,15 @@ func (ch *groupChange) joiningMember(id string, isNew bool, instance *string) (*
 	case old == nil:
 		return nil, kerr.UnknownMemberID.Code
 	case isNew:
-		return ch.replace(old, id), 0
+		return ch.replaceStaticMember(old, id), 0
 	case old.id != id:
 		return nil, kerr.FencedInstanceID.Code
 	}
 	return old, 0
 }
 
-// compatible reports whether a client with these classic protocols can be a member.
-func (c *consumerGroup) compatible(protocolType string, protocols []kmsg.JoinGroupRequestProtocol) bool {
+// supportsClassicProtocols reports whether a client with these classic protocols can be a member.
+func (c *consumerGroup) supportsClassicProtocols(protocolType string, protocols []kmsg.JoinGroupRequestProtocol) bool {
 	if protocolType != consumerProtocol || len(protocols) == 0 {
 		return false
 	}
@@ -164,7 +165,8 @@ func protocolNames(protocols []kmsg.JoinGroupRequestProtocol) map[string]bool {
 	return names
 }
 
-// ownedPartitions returns the partitions that a member has according to its subscription.
+// ownedPartitions returns the partitions that a classic member reports as owned in its
+// subscription metadata.
 func (s *Shard) ownedPartitions(said consumerMetadata) assign.Partitions {
 	p := make(assign.Partitions)
 	for _, o := range said.owned {
@@ -195,8 +197,8 @@ func (c *consumerGroup) classicMemberOf(id string, instance *string, generation 
 	return m, 0
 }
 
-// syncConsumer handles a SyncGroup request to a consumer group.
-func (s *Shard) syncConsumer(t coordinator.Ticket, req *kmsg.SyncGroupRequest, g *group) {
+// classicSyncInConsumerGroup handles a classic SyncGroup request for a KIP-848 consumer group.
+func (s *Shard) classicSyncInConsumerGroup(t coordinator.Ticket, req *kmsg.SyncGroupRequest, g *group) {
 	w := waitingRequest{t, req.Version}
 	m, code := g.consumers.classicMemberOf(req.MemberID, req.InstanceID, req.Generation)
 	switch {
@@ -205,8 +207,9 @@ func (s *Shard) syncConsumer(t coordinator.Ticket, req *kmsg.SyncGroupRequest, g
 		req.Protocol != nil && *req.Protocol != m.classic.protocols[0].Name:
 		code = kerr.InconsistentGroupProtocol.Code
 	case g.consumers.assignmentEpoch > m.epoch && m.state != unrevoked:
-		// The member joined before the last assignment and has to join again.
-		s.awaitJoin(g, m)
+		// A new target assignment was computed after the member joined, so the member must
+		// rejoin.
+		s.startRejoinTimer(g, m)
 		code = kerr.RebalanceInProgress.Code
 	}
 	resp := syncFailure(w, code)
@@ -214,7 +217,7 @@ func (s *Shard) syncConsumer(t coordinator.Ticket, req *kmsg.SyncGroupRequest, g
 		s.cancelTimer(timerKey{syncTimer, g.id, m.id})
 		s.setTimer(timerKey{sessionTimer, g.id, m.id}, millis(m.classic.sessionMs))
 		resp.ProtocolType, resp.Protocol = req.ProtocolType, req.Protocol
-		resp.MemberAssignment = s.startChange(g).encode(m.classic.protocols[0].Metadata, m.assigned)
+		resp.MemberAssignment = s.startChange(g).encodeClassicAssignment(m.classic.protocols[0].Metadata, m.assigned)
 	}
 	s.reply(t, resp)
 }
@@ -228,7 +231,7 @@ func (s *Shard) classicHeartbeatInConsumerGroup(g *group, req *kmsg.HeartbeatReq
 	}
 	s.setTimer(timerKey{sessionTimer, g.id, m.id}, millis(m.classic.sessionMs))
 	if m.epoch < c.assignmentEpoch || m.state == unrevoked || m.state == unreleased && !c.awaitsPartitions(m) {
-		s.awaitJoin(g, m)
+		s.startRejoinTimer(g, m)
 		return kerr.RebalanceInProgress.Code
 	}
 	return 0
@@ -246,9 +249,9 @@ func (c *consumerGroup) awaitsPartitions(m *consumerMember) bool {
 	return false
 }
 
-// awaitJoin starts the time in which a member must join again, unless it was started
-// before.
-func (s *Shard) awaitJoin(g *group, m *consumerMember) {
+// startRejoinTimer starts the timeout within which a classic member must rejoin, unless the timeout
+// is already running.
+func (s *Shard) startRejoinTimer(g *group, m *consumerMember) {
 	if _, told := g.memory.toldToJoin[m.id]; told {
 		return
 	}
@@ -259,8 +262,8 @@ func (s *Shard) awaitJoin(g *group, m *consumerMember) {
 	s.setTimer(timerKey{joinTimer, g.id, m.id}, millis(m.rebalanceMs))
 }
 
-// leaveConsumers handles a LeaveGroup request to a consumer group.
-func (s *Shard) leaveConsumers(g *group, leaving []kmsg.LeaveGroupRequestMember) (codes []int16) {
+// classicLeaveFromConsumerGroup handles a classic LeaveGroup request for a KIP-848 consumer group.
+func (s *Shard) classicLeaveFromConsumerGroup(g *group, leaving []kmsg.LeaveGroupRequestMember) (codes []int16) {
 	var gone []*consumerMember
 	for _, l := range leaving {
 		m, code := g.consumers.members[l.MemberID], int16(0)

@@ -6,8 +6,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// Cluster is an immutable image of the cluster, as far as groups need it. Requests carry
-// it, and the shard keeps the newest.
+// Cluster is an immutable snapshot of the cluster metadata that the group coordinator needs.
+// Each request carries a snapshot, and the shard keeps the newest one.
 type Cluster interface {
 	// Version increases with each change of the cluster.
 	Version() int64
@@ -31,7 +31,8 @@ type Topic struct {
 	Racks func(partition int32) []string
 }
 
-// noCluster is the cluster of a shard before its first request.
+// noCluster is an empty Cluster. A shard uses it until the first request brings real cluster
+// metadata.
 type noCluster struct{}
 
 func (noCluster) Version() int64                         { return -1 }
@@ -40,7 +41,7 @@ func (noCluster) TopicByID(assign.TopicID) (Topic, bool) { return Topic{}, false
 func (noCluster) TopicNames() iter.Seq[string]           { return func(func(string) bool) {} }
 func (noCluster) GroupConfig(string) map[string]string   { return nil }
 
-// storeCluster stores a request's image of the cluster if it is the newest.
+// storeCluster replaces the shard's cluster metadata with c if c is newer.
 func (s *Shard) storeCluster(c Cluster) {
 	if c != nil && c.Version() > s.cluster.Version() {
 		s.cluster = c

@@ -12,15 +12,15 @@ import (
 
 // OffsetCommit versions that change what the coordinator does.
 const (
-	commitFirstRetention = 2 // The client can set the retention of its offsets,
-	commitLastRetention  = 4 // up to this version.
+	commitFirstRetention = 2 // The first version in which the client sets the retention time.
+	commitLastRetention  = 4 // The last version in which the client sets the retention time.
 	commitHasEpoch       = 6
-	commitNotFound       = 9  // A missing group has its own error code.
-	commitNamesByID      = 10 // Topics have ids, which are stored in the record.
+	commitNotFound       = 9  // From this version, a missing group gives GROUP_ID_NOT_FOUND.
+	commitNamesByID      = 10 // From this version, topic ids are sent and stored in the record.
 )
 
-// commit handles OffsetCommit (8), versions 0 to 10. The caller has checked the topics,
-// and in version 10 has added the names to their ids.
+// commit handles OffsetCommit (8), versions 0 to 10. The caller has already validated the
+// topics and, for version 10, has resolved the topic ids to names.
 func (s *Shard) commit(t coordinator.Ticket, req *kmsg.OffsetCommitRequest) {
 	g := s.groups[req.Group]
 	if g == nil && req.Generation >= 0 {
@@ -54,21 +54,22 @@ func (s *Shard) commit(t coordinator.Ticket, req *kmsg.OffsetCommitRequest) {
 		for _, rp := range rt.Partitions {
 			op := kmsg.NewOffsetCommitResponseTopicPartition()
 			op.Partition = rp.Partition
-			op.ErrorCode = s.commitOne(req, rt, rp)
+			op.ErrorCode = s.commitPartitionOffset(req, rt, rp)
 			ot.Partitions = append(ot.Partitions, op)
 		}
 		resp.Topics = append(resp.Topics, ot)
 	}
 	if g == nil {
-		s.keepUnwritten(req.Group)
+		s.keepUnpersistedGroup(req.Group)
 	}
 	s.reply(t, resp)
 }
 
-// keepUnwritten keeps a new group in memory after an offset commit that wrote no records,
-// as Kafka does. Requests that change groups see it at once. Requests that only read see
-// it after the shard's next record. It stays until a cleanup or a failover.
-func (s *Shard) keepUnwritten(id string) {
+// keepUnpersistedGroup keeps a new group in memory after an offset commit that wrote no records, as
+// Kafka does. Requests that modify groups see the group immediately. Read-only requests see it
+// only after the shard has written another record. The group stays until the next cleanup or
+// failover.
+func (s *Shard) keepUnpersistedGroup(id string) {
 	if len(s.eff.Records) > 0 {
 		return // Replaying the records creates the group.
 	}
@@ -77,7 +78,8 @@ func (s *Shard) keepUnwritten(id string) {
 	s.groups[id] = g
 }
 
-// visibleGroup returns a group as requests that only read see it; nil if there is none.
+// visibleGroup looks up a group for a read-only request. It returns nil if the group does not
+// exist or is not yet visible to such requests.
 func (s *Shard) visibleGroup(id string) *group {
 	if g := s.groups[id]; g != nil && g.shownFrom <= s.replayed {
 		return g
@@ -101,16 +103,17 @@ func (g *classicGroup) validateCommit(id string, instance *string, generation in
 	case generation != g.generation:
 		return kerr.IllegalGeneration.Code
 	case g.state == completing:
-		// The member has joined the new generation, in which another member may have its
-		// partitions. While members are still joining, the old owner may commit.
+		// Reject the commit, because the member has joined the new generation, in which its
+		// partitions may belong to another member. Earlier in the rebalance, while members are
+		// still joining, commits are allowed.
 		return kerr.RebalanceInProgress.Code
 	}
 	return 0
 }
 
-// commitOne writes one offset. It accepts any value, also lower than the last one or
-// beyond the end of the log.
-func (s *Shard) commitOne(req *kmsg.OffsetCommitRequest, rt kmsg.OffsetCommitRequestTopic, rp kmsg.OffsetCommitRequestTopicPartition) int16 {
+// commitPartitionOffset writes the committed offset of one partition. It accepts any offset, even one that
+// is lower than the previous commit or beyond the end of the log.
+func (s *Shard) commitPartitionOffset(req *kmsg.OffsetCommitRequest, rt kmsg.OffsetCommitRequestTopic, rp kmsg.OffsetCommitRequestTopicPartition) int16 {
 	c := committedOffset{
 		offset:      rp.Offset,
 		leaderEpoch: -1,
@@ -184,14 +187,14 @@ func (s *Shard) deleteOffsets(t coordinator.Ticket, req *kmsg.OffsetDeleteReques
 
 func (s *Shard) deleteTopicOffsets(g *group, rt kmsg.OffsetDeleteRequestTopic) kmsg.OffsetDeleteResponseTopic {
 	ot := kmsg.OffsetDeleteResponseTopic{Topic: rt.Topic}
-	subscribed := g.reads(rt.Topic)
+	subscribed := g.subscribesToTopic(rt.Topic)
 	for _, rp := range rt.Partitions {
 		op := kmsg.OffsetDeleteResponseTopicPartition{Partition: rp.Partition}
 		_, has := g.offsets[rt.Topic][rp.Partition]
 		switch {
 		case subscribed:
 			op.ErrorCode = kerr.GroupSubscribedToTopic.Code
-		case has || g.isOpen(rt.Topic, rp.Partition):
+		case has || g.hasPendingTxnOffset(rt.Topic, rp.Partition):
 			s.write(offsetTombstone(offsetKey{g.id, rt.Topic, rp.Partition}))
 		}
 		ot.Partitions = append(ot.Partitions, op)
@@ -199,21 +202,22 @@ func (s *Shard) deleteTopicOffsets(g *group, rt kmsg.OffsetDeleteRequestTopic) k
 	return ot
 }
 
-// everyOffset lists the partitions with a committed offset, or with one in an open
-// transaction, sorted.
-func (g *group) everyOffset() (keys []offsetKey) {
+// allOffsetKeys returns the sorted keys of all of the group's offsets, both committed and
+// pending in an open transaction.
+func (g *group) allOffsetKeys() (keys []offsetKey) {
 	topics := slices.AppendSeq(slices.Collect(maps.Keys(g.offsets)), maps.Keys(g.open))
 	slices.Sort(topics)
 	for _, topic := range slices.Compact(topics) {
-		for _, p := range g.partitions(topic) {
+		for _, p := range g.partitionsWithOffsets(topic) {
 			keys = append(keys, offsetKey{g.id, topic, p})
 		}
 	}
 	return keys
 }
 
-// partitions lists the partitions of everyOffset for one topic.
-func (g *group) partitions(topic string) []int32 {
+// partitionsWithOffsets returns the sorted partitions of a topic for which the group has an offset,
+// either committed or pending in an open transaction.
+func (g *group) partitionsWithOffsets(topic string) []int32 {
 	ps := slices.AppendSeq(slices.Collect(maps.Keys(g.offsets[topic])), maps.Keys(g.open[topic]))
 	slices.Sort(ps)
 	return slices.Compact(ps)

@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// Config configures a shard. Start from DefaultConfig, because a zero field means zero,
-// not a default.
+// Config configures the group coordinator. Start from DefaultConfig, because zero values are
+// not replaced with defaults.
 type Config struct {
 	// InitialRebalanceDelay is how long the first rebalance of an empty group waits for
 	// more members. The group waits longer while more members join, up to the rebalance

@@ -9,14 +9,14 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// consumerGroup is the state of a group of the consumer protocol (KIP-848). The coordinator
-// computes the assignment, and members follow it with heartbeats. All of the state is in
-// the log (consumerrecords.go).
+// consumerGroup is the state of a group that uses the consumer protocol (KIP-848). The
+// coordinator computes the assignment, and members receive it in heartbeat responses. All of
+// this state is persisted in the log (see consumerrecords.go).
 //
-// A member reaches its target assignment in three steps: the coordinator tells it what to
-// give up, the member confirms that it has done so, and then it gets what other members
-// have given up. Its epoch equals assignmentEpoch once it has given up everything that is
-// not in its target.
+// A member reaches its target assignment in three steps: the coordinator tells it which
+// partitions to revoke, the member confirms the revocation, and then it receives the
+// partitions that other members have released. The member's epoch advances to assignmentEpoch
+// once it has revoked all partitions that are not in its target.
 //
 // Tests check these invariants:
 //
@@ -27,25 +27,27 @@ type consumerGroup struct {
 	// epoch increases when the group needs a new assignment. assignmentEpoch is the epoch
 	// for which target was computed.
 	epoch, assignmentEpoch int32
-	// hash is the hash of the subscribed topics at epoch; see topicsHash.
+	// hash is the metadata hash of the subscribed topics at the current group epoch; see
+	// topicsHash.
 	hash    int64
 	members map[string]*consumerMember
 	target  map[string]assign.Partitions // The target assignment, by member id.
 	regexes map[string]resolvedPattern   // The topics that match each regular expression.
-	// oldMetadata means that the log has a record of a type that Kafka no longer writes.
+	// oldMetadata is true if the log holds a keyOldMetadata record for this group. Kafka no
+	// longer writes this record type.
 	oldMetadata bool
 
 	// Indexes over the members.
 	statics  map[string]string                   // Member ids by instance id.
-	owners   map[assign.TopicID]map[int32]string // The member that has or gives up each partition.
-	patterns map[string]int                      // The number of members that subscribe to each pattern,
-	votes    map[string]int                      // and that choose each assignor.
+	owners   map[assign.TopicID]map[int32]string // The id of the member that owns or is revoking each partition.
+	patterns map[string]int                      // The number of members that subscribe to each regex.
+	votes    map[string]int                      // The number of members that prefer each assignor.
 }
 
 // resolvedPattern holds the topics that match a regular expression.
 type resolvedPattern struct {
 	topics  []string // Sorted.
-	version int64    // The version of the Cluster.
+	version int64    // The Cluster.Version at which the regex was resolved.
 	atMs    int64
 }
 
@@ -53,14 +55,14 @@ type resolvedPattern struct {
 type memberState int8
 
 const (
-	settled    memberState = 0 // It has its whole target assignment.
-	unrevoked  memberState = 1 // It has not given up all partitions yet.
-	unreleased memberState = 2 // Other members have not given up some of its partitions yet.
+	settled    memberState = 0 // The member owns its whole target assignment.
+	unrevoked  memberState = 1 // The member must still revoke some partitions.
+	unreleased memberState = 2 // The member waits for other members to release partitions.
 	unknown    memberState = 127
 )
 
-// consumerMember is a member. It is immutable: a step creates a changed copy, which takes
-// effect when its records are written.
+// consumerMember is a member of a KIP-848 consumer group. It is immutable: an update creates a
+// modified copy, which takes effect when its records are written.
 type consumerMember struct {
 	id          string
 	instance    *string // Nil unless the member is static.
@@ -76,10 +78,11 @@ type consumerMember struct {
 	epoch, previousEpoch int32
 	state                memberState
 	assigned             assign.Partitions
-	revoking             assign.Partitions // Being given up; the member may still read them.
+	revoking             assign.Partitions // Partitions pending revocation; the member may still read them.
 }
 
-// classicMember is what a classic member reported about itself.
+// classicMember holds the session timeout and protocols that a classic-protocol member sent in
+// JoinGroup.
 type classicMember struct {
 	sessionMs int32
 	protocols []kmsg.JoinGroupRequestProtocol
@@ -94,7 +97,7 @@ const (
 	noRebalanceLimit = -1
 )
 
-func newConsumers() *consumerGroup {
+func newConsumerGroup() *consumerGroup {
 	return &consumerGroup{
 		members: make(map[string]*consumerMember),
 		target:  make(map[string]assign.Partitions),
@@ -107,7 +110,7 @@ func newConsumers() *consumerGroup {
 	}
 }
 
-// newConsumer returns a member that has not reported anything yet.
+// newConsumer returns a new consumer group member with no subscription or other metadata yet.
 func newConsumer(id string) *consumerMember {
 	return &consumerMember{id: id, rebalanceMs: noRebalanceLimit}
 }
@@ -128,14 +131,15 @@ func (c *consumerGroup) state() string {
 	return "Stable"
 }
 
-// hasReachedTarget reports whether a member has its whole target assignment of an epoch.
+// hasReachedTarget reports whether the member is fully reconciled with the target assignment
+// of the given epoch.
 func (m *consumerMember) hasReachedTarget(epoch int32) bool {
 	return m.state == settled && m.epoch == epoch
 }
 
-// holds returns the partitions that a member may be reading, including those that it
-// gives up.
-func (m *consumerMember) holds() assign.Partitions {
+// heldPartitions returns the partitions that the member may be reading: those assigned to it and those
+// pending revocation.
+func (m *consumerMember) heldPartitions() assign.Partitions {
 	has := m.assigned.Clone()
 	for topic, list := range m.revoking {
 		for _, n := range list {
@@ -157,7 +161,7 @@ func (c *consumerGroup) staticMember(instance *string) *consumerMember {
 func (c *consumerGroup) putMember(m *consumerMember) {
 	c.removeMember(m.id)
 	c.members[m.id] = m
-	c.count(m, 1)
+	c.adjustRegexAndAssignorCounts(m, 1)
 	if m.instance != nil {
 		c.statics[*m.instance] = m.id
 	}
@@ -180,7 +184,7 @@ func (c *consumerGroup) removeMember(id string) {
 		return
 	}
 	delete(c.members, id)
-	c.count(m, -1)
+	c.adjustRegexAndAssignorCounts(m, -1)
 	if m.instance != nil && c.statics[*m.instance] == id {
 		delete(c.statics, *m.instance)
 	}
@@ -198,8 +202,9 @@ func (c *consumerGroup) removeMember(id string) {
 	}
 }
 
-// count adds n to the counts of m's pattern and assignor.
-func (c *consumerGroup) count(m *consumerMember, n int) {
+// adjustRegexAndAssignorCounts adds n to the number of members that use m's regex, and to the number of members that
+// prefer m's assignor.
+func (c *consumerGroup) adjustRegexAndAssignorCounts(m *consumerMember, n int) {
 	add := func(counts map[string]int, name string) {
 		if counts[name] += n; counts[name] == 0 {
 			delete(counts, name)
@@ -223,7 +228,7 @@ func (c *consumerGroup) subscribes(topic string) bool {
 	return false
 }
 
-// mutableCopy returns a copy that a step may change.
+// mutableCopy returns a copy of the group that can be modified without affecting the original.
 func (c *consumerGroup) mutableCopy() *consumerGroup {
 	d := *c
 	d.members, d.target, d.regexes = maps.Clone(c.members), maps.Clone(c.target), maps.Clone(c.regexes)
@@ -235,9 +240,9 @@ func (c *consumerGroup) mutableCopy() *consumerGroup {
 	return &d
 }
 
-// subscribedNames lists the topics to which a member subscribes, by name or pattern, sorted. A
+// subscribedTopicNames lists the topics to which a member subscribes, by name or pattern, sorted. A
 // pattern matches nothing until its topics are looked up.
-func (c *consumerGroup) subscribedNames(m *consumerMember) []string {
+func (c *consumerGroup) subscribedTopicNames(m *consumerMember) []string {
 	if m.regex == "" {
 		return m.topics
 	}
@@ -248,8 +253,8 @@ func (c *consumerGroup) subscribedNames(m *consumerMember) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.topics, matched))))
 }
 
-// allNames lists the topics to which any member subscribes, sorted.
-func (c *consumerGroup) allNames() []string {
+// allSubscribedTopics lists the topics to which any member subscribes, sorted.
+func (c *consumerGroup) allSubscribedTopics() []string {
 	set := make(map[string]struct{})
 	for _, m := range c.members {
 		for _, name := range m.topics {
@@ -262,10 +267,10 @@ func (c *consumerGroup) allNames() []string {
 	return sortedKeys(set)
 }
 
-// assignor returns the assignor that most members choose, or unset if none does. If
-// uniform and range have the same number of votes, it is uniform. Kafka takes the first
-// in a hash table (ConsumerGroup.preferredServerAssignor), which is also uniform,
-// whatever the order in group.consumer.assignors.
+// assignor returns the assignor that most members prefer, or the fallback argument "unset" if
+// no member has a preference. In a tie between uniform and range, uniform wins. This matches
+// Kafka, where hash table order breaks the tie (ConsumerGroup.preferredServerAssignor),
+// regardless of the order in group.consumer.assignors.
 func (c *consumerGroup) assignor(unset string) string {
 	best, most := unset, 0
 	for name, n := range c.votes {
@@ -276,16 +281,17 @@ func (c *consumerGroup) assignor(unset string) string {
 	return best
 }
 
-// sameMember reports whether two states of a member have the same member record.
-func (m *consumerMember) sameMember(o *consumerMember) bool {
+// sameMetadata reports whether m and o are equal in all fields that the member metadata record
+// stores.
+func (m *consumerMember) sameMetadata(o *consumerMember) bool {
 	same := func(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
 	return same(m.instance, o.instance) && same(m.rack, o.rack) && same(m.assignor, o.assignor) &&
 		m.clientID == o.clientID && m.clientHost == o.clientHost && slices.Equal(m.topics, o.topics) &&
 		m.regex == o.regex && m.rebalanceMs == o.rebalanceMs && m.classic.equal(o.classic)
 }
 
-// sameAssignment reports whether two states of a member have the same record of its
-// current assignment.
+// sameAssignment reports whether m and o are equal in all fields that the current-assignment
+// record stores.
 func (m *consumerMember) sameAssignment(o *consumerMember) bool {
 	return m.epoch == o.epoch && m.previousEpoch == o.previousEpoch && m.state == o.state &&
 		m.assigned.Equal(o.assigned) && m.revoking.Equal(o.revoking)

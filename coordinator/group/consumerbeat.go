@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// refusal is the reason why a request was rejected. The message is Kafka's, because
-// clients show it to their users.
+// refusal is the error code and message of a rejected request. The message uses Kafka's
+// wording, because clients show it to their users.
 type refusal struct {
 	code    int16
 	message string
@@ -26,22 +26,22 @@ func refuse(err *kerr.Error, format string, args ...any) *refusal {
 	return &refusal{err.Code, fmt.Sprintf(format, args...)}
 }
 
-// beatMakesNoID is the ConsumerGroupHeartbeat version from which on members generate
-// their ids.
+// beatMakesNoID is the first ConsumerGroupHeartbeat version in which the client, not the
+// coordinator, generates the member id.
 const beatMakesNoID = 1
 
-// consumerBeat handles ConsumerGroupHeartbeat (68), versions 0 and 1. Members use it to
+// consumerGroupHeartbeat handles ConsumerGroupHeartbeat (68), versions 0 and 1. Members use it to
 // join, to leave, to report their subscription and partitions, and to receive their
 // assignment.
-func (s *Shard) consumerBeat(t coordinator.Ticket, rq Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
+func (s *Shard) consumerGroupHeartbeat(t coordinator.Ticket, rq Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
-	err := s.validateBeat(req)
+	err := s.validateConsumerHeartbeat(req)
 	switch {
 	case err != nil:
 	case req.MemberEpoch == epochLeaves || req.MemberEpoch == epochLeavesFor:
-		err = s.consumerLeaves(req, resp)
+		err = s.handleConsumerLeave(req, resp)
 	default:
-		err = s.consumerStays(rq, req, resp)
+		err = s.joinOrUpdateConsumer(rq, req, resp)
 	}
 	if err != nil {
 		*resp = kmsg.ConsumerGroupHeartbeatResponse{Version: req.Version, ErrorCode: err.code, ErrorMessage: &err.message}
@@ -49,8 +49,9 @@ func (s *Shard) consumerBeat(t coordinator.Ticket, rq Request, req *kmsg.Consume
 	s.reply(t, resp)
 }
 
-// validateBeat checks a heartbeat without looking at its group.
-func (s *Shard) validateBeat(req *kmsg.ConsumerGroupHeartbeatRequest) *refusal {
+// validateConsumerHeartbeat runs the checks of a ConsumerGroupHeartbeat request that do not depend on the
+// group's state.
+func (s *Shard) validateConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) *refusal {
 	blank := func(v *string) bool { return v != nil && strings.TrimSpace(*v) == "" }
 	needsID := req.Version >= beatMakesNoID || req.MemberEpoch > 0 || req.MemberEpoch == epochLeaves
 	switch {
@@ -84,17 +85,18 @@ func (s *Shard) validateBeat(req *kmsg.ConsumerGroupHeartbeatRequest) *refusal {
 	return nil
 }
 
-// consumerStays handles the heartbeat of a member that joins or stays.
-func (s *Shard) consumerStays(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *refusal {
+// joinOrUpdateConsumer handles a ConsumerGroupHeartbeat that is not a request to leave: either a join
+// or a regular heartbeat.
+func (s *Shard) joinOrUpdateConsumer(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *refusal {
 	if req.MemberID == "" {
 		req.MemberID = s.newConsumerID()
 	}
 	joins := req.MemberEpoch == epochJoins
-	ch, err := s.consumerGroup(req.Group, joins)
+	ch, err := s.startConsumerGroupChange(req.Group, joins)
 	if err != nil {
 		return err
 	}
-	if err := ch.roomFor(req.MemberID, req.InstanceID); err != nil {
+	if err := ch.checkGroupCapacity(req.MemberID, req.InstanceID); err != nil {
 		return err
 	}
 	owned := ownedPartitions(req.Topics)
@@ -112,14 +114,14 @@ func (s *Shard) consumerStays(rq Request, req *kmsg.ConsumerGroupHeartbeatReques
 		return err
 	}
 	if was.classic != nil { // The member has switched to the consumer protocol, in which it need not join or sync.
-		ch.forgetTimer(timerKey{joinTimer, req.Group, m.id})
+		ch.cancelRejoinTimer(timerKey{joinTimer, req.Group, m.id})
 		ch.cancelTimer(timerKey{syncTimer, req.Group, m.id})
 	}
 	ch.apply()
-	s.setTimer(timerKey{sessionTimer, req.Group, m.id}, s.consumerSession(req.Group))
+	s.setTimer(timerKey{sessionTimer, req.Group, m.id}, s.consumerSessionTimeout(req.Group))
 
 	resp.MemberID, resp.MemberEpoch = &next.id, next.epoch
-	resp.HeartbeatIntervalMillis = int32(s.consumerInterval(req.Group).Milliseconds())
+	resp.HeartbeatIntervalMillis = int32(s.consumerHeartbeatInterval(req.Group).Milliseconds())
 	full := req.RebalanceTimeoutMillis != noRebalanceLimit && owned != nil &&
 		(req.SubscribedTopicNames != nil || req.SubscribedTopicRegex != nil)
 	if joins || full || !next.assigned.Equal(was.assigned) {
@@ -128,7 +130,8 @@ func (s *Shard) consumerStays(rq Request, req *kmsg.ConsumerGroupHeartbeatReques
 	return nil
 }
 
-// update stores what a member reports about itself. Omitted fields stay the same.
+// update copies the member's metadata from a heartbeat request into m. Fields that the request
+// omits keep their values.
 func (m *consumerMember) update(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
 	if req.InstanceID != nil {
 		m.instance = req.InstanceID
@@ -151,7 +154,8 @@ func (m *consumerMember) update(rq Request, req *kmsg.ConsumerGroupHeartbeatRequ
 	m.clientID, m.clientHost, m.classic = rq.ClientID, rq.ClientHost, nil
 }
 
-// member returns the member that sent a heartbeat, which may be new.
+// member looks up the member that sent a heartbeat, or creates it if it is joining for the
+// first time.
 func (ch *groupChange) member(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, owned assign.Partitions) (*consumerMember, *refusal) {
 	if req.InstanceID != nil {
 		return ch.staticMember(req, joins, owned)
@@ -166,8 +170,9 @@ func (ch *groupChange) member(req *kmsg.ConsumerGroupHeartbeatRequest, joins boo
 	return m, m.validateEpoch(req.MemberEpoch, owned)
 }
 
-// staticMember is member for a static member. A member that comes back replaces its
-// earlier id, if that one has left.
+// staticMember looks up or creates the static member that sent a heartbeat. A rejoining member
+// replaces the previous member with the same instance id, provided that the previous member
+// has left.
 func (ch *groupChange) staticMember(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, owned assign.Partitions) (*consumerMember, *refusal) {
 	instance := *req.InstanceID
 	old := ch.now.staticMember(req.InstanceID)
@@ -184,7 +189,7 @@ func (ch *groupChange) staticMember(req *kmsg.ConsumerGroupHeartbeatRequest, joi
 			"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
 			req.MemberID, instance, old.id)
 	case joins:
-		return ch.replace(old, req.MemberID), nil
+		return ch.replaceStaticMember(old, req.MemberID), nil
 	case old.id != req.MemberID:
 		return nil, refuse(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.",
 			req.MemberID, instance, old.id)
@@ -192,9 +197,9 @@ func (ch *groupChange) staticMember(req *kmsg.ConsumerGroupHeartbeatRequest, joi
 	return old, old.validateEpoch(req.MemberEpoch, owned)
 }
 
-// validateEpoch returns an error unless a heartbeat may carry this epoch. The previous
-// epoch is valid if the member may have missed the response with the new one: then it has
-// only partitions that are assigned to it.
+// validateEpoch returns an error if the member epoch in a heartbeat is invalid. The member may
+// have missed the response with its new epoch, so the previous epoch is also accepted if all
+// partitions that the member owns are assigned to it.
 func (m *consumerMember) validateEpoch(epoch int32, owned assign.Partitions) *refusal {
 	const told = "The consumer group member has a %s member epoch (%d) than the one known by the group coordinator (%d). " +
 		"The member must abandon all its partitions and rejoin."
@@ -209,8 +214,9 @@ func (m *consumerMember) validateEpoch(epoch int32, owned assign.Partitions) *re
 	return nil
 }
 
-// consumerLeaves handles the heartbeat of a member that leaves, for good or for a while.
-func (s *Shard) consumerLeaves(req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *refusal {
+// handleConsumerLeave handles the heartbeat of a member that leaves the group, either permanently
+// or, for a static member, temporarily.
+func (s *Shard) handleConsumerLeave(req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *refusal {
 	g := s.groups[req.Group]
 	switch {
 	case g == nil:
@@ -237,7 +243,7 @@ func (s *Shard) consumerLeaves(req *kmsg.ConsumerGroupHeartbeatRequest, resp *km
 		// The member keeps its partitions until it comes back or its session expires.
 		away := *m
 		away.epoch, away.revoking = epochLeavesFor, nil
-		s.write(currentRecord(g.id, &away))
+		s.write(currentAssignmentRecord(g.id, &away))
 		return nil
 	}
 	s.cfg.Logger.Info("member left", slog.String("group", g.id), slog.String("member", m.id))
@@ -245,7 +251,7 @@ func (s *Shard) consumerLeaves(req *kmsg.ConsumerGroupHeartbeatRequest, resp *km
 	return nil
 }
 
-// fence removes members, whose partitions become free.
+// fence removes members from a consumer group and releases their partitions.
 func (s *Shard) fence(g *group, members ...*consumerMember) {
 	ch := s.startChange(g)
 	if ch.mayDowngrade(0, members...) {
@@ -256,15 +262,15 @@ func (s *Shard) fence(g *group, members ...*consumerMember) {
 	ch.apply()
 }
 
-// consumerTimer runs when a timer of a consumer group fires.
-func (s *Shard) consumerTimer(g *group, k timerKey) {
+// handleConsumerTimer runs when a timer of a consumer group fires.
+func (s *Shard) handleConsumerTimer(g *group, k timerKey) {
 	switch k.kind {
 	case sessionTimer:
-		s.consumerExpired(g, k.member)
+		s.consumerSessionExpired(g, k.member)
 	case revokeTimer:
 		s.revocationExpired(g, k.member)
 	case joinTimer, syncTimer:
-		s.stepExpired(g, k.member)
+		s.joinOrSyncTimedOut(g, k.member)
 	}
 	if undo := s.undo; undo != nil {
 		s.undo = func(code int16, err error) {
@@ -274,18 +280,20 @@ func (s *Shard) consumerTimer(g *group, k timerKey) {
 	}
 }
 
-// fenceRetry is the pause before a member is fenced again if the log refused the records.
+// fenceRetry is the delay before fencing a member is retried, if the records could not be
+// appended to the log.
 const fenceRetry = 500 * time.Millisecond
 
-// consumerExpired runs when a member has sent nothing for its session timeout.
-func (s *Shard) consumerExpired(g *group, id string) {
+// consumerSessionExpired runs when a member has sent nothing for its session timeout.
+func (s *Shard) consumerSessionExpired(g *group, id string) {
 	if m := g.consumers.members[id]; m != nil {
 		s.cfg.Logger.Info("member's session expired", slog.String("group", g.id), slog.String("member", id))
 		s.fence(g, m)
 	}
 }
 
-// revocationExpired runs when a member's time to give up partitions is over.
+// revocationExpired fences a member that has not revoked its partitions within the rebalance
+// timeout.
 func (s *Shard) revocationExpired(g *group, id string) {
 	if m := g.consumers.members[id]; m != nil && m.state == unrevoked {
 		s.cfg.Logger.Info("member did not give up its partitions in time", slog.String("group", g.id),
@@ -294,8 +302,9 @@ func (s *Shard) revocationExpired(g *group, id string) {
 	}
 }
 
-// stepExpired runs when a classic member's time to join again or to sync is over.
-func (s *Shard) stepExpired(g *group, id string) {
+// joinOrSyncTimedOut fences a classic member of a consumer group that did not send JoinGroup or
+// SyncGroup in time.
+func (s *Shard) joinOrSyncTimedOut(g *group, id string) {
 	delete(g.memory.toldToJoin, id)
 	if m := g.consumers.members[id]; m != nil {
 		s.cfg.Logger.Info("member did not join or sync in time", slog.String("group", g.id), slog.String("member", id))
@@ -303,49 +312,51 @@ func (s *Shard) stepExpired(g *group, id string) {
 	}
 }
 
-// consumersLoaded restarts the timers of all members after a load.
-func (s *Shard) consumersLoaded(g *group) {
+// restartConsumerTimers restarts the timers of all members of a consumer group after the shard was
+// loaded from the log.
+func (s *Shard) restartConsumerTimers(g *group) {
 	for _, id := range sortedKeys(g.consumers.members) {
 		m := g.consumers.members[id]
-		s.setTimer(timerKey{sessionTimer, g.id, id}, s.sessionOf(g, m))
+		s.setTimer(timerKey{sessionTimer, g.id, id}, s.memberSessionTimeout(g, m))
 		if m.state == unrevoked && m.classic == nil {
 			s.setTimer(timerKey{revokeTimer, g.id, id}, millis(m.rebalanceMs))
 		}
 	}
 }
 
-// sessionOf returns a member's session timeout.
-func (s *Shard) sessionOf(g *group, m *consumerMember) time.Duration {
+// memberSessionTimeout returns a member's session timeout.
+func (s *Shard) memberSessionTimeout(g *group, m *consumerMember) time.Duration {
 	if m.classic != nil {
 		return millis(m.classic.sessionMs)
 	}
-	return s.consumerSession(g.id)
+	return s.consumerSessionTimeout(g.id)
 }
 
-// Settings of a single group.
+// Names of the configs that can be overridden per group.
 const (
 	settingSession  = "consumer.session.timeout.ms"
 	settingInterval = "consumer.heartbeat.interval.ms"
 )
 
-func (s *Shard) consumerSession(group string) time.Duration {
-	return s.groupMillis(group, settingSession, s.cfg.Consumer.Session)
+func (s *Shard) consumerSessionTimeout(group string) time.Duration {
+	return s.groupConfigDuration(group, settingSession, s.cfg.Consumer.Session)
 }
 
-func (s *Shard) consumerInterval(group string) time.Duration {
-	return s.groupMillis(group, settingInterval, s.cfg.Consumer.HeartbeatInterval)
+func (s *Shard) consumerHeartbeatInterval(group string) time.Duration {
+	return s.groupConfigDuration(group, settingInterval, s.cfg.Consumer.HeartbeatInterval)
 }
 
-// groupMillis returns a group's own value of a setting in milliseconds, or unset if it
-// has none.
-func (s *Shard) groupMillis(group, name string, unset time.Duration) time.Duration {
+// groupConfigDuration returns the duration in a per-group config, whose value is in milliseconds. It
+// returns the fallback argument "unset" if the group does not override the config.
+func (s *Shard) groupConfigDuration(group, name string, unset time.Duration) time.Duration {
 	if ms, err := strconv.ParseInt(s.cluster.GroupConfig(group)[name], 10, 32); err == nil {
 		return millis(int32(ms))
 	}
 	return unset
 }
 
-// ownedPartitions returns the partitions that a member reports; nil if it reports none.
+// ownedPartitions converts the list of owned partitions in a heartbeat. It returns nil if the
+// list is null.
 func ownedPartitions(list []kmsg.ConsumerGroupHeartbeatRequestTopic) assign.Partitions {
 	if list == nil {
 		return nil

@@ -14,9 +14,9 @@ const (
 	memberIsConsumer = 1
 )
 
-// describeConsumers handles ConsumerGroupDescribe (69), versions 0 and 1, for this
+// handleConsumerGroupDescribe handles ConsumerGroupDescribe (69), versions 0 and 1, for this
 // shard's groups.
-func (s *Shard) describeConsumers(t coordinator.Ticket, req *kmsg.ConsumerGroupDescribeRequest) {
+func (s *Shard) handleConsumerGroupDescribe(t coordinator.Ticket, req *kmsg.ConsumerGroupDescribeRequest) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupDescribeResponse)
 	for _, id := range req.Groups {
 		og := kmsg.NewConsumerGroupDescribeResponseGroup()
@@ -45,7 +45,7 @@ func (s *Shard) describeConsumerGroup(c *consumerGroup, og *kmsg.ConsumerGroupDe
 			MemberID: id, InstanceID: m.instance, RackID: m.rack, MemberEpoch: m.epoch,
 			ClientID: m.clientID, ClientHost: m.clientHost,
 			SubscribedTopics: m.topics, SubscribedTopicRegex: &m.regex,
-			Assignment: s.describeAssignment(m.holds()), TargetAssignment: s.describeAssignment(c.target[id]),
+			Assignment: s.describeAssignment(m.heldPartitions()), TargetAssignment: s.describeAssignment(c.target[id]),
 			MemberType: memberIsConsumer,
 		}
 		if m.classic != nil {
@@ -55,7 +55,8 @@ func (s *Shard) describeConsumerGroup(c *consumerGroup, og *kmsg.ConsumerGroupDe
 	}
 }
 
-// describeAssignment converts an assignment. It omits deleted topics.
+// describeAssignment converts an assignment for a ConsumerGroupDescribe response. It omits
+// deleted topics.
 func (s *Shard) describeAssignment(p assign.Partitions) kmsg.Assignment {
 	a := kmsg.NewAssignment()
 	for _, id := range p.Topics() {

@@ -27,9 +27,9 @@ func (g *group) again(typ int16, about string) coordinator.Record {
 	case keyTargetEpoch:
 		return targetEpochRecord(g.id, c.assignmentEpoch)
 	case keyTarget:
-		return targetRecord(g.id, about, c.target[about])
+		return targetAssignmentRecord(g.id, about, c.target[about])
 	case keyCurrent:
-		return currentRecord(g.id, c.members[about])
+		return currentAssignmentRecord(g.id, c.members[about])
 	}
 	return regexRecord(g.id, about, c.regexes[about])
 }

@@ -8,9 +8,9 @@ import (
 // commitKnowsEpochs is the first OffsetCommit version with the error STALE_MEMBER_EPOCH.
 const commitKnowsEpochs = 9
 
-// validateCommit returns an error code unless this member may commit offsets at this
-// epoch. It must be the member's current epoch, because after a change another member may
-// have the partition.
+// validateCommit returns an error code unless this member may commit offsets with the given
+// epoch. The epoch must be the member's current epoch, because a member with a stale epoch may
+// no longer own the partition.
 func (c *consumerGroup) validateCommit(id string, epoch int32, version int16) int16 {
 	if epoch < 0 && len(c.members) == 0 {
 		return 0 // The client is a tool, or a consumer without group management.
@@ -22,11 +22,11 @@ func (c *consumerGroup) validateCommit(id string, epoch int32, version int16) in
 	case m.classic == nil && version < commitKnowsEpochs:
 		return kerr.UnsupportedVersion.Code
 	}
-	return m.validateAt(epoch)
+	return m.checkCurrentEpoch(epoch)
 }
 
-// validateTxnCommit is validateCommit for offsets in a transaction. It accepts a request
-// without a member, and never returns STALE_MEMBER_EPOCH.
+// validateTxnCommit is like validateCommit, but for TxnOffsetCommit. It accepts a request
+// without a member id, and never returns STALE_MEMBER_EPOCH.
 func (c *consumerGroup) validateTxnCommit(id string, instance *string, epoch int32) int16 {
 	if epoch == -1 && id == "" && instance == nil || epoch < 0 && len(c.members) == 0 {
 		return 0
@@ -55,10 +55,10 @@ func (s *Shard) validateFetch(rg kmsg.OffsetFetchRequestGroup) int16 {
 	if m == nil {
 		return kerr.UnknownMemberID.Code
 	}
-	return m.validateAt(rg.MemberEpoch)
+	return m.checkCurrentEpoch(rg.MemberEpoch)
 }
 
-func (m *consumerMember) validateAt(epoch int32) int16 {
+func (m *consumerMember) checkCurrentEpoch(epoch int32) int16 {
 	switch {
 	case epoch == m.epoch:
 		return 0

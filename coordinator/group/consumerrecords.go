@@ -18,18 +18,19 @@ import (
 const (
 	keyEpoch          = 3  // The group's epoch and the hash of its topics.
 	keyOldMetadata    = 4  // The group's topics; no longer written, only deleted.
-	keyMember         = 5  // What a member reported about itself.
+	keyMember         = 5  // A member's metadata and subscription.
 	keyTargetEpoch    = 6  // The epoch of the target assignment.
 	keyTarget         = 7  // A member's target assignment.
 	keyCurrent        = 8  // A member's current assignment.
 	keyRegex          = 16 // The topics that match a regular expression.
-	tagHash           = 0  // The hash, in keyEpoch.
-	tagClassic        = 0  // The classic protocol's metadata, in keyMember.
-	consumerValue     = 0  // The version of all values.
-	consumerKeyFields = 2  // The most strings in a key.
+	tagHash           = 0  // Tag of the topics hash in a keyEpoch record.
+	tagClassic        = 0  // Tag of the classic member metadata in a keyMember record.
+	consumerValue     = 0  // The schema version of all record values.
+	consumerKeyFields = 2  // The maximum number of strings in a record key.
 )
 
-// consumerKey encodes a key with a group id and, for most types, another string.
+// consumerKey encodes a record key: the record type, the group id and, for most types, a
+// member id or a regex.
 func consumerKey(typ int16, parts ...string) []byte {
 	key := binary.BigEndian.AppendUint16(nil, uint16(typ))
 	for _, p := range parts {
@@ -42,13 +43,15 @@ func consumerTombstone(typ int16, parts ...string) coordinator.Record {
 	return coordinator.Record{Key: consumerKey(typ, parts...)}
 }
 
-// newValue returns the start of a value.
-func newValue() []byte { return binary.BigEndian.AppendUint16(nil, consumerValue) }
+// newRecordValue returns a new record value that holds only the version prefix.
+func newRecordValue() []byte { return binary.BigEndian.AppendUint16(nil, consumerValue) }
 
-// appendNoTags ends a structure that has no tagged fields.
-func appendNoTags(b []byte) []byte { return append(b, 0) }
+// appendEmptyTaggedFields appends an empty tagged-fields section, which ends a struct in the flexible
+// encoding.
+func appendEmptyTaggedFields(b []byte) []byte { return append(b, 0) }
 
-// appendOneTag ends a structure with one tagged field.
+// appendOneTag appends a tagged-fields section with one field, which ends a struct in the
+// flexible encoding.
 func appendOneTag(b []byte, tag uint32, field []byte) []byte {
 	b = kbin.AppendUvarint(append(b, 1), tag)
 	b = kbin.AppendUvarint(b, uint32(len(field)))
@@ -56,9 +59,9 @@ func appendOneTag(b []byte, tag uint32, field []byte) []byte {
 }
 
 func epochRecord(group string, epoch int32, hash int64) coordinator.Record {
-	v := kbin.AppendInt32(newValue(), epoch)
+	v := kbin.AppendInt32(newRecordValue(), epoch)
 	if hash == 0 {
-		v = appendNoTags(v)
+		v = appendEmptyTaggedFields(v)
 	} else {
 		v = appendOneTag(v, tagHash, kbin.AppendInt64(nil, hash))
 	}
@@ -66,7 +69,7 @@ func epochRecord(group string, epoch int32, hash int64) coordinator.Record {
 }
 
 func memberRecord(group string, m *consumerMember) coordinator.Record {
-	v := kbin.AppendCompactNullableString(newValue(), m.instance)
+	v := kbin.AppendCompactNullableString(newRecordValue(), m.instance)
 	v = kbin.AppendCompactNullableString(v, m.rack)
 	v = kbin.AppendCompactString(v, m.clientID)
 	v = kbin.AppendCompactString(v, m.clientHost)
@@ -77,39 +80,39 @@ func memberRecord(group string, m *consumerMember) coordinator.Record {
 	if m.classic == nil {
 		return coordinator.Record{Key: consumerKey(keyMember, group, m.id), Value: appendOneTag(v, tagClassic, []byte{0})}
 	}
-	c := kbin.AppendInt32([]byte{1}, m.classic.sessionMs) // 1: not null.
+	c := kbin.AppendInt32([]byte{1}, m.classic.sessionMs) // The leading 1 marks the struct as not null.
 	c = kbin.AppendCompactArrayLen(c, len(m.classic.protocols))
 	for _, p := range m.classic.protocols {
 		c = kbin.AppendCompactString(c, p.Name)
-		c = appendNoTags(kbin.AppendCompactBytes(c, p.Metadata))
+		c = appendEmptyTaggedFields(kbin.AppendCompactBytes(c, p.Metadata))
 	}
-	return coordinator.Record{Key: consumerKey(keyMember, group, m.id), Value: appendOneTag(v, tagClassic, appendNoTags(c))}
+	return coordinator.Record{Key: consumerKey(keyMember, group, m.id), Value: appendOneTag(v, tagClassic, appendEmptyTaggedFields(c))}
 }
 
 func targetEpochRecord(group string, epoch int32) coordinator.Record {
-	v := appendNoTags(kbin.AppendInt32(newValue(), epoch))
+	v := appendEmptyTaggedFields(kbin.AppendInt32(newRecordValue(), epoch))
 	return coordinator.Record{Key: consumerKey(keyTargetEpoch, group), Value: v}
 }
 
-func targetRecord(group, member string, p assign.Partitions) coordinator.Record {
+func targetAssignmentRecord(group, member string, p assign.Partitions) coordinator.Record {
 	return coordinator.Record{
-		Key: consumerKey(keyTarget, group, member), Value: appendNoTags(appendPartitions(newValue(), p)),
+		Key: consumerKey(keyTarget, group, member), Value: appendEmptyTaggedFields(appendPartitions(newRecordValue(), p)),
 	}
 }
 
-func currentRecord(group string, m *consumerMember) coordinator.Record {
-	v := kbin.AppendInt32(newValue(), m.epoch)
+func currentAssignmentRecord(group string, m *consumerMember) coordinator.Record {
+	v := kbin.AppendInt32(newRecordValue(), m.epoch)
 	v = kbin.AppendInt32(v, m.previousEpoch)
 	v = kbin.AppendInt8(v, int8(m.state))
 	v = appendPartitions(v, m.assigned)
-	v = appendNoTags(appendPartitions(v, m.revoking))
+	v = appendEmptyTaggedFields(appendPartitions(v, m.revoking))
 	return coordinator.Record{Key: consumerKey(keyCurrent, group, m.id), Value: v}
 }
 
 func regexRecord(group, regex string, r resolvedPattern) coordinator.Record {
-	v := appendStrings(newValue(), r.topics)
+	v := appendStrings(newRecordValue(), r.topics)
 	v = kbin.AppendInt64(v, r.version)
-	v = appendNoTags(kbin.AppendInt64(v, r.atMs))
+	v = appendEmptyTaggedFields(kbin.AppendInt64(v, r.atMs))
 	return coordinator.Record{Key: consumerKey(keyRegex, group, regex), Value: v}
 }
 
@@ -129,15 +132,16 @@ func appendPartitions(b []byte, p assign.Partitions) []byte {
 		for _, n := range p[topic] {
 			b = kbin.AppendInt32(b, n)
 		}
-		b = appendNoTags(b)
+		b = appendEmptyTaggedFields(b)
 	}
 	return b
 }
 
-// reader decodes a value. After an error all fields are zero.
+// reader decodes a record value. After a decoding error, all further reads return zero values.
 type reader struct{ kbin.Reader }
 
-// tags reads the tagged fields of a structure and calls known for each.
+// tags reads the tagged fields of a struct and passes each field to the callback, if the
+// callback is not nil.
 func (r *reader) tags(known func(tag uint32, field *reader)) {
 	for range r.Uvarint() {
 		tag, size := r.Uvarint(), r.Uvarint()
@@ -151,7 +155,8 @@ func (r *reader) tags(known func(tag uint32, field *reader)) {
 	}
 }
 
-// list reads an array and calls each for every element.
+// list reads the length of a compact array, and calls the callback once per element to decode
+// it.
 func (r *reader) list(each func()) {
 	for range max(0, r.CompactArrayLen()) {
 		if each(); !r.Ok() {
@@ -190,7 +195,7 @@ func (r *reader) classicMember() *classicMember {
 	return c
 }
 
-// readMember reads what m reported about itself.
+// readMember decodes a member metadata record into m.
 func (r *reader) readMember(m *consumerMember) {
 	m.instance, m.rack = r.CompactNullableString(), r.CompactNullableString()
 	m.clientID, m.clientHost = r.CompactString(), r.CompactString()
@@ -206,8 +211,8 @@ func (r *reader) readMember(m *consumerMember) {
 	})
 }
 
-// readCurrent reads m's current assignment.
-func (r *reader) readCurrent(m *consumerMember) {
+// readCurrentAssignment reads m's current assignment.
+func (r *reader) readCurrentAssignment(m *consumerMember) {
 	m.epoch, m.previousEpoch, m.state = r.Int32(), r.Int32(), memberState(r.Int8())
 	if m.state < settled || m.state > unreleased {
 		m.state = unknown // A newer release wrote a state that this one does not know.
@@ -238,7 +243,7 @@ func (s *Shard) replayConsumer(at coordinator.At, typ int16, r coordinator.Recor
 		s.groups[id] = g
 	}
 	if g.consumers == nil {
-		g.consumers = newConsumers()
+		g.consumers = newConsumerGroup()
 	}
 	v := &reader{kbin.Reader{Src: r.Value}}
 	if version := v.Int16(); version != consumerValue {
@@ -271,7 +276,7 @@ func (c *consumerGroup) replay(typ int16, about string, v *reader) {
 		if typ == keyMember {
 			v.readMember(m)
 		} else {
-			v.readCurrent(m)
+			v.readCurrentAssignment(m)
 		}
 		c.putMember(m)
 	case keyTargetEpoch:
@@ -286,14 +291,15 @@ func (c *consumerGroup) replay(typ int16, about string, v *reader) {
 	}
 }
 
-// replayConsumerTombstone deletes what a record said. When a group is deleted, the
-// tombstone of its epoch comes last.
+// replayConsumerTombstone applies the tombstone of a consumer group record. When a whole group
+// is deleted, the tombstone of its epoch record comes last.
 func (s *Shard) replayConsumerTombstone(g *group, typ int16, about string) {
 	c := g.consumers
 	switch typ {
 	case keyEpoch:
-		g.consumers, g.memory = nil, consumerMemory{}
-		// A classic member that joins in the same step is already in the group.
+		g.consumers, g.memory = nil, consumerInMemoryState{}
+		// Delete the group only if nothing is left in it. If a classic JoinGroup caused this
+		// tombstone, the joining member has already been added, so the group stays.
 		if len(g.offsets) == 0 && len(g.open) == 0 && g.stored == nil && len(g.members)+len(g.pendingJoin) == 0 {
 			delete(s.groups, g.id)
 		}

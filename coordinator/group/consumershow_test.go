@@ -196,7 +196,7 @@ func showConsumerRecord(typ int16, r coordinator.Record) string {
 	if r.Value == nil {
 		return name + " gone"
 	}
-	c := newConsumers()
+	c := newConsumerGroup()
 	v := &reader{kbin.Reader{Src: r.Value[2:]}}
 	c.replay(typ, about, v)
 	must(v.Complete())

@@ -15,9 +15,9 @@ import (
 // put into JoinGroup and SyncGroup.
 const newestConsumerProtocol = 3
 
-// upgrade turns a classic group into a consumer group, because a client joins with the
-// consumer protocol. The members stay, and their current partitions become their target.
-// Members that wait for a rebalance have to join again.
+// upgrade converts a classic group to a consumer group when a client joins with the consumer
+// protocol. The existing members stay, and their current partitions become their target
+// assignment. Members that are waiting for a rebalance must rejoin.
 func (s *Shard) upgrade(g *group) (*groupChange, *refusal) {
 	if err := s.mayUpgrade(g); err != nil {
 		return nil, err
@@ -26,7 +26,7 @@ func (s *Shard) upgrade(g *group) (*groupChange, *refusal) {
 	c := ch.now
 	c.epoch, c.assignmentEpoch = g.generation, g.generation
 	for _, m := range g.members {
-		cm, err := s.asConsumer(g, m)
+		cm, err := s.toConsumerMember(g, m)
 		if err != nil {
 			return nil, err
 		}
@@ -47,8 +47,8 @@ func (s *Shard) upgrade(g *group) (*groupChange, *refusal) {
 		}
 		ch.setTimer(timerKey{sessionTimer, g.id, m.id}, millis(m.sessionMs))
 	}
-	c.hash = topicsHash(c.allNames(), s.cluster)
-	ch.cancelClassic()
+	c.hash = topicsHash(c.allSubscribedTopics(), s.cluster)
+	ch.cancelClassicTimers()
 	ch.write(groupTombstone(g.id))
 	ch.writeAll()
 	s.cfg.Logger.Info("classic group became a consumer group", slog.String("group", g.id),
@@ -56,8 +56,8 @@ func (s *Shard) upgrade(g *group) (*groupChange, *refusal) {
 	return ch, nil
 }
 
-// cannotUpgrade returns the reason why a group stays classic. The client gets
-// GROUP_ID_NOT_FOUND.
+// cannotUpgrade returns the GROUP_ID_NOT_FOUND error that explains why a classic group cannot
+// be upgraded to a consumer group.
 func cannotUpgrade(g *group, why string, args ...any) *refusal {
 	return refuse(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s.", g.id, fmt.Sprintf(why, args...))
 }
@@ -74,8 +74,8 @@ func (s *Shard) mayUpgrade(g *group) *refusal {
 	return nil
 }
 
-// asConsumer converts a classic member.
-func (s *Shard) asConsumer(g *group, m *member) (*consumerMember, *refusal) {
+// toConsumerMember converts a member of a classic group to a member of a consumer group.
+func (s *Shard) toConsumerMember(g *group, m *member) (*consumerMember, *refusal) {
 	const malformed = "the embedded consumer protocol is malformed"
 	name := ""
 	if g.protocol != nil {
@@ -94,7 +94,7 @@ func (s *Shard) asConsumer(g *group, m *member) (*consumerMember, *refusal) {
 		epoch:   g.generation, previousEpoch: g.generation, assigned: make(assign.Partitions),
 	}
 	if len(m.assignment) == 0 {
-		return cm, nil // The member has just joined.
+		return cm, nil // The member has just joined and has no assignment yet.
 	}
 	var a kmsg.ConsumerMemberAssignment
 	if err := a.ReadFrom(m.assignment); err != nil {
@@ -133,16 +133,16 @@ func (ch *groupChange) writeAll() {
 	}
 	ch.write(epochRecord(id, c.epoch, c.hash))
 	for _, m := range ids {
-		ch.write(targetRecord(id, m, c.target[m]))
+		ch.write(targetAssignmentRecord(id, m, c.target[m]))
 	}
 	ch.write(targetEpochRecord(id, c.assignmentEpoch))
 	for _, m := range ids {
-		ch.write(currentRecord(id, c.members[m]))
+		ch.write(currentAssignmentRecord(id, c.members[m]))
 	}
 }
 
-// cancelClassic cancels the timers of the classic group.
-func (ch *groupChange) cancelClassic() {
+// cancelClassicTimers cancels the timers of the classic group.
+func (ch *groupChange) cancelClassicTimers() {
 	id := ch.g.id
 	ch.cancelTimer(timerKey{kind: joinTimer, group: id})
 	ch.cancelTimer(timerKey{kind: syncTimer, group: id})
@@ -151,9 +151,10 @@ func (ch *groupChange) cancelClassic() {
 	}
 }
 
-// mayDowngrade reports whether the group becomes a classic group if the members in gone
-// leave and come members join. That requires that all remaining members are classic, and
-// that there is at least one.
+// mayDowngrade reports whether the group should become a classic group after a membership
+// change. "gone" lists the leaving members, and "come" is the number of joining classic
+// members. A downgrade requires that at least one member remains, and that all remaining
+// members use the classic protocol.
 func (ch *groupChange) mayDowngrade(come int, gone ...*consumerMember) bool {
 	left := come
 	for _, m := range ch.now.members {
@@ -177,12 +178,14 @@ func isOneOf(m *consumerMember, list []*consumerMember) bool {
 	return false
 }
 
-// downgrade turns the group into a classic group without the members in gone, and ends
-// the step. rebalance is the reason why all members have to join again; until then each
-// keeps its current partitions. If rebalance is "", each gets its target assignment.
+// downgrade converts the group to a classic group, leaving out the members listed in gone, and
+// applies the change. A non-empty rebalance argument is the reason for starting a rebalance;
+// each member then keeps its current partitions until it rejoins. If rebalance is "", each
+// member gets its target assignment.
 //
-// Kafka always writes the target assignment. If the group is then upgraded again before a
-// member has joined, Kafka assumes that the member has given up its other partitions.
+// Unlike this function, Kafka always writes the target assignment on a downgrade. If the group
+// is upgraded again before a member has rejoined, Kafka therefore assumes that the member has
+// already revoked the partitions outside its target.
 func (ch *groupChange) downgrade(rebalance string, gone ...*consumerMember) {
 	s, g := ch.s, ch.g
 	made := classicGroup{
@@ -206,9 +209,9 @@ func (ch *groupChange) downgrade(rebalance string, gone ...*consumerMember) {
 	for _, m := range made.members {
 		has := ch.now.target[m.id]
 		if rebalance != "" {
-			has = ch.now.members[m.id].holds()
+			has = ch.now.members[m.id].heldPartitions()
 		}
-		m.assignment = ch.encode(m.metadataOf(name), has)
+		m.assignment = ch.encodeClassicAssignment(m.metadataOf(name), has)
 	}
 	ch.write(ch.now.tombstones(g.id)...)
 	ch.write((&group{id: g.id, classicGroup: made}).record())
@@ -230,9 +233,9 @@ func (ch *groupChange) downgrade(rebalance string, gone ...*consumerMember) {
 	}
 }
 
-// encode returns an assignment in the consumers' own format, in the version of the
-// member's subscription.
-func (ch *groupChange) encode(subscription []byte, p assign.Partitions) []byte {
+// encodeClassicAssignment serializes an assignment as the ConsumerMemberAssignment of the classic protocol,
+// using the same version as the member's subscription.
+func (ch *groupChange) encodeClassicAssignment(subscription []byte, p assign.Partitions) []byte {
 	var said kmsg.ConsumerMemberMetadata
 	a := kmsg.NewConsumerMemberAssignment()
 	if err := said.ReadFrom(subscription); err == nil {

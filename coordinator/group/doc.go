@@ -5,12 +5,12 @@
 // machine: Step takes the time and one input and returns effects as data. It starts no
 // goroutine, reads no clock and does no I/O.
 //
-// A classic group's replicated state is its last GroupMetadata record (group.stored) and
-// its committed offsets (offsets.go). The classic state machine (classic.go) is only in
-// memory: while members join it is ahead of the log, and a failover returns it to the
-// last written generation. The requests of classic members are in join.go, rebalance.go,
-// sync.go and member.go, offset commits and fetches in commit.go and fetch.go, requests
-// of tools in admin.go, and the expiration of offsets in expire.go.
+// A classic group's replicated state is its last GroupMetadata record (group.stored) and its
+// committed offsets (offsets.go). The classic state machine (classic.go) is kept only in
+// memory. During a rebalance it is ahead of the log, and a failover resets it to the last
+// persisted generation. Requests from classic members are handled in join.go, rebalance.go,
+// sync.go and member.go, offset commits and fetches in commit.go and fetch.go, admin requests
+// in admin.go, and offset expiration in expire.go.
 //
 // The state of a group of the consumer protocol (KIP-848) is all in the log. A heartbeat
 // (consumerbeat.go) creates a draft of the group's next state and the records for it
@@ -23,8 +23,9 @@
 // upgrade one by one, the remaining ones use the classic protocol in a consumer group
 // (classicmember.go).
 //
-// Begin with shard.go, then classic.go and join.go, or consumer.go and consumerbeat.go.
+// Start reading at shard.go. Then read classic.go and join.go for the classic protocol, or
+// consumer.go and consumerbeat.go for the consumer protocol.
 //
-// Not here: authorization and whether a topic exists (the broker checks both), and the
-// log, timers and waiting clients (package coordinator).
+// This package does not check authorization or whether a topic exists; the broker does both.
+// Package coordinator manages the log, the timers and the waiting clients.
 package group

@@ -10,23 +10,25 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// appendCode returns the error code for a record that the log refused. If the record is
-// too large, a retry cannot help. Kafka answers UNKNOWN_SERVER_ERROR in that case.
-func appendCode(err error) int16 {
+// errorCodeForFailedAppend maps a failed log append to the error code for the client. If the batch is too
+// large, a retry cannot help, so the code is UNKNOWN_SERVER_ERROR, as in Kafka. Otherwise it
+// is COORDINATOR_NOT_AVAILABLE.
+func errorCodeForFailedAppend(err error) int16 {
 	if _, ok := errors.AsType[*batch.TooLargeError](err); ok {
 		return kerr.UnknownServerError.Code
 	}
 	return kerr.CoordinatorNotAvailable.Code
 }
 
-// replyRefused answers a request whose records were refused.
+// replyRefused sends the error response for a request whose records could not be appended to
+// the log.
 func (s *Shard) replyRefused(t coordinator.Ticket, in any, err error) {
 	rq, ok := in.(Request)
 	if !ok {
 		s.eff.Replies = append(s.eff.Replies, coordinator.Reply{To: t, Err: err})
 		return
 	}
-	code := appendCode(err)
+	code := errorCodeForFailedAppend(err)
 	switch req := rq.Body.(type) {
 	case *kmsg.OffsetCommitRequest:
 		if code == kerr.UnknownServerError.Code {

@@ -9,20 +9,20 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// cleanupBytes bounds the keys of the tombstones that one cleanup step writes. Their
-// batch then stays far below any sensible max.message.bytes, and other requests are
-// handled between the steps. Kafka also splits the records of a cleanup into several
-// batches.
+// cleanupBytes limits the total key size of the tombstones in one cleanup batch. The limit
+// keeps the batch far below any sensible max.message.bytes, and lets other requests run
+// between batches. Kafka also splits the records of a cleanup into several batches.
 const cleanupBytes = 128 << 10
 
-// cleanup is the progress of cleanups. It is only in memory. After a failover, the next
-// cleanup starts again, and the broker repeats TopicsDeleted if it got no reply.
+// cleanup tracks the progress of deleting expired offsets and the offsets of deleted topics.
+// It is not persisted. After a failover, the next cleanup starts from the beginning, and the
+// broker resends TopicsDeleted if it got no reply.
 type cleanup struct {
 	expired string // The last group that the current cleanup has finished.
 	topics  []deletedTopics
 }
 
-// deletedTopics is a TopicsDeleted in progress.
+// deletedTopics tracks a TopicsDeleted request whose offsets are still being deleted.
 type deletedTopics struct {
 	TopicsDeleted
 	ticket coordinator.Ticket
@@ -33,19 +33,19 @@ type deletedTopics struct {
 func (s *Shard) topicsDeleted(t coordinator.Ticket, in TopicsDeleted) {
 	s.cleanup.topics = append(s.cleanup.topics, deletedTopics{TopicsDeleted: in, ticket: t})
 	if len(s.cleanup.topics) == 1 {
-		s.cleanTopics()
+		s.cleanUpDeletedTopicOffsets()
 	}
 }
 
-// cleanTopics runs one step of deleting offsets of deleted topics. If more is left, the
-// next step follows at once.
-func (s *Shard) cleanTopics() {
+// cleanUpDeletedTopicOffsets writes one batch of tombstones for the offsets of deleted topics. If more
+// offsets remain, it schedules the next batch immediately.
+func (s *Shard) cleanUpDeletedTopicOffsets() {
 	if len(s.cleanup.topics) == 0 {
 		return
 	}
 	d := &s.cleanup.topics[0]
 	ticket := d.ticket
-	done := s.walk(&d.after, func(g *group) bool { return s.cleanGroup(g, d.TopicsDeleted) })
+	done := s.visitGroupsAfter(&d.after, func(g *group) bool { return s.dropOffsetsOfDeletedTopics(g, d.TopicsDeleted) })
 	if done {
 		s.reply(ticket, nil)
 		s.cleanup.topics = s.cleanup.topics[1:]
@@ -64,12 +64,12 @@ func (s *Shard) cleanTopics() {
 	}
 }
 
-// clean runs one step of deleting expired offsets and unused groups. If more is left, the
-// next step follows at once. After the last one, or if the log refused the records, the
-// next cleanup waits for its time.
-func (s *Shard) clean() {
+// cleanUpExpiredOffsets writes one batch of tombstones for expired offsets and unused groups. If more remain,
+// it schedules the next batch immediately. After the last batch, or if the append fails, the
+// next cleanup runs after RetentionCheckInterval.
+func (s *Shard) cleanUpExpiredOffsets() {
 	pause := func(d time.Duration) { s.setTimer(timerKey{kind: cleanupTimer}, d) }
-	if s.walk(&s.cleanup.expired, s.expire) {
+	if s.visitGroupsAfter(&s.cleanup.expired, s.expireGroupOffsets) {
 		s.cleanup.expired = ""
 		pause(s.cfg.RetentionCheckInterval)
 	} else {
@@ -78,10 +78,10 @@ func (s *Shard) clean() {
 	s.undo = func(int16, error) { pause(s.cfg.RetentionCheckInterval) }
 }
 
-// walk visits the groups after *after in order, and reports whether it reached the last
-// one. visit returns false if the step has written enough; the next step then visits that
-// group again.
-func (s *Shard) walk(after *string, visit func(*group) (done bool)) (done bool) {
+// visitGroupsAfter calls visit, in id order, for each group whose id is greater than *after, and reports
+// whether it finished the last group. visit returns false if the current batch is full; the
+// next call then resumes at the same group.
+func (s *Shard) visitGroupsAfter(after *string, visit func(*group) (done bool)) (done bool) {
 	ids := sortedKeys(s.groups)
 	first, found := slices.BinarySearch(ids, *after)
 	if found && *after != "" {
@@ -96,8 +96,9 @@ func (s *Shard) walk(after *string, visit func(*group) (done bool)) (done bool) 
 	return true
 }
 
-// remove writes tombstones, or returns false if the step has written enough.
-func (s *Shard) remove(tombstones ...coordinator.Record) (wrote bool) {
+// tryWriteTombstones adds tombstones to the current batch. If the batch has already reached cleanupBytes,
+// it adds nothing and returns false.
+func (s *Shard) tryWriteTombstones(tombstones ...coordinator.Record) (wrote bool) {
 	if s.written >= cleanupBytes {
 		return false
 	}
@@ -105,17 +106,18 @@ func (s *Shard) remove(tombstones ...coordinator.Record) (wrote bool) {
 	return true
 }
 
-// cleanGroup deletes a group's offsets of deleted topics. It returns false if some are
-// left. An offset with another topic id belongs to a new topic of the same name.
-func (s *Shard) cleanGroup(g *group, d TopicsDeleted) (done bool) {
+// dropOffsetsOfDeletedTopics deletes a group's offsets for deleted topics. It returns false if some of these
+// offsets did not fit into the batch. An offset with a different topic id is kept, because it
+// belongs to a new topic with the same name.
+func (s *Shard) dropOffsetsOfDeletedTopics(g *group, d TopicsDeleted) (done bool) {
 	var none [16]byte
 	for i, topic := range d.Names {
-		for _, p := range g.partitions(topic) {
+		for _, p := range g.partitionsWithOffsets(topic) {
 			c := g.offsets[topic][p]
 			if d.IDs != nil && c.topicID != none && c.topicID != d.IDs[i] {
 				continue
 			}
-			if !s.remove(offsetTombstone(offsetKey{g.id, topic, p})) {
+			if !s.tryWriteTombstones(offsetTombstone(offsetKey{g.id, topic, p})) {
 				return false
 			}
 		}
@@ -123,14 +125,14 @@ func (s *Shard) cleanGroup(g *group, d TopicsDeleted) (done bool) {
 	return true
 }
 
-// expire deletes a group's expired offsets, and the group if it is empty and has none
-// left. It returns false if there is more to do.
-func (s *Shard) expire(g *group) (done bool) {
+// expireGroupOffsets deletes a group's expired offsets. It also deletes the group if it has no members and
+// no offsets left. It returns false if the deletions did not all fit into the current batch.
+func (s *Shard) expireGroupOffsets(g *group) (done bool) {
 	var gone []offsetKey
 	left := 0
 	for topic, parts := range g.offsets {
 		for p, c := range parts {
-			if k := (offsetKey{g.id, topic, p}); s.expired(g, k, c) {
+			if k := (offsetKey{g.id, topic, p}); s.isOffsetExpired(g, k, c) {
 				gone = append(gone, k)
 			} else {
 				left++
@@ -141,21 +143,21 @@ func (s *Shard) expire(g *group) (done bool) {
 		return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))
 	})
 	for _, k := range gone {
-		if !s.remove(offsetTombstone(k)) {
+		if !s.tryWriteTombstones(offsetTombstone(k)) {
 			return false
 		}
 	}
 	if left == 0 && len(g.open) == 0 && g.isEmpty() {
-		return s.remove(g.tombstones()...)
+		return s.tryWriteTombstones(g.tombstones()...)
 	}
 	return true
 }
 
-// expired reports whether an offset can be deleted. That requires that no member
-// subscribes to its topic. For an empty classic group, the retention time starts when the
-// last member left, otherwise with the commit.
-func (s *Shard) expired(g *group, k offsetKey, c committedOffset) bool {
-	if g.isOpen(k.topic, k.partition) || g.reads(k.topic) {
+// isOffsetExpired reports whether a committed offset has expired. An offset never expires while a
+// member subscribes to its topic. For an empty classic group, the retention period starts when
+// the last member left; otherwise it starts at the time of the commit.
+func (s *Shard) isOffsetExpired(g *group, k offsetKey, c committedOffset) bool {
+	if g.hasPendingTxnOffset(k.topic, k.partition) || g.subscribesToTopic(k.topic) {
 		return false
 	}
 	sinceMs := c.commitMs
@@ -175,8 +177,9 @@ func (s *Shard) expired(g *group, k offsetKey, c committedOffset) bool {
 	return s.nowMs()-sinceMs >= s.cfg.OffsetsRetention.Milliseconds()
 }
 
-// reads reports whether a member may read the topic, whose offsets must then be kept.
-func (g *group) reads(topic string) bool {
+// subscribesToTopic reports whether any member may be subscribed to the topic. The offsets of such a topic
+// must not be deleted.
+func (g *group) subscribesToTopic(topic string) bool {
 	if g.consumers != nil {
 		return g.consumers.subscribes(topic)
 	}

@@ -32,19 +32,19 @@ func (s *Shard) fetch(t coordinator.Ticket, req *kmsg.OffsetFetchRequest) {
 			s.reply(t, resp)
 			return
 		}
-		og.Topics = s.fetchGroup(rg.Group, rg.Topics, req.RequireStable)
+		og.Topics = s.fetchGroupOffsets(rg.Group, rg.Topics, req.RequireStable)
 		resp.Groups = []kmsg.OffsetFetchResponseGroup{og}
 		s.reply(t, resp)
 		return
 	}
-	var topics []kmsg.OffsetFetchRequestGroupTopic // nil: all.
+	var topics []kmsg.OffsetFetchRequestGroupTopic // nil means all topics.
 	if req.Topics != nil {
 		topics = []kmsg.OffsetFetchRequestGroupTopic{}
 	}
 	for _, rt := range req.Topics {
 		topics = append(topics, kmsg.OffsetFetchRequestGroupTopic{Topic: rt.Topic, Partitions: rt.Partitions})
 	}
-	for _, gt := range s.fetchGroup(req.Group, topics, req.RequireStable) {
+	for _, gt := range s.fetchGroupOffsets(req.Group, topics, req.RequireStable) {
 		ot := kmsg.NewOffsetFetchResponseTopic()
 		ot.Topic = gt.Topic
 		for _, gp := range gt.Partitions {
@@ -58,11 +58,11 @@ func (s *Shard) fetch(t coordinator.Ticket, req *kmsg.OffsetFetchRequest) {
 	s.reply(t, resp)
 }
 
-// fetchGroup returns the offsets of a group.
-func (s *Shard) fetchGroup(id string, topics []kmsg.OffsetFetchRequestGroupTopic, stable bool) []kmsg.OffsetFetchResponseGroupTopic {
+// fetchGroupOffsets returns the offsets of a group.
+func (s *Shard) fetchGroupOffsets(id string, topics []kmsg.OffsetFetchRequestGroupTopic, stable bool) []kmsg.OffsetFetchResponseGroupTopic {
 	g := s.groups[id]
 	if g == nil {
-		g = newGroup(id, 0) // It has no offsets.
+		g = newGroup(id, 0) // Treat an unknown group as a group without offsets.
 	}
 	if topics == nil {
 		for _, topic := range sortedKeys(g.offsets) {
@@ -76,19 +76,19 @@ func (s *Shard) fetchGroup(id string, topics []kmsg.OffsetFetchRequestGroupTopic
 		ot := kmsg.NewOffsetFetchResponseGroupTopic()
 		ot.Topic, ot.TopicID = rt.Topic, rt.TopicID
 		for _, p := range rt.Partitions {
-			ot.Partitions = append(ot.Partitions, g.fetchOne(rt, p, stable))
+			ot.Partitions = append(ot.Partitions, g.fetchPartitionOffset(rt, p, stable))
 		}
 		found = append(found, ot)
 	}
 	return found
 }
 
-// fetchOne returns one offset. If the offset belongs to another topic id, the topic was
-// deleted and created again, and there is no offset.
-func (g *group) fetchOne(rt kmsg.OffsetFetchRequestGroupTopic, partition int32, stable bool) kmsg.OffsetFetchResponseGroupTopicPartition {
+// fetchPartitionOffset returns the committed offset of one partition. An offset stored with a different
+// topic id is treated as missing, because the topic was deleted and recreated.
+func (g *group) fetchPartitionOffset(rt kmsg.OffsetFetchRequestGroupTopic, partition int32, stable bool) kmsg.OffsetFetchResponseGroupTopicPartition {
 	op := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 	op.Partition, op.Offset, op.LeaderEpoch, op.Metadata = partition, -1, -1, new("")
-	if stable && g.isOpen(rt.Topic, partition) {
+	if stable && g.hasPendingTxnOffset(rt.Topic, partition) {
 		op.ErrorCode = kerr.UnstableOffsetCommit.Code
 		return op
 	}

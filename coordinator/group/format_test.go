@@ -139,7 +139,7 @@ func againTarget(g *group, n *formattest.Notes) coordinator.Record {
 	n.Say("value.version", consumerValue)
 	n.Say("value.topicPartitions", formatPartitions(g.consumers.target["m1"]))
 	n.Say("value.tags", 0)
-	return targetRecord(g.id, "m1", g.consumers.target["m1"])
+	return targetAssignmentRecord(g.id, "m1", g.consumers.target["m1"])
 }
 
 func againCurrent(g *group, n *formattest.Notes) coordinator.Record {
@@ -152,7 +152,7 @@ func againCurrent(g *group, n *formattest.Notes) coordinator.Record {
 	n.Say("value.assignedPartitions", formatPartitions(m.assigned))
 	n.Say("value.partitionsPendingRevocation", formatPartitions(m.revoking))
 	n.Say("value.tags", 0)
-	return currentRecord(g.id, m)
+	return currentAssignmentRecord(g.id, m)
 }
 
 func againRegex(g *group, n *formattest.Notes) coordinator.Record {

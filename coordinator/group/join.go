@@ -14,9 +14,9 @@ import (
 // JoinGroup versions that change what the coordinator does. The others only change the
 // encoding or add fields with defaults.
 const (
-	joinNeedsMemberID     = 4 // KIP-394: a new member first gets its id.
+	joinNeedsMemberID     = 4 // KIP-394: a new member gets an id and must rejoin with it.
 	joinSkipsAssignment   = 9 // KIP-814: a static leader can be told not to assign partitions.
-	joinRebalanceTimeout  = 1 // Older versions use the session timeout.
+	joinRebalanceTimeout  = 1 // Adds the rebalance timeout; version 0 uses the session timeout.
 	joinLeaveCauseVersion = 8 // KIP-800: the client gives a reason.
 )
 
@@ -35,11 +35,11 @@ func (s *Shard) join(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupReques
 		req.RebalanceTimeoutMillis = req.SessionTimeoutMillis
 	}
 	for i := range req.Protocols {
-		req.Protocols[i].Metadata = bytes.Clone(req.Protocols[i].Metadata) // The bytes may be part of the frame.
+		req.Protocols[i].Metadata = bytes.Clone(req.Protocols[i].Metadata) // Copy, because the bytes may point into the request buffer.
 	}
 	g := s.groups[req.Group]
 	if g != nil && g.consumers != nil && !g.isEmpty() {
-		s.joinConsumers(t, rq, req, g)
+		s.classicJoinToConsumerGroup(t, rq, req, g)
 		return
 	}
 	isNew := g == nil || g.consumers != nil
@@ -58,11 +58,11 @@ func (s *Shard) join(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupReques
 	switch {
 	case !s.hasRoomFor(g, req.MemberID):
 		s.reply(t, joinError(req, "", kerr.GroupMaxSizeReached.Code))
-		s.removeExcess(g, req.MemberID)
-	case !g.compatible(req.ProtocolType, req.Protocols):
+		s.removeMemberOverSizeLimit(g, req.MemberID)
+	case !g.supportsProtocols(req.ProtocolType, req.Protocols):
 		s.reply(t, joinError(req, req.MemberID, kerr.InconsistentGroupProtocol.Code))
 	case req.MemberID == "":
-		s.joinNew(t, rq, req, g)
+		s.joinNewMember(t, rq, req, g)
 	default:
 		s.rejoin(t, rq, req, g)
 	}
@@ -81,29 +81,30 @@ func (s *Shard) hasRoomFor(g *group, id string) bool {
 	case empty:
 		return true
 	case preparing:
-		// The first members to join stay. If the limit was lowered, the last ones to join
-		// again are removed.
+		// During a rebalance, members are admitted in the order in which they join. If MaxSize
+		// was lowered, the members that rejoin last are removed.
 		return m != nil && m.join.isWaiting() || g.joining < s.cfg.MaxSize
 	}
 	return m != nil || len(g.members) < s.cfg.MaxSize
 }
 
-// removeExcess removes a member for which there is no room, so that the others do not wait for
-// it. In Kafka they wait for the rest of the rebalance timeout.
-func (s *Shard) removeExcess(g *group, id string) {
-	if g.has(id) || g.isPending(id) {
+// removeMemberOverSizeLimit removes a member that was rejected because the group is full, so that the
+// rebalance does not wait for it. In Kafka, the other members wait until the rebalance timeout
+// expires.
+func (s *Shard) removeMemberOverSizeLimit(g *group, id string) {
+	if g.hasMember(id) || g.isPending(id) {
 		g.remove(id)
 		s.cancelTimer(timerKey{sessionTimer, g.id, id})
 		s.completeIfJoined(g)
 	}
 }
 
-// joinNew handles a join without a member id.
-func (s *Shard) joinNew(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequest, g *group) {
+// joinNewMember handles a join without a member id.
+func (s *Shard) joinNewMember(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequest, g *group) {
 	if req.InstanceID != nil {
 		id := s.newMemberID(*req.InstanceID)
 		if old, ok := g.statics[*req.InstanceID]; ok {
-			s.replaceStatic(t, req, g, g.byID[old], id)
+			s.replaceStaticMember(t, req, g, g.byID[old], id)
 		} else {
 			s.addMember(t, rq, req, g, id)
 		}
@@ -125,7 +126,7 @@ func (s *Shard) joinNew(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupReq
 // rejoin handles a join with a member id.
 func (s *Shard) rejoin(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequest, g *group) {
 	if g.isPending(req.MemberID) {
-		if req.InstanceID != nil { // Only dynamic members get their id this way.
+		if req.InstanceID != nil { // Pending member ids are only given to dynamic members.
 			s.reply(t, joinError(req, req.MemberID, kerr.UnknownMemberID.Code))
 			return
 		}
@@ -153,8 +154,8 @@ func (s *Shard) rejoin(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequ
 	}
 }
 
-// validate returns an error code unless the sender of a request is the current holder of
-// its member id.
+// validate returns an error code if the member is unknown, or if its instance id now belongs
+// to a different member id.
 func (g *classicGroup) validate(id string, instance *string) (code int16) {
 	if instance != nil {
 		holder, ok := g.statics[*instance]
@@ -165,7 +166,7 @@ func (g *classicGroup) validate(id string, instance *string) (code int16) {
 			return kerr.FencedInstanceID.Code
 		}
 	}
-	if !g.has(id) {
+	if !g.hasMember(id) {
 		return kerr.UnknownMemberID.Code
 	}
 	return 0
@@ -200,22 +201,23 @@ func (s *Shard) updateMember(t coordinator.Ticket, req *kmsg.JoinGroupRequest, g
 	s.rebalanceOrComplete(g, reason+clientReason(req.Version, joinLeaveCauseVersion, req.Reason))
 }
 
-// storeJoin stores a waiting join. If the member's earlier join still waits, the client has
-// given up on it. Kafka never answers that one; here it gets an error.
+// storeJoin stores w as the member's waiting JoinGroup request. If an earlier JoinGroup of the
+// member is still waiting, the client has abandoned it, and it is answered with
+// REBALANCE_IN_PROGRESS. Kafka never answers the earlier request.
 func (s *Shard) storeJoin(g *group, m *member, w waitingRequest) {
 	if before := g.storeJoin(m, w); before.isWaiting() {
 		s.reply(before.ticket, joinFailure(before.version, m.id, kerr.RebalanceInProgress.Code))
 	}
 }
 
-// replaceStatic gives a static member a new id, because it has lost the old one, for
+// replaceStaticMember gives a static member a new id, because it has lost the old one, for
 // example in a restart. The old id is fenced.
-func (s *Shard) replaceStatic(t coordinator.Ticket, req *kmsg.JoinGroupRequest, g *group, m *member, id string) {
+func (s *Shard) replaceStaticMember(t coordinator.Ticket, req *kmsg.JoinGroupRequest, g *group, m *member, id string) {
 	oldID, oldLeader := m.id, g.leader
 	old := *m
-	s.answerJoin(g, m, oldID, kerr.FencedInstanceID.Code)
-	s.answerSync(m, kerr.FencedInstanceID.Code)
-	g.rename(m, id)
+	s.failWaitingJoin(g, m, oldID, kerr.FencedInstanceID.Code)
+	s.failPendingSync(m, kerr.FencedInstanceID.Code)
+	g.changeMemberID(m, id)
 	m.isNew = false
 	s.cancelTimer(timerKey{sessionTimer, g.id, oldID})
 	g.update(m, req.Protocols, req.RebalanceTimeoutMillis, req.SessionTimeoutMillis)
@@ -231,7 +233,8 @@ func (s *Shard) replaceStatic(t coordinator.Ticket, req *kmsg.JoinGroupRequest, 
 		s.storeJoin(g, m, waitingRequest{t, req.Version})
 		s.rebalanceOrComplete(g, "a static member changed the group's protocol")
 	case g.state == completing:
-		// The leader may be computing an assignment for the old id.
+		// Start a new rebalance, because the leader may be computing an assignment for the old
+		// member id.
 		s.storeJoin(g, m, waitingRequest{t, req.Version})
 		s.prepareRebalance(g, "a static member was replaced while the assignment was awaited")
 	default:
@@ -240,8 +243,8 @@ func (s *Shard) replaceStatic(t coordinator.Ticket, req *kmsg.JoinGroupRequest, 
 	}
 }
 
-// persistReplacement finishes replaceStatic if no rebalance is needed. The new id must
-// still be written to the log, or the old one would return after a failover.
+// persistReplacement finishes replacing a static member when no rebalance is needed. It writes
+// the new member id to the log, because otherwise a failover would restore the old id.
 func (s *Shard) persistReplacement(t coordinator.Ticket, req *kmsg.JoinGroupRequest, g *group, m *member, old member, oldLeader string) {
 	resp := s.joinResponse(g, m, req.Version)
 	if leads := g.leader == m.id; req.Version >= joinSkipsAssignment {
@@ -255,7 +258,7 @@ func (s *Shard) persistReplacement(t coordinator.Ticket, req *kmsg.JoinGroupRequ
 	s.reply(t, resp)
 	s.undo = func(code int16, _ error) {
 		s.cancelTimer(timerKey{sessionTimer, g.id, m.id})
-		g.rename(m, old.id)
+		g.changeMemberID(m, old.id)
 		g.update(m, old.protocols, old.rebalanceMs, old.sessionMs)
 		s.resetSession(g, m)
 		failed := s.joinResponse(g, m, req.Version)
@@ -264,8 +267,8 @@ func (s *Shard) persistReplacement(t coordinator.Ticket, req *kmsg.JoinGroupRequ
 	}
 }
 
-// joinResponse returns the response to a join of this generation. Only the leader gets the list
-// of members.
+// joinResponse returns a member's JoinGroup response for the current generation. Only the
+// leader gets the list of members.
 func (s *Shard) joinResponse(g *group, m *member, version int16) *kmsg.JoinGroupResponse {
 	resp := joinFailure(version, m.id, 0)
 	resp.Generation = g.generation
@@ -284,8 +287,8 @@ func (s *Shard) joinResponse(g *group, m *member, version int16) *kmsg.JoinGroup
 	return resp
 }
 
-// answerJoin answers a waiting join with an error.
-func (s *Shard) answerJoin(g *group, m *member, id string, code int16) {
+// failWaitingJoin answers the member's waiting JoinGroup request, if there is one, with an error.
+func (s *Shard) failWaitingJoin(g *group, m *member, id string, code int16) {
 	if w := g.takeJoin(m); w.isWaiting() {
 		s.reply(w.ticket, joinFailure(w.version, id, code))
 	}
@@ -301,7 +304,8 @@ func joinFailure(version int16, id string, code int16) *kmsg.JoinGroupResponse {
 	return resp
 }
 
-// clientReason returns the client's reason for a log line.
+// clientReason formats the reason that a client gave for joining or leaving (KIP-800) for use
+// in a log message.
 func clientReason(version, since int16, reason *string) string {
 	if version < since || reason == nil || *reason == "" {
 		return ""

@@ -26,12 +26,12 @@ func (s *Shard) heartbeat(t coordinator.Ticket, req *kmsg.HeartbeatRequest) {
 	case g.consumers != nil:
 		resp.ErrorCode = s.classicHeartbeatInConsumerGroup(g, req)
 	default:
-		resp.ErrorCode = s.beat(g, req)
+		resp.ErrorCode = s.classicGroupHeartbeat(g, req)
 	}
 	s.reply(t, resp)
 }
 
-func (s *Shard) beat(g *group, req *kmsg.HeartbeatRequest) int16 {
+func (s *Shard) classicGroupHeartbeat(g *group, req *kmsg.HeartbeatRequest) int16 {
 	if code := g.validate(req.MemberID, req.InstanceID); code != 0 {
 		return code
 	}
@@ -45,8 +45,8 @@ func (s *Shard) beat(g *group, req *kmsg.HeartbeatRequest) int16 {
 	return 0
 }
 
-// leave handles LeaveGroup (13), versions 0 to 5. Tools can remove a static member by its
-// instance id only.
+// leave handles LeaveGroup (13), versions 0 to 5. Admin tools can remove a static member by
+// its instance id, without giving the member id.
 func (s *Shard) leave(t coordinator.Ticket, req *kmsg.LeaveGroupRequest) {
 	resp := req.ResponseKind().(*kmsg.LeaveGroupResponse)
 	if req.Group == "" {
@@ -61,7 +61,7 @@ func (s *Shard) leave(t coordinator.Ticket, req *kmsg.LeaveGroupRequest) {
 	g := s.groups[req.Group]
 	var codes []int16
 	if g != nil && g.consumers != nil {
-		codes = s.leaveConsumers(g, leaving)
+		codes = s.classicLeaveFromConsumerGroup(g, leaving)
 	}
 	left := false
 	for i, l := range leaving {
@@ -69,7 +69,7 @@ func (s *Shard) leave(t coordinator.Ticket, req *kmsg.LeaveGroupRequest) {
 		if codes != nil {
 			code = codes[i]
 		} else if g != nil {
-			code = s.leaveOne(g, l)
+			code = s.removeLeavingMember(g, l)
 		}
 		left = left || code == 0
 		if req.Version < leaveBatchVersion {
@@ -92,8 +92,8 @@ func (s *Shard) leave(t coordinator.Ticket, req *kmsg.LeaveGroupRequest) {
 	}
 }
 
-// leaveOne removes one member.
-func (s *Shard) leaveOne(g *group, l kmsg.LeaveGroupRequestMember) int16 {
+// removeLeavingMember removes one member.
+func (s *Shard) removeLeavingMember(g *group, l kmsg.LeaveGroupRequestMember) int16 {
 	id := l.MemberID
 	switch {
 	case id == "" && l.InstanceID == nil:
@@ -110,8 +110,8 @@ func (s *Shard) leaveOne(g *group, l kmsg.LeaveGroupRequestMember) int16 {
 		}
 	}
 	if m := g.byID[id]; m != nil {
-		s.answerJoin(g, m, "", kerr.UnknownMemberID.Code)
-		s.answerSync(m, kerr.UnknownMemberID.Code)
+		s.failWaitingJoin(g, m, "", kerr.UnknownMemberID.Code)
+		s.failPendingSync(m, kerr.UnknownMemberID.Code)
 	}
 	g.remove(id)
 	s.cancelTimer(timerKey{sessionTimer, g.id, id})

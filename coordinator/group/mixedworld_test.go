@@ -238,7 +238,7 @@ func (w *mixedWorld) checkTarget(c *consumerGroup) error {
 	cluster := w.machine.Shard().(*Shard).cluster
 	given := make(assign.Partitions)
 	for _, id := range sortedKeys(c.target) {
-		names := c.subscribedNames(c.members[id])
+		names := c.subscribedTopicNames(c.members[id])
 		for topic, list := range c.target[id] {
 			t, ok := cluster.TopicByID(topic)
 			if !ok || !slices.Contains(names, t.Name) {
@@ -252,7 +252,7 @@ func (w *mixedWorld) checkTarget(c *consumerGroup) error {
 			}
 		}
 	}
-	for _, name := range c.allNames() {
+	for _, name := range c.allSubscribedTopics() {
 		t, _ := cluster.Topic(name)
 		for n := range t.Partitions {
 			if !given.Has(t.ID, n) {

@@ -15,9 +15,9 @@ type committedOffset struct {
 	leaderEpoch int32 // -1 if the client did not send it.
 	metadata    string
 	commitMs    int64
-	expireMs    int64    // -1 for the shard's retention time.
+	expireMs    int64    // The expiration time; -1 if Config.OffsetsRetention applies.
 	topicID     [16]byte // Zero if the client did not send it.
-	at          int64    // The offset of its record.
+	at          int64    // The offset of this commit's record in __consumer_offsets.
 }
 
 // replayOffset applies the record of a committed offset, or its tombstone.
@@ -56,7 +56,7 @@ func (s *Shard) replayOffset(at coordinator.At, k offsetKey, value []byte) error
 		s.pending[at.ProducerID] = make(map[offsetKey]committedOffset)
 	}
 	s.pending[at.ProducerID][k] = c
-	s.groups[k.group].openFor(k, at.ProducerID)
+	s.groups[k.group].addPendingTxnOffset(k, at.ProducerID)
 	return nil
 }
 
@@ -66,7 +66,7 @@ func (s *Shard) ReplayMarker(producerID int64, _ int16, commit bool) {
 	s.replayed++
 	for k, c := range s.pending[producerID] {
 		g := s.groups[k.group]
-		g.closeFor(k, producerID)
+		g.removePendingTxnOffset(k, producerID)
 		if old, ok := g.offsets[k.topic][k.partition]; commit && (!ok || old.at < c.at) {
 			g.putOffset(k, c)
 		}
@@ -75,7 +75,8 @@ func (s *Shard) ReplayMarker(producerID int64, _ int16, commit bool) {
 	delete(s.pending, producerID)
 }
 
-// dropOffset removes an offset, also from open transactions.
+// dropOffset removes a committed offset, and any commits for the same key that are pending in
+// open transactions.
 func (s *Shard) dropOffset(k offsetKey) {
 	g := s.groups[k.group]
 	if g == nil {
@@ -99,8 +100,8 @@ func (s *Shard) dropOffset(k offsetKey) {
 	s.removeIfUnused(g)
 }
 
-// removeIfUnused removes a group that has nothing left in the log, but only during the load. Later
-// such a group stays until the next cleanup, as in Kafka.
+// removeIfUnused removes a group that has no metadata and no offsets left, but only while the
+// shard is loading. After loading, such a group stays until the next cleanup, as in Kafka.
 func (s *Shard) removeIfUnused(g *group) {
 	if !s.loaded && g.stored == nil && g.consumers == nil && len(g.offsets) == 0 && len(g.open) == 0 {
 		delete(s.groups, g.id)
@@ -117,8 +118,8 @@ func (g *group) putOffset(k offsetKey, c committedOffset) {
 	g.offsets[k.topic][k.partition] = c
 }
 
-// openFor records that an open transaction contains an offset for a partition.
-func (g *group) openFor(k offsetKey, producer int64) {
+// addPendingTxnOffset records that an open transaction contains an offset for a partition.
+func (g *group) addPendingTxnOffset(k offsetKey, producer int64) {
 	if g.open == nil {
 		g.open = make(map[string]map[int32]map[int64]struct{})
 	}
@@ -131,7 +132,7 @@ func (g *group) openFor(k offsetKey, producer int64) {
 	g.open[k.topic][k.partition][producer] = struct{}{}
 }
 
-func (g *group) closeFor(k offsetKey, producer int64) {
+func (g *group) removePendingTxnOffset(k offsetKey, producer int64) {
 	producers := g.open[k.topic][k.partition]
 	if delete(producers, producer); len(producers) > 0 {
 		return
@@ -141,12 +142,12 @@ func (g *group) closeFor(k offsetKey, producer int64) {
 	}
 }
 
-func (g *group) isOpen(topic string, partition int32) bool {
+func (g *group) hasPendingTxnOffset(topic string, partition int32) bool {
 	return len(g.open[topic][partition]) > 0
 }
 
-// skip ignores a record of an unknown type. It logs the first record of each type.
-func (s *Shard) skip(at coordinator.At, typ uint16) {
+// skipUnknownRecord ignores a record of an unknown type. It logs the first record of each type.
+func (s *Shard) skipUnknownRecord(at coordinator.At, typ uint16) {
 	if s.skipped[typ] {
 		return
 	}

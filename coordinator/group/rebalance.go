@@ -29,7 +29,7 @@ func (s *Shard) prepareRebalance(g *group, reason string) {
 		slog.Int("generation", int(g.generation)), slog.Int("members", len(g.members)), slog.String("reason", reason))
 	g.transitionTo(preparing, s.nowMs())
 	if !first {
-		s.completeOrWait(g)
+		s.completeJoinOrWait(g)
 		return
 	}
 	g.initial = initialDelay{
@@ -39,9 +39,9 @@ func (s *Shard) prepareRebalance(g *group, reason string) {
 	s.setTimer(timerKey{kind: joinTimer, group: g.id}, g.initial.delay)
 }
 
-// completeOrWait ends the rebalance's first part if all members have joined. If not, it
-// waits for the longest rebalance timeout of the members.
-func (s *Shard) completeOrWait(g *group) {
+// completeJoinOrWait completes the join phase of the rebalance if all members have joined.
+// Otherwise it sets the join timer to the longest rebalance timeout of the members.
+func (s *Shard) completeJoinOrWait(g *group) {
 	if g.allJoined() {
 		s.completeJoin(g)
 		return
@@ -49,15 +49,15 @@ func (s *Shard) completeOrWait(g *group) {
 	s.setTimer(timerKey{kind: joinTimer, group: g.id}, g.rebalanceTimeout())
 }
 
-// completeIfJoined ends the rebalance's first part if all members have joined. The first
-// rebalance of a group always waits for more members.
+// completeIfJoined completes the join phase of the rebalance if all members have joined. It
+// does nothing in the first rebalance of an empty group, which always waits for more members.
 func (s *Shard) completeIfJoined(g *group) {
 	if g.state == preparing && g.previous != empty && g.allJoined() {
 		s.completeJoin(g)
 	}
 }
 
-// joinExpired runs when the time to join is over.
+// joinExpired runs when the join phase of a rebalance times out.
 func (s *Shard) joinExpired(g *group) {
 	if in := &g.initial; in.grew && in.remaining > 0 {
 		// Members are still joining, so wait for more.
@@ -70,8 +70,8 @@ func (s *Shard) joinExpired(g *group) {
 	s.completeJoin(g)
 }
 
-// completeJoin ends the rebalance's first part. It removes dynamic members that have not
-// joined. Static ones stay until their session expires.
+// completeJoin completes the join phase of the rebalance. It removes dynamic members that have
+// not rejoined. Static members stay until their session expires.
 func (s *Shard) completeJoin(g *group) {
 	g.initial = initialDelay{}
 	s.cancelTimer(timerKey{kind: joinTimer, group: g.id})
@@ -90,8 +90,8 @@ func (s *Shard) completeJoin(g *group) {
 	}
 	g.nextGeneration(s.nowMs())
 	if g.state == empty {
-		// If the log refuses this record, a failover restores the last generation, whose
-		// members then expire again. That does no harm.
+		// It is harmless if appending this record fails: a failover then restores the previous
+		// generation, and the sessions of its members expire again.
 		s.cfg.Logger.Info("group is empty", slog.String("group", g.id), slog.Int("generation", int(g.generation)))
 		s.write(g.record())
 		return
@@ -129,8 +129,8 @@ func (s *Shard) sessionExpired(g *group, id string) {
 		return
 	}
 	s.cfg.Logger.Info("member's session expired", slog.String("group", g.id), slog.String("member", id))
-	s.answerJoin(g, m, "", kerr.UnknownMemberID.Code)
-	s.answerSync(m, kerr.UnknownMemberID.Code)
+	s.failWaitingJoin(g, m, "", kerr.UnknownMemberID.Code)
+	s.failPendingSync(m, kerr.UnknownMemberID.Code)
 	g.remove(id)
 	switch {
 	case g.state == stable || g.state == completing:

@@ -4,25 +4,26 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// stepInput holds everything that determines a member's next step towards its target
+// reconcileInput holds everything that determines a member's next step towards its target
 // assignment.
-type stepInput struct {
-	epoch  int32 // The epoch of the target.
+type reconcileInput struct {
+	epoch  int32 // The epoch of the target assignment.
 	target assign.Partitions
-	// reads reports whether the member subscribes to a topic that exists.
+	// reads reports whether the given topic exists and the member subscribes to it.
 	reads func(assign.TopicID) bool
 	// newSubscription means that the member has just changed its subscription.
 	newSubscription bool
 	// owner returns the member that has a partition; "" if there is none.
 	owner func(assign.TopicID, int32) string
-	// owned holds the partitions that the member reports; nil if it reports none.
+	// owned holds the partitions that the member reports as owned; nil if the request omits
+	// the list.
 	owned assign.Partitions
 }
 
 // next moves a member one step towards its target and returns its next state. That is m
 // itself if the member has to wait or has reached its target. ok is false if m's state is
 // unknown.
-func (c stepInput) next(m *consumerMember) (next *consumerMember, ok bool) {
+func (c reconcileInput) next(m *consumerMember) (next *consumerMember, ok bool) {
 	if !c.newSubscription && m.hasReachedTarget(c.epoch) {
 		return m, true
 	}
@@ -37,7 +38,7 @@ func (c stepInput) next(m *consumerMember) (next *consumerMember, ok bool) {
 		return m, true
 	case unrevoked:
 		switch {
-		case !c.holds(m.revoking):
+		case !c.memberMayOwnAny(m.revoking):
 			return c.moveToTarget(m), true
 		case c.newSubscription:
 			return c.dropUnsubscribed(m), true
@@ -54,16 +55,16 @@ func (c stepInput) next(m *consumerMember) (next *consumerMember, ok bool) {
 	return c.moveToTarget(&fresh), true
 }
 
-// holds reports whether the member may still read some of p. It does until it reports a
-// list without them.
-func (c stepInput) holds(p assign.Partitions) bool {
+// memberMayOwnAny reports whether the member may still own any partition in p. This is assumed until the
+// member reports a list of owned partitions that contains none of them.
+func (c reconcileInput) memberMayOwnAny(p assign.Partitions) bool {
 	return c.owned == nil || c.owned.Overlaps(p)
 }
 
-// moveToTarget compares a member's partitions with its target. First the member keeps its
-// epoch and gives up what is not in the target. Then it moves to the target's epoch and
-// gets the partitions that no other member has.
-func (c stepInput) moveToTarget(m *consumerMember) *consumerMember {
+// moveToTarget advances a member towards its target assignment in two phases. First the member
+// keeps its epoch and revokes the partitions that are not in the target. Then it moves to the
+// target's epoch and receives the target partitions that no other member owns.
+func (c reconcileInput) moveToTarget(m *consumerMember) *consumerMember {
 	keep, revoke, add := make(assign.Partitions), make(assign.Partitions), make(assign.Partitions)
 	for topic, list := range m.assigned {
 		wanted := c.reads(topic)
@@ -84,7 +85,8 @@ func (c stepInput) moveToTarget(m *consumerMember) *consumerMember {
 			if keep.Has(topic, n) {
 				continue
 			}
-			// The member can get back what it is giving up.
+			// Wait if the partition still has an owner. A partition that this member itself is
+			// revoking can be given back to it immediately.
 			if owner := c.owner(topic, n); owner != "" && !m.revoking.Has(topic, n) {
 				waits = true
 			} else {
@@ -94,7 +96,7 @@ func (c stepInput) moveToTarget(m *consumerMember) *consumerMember {
 	}
 	next := *m
 	next.previousEpoch = m.epoch
-	if len(revoke) > 0 && c.holds(revoke) {
+	if len(revoke) > 0 && c.memberMayOwnAny(revoke) {
 		next.state, next.assigned, next.revoking = unrevoked, keep, revoke
 		return &next
 	}
@@ -110,9 +112,9 @@ func (c stepInput) moveToTarget(m *consumerMember) *consumerMember {
 	return &next
 }
 
-// dropUnsubscribed makes a member give up topics to which it no longer subscribes, without waiting
-// for a new target.
-func (c stepInput) dropUnsubscribed(m *consumerMember) *consumerMember {
+// dropUnsubscribed revokes the member's partitions of topics to which it no longer subscribes,
+// without waiting for a new target assignment.
+func (c reconcileInput) dropUnsubscribed(m *consumerMember) *consumerMember {
 	keep, revoke := make(assign.Partitions), m.revoking.Clone()
 	for topic, list := range m.assigned {
 		if c.reads(topic) {
@@ -128,7 +130,7 @@ func (c stepInput) dropUnsubscribed(m *consumerMember) *consumerMember {
 	}
 	next := *m
 	next.previousEpoch, next.assigned = m.epoch, keep
-	if c.holds(revoke) {
+	if c.memberMayOwnAny(revoke) {
 		next.state, next.revoking = unrevoked, revoke
 	}
 	return &next

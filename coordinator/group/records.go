@@ -114,17 +114,18 @@ func (s *Shard) Replay(at coordinator.At, r coordinator.Record) error {
 	case keyEpoch, keyOldMetadata, keyMember, keyTargetEpoch, keyTarget, keyCurrent, keyRegex:
 		return s.replayConsumer(at, int16(typ), r)
 	default:
-		s.skip(at, typ)
+		s.skipUnknownRecord(at, typ)
 		return nil
 	}
 }
 
-// replayGroup applies a GroupMetadata record. During the load it also restores the
-// classic state machine. Later the step that wrote the record has already changed it.
+// replayGroup applies a GroupMetadata record. While the shard is loading, it also restores the
+// classic state machine from the record. After loading this is unnecessary, because the code
+// that wrote the record has already updated the state machine.
 func (s *Shard) replayGroup(at coordinator.At, id string, value []byte) error {
 	if value == nil {
 		if g := s.groups[id]; g != nil {
-			s.forget(g, at.TimestampMs)
+			s.clearGroupMetadata(g, at.TimestampMs)
 		}
 		return nil
 	}
@@ -142,14 +143,14 @@ func (s *Shard) replayGroup(at coordinator.At, id string, value []byte) error {
 	}
 	g.stored = &v
 	if !s.loaded {
-		g.classicGroup = fromRecord(&v)
+		g.classicGroup = classicGroupFromRecord(&v)
 	}
 	return nil
 }
 
-// forget deletes a group's record. If the group has offsets, it stays as a group that
-// only stores offsets.
-func (s *Shard) forget(g *group, nowMs int64) {
+// clearGroupMetadata clears a group's classic metadata when its tombstone is replayed. If the group has
+// offsets, it stays as a group that only stores offsets.
+func (s *Shard) clearGroupMetadata(g *group, nowMs int64) {
 	g.stored = nil
 	g.classicGroup = classicGroup{sinceMs: nowMs}
 	if len(g.offsets) == 0 && len(g.open) == 0 {
@@ -157,8 +158,9 @@ func (s *Shard) forget(g *group, nowMs int64) {
 	}
 }
 
-// subscribedTopics returns the topics in a consumer's subscription. All versions start
-// with the version and the topics.
+// subscribedTopics returns the topics in a consumer's encoded subscription. It works for every
+// version of the format, because all versions start with the version number and the topic
+// list.
 func subscribedTopics(metadata []byte) (topics []string, ok bool) {
 	if len(metadata) < 6 {
 		return nil, false

@@ -16,22 +16,23 @@ import (
 // patterns.
 const regexPause = 10 * time.Second
 
-// Resolve asks for the topics that match a group's regular expressions. The shard sends
-// it as a message (coordinator.Effects), because a search through all topics takes too
-// long for a step. The answer is Resolved, to the same shard. If there is none, the shard
-// asks again.
+// Resolve asks the broker for the topics that match a group's regular expressions. The shard
+// sends it through coordinator.Effects.Sends, because matching all topics itself would block
+// the shard for too long. The broker passes the result to the same shard as a Resolved input.
+// If no result arrives, the shard asks again.
 type Resolve struct {
 	Group string
 	// Regexes lists all patterns of the group's members, sorted.
 	Regexes []string
-	// Cluster is the image to search.
+	// Cluster is the metadata snapshot whose topics are searched.
 	Cluster Cluster
 	// Visible reports whether the member that caused the lookup may see a topic. Nil
 	// allows all topics.
 	Visible func(topic string) bool
 }
 
-// Resolved is the answer to Resolve. The reply is nil.
+// Resolved is the shard input that carries the result of a Resolve request. The shard
+// acknowledges it with a nil reply.
 type Resolved struct {
 	Group string
 	// Version is the version of the Cluster that was searched.
@@ -40,7 +41,8 @@ type Resolved struct {
 	Topics map[string][]string
 }
 
-// Match runs the lookup.
+// Match matches the regular expressions against the cluster's topic names and returns the
+// result.
 func (r Resolve) Match() Resolved {
 	out := Resolved{Group: r.Group, Version: r.Cluster.Version(), Topics: make(map[string][]string, len(r.Regexes))}
 	compiled := make(map[string]*regexp.Regexp, len(r.Regexes))
@@ -72,7 +74,7 @@ func (r Resolve) Match() Resolved {
 // compile compiles a pattern so that it matches only whole names.
 func compile(expr string) (*regexp.Regexp, error) {
 	if _, err := regexp.Compile(expr); err != nil {
-		return nil, err // Otherwise its parentheses could pair with those added below.
+		return nil, err // Unbalanced parentheses in expr could pair with those added below.
 	}
 	return regexp.Compile(`\A(?:` + expr + `)\z`)
 }
@@ -90,17 +92,17 @@ func validateRegex(expr string) *refusal {
 	return refuse(kerr.InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %s.", expr, why)
 }
 
-// patternLookup is the state of the lookup of a group's patterns. The log may have newer
-// results from another coordinator.
+// patternLookup is the in-memory state of resolving a group's regular expressions to topics.
+// The log may hold newer results, written by another coordinator.
 type patternLookup struct {
 	since   time.Time // When the lookup started; zero if none is in progress.
-	version int64     // The version of the last result, even if it changed nothing.
+	version int64     // The Cluster.Version of the last result, even if that result changed nothing.
 	atMs    int64
 }
 
-// changeRegex runs before a member changes its pattern. matched reports whether the
-// topics that the member reads have changed. It is false for a new pattern, whose topics
-// are not known yet.
+// changeRegex is called before a member changes its subscription regex. The result "matched"
+// reports whether the member's subscribed topics have changed. It is false for a regex that is
+// new to the group, because the matching topics are not known yet.
 func (ch *groupChange) changeRegex(was, is string) (matched bool, err *refusal) {
 	if was == is {
 		return false, nil
@@ -118,8 +120,8 @@ func (ch *groupChange) changeRegex(was, is string) (matched bool, err *refusal) 
 	return matched, nil
 }
 
-// dropRegex removes a pattern to which no member subscribes.
-func (ch *groupChange) dropRegex(regex string) {
+// dropRegexIfUnused removes a pattern to which no member subscribes.
+func (ch *groupChange) dropRegexIfUnused(regex string) {
 	if regex != "" && ch.now.patterns[regex] == 0 {
 		ch.forgetRegex(regex)
 	}
@@ -129,7 +131,7 @@ func (ch *groupChange) forgetRegex(regex string) {
 	if _, ok := ch.now.regexes[regex]; !ok {
 		return
 	}
-	delete(ch.nextState().regexes, regex)
+	delete(ch.mutableState().regexes, regex)
 	ch.write(consumerTombstone(keyRegex, ch.g.id, regex))
 }
 
@@ -160,8 +162,8 @@ func (ch *groupChange) refreshRegexes(rq Request) {
 	}
 }
 
-// storeResolved stores the result of a lookup.
-func (s *Shard) storeResolved(t coordinator.Ticket, in Resolved) {
+// storeResolvedRegexes stores the topics that were found to match a group's regular expressions.
+func (s *Shard) storeResolvedRegexes(t coordinator.Ticket, in Resolved) {
 	defer s.reply(t, nil)
 	g := s.groups[in.Group]
 	if g == nil || g.consumers == nil {
@@ -181,10 +183,11 @@ func (s *Shard) storeResolved(t coordinator.Ticket, in Resolved) {
 		}
 		differs = differs || !same
 		r := resolvedPattern{topics: in.Topics[regex], version: in.Version, atMs: now}
-		ch.nextState().regexes[regex] = r
+		ch.mutableState().regexes[regex] = r
 		ch.write(regexRecord(g.id, regex, r))
 	}
-	// Compare the hash again, because a new pattern's topics were not known until now.
+	// Force bumpEpoch to recompute the hash of the subscribed topics, because the topics that
+	// match a new regex were not known until now.
 	ch.hashedAt = 0
 	ch.bumpEpoch(differs)
 	ch.apply()

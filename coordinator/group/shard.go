@@ -24,9 +24,11 @@ type Request struct {
 	// ClientHost is the client's address for DescribeGroups. Kafka writes it as
 	// /10.0.0.1.
 	ClientHost string
-	// Guard is used by TxnOffsetCommit; see coordinator.Within.
+	// Guard is the transaction verification guard of a TxnOffsetCommit request; see
+	// coordinator.Within.
 	Guard uint64
-	// Cluster is the image of the cluster for this request. Nil means the last one.
+	// Cluster is the cluster metadata for this request. If it is nil, the shard uses the
+	// metadata that it received last.
 	Cluster Cluster
 	// Visible reports whether the client may see a topic. Nil allows all topics.
 	Visible func(topic string) bool
@@ -57,22 +59,24 @@ type Shard struct {
 	cfg    Config
 	loaded bool
 	groups map[string]*group
-	// pending holds the offsets of open transactions by producer id. It is in the log.
+	// pending holds the offsets of open transactions by producer id. These offsets are also
+	// stored in the log.
 	pending map[int64]map[offsetKey]committedOffset
 	cleanup cleanup
 	skipped map[uint16]bool // Unknown record types that were skipped.
 	// replayed is the number of records and markers since the load began.
 	replayed int64
-	cluster  Cluster // The newest image from a request.
+	cluster  Cluster // The newest cluster metadata received with a request.
 
-	// These fields belong to the current step. If the log refuses the step's records, undo
-	// reverts the step's changes in memory. It is nil if there is nothing to revert.
+	// These fields are reset for each input that the shard handles (a step). If the log
+	// refuses the step's records, undo reverts the step's changes in memory. undo is nil if
+	// there is nothing to revert.
 	now     time.Time
 	rand    interface{ Uint64() uint64 }
 	eff     coordinator.Effects
 	written int // The size of the keys in eff.Records, in bytes.
 	undo    func(code int16, err error)
-	kept    coordinator.Effects // The effects of the last step.
+	kept    coordinator.Effects // The effects of the previous input, kept for Refused.
 }
 
 // offsetKey identifies a committed offset within a shard.
@@ -96,31 +100,31 @@ func New(cfg Config) *Shard {
 
 // Step implements coordinator.Shard. in is a Request, TopicsDeleted or Resolved.
 func (s *Shard) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordinator.Effects {
-	s.begin(m)
+	s.beginStep(m)
 	switch in := in.(type) {
 	case Request:
-		s.request(t, in)
+		s.handleRequest(t, in)
 	case TopicsDeleted:
 		s.topicsDeleted(t, in)
 	case Resolved:
-		s.storeResolved(t, in)
+		s.storeResolvedRegexes(t, in)
 	default:
 		panic(fmt.Sprintf("BUG: group shard was given a %T", in))
 	}
-	return s.end()
+	return s.endStep()
 }
 
-func (s *Shard) request(t coordinator.Ticket, rq Request) {
+func (s *Shard) handleRequest(t coordinator.Ticket, rq Request) {
 	s.storeCluster(rq.Cluster)
 	switch req := rq.Body.(type) {
 	case *kmsg.ConsumerGroupHeartbeatRequest:
-		s.consumerBeat(t, rq, req)
+		s.consumerGroupHeartbeat(t, rq, req)
 	case *kmsg.ConsumerGroupDescribeRequest:
-		s.describeConsumers(t, req)
+		s.handleConsumerGroupDescribe(t, req)
 	case *kmsg.JoinGroupRequest:
 		s.join(t, rq, req)
 	case *kmsg.SyncGroupRequest:
-		s.sync(t, req)
+		s.handleSyncGroup(t, req)
 	case *kmsg.HeartbeatRequest:
 		s.heartbeat(t, req)
 	case *kmsg.LeaveGroupRequest:
@@ -144,13 +148,13 @@ func (s *Shard) request(t coordinator.Ticket, rq Request) {
 	}
 }
 
-// Refused implements coordinator.Shard. State that is only in memory stays changed unless
-// the step has set undo. The sender of the request gets an error.
+// Refused implements coordinator.Shard. It handles a failed append: the sender of the request
+// gets an error. Changes to in-memory state are reverted only if the handler has set s.undo.
 func (s *Shard) Refused(m coordinator.Moment, t coordinator.Ticket, in any, err error) coordinator.Effects {
 	undo, kept := s.undo, s.kept
-	s.begin(m)
+	s.beginStep(m)
 	if undo != nil {
-		undo(appendCode(err), err)
+		undo(errorCodeForFailedAppend(err), err)
 	} else {
 		s.eff.Timers = kept.Timers
 		for _, r := range kept.Replies {
@@ -159,16 +163,16 @@ func (s *Shard) Refused(m coordinator.Moment, t coordinator.Ticket, in any, err 
 			}
 		}
 	}
-	if t != 0 && !s.answered(t) {
+	if t != 0 && !s.hasReplyFor(t) {
 		s.replyRefused(t, in, err)
 	}
-	// The runtime counts these errors. If too few replicas are in sync, every commit
-	// causes one.
+	// Log only at debug level, because every commit fails here while too few replicas are in
+	// sync. The coordinator runtime counts these errors.
 	s.cfg.Logger.Debug("log refused records of a group", slog.Any("err", err))
-	return s.end()
+	return s.endStep()
 }
 
-func (s *Shard) answered(t coordinator.Ticket) bool {
+func (s *Shard) hasReplyFor(t coordinator.Ticket) bool {
 	return slices.ContainsFunc(s.eff.Replies, func(r coordinator.Reply) bool { return r.To == t })
 }
 
@@ -177,11 +181,11 @@ type timerKind int8
 
 const (
 	sessionTimer timerKind = iota // A member's session expires.
-	joinTimer                     // Members had enough time to join.
-	syncTimer                     // Members had enough time to sync.
+	joinTimer                     // The deadline for JoinGroup expires.
+	syncTimer                     // The deadline for SyncGroup expires.
 	cleanupTimer                  // Delete expired offsets.
 	topicsTimer                   // Continue deleting the offsets of deleted topics.
-	revokeTimer                   // A member had enough time to give up its partitions.
+	revokeTimer                   // A member's deadline to revoke its partitions expires.
 )
 
 // timerKey is the key of a shard's timer. group is empty for timers of the whole shard,
@@ -211,62 +215,62 @@ func (k timerKey) String() string {
 
 // Fired implements coordinator.Shard.
 func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
-	s.begin(m)
+	s.beginStep(m)
 	k := key.(timerKey)
 	g := s.groups[k.group]
 	switch {
 	case k.kind == cleanupTimer:
-		s.clean()
+		s.cleanUpExpiredOffsets()
 	case k.kind == topicsTimer:
-		s.cleanTopics()
+		s.cleanUpDeletedTopicOffsets()
 	case g == nil: // The group was deleted.
 	case g.consumers != nil:
-		s.consumerTimer(g, k)
+		s.handleConsumerTimer(g, k)
 	case k.kind == sessionTimer:
 		s.sessionExpired(g, k.member)
 	case k.kind == joinTimer:
 		s.joinExpired(g)
 	case k.kind == syncTimer:
-		s.syncExpired(g)
+		s.onSyncTimeout(g)
 	}
-	return s.end()
+	return s.endStep()
 }
 
 // Loaded implements coordinator.Shard. Every member gets a new session, because it could
 // not send heartbeats while there was no coordinator.
 func (s *Shard) Loaded(m coordinator.Moment) coordinator.Effects {
-	s.begin(m)
+	s.beginStep(m)
 	s.loaded = true
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
 		if g.consumers != nil {
-			s.consumersLoaded(g)
+			s.restartConsumerTimers(g)
 			continue
 		}
 		for _, mem := range g.members {
 			s.resetSession(g, mem)
 		}
-		if len(g.members) > s.cfg.MaxSize { // The setting was lowered.
+		if len(g.members) > s.cfg.MaxSize { // MaxSize was lowered after the members joined.
 			s.prepareRebalance(g, "the group is larger than group.max.size")
 		}
 	}
 	s.setTimer(timerKey{kind: cleanupTimer}, s.cfg.RetentionCheckInterval)
-	return s.end()
+	return s.endStep()
 }
 
-func (s *Shard) begin(m coordinator.Moment) {
+func (s *Shard) beginStep(m coordinator.Moment) {
 	s.now, s.rand = m.Now, m.Rand
 	s.eff, s.written, s.undo = coordinator.Effects{}, 0, nil
 }
 
-func (s *Shard) end() coordinator.Effects {
+func (s *Shard) endStep() coordinator.Effects {
 	s.kept = s.eff
 	return s.eff
 }
 
 func (s *Shard) nowMs() int64 { return s.now.UnixMilli() }
 
-// reply answers a ticket. body may be nil.
+// reply queues the reply to the request that t identifies. body may be nil.
 func (s *Shard) reply(t coordinator.Ticket, body any) {
 	s.eff.Replies = append(s.eff.Replies, coordinator.Reply{To: t, Body: body})
 }
@@ -310,8 +314,8 @@ func (s *Shard) newConsumerID() string {
 
 func (s *Shard) randomUUID() (hi, lo uint64) {
 	hi, lo = s.rand.Uint64(), s.rand.Uint64()
-	hi = hi&^0xf000 | 0x4000         // Version 4,
-	lo = lo&^(3<<62) | uint64(1)<<63 // variant 1.
+	hi = hi&^0xf000 | 0x4000         // UUID version 4.
+	lo = lo&^(3<<62) | uint64(1)<<63 // UUID variant 1.
 	return hi, lo
 }
 

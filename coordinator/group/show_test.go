@@ -208,7 +208,7 @@ func (s *Shard) hard() string {
 		if g.consumers != nil {
 			out.WriteString(showConsumers(g))
 		}
-		for _, k := range g.everyOffset() {
+		for _, k := range g.allOffsetKeys() {
 			if c, ok := g.offsets[k.topic][k.partition]; ok {
 				fmt.Fprintf(&out, "offset/%s/%s/%d %s\n", id, k.topic, k.partition, showCommitted(c))
 			}

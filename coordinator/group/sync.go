@@ -9,13 +9,13 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// syncNamesProtocol is the SyncGroup version from which on the request must name the
-// protocol (KIP-559).
+// syncNamesProtocol is the first SyncGroup version in which the request must include the
+// protocol type and name (KIP-559).
 const syncNamesProtocol = 5
 
-// sync handles SyncGroup (14), versions 0 to 5. The leader sends the assignment, and
+// handleSyncGroup handles SyncGroup (14), versions 0 to 5. The leader sends the assignment, and
 // every member gets its part.
-func (s *Shard) sync(t coordinator.Ticket, req *kmsg.SyncGroupRequest) {
+func (s *Shard) handleSyncGroup(t coordinator.Ticket, req *kmsg.SyncGroupRequest) {
 	w := waitingRequest{t, req.Version}
 	g := s.groups[req.Group]
 	switch {
@@ -30,7 +30,7 @@ func (s *Shard) sync(t coordinator.Ticket, req *kmsg.SyncGroupRequest) {
 		return
 	}
 	if g.consumers != nil {
-		s.syncConsumer(t, req, g)
+		s.classicSyncInConsumerGroup(t, req, g)
 		return
 	}
 	if code := g.validateSync(req); code != 0 {
@@ -42,12 +42,13 @@ func (s *Shard) sync(t coordinator.Ticket, req *kmsg.SyncGroupRequest) {
 	case preparing:
 		s.reply(t, syncFailure(w, kerr.RebalanceInProgress.Code))
 	case completing:
-		// The client has given up on an earlier sync.
-		s.answerSync(m, kerr.RebalanceInProgress.Code)
+		// If an earlier SyncGroup request of this member is still waiting, fail it, because
+		// the client has abandoned it.
+		s.failPendingSync(m, kerr.RebalanceInProgress.Code)
 		m.sync = w
 		delete(g.pendingSync, m.id)
 		if g.leader == m.id {
-			s.assign(g, req)
+			s.storeLeaderAssignment(g, req)
 		}
 	case stable:
 		delete(g.pendingSync, m.id)
@@ -69,9 +70,10 @@ func (g *classicGroup) validateSync(req *kmsg.SyncGroupRequest) int16 {
 	return 0
 }
 
-// assign stores the leader's assignment. Like all replies, those with the assignment wait
-// for its record. If the log refuses the record, all members have to join again.
-func (s *Shard) assign(g *group, req *kmsg.SyncGroupRequest) {
+// storeLeaderAssignment stores the assignment that the group leader sent. The SyncGroup responses are sent
+// only after the assignment's record is committed. If the log refuses the record, all members
+// have to rejoin.
+func (s *Shard) storeLeaderAssignment(g *group, req *kmsg.SyncGroupRequest) {
 	parts := make(map[string][]byte, len(req.GroupAssignment))
 	for _, a := range req.GroupAssignment {
 		parts[a.MemberID] = a.MemberAssignment
@@ -105,19 +107,20 @@ func (s *Shard) assign(g *group, req *kmsg.SyncGroupRequest) {
 	}
 }
 
-// resetAssignment clears the assignment and answers the waiting syncs with an error.
+// resetAssignment clears the assignment and fails the waiting SyncGroup requests with the
+// error code.
 func (s *Shard) resetAssignment(g *group, code int16) {
 	for _, m := range g.members {
 		m.assignment = []byte{}
 		if m.sync.isWaiting() {
-			s.answerSync(m, code)
+			s.failPendingSync(m, code)
 			s.resetSession(g, m)
 		}
 	}
 }
 
-// syncExpired removes the members that did not sync in time.
-func (s *Shard) syncExpired(g *group) {
+// onSyncTimeout removes the members that did not sync in time.
+func (s *Shard) onSyncTimeout(g *group) {
 	if g.state != completing && g.state != stable || len(g.pendingSync) == 0 {
 		return
 	}
@@ -129,8 +132,8 @@ func (s *Shard) syncExpired(g *group) {
 	s.prepareRebalance(g, "members did not sync in time")
 }
 
-// answerSync answers a waiting sync with an error.
-func (s *Shard) answerSync(m *member, code int16) {
+// failPendingSync fails the member's waiting SyncGroup request, if any, with the error code.
+func (s *Shard) failPendingSync(m *member, code int16) {
 	if m.sync.isWaiting() {
 		s.reply(m.sync.ticket, syncFailure(m.sync, code))
 		m.sync = waitingRequest{}

@@ -35,23 +35,23 @@ func (s *Shard) txnCommit(t coordinator.Ticket, guard uint64, req *kmsg.TxnOffse
 			op := kmsg.NewTxnOffsetCommitResponseTopicPartition()
 			op.Partition, op.ErrorCode = rp.Partition, code
 			if code == 0 {
-				op.ErrorCode = s.txnCommitOne(req, rt, rp)
+				op.ErrorCode = s.writeTxnOffset(req, rt, rp)
 			}
 			ot.Partitions = append(ot.Partitions, op)
 		}
 		resp.Topics = append(resp.Topics, ot)
 	}
 	if g == nil && code == 0 {
-		s.keepUnwritten(req.Group)
+		s.keepUnpersistedGroup(req.Group)
 	}
 	s.eff.Within = &coordinator.Within{ProducerID: req.ProducerID, Epoch: req.ProducerEpoch, Guard: guard}
 	s.reply(t, resp)
 }
 
-// validateTxnCommit returns an error code unless this member may commit offsets in a
-// transaction in this generation. A request without a member (always so up to version 2)
-// is accepted, because the producer's epoch fences old clients. Unlike other commits, it
-// is also accepted while the group waits for its assignment.
+// validateTxnCommit returns an error code unless the member may commit transactional offsets
+// in this generation. A request without a member id (versions 0 to 2 never have one) is
+// accepted, because the producer epoch fences stale clients. Unlike a regular commit, a
+// transactional commit is also accepted while the group waits for its assignment.
 func (g *classicGroup) validateTxnCommit(id string, instance *string, generation int32) int16 {
 	switch {
 	case generation < 0 && g.state == empty:
@@ -68,8 +68,8 @@ func (g *classicGroup) validateTxnCommit(id string, instance *string, generation
 	return 0
 }
 
-// txnCommitOne writes one offset.
-func (s *Shard) txnCommitOne(req *kmsg.TxnOffsetCommitRequest, rt kmsg.TxnOffsetCommitRequestTopic, rp kmsg.TxnOffsetCommitRequestTopicPartition) int16 {
+// writeTxnOffset writes the offset of one partition of a TxnOffsetCommit request.
+func (s *Shard) writeTxnOffset(req *kmsg.TxnOffsetCommitRequest, rt kmsg.TxnOffsetCommitRequestTopic, rp kmsg.TxnOffsetCommitRequestTopicPartition) int16 {
 	c := committedOffset{offset: rp.Offset, leaderEpoch: -1, commitMs: s.nowMs(), expireMs: -1}
 	if req.Version >= txnCommitHasEpoch {
 		c.leaderEpoch = rp.LeaderEpoch

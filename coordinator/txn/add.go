@@ -7,38 +7,38 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// add handles one transaction of AddPartitionsToTxn (24), versions 0 to 5, or
+// addPartitions handles one transaction of AddPartitionsToTxn (24), versions 0 to 5, or
 // AddOffsetsToTxn (25), versions 0 to 4. It adds all partitions or none. The caller has
 // checked that they exist and that the client is authorized.
-func (s *Shard) add(t coordinator.Ticket, in Add) {
+func (s *Shard) addPartitions(t coordinator.Ticket, in Add) {
 	if in.VerifyOnly {
-		s.reply(t, s.verify(in))
+		s.reply(t, s.verifyPartitions(in))
 		return
 	}
 	e := s.get(in.TransactionalID)
-	if code := e.checkAdd(in); code != 0 {
-		s.reply(t, addResult(in, func(string, int32) int16 { return code }))
+	if code := e.validateAddPartitions(in); code != 0 {
+		s.reply(t, addPartitionsResponse(in, func(string, int32) int16 { return code }))
 		return
 	}
 	next := *e
 	for _, topic := range in.Topics {
 		next.topics = mergeTopics(next.topics, []Topic{{topic.Topic, topic.Partitions}})
 	}
-	if e.status != ongoing || !e.covers(in) {
+	if e.status != ongoing || !e.containsAllPartitions(in) {
 		if e.status != ongoing {
 			next.status, next.startMs = ongoing, s.nowMs()
 		}
 		next.prevProducerID, next.updateMs, next.clientVersion = noID, s.nowMs(), in.ClientVersion
 		s.write(&next)
-		s.startScanning()
+		s.scheduleTimeoutScan()
 	}
-	s.reply(t, addResult(in, func(string, int32) int16 { return 0 }))
+	s.reply(t, addPartitionsResponse(in, func(string, int32) int16 { return 0 }))
 }
 
-// checkAdd returns an error code unless the producer may add partitions now. It checks for a
-// preparing transaction first: if its end replaces an exhausted producer id, the client
-// already has the new one.
-func (e *entry) checkAdd(in Add) int16 {
+// validateAddPartitions returns an error code unless the producer may add partitions now. It checks for
+// PrepareCommit and PrepareAbort before it compares producer ids, because in these states the
+// client may already use the replacement for a producer id that ran out of epochs.
+func (e *entry) validateAddPartitions(in Add) int16 {
 	switch {
 	case in.TransactionalID == "":
 		return kerr.InvalidRequest.Code
@@ -54,7 +54,7 @@ func (e *entry) checkAdd(in Add) int16 {
 	return 0
 }
 
-func (e *entry) covers(in Add) bool {
+func (e *entry) containsAllPartitions(in Add) bool {
 	for _, topic := range in.Topics {
 		for _, p := range topic.Partitions {
 			if !e.contains(topic.Topic, p) {
@@ -65,10 +65,10 @@ func (e *entry) covers(in Add) bool {
 	return true
 }
 
-// verify checks which partitions are in the producer's open transaction (KIP-890). A
-// partition's leader asks before it appends the first batch of a transaction. Otherwise a
-// transaction could stay open that the coordinator does not know.
-func (s *Shard) verify(in Add) *kmsg.AddPartitionsToTxnResponseTransaction {
+// verifyPartitions checks which partitions are in the producer's open transaction (KIP-890). A partition
+// leader requests this check before it appends the first batch of a transaction. Without the
+// check, the partition could get a hanging transaction that is unknown to the coordinator.
+func (s *Shard) verifyPartitions(in Add) *kmsg.AddPartitionsToTxnResponseTransaction {
 	e := s.get(in.TransactionalID)
 	var code int16
 	switch {
@@ -81,7 +81,7 @@ func (s *Shard) verify(in Add) *kmsg.AddPartitionsToTxnResponseTransaction {
 	case e.isPreparing():
 		code = kerr.ConcurrentTransactions.Code
 	}
-	return addResult(in, func(topic string, partition int32) int16 {
+	return addPartitionsResponse(in, func(topic string, partition int32) int16 {
 		if code == 0 && !e.contains(topic, partition) {
 			return kerr.TransactionAbortable.Code
 		}
@@ -89,8 +89,8 @@ func (s *Shard) verify(in Add) *kmsg.AddPartitionsToTxnResponseTransaction {
 	})
 }
 
-// addResult returns a response with a code for each partition.
-func addResult(in Add, code func(topic string, partition int32) int16) *kmsg.AddPartitionsToTxnResponseTransaction {
+// addPartitionsResponse returns a response with a code for each partition.
+func addPartitionsResponse(in Add, code func(topic string, partition int32) int16) *kmsg.AddPartitionsToTxnResponseTransaction {
 	resp := kmsg.NewAddPartitionsToTxnResponseTransaction()
 	resp.TransactionalID = in.TransactionalID
 	for _, topic := range in.Topics {

@@ -5,11 +5,12 @@ import (
 	"time"
 )
 
-// completeRetry is the pause before a refused record is written again that completes a
-// transaction. The producer has to wait until then.
+// completeRetry is the delay before retrying a failed write of the record that completes a
+// transaction. The producer has to wait for the retry.
 const completeRetry = 100 * time.Millisecond
 
-// markers returns the markers of the transaction's partitions.
+// markers returns the request to write commit or abort markers to the transaction's
+// partitions.
 func (t *transaction) markers() Markers {
 	return Markers{
 		TransactionalID: t.id,
@@ -21,7 +22,8 @@ func (t *transaction) markers() Markers {
 	}
 }
 
-// markersWritten completes a transaction, if it is still the current one of its id.
+// markersWritten completes a transaction whose markers are all written, if it is still the
+// current transaction of its transactional id.
 func (s *Shard) markersWritten(in Written) {
 	e := s.ids[in.TransactionalID]
 	if e == nil || !e.isPreparing() || e.producerID != in.ProducerID || e.epoch != in.Epoch {
@@ -31,18 +33,19 @@ func (s *Shard) markersWritten(in Written) {
 	s.completeTxn(e)
 }
 
-// completeTxn writes that a transaction is complete, and returns its new state.
+// completeTxn writes the record that marks a transaction as complete, and returns the new
+// state.
 func (s *Shard) completeTxn(e *entry) *entry {
-	done := e.completed(s.nowMs())
+	done := e.completedState(s.nowMs())
 	s.write(done)
 	s.cfg.Logger.Debug("transaction was completed", slog.String("transactional_id", e.id),
 		slog.Int64("producer_id", e.producerID), slog.Int("epoch", int(e.epoch)), slog.Bool("committed", e.willCommit()))
 	return done
 }
 
-// completed returns the state of e after all markers are written. An exhausted producer
-// id is replaced only now, because the markers carry the old one.
-func (e *entry) completed(nowMs int64) *entry {
+// completedState returns the state of e after all markers are written. A producer id that ran out
+// of epochs is replaced only at this point, because the markers must carry the old id.
+func (e *entry) completedState(nowMs int64) *entry {
 	done := *e
 	done.status = completeAbort
 	if e.willCommit() {
@@ -56,8 +59,8 @@ func (e *entry) completed(nowMs int64) *entry {
 	return &done
 }
 
-// retryCompletion sets the timer that completes a transaction again after its record was
-// refused.
+// retryCompletion schedules another attempt to write a transaction's completion record, after
+// the log refused that record.
 func (s *Shard) retryCompletion(id string) {
 	s.setTimer(timerKey{kind: completeTimer, id: id}, completeRetry)
 }

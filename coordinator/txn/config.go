@@ -20,9 +20,9 @@ type Config struct {
 	// IDExpirationInterval is how often the shard deletes expired ids. Default 1 h.
 	// Kafka's transaction.remove.expired.transaction.cleanup.interval.ms.
 	IDExpirationInterval time.Duration
-	// Version returns the finalized transaction.version (KIP-890). It determines the
-	// format of records, and how the coordinator itself ends a transaction. Every step
-	// that writes calls it. Default: always 2.
+	// Version returns the finalized transaction.version (KIP-890), which determines the record
+	// format and how the coordinator itself ends a transaction. The shard calls it whenever it
+	// writes records. Default: always 2.
 	Version func() int16
 	// Logger logs what happens to transactions. Default: nothing is logged.
 	Logger *slog.Logger

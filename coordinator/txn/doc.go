@@ -22,7 +22,6 @@
 //
 // Begin with shard.go, then state.go, then end.go.
 //
-// Not here: authorization and whether a topic exists (the broker checks both), the
-// delivery of markers (package marker), and the log, timers and waiting clients (package
-// coordinator).
+// Other packages handle authorization and topic existence checks (the broker), the delivery of
+// markers (package marker), and the log, timers and waiting clients (package coordinator).
 package txn

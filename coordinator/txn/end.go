@@ -15,8 +15,9 @@ type endRequest struct {
 	commit bool
 }
 
-// endDecision is the decision about an EndTxn request. If end is false, code is the
-// response's error code. It is 0 if the transaction already ended with the same outcome.
+// endDecision says how to handle an EndTxn request. If end is true, the coordinator ends the
+// transaction. Otherwise it only responds with code, which is 0 if the transaction already
+// ended with the same outcome.
 type endDecision struct {
 	end  bool
 	code int16
@@ -34,28 +35,28 @@ func (s *Shard) endTxn(q pendingRequest, req *kmsg.EndTxnRequest) {
 	case e == nil:
 		v.code = kerr.InvalidProducerIDMapping.Code
 	case req.Version >= endEpochBump:
-		version, v = epochBump, e.decideEnd(ask)
+		version, v = epochBump, e.decideEndTxnV2(ask)
 	default:
-		v = e.decideEndV1(ask)
+		v = e.decideEndTxnV1(ask)
 	}
 	switch {
 	case v.end:
-		done, ok := s.prepare(e, req.Commit, version)
+		done, ok := s.prepareCommitOrAbort(e, req.Commit, version)
 		if !ok {
-			s.waitForIDs(q)
+			s.waitForProducerIDs(q)
 			return
 		}
-		s.replyEnd(q, req, done.producerID, done.epoch, 0)
+		s.replyEndTxn(q, req, done.producerID, done.epoch, 0)
 	case v.code == 0:
-		s.replyEnd(q, req, e.producerID, e.epoch, 0)
+		s.replyEndTxn(q, req, e.producerID, e.epoch, 0)
 	default:
-		s.replyEnd(q, req, noID, noEpoch, v.code)
+		s.replyEndTxn(q, req, noID, noEpoch, v.code)
 	}
 }
 
-// decideEndV1 decides for clients that keep their epoch from one transaction to the next. It
-// cannot tell whether a delayed EndTxn belongs to the previous transaction.
-func (e *entry) decideEndV1(ask endRequest) endDecision {
+// decideEndTxnV1 decides how to handle EndTxn from a client that keeps its epoch across
+// transactions. It cannot tell whether a delayed EndTxn belongs to the previous transaction.
+func (e *entry) decideEndTxnV1(ask endRequest) endDecision {
 	switch {
 	case ask.id != e.producerID:
 		return endDecision{code: kerr.InvalidProducerIDMapping.Code}
@@ -71,10 +72,10 @@ func (e *entry) decideEndV1(ask endRequest) endDecision {
 	return endDecision{code: kerr.InvalidTxnState.Code}
 }
 
-// decideEnd decides for clients whose epoch increases with every transaction (KIP-890). A
-// client that sends the previous epoch did not get the last response. A client that does
-// not know whether a transaction is open may always abort.
-func (e *entry) decideEnd(ask endRequest) endDecision {
+// decideEndTxnV2 decides how to handle EndTxn from a client whose epoch increases with every
+// transaction (KIP-890). A request with the previous epoch is a retry after a lost response. A
+// client that does not know whether a transaction is open may always abort.
+func (e *entry) decideEndTxnV2(ask endRequest) endDecision {
 	bumped := int(ask.epoch)+1 == int(e.epoch) && e.epoch != maxEpoch // maxEpoch comes from fencing, not from EndTxn.
 	rotated := ask.id == e.prevProducerID && ask.epoch == lastEpoch && e.epoch == 0
 	switch {
@@ -98,10 +99,10 @@ func (e *entry) decideEnd(ask endRequest) endDecision {
 	return endDecision{end: true}
 }
 
-// prepare writes the outcome of e's transaction and sends the markers. It returns the
-// state that e will have when all markers are written. ok is false if that needs a
-// producer id and none is left.
-func (s *Shard) prepare(e *entry, commit bool, version int16) (done *entry, ok bool) {
+// prepareCommitOrAbort writes the PrepareCommit or PrepareAbort record of e's transaction and sends the
+// markers. It returns the state that e will have when all markers are written. ok is false if
+// a new producer id is needed and none is available.
+func (s *Shard) prepareCommitOrAbort(e *entry, commit bool, version int16) (done *entry, ok bool) {
 	next := *e
 	next.status = prepareAbort
 	if commit {
@@ -114,7 +115,7 @@ func (s *Shard) prepare(e *entry, commit bool, version int16) (done *entry, ok b
 	}
 	if version >= epochBump {
 		if e.epochsExhausted() {
-			if next.nextProducerID, ok = s.takeID(); !ok {
+			if next.nextProducerID, ok = s.allocateProducerID(); !ok {
 				return nil, false
 			}
 		}
@@ -125,23 +126,23 @@ func (s *Shard) prepare(e *entry, commit bool, version int16) (done *entry, ok b
 		return s.completeTxn(&next), true
 	}
 	s.eff.Sends = append(s.eff.Sends, next.markers())
-	return next.completed(s.nowMs()), true
+	return next.completedState(s.nowMs()), true
 }
 
-// fence aborts e's transaction with an epoch that no client has, which fences its
-// producer. ok is false if that needs a producer id and none is left.
+// fence aborts e's transaction and bumps the epoch to a value that no client has, which fences
+// the producer. ok is false if a new producer id is needed and none is available.
 func (s *Shard) fence(e *entry) (ok bool) {
 	if version := s.cfg.Version(); version >= epochBump {
-		_, ok = s.prepare(e, false, version)
+		_, ok = s.prepareCommitOrAbort(e, false, version)
 		return ok
 	}
 	fenced := *e
 	fenced.epoch, fenced.last = e.nextEpoch(), noEpoch
-	_, ok = s.prepare(&fenced, false, 0)
+	_, ok = s.prepareCommitOrAbort(&fenced, false, 0)
 	return ok
 }
 
-func (s *Shard) replyEnd(q pendingRequest, req *kmsg.EndTxnRequest, id int64, epoch, code int16) {
+func (s *Shard) replyEndTxn(q pendingRequest, req *kmsg.EndTxnRequest, id int64, epoch, code int16) {
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 	resp.ProducerID, resp.ProducerEpoch = id, epoch
 	resp.ErrorCode = fencedCode(code, req.Version, endFenced)

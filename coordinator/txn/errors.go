@@ -9,15 +9,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// The first versions with the error PRODUCER_FENCED. Older clients get
-// INVALID_PRODUCER_EPOCH, on which they do the same.
+// The first request versions that support the error PRODUCER_FENCED. Older clients get
+// INVALID_PRODUCER_EPOCH, which they handle in the same way.
 const (
 	initFenced = 4
 	endFenced  = 2
 )
 
-// fencedCode returns the error code for a request's version. since is the first version with
-// PRODUCER_FENCED.
+// fencedCode replaces PRODUCER_FENCED with INVALID_PRODUCER_EPOCH for old request versions.
+// since is the first version that supports PRODUCER_FENCED.
 func fencedCode(code, version, since int16) int16 {
 	if code == kerr.ProducerFenced.Code && version < since {
 		return kerr.InvalidProducerEpoch.Code
@@ -25,26 +25,26 @@ func fencedCode(code, version, since int16) int16 {
 	return code
 }
 
-// appendCode returns the error code for a record that the log refused. If the record is
+// appendErrorCode returns the error code for a record that the log refused. If the record is
 // too large, a retry cannot help. Kafka answers UNKNOWN_SERVER_ERROR in that case.
-func appendCode(err error) int16 {
+func appendErrorCode(err error) int16 {
 	if _, ok := errors.AsType[*batch.TooLargeError](err); ok {
 		return kerr.UnknownServerError.Code
 	}
 	return kerr.CoordinatorNotAvailable.Code
 }
 
-// refuse answers a request with an error.
-func (s *Shard) refuse(q pendingRequest, code int16) {
+// replyWithError answers a request with an error.
+func (s *Shard) replyWithError(q pendingRequest, code int16) {
 	switch in := q.in.(type) {
 	case Add:
-		s.reply(q.ticket, addResult(in, func(string, int32) int16 { return code }))
+		s.reply(q.ticket, addPartitionsResponse(in, func(string, int32) int16 { return code }))
 	case Request:
 		switch req := in.Body.(type) {
 		case *kmsg.InitProducerIDRequest:
-			s.replyInit(q, req, noID, noEpoch, code)
+			s.replyInitProducerID(q, req, noID, noEpoch, code)
 		case *kmsg.EndTxnRequest:
-			s.replyEnd(q, req, noID, noEpoch, code)
+			s.replyEndTxn(q, req, noID, noEpoch, code)
 		}
 	}
 }

@@ -8,12 +8,14 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// maxStepBytes bounds the records that one step of a timer writes. A batch must stay below
-// max.message.bytes (1 MiB by default), and producers wait during the step.
+// maxStepBytes limits the size of the records written each time a timer fires, because a batch
+// must stay below max.message.bytes (1 MiB by default), and because producers wait while the
+// timer is handled.
 const maxStepBytes = 256 << 10
 
-// startScanning sets the timer that aborts timed-out transactions, unless it is set.
-func (s *Shard) startScanning() {
+// scheduleTimeoutScan sets the timer that aborts timed-out transactions, unless that timer is
+// already set.
+func (s *Shard) scheduleTimeoutScan() {
 	if s.flags.scanning {
 		return
 	}
@@ -30,19 +32,19 @@ func (s *Shard) abortTimedOut() {
 		}
 		if recordBytes(s.eff.Records) >= maxStepBytes {
 			s.flags.scanning = true
-			s.setTimer(timerKey{kind: scanTimer}, 0) // Continue in another step.
+			s.setTimer(timerKey{kind: scanTimer}, 0) // Fire again immediately to abort the rest.
 			return
 		}
 		if !s.fence(e) {
 			s.flags.timeoutNeedsID = true
-			s.requestIDs()
+			s.requestProducerIDs()
 			continue
 		}
 		s.cfg.Logger.Info("transaction timed out and was aborted", slog.String("transactional_id", id),
 			slog.Int64("producer_id", e.producerID), slog.Int("epoch", int(e.epoch)), slog.Int("timeout_ms", int(e.timeoutMs)))
 	}
 	if len(s.ongoing) > 0 {
-		s.startScanning()
+		s.scheduleTimeoutScan()
 	}
 }
 
@@ -51,12 +53,12 @@ func (t *transaction) timedOut(nowMs int64) bool {
 	return t.timeoutMs != noTimeout && nowMs-t.startMs > int64(t.timeoutMs)
 }
 
-// expire deletes transactional ids that have not been used for IDExpiration.
-func (s *Shard) expire() {
+// deleteExpiredIDs deletes transactional ids that have not been used for IDExpiration.
+func (s *Shard) deleteExpiredIDs() {
 	next := s.cfg.IDExpirationInterval
 	for _, id := range s.expiredIDs() {
 		if recordBytes(s.eff.Records) >= maxStepBytes {
-			next = 0 // Continue in another step.
+			next = 0 // Fire again immediately to delete the rest.
 			break
 		}
 		s.staged[id] = nil
@@ -84,7 +86,7 @@ func (s *Shard) expiredIDs() []string {
 
 // recordBytes returns the approximate size of the records in bytes.
 func recordBytes(recs []coordinator.Record) (n int) {
-	const overhead = 20 // Lengths and deltas, at most.
+	const overhead = 20 // Upper bound for a record's length and delta fields.
 	for _, r := range recs {
 		n += len(r.Key) + len(r.Value) + overhead
 	}

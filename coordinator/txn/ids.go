@@ -2,13 +2,14 @@ package txn
 
 import "github.com/twmb/franz-go/pkg/kerr"
 
-// idBatch is the smallest number of producer ids to ask for. Only new transactional ids
-// need one, and old ids once in 32,000 transactions. Unused ones are lost when the shard
-// moves, so a few are enough.
+// idBatch is the minimum number of producer ids to request at a time. It is small because
+// unused ids are lost when the shard moves to another broker, and because ids are rarely
+// needed: once for a new transactional id, and then once in 32,000 transactions.
 const idBatch = 10
 
-// takeID returns an unused producer id. It stays used even if the log refuses the step.
-func (s *Shard) takeID() (int64, bool) {
+// allocateProducerID allocates an unused producer id. The id is never reused, even if the log refuses the
+// record that contains it.
+func (s *Shard) allocateProducerID() (int64, bool) {
 	if s.nextID == s.endID {
 		return noID, false
 	}
@@ -16,15 +17,15 @@ func (s *Shard) takeID() (int64, bool) {
 	return s.nextID - 1, true
 }
 
-// waitForIDs keeps a request until there are producer ids. It is then handled again from the
-// start, because the state may have changed.
-func (s *Shard) waitForIDs(q pendingRequest) {
+// waitForProducerIDs queues a request until producer ids are available. The request is then handled
+// again from the start, because the state may have changed.
+func (s *Shard) waitForProducerIDs(q pendingRequest) {
 	s.waiting = append(s.waiting, q)
-	s.requestIDs()
+	s.requestProducerIDs()
 }
 
-// requestIDs asks for producer ids, unless a request for them is open.
-func (s *Shard) requestIDs() {
+// requestProducerIDs requests more producer ids, unless such a request is already in flight.
+func (s *Shard) requestProducerIDs() {
 	if s.flags.requestedIDs {
 		return
 	}
@@ -32,15 +33,15 @@ func (s *Shard) requestIDs() {
 	s.eff.Sends = append(s.eff.Sends, WantProducerIDs{Count: int32(max(idBatch, len(s.waiting)))})
 }
 
-// addIDs stores new producer ids and handles the requests that waited for them. If there
-// are none, clients get an error that makes them retry. Kafka chose this code because old
-// clients do not treat it as fatal.
-func (s *Shard) addIDs(in ProducerIDs) {
+// addProducerIDs stores new producer ids and handles the requests that waited for them. If no ids were
+// allocated, the clients get COORDINATOR_LOAD_IN_PROGRESS and retry. Kafka chose this code
+// because old clients do not treat it as fatal.
+func (s *Shard) addProducerIDs(in ProducerIDs) {
 	waiting := s.waiting
 	s.waiting, s.flags.requestedIDs = nil, false
 	if in.Count <= 0 {
 		for _, q := range waiting {
-			s.refuse(q, kerr.CoordinatorLoadInProgress.Code)
+			s.replyWithError(q, kerr.CoordinatorLoadInProgress.Code)
 		}
 		return
 	}

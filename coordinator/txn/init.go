@@ -14,53 +14,55 @@ type producer struct {
 	epoch int16
 }
 
-// initProducerID handles InitProducerId (22), versions 0 to 5, with a transactional id.
-// It makes the client the id's producer, and first aborts an open transaction of the
-// previous one. From version 3 on (KIP-360) a client may send its current producer id and
-// epoch. It is fenced if another producer has replaced it.
+// initProducerID handles InitProducerId (22), versions 0 to 5, with a transactional id. It
+// aborts any open transaction of the previous producer, and then makes the client the current
+// producer of the transactional id. From version 3 on (KIP-360) a client may send its current
+// producer id and epoch. Such a client is fenced if another producer has replaced it.
 func (s *Shard) initProducerID(q pendingRequest, req *kmsg.InitProducerIDRequest) {
 	id, was := *req.TransactionalID, producer{req.ProducerID, req.ProducerEpoch}
 	switch timeout := millis(req.TransactionTimeoutMillis); {
 	case (was.id == noID) != (was.epoch == noEpoch), id == "":
-		s.replyInit(q, req, noID, noEpoch, kerr.InvalidRequest.Code)
+		s.replyInitProducerID(q, req, noID, noEpoch, kerr.InvalidRequest.Code)
 		return
 	case timeout <= 0 || timeout > s.cfg.MaxTimeout:
-		s.replyInit(q, req, noID, noEpoch, kerr.InvalidTransactionTimeout.Code)
+		s.replyInitProducerID(q, req, noID, noEpoch, kerr.InvalidTransactionTimeout.Code)
 		return
 	}
 	e := s.get(id)
-	next, code, ok := s.nextState(e, id, was)
+	next, code, ok := s.stateAfterInit(e, id, was)
 	switch {
 	case !ok:
-		s.waitForIDs(q)
+		s.waitForProducerIDs(q)
 		return
 	case code != 0:
-		s.replyInit(q, req, noID, noEpoch, code)
+		s.replyInitProducerID(q, req, noID, noEpoch, code)
 		return
 	}
 	next.status, next.topics = empty, nil
 	next.timeoutMs = req.TransactionTimeoutMillis
 	next.startMs, next.updateMs = -1, s.nowMs()
 	s.write(next)
-	s.replyInit(q, req, next.producerID, next.epoch, 0)
+	s.replyInitProducerID(q, req, next.producerID, next.epoch, 0)
 	s.cfg.Logger.Debug("producer was initialized", slog.String("transactional_id", id),
 		slog.Int64("producer_id", next.producerID), slog.Int("epoch", int(next.epoch)))
 }
 
-// nextState returns the next state of a transactional id whose current state is e, or
-// an error code. ok is false if that needs a producer id and none is left.
-func (s *Shard) nextState(e *entry, id string, was producer) (next *entry, code int16, ok bool) {
+// stateAfterInit returns the state of a transactional id after InitProducerId, or an error code. e
+// is the current state. ok is false if a new producer id is needed and none is available.
+func (s *Shard) stateAfterInit(e *entry, id string, was producer) (next *entry, code int16, ok bool) {
 	switch {
 	case e == nil:
-		// The id is new, or expired. Ignore the producer id that the client sends.
-		pid, ok := s.takeID()
+		// The transactional id is new or has expired, so ignore the producer id that the
+		// client sends.
+		pid, ok := s.allocateProducerID()
 		return &entry{
 			transaction: transaction{id: id, producerID: pid, prevProducerID: noID, nextProducerID: noID},
 			last:        noEpoch,
 		}, 0, ok
 	case e.isPreparing():
-		// Check this first: if the transaction's end replaces an exhausted producer id,
-		// the client already has the new one and would be fenced.
+		// This case must come before the producer id check. If the old producer id ran out of
+		// epochs, the client already uses the replacement id, and that check would wrongly
+		// fence the client.
 		return nil, kerr.ConcurrentTransactions.Code, true
 	case !e.acceptsProducer(was):
 		return nil, kerr.ProducerFenced.Code, true
@@ -68,26 +70,27 @@ func (s *Shard) nextState(e *entry, id string, was producer) (next *entry, code 
 		if !s.fence(e) {
 			return nil, 0, false
 		}
-		// No client gets the abort's epoch. The client retries until the transaction is
-		// complete, and then gets the next epoch.
+		// The epoch used for the abort is never given to a client. The client retries until
+		// the abort is complete, and then gets the next epoch.
 		return nil, kerr.ConcurrentTransactions.Code, true
 	case e.epochsExhausted() && (was.id == noID || was.epoch == e.epoch):
-		next, ok = s.withNewID(e, was)
+		next, ok = s.withNewProducerID(e, was)
 		return next, 0, ok
 	}
 	next, code = e.withNextEpoch(was)
 	return next, code, true
 }
 
-// acceptsProducer reports whether the client's producer id is current, or is the exhausted one
-// before, whose replacement the client may not know of.
+// acceptsProducer reports whether the client's producer id is acceptable: absent, the current
+// id, or the previous id if that ran out of epochs. In the last case the client may not have
+// received the new id yet.
 func (e *entry) acceptsProducer(was producer) bool {
 	return was.id == noID || was.id == e.producerID || was.id == e.prevProducerID && was.epoch >= lastEpoch
 }
 
-// withNewID returns e with a new producer id, because the old one has no epoch left.
-func (s *Shard) withNewID(e *entry, was producer) (*entry, bool) {
-	pid, ok := s.takeID()
+// withNewProducerID returns e with a new producer id, because the old one has no epoch left.
+func (s *Shard) withNewProducerID(e *entry, was producer) (*entry, bool) {
+	pid, ok := s.allocateProducerID()
 	if !ok {
 		return nil, false
 	}
@@ -106,7 +109,7 @@ func (e *entry) withNextEpoch(was producer) (*entry, int16) {
 	next := *e
 	switch {
 	case was.id != noID && was.epoch == e.last && was.epoch != e.epoch:
-		return &next, 0 // The client did not get the response.
+		return &next, 0 // A retry after a lost response.
 	case was.id != noID && was.epoch != e.epoch:
 		return nil, kerr.ProducerFenced.Code
 	}
@@ -118,7 +121,7 @@ func (e *entry) withNextEpoch(was producer) (*entry, int16) {
 	return &next, 0
 }
 
-func (s *Shard) replyInit(q pendingRequest, req *kmsg.InitProducerIDRequest, id int64, epoch, code int16) {
+func (s *Shard) replyInitProducerID(q pendingRequest, req *kmsg.InitProducerIDRequest, id int64, epoch, code int16) {
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	resp.ProducerID, resp.ProducerEpoch = id, epoch
 	resp.ErrorCode = fencedCode(code, req.Version, initFenced)

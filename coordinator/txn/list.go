@@ -46,7 +46,7 @@ type List struct {
 func (s *Shard) list(t coordinator.Ticket, f Filter) {
 	var found []kmsg.ListTransactionsResponseTransactionState
 	for id, e := range s.ids {
-		if f.passes(e, s.nowMs()) {
+		if f.matches(e, s.nowMs()) {
 			st := kmsg.NewListTransactionsResponseTransactionState()
 			st.TransactionalID, st.ProducerID, st.TransactionState = id, e.producerID, e.status.String()
 			found = append(found, st)
@@ -60,15 +60,15 @@ func (s *Shard) list(t coordinator.Ticket, f Filter) {
 
 // Filter holds the filters of a ListTransactions request (66), versions 0 to 2.
 type Filter struct {
-	producerIDs []int64  // Empty: any.
-	states      []string // Empty: any.
-	longerMs    int64    // Open for longer than this; negative: any.
+	producerIDs []int64  // Empty matches all producer ids.
+	states      []string // Empty matches all states.
+	longerMs    int64    // Matches transactions open for longer; negative matches all.
 	pattern     *regexp.Regexp
 }
 
-// NewFilter reads a request's filters. unknown lists the names in the state filter that
-// are no states. The pattern must match the whole id. It has RE2's syntax; Kafka uses
-// Java's, which is the same for the patterns that clients use.
+// NewFilter parses a request's filters. unknown lists the names in the state filter that are
+// not valid transaction states. The pattern must match the whole transactional id and uses RE2
+// syntax. Kafka uses Java's syntax, which is the same for the patterns that clients use.
 func NewFilter(req *kmsg.ListTransactionsRequest) (f Filter, unknown []string, errorCode int16) {
 	f = Filter{producerIDs: req.ProducerIDFilters, states: req.StateFilters, longerMs: req.DurationFilterMillis}
 	if req.Version < 1 {
@@ -80,7 +80,8 @@ func NewFilter(req *kmsg.ListTransactionsRequest) (f Filter, unknown []string, e
 		}
 	}
 	if p := req.TransactionalIDPattern; p != nil && *p != "" {
-		// Compile the pattern alone first, because it could close the group below.
+		// Validate the pattern on its own first, because an unbalanced ")" in it could close
+		// the "(?:" that is added below.
 		if _, err := regexp.Compile(*p); err != nil {
 			return f, nil, kerr.InvalidRegularExpression.Code
 		}
@@ -89,7 +90,7 @@ func NewFilter(req *kmsg.ListTransactionsRequest) (f Filter, unknown []string, e
 	return f, unknown, 0
 }
 
-func (f Filter) passes(e *entry, nowMs int64) bool {
+func (f Filter) matches(e *entry, nowMs int64) bool {
 	switch {
 	case len(f.producerIDs) > 0 && !slices.Contains(f.producerIDs, e.producerID):
 		return false

@@ -29,8 +29,8 @@ func (t *transaction) record(level int16) coordinator.Record {
 	v.ProducerID, v.ProducerEpoch = t.producerID, t.epoch
 	v.TimeoutMillis, v.State = t.timeoutMs, t.status
 	v.LastUpdateTimestamp, v.StartTimestamp = t.updateMs, t.startMs
-	// Write the tagged fields if they have values, even if the finalized version has no
-	// tags, because a producer may already have received them.
+	// Write the tagged fields whenever they are set, even if the finalized transaction.version
+	// does not use tagged fields, because a producer may already have received their values.
 	if level >= flexibleRecords || t.prevProducerID != noID || t.nextProducerID != noID || t.clientVersion != 0 {
 		v.Version = 1
 		v.PreviousProducerID, v.NextProducerID = t.prevProducerID, t.nextProducerID
@@ -52,7 +52,7 @@ func (s *Shard) Replay(at coordinator.At, r coordinator.Record) error {
 		return fmt.Errorf("record at offset %d has a key of %d bytes, too short for a record type", at.Offset, len(r.Key))
 	}
 	if typ := int16(binary.BigEndian.Uint16(r.Key)); typ != keyTransaction {
-		s.skipped(at, "type", typ)
+		s.logSkippedRecord(at, "type", typ)
 		return nil
 	}
 	var key kmsg.TxnMetadataKey
@@ -68,7 +68,7 @@ func (s *Shard) Replay(at coordinator.At, r coordinator.Record) error {
 			key.TransactionalID, at.Offset, len(r.Value))
 	}
 	if version := int16(binary.BigEndian.Uint16(r.Value)); version < 0 || version > maxValueVersion {
-		s.skipped(at, "value version", version)
+		s.logSkippedRecord(at, "value version", version)
 		return nil
 	}
 	var v kmsg.TxnMetadataValue
@@ -83,8 +83,8 @@ func (s *Shard) Replay(at coordinator.At, r coordinator.Record) error {
 	return nil
 }
 
-// fromRecord decodes a value. A transaction with outstanding markers must list its
-// partitions; without them it would seem complete.
+// fromRecord converts a record value to a transaction. A transaction whose markers are not all
+// written must list its partitions, because otherwise it would appear complete.
 func fromRecord(id string, v *kmsg.TxnMetadataValue) (transaction, error) {
 	t := transaction{
 		id:             id,
@@ -113,7 +113,7 @@ func fromRecord(id string, v *kmsg.TxnMetadataValue) (transaction, error) {
 	return t, nil
 }
 
-func (s *Shard) skipped(at coordinator.At, what string, number int16) {
+func (s *Shard) logSkippedRecord(at coordinator.At, what string, number int16) {
 	s.cfg.Logger.Warn("skipped a transaction record that a newer release wrote",
 		slog.Int64("offset", at.Offset), slog.String("unknown", what), slog.Int("number", int(number)))
 }
@@ -126,7 +126,7 @@ func (s *Shard) put(id string, t *transaction) {
 		return
 	}
 	e := &entry{transaction: *t, last: noEpoch}
-	if staged := s.staged[id]; staged != nil { // This shard wrote the record in the current step.
+	if staged := s.staged[id]; staged != nil { // This shard has just written the record.
 		e.last = staged.last
 	}
 	s.ids[id] = e

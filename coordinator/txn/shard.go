@@ -26,15 +26,15 @@ type Request struct {
 // error codes of AddPartitionsToTxn version 2 and later.
 type Add struct {
 	kmsg.AddPartitionsToTxnRequestTransaction
-	// ClientVersion is the version of transactions that the producer uses. It is 0 if the
-	// producer adds partitions itself (AddPartitionsToTxn up to version 3,
-	// AddOffsetsToTxn), and 2 if the partition's leader does (AddPartitionsToTxn from
+	// ClientVersion is the transaction protocol version (KIP-890) that the producer uses. It
+	// is 0 if the producer adds partitions itself (AddPartitionsToTxn up to version 3,
+	// AddOffsetsToTxn), and 2 if the partition leader adds them (AddPartitionsToTxn from
 	// version 4 on).
 	ClientVersion int16
 }
 
-// Written tells the shard that all Markers of a transaction are written, or no longer
-// needed. The reply is nil. Written may come late, twice, or for an earlier election.
+// Written tells the shard that all Markers of a transaction are written or no longer needed.
+// The reply is nil. The message may arrive late, twice, or from an earlier coordinator epoch.
 type Written struct {
 	TransactionalID string
 	ProducerID      int64
@@ -55,8 +55,9 @@ type Markers struct {
 	ProducerID      int64
 	Epoch           int16
 	Commit          bool
-	// Version is the version of transactions, for WriteTxnMarkers. From 2 on a partition
-	// requires that the marker's epoch is higher than that of the transaction's records.
+	// Version is the transaction protocol version to send in WriteTxnMarkers. From version 2
+	// on, a partition requires the marker's epoch to be higher than the epoch of the
+	// transaction's records.
 	Version int16
 	Topics  []Topic
 }
@@ -87,8 +88,9 @@ type Shard struct {
 	waiting       []pendingRequest
 	flags         flags
 
-	// The state of one step. staged holds its decisions until their records are in the
-	// log; a nil entry deletes the id. asked holds the requests that the step answers.
+	// These fields are reset for each input that the shard handles. staged holds the new
+	// states of transactional ids until their records are in the log; a nil entry deletes the
+	// id. asked holds the requests that are being answered.
 	now    time.Time
 	eff    coordinator.Effects
 	staged map[string]*entry
@@ -96,11 +98,11 @@ type Shard struct {
 	before flags
 }
 
-// flags are restored when the log refuses a step's records.
+// flags holds the shard state that is rolled back if appending records to the log fails.
 type flags struct {
 	scanning       bool // The scan timer is set.
 	requestedIDs   bool // WantProducerIDs was sent and not yet answered.
-	timeoutNeedsID bool // A timed-out transaction needs a producer id.
+	timeoutNeedsID bool // Aborting a timed-out transaction needs a new producer id.
 }
 
 // pendingRequest is an input whose sender waits for a reply.
@@ -128,13 +130,13 @@ func New(cfg Config) *Shard {
 // Step implements coordinator.Shard. in is a Request, Add, List,
 // Written or ProducerIDs.
 func (s *Shard) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordinator.Effects {
-	s.begin(m)
+	s.beginStep(m)
 	switch in := in.(type) {
 	case Written:
 		s.markersWritten(in)
 		s.reply(t, nil)
 	case ProducerIDs:
-		s.addIDs(in)
+		s.addProducerIDs(in)
 		s.reply(t, nil)
 	default:
 		s.handle(pendingRequest{t, in})
@@ -147,7 +149,7 @@ func (s *Shard) handle(q pendingRequest) {
 	s.asked = append(s.asked, q)
 	switch in := q.in.(type) {
 	case Add:
-		s.add(q.ticket, in)
+		s.addPartitions(q.ticket, in)
 	case List:
 		s.list(q.ticket, in.Filter)
 	case Request:
@@ -166,15 +168,15 @@ func (s *Shard) handle(q pendingRequest) {
 	}
 }
 
-// Refused implements coordinator.Shard. Nothing that the step decided takes effect, and
-// all its requests are answered with an error.
+// Refused implements coordinator.Shard. It handles a failed append: the staged changes are
+// discarded, and all requests that were being handled get an error.
 func (s *Shard) Refused(m coordinator.Moment, t coordinator.Ticket, in any, err error) coordinator.Effects {
 	asked := s.asked
 	s.flags = s.before
-	s.begin(m)
+	s.beginStep(m)
 	for _, q := range asked {
 		if !slices.ContainsFunc(s.waiting, func(w pendingRequest) bool { return w.ticket == q.ticket }) {
-			s.refuse(q, appendCode(err))
+			s.replyWithError(q, appendErrorCode(err))
 		}
 	}
 	switch in := in.(type) {
@@ -184,7 +186,7 @@ func (s *Shard) Refused(m coordinator.Moment, t coordinator.Ticket, in any, err 
 	case ProducerIDs:
 		s.flags.requestedIDs = false
 		if len(s.waiting) > 0 {
-			s.requestIDs()
+			s.requestProducerIDs()
 		}
 		s.reply(t, nil)
 	case timerKey:
@@ -193,7 +195,7 @@ func (s *Shard) Refused(m coordinator.Moment, t coordinator.Ticket, in any, err 
 			s.retryCompletion(in.id)
 		case scanTimer:
 			s.flags.scanning = false
-			s.startScanning()
+			s.scheduleTimeoutScan()
 		case expireTimer:
 			s.setTimer(timerKey{kind: expireTimer}, s.cfg.IDExpirationInterval)
 		}
@@ -208,7 +210,7 @@ type timerKind int8
 const (
 	scanTimer     timerKind = iota // Abort transactions that timed out.
 	expireTimer                    // Delete transactional ids that are not used any more.
-	completeTimer                  // Write again that a transaction is complete.
+	completeTimer                  // Retry writing a transaction's completion record.
 )
 
 // timerKey is the key of a shard's timer. Only completeTimer uses id.
@@ -230,13 +232,13 @@ func (k timerKey) String() string {
 
 // Fired implements coordinator.Shard.
 func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
-	s.begin(m)
+	s.beginStep(m)
 	switch k := key.(timerKey); k.kind {
 	case scanTimer:
 		s.flags.scanning = false
 		s.abortTimedOut()
 	case expireTimer:
-		s.expire()
+		s.deleteExpiredIDs()
 	case completeTimer:
 		if e := s.ids[k.id]; e != nil && e.isPreparing() && e.written {
 			s.completeTxn(e)
@@ -245,23 +247,23 @@ func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
 	return s.eff
 }
 
-// Loaded implements coordinator.Shard. It sends all outstanding markers again, because it
-// does not know which of them the previous coordinator got written.
+// Loaded implements coordinator.Shard. It resends all outstanding markers, because it does not
+// know which of them the previous coordinator delivered.
 func (s *Shard) Loaded(m coordinator.Moment) coordinator.Effects {
-	s.begin(m)
+	s.beginStep(m)
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
 		if e := s.ids[id]; e.isPreparing() {
 			s.eff.Sends = append(s.eff.Sends, e.markers())
 		}
 	}
 	if len(s.ongoing) > 0 {
-		s.startScanning()
+		s.scheduleTimeoutScan()
 	}
 	s.setTimer(timerKey{kind: expireTimer}, s.cfg.IDExpirationInterval)
 	return s.eff
 }
 
-func (s *Shard) begin(m coordinator.Moment) {
+func (s *Shard) beginStep(m coordinator.Moment) {
 	s.now = m.Now
 	s.eff, s.asked, s.before = coordinator.Effects{}, nil, s.flags
 	clear(s.staged)
@@ -269,7 +271,8 @@ func (s *Shard) begin(m coordinator.Moment) {
 
 func (s *Shard) nowMs() int64 { return s.now.UnixMilli() }
 
-// get returns the state of an id as of this step; nil if there is none.
+// get returns the state of a transactional id, including staged changes that are not yet in
+// the log. It returns nil if the id does not exist.
 func (s *Shard) get(id string) *entry {
 	if e, ok := s.staged[id]; ok {
 		return e
@@ -285,7 +288,7 @@ func (s *Shard) write(e *entry) {
 	s.eff.Records = append(s.eff.Records, e.record(s.cfg.Version()))
 }
 
-// reply answers a ticket. body may be nil.
+// reply queues the reply to the request that t identifies. body may be nil.
 func (s *Shard) reply(t coordinator.Ticket, body any) {
 	s.eff.Replies = append(s.eff.Replies, coordinator.Reply{To: t, Body: body})
 }

@@ -33,13 +33,13 @@ const (
 	noTimeout = math.MaxInt32
 )
 
-// transaction is the state of a transactional id, as its newest record has it. A shard
-// never changes a transaction in place.
+// transaction is the state of a transactional id, as stored in its newest record. A shard
+// never modifies a transaction in place.
 type transaction struct {
 	id         string
 	producerID int64
-	// prevProducerID is the producer id that producerID replaced with this record, or
-	// noID. It identifies a retry of the request that exhausted the old id.
+	// prevProducerID is the old producer id if this record replaced it, and noID otherwise. It
+	// is used to recognize a retry of the request that used up the old id's last epoch.
 	prevProducerID int64
 	// nextProducerID replaces producerID when the transaction is complete, unless it is
 	// noID. It is only set while the outcome is being written.
@@ -52,22 +52,22 @@ type transaction struct {
 	// InitProducerId.
 	startMs  int64
 	updateMs int64
-	// clientVersion is the version of transactions (KIP-890) that the newest transaction
+	// clientVersion is the transaction protocol version (KIP-890) that the newest transaction
 	// uses.
 	clientVersion int16
 }
 
-// entry is the state of a transactional id in memory. Its own fields are not in the log.
+// entry is the in-memory state of a transactional id. Only the embedded transaction is stored
+// in the log.
 type entry struct {
 	transaction
 
-	// last is the epoch before the newest one, if the same producer asked for both. If
-	// that producer repeats its request, it gets the same response. Otherwise last is
-	// noEpoch. After a failover the value is lost, and the producer is fenced, which is
-	// safe.
+	// last is the previous epoch if the producer bumped its own epoch, and noEpoch otherwise.
+	// It lets a retry of that request get the same response. The value is lost in a failover;
+	// the retrying producer is then fenced, which is safe.
 	last int16
-	// written says that all markers are written, but that the log refused the record of
-	// it, which has to be written again.
+	// written is true if all markers are written, but the log refused the completion record,
+	// so that record has to be written again.
 	written bool
 }
 
@@ -90,8 +90,8 @@ func (t *transaction) willCommit() bool {
 // epochsExhausted reports whether the producer id has no epoch left for another client.
 func (t *transaction) epochsExhausted() bool { return t.epoch >= lastEpoch }
 
-// nextEpoch returns the next epoch. The highest one is its own successor, because an
-// overflow would let every fenced producer write again.
+// nextEpoch returns the epoch plus one, capped at maxEpoch, because an overflow would let
+// every fenced producer write again.
 func (t *transaction) nextEpoch() int16 { return min(t.epoch, lastEpoch) + 1 }
 
 // contains reports whether a partition is in the transaction.

@@ -6,34 +6,35 @@ import (
 	"strings"
 )
 
-// replay describes how a Testcontainers module of another language starts Kafka's image. The
+// startupSequence describes how a Testcontainers module of another language starts Kafka's image. The
 // container runs a loop that waits for a script. The module copies the script into the
 // container when it knows the mapped port, and then waits for a line in the log.
-type replay struct {
+type startupSequence struct {
 	env        map[string]string
-	entrypoint []string // Nil keeps that of the image.
+	entrypoint []string // Nil keeps the image's entrypoint.
 	command    []string
 	port       string // The port for clients outside of the container.
 	script     string // The path of the script in the container.
 	mode       int64
-	// body returns the script for the mapped HOST:PORT, the host name and the address of the
-	// container.
+	// body returns the text of the startup script, given the container's mapped HOST:PORT,
+	// host name and IP address.
 	body func(mapped, hostname, ip string) string
 	// byUser means that a shell in the container writes the script as the container's user.
 	byUser bool
-	waits  string // A regular expression.
+	waits  string // A regular expression for the log line to wait for.
 	prints string // Expected output of the tools that the script calls, or empty.
 }
 
-// loop returns a command that waits for a script and runs it.
-func loop(test, script, runs string) string {
+// waitForScriptCommand returns a command that waits for a script and runs it.
+func waitForScriptCommand(test, script, runs string) string {
 	return fmt.Sprintf("while [ ! %s %s ]; do sleep 0.1; done; %s", test, script, runs)
 }
 
-func lines(l ...string) string { return strings.Join(l, "\n") + "\n" }
+func joinLines(l ...string) string { return strings.Join(l, "\n") + "\n" }
 
-// common returns the variables that almost all modules set.
-func common(more map[string]string) map[string]string {
+// commonEnv returns the environment variables that almost all Testcontainers modules set, plus
+// those in more.
+func commonEnv(more map[string]string) map[string]string {
 	env := map[string]string{
 		"KAFKA_BROKER_ID":                                "1",
 		"KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR":         "1",
@@ -48,10 +49,10 @@ func common(more map[string]string) map[string]string {
 	return env
 }
 
-// kraft returns the variables of a combined broker and controller. Clients use the listener
-// PLAINTEXT on port, other containers the listener BROKER.
-func kraft(port, broker string) map[string]string {
-	return common(map[string]string{
+// kraftEnv returns the environment variables for a combined broker and controller. Clients use
+// the listener PLAINTEXT on port, and other containers use the listener BROKER.
+func kraftEnv(port, broker string) map[string]string {
+	return commonEnv(map[string]string{
 		"CLUSTER_ID":                           "4L6g3nShT-eMCtK--X86sw",
 		"KAFKA_NODE_ID":                        "1",
 		"KAFKA_PROCESS_ROLES":                  "broker,controller",
@@ -63,9 +64,9 @@ func kraft(port, broker string) map[string]string {
 	})
 }
 
-// zookeeper returns the variables of a broker before Kafka 4.0.
-func zookeeper(port, broker string) map[string]string {
-	return common(map[string]string{
+// zookeeperEnv returns the environment variables for a ZooKeeper-based broker (before Kafka 4.0).
+func zookeeperEnv(port, broker string) map[string]string {
+	return commonEnv(map[string]string{
 		"KAFKA_LISTENERS":                      "PLAINTEXT://0.0.0.0:" + port + ",BROKER://0.0.0.0:" + broker,
 		"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "BROKER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
 		"KAFKA_INTER_BROKER_LISTENER_NAME":     "BROKER",
@@ -82,7 +83,7 @@ const (
 )
 
 // startZooKeeper starts ZooKeeper in the container, as scripts for Kafka before 4.0 do.
-var startZooKeeper = lines(
+var startZooKeeper = joinLines(
 	"echo 'clientPort=2181' > zookeeper.properties",
 	"echo 'dataDir=/var/lib/zookeeper/data' >> zookeeper.properties",
 	"echo 'dataLogDir=/var/lib/zookeeper/log' >> zookeeper.properties",
@@ -91,113 +92,114 @@ var startZooKeeper = lines(
 )
 
 // formatInConfigure makes the image's configure script format the data directory.
-var formatInConfigure = lines(
+var formatInConfigure = joinLines(
 	"sed -i '/KAFKA_ZOOKEEPER_CONNECT/d' /etc/confluent/docker/configure",
 	`echo 'kafka-storage format --ignore-formatted -t "4L6g3nShT-eMCtK--X86sw" -c /etc/kafka/kafka.properties' >> /etc/confluent/docker/configure`,
 )
 
-func advertise(mapped, broker string) string {
+func exportAdvertisedListeners(mapped, broker string) string {
 	return "export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://" + mapped + ",BROKER://" + broker + "\n"
 }
 
-// java returns the three modules of testcontainers-java: for Apache's image, for Confluent's
-// image, and the older one for Confluent's image.
-func java() map[string]replay {
+// javaStartups returns the startup sequences of the three Kafka modules of testcontainers-java: one
+// for Apache's image, and a current and an older one for Confluent's image.
+func javaStartups() map[string]startupSequence {
 	const script = "/tmp/testcontainers_start.sh"
-	wait := []string{"sh", "-c", loop("-f", script, script)}
-	modern := func(run string) replay {
-		return replay{
-			env: kraft("9092", "9093"), command: wait, port: "9092/tcp", script: script, mode: 0o777, waits: kraftReady,
+	wait := []string{"sh", "-c", waitForScriptCommand("-f", script, script)}
+	modern := func(run string) startupSequence {
+		return startupSequence{
+			env: kraftEnv("9092", "9093"), command: wait, port: "9092/tcp", script: script, mode: 0o777, waits: kraftReady,
 			body: func(mapped, hostname, _ string) string {
-				return "#!/bin/bash\n" + advertise(mapped, hostname+":9093") + run + "\n"
+				return "#!/bin/bash\n" + exportAdvertisedListeners(mapped, hostname+":9093") + run + "\n"
 			},
 		}
 	}
-	older := func(env map[string]string, waits, first, prints string) replay {
-		return replay{
+	older := func(env map[string]string, waits, first, prints string) startupSequence {
+		return startupSequence{
 			env: env, entrypoint: wait[:1], command: wait[1:], port: "9093/tcp", script: script, mode: 0o777, waits: waits,
 			prints: prints,
 			body: func(mapped, hostname, _ string) string {
-				return "#!/bin/bash\n" + advertise(mapped, hostname+":9092") + first +
+				return "#!/bin/bash\n" + exportAdvertisedListeners(mapped, hostname+":9092") + first +
 					"echo '' > /etc/confluent/docker/ensure\n/etc/confluent/docker/run\n"
 			},
 		}
 	}
-	return map[string]replay{
+	return map[string]startupSequence{
 		"java apache/kafka":                     modern("/etc/kafka/docker/run"),
 		"java confluentinc/cp-kafka":            modern("/etc/confluent/docker/run"),
-		"java before 1.20, KRaft":               older(kraft("9093", "9092"), kraftReady, formatInConfigure, formatted),
-		"java before 1.20, ZooKeeper":           older(zookeeper("9093", "9092"), zkReady, startZooKeeper, noZooKeeper),
-		"node confluentinc/cp-kafka, plaintext": older(kraft("9093", "9092"), kraftReady, "", ""),
+		"java before 1.20, KRaft":               older(kraftEnv("9093", "9092"), kraftReady, formatInConfigure, formatted),
+		"java before 1.20, ZooKeeper":           older(zookeeperEnv("9093", "9092"), zkReady, startZooKeeper, noZooKeeper),
+		"node confluentinc/cp-kafka, plaintext": older(kraftEnv("9093", "9092"), kraftReady, "", ""),
 	}
 }
 
-// python returns the module of testcontainers-python. Its script finds the broker's address
-// with "hostname -i".
-func python() map[string]replay {
+// pythonStartups returns the startup sequences of testcontainers-python. Their script finds the
+// broker's address with "hostname -i".
+func pythonStartups() map[string]startupSequence {
 	const script = "/tc-start.sh"
-	of := func(env map[string]string, waits, first, prints string) replay {
-		return replay{
-			env: env, command: []string{"sh", "-c", loop("-f", script, "sh "+script)}, port: "9093/tcp",
+	of := func(env map[string]string, waits, first, prints string) startupSequence {
+		return startupSequence{
+			env: env, command: []string{"sh", "-c", waitForScriptCommand("-f", script, "sh "+script)}, port: "9093/tcp",
 			script: script, mode: 0o644, waits: waits, prints: prints,
 			body: func(mapped, _, _ string) string {
-				return "#!/bin/bash\n" + first + advertise(mapped, "$(hostname -i):9092") +
+				return "#!/bin/bash\n" + first + exportAdvertisedListeners(mapped, "$(hostname -i):9092") +
 					". /etc/confluent/docker/bash-config\n/etc/confluent/docker/configure\n/etc/confluent/docker/launch\n"
 			},
 		}
 	}
-	env := kraft("9093", "9092")
+	env := kraftEnv("9093", "9092")
 	env["CLUSTER_ID"] = "MkU3OEVBNTcwNTJENDM2Qk"
-	return map[string]replay{
+	return map[string]startupSequence{
 		"python KRaft":     of(env, started, formatInConfigure, formatted),
-		"python ZooKeeper": of(zookeeper("9093", "9092"), zkReady, startZooKeeper, noZooKeeper),
+		"python ZooKeeper": of(zookeeperEnv("9093", "9092"), zkReady, startZooKeeper, noZooKeeper),
 	}
 }
 
-// dotnet returns the module of testcontainers-dotnet. Its advertised.listeners ends with a
-// comma.
-func dotnet() map[string]replay {
+// dotnetStartups returns the startup sequences of testcontainers-dotnet. Their advertised.listeners
+// value ends with a comma.
+func dotnetStartups() map[string]startupSequence {
 	const script = "/testcontainers.sh"
-	of := func(run string) replay {
-		return replay{
-			env: kraft("9092", "9093"), entrypoint: []string{"/bin/sh", "-c"}, command: []string{loop("-f", script, script)},
+	of := func(run string) startupSequence {
+		return startupSequence{
+			env: kraftEnv("9092", "9093"), entrypoint: []string{"/bin/sh", "-c"}, command: []string{waitForScriptCommand("-f", script, script)},
 			port: "9092/tcp", script: script, mode: 0o755, waits: kraftReady,
 			body: func(mapped, _, ip string) string {
 				return "#!/bin/bash\nexport KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://" + mapped + ",BROKER://" + ip + ":9093,\nexec " + run + "\n"
 			},
 		}
 	}
-	return map[string]replay{
+	return map[string]startupSequence{
 		".NET apache/kafka":          of("/etc/kafka/docker/run"),
 		".NET confluentinc/cp-kafka": of("/etc/confluent/docker/run"),
 	}
 }
 
-// rust returns the module of testcontainers-rs for Apache's image. The container's user writes
-// the script into Kafka's folder.
-func rust() map[string]replay {
+// rustStartups returns the startup sequence of testcontainers-rs for Apache's image. The container's
+// user writes the script into Kafka's directory.
+func rustStartups() map[string]startupSequence {
 	const script = "/opt/kafka/testcontainers_start.sh"
-	return map[string]replay{"rust apache/kafka": {
-		env: kraft("9092", "9093"), entrypoint: []string{"bash"},
-		command: []string{"-c", loop("-f", script, "chmod 755 "+script+" && "+script)},
+	return map[string]startupSequence{"rust apache/kafka": {
+		env: kraftEnv("9092", "9093"), entrypoint: []string{"bash"},
+		command: []string{"-c", waitForScriptCommand("-f", script, "chmod 755 "+script+" && "+script)},
 		port:    "9092/tcp", script: script, byUser: true, waits: started,
 		body: func(mapped, _, _ string) string {
-			return "#!/usr/bin/env bash\n" + advertise(mapped, "localhost:9093") + "/etc/kafka/docker/run \n"
+			return "#!/usr/bin/env bash\n" + exportAdvertisedListeners(mapped, "localhost:9093") + "/etc/kafka/docker/run \n"
 		},
 	}}
 }
 
-// strimzi returns the test container of Strimzi. It has a server.properties and calls Kafka's
-// scripts from the working directory. The mode of its script is decimal 700, which allows the
-// group to run it but not the owner.
-func strimzi() map[string]replay {
+// strimziStartups returns the startup sequence of Strimzi's test container, which uses a
+// server.properties file and calls Kafka's scripts from the working directory. The startup
+// script's file mode is 700 in decimal, not octal, so the file's group may execute it but its
+// owner may not.
+func strimziStartups() map[string]startupSequence {
 	const script = "/testcontainers_start.sh"
-	return map[string]replay{"strimzi": {
-		command: []string{"sh", "-c", loop("-x", script, script)},
+	return map[string]startupSequence{"strimzi": {
+		command: []string{"sh", "-c", waitForScriptCommand("-x", script, script)},
 		port:    "9092/tcp", script: script, mode: 700, waits: kraftReady, prints: formatted,
 		body: func(mapped, hostname, _ string) string {
 			const file = "/opt/kafka/config/kraft/server.properties"
-			return "#!/bin/bash\ncat > " + file + " <<EOF\n" + lines(
+			return "#!/bin/bash\ncat > " + file + " <<EOF\n" + joinLines(
 				"process.roles=broker,controller", "node.id=1", "broker.id=1",
 				"listeners=PLAINTEXT://0.0.0.0:9092,BROKER1://0.0.0.0:9091,CONTROLLER://0.0.0.0:9094",
 				"advertised.listeners=PLAINTEXT://"+mapped+",BROKER1://"+hostname+":9091",
@@ -212,10 +214,10 @@ func strimzi() map[string]replay {
 	}}
 }
 
-// replays returns all replays by name.
-func replays() map[string]replay {
-	out := map[string]replay{}
-	for _, some := range []map[string]replay{java(), python(), dotnet(), rust(), strimzi()} {
+// allStartups returns the startup sequences of all Testcontainers modules by name.
+func allStartups() map[string]startupSequence {
+	out := map[string]startupSequence{}
+	for _, some := range []map[string]startupSequence{javaStartups(), pythonStartups(), dotnetStartups(), rustStartups(), strimziStartups()} {
 		maps.Copy(out, some)
 	}
 	return out

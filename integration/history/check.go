@@ -7,9 +7,9 @@ import (
 	"sort"
 )
 
-// Anomaly is something that no correct broker can show.
+// Anomaly is observed behavior that a correct broker never produces.
 type Anomaly struct {
-	Name string // The name in Jepsen.
+	Name string // Jepsen's name for the anomaly.
 	Text string
 }
 
@@ -37,14 +37,14 @@ type recordPosition struct {
 	offset    int64
 }
 
-// checker has indexes that several checks use.
+// checker finds anomalies in a History. It holds lookup tables that several checks share.
 type checker struct {
 	*History
 	found  []Anomaly
-	ops    []*Op               // By process, in their order.
+	ops    []*Op               // Grouped by process, in execution order.
 	writer map[string]*Op      // The operation that wrote a value.
 	read   map[string]Record   // The polled records by value.
-	final  map[string]struct{} // All values at the end.
+	final  map[string]struct{} // All record values present at the end of the run.
 }
 
 func newChecker(h *History) *checker {
@@ -70,7 +70,7 @@ func newChecker(h *History) *checker {
 	return c
 }
 
-func (c *checker) add(name, format string, args ...any) {
+func (c *checker) addAnomaly(name, format string, args ...any) {
 	c.found = append(c.found, Anomaly{name, fmt.Sprintf(format, args...)})
 }
 
@@ -106,7 +106,7 @@ func (c *checker) checkGaps() {
 		var next int64
 		for _, r := range records {
 			if r.Offset != next {
-				c.add("offset-gap", "%s has offset %d in place of offset %d", p, r.Offset, next)
+				c.addAnomaly("offset-gap", "%s has offset %d in place of offset %d", p, r.Offset, next)
 			}
 			next = r.Offset + 1
 		}
@@ -120,27 +120,27 @@ func (c *checker) checkOffsets() {
 	c.eachRecord(func(r Record) {
 		p := recordPosition{r.Partition, r.Offset}
 		if v, ok := values[p]; ok && v != r.Value {
-			c.add("inconsistent-offsets", "%s, offset %d is %s and %s", p.partition, p.offset, v, r.Value)
+			c.addAnomaly("inconsistent-offsets", "%s, offset %d is %s and %s", p.partition, p.offset, v, r.Value)
 		}
 		if at, ok := offsets[r.Value]; ok && at != p {
-			c.add("duplicate", "%s is at offset %d of %s and at offset %d of %s", r.Value, at.offset, at.partition, p.offset, p.partition)
+			c.addAnomaly("duplicate", "%s is at offset %d of %s and at offset %d of %s", r.Value, at.offset, at.partition, p.offset, p.partition)
 		}
 		values[p], offsets[r.Value] = r.Value, p
 	})
 }
 
-// checkReads finds records that a client with read_committed must not get: aborted ones (G1a), ones
-// that nobody sent (phantom), and its own before its transaction has ended
+// checkReads finds records that a read_committed client must not receive: aborted records
+// (G1a), records that nobody sent (phantom), and records of the client's own open transaction
 // (precommitted-read).
 func (c *checker) checkReads() {
 	look := func(reader *Op, r Record) {
 		switch w := c.writer[r.Value]; {
 		case w == nil:
-			c.add("phantom", "%s at offset %d of %s was never sent", r.Value, r.Offset, r.Partition)
+			c.addAnomaly("phantom", "%s at offset %d of %s was never sent", r.Value, r.Offset, r.Partition)
 		case w == reader:
-			c.add("precommitted-read", "process %d read its own %s before it committed", reader.Process, r.Value)
+			c.addAnomaly("precommitted-read", "process %d read its own %s before it committed", reader.Process, r.Value)
 		case w.Outcome == Aborted:
-			c.add("G1a", "%s at offset %d of %s was read, and its transaction was aborted", r.Value, r.Offset, r.Partition)
+			c.addAnomaly("G1a", "%s at offset %d of %s was read, and its transaction was aborted", r.Value, r.Offset, r.Partition)
 		}
 	}
 	for _, op := range c.ops {
@@ -155,10 +155,10 @@ func (c *checker) checkReads() {
 	}
 }
 
-// checkWrites finds committed records that are missing at the end. If later records of the
-// partition exist, that is a lost-write, else the record is unseen. It also finds transactions
-// with an unknown outcome of which only a part exists (torn). If a client has read a record of
-// such a transaction, the transaction was committed.
+// checkWrites finds committed records that are missing at the end of the run. The anomaly is
+// "lost-write" if later records of the partition exist, and "unseen" otherwise. It also finds
+// transactions with an unknown outcome that are only partly present ("torn"). Such a
+// transaction counts as committed if a client has read one of its records.
 func (c *checker) checkWrites() {
 	last := make(map[Partition]int64)
 	for p, records := range c.Final {
@@ -176,7 +176,7 @@ func (c *checker) checkWrites() {
 			how := "acknowledged"
 			if op.Outcome != Committed {
 				read, ok := c.read[r.Value]
-				if !ok || op.Outcome == Aborted { // If it was read, reads reports G1a.
+				if !ok || op.Outcome == Aborted { // checkReads reports reads of aborted records (G1a).
 					continue
 				}
 				how, r = "read", read // The sender may not know the offset.
@@ -185,18 +185,19 @@ func (c *checker) checkWrites() {
 			if r.Offset < last[r.Partition] {
 				name = "lost-write"
 			}
-			c.add(name, "%s was %s at offset %d of %s, and is not there at the end", r.Value, how, r.Offset, r.Partition)
+			c.addAnomaly(name, "%s was %s at offset %d of %s, and is not there at the end", r.Value, how, r.Offset, r.Partition)
 		}
 		if op.Outcome == Unknown && there != 0 && there != len(op.Sends) {
-			c.add("torn", "%d of the %d records are there of the transaction of %s", there, len(op.Sends), op.Sends[0].Value)
+			c.addAnomaly("torn", "%d of the %d records are there of the transaction of %s", there, len(op.Sends), op.Sends[0].Value)
 		}
 	}
 }
 
-// eachStep calls f for every two consecutive records of a partition in one process, in the
-// lists that of returns. before is nil for the first record, and after positions were reset.
-// within says that both belong to one operation.
-func (c *checker) eachStep(of func(*Op) []Record, f func(before *Record, r *Record, within bool)) {
+// forEachConsecutivePair calls f for each pair of consecutive records with the same process and partition.
+// The function "of" selects an operation's records, such as its polls or sends. before is nil
+// for the first record, and after the consumer's positions were reset. within is true if both
+// records belong to the same operation.
+func (c *checker) forEachConsecutivePair(of func(*Op) []Record, f func(before *Record, r *Record, within bool)) {
 	type step struct {
 		record *Record
 		op     *Op
@@ -232,43 +233,44 @@ func anomalyName(name string, one bool) string {
 // checkPolls finds consumers that go backwards (nonmonotonic-poll) or skip records that existed at
 // that time (poll-skip).
 func (c *checker) checkPolls() {
-	c.eachStep(func(op *Op) []Record { return op.Polls }, func(before, r *Record, one bool) {
+	c.forEachConsecutivePair(func(op *Op) []Record { return op.Polls }, func(before, r *Record, one bool) {
 		if before == nil {
 			return
 		}
 		if r.Offset <= before.Offset {
-			c.add(anomalyName("nonmonotonic-poll", one), "%s: offset %d after offset %d", r.Partition, r.Offset, before.Offset)
+			c.addAnomaly(anomalyName("nonmonotonic-poll", one), "%s: offset %d after offset %d", r.Partition, r.Offset, before.Offset)
 			return
 		}
 		records := c.Final[r.Partition]
 		next := sort.Search(len(records), func(n int) bool { return records[n].Offset > before.Offset })
 		if next < len(records) && records[next].Offset < r.Offset {
-			c.add(anomalyName("poll-skip", one), "%s: offset %d after offset %d, and %s is at %d",
+			c.addAnomaly(anomalyName("poll-skip", one), "%s: offset %d after offset %d, and %s is at %d",
 				r.Partition, r.Offset, before.Offset, records[next].Value, records[next].Offset)
 		}
 	})
 }
 
-// checkSends finds records of a producer that are not in the order of sending (nonmonotonic-send).
-// Records of others may be between them, because Kafka does not isolate writes.
+// checkSends finds records of a producer whose offsets are not in send order
+// (nonmonotonic-send). Records of other producers may be interleaved, because Kafka does not
+// isolate writes.
 func (c *checker) checkSends() {
-	c.eachStep(func(op *Op) []Record { return op.Sends }, func(before, r *Record, one bool) {
+	c.forEachConsecutivePair(func(op *Op) []Record { return op.Sends }, func(before, r *Record, one bool) {
 		if before != nil && r.Offset <= before.Offset {
-			c.add(anomalyName("nonmonotonic-send", one), "%s: %s at offset %d was sent after %s at offset %d",
+			c.addAnomaly(anomalyName("nonmonotonic-send", one), "%s: %s at offset %d was sent after %s at offset %d",
 				r.Partition, r.Value, r.Offset, before.Value, before.Offset)
 		}
 	})
 }
 
-// checkProcessing finds records from which an exactly-once group has derived no record
-// (unprocessed) or several (processed-twice).
+// checkProcessing finds input records for which an exactly-once consumer group produced no
+// output record (unprocessed) or more than one (processed-twice).
 func (c *checker) checkProcessing() {
 	for _, p := range c.Processed {
 		derived := make(map[string]int)
 		for _, out := range p.Out {
 			for _, r := range c.Final[out] {
 				if w := c.writer[r.Value]; w != nil {
-					derived[ofValue(w, r.Value)]++
+					derived[sourceValueOf(w, r.Value)]++
 				}
 			}
 		}
@@ -276,21 +278,21 @@ func (c *checker) checkProcessing() {
 			for _, r := range c.Final[in] {
 				switch n := derived[r.Value]; {
 				case n == 0:
-					c.add("unprocessed", "group %s did not process %s at offset %d of %s", p.Group, r.Value, r.Offset, r.Partition)
+					c.addAnomaly("unprocessed", "group %s did not process %s at offset %d of %s", p.Group, r.Value, r.Offset, r.Partition)
 				case n > 1:
-					c.add("processed-twice", "group %s processed %s at offset %d of %s %d times", p.Group, r.Value, r.Offset, r.Partition, n)
+					c.addAnomaly("processed-twice", "group %s processed %s at offset %d of %s %d times", p.Group, r.Value, r.Offset, r.Partition, n)
 				}
 				delete(derived, r.Value)
 			}
 		}
 		for v, n := range derived {
-			c.add("processed-nothing", "group %s has %d results of %s, which is not there", p.Group, n, v)
+			c.addAnomaly("processed-nothing", "group %s has %d results of %s, which is not there", p.Group, n, v)
 		}
 	}
 }
 
-// ofValue returns the value from which a value of an operation was derived.
-func ofValue(op *Op, value string) string {
+// sourceValueOf returns the value of the input record from which op derived the given output value.
+func sourceValueOf(op *Op, value string) string {
 	for _, r := range op.Sends {
 		if r.Value == value {
 			return r.Of
@@ -299,9 +301,10 @@ func ofValue(op *Op, value string) string {
 	return ""
 }
 
-// checkWatermarks finds high watermarks and last stable offsets that decrease, and last stable offsets
-// above the high watermark. A replaced leader answers from its old state until it learns of its
-// successor, in Kafka too, so answers of an earlier epoch do not count.
+// checkWatermarks finds high watermarks and last stable offsets that decrease, and last stable
+// offsets above the high watermark. It ignores responses from an earlier leader epoch,
+// because, as in Kafka, a former leader returns stale offsets until it learns about the new
+// leader.
 func (c *checker) checkWatermarks() {
 	last := make(map[Partition]Mark)
 	for _, m := range c.Marks {
@@ -310,20 +313,20 @@ func (c *checker) checkWatermarks() {
 			continue
 		}
 		if m.High < before.High {
-			c.add("high-watermark-falls", "%s: %d after %d", m.Partition, m.High, before.High)
+			c.addAnomaly("high-watermark-falls", "%s: %d after %d", m.Partition, m.High, before.High)
 		}
 		if m.Stable < before.Stable {
-			c.add("stable-offset-falls", "%s: %d after %d", m.Partition, m.Stable, before.Stable)
+			c.addAnomaly("stable-offset-falls", "%s: %d after %d", m.Partition, m.Stable, before.Stable)
 		}
 		if m.Stable > m.High {
-			c.add("stable-above-high", "%s: last stable offset %d, high watermark %d", m.Partition, m.Stable, m.High)
+			c.addAnomaly("stable-above-high", "%s: last stable offset %d, high watermark %d", m.Partition, m.Stable, m.High)
 		}
 		last[m.Partition] = m
 	}
 }
 
-// checkCommits finds committed offsets that decrease or disappear, although nothing resets them in
-// these runs. As in marks, answers of an earlier epoch do not count.
+// checkCommits finds committed offsets that decrease or disappear; the tests never reset
+// offsets. Like checkWatermarks, it ignores responses from an earlier leader epoch.
 func (c *checker) checkCommits() {
 	type key struct {
 		group     string
@@ -337,7 +340,7 @@ func (c *checker) checkCommits() {
 			continue
 		}
 		if ok && commit.Offset < before.Offset {
-			c.add("committed-offset-falls", "group %s, %s: %d after %d", commit.Group, commit.Partition, commit.Offset, before.Offset)
+			c.addAnomaly("committed-offset-falls", "group %s, %s: %d after %d", commit.Group, commit.Partition, commit.Offset, before.Offset)
 		}
 		last[k] = commit
 	}

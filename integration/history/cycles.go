@@ -25,20 +25,20 @@ func (c *checker) checkCycles() {
 	}
 	for n, op := range c.ops {
 		for _, r := range op.Polls {
-			if w := c.writer[r.Value]; w != nil && w != op { // precommitted-read covers reads of an operation's own records.
+			if w := c.writer[r.Value]; w != nil && w != op { // checkReads reports reads of an operation's own records.
 				reads.SetEdge(simple.Edge{F: simple.Node(number[w]), T: simple.Node(n)})
 			}
 		}
 	}
-	if c.cycle("G1c", reads) {
+	if c.reportCycles("G1c", reads) {
 		return
 	}
-	c.realtime(reads)
-	c.cycle("G1c-realtime", reads)
+	c.addRealtimeEdges(reads)
+	c.reportCycles("G1c-realtime", reads)
 }
 
-// cycle reports each group of operations that depend on each other in a cycle.
-func (c *checker) cycle(name string, g *simple.DirectedGraph) bool {
+// reportCycles reports each group of operations that depend on each other in a cycle.
+func (c *checker) reportCycles(name string, g *simple.DirectedGraph) bool {
 	found := false
 	for _, component := range topo.TarjanSCC(g) {
 		if len(component) < 2 {
@@ -52,15 +52,16 @@ func (c *checker) cycle(name string, g *simple.DirectedGraph) bool {
 			}
 		}
 		slices.Sort(text)
-		c.add(name, "each read from another: %s", strings.Join(text, "; "))
+		c.addAnomaly(name, "each read from another: %s", strings.Join(text, "; "))
 		found = true
 	}
 	return found
 }
 
-// realtime adds an edge from each operation to those that began after its end. A chain of
-// moments does this with fewer edges than one for each pair.
-func (c *checker) realtime(g *simple.DirectedGraph) {
+// addRealtimeEdges adds a path from each operation to all operations that began after it ended. The
+// paths go through a chain of nodes that represent points in time, which needs fewer edges
+// than connecting each pair directly.
+func (c *checker) addRealtimeEdges(g *simple.DirectedGraph) {
 	type moment struct {
 		at    time.Duration
 		begin bool
@@ -71,7 +72,7 @@ func (c *checker) realtime(g *simple.DirectedGraph) {
 		moments = append(moments, moment{op.Begin, true, n}, moment{op.End, false, n})
 	}
 	slices.SortFunc(moments, func(a, b moment) int {
-		if a.at == b.at && a.begin != b.begin { // Operations that end and begin at the same moment overlap.
+		if a.at == b.at && a.begin != b.begin { // An end and a begin at the same time count as concurrent.
 			if a.begin {
 				return -1
 			}

@@ -1,9 +1,11 @@
-// Package history checks what the clients of a broker saw during a test run, and reports what
-// no correct Kafka can show. The anomalies and their names come from Jepsen's Kafka workload
-// (jepsen.tests.kafka), with a few more. The comment of each check explains its anomalies.
+// Package history checks what the clients of a broker observed during a test run, and reports
+// behavior that a correct Kafka broker never produces. Most anomalies and their names come
+// from Jepsen's Kafka workload (jepsen.tests.kafka). The comment of each check explains its
+// anomalies.
 //
-// The package does not depend on a client: a run records operations, marks and commits, and
-// Check examines them afterwards. Each value is unique in a run and identifies its record.
+// The package does not depend on a client library: a test run records operations, watermarks
+// and committed offsets, and Check examines them afterwards. Each record value is unique in a
+// run and identifies its record.
 package history
 
 import (
@@ -19,13 +21,13 @@ type Record struct {
 	Partition Partition
 	Offset    int64  // -1 if the client does not know it.
 	Value     string // Unique in the history.
-	Of        string // The value of the record that it was derived from, or empty.
+	Of        string // The value of the input record that this one was derived from, or empty.
 }
 
-// Outcome is what a client knows about the end of an operation.
+// Outcome is the result of an operation, as far as the client knows.
 type Outcome int8
 
-// The outcomes.
+// The possible outcomes of an operation.
 const (
 	Unknown   Outcome = iota // The client asked to commit and got no response.
 	Committed                // Committed or acknowledged.
@@ -34,16 +36,16 @@ const (
 
 // Op is an operation of one process: a transaction, a plain send, or a poll.
 type Op struct {
-	Process    int // A client that is created again is a new process.
+	Process    int // Identifies the client; a recreated client gets a new number.
 	Begin, End time.Duration
 	Outcome    Outcome
-	Moved      bool     // Its positions were reset after its last operation.
+	Moved      bool     // The consumer's positions were reset since its previous operation.
 	Polls      []Record // In the order of arrival.
 	Sends      []Record // In the order of sending.
 }
 
-// Mark has the end offsets of a partition as the observer saw them. There is one observer in a
-// run.
+// Mark is a sample of a partition's high watermark and last stable offset. A single observing
+// client takes all samples of a test run.
 type Mark struct {
 	Partition Partition
 	Stable    int64 // Last stable offset.
@@ -51,7 +53,8 @@ type Mark struct {
 	Epoch     int32 // Leader epoch of the broker that answered.
 }
 
-// Commit is a committed offset of a group as the observer saw it.
+// Commit is a sample of a consumer group's committed offset, taken by the test's observing
+// client.
 type Commit struct {
 	Group     string
 	Partition Partition
@@ -59,15 +62,16 @@ type Commit struct {
 	Epoch     int32 // Leader epoch of the coordinator that answered.
 }
 
-// Processing is a group that derives one record from each record of its input partitions.
+// Processing describes a consumer group that produces one output record for each record of its
+// input partitions.
 type Processing struct {
 	Group string
 	In    []Partition
 	Out   []Partition
 }
 
-// History has the records of a run. Its methods are safe for concurrent use; its fields may be
-// used only after the run.
+// History holds everything that clients observed during a test run. Its methods are safe for
+// concurrent use; its fields may be used only after the run.
 type History struct {
 	Ops       []Op
 	Marks     []Mark   // In the order in which they were seen.

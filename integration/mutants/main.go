@@ -1,16 +1,18 @@
 //go:build unix
 
-// Command mutants measures how well tests find faults. It plants faults in the broker, one at a time,
-// and runs a command against each. A seed determines the faults, so nobody can choose easy ones. The
-// source files do not change: the build replaces a file (go build -overlay).
+// Command mutants does mutation testing: it injects faults into the broker's code, one at a
+// time, and runs a test command against each. A seed determines the faults, so nobody can
+// choose easy ones. The source files do not change, because the build substitutes the mutated
+// file (go build -overlay).
 //
 //	go run ./mutants -n 20 -seed 4 -in coordinator/txn,broker/internal/replica -- \
 //		go test -run TestHistory -binary '$MOLDAU' .
 //
-// The command gets the path of the faulty binary in $MOLDAU, and the overlay for go build and go test
-// in $OVERLAY. If the command fails, it has found the fault. A fault that does not build is replaced
-// by another one. Several commands, separated by --, run one after the other until one finds the
-// fault. The output is a Markdown table that names this command by its number.
+// The test command gets the path of the faulty binary in $MOLDAU, and the overlay for go build
+// and go test in $OVERLAY. If the command fails, it has detected the fault. A fault that does
+// not compile is replaced by another one. Several commands, separated by --, run in order
+// until one detects the fault. The output is a Markdown table that shows the number of the
+// command that detected each fault.
 package main
 
 import (
@@ -47,7 +49,8 @@ func main() {
 	}
 }
 
-// run plants count faults, starting at number after, and prints the result of each.
+// run injects count faults, one at a time, and prints the result of each. The parameter after
+// is the number of faults to skip first.
 func run(ctx context.Context, root string, folders []string, after, count int, seed uint64, limit time.Duration, command []string) error {
 	commands, err := split(command)
 	if err != nil {
@@ -123,7 +126,7 @@ func split(args []string) (commands [][]string, err error) {
 	}
 }
 
-// The results for a fault.
+// The possible results of testing an injected fault: whether the tests detected it.
 const (
 	unbuilt = "does not build"
 	missed  = "no"
@@ -139,8 +142,8 @@ type planter struct {
 	limit     time.Duration
 }
 
-// checkBaseline returns an error if the commands fail without a fault, because then they prove
-// nothing.
+// checkBaseline returns an error if the test commands fail on the unmodified code, because
+// their failures would then say nothing about the injected faults.
 func (p planter) checkBaseline(ctx context.Context) error {
 	binary, err := p.build(ctx, nil)
 	if err != nil {
@@ -154,14 +157,15 @@ func (p planter) checkBaseline(ctx context.Context) error {
 	}
 }
 
-// tryFault plants a fault and returns the result.
+// tryFault injects a fault, runs the test commands, and returns whether they detected the
+// fault.
 func (p planter) tryFault(ctx context.Context, s site) (verdict string, err error) {
 	binary, err := p.plant(ctx, s)
 	if ctx.Err() != nil {
 		return "", ctx.Err()
 	}
 	if err != nil || binary == "" {
-		return unbuilt, err // For example because a variable is unused. Such a fault could not be shipped.
+		return unbuilt, err // The mutated code does not compile, e.g. due to an unused variable.
 	}
 	verdict, output := p.judge(ctx, binary)
 	if ctx.Err() != nil {
@@ -177,7 +181,8 @@ func (p planter) builds(ctx context.Context, s site) bool {
 	return err == nil && binary != ""
 }
 
-// plant builds the program with a fault. It returns "" if that does not build.
+// plant builds the binary with a fault injected and returns its path, or "" if the mutated
+// code does not compile.
 func (p planter) plant(ctx context.Context, s site) (binary string, err error) {
 	original := filepath.Join(p.root, s.path)
 	source, err := os.ReadFile(original)
@@ -244,12 +249,12 @@ func (p planter) ask(ctx context.Context, command []string, binary string) (verd
 		args[n] = replace.Replace(arg)
 	}
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // So that brokers which the command starts can be killed with it.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // A process group lets us also kill the command's brokers.
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.Env = append(os.Environ(), "MOLDAU="+binary, "OVERLAY="+p.overlay())
 	out, err := cmd.CombinedOutput()
 	if cmd.Process != nil {
-		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // Brokers that a failed command left running.
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // Kill brokers that a failed command left running.
 	}
 	if len(out) > 2000 {
 		out = out[len(out)-2000:]

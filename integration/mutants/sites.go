@@ -11,7 +11,8 @@ import (
 	"strings"
 )
 
-// site is a place in a file where a change makes a fault.
+// site is one possible mutation: a place in a source file and the replacement text that
+// injects a fault there.
 type site struct {
 	path       string // Relative to the root of the repository.
 	line       int
@@ -36,8 +37,8 @@ func oneLine(text string) string {
 	return text
 }
 
-// folderSites returns the sites in all files below a folder that are built on this system,
-// without tests.
+// folderSites returns the possible mutations in all non-test files under folder that are built
+// on this system.
 func folderSites(root, folder string) ([]site, error) {
 	var sites []site
 	err := filepath.WalkDir(filepath.Join(root, folder), func(path string, d os.DirEntry, err error) error {
@@ -67,13 +68,14 @@ func folderSites(root, folder string) ([]site, error) {
 	return sites, err
 }
 
-// opposite maps operators to similar wrong ones.
+// opposite maps each operator to the similar but wrong operator that a mutation replaces it
+// with.
 var opposite = map[token.Token]token.Token{
 	token.LSS: token.LEQ, token.LEQ: token.LSS, token.GTR: token.GEQ, token.GEQ: token.GTR,
 	token.EQL: token.NEQ, token.NEQ: token.EQL, token.LAND: token.LOR, token.LOR: token.LAND,
 }
 
-// fileSites returns the sites in one file.
+// fileSites returns the possible mutations in one source file.
 func fileSites(path string, source []byte) ([]site, error) {
 	fset := token.NewFileSet()
 	file, err := parser.ParseFile(fset, path, source, parser.SkipObjectResolution)
@@ -104,7 +106,7 @@ func fileSites(path string, source []byte) ([]site, error) {
 				removableStatements(s, add)
 			}
 		case *ast.SelectorExpr:
-			if name := n.Sel.Name; isCode(n) && len(codes) > 1 {
+			if name := n.Sel.Name; isKafkaErrorCode(n) && len(codes) > 1 {
 				other := codes[(slices.Index(codes, name)+1)%len(codes)]
 				add("code", n.Sel.Pos(), n.Sel.End(), other)
 			}
@@ -114,8 +116,8 @@ func fileSites(path string, source []byte) ([]site, error) {
 	return sites, nil
 }
 
-// removableStatements adds the sites of statements that can be removed: assignments to fields, and calls
-// without used results.
+// removableStatements adds a mutation that removes s, if s is an assignment to a field or a
+// call whose results are unused.
 func removableStatements(s ast.Stmt, add func(kind string, from, to token.Pos, text string)) {
 	switch s := s.(type) {
 	case *ast.AssignStmt:
@@ -137,8 +139,8 @@ func isNil(e ast.Expr) bool {
 	return ok && id.Name == "nil"
 }
 
-// isCode reports whether an expression is an error code of package kerr.
-func isCode(n *ast.SelectorExpr) bool {
+// isKafkaErrorCode reports whether an expression is an error code of package kerr.
+func isKafkaErrorCode(n *ast.SelectorExpr) bool {
 	id, ok := n.X.(*ast.Ident)
 	return ok && id.Name == "kerr" && n.Sel.Name != "ErrorForCode" && n.Sel.Name != "Error" && n.Sel.Name != "TypedErrorForCode"
 }
@@ -148,7 +150,7 @@ func isCode(n *ast.SelectorExpr) bool {
 func errorCodes(file *ast.File) []string {
 	var codes []string
 	ast.Inspect(file, func(n ast.Node) bool {
-		if sel, ok := n.(*ast.SelectorExpr); ok && isCode(sel) && !slices.Contains(codes, sel.Sel.Name) {
+		if sel, ok := n.(*ast.SelectorExpr); ok && isKafkaErrorCode(sel) && !slices.Contains(codes, sel.Sel.Name) {
 			codes = append(codes, sel.Sel.Name)
 		}
 		return true

@@ -27,7 +27,7 @@ func NewDisk(t *testing.T, sizeBytes int64) Disk {
 // write that fails is usually written in part.
 func (d Disk) Fill(t *testing.T) {
 	t.Helper()
-	f, err := os.Create(d.filler())
+	f, err := os.Create(d.fillerFilePath())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,9 +43,9 @@ func (d Disk) Fill(t *testing.T) {
 // Free gives back the space that Fill took.
 func (d Disk) Free(t *testing.T) {
 	t.Helper()
-	if err := os.Remove(d.filler()); err != nil {
+	if err := os.Remove(d.fillerFilePath()); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (d Disk) filler() string { return filepath.Join(d.Dir, "filler") }
+func (d Disk) fillerFilePath() string { return filepath.Join(d.Dir, "filler") }

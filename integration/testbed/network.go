@@ -13,12 +13,13 @@ type Host struct {
 	Exec []string
 }
 
-// Router is the host of the test's own process.
+// Router is the network namespace of the test process, which routes packets between the other
+// hosts.
 var Router = Host{IP: "10.0.0.254"}
 
 func startRouter(t *testing.T) {
 	t.Helper()
-	run(t, "mount", "-t", "tmpfs", "run", "/run") // ip keeps its namespaces there.
+	run(t, "mount", "-t", "tmpfs", "run", "/run") // The ip command stores its namespaces in /run.
 	run(t, "ip", "link", "set", "lo", "up")
 	run(t, "nft", "add table ip testbed; add chain ip testbed cuts { type filter hook prerouting priority 0; }")
 	if err := os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o600); err != nil {

@@ -14,11 +14,13 @@ import (
 	"testing"
 )
 
-// insideVariable is set for the process that runs in the namespaces.
+// insideVariable is the environment variable that marks the test process that runs inside the
+// new Linux namespaces.
 const insideVariable = "MOLDAU_INSIDE_TESTBED"
 
-// Enter reports whether the test runs in its own namespaces. If not, Enter runs the test there,
-// with more flags, and adopts the result. The caller must then return.
+// Enter reports whether the test already runs in its own Linux namespaces. If not, Enter
+// reruns the test in a child process in new namespaces, with the given extra flags, and
+// reports the child's result through t. The caller must then return.
 func Enter(t *testing.T, flags ...string) bool {
 	t.Helper()
 	if os.Getenv(insideVariable) != "" {

@@ -1,5 +1,5 @@
-// Package conventions has tests alone. They check rules that concern the whole repository:
-// which folder may import which (layering_test.go), that the documents name files that
-// exist (docs_test.go, docs_format_test.go), that each known fault of other brokers has a
-// test (cases_test.go), and that tests do not sleep (sleep_test.go).
+// Package conventions contains only tests. They check rules for the whole repository: which
+// directory may import which (layering_test.go), that files named in the documentation exist
+// (docs_test.go, docs_format_test.go), that each known bug of other brokers has a test
+// (cases_test.go), and that tests do not sleep (sleep_test.go).
 package conventions

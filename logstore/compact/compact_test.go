@@ -346,8 +346,8 @@ func TestMap(t *testing.T) {
 // lastOf is the offset that m has for a key.
 func lastOf(m *Map, key string) int64 {
 	s := at(0, 0, rec{key, "x"}).Scan()
-	m.scan(s)
-	return m.last(m.hash())
+	m.scanNextKey(s)
+	return m.lastOffsetOf(m.hash())
 }
 
 // TestMapFull fills a map in the middle of a batch. The round ends at the first record

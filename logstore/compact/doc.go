@@ -1,11 +1,12 @@
-// Package compact decides which records of a compacted log stay: the latest record of each key,
-// tombstones for a while, and what transactions and idempotent producers need.
+// Package compact decides which records log compaction keeps: the latest record of each key,
+// tombstones for a limited time, and the batches that transactions and idempotent producers
+// still need.
 //
-// A round covers the log from its first segment up to an offset, and reads it twice. First it
-// adds the batches that are not compacted yet to a Map, which stores the last offset of each
-// key. If the map is full, the round ends there. Then it passes every batch to a Filter, which
-// returns what remains of it. Plan describes a possible round, and Groups decides which segments
-// are merged.
+// A compaction round covers the log from its first segment up to some offset, in two passes.
+// The first pass adds the uncompacted batches to a Map, which stores the last offset of each
+// key. If the map fills up, the round covers the log only up to that point. The second pass
+// gives every batch to a Filter, which returns the part to keep. Plan describes a possible
+// round, and Groups decides which segments are merged.
 //
 // The rules are Kafka's (Cleaner, CleanedTransactionMetadata and LogCleanerManager; KIP-58,
 // KIP-98, KIP-354, KIP-534, and the implemented parts of KIP-280):
@@ -15,10 +16,10 @@
 //	count and sometimes its base timestamp change
 //	a consumer that reads everything sees the latest value of every key
 //
-// There are two differences. Keys are compared by 128 bits of a keyed SHA-256, so that nobody can
-// create two keys that collide; Kafka uses MD5. And of the batches without remaining records,
-// the one that ends at the high watermark stays, as in Kafka since KAFKA-20452; Kafka 4.2 keeps
-// the last batch of every round.
+// There are two differences from Kafka 4.2. First, keys are compared by 128 bits of a keyed
+// SHA-256 instead of MD5, so that nobody can create colliding keys. Second, an emptied batch
+// is kept if it ends at the high watermark, as in Kafka since KAFKA-20452; Kafka 4.2 instead
+// keeps the last batch of every round.
 //
 // Begin with plan.go, then keymap.go, filter.go and txns.go. Package logstore reads and writes
 // the files and decides when rounds run.

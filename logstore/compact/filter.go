@@ -7,7 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Filter decides what remains of each batch of a log. It must get the batches in order.
+// Filter decides which records of each batch survive compaction. Batches must be passed to it
+// in offset order.
 type Filter struct {
 	keys      *Map
 	nowMs     int64
@@ -19,23 +20,23 @@ type Filter struct {
 	stats     Stats
 }
 
-// Stats are the statistics of a round.
+// Stats are the statistics of one compaction round.
 type Stats struct {
 	Batches, BatchesKept int64
 	Records, RecordsKept int64
 	Bytes, BytesKept     int64
 }
 
-// Result is what remains of a batch.
+// Result is the result of compacting one batch.
 type Result struct {
 	Batch   batch.Batch       // The new batch, or nil if nothing remains.
 	Changed bool              // The batch was changed or removed.
 	Aborted *producer.Aborted // New entry of the transaction index, if the marker needs one.
 }
 
-// NewFilter returns the filter of a round. producers are the current producers of the log; the
-// batches that their next sequence number depends on must stay. The batch that ends at the high
-// watermark must stay, too; see staysEmpty.
+// NewFilter returns the filter for one compaction round. producers lists the current producers
+// of the log; the filter keeps the batches that determine their next sequence numbers. It also
+// keeps the batch that ends at the high watermark; see mustKeepEmptyBatch.
 func NewFilter(keys *Map, now time.Time, deleteRetention time.Duration, producers []producer.Entry, highWatermark int64) *Filter {
 	f := &Filter{
 		keys: keys, nowMs: now.UnixMilli(), retainMs: deleteRetention.Milliseconds(), hw: highWatermark,
@@ -47,18 +48,18 @@ func NewFilter(keys *Map, now time.Time, deleteRetention time.Duration, producer
 	return f
 }
 
-// Expect adds aborted transactions of the batches to come; see Txns.
+// Expect registers the aborted transactions of the upcoming batches; see Txns.
 func (f *Filter) Expect(list []producer.Aborted) { f.txns.Expect(list) }
 
 // Stats returns the statistics so far.
 func (f *Filter) Stats() Stats { return f.stats }
 
-// Next returns what remains of the next batch.
+// Next compacts the next batch and returns the part to keep.
 func (f *Filter) Next(b batch.Batch) (Result, error) {
 	f.stats.Batches++
 	f.stats.Records += int64(b.Count())
 	f.stats.Bytes += int64(len(b))
-	r, err := f.decide(b)
+	r, err := f.filterBatch(b)
 	if r.Batch != nil {
 		f.stats.BatchesKept++
 		f.stats.RecordsKept += int64(r.Batch.Count())
@@ -67,7 +68,7 @@ func (f *Filter) Next(b batch.Batch) (Result, error) {
 	return r, err
 }
 
-func (f *Filter) decide(b batch.Batch) (Result, error) {
+func (f *Filter) filterBatch(b batch.Batch) (Result, error) {
 	var discard, needless bool
 	var entry *producer.Aborted
 	if b.Control() {
@@ -88,10 +89,10 @@ func (f *Filter) decide(b batch.Batch) (Result, error) {
 	}
 	newHorizon := (tombstones || needless) && !b.HasDeleteHorizon()
 	switch {
-	case kept == 0 && !f.staysEmpty(b):
+	case kept == 0 && !f.mustKeepEmptyBatch(b):
 		return Result{Changed: true}, nil
 	case kept == 0 && b.Count() == 0 && !b.HasDeleteHorizon():
-		return Result{Batch: b, Aborted: entry}, nil // Emptied by an earlier round.
+		return Result{Batch: b, Aborted: entry}, nil // An earlier compaction emptied this batch.
 	case kept == 0:
 		empty := batch.Empty(metaOf(b), b.LastOffsetDelta(), b.MaxTimestamp())
 		return Result{Batch: empty, Changed: true, Aborted: entry}, nil
@@ -106,16 +107,18 @@ func (f *Filter) decide(b batch.Batch) (Result, error) {
 	return Result{Batch: smaller, Changed: true, Aborted: entry}, err
 }
 
-// staysEmpty reports whether a batch without remaining records stays. Only few do: if
-// librdkafka receives only empty batches, it reports that the next message is too large.
-func (f *Filter) staysEmpty(b batch.Batch) bool {
-	// Consumers and followers continue at the end of the last batch that they received. Without
-	// this batch they would never reach the high watermark.
-	return b.NextOffset() == f.hw || f.holdsSequence(b)
+// mustKeepEmptyBatch reports whether a batch must be kept even though compaction removed all its
+// records. Few such batches are kept, because librdkafka reports that the next message is too
+// large if it receives only empty batches.
+func (f *Filter) mustKeepEmptyBatch(b batch.Batch) bool {
+	// Keep the batch that ends at the high watermark. Consumers and followers fetch from the
+	// end of the last batch that they received, so without this batch they would never reach
+	// the high watermark.
+	return b.NextOffset() == f.hw || f.neededForProducerSequence(b)
 }
 
-// holdsSequence reports whether a producer's next sequence number depends on this batch.
-func (f *Filter) holdsSequence(b batch.Batch) bool {
+// neededForProducerSequence reports whether a producer's next sequence number depends on this batch.
+func (f *Filter) neededForProducerSequence(b batch.Batch) bool {
 	e, ok := f.producers[b.ProducerID()]
 	switch {
 	case !ok || b.ProducerID() < 0:
@@ -127,13 +130,13 @@ func (f *Filter) holdsSequence(b batch.Batch) bool {
 	}
 }
 
-// chooseRecords sets f.keep for each record. It returns how many records stay, and whether
-// one of them has no value.
+// chooseRecords sets f.keep for each record of b. It returns the number of kept records, and
+// whether any of them is a tombstone.
 func (f *Filter) chooseRecords(b batch.Batch) (kept int32, tombstones bool, err error) {
 	f.keep = f.keep[:0]
 	s := b.Scan()
 	defer s.Close()
-	for f.keys.scan(s) {
+	for f.keys.scanNextKey(s) {
 		stays := b.Control() || f.keepsRecord(b, s)
 		f.keep = append(f.keep, stays)
 		if stays {
@@ -144,20 +147,22 @@ func (f *Filter) chooseRecords(b batch.Batch) (kept int32, tombstones bool, err 
 	return kept, tombstones, s.Err()
 }
 
-// keepsRecord reports whether the current record of s, in batch b, stays.
+// keepsRecord reports whether compaction keeps the scanner's current record, which belongs to
+// batch b.
 func (f *Filter) keepsRecord(b batch.Batch, s *batch.Scanner) bool {
 	switch {
 	case s.Offset() >= f.keys.End():
-		return true // The map has no offsets from here on.
+		return true // The key map does not cover this offset.
 	case !s.HasKey():
 		return false
-	case s.Offset() < f.keys.last(f.keys.hash()):
+	case s.Offset() < f.keys.lastOffsetOf(f.keys.hash()):
 		return false
 	}
 	return s.HasValue() || !b.HasDeleteHorizon() || f.nowMs < b.BaseTimestamp()
 }
 
-// metaOf returns the header fields that b keeps when it is emptied.
+// metaOf returns the header fields of b that are preserved when compaction removes all its
+// records.
 func metaOf(b batch.Batch) batch.Meta {
 	return batch.Meta{
 		BaseOffset: b.BaseOffset(), LeaderEpoch: b.LeaderEpoch(), LogAppendTime: b.LogAppendTime(),

@@ -10,24 +10,25 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// slotBytes is the memory for a key, whatever its length.
+// slotBytes is the size of one hash table slot. Each key takes one slot, regardless of the
+// key's length.
 const slotBytes = 24
 
 // Memory returns zeroed memory and a function that frees it.
 type Memory func(bytes int) (table []byte, free func())
 
-// Map stores the offset of the last record of each key in a table of limited size. The table
-// doubles when it is full; while it does, it takes half as much memory again.
+// Map stores the offset of each key's last record in a hash table of limited size. The table
+// doubles when it is full, and temporarily needs 50% more memory during the resize.
 //
-// A slot has two halves of the key's hash, and the offset after its last record. A free slot is
-// zero.
+// Each slot holds the key's 128-bit hash, followed by the offset of the key's last record plus
+// one. A free slot is all zeros.
 type Map struct {
 	memory  Memory
-	table   []byte // Of slots.
+	table   []byte // The hash table, with slotBytes bytes per slot.
 	free    func()
 	used    int
 	most    int // Maximum number of slots.
-	halved  int // How often the table may still double.
+	halved  int // How many more times the table may double.
 	load    float64
 	secret  [16]byte
 	digest  hash.Hash // SHA-256, reused for all keys.
@@ -43,9 +44,9 @@ type keyHash [2]uint64
 // minSlots is the smallest size of a table.
 const minSlots = 1 << 10
 
-// NewMap returns a map for offsets from start on. It takes at most sizeBytes, of which the
-// share load is used. These are Kafka's log.cleaner.dedupe.buffer.size and
-// log.cleaner.io.buffer.load.factor. The secret makes hash collisions unpredictable. Close
+// NewMap returns a map for the offsets from start on. sizeBytes is its memory limit and load
+// is its maximum load factor (Kafka's log.cleaner.dedupe.buffer.size and
+// log.cleaner.io.buffer.load.factor). The secret makes hash collisions unpredictable. Close
 // frees the memory.
 func NewMap(start, sizeBytes int64, load float64, secret [16]byte, memory Memory) *Map {
 	m := &Map{
@@ -76,22 +77,24 @@ func (m *Map) End() int64 { return m.end }
 // Len returns the number of keys.
 func (m *Map) Len() int { return m.used }
 
-// Full reports whether a key did not fit. The round then ends at End.
+// Full reports whether a key did not fit into the map. If so, the compaction round stops at
+// the offset that End returns.
 func (m *Map) Full() bool { return m.full }
 
 // Fill returns the used share of the table, from 0 to 1.
 func (m *Map) Fill() float64 { return float64(m.used) / float64(m.most) }
 
-// Skip sets End to offset, if no record below it has to be added.
+// Skip advances End to offset without adding keys. Call it when the records in between need
+// not be in the map.
 func (m *Map) Skip(offset int64) { m.end = max(m.end, offset) }
 
-// Add adds the records of a batch from End on, and reports whether all fitted. If not, End is
-// the offset of the first one that did not fit.
+// Add adds the keys of the batch's records at or above End, and reports whether they all fit.
+// If not, End returns the offset of the first record that did not fit.
 func (m *Map) Add(b batch.Batch) (bool, error) {
 	s := b.Scan()
 	defer s.Close()
 	start := m.end
-	for m.scan(s) {
+	for m.scanNextKey(s) {
 		if !s.HasKey() || s.Offset() < start {
 			continue
 		}
@@ -108,35 +111,37 @@ func (m *Map) Add(b batch.Batch) (bool, error) {
 	return true, nil
 }
 
-// scan reads the next record of s and hashes its key.
-func (m *Map) scan(s *batch.Scanner) bool {
+// scanNextKey reads the next record of s and hashes its key.
+func (m *Map) scanNextKey(s *batch.Scanner) bool {
 	m.digest.Reset()
 	m.digest.Write(m.secret[:])
 	return s.Next(m.digest)
 }
 
-// hash returns the hash of the last key that scan read.
+// hash returns the hash of the key that scanNextKey read last.
 func (m *Map) hash() keyHash {
 	m.scratch = m.digest.Sum(m.scratch[:0])
 	return keyHash{binary.BigEndian.Uint64(m.scratch), binary.BigEndian.Uint64(m.scratch[8:])}
 }
 
-// last returns the offset of the last record of a key, or -1.
-func (m *Map) last(h keyHash) int64 { return next(m.table[find(m.table, h):]) - 1 }
+// lastOffsetOf returns the offset of the last record of a key, or -1.
+func (m *Map) lastOffsetOf(h keyHash) int64 {
+	return slotNextOffset(m.table[findSlot(m.table, h):]) - 1
+}
 
 func (m *Map) put(h keyHash, offset int64) bool {
-	at := find(m.table, h)
-	if next(m.table[at:]) == 0 {
-		// The first key always fits, so that every round makes progress.
+	at := findSlot(m.table, h)
+	if slotNextOffset(m.table[at:]) == 0 {
+		// Always accept the first key, so that every compaction round makes progress.
 		if m.used > 0 && float64(m.used+1) > m.load*float64(len(m.table)/slotBytes) {
 			if !m.grow() {
 				return false
 			}
-			at = find(m.table, h)
+			at = findSlot(m.table, h)
 		}
 		m.used++
 	}
-	set(m.table[at:], h, max(next(m.table[at:]), offset+1))
+	setSlot(m.table[at:], h, max(slotNextOffset(m.table[at:]), offset+1))
 	return true
 }
 
@@ -148,9 +153,9 @@ func (m *Map) grow() bool {
 	m.halved--
 	larger, free := m.memory(m.size() * slotBytes)
 	for at := 0; at < len(m.table); at += slotBytes {
-		if n := next(m.table[at:]); n != 0 {
-			h := hashAt(m.table[at:])
-			set(larger[find(larger, h):], h, n)
+		if n := slotNextOffset(m.table[at:]); n != 0 {
+			h := slotHash(m.table[at:])
+			setSlot(larger[findSlot(larger, h):], h, n)
 		}
 	}
 	m.free()
@@ -158,28 +163,29 @@ func (m *Map) grow() bool {
 	return true
 }
 
-func hashAt(slot []byte) keyHash {
+func slotHash(slot []byte) keyHash {
 	return keyHash{binary.LittleEndian.Uint64(slot), binary.LittleEndian.Uint64(slot[8:])}
 }
 
-func next(slot []byte) int64 { return int64(binary.LittleEndian.Uint64(slot[16:])) }
+func slotNextOffset(slot []byte) int64 { return int64(binary.LittleEndian.Uint64(slot[16:])) }
 
-func set(slot []byte, h keyHash, next int64) {
+func setSlot(slot []byte, h keyHash, next int64) {
 	binary.LittleEndian.PutUint64(slot, h[0])
 	binary.LittleEndian.PutUint64(slot[8:], h[1])
 	binary.LittleEndian.PutUint64(slot[16:], uint64(next))
 }
 
-// find returns the position of a hash in a table, or of a free slot for it. There must be a
+// findSlot returns the position of a hash in a table, or of a free slot for it. There must be a
 // free slot.
-func find(table []byte, h keyHash) int {
-	// Maps the hash evenly to any number of slots.
+func findSlot(table []byte, h keyHash) int {
+	// The high 64 bits of the product are a uniformly distributed slot index, for any table
+	// size.
 	n, _ := bits.Mul64(h[0], uint64(len(table)/slotBytes))
 	for at := int(n) * slotBytes; ; at += slotBytes {
 		if at == len(table) {
 			at = 0
 		}
-		if slot := table[at : at+slotBytes]; next(slot) == 0 || hashAt(slot) == h {
+		if slot := table[at : at+slotBytes]; slotNextOffset(slot) == 0 || slotHash(slot) == h {
 			return at
 		}
 	}

@@ -16,20 +16,21 @@ type Segment struct {
 
 // Rules are the log's settings for compaction.
 type Rules struct {
-	// MinRatio is the share of new records above which a round is due. Kafka's
+	// MinRatio is the fraction of uncompacted data above which a log is compacted. Kafka's
 	// min.cleanable.dirty.ratio.
 	MinRatio float64
-	// MinLag is the minimum age of a segment's newest record. Kafka's min.compaction.lag.ms.
+	// MinLag is how old a segment's newest record must be before the segment is compacted.
+	// Kafka's min.compaction.lag.ms.
 	MinLag time.Duration
-	// MaxLag is the age of a record after which a round is due, whatever MinRatio is; 0 means
-	// never. Kafka's max.compaction.lag.ms.
+	// MaxLag is the record age after which the log is compacted regardless of MinRatio; 0
+	// means never. Kafka's max.compaction.lag.ms.
 	MaxLag time.Duration
 }
 
-// Plan describes a possible round.
+// Plan describes a possible compaction round of one log.
 type Plan struct {
-	// From is the first offset that is not compacted yet. The round ends at UpTo, a segment's
-	// base offset, or before.
+	// From is the first offset that is not compacted yet. The compaction round ends at or
+	// before UpTo, which is the base offset of a segment.
 	From, UpTo int64
 	// TotalBytes is the size of the segments below UpTo; DirtyBytes is the size of those that
 	// end above From.
@@ -46,18 +47,19 @@ func (p Plan) Ratio() float64 {
 	return float64(p.DirtyBytes) / float64(p.TotalBytes)
 }
 
-// Due reports whether the round should run.
+// Due reports whether the planned compaction should run now.
 func (p Plan) Due(r Rules) bool {
 	return p.DirtyBytes > 0 && (p.Overdue || p.Ratio() > r.MinRatio)
 }
 
-// Make plans a round over the closed segments of a log with the offsets [start, end). The log
-// is compacted up to checkpoint; 0 if unknown. The round stays below decided, the last stable
-// offset, because later records are not committed or may still be aborted.
+// Make plans a compaction round over the closed segments of a log with the offsets [start,
+// end). checkpoint is the offset up to which the log is already compacted, or 0 if unknown.
+// decided is the last stable offset. The round stays below that offset, because later records
+// are not committed or may still be aborted.
 func Make(segs []Segment, r Rules, now time.Time, checkpoint, start, end, decided int64) Plan {
 	p := Plan{From: max(checkpoint, start)}
 	if checkpoint > end {
-		p.From = start // The log was truncated, so its new end is not compacted.
+		p.From = start // A truncation made the checkpoint invalid, so start over.
 	}
 	oldest := int64(math.MaxInt64)
 	for _, s := range segs {
@@ -85,8 +87,8 @@ type Limits struct {
 	IndexBytes int64 // Size of each index. Kafka's segment.index.bytes.
 }
 
-// Groups divides segments into groups that are merged, and returns the end index of each. It
-// uses the sizes before compaction.
+// Groups splits segs into runs of consecutive segments that compaction merges, and returns the
+// end index of each run. It uses the segment sizes before compaction.
 func Groups(segs []Segment, l Limits) (ends []int) {
 	for i := 0; i < len(segs); {
 		first := segs[i]

@@ -8,11 +8,11 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Txns tracks transactions while batches are read in order. It knows which data was aborted,
-// and whether a transaction has remaining records when its marker comes. The zero value is
-// ready to use.
+// Txns tracks transactions while batches are read in order. It tells which batches were
+// aborted, and whether a transaction still has records in the log when its marker is reached.
+// The zero value is ready to use.
 type Txns struct {
-	ahead     []producer.Aborted // Not reached yet, ordered by first offset.
+	ahead     []producer.Aborted // Aborted transactions not reached yet, ordered by first offset.
 	aborted   map[int64]*abortedTxn
 	committed map[int64]struct{} // Producers with a batch since their last marker.
 }
@@ -20,11 +20,11 @@ type Txns struct {
 type abortedTxn struct {
 	producer.Aborted
 
-	seen bool // Whether there was a batch, emptied or not.
+	seen bool // A batch of this transaction was seen, even an empty one.
 }
 
-// Expect adds aborted transactions that end in the batches to come. Adding one twice does no
-// harm.
+// Expect registers the aborted transactions that end in the upcoming batches. Registering a
+// transaction twice does no harm.
 func (t *Txns) Expect(list []producer.Aborted) {
 	t.ahead = append(t.ahead, list...)
 	slices.SortFunc(t.ahead, func(a, b producer.Aborted) int {
@@ -33,8 +33,9 @@ func (t *Txns) Expect(list []producer.Aborted) {
 	t.ahead = slices.Compact(t.ahead)
 }
 
-// beginUpTo begins the transactions with a first offset at or below offset.
-func (t *Txns) beginUpTo(offset int64) {
+// trackAbortedUpTo starts tracking the expected aborted transactions whose first offset is at or
+// below offset.
+func (t *Txns) trackAbortedUpTo(offset int64) {
 	for len(t.ahead) > 0 && t.ahead[0].First <= offset {
 		a := t.ahead[0]
 		t.ahead = t.ahead[1:]
@@ -49,7 +50,7 @@ func (t *Txns) beginUpTo(offset int64) {
 
 // Data reports whether a batch belongs to an aborted transaction.
 func (t *Txns) Data(b batch.Batch) (aborted bool) {
-	t.beginUpTo(b.LastOffset())
+	t.trackAbortedUpTo(b.LastOffset())
 	if !b.Transactional() {
 		return false
 	}
@@ -67,12 +68,12 @@ func (t *Txns) Data(b batch.Batch) (aborted bool) {
 // Control handles a control batch. needless reports whether the transaction has no remaining
 // records. If entry is not nil, the marker needs this entry in the transaction index.
 func (t *Txns) Control(b batch.Batch) (needless bool, entry *producer.Aborted, err error) {
-	t.beginUpTo(b.LastOffset())
+	t.trackAbortedUpTo(b.LastOffset())
 	kind, ok, err := controlType(b)
 	switch {
 	case err != nil:
 		return false, nil, err
-	case !ok: // Emptied by an earlier round.
+	case !ok: // An earlier compaction emptied this batch.
 		return true, nil, nil
 	}
 	switch kind {
@@ -88,11 +89,12 @@ func (t *Txns) Control(b batch.Batch) (needless bool, entry *producer.Aborted, e
 		delete(t.committed, b.ProducerID())
 		return !seen, nil, nil
 	default:
-		return false, nil, nil // A record of the quorum or of an unknown type.
+		return false, nil, nil // A Raft control record, or an unknown type.
 	}
 }
 
-// maxControlBytes limits the size of a control record. Brokers write few bytes, uncompressed.
+// maxControlBytes limits the size of a control record. Brokers write only small, uncompressed
+// control records.
 const maxControlBytes = 1 << 10
 
 // controlType returns the type of a control batch; false if the batch is empty.

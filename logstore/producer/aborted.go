@@ -13,14 +13,14 @@ const AbortedLen = 34
 // first entry with LastStable >= upTo.
 type Aborted struct {
 	ProducerID int64
-	First      int64 // Offset of its first batch, perhaps in an earlier segment.
+	First      int64 // Offset of the transaction's first batch; may be in an earlier segment.
 	Last       int64 // Offset of its ABORT marker, in this segment.
 	LastStable int64 // Last stable offset after the transaction ended.
 }
 
-// IndexError means that a transaction index is damaged. It must be made again from the batches.
+// IndexError means that a transaction index is damaged and must be rebuilt from the batches.
 type IndexError struct {
-	Entry  int // Number of the entry, from 0.
+	Entry  int // Zero-based index of the damaged entry.
 	Reason string
 }
 
@@ -65,7 +65,7 @@ func DecodeAborted(b []byte, base int64) ([]Aborted, error) {
 			return nil, &IndexError{i, fmt.Sprintf("version is %d, only 0 is supported", v)}
 		}
 		a := ParseAborted(b)
-		// Entries are written in the order of their markers.
+		// Entries must be sorted by the offset of their abort marker.
 		if a.Last <= last || a.First > a.Last {
 			return nil, &IndexError{i, fmt.Sprintf("transaction from %d to %d after marker %d of segment %d", a.First, a.Last, last, base)}
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Origin says who appends a batch. The checks depend on it.
+// Origin identifies who appends a batch. It determines which checks apply to the batch.
 type Origin int8
 
 const (
@@ -17,8 +17,8 @@ const (
 	// transaction coordinator, which writes markers. They use no sequences: check the epoch
 	// only.
 	Coordinator
-	// Replica is for batches from the leader and for batches that are read again at start:
-	// check nothing.
+	// Replica is the origin of batches that are replicated from the leader or replayed at
+	// startup. They are not checked.
 	Replica
 )
 
@@ -35,22 +35,22 @@ func (o Origin) String() string {
 }
 
 // Verdict is the result of a successful Check. If Duplicate is set, the batch must not be
-// appended again, and the other fields describe the first append. The answer must wait for
-// replication all the same.
+// appended again, and the other fields describe the original append. The response to a
+// duplicate must still wait for replication.
 type Verdict struct {
 	Duplicate   bool
 	Base, Last  int64 // First and last offset.
 	TimestampMs int64
 }
 
-// EpochError means that another producer with a newer epoch has replaced this one. Kafka's
-// INVALID_PRODUCER_EPOCH. A Produce answer must not use PRODUCER_FENCED, because then the
-// client could not abort and continue (KIP-588).
+// EpochError means that the producer was replaced by one with a newer epoch. It maps to
+// INVALID_PRODUCER_EPOCH. A Produce response must not use PRODUCER_FENCED, because the client
+// could then not abort its transaction and continue (KIP-588).
 type EpochError struct {
 	ProducerID     int64
 	Epoch, Current int16
-	// Strict is set for markers of version 2 transactions, whose epoch must be higher than
-	// Current, and not only equal.
+	// Strict means that Epoch had to be strictly greater than Current. This rule applies to
+	// the markers of version 2 transactions.
 	Strict bool
 }
 
@@ -61,8 +61,9 @@ func (e *EpochError) Error() string {
 	return fmt.Sprintf("producer %d has epoch %d, older than the last seen %d", e.ProducerID, e.Epoch, e.Current)
 }
 
-// SequenceError means that a batch does not follow the producer's last one. A batch was lost,
-// or this one is an old retry. Kafka's OUT_OF_ORDER_SEQUENCE_NUMBER.
+// SequenceError means that a batch does not have the producer's next sequence number, because
+// an earlier batch was lost or this batch is a stale retry. It maps to
+// OUT_OF_ORDER_SEQUENCE_NUMBER.
 type SequenceError struct {
 	ProducerID int64
 	Epoch      int16
@@ -97,27 +98,27 @@ func (e *CoordinatorFencedError) Error() string {
 }
 
 // Check decides whether a data batch may be appended, or is a duplicate. It ignores the
-// offsets. Batches without a producer id are always accepted. Use CheckMarker for markers. The
-// guard comes from Verify. Errors are *EpochError, *SequenceError, *TxnStateError and
-// *UnverifiedError.
+// batch's offsets. Batches without a producer id are always accepted. Use CheckMarker for
+// transaction markers. g is the verification guard returned by Verify. Errors are *EpochError,
+// *SequenceError, *TxnStateError and *UnverifiedError.
 func (s *State) Check(h batch.Batch, o Origin, g Guard) (Verdict, error) {
 	if h.ProducerID() < 0 || h.Control() || o == Replica {
 		return Verdict{}, nil
 	}
 	e, ok := s.producers[h.ProducerID()]
 	if ok && o == Client {
-		if a, ok := e.duplicate(h); ok {
+		if a, ok := e.findDuplicate(h); ok {
 			return Verdict{Duplicate: true, Base: a.firstOffset(), Last: a.lastOffset, TimestampMs: a.timestampMs}, nil
 		}
 	}
-	if err := s.checkGuard(h, g); err != nil {
+	if err := s.checkVerificationGuard(h, g); err != nil {
 		return Verdict{}, err
 	}
 	if ok && h.ProducerEpoch() < e.epoch {
 		return Verdict{}, &EpochError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), Current: e.epoch}
 	}
 	if o == Client {
-		if err := s.checkFirst(h); err != nil {
+		if err := s.checkFirstSequence(h); err != nil {
 			return Verdict{}, err
 		}
 	}
@@ -126,11 +127,11 @@ func (s *State) Check(h batch.Batch, o Origin, g Guard) (Verdict, error) {
 		// accepted (KIP-360).
 		return Verdict{}, nil
 	}
-	return Verdict{}, e.checkData(h, o)
+	return Verdict{}, e.checkDataBatch(h, o)
 }
 
-// duplicate returns the earlier batch that has exactly the same sequences, if there is one.
-func (e *entry) duplicate(h batch.Batch) (appendedBatch, bool) {
+// findDuplicate returns the earlier batch that has exactly the same sequences, if there is one.
+func (e *producerEntry) findDuplicate(h batch.Batch) (appendedBatch, bool) {
 	if h.ProducerEpoch() != e.epoch || h.BaseSequence() < 0 {
 		return appendedBatch{}, false
 	}
@@ -142,7 +143,7 @@ func (e *entry) duplicate(h batch.Batch) (appendedBatch, bool) {
 	return appendedBatch{}, false
 }
 
-func (e *entry) checkData(h batch.Batch, o Origin) error {
+func (e *producerEntry) checkDataBatch(h batch.Batch, o Origin) error {
 	if o == Client {
 		if want, any := e.nextSeq(h.ProducerEpoch()); !any && h.BaseSequence() != want {
 			return &SequenceError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), First: h.BaseSequence(), Want: want}
@@ -154,13 +155,14 @@ func (e *entry) checkData(h batch.Batch, o Origin) error {
 	return nil
 }
 
-// nextSeq returns the expected sequence, or any. It is 0 in a new epoch and after a marker
-// without data.
-func (e *entry) nextSeq(epoch int16) (want int32, any bool) {
+// nextSeq returns the next expected sequence number, or any=true if every sequence is
+// accepted. The expected sequence is 0 in a new epoch, and if the epoch has only a marker and
+// no data batch.
+func (e *producerEntry) nextSeq(epoch int16) (want int32, any bool) {
 	if e.epoch == batch.NoProducerEpoch {
 		return 0, true
 	}
-	last, ok := e.last()
+	last, ok := e.lastBatch()
 	if epoch != e.epoch || !ok {
 		return 0, false
 	}
@@ -168,10 +170,11 @@ func (e *entry) nextSeq(epoch int16) (want int32, any bool) {
 }
 
 // CheckMarker decides whether a transaction marker may be appended. txnVersion comes from
-// WriteTxnMarkers. From version 2 on (KIP-890) the coordinator raises the epoch for every
-// marker, so a marker with the epoch of the data is late. If no transaction is open, a marker
-// with the same epoch is a retry and is appended again. A Replica has no version, because the
-// log does not store it. Errors are *EpochError and *CoordinatorFencedError.
+// WriteTxnMarkers. Since version 2 (KIP-890) the coordinator bumps the producer epoch for
+// every marker, so a marker with the same epoch as the open transaction is stale. If no
+// transaction is open, a marker with the same epoch is a retry and is appended again. For
+// origin Replica, txnVersion is unknown, because the log does not store it. Errors are
+// *EpochError and *CoordinatorFencedError.
 func (s *State) CheckMarker(h batch.Batch, m Marker, o Origin, txnVersion int16) error {
 	e, ok := s.producers[h.ProducerID()]
 	if !ok || o == Replica {

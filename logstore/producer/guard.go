@@ -7,17 +7,18 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Guard proves that the transaction coordinator knows of this partition (KIP-890). Verify
-// creates it before the coordinator is asked. It becomes invalid when the producer's
-// transaction begins or ends in this partition, so that a late answer of the coordinator cannot
-// begin a transaction. Guards are never reused.
+// Guard is a token that proves that the coordinator has added this partition to the producer's
+// transaction (KIP-890). Verify creates the guard before the coordinator is asked. The guard
+// becomes invalid when the transaction begins or ends in this partition, so that a delayed
+// coordinator response cannot begin a transaction. Guards are never reused.
 type Guard uint64
 
 const (
-	// NoGuard is for batches of an open transaction.
+	// NoGuard is used for batches of a transaction that is already open, which need no
+	// verification.
 	NoGuard Guard = 0
-	// Trusted is for batches that need no proof, because verification is disabled (Kafka's
-	// transaction.partition.verification.enable) or was done before.
+	// Trusted makes a batch skip transaction verification. It is used if verification is
+	// disabled (Kafka's transaction.partition.verification.enable) or was already done.
 	Trusted Guard = math.MaxUint64
 )
 
@@ -31,24 +32,26 @@ type Verification struct {
 	EpochBump bool
 }
 
-// verification is a producer for which the coordinator is being asked.
+// verification is the state of a producer whose transaction is being verified with the
+// coordinator.
 type verification struct {
 	guard       Guard
 	epoch       int16
-	lowest      int32 // Lowest sequence seen in this epoch. A batch with a higher one must not come first.
+	lowest      int32 // Lowest sequence seen in this epoch; the first appended batch must not start above it.
 	epochBump   bool
 	timestampMs int64
 }
 
-// Verify returns the guard for the producer's next batch. If it is NoGuard, the transaction is
-// open already. Otherwise ask the coordinator, and append the batch with the guard if the
-// coordinator knows of the partition. The error is an *EpochError.
+// Verify returns the verification guard for the producer's next batch. NoGuard means that the
+// transaction is already open. Otherwise the caller must ask the coordinator whether this
+// partition is part of the transaction, and if so, append the batch with the guard. The error
+// is an *EpochError.
 func (s *State) Verify(v Verification, nowMs int64) (Guard, error) {
 	if e, ok := s.producers[v.ProducerID]; ok {
 		switch {
 		case v.Epoch < e.epoch:
 			return NoGuard, &EpochError{ProducerID: v.ProducerID, Epoch: v.Epoch, Current: e.epoch}
-		case s.open(v.ProducerID, v.Epoch):
+		case s.hasOpenTxn(v.ProducerID, v.Epoch):
 			return NoGuard, nil
 		}
 	}
@@ -58,7 +61,7 @@ func (s *State) Verify(v Verification, nowMs int64) (Guard, error) {
 	p := s.verifying[v.ProducerID]
 	switch {
 	case p == nil:
-		p = &verification{guard: s.nextGuard(), epoch: v.Epoch, lowest: v.FirstSequence, epochBump: v.EpochBump, timestampMs: nowMs}
+		p = &verification{guard: s.nextVerificationGuard(), epoch: v.Epoch, lowest: v.FirstSequence, epochBump: v.EpochBump, timestampMs: nowMs}
 		s.verifying[v.ProducerID] = p
 	case v.Epoch > p.epoch:
 		p.epoch, p.lowest = v.Epoch, v.FirstSequence
@@ -68,18 +71,18 @@ func (s *State) Verify(v Verification, nowMs int64) (Guard, error) {
 	return p.guard, nil
 }
 
-func (s *State) nextGuard() Guard {
+func (s *State) nextVerificationGuard() Guard {
 	s.lastGuard++
 	return s.lastGuard
 }
 
-// Replaces continues the numbering of guards from an old state, so that no guard is reused when
-// a log replaces its state.
+// Replaces takes over the verification guard counter from old, so that no guard value is
+// reused when a log replaces its producer state.
 func (s *State) Replaces(old *State) { s.lastGuard = max(s.lastGuard, old.lastGuard) }
 
-// endVerification makes the producer's guard invalid, because its transaction has ended. It
-// keeps a guard for the producer's next epoch: that transaction may be verified before the
-// marker of the last one arrives.
+// endVerification invalidates the producer's verification guard, because its transaction has
+// ended. A guard for the producer's next epoch is kept, because the next transaction may be
+// verified before the marker of the previous one arrives.
 func (s *State) endVerification(marker batch.Batch) {
 	id := marker.ProducerID()
 	if v := s.verifying[id]; v != nil && !(v.epochBump && v.epoch == marker.ProducerEpoch()) {
@@ -87,15 +90,15 @@ func (s *State) endVerification(marker batch.Batch) {
 	}
 }
 
-// open reports whether the producer has an open transaction in this epoch.
-func (s *State) open(producerID int64, epoch int16) bool {
+// hasOpenTxn reports whether the producer has an open transaction in this epoch.
+func (s *State) hasOpenTxn(producerID int64, epoch int16) bool {
 	e, ok := s.producers[producerID]
 	return ok && e.txnFirst >= 0 && e.epoch == epoch
 }
 
-// checkGuard checks whether a transactional batch may continue or begin a transaction.
-func (s *State) checkGuard(h batch.Batch, g Guard) error {
-	if !h.Transactional() || g == Trusted || s.open(h.ProducerID(), h.ProducerEpoch()) {
+// checkVerificationGuard checks whether a transactional batch may continue or begin a transaction.
+func (s *State) checkVerificationGuard(h batch.Batch, g Guard) error {
+	if !h.Transactional() || g == Trusted || s.hasOpenTxn(h.ProducerID(), h.ProducerEpoch()) {
 		return nil
 	}
 	if e, ok := s.producers[h.ProducerID()]; ok && h.ProducerEpoch() < e.epoch {
@@ -107,8 +110,9 @@ func (s *State) checkGuard(h batch.Batch, g Guard) error {
 	return nil
 }
 
-// checkFirst checks the first sequence of a producer that is being verified.
-func (s *State) checkFirst(h batch.Batch) error {
+// checkFirstSequence checks the base sequence of a batch if the producer's transaction is still being
+// verified with the coordinator.
+func (s *State) checkFirstSequence(h batch.Batch) error {
 	p := s.verifying[h.ProducerID()]
 	if p == nil {
 		return nil
@@ -125,8 +129,8 @@ func (s *State) checkFirst(h batch.Batch) error {
 	return nil
 }
 
-// UnverifiedError means that a batch would begin a transaction without a valid guard. Kafka's
-// INVALID_TXN_STATE.
+// UnverifiedError means that a batch would begin a transaction that was not verified with the
+// coordinator. It maps to INVALID_TXN_STATE.
 type UnverifiedError struct {
 	ProducerID int64
 	Epoch      int16

@@ -20,8 +20,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// SnapshotError means that a producer snapshot is damaged. Use an older snapshot and never an
-// empty state, because that would accept duplicates.
+// SnapshotError means that a producer snapshot is damaged. The caller must fall back to an
+// older snapshot, never to an empty state, because an empty state would accept duplicates.
 type SnapshotError struct{ Reason string }
 
 func (e *SnapshotError) Error() string { return "damaged producer snapshot: " + e.Reason }

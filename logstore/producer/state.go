@@ -2,16 +2,17 @@
 // may send next, which transactions are open, and the last stable offset.
 //
 // Check decides whether a batch may be appended. Apply updates the state after the append, and
-// in recovery. Batches must come in the order of the log. State reads no clock and no file.
-// Begin with state.go, then check.go for the rules, snapshot.go for the file that saves reading
-// the whole log at start, and aborted.go for the transaction index.
+// during recovery. Batches must be passed in log order. State accesses neither the clock nor
+// files. Begin with state.go, then read check.go for the rules, snapshot.go for the snapshots
+// that avoid replaying the whole log at startup, and aborted.go for the transaction index.
 //
 // The rules are those of Kafka's ProducerStateManager and ProducerAppendInfo (KIP-98, KIP-360,
 // KIP-890): five batches are remembered, a duplicate must match one of them exactly, and a
 // snapshot has only the last one.
 //
-// A transaction begins only if the transaction coordinator knows of this partition (guard.go).
-// Otherwise it would never end.
+// A transaction may begin in a partition only if the coordinator has added the partition to it
+// (guard.go). Otherwise the coordinator would never write a marker there, and the transaction
+// would hang.
 //
 // Package logstore reads and writes the files. The broker's API maps the errors to error codes
 // and asks the coordinator.
@@ -32,31 +33,32 @@ import (
 // have at most five requests in flight.
 const windowBatches = 5
 
-// State is the producers of one partition.
+// State holds the state of all producers of one partition.
 //
-// All methods are for the partition's owner only, one at a time.
+// State is not safe for concurrent use. Only the goroutine that owns the partition may call
+// its methods.
 //
-// Invariants, checked by check in tests:
+// Invariants, which the tests verify:
 //
 //	an entry has an open transaction exactly if ongoing has it
 //	ongoing and unreplicated are ordered by first offset
 //	every offset in it is below mapEnd
 type State struct {
 	expiry    time.Duration
-	producers map[int64]*entry // Nil if there are none, as in most partitions.
+	producers map[int64]*producerEntry // Nil if there are none, as in most partitions.
 
 	ongoing      []txn // Open transactions, by first offset.
-	unreplicated []txn // Ended, but the marker is not below the high watermark yet.
+	unreplicated []txn // Ended transactions whose marker is not yet below the high watermark.
 
 	mapEnd int64
 
-	verifying map[int64]*verification // By producer id.
-	lastGuard Guard                   // The last guard.
+	verifying map[int64]*verification // Pending transaction verifications, by producer id.
+	lastGuard Guard                   // Most recently issued verification guard.
 }
 
-// entry is one producer. Keep it small and without pointers: every restart of a client may add
-// one.
-type entry struct {
+// producerEntry is the state of one producer. Keep it small and free of pointers, because every client
+// restart may add an entry.
+type producerEntry struct {
 	timestampMs      int64
 	txnFirst         int64 // First offset of the open transaction, or -1.
 	coordinatorEpoch int32 // From the last marker, or -1.
@@ -65,7 +67,7 @@ type entry struct {
 	window           [windowBatches]appendedBatch
 }
 
-// appendedBatch is a batch in a producer's window.
+// appendedBatch describes one of a producer's recent batches, kept to detect duplicates.
 type appendedBatch struct {
 	lastOffset  int64
 	timestampMs int64
@@ -82,7 +84,7 @@ type txn struct {
 	producerID  int64
 }
 
-func byFirst(a, b txn) int { return cmp.Compare(a.first, b.first) }
+func compareFirstOffset(a, b txn) int { return cmp.Compare(a.first, b.first) }
 
 // Txn is a transaction that has ended in this partition.
 type Txn struct {
@@ -99,11 +101,11 @@ type Txn struct {
 type Entry struct {
 	ProducerID       int64
 	Epoch            int16
-	LastSequence     int32 // Of the last data batch, or -1.
-	LastOffset       int64 // Of the last data batch, or -1 if only a marker is known.
-	OffsetDelta      int32 // Last offset minus first offset of that batch.
-	TimestampMs      int64 // Of the last batch or marker.
-	CoordinatorEpoch int32 // Of the last marker, or -1.
+	LastSequence     int32 // Last sequence of the last data batch, or -1.
+	LastOffset       int64 // Last offset of the last data batch, or -1 if only a marker is known.
+	OffsetDelta      int32 // Last offset minus first offset of the last data batch.
+	TimestampMs      int64 // Timestamp of the last batch or marker.
+	CoordinatorEpoch int32 // Coordinator epoch of the last marker, or -1.
 	TxnFirst         int64 // First offset of the open transaction, or -1.
 }
 
@@ -120,27 +122,28 @@ func New(expiry time.Duration) *State { return &State{expiry: expiry} }
 // SetExpiry changes how long idle producers are remembered.
 func (s *State) SetExpiry(expiry time.Duration) { s.expiry = expiry }
 
-// MapEnd returns the offset up to which batches have been applied. It is the number in the name
-// of a snapshot.
+// MapEnd returns the offset up to which batches have been applied. Snapshot files are named
+// after this offset.
 func (s *State) MapEnd() int64 { return s.mapEnd }
 
-// SetMapEnd raises MapEnd over batches without a producer id, which need not be applied.
+// SetMapEnd advances MapEnd to offset. It is used to skip batches without a producer id, which
+// need not be applied.
 func (s *State) SetMapEnd(offset int64) { s.mapEnd = max(s.mapEnd, offset) }
 
 // Len returns the number of producers.
 func (s *State) Len() int { return len(s.producers) }
 
-// Apply updates the state after a batch was appended. m is the transaction marker in a control
-// batch; nil if there is none. If the batch ends a transaction, Apply returns it.
+// Apply updates the state after a batch was appended. m is the transaction marker of a control
+// batch, or nil. If the batch ends a transaction, Apply returns that transaction.
 //
-// Apply checks nothing, because batches that are in the log are right.
+// Apply does no validation, because batches that are already in the log are authoritative.
 func (s *State) Apply(h batch.Batch, m *Marker) (completed *Txn) {
 	s.mapEnd = max(s.mapEnd, h.NextOffset())
 	switch {
 	case h.ProducerID() < 0:
 		return nil
 	case !h.Control():
-		s.applyData(h)
+		s.applyDataBatch(h)
 		return nil
 	case m != nil:
 		return s.applyMarker(h, *m)
@@ -148,14 +151,14 @@ func (s *State) Apply(h batch.Batch, m *Marker) (completed *Txn) {
 	return nil
 }
 
-func (s *State) applyData(h batch.Batch) {
+func (s *State) applyDataBatch(h batch.Batch) {
 	if h.Transactional() {
 		delete(s.verifying, h.ProducerID())
 	}
-	e := s.entryOf(h.ProducerID())
+	e := s.getOrCreateEntry(h.ProducerID())
 	e.setEpoch(h.ProducerEpoch())
 	e.timestampMs = h.MaxTimestamp()
-	e.remember(appendedBatch{
+	e.addRecentBatch(appendedBatch{
 		lastOffset:  h.LastOffset(),
 		timestampMs: h.MaxTimestamp(),
 		lastSeq:     h.LastSequence(),
@@ -163,7 +166,7 @@ func (s *State) applyData(h batch.Batch) {
 	})
 	if h.Transactional() && e.txnFirst < 0 {
 		e.txnFirst = h.BaseOffset()
-		s.begin(txn{first: e.txnFirst, last: -1, producerID: h.ProducerID()})
+		s.beginTxn(txn{first: e.txnFirst, last: -1, producerID: h.ProducerID()})
 	}
 }
 
@@ -171,7 +174,7 @@ func (s *State) applyData(h batch.Batch) {
 // epochs.
 func (s *State) applyMarker(h batch.Batch, m Marker) (completed *Txn) {
 	s.endVerification(h)
-	e := s.entryOf(h.ProducerID())
+	e := s.getOrCreateEntry(h.ProducerID())
 	if e.txnFirst >= 0 {
 		completed = &Txn{ProducerID: h.ProducerID(), First: e.txnFirst, Last: h.BaseOffset(), Aborted: m.Abort}
 		s.completeTxn(completed)
@@ -183,27 +186,28 @@ func (s *State) applyMarker(h batch.Batch, m Marker) (completed *Txn) {
 	return completed
 }
 
-// entryOf returns the producer's entry, and creates it if necessary.
-func (s *State) entryOf(producerID int64) *entry {
+// getOrCreateEntry returns the producer's entry, and creates it if necessary.
+func (s *State) getOrCreateEntry(producerID int64) *producerEntry {
 	if e, ok := s.producers[producerID]; ok {
 		return e
 	}
 	if s.producers == nil {
-		s.producers = make(map[int64]*entry)
+		s.producers = make(map[int64]*producerEntry)
 	}
-	e := &entry{epoch: batch.NoProducerEpoch, coordinatorEpoch: -1, timestampMs: batch.NoTimestamp, txnFirst: -1}
+	e := &producerEntry{epoch: batch.NoProducerEpoch, coordinatorEpoch: -1, timestampMs: batch.NoTimestamp, txnFirst: -1}
 	s.producers[producerID] = e
 	return e
 }
 
-// setEpoch clears the window if the epoch changes, because sequences start again.
-func (e *entry) setEpoch(epoch int16) {
+// setEpoch sets the producer epoch. If the epoch changes, it forgets the recent batches,
+// because sequence numbers restart.
+func (e *producerEntry) setEpoch(epoch int16) {
 	if e.epoch != epoch {
 		e.epoch, e.n = epoch, 0
 	}
 }
 
-func (e *entry) remember(a appendedBatch) {
+func (e *producerEntry) addRecentBatch(a appendedBatch) {
 	if e.n == windowBatches {
 		copy(e.window[:], e.window[1:])
 		e.n--
@@ -212,21 +216,22 @@ func (e *entry) remember(a appendedBatch) {
 	e.n++
 }
 
-// last returns the producer's newest batch in its epoch.
-func (e *entry) last() (appendedBatch, bool) {
+// lastBatch returns the producer's newest batch in its epoch.
+func (e *producerEntry) lastBatch() (appendedBatch, bool) {
 	if e.n == 0 {
 		return appendedBatch{}, false
 	}
 	return e.window[e.n-1], true
 }
 
-// begin adds an open transaction. Only snapshots have them out of order.
-func (s *State) begin(t txn) {
-	i, _ := slices.BinarySearchFunc(s.ongoing, t, byFirst)
+// beginTxn inserts an open transaction into s.ongoing, sorted by first offset. Transactions
+// arrive out of order only when a snapshot is loaded.
+func (s *State) beginTxn(t txn) {
+	i, _ := slices.BinarySearchFunc(s.ongoing, t, compareFirstOffset)
 	s.ongoing = slices.Insert(s.ongoing, i, t)
 }
 
-// completeTxn moves a transaction from the open to the ended ones.
+// completeTxn moves a transaction from s.ongoing to s.unreplicated.
 func (s *State) completeTxn(done *Txn) {
 	mine := func(t txn) bool { return t.producerID == done.ProducerID }
 	i := slices.IndexFunc(s.ongoing, mine)
@@ -236,7 +241,7 @@ func (s *State) completeTxn(done *Txn) {
 	t := s.ongoing[i]
 	s.ongoing = slices.Delete(s.ongoing, i, i+1)
 	t.last = done.Last
-	i, _ = slices.BinarySearchFunc(s.unreplicated, t, byFirst)
+	i, _ = slices.BinarySearchFunc(s.unreplicated, t, compareFirstOffset)
 	s.unreplicated = slices.Insert(s.unreplicated, i, t)
 
 	done.LastStable = done.Last + 1
@@ -265,8 +270,8 @@ func (s *State) OnHighWatermark(hw int64) {
 	s.unreplicated = slices.DeleteFunc(s.unreplicated, func(t txn) bool { return t.last < hw })
 }
 
-// AdvanceStart removes what is no longer needed when records below start are deleted. Producers
-// stay, because their epochs and sequences are still checked.
+// AdvanceStart drops ended transactions below the new log start offset. It keeps the
+// producers, because their epochs and sequences must still be checked.
 func (s *State) AdvanceStart(start int64) {
 	s.OnHighWatermark(start)
 	s.SetMapEnd(start)
@@ -317,7 +322,7 @@ func (s *State) Entries() []Entry {
 	return list
 }
 
-func (e *entry) describe(producerID int64) Entry {
+func (e *producerEntry) describe(producerID int64) Entry {
 	d := Entry{
 		ProducerID:       producerID,
 		Epoch:            e.epoch,
@@ -327,16 +332,17 @@ func (e *entry) describe(producerID int64) Entry {
 		CoordinatorEpoch: e.coordinatorEpoch,
 		TxnFirst:         e.txnFirst,
 	}
-	if last, ok := e.last(); ok {
+	if last, ok := e.lastBatch(); ok {
 		d.LastSequence, d.LastOffset, d.OffsetDelta = last.lastSeq, last.lastOffset, last.offsetDelta
 	}
 	return d
 }
 
-// Reset removes all producers; the next batch is at end. After a truncation, load a snapshot at
-// or below the new end and apply the batches after it.
+// Reset removes all producers and sets the offset of the next batch to end. After a
+// truncation, the caller should load a snapshot at or below the new log end offset and apply
+// the later batches.
 func (s *State) Reset(end int64) {
-	// Keep the number of the last guard, so that no guard is reused.
+	// Keep lastGuard, so that no verification guard is issued twice.
 	*s = State{expiry: s.expiry, mapEnd: end, lastGuard: s.lastGuard}
 }
 
@@ -348,13 +354,13 @@ func (s *State) Load(entries []Entry, end, nowMs int64) {
 		if s.expired(d.TxnFirst, d.TimestampMs, nowMs) {
 			continue
 		}
-		e := s.entryOf(d.ProducerID)
+		e := s.getOrCreateEntry(d.ProducerID)
 		e.epoch, e.timestampMs, e.coordinatorEpoch = d.Epoch, d.TimestampMs, d.CoordinatorEpoch
 		if d.LastOffset >= 0 {
-			e.remember(appendedBatch{d.LastOffset, d.TimestampMs, d.LastSequence, d.OffsetDelta})
+			e.addRecentBatch(appendedBatch{d.LastOffset, d.TimestampMs, d.LastSequence, d.OffsetDelta})
 		}
 		if e.txnFirst = d.TxnFirst; e.txnFirst >= 0 {
-			s.begin(txn{first: e.txnFirst, last: -1, producerID: d.ProducerID})
+			s.beginTxn(txn{first: e.txnFirst, last: -1, producerID: d.ProducerID})
 		}
 	}
 }

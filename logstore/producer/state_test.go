@@ -323,7 +323,7 @@ func TestProduceDoesNotAllocate(t *testing.T) {
 
 // TestEntryIsSmall keeps the doc of entry true: the next size class is 160 bytes.
 func TestEntryIsSmall(t *testing.T) {
-	if size := reflect.TypeFor[entry]().Size(); size > 144 {
+	if size := reflect.TypeFor[producerEntry]().Size(); size > 144 {
 		t.Errorf("an entry takes %d bytes", size)
 	}
 }

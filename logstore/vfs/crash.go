@@ -15,15 +15,16 @@ const (
 	CrashLoseAll CrashMode = iota
 	// CrashKeepAll keeps all changes, as kill -9 does.
 	CrashKeepAll
-	// CrashPrefix keeps the oldest changes, as a journal does. In half of the cases the whole
-	// disk is cut at the same moment. Otherwise each file and the directory tree are cut at
-	// moments of their own, so that a new file may have lost its content.
+	// CrashPrefix keeps the changes up to a random point in time, as a journal does. Half of
+	// the time, one point applies to the whole disk. Otherwise each file and the directory
+	// tree get separate points, so a new file may exist but have lost its content.
 	CrashPrefix
-	// CrashSubset keeps random changes of names and random blocks (512 B or 4 KiB) of writes.
-	// Lost blocks read as zeros, and a file may be longer than its last surviving byte.
+	// CrashSubset keeps a random subset of the directory changes and of the written blocks
+	// (512 B or 4 KiB). Lost blocks read as zeros, and a file may extend past its last
+	// surviving byte.
 	CrashSubset
-	// CrashTorn keeps all changes before one write and a part of that write. The rest of its
-	// range is missing or zeros.
+	// CrashTorn simulates a torn write: it keeps part of one write and all earlier changes.
+	// The rest of that write is missing or reads as zeros.
 	CrashTorn
 
 	crashModes // The number of modes.
@@ -52,8 +53,8 @@ func (c CrashMode) String() string {
 func (m *Mem) Crash(rng *rand.Rand, mode CrashMode) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	keepNames, content := m.fateLocked(rng, mode)
-	restsOn(m.mu.names, keepNames)
+	keepNames, content := m.chooseSurvivingChangesLocked(rng, mode)
+	keepDependencies(m.mu.names, keepNames)
 
 	trees := map[*node]map[string]*node{}
 	entries := func(dir *node) map[string]*node {
@@ -73,8 +74,8 @@ func (m *Mem) Crash(rng *rand.Rand, mode CrashMode) *Mem {
 	return after
 }
 
-// copyAfterCrash copies a node and everything below it, in the order of names, so that the result
-// depends only on the seed.
+// copyAfterCrash copies a file or directory tree as it would be after the crash. It visits
+// entries sorted by name, so that the result depends only on the random seed.
 func copyAfterCrash(n *node, entries func(*node) map[string]*node, content func(*node) []byte) *node {
 	if !n.isDir() {
 		data := content(n)
@@ -89,10 +90,10 @@ func copyAfterCrash(n *node, entries func(*node) map[string]*node, content func(
 	return cp
 }
 
-// fateLocked decides which changes of names survive, and returns a function for the content of
-// files.
-func (m *Mem) fateLocked(rng *rand.Rand, mode CrashMode) (keepNames []bool, content func(*node) []byte) {
-	names := func(keep func(nameOp) bool) []bool {
+// chooseSurvivingChangesLocked decides which unsynced directory changes survive the crash. It also returns a
+// function that computes a file's content after the crash.
+func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keepNames []bool, content func(*node) []byte) {
+	names := func(keep func(directoryChange) bool) []bool {
 		flags := make([]bool, len(m.mu.names))
 		for i, op := range m.mu.names {
 			flags[i] = keep(op)
@@ -100,7 +101,7 @@ func (m *Mem) fateLocked(rng *rand.Rand, mode CrashMode) (keepNames []bool, cont
 		return flags
 	}
 	before := func(cut uint64) ([]bool, func(*node) []byte) {
-		return names(func(op nameOp) bool { return op.seq < cut }), func(n *node) []byte { return replay(n, cut) }
+		return names(func(op directoryChange) bool { return op.seq < cut }), func(n *node) []byte { return replayEditsBefore(n, cut) }
 	}
 	switch mode {
 	case CrashLoseAll:
@@ -109,30 +110,30 @@ func (m *Mem) fateLocked(rng *rand.Rand, mode CrashMode) (keepNames []bool, cont
 		return before(m.mu.seq + 1)
 	case CrashPrefix:
 		if rng.IntN(2) == 0 {
-			return before(cutAmong(rng, m.changesLocked()))
+			return before(randomCutoff(rng, m.unsyncedChangeSeqsLocked()))
 		}
 		var nameSeqs []uint64
 		for _, op := range m.mu.names {
 			nameSeqs = append(nameSeqs, op.seq)
 		}
-		cut := cutAmong(rng, nameSeqs)
-		return names(func(op nameOp) bool { return op.seq < cut }), func(n *node) []byte {
-			return replay(n, cutAmong(rng, editSeqs(n)))
+		cut := randomCutoff(rng, nameSeqs)
+		return names(func(op directoryChange) bool { return op.seq < cut }), func(n *node) []byte {
+			return replayEditsBefore(n, randomCutoff(rng, editSeqs(n)))
 		}
 	case CrashSubset:
 		blockBytes := []int64{512, 4096}[rng.IntN(2)]
-		return names(func(nameOp) bool { return rng.IntN(2) == 0 }), func(n *node) []byte {
-			return subset(rng, n, blockBytes)
+		return names(func(directoryChange) bool { return rng.IntN(2) == 0 }), func(n *node) []byte {
+			return applyRandomBlocks(rng, n, blockBytes)
 		}
 	case CrashTorn:
-		victim, ok := m.tornLocked(rng)
+		victim, ok := m.chooseTornWriteLocked(rng)
 		if !ok {
-			return before(cutAmong(rng, m.changesLocked()))
+			return before(randomCutoff(rng, m.unsyncedChangeSeqsLocked()))
 		}
 		keepNames, content := before(victim.seq)
 		return keepNames, func(n *node) []byte {
 			if slices.ContainsFunc(n.pending, func(e edit) bool { return e.seq == victim.seq }) {
-				return tear(rng, content(n), victim)
+				return applyTornWrite(rng, content(n), victim)
 			}
 			return content(n)
 		}
@@ -140,8 +141,8 @@ func (m *Mem) fateLocked(rng *rand.Rand, mode CrashMode) (keepNames []bool, cont
 	panic("BUG: unknown crash mode " + mode.String())
 }
 
-// changesLocked returns the numbers of all unsynced changes in order.
-func (m *Mem) changesLocked() []uint64 {
+// unsyncedChangeSeqsLocked returns the sorted sequence numbers of all unsynced changes.
+func (m *Mem) unsyncedChangeSeqsLocked() []uint64 {
 	var seqs []uint64
 	for _, op := range m.mu.names {
 		seqs = append(seqs, op.seq)
@@ -161,8 +162,9 @@ func editSeqs(n *node) []uint64 {
 	return seqs
 }
 
-// cutAmong returns a random number among the changes. Changes with lower numbers survive.
-func cutAmong(rng *rand.Rand, seqs []uint64) uint64 {
+// randomCutoff picks a random cutoff for the sequence numbers in seqs. Changes below the cutoff
+// survive the crash.
+func randomCutoff(rng *rand.Rand, seqs []uint64) uint64 {
 	i := rng.IntN(len(seqs) + 1)
 	if i == len(seqs) {
 		if i == 0 {
@@ -173,8 +175,9 @@ func cutAmong(rng *rand.Rand, seqs []uint64) uint64 {
 	return seqs[i]
 }
 
-// replay returns a file's durable bytes and the unsynced changes before cut.
-func replay(n *node, cut uint64) []byte {
+// replayEditsBefore returns a file's durable content after applying the unsynced changes whose sequence
+// number is below cut.
+func replayEditsBefore(n *node, cut uint64) []byte {
 	buf := slices.Clone(n.durable)
 	for _, e := range n.pending {
 		if e.seq < cut {
@@ -184,12 +187,14 @@ func replay(n *node, cut uint64) []byte {
 	return buf
 }
 
-// subset returns a file's durable bytes and random blocks of its unsynced changes.
-func subset(rng *rand.Rand, n *node, blockBytes int64) []byte {
+// applyRandomBlocks returns a file's durable content after applying randomly chosen blocks of its
+// unsynced changes.
+func applyRandomBlocks(rng *rand.Rand, n *node, blockBytes int64) []byte {
 	if len(n.pending) == 0 {
 		return slices.Clone(n.durable)
 	}
-	// Usually keep almost none or almost all blocks, because these cases find most errors.
+	// Usually keep almost no blocks or almost all of them, because these cases reveal the most
+	// bugs.
 	outOf8 := []int{0, 1, 4, 7, 8}[rng.IntN(5)]
 	survives := func() bool { return rng.IntN(8) < outOf8 }
 	buf := slices.Clone(n.durable)
@@ -208,15 +213,15 @@ func subset(rng *rand.Rand, n *node, blockBytes int64) []byte {
 			start = end
 		}
 	}
-	// The length may be durable before the bytes.
-	if whole := int64(len(replay(n, ^uint64(0)))); whole > int64(len(buf)) && rng.IntN(2) == 0 {
+	// The new file size may reach the disk before the data does.
+	if whole := int64(len(replayEditsBefore(n, ^uint64(0)))); whole > int64(len(buf)) && rng.IntN(2) == 0 {
 		buf = resize(buf, int64(len(buf))+rng.Int64N(whole-int64(len(buf)))+1)
 	}
 	return buf
 }
 
-// tornLocked chooses a write of at least two bytes for CrashTorn.
-func (m *Mem) tornLocked(rng *rand.Rand) (edit, bool) {
+// chooseTornWriteLocked chooses a write of at least two bytes for CrashTorn.
+func (m *Mem) chooseTornWriteLocked(rng *rand.Rand) (edit, bool) {
 	var writes []edit
 	for _, n := range m.mu.dirty {
 		for _, e := range n.pending {
@@ -232,14 +237,14 @@ func (m *Mem) tornLocked(rng *rand.Rand) (edit, bool) {
 	return writes[rng.IntN(len(writes))], true
 }
 
-// tear copies a part of a write to buf: its beginning, or its end, because a disk may write
+// applyTornWrite copies a part of a write to buf: its beginning, or its end, because a disk may write
 // sectors in any order.
-func tear(rng *rand.Rand, buf []byte, e edit) []byte {
+func applyTornWrite(rng *rand.Rand, buf []byte, e edit) []byte {
 	at := 1 + rng.Int64N(int64(len(e.data))-1)
 	switch rng.IntN(3) {
 	case 0:
 		return writeInto(buf, e.off, e.data[:at])
-	case 1: // The length of the whole write, but only the first bytes.
+	case 1: // The file grows to its full size, but only the first bytes are written.
 		if end := e.off + int64(len(e.data)); end > int64(len(buf)) {
 			buf = resize(buf, end)
 		}
@@ -249,8 +254,9 @@ func tear(rng *rand.Rand, buf []byte, e edit) []byte {
 	}
 }
 
-// apply applies a change of names to directories. entries returns the entries of a directory.
-func (o nameOp) apply(entries func(*node) map[string]*node) {
+// apply performs the creation, removal or rename. The entries function returns a directory's
+// entry map, which apply modifies.
+func (o directoryChange) apply(entries func(*node) map[string]*node) {
 	if o.from.dir != nil && entries(o.from.dir)[o.from.name] == o.node {
 		delete(entries(o.from.dir), o.from.name)
 	}
@@ -259,13 +265,14 @@ func (o nameOp) apply(entries func(*node) map[string]*node) {
 	}
 }
 
-// restsOn keeps earlier changes that kept changes depend on, because they concern the same
-// names. No file system loses an earlier change of a name and keeps a later one.
-func restsOn(ops []nameOp, keep []bool) {
-	needed := map[directoryName]bool{}
+// keepDependencies extends keep: if a directory change is kept, all earlier changes to the same
+// directory entries are kept, too. Real file systems never lose an earlier change to an entry
+// while keeping a later one.
+func keepDependencies(ops []directoryChange, keep []bool) {
+	needed := map[dirEntryKey]bool{}
 	for i, op := range slices.Backward(ops) {
-		places := op.places()
-		keep[i] = keep[i] || slices.ContainsFunc(places, func(p directoryName) bool { return needed[p] })
+		places := op.affectedEntries()
+		keep[i] = keep[i] || slices.ContainsFunc(places, func(p dirEntryKey) bool { return needed[p] })
 		if keep[i] {
 			for _, p := range places {
 				needed[p] = true

@@ -12,10 +12,10 @@ import (
 	"sync"
 )
 
-// Op is a kind of call.
+// Op is a kind of file system operation.
 type Op int8
 
-// The kinds of calls. In a Rule, OpAny matches all of them.
+// The file system operations. In a Rule, OpAny matches all of them.
 const (
 	OpAny Op = iota
 	OpOpen
@@ -34,7 +34,7 @@ const (
 	OpSyncDir
 	OpLock
 
-	ops // The number of kinds.
+	ops // The number of Op values.
 )
 
 func (o Op) String() string {
@@ -48,7 +48,7 @@ func (o Op) String() string {
 	return names[o]
 }
 
-// Event is a call that is about to happen.
+// Event describes a file system call that is about to be made.
 type Event struct {
 	Op   Op
 	Path string
@@ -70,7 +70,7 @@ func (e Event) Mutates() bool {
 	return false
 }
 
-// Rule makes calls fail.
+// Rule describes which file system calls should fail, and how.
 type Rule struct {
 	// Op is the kind of calls that fail, or OpAny.
 	Op Op
@@ -80,7 +80,7 @@ type Rule struct {
 	Path string
 	// Skip is how many matching calls succeed before the first one fails.
 	Skip int
-	// Times is how many calls fail. 0 means one, a negative number all.
+	// Times is how many calls fail. 0 means one call, and a negative number means all calls.
 	Times int
 	// Err is the error of the calls, such as syscall.EIO or syscall.ENOSPC.
 	Err error
@@ -95,12 +95,12 @@ func (r Rule) matches(e Event) bool {
 	if r.Op != OpAny && r.Op != e.Op {
 		return false
 	}
-	return r.Path == "" || matchTail(r.Path, e.Path) || (e.To != "" && matchTail(r.Path, e.To))
+	return r.Path == "" || matchPathSuffix(r.Path, e.Path) || (e.To != "" && matchPathSuffix(r.Path, e.To))
 }
 
-// matchTail matches a pattern with the last elements of name.
-func matchTail(pattern, name string) bool {
-	elems := split(name)
+// matchPathSuffix matches a pattern with the last elements of name.
+func matchPathSuffix(pattern, name string) bool {
+	elems := splitPath(name)
 	n := strings.Count(pattern, "/") + 1
 	if len(elems) < n {
 		return false
@@ -120,7 +120,7 @@ type Fault struct {
 	mu struct {
 		sync.Mutex
 
-		rules   []*armedRule
+		rules   []*injectedRule
 		hook    func(Event)
 		tracing func(Event) bool // Nil if calls are not recorded.
 		root    string
@@ -128,8 +128,8 @@ type Fault struct {
 	}
 }
 
-// armedRule is a rule and its number of matching calls.
-type armedRule struct {
+// injectedRule is an injected Rule with a count of the calls that have matched it so far.
+type injectedRule struct {
 	Rule
 	seen int
 }
@@ -137,16 +137,16 @@ type armedRule struct {
 // NewFault wraps a file system.
 func NewFault(inner FS) *Fault { return &Fault{inner: inner} }
 
-// Inject adds a rule. Every rule counts its matching calls. If several rules would fail a call,
-// the first one does.
+// Inject adds a fault rule. Each rule counts its matching calls independently. If several
+// rules would fail a call, the first rule is used.
 func (f *Fault) Inject(r Rule) {
 	if r.Err == nil {
 		panic("BUG: a fault rule needs an error")
 	}
-	matchTail(r.Path, "x") // Check the pattern now.
+	matchPathSuffix(r.Path, "x") // Panic early if the pattern is invalid.
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mu.rules = append(f.mu.rules, &armedRule{Rule: r})
+	f.mu.rules = append(f.mu.rules, &injectedRule{Rule: r})
 }
 
 // Heal removes all rules.
@@ -197,8 +197,8 @@ func (f *Fault) TakeTrace() string {
 	return f.mu.trace.String()
 }
 
-// before calls the hook and returns the rule that makes the call fail, if there is one.
-func (f *Fault) before(e Event) *Rule {
+// beforeCall calls the hook and returns the rule that makes the call fail, if there is one.
+func (f *Fault) beforeCall(e Event) *Rule {
 	f.mu.Lock()
 	hook := f.mu.hook
 	f.mu.Unlock()
@@ -231,7 +231,7 @@ func (f *Fault) recordCall(e Event, err error) error {
 	if f.mu.tracing == nil || !f.mu.tracing(e) {
 		return err
 	}
-	f.mu.trace.WriteString(f.lineLocked(e))
+	f.mu.trace.WriteString(f.formatEventLocked(e))
 	if err != nil {
 		fmt.Fprintf(&f.mu.trace, " ! %v", unwrapPathError(err))
 	}
@@ -239,8 +239,8 @@ func (f *Fault) recordCall(e Event, err error) error {
 	return err
 }
 
-func (f *Fault) lineLocked(e Event) string {
-	line := e.Op.String() + " " + f.shortLocked(e.Path)
+func (f *Fault) formatEventLocked(e Event) string {
+	line := e.Op.String() + " " + f.relativePathLocked(e.Path)
 	switch e.Op {
 	case OpOpen:
 		if e.Creates {
@@ -254,19 +254,19 @@ func (f *Fault) lineLocked(e Event) string {
 	case OpTruncate:
 		line += fmt.Sprintf(" %d", e.Off)
 	case OpRename:
-		line += " -> " + f.shortLocked(e.To)
+		line += " -> " + f.relativePathLocked(e.To)
 	}
 	return line
 }
 
-func (f *Fault) shortLocked(name string) string {
+func (f *Fault) relativePathLocked(name string) string {
 	if rel, err := filepath.Rel(f.mu.root, name); f.mu.root != "" && err == nil && filepath.IsLocal(rel) {
 		name = rel
 	}
 	return filepath.ToSlash(name)
 }
 
-// unwrapPathError returns an error without the path around it.
+// unwrapPathError returns the innermost error, without wrappers such as *fs.PathError.
 func unwrapPathError(err error) error {
 	for {
 		u, ok := err.(interface{ Unwrap() error })
@@ -277,16 +277,17 @@ func unwrapPathError(err error) error {
 	}
 }
 
-// call makes a call that fails completely or not at all.
+// call runs do, unless a rule injects an error instead. It is for operations that cannot fail
+// partially.
 func (f *Fault) call(e Event, do func() error) error {
-	if r := f.before(e); r != nil {
+	if r := f.beforeCall(e); r != nil {
 		return f.recordCall(e, &fs.PathError{Op: e.Op.String(), Path: e.Path, Err: r.Err})
 	}
 	return f.recordCall(e, do())
 }
 
-// result is call for functions with a result.
-func result[T any](f *Fault, e Event, do func() (T, error)) (v T, err error) {
+// callWithResult is like Fault.call, for operations that also return a value.
+func callWithResult[T any](f *Fault, e Event, do func() (T, error)) (v T, err error) {
 	err = f.call(e, func() error {
 		v, err = do()
 		return err
@@ -297,7 +298,7 @@ func result[T any](f *Fault, e Event, do func() (T, error)) (v T, err error) {
 // OpenFile implements FS.
 func (f *Fault) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	e := Event{Op: OpOpen, Path: name, Creates: flag&os.O_CREATE != 0, Cuts: flag&os.O_TRUNC != 0}
-	return result(f, e, func() (File, error) {
+	return callWithResult(f, e, func() (File, error) {
 		file, err := f.inner.OpenFile(name, flag, perm)
 		if err != nil {
 			return nil, err
@@ -328,12 +329,12 @@ func (f *Fault) MkdirAll(name string, perm fs.FileMode) error {
 
 // ReadDir implements FS.
 func (f *Fault) ReadDir(name string) ([]fs.DirEntry, error) {
-	return result(f, Event{Op: OpReadDir, Path: name}, func() ([]fs.DirEntry, error) { return f.inner.ReadDir(name) })
+	return callWithResult(f, Event{Op: OpReadDir, Path: name}, func() ([]fs.DirEntry, error) { return f.inner.ReadDir(name) })
 }
 
 // Stat implements FS.
 func (f *Fault) Stat(name string) (fs.FileInfo, error) {
-	return result(f, Event{Op: OpStat, Path: name}, func() (fs.FileInfo, error) { return f.inner.Stat(name) })
+	return callWithResult(f, Event{Op: OpStat, Path: name}, func() (fs.FileInfo, error) { return f.inner.Stat(name) })
 }
 
 // SyncDir implements FS.
@@ -343,8 +344,8 @@ func (f *Fault) SyncDir(name string) error {
 
 // Lock implements FS.
 func (f *Fault) Lock(name string) (io.Closer, error) {
-	return result(f, Event{Op: OpLock, Path: name}, func() (io.Closer, error) { return f.inner.Lock(name) })
+	return callWithResult(f, Event{Op: OpLock, Path: name}, func() (io.Closer, error) { return f.inner.Lock(name) })
 }
 
-// Usage implements the optional method behind the function Usage.
+// Usage returns the disk usage of the wrapped file system; see vfs.Usage.
 func (f *Fault) Usage(name string) (total, usable int64, err error) { return Usage(f.inner, name) }

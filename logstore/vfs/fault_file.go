@@ -10,15 +10,15 @@ type faultFile struct {
 }
 
 func (ff *faultFile) ReadAt(p []byte, off int64) (int, error) {
-	return result(ff.f, Event{Op: OpRead, Path: ff.path, Off: off, Len: int64(len(p))}, func() (int, error) {
+	return callWithResult(ff.f, Event{Op: OpRead, Path: ff.path, Off: off, Len: int64(len(p))}, func() (int, error) {
 		return ff.File.ReadAt(p, off)
 	})
 }
 
-// WriteAt may write a part before it fails, like a full disk.
+// WriteAt may write part of p before it returns an injected error, as happens on a full disk.
 func (ff *faultFile) WriteAt(p []byte, off int64) (int, error) {
 	e := Event{Op: OpWrite, Path: ff.path, Off: off, Len: int64(len(p))}
-	r := ff.f.before(e)
+	r := ff.f.beforeCall(e)
 	if r == nil {
 		n, err := ff.File.WriteAt(p, off)
 		return n, ff.f.recordCall(e, err)
@@ -40,7 +40,7 @@ func (ff *faultFile) Truncate(size int64) error {
 // Sync may lose unsynced bytes when it fails; see Rule.Discard.
 func (ff *faultFile) Sync() error {
 	e := Event{Op: OpSync, Path: ff.path}
-	r := ff.f.before(e)
+	r := ff.f.beforeCall(e)
 	if r == nil {
 		return ff.f.recordCall(e, ff.File.Sync())
 	}
@@ -59,13 +59,13 @@ func (ff *faultFile) Allocate(off, n int64) error {
 }
 
 func (ff *faultFile) Stat() (fs.FileInfo, error) {
-	return result(ff.f, Event{Op: OpStat, Path: ff.path}, ff.File.Stat)
+	return callWithResult(ff.f, Event{Op: OpStat, Path: ff.path}, ff.File.Stat)
 }
 
 // Close always closes the wrapped file.
 func (ff *faultFile) Close() error {
 	e := Event{Op: OpClose, Path: ff.path}
-	if r := ff.f.before(e); r != nil {
+	if r := ff.f.beforeCall(e); r != nil {
 		_ = ff.File.Close()
 		return ff.f.recordCall(e, &fs.PathError{Op: "close", Path: ff.path, Err: r.Err})
 	}

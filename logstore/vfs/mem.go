@@ -19,27 +19,29 @@ import (
 // Mem is a file system in memory that knows which changes are durable. Calls always see all
 // changes; only Crash loses some. Any goroutine may use it.
 //
-// Changes of names have one order for all directories, because a rename may change two.
+// Creations, removals and renames are kept in one ordered list for all directories, because a
+// rename may affect two directories.
 type Mem struct {
 	mu struct {
 		sync.RWMutex
 
 		root   *node
-		seq    uint64   // Number of the last unsynced change.
-		names  []nameOp // Unsynced changes of names, oldest first.
-		dirty  []*node  // Files with unsynced bytes, in the order of their first change.
+		seq    uint64            // Sequence number of the latest unsynced change.
+		names  []directoryChange // Unsynced creations, removals and renames, oldest first.
+		dirty  []*node           // Files with unsynced bytes, in the order of their first change.
 		locked map[string]bool
 		now    func() time.Time
 	}
 }
 
-// node is a file or directory. Open files keep it after its name is removed.
+// node is a file or directory. Like an inode, it stays usable through open files after it is
+// unlinked.
 type node struct {
 	entries map[string]*node // Current entries of a directory; nil for a file.
 	synced  map[string]*node // Durable entries of a directory.
 
 	data    []byte // Current content of a file.
-	durable []byte // Durable content of a file, without pending.
+	durable []byte // Durable content of a file, without the pending edits.
 	pending []edit // Changes since the last sync, oldest first.
 
 	modTime time.Time
@@ -63,22 +65,23 @@ func (e edit) apply(buf []byte) []byte {
 	return writeInto(buf, e.off, e.data)
 }
 
-// directoryName is a name in a directory.
-type directoryName struct {
+// dirEntryKey identifies a directory entry by its parent directory and its name.
+type dirEntryKey struct {
 	dir  *node
 	name string
 }
 
-// nameOp is an unsynced creation (without from), removal (without to) or rename.
-type nameOp struct {
+// directoryChange is an unsynced directory change: a creation (from is empty), a removal (to is empty)
+// or a rename.
+type directoryChange struct {
 	seq      uint64
 	node     *node
-	from, to directoryName
+	from, to dirEntryKey
 }
 
-func (o nameOp) places() []directoryName {
-	var ps []directoryName
-	for _, p := range []directoryName{o.from, o.to} {
+func (o directoryChange) affectedEntries() []dirEntryKey {
+	var ps []dirEntryKey
+	for _, p := range []dirEntryKey{o.from, o.to} {
 		if p.dir != nil {
 			ps = append(ps, p)
 		}
@@ -106,17 +109,17 @@ func (m *Mem) SetClock(now func() time.Time) {
 	m.mu.now = now
 }
 
-// split returns the elements of a path.
-func split(name string) []string {
+// splitPath returns the elements of a path.
+func splitPath(name string) []string {
 	clean := filepath.Clean(name)
 	clean = strings.TrimPrefix(clean, filepath.VolumeName(clean))
 	return strings.FieldsFunc(path.Clean("/"+filepath.ToSlash(clean)), func(r rune) bool { return r == '/' })
 }
 
-// findLocked returns the node with a name.
+// findLocked returns the file or directory at the given path.
 func (m *Mem) findLocked(name string) (*node, error) {
 	n := m.mu.root
-	for _, elem := range split(name) {
+	for _, elem := range splitPath(name) {
 		if !n.isDir() {
 			return nil, syscall.ENOTDIR
 		}
@@ -129,25 +132,27 @@ func (m *Mem) findLocked(name string) (*node, error) {
 	return n, nil
 }
 
-// placeLocked returns the directory and the last element of a name. The directory must exist.
-func (m *Mem) placeLocked(name string) (directoryName, error) {
-	elems := split(name)
+// resolveParentLocked resolves a path to its parent directory and its last element. The parent
+// directory must exist.
+func (m *Mem) resolveParentLocked(name string) (dirEntryKey, error) {
+	elems := splitPath(name)
 	if len(elems) == 0 {
-		return directoryName{}, fs.ErrInvalid // The root.
+		return dirEntryKey{}, fs.ErrInvalid // The root has no parent directory.
 	}
 	last := len(elems) - 1
 	dir, err := m.findLocked(strings.Join(elems[:last], "/"))
 	if err != nil {
-		return directoryName{}, err
+		return dirEntryKey{}, err
 	}
 	if !dir.isDir() {
-		return directoryName{}, syscall.ENOTDIR
+		return dirEntryKey{}, syscall.ENOTDIR
 	}
-	return directoryName{dir, elems[last]}, nil
+	return dirEntryKey{dir, elems[last]}, nil
 }
 
-// moveLocked applies a change of names and remembers it until the next SyncDir.
-func (m *Mem) moveLocked(n *node, from, to directoryName) {
+// moveLocked creates, removes or renames a directory entry, and records the change as unsynced
+// until the next SyncDir.
+func (m *Mem) moveLocked(n *node, from, to dirEntryKey) {
 	if from.dir != nil {
 		delete(from.dir.entries, from.name)
 		from.dir.modTime = m.mu.now()
@@ -157,7 +162,7 @@ func (m *Mem) moveLocked(n *node, from, to directoryName) {
 		to.dir.modTime = m.mu.now()
 	}
 	m.mu.seq++
-	m.mu.names = append(m.mu.names, nameOp{seq: m.mu.seq, node: n, from: from, to: to})
+	m.mu.names = append(m.mu.names, directoryChange{seq: m.mu.seq, node: n, from: from, to: to})
 }
 
 // OpenFile implements FS. It ignores permissions.
@@ -189,12 +194,12 @@ func (m *Mem) openLocked(name string, flag int) (*node, error) {
 	case !errors.Is(err, fs.ErrNotExist) || flag&os.O_CREATE == 0:
 		return nil, err
 	}
-	at, err := m.placeLocked(name)
+	at, err := m.resolveParentLocked(name)
 	if err != nil {
 		return nil, err
 	}
 	n = &node{modTime: m.mu.now()}
-	m.moveLocked(n, directoryName{}, at)
+	m.moveLocked(n, dirEntryKey{}, at)
 	return n, nil
 }
 
@@ -203,7 +208,7 @@ func (m *Mem) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	err := func() error {
-		at, err := m.placeLocked(name)
+		at, err := m.resolveParentLocked(name)
 		if err != nil {
 			return err
 		}
@@ -214,7 +219,7 @@ func (m *Mem) Remove(name string) error {
 		if len(n.entries) > 0 {
 			return syscall.ENOTEMPTY
 		}
-		m.moveLocked(n, at, directoryName{})
+		m.moveLocked(n, at, dirEntryKey{})
 		return nil
 	}()
 	if err != nil {
@@ -223,11 +228,12 @@ func (m *Mem) Remove(name string) error {
 	return nil
 }
 
-// RemoveAll implements FS. It removes the children first, each as a change of its own.
+// RemoveAll implements FS. It removes the children first and records each removal as a
+// separate change.
 func (m *Mem) RemoveAll(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	at, err := m.placeLocked(name)
+	at, err := m.resolveParentLocked(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -240,11 +246,11 @@ func (m *Mem) RemoveAll(name string) error {
 	return nil
 }
 
-func (m *Mem) removeAllLocked(n *node, at directoryName) {
+func (m *Mem) removeAllLocked(n *node, at dirEntryKey) {
 	for _, name := range slices.Sorted(maps.Keys(n.entries)) {
-		m.removeAllLocked(n.entries[name], directoryName{n, name})
+		m.removeAllLocked(n.entries[name], dirEntryKey{n, name})
 	}
-	m.moveLocked(n, at, directoryName{})
+	m.moveLocked(n, at, dirEntryKey{})
 }
 
 // Rename implements FS.
@@ -258,7 +264,7 @@ func (m *Mem) Rename(oldName, newName string) error {
 }
 
 func (m *Mem) renameLocked(oldName, newName string) error {
-	from, err := m.placeLocked(oldName)
+	from, err := m.resolveParentLocked(oldName)
 	if err != nil {
 		return err
 	}
@@ -266,11 +272,11 @@ func (m *Mem) renameLocked(oldName, newName string) error {
 	if !ok {
 		return fs.ErrNotExist
 	}
-	to, err := m.placeLocked(newName)
+	to, err := m.resolveParentLocked(newName)
 	if err != nil {
 		return err
 	}
-	if inside(n, to.dir) {
+	if containsDir(n, to.dir) {
 		return fs.ErrInvalid
 	}
 	target, exists := to.dir.entries[to.name]
@@ -286,13 +292,13 @@ func (m *Mem) renameLocked(oldName, newName string) error {
 	return nil
 }
 
-// inside reports whether dir is n or below it.
-func inside(n, dir *node) bool {
+// containsDir reports whether dir is n or a descendant of n.
+func containsDir(n, dir *node) bool {
 	if n == dir {
 		return true
 	}
 	for _, child := range n.entries {
-		if child.isDir() && inside(child, dir) {
+		if child.isDir() && containsDir(child, dir) {
 			return true
 		}
 	}
@@ -304,11 +310,11 @@ func (m *Mem) MkdirAll(name string, _ fs.FileMode) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n := m.mu.root
-	for _, elem := range split(name) {
+	for _, elem := range splitPath(name) {
 		next, ok := n.entries[elem]
 		if !ok {
 			next = newDir(m.mu.now())
-			m.moveLocked(next, directoryName{}, directoryName{n, elem})
+			m.moveLocked(next, dirEntryKey{}, dirEntryKey{n, elem})
 		}
 		if !next.isDir() {
 			return &fs.PathError{Op: "mkdir", Path: name, Err: syscall.ENOTDIR}
@@ -331,7 +337,7 @@ func (m *Mem) ReadDir(name string) ([]fs.DirEntry, error) {
 	}
 	list := make([]fs.DirEntry, 0, len(n.entries))
 	for _, elem := range slices.Sorted(maps.Keys(n.entries)) {
-		list = append(list, fs.FileInfoToDirEntry(infoOf(n.entries[elem], elem)))
+		list = append(list, fs.FileInfoToDirEntry(newFileInfo(n.entries[elem], elem)))
 	}
 	return list, nil
 }
@@ -344,11 +350,11 @@ func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 	if err != nil {
 		return nil, &fs.PathError{Op: "stat", Path: name, Err: err}
 	}
-	return infoOf(n, filepath.Base(name)), nil
+	return newFileInfo(n, filepath.Base(name)), nil
 }
 
-// SyncDir implements FS. It syncs changes of other directories only if the synced ones depend
-// on them.
+// SyncDir implements FS. Changes in other directories become durable only if a change in this
+// directory depends on them.
 func (m *Mem) SyncDir(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -363,8 +369,8 @@ func (m *Mem) SyncDir(name string) error {
 	for i, op := range m.mu.names {
 		keep[i] = op.from.dir == n || op.to.dir == n
 	}
-	restsOn(m.mu.names, keep)
-	var rest []nameOp
+	keepDependencies(m.mu.names, keep)
+	var rest []directoryChange
 	for i, op := range m.mu.names {
 		if keep[i] {
 			op.apply(func(dir *node) map[string]*node { return dir.synced })
@@ -376,8 +382,8 @@ func (m *Mem) SyncDir(name string) error {
 	return nil
 }
 
-// Usage implements the optional method of the function Usage. The disk is large and never full;
-// use Fault for that.
+// Usage returns the size and free space of the simulated disk; see vfs.Usage. The disk is
+// large and never full; use Fault to simulate a full disk.
 func (m *Mem) Usage(string) (total, usable int64, err error) {
 	const diskBytes = 1 << 40
 	m.mu.RLock()
@@ -404,7 +410,7 @@ func (m *Mem) Lock(name string) (io.Closer, error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	key := strings.Join(split(name), "/")
+	key := strings.Join(splitPath(name), "/")
 	if m.mu.locked[key] {
 		return nil, &fs.PathError{Op: "lock", Path: name, Err: ErrLocked}
 	}

@@ -32,35 +32,35 @@ func (m *Mem) editLocked(n *node, e edit) {
 	n.modTime = m.mu.now()
 }
 
-// cleanLocked forgets the unsynced changes of a file.
-func (m *Mem) cleanLocked(n *node) {
+// clearPendingEditsLocked forgets the unsynced changes of a file.
+func (m *Mem) clearPendingEditsLocked(n *node) {
 	n.pending = nil
 	m.mu.dirty = slices.DeleteFunc(m.mu.dirty, func(d *node) bool { return d == n })
 }
 
-func (f *memFile) fail(op string, err error) error {
+func (f *memFile) pathError(op string, err error) error {
 	return &fs.PathError{Op: op, Path: f.name, Err: err}
 }
 
-// check returns an error if the file is closed or was opened without the needed permission.
-func (f *memFile) check(op string, write bool) error {
+// checkAccess returns an error if the file is closed or was opened without the needed permission.
+func (f *memFile) checkAccess(op string, write bool) error {
 	switch {
 	case f.closed.Load():
-		return f.fail(op, os.ErrClosed)
+		return f.pathError(op, os.ErrClosed)
 	case write && f.flag&(os.O_WRONLY|os.O_RDWR) == 0, !write && f.flag&os.O_WRONLY != 0:
-		return f.fail(op, syscall.EBADF)
+		return f.pathError(op, syscall.EBADF)
 	case f.n.isDir():
-		return f.fail(op, syscall.EISDIR)
+		return f.pathError(op, syscall.EISDIR)
 	}
 	return nil
 }
 
 func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
-	if err := f.check("read", false); err != nil {
+	if err := f.checkAccess("read", false); err != nil {
 		return 0, err
 	}
 	if off < 0 {
-		return 0, f.fail("read", fs.ErrInvalid)
+		return 0, f.pathError("read", fs.ErrInvalid)
 	}
 	f.m.mu.RLock()
 	defer f.m.mu.RUnlock()
@@ -75,11 +75,11 @@ func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 }
 
 func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
-	if err := f.check("write", true); err != nil {
+	if err := f.checkAccess("write", true); err != nil {
 		return 0, err
 	}
 	if off < 0 {
-		return 0, f.fail("write", fs.ErrInvalid)
+		return 0, f.pathError("write", fs.ErrInvalid)
 	}
 	if len(p) == 0 {
 		return 0, nil
@@ -91,11 +91,11 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 }
 
 func (f *memFile) Truncate(size int64) error {
-	if err := f.check("truncate", true); err != nil {
+	if err := f.checkAccess("truncate", true); err != nil {
 		return err
 	}
 	if size < 0 {
-		return f.fail("truncate", fs.ErrInvalid)
+		return f.pathError("truncate", fs.ErrInvalid)
 	}
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
@@ -103,17 +103,17 @@ func (f *memFile) Truncate(size int64) error {
 	return nil
 }
 
-// Sync makes the file's content durable. The file may be opened for reading only.
+// Sync makes the file's content durable. It also works if the file was opened read-only.
 func (f *memFile) Sync() error {
 	if f.closed.Load() {
-		return f.fail("sync", os.ErrClosed)
+		return f.pathError("sync", os.ErrClosed)
 	}
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	for _, e := range f.n.pending {
 		f.n.durable = e.apply(f.n.durable)
 	}
-	f.m.cleanLocked(f.n)
+	f.m.clearPendingEditsLocked(f.n)
 	return nil
 }
 
@@ -122,25 +122,25 @@ func (f *memFile) Sync() error {
 func (f *memFile) discard() {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
-	f.m.cleanLocked(f.n)
+	f.m.clearPendingEditsLocked(f.n)
 }
 
 func (f *memFile) Stat() (fs.FileInfo, error) {
 	if f.closed.Load() {
-		return nil, f.fail("stat", os.ErrClosed)
+		return nil, f.pathError("stat", os.ErrClosed)
 	}
 	f.m.mu.RLock()
 	defer f.m.mu.RUnlock()
-	return infoOf(f.n, filepath.Base(f.name)), nil
+	return newFileInfo(f.n, filepath.Base(f.name)), nil
 }
 
 // Allocate does nothing, because a Mem is never full.
 func (f *memFile) Allocate(off, n int64) error {
-	if err := f.check("allocate", true); err != nil {
+	if err := f.checkAccess("allocate", true); err != nil {
 		return err
 	}
 	if off < 0 || n <= 0 {
-		return f.fail("allocate", fs.ErrInvalid)
+		return f.pathError("allocate", fs.ErrInvalid)
 	}
 	return nil
 }
@@ -149,7 +149,7 @@ func (f *memFile) Fd() (uintptr, bool) { return 0, false }
 
 func (f *memFile) Close() error {
 	if f.closed.Swap(true) {
-		return f.fail("close", os.ErrClosed)
+		return f.pathError("close", os.ErrClosed)
 	}
 	return nil
 }
@@ -159,7 +159,7 @@ func resize(buf []byte, size int64) []byte {
 	if size <= int64(len(buf)) {
 		return buf[:size]
 	}
-	// Clear the bytes, so that they do not come back when the file grows again.
+	// Zero the added bytes, because the buffer may still hold data from before a truncation.
 	grown := slices.Grow(buf, int(size)-len(buf))[:size]
 	clear(grown[len(buf):])
 	return grown
@@ -182,7 +182,7 @@ type info struct {
 	modTime time.Time
 }
 
-func infoOf(n *node, name string) info {
+func newFileInfo(n *node, name string) info {
 	return info{name: name, size: int64(len(n.data)), dir: n.isDir(), modTime: n.modTime}
 }
 

@@ -32,11 +32,10 @@ func (osFS) ReadDir(name string) ([]fs.DirEntry, error)   { return os.ReadDir(na
 func (osFS) Stat(name string) (fs.FileInfo, error)        { return os.Stat(name) }
 func (osFS) SyncDir(name string) error                    { return syncDir(name) }
 
-// Usage implements the optional method behind the function Usage.
+// Usage returns the total and usable disk space in bytes; see vfs.Usage.
 func (osFS) Usage(name string) (total, usable int64, err error) { return diskUsage(name) }
 
-// BootID implements the optional method behind the function BootID. The file only exists on
-// Linux.
+// BootID returns the kernel's boot id on Linux, and "" on other systems; see vfs.BootID.
 func (osFS) BootID() string {
 	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

@@ -17,9 +17,9 @@ func allocate(f *os.File, off, n int64) error {
 	})
 }
 
-// lockFile locks the whole file for this open file only, so that a second open in the same
-// process fails, too. It uses fcntl locks because Java does: so a Kafka broker and this one
-// cannot use the same directory.
+// lockFile locks the whole file. The lock belongs to this open file, so a second attempt fails
+// even in the same process. It uses fcntl locks, as Java does, so that a Kafka broker and this
+// broker cannot use the same directory at the same time.
 func lockFile(f *os.File) error {
 	all := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart}
 	err := retry(func() error { return unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &all) })

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockFile locks the file for this open file only, so that a second open in the same process
-// fails, too.
+// lockFile locks the file. The lock belongs to this open file, so a second attempt fails even
+// in the same process.
 func lockFile(f *os.File) error {
 	err := retry(func() error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) })
 	if errors.Is(err, unix.EWOULDBLOCK) {

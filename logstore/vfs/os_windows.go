@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// syncDir does nothing, because Windows cannot sync a directory. NTFS journals changes of
-// names.
+// syncDir does nothing, because Windows cannot sync a directory. NTFS records directory
+// changes in its journal.
 func syncDir(string) error { return nil }
 
 func lockFile(f *os.File) error {

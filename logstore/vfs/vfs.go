@@ -6,10 +6,10 @@
 // makes calls fail, records them, or calls a hook before them. Begin with FS and File, then
 // read crash.go.
 //
-// Only what POSIX guarantees is durable. File.Sync makes the content and size of a file
-// durable, but not its name. FS.SyncDir makes the names in one directory durable, but not the
-// content of the files. After a power cut, unsynced writes may be there completely, in part or
-// not at all, independently of each other.
+// This package promises only the durability that POSIX guarantees. File.Sync makes the content
+// and size of a file durable, but not its directory entry. FS.SyncDir makes the entries of one
+// directory durable, but not the content of the files. After a power failure, each unsynced
+// write may survive completely, in part or not at all.
 //
 // Memory mappings are in logstore/internal/mmap.
 package vfs
@@ -23,8 +23,8 @@ import (
 	"path/filepath"
 )
 
-// FS opens files and changes names. Paths are those of the operating system. Errors are
-// *fs.PathError or *os.LinkError. Any goroutine may call the methods.
+// FS is a file system: it opens, renames and removes files. Paths use the operating system's
+// syntax. Errors are *fs.PathError or *os.LinkError. Any goroutine may call the methods.
 type FS interface {
 	// OpenFile opens a file as os.OpenFile does, but refuses O_APPEND, because all writes have
 	// a position.
@@ -33,7 +33,7 @@ type FS interface {
 	Remove(name string) error
 	// RemoveAll deletes a file or a directory with its content. It ignores missing files.
 	RemoveAll(name string) error
-	// Rename moves a file or directory, and replaces a file with the new name.
+	// Rename moves a file or directory. If a file exists at newName, it is replaced.
 	Rename(oldName, newName string) error
 	// MkdirAll creates a directory and its missing parents.
 	MkdirAll(name string, perm fs.FileMode) error
@@ -56,8 +56,8 @@ type File interface {
 	io.Closer
 	// Truncate truncates the file to size bytes, or extends it with zeros.
 	Truncate(size int64) error
-	// Sync makes the content and the size durable. After an error the file cannot be trusted:
-	// the system may have dropped the changes, and the next Sync may succeed all the same.
+	// Sync makes the content and the size durable. After an error the file cannot be trusted,
+	// because the kernel may have dropped the changes, even if the next Sync succeeds.
 	Sync() error
 	// Stat describes the file.
 	Stat() (fs.FileInfo, error)
@@ -80,7 +80,7 @@ const tmpSuffix = ".tmp"
 // next call overwrites it. Calls for the same path must not overlap.
 func WriteFileAtomic(fsys FS, path string, data []byte) error {
 	tmp := path + tmpSuffix
-	if err := writeWhole(fsys, tmp, data, true); err != nil {
+	if err := writeWholeFile(fsys, tmp, data, true); err != nil {
 		_ = fsys.Remove(tmp) // If this fails, the next call overwrites the file.
 		return err
 	}
@@ -91,17 +91,18 @@ func WriteFileAtomic(fsys FS, path string, data []byte) error {
 	return fsys.SyncDir(filepath.Dir(path))
 }
 
-// Stage writes the next content of path to path.tmp. Stage and Install are WriteFileAtomic for
-// a caller that calls Volume.SyncAll after each of them.
+// Stage writes the new content of path to path.tmp without syncing it. The sequence Stage,
+// Volume.SyncAll, Install, Volume.SyncAll is equivalent to WriteFileAtomic.
 func Stage(fsys FS, path string, data []byte) error {
-	return writeWhole(fsys, path+tmpSuffix, data, false)
+	return writeWholeFile(fsys, path+tmpSuffix, data, false)
 }
 
 // Install replaces path by the file that Stage has written.
 func Install(fsys FS, path string) error { return fsys.Rename(path+tmpSuffix, path) }
 
-// writeWhole writes a file. With sync it makes the content durable, but not the name.
-func writeWhole(fsys FS, path string, data []byte, sync bool) (err error) {
+// writeWholeFile creates or overwrites a file. If sync is true, it makes the content durable, but
+// not the directory entry.
+func writeWholeFile(fsys FS, path string, data []byte, sync bool) (err error) {
 	f, err := fsys.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
@@ -149,8 +150,8 @@ func Usage(fsys FS, path string) (total, usable int64, err error) {
 	return u.Usage(path)
 }
 
-// BootID returns an id that changes when the system restarts, or "" if there is none. As long
-// as it is the same, everything that a killed process has written is still there.
+// BootID returns an id that changes when the machine reboots, or "" if there is none. If the
+// id is unchanged, the page cache has survived, so no writes of a killed process were lost.
 func BootID(fsys FS) string {
 	b, ok := fsys.(interface{ BootID() string })
 	if !ok {

@@ -1,11 +1,13 @@
 package vfs
 
-// Volume syncs a whole file system, which is much cheaper than syncing thousands of files.
-// The result of FS.Lock implements it if that is as safe as File.Sync and FS.SyncDir.
+// Volume syncs a whole file system, which is much cheaper than syncing thousands of files. The
+// value returned by FS.Lock implements Volume only on systems where such a sync is as safe as
+// File.Sync and FS.SyncDir.
 type Volume interface {
-	// Holds reports whether a directory is on the file system of the locked file.
+	// Holds reports whether dir is on this volume, which is the file system of the file passed
+	// to FS.Lock.
 	Holds(dir string) bool
-	// SyncAll makes all content and all names durable. It fails if any write to the file
-	// system has failed since Lock or the last call, also that of another program.
+	// SyncAll makes all file contents and directory entries durable. It fails if any write to
+	// the file system, even by another program, has failed since Lock or the previous SyncAll.
 	SyncAll() error
 }

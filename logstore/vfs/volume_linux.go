@@ -15,8 +15,9 @@ type volume struct {
 	stat unix.Stat_t
 }
 
-// withVolume returns the locked file, as a Volume on ext4 and XFS. On other file systems,
-// such as FUSE, syncfs may return before the data is durable.
+// withVolume wraps the lock file in a Volume if it is on ext4 or XFS. Otherwise it returns f
+// unchanged, because on other file systems, such as FUSE, syncfs may return before the data is
+// durable.
 func withVolume(f *os.File) io.Closer {
 	v := &volume{File: f}
 	var kind unix.Statfs_t
@@ -50,6 +51,7 @@ func (v *volume) SyncAll() error {
 	if err := retry(func() error { return unix.Syncfs(int(v.Fd())) }); err != nil {
 		return &os.PathError{Op: "syncfs", Path: v.Name(), Err: err}
 	}
-	// Without a journal, ext4 writes its last blocks after it has flushed the disk's cache.
+	// Sync again to flush the disk cache, because on ext4 without a journal, syncfs writes its
+	// last blocks after its own cache flush.
 	return v.Sync()
 }

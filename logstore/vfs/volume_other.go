@@ -7,5 +7,6 @@ import (
 	"os"
 )
 
-// withVolume returns the locked file. Only Linux can sync one file system and report errors.
+// withVolume returns f unchanged, without Volume support, because only Linux can sync a whole
+// file system and report errors.
 func withVolume(f *os.File) io.Closer { return f }

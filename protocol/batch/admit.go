@@ -15,14 +15,14 @@ type Rules struct {
 	NowMs int64
 	// LogAppendTime replaces the records' timestamps by NowMs: message.timestamp.type.
 	LogAppendTime bool
-	// BeforeMaxMs and AfterMaxMs bound the difference between a record's timestamp and
-	// NowMs: message.timestamp.before.max.ms and message.timestamp.after.max.ms. Without
-	// LogAppendTime both must be set. Kafka's defaults are MaxInt64 and an hour.
+	// BeforeMaxMs and AfterMaxMs bound the difference between a record's timestamp and NowMs:
+	// message.timestamp.before.max.ms and message.timestamp.after.max.ms. Both must be set
+	// unless LogAppendTime is true. Kafka's defaults are MaxInt64 and one hour.
 	BeforeMaxMs, AfterMaxMs int64
 	// Compacted rejects records without a key, because cleanup.policy contains compact.
 	Compacted bool
-	// Recompress stores the batch with Codec and Level, whatever the client used. It is
-	// set if compression.type is not producer.
+	// Recompress stores the batch with Codec and Level, regardless of the client's codec. It
+	// is set if compression.type is not "producer".
 	Recompress bool
 	Codec      codec.Codec
 	Level      int
@@ -37,12 +37,13 @@ type Rules struct {
 	// AllowZstd accepts zstd, which Produce allows from version 7 on.
 	AllowZstd bool
 	// MaxRecordBytes bounds each decompressed record of a compressed batch:
-	// max.decompressed.message.bytes. Zero means no bound. Like Kafka, Admit does not
-	// bound the decompressed batch. It only holds a small part of it in memory.
+	// max.decompressed.message.bytes. Zero means no bound. Like Kafka, Admit does not limit
+	// the total decompressed size; it holds only a small part of the decompressed data in
+	// memory.
 	MaxRecordBytes int64
 }
 
-// targetCodec returns the codec in which a batch is stored that the client sent with codec c.
+// targetCodec returns the codec for storing a batch, given the codec c that the client used.
 func (r *Rules) targetCodec(c codec.Codec) codec.Codec {
 	if r.Recompress {
 		return r.Codec
@@ -50,14 +51,14 @@ func (r *Rules) targetCodec(c codec.Codec) codec.Codec {
 	return c
 }
 
-// Admit checks the records that a client sent for one partition, and prepares them for
-// the log. in must contain exactly one batch. If the topic's rules require it, Admit
-// changes the batch in place, or returns a new one if the records must be rewritten. The
-// caller still has to set the offset and the leader epoch.
+// Admit validates the records that a client sent for one partition, and prepares them for the
+// log. The input must contain exactly one batch. If the topic's rules require it, Admit
+// modifies the batch in place, or returns a new batch if the records must be rewritten. The
+// caller must still set the offset and the leader epoch.
 //
-// Errors are *CorruptError, *RecordsError, *TooLargeError and *CodecError. Admit finds
-// them in the same order as Kafka, and does not change in if it returns one. Like Kafka
-// it ignores an incomplete batch after the first.
+// Errors are *CorruptError, *RecordsError, *TooLargeError and *CodecError. Admit runs its
+// checks in the same order as Kafka, and leaves the input unchanged on error. Like Kafka, it
+// ignores an incomplete batch after the first batch.
 //
 // Admit differs from Kafka where Kafka answers UNKNOWN_SERVER_ERROR. It returns a
 // *RecordsError for records that cannot be decompressed, and for compressed records whose
@@ -73,7 +74,7 @@ func Admit(in []byte, r Rules) (Batch, error) {
 		return nil, err
 	}
 	target := r.targetCodec(b.Codec())
-	if r.HeaderOnly && target == b.Codec() && !r.Compacted && headerInBounds(b, &r) {
+	if r.HeaderOnly && target == b.Codec() && !r.Compacted && headerTimestampsInRange(b, &r) {
 		setTimestamps(b, &r, b.MaxTimestamp())
 		return b, nil
 	}
@@ -85,22 +86,22 @@ func Admit(in []byte, r Rules) (Batch, error) {
 	case target != b.Codec() || !dense && target == codec.None:
 		return rebuild(b, &r, target)
 	case !dense:
-		return nil, invalid("offset deltas of the records are not 0, 1, 2, …")
+		return nil, newInvalidBatchError("offset deltas of the records are not 0, 1, 2, …")
 	}
 	setTimestamps(b, &r, newest)
 	return b, nil
 }
 
-// Only returns the batch in in, after the checks that Kafka makes on the whole request
-// before it looks at the partition. Admit repeats them. The errors are those of Admit; a
-// *RecordsError lists no records.
+// Only returns the single batch in the input. It runs the checks that Kafka applies to the
+// whole Produce request before looking at the partition; Admit repeats these checks. It
+// returns the same errors as Admit, but a *RecordsError lists no records.
 func Only(in []byte, allowZstd bool) (Batch, error) {
 	b, rest, err := Next(in)
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return nil, invalid("there is no whole record batch in %d bytes", len(in))
+		return nil, newInvalidBatchError("there is no whole record batch in %d bytes", len(in))
 	case err != nil && isLegacyFormat(err):
-		return nil, invalid("message format %d is not supported, only record batches are", in[atMagic])
+		return nil, newInvalidBatchError("message format %d is not supported, only record batches are", in[atMagic])
 	case err != nil:
 		return nil, err
 	}
@@ -109,7 +110,7 @@ func Only(in []byte, allowZstd bool) (Batch, error) {
 	}
 	switch _, _, err := Next(rest); {
 	case err == nil || isLegacyFormat(err):
-		return nil, invalid("there is more than one record batch for the partition")
+		return nil, newInvalidBatchError("there is more than one record batch for the partition")
 	case !errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, err
 	}
@@ -124,7 +125,7 @@ func isLegacyFormat(err error) bool {
 // checkHeader makes all checks that do not need the records.
 func checkHeader(b Batch, r *Rules) error {
 	if b.BaseOffset() != 0 {
-		return invalid("base offset is %d, a producer sends 0", b.BaseOffset())
+		return newInvalidBatchError("base offset is %d, a producer sends 0", b.BaseOffset())
 	}
 	if r.MaxBytes > 0 && len(b) > r.MaxBytes {
 		return &TooLargeError{Size: int64(len(b)), Max: int64(r.MaxBytes)}
@@ -138,23 +139,23 @@ func checkHeader(b Batch, r *Rules) error {
 	count, delta := b.Count(), b.LastOffsetDelta()
 	switch {
 	case delta < 0:
-		return invalid("last offset delta is %d", delta)
+		return newInvalidBatchError("last offset delta is %d", delta)
 	case count <= 0:
-		return invalid("record count is %d", count)
+		return newInvalidBatchError("record count is %d", count)
 	case int64(delta)+1 != int64(count):
-		return invalid("record count is %d, but there are %d offsets", count, int64(delta)+1)
+		return newInvalidBatchError("record count is %d, but there are %d offsets", count, int64(delta)+1)
 	case b.Control():
-		return invalid("clients may not write control records")
+		return newInvalidBatchError("clients may not write control records")
 	case b.ProducerID() > NoProducerID && b.BaseSequence() < 0:
-		return invalid("sequence is %d with producer id %d", b.BaseSequence(), b.ProducerID())
+		return newInvalidBatchError("sequence is %d with producer id %d", b.BaseSequence(), b.ProducerID())
 	}
 	return nil
 }
 
-// headerInBounds reports whether all records pass the timestamp rules, if the header is
-// right. The header has their largest timestamp but not their smallest, so a lower bound
-// after 1970 requires a look at the records.
-func headerInBounds(b Batch, r *Rules) bool {
+// headerTimestampsInRange reports whether the batch header alone shows that all record timestamps are
+// in the allowed range. The header has the largest timestamp but not the smallest, so the
+// records must be read if the lower bound is after the Unix epoch.
+func headerTimestampsInRange(b Batch, r *Rules) bool {
 	if b.LogAppendTime() {
 		return false
 	}
@@ -177,14 +178,14 @@ func (r *Rules) timestampBounds() (lo, hi int64) {
 	return lo, hi
 }
 
-// StampAppendTime sets the timestamp of all records to the time of the append. The leader
-// of a topic with LogAppendTime does so with the broker's own batches.
+// StampAppendTime sets the timestamp of all records to the time of the append. If a topic uses
+// LogAppendTime, the leader calls it for batches that the broker itself creates.
 func (b Batch) StampAppendTime(nowMs int64) {
 	setTimestamps(b, &Rules{LogAppendTime: true, NowMs: nowMs}, NoTimestamp)
 }
 
-// setTimestamps sets the header's timestamp type and largest timestamp. newest is the largest
-// timestamp of the records. It updates the CRC only after a change.
+// setTimestamps sets the header's timestamp type and maximum timestamp. newest is the largest
+// record timestamp. The CRC is recomputed only if the header changed.
 func setTimestamps(b Batch, r *Rules, newest int64) {
 	attrs := b.Attributes() &^ attrLogAppendTime
 	if r.LogAppendTime {

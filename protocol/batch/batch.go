@@ -1,17 +1,18 @@
 // Package batch reads, checks and builds Kafka's record batches (magic 2), the unit that
 // producers send, logs store and consumers read.
 //
-// A Batch is its bytes. Its methods read the header in place, the leader writes the
-// offset and epoch into it, and the records stay as the client compressed them. Copying
-// or decoding them would take most of a broker's time. Admit checks a client's batch as
-// Kafka's LogValidator does. Records and Scan read the records. Builder makes new
+// A Batch is a byte slice in wire format. Its methods read the header in place, the leader
+// writes the offset and epoch into it, and the records stay as the client compressed them.
+// Copying or decoding the records would take most of a broker's time. Admit checks a client's
+// batch as Kafka's LogValidator does. Records and Scan read the records. Builder creates new
 // batches. Begin with Next and Admit.
 //
-// The bytes come from untrusted clients. Nothing here panics on them, or allocates memory
-// because of a length field alone.
+// Batches come from untrusted clients. This package never panics on malformed input, and never
+// allocates memory based on a length field alone.
 //
-// Not here: offsets, producer sequences and files (logstore), error codes (the broker's
-// API layer), and the formats before magic 2, which Kafka 4.0 stopped accepting.
+// This package does not handle offset assignment, producer sequences or files (see logstore),
+// error codes (see the broker's API layer), or the formats before magic 2, which Kafka 4.0
+// stopped accepting.
 package batch
 
 import (
@@ -33,11 +34,11 @@ const Magic = 2
 
 // Header values that mean "none".
 const (
-	NoProducerID    = -1 // In ProducerID.
-	NoProducerEpoch = -1 // In ProducerEpoch.
-	NoSequence      = -1 // In BaseSequence.
-	NoTimestamp     = -1 // In a timestamp.
-	NoLeaderEpoch   = -1 // In LeaderEpoch.
+	NoProducerID    = -1 // The batch has no producer id.
+	NoProducerEpoch = -1 // The batch has no producer epoch.
+	NoSequence      = -1 // The batch has no base sequence.
+	NoTimestamp     = -1 // The batch or record has no timestamp.
+	NoLeaderEpoch   = -1 // The batch has no leader epoch.
 )
 
 // Positions of the header's fields, which are big-endian.
@@ -67,8 +68,8 @@ const (
 	attrDeleteHorizon = 1 << 6
 )
 
-// smallestLegacyLength is the length field of the smallest message of magic 0. Kafka
-// treats smaller values as damage before it reads the magic.
+// smallestLegacyLength is the value of the length field in the smallest magic 0 message. Kafka
+// treats a smaller length as corruption, without checking the magic byte.
 const smallestLegacyLength = 14
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -78,17 +79,17 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // Next returns whole batches.
 type Batch []byte
 
-// Next returns the first batch in in, and the bytes after it. It checks only that the
-// batch is complete and of magic 2, not the CRC. The error is a *CorruptError if in does
-// not start with a batch, and io.ErrUnexpectedEOF if in is empty or ends within the
-// batch.
+// Next returns the first batch of the input, and the remaining bytes. It checks only that the
+// batch is complete and has magic 2; it does not verify the CRC. The error is a *CorruptError
+// if the input does not start with a batch, and io.ErrUnexpectedEOF if the input is empty or
+// ends within the batch.
 func Next(in []byte) (b Batch, rest []byte, err error) {
 	if len(in) < lengthOverhead {
 		return nil, in, io.ErrUnexpectedEOF
 	}
 	length := int32(binary.BigEndian.Uint32(in[atLength:]))
 	if length < smallestLegacyLength {
-		return nil, in, corrupt(in, "length field is %d, too small for any batch", length)
+		return nil, in, newCorruptError(in, "length field is %d, too small for any batch", length)
 	}
 	if len(in) <= atMagic {
 		return nil, in, io.ErrUnexpectedEOF
@@ -103,15 +104,15 @@ func Next(in []byte) (b Batch, rest []byte, err error) {
 	size := int(length) + lengthOverhead
 	switch {
 	case size < HeaderLen:
-		return nil, in, corrupt(in, "length field is %d, smaller than the header", length)
+		return nil, in, newCorruptError(in, "length field is %d, smaller than the header", length)
 	case size > len(in):
 		return nil, in, io.ErrUnexpectedEOF
 	}
 	return in[:size:size], in[size:], nil
 }
 
-// BaseOffset returns the offset of the first record in the original batch. Producers send
-// 0, and the leader sets it.
+// BaseOffset returns the offset of the batch's first record, even if compaction has removed
+// that record. Producers send 0, and the leader assigns the offset.
 func (b Batch) BaseOffset() int64 { return int64(binary.BigEndian.Uint64(b[atBaseOffset:])) }
 
 // SetBaseOffset sets the base offset, which the CRC does not cover.
@@ -157,9 +158,9 @@ func (b Batch) Transactional() bool { return b.Attributes()&attrTransactional !=
 // deliver; see ControlType.
 func (b Batch) Control() bool { return b.Attributes()&attrControl != 0 }
 
-// HasDeleteHorizon reports whether BaseTimestamp is the time in ms from which on
-// compaction may drop the batch's tombstones or marker. The records' timestamps are still
-// relative to it.
+// HasDeleteHorizon reports whether BaseTimestamp holds the delete horizon: the earliest time,
+// in ms, at which compaction may drop the batch's tombstones or transaction marker. Record
+// timestamps are still relative to BaseTimestamp.
 func (b Batch) HasDeleteHorizon() bool { return b.Attributes()&attrDeleteHorizon != 0 }
 
 // LastOffsetDelta returns the last offset of the original batch, relative to BaseOffset.
@@ -168,7 +169,8 @@ func (b Batch) LastOffsetDelta() int32 {
 	return int32(binary.BigEndian.Uint32(b[atLastOffsetDelta:]))
 }
 
-// LastOffset returns the offset of the last record in the original batch.
+// LastOffset returns the offset of the batch's last record, even if compaction has removed
+// that record.
 func (b Batch) LastOffset() int64 { return b.BaseOffset() + int64(b.LastOffsetDelta()) }
 
 // NextOffset returns the first offset after the batch.
@@ -199,7 +201,7 @@ func (b Batch) LastSequence() int32 {
 	return AddSequence(b.BaseSequence(), b.LastOffsetDelta())
 }
 
-// AddSequence returns the sequence number n after seq. After 2^31-1 comes 0.
+// AddSequence returns the sequence number seq+n, wrapping around to 0 after 2^31-1.
 func AddSequence(seq, n int32) int32 { return (seq + n) & math.MaxInt32 }
 
 // Count returns the number of records according to the header. It is 0 if compaction
@@ -214,11 +216,11 @@ func (b Batch) computeCRC() uint32 { return crc32.Checksum(b[atAttributes:], cas
 // CheckCRC returns a *CorruptError if the CRC does not match the batch.
 func (b Batch) CheckCRC() error {
 	if want, got := b.CRC(), b.computeCRC(); want != got {
-		return corrupt(b, "CRC is %08x, the header says %08x", got, want)
+		return newCorruptError(b, "CRC is %08x, the header says %08x", got, want)
 	}
 	return nil
 }
 
-// Seal updates the CRC. Call it after any change behind the CRC field. The base offset
-// and the leader epoch are before it.
+// Seal recomputes the CRC. Call it after changing any bytes that follow the CRC field.
+// Changing the base offset or the leader epoch does not require it.
 func (b Batch) Seal() { binary.BigEndian.PutUint32(b[atCRC:], b.computeCRC()) }

@@ -92,8 +92,9 @@ func (bl *Builder) Build() Batch {
 	return b
 }
 
-// Empty returns a batch without records. Compaction keeps it if the last offset or the
-// producer's sequence is still needed. maxTimestampMs is that of the original batch.
+// Empty returns a batch without records. Compaction writes such a batch to preserve the last
+// offset or the producer's sequence number. maxTimestampMs is the maximum timestamp of the
+// original batch.
 func Empty(m Meta, lastOffsetDelta int32, maxTimestampMs int64) Batch {
 	m.Codec = codec.None
 	b := make(Batch, HeaderLen)

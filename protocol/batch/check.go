@@ -9,30 +9,31 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// check checks the records of a batch against the rules.
-type check struct {
+// recordValidator validates the records of a batch against the topic's Rules and collects the errors.
+type recordValidator struct {
 	rules Rules
 	batch Batch
 
-	// Timestamps from lo to hi are valid. If the batch claims LogAppendTime, which a
-	// producer may not do, the range is empty, so that fault sees every record.
+	// Timestamps from lo to hi are valid. If the batch has the LogAppendTime flag, which
+	// producers must not set, the range is empty, so that checkKeyAndTimestamp is called for
+	// every record.
 	lo, hi int64
 
 	newest      int64 // The largest timestamp so far.
 	wrongDeltas bool  // An offset delta differs from the record's index.
 
 	faults    []RecordError
-	faulty    int64 // The number of all faults, also those beyond MaxRecordErrors.
-	timestamp bool  // A fault is about a timestamp.
+	faulty    int64 // Number of invalid records, including those beyond MaxRecordErrors.
+	timestamp bool  // At least one record has an invalid timestamp.
 }
 
 // checkRecords checks the records of b. It returns their largest timestamp, at least
 // NoTimestamp, and whether their offset deltas are 0, 1, 2, ….
 //
-// A record that cannot be read ends the check with an error, which replaces the faults
-// found so far. Faults of readable records are collected. Kafka does the same.
+// As in Kafka, validation errors of individual records are collected. A record that cannot be
+// parsed stops the check, and only its error is returned.
 func checkRecords(b Batch, r *Rules) (newest int64, dense bool, err error) {
-	c := check{rules: *r, batch: b, newest: NoTimestamp}
+	c := recordValidator{rules: *r, batch: b, newest: NoTimestamp}
 	c.lo, c.hi = r.timestampBounds()
 	if b.LogAppendTime() {
 		c.lo, c.hi = math.MaxInt64, math.MinInt64
@@ -49,7 +50,7 @@ func checkRecords(b Batch, r *Rules) (newest int64, dense bool, err error) {
 }
 
 // checkUncompressed checks uncompressed records in place.
-func (c *check) checkUncompressed(p []byte) error {
+func (c *recordValidator) checkUncompressed(p []byte) error {
 	base, count := c.batch.BaseTimestamp(), c.batch.Count()
 	needKey, fixed := c.rules.Compacted, c.batch.LogAppendTime()
 	if fixed {
@@ -57,11 +58,11 @@ func (c *check) checkUncompressed(p []byte) error {
 	}
 	lo, hi, newest := c.lo, c.hi, c.newest
 	for index := range count {
-		s, n := scanShort(p)
+		s, n := scanRecordFast(p)
 		if n == 0 {
 			var err error
-			if s, n, err = scanNext(p); err != nil {
-				return unreadable(index, err)
+			if s, n, err = scanNextRecord(p); err != nil {
+				return recordParseError(index, err)
 			}
 		}
 		p = p[n:]
@@ -70,7 +71,7 @@ func (c *check) checkUncompressed(p []byte) error {
 			ts += s.timestampDelta
 		}
 		if ts < lo || ts > hi || needKey && s.keyLen < 0 {
-			c.fault(index, ts, s.keyLen >= 0)
+			c.checkKeyAndTimestamp(index, ts, s.keyLen >= 0)
 		}
 		if ts > newest {
 			newest = ts
@@ -81,14 +82,14 @@ func (c *check) checkUncompressed(p []byte) error {
 	}
 	c.newest = newest
 	if len(p) > 0 {
-		return unreadable(count-1, errRecordsRemain)
+		return recordParseError(count-1, errRecordsRemain)
 	}
 	return nil
 }
 
-// scanNext checks the record at the start of p, and returns its length including the
+// scanNextRecord checks the record at the start of p, and returns its length including the
 // length field.
-func scanNext(p []byte) (s scannedRecord, n int, err error) {
+func scanNextRecord(p []byte) (s scannedRecord, n int, err error) {
 	size, at := varint32(p)
 	if at == 0 || size < 0 || int(size) > len(p)-at {
 		return s, 0, errRecordCut
@@ -100,10 +101,10 @@ func scanNext(p []byte) (s scannedRecord, n int, err error) {
 
 // checkCompressed checks compressed records while they are decompressed. It holds only a small
 // part of them in memory.
-func (c *check) checkCompressed() error {
-	w, err := openWindow(c.batch)
+func (c *recordValidator) checkCompressed() error {
+	w, err := openRecordStream(c.batch)
 	if err != nil {
-		return unreadable(0, err)
+		return recordParseError(0, err)
 	}
 	defer w.close()
 	base, fixed := c.batch.BaseTimestamp(), c.batch.LogAppendTime()
@@ -114,58 +115,58 @@ func (c *check) checkCompressed() error {
 	for index := range count {
 		s, err := w.scan(maxBytes)
 		if _, ok := errors.AsType[*recordSizeError](err); ok {
-			return unreadable(index, fmt.Errorf("%w (max.decompressed.message.bytes)", err))
+			return recordParseError(index, fmt.Errorf("%w (max.decompressed.message.bytes)", err))
 		}
 		if err != nil {
-			return unreadable(index, err)
+			return recordParseError(index, err)
 		}
 		ts := base
 		if !fixed {
 			ts += s.timestampDelta
 		}
 		if ts < c.lo || ts > c.hi || c.rules.Compacted && s.keyLen < 0 {
-			c.fault(index, ts, s.keyLen >= 0)
+			c.checkKeyAndTimestamp(index, ts, s.keyLen >= 0)
 		}
 		c.newest = max(c.newest, ts)
 		if s.offsetDelta != index {
 			c.wrongDeltas = true
 		}
 	}
-	if err := w.atEnd(); err != nil {
-		return unreadable(count-1, err)
+	if err := w.checkNoTrailingBytes(); err != nil {
+		return recordParseError(count-1, err)
 	}
 	return nil
 }
 
-// fault records what is wrong with a record, if anything. It reports one fault per
-// record, and a missing key first. Timestamp -1 means "none" and is valid, except in a
-// batch that claims LogAppendTime. Kafka accepts such a batch if its timestamp is in
-// range and the topic uses the producers' timestamps.
-func (c *check) fault(index int32, ts int64, hasKey bool) {
+// checkKeyAndTimestamp notes an error for a record whose key is missing or whose timestamp is invalid. It
+// notes at most one error per record, and a missing key takes precedence. Timestamp -1 means
+// "none" and is valid, except in a batch with the LogAppendTime flag. Kafka accepts a batch
+// with that flag if its timestamp is in range and the topic uses CreateTime.
+func (c *recordValidator) checkKeyAndTimestamp(index int32, ts int64, hasKey bool) {
 	r := &c.rules
 	lo, hi := r.timestampBounds()
 	switch {
 	case r.Compacted && !hasKey:
-		c.note(index, "a compacted topic takes no record without a key")
+		c.addRecordError(index, "a compacted topic takes no record without a key")
 	case !r.LogAppendTime && ts != NoTimestamp:
 		if ts < lo || ts > hi {
 			c.timestamp = true
-			c.note(index, fmt.Sprintf("timestamp %d is out of range, it should be within [%d, %d]", ts, lo, hi))
+			c.addRecordError(index, fmt.Sprintf("timestamp %d is out of range, it should be within [%d, %d]", ts, lo, hi))
 		}
 	case c.batch.LogAppendTime():
 		c.timestamp = true
-		c.note(index, "a producer may not set the timestamp type to LogAppendTime")
+		c.addRecordError(index, "a producer may not set the timestamp type to LogAppendTime")
 	}
 }
 
-func (c *check) note(index int32, message string) {
+func (c *recordValidator) addRecordError(index int32, message string) {
 	if c.faulty++; c.faulty <= MaxRecordErrors {
 		c.faults = append(c.faults, RecordError{index, message})
 	}
 }
 
-// result returns the error for the collected faults, or nil.
-func (c *check) result() error {
+// result returns a *RecordsError that lists the invalid records, or nil if there are none.
+func (c *recordValidator) result() error {
 	if c.faulty == 0 {
 		return nil
 	}
@@ -176,7 +177,7 @@ func (c *check) result() error {
 	return &RecordsError{Timestamp: c.timestamp, Message: message, Records: c.faults}
 }
 
-// unreadable returns the error for a record that cannot be read.
-func unreadable(index int32, err error) error {
-	return invalid("record %d: %v", index, err)
+// recordParseError returns the error for a record that cannot be read.
+func recordParseError(index int32, err error) error {
+	return newInvalidBatchError("record %d: %v", index, err)
 }

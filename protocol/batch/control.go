@@ -6,16 +6,16 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// Types of a transaction's control records. The package metadata has the others.
-// Readers skip unknown types.
+// Control record types of transaction markers. Package metadata defines the other control
+// record types. Readers skip unknown types.
 const (
 	ControlAbort  int16 = 0
 	ControlCommit int16 = 1
 )
 
-// ControlRecord is one record of a control batch. The format of Value depends on Type.
-// EndTxn and ParseEndTxn handle ControlAbort and ControlCommit, the package metadata the
-// others.
+// ControlRecord is one record of a control batch. The format of Value depends on Type. EndTxn
+// and ParseEndTxn handle ControlAbort and ControlCommit; package metadata handles the other
+// types.
 type ControlRecord struct {
 	Type  int16
 	Value []byte
@@ -47,9 +47,9 @@ func Control(m Meta, timestampMs int64, recs ...ControlRecord) Batch {
 	return bl.Build()
 }
 
-// EndTxn returns the marker that ends a transaction of m's producer in a partition.
-// coordinatorEpoch is the leader epoch of the transaction coordinator's partition. It
-// shows whether the marker comes from an old coordinator.
+// EndTxn returns the commit or abort marker for the transaction of producer m.ProducerID.
+// coordinatorEpoch is the leader epoch of the transaction coordinator's partition; it is used
+// to detect markers from a stale coordinator.
 func EndTxn(m Meta, commit bool, coordinatorEpoch int32, timestampMs int64) Batch {
 	m.Transactional = true
 	marker := ControlRecord{Type: ControlAbort, Value: binary.BigEndian.AppendUint32([]byte{0, 0}, uint32(coordinatorEpoch))}

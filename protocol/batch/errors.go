@@ -6,8 +6,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// CorruptError reports bytes that are not a valid record batch: cut at the wrong place,
-// of another format, or changed.
+// CorruptError reports bytes that are not a valid record batch, because they are truncated,
+// have another format, or are corrupted.
 type CorruptError struct {
 	// Offset is the base offset in the header, which may itself be wrong.
 	Offset int64
@@ -28,16 +28,16 @@ func (e *CorruptError) Error() string {
 
 func (e *CorruptError) Unwrap() error { return e.Err }
 
-// corrupt returns a CorruptError about the batch at the start of in.
-func corrupt(in []byte, format string, args ...any) *CorruptError {
+// newCorruptError returns a CorruptError for the first batch of the input.
+func newCorruptError(in []byte, format string, args ...any) *CorruptError {
 	return &CorruptError{Offset: Batch(in).BaseOffset(), Reason: fmt.Sprintf(format, args...)}
 }
 
 // RecordsError reports an intact batch with content that is not allowed: Kafka's
 // INVALID_RECORD, or INVALID_TIMESTAMP if Timestamp is set.
 type RecordsError struct {
-	// Timestamp means that at least one fault is about a timestamp. Kafka then answers
-	// INVALID_TIMESTAMP for the whole batch.
+	// Timestamp means that at least one record has an invalid timestamp. Kafka then responds
+	// with INVALID_TIMESTAMP for the whole batch.
 	Timestamp bool
 	Message   string
 	// Records lists the invalid records, at most MaxRecordErrors. It is empty if the
@@ -45,7 +45,7 @@ type RecordsError struct {
 	Records []RecordError
 }
 
-// RecordError describes the fault of one record.
+// RecordError describes why one record is invalid.
 type RecordError struct {
 	Index   int32 // The record's position in the batch, from 0.
 	Message string
@@ -62,8 +62,8 @@ func (e *RecordsError) Error() string {
 	return fmt.Sprintf("%s; the first, record %d: %s", e.Message, e.Records[0].Index, e.Records[0].Message)
 }
 
-// invalid returns a RecordsError about the batch as a whole.
-func invalid(format string, args ...any) *RecordsError {
+// newInvalidBatchError returns a RecordsError about the batch as a whole.
+func newInvalidBatchError(format string, args ...any) *RecordsError {
 	return &RecordsError{Message: fmt.Sprintf(format, args...)}
 }
 

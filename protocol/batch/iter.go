@@ -7,8 +7,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// Iter reads the records of a batch and decompresses them on the way. It holds one record
-// in memory; a Scanner holds none. Only one goroutine may use it. Use it like this:
+// Iter iterates over the records of a batch and decompresses them incrementally. Unlike a
+// Scanner, it holds the whole current record in memory. Only one goroutine may use it. Use it
+// like this:
 //
 //	it := b.Records(maxRecordBytes)
 //	defer it.Close()
@@ -17,20 +18,20 @@ import (
 //	}
 //	if err := it.Err(); err != nil {
 type Iter struct {
-	batch          Batch  // The header.
+	batch          Batch  // Only the batch header.
 	flat           []byte // The unread records of an uncompressed batch.
-	win            *window
+	win            *recordStream
 	left           int32 // The number of unread records.
-	maxRecordBytes int64 // The largest compressed record, in bytes.
+	maxRecordBytes int64 // Size limit for one record of a compressed batch.
 	rec            Record
 	err            error
 }
 
-// Records returns an iterator over the records of b, which must be whole. A compressed
-// record of more than maxRecordBytes bytes is an error, so that this bounds the memory
-// that the iterator takes; 0 is no bound. Like Kafka's iterator it reads as many
-// records as the header counts, and takes bytes after them for damage; of a batch
-// without records it reads nothing. All errors come from Err.
+// Records returns an iterator over the records of b, which must be a complete batch. To bound
+// memory use, a record of a compressed batch that exceeds maxRecordBytes is an error; 0 means
+// no limit. Like Kafka's iterator, it reads the number of records given in the header and
+// treats trailing bytes as corruption. If that number is 0, it reads nothing. Iter.Err reports
+// all errors.
 func (b Batch) Records(maxRecordBytes int64) *Iter {
 	it := &Iter{batch: b[:HeaderLen], left: b.Count(), maxRecordBytes: cmp.Or(maxRecordBytes, math.MaxInt32)}
 	switch {
@@ -41,7 +42,7 @@ func (b Batch) Records(maxRecordBytes int64) *Iter {
 		it.flat = b.Payload()
 	default:
 		var err error
-		if it.win, err = openWindow(b); err != nil {
+		if it.win, err = openRecordStream(b); err != nil {
 			it.fail(err)
 		}
 	}
@@ -53,13 +54,13 @@ func (it *Iter) Next() bool {
 	if it.left <= 0 || it.err != nil {
 		return false
 	}
-	body, err := it.body()
+	body, err := it.readRecordBody()
 	if err == nil {
 		err = it.rec.parse(body)
 	}
 	it.left--
 	if err == nil && it.left == 0 {
-		err = it.atEnd()
+		err = it.checkNoTrailingBytes()
 	}
 	if err != nil {
 		it.fail(err)
@@ -68,8 +69,8 @@ func (it *Iter) Next() bool {
 	return true
 }
 
-// body reads the next record's length and bytes.
-func (it *Iter) body() ([]byte, error) {
+// readRecordBody reads the next record's length and bytes.
+func (it *Iter) readRecordBody() ([]byte, error) {
 	if it.win == nil {
 		size, n := varint32(it.flat)
 		if n == 0 || size < 0 || int(size) > len(it.flat)-n {
@@ -84,16 +85,17 @@ func (it *Iter) body() ([]byte, error) {
 		return nil, &recordSizeError{int64(size), it.maxRecordBytes}
 	}
 	if !ok || size < 0 || !it.win.grow(int(size)) {
-		return nil, it.win.failure(errRecordCut)
+		return nil, it.win.errorOr(errRecordCut)
 	}
-	body := it.win.unread()[:size]
+	body := it.win.unreadBytes()[:size]
 	it.win.advance(int(size))
 	return body, nil
 }
 
-func (it *Iter) atEnd() error {
+func (it *Iter) checkNoTrailingBytes() error {
 	if it.win != nil {
-		// Do not fill the window here, because that may move the last record.
+		// Do not refill the buffer here, because that could overwrite the last record, which
+		// the caller still needs.
 		if it.win.end > it.win.pos {
 			return errRecordsRemain
 		}
@@ -104,7 +106,7 @@ func (it *Iter) atEnd() error {
 				return errRecordsRemain
 			}
 		}
-		return it.win.failure(nil)
+		return it.win.errorOr(nil)
 	}
 	if len(it.flat) > 0 {
 		return errRecordsRemain
@@ -120,14 +122,15 @@ func (it *Iter) Record() *Record { return &it.rec }
 // Offset returns the current record's offset.
 func (it *Iter) Offset() int64 { return it.batch.BaseOffset() + int64(it.rec.OffsetDelta) }
 
-// Timestamp returns the current record's time in ms: its own, or that of the append.
+// Timestamp returns the current record's timestamp in ms: its create time, or the log append
+// time if the batch uses LogAppendTime.
 func (it *Iter) Timestamp() int64 { return it.batch.recordTimestamp(it.rec.TimestampDelta) }
 
 // Err returns the *CorruptError that ended the iteration, or nil.
 func (it *Iter) Err() error { return it.err }
 
-// Close returns the decompressor to its pool. It may be called more than once. An
-// uncompressed batch does not need it.
+// Close returns the decompressor to its pool. It may be called more than once. Calling Close
+// is optional for an uncompressed batch.
 func (it *Iter) Close() {
 	if it.win != nil {
 		it.win.close()

@@ -390,7 +390,7 @@ func TestScans(t *testing.T) {
 			p[i] = alphabet[rng.IntN(len(alphabet))]
 		}
 		p[0] = byte(2 * (6 + rng.IntN(8)))
-		s, n := scanShort(p)
+		s, n := scanRecordFast(p)
 		if n == 0 {
 			continue
 		}
@@ -423,7 +423,7 @@ func TestVarints(t *testing.T) {
 		if got, n := varint32(p); got != int32(v) || n != len(p) {
 			t.Fatalf("%d: read %d, %d bytes of %d", int32(v), got, n, len(p))
 		}
-		if u, at := uvar32(p, 0); unzigzag32(u) != int32(v) || at != len(p) {
+		if u, at := readUvarint32(p, 0); unzigzag32(u) != int32(v) || at != len(p) {
 			t.Fatalf("%d: read %d, %d bytes of %d", int32(v), unzigzag32(u), at, len(p))
 		}
 	})

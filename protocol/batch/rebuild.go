@@ -12,15 +12,15 @@ import (
 // errFull stops the compression of a batch that is too large already.
 var errFull = errors.New("batch is full")
 
-// rebuild returns a new batch with the records of b, compressed as target, with
-// offset deltas 0, 1, 2, …. The records must have been checked. They go from the
-// decompressor to the compressor in pieces, so that only the new batch is held in
-// memory, which max.message.bytes bounds.
+// rebuild returns a new batch with the records of b, compressed with the target codec, with
+// offset deltas 0, 1, 2, …. The records must already be validated. They are streamed from the
+// decompressor to the compressor, so only the new batch, at most max.message.bytes, is held in
+// memory.
 func rebuild(b Batch, r *Rules, target codec.Codec) (Batch, error) {
 	out := boundedWriter{b: append(make([]byte, 0, len(b)), b[:HeaderLen]...), max: r.MaxBytes}
 	var base int64
 	newest := int64(NoTimestamp)
-	err := copyRecords(&out, target, r.Level, b, func(index int32, rec *recordStart) bool {
+	err := copyRecords(&out, target, r.Level, b, func(index int32, rec *recordDeltas) bool {
 		ts := b.recordTimestamp(rec.timestampDelta)
 		if index == 0 {
 			base = ts
@@ -33,14 +33,14 @@ func rebuild(b Batch, r *Rules, target codec.Codec) (Batch, error) {
 	case errors.Is(err, errFull):
 		return nil, &TooLargeError{Size: int64(out.size), Max: int64(r.MaxBytes)}
 	case err != nil:
-		return nil, invalid("%v", err)
+		return nil, newInvalidBatchError("%v", err)
 	}
 	attrs := b.Attributes()&attrTransactional | int16(target)
 	if r.LogAppendTime {
 		attrs |= attrLogAppendTime
 		newest = r.NowMs
 	}
-	return finish(out.b, attrs, base, newest), nil
+	return finishHeader(out.b, attrs, base, newest), nil
 }
 
 // Retain returns a new batch with those records of b for which keep returns true; at
@@ -60,7 +60,7 @@ func (b Batch) Retain(keep func(index int32) bool, deleteHorizonMs int64) (Batch
 	}
 	count, newest := int32(0), int64(NoTimestamp)
 	out := boundedWriter{b: append(make([]byte, 0, len(b)), b[:HeaderLen]...), max: math.MaxInt32}
-	err := copyRecords(&out, b.Codec(), codec.DefaultLevel, b, func(index int32, rec *recordStart) bool {
+	err := copyRecords(&out, b.Codec(), codec.DefaultLevel, b, func(index int32, rec *recordDeltas) bool {
 		if !keep(index) {
 			return false
 		}
@@ -77,11 +77,11 @@ func (b Batch) Retain(keep func(index int32) bool, deleteHorizonMs int64) (Batch
 		return nil, unreadableRecord(b, 0, err)
 	}
 	binary.BigEndian.PutUint32(out.b[atCount:], uint32(count))
-	return finish(out.b, attrs, base, newest), nil
+	return finishHeader(out.b, attrs, base, newest), nil
 }
 
-// finish writes the header fields that depend on the records, and the CRC.
-func finish(b Batch, attrs int16, base, newest int64) Batch {
+// finishHeader writes the header fields that depend on the records, and the CRC.
+func finishHeader(b Batch, attrs int16, base, newest int64) Batch {
 	b.setAttributes(attrs)
 	binary.BigEndian.PutUint64(b[atBaseTimestamp:], uint64(base))
 	binary.BigEndian.PutUint64(b[atMaxTimestamp:], uint64(newest))
@@ -90,16 +90,17 @@ func finish(b Batch, attrs int16, base, newest int64) Batch {
 	return b
 }
 
-// recordStart is the start of a record: the fields that depend on its batch.
-type recordStart struct {
+// recordDeltas holds the leading fields of a record, which are relative to the batch's base
+// timestamp and base offset.
+type recordDeltas struct {
 	timestampDelta int64
 	offsetDelta    int32
 }
 
-// copyRecords compresses the records of b into dst. edit may change the start of each
-// record; a record for which it returns false is left out.
-func copyRecords(dst io.Writer, c codec.Codec, level int, b Batch, edit func(index int32, rec *recordStart) bool) error {
-	win, err := openWindow(b)
+// copyRecords compresses the records of b into dst. The edit callback may change each record's
+// timestamp and offset deltas, or return false to drop the record.
+func copyRecords(dst io.Writer, c codec.Codec, level int, b Batch, edit func(index int32, rec *recordDeltas) bool) error {
+	win, err := openRecordStream(b)
 	if err != nil {
 		return err
 	}
@@ -110,27 +111,27 @@ func copyRecords(dst io.Writer, c codec.Codec, level int, b Batch, edit func(ind
 	}
 	var scratch []byte
 	for index := int32(0); index < b.Count() && err == nil; index++ {
-		scratch, err = win.copyRecord(zw, scratch, func(rec *recordStart) bool { return edit(index, rec) })
+		scratch, err = win.copyRecord(zw, scratch, func(rec *recordDeltas) bool { return edit(index, rec) })
 	}
 	return errors.Join(err, zw.Close())
 }
 
-// copyRecord consumes one record and writes it to dst, unless edit returns false. It
-// returns scratch for the next call.
-func (w *window) copyRecord(dst io.Writer, scratch []byte, edit func(*recordStart) bool) ([]byte, error) {
+// copyRecord consumes one record and writes it to dst, unless edit returns false. It returns
+// the scratch buffer for reuse by the next call.
+func (w *recordStream) copyRecord(dst io.Writer, scratch []byte, edit func(*recordDeltas) bool) ([]byte, error) {
 	size, ok := w.varint32()
 	end := w.consumed + int64(size)
-	ok = ok && w.skip(1) // The attributes: none are defined.
+	ok = ok && w.skip(1) // Skip the unused record attributes.
 	timestampDelta, okTimestamp := w.varint64()
 	offsetDelta, okOffset := w.varint32()
 	rest := end - w.consumed
 	if !ok || !okTimestamp || !okOffset || rest < 0 {
-		return scratch, w.failure(errRecordCut)
+		return scratch, w.errorOr(errRecordCut)
 	}
-	rec := recordStart{timestampDelta, offsetDelta}
+	rec := recordDeltas{timestampDelta, offsetDelta}
 	if !edit(&rec) {
 		if !w.skip(rest) {
-			return scratch, w.failure(errRecordCut)
+			return scratch, w.errorOr(errRecordCut)
 		}
 		return scratch, nil
 	}
@@ -142,8 +143,9 @@ func (w *window) copyRecord(dst io.Writer, scratch []byte, edit func(*recordStar
 	scratch = appendVarint(scratch, rec.timestampDelta)
 	scratch = appendVarint(scratch, int64(rec.offsetDelta))
 	if rest <= int64(len(w.buf)) && w.fill(int(rest)) {
-		// One write for a record that is in memory: compressors are slow with short ones.
-		scratch = append(scratch, w.unread()[:rest]...)
+		// If the whole record is buffered, write it in one call, because many short writes
+		// slow down the compressor.
+		scratch = append(scratch, w.unreadBytes()[:rest]...)
 		w.advance(int(rest))
 		rest = 0
 	}
@@ -151,7 +153,7 @@ func (w *window) copyRecord(dst io.Writer, scratch []byte, edit func(*recordStar
 		return scratch, err
 	}
 	if !w.copyTo(dst, rest) {
-		return scratch, w.failure(errRecordCut)
+		return scratch, w.errorOr(errRecordCut)
 	}
 	return scratch, nil
 }
@@ -164,7 +166,7 @@ func (b Batch) setLength() {
 // boundedWriter is a writer that appends to b, up to max bytes. Zero means no bound.
 type boundedWriter struct {
 	b    []byte
-	size int // The length that b would have.
+	size int // Length of b including the last write, even if it was rejected.
 	max  int
 }
 

@@ -22,7 +22,7 @@ type Header struct {
 	Value []byte
 }
 
-// Faults of a record. The callers add the record's position.
+// Errors for malformed records. Callers add the record's position in the batch.
 var (
 	errRecordCut     = errors.New("a record reaches past the end of the batch")
 	errRecordLength  = errors.New("a record's length is not that of its fields")
@@ -33,7 +33,7 @@ var (
 	errCount         = errors.New("the record count is negative")
 )
 
-// recordSizeError says that a compressed record is larger than its reader takes.
+// recordSizeError means that a record of a compressed batch exceeds the record size limit.
 type recordSizeError struct{ size, max int64 }
 
 func (e *recordSizeError) Error() string {
@@ -43,8 +43,9 @@ func (e *recordSizeError) Error() string {
 // minRecordLen is the length of the smallest record: seven fields of one byte.
 const minRecordLen = 7
 
-// cursor reads the fields of a record. If a field does not fit, bad is set, and that
-// field and all later ones are zero. So the caller can check bad once at the end.
+// cursor reads the fields of a record. If a field extends past the end of the data, c.bad is
+// set, and that field and all later ones read as zero. The caller therefore needs to check
+// c.bad only once, at the end.
 type cursor struct {
 	p   []byte
 	bad bool
@@ -118,9 +119,9 @@ func (r *Record) parse(body []byte) error {
 // appendTo appends the record and its length.
 func (r *Record) appendTo(dst []byte) []byte {
 	size := 1 + varintLen(r.TimestampDelta) + varintLen(int64(r.OffsetDelta)) +
-		bytesLen(r.Key) + bytesLen(r.Value) + varintLen(int64(len(r.Headers)))
+		encodedBytesLen(r.Key) + encodedBytesLen(r.Value) + varintLen(int64(len(r.Headers)))
 	for _, h := range r.Headers {
-		size += varintLen(int64(len(h.Key))) + len(h.Key) + bytesLen(h.Value)
+		size += varintLen(int64(len(h.Key))) + len(h.Key) + encodedBytesLen(h.Value)
 	}
 	dst = appendVarint(dst, int64(size))
 	dst = append(dst, 0)
@@ -147,8 +148,8 @@ func appendBytes(dst, p []byte) []byte {
 	return append(appendVarint(dst, int64(len(p))), p...)
 }
 
-// bytesLen returns the number of bytes that appendBytes appends.
-func bytesLen(p []byte) int {
+// encodedBytesLen returns the number of bytes that appendBytes appends.
+func encodedBytesLen(p []byte) int {
 	if p == nil {
 		return 1
 	}

@@ -7,17 +7,17 @@ type scannedRecord struct {
 	keyLen         int32 // Negative if the key is null.
 }
 
-// uvar32 reads an unsigned 32-bit varint at p[i] and returns the index after it, or a
-// negative index if there is no valid one. An index out of range also gives a negative
-// one, so that several reads need only one check at the end.
-func uvar32(p []byte, i int) (uint32, int) {
+// readUvarint32 reads an unsigned 32-bit varint at p[i] and returns it with the index of the next
+// byte. The returned index is negative if the varint is invalid or i is out of range. The
+// error thus carries through a series of reads, which needs only one check at the end.
+func readUvarint32(p []byte, i int) (uint32, int) {
 	if uint(i) < uint(len(p)) && p[i] < 0x80 {
 		return uint32(p[i]), i + 1
 	}
-	return uvar32Long(p, i)
+	return readUvarint32Slow(p, i)
 }
 
-func uvar32Long(p []byte, i int) (uint32, int) {
+func readUvarint32Slow(p []byte, i int) (uint32, int) {
 	if uint(i) >= uint(len(p)) {
 		return 0, -1
 	}
@@ -31,8 +31,9 @@ func uvar32Long(p []byte, i int) (uint32, int) {
 // unzigzag32 undoes zigzag.
 func unzigzag32(u uint32) int32 { return int32(u>>1) ^ -int32(u&1) }
 
-// skip returns the index after n bytes at i. A null field (n < 0) has no bytes.
-func skip(i int, n int32) int {
+// skipField returns the index just past a field of n bytes that starts at index i. A null field (n
+// < 0) has no bytes.
+func skipField(i int, n int32) int {
 	if n > 0 && i >= 0 {
 		return i + int(n)
 	}
@@ -49,14 +50,14 @@ func shortVarint(p []byte, i int) (u uint32, next int) {
 	return u&0x7f | uint32(p[i+1])<<7, i + 2
 }
 
-// tooLong is the smallest number that needs more than two bytes.
+// tooLong is the smallest number whose varint encoding needs more than two bytes.
 const tooLong = 1 << 14
 
-// scanShort is a faster scanRecord for most records: those without headers whose numbers
-// have at most two bytes. p starts with the record's length field, and n is the length of
-// the whole record. n is 0 if the record is different, invalid or close to the end of p;
-// then use scanRecord.
-func scanShort(p []byte) (s scannedRecord, n int) {
+// scanRecordFast is the fast path of scanRecord for typical records, which have no headers and only
+// varints of at most two bytes. p starts with the record's length field, and n is the length
+// of the whole record. n is 0 if the record is not typical, is invalid or is close to the end
+// of p; the caller must then use scanRecord.
+func scanRecordFast(p []byte) (s scannedRecord, n int) {
 	if len(p) < 9 {
 		return s, 0
 	}
@@ -68,7 +69,7 @@ func scanShort(p []byte) (s scannedRecord, n int) {
 	if (size|ts|offset|key) >= tooLong || size&1 != 0 {
 		return s, 0
 	}
-	i += int(key>>1) * int(1-key&1) // A negative length, whose lowest bit is set, takes no bytes.
+	i += int(key>>1) * int(1-key&1) // Skip the key; a null key (zigzag sign bit set) has no bytes.
 	if i+1 >= len(p) {
 		return s, 0
 	}
@@ -84,9 +85,9 @@ func scanShort(p []byte) (s scannedRecord, n int) {
 	}, end
 }
 
-// scanRecord checks a record, whose bytes after the length field are p. It accepts the
-// same records as Record.parse but keeps almost nothing, because a Produce request calls
-// it for every record.
+// scanRecord validates one record; p holds its bytes after the length field. It accepts the
+// same records as Record.parse, but extracts only a few fields for speed, because it runs for
+// every produced record.
 func scanRecord(p []byte) (s scannedRecord, err error) {
 	if len(p) < minRecordLen-1 {
 		return s, errRecordFields
@@ -101,12 +102,12 @@ func scanRecord(p []byte) (s scannedRecord, err error) {
 		}
 		i = 1 + n
 	}
-	u, i := uvar32(p, i)
+	u, i := readUvarint32(p, i)
 	s.offsetDelta = unzigzag32(u)
-	u, i = uvar32(p, i)
+	u, i = readUvarint32(p, i)
 	s.keyLen = unzigzag32(u)
-	u, i = uvar32(p, skip(i, s.keyLen))
-	u, i = uvar32(p, skip(i, unzigzag32(u)))
+	u, i = readUvarint32(p, skipField(i, s.keyLen))
+	u, i = readUvarint32(p, skipField(i, unzigzag32(u)))
 	switch {
 	case i < 0:
 		return s, errRecordFields
@@ -124,13 +125,13 @@ func scanHeaders(p []byte, n int32) error {
 	i := 0
 	for range n {
 		var u uint32
-		u, i = uvar32(p, i)
+		u, i = readUvarint32(p, i)
 		keyLen := unzigzag32(u)
 		if keyLen < 0 {
 			return errHeaderKey
 		}
-		u, i = uvar32(p, skip(i, keyLen))
-		if i = skip(i, unzigzag32(u)); i < 0 || i > len(p) {
+		u, i = readUvarint32(p, skipField(i, keyLen))
+		if i = skipField(i, unzigzag32(u)); i < 0 || i > len(p) {
 			return errRecordFields
 		}
 	}

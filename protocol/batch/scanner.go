@@ -5,9 +5,9 @@ import (
 	"io"
 )
 
-// Scanner walks the records of a batch and never holds a whole record in memory, so
-// that it takes little memory whatever the batch decompresses to. It checks every
-// record as Records does. It belongs to one goroutine. Use it like this:
+// Scanner iterates over the records of a batch without needing a whole record in memory, so it
+// uses little memory regardless of the decompressed size. It validates every record as Records
+// does. Only one goroutine may use it. Use it like this:
 //
 //	s := b.Scan()
 //	defer s.Close()
@@ -16,15 +16,16 @@ import (
 //	}
 //	if err := s.Err(); err != nil {
 type Scanner struct {
-	batch    Batch // The header.
-	win      *window
+	batch    Batch // Only the batch header.
+	win      *recordStream
 	left     int32 // Records not yet read.
 	record   scannedRecord
 	hasValue bool
 	err      error
 }
 
-// Scan returns a Scanner of the records of b, which must be whole.
+// Scan returns a Scanner over the records of b, which must be a complete batch and not only a
+// header.
 func (b Batch) Scan() *Scanner {
 	s := &Scanner{batch: b[:HeaderLen], left: b.Count()}
 	if s.left < 0 {
@@ -34,14 +35,14 @@ func (b Batch) Scan() *Scanner {
 		return s
 	}
 	var err error
-	if s.win, err = openWindow(b); err != nil {
+	if s.win, err = openRecordStream(b); err != nil {
 		s.fail(err)
 	}
 	return s
 }
 
-// Next goes to the next record and writes its key to key. It returns false at the end
-// and after an error; see Err.
+// Next advances to the next record and writes the record's key to the given writer. It returns
+// false at the end and after an error; see Err.
 func (s *Scanner) Next(key io.Writer) bool {
 	if s.left <= 0 || s.err != nil {
 		return false
@@ -50,7 +51,7 @@ func (s *Scanner) Next(key io.Writer) bool {
 	s.record, s.hasValue, err = s.win.scanWithKey(key)
 	s.left--
 	if err == nil && s.left == 0 {
-		err = s.win.atEnd()
+		err = s.win.checkNoTrailingBytes()
 	}
 	if err != nil {
 		s.fail(err)
@@ -64,7 +65,8 @@ func (s *Scanner) fail(err error) { s.err = unreadableRecord(s.batch, s.left, er
 // Offset is the current record's offset.
 func (s *Scanner) Offset() int64 { return s.batch.BaseOffset() + int64(s.record.offsetDelta) }
 
-// Timestamp is the current record's time in ms: its own, or that of the append.
+// Timestamp returns the current record's timestamp in ms: its create time, or the log append
+// time if the batch uses LogAppendTime.
 func (s *Scanner) Timestamp() int64 { return s.batch.recordTimestamp(s.record.timestampDelta) }
 
 // HasKey reports whether the current record's key is not null.
@@ -73,7 +75,7 @@ func (s *Scanner) HasKey() bool { return s.record.keyLen >= 0 }
 // HasValue reports whether the current record's value is not null.
 func (s *Scanner) HasValue() bool { return s.hasValue }
 
-// Err is the *CorruptError that ended the walk, or nil.
+// Err returns the *CorruptError that ended the scan, or nil.
 func (s *Scanner) Err() error { return s.err }
 
 // Close returns the decompressor to its pool. It may be called more than once.

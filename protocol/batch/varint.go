@@ -9,8 +9,8 @@ const (
 	maxVarint64Len = 10
 )
 
-// varint32 reads a 32-bit number and returns its length in bytes, or 0 if p ends first or
-// the number is too long.
+// varint32 decodes a signed 32-bit varint and returns its value and its length in bytes. The
+// length is 0 if the varint is truncated or too long.
 func varint32(p []byte) (int32, int) {
 	var u uint32
 	for i := range min(len(p), maxVarint32Len) {
@@ -23,7 +23,7 @@ func varint32(p []byte) (int32, int) {
 	return 0, 0
 }
 
-// varint64 is varint32 for 64 bits.
+// varint64 is like varint32, but decodes a 64-bit number.
 func varint64(p []byte) (int64, int) {
 	var u uint64
 	for i := range min(len(p), maxVarint64Len) {

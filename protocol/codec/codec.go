@@ -1,18 +1,16 @@
 // Package codec compresses and decompresses the records of a batch.
 //
-// A broker decompresses strangers' bytes, so everything here streams: a reader
-// never holds more than a window of the output, and reports damage as ErrCorrupt.
-// The window is at most 8 MiB for zstd and lz4 and 32 KiB for gzip. For snappy it
-// is a block, which is at most 22 times its input. One zstd reader at a time may
-// have a window of 128 MiB. Readers and writers are pooled, because creating one
-// costs more than decompressing a small batch.
+// A broker decompresses untrusted data, so all decompression is streamed: a reader holds only
+// a limited window of the output, and reports corruption as ErrCorrupt. The window is at most
+// 8 MiB for zstd and lz4 and 32 KiB for gzip. For snappy it is one block, which is at most 22
+// times its compressed size. One zstd reader at a time may have a window of 128 MiB. Readers
+// and writers are pooled, because creating one costs more than decompressing a small batch.
 //
 // The formats are those of Kafka's Java client: a gzip member, snappy in
 // "xerial" framing (a bare snappy block is read too), an LZ4 frame of
 // independent blocks, a zstd frame. Begin with Open and Compress.
 //
-// Not here: where compressed bytes begin in a batch and what they must decode
-// to (protocol/batch).
+// This package does not know the layout of batches or records; see protocol/batch.
 package codec
 
 import (
@@ -39,7 +37,7 @@ const DefaultLevel = 0
 var (
 	// ErrCorrupt reports data that the codec cannot decompress.
 	ErrCorrupt = errors.New("compressed data is corrupt")
-	// ErrUnknown reports a number that is no codec.
+	// ErrUnknown reports an unknown compression codec id.
 	ErrUnknown = errors.New("unknown compression codec")
 )
 
@@ -57,8 +55,9 @@ func (c Codec) String() string {
 	return names[c]
 }
 
-// Parse returns the codec with this name. None has two names: "uncompressed" in a topic's
-// compression.type, and "none" in a producer's. "producer" is no codec.
+// Parse returns the codec with the given name. The codec None has two names: "uncompressed" in
+// a topic's compression.type, and "none" in a producer's. Parse returns false for "producer",
+// which is not a codec.
 func Parse(name string) (Codec, bool) {
 	if name == "uncompressed" {
 		return None, true

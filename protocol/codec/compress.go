@@ -16,18 +16,19 @@ type encoder interface {
 	Reset(w io.Writer)
 }
 
-// codecLevel is a codec with the library's compression level. There is one pool for each,
-// and the libraries have few levels.
+// codecLevel is a codec together with a level of its compression library. Each combination has
+// its own encoder pool; there are few pools, because the libraries have few levels.
 type codecLevel struct {
 	codec Codec
 	level int
 }
 
-// encoders holds the idle encoders: a *sync.Pool for each strength.
+// encoders holds the idle encoders: a *sync.Pool for each codecLevel.
 var encoders sync.Map
 
-// strengthOf converts one of Kafka's levels.
-func strengthOf(c Codec, level int) codecLevel {
+// toCodecLevel converts a Kafka compression level to the level of the codec's compression
+// library.
+func toCodecLevel(c Codec, level int) codecLevel {
 	switch c {
 	case Gzip:
 		return codecLevel{c, gzipLevel(level)}
@@ -52,7 +53,7 @@ func NewWriter(w io.Writer, c Codec, level int) (io.WriteCloser, error) {
 	if !c.Known() {
 		return nil, fmt.Errorf("%w %d", ErrUnknown, c)
 	}
-	s := strengthOf(c, level)
+	s := toCodecLevel(c, level)
 	pool, ok := encoders.Load(s)
 	if !ok {
 		pool, _ = encoders.LoadOrStore(s, &sync.Pool{New: func() any { return newEncoder(s) }})
@@ -98,7 +99,7 @@ func (w *writer) Close() error {
 	w.enc = nil
 	err := enc.Close()
 	if w.pool != nil {
-		enc.Reset(nil) // Also after an error, because Reset discards all state.
+		enc.Reset(nil) // Reusable even after an error, because Reset discards all state.
 		w.pool.Put(enc)
 	}
 	return err
@@ -115,7 +116,7 @@ func Compress(dst []byte, c Codec, level int, src []byte) ([]byte, error) {
 	if c == None {
 		return append(dst, src...), nil
 	}
-	out := sink{dst}
+	out := sliceWriter{dst}
 	w, err := NewWriter(&out, c, level)
 	if err != nil {
 		return dst, err
@@ -127,10 +128,10 @@ func Compress(dst []byte, c Codec, level int, src []byte) ([]byte, error) {
 	return out.b, nil
 }
 
-// sink is a writer that appends to b.
-type sink struct{ b []byte }
+// sliceWriter is a writer that appends to b.
+type sliceWriter struct{ b []byte }
 
-func (s *sink) Write(p []byte) (int, error) {
+func (s *sliceWriter) Write(p []byte) (int, error) {
 	s.b = append(s.b, p...)
 	return len(p), nil
 }

@@ -16,7 +16,7 @@ type gzipDecoder struct {
 func (d *gzipDecoder) reset(src []byte) error {
 	d.in.rest = src
 	err := d.zr.Reset(&d.in)
-	if errors.Is(err, io.EOF) { // An empty input is not an empty member.
+	if errors.Is(err, io.EOF) { // Empty input is not valid gzip data.
 		return io.ErrUnexpectedEOF
 	}
 	return err
@@ -26,7 +26,7 @@ func (d *gzipDecoder) Read(p []byte) (int, error) { return d.zr.Read(p) }
 func (d *gzipDecoder) release() bool              { return d.in.release() }
 
 func newGzipEncoder(level int) encoder {
-	// gzipLevel returns only valid levels, and nothing else can fail.
+	// NewWriterLevel fails only for an invalid level, which gzipLevel never returns.
 	zw, err := gzip.NewWriterLevel(nil, level)
 	if err != nil {
 		panic("BUG: " + err.Error())

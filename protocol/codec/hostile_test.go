@@ -70,7 +70,7 @@ func (z *zeros) Read(p []byte) (int, error) {
 func TestBombs(t *testing.T) {
 	const size, most = 32 << 20, 24 << 20
 	for c := Gzip; c <= Zstd; c++ {
-		var out sink
+		var out sliceWriter
 		w, err := NewWriter(&out, c, DefaultLevel)
 		if err != nil {
 			t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 
 const (
 	lz4Magic         = 0x184D2204
-	lz4LongestHeader = 15      // With the content size, which takes 8 bytes.
+	lz4LongestHeader = 15      // Includes the optional 8-byte content size.
 	lz4Uncompressed  = 1 << 31 // Set in a block's length if the block is not compressed.
 
 	// Bits of the frame's FLG byte.
@@ -23,12 +23,12 @@ const (
 	lz4Version          = 0b0100_0000
 )
 
-// lz4Decoder reads an LZ4 frame with independent blocks. Like Kafka it ignores the
-// checksum of the content. That checksum took a sixth of the time of a compressed
-// produce, and the batch has a CRC anyway.
+// lz4Decoder reads an LZ4 frame with independent blocks. Like Kafka, it ignores the content
+// checksum. Verifying it took a sixth of the time of a compressed Produce request, and the
+// batch has its own CRC.
 type lz4Decoder struct {
-	head  [lz4LongestHeader]byte // Holds the bytes of start.
-	start uncompressedDecoder    // The changed header, if there is one.
+	head  [lz4LongestHeader]byte // Backing array for the rewritten frame header.
+	start uncompressedDecoder    // Frame header rewritten to disable the content checksum, if needed.
 	in    uncompressedDecoder    // The rest of the input.
 	zr    *lz4.Reader
 }
@@ -36,7 +36,7 @@ type lz4Decoder struct {
 func newLZ4Decoder() *lz4Decoder {
 	d := &lz4Decoder{}
 	d.zr = lz4.NewReader(lz4Input{d})
-	// One block at a time is the default. Set it explicitly, because more would start
+	// Concurrency 1 is the default. Set it explicitly, because a higher value would start
 	// goroutines.
 	if err := d.zr.Apply(lz4.ConcurrencyOption(1)); err != nil {
 		panic("BUG: " + err.Error())
@@ -68,7 +68,8 @@ func (d *lz4Decoder) release() bool {
 	return true
 }
 
-// lz4Input is the library's input: the changed header, if there is one, then the rest.
+// lz4Input feeds the LZ4 library: first the rewritten frame header, if there is one, then the
+// rest of the frame.
 type lz4Input struct{ *lz4Decoder }
 
 func (in lz4Input) Read(p []byte) (int, error) {
@@ -103,9 +104,9 @@ func lz4HeaderChecksum(head []byte) byte {
 	return byte((h ^ h>>16) >> 8)
 }
 
-// checkLZ4Frame walks a frame without decompressing it, and rejects what Kafka's reader
-// rejects. The library would also accept legacy, skippable and several frames, and
-// dependent blocks. src must end with the frame.
+// checkLZ4Frame checks a frame's structure without decompressing it, and rejects the same
+// frames as Kafka. The LZ4 library alone would also accept legacy, skippable and concatenated
+// frames, and dependent blocks. No bytes may follow the frame in src.
 func checkLZ4Frame(src []byte) error {
 	if len(src) < 7 || binary.LittleEndian.Uint32(src) != lz4Magic {
 		return fmt.Errorf("%w: no LZ4 frame header", ErrCorrupt)
@@ -121,7 +122,7 @@ func checkLZ4Frame(src []byte) error {
 	if len(src) < at || src[at-1] != lz4HeaderChecksum(src[:at]) {
 		return fmt.Errorf("%w: checksum of the LZ4 frame header is wrong", ErrCorrupt)
 	}
-	largest := uint32(1) << (8 + 2*(blocks>>4)) // 4 is 64 KiB, 7 is 4 MiB.
+	largest := uint32(1) << (8 + 2*(blocks>>4)) // Block size code 4 means 64 KiB, and 7 means 4 MiB.
 	if flags&lz4BlockChecksum != 0 {
 		after = 4
 	}

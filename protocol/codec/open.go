@@ -26,14 +26,15 @@ var decoders = [...]sync.Pool{
 	Zstd:   {New: func() any { return newZstdDecoder() }},
 }
 
-// Open returns a reader of what src decompresses to. A damaged src gives an error
-// that wraps ErrCorrupt, from Open or from Read. src must not change until the
-// reader is closed, and Close must be called: it returns the decoder to its pool.
+// Open returns a reader of the decompressed content of src. If src is corrupt, Open or Read
+// returns an error that wraps ErrCorrupt. src must not change until the reader is closed. The
+// caller must call Close, which returns the decoder to its pool.
 //
-// Input after the end of the compressed stream is damage. So is an LZ4 frame
-// with dependent blocks, which Kafka's own clients could not read back.
+// Trailing bytes after the compressed stream are treated as corruption. An LZ4 frame with
+// dependent blocks is also rejected as corrupt, because Kafka's own clients cannot read it.
 //
-// The output may be ten thousand times as long as src: do not hold all of it.
+// The output may be ten thousand times as large as src, so callers must not read all of it
+// into memory.
 func Open(c Codec, src []byte) (io.ReadCloser, error) {
 	s := &stream{codec: c}
 	switch {
@@ -51,11 +52,11 @@ func Open(c Codec, src []byte) (io.ReadCloser, error) {
 	return s, nil
 }
 
-// stream reads from a decoder and gives its errors a meaning.
+// stream reads from a decoder and converts its errors and panics to ErrCorrupt.
 type stream struct {
 	dec    decoder // Nil after Close.
 	codec  Codec
-	err    error // The first error, repeated ever after.
+	err    error // The first error; all later reads return it.
 	broken bool  // The decoder panicked and must not be used again.
 }
 
@@ -84,11 +85,11 @@ func (s *stream) recoverPanic(call func() error) (err error) {
 			err = fmt.Errorf("%s: %w: decoder panicked: %v", s.codec, ErrCorrupt, r)
 		}
 	}()
-	return s.wrap(call())
+	return s.wrapError(call())
 }
 
-// wrap turns a library's error into an ErrCorrupt.
-func (s *stream) wrap(err error) error {
+// wrapError turns a library's error into an ErrCorrupt.
+func (s *stream) wrapError(err error) error {
 	switch {
 	case err == nil, errors.Is(err, io.EOF):
 		return err
@@ -107,7 +108,7 @@ func (s *stream) Close() error {
 		return nil
 	}
 	keep := false
-	// A decoder that has panicked may do so again.
+	// Recover here too, because a decoder that has panicked may panic again in release.
 	_ = s.recoverPanic(func() error { keep = dec.release(); return nil })
 	if keep && !s.broken {
 		decoders[s.codec].Put(dec)
@@ -115,8 +116,9 @@ func (s *stream) Close() error {
 	return nil
 }
 
-// uncompressedDecoder is the decoder of None, and the input of the other decoders. bytes.Reader does
-// not work there, because zstd would take its buffer and decompress everything at once.
+// uncompressedDecoder reads bytes unchanged. It is the decoder for the codec None, and the
+// input reader of the other decoders. They cannot use bytes.Reader, because the zstd library
+// would take its buffer and decompress everything at once.
 type uncompressedDecoder struct{ rest []byte }
 
 func (p *uncompressedDecoder) Read(b []byte) (int, error) {
@@ -128,7 +130,7 @@ func (p *uncompressedDecoder) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// ReadByte makes gzip read without its own buffer.
+// ReadByte implements io.ByteReader, so that gzip does not add its own read buffer.
 func (p *uncompressedDecoder) ReadByte() (byte, error) {
 	if len(p.rest) == 0 {
 		return 0, io.EOF

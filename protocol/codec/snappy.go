@@ -17,14 +17,15 @@ const (
 	xerialChunk     = 32 << 10             // Raw bytes in a chunk, snappy-java's default.
 )
 
-// snappyExpansion is the largest possible ratio of output to input: the best element
-// makes 64 bytes from 3.
+// snappyExpansion is the maximum ratio of decompressed to compressed size: at most, a 3-byte
+// snappy copy instruction produces 64 bytes.
 const snappyExpansion = 22
 
 // snappyKeepBytes is the largest buffer that an idle decoder keeps.
 const snappyKeepBytes = 1 << 20
 
-// snappyDecoder decompresses one block at a time, because the format does not allow less.
+// snappyDecoder decompresses one whole block at a time, because a snappy block cannot be
+// decompressed in parts.
 type snappyDecoder struct {
 	rest   []byte // Input not yet decoded.
 	xerial bool
@@ -46,7 +47,7 @@ func (d *snappyDecoder) Read(p []byte) (int, error) {
 		if len(d.rest) == 0 {
 			return 0, io.EOF
 		}
-		if err := d.next(); err != nil {
+		if err := d.decodeNextBlock(); err != nil {
 			return 0, err
 		}
 	}
@@ -55,9 +56,9 @@ func (d *snappyDecoder) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// next decompresses the next block. A stream may be a concatenation of several, so there
-// may be a header before any chunk.
-func (d *snappyDecoder) next() error {
+// decodeNextBlock decompresses the next block. The input may consist of several concatenated xerial
+// streams, so a stream header may precede any chunk.
+func (d *snappyDecoder) decodeNextBlock() error {
 	block := d.rest
 	if d.xerial {
 		if bytes.HasPrefix(d.rest, []byte(xerialMagic)) {
@@ -82,12 +83,12 @@ func (d *snappyDecoder) next() error {
 	if err != nil {
 		return err
 	}
-	// The block's length field is untrusted, and memory for it is allocated at once.
-	// Reject a length that the input cannot reach.
+	// The declared decompressed size is untrusted, and the library allocates it up front.
+	// Reject a size that a block of this length cannot produce.
 	if size > snappyExpansion*len(block) {
 		return fmt.Errorf("%w: %d bytes cannot decode to %d", ErrCorrupt, len(block), size)
 	}
-	if isS2(block) {
+	if usesS2Extension(block) {
 		return fmt.Errorf("%w: the block is S2, not snappy", ErrCorrupt)
 	}
 	d.buf, err = s2.Decode(d.buf[:cap(d.buf)], block)
@@ -95,10 +96,10 @@ func (d *snappyDecoder) next() error {
 	return err
 }
 
-// isS2 reports whether a block contains an element that only S2 knows: a repeat, written
-// as a copy with an 11-bit offset of zero. The library accepts it, but Kafka's other
-// clients do not. If the block is damaged, the library finds that itself.
-func isS2(block []byte) bool {
+// usesS2Extension reports whether a block uses the repeat instruction of S2, an extension of snappy. A
+// repeat is encoded as a copy with an 11-bit offset of zero. The s2 library accepts it, but
+// other Kafka clients do not. Detecting corrupt blocks is left to the library.
+func usesS2Extension(block []byte) bool {
 	_, i := binary.Uvarint(block)
 	for i < len(block) {
 		tag := block[i]
@@ -141,9 +142,9 @@ func (d *snappyDecoder) release() bool {
 type snappyEncoder struct {
 	w     io.Writer
 	raw   []byte // Input for the next chunk, less than xerialChunk bytes.
-	head  []byte // Scratch for the bytes before a chunk.
+	head  []byte // Scratch buffer for the header of a chunk.
 	chunk []byte
-	begun bool // The header is written.
+	begun bool // The stream header has been written.
 }
 
 func newSnappyEncoder() *snappyEncoder {
@@ -175,7 +176,8 @@ func (e *snappyEncoder) Close() error {
 	return e.flush()
 }
 
-// flush writes raw as one chunk, with the stream's header before the first one.
+// flush compresses e.raw and writes it as one chunk. Before the first chunk, it writes the
+// stream header.
 func (e *snappyEncoder) flush() error {
 	head := e.head[:0]
 	if !e.begun {

@@ -12,13 +12,13 @@ import (
 
 const (
 	zstdMagic = 0xFD2FB528
-	// zstdSingleSegment is a flag in the frame header. If set, the whole content is the
-	// window, and there is no window byte.
+	// zstdSingleSegment is a flag in the frame header. If it is set, the window size equals
+	// the content size, and the header has no window descriptor byte.
 	zstdSingleSegment = 1 << 5
 
-	// zstdWindowBytes is the largest window that a decoder gets at first; see limitWindow. The
-	// library allocates the frame's window before the first byte, so this bounds the memory
-	// of a hostile frame.
+	// zstdWindowBytes is the initial limit on a decoder's window size; see limitWindow. The
+	// library allocates the window before it decodes any data, so this limit bounds the memory
+	// that a malicious frame can claim.
 	zstdWindowBytes = 8 << 20
 	// zstdWindowByte encodes zstdWindowBytes in a frame header: 2^(10+13).
 	zstdWindowByte = 13 << 3
@@ -27,27 +27,27 @@ const (
 	zstdLongestWindowBytes = 128 << 20
 	// zstdBlockBytes is the largest decompressed block.
 	zstdBlockBytes = 128 << 10
-	// zstdKeepWindowBytes is the largest window of a decoder that is kept when idle.
-	// Levels up to 9 do not need more.
+	// zstdKeepWindowBytes is the largest window that a decoder may have and still be returned
+	// to the pool. Compression levels up to 9 do not need a larger window.
 	zstdKeepWindowBytes = 4 << 20
 )
 
 // zstdDecoder reads zstd frames one after another.
 type zstdDecoder struct {
-	head [6]byte             // The first frame's header, with a smaller window.
-	at   int                 // Bytes of head that are read.
+	head [6]byte             // The first frame's header, rewritten with a smaller window size.
+	at   int                 // Number of bytes of head already read.
 	in   uncompressedDecoder // The rest of the input.
 
 	zr    *zstd.Decoder
-	large bool // The window is too large for the pool.
+	large bool // The window is too large to pool this decoder.
 
-	narrowed []byte        // The input, if its window was made smaller.
+	narrowed []byte        // The original input if limitWindow reduced its window, else nil.
 	read     int64         // Bytes that Read returned.
-	wide     *zstd.Decoder // Replaces zr if the smaller window is not enough.
+	wide     *zstd.Decoder // Full-window decoder; replaces zr if the reduced window is too small.
 }
 
-// zstdWide is held while a decoder has a window larger than zstdWindowBytes. So all of
-// them together take no more than zstdLongestWindowBytes.
+// zstdWide ensures that only one decoder at a time has a window larger than zstdWindowBytes.
+// This limits the total memory of such windows to zstdLongestWindowBytes.
 var zstdWide sync.Mutex
 
 func newZstdDecoder() *zstdDecoder { return &zstdDecoder{zr: newZstdReader(zstdWindowBytes)} }
@@ -57,7 +57,7 @@ func newZstdReader(maxWindowBytes uint64) *zstd.Decoder {
 		zstd.WithDecoderConcurrency(1), // No goroutines.
 		zstd.WithDecoderLowmem(true),
 		zstd.WithDecoderMaxWindow(maxWindowBytes),
-		zstd.WithDecodeBuffersBelow(0), // Never all at once.
+		zstd.WithDecodeBuffersBelow(0), // Always stream, even for small inputs.
 	)
 	if err != nil {
 		panic("BUG: " + err.Error())
@@ -80,10 +80,10 @@ func (d *zstdDecoder) reset(src []byte) error {
 	return d.zr.Reset(zstdInput{d})
 }
 
-// limitWindow replaces a window larger than zstdWindowBytes in the frame's header. High
-// compression levels request up to 128 MiB even for small inputs, but only the part of
-// the window that matches refer to is needed. If a match is further back than
-// zstdWindowBytes, Read starts again with the whole window.
+// limitWindow reduces the window size in the frame header to zstdWindowBytes if it is larger.
+// High compression levels request up to 128 MiB even for small inputs, but the window only has
+// to cover the longest back-reference. If a back-reference exceeds zstdWindowBytes, Read
+// restarts with the full window.
 func (d *zstdDecoder) limitWindow(src []byte, h zstd.Header) error {
 	window := h.WindowSize
 	if h.SingleSegment {
@@ -96,9 +96,9 @@ func (d *zstdDecoder) limitWindow(src []byte, h zstd.Header) error {
 	if window > zstdLongestWindowBytes {
 		return fmt.Errorf("%w: window of %d bytes, at most %d are supported", ErrCorrupt, window, zstdLongestWindowBytes)
 	}
-	// If the single-segment flag is cleared, a window byte follows. The content size
-	// field keeps its length, except that a one-byte field would disappear; a content
-	// that small never gets here.
+	// Clear the single-segment flag, so that the header can hold a window descriptor byte.
+	// This would change the layout only for a one-byte content size field, and frames that
+	// small never reach this code.
 	binary.LittleEndian.PutUint32(d.head[:], zstdMagic)
 	d.head[4] = src[4] &^ zstdSingleSegment
 	d.head[5] = zstdWindowByte
@@ -117,7 +117,7 @@ func (d *zstdDecoder) Read(p []byte) (int, error) {
 	n, err := d.zr.Read(p)
 	d.read += int64(n)
 	if err == nil || errors.Is(err, io.EOF) || d.narrowed == nil || d.read < zstdWindowBytes-zstdBlockBytes {
-		return n, err // Nothing can be too far back yet.
+		return n, err // The reduced window has not caused an error.
 	}
 	if n > 0 {
 		return n, nil // The next call gets the error again.
@@ -128,7 +128,8 @@ func (d *zstdDecoder) Read(p []byte) (int, error) {
 	return d.wide.Read(p)
 }
 
-// restartWithFullWindow starts again with the window that the frame asks for, and skips what was read.
+// restartWithFullWindow restarts decompression with the window size that the frame requests,
+// and skips the output that Read has already returned.
 func (d *zstdDecoder) restartWithFullWindow() error {
 	wide := newZstdReader(zstdLongestWindowBytes)
 	zstdWide.Lock()
@@ -154,7 +155,8 @@ func (d *zstdDecoder) release() bool {
 	return true
 }
 
-// zstdInput is the library's input: the changed header, if there is one, then the rest.
+// zstdInput feeds the zstd library: first the rewritten frame header, if there is one, then
+// the rest of the input.
 type zstdInput struct{ *zstdDecoder }
 
 func (in zstdInput) Read(p []byte) (int, error) {
@@ -171,7 +173,7 @@ func newZstdEncoder(level zstd.EncoderLevel) encoder {
 		zstd.WithEncoderLevel(level),
 		zstd.WithEncoderConcurrency(1),
 		zstd.WithLowerEncoderMem(true),
-		zstd.WithWindowSize(1<<20), // Batches are seldom larger, and readers allocate the window.
+		zstd.WithWindowSize(1<<20), // Few batches exceed 1 MiB, and a larger window costs readers memory.
 		zstd.WithZeroFrames(true),  // Write a frame also for an empty input.
 	)
 	if err != nil {

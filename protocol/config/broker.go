@@ -6,23 +6,23 @@ import (
 	"strings"
 )
 
-var brokerDefs = addTopicDocs(index(slices.Concat(
-	networkTable(), logTable(), coordinatorTable(), clusterTable(), securityTable(), otherTable(), ownTable(),
+var brokerDefs = addTopicDocs(newSettingsTable(slices.Concat(
+	networkSettings(), logSettings(), coordinatorSettings(), clusterSettings(), securitySettings(), otherTable(), moldauSettings(),
 )), topicDefs)
 
 // Broker returns the definition of a broker setting. It ignores a
 // `listener.name.<listener>.` prefix.
 func Broker(name string) (*Def, bool) {
-	d, ok := brokerDefs.byName[baseName(name)]
+	d, ok := brokerDefs.byName[stripListenerPrefix(name)]
 	return d, ok
 }
 
 // Brokers lists the broker settings, sorted by name.
 func Brokers() []*Def { return brokerDefs.sorted }
 
-// baseName removes the prefix for one listener, and the prefix for a SASL mechanism after
-// it.
-func baseName(name string) string {
+// stripListenerPrefix strips the "listener.name.<listener>." prefix from a setting name, and any SASL
+// mechanism prefix that follows it.
+func stripListenerPrefix(name string) string {
 	rest, ok := strings.CutPrefix(name, "listener.name.")
 	if !ok {
 		return name
@@ -37,8 +37,8 @@ func baseName(name string) string {
 	return base
 }
 
-// removed has the broker settings that Kafka removed in 4.0. Old files still have them.
-// Kafka 4 warns about unknown names, and so does Moldau.
+// removed lists the broker settings that Kafka removed in 4.0. Old configuration files may
+// still contain them. Like Kafka 4, Moldau warns about unknown settings.
 var removed = map[string]bool{
 	"advertised.host.name":                    true,
 	"advertised.port":                         true,
@@ -61,9 +61,9 @@ func Removed(name string) bool {
 	return removed[name] || strings.HasPrefix(name, "zookeeper.")
 }
 
-// plugins has the settings of Kafka's own plugins, by a prefix of their names. Kafka's
-// list of broker settings lacks them, because each plugin reads them itself. Moldau has
-// no such plugins.
+// plugins maps prefixes of setting names to the built-in Kafka plugins that read those
+// settings. Kafka's list of broker settings omits them, because each plugin reads its own
+// settings. Moldau has no such plugins.
 var plugins = []struct{ prefix, plugin string }{
 	{"super.users", "an authorizer"},
 	{"allow.everyone.if.no.acl.found", "an authorizer"},
@@ -85,7 +85,7 @@ func Plugin(name string) string {
 
 // Secures reports whether a broker setting is about TLS or SASL.
 func Secures(name string) bool {
-	base := baseName(name)
+	base := stripListenerPrefix(name)
 	return strings.HasPrefix(base, "ssl.") || strings.HasPrefix(base, "sasl.")
 }
 
@@ -96,8 +96,8 @@ const (
 	AutoCreateWait    = "moldau.auto.create.topics.wait"
 )
 
-// ownTable lists the settings that only Moldau has.
-func ownTable() []*Def {
+// moldauSettings lists the settings that only Moldau has.
+func moldauSettings() []*Def {
 	return []*Def{
 		{
 			Name: ProduceValidation, Type: String, Default: "full", Class: Works,
@@ -117,14 +117,14 @@ func ownTable() []*Def {
 	}
 }
 
-// table has definitions by name and sorted by name.
-type table struct {
+// settingsTable holds setting definitions, both in a map by name and in a sorted list.
+type settingsTable struct {
 	byName map[string]*Def
 	sorted []*Def
 }
 
-func index(defs []*Def) table {
-	t := table{byName: make(map[string]*Def, len(defs))}
+func newSettingsTable(defs []*Def) settingsTable {
+	t := settingsTable{byName: make(map[string]*Def, len(defs))}
 	for _, d := range defs {
 		if t.byName[d.Name] != nil {
 			panic("BUG: two definitions of the setting " + d.Name)
@@ -142,7 +142,7 @@ func sortedKeys(m map[string]string) []string { return slices.Sorted(maps.Keys(m
 
 // addTopicDocs sets the documentation of broker settings that are defaults of topic
 // settings.
-func addTopicDocs(brokers, topics table) table {
+func addTopicDocs(brokers, topics settingsTable) settingsTable {
 	for _, t := range topics.byName {
 		for _, syn := range t.Synonyms {
 			d := brokers.byName[syn.Name]

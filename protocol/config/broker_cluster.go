@@ -1,7 +1,7 @@
 package config
 
-// clusterTable lists the settings of nodes, controllers and replication.
-func clusterTable() []*Def {
+// clusterSettings lists the settings of nodes, controllers and replication.
+func clusterSettings() []*Def {
 	return []*Def{
 		{
 			Name: "alter.config.policy.class.name", Type: ClassRef, NoDefault: true, Class: Rejected,
@@ -45,7 +45,7 @@ func clusterTable() []*Def {
 		},
 		{
 			Name: "controller.listener.names", Type: List, NoDefault: true, Class: Works,
-			Doc: "The listeners that the controller uses; clients are not served there.", check: listOf(false),
+			Doc: "The listeners that the controller uses; clients are not served there.", check: listValidator(false),
 		},
 		{
 			Name: "controller.quorum.append.linger.ms", Type: Int, Default: "25",
@@ -170,7 +170,7 @@ func clusterTable() []*Def {
 		},
 		{
 			Name: "process.roles", Type: List, NoDefault: true, Class: Works,
-			Doc: "What this node is: broker, controller, or both.", check: listOf(false, "broker", "controller"),
+			Doc: "What this node is: broker, controller, or both.", check: listValidator(false, "broker", "controller"),
 		},
 		{
 			Name: "replica.fetch.backoff.ms", Type: Int, Default: "1000", Class: Works,

@@ -1,7 +1,7 @@
 package config
 
-// coordinatorTable lists the settings of groups, offsets, transactions and producer ids.
-func coordinatorTable() []*Def {
+// coordinatorSettings lists the settings of groups, offsets, transactions and producer ids.
+func coordinatorSettings() []*Def {
 	return []*Def{
 		{
 			Name: "add.partitions.to.txn.retry.backoff.max.ms", Type: Int, Default: "100", Class: Works,

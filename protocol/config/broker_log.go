@@ -1,9 +1,10 @@
 package config
 
-// logTable lists the settings of logs: the defaults of topic settings, and upkeep.
-func logTable() []*Def {
+// logSettings lists the broker settings for logs: the defaults of topic settings, and log
+// maintenance.
+func logSettings() []*Def {
 	return []*Def{
-		{Name: "compression.gzip.level", Type: Int, Default: "-1", Class: Works, Update: ClusterWide, check: gzipLevel()},
+		{Name: "compression.gzip.level", Type: Int, Default: "-1", Class: Works, Update: ClusterWide, check: gzipLevelValidator()},
 		{Name: "compression.lz4.level", Type: Int, Default: "9", Class: Works, Update: ClusterWide, check: between(1, 17)},
 		{Name: "compression.type", Type: String, Default: "producer", Class: Works, Update: ClusterWide, check: oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")},
 		{Name: "compression.zstd.level", Type: Int, Default: "3", Class: Works, Update: ClusterWide, check: between(-131072, 22)},
@@ -39,7 +40,7 @@ func logTable() []*Def {
 			Name: "log.cleaner.threads", Type: Int, Default: "1", Update: ClusterWide,
 			Doc: "How many threads compact; here one does.", check: atLeast(0),
 		},
-		{Name: "log.cleanup.policy", Type: List, Default: "delete", Class: Works, Update: ClusterWide, check: listOf(true, "compact", "delete")},
+		{Name: "log.cleanup.policy", Type: List, Default: "delete", Class: Works, Update: ClusterWide, check: listValidator(true, "compact", "delete")},
 		{
 			Name: "log.dir", Type: List, Default: "/tmp/kafka-logs", Class: Works,
 			Doc: "The data directory, when log.dirs is not set.",

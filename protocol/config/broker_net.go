@@ -1,7 +1,7 @@
 package config
 
-// networkTable lists the settings of listeners, connections and requests.
-func networkTable() []*Def {
+// networkSettings lists the settings of listeners, connections and requests.
+func networkSettings() []*Def {
 	return []*Def{
 		{
 			Name: "advertised.listeners", Type: List, NoDefault: true, Class: Works,

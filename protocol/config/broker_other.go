@@ -1,6 +1,6 @@
 package config
 
-// otherTable lists the settings that are none of the other tables'.
+// otherTable lists the broker settings that fit no other category.
 func otherTable() []*Def {
 	return []*Def{
 		{

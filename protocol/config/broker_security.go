@@ -1,7 +1,7 @@
 package config
 
-// securityTable lists the settings of secured listeners.
-func securityTable() []*Def {
+// securitySettings lists the settings of secured listeners.
+func securitySettings() []*Def {
 	return []*Def{
 		{
 			Name: "authorizer.class.name", Type: String, Class: Rejected,

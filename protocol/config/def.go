@@ -8,13 +8,13 @@ import (
 	"strings"
 )
 
-// Type is the type of a setting. The numbers are those of DescribeConfigs version 3 and
-// later.
+// Type is the data type of a setting. Its values match the type codes of DescribeConfigs
+// version 3 and later.
 type Type int8
 
 // The types of settings.
 const (
-	Unknown  Type = 0 // Of settings that Kafka does not know; never shown, because they may be secret.
+	Unknown  Type = 0 // For settings unknown to Kafka; their values are hidden because they may be secret.
 	Boolean  Type = 1
 	String   Type = 2
 	Int      Type = 3
@@ -23,30 +23,30 @@ const (
 	Double   Type = 6
 	List     Type = 7
 	ClassRef Type = 8 // A Java class name.
-	Password Type = 9 // Never shown.
+	Password Type = 9 // The value is never shown.
 )
 
-// String returns Kafka's name of the type, which its error messages have.
+// String returns the type's name as it appears in Kafka's error messages.
 func (t Type) String() string {
 	return [...]string{
 		"UNKNOWN", "BOOLEAN", "STRING", "INT", "SHORT", "LONG", "DOUBLE", "LIST", "CLASS", "PASSWORD",
 	}[t]
 }
 
-// Class says what Moldau does with a setting.
+// Class is Moldau's level of support for a setting.
 type Class int8
 
 const (
-	// Inert settings are accepted, checked and described, but have no effect, because
-	// there is nothing here that they could change (thread pools, JMX).
+	// Inert settings are accepted, validated and returned by DescribeConfigs, but have no
+	// effect, because they configure components that Moldau does not have (thread pools, JMX).
 	Inert Class = iota
 	// Works means that the setting does what Kafka's documentation says.
 	Works
-	// Ignored settings ask for something that this release does not have. The broker
-	// warns and starts, because nothing gets lost or unprotected without it.
+	// Ignored settings configure a feature that this release lacks. The broker logs a warning
+	// and starts anyway, because ignoring them risks neither data loss nor security.
 	Ignored
-	// Rejected settings stop the start, because the user relies on a protection that
-	// this release does not have.
+	// Rejected settings prevent the broker from starting, because the user would otherwise
+	// rely on a protection that this release does not provide.
 	Rejected
 )
 
@@ -67,7 +67,7 @@ const (
 	ClusterWide
 )
 
-// Def is one setting.
+// Def is the definition of a configuration setting.
 type Def struct {
 	Name    string
 	Type    Type
@@ -75,13 +75,14 @@ type Def struct {
 	// NoDefault means that the value is null unless the user sets it.
 	NoDefault bool
 	Class     Class
-	// Instead says what the broker does without an Ignored setting.
+	// Instead describes, for a setting of class Ignored, what the broker does instead of
+	// applying it.
 	Instead string
 	Update  Update
 	// Doc describes the setting in one sentence.
 	Doc string
-	// Synonyms lists the broker settings that give a topic setting its default, the
-	// strongest first.
+	// Synonyms lists the broker settings that provide a topic setting's default, highest
+	// precedence first.
 	Synonyms []Synonym
 	// Internal settings work, but DescribeConfigs does not return them.
 	Internal bool
@@ -100,7 +101,7 @@ type Synonym struct {
 // Sensitive reports whether the value must not be shown.
 func (d *Def) Sensitive() bool { return d.Type == Password || d.Type == Unknown }
 
-// A ValueError says why a value is invalid. Its text is Kafka's.
+// A ValueError describes why a setting's value is invalid. Its message matches Kafka's.
 type ValueError struct {
 	Name, Value string
 	Why         string
@@ -110,7 +111,8 @@ func (e *ValueError) Error() string {
 	return fmt.Sprintf("Invalid value %s for configuration %s: %s", e.Value, e.Name, e.Why)
 }
 
-// A ListError says why a list is invalid. Its text is Kafka's.
+// A ListError describes why the value of a list setting is invalid. Its message matches
+// Kafka's.
 type ListError struct {
 	Name string
 	Why  string
@@ -131,16 +133,16 @@ func (d *Def) Normalize(value string) (string, error) {
 			err = d.invalidValue(value, "Expected value to be either true or false")
 		}
 	case Int, Short, Long:
-		v, err = d.integer(value, v)
+		v, err = d.normalizeInteger(value, v)
 	case Double:
 		f, perr := strconv.ParseFloat(strings.TrimRight(v, "fFdD"), 64)
 		if perr != nil || v == "" {
 			return "", d.invalidValue(value, "Not a number of type "+d.Type.String())
 		}
 		if d.check.number != nil {
-			err = d.wrap(v, d.check.number(f))
+			err = d.errorIfInvalid(v, d.check.number(f))
 		}
-		v = javaDouble(f)
+		v = formatJavaDouble(f)
 	case List:
 		items := distinct(SplitList(v))
 		if d.check.list != nil {
@@ -158,7 +160,7 @@ func (d *Def) Normalize(value string) (string, error) {
 		v = strings.Join(items, ",")
 	default:
 		if d.check.text != nil {
-			err = d.wrap(v, d.check.text(v))
+			err = d.errorIfInvalid(v, d.check.text(v))
 		}
 	}
 	if err != nil {
@@ -167,9 +169,9 @@ func (d *Def) Normalize(value string) (string, error) {
 	return v, nil
 }
 
-// javaDouble formats a number like Java, and so like Kafka: with at least one digit after
+// formatJavaDouble formats a number like Java, and so like Kafka: with at least one digit after
 // the point, and with an exponent from 10^7 up and below 10^-3.
-func javaDouble(f float64) string {
+func formatJavaDouble(f float64) string {
 	if abs := math.Abs(f); abs == 0 || 1e-3 <= abs && abs < 1e7 {
 		s := strconv.FormatFloat(f, 'f', -1, 64)
 		if !strings.Contains(s, ".") {
@@ -184,19 +186,21 @@ func javaDouble(f float64) string {
 	if !strings.Contains(mantissa, ".") {
 		mantissa += ".0"
 	}
-	n, _ := strconv.Atoi(exponent) // This cannot fail, because FormatFloat wrote it.
+	n, _ := strconv.Atoi(exponent) // Cannot fail, because FormatFloat produced the exponent.
 	return mantissa + "E" + strconv.Itoa(n)
 }
 
-// integer checks the width and the range of a whole number.
-func (d *Def) integer(given, v string) (string, error) {
+// normalizeInteger checks that a value fits the setting's integer type and allowed range, and returns
+// it in normalized form.
+func (d *Def) normalizeInteger(given, v string) (string, error) {
 	bits := map[Type]int{Short: 16, Int: 32, Long: 64}[d.Type]
 	n, err := strconv.ParseInt(v, 10, bits)
 	if err != nil {
 		return "", d.invalidValue(given, "Not a number of type "+d.Type.String())
 	}
 	if d.check.number != nil {
-		// Kafka also compares as double, so bounds near 2^63 round in the same way.
+		// Compare as float64, as Kafka does, so that bounds near 2^63 are rounded in the same
+		// way.
 		if why := d.check.number(float64(n)); why != "" {
 			return "", d.invalidValue(v, why)
 		}
@@ -206,7 +210,7 @@ func (d *Def) integer(given, v string) (string, error) {
 
 func (d *Def) invalidValue(value, why string) error { return &ValueError{d.Name, value, why} }
 
-func (d *Def) wrap(value, why string) error {
+func (d *Def) errorIfInvalid(value, why string) error {
 	if why == "" {
 		return nil
 	}
@@ -227,7 +231,7 @@ func SplitList(v string) []string {
 	return items
 }
 
-// distinct drops repeated items, as Kafka does with a warning.
+// distinct removes duplicate items. Kafka does the same, and logs a warning.
 func distinct(items []string) []string {
 	var out []string
 	for _, item := range items {
@@ -238,8 +242,8 @@ func distinct(items []string) []string {
 	return out
 }
 
-// check has the conditions for a value, apart from its type. Each function returns what
-// is wrong, or an empty string.
+// check holds the validation functions for a setting's value, which apply in addition to the
+// type check. Each function returns an error message, or "" if the value is valid.
 type check struct {
 	number func(float64) string
 	text   func(string) string
@@ -267,8 +271,9 @@ func between(least, most int64) check {
 	}}
 }
 
-// either checks values that a single range does not describe, such as compression levels.
-func either(why string, ok func(int64) bool) check {
+// integerValidator returns a validator that accepts the integers for which ok is true. It is for
+// settings whose valid values are not a single range, such as compression levels.
+func integerValidator(why string, ok func(int64) bool) check {
 	return check{number: func(f float64) string {
 		if f != math.Trunc(f) || !ok(int64(f)) {
 			return why
@@ -286,8 +291,9 @@ func oneOf(words ...string) check {
 	}}
 }
 
-// listOf checks that no item is empty, and that each is one of words if there are any.
-func listOf(emptyAllowed bool, words ...string) check {
+// listValidator returns a validator for list settings. No item may be empty, and if words are given,
+// every item must be one of them.
+func listValidator(emptyAllowed bool, words ...string) check {
 	c := check{list: func(items []string) string {
 		if len(items) == 0 && !emptyAllowed {
 			if len(words) == 0 {

@@ -7,6 +7,6 @@
 // (the tables), then resolve.go (which value wins if a setting is set in several places).
 // The package is pure: it reads no files and keeps no state.
 //
-// Not here: how and when the broker applies a setting (broker), and where dynamic
-// settings are stored (coordinator/controller).
+// This package does not apply settings (see package broker) or store dynamic settings (see
+// coordinator/controller).
 package config

@@ -1,6 +1,6 @@
 package config
 
-var groupDefs = index(groupTable())
+var groupDefs = newSettingsTable(groupSettings())
 
 // Group returns the definition of a group setting (resource type 32).
 func Group(name string) (*Def, bool) { d, ok := groupDefs.byName[name]; return d, ok }
@@ -8,9 +8,9 @@ func Group(name string) (*Def, bool) { d, ok := groupDefs.byName[name]; return d
 // Groups lists the group settings, sorted by name.
 func Groups() []*Def { return groupDefs.sorted }
 
-// groupTable lists the group settings of Kafka 4.2. Those of share groups (KIP-932) and
-// streams groups (KIP-1071) have no effect, because these groups are not served yet.
-func groupTable() []*Def {
+// groupSettings lists the group settings of Kafka 4.2. The settings of share groups (KIP-932) and
+// streams groups (KIP-1071) have no effect, because these group types are not supported yet.
+func groupSettings() []*Def {
 	return []*Def{
 		{
 			Name: "consumer.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: atLeast(1),

@@ -6,38 +6,40 @@ import (
 	"time"
 )
 
-// Source says where a value was set. The numbers are those of DescribeConfigs.
+// Source says where a setting's value was set. Its values match the source codes of
+// DescribeConfigs.
 type Source int8
 
-// The sources. SourceDefault is the weakest.
+// The sources of setting values. SourceDefault has the lowest precedence.
 const (
 	SourceTopic          Source = 1
-	SourceBroker         Source = 2 // Dynamic, of one broker.
-	SourceClusterDefault Source = 3 // Dynamic, of every broker.
+	SourceBroker         Source = 2 // Dynamic per-broker setting.
+	SourceClusterDefault Source = 3 // Dynamic cluster-wide default.
 	SourceStatic         Source = 4 // server.properties, flags, environment.
 	SourceDefault        Source = 5
 	SourceClientMetrics  Source = 7
 	SourceGroup          Source = 8
 )
 
-// Layers has the settings of each source. A nil map has none. The maps are read only.
+// Layers holds the configured settings, with one map per source. A nil map means no settings.
+// The maps must not be modified.
 type Layers struct {
-	Topic          map[string]string // Of one topic.
-	Broker         map[string]string // Dynamic, of this broker.
-	ClusterDefault map[string]string // Dynamic, of every broker.
-	Static         map[string]string // Of the broker's file.
+	Topic          map[string]string // Overrides for one topic.
+	Broker         map[string]string // Dynamic settings of this broker.
+	ClusterDefault map[string]string // Dynamic cluster-wide defaults.
+	Static         map[string]string // Settings from the broker's configuration file.
 }
 
 // Entry is the value of a setting in one source.
 type Entry struct {
-	Name   string // A synonym has another name than the setting.
+	Name   string // Name of the setting or of one of its synonyms.
 	Value  string
 	Source Source
 }
 
-// BrokerSynonyms lists the values of a broker setting, the strongest first, as
-// DescribeConfigs returns them. Names with the same meaning in other units, such as
-// log.retention.hours, are listed only after a value of the name itself.
+// BrokerSynonyms lists the values of a broker setting, highest precedence first, as
+// DescribeConfigs returns them. The list starts at the first value with exactly the given
+// name. Synonyms in other units, such as log.retention.hours, appear only after that value.
 func (l Layers) BrokerSynonyms(name string) []Entry {
 	all := l.entries(brokerSynonyms(name))
 	for i, e := range all {
@@ -48,9 +50,9 @@ func (l Layers) BrokerSynonyms(name string) []Entry {
 	return nil
 }
 
-// TopicSynonyms lists the values of a topic setting, the strongest first, as
-// DescribeConfigs returns them: the value of the topic, then those of the broker setting
-// that is its default.
+// TopicSynonyms lists the values of a topic setting, highest precedence first, as
+// DescribeConfigs returns them: the topic's override, then the values of the broker setting
+// that provides the default.
 func (l Layers) TopicSynonyms(d *Def) []Entry {
 	var out []Entry
 	if v, ok := l.Topic[d.Name]; ok {
@@ -82,7 +84,8 @@ func (l Layers) entries(names []string) []Entry {
 	return out
 }
 
-// TopicValue returns the value of a topic setting, in its own unit.
+// TopicValue returns the effective value of a topic setting. A value inherited from a broker
+// setting is converted to the topic setting's unit.
 func (l Layers) TopicValue(d *Def) string {
 	if v, ok := l.Topic[d.Name]; ok {
 		return v
@@ -109,7 +112,7 @@ func (l Layers) TopicValue(d *Def) string {
 	return first.Value
 }
 
-// BrokerValue returns the value of a broker setting; null is an empty string.
+// BrokerValue returns the effective value of a broker setting, or "" if the value is null.
 func (l Layers) BrokerValue(d *Def) string {
 	if entries := l.BrokerSynonyms(d.Name); len(entries) > 0 {
 		return entries[0].Value
@@ -139,7 +142,7 @@ func (l Layers) BrokerValues() Values {
 	}
 }
 
-// brokerSynonyms lists the names that can set a broker setting, the strongest first.
+// brokerSynonyms lists all names of a broker setting, highest precedence first.
 func brokerSynonyms(name string) []string {
 	for _, names := range [][]string{
 		{"log.roll.ms", "log.roll.hours"},
@@ -155,7 +158,7 @@ func brokerSynonyms(name string) []string {
 	if name == "log.flush.interval.ms" {
 		return []string{name, "log.flush.scheduler.interval.ms"}
 	}
-	if base := baseName(name); base != name { // A setting for one listener.
+	if base := stripListenerPrefix(name); base != name { // A setting for one listener.
 		return []string{name, base}
 	}
 	return []string{name}
@@ -165,7 +168,7 @@ func brokerSynonyms(name string) []string {
 // set, so its methods panic if they cannot parse one.
 type Values func(name string) string
 
-// Int returns a whole number.
+// Int returns the named setting as an integer.
 func (v Values) Int(name string) int64 {
 	n, err := strconv.ParseInt(v(name), 10, 64)
 	if err != nil {
@@ -174,7 +177,7 @@ func (v Values) Int(name string) int64 {
 	return n
 }
 
-// Float returns a number.
+// Float returns the named setting as a floating-point number.
 func (v Values) Float(name string) float64 {
 	n, err := strconv.ParseFloat(v(name), 64)
 	if err != nil {
@@ -183,10 +186,11 @@ func (v Values) Float(name string) float64 {
 	return n
 }
 
-// Bool returns a boolean.
+// Bool returns the named setting as a boolean.
 func (v Values) Bool(name string) bool { return v(name) == "true" }
 
-// Millis returns a number of milliseconds as a Duration, limited to the longest one.
+// Millis converts the named setting from milliseconds to a Duration, capped at the maximum
+// Duration.
 func (v Values) Millis(name string) time.Duration {
 	n := v.Int(name)
 	const most = int64(1<<63-1) / int64(time.Millisecond)

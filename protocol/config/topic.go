@@ -5,7 +5,7 @@ import (
 	"regexp"
 )
 
-// Names of topic settings that other packages use. topicTable has all of them.
+// Names of the topic settings that other packages use. topicSettings lists all topic settings.
 const (
 	CleanupPolicy            = "cleanup.policy"
 	CompressionType          = "compression.type"
@@ -42,7 +42,7 @@ const (
 	hour    = 60 * minute
 )
 
-var topicDefs = index(topicTable())
+var topicDefs = newSettingsTable(topicSettings())
 
 // Topic returns the definition of a topic setting.
 func Topic(name string) (*Def, bool) { d, ok := topicDefs.byName[name]; return d, ok }
@@ -61,9 +61,9 @@ var dropped = map[string]bool{
 // Dropped reports whether Kafka removed a topic setting in 4.0.
 func Dropped(name string) bool { return dropped[name] }
 
-// CheckTopic checks the names and values of one topic's settings, and whether they fit
-// together. def returns the defaults of settings that are not set. It returns the
-// normalized settings. The errors have Kafka's text.
+// CheckTopic validates the names and values of one topic's settings, checks them for
+// conflicts, and returns them normalized. The def function supplies the defaults of unset
+// settings. The error messages match Kafka's.
 func CheckTopic(set map[string]string, def func(name string) string) (map[string]string, error) {
 	out := make(map[string]string, len(set))
 	for _, name := range sortedKeys(set) {
@@ -95,19 +95,20 @@ func CheckTopic(set map[string]string, def func(name string) string) (map[string
 	return out, nil
 }
 
-// UnknownError means that there is no topic setting of this name. Its text is Kafka's.
+// UnknownError means that there is no topic setting with this name. Its message matches
+// Kafka's.
 type UnknownError struct{ Name string }
 
 func (e *UnknownError) Error() string { return "Unknown topic config name: " + e.Name }
 
-// ConflictError means that two settings do not fit together. Its text is Kafka's.
+// ConflictError means that the values of two settings conflict. Its message matches Kafka's.
 type ConflictError struct{ Why string }
 
 func (e *ConflictError) Error() string { return e.Why }
 
-func sameName(name string) []Synonym    { return []Synonym{{name, 1}} }
-func logName(name string) []Synonym     { return []Synonym{{"log." + name, 1}} }
-func cleanerName(name string) []Synonym { return []Synonym{{"log.cleaner." + name, 1}} }
+func synonymWithSameName(name string) []Synonym      { return []Synonym{{name, 1}} }
+func synonymWithLogPrefix(name string) []Synonym     { return []Synonym{{"log." + name, 1}} }
+func synonymWithCleanerPrefix(name string) []Synonym { return []Synonym{{"log.cleaner." + name, 1}} }
 
 var throttledReplicas = regexp.MustCompile(`^\d+:\d+$`)
 
@@ -127,47 +128,47 @@ func checkThrottledReplicas() check {
 	}}
 }
 
-func gzipLevel() check {
-	return either("Value must be between 1 and 9 or equal to -1",
+func gzipLevelValidator() check {
+	return integerValidator("Value must be between 1 and 9 or equal to -1",
 		func(n int64) bool { return n == -1 || n >= 1 && n <= 9 })
 }
 
-// topicTable lists the topic settings of Kafka 4.2 (LogConfig).
-func topicTable() []*Def {
+// topicSettings lists the topic settings of Kafka 4.2 (LogConfig).
+func topicSettings() []*Def {
 	return []*Def{
 		{
-			Name: CleanupPolicy, Type: List, Default: "delete", Class: Works, Synonyms: logName(CleanupPolicy),
+			Name: CleanupPolicy, Type: List, Default: "delete", Class: Works, Synonyms: synonymWithLogPrefix(CleanupPolicy),
 			Doc:   "How old data goes: delete whole segments by age and size, compact by key, both, or (empty) never.",
-			check: listOf(true, "compact", "delete"),
+			check: listValidator(true, "compact", "delete"),
 		},
 		{
-			Name: CompressionType, Type: String, Default: "producer", Class: Works, Synonyms: sameName(CompressionType),
+			Name: CompressionType, Type: String, Default: "producer", Class: Works, Synonyms: synonymWithSameName(CompressionType),
 			Doc:   "The codec that batches are kept in; producer keeps each as it was sent.",
 			check: oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"),
 		},
 		{
-			Name: CompressionGzipLevel, Type: Int, Default: "-1", Class: Works, Synonyms: sameName(CompressionGzipLevel),
-			Doc: "The level used when the broker compresses with gzip; -1 is the codec's own default.", check: gzipLevel(),
+			Name: CompressionGzipLevel, Type: Int, Default: "-1", Class: Works, Synonyms: synonymWithSameName(CompressionGzipLevel),
+			Doc: "The level used when the broker compresses with gzip; -1 is the codec's own default.", check: gzipLevelValidator(),
 		},
 		{
-			Name: CompressionLZ4Level, Type: Int, Default: "9", Class: Works, Synonyms: sameName(CompressionLZ4Level),
+			Name: CompressionLZ4Level, Type: Int, Default: "9", Class: Works, Synonyms: synonymWithSameName(CompressionLZ4Level),
 			Doc: "The level used when the broker compresses with lz4.", check: between(1, 17),
 		},
 		{
-			Name: CompressionZstdLevel, Type: Int, Default: "3", Class: Works, Synonyms: sameName(CompressionZstdLevel),
+			Name: CompressionZstdLevel, Type: Int, Default: "3", Class: Works, Synonyms: synonymWithSameName(CompressionZstdLevel),
 			Doc: "The level used when the broker compresses with zstd.", check: between(-131072, 22),
 		},
 		{
-			Name: DeleteRetentionMs, Type: Long, Default: "86400000", Class: Works, Synonyms: cleanerName(DeleteRetentionMs),
+			Name: DeleteRetentionMs, Type: Long, Default: "86400000", Class: Works, Synonyms: synonymWithCleanerPrefix(DeleteRetentionMs),
 			Doc: "How long a tombstone of a compacted topic stays readable.", check: atLeast(0),
 		},
 		{
 			Name: FileDeleteDelayMs, Type: Long, Default: "60000", Class: Works,
-			Synonyms: logName("segment.delete.delay.ms"),
+			Synonyms: synonymWithLogPrefix("segment.delete.delay.ms"),
 			Doc:      "How long the file of a removed segment stays on disk.", check: atLeast(0),
 		},
 		{
-			Name: FlushMessages, Type: Long, Default: maxLong, Class: Works, Synonyms: logName("flush.interval.messages"),
+			Name: FlushMessages, Type: Long, Default: maxLong, Class: Works, Synonyms: synonymWithLogPrefix("flush.interval.messages"),
 			Doc:   "After how many records the log is forced to disk; 1 forces every batch before it is acknowledged.",
 			check: atLeast(1),
 		},
@@ -185,61 +186,61 @@ func topicTable() []*Def {
 			Doc: "The replicas whose serving to out-of-sync followers is throttled.", check: checkThrottledReplicas(),
 		},
 		{
-			Name: IndexIntervalBytes, Type: Int, Default: "4096", Class: Works, Synonyms: logName(IndexIntervalBytes),
+			Name: IndexIntervalBytes, Type: Int, Default: "4096", Class: Works, Synonyms: synonymWithLogPrefix(IndexIntervalBytes),
 			Doc: "How many bytes of log lie between two entries of the offset index.", check: atLeast(0),
 		},
 		{
-			Name: "local.retention.bytes", Type: Long, Default: "-2", Class: Inert, Synonyms: logName("local.retention.bytes"),
+			Name: "local.retention.bytes", Type: Long, Default: "-2", Class: Inert, Synonyms: synonymWithLogPrefix("local.retention.bytes"),
 			Doc: "What tiered storage keeps locally, by size; -2 follows retention.bytes.", check: atLeast(-2),
 		},
 		{
-			Name: "local.retention.ms", Type: Long, Default: "-2", Class: Inert, Synonyms: logName("local.retention.ms"),
+			Name: "local.retention.ms", Type: Long, Default: "-2", Class: Inert, Synonyms: synonymWithLogPrefix("local.retention.ms"),
 			Doc: "What tiered storage keeps locally, by age; -2 follows retention.ms.", check: atLeast(-2),
 		},
 		{
-			Name: MaxCompactionLagMs, Type: Long, Default: maxLong, Class: Works, Synonyms: cleanerName(MaxCompactionLagMs),
+			Name: MaxCompactionLagMs, Type: Long, Default: maxLong, Class: Works, Synonyms: synonymWithCleanerPrefix(MaxCompactionLagMs),
 			Doc: "The longest time a record may stay uncompacted.", check: atLeast(1),
 		},
 		{
-			Name: MaxMessageBytes, Type: Int, Default: "1048588", Class: Works, Synonyms: sameName("message.max.bytes"),
+			Name: MaxMessageBytes, Type: Int, Default: "1048588", Class: Works, Synonyms: synonymWithSameName("message.max.bytes"),
 			Doc: "The largest record batch that is accepted, after compression.", check: atLeast(0),
 		},
 		{
 			Name: MaxDecompressedBytes, Type: Int, Default: "2147483639", Class: Works,
-			Synonyms: sameName(MaxDecompressedBytes),
+			Synonyms: synonymWithSameName(MaxDecompressedBytes),
 			Doc:      "The largest size of a single record after decompression.", check: atLeast(0),
 		},
 		{
 			Name: MessageTimestampAfterMs, Type: Long, Default: "3600000", Class: Works,
-			Synonyms: logName(MessageTimestampAfterMs),
+			Synonyms: synonymWithLogPrefix(MessageTimestampAfterMs),
 			Doc:      "How far a record's timestamp may lie ahead of the broker's clock.", check: atLeast(0),
 		},
 		{
 			Name: MessageTimestampBeforeMs, Type: Long, Default: maxLong, Class: Works,
-			Synonyms: logName(MessageTimestampBeforeMs),
+			Synonyms: synonymWithLogPrefix(MessageTimestampBeforeMs),
 			Doc:      "How far a record's timestamp may lie behind the broker's clock.", check: atLeast(0),
 		},
 		{
 			Name: MessageTimestampType, Type: String, Default: "CreateTime", Class: Works,
-			Synonyms: logName(MessageTimestampType),
+			Synonyms: synonymWithLogPrefix(MessageTimestampType),
 			Doc:      "Whether a record keeps the producer's timestamp or gets the time of its append.",
 			check:    oneOf("CreateTime", "LogAppendTime"),
 		},
 		{
 			Name: MinCleanableDirtyRatio, Type: Double, Default: "0.5", Class: Works,
-			Synonyms: cleanerName("min.cleanable.ratio"),
+			Synonyms: synonymWithCleanerPrefix("min.cleanable.ratio"),
 			Doc:      "How much of a log must be uncompacted before the cleaner looks at it.", check: between(0, 1),
 		},
 		{
-			Name: MinCompactionLagMs, Type: Long, Default: "0", Class: Works, Synonyms: cleanerName(MinCompactionLagMs),
+			Name: MinCompactionLagMs, Type: Long, Default: "0", Class: Works, Synonyms: synonymWithCleanerPrefix(MinCompactionLagMs),
 			Doc: "The shortest time a record stays uncompacted.", check: atLeast(0),
 		},
 		{
-			Name: MinInsyncReplicas, Type: Int, Default: "1", Class: Works, Synonyms: sameName(MinInsyncReplicas),
+			Name: MinInsyncReplicas, Type: Int, Default: "1", Class: Works, Synonyms: synonymWithSameName(MinInsyncReplicas),
 			Doc: "How many replicas must be in sync for acks=all to be accepted.", check: atLeast(1),
 		},
 		{
-			Name: Preallocate, Type: Boolean, Default: "false", Class: Works, Synonyms: logName(Preallocate),
+			Name: Preallocate, Type: Boolean, Default: "false", Class: Works, Synonyms: synonymWithLogPrefix(Preallocate),
 			Doc: "Whether a new segment's space is reserved on disk at once.",
 		},
 		{
@@ -255,7 +256,7 @@ func topicTable() []*Def {
 			Doc: "Whether the topic uses tiered storage, which this broker does not have.",
 		},
 		{
-			Name: RetentionBytes, Type: Long, Default: "-1", Class: Works, Synonyms: logName(RetentionBytes),
+			Name: RetentionBytes, Type: Long, Default: "-1", Class: Works, Synonyms: synonymWithLogPrefix(RetentionBytes),
 			Doc: "How large a partition may grow before old segments are deleted; negative is without limit.",
 		},
 		{
@@ -264,13 +265,14 @@ func topicTable() []*Def {
 			Doc:      "How old records grow before their segment is deleted; -1 keeps them for ever.", check: atLeast(-1),
 		},
 		{
-			// Kafka 4 wants 1 MiB; suites written for 3.x set less, so the old
-			// minimum stays (docs/deviations.md#segment-bytes-minimum).
-			Name: SegmentBytes, Type: Int, Default: "1073741824", Class: Works, Synonyms: logName(SegmentBytes),
+			// Kafka 4 requires at least 1 MiB. Moldau keeps the old minimum, because test
+			// suites written for Kafka 3.x set smaller values
+			// (docs/deviations.md#segment-bytes-minimum).
+			Name: SegmentBytes, Type: Int, Default: "1073741824", Class: Works, Synonyms: synonymWithLogPrefix(SegmentBytes),
 			Doc: "How large a segment grows before the next one begins.", check: atLeast(14),
 		},
 		{
-			Name: SegmentIndexBytes, Type: Int, Default: "10485760", Class: Works, Synonyms: logName("index.size.max.bytes"),
+			Name: SegmentIndexBytes, Type: Int, Default: "10485760", Class: Works, Synonyms: synonymWithLogPrefix("index.size.max.bytes"),
 			Doc: "How large an index grows before the next segment begins.", check: atLeast(4),
 		},
 		{
@@ -284,11 +286,12 @@ func topicTable() []*Def {
 			Doc:      "How old a segment grows before the next one begins.", check: atLeast(1),
 		},
 		{
-			Name: UncleanLeaderElection, Type: Boolean, Default: "false", Class: Works, Synonyms: sameName(UncleanLeaderElection),
+			Name: UncleanLeaderElection, Type: Boolean, Default: "false", Class: Works, Synonyms: synonymWithSameName(UncleanLeaderElection),
 			Doc: "Whether a replica that lacks records may lead when no other is left.",
 		},
 		{
-			// Kafka's own tests set it to get small segments; it is never described.
+			// Kafka's own tests use this setting to get small segments. DescribeConfigs never
+			// returns it.
 			Name: "internal.segment.bytes", Type: Int, NoDefault: true, Class: Works, Internal: true,
 			Doc: "How large a segment grows, without a lower bound; for tests.",
 		},

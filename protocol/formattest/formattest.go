@@ -14,17 +14,18 @@ import (
 // Field is a field of an example file.
 type Field struct {
 	Bytes []byte
-	Note  string // The field's name and value; empty if the file does not say.
+	Note  string // The field's name and value; empty if the file has no annotation.
 }
 
 // Golden holds the fields of an example file, in order.
 type Golden []Field
 
-// Read reads docs/format/golden/name. A line holds hexadecimal digits, followed by a note
-// if a field ends there. Lines that start with # are comments.
+// Read parses the example file docs/format/golden/<name>. Each line holds hexadecimal digits,
+// and the last line of a field also has a note that describes the field. Lines that start with
+// # are comments.
 func Read(t testing.TB, name string) (g Golden) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root(t), "docs", "format", "golden", name))
+	text, err := os.ReadFile(filepath.Join(moduleRoot(t), "docs", "format", "golden", name))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,8 +50,9 @@ func Read(t testing.TB, name string) (g Golden) {
 	return g
 }
 
-// root returns the module's directory. Tests run in the directory of their package.
-func root(t testing.TB) string {
+// moduleRoot returns the root directory of the Go module. It searches upwards, because tests run in
+// their package's directory.
+func moduleRoot(t testing.TB) string {
 	t.Helper()
 	dir, err := os.Getwd()
 	if err != nil {
@@ -86,8 +88,9 @@ func (g Golden) Notes() (all Notes) {
 	return all
 }
 
-// Notes holds decoded fields in the form of an example file's notes.
+// Notes lists decoded fields as "name value" strings, the format of the annotations in an
+// example file.
 type Notes []string
 
-// Say adds a field.
+// Say appends a note with the field's name and value.
 func (n *Notes) Say(name string, value any) { *n = append(*n, fmt.Sprintf("%s %v", name, value)) }

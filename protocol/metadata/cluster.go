@@ -5,7 +5,7 @@ type Config struct {
 	ResourceType int8 // As in the DescribeConfigs request: 2 topic, 4 broker, 16 client metrics, 32 group.
 	ResourceName string
 	Name         string
-	Value        *string // nil deletes it.
+	Value        *string // nil deletes the configuration entry.
 }
 
 // Key implements Record.
@@ -15,12 +15,12 @@ func (r *Config) fields(c *codec) {
 	c.int8(&r.ResourceType)
 	c.string(&r.ResourceName)
 	c.string(&r.Name)
-	c.nullString(&r.Value)
-	c.tags()
+	c.nullableString(&r.Value)
+	c.taggedFields()
 }
 
-// FeatureLevel finalizes a feature level. Logs and snapshots start with the level of
-// metadata.version, so this record will never get a version 1.
+// FeatureLevel sets the finalized level of a feature. This record always has version 0,
+// because logs and snapshots start with it to declare their metadata.version.
 type FeatureLevel struct {
 	Name         string
 	FeatureLevel int16 // 0: the feature is off.
@@ -32,7 +32,7 @@ func (*FeatureLevel) Key() Key { return KeyFeatureLevel }
 func (r *FeatureLevel) fields(c *codec) {
 	c.string(&r.Name)
 	c.int16(&r.FeatureLevel)
-	c.tags()
+	c.taggedFields()
 }
 
 // ProducerIDs assigns a block of producer ids to a broker. The block ends before
@@ -50,7 +50,7 @@ func (r *ProducerIDs) fields(c *codec) {
 	c.int32(&r.BrokerID)
 	c.int64(&r.BrokerEpoch)
 	c.int64(&r.NextProducerID)
-	c.tags()
+	c.taggedFields()
 }
 
 // QuotaEntity is one part of the entity that a quota applies to.
@@ -73,13 +73,13 @@ func (*ClientQuota) Key() Key { return KeyClientQuota }
 func (r *ClientQuota) fields(c *codec) {
 	array(c, &r.Entity, 3, func(e *QuotaEntity) {
 		c.string(&e.Type)
-		c.nullString(&e.Name)
-		c.tags()
+		c.nullableString(&e.Name)
+		c.taggedFields()
 	})
 	c.string(&r.Name)
 	c.float64(&r.Value)
 	c.bool(&r.Remove)
-	c.tags()
+	c.taggedFields()
 }
 
 // NoOp changes nothing. It advances the log's offset and timestamp for observers.
@@ -88,7 +88,7 @@ type NoOp struct{}
 // Key implements Record.
 func (*NoOp) Key() Key { return KeyNoOp }
 
-func (*NoOp) fields(c *codec) { c.tags() }
+func (*NoOp) fields(c *codec) { c.taggedFields() }
 
 // ZkMigrationState has no meaning any more. It exists in logs from before Kafka 4.0.
 type ZkMigrationState struct {
@@ -100,20 +100,20 @@ func (*ZkMigrationState) Key() Key { return KeyZkMigrationState }
 
 func (r *ZkMigrationState) fields(c *codec) {
 	c.int8(&r.State)
-	c.tags()
+	c.taggedFields()
 }
 
 // BeginTransaction starts a metadata transaction (KIP-868). The records after it take
 // effect only with EndTransaction.
 type BeginTransaction struct {
-	Name *string // For people.
+	Name *string // Human-readable description.
 }
 
 // Key implements Record.
 func (*BeginTransaction) Key() Key { return KeyBeginTransaction }
 
 func (r *BeginTransaction) fields(c *codec) {
-	c.tags(tag{0, 0, r.Name != nil, func() { c.nullString(&r.Name) }})
+	c.taggedFields(tag{0, 0, r.Name != nil, func() { c.nullableString(&r.Name) }})
 }
 
 // EndTransaction commits a metadata transaction.
@@ -122,16 +122,16 @@ type EndTransaction struct{}
 // Key implements Record.
 func (*EndTransaction) Key() Key { return KeyEndTransaction }
 
-func (*EndTransaction) fields(c *codec) { c.tags() }
+func (*EndTransaction) fields(c *codec) { c.taggedFields() }
 
 // AbortTransaction aborts a metadata transaction.
 type AbortTransaction struct {
-	Reason *string // For people.
+	Reason *string // Human-readable explanation.
 }
 
 // Key implements Record.
 func (*AbortTransaction) Key() Key { return KeyAbortTransaction }
 
 func (r *AbortTransaction) fields(c *codec) {
-	c.tags(tag{0, 0, r.Reason != nil, func() { c.nullString(&r.Reason) }})
+	c.taggedFields(tag{0, 0, r.Reason != nil, func() { c.nullableString(&r.Reason) }})
 }

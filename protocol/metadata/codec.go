@@ -9,9 +9,9 @@ import (
 // codec reads or writes the fields of one record, in the order of its schema. A record
 // lists its fields once, so that reading and writing always match.
 //
-// Reading stops at the first fault: err is set, and all later fields read as zero.
-// Writing cannot fail. If the record's version has no field for a value, the caller chose
-// a wrong version, and codec panics.
+// Reading stops at the first error: err is set, and all later fields read as zero. Writing
+// never returns an error, but panics if a field is set that does not exist in the chosen
+// record version.
 type codec struct {
 	reading bool
 	version int16
@@ -27,7 +27,7 @@ func (c *codec) fail(format string, args ...any) {
 	c.in = nil
 }
 
-// readBytes reads n bytes; it returns nil after a fault.
+// readBytes reads n bytes. It returns nil if this read or an earlier one failed.
 func (c *codec) readBytes(n int, what string) []byte {
 	if c.err != nil {
 		return nil
@@ -126,9 +126,9 @@ func (c *codec) uuid(v *[16]byte) {
 	}
 }
 
-// length reads or writes the length of a string, byte string or array: the length plus
-// one, or 0 for null. It returns -1 for null. size is the smallest size of an element,
-// which bounds a length by the remaining input.
+// length reads or writes the compact length of a string, byte string or array, encoded as the
+// length plus one, or 0 for null. It returns -1 for null. size is the minimum size of an
+// element, used to reject a length that cannot fit into the remaining input.
 func (c *codec) length(n int, null bool, size int, what string) int {
 	v := uint64(n) + 1
 	if null {
@@ -148,7 +148,7 @@ func (c *codec) length(n int, null bool, size int, what string) int {
 	return -1
 }
 
-// nonNullLength is length for a value that cannot be null.
+// nonNullLength is like codec.length, but treats null as an error.
 func (c *codec) nonNullLength(n, size int, what string) int {
 	got := c.length(n, false, size, what)
 	if got < 0 && c.err == nil {
@@ -166,7 +166,7 @@ func (c *codec) string(v *string) {
 	*v = string(c.readBytes(n, "string"))
 }
 
-func (c *codec) nullString(v **string) {
+func (c *codec) nullableString(v **string) {
 	var s string
 	if *v != nil {
 		s = **v
@@ -209,8 +209,8 @@ func array[T any](c *codec, v *[]T, size int, walk func(*T)) {
 	}
 }
 
-// nullArray reads or writes an array that can be null (nil) or empty (not nil).
-func nullArray[T any](c *codec, v *[]T, size int, walk func(*T)) {
+// nullableArray reads or writes an array that can be null (nil) or empty (not nil).
+func nullableArray[T any](c *codec, v *[]T, size int, walk func(*T)) {
 	n := c.length(len(*v), *v == nil, size, "array")
 	if c.reading {
 		*v = nil
@@ -223,16 +223,16 @@ func nullArray[T any](c *codec, v *[]T, size int, walk func(*T)) {
 	}
 }
 
-func (c *codec) int32s(v *[]int32)     { array(c, v, 4, c.int32) }
-func (c *codec) nullInt32s(v *[]int32) { nullArray(c, v, 4, c.int32) }
-func (c *codec) uuids(v *[][16]byte)   { array(c, v, 16, c.uuid) }
-func (c *codec) nullUUIDs(v *[][16]byte) {
-	nullArray(c, v, 16, c.uuid)
+func (c *codec) int32s(v *[]int32)         { array(c, v, 4, c.int32) }
+func (c *codec) nullableInt32s(v *[]int32) { nullableArray(c, v, 4, c.int32) }
+func (c *codec) uuids(v *[][16]byte)       { array(c, v, 16, c.uuid) }
+func (c *codec) nullableUUIDs(v *[][16]byte) {
+	nullableArray(c, v, 16, c.uuid)
 }
 
-// fieldSince reads or writes a field that exists from version from on. When an older version
-// is written, the field must have its default value.
-func (c *codec) fieldSince(from int16, set bool, walk func()) {
+// fieldSinceVersion reads or writes a field that exists only in record versions >= from. When an
+// older version is written, the field must have its default value.
+func (c *codec) fieldSinceVersion(from int16, set bool, walk func()) {
 	switch {
 	case c.version >= from:
 		walk()
@@ -249,9 +249,9 @@ type tag struct {
 	walk   func()
 }
 
-// tags reads or writes the tagged fields at the end of a struct, by increasing number.
+// taggedFields reads or writes the tagged fields at the end of a struct, by increasing number.
 // Unknown tags are ignored when reading, because tagged fields are optional.
-func (c *codec) tags(known ...tag) {
+func (c *codec) taggedFields(known ...tag) {
 	if c.reading {
 		c.readTags(known)
 		return
@@ -264,7 +264,7 @@ func (c *codec) tags(known ...tag) {
 	}
 	c.uvarint(&n)
 	for _, t := range known {
-		c.fieldSince(t.since, t.set, func() {
+		c.fieldSinceVersion(t.since, t.set, func() {
 			if t.set {
 				c.writeTag(t)
 			}

@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// Types of the control records that the quorum writes, as in the record's key.
+// Types of the control records that the KRaft quorum writes. The type is stored in the
+// record's key.
 const (
 	ControlLeaderChange   int16 = 2
 	ControlSnapshotHeader int16 = 3
@@ -14,9 +15,9 @@ const (
 	ControlVoters         int16 = 6
 )
 
-// Control is the value of a quorum's control record: a pointer to LeaderChange,
-// SnapshotHeader, SnapshotFooter, KRaftVersion or Voters. It has no frame, and its
-// version is one of its fields.
+// Control is the value of a KRaft control record: a pointer to LeaderChange, SnapshotHeader,
+// SnapshotFooter, KRaftVersion or Voters. Unlike a metadata record, it has no prefix with type
+// and version; the version is one of its fields.
 type Control interface {
 	// ControlType returns the type in the record's key.
 	ControlType() int16
@@ -37,8 +38,8 @@ func ControlKey(controlType int16) []byte {
 }
 
 // DecodeControl decodes the value of a control record of the given type. The errors are
-// *UnknownKeyError, *NewerVersionError and *MalformedError, with the control type instead
-// of the record's key.
+// *UnknownKeyError, *NewerVersionError and *MalformedError; their Key field holds the control
+// type.
 func DecodeControl(controlType int16, value []byte) (Control, error) {
 	var r Control
 	switch controlType {
@@ -95,13 +96,13 @@ func (r *LeaderChange) controlFields(c *codec) {
 	c.version = r.Version
 	voter := func(v *Voter) {
 		c.int32(&v.ID)
-		c.fieldSince(1, v.DirectoryID != [16]byte{}, func() { c.uuid(&v.DirectoryID) })
-		c.tags()
+		c.fieldSinceVersion(1, v.DirectoryID != [16]byte{}, func() { c.uuid(&v.DirectoryID) })
+		c.taggedFields()
 	}
 	c.int32(&r.LeaderID)
 	array(c, &r.Voters, 5, voter)
 	array(c, &r.GrantingVoters, 5, voter)
-	c.tags()
+	c.taggedFields()
 }
 
 // SnapshotHeader is the first record of a snapshot.
@@ -118,7 +119,7 @@ func (*SnapshotHeader) ControlType() int16 { return ControlSnapshotHeader }
 func (r *SnapshotHeader) controlFields(c *codec) {
 	c.int16(&r.Version)
 	c.int64(&r.LastContainedLogTimestamp)
-	c.tags()
+	c.taggedFields()
 }
 
 // SnapshotFooter is the last record of a snapshot. A snapshot without it is incomplete.
@@ -131,10 +132,11 @@ func (*SnapshotFooter) ControlType() int16 { return ControlSnapshotFooter }
 
 func (r *SnapshotFooter) controlFields(c *codec) {
 	c.int16(&r.Version)
-	c.tags()
+	c.taggedFields()
 }
 
-// KRaftVersion finalizes kraft.version. From level 1 on the voters are in the log.
+// KRaftVersion sets the finalized kraft.version. At level 1 and above, the voter set is stored
+// in the log.
 type KRaftVersion struct {
 	Version      int16
 	KRaftVersion int16
@@ -146,7 +148,7 @@ func (*KRaftVersion) ControlType() int16 { return ControlKRaftVersion }
 func (r *KRaftVersion) controlFields(c *codec) {
 	c.int16(&r.Version)
 	c.int16(&r.KRaftVersion)
-	c.tags()
+	c.taggedFields()
 }
 
 // VoterEndpoint is the address of one listener of a voter.
@@ -167,7 +169,8 @@ type VoterNode struct {
 	MaxKRaftVersion int16
 }
 
-// Voters is the set of voters from this record on, even before it is committed.
+// Voters sets the quorum's voter set. It takes effect as soon as it is in the log, even before
+// it is committed.
 type Voters struct {
 	Version int16
 	Voters  []VoterNode
@@ -185,12 +188,12 @@ func (r *Voters) controlFields(c *codec) {
 			c.string(&e.Name)
 			c.string(&e.Host)
 			c.uint16(&e.Port)
-			c.tags()
+			c.taggedFields()
 		})
 		c.int16(&v.MinKRaftVersion)
 		c.int16(&v.MaxKRaftVersion)
-		c.tags() // The range of levels is a separate struct in the schema.
-		c.tags()
+		c.taggedFields() // Ends the kraft.version range, a nested struct in the schema.
+		c.taggedFields()
 	})
-	c.tags()
+	c.taggedFields()
 }

@@ -8,9 +8,9 @@
 // topic.go for the most common records. Level (level.go) names the levels of
 // metadata.version and returns the record versions that each allows.
 //
-// The control records that the quorum writes (leader change, snapshot header and footer,
-// kraft.version, voters) have no frame. They are in control.go.
+// The KRaft control records (leader change, snapshot header and footer, kraft.version, voters)
+// have no prefix with type and version. They are defined in control.go.
 //
-// Not here: record batches (protocol/batch), and what the records mean
-// (coordinator/controller).
+// This package does not handle record batches (see protocol/batch) or interpret the records
+// (see coordinator/controller).
 package metadata

@@ -20,28 +20,29 @@ const (
 // cluster may write.
 type Level int16
 
-// Levels that change the behaviour of this broker. levels lists all levels.
+// The metadata.version levels that affect this broker's behaviour. The variable levels has the
+// complete list.
 const (
-	Level33IV3 Level = 7  // The oldest that Kafka 4 reads.
+	Level33IV3 Level = 7  // The oldest level that Kafka 4 supports.
 	Level34IV0 Level = 8  // RegisterBroker version 2.
 	Level35IV0 Level = 9  // Fetch version 14, ListOffsets version 8.
 	Level35IV1 Level = 10 // Fetch version 15.
 	Level36IV0 Level = 12 // An ISR shrink no longer raises the leader epoch (KAFKA-15021).
 	Level36IV1 Level = 13 // Metadata transactions.
-	Level37IV0 Level = 15 // Controllers register.
-	Level37IV2 Level = 17 // Directories (KIP-858).
+	Level37IV0 Level = 15 // Adds controller registration.
+	Level37IV2 Level = 17 // Adds the log directories of replicas (KIP-858).
 	Level37IV4 Level = 19 // Fetch version 16.
 	Level39IV0 Level = 21 // Fetch version 17, ListOffsets version 9.
 	Level40IV1 Level = 23 // Eligible leader replicas (KIP-966).
 	Level40IV3 Level = 25 // ListOffsets version 10.
 	Level41IV1 Level = 27 // Fetch version 18.
-	Level42IV1 Level = 29 // The newest of Kafka 4.2.
+	Level42IV1 Level = 29 // The newest level in Kafka 4.2.
 	Level43IV0 Level = 30 // Cordoned log directories.
-	Level44IV2 Level = 33 // Controllers unregister (KIP-1312).
+	Level44IV2 Level = 33 // Adds controller unregistration (KIP-1312).
 )
 
-// levels lists all levels from Level33IV3 on, and whether each changed records so that
-// older levels cannot hold them.
+// levels lists all metadata.version levels, starting at Level33IV3. changed is true if the
+// level introduced records or fields that older levels cannot represent.
 var levels = []struct {
 	name    string
 	changed bool
@@ -154,8 +155,8 @@ func (l Level) VersionOf(r Record) int16 {
 	return 0
 }
 
-// lowestVersion returns the oldest version that can hold r, which is the one that Kafka
-// writes.
+// lowestVersion returns the oldest record version that has all the fields set in r. Kafka
+// writes the record in that version.
 func (r *BrokerRegistrationChange) lowestVersion() int16 {
 	switch {
 	case r.CordonedLogDirs != nil:

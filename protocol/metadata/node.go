@@ -13,7 +13,7 @@ func (e *Endpoint) fields(c *codec) {
 	c.string(&e.Host)
 	c.uint16(&e.Port)
 	c.int16(&e.SecurityProtocol)
-	c.tags()
+	c.taggedFields()
 }
 
 // FeatureRange is the range of feature levels that a node supports.
@@ -27,10 +27,11 @@ func (f *FeatureRange) fields(c *codec) {
 	c.string(&f.Name)
 	c.int16(&f.MinSupportedVersion)
 	c.int16(&f.MaxSupportedVersion)
-	c.tags()
+	c.taggedFields()
 }
 
-// Smallest sizes of the nested structs in bytes, which bound the length of an array.
+// Minimum encoded sizes of the nested structs in bytes. The decoder uses them to reject array
+// lengths that cannot fit into the input.
 const (
 	endpointBytes = 1 + 1 + 2 + 2 + 1
 	featureBytes  = 1 + 2 + 2 + 1
@@ -58,17 +59,17 @@ func (*RegisterBroker) Key() Key { return KeyRegisterBroker }
 
 func (r *RegisterBroker) fields(c *codec) {
 	c.int32(&r.BrokerID)
-	c.fieldSince(2, r.IsMigratingZkBroker, func() { c.bool(&r.IsMigratingZkBroker) })
+	c.fieldSinceVersion(2, r.IsMigratingZkBroker, func() { c.bool(&r.IsMigratingZkBroker) })
 	c.uuid(&r.IncarnationID)
 	c.int64(&r.BrokerEpoch)
 	array(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.fields(c) })
 	array(c, &r.Features, featureBytes, func(f *FeatureRange) { f.fields(c) })
-	c.nullString(&r.Rack)
+	c.nullableString(&r.Rack)
 	c.bool(&r.Fenced)
-	c.fieldSince(1, r.InControlledShutdown, func() { c.bool(&r.InControlledShutdown) })
-	c.tags(
+	c.fieldSinceVersion(1, r.InControlledShutdown, func() { c.bool(&r.InControlledShutdown) })
+	c.taggedFields(
 		tag{0, 3, len(r.LogDirs) > 0, func() { c.uuids(&r.LogDirs) }},
-		tag{1, 4, r.CordonedLogDirs != nil, func() { c.nullUUIDs(&r.CordonedLogDirs) }},
+		tag{1, 4, r.CordonedLogDirs != nil, func() { c.nullableUUIDs(&r.CordonedLogDirs) }},
 	)
 }
 
@@ -84,7 +85,7 @@ func (*UnregisterBroker) Key() Key { return KeyUnregisterBroker }
 func (r *UnregisterBroker) fields(c *codec) {
 	c.int32(&r.BrokerID)
 	c.int64(&r.BrokerEpoch)
-	c.tags()
+	c.taggedFields()
 }
 
 // FenceBroker fences a broker. Since 3.3 Kafka writes BrokerRegistrationChange instead,
@@ -100,7 +101,7 @@ func (*FenceBroker) Key() Key { return KeyFenceBroker }
 func (r *FenceBroker) fields(c *codec) {
 	c.int32(&r.ID)
 	c.int64(&r.Epoch)
-	c.tags()
+	c.taggedFields()
 }
 
 // UnfenceBroker unfences a broker; see FenceBroker.
@@ -115,7 +116,7 @@ func (*UnfenceBroker) Key() Key { return KeyUnfenceBroker }
 func (r *UnfenceBroker) fields(c *codec) {
 	c.int32(&r.ID)
 	c.int64(&r.Epoch)
-	c.tags()
+	c.taggedFields()
 }
 
 // Values of BrokerRegistrationChange.Fenced and InControlledShutdown.
@@ -143,11 +144,11 @@ func (*BrokerRegistrationChange) Key() Key { return KeyBrokerRegistrationChange 
 func (r *BrokerRegistrationChange) fields(c *codec) {
 	c.int32(&r.BrokerID)
 	c.int64(&r.BrokerEpoch)
-	c.tags(
+	c.taggedFields(
 		tag{0, 0, r.Fenced != FenceAsBefore, func() { c.int8(&r.Fenced) }},
 		tag{1, 1, r.InControlledShutdown != 0, func() { c.int8(&r.InControlledShutdown) }},
 		tag{2, 2, len(r.LogDirs) > 0, func() { c.uuids(&r.LogDirs) }},
-		tag{3, 3, r.CordonedLogDirs != nil, func() { c.nullUUIDs(&r.CordonedLogDirs) }},
+		tag{3, 3, r.CordonedLogDirs != nil, func() { c.nullableUUIDs(&r.CordonedLogDirs) }},
 	)
 }
 
@@ -169,7 +170,7 @@ func (r *RegisterController) fields(c *codec) {
 	c.bool(&r.ZkMigrationReady)
 	array(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.fields(c) })
 	array(c, &r.Features, featureBytes, func(f *FeatureRange) { f.fields(c) })
-	c.tags()
+	c.taggedFields()
 }
 
 // UnregisterController removes a controller's registration (KIP-1312, from
@@ -183,5 +184,5 @@ func (*UnregisterController) Key() Key { return KeyUnregisterController }
 
 func (r *UnregisterController) fields(c *codec) {
 	c.int32(&r.ControllerID)
-	c.tags()
+	c.taggedFields()
 }

@@ -7,7 +7,8 @@ import (
 	"strconv"
 )
 
-// frameVersion is the only version of the frame around each record.
+// frameVersion is the version of the prefix (record type and version) that precedes each
+// metadata record. Only version 1 is supported.
 const frameVersion = 1
 
 // Key is the type of a record: the apiKey in Kafka's schemas.
@@ -105,8 +106,8 @@ type Record interface {
 	fields(c *codec)
 }
 
-// UnknownKeyError reports a record of an unknown type. Code that replays a log must stop
-// at it; code that only prints one may continue.
+// UnknownKeyError reports a record of an unknown type. Code that replays the log must stop at
+// such a record; code that only prints the log may continue.
 type UnknownKeyError struct {
 	Key uint32
 }
@@ -136,8 +137,8 @@ func (e *MalformedError) Error() string {
 	return fmt.Sprintf("malformed metadata record (%s): %s", e.Key, e.Reason)
 }
 
-// Encode encodes a record in the given version. The version must have a field for every
-// value in r. Level.VersionOf returns the version that the cluster allows.
+// Encode encodes a record in the given version. Every field that is set in r must exist in
+// that version. Level.VersionOf returns the version that the cluster allows.
 func Encode(r Record, version int16) []byte {
 	key := r.Key()
 	if version < 0 || version > key.MaxVersion() {
@@ -152,7 +153,7 @@ func Encode(r Record, version int16) []byte {
 }
 
 // Decode decodes one record. The errors are *UnknownKeyError, *NewerVersionError and
-// *MalformedError. The record does not share in's memory.
+// *MalformedError. The returned record does not share memory with the input.
 func Decode(in []byte) (Record, error) {
 	r, _, err := DecodeVersion(in)
 	return r, err

@@ -1,6 +1,7 @@
 package metadata
 
-// AccessControlEntry adds an ACL. The numbers are those of CreateAcls requests.
+// AccessControlEntry adds an ACL. Its numeric fields use the same codes as CreateAcls
+// requests.
 type AccessControlEntry struct {
 	ID             [16]byte
 	ResourceType   int8
@@ -24,7 +25,7 @@ func (r *AccessControlEntry) fields(c *codec) {
 	c.string(&r.Host)
 	c.int8(&r.Operation)
 	c.int8(&r.PermissionType)
-	c.tags()
+	c.taggedFields()
 }
 
 // RemoveAccessControlEntry removes the ACL with an id.
@@ -37,7 +38,7 @@ func (*RemoveAccessControlEntry) Key() Key { return KeyRemoveAccessControlEntry 
 
 func (r *RemoveAccessControlEntry) fields(c *codec) {
 	c.uuid(&r.ID)
-	c.tags()
+	c.taggedFields()
 }
 
 // UserScramCredential sets a user's SCRAM credential.
@@ -60,7 +61,7 @@ func (r *UserScramCredential) fields(c *codec) {
 	c.bytes(&r.StoredKey)
 	c.bytes(&r.ServerKey)
 	c.int32(&r.Iterations)
-	c.tags()
+	c.taggedFields()
 }
 
 // RemoveUserScramCredential removes a user's SCRAM credential.
@@ -75,7 +76,7 @@ func (*RemoveUserScramCredential) Key() Key { return KeyRemoveUserScramCredentia
 func (r *RemoveUserScramCredential) fields(c *codec) {
 	c.string(&r.Name)
 	c.int8(&r.Mechanism)
-	c.tags()
+	c.taggedFields()
 }
 
 // DelegationToken creates or renews a delegation token. Times are in ms since 1970.
@@ -100,7 +101,7 @@ func (r *DelegationToken) fields(c *codec) {
 	c.int64(&r.MaxTimestamp)
 	c.int64(&r.ExpirationTimestamp)
 	c.string(&r.TokenID)
-	c.tags()
+	c.taggedFields()
 }
 
 // RemoveDelegationToken removes a delegation token.
@@ -113,5 +114,5 @@ func (*RemoveDelegationToken) Key() Key { return KeyRemoveDelegationToken }
 
 func (r *RemoveDelegationToken) fields(c *codec) {
 	c.string(&r.TokenID)
-	c.tags()
+	c.taggedFields()
 }

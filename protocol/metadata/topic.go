@@ -1,6 +1,6 @@
 package metadata
 
-// Topic creates a topic. One Partition for each of its partitions follows.
+// Topic creates a topic. It is followed by one Partition record per partition.
 type Topic struct {
 	Name    string
 	TopicID [16]byte
@@ -12,7 +12,7 @@ func (*Topic) Key() Key { return KeyTopic }
 func (r *Topic) fields(c *codec) {
 	c.string(&r.Name)
 	c.uuid(&r.TopicID)
-	c.tags()
+	c.taggedFields()
 }
 
 // RemoveTopic deletes a topic, its partitions and its configuration.
@@ -25,7 +25,7 @@ func (*RemoveTopic) Key() Key { return KeyRemoveTopic }
 
 func (r *RemoveTopic) fields(c *codec) {
 	c.uuid(&r.TopicID)
-	c.tags()
+	c.taggedFields()
 }
 
 // Values of Leader in Partition and PartitionChange.
@@ -38,7 +38,7 @@ const (
 const (
 	RecoveryAsBefore int8 = -1 // PartitionChange only: the state does not change.
 	Recovered        int8 = 0  // The leader was elected from the ISR, or has recovered.
-	Recovering       int8 = 1  // The leader was elected uncleanly and still recovers.
+	Recovering       int8 = 1  // The leader was elected uncleanly and is still recovering.
 )
 
 // Partition creates a partition. In a snapshot it holds the partition's current state.
@@ -73,18 +73,18 @@ func (r *Partition) fields(c *codec) {
 	c.int32(&r.Leader)
 	c.int32(&r.LeaderEpoch)
 	c.int32(&r.PartitionEpoch)
-	c.fieldSince(1, len(r.Directories) > 0, func() { c.uuids(&r.Directories) })
-	c.tags(
+	c.fieldSinceVersion(1, len(r.Directories) > 0, func() { c.uuids(&r.Directories) })
+	c.taggedFields(
 		tag{0, 0, r.LeaderRecoveryState != Recovered, func() { c.int8(&r.LeaderRecoveryState) }},
-		tag{1, 2, r.ELR != nil, func() { c.nullInt32s(&r.ELR) }},
-		tag{2, 2, r.LastKnownELR != nil, func() { c.nullInt32s(&r.LastKnownELR) }},
+		tag{1, 2, r.ELR != nil, func() { c.nullableInt32s(&r.ELR) }},
+		tag{2, 2, r.LastKnownELR != nil, func() { c.nullableInt32s(&r.LastKnownELR) }},
 	)
 }
 
-// PartitionChange changes a partition. Create it with NewPartitionChange, in which nil
-// slices, LeaderAsBefore and RecoveryAsBefore mean no change. Each change increases the
-// partition epoch by one. A change with a leader, even the same one, also increases the
-// leader epoch.
+// PartitionChange changes a partition. Create it with NewPartitionChange. Nil slices,
+// LeaderAsBefore and RecoveryAsBefore mean that the field does not change. Each record
+// increments the partition epoch. A record that sets Leader, even to the current leader, also
+// increments the leader epoch.
 type PartitionChange struct {
 	PartitionID         int32
 	TopicID             [16]byte
@@ -122,22 +122,22 @@ func (*PartitionChange) Key() Key { return KeyPartitionChange }
 func (r *PartitionChange) fields(c *codec) {
 	c.int32(&r.PartitionID)
 	c.uuid(&r.TopicID)
-	c.tags(
-		tag{0, 0, r.ISR != nil, func() { c.nullInt32s(&r.ISR) }},
+	c.taggedFields(
+		tag{0, 0, r.ISR != nil, func() { c.nullableInt32s(&r.ISR) }},
 		tag{1, 0, r.Leader != LeaderAsBefore, func() { c.int32(&r.Leader) }},
-		tag{2, 0, r.Replicas != nil, func() { c.nullInt32s(&r.Replicas) }},
-		tag{3, 0, r.RemovingReplicas != nil, func() { c.nullInt32s(&r.RemovingReplicas) }},
-		tag{4, 0, r.AddingReplicas != nil, func() { c.nullInt32s(&r.AddingReplicas) }},
+		tag{2, 0, r.Replicas != nil, func() { c.nullableInt32s(&r.Replicas) }},
+		tag{3, 0, r.RemovingReplicas != nil, func() { c.nullableInt32s(&r.RemovingReplicas) }},
+		tag{4, 0, r.AddingReplicas != nil, func() { c.nullableInt32s(&r.AddingReplicas) }},
 		tag{5, 0, r.LeaderRecoveryState != RecoveryAsBefore, func() { c.int8(&r.LeaderRecoveryState) }},
-		tag{6, 2, r.ELR != nil, func() { c.nullInt32s(&r.ELR) }},
-		tag{7, 2, r.LastKnownELR != nil, func() { c.nullInt32s(&r.LastKnownELR) }},
-		tag{8, 1, r.Directories != nil, func() { c.nullUUIDs(&r.Directories) }},
+		tag{6, 2, r.ELR != nil, func() { c.nullableInt32s(&r.ELR) }},
+		tag{7, 2, r.LastKnownELR != nil, func() { c.nullableInt32s(&r.LastKnownELR) }},
+		tag{8, 1, r.Directories != nil, func() { c.nullableUUIDs(&r.Directories) }},
 	)
 }
 
-// ClearELR clears the eligible leader replicas of a topic, or of all topics if TopicName
-// is empty. The controller writes it when min.insync.replicas changes, because they
-// depend on it.
+// ClearELR clears the eligible leader replicas of a topic, or of all topics if TopicName is
+// empty. The controller writes this record when min.insync.replicas changes, because
+// eligibility depends on that setting.
 type ClearELR struct {
 	TopicName string
 }
@@ -147,5 +147,5 @@ func (*ClearELR) Key() Key { return KeyClearELR }
 
 func (r *ClearELR) fields(c *codec) {
 	c.string(&r.TopicName)
-	c.tags()
+	c.taggedFields()
 }

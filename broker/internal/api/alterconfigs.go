@@ -14,7 +14,7 @@ import (
 // replace all old ones.
 func alterConfigs(ctx context.Context, env *Env, call *Call, req *kmsg.AlterConfigsRequest) (*kmsg.AlterConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
-	resp.Resources = alterEach(env, call, req.Resources, true,
+	resp.Resources = alterResources(env, call, req.Resources, true,
 		func(r kmsg.AlterConfigsRequestResource) alteredResource {
 			a := alteredResource{configResource: configResource{r.ResourceType, r.ResourceName}}
 			for _, c := range r.Configs {
@@ -30,7 +30,7 @@ func alterConfigs(ctx context.Context, env *Env, call *Call, req *kmsg.AlterConf
 		func(rest []kmsg.AlterConfigsRequestResource) (map[configResource]kmsg.AlterConfigsResponseResource, error) {
 			body := *req
 			body.Resources = rest
-			out, err := env.controlFor(ctx, call, &body)
+			out, err := env.sendToControllerAsClient(ctx, call, &body)
 			if err != nil {
 				return nil, err
 			}
@@ -47,7 +47,7 @@ func alterConfigs(ctx context.Context, env *Env, call *Call, req *kmsg.AlterConf
 // or deletes single settings, and adds or removes items of lists.
 func incrementalAlterConfigs(ctx context.Context, env *Env, call *Call, req *kmsg.IncrementalAlterConfigsRequest) (*kmsg.IncrementalAlterConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	resp.Resources = alterEach(env, call, req.Resources, false,
+	resp.Resources = alterResources(env, call, req.Resources, false,
 		func(r kmsg.IncrementalAlterConfigsRequestResource) alteredResource {
 			a := alteredResource{configResource: configResource{r.ResourceType, r.ResourceName}}
 			for _, c := range r.Configs {
@@ -63,7 +63,7 @@ func incrementalAlterConfigs(ctx context.Context, env *Env, call *Call, req *kms
 		func(rest []kmsg.IncrementalAlterConfigsRequestResource) (map[configResource]kmsg.IncrementalAlterConfigsResponseResource, error) {
 			body := *req
 			body.Resources = rest
-			out, err := env.controlFor(ctx, call, &body)
+			out, err := env.sendToControllerAsClient(ctx, call, &body)
 			if err != nil {
 				return nil, err
 			}
@@ -76,9 +76,9 @@ func incrementalAlterConfigs(ctx context.Context, env *Env, call *Call, req *kms
 	return resp, ctx.Err()
 }
 
-// alterEach checks each resource of a request, sends the valid ones to the controller,
+// alterResources checks each resource of a request, sends the valid ones to the controller,
 // and returns the answers in the order of the request. Kafka's controller answers in any order.
-func alterEach[Q, R any](env *Env, call *Call, asked []Q, older bool, of func(Q) alteredResource,
+func alterResources[Q, R any](env *Env, call *Call, asked []Q, older bool, of func(Q) alteredResource,
 	refusal func(r configResource, errorCode int16, message *string) R, control func([]Q) (map[configResource]R, error),
 ) []R {
 	resources, times := make([]alteredResource, len(asked)), make(map[configResource]int)
@@ -88,7 +88,7 @@ func alterEach[Q, R any](env *Env, call *Call, asked []Q, older bool, of func(Q)
 	}
 	out := make([]R, len(asked))
 	var rest []Q
-	var places []int // The indexes in out of the answers for rest.
+	var places []int // Indexes in out of the resources sent to the controller.
 	for i, q := range asked {
 		r := resources[i]
 		err := env.checkAlterable(call.Conn, r, times[r.configResource], older)
@@ -110,7 +110,7 @@ func alterEach[Q, R any](env *Env, call *Call, asked []Q, older bool, of func(Q)
 		r := resources[i].configResource
 		switch answer, ok := answers[r]; {
 		case err != nil:
-			out[i] = refusal(r, controlCode(err), nil)
+			out[i] = refusal(r, controllerErrorCode(err), nil)
 		case !ok:
 			out[i] = refusal(r, kerr.UnknownServerError.Code, new("The controller's response lacks this resource."))
 		default:
@@ -132,9 +132,9 @@ type alteredResource struct {
 	ops []controller.Alteration
 }
 
-// checkAlterable returns a refusal if the settings of a resource cannot be changed through
-// this broker. times is how often the request names the resource. Like Kafka, it checks
-// the form of the request before the rights of the client.
+// checkAlterable returns an error if the configs of a resource cannot be changed through this
+// broker. times is how often the resource appears in the request. Like Kafka, it validates the
+// request before it checks authorization.
 func (e *Env) checkAlterable(c *Conn, r alteredResource, times int, older bool) *controller.Refusal {
 	if times > 1 {
 		return configRefusal(kerr.InvalidRequest, "Each resource must appear at most once.")
@@ -147,20 +147,20 @@ func (e *Env) checkAlterable(c *Conn, r alteredResource, times int, older bool) 
 	case !hasConfigs(r.kind) || older && logger:
 		return configRefusal(kerr.InvalidRequest, "Unknown resource type %d", int8(r.kind))
 	case logger || r.kind == kmsg.ConfigResourceTypeBroker:
-		if !e.mayCluster(c, kmsg.ACLOperationAlterConfigs) {
-			return &controller.Refusal{Kerr: kerr.ClusterAuthorizationFailed} // Kafka's brokers send no message.
+		if !e.mayAccessCluster(c, kmsg.ACLOperationAlterConfigs) {
+			return &controller.Refusal{Kerr: kerr.ClusterAuthorizationFailed} // Kafka's brokers send no error message.
 		}
 		if logger {
-			return e.checkLogger(r.name)
+			return e.rejectLoggerChange(r.name)
 		}
-		return e.checkBroker(c, r)
+		return e.checkBrokerConfigChange(c, r)
 	}
-	return e.mayConfigs(c, kmsg.ACLOperationAlterConfigs, r.kind, r.name) // Kafka's controllers do send one.
+	return e.authorizeConfigAccess(c, kmsg.ACLOperationAlterConfigs, r.kind, r.name) // Kafka's controllers include an error message.
 }
 
-// checkBroker refuses settings of other brokers and unknown operations. A controller takes the
-// settings of every broker.
-func (e *Env) checkBroker(c *Conn, r alteredResource) *controller.Refusal {
+// checkBrokerConfigChange rejects unknown operations and changes to another broker's configs. A controller
+// listener accepts changes for any broker.
+func (e *Env) checkBrokerConfigChange(c *Conn, r alteredResource) *controller.Refusal {
 	if r.name != "" {
 		if id, refusal := nodeID(r.name); refusal != nil {
 			return refusal
@@ -176,9 +176,9 @@ func (e *Env) checkBroker(c *Conn, r alteredResource) *controller.Refusal {
 	return nil
 }
 
-// checkLogger refuses all loggers, because the log has only one level, which is set at
-// the start.
-func (e *Env) checkLogger(name string) *controller.Refusal {
+// rejectLoggerChange rejects all changes to broker loggers, because Moldau has a single log level,
+// which is fixed at startup.
+func (e *Env) rejectLoggerChange(name string) *controller.Refusal {
 	id, refusal := nodeID(name)
 	switch {
 	case refusal != nil:

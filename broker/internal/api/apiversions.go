@@ -41,7 +41,7 @@ func apiVersions(_ context.Context, env *Env, call *Call, req *kmsg.ApiVersionsR
 		call.Conn.SoftwareName, call.Conn.SoftwareVersion = req.ClientSoftwareName, req.ClientSoftwareVersion
 	}
 	for _, key := range slices.Sorted(maps.Keys(call.table)) {
-		resp.ApiKeys = append(resp.ApiKeys, call.table[key].advertised(key))
+		resp.ApiKeys = append(resp.ApiKeys, call.table[key].advertisedVersions(key))
 	}
 	addFeatures(resp, env.features(), req.Version >= 4)
 	return resp, nil
@@ -70,11 +70,11 @@ func addFeatures(resp *kmsg.ApiVersionsResponse, f Features, withZero bool) {
 	resp.FinalizedFeaturesEpoch = f.Epoch
 }
 
-// unknownAPIVersions answers an ApiVersions request of an unknown version. The response
+// unsupportedAPIVersionsResponse answers an ApiVersions request of an unknown version. The response
 // has version 0, which every client can read, and the range of valid versions (KIP-511).
-func unknownAPIVersions(call *Call, r route) *kmsg.ApiVersionsResponse {
+func unsupportedAPIVersionsResponse(call *Call, r route) *kmsg.ApiVersionsResponse {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.ErrorCode = kerr.UnsupportedVersion.Code
-	resp.ApiKeys = append(resp.ApiKeys, r.advertised(call.Key))
+	resp.ApiKeys = append(resp.ApiKeys, r.advertisedVersions(call.Key))
 	return resp
 }

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// Conn is what handlers can know of a connection. It belongs to the goroutine of the
-// connection, which serves one call at a time.
+// Conn holds the information about a connection that is available to handlers. It is owned by
+// the connection's goroutine, which serves one request at a time.
 type Conn struct {
 	ID       uint64 // Unique within the process, for logs.
 	Listener string // The listener's name, as in listeners and advertised.listeners.
 	Protocol string // Kafka's name: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
-	// Controller is set if the listener is in controller.listener.names. Such listeners
-	// serve other APIs.
+	// Controller is set if the listener is in controller.listener.names. Controller listeners
+	// serve a different set of APIs than client listeners.
 	Controller bool
 	// Peer and Local are the addresses of the client and of this end.
 	Peer, Local net.Addr
@@ -27,8 +27,8 @@ type Conn struct {
 	// They are empty if it sent none.
 	SoftwareName, SoftwareVersion string
 
-	// Draining is closed when the broker begins to shut down. A handler that waits for
-	// records then answers at once. Nil never closes.
+	// Draining is closed when the broker begins to shut down. A handler that is waiting for
+	// records then responds immediately. Draining may be nil.
 	Draining <-chan struct{}
 }
 
@@ -48,7 +48,7 @@ func (c *Conn) Host() string {
 type Call struct {
 	Key, Version int16
 	Correlation  int32
-	// ClientID is the client.id setting of the client; nil is null.
+	// ClientID is the client.id setting of the client, or nil if the client sent null.
 	ClientID *string
 	// Body is the request after its header. It is part of the connection's buffer and is
 	// valid until the response is written.
@@ -58,34 +58,37 @@ type Call struct {
 	Stream Stream
 	Conn   *Conn
 
-	// Received is when the last byte of Body had arrived, or the first one of Stream.
+	// Received is the arrival time of the last byte of Body or, for a streamed request, of the
+	// first byte of Stream.
 	Received time.Time
-	// Reserve, if not nil, takes memory for large data that the handler creates, until
-	// Serve returns. It may block. The handler must return its error.
+	// Reserve, if not nil, reserves memory for large data that the handler creates. The
+	// reservation lasts until Serve returns. Reserve may block. If it fails, the handler must
+	// return the error.
 	Reserve func(bytes int64) error
-	// Retain, if not nil, says how many bytes the decoded request takes. The rest of the
-	// memory that was reserved for decoding becomes free for other requests. Call it at
-	// most once.
+	// Retain, if not nil, reports to the server how many bytes the decoded request occupies.
+	// The rest of the memory that was reserved for decoding is released for other requests.
+	// Call it at most once.
 	Retain func(bytes int64)
-	// Wanted is closed while other requests wait for memory, if this request holds much
-	// of it. A handler that waits for records then answers at once. Nil never closes.
+	// Wanted is closed if this request holds a lot of memory while other requests are waiting
+	// for memory. A handler that is waiting for records then responds immediately. Wanted may
+	// be nil.
 	Wanted <-chan struct{}
 	// AllowLater is set if the caller handles Answer.Later.
 	AllowLater bool
 
 	table   map[int16]route // The routes of the listener, for ApiVersions.
-	charged int64           // Bytes that charge has counted but not reserved yet.
+	charged int64           // Bytes counted but not yet passed to Reserve.
 }
 
-// Stream is the body of a request that still arrives.
+// Stream is the body of a request that is still being received.
 type Stream interface {
-	// Peek returns the next n bytes and waits for them. They are valid until the next
-	// Peek. protocol.ErrFrameEnd means that the request has fewer bytes; any other error
-	// is from the connection.
+	// Peek blocks until the next n bytes have arrived and returns them. They are valid until
+	// the next Peek. protocol.ErrFrameEnd means that the request has fewer than n bytes left;
+	// any other error comes from the connection.
 	Peek(n int) ([]byte, error)
 	// Skip drops the next n bytes, which Peek must have returned.
 	Skip(n int)
-	// Left returns how many bytes are not skipped yet.
+	// Left returns how many bytes of the request have not been consumed with Skip yet.
 	Left() int
 }
 
@@ -104,16 +107,17 @@ type Answer struct {
 	Parts []Part
 	// Release, if not nil, is called once, after the parts are written or dropped.
 	Release func()
-	// Throttle is for how long the server does not read from the connection after the
-	// response (KIP-219). The response has the same time.
+	// Throttle is how long the server stops reading from the connection after the response
+	// (KIP-219). The response reports the same throttle time to the client.
 	Throttle time.Duration
 	// None is set if the client expects no response: Produce with acks=0.
 	None bool
 	// Close is set if the connection must be closed after the response.
 	Close bool
-	// Later, if not nil, replaces all other fields: the request is carried out, but its
-	// response must wait. Later waits and returns the response. It may run on another
-	// goroutine while further Produce requests of the connection are served.
+	// Later, if not nil, replaces all other fields: the request has been executed, but its
+	// response is not ready yet. Later blocks until the response is ready and returns it. It
+	// may run on another goroutine while further Produce requests of the connection are
+	// served.
 	Later func(context.Context) Answer
 }
 

@@ -49,7 +49,7 @@ func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.Descri
 			resp.ErrorCode = kerr.MismatchedEndpointType.Code
 			resp.ErrorMessage = kmsg.StringPtr(fmt.Sprintf("The request was sent to an endpoint of type %v, but we wanted an endpoint of type %v", own, asked))
 		}
-		if req.Version == 0 { // Only a broker is asked in this version.
+		if req.Version == 0 { // Version 0 is only valid for brokers.
 			resp.ErrorCode = kerr.InvalidRequest.Code
 		}
 		return resp, nil
@@ -70,14 +70,15 @@ func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.Descri
 	}
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = 0
-		if env.mayCluster(call.Conn, kmsg.ACLOperationDescribe) {
+		if env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
 			resp.ClusterAuthorizedOperations = env.authorizedOperations(call.Conn, clusterOperations, kmsg.ACLResourceTypeCluster, clusterName)
 		}
 	}
 	return resp, nil
 }
 
-// describeControllers adds the registered controllers that have a listener of this name.
+// describeControllers adds to resp the registered controllers that have a listener with the
+// same name as the client's listener.
 func (e *Env) describeControllers(ctx context.Context, call *Call, resp *kmsg.DescribeClusterResponse) error {
 	q, err := e.Quorum(ctx)
 	if err != nil {
@@ -96,11 +97,12 @@ func (e *Env) describeControllers(ctx context.Context, call *Call, resp *kmsg.De
 	return nil
 }
 
-// unasked is the value of authorized operations that the client has not requested.
+// unasked is the value of an authorized operations field if the client did not request that
+// field.
 const unasked = -1 << 31
 
-// The operations that exist for each kind of resource, as in Kafka's AclEntry. A response
-// with authorized operations has one bit for each, at the number of the operation.
+// The operations that exist for each kind of resource, as in Kafka's AclEntry. In the
+// authorized operations field of a response, bit n stands for the operation with code n.
 var (
 	topicOperations = []kmsg.ACLOperation{
 		kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationCreate, kmsg.ACLOperationDelete,
@@ -130,8 +132,8 @@ func (e *Env) authorizedOperations(c *Conn, ops []kmsg.ACLOperation, kind kmsg.A
 // endpoint returns the address of a broker for clients of this listener. ok is false if
 // the broker has no such listener.
 //
-// If no address is configured for this broker, it is the address that the client has
-// used.
+// If this broker has no advertised address configured, endpoint returns the address that the
+// client connected to.
 func (e *Env) endpoint(c *Conn, b *controller.Broker) (host string, port int32, ok bool) {
 	for _, ep := range b.Endpoints {
 		if ep.Listener != c.Listener {
@@ -147,9 +149,9 @@ func (e *Env) endpoint(c *Conn, b *controller.Broker) (host string, port int32, 
 	return "", 0, false
 }
 
-// noteMisled calls Misled if the client is on another machine and host is a loopback
+// warnIfLoopbackAdvertised calls Misled if the client is on another machine and host is a loopback
 // address.
-func (e *Env) noteMisled(c *Conn, host string) {
+func (e *Env) warnIfLoopbackAdvertised(c *Conn, host string) {
 	if e.Misled == nil || !isLoopback(host) {
 		return
 	}
@@ -157,8 +159,8 @@ func (e *Env) noteMisled(c *Conn, host string) {
 	if !ok || isLoopback(peer) {
 		return
 	}
-	// A client on this machine can use loopback addresses, even if it has used another
-	// address.
+	// A client on this machine can reach loopback addresses, even if it connected through
+	// another address.
 	if local, _, ok := splitAddr(c.Local); ok && local == peer {
 		return
 	}
@@ -201,9 +203,9 @@ func (e *Env) liveBrokers(c *Conn, im *controller.Image) []*controller.Broker {
 	return out
 }
 
-// adminBroker returns the broker to which clients should send admin requests: this one if it
-// is alive, otherwise any other; -1 if there is none. Kafka picks a random one. Each
-// broker serves them.
+// adminBroker returns the broker to which clients should send admin requests: this broker if
+// it is alive, otherwise any live broker, or -1 if there is none. Every broker serves admin
+// requests; Kafka picks one at random.
 func (e *Env) adminBroker(alive []*controller.Broker) int32 {
 	for _, b := range alive {
 		if b.ID == e.NodeID {
@@ -219,8 +221,8 @@ func (e *Env) adminBroker(alive []*controller.Broker) int32 {
 // metadataTopic is the topic of the metadata log.
 const metadataTopic = "__cluster_metadata"
 
-// Quorum is the state of the metadata quorum. Only the leader knows the observers, and how far
-// the replicas are.
+// Quorum is the state of the metadata quorum. Only the leader knows the observers and the
+// replication progress of each replica.
 type Quorum struct {
 	LeaderID      int32
 	Epoch         int32
@@ -229,15 +231,15 @@ type Quorum struct {
 	Observers     []QuorumReplica
 }
 
-// QuorumReplica is a node that has the metadata log, and how far it has copied it.
+// QuorumReplica describes a replica of the metadata log and its replication progress.
 type QuorumReplica struct {
 	ID           int32
 	DirectoryID  [16]byte
-	LogEndOffset int64 // -1 unknown.
+	LogEndOffset int64 // -1 if unknown.
 	// FetchedAt is the time of the last fetch, CaughtUpAt the last time at which the node had
 	// the whole log. Both are zero if there was none.
 	FetchedAt, CaughtUpAt time.Time
-	Endpoints             []QuorumEndpoint // Of voters only.
+	Endpoints             []QuorumEndpoint // Set only for voters.
 }
 
 // QuorumEndpoint is the address of a voter.
@@ -252,12 +254,12 @@ type QuorumEndpoint struct {
 // ids, endpoints and error messages.
 func describeQuorum(ctx context.Context, env *Env, call *Call, req *kmsg.DescribeQuorumRequest) (*kmsg.DescribeQuorumResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
-	if !env.mayCluster(call.Conn, kmsg.ACLOperationDescribe) {
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, deniedMessage(kerr.ClusterAuthorizationFailed)
 		return resp, nil
 	}
 	resp.ErrorMessage = kmsg.StringPtr("")
-	if !asksForQuorum(req) {
+	if !requestsOnlyMetadataPartition(req) {
 		unknown := kerr.UnknownTopicOrPartition
 		for _, t := range req.Topics {
 			rt := kmsg.NewDescribeQuorumResponseTopic()
@@ -322,29 +324,29 @@ func quorumNodes(voters []QuorumReplica) []kmsg.DescribeQuorumResponseNode {
 	return out
 }
 
-// asksForQuorum reports whether a request names only the partition of the metadata log.
-func asksForQuorum(req *kmsg.DescribeQuorumRequest) bool {
+// requestsOnlyMetadataPartition reports whether a request names only the partition of the metadata log.
+func requestsOnlyMetadataPartition(req *kmsg.DescribeQuorumRequest) bool {
 	return len(req.Topics) == 1 && req.Topics[0].Topic == metadataTopic &&
 		len(req.Topics[0].Partitions) == 1 && req.Topics[0].Partitions[0].Partition == 0
 }
 
-// electLeaders serves ElectLeaders (43), versions 0 to 2. It returns partitions to their
-// preferred leaders or, from version 1 on, elects any replica even if records are lost.
-// Null topics mean all.
+// electLeaders serves ElectLeaders (43), versions 0 to 2. It elects the preferred leaders of
+// partitions. From version 1 on, it can also run an unclean election, which may lose records.
+// A null topic list means all topics.
 func electLeaders(ctx context.Context, env *Env, call *Call, req *kmsg.ElectLeadersRequest) (*kmsg.ElectLeadersResponse, error) {
-	if !env.mayCluster(call.Conn, kmsg.ACLOperationAlter) {
-		return refusedElection(req, kerr.ClusterAuthorizationFailed.Code), nil
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
+		return electLeadersErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
 	out, err := env.Control(ctx, controller.Request{Body: req})
 	if err != nil {
-		return refusedElection(req, controlCode(err)), ctx.Err()
+		return electLeadersErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
 	return out.(*kmsg.ElectLeadersResponse), nil
 }
 
-// refusedElection returns an error for the whole request. Version 0 has no such field, so
-// each partition gets the code.
-func refusedElection(req *kmsg.ElectLeadersRequest, errorCode int16) *kmsg.ElectLeadersResponse {
+// electLeadersErrorResponse returns a response that fails the whole request. Version 0 has no top-level
+// error code, so each partition gets the code too.
+func electLeadersErrorResponse(req *kmsg.ElectLeadersRequest, errorCode int16) *kmsg.ElectLeadersResponse {
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	resp.ErrorCode = errorCode
 	for _, t := range req.Topics {
@@ -362,21 +364,21 @@ func refusedElection(req *kmsg.ElectLeadersRequest, errorCode int16) *kmsg.Elect
 }
 
 // alterReassignments serves AlterPartitionReassignments (45), versions 0 and 1. It moves
-// partitions to other brokers, or cancels a move. Version 1 can forbid to change the
-// number of replicas.
+// partitions to other brokers, or cancels a move. In version 1, the client can forbid changing
+// the replication factor.
 func alterReassignments(ctx context.Context, env *Env, call *Call, req *kmsg.AlterPartitionAssignmentsRequest) (*kmsg.AlterPartitionAssignmentsResponse, error) {
-	if !env.mayCluster(call.Conn, kmsg.ACLOperationAlter) {
-		return refusedReassignments(req, kerr.ClusterAuthorizationFailed.Code), nil
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
+		return alterReassignmentsErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
 	out, err := env.Control(ctx, controller.Request{Body: req})
 	if err != nil {
-		return refusedReassignments(req, controlCode(err)), ctx.Err()
+		return alterReassignmentsErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
 	return out.(*kmsg.AlterPartitionAssignmentsResponse), nil
 }
 
-// refusedReassignments returns an error for the whole request and for each partition.
-func refusedReassignments(req *kmsg.AlterPartitionAssignmentsRequest, errorCode int16) *kmsg.AlterPartitionAssignmentsResponse {
+// alterReassignmentsErrorResponse returns an error for the whole request and for each partition.
+func alterReassignmentsErrorResponse(req *kmsg.AlterPartitionAssignmentsRequest, errorCode int16) *kmsg.AlterPartitionAssignmentsResponse {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	message := kmsg.StringPtr(kerr.TypedErrorForCode(errorCode).Description)
 	resp.ErrorCode, resp.ErrorMessage = errorCode, message
@@ -393,22 +395,22 @@ func refusedReassignments(req *kmsg.AlterPartitionAssignmentsRequest, errorCode 
 	return resp
 }
 
-// listReassignments serves ListPartitionReassignments (46), version 0: the partitions
-// that are being moved. Null topics mean all.
+// listReassignments serves ListPartitionReassignments (46), version 0. It lists the partitions
+// that are being reassigned. A null topic list means all topics.
 func listReassignments(ctx context.Context, env *Env, call *Call, req *kmsg.ListPartitionReassignmentsRequest) (*kmsg.ListPartitionReassignmentsResponse, error) {
-	if !env.mayCluster(call.Conn, kmsg.ACLOperationDescribe) {
-		return refusedListing(req, kerr.ClusterAuthorizationFailed.Code), nil
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
+		return listReassignmentsErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
 	out, err := env.Control(ctx, controller.Request{Body: req})
 	if err != nil {
-		return refusedListing(req, controlCode(err)), ctx.Err()
+		return listReassignmentsErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
 	return out.(*kmsg.ListPartitionReassignmentsResponse), nil
 }
 
-// refusedListing returns an error for the whole request. Like Kafka, it also lists the
+// listReassignmentsErrorResponse returns an error for the whole request. Like Kafka, it also lists the
 // requested partitions, without replicas.
-func refusedListing(req *kmsg.ListPartitionReassignmentsRequest, errorCode int16) *kmsg.ListPartitionReassignmentsResponse {
+func listReassignmentsErrorResponse(req *kmsg.ListPartitionReassignmentsRequest, errorCode int16) *kmsg.ListPartitionReassignmentsResponse {
 	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 	resp.ErrorCode = errorCode
 	resp.ErrorMessage = kmsg.StringPtr(kerr.TypedErrorForCode(errorCode).Description)
@@ -425,9 +427,9 @@ func refusedListing(req *kmsg.ListPartitionReassignmentsRequest, errorCode int16
 	return resp
 }
 
-// controlCode returns the code for an admin request that the controller did not answer.
+// controllerErrorCode returns the code for an admin request that the controller did not answer.
 // Clients retry after each of these codes.
-func controlCode(err error) int16 {
+func controllerErrorCode(err error) int16 {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return kerr.RequestTimedOut.Code
@@ -441,13 +443,13 @@ func controlCode(err error) int16 {
 // levels of features. From version 2 on, there is only one error for all features.
 func updateFeatures(ctx context.Context, env *Env, call *Call, req *kmsg.UpdateFeaturesRequest) (*kmsg.UpdateFeaturesResponse, error) {
 	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
-	if !env.mayCluster(call.Conn, kmsg.ACLOperationAlter) {
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, deniedMessage(kerr.ClusterAuthorizationFailed)
 		return resp, nil
 	}
 	out, err := env.Control(ctx, controller.Request{Body: req})
 	if err != nil {
-		resp.ErrorCode = controlCode(err)
+		resp.ErrorCode = controllerErrorCode(err)
 		return resp, ctx.Err()
 	}
 	return out.(*kmsg.UpdateFeaturesResponse), nil
@@ -457,7 +459,7 @@ func updateFeatures(ctx context.Context, env *Env, call *Call, req *kmsg.UpdateF
 // SECURITY_DISABLED, as Kafka does without an authorizer.
 func describeACLs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeACLsRequest) (*kmsg.DescribeACLsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
-	if !env.mayCluster(call.Conn, kmsg.ACLOperationDescribe) {
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, deniedMessage(kerr.ClusterAuthorizationFailed)
 		return resp, nil
 	}

@@ -9,13 +9,14 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// controllerRoutes lists what is served on controller listeners: the APIs that only nodes
-// of the cluster use, and those of routes that are served everywhere.
+// controllerRoutes lists the APIs served on controller listeners: the APIs that only cluster
+// nodes use, and the entries of the routes table that are served on all listeners.
 var controllerRoutes map[int16]route
 
-// init breaks a cycle: the handler of Envelope looks up other routes.
+// init fills controllerRoutes at run time to avoid an initialization cycle: the Envelope
+// handler is in that table and also reads it.
 func init() {
-	controllerRoutes = table(betweenNodes)
+	controllerRoutes = newRouteTable(betweenNodes)
 	for key, r := range routes {
 		if r.onController {
 			controllerRoutes[key] = r
@@ -31,48 +32,49 @@ var betweenNodes = map[kmsg.Key]route{
 	kmsg.BeginQuorumEpoch: decodedRoute(0, 1, clusterAction, serveQuorum[*kmsg.BeginQuorumEpochRequest, *kmsg.BeginQuorumEpochResponse]),
 	kmsg.EndQuorumEpoch:   decodedRoute(0, 1, clusterAction, serveQuorum[*kmsg.EndQuorumEpochRequest, *kmsg.EndQuorumEpochResponse]),
 
-	kmsg.BrokerRegistration: decodedRoute(0, 4, clusterAction, toController[*kmsg.BrokerRegistrationRequest](
+	kmsg.BrokerRegistration: decodedRoute(0, 4, clusterAction, controllerHandler[*kmsg.BrokerRegistrationRequest](
 		func(r *kmsg.BrokerRegistrationResponse) *int16 { return &r.ErrorCode })),
-	kmsg.BrokerHeartbeat: decodedRoute(0, 1, clusterAction, toController[*kmsg.BrokerHeartbeatRequest](
+	kmsg.BrokerHeartbeat: decodedRoute(0, 1, clusterAction, controllerHandler[*kmsg.BrokerHeartbeatRequest](
 		func(r *kmsg.BrokerHeartbeatResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AlterPartition: decodedRoute(2, 3, clusterAction, toController[*kmsg.AlterPartitionRequest](
+	kmsg.AlterPartition: decodedRoute(2, 3, clusterAction, controllerHandler[*kmsg.AlterPartitionRequest](
 		func(r *kmsg.AlterPartitionResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AllocateProducerIDs: decodedRoute(0, 0, clusterAction, toController[*kmsg.AllocateProducerIDsRequest](
+	kmsg.AllocateProducerIDs: decodedRoute(0, 0, clusterAction, controllerHandler[*kmsg.AllocateProducerIDsRequest](
 		func(r *kmsg.AllocateProducerIDsResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AssignReplicasToDirs: decodedRoute(0, 0, clusterAction, toController[*kmsg.AssignReplicasToDirsRequest](
+	kmsg.AssignReplicasToDirs: decodedRoute(0, 0, clusterAction, controllerHandler[*kmsg.AssignReplicasToDirsRequest](
 		func(r *kmsg.AssignReplicasToDirsResponse) *int16 { return &r.ErrorCode })),
-	kmsg.ControllerRegistration: decodedRoute(0, 0, clusterAction, toController[*kmsg.ControllerRegistrationRequest](
+	kmsg.ControllerRegistration: decodedRoute(0, 0, clusterAction, controllerHandler[*kmsg.ControllerRegistrationRequest](
 		func(r *kmsg.ControllerRegistrationResponse) *int16 { return &r.ErrorCode })),
 
 	kmsg.Envelope: decodedRoute(0, 0, clusterAction, envelope),
 }
 
-// clusterAction is the right of the nodes of a cluster to talk to each other.
+// clusterAction is the permission that cluster nodes need to send requests to each other.
 var clusterAction = requiredRight{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}
 
-// toController serves a request of another node to the active controller, which answers it
-// once its records are committed. code finds the field of the response for an error of the
-// whole request, such as NOT_CONTROLLER.
-func toController[Q kmsg.Request, R kmsg.Response](errorCode func(R) *int16) func(context.Context, *Env, *Call, Q) (R, error) {
+// controllerHandler returns a handler that passes another node's request to the active controller.
+// The controller responds once the resulting records are committed. errorCode returns a
+// pointer to the response's top-level error code, which is used for errors such as
+// NOT_CONTROLLER.
+func controllerHandler[Q kmsg.Request, R kmsg.Response](errorCode func(R) *int16) func(context.Context, *Env, *Call, Q) (R, error) {
 	return func(ctx context.Context, env *Env, call *Call, req Q) (R, error) {
 		resp := req.ResponseKind().(R)
-		if !env.mayCluster(call.Conn, kmsg.ACLOperationClusterAction) {
+		if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 			*errorCode(resp) = kerr.ClusterAuthorizationFailed.Code
 			return resp, nil
 		}
 		out, err := env.Ask(ctx, controller.Request{Body: req})
 		if err != nil {
-			*errorCode(resp) = controlCode(err)
+			*errorCode(resp) = controllerErrorCode(err)
 			return resp, ctx.Err()
 		}
 		return out.(R), nil
 	}
 }
 
-// serveQuorum serves a request about the metadata log: Fetch on a controller listener reads no
-// other log.
+// serveQuorum serves a request about the metadata log. This includes Fetch, because on a
+// controller listener Fetch reads only the metadata log.
 func serveQuorum[Q kmsg.Request, R kmsg.Response](ctx context.Context, env *Env, call *Call, req Q) (R, error) {
-	if !env.mayCluster(call.Conn, kmsg.ACLOperationClusterAction) {
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		var none R
 		return none, kerr.ClusterAuthorizationFailed // Kafka closes the connection, too.
 	}
@@ -82,7 +84,7 @@ func serveQuorum[Q kmsg.Request, R kmsg.Response](ctx context.Context, env *Env,
 // addRaftVoter serves AddRaftVoter (80), versions 0 and 1: an observer becomes a voter (KIP-853).
 // Version 1 may ask for the response before the commit (KIP-1186).
 func addRaftVoter(ctx context.Context, env *Env, call *Call, req *kmsg.AddRaftVoterRequest) (*kmsg.AddRaftVoterResponse, error) {
-	if !env.mayCluster(call.Conn, kmsg.ACLOperationAlter) {
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		return &kmsg.AddRaftVoterResponse{ErrorCode: kerr.ClusterAuthorizationFailed.Code}, nil
 	}
 	return askQuorum[*kmsg.AddRaftVoterResponse](ctx, env, req)
@@ -90,7 +92,7 @@ func addRaftVoter(ctx context.Context, env *Env, call *Call, req *kmsg.AddRaftVo
 
 // removeRaftVoter serves RemoveRaftVoter (81), version 0: a voter becomes an observer (KIP-853).
 func removeRaftVoter(ctx context.Context, env *Env, call *Call, req *kmsg.RemoveRaftVoterRequest) (*kmsg.RemoveRaftVoterResponse, error) {
-	if !env.mayCluster(call.Conn, kmsg.ACLOperationAlter) {
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		return &kmsg.RemoveRaftVoterResponse{ErrorCode: kerr.ClusterAuthorizationFailed.Code}, nil
 	}
 	return askQuorum[*kmsg.RemoveRaftVoterResponse](ctx, env, req)
@@ -105,17 +107,17 @@ func askQuorum[R kmsg.Response](ctx context.Context, env *Env, req kmsg.Request)
 	return resp.(R), nil
 }
 
-// unregisterBroker serves UnregisterBroker (64), version 0: it forgets a broker that does not
-// come back.
+// unregisterBroker serves UnregisterBroker (64), version 0. It removes the registration of a
+// broker that has left the cluster permanently.
 func unregisterBroker(ctx context.Context, env *Env, call *Call, req *kmsg.UnregisterBrokerRequest) (*kmsg.UnregisterBrokerResponse, error) {
 	resp := kmsg.NewPtrUnregisterBrokerResponse()
-	if !env.mayCluster(call.Conn, kmsg.ACLOperationAlter) {
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		return resp, nil
 	}
 	out, err := env.Control(ctx, controller.Request{Body: req})
 	if err != nil {
-		resp.ErrorCode = controlCode(err)
+		resp.ErrorCode = controllerErrorCode(err)
 		return resp, ctx.Err()
 	}
 	return out.(*kmsg.UnregisterBrokerResponse), nil

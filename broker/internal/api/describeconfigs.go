@@ -16,9 +16,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// describeConfigs serves DescribeConfigs (32), versions 0 to 4: the settings of topics,
-// this broker, all brokers, groups and client metrics subscriptions, and the log level of
-// this broker. Version 1 adds the values of weaker sources, 3 types and documentation.
+// describeConfigs serves DescribeConfigs (32), versions 0 to 4: the settings of topics, this
+// broker, all brokers, groups and client metrics subscriptions, and the log level of this
+// broker. Version 1 adds synonyms (values from sources with lower precedence). Version 3 adds
+// types and documentation.
 func describeConfigs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeConfigsRequest) (*kmsg.DescribeConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	im := env.Image()
@@ -26,24 +27,24 @@ func describeConfigs(_ context.Context, env *Env, call *Call, req *kmsg.Describe
 		// Kafka also refuses all resources, without a specific message.
 		return refuseResources(req, configRefusal(kerr.InvalidRequest, "%s", kerr.InvalidRequest.Description)), nil
 	}
-	var hidden []kmsg.DescribeConfigsResponseResource // Kafka answers them last.
+	var hidden []kmsg.DescribeConfigsResponseResource // Unauthorized resources; Kafka lists them last.
 	for _, r := range req.Resources {
 		d := configDescriber{env: env, im: im, req: req, names: r.ConfigNames}
 		rr := kmsg.NewDescribeConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName, rr.ErrorMessage = r.ResourceType, r.ResourceName, kmsg.StringPtr("")
-		if refusal := env.mayConfigs(call.Conn, kmsg.ACLOperationDescribeConfigs, r.ResourceType, r.ResourceName); refusal != nil {
+		if refusal := env.authorizeConfigAccess(call.Conn, kmsg.ACLOperationDescribeConfigs, r.ResourceType, r.ResourceName); refusal != nil {
 			rr.ErrorCode, rr.ErrorMessage = refusal.Kerr.Code, &refusal.Message
 			hidden = append(hidden, rr)
 			continue
 		}
-		configs, err := d.resource(r)
+		configs, err := d.describeResource(r)
 		if refusal, ok := errors.AsType[*controller.Refusal](err); ok {
 			rr.ErrorCode, rr.ErrorMessage = refusal.Kerr.Code, kmsg.StringPtr(refusal.Message)
 		} else if err != nil {
 			rr.ErrorCode, rr.ErrorMessage = errorCodeOf(err), nil
 		}
 		rr.Configs = configs
-		if err := call.charge(&rr); err != nil {
+		if err := call.reserveResponseMemory(&rr); err != nil {
 			return resp, err
 		}
 		resp.Resources = append(resp.Resources, rr)
@@ -52,7 +53,7 @@ func describeConfigs(_ context.Context, env *Env, call *Call, req *kmsg.Describe
 	return resp, nil
 }
 
-// configDescriber answers one resource of a DescribeConfigs request.
+// configDescriber builds the response entry for one resource of a DescribeConfigs request.
 type configDescriber struct {
 	env   *Env
 	im    *controller.Image
@@ -65,7 +66,7 @@ func configRefusal(k *kerr.Error, format string, args ...any) *controller.Refusa
 	return &controller.Refusal{Kerr: k, Message: fmt.Sprintf(format, args...)}
 }
 
-func (d *configDescriber) resource(r kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+func (d *configDescriber) describeResource(r kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	switch r.ResourceType {
 	case kmsg.ConfigResourceTypeTopic:
 		return d.topic(r.ResourceName)
@@ -103,21 +104,21 @@ func refuseResources(req *kmsg.DescribeConfigsRequest, refusal *controller.Refus
 	return resp
 }
 
-// mayConfigs returns a refusal if the client may not do an operation on the settings of a
+// authorizeConfigAccess returns a refusal if the client may not do an operation on the settings of a
 // resource.
-func (e *Env) mayConfigs(c *Conn, op kmsg.ACLOperation, kind kmsg.ConfigResourceType, name string) *controller.Refusal {
+func (e *Env) authorizeConfigAccess(c *Conn, op kmsg.ACLOperation, kind kmsg.ConfigResourceType, name string) *controller.Refusal {
 	switch {
-	case kind == kmsg.ConfigResourceTypeTopic && !e.mayTopic(c, op, name):
+	case kind == kmsg.ConfigResourceTypeTopic && !e.mayAccessTopic(c, op, name):
 		return configRefusal(kerr.TopicAuthorizationFailed, "%s", *deniedMessage(kerr.TopicAuthorizationFailed))
-	case kind == kmsg.ConfigResourceTypeGroupConfig && !e.mayGroup(c, op, name):
+	case kind == kmsg.ConfigResourceTypeGroupConfig && !e.mayAccessGroup(c, op, name):
 		return configRefusal(kerr.GroupAuthorizationFailed, "%s", *deniedMessage(kerr.GroupAuthorizationFailed))
-	case kind != kmsg.ConfigResourceTypeTopic && kind != kmsg.ConfigResourceTypeGroupConfig && !e.mayCluster(c, op):
+	case kind != kmsg.ConfigResourceTypeTopic && kind != kmsg.ConfigResourceTypeGroupConfig && !e.mayAccessCluster(c, op):
 		return configRefusal(kerr.ClusterAuthorizationFailed, "%s", *deniedMessage(kerr.ClusterAuthorizationFailed))
 	}
 	return nil
 }
 
-func (d *configDescriber) wanted(name string) bool {
+func (d *configDescriber) isRequested(name string) bool {
 	return len(d.names) == 0 || slices.Contains(d.names, name)
 }
 
@@ -132,7 +133,7 @@ func (d *configDescriber) topic(name string) ([]kmsg.DescribeConfigsResponseReso
 	layers.Topic = d.im.Config(controller.KindTopic, name)
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	for _, def := range config.Topics() {
-		if d.wanted(def.Name) {
+		if d.isRequested(def.Name) {
 			out = append(out, d.entry(def, layers.TopicValue(def), false, layers.TopicSynonyms(def)))
 		}
 	}
@@ -144,12 +145,12 @@ func (d *configDescriber) broker(name string) ([]kmsg.DescribeConfigsResponseRes
 	if name == "" {
 		// The empty name means the dynamic defaults of all brokers.
 		layers = config.Layers{ClusterDefault: layers.ClusterDefault}
-	} else if err := d.thisBroker(name, " or empty string,"); err != nil {
+	} else if err := d.checkLocalBrokerID(name, " or empty string,"); err != nil {
 		return nil, err
 	}
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	for _, def := range slices.Concat(config.Brokers(), unknownConfigDefs(layers)) {
-		if !d.wanted(def.Name) {
+		if !d.isRequested(def.Name) {
 			continue
 		}
 		synonyms := layers.BrokerSynonyms(def.Name)
@@ -191,8 +192,8 @@ func unknownConfigDefs(layers config.Layers) []*config.Def {
 	return out
 }
 
-// thisBroker returns an error if name is not the id of this broker.
-func (d *configDescriber) thisBroker(name, or string) error {
+// checkLocalBrokerID returns an error if name is not the id of this broker.
+func (d *configDescriber) checkLocalBrokerID(name, or string) error {
 	id, err := strconv.ParseInt(name, 10, 32)
 	if err != nil {
 		return configRefusal(kerr.InvalidRequest, "Broker id must be an integer, but it is: %s", name)
@@ -203,15 +204,15 @@ func (d *configDescriber) thisBroker(name, or string) error {
 	return nil
 }
 
-// loggers describes the only logger, root, by its level.
+// loggers returns the log level of the root logger, which is the broker's only logger.
 func (d *configDescriber) loggers(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	if name == "" {
 		return nil, configRefusal(kerr.InvalidRequest, "Broker id must not be empty")
 	}
-	if err := d.thisBroker(name, ""); err != nil {
+	if err := d.checkLocalBrokerID(name, ""); err != nil {
 		return nil, err
 	}
-	if !d.wanted("root") {
+	if !d.isRequested("root") {
 		return nil, nil
 	}
 	e := kmsg.NewDescribeConfigsResponseResourceConfig()
@@ -236,22 +237,23 @@ func (d *configDescriber) group(name string) ([]kmsg.DescribeConfigsResponseReso
 	if name == "" {
 		return nil, configRefusal(kerr.InvalidRequest, "Group name must not be empty")
 	}
-	return d.describeOwnValues(config.Groups(), d.im.Config(controller.KindGroup, name), config.SourceGroup, true), nil
+	return d.describeWithoutInheritance(config.Groups(), d.im.Config(controller.KindGroup, name), config.SourceGroup, true), nil
 }
 
 func (d *configDescriber) clientMetrics(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	if name == "" {
 		return nil, configRefusal(kerr.InvalidRequest, "Client metrics subscription name must not be empty")
 	}
-	return d.describeOwnValues(config.ClientMetrics(), d.im.Config(controller.KindClientMetrics, name), config.SourceClientMetrics, false), nil
+	return d.describeWithoutInheritance(config.ClientMetrics(), d.im.Config(controller.KindClientMetrics, name), config.SourceClientMetrics, false), nil
 }
 
-// describeOwnValues describes resources whose settings have only own values and defaults. The synonyms
-// of a setting are its own value or, with tellsDefault, its default.
-func (d *configDescriber) describeOwnValues(defs []*config.Def, set map[string]string, source config.Source, tellsDefault bool) []kmsg.DescribeConfigsResponseResourceConfig {
+// describeWithoutInheritance describes the settings of a resource that inherits no values: each setting
+// is either set on the resource or has its default. The synonym of a setting is the value set
+// on the resource, or else the default if tellsDefault is true.
+func (d *configDescriber) describeWithoutInheritance(defs []*config.Def, set map[string]string, source config.Source, tellsDefault bool) []kmsg.DescribeConfigsResponseResourceConfig {
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	for _, def := range defs {
-		if !d.wanted(def.Name) {
+		if !d.isRequested(def.Name) {
 			continue
 		}
 		value, synonyms := def.Default, []config.Entry(nil)
@@ -310,12 +312,12 @@ var listableKinds = []kmsg.ConfigResourceType{
 	kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeTopic,
 }
 
-// listConfigResources serves ListConfigResources (74), versions 0 and 1: the resources
-// that have settings. Groups and client metrics subscriptions are listed only if a
-// setting is set.
+// listConfigResources serves ListConfigResources (74), versions 0 and 1: the resources that
+// have settings. A group or client metrics subscription is listed only if at least one value
+// is configured for it.
 func listConfigResources(_ context.Context, env *Env, call *Call, req *kmsg.ListConfigResourcesRequest) (*kmsg.ListConfigResourcesResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListConfigResourcesResponse)
-	if !env.mayCluster(call.Conn, kmsg.ACLOperationDescribeConfigs) {
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribeConfigs) {
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		return resp, nil
 	}
@@ -337,7 +339,7 @@ func listConfigResources(_ context.Context, env *Env, call *Call, req *kmsg.List
 		for _, name := range env.resourceNames(call.Conn, im, kind) {
 			r := kmsg.NewListConfigResourcesResponseConfigResource()
 			r.Type, r.Name = int8(kind), name
-			if err := call.charge(&r); err != nil {
+			if err := call.reserveResponseMemory(&r); err != nil {
 				return resp, err
 			}
 			resp.ConfigResources = append(resp.ConfigResources, r)

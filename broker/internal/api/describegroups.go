@@ -20,13 +20,13 @@ func listGroups(ctx context.Context, env *Env, call *Call, req *kmsg.ListGroupsR
 		if ctx.Err() != nil {
 			return resp, ctx.Err()
 		}
-		resp.ErrorCode = coordinatorCode(err)
+		resp.ErrorCode = coordinatorErrorCode(err)
 		return resp, nil
 	}
-	all := env.mayCluster(call.Conn, kmsg.ACLOperationDescribe)
+	all := env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe)
 	for _, out := range outs {
 		for _, g := range out.(*kmsg.ListGroupsResponse).Groups {
-			if all || env.mayGroup(call.Conn, kmsg.ACLOperationDescribe, g.Group) {
+			if all || env.mayAccessGroup(call.Conn, kmsg.ACLOperationDescribe, g.Group) {
 				resp.Groups = append(resp.Groups, g)
 			}
 		}
@@ -41,7 +41,7 @@ func listGroups(ctx context.Context, env *Env, call *Call, req *kmsg.ListGroupsR
 // Dead. As in Kafka, groups that the client may not describe come first.
 func describeGroups(ctx context.Context, env *Env, call *Call, req *kmsg.DescribeGroupsRequest) (*kmsg.DescribeGroupsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
-	may, not := env.mayGroups(call.Conn, kmsg.ACLOperationDescribe, req.Groups)
+	may, not := env.splitGroupsByAuthorization(call.Conn, kmsg.ACLOperationDescribe, req.Groups)
 	for i, id := range append(not, may...) {
 		g := failedGroup(id, kerr.GroupAuthorizationFailed.Code)
 		if i >= len(not) {
@@ -55,7 +55,7 @@ func describeGroups(ctx context.Context, env *Env, call *Call, req *kmsg.Describ
 		} else {
 			g.AuthorizedOperations = unasked
 		}
-		if err := call.charge(&g); err != nil {
+		if err := call.reserveResponseMemory(&g); err != nil {
 			return resp, err
 		}
 		resp.Groups = append(resp.Groups, g)
@@ -71,7 +71,7 @@ func (e *Env) describeGroup(ctx context.Context, call *Call, req *kmsg.DescribeG
 		return kmsg.DescribeGroupsResponseGroup{}, ctx.Err()
 	}
 	if err != nil {
-		return failedGroup(id, coordinatorCode(err)), nil
+		return failedGroup(id, coordinatorErrorCode(err)), nil
 	}
 	return out.(*kmsg.DescribeGroupsResponse).Groups[0], nil
 }
@@ -99,7 +99,7 @@ func consumerGroupDescribe(ctx context.Context, env *Env, call *Call, req *kmsg.
 		}
 		return resp, nil
 	}
-	may, not := env.mayGroups(call.Conn, kmsg.ACLOperationDescribe, req.Groups)
+	may, not := env.splitGroupsByAuthorization(call.Conn, kmsg.ACLOperationDescribe, req.Groups)
 	for _, id := range not {
 		add(id, kerr.GroupAuthorizationFailed.Code)
 	}
@@ -133,11 +133,11 @@ func (e *Env) describeConsumerGroup(ctx context.Context, call *Call, req *kmsg.C
 		return kmsg.ConsumerGroupDescribeResponseGroup{}, ctx.Err()
 	}
 	if err != nil {
-		return failedConsumerGroup(id, coordinatorCode(err)), nil
+		return failedConsumerGroup(id, coordinatorErrorCode(err)), nil
 	}
 	g := out.(*kmsg.ConsumerGroupDescribeResponse).Groups[0]
-	for _, topic := range describedTopics(g) {
-		if !e.mayTopic(call.Conn, kmsg.ACLOperationDescribe, topic) {
+	for _, topic := range assignedTopics(g) {
+		if !e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, topic) {
 			g = failedConsumerGroup(id, kerr.TopicAuthorizationFailed.Code)
 			g.ErrorMessage = kmsg.StringPtr("The group has described topic(s) that the client is not authorized to describe.")
 			return g, nil
@@ -152,9 +152,9 @@ func failedConsumerGroup(id string, errorCode int16) kmsg.ConsumerGroupDescribeR
 	return g
 }
 
-// describedTopics lists the topics that members are assigned now or in the target
+// assignedTopics lists the topics that members are assigned now or in the target
 // assignment. Topics that members only subscribe to need no authorization check.
-func describedTopics(g kmsg.ConsumerGroupDescribeResponseGroup) (topics []string) {
+func assignedTopics(g kmsg.ConsumerGroupDescribeResponseGroup) (topics []string) {
 	for _, m := range g.Members {
 		for _, a := range []kmsg.Assignment{m.Assignment, m.TargetAssignment} {
 			for _, t := range a.TopicPartitions {
@@ -175,7 +175,7 @@ func deleteGroups(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteGro
 		g.Group, g.ErrorCode = id, errorCode
 		resp.Groups = append(resp.Groups, g)
 	}
-	may, not := env.mayGroups(call.Conn, kmsg.ACLOperationDelete, distinct(req.Groups))
+	may, not := env.splitGroupsByAuthorization(call.Conn, kmsg.ACLOperationDelete, distinct(req.Groups))
 	for _, id := range may {
 		one := kmsg.NewPtrDeleteGroupsRequest()
 		one.Version, one.Groups = req.Version, []string{id}
@@ -184,7 +184,7 @@ func deleteGroups(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteGro
 			return resp, ctx.Err()
 		}
 		if err != nil {
-			add(id, coordinatorCode(err))
+			add(id, coordinatorErrorCode(err))
 		} else {
 			resp.Groups = append(resp.Groups, out.(*kmsg.DeleteGroupsResponse).Groups[0])
 		}

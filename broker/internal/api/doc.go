@@ -1,38 +1,39 @@
 // Package api answers Kafka's requests. table.go lists all APIs that are served, and
 // errors.go turns errors into Kafka's codes.
 //
-// A connection (package server) hands over a Call, whose body is not decoded yet, and
-// gets an Answer, which consists of bytes and spans of log files. Env.Serve does what
-// all APIs share: it finds the route, checks the version, decodes the request, calls the
-// handler and encodes the response. If Serve returns an error, the connection must be
-// closed, as Kafka does after a request that it cannot parse.
+// A connection (package server) passes in a Call, whose body is not decoded yet, and gets an
+// Answer, which consists of encoded bytes and byte ranges (spans) of log files. Env.Serve
+// performs the steps common to all APIs: it finds the route, checks the version, decodes the
+// request, calls the handler and encodes the response. If Serve returns an error, the
+// connection must be closed, as Kafka does after a request that it cannot parse.
 //
 // # How to add an API
 //
-// Write a handler into the file of its subject, such as logs.go:
+// Add a handler to the file that has related APIs, such as logs.go:
 //
 //	// deleteRecords serves DeleteRecords (21), versions 0 to 2: ...
 //	func deleteRecords(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error)
 //
-// Add a line to table.go with the lowest version, the highest version and the right that
-// the client needs:
+// Add a line to table.go with the lowest version, the highest version and the ACL permission
+// that the client needs:
 //
-//	kmsg.DeleteRecords: on(0, 2, need{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteRecords),
+//	kmsg.DeleteRecords: decodedRoute(0, 2, requiredRight{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteRecords),
 //
-// Add rows to the table in rights_test.go, which says how the API answers with and
-// without each right. A test fails if either is missing, or if the highest version is not
-// that of Kafka 4.2.
+// Add rows to the table in rights_test.go, which lists the API's responses with and without
+// each permission. A test fails if either is missing, or if the API's highest version differs
+// from the highest version in Kafka 4.2.
 //
-// The version of the response is set for the handler. The request belongs to the handler.
-// call.Conn has the listener, the principal and the address of the client. The handler
-// must ask env.May before it reads or changes anything. It turns errors into codes with
-// code, and returns an error only if no response is possible. It waits only with ctx, which
-// ends when the client disconnects. A throttle time in the response also stops the server
-// from reading the connection for that time. Env has what handlers need from other packages.
+// The handler does not need to set the response version, and it may keep or modify the
+// request. call.Conn has the client's listener, principal and address. The handler must call
+// env.May before it reads or changes anything. It converts errors to Kafka error codes with
+// errorCodeOf, and returns an error only if no response is possible. Every wait must respect
+// ctx, which is canceled when the client disconnects. If the response has a throttle time, the
+// server stops reading from the connection for that time. Env holds the handlers' dependencies
+// on other packages.
 //
-// An API whose request or response must not pass through kmsg (Produce, Fetch) uses raw
-// instead of on, and makes its Answer itself.
+// An API that must not use kmsg for its request or response (Produce, Fetch) uses rawRoute
+// instead of decodedRoute, and builds its own Answer.
 //
-// Begin with table.go, then call.go. Not here: sockets (server), partitions (replica),
-// groups and transactions (coordinator).
+// Start reading at table.go, then call.go. Other packages handle sockets (server), partitions
+// (replica), and groups and transactions (coordinator).
 package api

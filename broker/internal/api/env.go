@@ -22,7 +22,8 @@ type Env struct {
 	NodeID int32
 	// ClusterID is the cluster id of the data directory.
 	ClusterID string
-	// Logger gets lines that an operator may have to act on, never one for each call.
+	// Logger is for messages that an operator may have to act on. It is never used to log
+	// every request.
 	Logger *slog.Logger
 	// Buffers is a pool for encoded responses. If it is nil, they are allocated.
 	Buffers *protocol.Pool
@@ -37,16 +38,16 @@ type Env struct {
 	// Image returns the newest metadata that this broker knows. A handler calls it once
 	// and uses that image for the whole response.
 	Image func() *controller.Image
-	// Reached reports whether clients of a listener are told the address that they have
-	// used, because no other was configured.
+	// Reached reports whether a listener advertises to each client the address that the client
+	// connected to. This is the case if no advertised address is configured.
 	Reached func(listener string) bool
-	// Misled, if not nil, is called if a client on another machine is told a loopback
-	// address. Unless its connections are forwarded, it will look for the broker on its
-	// own machine.
+	// Misled, if not nil, is called when the broker advertises a loopback address to a client
+	// on another machine. Without port forwarding, that client will try to connect to its own
+	// machine.
 	Misled func(conn *Conn, host string)
 	// Settings returns the current settings of this broker.
 	Settings func() config.Values
-	// Layers returns the settings of this broker by their source.
+	// Layers returns the settings of this broker, grouped by their source.
 	Layers func(*controller.Image) config.Layers
 	// Control sends a request to the controller and waits until its changes are
 	// committed. It then waits for up to a second until this broker has applied them.
@@ -72,14 +73,14 @@ type Env struct {
 	// Transactions is the transaction coordinator.
 	Transactions Transactions
 
-	// AddAtCoordinator adds partitions of this broker to a transaction, or checks whether
-	// they are in it. The coordinator may be on another broker. The errors are those of
-	// Transactions.Ask. Nil asks the coordinator in this process.
+	// AddAtCoordinator adds partitions of this broker to a transaction, or verifies that they
+	// are part of it. The coordinator may be on another broker. It returns the same errors as
+	// Transactions.Ask. If the field is nil, handlers use the coordinator in this process.
 	AddAtCoordinator func(ctx context.Context, in txn.Add) (*kmsg.AddPartitionsToTxnResponseTransaction, error)
 
-	// Replicas has the partitions that this broker has a replica of.
+	// Replicas gives access to the partition replicas on this broker.
 	Replicas Replicas
-	// Fetches has the fetch sessions. Nil gives no client a session.
+	// Fetches holds the fetch sessions. If it is nil, fetch sessions are disabled.
 	Fetches *Fetches
 	// FetchMaxBytes limits the records of a Fetch response. Default 55 MiB. Kafka's
 	// fetch.max.bytes.
@@ -87,8 +88,8 @@ type Env struct {
 	// ProducerID returns a new producer id.
 	ProducerID func(ctx context.Context) (int64, error)
 
-	// Audit, if not nil, sees every response that kmsg encodes. Tests use it to check
-	// rules for all handlers.
+	// Audit, if not nil, is called with every response that kmsg encodes. Tests use it to
+	// check rules that apply to all handlers.
 	Audit func(*Call, kmsg.Response)
 }
 
@@ -107,21 +108,21 @@ func (e *Env) May(conn *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, n
 	return e.Authorize == nil || e.Authorize(conn, op, kind, name)
 }
 
-// mayTopic is May for a topic.
-func (e *Env) mayTopic(conn *Conn, op kmsg.ACLOperation, topic string) bool {
+// mayAccessTopic reports whether the client is authorized for an operation on a topic.
+func (e *Env) mayAccessTopic(conn *Conn, op kmsg.ACLOperation, topic string) bool {
 	return e.May(conn, op, kmsg.ACLResourceTypeTopic, topic)
 }
 
-// mayGroup is May for a group.
-func (e *Env) mayGroup(conn *Conn, op kmsg.ACLOperation, group string) bool {
+// mayAccessGroup reports whether the client is authorized for an operation on a group.
+func (e *Env) mayAccessGroup(conn *Conn, op kmsg.ACLOperation, group string) bool {
 	return e.May(conn, op, kmsg.ACLResourceTypeGroup, group)
 }
 
-// mayGroups splits groups into those on which the client may do an operation, and the
+// splitGroupsByAuthorization splits groups into those on which the client may do an operation, and the
 // others.
-func (e *Env) mayGroups(conn *Conn, op kmsg.ACLOperation, groups []string) (may, not []string) {
+func (e *Env) splitGroupsByAuthorization(conn *Conn, op kmsg.ACLOperation, groups []string) (may, not []string) {
 	for _, g := range groups {
-		if e.mayGroup(conn, op, g) {
+		if e.mayAccessGroup(conn, op, g) {
 			may = append(may, g)
 		} else {
 			not = append(not, g)
@@ -130,8 +131,8 @@ func (e *Env) mayGroups(conn *Conn, op kmsg.ACLOperation, groups []string) (may,
 	return may, not
 }
 
-// mayCluster is May for the cluster.
-func (e *Env) mayCluster(conn *Conn, op kmsg.ACLOperation) bool {
+// mayAccessCluster reports whether the client is authorized for an operation on the cluster.
+func (e *Env) mayAccessCluster(conn *Conn, op kmsg.ACLOperation) bool {
 	return e.May(conn, op, kmsg.ACLResourceTypeCluster, clusterName)
 }
 

@@ -12,9 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// forward passes a client's request on to the active controller, in an Envelope request
-// with the client's principal and address (KIP-590). ok is false if this node has to answer:
-// because it is the active controller, or because it reaches none.
+// forward sends a client's request to the active controller, in an Envelope request with the
+// client's principal and address (KIP-590). ok is false if this node must respond itself,
+// because it is the active controller or cannot reach the active controller.
 func (e *Env) forward(ctx context.Context, call *Call) (answer Answer, ok bool) {
 	req := kmsg.NewPtrEnvelopeRequest()
 	req.RequestData = protocol.AppendRequestHeader(nil, protocol.RequestHeader{
@@ -22,7 +22,7 @@ func (e *Env) forward(ctx context.Context, call *Call) (answer Answer, ok bool) 
 	})
 	req.RequestData = append(req.RequestData, call.Body...)
 	req.RequestPrincipal = protocol.AppendPrincipal(nil, call.Conn.Principal)
-	req.ClientHostAddress = address(call.Conn)
+	req.ClientHostAddress = clientIPBytes(call.Conn)
 	resp, err := e.Forward(ctx, req)
 	if err != nil || resp.ErrorCode != 0 {
 		return Answer{}, false
@@ -32,14 +32,15 @@ func (e *Env) forward(ctx context.Context, call *Call) (answer Answer, ok bool) 
 	return Answer{Parts: []Part{{Bytes: frame}}}, true
 }
 
-// mustForward reports whether a client has asked a broker that is not the active controller.
+// mustForward reports whether the request came to a broker that is not the active controller,
+// and so must be forwarded.
 func (e *Env) mustForward(call *Call) bool {
 	return !call.Conn.Controller && e.Active != nil && !e.Active()
 }
 
-// controlFor sends req to the active controller in place of the call's own request, with the
-// rights of the client.
-func (e *Env) controlFor(ctx context.Context, call *Call, req kmsg.Request) (kmsg.Response, error) {
+// sendToControllerAsClient sends req, instead of the client's original request, to the active controller.
+// The request runs with the client's permissions.
+func (e *Env) sendToControllerAsClient(ctx context.Context, call *Call, req kmsg.Request) (kmsg.Response, error) {
 	if e.mustForward(call) {
 		changed := *call
 		changed.Body = req.AppendTo(nil)
@@ -62,30 +63,31 @@ func clientID(call *Call) []byte {
 	return []byte(*call.ClientID)
 }
 
-// address is the client's IP address in 4 or 16 bytes.
-func address(c *Conn) []byte {
+// clientIPBytes is the client's IP address in 4 or 16 bytes.
+func clientIPBytes(c *Conn) []byte {
 	ip := net.ParseIP(c.Host())
 	switch {
 	case ip == nil:
-		ip = net.IPv4(127, 0, 0, 1).To4() // A client in memory.
+		ip = net.IPv4(127, 0, 0, 1).To4() // An in-memory connection has no IP address.
 	case ip.To4() != nil:
 		ip = ip.To4()
 	}
 	return ip
 }
 
-// envelope serves Envelope (58), version 0: a broker forwards the request of a client, which
-// is served with the client's rights. The response is that of the client's request.
+// envelope serves Envelope (58), version 0, with which a broker forwards a client's request.
+// The inner request is served with the client's permissions, and its response is wrapped in
+// the Envelope response.
 //
-// Errors of the envelope itself are answered in its own response; the broker then tries
-// again, or closes the client's connection.
+// If the Envelope request itself fails, the error code is set in the Envelope response. The
+// forwarding broker then retries, or closes the client's connection.
 func envelope(ctx context.Context, env *Env, call *Call, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
 	resp := kmsg.NewPtrEnvelopeResponse()
 	refuse := func(err *kerr.Error) (*kmsg.EnvelopeResponse, error) {
 		resp.ErrorCode = err.Code
 		return resp, nil
 	}
-	if !env.mayCluster(call.Conn, kmsg.ACLOperationClusterAction) {
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		return refuse(kerr.ClusterAuthorizationFailed)
 	}
 	principal, err := protocol.ReadPrincipal(req.RequestPrincipal)
@@ -117,11 +119,11 @@ func envelope(ctx context.Context, env *Env, call *Call, req *kmsg.EnvelopeReque
 	}
 	answer, err := env.Serve(ctx, inner)
 	if err != nil {
-		return refuse(kerr.UnsupportedVersion) // Nothing else keeps Serve from answering.
+		return refuse(kerr.UnsupportedVersion) // The only reason why Serve can fail here.
 	}
 	var frame []byte
 	for _, part := range answer.Parts {
-		frame = append(frame, part.Bytes...) // Admin responses have no spans of files.
+		frame = append(frame, part.Bytes...) // Admin responses never contain log file ranges.
 	}
 	if answer.Release != nil {
 		answer.Release()

@@ -18,7 +18,8 @@ import (
 // errorCodeOf turns an error of another package into a Kafka error code. No other function does
 // this.
 //
-// An unknown error becomes UNKNOWN_SERVER_ERROR, which is a defect: see mayBeUnknown.
+// An unrecognized error becomes UNKNOWN_SERVER_ERROR. That code indicates a bug, except in the
+// cases listed in mayBeUnknown.
 func errorCodeOf(err error) int16 {
 	if err == nil {
 		return 0
@@ -26,10 +27,10 @@ func errorCodeOf(err error) int16 {
 	if known, ok := errors.AsType[*kerr.Error](err); ok {
 		return known.Code
 	}
-	if c, ok := replicaCode(err); ok {
+	if c, ok := replicaErrorCode(err); ok {
 		return c
 	}
-	if c, ok := batchCode(err); ok {
+	if c, ok := batchErrorCode(err); ok {
 		return c
 	}
 	switch {
@@ -40,15 +41,15 @@ func errorCodeOf(err error) int16 {
 	case errors.Is(err, session.ErrTopicID):
 		return kerr.FetchSessionTopicIDError.Code
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		// The client is gone or the broker stops. A client that still reads this should
-		// ask again.
+		// The client has disconnected or the broker is shutting down. If the client still
+		// receives this response, it should retry.
 		return kerr.RequestTimedOut.Code
 	}
 	return kerr.UnknownServerError.Code
 }
 
-// replicaCode returns the code for errors of partitions and their logs.
-func replicaCode(err error) (int16, bool) {
+// replicaErrorCode returns the code for errors of partitions and their logs.
+func replicaErrorCode(err error) (int16, bool) {
 	if e, ok := errors.AsType[*replica.EpochError](err); ok {
 		if e.Fenced() {
 			return kerr.FencedLeaderEpoch.Code, true
@@ -83,8 +84,8 @@ func replicaCode(err error) (int16, bool) {
 	return 0, false
 }
 
-// batchCode returns the code for errors in what a producer has sent.
-func batchCode(err error) (int16, bool) {
+// batchErrorCode returns the Kafka error code for errors in the batches that a producer has sent.
+func batchErrorCode(err error) (int16, bool) {
 	if e, ok := errors.AsType[*batch.RecordsError](err); ok {
 		if e.Timestamp {
 			return kerr.InvalidTimestamp.Code, true
@@ -114,8 +115,8 @@ func batchCode(err error) (int16, bool) {
 	return 0, false
 }
 
-// deniedMessage returns Kafka's message for a missing right. The texts of package kerr are
-// longer, because they are from Kafka's documentation.
+// deniedMessage returns the message that a Kafka broker sends for an authorization failure.
+// Package kerr has different, longer texts, which come from Kafka's documentation.
 func deniedMessage(err *kerr.Error) *string {
 	texts := map[*kerr.Error]string{
 		kerr.TopicAuthorizationFailed:           "Topic authorization failed.",

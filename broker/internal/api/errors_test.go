@@ -83,12 +83,12 @@ func TestCodesOfCoordinators(t *testing.T) {
 		error(&replica.NotLeaderError{}):          {kerr.CoordinatorNotAvailable, kerr.RequestTimedOut, kerr.NotLeaderForPartition, kerr.NotLeaderForPartition},
 		error(&producer.CoordinatorFencedError{}): {kerr.CoordinatorNotAvailable, kerr.RequestTimedOut, kerr.TransactionCoordinatorFenced, kerr.TransactionCoordinatorFenced},
 	} {
-		got := [4]int16{coordinatorCode(err), controlCode(err), markCode(err), txnCommitRefusal(err)}
+		got := [4]int16{coordinatorErrorCode(err), controllerErrorCode(err), groupMarkerErrorCode(err), txnCommitErrorCode(err)}
 		if want := [4]int16{want.coordinator.Code, want.control.Code, want.mark.Code, want.commit.Code}; got != want {
 			t.Errorf("%v: %d, want %d", err, got, want)
 		}
 	}
-	if coordinatorCode(nil) != 0 {
+	if coordinatorErrorCode(nil) != 0 {
 		t.Error("no error has a code")
 	}
 }
@@ -97,28 +97,28 @@ func TestCodesOfCoordinators(t *testing.T) {
 func TestCodesByVersion(t *testing.T) {
 	fenced, epoch := kerr.ProducerFenced.Code, kerr.InvalidProducerEpoch.Code
 	for name, got := range map[string][2]int16{
-		"fenced before 2, in 1":       {fencedBefore(2, 1, fenced), epoch},
-		"fenced before 2, in 2":       {fencedBefore(2, 2, fenced), fenced},
-		"another before 2, in 1":      {fencedBefore(2, 1, kerr.InvalidTxnState.Code), kerr.InvalidTxnState.Code},
-		"loading, in 1":               {txnCommitCode(kerr.CoordinatorLoadInProgress.Code, 1), kerr.CoordinatorNotAvailable.Code},
-		"loading, in 2":               {txnCommitCode(kerr.CoordinatorLoadInProgress.Code, 2), kerr.CoordinatorLoadInProgress.Code},
-		"unknown partition":           {txnCommitCode(kerr.UnknownTopicOrPartition.Code, 3), kerr.CoordinatorNotAvailable.Code},
-		"not enough replicas":         {txnCommitCode(kerr.NotEnoughReplicas.Code, 3), kerr.CoordinatorNotAvailable.Code},
-		"not enough replicas, after":  {txnCommitCode(kerr.NotEnoughReplicasAfterAppend.Code, 3), kerr.CoordinatorNotAvailable.Code},
-		"timed out":                   {txnCommitCode(kerr.RequestTimedOut.Code, 3), kerr.CoordinatorNotAvailable.Code},
-		"not the leader":              {txnCommitCode(kerr.NotLeaderForPartition.Code, 3), kerr.NotCoordinator.Code},
-		"the disk failed":             {txnCommitCode(kerr.KafkaStorageError.Code, 3), kerr.NotCoordinator.Code},
-		"message too large":           {txnCommitCode(kerr.MessageTooLarge.Code, 3), kerr.UnknownServerError.Code},
-		"record list too large":       {txnCommitCode(kerr.RecordListTooLarge.Code, 3), kerr.UnknownServerError.Code},
-		"what a coordinator says":     {txnCommitCode(kerr.InvalidTxnState.Code, 0), kerr.InvalidTxnState.Code},
-		"offset not available, in 4":  {listOffsetsCode(&replica.OffsetNotAvailableError{}, 4), kerr.LeaderNotAvailable.Code},
-		"offset not available, in 5":  {listOffsetsCode(&replica.OffsetNotAvailableError{}, 5), kerr.OffsetNotAvailable.Code},
-		"not the leader, in 4":        {listOffsetsCode(&replica.NotLeaderError{}, 4), kerr.NotLeaderForPartition.Code},
-		"admission: fenced":           {joinCode(fenced, verifyAbortable), epoch},
-		"admission: abortable, plain": {joinCode(kerr.TransactionAbortable.Code, verifyPlain), kerr.InvalidTxnState.Code},
-		"admission: abortable":        {joinCode(kerr.TransactionAbortable.Code, verifyAbortable), kerr.TransactionAbortable.Code},
-		"admission: abortable, added": {joinCode(kerr.TransactionAbortable.Code, addPartitions), kerr.TransactionAbortable.Code},
-		"admission: another, plain":   {joinCode(kerr.InvalidProducerIDMapping.Code, verifyPlain), kerr.InvalidProducerIDMapping.Code},
+		"fenced before 2, in 1":       {downgradeProducerFencedCode(2, 1, fenced), epoch},
+		"fenced before 2, in 2":       {downgradeProducerFencedCode(2, 2, fenced), fenced},
+		"another before 2, in 1":      {downgradeProducerFencedCode(2, 1, kerr.InvalidTxnState.Code), kerr.InvalidTxnState.Code},
+		"loading, in 1":               {txnCommitCodeForClient(kerr.CoordinatorLoadInProgress.Code, 1), kerr.CoordinatorNotAvailable.Code},
+		"loading, in 2":               {txnCommitCodeForClient(kerr.CoordinatorLoadInProgress.Code, 2), kerr.CoordinatorLoadInProgress.Code},
+		"unknown partition":           {txnCommitCodeForClient(kerr.UnknownTopicOrPartition.Code, 3), kerr.CoordinatorNotAvailable.Code},
+		"not enough replicas":         {txnCommitCodeForClient(kerr.NotEnoughReplicas.Code, 3), kerr.CoordinatorNotAvailable.Code},
+		"not enough replicas, after":  {txnCommitCodeForClient(kerr.NotEnoughReplicasAfterAppend.Code, 3), kerr.CoordinatorNotAvailable.Code},
+		"timed out":                   {txnCommitCodeForClient(kerr.RequestTimedOut.Code, 3), kerr.CoordinatorNotAvailable.Code},
+		"not the leader":              {txnCommitCodeForClient(kerr.NotLeaderForPartition.Code, 3), kerr.NotCoordinator.Code},
+		"the disk failed":             {txnCommitCodeForClient(kerr.KafkaStorageError.Code, 3), kerr.NotCoordinator.Code},
+		"message too large":           {txnCommitCodeForClient(kerr.MessageTooLarge.Code, 3), kerr.UnknownServerError.Code},
+		"record list too large":       {txnCommitCodeForClient(kerr.RecordListTooLarge.Code, 3), kerr.UnknownServerError.Code},
+		"what a coordinator says":     {txnCommitCodeForClient(kerr.InvalidTxnState.Code, 0), kerr.InvalidTxnState.Code},
+		"offset not available, in 4":  {listOffsetsErrorCode(&replica.OffsetNotAvailableError{}, 4), kerr.LeaderNotAvailable.Code},
+		"offset not available, in 5":  {listOffsetsErrorCode(&replica.OffsetNotAvailableError{}, 5), kerr.OffsetNotAvailable.Code},
+		"not the leader, in 4":        {listOffsetsErrorCode(&replica.NotLeaderError{}, 4), kerr.NotLeaderForPartition.Code},
+		"admission: fenced":           {txnJoinErrorCode(fenced, verifyAbortable), epoch},
+		"admission: abortable, plain": {txnJoinErrorCode(kerr.TransactionAbortable.Code, verifyPlain), kerr.InvalidTxnState.Code},
+		"admission: abortable":        {txnJoinErrorCode(kerr.TransactionAbortable.Code, verifyAbortable), kerr.TransactionAbortable.Code},
+		"admission: abortable, added": {txnJoinErrorCode(kerr.TransactionAbortable.Code, addPartitions), kerr.TransactionAbortable.Code},
+		"admission: another, plain":   {txnJoinErrorCode(kerr.InvalidProducerIDMapping.Code, verifyPlain), kerr.InvalidProducerIDMapping.Code},
 	} {
 		if got[0] != got[1] {
 			t.Errorf("%s: %v, want %v", name, kerr.TypedErrorForCode(got[0]), kerr.TypedErrorForCode(got[1]))
@@ -162,7 +162,7 @@ func TestNotEntered(t *testing.T) {
 		{kerr.InvalidTxnState, verifyPlain, kerr.InvalidTxnState, "the partition is not in the transaction"},
 		{kerr.InvalidProducerEpoch, verifyPlain, kerr.InvalidProducerEpoch, ""},
 	} {
-		got := notJoined(tc.code.Code, tc.how)
+		got := txnJoinFailureResult(tc.code.Code, tc.how)
 		message := ""
 		if got.message != nil {
 			message = *got.message

@@ -19,10 +19,10 @@ import (
 // fetch serves Fetch (1), versions 4 to 18. It returns records of several partitions, and
 // waits if there are fewer than the client wants.
 //
-// Version 5 adds the log start, 7 sessions (KIP-227), 9 leader epochs, 12 the offset
-// where logs diverge, 16 the current leader (KIP-951). From version 11 on, followers can
-// serve consumers (KIP-392). Version 13 has topic ids instead of names. Versions 15, 17
-// and 18 add fields for followers.
+// Version 5 adds the log start offset, version 7 fetch sessions (KIP-227), version 9 leader
+// epochs, version 12 the offset where logs diverge, and version 16 the current leader
+// (KIP-951). From version 11 on, followers can serve consumers (KIP-392). Version 13 has topic
+// ids instead of names. Versions 15, 17 and 18 add fields for followers.
 func fetch(ctx context.Context, env *Env, call *Call) (Answer, error) {
 	decoded, err := decode(call)
 	if err != nil {
@@ -36,7 +36,7 @@ func fetch(ctx context.Context, env *Env, call *Call) (Answer, error) {
 	f.readRequest()
 	poll, err := f.fetches.begin(f.began, f.session(), f.isolation)
 	if err != nil {
-		return f.answer(errorCodeOf(err), session.NoSession), nil
+		return f.encodeResponse(errorCodeOf(err), session.NoSession), nil
 	}
 	f.poll = poll
 	if err := f.run(ctx); err != nil {
@@ -48,9 +48,9 @@ func fetch(ctx context.Context, env *Env, call *Call) (Answer, error) {
 	if err != nil {
 		f.release()
 		f.reads = nil
-		return f.answer(errorCodeOf(err), id), nil
+		return f.encodeResponse(errorCodeOf(err), id), nil
 	}
-	return f.answer(0, id), nil
+	return f.encodeResponse(0, id), nil
 }
 
 // fetchCall is the state of one Fetch call.
@@ -78,7 +78,7 @@ type partitionRead struct {
 	out       fetchedPartition
 	span      logstore.Span
 	more      bool
-	refused   bool // The partition was refused, which does not end the wait.
+	refused   bool // Rejected before reading; the fetch still waits for other partitions.
 	included  bool
 }
 
@@ -89,7 +89,7 @@ const debugReplica = -2
 // defaultFetchBytes is the default of fetch.max.bytes.
 const defaultFetchBytes = 55 << 20
 
-func (f *fetchCall) follower() bool { return f.replicaID >= 0 }
+func (f *fetchCall) isFromFollower() bool { return f.replicaID >= 0 }
 
 func (f *fetchCall) readRequest() {
 	f.replicaID, f.epoch = f.req.ReplicaID, -1
@@ -116,7 +116,7 @@ func (f *fetchCall) readRequest() {
 func (f *fetchCall) session() session.Fetch {
 	s := session.Fetch{
 		SessionID: session.NoSession, Epoch: session.FinalEpoch,
-		UsesIDs: f.req.Version >= 13, Follower: f.follower(),
+		UsesIDs: f.req.Version >= 13, Follower: f.isFromFollower(),
 	}
 	if f.req.Version >= 7 {
 		s.SessionID, s.Epoch = f.req.SessionID, f.req.SessionEpoch
@@ -147,7 +147,8 @@ func (f *fetchCall) run(ctx context.Context) error {
 		return nil
 	}
 	if f.sessionless() {
-		// Watch the partitions only now, because most fetches need not wait. Then read again.
+		// Most fetches do not need to wait, so the first read did not watch the partitions for
+		// changes. Start watching them now, and read again.
 		f.release()
 		if f.readPartitions(true, true) {
 			return nil
@@ -184,8 +185,9 @@ func (f *fetchCall) sessionless() bool {
 	return f.req.Version < 7 || f.req.SessionEpoch == session.FinalEpoch
 }
 
-// readPartitions reads all partitions that may have news, and reports whether the request can be
-// answered. With watch it starts to watch them first, so that no change is missed.
+// readPartitions reads all partitions that may have changed, and reports whether the response
+// can be sent now. If watch is true, it subscribes to changes of the partitions before reading
+// them, so that no change is missed.
 func (f *fetchCall) readPartitions(again, watch bool) (enough bool) {
 	f.reads = f.reads[:0]
 	asks, of, ok := f.fetches.partitionsToRead(f.poll, f.topicName)
@@ -193,14 +195,14 @@ func (f *fetchCall) readPartitions(again, watch bool) (enough bool) {
 		return true // The response will be an error.
 	}
 	for _, a := range asks {
-		f.reads = append(f.reads, f.find(a))
+		f.reads = append(f.reads, f.resolvePartition(a))
 	}
 	if watch {
 		f.fetches.watch(f.poll, f.reads)
 	}
 
 	left, minOne, bytes := f.maxBytes, true, 0
-	readable := of - len(f.reads) // The partitions of the session without news.
+	readable := of - len(f.reads) // Starts with the session's unchanged partitions.
 	enough = f.req.MaxWaitMillis <= 0
 	for i := range f.reads {
 		r := &f.reads[i]
@@ -228,8 +230,8 @@ func (f *fetchCall) topicName(id [16]byte) string {
 	return ""
 }
 
-// find finds the replica of a partition and checks whether the client may read it.
-func (f *fetchCall) find(a session.Ask) partitionRead {
+// resolvePartition finds the replica of a partition and checks whether the client may read it.
+func (f *fetchCall) resolvePartition(a session.Ask) partitionRead {
 	r := partitionRead{ask: a}
 	name := a.Topic
 	if f.req.Version >= 13 {
@@ -244,11 +246,11 @@ func (f *fetchCall) find(a session.Ask) partitionRead {
 		return r
 	}
 	switch {
-	case f.follower() && !f.env.mayCluster(f.call.Conn, kmsg.ACLOperationClusterAction):
+	case f.isFromFollower() && !f.env.mayAccessCluster(f.call.Conn, kmsg.ACLOperationClusterAction):
 		return refuse(kerr.TopicAuthorizationFailed.Code)
 	case f.req.Version >= 13 && name == "":
 		return refuse(kerr.UnknownTopicID.Code)
-	case !f.follower() && !f.env.mayTopic(f.call.Conn, kmsg.ACLOperationRead, name):
+	case !f.isFromFollower() && !f.env.mayAccessTopic(f.call.Conn, kmsg.ACLOperationRead, name):
 		return refuse(kerr.TopicAuthorizationFailed.Code)
 	case !ok || int(a.Partition) < 0 || int(a.Partition) >= len(r.topic.Partitions):
 		return refuse(kerr.UnknownTopicOrPartition.Code)
@@ -263,15 +265,15 @@ func (f *fetchCall) find(a session.Ask) partitionRead {
 		err = kerr.InconsistentTopicID
 	}
 	if err != nil {
-		r.out.code = f.code(err)
+		r.out.code = f.errorCode(err)
 		return r
 	}
 	r.partition = p
 	return r
 }
 
-// read reads at most left bytes of one partition. With minOne it returns the first batch
-// even if that is larger.
+// read reads records from one partition, up to the byte limit in the parameter left. If minOne
+// is true, it reads the first batch even if that batch exceeds the limit.
 func (f *fetchCall) read(r *partitionRead, left int, minOne, again bool) {
 	q := replica.ReadRequest{
 		Offset: r.ask.Offset, CurrentEpoch: r.ask.CurrentEpoch, LastFetchedEpoch: r.ask.LastEpoch,
@@ -279,7 +281,7 @@ func (f *fetchCall) read(r *partitionRead, left int, minOne, again bool) {
 		Isolation:  f.isolation,
 		AnyReplica: f.replicaID == debugReplica || f.replicaID == -1 && f.req.Version >= 11,
 	}
-	if f.follower() {
+	if f.isFromFollower() {
 		q.Follower = &replica.FollowerRead{ID: f.replicaID, BrokerEpoch: f.epoch, LogStart: r.ask.LogStart, Again: again}
 	}
 	res, err := r.partition.Read(time.Now(), q)
@@ -291,7 +293,7 @@ func (f *fetchCall) read(r *partitionRead, left int, minOne, again bool) {
 		res, err = r.partition.Read(time.Now(), q)
 	}
 	if err != nil {
-		r.out.code = f.code(err)
+		r.out.code = f.errorCode(err)
 		return
 	}
 	r.out.highWatermark, r.out.stable, r.out.logStart = res.HighWatermark, res.Stable, res.LogStart
@@ -306,8 +308,9 @@ func (f *fetchCall) read(r *partitionRead, left int, minOne, again bool) {
 	}
 }
 
-// code returns the code of an error. Up to version 5 there is no code for a failed disk.
-func (f *fetchCall) code(err error) int16 {
+// errorCode returns the Kafka error code for err. Versions up to 5 do not support
+// KAFKA_STORAGE_ERROR and get NOT_LEADER_OR_FOLLOWER instead.
+func (f *fetchCall) errorCode(err error) int16 {
 	c := errorCodeOf(err)
 	if c == kerr.KafkaStorageError.Code && f.req.Version <= 5 {
 		return kerr.NotLeaderForPartition.Code
@@ -323,12 +326,12 @@ func (f *fetchCall) release() {
 	}
 }
 
-// answer encodes the response.
-func (f *fetchCall) answer(errorCode int16, sessionID int32) Answer {
+// encodeResponse encodes the response.
+func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) Answer {
 	resp := fetchResponse{version: f.req.Version, code: errorCode, sessionID: sessionID}
 	for i := range f.reads {
 		if r := &f.reads[i]; r.included {
-			f.tellLeader(r)
+			f.addLeaderHint(r)
 			resp.parts = append(resp.parts, r.out)
 		}
 	}
@@ -341,7 +344,7 @@ func (f *fetchCall) answer(errorCode int16, sessionID int32) Answer {
 		records += c.span.Len()
 	}
 	endFrame(out, records)
-	giveBack := f.env.giveBack(buf)
+	giveBack := f.env.bufferReleaseFunc(buf)
 	return Answer{Parts: insertSpans(out, cuts), Release: func() {
 		f.release()
 		if giveBack != nil {
@@ -350,9 +353,9 @@ func (f *fetchCall) answer(errorCode int16, sessionID int32) Answer {
 	}}
 }
 
-// tellLeader adds the current leader of a partition if this broker does not lead it, or
+// addLeaderHint adds the current leader of a partition if this broker does not lead it, or
 // if the client has an old leader epoch.
-func (f *fetchCall) tellLeader(r *partitionRead) {
+func (f *fetchCall) addLeaderHint(r *partitionRead) {
 	if f.req.Version < 16 || r.topic == nil {
 		return
 	}

@@ -9,10 +9,10 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/session"
 )
 
-// Fetches has the fetch sessions of a broker (KIP-227) and watches their partitions. Each
-// session has one waiter. It is registered with a partition once, when the partition
-// joins the session, so a poll of ten thousand partitions registers nothing. Any
-// goroutine may use it.
+// Fetches holds the fetch sessions of a broker (KIP-227) and watches their partitions for
+// changes. Each session has one replica.Waiter, which is registered with a partition only
+// once, when the partition joins the session. Later fetches therefore register nothing, even
+// for ten thousand partitions. Fetches is safe for concurrent use.
 type Fetches struct {
 	mu struct {
 		sync.Mutex // Never held while a partition is read or waited for.
@@ -30,31 +30,33 @@ func NewFetches(cfg session.Config, rng *rand.Rand) *Fetches {
 	return f
 }
 
-// Stats returns numbers for metrics.
+// Stats returns statistics of the session cache, for metrics.
 func (f *Fetches) Stats() session.Stats {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.cache.Stats()
 }
 
-// listener is the Tag of a session. It wakes the fetch that waits for the session.
-type listener struct {
+// sessionNotifier wakes the waiting fetch of a session when a partition changes. It is stored in the
+// session's Tag field.
+type sessionNotifier struct {
 	waiter    *replica.Waiter
 	isolation replica.Isolation
-	passed    chan struct{} // Gets a value if the change woke an older fetch of the session instead.
+	passed    chan struct{} // Lets an older fetch of the session pass a wake-up on to the newer fetch.
 }
 
-// watchedPartition is the Tag of an entry: the partition that is watched for it.
+// watchedPartition holds the partition of a session entry and the subscription to its changes.
+// It is stored in the entry's Tag field.
 type watchedPartition struct {
 	partition *replica.Partition
 	watch     *replica.Watch
 }
 
-// sessionPoll is one fetch. Another connection may use its session at the same time, so the
-// session needs the lock of Fetches.
+// sessionPoll is the session state of one Fetch request. Another connection may use the same
+// session concurrently, so access to the session requires Fetches.mu.
 type sessionPoll struct {
 	*session.Poll
-	listener *listener // The session's listener when the fetch began.
+	listener *sessionNotifier // The session's listener when the fetch began.
 }
 
 // begin finds the session of a fetch.
@@ -68,8 +70,8 @@ func (f *Fetches) begin(now time.Time, q session.Fetch, isolation replica.Isolat
 	for _, e := range poll.Removed {
 		unwatch(e)
 	}
-	f.dropLocked(poll)
-	if l, ok := poll.Session.Tag.(*listener); ok && l.isolation == isolation {
+	f.unwatchClosedSessionsLocked(poll)
+	if l, ok := poll.Session.Tag.(*sessionNotifier); ok && l.isolation == isolation {
 		return sessionPoll{poll, l}, nil
 	}
 	// The session is new, or its isolation level has changed. Read every partition again.
@@ -77,13 +79,13 @@ func (f *Fetches) begin(now time.Time, q session.Fetch, isolation replica.Isolat
 		unwatch(e)
 		poll.Session.Ready(e)
 	}
-	l := &listener{replica.NewWaiter(), isolation, make(chan struct{}, 1)}
+	l := &sessionNotifier{replica.NewWaiter(), isolation, make(chan struct{}, 1)}
 	poll.Session.Tag = l
 	return sessionPoll{poll, l}, nil
 }
 
-// dropLocked stops watching the partitions of sessions that have ended.
-func (f *Fetches) dropLocked(poll *session.Poll) {
+// unwatchClosedSessionsLocked stops watching the partitions of sessions that have ended.
+func (f *Fetches) unwatchClosedSessionsLocked(poll *session.Poll) {
 	for _, s := range poll.Closed {
 		for e := range s.Entries() {
 			unwatch(e)
@@ -99,10 +101,10 @@ func unwatch(e *session.Entry) {
 	}
 }
 
-// partitionsToRead returns the partitions to read, including those that have changed since the last
-// call, and the number of partitions in the session. name returns the name of a topic id.
-// ok is false if a later fetch of the session runs on another connection. Then asks wakes
-// that fetch.
+// partitionsToRead returns the partitions to read, including those that have changed since the
+// last call, and the number of partitions in the session. name resolves a topic id to its
+// name. If a newer fetch of the session is running on another connection, partitionsToRead
+// wakes that fetch and ok is false.
 func (f *Fetches) partitionsToRead(poll sessionPoll, name func(id [16]byte) string) (asks []session.Ask, of int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -120,8 +122,8 @@ func (f *Fetches) partitionsToRead(poll sessionPoll, name func(id [16]byte) stri
 	return poll.Asks(), poll.Session.Len(), true
 }
 
-// watch watches partitions for the session. Call it before reading them, so that no
-// change is missed.
+// watch subscribes the session to changes of the given partitions. Call it before reading
+// them, so that no change is missed.
 func (f *Fetches) watch(poll sessionPoll, reads []partitionRead) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -143,8 +145,8 @@ func (f *Fetches) watch(poll sessionPoll, reads []partitionRead) {
 	}
 }
 
-// endPoll ends a poll. It marks the readings that the response must contain, and returns the
-// session id for the response.
+// endPoll completes a fetch in its session. It marks the entries of reads that the response
+// must include, and returns the session id for the response.
 func (f *Fetches) endPoll(now time.Time, poll sessionPoll, reads []partitionRead) (id int32, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -156,20 +158,21 @@ func (f *Fetches) endPoll(now time.Time, poll sessionPoll, reads []partitionRead
 		})
 	}
 	id, err = poll.Done(now, f.mu.rng)
-	f.dropLocked(poll.Poll)
-	f.forgetLocked(poll.Poll)
+	f.unwatchClosedSessionsLocked(poll.Poll)
+	f.unwatchIfSessionlessLocked(poll.Poll)
 	return id, err
 }
 
-// abandon ends a poll whose client has disconnected.
+// abandon cleans up after a fetch whose client has disconnected.
 func (f *Fetches) abandon(poll sessionPoll) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.forgetLocked(poll.Poll)
+	f.unwatchIfSessionlessLocked(poll.Poll)
 }
 
-// forgetLocked stops watching for a fetch without a session.
-func (f *Fetches) forgetLocked(poll *session.Poll) {
+// unwatchIfSessionlessLocked stops watching the partitions of a fetch, unless the fetch has a session that
+// stays in the cache.
+func (f *Fetches) unwatchIfSessionlessLocked(poll *session.Poll) {
 	if poll.Kept() {
 		return
 	}

@@ -9,7 +9,8 @@ type fetchResponse struct {
 	throttleMs int32
 	code       int16 // The error code of the whole response.
 	sessionID  int32
-	// parts has the partitions in order. Neighbours of the same topic share its header.
+	// parts lists the partitions in response order. Consecutive partitions of the same topic
+	// share one topic header.
 	parts []fetchedPartition
 	nodes []brokerAddress
 }
@@ -55,7 +56,8 @@ func (p *fetchedPartition) size() int {
 	return p.records.Len()
 }
 
-// spanPosition is the position of a span in the response: after the first at encoded bytes.
+// spanPosition says where a span of records is inserted into the encoded response. The field
+// at is the byte offset.
 type spanPosition struct {
 	at   int
 	span Span
@@ -70,9 +72,9 @@ func (f *fetchResponse) appendTo(dst []byte, cuts []spanPosition) ([]byte, []spa
 		w.int16(f.code)
 		w.int32(f.sessionID)
 	}
-	w.length(f.topics())
+	w.length(f.topicCount())
 	for rest := f.parts; len(rest) > 0; {
-		n := run(rest)
+		n := sameTopicPrefixLen(rest)
 		if f.version >= 13 {
 			w.uuid(rest[0].topic.id)
 		} else {
@@ -87,27 +89,27 @@ func (f *fetchResponse) appendTo(dst []byte, cuts []spanPosition) ([]byte, []spa
 				rest[i].appendTags(&w)
 			}
 		}
-		w.noTags()
+		w.writeEmptyTaggedFields()
 		rest = rest[n:]
 	}
 	nodes := f.nodes
 	if f.version < 16 {
 		nodes = nil
 	}
-	w.endpoints(nodes)
+	w.writeNodeEndpoints(nodes)
 	return w.b, cuts
 }
 
-// topics returns the number of topic headers.
-func (f *fetchResponse) topics() (n int) {
+// topicCount returns the number of topic headers.
+func (f *fetchResponse) topicCount() (n int) {
 	for rest := f.parts; len(rest) > 0; n++ {
-		rest = rest[run(rest):]
+		rest = rest[sameTopicPrefixLen(rest):]
 	}
 	return n
 }
 
-// run returns how many partitions at the front belong to the same topic.
-func run(parts []fetchedPartition) int {
+// sameTopicPrefixLen returns how many consecutive partitions at the start of parts belong to the same topic.
+func sameTopicPrefixLen(parts []fetchedPartition) int {
 	n := 1
 	for n < len(parts) && parts[n].topic == parts[0].topic {
 		n++
@@ -115,7 +117,8 @@ func run(parts []fetchedPartition) int {
 	return n
 }
 
-// appendTo writes the partition up to its records, and returns their position.
+// appendTo writes the partition's fields that come before the records, and returns the byte
+// offset at which the records belong.
 func (p *fetchedPartition) appendTo(w *wireWriter, version int16) (at int) {
 	w.int32(p.index)
 	w.int16(p.code)
@@ -131,7 +134,7 @@ func (p *fetchedPartition) appendTo(w *wireWriter, version int16) (at int) {
 		for _, a := range p.aborted {
 			w.int64(a.ProducerID)
 			w.int64(a.First)
-			w.noTags()
+			w.writeEmptyTaggedFields()
 		}
 	}
 	if version >= 11 {
@@ -155,10 +158,10 @@ func (p *fetchedPartition) appendTags(w *wireWriter) {
 		w.tag(0, 4+8+1)
 		w.int32(p.diverging.epoch)
 		w.int64(p.diverging.end)
-		w.noTags()
+		w.writeEmptyTaggedFields()
 	}
 	if p.currentLeader != noLeader {
-		w.leader(1, p.currentLeader)
+		w.writeCurrentLeader(1, p.currentLeader)
 	}
 }
 

@@ -9,9 +9,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
 
-// offsetCommit serves OffsetCommit (8), versions 0 to 10. It answers partitions that do
-// not exist or that the client may not read, and sends the others to the coordinator.
-// Version 10 has topic ids instead of names.
+// offsetCommit serves OffsetCommit (8), versions 0 to 10. It returns errors for partitions
+// that do not exist or that the client may not read, and sends the other partitions to the
+// coordinator. Version 10 has topic ids instead of names.
 func offsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetCommitRequest) (*kmsg.OffsetCommitResponse, error) {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	refuseAll := func(topics []kmsg.OffsetCommitRequestTopic, errorCode int16) {
@@ -19,7 +19,7 @@ func offsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetCom
 			resp.Topics = append(resp.Topics, refusedCommit(t, errorCode))
 		}
 	}
-	if !env.mayGroup(call.Conn, kmsg.ACLOperationRead, req.Group) {
+	if !env.mayAccessGroup(call.Conn, kmsg.ACLOperationRead, req.Group) {
 		refuseAll(req.Topics, kerr.GroupAuthorizationFailed.Code)
 		return resp, nil
 	}
@@ -35,13 +35,13 @@ func offsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetCom
 		}
 		topic, ok := im.Topic(t.Topic)
 		switch {
-		case (req.Version < 10 || t.Topic != "") && !env.mayTopic(call.Conn, kmsg.ACLOperationRead, t.Topic):
+		case (req.Version < 10 || t.Topic != "") && !env.mayAccessTopic(call.Conn, kmsg.ACLOperationRead, t.Topic):
 			refuseAll([]kmsg.OffsetCommitRequestTopic{t}, kerr.TopicAuthorizationFailed.Code)
 		case !ok:
 			refuseAll([]kmsg.OffsetCommitRequestTopic{t}, missing)
 		default:
 			t.TopicID = topic.ID
-			there, gone := splitPartitions(t, int32(len(topic.Partitions)))
+			there, gone := splitExistingPartitions(t, int32(len(topic.Partitions)))
 			if len(gone.Partitions) > 0 {
 				refuseAll([]kmsg.OffsetCommitRequestTopic{gone}, kerr.UnknownTopicOrPartition.Code)
 			}
@@ -64,17 +64,17 @@ func offsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetCom
 	if err != nil {
 		more := make([]kmsg.OffsetCommitResponseTopic, len(known))
 		for i, t := range known {
-			more[i] = refusedCommit(t, coordinatorCode(err))
+			more[i] = refusedCommit(t, coordinatorErrorCode(err))
 		}
-		resp.Topics = mergeCommits(resp.Topics, more)
+		resp.Topics = mergeCommitResults(resp.Topics, more)
 	} else {
-		resp.Topics = mergeCommits(resp.Topics, out.(*kmsg.OffsetCommitResponse).Topics)
+		resp.Topics = mergeCommitResults(resp.Topics, out.(*kmsg.OffsetCommitResponse).Topics)
 	}
 	return resp, nil
 }
 
-// splitPartitions splits the partitions of a topic into existing and missing ones.
-func splitPartitions(t kmsg.OffsetCommitRequestTopic, count int32) (there, gone kmsg.OffsetCommitRequestTopic) {
+// splitExistingPartitions splits the partitions of a topic into existing and missing ones.
+func splitExistingPartitions(t kmsg.OffsetCommitRequestTopic, count int32) (there, gone kmsg.OffsetCommitRequestTopic) {
 	there, gone = t, t
 	there.Partitions, gone.Partitions = nil, nil
 	for _, p := range t.Partitions {
@@ -87,8 +87,8 @@ func splitPartitions(t kmsg.OffsetCommitRequestTopic, count int32) (there, gone 
 	return there, gone
 }
 
-// mergeCommits adds answers to a list that has one entry for each topic.
-func mergeCommits(to, more []kmsg.OffsetCommitResponseTopic) []kmsg.OffsetCommitResponseTopic {
+// mergeCommitResults merges two lists of commit results, keeping one entry per topic.
+func mergeCommitResults(to, more []kmsg.OffsetCommitResponseTopic) []kmsg.OffsetCommitResponseTopic {
 	type key struct {
 		name string
 		id   [16]byte
@@ -122,8 +122,9 @@ func refusedCommit(t kmsg.OffsetCommitRequestTopic, errorCode int16) kmsg.Offset
 	return rt
 }
 
-// offsetFetch serves OffsetFetch (9), versions 0 to 10. From version 2 on, null topics
-// mean all. Version 8 adds several groups. Version 10 has topic ids instead of names.
+// offsetFetch serves OffsetFetch (9), versions 0 to 10. From version 2 on, a null topic list
+// means all topics. Version 8 allows several groups per request. Version 10 has topic ids
+// instead of names.
 func offsetFetch(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetFetchRequest) (*kmsg.OffsetFetchResponse, error) {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	if req.Version >= 8 {
@@ -132,7 +133,7 @@ func offsetFetch(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetFetc
 			if err != nil {
 				return resp, err
 			}
-			if err := call.charge(&rg); err != nil {
+			if err := call.reserveResponseMemory(&rg); err != nil {
 				return resp, err
 			}
 			resp.Groups = append(resp.Groups, rg)
@@ -153,13 +154,13 @@ func offsetFetch(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetFetc
 	if err != nil {
 		return resp, err
 	}
-	oldOffsetFetch(req, rg, resp)
+	fillLegacyOffsetFetchResponse(req, rg, resp)
 	return resp, nil
 }
 
-// oldOffsetFetch converts the answer of one group for versions below 8. Versions 0 and 1
+// fillLegacyOffsetFetchResponse converts the answer of one group for versions below 8. Versions 0 and 1
 // have no error code for the group, so each partition gets it.
-func oldOffsetFetch(req *kmsg.OffsetFetchRequest, rg kmsg.OffsetFetchResponseGroup, resp *kmsg.OffsetFetchResponse) {
+func fillLegacyOffsetFetchResponse(req *kmsg.OffsetFetchRequest, rg kmsg.OffsetFetchResponseGroup, resp *kmsg.OffsetFetchResponse) {
 	resp.ErrorCode = rg.ErrorCode
 	if rg.ErrorCode != 0 && req.Version < 2 {
 		for _, t := range req.Topics {
@@ -188,22 +189,24 @@ func oldOffsetFetch(req *kmsg.OffsetFetchRequest, rg kmsg.OffsetFetchResponseGro
 	}
 }
 
-// fetchOffsets answers one group, in the form of version 8 and later.
+// fetchOffsets returns the committed offsets of one group, in the response format of version 8
+// and later.
 func (e *Env) fetchOffsets(ctx context.Context, call *Call, req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) (kmsg.OffsetFetchResponseGroup, error) {
 	rg := kmsg.NewOffsetFetchResponseGroup()
 	rg.Group = g.Group
-	if !e.mayGroup(call.Conn, kmsg.ACLOperationDescribe, g.Group) {
+	if !e.mayAccessGroup(call.Conn, kmsg.ACLOperationDescribe, g.Group) {
 		rg.ErrorCode = kerr.GroupAuthorizationFailed.Code
 		return rg, nil
 	}
-	asked, refused := e.splitFetchable(call, req.Version, g)
-	// Ask the group even if no topic is left, because an error of the group comes first.
-	out, err := e.Groups.Ask(ctx, g.Group, group.Request{ClientID: call.Client(), Body: oneGroupFetch(req, asked)})
+	asked, refused := e.filterOffsetFetchTopics(call, req.Version, g)
+	// Ask the coordinator even if no topics remain, because a group-level error takes
+	// precedence over topic errors.
+	out, err := e.Groups.Ask(ctx, g.Group, group.Request{ClientID: call.Client(), Body: singleGroupOffsetFetchRequest(req, asked)})
 	if ctx.Err() != nil {
 		return rg, ctx.Err()
 	}
 	if err != nil {
-		rg.ErrorCode = coordinatorCode(err)
+		rg.ErrorCode = coordinatorErrorCode(err)
 		return rg, nil
 	}
 	answered := out.(*kmsg.OffsetFetchResponse).Groups[0]
@@ -213,7 +216,7 @@ func (e *Env) fetchOffsets(ctx context.Context, call *Call, req *kmsg.OffsetFetc
 	}
 	im := e.Image()
 	for _, t := range answered.Topics {
-		if !e.mayTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
+		if !e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
 			continue // If all topics are requested, those that the client may not describe are left out.
 		}
 		if req.Version >= 10 && t.TopicID == [16]byte{} {
@@ -229,18 +232,18 @@ func (e *Env) fetchOffsets(ctx context.Context, call *Call, req *kmsg.OffsetFetc
 	return rg, nil
 }
 
-// oneGroupFetch returns the request for the shard of one group. Its version is 8 or
-// later.
-func oneGroupFetch(req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) *kmsg.OffsetFetchRequest {
+// singleGroupOffsetFetchRequest builds an OffsetFetch request for a single group, to send to the group's
+// coordinator shard. The request has version 8 or later.
+func singleGroupOffsetFetchRequest(req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) *kmsg.OffsetFetchRequest {
 	body := kmsg.NewPtrOffsetFetchRequest()
 	body.Version, body.RequireStable = max(req.Version, 8), req.RequireStable
 	body.Groups = []kmsg.OffsetFetchRequestGroup{g}
 	return body
 }
 
-// splitFetchable splits the requested topics into those for the shard and those that are
-// answered here.
-func (e *Env) splitFetchable(call *Call, version int16, g kmsg.OffsetFetchRequestGroup) (asked kmsg.OffsetFetchRequestGroup, refused []kmsg.OffsetFetchResponseGroupTopic) {
+// filterOffsetFetchTopics splits the requested topics into topics to send to the coordinator and topics
+// that are rejected with an error.
+func (e *Env) filterOffsetFetchTopics(call *Call, version int16, g kmsg.OffsetFetchRequestGroup) (asked kmsg.OffsetFetchRequestGroup, refused []kmsg.OffsetFetchResponseGroupTopic) {
 	asked = g
 	if g.Topics == nil {
 		return asked, nil
@@ -256,7 +259,7 @@ func (e *Env) splitFetchable(call *Call, version int16, g kmsg.OffsetFetchReques
 				errorCode = kerr.UnknownTopicID.Code
 			}
 		}
-		if errorCode == 0 && !e.mayTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
+		if errorCode == 0 && !e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
 			errorCode = kerr.TopicAuthorizationFailed.Code
 		}
 		if errorCode == 0 {
@@ -280,7 +283,7 @@ func (e *Env) splitFetchable(call *Call, version int16, g kmsg.OffsetFetchReques
 // topics that no member of the group subscribes to.
 func offsetDelete(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetDeleteRequest) (*kmsg.OffsetDeleteResponse, error) {
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
-	if !env.mayGroup(call.Conn, kmsg.ACLOperationDelete, req.Group) {
+	if !env.mayAccessGroup(call.Conn, kmsg.ACLOperationDelete, req.Group) {
 		resp.ErrorCode = kerr.GroupAuthorizationFailed.Code
 		return resp, nil
 	}
@@ -293,7 +296,7 @@ func offsetDelete(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetDel
 	for _, t := range req.Topics {
 		errorCode := int16(0)
 		topic, ok := im.Topic(t.Topic)
-		if !env.mayTopic(call.Conn, kmsg.ACLOperationRead, t.Topic) {
+		if !env.mayAccessTopic(call.Conn, kmsg.ACLOperationRead, t.Topic) {
 			errorCode = kerr.TopicAuthorizationFailed.Code
 		} else if !ok {
 			errorCode = kerr.UnknownTopicOrPartition.Code
@@ -319,13 +322,14 @@ func offsetDelete(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetDel
 			body.Topics = append(body.Topics, there)
 		}
 	}
-	// Ask the group even if no topic is left, because an error of the group comes first.
+	// Ask the coordinator even if no topics remain, because a group-level error takes
+	// precedence over topic errors.
 	out, err := env.Groups.Ask(ctx, req.Group, group.Request{ClientID: call.Client(), Body: &body})
 	switch {
 	case ctx.Err() != nil:
 		return resp, ctx.Err()
 	case err != nil:
-		return &kmsg.OffsetDeleteResponse{Version: resp.Version, ErrorCode: coordinatorCode(err)}, nil
+		return &kmsg.OffsetDeleteResponse{Version: resp.Version, ErrorCode: coordinatorErrorCode(err)}, nil
 	}
 	answered := out.(*kmsg.OffsetDeleteResponse)
 	if answered.ErrorCode != 0 {

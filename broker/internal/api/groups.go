@@ -15,16 +15,15 @@ import (
 
 // Groups is the group coordinator on this broker.
 type Groups interface {
-	// Ask sends an input to the shard of a group and waits for its reply. The errors are
-	// coordinator.ErrLoading, ErrNotCoordinator, ErrUnavailable and that of ctx.
+	// Ask sends a request to the coordinator shard that owns a group, and waits for the reply.
+	// It can fail with coordinator.ErrLoading, ErrNotCoordinator, ErrUnavailable or ctx.Err().
 	Ask(ctx context.Context, groupID string, in any) (any, error)
-	// AskAll sends an input to every shard of this broker.
+	// AskAll sends a request to every group coordinator shard on this broker.
 	AskAll(ctx context.Context, newInput func() any) ([]any, error)
 	// OffsetsPartition returns the partition of __consumer_offsets for a group.
 	OffsetsPartition(groupID string) int32
-	// Mark writes the end of a producer's transaction to a partition of
-	// __consumer_offsets and waits until it is committed. The errors are those of Ask and
-	// of the log.
+	// Mark writes a transaction marker to a partition of __consumer_offsets and waits until
+	// the marker is committed. It returns the same errors as Ask, or an error from the log.
 	Mark(ctx context.Context, partition int32, m coordinator.Marker) error
 	// Coordinator returns the broker that coordinates a group. It creates
 	// __consumer_offsets if necessary.
@@ -37,8 +36,8 @@ const (
 	coordinatorOfTransactions = 1
 )
 
-// coordinatorCode returns the code for a request that the coordinator did not answer.
-func coordinatorCode(err error) int16 {
+// coordinatorErrorCode returns the code for a request that the coordinator did not answer.
+func coordinatorErrorCode(err error) int16 {
 	switch {
 	case err == nil:
 		return 0
@@ -50,11 +49,11 @@ func coordinatorCode(err error) int16 {
 	return kerr.CoordinatorNotAvailable.Code
 }
 
-// askGroup sends a request to the shard of its group. If the shard does not answer,
-// failed writes the error code into the response.
-func askGroup[R kmsg.Response](ctx context.Context, env *Env, call *Call, groupID string, body kmsg.Request, failed func(resp R, errorCode int16)) (R, error) {
+// askGroupCoordinator sends a request to the coordinator shard that owns the group. If the shard does not
+// reply, askGroupCoordinator calls the failed callback to set the error code in the response.
+func askGroupCoordinator[R kmsg.Response](ctx context.Context, env *Env, call *Call, groupID string, body kmsg.Request, failed func(resp R, errorCode int16)) (R, error) {
 	resp := body.ResponseKind().(R)
-	if !env.mayGroup(call.Conn, kmsg.ACLOperationRead, groupID) {
+	if !env.mayAccessGroup(call.Conn, kmsg.ACLOperationRead, groupID) {
 		failed(resp, kerr.GroupAuthorizationFailed.Code)
 		return resp, nil
 	}
@@ -65,7 +64,7 @@ func askGroup[R kmsg.Response](ctx context.Context, env *Env, call *Call, groupI
 	if ctx.Err() != nil {
 		return resp, ctx.Err() // The client is gone.
 	}
-	failed(resp, coordinatorCode(err))
+	failed(resp, coordinatorErrorCode(err))
 	return resp, nil
 }
 
@@ -89,32 +88,32 @@ func findCoordinator(ctx context.Context, env *Env, call *Call, req *kmsg.FindCo
 	return resp, nil
 }
 
-// coordinatorOf returns the answer for one key.
+// coordinatorOf returns the FindCoordinator result for one group id or transactional id.
 func (e *Env) coordinatorOf(ctx context.Context, call *Call, kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
 	c := kmsg.NewFindCoordinatorResponseCoordinator()
 	c.Key, c.NodeID, c.Port = key, -1, -1
 	refuse := func(err *kerr.Error) kmsg.FindCoordinatorResponseCoordinator {
 		c.ErrorCode, c.ErrorMessage = err.Code, kmsg.StringPtr(err.Description)
 		if err == kerr.CoordinatorNotAvailable && call.Version >= 4 {
-			c.ErrorMessage = kmsg.StringPtr("") // Kafka has a message only after an exception.
+			c.ErrorMessage = kmsg.StringPtr("") // Kafka sets a message only if an exception was thrown.
 		}
 		return c
 	}
 	deny := func(err *kerr.Error) kmsg.FindCoordinatorResponseCoordinator {
 		c.ErrorCode, c.ErrorMessage = err.Code, deniedMessage(err)
 		if call.Version >= 4 {
-			c.ErrorMessage = kmsg.StringPtr("") // The same.
+			c.ErrorMessage = kmsg.StringPtr("") // Kafka sends an empty message here too.
 		}
 		return c
 	}
 	find := e.Groups.Coordinator
 	switch {
 	case kind == coordinatorOfGroups:
-		if !e.mayGroup(call.Conn, kmsg.ACLOperationDescribe, key) {
+		if !e.mayAccessGroup(call.Conn, kmsg.ACLOperationDescribe, key) {
 			return deny(kerr.GroupAuthorizationFailed)
 		}
 	case kind == coordinatorOfTransactions:
-		if !e.mayTransactionalID(call.Conn, kmsg.ACLOperationDescribe, key) {
+		if !e.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationDescribe, key) {
 			return deny(kerr.TransactionalIDAuthorizationFailed)
 		}
 		find = e.Transactions.Coordinator
@@ -146,7 +145,7 @@ func (e *Env) coordinatorOf(ctx context.Context, call *Call, kind int8, key stri
 // new member first gets its id and must join again with it. Version 5 adds static
 // members.
 func joinGroup(ctx context.Context, env *Env, call *Call, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, error) {
-	return askGroup(ctx, env, call, req.Group, req, func(resp *kmsg.JoinGroupResponse, errorCode int16) {
+	return askGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.JoinGroupResponse, errorCode int16) {
 		resp.ErrorCode, resp.Generation, resp.MemberID = errorCode, -1, req.MemberID
 		if errorCode == kerr.GroupAuthorizationFailed.Code {
 			resp.MemberID = "" // As in Kafka, an error from before the group was asked has no member id.
@@ -160,14 +159,14 @@ func joinGroup(ctx context.Context, env *Env, call *Call, req *kmsg.JoinGroupReq
 // syncGroup serves SyncGroup (14), versions 0 to 5. The leader of the group sends the
 // assignments of all members, and each member gets its own.
 func syncGroup(ctx context.Context, env *Env, call *Call, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
-	// From version 5 on, a member must send its protocol (KIP-559). Kafka checks this
-	// before the rights and before the group.
+	// From version 5 on, a member must send its protocol type and name (KIP-559). Kafka checks
+	// this before authorization and before it looks up the group.
 	if req.Version >= 5 && (req.ProtocolType == nil || req.Protocol == nil) {
 		resp := req.ResponseKind().(*kmsg.SyncGroupResponse)
 		resp.ErrorCode = kerr.InconsistentGroupProtocol.Code
 		return resp, nil
 	}
-	return askGroup(ctx, env, call, req.Group, req, func(resp *kmsg.SyncGroupResponse, errorCode int16) {
+	return askGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.SyncGroupResponse, errorCode int16) {
 		resp.ErrorCode, resp.MemberAssignment = errorCode, []byte{}
 	})
 }
@@ -176,7 +175,7 @@ func syncGroup(ctx context.Context, env *Env, call *Call, req *kmsg.SyncGroupReq
 // tells it about a rebalance. While the group is loading, the response has no error,
 // because each member gets a full session timeout after loading.
 func heartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.HeartbeatRequest) (*kmsg.HeartbeatResponse, error) {
-	return askGroup(ctx, env, call, req.Group, req, func(resp *kmsg.HeartbeatResponse, errorCode int16) {
+	return askGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.HeartbeatResponse, errorCode int16) {
 		if errorCode != kerr.CoordinatorLoadInProgress.Code {
 			resp.ErrorCode = errorCode
 		}
@@ -186,7 +185,7 @@ func heartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.HeartbeatReq
 // leaveGroup serves LeaveGroup (13), versions 0 to 5. From version 3 on, several members
 // can leave at once.
 func leaveGroup(ctx context.Context, env *Env, call *Call, req *kmsg.LeaveGroupRequest) (*kmsg.LeaveGroupResponse, error) {
-	return askGroup(ctx, env, call, req.Group, req, func(resp *kmsg.LeaveGroupResponse, errorCode int16) {
+	return askGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.LeaveGroupResponse, errorCode int16) {
 		resp.ErrorCode = errorCode
 	})
 }
@@ -203,17 +202,17 @@ func consumerGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg
 	case !env.servesConsumerGroups():
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
 		return resp, nil
-	case !env.mayGroup(call.Conn, kmsg.ACLOperationRead, req.Group):
+	case !env.mayAccessGroup(call.Conn, kmsg.ACLOperationRead, req.Group):
 		resp.ErrorCode = kerr.GroupAuthorizationFailed.Code
 		return resp, nil
 	}
 	for _, topic := range req.SubscribedTopicNames {
-		if !env.mayTopic(call.Conn, kmsg.ACLOperationDescribe, topic) {
+		if !env.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, topic) {
 			resp.ErrorCode = kerr.TopicAuthorizationFailed.Code
 			return resp, nil
 		}
 	}
-	return askGroup(ctx, env, call, req.Group, req, func(resp *kmsg.ConsumerGroupHeartbeatResponse, errorCode int16) {
+	return askGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.ConsumerGroupHeartbeatResponse, errorCode int16) {
 		resp.ErrorCode = errorCode
 	})
 }
@@ -228,25 +227,25 @@ func (e *Env) groupRequest(call *Call, body kmsg.Request) group.Request {
 	rq := group.Request{ClientID: call.Client(), ClientHost: "/" + call.Conn.Host(), Body: body}
 	if e.Image != nil {
 		if im := e.Image(); im != nil {
-			rq.Cluster = groupCluster{im}
+			rq.Cluster = groupMetadataAdapter{im}
 		}
 	}
 	if e.Authorize != nil {
-		rq.Visible = func(topic string) bool { return e.mayTopic(call.Conn, kmsg.ACLOperationDescribe, topic) }
+		rq.Visible = func(topic string) bool { return e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, topic) }
 	}
 	return rq
 }
 
-// groupCluster gives the group coordinator access to an image.
-type groupCluster struct{ im *controller.Image }
+// groupMetadataAdapter gives the group coordinator access to a metadata image.
+type groupMetadataAdapter struct{ im *controller.Image }
 
-var _ group.Cluster = groupCluster{}
+var _ group.Cluster = groupMetadataAdapter{}
 
 // Version implements group.Cluster.
-func (c groupCluster) Version() int64 { return c.im.Offset }
+func (c groupMetadataAdapter) Version() int64 { return c.im.Offset }
 
 // Topic implements group.Cluster.
-func (c groupCluster) Topic(name string) (group.Topic, bool) {
+func (c groupMetadataAdapter) Topic(name string) (group.Topic, bool) {
 	t, ok := c.im.Topic(name)
 	if !ok {
 		return group.Topic{}, false
@@ -255,7 +254,7 @@ func (c groupCluster) Topic(name string) (group.Topic, bool) {
 }
 
 // TopicByID implements group.Cluster.
-func (c groupCluster) TopicByID(id [16]byte) (group.Topic, bool) {
+func (c groupMetadataAdapter) TopicByID(id [16]byte) (group.Topic, bool) {
 	t, ok := c.im.TopicByID(id)
 	if !ok {
 		return group.Topic{}, false
@@ -263,7 +262,7 @@ func (c groupCluster) TopicByID(id [16]byte) (group.Topic, bool) {
 	return c.topic(t), true
 }
 
-func (c groupCluster) topic(t *controller.Topic) group.Topic {
+func (c groupMetadataAdapter) topic(t *controller.Topic) group.Topic {
 	return group.Topic{ID: t.ID, Name: t.Name, Partitions: int32(len(t.Partitions)), Racks: func(n int32) (racks []string) {
 		p, ok := t.Partition(n)
 		if !ok {
@@ -279,7 +278,7 @@ func (c groupCluster) topic(t *controller.Topic) group.Topic {
 }
 
 // TopicNames implements group.Cluster.
-func (c groupCluster) TopicNames() iter.Seq[string] {
+func (c groupMetadataAdapter) TopicNames() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for t := range c.im.Topics() {
 			if !yield(t.Name) {
@@ -290,6 +289,6 @@ func (c groupCluster) TopicNames() iter.Seq[string] {
 }
 
 // GroupConfig implements group.Cluster.
-func (c groupCluster) GroupConfig(id string) map[string]string {
+func (c groupMetadataAdapter) GroupConfig(id string) map[string]string {
 	return c.im.Config(controller.KindGroup, id)
 }

@@ -8,16 +8,17 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/formation"
 )
 
-// Identity is what a controller can tell about itself before it has read any metadata: its cluster,
-// or its own ids and address if its directory is still empty. It travels in a DescribeCluster
-// response.
+// Identity describes a controller that has not read any metadata yet. It holds the cluster id
+// or, if the data directory is still empty, the node's own ids and address. It is sent in a
+// DescribeCluster response.
 type Identity formation.Answer
 
 // directoryTag is the tagged field with the directory id. Kafka has no such field, because its
 // nodes do not run before they are formatted.
 const directoryTag = 10_000
 
-// hasLogTag is the tagged field of a node that has metadata records, but has not applied them yet.
+// hasLogTag is the tagged field that a node sets if it has metadata records but has not
+// applied them yet.
 const hasLogTag = 10_001
 
 // Serve answers ApiVersions and DescribeCluster, and closes the connection after other requests.
@@ -28,7 +29,7 @@ func (id Identity) Serve(ctx context.Context, call *Call) (Answer, error) {
 	case call.Key == int16(kmsg.ApiVersions):
 		return env.Serve(ctx, call)
 	case call.Key != int16(kmsg.DescribeCluster) || call.Version < r.min || call.Version > r.max:
-		return Answer{None: true, Close: true}, nil // The sender is early, and tries again.
+		return Answer{None: true, Close: true}, nil // This node is not ready yet; the sender will retry.
 	}
 	resp := kmsg.NewPtrDescribeClusterResponse()
 	resp.EndpointType, resp.ClusterID = int8(endpointControllers), id.ClusterID
@@ -44,11 +45,12 @@ func (id Identity) Serve(ctx context.Context, call *Call) (Answer, error) {
 	return env.encode(call, call.Version, resp), nil
 }
 
-// ReadIdentity reads the response of any controller, also of Apache Kafka; false if it names
-// neither a cluster nor an empty node.
+// ReadIdentity extracts the Identity from the DescribeCluster response of a Moldau or Apache
+// Kafka controller. ok is false if the response describes neither a cluster nor a node with an
+// empty data directory.
 func ReadIdentity(resp *kmsg.DescribeClusterResponse) (id Identity, ok bool) {
 	if resp.ClusterID != "" || len(resp.Brokers) != 1 {
-		id = Identity{ClusterID: resp.ClusterID, HasLog: len(resp.Brokers) > 0} // Registered controllers come from the log.
+		id = Identity{ClusterID: resp.ClusterID, HasLog: len(resp.Brokers) > 0} // A node that lists controllers has read them from its log.
 		resp.UnknownTags.Each(func(tag uint32, _ []byte) { id.HasLog = id.HasLog || tag == hasLogTag })
 		return id, resp.ClusterID != ""
 	}

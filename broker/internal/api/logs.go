@@ -14,17 +14,17 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// listOffsets serves ListOffsets (2), versions 1 to 11: the offset for a timestamp, or
-// for a constant that stands for an end of the log.
+// listOffsets serves ListOffsets (2), versions 1 to 11. It returns the offset for a timestamp,
+// or for a special timestamp such as earliest or latest.
 //
-// Version 2 adds the isolation level, 4 leader epochs, 10 a timeout that only matters for
-// tiered storage. Versions 7, 8, 9 and 11 each add a constant.
+// Version 2 adds the isolation level, version 4 leader epochs, and version 10 a timeout that
+// only matters for tiered storage. Versions 7, 8, 9 and 11 each add a special timestamp.
 //
 // As in Kafka, topics that the client may not describe come last, and repeated partitions
 // are answered once.
 func listOffsets(_ context.Context, env *Env, call *Call, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
 	resp := kmsg.NewPtrListOffsetsResponse()
-	view, twice := env.view(call), duplicates(req)
+	view, twice := env.view(call), duplicatePartitions(req)
 	served := newTopicMerger(func(into *kmsg.ListOffsetsResponseTopic, more kmsg.ListOffsetsResponseTopic) {
 		into.Partitions = append(into.Partitions, more.Partitions...)
 	})
@@ -32,9 +32,9 @@ func listOffsets(_ context.Context, env *Env, call *Call, req *kmsg.ListOffsetsR
 	for _, t := range req.Topics {
 		rt := kmsg.NewListOffsetsResponseTopic()
 		rt.Topic = t.Topic
-		if !env.mayTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
+		if !env.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
 			for _, p := range t.Partitions {
-				rt.Partitions = append(rt.Partitions, failedOffset(p.Partition, kerr.TopicAuthorizationFailed.Code))
+				rt.Partitions = append(rt.Partitions, listOffsetsErrorResult(p.Partition, kerr.TopicAuthorizationFailed.Code))
 			}
 			refused = append(refused, rt)
 			continue
@@ -46,15 +46,15 @@ func listOffsets(_ context.Context, env *Env, call *Call, req *kmsg.ListOffsetsR
 				continue // A repeated partition was answered already.
 			}
 			delete(twice, tp)
-			rp := failedOffset(p.Partition, 0)
+			rp := listOffsetsErrorResult(p.Partition, 0)
 			switch {
 			case again:
 				rp.ErrorCode = kerr.InvalidRequest.Code
-			case !knownTimestamp(p.Timestamp, req.Version):
+			case !isSupportedTimestamp(p.Timestamp, req.Version):
 				rp.ErrorCode = kerr.UnsupportedVersion.Code
 			default:
 				found, err := view.listOffset(req, t.Topic, p)
-				if rp.ErrorCode = listOffsetsCode(err, req.Version); err == nil {
+				if rp.ErrorCode = listOffsetsErrorCode(err, req.Version); err == nil {
 					rp.Offset, rp.Timestamp, rp.LeaderEpoch = found.Offset, found.TimestampMs, found.Epoch
 				}
 			}
@@ -68,8 +68,8 @@ func listOffsets(_ context.Context, env *Env, call *Call, req *kmsg.ListOffsetsR
 	return resp, nil
 }
 
-// failedOffset returns the answer for a partition without an offset.
-func failedOffset(partition int32, errorCode int16) kmsg.ListOffsetsResponseTopicPartition {
+// listOffsetsErrorResult returns a ListOffsets partition result that has an error code and no offset.
+func listOffsetsErrorResult(partition int32, errorCode int16) kmsg.ListOffsetsResponseTopicPartition {
 	rp := kmsg.NewListOffsetsResponseTopicPartition()
 	rp.Partition, rp.ErrorCode, rp.Offset, rp.Timestamp, rp.LeaderEpoch = partition, errorCode, -1, -1, -1
 	return rp
@@ -89,9 +89,9 @@ func (v clusterView) listOffset(req *kmsg.ListOffsetsRequest, topic string, p km
 	return r.ListOffset(p.Timestamp, o)
 }
 
-// listOffsetsCode returns the code of an error. Versions below 5 have no code for a new
+// listOffsetsErrorCode returns the code of an error. Versions below 5 have no code for a new
 // leader that does not know its high watermark yet (KIP-207).
-func listOffsetsCode(err error, version int16) int16 {
+func listOffsetsErrorCode(err error, version int16) int16 {
 	c := errorCodeOf(err)
 	if c == kerr.OffsetNotAvailable.Code && version < 5 {
 		return kerr.LeaderNotAvailable.Code
@@ -99,8 +99,9 @@ func listOffsetsCode(err error, version int16) int16 {
 	return c
 }
 
-// knownTimestamp reports whether a timestamp is valid in a version.
-func knownTimestamp(ms int64, version int16) bool {
+// isSupportedTimestamp reports whether the given ListOffsets version supports the timestamp value
+// ms.
+func isSupportedTimestamp(ms int64, version int16) bool {
 	switch ms {
 	case replica.MaxTimestamp:
 		return version >= 7
@@ -119,8 +120,8 @@ type topicPartition struct {
 	partition int32
 }
 
-// duplicates returns the partitions that a request repeats.
-func duplicates(req *kmsg.ListOffsetsRequest) map[topicPartition]bool {
+// duplicatePartitions returns the partitions that a request repeats.
+func duplicatePartitions(req *kmsg.ListOffsetsRequest) map[topicPartition]bool {
 	seen := make(map[topicPartition]bool)
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
@@ -137,12 +138,12 @@ func duplicates(req *kmsg.ListOffsetsRequest) map[topicPartition]bool {
 func offsetForLeaderEpoch(_ context.Context, env *Env, call *Call, req *kmsg.OffsetForLeaderEpochRequest) (*kmsg.OffsetForLeaderEpochResponse, error) {
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 	view := env.view(call)
-	all := env.mayCluster(call.Conn, kmsg.ACLOperationClusterAction)
-	var refused []kmsg.OffsetForLeaderEpochResponseTopic // Kafka answers them last.
+	all := env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction)
+	var refused []kmsg.OffsetForLeaderEpochResponseTopic // Unauthorized topics; Kafka lists them last.
 	for _, t := range req.Topics {
 		rt := kmsg.NewOffsetForLeaderEpochResponseTopic()
 		rt.Topic = t.Topic
-		may := all || env.mayTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic)
+		may := all || env.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic)
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 			rp.Partition, rp.LeaderEpoch, rp.EndOffset = p.Partition, -1, -1
@@ -167,20 +168,20 @@ func offsetForLeaderEpoch(_ context.Context, env *Env, call *Call, req *kmsg.Off
 	return resp, nil
 }
 
-// deleteRecords serves DeleteRecords (21), versions 0 to 2. It moves the log start of
-// partitions up to an offset. It answers with the new low watermark when all live
-// replicas have followed, or at the timeout of the request.
+// deleteRecords serves DeleteRecords (21), versions 0 to 2. It advances the log start offset
+// of partitions. It responds with the new low watermark when all live replicas have advanced
+// their log start offset too, or when the request times out.
 func deleteRecords(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(max(req.TimeoutMillis, 0))*time.Millisecond)
 	defer cancel()
 	resp := kmsg.NewPtrDeleteRecordsResponse()
 	view := env.view(call)
 	var waiting sync.WaitGroup // All partitions wait at the same time.
-	for _, t := range lastNamed(req.Topics) {
+	for _, t := range dedupePartitionsKeepLast(req.Topics) {
 		rt := kmsg.NewDeleteRecordsResponseTopic()
 		rt.Topic = t.Topic
 		rt.Partitions = make([]kmsg.DeleteRecordsResponseTopicPartition, len(t.Partitions))
-		may := env.mayTopic(call.Conn, kmsg.ACLOperationDelete, t.Topic)
+		may := env.mayAccessTopic(call.Conn, kmsg.ACLOperationDelete, t.Topic)
 		for i, p := range t.Partitions {
 			rp := &rt.Partitions[i]
 			rp.Default()
@@ -209,8 +210,9 @@ func deleteRecords(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteRe
 	return resp, nil
 }
 
-// lastNamed removes repeated partitions. As in Kafka, the last offset counts.
-func lastNamed(topics []kmsg.DeleteRecordsRequestTopic) (once []kmsg.DeleteRecordsRequestTopic) {
+// dedupePartitionsKeepLast removes duplicate partitions from a DeleteRecords request. As in Kafka, the offset
+// of the last duplicate is used.
+func dedupePartitionsKeepLast(topics []kmsg.DeleteRecordsRequestTopic) (once []kmsg.DeleteRecordsRequestTopic) {
 	topicAt, partAt := make(map[string]int), make(map[topicPartition]int)
 	for _, t := range topics {
 		for _, p := range t.Partitions {
@@ -243,11 +245,11 @@ func describeProducers(_ context.Context, env *Env, call *Call, req *kmsg.Descri
 		refusal, message := view.mayDescribeProducers(t.Topic)
 		for _, n := range t.Partitions {
 			rp := kmsg.NewDescribeProducersResponseTopicPartition()
-			rp.Partition, rp.ErrorCode, rp.ErrorMessage = n, refusal, orNull(message)
+			rp.Partition, rp.ErrorCode, rp.ErrorMessage = n, refusal, nilIfEmpty(message)
 			if refusal == 0 {
 				rp.ActiveProducers, rp.ErrorCode = view.producers(t.Topic, n)
 			}
-			if err := call.charge(&rp); err != nil {
+			if err := call.reserveResponseMemory(&rp); err != nil {
 				return resp, err
 			}
 			rt.Partitions = append(rt.Partitions, rp)
@@ -257,13 +259,13 @@ func describeProducers(_ context.Context, env *Env, call *Call, req *kmsg.Descri
 	return resp, nil
 }
 
-// mayDescribeProducers returns the refusal for a topic; a code of 0 means that there is
-// none.
+// mayDescribeProducers checks that a topic exists and that the client may read it. It returns
+// an error code and a message, or code 0 on success.
 func (v clusterView) mayDescribeProducers(topic string) (refusal int16, message string) {
 	if wrong := controller.CheckTopicName(topic); wrong != "" {
 		return kerr.InvalidTopicException.Code, wrong
 	}
-	if !v.env.mayTopic(v.call.Conn, kmsg.ACLOperationRead, topic) {
+	if !v.env.mayAccessTopic(v.call.Conn, kmsg.ACLOperationRead, topic) {
 		return kerr.TopicAuthorizationFailed.Code, *deniedMessage(kerr.TopicAuthorizationFailed)
 	}
 	if _, ok := v.image.Topic(topic); !ok {
@@ -299,7 +301,7 @@ func (v clusterView) producers(topic string, n int32) ([]kmsg.DescribeProducersR
 // of the volume.
 func describeLogDirs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeLogDirsRequest) (*kmsg.DescribeLogDirsResponse, error) {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
-	if !env.mayCluster(call.Conn, kmsg.ACLOperationDescribe) {
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		return resp, nil
 	}
@@ -317,7 +319,7 @@ func describeLogDirs(_ context.Context, env *Env, call *Call, req *kmsg.Describe
 
 // logDirTopics returns the requested partitions that this broker has, by topic.
 func (e *Env) logDirTopics(req *kmsg.DescribeLogDirsRequest) (topics []kmsg.DescribeLogDirsResponseDirTopic) {
-	for _, p := range e.askedReplicas(req) {
+	for _, p := range e.requestedReplicas(req) {
 		if n := len(topics); n == 0 || topics[n-1].Topic != p.Topic() {
 			t := kmsg.NewDescribeLogDirsResponseDirTopic()
 			t.Topic = p.Topic()
@@ -332,9 +334,9 @@ func (e *Env) logDirTopics(req *kmsg.DescribeLogDirsRequest) (topics []kmsg.Desc
 	return topics
 }
 
-// askedReplicas returns the requested replicas in order, or all if the request names
+// requestedReplicas returns the requested replicas in order, or all if the request names
 // none.
-func (e *Env) askedReplicas(req *kmsg.DescribeLogDirsRequest) []*replica.Partition {
+func (e *Env) requestedReplicas(req *kmsg.DescribeLogDirsRequest) []*replica.Partition {
 	var found []*replica.Partition
 	if req.Topics == nil {
 		found = slices.Collect(e.Replicas.Partitions())

@@ -17,10 +17,10 @@ import (
 // addresses for clients of this listener, and the partitions and leaders of the requested
 // topics. It may create a missing topic.
 //
-// From version 1 on, null topics mean all and an empty list means none. From version 4
-// on, the client can forbid to create topics. Versions 8 to 10 have authorized operations
-// of the cluster. Version 10 adds topic ids, and from version 12 on clients can ask by
-// id.
+// From version 1 on, a null topic list means all topics and an empty list means none. From
+// version 4 on, the client can disable automatic topic creation. Versions 8 to 10 include the
+// authorized operations of the cluster. Version 10 adds topic ids, and from version 12 on
+// clients can request topics by id.
 func metadata(ctx context.Context, env *Env, call *Call, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	im := env.Image()
@@ -30,7 +30,7 @@ func metadata(ctx context.Context, env *Env, call *Call, req *kmsg.MetadataReque
 		rb.NodeID, rb.Rack = b.ID, b.Rack
 		rb.Host, rb.Port, _ = env.endpoint(call.Conn, b)
 		if b.ID == env.NodeID {
-			env.noteMisled(call.Conn, rb.Host)
+			env.warnIfLoopbackAdvertised(call.Conn, rb.Host)
 		}
 		resp.Brokers = append(resp.Brokers, rb)
 	}
@@ -39,17 +39,18 @@ func metadata(ctx context.Context, env *Env, call *Call, req *kmsg.MetadataReque
 	resp.AuthorizedOperations = unasked
 	if req.IncludeClusterAuthorizedOperations && req.Version >= 8 && req.Version <= 10 {
 		resp.AuthorizedOperations = 0
-		if env.mayCluster(call.Conn, kmsg.ACLOperationDescribe) {
+		if env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
 			resp.AuthorizedOperations = env.authorizedOperations(call.Conn, clusterOperations, kmsg.ACLResourceTypeCluster, clusterName)
 		}
 	}
 
 	m := metadataTopics{env: env, call: call, req: req, im: im}
-	resp.Topics = m.answer(ctx)
+	resp.Topics = m.describeRequested(ctx)
 	return resp, nil
 }
 
-// metadataTopics answers the topics of one Metadata request, from one image.
+// metadataTopics builds the topic entries of one Metadata response from a single metadata
+// image.
 type metadataTopics struct {
 	env  *Env
 	call *Call
@@ -57,17 +58,17 @@ type metadataTopics struct {
 	im   *controller.Image
 }
 
-func (m *metadataTopics) answer(ctx context.Context) []kmsg.MetadataResponseTopic {
+func (m *metadataTopics) describeRequested(ctx context.Context) []kmsg.MetadataResponseTopic {
 	if m.req.Topics == nil || m.req.Version == 0 && len(m.req.Topics) == 0 {
-		return m.all()
+		return m.describeAll()
 	}
-	byID := false // If there is any id, Kafka ignores the names.
+	byID := false // If any topic is requested by id, Kafka ignores all topic names.
 	for _, t := range m.req.Topics {
 		byID = byID || t.TopicID != [16]byte{}
 	}
 	for _, t := range m.req.Topics {
 		if t.Topic == nil && !byID || m.req.Version < 12 && (t.Topic == nil || byID) {
-			return m.refuse()
+			return m.rejectAll()
 		}
 	}
 	if byID {
@@ -76,10 +77,10 @@ func (m *metadataTopics) answer(ctx context.Context) []kmsg.MetadataResponseTopi
 	return m.byName(ctx)
 }
 
-// refuse answers INVALID_REQUEST for each topic, because one of them has neither a name
-// nor an id, or has an id in a version without ids. Kafka 4.2 answers
-// UNKNOWN_SERVER_ERROR if a name is missing from version 12 on.
-func (m *metadataTopics) refuse() []kmsg.MetadataResponseTopic {
+// rejectAll returns INVALID_REQUEST for every requested topic. It is used if a topic has neither
+// a name nor an id, or has an id in a version that does not support ids. From version 12 on,
+// Kafka 4.2 returns UNKNOWN_SERVER_ERROR for a missing name instead.
+func (m *metadataTopics) rejectAll() []kmsg.MetadataResponseTopic {
 	out := make([]kmsg.MetadataResponseTopic, 0, len(m.req.Topics))
 	for _, t := range m.req.Topics {
 		rt := m.errorTopic(t.Topic, t.TopicID, kerr.InvalidRequest.Code)
@@ -91,19 +92,19 @@ func (m *metadataTopics) refuse() []kmsg.MetadataResponseTopic {
 	return out
 }
 
-// all answers every topic that the client may describe.
-func (m *metadataTopics) all() []kmsg.MetadataResponseTopic {
+// describeAll returns the metadata of every topic that the client may describe.
+func (m *metadataTopics) describeAll() []kmsg.MetadataResponseTopic {
 	out := []kmsg.MetadataResponseTopic{}
 	for t := range m.im.Topics() {
-		if m.env.mayTopic(m.call.Conn, kmsg.ACLOperationDescribe, t.Name) {
+		if m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationDescribe, t.Name) {
 			out = append(out, m.topic(t))
 		}
 	}
 	return out
 }
 
-// byID answers topics by their ids. Unknown ids come first, and topics that the client
-// may not describe come last, as in Kafka.
+// byID returns the metadata of the topics requested by id. Unknown ids come first, and topics
+// that the client may not describe come last, as in Kafka.
 func (m *metadataTopics) byID() []kmsg.MetadataResponseTopic {
 	var unknown, found, refused []kmsg.MetadataResponseTopic
 	seen := map[[16]byte]bool{{}: true}
@@ -116,7 +117,7 @@ func (m *metadataTopics) byID() []kmsg.MetadataResponseTopic {
 		switch {
 		case !ok:
 			unknown = append(unknown, m.errorTopic(nil, asked.TopicID, kerr.UnknownTopicID.Code))
-		case !m.env.mayTopic(m.call.Conn, kmsg.ACLOperationDescribe, t.Name):
+		case !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationDescribe, t.Name):
 			// Leave out the name, because the client may not describe this topic.
 			refused = append(refused, m.errorTopic(nil, asked.TopicID, kerr.TopicAuthorizationFailed.Code))
 		default:
@@ -126,9 +127,9 @@ func (m *metadataTopics) byID() []kmsg.MetadataResponseTopic {
 	return slices.Concat(unknown, found, refused)
 }
 
-// byName answers topics by their names: first existing topics, then missing ones, then
-// those that the client may not create, then those that it may not describe. This is
-// Kafka's order.
+// byName returns the metadata of the topics requested by name, in Kafka's order: existing
+// topics, missing topics, topics that the client may not create, and topics that it may not
+// describe.
 func (m *metadataTopics) byName(ctx context.Context) []kmsg.MetadataResponseTopic {
 	var missing, uncreated, refused []kmsg.MetadataResponseTopic
 	out := []kmsg.MetadataResponseTopic{}
@@ -136,10 +137,10 @@ func (m *metadataTopics) byName(ctx context.Context) []kmsg.MetadataResponseTopi
 	for _, asked := range m.req.Topics {
 		name := *asked.Topic
 		if seen[name] {
-			continue // ksqlDB repeats topics. Kafka answers each once.
+			continue // ksqlDB sends duplicate topics; Kafka lists each only once.
 		}
 		seen[name] = true
-		if !m.env.mayTopic(m.call.Conn, kmsg.ACLOperationDescribe, name) {
+		if !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationDescribe, name) {
 			refused = append(refused, m.errorTopic(asked.Topic, [16]byte{}, kerr.TopicAuthorizationFailed.Code))
 			continue
 		}
@@ -158,7 +159,7 @@ func (m *metadataTopics) byName(ctx context.Context) []kmsg.MetadataResponseTopi
 			uncreated = append(uncreated, rt)
 			continue
 		}
-		rt.AuthorizedOperations = m.operations(name)
+		rt.AuthorizedOperations = m.authorizedOperations(name)
 		missing = append(missing, rt)
 	}
 	return append(out, slices.Concat(missing, uncreated, refused)...)
@@ -176,7 +177,7 @@ func (m *metadataTopics) create(ctx context.Context, name string) (*controller.T
 		}
 		return nil, kerr.UnknownTopicOrPartition
 	}
-	if !m.env.mayCluster(m.call.Conn, kmsg.ACLOperationCreate) && !m.env.mayTopic(m.call.Conn, kmsg.ACLOperationCreate, name) {
+	if !m.env.mayAccessCluster(m.call.Conn, kmsg.ACLOperationCreate) && !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationCreate, name) {
 		return nil, kerr.TopicAuthorizationFailed
 	}
 	err := m.env.AutoCreate(ctx, name)
@@ -189,11 +190,11 @@ func (m *metadataTopics) create(ctx context.Context, name string) (*controller.T
 	return nil, kerr.UnknownTopicOrPartition
 }
 
-// topic answers an existing topic.
+// topic returns the metadata of an existing topic.
 func (m *metadataTopics) topic(t *controller.Topic) kmsg.MetadataResponseTopic {
 	rt := m.errorTopic(kmsg.StringPtr(t.Name), t.ID, 0)
 	rt.IsInternal = isInternal(t.Name)
-	rt.AuthorizedOperations = m.operations(t.Name)
+	rt.AuthorizedOperations = m.authorizedOperations(t.Name)
 	rt.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
 	for i, p := range t.Partitions {
 		rt.Partitions[i] = m.partition(p)
@@ -201,8 +202,8 @@ func (m *metadataTopics) topic(t *controller.Topic) kmsg.MetadataResponseTopic {
 	return rt
 }
 
-// operations returns what the client may do with a topic, if the request asks for it.
-func (m *metadataTopics) operations(name string) int32 {
+// authorizedOperations returns what the client may do with a topic, if the request asks for it.
+func (m *metadataTopics) authorizedOperations(name string) int32 {
 	if !m.req.IncludeTopicAuthorizedOperations {
 		return unasked
 	}
@@ -215,7 +216,7 @@ func (m *metadataTopics) partition(p *controller.Partition) kmsg.MetadataRespons
 	rp.Replicas, rp.ISR = p.Replicas, p.ISR
 	rp.OfflineReplicas = m.env.offlineReplicas(m.call.Conn, m.im, p)
 	if m.req.Version == 0 { // Version 0 has no field for offline replicas.
-		m.onlyAlive(&rp)
+		m.removeOfflineReplicas(&rp)
 	}
 	leader, ok := m.im.Broker(p.Leader)
 	if !ok {
@@ -229,9 +230,9 @@ func (m *metadataTopics) partition(p *controller.Partition) kmsg.MetadataRespons
 	return rp
 }
 
-// onlyAlive removes replicas that clients cannot reach, and sets REPLICA_NOT_AVAILABLE if
+// removeOfflineReplicas removes replicas that clients cannot reach, and sets REPLICA_NOT_AVAILABLE if
 // there are any.
-func (m *metadataTopics) onlyAlive(rp *kmsg.MetadataResponseTopicPartition) {
+func (m *metadataTopics) removeOfflineReplicas(rp *kmsg.MetadataResponseTopicPartition) {
 	alive := func(ids []int32) (found []int32) {
 		for _, id := range ids {
 			if !slices.Contains(rp.OfflineReplicas, id) {
@@ -261,7 +262,7 @@ func (e *Env) offlineReplicas(c *Conn, im *controller.Image, p *controller.Parti
 	return out
 }
 
-// errorTopic returns the answer for a topic without partitions.
+// errorTopic returns a topic entry with the given error code and no partitions.
 func (m *metadataTopics) errorTopic(name *string, id [16]byte, errorCode int16) kmsg.MetadataResponseTopic {
 	rt := kmsg.NewMetadataResponseTopic()
 	rt.Topic, rt.TopicID, rt.ErrorCode, rt.AuthorizedOperations = name, id, errorCode, unasked
@@ -329,7 +330,7 @@ func describeTopicPartitions(_ context.Context, env *Env, call *Call, req *kmsg.
 			break
 		}
 	}
-	if len(req.Topics) > 0 { // As in Kafka, each page has these at its end.
+	if len(req.Topics) > 0 { // As in Kafka, unauthorized topics end every page.
 		for _, name := range hidden {
 			resp.Topics = append(resp.Topics, describedTopic(name, kerr.TopicAuthorizationFailed.Code))
 		}
@@ -341,7 +342,7 @@ func describeTopicPartitions(_ context.Context, env *Env, call *Call, req *kmsg.
 // others.
 func (e *Env) describableTopics(c *Conn, names []string) (describable, hidden []string) {
 	for _, name := range names {
-		if e.mayTopic(c, kmsg.ACLOperationDescribe, name) {
+		if e.mayAccessTopic(c, kmsg.ACLOperationDescribe, name) {
 			describable = append(describable, name)
 		} else {
 			hidden = append(hidden, name)
@@ -350,9 +351,9 @@ func (e *Env) describableTopics(c *Conn, names []string) (describable, hidden []
 	return describable, hidden
 }
 
-// pageOfTopics lists the requested topics, or all, sorted and from the cursor on. The
-// topic of the cursor must be one of the requested topics. If all are requested, it may
-// have been deleted.
+// pageOfTopics returns the sorted names of the requested topics (all topics if the request
+// names none), starting at the cursor. If the request names topics, the cursor's topic must be
+// one of them. Otherwise the cursor may point to a deleted topic.
 func pageOfTopics(im *controller.Image, req *kmsg.DescribeTopicPartitionsRequest) ([]string, error) {
 	var names []string
 	for _, t := range req.Topics {
@@ -385,7 +386,7 @@ func (e *Env) describedPartition(c *Conn, im *controller.Image, p *controller.Pa
 	rp := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
 	rp.Partition, rp.LeaderEpoch = p.ID, p.LeaderEpoch
 	rp.Replicas, rp.ISR = p.Replicas, p.ISR
-	rp.EligibleLeaderReplicas, rp.LastKnownELR = notNull(p.ELR), notNull(p.LastKnownELR)
+	rp.EligibleLeaderReplicas, rp.LastKnownELR = emptyIfNil(p.ELR), emptyIfNil(p.LastKnownELR)
 	rp.OfflineReplicas = e.offlineReplicas(c, im, p)
 	rp.LeaderID = -1 // Unlike Metadata, there is no error code.
 	if leader, ok := im.Broker(p.Leader); ok {
@@ -396,8 +397,8 @@ func (e *Env) describedPartition(c *Conn, im *controller.Image, p *controller.Pa
 	return rp
 }
 
-// notNull returns an empty list for null.
-func notNull(ids []int32) []int32 {
+// emptyIfNil returns an empty list for null.
+func emptyIfNil(ids []int32) []int32 {
 	if ids == nil {
 		return []int32{}
 	}

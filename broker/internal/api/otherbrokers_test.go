@@ -247,12 +247,12 @@ func TestMisled(t *testing.T) {
 	} {
 		told := false
 		env := &Env{Misled: func(*Conn, string) { told = true }}
-		env.noteMisled(&Conn{Peer: tc.peer, Local: tc.local}, tc.host)
+		env.warnIfLoopbackAdvertised(&Conn{Peer: tc.peer, Local: tc.local}, tc.host)
 		if told != tc.want {
 			t.Errorf("%s: %v", name, told)
 		}
 	}
-	new(Env).noteMisled(&Conn{}, "localhost") // Nobody wants to know.
+	new(Env).warnIfLoopbackAdvertised(&Conn{}, "localhost") // Nobody wants to know.
 }
 
 func TestHost(t *testing.T) {

@@ -13,7 +13,8 @@ import (
 // replica or the image belongs to the old topic.
 var errRecreated = fmt.Errorf("the topic was made again: %w", kerr.NotLeaderForPartition)
 
-// clusterView finds partitions and their leaders for one call, in one image.
+// clusterView looks up partitions and their leaders for one request, using a single metadata
+// image.
 type clusterView struct {
 	env   *Env
 	call  *Call

@@ -20,16 +20,17 @@ import (
 // produce serves Produce (0), versions 3 to 13. It appends one batch to each partition,
 // and each can fail separately. With acks=all it answers when the batches are committed.
 //
-// Version 5 adds the log start, 8 the invalid records of a batch, 10 the leader if the
-// client has asked the wrong broker (KIP-951). From version 7 on, batches may use zstd.
-// From version 12 on, transactions follow KIP-890. Version 13 has topic ids instead of
-// names. Like Kafka, the broker advertises versions 0 to 2, because old releases of
+// Version 5 adds the log start offset, version 8 per-record errors, and version 10 the current
+// leader if the client has asked the wrong broker (KIP-951). From version 7 on, batches may
+// use zstd. From version 12 on, transactions follow KIP-890. Version 13 has topic ids instead
+// of names. Like Kafka, the broker advertises versions 0 to 2, because old releases of
 // librdkafka expect them (KAFKA-18659), but closes the connection if a client uses them.
 //
-// A large request is appended while it arrives. If it turns out to be malformed, the
-// appended batches stay, and the partitions from the malformed one on are refused; Kafka
-// refuses all. A transactional request is checked as a whole first, and its partitions
-// are refused together.
+// The batches of a large request are appended while the request is still being received. If a
+// partition turns out to be malformed, the batches already appended stay in the log, and that
+// partition and all later ones are rejected. Kafka rejects all partitions in this case. A
+// transactional request is validated completely before any append, so its partitions are
+// rejected together.
 func produce(ctx context.Context, env *Env, call *Call) (Answer, error) {
 	p := produceCall{clusterView: env.view(call), q: produceRequests.Get().(*produceRequest)}
 	if err := p.append(ctx); err != nil {
@@ -39,7 +40,7 @@ func produce(ctx context.Context, env *Env, call *Call) (Answer, error) {
 		p.q.recycle()
 		return Answer{}, err
 	}
-	if call.AllowLater && !p.allCommitted() && p.needsNoReservation() {
+	if call.AllowLater && !p.allCommitted() && p.needsNoMemoryReservation() {
 		return Answer{Later: p.detach().awaitCommits}, nil
 	}
 	return p.awaitCommits(ctx), nil
@@ -66,17 +67,17 @@ type produceCall struct {
 	nodes []brokerAddress // The leaders of partitions that this broker does not lead.
 
 	whole         bool                             // The whole request was checked before the first append.
-	refusal       int16                            // The code for all following partitions, if not 0.
-	because       *string                          // The message for refusal, or nil.
+	refusal       int16                            // If not 0, the error code for all remaining partitions.
+	because       *string                          // The error message that goes with refusal, or nil.
 	elements      int                              // Number of topics and partitions so far.
-	memory        int                              // Bytes of results that are not reserved yet.
+	memory        int                              // Memory used by results but not reserved yet, in bytes.
 	mayTxn        bool                             // The client may use the transactional id, and there is a transactional batch.
 	txnPartitions map[topicPartition]*txnPartition // The partitions with transactional batches.
 	waiting       []pendingCommit
 }
 
-// append appends to all partitions. It begins while the request arrives, unless the whole
-// request must be checked first.
+// append appends the request's batches to their partitions. It starts while the request is
+// still being received, unless the whole request must be validated first.
 func (p *produceCall) append(ctx context.Context) error {
 	in := p.call.Stream
 	if in == nil || p.transactional(in) {
@@ -86,7 +87,7 @@ func (p *produceCall) append(ctx context.Context) error {
 			if body, err = in.Peek(in.Left()); err != nil {
 				return err
 			}
-			in.Skip(len(body)) // The body stays in the buffer, and the watch can now see a disconnect.
+			in.Skip(len(body)) // The body stays buffered; skipping lets the server detect a disconnect.
 		}
 		if err := p.checkRequest(body); err != nil {
 			return err
@@ -99,13 +100,13 @@ func (p *produceCall) append(ctx context.Context) error {
 		in = &body
 	}
 	r := newProduceReader(in, p.call.Version)
-	topics := r.header(p.q)
+	topics := r.readHeader(p.q)
 	p.elements = topics
 	p.now = time.Now()
 	for ; topics > 0 && r.err == nil; topics-- {
 		p.appendTopic(&r)
 	}
-	r.tags()
+	r.skipTaggedFields()
 	return r.err
 }
 
@@ -124,25 +125,25 @@ func (p *produceCall) transactional(in Stream) bool {
 func (p *produceCall) checkRequest(body memoryStream) error {
 	head := body
 	r := newProduceReader(&head, p.call.Version)
-	r.header(p.q)
-	_, _, err := scanProduce(body, p.call.Version, func(_ int32, records []byte) { p.check(records) })
+	r.readHeader(p.q)
+	_, _, err := scanProduce(body, p.call.Version, func(_ int32, records []byte) { p.authorizeTransactionalBatch(records) })
 	p.whole = true
 	return err
 }
 
-// check checks the first transactional batch of the request, which needs a transactional
-// id and the right to use it. It refuses the following partitions if that fails, or if
-// records before it are malformed. Malformed records after it affect only their own
-// partition, as in Kafka.
-func (p *produceCall) check(records []byte) {
+// authorizeTransactionalBatch authorizes the first transactional batch of the request: the request must have a
+// transactional id that the client may use. If authorization fails, or if records before that
+// batch are malformed, the remaining partitions are rejected. Malformed records after that
+// batch affect only their own partition, as in Kafka.
+func (p *produceCall) authorizeTransactionalBatch(records []byte) {
 	if p.mayTxn || p.refusal != 0 {
 		return
 	}
-	transactional, bad := beginsTransactional(records)
+	transactional, bad := startsWithTransactionalBatch(records)
 	id := p.q.txnID
 	switch {
 	case bad != nil:
-		p.refuse(errorCodeOf(bad), "the request has records that cannot be read: "+bad.Reason)
+		p.rejectRemainingPartitions(errorCodeOf(bad), "the request has records that cannot be read: "+bad.Reason)
 	case !transactional:
 	case id == nil || !p.env.May(p.call.Conn, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId, *id):
 		p.refusal = kerr.TransactionalIDAuthorizationFailed.Code
@@ -151,15 +152,16 @@ func (p *produceCall) check(records []byte) {
 	}
 }
 
-// refuse refuses all following partitions.
-func (p *produceCall) refuse(errorCode int16, because string) {
+// rejectRemainingPartitions sets the error code and message for all remaining partitions of the request.
+func (p *produceCall) rejectRemainingPartitions(errorCode int16, because string) {
 	p.refusal, p.because = errorCode, &because
 }
 
-// beginsTransactional reports whether records begin with a transactional batch. Less than a batch
-// header never does. The error means that no batch of any format begins there. Like Kafka
-// before its authorization check, it looks only at size and magic.
-func beginsTransactional(records []byte) (transactional bool, bad *batch.CorruptError) {
+// startsWithTransactionalBatch reports whether records start with a transactional batch. It returns
+// false if records is shorter than a batch header. It returns an error if records do not start
+// with a batch of any format. It validates only the size and the magic byte, as Kafka does
+// before authorization.
+func startsWithTransactionalBatch(records []byte) (transactional bool, bad *batch.CorruptError) {
 	b, _, err := batch.Next(records)
 	bad, ok := errors.AsType[*batch.CorruptError](err)
 	switch {
@@ -175,25 +177,25 @@ func beginsTransactional(records []byte) (transactional bool, bad *batch.Corrupt
 	return b.Size() <= len(records) && b.Transactional(), nil
 }
 
-// minBatchBytes is the size of the smallest batch of any format. It includes the
-// attributes of the current format.
+// minBatchBytes is the size of the smallest batch in any message format. In the current
+// format, the attributes field lies within this many bytes.
 const minBatchBytes = 26
 
 // appendTopic appends to the partitions of the next topic in r.
 func (p *produceCall) appendTopic(r *produceReader) {
-	t := r.topic()
+	t := r.readTopic()
 	if p.elements += t.parts; p.elements > maxElements {
 		r.err = cmp.Or(r.err, errTooMany)
 	}
-	if err := p.reserve(produceTopicMemory + t.parts*producePartMemory); err != nil {
+	if err := p.reserveResultMemory(produceTopicMemory + t.parts*producePartMemory); err != nil {
 		r.err = cmp.Or(r.err, err)
 	}
-	topic, refusal := p.topic(&t)
+	topic, refusal := p.lookupTopic(&t)
 	use := func(index int32, records []byte) {
 		if !p.whole {
-			p.check(records)
+			p.authorizeTransactionalBatch(records)
 		}
-		part := producePart{index, failedPartition(cmp.Or(p.refusal, refusal))}
+		part := producePartitionResult{index, failedPartition(cmp.Or(p.refusal, refusal))}
 		part.message = p.because
 		if part.code == 0 {
 			p.appendOne(topic, &part, records)
@@ -204,15 +206,16 @@ func (p *produceCall) appendTopic(r *produceReader) {
 		r.readPartition(use)
 	}
 	p.q.topics = append(p.q.topics, t)
-	r.tags()
+	r.skipTaggedFields()
 }
 
 // freeProduceMemory is how many bytes of results a request may have without reserving
 // memory. It is enough for some hundreds of partitions.
 const freeProduceMemory = 64 << 10
 
-// reserve counts n bytes of results, and reserves memory when there are many.
-func (p *produceCall) reserve(n int) error {
+// reserveResultMemory records that the results need n more bytes. It reserves the memory once the
+// unreserved total exceeds freeProduceMemory.
+func (p *produceCall) reserveResultMemory(n int) error {
 	if p.memory += n; p.memory <= freeProduceMemory || p.call.Reserve == nil {
 		return nil
 	}
@@ -220,9 +223,9 @@ func (p *produceCall) reserve(n int) error {
 	return p.call.Reserve(int64(n))
 }
 
-// topic finds a topic of the request in the image. A code other than 0 refuses all its
-// partitions.
-func (p *produceCall) topic(t *produceTopic) (*controller.Topic, int16) {
+// lookupTopic looks up a requested topic in the metadata image. A non-zero error code applies to all
+// partitions of the topic.
+func (p *produceCall) lookupTopic(t *produceTopic) (*controller.Topic, int16) {
 	var topic *controller.Topic
 	var ok bool
 	if p.q.version >= 13 {
@@ -233,7 +236,7 @@ func (p *produceCall) topic(t *produceTopic) (*controller.Topic, int16) {
 	} else {
 		topic, ok = p.image.Topic(t.name)
 	}
-	if !p.env.mayTopic(p.call.Conn, kmsg.ACLOperationWrite, t.name) {
+	if !p.env.mayAccessTopic(p.call.Conn, kmsg.ACLOperationWrite, t.name) {
 		return nil, kerr.TopicAuthorizationFailed.Code
 	}
 	if !ok {
@@ -243,7 +246,7 @@ func (p *produceCall) topic(t *produceTopic) (*controller.Topic, int16) {
 }
 
 // appendOne appends to one partition and stores the result.
-func (p *produceCall) appendOne(topic *controller.Topic, part *producePart, records []byte) {
+func (p *produceCall) appendOne(topic *controller.Topic, part *producePartitionResult, records []byte) {
 	refuse := func(c int16) { part.produceResult = failedPartition(c) }
 	if part.index < 0 || int(part.index) >= len(topic.Partitions) {
 		refuse(kerr.UnknownTopicOrPartition.Code)
@@ -269,7 +272,7 @@ func (p *produceCall) appendOne(topic *controller.Topic, part *producePart, reco
 	var guard producer.Guard
 	if e := p.txnPartitions[topicPartition{topic.Name, part.index}]; e != nil {
 		if e.code != 0 {
-			part.produceResult = notJoined(e.code, joinModeOf(p.q.version, produceAbortable, produceAdd))
+			part.produceResult = txnJoinFailureResult(e.code, joinModeOf(p.q.version, produceAbortable, produceAdd))
 			return
 		}
 		guard = e.guard
@@ -291,9 +294,9 @@ func (p *produceCall) appendOne(topic *controller.Topic, part *producePart, reco
 // internal topics.
 const adminClient = "__admin_client"
 
-// refusedBatch returns the result for a batch that was not appended. As in Kafka, errors
-// of the log or of the producer's state include the log start, and errors of single
-// records include a message.
+// refusedBatch returns the result for a batch that was not appended. As in Kafka, the result
+// includes the log start offset for log and producer state errors, and a message for
+// per-record errors.
 func refusedBatch(err error, r *replica.Partition) produceResult {
 	res := failedPartition(errorCodeOf(err))
 	switch res.code {
@@ -320,8 +323,9 @@ func (q *produceRequest) checkRecords(records []byte) error {
 
 func (q *produceRequest) allowsZstd() bool { return q.version >= 7 }
 
-// tellLeaders adds the leaders of partitions that this broker does not lead.
-func (p *produceCall) tellLeaders() {
+// addLeaderHints adds the current leader to the result of each partition that this broker does
+// not lead.
+func (p *produceCall) addLeaderHints() {
 	if p.q.version < 10 {
 		return
 	}
@@ -336,8 +340,8 @@ func (p *produceCall) tellLeaders() {
 	}
 }
 
-// answer returns the response. With acks=0 there is none. After an error the connection
-// is then closed, so that the client refreshes its metadata.
+// answer returns the response. With acks=0 no response is sent; if a partition failed, the
+// connection is closed instead, so that the client refreshes its metadata.
 func (p *produceCall) answer() Answer {
 	if p.q.acks == 0 {
 		a := Answer{None: true}
@@ -350,5 +354,5 @@ func (p *produceCall) answer() Answer {
 	out := beginFrame(buf.B[:0], p.call, p.call.Version)
 	out = p.q.appendTo(out, 0, p.nodes)
 	endFrame(out, 0)
-	return Answer{Parts: []Part{{Bytes: out}}, Release: p.env.giveBack(buf)}
+	return Answer{Parts: []Part{{Bytes: out}}, Release: p.env.bufferReleaseFunc(buf)}
 }

@@ -10,8 +10,9 @@ import (
 // written to the metadata log before its first use. Any goroutine may use it.
 type ProducerIDs struct {
 	allot func(context.Context) (start int64, n int32, err error)
-	// block has the unused rest of the block. Taking it out of the channel locks it;
-	// unlike a mutex, a caller can stop waiting.
+	// block holds the unused ids of the current block. The channel acts as a lock, which a
+	// caller takes by receiving the value. Unlike waiting for a mutex, this wait can be
+	// canceled.
 	block chan idBlock
 }
 
@@ -37,14 +38,15 @@ func (ids *ProducerIDs) Run(ctx context.Context, count int32) (first int64, n in
 	return first, n, nil
 }
 
-// Next returns a new id. It asks for a new block if the current one is used up. The error
-// is from that request or from ctx.
+// Next returns a new producer id. It requests a new block if the current one is used up, and
+// fails if that request fails or ctx is done.
 func (ids *ProducerIDs) Next(ctx context.Context) (int64, error) {
 	id, _, err := ids.Run(ctx, 1)
 	return id, err
 }
 
-// takeBlock takes out a block that is not used up. The caller must put it back.
+// takeBlock takes exclusive ownership of a block that has unused ids. The caller must send the
+// block back to ids.block.
 func (ids *ProducerIDs) takeBlock(ctx context.Context) (idBlock, error) {
 	var b idBlock
 	select {

@@ -13,16 +13,17 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// The first Produce versions that change how partitions join a transaction.
+// The first Produce version that supports TRANSACTION_ABORTABLE, and the first in which the
+// partition leader adds partitions to the transaction.
 const (
 	produceAbortable = 11
 	produceAdd       = 12
 )
 
-// joinTransaction makes the partitions of a transactional request part of its transaction, with one
-// request to the coordinator. Often the coordinator still completes the previous
-// transaction. Then it asks again for a while, because the client would wait longer
-// and send its records again. An error is that of ctx.
+// joinTransaction makes the partitions of a transactional request part of its transaction,
+// with one request to the coordinator. The coordinator is often still completing the previous
+// transaction. In that case the broker retries for a while, because a retry by the client
+// would take longer and send the records again. The only possible error is ctx.Err().
 func (p *produceCall) joinTransaction(ctx context.Context, body memoryStream) error {
 	verify, parts := p.transactionalBatches(body)
 	if len(parts) == 0 {
@@ -35,7 +36,7 @@ func (p *produceCall) joinTransaction(ctx context.Context, body memoryStream) er
 		if err := p.env.joinTransaction(ctx, *p.q.txnID, verify, mode, parts); err != nil {
 			return err
 		}
-		if mode != addPartitions || !concurrent(parts) {
+		if mode != addPartitions || !hasConcurrentTransactionsError(parts) {
 			break
 		}
 		if until.IsZero() {
@@ -59,7 +60,7 @@ func (p *produceCall) joinTransaction(ctx context.Context, body memoryStream) er
 	return nil
 }
 
-func concurrent(parts []txnPartition) bool {
+func hasConcurrentTransactionsError(parts []txnPartition) bool {
 	for i := range parts {
 		if parts[i].code == kerr.ConcurrentTransactions.Code {
 			return true
@@ -74,14 +75,14 @@ func (p *produceCall) transactionalBatches(body memoryStream) (verify producer.V
 	r := newProduceReader(&body, p.call.Version)
 	var q produceRequest
 	first := true
-	for topics := r.header(&q); topics > 0 && r.err == nil; topics-- {
-		t := r.topic()
-		topic, refusal := p.topic(&t)
+	for topics := r.readHeader(&q); topics > 0 && r.err == nil; topics-- {
+		t := r.readTopic()
+		topic, refusal := p.lookupTopic(&t)
 		use := func(index int32, records []byte) {
 			if refusal != 0 || index < 0 || int(index) >= len(topic.Partitions) || p.q.checkRecords(records) != nil {
 				return
 			}
-			b, _, _ := batch.Next(records) // p.q.checkRecords has checked it.
+			b, _, _ := batch.Next(records) // checkRecords has already validated the batch.
 			if !b.Transactional() || b.ProducerID() < 0 {
 				return
 			}
@@ -89,7 +90,7 @@ func (p *produceCall) transactionalBatches(body memoryStream) (verify producer.V
 				verify.ProducerID, verify.Epoch, first = b.ProducerID(), b.ProducerEpoch(), false
 			}
 			if verify.ProducerID != b.ProducerID() || verify.Epoch != b.ProducerEpoch() {
-				p.refuse(kerr.InvalidProducerIDMapping.Code, "the request has transactional batches of more than one producer or epoch")
+				p.rejectRemainingPartitions(kerr.InvalidProducerIDMapping.Code, "the request has transactional batches of more than one producer or epoch")
 			}
 			if r, err := p.partition(topic, index); err == nil && !isInternal(topic.Name) {
 				parts = append(parts, txnPartition{topic: topic.Name, n: index, replica: r, seq: b.BaseSequence()})
@@ -98,7 +99,7 @@ func (p *produceCall) transactionalBatches(body memoryStream) (verify producer.V
 		for i := 0; i < t.parts && r.err == nil; i++ {
 			r.readPartition(use)
 		}
-		r.tags()
+		r.skipTaggedFields()
 	}
 	if p.refusal != 0 {
 		return verify, nil
@@ -106,10 +107,10 @@ func (p *produceCall) transactionalBatches(body memoryStream) (verify producer.V
 	return verify, parts
 }
 
-// notJoined returns the result for a batch whose partition could not join the
-// transaction. If the client can only retry, the code makes it retry without a metadata
-// request.
-func notJoined(c int16, mode joinMode) produceResult {
+// txnJoinFailureResult returns the result for a batch whose partition could not be added to the
+// transaction. For retriable failures, it picks an error code that makes the client retry
+// without refreshing its metadata.
+func txnJoinFailureResult(c int16, mode joinMode) produceResult {
 	say := func(code int16, text string) produceResult {
 		res := failedPartition(code)
 		res.message = &text
@@ -136,17 +137,19 @@ func notJoined(c int16, mode joinMode) produceResult {
 type joinMode int8
 
 const (
-	// verifyPlain checks that the producer has added the partitions. The producer does
-	// not know TRANSACTION_ABORTABLE.
+	// verifyPlain only verifies that the producer has added the partitions to the transaction.
+	// It is for producers that do not support TRANSACTION_ABORTABLE.
 	verifyPlain joinMode = iota
-	// verifyAbortable is the same for producers that know TRANSACTION_ABORTABLE.
+	// verifyAbortable is like verifyPlain, but for producers that support
+	// TRANSACTION_ABORTABLE.
 	verifyAbortable
-	// addPartitions lets the leaders add the partitions.
+	// addPartitions makes the partition leaders add the partitions to the transaction.
 	addPartitions
 )
 
-// joinModeOf returns the joinMode of a request version. Versions from abortable on know
-// TRANSACTION_ABORTABLE, and those from add on let the leaders add partitions.
+// joinModeOf returns the joinMode for a request version. The parameter abortable is the first
+// version that supports TRANSACTION_ABORTABLE, and add is the first version in which the
+// leaders add partitions to the transaction.
 func joinModeOf(version, abortable, add int16) joinMode {
 	switch {
 	case version >= add:
@@ -164,13 +167,15 @@ type txnPartition struct {
 	replica *replica.Partition
 	seq     int32 // The sequence of the first batch, or -1.
 
-	// The result: the guard for the append, or an error code.
+	// The result of joinTransaction: either the verification guard to pass to the append, or
+	// an error code.
 	guard producer.Guard
 	code  int16
 }
 
-// joinTransaction makes sure that the coordinator knows every partition in which the transaction
-// begins. It writes the results into parts. An error is that of ctx.
+// joinTransaction makes sure that the coordinator knows every partition that the transaction
+// writes to for the first time. It stores the results in parts. The only possible error is
+// ctx.Err().
 func (e *Env) joinTransaction(ctx context.Context, id string, verify producer.Verification, mode joinMode, parts []txnPartition) error {
 	if mode != addPartitions && !e.Settings().Bool("transaction.partition.verification.enable") {
 		for i := range parts {
@@ -216,16 +221,16 @@ func (e *Env) joinTransaction(ctx context.Context, id string, verify producer.Ve
 	for i := range parts {
 		p := &parts[i]
 		if p.code == 0 && p.guard != producer.NoGuard {
-			p.code = joinCode(codes[topicPartition{p.topic, p.n}], mode)
+			p.code = txnJoinErrorCode(codes[topicPartition{p.topic, p.n}], mode)
 		}
 	}
 	return nil
 }
 
-// joinCode converts the code of the coordinator for a producer. A fenced producer
-// gets a code after which it can continue. Codes that the version does not have are
-// replaced.
-func joinCode(c int16, mode joinMode) int16 {
+// txnJoinErrorCode converts the coordinator's error code to the code sent to the producer.
+// PRODUCER_FENCED becomes INVALID_PRODUCER_EPOCH, from which the producer can recover. Codes
+// that the request version does not support are replaced.
+func txnJoinErrorCode(c int16, mode joinMode) int16 {
 	switch {
 	case c == kerr.ProducerFenced.Code:
 		return kerr.InvalidProducerEpoch.Code

@@ -36,7 +36,7 @@ func (b *busyTxns) Ask(ctx context.Context, _ string, in any) (any, error) {
 	if n := len(b.asked); n <= len(b.codes) {
 		code = b.codes[n-1]
 	}
-	return addResults(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return code }), nil
+	return buildAddToTxnResult(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return code }), nil
 }
 
 func settingsOf(values map[string]string) func() config.Values {

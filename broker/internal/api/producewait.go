@@ -20,9 +20,10 @@ func (p *produceCall) allCommitted() bool {
 	return !slices.ContainsFunc(p.waiting, func(w pendingCommit) bool { return w.replica.HighWatermark() <= w.batch.Last })
 }
 
-// needsNoReservation reports whether the results may stay in memory without a reservation. Only accepted
-// batches have results of a known size: error messages and unknown topic names may be long.
-func (p *produceCall) needsNoReservation() bool {
+// needsNoMemoryReservation reports whether the results are small enough to keep without reserving
+// memory. This requires that all batches were accepted, because the results of rejected
+// batches may contain long error messages or topic names.
+func (p *produceCall) needsNoMemoryReservation() bool {
 	bytes := len(p.q.parts) * producePartMemory
 	for _, t := range p.q.topics {
 		bytes += produceTopicMemory + len(t.name)
@@ -49,9 +50,9 @@ func (p *produceCall) awaitCommits(ctx context.Context) Answer {
 	for _, w := range p.waiting {
 		if err := w.replica.WaitCommitted(ctx, w.batch); err != nil {
 			p.q.parts[w.part].code = errorCodeOf(err)
-			p.image = p.env.Image() // The image from before the wait names this broker as the leader.
+			p.image = p.env.Image() // Refresh the metadata, because the leader may have changed during the wait.
 		}
 	}
-	p.tellLeaders()
+	p.addLeaderHints()
 	return p.answer()
 }

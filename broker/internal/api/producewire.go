@@ -2,26 +2,26 @@ package api
 
 import "github.com/moldau-broker/moldau/protocol/batch"
 
-// produceRequest is a Produce request, versions 3 to 13, without its records, and its
-// results. kmsg would decode all records at once, and could take 88 times the size of a
-// request in memory. This type takes a few words for each partition, and the records stay
-// in the buffer.
+// produceRequest holds the fields of a Produce request (versions 3 to 13) except the records,
+// and the result for each partition. kmsg is not used, because it decodes all records at once
+// and could need 88 times the request size in memory. This type needs a few machine words per
+// partition, and the records stay in the receive buffer.
 type produceRequest struct {
 	version   int16
-	txnID     *string // transactional.id; nil is null.
+	txnID     *string // The transactional.id, or nil if there is none.
 	acks      int16
 	timeoutMs int32
 	topics    []produceTopic
-	parts     []producePart // The partitions of all topics.
+	parts     []producePartitionResult // The partitions of all topics.
 }
 
 type produceTopic struct {
-	name  string   // From the request up to version 12, then from the image.
+	name  string   // From version 13 on, looked up by id in the metadata.
 	id    [16]byte // From version 13.
 	parts int      // Number of partitions of this topic in produceRequest.parts.
 }
 
-type producePart struct {
+type producePartitionResult struct {
 	index int32
 	produceResult
 }
@@ -50,8 +50,8 @@ const (
 	produceTopicMemory   = 64
 )
 
-// produceReader reads a Produce request field by field. Call header, then topic for each
-// topic, and after each topic part for each of its partitions.
+// produceReader reads a Produce request field by field. Call readHeader first. Then, for each
+// topic, call readTopic once and readPartition for each of its partitions.
 type produceReader struct {
 	wireReader
 	version int16
@@ -61,40 +61,40 @@ func newProduceReader(in Stream, version int16) produceReader {
 	return produceReader{wireReader{in: in, flex: version >= 9}, version}
 }
 
-// header reads the fields before the topics into q and returns the number of topics.
-func (r *produceReader) header(q *produceRequest) (topics int) {
+// readHeader reads the fields before the topics into q and returns the number of topics.
+func (r *produceReader) readHeader(q *produceRequest) (topics int) {
 	q.version = r.version
-	q.txnID = r.str()
+	q.txnID = r.readNullableString()
 	q.acks = r.int16()
 	q.timeoutMs = r.int32()
-	return r.array(minProduceTopicBytes)
+	return r.readArrayLength(minProduceTopicBytes)
 }
 
-// topic reads the fields of a topic before its partitions.
-func (r *produceReader) topic() (t produceTopic) {
+// readTopic reads the fields of a topic before its partitions.
+func (r *produceReader) readTopic() (t produceTopic) {
 	if r.version >= 13 {
 		t.id = r.uuid()
 	} else {
-		t.name = r.name()
+		t.name = r.readNonNullString()
 	}
-	t.parts = r.array(minProducePartBytes)
+	t.parts = r.readArrayLength(minProducePartBytes)
 	return t
 }
 
-// readPartition reads a partition and calls use with its records, which use may change. It does
-// not call use if the request ends too early.
+// readPartition reads one partition and passes its records to the use callback, which may
+// modify them. The callback is not called if the request is truncated.
 func (r *produceReader) readPartition(use func(index int32, records []byte)) {
 	index := r.int32()
-	records := r.blob()
+	records := r.peekBytesField()
 	if r.err == nil {
 		use(index, records)
 	}
 	r.skip(len(records))
-	r.tags()
+	r.skipTaggedFields()
 }
 
-// scanProduce checks a whole request in memory. It returns the numbers of topics and
-// partitions, or why the request is malformed. use may be nil.
+// scanProduce validates a request that is completely in memory. It returns the number of
+// topics and partitions, or an error if the request is malformed. The use callback may be nil.
 func scanProduce(body []byte, version int16, use func(index int32, records []byte)) (topics, parts int, err error) {
 	if use == nil {
 		use = func(int32, []byte) {}
@@ -102,18 +102,18 @@ func scanProduce(body []byte, version int16, use func(index int32, records []byt
 	m := memoryStream(body)
 	r := newProduceReader(&m, version)
 	var q produceRequest
-	topics = r.header(&q)
+	topics = r.readHeader(&q)
 	for i := 0; i < topics && r.err == nil; i++ {
-		t := r.topic()
+		t := r.readTopic()
 		if parts += t.parts; topics+parts > maxElements {
 			return topics, parts, errTooMany
 		}
 		for j := 0; j < t.parts && r.err == nil; j++ {
 			r.readPartition(use)
 		}
-		r.tags()
+		r.skipTaggedFields()
 	}
-	r.tags()
+	r.skipTaggedFields()
 	return topics, parts, r.err
 }
 
@@ -133,17 +133,17 @@ func (q *produceRequest) appendTo(dst []byte, throttleMs int32, nodes []brokerAd
 			parts[i].appendTo(&w, q.version)
 		}
 		parts = parts[t.parts:]
-		w.noTags()
+		w.writeEmptyTaggedFields()
 	}
 	w.int32(throttleMs)
 	if q.version < 10 {
 		nodes = nil
 	}
-	w.endpoints(nodes)
+	w.writeNodeEndpoints(nodes)
 	return w.b
 }
 
-func (p *producePart) appendTo(w *wireWriter, version int16) {
+func (p *producePartitionResult) appendTo(w *wireWriter, version int16) {
 	w.int32(p.index)
 	w.int16(p.code)
 	w.int64(p.baseOffset)
@@ -155,21 +155,21 @@ func (p *producePart) appendTo(w *wireWriter, version int16) {
 		w.length(len(p.recordErrors))
 		for _, e := range p.recordErrors {
 			w.int32(e.Index)
-			w.strOrNull(orNull(e.Message))
-			w.noTags()
+			w.strOrNull(nilIfEmpty(e.Message))
+			w.writeEmptyTaggedFields()
 		}
 		w.strOrNull(p.message)
 	}
 	if version >= 10 && p.currentLeader != noLeader {
 		w.uvarint(1)
-		w.leader(0, p.currentLeader)
+		w.writeCurrentLeader(0, p.currentLeader)
 		return
 	}
-	w.noTags()
+	w.writeEmptyTaggedFields()
 }
 
-// orNull returns nil for an empty string.
-func orNull(s string) *string {
+// nilIfEmpty returns nil for an empty string.
+func nilIfEmpty(s string) *string {
 	if s == "" {
 		return nil
 	}

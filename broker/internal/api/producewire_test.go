@@ -50,11 +50,11 @@ func drawProduce(t *rapid.T) *kmsg.ProduceRequest {
 func readProduce(in Stream, version int16) (*kmsg.ProduceRequest, error) {
 	r := newProduceReader(in, version)
 	var q produceRequest
-	topics := r.header(&q)
+	topics := r.readHeader(&q)
 	req := kmsg.NewPtrProduceRequest()
 	req.Version, req.Acks, req.TimeoutMillis, req.TransactionID = q.version, q.acks, q.timeoutMs, q.txnID
 	for ; topics > 0 && r.err == nil; topics-- {
-		t := r.topic()
+		t := r.readTopic()
 		kt := kmsg.NewProduceRequestTopic()
 		kt.Topic, kt.TopicID = t.name, t.id
 		for i := 0; i < t.parts && r.err == nil; i++ {
@@ -64,10 +64,10 @@ func readProduce(in Stream, version int16) (*kmsg.ProduceRequest, error) {
 				kt.Partitions = append(kt.Partitions, p)
 			})
 		}
-		r.tags()
+		r.skipTaggedFields()
 		req.Topics = append(req.Topics, kt)
 	}
-	r.tags()
+	r.skipTaggedFields()
 	return req, r.err
 }
 
@@ -123,7 +123,7 @@ func TestProduceResponseAsKmsgReadsIt(t *testing.T) {
 			rt.Topic, rt.TopicID = topic.Topic, topic.TopicID
 			q.topics = append(q.topics, produceTopic{topic.Topic, topic.TopicID, len(topic.Partitions)})
 			for _, part := range topic.Partitions {
-				p := producePart{part.Partition, failedPartition(0)}
+				p := producePartitionResult{part.Partition, failedPartition(0)}
 				rt.Partitions = append(rt.Partitions, drawResult(t, req.Version, &p))
 				q.parts = append(q.parts, p)
 			}
@@ -140,7 +140,7 @@ func TestProduceResponseAsKmsgReadsIt(t *testing.T) {
 }
 
 // drawResult draws the result of a partition, and returns it as kmsg has it.
-func drawResult(t *rapid.T, version int16, p *producePart) kmsg.ProduceResponseTopicPartition {
+func drawResult(t *rapid.T, version int16, p *producePartitionResult) kmsg.ProduceResponseTopicPartition {
 	p.code = rapid.SampledFrom([]int16{0, 3, 6, 87}).Draw(t, "code")
 	p.baseOffset = rapid.Int64().Draw(t, "base")
 	p.appendTimeMs = rapid.Int64().Draw(t, "append time")
@@ -160,7 +160,7 @@ func drawResult(t *rapid.T, version int16, p *producePart) kmsg.ProduceResponseT
 	k.ErrorMessage = p.message
 	for _, e := range p.recordErrors {
 		ke := kmsg.NewProduceResponseTopicPartitionErrorRecord()
-		ke.RelativeOffset, ke.ErrorMessage = e.Index, orNull(e.Message)
+		ke.RelativeOffset, ke.ErrorMessage = e.Index, nilIfEmpty(e.Message)
 		k.ErrorRecords = append(k.ErrorRecords, ke)
 	}
 	if version >= 10 {

@@ -8,11 +8,11 @@ import (
 // retainedBytes returns how many bytes a decoded request or response takes in memory. It uses
 // reflection, which is slow, so it is called only for large requests.
 func retainedBytes(v any) int64 {
-	return int64(reflect.TypeOf(v).Elem().Size()) + pointedBytes(reflect.ValueOf(v).Elem())
+	return int64(reflect.TypeOf(v).Elem().Size()) + referencedBytes(reflect.ValueOf(v).Elem())
 }
 
-// pointedBytes returns how many bytes v points to, without v itself.
-func pointedBytes(v reflect.Value) (n int64) {
+// referencedBytes returns how many bytes v points to, without v itself.
+func referencedBytes(v reflect.Value) (n int64) {
 	switch v.Kind() {
 	case reflect.String:
 		return int64(v.Len())
@@ -20,18 +20,18 @@ func pointedBytes(v reflect.Value) (n int64) {
 		if v.IsNil() {
 			return 0
 		}
-		return int64(v.Type().Elem().Size()) + pointedBytes(v.Elem())
+		return int64(v.Type().Elem().Size()) + referencedBytes(v.Elem())
 	case reflect.Slice:
 		n = int64(v.Cap()) * int64(v.Type().Elem().Size())
 		if hasNoPointers(v.Type().Elem()) {
 			return n
 		}
 		for i := range v.Len() {
-			n += pointedBytes(v.Index(i))
+			n += referencedBytes(v.Index(i))
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			n += pointedBytes(v.Field(i))
+			n += referencedBytes(v.Field(i))
 		}
 	case reflect.Map: // Unknown tagged fields are rare, so an estimate is enough.
 		n = int64(v.Len()) * 64
@@ -50,9 +50,9 @@ func hasNoPointers(t reflect.Type) bool {
 	return true
 }
 
-// maxElements is the maximum number of elements in all arrays of a request. The response
-// has at least one larger element for each. Kafka has no such limit, but its clients stay
-// far below it.
+// maxElements limits the total number of array elements in a request, because each of them
+// produces at least one larger element in the response. Kafka has no such limit, but Kafka
+// clients stay far below it.
 const maxElements = 250_000
 
 var errTooMany = fmt.Errorf("its arrays have more than the %d elements allowed", maxElements)
@@ -83,14 +83,14 @@ func countElements(v reflect.Value) (n int) {
 	return n
 }
 
-// chargeStep is how many bytes of a response are counted before memory is reserved for
+// chargeStep is the number of response bytes that may accumulate before memory is reserved for
 // them.
 const chargeStep = 256 << 10
 
-// charge reserves memory for a part of a response, for its value and its encoded bytes.
-// Use it for responses that can be much larger than their requests. The handler must
-// return the error.
-func (c *Call) charge(piece any) error {
+// reserveResponseMemory reserves memory for one piece of a response, covering both the Go value and its
+// encoding. Use it for responses that can be much larger than their requests. If it fails, the
+// handler must return the error.
+func (c *Call) reserveResponseMemory(piece any) error {
 	c.charged += 2 * retainedBytes(piece)
 	if c.charged < chargeStep || c.Reserve == nil {
 		return nil

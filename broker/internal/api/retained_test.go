@@ -72,7 +72,7 @@ func TestCharge(t *testing.T) {
 	var err error
 	pieces := 0
 	for err == nil && pieces < 100 {
-		err = call.charge(&piece)
+		err = call.reserveResponseMemory(&piece)
 		pieces++
 	}
 	if !errors.Is(err, refused) || pieces != 5 && pieces != 6 {
@@ -153,7 +153,7 @@ func TestChargeAtItsBound(t *testing.T) {
 	} {
 		asked := int64(0)
 		call := &Call{charged: tc.before, Reserve: func(n int64) error { asked = n; return nil }}
-		if err := call.charge(&piece); err != nil || asked != tc.want {
+		if err := call.reserveResponseMemory(&piece); err != nil || asked != tc.want {
 			t.Errorf("%s: %d asked for, %v", name, asked, err)
 		}
 		if left := call.charged; tc.want > 0 && left != 0 || tc.want == 0 && left != tc.before+each {

@@ -55,8 +55,8 @@ func (e *loginError) Error() string {
 // or dropped. An error means that there is no answer and that the connection must be
 // closed.
 //
-// ctx ends when the client disconnects. Only decoding runs under recover here, because
-// any other panic is a defect of the broker.
+// ctx is canceled when the client disconnects. Serve recovers only from panics during
+// decoding, because any other panic is a bug in the broker.
 func (e *Env) Serve(ctx context.Context, call *Call) (Answer, error) {
 	table := routesOf(call.Conn)
 	r, ok := table[call.Key]
@@ -65,7 +65,7 @@ func (e *Env) Serve(ctx context.Context, call *Call) (Answer, error) {
 	}
 	if call.Version < r.min || call.Version > r.max {
 		if call.Key == int16(kmsg.ApiVersions) {
-			return e.encode(call, 0, unknownAPIVersions(call, r)), nil
+			return e.encode(call, 0, unsupportedAPIVersionsResponse(call, r)), nil
 		}
 		return Answer{}, &UnsupportedError{Key: call.Key, Version: call.Version, Min: r.min, Max: r.max}
 	}
@@ -114,7 +114,7 @@ func (e *Env) encode(call *Call, version int16, resp kmsg.Response) Answer {
 	out := beginFrame(buf.B[:0], call, version)
 	out = resp.AppendTo(out)
 	endFrame(out, 0)
-	answer := Answer{Parts: []Part{{Bytes: out}}, Release: e.giveBack(buf)}
+	answer := Answer{Parts: []Part{{Bytes: out}}, Release: e.bufferReleaseFunc(buf)}
 	if t, ok := resp.(kmsg.ThrottleResponse); ok {
 		if ms, after := t.Throttle(); after {
 			answer.Throttle = time.Duration(ms) * time.Millisecond
@@ -130,8 +130,8 @@ func (e *Env) buffer(n int) *protocol.Buffer {
 	return e.Buffers.Get(n)
 }
 
-// giveBack returns a function for Answer.Release that returns a buffer to the pool.
-func (e *Env) giveBack(buf *protocol.Buffer) func() {
+// bufferReleaseFunc returns a function for Answer.Release that returns a buffer to the pool.
+func (e *Env) bufferReleaseFunc(buf *protocol.Buffer) func() {
 	if e.Buffers == nil {
 		return nil
 	}

@@ -6,15 +6,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// routes lists every API that the broker serves, with its versions and the required
-// right. The ApiVersions response is made from it.
+// routes lists every API that the broker serves, with its versions and the required ACL
+// permission. The ApiVersions response is built from this table.
 //
-// The highest version is that of Kafka 4.2; kmsg knows newer ones. The lowest is below
-// that of Kafka 4, if kmsg can still decode what older clients send.
-var routes = table(map[kmsg.Key]route{
-	kmsg.ApiVersions: decodedRoute(0, 4, nothing, apiVersions).onAllListeners().beforeLogin(),
+// The highest version of each API matches Kafka 4.2, although kmsg supports newer versions.
+// The lowest version is below Kafka 4's minimum wherever kmsg can still decode the requests of
+// older clients.
+var routes = newRouteTable(map[kmsg.Key]route{
+	kmsg.ApiVersions: decodedRoute(0, 4, nothing, apiVersions).onAllListeners().allowedBeforeAuthentication(),
 
-	kmsg.Produce: rawRoute(3, 13, requiredRight{kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic}, produce).advertise(0),
+	kmsg.Produce: rawRoute(3, 13, requiredRight{kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic}, produce).withAdvertisedMinVersion(0),
 	kmsg.Fetch:   rawRoute(4, 18, requiredRight{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, fetch),
 
 	kmsg.ListOffsets:          decodedRoute(1, 11, describeTopic, listOffsets),
@@ -27,25 +28,25 @@ var routes = table(map[kmsg.Key]route{
 	kmsg.Metadata:                decodedRoute(0, 13, describeTopic, metadata),
 	kmsg.DescribeCluster:         decodedRoute(0, 2, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeCluster).onAllListeners(),
 	kmsg.DescribeTopicPartitions: decodedRoute(0, 0, describeTopic, describeTopicPartitions),
-	kmsg.DescribeQuorum:          decodedRoute(0, 2, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeQuorum).byController(),
-	kmsg.UpdateFeatures:          decodedRoute(0, 2, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, updateFeatures).byController(),
-	kmsg.UnregisterBroker:        decodedRoute(0, 0, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, unregisterBroker).byController(),
-	kmsg.AddRaftVoter:            decodedRoute(0, 1, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, addRaftVoter).byController(),
-	kmsg.RemoveRaftVoter:         decodedRoute(0, 0, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, removeRaftVoter).byController(),
+	kmsg.DescribeQuorum:          decodedRoute(0, 2, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeQuorum).forwardedToController(),
+	kmsg.UpdateFeatures:          decodedRoute(0, 2, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, updateFeatures).forwardedToController(),
+	kmsg.UnregisterBroker:        decodedRoute(0, 0, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, unregisterBroker).forwardedToController(),
+	kmsg.AddRaftVoter:            decodedRoute(0, 1, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, addRaftVoter).forwardedToController(),
+	kmsg.RemoveRaftVoter:         decodedRoute(0, 0, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, removeRaftVoter).forwardedToController(),
 	kmsg.DescribeACLs:            decodedRoute(0, 3, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeACLs).onAllListeners(),
 
-	kmsg.CreateTopics:     decodedRoute(0, 7, requiredRight{kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic}, createTopics).byController(),
-	kmsg.DeleteTopics:     decodedRoute(0, 6, requiredRight{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteTopics).byController(),
-	kmsg.CreatePartitions: decodedRoute(0, 3, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeTopic}, createPartitions).byController(),
+	kmsg.CreateTopics:     decodedRoute(0, 7, requiredRight{kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic}, createTopics).forwardedToController(),
+	kmsg.DeleteTopics:     decodedRoute(0, 6, requiredRight{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteTopics).forwardedToController(),
+	kmsg.CreatePartitions: decodedRoute(0, 3, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeTopic}, createPartitions).forwardedToController(),
 
-	kmsg.ElectLeaders:               decodedRoute(0, 2, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, electLeaders).byController(),
-	kmsg.AlterPartitionAssignments:  decodedRoute(0, 1, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, alterReassignments).byController(),
-	kmsg.ListPartitionReassignments: decodedRoute(0, 0, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, listReassignments).byController(),
+	kmsg.ElectLeaders:               decodedRoute(0, 2, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, electLeaders).forwardedToController(),
+	kmsg.AlterPartitionAssignments:  decodedRoute(0, 1, requiredRight{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, alterReassignments).forwardedToController(),
+	kmsg.ListPartitionReassignments: decodedRoute(0, 0, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, listReassignments).forwardedToController(),
 
 	kmsg.ListConfigResources:     decodedRoute(0, 1, requiredRight{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster}, listConfigResources),
 	kmsg.DescribeConfigs:         decodedRoute(0, 4, requiredRight{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeTopic}, describeConfigs).onAllListeners(),
-	kmsg.AlterConfigs:            decodedRoute(0, 2, requiredRight{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, alterConfigs).byController().checkedFirst(),
-	kmsg.IncrementalAlterConfigs: decodedRoute(0, 1, requiredRight{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, incrementalAlterConfigs).byController().checkedFirst(),
+	kmsg.AlterConfigs:            decodedRoute(0, 2, requiredRight{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, alterConfigs).forwardedToController().validatedBeforeForwarding(),
+	kmsg.IncrementalAlterConfigs: decodedRoute(0, 1, requiredRight{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, incrementalAlterConfigs).forwardedToController().validatedBeforeForwarding(),
 
 	kmsg.AddPartitionsToTxn:   decodedRoute(0, 5, writeTransactionalID, addPartitionsToTxn),
 	kmsg.AddOffsetsToTxn:      decodedRoute(0, 4, writeTransactionalID, addOffsetsToTxn),
@@ -71,18 +72,18 @@ var routes = table(map[kmsg.Key]route{
 	kmsg.ConsumerGroupDescribe:  decodedRoute(0, 1, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, consumerGroupDescribe),
 })
 
-// requiredRight is the right that an API requires: an operation on a kind of resource. If an API
-// requires several, this is the one without which the client gets nothing. The handler
-// calls Env.May for each resource.
+// requiredRight is the ACL permission that an API requires: an operation on a resource type.
+// If an API checks several permissions, this is the main one, without which the client gets no
+// results. The handler calls Env.May for each resource.
 type requiredRight struct {
 	operation kmsg.ACLOperation
 	resource  kmsg.ACLResourceType
 }
 
-// nothing means that an API requires no right.
+// nothing marks an API that requires no permission.
 var nothing = requiredRight{kmsg.ACLOperationAny, kmsg.ACLResourceTypeAny}
 
-// Rights that several APIs require.
+// Permissions that several APIs require.
 var (
 	describeTopic = requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic}
 	readGroup     = requiredRight{kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup}
@@ -129,33 +130,35 @@ func (r route) onAllListeners() route {
 	return r
 }
 
-// byController serves the API on every listener. Only the active controller answers, and
+// forwardedToController serves the API on every listener. Only the active controller answers, and
 // other nodes forward the request to it.
-func (r route) byController() route {
+func (r route) forwardedToController() route {
 	r.onController, r.forwarded = true, true
 	return r
 }
 
-// checkedFirst lets the handler run on the broker that the client has asked. The handler passes
-// the valid part of the request to controlFor.
-func (r route) checkedFirst() route {
+// validatedBeforeForwarding makes the handler run on the broker that received the request, before any
+// forwarding. The handler validates the request and forwards the valid part with
+// sendToControllerAsClient.
+func (r route) validatedBeforeForwarding() route {
 	r.checksFirst = true
 	return r
 }
 
-// beforeLogin also serves the API to clients that have not authenticated.
-func (r route) beforeLogin() route {
+// allowedBeforeAuthentication also serves the API to clients that have not authenticated.
+func (r route) allowedBeforeAuthentication() route {
 	r.early = true
 	return r
 }
 
-// advertise sets a lower minimum version for the ApiVersions response than is served.
-func (r route) advertise(min int16) route {
+// withAdvertisedMinVersion makes ApiVersions report a minimum version below the lowest version that is
+// actually served.
+func (r route) withAdvertisedMinVersion(min int16) route {
 	r.advertisedMin = min
 	return r
 }
 
-// routesOf returns what is served on the listener of a connection.
+// routesOf returns the routes of the APIs that the connection's listener serves.
 func routesOf(c *Conn) map[int16]route {
 	if c.Controller {
 		return controllerRoutes
@@ -163,14 +166,14 @@ func routesOf(c *Conn) map[int16]route {
 	return routes
 }
 
-func (r route) advertised(key int16) kmsg.ApiVersionsResponseApiKey {
+func (r route) advertisedVersions(key int16) kmsg.ApiVersionsResponseApiKey {
 	k := kmsg.NewApiVersionsResponseApiKey()
 	k.ApiKey, k.MinVersion, k.MaxVersion = key, r.advertisedMin, r.max
 	return k
 }
 
-// table converts the keys to those in requests.
-func table(routes map[kmsg.Key]route) map[int16]route {
+// newRouteTable returns the routes indexed by the int16 API key that request headers use.
+func newRouteTable(routes map[kmsg.Key]route) map[int16]route {
 	t := make(map[int16]route, len(routes))
 	for key, r := range routes {
 		t[key.Int16()] = r

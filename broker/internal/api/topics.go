@@ -10,23 +10,23 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// createTopics serves CreateTopics (19), versions 0 to 7. It answers when the topics are
-// committed and this broker has applied them. Version 1 adds a check without creation, 5
-// adds partitions and settings to the response, 7 adds topic ids.
+// createTopics serves CreateTopics (19), versions 0 to 7. It responds when the topics are
+// committed and this broker has applied them. Version 1 adds validate-only requests, version 5
+// adds partitions and settings to the response, and version 7 adds topic ids.
 func createTopics(ctx context.Context, env *Env, call *Call, req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
-	every := env.mayCluster(call.Conn, kmsg.ACLOperationCreate)
+	every := env.mayAccessCluster(call.Conn, kmsg.ACLOperationCreate)
 	times := make(map[string]int)
 	for _, t := range req.Topics {
 		times[t.Topic]++
 	}
 	body := *req
 	body.Topics = nil
-	var refused []kmsg.CreateTopicsResponseTopic // Kafka answers them last.
+	var refused []kmsg.CreateTopicsResponseTopic // Unauthorized topics; Kafka lists them last.
 	for _, t := range req.Topics {
 		// The controller rejects duplicate topics and the metadata topic for every
 		// client, so they need no authorization check.
-		if every || times[t.Topic] > 1 || t.Topic == metadataTopic || env.mayTopic(call.Conn, kmsg.ACLOperationCreate, t.Topic) {
+		if every || times[t.Topic] > 1 || t.Topic == metadataTopic || env.mayAccessTopic(call.Conn, kmsg.ACLOperationCreate, t.Topic) {
 			body.Topics = append(body.Topics, t)
 			continue
 		}
@@ -35,11 +35,11 @@ func createTopics(ctx context.Context, env *Env, call *Call, req *kmsg.CreateTop
 		refused = append(refused, rt)
 	}
 	out, err := env.Control(ctx, controller.Request{Body: &body, Describable: func(topic string) bool {
-		return env.mayTopic(call.Conn, kmsg.ACLOperationDescribeConfigs, topic)
+		return env.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribeConfigs, topic)
 	}})
 	if err != nil {
 		for _, t := range body.Topics {
-			resp.Topics = append(resp.Topics, refusedTopic(t.Topic, kerr.TypedErrorForCode(controlCode(err))))
+			resp.Topics = append(resp.Topics, refusedTopic(t.Topic, kerr.TypedErrorForCode(controllerErrorCode(err))))
 		}
 		resp.Topics = append(resp.Topics, refused...)
 		return resp, ctx.Err()
@@ -62,16 +62,16 @@ func deleteTopics(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteTop
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	body := *req
 	body.TopicNames, body.Topics = nil, nil
-	may := env.mayDelete(call.Conn, req)
+	may := env.newDeleteAuthorizer(call.Conn, req)
 	for _, name := range req.TopicNames {
-		if refused := may.byName(name); refused != nil {
+		if refused := may.authorizeByName(name); refused != nil {
 			resp.Topics = append(resp.Topics, *refused)
 			continue
 		}
 		body.TopicNames = append(body.TopicNames, name)
 	}
 	for _, t := range req.Topics {
-		if refused := may.topic(t); refused != nil {
+		if refused := may.authorizeTopic(t); refused != nil {
 			resp.Topics = append(resp.Topics, *refused)
 			continue
 		}
@@ -80,10 +80,10 @@ func deleteTopics(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteTop
 	out, err := env.Control(ctx, controller.Request{Body: &body})
 	if err != nil {
 		for _, name := range body.TopicNames {
-			resp.Topics = append(resp.Topics, refusedDelete(&name, [16]byte{}, controlCode(err)))
+			resp.Topics = append(resp.Topics, deleteTopicError(&name, [16]byte{}, controllerErrorCode(err)))
 		}
 		for _, t := range body.Topics {
-			resp.Topics = append(resp.Topics, refusedDelete(t.Topic, t.TopicID, controlCode(err)))
+			resp.Topics = append(resp.Topics, deleteTopicError(t.Topic, t.TopicID, controllerErrorCode(err)))
 		}
 		return resp, ctx.Err()
 	}
@@ -97,14 +97,14 @@ type deleteAuthorizer struct {
 	env   *Env
 	conn  *Conn
 	im    *controller.Image
-	every bool           // The client may delete every topic, because it may delete on the cluster.
+	every bool           // The client has DELETE on the cluster, so it may delete every topic.
 	names map[string]int // How often the request names each topic.
 	ids   map[[16]byte]int
 }
 
-func (e *Env) mayDelete(c *Conn, req *kmsg.DeleteTopicsRequest) deleteAuthorizer {
+func (e *Env) newDeleteAuthorizer(c *Conn, req *kmsg.DeleteTopicsRequest) deleteAuthorizer {
 	d := deleteAuthorizer{env: e, conn: c, im: e.Image(), names: map[string]int{}, ids: map[[16]byte]int{}}
-	d.every = e.mayCluster(c, kmsg.ACLOperationDelete)
+	d.every = e.mayAccessCluster(c, kmsg.ACLOperationDelete)
 	for _, name := range req.TopicNames {
 		d.names[name]++
 	}
@@ -120,23 +120,25 @@ func (e *Env) mayDelete(c *Conn, req *kmsg.DeleteTopicsRequest) deleteAuthorizer
 }
 
 func (d *deleteAuthorizer) isAllowed(op kmsg.ACLOperation, name string) bool {
-	return d.every || d.env.mayTopic(d.conn, op, name)
+	return d.every || d.env.mayAccessTopic(d.conn, op, name)
 }
 
-// topic returns the refusal for a topic, or nil if the client may delete it.
-func (d *deleteAuthorizer) topic(t kmsg.DeleteTopicsRequestTopic) *kmsg.DeleteTopicsResponseTopic {
+// authorizeTopic returns the refusal for a topic, or nil if the client may delete it.
+func (d *deleteAuthorizer) authorizeTopic(t kmsg.DeleteTopicsRequestTopic) *kmsg.DeleteTopicsResponseTopic {
 	byID := t.TopicID != [16]byte{}
 	switch {
 	case t.Topic != nil && !byID:
-		return d.byName(*t.Topic)
+		return d.authorizeByName(*t.Topic)
 	case t.Topic == nil && byID:
-		return d.byID(t.TopicID)
+		return d.authorizeByID(t.TopicID)
 	}
 	return nil // The controller rejects a topic with both a name and an id, or with neither.
 }
 
-// byName answers UNKNOWN_TOPIC_OR_PARTITION only if the client may describe the topic.
-func (d *deleteAuthorizer) byName(name string) *kmsg.DeleteTopicsResponseTopic {
+// authorizeByName returns the error entry for a topic requested by name, or nil if the deletion may go
+// to the controller. The error is UNKNOWN_TOPIC_OR_PARTITION only if the client may describe
+// the topic.
+func (d *deleteAuthorizer) authorizeByName(name string) *kmsg.DeleteTopicsResponseTopic {
 	if d.names[name] > 1 {
 		return nil
 	}
@@ -149,31 +151,31 @@ func (d *deleteAuthorizer) byName(name string) *kmsg.DeleteTopicsResponseTopic {
 			err = kerr.UnknownTopicOrPartition
 		}
 	}
-	return refusedDeletion(&name, [16]byte{}, err)
+	return deleteTopicErrorWithMessage(&name, [16]byte{}, err)
 }
 
-// byID returns the topic name only if the client may describe the topic. The controller
-// may know an id that this broker does not know yet. Such an id goes to the controller
-// only if the client may delete every topic, because the broker cannot check the rights to an
-// unknown topic.
-func (d *deleteAuthorizer) byID(id [16]byte) *kmsg.DeleteTopicsResponseTopic {
+// authorizeByID returns the error entry for a topic requested by id, or nil. The entry includes the
+// topic name only if the client may describe the topic. The controller may know an id that
+// this broker does not know yet. Such an id goes to the controller only if the client may
+// delete every topic, because the broker cannot check permissions for an unknown topic.
+func (d *deleteAuthorizer) authorizeByID(id [16]byte) *kmsg.DeleteTopicsResponseTopic {
 	if d.ids[id] > 1 || d.every {
 		return nil
 	}
 	t, ok := d.im.TopicByID(id)
 	switch {
 	case !ok:
-		return refusedDeletion(nil, id, kerr.UnknownTopicID)
+		return deleteTopicErrorWithMessage(nil, id, kerr.UnknownTopicID)
 	case d.isAllowed(kmsg.ACLOperationDelete, t.Name):
 		return nil
 	case d.isAllowed(kmsg.ACLOperationDescribe, t.Name):
-		return refusedDeletion(&t.Name, id, kerr.TopicAuthorizationFailed)
+		return deleteTopicErrorWithMessage(&t.Name, id, kerr.TopicAuthorizationFailed)
 	}
-	return refusedDeletion(nil, id, kerr.TopicAuthorizationFailed)
+	return deleteTopicErrorWithMessage(nil, id, kerr.TopicAuthorizationFailed)
 }
 
-func refusedDeletion(name *string, id [16]byte, err *kerr.Error) *kmsg.DeleteTopicsResponseTopic {
-	rt := refusedDelete(name, id, err.Code)
+func deleteTopicErrorWithMessage(name *string, id [16]byte, err *kerr.Error) *kmsg.DeleteTopicsResponseTopic {
+	rt := deleteTopicError(name, id, err.Code)
 	rt.ErrorMessage = &err.Description
 	if err == kerr.TopicAuthorizationFailed {
 		rt.ErrorMessage = deniedMessage(err)
@@ -181,7 +183,7 @@ func refusedDeletion(name *string, id [16]byte, err *kerr.Error) *kmsg.DeleteTop
 	return &rt
 }
 
-func refusedDelete(name *string, id [16]byte, errorCode int16) kmsg.DeleteTopicsResponseTopic {
+func deleteTopicError(name *string, id [16]byte, errorCode int16) kmsg.DeleteTopicsResponseTopic {
 	rt := kmsg.NewDeleteTopicsResponseTopic()
 	rt.Topic, rt.TopicID, rt.ErrorCode = name, id, errorCode
 	return rt
@@ -206,7 +208,7 @@ func createPartitions(ctx context.Context, env *Env, call *Call, req *kmsg.Creat
 	for _, t := range req.Topics {
 		// The controller rejects duplicate topics for every client, so they need no
 		// authorization check.
-		if times[t.Topic] > 1 || env.mayTopic(call.Conn, kmsg.ACLOperationAlter, t.Topic) {
+		if times[t.Topic] > 1 || env.mayAccessTopic(call.Conn, kmsg.ACLOperationAlter, t.Topic) {
 			body.Topics = append(body.Topics, t)
 			continue
 		}
@@ -217,7 +219,7 @@ func createPartitions(ctx context.Context, env *Env, call *Call, req *kmsg.Creat
 	out, err := env.Control(ctx, controller.Request{Body: &body})
 	if err != nil {
 		for _, t := range body.Topics {
-			refuse(t.Topic, controlCode(err))
+			refuse(t.Topic, controllerErrorCode(err))
 		}
 		return resp, ctx.Err()
 	}

@@ -13,25 +13,26 @@ import (
 
 // Transactions is the transaction coordinator on this broker.
 type Transactions interface {
-	// Ask sends an input to the shard of a transactional id and waits for its reply. The
-	// errors are coordinator.ErrLoading, ErrNotCoordinator, ErrUnavailable and that of
-	// ctx.
+	// Ask sends a request to the coordinator shard that owns a transactional id, and waits for
+	// the reply. It can fail with coordinator.ErrLoading, ErrNotCoordinator, ErrUnavailable or
+	// ctx.Err().
 	Ask(ctx context.Context, transactionalID string, in any) (any, error)
-	// AskAll sends an input to every shard of this broker.
+	// AskAll sends a request to every transaction coordinator shard on this broker.
 	AskAll(ctx context.Context, newInput func() any) ([]any, error)
 	// Coordinator returns the broker that coordinates a transactional id. It creates
 	// __transaction_state if necessary.
 	Coordinator(ctx context.Context, transactionalID string) (nodeID int32, err error)
 }
 
-// mayTransactionalID is May for a transactional id.
-func (e *Env) mayTransactionalID(conn *Conn, op kmsg.ACLOperation, id string) bool {
+// mayAccessTransactionalID reports whether the client is authorized for an operation on a
+// transactional id.
+func (e *Env) mayAccessTransactionalID(conn *Conn, op kmsg.ACLOperation, id string) bool {
 	return e.May(conn, op, kmsg.ACLResourceTypeTransactionalId, id)
 }
 
-// askTransaction sends a request to the shard of its transactional id. If the shard does
+// askTxnCoordinator sends a request to the shard of its transactional id. If the shard does
 // not answer, errorCode says why.
-func askTransaction[R kmsg.Response](ctx context.Context, env *Env, id string, body kmsg.Request) (resp R, errorCode int16, err error) {
+func askTxnCoordinator[R kmsg.Response](ctx context.Context, env *Env, id string, body kmsg.Request) (resp R, errorCode int16, err error) {
 	out, err := env.Transactions.Ask(ctx, id, txn.Request{Body: body})
 	switch {
 	case err == nil:
@@ -39,7 +40,7 @@ func askTransaction[R kmsg.Response](ctx context.Context, env *Env, id string, b
 	case ctx.Err() != nil:
 		return resp, 0, ctx.Err() // The client is gone.
 	}
-	return resp, coordinatorCode(err), nil
+	return resp, coordinatorErrorCode(err), nil
 }
 
 // initProducerID serves InitProducerId (22), versions 0 to 5. A producer without a
@@ -50,11 +51,11 @@ func askTransaction[R kmsg.Response](ctx context.Context, env *Env, id string, b
 func initProducerID(ctx context.Context, env *Env, call *Call, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
-	if resp.ErrorCode = env.mayInitProducer(call.Conn, req); resp.ErrorCode != 0 {
+	if resp.ErrorCode = env.checkInitProducerID(call.Conn, req); resp.ErrorCode != 0 {
 		return resp, nil
 	}
 	if req.TransactionalID != nil {
-		out, errorCode, err := askTransaction[*kmsg.InitProducerIDResponse](ctx, env, *req.TransactionalID, req)
+		out, errorCode, err := askTxnCoordinator[*kmsg.InitProducerIDResponse](ctx, env, *req.TransactionalID, req)
 		if resp.ErrorCode = errorCode; errorCode != 0 || err != nil {
 			return resp, err
 		}
@@ -73,16 +74,17 @@ func initProducerID(ctx context.Context, env *Env, call *Call, req *kmsg.InitPro
 	return resp, nil
 }
 
-// mayInitProducer returns the code of the refusal, or 0.
-func (e *Env) mayInitProducer(c *Conn, req *kmsg.InitProducerIDRequest) int16 {
+// checkInitProducerID authorizes and validates an InitProducerId request. It returns an error
+// code, or 0 if the request is allowed.
+func (e *Env) checkInitProducerID(c *Conn, req *kmsg.InitProducerIDRequest) int16 {
 	if req.TransactionalID != nil {
 		switch {
-		case !e.mayTransactionalID(c, kmsg.ACLOperationWrite, *req.TransactionalID):
+		case !e.mayAccessTransactionalID(c, kmsg.ACLOperationWrite, *req.TransactionalID):
 			return kerr.TransactionalIDAuthorizationFailed.Code
 		case *req.TransactionalID == "":
 			return kerr.InvalidRequest.Code
 		}
-	} else if !e.mayCluster(c, kmsg.ACLOperationIdempotentWrite) && !e.May(c, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, "") {
+	} else if !e.mayAccessCluster(c, kmsg.ACLOperationIdempotentWrite) && !e.May(c, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, "") {
 		return kerr.ClusterAuthorizationFailed.Code
 	}
 	if (req.ProducerID == -1) != (req.ProducerEpoch == -1) {
@@ -102,12 +104,12 @@ const addPartitionsBrokers = 4
 func addPartitionsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.AddPartitionsToTxnRequest) (*kmsg.AddPartitionsToTxnResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
 	if req.Version >= addPartitionsBrokers {
-		if !env.mayCluster(call.Conn, kmsg.ACLOperationClusterAction) {
+		if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 			resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 			return resp, nil
 		}
 		for _, t := range req.Transactions {
-			out, err := env.addToTxnIfThere(ctx, txn.Add{AddPartitionsToTxnRequestTransaction: t, ClientVersion: 2}, nil)
+			out, err := env.addToTxnIfAllValid(ctx, txn.Add{AddPartitionsToTxnRequestTransaction: t, ClientVersion: 2}, nil)
 			if err != nil {
 				return resp, err
 			}
@@ -120,7 +122,7 @@ func addPartitionsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.Add
 	for _, t := range req.Topics {
 		in.Topics = append(in.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
-	out, err := env.addClientsPartitions(ctx, call, in)
+	out, err := env.addToTxnIfAuthorized(ctx, call, in)
 	if err != nil {
 		return resp, err
 	}
@@ -129,7 +131,7 @@ func addPartitionsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.Add
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
 			rp := kmsg.NewAddPartitionsToTxnResponseTopicPartition()
-			rp.Partition, rp.ErrorCode = p.Partition, fencedBefore(2, req.Version, p.ErrorCode)
+			rp.Partition, rp.ErrorCode = p.Partition, downgradeProducerFencedCode(2, req.Version, p.ErrorCode)
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		resp.Topics = append(resp.Topics, rt)
@@ -137,21 +139,21 @@ func addPartitionsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.Add
 	return resp, nil
 }
 
-// addClientsPartitions adds the partitions of a client request if the client may write to
+// addToTxnIfAuthorized adds the partitions of a client request if the client may write to
 // them. No client may write to internal topics.
-func (e *Env) addClientsPartitions(ctx context.Context, call *Call, in kmsg.AddPartitionsToTxnRequestTransaction) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
-	if !e.mayTransactionalID(call.Conn, kmsg.ACLOperationWrite, in.TransactionalID) {
-		return addResults(in, func(string, int32) int16 { return kerr.TransactionalIDAuthorizationFailed.Code }), nil
+func (e *Env) addToTxnIfAuthorized(ctx context.Context, call *Call, in kmsg.AddPartitionsToTxnRequestTransaction) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+	if !e.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationWrite, in.TransactionalID) {
+		return buildAddToTxnResult(in, func(string, int32) int16 { return kerr.TransactionalIDAuthorizationFailed.Code }), nil
 	}
-	return e.addToTxnIfThere(ctx, txn.Add{AddPartitionsToTxnRequestTransaction: in}, func(topic string) bool {
-		return !isInternal(topic) && e.mayTopic(call.Conn, kmsg.ACLOperationWrite, topic)
+	return e.addToTxnIfAllValid(ctx, txn.Add{AddPartitionsToTxnRequestTransaction: in}, func(topic string) bool {
+		return !isInternal(topic) && e.mayAccessTopic(call.Conn, kmsg.ACLOperationWrite, topic)
 	})
 }
 
-// addToTxnIfThere adds partitions only if all of them exist and the client may write to
-// them. Otherwise it answers the error of each wrong partition, and
+// addToTxnIfAllValid adds partitions to a transaction only if all of them exist and the client
+// may write to them. Otherwise it returns the specific error for each rejected partition, and
 // OPERATION_NOT_ATTEMPTED for the others.
-func (e *Env) addToTxnIfThere(ctx context.Context, in txn.Add, may func(topic string) bool) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func (e *Env) addToTxnIfAllValid(ctx context.Context, in txn.Add, may func(topic string) bool) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	im, sound := e.Image(), true
 	wrong := func(topic string, n int32) int16 {
 		if may != nil && !may(topic) {
@@ -162,7 +164,7 @@ func (e *Env) addToTxnIfThere(ctx context.Context, in txn.Add, may func(topic st
 		}
 		return 0
 	}
-	out := addResults(in.AddPartitionsToTxnRequestTransaction, func(topic string, n int32) int16 {
+	out := buildAddToTxnResult(in.AddPartitionsToTxnRequestTransaction, func(topic string, n int32) int16 {
 		if c := wrong(topic, n); c != 0 {
 			sound = false
 			return c
@@ -182,7 +184,7 @@ func (e *Env) addToTxn(ctx context.Context, in txn.Add) (*kmsg.AddPartitionsToTx
 	if err == nil {
 		return out.(*kmsg.AddPartitionsToTxnResponseTransaction), nil
 	}
-	return notAdded(ctx, in, err)
+	return addToTxnErrorResult(ctx, in, err)
 }
 
 // addAtCoordinator is like addToTxn, but the coordinator may be on another broker.
@@ -194,19 +196,21 @@ func (e *Env) addAtCoordinator(ctx context.Context, in txn.Add) (*kmsg.AddPartit
 	if err == nil {
 		return out, nil
 	}
-	return notAdded(ctx, in, err)
+	return addToTxnErrorResult(ctx, in, err)
 }
 
-// notAdded returns the error code of the coordinator for each partition.
-func notAdded(ctx context.Context, in txn.Add, err error) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+// addToTxnErrorResult converts a coordinator error to a result in which every partition has the matching
+// error code.
+func addToTxnErrorResult(ctx context.Context, in txn.Add, err error) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	if ctx.Err() != nil {
 		return nil, ctx.Err() // The client is gone.
 	}
-	return addResults(in.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return coordinatorCode(err) }), nil
+	return buildAddToTxnResult(in.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return coordinatorErrorCode(err) }), nil
 }
 
-// addResults returns a code for each partition.
-func addResults(in kmsg.AddPartitionsToTxnRequestTransaction, code func(topic string, n int32) int16) *kmsg.AddPartitionsToTxnResponseTransaction {
+// buildAddToTxnResult builds an AddPartitionsToTxn result, calling code to get the error code of each
+// partition.
+func buildAddToTxnResult(in kmsg.AddPartitionsToTxnRequestTransaction, code func(topic string, n int32) int16) *kmsg.AddPartitionsToTxnResponseTransaction {
 	out := kmsg.NewAddPartitionsToTxnResponseTransaction()
 	out.TransactionalID = in.TransactionalID
 	for _, t := range in.Topics {
@@ -229,10 +233,10 @@ func addResults(in kmsg.AddPartitionsToTxnRequestTransaction, code func(topic st
 func addOffsetsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.AddOffsetsToTxnRequest) (*kmsg.AddOffsetsToTxnResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AddOffsetsToTxnResponse)
 	switch {
-	case !env.mayTransactionalID(call.Conn, kmsg.ACLOperationWrite, req.TransactionalID):
+	case !env.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationWrite, req.TransactionalID):
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 		return resp, nil
-	case !env.mayGroup(call.Conn, kmsg.ACLOperationRead, req.Group):
+	case !env.mayAccessGroup(call.Conn, kmsg.ACLOperationRead, req.Group):
 		resp.ErrorCode = kerr.GroupAuthorizationFailed.Code
 		return resp, nil
 	}
@@ -245,13 +249,13 @@ func addOffsetsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.AddOff
 	if err != nil {
 		return resp, err
 	}
-	resp.ErrorCode = fencedBefore(2, req.Version, out.Topics[0].Partitions[0].ErrorCode)
+	resp.ErrorCode = downgradeProducerFencedCode(2, req.Version, out.Topics[0].Partitions[0].ErrorCode)
 	return resp, nil
 }
 
-// fencedBefore returns INVALID_PRODUCER_EPOCH instead of PRODUCER_FENCED for versions
-// below since, which do not have that code.
-func fencedBefore(since, version, errorCode int16) int16 {
+// downgradeProducerFencedCode replaces PRODUCER_FENCED with INVALID_PRODUCER_EPOCH for old request versions.
+// The parameter since is the first version that supports PRODUCER_FENCED.
+func downgradeProducerFencedCode(since, version, errorCode int16) int16 {
 	if errorCode == kerr.ProducerFenced.Code && version < since {
 		return kerr.InvalidProducerEpoch.Code
 	}
@@ -265,11 +269,11 @@ func fencedBefore(since, version, errorCode int16) int16 {
 func endTxn(ctx context.Context, env *Env, call *Call, req *kmsg.EndTxnRequest) (*kmsg.EndTxnResponse, error) {
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
-	if !env.mayTransactionalID(call.Conn, kmsg.ACLOperationWrite, req.TransactionalID) {
+	if !env.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationWrite, req.TransactionalID) {
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 		return resp, nil
 	}
-	out, errorCode, err := askTransaction[*kmsg.EndTxnResponse](ctx, env, req.TransactionalID, req)
+	out, errorCode, err := askTxnCoordinator[*kmsg.EndTxnResponse](ctx, env, req.TransactionalID, req)
 	if resp.ErrorCode = errorCode; errorCode != 0 || err != nil {
 		return resp, err
 	}
@@ -293,13 +297,13 @@ func describeTransactions(ctx context.Context, env *Env, call *Call, req *kmsg.D
 func (e *Env) describeTransaction(ctx context.Context, call *Call, id string) (kmsg.DescribeTransactionsResponseTransactionState, error) {
 	st := kmsg.NewDescribeTransactionsResponseTransactionState()
 	st.TransactionalID = id
-	if !e.mayTransactionalID(call.Conn, kmsg.ACLOperationDescribe, id) {
+	if !e.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationDescribe, id) {
 		st.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 		return st, nil
 	}
 	one := kmsg.NewPtrDescribeTransactionsRequest()
 	one.TransactionalIDs = []string{id}
-	out, errorCode, err := askTransaction[*kmsg.DescribeTransactionsResponse](ctx, e, id, one)
+	out, errorCode, err := askTxnCoordinator[*kmsg.DescribeTransactionsResponse](ctx, e, id, one)
 	if st.ErrorCode = errorCode; errorCode != 0 || err != nil {
 		return st, err
 	}
@@ -307,7 +311,7 @@ func (e *Env) describeTransaction(ctx context.Context, call *Call, id string) (k
 	topics := st.Topics
 	st.Topics = nil
 	for _, t := range topics {
-		if e.mayTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
+		if e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
 			st.Topics = append(st.Topics, t)
 		}
 	}
@@ -326,12 +330,12 @@ func listTransactions(ctx context.Context, env *Env, call *Call, req *kmsg.ListT
 	resp.UnknownStateFilters = unknown
 	outs, err := env.Transactions.AskAll(ctx, func() any { return txn.List{Filter: filter} })
 	if err != nil {
-		resp.ErrorCode = coordinatorCode(err)
+		resp.ErrorCode = coordinatorErrorCode(err)
 		return resp, ctx.Err()
 	}
 	for _, out := range outs {
 		for _, st := range out.([]kmsg.ListTransactionsResponseTransactionState) {
-			if env.mayTransactionalID(call.Conn, kmsg.ACLOperationDescribe, st.TransactionalID) {
+			if env.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationDescribe, st.TransactionalID) {
 				resp.TransactionStates = append(resp.TransactionStates, st)
 			}
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
-// The first TxnOffsetCommit versions that change how the group's partition joins the
-// transaction.
+// The first TxnOffsetCommit version that supports TRANSACTION_ABORTABLE, and the first in
+// which the broker adds the group's __consumer_offsets partition to the transaction.
 const (
 	txnOffsetsAbortable = 4
 	txnOffsetsAdd       = 5
@@ -33,14 +33,14 @@ func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOff
 		}
 	}
 	switch {
-	case !env.mayTransactionalID(call.Conn, kmsg.ACLOperationWrite, req.TransactionalID):
+	case !env.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationWrite, req.TransactionalID):
 		refuse(req.Topics, kerr.TransactionalIDAuthorizationFailed.Code)
 		return resp, nil
-	case !env.mayGroup(call.Conn, kmsg.ACLOperationRead, req.Group):
+	case !env.mayAccessGroup(call.Conn, kmsg.ACLOperationRead, req.Group):
 		refuse(req.Topics, kerr.GroupAuthorizationFailed.Code)
 		return resp, nil
 	}
-	known := env.knownTxnCommits(call, req, refuse)
+	known := env.filterTxnCommitPartitions(call, req, refuse)
 	if len(known) == 0 {
 		return resp, nil
 	}
@@ -55,7 +55,7 @@ func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOff
 	case err != nil:
 		return resp, err
 	case errorCode != 0:
-		refuse(known, txnCommitCode(errorCode, req.Version))
+		refuse(known, txnCommitCodeForClient(errorCode, req.Version))
 	default:
 		for _, t := range out.Topics {
 			merged.add(t.Topic, t)
@@ -64,15 +64,15 @@ func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOff
 	return resp, nil
 }
 
-// knownTxnCommits returns the partitions that exist and that the client may read. It
+// filterTxnCommitPartitions returns the partitions that exist and that the client may read. It
 // refuses the others.
-func (e *Env) knownTxnCommits(call *Call, req *kmsg.TxnOffsetCommitRequest, refuse func([]kmsg.TxnOffsetCommitRequestTopic, int16)) []kmsg.TxnOffsetCommitRequestTopic {
+func (e *Env) filterTxnCommitPartitions(call *Call, req *kmsg.TxnOffsetCommitRequest, refuse func([]kmsg.TxnOffsetCommitRequestTopic, int16)) []kmsg.TxnOffsetCommitRequestTopic {
 	im := e.Image()
 	var known []kmsg.TxnOffsetCommitRequestTopic
 	for _, t := range req.Topics {
 		topic, ok := im.Topic(t.Topic)
 		switch {
-		case !e.mayTopic(call.Conn, kmsg.ACLOperationRead, t.Topic):
+		case !e.mayAccessTopic(call.Conn, kmsg.ACLOperationRead, t.Topic):
 			refuse([]kmsg.TxnOffsetCommitRequestTopic{t}, kerr.TopicAuthorizationFailed.Code)
 			continue
 		case !ok:
@@ -99,9 +99,9 @@ func (e *Env) knownTxnCommits(call *Call, req *kmsg.TxnOffsetCommitRequest, refu
 	return known
 }
 
-// commitInTxn adds the group's partition to the transaction and sends the commit to the
-// shard of the group. The code is an error of the log or of a coordinator that did not
-// answer.
+// commitInTxn adds the group's __consumer_offsets partition to the transaction and sends the
+// commit to the group's coordinator shard. It returns an error code if the log fails or a
+// coordinator does not reply.
 func (e *Env) commitInTxn(ctx context.Context, call *Call, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, int16, error) {
 	n := e.Groups.OffsetsPartition(req.Group)
 	p, err := e.view(call).partitionByName(consumerOffsets, n)
@@ -123,20 +123,21 @@ func (e *Env) commitInTxn(ctx context.Context, call *Call, req *kmsg.TxnOffsetCo
 	case ctx.Err() != nil:
 		return nil, 0, ctx.Err() // The client is gone.
 	}
-	return nil, txnCommitRefusal(err), nil
+	return nil, txnCommitErrorCode(err), nil
 }
 
-// txnCommitRefusal returns the code for a commit that was not appended.
-func txnCommitRefusal(err error) int16 {
+// txnCommitErrorCode returns the code for a commit that was not appended.
+func txnCommitErrorCode(err error) int16 {
 	if replicaOrBatch := errorCodeOf(err); replicaOrBatch != kerr.UnknownServerError.Code {
 		return replicaOrBatch
 	}
-	return coordinatorCode(err)
+	return coordinatorErrorCode(err)
 }
 
-// txnCommitCode converts a code of the log to one that clients expect from a coordinator.
-// Old clients never get the one code that they treat as fatal (KAFKA-7296).
-func txnCommitCode(c, version int16) int16 {
+// txnCommitCodeForClient converts an error code from the log to a code that clients expect from a
+// coordinator. Old clients never get COORDINATOR_LOAD_IN_PROGRESS, because they treat it as
+// fatal (KAFKA-7296).
+func txnCommitCodeForClient(c, version int16) int16 {
 	switch c {
 	case kerr.UnknownTopicOrPartition.Code, kerr.NotEnoughReplicas.Code, kerr.NotEnoughReplicasAfterAppend.Code, kerr.RequestTimedOut.Code:
 		c = kerr.CoordinatorNotAvailable.Code

@@ -28,7 +28,7 @@ func (r *wireReader) readBytes(n int) []byte {
 	return b
 }
 
-// peek returns the next n bytes, which skip then drops.
+// peek returns the next n bytes without consuming them. Call skip to consume them.
 func (r *wireReader) peek(n int) []byte {
 	if r.err != nil {
 		return nil
@@ -81,9 +81,10 @@ func (r *wireReader) length() int {
 	return int(r.int32())
 }
 
-// array reads the number of elements of an array. elementBytes is the minimum size of an
-// element; a number that cannot fit is an error. Null is 0.
-func (r *wireReader) array(elementBytes int) int {
+// readArrayLength reads the length of an array. elementBytes is the minimum size of an element. If the
+// array is null or cannot fit in the rest of the request, the reader fails and the result is
+// 0.
+func (r *wireReader) readArrayLength(elementBytes int) int {
 	n := r.length()
 	if r.err != nil || n < 0 || n > r.in.Left()/elementBytes {
 		r.fail()
@@ -92,8 +93,8 @@ func (r *wireReader) array(elementBytes int) int {
 	return n
 }
 
-// str reads a string. Null is nil.
-func (r *wireReader) str() *string {
+// readNullableString reads a nullable string. It returns nil for null.
+func (r *wireReader) readNullableString() *string {
 	n := 0
 	if r.flex {
 		n = r.length()
@@ -107,9 +108,9 @@ func (r *wireReader) str() *string {
 	return &s
 }
 
-// name reads a string that must not be null.
-func (r *wireReader) name() string {
-	s := r.str()
+// readNonNullString reads a string that must not be null.
+func (r *wireReader) readNonNullString() string {
+	s := r.readNullableString()
 	if s == nil {
 		r.fail()
 		return ""
@@ -117,8 +118,9 @@ func (r *wireReader) name() string {
 	return *s
 }
 
-// blob returns bytes, which the caller must drop by skip. Null is nil.
-func (r *wireReader) blob() []byte {
+// peekBytesField returns the contents of a bytes field, or nil for null. The caller must then consume
+// the contents with skip.
+func (r *wireReader) peekBytesField() []byte {
 	n := r.length()
 	if r.err != nil || n == -1 {
 		return nil
@@ -133,8 +135,8 @@ func (r *wireReader) blob() []byte {
 // skip drops n bytes that peek or blob has returned.
 func (r *wireReader) skip(n int) { r.in.Skip(n) }
 
-// tags skips the tagged fields at the end of a structure.
-func (r *wireReader) tags() {
+// skipTaggedFields skips the tagged fields at the end of a structure.
+func (r *wireReader) skipTaggedFields() {
 	if !r.flex {
 		return
 	}
@@ -196,7 +198,7 @@ func (w *wireWriter) str(s string) {
 	w.b = append(w.b, s...)
 }
 
-// strOrNull writes nil as null.
+// strOrNull writes a nullable string. A nil s is written as null.
 func (w *wireWriter) strOrNull(s *string) {
 	switch {
 	case s != nil:
@@ -208,8 +210,8 @@ func (w *wireWriter) strOrNull(s *string) {
 	}
 }
 
-// noTags ends a structure without tagged fields.
-func (w *wireWriter) noTags() {
+// writeEmptyTaggedFields ends a structure without tagged fields.
+func (w *wireWriter) writeEmptyTaggedFields() {
 	if w.flex {
 		w.b = append(w.b, 0)
 	}
@@ -224,21 +226,22 @@ func (w *wireWriter) tag(tag, size int) {
 // leaderTagBytes is the size of a CurrentLeader field.
 const leaderTagBytes = 4 + 4 + 1
 
-// leader writes a CurrentLeader field (KIP-951).
-func (w *wireWriter) leader(tag int, l leaderHint) {
+// writeCurrentLeader writes a CurrentLeader field (KIP-951).
+func (w *wireWriter) writeCurrentLeader(tag int, l leaderHint) {
 	w.tag(tag, leaderTagBytes)
 	w.int32(l.id)
 	w.int32(l.epoch)
-	w.noTags()
+	w.writeEmptyTaggedFields()
 }
 
-// endpoints ends a response, with a NodeEndpoints field if there are nodes (KIP-951).
-func (w *wireWriter) endpoints(nodes []brokerAddress) {
+// writeNodeEndpoints writes the tagged fields at the end of a response. They include NodeEndpoints
+// (KIP-951) if nodes is not empty.
+func (w *wireWriter) writeNodeEndpoints(nodes []brokerAddress) {
 	if !w.flex {
 		return
 	}
 	if len(nodes) == 0 {
-		w.noTags()
+		w.writeEmptyTaggedFields()
 		return
 	}
 	content := wireWriter{flex: true}
@@ -248,7 +251,7 @@ func (w *wireWriter) endpoints(nodes []brokerAddress) {
 		content.str(n.host)
 		content.int32(n.port)
 		content.strOrNull(n.rack)
-		content.noTags()
+		content.writeEmptyTaggedFields()
 	}
 	w.uvarint(1)
 	w.tag(0, len(content.b))

@@ -14,13 +14,13 @@ import (
 // or that say they are of a length that cannot be.
 func TestWireReaderAtTheEnd(t *testing.T) {
 	str := func(r *wireReader) any {
-		if s := r.str(); s != nil {
+		if s := r.readNullableString(); s != nil {
 			return *s
 		}
 		return nil
 	}
 	blob := func(r *wireReader) any {
-		b := r.blob()
+		b := r.peekBytesField()
 		if b == nil {
 			return nil
 		}
@@ -28,9 +28,9 @@ func TestWireReaderAtTheEnd(t *testing.T) {
 		r.skip(len(b))
 		return s
 	}
-	name := func(r *wireReader) any { return r.name() }
-	array := func(r *wireReader) any { return r.array(3) }
-	tags := func(r *wireReader) any { r.tags(); return nil }
+	name := func(r *wireReader) any { return r.readNonNullString() }
+	array := func(r *wireReader) any { return r.readArrayLength(3) }
+	tags := func(r *wireReader) any { r.skipTaggedFields(); return nil }
 	int16of := func(r *wireReader) any { return r.int16() }
 	int32of := func(r *wireReader) any { return r.int32() }
 	uuid := func(r *wireReader) any { return r.uuid() }
@@ -102,11 +102,11 @@ func TestWireReaderAtTheEnd(t *testing.T) {
 func TestWireReaderStopsAtAnError(t *testing.T) {
 	m := memoryStream("\x00\x09\x00\x00\x00\x01\x00\x01a")
 	r := wireReader{in: &m}
-	if s := r.str(); s == nil || *s != "" {
+	if s := r.readNullableString(); s == nil || *s != "" {
 		t.Errorf("read %v", s)
 	}
 	left := m.Left()
-	if r.int16() != 0 || r.int32() != 0 || r.array(1) != 0 || r.str() != nil || r.name() != "" || r.blob() != nil || r.uuid() != [16]byte{} {
+	if r.int16() != 0 || r.int32() != 0 || r.readArrayLength(1) != 0 || r.readNullableString() != nil || r.readNonNullString() != "" || r.peekBytesField() != nil || r.uuid() != [16]byte{} {
 		t.Error("something was read behind the error")
 	}
 	if !errors.Is(r.err, protocol.ErrFrameEnd) || m.Left() != left {

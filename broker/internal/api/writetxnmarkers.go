@@ -19,7 +19,7 @@ import (
 // partitions of this broker. The coordinator sends it, or an administrator who aborts a
 // hanging transaction. Version 2 adds the version of the transaction (KIP-1228).
 func writeTxnMarkers(ctx context.Context, env *Env, call *Call, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
-	if !env.mayCluster(call.Conn, kmsg.ACLOperationAlter) && !env.mayCluster(call.Conn, kmsg.ACLOperationClusterAction) {
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 		for _, m := range req.Markers {
 			resp.Markers = append(resp.Markers, markerResults(m, func(string, int32) int16 { return kerr.ClusterAuthorizationFailed.Code }))
@@ -33,9 +33,9 @@ func writeTxnMarkers(ctx context.Context, env *Env, call *Call, req *kmsg.WriteT
 // Kafka's request.timeout.ms.
 const markersWait = 30 * time.Second
 
-// WriteMarkers writes markers to partitions of this broker and waits until they are
-// committed. The shard of a group writes the marker to its own partition, so that it sees
-// the offsets of the transaction from then on.
+// WriteMarkers writes transaction markers to partitions of this broker and waits until they
+// are committed. Markers for __consumer_offsets are written by the group coordinator shard
+// that owns the partition, so that the shard can apply the transaction's offset commits.
 func WriteMarkers(ctx context.Context, replicas Replicas, groups Groups, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
 	ctx, cancel := context.WithTimeout(ctx, markersWait)
 	defer cancel()
@@ -58,24 +58,25 @@ func WriteMarkers(ctx context.Context, replicas Replicas, groups Groups, req *km
 	return resp
 }
 
-// markerWriter is the state of one request.
+// markerWriter holds the state of one WriteTxnMarkers request.
 type markerWriter struct {
 	ctx      context.Context
 	replicas Replicas
 	groups   Groups
 	now      time.Time
-	appended []markerAppended
-	marking  sync.WaitGroup // The markers that shards write.
+	appended []pendingMarker
+	marking  sync.WaitGroup // Waits for the markers that the group coordinator writes.
 }
 
-// markerAppended is a marker that is appended but not known to be committed.
-type markerAppended struct {
+// pendingMarker is a marker that is appended but not known to be committed.
+type pendingMarker struct {
 	replica *replica.Partition
 	batch   replica.Appended
 	code    *int16
 }
 
-// write writes one marker. result is valid after all markers have been waited for.
+// write starts writing one marker to a partition. The error code in result is valid only after
+// the caller has waited for all markers.
 func (w *markerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic string, n int32, result *int16) {
 	p, err := w.replicas.Partition(topic, n)
 	if err != nil {
@@ -84,7 +85,7 @@ func (w *markerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic string, 
 	}
 	if topic == consumerOffsets {
 		w.marking.Go(func() {
-			*result = markCode(w.groups.Mark(w.ctx, n, coordinator.Marker{
+			*result = groupMarkerErrorCode(w.groups.Mark(w.ctx, n, coordinator.Marker{
 				ProducerID: m.ProducerID, Epoch: m.ProducerEpoch, Commit: m.Committed,
 				CoordinatorEpoch: m.CoordinatorEpoch, Version: int16(m.TransactionVersion),
 			}))
@@ -101,12 +102,13 @@ func (w *markerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic string, 
 		*result = errorCodeOf(err)
 		return
 	}
-	w.appended = append(w.appended, markerAppended{p, a, result})
+	w.appended = append(w.appended, pendingMarker{p, a, result})
 }
 
-// markCode returns the code for a marker that a shard should write. If the shard does not
-// answer, the transaction coordinator looks for another leader.
-func markCode(err error) int16 {
+// groupMarkerErrorCode converts an error from Groups.Mark to a Kafka error code. If the group coordinator
+// shard is unavailable, the code is NOT_LEADER_OR_FOLLOWER, which makes the transaction
+// coordinator look up the leader again.
+func groupMarkerErrorCode(err error) int16 {
 	switch {
 	case errors.Is(err, coordinator.ErrLoading), errors.Is(err, coordinator.ErrNotCoordinator), errors.Is(err, coordinator.ErrUnavailable),
 		errors.Is(err, coordinator.ErrNotCommitted):
@@ -115,7 +117,8 @@ func markCode(err error) int16 {
 	return errorCodeOf(err)
 }
 
-// markerResults returns a code for each partition of a marker.
+// markerResults builds the response entry for a marker, calling code to get the error code of
+// each partition.
 func markerResults(m kmsg.WriteTxnMarkersRequestMarker, code func(topic string, n int32) int16) kmsg.WriteTxnMarkersResponseMarker {
 	rm := kmsg.NewWriteTxnMarkersResponseMarker()
 	rm.ProducerID = m.ProducerID

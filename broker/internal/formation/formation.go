@@ -1,12 +1,12 @@
 // Package formation decides which cluster a node with an empty data directory belongs to,
 // so that users need not format directories by hand.
 //
-// The node asks each address of controller.quorum.bootstrap.servers. If one of them belongs
-// to a cluster, the node joins that cluster. If all of them are empty controllers too, they
-// found a new cluster together: each of them comes to the same voters and the same cluster
-// id by itself. Until then the node waits.
+// The node queries each address in controller.quorum.bootstrap.servers. If one of those
+// servers belongs to a cluster, the node joins that cluster. If all of them are also
+// controllers with empty data directories, they create a new cluster together: each computes
+// the same voters and the same cluster id independently. Otherwise the node waits.
 //
-// The package is pure: Decide sees only the answers so far.
+// The package does no I/O: Decide works only on the responses received so far.
 package formation
 
 import (
@@ -18,9 +18,9 @@ import (
 
 // Node is a controller that belongs to no cluster yet.
 type Node struct {
-	ID        int32    // Its node.id.
-	Directory [16]byte // Its directory.id, which it keeps from now on.
-	Host      string   // Its controller listener, as other nodes reach it.
+	ID        int32    // The controller's node.id.
+	Directory [16]byte // The controller's permanent directory.id.
+	Host      string   // Host at which other nodes reach the controller listener.
 	Port      uint16
 }
 
@@ -32,19 +32,21 @@ type Answer struct {
 	HasLog    bool // The node has metadata records.
 }
 
-// Plan is what the asking node does next.
+// Plan tells a node with an empty data directory whether to join a cluster, create one or
+// wait.
 type Plan struct {
 	// Join is the id of an existing cluster that the node joins. It learns the voters from
 	// the cluster's metadata log.
 	Join string
-	// Found has the voters of a new cluster, sorted by id, the node itself among them.
+	// Found lists the voters of the new cluster to create, including this node, sorted by id.
 	Found []Node
-	// Wait lists the addresses whose answers are missing. It is empty if the plan is to
-	// join or to found a cluster.
+	// Wait lists the addresses that have not responded yet. It is empty if the plan is to join
+	// or create a cluster.
 	Wait []string
 }
 
-// A ConflictError says that empty controllers cannot found a cluster.
+// A ConflictError means that the controllers with empty data directories cannot create a
+// cluster together.
 type ConflictError struct{ Reason, Mend string }
 
 func (e *ConflictError) Error() string { return e.Reason + ": " + e.Mend }
@@ -92,14 +94,14 @@ func Decide(self *Node, servers []string, answers map[string]Answer) (Plan, erro
 		return Plan{Wait: missing}, nil
 	}
 	if self == nil || !slices.ContainsFunc(voters, func(v Node) bool { return v.Directory == self.Directory }) {
-		return Plan{Wait: servers}, nil // The others found the cluster, and this node joins it.
+		return Plan{Wait: servers}, nil // Wait until the other nodes create the cluster, then join it.
 	}
 	slices.SortFunc(voters, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
 	return Plan{Found: voters}, nil
 }
 
-// ClusterID derives the id of a new cluster from its voters, which all of them know. The
-// id is in the form of Kafka's random UUIDs.
+// ClusterID derives the id of a new cluster from its voter list, so that every voter computes
+// the same id. The id has the format of Kafka's random UUIDs.
 func ClusterID(voters []Node) [16]byte {
 	h := sha256.New()
 	for _, v := range voters {

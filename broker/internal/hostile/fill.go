@@ -14,9 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// Filler creates valid requests. It often uses names and ids that the broker knows,
-// because the broker would refuse a request for a random topic at once. One goroutine
-// uses it at a time. The same seed and responses give the same requests.
+// Filler generates random valid requests. It often uses names and ids that the broker knows,
+// because the broker would reject a request for a random topic immediately. The same seed and
+// the same responses produce the same requests. It is not safe for concurrent use.
 type Filler struct {
 	rng   *rand.Rand
 	known map[string][]reflect.Value // Values from responses, by field name.
@@ -26,10 +26,10 @@ type Filler struct {
 func NewFiller(rng *rand.Rand, topics, groups []string) *Filler {
 	f := &Filler{rng: rng, known: map[string][]reflect.Value{}}
 	for _, t := range topics {
-		f.note("Topic", reflect.ValueOf(t))
+		f.rememberValue("Topic", reflect.ValueOf(t))
 	}
 	for _, g := range groups {
-		f.note("Group", reflect.ValueOf(g))
+		f.rememberValue("Group", reflect.ValueOf(g))
 	}
 	return f
 }
@@ -56,7 +56,7 @@ func (f *Filler) Learn(resp kmsg.Response) { f.learn("", reflect.ValueOf(resp).E
 
 func (f *Filler) learn(name string, v reflect.Value) {
 	if learned[name] {
-		f.note(name, v)
+		f.rememberValue(name, v)
 		return
 	}
 	switch v.Kind() {
@@ -77,7 +77,7 @@ func (f *Filler) learn(name string, v reflect.Value) {
 	}
 }
 
-func (f *Filler) note(name string, v reflect.Value) {
+func (f *Filler) rememberValue(name string, v reflect.Value) {
 	for v.Kind() == reflect.Pointer {
 		if v.IsNil() {
 			return
@@ -111,18 +111,18 @@ func (f *Filler) fill(name string, v reflect.Value, depth int) {
 	if name == "UnknownTags" || name == "Version" {
 		return
 	}
-	if f.fromKnown(name, v) {
+	if f.tryUseRememberedValue(name, v) {
 		return
 	}
 	switch v.Kind() {
 	case reflect.Bool:
 		v.SetBool(f.rng.IntN(2) == 0)
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		v.SetInt(f.integer(name, v.Type().Bits()))
+		v.SetInt(f.randomInt(name, v.Type().Bits()))
 	case reflect.Float64:
 		v.SetFloat(f.rng.NormFloat64())
 	case reflect.String:
-		v.SetString(f.text(name))
+		v.SetString(f.randomString(name))
 	case reflect.Array:
 		for i := range v.Len() {
 			v.Index(i).SetUint(uint64(f.rng.IntN(256)))
@@ -133,7 +133,7 @@ func (f *Filler) fill(name string, v reflect.Value, depth int) {
 			f.fill(name, v.Elem(), depth)
 		}
 	case reflect.Slice:
-		f.slice(name, v, depth)
+		f.fillSlice(name, v, depth)
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if field := v.Type().Field(i); field.IsExported() {
@@ -143,9 +143,9 @@ func (f *Filler) fill(name string, v reflect.Value, depth int) {
 	}
 }
 
-func (f *Filler) slice(name string, v reflect.Value, depth int) {
+func (f *Filler) fillSlice(name string, v reflect.Value, depth int) {
 	if v.Type().Elem().Kind() == reflect.Uint8 {
-		v.SetBytes(f.blob(name))
+		v.SetBytes(f.randomBytes(name))
 		return
 	}
 	n := f.rng.IntN(3)
@@ -161,9 +161,9 @@ func (f *Filler) slice(name string, v reflect.Value, depth int) {
 	}
 }
 
-// fromKnown sets v to a remembered value, four times out of five. It returns false if it
+// tryUseRememberedValue sets v to a remembered value, four times out of five. It returns false if it
 // has not set v.
-func (f *Filler) fromKnown(name string, v reflect.Value) bool {
+func (f *Filler) tryUseRememberedValue(name string, v reflect.Value) bool {
 	list := f.known[name]
 	if list == nil {
 		list = f.known[synonyms[name]]
@@ -189,7 +189,8 @@ var edges = []int64{
 	math.MaxInt64, math.MinInt64, 10_000, 100_001, 1 << 20, 1 << 40,
 }
 
-// likelies has valid numbers by field name, so that requests get past the first checks.
+// likelies maps field names to valid values, so that generated requests pass the broker's
+// initial validation.
 var likelies = map[string][]int64{
 	"ReplicaID": {-1, -1, -1, -2, 1}, "SessionEpoch": {-1, -1, 0, 0, 1}, "SessionID": {0, 0, 1}, "Acks": {-1, -1, 1, 0},
 	"ResourceType": {2, 2, 4, 8, 16, 32}, "Op": {0, 1, 2, 3}, "CurrentLeaderEpoch": {-1, 0}, "LastFetchedEpoch": {-1, 0},
@@ -200,7 +201,7 @@ var likelies = map[string][]int64{
 // millis has likely values of fields for durations and times.
 var millis = []int64{0, 1, 100, 6_000, 30_000, -1, math.MaxInt32}
 
-func (f *Filler) integer(name string, bits int) int64 {
+func (f *Filler) randomInt(name string, bits int) int64 {
 	var n int64
 	likely := likelies[name]
 	if strings.HasSuffix(name, "Millis") {
@@ -210,7 +211,7 @@ func (f *Filler) integer(name string, bits int) int64 {
 	case likely != nil && f.rng.IntN(8) > 0:
 		n = likely[f.rng.IntN(len(likely))]
 	case f.rng.IntN(3) > 0:
-		n = int64(f.rng.IntN(4)) // A partition, an epoch, an offset, a kind.
+		n = int64(f.rng.IntN(4)) // Plausible as a partition, epoch, offset or enum value.
 	default:
 		n = edges[f.rng.IntN(len(edges))]
 	}
@@ -218,14 +219,14 @@ func (f *Filler) integer(name string, bits int) int64 {
 	return n << shift >> shift
 }
 
-// words has strings that have a meaning in some field.
+// words lists sample strings that have a special meaning in at least one request field.
 var words = []string{
 	"", "a", "range", "consumer", "moldau", "1", "-1", "retention.ms", "cleanup.policy", "compact", "segment.bytes",
 	"max.message.bytes", "compression.type", "zstd", "__consumer_offsets", "..", "../../etc", "a b", "\x00", "\xff\xfe",
 	"metadata.version", "kraft.version", "__cluster_metadata", "min.insync.replicas", "log.retention.ms", "9223372036854775807",
 }
 
-func (f *Filler) text(name string) string {
+func (f *Filler) randomString(name string) string {
 	switch f.rng.IntN(8) {
 	case 0:
 		return strings.Repeat("x", f.rng.IntN(260))
@@ -235,10 +236,10 @@ func (f *Filler) text(name string) string {
 	return words[f.rng.IntN(len(words))]
 }
 
-func (f *Filler) blob(name string) []byte {
+func (f *Filler) randomBytes(name string) []byte {
 	switch {
 	case name == "Records":
-		return f.batch()
+		return f.randomBatch()
 	case f.rng.IntN(3) == 0:
 		m := kmsg.NewConsumerMemberMetadata()
 		m.Topics = []string{"t", "u"}
@@ -251,8 +252,8 @@ func (f *Filler) blob(name string) []byte {
 	return b
 }
 
-// batch returns a valid record batch with random attributes.
-func (f *Filler) batch() []byte {
+// randomBatch returns a valid record batch with random attributes.
+func (f *Filler) randomBatch() []byte {
 	meta := batch.Plain(0, -1)
 	meta.Codec = codec.Codec(f.rng.IntN(5))
 	meta.Level = codec.DefaultLevel

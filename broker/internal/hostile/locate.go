@@ -12,12 +12,12 @@ import (
 // Kind is the kind of a field on the wire.
 type Kind int8
 
-// The kinds of fields. A length or a count stands before its data.
+// The kinds of fields. On the wire, a length or count precedes its data.
 const (
 	Number Kind = iota // A number or a boolean, of fixed width.
 	Text               // The length of a string.
-	Blob               // The length of bytes.
-	Array              // The count of an array.
+	Blob               // The length of a byte array.
+	Array              // The element count of an array.
 )
 
 // Field is the position of a field in a request.
@@ -26,7 +26,7 @@ type Field struct {
 	Offset  int // Position of the number, length or count in the body.
 	Width   int // Size of the number, length or count.
 	Compact bool
-	Path    string // In Go's names, for messages.
+	Path    string // The path of Go field names, for messages.
 }
 
 // Frame is the body of an encoded request and the positions of its fields.
@@ -50,8 +50,8 @@ type locator struct {
 	scratch []byte
 }
 
-// stretch is by how much a length is changed. It changes both bytes of a 16-bit length,
-// and the first byte of a varint.
+// stretch is the amount added to a length in order to locate it. Adding 257 changes both bytes
+// of a 16-bit length, and the first byte of a varint.
 const stretch = 257
 
 func (l *locator) walk(path string, v reflect.Value) {
@@ -60,21 +60,21 @@ func (l *locator) walk(path string, v reflect.Value) {
 	}
 	switch v.Kind() {
 	case reflect.Bool:
-		l.change(v, reflect.ValueOf(!v.Bool()), Field{Kind: Number, Width: 1, Path: path})
+		l.locateByChangingValue(v, reflect.ValueOf(!v.Bool()), Field{Kind: Number, Width: 1, Path: path})
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		l.change(v, reflect.ValueOf(^v.Int()).Convert(v.Type()), Field{Kind: Number, Width: v.Type().Bits() / 8, Path: path})
+		l.locateByChangingValue(v, reflect.ValueOf(^v.Int()).Convert(v.Type()), Field{Kind: Number, Width: v.Type().Bits() / 8, Path: path})
 	case reflect.String:
-		l.change(v, reflect.ValueOf(v.String()+strings.Repeat("x", stretch)), l.length(Text, v.Len(), path))
+		l.locateByChangingValue(v, reflect.ValueOf(v.String()+strings.Repeat("x", stretch)), l.lengthField(Text, v.Len(), path))
 	case reflect.Array:
 		to := reflect.New(v.Type()).Elem()
 		for i := range v.Len() {
 			to.Index(i).SetUint(^v.Index(i).Uint() & 0xff)
 		}
-		l.change(v, to, Field{Kind: Number, Width: v.Len(), Path: path})
+		l.locateByChangingValue(v, to, Field{Kind: Number, Width: v.Len(), Path: path})
 	case reflect.Pointer:
-		l.pointer(path, v)
+		l.walkPointer(path, v)
 	case reflect.Slice:
-		l.slice(path, v)
+		l.walkSlice(path, v)
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if f := v.Type().Field(i); f.IsExported() {
@@ -84,11 +84,11 @@ func (l *locator) walk(path string, v reflect.Value) {
 	}
 }
 
-func (l *locator) pointer(path string, v reflect.Value) {
+func (l *locator) walkPointer(path string, v reflect.Value) {
 	if !v.IsNil() {
 		if v.Elem().Kind() == reflect.String {
 			to := v.Elem().String() + strings.Repeat("x", stretch)
-			l.change(v, reflect.ValueOf(&to), l.length(Text, v.Elem().Len(), path))
+			l.locateByChangingValue(v, reflect.ValueOf(&to), l.lengthField(Text, v.Elem().Len(), path))
 			return
 		}
 		l.walk(path, v.Elem())
@@ -96,11 +96,11 @@ func (l *locator) pointer(path string, v reflect.Value) {
 	}
 	if v.Type().Elem().Kind() == reflect.String {
 		to := strings.Repeat("x", stretch)
-		l.change(v, reflect.ValueOf(&to), l.length(Text, -1, path))
+		l.locateByChangingValue(v, reflect.ValueOf(&to), l.lengthField(Text, -1, path))
 	}
 }
 
-func (l *locator) slice(path string, v reflect.Value) {
+func (l *locator) walkSlice(path string, v reflect.Value) {
 	kind, n := Array, v.Len()
 	if v.IsNil() {
 		n = -1
@@ -110,7 +110,7 @@ func (l *locator) slice(path string, v reflect.Value) {
 	}
 	to := reflect.MakeSlice(v.Type(), v.Len()+stretch, v.Len()+stretch)
 	reflect.Copy(to, v)
-	l.change(v, to, l.length(kind, n, path))
+	l.locateByChangingValue(v, to, l.lengthField(kind, n, path))
 	if kind == Blob {
 		return
 	}
@@ -119,8 +119,8 @@ func (l *locator) slice(path string, v reflect.Value) {
 	}
 }
 
-// length returns a Field for the length of n bytes or the count of n elements.
-func (l *locator) length(kind Kind, n int, path string) Field {
+// lengthField returns a Field for the length of n bytes or the count of n elements.
+func (l *locator) lengthField(kind Kind, n int, path string) Field {
 	f := Field{Kind: kind, Width: 4, Path: path}
 	switch {
 	case l.req.IsFlexible():
@@ -131,9 +131,9 @@ func (l *locator) length(kind Kind, n int, path string) Field {
 	return f
 }
 
-// change encodes the request with another value in v and records the position of the
+// locateByChangingValue encodes the request with another value in v and records the position of the
 // first difference.
-func (l *locator) change(v, to reflect.Value, f Field) {
+func (l *locator) locateByChangingValue(v, to reflect.Value, f Field) {
 	was := reflect.New(v.Type()).Elem()
 	was.Set(v)
 	v.Set(to)
@@ -148,8 +148,9 @@ func (l *locator) change(v, to reflect.Value, f Field) {
 		return // This version does not have the field, or it is an absent tagged field.
 	}
 	if f.Width == 4 && !f.Compact && f.Kind != Number && at >= 2 {
-		// The upper half of a count differs only if it was null before.
-		if int32(binary.BigEndian.Uint32(pad(body[at:]))) != -1 {
+		// The first changed byte is in the lower half of the 32-bit count, so the field starts
+		// two bytes earlier. The exception is a null count (-1), whose upper half changes too.
+		if int32(binary.BigEndian.Uint32(padToFourBytes(body[at:]))) != -1 {
 			at -= 2
 		}
 	}
@@ -159,10 +160,12 @@ func (l *locator) change(v, to reflect.Value, f Field) {
 	}
 }
 
-func pad(b []byte) []byte { return append(b[:min(len(b), 4):min(len(b), 4)], 0, 0, 0, 0)[:4] }
+func padToFourBytes(b []byte) []byte {
+	return append(b[:min(len(b), 4):min(len(b), 4)], 0, 0, 0, 0)[:4]
+}
 
-// Set returns the body with another number, length or count n in a field. The body can
-// become longer if the field is compact.
+// Set returns a copy of the body in which the given field (a number, length or count) is set
+// to n. The body can grow if the field is a varint.
 func (f Frame) Set(at Field, n int64) []byte {
 	if at.Compact {
 		out := append([]byte(nil), f.Body[:at.Offset]...)

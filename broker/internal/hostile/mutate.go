@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Mutate damages the body of f and returns the name of the damage. Some mutations take
-// bytes from other.
+// Mutate returns a randomly corrupted body of f and the name of the mutation. Some mutations
+// copy bytes from the second frame, other.
 func Mutate(rng *rand.Rand, f, other Frame) (body []byte, how string) {
 	m := mutations[rng.IntN(len(mutations))]
 	body = m.do(rng, f, other)
@@ -38,21 +38,21 @@ var mutations = []struct {
 	name string
 	do   func(rng *rand.Rand, f, other Frame) []byte
 }{
-	{"a number at the edge", number},
-	{"a length that lies", length},
-	{"a length that lies", length},
-	{"a null", null},
-	{"cut short", cut},
-	{"bits flipped", flip},
-	{"two fields swapped", swap},
-	{"a piece of another request", splice},
-	{"tags", tags},
-	{"a varint without end", varint},
-	{"a piece twice", double},
-	{"records damaged and sealed", records},
+	{"a number at the edge", mutateNumber},
+	{"a length that lies", mutateLength},
+	{"a length that lies", mutateLength},
+	{"a null", setFieldToNull},
+	{"cut short", truncateBody},
+	{"bits flipped", flipBits},
+	{"two fields swapped", swapFields},
+	{"a piece of another request", spliceBodies},
+	{"tags", appendRandomTaggedFields},
+	{"a varint without end", corruptVarint},
+	{"a piece twice", duplicateByteRange},
+	{"records damaged and sealed", corruptRecordBatch},
 }
 
-func pick(rng *rand.Rand, f Frame, accept func(Field) bool) (Field, bool) {
+func pickRandomField(rng *rand.Rand, f Frame, accept func(Field) bool) (Field, bool) {
 	var of []Field
 	for _, field := range f.Fields {
 		if accept(field) {
@@ -65,10 +65,10 @@ func pick(rng *rand.Rand, f Frame, accept func(Field) bool) (Field, bool) {
 	return of[rng.IntN(len(of))], true
 }
 
-func number(rng *rand.Rand, f, other Frame) []byte {
-	at, ok := pick(rng, f, func(x Field) bool { return x.Kind == Number })
+func mutateNumber(rng *rand.Rand, f, other Frame) []byte {
+	at, ok := pickRandomField(rng, f, func(x Field) bool { return x.Kind == Number })
 	if !ok {
-		return flip(rng, f, other)
+		return flipBits(rng, f, other)
 	}
 	n := edges[rng.IntN(len(edges))]
 	if rng.IntN(3) == 0 {
@@ -77,10 +77,10 @@ func number(rng *rand.Rand, f, other Frame) []byte {
 	return f.Set(at, n)
 }
 
-func length(rng *rand.Rand, f, other Frame) []byte {
-	at, ok := pick(rng, f, func(x Field) bool { return x.Kind != Number })
+func mutateLength(rng *rand.Rand, f, other Frame) []byte {
+	at, ok := pickRandomField(rng, f, func(x Field) bool { return x.Kind != Number })
 	if !ok {
-		return cut(rng, f, other)
+		return truncateBody(rng, f, other)
 	}
 	left := int64(len(f.Body) - at.Offset - at.Width)
 	n := []int64{
@@ -90,10 +90,10 @@ func length(rng *rand.Rand, f, other Frame) []byte {
 	return f.Set(at, n[rng.IntN(len(n))])
 }
 
-func null(rng *rand.Rand, f, other Frame) []byte {
-	at, ok := pick(rng, f, func(x Field) bool { return x.Kind != Number })
+func setFieldToNull(rng *rand.Rand, f, other Frame) []byte {
+	at, ok := pickRandomField(rng, f, func(x Field) bool { return x.Kind != Number })
 	if !ok {
-		return cut(rng, f, other)
+		return truncateBody(rng, f, other)
 	}
 	body := f.Set(at, -1)
 	// Remove the text as well, so that the rest of the request stays valid.
@@ -103,14 +103,14 @@ func null(rng *rand.Rand, f, other Frame) []byte {
 	return body
 }
 
-func cut(rng *rand.Rand, f, _ Frame) []byte {
+func truncateBody(rng *rand.Rand, f, _ Frame) []byte {
 	if len(f.Body) == 0 {
 		return nil
 	}
 	return bytes.Clone(f.Body[:rng.IntN(len(f.Body))])
 }
 
-func flip(rng *rand.Rand, f, _ Frame) []byte {
+func flipBits(rng *rand.Rand, f, _ Frame) []byte {
 	body := bytes.Clone(f.Body)
 	for range 1 + rng.IntN(3) {
 		if len(body) > 0 {
@@ -120,12 +120,12 @@ func flip(rng *rand.Rand, f, _ Frame) []byte {
 	return body
 }
 
-func swap(rng *rand.Rand, f, other Frame) []byte {
-	a, ok := pick(rng, f, func(Field) bool { return true })
+func swapFields(rng *rand.Rand, f, other Frame) []byte {
+	a, ok := pickRandomField(rng, f, func(Field) bool { return true })
 	if !ok {
-		return flip(rng, f, other)
+		return flipBits(rng, f, other)
 	}
-	b, _ := pick(rng, f, func(Field) bool { return true })
+	b, _ := pickRandomField(rng, f, func(Field) bool { return true })
 	body := bytes.Clone(f.Body)
 	n := min(a.Width, b.Width, len(body)-max(a.Offset, b.Offset))
 	for i := range n {
@@ -134,7 +134,7 @@ func swap(rng *rand.Rand, f, other Frame) []byte {
 	return body
 }
 
-func splice(rng *rand.Rand, f, other Frame) []byte {
+func spliceBodies(rng *rand.Rand, f, other Frame) []byte {
 	from, to := 0, 0
 	if len(f.Body) > 0 {
 		from = rng.IntN(len(f.Body) + 1)
@@ -145,9 +145,9 @@ func splice(rng *rand.Rand, f, other Frame) []byte {
 	return append(bytes.Clone(f.Body[:from]), other.Body[to:]...)
 }
 
-// tags puts tagged fields at the end of the body, with known and unknown numbers and some
+// appendRandomTaggedFields puts tagged fields at the end of the body, with known and unknown numbers and some
 // wrong lengths.
-func tags(rng *rand.Rand, f, _ Frame) []byte {
+func appendRandomTaggedFields(rng *rand.Rand, f, _ Frame) []byte {
 	body := bytes.Clone(f.Body)
 	at := len(body)
 	if at > 0 && body[at-1] == 0 {
@@ -166,16 +166,16 @@ func tags(rng *rand.Rand, f, _ Frame) []byte {
 	return out
 }
 
-func varint(rng *rand.Rand, f, other Frame) []byte {
-	at, ok := pick(rng, f, func(x Field) bool { return x.Compact })
+func corruptVarint(rng *rand.Rand, f, other Frame) []byte {
+	at, ok := pickRandomField(rng, f, func(x Field) bool { return x.Compact })
 	if !ok {
-		return flip(rng, f, other)
+		return flipBits(rng, f, other)
 	}
 	out := append(bytes.Clone(f.Body[:at.Offset]), bytes.Repeat([]byte{0xff}, 1+rng.IntN(12))...)
 	return append(out, f.Body[at.Offset+at.Width:]...)
 }
 
-func double(rng *rand.Rand, f, _ Frame) []byte {
+func duplicateByteRange(rng *rand.Rand, f, _ Frame) []byte {
 	if len(f.Body) == 0 {
 		return nil
 	}
@@ -184,21 +184,21 @@ func double(rng *rand.Rand, f, _ Frame) []byte {
 	return append(bytes.Clone(f.Body[:to]), f.Body[from:]...)
 }
 
-// records damages a record batch and corrects its checksum. Otherwise the broker would
-// only ever check the checksum.
-func records(rng *rand.Rand, f, other Frame) []byte {
-	at, ok := pick(rng, f, func(x Field) bool {
+// corruptRecordBatch corrupts a record batch and then recomputes its checksum. Otherwise the broker would
+// always reject the batch at the checksum, and later checks would not be tested.
+func corruptRecordBatch(rng *rand.Rand, f, other Frame) []byte {
+	at, ok := pickRandomField(rng, f, func(x Field) bool {
 		return x.Kind == Blob && f.Get(x) > batch.HeaderLen && x.Offset+x.Width+int(f.Get(x)) <= len(f.Body)
 	})
 	if !ok {
-		return flip(rng, f, other)
+		return flipBits(rng, f, other)
 	}
 	body := bytes.Clone(f.Body)
 	b := body[at.Offset+at.Width:][:f.Get(at)]
 	for range 1 + rng.IntN(3) {
-		i := 16 + rng.IntN(len(b)-16) // Behind the size and the magic.
+		i := 16 + rng.IntN(len(b)-16) // Skip the offset, length and leader epoch fields.
 		if rng.IntN(2) == 0 {
-			i = 21 + rng.IntN(batch.HeaderLen-21) // Attributes, counts, producer.
+			i = 21 + rng.IntN(batch.HeaderLen-21) // A header field: attributes, counts or producer fields.
 		}
 		b[i] = [...]byte{0, 1, 0x7f, 0x80, 0xff, b[i] + 1, b[i] - 1, byte(rng.Uint32())}[rng.IntN(8)]
 	}

@@ -5,8 +5,8 @@
 // asks the controller to move its leaderships away. Kafka's BrokerLifecycleManager does
 // the same.
 //
-// The package is pure: Machine.Step takes the time and one event, and returns what the
-// caller has to do. It sends nothing and waits for nothing. Begin with machine.go.
+// The package does no I/O and never blocks: Machine.Step takes the time and one event, and
+// returns the actions that the caller must perform. Start reading at machine.go.
 package lifecycle
 
 import (
@@ -15,21 +15,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// State says how far a broker has come. The order of the constants is the order in which
-// a broker passes them. Kafka's BrokerState.
+// State is a stage in a broker's lifecycle, like Kafka's BrokerState. A broker goes through
+// the states in the order of the constants.
 type State uint8
 
 const (
-	// Starting brokers register and catch up with the metadata log.
+	// Starting means that the broker is registering and catching up with the metadata log.
 	Starting State = iota
-	// Recovery brokers load their logs, or wait to be unfenced.
+	// Recovery means that the broker is loading its logs or waiting to be unfenced.
 	Recovery
-	// Running brokers are unfenced: they may lead partitions.
+	// Running means that the broker is unfenced and may lead partitions.
 	Running
-	// Leaving brokers still serve while the controller moves their leaderships away.
-	// Kafka's PENDING_CONTROLLED_SHUTDOWN.
+	// Leaving means that the broker still serves clients while the controller moves its
+	// partition leaderships to other brokers. It is Kafka's PENDING_CONTROLLED_SHUTDOWN.
 	Leaving
-	// Left brokers send no more requests. They may stop serving.
+	// Left means that the broker sends no more requests to the controller and may stop serving
+	// clients.
 	Left
 )
 
@@ -50,8 +51,9 @@ type Config struct {
 	// RegistrationTimeout is how long the first registration may take. Kafka's
 	// initial.broker.registration.timeout.ms.
 	RegistrationTimeout time.Duration
-	// ShutdownTimeout is how long the controller may be silent before the broker stops with
-	// the leaderships that it still has. Zero waits without limit.
+	// ShutdownTimeout is how long a controlled shutdown waits for a response from the
+	// controller. After that, the broker stops even if it still leads partitions. Zero means
+	// no limit.
 	ShutdownTimeout time.Duration
 }
 
@@ -59,12 +61,12 @@ type Config struct {
 type Event interface{ event() }
 
 type (
-	// Tick says that the time of Effects.Wake has come. An early tick does no harm.
+	// Tick reports that the time requested in Effects.Wake has been reached. An early Tick is
+	// harmless.
 	Tick struct{}
-	// Applied says that this broker serves the metadata up to Offset, the last offset
-	// included.
-	// Awaited means that another broker shuts down. The controller lets it stop when all
-	// brokers have reported that they know the new leaders.
+	// Applied reports that this broker has applied the metadata log up to and including
+	// Offset. Awaited is true if another broker is shutting down: the controller lets that
+	// broker stop only after all brokers have reported that they know the new leaders.
 	Applied struct {
 		Offset  int64
 		Awaited bool
@@ -79,8 +81,8 @@ type (
 	}
 	// Loaded says that the broker has opened its logs and can lead partitions.
 	Loaded struct{}
-	// Stop asks for a controlled shutdown. Alone says that the cluster has no other
-	// broker, which could take leaderships over.
+	// Stop requests a controlled shutdown. Alone is true if the cluster has no other broker
+	// that could take over partition leaderships.
 	Stop struct{ Alone bool }
 )
 
@@ -91,17 +93,18 @@ func (Unanswered) event() {}
 func (Loaded) event()     {}
 func (Stop) event()       {}
 
-// Effects is what the caller does after a step.
+// Effects lists the actions that the caller must perform after Machine.Step.
 type Effects struct {
-	// Request goes to the active controller. The caller reports the outcome by Answered
-	// or Unanswered. There is at most one request under way.
+	// Request must be sent to the active controller. The caller reports the outcome with an
+	// Answered or Unanswered event. At most one request is in flight.
 	Request kmsg.Request
-	// Wake is when the caller steps the machine with a Tick. It replaces the time of
-	// earlier steps.
+	// Wake is the time at which the caller must call Step with a Tick. It replaces any Wake
+	// time returned earlier.
 	Wake time.Time
 	// Warning is why the controller refused or did not answer. It is set when the reason
 	// changes, not with each attempt.
 	Warning error
-	// Failure ends the broker: it can never join this cluster, or not in time.
+	// Failure is a fatal error: the broker cannot join this cluster, or did not join before
+	// the timeout.
 	Failure error
 }

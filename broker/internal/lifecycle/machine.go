@@ -9,8 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// catchUpPoll is the time between the heartbeats of a broker that follows the metadata log
-// up to its own registration. Only the controller knows the offset of that record.
+// catchUpPoll is the heartbeat interval while a broker catches up with the metadata log, up to
+// its own registration record. The broker polls because only the controller knows the offset
+// of that record.
 const catchUpPoll = 10 * time.Millisecond
 
 // shutdownPoll is the time between the heartbeats of a broker that waits for its
@@ -26,41 +27,41 @@ type Machine struct {
 	// registered.
 	epoch    int64
 	previous int64 // The broker epoch before this registration, or -1.
-	applied  int64 // The last offset of the metadata log that this broker serves.
+	applied  int64 // The last metadata log offset that this broker has applied.
 	loaded   bool
 
 	inFlight bool      // A request waits for its answer.
 	next     time.Time // When the next request is due.
-	urgent   bool      // News arrived during a request: the next one is due at once.
-	deadline time.Time // Of the first registration, then of the shutdown. Zero is none.
+	urgent   bool      // Send the next request as soon as the one in flight completes.
+	deadline time.Time // Deadline for the first registration, later for the shutdown; zero if none.
 	trouble  string    // The last warning, so that it is not repeated.
 }
 
-// New returns the machine of a broker that is not registered. Its first step sends the
-// registration.
+// New returns the state machine for an unregistered broker. The first call to Step returns the
+// registration request.
 func New(cfg Config) *Machine {
 	return &Machine{cfg: cfg, epoch: -1, previous: cfg.PreviousEpoch, applied: -1}
 }
 
-// State says how far the broker has come.
+// State returns the broker's current lifecycle state.
 func (m *Machine) State() State { return m.state }
 
 // Epoch is the broker epoch of the current registration, or -1.
 func (m *Machine) Epoch() int64 { return m.epoch }
 
-// Step takes one event.
+// Step processes one event and returns the actions that the caller must perform.
 func (m *Machine) Step(now time.Time, ev Event) Effects {
 	if m.state == Left {
 		return Effects{}
 	}
-	if m.next.IsZero() { // The first step.
+	if m.next.IsZero() { // This is the first call to Step.
 		m.next, m.deadline = now, deadlineAfter(now, m.cfg.RegistrationTimeout)
 	}
 	var out Effects
 	switch ev := ev.(type) {
 	case Tick:
 	case Applied:
-		m.apply(now, ev.Offset)
+		m.onMetadataApplied(now, ev.Offset)
 		if ev.Awaited && m.state == Running {
 			m.sendNow(now)
 		}
@@ -82,15 +83,15 @@ func (m *Machine) Step(now time.Time, ev Event) Effects {
 		case *kmsg.BrokerRegistrationResponse:
 			m.onRegistrationResponse(now, resp, &out)
 		case *kmsg.BrokerHeartbeatResponse:
-			m.handleHeartbeat(now, resp, &out)
+			m.onHeartbeatResponse(now, resp, &out)
 		}
 	}
-	m.expire(now, &out)
+	m.checkDeadline(now, &out)
 	if m.state == Left || out.Failure != nil {
 		return out
 	}
 	if !m.inFlight && !now.Before(m.next) {
-		out.Request = m.request()
+		out.Request = m.buildRequest()
 		m.inFlight, m.urgent = true, false
 		m.next = now.Add(m.cfg.HeartbeatInterval)
 	}
@@ -124,10 +125,10 @@ func (m *Machine) sendNow(now time.Time) {
 	m.urgent = m.inFlight
 }
 
-// apply records the applied metadata offset. Once the broker has applied its own
+// onMetadataApplied records the applied metadata offset. Once the broker has applied its own
 // registration (whose offset is the broker epoch), it sends a heartbeat at once, because the
 // controller waits for that offset.
-func (m *Machine) apply(now time.Time, offset int64) {
+func (m *Machine) onMetadataApplied(now time.Time, offset int64) {
 	before := m.applied
 	m.applied = offset
 	if m.epoch >= 0 && before < m.epoch && offset >= m.epoch && m.state < Running {
@@ -135,8 +136,9 @@ func (m *Machine) apply(now time.Time, offset int64) {
 	}
 }
 
-// request makes the registration, or the heartbeat of a registered broker.
-func (m *Machine) request() kmsg.Request {
+// buildRequest builds a registration request, or a heartbeat request if the broker is already
+// registered.
+func (m *Machine) buildRequest() kmsg.Request {
 	if m.epoch < 0 {
 		req := *m.cfg.Registration
 		req.PreviousBrokerEpoch = m.previous
@@ -149,7 +151,7 @@ func (m *Machine) request() kmsg.Request {
 	return req
 }
 
-// onRegistrationResponse takes the answer to a registration.
+// onRegistrationResponse handles the controller's response to a registration request.
 func (m *Machine) onRegistrationResponse(now time.Time, resp *kmsg.BrokerRegistrationResponse, out *Effects) {
 	err := kerr.ErrorForCode(resp.ErrorCode)
 	if err == nil {
@@ -177,8 +179,8 @@ func (m *Machine) onRegistrationResponse(now time.Time, resp *kmsg.BrokerRegistr
 	}
 }
 
-// handleHeartbeat takes the answer to a heartbeat.
-func (m *Machine) handleHeartbeat(now time.Time, resp *kmsg.BrokerHeartbeatResponse, out *Effects) {
+// onHeartbeatResponse handles the controller's response to a heartbeat.
+func (m *Machine) onHeartbeatResponse(now time.Time, resp *kmsg.BrokerHeartbeatResponse, out *Effects) {
 	err := kerr.ErrorForCode(resp.ErrorCode)
 	switch {
 	case errors.Is(err, kerr.StaleBrokerEpoch), errors.Is(err, kerr.BrokerIDNotRegistered):
@@ -239,8 +241,8 @@ func (m *Machine) stop(now time.Time, alone bool) {
 	}
 }
 
-// expire gives up the registration or the controlled shutdown after its deadline.
-func (m *Machine) expire(now time.Time, out *Effects) {
+// checkDeadline gives up the registration or the controlled shutdown after its deadline.
+func (m *Machine) checkDeadline(now time.Time, out *Effects) {
 	if m.deadline.IsZero() || now.Before(m.deadline) || out.Failure != nil {
 		return
 	}

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// bufferBytes is how much one direction can hold before a writer waits. The buffers of a
-// socket have about the same size.
+// bufferBytes is the buffer size for each direction of a connection. Write blocks when the
+// buffer is full. Socket buffers have about the same size.
 const bufferBytes = 64 << 10
 
 // Conn is one end of a connection. Any goroutine may use it, as with net.Conn.
@@ -31,13 +31,13 @@ func pipe(client, server net.Addr) (*Conn, *Conn) {
 // Read returns bytes that have arrived, and waits if there are none.
 func (c *Conn) Read(p []byte) (int, error) {
 	n, err := c.in.read(p)
-	return n, c.wrap("read", err)
+	return n, c.wrapError("read", err)
 }
 
 // Write writes all of p. It waits while the buffer is full.
 func (c *Conn) Write(p []byte) (int, error) {
 	n, err := c.out.write(p)
-	return n, c.wrap("write", err)
+	return n, c.wrapError("write", err)
 }
 
 // Close ends both directions. The other end still receives what was written, unless this
@@ -53,9 +53,9 @@ func (c *Conn) Close() error {
 	return nil
 }
 
-// CloseWrite ends the direction from this end. The other end then reads io.EOF.
+// CloseWrite shuts down the writing side of the connection. The other end then reads io.EOF.
 func (c *Conn) CloseWrite() error {
-	c.out.finish()
+	c.out.markEOF()
 	return nil
 }
 
@@ -82,19 +82,19 @@ func (c *Conn) SetDeadline(t time.Time) error {
 	return nil
 }
 
-// SetReadDeadline ends the current Read and all later ones at t.
+// SetReadDeadline sets the deadline for the pending Read and all future Read calls.
 func (c *Conn) SetReadDeadline(t time.Time) error {
 	c.in.readBy.set(t)
 	return nil
 }
 
-// SetWriteDeadline ends the current Write and all later ones at t.
+// SetWriteDeadline sets the deadline for the pending Write and all future Write calls.
 func (c *Conn) SetWriteDeadline(t time.Time) error {
 	c.out.writeBy.set(t)
 	return nil
 }
 
-func (c *Conn) wrap(op string, err error) error {
+func (c *Conn) wrapError(op string, err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
 		return err
 	}
@@ -175,7 +175,7 @@ func (s *stream) write(p []byte) (written int, err error) {
 	}
 }
 
-// closeReader reports whether there were unread bytes.
+// closeReader closes the reading side and reports whether there were unread bytes.
 func (s *stream) closeReader() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -193,7 +193,7 @@ func (s *stream) closeWriter() {
 	s.changed.Broadcast()
 }
 
-func (s *stream) finish() {
+func (s *stream) markEOF() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.finished = true
@@ -213,7 +213,7 @@ type deadline struct {
 	stream *stream
 	timer  *time.Timer
 	passed bool
-	times  int // How often the deadline was set. A timer of an older deadline does nothing.
+	times  int // Incremented on each change, so that outdated timers can be ignored.
 }
 
 func (d *deadline) set(t time.Time) {

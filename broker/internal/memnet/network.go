@@ -1,16 +1,17 @@
-// Package memnet is a network in memory: Listen and Dial that stand where
-// package net's do, for tests of servers and clients inside one process.
+// Package memnet is an in-memory network for testing servers and clients in one process. Its
+// Listen and Dial replace net.Listen and net.Dial.
 //
-// It works inside testing/synctest bubbles, where a goroutine in a system call
-// would keep the bubble's clock from moving: everything here blocks on
-// condition variables, and deadlines are timers. Connections behave as TCP's
-// do where it matters: bounded buffers in both directions, bytes written before
-// a close still arrive, a close with unread bytes resets the other side, and
-// deadlines work on a call that is already waiting.
+// The package works inside testing/synctest bubbles. A goroutine in a system call would stop
+// the bubble's fake clock, so memnet blocks only on condition variables and implements
+// deadlines with timers. Connections behave like TCP in these ways: buffers are bounded in
+// both directions, bytes written before a close are still delivered, closing with unread bytes
+// resets the other side, and deadlines apply to calls that are already blocked.
 //
-// Begin with Network. Make it, and all that uses it, inside the bubble.
+// Start reading at Network. Create the Network, and everything that uses it, inside the
+// synctest bubble.
 //
-// Not here: latency, loss and partitions, other than Cut.
+// The package does not simulate latency, packet loss or network partitions. It can only reset
+// connections, with Cut.
 package memnet
 
 import (
@@ -58,9 +59,9 @@ func (n *Network) Listen(_, address string) (net.Listener, error) {
 	}
 	at := net.JoinHostPort(host, port)
 	if n.mu.listeners[at] != nil {
-		return nil, &net.OpError{Op: "listen", Net: "mem", Addr: addr(at), Err: os.NewSyscallError("bind", syscall.EADDRINUSE)}
+		return nil, &net.OpError{Op: "listen", Net: "mem", Addr: parseAddr(at), Err: os.NewSyscallError("bind", syscall.EADDRINUSE)}
 	}
-	l := &Listener{network: n, at: addr(at), done: make(chan struct{}), conns: make(chan *Conn, backlog)}
+	l := &Listener{network: n, at: parseAddr(at), done: make(chan struct{}), conns: make(chan *Conn, backlog)}
 	n.mu.listeners[at] = l
 	return l, nil
 }
@@ -77,7 +78,7 @@ func (n *Network) DialFrom(ctx context.Context, host, _, address string) (net.Co
 	from := &net.TCPAddr{IP: net.ParseIP(host), Port: n.nextPortLocked()}
 	n.mu.Unlock()
 	fail := func(err error) error {
-		return &net.OpError{Op: "dial", Net: "mem", Source: from, Addr: addr(address), Err: err}
+		return &net.OpError{Op: "dial", Net: "mem", Source: from, Addr: parseAddr(address), Err: err}
 	}
 	if l == nil {
 		return nil, fail(os.NewSyscallError("connect", syscall.ECONNREFUSED))
@@ -94,7 +95,7 @@ func (n *Network) DialFrom(ctx context.Context, host, _, address string) (net.Co
 	select {
 	case <-l.done:
 	case <-ctx.Done():
-		_ = client.Close() // It never fails.
+		_ = client.Close() // Close never fails.
 		return nil, fail(context.Cause(ctx))
 	case l.conns <- server:
 		select {
@@ -103,22 +104,22 @@ func (n *Network) DialFrom(ctx context.Context, host, _, address string) (net.Co
 			return client, nil
 		}
 	}
-	_ = client.Close() // It never fails.
+	_ = client.Close() // Close never fails.
 	return nil, fail(os.NewSyscallError("connect", syscall.ECONNREFUSED))
 }
 
 // Cut resets every connection to an address. The listener stays open.
 func (n *Network) Cut(address string) {
-	n.cutIf(func(_, to string) bool { return to == address })
+	n.resetMatchingConns(func(_, to string) bool { return to == address })
 }
 
 // CutBetween resets every connection between two IPv4 addresses, whichever of them dialled.
 func (n *Network) CutBetween(a, b string) {
 	on := func(address, host string) bool { return strings.HasPrefix(address, host+":") }
-	n.cutIf(func(from, to string) bool { return on(from, a) && on(to, b) || on(from, b) && on(to, a) })
+	n.resetMatchingConns(func(from, to string) bool { return on(from, a) && on(to, b) || on(from, b) && on(to, a) })
 }
 
-func (n *Network) cutIf(match func(from, to string) bool) {
+func (n *Network) resetMatchingConns(match func(from, to string) bool) {
 	n.mu.Lock()
 	var cut []*Conn
 	for c, to := range n.mu.conns {
@@ -153,7 +154,7 @@ type Listener struct {
 // Accept returns the next connection, or net.ErrClosed.
 func (l *Listener) Accept() (net.Conn, error) {
 	select {
-	case <-l.done: // Before a waiting connection, which Close has reset.
+	case <-l.done: // Checked first, because Close has reset the queued connections.
 	default:
 		select {
 		case c := <-l.conns:
@@ -185,23 +186,23 @@ func (l *Listener) Close() error {
 // Addr returns the address for Dial.
 func (l *Listener) Addr() net.Addr { return l.at }
 
-// addr returns a TCPAddr if the host is an IP address, because callers may want its port,
+// parseAddr returns a TCPAddr if the host is an IP address, because callers may want its port,
 // and otherwise a name.
-func addr(at string) net.Addr {
+func parseAddr(at string) net.Addr {
 	host, port, err := net.SplitHostPort(at)
 	if err != nil {
-		return name(at)
+		return hostnameAddr(at)
 	}
 	ip := net.ParseIP(host)
 	n, err := strconv.Atoi(port)
 	if ip == nil || err != nil {
-		return name(at)
+		return hostnameAddr(at)
 	}
 	return &net.TCPAddr{IP: ip, Port: n}
 }
 
-type name string
+type hostnameAddr string
 
-func (name) Network() string    { return "mem" }
-func (n name) String() string   { return string(n) }
-func (n name) GoString() string { return "memnet " + string(n) }
+func (hostnameAddr) Network() string    { return "mem" }
+func (n hostnameAddr) String() string   { return string(n) }
+func (n hostnameAddr) GoString() string { return "memnet " + string(n) }

@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// Backoff says how long to wait before the next attempt: Min after the first failure,
-// then twice as long each time, up to Max. One goroutine may use it.
+// Backoff computes the delay before the next attempt: Min after the first failure, then
+// doubling each time, up to Max. It is not safe for concurrent use.
 type Backoff struct {
 	Min, Max time.Duration
 	failures int
-	rand     *rand.Rand // Made by the first Next.
+	rand     *rand.Rand // Created by the first call to Next.
 }
 
-// Next notes a failure and returns the wait after it. It varies by a fifth either way,
-// so that nodes which failed together do not come back together.
+// Next records a failure and returns the delay before the next attempt. The delay has ±20%
+// jitter, so that nodes that failed at the same time do not retry at the same time.
 func (b *Backoff) Next() time.Duration {
 	if b.rand == nil {
 		b.rand = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
@@ -25,5 +25,5 @@ func (b *Backoff) Next() time.Duration {
 	return time.Duration(float64(wait) * (0.8 + 0.4*b.rand.Float64()))
 }
 
-// Reset notes a success.
+// Reset restarts the backoff at Min. Call it after a success.
 func (b *Backoff) Reset() { b.failures = 0 }

@@ -44,9 +44,9 @@ type Options struct {
 	BackoffMin, BackoffMax time.Duration
 	// MaxResponseBytes bounds a response. Default 100 MiB.
 	MaxResponseBytes int
-	// FixedVersions sends each request in the version that it has, without asking the
-	// node for its versions: as Kafka does where metadata.version decides (see
-	// VersionAt).
+	// FixedVersions disables ApiVersions negotiation: each request is sent with the version
+	// that the caller has set. Kafka does the same for APIs whose version is determined by
+	// metadata.version (see VersionAt).
 	FixedVersions bool
 	// ReuseMemory reads all responses of a connection into one buffer. The byte slices of a
 	// response are then valid only until the next request.
@@ -76,8 +76,8 @@ func (o Options) connect(ctx context.Context, at Endpoint) (net.Conn, error) {
 // ErrClosed says that the client was closed.
 var ErrClosed = errors.New("the client is closed")
 
-// A ConnectionError says that a request got no response: the node may have acted on it
-// or not, unless Unsent is set.
+// A ConnectionError means that a request got no response. Unless Unsent is set, the node may
+// have processed the request.
 type ConnectionError struct {
 	At     Endpoint
 	Unsent bool // The node never saw the whole request.
@@ -99,11 +99,11 @@ type Client struct {
 	opts Options
 	at   Endpoint
 
-	life context.Context // Ends with Close.
+	life context.Context // Canceled by Close.
 	end  context.CancelCauseFunc
 	turn chan struct{} // Holds a token while a request is under way.
 
-	// Only the goroutine that holds the token uses these fields.
+	// Only the goroutine that has put the token into the turn channel may use these fields.
 	conn    *conn // Nil while there is no connection.
 	backoff Backoff
 	retryAt time.Time
@@ -120,14 +120,15 @@ func NewClient(opts Options, at Endpoint) *Client {
 // Endpoint is where the requests go.
 func (c *Client) Endpoint() Endpoint { return c.at }
 
-// Do sends a request and returns its response, which the caller owns. It waits for the
-// requests before it.
+// Do sends a request and returns the response, which the caller owns. It first waits until
+// earlier requests have completed.
 //
-// req has the newest version that the caller can speak. The node may have only an older
-// one: then that is sent, and the response says which (GetVersion).
+// Set req to the newest version that the caller supports. If the node only supports older
+// versions, an older version is sent. GetVersion on the response returns the version that was
+// used.
 //
-// The error is a *ConnectionError or a *VersionError, or it says that ctx ended before
-// the request was sent. After a *ConnectionError the next request connects anew.
+// Do returns a *ConnectionError, a *VersionError, or a context error if ctx was done before
+// the request was sent. After a *ConnectionError, the next request reconnects.
 func (c *Client) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	return c.DoSince(ctx, req, 0)
 }
@@ -164,7 +165,7 @@ func (c *Client) DoSince(ctx context.Context, req kmsg.Request, oldest int16) (k
 			return nil, err
 		}
 	}
-	resp, sent, err := c.conn.exchange(ctx, req, version)
+	resp, sent, err := c.conn.roundTrip(ctx, req, version)
 	if err != nil {
 		c.closeConn()
 		return nil, &ConnectionError{At: c.at, Unsent: !sent, Err: err}
@@ -204,14 +205,14 @@ func (c *Client) open(ctx context.Context) error {
 	if c.opts.FixedVersions {
 		return nil
 	}
-	c.conn.versions, err = c.conn.askVersions(ctx)
+	c.conn.versions, err = c.conn.fetchAPIVersions(ctx)
 	return err
 }
 
 // closeConn closes the connection, if there is one.
 func (c *Client) closeConn() {
 	if c.conn != nil {
-		_ = c.conn.stream.Close() // Nothing more is expected of it.
+		_ = c.conn.stream.Close() // The connection is discarded, so the error does not matter.
 		c.conn = nil
 	}
 }
@@ -224,7 +225,7 @@ func (c *Client) Close() {
 	<-c.turn
 }
 
-// sleep waits, or returns why ctx ended.
+// sleep waits for d. If ctx is done first, it returns the context's error.
 func sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return nil

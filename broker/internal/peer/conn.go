@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// conn is one open connection. One goroutine at a time may use it; after an error it is
-// of no more use.
+// conn is one open connection. It is not safe for concurrent use, and must be discarded after
+// an error.
 type conn struct {
 	stream      net.Conn
 	clientID    []byte
@@ -24,22 +24,22 @@ type conn struct {
 	correlation int32
 	versions    versions
 	reuse       bool   // Options.ReuseMemory.
-	kept        []byte // The buffer of the last response, with reuse.
+	kept        []byte // The last response's buffer, kept if reuse is true.
 }
 
-// exchange sends a request in a version and reads its response. sent says whether the
+// roundTrip sends a request in a version and reads its response. sent says whether the
 // whole request was written.
-func (c *conn) exchange(ctx context.Context, req kmsg.Request, version int16) (resp kmsg.Response, sent bool, err error) {
+func (c *conn) roundTrip(ctx context.Context, req kmsg.Request, version int16) (resp kmsg.Response, sent bool, err error) {
 	lift := interruptOnCancel(ctx, c.stream)
 	defer func() {
 		if ended := lift(); ended && err == nil {
-			err = context.Cause(ctx) // The connection has a deadline that has passed.
+			err = context.Cause(ctx) // Cancellation set an expired deadline, so the connection is unusable.
 		} else if ended {
 			err = fmt.Errorf("%w (%w)", context.Cause(ctx), err)
 		}
 	}()
 	c.correlation++
-	if _, err := c.stream.Write(c.frame(req, version)); err != nil {
+	if _, err := c.stream.Write(c.encodeRequestFrame(req, version)); err != nil {
 		return nil, false, err
 	}
 	in, err := c.read()
@@ -57,8 +57,8 @@ func (c *conn) exchange(ctx context.Context, req kmsg.Request, version int16) (r
 	return resp, true, err
 }
 
-// frame is the request as it is sent, with its size.
-func (c *conn) frame(req kmsg.Request, version int16) []byte {
+// encodeRequestFrame encodes a request with its size prefix and header.
+func (c *conn) encodeRequestFrame(req kmsg.Request, version int16) []byte {
 	asked := req.GetVersion()
 	defer req.SetVersion(asked)
 	req.SetVersion(version)
@@ -70,8 +70,8 @@ func (c *conn) frame(req kmsg.Request, version int16) []byte {
 	return out
 }
 
-// read reads one frame. Its memory grows with the bytes that arrive, not with the size
-// that the node announces.
+// read reads one response frame. It allocates memory as the bytes arrive, instead of trusting
+// the size that the node announces.
 func (c *conn) read() ([]byte, error) {
 	var head [4]byte
 	if _, err := io.ReadFull(c.stream, head[:]); err != nil {
@@ -96,7 +96,7 @@ func (c *conn) read() ([]byte, error) {
 	return in, nil
 }
 
-// decode reads the body of a response, which keeps parts of it.
+// decode decodes a response body. The returned response may share memory with body.
 func decode(key, version int16, body []byte) (resp kmsg.Response, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -105,7 +105,7 @@ func decode(key, version int16, body []byte) (resp kmsg.Response, err error) {
 	}()
 	unsupported := binary.BigEndian.AppendUint16(nil, uint16(kerr.UnsupportedVersion.Code))
 	if key == int16(kmsg.ApiVersions) && bytes.HasPrefix(body, unsupported) {
-		version = 0 // A node that does not know the version answers in this one (KIP-511).
+		version = 0 // An UNSUPPORTED_VERSION response always uses version 0 (KIP-511).
 	}
 	resp = kmsg.ResponseForKey(key)
 	resp.SetVersion(version)

@@ -11,7 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// errUnknownController says that the quorum has no leader, or none with an address.
+// errUnknownController means that the quorum has no leader, or that the leader's address is
+// unknown.
 var errUnknownController = errors.New("this node does not know an active controller yet")
 
 // A NoControllerError says that no active controller answered in time.
@@ -68,7 +69,8 @@ func (c *Controller) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, e
 	}
 }
 
-// Try sends a request once. Its error may also be a *ConnectionError or NOT_CONTROLLER.
+// Try is like Do but does not retry, so it can also fail with a *ConnectionError or
+// NOT_CONTROLLER.
 func (c *Controller) Try(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	client, err := c.currentClient()
 	if err != nil {
@@ -84,10 +86,11 @@ func (c *Controller) Try(ctx context.Context, req kmsg.Request) (kmsg.Response, 
 	return resp, err
 }
 
-// errMoved says that another request found that the controller had moved.
+// errMoved means that a request was aborted because a concurrent request detected a new active
+// controller.
 var errMoved = errors.New("the active controller has changed")
 
-// currentClient returns the client of the controller as this node knows it now.
+// currentClient returns the client for the last known active controller.
 func (c *Controller) currentClient() (*Client, error) {
 	at, known := c.locate()
 	client, old, err := c.replaceClient(at, known)
@@ -97,8 +100,8 @@ func (c *Controller) currentClient() (*Client, error) {
 	return client, err
 }
 
-// replaceClient makes sure that there is a client of the controller at an endpoint, and of no
-// other. It returns the client that it replaced.
+// replaceClient makes the cached client match the given controller endpoint. It returns the
+// current client, and the old client if one was replaced.
 func (c *Controller) replaceClient(at Endpoint, known bool) (client, old *Client, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

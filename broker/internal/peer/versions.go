@@ -13,8 +13,8 @@ import (
 
 // A VersionError says that a node does not serve an API in a version that we speak.
 type VersionError struct {
-	Key, Version int16 // What was to be sent.
-	Min, Max     int16 // What the node serves; Max is -1 if it does not serve the API.
+	Key, Version int16 // The API key and version of the request.
+	Min, Max     int16 // The versions that the node supports; Max is -1 if it lacks the API.
 }
 
 func (e *VersionError) Error() string {
@@ -28,7 +28,7 @@ func (e *VersionError) Error() string {
 // versions are the versions that a node serves, by API.
 type versions map[int16]kmsg.ApiVersionsResponseApiKey
 
-// choose returns the newest version from oldest to newest that the node serves.
+// choose returns the highest version in the range [oldest, newest] that the node supports.
 func (v versions) choose(key, oldest, newest int16) (int16, error) {
 	served, ok := v[key]
 	if !ok {
@@ -40,12 +40,12 @@ func (v versions) choose(key, oldest, newest int16) (int16, error) {
 	return min(newest, served.MaxVersion), nil
 }
 
-// askVersions asks the node which versions it serves.
-func (c *conn) askVersions(ctx context.Context) (versions, error) {
+// fetchAPIVersions asks the node which versions it serves.
+func (c *conn) fetchAPIVersions(ctx context.Context) (versions, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau", "1"
 	for version := int16(4); ; {
-		resp, _, err := c.exchange(ctx, req, version)
+		resp, _, err := c.roundTrip(ctx, req, version)
 		if err != nil {
 			return nil, err
 		}

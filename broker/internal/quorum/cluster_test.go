@@ -169,7 +169,7 @@ func answer(ctx context.Context, conn net.Conn, n *Node) {
 
 // leader waits until one of the running nodes leads. A leader that does not know yet that
 // there is a newer one does not count.
-func (c *cluster) leader() *shardLog {
+func (c *cluster) leader() *controllerLog {
 	c.t.Helper()
 	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) {
 		var newest *Leadership
@@ -179,7 +179,7 @@ func (c *cluster) leader() *shardLog {
 			}
 		}
 		if newest != nil {
-			return newest.From(0).(*shardLog)
+			return newest.From(0).(*controllerLog)
 		}
 	}
 	c.t.Fatal("no node leads after a minute")

@@ -1,25 +1,27 @@
 // Package quorum keeps the metadata log __cluster_metadata-0, as a voter of the metadata
 // quorum or as an observer that copies the log.
 //
-// The package kraft below decides about leaders, votes and commits. This one
-// acts. Node.Run (node.go) is a loop that passes events to kraft.State and carries out
-// what it asks for: it writes the log, the file quorum-state and snapshots, sends requests
-// to other nodes, and answers theirs (requests.go). All files and messages are Kafka's.
+// The subpackage kraft makes the decisions about leaders, votes and commits, and this package
+// does the I/O. Node.Run (node.go) is an event loop that passes events to kraft.State and
+// performs the returned effects: it writes the log, the quorum-state file and snapshots, sends
+// requests to other nodes, and responds to their requests (requests.go). All files and
+// messages use Kafka's formats.
 //
-// # The way of a record
+// # How a record is written and committed
 //
-// The controller's shard appends by a Leadership (leadership.go). The loop writes the batch
-// and returns; the sync runs beside the loop, and appends that come meanwhile share the next
-// one. Once a majority of the voters has the batch on disk, it is committed. A Reader
-// (reader.go) then passes it on. Every node has a Reader, and makes its image of the cluster
-// from what it reads.
+// The controller appends records through a Leadership (leadership.go). The event loop writes
+// the batch and returns. The log is synced in the background, and all batches appended during
+// one sync share the next sync. A batch is committed once a majority of the voters has it on
+// disk. Every node reads the committed batches with a Reader (reader.go) and builds its
+// metadata image from them.
 //
-// # What always holds
+// # Invariants
 //
 //   - Epoch and vote are synced, file and directory, before a message that depends on them
 //     leaves.
 //   - The leader counts its own log only as far as it is synced.
 //   - Committed records are never removed, unless a snapshot has them.
 //
-// Not here: what the records mean (coordinator/controller, protocol/metadata).
+// This package does not interpret the records; see coordinator/controller and
+// protocol/metadata.
 package quorum

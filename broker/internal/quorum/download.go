@@ -15,9 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// download is a snapshot that is being fetched from the leader, into a file that does not
-// have its name yet.
-type download struct {
+// snapshotDownload is a snapshot that is being fetched from the leader into a temporary file.
+type snapshotDownload struct {
 	file vfs.File
 }
 
@@ -25,31 +24,31 @@ func (n *Node) downloadPath() string {
 	return filepath.Join(n.log.Dir(), "fetched"+snapshotSuffix+partSuffix)
 }
 
-// writeDownload adds bytes to the snapshot that is being fetched. The state has checked
-// that they follow what is there, or begin a new one.
-func (n *Node) writeDownload(position int64, bytes []byte) error {
+// writeSnapshotChunk writes a chunk of the snapshot that is being fetched. kraft.State has already
+// checked that the chunk either continues the file or starts a new snapshot.
+func (n *Node) writeSnapshotChunk(position int64, bytes []byte) error {
 	if position == 0 {
-		n.dropDownload()
+		n.abortSnapshotDownload()
 		f, err := n.opts.FS.OpenFile(n.downloadPath(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
 		if err != nil {
 			return err
 		}
-		n.download = &download{file: f}
+		n.download = &snapshotDownload{file: f}
 	}
 	_, err := n.download.file.WriteAt(bytes, position)
 	return err
 }
 
-// dropDownload closes the file of a snapshot that is no longer wanted. The next one
-// overwrites it.
-func (n *Node) dropDownload() {
+// abortSnapshotDownload closes the temporary file of an abandoned snapshot download. The next download
+// overwrites the file.
+func (n *Node) abortSnapshotDownload() {
 	if n.download != nil {
 		_ = n.download.file.Close() // The content is not needed.
 		n.download = nil
 	}
 }
 
-// installSnapshot puts a fetched snapshot in the place of the log.
+// installSnapshot replaces the contents of the log with a fetched snapshot.
 func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, error) {
 	var out kraft.SnapshotInstalled
 	f := n.download.file
@@ -58,7 +57,7 @@ func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, er
 		return out, err
 	}
 	dir := n.log.Dir()
-	if err := n.opts.FS.Rename(n.downloadPath(), filepath.Join(dir, fileName(id))); err != nil {
+	if err := n.opts.FS.Rename(n.downloadPath(), filepath.Join(dir, snapshotFileName(id))); err != nil {
 		return out, err
 	}
 	if err := n.opts.FS.SyncDir(dir); err != nil {
@@ -68,7 +67,7 @@ func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, er
 	if err != nil {
 		return out, err
 	}
-	// A crash before this line is mended by readLog.
+	// If the process crashes before this truncation, readLog completes it at the next startup.
 	if err := n.log.TruncateFully(id.End); err != nil {
 		return out, err
 	}
@@ -77,10 +76,11 @@ func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, er
 	return out, nil
 }
 
-// addSnapshotBytes adds to a response the bytes of a snapshot from its position on.
+// addSnapshotBytes adds a chunk of the snapshot, starting at p.Position, to a FetchSnapshot
+// response.
 func (n *Node) addSnapshotBytes(p *kmsg.FetchSnapshotResponseTopicPartition, maxBytes int) {
 	id := kraft.SnapshotID{End: p.SnapshotID.EndOffset, Epoch: p.SnapshotID.Epoch}
-	size, bytes, err := readPiece(n.opts.FS, filepath.Join(n.log.Dir(), fileName(id)), p.Position, min(maxBytes, kraft.MaxFetchBytes))
+	size, bytes, err := readFileChunk(n.opts.FS, filepath.Join(n.log.Dir(), snapshotFileName(id)), p.Position, min(maxBytes, kraft.MaxFetchBytes))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		p.ErrorCode = kerr.SnapshotNotFound.Code
@@ -95,8 +95,9 @@ func (n *Node) addSnapshotBytes(p *kmsg.FetchSnapshotResponseTopicPartition, max
 	}
 }
 
-// readPiece reads up to maxBytes of a file, from a position on, and tells its size.
-func readPiece(fsys vfs.FS, path string, position int64, maxBytes int) (size int64, piece []byte, err error) {
+// readFileChunk reads up to maxBytes of a file, starting at position. It also returns the size of
+// the whole file.
+func readFileChunk(fsys vfs.FS, path string, position int64, maxBytes int) (size int64, piece []byte, err error) {
 	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)
 	if err != nil {
 		return 0, nil, err

@@ -143,7 +143,7 @@ func TestFormatPageSnapshot(t *testing.T) {
 	if diff := cmp.Diff([]string{"0 control 3", "1 control 5", "2 control 6", "3 data", "4 control 4"}, got); diff != "" {
 		t.Errorf("(-the page +encode)\n%s", diff)
 	}
-	if name := fileName(c.id); name != "00000000000000000093-0000000001.checkpoint" {
+	if name := snapshotFileName(c.id); name != "00000000000000000093-0000000001.checkpoint" {
 		t.Error(name)
 	}
 }

@@ -12,19 +12,21 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// This file refuses starts that could destroy committed metadata.
+// This file has the checks that prevent a node from starting if that could destroy committed
+// metadata.
 
-// conflictFile says that the node stopped because its leader lacked committed records. A restarted
-// node no longer knows which records were committed, and would delete what may be their last copy.
+// conflictFile is a marker file, written when the node stops because the leader lacks
+// committed records. The file blocks restarts: a restarted node would not know which records
+// were committed, and could delete their last copy.
 const conflictFile = "quorum-conflict"
 
-// markConflict stores the reason in conflictFile, and returns it.
-func markConflict(fsys vfs.FS, dir string, reason error) error {
+// writeConflictMarker stores the reason in conflictFile, and returns it.
+func writeConflictMarker(fsys vfs.FS, dir string, reason error) error {
 	return errors.Join(reason, vfs.WriteFileAtomic(fsys, filepath.Join(dir, conflictFile), []byte(reason.Error())))
 }
 
-// checkNoConflict returns an error while conflictFile exists.
-func checkNoConflict(fsys vfs.FS, dir string) error {
+// checkNoConflictMarker returns an error while conflictFile exists.
+func checkNoConflictMarker(fsys vfs.FS, dir string) error {
 	path := filepath.Join(dir, conflictFile)
 	reason, err := vfs.ReadFile(fsys, path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -41,8 +43,9 @@ type voterJSON struct {
 	ID int32 `json:"voterId"`
 }
 
-// checkStoredVoters returns an error if the static voters differ by more than one node from those of
-// the last run. Then they could elect a leader without a majority of the old voters.
+// checkStoredVoters returns an error if the static voters differ by more than one node from
+// the voters of the previous run. With a larger change, the new voters could elect a leader
+// without a majority of the old voters.
 func checkStoredVoters(fsys vfs.FS, dir string, voters []metadata.VoterNode) error {
 	path := filepath.Join(dir, stateFile)
 	var stored stateJSON

@@ -19,17 +19,18 @@ const (
 	maxBytes   = 8 << 20
 )
 
-// errNotLeader says that another node leads, or none.
+// errNotLeader means that this node is not the leader of the metadata quorum.
 var errNotLeader = fmt.Errorf("%w: this node does not lead the metadata quorum", coordinator.ErrNotCoordinator)
 
 // Leadership lets the leader of one epoch append to the metadata log.
 type Leadership struct {
 	node  *Node
 	epoch int32
-	begin int64 // The offset of its first record.
-	// votersEnd is the offset after its last change of voters; 0 if there was none. Of the loop only.
+	begin int64 // The offset of the epoch's first record.
+	// votersEnd is the offset after this leader's last change to the voter set, or 0 if there
+	// was none. Only the event loop accesses it.
 	votersEnd int64
-	watch     func() // Called when the commit moves; may be nil. Guarded by node.mu.
+	watch     func() // Called when the high watermark advances; may be nil. Guarded by node.mu.
 	// committed is the last high watermark of this leadership.
 	committed atomic.Int64
 }
@@ -37,10 +38,10 @@ type Leadership struct {
 // Epoch is the epoch of this leadership.
 func (l *Leadership) Epoch() int32 { return l.epoch }
 
-// From returns the log as the controller's shard takes it, if the shard knows already
-// what the records below an offset say. It must be committed up to there.
+// From returns the metadata log as a coordinator.Log for the controller, with Replay starting
+// at offset. The records below offset must be committed and already applied by the controller.
 func (l *Leadership) From(offset int64) coordinator.Log {
-	return &shardLog{Leadership: l, from: offset}
+	return &controllerLog{Leadership: l, from: offset}
 }
 
 // Resign ends the leadership. The voters elect the next leader, which may be this node
@@ -49,21 +50,21 @@ func (l *Leadership) Resign(ctx context.Context) error {
 	return l.node.runOnLoop(ctx, func() { l.node.step(kraft.Resign{Epoch: l.epoch}, eventPayload{}) })
 }
 
-// write appends the batch that build makes for an offset, and returns the offset. The
-// batch is neither synced nor committed then.
-func (l *shardLog) write(build func(base int64) batch.Batch) (base int64, err error) {
+// write calls build with the next log offset, appends the resulting batch, and returns that
+// offset. It does not wait until the batch is synced or committed.
+func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, err error) {
 	n := l.node
 	derr := n.runOnLoop(context.Background(), func() {
 		if n.leadership != l.Leadership {
 			err = errNotLeader
 			return
 		}
-		if l.seenEnd.Load() < l.votersEnd { // Records may contain their own offset.
+		if l.seenEnd.Load() < l.votersEnd { // A voter change shifted the offsets, which records may embed.
 			err = &coordinator.RefusedError{Err: errors.New("the voters changed while the controller made these records")}
 			return
 		}
 		base = n.log.End().Offset
-		err = n.appendOwn(build(base), nil)
+		err = n.appendAsLeader(build(base), nil)
 	})
 	if derr != nil {
 		return 0, fmt.Errorf("%w: %w", coordinator.ErrNotCoordinator, derr)
@@ -71,10 +72,11 @@ func (l *shardLog) write(build func(base int64) batch.Batch) (base int64, err er
 	return base, err
 }
 
-// appendOwn appends a batch of this leader. voters are those that the batch names, or nil. It runs on the
-// loop.
-func (n *Node) appendOwn(b batch.Batch, voters *metadata.Voters) error {
-	// A full disk is found before anything is written. Any other failure is the end.
+// appendAsLeader appends a batch that this node created as the leader. voters is the voter set in
+// the batch, or nil. It runs on the event loop.
+func (n *Node) appendAsLeader(b batch.Batch, voters *metadata.Voters) error {
+	// Reserve detects a full disk before anything is written, so only this append fails. Any
+	// other failure stops the node.
 	if err := n.log.Reserve(len(b)); err != nil {
 		return &coordinator.RefusedError{Err: err}
 	}
@@ -83,18 +85,18 @@ func (n *Node) appendOwn(b batch.Batch, voters *metadata.Voters) error {
 	return n.failed
 }
 
-// shardLog is the coordinator.Log of the controller's shard.
-type shardLog struct {
+// controllerLog adapts the metadata log to the coordinator.Log interface that the controller uses.
+type controllerLog struct {
 	*Leadership
 
 	from    int64        // Replay begins here.
 	seenEnd atomic.Int64 // The last result of End.
 }
 
-var _ coordinator.Log = (*shardLog)(nil)
+var _ coordinator.Log = (*controllerLog)(nil)
 
 // Append implements coordinator.Log.
-func (l *shardLog) Append(now time.Time, recs []coordinator.Record) (int64, error) {
+func (l *controllerLog) Append(now time.Time, recs []coordinator.Record) (int64, error) {
 	size := 0
 	for _, r := range recs {
 		size += len(r.Key) + len(r.Value)
@@ -115,7 +117,7 @@ func (l *shardLog) Append(now time.Time, recs []coordinator.Record) (int64, erro
 }
 
 // End implements coordinator.Log.
-func (l *shardLog) End() int64 {
+func (l *controllerLog) End() int64 {
 	end := l.node.Status().End
 	l.seenEnd.Store(end)
 	return end
@@ -123,13 +125,14 @@ func (l *shardLog) End() int64 {
 
 // Committed implements coordinator.Log. It stops rising when the leadership ends, because
 // another leader's records may then replace those of the controller.
-func (l *shardLog) Committed() int64 { return l.committed.Load() }
+func (l *controllerLog) Committed() int64 { return l.committed.Load() }
 
-// Err implements coordinator.Log. A metadata log that fails ends the whole broker.
+// Err implements coordinator.Log. It always returns nil, because a failure of the metadata log
+// stops the whole broker.
 func (l *Leadership) Err() error { return nil }
 
 // OnCommit implements coordinator.Log.
-func (l *shardLog) OnCommit(f func()) {
+func (l *controllerLog) OnCommit(f func()) {
 	n := l.node
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -137,7 +140,7 @@ func (l *shardLog) OnCommit(f func()) {
 }
 
 // Replay implements coordinator.Log.
-func (l *shardLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
+func (l *controllerLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
 	log := l.node.log
 	for b, err := range log.Batches(l.from, log.End().Offset) {
 		if err == nil {

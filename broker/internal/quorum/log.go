@@ -13,20 +13,20 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// A LostError means that the files of a metadata log do not suffice to start: a node has to
-// begin with a new log.
+// A LostError means that the metadata log cannot be recovered from its files, so the node must
+// start with a new log.
 type LostError struct{ Dir, Reason string }
 
 func (e *LostError) Error() string {
 	return fmt.Sprintf("metadata log %s is lost: %s; restore the directory from a backup, or start with an empty data directory", e.Dir, e.Reason)
 }
 
-// readLog describes the metadata log that a directory holds, with its snapshots. It
-// first completes what a crash has interrupted.
+// readLog returns a description of the metadata log and its snapshots. It first completes any
+// operations that a crash interrupted.
 func readLog(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft.Log, error) {
 	var out kraft.Log
 	dir := log.Dir()
-	if err := removeUnfinished(fsys, dir); err != nil {
+	if err := removeTempSnapshotFiles(fsys, dir); err != nil {
 		return out, err
 	}
 	ids, snap, err := readNewestSnapshot(fsys, dir, logger)
@@ -36,7 +36,7 @@ func readLog(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft.Log, er
 	case snap == nil && log.End().Offset == 0:
 		return out, &LostError{dir, "it has neither records nor a snapshot (*" + snapshotSuffix + ")"}
 	case snap == nil:
-		ids = []kraft.SnapshotID{bootstrapID} // Apache Kafka writes none for static voters.
+		ids = []kraft.SnapshotID{bootstrapID} // Apache Kafka writes no bootstrap snapshot here for static voters.
 	case snap.voters != nil:
 		out.VoterSets = []kraft.VoterSet{{Offset: snap.id.End - 1, KRaftVersion: snap.kraftVersion, Voters: snap.voters.Voters}}
 	}
@@ -45,8 +45,8 @@ func readLog(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft.Log, er
 		return out, &LostError{dir, fmt.Sprintf("the records from offset %d to %d are missing", newest.End, log.Start())}
 	}
 	if log.End().Offset < newest.End {
-		// The log lost its end, or it was not emptied yet after the snapshot came from the
-		// leader. The snapshot has all that the log had.
+		// Either the tail of the log was lost, or the node stopped after fetching the snapshot
+		// but before emptying the log. In both cases the snapshot covers the whole log.
 		if err := log.TruncateFully(newest.End); err != nil {
 			return out, err
 		}
@@ -65,7 +65,8 @@ func readLog(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft.Log, er
 	return out, addVoterSets(&out, log)
 }
 
-// newestVoters returns the newest voters of a log, or else those of the settings.
+// newestVoters returns the latest voter set in the log, or the configured static voters if the
+// log has none.
 func newestVoters(log kraft.Log, cfg kraft.Config) []metadata.VoterNode {
 	if n := len(log.VoterSets); n > 0 {
 		return log.VoterSets[n-1].Voters
@@ -123,8 +124,8 @@ func controlBatch(nowMs int64, base int64, epoch int32, records ...metadata.Cont
 	return b.Build()
 }
 
-// Format writes the snapshot that a new cluster starts from. voters is nil if
-// controller.quorum.voters names them.
+// Format writes the bootstrap snapshot of a new cluster. voters is nil if the voters are
+// configured statically in controller.quorum.voters.
 func Format(fsys vfs.FS, dir string, voters *metadata.Voters, records [][]byte, nowMs int64) error {
 	if err := fsys.MkdirAll(dir, 0o755); err != nil {
 		return err

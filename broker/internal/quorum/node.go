@@ -27,12 +27,12 @@ type Options struct {
 	// Peers opens the connections to other nodes. Its RequestTimeout is Kafka's
 	// controller.quorum.request.timeout.ms.
 	Peers peer.Options
-	// OthersHaveLog asks whether another controller has records. Open calls it if this controller has
-	// none. It may be nil.
+	// OthersHaveLog reports whether any other controller has metadata records. Open calls it
+	// if this controller's log is empty. It may be nil.
 	OthersHaveLog func() bool
-	// RetentionBytes and RetentionAge bound what log and snapshots keep beside the
-	// newest snapshot; below zero is no bound. Kafka's metadata.max.retention.bytes
-	// and .ms.
+	// RetentionBytes and RetentionAge limit the size and age of the retained log and
+	// snapshots. The newest snapshot is always kept. A negative value means no limit. They are
+	// Kafka's metadata.max.retention.bytes and metadata.max.retention.ms.
 	RetentionBytes int64
 	RetentionAge   time.Duration
 }
@@ -61,30 +61,30 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Node keeps the metadata log of this process: as a voter of the quorum, or as an
-// observer that copies the log. Run is its loop; every other method may be called from
-// any goroutine once Run runs.
+// Node maintains the metadata log of this process, either as a voter of the quorum or as an
+// observer that copies the log. Run is its event loop. Once Run has started, all other methods
+// are safe for concurrent use.
 type Node struct {
 	opts Options
 	wire kraft.Wire
 	log  *logstore.Log
 
-	work    chan func() // Run on the loop, one at a time.
+	work    chan func() // Functions for the event loop to run, one at a time.
 	stopped chan struct{}
 
-	// Only the loop uses these fields.
+	// Only the event loop (Run) accesses these fields.
 	state      *kraft.State
-	begin      kraft.Effects // What the state asks for before its first step.
+	begin      kraft.Effects // The initial effects returned by kraft.New.
 	rand       *rand.Rand
 	leadership *Leadership // Nil while this node does not lead.
-	links      map[int32]*link
+	links      map[int32]*peerConnection
 	tickets    map[kraft.Ticket]chan kraft.Answer
-	// foreign are the controllers that belong to another cluster; nil once one was found that
-	// does not.
+	// foreign holds the controllers that reported a different cluster id. It is set to nil
+	// once a controller of this node's cluster has responded.
 	foreign    map[kraft.Endpoint]bool
 	lastTicket kraft.Ticket
-	download   *download // Nil while no snapshot is being fetched.
-	failed     error     // The first effect that failed. It ends the loop.
+	download   *snapshotDownload // Nil while no snapshot is being fetched.
+	failed     error             // The first error from applying effects; it stops the event loop.
 	background sync.WaitGroup
 
 	mu struct {
@@ -97,7 +97,7 @@ type Node struct {
 
 // Status is the state of the quorum, as far as this node knows.
 type Status struct {
-	LeaderID int32 // -1 unknown.
+	LeaderID int32 // -1 if unknown.
 	Leader   kraft.Endpoint
 	Epoch    int32
 	// Committed is the high watermark: the offset after the last committed record; -1 if
@@ -105,7 +105,8 @@ type Status struct {
 	Committed int64
 	End       int64
 	Voters    []metadata.VoterNode
-	// KRaftVersion is 0 if the settings name the voters, and 1 if the log does.
+	// KRaftVersion is 0 if the voters are configured statically, and 1 if they are stored in
+	// the metadata log.
 	KRaftVersion int16
 	// CatchingUp says that this node does not vote yet; see kraft.Election.
 	CatchingUp bool
@@ -114,11 +115,11 @@ type Status struct {
 	Leadership *Leadership
 }
 
-// ErrStopped says that the loop has ended. Run returns the reason.
+// ErrStopped means that the node's event loop has exited. Run returns the reason.
 var ErrStopped = errors.New("the metadata quorum has stopped")
 
-// A ForeignLogError says that the only voter of a quorum is another node, and that this
-// one has no address to ask.
+// A ForeignLogError means that the metadata log names another node as the only voter, and this
+// node knows no controller address to contact.
 type ForeignLogError struct {
 	Dir    string
 	NodeID int32
@@ -130,11 +131,12 @@ func (e *ForeignLogError) Error() string {
 		"or controller.quorum.bootstrap.servers is missing", e.NodeID, e.Dir)
 }
 
-// Open reads the log of a node. It ignores damaged files that the others can replace. If they
-// do not suffice, the error is a *LostError. The node does not vote before Run.
+// Open reads the metadata log and returns a Node. It ignores damaged files if it can recover
+// from the remaining files, and otherwise returns a *LostError. The node does not vote until
+// Run is called.
 func Open(opts Options) (*Node, error) {
 	opts = opts.withDefaults()
-	if err := checkNoConflict(opts.FS, opts.Log.Dir()); err != nil {
+	if err := checkNoConflictMarker(opts.FS, opts.Log.Dir()); err != nil {
 		return nil, err
 	}
 	log, err := readLog(opts.Log, opts.FS, opts.Logger)
@@ -162,7 +164,8 @@ func Open(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A new node looks the same as one that has lost its disk.
+	// An empty log can mean a new node or a node that has lost its disk. The two cannot be
+	// told apart, so the node must catch up before it votes.
 	if opts.Quorum.Controller && log.End == 0 && len(newestVoters(log, opts.Quorum)) != 1 {
 		stored.CatchingUp = true
 		opts.Quorum.OthersHaveLog = opts.OthersHaveLog != nil && opts.OthersHaveLog()
@@ -171,17 +174,18 @@ func Open(opts Options) (*Node, error) {
 		opts: opts, log: opts.Log, wire: kraft.Wire{ClusterID: opts.ClusterID, Listener: opts.Quorum.Listener},
 		work: make(chan func()), stopped: make(chan struct{}),
 		rand:  rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
-		links: map[int32]*link{}, tickets: map[kraft.Ticket]chan kraft.Answer{},
+		links: map[int32]*peerConnection{}, tickets: map[kraft.Ticket]chan kraft.Answer{},
 		foreign: map[kraft.Endpoint]bool{},
 	}
 	n.state, n.begin = kraft.New(time.Now(), n.rand, opts.Quorum, kraft.Stored{Election: stored, Log: log})
-	n.begin.Persist = n.begin.Persist || stored.CatchingUp && stored.Epoch > 0 // A new epoch is stored in any case.
-	// The only voter leads by now. Any other node would wait for a leader that it cannot ask.
+	n.begin.Persist = n.begin.Persist || stored.CatchingUp && stored.Epoch > 0 // In epoch 0, the flag is persisted with the next epoch change.
+	// If this node is the only voter, it is already the leader. Otherwise it needs the address
+	// of another node, or it would wait for a leader forever.
 	if n.state.Role() != kraft.Leader && n.countOtherNodes() == 0 {
 		return nil, &ForeignLogError{opts.Log.Dir(), opts.Quorum.Replica.ID}
 	}
 	n.mu.changed = make(chan struct{})
-	n.mu.status = n.statusNow()
+	n.mu.status = n.buildStatus()
 	return n, nil
 }
 
@@ -202,11 +206,11 @@ func (n *Node) countOtherNodes() int {
 // stopTimeout is how long a leader that stops waits for another node to take over.
 const stopTimeout = 2 * time.Second
 
-// Run runs the node until ctx ends or the log fails. Without its log a node cannot serve
-// any further: the error is the process's end. When ctx ends, a leader first hands over to
-// another voter.
+// Run runs the node's event loop until ctx is done or the log fails. An error is fatal for the
+// process, because a node cannot serve without its metadata log. When ctx is done, a leader
+// first hands leadership over to another voter.
 //
-// The only voter of a quorum needs no clock, so an idle one does nothing at all.
+// In a single-voter quorum no timers are needed, so an idle node never wakes up.
 func (n *Node) Run(ctx context.Context) error {
 	defer func() {
 		close(n.stopped)
@@ -214,7 +218,7 @@ func (n *Node) Run(ctx context.Context) error {
 			l.close()
 		}
 		n.background.Wait()
-		n.dropDownload()
+		n.abortSnapshotDownload()
 	}()
 	n.failed = n.applyEffects(n.begin, eventPayload{})
 	tick := time.NewTimer(0)
@@ -247,7 +251,7 @@ func (n *Node) Run(ctx context.Context) error {
 	return fmt.Errorf("metadata log %s: %w; the broker cannot go on without it", n.log.Dir(), n.failed)
 }
 
-// runOnLoop runs f on the loop and waits for it.
+// runOnLoop runs f on the node's event loop and waits until f returns.
 func (n *Node) runOnLoop(ctx context.Context, f func()) error {
 	done := make(chan struct{})
 	select {
@@ -261,7 +265,8 @@ func (n *Node) runOnLoop(ctx context.Context, f func()) error {
 	return nil
 }
 
-// postToLoop runs f on the loop, unless the loop has ended.
+// postToLoop hands f to the node's event loop without waiting for the result. It drops f if
+// the loop has exited.
 func (n *Node) postToLoop(f func()) {
 	select {
 	case n.work <- f:
@@ -271,19 +276,21 @@ func (n *Node) postToLoop(f func()) {
 
 // eventPayload holds the bytes that arrived with an event. The state machine does not read them.
 type eventPayload struct {
-	records  []byte // Whole batches, of a FetchResponse.
-	snapshot []byte // Bytes of a FetchSnapshotResponse,
-	position int64  // and where in the snapshot they begin.
+	records  []byte // The complete batches from a FetchResponse.
+	snapshot []byte // The snapshot chunk from a FetchSnapshotResponse.
+	position int64  // The byte position of the chunk within the snapshot.
 }
 
-// step passes an event to the state and carries out what it asks for. It runs on the loop.
+// step passes an event to the KRaft state machine and applies the resulting effects. It runs
+// on the event loop.
 func (n *Node) step(ev kraft.Event, in eventPayload) {
 	if n.failed == nil {
 		n.failed = n.applyEffects(n.state.Step(time.Now(), n.rand, ev), in)
 	}
 }
 
-// applyEffects does what the state asks for, in the order that it asks for.
+// applyEffects performs the actions that the KRaft state machine requested, in the order of
+// the fields of kraft.Effects.
 func (n *Node) applyEffects(eff kraft.Effects, in eventPayload) error {
 	if eff.Persist {
 		if err := writeState(n.opts.FS, n.log.Dir(), n.state.Election(), n.state.Voters().KRaftVersion, n.opts.Quorum.StaticVoters...); err != nil {
@@ -295,11 +302,11 @@ func (n *Node) applyEffects(eff kraft.Effects, in eventPayload) error {
 			return err
 		}
 	}
-	if err := n.write(eff, in); err != nil {
+	if err := n.applyWriteEffects(eff, in); err != nil {
 		return err
 	}
 	if eff.Sync {
-		n.sync()
+		n.startLogSync()
 	}
 	for _, s := range eff.Send {
 		n.send(s)
@@ -313,9 +320,9 @@ func (n *Node) applyEffects(eff kraft.Effects, in eventPayload) error {
 	if eff.Committed {
 		n.log.SetHighWatermark(n.state.HighWatermark())
 	}
-	n.publish()
+	n.publishStatus()
 	if eff.Fatal != nil {
-		return markConflict(n.opts.FS, n.log.Dir(), eff.Fatal)
+		return writeConflictMarker(n.opts.FS, n.log.Dir(), eff.Fatal)
 	}
 	if eff.InstallSnapshot == nil {
 		return nil
@@ -327,8 +334,8 @@ func (n *Node) applyEffects(eff kraft.Effects, in eventPayload) error {
 	return n.applyEffects(n.state.Step(time.Now(), n.rand, installed), eventPayload{})
 }
 
-// write appends to the log, or to the snapshot that is being fetched.
-func (n *Node) write(eff kraft.Effects, in eventPayload) error {
+// applyWriteEffects appends to the log, or to the snapshot that is being fetched.
+func (n *Node) applyWriteEffects(eff kraft.Effects, in eventPayload) error {
 	if eff.AppendControl != nil {
 		base, epoch := n.log.End().Offset, n.state.Epoch()
 		n.leadership = &Leadership{node: n, epoch: epoch, begin: base}
@@ -342,14 +349,14 @@ func (n *Node) write(eff kraft.Effects, in eventPayload) error {
 		}
 	}
 	if eff.WriteSnapshot {
-		return n.writeDownload(in.position, in.snapshot)
+		return n.writeSnapshotChunk(in.position, in.snapshot)
 	}
 	return nil
 }
 
-// sync makes the log durable beside the loop. Appends go on meanwhile, and share the next
-// sync.
-func (n *Node) sync() {
+// startLogSync syncs the log to disk in a background goroutine. Appends continue in the meantime, and
+// the next sync covers them all.
+func (n *Node) startLogSync() {
 	n.background.Go(func() {
 		err := n.log.Flush()
 		n.postToLoop(func() {
@@ -361,8 +368,8 @@ func (n *Node) sync() {
 	})
 }
 
-// statusNow is the status as the state has it. It runs on the loop.
-func (n *Node) statusNow() Status {
+// buildStatus builds the current Status from the KRaft state machine. It runs on the event loop.
+func (n *Node) buildStatus() Status {
 	if l := n.leadership; l != nil && (n.state.Role() != kraft.Leader || n.state.Epoch() != l.epoch) {
 		n.leadership = nil
 	}
@@ -379,9 +386,9 @@ func (n *Node) statusNow() Status {
 	return st
 }
 
-// publish stores the new status and wakes the goroutines that wait for it.
-func (n *Node) publish() {
-	next := n.statusNow()
+// publishStatus stores the new status and wakes the goroutines that wait for it.
+func (n *Node) publishStatus() {
+	next := n.buildStatus()
 	n.mu.Lock()
 	last := n.mu.status
 	n.mu.status = next
@@ -409,16 +416,17 @@ func (n *Node) Status() Status {
 	return n.mu.status
 }
 
-// Describe returns the status, and what State.Describe knows of the replicas.
+// Describe returns the quorum status and the replication progress of voters and observers (see
+// kraft.State.Describe).
 func (n *Node) Describe(ctx context.Context) (st Status, voters, observers []kraft.Progress, err error) {
 	err = n.runOnLoop(ctx, func() {
-		st = n.statusNow()
+		st = n.buildStatus()
 		voters, observers = n.state.Describe(time.Now())
 	})
 	return st, voters, observers, err
 }
 
-// Await waits until the status is as wanted, and returns it.
+// Await waits until the wanted function returns true for the status, and returns that status.
 func (n *Node) Await(ctx context.Context, wanted func(Status) bool) (Status, error) {
 	for {
 		n.mu.Lock()

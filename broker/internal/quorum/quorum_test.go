@@ -108,17 +108,17 @@ func tryStart(t *testing.T, fsys vfs.FS, change ...func(*Options)) (*node, error
 }
 
 // leader waits until the node leads, and returns the log of its shard.
-func (n *node) leader(t *testing.T) *shardLog {
+func (n *node) leader(t *testing.T) *controllerLog {
 	t.Helper()
 	l, err := n.Lead(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return l.From(0).(*shardLog)
+	return l.From(0).(*controllerLog)
 }
 
 // append appends feature levels and waits until they are committed.
-func (l *shardLog) append(t *testing.T, levels ...int) (base int64) {
+func (l *controllerLog) append(t *testing.T, levels ...int) (base int64) {
 	t.Helper()
 	var recs []coordinator.Record
 	for _, level := range levels {
@@ -451,7 +451,7 @@ func TestUnusableDirectories(t *testing.T) {
 	})
 	t.Run("snapshot without its footer", func(t *testing.T) {
 		mem := formatted(t)
-		path := filepath.Join(metaDir, fileName(bootstrapID))
+		path := filepath.Join(metaDir, snapshotFileName(bootstrapID))
 		whole, err := vfs.ReadFile(mem, path)
 		if err != nil {
 			t.Fatal(err)

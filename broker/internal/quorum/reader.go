@@ -6,9 +6,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Reader reads the committed records of the metadata log, in order. One goroutine may use
-// it. Every node has one, whether it leads or not, and makes its image of the cluster from
-// what it reads.
+// Reader reads the committed records of the metadata log in order. Every node, leader or not,
+// uses a Reader to build its metadata image. It is not safe for concurrent use.
 type Reader struct {
 	node *Node
 	next int64  // The offset after the last record that was read; -1 before the first.
@@ -18,9 +17,9 @@ type Reader struct {
 // NewReader returns a reader that begins with the newest snapshot.
 func (n *Node) NewReader() *Reader { return &Reader{node: n, next: -1} }
 
-// Next waits until there are more committed records, or another leader, and passes the new
-// records to apply. It calls reset first if the records are those of a snapshot, which
-// replaces everything before.
+// Next waits until more records are committed or the leader changes, and passes the new
+// records to apply. If the records come from a snapshot, it calls reset first, because a
+// snapshot replaces all earlier state.
 //
 // Status.Committed of the result is the offset after the last record that was read.
 func (r *Reader) Next(ctx context.Context, reset func(), apply func(batch.Batch) error) (Status, error) {
@@ -40,18 +39,18 @@ func (r *Reader) Next(ctx context.Context, reset func(), apply func(batch.Batch)
 	return st, nil
 }
 
-// read reads up to an offset.
+// read passes all unread batches below the given end offset to apply.
 func (r *Reader) read(ctx context.Context, to int64, reset func(), apply func(batch.Batch) error) error {
 	log := r.node.log
 	for r.next < to {
-		if r.next < log.Start() { // Always at first.
+		if r.next < log.Start() { // Always true on the first read.
 			if err := r.readSnapshot(ctx, reset, apply); err != nil {
 				return err
 			}
 		}
 		for b, err := range log.Batches(r.next, to) {
 			if err != nil && log.Start() > r.next {
-				break // A snapshot has taken the place of the log meanwhile.
+				break // A snapshot has replaced these records in the meantime.
 			}
 			if err == nil {
 				err = ctx.Err()
@@ -68,8 +67,8 @@ func (r *Reader) read(ctx context.Context, to int64, reset func(), apply func(ba
 	return nil
 }
 
-// readSnapshot reads the newest snapshot. The one that formatting wrote has only records
-// that the first leader writes into the log.
+// readSnapshot reads the newest snapshot. The records of the bootstrap snapshot (see Format)
+// are not needed, because the first leader also writes them to the log.
 func (r *Reader) readSnapshot(ctx context.Context, reset func(), apply func(batch.Batch) error) error {
 	n := r.node
 	ids, err := listSnapshots(n.opts.FS, n.log.Dir())

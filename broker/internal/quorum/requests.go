@@ -16,8 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// versions are the newest versions in which requests are sent. A Vote below version 2
-// cannot say that it is a pre-vote.
+// versions holds the highest version that this node sends for each API. Vote needs version 2
+// to support pre-votes.
 var versions = map[kmsg.Key]int16{
 	kmsg.Vote: 2, kmsg.BeginQuorumEpoch: 1, kmsg.EndQuorumEpoch: 1, kmsg.Fetch: 18, kmsg.FetchSnapshot: 1,
 }
@@ -25,21 +25,21 @@ var versions = map[kmsg.Key]int16{
 // preVoteVersion is the first version of Vote that knows pre-votes (KIP-996).
 const preVoteVersion = 2
 
-// link is the connection to one other node.
-type link struct {
+// peerConnection is the connection to one other node.
+type peerConnection struct {
 	client *peer.Client
 	to     kraft.Endpoint
-	cancel context.CancelFunc // Ends the last request.
+	cancel context.CancelFunc // Cancels the most recent request.
 }
 
-func (l *link) close() {
+func (l *peerConnection) close() {
 	l.cancel()
 	l.client.Close()
 }
 
-// linkTo returns the link to a node. If the node has moved, or if it still has a request
-// whose response no longer matters, the connection is a new one. It runs on the loop.
-func (n *Node) linkTo(p kraft.Peer) (*link, context.Context) {
+// connectionTo returns the connection to a node. It uses a new connection if the node's address has
+// changed, or if an obsolete request is still in flight. It runs on the event loop.
+func (n *Node) connectionTo(p kraft.Peer) (*peerConnection, context.Context) {
 	l := n.links[p.ID]
 	if l != nil && l.to != p.Endpoint {
 		n.background.Go(l.close)
@@ -47,7 +47,7 @@ func (n *Node) linkTo(p kraft.Peer) (*link, context.Context) {
 	}
 	if l == nil {
 		at := peer.Endpoint{Listener: n.opts.Quorum.Listener, Host: p.Host, Port: int(p.Port)}
-		l = &link{client: peer.NewClient(n.opts.Peers, at), to: p.Endpoint, cancel: func() {}}
+		l = &peerConnection{client: peer.NewClient(n.opts.Peers, at), to: p.Endpoint, cancel: func() {}}
 		n.links[p.ID] = l
 	}
 	l.cancel()
@@ -56,16 +56,16 @@ func (n *Node) linkTo(p kraft.Peer) (*link, context.Context) {
 	return l, ctx
 }
 
-// send sends a request, and steps the state with the response when it comes.
+// send sends a request in the background and passes the response to the KRaft state machine.
 func (n *Node) send(s kraft.Send) {
-	l, ctx := n.linkTo(s.To)
+	l, ctx := n.connectionTo(s.To)
 	n.background.Go(func() {
-		resp, in, err := n.exchange(ctx, l.client, s.Request)
+		resp, in, err := n.roundTrip(ctx, l.client, s.Request)
 		if err != nil {
 			n.opts.Logger.Debug("a controller did not answer", slog.Int("node", int(s.To.ID)), slog.Any("err", err))
 		}
 		n.postToLoop(func() {
-			n.checkCluster(s.To, resp)
+			n.checkClusterID(s.To, resp)
 			n.step(kraft.Answered{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
 		})
 	})
@@ -74,8 +74,8 @@ func (n *Node) send(s kraft.Send) {
 // A ForeignClusterError says that all controllers that this node knows belong to another
 // cluster.
 type ForeignClusterError struct {
-	At        kraft.Endpoint // One of them.
-	ClusterID string         // This node's.
+	At        kraft.Endpoint // The address of one of those controllers.
+	ClusterID string         // This node's cluster id.
 	Dir       string
 }
 
@@ -85,14 +85,15 @@ func (e *ForeignClusterError) Error() string {
 		e.At.Host, e.At.Port, e.ClusterID, e.Dir)
 }
 
-// checkCluster warns of a controller of another cluster. If there is no other, and none has
-// been seen since the start, the node stops: it would wait for ever.
-func (n *Node) checkCluster(from kraft.Peer, resp kraft.Response) {
+// checkClusterID logs an error if a controller responds with INCONSISTENT_CLUSTER_ID. If all
+// known controllers do so, and no controller of this cluster has responded since startup, it
+// stops the node, which would otherwise wait forever.
+func (n *Node) checkClusterID(from kraft.Peer, resp kraft.Response) {
 	if resp == nil || n.foreign == nil {
 		return
 	}
 	if kraft.ErrorOf(resp) != kerr.InconsistentClusterID {
-		n.foreign = nil // This one is of our cluster.
+		n.foreign = nil // This controller belongs to our cluster.
 		return
 	}
 	err := &ForeignClusterError{At: from.Endpoint, ClusterID: n.opts.ClusterID, Dir: n.log.Dir()}
@@ -105,8 +106,8 @@ func (n *Node) checkCluster(from kraft.Peer, resp kraft.Response) {
 	}
 }
 
-// exchange sends a request and reads the response. Without a usable one resp is nil.
-func (n *Node) exchange(ctx context.Context, c *peer.Client, r kraft.Request) (resp kraft.Response, in eventPayload, err error) {
+// roundTrip sends a request and reads the response. resp is nil if no usable response arrived.
+func (n *Node) roundTrip(ctx context.Context, c *peer.Client, r kraft.Request) (resp kraft.Response, in eventPayload, err error) {
 	req := n.wire.EncodeRequest(r)
 	req.SetVersion(versions[kmsg.Key(req.Key())])
 	oldest := int16(0)
@@ -126,7 +127,7 @@ func (n *Node) exchange(ctx context.Context, c *peer.Client, r kraft.Request) (r
 	switch resp := resp.(type) {
 	case *kraft.FetchResponse:
 		if f := raw.(*kmsg.FetchResponse); len(f.Topics) > 0 {
-			in.records, resp.Batches, err = wholeBatches(f.Topics[0].Partitions[0].RecordBatches)
+			in.records, resp.Batches, err = parseCompleteBatches(f.Topics[0].Partitions[0].RecordBatches)
 		}
 	case *kraft.FetchSnapshotResponse:
 		if f := raw.(*kmsg.FetchSnapshotResponse); len(f.Topics) > 0 {
@@ -139,9 +140,9 @@ func (n *Node) exchange(ctx context.Context, c *peer.Client, r kraft.Request) (r
 	return resp, in, nil
 }
 
-// wholeBatches returns the batches that records begin with, without the last one if it is
-// incomplete, as Kafka may send it.
-func wholeBatches(records []byte) (whole []byte, summary []kraft.Batch, err error) {
+// parseCompleteBatches returns the complete batches in records. It drops a truncated last batch, which
+// Kafka may send.
+func parseCompleteBatches(records []byte) (whole []byte, summary []kraft.Batch, err error) {
 	var all []batch.Batch
 	size := 0
 	for rest := records; len(rest) > 0; {
@@ -197,8 +198,8 @@ func (n *Node) Handle(ctx context.Context, req kmsg.Request) (kmsg.Response, err
 	}
 }
 
-// buildResponse makes the response to a request, with the records or the bytes that the state
-// does not know.
+// buildResponse builds the Kafka response from the state machine's answer. It adds the log
+// records or snapshot bytes, which the state machine does not hold.
 func (n *Node) buildResponse(req kmsg.Request, a kraft.Answer) (kmsg.Response, error) {
 	resp := n.wire.EncodeResponse(req, a.Response)
 	switch r := resp.(type) {
@@ -206,7 +207,7 @@ func (n *Node) buildResponse(req kmsg.Request, a kraft.Answer) (kmsg.Response, e
 		if a.Read == (kraft.Range{}) {
 			break
 		}
-		records, err := n.records(a.Read, int(req.(*kmsg.FetchRequest).MaxBytes))
+		records, err := n.readRecords(a.Read, int(req.(*kmsg.FetchRequest).MaxBytes))
 		if err != nil {
 			return nil, err
 		}
@@ -219,8 +220,8 @@ func (n *Node) buildResponse(req kmsg.Request, a kraft.Answer) (kmsg.Response, e
 	return resp, nil
 }
 
-// records reads whole batches of the log: at least one, and then up to maxBytes.
-func (n *Node) records(r kraft.Range, maxBytes int) ([]byte, error) {
+// readRecords reads whole batches of the log: at least one, and then up to maxBytes.
+func (n *Node) readRecords(r kraft.Range, maxBytes int) ([]byte, error) {
 	maxBytes = min(maxBytes, kraft.MaxFetchBytes)
 	var out []byte
 	for b, err := range n.log.Batches(r.From, r.To) {

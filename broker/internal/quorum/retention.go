@@ -13,11 +13,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Snapshot writes a snapshot of everything below offset, which must be committed
-// and lie between two batches, and removes what retention no longer keeps.
-// records are the state at that offset as metadata records.
+// Snapshot writes a snapshot of the log below offset, and then deletes old snapshots and
+// records that exceed the retention limits. offset must be committed and on a batch boundary.
+// records is the metadata state at that offset, encoded as metadata records.
 //
-// It writes on the caller's goroutine; the loop is held only to take note.
+// The file is written on the caller's goroutine. The event loop is blocked only briefly, for
+// bookkeeping.
 func (n *Node) Snapshot(ctx context.Context, offset int64, now time.Time, records iter.Seq[[]byte]) error {
 	c := snapshotContent{id: kraft.SnapshotID{End: offset, Epoch: n.log.EpochAt(offset - 1)}, records: records}
 	var err error
@@ -33,7 +34,7 @@ func (n *Node) Snapshot(ctx context.Context, offset int64, now time.Time, record
 	if derr != nil || err != nil {
 		return firstError(derr, err)
 	}
-	known, timestampMs, err := n.lastBatch(c.id)
+	known, timestampMs, err := n.checkSnapshotEndOffset(c.id)
 	if known || err != nil {
 		return err
 	}
@@ -43,7 +44,7 @@ func (n *Node) Snapshot(ctx context.Context, offset int64, now time.Time, record
 	if err := writeSnapshot(n.opts.FS, n.log.Dir(), c.id, content); err != nil {
 		return err
 	}
-	derr = n.runOnLoop(ctx, func() { err = n.retain(now) })
+	derr = n.runOnLoop(ctx, func() { err = n.enforceRetention(now) })
 	n.opts.Logger.LogAttrs(ctx, slog.LevelDebug, "metadata snapshot written",
 		slog.Int64("offset", offset), slog.Int("size_bytes", len(content)), slog.Int64("took_us", time.Since(began).Microseconds()))
 	return firstError(derr, err)
@@ -57,16 +58,16 @@ func (n *Node) LastSnapshot() (offset int64, written time.Time, err error) {
 		return 0, time.Time{}, err
 	}
 	newest := ids[len(ids)-1]
-	st, err := n.opts.FS.Stat(filepath.Join(n.log.Dir(), fileName(newest)))
+	st, err := n.opts.FS.Stat(filepath.Join(n.log.Dir(), snapshotFileName(newest)))
 	if err != nil {
 		return 0, time.Time{}, err
 	}
 	return newest.End, st.ModTime(), nil
 }
 
-// lastBatch checks that a batch ends where a snapshot is to end, and returns the batch's
-// time. known says that the snapshot is there already.
-func (n *Node) lastBatch(id kraft.SnapshotID) (known bool, timestampMs int64, err error) {
+// checkSnapshotEndOffset checks that the snapshot's end offset is on a batch boundary, and returns the
+// timestamp of the batch that ends there. known is true if the snapshot already exists.
+func (n *Node) checkSnapshotEndOffset(id kraft.SnapshotID) (known bool, timestampMs int64, err error) {
 	ids, err := listSnapshots(n.opts.FS, n.log.Dir())
 	if err != nil || slices.Contains(ids, id) {
 		return err == nil, 0, err
@@ -82,9 +83,9 @@ func (n *Node) lastBatch(id kraft.SnapshotID) (known bool, timestampMs int64, er
 	return false, 0, fmt.Errorf("a metadata snapshot at offset %d: no batch ends there", id.End)
 }
 
-// retain removes the oldest snapshots, and the log below the oldest that stays,
-// while there is more than retention allows. The newest always stays.
-func (n *Node) retain(now time.Time) error {
+// enforceRetention deletes the oldest snapshots while the retention limits are exceeded, and deletes the
+// log records below the oldest remaining snapshot. It always keeps the newest snapshot.
+func (n *Node) enforceRetention(now time.Time) error {
 	ids, err := listSnapshots(n.opts.FS, n.log.Dir())
 	if err != nil {
 		return err
@@ -95,7 +96,7 @@ func (n *Node) retain(now time.Time) error {
 		made time.Time
 	}, len(ids))
 	for i, id := range ids {
-		st, err := n.opts.FS.Stat(filepath.Join(n.log.Dir(), fileName(id)))
+		st, err := n.opts.FS.Stat(filepath.Join(n.log.Dir(), snapshotFileName(id)))
 		if err != nil {
 			return err
 		}

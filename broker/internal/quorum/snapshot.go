@@ -25,21 +25,23 @@ const (
 	deletedSuffix  = ".deleted"
 	damagedSuffix  = ".damaged"
 
-	// snapshotBatchBytes is about how large the batches of a snapshot grow.
+	// snapshotBatchBytes is the approximate size of each batch in a snapshot.
 	snapshotBatchBytes = 64 << 10
 
-	// maxControlBytes bounds what a control batch may hold.
+	// maxControlBytes is the maximum size of the records in a control batch.
 	maxControlBytes = 1 << 20
 )
 
-// bootstrapID is the snapshot that formatting writes. It is never sent to others.
+// bootstrapID identifies the bootstrap snapshot, which Format writes. This snapshot is never
+// sent to other nodes.
 var bootstrapID = kraft.SnapshotID{}
 
-func fileName(id kraft.SnapshotID) string {
+func snapshotFileName(id kraft.SnapshotID) string {
 	return fmt.Sprintf("%020d-%010d%s", id.End, id.Epoch, snapshotSuffix)
 }
 
-// parseSnapshotName reads a file name; false for one that is no snapshot's.
+// parseSnapshotName parses the snapshot id from a file name. It returns false if the name is
+// not a snapshot file name.
 func parseSnapshotName(name string) (kraft.SnapshotID, bool) {
 	stem, ok := strings.CutSuffix(name, snapshotSuffix)
 	if !ok || len(stem) != 20+1+10 || stem[20] != '-' {
@@ -53,11 +55,11 @@ func parseSnapshotName(name string) (kraft.SnapshotID, bool) {
 // snapshot is the content of a .checkpoint file.
 type snapshot struct {
 	id kraft.SnapshotID
-	// kraftVersion and voters are what its control records say. voters is nil with
+	// kraftVersion and voters come from the snapshot's control records. voters is nil with
 	// kraft.version 0.
 	kraftVersion int16
 	voters       *metadata.Voters
-	// batches are those of the data, in order, without the control batches.
+	// batches holds the data batches in order, without the control batches.
 	batches []batch.Batch
 }
 
@@ -66,13 +68,14 @@ type snapshotContent struct {
 	id              kraft.SnapshotID
 	kraftVersion    int16
 	voters          *metadata.Voters // Nil with kraft.version 0.
-	lastTimestampMs int64            // Of the newest record that it covers.
+	lastTimestampMs int64            // Timestamp of the newest record that the snapshot covers.
 	records         iter.Seq[[]byte]
 }
 
-// encode writes the file: one control batch with the header and, from kraft.version 1 on,
-// that version and the voters, then the records in batches, and the footer that says it
-// is whole. Offsets count from 0.
+// encode returns the contents of the snapshot file. The first batch is a control batch with
+// the header; from kraft.version 1 on, it also has the kraft.version and the voters. The
+// record batches follow, and then a footer that marks the snapshot as complete. Offsets start
+// at 0.
 func (c snapshotContent) encode(nowMs int64) []byte {
 	head := []metadata.Control{
 		&metadata.SnapshotHeader{LastContainedLogTimestamp: c.lastTimestampMs},
@@ -106,7 +109,8 @@ func (c snapshotContent) encode(nowMs int64) []byte {
 	return append(out, controlBatch(nowMs, next, c.id.Epoch, &metadata.SnapshotFooter{})...)
 }
 
-// decodeSnapshot reads a file. It must end with its footer.
+// decodeSnapshot parses the contents of a snapshot file, which must end with a snapshot
+// footer.
 func decodeSnapshot(id kraft.SnapshotID, in []byte) (*snapshot, error) {
 	s := &snapshot{id: id}
 	whole := false
@@ -126,7 +130,7 @@ func decodeSnapshot(id kraft.SnapshotID, in []byte) (*snapshot, error) {
 			s.batches = append(s.batches, b)
 			continue
 		}
-		if whole, err = s.control(b); err != nil {
+		if whole, err = s.readControlBatch(b); err != nil {
 			return nil, err
 		}
 	}
@@ -138,8 +142,9 @@ func decodeSnapshot(id kraft.SnapshotID, in []byte) (*snapshot, error) {
 
 var errPastFooter = errors.New("it goes on after its footer")
 
-// control takes in a control batch; true when it ends the snapshot.
-func (s *snapshot) control(b batch.Batch) (footer bool, err error) {
+// readControlBatch reads a control batch into s and reports whether the batch contains the snapshot
+// footer.
+func (s *snapshot) readControlBatch(b batch.Batch) (footer bool, err error) {
 	it := b.Records(maxControlBytes)
 	defer it.Close()
 	for it.Next() {
@@ -189,9 +194,9 @@ func listSnapshots(fsys vfs.FS, dir string) ([]kraft.SnapshotID, error) {
 	return ids, nil
 }
 
-// removeUnfinished removes what a crash left of snapshots that were being written or
-// removed.
-func removeUnfinished(fsys vfs.FS, dir string) error {
+// removeTempSnapshotFiles deletes the temporary files left by a crash while a snapshot was being
+// written or deleted.
+func removeTempSnapshotFiles(fsys vfs.FS, dir string) error {
 	files, err := fsys.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -209,7 +214,7 @@ func removeUnfinished(fsys vfs.FS, dir string) error {
 
 // writeSnapshot writes a snapshot so that it appears whole or not at all.
 func writeSnapshot(fsys vfs.FS, dir string, id kraft.SnapshotID, content []byte) error {
-	path := filepath.Join(dir, fileName(id))
+	path := filepath.Join(dir, snapshotFileName(id))
 	part := path + partSuffix
 	f, err := fsys.OpenFile(part, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -237,8 +242,9 @@ type damagedError struct {
 func (e *damagedError) Error() string { return fmt.Sprintf("%s is damaged: %v", e.path, e.err) }
 func (e *damagedError) Unwrap() error { return e.err }
 
-// readNewestSnapshot lists dir's snapshots, oldest first, and reads the newest. It renames
-// damaged ones and uses the one before. The result is nil if there is none.
+// readNewestSnapshot lists the snapshots in dir, oldest first, and reads the newest. If that
+// snapshot is damaged, it renames the file and tries the previous snapshot. It returns nil if
+// there is no valid snapshot.
 func readNewestSnapshot(fsys vfs.FS, dir string, logger *slog.Logger) ([]kraft.SnapshotID, *snapshot, error) {
 	for {
 		ids, err := listSnapshots(fsys, dir)
@@ -264,7 +270,7 @@ func readNewestSnapshot(fsys vfs.FS, dir string, logger *slog.Logger) ([]kraft.S
 // readSnapshot reads and checks a snapshot. If its content is not valid, the error is a
 // *damagedError.
 func readSnapshot(fsys vfs.FS, dir string, id kraft.SnapshotID) (*snapshot, error) {
-	path := filepath.Join(dir, fileName(id))
+	path := filepath.Join(dir, snapshotFileName(id))
 	in, err := vfs.ReadFile(fsys, path)
 	if err != nil {
 		return nil, err
@@ -276,10 +282,10 @@ func readSnapshot(fsys vfs.FS, dir string, id kraft.SnapshotID) (*snapshot, erro
 	return s, nil
 }
 
-// removeSnapshot removes a snapshot, renamed first so that a half removed one is
-// never taken for whole.
+// removeSnapshot deletes a snapshot. It renames the file first, so that a partly deleted
+// snapshot is never mistaken for a complete one.
 func removeSnapshot(fsys vfs.FS, dir string, id kraft.SnapshotID) error {
-	path := filepath.Join(dir, fileName(id))
+	path := filepath.Join(dir, snapshotFileName(id))
 	if err := fsys.Rename(path, path+deletedSuffix); err != nil {
 		return err
 	}

@@ -16,13 +16,14 @@ import (
 // stateFile is Kafka's name for the file that holds the epoch and the vote.
 const stateFile = "quorum-state"
 
-// maxStateVersion is the newest data_version that this release reads: 1, which kraft.version
-// 1 brings, with the directory id of the vote.
+// maxStateVersion is the newest data_version of the quorum-state file that this release can
+// read. Version 1 is used with kraft.version 1 and adds the directory id of the candidate that
+// got the vote.
 const maxStateVersion = 1
 
-// stateJSON is the file's form. Releases before the native quorum wrote a commitOffset,
-// too, and never a leader: such a file reads as the vote of a node that has lost its
-// leader, so its only voter goes on in the next epoch.
+// stateJSON is the JSON format of the quorum-state file. Older Moldau releases, before this
+// KRaft implementation, also wrote a commitOffset and never wrote a leader. Such a file is
+// read as "voted, leader unknown", so the single voter continues in the next epoch.
 type stateJSON struct {
 	ClusterID        *string     `json:"clusterId,omitempty"` // Version 0 only.
 	LeaderID         int32       `json:"leaderId"`
@@ -35,8 +36,8 @@ type stateJSON struct {
 	DataVersion      *int16      `json:"data_version"`
 }
 
-// encodeState writes the file. With kraft.version 0 it has the fields that Kafka demands
-// then, with the static voters.
+// encodeState returns the contents of the quorum-state file. For kraft.version 0, it includes
+// the additional fields that Kafka requires, such as the static voters.
 func encodeState(e kraft.Election, kraftVersion int16, static ...metadata.VoterNode) []byte {
 	j := stateJSON{LeaderID: e.LeaderID, LeaderEpoch: e.Epoch, VotedID: e.Voted.ID, DataVersion: new(min(kraftVersion, maxStateVersion))}
 	j.CatchingUp = e.CatchingUp
@@ -55,14 +56,15 @@ func encodeState(e kraft.Election, kraftVersion int16, static ...metadata.VoterN
 	return out
 }
 
-// A stateVersionError is the data_version of a file that a newer release wrote.
+// A stateVersionError means that a newer release wrote the quorum-state file. Its value is the
+// file's data_version.
 type stateVersionError int16
 
 func (e stateVersionError) Error() string {
 	return fmt.Sprintf("data_version is %d, this release reads up to %d: use the release that wrote it, or a newer one", int16(e), maxStateVersion)
 }
 
-// decodeState reads the file.
+// decodeState parses the contents of the quorum-state file.
 func decodeState(in []byte) (kraft.Election, error) {
 	j := stateJSON{LeaderID: -1, VotedID: -1}
 	if err := json.Unmarshal(in, &j); err != nil {
@@ -88,8 +90,8 @@ func decodeState(in []byte) (kraft.Election, error) {
 	return e, nil
 }
 
-// readState reads dir's file. Without one the node has never voted. If the content is not
-// valid, the error is a *damagedError.
+// readState reads the quorum-state file in dir. A missing file means that the node has never
+// voted. If the content is invalid, the error is a *damagedError.
 func readState(fsys vfs.FS, dir string) (kraft.Election, error) {
 	path := filepath.Join(dir, stateFile)
 	in, err := vfs.ReadFile(fsys, path)
@@ -109,7 +111,7 @@ func readState(fsys vfs.FS, dir string) (kraft.Election, error) {
 	return e, nil
 }
 
-// writeState writes dir's file. It is synced when writeState returns.
+// writeState atomically writes and syncs the quorum-state file in dir.
 func writeState(fsys vfs.FS, dir string, e kraft.Election, kraftVersion int16, static ...metadata.VoterNode) error {
 	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, stateFile), encodeState(e, kraftVersion, static...))
 }

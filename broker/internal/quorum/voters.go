@@ -21,9 +21,9 @@ func (n *Node) addVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) kmsg
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(req.TimeoutMillis)*time.Millisecond)
 	defer cancel()
-	wait := req.Version == 0 || req.AckWhenCommitted // A node that adds itself does not fetch until it has the response.
+	wait := req.Version == 0 || req.AckWhenCommitted // A node that adds itself cannot wait: it fetches only after the response.
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
-	resp.ErrorCode, resp.ErrorMessage = changeResult(n.changeVoters(ctx, req.ClusterID, wait, func() (*metadata.Voters, error) {
+	resp.ErrorCode, resp.ErrorMessage = voterChangeErrorFields(n.changeVoters(ctx, req.ClusterID, wait, func() (*metadata.Voters, error) {
 		return n.state.WithVoter(time.Now(), v)
 	}))
 	return resp
@@ -32,14 +32,14 @@ func (n *Node) addVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) kmsg
 // removeVoter serves RemoveRaftVoter (KIP-853).
 func (n *Node) removeVoter(ctx context.Context, req *kmsg.RemoveRaftVoterRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
-	resp.ErrorCode, resp.ErrorMessage = changeResult(n.changeVoters(ctx, req.ClusterID, true, func() (*metadata.Voters, error) {
+	resp.ErrorCode, resp.ErrorMessage = voterChangeErrorFields(n.changeVoters(ctx, req.ClusterID, true, func() (*metadata.Voters, error) {
 		return n.state.WithoutVoter(kraft.ReplicaKey{ID: req.VoterID, DirectoryID: req.VoterDirectoryID})
 	}))
 	return resp
 }
 
-// changeVoters appends the voters that decide returns. With wait, it waits for their commit or for
-// the end of the leadership. decide runs on the loop.
+// changeVoters calls decide on the event loop and appends the returned voter set to the log.
+// If wait is true, it waits until the record is committed or this node loses leadership.
 func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, decide func() (*metadata.Voters, error)) error {
 	if clusterID != nil && *clusterID != n.opts.ClusterID {
 		return kerr.InconsistentClusterID
@@ -50,7 +50,7 @@ func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, d
 		b = kraft.Batch{Base: n.state.End(), Next: n.state.End() + 1, Epoch: n.state.Epoch()}
 		if b.Voters, refusal = decide(); refusal == nil {
 			n.leadership.votersEnd = b.Next
-			refusal = n.appendOwn(controlBatch(time.Now().UnixMilli(), b.Base, b.Epoch, b.Voters), b.Voters)
+			refusal = n.appendAsLeader(controlBatch(time.Now().UnixMilli(), b.Base, b.Epoch, b.Voters), b.Voters)
 		}
 	})
 	if err := cmp.Or(err, refusal); err != nil || !wait {
@@ -63,8 +63,9 @@ func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, d
 	return err
 }
 
-// changeResult returns the error code and message of a response.
-func changeResult(err error) (int16, *string) {
+// voterChangeErrorFields converts err to the error code and message of an AddRaftVoter or
+// RemoveRaftVoter response.
+func voterChangeErrorFields(err error) (int16, *string) {
 	if err == nil {
 		return 0, nil
 	}

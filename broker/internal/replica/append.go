@@ -27,7 +27,8 @@ type ProduceOptions struct {
 	Acks Acks
 	// AllowZstd is set if the request's version supports zstd (7 and later).
 	AllowZstd bool
-	// Guard is what Verify gave for a batch that begins a transaction.
+	// Guard is the verification guard that Partition.Verify returned for the first batch of a
+	// transaction.
 	Guard producer.Guard
 }
 
@@ -36,36 +37,39 @@ type AppendOptions struct {
 	Acks Acks
 	// Origin is the writer of the batch; it decides which producer checks apply.
 	Origin producer.Origin
-	// Guard is what Verify gave for a batch that begins a transaction.
+	// Guard is the verification guard that Partition.Verify returned for the first batch of a
+	// transaction.
 	Guard producer.Guard
-	// TxnVersion is the transaction version of WriteTxnMarkers, for markers.
+	// TxnVersion is the transaction version from the WriteTxnMarkers request. It applies only
+	// to transaction markers.
 	TxnVersion int16
 }
 
 // Appended describes an appended batch.
 type Appended struct {
 	Base, Last int64
-	// AppendTimeMs is when the batch was appended, if the topic stamps that time or the
-	// batch is a duplicate; else -1.
+	// AppendTimeMs is the time of the append if the topic uses LogAppendTime or the batch is a
+	// duplicate; otherwise -1.
 	AppendTimeMs int64
 	// LogStart is the first offset of the log.
 	LogStart int64
-	// Duplicate is set if the batch was appended before, at Base.
+	// Duplicate is set if the log already contained the batch, at offset Base.
 	Duplicate bool
-	// Resignations is how often the replica had lost the leadership before the append.
+	// Resignations is how many times the replica had lost leadership before the append.
+	// WaitCommitted uses it to detect a later leader change.
 	Resignations uint32
 }
 
 // Produce validates a client's batch and appends it if this broker leads the partition and
-// enough replicas are in sync. It returns when the batch is in the leader's log, and synced
-// if flush.messages asks for it. With AcksAll the caller then calls WaitCommitted,
-// also for a duplicate. Produce changes the bytes of in.
+// enough replicas are in sync. It returns when the batch is in the leader's log, and synced if
+// flush.messages requires it. With AcksAll the caller must then call WaitCommitted, even for a
+// duplicate. Produce modifies the input slice.
 //
-// Errors are those of this package, of batch.Admit and of logstore.Log.Append.
+// It returns this package's errors, or an error from batch.Admit or logstore.Log.Append.
 func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (Appended, error) {
-	// Kafka checks leadership and in-sync replicas before the batch, too. Append checks
-	// them again.
-	if err := p.mayAppend(o.Acks); err != nil {
+	// Like Kafka, check leadership and in-sync replicas before validating the batch. Append
+	// repeats both checks.
+	if err := p.checkAppendAllowed(o.Acks); err != nil {
 		return Appended{}, err
 	}
 	rules := p.config.Load().Rules
@@ -77,32 +81,33 @@ func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (Appende
 	return p.Append(now, b, AppendOptions{Acks: o.Acks, Origin: producer.Client, Guard: o.Guard})
 }
 
-// Verify returns the guard for the producer's next transactional batch, if this broker
-// leads the partition. It is producer.NoGuard if the producer has an open transaction here.
-// Otherwise the caller asks the transaction's coordinator whether the partition is part of
-// the transaction, and appends with the guard if so (KIP-890). Errors are those of this
-// package and *producer.EpochError.
+// Verify returns the verification guard (KIP-890) for the producer's next transactional batch,
+// if this broker leads the partition. It returns producer.NoGuard if the producer already has
+// an open transaction in this partition. Otherwise the caller asks the transaction coordinator
+// whether the partition is part of the transaction and, if so, appends with the guard. Verify
+// returns this package's errors or *producer.EpochError.
 func (p *Partition) Verify(now time.Time, v producer.Verification) (producer.Guard, error) {
-	if err := p.mayAppend(AcksLeader); err != nil {
+	if err := p.checkAppendAllowed(AcksLeader); err != nil {
 		return producer.NoGuard, err
 	}
 	return p.log.Verify(now, v)
 }
 
-func (p *Partition) mayAppend(acks Acks) error {
+func (p *Partition) checkAppendAllowed(acks Acks) error {
 	p.owner.Lock()
 	defer p.owner.Unlock()
-	return p.mayAppendLocked(acks)
+	return p.checkAppendAllowedLocked(acks)
 }
 
-func (p *Partition) mayAppendLocked(acks Acks) error {
+func (p *Partition) checkAppendAllowedLocked(acks Acks) error {
 	if err := p.Err(); err != nil {
 		return err
 	}
 	return p.owner.state.CheckAppend(acks == AcksAll)
 }
 
-// Append is Produce for a batch that was validated already or that the broker itself wrote.
+// Append is like Produce, but for a batch that is already validated or that the broker itself
+// built.
 func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (Appended, error) {
 	resignations := p.resignations.Load()
 	a, err := p.append(now, b, o, -1)
@@ -121,16 +126,16 @@ func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (Appen
 	return out, nil
 }
 
-// append appends to the leader's log and reports the new end to the state. It fails if the
-// leader epoch is not epoch; -1 allows any. Batches of coordinators are not validated, but
-// get the topic's timestamp type.
+// append appends b to the leader's log and reports the new end offset to the replication
+// state. It fails if the current leader epoch differs from epoch, unless epoch is -1. Batches
+// from coordinators are not validated, but get the topic's timestamp type.
 func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch int32) (logstore.Appended, error) {
 	if o.Origin == producer.Coordinator && p.config.Load().Rules.LogAppendTime {
 		b.StampAppendTime(now.UnixMilli())
 	}
 	p.owner.Lock()
 	defer p.owner.Unlock()
-	if err := p.mayAppendLocked(o.Acks); err != nil {
+	if err := p.checkAppendAllowedLocked(o.Acks); err != nil {
 		return logstore.Appended{}, err
 	}
 	v := p.view.Load()
@@ -144,23 +149,24 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	} else {
 		a, err = p.log.AppendGuarded(now, b, v.LeaderEpoch, o.Origin, o.Guard)
 	}
-	// If the log failed after it had written the batch, the batch counts.
+	// Report the new end offset even on error, because the log may have failed after writing
+	// the batch.
 	if end := p.End(); end > p.owner.state.End() {
 		p.stepLocked(now, state.Appended{End: end})
 	}
 	if err != nil {
 		if diskFailed(err) {
-			p.cannotWrite(err)
+			p.reportWriteFailure(err)
 		}
 		return logstore.Appended{}, p.failLocked(err)
 	}
 	return a, nil
 }
 
-// WaitCommitted waits until an appended batch is committed, for a produce with
-// AcksAll. It returns *NotLeaderError or *OfflineError if that can no longer be known,
-// *NotEnoughReplicasError if the records are committed but too few replicas are in sync
-// now, and ctx's error if ctx ends first: the records may still become committed.
+// WaitCommitted waits until a batch produced with AcksAll is committed. It returns
+// *NotLeaderError or *OfflineError if this replica can no longer learn the outcome. It returns
+// *NotEnoughReplicasError if the records are committed but too few replicas are in sync now.
+// If ctx ends first, it returns ctx.Err(), and the records may still be committed later.
 func (p *Partition) WaitCommitted(ctx context.Context, b Appended) error {
 	offset := b.Last + 1
 	p.owner.Lock()
@@ -169,7 +175,8 @@ func (p *Partition) WaitCommitted(ctx context.Context, b Appended) error {
 		return err
 	}
 	if p.resignations.Load() != b.Resignations {
-		// The replica may lead again, with other records at these offsets.
+		// The replica has lost leadership since the append. Even if it is the leader again,
+		// these offsets may now hold different records.
 		v := p.view.Load()
 		p.owner.Unlock()
 		return &NotLeaderError{Leader: v.Leader, Epoch: v.LeaderEpoch}
@@ -178,16 +185,16 @@ func (p *Partition) WaitCommitted(ctx context.Context, b Appended) error {
 		p.owner.Unlock()
 		return err
 	}
-	a, err := p.await(ctx, func(t state.Ticket) state.Event { return state.Wait{Ticket: t, Offset: offset} })
+	a, err := p.awaitAnswer(ctx, func(t state.Ticket) state.Event { return state.Wait{Ticket: t, Offset: offset} })
 	if err != nil {
 		return err
 	}
 	return a.Err
 }
 
-// await passes an event with a new ticket to the state and waits for its answer. The caller
-// holds the owner lock; await releases it.
-func (p *Partition) await(ctx context.Context, ev func(state.Ticket) state.Event) (state.Answer, error) {
+// awaitAnswer passes an event to the replication state and waits for the answer, which is matched by
+// a new ticket (a request id). The caller must hold the p.owner lock; await releases it.
+func (p *Partition) awaitAnswer(ctx context.Context, ev func(state.Ticket) state.Event) (state.Answer, error) {
 	p.owner.tickets++
 	t := p.owner.tickets
 	ch := make(chan state.Answer, 1)
@@ -206,7 +213,7 @@ func (p *Partition) await(ctx context.Context, ev func(state.Ticket) state.Event
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	select {
-	case a := <-ch: // It came meanwhile.
+	case a := <-ch: // The answer arrived in the meantime.
 		return a, nil
 	default:
 	}

@@ -14,12 +14,13 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 )
 
-// Apply brings this broker's partitions in line with an image: it creates assigned
-// partitions, makes them leader or follower, and deletes others. cfg returns a topic's
+// Apply updates this broker's partitions to match a metadata image: it creates the assigned
+// partitions, makes them leader or follower, and deletes the others. cfg returns a topic's
 // configuration in this image.
 //
-// If the image is older than the last one, nothing changes and the error is *OldImageError.
-// Any other error concerns single partitions: they are offline, and each is logged.
+// If the image is older than the last applied image, Apply changes nothing and returns
+// *OldImageError. Any other error affects only individual partitions, which are then offline;
+// each such error is logged.
 func (m *Manager) Apply(im *controller.Image, cfg func(topic string) TopicConfig) error {
 	now := time.Now()
 	a := &imageApplier{m: m, im: im, cfg: cfg, now: now, configs: map[string]*TopicConfig{}}
@@ -45,16 +46,18 @@ type imageApplier struct {
 	now time.Time
 	// configs caches the configurations by topic.
 	configs map[string]*TopicConfig
-	// unflushed lists partitions with a new role whose newest records do not count until
-	// they are synced.
+	// unflushed lists the partitions that got a new role and whose newest records cannot be
+	// committed until the log is synced.
 	unflushed []*Partition
 	errs      []error
-	// unseen is set while topics are removed because the image lacks them, without a record
-	// of their deletion. Their logs are renamed to "-stray" instead of deleted.
+	// unseen is set while removing topics that are missing from the metadata image although
+	// this broker never saw their deletion record. Their log directories get the suffix
+	// "-stray" instead of being deleted.
 	unseen bool
 }
 
-// maxFlushes is how many partitions with a new role are synced at once.
+// maxFlushes limits how many partition logs are synced concurrently after a change of role
+// (leader or follower).
 const maxFlushes = 16
 
 // flush syncs the logs of partitions with a new role in the background. Until then their
@@ -70,7 +73,7 @@ func (a *imageApplier) flush() {
 		for _, p := range a.unflushed {
 			m.apply.flushes <- struct{}{}
 			all.Go(func() {
-				_ = p.flush(time.Now()) // A failure has taken the replica offline.
+				_ = p.flush(time.Now()) // On failure, flush takes the replica offline.
 				<-m.apply.flushes
 			})
 		}
@@ -82,8 +85,8 @@ func (a *imageApplier) flush() {
 	})
 }
 
-// AwaitFlushes returns when the logs that got a role by earlier calls of Apply are synced,
-// or when ctx ends.
+// AwaitFlushes waits until the background log syncs started by earlier calls of Apply have
+// finished, or until ctx ends.
 func (m *Manager) AwaitFlushes(ctx context.Context) error {
 	done := m.apply.flushed.Load()
 	if done == nil {
@@ -97,15 +100,16 @@ func (m *Manager) AwaitFlushes(ctx context.Context) error {
 	}
 }
 
-// applyAll applies the whole image: at the start, and if images were skipped.
+// applyAll applies the whole metadata image instead of a delta. It is used at startup and when
+// images were skipped.
 func (a *imageApplier) applyAll() {
 	a.applyBrokers()
 	a.unseen = true
 	a.m.table.Range(func(name, _ any) bool {
 		if t, ok := a.im.Topic(name.(string)); ok {
-			a.removeOld(t.Name, t.ID)
+			a.removeDeletedTopic(t.Name, t.ID)
 		} else {
-			a.removeOld(name.(string), [16]byte{})
+			a.removeDeletedTopic(name.(string), [16]byte{})
 		}
 		return true
 	})
@@ -124,7 +128,7 @@ func (a *imageApplier) applyDelta(d *controller.Delta) {
 		a.applyBrokers()
 	}
 	for _, t := range d.Deleted {
-		a.removeOld(t.Name, [16]byte{}) // If the topic was created again, d.Created has it.
+		a.removeDeletedTopic(t.Name, [16]byte{}) // If the topic was created again, d.Created has it.
 	}
 	for _, t := range d.Created {
 		a.applyTopic(t)
@@ -191,52 +195,52 @@ func (a *imageApplier) replicas(topic string) []*Partition {
 	return slices.SortedFunc(maps.Values(h.(*topicReplicas).partitions), func(x, y *Partition) int { return int(x.number - y.number) })
 }
 
-// removeOld removes the replicas of a deleted topic: those whose topic id differs from id.
-func (a *imageApplier) removeOld(topic string, id [16]byte) {
-	if h, ok := a.m.table.Load(topic); !ok || !h.(*topicReplicas).hasOther(id) {
+// removeDeletedTopic removes the replicas of a deleted topic: those whose topic id differs from id.
+func (a *imageApplier) removeDeletedTopic(topic string, id [16]byte) {
+	if h, ok := a.m.table.Load(topic); !ok || !h.(*topicReplicas).hasOtherTopicID(id) {
 		return
 	}
 	next := a.m.copyReplicas(topic)
 	var gone []*Partition
 	for _, p := range a.replicas(topic) {
 		if p.id != id {
-			gone = append(gone, a.resign(next, p))
+			gone = append(gone, a.removeReplica(next, p))
 		}
 	}
 	maps.DeleteFunc(next.broken, func(_ int32, off *OfflineError) bool { return off.id != id })
-	a.m.publish(topic, next)
+	a.m.publishReplicas(topic, next)
 	a.deleteLogs(gone)
 }
 
 // applyTopic creates, removes and assigns this broker's partitions of one topic.
 func (a *imageApplier) applyTopic(t *controller.Topic) {
-	a.removeOld(t.Name, t.ID)
+	a.removeDeletedTopic(t.Name, t.ID)
 	next := a.m.copyReplicas(t.Name)
 	var gone []*Partition
 	for _, want := range t.Partitions {
 		have := next.partitions[want.ID]
 		switch assigned := slices.Contains(want.Replicas, a.m.opt.NodeID); {
 		case !assigned && have != nil:
-			gone = append(gone, a.resign(next, have))
+			gone = append(gone, a.removeReplica(next, have))
 		case !assigned:
 			delete(next.broken, want.ID)
 		case have == nil && next.broken[want.ID] == nil:
-			a.open(next, t, want.ID)
+			a.openReplica(next, t, want.ID)
 		}
 	}
-	a.m.publish(t.Name, next)
+	a.m.publishReplicas(t.Name, next)
 	a.deleteLogs(gone)
 	for _, want := range t.Partitions {
 		if p := next.partitions[want.ID]; p != nil {
-			a.assign(p, want)
+			a.assignRole(p, want)
 		}
 	}
 }
 
-// assign gives a partition its role and calls Options.Leadership if it changed.
-func (a *imageApplier) assign(p *Partition, want *controller.Partition) {
+// assignRole gives a partition its role and calls Options.Leadership if it changed.
+func (a *imageApplier) assignRole(p *Partition, want *controller.Partition) {
 	if p.assigned == want {
-		return // Only another partition of the topic has changed.
+		return // This partition is unchanged.
 	}
 	p.assigned = want
 	before := p.View()
@@ -258,11 +262,11 @@ func (a *imageApplier) assign(p *Partition, want *controller.Partition) {
 	}
 }
 
-// open creates a replica from the log on disk, or from a new one. If that fails, the
+// openReplica creates a replica from the log on disk, or from a new one. If that fails, the
 // partition is offline until the broker restarts.
-func (a *imageApplier) open(into *topicReplicas, t *controller.Topic, n int32) {
+func (a *imageApplier) openReplica(into *topicReplicas, t *controller.Topic, n int32) {
 	cfg := a.config(t.Name)
-	log, err := a.log(t, n, cfg.Log)
+	log, err := a.getOrCreateLog(t, n, cfg.Log)
 	if err != nil {
 		off := &OfflineError{Topic: t.Name, Partition: n, Err: err, id: t.ID}
 		a.logFailure("partition could not be opened, it is offline until restart", off)
@@ -274,9 +278,9 @@ func (a *imageApplier) open(into *topicReplicas, t *controller.Topic, n int32) {
 	into.partitions[n] = p
 }
 
-// log returns a partition's log from the store, or creates it. It deletes the log of an
+// getOrCreateLog returns a partition's log from the store, or creates it. It deletes the log of an
 // earlier topic with the same name.
-func (a *imageApplier) log(t *controller.Topic, n int32, cfg logstore.Config) (*logstore.Log, error) {
+func (a *imageApplier) getOrCreateLog(t *controller.Topic, n int32, cfg logstore.Config) (*logstore.Log, error) {
 	if log, ok := a.m.store.Log(t.Name, n); ok {
 		if log.TopicID() == t.ID {
 			log.SetConfig(cfg)
@@ -289,15 +293,16 @@ func (a *imageApplier) log(t *controller.Topic, n int32, cfg logstore.Config) (*
 	return a.m.store.Create(t.Name, n, t.ID, cfg)
 }
 
-// resign stops a partition and removes it from the topic's replicas. The caller passes it
-// to deleteLogs after publishing the change.
-func (a *imageApplier) resign(from *topicReplicas, p *Partition) *Partition {
-	a.m.resign(a.now, p, true)
+// removeReplica stops serving a partition and removes it from the topic's replicas. The caller
+// publishes the updated replicas and then passes the partition to deleteLogs.
+func (a *imageApplier) removeReplica(from *topicReplicas, p *Partition) *Partition {
+	a.m.stopReplica(a.now, p, true)
 	delete(from.partitions, p.number)
 	return p
 }
 
-// deleteLogs removes the logs of partitions that readers can no longer find.
+// deleteLogs removes the logs of partitions that have already been removed from the Manager's
+// lookup table.
 func (a *imageApplier) deleteLogs(gone []*Partition) {
 	remove := a.m.store.Delete
 	if a.unseen {
@@ -329,7 +334,7 @@ func (m *Manager) copyReplicas(topic string) *topicReplicas {
 	return &topicReplicas{partitions: maps.Clone(h.(*topicReplicas).partitions), broken: maps.Clone(h.(*topicReplicas).broken)}
 }
 
-func (m *Manager) publish(topic string, h *topicReplicas) {
+func (m *Manager) publishReplicas(topic string, h *topicReplicas) {
 	if len(h.partitions)+len(h.broken) == 0 {
 		m.table.Delete(topic)
 		return

@@ -22,8 +22,8 @@ type TopicConfig struct {
 	Rules batch.Rules
 }
 
-// flushedOnly reports whether only synced records may be read and acknowledged.
-func (c *TopicConfig) flushedOnly() bool { return c.Log.FlushMessages == 1 }
+// commitRequiresFlush reports whether only synced records may be read and acknowledged.
+func (c *TopicConfig) commitRequiresFlush() bool { return c.Log.FlushMessages == 1 }
 
 // ConfigOf converts a topic's settings, resolved with the broker's defaults.
 func ConfigOf(v config.Values) TopicConfig {
@@ -41,7 +41,7 @@ func ConfigOf(v config.Values) TopicConfig {
 			RetentionAge:       atLeastOne(v.Millis(config.RetentionMs)),
 			Delete:             has("delete"),
 			Compact:            has("compact"),
-			MinCleanableRatio:  ratio(v.Float(config.MinCleanableDirtyRatio)),
+			MinCleanableRatio:  toLogstoreRatio(v.Float(config.MinCleanableDirtyRatio)),
 			MinCompactionLag:   v.Millis(config.MinCompactionLagMs),
 			DeleteRetention:    atLeastOne(v.Millis(config.DeleteRetentionMs)),
 			FlushMessages:      v.Int(config.FlushMessages),
@@ -53,7 +53,8 @@ func ConfigOf(v config.Values) TopicConfig {
 			BeforeMaxMs:   v.Int(config.MessageTimestampBeforeMs),
 			AfterMaxMs:    v.Int(config.MessageTimestampAfterMs),
 			Compacted:     has("compact"),
-			// Zero would be no bound; with one byte no batch fits either.
+			// A MaxBytes of 0 would mean unlimited, so a configured 0 becomes 1, which also
+			// rejects every batch.
 			MaxBytes:       int(atLeastOne(v.Int(config.MaxMessageBytes))),
 			MaxRecordBytes: atLeastOne(v.Int(config.MaxDecompressedBytes)),
 		},
@@ -68,8 +69,8 @@ func ConfigOf(v config.Values) TopicConfig {
 	return c
 }
 
-// atLeastOne replaces 0 by 1, because logstore takes 0 for its default. One byte or one
-// nanosecond has the same effect as 0.
+// atLeastOne replaces 0 with 1, because logstore treats 0 as "use the default". A limit of one
+// byte or one nanosecond has the same effect as a limit of 0.
 func atLeastOne[T ~int64](n T) T {
 	if n == 0 {
 		return 1
@@ -77,8 +78,8 @@ func atLeastOne[T ~int64](n T) T {
 	return n
 }
 
-// ratio replaces 0 by -1, because logstore takes 0 for its default.
-func ratio(r float64) float64 {
+// toLogstoreRatio replaces a ratio of 0 with -1, because logstore treats 0 as "use the default".
+func toLogstoreRatio(r float64) float64 {
 	if r == 0 {
 		return -1
 	}

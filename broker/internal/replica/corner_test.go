@@ -31,7 +31,7 @@ func TestRecordsOfALaterEpochAreCutOff(t *testing.T) {
 		"nothing to cut off": {nil, 1, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := len(upToEpoch(tc.in, tc.epoch)); got != tc.want {
+			if got := len(batchesUpToEpoch(tc.in, tc.epoch)); got != tc.want {
 				t.Errorf("%d bytes, want %d", got, tc.want)
 			}
 		})
@@ -196,7 +196,7 @@ func TestDamagedID(t *testing.T) {
 		id   [16]byte
 		want bool
 	}{"none": {[16]byte{}, true}, "one character": {flipped, true}, "another topic": {other, false}, "the same": {want, false}} {
-		if got := damagedID(tc.id, want); got != tc.want {
+		if got := isDamagedTopicID(tc.id, want); got != tc.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

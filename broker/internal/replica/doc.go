@@ -1,18 +1,18 @@
-// Package replica holds this broker's copies of partitions. It appends what producers send,
-// answers fetches, tracks which records are committed, and lets callers wait for that.
+// Package replica manages this broker's partition replicas. It appends produced batches,
+// serves fetches, tracks which records are committed, and lets callers wait for the commit.
 //
 // A Manager follows the metadata image: it creates, opens, leads and deletes the partitions
-// that are assigned to this broker, and finds them by name. A Partition consists of a log
-// (logstore), a replication state (package state, which decides) and the callers that wait.
-// Begin with manager.go, then partition.go (how decisions are carried out), append.go and
-// read.go.
+// that are assigned to this broker, and looks them up by name. A Partition consists of a log
+// (package logstore), a state machine that makes the replication decisions (package state),
+// and the waiting callers. Start reading at manager.go, then partition.go (which carries out
+// the decisions), append.go and read.go.
 //
-// Locks: the owner lock of a partition orders the changes of its log and its state. It is
-// held during writes to that log, but never during a sync or while a caller waits. Readers
-// do not take it: they use the published state.View and offsets of the log. A partition's
-// list of watches and a Waiter have locks of their own, which may be taken while the owner
-// lock is held.
+// Locking: the mutex Partition.owner serializes changes to a partition's log and replication
+// state. It is held during writes to the log, but never during a sync or while a caller waits.
+// Readers do not take it: they use the published state.View and log offsets. A partition's
+// list of watches and each Waiter have their own locks, which may be taken while
+// Partition.owner is held.
 //
-// Not here: the format of requests and authorization (package api), fetch sessions (package
-// session), leader elections (coordinator/controller).
+// Other packages handle request formats and authorization (api), fetch sessions (session) and
+// leader elections (coordinator/controller).
 package replica

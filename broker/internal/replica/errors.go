@@ -41,9 +41,9 @@ func (e *UnknownPartitionError) Error() string {
 type OfflineError struct {
 	Topic     string
 	Partition int32
-	Err       error // What failed.
+	Err       error // The underlying error.
 
-	id [16]byte // Of the topic.
+	id [16]byte // Topic id.
 }
 
 func (e *OfflineError) Error() string {
@@ -52,9 +52,9 @@ func (e *OfflineError) Error() string {
 
 func (e *OfflineError) Unwrap() error { return e.Err }
 
-// OffsetNotAvailableError means that a new leader does not know yet what its predecessor
-// committed, so its answer might be lower than an earlier one (KIP-207). Kafka's
-// OFFSET_NOT_AVAILABLE; LEADER_NOT_AVAILABLE before version 5 of ListOffsets.
+// OffsetNotAvailableError means that a new leader does not yet know the previous leader's high
+// watermark, so it might return a lower offset than the previous leader did (KIP-207). It maps
+// to OFFSET_NOT_AVAILABLE, or to LEADER_NOT_AVAILABLE before ListOffsets version 5.
 type OffsetNotAvailableError struct {
 	HighWatermark, EpochStart int64
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// NextFetch returns the next fetch to send to the leader. If ok is false there is none now,
-// and retry is when to ask again; zero means after the next change.
+// NextFetch returns the next fetch request to send to the leader. If ok is false, there is
+// nothing to send now and retry is the time to call again. A zero retry means to wait until
+// the partition's state changes.
 func (p *Partition) NextFetch(now time.Time) (f state.Fetch, retry time.Time, ok bool) {
 	p.owner.Lock()
 	defer p.owner.Unlock()
@@ -28,7 +29,7 @@ func (p *Partition) NextFetch(now time.Time) (f state.Fetch, retry time.Time, ok
 // the caller asks the leader for its earliest and latest offset and passes them to
 // DeliverBounds.
 func (p *Partition) Deliver(now time.Time, f state.Fetched, records []byte) (askBounds bool) {
-	records = upToEpoch(records, f.Request.CurrentEpoch)
+	records = batchesUpToEpoch(records, f.Request.CurrentEpoch)
 	f.Records = len(records) > 0
 	p.owner.Lock()
 	if p.owner.closed || p.Err() != nil {
@@ -42,7 +43,7 @@ func (p *Partition) Deliver(now time.Time, f state.Fetched, records []byte) (ask
 	}
 	p.owner.Unlock()
 	if flush {
-		_ = p.flush(now) // A failure has taken the replica offline.
+		_ = p.flush(now) // On failure, flush takes the replica offline.
 	}
 	return eff.AskBounds
 }
@@ -62,20 +63,21 @@ func (p *Partition) writeLocked(now time.Time, records []byte) (flush bool) {
 		return p.stepLocked(now, state.Written{End: end}).Flush
 	}
 	_ = p.failLocked(err)
-	if !isError[*logstore.StorageError](err) { // The log reports these errors itself, and only once.
+	if !isError[*logstore.StorageError](err) { // p.log logs storage errors itself, and only once.
 		p.logger.Error("records of the leader could not be appended", slog.String("topic", p.topic),
 			slog.Int("partition", int(p.number)), slog.Int64("log_end", end), slog.Any("err", err))
 	}
 	return p.stepLocked(now, state.WriteFailed{End: end}).Flush
 }
 
-// upToEpoch drops batches of a later leader epoch than the one the request was sent in: the
-// leader changed meanwhile, and they may not fit this log (KAFKA-18723).
-func upToEpoch(records []byte, epoch int32) []byte {
+// batchesUpToEpoch drops the batches whose leader epoch is newer than the epoch of the fetch request.
+// The leader has changed since the request was sent, so those batches may be inconsistent with
+// this log (KAFKA-18723).
+func batchesUpToEpoch(records []byte, epoch int32) []byte {
 	for rest := records; len(rest) > 0; {
 		b, after, err := batch.Next(rest)
 		if err != nil {
-			break // The log reports it.
+			break // The later append reports the corrupt batch.
 		}
 		if b.LeaderEpoch() > epoch {
 			return records[:len(records)-len(rest)]
@@ -85,7 +87,7 @@ func upToEpoch(records []byte, epoch int32) []byte {
 	return records
 }
 
-// Answered handles the controller's answer to a proposal.
+// Answered handles the controller's response to a proposed ISR change.
 func (p *Partition) Answered(now time.Time, a state.Answered) {
 	if p.step(now, a) {
 		p.flushInBackground()

@@ -26,13 +26,13 @@ type Options struct {
 	// Metrics are updated by the Manager. Default: unregistered metrics.
 	Metrics *Metrics
 
-	// Propose sends a change of a partition's ISR to the controller, whose answer
-	// Partition.Answered gets. It is called under the partition's lock: it must not
-	// block, nor call the partition. Default: nothing is proposed.
+	// Propose sends an ISR change to the controller. The response must be passed to
+	// Partition.Answered. Propose is called under the partition's lock, so it must not block
+	// or call the partition's methods. Default: nothing is proposed.
 	Propose func(*Partition, state.Proposal)
-	// Fetch is called when what a follower's NextFetch returns may have changed. It is
-	// called under the partition's lock: it must not block, nor call the partition's
-	// methods, except View. Default: no partition is fetched.
+	// Fetch is called when the result of a follower's NextFetch may have changed. It is called
+	// under the partition's lock, so it must not block or call any method of the partition
+	// except View. Default: no partition is fetched.
 	Fetch func(*Partition)
 	// Leadership is called when this broker starts or stops leading a partition, and when
 	// it loses a replica. Apply calls it, in order. It must not block. Default: no call.
@@ -42,11 +42,11 @@ type Options struct {
 	// away. It is called under the partition's lock and must not block. Default: no call.
 	CannotLead func(error)
 
-	background *sync.WaitGroup // Goroutines of partitions.
+	background *sync.WaitGroup // Tracks the partitions' background goroutines.
 }
 
-// Leadership reports that this broker leads a partition from an epoch on, or no longer
-// does.
+// Leadership reports that this broker has become the leader of a partition in a given epoch,
+// or has stopped being its leader.
 type Leadership struct {
 	Partition *Partition
 	Epoch     int32
@@ -72,23 +72,23 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Manager holds one broker's replicas in one data directory. Call Load first, then Apply
-// with each image. Apply, Load and Close need one caller at a time; all other methods may
-// be called concurrently.
+// Manager holds one broker's replicas in one data directory. Call Load first, then Apply with
+// each metadata image. Apply, Load and Close must not run concurrently; all other methods are
+// safe for concurrent use.
 type Manager struct {
 	opt    Options
 	store  *logstore.Store
 	logger *slog.Logger
 
-	// table maps a topic name to a *hosted. Entries are replaced, never modified.
+	// table maps a topic name to a *topicReplicas. Entries are replaced, never modified.
 	table sync.Map
 
-	apply struct { // Only Apply uses it, except for flushed.
+	apply struct { // All fields except flushed are used only by Apply.
 		offset  int64 // Offset of the last applied image; -1 before the first.
 		brokers state.Brokers
-		flushes chan struct{} // Holds a token for each flush of a new role that runs.
-		// flushed holds a channel that is closed when the new roles of all images so
-		// far are flushed; nil if there were none.
+		flushes chan struct{} // Semaphore that limits concurrent log syncs after role changes.
+		// flushed holds a channel that is closed when all log syncs that Apply has started so
+		// far have finished; nil if Apply has started none.
 		flushed atomic.Pointer[chan struct{}]
 	}
 }
@@ -99,8 +99,8 @@ type topicReplicas struct {
 	broken     map[int32]*OfflineError // Partitions whose log could not be opened.
 }
 
-// hasOther reports whether a replica belongs to a topic with the same name but another id.
-func (h *topicReplicas) hasOther(id [16]byte) bool {
+// hasOtherTopicID reports whether a replica belongs to a topic with the same name but another id.
+func (h *topicReplicas) hasOtherTopicID(id [16]byte) bool {
 	for _, p := range h.partitions {
 		if p.id != id {
 			return true
@@ -126,12 +126,12 @@ func New(o Options) *Manager {
 // Load opens the logs on disk that the image assigns to this broker and renames the
 // directories of all others to "-stray". cfg returns a topic's configuration.
 //
-// If the file with the topic id is missing or damaged, the log belongs to the topic that
-// has its name now.
+// If a log's topic id file is missing or damaged, Load assigns the log to the current topic of
+// the same name.
 func (m *Manager) Load(ctx context.Context, im *controller.Image, cfg func(topic string) TopicConfig) error {
 	err := m.store.Load(ctx, func(topic string, n int32, id [16]byte) (logstore.Config, logstore.Keep) {
 		t, ok := im.TopicByID(id)
-		if named, exists := im.Topic(topic); exists && damagedID(id, named.ID) {
+		if named, exists := im.Topic(topic); exists && isDamagedTopicID(id, named.ID) {
 			t, ok = named, true
 		}
 		if !ok || t.Name != topic {
@@ -155,10 +155,11 @@ func (m *Manager) Load(ctx context.Context, im *controller.Image, cfg func(topic
 	return nil
 }
 
-// damagedID says whether id, as read from a partition's directory, is what damage has left of
-// want: nothing, or all but a few bits. Ids are random, so those of two topics differ in many.
-func damagedID(id, want [16]byte) bool {
-	const oneCharacter = 6 // Bits of base64, in which the file has the id.
+// isDamagedTopicID reports whether id, the topic id read from a partition's directory, looks like a
+// corrupted copy of want: it is zero or differs in only a few bits. Topic ids are random, so
+// the ids of two different topics differ in many bits.
+func isDamagedTopicID(id, want [16]byte) bool {
+	const oneCharacter = 6 // Bits per character; the file stores the id in base64.
 	differ := 0
 	for i := range id {
 		differ += bits.OnesCount8(id[i] ^ want[i])
@@ -198,7 +199,7 @@ func (m *Manager) Partitions() iter.Seq[*Partition] {
 // LogDir describes a data directory.
 type LogDir struct {
 	Path string
-	// Err is why the sizes are unknown.
+	// Err is the error from reading the volume sizes, if any.
 	Err error
 	// TotalBytes and UsableBytes are the sizes of the volume; -1 if unknown.
 	TotalBytes, UsableBytes int64
@@ -218,8 +219,8 @@ func (m *Manager) LogDir() LogDir {
 	return d
 }
 
-// refreshEvery is how often Run looks for log starts that retention has moved. Only
-// responses of fetch sessions depend on it.
+// refreshEvery is how often Run checks whether retention has advanced a log start offset. Only
+// responses within fetch sessions depend on this check.
 const refreshEvery = 5 * time.Second
 
 // Run maintains the store every second and looks for lagging followers every half LagTime,
@@ -234,7 +235,7 @@ func (m *Manager) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-every.C:
-			failing = m.maintain(now, failing)
+			failing = m.maintainStore(now, failing)
 			if now.Sub(refreshed) >= refreshEvery {
 				refreshed = now
 				m.refresh(now)
@@ -247,8 +248,9 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 }
 
-// maintain logs a failure once, not every second.
-func (m *Manager) maintain(now time.Time, failing bool) bool {
+// maintainStore runs the store's periodic maintenance. It logs a persistent failure only once, not
+// every second.
+func (m *Manager) maintainStore(now time.Time, failing bool) bool {
 	err := m.store.Maintain(now)
 	switch {
 	case err != nil && !failing:
@@ -307,15 +309,15 @@ func (m *Manager) Abandon() error {
 func (m *Manager) stop() {
 	now := time.Now()
 	for p := range m.Partitions() {
-		m.resign(now, p, false)
+		m.stopReplica(now, p, false)
 	}
 	m.table.Clear()
 	m.opt.background.Wait()
 }
 
-// resign stops serving a partition and calls Options.Leadership if this broker led it or
+// stopReplica stops serving a partition and calls Options.Leadership if this broker led it or
 // loses the replica.
-func (m *Manager) resign(now time.Time, p *Partition, gone bool) {
+func (m *Manager) stopReplica(now time.Time, p *Partition, gone bool) {
 	v := p.View()
 	p.close(now)
 	if gone || v.Role == state.Leader {

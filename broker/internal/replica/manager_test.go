@@ -223,7 +223,7 @@ func gauge(t *testing.T, g prometheus.Metric) float64 {
 func TestConfigOf(t *testing.T) {
 	c := ConfigOf(config.Layers{}.TopicValues())
 	if c.MinISR != 1 || !c.Log.Delete || c.Log.Compact || c.Log.SegmentBytes != 1<<30 || c.Log.RetentionAge != 7*24*time.Hour ||
-		c.Log.RetentionBytes != -1 || c.Log.FlushInterval != 0 || c.Rules.MaxBytes != 1048588 || c.Rules.Recompress || c.flushedOnly() {
+		c.Log.RetentionBytes != -1 || c.Log.FlushInterval != 0 || c.Rules.MaxBytes != 1048588 || c.Rules.Recompress || c.commitRequiresFlush() {
 		t.Errorf("defaults: %+v", c)
 	}
 	if err := c.Log.Validate(); err != nil {
@@ -235,7 +235,7 @@ func TestConfigOf(t *testing.T) {
 		config.MessageTimestampType: "LogAppendTime", config.MinInsyncReplicas: "2",
 	}}.TopicValues())
 	if !c.Log.Compact || !c.Log.Delete || !c.Rules.Compacted || !c.Rules.Recompress || c.Rules.Level != 3 || !c.Rules.LogAppendTime ||
-		c.Log.RetentionAge != 1 || c.Log.RetentionBytes != 1 || c.Log.FlushInterval != 1 || !c.flushedOnly() || c.MinISR != 2 {
+		c.Log.RetentionAge != 1 || c.Log.RetentionBytes != 1 || c.Log.FlushInterval != 1 || !c.commitRequiresFlush() || c.MinISR != 2 {
 		t.Errorf("set: %+v", c)
 	}
 	c = ConfigOf(config.Layers{Topic: map[string]string{config.MaxMessageBytes: "0", config.MaxDecompressedBytes: "0"}}.TopicValues())

@@ -7,9 +7,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 )
 
-// Timestamps of ListOffsets that name an offset.
+// Special ListOffsets timestamps that request a specific offset instead of a search by time.
 const (
-	Latest          int64 = -1 // The end of what the reader may see.
+	Latest          int64 = -1 // The end offset visible to the reader.
 	Earliest        int64 = -2 // The log start.
 	MaxTimestamp    int64 = -3 // The first record with the newest timestamp.
 	EarliestLocal   int64 = -4 // The first offset on this disk.
@@ -19,11 +19,12 @@ const (
 
 // ListOptions describe the sender of a request for an offset.
 type ListOptions struct {
-	CurrentEpoch int32 // -1 if not told.
+	CurrentEpoch int32 // -1 if the request has none.
 	// Client is set for consumers: Isolation limits what they see. Replicas see everything.
 	Client    bool
 	Isolation Isolation
-	// AnyReplica lets a follower answer. Kafka's debugging replica id -2 asks for it.
+	// AnyReplica allows a follower to answer. It is set for requests with Kafka's debugging
+	// replica id, -2.
 	AnyReplica bool
 }
 
@@ -35,12 +36,12 @@ type Listed struct {
 
 var notFound = Listed{-1, -1, -1}
 
-// ListOffset returns the offset for a timestamp: for one of the constants, or of the first
-// record at or after it.
+// ListOffset returns the offset of the first record at or after timestampMs, or the offset
+// selected by a special timestamp such as Latest or Earliest.
 //
-// Errors are those of Read and *OffsetNotAvailableError: a new leader that does not know
-// yet what its predecessor committed gives consumers no answer, because it might be lower
-// than an earlier one (KIP-207).
+// It returns the same errors as Read, and also *OffsetNotAvailableError. Consumers get that
+// error from a new leader that does not yet know the previous leader's high watermark, because
+// the offset might be lower than an offset returned earlier (KIP-207).
 func (p *Partition) ListOffset(timestampMs int64, o ListOptions) (Listed, error) {
 	if err := p.checkReadable(o.CurrentEpoch, o.AnyReplica); err != nil {
 		return notFound, err
@@ -101,15 +102,16 @@ func (p *Partition) EpochEnd(currentEpoch, epoch int32, anyReplica bool) (state.
 // -1. It returns when all live replicas have done so, with the smallest log start among
 // them.
 //
-// Errors: *OfflineError, *NotLeaderError, *PolicyError, *OffsetError, and ctx's error: then
-// the leader has deleted the records and the other replicas will.
+// It can return *OfflineError, *NotLeaderError, *PolicyError, *OffsetError or ctx.Err(). In
+// the last case the leader has already deleted the records, and the other replicas will delete
+// them later.
 func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (lowWatermark int64, err error) {
 	p.owner.Lock()
 	if err := p.deleteLocked(&offset); err != nil {
 		p.owner.Unlock()
 		return -1, err
 	}
-	a, err := p.await(ctx, func(t state.Ticket) state.Event { return state.WaitLow{Ticket: t, Offset: offset} })
+	a, err := p.awaitAnswer(ctx, func(t state.Ticket) state.Event { return state.WaitLow{Ticket: t, Offset: offset} })
 	if err != nil {
 		return -1, err
 	}

@@ -21,38 +21,38 @@ import (
 type Partition struct {
 	topic  string
 	number int32
-	id     [16]byte // Of the topic.
+	id     [16]byte // Topic id.
 	log    *logstore.Log
 	logger *slog.Logger
-	opt    *Options // Of the Manager.
+	opt    *Options // The Manager's options.
 
 	view     atomic.Pointer[state.View]
 	config   atomic.Pointer[TopicConfig]
 	offline  atomic.Pointer[OfflineError]
 	onCommit atomic.Pointer[func()]
-	watches  watches
-	started  atomic.Int64          // The log start as the state knows it.
-	flushing atomic.Bool           // A flush in the background is on its way.
-	assigned *controller.Partition // What was applied last; Apply's own.
+	watches  watchList
+	started  atomic.Int64          // Log start offset last reported to the replication state.
+	flushing atomic.Bool           // True while a background flush is in progress.
+	assigned *controller.Partition // Last applied metadata; used only by Manager.Apply.
 
-	// resignations counts how often the replica has lost the leadership. It changes under
-	// the owner lock.
+	// resignations counts how many times the replica has lost leadership. It is changed only
+	// while the mutex p.owner is held.
 	resignations atomic.Uint32
 
-	// owner guards the state and orders changes of the log. It is held during writes to the
-	// log, but not during a sync.
+	// owner is the mutex that guards the replication state and serializes changes to the log.
+	// It is held during writes to the log, but not during a sync.
 	owner struct {
 		sync.Mutex
 
 		state   *state.State
 		waits   map[state.Ticket]chan state.Answer
 		tickets state.Ticket
-		marks   watchedOffsets // As they were told to the watches.
+		marks   watchedOffsets // The offsets when watchers were last notified.
 		closed  bool
 	}
 }
 
-// watchedOffsets are the offsets that watches report.
+// watchedOffsets are the partition offsets whose changes are reported to watchers.
 type watchedOffsets struct{ start, end, watermark, stable int64 }
 
 func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, o *Options) *Partition {
@@ -77,7 +77,7 @@ var unassigned = &state.View{Leader: -1, LeaderEpoch: -1, PartitionEpoch: -1, Ep
 func (p *Partition) stateConfig(cfg *TopicConfig) state.Config {
 	return state.Config{
 		MinISR: cfg.MinISR, LagTime: p.opt.Timing.LagTime, Backoff: p.opt.Timing.Backoff,
-		FlushedOnly: cfg.flushedOnly(),
+		FlushedOnly: cfg.commitRequiresFlush(),
 	}
 }
 
@@ -129,12 +129,12 @@ func (p *Partition) Err() error {
 	return nil
 }
 
-func (p *Partition) attrs(more ...slog.Attr) []slog.Attr {
+func (p *Partition) logAttrs(more ...slog.Attr) []slog.Attr {
 	return append([]slog.Attr{slog.String("topic", p.topic), slog.Int("partition", int(p.number))}, more...)
 }
 
-// step passes an event to the state and carries out its effects. If flush is true, the
-// caller must sync the log after this call.
+// step passes an event to the replication state machine and carries out the resulting effects.
+// If flush is true, the caller must sync the log after this call.
 func (p *Partition) step(now time.Time, ev state.Event) (flush bool) {
 	p.owner.Lock()
 	defer p.owner.Unlock()
@@ -144,8 +144,9 @@ func (p *Partition) step(now time.Time, ev state.Event) (flush bool) {
 	return p.stepLocked(now, ev).Flush
 }
 
-// stepLocked is step for callers that hold the owner lock. Syncs and requests to other
-// brokers are left to the caller.
+// stepLocked passes an event to the replication state machine and carries out the effects,
+// except for log syncs and requests to other brokers, which are left to the caller. The caller
+// must hold the p.owner lock.
 func (p *Partition) stepLocked(now time.Time, ev state.Event) state.Effects {
 	eff := p.owner.state.Step(now, ev)
 	var what change
@@ -159,7 +160,7 @@ func (p *Partition) stepLocked(now time.Time, ev state.Event) state.Effects {
 			what |= changedRole
 		}
 		if off := p.offline.Load(); off != nil {
-			p.cannotWrite(off.Err) // An offline replica of an idle partition can be elected.
+			p.reportWriteFailure(off.Err) // If the partition is idle, an offline replica can still be elected leader.
 		}
 	}
 	if eff.AssignEpoch >= 0 {
@@ -190,7 +191,7 @@ func (p *Partition) stepLocked(now time.Time, ev state.Event) state.Effects {
 	return eff
 }
 
-// notifyLocked notifies the watches of offsets that changed since the last call.
+// notifyLocked tells the partition's watchers which offsets have changed since the last call.
 func (p *Partition) notifyLocked(what change) {
 	m, was := p.watchedOffsets(), p.owner.marks
 	p.owner.marks = m
@@ -223,7 +224,7 @@ func (p *Partition) truncateLocked(now time.Time, t state.Truncation) {
 	if t.BelowHW {
 		p.logger.LogAttrs(context.Background(), slog.LevelError,
 			"committed records were cut off, the leader was elected without having them",
-			p.attrs(slog.Int64("high_watermark", p.log.HighWatermark().Offset), slog.Int64("offset", t.Offset))...)
+			p.logAttrs(slog.Int64("high_watermark", p.log.HighWatermark().Offset), slog.Int64("offset", t.Offset))...)
 	}
 	var err error
 	if t.Kind == state.Fully {
@@ -238,7 +239,8 @@ func (p *Partition) truncateLocked(now time.Time, t state.Truncation) {
 	p.stepLocked(now, state.Truncated{Start: p.log.Start(), End: p.log.End().Offset})
 }
 
-// flush syncs the log and counts the synced records. Concurrent callers share one sync.
+// flush syncs the log and reports the synced offset to the replication state. Concurrent
+// callers share one sync.
 func (p *Partition) flush(now time.Time) error {
 	if err := p.log.Flush(); err != nil {
 		return p.fail(err)
@@ -262,8 +264,8 @@ func (p *Partition) flushInBackground() {
 	})
 }
 
-// fail takes the replica offline if its log has failed for good. It returns the error for
-// the caller's response.
+// fail takes the replica offline if its log has failed permanently. It returns the error that
+// the caller should put in its response.
 func (p *Partition) fail(err error) error {
 	p.owner.Lock()
 	defer p.owner.Unlock()
@@ -277,7 +279,7 @@ func (p *Partition) failLocked(err error) error {
 	off := &OfflineError{Topic: p.topic, Partition: p.number, Err: err, id: p.id}
 	if p.offline.CompareAndSwap(nil, off) {
 		p.logger.LogAttrs(context.Background(), slog.LevelError, "partition is offline because its log failed, restart the broker when its disk works again",
-			p.attrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.End()), slog.Any("err", err))...)
+			p.logAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.End()), slog.Any("err", err))...)
 		for t := range p.owner.waits {
 			p.answerLocked(state.Answer{Ticket: t, Err: off, LowWatermark: -1})
 		}
@@ -285,13 +287,14 @@ func (p *Partition) failLocked(err error) error {
 		if f := p.onCommit.Load(); f != nil {
 			(*f)()
 		}
-		p.cannotWrite(err)
+		p.reportWriteFailure(err)
 	}
 	return p.offline.Load()
 }
 
-// cannotWrite calls Options.CannotLead if this broker leads and another replica could.
-func (p *Partition) cannotWrite(err error) {
+// reportWriteFailure calls Options.CannotLead if this broker is the leader and another in-sync
+// replica could take over.
+func (p *Partition) reportWriteFailure(err error) {
 	if v := p.view.Load(); v.Role == state.Leader && len(v.ISR) > 1 && p.opt.CannotLead != nil {
 		p.opt.CannotLead(fmt.Errorf("the leader of %s-%d cannot write: %w", p.topic, p.number, err))
 	}
@@ -303,11 +306,11 @@ func diskFailed(err error) bool {
 	return isError[*logstore.StorageError](err) && !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE)
 }
 
-// answerLocked delivers the answer for a ticket. There may be no caller left: taking a
-// replica offline answers all of them.
+// answerLocked delivers an answer to the waiting caller that a.Ticket identifies. That caller
+// may be gone already, because all waiting callers get an error when the replica goes offline.
 func (p *Partition) answerLocked(a state.Answer) {
 	if ch, ok := p.owner.waits[a.Ticket]; ok {
-		ch <- a // Never blocks: it has room for the only answer.
+		ch <- a // Never blocks: ch is buffered and gets only one answer.
 		delete(p.owner.waits, a.Ticket)
 	}
 }
@@ -336,8 +339,8 @@ func (p *Partition) setConfig(now time.Time, cfg *TopicConfig) {
 	}
 }
 
-// refresh notices changes of the log that the state does not know yet: retention moved its
-// start, or a background sync failed.
+// refresh detects log changes that the replication state does not know about yet: retention
+// advanced the log start offset, or a background sync failed.
 func (p *Partition) refresh(now time.Time) {
 	if err := p.log.Err(); err != nil && p.offline.Load() == nil {
 		_ = p.fail(err)

@@ -29,25 +29,25 @@ type ReadRequest struct {
 // FollowerRead describes the follower that fetches.
 type FollowerRead struct {
 	ID          int32
-	BrokerEpoch int64 // -1 if not told.
+	BrokerEpoch int64 // -1 if the request has none.
 	LogStart    int64
-	// Again is set if the request was read before and had to wait. It does not count as
-	// another fetch.
+	// Again is set when a delayed fetch request reads the partition again after waiting. Such
+	// a read does not count as a new fetch by the follower.
 	Again bool
 }
 
 // ReadResult holds the records. The caller must release Span.
 type ReadResult struct {
 	Span logstore.Span
-	// The offsets from before the read.
+	// The partition's offsets, captured just before the read.
 	HighWatermark, Stable, LogStart, End int64
 	// Aborted lists the aborted transactions that a Committed reader must skip. It is nil
 	// for other readers, and if the reader's first batch did not fit.
 	Aborted []producer.Aborted
-	// Diverging is set if the reader's log differs from this one: it is where they part.
-	// Then there are no records.
+	// Diverging is set if the reader's log has diverged from this log, and gives the epoch and
+	// offset of the divergence. The result then has no records.
 	Diverging *state.EpochEnd
-	// More is set if the limit left out readable records.
+	// More is set if more records were readable than the size limit allowed.
 	More bool
 }
 
@@ -67,8 +67,8 @@ func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 			return ReadResult{}, err
 		}
 	}
-	// These are read first: records that are appended during the read must not make a
-	// follower look late.
+	// Capture the offsets before the read, so that records appended during the read do not
+	// make a follower appear to lag.
 	end, hw, stable := p.log.End(), p.log.HighWatermark(), p.log.Stable()
 	r := ReadResult{HighWatermark: hw.Offset, Stable: stable.Offset, LogStart: p.log.Start(), End: end.Offset}
 	if q.LastFetchedEpoch >= 0 {
@@ -88,7 +88,7 @@ func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 	}
 	r.Span = span
 	r.More = q.Offset < upTo.Offset
-	tooLong := q.MaxBytes > 0 && span.Len() == 0 && r.More // Kafka lists no transactions then.
+	tooLong := q.MaxBytes > 0 && span.Len() == 0 && r.More // If the first batch does not fit, Kafka lists no aborted transactions.
 	if q.Isolation == Committed && !tooLong {
 		if r.Aborted, err = p.abortedTxns(q.Offset, span, upTo); err != nil {
 			span.Release()
@@ -96,7 +96,7 @@ func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 		}
 	}
 	if q.Follower != nil && !q.Follower.Again {
-		if err := p.followerRead(now, q, r.End); err != nil {
+		if err := p.recordFollowerFetch(now, q, r.End); err != nil {
 			span.Release()
 			return ReadResult{}, err
 		}
@@ -104,7 +104,8 @@ func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 	return r, nil
 }
 
-// checkReadable reports why this replica may not serve a read in the given leader epoch.
+// checkReadable returns an error if this replica may not serve a read in the given leader
+// epoch.
 func (p *Partition) checkReadable(epoch int32, anyReplica bool) error {
 	if err := p.Err(); err != nil {
 		return err
@@ -119,8 +120,8 @@ func (p *Partition) checkReadable(epoch int32, anyReplica bool) error {
 	return v.CheckLeader()
 }
 
-// abortedTxns returns the aborted transactions for a reader of span, also if the limits left no
-// room for records.
+// abortedTxns returns the aborted transactions that a reader of span must skip, even if span
+// is empty because of the size limits.
 func (p *Partition) abortedTxns(from int64, span logstore.Span, upTo logstore.Mark) (found []producer.Aborted, err error) {
 	if span.Len() == 0 && from < upTo.Offset {
 		found, err = p.log.AbortedAt(from, upTo)
@@ -136,12 +137,12 @@ func (p *Partition) abortedTxns(from int64, span logstore.Span, upTo logstore.Ma
 	return found, nil
 }
 
-// followerRead reports a follower's position to the state.
-func (p *Partition) followerRead(now time.Time, q ReadRequest, leaderEnd int64) error {
+// recordFollowerFetch reports a follower's fetch offset to the replication state.
+func (p *Partition) recordFollowerFetch(now time.Time, q ReadRequest, leaderEnd int64) error {
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	if err := p.view.Load().CheckEpoch(q.CurrentEpoch); err != nil {
-		return err // The epoch ended during the read.
+		return err // The leader epoch changed during the read.
 	}
 	return p.stepLocked(now, state.FollowerFetched{
 		Replica: q.Follower.ID, BrokerEpoch: q.Follower.BrokerEpoch,

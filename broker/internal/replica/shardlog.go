@@ -13,11 +13,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// shardLog makes a partition the log of a coordinator's shard during one leader epoch.
+// shardLog adapts a partition to the coordinator.Log interface for the duration of one leader
+// epoch.
 type shardLog struct {
 	p        *Partition
 	epoch    int32
-	onCommit func() // The runtime sets it, one call at a time.
+	onCommit func() // Set by the coordinator runtime, never concurrently.
 	// committed is the last high watermark that Committed saw during the epoch.
 	committed atomic.Int64
 }
@@ -69,8 +70,8 @@ func (l *shardLog) append(now time.Time, b batch.Batch, o AppendOptions) (base i
 		return 0, shardError(err)
 	}
 	if a.FlushDue {
-		// The shard does not wait for the sync. Its replies leave when the records are
-		// committed, which is after the sync.
+		// The coordinator shard need not wait for the sync. Its replies are sent only when the
+		// records are committed, which happens after the sync.
 		l.p.flushInBackground()
 	}
 	return a.Base, nil
@@ -102,18 +103,19 @@ func (l *shardLog) Err() error {
 // End implements coordinator.Log.
 func (l *shardLog) End() int64 { return l.p.End() }
 
-// Committed implements coordinator.Log. It stops rising when the epoch ends, because another
-// leader's records may then replace those of the shard.
+// Committed implements coordinator.Log. The offset stops advancing when the leader epoch ends,
+// because another leader may then overwrite the records that this shard wrote.
 func (l *shardLog) Committed() int64 {
-	hw := l.p.HighWatermark() // Read before the epoch, which may end in between.
+	hw := l.p.HighWatermark() // Read before the epoch check, as the epoch may change in between.
 	if l.p.View().LeaderEpoch == l.epoch {
 		l.committed.Store(hw)
 	}
 	return l.committed.Load()
 }
 
-// OnCommit implements coordinator.Log. A partition calls one such function. The log of an
-// earlier election removes only its own.
+// OnCommit implements coordinator.Log. A partition has only one commit callback. A nil f
+// removes the callback only if this shardLog set it, so that a shardLog of an earlier leader
+// epoch cannot remove its successor's callback.
 func (l *shardLog) OnCommit(f func()) {
 	if f == nil {
 		l.p.onCommit.CompareAndSwap(&l.onCommit, nil)

@@ -33,13 +33,13 @@ type Waiter struct {
 // NewWaiter returns a Waiter without watches.
 func NewWaiter() *Waiter { return &Waiter{wake: make(chan struct{}, 1)} }
 
-// C receives when a partition has new readable records or another leader. It may receive
-// without a reason.
+// C returns a channel that is signaled when a watched partition has new readable records or a
+// new leader. Spurious wakeups are possible.
 func (w *Waiter) C() <-chan struct{} { return w.wake }
 
-// Take appends to dst the watches whose partitions changed since the last call, and clears
-// the list. Some of them did not make C receive: a new high watermark or log start belongs
-// into the next response, but is no reason to send one.
+// Take appends to dst the watches whose partitions changed since the last call, and clears the
+// list. Not every such change signals Waiter.C: a new high watermark or log start offset must
+// be in the next fetch response, but does not by itself trigger a response.
 func (w *Waiter) Take(dst []*Watch) []*Watch {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -52,15 +52,16 @@ func (w *Waiter) Take(dst []*Watch) []*Watch {
 	return dst
 }
 
-// markChanged adds c to the list of changed watches and wakes the receiver of C if wake is set. It
-// is cheap for a watch that is in the list already, because abandoned sessions may be many.
+// markChanged adds c to the list of changed watches, and signals Waiter.C if wake is set. It
+// has a fast path for a watch that is already in the list, because there may be many abandoned
+// fetch sessions that never clear their list.
 func (w *Waiter) markChanged(c *Watch, wake bool) {
 	want := marked
 	if wake {
 		want = woken
 	}
 	if c.mark.Load() >= want {
-		return // Take has not returned it yet, so the reader will see this change.
+		return // Already marked, so the next Take will report this change.
 	}
 	w.mu.Lock()
 	if c.mark.Load() == unmarked {
@@ -85,26 +86,26 @@ type Watch struct {
 	isolation Isolation
 	mark      atomic.Int32 // Written with waiter.mu held.
 
-	in         *watches
-	prev, next *Watch // Neighbours in the list; guarded by in.
+	in         *watchList
+	prev, next *Watch // List links; guarded by the list's mutex (Watch.in).
 }
 
 // Values of Watch.mark.
 const (
 	unmarked int32 = iota
-	marked         // Is in waiter.mu.changed.
-	woken          // The receiver was woken, too.
+	marked         // The watch is in waiter.mu.changed.
+	woken          // Marked, and Waiter.C was also signaled.
 )
 
-// watches is the list of a partition's watches: a ring that begins and ends at root.
-type watches struct {
+// watchList is the list of a partition's watches: a ring that begins and ends at root.
+type watchList struct {
 	sync.Mutex
 	root  Watch
 	ended bool // This broker no longer has the partition.
 }
 
-// Watch reports changes of the partition to w until Stop. A reader that calls it before
-// reading misses no change.
+// Watch reports changes of the partition to w until the returned Watch is stopped. Call it
+// before reading the partition, so that no change is missed.
 func (p *Partition) Watch(w *Waiter, isolation Isolation, tag any) *Watch {
 	c := &Watch{Tag: tag, waiter: w, isolation: isolation}
 	ws := &p.watches
@@ -136,7 +137,7 @@ func (c *Watch) Stop() {
 	}
 }
 
-// change says what has changed in a partition.
+// change is a bit set that describes which properties of a partition have changed.
 type change uint8
 
 const (
@@ -144,7 +145,7 @@ const (
 	changedWatermark
 	changedStable
 	changedStart
-	changedRole // The leader, its epoch, or whether it is online.
+	changedRole // The leader, leader epoch or offline status changed.
 )
 
 // wakingChanges lists the changes that wake a reader, by its Isolation.
@@ -154,10 +155,11 @@ var wakingChanges = [...]change{
 	LogEnd:      changedEnd | changedRole,
 }
 
-// responseChanges are changes that belong into the next response of any reader.
+// responseChanges are the changes that every reader must be told about in its next fetch
+// response.
 const responseChanges = changedWatermark | changedStart | changedRole
 
-func (ws *watches) markChanged(what change) {
+func (ws *watchList) markChanged(what change) {
 	ws.Lock()
 	defer ws.Unlock()
 	if ws.root.next == nil {
@@ -171,7 +173,7 @@ func (ws *watches) markChanged(what change) {
 }
 
 // notifyRemoved notifies all watches that this broker no longer has the partition.
-func (ws *watches) notifyRemoved() {
+func (ws *watchList) notifyRemoved() {
 	ws.markChanged(changedRole)
 	ws.Lock()
 	ws.ended = true

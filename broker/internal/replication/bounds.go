@@ -11,9 +11,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 )
 
-// askBounds asks the leader where the logs of some partitions begin and end, because their
-// followers asked for offsets outside of them.
-func (f *fetcher) askBounds(ctx context.Context, parts []*replica.Partition) {
+// fetchLeaderOffsetRanges asks the leader for the earliest and latest offsets of the partitions whose fetch
+// failed with OFFSET_OUT_OF_RANGE.
+func (f *fetcher) fetchLeaderOffsetRanges(ctx context.Context, parts []*replica.Partition) {
 	bounds := map[*replica.Partition]*state.Bounds{}
 	for _, p := range parts {
 		bounds[p] = &state.Bounds{CurrentEpoch: p.View().LeaderEpoch}
@@ -27,8 +27,8 @@ func (f *fetcher) askBounds(ctx context.Context, parts []*replica.Partition) {
 	}
 }
 
-// listOffsets asks for one end of the logs. What it does not learn is a failure, which the
-// partitions try again after a pause.
+// listOffsets asks the leader for either the earliest or the latest offset of each partition.
+// A partition that gets no offset is marked as failed and retries after a backoff.
 func (f *fetcher) listOffsets(ctx context.Context, parts []*replica.Partition, which int64, bounds map[*replica.Partition]*state.Bounds, set func(*state.Bounds, int64)) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version, req.ReplicaID = peer.VersionAt(f.opt.Level(), kmsg.ListOffsets), f.opt.NodeID
@@ -68,7 +68,7 @@ func (f *fetcher) listOffsets(ctx context.Context, parts []*replica.Partition, w
 		case !ok:
 			b.Failure = state.Later
 		case rp.ErrorCode != 0:
-			b.Failure = failure(rp.ErrorCode)
+			b.Failure = failureFromErrorCode(rp.ErrorCode)
 		default:
 			set(b, rp.Offset)
 		}

@@ -1,8 +1,8 @@
 // Package replication connects the replicas of this broker with other nodes: followers fetch
 // records from their leaders, and leaders ask the controller to change their in-sync replicas.
 //
-// What a replica needs is decided by package replica/state. This package sends the requests
-// and hands over the responses. Fetchers (fetchers.go) has one goroutine and one connection
-// for each leader broker, whatever the number of partitions; Proposals (proposals.go) has
-// one AlterPartition request under way at a time.
+// Package replica/state decides which requests a replica needs. This package sends those
+// requests and delivers the responses. Fetchers (fetchers.go) uses one goroutine and one
+// connection per leader broker, regardless of the number of partitions. Proposals
+// (proposals.go) has at most one AlterPartition request in flight.
 package replication

@@ -16,13 +16,14 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/session"
 )
 
-// errNews ends a fetch that waits at the leader, because more partitions follow the leader
-// now, or because the leader has another address. They would have to wait for its end, and
-// producers for them.
+// errNews cancels a fetch that is waiting at the leader when partitions are added to the
+// fetcher or the leader's address changes. Otherwise the affected partitions, and so their
+// producers, would have to wait until that fetch returns.
 var errNews = errors.New("more partitions are fetched, or the leader has moved")
 
-// gather is how long a fetcher waits for further partitions after the first one arrives
-// during a fetch: one image of the metadata often brings thousands.
+// gather is how long a fetcher waits before it cancels the in-flight fetch for a newly added
+// partition. The delay collects further partitions, because one metadata update often adds
+// thousands.
 const gather = 5 * time.Millisecond
 
 // firstBackoff is the pause after the first request that fails.
@@ -40,16 +41,16 @@ type fetcher struct {
 
 		at     peer.Endpoint
 		news   map[*replica.Partition]struct{}
-		arrive context.CancelCauseFunc // Ends the fetch under way; nil if there is none.
+		arrive context.CancelCauseFunc // Cancels the in-flight fetch; nil if there is none.
 	}
 
-	// Of the fetcher's goroutine.
+	// The following fields are used only by the fetcher's goroutine.
 	client  *peer.Client
 	session *session.Follower
 	parts   map[session.Key]*replica.Partition
 	asked   map[session.Key]state.Fetch
 	paused  map[*replica.Partition]time.Time
-	resume  time.Time // The end of the next pause; zero if there is none.
+	resume  time.Time // When the next paused partition resumes; zero if none is paused.
 	backoff peer.Backoff
 	failing bool
 }
@@ -64,9 +65,9 @@ func newFetcher(opt *Options, leader int32, at peer.Endpoint, stop context.Cance
 	return f
 }
 
-// notify makes the fetcher look at a partition. arrives says that it was fetched from another
-// broker, or from none.
-func (f *fetcher) notify(p *replica.Partition, arrives bool) {
+// notifyPartitionChanged tells the fetcher that the fetch state of p may have changed. arrives is true if p is
+// new to this fetcher.
+func (f *fetcher) notifyPartitionChanged(p *replica.Partition, arrives bool) {
 	f.mu.Lock()
 	f.mu.news[p] = struct{}{}
 	if cut := f.mu.arrive; cut != nil && arrives {
@@ -84,7 +85,7 @@ func (f *fetcher) signal() {
 	}
 }
 
-// setAddress tells where the leader is reached now.
+// setAddress updates the leader's address and cancels an in-flight fetch to the old address.
 func (f *fetcher) setAddress(at peer.Endpoint) {
 	f.mu.Lock()
 	if cut := f.mu.arrive; cut != nil && f.mu.at != at {
@@ -128,8 +129,8 @@ func (f *fetcher) waitForWork(ctx context.Context, next time.Time) {
 	}
 }
 
-// connect makes the client for the leader's present address, and reports whether that is
-// known.
+// connect ensures that the fetcher has a client for the leader's current address. It returns
+// false if the address is unknown.
 func (f *fetcher) connect() bool {
 	f.mu.Lock()
 	at := f.mu.at
@@ -149,8 +150,9 @@ func (f *fetcher) connect() bool {
 	return true
 }
 
-// updateSession asks the partitions that have changed, and those whose pause is over, what they want
-// of the leader. It returns the end of the next pause, or zero.
+// updateSession updates the fetch session for the partitions that have changed or whose
+// backoff has ended. It returns the time at which the next backoff ends, or zero if no
+// partition is paused.
 func (f *fetcher) updateSession(now time.Time) (next time.Time) {
 	f.mu.Lock()
 	news := f.mu.news
@@ -172,7 +174,8 @@ func (f *fetcher) updateSession(now time.Time) (next time.Time) {
 	return next
 }
 
-// updatePartition takes one partition into the session as its state wants it, or out of it.
+// updatePartition adds p to the fetch session, updates it or removes it, depending on the
+// result of p.NextFetch.
 func (f *fetcher) updatePartition(now time.Time, p *replica.Partition) {
 	key := session.Key{TopicID: p.TopicID(), Partition: p.Number()}
 	want, retry, ok := p.NextFetch(now)
@@ -194,18 +197,18 @@ func (f *fetcher) updatePartition(now time.Time, p *replica.Partition) {
 	})
 }
 
-// fetch makes one request and hands over its response.
+// fetch sends one Fetch request and delivers the response to the partitions.
 func (f *fetcher) fetch(ctx context.Context) {
 	ctx, cut := context.WithCancelCause(ctx)
 	defer cut(nil)
 	f.mu.Lock()
 	if len(f.mu.news) > 0 || f.mu.at != f.client.Endpoint() {
 		f.mu.Unlock()
-		return // These changes came too late for this request, and could not end it.
+		return // Partitions or the leader's address just changed; apply that first.
 	}
 	f.mu.arrive = cut
 	f.mu.Unlock()
-	resp, err := f.client.Do(ctx, f.request())
+	resp, err := f.client.Do(ctx, f.buildFetchRequest())
 	f.mu.Lock()
 	f.mu.arrive = nil
 	f.mu.Unlock()
@@ -234,12 +237,13 @@ func (f *fetcher) fetch(ctx context.Context) {
 		f.opt.Logger.Warn("records cannot be fetched from the leader, this is tried until it works or another broker leads",
 			slog.Int("leader", int(f.leader)), slog.Any("err", err))
 	}
-	f.pause(ctx)
+	f.waitForBackoff(ctx)
 }
 
-// pause waits after a failure, but not longer than the leader's address stays the same. The
-// first pauses are short, because the connection may be left from before the leader's restart.
-func (f *fetcher) pause(ctx context.Context) {
+// waitForBackoff backs off after a failed request, and returns early if the leader's address changes.
+// The first backoffs are short, because the cause may be only a stale connection from before
+// the leader restarted.
+func (f *fetcher) waitForBackoff(ctx context.Context) {
 	t := time.NewTimer(f.backoff.Next())
 	defer t.Stop()
 	at := f.client.Endpoint()
@@ -260,8 +264,9 @@ func (f *fetcher) pause(ctx context.Context) {
 	}
 }
 
-// maxWait returns how long the leader may hold the next fetch. A paused partition can only
-// join the fetch after it.
+// maxWait returns how long the leader may delay the next fetch response. The time is shortened
+// if a paused partition resumes earlier, because that partition cannot be fetched until the
+// response has arrived.
 func (f *fetcher) maxWait() time.Duration {
 	if f.resume.IsZero() {
 		return f.opt.MaxWait
@@ -269,7 +274,7 @@ func (f *fetcher) maxWait() time.Duration {
 	return min(f.opt.MaxWait, max(time.Until(f.resume), 0)+time.Millisecond)
 }
 
-func (f *fetcher) request() *kmsg.FetchRequest {
+func (f *fetcher) buildFetchRequest() *kmsg.FetchRequest {
 	next := f.session.Next()
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = peer.VersionAt(f.opt.Level(), kmsg.Fetch)
@@ -328,20 +333,20 @@ func (f *fetcher) deliver(ctx context.Context, resp *kmsg.FetchResponse) {
 		}
 	}
 	if len(outside) > 0 {
-		f.askBounds(ctx, outside)
+		f.fetchLeaderOffsetRanges(ctx, outside)
 	}
 }
 
-// toFetchedEvent translates the response of one partition.
+// toFetchedEvent converts one partition of a Fetch response to a state.Fetched event.
 func toFetchedEvent(asked state.Fetch, rp *kmsg.FetchResponseTopicPartition) state.Fetched {
-	out := state.Fetched{Request: asked, Failure: failure(rp.ErrorCode), HighWatermark: rp.HighWatermark, LogStart: rp.LogStartOffset}
+	out := state.Fetched{Request: asked, Failure: failureFromErrorCode(rp.ErrorCode), HighWatermark: rp.HighWatermark, LogStart: rp.LogStartOffset}
 	if d := rp.DivergingEpoch; out.Failure == state.OK && d.Epoch >= 0 {
 		out.Diverging = &state.EpochEnd{Epoch: d.Epoch, End: d.EndOffset}
 	}
 	return out
 }
 
-func failure(code int16) state.Failure {
+func failureFromErrorCode(code int16) state.Failure {
 	switch code {
 	case 0:
 		return state.OK

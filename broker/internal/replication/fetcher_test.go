@@ -68,7 +68,7 @@ func TestPartitionArrivesBeforeFetch(t *testing.T) {
 		f, _ := silentFetcher(peer.Endpoint{Host: "leader", Port: 1}, stop)
 		f.connect()
 		defer f.client.Close()
-		f.notify(new(replica.Partition), true)
+		f.notifyPartitionChanged(new(replica.Partition), true)
 		began := time.Now()
 		f.fetch(ctx)
 		if d := time.Since(began); d > time.Second {
@@ -83,7 +83,7 @@ func TestFetchEndsWithThePauseOfAnotherPartition(t *testing.T) {
 		f.opt.MaxWait = 500 * time.Millisecond
 		for pause, want := range map[time.Duration]int32{-time.Second: 1, 10 * time.Millisecond: 11, time.Second: 500} {
 			f.resume = time.Now().Add(pause)
-			if got := f.request().MaxWaitMillis; got != want {
+			if got := f.buildFetchRequest().MaxWaitMillis; got != want {
 				t.Errorf("with a pause of %v the fetch waits %d ms, want %d", pause, got, want)
 			}
 		}

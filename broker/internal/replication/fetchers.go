@@ -12,11 +12,11 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Options are what all fetchers of a broker share.
+// Options are the settings shared by all fetchers of a broker.
 type Options struct {
 	NodeID int32
-	// BrokerEpoch is the epoch of the current registration. Leaders compare it before a
-	// follower joins the in-sync replicas (KIP-903).
+	// BrokerEpoch returns the epoch of this broker's current registration. A leader checks
+	// this epoch before it adds the follower to the ISR (KIP-903).
 	BrokerEpoch func() int64
 	// Level is the cluster's metadata.version, which decides the versions of requests.
 	Level  func() metadata.Level
@@ -49,12 +49,12 @@ type Fetchers struct {
 		closed    bool
 		endpoints map[int32]peer.Endpoint
 		leaders   map[int32]*fetcher
-		// at is the leader that a partition is fetched from.
+		// at maps each partition to the fetcher for its leader.
 		at map[*replica.Partition]*fetcher
 	}
 }
 
-// NewFetchers returns fetchers that know no broker yet.
+// NewFetchers returns a Fetchers that has no broker addresses yet.
 func NewFetchers(o Options) *Fetchers {
 	o.Peers.FixedVersions, o.Peers.ReuseMemory = true, true
 	f := &Fetchers{opt: o}
@@ -64,29 +64,29 @@ func NewFetchers(o Options) *Fetchers {
 	return f
 }
 
-// Changed says that a replica has a new leader or wants something new from it. It returns at
-// once: its caller may hold the partition's lock.
+// Changed tells the fetchers that the leader or the next fetch request of p has changed. It
+// does not block, so the caller may hold the partition's lock.
 func (f *Fetchers) Changed(p *replica.Partition) {
 	leader := p.View().Leader
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	was := f.mu.at[p]
 	if was != nil && was.leader == leader {
-		was.notify(p, false)
+		was.notifyPartitionChanged(p, false)
 		return
 	}
 	if was != nil {
-		was.notify(p, false) // It finds that the partition has another leader.
+		was.notifyPartitionChanged(p, false) // The old fetcher will see the leader change and drop p.
 		delete(f.mu.at, p)
 	}
-	if next := f.fetcherLocked(leader); next != nil && leader != f.opt.NodeID {
+	if next := f.getOrStartFetcherLocked(leader); next != nil && leader != f.opt.NodeID {
 		f.mu.at[p] = next
-		next.notify(p, true)
+		next.notifyPartitionChanged(p, true)
 	}
 }
 
-// fetcherLocked finds or starts the fetcher of a leader.
-func (f *Fetchers) fetcherLocked(leader int32) *fetcher {
+// getOrStartFetcherLocked finds or starts the fetcher of a leader.
+func (f *Fetchers) getOrStartFetcherLocked(leader int32) *fetcher {
 	if leader < 0 || leader == f.opt.NodeID || f.mu.closed {
 		return nil
 	}
@@ -100,7 +100,7 @@ func (f *Fetchers) fetcherLocked(leader int32) *fetcher {
 	return next
 }
 
-// Brokers says where the brokers of the cluster are reached by other brokers.
+// Brokers sets the inter-broker addresses of the cluster's brokers.
 func (f *Fetchers) Brokers(endpoints map[int32]peer.Endpoint) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -13,16 +13,16 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 )
 
-// Replica is the leader's copy of a partition, as a *replica.Partition is.
+// Replica is the leader replica of a partition. *replica.Partition implements it.
 type Replica interface {
 	TopicID() [16]byte
 	Number() int32
 	Answered(now time.Time, a state.Answered)
 }
 
-// Proposals asks the controller for changes of in-sync replicas (AlterPartition). All that
-// partitions propose while a request is under way go together into the next one. Any
-// goroutine may call its methods.
+// Proposals sends ISR changes to the controller (AlterPartition). Changes that are proposed
+// while a request is in flight are batched into the next request. It is safe for concurrent
+// use.
 type Proposals struct {
 	ask    func(context.Context, *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error)
 	node   int32
@@ -37,8 +37,8 @@ type Proposals struct {
 	}
 }
 
-// NewProposals returns the proposals of a broker. ask sends a request to the active
-// controller; epoch is the broker epoch of the current registration.
+// NewProposals returns the sender of a broker's ISR changes. ask sends a request to the active
+// controller; epoch returns the current broker epoch.
 func NewProposals(node int32, epoch func() int64, logger *slog.Logger,
 	ask func(context.Context, *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error),
 ) *Proposals {
@@ -59,8 +59,8 @@ func (p *Proposals) Propose(r Replica, change state.Proposal) {
 	}
 }
 
-// Run sends the proposals until ctx ends. A proposal whose fate is unknown is sent again
-// after a pause, unless its partition has made another one.
+// Run sends the queued ISR changes until ctx ends. A change whose outcome is unknown is sent
+// again after a backoff, unless its partition has proposed a newer change.
 func (p *Proposals) Run(ctx context.Context) {
 	backoff := peer.Backoff{Min: 50 * time.Millisecond, Max: time.Second}
 	for {
@@ -79,7 +79,7 @@ func (p *Proposals) Run(ctx context.Context) {
 				return
 			}
 			p.logger.Debug("changes of in-sync replicas are proposed again", slog.Int("partitions", len(open)), slog.Any("err", err))
-			p.putBack(open)
+			p.requeue(open)
 			select {
 			case <-time.After(backoff.Next()):
 			case <-ctx.Done():
@@ -89,10 +89,10 @@ func (p *Proposals) Run(ctx context.Context) {
 	}
 }
 
-// send makes one request and tells the partitions the answers. It returns the proposals
-// that are still open, and why.
+// send sends one AlterPartition request and delivers the results to the partitions. It returns
+// the proposals that got no result, and the error that explains why.
 func (p *Proposals) send(ctx context.Context, batch []partitionProposal) (open []partitionProposal, err error) {
-	resp, err := p.ask(ctx, p.request(batch))
+	resp, err := p.ask(ctx, p.buildRequest(batch))
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
@@ -126,16 +126,17 @@ func (p *Proposals) send(ctx context.Context, batch []partitionProposal) (open [
 	return open, err
 }
 
-// partitionProposal is one partition of a request.
+// partitionProposal is the proposed ISR change of one partition in an AlterPartition request.
 type partitionProposal struct {
 	Replica
 	state.Proposal
 }
 
-// maxProposals bounds one request. The controller makes one record of each.
+// maxProposals limits the number of ISR changes in one AlterPartition request. The controller
+// writes one metadata record per change.
 const maxProposals = 5000
 
-// takeBatch empties the queue, as far as one request has room.
+// takeBatch removes up to maxProposals proposals from the queue and returns them.
 func (p *Proposals) takeBatch() []partitionProposal {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -150,8 +151,9 @@ func (p *Proposals) takeBatch() []partitionProposal {
 	return out
 }
 
-// putBack queues proposals again that have no answer.
-func (p *Proposals) putBack(batch []partitionProposal) {
+// requeue requeues unanswered proposals, except for partitions that have queued a newer
+// proposal.
+func (p *Proposals) requeue(batch []partitionProposal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, b := range batch {
@@ -161,7 +163,7 @@ func (p *Proposals) putBack(batch []partitionProposal) {
 	}
 }
 
-func (p *Proposals) request(batch []partitionProposal) *kmsg.AlterPartitionRequest {
+func (p *Proposals) buildRequest(batch []partitionProposal) *kmsg.AlterPartitionRequest {
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.Version, req.BrokerID, req.BrokerEpoch = 3, p.node, p.epoch()
 	topics := map[[16]byte]int{}
@@ -186,7 +188,8 @@ func (p *Proposals) request(batch []partitionProposal) *kmsg.AlterPartitionReque
 	return req
 }
 
-// toAnsweredEvent translates the controller's answer for one partition.
+// toAnsweredEvent converts one partition of an AlterPartition response to a state.Answered
+// event.
 func toAnsweredEvent(id uint64, rp *kmsg.AlterPartitionResponseTopicPartition) state.Answered {
 	a := state.Answered{Proposal: id}
 	switch rp.ErrorCode {

@@ -22,7 +22,8 @@ type admission struct {
 		ips       map[string]int
 		freed     chan struct{} // Closed and replaced when a connection ends.
 
-		// A token bucket that holds the connections of one second.
+		// A token bucket that limits the accept rate. Its capacity is the number of
+		// connections allowed per second.
 		tokens float64
 		filled time.Time
 	}
@@ -66,14 +67,14 @@ func (a *admission) mayAccept(l Listener, now time.Time) (freed <-chan struct{},
 	if a.mu.open >= a.max || l.MaxConnections > 0 && a.mu.listeners[l.Name] >= l.MaxConnections {
 		return a.mu.freed, 0
 	}
-	a.fillLocked(now)
+	a.refillTokensLocked(now)
 	if a.mu.tokens < 1 {
 		return nil, time.Duration((1 - a.mu.tokens) / float64(a.rate) * float64(time.Second))
 	}
 	return nil, 0
 }
 
-func (a *admission) fillLocked(now time.Time) {
+func (a *admission) refillTokensLocked(now time.Time) {
 	if !a.mu.filled.IsZero() {
 		a.mu.tokens += now.Sub(a.mu.filled).Seconds() * float64(a.rate)
 	}
@@ -81,12 +82,12 @@ func (a *admission) fillLocked(now time.Time) {
 	a.mu.filled = now
 }
 
-// enter counts an accepted connection. It returns false if the client address has too
+// tryAddConn counts an accepted connection. It returns false if the client address has too
 // many connections; the caller must close the new one.
-func (a *admission) enter(l Listener, ip string, now time.Time) bool {
+func (a *admission) tryAddConn(l Listener, ip string, now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.fillLocked(now)
+	a.refillTokensLocked(now)
 	a.mu.tokens--
 	most, ok := a.overrides[ip]
 	if !ok {
@@ -101,8 +102,8 @@ func (a *admission) enter(l Listener, ip string, now time.Time) bool {
 	return true
 }
 
-// exit removes a connection that enter has counted.
-func (a *admission) exit(l Listener, ip string) {
+// removeConn decrements the connection counts when an admitted connection closes.
+func (a *admission) removeConn(l Listener, ip string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.mu.open--
@@ -114,7 +115,7 @@ func (a *admission) exit(l Listener, ip string) {
 	a.mu.freed = make(chan struct{})
 }
 
-// ipOf returns the address by which the connections of a client are counted.
+// ipOf returns the client's IP address, which is the key for the per-IP connection limit.
 func ipOf(nc net.Conn) string {
 	if nc.RemoteAddr() == nil {
 		return ""

@@ -14,12 +14,12 @@ import (
 // errNoBudget is returned if a request has waited too long for memory.
 var errNoBudget = errors.New("no memory for the request (queued.max.request.bytes)")
 
-// budget is an amount of memory that requests share. Claims that do not fit wait in a
-// queue. The first in the queue is never overtaken, so that small requests cannot starve
-// a large one. Any goroutine may use it.
+// budget is a memory limit that requests share. Reservations (claims) that do not fit wait in
+// a strict FIFO queue, so that small requests cannot starve a large request. It is safe for
+// concurrent use.
 type budget struct {
 	total  int64
-	wait   time.Duration // The longest time that a claim waits.
+	wait   time.Duration // Maximum time to wait for memory.
 	gauge  prometheus.Gauge
 	demand *memoryDemand
 
@@ -31,18 +31,18 @@ type budget struct {
 	}
 }
 
-// claim is a request for memory that waits.
+// claim is a memory reservation that is waiting to be granted.
 type claim struct {
 	n     int64
 	grant chan struct{} // Closed when the claim is granted.
 }
 
 func newBudget(total int64, wait time.Duration, gauge prometheus.Gauge) *budget {
-	return &budget{total: total, wait: wait, gauge: gauge, demand: newDemand()}
+	return &budget{total: total, wait: wait, gauge: gauge, demand: newMemoryDemand()}
 }
 
-// memoryDemand counts the claims that wait for memory, so that handlers which hold memory
-// and only wait for news can give it back. Any goroutine may use it.
+// memoryDemand counts the reservations that are waiting for memory, so that long-polling
+// handlers can return early and release their memory. It is safe for concurrent use.
 type memoryDemand struct {
 	mu struct {
 		sync.Mutex
@@ -52,13 +52,13 @@ type memoryDemand struct {
 	}
 }
 
-func newDemand() *memoryDemand {
+func newMemoryDemand() *memoryDemand {
 	d := &memoryDemand{}
 	d.mu.some = make(chan struct{})
 	return d
 }
 
-// add changes the number of waiting claims.
+// add adds n to the number of reservations that are waiting for memory.
 func (d *memoryDemand) add(n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -72,15 +72,15 @@ func (d *memoryDemand) add(n int) {
 	}
 }
 
-// contended is closed when a claim waits.
+// contended returns a channel that is closed when a request is waiting for memory.
 func (d *memoryDemand) contended() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mu.some
 }
 
-// acquire takes n bytes, or the whole budget if n is larger: any request is served, but a
-// very large one is served alone. It returns how much it took.
+// acquire reserves n bytes and returns the amount reserved. If n exceeds the budget, it
+// reserves the whole budget, so that a very large request is still served, but runs alone.
 func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 	n = min(n, b.total)
 	b.mu.Lock()
@@ -105,15 +105,15 @@ func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	}
-	if b.leave(c) {
+	if b.cancelClaim(c) {
 		return 0, err
 	}
 	return n, nil // The claim was granted just now.
 }
 
-// leave removes a claim from the queue. It returns false if the claim was granted
+// cancelClaim removes a claim from the queue. It returns false if the claim was granted
 // already.
-func (b *budget) leave(c *claim) bool {
+func (b *budget) cancelClaim(c *claim) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i, other := range b.mu.line {
@@ -138,15 +138,15 @@ func (b *budget) release(n int64) {
 	b.grantLocked()
 }
 
-// collectBytes is the size from which memory is garbage collected before other requests
-// may claim it.
+// collectBytes is the size at or above which releasing memory forces a garbage collection
+// before other requests may reserve that memory.
 const collectBytes = 16 << 20
 
-// releaseGarbage returns n bytes to the budget whose memory is garbage now. If n is large, it
-// collects the garbage first. Otherwise the garbage would stay in memory beside the data
-// of the next request, and the process would use twice the budget. The connection that
-// sent the large request waits for the collection.
-func (b *budget) releaseGarbage(n int64) {
+// releaseAfterGC returns n bytes of no longer referenced memory to the budget. If n is large,
+// it runs the garbage collector first. Otherwise the garbage and the next request's data would
+// be in memory at the same time, and the process would use twice the budget. The connection
+// that sent the large request waits for the collection.
+func (b *budget) releaseAfterGC(n int64) {
 	if n >= collectBytes {
 		debug.FreeOSMemory()
 	}
@@ -163,7 +163,7 @@ func (b *budget) grantLocked() {
 	b.gauge.Set(float64(b.mu.used))
 }
 
-// contended reports whether claims are waiting.
+// contended reports whether any request is waiting for memory from this budget.
 func (b *budget) contended() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

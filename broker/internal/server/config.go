@@ -29,28 +29,30 @@ type Config struct {
 	Listen  func(network, address string) (net.Listener, error)
 	Logger  *slog.Logger
 	Metrics *Metrics
-	// Buffers is the pool that the handler uses, too. The default is a new pool.
+	// Buffers is the buffer pool that the server shares with the handler. The default is a new
+	// pool.
 	Buffers *protocol.Pool
 
 	// Limits has the maximum sizes of requests, such as socket.request.max.bytes.
 	Limits protocol.Limits
-	// QueuedBytes bounds the memory of all requests. Each connection has a small share
-	// of its own, which does not count. Half of QueuedBytes is for the bytes of requests
-	// (but always enough for the largest request, and 4 MiB), half for the decoded
-	// requests. Another sixteenth is for decoding small requests, so that they need not
-	// wait for large ones. A request other than Produce may take at most
-	// QueuedBytes / 2 / protocol.DecodeFactor: 1.4 MiB by default.
+	// QueuedBytes limits the total memory of all requests, except for a small allowance per
+	// connection. Half of QueuedBytes is for raw request bytes (but always enough for the
+	// largest request, and 4 MiB), and half is for decoded requests. An additional sixteenth
+	// is for decoding small requests, so that they need not wait for large requests. A request
+	// other than Produce may be at most QueuedBytes / 2 / protocol.DecodeFactor bytes long:
+	// 1.4 MiB by default.
 	//
-	// Unread responses may use a further quarter of it. Above that, the server closes
-	// the connection that has stalled longest; up to twice that quarter, only if it has
-	// stalled for a second.
+	// Responses that clients have not read yet may use an additional QueuedBytes/4. Above that
+	// limit, the server closes the connection that has been stalled longest, once it has been
+	// stalled for a second. Above twice that limit, the server closes it immediately.
 	//
 	// Default 256 MiB. Kafka's queued.max.request.bytes, which counts only the bytes of
 	// requests, and is off by default.
 	QueuedBytes int64
-	// QueuedWait is how long a large request may stop arriving while others wait for
-	// memory; then its connection is closed. A request waits for memory at most twice as
-	// long. Default 30 s, the request.timeout.ms of Kafka clients.
+	// QueuedWait is how long a client may stall while sending a large request if other
+	// requests are waiting for memory. After that, its connection is closed. A request waits
+	// for memory for at most twice this time. Default 30 s, the request.timeout.ms of Kafka
+	// clients.
 	QueuedWait time.Duration
 
 	// MaxConnections is the maximum number of open connections. Further clients wait to
@@ -61,19 +63,19 @@ type Config struct {
 	// ones are closed at once. Default 2147483647; negative allows none. Kafka's
 	// max.connections.per.ip, where 0 allows none.
 	MaxConnectionsPerIP int
-	// PerIPOverrides has other limits for some addresses. Kafka's
+	// PerIPOverrides overrides MaxConnectionsPerIP for specific addresses. Kafka's
 	// max.connections.per.ip.overrides.
 	PerIPOverrides map[string]int
 	// AcceptRate is how many connections are accepted per second. Further ones wait.
 	// Default 2147483647. Kafka's max.connection.creation.rate.
 	AcceptRate int
 
-	// IdleTimeout is how long a client may send nothing between requests, and read
-	// nothing of a response. Then the connection is closed. Default 10 min; negative
-	// never closes. Kafka's connections.max.idle.ms.
+	// IdleTimeout is how long the server waits for a client to send its next request, or to
+	// read from a response, before it closes the connection. Default 10 min; a negative value
+	// disables the timeout. Kafka's connections.max.idle.ms.
 	IdleTimeout time.Duration
-	// UpgradeTimeout limits Listener.Upgrade. Default 10 s. Kafka has no such setting: it
-	// keeps a silent client until the connection is idle for too long.
+	// UpgradeTimeout limits the duration of the TLS handshake (Listener.Upgrade). Default 10
+	// s. Kafka has no such setting and applies only its idle timeout.
 	UpgradeTimeout time.Duration
 }
 
@@ -98,7 +100,7 @@ type Listener struct {
 
 const anonymous = "User:ANONYMOUS"
 
-func (l Listener) sasl() bool { return strings.HasPrefix(l.Protocol, "SASL_") }
+func (l Listener) usesSASL() bool { return strings.HasPrefix(l.Protocol, "SASL_") }
 
 const unlimited = 1<<31 - 1
 

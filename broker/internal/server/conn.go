@@ -18,34 +18,34 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// conn is one connection. It belongs to the goroutine that runs serve, except for what
-// watch.go and pending.go describe.
+// conn is one client connection. Only the goroutine that runs serve may use it, with the
+// exceptions described in watch.go and pending.go.
 type conn struct {
 	server   *Server
 	listener Listener
-	raw      net.Conn     // As accepted. Other goroutines may use this field only.
-	nc       net.Conn     // raw, or the result of the listener's Upgrade.
+	raw      net.Conn     // The accepted socket; the only field that other goroutines may use.
+	nc       net.Conn     // Same as raw, or the TLS connection that wraps raw.
 	tcp      *net.TCPConn // nc if it is a TCP connection, for sendfile and writev.
 	info     api.Conn
-	life     context.Context // Ends with the connection.
-	ctx      context.Context // life as a callContext, for handlers.
+	life     context.Context // Canceled when the connection closes.
+	ctx      context.Context // The context for handlers; a callContext that wraps conn.life.
 	cancel   context.CancelCauseFunc
 	watch    disconnectWatch
 	in       *protocol.Reader
-	out      output
+	out      responseBuffer
 	iov      net.Buffers             // The buffers of the next writev, reused.
 	iovArray net.Buffers             // The array behind iov.
 	call     api.Call                // Reused: one request at a time.
-	clientID *string                 // Of the last request; the next one usually has the same.
-	reserved int                     // Bytes of the frames budget that the reader's buffer holds.
-	made     reservedMemory          // Memory that the request holds of the decoding budget.
-	small    reservedMemory          // Memory that it holds of the budget for small requests.
-	room     func(bytes int64) error // The method value of makeRoom, which would otherwise be allocated for each request.
-	pending  []chan struct{}         // One for each pending response, the oldest first. Closed when it is written.
-	counted  bool                    // The response that is being written counts in Server.unread.
+	clientID *string                 // From the last request; the next request usually has the same id.
+	reserved int                     // Bytes reserved in Server.frames for the read buffer.
+	made     reservedMemory          // Memory reserved for decoding the current request.
+	small    reservedMemory          // Memory reserved in the decoding budget for small requests.
+	room     func(bytes int64) error // Caches c.reserveResponseMemory to avoid one allocation per request.
+	pending  []chan struct{}         // One channel per pending response, oldest first; closed once written.
+	counted  bool                    // True if Server.unread tracks the response being written.
 }
 
-// errShutdown ends silent connections when the broker stops.
+// errShutdown is the reason for closing idle connections at broker shutdown.
 var errShutdown = errors.New("the broker shuts down")
 
 // peerError ends a connection because of something that the client did.
@@ -57,21 +57,22 @@ type peerError struct {
 func (e *peerError) Error() string { return e.err.Error() }
 func (e *peerError) Unwrap() error { return e.err }
 
-// serve runs the connection until it ends and everything that it held is released.
+// serve handles requests until the connection closes, and then releases the connection's
+// resources.
 func (c *conn) serve(ctx context.Context) {
 	ctx, c.cancel = context.WithCancelCause(ctx)
 	c.life = ctx
 	c.watch.c = c
-	c.room = c.makeRoom
+	c.room = c.reserveResponseMemory
 	c.ctx = callContext{Context: ctx, watch: &c.watch}
 	defer c.close()
 	defer c.recoverPanic()
 
 	err := c.upgrade(ctx)
 	if err == nil {
-		c.in = protocol.NewReader(idleReader{c}, c.server.cfg.Buffers, c.reserve)
+		c.in = protocol.NewReader(idleTimeoutReader{c}, c.server.cfg.Buffers, c.reserveReadBuffer)
 		for err == nil {
-			err = c.next()
+			err = c.serveNextRequest()
 		}
 	}
 	if _, broken := errors.AsType[*peerError](err); broken || errors.Is(err, errShutdown) {
@@ -81,8 +82,8 @@ func (c *conn) serve(ctx context.Context) {
 	c.logClose(err)
 }
 
-// next serves one request.
-func (c *conn) next() error {
+// serveNextRequest serves one request.
+func (c *conn) serveNextRequest() error {
 	size, err := c.receive()
 	if err != nil {
 		return err
@@ -95,18 +96,18 @@ func (c *conn) next() error {
 	if answer.Later != nil {
 		err = c.answerLater(answer.Later)
 	} else {
-		err = c.finish(answer, c.in.Ready())
+		err = c.finishRequest(answer, c.in.Ready())
 		c.server.cfg.Metrics.observe(c.call.Key, time.Since(c.call.Received).Seconds())
 	}
 	c.in.Release()
-	c.takeAhead()
+	c.unreadPeekedByte()
 	if err == nil && throttle > 0 {
 		err = c.mute(throttle)
 	}
 	return err
 }
 
-// handle calls the handler and skips what it has not read of the request.
+// handle calls the handler and then discards any request bytes that the handler did not read.
 func (c *conn) handle(size int) (api.Answer, error) {
 	c.watch.arm(c.call.Stream != nil)
 	answer, err := c.serveCall(size)
@@ -122,7 +123,7 @@ func (c *conn) handle(size int) (api.Answer, error) {
 		answer.Release()
 	}
 	if c.ctx.Err() != nil {
-		err = context.Cause(c.ctx) // The cause, not the error that followed from it.
+		err = context.Cause(c.ctx) // Report why the context was canceled, not the resulting error.
 	}
 	return api.Answer{}, err
 }
@@ -131,10 +132,10 @@ func (c *conn) handle(size int) (api.Answer, error) {
 // may need. Produce needs none, because it is decoded in place.
 func (c *conn) serveCall(size int) (api.Answer, error) {
 	defer func() {
-		c.made.giveBack()
-		c.small.giveBack()
+		c.made.release()
+		c.small.release()
 	}()
-	if err := c.awaitTurn(); err != nil {
+	if err := c.awaitEarlierResponses(); err != nil {
 		return api.Answer{}, err
 	}
 	if c.call.Key != int16(kmsg.Produce) && size > freeDecodeBytes {
@@ -150,23 +151,24 @@ func (c *conn) serveCall(size int) (api.Answer, error) {
 		err = &peerError{"request", err}
 	}
 	if err == nil && answer.Later == nil {
-		err = c.awaitPending(0) // The connection writes this response itself.
+		err = c.awaitPending(0) // Earlier responses must be written before this one.
 	}
 	return answer, err
 }
 
-// finish writes the response, or holds it back if the next request has arrived already.
-func (c *conn) finish(a api.Answer, nextArrived bool) error {
+// finishRequest writes the response. If the next request has already arrived, the response may be
+// buffered for a combined write.
+func (c *conn) finishRequest(a api.Answer, nextArrived bool) error {
 	var err error
 	if !a.None {
 		more := nextArrived && a.Throttle == 0 && !a.Close
-		c.counted = c.server.unread.begin(c, a.Parts)
+		c.counted = c.server.unread.track(c, a.Parts)
 		err = c.send(a.Parts, more)
 	}
 	if a.Release != nil {
 		a.Release()
 	}
-	if c.counted && !c.server.unread.end(c) {
+	if c.counted && !c.server.unread.untrack(c) {
 		err = &peerError{"unread", errUnread}
 	}
 	c.counted = false
@@ -178,7 +180,8 @@ func (c *conn) finish(a api.Answer, nextArrived bool) error {
 	return err
 }
 
-// errClosedByAnswer ends a connection whose last response asked for it.
+// errClosedByAnswer is the reason for closing a connection after a response with Answer.Close
+// set.
 var errClosedByAnswer = errors.New("closed after the answer")
 
 // mute stops reading from the connection for the throttle time of a quota. It returns
@@ -197,12 +200,13 @@ func (c *conn) mute(d time.Duration) error {
 	case <-c.server.draining:
 	}
 	err := c.watch.disarm()
-	c.takeAhead()
+	c.unreadPeekedByte()
 	return err
 }
 
-// takeAhead gives the byte that the watch has read to the reader.
-func (c *conn) takeAhead() {
+// unreadPeekedByte pushes the byte that the disconnect watcher has read, if any, back into the
+// request reader.
+func (c *conn) unreadPeekedByte() {
 	if c.watch.gotAhead {
 		c.in.Unread(c.watch.ahead)
 		c.watch.gotAhead = false
@@ -233,9 +237,9 @@ func (c *conn) setConn(nc net.Conn) {
 	c.tcp, _ = nc.(*net.TCPConn)
 }
 
-// wake ends a read that waits for a request after the server has begun to shut down. Any
+// interruptRead interrupts a read that is waiting for the next request. It is used at shutdown, and any
 // goroutine may call it.
-func (c *conn) wake() {
+func (c *conn) interruptRead() {
 	c.raw.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // A closed connection has no read to end.
 }
 
@@ -250,8 +254,8 @@ func (c *conn) close() {
 		c.in.Close()
 	}
 	c.server.cfg.Buffers.Put(c.out.held)
-	c.server.unread.end(c) // It still counts only after a panic.
-	c.server.forget(c)
+	c.server.unread.untrack(c) // Needed only if a panic skipped the normal cleanup.
+	c.server.removeConn(c)
 }
 
 // recoverPanic ends only this connection after a panic, unless the panic must stop the
@@ -261,15 +265,15 @@ func (c *conn) recoverPanic() {
 	if r == nil {
 		return
 	}
-	c.reportPanic(r, c.attrs())
-	// A watch may still be reading.
+	c.reportPanic(r, c.logAttrs())
+	// Close the socket first, because the disconnect watcher may still be blocked in a read.
 	c.nc.Close()
 	c.watch.disarm() //nolint:errcheck // The connection is lost anyway.
 }
 
 // reportPanic logs a recovered panic, or panics again if the process must stop.
 func (c *conn) reportPanic(r any, attrs []slog.Attr) {
-	if isFatal() {
+	if isFatalPanic() {
 		panic(r)
 	}
 	c.server.cfg.Metrics.Panics.Inc()
@@ -283,13 +287,13 @@ func (c *conn) logClose(err error) {
 	peer, broken := errors.AsType[*peerError](err)
 	if broken {
 		c.server.cfg.Metrics.BrokenPeers.WithLabelValues(peer.reason).Inc()
-		c.server.warner.warn(context.Background(), "connection closed: broken peer", append(c.attrs(), slog.Any("err", peer.err))...)
+		c.server.warner.warn(context.Background(), "connection closed: broken peer", append(c.logAttrs(), slog.Any("err", peer.err))...)
 		return
 	}
 	if !c.server.cfg.Logger.Enabled(context.Background(), slog.LevelDebug) {
 		return
 	}
-	ctx, log, attrs := context.Background(), c.server.cfg.Logger, append(c.attrs(), slog.Any("err", err))
+	ctx, log, attrs := context.Background(), c.server.cfg.Logger, append(c.logAttrs(), slog.Any("err", err))
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, net.ErrClosed):
 		log.LogAttrs(ctx, slog.LevelDebug, "connection closed by peer", attrs...)
@@ -311,8 +315,8 @@ func (c *conn) peerAttrs() []slog.Attr {
 	}
 }
 
-// attrs describe the connection and its last request in a log line.
-func (c *conn) attrs() []slog.Attr {
+// logAttrs describe the connection and its last request in a log line.
+func (c *conn) logAttrs() []slog.Attr {
 	attrs := c.peerAttrs()
 	if c.call.Conn != nil {
 		attrs = append(attrs, slog.String("api", kmsg.NameForKey(c.call.Key)), slog.Int("version", int(c.call.Version)))

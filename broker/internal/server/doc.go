@@ -1,20 +1,22 @@
 // Package server accepts connections, reads requests and writes responses.
 //
-// One goroutine serves a connection. It reads a request, calls the Handler and writes the
-// response before it reads the next request, so responses come in the order of requests,
-// as in Kafka. A client may send several requests at once; small responses to them leave
-// in one write. The handler gets a large Produce request while it still arrives. A silent
-// connection holds no buffer. If a handler waits (it has asked for ctx.Done), a second
-// goroutine reads one byte ahead, so that the wait ends when the client disconnects.
-// Only Produce requests that wait for replication overlap (pending.go).
+// One goroutine serves each connection. It reads a request, calls the Handler and writes the
+// response before it reads the next request, so responses are in request order, as in Kafka.
+// If a client pipelines requests, their small responses are combined into one write. A large
+// Produce request is passed to the handler while it is still being received. An idle
+// connection holds no buffer. If a handler waits (it has called ctx.Done), a second goroutine
+// reads one byte ahead, so that the wait ends when the client disconnects. Only Produce
+// requests that wait for replication overlap with later requests (pending.go).
 //
-// Everything that a client can make the server hold has a limit: the number of
-// connections (admit.go), the size of a request (protocol.Limits), the memory of all
-// requests (budget.go) and of all unread responses (unread.go), and the time without
-// progress (request.go, write.go).
+// Every server resource that a client can consume has a limit: the number of connections
+// (admit.go), the size of a request (protocol.Limits), the memory of all requests (budget.go)
+// and of all unread responses (unread.go), and the time that a connection may stall
+// (request.go, write.go).
 //
-// Begin with conn.go: serve, next and handle. Then read request.go (reading requests),
-// write.go (writing responses) and the parts with further goroutines: watch.go, pending.go.
+// Start reading at serve, serveNextRequest and handle in conn.go. Then read request.go
+// (reading requests), write.go (writing responses), and the files that start additional
+// goroutines: watch.go and pending.go.
 //
-// Not here: what requests mean (api), TLS and SASL (Listener.Upgrade and the handler).
+// This package does not interpret requests (see package api), and does not implement TLS or
+// SASL (see Listener.Upgrade and the handler).
 package server

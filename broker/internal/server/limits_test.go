@@ -396,7 +396,7 @@ func TestFatalAt(t *testing.T) {
 		module + "broker/internal/api.fetch":            false,
 		"main.main":                                     false,
 	} {
-		if got := fatalAt(function); got != want {
+		if got := isInFatalPackage(function); got != want {
 			t.Errorf("%s: %v", function, got)
 		}
 	}
@@ -407,7 +407,7 @@ func TestIsFatalFindsThePanic(t *testing.T) {
 		if recover() == nil {
 			t.Error("no panic")
 		}
-		if isFatal() {
+		if isFatalPanic() {
 			t.Error("a panic of this test is taken for the log store's")
 		}
 	}()

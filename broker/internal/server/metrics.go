@@ -7,8 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Metrics counts what connections do. The labels are APIs and listeners, never clients or
-// topics, because there may be thousands of those.
+// Metrics holds the server's connection and request metrics. They are labeled by API or
+// listener, but never by client or topic, because there may be thousands of clients and
+// topics.
 type Metrics struct {
 	Connections *prometheus.GaugeVec   // moldau_server_connections{listener}
 	Accepted    *prometheus.CounterVec // moldau_server_connections_accepted_total{listener}

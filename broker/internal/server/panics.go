@@ -12,9 +12,9 @@ const module = "github.com/moldau-broker/moldau/"
 // package ends only the connection that it happened on.
 var fatalPackages = []string{module + "logstore", module + "broker/internal/quorum"}
 
-// isFatal reports whether a panic began in one of fatalPackages. Call it from a deferred
+// isFatalPanic reports whether a panic began in one of fatalPackages. Call it from a deferred
 // function while the panic unwinds.
-func isFatal() bool {
+func isFatalPanic() bool {
 	var pcs [64]uintptr
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs[:])])
 	panicking := false
@@ -24,7 +24,7 @@ func isFatal() bool {
 		case f.Function == "runtime.gopanic":
 			panicking = true
 		case panicking && !strings.HasPrefix(f.Function, "runtime."):
-			return fatalAt(f.Function)
+			return isInFatalPackage(f.Function)
 		}
 		if !more {
 			return false
@@ -32,8 +32,8 @@ func isFatal() bool {
 	}
 }
 
-// fatalAt reports whether a function belongs to one of fatalPackages.
-func fatalAt(function string) bool {
+// isInFatalPackage reports whether a function belongs to one of fatalPackages.
+func isInFatalPackage(function string) bool {
 	for _, name := range fatalPackages {
 		if rest, ok := strings.CutPrefix(function, name); ok && (rest[0] == '.' || rest[0] == '/') {
 			return true

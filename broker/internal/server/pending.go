@@ -15,11 +15,12 @@ import (
 // idempotent producer has at most five requests in flight.
 const maxPending = 5
 
-// errDefect ends a connection after a panic in a pending response.
+// errDefect is the reason for closing a connection after a panic in the goroutine that
+// completes a pending response.
 var errDefect = errors.New("a pending response panicked")
 
-// answerLater starts a goroutine that completes a response, and writes it after the
-// earlier pending responses. The connection itself writes nothing while responses are
+// answerLater starts a goroutine that completes a response and writes it after all earlier
+// pending responses. The connection's main goroutine writes nothing while responses are
 // pending, so writes need no lock.
 func (c *conn) answerLater(complete func(context.Context) api.Answer) error {
 	if err := c.flush(); err != nil {
@@ -34,13 +35,13 @@ func (c *conn) answerLater(complete func(context.Context) api.Answer) error {
 	key, received := c.call.Key, c.call.Received
 	go func() {
 		defer close(done)
-		defer c.recoveredPending()
+		defer c.recoverPendingResponsePanic()
 		answer := complete(c.life)
 		if before != nil {
 			<-before
 		}
 		answer.None = answer.None || c.life.Err() != nil
-		if err := c.finish(answer, false); err != nil {
+		if err := c.finishRequest(answer, false); err != nil {
 			c.abort(err)
 		}
 		c.server.cfg.Metrics.observe(key, time.Since(received).Seconds())
@@ -48,10 +49,10 @@ func (c *conn) answerLater(complete func(context.Context) api.Answer) error {
 	return nil
 }
 
-// awaitTurn waits until the current request may be handled. Only a Produce request may
-// begin before earlier responses are written, because any other request could see that the
-// earlier records are not committed.
-func (c *conn) awaitTurn() error {
+// awaitEarlierResponses waits until the current request may be handled. Only a Produce request may start
+// while earlier Produce responses are pending. Any other request waits, because it could
+// otherwise observe that the records produced before it are not committed yet.
+func (c *conn) awaitEarlierResponses() error {
 	if c.call.Key == int16(kmsg.Produce) {
 		return c.awaitPending(maxPending - 1)
 	}
@@ -72,7 +73,8 @@ func (c *conn) awaitPending(n int) error {
 	return context.Cause(c.life)
 }
 
-// countPending forgets the responses that are written, and returns how many are left.
+// countPending removes the already written responses from c.pending and returns how many are
+// still pending.
 func (c *conn) countPending() int {
 	for len(c.pending) > 0 {
 		select {
@@ -91,8 +93,9 @@ func (c *conn) abort(err error) {
 	c.raw.Close()
 }
 
-// recoveredPending is recovered for the goroutine of a pending response.
-func (c *conn) recoveredPending() {
+// recoverPendingResponsePanic recovers from a panic in the goroutine of a pending response, logs the
+// panic and closes the connection.
+func (c *conn) recoverPendingResponsePanic() {
 	if r := recover(); r != nil {
 		c.reportPanic(r, c.peerAttrs())
 		c.abort(errDefect)

@@ -11,15 +11,16 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// streamBytes is the size from which a Produce request is handled while it arrives.
+// streamBytes is the size threshold for streaming a Produce request to the handler while it is
+// still being received.
 const streamBytes = 256 << 10
 
-// headerBytes is the maximum size of a request header without tagged fields, which no
-// client sends there.
+// headerBytes is the maximum size of a request header. It leaves no room for tagged fields,
+// because no client sends them in the header.
 const headerBytes = 34 << 10
 
-// receive reads the next request into c.call. Of a large Produce it reads only the
-// header, and the handler reads the rest. It returns the size of the request.
+// receive reads the next request into c.call and returns its size. For a large Produce request
+// it reads only the header, and the handler reads the rest.
 func (c *conn) receive() (size int, err error) {
 	c.call = api.Call{}
 	key, err := c.in.Begin(c.server.cfg.Limits, c.info.Authenticated)
@@ -45,7 +46,7 @@ func (c *conn) receive() (size int, err error) {
 		return 0, &peerError{"header", err}
 	}
 	c.call = api.Call{
-		Key: h.Key, Version: h.Version, Correlation: h.Correlation, ClientID: c.intern(h.ClientID),
+		Key: h.Key, Version: h.Version, Correlation: h.Correlation, ClientID: c.internClientID(h.ClientID),
 		Conn: &c.info, Received: time.Now(), Reserve: c.room, AllowLater: true,
 	}
 	if streams {
@@ -58,8 +59,8 @@ func (c *conn) receive() (size int, err error) {
 	return size, nil
 }
 
-// requestStream is the api.Call.Stream of a request that still arrives. It tells the watch
-// when the request is complete.
+// requestStream implements api.Call.Stream for a request that is still being received. It
+// notifies the disconnect watcher when the whole request has been read.
 type requestStream struct{ c *conn }
 
 func (a requestStream) Peek(n int) ([]byte, error) { return a.c.in.Peek(n) }
@@ -70,8 +71,8 @@ func (a requestStream) Skip(n int) {
 	}
 }
 
-// intern returns the client id as a string. It allocates only if the id has changed.
-func (c *conn) intern(id []byte) *string {
+// internClientID returns the client id as a string. It allocates only if the id has changed.
+func (c *conn) internClientID(id []byte) *string {
 	if id == nil {
 		return nil
 	}
@@ -82,11 +83,11 @@ func (c *conn) intern(id []byte) *string {
 	return c.clientID
 }
 
-// idleReader reads from the connection. Before a read that may block, it writes the
-// responses that were held back. It fails if the client sends nothing for IdleTimeout.
-type idleReader struct{ c *conn }
+// idleTimeoutReader reads from the connection, and fails if the client sends nothing for IdleTimeout.
+// Before a read that may block, it flushes the buffered responses.
+type idleTimeoutReader struct{ c *conn }
 
-func (r idleReader) Read(p []byte) (int, error) {
+func (r idleTimeoutReader) Read(p []byte) (int, error) {
 	c := r.c
 	if err := c.flush(); err != nil {
 		return 0, err
@@ -96,8 +97,8 @@ func (r idleReader) Read(p []byte) (int, error) {
 		if err := c.nc.SetReadDeadline(deadline); err != nil {
 			return 0, err
 		}
-		// Shutdown closes draining before it sets a deadline in the past, so this read
-		// sees one of the two.
+		// Shutdown first closes the draining channel and then expires the read deadline. So
+		// either this check sees the shutdown, or the Read below is interrupted.
 		if c.server.isDraining() {
 			return 0, errShutdown
 		}
@@ -112,19 +113,21 @@ func (r idleReader) Read(p []byte) (int, error) {
 			if len(c.pending) == 0 {
 				return 0, err
 			}
-			// The client has spent some of this time waiting for the broker.
+			// Restart the idle timeout, because the client spent part of that time waiting for
+			// the broker's responses.
 			c.countPending()
 			began = time.Now()
 		}
 	}
 }
 
-// errStalled ends a connection whose large request has stopped arriving while other
-// requests wait for its memory.
+// errStalled is the reason for closing a connection whose client stalls in the middle of a
+// large request while other requests are waiting for memory.
 var errStalled = errors.New("a large request stopped arriving while others wait for memory (queued.max.request.bytes)")
 
-// readDeadline returns when the current read ends. It is earlier within a large request,
-// because others may need the memory that it holds.
+// readDeadline returns the deadline for the current read. The deadline is earlier in the
+// middle of a large request, because other requests may need the memory that this request
+// holds.
 func (c *conn) readDeadline(began time.Time) time.Time {
 	var deadline time.Time
 	if idle := c.server.cfg.IdleTimeout; idle > 0 {
@@ -136,13 +139,13 @@ func (c *conn) readDeadline(began time.Time) time.Time {
 	return deadline
 }
 
-// freeDecodeBytes is the size of a request up to which its decoded form does not count,
-// because a connection itself takes as much memory.
+// freeDecodeBytes is the largest request size that is decoded without reserving memory from a
+// budget. Such a request needs no more memory than the connection itself.
 const freeDecodeBytes = 64 << 10 / protocol.DecodeFactor
 
-// smallDecodeBytes is how much memory one request may take from the budget for small
-// requests. It is enough for requests of up to 11 KiB, which nearly all requests except
-// Produce are.
+// smallDecodeBytes is how much memory one request may reserve from the budget for small
+// requests. It is enough to decode a request of 11 KiB; nearly all requests except Produce are
+// smaller than that.
 const smallDecodeBytes = 1 << 20
 
 // reservedMemory is the memory that a request has taken from a budget.
@@ -151,16 +154,18 @@ type reservedMemory struct {
 	bytes int64
 }
 
-// giveBack returns the memory after the request.
-func (h *reservedMemory) giveBack() {
+// release returns the reserved memory to its budget after the request has been handled.
+func (h *reservedMemory) release() {
 	if h.bytes > 0 {
-		h.of.releaseGarbage(h.bytes)
+		h.of.releaseAfterGC(h.bytes)
 		h.bytes = 0
 	}
 }
 
-// decodingFor picks the budget for n more bytes of the request.
-func (c *conn) decodingFor(n int64) *reservedMemory {
+// chooseReservation chooses which budget provides n more bytes for the current request: the
+// small-request budget or the general decoding budget. It returns the request's reservation in
+// that budget.
+func (c *conn) chooseReservation(n int64) *reservedMemory {
 	if c.made.bytes == 0 && c.small.bytes+n <= smallDecodeBytes {
 		c.small.of = c.server.small
 		return &c.small
@@ -169,13 +174,13 @@ func (c *conn) decodingFor(n int64) *reservedMemory {
 	return &c.made
 }
 
-// reserveDecoding takes the memory that decoding a request of this size may need. The
-// handler returns what it did not need by Call.Retain.
+// reserveDecoding reserves the memory that decoding a request of this size may need. The
+// handler releases the unused part by calling Call.Retain.
 func (c *conn) reserveDecoding(size int) error {
-	h := c.decodingFor(int64(size) * protocol.DecodeFactor)
+	h := c.chooseReservation(int64(size) * protocol.DecodeFactor)
 	n, err := h.of.acquire(c.ctx, int64(size)*protocol.DecodeFactor)
 	if err != nil {
-		return c.noBudget(err)
+		return c.wrapBudgetError(err)
 	}
 	h.bytes += n
 	c.call.Retain = func(used int64) {
@@ -188,41 +193,41 @@ func (c *conn) reserveDecoding(size int) error {
 	return nil
 }
 
-// reserve is called before the reader takes a large buffer (n > 0) and after it has given
-// one back (n < 0). It grants n bytes or nothing, so that the reader gives back as much
-// as it took.
-func (c *conn) reserve(n int) error {
+// reserveReadBuffer accounts for large read buffers in the memory budget. The request reader calls it
+// before allocating a buffer (n > 0) and after releasing a buffer (n < 0). It reserves either
+// all n bytes or none, so that the amount released later equals the amount reserved.
+func (c *conn) reserveReadBuffer(n int) error {
 	if n < 0 {
 		c.reserved += n
-		c.server.frames.releaseGarbage(int64(-n))
+		c.server.frames.releaseAfterGC(int64(-n))
 		return nil
 	}
 	if int64(c.reserved+n) > c.server.frames.total {
-		return c.noBudget(errNoBudget) // The request would wait for memory that it holds itself.
+		return c.wrapBudgetError(errNoBudget) // The request would wait for memory that it holds itself.
 	}
 	if _, err := c.server.frames.acquire(c.ctx, int64(n)); err != nil {
-		return c.noBudget(err)
+		return c.wrapBudgetError(err)
 	}
 	c.reserved += n
 	return nil
 }
 
-// makeRoom is api.Call.Reserve: it takes memory for a large response.
-func (c *conn) makeRoom(bytes int64) error {
-	h := c.decodingFor(bytes)
+// reserveResponseMemory implements api.Call.Reserve. It reserves memory for a large response.
+func (c *conn) reserveResponseMemory(bytes int64) error {
+	h := c.chooseReservation(bytes)
 	if h.bytes+bytes > h.of.total {
-		return c.noBudget(errNoBudget) // The request would wait for memory that it holds itself.
+		return c.wrapBudgetError(errNoBudget) // The request would wait for memory that it holds itself.
 	}
 	n, err := h.of.acquire(c.ctx, bytes)
 	if err != nil {
-		return c.noBudget(err)
+		return c.wrapBudgetError(err)
 	}
 	h.bytes += n
 	return nil
 }
 
-// noBudget turns errNoBudget into an error that ends the connection with a warning.
-func (c *conn) noBudget(err error) error {
+// wrapBudgetError turns errNoBudget into an error that ends the connection with a warning.
+func (c *conn) wrapBudgetError(err error) error {
 	if errors.Is(err, errNoBudget) {
 		return &peerError{"budget", err}
 	}

@@ -12,15 +12,15 @@ import (
 // canSendfile reports whether conn.sendfile works on this system.
 const canSendfile = true
 
-// sendfileStep is the most that one system call sends, so that the write deadline follows
-// the progress of the client.
+// sendfileStep is the maximum number of bytes per sendfile call. The limit lets the write
+// deadline be extended regularly while the client keeps reading.
 const sendfileStep = 256 << 10
 
-// sendfiles bounds how many sendfile calls run at once. A call copies for about 100 µs,
-// longer if it has to read the disk, and keeps its thread meanwhile. Hundreds of such
-// threads would delay small requests: with 200 fast readers on two processors, Metadata
-// took 500 ms at worst, and takes 100 ms with the bound. Kafka has three network threads,
-// which wait for the disk in the same way.
+// sendfiles is a semaphore that limits concurrent sendfile calls. Each call blocks an OS
+// thread for about 100 µs, or longer if it has to read from disk. Hundreds of such threads
+// would delay small requests: with 200 fast readers on two processors, the slowest Metadata
+// request took 500 ms without the limit and 100 ms with it. Kafka has three network threads,
+// which block on the disk in the same way.
 var sendfiles = make(chan struct{}, max(3, runtime.GOMAXPROCS(0)))
 
 // sendfile sends n bytes of a file, from offset off on, without copying them through the
@@ -36,7 +36,7 @@ func (c *conn) sendfile(fd uintptr, off int64, n int) error {
 			return err
 		}
 		if sent == 0 {
-			return io.ErrUnexpectedEOF // The file ends before the span does.
+			return io.ErrUnexpectedEOF // The file is shorter than the requested range.
 		}
 		n -= sent
 	}
@@ -46,9 +46,9 @@ func (c *conn) sendfile(fd uintptr, off int64, n int) error {
 // msgMore is MSG_MORE, which package syscall lacks.
 const msgMore = 0x8000
 
-// writeMore writes all of c.iov and leaves it empty. It tells the kernel that the bytes
-// of a file follow. Otherwise the bytes before the file would leave in a packet of their
-// own and wake the client too early.
+// writeMore writes all of c.iov and leaves it empty. It uses MSG_MORE to tell the kernel that
+// file data follows. Otherwise these bytes would be sent in a separate packet and wake the
+// client too early.
 func (c *conn) writeMore() error {
 	iov := c.iov
 	defer c.resetBuffers(iov)
@@ -62,8 +62,9 @@ func (c *conn) writeMore() error {
 	})
 }
 
-// writeBefore writes the buffers before a file with two system calls. Only the last
-// buffer has to wait for the bytes of the file.
+// writeBefore writes the buffers that precede a sendfile call, using two system calls. Only
+// the last buffer is sent with MSG_MORE, which makes the kernel hold it until the file data
+// follows.
 func writeBefore(iov net.Buffers, writev func(net.Buffers) error, sendmsg func(p []byte, flags int) (int, error)) error {
 	if len(iov) == 0 {
 		return nil
@@ -84,8 +85,8 @@ func writeBefore(iov net.Buffers, writev func(net.Buffers) error, sendmsg func(p
 	return nil
 }
 
-// onSocket makes a system call that sends, as soon as the socket accepts bytes. Each call
-// has its own write deadline.
+// onSocket calls send with the socket's file descriptor as soon as the socket is writable.
+// Each call gets a new write deadline.
 func (c *conn) onSocket(send func(socket int) (int, error)) (sent int, err error) {
 	raw, err := c.tcp.SyscallConn()
 	if err != nil {

@@ -22,8 +22,8 @@ type Server struct {
 	cfg       Config
 	frames    *budget          // Memory for the bytes of large requests.
 	decoding  *budget          // Memory for decoded requests.
-	small     *budget          // The same for small requests, which must not wait behind large ones.
-	demand    *memoryDemand    // Requests that wait for frames or decoding.
+	small     *budget          // Memory for decoding small requests, so they do not wait behind large ones.
+	demand    *memoryDemand    // Counts requests waiting for the frames or decoding budget.
 	unread    *unreadResponses // Memory of unread responses.
 	admission *admission
 	warner    warner
@@ -32,7 +32,7 @@ type Server struct {
 	ctx      context.Context // The parent of the contexts of all connections.
 	cancel   context.CancelCauseFunc
 	draining chan struct{} // Closed when Shutdown begins.
-	// accepting ends when Shutdown begins.
+	// accepting is the context of the accept loops. It is canceled when Shutdown begins.
 	accepting     context.Context
 	stopAccepting context.CancelFunc
 	running       sync.WaitGroup
@@ -53,19 +53,18 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{cfg: cfg.withDefaults(), draining: make(chan struct{})}
-	// Limit requests to the size that the decoding budget allows, so that each can be
-	// served alone.
+	// Limit the request size so that any single request fits in the decoding budget.
 	s.cfg.Limits.Other = min(s.cfg.Limits.Other, int(s.cfg.QueuedBytes/2/protocol.DecodeFactor))
-	// Arriving and decoded requests have separate budgets. Otherwise requests that have
-	// arrived could not be decoded while others fill the memory. The frames budget always
-	// has room for the largest buffer.
+	// Raw request bytes (frames) and decoded requests have separate memory budgets. With a
+	// single budget, partly received requests could use up all memory, and complete requests
+	// could not be decoded. The frames budget is always large enough for the largest buffer.
 	frames := max(s.cfg.QueuedBytes/2, int64(s.cfg.Limits.Produce), protocol.LargeBuffer)
 	s.frames = newBudget(frames, 2*s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("frames"))
 	s.decoding = newBudget(s.cfg.QueuedBytes/2, s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("decoding"))
 	s.small = newBudget(max(s.cfg.QueuedBytes/16, smallDecodeBytes), s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("small"))
 	s.demand = s.frames.demand
 	s.decoding.demand = s.demand
-	s.unread = newUnread(s.cfg.QueuedBytes/4, s.cfg.Metrics.QueuedBytes.WithLabelValues("answers"))
+	s.unread = newUnreadResponses(s.cfg.QueuedBytes/4, s.cfg.Metrics.QueuedBytes.WithLabelValues("answers"))
 	s.admission = newAdmission(s.cfg)
 	s.warner.log = s.cfg.Logger
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
@@ -150,15 +149,15 @@ func (s *Server) listener(name string) (Listener, error) {
 	return Listener{}, fmt.Errorf("server: no listener is named %q", name)
 }
 
-// Shutdown stops accepting connections and closes silent ones. Requests that are being
-// handled may finish until ctx ends; then their connections are closed. Handlers that
-// wait for records see api.Conn.Draining and answer at once.
+// Shutdown stops accepting connections and closes idle connections. Requests in progress may
+// finish until ctx ends; then their connections are closed. Handlers that are waiting for
+// records are notified through api.Conn.Draining and respond immediately.
 //
-// Shutdown returns when all goroutines of the server have ended. It returns the error of
-// ctx if it had to close connections.
+// Shutdown returns when all of the server's goroutines have exited. It returns the context's
+// error if it had to close connections forcibly.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stopListening()
-	s.wake()
+	s.interruptReads()
 	done := make(chan struct{})
 	go func() {
 		s.running.Wait()
@@ -173,7 +172,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.cancel(errShutdown)
 	s.mu.Lock()
 	for c := range s.mu.conns {
-		c.raw.Close() // An error means that it is closed already.
+		c.raw.Close() // An error only means that the socket is already closed.
 	}
 	s.mu.Unlock()
 	<-done
@@ -203,12 +202,12 @@ func (s *Server) isDraining() bool {
 	}
 }
 
-// wake ends the reads of connections that wait for a request.
-func (s *Server) wake() {
+// interruptReads interrupts the reads of all connections that are waiting for their next request.
+func (s *Server) interruptReads() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.mu.conns {
-		c.wake()
+		c.interruptRead()
 	}
 }
 
@@ -222,7 +221,7 @@ func (s *Server) accept(l Listener, bound net.Listener) {
 				return
 			}
 			failures++
-			s.acceptFailed(l, err, failures)
+			s.backOffAfterAcceptError(l, err, failures)
 			continue
 		}
 		failures = 0
@@ -230,9 +229,9 @@ func (s *Server) accept(l Listener, bound net.Listener) {
 	}
 }
 
-// acceptFailed waits before the next attempt. The most frequent cause is that the process
-// has no file descriptor left, which is temporary.
-func (s *Server) acceptFailed(l Listener, err error, failures int) {
+// backOffAfterAcceptError logs an Accept error and backs off before the next attempt. The most common
+// cause is a temporary shortage of file descriptors.
+func (s *Server) backOffAfterAcceptError(l Listener, err error, failures int) {
 	s.warner.warn(s.ctx, "cannot accept connections", slog.String("listener", l.Name), slog.Any("err", err))
 	pause := min(5*time.Millisecond<<min(failures, 8), time.Second)
 	select {
@@ -241,10 +240,11 @@ func (s *Server) acceptFailed(l Listener, err error, failures int) {
 	}
 }
 
-// admit starts to serve a connection, or closes it if its address has too many.
+// admit starts serving a connection, or closes it if the client's IP address already has too
+// many connections.
 func (s *Server) admit(l Listener, nc net.Conn) {
 	ip := ipOf(nc)
-	if !s.admission.enter(l, ip, time.Now()) {
+	if !s.admission.tryAddConn(l, ip, time.Now()) {
 		nc.Close()
 		s.cfg.Metrics.Refused.WithLabelValues("ip").Inc()
 		s.warner.warn(s.ctx, "connection refused: too many from one address (max.connections.per.ip)",
@@ -256,16 +256,16 @@ func (s *Server) admit(l Listener, nc net.Conn) {
 	c.info = api.Conn{
 		ID: s.ids.Add(1), Listener: l.Name, Protocol: l.Protocol, Controller: l.Controller,
 		Peer: nc.RemoteAddr(), Local: nc.LocalAddr(),
-		Authenticated: !l.sasl(), Draining: s.draining,
+		Authenticated: !l.usesSASL(), Draining: s.draining,
 	}
-	if !l.sasl() {
+	if !l.usesSASL() {
 		c.info.Principal = anonymous
 	}
 	s.mu.Lock()
 	if s.mu.closed {
 		s.mu.Unlock()
 		nc.Close()
-		s.admission.exit(l, ip)
+		s.admission.removeConn(l, ip)
 		return
 	}
 	s.mu.conns[c] = struct{}{}
@@ -276,12 +276,12 @@ func (s *Server) admit(l Listener, nc net.Conn) {
 	go c.serve(s.ctx)
 }
 
-// forget removes a connection that has ended.
-func (s *Server) forget(c *conn) {
+// removeConn removes a connection that has ended.
+func (s *Server) removeConn(c *conn) {
 	s.mu.Lock()
 	delete(s.mu.conns, c)
 	s.mu.Unlock()
-	s.admission.exit(c.listener, ipOf(c.raw))
+	s.admission.removeConn(c.listener, ipOf(c.raw))
 	s.cfg.Metrics.Connections.WithLabelValues(c.listener.Name).Dec()
 	s.running.Done()
 }

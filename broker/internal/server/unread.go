@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 )
 
-// freeAnswerBytes is the size up to which a response does not count, because a connection
-// itself takes as much memory.
+// freeAnswerBytes is the largest response size that does not count toward the memory limit for
+// unread responses. Such a response needs no more memory than the connection itself.
 const freeAnswerBytes = 64 << 10
 
 // unreadGrace is the time after which a client that reads nothing counts as stalled.
@@ -24,10 +24,10 @@ var errUnread = errors.New("the client did not read its response for longer than
 // one such response at a time, but there may be many connections, and a client that does
 // not read keeps its response until the connection is idle for too long.
 //
-// Responses never wait for memory. If they take more than total, the connection that has
-// stalled longest is closed. Up to twice total, this happens only to clients that have
-// read nothing for unreadGrace, because many healthy clients may ask at once. Any
-// goroutine may use it.
+// Responses never wait for memory. If their combined size exceeds the limit (the field total),
+// the connection that has been stalled longest is closed. Up to twice the limit, only clients
+// that have read nothing for unreadGrace are disconnected, because many healthy clients may
+// send requests at the same time. The type is safe for concurrent use.
 type unreadResponses struct {
 	total int64
 	gauge prometheus.Gauge
@@ -42,21 +42,21 @@ type unreadResponses struct {
 
 type unreadAnswer struct {
 	bytes int64
-	moved time.Time // When the client last read some of it, or when the response began.
+	moved time.Time // When the client last read part of the response, or when writing began.
 }
 
-func newUnread(total int64, gauge prometheus.Gauge) *unreadResponses {
+func newUnreadResponses(total int64, gauge prometheus.Gauge) *unreadResponses {
 	u := &unreadResponses{total: total, gauge: gauge}
 	u.mu.answers = make(map[*conn]*unreadAnswer)
 	return u
 }
 
-// begin counts the response that c is about to write. It returns false for a small
-// response, which does not count.
-func (u *unreadResponses) begin(c *conn, parts []api.Part) bool {
+// track adds the response that c is about to write to the memory used by unread responses. It
+// returns false for a small response, which is not tracked.
+func (u *unreadResponses) track(c *conn, parts []api.Part) bool {
 	n := int64(0)
 	for _, p := range parts {
-		n += int64(len(p.Bytes)) // Spans are in the page cache.
+		n += int64(len(p.Bytes)) // Log data (p.Span) is not counted: it is in the page cache.
 	}
 	if n <= freeAnswerBytes {
 		return false
@@ -65,15 +65,15 @@ func (u *unreadResponses) begin(c *conn, parts []api.Part) bool {
 	defer u.mu.Unlock()
 	u.mu.answers[c] = &unreadAnswer{bytes: n, moved: time.Now()}
 	u.mu.used += n
-	for u.mu.used > u.total && u.cutLocked(c) {
+	for u.mu.used > u.total && u.closeLongestStalledLocked(c) {
 	}
 	u.gauge.Set(float64(u.mu.used))
 	return true
 }
 
-// cutLocked closes the connection other than c that has stalled longest. It returns false
-// if there is none, or if it has not stalled long enough.
-func (u *unreadResponses) cutLocked(c *conn) bool {
+// closeLongestStalledLocked closes the connection that has been stalled longest, excluding c. It returns false
+// if there is no such connection, or if that connection has not been stalled long enough.
+func (u *unreadResponses) closeLongestStalledLocked(c *conn) bool {
 	var stalled *conn
 	for other, a := range u.mu.answers {
 		if other != c && (stalled == nil || a.moved.Before(u.mu.answers[stalled].moved)) {
@@ -85,7 +85,7 @@ func (u *unreadResponses) cutLocked(c *conn) bool {
 	}
 	u.mu.used -= u.mu.answers[stalled].bytes
 	delete(u.mu.answers, stalled)
-	stalled.raw.Close() // This makes its write fail.
+	stalled.raw.Close() // Makes the connection's blocked write fail.
 	return true
 }
 
@@ -98,8 +98,9 @@ func (u *unreadResponses) noteProgress(c *conn) {
 	}
 }
 
-// end removes the response of c. It returns false if cutLocked has closed the connection.
-func (u *unreadResponses) end(c *conn) bool {
+// untrack stops tracking the response of c. It returns false if the connection was closed because
+// its client had stalled.
+func (u *unreadResponses) untrack(c *conn) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	a := u.mu.answers[c]

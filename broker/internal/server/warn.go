@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// Broken clients come in large numbers, because a misconfigured client reconnects for
-// ever.
+// Warnings about clients are rate limited, because a misconfigured client reconnects forever
+// and would flood the log.
 const (
-	warnBurst = 10          // Lines that may be written at once.
-	warnEvery = time.Second // After those, one line in this time.
+	warnBurst = 10          // Maximum number of warnings in a burst.
+	warnEvery = time.Second // Interval between warnings after the burst.
 )
 
 // warner logs warnings about clients, with a rate limit. Any goroutine may use it.

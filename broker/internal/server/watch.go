@@ -8,26 +8,26 @@ import (
 	"time"
 )
 
-// disconnectWatch notices that a client disconnects while its handler waits, as net/http does. It
-// reads one byte ahead. If the read fails, it ends the context of the connection, and
-// with it the wait.
+// disconnectWatch detects that a client disconnects while its handler is waiting. Like
+// net/http, it reads one byte ahead. If the read fails, it cancels the connection's context,
+// which ends the handler's wait.
 //
-// Most handlers do not wait, and a goroutine for each request would double the cost of a
-// small one. So the watch starts only when the handler asks the context for its Done
-// channel.
+// Most handlers do not wait, and starting a goroutine for each request would double the cost
+// of a small request. So the watcher goroutine starts only when the handler calls ctx.Done.
 type disconnectWatch struct {
 	c *conn
 
 	mu struct {
 		sync.Mutex
 
-		serving  bool          // A handler runs.
-		arriving bool          // The handler still reads its request, and would see the disconnect itself.
-		wanted   bool          // The handler has asked for Done.
-		done     chan struct{} // Closed when the goroutine ends; nil if there is none.
+		serving  bool          // True while a handler is running.
+		arriving bool          // The handler is still reading the request and would notice a disconnect itself.
+		wanted   bool          // The handler has called ctx.Done.
+		done     chan struct{} // Closed when the watcher goroutine exits; nil if none was started.
 	}
 
-	// These belong to the goroutine while it runs, and otherwise to the connection.
+	// The following fields are owned by the watcher goroutine while it runs, and otherwise by
+	// the connection's goroutine.
 	ahead    byte
 	gotAhead bool
 	err      error
@@ -40,22 +40,24 @@ type callContext struct {
 	watch *disconnectWatch
 }
 
-// Done starts the watch and returns a channel that is closed when the client disconnects
-// or the broker stops.
+// Done starts the disconnect watcher and returns a channel that is closed when the client
+// disconnects or the broker shuts down.
 func (x callContext) Done() <-chan struct{} {
 	x.watch.begin()
 	return x.Context.Done()
 }
 
-// arm allows the watch to start, but not before a request that is still arriving is
-// complete. The connection calls it before it calls a handler.
+// arm allows the disconnect watcher to start, and is called before each handler call. If
+// arriving is true, the request is still being received, and the watcher does not start until
+// the request is complete.
 func (w *disconnectWatch) arm(arriving bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.serving, w.mu.arriving, w.mu.wanted = true, arriving, false
 }
 
-// begin is called when the handler asks for Done.
+// begin starts the disconnect watcher as soon as that is allowed. It is called when the
+// handler calls ctx.Done.
 func (w *disconnectWatch) begin() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -83,9 +85,9 @@ func (w *disconnectWatch) startLocked() {
 	}()
 }
 
-// flushAndWatch writes the responses that were held back, because this one may take long. Then it
-// waits for a byte or for the end of the connection. It does not read if further requests
-// are buffered already.
+// flushAndWatch first writes the buffered earlier responses, because the current request may
+// take a long time. Then it blocks until the client sends a byte or disconnects. It skips that
+// read if further requests are already buffered.
 func (w *disconnectWatch) flushAndWatch() {
 	if err := w.c.flush(); err != nil {
 		w.cancelConn(err)
@@ -100,8 +102,8 @@ func (w *disconnectWatch) flushAndWatch() {
 		w.ahead, w.gotAhead = b[0], true
 		return
 	}
-	// disarm and Shutdown set a deadline to end this read. It does not mean that the
-	// client left.
+	// A deadline error does not mean that the client disconnected: disarm and Shutdown set a
+	// deadline to interrupt this read.
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		w.cancelConn(err)
 	}
@@ -124,15 +126,16 @@ func (w *disconnectWatch) cancelConn(err error) {
 	w.c.cancel(err)
 }
 
-// disarm stops the watch after the handler has returned. It returns the error that the
-// watch found on the connection.
+// disarm stops the disconnect watcher after the handler has returned. It returns the
+// connection error that the watcher saw, if any.
 func (w *disconnectWatch) disarm() error {
 	w.mu.Lock()
 	w.mu.serving = false
 	done := w.mu.done
 	w.mu.done = nil
 	if done != nil {
-		// The next read of a request sets a new deadline.
+		// Interrupt the watcher's read with a deadline in the past. Reading the next request
+		// sets a new deadline.
 		w.c.nc.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // A closed connection has no read to end.
 	}
 	w.mu.Unlock()

@@ -11,31 +11,32 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// heldBytes is how many bytes of small responses may wait to be written with the
-// responses to requests that have already arrived.
+// heldBytes is the size of the buffer that collects small responses to pipelined requests, so
+// that they are sent in one write.
 const heldBytes = 16 << 10
 
-// sendfileBytes is the size from which a span is sent by sendfile. Smaller spans are sent
-// by one writev with everything else, which needs fewer system calls. For larger ones
-// both cost the same, and sendfile does not increase resident memory.
+// sendfileBytes is the minimum size of a span (a byte range of the log) that is sent with
+// sendfile. Smaller spans are sent in one writev with the rest of the response, which needs
+// fewer system calls. For larger spans both methods cost the same, but sendfile does not
+// increase resident memory.
 const sendfileBytes = 128 << 10
 
-// stagingBytes is the size of the pieces in which large responses are written, and in
-// which spans are copied to connections that cannot send from a file.
+// stagingBytes is the chunk size for writing large responses, and for copying log data to
+// connections that cannot use sendfile.
 const stagingBytes = 64 << 10
 
-// maxIOV is the longest list of buffers that a connection keeps for its next response.
+// maxIOV is the largest capacity of a writev buffer list that a connection keeps for reuse.
 const maxIOV = 64
 
-// output holds the small responses that wait to be written. It belongs to the connection,
-// or to its watch while a handler waits.
-type output struct {
+// responseBuffer buffers small responses until they are written. It is owned by the connection's
+// goroutine, or by the disconnect watcher while a handler is waiting.
+type responseBuffer struct {
 	held *protocol.Buffer // Responses that are not written yet; nil if there are none.
-	n    int              // Bytes in held.
+	n    int              // Number of bytes used in the buffer.
 }
 
-// send writes the parts after the responses that were held back. With more, it holds back
-// a small response, because another request has arrived already.
+// send writes any buffered responses, followed by the parts of this response. If more is true,
+// another request has already arrived, and a small response is only buffered.
 func (c *conn) send(parts []api.Part, more bool) error {
 	total, spans := 0, false
 	for _, p := range parts {
@@ -53,7 +54,7 @@ func (c *conn) send(parts []api.Part, more bool) error {
 	return c.sendTCP(parts)
 }
 
-// bufferResponse copies a small response into the buffer of held responses.
+// bufferResponse copies a small response into the connection's output buffer.
 func (c *conn) bufferResponse(parts []api.Part) {
 	if c.out.held == nil {
 		c.out.held = c.server.cfg.Buffers.Get(heldBytes)
@@ -63,7 +64,7 @@ func (c *conn) bufferResponse(parts []api.Part) {
 	}
 }
 
-// flush writes the responses that were held back.
+// flush writes the buffered responses to the connection.
 func (c *conn) flush() error {
 	if c.out.n == 0 {
 		return nil
@@ -71,9 +72,9 @@ func (c *conn) flush() error {
 	return c.send(nil, false)
 }
 
-// takeHeld returns the bytes of the held responses, and their buffer, which the caller
-// gives back after writing.
-func (c *conn) takeHeld() ([]byte, *protocol.Buffer) {
+// takeBufferedResponses removes and returns the buffered responses and their buffer. The caller must return
+// the buffer to the pool after writing.
+func (c *conn) takeBufferedResponses() ([]byte, *protocol.Buffer) {
 	if c.out.held == nil {
 		return nil, nil
 	}
@@ -83,10 +84,10 @@ func (c *conn) takeHeld() ([]byte, *protocol.Buffer) {
 	return b, buf
 }
 
-// sendTCP writes the parts with few system calls: one writev for bytes and small spans,
-// and one sendfile for each large span.
+// sendTCP writes the parts of a response with few system calls: one writev for byte slices and
+// small spans of log data, and one sendfile for each large span.
 func (c *conn) sendTCP(parts []api.Part) error {
-	held, buf := c.takeHeld()
+	held, buf := c.takeBufferedResponses()
 	defer c.server.cfg.Buffers.Put(buf)
 	c.iov = c.iovArray[:0]
 	if len(held) > 0 {
@@ -121,8 +122,8 @@ func (c *conn) sendTCP(parts []api.Part) error {
 	return c.writev()
 }
 
-// addBytes adds b to the next writev. It sends a long b in pieces, so that the progress
-// of the client is seen.
+// addBytes queues b for the next writev. It writes a large b in chunks, so that the server can
+// tell whether the client is still reading.
 func (c *conn) addBytes(b []byte) error {
 	for len(b) > stagingBytes {
 		c.iov = append(c.iov, b[:stagingBytes])
@@ -140,21 +141,21 @@ func (c *conn) writev() error {
 	if len(c.iov) == 0 {
 		return nil
 	}
-	defer c.resetBuffers(c.iov) // WriteTo moves the slice on.
+	defer c.resetBuffers(c.iov) // Captured now, because WriteTo consumes c.iov.
 	for {
 		c.extendWrite()
 		n, err := c.iov.WriteTo(c.tcp)
 		if err == nil {
 			return nil
 		}
-		if !stillMoving(n, err) {
+		if !timedOutWithProgress(n, err) {
 			return err
 		}
 	}
 }
 
-// resetBuffers clears a list of buffers that is written, and keeps its memory for the next
-// one.
+// resetBuffers clears a buffer list after it has been written, and keeps the backing array for
+// the next write.
 func (c *conn) resetBuffers(iov net.Buffers) {
 	clear(iov[:cap(iov)])
 	if cap(iov) > maxIOV {
@@ -164,10 +165,10 @@ func (c *conn) resetBuffers(iov net.Buffers) {
 	c.iov = iov[:0]
 }
 
-// sendCopied writes the parts to connections that take only bytes, such as TLS. It
-// collects small parts into large writes.
+// sendCopied writes the parts of a response to a connection that supports neither writev nor
+// sendfile, such as TLS. It combines small parts into large writes.
 func (c *conn) sendCopied(parts []api.Part) error {
-	held, buf := c.takeHeld()
+	held, buf := c.takeBufferedResponses()
 	defer c.server.cfg.Buffers.Put(buf)
 	staging := c.server.cfg.Buffers.Get(stagingBytes)
 	defer c.server.cfg.Buffers.Put(staging)
@@ -178,7 +179,7 @@ func (c *conn) sendCopied(parts []api.Part) error {
 	for _, p := range parts {
 		var err error
 		if p.Span != nil {
-			err = w.span(p.Span)
+			err = w.writeSpan(p.Span)
 		} else {
 			_, err = w.Write(p.Bytes)
 		}
@@ -189,12 +190,13 @@ func (c *conn) sendCopied(parts []api.Part) error {
 	return w.flush()
 }
 
-// copySpan sends a span that is not mapped and not in a single file.
+// copySpan sends a span of log data by copying it through a buffer. It is used if the span is
+// neither memory-mapped nor contained in a single file.
 func (c *conn) copySpan(s api.Span) error {
 	staging := c.server.cfg.Buffers.Get(stagingBytes)
 	defer c.server.cfg.Buffers.Put(staging)
 	w := &bufferedWriter{c: c, buf: staging.B}
-	if err := w.span(s); err != nil {
+	if err := w.writeSpan(s); err != nil {
 		return err
 	}
 	return w.flush()
@@ -220,7 +222,7 @@ func (w *bufferedWriter) Write(p []byte) (int, error) {
 	}
 }
 
-func (w *bufferedWriter) span(s api.Span) error {
+func (w *bufferedWriter) writeSpan(s api.Span) error {
 	for off := 0; off < s.Len(); {
 		if w.n == len(w.buf) {
 			if err := w.flush(); err != nil {
@@ -246,12 +248,12 @@ func (w *bufferedWriter) flush() error {
 	return err
 }
 
-// write writes all of p. It fails only if the client takes nothing for IdleTimeout.
+// write writes all of p. It times out only if the client reads nothing for IdleTimeout.
 func (c *conn) write(p []byte) error {
 	for len(p) > 0 {
 		c.extendWrite()
 		n, err := c.nc.Write(p)
-		if p = p[n:]; err != nil && !stillMoving(int64(n), err) {
+		if p = p[n:]; err != nil && !timedOutWithProgress(int64(n), err) {
 			return err
 		}
 	}
@@ -269,8 +271,8 @@ func (c *conn) extendWrite() {
 	}
 }
 
-// stillMoving reports whether a write ended by its deadline but made progress: the client
-// is slow, not gone.
-func stillMoving(n int64, err error) bool {
+// timedOutWithProgress reports whether a write timed out after writing some bytes, which means that the
+// client is slow but still reading.
+func timedOutWithProgress(n int64, err error) bool {
 	return n > 0 && errors.Is(err, os.ErrDeadlineExceeded)
 }

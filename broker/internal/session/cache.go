@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// Errors for the whole response.
+// Errors that apply to the whole fetch response, not to a single partition.
 var (
 	// ErrNotFound means that the session does not exist. Kafka's
 	// FETCH_SESSION_ID_NOT_FOUND. The client starts a new session.
 	ErrNotFound = errors.New("fetch session is not known: it was evicted, closed, or is another broker's")
-	// ErrEpoch means that the request does not follow the last one of its session.
-	// Kafka's INVALID_FETCH_SESSION_EPOCH. The session does not change.
+	// ErrEpoch means that the request does not have the next expected session epoch. Kafka's
+	// INVALID_FETCH_SESSION_EPOCH. The session does not change.
 	ErrEpoch = errors.New("fetch session epoch is not the expected one")
 	// ErrTopicID means that the session was started with topic names and the request has
 	// topic ids, or the reverse. Kafka's FETCH_SESSION_TOPIC_ID_ERROR.
@@ -47,13 +47,13 @@ type Config struct {
 	// Slots is the maximum number of sessions. Default 1000; negative allows none.
 	// Kafka's max.incremental.fetch.session.cache.slots.
 	Slots int
-	// EvictAfter is how long a session must be unused before any new session may replace
-	// it, and how old it must be before a larger one may. Default 2 min, which Kafka has
-	// as a constant.
+	// EvictAfter controls session eviction. A session that has been unused for this long may
+	// be replaced by any new session. A session that was created this long ago may be replaced
+	// by a session with more partitions. Default 2 min, which is a constant in Kafka.
 	EvictAfter time.Duration
 }
 
-// Cache has the sessions of one broker. The caller must make one call at a time.
+// Cache holds the fetch sessions of one broker. It is not safe for concurrent use.
 type Cache struct {
 	cfg       Config
 	sessions  map[int32]*Session
@@ -71,14 +71,14 @@ func NewCache(cfg Config) *Cache {
 	return &Cache{cfg: cfg, sessions: map[int32]*Session{}}
 }
 
-// Stats has the numbers of Kafka's FetchSessionCache metrics.
+// Stats holds the values of Kafka's FetchSessionCache metrics.
 type Stats struct {
 	Sessions   int
 	Partitions int
 	Evictions  int64
 }
 
-// Stats returns the current numbers.
+// Stats returns the current counts of sessions, partitions and evictions.
 func (c *Cache) Stats() Stats {
 	st := Stats{Sessions: len(c.sessions), Evictions: c.evictions}
 	for _, s := range c.sessions {
@@ -87,11 +87,12 @@ func (c *Cache) Stats() Stats {
 	return st
 }
 
-// Begin finds the session of a fetch request, and adds, changes and removes partitions as
-// the request says. An error is for the whole response.
+// Begin looks up the session of a fetch request, and adds, updates and removes partitions as
+// the request specifies. A returned error applies to the whole fetch, not to a single
+// partition.
 func (c *Cache) Begin(now time.Time, f Fetch) (*Poll, error) {
 	if f.Epoch == firstEpoch || f.Epoch == FinalEpoch {
-		return c.beginFull(f), nil
+		return c.beginFullFetch(f), nil
 	}
 	s, ok := c.sessions[f.SessionID]
 	switch {
@@ -115,9 +116,8 @@ func (c *Cache) Begin(now time.Time, f Fetch) (*Poll, error) {
 	return p, nil
 }
 
-// beginFull starts a fetch that names all its partitions. It closes the old session of
-// the client.
-func (c *Cache) beginFull(f Fetch) *Poll {
+// beginFullFetch starts a full (not incremental) fetch and closes the client's previous session.
+func (c *Cache) beginFullFetch(f Fetch) *Poll {
 	p := &Poll{cache: c, Session: newSession(f), kind: full}
 	if s, ok := c.sessions[f.SessionID]; ok {
 		c.remove(s)
@@ -152,11 +152,11 @@ func (c *Cache) admit(now time.Time, rng *rand.Rand, s *Session) (evicted *Sessi
 	return evicted, true
 }
 
-// evictionCandidate returns the session that a new one may replace, or nil. A session that was not
-// used for EvictAfter comes first. Otherwise it is the least valuable session, if the new
-// one is more valuable: followers are worth more than clients, then larger sessions more
-// than smaller ones. A client cannot replace a session that is younger than EvictAfter, a
-// follower can replace that of a client.
+// evictionCandidate returns the session that the new session may replace, or nil. It prefers a
+// session that has been unused for EvictAfter. Otherwise it picks the lowest-ranked session,
+// if the new session ranks higher: follower sessions rank above client sessions, and then
+// larger sessions above smaller ones. A client cannot replace a session that is younger than
+// EvictAfter, but a follower can replace a client's session of any age.
 func (c *Cache) evictionCandidate(now time.Time, fresh *Session) *Session {
 	all := make([]*Session, 0, len(c.sessions))
 	for _, s := range c.sessions {
@@ -178,15 +178,15 @@ func (c *Cache) evictionCandidate(now time.Time, fresh *Session) *Session {
 	if len(all) == 0 {
 		return nil
 	}
-	least := slices.MinFunc(all, func(a, b *Session) int { return cmp.Or(compareWorth(a, b), cmp.Compare(a.id, b.id)) })
+	least := slices.MinFunc(all, func(a, b *Session) int { return cmp.Or(compareSessionPriority(a, b), cmp.Compare(a.id, b.id)) })
 	fresh.size = len(fresh.entries)
-	if compareWorth(fresh, least) <= 0 {
+	if compareSessionPriority(fresh, least) <= 0 {
 		return nil
 	}
 	return least
 }
 
-func compareWorth(a, b *Session) int {
+func compareSessionPriority(a, b *Session) int {
 	if a.privileged != b.privileged {
 		if a.privileged {
 			return 1

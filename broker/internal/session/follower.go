@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// Follower is the fetching side of a fetch session. It remembers what its leader knows,
-// so that a request has only changes. The caller must make one call at a time.
+// Follower is the client side of a fetch session. It remembers which partitions and parameters
+// it has sent to the leader, so that each request contains only changes. It is not safe for
+// concurrent use.
 type Follower struct {
 	id, epoch int32
 	parts     map[Key]*followedPartition
@@ -18,7 +19,7 @@ type Follower struct {
 // followedPartition is one partition that is fetched.
 type followedPartition struct {
 	want    Want
-	told    bool // The leader knows the partition.
+	told    bool // The partition is in the leader's copy of the session.
 	changed bool // The partition is in Follower.changed.
 }
 
@@ -34,7 +35,8 @@ func (f *Follower) Set(k Key, want Want) {
 	if p == nil {
 		p = &followedPartition{}
 		f.parts[k] = p
-		// The leader still knows this partition, so the request changes it instead of removing it.
+		// The removal of this partition has not been sent to the leader yet, so cancel the
+		// removal and send an update instead.
 		if i := slices.Index(f.dropped, k); i >= 0 {
 			f.dropped = slices.Delete(f.dropped, i, i+1)
 			p.told = true
@@ -64,8 +66,8 @@ func (f *Follower) Remove(k Key) {
 	}
 }
 
-// Next returns the next request. Call Answered or Failed with its result before the next
-// call.
+// Next returns the next fetch request. Report the request's outcome with Answered or Failed
+// before calling Next again.
 func (f *Follower) Next() Fetch {
 	out := Fetch{SessionID: f.id, Epoch: f.epoch, UsesIDs: true, Follower: true}
 	if f.epoch == firstEpoch {
@@ -75,7 +77,7 @@ func (f *Follower) Next() Fetch {
 				f.changed = append(f.changed, k)
 			}
 		}
-		slices.SortFunc(f.changed, Key.compare) // Two runs of a simulation send the same.
+		slices.SortFunc(f.changed, Key.compare) // Sorted to keep simulation runs deterministic.
 	} else {
 		out.Forgotten = f.dropped
 	}
@@ -88,8 +90,8 @@ func (f *Follower) Next() Fetch {
 	return out
 }
 
-// Answered takes the session id of a response without an error. NoSession means that the
-// leader had no room for a session: then each request names all partitions.
+// Answered records the session id of a successful response. NoSession means that the leader
+// had no free session slot; each request then lists all partitions.
 func (f *Follower) Answered(id int32) {
 	if id == NoSession {
 		f.reset(NoSession)
@@ -98,8 +100,8 @@ func (f *Follower) Answered(id int32) {
 	f.id, f.epoch = id, nextEpoch(f.epoch)
 }
 
-// Failed begins a new session with the next request, because the leader refused the last
-// one, or may not have seen it. The leader closes the old session then.
+// Failed records that the leader rejected the last request or may not have received it. The
+// next request starts a new session, which makes the leader close the old session.
 func (f *Follower) Failed() { f.reset(f.id) }
 
 func (f *Follower) reset(id int32) {

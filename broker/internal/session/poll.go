@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// Poll is one fetch, from its request to its response.
+// Poll holds the state of one fetch request until its response is built.
 type Poll struct {
 	// Session has the partitions of the fetch. Its id is NoSession if the client wants no
 	// session, or has none yet.
 	Session *Session
 	// Removed lists partitions that the request removed from the session.
 	Removed []*Entry
-	// Closed lists the sessions that this fetch has ended, in Begin or Done. The caller
-	// stops watching their partitions.
+	// Closed lists the sessions that this fetch has closed or evicted in Cache.Begin or
+	// Poll.Done. The caller must stop watching their partitions.
 	Closed []*Session
 
 	cache *Cache
 	kind  kind
-	epoch int32 // The session's epoch must still be this when Done is called.
+	epoch int32 // The session epoch that Done expects to find unchanged.
 }
 
 type kind int8
@@ -29,7 +29,7 @@ const (
 	incremental
 )
 
-// Ask is one partition to be read.
+// Ask is one partition that the fetch must read, with its fetch parameters.
 type Ask struct {
 	*Entry
 	Want
@@ -41,7 +41,7 @@ type Ask struct {
 // Asks returns the partitions to read, in order. If the fetch has waited, call it again
 // to include partitions that were reported by Session.Ready meanwhile.
 func (p *Poll) Asks() []Ask {
-	entries := p.Session.inTurn()
+	entries := p.Session.readyEntriesInOrder()
 	asks := make([]Ask, len(entries))
 	for i, e := range entries {
 		asks[i] = Ask{e, e.want, e.name}
@@ -52,26 +52,28 @@ func (p *Poll) Asks() []Ask {
 // Result is the outcome of reading one partition.
 type Result struct {
 	Bytes         int   // Size of the records.
-	HighWatermark int64 // -1 with an error.
-	LogStart      int64 // -1 with an error.
+	HighWatermark int64 // -1 if the read failed.
+	LogStart      int64 // -1 if the read failed.
 	Failed        bool  // The response has an error code.
 	Diverging     bool  // The response has a diverging epoch.
 	Preferred     bool  // The response names a preferred read replica.
-	// More is set if a limit left out records.
+	// More is set if more records were available than the size limit allowed.
 	More bool
 }
 
-// Include records the result of reading a partition, and reports whether the response
-// must contain it. Call it once for each of Asks, before Done.
+// Include records the result of reading a partition, and reports whether the response must
+// contain that partition. Call it once for each partition returned by Poll.Asks, before
+// calling Done.
 func (p *Poll) Include(e *Entry, r Result) bool {
 	include := p.kind != incremental || r.Bytes > 0 || r.Failed || r.Diverging || r.Preferred ||
 		e.highWatermark != r.HighWatermark || e.logStart != r.LogStart
-	if !p.current() {
+	if !p.isLatestRequest() {
 		return include // Another request uses the session now, and Done will return an error.
 	}
 	e.highWatermark, e.logStart = r.HighWatermark, r.LogStart
 	if r.Failed {
-		// The client must hear of the partition again when the error is over.
+		// Invalidate the cached high watermark, so that the partition is included in a
+		// response again after the error clears.
 		e.highWatermark = -1
 	}
 	switch {
@@ -85,8 +87,8 @@ func (p *Poll) Include(e *Entry, r Result) bool {
 	return include
 }
 
-// Done ends the fetch and returns the session id for the response. It stores the session
-// of a client that wants a new one, if there is room.
+// Done finishes the fetch and returns the session id for the response. If the client asked for
+// a new session, Done adds the session to the cache if there is room.
 func (p *Poll) Done(now time.Time, rng *rand.Rand) (id int32, err error) {
 	switch p.kind {
 	case full:
@@ -99,7 +101,7 @@ func (p *Poll) Done(now time.Time, rng *rand.Rand) (id int32, err error) {
 		}
 		return p.Session.id, nil
 	case incremental:
-		if !p.current() {
+		if !p.isLatestRequest() {
 			return p.Session.id, ErrEpoch
 		}
 		return p.Session.id, nil
@@ -113,10 +115,10 @@ func (p *Poll) Kept() bool {
 	return p.Session.id != NoSession && p.cache.sessions[p.Session.id] == p.Session
 }
 
-// Overtaken reports whether another request has used the session since. Then Done returns
-// an error.
-func (p *Poll) Overtaken() bool { return !p.current() }
+// Overtaken reports whether another request has used the session since this fetch began. In
+// that case Done returns an error.
+func (p *Poll) Overtaken() bool { return !p.isLatestRequest() }
 
-// current returns false if another request has used the session since. This happens if a
-// client sends the same request twice, over two connections.
-func (p *Poll) current() bool { return p.kind != incremental || p.Session.epoch == p.epoch }
+// isLatestRequest reports whether this fetch is still the latest request of its session. It returns
+// false if, for example, a client sends the same request twice over two connections.
+func (p *Poll) isLatestRequest() bool { return p.kind != incremental || p.Session.epoch == p.epoch }

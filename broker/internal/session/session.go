@@ -13,13 +13,14 @@ type Fetch struct {
 	Epoch     int32 // FinalEpoch before version 7.
 	// UsesIDs is set if the request has topic ids (version 13 and later), not names.
 	UsesIDs bool
-	// Follower is set if a replica fetches.
+	// Follower is set if the request comes from a follower replica, not from a consumer.
 	Follower  bool
 	Parts     []Part
 	Forgotten []Key
 }
 
-// Key names a partition, by topic name or topic id as Fetch.UsesIDs says.
+// Key identifies a partition. It uses the topic id if Fetch.UsesIDs is set, and otherwise the
+// topic name.
 type Key struct {
 	Topic     string
 	TopicID   [16]byte
@@ -35,7 +36,7 @@ type Part struct {
 // Want has the fetch parameters of a partition.
 type Want struct {
 	Offset       int64
-	LogStart     int64 // Of a follower; -1 from clients.
+	LogStart     int64 // The follower's log start offset; -1 for consumers.
 	MaxBytes     int32
 	CurrentEpoch int32 // -1 if the request has none.
 	LastEpoch    int32 // -1 if the request has none.
@@ -44,21 +45,23 @@ type Want struct {
 // Entry is a partition in a session.
 type Entry struct {
 	Key
-	// Tag is free for the caller, which stores its watch of the partition there.
+	// Tag holds arbitrary data of the caller, which uses it for its subscription to the
+	// partition's changes.
 	Tag any
 
 	name string // The topic name that Resolve found.
 	want Want
-	// The values of the last response; -1 if there was none, or an error.
+	// The offsets sent in the last response; -1 before the first response or after an error.
 	highWatermark, logStart int64
-	turn                    uint64 // Entries with lower turns come first.
+	turn                    uint64 // Position in the serving order; lower values are read first.
 	ready                   bool
-	listed                  bool // In Session.listed.
+	listed                  bool // True if the entry is in Session.listed.
 }
 
 // Session is the set of partitions that one client fetches.
 type Session struct {
-	// Tag is free for the caller, which stores its waiter there.
+	// Tag holds arbitrary data of the caller, which uses it to wait for changes in the
+	// session's partitions.
 	Tag any
 
 	id         int32
@@ -99,8 +102,9 @@ func (s *Session) Entries() iter.Seq[*Entry] {
 	}
 }
 
-// key removes from k the name or the id, whichever this session does not use.
-func (s *Session) key(k Key) Key {
+// normalizeKey normalizes k for map lookups: it clears the topic name if the session uses topic ids,
+// and otherwise clears the topic id.
+func (s *Session) normalizeKey(k Key) Key {
 	if s.usesIDs {
 		k.Topic = ""
 	} else {
@@ -109,22 +113,22 @@ func (s *Session) key(k Key) Key {
 	return k
 }
 
-// update adds or changes the partitions of a request. It removes the forgotten ones and
-// returns them.
+// update adds or updates the given partitions in the session. It removes the partitions listed
+// in forgotten and returns their entries.
 func (s *Session) update(parts []Part, forgotten []Key) (removed []*Entry) {
 	for _, p := range parts {
-		e := s.entries[s.key(p.Key)]
+		e := s.entries[s.normalizeKey(p.Key)]
 		if e == nil {
 			e = &Entry{Key: p.Key, highWatermark: -1, logStart: -1}
 			s.moveToEnd(e)
-			s.entries[s.key(p.Key)] = e
+			s.entries[s.normalizeKey(p.Key)] = e
 		}
 		e.want = p.Want
 		s.Ready(e)
 	}
 	for _, k := range forgotten {
-		if e := s.entries[s.key(k)]; e != nil {
-			delete(s.entries, s.key(k))
+		if e := s.entries[s.normalizeKey(k)]; e != nil {
+			delete(s.entries, s.normalizeKey(k))
 			e.ready = false
 			removed = append(removed, e)
 		}
@@ -149,7 +153,7 @@ func (s *Session) Resolve(name func(id [16]byte) string) {
 // Ready marks a partition to be read at the next poll, because it may have changed. It
 // does nothing if the partition has left the session.
 func (s *Session) Ready(e *Entry) {
-	if s.entries[s.key(e.Key)] != e {
+	if s.entries[s.normalizeKey(e.Key)] != e {
 		return
 	}
 	e.ready = true
@@ -169,8 +173,8 @@ func (s *Session) touch(now time.Time) {
 	s.size = len(s.entries)
 }
 
-// inTurn returns the ready entries in the order in which they are served.
-func (s *Session) inTurn() []*Entry {
+// readyEntriesInOrder returns the partitions that need to be read, in the order in which they are served.
+func (s *Session) readyEntriesInOrder() []*Entry {
 	s.listed = slices.DeleteFunc(s.listed, func(e *Entry) bool {
 		e.listed = e.ready
 		return !e.ready

@@ -1,11 +1,13 @@
-// Package sim simulates a cluster of four nodes with clients, crashes and a bad network. It has
-// only tests. The same plan always gives the same run, so a failure can be replayed and shortened.
+// Package sim simulates a cluster of four nodes with clients, crashes and an unreliable
+// network. It contains only tests. A given test scenario (a plan) always produces the same
+// run, so a failure can be replayed and minimized.
 //
-// The code that decides is real: the quorum's state machine, the controller, the broker's life
-// cycle, replicas, the coordinators with their runtime, the marker sender, and the log store on a
-// disk in memory. The code that connects these parts is modelled here: package broker, most request
-// handlers, the quorum's node, and package replication. docs/reports/0014-simulation.md has the
-// exact list, the invariants, and the planted faults that the simulation finds.
+// The simulation runs the production decision logic: the quorum's state machine, the
+// controller, the broker's life cycle, replicas, the coordinators with their runtime, the
+// transaction marker sender, and the log store on an in-memory disk. The code that connects
+// these parts is replaced by models: package broker, most request handlers, the quorum's node,
+// and package replication. docs/reports/0014-simulation.md has the exact list, the invariants,
+// and the deliberately inserted bugs that the simulation detects.
 //
 // Begin with plan_test.go, then world_test.go and check_test.go.
 package sim

@@ -29,13 +29,13 @@ var faults = []fault{
 		},
 	}},
 	{"a pending ISR satisfies min.insync.replicas", []edit{
-		{stateDir + "leader.go", "acksAll && len(s.isr) < s.minISR()", "CODE && !(FAULT && s.maximalISR() >= s.minISR())"},
+		{stateDir + "leader.go", "acksAll && len(s.isr) < s.minISR()", "CODE && !(FAULT && s.maximalISRSize() >= s.minISR())"},
 	}},
 	{"a follower joins the ISR below the start of the leader epoch", []edit{
 		{stateDir + "isr.go", "p.End < s.epochStart", "!FAULT && CODE"},
 	}},
 	{"a diverging fetch counts as progress", []edit{
-		{replicaDir + "read.go", "r.Diverging = d", "if FAULT { _ = p.followerRead(now, q, r.End) }; CODE"},
+		{replicaDir + "read.go", "r.Diverging = d", "if FAULT { _ = p.recordFollowerFetch(now, q, r.End) }; CODE"},
 	}},
 	{"broker epochs of ISR members are not compared", []edit{
 		{stateDir + "isr.go", "p.BrokerEpoch == -1", "FAULT || CODE"},
@@ -59,7 +59,7 @@ var faults = []fault{
 		{stateDir + "follower.go", "ask.CurrentEpoch != ev.Request.CurrentEpoch", "!FAULT && CODE"},
 	}},
 	{"an unclean stop counts as clean", []edit{
-		{controllerDir + "leaders.go", "s.elr() && !clean", "!FAULT && CODE"},
+		{controllerDir + "leaders.go", "s.elrEnabled() && !clean", "!FAULT && CODE"},
 	}},
 	{"a reassignment completes before the new replicas are in sync", []edit{
 		{controllerDir + "change.go", "!containsAll(isr, replicas)", "(len(isr) == 0 || !FAULT && CODE)"},
@@ -145,7 +145,7 @@ var faults = []fault{
 		{"coordinator/txn/shard.go", "e := s.ids[id]; e.isPreparing()", "e := s.ids[id]; !FAULT && e.isPreparing()"},
 	}},
 	{"a fenced producer's transaction is committed", []edit{
-		{"coordinator/txn/end.go", "s.prepare(e, false, version)", "s.prepare(e, FAULT, version)"},
+		{"coordinator/txn/end.go", "s.prepareCommitOrAbort(e, false, version)", "s.prepareCommitOrAbort(e, FAULT, version)"},
 	}},
 	{"read_committed reads up to the high watermark", []edit{
 		{replicaDir + "read.go", "upTo := [...]", "if FAULT { stable = hw }; CODE"},

@@ -19,9 +19,9 @@ func commitCallback(failed *error) func(*kgo.Client, *kmsg.OffsetCommitRequest, 
 	}
 }
 
-// addOffset adds an offset of a group to the open transaction. GroupTransactSession of kgo
+// addOffsetToTransaction adds an offset of a group to the open transaction. GroupTransactSession of kgo
 // does this for a client that both consumes and produces.
-func (p *producer) addOffset(ctx context.Context, group, member string, generation int32, topic string, partition int, offset int64) error {
+func (p *producer) addOffsetToTransaction(ctx context.Context, group, member string, generation int32, topic string, partition int, offset int64) error {
 	id, epoch, err := p.cl.ProducerID(ctx)
 	if err != nil {
 		return err

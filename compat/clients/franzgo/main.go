@@ -69,7 +69,8 @@ func (c *client) Producer(o script.Options) (script.Producer, error) {
 	}
 	p := &producer{cl}
 	if o.TransactionalID != "" {
-		// This requests the producer id now, because a second producer has to fence the first.
+		// Request the producer ID immediately, because creating a second producer with the
+		// same transactional ID must fence the first.
 		ctx, cancel := withTimeout()
 		defer cancel()
 		if _, _, err := cl.ProducerID(ctx); err != nil {
@@ -123,20 +124,20 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Place, 
 
 func (p *producer) Begin() error { return p.cl.BeginTransaction() }
 
-func (p *producer) end(try kgo.TransactionEndTry) error {
+func (p *producer) endTransaction(try kgo.TransactionEndTry) error {
 	ctx, cancel := withTimeout()
 	defer cancel()
 	return p.cl.EndTransaction(ctx, try)
 }
 
-func (p *producer) Commit() error { return p.end(kgo.TryCommit) }
-func (p *producer) Abort() error  { return p.end(kgo.TryAbort) }
+func (p *producer) Commit() error { return p.endTransaction(kgo.TryCommit) }
+func (p *producer) Abort() error  { return p.endTransaction(kgo.TryAbort) }
 
 func (p *producer) SendOffset(m script.Consumer, group, topic string, partition int, offset int64) error {
 	ctx, cancel := withTimeout()
 	defer cancel()
 	member, generation := m.(*consumer).cl.GroupMetadata()
-	return p.addOffset(ctx, group, member, generation, topic, partition, offset)
+	return p.addOffsetToTransaction(ctx, group, member, generation, topic, partition, offset)
 }
 
 func (p *producer) Close() error { p.cl.Close(); return nil }
@@ -180,13 +181,13 @@ func (c *client) Member(group string, topics []string, protocol string) (script.
 	return m, nil
 }
 
-// ownedPartitions has the partitions of a member.
+// ownedPartitions tracks the partitions assigned to a group member.
 type ownedPartitions struct {
 	mu   sync.Mutex
 	held []string
 }
 
-func (h *ownedPartitions) change(of map[string][]int32, do func(string)) {
+func (h *ownedPartitions) updateEach(of map[string][]int32, do func(string)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for t, ps := range of {
@@ -197,11 +198,11 @@ func (h *ownedPartitions) change(of map[string][]int32, do func(string)) {
 }
 
 func (h *ownedPartitions) add(_ context.Context, _ *kgo.Client, of map[string][]int32) {
-	h.change(of, func(p string) { h.held = append(h.held, p) })
+	h.updateEach(of, func(p string) { h.held = append(h.held, p) })
 }
 
 func (h *ownedPartitions) remove(_ context.Context, _ *kgo.Client, of map[string][]int32) {
-	h.change(of, func(p string) {
+	h.updateEach(of, func(p string) {
 		h.held = slices.DeleteFunc(h.held, func(have string) bool { return have == p })
 	})
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/compat/clients/script"
 )
 
-// sendRequest sends a request with a time limit. of returns the error in the response.
+// sendRequest sends a request with a timeout. The last argument is a function that extracts
+// the error from the response.
 func sendRequest[Q, A any](do func(context.Context, Q) (A, error), request Q, of func(A) error) (A, error) {
 	ctx, cancel := withTimeout()
 	defer cancel()
@@ -43,7 +44,7 @@ func (c *client) Committed(group, topic string, partition int) (int64, error) {
 	return at.CommittedOffset, at.Error
 }
 
-func (c *client) list(topic string, request kafka.OffsetRequest) (kafka.PartitionOffsets, error) {
+func (c *client) listOffsets(topic string, request kafka.OffsetRequest) (kafka.PartitionOffsets, error) {
 	answer, err := sendRequest(c.kafka.ListOffsets,
 		&kafka.ListOffsetsRequest{Topics: map[string][]kafka.OffsetRequest{topic: {request}}},
 		func(a *kafka.ListOffsetsResponse) error { return a.Topics[topic][0].Error })
@@ -54,17 +55,17 @@ func (c *client) list(topic string, request kafka.OffsetRequest) (kafka.Partitio
 }
 
 func (c *client) Offsets(topic string, partition int) (begin, end int64, err error) {
-	at, err := c.list(topic, kafka.FirstOffsetOf(partition))
+	at, err := c.listOffsets(topic, kafka.FirstOffsetOf(partition))
 	if err != nil {
 		return 0, 0, err
 	}
 	begin = at.FirstOffset
-	at, err = c.list(topic, kafka.LastOffsetOf(partition))
+	at, err = c.listOffsets(topic, kafka.LastOffsetOf(partition))
 	return begin, at.LastOffset, err
 }
 
 func (c *client) OffsetForTime(topic string, partition int, ms int64) (int64, error) {
-	at, err := c.list(topic, kafka.OffsetRequest{Partition: partition, Timestamp: ms})
+	at, err := c.listOffsets(topic, kafka.OffsetRequest{Partition: partition, Timestamp: ms})
 	if err != nil {
 		return 0, err
 	}

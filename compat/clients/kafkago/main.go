@@ -64,7 +64,8 @@ func (c *client) Producer(o script.Options) (script.Producer, error) {
 	return &producer{w: w}, nil
 }
 
-// balancer uses the partition of a message, and another balancer for script.Any.
+// balancer sends a message to the partition that the message specifies. If that partition is
+// script.Any, the embedded Balancer chooses one.
 type balancer struct{ kafka.Balancer }
 
 func (b balancer) Balance(m kafka.Message, partitions ...int) int {
@@ -128,7 +129,7 @@ func (c *consumer) read(ctx context.Context, topic string, partition int, offset
 	for err == nil {
 		var m kafka.Message
 		if m, err = r.ReadMessage(ctx); err == nil {
-			c.Put(ctx.Done(), topic, record(m))
+			c.Put(ctx.Done(), topic, messageToRecord(m))
 		}
 	}
 	if ctx.Err() == nil {
@@ -136,7 +137,7 @@ func (c *consumer) read(ctx context.Context, topic string, partition int, offset
 	}
 }
 
-func record(m kafka.Message) script.Record {
+func messageToRecord(m kafka.Message) script.Record {
 	r := script.Record{Key: m.Key, Value: m.Value, Partition: m.Partition, Offset: m.Offset, Timestamp: m.Time.UnixMilli()}
 	for _, h := range m.Headers {
 		r.Headers = append(r.Headers, script.Header{Key: h.Key, Value: h.Value})
@@ -186,7 +187,8 @@ func (c *client) Member(group string, topics []string, _ string) (script.Consume
 	return out, nil
 }
 
-// runGeneration reads the partitions of a generation until it ends.
+// runGeneration consumes the partitions assigned in a group generation until the generation
+// ends.
 func (c *consumer) runGeneration(g *kafka.Generation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -199,7 +201,8 @@ func (c *consumer) runGeneration(g *kafka.Generation) {
 		}
 	}
 	c.Hold(held)
-	// A generation ends when one of its functions returns, so this one waits until the end.
+	// kafka-go ends a generation as soon as any function passed to Start returns, so this
+	// function blocks until the generation is over.
 	g.Start(func(ctx context.Context) {
 		<-ctx.Done()
 		c.mu.Lock()

@@ -15,7 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/compat/clients/script"
 )
 
-// format prints the lengths of key and value before their bytes; -1 stands for null.
+// format is the output format passed to kcat. It prints the key and value lengths before their
+// bytes; a length of -1 means null.
 const format = `%t %p %o %T %K %S %h\n%k%s`
 
 // consumer is a running kcat.
@@ -23,7 +24,7 @@ type consumer struct {
 	*script.Inbox
 
 	cmd     *exec.Cmd
-	closing chan struct{} // Records that arrive after it is closed are ignored.
+	closing chan struct{} // Once this channel is closed, further records are ignored.
 	ended   chan struct{} // Closed at the end of the output.
 	once    sync.Once
 }
@@ -46,7 +47,7 @@ func (c *client) consume(args ...string) (*consumer, error) {
 		return nil, err
 	}
 	go out.read(bufio.NewReader(stdout))
-	go out.watchGroup(bufio.NewScanner(stderr))
+	go out.trackAssignment(bufio.NewScanner(stderr))
 	return out, nil
 }
 
@@ -54,7 +55,7 @@ func (c *client) consume(args ...string) (*consumer, error) {
 func (c *consumer) read(in *bufio.Reader) {
 	defer close(c.ended)
 	for {
-		topic, r, err := record(in)
+		topic, r, err := readRecord(in)
 		if err != nil {
 			c.Fail(fmt.Errorf("kcat ended: %w", err))
 			return
@@ -63,7 +64,7 @@ func (c *consumer) read(in *bufio.Reader) {
 	}
 }
 
-func record(in *bufio.Reader) (topic string, r script.Record, err error) {
+func readRecord(in *bufio.Reader) (topic string, r script.Record, err error) {
 	line, err := in.ReadString('\n')
 	if err != nil {
 		return "", r, err
@@ -79,13 +80,13 @@ func record(in *bufio.Reader) (topic string, r script.Record, err error) {
 			r.Headers = append(r.Headers, script.Header{Key: name, Value: []byte(text)})
 		}
 	}
-	if r.Key, err = sized(in, key); err == nil {
-		r.Value, err = sized(in, value)
+	if r.Key, err = readNullableBytes(in, key); err == nil {
+		r.Value, err = readNullableBytes(in, value)
 	}
 	return topic, r, err
 }
 
-func sized(in io.Reader, size int) ([]byte, error) {
+func readNullableBytes(in io.Reader, size int) ([]byte, error) {
 	if size < 0 {
 		return nil, nil
 	}
@@ -99,8 +100,8 @@ var (
 	part     = regexp.MustCompile(`(\S+) \[(\d+)\]`)
 )
 
-// watchGroup reads the messages of kcat about its group.
-func (c *consumer) watchGroup(lines *bufio.Scanner) {
+// trackAssignment parses kcat's log messages to track the partitions assigned to this group member.
+func (c *consumer) trackAssignment(lines *bufio.Scanner) {
 	for lines.Scan() {
 		m := assigned.FindStringSubmatch(lines.Text())
 		if m == nil {

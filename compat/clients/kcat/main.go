@@ -90,7 +90,8 @@ func (c *client) Producer(o script.Options) (script.Producer, error) {
 	return &producer{client: c, args: args}, nil
 }
 
-// producer runs kcat once for each group of records that fit into one command.
+// producer sends records by running kcat, once for each sequence of records that a single kcat
+// invocation can send.
 type producer struct {
 	script.NoTransactions
 
@@ -99,12 +100,12 @@ type producer struct {
 }
 
 func (p *producer) Send(topic string, records []script.Record) ([]script.Place, error) {
-	// Sorted by partition, so that one run can produce many records.
+	// Sort by partition, so that one kcat invocation can produce many records.
 	records = slices.Clone(records)
 	slices.SortStableFunc(records, func(a, b script.Record) int { return a.Partition - b.Partition })
 	for len(records) > 0 {
 		n := 1
-		for n < len(records) && fitOneRun(records[0], records[n]) {
+		for n < len(records) && canSendTogether(records[0], records[n]) {
 			n++
 		}
 		if err := p.send(topic, records[:n]); err != nil {
@@ -115,19 +116,19 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Place, 
 	return nil, nil
 }
 
-// text reports whether a record fits on one line of input.
-func text(r script.Record) bool {
+// fitsOnTextLine reports whether a record can be passed to kcat as a single line of text.
+func fitsOnTextLine(r script.Record) bool {
 	return len(r.Headers) == 0 && len(r.Value) > 0 && len(r.Value) < 1000 && !bytes.ContainsAny(append(slices.Clone(r.Key), r.Value...), "\n\t\x00") && (r.Key == nil || len(r.Key) > 0)
 }
 
-// fitOneRun reports whether two records fit into one run of kcat: both are lines of text, or both
-// are files with the same key and headers.
-func fitOneRun(a, b script.Record) bool {
+// canSendTogether reports whether one kcat invocation can send both records. Either both must be
+// passed as text lines, or both as files with the same key and headers.
+func canSendTogether(a, b script.Record) bool {
 	if a.Partition != b.Partition || (a.Key == nil) != (b.Key == nil) {
 		return false
 	}
-	if text(a) || text(b) {
-		return text(a) && text(b)
+	if fitsOnTextLine(a) || fitsOnTextLine(b) {
+		return fitsOnTextLine(a) && fitsOnTextLine(b)
 	}
 	same := slices.EqualFunc(a.Headers, b.Headers, func(x, y script.Header) bool { return x.Key == y.Key && bytes.Equal(x.Value, y.Value) })
 	return same && a.Key == nil && a.Value != nil && b.Value != nil
@@ -143,7 +144,7 @@ func (p *producer) send(topic string, records []script.Record) error {
 	}
 	var in bytes.Buffer
 	switch r := records[0]; {
-	case text(r):
+	case fitsOnTextLine(r):
 		if r.Key != nil {
 			args = append(args, "-K", `\t`)
 		}
@@ -154,8 +155,8 @@ func (p *producer) send(topic string, records []script.Record) error {
 			fmt.Fprintf(&in, "%s\n", r.Value)
 		}
 	case r.Value == nil || len(r.Value) == 0 || r.Key != nil:
-		// One record, with delimiters that do not occur in it. -Z turns empty keys and values
-		// into null.
+		// Send a single record, using delimiters that do not occur in its data. The -Z flag
+		// makes kcat send empty keys and values as null.
 		if r.Value == nil || r.Key == nil {
 			args = append(args, "-Z")
 		}
@@ -192,7 +193,7 @@ func (c *client) Committed(group, topic string, partition int) (int64, error) {
 	return at.At, at.Err
 }
 
-func (c *client) query(topic string, partition int, ms int64) (int64, error) {
+func (c *client) queryOffset(topic string, partition int, ms int64) (int64, error) {
 	out, err := c.run(nil, "-Q", "-t", fmt.Sprintf("%s:%d:%d", topic, partition, ms))
 	if err != nil {
 		return 0, err
@@ -202,15 +203,15 @@ func (c *client) query(topic string, partition int, ms int64) (int64, error) {
 }
 
 func (c *client) Offsets(topic string, partition int) (begin, end int64, err error) {
-	if begin, err = c.query(topic, partition, -2); err != nil {
+	if begin, err = c.queryOffset(topic, partition, -2); err != nil {
 		return 0, 0, err
 	}
-	end, err = c.query(topic, partition, -1)
+	end, err = c.queryOffset(topic, partition, -1)
 	return begin, end, err
 }
 
 func (c *client) OffsetForTime(topic string, partition int, ms int64) (int64, error) {
-	return c.query(topic, partition, ms)
+	return c.queryOffset(topic, partition, ms)
 }
 
 func (c *client) CreateTopic(topic string, partitions int, config map[string]string) error {

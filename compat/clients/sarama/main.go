@@ -1,5 +1,5 @@
-// Program sarama runs the scripts with sarama, which behaves as the Kafka release in its
-// configuration.
+// Program sarama runs the test scripts with the sarama client, configured for the Kafka
+// version given by the -release flag.
 package main
 
 import (
@@ -70,7 +70,7 @@ func (c *client) Producer(o script.Options) (script.Producer, error) {
 	config.Producer.RequiredAcks = sarama.WaitForAll
 	config.Producer.Compression = codecs[o.Codec]
 	config.Producer.Idempotent = o.Idempotent || o.TransactionalID != ""
-	config.Net.MaxOpenRequests = 1 // Otherwise a retry could change the order. Idempotence requires it too.
+	config.Net.MaxOpenRequests = 1 // Required for idempotence, and keeps retries from reordering records.
 	config.Producer.Partitioner = func(topic string) sarama.Partitioner {
 		return partitioner{sarama.NewHashPartitioner(topic)}
 	}
@@ -85,7 +85,8 @@ func (c *client) Producer(o script.Options) (script.Producer, error) {
 	return &producer{p}, err
 }
 
-// partitioner uses the partition of a message, and another partitioner for script.Any.
+// partitioner sends a message to the partition that the message specifies. If that partition
+// is script.Any, the embedded Partitioner chooses one.
 type partitioner struct{ sarama.Partitioner }
 
 func (p partitioner) Partition(m *sarama.ProducerMessage, n int32) (int32, error) {
@@ -144,7 +145,7 @@ type consumer struct {
 	session sarama.ConsumerGroupSession // Only for a member of a group.
 }
 
-func (c *client) consuming() *sarama.Config {
+func (c *client) consumerConfig() *sarama.Config {
 	config := c.config()
 	config.Consumer.Return.Errors = true
 	config.Consumer.MaxWaitTime = 100 * time.Millisecond
@@ -157,7 +158,7 @@ func (c *client) consuming() *sarama.Config {
 }
 
 func (c *client) Reader(topic string, partitions int, committed bool, start int64) (script.Consumer, error) {
-	config := c.consuming()
+	config := c.consumerConfig()
 	if committed {
 		config.Consumer.IsolationLevel = sarama.ReadCommitted
 	}
@@ -175,10 +176,10 @@ func (c *client) Reader(topic string, partitions int, committed bool, start int6
 		parts = append(parts, part)
 		go func() {
 			for m := range part.Messages() {
-				out.Put(done, m.Topic, record(m))
+				out.Put(done, m.Topic, messageToRecord(m))
 			}
 		}()
-		go out.errors(part.Errors())
+		go out.forwardErrors(part.Errors())
 	}
 	out.close = func() error {
 		close(done)
@@ -190,13 +191,13 @@ func (c *client) Reader(topic string, partitions int, committed bool, start int6
 	return out, nil
 }
 
-func (c *consumer) errors(from <-chan *sarama.ConsumerError) {
+func (c *consumer) forwardErrors(from <-chan *sarama.ConsumerError) {
 	for err := range from {
 		c.Fail(err)
 	}
 }
 
-func record(m *sarama.ConsumerMessage) script.Record {
+func messageToRecord(m *sarama.ConsumerMessage) script.Record {
 	r := script.Record{Key: m.Key, Value: m.Value, Partition: int(m.Partition), Offset: m.Offset, Timestamp: m.Timestamp.UnixMilli()}
 	for _, h := range m.Headers {
 		r.Headers = append(r.Headers, script.Header{Key: string(h.Key), Value: h.Value})
@@ -205,7 +206,7 @@ func record(m *sarama.ConsumerMessage) script.Record {
 }
 
 func (c *client) Member(group string, topics []string, _ string) (script.Consumer, error) {
-	g, err := sarama.NewConsumerGroup([]string{c.bootstrap}, group, c.consuming())
+	g, err := sarama.NewConsumerGroup([]string{c.bootstrap}, group, c.consumerConfig())
 	if err != nil {
 		return nil, err
 	}
@@ -258,7 +259,7 @@ func (c *consumer) Cleanup(sarama.ConsumerGroupSession) error {
 
 func (c *consumer) ConsumeClaim(s sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
 	for m := range claim.Messages() {
-		c.Put(s.Context().Done(), m.Topic, record(m))
+		c.Put(s.Context().Done(), m.Topic, messageToRecord(m))
 		if s.Context().Err() != nil {
 			break
 		}

@@ -16,7 +16,7 @@ type Header struct {
 type Record struct {
 	Key, Value []byte
 	Headers    []Header
-	Partition  int   // Any lets the client choose.
+	Partition  int   // Set to Any to let the client choose the partition.
 	Timestamp  int64 // In ms. 0 means now.
 	Offset     int64
 }
@@ -69,9 +69,10 @@ func (NoTransactions) SendOffset(Consumer, string, string, int, int64) error {
 // Consumer reads records, with or without a group.
 type Consumer interface {
 	Poll(within time.Duration) ([]Record, error)
-	// Held returns the partitions of a member, each as topic/partition.
+	// Held returns the partitions assigned to this group member, each formatted as
+	// "topic/partition".
 	Held() []string
-	// Commit commits the offsets of all polled records, CommitAt a single offset.
+	// Commit commits the offsets of all polled records. CommitAt commits one given offset.
 	Commit() error
 	CommitAt(topic string, partition int, offset int64) error
 	Close() error
@@ -125,7 +126,7 @@ type member struct {
 	}
 }
 
-func join(r *Run, c Client, group string, topics []string, protocol string) *member {
+func joinGroup(r *Run, c Client, group string, topics []string, protocol string) *member {
 	consumer, err := c.Member(group, topics, protocol)
 	r.Must(err)
 	m := &member{consumer: consumer, stop: make(chan struct{}), ended: make(chan struct{})}
@@ -165,7 +166,7 @@ func (m *member) poll() error {
 	}
 }
 
-// leave lets the member leave the group.
+// leave makes the member leave the group and waits for its goroutine to finish.
 func (m *member) leave(r *Run) {
 	m.once.Do(func() { close(m.stop) })
 	select {

@@ -6,9 +6,10 @@ import (
 	"time"
 )
 
-// Inbox collects records that a client delivers by callbacks, for a Consumer that is polled.
+// Inbox adapts a client that delivers records through callbacks to the polling Consumer
+// interface.
 type Inbox struct {
-	records chan delivered
+	records chan deliveredRecord
 	failed  chan struct{} // Closed after the first failure.
 	polled  map[string]map[int]int64
 
@@ -20,25 +21,25 @@ type Inbox struct {
 	}
 }
 
-type delivered struct {
+type deliveredRecord struct {
 	topic  string
 	record Record
 }
 
 // NewInbox returns an empty Inbox.
 func NewInbox() *Inbox {
-	return &Inbox{records: make(chan delivered), failed: make(chan struct{}), polled: map[string]map[int]int64{}}
+	return &Inbox{records: make(chan deliveredRecord), failed: make(chan struct{}), polled: map[string]map[int]int64{}}
 }
 
 // Put waits until Poll takes the record, or until done is closed.
 func (i *Inbox) Put(done <-chan struct{}, topic string, r Record) {
 	select {
-	case i.records <- delivered{topic, r}:
+	case i.records <- deliveredRecord{topic, r}:
 	case <-done:
 	}
 }
 
-// Fail makes every Poll return err. Only the first failure counts.
+// Fail makes all later Poll calls return err. Only the first error is kept.
 func (i *Inbox) Fail(err error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -74,7 +75,8 @@ func (i *Inbox) Poll(within time.Duration) ([]Record, error) {
 	}
 }
 
-// CommitPolled calls commit with the offsets after the polled records, by topic and partition.
+// CommitPolled calls commit with the next offset to read for each polled partition, keyed by
+// topic and partition.
 func (i *Inbox) CommitPolled(commit func(offsets map[string]map[int]int64) error) error {
 	err := commit(i.polled)
 	if err == nil {
@@ -83,7 +85,7 @@ func (i *Inbox) CommitPolled(commit func(offsets map[string]map[int]int64) error
 	return err
 }
 
-// Hold sets the partitions of a member.
+// Hold records the partitions currently assigned to the group member.
 func (i *Inbox) Hold(partitions []string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()

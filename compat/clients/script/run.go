@@ -1,4 +1,4 @@
-// Package script has the end-to-end scripts for clients in Go, and runs them.
+// Package script defines and runs the end-to-end test scripts for Go clients.
 package script
 
 import (
@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// limit is the time limit of a script. After it the script fails with the last event that it
-// waited for.
+// limit is the timeout of a script. If it expires, the script fails, and the error message
+// says what the script was waiting for.
 const limit = 60 * time.Second
 
 // ErrNotApplicable says that a client does not support something. Wrap it with a reason.
@@ -32,7 +32,7 @@ type Result struct {
 	Without       []string `json:"without,omitempty"` // Parts that the client does not support.
 }
 
-// Run is the run of one script, which ends at the first failure.
+// Run holds the state of one running script. The script stops at its first failure.
 type Run struct {
 	id      string
 	corrupt bool
@@ -48,7 +48,8 @@ type Run struct {
 // Name returns a unique name for a topic or group.
 func (r *Run) Name(what string) string { return "clients-" + r.id + "-" + what }
 
-// Waits sets what the script waits for, for the message of a failure.
+// Waits records what the script is currently waiting for, so that a failure message can
+// include it.
 func (r *Run) Waits(what string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,7 +77,8 @@ func (r *Run) Must(err error) {
 	}
 }
 
-// Part reports whether the client supports a part of the script, and records it if not.
+// Part reports whether the client supports an optional part of the script. If err is
+// ErrNotApplicable, the part is listed as unsupported in the result.
 func (r *Run) Part(what string, err error) bool {
 	if errors.Is(err, ErrNotApplicable) {
 		r.mu.Lock()
@@ -88,14 +90,14 @@ func (r *Run) Part(what string, err error) bool {
 	return true
 }
 
-// Same ends the script with a failure unless got equals want. In a corrupt run it compares
-// with a wrong value, to show that the script can fail.
+// Same fails the script unless got equals want. With the --corrupt flag, it deliberately
+// compares against a wrong value, to prove that the script can fail.
 func (r *Run) Same(what string, got, want any) {
 	if r.corrupt {
 		want = differentValue(want)
 	}
 	if !reflect.DeepEqual(got, want) {
-		r.Fail("%s: got %s, want %s", what, short(got), short(want))
+		r.Fail("%s: got %s, want %s", what, formatTruncated(got), formatTruncated(want))
 	}
 }
 
@@ -132,7 +134,7 @@ func differentValue(value any) any {
 	}
 }
 
-func short(value any) string {
+func formatTruncated(value any) string {
 	text := fmt.Sprintf("%v", value)
 	if b, ok := value.([]byte); ok {
 		text = fmt.Sprintf("%q", b)
@@ -160,7 +162,7 @@ type namedScript struct {
 	run  func(Client, *Run)
 }
 
-func (o namedScript) do(dial func(string) (Client, error), bootstrap string, corrupt bool) Result {
+func (o namedScript) execute(dial func(string) (Client, error), bootstrap string, corrupt bool) Result {
 	r := &Run{id: fmt.Sprintf("%010x", rand.Uint64()>>24), corrupt: corrupt}
 	r.mu.result.Script = o.name
 	r.Waits("a first answer of " + bootstrap)
@@ -198,7 +200,7 @@ func Main(dial func(bootstrap string) (Client, error)) {
 	for _, o := range all {
 		if *bootstrap != "" && (*name == "all" || *name == o.name) {
 			ran = true
-			if err := out.Encode(o.do(dial, *bootstrap, *corrupt)); err != nil {
+			if err := out.Encode(o.execute(dial, *bootstrap, *corrupt)); err != nil {
 				fmt.Fprintln(os.Stderr, "run: the result cannot be printed:", err)
 				os.Exit(1)
 			}

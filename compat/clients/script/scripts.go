@@ -8,23 +8,23 @@ import (
 	"time"
 )
 
-// all has the scripts in the order of the table. README.md describes them.
+// all lists the test scripts in the order of the results table. README.md describes them.
 var all = []namedScript{
-	{"codecs", codecs},
-	{"headers", headers},
+	{"codecs", codecsScript},
+	{"headers", headersScript},
 	{"order", orderScript},
 	{"large", largeRecordScript},
-	{"group", group},
-	{"rebalance", func(c Client, r *Run) { movingPartitionsScript(c, r, "classic") }},
-	{"resume", resume},
-	{"offsets", offsets},
-	{"idempotent", idempotent},
-	{"transactions", transactions},
-	{"admin", admin},
-	{"kip848", func(c Client, r *Run) { r.Must(c.Has("kip848")); movingPartitionsScript(c, r, "consumer") }},
+	{"group", consumerGroupScript},
+	{"rebalance", func(c Client, r *Run) { rebalanceScript(c, r, "classic") }},
+	{"resume", resumeFromCommitScript},
+	{"offsets", offsetsScript},
+	{"idempotent", idempotentProducerScript},
+	{"transactions", transactionsScript},
+	{"admin", adminScript},
+	{"kip848", func(c Client, r *Run) { r.Must(c.Has("kip848")); rebalanceScript(c, r, "consumer") }},
 }
 
-// sizes has the number of records of each size.
+// sizes lists the record sizes to test, and how many records of each size to send.
 var sizes = []struct{ bytes, records int }{{1, 20}, {100, 20}, {10_000, 6}, {300_000, 2}}
 
 func numberedRecords(n int, prefix string, partitions int) []Record {
@@ -35,7 +35,7 @@ func numberedRecords(n int, prefix string, partitions int) []Record {
 	return records
 }
 
-func texts(records []Record) []string {
+func recordValues(records []Record) []string {
 	values := make([]string, len(records))
 	for i, r := range records {
 		values[i] = string(r.Value)
@@ -53,7 +53,7 @@ func offsetsOf(records []Record) []int64 {
 	return list
 }
 
-func count(from, end int64) []int64 {
+func offsetRange(from, end int64) []int64 {
 	list := make([]int64, 0, end-from)
 	for i := from; i < end; i++ {
 		list = append(list, i)
@@ -61,7 +61,7 @@ func count(from, end int64) []int64 {
 	return list
 }
 
-func in(partition int, records []Record) []Record {
+func recordsInPartition(partition int, records []Record) []Record {
 	var list []Record
 	for _, r := range records {
 		if r.Partition == partition {
@@ -71,7 +71,7 @@ func in(partition int, records []Record) []Record {
 	return list
 }
 
-func numbers(r *Run, records []Record) []int64 {
+func parseIntValues(r *Run, records []Record) []int64 {
 	list := make([]int64, len(records))
 	for i, record := range records {
 		n, err := strconv.ParseInt(string(record.Value), 10, 64)
@@ -97,7 +97,7 @@ func tryProduce(r *Run, c Client, topic string, records []Record, o Options) ([]
 	return places, err
 }
 
-// pollRecords polls until it has want records.
+// pollRecords polls until it has received at least the wanted number of records.
 func pollRecords(r *Run, c Consumer, want int, what string) []Record {
 	var got []Record
 	r.Until(fmt.Sprintf("%d records of %s", want, what), 40*time.Second, func() bool {
@@ -109,19 +109,21 @@ func pollRecords(r *Run, c Consumer, want int, what string) []Record {
 	return got
 }
 
-// read reads a whole topic with want records. It returns more if there are more.
-func read(r *Run, c Client, topic string, want, partitions int, committed bool) []Record {
+// readTopic reads a whole topic, waiting for at least the wanted number of records. Any additional
+// records are returned too.
+func readTopic(r *Run, c Client, topic string, want, partitions int, committed bool) []Record {
 	reader, err := c.Reader(topic, partitions, committed, 0)
 	r.Must(err)
 	defer func() { _ = reader.Close() }()
 	got := pollRecords(r, reader, want, topic)
-	// Surplus records were fetched with the others or arrive at once.
+	// One short poll is enough to detect unexpected extra records, because they were either
+	// fetched already or will arrive immediately.
 	more, err := reader.Poll(300 * time.Millisecond)
 	r.Must(err)
 	return append(got, more...)
 }
 
-func codecs(c Client, r *Run) {
+func codecsScript(c Client, r *Run) {
 	topic := r.Name("codecs")
 	r.Must(c.CreateTopic(topic, 1, nil))
 	var sent []Record
@@ -144,14 +146,14 @@ func codecs(c Client, r *Run) {
 		}
 		sent = append(sent, records...)
 	}
-	got := read(r, c, topic, len(sent), 1, false)
-	r.Same("offsets", offsetsOf(got), count(0, int64(len(sent))))
+	got := readTopic(r, c, topic, len(sent), 1, false)
+	r.Same("offsets", offsetsOf(got), offsetRange(0, int64(len(sent))))
 	for i, record := range got {
 		r.Same(fmt.Sprintf("value at offset %d", i), record.Value, sent[i].Value)
 	}
 }
 
-func headers(c Client, r *Run) {
+func headersScript(c Client, r *Run) {
 	topic := r.Name("headers")
 	r.Must(c.CreateTopic(topic, 1, nil))
 	every := []byte(nil)
@@ -182,7 +184,7 @@ func headers(c Client, r *Run) {
 	nulls := r.Part("null apart from empty", c.Has("nulls"))
 	r.Waits("the acknowledgements")
 	produce(r, c, topic, records, Options{})
-	got := read(r, c, topic, len(records), 1, false)
+	got := readTopic(r, c, topic, len(records), 1, false)
 	r.Same("records", len(got), len(records))
 	for i, want := range records {
 		at := fmt.Sprintf(" at offset %d", i)
@@ -214,7 +216,7 @@ func orderScript(c Client, r *Run) {
 	}
 	r.Waits("3000 acknowledgements")
 	places := produce(r, c, topic, records, Options{})
-	got := read(r, c, topic, 3000, 3, false)
+	got := readTopic(r, c, topic, 3000, 3, false)
 	r.Same("records", len(got), 3000)
 	if c.Has("places") == nil {
 		at := map[Place]string{}
@@ -234,10 +236,10 @@ func orderScript(c Client, r *Run) {
 	}
 	r.Same("keys", len(home), 60)
 	for p := range 3 {
-		mine := in(p, got)
+		mine := recordsInPartition(p, got)
 		r.Same("a partition without a record", len(mine) == 0, false)
-		r.Same(fmt.Sprintf("offsets in partition %d", p), offsetsOf(mine), count(0, int64(len(mine))))
-		r.Same(fmt.Sprintf("order in partition %d", p), numbers(r, mine), sorted(numbers(r, mine)))
+		r.Same(fmt.Sprintf("offsets in partition %d", p), offsetsOf(mine), offsetRange(0, int64(len(mine))))
+		r.Same(fmt.Sprintf("order in partition %d", p), parseIntValues(r, mine), sorted(parseIntValues(r, mine)))
 	}
 }
 
@@ -255,24 +257,24 @@ func largeRecordScript(c Client, r *Run) {
 	}
 	r.Same("what became of 5 MiB", refused, "MESSAGE_TOO_LARGE")
 	produce(r, c, topic, []Record{{Value: []byte("after")}}, Options{})
-	got := read(r, c, topic, 2, 1, false)
+	got := readTopic(r, c, topic, 2, 1, false)
 	r.Same("records", len(got), 2)
 	r.Same("3 MiB", got[0].Value, big.Value)
 	r.Same("the record after", string(got[1].Value), "after")
 }
 
-func total(r *Run, members []*member) (records []Record) {
+func recordsReadByAll(r *Run, members []*member) (records []Record) {
 	for _, m := range members {
 		records = append(records, m.recordsRead(r)...)
 	}
 	return records
 }
 
-// awaitBalanced waits until the members own all partitions, each member at least one and no partition
-// twice.
+// awaitBalanced waits until every partition is assigned to exactly one member and every member
+// has at least one partition.
 func awaitBalanced(r *Run, members []*member, partitions []string) {
 	r.Until(fmt.Sprintf("%d members that share %d partitions", len(members), len(partitions)), 40*time.Second, func() bool {
-		_ = total(r, members)
+		_ = recordsReadByAll(r, members)
 		var held []string
 		for _, m := range members {
 			if len(m.ownedPartitions()) == 0 {
@@ -284,34 +286,34 @@ func awaitBalanced(r *Run, members []*member, partitions []string) {
 	})
 }
 
-func await(r *Run, members []*member, want int) {
+func awaitRecords(r *Run, members []*member, want int) {
 	r.Until(fmt.Sprintf("%d records in %d members", want, len(members)), 20*time.Second, func() bool {
-		return len(total(r, members)) >= want
+		return len(recordsReadByAll(r, members)) >= want
 	})
 }
 
-func group(c Client, r *Run) {
+func consumerGroupScript(c Client, r *Run) {
 	topics := []string{r.Name("group-a"), r.Name("group-b")}
 	var every, want []string
 	for _, t := range topics {
 		r.Must(c.CreateTopic(t, 2, nil))
 		every = append(every, t+"/0", t+"/1")
-		want = append(want, texts(numberedRecords(1000, t, 2))...)
+		want = append(want, recordValues(numberedRecords(1000, t, 2))...)
 	}
-	pair := []*member{join(r, c, r.Name("pair"), topics, "classic"), join(r, c, r.Name("pair"), topics, "classic")}
-	alone := []*member{join(r, c, r.Name("alone"), topics, "classic")}
+	pair := []*member{joinGroup(r, c, r.Name("pair"), topics, "classic"), joinGroup(r, c, r.Name("pair"), topics, "classic")}
+	alone := []*member{joinGroup(r, c, r.Name("alone"), topics, "classic")}
 	awaitBalanced(r, pair, every)
 	awaitBalanced(r, alone, every)
 	for _, t := range topics {
 		produce(r, c, t, numberedRecords(1000, t, 2), Options{})
 	}
-	await(r, pair, 2000)
-	await(r, alone, 2000)
+	awaitRecords(r, pair, 2000)
+	awaitRecords(r, alone, 2000)
 	for _, m := range append(pair, alone...) {
 		m.leave(r)
 	}
-	r.Same("what the pair read", sorted(texts(total(r, pair))), sorted(want))
-	r.Same("what the other read", sorted(texts(total(r, alone))), sorted(want))
+	r.Same("what the pair read", sorted(recordValues(recordsReadByAll(r, pair))), sorted(want))
+	r.Same("what the other read", sorted(recordValues(recordsReadByAll(r, alone))), sorted(want))
 	for _, g := range []string{"pair", "alone"} {
 		for _, t := range topics {
 			for p := range 2 {
@@ -323,38 +325,38 @@ func group(c Client, r *Run) {
 	}
 }
 
-func movingPartitionsScript(c Client, r *Run, protocol string) {
+func rebalanceScript(c Client, r *Run, protocol string) {
 	topic, name := r.Name("moving"), r.Name(protocol)
 	r.Must(c.CreateTopic(topic, 4, nil))
 	every := []string{topic + "/0", topic + "/1", topic + "/2", topic + "/3"}
 
-	first := join(r, c, name, []string{topic}, protocol)
+	first := joinGroup(r, c, name, []string{topic}, protocol)
 	awaitBalanced(r, []*member{first}, every)
 	produce(r, c, topic, numberedRecords(200, "one", 4), Options{})
-	await(r, []*member{first}, 200)
+	awaitRecords(r, []*member{first}, 200)
 
-	second := join(r, c, name, []string{topic}, protocol)
+	second := joinGroup(r, c, name, []string{topic}, protocol)
 	both := []*member{first, second}
 	awaitBalanced(r, both, every)
 	r.Same("partitions of the first", len(first.ownedPartitions()), 2)
 	produce(r, c, topic, numberedRecords(200, "two", 4), Options{})
-	await(r, both, 400)
+	awaitRecords(r, both, 400)
 	r.Same("records of the second", len(second.recordsRead(r)), 100)
 
 	first.leave(r)
 	awaitBalanced(r, []*member{second}, every)
 	produce(r, c, topic, numberedRecords(200, "three", 4), Options{})
-	await(r, both, 600)
+	awaitRecords(r, both, 600)
 	second.leave(r)
 
 	var want []string
 	for _, w := range []string{"one", "two", "three"} {
-		want = append(want, texts(numberedRecords(200, w, 4))...)
+		want = append(want, recordValues(numberedRecords(200, w, 4))...)
 	}
-	r.Same("what was read", sorted(texts(total(r, both))), sorted(want))
+	r.Same("what was read", sorted(recordValues(recordsReadByAll(r, both))), sorted(want))
 	for p := range 4 {
 		for _, m := range both {
-			mine := offsetsOf(in(p, m.recordsRead(r)))
+			mine := offsetsOf(recordsInPartition(p, m.recordsRead(r)))
 			r.Same(fmt.Sprintf("order in partition %d", p), mine, sorted(mine))
 		}
 		at, err := c.Committed(name, topic, p)
@@ -363,7 +365,7 @@ func movingPartitionsScript(c Client, r *Run, protocol string) {
 	}
 }
 
-func resume(c Client, r *Run) {
+func resumeFromCommitScript(c Client, r *Run) {
 	topic, name := r.Name("resume"), r.Name("resume")
 	r.Must(c.CreateTopic(topic, 1, nil))
 	produce(r, c, topic, numberedRecords(100, "r", 1), Options{})
@@ -379,10 +381,10 @@ func resume(c Client, r *Run) {
 		return got
 	}
 	r.Same("first offset", part(37, 37)[0].Offset, int64(0))
-	r.Same("what came after", texts(part(63, 100)), texts(numberedRecords(100, "r", 1)[37:]))
+	r.Same("what came after", recordValues(part(63, 100)), recordValues(numberedRecords(100, "r", 1)[37:]))
 }
 
-func offsets(c Client, r *Run) {
+func offsetsScript(c Client, r *Run) {
 	topic := r.Name("offsets")
 	r.Must(c.CreateTopic(topic, 1, nil))
 	const start = 1_700_000_000_000
@@ -411,10 +413,10 @@ func offsets(c Client, r *Run) {
 	r.Must(err)
 	got := pollRecords(r, reader, 8, topic+" from offset 12")
 	r.Must(reader.Close())
-	r.Same("records from offset 12", texts(got), texts(records[12:]))
+	r.Same("records from offset 12", recordValues(got), recordValues(records[12:]))
 }
 
-func idempotent(c Client, r *Run) {
+func idempotentProducerScript(c Client, r *Run) {
 	r.Must(c.Has("idempotent"))
 	topic := r.Name("idempotent")
 	r.Must(c.CreateTopic(topic, 2, nil))
@@ -430,18 +432,18 @@ func idempotent(c Client, r *Run) {
 		r.Must(err)
 	}
 	r.Must(p.Close())
-	got := read(r, c, topic, 5000, 2, false)
+	got := readTopic(r, c, topic, 5000, 2, false)
 	r.Same("records", len(got), 5000)
 	for partition := range 2 {
 		want := make([]int64, 2500)
 		for i := range want {
 			want[i] = int64(2*i + partition)
 		}
-		r.Same(fmt.Sprintf("partition %d", partition), numbers(r, in(partition, got)), want)
+		r.Same(fmt.Sprintf("partition %d", partition), parseIntValues(r, recordsInPartition(partition, got)), want)
 	}
 }
 
-func admin(c Client, r *Run) {
+func adminScript(c Client, r *Run) {
 	r.Must(c.Has("admin"))
 	topic, name := r.Name("admin"), r.Name("admin")
 	r.Must(c.CreateTopic(topic, 2, map[string]string{"retention.ms": "86400001"}))
@@ -464,15 +466,15 @@ func admin(c Client, r *Run) {
 	r.Until("four partitions", 10*time.Second, partitions(4))
 
 	produce(r, c, topic, numberedRecords(10, "a", 1), Options{})
-	left := count(0, 10)
+	left := offsetRange(0, 10)
 	if r.Part("delete records", c.DeleteRecords(topic, 0, 4)) {
 		left = left[4:]
 		begin, end, err := c.Offsets(topic, 0)
 		r.Must(err)
 		r.Same("beginning and end after the deletion", []int64{begin, end}, []int64{4, 10})
 	}
-	m := join(r, c, name, []string{topic}, "classic")
-	await(r, []*member{m}, len(left))
+	m := joinGroup(r, c, name, []string{topic}, "classic")
+	awaitRecords(r, []*member{m}, len(left))
 	m.leave(r)
 	r.Same("records that are left", offsetsOf(m.recordsRead(r)), left)
 	listed := func() bool { list, err := c.Groups(); r.Must(err); return slices.Contains(list, name) }

@@ -2,8 +2,9 @@ package script
 
 import "slices"
 
-// transactions commits and aborts transactions, commits offsets in one, and fences a producer.
-func transactions(c Client, r *Run) {
+// transactionsScript tests committing and aborting transactions, committing offsets within a
+// transaction, and fencing a producer.
+func transactionsScript(c Client, r *Run) {
 	r.Must(c.Has("transactions"))
 	source, topic, name := r.Name("txn-in"), r.Name("txn-out"), r.Name("txn")
 	r.Must(c.CreateTopic(source, 1, nil))
@@ -24,13 +25,13 @@ func transactions(c Client, r *Run) {
 	send(p, numberedRecords(10, "aborted", 1))
 	r.Must(p.Abort())
 
-	committed := texts(numberedRecords(10, "committed", 1))
-	everything := append(slices.Clone(committed), texts(numberedRecords(10, "aborted", 1))...)
-	out := transactionOffsets(c, r, p, send, source, name)
+	committed := recordValues(numberedRecords(10, "committed", 1))
+	everything := append(slices.Clone(committed), recordValues(numberedRecords(10, "aborted", 1))...)
+	out := checkTransactionalOffsets(c, r, p, send, source, name)
 	committed = append(committed, out...)
 	everything = append(append(everything, out...), "aborted-too-0")
-	r.Same("read committed", texts(read(r, c, topic, len(committed), 1, true)), committed)
-	r.Same("read uncommitted", texts(read(r, c, topic, len(everything), 1, false)), everything)
+	r.Same("read committed", recordValues(readTopic(r, c, topic, len(committed), 1, true)), committed)
+	r.Same("read uncommitted", recordValues(readTopic(r, c, topic, len(everything), 1, false)), everything)
 
 	r.Waits("a second producer with the same id")
 	second, err := c.Producer(Options{TransactionalID: name})
@@ -56,12 +57,12 @@ func transactions(c Client, r *Run) {
 	r.Must(second.Close())
 	_ = p.Close() // It may return the fencing error again.
 	committed = append(committed, "second-0")
-	r.Same("read committed at last", texts(read(r, c, topic, len(committed), 1, true)), committed)
+	r.Same("read committed at last", recordValues(readTopic(r, c, topic, len(committed), 1, true)), committed)
 }
 
-// transactionOffsets commits offsets of a group in a committed and in an aborted transaction,
-// and returns the records of the first one.
-func transactionOffsets(c Client, r *Run, p Producer, send func(Producer, []Record), source, name string) []string {
+// checkTransactionalOffsets sends a group's offsets in two transactions, one committed and one
+// aborted. It returns the record values of the committed transaction.
+func checkTransactionalOffsets(c Client, r *Run, p Producer, send func(Producer, []Record), source, name string) []string {
 	at := func() int64 {
 		offset, err := c.Committed(name, source, 0)
 		r.Must(err)
@@ -84,11 +85,11 @@ func transactionOffsets(c Client, r *Run, p Producer, send func(Producer, []Reco
 	r.Waits("an aborted transaction with offsets")
 	m, err = c.Member(name, []string{source}, "classic")
 	r.Must(err)
-	r.Same("where the group went on", offsetsOf(pollRecords(r, m, 3, source)), count(7, 10))
+	r.Same("where the group went on", offsetsOf(pollRecords(r, m, 3, source)), offsetRange(7, 10))
 	send(p, numberedRecords(1, "aborted-too", 1))
 	r.Must(p.SendOffset(m, name, source, 0, 10))
 	r.Must(p.Abort())
 	r.Must(m.Close())
 	r.Same("offset after the abort", at(), int64(7))
-	return texts(out)
+	return recordValues(out)
 }

@@ -2,13 +2,13 @@
 //
 //	moldau-compat --bootstrap HOST:PORT [--area AREA] [--case ID] [--against HOST:PORT] [--format table|json|junit|html] [--restart COMMAND]
 //
-// It plays the scenarios of package compat against the broker. It prints the scenarios that did
-// not pass and a percentage for each area. With --against it also plays them against a second
-// broker and prints only the differences. The exit code is 1 if a scenario failed or differs, and
-// 2 if the command line is wrong or a broker cannot be reached.
+// The command runs the scenarios of package compat against the broker. It prints the scenarios
+// that did not pass, and the pass rate of each area. With --against it also runs them against
+// a second broker and prints only the differences. The exit code is 1 if a scenario failed or
+// differs, and 2 if the command line is invalid or a broker is unreachable.
 //
-// If the broker is one of a cluster, all coordinators of groups and transactions move to it for
-// the run. Use a cluster that is meant for tests.
+// If the broker is part of a cluster, all group and transaction coordinators are moved to that
+// broker during the run, so use only a test cluster.
 package main
 
 import (
@@ -37,10 +37,10 @@ func main() {
 	os.Exit(code)
 }
 
-// errFailed stands for failures that are already printed.
+// errFailed signals that scenarios failed and that the details have already been printed.
 var errFailed = errors.New("scenarios failed")
 
-// options has the flags.
+// options holds the command-line flags.
 type options struct {
 	bootstrap, against, format string
 	name, againstName          string
@@ -102,7 +102,7 @@ func (o options) runScenarios(ctx context.Context, out, progress io.Writer) erro
 	case len(scenarios) == 0:
 		return errors.New("no scenario matches --area and --case; --list prints all")
 	case o.list:
-		return list(out, scenarios)
+		return listScenarios(out, scenarios)
 	case o.bootstrap == "":
 		return errors.New("--bootstrap HOST:PORT is required")
 	case o.release != "" && !compat.ValidRelease(o.release):
@@ -110,7 +110,7 @@ func (o options) runScenarios(ctx context.Context, out, progress io.Writer) erro
 	case !slices.Contains([]string{"table", "json", "junit", "html"}, o.format):
 		return fmt.Errorf("--format %s: want table, json, junit or html", o.format)
 	}
-	report, err := o.runner(o.name, o.bootstrap, o.restart, o.stop, progress).Run(ctx, scenarios)
+	report, err := o.newRunner(o.name, o.bootstrap, o.restart, o.stop, progress).Run(ctx, scenarios)
 	if err != nil {
 		if report != nil { // The results so far may explain the error.
 			err = errors.Join(err, report.WriteTable(progress))
@@ -118,11 +118,11 @@ func (o options) runScenarios(ctx context.Context, out, progress io.Writer) erro
 		return err
 	}
 	if o.against != "" {
-		other, err := o.runner(o.againstName, o.against, o.againstRestart, o.againstStop, progress).Run(ctx, scenarios)
+		other, err := o.newRunner(o.againstName, o.against, o.againstRestart, o.againstStop, progress).Run(ctx, scenarios)
 		if err != nil {
 			return err
 		}
-		return o.differences(out, report, other)
+		return o.printDifferences(out, report, other)
 	}
 	write := map[string]func(io.Writer) error{"table": report.WriteTable, "json": report.WriteJSON, "junit": report.WriteJUnit, "html": func(w io.Writer) error { return report.WriteHTML(w, nil) }}[o.format]
 	if err := write(out); err != nil {
@@ -142,7 +142,7 @@ func (o options) selectScenarios(all []compat.Scenario) []compat.Scenario {
 	})
 }
 
-func list(out io.Writer, scenarios []compat.Scenario) error {
+func listScenarios(out io.Writer, scenarios []compat.Scenario) error {
 	for _, s := range scenarios {
 		if _, err := fmt.Fprintf(out, "%s\n    %s%s\n", s.ID, s.Says, formatSince(s)); err != nil {
 			return err
@@ -151,7 +151,8 @@ func list(out io.Writer, scenarios []compat.Scenario) error {
 	return nil
 }
 
-// formatSince formats the first Kafka release that behaves as a scenario says.
+// formatSince formats the note "(since Kafka X)", where X is the first release with the
+// behavior that the scenario expects.
 func formatSince(s compat.Scenario) string {
 	if s.Since == "" {
 		return ""
@@ -159,13 +160,13 @@ func formatSince(s compat.Scenario) string {
 	return " (since Kafka " + s.Since + ")"
 }
 
-func (o options) runner(name, addr, restart, stop string, progress io.Writer) compat.Runner {
+func (o options) newRunner(name, addr, restart, stop string, progress io.Writer) compat.Runner {
 	r := compat.Runner{Name: name, Bootstrap: addr, Parallel: o.parallel, Strict: o.strict, Quick: o.quick, FailFast: o.failFast, Release: o.release}
 	if restart != "" {
-		r.Restart = func(ctx context.Context) error { return shell(ctx, restart) }
+		r.Restart = func(ctx context.Context) error { return runShellCommand(ctx, restart) }
 	}
 	if stop != "" {
-		r.Stop = func(ctx context.Context) error { return shell(ctx, stop) }
+		r.Stop = func(ctx context.Context) error { return runShellCommand(ctx, stop) }
 	}
 	if f, ok := progress.(*os.File); ok {
 		if info, err := f.Stat(); err == nil && info.Mode()&os.ModeCharDevice != 0 {
@@ -180,8 +181,8 @@ func (o options) runner(name, addr, restart, stop string, progress io.Writer) co
 	return r
 }
 
-// shell runs a shell command. The error contains the command's output.
-func shell(ctx context.Context, command string) error {
+// runShellCommand runs a shell command. The error contains the command's output.
+func runShellCommand(ctx context.Context, command string) error {
 	cmd := exec.CommandContext(ctx, "sh", "-c", command)
 	var printed bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &printed, &printed
@@ -192,7 +193,7 @@ func shell(ctx context.Context, command string) error {
 	return nil
 }
 
-func (o options) differences(out io.Writer, here, there *compat.Report) error {
+func (o options) printDifferences(out io.Writer, here, there *compat.Report) error {
 	ds := here.Differences(there)
 	var err error
 	switch o.format {

@@ -19,7 +19,7 @@ type Cutter struct {
 	dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	ctx  context.Context //nolint:containedctx // The scenario's context, for clients that dial without one.
 	Left atomic.Int32    // How many connections to break.
-	Cuts atomic.Int32    // How many it has broken.
+	Cuts atomic.Int32    // How many connections have been broken.
 }
 
 // NewCutter returns a Cutter that breaks no connection until Left is set.
@@ -41,8 +41,8 @@ func (c *Cutter) Dial(network, addr string) (net.Conn, error) {
 	return c.DialContext(ctx, network, addr)
 }
 
-// cutConn is a connection that breaks instead of returning the response to a Produce request,
-// while its cutter has connections left to break.
+// cutConn is a connection that fails instead of returning the response to a Produce request,
+// as long as Cutter.Left is positive.
 type cutConn struct {
 	net.Conn
 	cutter *Cutter
@@ -53,7 +53,8 @@ type cutConn struct {
 	rest    int    // The number of bytes of the current request that are not written yet.
 }
 
-// Write finds the API key of each request, also if the request is written in pieces.
+// Write forwards b and parses the API key of each request, even if the request is split across
+// several writes.
 func (c *cutConn) Write(b []byte) (int, error) {
 	c.mu.Lock()
 	for in := b; len(in) > 0; {

@@ -1,4 +1,4 @@
-// Package client makes clients for scenarios: franz-go, and sarama as several releases. Their
-// timers are short, so that scenarios do not wait for them, and their connections can be
-// broken on purpose.
+// Package client creates franz-go and sarama clients for scenarios; sarama can be configured
+// for several Kafka releases. The clients use short timeouts and intervals to keep scenarios
+// fast, and their connections can be broken on purpose.
 package client

@@ -64,7 +64,7 @@ type Holding struct {
 	held, revoked []int32 // Partitions of one topic.
 }
 
-func (h *Holding) assigned(_ context.Context, _ *kgo.Client, more map[string][]int32) {
+func (h *Holding) onPartitionsAssigned(_ context.Context, _ *kgo.Client, more map[string][]int32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, ps := range more {
@@ -73,7 +73,7 @@ func (h *Holding) assigned(_ context.Context, _ *kgo.Client, more map[string][]i
 	slices.Sort(h.held)
 }
 
-func (h *Holding) gone(_ context.Context, _ *kgo.Client, less map[string][]int32) {
+func (h *Holding) onPartitionsRevoked(_ context.Context, _ *kgo.Client, less map[string][]int32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, ps := range less {
@@ -83,7 +83,7 @@ func (h *Holding) gone(_ context.Context, _ *kgo.Client, less map[string][]int32
 	slices.Sort(h.revoked)
 }
 
-// Now returns copies of both lists.
+// Now returns copies of the lists of currently owned partitions and of revoked partitions.
 func (h *Holding) Now() (held, revoked []int32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -95,7 +95,7 @@ func (h *Holding) Opts(group, topic string, more ...kgo.Opt) []kgo.Opt {
 	return append([]kgo.Opt{
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(),
 		kgo.HeartbeatInterval(200 * time.Millisecond), kgo.SessionTimeout(10 * time.Second),
-		kgo.OnPartitionsAssigned(h.assigned), kgo.OnPartitionsRevoked(h.gone), kgo.OnPartitionsLost(h.gone),
+		kgo.OnPartitionsAssigned(h.onPartitionsAssigned), kgo.OnPartitionsRevoked(h.onPartitionsRevoked), kgo.OnPartitionsLost(h.onPartitionsRevoked),
 	}, more...)
 }
 

@@ -13,13 +13,14 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// SaramaUser makes clients of sarama that behave as one release of Kafka's clients.
+// SaramaUser creates sarama clients that use the protocol versions of one Kafka release.
 type SaramaUser struct {
 	T       *scenario.T
 	Release sarama.KafkaVersion
 }
 
-// SaramaReleases are an old, a middle and a new release.
+// SaramaReleases lists the Kafka releases that sarama is configured for in scenarios: an old,
+// an intermediate and a recent one.
 var SaramaReleases = []sarama.KafkaVersion{sarama.V1_0_0_0, sarama.V2_8_0_0, sarama.V4_0_0_0}
 
 // Config returns a configuration with short timers.
@@ -49,7 +50,7 @@ func (s *SaramaUser) NoError(what string, err error) {
 	}
 }
 
-// AtEnd closes something at the end of the scenario.
+// AtEnd calls closing at the end of the scenario and ignores its error.
 func (s *SaramaUser) AtEnd(closing func() error) { s.T.Cleanup(func() { _ = closing() }) }
 
 // Seed returns the bootstrap address.
@@ -148,13 +149,13 @@ func (s *SaramaUser) Member(group, topic string) *SaramaMember {
 
 // Setup implements sarama.ConsumerGroupHandler. It records the assigned partitions.
 func (m *SaramaMember) Setup(session sarama.ConsumerGroupSession) error {
-	return m.set(session)
+	return m.setSession(session)
 }
 
 // Cleanup implements sarama.ConsumerGroupHandler.
-func (m *SaramaMember) Cleanup(sarama.ConsumerGroupSession) error { return m.set(nil) }
+func (m *SaramaMember) Cleanup(sarama.ConsumerGroupSession) error { return m.setSession(nil) }
 
-func (m *SaramaMember) set(session sarama.ConsumerGroupSession) error {
+func (m *SaramaMember) setSession(session sarama.ConsumerGroupSession) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.session, m.held = session, 0
@@ -178,14 +179,14 @@ func (m *SaramaMember) ConsumeClaim(session sarama.ConsumerGroupSession, claim s
 	return nil
 }
 
-// holds returns how many partitions the member owns.
-func (m *SaramaMember) holds() int {
+// ownedPartitionCount returns how many partitions the member owns.
+func (m *SaramaMember) ownedPartitionCount() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.held
 }
 
-// Commit commits the offsets behind the records.
+// Commit marks the records as consumed and commits the resulting offsets.
 func (m *SaramaMember) Commit(records []*sarama.ConsumerMessage) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -200,16 +201,16 @@ func (s *SaramaUser) Hold(members []*SaramaMember, want ...int) {
 	s.T.Until(fmt.Sprint("members to own ", want, " partitions"), func() bool {
 		var have []int
 		for _, m := range members {
-			have = append(have, m.holds())
-			s.checkFailed(m)
+			have = append(have, m.ownedPartitionCount())
+			s.failOnMemberError(m)
 		}
 		slices.Sort(have)
 		return slices.Equal(have, want)
 	})
 }
 
-// checkFailed fails the scenario if the member has failed.
-func (s *SaramaUser) checkFailed(m *SaramaMember) {
+// failOnMemberError fails the scenario if the member has failed.
+func (s *SaramaUser) failOnMemberError(m *SaramaMember) {
 	select {
 	case err := <-m.fail:
 		s.T.Fatalf("a member: %v", err)

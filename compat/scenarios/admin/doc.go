@@ -1,10 +1,10 @@
-// Package admin has the scenarios of the area admin: elections, reassignments and resources
-// with configs.
+// Package admin contains the scenarios for leader elections, partition reassignments and
+// config resources.
 package admin
 
 import "slices"
 
-// All has the scenarios of this area.
+// All lists all scenarios of this package.
 var All = slices.Concat(
 	electScenarios,
 	reassignScenarios,

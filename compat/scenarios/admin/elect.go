@@ -14,12 +14,12 @@ import (
 // electScenarios test ElectLeaders.
 var electScenarios = []scenario.Scenario{
 	{ID: "admin.elect.not-needed", Says: "ElectLeaders returns ELECTION_NOT_NEEDED for a partition whose preferred leader leads, and leaves it out if the request names no partitions.", Refs: []string{"KIP-460"}, Run: electNotNeeded},
-	{ID: "admin.elect.unknown", Says: "ElectLeaders returns UNKNOWN_TOPIC_OR_PARTITION for a partition that does not exist.", Refs: []string{"KIP-460"}, Run: electUnknown},
-	{ID: "admin.elect.type", Says: "ElectLeaders returns INVALID_REQUEST for an unknown type of election, at the top and for each partition.", Refs: []string{"KIP-460"}, Run: electType},
-	{ID: "admin.elect.whole-answer", Says: "In every version ElectLeaders returns a code and a message for each partition.", Refs: []string{"KIP-460"}, Run: electAnswers},
+	{ID: "admin.elect.unknown", Says: "ElectLeaders returns UNKNOWN_TOPIC_OR_PARTITION for a partition that does not exist.", Refs: []string{"KIP-460"}, Run: electUnknownPartition},
+	{ID: "admin.elect.type", Says: "ElectLeaders returns INVALID_REQUEST for an unknown type of election, at the top and for each partition.", Refs: []string{"KIP-460"}, Run: electRejectsUnknownType},
+	{ID: "admin.elect.whole-answer", Says: "In every version ElectLeaders returns a code and a message for each partition.", Refs: []string{"KIP-460"}, Run: checkElectLeadersResponse},
 }
 
-func elect(t *scenario.T, version int16, kind int8, topics map[string][]int32) *kmsg.ElectLeadersResponse {
+func electLeaders(t *scenario.T, version int16, kind int8, topics map[string][]int32) *kmsg.ElectLeadersResponse {
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.ElectionType = kind
 	for name, partitions := range topics {
@@ -37,7 +37,7 @@ func electNotNeeded(t *scenario.T) {
 			if v == 0 && kind > 0 {
 				continue
 			}
-			resp := elect(t, v, kind, map[string][]int32{topic: {0, 1}})
+			resp := electLeaders(t, v, kind, map[string][]int32{topic: {0, 1}})
 			t.OK("elect", resp.ErrorCode)
 			rt := scenario.One(t, "topics", resp.Topics)
 			scenario.Equal(t, "partitions", len(rt.Partitions), 2)
@@ -45,7 +45,7 @@ func electNotNeeded(t *scenario.T) {
 				t.Code(fmt.Sprint("partition ", p.Partition), p.ErrorCode, kerr.ElectionNotNeeded)
 			}
 		}
-		resp := elect(t, v, 0, nil)
+		resp := electLeaders(t, v, 0, nil)
 		t.OK("elect all", resp.ErrorCode)
 		for _, rt := range resp.Topics {
 			if rt.Topic == topic {
@@ -55,37 +55,37 @@ func electNotNeeded(t *scenario.T) {
 	})
 }
 
-func electUnknown(t *scenario.T) {
+func electUnknownPartition(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.ElectLeaders, 0, 2, func(v int16) {
 		for name, partition := range map[string]int32{topic: 7, t.Name("missing"): 0} {
-			resp := elect(t, v, 0, map[string][]int32{name: {partition}})
+			resp := electLeaders(t, v, 0, map[string][]int32{name: {partition}})
 			p := scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions)
 			t.Code(name, p.ErrorCode, kerr.UnknownTopicOrPartition)
 		}
 	})
 }
 
-func electType(t *scenario.T) {
+func electRejectsUnknownType(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.ElectLeaders, 1, 2, func(v int16) {
 		for _, name := range []string{topic, t.Name("missing")} {
-			resp := elect(t, v, 2, map[string][]int32{name: {0}})
+			resp := electLeaders(t, v, 2, map[string][]int32{name: {0}})
 			t.Code("elect", resp.ErrorCode, kerr.InvalidRequest)
 			p := scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions)
 			t.Code("partition", p.ErrorCode, kerr.InvalidRequest)
 			t.Contains("message", p.ErrorMessage, "2")
 		}
-		resp := elect(t, v, 2, nil)
+		resp := electLeaders(t, v, 2, nil)
 		t.Code("elect all", resp.ErrorCode, kerr.InvalidRequest)
 		scenario.Equal(t, "topics", len(resp.Topics), 0)
 	})
 }
 
-func electAnswers(t *scenario.T) {
+func checkElectLeadersResponse(t *scenario.T) {
 	topic, missing := t.Topic(2), t.Name("missing")
 	t.Each(kmsg.ElectLeaders, 0, 2, func(v int16) {
-		got := elect(t, v, 0, map[string][]int32{topic: {0, 2, -1}, missing: {0}})
+		got := electLeaders(t, v, 0, map[string][]int32{topic: {0, 2, -1}, missing: {0}})
 		answered := func(n int32, e *kerr.Error, says string) kmsg.ElectLeadersResponseTopicPartition {
 			return kmsg.ElectLeadersResponseTopicPartition{Partition: n, ErrorCode: e.Code, ErrorMessage: &says}
 		}

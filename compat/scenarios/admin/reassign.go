@@ -12,11 +12,11 @@ import (
 
 // reassignScenarios test reassignments.
 var reassignScenarios = []scenario.Scenario{
-	{ID: "admin.reassign.none", Says: "Without a reassignment none is listed and none can be cancelled.", Refs: []string{"KIP-455"}, Run: reassignNone},
+	{ID: "admin.reassign.none", Says: "Without a reassignment none is listed and none can be cancelled.", Refs: []string{"KIP-455"}, Run: noReassignmentInProgress},
 	{ID: "admin.reassign.errors", Says: "Reassignments to unknown brokers, of unknown topics or to no replicas are rejected.", Refs: []string{"KIP-455"}, Run: reassignErrors},
-	{ID: "admin.reassign.same", Says: "A reassignment to the current replicas is complete at once.", Refs: []string{"KIP-455"}, Run: reassignSame},
-	{ID: "admin.reassign.factor", Says: "From version 1 a request can forbid a change of the replication factor, and the response repeats this flag.", Refs: []string{"KIP-860"}, Since: "4.1", Run: reassignFactor},
-	{ID: "admin.reassign.whole-answer", Says: "AlterPartitionReassignments returns a code and a message for each partition; ListPartitionReassignments returns the running ones.", Refs: []string{"KIP-455"}, Run: reassignAnswers},
+	{ID: "admin.reassign.same", Says: "A reassignment to the current replicas is complete at once.", Refs: []string{"KIP-455"}, Run: reassignToSameReplicas},
+	{ID: "admin.reassign.factor", Says: "From version 1 a request can forbid a change of the replication factor, and the response repeats this flag.", Refs: []string{"KIP-860"}, Since: "4.1", Run: reassignReplicationFactorFlag},
+	{ID: "admin.reassign.whole-answer", Says: "AlterPartitionReassignments returns a code and a message for each partition; ListPartitionReassignments returns the running ones.", Refs: []string{"KIP-455"}, Run: checkReassignResponses},
 }
 
 func reassign(t *scenario.T, version int16, topic string, partition int32, replicas []int32) int16 {
@@ -32,7 +32,7 @@ func reassign(t *scenario.T, version int16, topic string, partition int32, repli
 	return scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions).ErrorCode
 }
 
-func reassignNone(t *scenario.T) {
+func noReassignmentInProgress(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
 		t.Code("cancel", reassign(t, v, topic, 0, nil), kerr.NoReassignmentInProgress)
@@ -64,7 +64,7 @@ func reassignErrors(t *scenario.T) {
 	})
 }
 
-func reassignSame(t *scenario.T) {
+func reassignToSameReplicas(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
 		t.OK("reassign", reassign(t, v, topic, 0, t.Replicas()))
@@ -72,7 +72,7 @@ func reassignSame(t *scenario.T) {
 	})
 }
 
-func reassignFactor(t *scenario.T) {
+func reassignReplicationFactorFlag(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.AlterPartitionAssignments, 1, 1, func(v int16) {
 		for _, may := range []bool{true, false} {
@@ -97,7 +97,7 @@ func reassignFactor(t *scenario.T) {
 	})
 }
 
-func reassignAnswers(t *scenario.T) {
+func checkReassignResponses(t *scenario.T) {
 	topic, missing := t.Topic(2), t.Name("missing")
 	t.Each(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()

@@ -9,12 +9,12 @@ import (
 
 // refusedScenarios test requests that a single broker without an authorizer rejects.
 var refusedScenarios = []scenario.Scenario{
-	{ID: "admin.unregister.unknown", Says: "UnregisterBroker returns BROKER_ID_NOT_REGISTERED for a broker that is not registered.", Refs: []string{"KIP-631"}, Run: unregisterUnknown},
+	{ID: "admin.unregister.unknown", Says: "UnregisterBroker returns BROKER_ID_NOT_REGISTERED for a broker that is not registered.", Refs: []string{"KIP-631"}, Run: unregisterUnknownBroker},
 	{ID: "admin.move-log-dir.errors", Says: "AlterReplicaLogDirs returns LOG_DIR_NOT_FOUND for a directory that is not a log directory.", Refs: []string{"KIP-113"}, Run: moveLogDir},
 	{ID: "admin.acls.disabled", Says: "Without an authorizer CreateAcls and DeleteAcls return SECURITY_DISABLED for each ACL.", Run: changeACLs},
 }
 
-func unregisterUnknown(t *scenario.T) {
+func unregisterUnknownBroker(t *scenario.T) {
 	t.Each(kmsg.UnregisterBroker, 0, 0, func(v int16) {
 		req := kmsg.NewPtrUnregisterBrokerRequest()
 		req.BrokerID = 4711

@@ -11,13 +11,14 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// resourcesScenarios test resources with configs, except topics and brokers.
+// resourcesScenarios test config resources other than topics and brokers: groups, client
+// metrics and loggers.
 var resourcesScenarios = []scenario.Scenario{
-	{ID: "admin.config-resources", Says: "ListConfigResources returns topics, brokers and groups that have configs; version 0 returns only client metrics.", Refs: []string{"KIP-1142"}, Since: "4.1", Run: configResources},
-	{ID: "admin.config-resources.groups", Says: "ListConfigResources returns a group after the group got a config.", Refs: []string{"KIP-1142"}, Since: "4.1", Run: configResourcesGroups},
-	{ID: "admin.client-metrics", Says: "Subscriptions to client metrics are a resource type with configs of their own.", Refs: []string{"KIP-714"}, Since: "3.7", Run: clientMetrics},
+	{ID: "admin.config-resources", Says: "ListConfigResources returns topics, brokers and groups that have configs; version 0 returns only client metrics.", Refs: []string{"KIP-1142"}, Since: "4.1", Run: checkListedConfigResources},
+	{ID: "admin.config-resources.groups", Says: "ListConfigResources returns a group after the group got a config.", Refs: []string{"KIP-1142"}, Since: "4.1", Run: configResourcesIncludeGroups},
+	{ID: "admin.client-metrics", Says: "Subscriptions to client metrics are a resource type with configs of their own.", Refs: []string{"KIP-714"}, Since: "3.7", Run: alterClientMetricsConfigs},
 	{ID: "admin.loggers.alter", Says: "The level of a logger can be set but not appended to.", Refs: []string{"KIP-412"}, Alone: true, Run: alterLoggers},
-	{ID: "admin.config-resources.whole-answer", Says: "ListConfigResources returns types and names, and rejects unknown types.", Refs: []string{"KIP-1142"}, Since: "4.1", Run: configResourceAnswers},
+	{ID: "admin.config-resources.whole-answer", Says: "ListConfigResources returns types and names, and rejects unknown types.", Refs: []string{"KIP-1142"}, Since: "4.1", Run: checkListConfigResourcesResponse},
 }
 
 // listConfigResources returns the names of resources by type, and the error code.
@@ -38,7 +39,7 @@ func listConfigResources(t *scenario.T, version int16, kinds ...kmsg.ConfigResou
 	return got, resp.ErrorCode
 }
 
-func configResources(t *scenario.T) {
+func checkListedConfigResources(t *scenario.T) {
 	topic := t.Topic(1)
 	metrics := t.Name("metrics")
 	newest := t.Newest(kmsg.IncrementalAlterConfigs, 1)
@@ -62,7 +63,7 @@ func configResources(t *scenario.T) {
 		}
 		for kind, name := range here {
 			t.Until("the created topic", func() bool { return slices.Contains(listed(v)[kind], name) })
-			alone := listed(v, kind, kind) // The request names the type twice, the response has it once.
+			alone := listed(v, kind, kind) // A type that is requested twice is returned only once.
 			scenario.Equal(t, "kinds", len(alone), 1)
 			times := 0
 			for _, n := range alone[kind] {
@@ -81,7 +82,7 @@ func configResources(t *scenario.T) {
 	})
 }
 
-func configResourcesGroups(t *scenario.T) {
+func configResourcesIncludeGroups(t *scenario.T) {
 	const kind = kmsg.ConfigResourceTypeGroupConfig
 	group := t.Name("group")
 	newest := t.Newest(kmsg.IncrementalAlterConfigs, 1)
@@ -95,12 +96,13 @@ func configResourcesGroups(t *scenario.T) {
 		t.UnsetAtEnd(newest, kind, group, "consumer.session.timeout.ms")
 		t.OK("set", t.Alter(newest, kind, group, scenario.Set("consumer.session.timeout.ms", "50000")).ErrorCode)
 		t.Until("the group", there)
-		// After its last config was deleted, Kafka 4.2 returns the group until a restart, and
-		// later releases do not. So this is not tested.
+		// The result after deleting the group's last config is not tested, because it depends
+		// on the release: Kafka 4.2 keeps listing the group until a restart, and later
+		// releases do not.
 	})
 }
 
-func clientMetrics(t *scenario.T) {
+func alterClientMetricsConfigs(t *scenario.T) {
 	name := t.Name("metrics")
 	const kind = kmsg.ConfigResourceTypeClientMetrics
 	t.Each(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
@@ -134,7 +136,7 @@ func alterLoggers(t *scenario.T) {
 	})
 }
 
-func configResourceAnswers(t *scenario.T) {
+func checkListConfigResourcesResponse(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.ListConfigResources, 1, 1, func(v int16) {
 		list := func(kinds ...int8) *kmsg.ListConfigResourcesResponse {

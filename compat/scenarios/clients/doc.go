@@ -1,10 +1,10 @@
-// Package clients has the scenarios of the area clients: what users of a whole client see,
-// after many requests and retries.
+// Package clients contains end-to-end scenarios that use real client libraries. They check the
+// results that an application sees after many requests and retries.
 package clients
 
 import "slices"
 
-// All has the scenarios of this area.
+// All lists all scenarios of this package.
 var All = slices.Concat(
 	franzgoScenarios,
 	franzgoGroupsScenarios,

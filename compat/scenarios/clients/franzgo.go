@@ -15,19 +15,19 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario/client"
 )
 
-// franzgoScenarios test franz-go without groups.
+// franzgoScenarios test the franz-go client without consumer groups.
 var franzgoScenarios = []scenario.Scenario{
 	{ID: "clients.franz-go.codecs", Says: "franz-go reads back what it wrote with every codec: null and empty values, headers and timestamps.", Run: franzCodecs},
-	{ID: "clients.franz-go.broken-connections", Says: "A producer of franz-go writes each record once and in order, although some responses are lost with their connections.", Refs: []string{"KIP-98"}, Run: franzBroken},
-	{ID: "clients.franz-go.large", Says: "franz-go reads a record that is larger than all limits of its fetches.", Refs: []string{"KIP-74"}, Run: franzLarge},
+	{ID: "clients.franz-go.broken-connections", Says: "A producer of franz-go writes each record once and in order, although some responses are lost with their connections.", Refs: []string{"KIP-98"}, Run: franzSurvivesBrokenConnections},
+	{ID: "clients.franz-go.large", Says: "franz-go reads a record that is larger than all limits of its fetches.", Refs: []string{"KIP-74"}, Run: franzReadsLargeRecord},
 	{ID: "clients.franz-go.out-of-range", Says: "A consumer of franz-go whose offset was deleted continues at the start of the log, or returns an error if it is configured so.", Run: franzOutOfRange},
-	{ID: "clients.franz-go.fenced", Says: "The second producer with a transactional id fences the first, whose records are invisible with read_committed.", Refs: []string{"KIP-98"}, Run: franzFenced},
+	{ID: "clients.franz-go.fenced", Says: "The second producer with a transactional id fences the first, whose records are invisible with read_committed.", Refs: []string{"KIP-98"}, Run: franzFencesOldProducer},
 	{ID: "clients.franz-go.exactly-once", Says: "A group of franz-go that copies a topic in transactions copies each record once, although some are aborted and one is left open.", Refs: []string{"KIP-447"}, Limit: time.Minute, Run: franzExactlyOnce},
 	{ID: "clients.franz-go.admin", Says: "The admin client of franz-go creates, changes, describes and deletes topics and groups.", Run: franzAdmin},
 }
 
-// franzWrites produces records, which must succeed.
-func franzWrites(t *scenario.T, cl *kgo.Client, records ...*kgo.Record) {
+// produceWithFranz produces records, which must succeed.
+func produceWithFranz(t *scenario.T, cl *kgo.Client, records ...*kgo.Record) {
 	if err := cl.ProduceSync(t.Context(), records...).FirstErr(); err != nil {
 		t.Fatalf("produce by franz-go: %v", err)
 	}
@@ -42,8 +42,8 @@ func numberedRecords(topic string, partitions, from, n int) (all []*kgo.Record) 
 	return all
 }
 
-// inAnyOrder fails the scenario unless both lists have the same elements in any order.
-func inAnyOrder(t *scenario.T, what string, got, want []string) {
+// checkSameElements fails the scenario unless both lists have the same elements in any order.
+func checkSameElements(t *scenario.T, what string, got, want []string) {
 	got, want = slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))
 	if slices.Equal(got, want) {
 		return
@@ -91,50 +91,50 @@ func franzCodecs(t *scenario.T) {
 				r.Timestamp = start
 			}
 		}
-		franzWrites(t, producer, sent...)
+		produceWithFranz(t, producer, sent...)
 		reader := client.Franz(t, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(sent[0].Offset)}}))
 		for i, r := range client.FranzReads(t, reader, len(sent)) {
-			scenario.Equal(t, fmt.Sprint("record ", i), franzSays(r), franzSays(sent[i]))
+			scenario.Equal(t, fmt.Sprint("record ", i), formatFranzRecord(r), formatFranzRecord(sent[i]))
 		}
 	}
 	t.Part("")
 }
 
-// franzSays formats a record. Null and empty values look different.
-func franzSays(r *kgo.Record) string {
-	out := fmt.Appendf(nil, "%d: %s %s %d", r.Offset, orNull(r.Key), orNull(r.Value), r.Timestamp.UnixMilli())
+// formatFranzRecord formats a record as text, distinguishing null values from empty ones.
+func formatFranzRecord(r *kgo.Record) string {
+	out := fmt.Appendf(nil, "%d: %s %s %d", r.Offset, quoteOrNull(r.Key), quoteOrNull(r.Value), r.Timestamp.UnixMilli())
 	for _, h := range r.Headers {
-		out = fmt.Appendf(out, " %s=%s", h.Key, orNull(h.Value))
+		out = fmt.Appendf(out, " %s=%s", h.Key, quoteOrNull(h.Value))
 	}
 	return string(out)
 }
 
-func orNull(b []byte) string {
+func quoteOrNull(b []byte) string {
 	if b == nil {
 		return "null"
 	}
 	return fmt.Sprintf("%q", b)
 }
 
-func franzBroken(t *scenario.T) {
+func franzSurvivesBrokenConnections(t *scenario.T) {
 	const n, cuts = 2000, 5
 	topic := t.Topic(1)
 	lossy := client.NewCutter(t)
 	producer := client.Franz(t, kgo.Dialer(lossy.DialContext), kgo.ProducerBatchMaxBytes(2000), kgo.RetryBackoffFn(func(int) time.Duration { return time.Millisecond }))
-	franzWrites(t, producer, numberedRecords(topic, 1, 0, 1)...)
+	produceWithFranz(t, producer, numberedRecords(topic, 1, 0, 1)...)
 	lossy.Left.Store(cuts)
-	franzWrites(t, producer, numberedRecords(topic, 1, 1, n-1)...)
+	produceWithFranz(t, producer, numberedRecords(topic, 1, 1, n-1)...)
 	scenario.Equal(t, "broken connections", lossy.Cuts.Load(), cuts)
 	reader := client.Franz(t, kgo.ConsumeTopics(topic))
 	scenario.EqualLists(t, "values", client.FranzValues(client.FranzReads(t, reader, n)), client.NumbersFrom(0, n))
 	scenario.Equal(t, "end of the log", t.EndOffset(topic), n)
 }
 
-func franzLarge(t *scenario.T) {
+func franzReadsLargeRecord(t *scenario.T) {
 	const size = 5 << 20
 	topic := t.Topic(1, fmt.Sprint("max.message.bytes=", size+1024))
 	producer := client.Franz(t, kgo.ProducerBatchMaxBytes(size+1024), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	franzWrites(t, producer, &kgo.Record{Topic: topic, Value: make([]byte, size)}, &kgo.Record{Topic: topic, Value: []byte("after")})
+	produceWithFranz(t, producer, &kgo.Record{Topic: topic, Value: make([]byte, size)}, &kgo.Record{Topic: topic, Value: []byte("after")})
 	reader := client.Franz(t, kgo.ConsumeTopics(topic), kgo.FetchMaxBytes(64<<10), kgo.FetchMaxPartitionBytes(1<<10))
 	got := client.FranzReads(t, reader, 2)
 	scenario.Equal(t, "bytes of the large record", len(got[0].Value), size)
@@ -143,7 +143,7 @@ func franzLarge(t *scenario.T) {
 
 func franzOutOfRange(t *scenario.T) {
 	topic := t.Topic(1)
-	franzWrites(t, client.Franz(t), numberedRecords(topic, 1, 0, 10)...)
+	produceWithFranz(t, client.Franz(t), numberedRecords(topic, 1, 0, 10)...)
 	t.OK("delete records", t.DeleteRecords(topic, 4).ErrorCode)
 	at := kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(2)}})
 	scenario.EqualLists(t, "values", client.FranzValues(client.FranzReads(t, client.Franz(t, at), 6)), client.NumbersFrom(4, 6))
@@ -154,7 +154,7 @@ func franzOutOfRange(t *scenario.T) {
 	}
 }
 
-func franzFenced(t *scenario.T) {
+func franzFencesOldProducer(t *scenario.T) {
 	topic, id := t.Topic(1), t.TransactionalID()
 	transactional := func() *kgo.Client {
 		cl := client.Franz(t, kgo.TransactionalID(id), kgo.TransactionTimeout(time.Minute))
@@ -167,7 +167,7 @@ func franzFenced(t *scenario.T) {
 		if err := cl.BeginTransaction(); err != nil {
 			t.Fatalf("begin: %v", err)
 		}
-		franzWrites(t, cl, &kgo.Record{Topic: topic, Value: []byte(value)})
+		produceWithFranz(t, cl, &kgo.Record{Topic: topic, Value: []byte(value)})
 	}
 	first := transactional()
 	begin(first, "by the first producer")
@@ -186,9 +186,9 @@ func franzFenced(t *scenario.T) {
 func franzExactlyOnce(t *scenario.T) {
 	const n, partitions = 300, 3
 	from, to, group, id := t.Topic(partitions), t.Topic(1), t.Group(), t.TransactionalID()
-	franzWrites(t, client.Franz(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), numberedRecords(from, partitions, 0, n)...)
+	produceWithFranz(t, client.Franz(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), numberedRecords(from, partitions, 0, n)...)
 	copied := 0
-	for session, lives := range []int{4, 6, 1 << 30} { // The first two sessions end within a transaction.
+	for session, lives := range []int{4, 6, 1 << 30} { // The first two sessions close in the middle of a transaction.
 		s, err := kgo.NewGroupTransactSession(
 			kgo.SeedBrokers(t.Addr()), kgo.Dialer(t.DialContext), kgo.MetadataMinAge(50*time.Millisecond), kgo.FetchMaxWait(100*time.Millisecond),
 			kgo.TransactionalID(id), kgo.ConsumerGroup(group), kgo.ConsumeTopics(from), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
@@ -199,16 +199,16 @@ func franzExactlyOnce(t *scenario.T) {
 		}
 		t.Cleanup(s.Close)
 		for turn := 1; turn <= lives && copied < n; turn++ {
-			copied += franzCopy(t, s, to, turn == lives, turn%3 == 0)
+			copied += copyRecordsInTransaction(t, s, to, turn == lives, turn%3 == 0)
 		}
 		s.Close()
 	}
 	reader := client.Franz(t, kgo.ConsumeTopics(to), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	inAnyOrder(t, "copied", client.FranzValues(client.FranzReads(t, reader, n)), client.NumbersFrom(0, n))
+	checkSameElements(t, "copied", client.FranzValues(client.FranzReads(t, reader, n)), client.NumbersFrom(0, n))
 }
 
-// franzCopy copies some records in a transaction and returns how many it committed.
-func franzCopy(t *scenario.T, s *kgo.GroupTransactSession, to string, leave, abort bool) int {
+// copyRecordsInTransaction copies some records in a transaction and returns how many it committed.
+func copyRecordsInTransaction(t *scenario.T, s *kgo.GroupTransactSession, to string, leave, abort bool) int {
 	polled := s.PollRecords(t.Context(), 20)
 	if err := polled.Err(); err != nil {
 		t.Fatalf("poll: %v", err)
@@ -248,7 +248,7 @@ func franzAdmin(t *scenario.T) {
 	fine("create a topic", err)
 	t.DeleteTopicAtEnd(topic)
 	t.WaitForPartitions(topic, 2)
-	franzWrites(t, client.Franz(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), numberedRecords(topic, 2, 0, 10)...)
+	produceWithFranz(t, client.Franz(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), numberedRecords(topic, 2, 0, 10)...)
 
 	more, err := admin.CreatePartitions(t.Context(), 1, topic)
 	fine("more partitions", err)

@@ -12,16 +12,16 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario/client"
 )
 
-// franzgoGroupsScenarios test groups of franz-go.
+// franzgoGroupsScenarios test consumer groups with the franz-go client.
 var franzgoGroupsScenarios = []scenario.Scenario{
 	{ID: "clients.franz-go.group", Says: "Members of a classic group of franz-go share the partitions, take over from a member that leaves, and continue at the committed offsets.", Run: func(t *scenario.T) { franzGroup(t) }},
 	{ID: "clients.franz-go.group-kip848", Says: "Members of a consumer group of franz-go (KIP-848) share the partitions, take over from a member that leaves, and continue at the committed offsets.", Refs: []string{"KIP-848"}, Since: "4.0", Slow: true, Limit: time.Minute, Run: func(t *scenario.T) {
 		t.Newest(kmsg.ConsumerGroupHeartbeat, 1)
 		franzGroup(t, kgo.ServerSideBalancer())
 	}},
-	{ID: "clients.franz-go.cooperative", Says: "In a cooperative rebalance a member of franz-go keeps reading the partitions that it keeps.", Refs: []string{"KIP-429"}, Run: franzCooperative},
-	{ID: "clients.franz-go.static", Says: "A static member of franz-go gets the same partitions after it comes back, without a rebalance for the others.", Refs: []string{"KIP-345"}, Run: franzStatic},
-	{ID: "clients.franz-go.pattern", Says: "A consumer of franz-go with a pattern reads topics that are created later.", Run: franzPattern},
+	{ID: "clients.franz-go.cooperative", Says: "In a cooperative rebalance a member of franz-go keeps reading the partitions that it keeps.", Refs: []string{"KIP-429"}, Run: franzCooperativeRebalance},
+	{ID: "clients.franz-go.static", Says: "A static member of franz-go gets the same partitions after it comes back, without a rebalance for the others.", Refs: []string{"KIP-345"}, Run: franzStaticMembership},
+	{ID: "clients.franz-go.pattern", Says: "A consumer of franz-go with a pattern reads topics that are created later.", Run: franzRegexSubscription},
 }
 
 // franzWaitForPartitions polls until each member owns the wanted number of partitions.
@@ -48,7 +48,7 @@ func franzGroup(t *scenario.T, opts ...kgo.Opt) {
 		members[client.Franz(t, h.Opts(group, topic, opts...)...)] = h
 	}
 	franzWaitForPartitions(t, members, 3, 3)
-	franzWrites(t, producer, numberedRecords(topic, partitions, 0, 60)...)
+	produceWithFranz(t, producer, numberedRecords(topic, partitions, 0, 60)...)
 	var got []string
 	t.Until("60 records for two members", func() bool {
 		for cl, h := range members {
@@ -60,7 +60,7 @@ func franzGroup(t *scenario.T, opts ...kgo.Opt) {
 		}
 		return len(got) >= 60
 	})
-	inAnyOrder(t, "records of two members", got, client.NumbersFrom(0, 60))
+	checkSameElements(t, "records of two members", got, client.NumbersFrom(0, 60))
 	for cl := range members {
 		if err := cl.CommitUncommittedOffsets(t.Context()); err != nil {
 			t.Fatalf("commit: %v", err)
@@ -72,17 +72,17 @@ func franzGroup(t *scenario.T, opts ...kgo.Opt) {
 		break
 	}
 	franzWaitForPartitions(t, members, partitions)
-	franzWrites(t, producer, numberedRecords(topic, partitions, 60, 60)...)
+	produceWithFranz(t, producer, numberedRecords(topic, partitions, 60, 60)...)
 	for cl := range members {
-		inAnyOrder(t, "records of the remaining member", client.FranzValues(client.FranzReads(t, cl, 60)), client.NumbersFrom(60, 60))
-		cl.Close() // This member has not committed.
+		checkSameElements(t, "records of the remaining member", client.FranzValues(client.FranzReads(t, cl, 60)), client.NumbersFrom(60, 60))
+		cl.Close() // This member leaves without committing its offsets.
 	}
 	again := client.Franz(t, new(client.Holding).Opts(group, topic, opts...)...)
-	inAnyOrder(t, "records after the commit", client.FranzValues(client.FranzReads(t, again, 60)), client.NumbersFrom(60, 60))
+	checkSameElements(t, "records after the commit", client.FranzValues(client.FranzReads(t, again, 60)), client.NumbersFrom(60, 60))
 	again.Close()
 }
 
-func franzCooperative(t *scenario.T) {
+func franzCooperativeRebalance(t *scenario.T) {
 	topic, group := t.Topic(6), t.Group()
 	cooperative := kgo.Balancers(kgo.CooperativeStickyBalancer())
 	first, second := new(client.Holding), new(client.Holding)
@@ -96,7 +96,7 @@ func franzCooperative(t *scenario.T) {
 	scenario.EqualLists(t, "both members own all partitions", slices.Sorted(slices.Values(append(kept, taken...))), []int32{0, 1, 2, 3, 4, 5})
 }
 
-func franzStatic(t *scenario.T) {
+func franzStaticMembership(t *scenario.T) {
 	topic, group := t.Topic(6), t.Group()
 	member := func(instance string) (*kgo.Client, *client.Holding) {
 		h := new(client.Holding)
@@ -115,7 +115,7 @@ func franzStatic(t *scenario.T) {
 	still, revokedB := holdsB.Now()
 	scenario.EqualLists(t, "partitions of the other member", still, heldByB)
 	scenario.EqualLists(t, "revoked partitions of the other member", revokedB, revokedBefore)
-	for _, cl := range []*kgo.Client{a, b} { // The group can be deleted only without members.
+	for _, cl := range []*kgo.Client{a, b} { // A group can be deleted only when it is empty.
 		cl.Close()
 	}
 	req := kmsg.NewPtrLeaveGroupRequest()
@@ -128,14 +128,14 @@ func franzStatic(t *scenario.T) {
 	t.OK("the members leave", scenario.Ask[*kmsg.LeaveGroupResponse](t, t.Newest(kmsg.LeaveGroup, 4), req).ErrorCode)
 }
 
-func franzPattern(t *scenario.T) {
+func franzRegexSubscription(t *scenario.T) {
 	prefix := t.Name("p")
 	reader := client.Franz(t, kgo.ConsumeRegex(), kgo.ConsumeTopics("^"+prefix+"-.*"), kgo.MetadataMaxAge(100*time.Millisecond))
 	producer := client.Franz(t)
 	for i := range 3 {
 		topic := fmt.Sprint(prefix, "-", i)
 		t.CreateTopic(topic, 1)
-		franzWrites(t, producer, &kgo.Record{Topic: topic, Value: []byte(topic)})
+		produceWithFranz(t, producer, &kgo.Record{Topic: topic, Value: []byte(topic)})
 		scenario.EqualLists(t, "values", client.FranzValues(client.FranzReads(t, reader, 1)), []string{topic})
 	}
 }

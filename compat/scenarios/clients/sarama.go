@@ -13,24 +13,25 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario/client"
 )
 
-// saramaScenarios test sarama. Its users choose a Kafka release, which decides the versions of
-// the requests.
+// saramaScenarios test the sarama client. sarama is configured with a Kafka release, which
+// determines the request versions that it uses.
 var saramaScenarios = []scenario.Scenario{
-	{ID: "clients.sarama.codecs", Says: "sarama reads back what it wrote with every codec: null and empty values, headers and timestamps.", Run: bySarama(saramaCodecs)},
-	{ID: "clients.sarama.broken-connections", Says: "An idempotent producer of sarama writes each record once and in order, although some responses are lost with their connections.", Refs: []string{"KIP-98"}, Run: bySarama(saramaBroken)},
-	{ID: "clients.sarama.group", Says: "Members of a group of sarama share the partitions, take over from a member that leaves, and continue at the committed offsets.", Limit: time.Minute, Run: bySarama(saramaGroup)},
-	{ID: "clients.sarama.offsets", Says: "The offset manager of sarama finds the offsets and metadata that an earlier one committed.", Run: bySarama(saramaOffsets)},
-	{ID: "clients.sarama.out-of-range", Says: "sarama returns its out-of-range error for an offset outside of the log.", Run: bySarama(saramaOutOfRange)},
-	{ID: "clients.sarama.transactions", Says: "With read_committed, consumers see the records and group offsets of committed transactions of sarama, and nothing of aborted ones.", Refs: []string{"KIP-98"}, Run: bySarama(saramaTransactions)},
-	{ID: "clients.sarama.admin", Says: "The admin client of sarama creates, changes, describes and deletes topics and groups.", Run: bySaramaAs(client.SaramaReleases[1:], saramaAdmin)}, // As 1.0 it asks in versions that Kafka 4.0 removed.
+	{ID: "clients.sarama.codecs", Says: "sarama reads back what it wrote with every codec: null and empty values, headers and timestamps.", Run: forAllSaramaReleases(saramaCodecs)},
+	{ID: "clients.sarama.broken-connections", Says: "An idempotent producer of sarama writes each record once and in order, although some responses are lost with their connections.", Refs: []string{"KIP-98"}, Run: forAllSaramaReleases(saramaSurvivesBrokenConnections)},
+	{ID: "clients.sarama.group", Says: "Members of a group of sarama share the partitions, take over from a member that leaves, and continue at the committed offsets.", Limit: time.Minute, Run: forAllSaramaReleases(saramaGroup)},
+	{ID: "clients.sarama.offsets", Says: "The offset manager of sarama finds the offsets and metadata that an earlier one committed.", Run: forAllSaramaReleases(saramaOffsets)},
+	{ID: "clients.sarama.out-of-range", Says: "sarama returns its out-of-range error for an offset outside of the log.", Run: forAllSaramaReleases(saramaOutOfRange)},
+	{ID: "clients.sarama.transactions", Says: "With read_committed, consumers see the records and group offsets of committed transactions of sarama, and nothing of aborted ones.", Refs: []string{"KIP-98"}, Run: forAllSaramaReleases(saramaTransactions)},
+	{ID: "clients.sarama.admin", Says: "The admin client of sarama creates, changes, describes and deletes topics and groups.", Run: forSaramaReleases(client.SaramaReleases[1:], saramaAdmin)}, // Skips release 1.0, for which sarama uses request versions that Kafka 4.0 removed.
 }
 
-// bySarama plays a scenario with each release.
-func bySarama(run func(s *client.SaramaUser)) func(t *scenario.T) {
-	return bySaramaAs(client.SaramaReleases, run)
+// forAllSaramaReleases returns a scenario function that calls run once for each Kafka release in
+// client.SaramaReleases.
+func forAllSaramaReleases(run func(s *client.SaramaUser)) func(t *scenario.T) {
+	return forSaramaReleases(client.SaramaReleases, run)
 }
 
-func bySaramaAs(releases []sarama.KafkaVersion, run func(s *client.SaramaUser)) func(t *scenario.T) {
+func forSaramaReleases(releases []sarama.KafkaVersion, run func(s *client.SaramaUser)) func(t *scenario.T) {
 	return func(t *scenario.T) {
 		for _, release := range releases {
 			t.Part("as " + release.String())
@@ -66,7 +67,7 @@ func saramaCodecs(s *client.SaramaUser) {
 		}
 		s.NoError(codec.String(), s.Producer(c).SendMessages(sent))
 		for i, m := range s.Read(c, topic, sent[0].Offset, len(sent)) {
-			scenario.Equal(s.T, fmt.Sprint(codec, ", record ", i), saramaSays(m.Offset, m.Key, m.Value, m.Timestamp), saramaSays(sent[i].Offset, encoded(sent[i].Key), encoded(sent[i].Value), sent[i].Timestamp))
+			scenario.Equal(s.T, fmt.Sprint(codec, ", record ", i), formatSaramaRecord(m.Offset, m.Key, m.Value, m.Timestamp), formatSaramaRecord(sent[i].Offset, encodeToBytes(sent[i].Key), encodeToBytes(sent[i].Value), sent[i].Timestamp))
 			scenario.Equal(s.T, fmt.Sprint(codec, ", headers of record ", i), len(m.Headers), len(sent[i].Headers))
 			for j, h := range m.Headers {
 				scenario.Equal(s.T, "header", string(h.Key)+"="+string(h.Value), string(sent[i].Headers[j].Key)+"="+string(sent[i].Headers[j].Value))
@@ -75,11 +76,11 @@ func saramaCodecs(s *client.SaramaUser) {
 	}
 }
 
-func saramaSays(offset int64, key, value []byte, at time.Time) string {
-	return fmt.Sprintf("%d: %s %s %d", offset, orNull(key), orNull(value), at.UnixMilli())
+func formatSaramaRecord(offset int64, key, value []byte, at time.Time) string {
+	return fmt.Sprintf("%d: %s %s %d", offset, quoteOrNull(key), quoteOrNull(value), at.UnixMilli())
 }
 
-func encoded(e sarama.Encoder) []byte {
+func encodeToBytes(e sarama.Encoder) []byte {
 	if e == nil {
 		return nil
 	}
@@ -90,7 +91,7 @@ func encoded(e sarama.Encoder) []byte {
 	return b
 }
 
-func saramaBroken(s *client.SaramaUser) {
+func saramaSurvivesBrokenConnections(s *client.SaramaUser) {
 	const n, cuts = 40, 5
 	topic := s.T.Topic(1)
 	c := s.Config()
@@ -116,16 +117,16 @@ func saramaGroup(s *client.SaramaUser) {
 	p := s.Producer(s.Config())
 	s.Write(p, topic, partitions, 0, 40)
 	ofA, ofB := s.Take(a, 20), s.Take(b, 20)
-	inAnyOrder(s.T, "records of two members", client.SaramaValues(append(ofA, ofB...)), client.NumbersFrom(0, 40))
+	checkSameElements(s.T, "records of two members", client.SaramaValues(append(ofA, ofB...)), client.NumbersFrom(0, 40))
 	a.Commit(ofA)
 	b.Commit(ofB)
 	b.Leave()
 	s.Hold([]*client.SaramaMember{a}, partitions)
 	s.Write(p, topic, partitions, 40, 40)
-	inAnyOrder(s.T, "records of the remaining member", client.SaramaValues(s.Take(a, 40)), client.NumbersFrom(40, 40))
-	a.Leave() // This member has not committed.
+	checkSameElements(s.T, "records of the remaining member", client.SaramaValues(s.Take(a, 40)), client.NumbersFrom(40, 40))
+	a.Leave() // This member leaves without committing its offsets.
 	again := s.Member(group, topic)
-	inAnyOrder(s.T, "records after the commit", client.SaramaValues(s.Take(again, 40)), client.NumbersFrom(40, 40))
+	checkSameElements(s.T, "records after the commit", client.SaramaValues(s.Take(again, 40)), client.NumbersFrom(40, 40))
 	again.Leave()
 }
 

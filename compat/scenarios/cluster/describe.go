@@ -19,8 +19,8 @@ var describeScenarios = []scenario.Scenario{
 	{ID: "cluster.describe.endpoint-type", Says: "A broker returns MISMATCHED_ENDPOINT_TYPE if DescribeCluster asks for controllers, and UNSUPPORTED_ENDPOINT_TYPE for unknown types.", Refs: []string{"KIP-919"}, Since: "3.7", Run: describeClusterEndpoints},
 	{ID: "cluster.acls.disabled", Says: "Without an authorizer DescribeAcls returns SECURITY_DISABLED.", Refs: []string{"kafka-ui#3820"}, Run: describeACLs},
 	{ID: "cluster.features.update", Says: "UpdateFeatures rejects unknown features and unsupported levels.", Refs: []string{"KIP-584", "KIP-1022"}, Run: updateFeatures},
-	{ID: "cluster.describe.whole-answer", Says: "DescribeCluster returns the same brokers as Metadata, and none with an error about the endpoint type.", Refs: []string{"KIP-700", "KIP-919", "KIP-1073"}, Run: describeClusterAnswers},
-	{ID: "cluster.acls.disabled.whole-answer", Says: "Without an authorizer DescribeAcls returns SECURITY_DISABLED and a message.", Run: describeACLAnswers},
+	{ID: "cluster.describe.whole-answer", Says: "DescribeCluster returns the same brokers as Metadata, and none with an error about the endpoint type.", Refs: []string{"KIP-700", "KIP-919", "KIP-1073"}, Run: checkDescribeClusterResponse},
+	{ID: "cluster.acls.disabled.whole-answer", Says: "Without an authorizer DescribeAcls returns SECURITY_DISABLED and a message.", Run: checkDescribeACLsResponse},
 }
 
 func describeCluster(t *scenario.T) {
@@ -109,7 +109,7 @@ func updateFeatures(t *scenario.T) {
 	})
 }
 
-func describeClusterAnswers(t *scenario.T) {
+func checkDescribeClusterResponse(t *scenario.T) {
 	id := scenario.Ask[*kmsg.MetadataResponse](t, t.Newest(kmsg.Metadata, 9), scenario.MetadataRequest()).ClusterID
 	t.Each(kmsg.DescribeCluster, 0, 2, func(v int16) {
 		req := kmsg.NewPtrDescribeClusterRequest()
@@ -125,7 +125,7 @@ func describeClusterAnswers(t *scenario.T) {
 		check := func(what string) {
 			got := scenario.Ask[*kmsg.DescribeClusterResponse](t, v, req)
 			slices.SortFunc(got.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return int(a.NodeID - b.NodeID) })
-			// Kafka names any broker as the controller.
+			// Kafka reports an arbitrary broker as the controller, so accept any broker id.
 			scenario.Equal(t, "the controller is a broker", slices.ContainsFunc(want.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.NodeID == got.ControllerID }), true)
 			want.ControllerID = got.ControllerID
 			scenario.EqualFields(t, what, got, want)
@@ -151,7 +151,7 @@ func describeClusterAnswers(t *scenario.T) {
 	})
 }
 
-func describeACLAnswers(t *scenario.T) {
+func checkDescribeACLsResponse(t *scenario.T) {
 	t.Each(kmsg.DescribeACLs, 0, 3, func(v int16) {
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny

@@ -1,9 +1,10 @@
-// Package cluster has the scenarios of the area cluster: how admin tools see the cluster.
+// Package cluster contains the scenarios for the requests that admin tools use to inspect the
+// cluster.
 package cluster
 
 import "slices"
 
-// All has the scenarios of this area.
+// All lists all scenarios of this package.
 var All = slices.Concat(
 	describeScenarios,
 	partitionsScenarios,

@@ -11,8 +11,8 @@ import (
 // logdirsScenarios test DescribeLogDirs.
 var logdirsScenarios = []scenario.Scenario{
 	{ID: "cluster.log-dirs", Says: "DescribeLogDirs returns the directories, the sizes of the partitions, and from version 4 the size of the disk.", Refs: []string{"KIP-113", "KIP-827"}, Run: describeLogDirs},
-	{ID: "cluster.log-dirs.some", Says: "DescribeLogDirs with named partitions returns only these, without those that do not exist.", Refs: []string{"KIP-113"}, Run: describeLogDirsSome},
-	{ID: "cluster.log-dirs.whole-answer", Says: "DescribeLogDirs returns every field of the requested partitions.", Refs: []string{"KIP-113", "KIP-827"}, Run: logDirAnswers},
+	{ID: "cluster.log-dirs.some", Says: "DescribeLogDirs with named partitions returns only these, without those that do not exist.", Refs: []string{"KIP-113"}, Run: describeLogDirsOfNamedPartitions},
+	{ID: "cluster.log-dirs.whole-answer", Says: "DescribeLogDirs returns every field of the requested partitions.", Refs: []string{"KIP-113", "KIP-827"}, Run: checkDescribeLogDirsResponse},
 }
 
 func describeLogDirs(t *scenario.T) {
@@ -46,7 +46,7 @@ func describeLogDirs(t *scenario.T) {
 	})
 }
 
-func describeLogDirsSome(t *scenario.T) {
+func describeLogDirsOfNamedPartitions(t *scenario.T) {
 	topic := t.Topic(2)
 	t.Each(kmsg.DescribeLogDirs, 0, 4, func(v int16) {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
@@ -68,7 +68,7 @@ func describeLogDirsSome(t *scenario.T) {
 	})
 }
 
-func logDirAnswers(t *scenario.T) {
+func checkDescribeLogDirsResponse(t *scenario.T) {
 	topic := t.Topic(3)
 	size := int64(len(scenario.BigBatch(1000).Bytes()))
 	t.Append(topic, scenario.BigBatch(1000))

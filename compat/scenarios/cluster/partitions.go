@@ -12,14 +12,14 @@ import (
 // partitionsScenarios test DescribeTopicPartitions.
 var partitionsScenarios = []scenario.Scenario{
 	{ID: "cluster.topic-partitions.paging", Says: "DescribeTopicPartitions returns each partition on exactly one page, and a cursor for the next page.", Refs: []string{"KIP-966", "franz-go kfake TestDescribeTopicPartitionsCursor", "case O17"}, Since: "3.8", Run: topicPartitionsPaging},
-	{ID: "cluster.topic-partitions.topics", Says: "DescribeTopicPartitions returns topics sorted by name, unknown ones with an error.", Refs: []string{"KIP-966"}, Since: "3.8", Run: topicPartitionsTopics},
-	{ID: "cluster.topic-partitions.cursor", Says: "DescribeTopicPartitions returns INVALID_REQUEST for each topic if the cursor has a negative partition.", Refs: []string{"KIP-966"}, Since: "3.8", Run: topicPartitionsCursor},
-	{ID: "cluster.topic-partitions.cursor-elsewhere", Says: "The topic of a cursor must be one of the requested topics, else each topic returns INVALID_REQUEST; a request for all topics accepts any cursor.", Refs: []string{"KIP-966"}, Since: "3.8", Run: topicPartitionsCursorElsewhere},
+	{ID: "cluster.topic-partitions.topics", Says: "DescribeTopicPartitions returns topics sorted by name, unknown ones with an error.", Refs: []string{"KIP-966"}, Since: "3.8", Run: topicPartitionsSortedByName},
+	{ID: "cluster.topic-partitions.cursor", Says: "DescribeTopicPartitions returns INVALID_REQUEST for each topic if the cursor has a negative partition.", Refs: []string{"KIP-966"}, Since: "3.8", Run: topicPartitionsNegativeCursor},
+	{ID: "cluster.topic-partitions.cursor-elsewhere", Says: "The topic of a cursor must be one of the requested topics, else each topic returns INVALID_REQUEST; a request for all topics accepts any cursor.", Refs: []string{"KIP-966"}, Since: "3.8", Run: rejectsCursorOfUnrequestedTopic},
 	{ID: "cluster.topic-partitions.limit", Says: "DescribeTopicPartitions treats a partition limit below 1 as 1.", Refs: []string{"KIP-966"}, Since: "3.8", Run: topicPartitionsLimit},
-	{ID: "cluster.topic-partitions.whole-answer", Says: "DescribeTopicPartitions returns every field of topics and partitions, and the cursor of the next page.", Refs: []string{"KIP-966"}, Since: "3.8", Run: topicPartitionsAnswers},
+	{ID: "cluster.topic-partitions.whole-answer", Says: "DescribeTopicPartitions returns every field of topics and partitions, and the cursor of the next page.", Refs: []string{"KIP-966"}, Since: "3.8", Run: checkDescribeTopicPartitionsResponse},
 }
 
-func topicPartitions(t *scenario.T, limit int32, cursor *kmsg.DescribeTopicPartitionsRequestCursor, topics ...string) *kmsg.DescribeTopicPartitionsResponse {
+func describeTopicPartitions(t *scenario.T, limit int32, cursor *kmsg.DescribeTopicPartitionsRequestCursor, topics ...string) *kmsg.DescribeTopicPartitionsResponse {
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	req.ResponsePartitionLimit, req.Cursor = limit, cursor
 	for _, name := range topics {
@@ -35,7 +35,7 @@ func topicPartitionsPaging(t *scenario.T) {
 	var seen []int32
 	var cursor *kmsg.DescribeTopicPartitionsRequestCursor
 	for range 4 {
-		resp := topicPartitions(t, 2, cursor, topic)
+		resp := describeTopicPartitions(t, 2, cursor, topic)
 		rt := scenario.One(t, "topics", resp.Topics)
 		t.OK("topic", rt.ErrorCode)
 		t.Text("name", rt.Topic, topic)
@@ -58,11 +58,11 @@ func topicPartitionsPaging(t *scenario.T) {
 	scenario.EqualLists(t, "partitions", seen, []int32{0, 1, 2, 3, 4})
 }
 
-func topicPartitionsTopics(t *scenario.T) {
+func topicPartitionsSortedByName(t *scenario.T) {
 	a, b, missing := t.Name("a"), t.Name("b"), t.Name("missing")
 	t.CreateTopic(a, 2)
 	t.CreateTopic(b, 1)
-	resp := topicPartitions(t, 100, nil, b, missing, a, "a b")
+	resp := describeTopicPartitions(t, 100, nil, b, missing, a, "a b")
 	var names []string
 	for _, rt := range resp.Topics {
 		names = append(names, *rt.Topic)
@@ -79,7 +79,7 @@ func topicPartitionsTopics(t *scenario.T) {
 	scenario.EqualLists(t, "topics", names, []string{"a b", a, b, missing})
 	scenario.Equal(t, "next page", resp.NextCursor == nil, true)
 	found := 0
-	for _, rt := range topicPartitions(t, 2000, nil).Topics {
+	for _, rt := range describeTopicPartitions(t, 2000, nil).Topics {
 		if *rt.Topic == a || *rt.Topic == b {
 			found++
 		}
@@ -87,17 +87,17 @@ func topicPartitionsTopics(t *scenario.T) {
 	scenario.Equal(t, "found among all topics", found, 2)
 }
 
-func topicPartitionsCursor(t *scenario.T) {
+func topicPartitionsNegativeCursor(t *scenario.T) {
 	topic := t.Topic(1)
 	c := kmsg.NewDescribeTopicPartitionsRequestCursor()
 	c.Topic, c.Partition = topic, -1
-	rt := scenario.One(t, "topics", topicPartitions(t, 10, &c, topic).Topics)
+	rt := scenario.One(t, "topics", describeTopicPartitions(t, 10, &c, topic).Topics)
 	t.Text("topic", rt.Topic, topic)
 	t.Code("negative partition", rt.ErrorCode, kerr.InvalidRequest)
 	scenario.Equal(t, "partitions", len(rt.Partitions), 0)
 }
 
-func topicPartitionsCursorElsewhere(t *scenario.T) {
+func rejectsCursorOfUnrequestedTopic(t *scenario.T) {
 	a, b, c := t.Name("a"), t.Name("b"), t.Name("c")
 	for _, name := range []string{a, b, c} {
 		t.CreateTopic(name, 1)
@@ -105,7 +105,7 @@ func topicPartitionsCursorElsewhere(t *scenario.T) {
 	cursor := kmsg.NewDescribeTopicPartitionsRequestCursor()
 	for _, at := range []string{b, t.Name("missing"), ""} {
 		cursor.Topic = at
-		resp := topicPartitions(t, 10, &cursor, a, c)
+		resp := describeTopicPartitions(t, 10, &cursor, a, c)
 		scenario.Equal(t, "topics", len(resp.Topics), 2)
 		for _, rt := range resp.Topics {
 			t.Code("cursor at "+at, rt.ErrorCode, kerr.InvalidRequest)
@@ -114,7 +114,7 @@ func topicPartitionsCursorElsewhere(t *scenario.T) {
 	}
 	cursor.Topic = a + "." // Sorted between a and b, and no requested topic.
 	found := false
-	for _, rt := range topicPartitions(t, 2000, &cursor).Topics {
+	for _, rt := range describeTopicPartitions(t, 2000, &cursor).Topics {
 		t.OK("one topic, with a cursor", rt.ErrorCode)
 		found = found || *rt.Topic == b
 		scenario.Equal(t, *rt.Topic+" is before the cursor", *rt.Topic < cursor.Topic, false)
@@ -125,7 +125,7 @@ func topicPartitionsCursorElsewhere(t *scenario.T) {
 func topicPartitionsLimit(t *scenario.T) {
 	topic := t.Topic(3)
 	for _, limit := range []int32{0, -1, -100} {
-		resp := topicPartitions(t, limit, nil, topic)
+		resp := describeTopicPartitions(t, limit, nil, topic)
 		scenario.Equal(t, fmt.Sprint("partitions with limit ", limit), len(scenario.One(t, "topics", resp.Topics).Partitions), 1)
 		if resp.NextCursor == nil {
 			t.Fatalf("there is no cursor after the first of three partitions")
@@ -134,7 +134,7 @@ func topicPartitionsLimit(t *scenario.T) {
 	}
 	other := topic + "b"
 	t.CreateTopic(other, 1)
-	resp := topicPartitions(t, 3, nil, topic, other)
+	resp := describeTopicPartitions(t, 3, nil, topic, other)
 	scenario.Equal(t, "partitions up to the limit", len(scenario.One(t, "topics", resp.Topics).Partitions), 3)
 	if resp.NextCursor == nil {
 		t.Fatalf("there is no cursor before the second topic")
@@ -143,7 +143,7 @@ func topicPartitionsLimit(t *scenario.T) {
 	scenario.Equal(t, "next partition", resp.NextCursor.Partition, 0)
 }
 
-func topicPartitionsAnswers(t *scenario.T) {
+func checkDescribeTopicPartitionsResponse(t *scenario.T) {
 	a, b, missing := t.Name("a"), t.Name("b"), t.Name("missing")
 	t.CreateTopic(a, 2)
 	t.CreateTopic(b, 3)
@@ -171,18 +171,18 @@ func topicPartitionsAnswers(t *scenario.T) {
 		return scenario.FilledPtr(func(r *kmsg.DescribeTopicPartitionsResponse) { r.NextCursor, r.Topics = next, topics })
 	}
 	bad := unknown("a b", kerr.InvalidTopicException)
-	scenario.EqualFields(t, "all", topicPartitions(t, 100, nil, b, missing, a, "a b"),
+	scenario.EqualFields(t, "all", describeTopicPartitions(t, 100, nil, b, missing, a, "a b"),
 		answer(nil, bad, topic(a, 0, 2), topic(b, 0, 3), unknown(missing, kerr.UnknownTopicOrPartition)))
-	scenario.EqualFields(t, "as many partitions as there are", topicPartitions(t, 5, nil, b, a), answer(nil, topic(a, 0, 2), topic(b, 0, 3)))
-	scenario.EqualFields(t, "one fewer", topicPartitions(t, 4, nil, b, a), answer(cursor(b, 2), topic(a, 0, 2), topic(b, 0, 2)))
-	scenario.EqualFields(t, "all partitions of the first topic", topicPartitions(t, 2, nil, b, a), answer(cursor(b, 0), topic(a, 0, 2)))
+	scenario.EqualFields(t, "as many partitions as there are", describeTopicPartitions(t, 5, nil, b, a), answer(nil, topic(a, 0, 2), topic(b, 0, 3)))
+	scenario.EqualFields(t, "one fewer", describeTopicPartitions(t, 4, nil, b, a), answer(cursor(b, 2), topic(a, 0, 2), topic(b, 0, 2)))
+	scenario.EqualFields(t, "all partitions of the first topic", describeTopicPartitions(t, 2, nil, b, a), answer(cursor(b, 0), topic(a, 0, 2)))
 	from := func(topic string, partition int32) *kmsg.DescribeTopicPartitionsRequestCursor {
 		return scenario.FilledPtr(func(c *kmsg.DescribeTopicPartitionsRequestCursor) { c.Topic, c.Partition = topic, partition })
 	}
-	scenario.EqualFields(t, "from a partition of the cursor", topicPartitions(t, 5, from(b, 1), b, a), answer(nil, topic(b, 1, 3)))
-	scenario.EqualFields(t, "the last", topicPartitions(t, 5, from(b, 2), b, a), answer(nil, topic(b, 2, 3)))
-	scenario.EqualFields(t, "from after the last partition", topicPartitions(t, 5, from(a, 2), b, a), answer(nil, topic(a, 2, 2), topic(b, 0, 3)))
+	scenario.EqualFields(t, "from a partition of the cursor", describeTopicPartitions(t, 5, from(b, 1), b, a), answer(nil, topic(b, 1, 3)))
+	scenario.EqualFields(t, "the last", describeTopicPartitions(t, 5, from(b, 2), b, a), answer(nil, topic(b, 2, 3)))
+	scenario.EqualFields(t, "from after the last partition", describeTopicPartitions(t, 5, from(a, 2), b, a), answer(nil, topic(a, 2, 2), topic(b, 0, 3)))
 	refused := unknown(a, kerr.InvalidRequest)
 	refused.AuthorizedOperations = scenario.NotAsked
-	scenario.EqualFields(t, "from a negative partition", topicPartitions(t, 5, from(a, -1), a), answer(nil, refused))
+	scenario.EqualFields(t, "from a negative partition", describeTopicPartitions(t, 5, from(a, -1), a), answer(nil, refused))
 }

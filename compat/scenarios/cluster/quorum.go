@@ -13,8 +13,8 @@ import (
 var quorumScenarios = []scenario.Scenario{
 	{ID: "cluster.quorum", Says: "DescribeQuorum returns the leader, epoch, high watermark and voters of __cluster_metadata.", Refs: []string{"KIP-595", "KIP-836"}, Run: describeQuorum},
 	{ID: "cluster.quorum.errors", Says: "DescribeQuorum returns UNKNOWN_TOPIC_OR_PARTITION for every partition except __cluster_metadata-0.", Refs: []string{"KIP-595"}, Run: describeQuorumErrors},
-	{ID: "cluster.quorum.whole-answer", Says: "DescribeQuorum returns the leader, the voters and, from version 2, the nodes of the voters.", Refs: []string{"KIP-595", "KIP-836", "KIP-853"}, Run: quorumAnswers},
-	{ID: "cluster.quorum.whole-answer.refused", Says: "If DescribeQuorum names more than __cluster_metadata-0, every partition returns UNKNOWN_TOPIC_OR_PARTITION.", Refs: []string{"KIP-595"}, Run: quorumRefusals},
+	{ID: "cluster.quorum.whole-answer", Says: "DescribeQuorum returns the leader, the voters and, from version 2, the nodes of the voters.", Refs: []string{"KIP-595", "KIP-836", "KIP-853"}, Run: checkDescribeQuorumResponse},
+	{ID: "cluster.quorum.whole-answer.refused", Says: "If DescribeQuorum names more than __cluster_metadata-0, every partition returns UNKNOWN_TOPIC_OR_PARTITION.", Refs: []string{"KIP-595"}, Run: checkDescribeQuorumErrorResponses},
 }
 
 func quorumRequest(topic string, partition int32) *kmsg.DescribeQuorumRequest {
@@ -69,8 +69,9 @@ func describeQuorumErrors(t *scenario.T) {
 	})
 }
 
-// quorumAnswers expects that every broker is also a voter.
-func quorumAnswers(t *scenario.T) {
+// checkDescribeQuorumResponse checks the whole DescribeQuorum response. It assumes that every broker is also
+// a voter.
+func checkDescribeQuorumResponse(t *scenario.T) {
 	type replicaState = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
 	t.Each(kmsg.DescribeQuorum, 0, 2, func(v int16) {
 		got := scenario.Ask[*kmsg.DescribeQuorumResponse](t, v, quorumRequest("__cluster_metadata", 0))
@@ -112,7 +113,7 @@ func quorumAnswers(t *scenario.T) {
 	})
 }
 
-func quorumRefusals(t *scenario.T) {
+func checkDescribeQuorumErrorResponses(t *scenario.T) {
 	t.Each(kmsg.DescribeQuorum, 0, 2, func(v int16) {
 		two, also := quorumRequest("__cluster_metadata", 0), quorumRequest("__cluster_metadata", 0)
 		two.Topics[0].Partitions = append(two.Topics[0].Partitions, kmsg.DescribeQuorumRequestTopicPartition{Partition: 1})

@@ -13,11 +13,11 @@ import (
 
 // alterScenarios test AlterConfigs and configs that cannot be set.
 var alterScenarios = []scenario.Scenario{
-	{ID: "configs.alter.replaces", Says: "AlterConfigs replaces all configs of a topic.", Run: alterReplaces},
+	{ID: "configs.alter.replaces", Says: "AlterConfigs replaces all configs of a topic.", Run: alterReplacesAllConfigs},
 	{ID: "configs.alter.errors", Says: "AlterConfigs rejects unknown topics, configs and values, and changes nothing then.", Run: alterErrors},
-	{ID: "configs.small-segments", Says: "A segment.bytes below 1 MiB returns INVALID_CONFIG.", Refs: []string{"KIP-1030"}, Since: "4.0", Run: smallSegments},
-	{ID: "configs.removed", Says: "Configs of topics that Kafka 4.0 has removed return INVALID_CONFIG.", Refs: []string{"KIP-724"}, Since: "4.0", Run: removedSettings},
-	{ID: "configs.alter.whole-answer", Says: "In every version AlterConfigs and IncrementalAlterConfigs return a code and a message for each resource.", Run: alterConfigAnswers},
+	{ID: "configs.small-segments", Says: "A segment.bytes below 1 MiB returns INVALID_CONFIG.", Refs: []string{"KIP-1030"}, Since: "4.0", Run: rejectsSmallSegmentBytes},
+	{ID: "configs.removed", Says: "Configs of topics that Kafka 4.0 has removed return INVALID_CONFIG.", Refs: []string{"KIP-724"}, Since: "4.0", Run: rejectsRemovedConfigs},
+	{ID: "configs.alter.whole-answer", Says: "In every version AlterConfigs and IncrementalAlterConfigs return a code and a message for each resource.", Run: checkAlterConfigsResponses},
 }
 
 func alterRequest(topic string, settings ...string) *kmsg.AlterConfigsRequest {
@@ -37,7 +37,7 @@ func alterRequest(topic string, settings ...string) *kmsg.AlterConfigsRequest {
 	return req
 }
 
-func alterReplaces(t *scenario.T) {
+func alterReplacesAllConfigs(t *scenario.T) {
 	t.Each(kmsg.AlterConfigs, 0, 2, func(v int16) {
 		topic := t.Topic(1, "retention.ms=1000000", "segment.bytes=2000000")
 		got := scenario.One(t, "resources", scenario.Ask[*kmsg.AlterConfigsResponse](t, v, alterRequest(topic, "retention.ms=2000000")).Resources)
@@ -69,12 +69,13 @@ func alterErrors(t *scenario.T) {
 		try("unknown setting", alterRequest(topic, "foo.bar=1"), kerr.InvalidConfig)
 		try("bad value", alterRequest(topic, "retention.ms=abc"), kerr.InvalidConfig)
 		try("null", alterRequest(topic, "retention.ms"), kerr.InvalidRequest)
-		// This does not test the same resource twice, because Kafka 4.2 never answers that.
+		// A request that lists the same resource twice is not tested, because Kafka 4.2 never
+		// responds to it.
 	})
 	scenario.Equal(t, "retention.ms", t.TopicSetting(topic, "retention.ms"), "1000000")
 }
 
-func smallSegments(t *scenario.T) {
+func rejectsSmallSegmentBytes(t *scenario.T) {
 	for _, size := range []string{"14", "1048575"} {
 		name := t.Name("t")
 		got := t.TryCreateTopic(t.Newest(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1, "segment.bytes="+size))
@@ -89,7 +90,7 @@ func smallSegments(t *scenario.T) {
 	t.Code("13", got.ErrorCode, kerr.InvalidConfig)
 }
 
-func removedSettings(t *scenario.T) {
+func rejectsRemovedConfigs(t *scenario.T) {
 	for _, s := range []string{"message.format.version=2.8", "message.timestamp.difference.max.ms=1000", "message.downconversion.enable=true"} {
 		name := t.Name("t")
 		got := t.TryCreateTopic(t.Newest(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1, s))
@@ -106,7 +107,7 @@ func removedSettings(t *scenario.T) {
 	}
 }
 
-func alterConfigAnswers(t *scenario.T) {
+func checkAlterConfigsResponses(t *scenario.T) {
 	topic, missing, other := t.Topic(1), t.Name("missing"), strconv.Itoa(int(t.Node()+1))
 	names := []string{topic, missing, other, "many"}
 	kind := func(name string) kmsg.ConfigResourceType {

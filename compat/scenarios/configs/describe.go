@@ -15,7 +15,7 @@ import (
 
 // describeScenarios test DescribeConfigs.
 var describeScenarios = []scenario.Scenario{
-	{ID: "configs.describe.topic.all", Says: "DescribeConfigs returns all configs of a topic with defaults, sources and types.", Refs: []string{"KAFKA-12235", "case A11"}, Run: describeTopicAll},
+	{ID: "configs.describe.topic.all", Says: "DescribeConfigs returns all configs of a topic with defaults, sources and types.", Refs: []string{"KAFKA-12235", "case A11"}, Run: describeAllTopicConfigs},
 	{ID: "configs.describe.topic.keys", Says: "DescribeConfigs returns only the configs that the request names; an empty list stands for all, like null.", Refs: []string{"KAFKA-12235", "nisshi FINDINGS rdk 5", "case A11"}, Run: describeTopicKeys},
 	{ID: "configs.describe.topic.override", Says: "DescribeConfigs returns the source of a config that was set for the topic.", Run: describeTopicOverride},
 	{ID: "configs.describe.topic.synonyms", Says: "From version 1 DescribeConfigs can return synonyms: the sources of a value by priority, the topic's own config first.", Refs: []string{"KIP-226"}, Run: describeSynonyms},
@@ -23,17 +23,17 @@ var describeScenarios = []scenario.Scenario{
 	{ID: "configs.describe.documentation", Says: "From version 3 DescribeConfigs returns the documentation of configs if the request asks for it.", Refs: []string{"KIP-569"}, Run: describeDocumentation},
 	{ID: "configs.describe.broker", Says: "DescribeConfigs returns the configs of a broker; those that need a restart are read-only.", Run: describeBroker},
 	{ID: "configs.describe.broker.default", Says: "For a broker resource without a name DescribeConfigs returns only the dynamic configs of the whole cluster.", Refs: []string{"KIP-226"}, Run: describeBrokerDefault},
-	{ID: "configs.describe.broker.other", Says: "DescribeConfigs returns INVALID_REQUEST if the name of the broker resource is another broker's id or no number.", Run: describeBrokerOther},
+	{ID: "configs.describe.broker.other", Says: "DescribeConfigs returns INVALID_REQUEST if the name of the broker resource is another broker's id or no number.", Run: describeRejectsOtherBroker},
 	{ID: "configs.describe.type", Says: "DescribeConfigs returns INVALID_REQUEST for a resource type without configs.", Run: describeBadType},
 	{ID: "configs.describe.logger", Says: "DescribeConfigs returns the levels of the broker's loggers.", Refs: []string{"KIP-412"}, Run: describeLoggers},
-	{ID: "configs.describe.whole-answer", Says: "In every version DescribeConfigs returns every field of a config.", Run: describeConfigAnswers},
-	{ID: "configs.describe.whole-answer.refused", Says: "DescribeConfigs returns a code and a message for each resource that does not exist.", Run: describeConfigRefusals},
+	{ID: "configs.describe.whole-answer", Says: "In every version DescribeConfigs returns every field of a config.", Run: checkDescribeConfigsResponse},
+	{ID: "configs.describe.whole-answer.refused", Says: "DescribeConfigs returns a code and a message for each resource that does not exist.", Run: checkDescribeConfigsErrorResponses},
 	{ID: "configs.describe.whole-answer.kinds", Says: "DescribeConfigs returns every field of configs of brokers, groups and client metrics, and rejects groups and client metrics without a name.", Refs: []string{"KIP-848", "KIP-714"}, Since: "4.0", Run: describeConfigKinds},
-	{ID: "configs.describe.one-bad-type", Says: "An unknown resource type fails the whole DescribeConfigs request.", Run: oneBadType}, // Found by a differential run.
-	{ID: "configs.describe.doubles", Says: "DescribeConfigs formats a config of type double as Java does.", Run: describedDoubles},    // Found by a differential run.
+	{ID: "configs.describe.one-bad-type", Says: "An unknown resource type fails the whole DescribeConfigs request.", Run: unknownResourceTypeFailsRequest}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "configs.describe.doubles", Says: "DescribeConfigs formats a config of type double as Java does.", Run: describeFormatsDoublesLikeJava},           // Found by a differential run, which compares Moldau with Kafka.
 }
 
-func describeTopicAll(t *scenario.T) {
+func describeAllTopicConfigs(t *scenario.T) {
 	topic := t.Topic(1)
 	types := map[string]kmsg.ConfigType{
 		"cleanup.policy": kmsg.ConfigTypeList, "retention.ms": kmsg.ConfigTypeLong, "segment.bytes": kmsg.ConfigTypeInt,
@@ -181,7 +181,7 @@ func describeBrokerDefault(t *scenario.T) {
 	})
 }
 
-func describeBrokerOther(t *scenario.T) {
+func describeRejectsOtherBroker(t *scenario.T) {
 	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		for _, name := range []string{"4711", "-1", "abc"} {
 			got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBroker, name, nil, nil)
@@ -223,7 +223,7 @@ func describeLoggers(t *scenario.T) {
 	})
 }
 
-func describeConfigAnswers(t *scenario.T) {
+func checkDescribeConfigsResponse(t *scenario.T) {
 	topic := t.Topic(1, "retention.ms=12345")
 	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
@@ -260,7 +260,7 @@ func describeConfigAnswers(t *scenario.T) {
 	})
 }
 
-func describeConfigRefusals(t *scenario.T) {
+func checkDescribeConfigsErrorResponses(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		describe := func(what string, want map[string]kmsg.DescribeConfigsResponseResource, asked ...kmsg.DescribeConfigsRequestResource) {
@@ -311,9 +311,9 @@ func describeConfigRefusals(t *scenario.T) {
 	})
 }
 
-// alterKinds sets or deletes a config of a group, and one of a client metrics subscription
-// with the same name.
-func alterKinds(t *scenario.T, name string, op kmsg.IncrementalAlterConfigOp) {
+// alterGroupAndMetricsConfigs sets or deletes one config on each of two resources: the group and the client
+// metrics subscription with the given name.
+func alterGroupAndMetricsConfigs(t *scenario.T, name string, op kmsg.IncrementalAlterConfigOp) {
 	set := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	add := func(kind kmsg.ConfigResourceType, key, value string) {
 		set.Resources = append(set.Resources, kmsg.IncrementalAlterConfigsRequestResource{
@@ -330,8 +330,8 @@ func alterKinds(t *scenario.T, name string, op kmsg.IncrementalAlterConfigOp) {
 
 func describeConfigKinds(t *scenario.T) {
 	group := t.Name("g")
-	alterKinds(t, group, 0)
-	t.Cleanup(func() { alterKinds(t, group, 1) })
+	alterGroupAndMetricsConfigs(t, group, 0)
+	t.Cleanup(func() { alterGroupAndMetricsConfigs(t, group, 1) })
 	type setting = kmsg.DescribeConfigsResponseResourceConfig
 	synonym := func(name, value string, source kmsg.ConfigSource) kmsg.DescribeConfigsResponseResourceConfigConfigSynonym {
 		return kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: name, Value: &value, Source: source}
@@ -396,7 +396,7 @@ func describeConfigKinds(t *scenario.T) {
 	})
 }
 
-func oneBadType(t *scenario.T) {
+func unknownResourceTypeFailsRequest(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
@@ -414,7 +414,7 @@ func oneBadType(t *scenario.T) {
 	})
 }
 
-func describedDoubles(t *scenario.T) {
+func describeFormatsDoublesLikeJava(t *scenario.T) {
 	for given, want := range map[string]string{"1": "1.0", "0": "0.0", "0.25": "0.25", "0.0005": "5.0E-4", "0.50": "0.5"} {
 		topic := t.Topic(1, "min.cleanable.dirty.ratio="+given)
 		got := t.DescribeConfigs(t.Newest(kmsg.DescribeConfigs, 4), kmsg.ConfigResourceTypeTopic, topic, []string{"min.cleanable.dirty.ratio"}, nil)

@@ -1,10 +1,10 @@
-// Package configs has the scenarios of the area configs: how configs of topics, brokers and
-// groups are described and changed, and their effect.
+// Package configs contains the scenarios that describe and alter topic, broker and group
+// configs, and that check the effect of the changes.
 package configs
 
 import "slices"
 
-// All has the scenarios of this area.
+// All lists all scenarios of this package.
 var All = slices.Concat(
 	describeScenarios,
 	alterScenarios,

@@ -9,13 +9,13 @@ import (
 
 // effectScenarios test the effect of changed configs.
 var effectScenarios = []scenario.Scenario{
-	{ID: "configs.effect.max-message-bytes", Says: "A new max.message.bytes applies to the next Produce.", Run: effectMaxMessageBytes},
-	{ID: "configs.effect.retention-synonyms", Says: "A dynamic log.retention.ms overrides log.retention.hours; without it the earlier value applies again.", Refs: []string{"KAFKA-17584", "case O11"}, Alone: true, Run: effectRetention},
-	{ID: "configs.effect.timestamp-type", Says: "A new message.timestamp.type applies to the next Produce.", Run: effectTimestampType},
-	{ID: "configs.effect.cleanup-policy", Says: "DescribeConfigs returns cleanup.policy exactly as it was set.", Refs: []string{"KAFKA-9216", "case C13"}, Run: effectCleanupPolicy},
+	{ID: "configs.effect.max-message-bytes", Says: "A new max.message.bytes applies to the next Produce.", Run: maxMessageBytesTakesEffect},
+	{ID: "configs.effect.retention-synonyms", Says: "A dynamic log.retention.ms overrides log.retention.hours; without it the earlier value applies again.", Refs: []string{"KAFKA-17584", "case O11"}, Alone: true, Run: retentionChangeTakesEffect},
+	{ID: "configs.effect.timestamp-type", Says: "A new message.timestamp.type applies to the next Produce.", Run: timestampTypeTakesEffect},
+	{ID: "configs.effect.cleanup-policy", Says: "DescribeConfigs returns cleanup.policy exactly as it was set.", Refs: []string{"KAFKA-9216", "case C13"}, Run: cleanupPolicyIsReturnedVerbatim},
 }
 
-func effectMaxMessageBytes(t *scenario.T) {
+func maxMessageBytesTakesEffect(t *scenario.T) {
 	topic := t.Topic(1)
 	version := t.Newest(kmsg.Produce, 9)
 	t.OK("before", t.Produce(version, topic, scenario.BigBatch(5000).Bytes()).ErrorCode)
@@ -27,7 +27,7 @@ func effectMaxMessageBytes(t *scenario.T) {
 	t.Until("no bound", func() bool { return t.Produce(version, topic, scenario.BigBatch(5000).Bytes()).ErrorCode == 0 })
 }
 
-func effectRetention(t *scenario.T) {
+func retentionChangeTakesEffect(t *scenario.T) {
 	topic := t.Topic(1)
 	before := t.TopicSetting(topic, "retention.ms")
 	version := t.Newest(kmsg.IncrementalAlterConfigs, 1)
@@ -38,7 +38,7 @@ func effectRetention(t *scenario.T) {
 	t.WaitForSetting(topic, "retention.ms", before)
 }
 
-func effectTimestampType(t *scenario.T) {
+func timestampTypeTakesEffect(t *scenario.T) {
 	topic := t.Topic(1)
 	version := t.Newest(kmsg.Produce, 9)
 	scenario.Equal(t, "append time", t.Produce(version, topic, scenario.PlainBatch("a").Bytes()).LogAppendTime, -1)
@@ -46,7 +46,7 @@ func effectTimestampType(t *scenario.T) {
 	t.Until("an append time", func() bool { return t.Produce(version, topic, scenario.PlainBatch("a").Bytes()).LogAppendTime > 0 })
 }
 
-func effectCleanupPolicy(t *scenario.T) {
+func cleanupPolicyIsReturnedVerbatim(t *scenario.T) {
 	for _, policy := range []string{"compact", "delete", "compact,delete", "delete,compact"} {
 		scenario.Equal(t, "cleanup.policy", t.TopicSetting(t.Topic(1, "cleanup.policy="+policy), "cleanup.policy"), policy)
 	}

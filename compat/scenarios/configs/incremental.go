@@ -10,14 +10,14 @@ import (
 // incrementalScenarios test IncrementalAlterConfigs.
 var incrementalScenarios = []scenario.Scenario{
 	{ID: "configs.incremental.set-delete", Says: "IncrementalAlterConfigs sets and deletes single configs.", Refs: []string{"KIP-339"}, Run: incrementalSetDelete},
-	{ID: "configs.incremental.append-subtract", Says: "IncrementalAlterConfigs appends to and subtracts from configs that are lists, and rejects both operations for others.", Refs: []string{"KIP-339", "KAFKA-9644", "case A09"}, Run: incrementalLists},
-	{ID: "configs.incremental.validate-only", Says: "IncrementalAlterConfigs with validate_only changes nothing.", Run: incrementalValidate},
+	{ID: "configs.incremental.append-subtract", Says: "IncrementalAlterConfigs appends to and subtracts from configs that are lists, and rejects both operations for others.", Refs: []string{"KIP-339", "KAFKA-9644", "case A09"}, Run: incrementalAppendAndSubtract},
+	{ID: "configs.incremental.validate-only", Says: "IncrementalAlterConfigs with validate_only changes nothing.", Run: incrementalAlterValidateOnly},
 	{ID: "configs.incremental.duplicates", Says: "IncrementalAlterConfigs returns INVALID_REQUEST if it names a resource twice, or a config twice in a resource.", Refs: []string{"KIP-339"}, Run: incrementalDuplicates},
 	{ID: "configs.incremental.errors", Says: "IncrementalAlterConfigs rejects unknown topics, configs, operations and values.", Run: incrementalErrors},
-	{ID: "configs.incremental.all-or-nothing", Says: "IncrementalAlterConfigs makes all changes of a resource or none, independently of other resources.", Run: incrementalAtomic},
-	{ID: "configs.incremental.broker", Says: "A dynamic config of all brokers takes effect, is returned with its source, and can be deleted.", Refs: []string{"KIP-226"}, Alone: true, Run: incrementalBroker},
+	{ID: "configs.incremental.all-or-nothing", Says: "IncrementalAlterConfigs makes all changes of a resource or none, independently of other resources.", Run: incrementalAlterIsAtomic},
+	{ID: "configs.incremental.broker", Says: "A dynamic config of all brokers takes effect, is returned with its source, and can be deleted.", Refs: []string{"KIP-226"}, Alone: true, Run: incrementalAlterBrokerConfig},
 	{ID: "configs.incremental.broker.read-only", Says: "IncrementalAlterConfigs returns INVALID_REQUEST for broker configs that need a restart.", Refs: []string{"KIP-226"}, Run: incrementalBrokerReadOnly},
-	{ID: "configs.incremental.group", Says: "Groups have configs of their own.", Refs: []string{"KIP-848"}, Since: "3.8", Run: incrementalGroup},
+	{ID: "configs.incremental.group", Says: "Groups have configs of their own.", Refs: []string{"KIP-848"}, Since: "3.8", Run: incrementalAlterGroupConfig},
 }
 
 func incrementalSetDelete(t *scenario.T) {
@@ -34,7 +34,7 @@ func incrementalSetDelete(t *scenario.T) {
 	})
 }
 
-func incrementalLists(t *scenario.T) {
+func incrementalAppendAndSubtract(t *scenario.T) {
 	appending := func(name, value string) scenario.Change {
 		return scenario.Change{Op: kmsg.IncrementalAlterConfigOpAppend, Name: name, Value: &value}
 	}
@@ -55,7 +55,7 @@ func incrementalLists(t *scenario.T) {
 	})
 }
 
-func incrementalValidate(t *scenario.T) {
+func incrementalAlterValidateOnly(t *scenario.T) {
 	topic := t.Topic(1, "retention.ms=1000000")
 	t.Each(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		req := scenario.IncrementalAlter(kmsg.ConfigResourceTypeTopic, topic, scenario.Set("retention.ms", "5"))
@@ -99,14 +99,14 @@ func incrementalErrors(t *scenario.T) {
 		try("unknown setting", topic, scenario.Set("foo.bar", "5"), kerr.InvalidConfig)
 		try("bad value", topic, scenario.Set("retention.ms", "-2"), kerr.InvalidConfig)
 		try("null", topic, scenario.Change{Op: kmsg.IncrementalAlterConfigOpSet, Name: "retention.ms", Value: nil}, kerr.InvalidRequest)
-		// Kafka's AlterConfigOp.OpType.forId returns null, which causes a
-		// NullPointerException.
+		// Kafka returns UNKNOWN_SERVER_ERROR for an unknown operation, because
+		// AlterConfigOp.OpType.forId returns null, which causes a NullPointerException.
 		unknown := t.Alter(v, kmsg.ConfigResourceTypeTopic, topic, scenario.Change{Op: 9, Name: "retention.ms", Value: new("5")})
 		t.Code("unknown operation", unknown.ErrorCode, kerr.UnknownServerError)
 	})
 }
 
-func incrementalAtomic(t *scenario.T) {
+func incrementalAlterIsAtomic(t *scenario.T) {
 	a, b := t.Topic(1), t.Topic(1)
 	t.Each(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		req := scenario.IncrementalAlter(kmsg.ConfigResourceTypeTopic, a, scenario.Set("retention.ms", "777"), scenario.Set("segment.bytes", "x"))
@@ -122,7 +122,7 @@ func incrementalAtomic(t *scenario.T) {
 	})
 }
 
-func incrementalBroker(t *scenario.T) {
+func incrementalAlterBrokerConfig(t *scenario.T) {
 	const key = "message.max.bytes"
 	topic := t.Topic(1)
 	before := t.Setting(kmsg.ConfigResourceTypeBroker, t.NodeName(), key)
@@ -151,7 +151,7 @@ func incrementalBrokerReadOnly(t *scenario.T) {
 	})
 }
 
-func incrementalGroup(t *scenario.T) {
+func incrementalAlterGroupConfig(t *scenario.T) {
 	group := t.Group()
 	const key = "consumer.session.timeout.ms"
 	value := func() string { return t.Setting(kmsg.ConfigResourceTypeGroupConfig, group, key) }

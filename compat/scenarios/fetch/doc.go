@@ -1,10 +1,10 @@
-// Package fetch has the scenarios of the area fetch: records, limits, leader epochs and
-// sessions.
+// Package fetch contains the scenarios for Fetch requests: returned records, size limits,
+// leader epochs and fetch sessions.
 package fetch
 
 import "slices"
 
-// All has the scenarios of this area.
+// All lists all scenarios of this package.
 var All = slices.Concat(
 	fetchScenarios,
 	limitsScenarios,

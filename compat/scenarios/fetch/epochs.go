@@ -12,9 +12,9 @@ import (
 // epochsScenarios test leader epochs (KIP-320, KIP-595).
 var epochsScenarios = []scenario.Scenario{
 	{ID: "fetch.epoch.fencing", Says: "A current leader epoch above the leader's returns UNKNOWN_LEADER_EPOCH; the same epoch, and none, are accepted.", Refs: []string{"KIP-320"}, Run: fetchEpochFencing},
-	{ID: "fetch.epoch.diverging", Says: "If the last fetched epoch ended before the fetch offset, Fetch returns its end offset; an epoch above the leader's returns OFFSET_OUT_OF_RANGE.", Refs: []string{"KIP-595"}, Run: fetchDiverging},
+	{ID: "fetch.epoch.diverging", Says: "If the last fetched epoch ended before the fetch offset, Fetch returns its end offset; an epoch above the leader's returns OFFSET_OUT_OF_RANGE.", Refs: []string{"KIP-595"}, Run: fetchDivergingEpoch},
 	{ID: "fetch.leader-epoch-in-batch", Says: "Batches have the leader epoch in which they were written.", Run: fetchBatchEpoch},
-	{ID: "fetch.whole-answer.diverging", Says: "From version 12, if the last fetched epoch ended before the fetch offset, Fetch returns only the end offset of that epoch.", Refs: []string{"KIP-595"}, Run: fetchDivergingAnswers},
+	{ID: "fetch.whole-answer.diverging", Says: "From version 12, if the last fetched epoch ended before the fetch offset, Fetch returns only the end offset of that epoch.", Refs: []string{"KIP-595"}, Run: checkDivergingEpochResponse},
 }
 
 func fetchEpochFencing(t *scenario.T) {
@@ -30,7 +30,7 @@ func fetchEpochFencing(t *scenario.T) {
 	})
 }
 
-func fetchDiverging(t *scenario.T) {
+func fetchDivergingEpoch(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Append(topic, scenario.PlainBatch("a", "b"))
 	t.Each(kmsg.Fetch, 12, 18, func(v int16) {
@@ -64,7 +64,7 @@ func fetchBatchEpoch(t *scenario.T) {
 	scenario.Equal(t, "sequence", got.Sequence, -1)
 }
 
-func fetchDivergingAnswers(t *scenario.T) {
+func checkDivergingEpochResponse(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Append(topic, scenario.PlainBatch("a", "b", "c"))
 	t.Each(kmsg.Fetch, 12, 18, func(v int16) {

@@ -21,8 +21,8 @@ var fetchScenarios = []scenario.Scenario{
 	{ID: "fetch.unknown-topic", Says: "An unknown topic name returns UNKNOWN_TOPIC_OR_PARTITION, an unknown topic id UNKNOWN_TOPIC_ID.", Refs: []string{"KIP-516"}, Run: fetchUnknownTopic},
 	{ID: "fetch.error-does-not-wait", Says: "A fetch returns at once if a partition on this broker has an error; it waits if the partition does not exist.", Run: fetchErrorDoesNotWait},
 	{ID: "fetch.never-times-out", Says: "An idle fetch of several partitions never returns REQUEST_TIMED_OUT.", Refs: []string{"kop#604", "redpanda#8688", "case F19"}, Run: fetchNeverTimesOut},
-	{ID: "fetch.truncated-to-end", Says: "A fetch from the start of a partition whose records are all deleted returns no records.", Refs: []string{"redpanda#7758", "case F21"}, Run: fetchTruncatedToEnd},
-	{ID: "fetch.aborted-list", Says: "The list of aborted transactions is null with read_uncommitted, and empty with read_committed if there are none.", Refs: []string{"redpanda PR 18852", "case F05"}, Run: fetchAbortedList},
+	{ID: "fetch.truncated-to-end", Says: "A fetch from the start of a partition whose records are all deleted returns no records.", Refs: []string{"redpanda#7758", "case F21"}, Run: fetchAfterAllRecordsDeleted},
+	{ID: "fetch.aborted-list", Says: "The list of aborted transactions is null with read_uncommitted, and empty with read_committed if there are none.", Refs: []string{"redpanda PR 18852", "case F05"}, Run: fetchAbortedTransactionsList},
 }
 
 func fetchVersions(t *scenario.T) {
@@ -171,8 +171,8 @@ func fetchErrorDoesNotWait(t *scenario.T) {
 	if d := took(8000, scenario.Fetching{Partition: 5}); d > 4*time.Second {
 		t.Fatalf("with only an unknown partition the response came only after %v", d)
 	}
-	// Kafka answers unknown partitions without regard to the wait
-	// (KafkaApis.handleFetchRequest).
+	// In Kafka, an unknown partition does not make the fetch return early: the fetch still
+	// waits for data on the other partition (KafkaApis.handleFetchRequest).
 	if d := took(300, scenario.Fetching{Partition: 0}, scenario.Fetching{Partition: 5}); d < 250*time.Millisecond {
 		t.Fatalf("with an unknown and an idle partition the response came too early, after %v", d)
 	}
@@ -194,7 +194,7 @@ func fetchNeverTimesOut(t *scenario.T) {
 	}
 }
 
-func fetchTruncatedToEnd(t *scenario.T) {
+func fetchAfterAllRecordsDeleted(t *scenario.T) {
 	topic := t.Topic(1)
 	for range 10 {
 		t.Append(topic, scenario.PlainBatch("a"))
@@ -209,7 +209,7 @@ func fetchTruncatedToEnd(t *scenario.T) {
 	})
 }
 
-func fetchAbortedList(t *scenario.T) {
+func fetchAbortedTransactionsList(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Append(topic, scenario.PlainBatch("a"))
 	t.Each(kmsg.Fetch, 4, 18, func(v int16) {

@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// limitsScenarios test how much a fetch returns.
+// limitsScenarios test the size limits of Fetch requests.
 var limitsScenarios = []scenario.Scenario{
 	{ID: "fetch.min-bytes", Says: "A fetch waits until min_bytes are available.", Run: fetchMinBytes},
 	{ID: "fetch.first-batch-whole", Says: "A fetch returns the first batch whole even if it is larger than every limit.", Refs: []string{"KIP-74"}, Run: fetchFirstBatchWhole},
@@ -18,7 +18,7 @@ var limitsScenarios = []scenario.Scenario{
 	{ID: "fetch.max-bytes", Says: "A fetch returns at most max_bytes for all partitions together.", Refs: []string{"KIP-74"}, Run: fetchMaxBytes},
 	{ID: "fetch.middle-of-batch", Says: "A fetch from the middle of a batch returns the whole batch.", Run: fetchMiddleOfBatch},
 	{ID: "fetch.max-bytes-zero", Says: "With limits of 0 bytes a fetch still returns the first batch.", Refs: []string{"KIP-74"}, Run: fetchZeroBytes},
-	{ID: "fetch.limits.cut-first", Says: "If the remaining limit is smaller than the first batch of a partition, Fetch returns neither records nor aborted transactions of that partition.", Run: cutFirst}, // Found by a differential run.
+	{ID: "fetch.limits.cut-first", Says: "If the remaining limit is smaller than the first batch of a partition, Fetch returns neither records nor aborted transactions of that partition.", Run: fetchOmitsBatchOverRemainingLimit}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
 func fetchMinBytes(t *scenario.T) {
@@ -106,7 +106,7 @@ func fetchZeroBytes(t *scenario.T) {
 	})
 }
 
-func cutFirst(t *scenario.T) {
+func fetchOmitsBatchOverRemainingLimit(t *scenario.T) {
 	topic := t.Topic(2)
 	t.AppendTo(topic, 0, scenario.PlainBatch("a"))
 	t.AppendTo(topic, 1, scenario.PlainBatch("b"))
@@ -114,8 +114,8 @@ func cutFirst(t *scenario.T) {
 	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
 		for room, want := range map[int]int{0: 0, 1: 0, size - 1: 0, size: size, size + 1: size} {
 			for isolation := range int8(2) {
-				// The first partition returns a whole batch whatever the limits are. The
-				// second one gets what they leave.
+				// The first partition always returns a whole batch, regardless of the limits.
+				// The second partition gets only the remainder of MaxBytes.
 				req := t.FetchRequest(v, topic, scenario.Fetching{Partition: 1}, scenario.Fetching{Partition: 0})
 				req.MaxBytes, req.IsolationLevel = int32(size+room), isolation
 				parts := scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions

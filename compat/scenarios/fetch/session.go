@@ -15,13 +15,13 @@ var sessionScenarios = []scenario.Scenario{
 	{ID: "fetch.session.not-found", Says: "An unknown session id returns FETCH_SESSION_ID_NOT_FOUND.", Refs: []string{"KIP-227"}, Run: sessionNotFound},
 	{ID: "fetch.session.epoch", Says: "A session epoch that is not the next returns INVALID_FETCH_SESSION_EPOCH and leaves the session open.", Refs: []string{"KIP-227"}, Run: sessionEpoch},
 	{ID: "fetch.session.close", Says: "A full fetch with the id of a session closes the session.", Refs: []string{"KIP-227"}, Run: sessionClose},
-	{ID: "fetch.session.forget", Says: "A fetch can remove partitions from its session.", Refs: []string{"KIP-227"}, Run: sessionForget},
-	{ID: "fetch.session.add", Says: "A fetch adds partitions to its session, or changes those that are in it.", Refs: []string{"KIP-227"}, Run: sessionAdd},
-	{ID: "fetch.session.rotates", Says: "A session moves partitions that returned data to the end of its order, so that no partition starves.", Refs: []string{"redpanda#3336", "case F09"}, Run: sessionRotates},
+	{ID: "fetch.session.forget", Says: "A fetch can remove partitions from its session.", Refs: []string{"KIP-227"}, Run: sessionForgetsPartitions},
+	{ID: "fetch.session.add", Says: "A fetch adds partitions to its session, or changes those that are in it.", Refs: []string{"KIP-227"}, Run: sessionAddsPartitions},
+	{ID: "fetch.session.rotates", Says: "A session moves partitions that returned data to the end of its order, so that no partition starves.", Refs: []string{"redpanda#3336", "case F09"}, Run: sessionRotatesPartitions},
 	{ID: "fetch.session.high-watermark", Says: "A session returns a partition without new records if its high watermark or log start has moved.", Refs: []string{"KIP-227"}, Run: sessionLogStart},
-	{ID: "fetch.session.error-again", Says: "Every response of a session has the partitions with errors.", Refs: []string{"KIP-227"}, Run: sessionErrorAgain},
-	{ID: "fetch.session.ids-and-names", Says: "A session with topic names returns FETCH_SESSION_TOPIC_ID_ERROR for a fetch with topic ids, and vice versa.", Refs: []string{"KIP-516"}, Since: "3.1", Run: sessionIDsAndNames},
-	{ID: "fetch.session.deleted-topic", Says: "In a session with topic ids a deleted topic returns UNKNOWN_TOPIC_OR_PARTITION, and a recreated one INCONSISTENT_TOPIC_ID.", Refs: []string{"KIP-516"}, Since: "3.1", Run: sessionDeletedTopic}, // Found by a differential run.
+	{ID: "fetch.session.error-again", Says: "Every response of a session has the partitions with errors.", Refs: []string{"KIP-227"}, Run: sessionRepeatsPartitionError},
+	{ID: "fetch.session.ids-and-names", Says: "A session with topic names returns FETCH_SESSION_TOPIC_ID_ERROR for a fetch with topic ids, and vice versa.", Refs: []string{"KIP-516"}, Since: "3.1", Run: sessionRejectsMixedTopicIDsAndNames},
+	{ID: "fetch.session.deleted-topic", Says: "In a session with topic ids a deleted topic returns UNKNOWN_TOPIC_OR_PARTITION, and a recreated one INCONSISTENT_TOPIC_ID.", Refs: []string{"KIP-516"}, Since: "3.1", Run: sessionDeletedTopic}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
 // responsePartitions returns the partitions of a response in their order.
@@ -91,7 +91,7 @@ func sessionClose(t *scenario.T) {
 	t.Code("after it", scenario.Ask[*kmsg.FetchResponse](t, version, req).ErrorCode, kerr.FetchSessionIDNotFound)
 }
 
-func sessionForget(t *scenario.T) {
+func sessionForgetsPartitions(t *scenario.T) {
 	topic := t.Topic(2)
 	t.Each(kmsg.Fetch, 7, 18, func(v int16) {
 		s, _ := t.Session(v, topic, scenario.Fetching{Partition: 0, Offset: t.EndOffset(topic)}, scenario.Fetching{Partition: 1})
@@ -108,7 +108,7 @@ func sessionForget(t *scenario.T) {
 	})
 }
 
-func sessionAdd(t *scenario.T) {
+func sessionAddsPartitions(t *scenario.T) {
 	topic := t.Topic(3)
 	t.AppendTo(topic, 0, scenario.PlainBatch("a"))
 	t.AppendTo(topic, 1, scenario.PlainBatch("b", "c"))
@@ -122,7 +122,7 @@ func sessionAdd(t *scenario.T) {
 	})
 }
 
-func sessionRotates(t *scenario.T) {
+func sessionRotatesPartitions(t *scenario.T) {
 	topic := t.Topic(3)
 	for p := range int32(3) {
 		for i := range 3 {
@@ -134,8 +134,8 @@ func sessionRotates(t *scenario.T) {
 		one := func(r *kmsg.FetchRequest) { r.MaxBytes = size }
 		s := &scenario.Session{T: t, Topic: topic, Version: v}
 		served := map[int32]bool{}
-		// The first fetch of a session does not change the order, so this takes four fetches,
-		// not three.
+		// Reading all three partitions takes four fetches, because the first fetch of a
+		// session does not rotate the partition order.
 		for i := range 4 {
 			var resp *kmsg.FetchResponse
 			if i == 0 {
@@ -170,7 +170,7 @@ func sessionLogStart(t *scenario.T) {
 	scenario.EqualLists(t, "and then", responsePartitions(s.Poll(nil)), nil)
 }
 
-func sessionErrorAgain(t *scenario.T) {
+func sessionRepeatsPartitionError(t *scenario.T) {
 	topic := t.Topic(1)
 	version := t.Newest(kmsg.Fetch, 11)
 	s, resp := t.Session(version, topic, scenario.Fetching{Partition: 0}, scenario.Fetching{Partition: 5})
@@ -182,7 +182,7 @@ func sessionErrorAgain(t *scenario.T) {
 	}
 }
 
-func sessionIDsAndNames(t *scenario.T) {
+func sessionRejectsMixedTopicIDsAndNames(t *scenario.T) {
 	topic := t.Topic(1)
 	for _, v := range [][2]int16{{12, 13}, {13, 12}} {
 		s, _ := t.Session(v[0], topic, scenario.Fetching{})

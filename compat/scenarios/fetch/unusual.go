@@ -14,16 +14,16 @@ import (
 
 // unusualScenarios test fetches that consumers seldom send, and every field of the response.
 var unusualScenarios = []scenario.Scenario{
-	{ID: "fetch.zstd-before-v10", Says: "Fetch returns zstd batches in every version, because Kafka 4 does not convert batches for old clients.", Refs: []string{"KIP-110", "KIP-896"}, Since: "4.0", Run: fetchOldZstd},
-	{ID: "fetch.duplicate-partition", Says: "A fetch may name a topic twice.", Run: fetchTwice},
-	{ID: "fetch.no-topics", Says: "A fetch without topics returns at once.", Run: fetchNothing},
+	{ID: "fetch.zstd-before-v10", Says: "Fetch returns zstd batches in every version, because Kafka 4 does not convert batches for old clients.", Refs: []string{"KIP-110", "KIP-896"}, Since: "4.0", Run: fetchZstdWithOldVersions},
+	{ID: "fetch.duplicate-partition", Says: "A fetch may name a topic twice.", Run: fetchDuplicatePartition},
+	{ID: "fetch.no-topics", Says: "A fetch without topics returns at once.", Run: fetchWithoutTopics},
 	{ID: "fetch.replica.unknown", Says: "A fetch with the id of a broker that is not a replica is rejected.", Run: fetchAsReplica},
-	{ID: "fetch.debugging-consumer", Says: "A fetch with replica id -2 reads like a consumer.", Run: fetchDebugging},
+	{ID: "fetch.debugging-consumer", Says: "A fetch with replica id -2 reads like a consumer.", Run: fetchAsDebuggingConsumer},
 	{ID: "fetch.rack", Says: "The rack of a client changes nothing without replica.selector.class.", Refs: []string{"KIP-392"}, Run: fetchRack},
-	{ID: "fetch.whole-answer", Says: "In every version Fetch returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: fetchAnswers},
+	{ID: "fetch.whole-answer", Says: "In every version Fetch returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: checkFetchResponse},
 }
 
-func fetchOldZstd(t *scenario.T) {
+func fetchZstdWithOldVersions(t *scenario.T) {
 	topic := t.Topic(1, "compression.type=zstd")
 	t.Append(topic, scenario.PlainBatch("a"))
 	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
@@ -33,7 +33,7 @@ func fetchOldZstd(t *scenario.T) {
 	})
 }
 
-func fetchTwice(t *scenario.T) {
+func fetchDuplicatePartition(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Append(topic, scenario.PlainBatch("a"))
 	version := t.Newest(kmsg.Fetch, 11)
@@ -43,7 +43,7 @@ func fetchTwice(t *scenario.T) {
 	t.OK("partition", scenario.One(t, "topics", resp.Topics).Partitions[0].ErrorCode)
 }
 
-func fetchNothing(t *scenario.T) {
+func fetchWithoutTopics(t *scenario.T) {
 	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = -1, 60000, 1, 1<<20, -1
@@ -53,8 +53,8 @@ func fetchNothing(t *scenario.T) {
 	})
 }
 
-// asReplica sets the replica id, which is a tagged field from version 15.
-func asReplica(req *kmsg.FetchRequest, version int16, id int32) {
+// setReplicaID sets the replica id, which is a tagged field from version 15.
+func setReplicaID(req *kmsg.FetchRequest, version int16, id int32) {
 	if version >= 15 {
 		req.ReplicaState.ID = id
 	} else {
@@ -71,7 +71,7 @@ func fetchAsReplica(t *scenario.T) {
 				continue
 			}
 			req := t.FetchRequest(v, topic, scenario.Fetching{})
-			asReplica(req, v, id)
+			setReplicaID(req, v, id)
 			p := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
 			t.Code("fetch as broker "+strconv.Itoa(int(id)), p.ErrorCode, kerr.NotLeaderForPartition)
 			scenario.Equal(t, "bytes", len(p.RecordBatches), 0)
@@ -79,12 +79,12 @@ func fetchAsReplica(t *scenario.T) {
 	})
 }
 
-func fetchDebugging(t *scenario.T) {
+func fetchAsDebuggingConsumer(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Append(topic, scenario.PlainBatch("a"))
 	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
 		req := t.FetchRequest(v, topic, scenario.Fetching{})
-		asReplica(req, v, -2)
+		setReplicaID(req, v, -2)
 		p := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
 		t.OK("fetch", p.ErrorCode)
 		scenario.EqualLists(t, "values", scenario.Values(t.Records(p.RecordBatches)), []string{"a"})
@@ -104,9 +104,9 @@ func fetchRack(t *scenario.T) {
 	})
 }
 
-// fetchedInOrder merges entries of the same topic, because Kafka returns partitions with
-// errors in an entry of their own.
-func fetchedInOrder(resp *kmsg.FetchResponse) *kmsg.FetchResponse {
+// normalizeFetchResponse merges response entries of the same topic, because Kafka returns failed
+// partitions in a separate topic entry.
+func normalizeFetchResponse(resp *kmsg.FetchResponse) *kmsg.FetchResponse {
 	var once []kmsg.FetchResponseTopic
 	for _, rt := range resp.Topics {
 		i := slices.IndexFunc(once, func(have kmsg.FetchResponseTopic) bool { return have.Topic == rt.Topic && have.TopicID == rt.TopicID })
@@ -124,12 +124,12 @@ func fetchedInOrder(resp *kmsg.FetchResponse) *kmsg.FetchResponse {
 	return resp
 }
 
-func fetchAnswers(t *scenario.T) {
+func checkFetchResponse(t *scenario.T) {
 	topic, other, missing := t.Topic(3), t.Topic(1), t.Name("missing")
 	stored := scenario.PlainBatch("a", "b", "c").Bytes()
 	p := t.Produce(t.Newest(kmsg.Produce, 9), topic, stored)
 	t.OK("produce", p.ErrorCode)
-	binary.BigEndian.PutUint32(stored[12:], 0) // The leader epoch.
+	binary.BigEndian.PutUint32(stored[12:], 0) // Set the leader epoch of the batch to 0.
 	t.DeleteRecords(topic, 1)
 	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
 		for isolation := range int8(2) {
@@ -138,7 +138,7 @@ func fetchAnswers(t *scenario.T) {
 			gone := req.Topics[0]
 			gone.Topic, gone.TopicID, gone.Partitions = missing, scenario.NoTopic, gone.Partitions[1:2]
 			req.Topics = append(req.Topics, gone, t.FetchTopic(v, other, scenario.Fetching{}, scenario.Fetching{Partition: 1}))
-			got := fetchedInOrder(scenario.Ask[*kmsg.FetchResponse](t, v, req))
+			got := normalizeFetchResponse(scenario.Ask[*kmsg.FetchResponse](t, v, req))
 			partition := func(n int32, e *kerr.Error, high, start int64, records []byte) kmsg.FetchResponseTopicPartition {
 				return scenario.Filled(func(p *kmsg.FetchResponseTopicPartition) {
 					p.Partition, p.HighWatermark, p.LastStableOffset, p.LogStartOffset, p.RecordBatches = n, high, high, start, records
@@ -165,7 +165,7 @@ func fetchAnswers(t *scenario.T) {
 			if v >= 13 {
 				want.Topics[2].Partitions[0] = partition(1, kerr.UnknownTopicID, -1, -1, []byte{})
 			}
-			scenario.EqualFields(t, "isolation level "+strconv.Itoa(int(isolation)), got, fetchedInOrder(want))
+			scenario.EqualFields(t, "isolation level "+strconv.Itoa(int(isolation)), got, normalizeFetchResponse(want))
 		}
 	})
 }

@@ -18,17 +18,17 @@ var commitScenarios = []scenario.Scenario{
 	{ID: "groups.commit.versions", Says: "Every version of OffsetFetch returns what any version of OffsetCommit has committed.", Refs: []string{"case O05"}, Run: commitVersions},
 	{ID: "groups.commit.metadata", Says: "OffsetFetch returns the metadata of a commit, and an empty string for null.", Refs: []string{"nisshi FINDINGS rdk 4", "case G05"}, Run: commitMetadata},
 	{ID: "groups.commit.backwards", Says: "A commit may go backwards or past the end of the log.", Refs: []string{"kop#1500", "case G07"}, Run: commitBackwards},
-	{ID: "groups.commit.metadata-too-large", Says: "Metadata longer than offset.metadata.max.bytes returns OFFSET_METADATA_TOO_LARGE for this partition only.", Run: commitTooLarge},
+	{ID: "groups.commit.metadata-too-large", Says: "Metadata longer than offset.metadata.max.bytes returns OFFSET_METADATA_TOO_LARGE for this partition only.", Run: commitMetadataTooLarge},
 	{ID: "groups.commit.unknown-topic", Says: "A commit returns UNKNOWN_TOPIC_OR_PARTITION for unknown topics and partitions, and UNKNOWN_TOPIC_ID from version 10.", Refs: []string{"KIP-848"}, Run: commitUnknownTopic},
-	{ID: "groups.commit.generation-of-none", Says: "A commit with a generation to a group that does not exist returns ILLEGAL_GENERATION, and GROUP_ID_NOT_FOUND from version 9.", Run: commitGenerationOfNone},
-	{ID: "groups.commit.member", Says: "A commit of a member needs the right member id and generation.", Run: commitMember},
-	{ID: "groups.commit.completing", Says: "A commit between JoinGroup and SyncGroup returns REBALANCE_IN_PROGRESS.", Run: commitCompleting},
-	{ID: "groups.commit.preparing", Says: "A commit before all members have joined again succeeds.", Run: commitPreparing},
-	{ID: "groups.commit.empty-group-id", Says: "Offsets can be committed with an empty group id, although no member can join that group.", Refs: []string{"KIP-289"}, Run: commitEmptyGroup},
+	{ID: "groups.commit.generation-of-none", Says: "A commit with a generation to a group that does not exist returns ILLEGAL_GENERATION, and GROUP_ID_NOT_FOUND from version 9.", Run: commitWithGenerationToUnknownGroup},
+	{ID: "groups.commit.member", Says: "A commit of a member needs the right member id and generation.", Run: commitAsMember},
+	{ID: "groups.commit.completing", Says: "A commit between JoinGroup and SyncGroup returns REBALANCE_IN_PROGRESS.", Run: commitWhileCompletingRebalance},
+	{ID: "groups.commit.preparing", Says: "A commit before all members have joined again succeeds.", Run: commitWhilePreparingRebalance},
+	{ID: "groups.commit.empty-group-id", Says: "Offsets can be committed with an empty group id, although no member can join that group.", Refs: []string{"KIP-289"}, Run: commitWithEmptyGroupID},
 	{ID: "groups.commit.leader-epoch", Says: "OffsetFetch returns the leader epoch of a commit.", Refs: []string{"KIP-320"}, Run: commitLeaderEpoch},
-	{ID: "groups.commit.no-topics", Says: "A commit without topics returns no topics.", Run: commitNothing},
-	{ID: "groups.commit.whole-answer", Says: "In every version OffsetCommit returns a code for each partition, including one that does not exist.", Run: commitAnswers},
-	{ID: "groups.commit.refused-makes-group", Says: "A commit creates its group even if all its offsets are rejected because of their metadata.", Run: refusedMakesGroup}, // Found by a differential run.
+	{ID: "groups.commit.no-topics", Says: "A commit without topics returns no topics.", Run: commitWithoutTopics},
+	{ID: "groups.commit.whole-answer", Says: "In every version OffsetCommit returns a code for each partition, including one that does not exist.", Run: checkOffsetCommitResponse},
+	{ID: "groups.commit.refused-makes-group", Says: "A commit creates its group even if all its offsets are rejected because of their metadata.", Run: rejectedCommitCreatesGroup}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
 func commitVersions(t *scenario.T) {
@@ -72,7 +72,7 @@ func commitBackwards(t *scenario.T) {
 	}
 }
 
-func commitTooLarge(t *scenario.T) {
+func commitMetadataTooLarge(t *scenario.T) {
 	group, topic := t.Group(), t.Topic(2)
 	t.Each(kmsg.OffsetCommit, 0, 10, func(v int16) {
 		codes := t.Commit(v, group, topic,
@@ -105,7 +105,7 @@ func commitUnknownTopic(t *scenario.T) {
 	})
 }
 
-func commitGenerationOfNone(t *scenario.T) {
+func commitWithGenerationToUnknownGroup(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.OffsetCommit, 2, 10, func(v int16) {
 		m := t.Member(t.Group())
@@ -118,7 +118,7 @@ func commitGenerationOfNone(t *scenario.T) {
 	})
 }
 
-func commitMember(t *scenario.T) {
+func commitAsMember(t *scenario.T) {
 	topic := t.Topic(1)
 	m := t.Stable(t.Group())
 	t.Each(kmsg.OffsetCommit, 2, 10, func(v int16) {
@@ -134,7 +134,7 @@ func commitMember(t *scenario.T) {
 	scenario.Equal(t, "offset", t.Committed(t.Newest(kmsg.OffsetFetch, 7), m.Group, topic, 0).Offset, 3)
 }
 
-func commitCompleting(t *scenario.T) {
+func commitWhileCompletingRebalance(t *scenario.T) {
 	topic := t.Topic(1)
 	m := t.Member(t.Group()).LeaveAtEnd()
 	m.Join()
@@ -143,7 +143,7 @@ func commitCompleting(t *scenario.T) {
 	})
 }
 
-func commitPreparing(t *scenario.T) {
+func commitWhilePreparingRebalance(t *scenario.T) {
 	topic := t.Topic(1)
 	leader, follower := t.SettledPair(t.Group())
 	p := leader.SendJoin()
@@ -155,9 +155,10 @@ func commitPreparing(t *scenario.T) {
 	scenario.Equal(t, "offset", t.Committed(t.Newest(kmsg.OffsetFetch, 7), leader.Group, topic, 0).Offset, 9)
 }
 
-// commitEmptyGroup relies on Kafka checking the group id
-// (GroupCoordinatorService.isGroupIdNotEmpty) only for joins, heartbeats and syncs.
-func commitEmptyGroup(t *scenario.T) {
+// commitWithEmptyGroupID checks that offsets can be committed with an empty group id. Kafka allows
+// this because it validates the id (GroupCoordinatorService.isGroupIdNotEmpty) only for joins,
+// heartbeats and syncs.
+func commitWithEmptyGroupID(t *scenario.T) {
 	t.Group()
 	topic := t.Topic(1)
 	t.Each(kmsg.OffsetCommit, 2, 10, func(v int16) {
@@ -178,7 +179,7 @@ func commitLeaderEpoch(t *scenario.T) {
 	})
 }
 
-func commitNothing(t *scenario.T) {
+func commitWithoutTopics(t *scenario.T) {
 	group := t.Group()
 	t.Each(kmsg.OffsetCommit, 2, 10, func(v int16) {
 		req := kmsg.NewPtrOffsetCommitRequest()
@@ -187,7 +188,7 @@ func commitNothing(t *scenario.T) {
 	})
 }
 
-func commitAnswers(t *scenario.T) {
+func checkOffsetCommitResponse(t *scenario.T) {
 	group, topic, missing := t.Group(), t.Topic(2), t.Name("missing")
 	t.Each(kmsg.OffsetCommit, 0, 10, func(v int16) {
 		req := t.CommitRequest(v, group, topic, scenario.Committing{Offset: 1}, scenario.Committing{Partition: 1, Offset: 2}, scenario.Committing{Partition: 2}, scenario.Committing{Partition: -1})
@@ -223,7 +224,7 @@ func commitAnswers(t *scenario.T) {
 	})
 }
 
-func refusedMakesGroup(t *scenario.T) {
+func rejectedCommitCreatesGroup(t *scenario.T) {
 	group, topic := t.Group(), t.Topic(1)
 	long := strings.Repeat("x", 4097)
 	t.Each(kmsg.OffsetCommit, 0, 10, func(v int16) {

@@ -19,21 +19,22 @@ var consumerScenarios = []scenario.Scenario{
 	{ID: "groups.consumer.reconcile", Says: "A consumer group assigns a partition to a member only after its last owner has confirmed that it gave it up.", Refs: []string{"KIP-848"}, Since: "4.0", Run: consumerReconcile},
 	{ID: "groups.consumer.epochs", Says: "A heartbeat with a wrong epoch returns FENCED_MEMBER_EPOCH, except the previous epoch if the member owns only partitions of its assignment.", Refs: []string{"KIP-848"}, Since: "4.0", Run: consumerEpochs},
 	{ID: "groups.consumer.leave", Says: "When a member leaves a consumer group, the others get its partitions; only a group without members can be deleted.", Refs: []string{"KIP-848"}, Since: "4.0", Run: consumerLeave},
-	{ID: "groups.consumer.static", Says: "A static member that leaves with epoch -2 keeps its assignment for the next member with its instance id; while it is in the group, another one returns UNRELEASED_INSTANCE_ID.", Refs: []string{"KIP-848", "KIP-345"}, Since: "4.0", Run: consumerStatic},
+	{ID: "groups.consumer.static", Says: "A static member that leaves with epoch -2 keeps its assignment for the next member with its instance id; while it is in the group, another one returns UNRELEASED_INSTANCE_ID.", Refs: []string{"KIP-848", "KIP-345"}, Since: "4.0", Run: consumerStaticMembership},
 	{ID: "groups.consumer.rebalance-timeout", Says: "A member that does not revoke its partitions within the rebalance timeout is removed from the consumer group.", Refs: []string{"KIP-848"}, Since: "4.0", Run: consumerRebalanceTimeout},
 	{ID: "groups.consumer.session-expires", Says: "A consumer group removes a member that sends no heartbeat within the session timeout.", Refs: []string{"KIP-848"}, Since: "4.0", Slow: true, Limit: 90 * time.Second, Run: consumerSessionExpires},
 	{ID: "groups.consumer.assignor-votes", Says: "A consumer group uses the assignor that most members ask for, and uniform if several have as many votes.", Refs: []string{"KIP-848"}, Since: "4.0", Run: consumerAssignorVotes},
 	{ID: "groups.consumer.new-topics", Says: "A consumer group gets new topics and partitions that match its subscription.", Refs: []string{"KIP-848"}, Since: "4.0", Run: consumerNewTopics},
-	{ID: "groups.consumer.pattern", Says: "A consumer group can subscribe to an RE2 pattern; an invalid pattern returns INVALID_REGULAR_EXPRESSION.", Refs: []string{"KIP-848"}, Since: "4.0", Limit: time.Minute, Run: consumerPattern},
+	{ID: "groups.consumer.pattern", Says: "A consumer group can subscribe to an RE2 pattern; an invalid pattern returns INVALID_REGULAR_EXPRESSION.", Refs: []string{"KIP-848"}, Since: "4.0", Limit: time.Minute, Run: consumerRegexSubscription},
 	{ID: "groups.consumer.heartbeat-interval", Says: "The heartbeat interval of a consumer group comes from the group's configs.", Refs: []string{"KIP-848"}, Since: "4.0", Run: consumerHeartbeatInterval},
 	{ID: "groups.consumer.offsets", Says: "Members of a consumer group commit and fetch offsets with their epoch; a wrong epoch returns STALE_MEMBER_EPOCH, and commits before version 9 UNSUPPORTED_VERSION.", Refs: []string{"KIP-848"}, Since: "4.0", Run: consumerOffsets},
 	{ID: "groups.consumer.classic-requests", Says: "A consumer group rejects classic members of another protocol type than consumer, and classic requests with the ids of its own members.", Refs: []string{"KIP-848"}, Since: "4.0", Run: consumerClassicRequests},
 	{ID: "groups.consumer.upgrade", Says: "A classic group becomes a consumer group when a member joins with the consumer protocol, and a classic group again when the last such member leaves.", Refs: []string{"KIP-848"}, Since: "4.0", Run: consumerUpgrade},
-	{ID: "groups.consumer.whole-answer", Says: "ConsumerGroupHeartbeat assigns partitions, and ConsumerGroupDescribe returns every field of the group.", Refs: []string{"KIP-848"}, Since: "4.0", Run: consumerAnswers},
-	{ID: "groups.consumer.describe-empty-id", Says: "ConsumerGroupDescribe returns INVALID_GROUP_ID for an empty group id.", Refs: []string{"KIP-848"}, Since: "3.8", Run: describeNoGroup}, // Found by a differential run.
+	{ID: "groups.consumer.whole-answer", Says: "ConsumerGroupHeartbeat assigns partitions, and ConsumerGroupDescribe returns every field of the group.", Refs: []string{"KIP-848"}, Since: "4.0", Run: checkConsumerGroupResponses},
+	{ID: "groups.consumer.describe-empty-id", Says: "ConsumerGroupDescribe returns INVALID_GROUP_ID for an empty group id.", Refs: []string{"KIP-848"}, Since: "3.8", Run: describeEmptyGroupID}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
-// firstHeartbeat sends a valid request and copies of it with one mistake each.
+// firstHeartbeat checks the validation of a member's first heartbeat. It sends a valid request
+// and several variants that each contain one mistake.
 func firstHeartbeat(t *scenario.T) {
 	topic := t.Topic(1)
 	group := t.Group()
@@ -162,7 +163,7 @@ func consumerLeave(t *scenario.T) {
 	scenario.Equal(t, "the group is listed", listedGroup(t, t.Newest(kmsg.ListGroups, 5), group, nil, nil) != nil, false)
 }
 
-func consumerStatic(t *scenario.T) {
+func consumerStaticMembership(t *scenario.T) {
 	topic, group := t.Topic(2), t.Group()
 	a, b := t.ConsumerMember(group, "a", topic), t.ConsumerMember(group, "b", topic)
 	a.Instance = new("instance-a")
@@ -193,7 +194,7 @@ func consumerRebalanceTimeout(t *scenario.T) {
 	scenario.SettleAll(t, []*scenario.ConsumerMember{a}, 2)
 	t.Until("the second member to own all partitions", func() bool {
 		if resp := a.TryBeat(nil); resp.ErrorCode == 0 {
-			a.Epoch = resp.MemberEpoch // The member learns what to revoke and does not do it.
+			a.Epoch = resp.MemberEpoch // The member is told to revoke partitions but deliberately keeps them.
 		}
 		b.Take(b.Beat())
 		return b.Holds() == 2
@@ -212,8 +213,8 @@ func consumerSessionExpires(t *scenario.T) {
 		a.Take(a.Beat())
 		t.Pause(time.Second)
 	}
-	// Its last heartbeat was a little earlier. The default of
-	// group.consumer.session.timeout.ms is 45 s.
+	// The default of group.consumer.session.timeout.ms is 45 s. Allow a shorter time, because
+	// member b sent its last heartbeat before the measurement began.
 	if took := time.Since(began); took < 30*time.Second {
 		t.Fatalf("the silent member was removed after %v", took)
 	}
@@ -222,7 +223,7 @@ func consumerSessionExpires(t *scenario.T) {
 
 func consumerAssignorVotes(t *scenario.T) {
 	a, b, group := t.Topic(1), t.Topic(1), t.Group()
-	probe := t.ConsumerMember(group, "probe", a, b) // The coordinator may learn of new topics later than clients do.
+	probe := t.ConsumerMember(group, "probe", a, b) // Used to wait until the coordinator knows the new topics.
 	scenario.SettleAll(t, []*scenario.ConsumerMember{probe}, 2)
 	probe.Leave(-1)
 	for i, tc := range []struct{ asks, want string }{
@@ -261,7 +262,7 @@ func consumerNewTopics(t *scenario.T) {
 	scenario.SettleAll(t, []*scenario.ConsumerMember{m}, 0)
 }
 
-func consumerPattern(t *scenario.T) {
+func consumerRegexSubscription(t *scenario.T) {
 	prefix, group := t.Name("p"), t.Group()
 	for _, name := range []string{"-one", "-two", "-not"} {
 		t.CreateTopic(prefix+name, 1)
@@ -417,10 +418,10 @@ func consumerUpgrade(t *scenario.T) {
 	scenario.Equal(t, "state", t.GroupState(group), "Stable")
 }
 
-func consumerAnswers(t *scenario.T) {
+func checkConsumerGroupResponses(t *scenario.T) {
 	t.Each(kmsg.ConsumerGroupHeartbeat, 0, 1, func(v int16) {
 		group, topic := t.Group(), t.Topic(2)
-		probe := t.ConsumerMember(group, "probe", topic) // The coordinator may learn of a new topic later than clients do.
+		probe := t.ConsumerMember(group, "probe", topic) // Used to wait until the coordinator knows the new topic.
 		scenario.SettleAll(t, []*scenario.ConsumerMember{probe}, 2)
 		probe.Leave(-1)
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
@@ -465,7 +466,7 @@ func consumerAnswers(t *scenario.T) {
 		beat.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{{TopicID: t.TopicID(topic), Partitions: []int32{0, 1}}}
 		want.Assignment = nil
 		scenario.EqualFields(t, "the second", scenario.Ask[*kmsg.ConsumerGroupHeartbeatResponse](t, v, beat), want)
-		t.Each(kmsg.ConsumerGroupDescribe, 0, 1, func(dv int16) { describedConsumers(t, dv, req, epoch) })
+		t.Each(kmsg.ConsumerGroupDescribe, 0, 1, func(dv int16) { checkConsumerGroupDescription(t, dv, req, epoch) })
 		scenario.EqualFields(t, "the last", scenario.Ask[*kmsg.ConsumerGroupHeartbeatResponse](t, v, leave), scenario.FilledPtr(func(r *kmsg.ConsumerGroupHeartbeatResponse) {
 			r.MemberID, r.MemberEpoch = &req.MemberID, -1
 		}))
@@ -473,8 +474,8 @@ func consumerAnswers(t *scenario.T) {
 	})
 }
 
-// describedConsumers checks the description of a group with one member.
-func describedConsumers(t *scenario.T, version int16, joined *kmsg.ConsumerGroupHeartbeatRequest, epoch int32) {
+// checkConsumerGroupDescription checks the ConsumerGroupDescribe response for a group with one member.
+func checkConsumerGroupDescription(t *scenario.T, version int16, joined *kmsg.ConsumerGroupHeartbeatRequest, epoch int32) {
 	topic, missing := joined.SubscribedTopicNames[0], t.Name("missing")
 	req := kmsg.NewPtrConsumerGroupDescribeRequest()
 	req.Groups, req.IncludeAuthorizedOperations = []string{joined.Group, missing}, true
@@ -502,7 +503,7 @@ func describedConsumers(t *scenario.T, version int16, joined *kmsg.ConsumerGroup
 	scenario.EqualFields(t, "ConsumerGroupDescribe", got, want)
 }
 
-func describeNoGroup(t *scenario.T) {
+func describeEmptyGroupID(t *scenario.T) {
 	t.Each(kmsg.ConsumerGroupDescribe, 0, 1, func(v int16) {
 		req := kmsg.NewPtrConsumerGroupDescribeRequest()
 		req.Groups = []string{""}

@@ -10,10 +10,10 @@ import (
 // coordinatorScenarios test finding coordinators.
 var coordinatorScenarios = []scenario.Scenario{
 	{ID: "groups.coordinator.find", Says: "In every version FindCoordinator returns the broker, from version 4 for several keys at once.", Refs: []string{"KIP-699"}, Run: findCoordinator},
-	{ID: "groups.coordinator.key-type", Says: "FindCoordinator returns INVALID_REQUEST for an unknown key type.", Run: findCoordinatorType},
-	{ID: "groups.coordinator.share-key", Says: "FindCoordinator returns INVALID_REQUEST for a share group key that is not group:topic:partition.", Refs: []string{"KIP-932"}, Since: "4.1", Run: findCoordinatorShare},
+	{ID: "groups.coordinator.key-type", Says: "FindCoordinator returns INVALID_REQUEST for an unknown key type.", Run: findCoordinatorUnknownKeyType},
+	{ID: "groups.coordinator.share-key", Says: "FindCoordinator returns INVALID_REQUEST for a share group key that is not group:topic:partition.", Refs: []string{"KIP-932"}, Since: "4.1", Run: findCoordinatorInvalidShareKey},
 	{ID: "groups.coordinator.transactions", Says: "FindCoordinator returns a coordinator for every transactional id, also for an empty one.", Refs: []string{"KIP-98"}, Run: findTransactionCoordinator},
-	{ID: "groups.coordinator.whole-answer", Says: "FindCoordinator returns the node, host and port of the coordinator of a group or transactional id, from version 4 of several in their order.", Refs: []string{"KIP-699"}, Run: coordinatorAnswers},
+	{ID: "groups.coordinator.whole-answer", Says: "FindCoordinator returns the node, host and port of the coordinator of a group or transactional id, from version 4 of several in their order.", Refs: []string{"KIP-699"}, Run: checkFindCoordinatorResponse},
 }
 
 func findCoordinator(t *scenario.T) {
@@ -42,7 +42,7 @@ func findCoordinator(t *scenario.T) {
 	})
 }
 
-func findCoordinatorType(t *scenario.T) {
+func findCoordinatorUnknownKeyType(t *scenario.T) {
 	t.Each(kmsg.FindCoordinator, 1, 6, func(v int16) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKey, req.CoordinatorKeys, req.CoordinatorType = "k", []string{"k"}, 3
@@ -59,7 +59,7 @@ func findCoordinatorType(t *scenario.T) {
 	})
 }
 
-func findCoordinatorShare(t *scenario.T) {
+func findCoordinatorInvalidShareKey(t *scenario.T) {
 	t.Each(kmsg.FindCoordinator, 1, 6, func(v int16) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKey, req.CoordinatorKeys, req.CoordinatorType = "nonsense", []string{"nonsense"}, 2
@@ -94,7 +94,7 @@ func findTransactionCoordinator(t *scenario.T) {
 	})
 }
 
-func coordinatorAnswers(t *scenario.T) {
+func checkFindCoordinatorResponse(t *scenario.T) {
 	group, txnID, b := t.Group(), t.TransactionalID(), t.Broker()
 	t.Each(kmsg.FindCoordinator, 0, 6, func(v int16) {
 		for kind, key := range []string{group, txnID} {

@@ -15,7 +15,7 @@ var deleteScenarios = []scenario.Scenario{
 	{ID: "groups.delete", Says: "DeleteGroups deletes empty groups and rejects groups with members and unknown groups.", Refs: []string{"KIP-229"}, Run: deleteGroups},
 	{ID: "groups.delete.offsets-gone", Says: "DeleteGroups deletes the offsets of the group.", Run: deleteGroupOffsets},
 	{ID: "groups.topic-deleted", Says: "Deleting a topic deletes the offsets committed for it.", Run: offsetsOfDeletedTopic},
-	{ID: "groups.delete.whole-answer", Says: "DeleteGroups returns a code for each group once, and does not change groups with members.", Run: deleteGroupAnswers},
+	{ID: "groups.delete.whole-answer", Says: "DeleteGroups returns a code for each group once, and does not change groups with members.", Run: checkDeleteGroupsResponse},
 }
 
 func deleteGroup(t *scenario.T, version int16, group string) int16 {
@@ -52,7 +52,7 @@ func offsetsOfDeletedTopic(t *scenario.T) {
 	t.Until("the offset to be deleted", func() bool { return t.Committed(fetch, group, topic, 0).Offset == -1 })
 }
 
-func deleteGroupAnswers(t *scenario.T) {
+func checkDeleteGroupsResponse(t *scenario.T) {
 	m, missing, topic := t.Stable(t.Group()), t.Name("missing"), t.Topic(1)
 	t.Each(kmsg.DeleteGroups, 0, 2, func(v int16) {
 		empty := t.Group()

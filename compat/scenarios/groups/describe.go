@@ -14,18 +14,18 @@ import (
 
 // describeScenarios test listing and describing groups.
 var describeScenarios = []scenario.Scenario{
-	{ID: "groups.describe.unknown", Says: "DescribeGroups returns the state Dead for an unknown group, and GROUP_ID_NOT_FOUND from version 6.", Refs: []string{"KIP-1043"}, Run: describeUnknown},
+	{ID: "groups.describe.unknown", Says: "DescribeGroups returns the state Dead for an unknown group, and GROUP_ID_NOT_FOUND from version 6.", Refs: []string{"KIP-1043"}, Run: describeUnknownGroup},
 	{ID: "groups.describe.stable", Says: "DescribeGroups returns the protocol, members and assignments of a stable group.", Run: describeStable},
 	{ID: "groups.describe.rebalancing", Says: "While a group rebalances, DescribeGroups returns its members without metadata and assignments.", Run: describeRebalancing},
 	{ID: "groups.describe.operations", Says: "From version 3 DescribeGroups returns authorized operations if the request asks for them.", Refs: []string{"KIP-430"}, Run: describeOperations},
 	{ID: "groups.list.all", Says: "ListGroups returns each group with its protocol type, from version 4 with its state and from version 5 with its type.", Run: listGroupsAll},
 	{ID: "groups.list.states", Says: "ListGroups filters by state and ignores upper and lower case.", Refs: []string{"KIP-518", "redpanda PR 21347", "case G21"}, Run: listGroupsStates},
 	{ID: "groups.list.types", Says: "ListGroups filters by type and ignores upper and lower case.", Refs: []string{"KIP-848"}, Since: "3.8", Run: listGroupsTypes},
-	{ID: "groups.describe.whole-answer", Says: "In every version DescribeGroups returns the state, the protocol and every field of the members.", Run: describeGroupAnswers},
-	{ID: "groups.list.whole-answer", Says: "ListGroups returns the protocol type, state and type of the groups that match the filters.", Refs: []string{"KIP-518", "KIP-848"}, Run: listGroupAnswers},
+	{ID: "groups.describe.whole-answer", Says: "In every version DescribeGroups returns the state, the protocol and every field of the members.", Run: checkDescribeGroupsResponse},
+	{ID: "groups.list.whole-answer", Says: "ListGroups returns the protocol type, state and type of the groups that match the filters.", Refs: []string{"KIP-518", "KIP-848"}, Run: checkListGroupsResponse},
 }
 
-func describeUnknown(t *scenario.T) {
+func describeUnknownGroup(t *scenario.T) {
 	group := t.Group()
 	t.Each(kmsg.DescribeGroups, 0, 6, func(v int16) {
 		g := t.DescribeGroup(v, group)
@@ -83,7 +83,8 @@ func describeOperations(t *scenario.T) {
 		scenario.Equal(t, "not asked for", g.AuthorizedOperations, math.MinInt32)
 		req.IncludeAuthorizedOperations = true
 		g = scenario.One(t, "groups", scenario.Ask[*kmsg.DescribeGroupsResponse](t, v, req).Groups)
-		// Read, delete, describe, describe configs and alter configs.
+		// The bits stand for the operations read, delete, describe, describe configs and alter
+		// configs.
 		scenario.Equal(t, "operations", g.AuthorizedOperations, 1<<3|1<<6|1<<8|1<<10|1<<11)
 	})
 }
@@ -153,7 +154,7 @@ func listGroupsTypes(t *scenario.T) {
 // describe configs and alter configs.
 const groupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
-func describeGroupAnswers(t *scenario.T) {
+func checkDescribeGroupsResponse(t *scenario.T) {
 	m := t.Member(t.Group())
 	m.Instance = new(t.Name("instance"))
 	m.Settle()
@@ -199,7 +200,7 @@ func describeGroupAnswers(t *scenario.T) {
 	})
 }
 
-func listGroupAnswers(t *scenario.T) {
+func checkListGroupsResponse(t *scenario.T) {
 	m := t.Stable(t.Group())
 	empty := t.Group()
 	topic := t.Topic(1)

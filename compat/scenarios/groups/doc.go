@@ -1,9 +1,10 @@
-// Package groups has the scenarios of the area groups: groups and their committed offsets.
+// Package groups contains the scenarios for classic groups, consumer groups and their
+// committed offsets.
 package groups
 
 import "slices"
 
-// All has the scenarios of this area.
+// All lists all scenarios of this package.
 var All = slices.Concat(
 	coordinatorScenarios,
 	joinScenarios,

@@ -12,28 +12,28 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// joinScenarios test how classic groups form.
+// joinScenarios test JoinGroup in classic groups.
 var joinScenarios = []scenario.Scenario{
 	{ID: "groups.join.member-id-required", Says: "Up to version 3 a member joins with one request; from version 4 the first request only returns a member id.", Refs: []string{"KIP-394", "kafka-node#1355", "case G01"}, Limit: groupPerVersion, Run: joinMemberIDRequired},
-	{ID: "groups.join.empty-group", Says: "JoinGroup returns INVALID_GROUP_ID for an empty group id.", Run: joinEmptyGroup},
+	{ID: "groups.join.empty-group", Says: "JoinGroup returns INVALID_GROUP_ID for an empty group id.", Run: joinWithEmptyGroupID},
 	{ID: "groups.join.session-timeout", Says: "JoinGroup returns INVALID_SESSION_TIMEOUT for a session timeout outside of the broker's bounds.", Run: joinSessionTimeout},
 	{ID: "groups.join.unknown-member", Says: "JoinGroup returns UNKNOWN_MEMBER_ID for a member id that the group did not assign.", Run: joinUnknownMember},
 	{ID: "groups.join.protocols", Says: "JoinGroup returns INCONSISTENT_GROUP_PROTOCOL for another protocol type, or if no protocol is common to all members.", Refs: []string{"franz-go kfake@7825098b", "case G13"}, Run: joinProtocols},
 	{ID: "groups.join.no-protocols", Says: "A member needs a protocol type and a protocol.", Run: joinNoProtocols},
-	{ID: "groups.join.elects-protocol", Says: "A group uses the protocol that most members prefer, of those that all members support.", Refs: []string{"franz-go kfake@7825098b", "case G13"}, Run: joinElects},
+	{ID: "groups.join.elects-protocol", Says: "A group uses the protocol that most members prefer, of those that all members support.", Refs: []string{"franz-go kfake@7825098b", "case G13"}, Run: joinSelectsCommonProtocol},
 	{ID: "groups.join.leader", Says: "The first member becomes the leader, and only the leader gets the list of members, with their metadata for the chosen protocol.", Run: joinLeader},
 	{ID: "groups.join.follower-again", Says: "A follower that joins a stable group again without changes gets the same generation.", Run: joinFollowerAgain},
 	{ID: "groups.join.leader-again", Says: "A leader that joins again starts a rebalance.", Run: joinLeaderAgain},
-	{ID: "groups.join.changed-metadata", Says: "A follower that joins again with other metadata starts a rebalance.", Run: joinChanged},
+	{ID: "groups.join.changed-metadata", Says: "A follower that joins again with other metadata starts a rebalance.", Run: rejoinWithChangedMetadata},
 	{ID: "groups.join.protocol-in-response", Says: "From version 7 JoinGroup returns the protocol type and name, or null if there is none.", Refs: []string{"KIP-559"}, Run: joinProtocolInResponse},
 	{ID: "groups.join.static", Says: "A static member that joins again gets a new member id, and requests with the old one return FENCED_INSTANCE_ID.", Refs: []string{"KIP-345", "KAFKA-8500", "case G11"}, Run: joinStatic},
-	{ID: "groups.join.static-no-rebalance", Says: "A static member that comes back to a stable group does not start a rebalance.", Refs: []string{"KIP-345"}, Run: joinStaticQuietly},
+	{ID: "groups.join.static-no-rebalance", Says: "A static member that comes back to a stable group does not start a rebalance.", Refs: []string{"KIP-345"}, Run: staticMemberRejoinsWithoutRebalance},
 	{ID: "groups.join.static-leader", Says: "From version 9 a static leader that comes back is told to skip the assignment; before, the response names another leader.", Refs: []string{"KIP-814"}, Since: "3.2", Run: joinStaticLeader},
 	{ID: "groups.join.static-unknown-instance", Says: "JoinGroup rejects an instance id with a member id that does not belong to it.", Refs: []string{"KIP-345"}, Run: joinStaticMismatch},
 	{ID: "groups.join.generations", Says: "Each rebalance raises the generation by one.", Run: joinGenerations},
-	{ID: "groups.join.vanished-members", Says: "A rebalance removes members whose connections are gone, and the group becomes Empty.", Refs: []string{"redpanda#3300", "case G09"}, Limit: groupWait, Slow: true, Run: joinVanished},
+	{ID: "groups.join.vanished-members", Says: "A rebalance removes members whose connections are gone, and the group becomes Empty.", Refs: []string{"redpanda#3300", "case G09"}, Limit: groupWait, Slow: true, Run: joinAfterMemberDisconnects},
 	{ID: "groups.join.session-expires", Says: "A group removes a member that sends no heartbeat within its session timeout.", Limit: groupWait, Slow: true, Run: joinSessionExpires},
-	{ID: "groups.join.whole-answer", Says: "In every version JoinGroup returns the list of all members to the leader only.", Limit: groupPerVersion, Run: joinAnswers},
+	{ID: "groups.join.whole-answer", Says: "In every version JoinGroup returns the list of all members to the leader only.", Limit: groupPerVersion, Run: checkJoinGroupResponse},
 }
 
 func joinMemberIDRequired(t *scenario.T) {
@@ -58,7 +58,7 @@ func joinMemberIDRequired(t *scenario.T) {
 	})
 }
 
-func joinEmptyGroup(t *scenario.T) {
+func joinWithEmptyGroupID(t *scenario.T) {
 	t.Group()
 	m := t.Member("")
 	t.Each(kmsg.JoinGroup, 0, 9, func(v int16) { t.Code("JoinGroup", m.TryJoin(v).ErrorCode, kerr.InvalidGroupID) })
@@ -116,7 +116,7 @@ func joinNoProtocols(t *scenario.T) {
 	t.Each(kmsg.JoinGroup, 0, 9, func(v int16) { t.Code("no type", m.TryJoin(v).ErrorCode, kerr.InconsistentGroupProtocol) })
 }
 
-func joinElects(t *scenario.T) {
+func joinSelectsCommonProtocol(t *scenario.T) {
 	group := t.Group()
 	first := t.Member(group, "range", "roundrobin").Settle()
 	waiting := []*scenario.Member{t.Member(group, "roundrobin").LeaveAtEnd(), t.Member(group, "range", "roundrobin").LeaveAtEnd()}
@@ -124,7 +124,8 @@ func joinElects(t *scenario.T) {
 	for _, m := range waiting {
 		pending = append(pending, m.SendJoin())
 	}
-	// The rebalance ends when all members have joined, so the first one must join last.
+	// The rebalance completes as soon as all known members have joined, so wait for both new
+	// members before the first member rejoins.
 	t.Until("three members", func() bool {
 		return len(t.DescribeGroup(t.Newest(kmsg.DescribeGroups, 5), group).Members) == 3
 	})
@@ -172,7 +173,7 @@ func joinLeaderAgain(t *scenario.T) {
 	scenario.Equal(t, "generation", follower.Joined(q).Generation, generation+1)
 }
 
-func joinChanged(t *scenario.T) {
+func rejoinWithChangedMetadata(t *scenario.T) {
 	leader, follower := t.SettledPair(t.Group())
 	follower.Metadata = func(string) []byte { return []byte("other") }
 	p := follower.SendJoin()
@@ -223,7 +224,7 @@ func joinStatic(t *scenario.T) {
 	t.Code("the old one's join", old.TryJoin(old.Version()).ErrorCode, kerr.FencedInstanceID)
 }
 
-func joinStaticQuietly(t *scenario.T) {
+func staticMemberRejoinsWithoutRebalance(t *scenario.T) {
 	group := t.Group()
 	leader := t.Member(group).Settle()
 	follower := t.Member(group).LeaveAtEnd()
@@ -288,14 +289,15 @@ func joinGenerations(t *scenario.T) {
 	}
 }
 
-// groupWait is the limit of scenarios that wait for a session timeout, which is at least 6 s.
+// groupWait is the time limit for scenarios that wait for a session timeout, which is at least
+// 6 s.
 const groupWait = 30 * time.Second
 
-// groupPerVersion is the limit of scenarios that create a group for each version of an
-// API. With Kafka's default group.initial.rebalance.delay.ms each group takes 3 s.
+// groupPerVersion is the time limit for scenarios that create one group for each version of an
+// API. With Kafka's default group.initial.rebalance.delay.ms, each group takes 3 s to form.
 const groupPerVersion = time.Minute
 
-func joinVanished(t *scenario.T) {
+func joinAfterMemberDisconnects(t *scenario.T) {
 	leader, follower := t.SettledPair(t.Group())
 	group := leader.Group
 	for _, m := range []*scenario.Member{leader, follower} {
@@ -321,15 +323,15 @@ func joinSessionExpires(t *scenario.T) {
 	t.Code("its heartbeat", m.Beat(), kerr.UnknownMemberID)
 }
 
-func joinAnswers(t *scenario.T) {
+func checkJoinGroupResponse(t *scenario.T) {
 	t.Each(kmsg.JoinGroup, 0, 9, func(v int16) {
 		m := t.Member(t.Group(), "range", "other").LeaveAtEnd()
 		if v >= 4 {
 			first := t.Member(t.Group())
 			resp := first.TryJoin(v)
-			memberID(t, resp.MemberID)
+			checkMemberIDFormat(t, resp.MemberID)
 			scenario.EqualFields(t, "the first JoinGroup", resp, scenario.FilledPtr(func(r *kmsg.JoinGroupResponse) {
-				r.ErrorCode, r.Generation, r.MemberID, r.Protocol = kerr.MemberIDRequired.Code, -1, resp.MemberID, protocolOfNone(v)
+				r.ErrorCode, r.Generation, r.MemberID, r.Protocol = kerr.MemberIDRequired.Code, -1, resp.MemberID, protocolOfRejectedJoin(v)
 			}))
 		}
 		switch {
@@ -339,7 +341,7 @@ func joinAnswers(t *scenario.T) {
 			m.Instance = new(t.Name("instance"))
 		}
 		resp := m.TryJoin(v)
-		memberID(t, resp.MemberID)
+		checkMemberIDFormat(t, resp.MemberID)
 		m.ID, m.Generation = resp.MemberID, 1
 		want := scenario.FilledPtr(func(r *kmsg.JoinGroupResponse) {
 			r.Generation, r.ProtocolType, r.Protocol, r.LeaderID, r.MemberID = 1, &m.Kind, new("range"), m.ID, m.ID
@@ -351,13 +353,13 @@ func joinAnswers(t *scenario.T) {
 		t.OK("sync", m.Sync(map[string]string{m.ID: "all"}).ErrorCode)
 
 		other := t.Member(m.Group, "range").LeaveAtEnd()
-		waiting := sendJoinAs(other, v)
+		waiting := sendJoinWithVersion(other, v)
 		t.Until("the leader to hear of the second", func() bool { return m.Beat() == kerr.RebalanceInProgress.Code })
 		again := t.Send(m.Conn, v, m.JoinRequest())
 		follower := scenario.Receive[*kmsg.JoinGroupResponse](t, other.Conn, waiting)
 		leader := scenario.Receive[*kmsg.JoinGroupResponse](t, m.Conn, again)
 		other.ID, other.Generation, m.Generation = follower.MemberID, 2, 2
-		memberID(t, other.ID)
+		checkMemberIDFormat(t, other.ID)
 		want.Generation = 2
 		want.Members = append(want.Members, scenario.Filled(func(jm *kmsg.JoinGroupResponseMember) {
 			jm.MemberID, jm.ProtocolMetadata = other.ID, []byte("metadata of range")
@@ -372,28 +374,29 @@ func joinAnswers(t *scenario.T) {
 		stranger := t.Member(m.Group, "range")
 		stranger.ID = "nobody"
 		scenario.EqualFields(t, "a member id that was never assigned", stranger.TryJoin(v), scenario.FilledPtr(func(r *kmsg.JoinGroupResponse) {
-			r.ErrorCode, r.Generation, r.MemberID, r.Protocol = kerr.UnknownMemberID.Code, -1, "nobody", protocolOfNone(v)
+			r.ErrorCode, r.Generation, r.MemberID, r.Protocol = kerr.UnknownMemberID.Code, -1, "nobody", protocolOfRejectedJoin(v)
 		}))
 	})
 }
 
-// protocolOfNone returns the protocol in the response to a rejected join: null from version 7.
-func protocolOfNone(v int16) *string {
+// protocolOfRejectedJoin returns the protocol name expected in the response to a rejected JoinGroup:
+// null from version 7, and an empty string in older versions.
+func protocolOfRejectedJoin(v int16) *string {
 	if v >= 7 {
 		return nil
 	}
 	return new("")
 }
 
-// sendJoinAs is SendJoin in a given version.
-func sendJoinAs(m *scenario.Member, v int16) scenario.Pending {
+// sendJoinWithVersion is like Member.SendJoin, but uses the given request version.
+func sendJoinWithVersion(m *scenario.Member, v int16) scenario.Pending {
 	if v >= 4 {
 		m.Name()
 	}
 	return m.T.Send(m.Conn, v, m.JoinRequest())
 }
 
-func memberID(t *scenario.T, id string) {
+func checkMemberIDFormat(t *scenario.T, id string) {
 	if len(id) < 36 || strings.Count(id[len(id)-36:], "-") != 4 {
 		t.Fatalf("a member id does not end with a UUID: %q", id)
 	}

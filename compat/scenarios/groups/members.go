@@ -7,15 +7,15 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// membersScenarios test heartbeats and leaving of classic groups.
+// membersScenarios test Heartbeat and LeaveGroup in classic groups.
 var membersScenarios = []scenario.Scenario{
 	{ID: "groups.heartbeat.errors", Says: "Heartbeat rejects unknown groups, members and generations.", Run: heartbeatErrors},
 	{ID: "groups.heartbeat.states", Says: "Heartbeat succeeds while a group is stable or waits for SyncGroup, and returns REBALANCE_IN_PROGRESS while members join.", Run: heartbeatStates},
 	{ID: "groups.leave.versions", Says: "LeaveGroup removes one member before version 3 and several from version 3, each with a code.", Refs: []string{"KIP-345"}, Limit: groupPerVersion, Run: leaveVersions},
 	{ID: "groups.leave.by-instance", Says: "LeaveGroup can remove a static member by its instance id alone.", Refs: []string{"KIP-345"}, Run: leaveByInstance},
 	{ID: "groups.leave.rebalances", Says: "A member that leaves starts a rebalance; without members the group is Empty.", Run: leaveRebalances},
-	{ID: "groups.heartbeat.whole-answer", Says: "In every version Heartbeat returns a code.", Run: heartbeatAnswers},
-	{ID: "groups.leave.whole-answer", Says: "LeaveGroup returns one code up to version 2, and one for each member from version 3.", Refs: []string{"KIP-345"}, Limit: groupPerVersion, Run: leaveAnswers},
+	{ID: "groups.heartbeat.whole-answer", Says: "In every version Heartbeat returns a code.", Run: checkHeartbeatResponse},
+	{ID: "groups.leave.whole-answer", Says: "LeaveGroup returns one code up to version 2, and one for each member from version 3.", Refs: []string{"KIP-345"}, Limit: groupPerVersion, Run: checkLeaveGroupResponse},
 }
 
 func heartbeatErrors(t *scenario.T) {
@@ -117,7 +117,7 @@ func leaveRebalances(t *scenario.T) {
 	scenario.Equal(t, "state", t.GroupState(leader.Group), "Empty")
 }
 
-func heartbeatAnswers(t *scenario.T) {
+func checkHeartbeatResponse(t *scenario.T) {
 	m := t.Stable(t.Group())
 	t.Each(kmsg.Heartbeat, 0, 4, func(v int16) {
 		for _, c := range []struct {
@@ -142,7 +142,7 @@ func heartbeatAnswers(t *scenario.T) {
 	})
 }
 
-func leaveAnswers(t *scenario.T) {
+func checkLeaveGroupResponse(t *scenario.T) {
 	t.Each(kmsg.LeaveGroup, 0, 5, func(v int16) {
 		m := t.Stable(t.Group())
 		leave := func(what string, want *kmsg.LeaveGroupResponse, ids ...string) {

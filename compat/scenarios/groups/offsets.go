@@ -16,18 +16,18 @@ import (
 var offsetsScenarios = []scenario.Scenario{
 	{ID: "groups.offset-delete", Says: "OffsetDelete deletes offsets of topics that the group is not subscribed to.", Refs: []string{"KIP-496"}, Run: offsetDelete},
 	{ID: "groups.offset-delete.errors", Says: "OffsetDelete returns GROUP_ID_NOT_FOUND for an unknown group, and NON_EMPTY_GROUP for a group with members of another protocol type than consumer.", Refs: []string{"KIP-496"}, Run: offsetDeleteErrors},
-	{ID: "groups.offset-delete.partly", Says: "OffsetDelete returns each topic once with existing and missing partitions, and checks the group even if no partition exists.", Refs: []string{"KIP-496"}, Run: offsetDeletePartly},
+	{ID: "groups.offset-delete.partly", Says: "OffsetDelete returns each topic once with existing and missing partitions, and checks the group even if no partition exists.", Refs: []string{"KIP-496"}, Run: offsetDeleteWithMissingPartitions},
 	{ID: "groups.offset-fetch.unknown", Says: "OffsetFetch returns offset -1, empty metadata and no error for a partition without a commit.", Run: offsetFetchUnknown},
 	{ID: "groups.offset-fetch.all", Says: "From version 2 OffsetFetch without topics returns all offsets of the group.", Run: offsetFetchAll},
 	{ID: "groups.offset-fetch.batch", Says: "From version 8 OffsetFetch takes several groups.", Refs: []string{"KIP-709"}, Run: offsetFetchBatch},
 	{ID: "groups.offset-fetch.stable", Says: "Without a pending transaction RequireStable changes nothing.", Refs: []string{"KIP-447"}, Run: offsetFetchStable},
 	{ID: "groups.offset-fetch.unknown-id", Says: "From version 10 OffsetFetch returns UNKNOWN_TOPIC_ID for an unknown topic id.", Refs: []string{"KIP-848"}, Since: "4.2", Run: offsetFetchUnknownID},
 	{ID: "groups.offset-fetch.member", Says: "OffsetFetch ignores a wrong member id for a classic group.", Refs: []string{"KIP-848"}, Since: "3.8", Run: offsetFetchMember},
-	{ID: "groups.offset-fetch.whole-answer", Says: "In every version OffsetFetch returns every field of partitions with and without a commit.", Run: offsetFetchAnswers},
-	{ID: "groups.offset-delete.whole-answer", Says: "OffsetDelete returns a code for each partition, including one that does not exist.", Run: offsetDeleteAnswers},
-	{ID: "groups.offset-delete.nothing-left", Says: "OffsetDelete returns GROUP_ID_NOT_FOUND for an unknown group even if no requested partition exists.", Refs: []string{"KIP-496"}, Run: offsetDeleteNothing},                                             // Found by a differential run.
-	{ID: "groups.offset-delete.topic-once", Says: "OffsetDelete returns each topic once, with missing partitions first.", Refs: []string{"KIP-496"}, Run: offsetDeleteTopicOnce},                                                                            // Found by a differential run.
-	{ID: "groups.offset-fetch.nothing-left", Says: "OffsetFetch rejects a wrong member of a consumer group even if no requested topic exists; otherwise it returns missing topics last.", Refs: []string{"KIP-848"}, Since: "4.2", Run: offsetFetchNothing}, // Found by a differential run.
+	{ID: "groups.offset-fetch.whole-answer", Says: "In every version OffsetFetch returns every field of partitions with and without a commit.", Run: checkOffsetFetchResponse},
+	{ID: "groups.offset-delete.whole-answer", Says: "OffsetDelete returns a code for each partition, including one that does not exist.", Run: checkOffsetDeleteResponse},
+	{ID: "groups.offset-delete.nothing-left", Says: "OffsetDelete returns GROUP_ID_NOT_FOUND for an unknown group even if no requested partition exists.", Refs: []string{"KIP-496"}, Run: offsetDeleteUnknownGroupAndPartition},                                      // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "groups.offset-delete.topic-once", Says: "OffsetDelete returns each topic once, with missing partitions first.", Refs: []string{"KIP-496"}, Run: offsetDeleteTopicOnce},                                                                                      // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "groups.offset-fetch.nothing-left", Says: "OffsetFetch rejects a wrong member of a consumer group even if no requested topic exists; otherwise it returns missing topics last.", Refs: []string{"KIP-848"}, Since: "4.2", Run: offsetFetchWithUnknownTopics}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
 func offsetDelete(t *scenario.T) {
@@ -66,7 +66,7 @@ func offsetDeleteErrors(t *scenario.T) {
 	t.Code("unknown partition", part, kerr.UnknownTopicOrPartition)
 }
 
-func offsetDeletePartly(t *scenario.T) {
+func offsetDeleteWithMissingPartitions(t *scenario.T) {
 	group, topic, missing := t.Group(), t.Topic(2), t.Name("missing")
 	t.Commit(t.Newest(kmsg.OffsetCommit, 8), group, topic, scenario.Committing{Partition: 0, Offset: 5, Metadata: nil}, scenario.Committing{Partition: 1, Offset: 6, Metadata: nil})
 	asking := func(group string, topics ...string) *kmsg.OffsetDeleteRequest {
@@ -205,7 +205,7 @@ func offsetFetchMember(t *scenario.T) {
 	})
 }
 
-func offsetFetchAnswers(t *scenario.T) {
+func checkOffsetFetchResponse(t *scenario.T) {
 	group, topic, other, missing := t.Group(), t.Topic(2), t.Topic(1), t.Name("missing")
 	req := t.CommitRequest(8, group, topic, scenario.Committing{Offset: 5, Metadata: new("m")})
 	req.Topics[0].Partitions[0].LeaderEpoch = 3
@@ -224,7 +224,7 @@ func offsetFetchAnswers(t *scenario.T) {
 			for name, parts := range topics {
 				old, rt := kmsg.NewOffsetFetchResponseTopic(), kmsg.NewOffsetFetchResponseGroupTopic()
 				old.Topic, rt.Topic = name, name
-				if v >= 10 { // Below version 10 want leaves the id out, but it would still change the order.
+				if v >= 10 { // Older versions have no topic id; setting one would change the sort order.
 					rt.TopicID = [16]byte{7, 7}
 					if name != missing {
 						rt.TopicID = t.TopicID(name)
@@ -239,7 +239,7 @@ func offsetFetchAnswers(t *scenario.T) {
 			if v >= 8 {
 				want.Topics, want.Groups = nil, []kmsg.OffsetFetchResponseGroup{rg}
 			}
-			return offsetsInOrder(want)
+			return sortOffsetFetchResponse(want)
 		}
 		fetch := t.OffsetFetchRequest(v, group, topic, 0, 1, 2)
 		if v < 8 {
@@ -254,7 +254,7 @@ func offsetFetchAnswers(t *scenario.T) {
 		if v >= 10 {
 			code = kerr.UnknownTopicID.Code
 		}
-		scenario.EqualFields(t, "some", offsetsInOrder(scenario.Ask[*kmsg.OffsetFetchResponse](t, v, fetch)), answer(group, map[string][]told{
+		scenario.EqualFields(t, "some", sortOffsetFetchResponse(scenario.Ask[*kmsg.OffsetFetchResponse](t, v, fetch)), answer(group, map[string][]told{
 			topic:   {{offset: 5, epoch: 3, metadata: "m"}, {partition: 1, offset: -1, epoch: -1}, {partition: 2, offset: -1, epoch: -1}},
 			other:   {{offset: -1, epoch: -1}},
 			missing: {{offset: -1, epoch: -1, code: code}},
@@ -266,11 +266,11 @@ func offsetFetchAnswers(t *scenario.T) {
 		if all.Topics = nil; v >= 8 {
 			all.Groups[0].Topics = nil
 		}
-		scenario.EqualFields(t, "all", offsetsInOrder(scenario.Ask[*kmsg.OffsetFetchResponse](t, v, all)), answer(group, map[string][]told{topic: {{offset: 5, epoch: 3, metadata: "m"}}}))
+		scenario.EqualFields(t, "all", sortOffsetFetchResponse(scenario.Ask[*kmsg.OffsetFetchResponse](t, v, all)), answer(group, map[string][]told{topic: {{offset: 5, epoch: 3, metadata: "m"}}}))
 	})
 }
 
-func offsetsInOrder(resp *kmsg.OffsetFetchResponse) *kmsg.OffsetFetchResponse {
+func sortOffsetFetchResponse(resp *kmsg.OffsetFetchResponse) *kmsg.OffsetFetchResponse {
 	slices.SortFunc(resp.Topics, func(a, b kmsg.OffsetFetchResponseTopic) int { return cmp.Compare(a.Topic, b.Topic) })
 	for _, rt := range resp.Topics {
 		slices.SortFunc(rt.Partitions, func(a, b kmsg.OffsetFetchResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
@@ -288,7 +288,7 @@ func offsetsInOrder(resp *kmsg.OffsetFetchResponse) *kmsg.OffsetFetchResponse {
 	return resp
 }
 
-func offsetDeleteAnswers(t *scenario.T) {
+func checkOffsetDeleteResponse(t *scenario.T) {
 	group, topic, missing := t.Group(), t.Topic(2), t.Name("missing")
 	version := t.Newest(kmsg.OffsetCommit, 8)
 	t.Commit(version, group, topic, scenario.Committing{Offset: 5}, scenario.Committing{Partition: 1, Offset: 6})
@@ -303,7 +303,7 @@ func offsetDeleteAnswers(t *scenario.T) {
 		}
 		req.Topics = append(req.Topics, rt)
 	}
-	empty := t.Name("missing") // An unknown topic without partitions is in the response, an existing one is not.
+	empty := t.Name("missing") // A topic requested without partitions is returned only if it does not exist.
 	for _, name := range []string{t.Topic(1), empty} {
 		req.Topics = append(req.Topics, kmsg.OffsetDeleteRequestTopic{Topic: name})
 	}
@@ -329,7 +329,7 @@ func offsetDeleteAnswers(t *scenario.T) {
 	scenario.Equal(t, "the remaining offset", t.Committed(t.Newest(kmsg.OffsetFetch, 7), group, topic, 1).Offset, 6)
 }
 
-func offsetDeleteNothing(t *scenario.T) {
+func offsetDeleteUnknownGroupAndPartition(t *scenario.T) {
 	top, _ := t.OffsetDelete(t.Group(), t.Name("missing"), 0)
 	t.Code("unknown group and topic", top, kerr.GroupIDNotFound)
 	top, _ = t.OffsetDelete(t.Group(), t.Topic(1), 7)
@@ -358,7 +358,7 @@ func offsetDeleteTopicOnce(t *scenario.T) {
 	t.OK("the other", parts[1].ErrorCode)
 }
 
-func offsetFetchNothing(t *scenario.T) {
+func offsetFetchWithUnknownTopics(t *scenario.T) {
 	group, topic := t.Group(), t.Topic(1)
 	join := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	join.Group, join.MemberID, join.RebalanceTimeoutMillis, join.SubscribedTopicNames = group, "member", 5000, []string{topic}

@@ -17,7 +17,7 @@ var syncScenarios = []scenario.Scenario{
 	{ID: "groups.sync.errors", Says: "SyncGroup rejects unknown groups, members and generations.", Run: syncErrors},
 	{ID: "groups.sync.rebalancing", Says: "SyncGroup returns REBALANCE_IN_PROGRESS while members join.", Run: syncRebalancing},
 	{ID: "groups.sync.protocol", Says: "From version 5 SyncGroup returns INCONSISTENT_GROUP_PROTOCOL for another protocol than the group's.", Refs: []string{"KIP-559"}, Run: syncProtocol},
-	{ID: "groups.sync.whole-answer", Says: "In every version SyncGroup returns the assignment, from version 5 with the protocol.", Refs: []string{"KIP-559"}, Limit: groupPerVersion, Run: syncAnswers},
+	{ID: "groups.sync.whole-answer", Says: "In every version SyncGroup returns the assignment, from version 5 with the protocol.", Refs: []string{"KIP-559"}, Limit: groupPerVersion, Run: checkSyncGroupResponse},
 }
 
 func syncFollowerWaits(t *scenario.T) {
@@ -101,7 +101,7 @@ func syncProtocol(t *scenario.T) {
 	})
 }
 
-func syncAnswers(t *scenario.T) {
+func checkSyncGroupResponse(t *scenario.T) {
 	t.Each(kmsg.SyncGroup, 0, 5, func(v int16) {
 		m := t.Member(t.Group()).LeaveAtEnd()
 		m.Join()

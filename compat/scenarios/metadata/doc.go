@@ -1,10 +1,10 @@
-// Package metadata has the scenarios of the area metadata: what Metadata tells of topics
-// and brokers.
+// Package metadata contains the scenarios that check the topics and brokers in Metadata
+// responses.
 package metadata
 
 import "slices"
 
-// All has the scenarios of this area.
+// All lists all scenarios of this package.
 var All = slices.Concat(
 	metadataScenarios,
 	idsScenarios,

@@ -11,9 +11,9 @@ import (
 var idsScenarios = []scenario.Scenario{
 	{ID: "metadata.topic-id.response", Says: "Metadata returns topic ids from version 10.", Refs: []string{"KIP-516"}, Run: metadataIDs},
 	{ID: "metadata.topic-id.ask", Says: "From version 12 Metadata finds topics by id, and returns UNKNOWN_TOPIC_ID without a name for an unknown id.", Refs: []string{"KIP-516"}, Since: "3.1", Run: metadataByID},
-	{ID: "metadata.topic-id.too-early", Says: "Metadata 10 and 11 return INVALID_REQUEST if the request has a topic id.", Refs: []string{"KIP-516"}, Run: metadataByIDTooEarly},
-	{ID: "metadata.whole-answer.by-id", Says: "Metadata by id returns every field of each topic once, and unknown ids without a name.", Refs: []string{"KIP-516"}, Since: "3.1", Run: metadataAnswersByID},
-	{ID: "metadata.whole-answer.refused", Says: "A topic id makes Metadata 10 and 11 return INVALID_REQUEST for each topic; from version 12 it makes Metadata ignore names.", Refs: []string{"KIP-516"}, Since: "3.1", Run: metadataRefusals},
+	{ID: "metadata.topic-id.too-early", Says: "Metadata 10 and 11 return INVALID_REQUEST if the request has a topic id.", Refs: []string{"KIP-516"}, Run: oldVersionsRejectTopicID},
+	{ID: "metadata.whole-answer.by-id", Says: "Metadata by id returns every field of each topic once, and unknown ids without a name.", Refs: []string{"KIP-516"}, Since: "3.1", Run: checkMetadataResponseByID},
+	{ID: "metadata.whole-answer.refused", Says: "A topic id makes Metadata 10 and 11 return INVALID_REQUEST for each topic; from version 12 it makes Metadata ignore names.", Refs: []string{"KIP-516"}, Since: "3.1", Run: metadataWithMixedIDsAndNames},
 }
 
 func metadataIDs(t *scenario.T) {
@@ -48,7 +48,7 @@ func metadataByID(t *scenario.T) {
 	})
 }
 
-func metadataByIDTooEarly(t *scenario.T) {
+func oldVersionsRejectTopicID(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.Metadata, 10, 11, func(v int16) {
 		req := scenario.MetadataRequest(topic)
@@ -58,7 +58,7 @@ func metadataByIDTooEarly(t *scenario.T) {
 	})
 }
 
-func metadataAnswersByID(t *scenario.T) {
+func checkMetadataResponseByID(t *scenario.T) {
 	topic := t.Topic(2)
 	t.Each(kmsg.Metadata, 12, 13, func(v int16) {
 		req := kmsg.NewPtrMetadataRequest()
@@ -67,22 +67,22 @@ func metadataAnswersByID(t *scenario.T) {
 			rt.TopicID = id
 			req.Topics = append(req.Topics, rt)
 		}
-		got := metadataByName(t, v, req)
+		got := requestSortedMetadata(t, v, req)
 		unknown := scenario.Filled(func(rt *kmsg.MetadataResponseTopic) {
 			rt.TopicID, rt.ErrorCode, rt.AuthorizedOperations = [16]byte{6, 6}, kerr.UnknownTopicID.Code, scenario.NotAsked
 		})
-		scenario.EqualFields(t, "by id", got, answeredCluster(t, v, got, unknown, metadataTopic(t, topic, 2)))
+		scenario.EqualFields(t, "by id", got, expectedMetadataResponse(t, v, got, unknown, expectedTopicMetadata(t, topic, 2)))
 	})
 }
 
-func metadataRefusals(t *scenario.T) {
+func metadataWithMixedIDsAndNames(t *scenario.T) {
 	topic, other := t.Topic(1), t.Topic(1)
 	mixed := func(v int16) *kmsg.MetadataResponse {
 		req := scenario.MetadataRequest(other)
 		rt := kmsg.NewMetadataRequestTopic()
 		rt.TopicID = t.TopicID(topic)
 		req.Topics = append(req.Topics, rt)
-		return metadataByName(t, v, req)
+		return requestSortedMetadata(t, v, req)
 	}
 	t.Each(kmsg.Metadata, 10, 11, func(v int16) {
 		got := mixed(v)
@@ -99,6 +99,6 @@ func metadataRefusals(t *scenario.T) {
 	})
 	t.Each(kmsg.Metadata, 12, 13, func(v int16) {
 		got := mixed(v)
-		scenario.EqualFields(t, "a name and an id", got, answeredCluster(t, v, got, metadataTopic(t, topic, 1)))
+		scenario.EqualFields(t, "a name and an id", got, expectedMetadataResponse(t, v, got, expectedTopicMetadata(t, topic, 1)))
 	})
 }

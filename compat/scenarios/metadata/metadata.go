@@ -15,12 +15,12 @@ var metadataScenarios = []scenario.Scenario{
 	{ID: "metadata.no-topics", Says: "Metadata without topics returns the brokers, the controller and the cluster id at once.", Refs: []string{"librdkafka#3620", "case F23"}, Run: metadataNoTopics},
 	{ID: "metadata.all-topics", Says: "Metadata returns all topics for an empty list in version 0, and for null from version 1.", Refs: []string{"case F23", "case O05"}, Run: metadataAll},
 	{ID: "metadata.partitions", Says: "Metadata returns the leader, epoch, replicas and in-sync replicas of each partition.", Refs: []string{"case O05"}, Run: metadataPartitions},
-	{ID: "metadata.duplicate", Says: "Metadata returns a topic that the request names twice.", Refs: []string{"kop PR 1126", "case A23"}, Run: metadataTwice},
-	{ID: "metadata.unknown", Says: "Metadata returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic if the request forbids to create it.", Run: metadataUnknown},
-	{ID: "metadata.invalid-name", Says: "Metadata returns INVALID_TOPIC_EXCEPTION for an invalid name.", Run: metadataInvalid},
+	{ID: "metadata.duplicate", Says: "Metadata returns a topic that the request names twice.", Refs: []string{"kop PR 1126", "case A23"}, Run: metadataDuplicateTopic},
+	{ID: "metadata.unknown", Says: "Metadata returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic if the request forbids to create it.", Run: metadataUnknownTopic},
+	{ID: "metadata.invalid-name", Says: "Metadata returns INVALID_TOPIC_EXCEPTION for an invalid name.", Run: metadataInvalidTopicName},
 	{ID: "metadata.auto-create", Says: "Metadata creates an unknown topic and returns an error that makes the client ask again.", Run: metadataAutoCreate},
 	{ID: "metadata.internal", Says: "Metadata marks internal topics.", Run: metadataInternal},
-	{ID: "metadata.whole-answer", Says: "In every version Metadata returns the brokers, the cluster id and every field of topics; of unknown topics only the name.", Run: metadataAnswers},
+	{ID: "metadata.whole-answer", Says: "In every version Metadata returns the brokers, the cluster id and every field of topics; of unknown topics only the name.", Run: checkMetadataResponse},
 }
 
 func metadataNoTopics(t *scenario.T) {
@@ -67,7 +67,7 @@ func metadataPartitions(t *scenario.T) {
 	})
 }
 
-func metadataTwice(t *scenario.T) {
+func metadataDuplicateTopic(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.Metadata, 0, 13, func(v int16) {
 		rt := scenario.One(t, "topics", scenario.Ask[*kmsg.MetadataResponse](t, v, scenario.MetadataRequest(topic, topic)).Topics)
@@ -77,7 +77,7 @@ func metadataTwice(t *scenario.T) {
 	})
 }
 
-func metadataUnknown(t *scenario.T) {
+func metadataUnknownTopic(t *scenario.T) {
 	t.Each(kmsg.Metadata, 4, 13, func(v int16) {
 		name := t.Name("missing")
 		rt := t.MetadataOf(v, name)
@@ -89,7 +89,7 @@ func metadataUnknown(t *scenario.T) {
 	})
 }
 
-func metadataInvalid(t *scenario.T) {
+func metadataInvalidTopicName(t *scenario.T) {
 	t.Each(kmsg.Metadata, 0, 13, func(v int16) {
 		for _, name := range []string{"", "a b", "..", strings.Repeat("x", 250)} {
 			req := scenario.MetadataRequest(name)
@@ -130,8 +130,8 @@ func metadataInternal(t *scenario.T) {
 	})
 }
 
-// metadataTopic returns the expected metadata of a topic on this broker.
-func metadataTopic(t *scenario.T, name string, partitions int32) kmsg.MetadataResponseTopic {
+// expectedTopicMetadata returns the expected metadata of a topic on this broker.
+func expectedTopicMetadata(t *scenario.T, name string, partitions int32) kmsg.MetadataResponseTopic {
 	return scenario.Filled(func(rt *kmsg.MetadataResponseTopic) {
 		rt.Topic, rt.TopicID, rt.AuthorizedOperations = &name, t.TopicID(name), scenario.NotAsked
 		for p := range partitions {
@@ -143,9 +143,9 @@ func metadataTopic(t *scenario.T, name string, partitions int32) kmsg.MetadataRe
 	})
 }
 
-// answeredCluster checks the brokers and the cluster id, and returns the expected response
-// with these topics.
-func answeredCluster(t *scenario.T, v int16, got *kmsg.MetadataResponse, topics ...kmsg.MetadataResponseTopic) *kmsg.MetadataResponse {
+// expectedMetadataResponse validates the brokers and the cluster id in got, and returns the expected
+// Metadata response with the given topics.
+func expectedMetadataResponse(t *scenario.T, v int16, got *kmsg.MetadataResponse, topics ...kmsg.MetadataResponseTopic) *kmsg.MetadataResponse {
 	t.CheckBrokers(v, got)
 	for i := range got.Topics {
 		slices.SortFunc(got.Topics[i].Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })
@@ -157,15 +157,15 @@ func answeredCluster(t *scenario.T, v int16, got *kmsg.MetadataResponse, topics 
 	})
 }
 
-func metadataAnswers(t *scenario.T) {
+func checkMetadataResponse(t *scenario.T) {
 	topic, missing := t.Topic(2), t.Name("missing")
 	t.Each(kmsg.Metadata, 0, 13, func(v int16) {
 		req := scenario.MetadataRequest(topic)
 		got := scenario.Ask[*kmsg.MetadataResponse](t, v, req)
-		want := metadataTopic(t, topic, 2)
-		scenario.EqualFields(t, "a topic", got, answeredCluster(t, v, got, want))
+		want := expectedTopicMetadata(t, topic, 2)
+		scenario.EqualFields(t, "a topic", got, expectedMetadataResponse(t, v, got, want))
 		if v < 4 {
-			return // This version creates unknown topics.
+			return // This version would auto-create the unknown topic.
 		}
 		unknown := func(name string, e *kerr.Error) kmsg.MetadataResponseTopic {
 			return scenario.Filled(func(rt *kmsg.MetadataResponseTopic) {
@@ -174,22 +174,22 @@ func metadataAnswers(t *scenario.T) {
 		}
 		all := []kmsg.MetadataResponseTopic{unknown("a b", kerr.InvalidTopicException), unknown(missing, kerr.UnknownTopicOrPartition), want}
 		req = scenario.MetadataRequest(missing, topic, "a b")
-		got = metadataByName(t, v, req)
-		scenario.EqualFields(t, "unknown topics in the same request", got, answeredCluster(t, v, got, all...))
+		got = requestSortedMetadata(t, v, req)
+		scenario.EqualFields(t, "unknown topics in the same request", got, expectedMetadataResponse(t, v, got, all...))
 		if v < 8 {
 			return
 		}
 		req.IncludeTopicAuthorizedOperations = true
-		got = metadataByName(t, v, req)
+		got = requestSortedMetadata(t, v, req)
 		for i := range all {
 			all[i].AuthorizedOperations = scenario.TopicOperations
 		}
-		scenario.EqualFields(t, "with operations", got, answeredCluster(t, v, got, all...))
+		scenario.EqualFields(t, "with operations", got, expectedMetadataResponse(t, v, got, all...))
 	})
 }
 
-// metadataByName sends a request and returns the response with its topics sorted by name.
-func metadataByName(t *scenario.T, v int16, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
+// requestSortedMetadata sends a request and returns the response with its topics sorted by name.
+func requestSortedMetadata(t *scenario.T, v int16, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	got := scenario.Ask[*kmsg.MetadataResponse](t, v, req)
 	slices.SortFunc(got.Topics, func(a, b kmsg.MetadataResponseTopic) int {
 		return strings.Compare(scenario.ValueOr(a.Topic, ""), scenario.ValueOr(b.Topic, ""))

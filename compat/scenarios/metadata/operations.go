@@ -13,7 +13,7 @@ import (
 var operationsScenarios = []scenario.Scenario{
 	{ID: "metadata.operations.topic", Says: "From version 8 Metadata returns authorized operations of topics if the request asks for them.", Refs: []string{"KIP-430"}, Run: metadataTopicOperations},
 	{ID: "metadata.operations.cluster", Says: "Metadata 8 to 10 return authorized operations of the cluster if the request asks for them.", Refs: []string{"KIP-430", "KIP-700"}, Run: metadataClusterOperations},
-	{ID: "metadata.operations.unknown-topic", Says: "Metadata returns authorized operations also for topics that do not exist.", Refs: []string{"KIP-430"}, Run: operationsOfUnknown}, // Found by a differential run.
+	{ID: "metadata.operations.unknown-topic", Says: "Metadata returns authorized operations also for topics that do not exist.", Refs: []string{"KIP-430"}, Run: authorizedOperationsOfUnknownTopic}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
 func metadataTopicOperations(t *scenario.T) {
@@ -40,7 +40,7 @@ func metadataClusterOperations(t *scenario.T) {
 	})
 }
 
-func operationsOfUnknown(t *scenario.T) {
+func authorizedOperationsOfUnknownTopic(t *scenario.T) {
 	name := t.Name("missing")
 	t.Each(kmsg.Metadata, 8, 13, func(v int16) {
 		req := kmsg.NewPtrMetadataRequest()

@@ -1,9 +1,9 @@
-// Package offsets has the scenarios of the area offsets: ListOffsets and OffsetForLeaderEpoch.
+// Package offsets contains the scenarios for ListOffsets and OffsetForLeaderEpoch.
 package offsets
 
 import "slices"
 
-// All has the scenarios of this area.
+// All lists all scenarios of this package.
 var All = slices.Concat(
 	listScenarios,
 	epochsScenarios,

@@ -13,8 +13,8 @@ import (
 // epochsScenarios test OffsetForLeaderEpoch.
 var epochsScenarios = []scenario.Scenario{
 	{ID: "offsets.epoch-end", Says: "OffsetForLeaderEpoch returns the largest epoch that is not above the requested one, with its end offset, and -1 for later epochs.", Refs: []string{"KIP-320", "redpanda#11864", "case F15"}, Run: epochEnd},
-	{ID: "offsets.epoch-unknown", Says: "OffsetForLeaderEpoch returns UNKNOWN_TOPIC_OR_PARTITION for an unknown partition.", Run: epochUnknown},
-	{ID: "offsets.epoch.whole-answer", Says: "In every version OffsetForLeaderEpoch returns every field of partitions of several topics, and an error for a partition that does not exist.", Refs: []string{"KIP-320"}, Run: epochEndAnswers},
+	{ID: "offsets.epoch-unknown", Says: "OffsetForLeaderEpoch returns UNKNOWN_TOPIC_OR_PARTITION for an unknown partition.", Run: epochEndOfUnknownPartition},
+	{ID: "offsets.epoch.whole-answer", Says: "In every version OffsetForLeaderEpoch returns every field of partitions of several topics, and an error for a partition that does not exist.", Refs: []string{"KIP-320"}, Run: checkOffsetForLeaderEpochResponse},
 }
 
 func epochEnd(t *scenario.T) {
@@ -42,7 +42,7 @@ func epochEnd(t *scenario.T) {
 	})
 }
 
-func epochUnknown(t *scenario.T) {
+func epochEndOfUnknownPartition(t *scenario.T) {
 	topic := t.Topic(1)
 	missing := t.Name("missing")
 	t.Each(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {
@@ -53,7 +53,7 @@ func epochUnknown(t *scenario.T) {
 	})
 }
 
-func epochEndAnswers(t *scenario.T) {
+func checkOffsetForLeaderEpochResponse(t *scenario.T) {
 	topic, missing := t.Topic(3), t.Name("missing")
 	t.Append(topic, scenario.PlainBatch("a", "b"))
 	t.Each(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {

@@ -13,22 +13,22 @@ import (
 
 // listScenarios test ListOffsets.
 var listScenarios = []scenario.Scenario{
-	{ID: "offsets.list.ends", Says: "ListOffsets returns the latest and the earliest offset without a timestamp.", Run: listEnds},
+	{ID: "offsets.list.ends", Says: "ListOffsets returns the latest and the earliest offset without a timestamp.", Run: listEarliestAndLatest},
 	{ID: "offsets.list.by-time", Says: "For a timestamp ListOffsets returns the offset and timestamp of the first record at or after it.", Run: listByTime},
-	{ID: "offsets.list.beyond", Says: "ListOffsets returns offset and timestamp -1 and no error for a timestamp after all records.", Refs: []string{"redpanda#4308", "case F11"}, Run: listBeyond},
-	{ID: "offsets.list.empty", Says: "ListOffsets returns offset and timestamp -1 and no error for a timestamp in an empty partition.", Refs: []string{"redpanda PR 19937", "case F17"}, Run: listEmpty},
+	{ID: "offsets.list.beyond", Says: "ListOffsets returns offset and timestamp -1 and no error for a timestamp after all records.", Refs: []string{"redpanda#4308", "case F11"}, Run: listTimestampAfterLastRecord},
+	{ID: "offsets.list.empty", Says: "ListOffsets returns offset and timestamp -1 and no error for a timestamp in an empty partition.", Refs: []string{"redpanda PR 19937", "case F17"}, Run: listEmptyPartition},
 	{ID: "offsets.list.compressed", Says: "ListOffsets finds the exact record also in compressed batches, by timestamp and for the highest timestamp.", Refs: []string{"KAFKA-16342", "redpanda#6657", "case F13"}, Run: listCompressed},
 	{ID: "offsets.list.max-timestamp", Says: "For timestamp -3 ListOffsets returns the record with the highest timestamp; of several the first.", Refs: []string{"KIP-734"}, Run: listMaxTimestamp},
-	{ID: "offsets.list.specials", Says: "Without tiered storage the earliest local offset is the earliest offset, and the latest tiered and the earliest pending upload offset are unknown.", Refs: []string{"KIP-405", "KIP-1005", "KIP-1023"}, Since: "4.2", Run: listSpecials},
-	{ID: "offsets.list.specials-too-early", Says: "ListOffsets returns UNSUPPORTED_VERSION for a special timestamp that its version does not have.", Run: listSpecialsTooEarly},
-	{ID: "offsets.list.twice", Says: "ListOffsets returns INVALID_REQUEST once for a partition that the request names twice.", Run: listTwice},
+	{ID: "offsets.list.specials", Says: "Without tiered storage the earliest local offset is the earliest offset, and the latest tiered and the earliest pending upload offset are unknown.", Refs: []string{"KIP-405", "KIP-1005", "KIP-1023"}, Since: "4.2", Run: listSpecialTimestamps},
+	{ID: "offsets.list.specials-too-early", Says: "ListOffsets returns UNSUPPORTED_VERSION for a special timestamp that its version does not have.", Run: listSpecialTimestampsInOldVersions},
+	{ID: "offsets.list.twice", Says: "ListOffsets returns INVALID_REQUEST once for a partition that the request names twice.", Run: listDuplicatePartition},
 	{ID: "offsets.list.topic-twice", Says: "ListOffsets returns a topic once that the request names twice with different partitions, and omits topics without partitions.", Run: listTopicTwice},
-	{ID: "offsets.list.unknown", Says: "ListOffsets returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic or partition.", Run: listUnknown},
-	{ID: "offsets.list.epoch", Says: "ListOffsets rejects a current leader epoch that differs from the leader's.", Refs: []string{"KIP-320"}, Run: listEpoch},
-	{ID: "offsets.list.whole-answer", Says: "In every version ListOffsets returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: listOffsetAnswers},
+	{ID: "offsets.list.unknown", Says: "ListOffsets returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic or partition.", Run: listUnknownPartition},
+	{ID: "offsets.list.epoch", Says: "ListOffsets rejects a current leader epoch that differs from the leader's.", Refs: []string{"KIP-320"}, Run: listChecksLeaderEpoch},
+	{ID: "offsets.list.whole-answer", Says: "In every version ListOffsets returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: checkListOffsetsResponse},
 }
 
-func listEnds(t *scenario.T) {
+func listEarliestAndLatest(t *scenario.T) {
 	topic := t.Topic(1)
 	for range 5 {
 		t.Append(topic, scenario.PlainBatch("a"))
@@ -55,13 +55,13 @@ func listByTime(t *scenario.T) {
 	})
 }
 
-func listBeyond(t *scenario.T) {
+func listTimestampAfterLastRecord(t *scenario.T) {
 	topic := t.OldTopic()
 	t.Append(topic, scenario.AtTimes(scenario.CodecNone, 1000, 2000))
 	t.Each(kmsg.ListOffsets, 1, 11, func(v int16) { t.CheckOffset(v, topic, 2001, -1, -1) })
 }
 
-func listEmpty(t *scenario.T) {
+func listEmptyPartition(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.ListOffsets, 1, 11, func(v int16) {
 		t.CheckOffset(v, topic, 1000, -1, -1)
@@ -107,7 +107,7 @@ func listMaxTimestamp(t *scenario.T) {
 	t.Each(kmsg.ListOffsets, 7, 11, func(v int16) { t.CheckOffset(v, topic, -3, 1, 7000) })
 }
 
-func listSpecials(t *scenario.T) {
+func listSpecialTimestamps(t *scenario.T) {
 	topic := t.Topic(1)
 	for range 3 {
 		t.Append(topic, scenario.PlainBatch("a"))
@@ -118,7 +118,7 @@ func listSpecials(t *scenario.T) {
 	t.Each(kmsg.ListOffsets, 11, 11, func(v int16) { t.CheckOffset(v, topic, -6, -1, -1) })
 }
 
-func listSpecialsTooEarly(t *scenario.T) {
+func listSpecialTimestampsInOldVersions(t *scenario.T) {
 	topic := t.Topic(1)
 	since := map[int64]int16{-3: 7, -4: 8, -5: 9, -6: 11, -7: 12, -100: 12}
 	t.Each(kmsg.ListOffsets, 1, 11, func(v int16) {
@@ -134,7 +134,7 @@ func listSpecialsTooEarly(t *scenario.T) {
 	})
 }
 
-func listTwice(t *scenario.T) {
+func listDuplicatePartition(t *scenario.T) {
 	topic := t.Topic(2)
 	t.Each(kmsg.ListOffsets, 1, 11, func(v int16) {
 		req := scenario.ListOffsetsRequest(topic, 0, -1, -1)
@@ -169,7 +169,7 @@ func listTopicTwice(t *scenario.T) {
 	})
 }
 
-func listUnknown(t *scenario.T) {
+func listUnknownPartition(t *scenario.T) {
 	topic := t.Topic(1)
 	missing := t.Name("missing")
 	t.Each(kmsg.ListOffsets, 1, 11, func(v int16) {
@@ -181,7 +181,7 @@ func listUnknown(t *scenario.T) {
 	})
 }
 
-func listEpoch(t *scenario.T) {
+func listChecksLeaderEpoch(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.ListOffsets, 4, 11, func(v int16) {
 		for _, at := range []int64{-1, -2, 1000} {
@@ -191,7 +191,7 @@ func listEpoch(t *scenario.T) {
 	})
 }
 
-func listOffsetAnswers(t *scenario.T) {
+func checkListOffsetsResponse(t *scenario.T) {
 	topic, other, missing := t.OldTopic(), t.Topic(2), t.Name("missing")
 	t.Append(topic, scenario.AtTimes(scenario.CodecNone, 1000, 2000, 3000))
 	t.Each(kmsg.ListOffsets, 1, 11, func(v int16) {

@@ -13,15 +13,16 @@ import (
 // answersScenarios test every field of Produce responses, in and outside of
 // transactions.
 var answersScenarios = []scenario.Scenario{
-	{ID: "produce.whole-answer", Says: "In every version Produce returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: produceAnswers},
-	{ID: "produce.whole-answer.refused", Says: "A batch out of sequence or with an invalid record returns the log start, and from version 8 the invalid records.", Refs: []string{"KIP-467"}, Run: produceRefusedAnswers},
-	{ID: "produce.tags", Says: "Produce ignores unknown tagged fields at every level, also in a transaction.", Refs: []string{"KIP-482"}, Run: produceTags},
-	{ID: "produce.transactional.whole-answer", Says: "A transactional Produce returns a result for each partition of several topics, including one that does not exist, and the appended records belong to the transaction.", Refs: []string{"KIP-98", "KIP-890"}, Run: produceTransactionAnswers},
+	{ID: "produce.whole-answer", Says: "In every version Produce returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: checkProduceResponse},
+	{ID: "produce.whole-answer.refused", Says: "A batch out of sequence or with an invalid record returns the log start, and from version 8 the invalid records.", Refs: []string{"KIP-467"}, Run: checkProduceErrorResponses},
+	{ID: "produce.tags", Says: "Produce ignores unknown tagged fields at every level, also in a transaction.", Refs: []string{"KIP-482"}, Run: produceIgnoresUnknownTags},
+	{ID: "produce.transactional.whole-answer", Says: "A transactional Produce returns a result for each partition of several topics, including one that does not exist, and the appended records belong to the transaction.", Refs: []string{"KIP-98", "KIP-890"}, Run: checkTransactionalProduceResponse},
 	{ID: "produce.transactional.refused", Says: "Transactional batches of two producers or two epochs in one request return INVALID_PRODUCER_ID_MAPPING for every partition, and batches of an old epoch INVALID_PRODUCER_EPOCH.", Refs: []string{"KIP-98"}, Run: produceTransactionRefused},
-	{ID: "produce.transactional.not-added", Says: "A partition that the transaction does not have returns INVALID_TXN_STATE, and TRANSACTION_ABORTABLE in version 11.", Refs: []string{"KIP-890"}, Alone: true, Run: produceNotAdded},
+	{ID: "produce.transactional.not-added", Says: "A partition that the transaction does not have returns INVALID_TXN_STATE, and TRANSACTION_ABORTABLE in version 11.", Refs: []string{"KIP-890"}, Alone: true, Run: produceToPartitionNotInTransaction},
 }
 
-// produceRequest returns a Produce request for several topics, of which missing does not exist.
+// produceRequest returns a Produce request for several topics. The argument missing names the
+// topic that does not exist on the broker.
 func produceRequest(t *scenario.T, version int16, topics map[string][]scenario.Portion, missing string) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 5000
@@ -40,35 +41,37 @@ func produceRequest(t *scenario.T, version int16, topics map[string][]scenario.P
 	return req
 }
 
-// equalProduced is like EqualFields. It accepts any error message if want has one.
-func equalProduced(t *scenario.T, what string, got, want *kmsg.ProduceResponse) {
+// checkProduceResponsesEqual compares two Produce responses like EqualFields, but accepts any non-empty
+// error message where want has an error message.
+func checkProduceResponsesEqual(t *scenario.T, what string, got, want *kmsg.ProduceResponse) {
 	for i := range min(len(got.Topics), len(want.Topics)) {
 		for j := range min(len(got.Topics[i].Partitions), len(want.Topics[i].Partitions)) {
 			g, w := &got.Topics[i].Partitions[j], &want.Topics[i].Partitions[j]
-			w.ErrorMessage = anyText(g.ErrorMessage, w.ErrorMessage)
+			w.ErrorMessage = acceptAnyErrorMessage(g.ErrorMessage, w.ErrorMessage)
 			for k := range min(len(g.ErrorRecords), len(w.ErrorRecords)) {
-				w.ErrorRecords[k].ErrorMessage = anyText(g.ErrorRecords[k].ErrorMessage, w.ErrorRecords[k].ErrorMessage)
+				w.ErrorRecords[k].ErrorMessage = acceptAnyErrorMessage(g.ErrorRecords[k].ErrorMessage, w.ErrorRecords[k].ErrorMessage)
 			}
 		}
 	}
 	scenario.EqualFields(t, what, got, want)
 }
 
-// anyText returns got if both texts are set, else want.
-func anyText(got, want *string) *string {
+// acceptAnyErrorMessage returns got if got is non-empty and want is not nil, so that a later comparison
+// accepts any wording. Otherwise it returns want.
+func acceptAnyErrorMessage(got, want *string) *string {
 	if got != nil && *got != "" && want != nil {
 		return got
 	}
 	return want
 }
 
-func notWritten(n int32, e *kerr.Error) kmsg.ProduceResponseTopicPartition {
+func partitionErrorResponse(n int32, e *kerr.Error) kmsg.ProduceResponseTopicPartition {
 	return scenario.Filled(func(p *kmsg.ProduceResponseTopicPartition) {
 		p.Partition, p.ErrorCode, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = n, e.Code, -1, -1, -1
 	})
 }
 
-func produceAnswers(t *scenario.T) {
+func checkProduceResponse(t *scenario.T) {
 	missing := t.Name("missing")
 	t.Each(kmsg.Produce, 3, 13, func(v int16) {
 		topic, stamped := t.Topic(2), t.Topic(1, "message.timestamp.type=LogAppendTime")
@@ -91,19 +94,19 @@ func produceAnswers(t *scenario.T) {
 		appended.LogAppendTime = at
 		unknown := kerr.UnknownTopicOrPartition
 		want := map[string][]kmsg.ProduceResponseTopicPartition{
-			topic:   {notWritten(-1, unknown), scenario.Written(0, 3, 2), scenario.Written(1, 0, 0), notWritten(2, unknown)},
-			stamped: {appended, notWritten(1, unknown)},
-			missing: {notWritten(0, unknown)},
+			topic:   {partitionErrorResponse(-1, unknown), scenario.Written(0, 3, 2), scenario.Written(1, 0, 0), partitionErrorResponse(2, unknown)},
+			stamped: {appended, partitionErrorResponse(1, unknown)},
+			missing: {partitionErrorResponse(0, unknown)},
 		}
 		if v >= 13 {
-			want[missing] = []kmsg.ProduceResponseTopicPartition{notWritten(0, kerr.UnknownTopicID)}
+			want[missing] = []kmsg.ProduceResponseTopicPartition{partitionErrorResponse(0, kerr.UnknownTopicID)}
 		}
 		scenario.EqualFields(t, "Produce", got, t.ProducedAnswer(want, missing))
 		scenario.EqualLists(t, "records", scenario.Values(t.Read(topic, 3)), []string{"x"})
 	})
 }
 
-func produceRefusedAnswers(t *scenario.T) {
+func checkProduceErrorResponses(t *scenario.T) {
 	t.Each(kmsg.Produce, 3, 13, func(v int16) {
 		topic, compacted := t.Topic(1), t.Topic(1, "cleanup.policy=compact")
 		id, epoch := t.ProducerID()
@@ -115,10 +118,10 @@ func produceRefusedAnswers(t *scenario.T) {
 		t.DeleteRecords(topic, 2)
 		try := func(what, topic string, b scenario.Batch, want kmsg.ProduceResponseTopicPartition) {
 			got := scenario.Ask[*kmsg.ProduceResponse](t, v, t.ProduceRequest(v, -1, topic, scenario.Portion{Partition: 0, Records: b.Bytes()}))
-			equalProduced(t, what, got, t.ProducedAnswer(map[string][]kmsg.ProduceResponseTopicPartition{topic: {want}}, ""))
+			checkProduceResponsesEqual(t, what, got, t.ProducedAnswer(map[string][]kmsg.ProduceResponseTopicPartition{topic: {want}}, ""))
 		}
 		refused := func(e *kerr.Error, start int64) kmsg.ProduceResponseTopicPartition {
-			p := notWritten(0, e)
+			p := partitionErrorResponse(0, e)
 			p.LogStartOffset = start
 			return p
 		}
@@ -126,7 +129,7 @@ func produceRefusedAnswers(t *scenario.T) {
 		try("the previous epoch", topic, scenario.NumberedBatch(id, epoch, 0, 1), refused(kerr.InvalidProducerEpoch, 2))
 		try("a new epoch that does not start at sequence 0", topic, scenario.NumberedBatch(id, epoch+2, 1, 1), refused(kerr.OutOfOrderSequenceNumber, 2))
 		again := scenario.Written(0, 0, 2)
-		again.LogAppendTime = first.Records[2].At // Kafka returns the time of the records for a duplicate.
+		again.LogAppendTime = first.Records[2].At // For a duplicate batch, Kafka returns the record timestamp in this field.
 		try("the last batch again", topic, first, again)
 		try("the next", topic, scenario.NumberedBatch(id, epoch+1, 3, 1), scenario.Written(0, 3, 2))
 		keyless := scenario.Batch{Records: []scenario.Record{{Key: []byte("k"), Value: []byte("v")}, {Value: []byte("v")}, {Value: []byte("w")}}}
@@ -138,11 +141,11 @@ func produceRefusedAnswers(t *scenario.T) {
 			}))
 		}
 		try("records without keys", compacted, keyless, at)
-		try("a batch with a wrong checksum", compacted, scenario.Batch{Records: scenario.PlainBatch("a").Records, CRC: new(uint32(1))}, notWritten(0, kerr.CorruptMessage))
+		try("a batch with a wrong checksum", compacted, scenario.Batch{Records: scenario.PlainBatch("a").Records, CRC: new(uint32(1))}, partitionErrorResponse(0, kerr.CorruptMessage))
 	})
 }
 
-func produceTags(t *scenario.T) {
+func produceIgnoresUnknownTags(t *scenario.T) {
 	t.Each(kmsg.Produce, 9, 13, func(v int16) {
 		for _, transactional := range []bool{false, true} {
 			topic, other := t.Topic(2), t.Topic(1)
@@ -185,7 +188,7 @@ func produceTags(t *scenario.T) {
 	})
 }
 
-func produceTransactionAnswers(t *scenario.T) {
+func checkTransactionalProduceResponse(t *scenario.T) {
 	missing := t.Name("missing")
 	t.Each(kmsg.Produce, 3, 13, func(v int16) {
 		topic, other := t.Topic(2), t.Topic(1)
@@ -198,12 +201,12 @@ func produceTransactionAnswers(t *scenario.T) {
 		req.TransactionID = &p.TxnID
 		unknown := kerr.UnknownTopicOrPartition
 		want := map[string][]kmsg.ProduceResponseTopicPartition{
-			topic:   {notWritten(-1, unknown), scenario.Written(0, 0, 0), scenario.Written(1, 0, 0), notWritten(2, unknown)},
-			other:   {scenario.Written(0, 0, 0), notWritten(1, unknown)},
-			missing: {notWritten(0, unknown)},
+			topic:   {partitionErrorResponse(-1, unknown), scenario.Written(0, 0, 0), scenario.Written(1, 0, 0), partitionErrorResponse(2, unknown)},
+			other:   {scenario.Written(0, 0, 0), partitionErrorResponse(1, unknown)},
+			missing: {partitionErrorResponse(0, unknown)},
 		}
 		if v >= 13 {
-			want[missing] = []kmsg.ProduceResponseTopicPartition{notWritten(0, kerr.UnknownTopicID)}
+			want[missing] = []kmsg.ProduceResponseTopicPartition{partitionErrorResponse(0, kerr.UnknownTopicID)}
 		}
 		scenario.EqualFields(t, "Produce", t.RetryProduce(v, req), t.ProducedAnswer(want, missing))
 		describe := kmsg.NewPtrDescribeTransactionsRequest()
@@ -232,11 +235,11 @@ func produceTransactionRefused(t *scenario.T) {
 		try := func(what string, a, b scenario.Batch, want ...kmsg.ProduceResponseTopicPartition) {
 			req := t.ProduceRequest(v, -1, topic, scenario.Portion{Partition: 0, Records: a.Bytes()}, scenario.Portion{Partition: 1, Records: b.Bytes()})
 			req.TransactionID = &p.TxnID
-			equalProduced(t, what, t.RetryProduce(v, req), t.ProducedAnswer(map[string][]kmsg.ProduceResponseTopicPartition{topic: want}, ""))
+			checkProduceResponsesEqual(t, what, t.RetryProduce(v, req), t.ProducedAnswer(map[string][]kmsg.ProduceResponseTopicPartition{topic: want}, ""))
 		}
 		fenced := kerr.InvalidProducerEpoch
 		mapping := func(n int32) kmsg.ProduceResponseTopicPartition {
-			p := notWritten(n, kerr.InvalidProducerIDMapping)
+			p := partitionErrorResponse(n, kerr.InvalidProducerIDMapping)
 			p.ErrorMessage = new("why")
 			return p
 		}
@@ -246,25 +249,25 @@ func produceTransactionRefused(t *scenario.T) {
 		try("two epochs", p.Batch(0, 1), stale, mapping(0), mapping(1))
 		both := p.Batch(0, 1)
 		both.Epoch--
-		try("the previous epoch", both, stale, notWritten(0, fenced), notWritten(1, fenced))
+		try("the previous epoch", both, stale, partitionErrorResponse(0, fenced), partitionErrorResponse(1, fenced))
 		try("a valid request", p.Batch(0, 1), p.Batch(1, 1), scenario.Written(0, 0, 0), scenario.Written(1, 0, 0))
 		p.End(true, topic)
 	})
 }
 
-func produceNotAdded(t *scenario.T) {
+func produceToPartitionNotInTransaction(t *scenario.T) {
 	t.Each(kmsg.Produce, 3, 11, func(v int16) {
 		topic := t.Topic(2)
 		p := t.OlderTransactor()
 		p.AddPartitions(topic, 0)
 		req := t.ProduceRequest(v, -1, topic, scenario.Portion{Partition: 0, Records: p.Batch(0, 1).Bytes()}, scenario.Portion{Partition: 1, Records: p.Batch(1, 1).Bytes()})
 		req.TransactionID = &p.TxnID
-		not := notWritten(1, kerr.TransactionAbortable)
+		not := partitionErrorResponse(1, kerr.TransactionAbortable)
 		if v < 11 {
-			not = notWritten(1, kerr.InvalidTxnState)
+			not = partitionErrorResponse(1, kerr.InvalidTxnState)
 			not.ErrorMessage = new("why")
 		}
-		equalProduced(t, "Produce", t.RetryProduce(v, req), t.ProducedAnswer(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.Written(0, 0, 0), not}}, ""))
+		checkProduceResponsesEqual(t, "Produce", t.RetryProduce(v, req), t.ProducedAnswer(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.Written(0, 0, 0), not}}, ""))
 		p.End(false, topic)
 	})
 }

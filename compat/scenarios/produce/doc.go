@@ -1,10 +1,10 @@
-// Package produce has the scenarios of the area produce: which batches Produce accepts and
-// rejects, and the state of idempotent producers.
+// Package produce contains the scenarios for Produce requests: accepted batches, rejected
+// batches and the state of idempotent producers.
 package produce
 
 import "slices"
 
-// All has the scenarios of this area.
+// All lists all scenarios of this package.
 var All = slices.Concat(
 	produceScenarios,
 	refuseScenarios,

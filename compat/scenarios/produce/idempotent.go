@@ -11,11 +11,11 @@ import (
 
 // idempotentScenarios test idempotent producers (KIP-98).
 var idempotentScenarios = []scenario.Scenario{
-	{ID: "produce.idempotent.duplicate-within-5", Says: "Each of a producer's last five batches, sent again, returns its first offset and is not appended again.", Refs: []string{"KIP-98", "redpanda#3038", "case P07"}, Run: duplicateWithin5},
-	{ID: "produce.idempotent.duplicate-older", Says: "A repeated batch that is older than the last five returns OUT_OF_ORDER_SEQUENCE_NUMBER.", Refs: []string{"redpanda#3038", "case P07"}, Run: duplicateOlder},
+	{ID: "produce.idempotent.duplicate-within-5", Says: "Each of a producer's last five batches, sent again, returns its first offset and is not appended again.", Refs: []string{"KIP-98", "redpanda#3038", "case P07"}, Run: duplicateWithinLastFiveBatches},
+	{ID: "produce.idempotent.duplicate-older", Says: "A repeated batch that is older than the last five returns OUT_OF_ORDER_SEQUENCE_NUMBER.", Refs: []string{"redpanda#3038", "case P07"}, Run: duplicateOlderThanLastFiveBatches},
 	{ID: "produce.idempotent.gap", Says: "A gap in the sequences returns OUT_OF_ORDER_SEQUENCE_NUMBER.", Run: sequenceGap},
 	{ID: "produce.idempotent.unknown-producer", Says: "A partition without state of a producer accepts any sequence.", Refs: []string{"franz-go#1281", "KIP-360", "case P09"}, Run: unknownProducer},
-	{ID: "produce.idempotent.new-epoch", Says: "A new epoch starts at sequence 0; after it the old epoch returns INVALID_PRODUCER_EPOCH.", Refs: []string{"KIP-360"}, Run: newEpoch},
+	{ID: "produce.idempotent.new-epoch", Says: "A new epoch starts at sequence 0; after it the old epoch returns INVALID_PRODUCER_EPOCH.", Refs: []string{"KIP-360"}, Run: newEpochResetsSequence},
 	{ID: "produce.idempotent.wraps", Says: "The sequence after 2147483647 is 0.", Run: sequenceWraps},
 	{ID: "produce.idempotent.per-partition", Says: "Each partition has its own sequence.", Run: sequencePerPartition},
 	{ID: "produce.idempotent.init-producer-id", Says: "InitProducerId without a transactional id returns a new producer id and epoch 0.", Refs: []string{"case P17"}, Run: initProducerID},
@@ -23,7 +23,7 @@ var idempotentScenarios = []scenario.Scenario{
 	{ID: "produce.idempotent.different-batch", Says: "A batch that repeats the last sequence with another number of records is not a duplicate.", Run: duplicateOfOtherSize},
 }
 
-func duplicateWithin5(t *scenario.T) {
+func duplicateWithinLastFiveBatches(t *scenario.T) {
 	topic := t.Topic(1)
 	id, epoch := t.ProducerID()
 	for s := range int32(5) {
@@ -37,7 +37,7 @@ func duplicateWithin5(t *scenario.T) {
 	}
 }
 
-func duplicateOlder(t *scenario.T) {
+func duplicateOlderThanLastFiveBatches(t *scenario.T) {
 	topic := t.Topic(1)
 	id, epoch := t.ProducerID()
 	for s := range int32(6) {
@@ -66,7 +66,7 @@ func unknownProducer(t *scenario.T) {
 	t.OK("then the next", t.ProduceNumbered(topic, id, epoch, 9, 1).ErrorCode)
 }
 
-func newEpoch(t *scenario.T) {
+func newEpochResetsSequence(t *scenario.T) {
 	topic := t.Topic(1)
 	id, epoch := t.ProducerID()
 	t.OK("produce", t.ProduceNumbered(topic, id, epoch, 0, 1).ErrorCode)

@@ -14,8 +14,8 @@ import (
 
 // malformedScenarios test batches that no correct client sends.
 var malformedScenarios = []scenario.Scenario{
-	{ID: "produce.malformed.cut-off", Says: "An incomplete batch is rejected, wherever it ends.", Run: malformedCutOff},
-	{ID: "produce.malformed.trailing-bytes", Says: "Bytes after a batch are rejected if they could be a batch, and dropped if not.", Run: malformedTrailing},
+	{ID: "produce.malformed.cut-off", Says: "An incomplete batch is rejected, wherever it ends.", Run: rejectsTruncatedBatch},
+	{ID: "produce.malformed.trailing-bytes", Says: "Bytes after a batch are rejected if they could be a batch, and dropped if not.", Run: malformedTrailingBytes},
 	{ID: "produce.malformed.length", Says: "A batch is rejected if its length is too small for a batch.", Run: malformedLength},
 	{ID: "produce.malformed.codec", Says: "A batch with an unknown codec is rejected.", Run: malformedCodec},
 	{ID: "produce.malformed.records", Says: "A batch whose records do not match its header is rejected, although its checksum is right.", Run: malformedRecords},
@@ -25,7 +25,7 @@ var malformedScenarios = []scenario.Scenario{
 	{ID: "produce.malformed.max-timestamp-mended", Says: "The broker corrects a wrong maximum timestamp of a batch.", Run: malformedMaxTimestamp},
 	{ID: "produce.partition-twice", Says: "If a request names a partition twice, only the last batch is appended and answered.", Run: producePartitionTwice},
 	{ID: "produce.timestamp.negative", Says: "A timestamp below -1 is valid and means a time before 1970.", Run: produceTimestampNegative},
-	{ID: "produce.malformed.cut-request", Says: "An incomplete Produce request closes the connection, wherever it ends.", Run: cutProduce},
+	{ID: "produce.malformed.cut-request", Says: "An incomplete Produce request closes the connection, wherever it ends.", Run: sendTruncatedProduceRequests},
 }
 
 // withChecksum sets the checksum of a batch to the right value.
@@ -34,9 +34,9 @@ func withChecksum(b []byte) []byte {
 	return b
 }
 
-// wantRefused produces a batch. It fails the scenario unless the response has one of the codes and
+// checkBatchRejected produces a batch. It fails the scenario unless the response has one of the codes and
 // nothing was appended.
-func wantRefused(t *scenario.T, what, topic string, records []byte, codes ...*kerr.Error) {
+func checkBatchRejected(t *scenario.T, what, topic string, records []byte, codes ...*kerr.Error) {
 	before := t.EndOffset(topic)
 	got := t.Produce(t.Newest(kmsg.Produce, 9), topic, records).ErrorCode
 	for _, want := range codes {
@@ -48,25 +48,26 @@ func wantRefused(t *scenario.T, what, topic string, records []byte, codes ...*ke
 	t.Code(what, got, codes[0])
 }
 
-func malformedCutOff(t *scenario.T) {
+func rejectsTruncatedBatch(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Append(topic, scenario.PlainBatch("before"))
 	whole := scenario.PlainBatch("a", "b").Bytes()
 	for _, n := range []int{1, 11, 12, 16, 17, 20, 21, 60, 61, 62, len(whole) - 1} {
-		wantRefused(t, fmt.Sprint(n, " bytes"), topic, whole[:n], kerr.InvalidRecord, kerr.CorruptMessage)
+		checkBatchRejected(t, fmt.Sprint(n, " bytes"), topic, whole[:n], kerr.InvalidRecord, kerr.CorruptMessage)
 	}
 }
 
-func malformedTrailing(t *scenario.T) {
+func malformedTrailingBytes(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Append(topic, scenario.PlainBatch("before"))
-	// Kafka drops bytes that are too short for a batch (UnifiedLog.trimInvalidBytes).
+	// Kafka drops trailing bytes that are too short to be a batch
+	// (UnifiedLog.trimInvalidBytes).
 	at := t.Append(topic, scenario.PlainBatch("a"))
 	t.OK("11 bytes more", t.Produce(t.Newest(kmsg.Produce, 9), topic, append(scenario.PlainBatch("b").Bytes(), make([]byte, 11)...)).ErrorCode)
 	t.Append(topic, scenario.PlainBatch("c"))
 	scenario.EqualLists(t, "records", scenario.Values(t.Read(topic, at)), []string{"a", "b", "c"})
 	for _, extra := range [][]byte{make([]byte, 12), make([]byte, 100)} {
-		wantRefused(t, fmt.Sprint(len(extra), " bytes more"), topic, append(scenario.PlainBatch("a").Bytes(), extra...), kerr.InvalidRecord, kerr.CorruptMessage)
+		checkBatchRejected(t, fmt.Sprint(len(extra), " bytes more"), topic, append(scenario.PlainBatch("a").Bytes(), extra...), kerr.InvalidRecord, kerr.CorruptMessage)
 	}
 }
 
@@ -76,7 +77,7 @@ func malformedLength(t *scenario.T) {
 	for _, n := range []int32{0, -1, 1, 10, 48} {
 		b := scenario.PlainBatch("a").Bytes()
 		binary.BigEndian.PutUint32(b[8:], uint32(n))
-		wantRefused(t, fmt.Sprint("length ", n), topic, b, kerr.CorruptMessage, kerr.InvalidRecord)
+		checkBatchRejected(t, fmt.Sprint("length ", n), topic, b, kerr.CorruptMessage, kerr.InvalidRecord)
 	}
 }
 
@@ -90,7 +91,7 @@ func malformedCodec(t *scenario.T) {
 		switch got {
 		case kerr.InvalidRecord.Code, kerr.UnsupportedCompressionType.Code:
 			t.Deviates("unknown-codec", "%s instead of UNKNOWN_SERVER_ERROR for a codec that does not exist", scenario.CodeName(got))
-		default: // Kafka's CompressionType.forId throws an exception that nothing catches.
+		default: // In Kafka, CompressionType.forId throws an uncaught exception.
 			t.Code(fmt.Sprint("codec ", codec), got, kerr.UnknownServerError)
 		}
 		scenario.Equal(t, "end of the log", t.EndOffset(topic), 1)
@@ -121,7 +122,7 @@ func malformedRecords(t *scenario.T) {
 			return b.Bytes()
 		}(),
 	} {
-		wantRefused(t, what, topic, b, kerr.InvalidRecord, kerr.CorruptMessage)
+		checkBatchRejected(t, what, topic, b, kerr.InvalidRecord, kerr.CorruptMessage)
 	}
 }
 
@@ -147,7 +148,7 @@ func malformedMagic(t *scenario.T) {
 	b := scenario.PlainBatch("a")
 	b.Magic = new(int8(3))
 	t.Append(topic, scenario.PlainBatch("before"))
-	wantRefused(t, "magic 3", topic, b.Bytes(), kerr.InvalidRecord, kerr.CorruptMessage)
+	checkBatchRejected(t, "magic 3", topic, b.Bytes(), kerr.InvalidRecord, kerr.CorruptMessage)
 }
 
 func malformedEpoch(t *scenario.T) {
@@ -196,8 +197,9 @@ func produceTimestampNegative(t *scenario.T) {
 	t.OK("produce", p.ErrorCode)
 }
 
-// cutProduce sends every proper prefix of a request as a complete frame.
-func cutProduce(t *scenario.T) {
+// sendTruncatedProduceRequests truncates a Produce request at every possible length and sends each truncated
+// request in a frame of matching size.
+func sendTruncatedProduceRequests(t *scenario.T) {
 	topic := t.Topic(1)
 	for _, v := range []int16{3, 8, 9, 13} {
 		if !t.Has(kmsg.Produce, v) {
@@ -210,7 +212,7 @@ func cutProduce(t *scenario.T) {
 			whole := t.Conn().Frame(req, 1)
 			header := 4 + 8 + 2 + len("moldau-compat")
 			if v >= 9 {
-				header++ // The tagged fields of the header.
+				header++ // One more byte for the header's tagged fields.
 			}
 			for end := header; end < len(whole); end++ {
 				t.Part(fmt.Sprintf("version %d, cut after %d of %d bytes", v, end-header, len(whole)-header))

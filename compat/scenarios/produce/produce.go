@@ -15,11 +15,11 @@ import (
 var produceScenarios = []scenario.Scenario{
 	{ID: "produce.acks0.no-response", Says: "A Produce with acks=0 gets no response, and its records are appended.", Refs: []string{"kop#1875", "case P01"}, Run: acks0NoResponse},
 	{ID: "produce.acks0.error-closes", Says: "A Produce with acks=0 that fails closes the connection.", Run: acks0ErrorCloses},
-	{ID: "produce.acks1", Says: "A Produce with acks=1 returns the offset.", Run: acks1},
+	{ID: "produce.acks1", Says: "A Produce with acks=1 returns the offset.", Run: acks1ReturnsOffset},
 	{ID: "produce.versions", Says: "In every version Produce returns the base offset, no append time, and the log start.", Refs: []string{"case O05"}, Run: produceVersions},
 	{ID: "produce.no-topics", Says: "A Produce without topics returns no topics.", Run: produceNoTopics},
 	{ID: "produce.pipelined-in-order", Says: "The broker processes and answers pipelined Produce requests in their order.", Refs: []string{"kop PR 1174", "case P15"}, Run: producePipelined},
-	{ID: "produce.partial-success", Says: "An unknown partition returns an error; the records of the other partitions are appended.", Run: producePartial},
+	{ID: "produce.partial-success", Says: "An unknown partition returns an error; the records of the other partitions are appended.", Run: producePartialFailure},
 	{ID: "produce.timestamp.zero", Says: "Timestamp 0 is a normal timestamp.", Refs: []string{"kop PR 1839", "case P13"}, Run: produceTimestampZero},
 	{ID: "produce.timestamp.none", Says: "Timestamp -1 (none) is accepted.", Run: produceTimestampNone},
 	{ID: "produce.timestamp.log-append-time", Says: "A topic with LogAppendTime sets the timestamps of batches to the broker's time and returns that time.", Refs: []string{"KIP-32"}, Run: produceLogAppendTime},
@@ -48,7 +48,7 @@ func acks0ErrorCloses(t *scenario.T) {
 	t.Closes(c)
 }
 
-func acks1(t *scenario.T) {
+func acks1ReturnsOffset(t *scenario.T) {
 	topic := t.Topic(1)
 	version := t.Newest(kmsg.Produce, 9)
 	for want := range int64(2) {
@@ -103,7 +103,7 @@ func producePipelined(t *scenario.T) {
 	scenario.EqualLists(t, "values", scenario.Values(t.Read(topic, 0)), want)
 }
 
-func producePartial(t *scenario.T) {
+func producePartialFailure(t *scenario.T) {
 	topic := t.Topic(2)
 	version := t.Newest(kmsg.Produce, 9)
 	req := t.ProduceRequest(version, -1, topic, scenario.Portion{Partition: 0, Records: scenario.PlainBatch("a").Bytes()}, scenario.Portion{Partition: 9, Records: scenario.PlainBatch("b").Bytes()}, scenario.Portion{Partition: 1, Records: scenario.PlainBatch("c").Bytes()})

@@ -23,26 +23,26 @@ var refuseScenarios = []scenario.Scenario{
 	{ID: "produce.refuse.two-batches", Says: "A partition in a Produce request must have exactly one batch.", Run: refusalScenario(twoBatches, kerr.InvalidRecord)},
 	{ID: "produce.refuse.no-batch", Says: "A partition in a Produce request must have a batch.", Run: refuseNoBatch},
 	{ID: "produce.refuse.crc", Says: "A batch with a wrong checksum returns CORRUPT_MESSAGE.", Run: refusalScenario(wrongCRC, kerr.CorruptMessage)},
-	{ID: "produce.refuse.magic1", Says: "A batch in message format 1 is rejected.", Refs: []string{"KIP-724", "case P19"}, Since: "4.0", Run: refusalScenario(messageSet1, kerr.InvalidRecord)},
+	{ID: "produce.refuse.magic1", Says: "A batch in message format 1 is rejected.", Refs: []string{"KIP-724", "case P19"}, Since: "4.0", Run: refusalScenario(messageSetV1, kerr.InvalidRecord)},
 	{ID: "produce.refuse.empty-batch", Says: "A batch without records is rejected.", Run: refusalScenario(func() []byte { return scenario.Batch{}.Bytes() }, kerr.InvalidRecord)},
 	{ID: "produce.refuse.base-offset", Says: "The base offset in a batch of a client must be 0.", Run: refusalScenario(func() []byte { b := scenario.PlainBatch("a"); b.Base = 5; return b.Bytes() }, kerr.InvalidRecord)},
 	{ID: "produce.refuse.count", Says: "The record count of a batch must be its last offset delta plus one.", Run: refusalScenario(func() []byte { b := scenario.PlainBatch("a", "b"); b.Count = new(int32(3)); return b.Bytes() }, kerr.InvalidRecord)},
-	{ID: "produce.refuse.deltas", Says: "Offset deltas of compressed records must be 0, 1, 2 and so on; those of uncompressed records are not checked.", Run: refuseDeltas},
+	{ID: "produce.refuse.deltas", Says: "Offset deltas of compressed records must be 0, 1, 2 and so on; those of uncompressed records are not checked.", Run: produceWrongOffsetDeltas},
 	{ID: "produce.refuse.control-batch", Says: "Clients cannot write control batches.", Refs: []string{"franz-go kfake@60b88eaa", "case P11"}, Run: refusalScenario(controlBatch, kerr.InvalidRecord)},
 	{ID: "produce.refuse.negative-sequence", Says: "A batch with a producer id must have a sequence.", Run: refusalScenario(func() []byte { return scenario.NumberedBatch(1, 0, -1, 1).Bytes() }, kerr.InvalidRecord)},
-	{ID: "produce.refuse.zstd-before-v7", Says: "Produce below version 7 must not have zstd batches.", Refs: []string{"KIP-110"}, Run: refuseOldZstd},
+	{ID: "produce.refuse.zstd-before-v7", Says: "Produce below version 7 must not have zstd batches.", Refs: []string{"KIP-110"}, Run: refuseZstdInOldVersions},
 	{ID: "produce.refuse.compacted-keyless", Says: "A compacted topic rejects records without a key, and the response lists them.", Refs: []string{"KAFKA-8729", "KIP-467", "case P05"}, Run: refuseKeyless},
 	{ID: "produce.refuse.timestamp-bounds", Says: "Timestamps outside of message.timestamp.before.max.ms and message.timestamp.after.max.ms return INVALID_TIMESTAMP.", Refs: []string{"KIP-937"}, Since: "3.6", Run: refuseTimestamps},
-	{ID: "produce.refuse.timestamp-default-bound", Says: "By default a timestamp may be at most one hour in the future.", Since: "4.0", Run: refuseFuture},
-	{ID: "produce.refuse.timestamp-beats-key", Says: "A record with an invalid timestamp and without a required key returns INVALID_TIMESTAMP.", Refs: []string{"KAFKA-8729", "case P05"}, Run: refuseTimestampBeatsKey},
+	{ID: "produce.refuse.timestamp-default-bound", Says: "By default a timestamp may be at most one hour in the future.", Since: "4.0", Run: refuseFutureTimestamp},
+	{ID: "produce.refuse.timestamp-beats-key", Says: "A record with an invalid timestamp and without a required key returns INVALID_TIMESTAMP.", Refs: []string{"KAFKA-8729", "case P05"}, Run: timestampErrorOverridesKeyError},
 	{ID: "produce.refuse.log-append-time-bit", Says: "A client must not set the LogAppendTime flag: a topic with LogAppendTime returns INVALID_TIMESTAMP, other topics clear the flag.", Run: refuseLogAppendTimeBit},
 	{ID: "produce.refuse.internal-topic", Says: "Clients cannot produce to __consumer_offsets.", Run: refuseInternalTopic},
 	{ID: "produce.refuse.larger-than-segment", Says: "A batch larger than segment.bytes returns RECORD_LIST_TOO_LARGE.", Run: refuseLargerThanSegment},
 	{ID: "produce.min-isr-above-replicas", Says: "A min.insync.replicas above the number of replicas counts as the number of replicas.", Run: minISRAboveReplicas},
 	{ID: "produce.refuse.transactional-without-id", Says: "A transactional batch in a request without a transactional id is rejected.", Run: refuseTransactionalWithoutID},
-	{ID: "produce.refuse.unfit-before-transaction", Says: "The broker checks whether the version of Produce allows a batch before it checks whether the transaction has the partition.", Refs: []string{"KIP-890"}, Since: "3.6", Run: unfitInTransaction}, // Found by a differential run.
-	{ID: "produce.refuse.cut-transactional", Says: "An incomplete transactional batch returns INVALID_RECORD for its partition, also without a transactional id.", Refs: []string{"KIP-98"}, Run: cutTransactional},                                        // Found by a differential run.
-	{ID: "produce.refuse.unfit-before-acks", Says: "The broker checks whether the version of Produce allows a batch before it checks acks.", Run: unfitBeforeAcks},                                                                                         // Found by a differential run.
+	{ID: "produce.refuse.unfit-before-transaction", Says: "The broker checks whether the version of Produce allows a batch before it checks whether the transaction has the partition.", Refs: []string{"KIP-890"}, Since: "3.6", Run: batchIsValidatedBeforeTransaction}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "produce.refuse.cut-transactional", Says: "An incomplete transactional batch returns INVALID_RECORD for its partition, also without a transactional id.", Refs: []string{"KIP-98"}, Run: refuseTruncatedTransactionalBatch},                                      // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "produce.refuse.unfit-before-acks", Says: "The broker checks whether the version of Produce allows a batch before it checks acks.", Run: batchIsValidatedBeforeAcks},                                                                                             // Found by a differential run, which compares Moldau with Kafka.
 }
 
 func produceMaxMessageBytes(t *scenario.T) {
@@ -60,8 +60,8 @@ func produceMaxMessageBytes(t *scenario.T) {
 	})
 }
 
-// refusalScenario returns a scenario for a batch that every version rejects with this code and does
-// not append.
+// refusalScenario returns a scenario function that checks that every Produce version rejects
+// the batch with the error want and does not append it.
 func refusalScenario(make func() []byte, want *kerr.Error) func(*scenario.T) {
 	return func(t *scenario.T) {
 		topic := t.Topic(1)
@@ -85,10 +85,10 @@ func wrongCRC() []byte {
 	return b.Bytes()
 }
 
-// refuseDeltas: Kafka does not check the offset deltas of uncompressed records
-// (LogValidator.assignOffsetsNonCompressed). For compressed records it fails with
-// UNKNOWN_SERVER_ERROR while it rewrites the batch.
-func refuseDeltas(t *scenario.T) {
+// produceWrongOffsetDeltas tests batches with wrong offset deltas. Kafka does not check the deltas of
+// uncompressed records (LogValidator.assignOffsetsNonCompressed). For compressed records it
+// fails with UNKNOWN_SERVER_ERROR while rewriting the batch.
+func produceWrongOffsetDeltas(t *scenario.T) {
 	topic := t.Topic(1)
 	b := scenario.PlainBatch("a", "b", "c")
 	b.Records[1].Delta = new(int32(2))
@@ -113,8 +113,9 @@ func controlBatch() []byte {
 	return b.Bytes()
 }
 
-// refuseLogAppendTimeBit: Kafka checks the flag only if the topic uses LogAppendTime or the
-// record has no timestamp (LogValidator.validateTimestamp).
+// refuseLogAppendTimeBit tests batches in which the producer has set the LogAppendTime flag.
+// Kafka checks the flag only if the topic uses LogAppendTime or the record has no timestamp
+// (LogValidator.validateTimestamp).
 func refuseLogAppendTimeBit(t *scenario.T) {
 	b := scenario.PlainBatch("a")
 	b.Attrs = scenario.AttrLogAppendTime
@@ -132,8 +133,8 @@ func refuseLogAppendTimeBit(t *scenario.T) {
 	t.Code("CreateTime, no timestamp", t.Produce(t.Newest(kmsg.Produce, 9), create, b.Bytes()).ErrorCode, kerr.InvalidTimestamp)
 }
 
-// messageSet1 returns a message in format 1, which clients before 0.11 send.
-func messageSet1() []byte {
+// messageSetV1 returns a message in format 1, which clients before 0.11 send.
+func messageSetV1() []byte {
 	be := binary.BigEndian
 	msg := []byte{1, 0} // Magic, attributes.
 	msg = be.AppendUint64(msg, uint64(time.Now().UnixMilli()))
@@ -179,7 +180,7 @@ func refuseNoBatch(t *scenario.T) {
 	})
 }
 
-func refuseOldZstd(t *scenario.T) {
+func refuseZstdInOldVersions(t *scenario.T) {
 	topic := t.Topic(1)
 	b := scenario.PlainBatch("a")
 	b.Codec = scenario.CodecZstd
@@ -230,7 +231,7 @@ func refuseTimestamps(t *scenario.T) {
 	})
 }
 
-func refuseFuture(t *scenario.T) {
+func refuseFutureTimestamp(t *scenario.T) {
 	topic := t.Topic(1)
 	version := t.Newest(kmsg.Produce, 9)
 	now := time.Now().UnixMilli()
@@ -238,7 +239,7 @@ func refuseFuture(t *scenario.T) {
 	t.OK("a minute ahead", t.Produce(version, topic, scenario.AtTimes(scenario.CodecNone, now+60_000).Bytes()).ErrorCode)
 }
 
-func refuseTimestampBeatsKey(t *scenario.T) {
+func timestampErrorOverridesKeyError(t *scenario.T) {
 	topic := t.Topic(1, "cleanup.policy=compact", "message.timestamp.after.max.ms=1000")
 	b := scenario.Batch{Records: []scenario.Record{{Value: []byte("a")}, {Key: []byte("k"), At: time.Now().UnixMilli() + 3600_000}}}
 	p := t.Produce(t.Newest(kmsg.Produce, 9), topic, b.Bytes())
@@ -271,7 +272,8 @@ func refuseLargerThanSegment(t *scenario.T) {
 func minISRAboveReplicas(t *scenario.T) {
 	topic := t.Topic(1, fmt.Sprint("min.insync.replicas=", len(t.Replicas())+1))
 	t.Each(kmsg.Produce, 3, 13, func(v int16) {
-		// As Partition.effectiveMinIsr in Kafka.
+		// The write succeeds because Kafka caps min.insync.replicas at the number of replicas
+		// (Partition.effectiveMinIsr).
 		t.OK("acks=all", t.Produce(v, topic, scenario.PlainBatch("a").Bytes()).ErrorCode)
 	})
 }
@@ -289,7 +291,7 @@ func refuseTransactionalWithoutID(t *scenario.T) {
 // legacyChecksum returns the checksum for message formats 0 and 1.
 func legacyChecksum(b []byte) uint32 { return crc32.ChecksumIEEE(b) }
 
-func unfitInTransaction(t *scenario.T) {
+func batchIsValidatedBeforeTransaction(t *scenario.T) {
 	topic, id := t.Topic(1), t.Name("x")
 	init := kmsg.NewPtrInitProducerIDRequest()
 	init.TransactionalID, init.TransactionTimeoutMillis = &id, 60000
@@ -312,7 +314,7 @@ func unfitInTransaction(t *scenario.T) {
 	t.Code("zstd before version 7", send(5, b.Bytes()), kerr.UnsupportedCompressionType)
 }
 
-func cutTransactional(t *scenario.T) {
+func refuseTruncatedTransactionalBatch(t *scenario.T) {
 	topic := t.Topic(2)
 	b := scenario.NumberedBatch(12345, 0, 0, 1)
 	b.Attrs = scenario.AttrTransactional
@@ -332,7 +334,7 @@ func cutTransactional(t *scenario.T) {
 	scenario.Equal(t, "end of the log", t.EndOffset(topic), 0)
 }
 
-func unfitBeforeAcks(t *scenario.T) {
+func batchIsValidatedBeforeAcks(t *scenario.T) {
 	topic := t.Topic(1)
 	zstd := scenario.PlainBatch("a")
 	zstd.Codec = scenario.CodecZstd

@@ -16,9 +16,9 @@ var apiversionsScenarios = []scenario.Scenario{
 	{ID: "protocol.api-versions.header", Says: "The response header of ApiVersions never has tagged fields.", Refs: []string{"KIP-511", "case O01"}, Run: apiVersionsHeader},
 	{ID: "protocol.api-versions.software", Says: "ApiVersions rejects an invalid software name or version of the client.", Refs: []string{"KIP-511"}, Run: apiVersionsSoftware},
 	{ID: "protocol.api-versions.features", Says: "From version 3 ApiVersions returns supported and finalized features; version 3 leaves out those with minimum level 0.", Refs: []string{"KIP-584", "KAFKA-17492"}, Since: "4.0", Run: apiVersionsFeatures},
-	{ID: "protocol.api-versions.same-in-all", Says: "Every version of ApiVersions returns the same APIs.", Run: apiVersionsSame},
-	{ID: "protocol.api-versions.produce-0", Says: "The broker advertises Produce from version 0, because old librdkafka needs it, but closes the connection for versions below 3.", Refs: []string{"KAFKA-18659"}, Since: "4.0", Run: produceAdvertised},
-	{ID: "protocol.api-versions.join-0", Says: "The broker advertises JoinGroup from version 0, because old librdkafka needs it.", Refs: []string{"KAFKA-19444"}, Since: "4.0.1", Run: joinAdvertised},
+	{ID: "protocol.api-versions.same-in-all", Says: "Every version of ApiVersions returns the same APIs.", Run: apiVersionsListsSameAPIs},
+	{ID: "protocol.api-versions.produce-0", Says: "The broker advertises Produce from version 0, because old librdkafka needs it, but closes the connection for versions below 3.", Refs: []string{"KAFKA-18659"}, Since: "4.0", Run: advertisesProduceV0},
+	{ID: "protocol.api-versions.join-0", Says: "The broker advertises JoinGroup from version 0, because old librdkafka needs it.", Refs: []string{"KAFKA-19444"}, Since: "4.0.1", Run: advertisesJoinGroupV0},
 	{ID: "protocol.api-versions.whole-answer", Says: "For an invalid software name ApiVersions returns only INVALID_REQUEST.", Refs: []string{"KIP-511"}, Run: apiVersionsRefused},
 }
 
@@ -52,7 +52,8 @@ func apiVersionsUnknown(t *scenario.T) {
 			t.Fatalf("a body of version 0: %v", err)
 		}
 		t.Code("ApiVersions", resp.ErrorCode, kerr.UnsupportedVersion)
-		// Kafka returns only the entry of ApiVersions (ApiVersionsRequest.getErrorResponse).
+		// In this error response, Kafka lists only the supported versions of ApiVersions
+		// itself (ApiVersionsRequest.getErrorResponse).
 		at := slices.IndexFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == 18 })
 		if at < 0 || resp.ApiKeys[at].MaxVersion < 3 {
 			t.Fatalf("the response lacks the versions of ApiVersions: %s", scenario.Plain(resp.ApiKeys))
@@ -111,7 +112,7 @@ func apiVersionsFeatures(t *scenario.T) {
 	})
 }
 
-func apiVersionsSame(t *scenario.T) {
+func apiVersionsListsSameAPIs(t *scenario.T) {
 	want := apiVersions(t, t.Conn(), 0).ApiKeys
 	t.Each(kmsg.ApiVersions, 1, 4, func(v int16) {
 		got := map[int16][2]int16{}
@@ -125,7 +126,7 @@ func apiVersionsSame(t *scenario.T) {
 	})
 }
 
-func produceAdvertised(t *scenario.T) {
+func advertisesProduceV0(t *scenario.T) {
 	scenario.Equal(t, "lowest advertised", t.Advertised(kmsg.Produce).MinVersion, 0)
 	topic := t.Topic(1)
 	for v := range int16(3) {
@@ -136,7 +137,7 @@ func produceAdvertised(t *scenario.T) {
 	scenario.Equal(t, "end of the log", t.EndOffset(topic), 0)
 }
 
-func joinAdvertised(t *scenario.T) {
+func advertisesJoinGroupV0(t *scenario.T) {
 	scenario.Equal(t, "lowest advertised", t.Advertised(kmsg.JoinGroup).MinVersion, 0)
 }
 

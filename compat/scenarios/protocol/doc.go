@@ -1,10 +1,10 @@
-// Package protocol has the scenarios of the area protocol: ApiVersions, request headers and
-// frames, and malformed requests.
+// Package protocol contains the scenarios for ApiVersions, request headers and frames, and
+// malformed requests.
 package protocol
 
 import "slices"
 
-// All has the scenarios of this area.
+// All lists all scenarios of this package.
 var All = slices.Concat(
 	apiversionsScenarios,
 	requestsScenarios,

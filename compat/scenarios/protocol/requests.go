@@ -16,24 +16,24 @@ import (
 var requestsScenarios = []scenario.Scenario{
 	{ID: "protocol.unsupported.version", Says: "The broker closes the connection for a version that it does not support.", Run: unsupportedVersion},
 	{ID: "protocol.unsupported.key", Says: "The broker closes the connection for an API key that does not exist.", Run: unsupportedKey},
-	{ID: "protocol.frame.negative", Says: "A negative frame length closes the connection.", Run: closesAfter(0xff, 0xff, 0xff, 0xff)},
-	{ID: "protocol.frame.empty", Says: "A frame length of 0 closes the connection.", Run: closesAfter(0, 0, 0, 0)},
-	{ID: "protocol.frame.oversize", Says: "A frame larger than socket.request.max.bytes closes the connection.", Refs: []string{"KAFKA-7639", "case O13"}, Run: closesAfter(0x7f, 0xff, 0xff, 0xff)},
-	{ID: "protocol.frame.short-header", Says: "A frame too short for its header closes the connection.", Run: closesAfter(0, 0, 0, 4, 0, 3, 0, 1)},
+	{ID: "protocol.frame.negative", Says: "A negative frame length closes the connection.", Run: expectCloseAfterBytes(0xff, 0xff, 0xff, 0xff)},
+	{ID: "protocol.frame.empty", Says: "A frame length of 0 closes the connection.", Run: expectCloseAfterBytes(0, 0, 0, 0)},
+	{ID: "protocol.frame.oversize", Says: "A frame larger than socket.request.max.bytes closes the connection.", Refs: []string{"KAFKA-7639", "case O13"}, Run: expectCloseAfterBytes(0x7f, 0xff, 0xff, 0xff)},
+	{ID: "protocol.frame.short-header", Says: "A frame too short for its header closes the connection.", Run: expectCloseAfterBytes(0, 0, 0, 4, 0, 3, 0, 1)},
 	{ID: "protocol.frame.client-id-length", Says: "A client id longer than its frame closes that connection and no other.", Refs: []string{"redpanda#28", "case O03"}, Run: bogusClientID},
 	{ID: "protocol.frame.garbage-body", Says: "A body that cannot be decoded closes the connection.", Run: garbageBody},
 	{ID: "protocol.frame.huge-array", Says: "An array length beyond the frame closes the connection.", Run: hugeArray},
 	{ID: "protocol.frame.null-array", Says: "The broker closes the connection for a null array in a field that is not nullable.", Run: nullArray},
 	{ID: "protocol.client-id.null", Says: "The client id may be null.", Run: nullClientID},
 	{ID: "protocol.tags.unknown", Says: "Unknown tagged fields in header and body are skipped.", Refs: []string{"KIP-482"}, Run: unknownTags},
-	{ID: "protocol.pipelined", Says: "The broker answers pipelined requests in their order.", Refs: []string{"kafka-python"}, Run: pipelined},
+	{ID: "protocol.pipelined", Says: "The broker answers pipelined requests in their order.", Refs: []string{"kafka-python"}, Run: pipelinedRequests},
 	{ID: "protocol.slow-writer", Says: "A request may arrive in many small pieces.", Run: slowWriter},
 }
 
 func unsupportedVersion(t *scenario.T) {
 	for _, key := range []kmsg.Key{kmsg.Metadata, kmsg.Produce, kmsg.Fetch, kmsg.CreateTopics, kmsg.JoinGroup} {
 		c := t.Dial()
-		if err := c.SendRaw(header1(key.Int16(), 99)); err != nil {
+		if err := c.SendRaw(minimalRequestFrame(key.Int16(), 99)); err != nil {
 			t.Fatalf("send: %v", err)
 		}
 		t.Closes(c)
@@ -43,16 +43,16 @@ func unsupportedVersion(t *scenario.T) {
 func unsupportedKey(t *scenario.T) {
 	for _, key := range []int16{-1, 4, 5, 6, 7, 1000, 32767} {
 		c := t.Dial()
-		if err := c.SendRaw(header1(key, 0)); err != nil {
+		if err := c.SendRaw(minimalRequestFrame(key, 0)); err != nil {
 			t.Fatalf("send: %v", err)
 		}
 		t.Closes(c)
 	}
 }
 
-// header1 returns a frame with a request header, readable as version 1 and 2, and eight zero
-// bytes.
-func header1(key, version int16) []byte {
+// minimalRequestFrame returns a frame that contains a request header followed by eight zero bytes. The
+// header can be parsed as both header version 1 and 2.
+func minimalRequestFrame(key, version int16) []byte {
 	be := binary.BigEndian
 	b := be.AppendUint32(nil, 4+4+3+8)
 	b = be.AppendUint16(b, uint16(key))
@@ -62,7 +62,7 @@ func header1(key, version int16) []byte {
 	return append(b, make([]byte, 8)...)
 }
 
-func closesAfter(b ...byte) func(*scenario.T) {
+func expectCloseAfterBytes(b ...byte) func(*scenario.T) {
 	return func(t *scenario.T) {
 		c := t.Dial()
 		if err := c.SendRaw(b); err != nil {
@@ -159,7 +159,7 @@ func unknownTags(t *scenario.T) {
 	scenario.Equal(t, "correlation id", be.Uint32(got), 5)
 }
 
-func pipelined(t *scenario.T) {
+func pipelinedRequests(t *scenario.T) {
 	c := t.Dial()
 	versions := t.Send(c, 0, kmsg.NewPtrApiVersionsRequest())
 	md := t.Send(c, 0, kmsg.NewPtrMetadataRequest())

@@ -1,5 +1,5 @@
-// Package replication has the scenarios of the area replication: followers, changes of leaders
-// and coordinators, and a stopped broker. They apply only to clusters of three brokers or more.
+// Package replication contains the scenarios for followers, leader and coordinator changes,
+// and broker outages. They apply only to clusters of at least three brokers.
 package replication
 
 import (
@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// All has the scenarios of this area.
-var All = withLimit(slices.Concat(
+// All lists all scenarios of this package.
+var All = withDefaultTimeLimit(slices.Concat(
 	placementScenarios,
 	followerScenarios,
 	moveScenarios,
@@ -19,11 +19,12 @@ var All = withLimit(slices.Concat(
 	outageScenarios,
 ))
 
-// limit is the default time limit of this area. Its scenarios wait for many changes of metadata,
-// and Kafka's followers may pause for a second after each.
+// limit is the default time limit for the scenarios of this package. It is long because they
+// wait for many metadata changes, and Kafka's followers may pause for a second after each
+// change.
 const limit = 90 * time.Second
 
-func withLimit(all []scenario.Scenario) []scenario.Scenario {
+func withDefaultTimeLimit(all []scenario.Scenario) []scenario.Scenario {
 	for i := range all {
 		all[i].Limit = cmp.Or(all[i].Limit, limit)
 	}

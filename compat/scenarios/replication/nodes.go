@@ -9,8 +9,9 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// three returns the broker under test and the two followers of its topics.
-func three(t *scenario.T) (a, b, c int32) {
+// requireThreeBrokers returns the node ids of the broker under test and of the two brokers that are
+// followers for its topics. The scenario does not apply if there are fewer than three brokers.
+func requireThreeBrokers(t *scenario.T) (a, b, c int32) {
 	nodes := t.Replicas()
 	if len(nodes) < 3 {
 		t.NotApplicable("the cluster has fewer than three brokers")
@@ -18,16 +19,18 @@ func three(t *scenario.T) (a, b, c int32) {
 	return nodes[0], nodes[1], nodes[2]
 }
 
-// inCluster plays a scenario only if there are three brokers.
+// inCluster wraps a scenario function so that it runs only if the cluster has at least three
+// brokers.
 func inCluster(run func(*scenario.T)) func(*scenario.T) {
 	return func(t *scenario.T) {
-		three(t)
+		requireThreeBrokers(t)
 		run(t)
 	}
 }
 
-// moveTo moves the leaders of a topic to a broker, and sends the following requests there.
-func moveTo(t *scenario.T, topic string, node int32) {
+// moveLeadersTo makes the given broker the leader of all partitions of a topic, and directs
+// subsequent requests to that broker.
+func moveLeadersTo(t *scenario.T, topic string, node int32) {
 	t.MoveLeaders(topic, node)
 	t.Use(node)
 }
@@ -50,11 +53,11 @@ func waitForHighWatermark(t *scenario.T, topic string, hw int64) {
 	})
 }
 
-func fetched(t *scenario.T, resp *kmsg.FetchResponse) kmsg.FetchResponseTopicPartition {
+func singleFetchPartition(t *scenario.T, resp *kmsg.FetchResponse) kmsg.FetchResponseTopicPartition {
 	return scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions)
 }
 
-func produced(t *scenario.T, resp *kmsg.ProduceResponse) kmsg.ProduceResponseTopicPartition {
+func singleProducePartition(t *scenario.T, resp *kmsg.ProduceResponse) kmsg.ProduceResponseTopicPartition {
 	return scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions)
 }
 
@@ -63,8 +66,8 @@ func produceRequest(t *scenario.T, version, acks int16, topic, value string) *km
 	return t.ProduceRequest(version, acks, topic, scenario.Portion{Records: scenario.PlainBatch(value).Bytes()})
 }
 
-// described returns what DescribeTopicPartitions says about a topic's only partition.
-func described(t *scenario.T, topic string) kmsg.DescribeTopicPartitionsResponseTopicPartition {
+// describePartition returns what DescribeTopicPartitions says about a topic's only partition.
+func describePartition(t *scenario.T, topic string) kmsg.DescribeTopicPartitionsResponseTopicPartition {
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	req.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: topic}}
 	resp := scenario.Ask[*kmsg.DescribeTopicPartitionsResponse](t, 0, req)

@@ -12,19 +12,20 @@ import (
 
 // outageScenarios test a cluster while one broker is stopped.
 var outageScenarios = []scenario.Scenario{
-	outage("replication.outage.failover", "When the leader stops, the next in-sync replica leads with all records; the old leader catches up after its start.", failover),
-	outage("replication.outage.min-isr", "Below min.insync.replicas a leader rejects acks=all, and records with acks=1 stay invisible until the ISR has grown.", belowMinISR),
-	outage("replication.outage.offline", "A stopped broker is fenced, and a partition without another replica has no leader until the broker is back.", offline),
-	outage("replication.outage.reassign", "A reassignment to a stopped broker is listed until it is cancelled or the broker has caught up.", reassignToStopped),
+	outageScenario("replication.outage.failover", "When the leader stops, the next in-sync replica leads with all records; the old leader catches up after its start.", failover),
+	outageScenario("replication.outage.min-isr", "Below min.insync.replicas a leader rejects acks=all, and records with acks=1 stay invisible until the ISR has grown.", belowMinISR),
+	outageScenario("replication.outage.offline", "A stopped broker is fenced, and a partition without another replica has no leader until the broker is back.", partitionGoesOffline),
+	outageScenario("replication.outage.reassign", "A reassignment to a stopped broker is listed until it is cancelled or the broker has caught up.", reassignToStopped),
 }
 
-func outage(id, says string, run func(*scenario.T)) scenario.Scenario {
+func outageScenario(id, says string, run func(*scenario.T)) scenario.Scenario {
 	return scenario.Scenario{ID: id, Says: says, Since: "4.0", Alone: true, Slow: true, Limit: scenario.RestartLimit, Run: run}
 }
 
-// without runs f on the second broker while the first is stopped and fenced.
-func without(t *scenario.T, f func()) {
-	_, b, _ := three(t)
+// withFirstBrokerStopped stops the first broker, waits until it is fenced, and runs f with requests directed
+// to the second broker.
+func withFirstBrokerStopped(t *scenario.T, f func()) {
+	_, b, _ := requireThreeBrokers(t)
 	t.Use(b)
 	t.WhileStopped(func() {
 		t.Until("the fencing of the stopped broker", func() bool {
@@ -35,53 +36,54 @@ func without(t *scenario.T, f func()) {
 }
 
 func failover(t *scenario.T) {
-	a, b, c := three(t)
+	a, b, c := requireThreeBrokers(t)
 	topic := t.Topic(1, "min.insync.replicas=2")
 	t.Append(topic, scenario.PlainBatch("before"))
-	without(t, func() {
+	withFirstBrokerStopped(t, func() {
 		p := partitionOf(t, topic)
 		scenario.Equal(t, "leader", p.Leader, b)
 		sameNodes(t, "in sync", p.ISR, b, c)
 		sameNodes(t, "offline", p.OfflineReplicas, a)
-		sameNodes(t, "offline in DescribeTopicPartitions", described(t, topic).OfflineReplicas, a)
+		sameNodes(t, "offline in DescribeTopicPartitions", describePartition(t, topic).OfflineReplicas, a)
 		t.Code("elect the stopped broker", t.ElectPreferred(topic, 0), kerr.PreferredLeaderNotAvailable)
 		waitToLead(t, topic)
 		t.Append(topic, scenario.PlainBatch("during"))
 	})
-	moveTo(t, topic, a)
+	moveLeadersTo(t, topic, a)
 	scenario.EqualLists(t, "values", scenario.Values(t.Read(topic, 0)), []string{"before", "during"})
 }
 
 func belowMinISR(t *scenario.T) {
-	_, b, _ := three(t)
+	_, b, _ := requireThreeBrokers(t)
 	topic := t.Topic(1, "min.insync.replicas=3")
 	t.Append(topic, scenario.PlainBatch("before"))
-	without(t, func() {
+	withFirstBrokerStopped(t, func() {
 		scenario.Equal(t, "leader", partitionOf(t, topic).Leader, b)
 		waitToLead(t, topic)
 		t.Each(kmsg.Produce, 3, 13, func(v int16) {
 			t.Code("acks=all", t.Produce(v, topic, scenario.PlainBatch("rejected").Bytes()).ErrorCode, kerr.NotEnoughReplicas)
 		})
-		t.OK("acks=1", produced(t, scenario.Ask[*kmsg.ProduceResponse](t, 9, produceRequest(t, 9, 1, topic, "during"))).ErrorCode)
+		t.OK("acks=1", singleProducePartition(t, scenario.Ask[*kmsg.ProduceResponse](t, 9, produceRequest(t, 9, 1, topic, "during"))).ErrorCode)
 		req := t.FetchRequest(11, topic, scenario.Fetching{Offset: 1})
 		req.MaxWaitMillis = 500
-		scenario.Equal(t, "visible bytes", len(fetched(t, scenario.Ask[*kmsg.FetchResponse](t, 11, req)).RecordBatches), 0)
+		scenario.Equal(t, "visible bytes", len(singleFetchPartition(t, scenario.Ask[*kmsg.FetchResponse](t, 11, req)).RecordBatches), 0)
 	})
 	waitForHighWatermark(t, topic, 2)
 	scenario.EqualLists(t, "values", scenario.Values(t.Read(topic, 0)), []string{"before", "during"})
 }
 
-// waitToLead waits until the broker acts as the leader, which may be after its metadata says so.
+// waitToLead waits until the broker serves requests as the partition leader. This may happen
+// later than its metadata shows it as the leader.
 func waitToLead(t *scenario.T, topic string) {
 	t.Until("the new leader", func() bool { return t.ListOffset(5, topic, -2).ErrorCode == 0 })
 }
 
-func offline(t *scenario.T) {
-	a, _, _ := three(t)
+func partitionGoesOffline(t *scenario.T) {
+	a, _, _ := requireThreeBrokers(t)
 	topic := t.Topic(1)
 	t.Reassign(topic, scenario.Assignment{0: {a}})
 	t.Append(topic, scenario.PlainBatch("a"))
-	without(t, func() {
+	withFirstBrokerStopped(t, func() {
 		p := partitionOf(t, topic)
 		t.Code("partition", p.ErrorCode, kerr.LeaderNotAvailable)
 		scenario.Equal(t, "leader", p.Leader, -1)
@@ -95,7 +97,7 @@ func offline(t *scenario.T) {
 		for _, b := range all {
 			scenario.Equal(t, fmt.Sprintf("broker %d is fenced", b.NodeID), b.IsFenced, b.NodeID == a)
 		}
-		everywhere := create(t, 1, len(all))
+		everywhere := createReplicatedTopic(t, 1, len(all))
 		t.OK("create a topic with a replica on the fenced broker", everywhere.ErrorCode)
 		scenario.Equal(t, "its in-sync replicas", len(partitionOf(t, everywhere.Topic).ISR), len(all)-1)
 	})
@@ -105,7 +107,7 @@ func offline(t *scenario.T) {
 }
 
 func reassignToStopped(t *scenario.T) {
-	a, b, c := three(t)
+	a, b, c := requireThreeBrokers(t)
 	topic := t.Topic(1)
 	t.Append(topic, scenario.PlainBatch("a"))
 	t.Reassign(topic, scenario.Assignment{0: {b, c}})
@@ -114,7 +116,7 @@ func reassignToStopped(t *scenario.T) {
 		req.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: topic, Partitions: []int32{0}}}
 		return scenario.Ask[*kmsg.ListPartitionReassignmentsResponse](t, 0, req).Topics
 	}
-	without(t, func() {
+	withFirstBrokerStopped(t, func() {
 		t.StartReassignment(topic, scenario.Assignment{0: {b, a}})
 		p := scenario.One(t, "partitions", scenario.One(t, "topics", running()).Partitions)
 		scenario.EqualLists(t, "replicas", p.Replicas, []int32{b, a, c})
@@ -127,6 +129,6 @@ func reassignToStopped(t *scenario.T) {
 	})
 	t.Until("the end of the reassignment", func() bool { return slices.Equal(partitionOf(t, topic).Replicas, []int32{b, a}) })
 	scenario.Equal(t, "reassignments at the end", len(running()), 0)
-	moveTo(t, topic, a)
+	moveLeadersTo(t, topic, a)
 	scenario.EqualLists(t, "values", scenario.Values(t.Read(topic, 0)), []string{"a"})
 }

@@ -11,20 +11,20 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// placementScenarios test where replicas are, and that all brokers agree on the metadata.
+// placementScenarios test replica placement, and that all brokers agree on the metadata.
 var placementScenarios = []scenario.Scenario{
 	{ID: "replication.create.placement", Says: "The controller puts the replicas of a partition on different brokers, all in sync, and spreads the leaders.", Run: inCluster(createPlacement)},
-	{ID: "replication.create.too-many-replicas", Says: "CreateTopics returns INVALID_REPLICATION_FACTOR for more replicas than brokers.", Run: inCluster(createTooMany)},
-	{ID: "replication.admin.any-broker", Says: "Every broker forwards requests that create, change and delete topics to the controller.", Refs: []string{"KIP-590"}, Since: "3.3", Run: inCluster(adminAnywhere)},
+	{ID: "replication.create.too-many-replicas", Says: "CreateTopics returns INVALID_REPLICATION_FACTOR for more replicas than brokers.", Run: inCluster(createWithTooManyReplicas)},
+	{ID: "replication.admin.any-broker", Says: "Every broker forwards requests that create, change and delete topics to the controller.", Refs: []string{"KIP-590"}, Since: "3.3", Run: inCluster(adminRequestsOnEveryBroker)},
 	{ID: "replication.admin.broker-configs", Says: "Every broker accepts changes of its own configs and rejects those of other brokers, wherever the controller is.", Refs: []string{"KIP-226"}, Since: "3.3", Run: inCluster(brokerConfigs)},
-	{ID: "replication.describe.any-broker", Says: "All brokers return the same cluster id, brokers, quorum leader and partitions.", Since: "3.8", Run: inCluster(describeAnywhere)},
-	{ID: "replication.producer-ids", Says: "Different brokers never assign the same producer id.", Refs: []string{"KIP-730"}, Run: inCluster(producerIDs)},
+	{ID: "replication.describe.any-broker", Says: "All brokers return the same cluster id, brokers, quorum leader and partitions.", Since: "3.8", Run: inCluster(allBrokersDescribeSameCluster)},
+	{ID: "replication.producer-ids", Says: "Different brokers never assign the same producer id.", Refs: []string{"KIP-730"}, Run: inCluster(producerIDsAreUnique)},
 	{ID: "replication.reassign.records", Says: "A reassignment copies the records to the new replica, and the old replica deletes its log.", Refs: []string{"KIP-455"}, Since: "2.4", Run: reassignRecords},
 	{ID: "replication.reassign.log-start", Says: "A new replica begins at the leader's log start, also in the middle of a batch.", Refs: []string{"KIP-107"}, Since: "2.4", Run: reassignLogStart},
 	{ID: "replication.elect.preferred", Says: "ElectLeaders gives a partition to its first replica and increases the leader epoch.", Refs: []string{"KIP-183"}, Since: "2.4", Run: electPreferred},
 }
 
-func create(t *scenario.T, partitions int32, replicas int) kmsg.CreateTopicsResponseTopic {
+func createReplicatedTopic(t *scenario.T, partitions int32, replicas int) kmsg.CreateTopicsResponseTopic {
 	req := scenario.CreateTopicRequest(t.Name("t"), partitions)
 	req.Topics[0].ReplicationFactor = int16(replicas)
 	t.DeleteTopicAtEnd(req.Topics[0].Topic)
@@ -33,7 +33,7 @@ func create(t *scenario.T, partitions int32, replicas int) kmsg.CreateTopicsResp
 
 func createPlacement(t *scenario.T) {
 	n := int32(len(t.Brokers()))
-	got := create(t, 2*n, 3)
+	got := createReplicatedTopic(t, 2*n, 3)
 	t.OK("create", got.ErrorCode)
 	t.OK("more partitions", t.CreatePartitions(1, got.Topic, 3*n, nil).ErrorCode)
 	leads := map[int32]int{}
@@ -48,16 +48,16 @@ func createPlacement(t *scenario.T) {
 	}
 }
 
-func createTooMany(t *scenario.T) {
+func createWithTooManyReplicas(t *scenario.T) {
 	n := len(t.Brokers())
-	got := create(t, 1, n+1)
+	got := createReplicatedTopic(t, 1, n+1)
 	t.Code("create", got.ErrorCode, kerr.InvalidReplicationFactor)
 	t.Contains("message", got.ErrorMessage, fmt.Sprintf("only %d broker(s) are registered", n))
 }
 
-func adminAnywhere(t *scenario.T) {
+func adminRequestsOnEveryBroker(t *scenario.T) {
 	t.OnEachBroker(func() {
-		got := create(t, 1, 2)
+		got := createReplicatedTopic(t, 1, 2)
 		t.OK("create", got.ErrorCode)
 		t.OK("more partitions", t.CreatePartitions(1, got.Topic, 2, nil).ErrorCode)
 		t.AlterTopic(got.Topic, scenario.Set("retention.ms", "123456"))
@@ -85,7 +85,7 @@ func brokerConfigs(t *scenario.T) {
 	})
 }
 
-func describeAnywhere(t *scenario.T) {
+func allBrokersDescribeSameCluster(t *scenario.T) {
 	topic := t.Topic(1)
 	quorum := kmsg.NewPtrDescribeQuorumRequest()
 	quorum.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
@@ -94,7 +94,7 @@ func describeAnywhere(t *scenario.T) {
 		scenario.Equal(t, "brokers", len(cluster.Brokers), len(t.Brokers()))
 		q := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.DescribeQuorumResponse](t, 0, quorum).Topics).Partitions)
 		t.OK("DescribeQuorum", q.ErrorCode)
-		facts := []string{cluster.ClusterID, fmt.Sprint("quorum leader ", q.LeaderID), scenario.Plain(described(t, topic))}
+		facts := []string{cluster.ClusterID, fmt.Sprint("quorum leader ", q.LeaderID), scenario.Plain(describePartition(t, topic))}
 		for _, b := range cluster.Brokers {
 			facts = append(facts, scenario.Plain(b))
 		}
@@ -105,7 +105,7 @@ func describeAnywhere(t *scenario.T) {
 	t.OnEachBroker(func() { scenario.EqualLists(t, "the view of broker "+t.NodeName(), view(), want) })
 }
 
-func producerIDs(t *scenario.T) {
+func producerIDsAreUnique(t *scenario.T) {
 	seen := map[int64]bool{}
 	t.OnEachBroker(func() {
 		id, _ := t.ProducerID()
@@ -123,7 +123,7 @@ func hasLog(t *scenario.T, topic string) bool {
 }
 
 func reassignRecords(t *scenario.T) {
-	a, b, c := three(t)
+	a, b, c := requireThreeBrokers(t)
 	topic := t.Topic(1)
 	var want []string
 	for _, node := range []int32{b, c, a} {
@@ -141,21 +141,22 @@ func reassignRecords(t *scenario.T) {
 }
 
 func reassignLogStart(t *scenario.T) {
-	a, b, _ := three(t)
+	a, b, _ := requireThreeBrokers(t)
 	topic := t.Topic(1)
 	t.Reassign(topic, scenario.Assignment{0: {a}})
 	t.Append(topic, scenario.PlainBatch("a", "b"))
 	t.Append(topic, scenario.PlainBatch("c", "d", "e"))
 	t.OK("delete records", t.DeleteRecords(topic, 3).ErrorCode)
-	moveTo(t, topic, b)
+	moveLeadersTo(t, topic, b)
 	scenario.Equal(t, "log start", t.StartOffset(topic), 3)
 	scenario.EqualLists(t, "the batch with the log start", scenario.Values(t.Read(topic, 3)), []string{"c", "d", "e"})
 	scenario.Equal(t, "next offset", t.Append(topic, scenario.PlainBatch("f")), 5)
 }
 
 func electPreferred(t *scenario.T) {
-	a, b, c := three(t)
-	// The controller's periodic balancing may elect the leader first. Then try another topic.
+	a, b, c := requireThreeBrokers(t)
+	// The controller's periodic leader rebalancing may elect the preferred leader before
+	// ElectLeaders does. In that case, retry with a new topic.
 	t.Until("an election by ElectLeaders", func() bool {
 		topic := t.Topic(1)
 		t.Reassign(topic, scenario.Assignment{0: {b, c, a}})

@@ -16,8 +16,8 @@ import (
 
 // clientsScenarios test clients that work while the broker restarts.
 var clientsScenarios = []scenario.Scenario{
-	{ID: "restart.franz-go", Says: "While the broker restarts, an idempotent producer of franz-go writes each record once and in order, and a group reads all of them.", Restarts: true, Run: restartFranz},
-	{ID: "restart.sarama", Says: "While the broker restarts, an idempotent producer of sarama writes each record once and in order, and a group reads all of them.", Restarts: true, Run: restartSarama},
+	{ID: "restart.franz-go", Says: "While the broker restarts, an idempotent producer of franz-go writes each record once and in order, and a group reads all of them.", Restarts: true, Run: franzSurvivesBrokerRestart},
+	{ID: "restart.sarama", Says: "While the broker restarts, an idempotent producer of sarama writes each record once and in order, and a group reads all of them.", Restarts: true, Run: saramaSurvivesBrokerRestart},
 }
 
 // writer produces consecutive numbers to partition 0 in the background until it is stopped.
@@ -27,7 +27,7 @@ type writer struct {
 	halt  func()
 	done  chan struct{}
 	n     int   // Number of records. Valid after done is closed.
-	err   error // The error that ended it, or nil after halt. Valid after done is closed.
+	err   error // The error that stopped the writer, or nil after halt. Valid after done is closed.
 }
 
 func newWriter(t *scenario.T, topic string, write func(value string) error) *writer {
@@ -77,11 +77,11 @@ func readAll(t *scenario.T, topic string) (all []string) {
 	return all
 }
 
-func restartFranz(t *scenario.T) {
+func franzSurvivesBrokerRestart(t *scenario.T) {
 	topic, group := t.Topic(1), t.Group()
 	producer := client.Franz(t)
 	reader := client.Franz(t, new(client.Holding).Opts(group, topic)...)
-	ctx := t.Context() // The writer may still run during cleanup, when the scenario has another context.
+	ctx := t.Context() // Capture it now: cleanup replaces t's context while the writer may still run.
 	w := newWriter(t, topic, func(value string) error {
 		return producer.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr()
 	})
@@ -110,7 +110,7 @@ func restartFranz(t *scenario.T) {
 	reader.Close()
 }
 
-func restartSarama(t *scenario.T) {
+func saramaSurvivesBrokerRestart(t *scenario.T) {
 	s := &client.SaramaUser{T: t, Release: client.SaramaReleases[len(client.SaramaReleases)-1]}
 	topic, group := t.Topic(1), t.Group()
 	c := s.Config()

@@ -1,10 +1,10 @@
-// Package restart has the scenarios of the area restart: the state of a broker after it was
-// stopped, cleanly or not, and started again.
+// Package restart contains the scenarios that check the state of a broker after a clean or
+// unclean shutdown and a restart.
 package restart
 
 import "slices"
 
-// All has the scenarios of this area.
+// All lists all scenarios of this package.
 var All = slices.Concat(
 	stateScenarios,
 	groupsScenarios,

@@ -92,17 +92,17 @@ func restartLeaderEpochs(t *scenario.T) {
 	end := int64(5)
 	if second > first {
 		end = 3
-		t.Code("a fetch with the old epoch", fetchCode(t, topic, first), kerr.FencedLeaderEpoch)
+		t.Code("a fetch with the old epoch", fetchErrorCode(t, topic, first), kerr.FencedLeaderEpoch)
 	}
 	p := t.EndOfEpoch(t.Newest(kmsg.OffsetForLeaderEpoch, 4), topic, 0, -1, first)
 	t.OK("end of the first epoch", p.ErrorCode)
 	scenario.Equal(t, "end of the first epoch", [2]int64{int64(p.LeaderEpoch), p.EndOffset}, [2]int64{int64(first), end})
-	t.Code("a fetch with a future epoch", fetchCode(t, topic, second+1), kerr.UnknownLeaderEpoch)
-	t.OK("a fetch with the current epoch", fetchCode(t, topic, second))
+	t.Code("a fetch with a future epoch", fetchErrorCode(t, topic, second+1), kerr.UnknownLeaderEpoch)
+	t.OK("a fetch with the current epoch", fetchErrorCode(t, topic, second))
 }
 
-// fetchCode returns the error code of a fetch with this current leader epoch.
-func fetchCode(t *scenario.T, topic string, epoch int32) int16 {
+// fetchErrorCode returns the error code of a fetch with this current leader epoch.
+func fetchErrorCode(t *scenario.T, topic string, epoch int32) int16 {
 	version := t.Newest(kmsg.Fetch, 11)
 	req := t.FetchRequest(version, topic, scenario.Fetching{})
 	req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch

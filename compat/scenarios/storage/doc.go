@@ -1,3 +1,3 @@
-// Package storage has the scenarios of the area storage: effects of how logs are stored. Those
-// that need a restart are in compat/scenarios/restart.
+// Package storage contains the scenarios for the client-visible effects of log storage.
+// Storage scenarios that need a restart are in compat/scenarios/restart.
 package storage

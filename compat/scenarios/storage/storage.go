@@ -8,14 +8,14 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// All has the scenarios of this area.
+// All lists all scenarios of this package.
 var All = []scenario.Scenario{
 	{ID: "storage.delete-all-then-produce", Says: "After all records are deleted, the next record gets the next offset.", Refs: []string{"kfake@d274f51e", "case ST07"}, Run: deleteAllThenProduce},
-	{ID: "storage.delete-to-end-again", Says: "DeleteRecords can delete all records of a log repeatedly, also of several segments.", Refs: []string{"redpanda#7758", "redpanda#6956", "case ST15"}, Run: deleteToEndAgain},
+	{ID: "storage.delete-to-end-again", Says: "DeleteRecords can delete all records of a log repeatedly, also of several segments.", Refs: []string{"redpanda#7758", "redpanda#6956", "case ST15"}, Run: deleteAllRecordsRepeatedly},
 	{ID: "storage.segments", Says: "Fetch reads across many small segments from any offset.", Run: readAcrossSegments},
 	{ID: "storage.segment-ms", Says: "Rolling segments by time leaves no gap in the offsets.", Refs: []string{"redpanda#11403", "case ST11"}, Run: rollByTime},
-	{ID: "storage.delete-records.middle", Says: "After a deletion to the middle of a batch a fetch from there returns the whole batch.", Run: deleteToMiddle},
-	{ID: "storage.times-across-segments", Says: "ListOffsets finds a record by timestamp in any segment.", Run: timesAcrossSegments},
+	{ID: "storage.delete-records.middle", Says: "After a deletion to the middle of a batch a fetch from there returns the whole batch.", Run: deleteToMiddleOfBatch},
+	{ID: "storage.times-across-segments", Says: "ListOffsets finds a record by timestamp in any segment.", Run: timestampLookupAcrossSegments},
 }
 
 func deleteAllThenProduce(t *scenario.T) {
@@ -29,7 +29,7 @@ func deleteAllThenProduce(t *scenario.T) {
 	scenario.Equal(t, "log start", t.StartOffset(topic), 10)
 }
 
-func deleteToEndAgain(t *scenario.T) {
+func deleteAllRecordsRepeatedly(t *scenario.T) {
 	topic := t.Topic(1, "segment.bytes=1048576")
 	for round := range int64(4) {
 		for range 3 {
@@ -79,7 +79,7 @@ func rollByTime(t *scenario.T) {
 	scenario.EqualLists(t, "offsets", seen, []int64{0, 1, 2, 3, 4})
 }
 
-func deleteToMiddle(t *scenario.T) {
+func deleteToMiddleOfBatch(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Append(topic, scenario.PlainBatch("a", "b", "c", "d"))
 	scenario.Equal(t, "low watermark", t.DeleteRecords(topic, 2).LowWatermark, 2)
@@ -87,7 +87,7 @@ func deleteToMiddle(t *scenario.T) {
 	scenario.EqualLists(t, "offsets", scenario.Offsets(t.Read(topic, 2)), []int64{0, 1, 2, 3})
 }
 
-func timesAcrossSegments(t *scenario.T) {
+func timestampLookupAcrossSegments(t *scenario.T) {
 	topic := t.OldTopic("segment.bytes=1048576")
 	for i := range int64(6) {
 		b := scenario.BigBatch(500_000)

@@ -19,9 +19,9 @@ var createScenarios = []scenario.Scenario{
 	{ID: "topics.create.assignment", Says: "CreateTopics uses a manual assignment.", Run: createAssignment},
 	{ID: "topics.create.assignment.invalid", Says: "CreateTopics returns INVALID_REPLICA_ASSIGNMENT for an assignment with gaps, without brokers or with unknown ones.", Refs: []string{"KAFKA-14129", "case A15"}, Run: createBadAssignment},
 	{ID: "topics.create.assignment.and-counts", Says: "CreateTopics returns INVALID_REQUEST for an assignment together with a number of partitions or replicas.", Run: createAssignmentAndCounts},
-	{ID: "topics.create.partial", Says: "An invalid topic in CreateTopics does not affect the others.", Run: createPartial},
-	{ID: "topics.create.nothing", Says: "CreateTopics without topics returns no topics.", Run: createNothing},
-	{ID: "topics.create.whole-answer", Says: "In every version CreateTopics returns a result for each topic: id, partitions and configs, or a code and a message.", Refs: []string{"KIP-525"}, Run: createAnswers},
+	{ID: "topics.create.partial", Says: "An invalid topic in CreateTopics does not affect the others.", Run: createPartialFailure},
+	{ID: "topics.create.nothing", Says: "CreateTopics without topics returns no topics.", Run: createWithoutTopics},
+	{ID: "topics.create.whole-answer", Says: "In every version CreateTopics returns a result for each topic: id, partitions and configs, or a code and a message.", Refs: []string{"KIP-525"}, Run: checkCreateTopicsResponse},
 }
 
 func createVersions(t *scenario.T) {
@@ -34,15 +34,16 @@ func createVersions(t *scenario.T) {
 			t.Fatalf("a success has the message %q", *got.ErrorMessage)
 		}
 		t.WaitForPartitions(name, 3)
-		checkDetails(t, v, got, 3)
+		checkCreatedTopicDetails(t, v, got, 3)
 		if v >= 7 {
 			scenario.Equal(t, "topic id", got.TopicID, t.TopicID(name))
 		}
 	})
 }
 
-// checkDetails checks the fields of version 5 and above for a topic with retention.ms=12345.
-func checkDetails(t *scenario.T, v int16, got kmsg.CreateTopicsResponseTopic, partitions int32) {
+// checkCreatedTopicDetails checks the CreateTopics response fields that exist from version 5. The topic
+// must have been requested with retention.ms=12345.
+func checkCreatedTopicDetails(t *scenario.T, v int16, got kmsg.CreateTopicsResponseTopic, partitions int32) {
 	if v < 5 {
 		return
 	}
@@ -71,7 +72,7 @@ func createValidateOnly(t *scenario.T) {
 		req.ValidateOnly = true
 		got := t.TryCreateTopic(v, req)
 		t.OK("validate", got.ErrorCode)
-		checkDetails(t, v, got, 4)
+		checkCreatedTopicDetails(t, v, got, 4)
 		scenario.Equal(t, "the topic exists", t.TopicExists(name), false)
 	})
 }
@@ -93,9 +94,9 @@ func createDefaults(t *scenario.T) {
 	})
 }
 
-// assignedTopic returns a request for a topic with a manual assignment. replicas maps partitions to
+// manualAssignmentRequest returns a request for a topic with a manual assignment. replicas maps partitions to
 // brokers.
-func assignedTopic(name string, replicas map[int32][]int32) *kmsg.CreateTopicsRequest {
+func manualAssignmentRequest(name string, replicas map[int32][]int32) *kmsg.CreateTopicsRequest {
 	req := scenario.CreateTopicRequest(name, -1)
 	req.Topics[0].ReplicationFactor = -1
 	for p := range int32(10) {
@@ -112,7 +113,7 @@ func createAssignment(t *scenario.T) {
 	node := t.Node()
 	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
 		name := t.Name("t")
-		got := t.TryCreateTopic(v, assignedTopic(name, map[int32][]int32{0: {node}, 1: {node}, 2: {node}}))
+		got := t.TryCreateTopic(v, manualAssignmentRequest(name, map[int32][]int32{0: {node}, 1: {node}, 2: {node}}))
 		t.DeleteTopicAtEnd(name)
 		t.OK("create", got.ErrorCode)
 		t.WaitForPartitions(name, 3)
@@ -135,7 +136,7 @@ func createBadAssignment(t *scenario.T) {
 			"a negative broker":            {0: {-1}},
 			"a partition without replicas": {0: {node}, 1: {}},
 		} {
-			got := t.TryCreateTopic(v, assignedTopic(t.Name("t"), a))
+			got := t.TryCreateTopic(v, manualAssignmentRequest(t.Name("t"), a))
 			t.Code(what, got.ErrorCode, kerr.InvalidReplicaAssignment)
 		}
 	})
@@ -143,16 +144,16 @@ func createBadAssignment(t *scenario.T) {
 
 func createAssignmentAndCounts(t *scenario.T) {
 	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
-		req := assignedTopic(t.Name("t"), map[int32][]int32{0: {t.Node()}})
+		req := manualAssignmentRequest(t.Name("t"), map[int32][]int32{0: {t.Node()}})
 		req.Topics[0].NumPartitions = 1
 		t.Code("with partitions", t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidRequest)
-		req = assignedTopic(t.Name("t"), map[int32][]int32{0: {t.Node()}})
+		req = manualAssignmentRequest(t.Name("t"), map[int32][]int32{0: {t.Node()}})
 		req.Topics[0].ReplicationFactor = 1
 		t.Code("with replicas", t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidRequest)
 	})
 }
 
-func createPartial(t *scenario.T) {
+func createPartialFailure(t *scenario.T) {
 	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
 		good, bad := t.Name("t"), t.Name("t")
 		req := scenario.CreateTopicRequest(bad, 0)
@@ -170,13 +171,13 @@ func createPartial(t *scenario.T) {
 	})
 }
 
-func createNothing(t *scenario.T) {
+func createWithoutTopics(t *scenario.T) {
 	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
 		scenario.Equal(t, "topics", len(scenario.Ask[*kmsg.CreateTopicsResponse](t, v, kmsg.NewPtrCreateTopicsRequest()).Topics), 0)
 	})
 }
 
-func createAnswers(t *scenario.T) {
+func checkCreateTopicsResponse(t *scenario.T) {
 	version := t.Newest(kmsg.DescribeConfigs, 2)
 	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
 		name, twice := t.Name("t"), t.Name("none")

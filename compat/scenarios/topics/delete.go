@@ -14,9 +14,9 @@ import (
 var deleteScenarios = []scenario.Scenario{
 	{ID: "topics.delete.versions", Says: "DeleteTopics takes names in every version, and ids from version 6.", Refs: []string{"KIP-516"}, Run: deleteTopics},
 	{ID: "topics.delete.unknown", Says: "DeleteTopics returns UNKNOWN_TOPIC_OR_PARTITION for an unknown name and UNKNOWN_TOPIC_ID for an unknown id.", Refs: []string{"KIP-516"}, Run: deleteUnknown},
-	{ID: "topics.delete.name-and-id", Says: "From version 6 DeleteTopics takes either the name or the id of a topic, and each topic once.", Refs: []string{"KIP-516"}, Run: deleteNameAndID},
+	{ID: "topics.delete.name-and-id", Says: "From version 6 DeleteTopics takes either the name or the id of a topic, and each topic once.", Refs: []string{"KIP-516"}, Run: deleteWithBothNameAndID},
 	{ID: "topics.delete.recreate", Says: "A recreated topic has another id and no records.", Refs: []string{"embedded-kafka#324", "case ST09"}, Run: deleteAndRecreate},
-	{ID: "topics.delete.whole-answer", Says: "In every version DeleteTopics returns a result for each topic, by name or id.", Refs: []string{"KIP-516"}, Run: deleteAnswers},
+	{ID: "topics.delete.whole-answer", Says: "In every version DeleteTopics returns a result for each topic, by name or id.", Refs: []string{"KIP-516"}, Run: deleteResponseFields},
 }
 
 func deleteTopics(t *scenario.T) {
@@ -72,7 +72,7 @@ func deleteUnknown(t *scenario.T) {
 	})
 }
 
-func deleteNameAndID(t *scenario.T) {
+func deleteWithBothNameAndID(t *scenario.T) {
 	name := t.Topic(1)
 	t.Each(kmsg.DeleteTopics, 6, 6, func(v int16) {
 		try := func(what string, topics ...kmsg.DeleteTopicsRequestTopic) {
@@ -118,7 +118,7 @@ func deleteAndRecreate(t *scenario.T) {
 	scenario.EqualLists(t, "records", scenario.Values(t.Read(name, 0)), []string{"new"})
 }
 
-func deleteAnswers(t *scenario.T) {
+func deleteResponseFields(t *scenario.T) {
 	t.Each(kmsg.DeleteTopics, 0, 6, func(v int16) {
 		name, missing := t.Topic(1), t.Name("missing")
 		id := t.TopicID(name)

@@ -1,9 +1,9 @@
-// Package topics has the scenarios of the area topics: creating, changing and deleting topics.
+// Package topics holds the compatibility scenarios for creating, changing and deleting topics.
 package topics
 
 import "slices"
 
-// All has the scenarios of this area.
+// All lists all scenarios of this package.
 var All = slices.Concat(
 	createScenarios,
 	refuseScenarios,

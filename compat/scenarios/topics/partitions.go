@@ -13,15 +13,15 @@ import (
 
 // partitionsScenarios test CreatePartitions and DescribeTopicPartitions.
 var partitionsScenarios = []scenario.Scenario{
-	{ID: "topics.partitions.sets", Says: "CreatePartitions sets the number of partitions, and returns INVALID_PARTITIONS if it is not larger.", Refs: []string{"redpanda#2393", "case A01"}, Run: partitionsSets},
-	{ID: "topics.partitions.ids", Says: "New partitions get the next indexes and can be used.", Refs: []string{"franz-go kfake@7cc5185c", "case A03"}, Run: partitionsIDs},
-	{ID: "topics.partitions.validate-only", Says: "CreatePartitions with validate_only creates no partition.", Run: partitionsValidate},
-	{ID: "topics.partitions.errors", Says: "CreatePartitions rejects unknown topics, topics that the request names twice, and invalid assignments.", Run: partitionsErrors},
-	{ID: "topics.partitions.whole-answer", Says: "In every version CreatePartitions returns a code and a message for each topic.", Run: partitionsAnswers},
-	{ID: "topics.describe-partitions.limit-before-unknown", Says: "When DescribeTopicPartitions reaches its limit, the cursor names the next requested topic even if that topic does not exist.", Refs: []string{"KIP-966"}, Since: "3.8", Run: limitBeforeUnknown}, // Found by a differential run.
+	{ID: "topics.partitions.sets", Says: "CreatePartitions sets the number of partitions, and returns INVALID_PARTITIONS if it is not larger.", Refs: []string{"redpanda#2393", "case A01"}, Run: createPartitionsSetsCount},
+	{ID: "topics.partitions.ids", Says: "New partitions get the next indexes and can be used.", Refs: []string{"franz-go kfake@7cc5185c", "case A03"}, Run: newPartitionsGetNextIDs},
+	{ID: "topics.partitions.validate-only", Says: "CreatePartitions with validate_only creates no partition.", Run: createPartitionsValidateOnly},
+	{ID: "topics.partitions.errors", Says: "CreatePartitions rejects unknown topics, topics that the request names twice, and invalid assignments.", Run: createPartitionsErrors},
+	{ID: "topics.partitions.whole-answer", Says: "In every version CreatePartitions returns a code and a message for each topic.", Run: createPartitionsResponseFields},
+	{ID: "topics.describe-partitions.limit-before-unknown", Says: "When DescribeTopicPartitions reaches its limit, the cursor names the next requested topic even if that topic does not exist.", Refs: []string{"KIP-966"}, Since: "3.8", Run: cursorPointsToUnknownTopic}, // Found by differential testing against Kafka.
 }
 
-func partitionsSets(t *scenario.T) {
+func createPartitionsSetsCount(t *scenario.T) {
 	t.Each(kmsg.CreatePartitions, 0, 3, func(v int16) {
 		topic := t.Topic(3)
 		t.OK("3 to 5", t.CreatePartitions(v, topic, 5, nil).ErrorCode)
@@ -37,7 +37,7 @@ func partitionsSets(t *scenario.T) {
 	})
 }
 
-func partitionsIDs(t *scenario.T) {
+func newPartitionsGetNextIDs(t *scenario.T) {
 	topic := t.Topic(2)
 	t.OK("2 to 5", t.CreatePartitions(t.Newest(kmsg.CreatePartitions, 1), topic, 5, nil).ErrorCode)
 	t.WaitForPartitions(topic, 5)
@@ -51,7 +51,7 @@ func partitionsIDs(t *scenario.T) {
 	t.AppendTo(topic, 4, scenario.PlainBatch("a"))
 }
 
-func partitionsValidate(t *scenario.T) {
+func createPartitionsValidateOnly(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.CreatePartitions, 0, 3, func(v int16) {
 		validate := func(r *kmsg.CreatePartitionsRequest) { r.ValidateOnly = true }
@@ -61,7 +61,7 @@ func partitionsValidate(t *scenario.T) {
 	})
 }
 
-func partitionsErrors(t *scenario.T) {
+func createPartitionsErrors(t *scenario.T) {
 	topic := t.Topic(1)
 	node := t.Node()
 	assign := func(replicas ...[]int32) func(*kmsg.CreatePartitionsRequest) {
@@ -90,7 +90,7 @@ func partitionsErrors(t *scenario.T) {
 	scenario.Equal(t, "partitions", len(t.MetadataOf(t.Newest(kmsg.Metadata, 8), topic).Partitions), 1)
 }
 
-func partitionsAnswers(t *scenario.T) {
+func createPartitionsResponseFields(t *scenario.T) {
 	t.Each(kmsg.CreatePartitions, 0, 3, func(v int16) {
 		name, same, missing := t.Topic(1), t.Topic(2), t.Name("missing")
 		req := kmsg.NewPtrCreatePartitionsRequest()
@@ -112,7 +112,7 @@ func partitionsAnswers(t *scenario.T) {
 	})
 }
 
-func limitBeforeUnknown(t *scenario.T) {
+func cursorPointsToUnknownTopic(t *scenario.T) {
 	topic := t.Topic(2)
 	missing := topic + "-missing" // Sorted directly after topic.
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()

@@ -17,7 +17,7 @@ var recordsScenarios = []scenario.Scenario{
 	{ID: "topics.delete-records.errors", Says: "DeleteRecords rejects unknown partitions and compacted and internal topics.", Run: deleteRecordsErrors},
 	{ID: "topics.delete-records.twice", Says: "If DeleteRecords names a partition twice, the last offset counts, and the response has the partition once.", Run: deleteRecordsTwice},
 	{ID: "topics.delete-records.versions", Says: "In every version DeleteRecords moves the log start forward, never back.", Refs: []string{"KIP-107"}, Run: deleteRecordsVersions},
-	{ID: "topics.delete-records.whole-answer", Says: "DeleteRecords returns the new log start of each partition, and an error for one that does not exist.", Run: deleteRecordsAnswers},
+	{ID: "topics.delete-records.whole-answer", Says: "DeleteRecords returns the new log start of each partition, and an error for one that does not exist.", Run: deleteRecordsResponseFields},
 }
 
 func deleteRecordsBounds(t *scenario.T) {
@@ -95,7 +95,7 @@ func deleteRecordsVersions(t *scenario.T) {
 	})
 }
 
-func deleteRecordsAnswers(t *scenario.T) {
+func deleteRecordsResponseFields(t *scenario.T) {
 	t.Each(kmsg.DeleteRecords, 0, 2, func(v int16) {
 		name, missing := t.Topic(2), t.Name("missing")
 		t.Append(name, scenario.PlainBatch("a", "b", "c"))

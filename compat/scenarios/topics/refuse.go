@@ -12,21 +12,21 @@ import (
 
 // refuseScenarios test topics that CreateTopics rejects.
 var refuseScenarios = []scenario.Scenario{
-	{ID: "topics.create.exists", Says: "CreateTopics returns TOPIC_ALREADY_EXISTS for an existing topic.", Run: createExists},
-	{ID: "topics.create.names", Says: "CreateTopics returns INVALID_TOPIC_EXCEPTION for an invalid name.", Run: createNames},
-	{ID: "topics.create.collision", Says: "CreateTopics returns INVALID_TOPIC_EXCEPTION for a name that differs from an existing one only in dots and underscores.", Run: createCollision},
-	{ID: "topics.create.partitions", Says: "CreateTopics returns INVALID_PARTITIONS for an invalid number of partitions.", Refs: []string{"case A05"}, Run: refuseCreate(func(r *kmsg.CreateTopicsRequestTopic, i int) { r.NumPartitions = []int32{0, -2, -100}[i] }, 3, kerr.InvalidPartitions)},
-	{ID: "topics.create.replication", Says: "CreateTopics returns INVALID_REPLICATION_FACTOR for an invalid replication factor.", Refs: []string{"case A05"}, Run: refuseCreate(func(r *kmsg.CreateTopicsRequestTopic, i int) { r.ReplicationFactor = []int16{0, -2, 3000, 32767}[i] }, 4, kerr.InvalidReplicationFactor)},
-	{ID: "topics.create.too-many-partitions", Says: "CreateTopics rejects a huge number of partitions, and the broker keeps running.", Refs: []string{"redpanda PR 24135", "KAFKA-14996", "case A19"}, Run: createTooMany},
-	{ID: "topics.create.config.null", Says: "CreateTopics returns INVALID_CONFIG for a config without a value.", Refs: []string{"KAFKA-9695", "case A07"}, Run: refuseCreate(func(r *kmsg.CreateTopicsRequestTopic, _ int) {
+	{ID: "topics.create.exists", Says: "CreateTopics returns TOPIC_ALREADY_EXISTS for an existing topic.", Run: createExistingTopic},
+	{ID: "topics.create.names", Says: "CreateTopics returns INVALID_TOPIC_EXCEPTION for an invalid name.", Run: createWithInvalidNames},
+	{ID: "topics.create.collision", Says: "CreateTopics returns INVALID_TOPIC_EXCEPTION for a name that differs from an existing one only in dots and underscores.", Run: createWithCollidingName},
+	{ID: "topics.create.partitions", Says: "CreateTopics returns INVALID_PARTITIONS for an invalid number of partitions.", Refs: []string{"case A05"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, i int) { r.NumPartitions = []int32{0, -2, -100}[i] }, 3, kerr.InvalidPartitions)},
+	{ID: "topics.create.replication", Says: "CreateTopics returns INVALID_REPLICATION_FACTOR for an invalid replication factor.", Refs: []string{"case A05"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, i int) { r.ReplicationFactor = []int16{0, -2, 3000, 32767}[i] }, 4, kerr.InvalidReplicationFactor)},
+	{ID: "topics.create.too-many-partitions", Says: "CreateTopics rejects a huge number of partitions, and the broker keeps running.", Refs: []string{"redpanda PR 24135", "KAFKA-14996", "case A19"}, Run: createWithTooManyPartitions},
+	{ID: "topics.create.config.null", Says: "CreateTopics returns INVALID_CONFIG for a config without a value.", Refs: []string{"KAFKA-9695", "case A07"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, _ int) {
 		r.Configs = configs("retention.ms")
 		r.Configs[0].Value = nil
 	}, 1, kerr.InvalidConfig)},
-	{ID: "topics.create.config.unknown", Says: "CreateTopics returns INVALID_CONFIG for an unknown config.", Refs: []string{"redpanda#135", "case A25"}, Run: refuseCreate(func(r *kmsg.CreateTopicsRequestTopic, _ int) { r.Configs = configs("foo.bar.baz=1") }, 1, kerr.InvalidConfig)},
-	{ID: "topics.create.config.values", Says: "CreateTopics returns INVALID_CONFIG for a value that is out of range.", Run: createBadSettings},
+	{ID: "topics.create.config.unknown", Says: "CreateTopics returns INVALID_CONFIG for an unknown config.", Refs: []string{"redpanda#135", "case A25"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, _ int) { r.Configs = configs("foo.bar.baz=1") }, 1, kerr.InvalidConfig)},
+	{ID: "topics.create.config.values", Says: "CreateTopics returns INVALID_CONFIG for a value that is out of range.", Run: createWithInvalidConfigs},
 	{ID: "topics.create.duplicate", Says: "CreateTopics returns INVALID_REQUEST for a topic that the request names twice, and does not create it.", Run: createDuplicate},
 	{ID: "topics.create.metadata-topic", Says: "CreateTopics cannot create __cluster_metadata.", Run: createMetadataTopic},
-	{ID: "topics.create.refused-has-no-configs", Says: "From version 5 a topic that CreateTopics did not create has an empty list of configs, not null.", Refs: []string{"KIP-525"}, Run: refusedConfigs}, // Found by a differential run.
+	{ID: "topics.create.refused-has-no-configs", Says: "From version 5 a topic that CreateTopics did not create has an empty list of configs, not null.", Refs: []string{"KIP-525"}, Run: rejectedTopicHasEmptyConfigs}, // Found by differential testing against Kafka.
 }
 
 // badSettings are topic configs with invalid values.
@@ -41,9 +41,10 @@ func configs(settings ...string) []kmsg.CreateTopicsRequestTopicConfig {
 	return scenario.CreateTopicRequest("", 1, settings...).Topics[0].Configs
 }
 
-// refuseCreate returns a scenario for topics that every version rejects with a code and a
-// message, and does not create.
-func refuseCreate(spoil func(r *kmsg.CreateTopicsRequestTopic, i int), n int, want *kerr.Error) func(*scenario.T) {
+// expectCreateRejected returns a scenario that tries to create n invalid topics. Every version of
+// CreateTopics must reject each topic with the error code want and a message, and must not
+// create it.
+func expectCreateRejected(spoil func(r *kmsg.CreateTopicsRequestTopic, i int), n int, want *kerr.Error) func(*scenario.T) {
 	return func(t *scenario.T) {
 		t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
 			for i := range n {
@@ -68,17 +69,18 @@ func refuseCreate(spoil func(r *kmsg.CreateTopicsRequestTopic, i int), n int, wa
 	}
 }
 
-// createBadSettings tries all configs in the newest version, and one config in every version.
-func createBadSettings(t *scenario.T) {
+// createWithInvalidConfigs tests every invalid config with the newest CreateTopics version, and one
+// invalid config with every version.
+func createWithInvalidConfigs(t *scenario.T) {
 	version := t.Newest(kmsg.CreateTopics, 7)
 	for _, s := range badSettings {
 		got := t.TryCreateTopic(version, scenario.CreateTopicRequest(t.Name("refused"), 1, s))
 		t.Code(s, got.ErrorCode, kerr.InvalidConfig)
 	}
-	refuseCreate(func(r *kmsg.CreateTopicsRequestTopic, _ int) { r.Configs = configs("retention.ms=abc") }, 1, kerr.InvalidConfig)(t)
+	expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, _ int) { r.Configs = configs("retention.ms=abc") }, 1, kerr.InvalidConfig)(t)
 }
 
-func createExists(t *scenario.T) {
+func createExistingTopic(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
 		got := t.TryCreateTopic(v, scenario.CreateTopicRequest(topic, 1))
@@ -92,7 +94,7 @@ func createExists(t *scenario.T) {
 	})
 }
 
-func createNames(t *scenario.T) {
+func createWithInvalidNames(t *scenario.T) {
 	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
 		for _, name := range []string{"", ".", "..", "a b", "a/b", "ä", "a\x00b", strings.Repeat("x", 250)} {
 			req := scenario.CreateTopicRequest(name, 1)
@@ -104,7 +106,7 @@ func createNames(t *scenario.T) {
 	t.CreateTopic(name, 1)
 }
 
-func createCollision(t *scenario.T) {
+func createWithCollidingName(t *scenario.T) {
 	a := t.Name("a.b")
 	t.CreateTopic(a, 1)
 	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
@@ -113,7 +115,7 @@ func createCollision(t *scenario.T) {
 	})
 }
 
-func createTooMany(t *scenario.T) {
+func createWithTooManyPartitions(t *scenario.T) {
 	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
 		for _, n := range []int32{2_000_000_000, 10_001} {
 			got := t.TryCreateTopic(v, scenario.CreateTopicRequest(t.Name("t"), n))
@@ -147,7 +149,7 @@ func createMetadataTopic(t *scenario.T) {
 	})
 }
 
-func refusedConfigs(t *scenario.T) {
+func rejectedTopicHasEmptyConfigs(t *scenario.T) {
 	t.Each(kmsg.CreateTopics, 5, 7, func(v int16) {
 		resp := scenario.Ask[*kmsg.CreateTopicsResponse](t, v, scenario.CreateTopicRequest("not/a/name", 1))
 		got := scenario.One(t, "topics", resp.Topics)

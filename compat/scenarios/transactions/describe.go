@@ -12,8 +12,8 @@ import (
 // describeScenarios test listing and describing transactions.
 var describeScenarios = []scenario.Scenario{
 	{ID: "transactions.listed", Says: "An open transaction has the state Ongoing, and DescribeProducers returns its first offset in each partition.", Refs: []string{"KIP-664", "redpanda#11947", "redpanda#15247", "case T15"}, Run: scenario.ByBoth(transactionsListed)},
-	{ID: "transactions.describe.whole-answer", Says: "DescribeTransactions, ListTransactions and DescribeProducers return every field of an open transaction.", Refs: []string{"KIP-664", "KIP-994", "KIP-1152"}, Run: describeTransactionAnswers},
-	{ID: "transactions.list.unknown-state-once", Says: "ListTransactions returns an unknown state filter once, even if the request has it several times.", Refs: []string{"KIP-664"}, Since: "3.0", Run: unknownStateOnce}, // Found by a differential run.
+	{ID: "transactions.describe.whole-answer", Says: "DescribeTransactions, ListTransactions and DescribeProducers return every field of an open transaction.", Refs: []string{"KIP-664", "KIP-994", "KIP-1152"}, Run: describeTransactionsResponseFields},
+	{ID: "transactions.list.unknown-state-once", Says: "ListTransactions returns an unknown state filter once, even if the request has it several times.", Refs: []string{"KIP-664"}, Since: "3.0", Run: unknownStateFilterReportedOnce}, // Found by differential testing against Kafka.
 }
 
 func transactionsListed(p *scenario.Transactor) {
@@ -72,7 +72,7 @@ func transactionsListed(p *scenario.Transactor) {
 	t.Until("the end of the transaction", func() bool { return describe().State == "CompleteCommit" })
 }
 
-func describeTransactionAnswers(t *scenario.T) {
+func describeTransactionsResponseFields(t *scenario.T) {
 	topic, unknownID := t.Topic(2), t.TransactionalID()
 	p := t.OlderTransactor()
 	p.Write(topic, 3, 0, 1)
@@ -98,14 +98,14 @@ func describeTransactionAnswers(t *scenario.T) {
 		}),
 	}
 	scenario.EqualFields(t, "DescribeTransactions", got, want)
-	describedProducers(p, topic)
-	listedTransactions(p)
+	checkDescribeProducers(p, topic)
+	checkListTransactions(p)
 	p.End(true, topic)
 }
 
-// describedProducers checks DescribeProducers for a producer of three records in each of the
-// partitions 0 and 1.
-func describedProducers(p *scenario.Transactor, topic string) {
+// checkDescribeProducers checks the DescribeProducers response for a producer that wrote three
+// records to each of partitions 0 and 1.
+func checkDescribeProducers(p *scenario.Transactor, topic string) {
 	t, missing := p.T, p.T.Name("missing")
 	producers := kmsg.NewPtrDescribeProducersRequest()
 	producers.Topics = []kmsg.DescribeProducersRequestTopic{
@@ -140,8 +140,8 @@ func describedProducers(p *scenario.Transactor, topic string) {
 	scenario.EqualFields(t, "DescribeProducers", found, told)
 }
 
-// listedTransactions checks ListTransactions for the open transaction.
-func listedTransactions(p *scenario.Transactor) {
+// checkListTransactions checks ListTransactions for the open transaction.
+func checkListTransactions(p *scenario.Transactor) {
 	t := p.T
 	t.Each(kmsg.ListTransactions, 0, 2, func(v int16) {
 		list := kmsg.NewPtrListTransactionsRequest()
@@ -172,7 +172,7 @@ func listedTransactions(p *scenario.Transactor) {
 	})
 }
 
-func unknownStateOnce(t *scenario.T) {
+func unknownStateFilterReportedOnce(t *scenario.T) {
 	t.Each(kmsg.ListTransactions, 0, 2, func(v int16) {
 		req := kmsg.NewPtrListTransactionsRequest()
 		req.StateFilters = []string{"Odd", "Odd"}

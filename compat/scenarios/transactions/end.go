@@ -16,9 +16,9 @@ import (
 // endScenarios test how transactions end.
 var endScenarios = []scenario.Scenario{
 	{ID: "transactions.control-record", Says: "A transaction ends with a batch of one control record: its key has version and type, its value version and coordinator epoch.", Refs: []string{"KIP-98", "redpanda#179", "quix-streams#1017", "case T13", "case C07"}, Run: scenario.ByBoth(controlRecord)},
-	{ID: "transactions.end.whole-answer", Says: "EndTxn can be repeated with the same outcome but not with the other one, and rejects fenced producers.", Refs: []string{"KIP-98", "KIP-890"}, Run: endAnswers},
-	{ID: "transactions.markers.whole-answer", Says: "WriteTxnMarkers ends a producer's transaction in each partition that exists.", Refs: []string{"KIP-98", "KIP-664", "KIP-1228"}, Run: markersAnswers},
-	{ID: "transactions.log-append-time", Says: "The marker of a transaction has the timestamp type of its topic.", Refs: []string{"KIP-32", "KIP-98"}, Run: scenario.ByBoth(markerAppendTime)}, // Found by a differential run.
+	{ID: "transactions.end.whole-answer", Says: "EndTxn can be repeated with the same outcome but not with the other one, and rejects fenced producers.", Refs: []string{"KIP-98", "KIP-890"}, Run: endTxnResponseFields},
+	{ID: "transactions.markers.whole-answer", Says: "WriteTxnMarkers ends a producer's transaction in each partition that exists.", Refs: []string{"KIP-98", "KIP-664", "KIP-1228"}, Run: writeTxnMarkersResponseFields},
+	{ID: "transactions.log-append-time", Says: "The marker of a transaction has the timestamp type of its topic.", Refs: []string{"KIP-32", "KIP-98"}, Run: scenario.ByBoth(markerUsesTopicTimestampType)}, // Found by differential testing against Kafka.
 }
 
 func controlRecord(p *scenario.Transactor) {
@@ -32,7 +32,8 @@ func controlRecord(p *scenario.Transactor) {
 		bs := t.Batches(t.Fetch(11, topic, 0).RecordBatches)
 		scenario.Equal(t, "batches", len(bs), 2)
 		marker := bs[1]
-		// The offset of the marker is no record for clients, but a fetch returns its batch.
+		// Clients do not see the transaction marker as a record, but a fetch at the marker's
+		// offset still returns its batch.
 		scenario.Equal(t, "base offset of a fetch from the marker", scenario.One(t, "batches", t.Batches(t.Fetch(11, topic, 2).RecordBatches)).Base, 2)
 		behind := t.Fetch(11, topic, 3)
 		t.OK("a fetch after the marker", behind.ErrorCode)
@@ -62,7 +63,7 @@ func controlRecord(p *scenario.Transactor) {
 	}
 }
 
-func endAnswers(t *scenario.T) {
+func endTxnResponseFields(t *scenario.T) {
 	topic := t.Topic(1)
 	t.Each(kmsg.EndTxn, 0, 5, func(v int16) {
 		p := &scenario.Transactor{T: t, Modern: v >= 5, TxnID: t.TransactionalID()}
@@ -99,7 +100,7 @@ func endAnswers(t *scenario.T) {
 	})
 }
 
-func markersAnswers(t *scenario.T) {
+func writeTxnMarkersResponseFields(t *scenario.T) {
 	missing := t.Name("missing")
 	t.Each(kmsg.WriteTxnMarkers, 1, 2, func(v int16) {
 		for _, commit := range []bool{false, true} {
@@ -116,7 +117,7 @@ func markersAnswers(t *scenario.T) {
 			of := func(topic string, partitions ...int32) kmsg.WriteTxnMarkersRequestMarkerTopic {
 				return kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: topic, Partitions: partitions}
 			}
-			answer := func(of *scenario.Transactor, entries ...entry) kmsg.WriteTxnMarkersResponseMarker {
+			answer := func(of *scenario.Transactor, entries ...topicErrorCodes) kmsg.WriteTxnMarkersResponseMarker {
 				return scenario.Filled(func(m *kmsg.WriteTxnMarkersResponseMarker) {
 					m.ProducerID = of.ID
 					for _, e := range entries {
@@ -132,19 +133,19 @@ func markersAnswers(t *scenario.T) {
 			write := func(what string, markers []kmsg.WriteTxnMarkersRequestMarker, want ...kmsg.WriteTxnMarkersResponseMarker) {
 				req, resp := kmsg.NewPtrWriteTxnMarkersRequest(), kmsg.NewPtrWriteTxnMarkersResponse()
 				req.Markers, resp.Markers = markers, want
-				scenario.EqualFields(t, what, markersInOrder(scenario.Ask[*kmsg.WriteTxnMarkersResponse](t, v, req)), markersInOrder(resp))
+				scenario.EqualFields(t, what, sortMarkersResponse(scenario.Ask[*kmsg.WriteTxnMarkersResponse](t, v, req)), sortMarkersResponse(resp))
 			}
 			list := func(all ...kmsg.WriteTxnMarkersRequestMarker) []kmsg.WriteTxnMarkersRequestMarker { return all }
 			unknown := kerr.UnknownTopicOrPartition.Code
 			write("nothing", nil)
 			write("without a transaction", list(marker(p, of(missing, 0), of(other, 1))),
-				answer(p, entry{missing, map[int32]int16{0: unknown}}, entry{other, map[int32]int16{1: unknown}}))
+				answer(p, topicErrorCodes{missing, map[int32]int16{0: unknown}}, topicErrorCodes{other, map[int32]int16{1: unknown}}))
 			old := *p
 			old.Epoch--
-			write("the previous epoch", list(marker(&old, of(topic, 0))), answer(&old, entry{topic, map[int32]int16{0: kerr.InvalidProducerEpoch.Code}}))
+			write("the previous epoch", list(marker(&old, of(topic, 0))), answer(&old, topicErrorCodes{topic, map[int32]int16{0: kerr.InvalidProducerEpoch.Code}}))
 			scenario.Equal(t, "end of the log before", t.EndOffset(topic), 2)
 			write("two producers, and a partition that does not exist", list(marker(p, of(topic, 0, 1, 2)), marker(q, of(other, 0))),
-				answer(p, entry{topic, map[int32]int16{0: 0, 1: 0, 2: unknown}}), answer(q, entry{other, map[int32]int16{0: 0}}))
+				answer(p, topicErrorCodes{topic, map[int32]int16{0: 0, 1: 0, 2: unknown}}), answer(q, topicErrorCodes{other, map[int32]int16{0: 0}}))
 			for _, name := range []string{topic, other} {
 				got := t.FetchCommitted(name, 0)
 				scenario.Equal(t, "stable offset of "+name, got.LastStableOffset, got.HighWatermark)
@@ -159,7 +160,7 @@ func markersAnswers(t *scenario.T) {
 			}
 			lower := marker(p, of(topic, 0))
 			lower.CoordinatorEpoch = 6
-			write("a lower coordinator epoch", list(lower), answer(p, entry{topic, map[int32]int16{0: kerr.TransactionCoordinatorFenced.Code}}))
+			write("a lower coordinator epoch", list(lower), answer(p, topicErrorCodes{topic, map[int32]int16{0: kerr.TransactionCoordinatorFenced.Code}}))
 		}
 	})
 }
@@ -171,7 +172,7 @@ func boolToInt(b bool) int {
 	return 0
 }
 
-func markersInOrder(resp *kmsg.WriteTxnMarkersResponse) *kmsg.WriteTxnMarkersResponse {
+func sortMarkersResponse(resp *kmsg.WriteTxnMarkersResponse) *kmsg.WriteTxnMarkersResponse {
 	slices.SortFunc(resp.Markers, func(a, b kmsg.WriteTxnMarkersResponseMarker) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
 	for _, m := range resp.Markers {
 		slices.SortFunc(m.Topics, func(a, b kmsg.WriteTxnMarkersResponseMarkerTopic) int { return cmp.Compare(a.Topic, b.Topic) })
@@ -184,7 +185,8 @@ func markersInOrder(resp *kmsg.WriteTxnMarkersResponse) *kmsg.WriteTxnMarkersRes
 	return resp
 }
 
-// producersOf returns the producers that partition 0 has state of.
+// producersOf returns the active producers of the topic's partition 0, as reported by
+// DescribeProducers.
 func producersOf(t *scenario.T, topic string) []kmsg.DescribeProducersResponseTopicPartitionActiveProducer {
 	req := kmsg.NewPtrDescribeProducersRequest()
 	req.Topics = []kmsg.DescribeProducersRequestTopic{{Topic: topic, Partitions: []int32{0}}}
@@ -193,7 +195,7 @@ func producersOf(t *scenario.T, topic string) []kmsg.DescribeProducersResponseTo
 	return got.ActiveProducers
 }
 
-func markerAppendTime(p *scenario.Transactor) {
+func markerUsesTopicTimestampType(p *scenario.Transactor) {
 	t := p.T
 	for settings, stamped := range map[string]int16{"CreateTime": 0, "LogAppendTime": scenario.AttrLogAppendTime} {
 		topic := t.Topic(1, "message.timestamp.type="+settings)

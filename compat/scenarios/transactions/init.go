@@ -11,7 +11,7 @@ import (
 var initScenarios = []scenario.Scenario{
 	{ID: "transactions.timeout", Says: "InitProducerId returns INVALID_TRANSACTION_TIMEOUT for a timeout of 0 or less, or above transaction.max.timeout.ms.", Refs: []string{"redpanda PR 21504", "case T03"}, Run: transactionTimeout},
 	{ID: "transactions.unknown-id", Says: "Requests with a transactional id that was never initialized return INVALID_PRODUCER_ID_MAPPING.", Refs: []string{"redpanda PR 22912", "case T05"}, Run: unknownTransactionalID},
-	{ID: "transactions.init.whole-answer", Says: "InitProducerId returns a producer id and an epoch, and fences a producer with a wrong id or epoch.", Refs: []string{"KIP-98", "KIP-360", "KIP-588"}, Run: initAnswers},
+	{ID: "transactions.init.whole-answer", Says: "InitProducerId returns a producer id and an epoch, and fences a producer with a wrong id or epoch.", Refs: []string{"KIP-98", "KIP-360", "KIP-588"}, Run: initProducerIDResponseFields},
 }
 
 func transactionTimeout(t *scenario.T) {
@@ -50,8 +50,8 @@ func unknownTransactionalID(t *scenario.T) {
 	})
 }
 
-// fencedCode returns the code for a fenced producer. An API returns PRODUCER_FENCED from
-// version since, and an older code before.
+// fencedCode returns the error code that a fenced producer gets: PRODUCER_FENCED if version >=
+// since, and INVALID_PRODUCER_EPOCH in older API versions.
 func fencedCode(version, since int16) int16 {
 	if version < since {
 		return kerr.InvalidProducerEpoch.Code
@@ -59,7 +59,7 @@ func fencedCode(version, since int16) int16 {
 	return kerr.ProducerFenced.Code
 }
 
-func initAnswers(t *scenario.T) {
+func initProducerIDResponseFields(t *scenario.T) {
 	t.Each(kmsg.InitProducerID, 0, 5, func(v int16) {
 		initialize := func(what string, id *string, producer int64, epoch int16, want kmsg.InitProducerIDResponse) *kmsg.InitProducerIDResponse {
 			req := kmsg.NewPtrInitProducerIDRequest()

@@ -16,12 +16,12 @@ import (
 // offsetsScenarios test offsets that are committed with a transaction.
 var offsetsScenarios = []scenario.Scenario{
 	{ID: "transactions.metadata-too-large", Says: "An offset with too much metadata fails alone, and the other offsets of the group are stable after the transaction.", Refs: []string{"KAFKA-16371", "case T11"}, Run: scenario.ByBoth(metadataTooLargeInTransaction)},
-	{ID: "transactions.add-offsets.whole-answer", Says: "In every version AddOffsetsToTxn adds a group to the transaction, and rejects unknown and fenced producers.", Refs: []string{"KIP-98"}, Run: addOffsetsAnswers},
-	{ID: "transactions.commit-offsets.whole-answer", Says: "In every version TxnOffsetCommit commits offsets with every field; a partition that does not exist fails alone.", Refs: []string{"KIP-98", "KIP-447"}, Run: commitOffsetsAnswers},
+	{ID: "transactions.add-offsets.whole-answer", Says: "In every version AddOffsetsToTxn adds a group to the transaction, and rejects unknown and fenced producers.", Refs: []string{"KIP-98"}, Run: addOffsetsResponseFields},
+	{ID: "transactions.commit-offsets.whole-answer", Says: "In every version TxnOffsetCommit commits offsets with every field; a partition that does not exist fails alone.", Refs: []string{"KIP-98", "KIP-447"}, Run: txnOffsetCommitResponseFields},
 	{ID: "transactions.commit-offsets.refused", Says: "TxnOffsetCommit rejects empty group ids, unknown and fenced producers, and unknown members.", Refs: []string{"KIP-447"}, Run: commitOffsetsRefused},
-	// Alone, because Kafka returns the result of the first request to all that ask at the same
-	// time.
-	{ID: "transactions.commit-offsets.not-added", Says: "TxnOffsetCommit returns INVALID_TXN_STATE for a group that the transaction does not have, and TRANSACTION_ABORTABLE in version 4.", Refs: []string{"KIP-890"}, Alone: true, Run: commitOffsetsNotAdded},
+	// This scenario must not run in parallel with others, because Kafka answers all concurrent
+	// requests with the result of the first request.
+	{ID: "transactions.commit-offsets.not-added", Says: "TxnOffsetCommit returns INVALID_TXN_STATE for a group that the transaction does not have, and TRANSACTION_ABORTABLE in version 4.", Refs: []string{"KIP-890"}, Alone: true, Run: commitOffsetsWithoutAddingGroup},
 }
 
 func metadataTooLargeInTransaction(p *scenario.Transactor) {
@@ -89,7 +89,7 @@ func addOffsets(p *scenario.Transactor, version int16, group string) *kmsg.AddOf
 	return scenario.RetryBusy(p.T, version, req, func(r *kmsg.AddOffsetsToTxnResponse) []int16 { return []int16{r.ErrorCode} })
 }
 
-func addOffsetsAnswers(t *scenario.T) {
+func addOffsetsResponseFields(t *scenario.T) {
 	group := t.Group()
 	t.Each(kmsg.AddOffsetsToTxn, 0, 4, func(v int16) {
 		p := t.OlderTransactor()
@@ -147,8 +147,8 @@ func commitOffsets(t *scenario.T, version int16, req *kmsg.TxnOffsetCommitReques
 	return got
 }
 
-// offsetsAnswer returns the expected TxnOffsetCommit response.
-func offsetsAnswer(entries ...entry) *kmsg.TxnOffsetCommitResponse {
+// expectedTxnOffsetCommitResponse returns the expected TxnOffsetCommit response.
+func expectedTxnOffsetCommitResponse(entries ...topicErrorCodes) *kmsg.TxnOffsetCommitResponse {
 	resp := kmsg.NewPtrTxnOffsetCommitResponse()
 	for _, e := range entries {
 		rt := kmsg.NewTxnOffsetCommitResponseTopic()
@@ -162,7 +162,7 @@ func offsetsAnswer(entries ...entry) *kmsg.TxnOffsetCommitResponse {
 	return resp
 }
 
-func commitOffsetsAnswers(t *scenario.T) {
+func txnOffsetCommitResponseFields(t *scenario.T) {
 	topic, missing := t.Topic(2), t.Name("missing")
 	t.Each(kmsg.TxnOffsetCommit, 0, 5, func(v int16) {
 		group, p := t.Group(), &scenario.Transactor{T: t, Modern: v >= 5, TxnID: t.TransactionalID()}
@@ -174,8 +174,8 @@ func commitOffsetsAnswers(t *scenario.T) {
 		req := offsetsRequest(p, group, topic, 0, 1, 2, -1)
 		req.Topics = append(req.Topics, offsetsRequest(p, group, missing, 0).Topics...)
 		scenario.EqualFields(t, "some partitions do not exist", commitOffsets(t, v, req),
-			offsetsAnswer(entry{topic, map[int32]int16{-1: unknown, 0: 0, 1: 0, 2: unknown}}, entry{missing, map[int32]int16{0: unknown}}))
-		scenario.EqualFields(t, "no partition exists", commitOffsets(t, v, offsetsRequest(p, group, topic, 2)), offsetsAnswer(entry{topic, map[int32]int16{2: unknown}}))
+			expectedTxnOffsetCommitResponse(topicErrorCodes{topic, map[int32]int16{-1: unknown, 0: 0, 1: 0, 2: unknown}}, topicErrorCodes{missing, map[int32]int16{0: unknown}}))
+		scenario.EqualFields(t, "no partition exists", commitOffsets(t, v, offsetsRequest(p, group, topic, 2)), expectedTxnOffsetCommitResponse(topicErrorCodes{topic, map[int32]int16{2: unknown}}))
 		scenario.EqualFields(t, "nothing to commit", commitOffsets(t, v, offsetsRequest(p, group, topic)), kmsg.NewPtrTxnOffsetCommitResponse())
 		version := t.Newest(kmsg.OffsetFetch, 7)
 		scenario.Equal(t, "offset during the transaction", t.Committed(version, group, topic, 1).Offset, -1)
@@ -205,14 +205,15 @@ func commitOffsetsRefused(t *scenario.T) {
 			if change != nil {
 				change(req)
 			}
-			scenario.EqualFields(t, what, commitOffsets(t, v, req), offsetsAnswer(entry{topic, map[int32]int16{0: want}}))
+			scenario.EqualFields(t, what, commitOffsets(t, v, req), expectedTxnOffsetCommitResponse(topicErrorCodes{topic, map[int32]int16{0: want}}))
 		}
 		if !p.Modern {
 			t.OK("AddOffsetsToTxn", addOffsets(p, t.Newest(kmsg.AddOffsetsToTxn, 3), group).ErrorCode)
 		}
 		commit("a group without a name", "", kerr.InvalidGroupID.Code, nil)
-		// producer.ID+1 may belong to another scenario that writes to the same partition of
-		// __consumer_offsets. Kafka would not ask the coordinator for it again.
+		// Use a producer id far from the real one. The next id (ID+1) may belong to another
+		// scenario that writes to the same partition of __consumer_offsets, and Kafka would
+		// not verify that id with the transaction coordinator again.
 		commit("another producer", group, kerr.InvalidProducerIDMapping.Code, func(req *kmsg.TxnOffsetCommitRequest) { req.ProducerID += 1 << 40 })
 		commit("a future epoch", group, kerr.InvalidProducerEpoch.Code, func(req *kmsg.TxnOffsetCommitRequest) { req.ProducerEpoch++ })
 		if v >= 3 {
@@ -236,7 +237,7 @@ func commitOffsetsRefused(t *scenario.T) {
 	})
 }
 
-func commitOffsetsNotAdded(t *scenario.T) {
+func commitOffsetsWithoutAddingGroup(t *scenario.T) {
 	topic, group := t.Topic(1), t.Group()
 	t.Each(kmsg.TxnOffsetCommit, 0, 4, func(v int16) {
 		want := kerr.InvalidTxnState.Code
@@ -244,6 +245,6 @@ func commitOffsetsNotAdded(t *scenario.T) {
 			want = kerr.TransactionAbortable.Code
 		}
 		p := t.OlderTransactor()
-		scenario.EqualFields(t, "a group that is not in the transaction", commitOffsets(t, v, offsetsRequest(p, group, topic, 0)), offsetsAnswer(entry{topic, map[int32]int16{0: want}}))
+		scenario.EqualFields(t, "a group that is not in the transaction", commitOffsets(t, v, offsetsRequest(p, group, topic, 0)), expectedTxnOffsetCommitResponse(topicErrorCodes{topic, map[int32]int16{0: want}}))
 	})
 }

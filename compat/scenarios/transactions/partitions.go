@@ -14,8 +14,8 @@ import (
 var partitionsScenarios = []scenario.Scenario{
 	{ID: "transactions.topic-deleted", Says: "A transaction can end although a topic that it wrote to was deleted.", Refs: []string{"redpanda#3544", "kop#1386", "case T07"}, Run: scenario.ByBoth(topicDeletedInTransaction)},
 	{ID: "transactions.sequence-restarts", Says: "After InitProducerId for the same transactional id the sequences start at 0 in every partition.", Refs: []string{"redpanda#4261", "case T09"}, Run: scenario.ByBoth(sequenceRestarts)},
-	{ID: "transactions.plain-batch-within", Says: "A non-transactional batch of a producer with an open transaction returns INVALID_TXN_STATE.", Refs: []string{"franz-go kfake@60b88eaa", "case T17"}, Run: scenario.ByBoth(plainBatchWithin)},
-	{ID: "transactions.add-partitions.whole-answer", Says: "AddPartitionsToTxn adds all partitions or none: a missing partition returns its error, the others OPERATION_NOT_ATTEMPTED.", Refs: []string{"KIP-98"}, Run: addPartitionsAnswers},
+	{ID: "transactions.plain-batch-within", Says: "A non-transactional batch of a producer with an open transaction returns INVALID_TXN_STATE.", Refs: []string{"franz-go kfake@60b88eaa", "case T17"}, Run: scenario.ByBoth(plainBatchDuringTransaction)},
+	{ID: "transactions.add-partitions.whole-answer", Says: "AddPartitionsToTxn adds all partitions or none: a missing partition returns its error, the others OPERATION_NOT_ATTEMPTED.", Refs: []string{"KIP-98"}, Run: addPartitionsResponseFields},
 	{ID: "transactions.add-partitions.batched", Says: "From version 4 AddPartitionsToTxn takes several transactions, and can check partitions without adding them.", Refs: []string{"KIP-890"}, Run: addPartitionsBatched},
 	{ID: "transactions.verification-off", Says: "With transaction.partition.verification.enable=false a producer can write to partitions that the transaction does not have.", Refs: []string{"KIP-890"}, Alone: true, Run: verificationOff},
 }
@@ -56,7 +56,7 @@ func sequenceRestarts(p *scenario.Transactor) {
 	}
 }
 
-func plainBatchWithin(p *scenario.Transactor) {
+func plainBatchDuringTransaction(p *scenario.Transactor) {
 	t, topic := p.T, p.T.Topic(1)
 	p.Write(topic, 1, 0)
 	b := scenario.NumberedBatch(p.ID, p.Epoch, 1, 1)
@@ -65,14 +65,14 @@ func plainBatchWithin(p *scenario.Transactor) {
 	scenario.Equal(t, "end of the log", t.EndOffset(topic), 2)
 }
 
-// entry is a topic in a response with the codes of its partitions.
-type entry struct {
+// topicErrorCodes holds a topic name and the expected error code of each of its partitions.
+type topicErrorCodes struct {
 	topic string
 	codes map[int32]int16
 }
 
-// addedAnswer returns an AddPartitionsToTxn response for versions below 4.
-func addedAnswer(entries ...entry) *kmsg.AddPartitionsToTxnResponse {
+// expectedAddPartitionsResponse returns an AddPartitionsToTxn response for versions below 4.
+func expectedAddPartitionsResponse(entries ...topicErrorCodes) *kmsg.AddPartitionsToTxnResponse {
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 	for _, e := range entries {
 		rt := kmsg.NewAddPartitionsToTxnResponseTopic()
@@ -84,11 +84,11 @@ func addedAnswer(entries ...entry) *kmsg.AddPartitionsToTxnResponse {
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return inOrder(resp)
+	return sortAddPartitionsResponse(resp)
 }
 
-// inOrder sorts a response, whose order is random in Kafka.
-func inOrder(resp *kmsg.AddPartitionsToTxnResponse) *kmsg.AddPartitionsToTxnResponse {
+// sortAddPartitionsResponse sorts the entries of a response, because Kafka returns them in random order.
+func sortAddPartitionsResponse(resp *kmsg.AddPartitionsToTxnResponse) *kmsg.AddPartitionsToTxnResponse {
 	slices.SortFunc(resp.Topics, func(a, b kmsg.AddPartitionsToTxnResponseTopic) int { return cmp.Compare(a.Topic, b.Topic) })
 	for _, rt := range resp.Topics {
 		slices.SortFunc(rt.Partitions, func(a, b kmsg.AddPartitionsToTxnResponseTopicPartition) int {
@@ -109,14 +109,14 @@ func inOrder(resp *kmsg.AddPartitionsToTxnResponse) *kmsg.AddPartitionsToTxnResp
 	return resp
 }
 
-func addPartitionsAnswers(t *scenario.T) {
+func addPartitionsResponseFields(t *scenario.T) {
 	topic, other, missing := t.Topic(2), t.Topic(1), t.Name("missing")
 	t.Each(kmsg.AddPartitionsToTxn, 0, 3, func(v int16) {
 		p := t.OlderTransactor()
 		add := func(what string, want *kmsg.AddPartitionsToTxnResponse, topics ...kmsg.AddPartitionsToTxnRequestTopic) {
 			req := p.AddPartitionsRequest(topic)
 			req.Topics = topics
-			scenario.EqualFields(t, what, inOrder(scenario.RetryBusy(t, v, req, func(r *kmsg.AddPartitionsToTxnResponse) (codes []int16) {
+			scenario.EqualFields(t, what, sortAddPartitionsResponse(scenario.RetryBusy(t, v, req, func(r *kmsg.AddPartitionsToTxnResponse) (codes []int16) {
 				for _, rt := range r.Topics {
 					for _, rp := range rt.Partitions {
 						codes = append(codes, rp.ErrorCode)
@@ -130,24 +130,24 @@ func addPartitionsAnswers(t *scenario.T) {
 		}
 		unknown, not := kerr.UnknownTopicOrPartition.Code, kerr.OperationNotAttempted.Code
 		add("the partition after the last one, and a negative one",
-			addedAnswer(entry{topic, map[int32]int16{-1: unknown, 0: not, 1: not, 2: unknown}}, entry{other, map[int32]int16{0: not}}),
+			expectedAddPartitionsResponse(topicErrorCodes{topic, map[int32]int16{-1: unknown, 0: not, 1: not, 2: unknown}}, topicErrorCodes{other, map[int32]int16{0: not}}),
 			of(topic, 0, 1, 2, -1), of(other, 0))
 		add("a topic that does not exist",
-			addedAnswer(entry{topic, map[int32]int16{0: not}}, entry{missing, map[int32]int16{0: unknown}}), of(topic, 0), of(missing, 0))
+			expectedAddPartitionsResponse(topicErrorCodes{topic, map[int32]int16{0: not}}, topicErrorCodes{missing, map[int32]int16{0: unknown}}), of(topic, 0), of(missing, 0))
 		t.Group() // This creates __consumer_offsets.
-		add("an internal topic", addedAnswer(
-			entry{"__consumer_offsets", map[int32]int16{0: kerr.TopicAuthorizationFailed.Code}}, entry{topic, map[int32]int16{0: not}}),
+		add("an internal topic", expectedAddPartitionsResponse(
+			topicErrorCodes{"__consumer_offsets", map[int32]int16{0: kerr.TopicAuthorizationFailed.Code}}, topicErrorCodes{topic, map[int32]int16{0: not}}),
 			of(topic, 0), of("__consumer_offsets", 0))
-		added := addedAnswer(entry{topic, map[int32]int16{0: 0, 1: 0}}, entry{other, map[int32]int16{0: 0}})
+		added := expectedAddPartitionsResponse(topicErrorCodes{topic, map[int32]int16{0: 0, 1: 0}}, topicErrorCodes{other, map[int32]int16{0: 0}})
 		add("all partitions exist", added, of(topic, 0, 1), of(other, 0))
 		add("all again", added, of(topic, 0, 1), of(other, 0))
 		id, epoch := p.ID, p.Epoch
 		p.Epoch++
-		add("a future epoch", addedAnswer(entry{topic, map[int32]int16{0: fencedCode(v, 2)}}), of(topic, 0))
+		add("a future epoch", expectedAddPartitionsResponse(topicErrorCodes{topic, map[int32]int16{0: fencedCode(v, 2)}}), of(topic, 0))
 		p.ID, p.Epoch = id+1, epoch
-		add("another producer", addedAnswer(entry{topic, map[int32]int16{0: kerr.InvalidProducerIDMapping.Code}}), of(topic, 0))
+		add("another producer", expectedAddPartitionsResponse(topicErrorCodes{topic, map[int32]int16{0: kerr.InvalidProducerIDMapping.Code}}), of(topic, 0))
 		p.ID, p.TxnID = id, t.TransactionalID()
-		add("a transactional id that was never initialized", addedAnswer(entry{topic, map[int32]int16{0: kerr.InvalidProducerIDMapping.Code}}), of(topic, 0))
+		add("a transactional id that was never initialized", expectedAddPartitionsResponse(topicErrorCodes{topic, map[int32]int16{0: kerr.InvalidProducerIDMapping.Code}}), of(topic, 0))
 	})
 }
 
@@ -188,7 +188,7 @@ func addPartitionsBatched(t *scenario.T) {
 			})
 			resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 			resp.Transactions = want
-			scenario.EqualFields(t, what, inOrder(got), inOrder(resp))
+			scenario.EqualFields(t, what, sortAddPartitionsResponse(got), sortAddPartitionsResponse(resp))
 		}
 		list := func(all ...kmsg.AddPartitionsToTxnRequestTransaction) []kmsg.AddPartitionsToTxnRequestTransaction {
 			return all
@@ -225,7 +225,7 @@ func verificationOff(t *scenario.T) {
 		req.TransactionID = &p.TxnID
 		scenario.EqualFields(t, "Produce", t.RetryProduce(v, req), t.ProducedAnswer(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.Written(0, 0, 0)}}, ""))
 	})
-	t.Each(kmsg.Produce, 12, 13, func(v int16) { // The partition leaders still add them.
+	t.Each(kmsg.Produce, 12, 13, func(v int16) { // In these versions the leader still adds the partition to the transaction.
 		topic, p := t.Topic(1), &scenario.Transactor{T: t, Modern: true, TxnID: t.TransactionalID()}
 		p.Init()
 		req := t.ProduceRequest(v, -1, topic, scenario.Portion{Partition: 0, Records: p.Batch(0, 1).Bytes()})

@@ -8,11 +8,11 @@ import (
 
 // readersScenarios test fetches with read_committed.
 var readersScenarios = []scenario.Scenario{
-	{ID: "transactions.committed-readers", Says: "A fetch with read_committed ends before the first open transaction, and lists aborted ones.", Refs: []string{"KIP-98", "redpanda@498031126c", "kop PR 1856", "case T01", "case F05"}, Run: scenario.ByBoth(committedReaders)},
-	{ID: "transactions.aborted-without-records", Says: "A fetch with read_committed returns aborted transactions even if its limit leaves no room for records.", Refs: []string{"KIP-98"}, Run: scenario.ByBoth(abortedWithoutRecords)}, // Found by a differential run.
+	{ID: "transactions.committed-readers", Says: "A fetch with read_committed ends before the first open transaction, and lists aborted ones.", Refs: []string{"KIP-98", "redpanda@498031126c", "kop PR 1856", "case T01", "case F05"}, Run: scenario.ByBoth(fetchWithReadCommitted)},
+	{ID: "transactions.aborted-without-records", Says: "A fetch with read_committed returns aborted transactions even if its limit leaves no room for records.", Refs: []string{"KIP-98"}, Run: scenario.ByBoth(abortedWithoutRecords)}, // Found by differential testing against Kafka.
 }
 
-func committedReaders(p *scenario.Transactor) {
+func fetchWithReadCommitted(p *scenario.Transactor) {
 	t, topic := p.T, p.T.Topic(1)
 	p.Write(topic, 5, 0)
 	scenario.Equal(t, "offset of a plain record", t.Append(topic, scenario.PlainBatch("plain")), 5)
@@ -34,7 +34,7 @@ func committedReaders(p *scenario.Transactor) {
 	aborted := scenario.One(t, "aborted transactions", got.AbortedTransactions)
 	scenario.Equal(t, "aborted producer", aborted.ProducerID, id)
 	scenario.Equal(t, "first aborted offset", aborted.FirstOffset, 0)
-	var visible []int64 // Filtered as clients do.
+	var visible []int64 // The offsets that a read_committed consumer sees.
 	for _, b := range t.Batches(got.RecordBatches) {
 		switch {
 		case b.Attrs&scenario.AttrControl != 0:

@@ -5,8 +5,8 @@
 // and every partition of a subscribed topic goes to exactly one subscriber. Begin with
 // Uniform, Kafka's default.
 //
-// Not here: when a group gets a new assignment, and how its members reach it (package
-// group). No assignor of Kafka 4.2 uses racks; a change of racks only makes the group
+// Package group decides when a group gets a new assignment, and how the members move to that
+// assignment. No assignor of Kafka 4.2 uses racks; a change of racks only makes the group
 // compute a new assignment.
 package assign
 
@@ -125,8 +125,8 @@ func ByName(name string) (Assignor, bool) {
 	return nil, false
 }
 
-// sameTopics reports whether all members subscribe to the same topics.
-func (g Group) sameTopics() bool {
+// allSubscribeToSameTopics reports whether all members subscribe to the same topics.
+func (g Group) allSubscribeToSameTopics() bool {
 	if len(g.Members) == 0 {
 		return true
 	}
@@ -142,8 +142,9 @@ func (g Group) sameTopics() bool {
 	return true
 }
 
-// byID lists the members by id, so that the result does not depend on their order.
-func (g Group) byID() []Member {
+// membersSortedByID returns the members sorted by id, so that the assignment does not depend on their input
+// order.
+func (g Group) membersSortedByID() []Member {
 	return slices.SortedFunc(slices.Values(g.Members), func(a, b Member) int {
 		switch {
 		case a.ID < b.ID:

@@ -10,24 +10,25 @@ import (
 // after one or two.
 const balanceRounds = 16
 
-// mixedState is the state of uniformMixed. Members are represented by their index, by id.
+// mixedState is the working state of uniformMixed. A member is represented by its index in
+// members, which is sorted by id.
 type mixedState struct {
 	counts  map[TopicID]int32
 	members []Member
 	readers map[TopicID][]int // The subscribers of each topic.
-	owners  map[TopicID][]int // The owner of each partition, or nobody.
+	owners  map[TopicID][]int // The member assigned to each partition, or nobody (-1).
 	load    []int             // The number of partitions of each member.
 }
 
 const nobody = -1
 
-// uniformMixed computes the assignment if members subscribe to different topics. Each
-// member keeps the partitions to whose topics it still subscribes. The others go to the
-// subscriber with the fewest partitions. Then partitions move from members with many to
-// members with few, topic by topic, until that no longer improves the balance.
+// uniformMixed computes the assignment when members subscribe to different topics. Each member
+// keeps its partitions of the topics that it still subscribes to. Each remaining partition
+// goes to the subscriber with the fewest partitions. Then partitions move from the most loaded
+// to the least loaded members, topic by topic, until the balance no longer improves.
 func uniformMixed(g Group) map[string]Partitions {
-	b := newMixed(g)
-	topics := b.inOrder()
+	b := newMixedState(g)
+	topics := b.topicsMostConstrainedFirst()
 	for _, topic := range topics {
 		b.assignUnowned(topic)
 	}
@@ -45,9 +46,9 @@ func uniformMixed(g Group) map[string]Partitions {
 	return b.result()
 }
 
-func newMixed(g Group) *mixedState {
+func newMixedState(g Group) *mixedState {
 	b := &mixedState{
-		counts: g.Counts, members: g.byID(),
+		counts: g.Counts, members: g.membersSortedByID(),
 		readers: make(map[TopicID][]int), owners: make(map[TopicID][]int),
 		load: make([]int, len(g.Members)),
 	}
@@ -62,7 +63,7 @@ func newMixed(g Group) *mixedState {
 		b.owners[topic] = slices.Repeat([]int{nobody}, int(b.counts[topic]))
 	}
 	for i, m := range b.members {
-		topics := subscribed(m.Topics)
+		topics := topicSet(m.Topics)
 		for topic, list := range m.Assigned {
 			owners := b.owners[topic]
 			for _, n := range list {
@@ -76,9 +77,9 @@ func newMixed(g Group) *mixedState {
 	return b
 }
 
-// inOrder lists the topics that leave the least choice first: those with the most
-// partitions per subscriber, then those with the fewest subscribers.
-func (b *mixedState) inOrder() []TopicID {
+// topicsMostConstrainedFirst returns the topics with the most constrained first: sorted by most partitions per
+// subscriber, then by fewest subscribers.
+func (b *mixedState) topicsMostConstrainedFirst() []TopicID {
 	topics := sortedTopicIDs(func(yield func(TopicID) bool) {
 		for topic := range b.readers {
 			if !yield(topic) {
@@ -106,7 +107,7 @@ func (b *mixedState) leastLoaded(topic TopicID) int {
 
 // assignUnowned assigns the partitions of a topic that have no owner.
 func (b *mixedState) assignUnowned(topic TopicID) {
-	queue := &byLoad{members: slices.Clone(b.readers[topic]), load: b.load}
+	queue := &memberLoadHeap{members: slices.Clone(b.readers[topic]), load: b.load}
 	heap.Init(queue)
 	for n, owner := range b.owners[topic] {
 		if owner == nobody {
@@ -118,21 +119,21 @@ func (b *mixedState) assignUnowned(topic TopicID) {
 	}
 }
 
-// byLoad is a heap of members with the least loaded one at the top; the first one if
-// there are several.
-type byLoad struct {
+// memberLoadHeap is a min-heap of members, ordered by their number of partitions. Ties go to the lower
+// member index.
+type memberLoadHeap struct {
 	members []int
 	load    []int
 }
 
-func (q *byLoad) Len() int      { return len(q.members) }
-func (q *byLoad) Swap(i, j int) { q.members[i], q.members[j] = q.members[j], q.members[i] }
+func (q *memberLoadHeap) Len() int      { return len(q.members) }
+func (q *memberLoadHeap) Swap(i, j int) { q.members[i], q.members[j] = q.members[j], q.members[i] }
 
 // Push and Pop implement heap.Interface. The heap never grows or shrinks.
-func (q *byLoad) Push(any) {}
-func (q *byLoad) Pop() any { return nil }
+func (q *memberLoadHeap) Push(any) {}
+func (q *memberLoadHeap) Pop() any { return nil }
 
-func (q *byLoad) Less(i, j int) bool {
+func (q *memberLoadHeap) Less(i, j int) bool {
 	m, n := q.members[i], q.members[j]
 	return cmp.Or(cmp.Compare(q.load[m], q.load[n]), cmp.Compare(m, n)) < 0
 }

@@ -24,7 +24,7 @@ func Range(g Group) map[string]Partitions {
 	})
 	readers := make(map[TopicID]int32)
 	for _, m := range members {
-		for topic := range subscribed(m.Topics) {
+		for topic := range topicSet(m.Topics) {
 			readers[topic]++
 		}
 	}

@@ -7,22 +7,23 @@ func Uniform(g Group) map[string]Partitions {
 	if len(g.Members) == 0 {
 		return nil
 	}
-	if g.sameTopics() {
-		return uniformAlike(g)
+	if g.allSubscribeToSameTopics() {
+		return uniformSameTopics(g)
 	}
 	return uniformMixed(g)
 }
 
-// quota is a member with room for more partitions.
-type quota struct {
+// memberQuota records how many more partitions a member can be assigned.
+type memberQuota struct {
 	member string
 	room   int
 }
 
-// uniformAlike computes the assignment if all members subscribe to the same topics. Each
-// keeps its partitions up to its share, and the others go to members with less.
-func uniformAlike(g Group) map[string]Partitions {
-	members := g.byID()
+// uniformSameTopics computes the assignment when all members subscribe to the same topics. Each
+// member keeps its current partitions up to its fair share. The remaining partitions go to
+// members that are below their share.
+func uniformSameTopics(g Group) map[string]Partitions {
+	members := g.membersSortedByID()
 	topics := sortedTopicIDs(func(yield func(TopicID) bool) {
 		for _, id := range members[0].Topics {
 			if !yield(id) {
@@ -42,17 +43,17 @@ func uniformAlike(g Group) map[string]Partitions {
 		return a.out
 	}
 	for i, m := range members {
-		a.keepOwned(m, g.Counts, subscribed(topics), len(members)-i)
+		a.keepOwned(m, g.Counts, topicSet(topics), len(members)-i)
 	}
 	a.assignRest(topics, g.Counts)
 	return a.out
 }
 
-// uniformState is the state of uniformAlike.
+// uniformState is the working state of uniformSameTopics.
 type uniformState struct {
 	share  int // The number of partitions for each member.
-	larger int // The number of members, of those not handled yet, that get one more.
-	room   []quota
+	larger int // How many of the remaining members get one extra partition.
+	room   []memberQuota
 	out    map[string]Partitions
 	taken  Partitions
 }
@@ -70,8 +71,8 @@ func (a *uniformState) keepOwned(m Member, counts map[TopicID]int32, topics map[
 			continue
 		}
 		for _, n := range m.Assigned[topic] {
-			// Another member may have the partition in its target too; the first one
-			// keeps it.
+			// If the previous target assignment lists a partition for several members, the
+			// first member keeps the partition.
 			if room == 0 || n >= counts[topic] || a.taken.Has(topic, n) {
 				continue
 			}
@@ -90,7 +91,7 @@ func (a *uniformState) keepOwned(m Member, counts map[TopicID]int32, topics map[
 		a.larger--
 	}
 	if room > 0 {
-		a.room = append(a.room, quota{m.ID, room})
+		a.room = append(a.room, memberQuota{m.ID, room})
 	}
 	a.out[m.ID] = kept
 }
@@ -114,7 +115,7 @@ func (a *uniformState) assignRest(topics []TopicID, counts map[TopicID]int32) {
 	}
 }
 
-func subscribed(topics []TopicID) map[TopicID]bool {
+func topicSet(topics []TopicID) map[TopicID]bool {
 	set := make(map[TopicID]bool, len(topics))
 	for _, id := range topics {
 		set[id] = true

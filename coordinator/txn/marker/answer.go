@@ -8,18 +8,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// outcome is the meaning of an error code for a marker.
+// outcome says what to do with a marker after its WriteTxnMarkers error code is received.
 type outcome int8
 
 const (
-	markerDone     outcome = iota // It is written or not needed.
+	markerDone     outcome = iota // The marker is written or not needed.
 	markerRetry                   // Retry: it may succeed later, or on another broker.
-	markerRejected                // Give up: a newer coordinator or producer has the partition.
+	markerRejected                // Give up: fenced by a newer coordinator or producer.
 )
 
-// outcomeOf classifies error codes as Kafka does. Unknown codes are retried, because no
+// classifyErrorCode classifies error codes as Kafka does. Unknown codes are retried, because no
 // marker may get lost.
-func outcomeOf(code int16) outcome {
+func classifyErrorCode(code int16) outcome {
 	switch code {
 	case 0,
 		// The partition does not support transactions, so it contains none.
@@ -46,24 +46,25 @@ func (s *Sender) onResponse(now time.Time, a Answered) {
 	}
 	delete(s.requests, a.Request)
 	s.brokers[f.broker].inFlight--
-	codes := codesOf(a.Response)
+	codes := errorCodesByMarker(a.Response)
 	for _, it := range f.items {
-		if s.isCurrent(it.job) {
-			s.applyCodes(now, f.broker, it, codes)
+		if s.isJobCurrent(it.job) {
+			s.handleErrorCodes(now, f.broker, it, codes)
 		}
 	}
 }
 
-// applyCodes handles the error codes of one item.
-func (s *Sender) applyCodes(now time.Time, broker int32, it item, codes map[markerKey]int16) {
+// handleErrorCodes handles the error codes that a broker returned for the partitions of one
+// transaction.
+func (s *Sender) handleErrorCodes(now time.Time, broker int32, it item, codes map[markerKey]int16) {
 	m := &it.job.Markers
 	var retry []partition
 	for _, p := range it.partitions {
 		code, ok := codes[markerKey{m.ProducerID, p}]
 		switch {
-		case !ok, outcomeOf(code) == markerRetry:
+		case !ok, classifyErrorCode(code) == markerRetry:
 			retry = append(retry, p)
-		case outcomeOf(code) == markerDone:
+		case classifyErrorCode(code) == markerDone:
 			delete(it.job.left, p)
 		default:
 			// Only a newer coordinator can complete this transaction.
@@ -78,10 +79,10 @@ func (s *Sender) applyCodes(now time.Time, broker int32, it item, codes map[mark
 	if len(retry) > 0 {
 		s.retries = append(s.retries, delayedItem{now.Add(s.cfg.Retry), item{it.job, retry}})
 	}
-	s.finish(it.job)
+	s.finishJobIfDone(it.job)
 }
 
-func codesOf(resp *kmsg.WriteTxnMarkersResponse) map[markerKey]int16 {
+func errorCodesByMarker(resp *kmsg.WriteTxnMarkersResponse) map[markerKey]int16 {
 	if resp == nil {
 		return nil
 	}

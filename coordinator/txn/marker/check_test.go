@@ -6,7 +6,7 @@ import "fmt"
 func (s *Sender) check() error {
 	places := make(map[*job]map[partition]int)
 	count := func(it item) {
-		if !s.isCurrent(it.job) {
+		if !s.isJobCurrent(it.job) {
 			return
 		}
 		if places[it.job] == nil {

@@ -6,6 +6,6 @@
 //
 // Begin with sender.go, then answer.go.
 //
-// Not here: which markers have to be written (package txn), and connections (package
-// broker).
+// Package txn decides which markers have to be written, and package broker manages the
+// connections.
 package marker

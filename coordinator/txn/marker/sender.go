@@ -12,9 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn"
 )
 
-// Owed tells the sender to write Markers for the coordinator of a partition of
-// __transaction_state, which was elected in the given epoch. It replaces earlier markers
-// of the same transactional id.
+// Owed tells the sender to write a transaction's Markers. Partition is the coordinator's
+// partition of __transaction_state, and Epoch is the coordinator epoch. The event replaces
+// earlier markers of the same transactional id.
 type Owed struct {
 	Partition int32
 	Epoch     int32
@@ -28,8 +28,8 @@ type Resigned struct {
 	Epoch     int32
 }
 
-// Answered is the response to a Request. A nil Response means that there is none, and
-// that the markers may or may not be written.
+// Answered reports the response to a Request. Response is nil if no response arrived; the
+// markers may or may not be written in that case.
 type Answered struct {
 	Request  uint64
 	Response *kmsg.WriteTxnMarkersResponse
@@ -55,12 +55,12 @@ type Done struct {
 	Written   txn.Written
 }
 
-// Effects are the results of a step.
+// Effects are the actions that the caller must perform after Sender.Step returns.
 type Effects struct {
 	Requests []Request
 	Done     []Done
-	// Wake is the time at which the caller must send Due; zero is never. It replaces the
-	// time from the step before.
+	// Wake is the time at which the caller must pass a Due event to Step; zero means never. It
+	// replaces the time that the previous Step returned.
 	Wake time.Time
 }
 
@@ -70,14 +70,15 @@ type Config struct {
 	// moment. ok is false if the partition does not exist: its topic was deleted, and no
 	// marker is needed.
 	Leader func(topic string, partition int32) (broker int32, ok bool)
-	// Retry is how long a failed marker waits, unless leaders change before. Default 100
-	// ms. Kafka retries at once.
+	// Retry is the delay before a failed marker is sent again. A leader change ends the delay
+	// early. Default 100 ms. Kafka retries immediately.
 	Retry time.Duration
-	// RequestPartitions is the most partitions in one request. Default 5000, which stays
-	// far below the largest request.
+	// RequestPartitions is the maximum number of partitions in one request. Default 5000,
+	// which keeps requests far below the size limit.
 	RequestPartitions int
-	// InFlight is the most open requests to one broker. Default 5. Each request waits for
-	// replication, and with only one, new markers would wait twice.
+	// InFlight is the maximum number of in-flight requests to one broker. Default 5. With a
+	// limit of 1, new markers would wait for replication twice: for the previous request and
+	// then for their own.
 	InFlight int
 	// Logger logs what happens to markers. Default: nothing is logged.
 	Logger *slog.Logger
@@ -95,7 +96,7 @@ type Sender struct {
 	cfg      Config
 	jobs     map[jobKey]*job
 	brokers  map[int32]*broker
-	requests map[uint64]*openRequest
+	requests map[uint64]*inFlightRequest
 	lastID   uint64
 	// retries holds the markers that wait for a retry, sorted by time.
 	retries []delayedItem
@@ -119,8 +120,8 @@ type partition struct {
 	n     int32
 }
 
-// item holds some partitions of a job. Items of a job that was replaced or dropped stay
-// in their queues and are skipped there.
+// item is a queue entry with some of the partitions that need a transaction's marker. If its
+// job is replaced or dropped, the entry stays in the queue and is skipped later.
 type item struct {
 	job        *job
 	partitions []partition
@@ -131,7 +132,7 @@ type broker struct {
 	queue    []item
 }
 
-type openRequest struct {
+type inFlightRequest struct {
 	broker int32
 	items  []item
 }
@@ -159,7 +160,7 @@ func New(cfg Config) *Sender {
 		cfg:      cfg,
 		jobs:     make(map[jobKey]*job),
 		brokers:  make(map[int32]*broker),
-		requests: make(map[uint64]*openRequest),
+		requests: make(map[uint64]*inFlightRequest),
 	}
 }
 
@@ -193,7 +194,8 @@ func (s *Sender) Step(now time.Time, event any) Effects {
 // Waiting returns the number of transactions with outstanding markers.
 func (s *Sender) Waiting() int { return len(s.jobs) }
 
-// addJob adds a job. It ignores markers of an earlier election.
+// addJob starts sending a transaction's markers, unless a job from a newer coordinator epoch
+// exists for the same transactional id.
 func (s *Sender) addJob(now time.Time, o Owed) {
 	key := jobKey{o.Partition, o.Markers.TransactionalID}
 	if old := s.jobs[key]; old != nil && old.Epoch > o.Epoch {
@@ -212,15 +214,15 @@ func (s *Sender) addJob(now time.Time, o Owed) {
 	s.route(now, all)
 }
 
-// isCurrent reports whether the job was neither replaced nor dropped.
-func (s *Sender) isCurrent(j *job) bool {
+// isJobCurrent reports whether the job was neither replaced nor dropped.
+func (s *Sender) isJobCurrent(j *job) bool {
 	return s.jobs[jobKey{j.Partition, j.Markers.TransactionalID}] == j
 }
 
 // route adds an item's partitions to the queues of their leaders. Partitions without a
 // leader wait for a retry, and deleted ones need no marker.
 func (s *Sender) route(now time.Time, it item) {
-	if !s.isCurrent(it.job) {
+	if !s.isJobCurrent(it.job) {
 		return
 	}
 	byLeader := make(map[int32][]partition)
@@ -247,12 +249,12 @@ func (s *Sender) route(now time.Time, it item) {
 		}
 		b.queue = append(b.queue, part)
 	}
-	s.finish(it.job)
+	s.finishJobIfDone(it.job)
 }
 
-// finish reports a job as done if no partition is left.
-func (s *Sender) finish(j *job) {
-	if len(j.left) > 0 || !s.isCurrent(j) {
+// finishJobIfDone reports a job as done if none of its partitions still needs a marker.
+func (s *Sender) finishJobIfDone(j *job) {
+	if len(j.left) > 0 || !s.isJobCurrent(j) {
 		return
 	}
 	m := &j.Markers
@@ -263,15 +265,15 @@ func (s *Sender) finish(j *job) {
 	})
 }
 
-// reroute takes markers out of open requests to brokers that no longer lead the partitions, and
-// sends them to the new leaders. A broker that hangs would delay them until the request's time
-// limit. Writing a marker twice does no harm.
+// reroute resends in-flight markers to the new leader if their partition's leader has changed.
+// Otherwise an unresponsive old leader would delay the markers until the request times out.
+// Writing a marker twice does no harm.
 func (s *Sender) reroute(now time.Time) {
 	for _, id := range slices.Sorted(maps.Keys(s.requests)) {
 		r := s.requests[id]
 		for i := range r.items {
 			it := &r.items[i]
-			if !s.isCurrent(it.job) {
+			if !s.isJobCurrent(it.job) {
 				continue
 			}
 			var stay, moved []partition
@@ -290,7 +292,8 @@ func (s *Sender) reroute(now time.Time) {
 	}
 }
 
-// retry routes the waiting items for which ready returns true.
+// retry moves the delayed markers for which ready returns true back to the queues of their
+// partition leaders.
 func (s *Sender) retry(now time.Time, ready func(delayedItem) bool) {
 	n := 0
 	for n < len(s.retries) && ready(s.retries[n]) {
@@ -303,7 +306,8 @@ func (s *Sender) retry(now time.Time, ready func(delayedItem) bool) {
 	}
 }
 
-// makeRequests turns queues into requests, up to the limit of open requests.
+// makeRequests builds requests from each broker's queued markers, up to the limit of in-flight
+// requests.
 func (s *Sender) makeRequests() {
 	for _, id := range slices.Sorted(maps.Keys(s.brokers)) {
 		b := s.brokers[id]
@@ -314,8 +318,8 @@ func (s *Sender) makeRequests() {
 			}
 			s.lastID++
 			b.inFlight++
-			s.requests[s.lastID] = &openRequest{id, items}
-			s.eff.Requests = append(s.eff.Requests, Request{ID: s.lastID, Broker: id, Body: body(items)})
+			s.requests[s.lastID] = &inFlightRequest{id, items}
+			s.eff.Requests = append(s.eff.Requests, Request{ID: s.lastID, Broker: id, Body: buildRequest(items)})
 		}
 		if b.inFlight == 0 && len(b.queue) == 0 {
 			delete(s.brokers, id)
@@ -323,12 +327,12 @@ func (s *Sender) makeRequests() {
 	}
 }
 
-// takePartitions removes the partitions of one request from a queue.
+// takePartitions dequeues as many partitions from the broker's queue as fit in one request.
 func (s *Sender) takePartitions(b *broker) (items []item) {
 	room := s.cfg.RequestPartitions
 	for room > 0 && len(b.queue) > 0 {
 		it := b.queue[0]
-		if !s.isCurrent(it.job) {
+		if !s.isJobCurrent(it.job) {
 			b.queue = b.queue[1:]
 			continue
 		}
@@ -347,9 +351,9 @@ func (s *Sender) takePartitions(b *broker) (items []item) {
 	return items
 }
 
-// body returns the request for some items. The connection chooses the version. Versions
-// below 2 have no field for the version of transactions.
-func body(items []item) *kmsg.WriteTxnMarkersRequest {
+// buildRequest builds the WriteTxnMarkers request for items. The connection chooses the request
+// version. Versions below 2 have no field for the transaction protocol version.
+func buildRequest(items []item) *kmsg.WriteTxnMarkersRequest {
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.Version = 2
 	for _, it := range items {

@@ -1,4 +1,3 @@
-// Package suite has tests alone: they play the compatibility suite (package compat) and
-// its random requests (compat/differential) against brokers in the test's process, and
-// check the reports.
+// Package suite contains only tests. They run the compatibility suite (package compat) and its
+// random requests (compat/differential) against in-process brokers, and check the reports.
 package suite

@@ -23,9 +23,9 @@ import (
 
 // Error describes a damaged file.
 type Error struct {
-	Path   string // Empty if the bytes are not from a file.
-	Line   int    // From 1; 0 if the error is not in one line.
-	Text   string // The line.
+	Path   string // Empty if the data was not read from a file.
+	Line   int    // 1-based; 0 if the error concerns no single line.
+	Text   string // Content of the damaged line.
 	Reason string
 }
 
@@ -36,14 +36,14 @@ func (e *Error) Error() string {
 		b.WriteString(" " + e.Path)
 	}
 	if e.Line > 0 {
-		fmt.Fprintf(&b, ", line %d %q", e.Line, shorten(e.Text))
+		fmt.Fprintf(&b, ", line %d %q", e.Line, shortenLine(e.Text))
 	}
 	b.WriteString(": " + e.Reason)
 	return b.String()
 }
 
-// shorten limits the length of a line in an error.
-func shorten(text string) string {
+// shortenLine truncates a long line for use in an error message.
+func shortenLine(text string) string {
 	const maxBytes = 80
 	if len(text) <= maxBytes {
 		return text
@@ -53,7 +53,7 @@ func shorten(text string) string {
 
 // VersionError means that a file has an unknown version.
 type VersionError struct {
-	Path    string // Empty if the bytes are not from a file.
+	Path    string // Empty if the data was not read from a file.
 	Version int
 	Max     int // Newest known version.
 }
@@ -66,8 +66,8 @@ func (e *VersionError) Error() string {
 	return fmt.Sprintf("%s has version %d, the newest known here is %d: it was written by a newer release, use that one", path, e.Version, e.Max)
 }
 
-// inFile adds the path to an error of a Decode function.
-func inFile(path string, err error) error {
+// addPathToError adds the file's path to an error returned by a Decode function.
+func addPathToError(path string, err error) error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		e.Path = path
 	}
@@ -85,10 +85,10 @@ func read[T any](fsys vfs.FS, path string, decode func([]byte) (T, error)) (T, e
 		return none, err
 	}
 	v, err := decode(data)
-	return v, inFile(path, err)
+	return v, addPathToError(path, err)
 }
 
-// readIfExists is read, but a missing file is the zero value.
+// readIfExists is like read, but returns the zero value and no error if the file is missing.
 func readIfExists[T any](fsys vfs.FS, path string, decode func([]byte) (T, error)) (T, error) {
 	v, err := read(fsys, path, decode)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -108,9 +108,9 @@ func encodeList[T any](entries []T, line func([]byte, T) []byte) []byte {
 	return b
 }
 
-// decodeList decodes what encodeList returns. parse gets the fields of a line and returns what
-// is wrong with them, or "". As in Kafka, an empty file and a file with only a version have no
-// entries.
+// decodeList decodes the format written by encodeList. It calls parse with the fields of each
+// line; parse returns the reason why they are invalid, or "". As in Kafka, an empty file and a
+// file with only a version have no entries.
 func decodeList(data []byte, fields int, parse func([]string) (reason string)) error {
 	const version = 0
 	lines := splitLines(data)
@@ -146,7 +146,7 @@ func decodeList(data []byte, fields int, parse func([]string) (reason string)) e
 	return nil
 }
 
-// splitLines splits text at LF or CRLF. The last line may have no end.
+// splitLines splits text at LF or CRLF. The last line does not need a line ending.
 func splitLines(data []byte) []string {
 	list := slices.Collect(strings.Lines(string(data)))
 	for i, line := range list {

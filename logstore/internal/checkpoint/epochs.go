@@ -18,15 +18,17 @@ type Epoch struct {
 }
 
 // Epochs are the leader epochs of a log, oldest first. Epochs and start offsets strictly
-// increase. Replicas compare them to find where their logs diverge (KIP-101, KIP-279). Only the
-// log's owner may call methods that change them; readers use a Clone.
+// increase. Replicas compare them to find where their logs diverge (KIP-101, KIP-279). Only
+// the goroutine that writes the log may modify them; readers use a Clone.
 type Epochs []Epoch
 
-// Assign sets the epoch of the record at start. It removes newer epochs and epochs that begin
-// above start, because they contradict it. It reports whether anything changed.
+// Assign sets the leader epoch of the record at offset start. It removes newer epochs and
+// epochs that begin above start, because they conflict with the new entry. It reports whether
+// anything changed.
 //
-// Unlike Kafka it keeps the start offset of an epoch that is already there. Kafka would move it
-// if a newer epoch had to be removed, and the epochs before it would seem to end there.
+// If the epoch is already in the list, Assign keeps its start offset. Kafka instead moves the
+// start offset if it has to remove a newer epoch, so that the earlier epochs seem to end at
+// the moved offset.
 func (e *Epochs) Assign(epoch int32, start int64) (changed bool) {
 	keep := len(*e)
 	for keep > 0 && ((*e)[keep-1].Epoch > epoch || (*e)[keep-1].Start > start) {
@@ -114,8 +116,8 @@ func EncodeEpochs(epochs Epochs) []byte {
 	})
 }
 
-// DecodeEpochs decodes a leader epoch file. Like Kafka it drops lines that contradict later
-// ones.
+// DecodeEpochs decodes a leader epoch file. Like Kafka, it drops an entry if a later entry
+// conflicts with it.
 func DecodeEpochs(data []byte) (epochs Epochs, err error) {
 	err = decodeList(data, 2, func(f []string) string {
 		epoch, err := strconv.ParseInt(f[0], 10, 32)

@@ -15,13 +15,13 @@ import (
 // MetaProperties is the file with the ids of the cluster, the node and the data directory.
 const MetaProperties = "meta.properties"
 
-// metaVersion is the version that Format writes.
+// metaVersion is the version of meta.properties that is written when a directory is formatted.
 const metaVersion = 1
 
 // Meta is the content of meta.properties.
 type Meta struct {
-	// Version is 1, or 0 from ZooKeeper brokers. In version 0 cluster and node may be missing,
-	// and the node is called broker.
+	// Version is 1, or 0 if a ZooKeeper-mode broker wrote the file. In version 0 the cluster
+	// id and node id may be missing, and the key of the node id is broker.id.
 	Version   int
 	ClusterID string   // Empty if missing.
 	NodeID    int32    // -1 if missing.
@@ -72,8 +72,8 @@ func EncodeMeta(m Meta) []byte {
 	return escapeNonASCII(b.String())
 }
 
-// escapeNonASCII replaces non-ASCII characters by Java's escapes. The library writes some of
-// them as UTF-8, which Java would read as two characters.
+// escapeNonASCII replaces non-ASCII characters with Java's \uXXXX escapes. The properties
+// library writes some of these characters as UTF-8, which Java would read as two characters.
 func escapeNonASCII(text string) []byte {
 	var b []byte
 	for _, r := range text {
@@ -99,7 +99,7 @@ func DecodeMeta(data []byte) (Meta, error) {
 	}
 	version, err := strconv.ParseInt(strings.TrimSpace(text), 10, 32)
 	if err != nil || version < 0 {
-		return Meta{}, badKey(data, keyVersion, text, "not a number from 0 on")
+		return Meta{}, invalidValueError(data, keyVersion, text, "not a number from 0 on")
 	}
 	if version > metaVersion {
 		return Meta{}, &VersionError{Version: int(version), Max: metaVersion}
@@ -116,7 +116,7 @@ func DecodeMeta(data []byte) (Meta, error) {
 	if text, ok := p.Get(node); ok {
 		id, err := strconv.ParseInt(text, 10, 32)
 		if err != nil || id < 0 {
-			return Meta{}, badKey(data, node, text, "not a number from 0 on")
+			return Meta{}, invalidValueError(data, node, text, "not a number from 0 on")
 		}
 		m.NodeID = int32(id)
 	} else if version > 0 {
@@ -124,15 +124,16 @@ func DecodeMeta(data []byte) (Meta, error) {
 	}
 	if text, ok := p.Get(keyDirectory); ok {
 		if m.Directory, err = ParseID(text); err != nil {
-			return Meta{}, badKey(data, keyDirectory, text, "not 22 characters of URL-safe base64")
+			return Meta{}, invalidValueError(data, keyDirectory, text, "not 22 characters of URL-safe base64")
 		}
 	}
 	return m, nil
 }
 
-// badKey returns an error with the line that sets a key, if it finds the line.
-func badKey(data []byte, key, value, reason string) error {
-	e := &Error{Reason: fmt.Sprintf("%s=%s is %s", key, shorten(value), reason)}
+// invalidValueError returns the error for a key with an invalid value. The error includes the line that
+// sets the key, if that line is found.
+func invalidValueError(data []byte, key, value, reason string) error {
+	e := &Error{Reason: fmt.Sprintf("%s=%s is %s", key, shortenLine(value), reason)}
 	for i, line := range splitLines(data) {
 		if strings.HasPrefix(strings.TrimSpace(line), key) {
 			e.Line, e.Text = i+1, line

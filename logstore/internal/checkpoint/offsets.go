@@ -30,8 +30,8 @@ func EncodeOffsets(offsets []Offset) []byte {
 	})
 }
 
-// DecodeOffsets decodes an offset checkpoint. If a partition has two lines, it returns both; as
-// in Kafka the later one counts.
+// DecodeOffsets decodes an offset checkpoint. If a partition has two lines, it returns both;
+// as in Kafka, the later line takes precedence.
 func DecodeOffsets(data []byte) (offsets []Offset, err error) {
 	err = decodeList(data, 3, func(f []string) string {
 		partition, err := strconv.ParseInt(f[1], 10, 32)

@@ -12,7 +12,7 @@ import (
 // PartitionMetadata is the file with the topic id in a partition's directory.
 const PartitionMetadata = "partition.metadata"
 
-// colon separates name and value.
+// colon matches the separator between key and value in partition.metadata.
 var colon = regexp.MustCompile(`:\s+`)
 
 // EncodeTopicID returns the content of partition.metadata.
@@ -20,8 +20,8 @@ func EncodeTopicID(id [16]byte) []byte {
 	return fmt.Appendf(nil, "version: 0\ntopic_id: %s", FormatID(id))
 }
 
-// DecodeTopicID decodes partition.metadata. Like Kafka it also reads newer versions, which keep
-// these two lines.
+// DecodeTopicID decodes partition.metadata. Like Kafka, it also accepts newer versions,
+// because they still begin with the version and topic_id lines.
 func DecodeTopicID(data []byte) (id [16]byte, err error) {
 	value := func(n int) (text, v string, err error) {
 		all := splitLines(data)

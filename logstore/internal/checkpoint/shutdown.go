@@ -14,19 +14,20 @@ import (
 // durable when the broker stopped.
 const CleanShutdown = ".kafka_cleanshutdown"
 
-// shutdownContent is the content. As in Kafka, unknown fields are ignored.
+// shutdownContent is the JSON content of the clean shutdown file. As in Kafka, unknown fields
+// are ignored.
 type shutdownContent struct {
 	Version     int    `json:"version"`
 	BrokerEpoch *int64 `json:"brokerEpoch"`
 }
 
-// EncodeCleanShutdown returns the content, version 0.
+// EncodeCleanShutdown returns the content of a clean shutdown file of version 0.
 func EncodeCleanShutdown(brokerEpoch int64) []byte {
 	return fmt.Appendf(nil, `{"version":0,"brokerEpoch":%d}`, brokerEpoch)
 }
 
-// DecodeCleanShutdown returns the broker epoch at the stop (KIP-966). Before 4.0 Kafka wrote an
-// empty file. That is an *Error, but the shutdown was clean.
+// DecodeCleanShutdown returns the broker epoch recorded at shutdown (KIP-966). Kafka before
+// 4.0 wrote an empty file; decoding it returns an *Error, although the shutdown was clean.
 func DecodeCleanShutdown(data []byte) (brokerEpoch int64, err error) {
 	var c shutdownContent
 	if err := json.Unmarshal(data, &c); err != nil {
@@ -59,8 +60,8 @@ func TakeCleanShutdown(fsys vfs.FS, dir string) (brokerEpoch int64, clean bool, 
 	return brokerEpoch, true, nil
 }
 
-// WriteCleanShutdown writes the clean shutdown file. Everything else in the directory must be
-// durable before.
+// WriteCleanShutdown writes the clean shutdown file. The caller must first make everything
+// else in the directory durable.
 func WriteCleanShutdown(fsys vfs.FS, dir string, brokerEpoch int64) error {
 	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, CleanShutdown), EncodeCleanShutdown(brokerEpoch))
 }

@@ -8,5 +8,5 @@ func Memory(sizeBytes int) (bytes []byte, free func()) {
 	if err != nil {
 		return make([]byte, sizeBytes), func() {}
 	}
-	return bytes, func() { _ = unmapFile(bytes) } // Cannot fail for a mapping.
+	return bytes, func() { _ = unmapFile(bytes) } // Unmapping a valid mapping cannot fail.
 }

@@ -20,7 +20,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// closed is set in Map.state by Close. The lower bits count the pins.
+// closed is the bit that Close sets in Map.state. The lower bits hold the number of active Pin
+// calls.
 const closed = int64(1) << 62
 
 // Map is a mapping of a file from its beginning. Any goroutine may call its methods.
@@ -30,8 +31,8 @@ type Map struct {
 }
 
 // Open maps the first size bytes of a file, which may be closed afterwards. The file may be
-// shorter and grow later, but the bytes behind its end must not be used before that. If the
-// file or the system does not support mappings, the error wraps errors.ErrUnsupported.
+// shorter than size and grow later, but bytes past its current end must not be accessed. If
+// the file or the system does not support mappings, the error wraps errors.ErrUnsupported.
 func Open(f vfs.File, size int64) (*Map, error) {
 	fd, ok := f.Fd()
 	if !ok || !Supported {
@@ -64,7 +65,8 @@ func (m *Map) Pin() []byte {
 	}
 }
 
-// Unpin ends one Pin. The caller must not use the bytes any more.
+// Unpin releases the reference taken by Pin. The caller must not use the mapped bytes
+// afterwards.
 func (m *Map) Unpin() {
 	s := m.state.Add(-1)
 	if s&^closed == closed-1 || s < 0 {
@@ -75,7 +77,8 @@ func (m *Map) Unpin() {
 	}
 }
 
-// Close unmaps the file, or lets the last Unpin do it. Further calls do nothing.
+// Close unmaps the file. If the map is still pinned, the last Unpin unmaps it instead. Further
+// calls do nothing.
 func (m *Map) Close() {
 	for {
 		s := m.state.Load()
@@ -94,7 +97,7 @@ func (m *Map) Close() {
 // unmap runs exactly once, when the map is closed and has no pins.
 func (m *Map) unmap() {
 	if err := unmapFile(m.data); err != nil {
-		// Only a wrong address or length can fail.
+		// munmap fails only if the address or length is wrong.
 		panic(fmt.Sprintf("BUG: mmap: unmap of %d bytes: %v", len(m.data), err))
 	}
 }

@@ -51,8 +51,8 @@ func (s *Segment) Reserve(n int64) error {
 	return nil
 }
 
-// loadTimestamps loads the newest timestamp and the end of the time index, if the segment was opened
-// from disk.
+// loadTimestamps loads the segment's newest timestamp and the last time index entry. They are
+// initially unknown for a segment that was opened from disk.
 func (s *Segment) loadTimestamps() error {
 	if s.lastTime.known {
 		return nil
@@ -68,10 +68,10 @@ func (s *Segment) loadTimestamps() error {
 	return nil
 }
 
-// indexBatch adds index entries for the batch h at pos, if the interval since the last entry is long
-// enough.
+// indexBatch adds index entries for the batch h at pos, if enough bytes (index.interval.bytes)
+// were appended since the last entry.
 func (s *Segment) indexBatch(h batch.Batch, pos int64) {
-	last, ts := h.LastOffset(), newestOf(h)
+	last, ts := h.LastOffset(), maxRecordTimestamp(h)
 	if pos == 0 {
 		s.firstTime = optionalInt64{ts, true}
 	}
@@ -84,23 +84,23 @@ func (s *Segment) indexBatch(h batch.Batch, pos int64) {
 	if s.sinceEntry > s.interval {
 		var buf [offsetEntryBytes]byte
 		s.offsets.add(appendOffsetEntry(buf[:0], offsetEntry{int32(last - s.base), int32(pos)}))
-		s.noteTime(newest, newestOff)
+		s.maybeAddTimeEntry(newest, newestOff)
 		s.sinceEntry = 0
 	}
 	s.sinceEntry += int64(h.Size())
 }
 
-// newestOf returns the newest timestamp of the records in a batch. A batch that compaction has
+// maxRecordTimestamp returns the newest timestamp of the records in a batch. A batch that compaction has
 // emptied has none, although its header still has a timestamp.
-func newestOf(h batch.Batch) int64 {
+func maxRecordTimestamp(h batch.Batch) int64 {
 	if h.Count() == 0 {
 		return NoTimestamp
 	}
 	return h.MaxTimestamp()
 }
 
-// noteTime adds an entry to the time index if ts is newer than the last entry.
-func (s *Segment) noteTime(ts, offset int64) {
+// maybeAddTimeEntry adds an entry to the time index if ts is newer than the last entry.
+func (s *Segment) maybeAddTimeEntry(ts, offset int64) {
 	if ts <= s.lastTime.value {
 		return
 	}
@@ -109,8 +109,9 @@ func (s *Segment) noteTime(ts, offset int64) {
 	s.lastTime.value = ts
 }
 
-// writeIndexes writes the index entries collected in memory, if there are enough. It ignores
-// errors, because the entries stay in memory; Seal writes them again and reports errors.
+// writeIndexes writes the buffered index entries to their files once enough have accumulated.
+// It ignores errors, because the entries stay buffered; Seal retries the write and reports
+// errors.
 func (s *Segment) writeIndexes() {
 	if s.offsets.needsFlush() && s.offsets.flush() == nil {
 		s.dirty.Store(true)
@@ -120,9 +121,9 @@ func (s *Segment) writeIndexes() {
 	}
 }
 
-// Seal completes the index files: it adds the last entry of the time index and writes all
-// entries to disk. It is called before the segment is closed for writing and at a clean stop.
-// It may be called again.
+// Seal completes the index files: it adds the final time index entry and writes all entries to
+// disk. It is called before the segment is closed for writing and at a clean shutdown. It may
+// be called more than once.
 func (s *Segment) Seal() error {
 	if err := s.loadTimestamps(); err != nil {
 		return err
@@ -131,9 +132,9 @@ func (s *Segment) Seal() error {
 	if err != nil {
 		return err
 	}
-	s.noteTime(newest, off)
+	s.maybeAddTimeEntry(newest, off)
 	if s.reserved {
-		if err := s.cutData(s.Size()); err != nil { // Free the reserved space that was not used.
+		if err := s.truncateData(s.Size()); err != nil { // Free the reserved space that was not used.
 			return err
 		}
 		s.reserved = false
@@ -144,8 +145,8 @@ func (s *Segment) Seal() error {
 	return errors.Join(s.offsets.flush(), s.times.flush())
 }
 
-// Sync syncs the data file. With sealed it also syncs the index files, which only matter for
-// segments that a start after a crash does not scan.
+// Sync syncs the data file. If sealed is true, it also syncs the index files. That is needed
+// only for segments that crash recovery does not scan, because the scan rebuilds the indexes.
 func (s *Segment) Sync(sealed bool) error {
 	f, err := s.data.Pin(false)
 	if err != nil {
@@ -180,7 +181,7 @@ func (s *Segment) Room(last, indexBytes int64) bool {
 		return false
 	case s.offsets.count() >= indexBytes/offsetEntryBytes:
 		return false
-	case s.times.count() >= indexBytes/timeEntryBytes-1: // One entry is left for Seal.
+	case s.times.count() >= indexBytes/timeEntryBytes-1: // Reserve one entry for Seal.
 		return false
 	}
 	return true
@@ -208,14 +209,14 @@ func (s *Segment) Waited(newest int64, now time.Time) (time.Duration, error) {
 	return time.Duration(ms) * time.Millisecond, nil
 }
 
-// FirstTime returns the newest timestamp of the first batch; false if there is none. Only the
-// writer may call it.
+// FirstTime returns the maximum timestamp of the first batch, or false if there is none. Only
+// the log's writer may call it.
 func (s *Segment) FirstTime() (int64, bool, error) {
 	if s.Size() == 0 {
 		return 0, false, nil
 	}
 	if !s.firstTime.known {
-		w := s.walk(s.Size())
+		w := s.newHeaderReader(s.Size())
 		defer w.close()
 		h, err := w.header(0)
 		_, damaged := errors.AsType[*CorruptError](err)
@@ -247,13 +248,14 @@ func (s *Segment) Newest() (ts, offset int64, err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.mu.known { // Otherwise the writer has set a newer one meanwhile.
+	if !s.mu.known { // If known, the writer has set a newer timestamp in the meantime.
 		s.mu.known, s.mu.maxTS, s.mu.maxOff = true, ts, offset
 	}
 	return s.mu.maxTS, s.mu.maxOff, nil
 }
 
-// lastTimeEntry returns the last entry of the time index, or NoTimestamp and the base offset.
+// lastTimeEntry returns the last entry of the time index. If the index is empty, it returns
+// NoTimestamp and the base offset.
 func (s *Segment) lastTimeEntry() (ts, offset int64, err error) {
 	n := s.times.count()
 	if n == 0 {
@@ -267,7 +269,7 @@ func (s *Segment) lastTimeEntry() (ts, offset int64, err error) {
 	return e.ts, s.base + int64(e.rel), nil
 }
 
-func (s *Segment) setNewest(ts, offset int64) {
+func (s *Segment) setMaxTimestamp(ts, offset int64) {
 	s.mu.Lock()
 	s.mu.known, s.mu.maxTS, s.mu.maxOff = true, ts, offset
 	s.mu.Unlock()

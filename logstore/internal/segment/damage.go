@@ -10,7 +10,7 @@ import (
 
 // Damage is a damaged range of the data file that is followed by a valid batch.
 type Damage struct {
-	CorruptError       // The position of the range, and what is wrong.
+	CorruptError       // Position of the damage and its description.
 	SizeBytes    int64 // Length of the range.
 	From, To     int64 // Offsets that may be lost: [From, To).
 }
@@ -33,13 +33,15 @@ func (s *Segment) SetHoles(holes []Hole) {
 	}
 }
 
-// cutHoles removes the holes at or above pos, where the data file was truncated.
-func (s *Segment) cutHoles(pos int64) {
+// dropDamagedRangesFrom forgets the damaged ranges at or above pos, after the data file was truncated to
+// pos.
+func (s *Segment) dropDamagedRangesFrom(pos int64) {
 	s.SetHoles(slices.DeleteFunc(slices.Clone(s.Holes()), func(h Hole) bool { return h.From >= pos }))
 }
 
-// pastHole returns the end of the hole that begins at pos. If there is none, it returns pos.
-func (s *Segment) pastHole(pos int64) int64 {
+// skipKnownDamage returns the end of the damaged range that begins at pos. If there is none, it
+// returns pos.
+func (s *Segment) skipKnownDamage(pos int64) int64 {
 	for _, h := range s.Holes() {
 		if h.From == pos {
 			return h.To
@@ -48,7 +50,7 @@ func (s *Segment) pastHole(pos int64) int64 {
 	return pos
 }
 
-// UntilHole returns the position of the next hole behind pos, or limit if that is lower.
+// UntilHole returns the start of the next damaged range after pos, or limit if that is lower.
 func (s *Segment) UntilHole(pos, limit int64) int64 {
 	for _, h := range s.Holes() {
 		if h.From > pos {
@@ -61,9 +63,9 @@ func (s *Segment) UntilHole(pos, limit int64) int64 {
 // searchWindowBytes is how much of a damaged file is read at once.
 const searchWindowBytes = 64 << 10
 
-// nextValid returns the position of the first valid batch behind the damaged one at pos. The
-// batch must end at or below position size and begin at or above offset from.
-func (s *Segment) nextValid(r *reader, pos, size, from int64) (at int64, ok bool, err error) {
+// findNextValidBatch returns the position of the first valid batch after the damaged batch at pos. It
+// accepts only a batch that ends within the first size bytes and whose base offset is >= from.
+func (s *Segment) findNextValidBatch(r *reader, pos, size, from int64) (at int64, ok bool, err error) {
 	const atMagic = 16
 	if h, err := r.bytes(pos, batch.HeaderLen); err == nil && s.checkHeader(h, pos, size) == nil {
 		after := pos + int64(batch.Batch(h).Size()) // Correct if the length field is not damaged.
@@ -75,7 +77,7 @@ func (s *Segment) nextValid(r *reader, pos, size, from int64) (at int64, ok bool
 	for pos+batch.HeaderLen <= size {
 		window, err := r.bytes(pos, min(searchWindowBytes, size-pos))
 		if err != nil {
-			return 0, false, unlessTorn(err)
+			return 0, false, ignoreUnexpectedEOF(err)
 		}
 		i := bytes.IndexByte(window[min(atMagic, len(window)):], batch.Magic)
 		if i < 0 {
@@ -101,16 +103,17 @@ func (s *Segment) nextValid(r *reader, pos, size, from int64) (at int64, ok bool
 	return 0, false, nil
 }
 
-// skipDamage returns the position of the next valid batch after reading a batch at pos failed
-// with why. If there is none below limit, it returns why, and the reader continues with the
-// next segment. It reports the damage unless quiet is set.
+// skipDamage returns the position of the next valid batch after a failed read at pos. The
+// parameter why is the error of that read. If there is no valid batch below limit, skipDamage
+// returns that error, and the reader continues with the next segment. It reports the damage
+// unless quiet is set.
 func (s *Segment) skipDamage(f *Handle, pos, limit, from int64, why error, quiet bool) (next int64, err error) {
 	corrupt, ok := errors.AsType[*CorruptError](why)
 	if !ok {
 		return 0, why
 	}
-	if next := s.pastHole(pos); next != pos {
-		return next, nil // The scan has reported it.
+	if next := s.skipKnownDamage(pos); next != pos {
+		return next, nil // The recovery scan already reported this damage.
 	}
 	size := s.Size()
 	r := newReader(f, pos, size)
@@ -118,7 +121,7 @@ func (s *Segment) skipDamage(f *Handle, pos, limit, from int64, why error, quiet
 	if _, why, err := s.validBatch(r, pos, size); why == nil && err == nil {
 		return limit, nil // The batch is valid, but ends above the reader's limit.
 	}
-	next, ok, err = s.nextValid(r, pos, limit, from)
+	next, ok, err = s.findNextValidBatch(r, pos, limit, from)
 	if err != nil {
 		return 0, err
 	}

@@ -11,12 +11,12 @@
 // has a timestamp and the last offset of the batch with that timestamp; no earlier record is
 // newer.
 //
-// Files are opened when they are used, and closed if they are idle or if the Pool has too many.
-// New index entries are collected in memory, so that an append is one write. A crash loses
-// them, and the scan after it makes them again.
+// Files are opened on demand, and closed if they are idle or if the Pool has too many open
+// files. New index entries are buffered in memory, so that an append needs only one write. A
+// crash loses the buffered entries, and the recovery scan rebuilds them.
 //
-// Begin with segment.go, then locate.go for finding an offset, and recover.go for the scan after
-// an unclean stop.
+// Begin with segment.go, then read locate.go for offset lookup, and recover.go for the scan
+// after an unclean shutdown.
 //
 // Only one goroutine may write to a Segment, any number may read. Readers pass the position up
 // to which they may read.

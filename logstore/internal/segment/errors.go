@@ -42,6 +42,6 @@ func (e *TornError) Error() string {
 
 func (e *TornError) Unwrap() []error { return []error{e.Write, e.Cut} }
 
-// lengthOverhead is the size of the two fields that the length field does not count: offset and
-// length.
+// lengthOverhead is the number of bytes of a batch that its length field does not include: the
+// base offset and the length field itself.
 const lengthOverhead = 12

@@ -16,12 +16,12 @@ const (
 	timeEntryBytes   = 12
 )
 
-// tailBytes is how many bytes of entries are collected in memory before they are written: about
-// two writes in a thousand appends.
+// tailBytes is how many bytes of index entries are buffered before they are written. This
+// results in about two index writes per thousand appends.
 const tailBytes = 4096
 
-// index is a sorted file of entries of fixed size. The newest entries may only be in memory.
-// One writer adds entries, any goroutine searches them.
+// index is a sorted file of fixed-size entries. The newest entries may still be buffered in
+// memory. A single writer adds entries; any goroutine may search them.
 type index struct {
 	file      File
 	entrySize int64
@@ -30,7 +30,7 @@ type index struct {
 
 	// Guarded by mu, and changed only by the writer.
 	stored int64  // Bytes of entries in the file.
-	tail   []byte // Later entries, only in memory.
+	tail   []byte // Newest entries, not yet written to the file.
 	exists bool   // The file exists.
 }
 
@@ -48,11 +48,11 @@ func (x *index) add(entry []byte) {
 }
 
 // needsFlush reports whether there are enough entries in memory for a write.
-func (x *index) needsFlush() bool { return len(x.tail) >= tailBytes } // Only the writer changes tail.
+func (x *index) needsFlush() bool { return len(x.tail) >= tailBytes } // No lock needed: only the writer changes tail.
 
-// flush writes the entries in memory. It creates the file even if there are none, because a
-// closed segment must have its index files. After an error the entries stay in memory, and the
-// next flush overwrites what was written. Only the writer may call it.
+// flush writes the buffered entries to the file. It creates the file even if there are no
+// entries, because a closed segment must have its index files. After an error the entries stay
+// buffered, and the next flush overwrites the partial write. Only the writer may call it.
 func (x *index) flush() error {
 	if x.exists && len(x.tail) == 0 {
 		return nil
@@ -93,25 +93,26 @@ func (x *index) truncate(n int64) error {
 			return err
 		}
 		defer f.Unpin()
-		// Change the size before the file. A reader with the old size then reads too few bytes
-		// and searches again.
+		// Update the stored size before truncating the file. A reader that still has the old
+		// size gets a short read and retries its search with the new size.
 		x.mu.Lock()
 		x.stored, x.tail = size, nil
 		x.mu.Unlock()
 		return f.Truncate(size)
 	}
 	x.mu.Lock()
-	x.tail = slices.Clip(x.tail[:size-x.stored]) // A reader may still use the removed entries.
+	x.tail = slices.Clip(x.tail[:size-x.stored]) // Clip, because a reader may still use the removed entries.
 	x.mu.Unlock()
 	return nil
 }
 
-// maxRetries is how often a search starts again after a truncation of the index.
+// maxRetries limits how many times a search is restarted because the index was truncated
+// concurrently.
 const maxRetries = 8
 
-// search returns the number of the first entry for which above returns true, and the number of
-// all entries. If above is true for none, both are the same. The entries must be sorted: above
-// must be false for the first ones and true for the rest.
+// search returns the index i of the first entry that satisfies the predicate above, and the
+// total number of entries n. If no entry satisfies it, i equals n. As in sort.Search, the
+// predicate must be false for a prefix of the entries and true for the rest.
 func (x *index) search(above func(entry []byte) bool) (i, n int64, err error) {
 	for range maxRetries {
 		i, n, err = x.searchOnce(above)
@@ -124,7 +125,7 @@ func (x *index) search(above func(entry []byte) bool) (i, n int64, err error) {
 
 func (x *index) searchOnce(above func(entry []byte) bool) (i, n int64, err error) {
 	x.mu.Lock()
-	stored, tail := x.stored/x.entrySize, x.tail // Bytes in tail never change.
+	stored, tail := x.stored/x.entrySize, x.tail // Safe after unlock: existing bytes in tail never change.
 	x.mu.Unlock()
 	n = stored + int64(len(tail))/x.entrySize
 	if stored == 0 || len(tail) > 0 && !above(tail[:x.entrySize]) {
@@ -142,8 +143,8 @@ func searchBytes(entries []byte, size int64, above func([]byte) bool) int64 {
 	}))
 }
 
-// searchFile searches the first n entries of the file. It reads single entries until the rest
-// fits into one read.
+// searchFile does a binary search in the first n entries of the file. It reads single entries
+// until the remaining range fits into one read.
 func (x *index) searchFile(n int64, above func([]byte) bool) (int64, error) {
 	f, err := x.file.Pin(false)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -155,7 +156,7 @@ func (x *index) searchFile(n int64, above func([]byte) bool) (int64, error) {
 	defer f.Unpin()
 	buf := getBuffer()
 	defer putBuffer(buf)
-	lo, hi := int64(0), n // above is false below lo, and true from hi on.
+	lo, hi := int64(0), n // The predicate is false for entries < lo, true for entries >= hi.
 	for (hi-lo)*x.entrySize > int64(len(buf)) {
 		mid := lo + (hi-lo)/2
 		if _, err := f.ReadAt(buf[:x.entrySize], mid*x.entrySize); err != nil {

@@ -20,9 +20,9 @@ type Place struct {
 // limit; false if there is none. It skips damaged bytes. If no valid batch follows them, the
 // error is a *CorruptError.
 func (s *Segment) Locate(offset, limit int64) (Place, bool, error) {
-	w := s.walk(limit)
+	w := s.newHeaderReader(limit)
 	defer w.close()
-	pos, err := s.startBelow(w, offset)
+	pos, err := s.scanStartPosition(w, offset)
 	if err != nil {
 		return Place{}, false, err
 	}
@@ -44,14 +44,15 @@ func (s *Segment) Locate(offset, limit int64) (Place, bool, error) {
 	return Place{}, false, nil
 }
 
-// maxBadEntries is how many damaged index entries startBelow skips before it ignores the index.
+// maxBadEntries is how many damaged index entries scanStartPosition skips before it ignores
+// the index.
 const maxBadEntries = 4
 
-// startBelow returns a position at or before the batch that contains offset. It is the position
+// scanStartPosition returns a position at or before the batch that contains offset. It is the position
 // of an index entry, or 0. It uses an entry only if there is a batch at its position that
 // begins at or below the entry's offset. So a damaged index makes searches slower but never
 // hides a batch.
-func (s *Segment) startBelow(w *walker, offset int64) (int64, error) {
+func (s *Segment) scanStartPosition(w *headerReader, offset int64) (int64, error) {
 	rel := min(offset-s.base, math.MaxInt32)
 	if rel <= 0 {
 		return 0, nil
@@ -65,7 +66,7 @@ func (s *Segment) startBelow(w *walker, offset int64) (int64, error) {
 		}
 		e := parseOffsetEntry(b[:])
 		if e.pos < 0 || int64(e.pos) >= w.limit {
-			continue // Above the reader's limit, or damaged.
+			continue // The entry is past the reader's limit, or damaged.
 		}
 		if h, err := w.header(int64(e.pos)); err == nil && int64(e.rel) <= rel && h.BaseOffset() <= s.base+int64(e.rel) {
 			return int64(e.pos), nil
@@ -74,11 +75,11 @@ func (s *Segment) startBelow(w *walker, offset int64) (int64, error) {
 	return 0, err
 }
 
-// floor returns the position of the last index entry at or below offset, or 0.
-func (s *Segment) floor(offset int64) (int64, error) {
-	w := s.walk(s.Size())
+// lookupPosition returns the position of the last index entry at or below offset, or 0.
+func (s *Segment) lookupPosition(offset int64) (int64, error) {
+	w := s.newHeaderReader(s.Size())
 	defer w.close()
-	return s.startBelow(w, offset)
+	return s.scanStartPosition(w, offset)
 }
 
 // ignoreEOF returns nil for errors that mean that the index was truncated meanwhile. The caller
@@ -90,8 +91,8 @@ func ignoreEOF(err error) error {
 	return err
 }
 
-// Above returns an offset that is higher than all offsets of batches that begin below position;
-// false if the index has no entry for it.
+// Above returns an exclusive upper bound for the offsets of all batches that begin before the
+// given file position. It returns false if the index has no entry at or after that position.
 func (s *Segment) Above(position int64) (int64, bool, error) {
 	i, n, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetEntry(e).pos) >= position })
 	if err != nil || i == n {
@@ -104,14 +105,14 @@ func (s *Segment) Above(position int64) (int64, bool, error) {
 	return s.base + int64(parseOffsetEntry(b[:]).rel), true, nil
 }
 
-// LastEnd returns the last position at or below limit where a batch ends. A batch must end at
-// from, which is at most limit.
+// LastEnd returns the last batch boundary at or below the position limit. The start position
+// from must be a batch boundary and must not exceed limit.
 func (s *Segment) LastEnd(from, limit int64) (int64, error) {
 	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetEntry(e).pos) > limit })
 	if err != nil {
 		return 0, err
 	}
-	w := s.walk(s.Size())
+	w := s.newHeaderReader(s.Size())
 	defer w.close()
 	pos := from
 	if i > 0 {
@@ -128,7 +129,7 @@ func (s *Segment) LastEnd(from, limit int64) (int64, error) {
 	for pos < limit {
 		h, err := w.header(pos)
 		if _, corrupt := errors.AsType[*CorruptError](err); corrupt {
-			return limit, nil // The client finds the damaged batch.
+			return limit, nil // Let the client detect the damaged batch.
 		}
 		if err != nil {
 			return 0, err
@@ -145,9 +146,9 @@ func (s *Segment) LastEnd(from, limit int64) (int64, error) {
 // from the last index entry on.
 func (s *Segment) End() (int64, error) {
 	end, size := s.base, s.Size()
-	w := s.walk(size)
+	w := s.newHeaderReader(size)
 	defer w.close()
-	start, err := s.startBelow(w, math.MaxInt64)
+	start, err := s.scanStartPosition(w, math.MaxInt64)
 	if err != nil {
 		return 0, err
 	}
@@ -170,7 +171,7 @@ func (s *Segment) End() (int64, error) {
 // bytes. A header is valid until visit returns.
 func (s *Segment) Headers(visit func(h batch.Batch) (goOn bool)) error {
 	size, from := s.Size(), s.base
-	w := s.walk(size)
+	w := s.newHeaderReader(size)
 	defer w.close()
 	w.quiet = true
 	for pos := int64(0); pos < size; {
@@ -194,28 +195,28 @@ func (s *Segment) Headers(visit func(h batch.Batch) (goOn bool)) error {
 	return nil
 }
 
-// walker reads batch headers in ascending order. It reads several small batches at once, but
+// headerReader reads batch headers in ascending order. It reads several small batches at once, but
 // only the header of a large one.
-type walker struct {
+type headerReader struct {
 	s     *Segment
 	f     *Handle
 	limit int64
-	err   error // From opening the file.
+	err   error // Error from opening the file.
 	quiet bool  // Do not report damage.
 
 	buf     *[bufferBytes]byte
-	have    []byte // The part of buf that was read,
-	at      int64  // and its position in the file.
+	have    []byte // The filled part of buf.
+	at      int64  // File position of the buffered bytes.
 	largest int64  // Size of the last batch.
 }
 
-func (s *Segment) walk(limit int64) *walker {
-	w := &walker{s: s, limit: limit, buf: getBuffer()}
+func (s *Segment) newHeaderReader(limit int64) *headerReader {
+	w := &headerReader{s: s, limit: limit, buf: getBuffer()}
 	w.f, w.err = s.data.Pin(false)
 	return w
 }
 
-func (w *walker) close() {
+func (w *headerReader) close() {
 	putBuffer(w.buf)
 	if w.err == nil {
 		w.f.Unpin()
@@ -223,11 +224,11 @@ func (w *walker) close() {
 }
 
 // header returns the header of the batch at pos. It is valid until the next call.
-func (w *walker) header(pos int64) (batch.Batch, error) {
+func (w *headerReader) header(pos int64) (batch.Batch, error) {
 	if w.err != nil {
 		return nil, w.err
 	}
-	if w.s.pastHole(pos) != pos {
+	if w.s.skipKnownDamage(pos) != pos {
 		return nil, &CorruptError{w.s.Path(), pos, "found damaged by a scan"}
 	}
 	if pos < w.at || pos+batch.HeaderLen > w.at+int64(len(w.have)) {
@@ -243,15 +244,15 @@ func (w *walker) header(pos int64) (batch.Batch, error) {
 	return h[:batch.HeaderLen:batch.HeaderLen], nil
 }
 
-// skipDamage calls Segment.skipDamage.
-func (w *walker) skipDamage(pos, from int64, why error) (next int64, err error) {
+// skipDamage returns the position of the next valid batch; see Segment.skipDamage.
+func (w *headerReader) skipDamage(pos, from int64, why error) (next int64, err error) {
 	if w.err != nil {
 		return 0, w.err
 	}
 	return w.s.skipDamage(w.f, pos, w.limit, from, why, w.quiet)
 }
 
-func (w *walker) fill(pos int64) error {
+func (w *headerReader) fill(pos int64) error {
 	n := int64(bufferBytes)
 	if w.largest > n {
 		n = batch.HeaderLen
@@ -268,8 +269,8 @@ func (w *walker) fill(pos int64) error {
 	return nil
 }
 
-// checkHeader returns an error if there cannot be a batch with this header at pos. It does not
-// check the checksum.
+// checkHeader returns an error if h is not a plausible header for a batch at pos. It does not
+// verify the checksum.
 func (s *Segment) checkHeader(h batch.Batch, pos, limit int64) error {
 	corrupt := func(format string, args ...any) error {
 		return &CorruptError{s.Path(), pos, fmt.Sprintf(format, args...)}

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// Suffixes of the files of a segment and of producer snapshots, and the suffixes that follow
-// these while files are replaced or removed.
+// File name suffixes of segment files and producer snapshots, and the extra suffixes that are
+// appended while a file is being replaced or removed.
 const (
 	LogSuffix       = ".log"
 	IndexSuffix     = ".index"
@@ -31,8 +31,8 @@ func FileName(base int64, suffix string) string {
 	return fmt.Sprintf("%0*d%s", digits, base, suffix)
 }
 
-// ParseFileName splits a file name into base offset and suffix; false if it is no name of a
-// segment's file.
+// ParseFileName splits a file name into base offset and suffix. It returns false if name is
+// not a segment file name.
 func ParseFileName(name string) (base int64, suffix string, ok bool) {
 	if len(name) <= digits || name[digits] != '.' || strings.ContainsAny(name[:digits], "+-_") {
 		return 0, "", false

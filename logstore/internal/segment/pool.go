@@ -14,8 +14,9 @@ import (
 // Pool limits the open files and mappings of all segments of a store. It may close a file that
 // is not in use; the next use opens it again.
 //
-// It never closes files in use, so there may be more than the limit. There are never more
-// mappings than the limit; above it, files are read instead.
+// The pool never closes a file that is in use, so the number of open files may exceed the
+// limit. The limit on mappings is strict: once it is reached, files are read instead of
+// mapped.
 type Pool struct {
 	fs                vfs.FS
 	maxFiles, maxMaps int
@@ -27,7 +28,7 @@ type Pool struct {
 	mu struct {
 		sync.Mutex // Never held during a system call or while waiting for a File's lock.
 
-		open []*File // In no order; hand points to the next candidate for closing.
+		open []*File // Unordered; open[hand] is the next candidate for eviction.
 		hand int
 		maps int
 	}
@@ -52,7 +53,7 @@ func (p *Pool) Sweep() {
 	for i := 0; i < len(p.mu.open); {
 		if h := p.tryEvictLocked(i); h != nil {
 			closing = append(closing, h)
-			continue // Position i has another file now.
+			continue // Eviction moved another file to index i.
 		}
 		i++
 	}
@@ -60,9 +61,9 @@ func (p *Pool) Sweep() {
 	closeAll(closing)
 }
 
-// admit adds a file that was just opened, and closes others if there are too many. The caller
+// addOpenFile adds a file that was just opened, and closes others if there are too many. The caller
 // holds f's lock.
-func (p *Pool) admit(f *File) {
+func (p *Pool) addOpenFile(f *File) {
 	p.mu.Lock()
 	f.slot = len(p.mu.open)
 	p.mu.open = append(p.mu.open, f)
@@ -81,8 +82,9 @@ func (p *Pool) shrink() {
 	closeAll(closing)
 }
 
-// reserveMap counts a new mapping. If there are too many, it first closes files that have one.
-func (p *Pool) reserveMap() bool {
+// reserveMapping counts a new mapping towards maxMaps and reports whether there was room. If the
+// limit is reached, it first closes files to free their mappings.
+func (p *Pool) reserveMapping() bool {
 	p.mu.Lock()
 	closing := p.evictLocked(func() bool { return p.mu.maps < p.maxMaps })
 	ok := p.mu.maps < p.maxMaps
@@ -94,14 +96,14 @@ func (p *Pool) reserveMap() bool {
 	return ok
 }
 
-func (p *Pool) returnMap() {
+func (p *Pool) releaseMapping() {
 	p.mu.Lock()
 	p.mu.maps--
 	p.mu.Unlock()
 }
 
-// evictLocked closes files until enough returns true. It may look at each file twice, because
-// the first look only clears the mark of recent use.
+// evictLocked evicts files until enough() returns true, and returns the handles to close. It
+// may visit each file twice, because the first visit only clears the recently-used flag.
 func (p *Pool) evictLocked(enough func() bool) (closing []*Handle) {
 	for range 2 * len(p.mu.open) {
 		if enough() {
@@ -119,8 +121,9 @@ func (p *Pool) evictLocked(enough func() bool) (closing []*Handle) {
 	return closing
 }
 
-// tryEvictLocked removes the i-th file, unless it is in use or was used since the last look. It
-// must not wait for the File's lock, because other code takes that lock before the pool's.
+// tryEvictLocked removes the i-th file from the pool, unless the file is in use or was used
+// since the last eviction attempt. Waiting for the File's lock could deadlock, because other
+// code takes that lock before the pool's lock.
 func (p *Pool) tryEvictLocked(i int) *Handle {
 	f := p.mu.open[i]
 	if f.used.Swap(false) || !f.mu.TryLock() {
@@ -155,12 +158,12 @@ func closeAll(hs []*Handle) {
 	}
 }
 
-// File is a file of a segment that is open only while it is used. There are four for every
-// segment, so it must be small.
+// File is a file of a segment that is open only while it is used. Every segment has four
+// Files, so this struct must stay small.
 type File struct {
 	seg  *Segment
 	kind string      // Suffix of the file name.
-	used atomic.Bool // Since the pool last looked.
+	used atomic.Bool // Used since the last eviction attempt.
 
 	mu   sync.Mutex // Held while the file is opened and mapped.
 	h    *Handle    // Nil while the file is closed. Guarded by mu.
@@ -180,8 +183,8 @@ type Handle struct {
 	mapped   int64 // Size of m.
 }
 
-// Pin opens the file if necessary and keeps it open until Unpin. With create it creates a
-// missing file.
+// Pin opens the file if necessary and keeps it open until Unpin. If create is true, it creates
+// a missing file.
 func (f *File) Pin(create bool) (*Handle, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -199,7 +202,7 @@ func (f *File) Pin(create bool) (*Handle, error) {
 			return nil, err
 		}
 		f.h = &Handle{File: file, owner: f}
-		f.seg.pool.admit(f)
+		f.seg.pool.addOpenFile(f)
 	}
 	f.h.pins++
 	if !f.used.Load() { // Avoid a write to memory that many readers share.
@@ -252,7 +255,7 @@ func (h *Handle) Map(end int64) (*mmap.Map, []byte, bool) {
 }
 
 func (h *Handle) mapLocked(end int64) bool {
-	if _, ok := h.Fd(); !ok || h.m == nil && !h.owner.seg.pool.reserveMap() {
+	if _, ok := h.Fd(); !ok || h.m == nil && !h.owner.seg.pool.reserveMapping() {
 		return false
 	}
 	size := int64(minMapBytes)
@@ -262,7 +265,7 @@ func (h *Handle) mapLocked(end int64) bool {
 	m, err := mmap.Open(h.File, size)
 	if err != nil {
 		if h.m == nil {
-			h.owner.seg.pool.returnMap()
+			h.owner.seg.pool.releaseMapping()
 		}
 		return false
 	}
@@ -273,8 +276,8 @@ func (h *Handle) mapLocked(end int64) bool {
 	return true
 }
 
-// Close closes the file and its mapping, or lets the last Unpin do it. The next Pin opens the
-// file by its current name.
+// Close closes the file and its mapping. If the file is still pinned, the last Unpin closes
+// them instead. The next Pin reopens the file by its current name.
 func (f *File) Close() {
 	f.mu.Lock()
 	h := f.h

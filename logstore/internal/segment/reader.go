@@ -19,8 +19,8 @@ type reader struct {
 
 	chunk *[]byte // From the pool; larger ranges get their own buffer.
 	buf   []byte
-	have  []byte // The part of buf that was read,
-	at    int64  // and its position in the file.
+	have  []byte // The filled part of buf.
+	at    int64  // File position of the buffered bytes.
 }
 
 func newReader(f vfs.File, start, limit int64) *reader {
@@ -30,15 +30,15 @@ func newReader(f vfs.File, start, limit int64) *reader {
 
 func (r *reader) close() { chunks.Put(r.chunk) }
 
-// bytes returns n bytes at pos. They are valid until the next call. If the file or the limit
-// ends before, the error is io.ErrUnexpectedEOF.
+// bytes returns n bytes at pos. They are valid until the next call. If the range extends past
+// the end of the file or the limit, the error is io.ErrUnexpectedEOF.
 func (r *reader) bytes(pos, n int64) ([]byte, error) {
 	if pos+n > r.limit {
 		return nil, io.ErrUnexpectedEOF
 	}
 	if pos < r.at || pos+n > r.at+int64(len(r.have)) {
 		if n > int64(len(r.buf)) {
-			r.buf = make([]byte, n) // At most limit, the size of the file.
+			r.buf = make([]byte, n) // n is bounded by limit, the size of the file.
 		}
 		read, err := r.f.ReadAt(r.buf[:min(int64(len(r.buf)), r.limit-pos)], pos)
 		r.have, r.at = r.buf[:read], pos

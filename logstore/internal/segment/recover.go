@@ -11,24 +11,24 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Recovered is what Recover found besides valid batches.
+// Recovered is the result of Recover: the end offset and any invalid data in the segment.
 type Recovered struct {
-	Damage    []Damage // Damaged ranges before valid batches; only with past.
+	Damage    []Damage // Damaged ranges that Recover skipped, if asked to skip damage.
 	TailBytes int64    // Number of bytes after the last valid batch.
-	Reason    error    // Why they are no valid batch; nil if there are none.
+	Reason    error    // Why the trailing bytes are invalid; nil if there are none.
 	End       int64    // Offset after the last valid batch.
 }
 
-// Recover scans the data file and makes the indexes again. It calls visit for each valid batch
-// in order; visit may call AddAborted. With past the scan continues behind damaged bytes, else
-// it ends there. It does not change the data file; see CutInvalid.
+// Recover scans the data file and rebuilds the indexes. It calls visit for each valid batch in
+// order; visit may call AddAborted. If past is true, the scan skips damaged bytes; otherwise
+// it stops at them. Recover does not change the data file; see CutInvalid.
 //
-// A batch is valid if it is complete, has format 2 and the right checksum, and if its offset
-// and leader epoch are not lower than those before. Kafka does not check the epoch. The check
-// finds batches that were truncated, came back after a power cut, and happen to follow the
-// batches that were written instead.
+// A batch is valid if it is complete, has format 2 and a correct checksum, and its offset and
+// leader epoch are not lower than those of earlier batches. Kafka does not check the epoch.
+// The epoch check detects truncated batches that reappear after a power failure, directly
+// after the newer batches that replaced them.
 func (s *Segment) Recover(past bool, visit func(b batch.Batch) error) (found Recovered, err error) {
-	if err := s.forgetIndexes(); err != nil {
+	if err := s.deleteIndexes(); err != nil {
 		return found, err
 	}
 	f, err := s.data.Pin(true)
@@ -57,11 +57,11 @@ func (s *Segment) Recover(past bool, visit func(b batch.Batch) error) (found Rec
 }
 
 // CutInvalid durably removes the invalid bytes at the end of the file.
-func (s *Segment) CutInvalid(bytes int64) error { return s.cutData(s.Size() - bytes) }
+func (s *Segment) CutInvalid(bytes int64) error { return s.truncateData(s.Size() - bytes) }
 
-// forgetIndexes deletes the index files.
-func (s *Segment) forgetIndexes() error {
-	// Their sizes may be odd, so do not truncate them.
+// deleteIndexes deletes the index files.
+func (s *Segment) deleteIndexes() error {
+	// Delete the files instead of truncating them, because their sizes may be invalid.
 	for _, x := range []*index{&s.offsets, &s.times} {
 		if err := x.file.remove(); err != nil {
 			return err
@@ -79,11 +79,11 @@ func (s *Segment) forgetIndexes() error {
 	s.sinceEntry = 0
 	s.firstTime = optionalInt64{}
 	s.lastTime = optionalInt64{NoTimestamp, true}
-	s.setNewest(NoTimestamp, s.base)
+	s.setMaxTimestamp(NoTimestamp, s.base)
 	return nil
 }
 
-// scan is the state of one Recover.
+// scan holds the state of one call to Recover.
 type scan struct {
 	s      *Segment
 	r      *reader
@@ -94,7 +94,7 @@ type scan struct {
 	reason error // Why the scan ended before the end of the file.
 }
 
-// run returns the position after the last valid batch.
+// run scans the data file and returns the position after the last valid batch.
 func (c *scan) run(past bool, visit func(batch.Batch) error) (valid int64, err error) {
 	for pos := int64(0); pos < c.size; {
 		b, why, err := c.batch(pos, past)
@@ -115,7 +115,7 @@ func (c *scan) run(past bool, visit func(batch.Batch) error) (valid int64, err e
 		if !past {
 			return valid, nil
 		}
-		next, ok, err := c.s.nextValid(c.r, pos, c.size, c.next)
+		next, ok, err := c.s.findNextValidBatch(c.r, pos, c.size, c.next)
 		if err != nil || !ok {
 			return valid, err
 		}
@@ -134,7 +134,7 @@ func (c *scan) run(past bool, visit func(batch.Batch) error) (valid int64, err e
 // batch returns the batch at pos, or the reason why it is not valid.
 func (c *scan) batch(pos int64, past bool) (b batch.Batch, why, err error) {
 	if past {
-		if why := c.checkAgainstNext(pos); why != nil {
+		if why := c.checkAgainstNextBatch(pos); why != nil {
 			return nil, why, nil
 		}
 	}
@@ -145,7 +145,8 @@ func (c *scan) batch(pos int64, past bool) (b batch.Batch, why, err error) {
 	return b, why, err
 }
 
-// checkOrder returns a reason if the batch does not follow the ones before, else nil.
+// checkOrder returns an error if the batch's offset or leader epoch goes backwards compared
+// with the earlier batches.
 func (c *scan) checkOrder(h batch.Batch, pos int64) error {
 	switch {
 	case h.BaseOffset() < c.next:
@@ -156,13 +157,13 @@ func (c *scan) checkOrder(h batch.Batch, pos int64) error {
 	return nil
 }
 
-// checkAgainstNext returns a reason if the offset or the leader epoch of the batch at pos is
-// damaged, else nil. The checksum does not cover these fields. They are damaged if the next
-// batch follows the ones before, but not this one.
-func (c *scan) checkAgainstNext(pos int64) error {
+// checkAgainstNextBatch returns an error if the offset or the leader epoch of the batch at pos is
+// damaged. The checksum does not cover these fields. They are considered damaged if the next
+// batch is in order relative to the earlier batches, but out of order relative to this batch.
+func (c *scan) checkAgainstNextBatch(pos int64) error {
 	h, err := c.r.bytes(pos, batch.HeaderLen)
 	if err != nil || c.s.checkHeader(h, pos, c.size) != nil {
-		return nil // validBatch returns the reason.
+		return nil // validBatch will report the invalid header.
 	}
 	b := batch.Batch(bytes.Clone(h))
 	if b.BaseOffset() == c.next && b.LeaderEpoch() == c.epoch {
@@ -183,7 +184,7 @@ func (c *scan) checkAgainstNext(pos int64) error {
 func (s *Segment) validBatch(r *reader, pos, size int64) (b batch.Batch, why, err error) {
 	h, err := r.bytes(pos, batch.HeaderLen)
 	if err != nil {
-		return nil, s.tornBatchError(pos, err), unlessTorn(err)
+		return nil, s.tornBatchError(pos, err), ignoreUnexpectedEOF(err)
 	}
 	if err := s.checkHeader(h, pos, size); err != nil {
 		if old, ok := errors.AsType[*OldMagicError](err); ok && s.isOldFormat(r, h, pos) {
@@ -193,7 +194,7 @@ func (s *Segment) validBatch(r *reader, pos, size int64) (b batch.Batch, why, er
 	}
 	whole, err := r.bytes(pos, int64(batch.Batch(h).Size()))
 	if err != nil {
-		return nil, s.tornBatchError(pos, err), unlessTorn(err)
+		return nil, s.tornBatchError(pos, err), ignoreUnexpectedEOF(err)
 	}
 	b = whole
 	if err := b.CheckCRC(); err != nil {
@@ -203,13 +204,13 @@ func (s *Segment) validBatch(r *reader, pos, size int64) (b batch.Batch, why, er
 }
 
 func (s *Segment) tornBatchError(pos int64, err error) error {
-	if unlessTorn(err) != nil {
+	if ignoreUnexpectedEOF(err) != nil {
 		return nil
 	}
 	return &CorruptError{s.Path(), pos, "the file ends within a batch"}
 }
 
-func unlessTorn(err error) error {
+func ignoreUnexpectedEOF(err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil
 	}

@@ -25,7 +25,7 @@ type Segment struct {
 	times   index
 	txns    txnIndex
 
-	suffix atomic.Pointer[string] // Follows the file names, for example ".deleted".
+	suffix atomic.Pointer[string] // Appended to the file names, for example ".deleted".
 	size   atomic.Int64           // Size of all batches in the data file.
 	dirty  atomic.Bool            // The index files have changes that are not synced.
 
@@ -33,19 +33,19 @@ type Segment struct {
 	holes    atomic.Pointer[[]Hole]
 	damageAt atomic.Int64 // Position of the last reported damage, plus 1.
 
-	// Only the writer uses these.
+	// The following fields are used only by the log's writer.
 	reserved   bool          // More disk space is reserved than used.
 	sinceEntry int64         // Size of the batches since the last offset index entry.
-	created    time.Time     // Age of a segment without timestamps.
+	created    time.Time     // Gives the segment's age if it has no timestamps.
 	firstTime  optionalInt64 // Newest timestamp of the first batch.
 	lastTime   optionalInt64 // Timestamp of the last time index entry.
 
 	mu struct {
 		sync.Mutex // Never held during a system call.
 
-		known  bool  // The fields below are set. If not, read them from the time index.
+		known  bool  // If false, maxTS and maxOff must be loaded from the time index.
 		maxTS  int64 // Newest timestamp, or NoTimestamp.
-		maxOff int64 // Last offset of the batch with that timestamp.
+		maxOff int64 // Last offset of the batch with timestamp maxTS.
 	}
 }
 
@@ -71,7 +71,8 @@ func (s *Segment) path(kind string) string {
 	return s.dir.Join(FileName(s.base, kind) + *s.suffix.Load())
 }
 
-// SetSuffix sets the suffix after the file names, such as ".swap".
+// SetSuffix sets the extra suffix that is appended to the segment's file names, such as
+// ".swap".
 func (s *Segment) SetSuffix(suffix string) { s.suffix.Store(&suffix) }
 
 // Files are the sizes of a segment's files in bytes, from a listing of the directory. -1 means
@@ -134,8 +135,8 @@ func Open(pool *Pool, dir *Dir, base, interval int64, have Files, now time.Time)
 	return s
 }
 
-// Sane returns a reason if the index files cannot be used, else nil. It only checks their
-// sizes, unless thorough is set.
+// Sane returns an error if the index files cannot be used. It checks only their sizes, unless
+// thorough is set.
 func (s *Segment) Sane(thorough bool) error {
 	switch {
 	case !s.offsets.exists:
@@ -153,10 +154,10 @@ func (s *Segment) Sane(thorough bool) error {
 	if !thorough {
 		return nil
 	}
-	return errors.Join(s.lastOffsetSane(), s.lastTimeSane())
+	return errors.Join(s.checkLastOffsetEntry(), s.checkLastTimeEntry())
 }
 
-func (s *Segment) lastOffsetSane() error {
+func (s *Segment) checkLastOffsetEntry() error {
 	n := s.offsets.count()
 	if n == 0 {
 		return nil
@@ -171,7 +172,7 @@ func (s *Segment) lastOffsetSane() error {
 	return nil
 }
 
-func (s *Segment) lastTimeSane() error {
+func (s *Segment) checkLastTimeEntry() error {
 	n := s.times.count()
 	if n == 0 {
 		return nil

@@ -18,11 +18,11 @@ type Found struct {
 // FirstAtOrAfter returns the first record with a timestamp at or after ts and an offset at or
 // above from, among the batches below the position limit.
 func (s *Segment) FirstAtOrAfter(ts, from, limit int64) (Found, bool, error) {
-	start, err := s.floorTime(ts, from)
+	start, err := s.lookupPositionByTime(ts, from)
 	if err != nil {
 		return Found{}, false, err
 	}
-	return s.scan(start, limit, func(h batch.Batch) bool {
+	return s.findRecord(start, limit, func(h batch.Batch) bool {
 		return h.MaxTimestamp() >= ts && h.LastOffset() >= from
 	}, func(offset, recordTS int64) bool {
 		return recordTS >= ts && offset >= from
@@ -32,16 +32,16 @@ func (s *Segment) FirstAtOrAfter(ts, from, limit int64) (Found, bool, error) {
 // FirstNewest returns the first record with the segment's newest timestamp. ts and offset are
 // the results of Newest.
 func (s *Segment) FirstNewest(ts, offset, limit int64) (Found, bool, error) {
-	start, err := s.floor(offset)
+	start, err := s.lookupPosition(offset)
 	if err != nil {
 		return Found{}, false, err
 	}
-	return s.scan(start, limit, func(h batch.Batch) bool { return h.MaxTimestamp() == ts },
+	return s.findRecord(start, limit, func(h batch.Batch) bool { return h.MaxTimestamp() == ts },
 		func(_, recordTS int64) bool { return recordTS == ts })
 }
 
-// floorTime returns a position at or before the first record that FirstAtOrAfter may return.
-func (s *Segment) floorTime(ts, from int64) (int64, error) {
+// lookupPositionByTime returns a position at or before the first record that FirstAtOrAfter may return.
+func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
 	i, _, err := s.times.search(func(e []byte) bool { return parseTimeEntry(e).ts > ts })
 	if err != nil {
 		return 0, err
@@ -53,13 +53,13 @@ func (s *Segment) floorTime(ts, from int64) (int64, error) {
 		}
 		from = max(from, s.base+int64(parseTimeEntry(b[:]).rel))
 	}
-	return s.floor(from)
+	return s.lookupPosition(from)
 }
 
-// scan returns the first record for which is returns true. It only reads batches for which may
-// returns true for the header.
-func (s *Segment) scan(start, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (Found, bool, error) {
-	w := s.walk(limit)
+// findRecord returns the first record for which is(offset, ts) is true. It skips batches for which
+// may(header) is false.
+func (s *Segment) findRecord(start, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (Found, bool, error) {
+	w := s.newHeaderReader(limit)
 	defer w.close()
 	for pos := start; pos < limit; {
 		h, err := w.header(pos)
@@ -111,7 +111,7 @@ func (s *Segment) Batches(start, limit int64, visit func(b batch.Batch, pos int6
 	r := newReader(f, start, limit)
 	defer r.close()
 	for pos := start; pos < limit; {
-		if pos = s.pastHole(pos); pos >= limit {
+		if pos = s.skipKnownDamage(pos); pos >= limit {
 			break
 		}
 		h, err := r.bytes(pos, batch.HeaderLen)
@@ -133,8 +133,8 @@ func (s *Segment) Batches(start, limit int64, visit func(b batch.Batch, pos int6
 	return nil
 }
 
-// Valid calls visit for each valid batch between the positions start and limit. With past it
-// skips damaged bytes; otherwise they are a *CorruptError.
+// Valid calls visit for each valid batch between the positions start and limit. If past is
+// true, it skips damaged bytes; otherwise it returns a *CorruptError for them.
 func (s *Segment) Valid(start, limit int64, past bool, visit func(b batch.Batch, pos int64) (goOn bool, err error)) error {
 	from := s.base
 	for {

@@ -6,44 +6,44 @@ import (
 	"time"
 )
 
-// Truncate removes every batch that ends at or above offset to, with its index entries. It
-// syncs the file, so that the removed batches cannot come back after a power cut and follow
-// newer ones.
+// Truncate removes every batch whose last offset is >= to, with its index entries. It syncs
+// the file, so that a power failure cannot make the removed batches reappear after newer
+// batches.
 func (s *Segment) Truncate(to int64, now time.Time) error {
 	p, ok, err := s.Locate(to, s.Size())
 	if err != nil {
 		return err
 	}
-	if err := s.cutIndexes(to); err != nil {
+	if err := s.truncateIndexes(to); err != nil {
 		return err
 	}
 	if ok {
-		if err := s.cutData(p.Position); err != nil {
+		if err := s.truncateData(p.Position); err != nil {
 			return err
 		}
 	}
-	s.sinceEntry = 0 // As in Kafka: the next index entry may be late.
+	s.sinceEntry = 0 // As in Kafka; this may delay the next index entry.
 	if s.Size() == 0 {
 		s.created, s.firstTime = now, optionalInt64{}
 	}
-	return s.reloadNewest()
+	return s.reloadMaxTimestamp()
 }
 
-func (s *Segment) cutData(pos int64) error {
+func (s *Segment) truncateData(pos int64) error {
 	f, err := s.data.Pin(false)
 	if err != nil {
 		return err
 	}
 	defer f.Unpin()
 	s.size.Store(pos)
-	s.cutHoles(pos)
+	s.dropDamagedRangesFrom(pos)
 	if err := f.Truncate(pos); err != nil {
 		return err
 	}
 	return f.Sync()
 }
 
-func (s *Segment) cutIndexes(to int64) error {
+func (s *Segment) truncateIndexes(to int64) error {
 	rel := to - s.base
 	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetEntry(e).rel) >= rel })
 	if err != nil {
@@ -57,20 +57,20 @@ func (s *Segment) cutIndexes(to int64) error {
 	return errors.Join(s.offsets.truncate(i), s.times.truncate(j), s.txns.truncate(to))
 }
 
-// reloadNewest updates the newest timestamp after a truncation. It is in the last time index
-// entry or in a later batch.
-func (s *Segment) reloadNewest() error {
+// reloadMaxTimestamp recomputes the segment's newest timestamp after a truncation, from the last
+// time index entry and the batches after that entry.
+func (s *Segment) reloadMaxTimestamp() error {
 	ts, offset, err := s.lastTimeEntry()
 	if err != nil {
 		return err
 	}
 	s.lastTime = optionalInt64{ts, true}
-	start, err := s.floor(offset)
+	start, err := s.lookupPosition(offset)
 	if err != nil {
 		return err
 	}
 	limit := s.Size()
-	w := s.walk(limit)
+	w := s.newHeaderReader(limit)
 	defer w.close()
 	for pos := start; pos < limit; {
 		h, err := w.header(pos)
@@ -80,17 +80,17 @@ func (s *Segment) reloadNewest() error {
 			}
 			continue
 		}
-		if newestOf(h) > ts {
-			ts, offset = newestOf(h), h.LastOffset()
+		if maxRecordTimestamp(h) > ts {
+			ts, offset = maxRecordTimestamp(h), h.LastOffset()
 		}
 		pos += int64(h.Size())
 	}
-	s.setNewest(ts, offset)
+	s.setMaxTimestamp(ts, offset)
 	return nil
 }
 
-// MarkDeleted adds ".deleted" to the file names and returns the new paths. Running reads
-// continue. A start deletes such files.
+// MarkDeleted appends ".deleted" to the file names and returns the new paths. Reads in
+// progress continue. Leftover ".deleted" files are removed at startup.
 func (s *Segment) MarkDeleted() ([]string, error) {
 	s.Release() // Windows cannot rename an open file.
 	var paths []string

@@ -24,7 +24,7 @@ func parseAborted(b []byte) producer.Aborted {
 // txnIndex is the transaction index. The file exists only if a transaction was aborted.
 type txnIndex struct {
 	file File
-	size atomic.Int64 // Bytes of entries.
+	size atomic.Int64 // Total size of the entries in bytes.
 }
 
 func (x *txnIndex) count() int64 { return x.size.Load() / txnEntryBytes }
@@ -88,8 +88,8 @@ func (x *txnIndex) read(i int64, visit func(producer.Aborted) bool) error {
 	return nil
 }
 
-// firstEnding returns the number of the first entry whose marker is at or above offset.
-func (x *txnIndex) firstEnding(offset int64) (int64, error) {
+// searchByMarkerOffset returns the index of the first entry whose abort marker is at or above offset.
+func (x *txnIndex) searchByMarkerOffset(offset int64) (int64, error) {
 	if x.count() == 0 {
 		return 0, nil
 	}
@@ -112,9 +112,9 @@ func (x *txnIndex) firstEnding(offset int64) (int64, error) {
 	return int64(i), failed
 }
 
-// truncate removes the entries whose marker is at or above offset.
+// truncate removes the entries whose abort marker is at or above offset.
 func (x *txnIndex) truncate(offset int64) error {
-	i, err := x.firstEnding(offset)
+	i, err := x.searchByMarkerOffset(offset)
 	if err != nil {
 		return err
 	}
@@ -131,8 +131,8 @@ func (x *txnIndex) truncate(offset int64) error {
 	return f.Truncate(i * txnEntryBytes)
 }
 
-// validate returns a reason if the file cannot be used, else nil. It reads the entries only if
-// thorough is set.
+// validate returns an error if the file cannot be used. It reads the entries only if thorough
+// is set.
 func (x *txnIndex) validate(base int64, thorough bool) error {
 	if n := x.size.Load(); n%txnEntryBytes != 0 {
 		return fmt.Errorf("transaction index has %d bytes, not a multiple of %d", n, txnEntryBytes)
@@ -160,10 +160,10 @@ func (s *Segment) AddAborted(a producer.Aborted) error {
 }
 
 // Aborted calls visit for the aborted transactions of this segment that overlap [from, upTo).
-// It returns false if later segments have no more.
+// It returns false if later segments cannot contain any more such transactions.
 func (s *Segment) Aborted(from, upTo int64, visit func(producer.Aborted)) (more bool, err error) {
 	more = true
-	i, err := s.txns.firstEnding(from)
+	i, err := s.txns.searchByMarkerOffset(from)
 	if errors.Is(err, fs.ErrNotExist) {
 		return true, nil
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// CheckIndexes returns a reason if changed index files cannot be used, else nil. Unlike Sane it
-// reads every entry. It also compares the newest timestamp with its batch, because retention
-// depends on it.
+// CheckIndexes validates index files that have changed, and returns an error if they cannot be
+// used. Unlike Sane, it reads every entry. It also checks the newest indexed timestamp against
+// its batch, because retention depends on that timestamp.
 func (s *Segment) CheckIndexes() error {
 	if err := s.Sane(true); err != nil {
 		return err
@@ -43,7 +43,7 @@ func (s *Segment) CheckIndexes() error {
 	if err != nil || !ok {
 		return errors.Join(err, errors.New("last time index entry leads to no batch"))
 	}
-	w := s.walk(s.Size())
+	w := s.newHeaderReader(s.Size())
 	defer w.close()
 	h, err := w.header(at.Position)
 	if err == nil && h.MaxTimestamp() != last.ts {
@@ -80,9 +80,9 @@ func (x *index) each(visit func(entry []byte) error) error {
 // headers from the last index entry on, and the last batch.
 func (s *Segment) CheckEnd() error {
 	size := s.Size()
-	w := s.walk(size)
+	w := s.newHeaderReader(size)
 	defer w.close()
-	pos, err := s.startBelow(w, math.MaxInt64)
+	pos, err := s.scanStartPosition(w, math.MaxInt64)
 	if err != nil || size == 0 {
 		return err
 	}

@@ -99,7 +99,7 @@ func TestCloneKnowsAllFields(t *testing.T) {
 		{votes{}, 2},
 		{follower{}, 5},
 		{leader{}, 4},
-		{resigned{}, 2},
+		{resignedState{}, 2},
 		{Progress{}, 6},
 		{peer{}, 3},
 		{waitingFetch{}, 3},

@@ -1,6 +1,6 @@
-// Package kraft decides for one node of the metadata quorum. It implements KRaft,
-// Kafka's variant of Raft (KIP-595, KIP-853, KIP-996), so that nodes of Moldau and
-// of Apache Kafka can vote in one quorum.
+// Package kraft is the consensus state machine for one node of the metadata quorum. It
+// implements KRaft, Kafka's variant of Raft (KIP-595, KIP-853, KIP-996), so that Moldau and
+// Apache Kafka nodes can vote in the same quorum.
 //
 // The same State serves voters and observers. Voters elect a leader among
 // themselves. Observers, such as brokers without the controller role, find the
@@ -8,22 +8,21 @@
 //
 // # How to run a State
 //
-// One goroutine owns the State. It calls New once and then Step for each Event: a
-// request of another node, the response to a request, an append, the passing of
-// time. Each call returns Effects. The owner carries them out in the order of the
-// fields of Effects, and finishes before it calls Step again. Two things are allowed
-// to take longer: sending requests (the response comes back as Answered), and the
-// sync of the log (its end comes back as Synced). If any effect fails, the node must
-// stop: the State assumes that it happened.
+// A single goroutine uses the State. It calls New once and then Step for each Event: a request
+// from another node, a response, an append or a timer tick. Each call returns Effects. The
+// caller performs them in the order of the fields of Effects, and finishes before it calls
+// Step again. Only two effects are asynchronous: sending requests (each response is reported
+// with an Answered event) and syncing the log (completion is reported with a Synced event). If
+// any effect fails, the node must stop, because the State assumes that it succeeded.
 //
-// Due tells when the owner has to call Step with Tick, if nothing else happens
-// before.
+// State.Due returns the time at which the caller must call Step with a Tick, unless another
+// event occurs first.
 //
 // # What a State knows
 //
-// A State reads no clock, no disk and no network. It knows the log as offsets and
-// epochs only (Log). The owner reads and writes the records. Summarize turns
-// batches into what the State needs of them.
+// A State does not access the clock, the disk or the network. It tracks only the offsets and
+// epochs of the log (see Log); the caller reads and writes the records. Summarize extracts the
+// information that the State needs from record batches.
 //
 // # Differences from Apache Kafka
 //

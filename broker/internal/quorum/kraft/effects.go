@@ -4,11 +4,11 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Effects is what the owner of a State has to do after a step, in the order of the
-// fields. The zero value asks for nothing.
+// Effects lists the actions that the caller must perform after State.Step, in the order of the
+// fields. The zero value means that there is nothing to do.
 type Effects struct {
-	// Persist asks to store State.Election in the file quorum-state. The file and its
-	// directory must be synced before anything below is done.
+	// Persist tells the caller to store State.Election in the quorum-state file. The file and
+	// its directory must be synced before any other effect is performed.
 	Persist bool
 
 	// Truncate asks to remove all records from this offset on, and all leader epochs
@@ -19,25 +19,26 @@ type Effects struct {
 	// State.Epoch. nil: nothing to append.
 	AppendControl []metadata.Control
 
-	// AppendFetched asks a follower to append the records of the FetchResponse that the
-	// step got.
+	// AppendFetched tells a follower to append the records of the FetchResponse that was just
+	// passed to Step.
 	AppendFetched bool
 
-	// WriteSnapshot asks to write the bytes of the FetchSnapshotResponse that the step
-	// got, at its Position, to the unfinished file of its Snapshot. Position 0 begins
-	// the file anew.
+	// WriteSnapshot tells the caller to write the chunk from the FetchSnapshotResponse that
+	// was just passed to Step. The chunk goes into the snapshot's temporary file, at the
+	// response's Position. Position 0 starts a new file.
 	WriteSnapshot bool
 
-	// InstallSnapshot asks to complete and sync the file of this snapshot, to empty the
-	// log, and to let it begin at the snapshot's end. The next event must be
-	// SnapshotInstalled. nil: nothing to install.
+	// InstallSnapshot, if not nil, tells the caller to complete and sync this snapshot's file,
+	// empty the log, and restart the log at the snapshot's end offset. The next event must be
+	// SnapshotInstalled.
 	InstallSnapshot *SnapshotID
 
-	// Sync asks to begin a sync of the log. The owner may go on with other steps, and
-	// passes Synced when the sync has ended. There is never more than one.
+	// Sync tells the caller to start syncing the log to disk. The caller may keep calling
+	// Step, and passes a Synced event when the sync completes. At most one sync is in progress
+	// at a time.
 	Sync bool
 
-	// Send lists requests to be sent. The owner does not wait for the responses.
+	// Send lists the requests to send. The caller does not wait for the responses.
 	Send []Send
 
 	// Answer lists responses to earlier Received events.
@@ -49,14 +50,14 @@ type Effects struct {
 	// LeaderChanged says that State.Role, State.Epoch or State.Leader changed.
 	LeaderChanged bool
 
-	// Fatal is an error after which this node must stop: its log and the leader's cannot
-	// both be right.
+	// Fatal is an error after which this node must stop, because its log conflicts with the
+	// leader's log in a way that cannot be repaired.
 	Fatal error
 }
 
 // Send is a request to another node.
 type Send struct {
-	ID      uint64 // For Answered.
+	ID      uint64 // The caller passes this id back in the Answered event.
 	To      Peer
 	Request Request
 }
@@ -65,14 +66,14 @@ type Send struct {
 type Answer struct {
 	Ticket   Ticket
 	Response Response
-	// Read is a range of offsets. The owner adds the records from Read.From on to the
-	// FetchResponse, as many as it wants to send at once, but none from Read.To on. Both
-	// are 0 if there is nothing to add.
+	// Read is the offset range [From, To) of the records for the FetchResponse. The caller
+	// adds the records starting at From, and may stop before To. Both offsets are 0 if there
+	// are no records to add.
 	//
-	// To a FetchSnapshotResponse without an error the owner adds the bytes of the
-	// snapshot. If it no longer has the snapshot, it answers kerr.SnapshotNotFound.
+	// For a successful FetchSnapshotResponse, the caller adds the snapshot bytes. If the
+	// snapshot no longer exists, the caller responds with kerr.SnapshotNotFound.
 	Read Range
 }
 
-// Range is the offsets from From on, without To.
+// Range is the half-open offset range [From, To).
 type Range struct{ From, To int64 }

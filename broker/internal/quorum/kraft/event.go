@@ -10,37 +10,37 @@ type Event interface{ event() }
 // Tick says that time has passed. See State.Due.
 type Tick struct{}
 
-// Received is a request of another node. The State answers each ticket once, maybe in
-// a later step.
+// Received reports a request from another node. The State returns exactly one Answer with the
+// same Ticket, possibly from a later call to Step.
 type Received struct {
 	Ticket  Ticket
 	Request Request
 }
 
-// Ticket identifies a request that waits for its answer. The owner chooses it.
+// Ticket is an id, chosen by the caller, that matches an incoming request with its Answer.
 type Ticket uint64
 
-// Answered is the response to a request that the State had sent. Each Send must be
-// answered once, after controller.quorum.request.timeout.ms at the latest.
+// Answered reports the outcome of a request from Effects.Send. The caller must deliver exactly
+// one Answered event for each request, within controller.quorum.request.timeout.ms.
 type Answered struct {
-	ID uint64 // Of the Send.
-	// Response is nil if no usable response came: the connection broke, the time was
-	// up, or the content was damaged. A response with an error is a Response.
+	ID uint64 // The Send.ID of the request.
+	// Response is nil if the connection broke, the request timed out or the response was
+	// corrupt. A response that carries an error code is not nil.
 	Response Response
 	// Refused says that the node refused the connection: no process listens on its port.
 	Refused bool
 }
 
-// Appended says that the owner has written batches to the end of the leader's log, in
-// the leader's epoch. Before it writes, the owner checks that State.Role is Leader and
-// that State.Epoch is the epoch for which the records were made.
+// Appended reports that the caller has appended batches to the leader's log, in the leader's
+// epoch. Before appending, the caller must check that State.Role is Leader and that
+// State.Epoch is the epoch for which the records were created.
 type Appended struct{ Batches []Batch }
 
-// Synced says that the sync has ended that Effects.Sync had asked for.
+// Synced reports that the log sync requested by Effects.Sync has completed.
 type Synced struct{}
 
-// SnapshotTaken says that this node wrote a snapshot of its own, or that it removed
-// old ones and the records below the oldest that is left.
+// SnapshotTaken reports that this node wrote a new snapshot, or that it deleted old snapshots
+// and the records below the oldest remaining snapshot.
 type SnapshotTaken struct {
 	Newest SnapshotID
 	// Oldest is the snapshot at the start of the log. It is zero if the log begins at
@@ -48,8 +48,8 @@ type SnapshotTaken struct {
 	Oldest SnapshotID
 }
 
-// SnapshotInstalled says that the snapshot is in place that Effects.InstallSnapshot
-// named. It must be the next event after that step.
+// SnapshotInstalled reports that the caller has installed the snapshot given in
+// Effects.InstallSnapshot. It must be the first event after that effect.
 type SnapshotInstalled struct {
 	// KRaftVersion and Voters are what the snapshot's control records say. Voters is nil
 	// with kraft.version 0.

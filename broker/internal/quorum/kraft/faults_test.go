@@ -34,12 +34,12 @@ func TestPlantedFaults(t *testing.T) {
 			"state.go", "st.role = Resigned\n", "st.becomeLeader()\n\t\treturn\n", "TestExplore", "has led already",
 		},
 		"a candidate goes on after a restart": {
-			"state.go", "\tdefault:\n\t\t// Here a candidate",
-			"\tcase st.election.Voted == st.cfg.Replica:\n\t\tst.role = Candidate\n\t\tst.votes.record(st.cfg.Replica.ID, true)\n\tdefault:\n\t\t// Here a candidate",
+			"state.go", "\tdefault:\n\t\t// A former candidate",
+			"\tcase st.election.Voted == st.cfg.Replica:\n\t\tst.role = Candidate\n\t\tst.votes.record(st.cfg.Replica.ID, true)\n\tdefault:\n\t\t// A former candidate",
 			"TestExplore", "could be elected",
 		},
 		"a cut leaves the voter set that it removes": {
-			"log.go", "l.VoterSets = l.VoterSets[:countBelow(l.VoterSets, to, func(v VoterSet) int64 { return v.Offset })]", "",
+			"log.go", "l.VoterSets = l.VoterSets[:countBelowOffset(l.VoterSets, to, func(v VoterSet) int64 { return v.Offset })]", "",
 			"TestExplore", "voters, but its log",
 		},
 		"a node votes for a candidate with an older last record": {

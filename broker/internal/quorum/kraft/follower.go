@@ -8,22 +8,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// follower is the state of a Follower.
+// follower holds the state that a node needs only in the Follower role.
 type follower struct {
 	// fetched says that the leader has answered a fetch.
 	fetched bool
-	// catchUpTo is the first high watermark that the leader sent while Election.CatchingUp was
-	// set; 0 before.
+	// catchUpTo is the offset that this node must reach before it may vote: the first high
+	// watermark received from the leader while Election.CatchingUp is set. It is 0 until then.
 	catchUpTo int64
-	// snapshot is being fetched, and position is how much of it is there already; nil if
-	// none is.
+	// snapshot is the snapshot being fetched, or nil. position is the number of bytes received
+	// so far.
 	snapshot *SnapshotID
 	position int64
-	// installing is a complete snapshot that the owner is putting in place; nil if none.
+	// installing is the fully downloaded snapshot that the caller is installing, or nil.
 	installing *SnapshotID
 }
 
-// onBeginEpoch handles the news that a leader has been elected.
+// onBeginEpoch handles a BeginQuorumEpoch request, which announces a newly elected leader.
 func (st *step) onBeginEpoch(r *BeginQuorumEpochRequest) ResponseHeader {
 	if err := st.checkVoterRequest(r.Epoch, r.Leader); err != nil {
 		return st.responseHeader(err)
@@ -35,9 +35,10 @@ func (st *step) onBeginEpoch(r *BeginQuorumEpochRequest) ResponseHeader {
 	return st.responseHeader(nil)
 }
 
-// fetchAnswered takes what the leader has sent: records, or what has to be done before
-// there can be any. It says whether the response was of use.
-func (st *step) fetchAnswered(r *FetchResponse) bool {
+// onFetchResponse handles the leader's fetch response, which has either records or an
+// instruction to truncate the log or fetch a snapshot first. It reports whether the response
+// was usable.
+func (st *step) onFetchResponse(r *FetchResponse) bool {
 	switch {
 	case st.role != Follower:
 		return false
@@ -62,22 +63,22 @@ func (st *step) fetchAnswered(r *FetchResponse) bool {
 		}
 		st.checkCaughtUp()
 	}
-	st.leaderAnswered()
+	st.resetFetchTimeout()
 	return true
 }
 
-// checkCaughtUp lets the node vote again once it has synced all that was committed when it found
-// its leader.
+// checkCaughtUp lets the node vote again once its log is synced up to the first high watermark
+// that it received from the leader.
 func (st *step) checkCaughtUp() {
 	if to := st.follower.catchUpTo; to > 0 && st.log.Flushed >= to {
 		st.election.CatchingUp = false
 	}
 }
 
-// leaderRefused begins an election early, because the leader's process has ended. If the leader
-// only refuses this node, the other voters reject the pre-vote. Each voter waits for another time,
-// so that they do not split the vote.
-func (st *step) leaderRefused() {
+// onLeaderConnectionRefused schedules an early election when the leader refuses a connection, because the
+// leader's process has probably exited. If the leader is in fact alive, the other voters
+// reject the pre-vote. Each voter uses a different delay to avoid a split vote.
+func (st *step) onLeaderConnectionRefused() {
 	rank := 1
 	for _, v := range st.Voters().Voters {
 		if v.ID < st.cfg.Replica.ID && v.ID != st.election.LeaderID {
@@ -90,8 +91,8 @@ func (st *step) leaderRefused() {
 	}
 }
 
-// leaderAnswered restarts the follower's fetch timeout.
-func (st *step) leaderAnswered() {
+// resetFetchTimeout restarts the follower's fetch timeout.
+func (st *step) resetFetchTimeout() {
 	st.follower.fetched = true
 	st.setTimer(fetchTimer, st.cfg.FetchTimeout)
 }
@@ -111,7 +112,8 @@ func (st *step) truncate(to int64) {
 	st.eff.Truncate = &to
 }
 
-// appendFetched adds batches to the log if they are what this node had asked for.
+// appendFetched appends fetched batches to the log. It returns false if their offsets or
+// epochs do not continue the log.
 func (st *step) appendFetched(batches []Batch) bool {
 	end, epoch := st.log.End, st.log.lastEpoch()
 	for _, b := range batches {
@@ -127,8 +129,8 @@ func (st *step) appendFetched(batches []Batch) bool {
 	return true
 }
 
-// snapshotAnswered takes a piece of a snapshot.
-func (st *step) snapshotAnswered(r *FetchSnapshotResponse) bool {
+// onFetchSnapshotResponse handles a snapshot chunk from the leader.
+func (st *step) onFetchSnapshotResponse(r *FetchSnapshotResponse) bool {
 	f := &st.follower
 	if st.role != Follower || f.snapshot == nil || r.Snapshot != *f.snapshot || r.Position != f.position ||
 		r.Bytes <= 0 || f.position+r.Bytes > r.Size {
@@ -140,23 +142,24 @@ func (st *step) snapshotAnswered(r *FetchSnapshotResponse) bool {
 		f.installing, f.snapshot = f.snapshot, nil
 		st.eff.InstallSnapshot = f.installing
 	}
-	st.leaderAnswered()
+	st.resetFetchTimeout()
 	return true
 }
 
-// snapshotGone gives up a snapshot that the leader has removed. The next fetch names a
-// newer one.
-func (st *step) snapshotGone(r *FetchSnapshotResponse) bool {
+// onSnapshotNotFound aborts the download of a snapshot that the leader has deleted. The next fetch
+// response will point to a newer snapshot.
+func (st *step) onSnapshotNotFound(r *FetchSnapshotResponse) bool {
 	if st.role != Follower || r.Epoch != st.election.Epoch {
 		return false
 	}
 	st.follower.snapshot = nil
-	st.leaderAnswered()
+	st.resetFetchTimeout()
 	return true
 }
 
-// snapshotInstalled begins a new log after a snapshot.
-func (st *step) snapshotInstalled(ev SnapshotInstalled) {
+// onSnapshotInstalled resets the log so that it starts at the end offset of the installed
+// snapshot.
+func (st *step) onSnapshotInstalled(ev SnapshotInstalled) {
 	id := st.follower.installing
 	if id == nil {
 		panic("BUG: a metadata snapshot was installed without being asked for")
@@ -168,7 +171,7 @@ func (st *step) snapshotInstalled(ev SnapshotInstalled) {
 	st.syncing = min(st.syncing, id.End)
 	st.hw = max(st.hw, id.End)
 	st.follower.installing = nil
-	st.leaderAnswered()
+	st.resetFetchTimeout()
 }
 
 // fetchSnapshotRequest asks for the next piece of a snapshot.
@@ -185,8 +188,9 @@ func (s *State) fetchRequest() Request {
 	}
 }
 
-// canFetch says whether the leader may be told how far this log goes: what it counts on
-// must be synced.
+// canFetch reports whether this node may send a fetch now. The leader treats the fetch offset
+// as an acknowledgement of all earlier records, so a node that counts toward commits must sync
+// its log first.
 func (s *State) canFetch() bool {
 	return !s.stopping && (!s.mustSync() || s.log.Flushed == s.log.End) &&
 		!slices.ContainsFunc(s.peers, func(p peer) bool { return p.request != 0 })

@@ -10,50 +10,54 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// checkQuorumFactor times FetchTimeout is how long a leader leads on without fetches of
-// a majority, as in Kafka.
+// checkQuorumFactor, multiplied by FetchTimeout, is how long a leader stays leader without
+// receiving fetches from a majority of the voters, as in Kafka.
 const checkQuorumFactor = 1.5
 
-// observerTimeout is after how long without a fetch a leader forgets an observer.
+// observerTimeout is how long a leader keeps tracking an observer that has stopped fetching.
 const observerTimeout = 5 * time.Minute
 
-// leader is the state of a Leader.
+// leader holds the state that a node needs only in the Leader role.
 type leader struct {
-	// epochStart is the end of the log at the election. Nothing is committed before a
-	// record at or above it is: an older record on a majority can still be overwritten.
+	// epochStart is the log end offset at the time of the election. The leader commits nothing
+	// until a majority has a record of its own epoch, because records of older epochs can be
+	// overwritten even if a majority has them.
 	epochStart int64
-	// committed is the high watermark as established in this epoch; -1 before.
+	// committed is the high watermark established in this epoch, or -1 until the epoch's first
+	// commit.
 	committed int64
 	elected   time.Time
-	progress  []Progress // Of all that have fetched.
+	progress  []Progress // One entry for each replica that has fetched.
 }
 
 // Progress is what a leader knows of a replica that copies its log.
 type Progress struct {
 	Replica ReplicaKey
-	End     int64 // It has all records below.
-	// FetchedAt is the time of its last fetch, CaughtUpAt the last time at which it had
-	// all that the leader had then. Both are zero before the first.
+	End     int64 // The replica's log end offset.
+	// FetchedAt is the time of the replica's last fetch. CaughtUpAt is the last time at which
+	// the replica had all of the leader's records. Both are zero until the first fetch.
 	FetchedAt, CaughtUpAt time.Time
 
-	leaderEnd int64     // The leader's end at the last fetch.
-	heardAt   time.Time // Its last fetch of records or of a snapshot.
+	leaderEnd int64     // The leader's log end offset at the replica's last fetch.
+	heardAt   time.Time // Time of the replica's last Fetch or FetchSnapshot request.
 }
 
-// waitingFetch is a fetch to be answered when there is news.
+// waitingFetch is a fetch that the leader delays until it has something new to send or the
+// wait time expires.
 type waitingFetch struct {
 	ticket  Ticket
 	request *FetchRequest
 	until   time.Time
 }
 
-// becomeLeader begins the epoch for which this node was elected, with a record of it.
+// becomeLeader makes this node the leader of the epoch that it has won, and appends a
+// LeaderChange record.
 func (st *step) becomeLeader() {
 	granted := st.votes.granted
 	st.enterRole(Leader)
 	st.setElection(st.election.Epoch, st.cfg.Replica.ID, st.ownEndpoint())
 	st.leader = leader{epochStart: st.log.End, committed: -1, elected: st.now}
-	st.countVoters()
+	st.resetLeaderTimers()
 
 	change := &metadata.LeaderChange{LeaderID: st.cfg.Replica.ID}
 	for _, v := range st.Voters().Voters {
@@ -62,7 +66,7 @@ func (st *step) becomeLeader() {
 	for _, id := range granted {
 		change.GrantingVoters = append(change.GrantingVoters, metadata.Voter{ID: id})
 	}
-	records := append([]metadata.Control{change}, st.ownVoterRecords()...)
+	records := append([]metadata.Control{change}, st.voterRecordsForNewLeader()...)
 	b := Batch{Base: st.log.End, Next: st.log.End + int64(len(records)), Epoch: st.election.Epoch}
 	for _, r := range records {
 		switch r := r.(type) {
@@ -76,13 +80,14 @@ func (st *step) becomeLeader() {
 	st.eff.AppendControl = records
 }
 
-// countVoters adapts the leader to the current set of voters.
-func (st *step) countVoters() {
+// resetLeaderTimers resets the leader's check-quorum and announcement timers for the current voter
+// set.
+func (st *step) resetLeaderTimers() {
 	st.resetQuorumTimer()
 	st.setTimer(announceTimer, 0)
 }
 
-// onAppended records batches that the owner has written for the leader.
+// onAppended records the batches that the caller has appended to the leader's log.
 func (st *step) onAppended(ev Appended) {
 	if st.role != Leader {
 		panic("BUG: records were appended to the metadata log by a node that does not lead")
@@ -93,12 +98,13 @@ func (st *step) onAppended(ev Appended) {
 		}
 		st.log.append(b, st.Voters().KRaftVersion)
 		if b.Voters != nil {
-			st.countVoters()
+			st.resetLeaderTimers()
 		}
 	}
 }
 
-// checkLeaderRequest checks what requests to a leader have in common.
+// checkLeaderRequest performs the checks common to all requests to a leader, such as that the
+// epoch is current and that this node is the leader.
 func (s *State) checkLeaderRequest(epoch int32) *kerr.Error {
 	switch {
 	case epoch < s.election.Epoch:
@@ -111,28 +117,29 @@ func (s *State) checkLeaderRequest(epoch int32) *kerr.Error {
 	return nil
 }
 
-// fetchRequested serves a fetch, at once if there is anything to tell.
-func (st *step) fetchRequested(t Ticket, r *FetchRequest) {
-	resp, read := st.fetch(r)
+// onFetchRequest handles a fetch request. It responds immediately if it has anything new for
+// the follower, and otherwise delays the response.
+func (st *step) onFetchRequest(t Ticket, r *FetchRequest) {
+	resp, read := st.buildFetchResponse(r)
 	if resp.Err == nil && resp.Diverging == nil && resp.Snapshot == nil {
 		st.recordFetch(r)
 		resp.HighWatermark = st.leader.committed
 	}
-	if !informsFollower(r, resp, read) && r.MaxWait > 0 {
+	if !hasUpdateForFollower(r, resp, read) && r.MaxWait > 0 {
 		st.waiting = append(slices.Clip(st.waiting), waitingFetch{t, r, st.now.Add(r.MaxWait)})
 		return
 	}
 	st.eff.Answer = append(st.eff.Answer, Answer{Ticket: t, Response: resp, Read: read})
 }
 
-// informsFollower says whether a response tells the follower anything that it does not know.
-func informsFollower(r *FetchRequest, resp *FetchResponse, read Range) bool {
+// hasUpdateForFollower says whether a response tells the follower anything that it does not know.
+func hasUpdateForFollower(r *FetchRequest, resp *FetchResponse, read Range) bool {
 	return read != (Range{}) || resp.Err != nil || resp.Diverging != nil || resp.Snapshot != nil ||
 		r.HighWatermark < resp.HighWatermark
 }
 
-// fetch makes the response to a fetch from the log as it is now.
-func (s *State) fetch(r *FetchRequest) (*FetchResponse, Range) {
+// buildFetchResponse makes the response to a fetch from the log as it is now.
+func (s *State) buildFetchResponse(r *FetchRequest) (*FetchResponse, Range) {
 	resp := &FetchResponse{ResponseHeader: s.responseHeader(nil), HighWatermark: -1, LogStart: s.log.Start}
 	if r.Offset < 0 || r.LastEpoch < 0 || r.LastEpoch > r.Epoch || r.MaxWait < 0 || r.Replica.ID == s.cfg.Replica.ID {
 		resp.Err = kerr.InvalidRequest
@@ -142,24 +149,25 @@ func (s *State) fetch(r *FetchRequest) (*FetchResponse, Range) {
 		return resp, Range{}
 	}
 	resp.HighWatermark = s.leader.committed
-	resp.Diverging, resp.Snapshot = s.log.compare(r.Offset, r.LastEpoch)
+	resp.Diverging, resp.Snapshot = s.log.checkFollowerDivergence(r.Offset, r.LastEpoch)
 	if resp.Diverging == nil && resp.Snapshot == nil && r.Offset < s.log.End {
 		return resp, Range{r.Offset, s.log.End}
 	}
 	return resp, Range{}
 }
 
-// answerWaiting answers the fetches whose time is up, and all for which there is news.
-func (st *step) answerWaiting(news bool) {
+// completeDelayedFetches responds to the delayed fetches that have timed out, or for which the leader
+// now has something new to send.
+func (st *step) completeDelayedFetches(news bool) {
 	if !news && !slices.ContainsFunc(st.waiting, func(w waitingFetch) bool { return !st.now.Before(w.until) }) {
 		return
 	}
 	st.waiting = slices.DeleteFunc(slices.Clone(st.waiting), func(w waitingFetch) bool {
-		resp, read := st.fetch(w.request)
+		resp, read := st.buildFetchResponse(w.request)
 		if st.role != Leader {
-			resp.Err = kerr.NotLeaderForPartition // As Kafka says, whatever the epoch is now.
+			resp.Err = kerr.NotLeaderForPartition // Like Kafka, regardless of the current epoch.
 		}
-		if !informsFollower(w.request, resp, read) && st.now.Before(w.until) {
+		if !hasUpdateForFollower(w.request, resp, read) && st.now.Before(w.until) {
 			return false
 		}
 		st.eff.Answer = append(st.eff.Answer, Answer{Ticket: w.ticket, Response: resp, Read: read})
@@ -167,12 +175,12 @@ func (st *step) answerWaiting(news bool) {
 	})
 }
 
-// recordFetch records how far a replica is.
+// recordFetch updates a replica's replication progress from its fetch request.
 func (st *step) recordFetch(r *FetchRequest) {
 	if r.Replica.ID < 0 {
 		return // Not a replica, but a tool that reads the log.
 	}
-	p := st.noteAlive(r.Replica)
+	p := st.markReplicaAlive(r.Replica)
 	if r.Offset >= st.log.End {
 		p.CaughtUpAt = st.now
 	} else if p.leaderEnd > 0 && r.Offset >= p.leaderEnd {
@@ -182,8 +190,8 @@ func (st *step) recordFetch(r *FetchRequest) {
 	st.updateHighWatermark()
 }
 
-// noteAlive records that a replica is alive, and returns its progress.
-func (st *step) noteAlive(r ReplicaKey) *Progress {
+// markReplicaAlive records that a replica is alive, and returns its progress.
+func (st *step) markReplicaAlive(r ReplicaKey) *Progress {
 	l := &st.leader
 	l.progress = slices.DeleteFunc(slices.Clone(l.progress), func(p Progress) bool {
 		return st.now.Sub(p.heardAt) >= observerTimeout && st.Voters().find(p.Replica) == nil
@@ -209,8 +217,8 @@ func (s *State) progressOf(v *metadata.VoterNode) Progress {
 	return newest
 }
 
-// resetQuorumTimer lets the leader lead on until too many voters have been silent for
-// too long.
+// resetQuorumTimer sets the check-quorum timer, which makes the leader resign if a majority of
+// the voters has not fetched in time.
 func (st *step) resetQuorumTimer() {
 	var heard []time.Time
 	others := st.majority()
@@ -242,7 +250,8 @@ func (st *step) updateHighWatermark() {
 	ends := make([]int64, len(voters))
 	for i := range voters {
 		if sameReplica(&voters[i], st.cfg.Replica) {
-			// What is not synced may be gone after a power cut.
+			// Count only the leader's synced records, because unsynced records may be lost in
+			// a power failure.
 			ends[i] = st.log.Flushed
 		} else {
 			ends[i] = st.progressOf(&voters[i]).End
@@ -255,8 +264,9 @@ func (st *step) updateHighWatermark() {
 	}
 }
 
-// snapshotRequested checks a request for a piece of a snapshot. The owner adds the bytes.
-func (st *step) snapshotRequested(r *FetchSnapshotRequest) *FetchSnapshotResponse {
+// onFetchSnapshotRequest validates a FetchSnapshot request and builds the response. The caller of
+// Step adds the snapshot bytes.
+func (st *step) onFetchSnapshotRequest(r *FetchSnapshotRequest) *FetchSnapshotResponse {
 	resp := &FetchSnapshotResponse{ResponseHeader: st.responseHeader(st.checkLeaderRequest(r.Epoch)), Snapshot: r.Snapshot, Position: r.Position}
 	switch {
 	case resp.Err != nil:
@@ -265,7 +275,7 @@ func (st *step) snapshotRequested(r *FetchSnapshotRequest) *FetchSnapshotRespons
 	case r.Position < 0:
 		resp.Err = kerr.PositionOutOfRange
 	case r.Replica.ID >= 0:
-		st.noteAlive(r.Replica)
+		st.markReplicaAlive(r.Replica)
 	}
 	return resp
 }
@@ -292,9 +302,9 @@ func (s *State) successors() []ReplicaKey {
 	return keys
 }
 
-// Describe returns the progress of the voters, in the order of Voters, and of the observers,
-// ordered by node id, as DescribeQuorum shows it. The leader itself is always caught up. End is
-// -1 for voters that have not fetched. Only the leader knows more than the ids of the voters.
+// Describe returns the replication progress for DescribeQuorum: voters in the order of Voters,
+// and observers sorted by node id. The leader itself is always caught up. End is -1 for voters
+// that have not fetched. A node that is not the leader returns only the ids of the voters.
 func (s *State) Describe(now time.Time) (voters, observers []Progress) {
 	set := s.Voters()
 	for i, v := range set.Voters {

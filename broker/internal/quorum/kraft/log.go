@@ -8,9 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// SnapshotID names a snapshot by the first offset that it does not contain and by the
-// epoch of the record before. The zero SnapshotID is the snapshot that formatting a
-// directory writes. That one is never sent to other nodes.
+// SnapshotID identifies a snapshot by its end offset (exclusive) and the epoch of its last
+// record. The zero SnapshotID is the bootstrap snapshot, which is written when a directory is
+// formatted and is never sent to other nodes.
 type SnapshotID struct {
 	End   int64
 	Epoch int32
@@ -44,11 +44,11 @@ type Log struct {
 	VoterSets []VoterSet
 }
 
-// VoterSet is the set of voters from an offset on. It counts as soon as it is
-// appended, committed or not. It is never changed.
+// VoterSet is the set of voters from a given log offset on. It takes effect as soon as its
+// record is appended, even before the commit. It is immutable.
 type VoterSet struct {
-	// Offset is where the record lies; -1 if it comes from the snapshot that formatting
-	// wrote.
+	// Offset is the log offset of the voters record, or -1 if the record comes from the
+	// bootstrap snapshot.
 	Offset       int64
 	KRaftVersion int16
 	Voters       []metadata.VoterNode
@@ -65,16 +65,17 @@ type Batch struct {
 	Voters       *metadata.Voters
 }
 
-// maxControlBytes bounds what the records of one control batch may hold.
+// maxControlBytes is the maximum size of the records in one control batch.
 const maxControlBytes = 1 << 20
 
-// Summarize describes batches, which must be valid, as a State needs them.
+// Summarize extracts the offsets, epochs and control records that a State needs from record
+// batches. The batches must be valid.
 func Summarize(batches []batch.Batch) ([]Batch, error) {
 	out := make([]Batch, 0, len(batches))
 	for _, b := range batches {
 		s := Batch{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch()}
 		if b.Control() {
-			if err := s.readControl(b); err != nil {
+			if err := s.readControlRecords(b); err != nil {
 				return nil, fmt.Errorf("metadata batch at offset %d: %w", s.Base, err)
 			}
 		}
@@ -83,7 +84,7 @@ func Summarize(batches []batch.Batch) ([]Batch, error) {
 	return slices.Clip(out), nil
 }
 
-func (s *Batch) readControl(b batch.Batch) error {
+func (s *Batch) readControlRecords(b batch.Batch) error {
 	it := b.Records(maxControlBytes)
 	defer it.Close()
 	for it.Next() {
@@ -120,26 +121,28 @@ func (l *Log) append(b Batch, kraftVersion int16) {
 	l.End = b.Next
 }
 
-// truncate removes everything from an offset on. The voter set before it counts again.
+// truncate removes all records at or above an offset. The last voter set below that offset
+// becomes current again.
 func (l *Log) truncate(to int64) {
 	l.End, l.Flushed = to, min(l.Flushed, to)
-	l.Epochs = l.Epochs[:countBelow(l.Epochs, to, func(e EpochStart) int64 { return e.Start })]
-	l.VoterSets = l.VoterSets[:countBelow(l.VoterSets, to, func(v VoterSet) int64 { return v.Offset })]
+	l.Epochs = l.Epochs[:countBelowOffset(l.Epochs, to, func(e EpochStart) int64 { return e.Start })]
+	l.VoterSets = l.VoterSets[:countBelowOffset(l.VoterSets, to, func(v VoterSet) int64 { return v.Offset })]
 }
 
-// forgetBelowStart drops epochs and voter sets that ended below the start of the log.
-func (l *Log) forgetBelowStart() {
-	if n := countBelow(l.Epochs, l.Start+1, func(e EpochStart) int64 { return e.Start }); n > 0 {
+// pruneBelowLogStart drops epochs and voter sets that ended below the start of the log.
+func (l *Log) pruneBelowLogStart() {
+	if n := countBelowOffset(l.Epochs, l.Start+1, func(e EpochStart) int64 { return e.Start }); n > 0 {
 		l.Epochs = slices.Clone(l.Epochs[n-1:])
 		l.Epochs[0].Start = l.Start
 	}
-	if n := countBelow(l.VoterSets, l.Start, func(v VoterSet) int64 { return v.Offset }); n > 1 {
+	if n := countBelowOffset(l.VoterSets, l.Start, func(v VoterSet) int64 { return v.Offset }); n > 1 {
 		l.VoterSets = slices.Clone(l.VoterSets[n-1:])
 	}
 }
 
-// countBelow counts the elements, which are in order, with an offset below another.
-func countBelow[T any](all []T, offset int64, of func(T) int64) int {
+// countBelowOffset returns the number of elements whose offset is less than the given offset. The
+// elements must be sorted by offset.
+func countBelowOffset[T any](all []T, offset int64, of func(T) int64) int {
 	n := 0
 	for n < len(all) && of(all[n]) < offset {
 		n++
@@ -155,8 +158,8 @@ func (l *Log) lastEpoch() int32 {
 	return l.Oldest.Epoch
 }
 
-// endOf returns the largest epoch that is not above the given one, and where it ends.
-func (l *Log) endOf(epoch int32) EpochEnd {
+// endOffsetForEpoch returns the largest epoch that is not above the given one, and where it ends.
+func (l *Log) endOffsetForEpoch(epoch int32) EpochEnd {
 	n := len(l.Epochs)
 	for n > 0 && l.Epochs[n-1].Epoch > epoch {
 		n--
@@ -172,12 +175,12 @@ func (l *Log) endOf(epoch int32) EpochEnd {
 	return EpochEnd{l.Epochs[n-1].Epoch, l.Epochs[n].Start}
 }
 
-// compare tells a follower whose last record, before offset, has the epoch lastEpoch
-// what to do before it can fetch from offset on: to cut its log, or to fetch a snapshot.
-// Both are nil if its log agrees with this one.
-func (l *Log) compare(offset int64, lastEpoch int32) (*EpochEnd, *SnapshotID) {
+// checkFollowerDivergence checks a follower's fetch offset and last epoch against this log. It returns the
+// diverging epoch if the follower must truncate its log, or a snapshot id if the follower must
+// fetch that snapshot. Both results are nil if the logs match.
+func (l *Log) checkFollowerDivergence(offset int64, lastEpoch int32) (*EpochEnd, *SnapshotID) {
 	switch {
-	case offset == 0 && l.Newest != SnapshotID{}, // Faster than all records from the first on.
+	case offset == 0 && l.Newest != SnapshotID{}, // A snapshot is faster than fetching the whole log.
 		offset < l.Start,
 		l.Start > 0 && offset == l.Start && lastEpoch != l.Oldest.Epoch,
 		lastEpoch < l.Oldest.Epoch:
@@ -186,23 +189,23 @@ func (l *Log) compare(offset int64, lastEpoch int32) (*EpochEnd, *SnapshotID) {
 	case offset == 0:
 		return nil, nil
 	}
-	if end := l.endOf(lastEpoch); end.Epoch != lastEpoch || end.End < offset {
+	if end := l.endOffsetForEpoch(lastEpoch); end.Epoch != lastEpoch || end.End < offset {
 		return &end, nil
 	}
 	return nil, nil
 }
 
-// truncationOffset is the offset up to which this log certainly agrees with the leader's, whose
-// epoch d.Epoch ends at d.End.
+// truncationOffset returns the offset to which a follower must truncate its log, given that
+// epoch d.Epoch ends at d.End in the leader's log.
 //
-// If this log has that epoch too, both agree up to where it ends first. If not, they
-// agree at most up to the end of the epoch before: the log is cut there, and the leader
-// asked again (KIP-101, KIP-279).
+// If this log also has d.Epoch, the logs match up to the smaller of the two end offsets of
+// that epoch. Otherwise they match at most up to the end of this log's previous epoch, so the
+// follower truncates there and asks the leader again (KIP-101, KIP-279).
 func (l *Log) truncationOffset(d EpochEnd) int64 {
 	if d.Epoch == 0 {
 		return min(d.End, l.End)
 	}
-	if own := l.endOf(d.Epoch); own.Epoch != d.Epoch {
+	if own := l.endOffsetForEpoch(d.Epoch); own.Epoch != d.Epoch {
 		return own.End
 	} else {
 		return min(own.End, d.End)

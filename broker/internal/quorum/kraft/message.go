@@ -14,7 +14,7 @@ type ReplicaKey struct {
 	DirectoryID [16]byte
 }
 
-// noReplica is the key of no replica.
+// noReplica is the ReplicaKey value that means "no replica".
 var noReplica = ReplicaKey{ID: -1}
 
 // Endpoint is the address of a controller listener. The zero Endpoint is unknown.
@@ -36,10 +36,11 @@ type Peer struct {
 // changed once it is made.
 type Request interface{ request() }
 
-// VoteRequest asks for a vote, or with PreVote whether the node would get one.
+// VoteRequest asks a voter for its vote. If PreVote is true, it only asks whether the voter
+// would grant the vote.
 type VoteRequest struct {
 	Candidate ReplicaKey
-	Voter     ReplicaKey // The replica that is asked.
+	Voter     ReplicaKey // The recipient of the request.
 	Epoch     int32
 	PreVote   bool
 	// LastEpoch and End describe the candidate's log: the epoch of its last record,
@@ -52,7 +53,7 @@ type VoteRequest struct {
 type BeginQuorumEpochRequest struct {
 	Leader         int32
 	Epoch          int32
-	Voter          ReplicaKey // The replica that is told.
+	Voter          ReplicaKey // The recipient of the request.
 	LeaderEndpoint Endpoint
 }
 
@@ -67,17 +68,17 @@ type EndQuorumEpochRequest struct {
 	LeaderEndpoint Endpoint
 }
 
-// FetchRequest asks the leader for the records from Offset on, and tells it that the
-// sender has everything below.
+// FetchRequest asks the leader for the records starting at Offset. It also acknowledges that
+// the sender has all records below Offset.
 type FetchRequest struct {
 	Replica   ReplicaKey
 	Epoch     int32 // The epoch of the quorum that the sender knows.
 	Offset    int64
 	LastEpoch int32 // The epoch of the sender's last record; 0 if it has none.
-	// HighWatermark is the sender's high watermark: -1 if it knows none,
-	// math.MaxInt64 if it does not tell.
+	// HighWatermark is the sender's high watermark. It is -1 if unknown, and math.MaxInt64 if
+	// the request does not include it.
 	HighWatermark int64
-	// MaxWait is how long the leader may wait for news before it answers.
+	// MaxWait is how long the leader may delay the response if it has nothing new to send.
 	MaxWait time.Duration
 }
 
@@ -101,11 +102,11 @@ type Response interface {
 	header() *ResponseHeader
 }
 
-// ResponseHeader is what every response tells: an error, and the leader as far as the
+// ResponseHeader holds the fields common to all responses: an error, and the leader that the
 // sender knows.
 type ResponseHeader struct {
-	Err      *kerr.Error // nil: none.
-	LeaderID int32       // -1: unknown.
+	Err      *kerr.Error // Nil on success.
+	LeaderID int32       // -1 if unknown.
 	Epoch    int32
 	// LeaderEndpoint is zero if it is unknown, or if the version of the response has
 	// no field for it.
@@ -135,14 +136,15 @@ type FetchResponse struct {
 	ResponseHeader
 	HighWatermark int64 // -1: the leader does not know it yet.
 	LogStart      int64
-	// Diverging tells the follower to cut its log. It is the leader's largest epoch
-	// that is not above the follower's last one, and where it ends. nil: the logs agree.
+	// Diverging tells the follower to truncate its log. It holds the leader's largest epoch
+	// that is not above the follower's last epoch, with that epoch's end offset. It is nil if
+	// the logs match.
 	Diverging *EpochEnd
 	// Snapshot is the snapshot that the follower has to fetch first; nil if none.
 	Snapshot *SnapshotID
-	// Batches describe the records. The follower's owner fills them in, by Summarize,
-	// before it passes the response to Step. A leader leaves them empty and says in
-	// Answer.Read which records its owner has to add.
+	// Batches describes the fetched records. On a follower, the caller fills it in with
+	// Summarize before passing the response to Step. On a leader it stays empty, and
+	// Answer.Read tells the caller which records to add.
 	Batches []Batch
 }
 
@@ -150,7 +152,7 @@ type FetchResponse struct {
 type FetchSnapshotResponse struct {
 	ResponseHeader
 	Snapshot SnapshotID
-	Size     int64 // Of the whole snapshot.
-	Position int64 // Of the first byte in the response.
+	Size     int64 // Size of the whole snapshot, in bytes.
+	Position int64 // Byte position of this chunk within the snapshot.
 	Bytes    int64 // How many bytes the response has.
 }

@@ -10,11 +10,12 @@ import (
 // maxFetchWait is how long a leader may keep a fetch waiting, as in Kafka.
 const maxFetchWait = 500 * time.Millisecond
 
-// peer is a node to which a request was sent. There is at most one at a time for each.
+// peer tracks the request that was sent to another node. At most one request per node is in
+// flight.
 type peer struct {
 	id      int32
-	request uint64    // The request that waits for its response; 0 for none.
-	retryAt time.Time // Not before this may another request be sent; zero: at once.
+	request uint64    // The id of the request in flight, or 0.
+	retryAt time.Time // Earliest time for the next request; zero means now.
 }
 
 // maySendTo says whether a request may be sent to a node.
@@ -38,7 +39,7 @@ func (st *step) send(to Peer, r Request) {
 	st.eff.Send = append(st.eff.Send, Send{ID: st.lastID, To: to, Request: r})
 }
 
-// sendRequests sends what the current role has to say, or to ask.
+// sendRequests sends the requests that the node's current role requires.
 func (st *step) sendRequests() {
 	for i := range st.peers {
 		if !st.now.Before(st.peers[i].retryAt) {
@@ -66,7 +67,7 @@ func (st *step) sendRequests() {
 		}
 	case Leader:
 		if st.expired(announceTimer) {
-			st.announce()
+			st.announceLeadership()
 		}
 	case Resigned:
 		st.sendToOtherVoters(func(voter ReplicaKey) Request {
@@ -78,7 +79,8 @@ func (st *step) sendRequests() {
 	}
 }
 
-// sendToOtherVoters sends a request to each other voter for which there is one.
+// sendToOtherVoters calls the request function for each other voter, and sends the result
+// unless it is nil.
 func (st *step) sendToOtherVoters(request func(voter ReplicaKey) Request) {
 	for _, v := range st.Voters().Voters {
 		if sameReplica(&v, st.cfg.Replica) {
@@ -102,9 +104,9 @@ func (st *step) askForVotes() {
 	})
 }
 
-// announce sends this node's leadership to voters that do not fetch. It repeats the message,
-// because they may have missed it.
-func (st *step) announce() {
+// announceLeadership sends BeginQuorumEpoch to voters that have not fetched recently. It repeats the
+// request, because a voter may have missed it.
+func (st *step) announceLeadership() {
 	again := st.cfg.FetchTimeout / 2
 	others := false
 	st.sendToOtherVoters(func(voter ReplicaKey) Request {
@@ -145,16 +147,16 @@ func (st *step) fetchFromAnyNode() {
 	}
 }
 
-// onAnswered handles the response to a request, if it still matters.
-func (st *step) onAnswered(ev Answered) {
+// onRequestCompleted handles the response to a request, unless the request is obsolete.
+func (st *step) onRequestCompleted(ev Answered) {
 	i := slices.IndexFunc(st.peers, func(p peer) bool { return p.request == ev.ID })
 	if i < 0 {
-		return // The role for which it was sent has ended.
+		return // The node has changed its role since it sent the request.
 	}
 	id := st.peers[i].id
 	st.peers[i].request = 0
 	if ev.Refused && st.role == Follower && id == st.election.LeaderID {
-		st.leaderRefused()
+		st.onLeaderConnectionRefused()
 	}
 	if ev.Response != nil && st.handleResponse(id, ev.Response) {
 		return
@@ -164,12 +166,12 @@ func (st *step) onAnswered(ev Answered) {
 	}
 }
 
-// handleResponse handles a response, and says whether it was of use. If not, the node is left
-// alone for a moment.
+// handleResponse handles a response and reports whether it was usable. After an unusable
+// response, the next request to that node is delayed briefly.
 func (st *step) handleResponse(from int32, resp Response) bool {
 	h := resp.header()
 	if _, vote := resp.(*VoteResponse); vote && h.Err == kerr.UnsupportedVersion && st.role == Prospective {
-		st.becomeCandidate() // The voter is too old to know pre-votes.
+		st.becomeCandidate() // The voter's software does not support pre-votes.
 		return true
 	}
 	role, epoch := st.role, st.election.Epoch
@@ -178,18 +180,18 @@ func (st *step) handleResponse(from int32, resp Response) bool {
 		return true
 	}
 	if r, ok := resp.(*FetchSnapshotResponse); ok && (h.Err == kerr.SnapshotNotFound || h.Err == kerr.PositionOutOfRange) {
-		return st.snapshotGone(r)
+		return st.onSnapshotNotFound(r)
 	}
 	if h.Err != nil || h.Epoch < epoch {
 		return st.role != role
 	}
 	switch r := resp.(type) {
 	case *VoteResponse:
-		st.voteAnswered(from, r)
+		st.onVoteResponse(from, r)
 	case *FetchResponse:
-		return st.fetchAnswered(r)
+		return st.onFetchResponse(r)
 	case *FetchSnapshotResponse:
-		return st.snapshotAnswered(r)
+		return st.onFetchSnapshotResponse(r)
 	case *EndQuorumEpochResponse:
 		st.resigned.told = append(st.resigned.told, from)
 	}

@@ -10,11 +10,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// WithVoter returns the record that adds a voter (KIP-853). The owner appends it before the next
-// step. The node must copy the log as an observer already, so that the quorum does not wait for it.
-// Errors wrap the *kerr.Error that Kafka answers.
+// WithVoter returns the record that adds a voter (KIP-853). The caller must append it before
+// the next call to Step. The new voter must already replicate the log as an observer, so that
+// the quorum does not have to wait for it. Errors wrap the *kerr.Error that Kafka would
+// return.
 func (s *State) WithVoter(now time.Time, v metadata.VoterNode) (*metadata.Voters, error) {
-	if err := s.checkChange(); err != nil {
+	if err := s.checkVoterChangeAllowed(); err != nil {
 		return nil, err
 	}
 	voters := s.Voters().Voters
@@ -26,14 +27,14 @@ func (s *State) WithVoter(now time.Time, v metadata.VoterNode) (*metadata.Voters
 	case now.Sub(s.progressOf(&v).CaughtUpAt) > s.cfg.FetchTimeout:
 		return nil, fmt.Errorf("node %d does not run with this directory id, or has not caught up yet: %w", v.ID, kerr.RequestTimedOut)
 	}
-	v.MaxKRaftVersion = s.Voters().KRaftVersion // It has read a log of this version.
+	v.MaxKRaftVersion = s.Voters().KRaftVersion // The new voter already reads this log, so it supports the version.
 	return &metadata.Voters{Voters: append(slices.Clone(voters), v)}, nil
 }
 
 // WithoutVoter is like WithVoter, but removes a voter. A leader that removes itself resigns once
 // the record is committed.
 func (s *State) WithoutVoter(r ReplicaKey) (*metadata.Voters, error) {
-	if err := s.checkChange(); err != nil {
+	if err := s.checkVoterChangeAllowed(); err != nil {
 		return nil, err
 	}
 	rest := slices.DeleteFunc(slices.Clone(s.Voters().Voters), func(v metadata.VoterNode) bool { return sameReplica(&v, r) })
@@ -43,9 +44,10 @@ func (s *State) WithoutVoter(r ReplicaKey) (*metadata.Voters, error) {
 	return &metadata.Voters{Voters: rest}, nil
 }
 
-// checkChange allows one change at a time, and only after a commit in this epoch. Then the
-// majorities of all voter sets that any node may use overlap.
-func (s *State) checkChange() error {
+// checkVoterChangeAllowed allows only one voter change at a time, and only after the leader has committed
+// a record in its epoch. This guarantees that any two majorities overlap, even if nodes use
+// different voter sets.
+func (s *State) checkVoterChangeAllowed() error {
 	switch set := s.Voters(); {
 	case s.role != Leader:
 		return kerr.NotLeaderForPartition
@@ -57,5 +59,7 @@ func (s *State) checkChange() error {
 	return nil
 }
 
-// removedAsLeader reports whether the leader has committed a voter set without itself.
-func (s *State) removedAsLeader() bool { return !s.isVoter() && s.Voters().Offset < s.leader.committed }
+// isLeaderRemovedFromVoters reports whether the leader has committed a voter set without itself.
+func (s *State) isLeaderRemovedFromVoters() bool {
+	return !s.isVoter() && s.Voters().Offset < s.leader.committed
+}

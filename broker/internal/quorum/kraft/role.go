@@ -5,17 +5,18 @@ import (
 	"time"
 )
 
-// enterRole changes the role. What belonged to the role before is forgotten: its timers,
-// the requests that are on their way, and the progress of its followers.
+// enterRole changes the role and discards the state of the previous role: timers, in-flight
+// requests and follower progress.
 func (st *step) enterRole(r Role) {
 	st.role = r
 	st.timers = [timerCount]time.Time{}
-	st.peers = nil // Responses that still come are ignored.
-	st.votes, st.follower, st.resigned = votes{}, follower{}, resigned{}
+	st.peers = nil // Late responses are ignored.
+	st.votes, st.follower, st.resigned = votes{}, follower{}, resignedState{}
 	st.leader = leader{}
 }
 
-// becomeUnattached enters an epoch whose leader is unknown, or known by its id only.
+// becomeUnattached enters the Unattached role, for an epoch in which the leader or the
+// leader's address is unknown.
 func (st *step) becomeUnattached(epoch, leaderID int32) {
 	left := st.timers[electionTimer]
 	if st.role == Prospective && st.votes.lost(st.majority(), len(st.Voters().Voters)) {
@@ -45,7 +46,8 @@ func (st *step) setElection(epoch, leaderID int32, at Endpoint) {
 	st.leaderEndpoint = at
 }
 
-// becomeProspective begins to ask for pre-votes. Epoch, vote and leader stay.
+// becomeProspective starts requesting pre-votes. It does not change the epoch, the vote or the
+// known leader.
 func (st *step) becomeProspective() {
 	st.enterRole(Prospective)
 	st.setTimer(electionTimer, st.electionTimeout())
@@ -63,8 +65,9 @@ func (st *step) becomeCandidate() {
 	st.countVotes()
 }
 
-// losePreVote goes back to the leader, if there is one to go back to.
-func (st *step) losePreVote() {
+// onPreVoteLost handles a lost pre-vote. The node follows its last known leader again if
+// possible, and otherwise becomes Unattached.
+func (st *step) onPreVoteLost() {
 	if st.election.LeaderID >= 0 && st.election.LeaderID != st.cfg.Replica.ID && st.leaderEndpoint != (Endpoint{}) {
 		st.becomeFollower(st.election.Epoch, st.election.LeaderID, st.leaderEndpoint)
 		return
@@ -76,7 +79,7 @@ func (st *step) losePreVote() {
 // the message is older than what this node knows.
 func (st *step) learnLeader(epoch, leaderID int32, at Endpoint) {
 	if leaderID == st.cfg.Replica.ID {
-		leaderID = -1 // This node knows best whether it leads.
+		leaderID = -1 // Ignore other nodes' claims that this node is the leader.
 	}
 	if leaderID >= 0 && at == (Endpoint{}) {
 		at = st.endpointOf(leaderID)
@@ -93,14 +96,15 @@ func (st *step) learnLeader(epoch, leaderID int32, at Endpoint) {
 	}
 }
 
-// resigned is the state of a node that led this epoch.
-type resigned struct {
+// resignedState is the state of a node that has stepped down as leader of the current epoch.
+type resignedState struct {
 	// successors are the other voters, those with the longest log first.
 	successors []ReplicaKey
 	told       []int32 // Voters that know of the resignation.
 }
 
-// resign steps down. The epoch stays, so that no voter takes this node for its follower.
+// resign steps down as leader. The node stays in the same epoch, so that no other voter
+// mistakes it for a follower.
 func (st *step) resign() {
 	successors := st.successors()
 	st.enterRole(Resigned)
@@ -108,22 +112,23 @@ func (st *step) resign() {
 	st.setTimer(electionTimer, st.electionTimeout())
 }
 
-// onEndEpoch handles the news that a leader steps down.
+// onEndEpoch handles an EndQuorumEpoch request, which announces that the leader is stepping
+// down.
 func (st *step) onEndEpoch(r *EndQuorumEpochRequest) ResponseHeader {
 	if err := st.checkVoterRequest(r.Epoch, r.Leader); err != nil {
 		return st.responseHeader(err)
 	}
 	st.learnLeader(r.Epoch, r.Leader, r.LeaderEndpoint)
 	if st.role == Follower && st.election.LeaderID == r.Leader {
-		st.setTimer(fetchTimer, st.successionDelay(r.Successors))
+		st.setTimer(fetchTimer, st.successorElectionDelay(r.Successors))
 	}
 	return st.responseHeader(nil)
 }
 
-// successionDelay is how long a follower waits before it stands for election after its
+// successorElectionDelay is how long a follower waits before it stands for election after its
 // leader has resigned. The first successor does not wait, each further one twice as
 // long as the one before.
-func (s *State) successionDelay(successors []ReplicaKey) time.Duration {
+func (s *State) successorElectionDelay(successors []ReplicaKey) time.Duration {
 	i := slices.IndexFunc(successors, s.isMe)
 	if i < 0 {
 		i = len(successors)

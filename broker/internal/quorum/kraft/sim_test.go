@@ -189,7 +189,7 @@ func (c *simCluster) start(n *simNode) {
 	}
 	log := logOf(n.log)
 	log.Oldest, log.Newest, log.Start = n.oldest, n.newest, n.oldest.End
-	log.forgetBelowStart()
+	log.pruneBelowLogStart()
 	var eff Effects
 	n.state, eff = New(c.now, c.rand, testConfig(n.id, c.voters), Stored{n.election, log})
 	c.carryOut(n, eff, nil)

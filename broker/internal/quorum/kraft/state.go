@@ -14,13 +14,14 @@ import (
 type Config struct {
 	// Replica is this node: Kafka's node.id and the directory id of its metadata log.
 	Replica ReplicaKey
-	// Controller says that the node has the controller role, so that it may become a
-	// voter. It then syncs its log before it tells the leader how far it got.
+	// Controller is true if the node has the controller role and so may become a voter. Such a
+	// node syncs its log before it reports its log end offset to the leader.
 	Controller bool
-	// OthersHaveLog says that the first election is over, because another controller has records.
+	// OthersHaveLog is true if another controller is known to have metadata records, which
+	// means that the quorum's first election is over.
 	OthersHaveLog bool
-	// StaticVoters are the nodes of controller.quorum.voters, without directory ids.
-	// They count as long as neither the log nor a snapshot has a voter set.
+	// StaticVoters are the nodes of controller.quorum.voters, without directory ids. They are
+	// used as long as neither the log nor a snapshot contains a voter set.
 	StaticVoters []metadata.VoterNode
 	// Bootstrap are the addresses of controller.quorum.bootstrap.servers. If there are
 	// none, the static voters are asked for the leader.
@@ -31,8 +32,8 @@ type Config struct {
 	// Endpoints are this node's own controller listeners.
 	Endpoints []metadata.VoterEndpoint
 
-	// ElectionTimeout is Kafka's controller.quorum.election.timeout.ms, default 1 s. An
-	// election takes up to twice as long, by chance.
+	// ElectionTimeout is Kafka's controller.quorum.election.timeout.ms, default 1 s. Each
+	// election uses a random timeout between this value and twice this value.
 	ElectionTimeout time.Duration
 	// FirstElectionTimeout replaces ElectionTimeout while the log is empty and the epoch is 0
 	// or 1, so that a new quorum has a leader soon. Kafka has no such setting. 0 means
@@ -47,30 +48,31 @@ type Config struct {
 	RetryBackoff time.Duration
 }
 
-// Stored is what a node finds on its disk when it starts. If the log ends below the newest
-// snapshot, because a power cut removed its end, the owner first empties it and lets it
-// begin at the snapshot's end.
+// Stored is the state that a node finds on its disk at startup. A power failure can leave a
+// log that ends before the newest snapshot. In that case the caller must first empty the log
+// and restart it at the snapshot's end offset.
 type Stored struct {
 	Election Election
 	Log      Log
 }
 
-// Election is what a node must not forget in a crash: the newest epoch that it knows,
-// and its vote in it. It is the content of the file quorum-state.
+// Election is the election state that must survive a crash: the newest epoch that the node
+// knows, and the node's vote in that epoch. It is stored in the file quorum-state.
 type Election struct {
 	Epoch    int32
 	LeaderID int32      // -1: unknown.
 	Voted    ReplicaKey // ID -1: no vote.
-	// CatchingUp says that the node may have lost records that it had acknowledged. Its vote could
-	// elect a leader without them. So it takes part only in the first election of an empty quorum,
-	// until it has copied the committed records from a leader.
+	// CatchingUp is true if the node may have lost records that it had acknowledged, so its
+	// vote could elect a leader that lacks those records. Until the node has copied the
+	// committed records from a leader, it takes part in no election except the first election
+	// of an empty quorum.
 	CatchingUp bool
 }
 
 // NoElection is the Election of a node that has no file quorum-state.
 var NoElection = Election{LeaderID: -1, Voted: noReplica}
 
-// Role is what this node is in the quorum.
+// Role is the Raft role of a node in the quorum.
 type Role int8
 
 const (
@@ -78,13 +80,14 @@ const (
 	Unattached Role = iota
 	// Prospective: asks whether it would win an election (pre-vote, KIP-996).
 	Prospective
-	// Candidate: asks for votes in an epoch of its own.
+	// Candidate: has started a new epoch and asks for votes.
 	Candidate
 	// Follower: copies the log of the leader.
 	Follower
 	// Leader: appends to the log and serves followers.
 	Leader
-	// Resigned: led this epoch, and neither appends nor votes in it any more.
+	// Resigned: was the leader of the current epoch, and no longer appends or votes in this
+	// epoch.
 	Resigned
 )
 
@@ -92,8 +95,8 @@ func (r Role) String() string {
 	return [...]string{"unattached", "prospective", "candidate", "follower", "leader", "resigned"}[r]
 }
 
-// State is one node's part in the metadata quorum. Only its owner may call it, one
-// call at a time.
+// State is the Raft state machine of one node in the metadata quorum. It is not safe for
+// concurrent use.
 //
 // Invariants:
 //
@@ -105,45 +108,50 @@ type State struct {
 
 	role           Role
 	election       Election
-	leaderEndpoint Endpoint // Of election.LeaderID; zero if unknown.
+	leaderEndpoint Endpoint // Address of election.LeaderID; zero if unknown.
 	stopping       bool
 
 	log Log
 	// syncing is the offset up to which the sync in progress covers the log; -1 if
 	// there is none.
 	syncing int64
-	// hw is the largest high watermark that this node has learned; -1 before the first.
+	// hw is the largest high watermark that this node has learned; -1 if it has not learned
+	// one yet.
 	hw int64
 
 	timers [timerCount]time.Time // Zero: not set.
 	peers  []peer
-	lastID uint64 // Of the newest request.
-	// waiting are the fetches of other nodes that wait for news.
+	lastID uint64 // ID of the most recent request.
+	// waiting holds the fetch requests of other nodes that are delayed until there is
+	// something new to return.
 	waiting []waitingFetch
 
-	votes    votes    // Of a Prospective or Candidate.
-	follower follower // Of a Follower.
-	leader   leader   // Of a Leader.
-	resigned resigned // Of a Resigned.
+	votes    votes         // Used in the Prospective and Candidate roles.
+	follower follower      // Used in the Follower role.
+	leader   leader        // Used in the Leader role.
+	resigned resignedState // Used in the Resigned role.
 }
 
-// timer names a moment at which something has to be done.
+// timer identifies one of the deadlines in State.timers.
 type timer int
 
 const (
-	// electionTimer ends an election, or the wait for one.
+	// electionTimer limits how long an election lasts, or how long the node waits before it
+	// starts an election.
 	electionTimer timer = iota
 	// fetchTimer starts an election if the leader does not answer.
 	fetchTimer
-	// quorumTimer ends the leadership of a node from which too few voters fetch.
+	// quorumTimer makes the leader resign if too few voters fetch from it.
 	quorumTimer
-	// announceTimer makes a leader tell the voters that do not fetch that it leads.
+	// announceTimer makes the leader announce its leadership to the voters that are not
+	// fetching.
 	announceTimer
 
 	timerCount
 )
 
-// step is one call of Step: the state, and what a step may know and do besides.
+// step is the context of one call of State.Step: the state, the current time, a random source
+// and the effects collected so far.
 type step struct {
 	*State
 	now  time.Time
@@ -151,27 +159,28 @@ type step struct {
 	eff  Effects
 }
 
-// New returns the State of a node that starts, and the first things it has to do. The
-// only voter of a quorum leads at once.
+// New returns the State of a starting node and the initial effects that the caller must carry
+// out. A node that is the only voter becomes leader immediately.
 func New(now time.Time, rnd *rand.Rand, cfg Config, stored Stored) (*State, Effects) {
 	s := &State{cfg: cfg, election: stored.Election, log: stored.Log, syncing: -1, hw: -1}
 	st := &step{State: s, now: now, rand: rnd}
 	before := *s
-	st.start()
+	st.chooseInitialRole()
 	st.finish(&before)
 	return s, st.eff
 }
 
-// start decides with which role a node begins, given what it had stored.
-func (st *step) start() {
+// chooseInitialRole chooses the node's initial role from its stored state.
+func (st *step) chooseInitialRole() {
 	if last := st.log.lastEpoch(); last > st.election.Epoch {
 		// The file quorum-state is older than the log: it was lost, or restored.
 		st.election = Election{Epoch: last, LeaderID: -1, Voted: noReplica, CatchingUp: st.election.CatchingUp}
 	}
 	switch {
 	case st.election.LeaderID == st.cfg.Replica.ID:
-		// Records of this epoch that were not synced may be gone. Another record with the
-		// same offset and epoch must never be written.
+		// The node led this epoch before the restart and may have lost unsynced records. It
+		// resigns, because it must never write a different record with the same offset and
+		// epoch.
 		st.role = Resigned
 		st.leaderEndpoint = st.ownEndpoint()
 		st.setTimer(electionTimer, st.electionTimeout())
@@ -180,14 +189,15 @@ func (st *step) start() {
 		st.leaderEndpoint = st.endpointOf(st.election.LeaderID)
 		st.setTimer(fetchTimer, st.cfg.FetchTimeout)
 	default:
-		// Here a candidate starts, too. Its vote for itself is kept, but it must not win
-		// this epoch: others voted for a log that may have lost its end since.
+		// A former candidate also restarts as Unattached. It keeps its vote for itself but
+		// must not win this epoch, because its log may have lost records since the other nodes
+		// voted for it.
 		st.role = Unattached
 		st.setTimer(electionTimer, st.electionTimeout())
 	}
 }
 
-// Step takes one event and returns what has to be done.
+// Step processes one event and returns the effects that the caller must carry out.
 func (s *State) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 	st := &step{State: s, now: now, rand: rnd}
 	before := *s
@@ -201,16 +211,16 @@ func (s *State) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 	case Received:
 		st.onRequest(ev)
 	case Answered:
-		st.onAnswered(ev)
+		st.onRequestCompleted(ev)
 	case Appended:
 		st.onAppended(ev)
 	case Synced:
 		st.onSynced()
 	case SnapshotTaken:
 		s.log.Start, s.log.Newest, s.log.Oldest = ev.Oldest.End, ev.Newest, ev.Oldest
-		s.log.forgetBelowStart()
+		s.log.pruneBelowLogStart()
 	case SnapshotInstalled:
-		st.snapshotInstalled(ev)
+		st.onSnapshotInstalled(ev)
 	case Resign:
 		if s.role == Leader && s.election.Epoch == ev.Epoch {
 			st.resign()
@@ -227,8 +237,8 @@ func (s *State) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 	return st.eff
 }
 
-// finish does what the passing of time asks for, sends requests that are due, and
-// compares the state with the one before the step.
+// finish runs after each event. It handles expired timers, sends the requests that are due,
+// and compares the state with the state before the event.
 func (st *step) finish(before *State) {
 	if st.follower.installing == nil && st.eff.Fatal == nil {
 		for st.handleTimeouts() {
@@ -243,22 +253,24 @@ func (st *step) finish(before *State) {
 	st.eff.Committed = st.hw > before.hw
 	st.eff.LeaderChanged = st.role != before.role || st.election.Epoch != before.election.Epoch ||
 		st.election.LeaderID != before.election.LeaderID || st.leaderEndpoint != before.leaderEndpoint
-	st.answerWaiting(st.eff.LeaderChanged || st.log.End != before.log.End || st.leader.committed != before.leader.committed)
-	st.check(before)
+	st.completeDelayedFetches(st.eff.LeaderChanged || st.log.End != before.log.End || st.leader.committed != before.leader.committed)
+	st.checkInvariants(before)
 }
 
-// handleTimeouts changes the role if a timer asks for it, and says whether one did.
+// handleTimeouts changes the role if an expired timer requires it, and reports whether the
+// role changed.
 func (st *step) handleTimeouts() bool {
 	if st.stopping && st.role != Leader {
 		st.timers = [timerCount]time.Time{}
-		return false // A node that stops must not be elected.
+		return false // A node that is shutting down must not be elected.
 	}
-	if st.onlyVoter() && st.role != Leader {
-		st.becomeProspective() // And at once Candidate and Leader.
+	if st.isOnlyVoter() && st.role != Leader {
+		st.becomeProspective() // A sole voter goes straight on to Candidate and Leader.
 		return true
 	}
-	if !st.mayStand() && (st.role == Unattached || st.role == Follower) {
-		// The timers keep running, because the node may become able to stand at any time.
+	if !st.mayRunForLeader() && (st.role == Unattached || st.role == Follower) {
+		// Keep the timers running, because the node may become eligible for election at any
+		// time.
 		for _, t := range []timer{electionTimer, fetchTimer} {
 			if st.expired(t) {
 				st.setTimer(t, st.cfg.FetchTimeout)
@@ -274,7 +286,7 @@ func (st *step) handleTimeouts() bool {
 		}
 	case Prospective:
 		if st.expired(electionTimer) {
-			st.losePreVote()
+			st.onPreVoteLost()
 			return true
 		}
 	case Candidate:
@@ -288,16 +300,17 @@ func (st *step) handleTimeouts() bool {
 			return true
 		}
 	case Leader:
-		if st.expired(quorumTimer) || st.removedAsLeader() {
+		if st.expired(quorumTimer) || st.isLeaderRemovedFromVoters() {
 			st.resign()
 			return true
 		}
 	case Resigned:
 		if st.expired(electionTimer) {
-			// In the next epoch no voter takes this node for the leader any more.
+			// Move to the next epoch, in which no voter regards this node as the leader.
 			st.becomeUnattached(st.election.Epoch+1, -1)
-			// Others go first. This node would be elected again, even if they hear of it but
-			// cannot reach it.
+			// Wait, so that other voters can start an election first. Otherwise this node
+			// would be re-elected, even if the others receive its requests but cannot connect
+			// to it.
 			st.setTimer(electionTimer, st.electionTimeout())
 			return true
 		}
@@ -305,33 +318,33 @@ func (st *step) handleTimeouts() bool {
 	return false
 }
 
-// onRequest answers a request, or lets it wait.
+// onRequest handles a request from another node. The response is either immediate or delayed.
 func (st *step) onRequest(ev Received) {
 	var resp Response
 	switch r := ev.Request.(type) {
 	case *VoteRequest:
-		resp = st.voteRequested(r)
+		resp = st.onVoteRequest(r)
 	case *BeginQuorumEpochRequest:
 		resp = &BeginQuorumEpochResponse{st.onBeginEpoch(r)}
 	case *EndQuorumEpochRequest:
 		resp = &EndQuorumEpochResponse{st.onEndEpoch(r)}
 	case *FetchRequest:
-		st.fetchRequested(ev.Ticket, r)
+		st.onFetchRequest(ev.Ticket, r)
 		return
 	case *FetchSnapshotRequest:
-		resp = st.snapshotRequested(r)
+		resp = st.onFetchSnapshotRequest(r)
 	default:
 		panic(fmt.Sprintf("BUG: metadata quorum got an unknown request %T", r))
 	}
 	st.eff.Answer = append(st.eff.Answer, Answer{Ticket: ev.Ticket, Response: resp})
 }
 
-// responseHeader is the header of a response.
+// responseHeader builds a response header from err and the current leader and epoch.
 func (s *State) responseHeader(err *kerr.Error) ResponseHeader {
 	return ResponseHeader{Err: err, LeaderID: s.election.LeaderID, Epoch: s.election.Epoch, LeaderEndpoint: s.leaderEndpoint}
 }
 
-// onSynced records that a sync has ended, and that a next one may begin.
+// onSynced records that a log sync has finished, so that the next sync may start.
 func (st *step) onSynced() {
 	if st.syncing < 0 {
 		panic("BUG: the metadata log was synced without being asked")
@@ -342,8 +355,8 @@ func (st *step) onSynced() {
 	st.checkCaughtUp()
 }
 
-// mustSync reports whether this node's log must survive a power cut.
-// Observers that never become voters can copy it again.
+// mustSync reports whether this node's log must survive a power failure. Observers that never
+// become voters need not sync, because they can fetch the log again.
 func (s *State) mustSync() bool { return s.cfg.Controller || s.isVoter() }
 
 func (st *step) setTimer(t timer, after time.Duration) { st.timers[t] = st.now.Add(after) }
@@ -352,20 +365,22 @@ func (st *step) expired(t timer) bool {
 	return !st.timers[t].IsZero() && !st.now.Before(st.timers[t])
 }
 
-// electionTimeout is drawn for each election, so that two candidates do not meet
-// again and again.
+// electionTimeout returns a new random timeout for each election, so that two candidates do
+// not split the vote repeatedly.
 func (st *step) electionTimeout() time.Duration {
 	t := st.cfg.ElectionTimeout
 	if first := st.cfg.FirstElectionTimeout; first > 0 && st.log.End == 0 && st.election.Epoch <= 1 {
-		// The short timeout cannot disturb a running quorum, because its voters refuse the pre-vote.
-		// From epoch 2 on the normal timeout applies, in case the network is too slow for this one.
+		// The short timeout cannot disturb a running quorum, because the voters of such a
+		// quorum refuse the pre-vote. From epoch 2 on the normal timeout applies, in case the
+		// network is too slow for the short timeout.
 		t = first
 	}
 	t = max(t, time.Millisecond)
 	return t + time.Duration(st.rand.Int64N(int64(t)))
 }
 
-// Due is when Step has to be called with Tick at the latest; zero if nothing is due.
+// Due returns the next deadline, by which the caller must pass a Tick event to Step. It
+// returns zero if there is no deadline.
 func (s *State) Due() time.Time {
 	var due time.Time
 	earlier := func(t time.Time) {
@@ -387,35 +402,35 @@ func (s *State) Due() time.Time {
 	return due
 }
 
-// Role is what this node is in the quorum.
+// Role returns this node's current Raft role.
 func (s *State) Role() Role { return s.role }
 
 // Epoch is the newest epoch that this node knows.
 func (s *State) Epoch() int32 { return s.election.Epoch }
 
-// Election is what Effects.Persist asks to store.
+// Election returns the election state that the caller must store when Effects.Persist is set.
 func (s *State) Election() Election { return s.election }
 
-// Leader is the leader of State.Epoch. Its ID is -1 if the leader is unknown, its
-// Endpoint zero if only that is.
+// Leader returns the leader of the current epoch. The ID is -1 if the leader is unknown. The
+// Endpoint is zero if the leader's address is unknown.
 func (s *State) Leader() Peer { return Peer{s.election.LeaderID, s.leaderEndpoint} }
 
 // End is the offset after the last record of the log.
 func (s *State) End() int64 { return s.log.End }
 
-// HighWatermark is the offset below which all records are committed, as far as this
-// node knows; -1 if it knows nothing yet. It never falls.
+// HighWatermark returns the offset below which this node knows all records to be committed; -1
+// if not yet known. The value never decreases.
 func (s *State) HighWatermark() int64 { return s.hw }
 
-// Stopped says whether the node has nothing left to do for the quorum after Stop: it
-// votes no more, or another node leads.
+// Stopped reports whether the node can finish its shutdown after Stop: it is not a voter, it
+// is the only voter, or another node is the leader.
 func (s *State) Stopped() bool {
-	return s.stopping && (!s.isVoter() || s.onlyVoter() ||
+	return s.stopping && (!s.isVoter() || s.isOnlyVoter() ||
 		s.election.LeaderID >= 0 && s.election.LeaderID != s.cfg.Replica.ID)
 }
 
-// check panics if an invariant does not hold.
-func (s *State) check(before *State) {
+// checkInvariants panics if an invariant does not hold.
+func (s *State) checkInvariants(before *State) {
 	l := &s.log
 	if l.Start > l.End || l.Newest.End > l.End || l.Flushed > l.End || s.hw > l.End && s.follower.installing == nil {
 		panic(fmt.Sprintf("BUG: metadata log from %d to %d, synced to %d, newest snapshot %d, high watermark %d",

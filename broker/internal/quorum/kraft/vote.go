@@ -7,7 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// votes are the answers that a Prospective or Candidate has got.
+// votes lists the voters that have granted or refused their vote to a Prospective or
+// Candidate.
 type votes struct{ granted, refused []int32 }
 
 func (v *votes) record(id int32, granted bool) {
@@ -21,10 +22,11 @@ func (v *votes) record(id int32, granted bool) {
 	}
 }
 
-// lost says whether the votes that are still open are too few.
+// lost reports whether so many voters have refused that a majority is no longer possible.
 func (v *votes) lost(majority, voters int) bool { return voters-len(v.refused) < majority }
 
-// countVotes moves on if a majority has granted its votes.
+// countVotes turns a Prospective into a Candidate, or a Candidate into the Leader, if a
+// majority has voted for it.
 func (st *step) countVotes() {
 	if len(st.votes.granted) < st.majority() {
 		return
@@ -36,11 +38,12 @@ func (st *step) countVotes() {
 	}
 }
 
-// voteRequested decides about the vote that another node asks for.
-func (st *step) voteRequested(r *VoteRequest) *VoteResponse {
+// onVoteRequest handles another node's Vote request and grants or refuses the vote.
+func (st *step) onVoteRequest(r *VoteRequest) *VoteResponse {
 	refuse := func(err *kerr.Error) *VoteResponse { return &VoteResponse{ResponseHeader: st.responseHeader(err)} }
 
-	// A candidate has just begun its epoch, so its log cannot have a record of it.
+	// A candidate has only just started its epoch, so its log cannot contain a record from
+	// that epoch.
 	newest := r.Epoch - 1
 	if r.PreVote {
 		newest = r.Epoch
@@ -63,7 +66,7 @@ func (st *step) voteRequested(r *VoteRequest) *VoteResponse {
 		if st.role == Prospective {
 			st.restartPreVote()
 		}
-		// The candidate has at least as good a chance as this node.
+		// Delay this node's own election, because the candidate is at least as likely to win.
 		st.setTimer(electionTimer, st.electionTimeout())
 	}
 	return &VoteResponse{ResponseHeader: st.responseHeader(nil), Granted: granted}
@@ -76,8 +79,9 @@ func (s *State) wouldVote(r *VoteRequest) bool {
 		return false
 	}
 	if r.PreVote {
-		// A follower that has reached its leader sees no need for an election. One that
-		// never has does not stand in the way of others.
+		// A follower that has fetched from its leader refuses the pre-vote, because no
+		// election is needed. A follower that has never reached its leader may grant the
+		// pre-vote.
 		return upToDate && s.role != Leader && !(s.role == Follower && s.follower.fetched)
 	}
 	if s.role != Unattached && s.role != Prospective || r.Candidate.ID == s.cfg.Replica.ID {
@@ -89,20 +93,20 @@ func (s *State) wouldVote(r *VoteRequest) bool {
 	return upToDate && s.election.LeaderID < 0
 }
 
-// mayStand reports whether this node may stand for election. With an empty log it can win only
-// the votes of other empty nodes.
-func (s *State) mayStand() bool {
+// mayRunForLeader reports whether this node may run for leader. A node with an empty log can get
+// votes only from other nodes with empty logs.
+func (s *State) mayRunForLeader() bool {
 	return s.isVoter() && (!s.election.CatchingUp || s.log.End == 0 && !s.cfg.OthersHaveLog)
 }
 
-// restartPreVote begins a pre-vote anew, as Kafka does after a vote for another node.
+// restartPreVote restarts the pre-vote, as Kafka does after voting for another node.
 func (st *step) restartPreVote() {
 	st.votes = votes{}
 	st.votes.record(st.cfg.Replica.ID, true)
 }
 
-// voteAnswered counts a vote.
-func (st *step) voteAnswered(from int32, r *VoteResponse) {
+// onVoteResponse handles the response to a Vote request and counts the vote.
+func (st *step) onVoteResponse(from int32, r *VoteResponse) {
 	if st.role != Prospective && st.role != Candidate {
 		return
 	}
@@ -110,12 +114,12 @@ func (st *step) voteAnswered(from int32, r *VoteResponse) {
 	if r.Granted {
 		st.countVotes()
 	} else if st.role == Prospective && st.votes.lost(st.majority(), len(st.Voters().Voters)) {
-		st.losePreVote()
+		st.onPreVoteLost()
 	}
-	// A candidate that has lost waits for the rest of its time.
+	// A candidate that has lost waits until its election timeout expires.
 }
 
-// checkVoterRequest checks what requests between voters have in common.
+// checkVoterRequest validates the epoch and the sender id of a request from another voter.
 func (s *State) checkVoterRequest(epoch, sender int32) *kerr.Error {
 	switch {
 	case epoch < s.election.Epoch:
@@ -126,8 +130,8 @@ func (s *State) checkVoterRequest(epoch, sender int32) *kerr.Error {
 	return nil
 }
 
-// isMe says whether a request that names its receiver was meant for this node. Old
-// versions name none.
+// isMe reports whether r, the receiver named in a request, is this node. Old request versions
+// name no receiver and always match.
 func (s *State) isMe(r ReplicaKey) bool {
 	return r.ID < 0 || r.ID == s.cfg.Replica.ID && (r.DirectoryID == [16]byte{} || r.DirectoryID == s.cfg.Replica.DirectoryID)
 }

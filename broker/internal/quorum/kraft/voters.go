@@ -6,8 +6,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Voters is the newest set of voters in the log, committed or not. Without one it is
-// the static one, with kraft.version 0.
+// Voters returns the newest voter set in the log, committed or not. If the log has no voter
+// set, it returns the static voters with kraft.version 0.
 func (s *State) Voters() VoterSet {
 	if n := len(s.log.VoterSets); n > 0 {
 		return s.log.VoterSets[n-1]
@@ -15,7 +15,7 @@ func (s *State) Voters() VoterSet {
 	return VoterSet{Offset: -1, Voters: s.cfg.StaticVoters}
 }
 
-// VotersAt is the set of voters that counts once all records below an offset are
+// VotersAt returns the voter set that is in effect after all records below offset have been
 // appended.
 func (s *State) VotersAt(offset int64) VoterSet {
 	for _, set := range slices.Backward(s.log.VoterSets) {
@@ -44,16 +44,16 @@ func (v VoterSet) find(r ReplicaKey) *metadata.VoterNode {
 	return nil
 }
 
-// isVoter says whether this node votes.
+// isVoter reports whether this node is in the current voter set.
 func (s *State) isVoter() bool { return s.Voters().find(s.cfg.Replica) != nil }
 
-// onlyVoter says whether this node is the whole quorum.
-func (s *State) onlyVoter() bool { return len(s.Voters().Voters) == 1 && s.isVoter() }
+// isOnlyVoter says whether this node is the whole quorum.
+func (s *State) isOnlyVoter() bool { return len(s.Voters().Voters) == 1 && s.isVoter() }
 
-// majority is how many voters decide.
+// majority returns the number of voters that form a majority.
 func (s *State) majority() int { return len(s.Voters().Voters)/2 + 1 }
 
-// endpointOf looks up where the voter with a node id is reached; zero if unknown.
+// endpointOf returns the address of the voter with the given node id; zero if unknown.
 func (s *State) endpointOf(id int32) Endpoint {
 	for _, v := range s.Voters().Voters {
 		if v.ID == id {
@@ -63,7 +63,7 @@ func (s *State) endpointOf(id int32) Endpoint {
 	return Endpoint{}
 }
 
-// ownEndpoint is where other nodes reach this one.
+// ownEndpoint returns the address at which other nodes reach this node.
 func (s *State) ownEndpoint() Endpoint { return s.controllerEndpoint(s.cfg.Endpoints) }
 
 // controllerEndpoint chooses the listener by which this node reaches the controllers.
@@ -79,10 +79,10 @@ func (s *State) controllerEndpoint(endpoints []metadata.VoterEndpoint) Endpoint 
 // maxKRaftVersion is the newest kraft.version that this release supports.
 const maxKRaftVersion = 1
 
-// ownVoterRecords returns the control records with which a new leader writes the voter
-// set into the log: if it was only in the snapshot that formatting wrote, or if this
-// node's own listeners have changed.
-func (s *State) ownVoterRecords() []metadata.Control {
+// voterRecordsForNewLeader returns the control records with which a new leader writes the voter set
+// into the log. They are needed if the voter set exists only in the snapshot written when the
+// storage was formatted, or if this node's own listeners have changed.
+func (s *State) voterRecordsForNewLeader() []metadata.Control {
 	set := s.Voters()
 	if set.KRaftVersion < 1 {
 		return nil

@@ -18,8 +18,8 @@ var MetadataTopicID = [16]byte{15: 1}
 // MaxFetchBytes is how much a node asks for in one fetch, as in Kafka.
 const MaxFetchBytes = 8 << 20
 
-// Wire translates between the messages of a State and Kafka's. It may be used by any
-// goroutine.
+// Wire converts between this package's messages and Kafka protocol messages. It is safe for
+// concurrent use.
 type Wire struct {
 	ClusterID string
 	// Listener is the name of the listener by which the controllers are reached.
@@ -33,7 +33,7 @@ func (e *MalformedError) Error() string {
 	return "unusable message about the metadata quorum: " + e.Reason
 }
 
-// EncodeRequest makes Kafka's request. The caller sets its version.
+// EncodeRequest converts r to a Kafka protocol request. The caller sets the request version.
 func (w Wire) EncodeRequest(r Request) kmsg.Request {
 	cluster := &w.ClusterID
 	switch r := r.(type) {
@@ -92,12 +92,12 @@ func (w Wire) EncodeRequest(r Request) kmsg.Request {
 	panic(fmt.Sprintf("BUG: the metadata quorum has no request %T", r))
 }
 
-// DecodeRequest reads a request of another node. If the request is not meant for this
-// quorum, r is nil and refusal the response to send instead.
+// DecodeRequest decodes a request from another node. If the request is not meant for this
+// quorum, r is nil and refusal is the error response to send.
 func (w Wire) DecodeRequest(req kmsg.Request) (r Request, refusal kmsg.Response) {
 	switch req := req.(type) {
 	case *kmsg.VoteRequest:
-		if code := w.check(req.ClusterID, len(req.Topics) == 1 && req.Topics[0].Topic == MetadataTopic && len(req.Topics[0].Partitions) == 1); code != 0 {
+		if code := w.checkClusterAndTopic(req.ClusterID, len(req.Topics) == 1 && req.Topics[0].Topic == MetadataTopic && len(req.Topics[0].Partitions) == 1); code != 0 {
 			resp := req.ResponseKind().(*kmsg.VoteResponse)
 			resp.ErrorCode = code
 			return nil, resp
@@ -108,7 +108,7 @@ func (w Wire) DecodeRequest(req kmsg.Request) (r Request, refusal kmsg.Response)
 			Epoch: p.CandidateEpoch, PreVote: p.PreVote, LastEpoch: p.LastOffsetEpoch, End: p.LastOffset,
 		}, nil
 	case *kmsg.BeginQuorumEpochRequest:
-		if code := w.check(req.ClusterID, len(req.Topics) == 1 && req.Topics[0].Topic == MetadataTopic && len(req.Topics[0].Partitions) == 1); code != 0 {
+		if code := w.checkClusterAndTopic(req.ClusterID, len(req.Topics) == 1 && req.Topics[0].Topic == MetadataTopic && len(req.Topics[0].Partitions) == 1); code != 0 {
 			resp := req.ResponseKind().(*kmsg.BeginQuorumEpochResponse)
 			resp.ErrorCode = code
 			return nil, resp
@@ -122,7 +122,7 @@ func (w Wire) DecodeRequest(req kmsg.Request) (r Request, refusal kmsg.Response)
 		}
 		return out, nil
 	case *kmsg.EndQuorumEpochRequest:
-		if code := w.check(req.ClusterID, len(req.Topics) == 1 && req.Topics[0].Topic == MetadataTopic && len(req.Topics[0].Partitions) == 1); code != 0 {
+		if code := w.checkClusterAndTopic(req.ClusterID, len(req.Topics) == 1 && req.Topics[0].Topic == MetadataTopic && len(req.Topics[0].Partitions) == 1); code != 0 {
 			resp := req.ResponseKind().(*kmsg.EndQuorumEpochResponse)
 			resp.ErrorCode = code
 			return nil, resp
@@ -132,7 +132,7 @@ func (w Wire) DecodeRequest(req kmsg.Request) (r Request, refusal kmsg.Response)
 		for _, c := range p.PreferredCandidates {
 			out.Successors = append(out.Successors, ReplicaKey{c.CandidateID, c.CandidateDirectoryID})
 		}
-		if len(p.PreferredCandidates) == 0 { // Version 0.
+		if len(p.PreferredCandidates) == 0 { // Request version 0 lacks this field.
 			for _, id := range p.PreferredSuccessors {
 				out.Successors = append(out.Successors, ReplicaKey{ID: id})
 			}
@@ -146,7 +146,7 @@ func (w Wire) DecodeRequest(req kmsg.Request) (r Request, refusal kmsg.Response)
 	case *kmsg.FetchRequest:
 		return w.decodeFetchRequest(req)
 	case *kmsg.FetchSnapshotRequest:
-		if code := w.check(req.ClusterID, len(req.Topics) == 1 && req.Topics[0].Topic == MetadataTopic && len(req.Topics[0].Partitions) == 1); code != 0 {
+		if code := w.checkClusterAndTopic(req.ClusterID, len(req.Topics) == 1 && req.Topics[0].Topic == MetadataTopic && len(req.Topics[0].Partitions) == 1); code != 0 {
 			resp := req.ResponseKind().(*kmsg.FetchSnapshotResponse)
 			resp.ErrorCode = code
 			return nil, resp
@@ -163,7 +163,7 @@ func (w Wire) DecodeRequest(req kmsg.Request) (r Request, refusal kmsg.Response)
 func (w Wire) decodeFetchRequest(req *kmsg.FetchRequest) (r Request, refusal kmsg.Response) {
 	ok := len(req.Topics) == 1 && len(req.Topics[0].Partitions) == 1 &&
 		(req.Version >= 13 && req.Topics[0].TopicID == MetadataTopicID || req.Version < 13 && req.Topics[0].Topic == MetadataTopic)
-	if code := w.check(req.ClusterID, ok); code != 0 {
+	if code := w.checkClusterAndTopic(req.ClusterID, ok); code != 0 {
 		resp := req.ResponseKind().(*kmsg.FetchResponse)
 		resp.ErrorCode = code
 		return nil, resp
@@ -179,8 +179,8 @@ func (w Wire) decodeFetchRequest(req *kmsg.FetchRequest) (r Request, refusal kms
 	}, nil
 }
 
-// check returns the error code for a request of another cluster or about another log.
-func (w Wire) check(clusterID *string, isMetadata bool) int16 {
+// checkClusterAndTopic returns the error code for a request of another cluster or about another log.
+func (w Wire) checkClusterAndTopic(clusterID *string, isMetadata bool) int16 {
 	switch {
 	case clusterID != nil && *clusterID != w.ClusterID:
 		return kerr.InconsistentClusterID.Code
@@ -190,8 +190,8 @@ func (w Wire) check(clusterID *string, isMetadata bool) int16 {
 	return 0
 }
 
-// EncodeResponse makes Kafka's response to req. The caller adds records to a
-// FetchResponse, and bytes and size to a FetchSnapshotResponse.
+// EncodeResponse converts r to the Kafka protocol response for req. The caller must add the
+// records to a FetchResponse, and the snapshot bytes and size to a FetchSnapshotResponse.
 func (w Wire) EncodeResponse(req kmsg.Request, r Response) kmsg.Response {
 	h := r.header()
 	code := int16(0)
@@ -258,12 +258,12 @@ func (w Wire) EncodeResponse(req kmsg.Request, r Response) kmsg.Response {
 	panic(fmt.Sprintf("BUG: the metadata quorum has no response %T", r))
 }
 
-// errNoPartition says that a response without an error has not the one partition that it
-// was asked for.
+// errNoPartition means that a successful response does not contain exactly the one requested
+// partition.
 var errNoPartition error = &MalformedError{"it is not about " + MetadataTopic + "-0"}
 
-// DecodeResponse reads the response of another node. Of a FetchResponse the caller
-// reads the records itself, and sets Batches.
+// DecodeResponse decodes a response from another node. For a FetchResponse, the caller must
+// parse the records and set Batches.
 func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
 	switch resp := resp.(type) {
 	case *kmsg.VoteResponse:
@@ -276,7 +276,7 @@ func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
 		p := resp.Topics[0].Partitions[0]
 		h := headerOf(p.ErrorCode, p.LeaderID, p.LeaderEpoch)
 		for _, e := range resp.NodeEndpoints {
-			h.locate(e.NodeID, e.Host, int32(e.Port))
+			h.setEndpointIfLeader(e.NodeID, e.Host, int32(e.Port))
 		}
 		return &VoteResponse{h, p.VoteGranted}, nil
 	case *kmsg.BeginQuorumEpochResponse:
@@ -289,7 +289,7 @@ func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
 		p := resp.Topics[0].Partitions[0]
 		h := headerOf(p.ErrorCode, p.LeaderID, p.LeaderEpoch)
 		for _, e := range resp.NodeEndpoints {
-			h.locate(e.NodeID, e.Host, int32(e.Port))
+			h.setEndpointIfLeader(e.NodeID, e.Host, int32(e.Port))
 		}
 		return &BeginQuorumEpochResponse{h}, nil
 	case *kmsg.EndQuorumEpochResponse:
@@ -302,7 +302,7 @@ func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
 		p := resp.Topics[0].Partitions[0]
 		h := headerOf(p.ErrorCode, p.LeaderID, p.LeaderEpoch)
 		for _, e := range resp.NodeEndpoints {
-			h.locate(e.NodeID, e.Host, int32(e.Port))
+			h.setEndpointIfLeader(e.NodeID, e.Host, int32(e.Port))
 		}
 		return &EndQuorumEpochResponse{h}, nil
 	case *kmsg.FetchResponse:
@@ -317,7 +317,7 @@ func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
 		p := &resp.Topics[0].Partitions[0]
 		h := headerOf(p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch)
 		for _, e := range resp.NodeEndpoints {
-			h.locate(e.NodeID, e.Host, int32(e.Port))
+			h.setEndpointIfLeader(e.NodeID, e.Host, int32(e.Port))
 		}
 		return &FetchSnapshotResponse{
 			ResponseHeader: h, Snapshot: SnapshotID{p.SnapshotID.EndOffset, p.SnapshotID.Epoch},
@@ -337,7 +337,7 @@ func decodeFetchResponse(resp *kmsg.FetchResponse) (Response, error) {
 	p := &resp.Topics[0].Partitions[0]
 	h := headerOf(p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch)
 	for _, b := range resp.Brokers {
-		h.locate(b.NodeID, b.Host, b.Port)
+		h.setEndpointIfLeader(b.NodeID, b.Host, b.Port)
 	}
 	out := &FetchResponse{ResponseHeader: h, HighWatermark: p.HighWatermark, LogStart: p.LogStartOffset}
 	if d := p.DivergingEpoch; d.Epoch >= 0 {
@@ -355,15 +355,16 @@ func decodeFetchResponse(resp *kmsg.FetchResponse) (Response, error) {
 	return out, nil
 }
 
-// errorHeader is the header of a response that has only an error: the node tells no epoch.
+// errorHeader returns the header for a response that has only an error code, without leader or
+// epoch.
 func errorHeader(code int16) ResponseHeader { return headerOf(code, -1, -1) }
 
 func headerOf(code int16, leaderID, epoch int32) ResponseHeader {
 	return ResponseHeader{Err: kerr.TypedErrorForCode(code), LeaderID: leaderID, Epoch: epoch}
 }
 
-// locate takes the address of a node, if it is the leader's.
-func (h *ResponseHeader) locate(id int32, host string, port int32) {
+// setEndpointIfLeader stores host and port as the leader's endpoint if id is the leader's node id.
+func (h *ResponseHeader) setEndpointIfLeader(id int32, host string, port int32) {
 	if id == h.LeaderID && id >= 0 && port > 0 && port < 1<<16 {
 		h.LeaderEndpoint = Endpoint{host, uint16(port)}
 	}

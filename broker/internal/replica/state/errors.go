@@ -4,8 +4,8 @@ import "fmt"
 
 // NotLeaderError means that this broker does not lead the partition.
 type NotLeaderError struct {
-	Leader int32 // -1 if this broker knows none.
-	Epoch  int32 // Its leader epoch.
+	Leader int32 // -1 if no leader is known.
+	Epoch  int32 // The leader epoch known to this broker.
 }
 
 func (e *NotLeaderError) Error() string {
@@ -15,14 +15,14 @@ func (e *NotLeaderError) Error() string {
 	return fmt.Sprintf("this broker does not lead the partition, broker %d does in leader epoch %d", e.Leader, e.Epoch)
 }
 
-// EpochError means that a request has another leader epoch than this broker.
+// EpochError means that the leader epoch in a request differs from this broker's leader epoch.
 type EpochError struct {
-	Got  int32 // From the request.
-	Have int32 // This broker's.
+	Got  int32 // The leader epoch in the request.
+	Have int32 // This broker's leader epoch.
 }
 
-// Fenced reports whether the requester's epoch is the older one (FENCED_LEADER_EPOCH). If
-// not, this broker's is (UNKNOWN_LEADER_EPOCH).
+// Fenced reports whether the request's leader epoch is older than this broker's
+// (FENCED_LEADER_EPOCH). Otherwise the request's epoch is newer (UNKNOWN_LEADER_EPOCH).
 func (e *EpochError) Fenced() bool { return e.Got < e.Have }
 
 func (e *EpochError) Error() string {
@@ -30,12 +30,13 @@ func (e *EpochError) Error() string {
 }
 
 // UnknownReplicaError means that a broker fetched as a follower, but this broker's metadata
-// does not list it as a replica. Its metadata is probably newer, and it retries.
+// does not list it as a replica. The fetching broker probably has newer metadata and will
+// retry.
 type UnknownReplicaError struct {
 	Replica int32
 	Epoch   int32 // This broker's leader epoch.
-	// HasEpoch is set if the request had that leader epoch. Kafka then answers
-	// UNKNOWN_LEADER_EPOCH, else NOT_LEADER_OR_FOLLOWER.
+	// HasEpoch is set if the request included the leader epoch. Kafka then returns
+	// UNKNOWN_LEADER_EPOCH, and otherwise NOT_LEADER_OR_FOLLOWER.
 	HasEpoch bool
 }
 
@@ -43,7 +44,8 @@ func (e *UnknownReplicaError) Error() string {
 	return fmt.Sprintf("broker %d is not a replica of the partition in leader epoch %d", e.Replica, e.Epoch)
 }
 
-// StaleBrokerError means that a follower fetched before its last restart (KIP-903).
+// StaleBrokerError means that a fetch request has an old broker epoch: the follower sent it
+// before its last restart (KIP-903).
 type StaleBrokerError struct {
 	Replica   int32
 	Got, Have int64 // Broker epochs from the request and from the registration.
@@ -57,8 +59,8 @@ func (e *StaleBrokerError) Error() string {
 // requires.
 type NotEnoughReplicasError struct {
 	InSync, Min int
-	// Appended is set if the leader's log has the records nevertheless. They may become
-	// committed.
+	// Appended is set if the records were appended to the leader's log despite the error. They
+	// may still be committed.
 	Appended bool
 }
 

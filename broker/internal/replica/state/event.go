@@ -8,12 +8,14 @@ import (
 // Event is an input of State.Step: one of the types in this file.
 type Event interface{ event() }
 
-// Ticket identifies a caller that waits for an answer. The owner of the State chooses it.
+// Ticket is an id that matches an Answer to the request that is waiting for it. The caller of
+// State.Step chooses the value.
 type Ticket uint64
 
-// Assigned is the partition as the controller published it. An older assignment than the
-// last one is ignored. One with the same partition epoch is not: the answer to a proposal
-// may have told the epoch, but not the replicas.
+// Assigned carries the partition's assignment as published by the controller. An assignment
+// older than the current one is ignored. An assignment with the same partition epoch is
+// applied, because the State may have learned that epoch from an AlterPartition response,
+// which lacks the replica list.
 type Assigned struct {
 	Leader         int32 // -1 if there is none.
 	LeaderEpoch    int32
@@ -30,7 +32,7 @@ type Brokers []Broker
 // Broker is one registered broker.
 type Broker struct {
 	ID           int32
-	Epoch        int64 // Offset of its registration. It changes with each start.
+	Epoch        int64 // Metadata offset of the broker's registration; changes on each restart.
 	Fenced       bool
 	ShuttingDown bool // In controlled shutdown.
 }
@@ -43,7 +45,7 @@ func (b Brokers) find(id int32) (Broker, bool) {
 	return b[i], true
 }
 
-// Tuned changes the configuration.
+// Tuned is the event that replaces the replication configuration.
 type Tuned struct{ Config }
 
 // Appended reports the leader's new log end after an append.
@@ -52,7 +54,7 @@ type Appended struct{ End int64 }
 // Flushed reports that all records below To are synced.
 type Flushed struct{ To int64 }
 
-// Started reports a new log start, after retention or DeleteRecords.
+// Started reports that retention or DeleteRecords has advanced the log start offset.
 type Started struct{ Start int64 }
 
 // Wait asks for an answer once all records below Offset are committed, for a produce with
@@ -72,28 +74,28 @@ type WaitLow struct {
 // Forget cancels a Wait or WaitLow.
 type Forget struct{ Ticket Ticket }
 
-// FollowerFetched reports that the leader served a follower's fetch. Fetches that were
-// answered with an error or a diverging epoch must not be reported: they do not show what
-// the follower has.
+// FollowerFetched reports that the leader served a follower's fetch. Do not report fetches
+// that were answered with an error or a diverging epoch, because their fetch offset does not
+// prove which records the follower has.
 type FollowerFetched struct {
 	Replica     int32
 	BrokerEpoch int64 // From the request; -1 if it has none.
-	Offset      int64 // The requested offset: the follower has all records below.
+	Offset      int64 // Fetch offset; the follower has all records before it.
 	LogStart    int64
-	LeaderEnd   int64 // The leader's end before the read.
+	LeaderEnd   int64 // The leader's log end offset before the read.
 	// HasEpoch is set if the request had a current leader epoch.
 	HasEpoch bool
 }
 
-// Tick drops followers that lag too long from the in-sync replicas. Kafka checks every half
-// replica.lag.time.max.ms.
+// Tick triggers the periodic check that removes lagging followers from the ISR. Kafka runs
+// this check at intervals of replica.lag.time.max.ms / 2.
 type Tick struct{}
 
-// Answered is the controller's answer to a Proposal.
+// Answered carries the controller's response to a proposed ISR change.
 type Answered struct {
 	Proposal uint64
 	Verdict  Verdict
-	// The partition as the controller committed it. Set if Verdict is Accepted.
+	// The epochs and ISR that the controller committed. Set only if Verdict is Accepted.
 	LeaderEpoch, PartitionEpoch int32
 	ISR                         []int32
 }
@@ -104,12 +106,14 @@ type Verdict int8
 const (
 	// Accepted means that the change is committed.
 	Accepted Verdict = iota
-	// Reverted means that the change was not applied, and the partition epoch was right
-	// (INELIGIBLE_REPLICA, OPERATION_NOT_ATTEMPTED). The leader may propose another change.
+	// Reverted means that the controller rejected the ISR change although the partition epoch
+	// was current (INELIGIBLE_REPLICA, OPERATION_NOT_ATTEMPTED). The leader may propose
+	// another change.
 	Reverted
-	// Unsettled means that the metadata will show the result (UNKNOWN_TOPIC_OR_PARTITION,
-	// UNKNOWN_TOPIC_ID, FENCED_LEADER_EPOCH, INVALID_UPDATE_VERSION, INVALID_REQUEST,
-	// NEW_LEADER_ELECTED). Until then the leader proposes nothing.
+	// Unsettled means that the leader must wait for a metadata update to learn the outcome of
+	// the ISR change (UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID, FENCED_LEADER_EPOCH,
+	// INVALID_UPDATE_VERSION, INVALID_REQUEST, NEW_LEADER_ELECTED). Until then the leader
+	// proposes no further change.
 	Unsettled
 	// Unanswered means that the change may have been applied: there was no answer, or
 	// another error. The leader proposes the same change again.
@@ -138,14 +142,16 @@ const (
 	OutOfRange
 	// Fenced is FENCED_LEADER_EPOCH: the follower does not know the newest leader epoch.
 	Fenced
-	// Later is any other error, or no response. The follower fetches again after a pause.
+	// Later means "retry later": the fetch got any other error, or no response. The follower
+	// fetches again after a backoff.
 	Later
-	// Early means that the leader has not applied the metadata that makes it the leader,
-	// for example UNKNOWN_LEADER_EPOCH. The first pauses are short.
+	// Early means that the fetch arrived before the new leader had applied the metadata that
+	// makes it the leader (for example UNKNOWN_LEADER_EPOCH). The follower retries with a
+	// short initial backoff.
 	Early
 )
 
-// Bounds is the leader's answer to Effects.AskBounds.
+// Bounds carries the leader's earliest and latest offsets, which Effects.AskBounds requested.
 type Bounds struct {
 	CurrentEpoch int32 // The leader epoch of the request.
 	Failure      Failure
@@ -156,9 +162,9 @@ type Bounds struct {
 // End.
 type Written struct{ End int64 }
 
-// WriteFailed reports that the follower could not append all records of a response. The log
-// ends at End. The follower fetches the rest again after a pause, because the records may have
-// been damaged on their way, and a full disk may have space by then.
+// WriteFailed reports that the follower could not append all records of a fetch response; its
+// log ends at End. The follower fetches the rest again after a backoff, because the cause may
+// be temporary, such as corruption in transit or a full disk.
 type WriteFailed struct{ End int64 }
 
 // Truncated reports that the requested truncation is done.
@@ -182,35 +188,37 @@ func (Written) event()         {}
 func (WriteFailed) event()     {}
 func (Truncated) event()       {}
 
-// Effects lists what the owner must do after a step, in this order. An offset or epoch of
-// -1 means nothing to do.
+// Effects lists the actions that the caller of State.Step must carry out, in field order. An
+// offset or epoch of -1 means no action.
 type Effects struct {
-	// Err is why the event was refused. Then nothing changed.
+	// Err is set if the event was rejected. The state is then unchanged.
 	Err error
-	// View asks to publish the new result of State.View.
+	// View tells the caller to publish the new result of State.View.
 	View bool
-	// AssignEpoch is a leader epoch that begins at the end of the log.
+	// AssignEpoch is a new leader epoch that the caller must record as starting at the log end
+	// offset.
 	AssignEpoch int32
-	// Truncate asks to truncate the log and to report Truncated.
+	// Truncate tells the caller to truncate the log and then send a Truncated event.
 	Truncate Truncation
-	// Append asks to append the records of the response and to report Written or
-	// WriteFailed.
+	// Append tells the caller to append the fetched records and then send a Written or
+	// WriteFailed event.
 	Append bool
 	// HighWatermark is the log's new high watermark.
 	HighWatermark int64
-	// AdvanceStart is the follower's new log start. The State knows it already, so Started
-	// is not needed.
+	// AdvanceStart is the follower's new log start offset. The State has already recorded it,
+	// so the caller need not send a Started event.
 	AdvanceStart int64
-	// Answers are for callers that wait.
+	// Answers must be delivered to the requests that are waiting after a Wait or WaitLow
+	// event.
 	Answers []Answer
-	// Propose is to be sent to the controller.
+	// Propose is an ISR change that the caller must send to the controller.
 	Propose *Proposal
-	// AskBounds asks to request the leader's earliest and latest offset and to report
-	// Bounds.
+	// AskBounds tells the caller to request the leader's earliest and latest offsets and pass
+	// them back in a Bounds event.
 	AskBounds bool
-	// Flush asks to sync the log and to report Flushed. Until then no more records are
-	// committed or fetched. It is not set after Appended: the owner syncs once for several
-	// producers.
+	// Flush tells the caller to sync the log and then send a Flushed event. Until then no more
+	// records are committed or fetched. Flush is not set after an Appended event, because the
+	// caller shares one sync among several producers.
 	Flush bool
 	// Fetch means that the result of NextFetch may have changed.
 	Fetch bool
@@ -238,7 +246,7 @@ const (
 	Keep TruncationKind = iota
 	// To removes the records from Offset on.
 	To
-	// Fully removes all records. The next one gets Offset.
+	// Fully removes all records. The empty log then starts at Offset.
 	Fully
 )
 
@@ -250,8 +258,8 @@ type Answer struct {
 	LowWatermark int64
 }
 
-// Proposal is a change of the in-sync replicas for the controller (AlterPartition). There
-// is one at a time.
+// Proposal is an ISR change that the leader sends to the controller (AlterPartition). A
+// partition has at most one pending proposal.
 type Proposal struct {
 	ID             uint64
 	LeaderEpoch    int32

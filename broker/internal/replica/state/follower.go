@@ -10,19 +10,21 @@ import (
 type fetchState struct {
 	status fetchStatus
 	after  time.Time     // No fetch before this time, after a failure.
-	early  time.Duration // The last pause after an Early failure in this leader epoch.
+	early  time.Duration // Last backoff after a failure of kind Early in this leader epoch.
 
-	// From the response that is being appended.
+	// The leader's high watermark and log start offset, from the fetch response that is being
+	// appended.
 	leaderHW, leaderStart int64
-	// The log's end and last epoch before the running truncation, to notice one that
-	// changes nothing.
+	// The log's end offset and last epoch before the current truncation. They are used to
+	// detect a truncation that changed nothing.
 	cutEnd   int64
 	cutEpoch int32
 }
 
-// firstEarlyPause is the pause after the first Early failure. It doubles up to
-// Config.Backoff. Brokers apply an election within milliseconds of each other, and producers
-// with acks=all wait during the pause.
+// firstEarlyPause is the initial backoff after fetching from a broker that does not know yet
+// that it is the leader. The backoff doubles up to Config.Backoff. It starts short because
+// brokers learn of an election within milliseconds of each other, and acks=all producers are
+// blocked during the backoff.
 const firstEarlyPause = 10 * time.Millisecond
 
 type fetchStatus int8
@@ -36,7 +38,8 @@ const (
 	failed  // No fetch until the next leader epoch.
 )
 
-// becomeFollower makes this broker a follower, or handles a new assignment of a follower.
+// becomeFollower makes this broker a follower, or updates the assignment if it is already a
+// follower.
 func (s *State) becomeFollower(a Assigned) Effects {
 	eff := noEffects()
 	eff.View = true
@@ -45,10 +48,10 @@ func (s *State) becomeFollower(a Assigned) Effects {
 	s.known = a
 	s.isr, s.pending, s.followers, s.epochStart = nil, nil, nil, -1
 	for _, w := range s.waits.takeAll() {
-		eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket, Err: s.notLeader()})
+		eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket, Err: s.notLeaderError()})
 	}
 	for _, w := range s.lowWaits.takeAll() {
-		eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket, Err: s.notLeader(), LowWatermark: -1})
+		eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket, Err: s.notLeaderError(), LowWatermark: -1})
 	}
 	if !newEpoch {
 		return eff
@@ -69,7 +72,7 @@ func (s *State) becomeFollower(a Assigned) Effects {
 
 // NextFetch returns the next request to the leader, if there is one.
 func (s *State) NextFetch(now time.Time) (Fetch, bool) {
-	if s.role != Follower || s.fetch.status != fetching || now.Before(s.fetch.after) || s.countedEnd() < s.end {
+	if s.role != Follower || s.fetch.status != fetching || now.Before(s.fetch.after) || s.committableEndOffset() < s.end {
 		return Fetch{}, false
 	}
 	return Fetch{
@@ -82,8 +85,8 @@ func (s *State) NextFetch(now time.Time) (Fetch, bool) {
 	}, true
 }
 
-// NotBefore returns when NextFetch may return a request without another event; the zero
-// time if never.
+// NotBefore returns the time at which the follower's fetch backoff ends. It returns the zero
+// time if only a new event can make NextFetch return a request.
 func (s *State) NotBefore() time.Time {
 	if s.role != Follower || s.fetch.status != fetching {
 		return time.Time{}
@@ -91,8 +94,9 @@ func (s *State) NotBefore() time.Time {
 	return s.fetch.after
 }
 
-// onFetched handles the leader's response. It is discarded if NextFetch would return another
-// request now: the leader has changed or the log was truncated since.
+// onFetched handles the leader's fetch response. It discards the response if the request is
+// outdated, because the leader has changed or the log was truncated after the request was
+// sent.
 func (s *State) onFetched(now time.Time, ev Fetched) Effects {
 	eff := noEffects()
 	if ask, ok := s.NextFetch(now); !ok || ask.CurrentEpoch != ev.Request.CurrentEpoch ||
@@ -113,13 +117,13 @@ func (s *State) onFetched(now time.Time, ev Fetched) Effects {
 		s.fetch.after = now.Add(s.fetch.early)
 		return eff
 	default:
-		s.pause(now)
+		s.startFetchBackoff(now)
 		return eff
 	}
 	if ev.Diverging != nil {
 		// The high watermark and log start of this response are not used, because the logs
 		// still differ.
-		s.requestTruncation(To, s.commonEnd(*ev.Diverging), &eff)
+		s.requestTruncation(To, s.truncationOffset(*ev.Diverging), &eff)
 		return eff
 	}
 	s.fetch.leaderHW, s.fetch.leaderStart = ev.HighWatermark, ev.LogStart
@@ -128,20 +132,20 @@ func (s *State) onFetched(now time.Time, ev Fetched) Effects {
 		eff.Append = true
 		return eff
 	}
-	s.takeLeaderOffsets(&eff)
+	s.adoptLeaderOffsets(&eff)
 	return eff
 }
 
-// commonEnd returns the offset up to which this log certainly equals the leader's. d is the
-// leader's largest epoch that is not above this log's last one, and its end in the leader's
-// log.
+// truncationOffset returns the offset to which a diverged follower must truncate its log. d holds the
+// leader's largest epoch that is not above the follower's last epoch, and that epoch's end
+// offset in the leader's log.
 //
-// If this log has that epoch too, the logs are equal up to the smaller of its two ends
-// (KIP-101). If it has not, they are equal at most up to the end of this log's largest
-// epoch below it: the follower truncates there and asks again with that epoch (KIP-279).
-// Truncating at the high watermark, or at the leader's offset alone, would lose committed
-// records or keep wrong ones.
-func (s *State) commonEnd(d EpochEnd) int64 {
+// If the follower's log also contains epoch d.Epoch, the two logs match up to the smaller of
+// their end offsets for that epoch (KIP-101). Otherwise they match at most up to the end of
+// the follower's next lower epoch, so the follower truncates there and fetches again with that
+// lower epoch (KIP-279). Truncating to the high watermark, or simply to the leader's offset,
+// would lose committed records or keep diverged records.
+func (s *State) truncationOffset(d EpochEnd) int64 {
 	if d.End < 0 {
 		return s.end
 	}
@@ -158,8 +162,8 @@ func (s *State) commonEnd(d EpochEnd) int64 {
 	return min(end, d.End, s.end)
 }
 
-// requestTruncation asks for a truncation. It is needed even if it removes no records, because it removes
-// epochs that begin at the log's end.
+// requestTruncation adds a log truncation to eff. A truncation is needed even if it removes no
+// records, because it also removes leader epochs that start at the log end offset.
 func (s *State) requestTruncation(kind TruncationKind, offset int64, eff *Effects) {
 	s.fetch.status = cutting
 	s.fetch.cutEnd, s.fetch.cutEpoch = s.end, s.epochs.LastEpoch()
@@ -175,15 +179,16 @@ func (s *State) onTruncated(now time.Time, ev Truncated) Effects {
 	s.hw = max(min(s.hw, s.end), s.start)
 	s.fetch.status = fetching
 	if s.fetch.cutEnd == s.end && s.fetch.cutEpoch == s.epochs.LastEpoch() {
-		// The truncation changed nothing, so the leader would give the same answer again.
-		s.pause(now)
+		// Back off, because the truncation changed nothing and the leader would send the same
+		// response again.
+		s.startFetchBackoff(now)
 	}
 	eff := noEffects()
 	eff.Fetch = true
 	return eff
 }
 
-func (s *State) pause(now time.Time) { s.fetch.after = now.Add(s.cfg.Backoff) }
+func (s *State) startFetchBackoff(now time.Time) { s.fetch.after = now.Add(s.cfg.Backoff) }
 
 // onLeaderBounds handles the leader's earliest and latest offset, after an OFFSET_OUT_OF_RANGE.
 func (s *State) onLeaderBounds(now time.Time, ev Bounds) Effects {
@@ -196,19 +201,21 @@ func (s *State) onLeaderBounds(now time.Time, ev Bounds) Effects {
 		s.fetch.status = failed
 	case ev.Failure != OK:
 		s.fetch.status = fetching
-		s.pause(now)
+		s.startFetchBackoff(now)
 		eff.Fetch = true
 	case ev.End < s.start:
 		s.requestTruncation(Fully, ev.End, &eff)
 	case ev.End < s.end:
-		// The records above were never committed, or an unclean election discarded them.
+		// The follower's records beyond the leader's log end were never committed, or an
+		// unclean election discarded them.
 		s.requestTruncation(To, ev.End, &eff)
 	case ev.Start > s.end:
-		// The leader has deleted all records that this log lacks.
+		// The leader has already deleted the records that this follower needs next, so restart
+		// the log at the leader's start offset.
 		s.requestTruncation(Fully, ev.Start, &eff)
 	default:
 		s.fetch.status = fetching
-		s.pause(now)
+		s.startFetchBackoff(now)
 		eff.Fetch = true
 	}
 	return eff
@@ -222,27 +229,28 @@ func (s *State) onWritten(ev Written) Effects {
 	s.end = ev.End
 	s.fetch.status = fetching
 	eff.Flush = s.wantsFlush()
-	s.takeLeaderOffsets(&eff)
+	s.adoptLeaderOffsets(&eff)
 	return eff
 }
 
-func (s *State) writeFailed(now time.Time, ev WriteFailed) Effects {
+func (s *State) onWriteFailed(now time.Time, ev WriteFailed) Effects {
 	if s.fetch.status != writing || ev.End < s.end {
 		panic(fmt.Sprintf("BUG: follower failed to write, log ends at %d and ended at %d", ev.End, s.end))
 	}
 	s.end = ev.End
 	s.fetch.status = fetching
-	s.pause(now)
+	s.startFetchBackoff(now)
 	eff := noEffects()
 	eff.Flush, eff.Fetch = s.wantsFlush(), true
 	return eff
 }
 
-// takeLeaderOffsets takes over the leader's high watermark and log start, as far as this log reaches.
-func (s *State) takeLeaderOffsets(eff *Effects) {
+// adoptLeaderOffsets adopts the leader's high watermark and log start offset, but never moves
+// them beyond the end of the follower's log.
+func (s *State) adoptLeaderOffsets(eff *Effects) {
 	s.followHighWatermark(eff)
-	// The start never passes the high watermark, because records above it may still be
-	// truncated.
+	// The log start offset must not pass the high watermark, because records above the high
+	// watermark may still be truncated.
 	if s.fetch.leaderStart > s.start && s.fetch.leaderStart <= s.hw {
 		s.start = s.fetch.leaderStart
 		eff.AdvanceStart = s.start
@@ -250,10 +258,11 @@ func (s *State) takeLeaderOffsets(eff *Effects) {
 	eff.Fetch = true
 }
 
-// followHighWatermark raises the high watermark to the leader's. It never lowers it: a new
-// leader may know less of what is committed, but it has these records.
+// followHighWatermark raises the follower's high watermark to the leader's. It never lowers
+// the value: a new leader may report a lower high watermark, but still has all committed
+// records.
 func (s *State) followHighWatermark(eff *Effects) {
-	if hw := min(s.fetch.leaderHW, s.countedEnd()); hw > s.hw {
+	if hw := min(s.fetch.leaderHW, s.committableEndOffset()); hw > s.hw {
 		s.hw = hw
 		eff.HighWatermark = hw
 	}

@@ -11,16 +11,17 @@ type pendingISR struct {
 	adds int32 // The replica that joins the ISR; -1 if replicas leave it.
 }
 
-// maybeInSync reports whether a replica is in the ISR or may be. A replica that a pending
-// proposal removes still counts, because the controller may refuse the proposal. One that
-// it adds counts already, because the controller may have accepted it and may elect that
-// replica.
+// maybeInSync reports whether a replica is in the ISR or is being added by the pending ISR
+// change. A replica that is being removed still counts, because the controller may reject the
+// change. A replica that is being added already counts, because the controller may have
+// accepted the change and may elect that replica.
 func (s *State) maybeInSync(id int32) bool {
 	return slices.Contains(s.isr, id) || s.pending != nil && s.pending.adds == id
 }
 
-// maximalISR returns the number of replicas for which maybeInSync holds.
-func (s *State) maximalISR() int {
+// maximalISRSize returns the size of the ISR, including a replica that the pending ISR change
+// adds.
+func (s *State) maximalISRSize() int {
 	n := len(s.isr)
 	if s.pending != nil && s.pending.adds >= 0 && !slices.Contains(s.isr, s.pending.adds) {
 		n++
@@ -35,21 +36,22 @@ func (s *State) mayJoinISR(p *Progress) bool {
 	return ok && !b.Fenced && !b.ShuttingDown && p.HasEpoch && (p.BrokerEpoch == -1 || p.BrokerEpoch == b.Epoch)
 }
 
-// expandISR proposes to add a follower to the ISR if it has all committed records. It must
-// also have reached the start of this leader epoch: below it there may be records that the
-// last leader committed without this broker knowing.
+// expandISR proposes adding a follower to the ISR if the follower has all committed records.
+// The follower must also have reached the start offset of the current leader epoch, because
+// the previous leader may have committed records up to that offset without this broker
+// knowing.
 func (s *State) expandISR(p *Progress, eff *Effects) {
 	if s.pending != nil || slices.Contains(s.isr, p.ID) || !s.mayJoinISR(p) || p.End < s.hw || p.End < s.epochStart {
 		return
 	}
-	s.propose(append(slices.Clone(s.isr), p.ID), p.ID, eff)
+	s.proposeISR(append(slices.Clone(s.isr), p.ID), p.ID, eff)
 }
 
-// expandIdle proposes to add a follower that could not join the ISR when it fetched last:
-// because the controller had not unfenced it yet, or because another change was pending. While
-// a partition is idle, its followers' fetches do not reach it. Followers that lack records fetch
-// again.
-func (s *State) expandIdle(eff *Effects) {
+// retryISRExpansion proposes adding a caught-up follower that could not join the ISR at its last
+// fetch, because it was still fenced or another ISR change was pending. Its next fetch cannot
+// trigger the retry, because fetch sessions skip idle partitions. Followers that lack records
+// are checked at their next fetch.
+func (s *State) retryISRExpansion(eff *Effects) {
 	if s.role != Leader {
 		return
 	}
@@ -60,13 +62,15 @@ func (s *State) expandIdle(eff *Effects) {
 	}
 }
 
-// tick proposes to remove followers that lag too long from the ISR. If there are none, it
-// proposes again to add an idle follower, because the controller may have refused that before.
+// tick proposes removing followers that have lagged for too long from the ISR. If no follower
+// lags, it retries adding a caught-up follower of an idle partition, because the controller
+// may have rejected an earlier attempt.
 func (s *State) tick(now time.Time) Effects {
 	if s.role != Leader {
 		return noEffects()
 	}
-	// A follower outside of the ISR may have held back the high watermark and lag by now.
+	// The high watermark may advance now, because a follower outside the ISR stops holding it
+	// back once that follower has lagged for too long.
 	eff := s.updateWatermarks(now)
 	if s.pending != nil {
 		return eff
@@ -76,18 +80,18 @@ func (s *State) tick(now time.Time) Effects {
 		if id == s.node {
 			return false
 		}
-		i := indexOf(s.followers, id)
+		i := followerIndex(s.followers, id)
 		return i < 0 || !s.followers[i].caughtUp(now, s.end, s.cfg.LagTime)
 	})
 	if len(stay) < len(s.isr) {
-		s.propose(stay, -1, &eff)
+		s.proposeISR(stay, -1, &eff)
 	} else {
-		s.expandIdle(&eff)
+		s.retryISRExpansion(&eff)
 	}
 	return eff
 }
 
-func (s *State) propose(isr []int32, adds int32, eff *Effects) {
+func (s *State) proposeISR(isr []int32, adds int32, eff *Effects) {
 	s.proposals++
 	p := &pendingISR{adds: adds, Proposal: Proposal{
 		ID:             s.proposals,
@@ -100,7 +104,7 @@ func (s *State) propose(isr []int32, adds int32, eff *Effects) {
 			if b, ok := s.brokers.find(id); ok {
 				m.BrokerEpoch = b.Epoch
 			}
-		} else if i := indexOf(s.followers, id); i >= 0 && s.followers[i].HasEpoch {
+		} else if i := followerIndex(s.followers, id); i >= 0 && s.followers[i].HasEpoch {
 			m.BrokerEpoch = s.followers[i].BrokerEpoch
 		}
 		p.ISR = append(p.ISR, m)
@@ -109,8 +113,8 @@ func (s *State) propose(isr []int32, adds int32, eff *Effects) {
 	eff.Propose = &p.Proposal
 }
 
-// onISRResponse handles the controller's answer. An answer to another proposal than the pending
-// one is outdated.
+// onISRResponse handles the controller's response to a proposed ISR change. It ignores a
+// response that does not belong to the pending proposal.
 func (s *State) onISRResponse(now time.Time, ev Answered) Effects {
 	if s.pending == nil || s.pending.ID != ev.Proposal {
 		return noEffects()
@@ -126,7 +130,7 @@ func (s *State) onISRResponse(now time.Time, ev Answered) Effects {
 		s.known.PartitionEpoch = ev.PartitionEpoch
 		eff := s.updateWatermarks(now)
 		eff.View = true
-		s.expandIdle(&eff)
+		s.retryISRExpansion(&eff)
 		return eff
 	case Reverted:
 		s.pending = nil

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Progress is the leader's knowledge of one follower.
+// Progress is the replication progress of one follower, as tracked by the leader.
 type Progress struct {
 	ID int32
 	// End is the end of the follower's log: the offset of its last fetch. It is -1 if the
@@ -14,13 +14,14 @@ type Progress struct {
 	End int64
 	// LogStart is the start of the follower's log; -1 if unknown.
 	LogStart int64
-	// LastFetch is the time of its last fetch, LeaderEnd the end of the leader's log at
-	// that time.
+	// LastFetch is the time of the follower's last fetch. LeaderEnd is the leader's log end
+	// offset at that time.
 	LastFetch time.Time
 	LeaderEnd int64
-	// LastCaughtUp is when it last had all of the leader's records.
+	// LastCaughtUp is the last time at which the follower had all of the leader's records.
 	LastCaughtUp time.Time
-	// BrokerEpoch is from its last fetch. HasEpoch is false before the first.
+	// BrokerEpoch is the broker epoch in the follower's last fetch request. HasEpoch is false
+	// until the follower's first fetch.
 	BrokerEpoch int64
 	HasEpoch    bool
 }
@@ -31,9 +32,9 @@ func (p *Progress) caughtUp(now time.Time, leaderEnd int64, lag time.Duration) b
 	return p.End == leaderEnd || now.Sub(p.LastCaughtUp) <= lag
 }
 
-// recordFetch records a fetch. Under constant load a follower never reaches the leader's
-// current end. If it reaches the leader's end of its previous fetch, it was caught up at
-// the time of that fetch.
+// recordFetch updates the follower's progress after a fetch. Under constant load a follower
+// never reaches the leader's current log end. So if it reaches the log end that the leader had
+// at the previous fetch, it counts as caught up as of that previous fetch.
 func (p *Progress) recordFetch(now time.Time, ev FollowerFetched) {
 	switch {
 	case ev.Offset >= ev.LeaderEnd:
@@ -54,12 +55,14 @@ func laterOf(a, b time.Time) time.Time {
 	return a
 }
 
-// becomeLeader makes this broker the leader, or handles a new assignment of the leader.
+// becomeLeader makes this broker the leader, or updates the assignment if it is already the
+// leader.
 func (s *State) becomeLeader(now time.Time, a Assigned) Effects {
 	eff := noEffects()
 	eff.View = true
-	// One image may hold several elections. In an epoch that this broker did not see, another
-	// broker may have led, and the followers may have truncated their logs.
+	// A skipped leader epoch counts as a new leadership. One metadata update can cover several
+	// elections, so another broker may have led in between, and the followers may have
+	// truncated their logs.
 	anew := s.role != Leader || a.LeaderEpoch > s.known.LeaderEpoch+1
 	same := a.PartitionEpoch == s.known.PartitionEpoch && a.LeaderEpoch == s.known.LeaderEpoch && !anew
 	newEpoch := a.LeaderEpoch > s.known.LeaderEpoch
@@ -75,16 +78,16 @@ func (s *State) becomeLeader(now time.Time, a Assigned) Effects {
 	}
 	s.setFollowers(a.Replicas)
 	if newEpoch || anew {
-		// The epoch is recorded even if it gets no records: a follower with records of
-		// later epochs must be told where to truncate.
+		// Record the new leader epoch even if no record is ever written in it, so that the
+		// leader can tell a follower with records of later epochs where to truncate.
 		s.epochStart = s.end
 		eff.AssignEpoch = a.LeaderEpoch
 		s.resetFollowers(now, anew)
 	}
 	s.advanceHighWatermark(now, &eff)
-	s.answerLowWaits(&eff)
+	s.answerLowWatermarkWaiters(&eff)
 	if !newEpoch && !anew {
-		s.expandIdle(&eff) // This assignment may come before the answer to the pending proposal.
+		s.retryISRExpansion(&eff) // The metadata update may arrive before the AlterPartition response.
 	}
 	return eff
 }
@@ -98,16 +101,17 @@ func (s *State) setFollowers(replicas []int32) {
 			continue
 		}
 		p := Progress{ID: id, End: -1, LogStart: -1, LeaderEnd: -1}
-		if i := indexOf(old, id); i >= 0 {
+		if i := followerIndex(old, id); i >= 0 {
 			p = old[i]
 		}
 		s.followers = append(s.followers, p)
 	}
 }
 
-// resetFollowers begins a leader epoch. In-sync followers get LagTime to fetch. A new
-// leader forgets what it knew of followers from an earlier leadership. A leader that is
-// elected again keeps it, because the logs are the same.
+// resetFollowers resets the followers' progress at the start of a leader epoch. In-sync
+// followers then have Config.LagTime to send a fetch. A new leader discards follower offsets
+// from any earlier leadership. A re-elected leader keeps them, because the logs have not
+// changed.
 func (s *State) resetFollowers(now time.Time, anew bool) {
 	for i := range s.followers {
 		p := &s.followers[i]
@@ -126,16 +130,16 @@ func (s *State) resetFollowers(now time.Time, anew bool) {
 	}
 }
 
-func indexOf(ps []Progress, id int32) int {
+func followerIndex(ps []Progress, id int32) int {
 	return slices.IndexFunc(ps, func(p Progress) bool { return p.ID == id })
 }
 
-// CheckAppend returns an error if records may not be appended: this broker does not lead,
-// or acks is all and too few replicas are in sync. It counts the committed ISR, because the
-// controller may refuse a pending one.
+// CheckAppend returns an error if records may not be appended: this broker is not the leader,
+// or acks=all and too few replicas are in sync. It uses the committed ISR, because the
+// controller may reject a pending ISR change.
 func (s *State) CheckAppend(acksAll bool) error {
 	if s.role != Leader {
-		return s.notLeader()
+		return s.notLeaderError()
 	}
 	if acksAll && len(s.isr) < s.minISR() {
 		return &NotEnoughReplicasError{InSync: len(s.isr), Min: s.minISR()}
@@ -154,8 +158,8 @@ func (s *State) onAppended(now time.Time, ev Appended) Effects {
 		panic(fmt.Sprintf("BUG: %s appended to %d, log ended at %d", s.role, ev.End, s.end))
 	}
 	if ev.End > s.end {
-		// Fetches of a quiet partition do not reach the state, because fetch sessions skip
-		// it.
+		// Followers at the old log end were caught up until now. Record that here, because
+		// fetch sessions skip idle partitions, so no fetch has updated LastCaughtUp.
 		for i := range s.followers {
 			if p := &s.followers[i]; p.End == s.end {
 				p.LastCaughtUp = laterOf(p.LastCaughtUp, now)
@@ -172,20 +176,22 @@ func (s *State) updateWatermarks(now time.Time) Effects {
 	eff := noEffects()
 	if s.role == Leader {
 		s.advanceHighWatermark(now, &eff)
-		s.answerLowWaits(&eff)
+		s.answerLowWatermarkWaiters(&eff)
 	}
 	return eff
 }
 
-// advanceHighWatermark raises the high watermark to the smallest end of the replicas that are in sync,
-// or may be without this leader knowing it yet, and answers the callers that wait for it.
+// advanceHighWatermark raises the high watermark to the smallest log end offset in the ISR,
+// including a replica that the pending ISR change adds. It then answers the requests that were
+// waiting for the high watermark.
 //
-// A follower that has caught up and may join the ISR counts, too. Otherwise the high
-// watermark would stay ahead of the follower, which could then never join. While fewer
-// replicas than min.insync.replicas are in sync, nothing is committed (KIP-966).
+// A follower that has caught up and is eligible for the ISR also limits the high watermark.
+// Otherwise the high watermark would stay ahead of that follower, which could then never join
+// the ISR. While fewer than min.insync.replicas replicas are in sync, nothing is committed
+// (KIP-966).
 func (s *State) advanceHighWatermark(now time.Time, eff *Effects) {
 	if len(s.isr) >= s.minISR() {
-		hw := s.countedEnd()
+		hw := s.committableEndOffset()
 		for i := range s.followers {
 			p := &s.followers[i]
 			if p.End < hw && (s.maybeInSync(p.ID) || p.caughtUp(now, s.end, s.cfg.LagTime) && s.mayJoinISR(p)) {
@@ -197,25 +203,25 @@ func (s *State) advanceHighWatermark(now time.Time, eff *Effects) {
 			eff.HighWatermark = hw
 		}
 	}
-	for _, w := range s.waits.takeReached(s.hw) {
+	for _, w := range s.waits.takeUpToOffset(s.hw) {
 		eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket, Err: s.commitError()})
 	}
 }
 
-// commitError returns the error for a produce whose records are committed: after the append,
-// the ISR may have shrunk below the minimum.
+// commitError returns the result for a produce request whose records are committed: an error
+// if the ISR has shrunk below min.insync.replicas since the append, otherwise nil.
 func (s *State) commitError() error {
-	if n := s.maximalISR(); n < s.minISR() {
+	if n := s.maximalISRSize(); n < s.minISR() {
 		return &NotEnoughReplicasError{InSync: n, Min: s.minISR(), Appended: true}
 	}
 	return nil
 }
 
-func (s *State) wait(ev Wait) Effects {
+func (s *State) onWaitForCommit(ev Wait) Effects {
 	eff := noEffects()
 	switch {
 	case s.role != Leader:
-		eff.Answers = []Answer{{Ticket: ev.Ticket, Err: s.notLeader()}}
+		eff.Answers = []Answer{{Ticket: ev.Ticket, Err: s.notLeaderError()}}
 	case ev.Offset <= s.hw:
 		eff.Answers = []Answer{{Ticket: ev.Ticket, Err: s.commitError()}}
 	default:
@@ -224,11 +230,11 @@ func (s *State) wait(ev Wait) Effects {
 	return eff
 }
 
-// Committed reports whether a produce up to offset can be answered at once, and with which
-// error.
+// Committed reports whether a produce request that waits for the high watermark to reach
+// offset can be answered now. If so, err is the result of that request.
 func (s *State) Committed(offset int64) (done bool, err error) {
 	if s.role != Leader {
-		return true, s.notLeader()
+		return true, s.notLeaderError()
 	}
 	if offset > s.hw {
 		return false, nil
@@ -236,13 +242,13 @@ func (s *State) Committed(offset int64) (done bool, err error) {
 	return true, s.commitError()
 }
 
-func (s *State) followerFetched(now time.Time, ev FollowerFetched) Effects {
+func (s *State) onFollowerFetched(now time.Time, ev FollowerFetched) Effects {
 	eff := noEffects()
 	if s.role != Leader {
-		eff.Err = s.notLeader()
+		eff.Err = s.notLeaderError()
 		return eff
 	}
-	i := indexOf(s.followers, ev.Replica)
+	i := followerIndex(s.followers, ev.Replica)
 	if i < 0 {
 		eff.Err = &UnknownReplicaError{Replica: ev.Replica, Epoch: s.known.LeaderEpoch, HasEpoch: ev.HasEpoch}
 		return eff
@@ -259,12 +265,12 @@ func (s *State) followerFetched(now time.Time, ev FollowerFetched) Effects {
 	if p.End != before {
 		s.advanceHighWatermark(now, &eff)
 	}
-	s.answerLowWaits(&eff)
+	s.answerLowWatermarkWaiters(&eff)
 	return eff
 }
 
-// LowWatermark returns the smallest log start of the live replicas. All of them have
-// deleted the records below.
+// LowWatermark returns the smallest log start offset of the live replicas. Every live replica
+// has deleted the records below this offset.
 func (s *State) LowWatermark() int64 {
 	low := s.start
 	for i := range s.followers {
@@ -276,23 +282,23 @@ func (s *State) LowWatermark() int64 {
 	return low
 }
 
-func (s *State) waitLow(ev WaitLow) Effects {
+func (s *State) onWaitForLowWatermark(ev WaitLow) Effects {
 	eff := noEffects()
 	if s.role != Leader {
-		eff.Answers = []Answer{{Ticket: ev.Ticket, Err: s.notLeader(), LowWatermark: -1}}
+		eff.Answers = []Answer{{Ticket: ev.Ticket, Err: s.notLeaderError(), LowWatermark: -1}}
 		return eff
 	}
 	s.lowWaits.put(ev.Ticket, ev.Offset)
-	s.answerLowWaits(&eff)
+	s.answerLowWatermarkWaiters(&eff)
 	return eff
 }
 
-func (s *State) answerLowWaits(eff *Effects) {
+func (s *State) answerLowWatermarkWaiters(eff *Effects) {
 	if len(s.lowWaits) == 0 || s.role != Leader {
 		return
 	}
 	low := s.LowWatermark()
-	for _, w := range s.lowWaits.takeReached(low) {
+	for _, w := range s.lowWaits.takeUpToOffset(low) {
 		eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket, LowWatermark: low})
 	}
 }

@@ -2,8 +2,8 @@ package state
 
 import "slices"
 
-// queue holds waiting callers, ordered by offset. Producers mostly wait in the order of
-// their offsets, so put rarely searches.
+// queue holds waiting requests, sorted by the offset that they wait for. Requests mostly
+// arrive in offset order, so put usually just appends.
 type queue []offsetWaiter
 
 type offsetWaiter struct {
@@ -19,8 +19,8 @@ func (q *queue) put(t Ticket, offset int64) {
 	*q = slices.Insert(*q, i, offsetWaiter{t, offset})
 }
 
-// takeReached removes and returns the callers whose offset is reached.
-func (q *queue) takeReached(reached int64) []offsetWaiter {
+// takeUpToOffset removes and returns the waiters whose offset is at or below the given offset.
+func (q *queue) takeUpToOffset(reached int64) []offsetWaiter {
 	n := 0
 	for n < len(*q) && (*q)[n].offset <= reached {
 		n++
@@ -33,7 +33,7 @@ func (q *queue) takeReached(reached int64) []offsetWaiter {
 	return done
 }
 
-// takeAll removes and returns all callers.
+// takeAll removes and returns all waiters.
 func (q *queue) takeAll() []offsetWaiter {
 	done := *q
 	*q = nil

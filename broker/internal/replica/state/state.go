@@ -16,8 +16,8 @@ type Config struct {
 	// Backoff is the pause after a failed fetch. Kafka's replica.fetch.backoff.ms, default
 	// 1 s.
 	Backoff time.Duration
-	// FlushedOnly counts only synced records, so that no reader sees unsynced ones. It is
-	// set for flush.messages=1.
+	// FlushedOnly lets the high watermark cover only synced records, so that consumers never
+	// see unsynced records. It is set for flush.messages=1.
 	FlushedOnly bool
 }
 
@@ -51,8 +51,8 @@ const (
 
 func (r Role) String() string { return [...]string{"idle", "leader", "follower"}[r] }
 
-// State is the replication state of one partition on one broker. Only its owner may call
-// it, one call at a time.
+// State is the replication state machine of one partition on one broker. It is not safe for
+// concurrent use.
 //
 // Step checks these invariants:
 //
@@ -64,19 +64,19 @@ type State struct {
 	node   int32
 	cfg    Config
 	epochs Epochs
-	known  Assigned // The newest assignment. Its epochs are -1 before the first one.
+	known  Assigned // The newest assignment; its epochs are -1 if there is none yet.
 	role   Role
 
 	start, end, flushed, hw int64
 
 	// Used by a leader.
-	isr        []int32 // As the controller committed them.
+	isr        []int32 // The ISR as committed by the controller.
 	pending    *pendingISR
-	epochStart int64 // End of the log when this leader epoch began; -1.
+	epochStart int64 // Start offset of the current leader epoch; -1 if not the leader.
 	followers  []Progress
 	brokers    Brokers
-	waits      queue // For the high watermark.
-	lowWaits   queue // For the low watermark.
+	waits      queue // Requests waiting for the high watermark.
+	lowWaits   queue // Requests waiting for the low watermark.
 	proposals  uint64
 
 	fetch fetchState // Used by a follower.
@@ -95,7 +95,7 @@ func New(node int32, cfg Config, epochs Epochs, log Log) *State {
 // Step handles one event and returns its effects.
 func (s *State) Step(now time.Time, ev Event) Effects {
 	eff := s.step(now, ev)
-	s.check()
+	s.checkInvariants()
 	return eff
 }
 
@@ -106,15 +106,15 @@ func (s *State) step(now time.Time, ev Event) Effects {
 	case Flushed:
 		return s.onFlush(now, ev)
 	case Wait:
-		return s.wait(ev)
+		return s.onWaitForCommit(ev)
 	case FollowerFetched:
-		return s.followerFetched(now, ev)
+		return s.onFollowerFetched(now, ev)
 	case Assigned:
 		return s.onAssigned(now, ev)
 	case Brokers:
 		s.brokers = ev
 		eff := s.updateWatermarks(now)
-		s.expandIdle(&eff)
+		s.retryISRExpansion(&eff)
 		return eff
 	case Tuned:
 		s.cfg = ev.Config
@@ -124,7 +124,7 @@ func (s *State) step(now time.Time, ev Event) Effects {
 	case Started:
 		return s.onLogStart(ev)
 	case WaitLow:
-		return s.waitLow(ev)
+		return s.onWaitForLowWatermark(ev)
 	case Forget:
 		s.waits.drop(ev.Ticket)
 		s.lowWaits.drop(ev.Ticket)
@@ -140,11 +140,11 @@ func (s *State) step(now time.Time, ev Event) Effects {
 	case Written:
 		return s.onWritten(ev)
 	case WriteFailed:
-		return s.writeFailed(now, ev)
+		return s.onWriteFailed(now, ev)
 	case Truncated:
 		return s.onTruncated(now, ev)
 	}
-	panic("BUG: replication state stepped with an unknown event") // Printing ev would allocate every event on the heap.
+	panic("BUG: replication state stepped with an unknown event") // Printing ev here would make every event escape to the heap.
 }
 
 // onAssigned handles the assignment that the controller published.
@@ -162,11 +162,13 @@ func (s *State) onAssigned(now time.Time, a Assigned) Effects {
 	return eff
 }
 
-// wantsFlush reports whether records do not count only because they are not synced.
-func (s *State) wantsFlush() bool { return s.countedEnd() < s.end }
+// wantsFlush reports whether the log has records that cannot be committed until they are
+// synced.
+func (s *State) wantsFlush() bool { return s.committableEndOffset() < s.end }
 
-// countedEnd returns the end of this replica's own records that count for the high watermark.
-func (s *State) countedEnd() int64 {
+// committableEndOffset returns the offset up to which the local log counts toward the high watermark:
+// the synced offset if FlushedOnly is set, otherwise the log end offset.
+func (s *State) committableEndOffset() int64 {
 	if s.cfg.FlushedOnly {
 		return s.flushed
 	}
@@ -179,7 +181,7 @@ func (s *State) onLogStart(ev Started) Effects {
 	}
 	s.start = ev.Start
 	eff := noEffects()
-	s.answerLowWaits(&eff)
+	s.answerLowWatermarkWaiters(&eff)
 	return eff
 }
 
@@ -197,8 +199,8 @@ func (s *State) onFlush(now time.Time, ev Flushed) Effects {
 	return eff
 }
 
-// notLeader returns the error for requests that only the leader may serve.
-func (s *State) notLeader() error {
+// notLeaderError returns the error for requests that only the leader may serve.
+func (s *State) notLeaderError() error {
 	return &NotLeaderError{Leader: s.known.Leader, Epoch: s.known.LeaderEpoch}
 }
 
@@ -208,10 +210,10 @@ func (s *State) Role() Role { return s.role }
 // HighWatermark returns the first offset that is not known to be committed.
 func (s *State) HighWatermark() int64 { return s.hw }
 
-// End returns the end of the log, as far as events have reported it.
+// End returns the log end offset that was last reported to the State.
 func (s *State) End() int64 { return s.end }
 
-func (s *State) check() {
+func (s *State) checkInvariants() {
 	if s.start > s.hw || s.hw > s.end || s.flushed > s.end {
 		panic(fmt.Sprintf("BUG: start %d, high watermark %d, end %d, flushed %d", s.start, s.hw, s.end, s.flushed))
 	}

@@ -51,9 +51,10 @@ func (v *View) CheckReplica(id int32, hasEpoch bool) error {
 	return nil
 }
 
-// Compare compares the log of a reader, whose last record at offset-1 has epoch lastEpoch,
-// with this broker's log, which begins at start. If they differ, it returns where this
-// log's largest epoch that is not above lastEpoch ends.
+// Compare checks whether a reader's log has diverged from this broker's log, which begins at
+// start. lastEpoch is the epoch of the reader's last record, at offset-1. If the logs have
+// diverged, Compare returns the largest local epoch that is not above lastEpoch, with its end
+// offset.
 //
 // ok is false if the offset is out of range: this log does not know the epoch, or begins
 // above the offset.

@@ -2,13 +2,14 @@
 // records, groups, settings, and finding connection problems. `moldau dump-log` reads log
 // files and needs no cluster.
 //
-// There is one file per command. It asks the cluster through package cluster, and prints
-// a table or JSON (output.go). Begin with cli.go, then topics.go.
+// There is one file per command. Each command queries the cluster through package cluster, and
+// prints a table or JSON (output.go). Start reading at cli.go, then topics.go.
 //
 // Exit codes: 0 success, 1 failure, 2 wrong command line, 3 a named topic, group or
 // setting does not exist.
 //
-// Not here: running a broker (package main), Kafka's own tools (package kafkatools).
+// Running a broker is in package main, and Kafka's own command-line tools are in package
+// kafkatools.
 package cli
 
 import (
@@ -40,7 +41,7 @@ func (e *UsageError) Error() string { return e.Err.Error() }
 // Unwrap returns the cause.
 func (e *UsageError) Unwrap() error { return e.Err }
 
-func usage(format string, args ...any) error { return &UsageError{fmt.Errorf(format, args...)} }
+func usageErrorf(format string, args ...any) error { return &UsageError{fmt.Errorf(format, args...)} }
 
 // NotThereError means that something named in the command line does not exist.
 type NotThereError struct{ What string }
@@ -66,7 +67,7 @@ type app struct {
 	bootstrap string
 	format    string
 	timeout   time.Duration
-	dial      func(ctx context.Context, network, addr string) (net.Conn, error) // Nil for the client's default.
+	dial      func(ctx context.Context, network, addr string) (net.Conn, error) // If nil, the client's default dialer is used.
 }
 
 // Commands returns all commands of this package.
@@ -84,8 +85,8 @@ func Commands() []*cobra.Command {
 	return append(cmds, configCommand(a), dumpLogCommand())
 }
 
-// withFormat adds the flag --format.
-func (a *app) withFormat(c *cobra.Command) *cobra.Command {
+// withFormatFlag adds the flag --format.
+func (a *app) withFormatFlag(c *cobra.Command) *cobra.Command {
 	c.Flags().StringVar(&a.format, "format", "table", "`table` or json")
 	return c
 }
@@ -100,7 +101,7 @@ func (a *app) client(opts ...kgo.Opt) (*cluster.Client, error) {
 		kgo.SeedBrokers(seeds...), kgo.ClientID("moldau-cli"), kgo.RequestRetries(3),
 	}, opts...)...)
 	if err != nil {
-		return nil, usage("--bootstrap %s: %w", a.bootstrap, err)
+		return nil, usageErrorf("--bootstrap %s: %w", a.bootstrap, err)
 	}
 	return cl, nil
 }
@@ -108,7 +109,7 @@ func (a *app) client(opts ...kgo.Opt) (*cluster.Client, error) {
 // withClient runs f with a client and the timeout of the command.
 func (a *app) withClient(cmd *cobra.Command, f func(context.Context, *cluster.Client) error) error {
 	if a.format != "" && a.format != "table" && a.format != "json" {
-		return usage("--format %s: use table or json", a.format)
+		return usageErrorf("--format %s: use table or json", a.format)
 	}
 	cl, err := a.client()
 	if err != nil {
@@ -117,11 +118,11 @@ func (a *app) withClient(cmd *cobra.Command, f func(context.Context, *cluster.Cl
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 	defer cancel()
-	return a.explain(f(ctx, cl))
+	return a.addErrorHint(f(ctx, cl))
 }
 
-// explain adds to an error what the user can do.
-func (a *app) explain(err error) error {
+// addErrorHint adds a troubleshooting hint for the user to err.
+func (a *app) addErrorHint(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -134,31 +135,31 @@ func (a *app) explain(err error) error {
 	return err
 }
 
-// requireArgs requires one argument for each name.
+// requireArgs returns a validator that requires exactly the named positional arguments.
 func requireArgs(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != len(names) {
-			return usage("%s takes %s; see %[1]s --help", cmd.CommandPath(), strings.Join(names, " "))
+			return usageErrorf("%s takes %s; see %[1]s --help", cmd.CommandPath(), strings.Join(names, " "))
 		}
 		return nil
 	}
 }
 
-// atLeastOne requires one argument or more.
-func atLeastOne(name string) cobra.PositionalArgs {
+// requireAtLeastOneArg requires one argument or more.
+func requireAtLeastOneArg(name string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
-			return usage("%s takes one %s or more; see %[1]s --help", cmd.CommandPath(), name)
+			return usageErrorf("%s takes one %s or more; see %[1]s --help", cmd.CommandPath(), name)
 		}
 		return nil
 	}
 }
 
-// group returns a command that only has subcommands.
-func group(use, short string, subs ...*cobra.Command) *cobra.Command {
+// parentCommand returns a command that only has subcommands.
+func parentCommand(use, short string, subs ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Args: func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return usage("%s has no command %q; see %[1]s --help", cmd.CommandPath(), args[0])
+			return usageErrorf("%s has no command %q; see %[1]s --help", cmd.CommandPath(), args[0])
 		}
 		return nil
 	}, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}

@@ -12,7 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-// shownProblems limits the table of partitions, so that the nodes stay on the screen.
+// shownProblems limits how many unhealthy partitions are printed, so that the table of nodes
+// does not scroll off the screen.
 const shownProblems = 20
 
 func clusterCommand(a *app) *cobra.Command {
@@ -24,7 +25,7 @@ func clusterCommand(a *app) *cobra.Command {
 			"partitions that are offline (no leader) or under-replicated (a replica is not in sync).",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if interval <= 0 {
-				return usage("--interval %v: use a positive time, for example 1s", interval)
+				return usageErrorf("--interval %v: use a positive time, for example 1s", interval)
 			}
 			return a.withClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
 				if watch {
@@ -36,11 +37,12 @@ func clusterCommand(a *app) *cobra.Command {
 	}
 	c.Flags().BoolVarP(&watch, "watch", "w", false, "keep running, and print the state again whenever it changes")
 	c.Flags().DurationVar(&interval, "interval", time.Second, "how often --watch asks the cluster")
-	return a.withFormat(c)
+	return a.withFormatFlag(c)
 }
 
-// watchCluster prints every new state until the command is interrupted. It reports errors and
-// continues, because users watch a cluster while its nodes fail.
+// watchCluster prints the cluster's state whenever it changes, until the command is
+// interrupted. It prints errors and continues, because users often watch a cluster while its
+// nodes are failing.
 func (a *app) watchCluster(cmd *cobra.Command, cl *cluster.Client, interval time.Duration) error {
 	ctx := cmd.Context()
 	for last := ""; ; {
@@ -48,7 +50,7 @@ func (a *app) watchCluster(cmd *cobra.Command, cl *cluster.Client, interval time
 		err := a.showCluster(ctx, &state, cl)
 		text, to := state.String(), cmd.OutOrStdout()
 		if err != nil {
-			text, to = a.explain(err).Error()+"\n", cmd.ErrOrStderr()
+			text, to = a.addErrorHint(err).Error()+"\n", cmd.ErrOrStderr()
 		}
 		if text != last && ctx.Err() == nil {
 			last = text

@@ -16,7 +16,7 @@ import (
 )
 
 func configsCommand(a *app) *cobra.Command {
-	return group("configs", "Describe and alter settings of topics and brokers", configsDescribe(a), configsAlter(a))
+	return parentCommand("configs", "Describe and alter settings of topics and brokers", configsDescribe(a), configsAlter(a))
 }
 
 // resource is the topic or the broker whose settings a command reads or changes.
@@ -25,22 +25,22 @@ type resource struct {
 	broker string
 }
 
-func (r *resource) flags(c *cobra.Command) {
+func (r *resource) registerFlags(c *cobra.Command) {
 	c.Flags().StringVar(&r.topic, "topic", "", "a `topic`")
 	c.Flags().StringVar(&r.broker, "broker", "", "the `id` of a broker, or \"all\" for the defaults of all brokers")
 }
 
-// brokers returns the ids for kadm, which reads no ids as all brokers.
-func (r resource) brokers() ([]int32, error) {
+// brokerIDs returns the broker ids to pass to kadm. kadm treats an empty list as all brokers.
+func (r resource) brokerIDs() ([]int32, error) {
 	switch {
 	case (r.topic == "") == (r.broker == ""):
-		return nil, usage("use either --topic or --broker")
+		return nil, usageErrorf("use either --topic or --broker")
 	case r.topic != "" || r.broker == "all":
 		return nil, nil
 	}
 	id, err := strconv.ParseInt(r.broker, 10, 32)
 	if err != nil {
-		return nil, usage("--broker %s: use the number of a broker, or all", r.broker)
+		return nil, usageErrorf("--broker %s: use the number of a broker, or all", r.broker)
 	}
 	return []int32{int32(id)}, nil
 }
@@ -51,7 +51,7 @@ func configsDescribe(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "describe", Short: "Show the settings that differ from the defaults, or all", Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ids, err := r.brokers()
+			ids, err := r.brokerIDs()
 			if err != nil {
 				return err
 			}
@@ -68,7 +68,7 @@ func configsDescribe(a *app) *cobra.Command {
 				t := newTable("SETTING", "VALUE", "SOURCE")
 				for _, rc := range got {
 					if rc.Err != nil {
-						return asNotThere("topic", rc.Name, rc.Err)
+						return wrapNotFound("topic", rc.Name, rc.Err)
 					}
 					slices.SortFunc(rc.Configs, func(x, y kadm.Config) int { return strings.Compare(x.Key, y.Key) })
 					for _, c := range rc.Configs {
@@ -81,9 +81,9 @@ func configsDescribe(a *app) *cobra.Command {
 			})
 		},
 	}
-	r.flags(c)
+	r.registerFlags(c)
 	c.Flags().BoolVar(&all, "all", false, "also show defaults")
-	return a.withFormat(c)
+	return a.withFormatFlag(c)
 }
 
 func configsAlter(a *app) *cobra.Command {
@@ -92,16 +92,16 @@ func configsAlter(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "alter", Short: "Change settings, or reset them to their defaults", Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ids, err := r.brokers()
+			ids, err := r.brokerIDs()
 			if err != nil {
 				return err
 			}
-			changes, err := alterations(set, unset)
+			changes, err := parseConfigChanges(set, unset)
 			if err != nil {
 				return err
 			}
 			if len(changes) == 0 {
-				return usage("nothing to change: give --set or --unset")
+				return usageErrorf("nothing to change: give --set or --unset")
 			}
 			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				var got kadm.AlterConfigsResponses
@@ -116,20 +116,20 @@ func configsAlter(a *app) *cobra.Command {
 				var errs []error
 				for _, resp := range got {
 					if resp.Err != nil {
-						errs = append(errs, failure("settings were not changed", resp.Err, resp.ErrMessage))
+						errs = append(errs, newRefusedError("settings were not changed", resp.Err, resp.ErrMessage))
 					}
 				}
 				return errors.Join(errs...)
 			})
 		},
 	}
-	r.flags(c)
+	r.registerFlags(c)
 	c.Flags().StringArrayVar(&set, "set", nil, "a setting as `key=value` (may be repeated)")
 	c.Flags().StringArrayVar(&unset, "unset", nil, "reset this `key` to its default (may be repeated)")
 	return c
 }
 
-// configCommand lists the settings of this release. It asks no broker.
+// configCommand lists the settings that this release knows. It does not contact a broker.
 func configCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "config [NAME...]",
@@ -161,5 +161,5 @@ func configCommand(a *app) *cobra.Command {
 			return a.print(cmd, t)
 		},
 	}
-	return a.withFormat(c)
+	return a.withFormatFlag(c)
 }

@@ -60,9 +60,10 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 		return err
 	}
 	if f.group != "" && (len(f.partitions) > 0) {
-		return usage("use either --group or --partition: a group assigns the partitions itself")
+		return usageErrorf("use either --group or --partition: a group assigns the partitions itself")
 	}
-	// A transaction marker is not printed, but it may be the last record of a partition.
+	// Keep transaction markers although they are not printed, because a marker may be the last
+	// record of a partition and is then needed to detect the end.
 	opts := []kgo.Opt{kgo.FetchMaxWait(500 * time.Millisecond), kgo.KeepControlRecords()}
 	if f.committed {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
@@ -70,12 +71,12 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 	r := newReader(topic, layout, f, cmd.OutOrStdout())
 	defer r.out.Flush() //nolint:errcheck // An earlier write has already returned the error.
 	if f.group != "" {
-		reset, err := groupStart(f.from)
+		reset, err := groupStartOffset(f.from)
 		if err != nil {
 			return err
 		}
 		opts = append(opts, kgo.ConsumerGroup(f.group), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(reset), kgo.DisableAutoCommit())
-		opts = append(opts, r.membership()...)
+		opts = append(opts, r.rebalanceCallbacks()...)
 	}
 	if f.group == "" || !f.follow {
 		starts, ends, err := a.startAndEndOffsets(cmd, topic, f)
@@ -89,7 +90,7 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 			}
 		}
 		if f.group == "" {
-			opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: offsetsAt(starts)}))
+			opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: toKgoOffsets(starts)}))
 		}
 	}
 	cl, err := a.client(opts...)
@@ -99,26 +100,26 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 	defer cl.Close()
 	err = r.read(cmd.Context(), cl.Raw, a.timeout)
 	if f.group != "" && len(r.last) > 0 {
-		// Commit the printed records, also after an interrupt or a timeout.
+		// Commit the offsets of the printed records, even after an interrupt or a timeout.
 		err = errors.Join(err, cl.Raw.CommitRecords(context.WithoutCancel(cmd.Context()), slices.Collect(maps.Values(r.last))...))
 	}
-	return a.explain(err)
+	return a.addErrorHint(err)
 }
 
-// groupStart returns where a group without committed offsets starts.
-func groupStart(from string) (kgo.Offset, error) {
+// groupStartOffset returns where a group without committed offsets starts.
+func groupStartOffset(from string) (kgo.Offset, error) {
 	switch from {
 	case "", "beginning":
 		return kgo.NewOffset().AtStart(), nil
 	case "end":
 		return kgo.NewOffset().AtEnd(), nil
 	}
-	return kgo.Offset{}, usage("--from %s: a new group starts at the beginning or at the end; "+
+	return kgo.Offset{}, usageErrorf("--from %s: a new group starts at the beginning or at the end; "+
 		"use `moldau groups reset-offsets` for other offsets", from)
 }
 
-// offsetsAt converts offsets for the client.
-func offsetsAt(starts map[int32]int64) map[int32]kgo.Offset {
+// toKgoOffsets converts per-partition start offsets to kgo.Offset values.
+func toKgoOffsets(starts map[int32]int64) map[int32]kgo.Offset {
 	out := map[int32]kgo.Offset{}
 	for p, at := range starts {
 		out[p] = kgo.NewOffset().At(at)
@@ -126,8 +127,8 @@ func offsetsAt(starts map[int32]int64) map[int32]kgo.Offset {
 	return out
 }
 
-// startAndEndOffsets returns where to start in each partition, and the current end of each partition
-// that has records from there on.
+// startAndEndOffsets returns the offset at which to start reading each partition, and the
+// current end offset of each partition that has records to read.
 func (a *app) startAndEndOffsets(cmd *cobra.Command, topic string, f consumeFlags) (starts, ends map[int32]int64, err error) {
 	starts, ends = map[int32]int64{}, map[int32]int64{}
 	if f.group != "" {
@@ -143,10 +144,10 @@ func (a *app) startAndEndOffsets(cmd *cobra.Command, topic string, f consumeFlag
 			return err
 		}
 		if first.Error() != nil {
-			return asNotThere("topic", topic, first.Error())
+			return wrapNotFound("topic", topic, first.Error())
 		}
-		if last.Error() != nil { // Otherwise the partition would look empty.
-			return asNotThere("topic", topic, last.Error())
+		if last.Error() != nil { // Ignoring this error would make the partition look empty.
+			return wrapNotFound("topic", topic, last.Error())
 		}
 		at, err := startOffsets(ctx, adm, topic, f.from, first, last)
 		if err != nil {
@@ -173,8 +174,8 @@ func (a *app) startAndEndOffsets(cmd *cobra.Command, topic string, f consumeFlag
 	return starts, ends, err
 }
 
-// endOffsets returns where partitions end for a reader: with committed, at the first
-// open transaction.
+// endOffsets returns the end offsets of a topic's partitions, or their last stable offsets if
+// committed is true.
 func endOffsets(ctx context.Context, adm *cluster.Client, topic string, committed bool) (kadm.ListedOffsets, error) {
 	if committed {
 		return adm.ListCommittedOffsets(ctx, topic)
@@ -182,7 +183,7 @@ func endOffsets(ctx context.Context, adm *cluster.Client, topic string, committe
 	return adm.ListEndOffsets(ctx, topic)
 }
 
-// startOffsets returns the offsets that --from means.
+// startOffsets resolves the --from flag to a start offset for each partition.
 func startOffsets(ctx context.Context, adm *cluster.Client, topic, from string, first, last kadm.ListedOffsets) (map[int32]int64, error) {
 	out := map[int32]int64{}
 	number, numErr := strconv.ParseInt(from, 10, 64)
@@ -210,7 +211,7 @@ func startOffsets(ctx context.Context, adm *cluster.Client, topic, from string, 
 			at, _ := byTime.Lookup(topic, lo.Partition)
 			out[lo.Partition] = at.Offset
 		default:
-			bad = usage("--from %s: use beginning, end, an offset, -N, or a time as 2006-01-02T15:04:05Z", from)
+			bad = usageErrorf("--from %s: use beginning, end, an offset, -N, or a time as 2006-01-02T15:04:05Z", from)
 		}
 	})
 	return out, bad
@@ -237,12 +238,12 @@ func parseLayout(format string) ([]formatPart, error) {
 		}
 		i++
 		if i == len(format) {
-			return nil, usage("--output %q ends in %q", format, c)
+			return nil, usageErrorf("--output %q ends in %q", format, c)
 		}
 		if c == '\\' {
 			special, ok := map[byte]byte{'n': '\n', 't': '\t', '\\': '\\', '0': 0}[format[i]]
 			if !ok {
-				return nil, usage(`--output %q: \%c is not known`, format, format[i])
+				return nil, usageErrorf(`--output %q: \%c is not known`, format, format[i])
 			}
 			plain.WriteByte(special)
 			continue
@@ -253,7 +254,7 @@ func parseLayout(format string) ([]formatPart, error) {
 		}
 		field, ok := fields[format[i]]
 		if !ok {
-			return nil, usage("--output %q: %%%c is not known; see --help", format, format[i])
+			return nil, usageErrorf("--output %q: %%%c is not known; see --help", format, format[i])
 		}
 		flush()
 		out = append(out, field)

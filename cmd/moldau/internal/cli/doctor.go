@@ -29,7 +29,8 @@ func doctorCommand(a *app) *cobra.Command {
 	}
 }
 
-// errUnreachable means that the command has found a problem and printed it.
+// errUnreachable is returned by `moldau doctor` after it has found and printed a connection
+// problem.
 var errUnreachable = errors.New("clients on this machine cannot reach every broker")
 
 func (a *app) doctor(cmd *cobra.Command) error {
@@ -89,7 +90,7 @@ func (a *app) checkBroker(ctx context.Context, out io.Writer, dialer *net.Dialer
 	return false
 }
 
-// dialAdvice returns the usual reason of an error.
+// dialAdvice returns a hint for the user about the likely cause of a dial error.
 func dialAdvice(err error, addr string) string {
 	var dns *net.DNSError
 	switch {

@@ -29,7 +29,7 @@ func dumpLogCommand() *cobra.Command {
 		Long: "Print the contents of files of Moldau or Kafka: segments (.log), indexes (.index,\n" +
 			".timeindex, .txnindex) and metadata snapshots (.checkpoint). It decodes records of the\n" +
 			"metadata log, committed offsets and transactions. It needs no broker.",
-		Args: atLeastOne("FILE"),
+		Args: requireAtLeastOneArg("FILE"),
 		RunE: func(cmd *cobra.Command, files []string) error {
 			var errs []error
 			for _, name := range files {
@@ -70,8 +70,8 @@ func dumpFile(w io.Writer, name string, records bool) error {
 	return errors.New("unknown kind of file; use .log, .index, .timeindex, .txnindex or .checkpoint")
 }
 
-// dumpEntries prints the entries of a file, which all have the given size. It stops at
-// zeros, because a running Kafka preallocates its indexes.
+// dumpEntries prints the fixed-size entries of an index file. It stops at an all-zero entry,
+// because a running Kafka broker preallocates its index files.
 func dumpEntries(w io.Writer, in []byte, size int, show func([]byte) string) error {
 	for i := 0; len(in) >= size; i++ {
 		if i > 0 && bytes.Equal(in[:size], make([]byte, size)) {
@@ -89,7 +89,8 @@ func dumpEntries(w io.Writer, in []byte, size int, show func([]byte) string) err
 // decoder returns a record as text, or "" if it cannot decode it.
 type decoder func(key, value []byte) string
 
-// decoderFor returns the decoder for a file, or nil. The directory names the topic.
+// decoderFor returns the record decoder for a log file, or nil if there is none. It derives
+// the topic from the name of the file's directory.
 func decoderFor(name string) decoder {
 	abs, err := filepath.Abs(name)
 	if err != nil {
@@ -120,7 +121,7 @@ func dumpBatches(w io.Writer, in []byte, decode decoder, records bool) error {
 		}
 		fmt.Fprintf(w, "  offsets %d to %d, %d records, epoch %d, %s, producer %d/%d seq %d, time %d%s, %d bytes at %d, %s\n",
 			b.BaseOffset(), b.LastOffset(), b.Count(), b.LeaderEpoch(), b.Codec(), b.ProducerID(), b.ProducerEpoch(),
-			b.BaseSequence(), b.MaxTimestamp(), kinds(b), b.Size(), position, state)
+			b.BaseSequence(), b.MaxTimestamp(), batchFlagsText(b), b.Size(), position, state)
 		if records || decode != nil || b.Control() {
 			if err := dumpRecords(w, b, decode); err != nil {
 				errs = append(errs, fmt.Errorf("at byte %d: %w", position, err)) // The next batch may be fine.
@@ -132,7 +133,7 @@ func dumpBatches(w io.Writer, in []byte, decode decoder, records bool) error {
 	return errors.Join(errs...)
 }
 
-func kinds(b batch.Batch) string {
+func batchFlagsText(b batch.Batch) string {
 	var s string
 	if b.Transactional() {
 		s += ", transactional"
@@ -173,7 +174,7 @@ func quoted(b []byte) string {
 	return fmt.Sprintf("%q", b)
 }
 
-// asJSON returns a decoded record as its name and JSON.
+// asJSON formats a decoded record as its name followed by its JSON encoding.
 func asJSON(name string, v any) string {
 	out, err := json.Marshal(v)
 	if err != nil {
@@ -208,8 +209,8 @@ func decodeMetadata(_, value []byte) string {
 	return asJSON(fmt.Sprintf("%s v%d", r.Key(), version), r)
 }
 
-// recordType returns the version at the start of a coordinator record's key, which tells
-// the type of the record, or -1.
+// recordType returns the version number at the start of a coordinator record's key, which
+// identifies the record type. It returns -1 if the key is too short.
 func recordType(key []byte) int16 {
 	if len(key) < 2 {
 		return -1

@@ -16,7 +16,7 @@ import (
 )
 
 func groupsCommand(a *app) *cobra.Command {
-	return group("groups", "List, describe, move and delete consumer groups",
+	return parentCommand("groups", "List, describe, move and delete consumer groups",
 		groupsList(a), groupsDescribe(a), groupsReset(a), groupsDelete(a))
 }
 
@@ -39,20 +39,20 @@ func groupsList(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().StringSliceVar(&states, "state", nil, "list only groups in these `states`, e.g. Stable,Empty")
-	return a.withFormat(c)
+	return a.withFormatFlag(c)
 }
 
 func groupsDescribe(a *app) *cobra.Command {
 	var members bool
 	c := &cobra.Command{
-		Use: "describe GROUP...", Short: "Show the committed offsets of groups and their lag", Args: atLeastOne("GROUP"),
+		Use: "describe GROUP...", Short: "Show the committed offsets of groups and their lag", Args: requireAtLeastOneArg("GROUP"),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				var groups []cluster.Group
 				for _, name := range names {
 					g, err := adm.Groups(ctx, name)
 					if err != nil {
-						return asNotThere("group", name, err)
+						return wrapNotFound("group", name, err)
 					}
 					if g[0].State == "Dead" {
 						return &NotThereError{fmt.Sprintf("group %s does not exist", name)}
@@ -71,7 +71,7 @@ func groupsDescribe(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&members, "members", false, "show the members instead of the partitions")
-	return a.withFormat(c)
+	return a.withFormatFlag(c)
 }
 
 func lagTable(ctx context.Context, adm *cluster.Client, groups []cluster.Group) (*table, error) {
@@ -93,7 +93,8 @@ func lagTable(ctx context.Context, adm *cluster.Client, groups []cluster.Group) 
 	return t, nil
 }
 
-// orNil returns the value, or an untyped nil, which is an empty cell.
+// orNil returns *v, or an untyped nil if v is nil. A table prints an untyped nil as an empty
+// cell.
 func orNil[T any](v *T) any {
 	if v == nil {
 		return nil
@@ -125,7 +126,7 @@ func groupsReset(a *app) *cobra.Command {
 		Args:  requireArgs("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if to == "" {
-				return usage("--to is needed: beginning, end, an offset, +N or -N from the committed offset, or a time (RFC 3339)")
+				return usageErrorf("--to is needed: beginning, end, an offset, +N or -N from the committed offset, or a time (RFC 3339)")
 			}
 			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				return a.resetOffsets(ctx, cmd, adm, args[0], to, topics, dryRun)
@@ -135,13 +136,13 @@ func groupsReset(a *app) *cobra.Command {
 	c.Flags().StringVar(&to, "to", "", "the new `offset`: beginning, end, a number, +N or -N from the committed offset, or a time (RFC 3339)")
 	c.Flags().StringSliceVar(&topics, "topic", nil, "only these `topics`; default: all topics with committed offsets")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the new offsets, but change nothing")
-	return a.withFormat(c)
+	return a.withFormatFlag(c)
 }
 
 func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *cluster.Client, name, to string, topics []string, dryRun bool) error {
 	committed, err := adm.FetchOffsets(ctx, name)
 	if err != nil {
-		return asNotThere("group", name, err)
+		return wrapNotFound("group", name, err)
 	}
 	if len(topics) == 0 {
 		topics = slices.Sorted(maps.Keys(committed))
@@ -160,7 +161,7 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *cluster
 	if err := first.Error(); err != nil {
 		return err
 	}
-	target, err := resetTarget(ctx, adm, to, topics)
+	target, err := parseResetTarget(ctx, adm, to, topics)
 	if err != nil {
 		return err
 	}
@@ -186,9 +187,10 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *cluster
 	return a.print(cmd, t)
 }
 
-// resetTarget parses --to. The function that it returns gives the new offset of a partition
-// that starts at lo, ends at hi and has the committed offset at, or -1.
-func resetTarget(ctx context.Context, adm *cluster.Client, to string, topics []string) (func(topic string, p int32, lo, hi, at int64) int64, error) {
+// parseResetTarget parses the --to flag and returns a function that computes a partition's new
+// offset. That function takes the log start offset (lo), the end offset (hi) and the committed
+// offset (at, -1 if there is none).
+func parseResetTarget(ctx context.Context, adm *cluster.Client, to string, topics []string) (func(topic string, p int32, lo, hi, at int64) int64, error) {
 	switch to {
 	case "beginning":
 		return func(_ string, _ int32, lo, _, _ int64) int64 { return lo }, nil
@@ -203,7 +205,7 @@ func resetTarget(ctx context.Context, adm *cluster.Client, to string, topics []s
 	}
 	when, err := time.Parse(time.RFC3339, to)
 	if err != nil {
-		return nil, usage("--to %s: use beginning, end, an offset, +N, -N, or a time as 2006-01-02T15:04:05Z", to)
+		return nil, usageErrorf("--to %s: use beginning, end, an offset, +N, -N, or a time as 2006-01-02T15:04:05Z", to)
 	}
 	byTime, err := adm.ListOffsetsAfterMilli(ctx, when.UnixMilli(), topics...)
 	if err != nil {
@@ -219,7 +221,7 @@ func resetTarget(ctx context.Context, adm *cluster.Client, to string, topics []s
 
 func groupsDelete(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete GROUP...", Short: "Delete groups without members, and their committed offsets", Args: atLeastOne("GROUP"),
+		Use: "delete GROUP...", Short: "Delete groups without members, and their committed offsets", Args: requireAtLeastOneArg("GROUP"),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				resps, err := adm.DeleteGroups(ctx, names...)
@@ -229,7 +231,7 @@ func groupsDelete(a *app) *cobra.Command {
 				var errs []error
 				for _, r := range resps.Sorted() {
 					if r.Err != nil {
-						errs = append(errs, asNotThere("group", r.Group, r.Err))
+						errs = append(errs, wrapNotFound("group", r.Group, r.Err))
 						continue
 					}
 					fmt.Fprintf(cmd.OutOrStdout(), "deleted group %s\n", r.Group)

@@ -14,7 +14,7 @@ import (
 // table is the output of a command. It is printed as text with columns, or as JSON with an
 // object for each row.
 type table struct {
-	columns []string // In upper case. JSON has them in lower case, with underscores.
+	columns []string // Upper-case headings; JSON output converts them to snake_case.
 	rows    [][]any
 }
 
@@ -41,15 +41,15 @@ func (t *table) writeText(w io.Writer) error {
 	for _, row := range t.rows {
 		cells := make([]string, len(row))
 		for i, c := range row {
-			cells[i] = text(c)
+			cells[i] = formatCell(c)
 		}
 		fmt.Fprintln(tw, strings.TrimRight(strings.Join(cells, "\t"), "\t"))
 	}
 	return tw.Flush()
 }
 
-// text formats a cell. Empty values become "-".
-func text(c any) string {
+// formatCell formats a cell. Empty values become "-".
+func formatCell(c any) string {
 	switch v := c.(type) {
 	case nil:
 		return "-"

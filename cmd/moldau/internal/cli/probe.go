@@ -11,10 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// probe asks the leaders of silent partitions whether records are left before the end.
-// Compaction and deletion can remove the last records, so that the reader would wait for
-// them. It reports whether any partition has records left or has advanced.
-func (r *reader) probe(ctx context.Context, cl *kgo.Client, next map[int32]int64, patience time.Duration) (hasRecords bool) {
+// probeRemainingRecords checks whether partitions that have stopped returning records still have records
+// before their end offset. Compaction or deletion may have removed the last records, and the
+// reader must not keep waiting for those. It reports whether any partition has records left or
+// has advanced.
+func (r *reader) probeRemainingRecords(ctx context.Context, cl *kgo.Client, next map[int32]int64, patience time.Duration) (hasRecords bool) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	adm := kadm.NewClient(cl)
@@ -37,8 +38,9 @@ func (r *reader) probe(ctx context.Context, cl *kgo.Client, next map[int32]int64
 	return hasRecords
 }
 
-// fetchOnce sends one fetch that does not wait. waiting reports whether there are records from
-// offset on. If there are none, at is the offset up to which the log has none.
+// fetchOnce sends one fetch request with no wait time. The result "waiting" is true if there
+// are records at or after offset. Otherwise the result "at" is the offset to which the reader
+// can skip.
 func (r *reader) fetchOnce(ctx context.Context, leader *kgo.Broker, id [16]byte, partition int32, offset int64) (at int64, waiting bool, err error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = 0, 1, 1<<20, -1

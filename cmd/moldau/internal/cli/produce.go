@@ -52,17 +52,17 @@ func produceCommand(a *app) *cobra.Command {
 	return c
 }
 
-// options returns the options of the client.
-func (f produceFlags) options(topic string) ([]kgo.Opt, error) {
+// clientOptions returns the options of the client.
+func (f produceFlags) clientOptions(topic string) ([]kgo.Opt, error) {
 	opts := []kgo.Opt{kgo.DefaultProduceTopic(topic), kgo.AllowAutoTopicCreation(), kgo.MaxBufferedRecords(100_000)}
 	codec, ok := cluster.Codec(f.compression)
 	if !ok {
-		return nil, usage("--compression %s: use none, gzip, snappy, lz4 or zstd", f.compression)
+		return nil, usageErrorf("--compression %s: use none, gzip, snappy, lz4 or zstd", f.compression)
 	}
 	opts = append(opts, kgo.ProducerBatchCompression(codec))
 	acks, ok := cluster.Acks(f.acks)
 	if !ok {
-		return nil, usage("--acks %s: use all, 1 or 0", f.acks)
+		return nil, usageErrorf("--acks %s: use all, 1 or 0", f.acks)
 	}
 	opts = append(opts, acks...)
 	if f.partition >= 0 {
@@ -72,7 +72,7 @@ func (f produceFlags) options(topic string) ([]kgo.Opt, error) {
 }
 
 func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
-	opts, err := f.options(topic)
+	opts, err := f.clientOptions(topic)
 	if err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	s.fail = cancel
 	defer s.watchForStall(a.timeout)()
 	if !f.quiet && isTerminal(cmd.ErrOrStderr()) {
-		stop := s.progress(cmd.ErrOrStderr())
+		stop := s.reportProgress(cmd.ErrOrStderr())
 		defer stop()
 	}
 	err = s.send(ctx, in)
@@ -113,7 +113,7 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	if !f.quiet {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%d records sent, %d acknowledged\n", s.sent.Load(), s.acked.Load())
 	}
-	return a.explain(err)
+	return a.addErrorHint(err)
 }
 
 // sender sends lines as records.
@@ -121,7 +121,7 @@ type sender struct {
 	cl          *kgo.Client
 	f           produceFlags
 	headers     []kgo.RecordHeader
-	fail        context.CancelCauseFunc // Called with the first record's error.
+	fail        context.CancelCauseFunc // Called with the error of the first record that fails.
 	began       time.Time
 	sent, acked atomic.Int64
 }
@@ -156,9 +156,9 @@ func (s *sender) send(ctx context.Context, in io.Reader) error {
 	return ctx.Err()
 }
 
-// watchForStall calls s.fail if records wait and the broker acknowledges none for the timeout. The
-// client itself would retry without end while it does not know whether a record has
-// arrived. stop ends it.
+// watchForStall calls s.fail if records are outstanding and the broker acknowledges none of
+// them within timeout. This is needed because the Kafka client retries forever while a
+// record's outcome is unknown. Call stop to end the monitoring.
 func (s *sender) watchForStall(timeout time.Duration) (stop func()) {
 	done := make(chan struct{})
 	go func() {
@@ -203,8 +203,8 @@ func readLine(r *bufio.Reader) ([]byte, error) {
 	}
 }
 
-// progress prints the number of records three times a second until stop is called.
-func (s *sender) progress(w io.Writer) (stop func()) {
+// reportProgress prints the number of records three times a second until stop is called.
+func (s *sender) reportProgress(w io.Writer) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)

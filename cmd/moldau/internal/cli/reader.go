@@ -15,7 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// reader prints the records of a topic. It stops at the ends that it was given, or never.
+// reader prints the records of a topic. It stops at the given end offsets, or keeps reading if
+// there are none.
 type reader struct {
 	topic     string
 	layout    []formatPart
@@ -24,7 +25,7 @@ type reader struct {
 	max       int64
 	seen      int64
 	last      map[int32]*kgo.Record // The last record read of each partition.
-	ends      map[int32]int64       // Where to stop. Nil reads without end.
+	ends      map[int32]int64       // End offset per partition; nil means read forever.
 
 	// mu guards the state that the callbacks of a consumer group change.
 	mu struct {
@@ -44,8 +45,8 @@ func newReader(topic string, layout []formatPart, f consumeFlags, out io.Writer)
 	}
 }
 
-// setEndOffsets sets where the reader stops. If it is alone and not in a group, it reads all
-// partitions, from starts on.
+// setEndOffsets sets the offsets at which the reader stops. If alone is true, the reader is
+// not in a consumer group, and assigns itself all partitions at the offsets in starts.
 func (r *reader) setEndOffsets(starts, ends map[int32]int64, alone bool) {
 	r.ends = ends
 	if alone {
@@ -53,7 +54,7 @@ func (r *reader) setEndOffsets(starts, ends map[int32]int64, alone bool) {
 	}
 }
 
-// assign assigns partitions to the reader, from these offsets on.
+// assign assigns partitions to the reader, with the given start offsets.
 func (r *reader) assign(starts map[int32]int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -68,14 +69,15 @@ func (r *reader) assign(starts map[int32]int64) {
 	r.mu.assigned = true
 }
 
-// membership returns the callbacks that tell a group member its partitions.
-func (r *reader) membership() []kgo.Opt {
+// rebalanceCallbacks returns the client options that keep the reader informed of its consumer group
+// assignment.
+func (r *reader) rebalanceCallbacks() []kgo.Opt {
 	given := func(_ context.Context, _ *kgo.Client, parts map[string][]int32) {
 		if len(parts[r.topic]) == 0 {
 			r.assign(nil)
 			return
 		}
-		r.unassign(nil) // The client now fetches the committed offsets.
+		r.unassign(nil) // The assignment is incomplete until the committed offsets are fetched.
 	}
 	taken := func(_ context.Context, _ *kgo.Client, parts map[string][]int32) { r.unassign(parts[r.topic]) }
 	fetched := func(_ context.Context, at map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
@@ -139,8 +141,8 @@ func (r *reader) done() bool {
 	return assigned && len(next) == 0
 }
 
-// read prints records until the reader is done. It fails if records are left and the
-// cluster sends nothing for the time patience.
+// read prints records until the reader is done. It fails if records remain but the cluster
+// sends nothing for longer than the timeout (patience).
 func (r *reader) read(ctx context.Context, cl *kgo.Client, patience time.Duration) error {
 	heard := time.Now()
 	for !r.done() {
@@ -158,7 +160,7 @@ func (r *reader) read(ctx context.Context, cl *kgo.Client, patience time.Duratio
 		case fs.NumRecords() > 0 || r.ends == nil || !assigned:
 			heard = time.Now()
 			continue
-		case r.probe(ctx, cl, next, patience):
+		case r.probeRemainingRecords(ctx, cl, next, patience):
 			heard = time.Now()
 		}
 		if time.Since(heard) >= patience {
@@ -181,7 +183,7 @@ func (r *reader) printRecords(fs kgo.Fetches) error {
 			break
 		}
 		if end, ok := r.ends[rec.Partition]; r.ends != nil && (!ok || rec.Offset >= end) {
-			continue // Newer than the end that was set at the start.
+			continue // The record is past the end offset captured at startup.
 		}
 		if err := r.print(rec); err != nil {
 			return err

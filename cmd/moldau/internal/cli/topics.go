@@ -15,7 +15,7 @@ import (
 )
 
 func topicsCommand(a *app) *cobra.Command {
-	return group("topics", "Create, list, describe, alter and delete topics",
+	return parentCommand("topics", "Create, list, describe, alter and delete topics",
 		topicsList(a), topicsCreate(a), topicsDescribe(a), topicsAlter(a), topicsDelete(a))
 }
 
@@ -40,7 +40,7 @@ func topicsList(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&internal, "internal", false, "also list internal topics")
-	return a.withFormat(c)
+	return a.withFormatFlag(c)
 }
 
 func topicsCreate(a *app) *cobra.Command {
@@ -49,7 +49,7 @@ func topicsCreate(a *app) *cobra.Command {
 	var settings []string
 	var ifNotExists bool
 	c := &cobra.Command{
-		Use: "create TOPIC...", Short: "Create topics", Args: atLeastOne("TOPIC"),
+		Use: "create TOPIC...", Short: "Create topics", Args: requireAtLeastOneArg("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			set, err := parsePairs("--config", settings)
 			if err != nil {
@@ -70,7 +70,7 @@ func topicsCreate(a *app) *cobra.Command {
 					case ifNotExists && errors.Is(r.Err, kerr.TopicAlreadyExists):
 						fmt.Fprintf(cmd.OutOrStdout(), "topic %s exists already\n", r.Topic)
 					case r.Err != nil:
-						errs = append(errs, failure("topic "+r.Topic+" was not created", r.Err, r.ErrMessage))
+						errs = append(errs, newRefusedError("topic "+r.Topic+" was not created", r.Err, r.ErrMessage))
 					default:
 						fmt.Fprintf(cmd.OutOrStdout(), "created topic %s\n", r.Topic)
 					}
@@ -103,7 +103,9 @@ func (e *refusedError) Error() string {
 
 func (e *refusedError) Unwrap() error { return e.err }
 
-func failure(what string, err error, message string) error { return &refusedError{what, err, message} }
+func newRefusedError(what string, err error, message string) error {
+	return &refusedError{what, err, message}
+}
 
 // parsePairs parses the key=value items of a flag.
 func parsePairs(flag string, items []string) (map[string]string, error) {
@@ -111,7 +113,7 @@ func parsePairs(flag string, items []string) (map[string]string, error) {
 	for _, item := range items {
 		k, v, ok := strings.Cut(item, "=")
 		if !ok || k == "" {
-			return nil, usage("%s %s: write it as key=value", flag, item)
+			return nil, usageErrorf("%s %s: write it as key=value", flag, item)
 		}
 		out[strings.TrimSpace(k)] = v
 	}
@@ -120,7 +122,7 @@ func parsePairs(flag string, items []string) (map[string]string, error) {
 
 func topicsDescribe(a *app) *cobra.Command {
 	c := &cobra.Command{
-		Use: "describe TOPIC...", Short: "Show the partitions of topics", Args: atLeastOne("TOPIC"),
+		Use: "describe TOPIC...", Short: "Show the partitions of topics", Args: requireAtLeastOneArg("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				topics, err := adm.ListTopicsWithInternal(ctx, names...)
@@ -138,7 +140,7 @@ func topicsDescribe(a *app) *cobra.Command {
 				t := newTable("TOPIC", "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "START", "END")
 				for _, d := range topics.Sorted() {
 					if d.Err != nil {
-						return asNotThere("topic", d.Topic, d.Err)
+						return wrapNotFound("topic", d.Topic, d.Err)
 					}
 					for _, p := range d.Partitions.Sorted() {
 						start, _ := starts.Lookup(d.Topic, p.Partition)
@@ -150,11 +152,11 @@ func topicsDescribe(a *app) *cobra.Command {
 			})
 		},
 	}
-	return a.withFormat(c)
+	return a.withFormatFlag(c)
 }
 
-// asNotThere returns a NotThereError if err means that the topic or group does not exist.
-func asNotThere(kind, name string, err error) error {
+// wrapNotFound returns a NotThereError if err means that the topic or group does not exist.
+func wrapNotFound(kind, name string, err error) error {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.GroupIDNotFound) {
 		return &NotThereError{fmt.Sprintf("%s %s does not exist", kind, name)}
 	}
@@ -165,14 +167,14 @@ func topicsAlter(a *app) *cobra.Command {
 	var partitions int
 	var set, unset []string
 	c := &cobra.Command{
-		Use: "alter TOPIC...", Short: "Add partitions or change settings", Args: atLeastOne("TOPIC"),
+		Use: "alter TOPIC...", Short: "Add partitions or change settings", Args: requireAtLeastOneArg("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			changes, err := alterations(set, unset)
+			changes, err := parseConfigChanges(set, unset)
 			if err != nil {
 				return err
 			}
 			if partitions <= 0 && len(changes) == 0 {
-				return usage("nothing to change: give --partitions, --set or --unset")
+				return usageErrorf("nothing to change: give --partitions, --set or --unset")
 			}
 			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				var errs []error
@@ -183,7 +185,7 @@ func topicsAlter(a *app) *cobra.Command {
 					}
 					for _, r := range resps.Sorted() {
 						if r.Err != nil {
-							errs = append(errs, failure("topic "+r.Topic, r.Err, r.ErrMessage))
+							errs = append(errs, newRefusedError("topic "+r.Topic, r.Err, r.ErrMessage))
 						}
 					}
 				}
@@ -194,7 +196,7 @@ func topicsAlter(a *app) *cobra.Command {
 					}
 					for _, r := range resps {
 						if r.Err != nil {
-							errs = append(errs, failure("topic "+r.Name, r.Err, r.ErrMessage))
+							errs = append(errs, newRefusedError("topic "+r.Name, r.Err, r.ErrMessage))
 						}
 					}
 				}
@@ -208,8 +210,8 @@ func topicsAlter(a *app) *cobra.Command {
 	return c
 }
 
-// alterations returns the changes that --set and --unset ask for, sorted by name.
-func alterations(set, unset []string) ([]kadm.AlterConfig, error) {
+// parseConfigChanges returns the changes that --set and --unset ask for, sorted by name.
+func parseConfigChanges(set, unset []string) ([]kadm.AlterConfig, error) {
 	values, err := parsePairs("--set", set)
 	if err != nil {
 		return nil, err
@@ -228,7 +230,7 @@ func alterations(set, unset []string) ([]kadm.AlterConfig, error) {
 func topicsDelete(a *app) *cobra.Command {
 	var ifExists bool
 	c := &cobra.Command{
-		Use: "delete TOPIC...", Short: "Delete topics and their records", Args: atLeastOne("TOPIC"),
+		Use: "delete TOPIC...", Short: "Delete topics and their records", Args: requireAtLeastOneArg("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				resps, err := adm.DeleteTopics(ctx, names...)
@@ -240,7 +242,7 @@ func topicsDelete(a *app) *cobra.Command {
 					switch {
 					case ifExists && errors.Is(r.Err, kerr.UnknownTopicOrPartition):
 					case r.Err != nil:
-						errs = append(errs, asNotThere("topic", r.Topic, r.Err))
+						errs = append(errs, wrapNotFound("topic", r.Topic, r.Err))
 					default:
 						fmt.Fprintf(cmd.OutOrStdout(), "deleted topic %s\n", r.Topic)
 					}

@@ -1,9 +1,9 @@
-// Package cluster connects to a Kafka cluster and asks it questions. Moldau's own
-// commands (package cli) and Kafka's tools (package kafkatools) share it: they differ
-// in flags and output, not in what they ask.
+// Package cluster connects to a Kafka cluster and queries it. Moldau's own commands (package
+// cli) and Kafka's tools (package kafkatools) share this package, because they send the same
+// requests and differ only in flags and output.
 //
-// Begin with groups.go. Requests that kadm already has are sent by kadm: a Client is
-// also a kadm.Client.
+// Start reading at groups.go. Client embeds kadm.Client, and uses it for all requests that
+// kadm already implements.
 package cluster
 
 import (
@@ -36,8 +36,8 @@ func New(timeout time.Duration, opts ...kgo.Opt) (*Client, error) {
 	return &Client{Client: kadm.NewClient(raw), Raw: raw, Timeout: timeout}, nil
 }
 
-// Ask sends one request to the broker that it is for, or to any broker, and returns
-// the response.
+// Ask sends one request and returns the response. The request goes to the responsible broker,
+// or to any broker if every broker can handle it.
 func Ask[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
@@ -49,8 +49,8 @@ func Ask[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R,
 	return resp.(R), nil
 }
 
-// IsNotServed reports whether a request failed because the brokers do not support its
-// API, or not the version.
+// IsNotServed reports whether a request failed because the brokers do not support its API key
+// or its version.
 func IsNotServed(err error) bool {
 	// franz-go does not export these errors.
 	return err != nil && (strings.Contains(err.Error(), "request key is unknown") || strings.Contains(err.Error(), "broker is too old"))

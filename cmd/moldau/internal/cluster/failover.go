@@ -11,13 +11,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The metadata names a lost broker for some seconds, and for ever if the quorum is lost, too.
-// franz-go gives up after a few refused connections. The functions in this file go on.
+// Cluster metadata keeps listing a failed broker for a few seconds, or forever if the
+// controller quorum is down too. franz-go gives up after a few refused connections, so the
+// functions in this file add further retries.
 
-// askAny is like Ask for a request that every broker can answer. It tries all brokers.
-func askAny[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R, error) {
+// requestFromAnyBroker sends a request that any broker can answer. If the first broker is unreachable, it
+// tries the other known brokers.
+func requestFromAnyBroker[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R, error) {
 	resp, err := Ask[R](ctx, cl, req)
-	if !unreachable(err) {
+	if !isNetworkError(err) {
 		return resp, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
@@ -33,42 +35,44 @@ func askAny[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) 
 	return resp, err
 }
 
-func unreachable(err error) bool {
+func isNetworkError(err error) bool {
 	_, ok := errors.AsType[*net.OpError](err)
 	return ok
 }
 
-// moving reports whether an error ends when a new leader or coordinator has taken over.
-func (cl *Client) moving(err error) bool {
+// isFailoverError reports whether err is a temporary error that goes away once a new leader or
+// coordinator has taken over.
+func (cl *Client) isFailoverError(err error) bool {
 	if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok && len(shards.Errs) > 0 {
 		err = shards.Errs[0].Err
 	}
 	return errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.OffsetNotAvailable) ||
-		unreachable(err) && len(cl.Raw.DiscoveredBrokers()) > 1
+		isNetworkError(err) && len(cl.Raw.DiscoveredBrokers()) > 1
 }
 
-// whenLed calls f again while it fails because a leader changes, at most for Timeout.
-func (cl *Client) whenLed(ctx context.Context, f func() error) error {
+// retryOnLeaderChange calls f and retries it while it fails because of a leader change, for at most
+// cl.Timeout.
+func (cl *Client) retryOnLeaderChange(ctx context.Context, f func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	for {
 		err := f()
-		if !cl.moving(err) {
+		if !cl.isFailoverError(err) {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 			return err
-		case <-time.After(100 * time.Millisecond): // retry.backoff.ms
+		case <-time.After(100 * time.Millisecond): // Kafka's default retry.backoff.ms.
 		}
 	}
 }
 
-func (cl *Client) listWhenLed(ctx context.Context, list func() (kadm.ListedOffsets, error)) (found kadm.ListedOffsets, err error) {
-	err = cl.whenLed(ctx, func() (err error) {
+func (cl *Client) listOffsetsWithRetry(ctx context.Context, list func() (kadm.ListedOffsets, error)) (found kadm.ListedOffsets, err error) {
+	err = cl.retryOnLeaderChange(ctx, func() (err error) {
 		found, err = list()
 		found.Each(func(o kadm.ListedOffset) {
-			if err == nil && cl.moving(o.Err) {
+			if err == nil && cl.isFailoverError(o.Err) {
 				err = o.Err
 			}
 		})
@@ -77,22 +81,24 @@ func (cl *Client) listWhenLed(ctx context.Context, list func() (kadm.ListedOffse
 	return found, err
 }
 
-// ListStartOffsets is like kadm's method, but waits for new leaders.
+// ListStartOffsets wraps kadm.Client.ListStartOffsets and retries during leader changes.
 func (cl *Client) ListStartOffsets(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
-	return cl.listWhenLed(ctx, func() (kadm.ListedOffsets, error) { return cl.Client.ListStartOffsets(ctx, topics...) })
+	return cl.listOffsetsWithRetry(ctx, func() (kadm.ListedOffsets, error) { return cl.Client.ListStartOffsets(ctx, topics...) })
 }
 
-// ListEndOffsets is like kadm's method, but waits for new leaders.
+// ListEndOffsets wraps kadm.Client.ListEndOffsets and retries during leader changes.
 func (cl *Client) ListEndOffsets(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
-	return cl.listWhenLed(ctx, func() (kadm.ListedOffsets, error) { return cl.Client.ListEndOffsets(ctx, topics...) })
+	return cl.listOffsetsWithRetry(ctx, func() (kadm.ListedOffsets, error) { return cl.Client.ListEndOffsets(ctx, topics...) })
 }
 
-// ListCommittedOffsets is like kadm's method, but waits for new leaders.
+// ListCommittedOffsets wraps kadm.Client.ListCommittedOffsets and retries during leader
+// changes.
 func (cl *Client) ListCommittedOffsets(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
-	return cl.listWhenLed(ctx, func() (kadm.ListedOffsets, error) { return cl.Client.ListCommittedOffsets(ctx, topics...) })
+	return cl.listOffsetsWithRetry(ctx, func() (kadm.ListedOffsets, error) { return cl.Client.ListCommittedOffsets(ctx, topics...) })
 }
 
-// ListOffsetsAfterMilli is like kadm's method, but waits for new leaders.
+// ListOffsetsAfterMilli wraps kadm.Client.ListOffsetsAfterMilli and retries during leader
+// changes.
 func (cl *Client) ListOffsetsAfterMilli(ctx context.Context, milli int64, topics ...string) (kadm.ListedOffsets, error) {
-	return cl.listWhenLed(ctx, func() (kadm.ListedOffsets, error) { return cl.Client.ListOffsetsAfterMilli(ctx, milli, topics...) })
+	return cl.listOffsetsWithRetry(ctx, func() (kadm.ListedOffsets, error) { return cl.Client.ListOffsetsAfterMilli(ctx, milli, topics...) })
 }

@@ -41,31 +41,32 @@ func (cl *Client) Groups(ctx context.Context, names ...string) (found []Group, e
 	return found, err
 }
 
-// WhenCoordinated calls f again while it fails because a group has no coordinator yet.
-// A new cluster creates the topic of the groups when a client first asks for one.
+// WhenCoordinated calls f and retries it while the group coordinator is unavailable. This is
+// normal in a new cluster, which creates __consumer_offsets only when a client first looks up
+// a coordinator.
 func (cl *Client) WhenCoordinated(ctx context.Context, f func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	for {
 		err := f()
 		if !errors.Is(err, kerr.CoordinatorNotAvailable) && !errors.Is(err, kerr.CoordinatorLoadInProgress) && !errors.Is(err, kerr.NotCoordinator) &&
-			!cl.moving(err) {
+			!cl.isFailoverError(err) {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 			return err
-		case <-time.After(100 * time.Millisecond): // retry.backoff.ms
+		case <-time.After(100 * time.Millisecond): // Kafka's default retry.backoff.ms.
 		}
 	}
 }
 
-// describe asks for all groups by the consumer protocol, then for the rest by the
-// classic one.
+// describe first describes all groups with ConsumerGroupDescribe, and then falls back to the
+// classic DescribeGroups for the groups that it did not get.
 func (cl *Client) describe(ctx context.Context, names []string) ([]Group, error) {
 	consumer, err := cl.DescribeConsumerGroups(ctx, names...)
 	if err != nil && len(consumer) == 0 {
-		consumer = nil // An older broker.
+		consumer = nil // Older brokers do not support ConsumerGroupDescribe.
 	}
 	var found []Group
 	var rest []string
@@ -147,8 +148,8 @@ func partitionList(s kadm.TopicsSet) []Partition {
 	return out
 }
 
-// Progress is how far a group has read one partition. A nil pointer is a number that
-// does not exist or that the broker did not return.
+// Progress describes how far a group has consumed one partition. A field is nil if the value
+// does not exist or the broker did not return it.
 type Progress struct {
 	Partition Partition
 	Committed *int64
@@ -158,8 +159,9 @@ type Progress struct {
 	Member    *Member // Nil if the partition is assigned to no member.
 }
 
-// Progress returns the partitions of each member, starting with the members that have
-// the most, then the partitions with committed offsets that no member has.
+// Progress returns the group's offset and lag for each partition. Assigned partitions come
+// first, grouped by member, starting with the member that has the most partitions. Unassigned
+// partitions with committed offsets come last.
 func (cl *Client) Progress(ctx context.Context, g Group) ([]Progress, error) {
 	committed, err := cl.FetchOffsets(ctx, g.Name)
 	if err != nil {

@@ -20,7 +20,8 @@ type Health struct {
 	Topics          int    `json:"topics"`
 	UnderReplicated int    `json:"under_replicated"` // Without the offline partitions.
 	Offline         int    `json:"offline"`
-	// QuorumError says why the roles in the quorum are missing.
+	// QuorumError is set if the metadata quorum could not be described. The nodes' quorum
+	// roles are then missing.
 	QuorumError string    `json:"quorum_error,omitempty"`
 	Nodes       []Node    `json:"nodes"`    // By id.
 	Problems    []Problem `json:"problems"` // Offline partitions first.
@@ -46,13 +47,14 @@ type Problem struct {
 	ISR       []int32 `json:"isr"`
 }
 
-// quorumSilence is the time after which a controller counts as absent. With Kafka's defaults
-// voters fetch twice a second, and they replace a lost leader in about four seconds.
+// quorumSilence is how long a controller may go without fetching before it is reported as
+// absent. With Kafka's defaults, voters fetch twice a second and replace a failed leader in
+// about four seconds.
 const quorumSilence = 5 * time.Second
 
 // Health describes the cluster. It also succeeds if the quorum has no leader.
 func (cl *Client) Health(ctx context.Context) (*Health, error) {
-	m, err := askAny[*kmsg.MetadataResponse](ctx, cl, kmsg.NewPtrMetadataRequest())
+	m, err := requestFromAnyBroker[*kmsg.MetadataResponse](ctx, cl, kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +103,7 @@ func (h *Health) addPartition(topic string, p kmsg.MetadataResponseTopicPartitio
 	h.Problems = append(h.Problems, Problem{topic, p.Partition, p.Leader, p.Replicas, append([]int32{}, p.ISR...)})
 }
 
-// nodeSet collects what several responses say about each node.
+// nodeSet merges the information about each node from several responses, keyed by node id.
 type nodeSet map[int32]*Node
 
 func (s nodeSet) get(id int32) *Node {
@@ -126,7 +128,7 @@ func (s nodeSet) addQuorum(q *kmsg.DescribeQuorumResponseTopicPartition) {
 	for _, o := range q.Observers {
 		s.get(o.ReplicaID).Quorum = "observer"
 	}
-	var now int64 // By the leader's clock: it reports the present as its own last fetch.
+	var now int64 // The leader's current time, which it reports as its own last fetch time.
 	for _, v := range q.CurrentVoters {
 		now = max(now, v.LastFetchTimestamp)
 	}

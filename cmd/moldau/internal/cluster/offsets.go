@@ -30,14 +30,14 @@ const (
 	Earliest = -2
 )
 
-// Offset is the offset found in one partition, or why there is none.
+// Offset is the result of an offset lookup in one partition: an offset or an error.
 type Offset struct {
-	At  int64 // -1 if no record is that new.
+	At  int64 // -1 if no record is at or after the timestamp.
 	Err error
 }
 
-// Offsets returns, for each partition, the offset of the first record not older than
-// timestamp (in milliseconds), or what a special timestamp such as Latest stands for.
+// Offsets returns, for each partition, the offset of the first record at or after timestamp
+// (in milliseconds). timestamp may also be a special value such as Latest.
 func (cl *Client) Offsets(ctx context.Context, partitions []Partition, timestamp int64) (map[Partition]Offset, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
@@ -58,7 +58,7 @@ func (cl *Client) Offsets(ctx context.Context, partitions []Partition, timestamp
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	found := map[Partition]Offset{}
-	err := cl.whenLed(ctx, func() error {
+	err := cl.retryOnLeaderChange(ctx, func() error {
 		for _, shard := range cl.Raw.RequestSharded(ctx, req) {
 			if shard.Err != nil {
 				return shard.Err
@@ -66,7 +66,7 @@ func (cl *Client) Offsets(ctx context.Context, partitions []Partition, timestamp
 			for _, rt := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
 				for _, rp := range rt.Partitions {
 					err := kerr.ErrorForCode(rp.ErrorCode)
-					if cl.moving(err) {
+					if cl.isFailoverError(err) {
 						return err
 					}
 					found[Partition{rt.Topic, rp.Partition}] = Offset{rp.Offset, err}

@@ -11,8 +11,8 @@ func Codec(name string) (codec kgo.CompressionCodec, ok bool) {
 	return codec, ok
 }
 
-// Acks returns a producer's options for a value of Kafka's acks: all, -1, 1 or 0. A
-// producer is idempotent only with all.
+// Acks returns the producer options for a value of Kafka's acks setting: all, -1, 1 or 0.
+// Idempotence is enabled only for acks=all (-1).
 func Acks(value string) (opts []kgo.Opt, ok bool) {
 	switch value {
 	case "all", "-1":

@@ -7,15 +7,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Quorum returns the state of the metadata log's one partition, and the addresses of
-// its nodes.
+// Quorum returns the quorum state of the metadata partition and the addresses of the quorum's
+// nodes.
 func (cl *Client) Quorum(ctx context.Context) (*kmsg.DescribeQuorumResponseTopicPartition, []kmsg.DescribeQuorumResponseNode, error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	rt := kmsg.NewDescribeQuorumRequestTopic()
 	rt.Topic = "__cluster_metadata"
 	rt.Partitions = append(rt.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
 	req.Topics = append(req.Topics, rt)
-	resp, err := askAny[*kmsg.DescribeQuorumResponse](ctx, cl, req)
+	resp, err := requestFromAnyBroker[*kmsg.DescribeQuorumResponse](ctx, cl, req)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -2,10 +2,11 @@
 // broker settings. So Moldau's image can replace apache/kafka, confluentinc/cp-kafka,
 // confluentinc/confluent-local, bitnami/kafka and wurstmeister/kafka.
 //
-// Begin with Read, which is a pure function of a Source. names.go maps names of variables
-// to names of settings. mounted.go reads the Source of the current container.
+// Start reading at Read, a pure function that converts a Source into broker settings. names.go
+// maps environment variable names to setting names. mounted.go builds the Source for the
+// current container.
 //
-// Not here: the meaning and the checks of the settings (package broker).
+// This package does not interpret or validate the settings; package broker does that.
 package environment
 
 import (
@@ -18,38 +19,42 @@ import (
 
 // Source is the configuration that a container has received.
 type Source struct {
-	// Environ holds the variables, as os.Environ returns them. If a name occurs twice, the
-	// later value counts.
+	// Environ holds the environment variables in the format of os.Environ. If a name occurs
+	// twice, the later value wins.
 	Environ []string
 	// File holds the settings of a mounted server.properties; nil if there is none.
 	File map[string]string
-	// FileAlone ignores the variables that name settings, as bitnami's images do if File
-	// is mounted at their path.
+	// FileAlone means that broker settings come only from File, not from environment
+	// variables. Bitnami's images behave this way if the file is mounted at Bitnami's config
+	// path.
 	FileAlone bool
 	// Mounts are the mount points of the container.
 	Mounts []string
 }
 
-// Start is the configuration of the broker that results from a Source.
+// Start is the broker's startup configuration, derived from a container's environment
+// variables and mounted files.
 type Start struct {
-	// Settings are broker settings by Kafka's names.
+	// Settings are the broker settings, keyed by their Kafka names.
 	Settings map[string]string
 	// ClusterID is the id to format an empty directory with; empty for a random one.
 	ClusterID string
-	// Topics must exist before the broker accepts clients.
+	// Topics lists the topics that must exist before the broker accepts clients.
 	Topics []broker.Topic
 	// LogLevel is a level of slog, or empty if no variable sets it.
 	LogLevel string
-	// Warnings are sentences about variables and settings without effect.
+	// Warnings are messages for the user about environment variables and settings that have no
+	// effect.
 	Warnings []string
 }
 
-// Read merges a Source as apache/kafka's image does: variables override the mounted file.
-// The defaults of the image count only if neither sets anything. An error names the
-// variable and says how to correct it.
+// Read builds the broker's configuration from src as the apache/kafka image does: environment
+// variables override the mounted file. The image's defaults apply only if neither the
+// variables nor the file contain any setting. A returned error names the invalid variable and
+// says how to correct it.
 func Read(src Source) (Start, error) {
-	env := variables(src.Environ)
-	if err := refuseSecurity(env); err != nil {
+	env := parseEnviron(src.Environ)
+	if err := rejectSecurityVariables(env); err != nil {
 		return Start{}, err
 	}
 	topics, err := parseTopics(env["KAFKA_CREATE_TOPICS"], env["KAFKA_CREATE_TOPICS_SEPARATOR"])
@@ -62,7 +67,7 @@ func Read(src Source) (Start, error) {
 	var named map[string]string
 	if !src.FileAlone {
 		var warnings []string
-		named, warnings = settings(env)
+		named, warnings = settingsFromEnv(env)
 		start.Warnings = append(start.Warnings, warnings...)
 	}
 	switch {
@@ -74,18 +79,18 @@ func Read(src Source) (Start, error) {
 		start.Settings = map[string]string{}
 	}
 	maps.Copy(start.Settings, named)
-	addListeners(start.Settings)
-	start.Warnings = append(start.Warnings, boundToLoopback(src.listenersName(env), start.Settings)...)
+	addDefaultListeners(start.Settings)
+	start.Warnings = append(start.Warnings, loopbackListenerWarnings(src.listenersVariableName(env), start.Settings)...)
 	if start.Settings["log.dirs"] == "" && start.Settings["log.dir"] == "" {
 		start.Settings["log.dirs"] = dataDir(src.Mounts)
 	}
 	return start, nil
 }
 
-// Defaults returns the settings of a broker without configuration. They are those of
-// the server.properties that Kafka ships, as far as they differ from Kafka's documented
-// defaults, without its listeners and directories. The rebalance delay is from the
-// broker.properties beside it, so that the first consumer reads at once.
+// Defaults returns the settings for a broker that was given no configuration. They are the
+// values in Kafka's sample server.properties that differ from Kafka's documented defaults,
+// except for listeners and directories. The rebalance delay of 0 comes from Kafka's sample
+// broker.properties, and lets the first consumer start reading immediately.
 func Defaults() map[string]string {
 	return map[string]string{
 		"group.initial.rebalance.delay.ms":                 "0",
@@ -97,22 +102,24 @@ func Defaults() map[string]string {
 	}
 }
 
-// ClusterDefaults is like Defaults for a node that names its controllers. Internal topics keep
-// their three replicas, so that groups and transactions survive the loss of a node.
+// ClusterDefaults returns the default settings for a node whose configuration lists the
+// cluster's controllers. Unlike with Defaults, internal topics keep three replicas, so that
+// groups and transactions survive the loss of a node.
 func ClusterDefaults() map[string]string {
 	return map[string]string{"group.initial.rebalance.delay.ms": "0"}
 }
 
-// imageDefaults are the settings of a container that was given none. Clients are told the
-// address that they used, because there is no advertised.listeners.
+// imageDefaults returns the settings for a container that was given no settings.
+// advertised.listeners is not set, so the broker advertises to each client the address that
+// the client connected to.
 func imageDefaults() map[string]string {
 	settings := Defaults()
 	settings["listeners"] = "PLAINTEXT://:9092"
 	return settings
 }
 
-// variables splits NAME=VALUE.
-func variables(environ []string) map[string]string {
+// parseEnviron parses NAME=VALUE pairs into a map.
+func parseEnviron(environ []string) map[string]string {
 	env := map[string]string{}
 	for _, pair := range environ {
 		if name, value, ok := strings.Cut(pair, "="); ok {
@@ -122,16 +129,16 @@ func variables(environ []string) map[string]string {
 	return env
 }
 
-// settings returns the settings that the variables name, and warnings. Bitnami's
-// KAFKA_CFG_ variables override the others.
-func settings(env map[string]string) (map[string]string, []string) {
+// settingsFromEnv converts environment variables to broker settings, and also returns warnings.
+// Bitnami's KAFKA_CFG_ variables override the other variables.
+func settingsFromEnv(env map[string]string) (map[string]string, []string) {
 	out := map[string]string{}
 	var warnings, links []string
 	names := slices.Sorted(maps.Keys(env))
 	for _, name := range names {
 		switch {
 		case !strings.HasPrefix(name, prefix), strings.HasPrefix(name, bitnamiPrefix), isIgnoredVariable(name):
-		case isServiceLink(name, env[name]):
+		case isKubernetesServiceVariable(name, env[name]):
 			links = append(links, name)
 		default:
 			if key := settingName(name); key != "" {
@@ -141,7 +148,7 @@ func settings(env map[string]string) (map[string]string, []string) {
 	}
 	for _, name := range names {
 		if strings.HasPrefix(name, bitnamiPrefix) && !isIgnoredVariable(name) {
-			out[bitnamiName(name)] = env[name]
+			out[bitnamiSettingName(name)] = env[name]
 		}
 	}
 	if len(links) > 0 {

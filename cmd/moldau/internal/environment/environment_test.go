@@ -32,7 +32,7 @@ func TestNames(t *testing.T) {
 		"KAFKA_CFG_LISTENER_NAME_SASL_SSL_SCRAM___X":                     "listener.name.sasl_ssl.scram...x",
 		"KAFKA_CFG_LISTENER_NAME_SASL_PLAINTEXT_SASL_ENABLED_MECHANISMS": "listener.name.sasl_plaintext.sasl.enabled.mechanisms",
 	} {
-		if got := bitnamiName(variable); got != want {
+		if got := bitnamiSettingName(variable); got != want {
 			t.Errorf("%s: %q, want %q", variable, got, want)
 		}
 	}

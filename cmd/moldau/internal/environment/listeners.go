@@ -10,10 +10,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// addListeners sets listeners if the settings lack it: every interface, on the ports of
-// advertised.listeners or else on 9092.
-func addListeners(settings map[string]string) {
-	oldAddress(settings)
+// addDefaultListeners fills in the "listeners" setting if it is missing. The broker then listens on
+// all interfaces, on the ports of advertised.listeners or otherwise on port 9092.
+func addDefaultListeners(settings map[string]string) {
+	convertLegacyAdvertisedAddress(settings)
 	if settings["listeners"] != "" {
 		return
 	}
@@ -32,12 +32,12 @@ func EveryInterface(listeners string) string {
 	return hostPart.ReplaceAllString(listeners, "://0.0.0.0:")
 }
 
-// boundToLoopback warns of client listeners that only processes in the container can
-// reach. A published port leads to the container's own address, not to loopback. name is
-// the variable or setting to correct.
-func boundToLoopback(name string, settings map[string]string) []string {
+// loopbackListenerWarnings returns warnings about client listeners that are bound to loopback. They are
+// unreachable from outside the container, because a published port forwards to the container's
+// own IP address. name is the variable or setting that the user should correct.
+func loopbackListenerWarnings(name string, settings map[string]string) []string {
 	listeners := config.SplitList(settings["listeners"])
-	unreached := unreachedListeners(listeners, settings)
+	unreached := loopbackClientListeners(listeners, settings)
 	if len(unreached) == 0 {
 		return nil
 	}
@@ -51,10 +51,10 @@ func boundToLoopback(name string, settings map[string]string) []string {
 		"(unless the container uses the host's network); set " + name + "=" + strings.Join(mended, ",")}
 }
 
-// unreachedListeners returns the client listeners on loopback. If there is another client
-// listener, it leaves out the one between brokers: in confluent-local's image that one is
-// on loopback on purpose.
-func unreachedListeners(listeners []string, settings map[string]string) []string {
+// loopbackClientListeners returns the client listeners that are bound to loopback. It omits the
+// inter-broker listener if another client listener exists, because the confluent-local image
+// binds its inter-broker listener to loopback on purpose.
+func loopbackClientListeners(listeners []string, settings map[string]string) []string {
 	controllers := config.SplitList(strings.ToUpper(cmp.Or(settings["controller.listener.names"], "CONTROLLER")))
 	betweenBrokers := cmp.Or(settings["inter.broker.listener.name"], "PLAINTEXT")
 	var unreached []string
@@ -78,9 +78,9 @@ func unreachedListeners(listeners []string, settings map[string]string) []string
 	})
 }
 
-// listenersName returns the variable that sets listeners, or the name of the setting if
-// the mounted file sets it.
-func (src Source) listenersName(env map[string]string) string {
+// listenersVariableName returns the name of the environment variable that configures the listeners, or
+// "listeners" if the value comes from the mounted file.
+func (src Source) listenersVariableName(env map[string]string) string {
 	for _, name := range []string{bitnamiPrefix + "LISTENERS", prefix + "LISTENERS"} {
 		if _, ok := env[name]; ok && !src.FileAlone {
 			return name
@@ -94,10 +94,10 @@ func isLoopback(host string) bool {
 	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }
 
-// oldAddress replaces advertised.host.name and advertised.port by advertised.listeners.
-// Kafka removed them in 3.0, but wurstmeister's image still sets them. Without a host it
-// changes nothing.
-func oldAddress(settings map[string]string) {
+// convertLegacyAdvertisedAddress converts the legacy settings advertised.host.name and advertised.port to
+// advertised.listeners. Kafka removed both settings in 3.0, but wurstmeister's image still
+// sets them. It does nothing if advertised.host.name is not set.
+func convertLegacyAdvertisedAddress(settings map[string]string) {
 	host := settings["advertised.host.name"]
 	if host == "" {
 		return

@@ -11,14 +11,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Paths where the images expect a mounted server.properties.
+// Paths where the Apache and Bitnami container images expect a mounted server.properties.
 const (
 	apacheFile  = "/mnt/shared/config/server.properties"
 	bitnamiFile = "/bitnami/kafka/config/server.properties"
 )
 
-// volumes lists where users of each image mount a volume for the data, and the data
-// directory to use then. The last one is a volume of Moldau's image.
+// volumes maps the usual data volume mount points of Kafka container images to the data
+// directory to use for each. The last entry is the volume of Moldau's own image.
 var volumes = []struct{ mount, dir string }{
 	{"/bitnami/kafka/data", "/bitnami/kafka/data"},
 	{"/bitnami/kafka", "/bitnami/kafka/data"},
@@ -28,8 +28,8 @@ var volumes = []struct{ mount, dir string }{
 	{"/var/lib/kafka/data", "/var/lib/kafka/data"},
 }
 
-// dataDir returns the data directory for a container whose settings name none: on the
-// volume that the user has mounted.
+// dataDir chooses the data directory for a container whose settings specify none. It prefers a
+// directory on a volume that the user has mounted.
 func dataDir(mounts []string) string {
 	for _, v := range volumes {
 		if slices.Contains(mounts, v.mount) {
@@ -39,11 +39,13 @@ func dataDir(mounts []string) string {
 	return volumes[len(volumes)-1].dir
 }
 
-// OfContainer returns the Source of the container in which this process runs. If base is
-// not empty, it reads that file instead of the mounted one.
+// OfContainer reads the environment variables, mounts and settings file of the current
+// container. If base is not empty, it is the path of a settings file to read instead of the
+// mounted file.
 func OfContainer(base string) (Source, error) {
 	src := Source{Environ: os.Environ()}
-	// Other systems than Linux have no such list. Then dataDir returns its default.
+	// Only Linux has /proc/self/mountinfo. On other systems Mounts stays empty, and the
+	// default data directory is used.
 	if text, err := os.ReadFile("/proc/self/mountinfo"); err == nil {
 		src.Mounts = mountPoints(string(text))
 	}

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// SecurityError means that a variable asks for authentication or encryption, which this
-// release lacks. Without it, the broker would accept every client.
+// SecurityError means that an environment variable asks for authentication or encryption,
+// which this release does not support. The variable is not simply ignored, because the broker
+// would then accept every client.
 type SecurityError struct{ Variable, Asks string }
 
 func (e *SecurityError) Error() string {
@@ -28,9 +29,9 @@ var credentials = []struct{ name, asks string }{
 	{"KAFKA_CERTIFICATE_PASSWORD", "encryption (TLS)"},
 }
 
-// refuseSecurity returns a SecurityError if variables that are not settings ask for
-// security.
-func refuseSecurity(env map[string]string) error {
+// rejectSecurityVariables returns a SecurityError if an environment variable asks for authentication or
+// encryption. It checks only the variables that are not broker settings.
+func rejectSecurityVariables(env map[string]string) error {
 	for _, c := range credentials {
 		for _, name := range []string{c.name, c.name + "_FILE"} {
 			if env[name] != "" {

@@ -12,8 +12,8 @@ import (
 //
 //	name[:partitions[:replicas[:cleanup.policy]]],...
 //
-// An empty part means the broker's default. The default separator is a comma. White space
-// around an item is ignored, so a file may have one item a line.
+// An empty field means the broker's default. The default separator between topics is a comma.
+// White space around a topic is ignored, so each topic can be written on its own line.
 func parseTopics(text, separator string) ([]broker.Topic, error) {
 	if separator == "" {
 		separator = ","

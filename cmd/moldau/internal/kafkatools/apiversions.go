@@ -19,16 +19,16 @@ var apiVersionOptions = []option{
 	adminConfig,
 }
 
-// clientAPIs are the ranges of API keys that Kafka 4.2's clients know. The tool also lists
-// those that a broker does not support.
+// clientAPIs are the ranges of API keys that Kafka 4.2's clients know.
+// kafka-broker-api-versions lists all of these APIs, even if the broker does not support them.
 var clientAPIs = [][2]int16{
 	{0, 3}, {8, 51}, {55, 55}, {57, 57}, {60, 61}, {64, 66}, {68, 69}, {71, 72}, {74, 81}, {83, 92},
 }
 
 const apiVersionsClient = "admin-1"
 
-// apiVersions is kafka-broker-api-versions. Unlike the other tools it does not wait for a
-// broker, because health checks need an answer at once.
+// apiVersions implements kafka-broker-api-versions. Unlike the other tools, it does not wait
+// for a broker to become available, because health checks need an immediate result.
 func apiVersions(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(apiVersionOptions, args)
 	if err != nil {
@@ -46,12 +46,12 @@ func apiVersions(ctx context.Context, e *Env, args []string) error {
 	settings, err := loadProperties(o.str("command-config"))
 	var seeds []string
 	if err == nil {
-		seeds, err = e.seeds(ctx, o.str("bootstrap-server"))
+		seeds, err = e.parseBootstrapServers(ctx, o.str("bootstrap-server"))
 	}
 	if err != nil {
 		return e.exitWithError(err)
 	}
-	cl, err := e.connect(ctx, connection{
+	cl, err := e.connect(ctx, connectConfig{
 		seeds: seeds, settings: settings, clientID: apiVersionsClient, opts: []kgo.Opt{kgo.RequestRetries(0)},
 	})
 	if err != nil {
@@ -60,7 +60,7 @@ func apiVersions(ctx context.Context, e *Env, args []string) error {
 	defer cl.Close()
 	brokers, err := cl.ListBrokers(ctx)
 	if err != nil {
-		return e.noMetadata(seeds)
+		return e.reportMetadataFailure(seeds)
 	}
 	slices.SortFunc(brokers, func(a, b kadm.BrokerDetail) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	for _, b := range brokers {
@@ -72,18 +72,18 @@ func apiVersions(ctx context.Context, e *Env, args []string) error {
 			fmt.Fprintf(e.Out, "%s -> ERROR: %v\n", node, err)
 			continue
 		}
-		fmt.Fprintf(e.Out, "%s -> %s\n", node, apiList(resp.(*kmsg.ApiVersionsResponse)))
+		fmt.Fprintf(e.Out, "%s -> %s\n", node, formatAPIVersions(resp.(*kmsg.ApiVersionsResponse)))
 	}
 	return nil
 }
 
-// nodeText formats a broker as Java does.
+// nodeText formats a broker's address, id and rack as Kafka's Java client does.
 func nodeText(id int32, addr string, rack *string) string {
 	return fmt.Sprintf("%s (id: %d rack: %s isFenced: false)", addr, id, deref(rack, "null"))
 }
 
-// noMetadata prints that none of the bootstrap servers has answered.
-func (e *Env) noMetadata(seeds []string) error {
+// reportMetadataFailure prints that none of the bootstrap servers has answered.
+func (e *Env) reportMetadataFailure(seeds []string) error {
 	nodes := make([]string, len(seeds))
 	for i, seed := range seeds {
 		nodes[i] = nodeText(int32(-1-i), seed, nil)
@@ -93,8 +93,8 @@ func (e *Env) noMetadata(seeds []string) error {
 	return &exitError{1}
 }
 
-// apiList formats the supported versions of a broker, sorted by API key.
-func apiList(resp *kmsg.ApiVersionsResponse) string {
+// formatAPIVersions formats the supported versions of a broker, sorted by API key.
+func formatAPIVersions(resp *kmsg.ApiVersionsResponse) string {
 	lines := map[int16]string{}
 	for _, r := range clientAPIs {
 		for key := r[0]; key <= r[1]; key++ {
@@ -128,7 +128,8 @@ func apiList(resp *kmsg.ApiVersionsResponse) string {
 	return "(\n\t" + strings.Join(texts, ",\n\t") + "\n)"
 }
 
-// apiName returns Kafka's name of an API. franz-go writes acronyms in capitals.
+// apiName returns the name of an API in Kafka's spelling, for example "SaslHandshake" where
+// franz-go writes "SASLHandshake".
 func apiName(key int16) string {
 	return strings.NewReplacer("ID", "Id", "ACLs", "Acls", "SASL", "Sasl", "SCRAM", "Scram", "PartitionAssignments", "PartitionReassignments").Replace(kmsg.NameForKey(key))
 }

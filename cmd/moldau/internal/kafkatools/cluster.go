@@ -21,7 +21,7 @@ var clusterCommand = &command{prog: "kafka-cluster", help: "Show information abo
 		param{long: "--include-fenced-brokers", flag: true, help: "also those that are fenced"})},
 }}
 
-// clusterParams returns the arguments of every subcommand.
+// clusterParams returns the parameters that all kafka-cluster subcommands share.
 func clusterParams() []param {
 	return []param{
 		{long: "--config", help: "the older name of --command-config"},
@@ -31,14 +31,14 @@ func clusterParams() []param {
 	}
 }
 
-// clusterTool is kafka-cluster.
+// clusterTool implements the kafka-cluster command.
 func clusterTool(ctx context.Context, e *Env, args []string) error {
 	p, err := clusterCommand.parse(e, args)
 	if _, ok := errors.AsType[*exitError](err); ok {
-		return &exitError{1} // Also for --help, unlike the other tools that use argparse4j.
+		return &exitError{1} // Exits with 1 even for --help, unlike Kafka's other argparse4j tools.
 	}
 	if err != nil {
-		return exitWithRefusal(e, err)
+		return exitIfUnsupportedOption(e, err)
 	}
 	err = runClusterTool(ctx, e, p)
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
@@ -63,7 +63,7 @@ func runClusterTool(ctx context.Context, e *Env, p *parsedArgs) error {
 	if err != nil {
 		return err
 	}
-	seeds, err := e.seeds(ctx, p.str("--bootstrap-server"))
+	seeds, err := e.parseBootstrapServers(ctx, p.str("--bootstrap-server"))
 	if err != nil {
 		return clientNotCreated(noAdminClient)
 	}
@@ -71,7 +71,7 @@ func runClusterTool(ctx context.Context, e *Env, p *parsedArgs) error {
 	if p.command == "unregister" {
 		call = "unregisterBroker"
 	}
-	cl, err := e.connect(ctx, connection{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
+	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
 	if err != nil {
 		return executionException(err)
 	}
@@ -90,8 +90,8 @@ func runClusterTool(ctx context.Context, e *Env, p *parsedArgs) error {
 	return nil
 }
 
-// executionException wraps the exception of a request, as Java does. So the tool prints the name of
-// the exception, too.
+// executionException wraps a request's error in an ExecutionException, as Kafka's Java tools
+// do, so that the printed message includes the name of the original exception.
 func executionException(err error) error {
 	return &failure{"java.util.concurrent.ExecutionException", exceptionOf(err).String()}
 }

@@ -45,8 +45,9 @@ var configOptions = []option{
 	{name: "client-metrics", arity: argument, help: "Short for --entity-type client-metrics --entity-name."},
 }
 
-// entityKinds holds the kinds of entities that have settings, under Kafka's names: the
-// option that names an entity of the kind, and where a setting of such an entity comes from.
+// entityKinds describes the entity types that have settings, keyed by Kafka's --entity-type
+// value. Each entry has the option that selects such an entity, its resource type, and the
+// ConfigSource of its dynamic settings.
 var entityKinds = map[string]struct {
 	flag     string
 	resource kmsg.ConfigResourceType
@@ -71,15 +72,15 @@ type configTool struct {
 	cl    *cluster.Client
 }
 
-// configs is kafka-configs.
+// configs implements the kafka-configs command.
 func configs(ctx context.Context, e *Env, args []string) error {
 	t := &configTool{e: e}
 	err := t.run(ctx, args)
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	if r, ok := errors.AsType[*refusal](err); ok {
-		return exitWithRefusal(e, r)
+	if r, ok := errors.AsType[*unsupportedOptionError](err); ok {
+		return exitIfUnsupportedOption(e, r)
 	}
 	f := exceptionOf(err)
 	switch f.class {
@@ -106,7 +107,7 @@ type brokerError struct{ error }
 
 func (b *brokerError) Unwrap() error { return b.error }
 
-func fromBroker(err error) error {
+func wrapBrokerError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -121,7 +122,7 @@ func (t *configTool) run(ctx context.Context, args []string) error {
 	if err := t.e.helpOrVersion(t.o, args, "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group"); err != nil {
 		return err
 	}
-	if err := t.rules(); err != nil {
+	if err := t.validateOptions(); err != nil {
 		return err
 	}
 	settings, err := loadProperties(t.o.str("command-config"))
@@ -131,13 +132,13 @@ func (t *configTool) run(ctx context.Context, args []string) error {
 	if t.o.has("alter") && len(t.types) != len(t.names) {
 		return illegalArgument("An entity name must be specified for every entity type")
 	}
-	seeds, err := t.e.seeds(ctx, t.o.str("bootstrap-server"))
+	seeds, err := t.e.parseBootstrapServers(ctx, t.o.str("bootstrap-server"))
 	if err != nil {
 		return clientNotCreated(noAdminClient)
 	}
 	var changes []kmsg.IncrementalAlterConfigsRequestResourceConfig
 	if t.o.has("alter") {
-		if changes, err = t.changes(); err != nil {
+		if changes, err = t.parseConfigChanges(); err != nil {
 			return err
 		}
 	}
@@ -147,9 +148,9 @@ func (t *configTool) run(ctx context.Context, args []string) error {
 	} else if t.o.has("all") && len(t.names) > 0 || call == "" {
 		call = "describeConfigs"
 	}
-	t.cl, err = t.e.connect(ctx, connection{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
+	t.cl, err = t.e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
 	if err != nil {
-		return fromBroker(err)
+		return wrapBrokerError(err)
 	}
 	defer t.cl.Close()
 	if t.o.has("alter") {
@@ -158,8 +159,9 @@ func (t *configTool) run(ctx context.Context, args []string) error {
 	return t.describe(ctx)
 }
 
-// rules checks which options may be combined, in the order of Kafka's tool.
-func (t *configTool) rules() error {
+// validateOptions rejects invalid combinations of options. It runs the checks in the same order as
+// Kafka's tool.
+func (t *configTool) validateOptions() error {
 	o := t.o
 	if o.has("alter") == o.has("describe") {
 		return t.e.usage(configOptions, "Command must include exactly one action: --describe, --alter")
@@ -184,7 +186,7 @@ func (t *configTool) rules() error {
 				"--bootstrap-server or --bootstrap-controller argument", kind, strings.Join(entityTypes, ", ")))
 		}
 		if _, ok := entityKinds[kind]; !ok {
-			return &refusal{"entity-type " + kind, noQuotas}
+			return &unsupportedOptionError{"entity-type " + kind, noQuotas}
 		}
 	}
 	switch {
@@ -198,10 +200,10 @@ func (t *configTool) rules() error {
 	if err := o.check("bootstrap-server", "command-config", "add-config", "add-config-file"); err != nil {
 		return err
 	}
-	return t.entityRules()
+	return t.validateEntities()
 }
 
-func (t *configTool) entityRules() error {
+func (t *configTool) validateEntities() error {
 	o, kind := t.o, t.types[0]
 	named := slices.ContainsFunc(t.names, func(n string) bool { return n != "" })
 	if named && strings.HasPrefix(kind, "broker") {
@@ -268,15 +270,15 @@ func (t *configTool) hasEntityOption() bool {
 
 var configKey = regexp.MustCompile(`^[$a-zA-Z0-9._-]*$`)
 
-// changes reads --add-config, --add-config-file and --delete-config.
-func (t *configTool) changes() ([]kmsg.IncrementalAlterConfigsRequestResourceConfig, error) {
+// parseConfigChanges reads --add-config, --add-config-file and --delete-config.
+func (t *configTool) parseConfigChanges() ([]kmsg.IncrementalAlterConfigsRequestResourceConfig, error) {
 	set, err := loadProperties(t.o.str("add-config-file"))
 	if err != nil {
 		return nil, err
 	}
 	if t.o.has("add-config") {
-		for _, pair := range splitOutside(t.o.str("add-config"), ',') {
-			parts := splitOutside(pair, '=')
+		for _, pair := range splitOutsideBrackets(t.o.str("add-config"), ',') {
+			parts := splitOutsideBrackets(pair, '=')
 			if len(parts) != 2 {
 				return nil, illegalArgument(`requirement failed: Invalid entity config: all configs to be added must be in the format "key=val" or  "key=[val1,val2]" ` +
 					`to group values which contain commas.`)
@@ -302,9 +304,9 @@ func (t *configTool) changes() ([]kmsg.IncrementalAlterConfigsRequestResourceCon
 	return out, nil
 }
 
-// splitOutside splits a string at a character that is not in square brackets. A list loses
-// its empty items at the end.
-func splitOutside(s string, at byte) []string {
+// splitOutsideBrackets splits s at each separator that is not inside square brackets. Trailing empty
+// items of a list are dropped.
+func splitOutsideBrackets(s string, at byte) []string {
 	var out []string
 	depth, from := 0, 0
 	for i := 0; i < len(s); i++ {
@@ -339,7 +341,7 @@ func (t *configTool) alter(ctx context.Context, changes []kmsg.IncrementalAlterC
 	}
 	for _, r := range resp.Resources {
 		if err := cluster.ErrorOf(r.ErrorCode, r.ErrorMessage); err != nil {
-			return fromBroker(err)
+			return wrapBrokerError(err)
 		}
 	}
 	if name == "" {
@@ -360,7 +362,7 @@ func (t *configTool) checkDeletable(ctx context.Context, kind, name string) erro
 	for _, key := range t.o.allValues("delete-config") {
 		key = strings.TrimSpace(key)
 		if !slices.ContainsFunc(resp.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
-			return c.Name == key && c.Source == sourceOf(kind, name)
+			return c.Name == key && c.Source == dynamicConfigSource(kind, name)
 		}) {
 			invalid = append(invalid, key)
 		}
@@ -371,8 +373,8 @@ func (t *configTool) checkDeletable(ctx context.Context, kind, name string) erro
 	return nil
 }
 
-// sourceOf returns the source of settings that were made for an entity.
-func sourceOf(kind, name string) kmsg.ConfigSource {
+// dynamicConfigSource returns the ConfigSource of settings that are set directly on the given entity.
+func dynamicConfigSource(kind, name string) kmsg.ConfigSource {
 	if kind == "brokers" && name == "" {
 		return kmsg.ConfigSourceDynamicDefaultBrokerConfig
 	}

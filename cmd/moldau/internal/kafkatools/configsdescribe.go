@@ -16,7 +16,7 @@ import (
 func (t *configTool) describe(ctx context.Context) error {
 	kind := t.types[0]
 	singular := strings.TrimSuffix(kind, "s")
-	there, err := t.entities(ctx, kind)
+	there, err := t.listEntityNames(ctx, kind)
 	if err != nil {
 		return err
 	}
@@ -48,15 +48,15 @@ func (t *configTool) describe(ctx context.Context) error {
 		}
 		slices.SortFunc(resp.Configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int { return strings.Compare(a.Name, b.Name) })
 		for _, c := range resp.Configs {
-			if t.o.has("all") || c.Source == sourceOf(kind, name) {
-				fmt.Fprintf(t.e.Out, "  %s=%s sensitive=%t synonyms={%s}\n", c.Name, deref(c.Value, "null"), c.IsSensitive, synonyms(c.ConfigSynonyms))
+			if t.o.has("all") || c.Source == dynamicConfigSource(kind, name) {
+				fmt.Fprintf(t.e.Out, "  %s=%s sensitive=%t synonyms={%s}\n", c.Name, deref(c.Value, "null"), c.IsSensitive, formatSynonyms(c.ConfigSynonyms))
 			}
 		}
 	}
 	return nil
 }
 
-func synonyms(of []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym) string {
+func formatSynonyms(of []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym) string {
 	out := make([]string, len(of))
 	for i, s := range of {
 		out[i] = fmt.Sprintf("%s:%s=%s", s.Source, s.Name, deref(s.Value, "null"))
@@ -78,11 +78,11 @@ func (t *configTool) describeEntity(ctx context.Context, kind, name string) (*km
 	if len(resp.Resources) != 1 {
 		return nil, fmt.Errorf("the broker answered for %d resources instead of one", len(resp.Resources))
 	}
-	return &resp.Resources[0], fromBroker(cluster.ErrorOf(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage))
+	return &resp.Resources[0], wrapBrokerError(cluster.ErrorOf(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage))
 }
 
-// entities returns the names of all entities of a type. The default entity has the name "".
-func (t *configTool) entities(ctx context.Context, kind string) ([]string, error) {
+// listEntityNames returns the names of all entities of a type. The default entity has the name "".
+func (t *configTool) listEntityNames(ctx context.Context, kind string) ([]string, error) {
 	var names []string
 	switch kind {
 	case "topics":
@@ -114,7 +114,7 @@ func (t *configTool) entities(ctx context.Context, kind string) ([]string, error
 		switch {
 		case cluster.IsNotServed(err) && kind == "groups":
 			if len(t.names) > 0 {
-				names = append(names, t.names[0]) // It may have settings that this broker cannot list.
+				names = append(names, t.names[0]) // The group may have settings even though this broker cannot list them.
 			}
 		case cluster.IsNotServed(err):
 			return nil, &failure{errorsPackage + "UnsupportedVersionException", "The node does not support LIST_CONFIG_RESOURCES"}

@@ -26,10 +26,10 @@ const (
 	reconnectAtMost  = time.Second
 )
 
-// properties are the settings of a client, under Kafka's names.
+// properties holds client settings, keyed by Kafka's configuration names.
 type properties map[string]string
 
-// loadProperties reads a properties file. Without a name it returns no settings.
+// loadProperties reads a properties file. If the file name is empty, it returns no settings.
 func loadProperties(file string) (properties, error) {
 	if file == "" {
 		return properties{}, nil
@@ -41,8 +41,8 @@ func loadProperties(file string) (properties, error) {
 	return config.ParseProperties(file, content)
 }
 
-// with returns the settings with key=value pairs added. A pair may lack the value.
-func (p properties) with(pairs []string) properties {
+// withOverrides returns the settings with key=value pairs added. A pair may lack the value.
+func (p properties) withOverrides(pairs []string) properties {
 	out := maps.Clone(p)
 	for _, pair := range pairs {
 		key, value, _ := strings.Cut(pair, "=")
@@ -51,7 +51,8 @@ func (p properties) with(pairs []string) properties {
 	return out
 }
 
-// millis returns a setting in milliseconds, or the default if it is not a number.
+// millis parses a setting as a duration in milliseconds. It returns the given default if the
+// setting is not a number.
 func (p properties) millis(name string, without time.Duration) time.Duration {
 	n, err := strconv.ParseInt(strings.TrimSpace(p[name]), 10, 64)
 	if err != nil {
@@ -60,9 +61,9 @@ func (p properties) millis(name string, without time.Duration) time.Duration {
 	return time.Duration(n) * time.Millisecond
 }
 
-// unsupported returns an error if the settings ask for TLS or SASL. A connection in plain
+// checkSecurityProtocol returns an error if the settings ask for TLS or SASL. A connection in plain
 // text to such a listener would hang.
-func (p properties) unsupported() error {
+func (p properties) checkSecurityProtocol() error {
 	protocol := strings.ToUpper(strings.TrimSpace(p["security.protocol"]))
 	if protocol == "" || protocol == "PLAINTEXT" {
 		return nil
@@ -70,20 +71,21 @@ func (p properties) unsupported() error {
 	return fmt.Errorf("security.protocol=%s is not supported by moldau's tools: use PLAINTEXT, or Kafka's own tools", protocol)
 }
 
-// connection says how to connect.
-type connection struct {
-	seeds    []string // From Env.seeds.
+// connectConfig holds the parameters for connecting to a cluster.
+type connectConfig struct {
+	seeds    []string // Bootstrap addresses, from Env.parseBootstrapServers.
 	settings properties
 	clientID string
-	// call is Kafka's name for the first request, for the error if no broker answers.
+	// call is Kafka's name for the first request. It appears in the error message if no broker
+	// answers.
 	call string
 	opts []kgo.Opt
 }
 
 // connect returns a client after a broker has answered. It waits as long as Kafka's admin
 // client: for default.api.timeout.ms, by default a minute.
-func (e *Env) connect(ctx context.Context, c connection) (*cluster.Client, error) {
-	if err := c.settings.unsupported(); err != nil {
+func (e *Env) connect(ctx context.Context, c connectConfig) (*cluster.Client, error) {
+	if err := c.settings.checkSecurityProtocol(); err != nil {
 		return nil, err
 	}
 	timeout := c.settings.millis("default.api.timeout.ms", apiTimeout)
@@ -95,15 +97,15 @@ func (e *Env) connect(ctx context.Context, c connection) (*cluster.Client, error
 	if err != nil || c.call == "" {
 		return cl, err
 	}
-	if err := e.await(ctx, cl, c); err != nil {
+	if err := e.waitForBroker(ctx, cl, c); err != nil {
 		cl.Close()
 		return nil, err
 	}
 	return cl, nil
 }
 
-// await waits until a broker answers.
-func (e *Env) await(ctx context.Context, cl *cluster.Client, c connection) error {
+// waitForBroker waits until a broker answers.
+func (e *Env) waitForBroker(ctx context.Context, cl *cluster.Client, c connectConfig) error {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	for backoff := reconnectBackoff; ; backoff = min(2*backoff, reconnectAtMost) {
@@ -122,8 +124,8 @@ func (e *Env) await(ctx context.Context, cl *cluster.Client, c connection) error
 	}
 }
 
-// warnUnavailable logs, as Kafka's client, that a bootstrap server does not accept
-// connections. Kafka numbers these servers -1, -2 and so on.
+// warnUnavailable logs the same warning as Kafka's client when a bootstrap server does not
+// accept connections. Kafka gives bootstrap servers the node IDs -1, -2 and so on.
 func (e *Env) warnUnavailable(client, clientID string, node int, addr string) {
 	e.log("WARN", "org.apache.kafka.clients.NetworkClient", fmt.Sprintf("[%s clientId=%s] Connection to node %d (%s) "+
 		"could not be established. Node may not be available.", client, clientID, node, nodeAddress(addr)))
@@ -148,9 +150,9 @@ func nodeAddress(addr string) string {
 // serverPattern matches an item of bootstrap.servers, which may begin with a protocol.
 var serverPattern = regexp.MustCompile(`^(?:[0-9a-zA-Z\-%._]*://)?\[?([0-9a-zA-Z\-%._:]*)\]?:([0-9]+)`)
 
-// seeds parses bootstrap.servers. It warns of hosts that do not resolve, and fails if none
-// does. Call it once, because of the warnings.
-func (e *Env) seeds(ctx context.Context, servers string) ([]string, error) {
+// parseBootstrapServers parses bootstrap.servers. It logs a warning for each host that does not resolve, and
+// fails if no host resolves. Call it only once, so that the warnings are not repeated.
+func (e *Env) parseBootstrapServers(ctx context.Context, servers string) ([]string, error) {
 	var seeds []string
 	for server := range strings.SplitSeq(servers, ",") {
 		server = strings.TrimSpace(server)
@@ -159,7 +161,7 @@ func (e *Env) seeds(ctx context.Context, servers string) ([]string, error) {
 		}
 		m := serverPattern.FindStringSubmatch(server)
 		if m == nil {
-			return nil, badServers("Invalid url in bootstrap.servers: " + server)
+			return nil, invalidServersError("Invalid url in bootstrap.servers: " + server)
 		}
 		if _, err := net.DefaultResolver.LookupHost(ctx, m[1]); err != nil {
 			e.log("WARN", "org.apache.kafka.clients.ClientUtils",
@@ -169,22 +171,22 @@ func (e *Env) seeds(ctx context.Context, servers string) ([]string, error) {
 		seeds = append(seeds, net.JoinHostPort(m[1], m[2]))
 	}
 	if len(seeds) == 0 {
-		return nil, badServers("No resolvable bootstrap urls given in bootstrap.servers")
+		return nil, invalidServersError("No resolvable bootstrap urls given in bootstrap.servers")
 	}
 	return seeds, nil
 }
 
-func badServers(message string) error {
+func invalidServersError(message string) error {
 	return &failure{"org.apache.kafka.common.config.ConfigException", message}
 }
 
-// clientNotCreated returns the error for a client with wrong settings. Kafka's tools print only
-// this, and the reason in the stack trace.
+// clientNotCreated returns the error for a client with invalid settings. The message omits the
+// cause, because Kafka's tools show the cause only in the stack trace.
 func clientNotCreated(client string) error {
 	return &failure{"org.apache.kafka.common.KafkaException", client}
 }
 
-// Messages for notCreated.
+// Error messages for clientNotCreated.
 const (
 	noAdminClient = "Failed to create new KafkaAdminClient"
 	noProducer    = "Failed to construct kafka producer"
@@ -194,7 +196,7 @@ const (
 // base64ID formats an id as Kafka does.
 func base64ID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
-// parseID parses an id in Kafka's format. The errors are those of Java.
+// parseID parses an ID in Kafka's base64 format. Its error messages match Java's.
 func parseID(s string) (id [16]byte, err error) {
 	if len(s) > 24 {
 		return id, illegalArgument(fmt.Sprintf("Input string with prefix `%s` is too long to be decoded as a base64 UUID", s[:24]))

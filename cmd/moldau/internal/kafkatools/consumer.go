@@ -45,19 +45,19 @@ var consumerOptions = []option{
 
 const consumerLogger = "org.apache.kafka.tools.consumer.ConsoleConsumer"
 
-// consoleConsumer is kafka-console-consumer.
+// consoleConsumer implements kafka-console-consumer.
 func consoleConsumer(ctx context.Context, e *Env, args []string) error {
-	o, err := consumerArgs(e, args)
+	o, err := parseConsumerArgs(e, args)
 	if err != nil {
-		return e.javaException(err)
+		return e.exitWithUncaughtException(err)
 	}
 	c := &consumerTool{e: e, o: o, out: bufio.NewWriterSize(e.Out, 64<<10)}
 	if err := c.configure(); err != nil {
-		return e.javaException(err)
+		return e.exitWithUncaughtException(err)
 	}
-	opts, err := c.client()
+	opts, err := c.clientOptions()
 	if err == nil {
-		err = c.settings.unsupported()
+		err = c.settings.checkSecurityProtocol()
 	}
 	if err == nil {
 		err = c.run(ctx, opts)
@@ -70,19 +70,19 @@ func consoleConsumer(ctx context.Context, e *Env, args []string) error {
 	return &exitError{1}
 }
 
-// javaException prints an exception as Java does if the program does not catch it.
-func (e *Env) javaException(err error) error {
+// exitWithUncaughtException prints an exception as Java does if the program does not catch it.
+func (e *Env) exitWithUncaughtException(err error) error {
 	if _, ok := errors.AsType[*exitError](err); ok {
 		return err
 	}
-	if r, ok := errors.AsType[*refusal](err); ok {
-		return exitWithRefusal(e, r)
+	if r, ok := errors.AsType[*unsupportedOptionError](err); ok {
+		return exitIfUnsupportedOption(e, r)
 	}
 	fmt.Fprintln(e.Err, `Exception in thread "main"`, exceptionOf(err).String())
 	return &exitError{1}
 }
 
-func consumerArgs(e *Env, args []string) (*options, error) {
+func parseConsumerArgs(e *Env, args []string) (*options, error) {
 	o, err := parseOptions(consumerOptions, args)
 	if err != nil {
 		return nil, e.usage(consumerOptions, "%s", err)
@@ -117,20 +117,20 @@ func consumerArgs(e *Env, args []string) (*options, error) {
 		}
 	}
 	for _, r := range names {
-		o.rename(e, r)
+		o.applyDeprecatedAlias(e, r)
 	}
 	return o, o.check("command-config", "bootstrap-server", "group", "offset", "timeout-ms", "max-messages", "formatter", "isolation-level",
 		"topic", "include", "key-deserializer", "value-deserializer", "formatter-config")
 }
 
-// consumerTool is one run of kafka-console-consumer.
+// consumerTool holds the state of one run of kafka-console-consumer.
 type consumerTool struct {
 	e        *Env
 	o        *options
 	out      *bufio.Writer
 	settings properties
-	group    string // Empty if no option names one.
-	offset   int64  // Where to start in --partition. Negative as in ListOffsets.
+	group    string // Empty if no consumer group was specified.
+	offset   int64  // Start offset in --partition. -1 is latest, -2 is earliest.
 	timeout  time.Duration
 	max      int64 // -1 for no limit.
 	format   formatter
@@ -143,8 +143,8 @@ func (c *consumerTool) configure() error {
 	if err != nil {
 		return err
 	}
-	own := properties{}.with(c.o.allValues("command-property"))
-	c.settings = file.with(c.o.allValues("command-property"))
+	own := properties{}.withOverrides(c.o.allValues("command-property"))
+	c.settings = file.withOverrides(c.o.allValues("command-property"))
 	var groups []string
 	for _, g := range []struct {
 		name string
@@ -164,7 +164,7 @@ func (c *consumerTool) configure() error {
 		}
 	}
 	if reset, ok := c.settings["auto.offset.reset"]; ok && c.o.has("from-beginning") && reset != "earliest" {
-		return exitWithLine(c.e, "Can't simultaneously specify --from-beginning and 'auto.offset.reset=%s', please remove one option", reset)
+		return exitWithMessage(c.e, "Can't simultaneously specify --from-beginning and 'auto.offset.reset=%s', please remove one option", reset)
 	} else if !ok {
 		c.settings["auto.offset.reset"] = "latest"
 		if c.o.has("from-beginning") {
@@ -176,7 +176,7 @@ func (c *consumerTool) configure() error {
 	} else if !ok {
 		c.settings["isolation.level"] = "read_uncommitted"
 	}
-	if err := c.readOffset(); err != nil {
+	if err := c.parseStartOffset(); err != nil {
 		return err
 	}
 	c.timeout = time.Duration(math.MaxInt64)
@@ -188,7 +188,7 @@ func (c *consumerTool) configure() error {
 	return err
 }
 
-func (c *consumerTool) readOffset() error {
+func (c *consumerTool) parseStartOffset() error {
 	c.offset = cluster.Latest
 	if c.o.has("from-beginning") {
 		c.offset = cluster.Earliest
@@ -212,8 +212,8 @@ func (c *consumerTool) readOffset() error {
 	return nil
 }
 
-// client returns the options of the client.
-func (c *consumerTool) client() ([]kgo.Opt, error) {
+// clientOptions converts the consumer settings to franz-go client options.
+func (c *consumerTool) clientOptions() ([]kgo.Opt, error) {
 	s := c.settings
 	invalid := func(name, words string) error {
 		return &failure{
@@ -275,8 +275,8 @@ func (c *consumerTool) client() ([]kgo.Opt, error) {
 		opts = append(opts, kgo.ConsumeRegex(), kgo.ConsumeTopics(expr))
 	}
 	if c.group == "" {
-		// Kafka's tool joins a group with a random name and commits nothing. Without a group
-		// the tool reads the same records.
+		// Kafka's tool would join a group with a random name and commit no offsets. Consuming
+		// without a group returns the same records, so no group is needed here.
 		return opts, nil
 	}
 	opts = append(opts, kgo.ConsumerGroup(c.group), kgo.Balancers(kgo.RangeBalancer(), kgo.CooperativeStickyBalancer()))
@@ -286,9 +286,9 @@ func (c *consumerTool) client() ([]kgo.Opt, error) {
 	return append(opts, kgo.AutoCommitMarks(), kgo.AutoCommitInterval(s.millis("auto.commit.interval.ms", 5*time.Second))), nil
 }
 
-// run prints records until the tool must end.
+// run connects to the cluster and prints records until the tool exits.
 func (c *consumerTool) run(ctx context.Context, opts []kgo.Opt) error {
-	seeds, err := c.e.seeds(ctx, c.o.str("bootstrap-server"))
+	seeds, err := c.e.parseBootstrapServers(ctx, c.o.str("bootstrap-server"))
 	if err != nil {
 		return clientNotCreated(noConsumer)
 	}
@@ -306,7 +306,7 @@ func (c *consumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 		fmt.Fprintln(c.e.Out, "shutdown_complete")
 	}
 	if ctx.Err() != nil && err == nil {
-		return &exitError{130} // As a shell reports SIGINT.
+		return &exitError{130} // The conventional exit code after SIGINT.
 	}
 	return err
 }
@@ -355,8 +355,8 @@ func (c *consumerTool) print(ctx context.Context, cl *kgo.Client) error {
 	return nil
 }
 
-// fetchFailure returns the first error that does not go away by itself, or nil. With
-// auto.offset.reset=none, for example, an offset can be out of range.
+// fetchFailure returns the first non-retriable fetch error, or nil. An example is an
+// out-of-range offset with auto.offset.reset=none.
 func fetchFailure(fetches kgo.Fetches) *failure {
 	for _, e := range fetches.Errors() {
 		if errors.Is(e.Err, context.DeadlineExceeded) || kerr.IsRetriable(e.Err) {

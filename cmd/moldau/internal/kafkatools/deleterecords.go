@@ -31,7 +31,7 @@ type deletePlan struct {
 	} `json:"partitions"`
 }
 
-// deleteRecords is kafka-delete-records.
+// deleteRecords implements kafka-delete-records.
 func deleteRecords(ctx context.Context, e *Env, args []string) error {
 	err := runDeleteRecords(ctx, e, args)
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
@@ -58,7 +58,7 @@ func runDeleteRecords(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return err
 	}
-	seeds, err := e.seeds(ctx, o.str("bootstrap-server"))
+	seeds, err := e.parseBootstrapServers(ctx, o.str("bootstrap-server"))
 	if err != nil {
 		return clientNotCreated(noAdminClient)
 	}
@@ -68,7 +68,7 @@ func runDeleteRecords(ctx context.Context, e *Env, args []string) error {
 	}
 	fmt.Fprintln(e.Out, "Executing records delete operation")
 	fmt.Fprintln(e.Out, "Records delete operation completed:")
-	cl, err := e.connect(ctx, connection{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "deleteRecords"})
+	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "deleteRecords"})
 	if err != nil {
 		return err
 	}

@@ -13,10 +13,10 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-// failure stands for a Java exception in Kafka's tool. Some scripts search the output for
-// the names of exceptions.
+// failure represents the Java exception that Kafka's tool would throw. It includes the class
+// name because some scripts search the output for exception names.
 type failure struct {
-	class   string // With its package.
+	class   string // Fully qualified Java class name.
 	message string
 }
 
@@ -53,9 +53,9 @@ var exceptionNames = map[string]string{
 	"NETWORK_EXCEPTION":          "DisconnectException",
 }
 
-// knownFailure returns the exception for an error code. An empty message stands for the
-// description of the code.
-func knownFailure(known *kerr.Error, message string) *failure {
+// exceptionForErrorCode returns the Java exception for a Kafka error code. If message is empty, the
+// code's default description is used.
+func exceptionForErrorCode(known *kerr.Error, message string) *failure {
 	f := &failure{message: cmp.Or(message, known.Description)}
 	if name, ok := exceptionNames[known.Message]; ok {
 		f.class = errorsPackage + name
@@ -75,10 +75,10 @@ func exceptionOf(err error) *failure {
 		return f
 	}
 	if refused, ok := errors.AsType[*cluster.BrokerError](err); ok {
-		return knownFailure(refused.Err, refused.Message)
+		return exceptionForErrorCode(refused.Err, refused.Message)
 	}
 	if known, ok := errors.AsType[*kerr.Error](err); ok {
-		return knownFailure(known, "")
+		return exceptionForErrorCode(known, "")
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return &failure{errorsPackage + "TimeoutException", "The request timed out."}
@@ -89,6 +89,6 @@ func exceptionOf(err error) *failure {
 	return &failure{"java.lang.RuntimeException", err.Error()}
 }
 
-// stack formats the exception for a log line, without the stack trace. The rest of the log
-// line begins on a new line.
-func (f *failure) stack() string { return f.String() + "\n" }
+// formatForLog formats the exception for a log message, without the stack trace. The result ends with
+// a newline, so the rest of the log message starts on the next line.
+func (f *failure) formatForLog() string { return f.String() + "\n" }

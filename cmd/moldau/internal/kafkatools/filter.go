@@ -11,10 +11,10 @@ func isInternalTopic(name string) bool {
 	return slices.Contains([]string{"__consumer_offsets", "__transaction_state", "__share_group_state"}, name)
 }
 
-// includeList returns a filter for topics, as Kafka's tools do. The list is a regular
+// compileTopicFilter returns a filter for topics, as Kafka's tools do. The list is a regular
 // expression for the whole name, in which a comma means "or". Blanks and quotes around it
 // are ignored. The syntax is RE2, without look-around and back-references.
-func includeList(list string) (func(topic string) bool, error) {
+func compileTopicFilter(list string) (func(topic string) bool, error) {
 	expr := strings.ReplaceAll(strings.ReplaceAll(strings.TrimSpace(list), ",", "|"), " ", "")
 	expr = strings.TrimRight(strings.TrimLeft(expr, `"'`), `"'`)
 	re, err := regexp.Compile(`^(?:` + expr + `)$`)

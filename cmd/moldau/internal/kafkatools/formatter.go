@@ -20,7 +20,7 @@ type formatter interface {
 // formattersPackage is the Java package of Kafka's formatters.
 const formattersPackage = "org.apache.kafka.tools.consumer."
 
-// newFormatter returns the formatter that the options name.
+// newFormatter returns the formatter selected by the command-line options.
 func newFormatter(e *Env, o *options) (formatter, error) {
 	class := o.str("formatter")
 	if class == "" {
@@ -30,7 +30,7 @@ func newFormatter(e *Env, o *options) (formatter, error) {
 	switch short {
 	case "DefaultMessageFormatter", "LoggingMessageFormatter", "NoOpMessageFormatter":
 	case "OffsetsMessageFormatter", "GroupMetadataMessageFormatter", "TransactionLogMessageFormatter", "ShareGroupMessageFormatter":
-		return nil, exitWithLine(e, "--formatter %s is not supported by moldau's tools; moldau dump-log reads these records on disk", class)
+		return nil, exitWithMessage(e, "--formatter %s is not supported by moldau's tools; moldau dump-log reads these records on disk", class)
 	default:
 		ours = false
 	}
@@ -40,7 +40,7 @@ func newFormatter(e *Env, o *options) (formatter, error) {
 	if o.has("property") && o.has("formatter-property") {
 		return nil, e.usage(consumerOptions, "Options --property and --formatter-property cannot be specified together.")
 	}
-	o.rename(e, renamedOption{
+	o.applyDeprecatedAlias(e, renamedOption{
 		"property", "formatter-property",
 		"Option --property is deprecated and will be removed in a future version. Use --formatter-property instead.",
 	})
@@ -55,19 +55,19 @@ func newFormatter(e *Env, o *options) (formatter, error) {
 	}
 	switch short {
 	case "NoOpMessageFormatter":
-		return noFormatter{}, nil
+		return noOpFormatter{}, nil
 	case "LoggingMessageFormatter":
-		return logFormatter{e, newDefaultFormatter(e, file.with(o.allValues("formatter-property")))}, nil
+		return logFormatter{e, newDefaultFormatter(e, file.withOverrides(o.allValues("formatter-property")))}, nil
 	}
-	return newDefaultFormatter(e, file.with(o.allValues("formatter-property"))), nil
+	return newDefaultFormatter(e, file.withOverrides(o.allValues("formatter-property"))), nil
 }
 
-// noFormatter is NoOpMessageFormatter: it prints nothing.
-type noFormatter struct{}
+// noOpFormatter is NoOpMessageFormatter: it prints nothing.
+type noOpFormatter struct{}
 
-func (noFormatter) write(io.Writer, *kgo.Record) error { return nil }
+func (noOpFormatter) write(io.Writer, *kgo.Record) error { return nil }
 
-// logFormatter is LoggingMessageFormatter.
+// logFormatter implements Kafka's LoggingMessageFormatter.
 type logFormatter struct {
 	e    *Env
 	then formatter
@@ -80,7 +80,7 @@ func (f logFormatter) write(w io.Writer, r *kgo.Record) error {
 
 // defaultFormatter is DefaultMessageFormatter: it prints the selected parts of a record.
 type defaultFormatter struct {
-	shown map[string]bool // The part after "print." of each property that is true.
+	shown map[string]bool // shown["key"] is the property print.key, and so on.
 
 	keySeparator, lineSeparator, headersSeparator, nullLiteral []byte
 
@@ -131,7 +131,7 @@ func (f *defaultFormatter) write(w io.Writer, r *kgo.Record) error {
 	var line []byte
 	for i, c := range shown {
 		var err error
-		if line, err = f.column(line, c, r); err != nil {
+		if line, err = f.appendColumn(line, c, r); err != nil {
 			return err
 		}
 		if i < len(shown)-1 {
@@ -140,13 +140,14 @@ func (f *defaultFormatter) write(w io.Writer, r *kgo.Record) error {
 			line = append(line, f.lineSeparator...)
 		}
 	}
-	// The writer returns the error again when it is flushed.
+	// A write error can be ignored here, because the buffered writer returns it again on
+	// Flush.
 	_, _ = w.Write(line)
 	return nil
 }
 
-// column appends one part of a record to a line.
-func (f *defaultFormatter) column(line []byte, name string, r *kgo.Record) ([]byte, error) {
+// appendColumn appends one part of a record to a line.
+func (f *defaultFormatter) appendColumn(line []byte, name string, r *kgo.Record) ([]byte, error) {
 	switch name {
 	case "timestamp":
 		kind := map[int8]string{0: "CreateTime:", 1: "LogAppendTime:"}[r.Attrs.TimestampType()]
@@ -163,14 +164,14 @@ func (f *defaultFormatter) column(line []byte, name string, r *kgo.Record) ([]by
 	case "epoch":
 		return append(line, "Epoch:NOT_PRESENT"...), nil // Kafka's tool loses the epoch and always prints this.
 	case "headers":
-		return f.headers(line, r.Headers)
+		return f.appendHeaders(line, r.Headers)
 	case "key":
-		return f.field(line, f.key, r.Key)
+		return f.appendField(line, f.key, r.Key)
 	}
-	return f.field(line, f.value, r.Value)
+	return f.appendField(line, f.value, r.Value)
 }
 
-func (f *defaultFormatter) headers(line []byte, headers []kgo.RecordHeader) ([]byte, error) {
+func (f *defaultFormatter) appendHeaders(line []byte, headers []kgo.RecordHeader) ([]byte, error) {
 	if len(headers) == 0 {
 		return append(line, "NO_HEADERS"...), nil
 	}
@@ -179,14 +180,14 @@ func (f *defaultFormatter) headers(line []byte, headers []kgo.RecordHeader) ([]b
 			line = append(line, f.headersSeparator...)
 		}
 		var err error
-		if line, err = f.field(append(append(line, h.Key...), ':'), f.header, h.Value); err != nil {
+		if line, err = f.appendField(append(append(line, h.Key...), ':'), f.header, h.Value); err != nil {
 			return nil, err
 		}
 	}
 	return line, nil
 }
 
-func (f *defaultFormatter) field(line []byte, d deserializer, b []byte) ([]byte, error) {
+func (f *defaultFormatter) appendField(line []byte, d deserializer, b []byte) ([]byte, error) {
 	if b == nil {
 		b = f.nullLiteral
 	}
@@ -208,7 +209,8 @@ func fixedSizeDeserializer(name string, size int, text func(b []byte) string) de
 	}
 }
 
-// deserializers are those of Kafka's whose values have a text form.
+// deserializers maps class names to the Kafka deserializers whose values can be printed as
+// text.
 var deserializers = map[string]deserializer{
 	"StringDeserializer":  asText,
 	"ShortDeserializer":   fixedSizeDeserializer("ShortDeserializer", 2, func(b []byte) string { return strconv.Itoa(int(int16(binary.BigEndian.Uint16(b)))) }),
@@ -234,7 +236,7 @@ var deserializers = map[string]deserializer{
 }
 
 // javaFloat formats a number as Java does: always with a decimal point, and with an exponent
-// from ten million on and below a thousandth.
+// if its magnitude is at least 1e7 or less than 1e-3.
 func javaFloat(v float64, bits int) string {
 	switch a := math.Abs(v); {
 	case math.IsNaN(v):

@@ -25,13 +25,13 @@ var getOffsetsOptions = []option{
 	{name: "max-wait-ms", arity: argument, kind: integer, help: "Without effect, as in Kafka 3. Kafka 4 has removed it."},
 }
 
-// getOffsets is kafka-get-offsets.
+// getOffsets implements kafka-get-offsets.
 func getOffsets(ctx context.Context, e *Env, args []string) error {
 	failed := func(err error) error {
 		if _, ok := errors.AsType[*exitError](err); ok {
 			return err
 		}
-		return exitWithLine(e, "Error occurred: %s", exceptionOf(err).message)
+		return exitWithMessage(e, "Error occurred: %s", exceptionOf(err).message)
 	}
 	const about = "An interactive shell for getting topic-partition offsets."
 	if len(args) == 0 {
@@ -47,7 +47,7 @@ func getOffsets(ctx context.Context, e *Env, args []string) error {
 	if err := e.checkRequired(o, "bootstrap-server"); err != nil {
 		return err
 	}
-	if err := e.validServers(o); err != nil {
+	if err := e.validateBootstrapServers(o); err != nil {
 		return err
 	}
 	if err := printOffsets(ctx, e, o); err != nil {
@@ -63,7 +63,7 @@ func printOffsets(ctx context.Context, e *Env, o *options) error {
 	if err := o.check("time", "topic-partitions", "topic", "partitions", "command-config"); err != nil {
 		return err
 	}
-	at, err := offsetTime(o.str("time"))
+	at, err := parseTimeOption(o.str("time"))
 	if err != nil {
 		return err
 	}
@@ -75,11 +75,11 @@ func printOffsets(ctx context.Context, e *Env, o *options) error {
 	if err != nil {
 		return err
 	}
-	seeds, err := e.seeds(ctx, o.str("bootstrap-server"))
+	seeds, err := e.parseBootstrapServers(ctx, o.str("bootstrap-server"))
 	if err != nil {
 		return clientNotCreated(noAdminClient)
 	}
-	cl, err := e.connect(ctx, connection{seeds: seeds, settings: settings, clientID: "GetOffsetShell", call: "listTopics"})
+	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "GetOffsetShell", call: "listTopics"})
 	if err != nil {
 		return err
 	}
@@ -123,8 +123,8 @@ func printOffsets(ctx context.Context, e *Env, o *options) error {
 // offsetTimes are the special timestamps of ListOffsets.
 var offsetTimes = map[string]int64{"latest": -1, "earliest": -2, "max-timestamp": -3, "earliest-local": -4, "latest-tiered": -5, "earliest-pending-upload": -6}
 
-// offsetTime parses --time.
-func offsetTime(given string) (int64, error) {
+// parseTimeOption parses --time.
+func parseTimeOption(given string) (int64, error) {
 	if given == "" {
 		return cluster.Latest, nil
 	}
@@ -145,7 +145,7 @@ var rulePattern = regexp.MustCompile(`^([^:,]*)(?::(?:([0-9]*)|(?:([0-9]*)-([0-9
 // partitionFilter returns a filter for the partitions that the options select.
 func partitionFilter(o *options) (func(topic string, partition int32) bool, error) {
 	if !o.has("topic-partitions") {
-		return topicAndPartitions(o)
+		return topicAndPartitionsFilter(o)
 	}
 	var rules []func(string, int32) bool
 	for rule := range strings.SplitSeq(strings.TrimRight(o.str("topic-partitions"), ","), ",") {
@@ -157,7 +157,7 @@ func partitionFilter(o *options) (func(topic string, partition int32) bool, erro
 		if expr == "" {
 			expr = ".*"
 		}
-		topic, err := includeList(expr)
+		topic, err := compileTopicFilter(expr)
 		if err != nil {
 			return nil, err
 		}
@@ -181,12 +181,12 @@ func partitionFilter(o *options) (func(topic string, partition int32) bool, erro
 	}, nil
 }
 
-func topicAndPartitions(o *options) (func(topic string, partition int32) bool, error) {
+func topicAndPartitionsFilter(o *options) (func(topic string, partition int32) bool, error) {
 	expr := ".*"
 	if o.has("topic") {
 		expr = o.str("topic")
 	}
-	topic, err := includeList(expr)
+	topic, err := compileTopicFilter(expr)
 	if err != nil {
 		return nil, err
 	}

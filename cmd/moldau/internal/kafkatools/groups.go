@@ -54,23 +54,23 @@ var resetScenarios = []string{
 	"to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file",
 }
 
-// groupTool is one run of kafka-consumer-groups.
+// groupTool holds the state of one run of kafka-consumer-groups.
 type groupTool struct {
 	e  *Env
 	o  *options
 	cl *cluster.Client
 }
 
-// consumerGroups is kafka-consumer-groups. It exits with 0 even if a request fails, as
-// Kafka's tool does.
+// consumerGroups implements kafka-consumer-groups. Like Kafka's tool, it exits with code 0
+// even if a request fails.
 func consumerGroups(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(groupOptions, args)
 	if err != nil {
-		return e.javaException(err)
+		return e.exitWithUncaughtException(err)
 	}
 	t := &groupTool{e: e, o: o}
-	if err := t.rules(args); err != nil {
-		return e.javaException(err)
+	if err := t.validateOptions(args); err != nil {
+		return e.exitWithUncaughtException(err)
 	}
 	if o.has("validate-regex") {
 		t.validateRegex()
@@ -102,13 +102,14 @@ func (t *groupTool) validateRegex() {
 	fmt.Fprintf(t.e.Out, "The regular expression `%s` is valid.\n", expr)
 }
 
-// rules checks which options may be combined, in the order of Kafka's tool.
-func (t *groupTool) rules(args []string) error {
+// validateOptions rejects invalid combinations of options. The checks run in the same order as in
+// Kafka's tool.
+func (t *groupTool) validateOptions(args []string) error {
 	e, o := t.e, t.o
 	var unavailable []string
 	for _, r := range []struct {
 		name string
-		with []string // It needs one of these.
+		with []string // The option requires one of these other options.
 	}{
 		{"members", []string{"describe"}},
 		{"offsets", []string{"describe"}},
@@ -116,7 +117,7 @@ func (t *groupTool) rules(args []string) error {
 		{"verbose", []string{"describe"}},
 		{"type", []string{"list"}},
 	} {
-		if o.has(r.name) && o.countOf(r.with...) == 0 {
+		if o.has(r.name) && o.countPresent(r.with...) == 0 {
 			unavailable = append(unavailable, r.name)
 		}
 	}
@@ -136,7 +137,7 @@ func (t *groupTool) rules(args []string) error {
 	switch {
 	case o.has("describe") && !grouped:
 		return e.usage(groupOptions, "Option [describe] takes one of these options: [group], [all-groups]")
-	case o.has("describe") && o.countOf("members", "offsets", "state") > 1:
+	case o.has("describe") && o.countPresent("members", "offsets", "state") > 1:
 		return e.usage(groupOptions, "Option [describe] takes at most one of these options: [members], [offsets], [state]")
 	case o.has("describe") && o.str("state") != "":
 		return e.usage(groupOptions, "Option [describe] does not take a value for [state]")
@@ -147,16 +148,16 @@ func (t *groupTool) rules(args []string) error {
 	case o.has("delete-offsets") && (!o.has("group") || !o.has("topic")):
 		return e.usage(groupOptions, "Option [delete-offsets] takes the following options: [group], [topic]")
 	}
-	if err := t.resetRules(); err != nil {
+	if err := t.validateResetOptions(); err != nil {
 		return err
 	}
-	if o.countOf(groupActions...) != 1 {
+	if o.countPresent(groupActions...) != 1 {
 		return e.usage(groupOptions, "Command must include exactly one action: --%s", strings.Join(groupActions, ", --"))
 	}
 	return nil
 }
 
-func (t *groupTool) resetRules() error {
+func (t *groupTool) validateResetOptions() error {
 	e, o := t.e, t.o
 	if o.has("reset-offsets") {
 		if o.has("dry-run") && o.has("execute") {
@@ -196,20 +197,20 @@ func (t *groupTool) run(ctx context.Context) error {
 	if o.has("timeout") || settings["default.api.timeout.ms"] == "" {
 		settings["default.api.timeout.ms"] = strconv.FormatInt(o.num("timeout", 30000), 10)
 	}
-	seeds, err := t.e.seeds(ctx, o.str("bootstrap-server"))
+	seeds, err := t.e.parseBootstrapServers(ctx, o.str("bootstrap-server"))
 	if err != nil {
 		return clientNotCreated(noAdminClient)
 	}
-	types, states, err := t.filters()
+	types, states, err := t.parseListFilters()
 	if err != nil {
 		return err
 	}
-	t.cl, err = t.e.connect(ctx, connection{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listGroups"})
+	t.cl, err = t.e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listGroups"})
 	if err != nil {
 		if o.has("list") || o.has("all-groups") {
 			return kafkaException("java.util.concurrent.ExecutionException: org.apache.kafka.common.KafkaException: Failed to find brokers to send ListGroups")
 		}
-		return fromBroker(err)
+		return wrapBrokerError(err)
 	}
 	defer t.cl.Close()
 	switch {
@@ -225,8 +226,8 @@ func (t *groupTool) run(ctx context.Context) error {
 	return t.reset(ctx)
 }
 
-// filters parses the values of --state and --type.
-func (t *groupTool) filters() (types, states []string, err error) {
+// parseListFilters parses the values of --state and --type.
+func (t *groupTool) parseListFilters() (types, states []string, err error) {
 	for item := range strings.SplitSeq(t.o.str("state"), ",") {
 		item = strings.TrimSpace(item)
 		if t.o.str("state") == "" {
@@ -257,8 +258,8 @@ var (
 	groupTypes  = []string{"Classic", "Consumer"}
 )
 
-// listGroups returns the consumer groups. A group without a protocol type counts, because it may
-// only have committed offsets.
+// listGroups returns the consumer groups. It includes groups without a protocol type, because
+// such a group may be used only to commit offsets.
 func (t *groupTool) listGroups(ctx context.Context, types, states []string) ([]kadm.ListedGroup, error) {
 	all, err := t.cl.ListGroupsByType(ctx, types, states...)
 	if err != nil {
@@ -309,7 +310,7 @@ func (t *groupTool) list(ctx context.Context, types, states []string) error {
 	return nil
 }
 
-// selectedGroups returns the groups that the options name, or all groups.
+// selectedGroups returns the groups given with --group, or all groups if --all-groups is set.
 func (t *groupTool) selectedGroups(ctx context.Context) ([]string, error) {
 	if !t.o.has("all-groups") {
 		names := slices.Clone(t.o.allValues("group"))
@@ -373,7 +374,7 @@ func (t *groupTool) deleteOffsets(ctx context.Context) error {
 	}
 	group := t.o.str("group")
 	outcome := map[cluster.Partition]error{}
-	partitions, err := t.partitionsOf(ctx, t.o.allValues("topic"), func(topic string, err error) error {
+	partitions, err := t.resolvePartitionArgs(ctx, t.o.allValues("topic"), func(topic string, err error) error {
 		outcome[cluster.Partition{Topic: topic, Partition: -1}] = err
 		return nil
 	})

@@ -12,11 +12,11 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-// groups describes the named groups.
-func (t *groupTool) groups(ctx context.Context, names []string) ([]cluster.Group, error) {
+// describeGroups describes the named groups.
+func (t *groupTool) describeGroups(ctx context.Context, names []string) ([]cluster.Group, error) {
 	found, err := t.cl.Groups(ctx, names...)
 	if _, ok := errors.AsType[*cluster.BrokerError](err); ok {
-		err = fromBroker(err)
+		err = wrapBrokerError(err)
 	}
 	return found, err
 }
@@ -26,7 +26,7 @@ func (t *groupTool) describe(ctx context.Context) error {
 	if err != nil || len(names) == 0 {
 		return err
 	}
-	groups, err := t.groups(ctx, names)
+	groups, err := t.describeGroups(ctx, names)
 	if err != nil {
 		return err
 	}
@@ -46,9 +46,9 @@ func (t *groupTool) describe(ctx context.Context) error {
 	return nil
 }
 
-// active prints a message about a group without members or in a rebalance. It reports
-// whether there is something to show; rows is the number of lines.
-func (t *groupTool) active(g cluster.Group, rows int) bool {
+// shouldPrintTable reports whether there is a table to print for the group; rows is the number of table
+// rows. It also prints a notice if the group has no members or is rebalancing.
+func (t *groupTool) shouldPrintTable(g cluster.Group, rows int) bool {
 	switch g.State {
 	case "Dead":
 		t.printError("Consumer group '%s' does not exist.", g.Name)
@@ -61,7 +61,7 @@ func (t *groupTool) active(g cluster.Group, rows int) bool {
 }
 
 func (t *groupTool) printState(g cluster.Group) {
-	if !t.active(g, 1) {
+	if !t.shouldPrintTable(g, 1) {
 		return
 	}
 	coordinator := fmt.Sprintf("%s:%d  (%d)", g.Coordinator.Host, g.Coordinator.Port, g.Coordinator.NodeID)
@@ -88,11 +88,11 @@ func orDash[T any](v *T) string {
 func (t *groupTool) printMembers(g cluster.Group) {
 	w := struct{ group, id, instance, host, client, current, target int }{15, 15, 17, 15, 15, 20, 20}
 	instances, classic, modern := false, false, false
-	if t.active(g, len(g.Members)) {
+	if t.shouldPrintTable(g, len(g.Members)) {
 		for _, m := range g.Members {
 			w.group, w.id, w.instance = max(w.group, len(g.Name)), max(w.id, len(m.ID)), max(w.instance, len(m.Instance))
 			w.host, w.client = max(w.host, len(m.Host)), max(w.client, len(m.Client))
-			w.current, w.target = max(w.current, len(assignment(m.Assigned))), max(w.target, len(assignment(m.Target)))
+			w.current, w.target = max(w.current, len(formatAssignment(m.Assigned))), max(w.target, len(formatAssignment(m.Target)))
 			instances = instances || m.Instance != ""
 			classic, modern = classic || m.Upgraded != nil && !*m.Upgraded, modern || m.Upgraded != nil && *m.Upgraded
 		}
@@ -116,12 +116,12 @@ func (t *groupTool) printMembers(g cluster.Group) {
 		"CURRENT-EPOCH", "CURRENT-ASSIGNMENT", "TARGET-EPOCH", "TARGET-ASSIGNMENT", "UPGRADED")
 	for _, m := range g.Members {
 		row(g.Name, m.ID, m.Instance, m.Host, m.Client, strconv.Itoa(len(m.Assigned)),
-			orDash(m.Epoch), assignment(m.Assigned), orDash(g.TargetEpoch), assignment(m.Target), orDash(m.Upgraded))
+			orDash(m.Epoch), formatAssignment(m.Assigned), orDash(g.TargetEpoch), formatAssignment(m.Target), orDash(m.Upgraded))
 	}
 }
 
-// assignment formats partitions as TOPIC:PARTITION,PARTITION;TOPIC:PARTITION.
-func assignment(partitions []cluster.Partition) string {
+// formatAssignment formats partitions as TOPIC:PARTITION,PARTITION;TOPIC:PARTITION.
+func formatAssignment(partitions []cluster.Partition) string {
 	if len(partitions) == 0 {
 		return "-"
 	}
@@ -143,12 +143,12 @@ func (t *groupTool) printOffsets(ctx context.Context, g cluster.Group) error {
 	if err != nil {
 		return err
 	}
-	if !t.active(g, len(rows)) {
+	if !t.shouldPrintTable(g, len(rows)) {
 		return nil
 	}
 	w := struct{ group, topic, id, host int }{max(15, len(g.Name)), 15, 15, 15}
 	for _, r := range rows {
-		m := memberOf(r)
+		m := assignedMember(r)
 		w.topic, w.id, w.host = max(w.topic, len(r.Partition.Topic)), max(w.id, len(m.ID)), max(w.host, len(m.Host))
 	}
 	line := func(group, topic, partition, epoch, at, end, lag, id, host, client string) {
@@ -160,15 +160,16 @@ func (t *groupTool) printOffsets(ctx context.Context, g cluster.Group) error {
 	}
 	line("GROUP", "TOPIC", "PARTITION", "LEADER-EPOCH", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST", "CLIENT-ID")
 	for _, r := range rows {
-		p, m := r.Partition, memberOf(r)
+		p, m := r.Partition, assignedMember(r)
 		line(g.Name, p.Topic, strconv.Itoa(int(p.Partition)), orDash(r.Epoch), orDash(r.Committed), orDash(r.End), orDash(r.Lag), m.ID, m.Host, m.Client)
 	}
 	fmt.Fprintln(t.e.Out)
 	return nil
 }
 
-// memberOf returns the member that a partition is assigned to, or a member with dashes.
-func memberOf(p cluster.Progress) cluster.Member {
+// assignedMember returns the member that a partition is assigned to. For an unassigned partition it
+// returns a placeholder whose fields are "-".
+func assignedMember(p cluster.Progress) cluster.Member {
 	if p.Member == nil {
 		return cluster.Member{ID: "-", Host: "-", Client: "-"}
 	}

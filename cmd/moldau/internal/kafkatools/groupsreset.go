@@ -19,9 +19,9 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-// partitionsOf parses TOPIC and TOPIC:PARTITION[,...]. It calls missing for topics that do
+// resolvePartitionArgs parses TOPIC and TOPIC:PARTITION[,...]. It calls missing for topics that do
 // not exist.
-func (t *groupTool) partitionsOf(ctx context.Context, args []string, missing func(topic string, err error) error) ([]cluster.Partition, error) {
+func (t *groupTool) resolvePartitionArgs(ctx context.Context, args []string, missing func(topic string, err error) error) ([]cluster.Partition, error) {
 	var out []cluster.Partition
 	var whole []string
 	for _, arg := range args {
@@ -81,7 +81,7 @@ func (t *groupTool) reset(ctx context.Context) error {
 		case state != "Empty" && state != "Dead":
 			t.printError("Assignments can only be reset if the group '%s' is inactive, but the current state is %s.", name, state)
 		default:
-			if m.to, err = t.target(ctx, name); err != nil {
+			if m.to, err = t.targetOffsets(ctx, name); err != nil {
 				return err
 			}
 			if t.o.has("execute") && !t.o.has("dry-run") {
@@ -101,7 +101,7 @@ func (t *groupTool) reset(ctx context.Context) error {
 
 // state returns the state of a group. A group that does not exist counts as dead.
 func (t *groupTool) state(ctx context.Context, name string) (string, error) {
-	groups, err := t.groups(ctx, []string{name})
+	groups, err := t.describeGroups(ctx, []string{name})
 	if err != nil {
 		if strings.HasSuffix(exceptionOf(err).class, "GroupIdNotFoundException") {
 			return "Dead", nil
@@ -168,8 +168,8 @@ func (t *groupTool) exportCSV(moves []groupOffsets) error {
 	return w.Error()
 }
 
-// target returns the new offsets of a group.
-func (t *groupTool) target(ctx context.Context, group string) (map[cluster.Partition]int64, error) {
+// targetOffsets returns the offsets that a group should be reset to.
+func (t *groupTool) targetOffsets(ctx context.Context, group string) (map[cluster.Partition]int64, error) {
 	o := t.o
 	committed := kadm.OffsetResponses{}
 	var err error
@@ -187,7 +187,7 @@ func (t *groupTool) target(ctx context.Context, group string) (map[cluster.Parti
 	}
 	switch {
 	case o.has("to-offset"):
-		return t.clampToLog(ctx, same(partitions, o.num("to-offset", 0)))
+		return t.clampToLog(ctx, sameOffsetForAll(partitions, o.num("to-offset", 0)))
 	case o.has("to-earliest"):
 		return t.offsetsAt(ctx, partitions, cluster.Earliest)
 	case o.has("to-latest"):
@@ -207,21 +207,21 @@ func (t *groupTool) target(ctx context.Context, group string) (map[cluster.Parti
 		if err != nil {
 			return nil, err
 		}
-		return t.atTime(ctx, partitions, at)
+		return t.offsetsForTime(ctx, partitions, at)
 	case o.has("by-duration"):
 		ago, err := parseDuration(o.str("by-duration"))
 		if err != nil {
 			return nil, err
 		}
-		return t.atTime(ctx, partitions, time.Now().Add(-ago))
+		return t.offsetsForTime(ctx, partitions, time.Now().Add(-ago))
 	case o.has("from-file"):
-		want, err := t.fromFile(group)
+		want, err := t.readOffsetsFile(group)
 		if err != nil {
 			return nil, err
 		}
 		return t.clampToLog(ctx, want)
 	case o.has("to-current"):
-		return t.current(ctx, partitions, committed)
+		return t.currentOffsets(ctx, partitions, committed)
 	}
 	return nil, t.e.usage(groupOptions, "Option '[reset-offsets]' requires one of the following scenarios: [[%s]]", strings.Join(resetScenarios, "], ["))
 }
@@ -240,7 +240,7 @@ func (t *groupTool) selectedPartitions(ctx context.Context, committed kadm.Offse
 		}
 		return out, nil
 	case t.o.has("topic"):
-		return t.partitionsOf(ctx, t.o.allValues("topic"), func(_ string, err error) error { return err })
+		return t.resolvePartitionArgs(ctx, t.o.allValues("topic"), func(_ string, err error) error { return err })
 	case t.o.has("from-file"):
 		return nil, nil
 	}
@@ -275,7 +275,7 @@ func (t *groupTool) checkPartitions(ctx context.Context, partitions []cluster.Pa
 	return nil
 }
 
-func same(partitions []cluster.Partition, at int64) map[cluster.Partition]int64 {
+func sameOffsetForAll(partitions []cluster.Partition, at int64) map[cluster.Partition]int64 {
 	out := map[cluster.Partition]int64{}
 	for _, p := range partitions {
 		out[p] = at
@@ -295,14 +295,15 @@ func (t *groupTool) offsetsAt(ctx context.Context, partitions []cluster.Partitio
 	}
 	for _, p := range partitions {
 		if found[p].Err != nil {
-			return nil, fromBroker(found[p].Err)
+			return nil, wrapBrokerError(found[p].Err)
 		}
 		out[p] = found[p].At
 	}
 	return out, nil
 }
 
-// clampToLog replaces offsets outside a log by the nearer end of the log.
+// clampToLog limits each offset to the range between the earliest and the latest offset of its
+// partition.
 func (t *groupTool) clampToLog(ctx context.Context, want map[cluster.Partition]int64) (map[cluster.Partition]int64, error) {
 	partitions := sortedPartitions(want)
 	first, err := t.offsetsAt(ctx, partitions, cluster.Earliest)
@@ -316,23 +317,23 @@ func (t *groupTool) clampToLog(ctx context.Context, want map[cluster.Partition]i
 	for _, p := range partitions {
 		switch at := want[p]; {
 		case at > last[p]:
-			t.warnRange("New offset (%d) is higher than latest offset for topic partition %s. Value will be set to %d.", at, p, last[p])
+			t.warnOffsetOutOfRange("New offset (%d) is higher than latest offset for topic partition %s. Value will be set to %d.", at, p, last[p])
 			want[p] = last[p]
 		case at < first[p]:
-			t.warnRange("New offset (%d) is lower than earliest offset for topic partition %s. Value will be set to %d.", at, p, first[p])
+			t.warnOffsetOutOfRange("New offset (%d) is lower than earliest offset for topic partition %s. Value will be set to %d.", at, p, first[p])
 			want[p] = first[p]
 		}
 	}
 	return want, nil
 }
 
-func (t *groupTool) warnRange(format string, args ...any) {
+func (t *groupTool) warnOffsetOutOfRange(format string, args ...any) {
 	t.e.log("WARN", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", fmt.Sprintf(format, args...))
 }
 
-// atTime returns the first offsets that are not older than a time. If a partition has no
-// such record, it returns its end.
-func (t *groupTool) atTime(ctx context.Context, partitions []cluster.Partition, at time.Time) (map[cluster.Partition]int64, error) {
+// offsetsForTime returns, for each partition, the offset of the first record at or after the given
+// time. If there is no such record, it returns the partition's end offset.
+func (t *groupTool) offsetsForTime(ctx context.Context, partitions []cluster.Partition, at time.Time) (map[cluster.Partition]int64, error) {
 	out, err := t.offsetsAt(ctx, partitions, at.UnixMilli())
 	if err != nil {
 		return nil, err
@@ -351,7 +352,7 @@ func (t *groupTool) atTime(ctx context.Context, partitions []cluster.Partition, 
 	return out, nil
 }
 
-func (t *groupTool) current(ctx context.Context, partitions []cluster.Partition, committed kadm.OffsetResponses) (map[cluster.Partition]int64, error) {
+func (t *groupTool) currentOffsets(ctx context.Context, partitions []cluster.Partition, committed kadm.OffsetResponses) (map[cluster.Partition]int64, error) {
 	var without []cluster.Partition
 	out := map[cluster.Partition]int64{}
 	for _, p := range partitions {
@@ -366,8 +367,8 @@ func (t *groupTool) current(ctx context.Context, partitions []cluster.Partition,
 	return out, err
 }
 
-// fromFile reads the new offsets of one group from the file.
-func (t *groupTool) fromFile(group string) (map[cluster.Partition]int64, error) {
+// readOffsetsFile reads the new offsets of one group from the file.
+func (t *groupTool) readOffsetsFile(group string) (map[cluster.Partition]int64, error) {
 	content, err := os.ReadFile(t.o.str("from-file"))
 	if err != nil {
 		return nil, err

@@ -2,15 +2,15 @@
 // kafka-topics, it has the flags, the output and the exit codes of Kafka's kafka-topics,
 // but needs no JVM.
 //
-// There is one file per tool. A tool parses its flags (options.go behaves as joptsimple,
-// subcommands.go as argparse4j), asks the cluster through package cluster, and prints. If
-// Kafka's tool prints a Java stack trace, this one prints its first line (failure.go).
-// Begin with topics.go.
+// There is one file per tool. A tool parses its flags, queries the cluster through package
+// cluster, and prints the result. Flag parsing imitates the Java libraries joptsimple
+// (options.go) and argparse4j (subcommands.go). Where Kafka's tool prints a Java stack trace,
+// only its first line is printed (failure.go). Start reading at topics.go.
 //
-// The module integration runs Kafka's tools and these against the same brokers and compares
-// the output. docs/kafka-tools.md lists what is missing.
+// The tests in the integration module run both Kafka's tools and these tools against the same
+// brokers and compare the output. docs/kafka-tools.md lists the missing features.
 //
-// Not here: moldau's own commands (package cli).
+// Moldau's own commands are in package cli.
 package kafkatools
 
 import (
@@ -25,7 +25,7 @@ import (
 	"time"
 )
 
-// Env connects a tool to its process.
+// Env is the environment of a tool: its standard streams and a function that runs a broker.
 type Env struct {
 	In       io.Reader
 	Out, Err io.Writer

@@ -29,7 +29,7 @@ var electionOptions = []option{
 
 var electionTypes = map[string]kadm.ElectLeadersHow{"PREFERRED": kadm.ElectPreferredReplica, "UNCLEAN": kadm.ElectLiveReplica}
 
-// leaderElection is kafka-leader-election.
+// leaderElection implements kafka-leader-election.
 func leaderElection(ctx context.Context, e *Env, args []string) error {
 	err := runLeaderElection(ctx, e, args)
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
@@ -39,16 +39,16 @@ func leaderElection(ctx context.Context, e *Env, args []string) error {
 }
 
 func runLeaderElection(ctx context.Context, e *Env, args []string) error {
-	o, err := electionArgs(e, args)
+	o, err := parseElectionArgs(e, args)
 	if err != nil {
 		return err
 	}
 	kind := strings.ToUpper(o.str("election-type"))
 	how, ok := electionTypes[kind]
 	if !ok {
-		return exitWithLine(e, "Cannot parse argument '%s' of option election-type", o.str("election-type"))
+		return exitWithMessage(e, "Cannot parse argument '%s' of option election-type", o.str("election-type"))
 	}
-	var partitions kadm.TopicsSet // Nil means all.
+	var partitions kadm.TopicsSet // Nil means all partitions.
 	if o.has("topic") {
 		partitions.Add(o.str("topic"), int32(o.num("partition", 0)))
 	} else if o.has("path-to-json-file") {
@@ -65,11 +65,11 @@ func runLeaderElection(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return err
 	}
-	seeds, err := e.seeds(ctx, o.str("bootstrap-server"))
+	seeds, err := e.parseBootstrapServers(ctx, o.str("bootstrap-server"))
 	if err != nil {
 		return clientNotCreated(noAdminClient)
 	}
-	cl, err := e.connect(ctx, connection{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "electLeaders"})
+	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "electLeaders"})
 	if err != nil {
 		return err
 	}
@@ -81,8 +81,8 @@ func runLeaderElection(ctx context.Context, e *Env, args []string) error {
 	return printElections(e, kind, results)
 }
 
-// electionArgs parses the command line and checks which options may be combined.
-func electionArgs(e *Env, args []string) (*options, error) {
+// parseElectionArgs parses the command line and checks which options may be combined.
+func parseElectionArgs(e *Env, args []string) (*options, error) {
 	o, err := parseOptions(electionOptions, args)
 	if err != nil {
 		return nil, err
@@ -93,13 +93,13 @@ func electionArgs(e *Env, args []string) (*options, error) {
 	}
 	switch missing := slices.DeleteFunc([]string{"bootstrap-server", "election-type"}, o.has); {
 	case len(missing) > 0:
-		return nil, exitWithLine(e, "Missing required option(s): %s", strings.Join(missing, ", "))
-	case o.countOf("topic", "all-topic-partitions", "path-to-json-file") != 1:
-		return nil, exitWithLine(e, "One and only one of the following options is required: topic, all-topic-partitions, path-to-json-file")
+		return nil, exitWithMessage(e, "Missing required option(s): %s", strings.Join(missing, ", "))
+	case o.countPresent("topic", "all-topic-partitions", "path-to-json-file") != 1:
+		return nil, exitWithMessage(e, "One and only one of the following options is required: topic, all-topic-partitions, path-to-json-file")
 	case o.has("topic") && !o.has("partition"):
-		return nil, exitWithLine(e, "Missing required option(s): partition")
+		return nil, exitWithMessage(e, "Missing required option(s): partition")
 	case o.has("partition") && !o.has("topic"):
-		return nil, exitWithLine(e, "Option partition is only allowed if topic is used")
+		return nil, exitWithMessage(e, "Option partition is only allowed if topic is used")
 	}
 	if err := e.checkExclusive(o, "admin.config", "command-config"); err != nil {
 		return nil, err
@@ -111,7 +111,7 @@ func electionArgs(e *Env, args []string) (*options, error) {
 func readElectionPlan(e *Env, file string) (kadm.TopicsSet, error) {
 	content, err := os.ReadFile(file)
 	if err != nil {
-		return nil, exitWithLine(e, "java.io.IOException: Unable to read file %s", file)
+		return nil, exitWithMessage(e, "java.io.IOException: Unable to read file %s", file)
 	}
 	var plan struct {
 		Partitions []struct {
@@ -120,18 +120,18 @@ func readElectionPlan(e *Env, file string) (kadm.TopicsSet, error) {
 		} `json:"partitions"`
 	}
 	if err := json.Unmarshal(content, &plan); err != nil {
-		return nil, exitWithLine(e, "Replica election data is empty")
+		return nil, exitWithMessage(e, "Replica election data is empty")
 	}
 	if plan.Partitions == nil {
-		return nil, exitWithLine(e, `Replica election data is missing "partitions" field`)
+		return nil, exitWithMessage(e, `Replica election data is missing "partitions" field`)
 	}
 	var set kadm.TopicsSet
 	for _, p := range plan.Partitions {
 		if p.Topic == "" || p.Partition == nil {
-			return nil, exitWithLine(e, `%s: each entry needs "topic" and "partition"`, file)
+			return nil, exitWithMessage(e, `%s: each entry needs "topic" and "partition"`, file)
 		}
 		if set.Lookup(p.Topic, *p.Partition) {
-			return nil, exitWithLine(e, "Replica election data contains duplicate partitions: [%s-%d]", p.Topic, *p.Partition)
+			return nil, exitWithMessage(e, "Replica election data contains duplicate partitions: [%s-%d]", p.Topic, *p.Partition)
 		}
 		set.Add(p.Topic, *p.Partition)
 	}
@@ -149,7 +149,7 @@ func printElections(e *Env, kind string, results kadm.ElectLeadersResults) error
 			case known.Code == kerr.ElectionNotNeeded.Code:
 				unchanged = append(unchanged, name)
 			default:
-				failed = append(failed, name+": "+knownFailure(known, r.ErrMessage).String())
+				failed = append(failed, name+": "+exceptionForErrorCode(known, r.ErrMessage).String())
 			}
 		}
 	}
@@ -163,7 +163,7 @@ func printElections(e *Env, kind string, results kadm.ElectLeadersResults) error
 		fmt.Fprintf(e.Out, "Error completing leader election (%s) for partition: %s\n", kind, line)
 	}
 	if len(failed) > 0 {
-		return exitWithLine(e, "%d replica(s) could not be elected", len(failed))
+		return exitWithMessage(e, "%d replica(s) could not be elected", len(failed))
 	}
 	return nil
 }

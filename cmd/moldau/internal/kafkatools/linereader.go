@@ -66,8 +66,8 @@ func newLineReader(p properties) (*lineReader, error) {
 	return r, nil
 }
 
-// record parses a line: optional headers, an optional key, and the value.
-func (r *lineReader) record(line string, number int) (*kgo.Record, error) {
+// parseRecord parses a line: optional headers, an optional key, and the value.
+func (r *lineReader) parseRecord(line string, number int) (*kgo.Record, error) {
 	rest := line
 	cut := func(enabled bool, at, name string) (string, bool, error) {
 		if !enabled {
@@ -91,25 +91,25 @@ func (r *lineReader) record(line string, number int) (*kgo.Record, error) {
 	if err != nil {
 		return nil, err
 	}
-	rec := &kgo.Record{Value: r.bytes(rest)}
+	rec := &kgo.Record{Value: r.bytesOrNull(rest)}
 	if hasKey {
-		rec.Key = r.bytes(key)
+		rec.Key = r.bytesOrNull(key)
 	}
 	if hasHeaders && !(r.hasNullMarker && headers == r.nullMarker) {
-		rec.Headers, err = r.headers(headers, number)
+		rec.Headers, err = r.parseHeaderList(headers, number)
 	}
 	return rec, err
 }
 
-// bytes returns a field, or nil if it is the null marker.
-func (r *lineReader) bytes(field string) []byte {
+// bytesOrNull returns a field, or nil if it is the null marker.
+func (r *lineReader) bytesOrNull(field string) []byte {
 	if r.hasNullMarker && field == r.nullMarker {
 		return nil
 	}
 	return []byte(field)
 }
 
-func (r *lineReader) headers(text string, number int) ([]kgo.RecordHeader, error) {
+func (r *lineReader) parseHeaderList(text string, number int) ([]kgo.RecordHeader, error) {
 	var out []kgo.RecordHeader
 	pairs := r.headersSeparator.Split(text, -1)
 	for len(pairs) > 1 && pairs[len(pairs)-1] == "" {
@@ -125,7 +125,7 @@ func (r *lineReader) headers(text string, number int) ([]kgo.RecordHeader, error
 		case r.hasNullMarker && key == r.nullMarker:
 			return nil, kafkaException("Header keys should not be equal to the null marker '%s' as they can't be null", r.nullMarker)
 		default:
-			out = append(out, kgo.RecordHeader{Key: key, Value: r.bytes(value)})
+			out = append(out, kgo.RecordHeader{Key: key, Value: r.bytesOrNull(value)})
 		}
 	}
 	return out, nil

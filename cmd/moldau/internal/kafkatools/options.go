@@ -17,7 +17,7 @@ const (
 	optional              // --compression-codec, --compression-codec zstd
 )
 
-// kind is what the argument of an option must be.
+// kind is the type of an option's argument.
 type kind int8
 
 const (
@@ -34,7 +34,7 @@ type option struct {
 
 	arity arity
 	kind  kind
-	// commas means that the argument is a list with commas.
+	// commas is true if the argument is a comma-separated list.
 	commas bool
 	help   string
 	// refused is the reason why Moldau does not support the option. Using it is an error.
@@ -59,7 +59,7 @@ var defaultOptions = []option{
 // Options of most tools that connect to a cluster.
 var (
 	bootstrapServer = option{name: "bootstrap-server", arity: argument, help: "Required: bootstrap brokers, HOST:PORT[,...]."}
-	// Before Kafka 4.0 some tools called it --broker-list.
+	// Before Kafka 4.0, some tools used the name --broker-list for --bootstrap-server.
 	bootstrapOrBrokerList = option{name: "bootstrap-server", formerly: "broker-list", arity: argument, help: bootstrapServer.help}
 	adminConfig           = option{name: "command-config", arity: argument, help: "A properties file for the admin client."}
 )
@@ -78,7 +78,7 @@ func parseOptions(known []option, words []string) (*options, error) {
 		var err error
 		switch {
 		case word == "--":
-			return o, o.refusal()
+			return o, o.rejectUnsupported()
 		case strings.HasPrefix(word, "--"):
 			words, err = o.parseLong(word[2:], words)
 		case strings.HasPrefix(word, "-") && word != "-":
@@ -88,7 +88,7 @@ func parseOptions(known []option, words []string) (*options, error) {
 			return nil, err
 		}
 	}
-	return o, o.refusal()
+	return o, o.rejectUnsupported()
 }
 
 func (o *options) find(name string) (option, bool) {
@@ -106,21 +106,22 @@ func (o *options) parseLong(word string, words []string) ([]string, error) {
 	if !ok {
 		return nil, optionError("UnrecognizedOptionException", "%s is not a recognized option", name)
 	}
-	return o.take(opt, value, hasValue, words)
+	return o.consumeOption(opt, value, hasValue, words)
 }
 
-// parseShort parses an option with one dash and returns the words after it. If the name is
-// unknown, joptsimple reads each letter as an option, but no tool has such options.
+// parseShort parses an option with one dash and returns the remaining arguments. If the name
+// is unknown, joptsimple treats each letter as a separate option. No tool has single-letter
+// options, so the error reports the first letter.
 func (o *options) parseShort(word string, words []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word, "=")
 	opt, ok := o.find(name)
 	if !ok {
 		return nil, optionError("UnrecognizedOptionException", "%c is not a recognized option", []rune(word)[0])
 	}
-	return o.take(opt, value, hasValue, words)
+	return o.consumeOption(opt, value, hasValue, words)
 }
 
-func (o *options) take(opt option, value string, hasValue bool, words []string) ([]string, error) {
+func (o *options) consumeOption(opt option, value string, hasValue bool, words []string) ([]string, error) {
 	o.given = append(o.given, opt.name)
 	switch {
 	case opt.arity == flagOnly:
@@ -145,11 +146,11 @@ func (o *options) looksLikeOption(word string) bool {
 	return strings.HasPrefix(word, "-") && word != "-"
 }
 
-// refusal returns an error if the command line has an option that Moldau does not support.
-func (o *options) refusal() error {
+// rejectUnsupported returns an error if the command line has an option that Moldau does not support.
+func (o *options) rejectUnsupported() error {
 	for _, name := range o.given {
 		if opt, _ := o.find(name); opt.refused != "" {
-			return &refusal{name, opt.refused}
+			return &unsupportedOptionError{name, opt.refused}
 		}
 	}
 	return nil
@@ -180,9 +181,9 @@ func (o *options) num(name string, without int64) int64 {
 	return n
 }
 
-// check returns an error if one of the options is repeated, or if its argument should be a
-// number and is not. Kafka's tools notice this when they use an option, so pass the names
-// in that order.
+// check returns an error if one of the named options is repeated, or if a numeric option has a
+// non-numeric argument. Kafka's tools detect these errors when they read an option, so pass
+// the names in the order in which Kafka's tool reads them.
 func (o *options) check(names ...string) error {
 	for _, name := range names {
 		opt, _ := o.find(name)
@@ -205,15 +206,15 @@ func (o *options) check(names ...string) error {
 	return nil
 }
 
-// refusal means that Moldau does not support an option of Kafka's tool.
-type refusal struct{ name, why string }
+// unsupportedOptionError is the error for an option that Kafka's tool has but Moldau does not support.
+type unsupportedOptionError struct{ name, why string }
 
-func (r *refusal) Error() string {
+func (r *unsupportedOptionError) Error() string {
 	return fmt.Sprintf("--%s is not supported by moldau's tools: %s", r.name, r.why)
 }
 
-// usage prints a message and the options, and ends the tool with 1. Kafka's tools exit with
-// 1 for --help, too.
+// usage prints a message and the list of options, and makes the tool exit with code 1. Kafka's
+// tools exit with code 1 even for --help.
 func (e *Env) usage(known []option, format string, args ...any) error {
 	fmt.Fprintf(e.Err, format+"\n", args...)
 	printOptions(e.Err, slices.Concat(defaultOptions, known))
@@ -261,7 +262,7 @@ func (e *Env) helpOrVersion(o *options, words []string, message string) error {
 	return nil
 }
 
-// kafkaVersion is the version of Kafka whose tools are the model for these.
+// kafkaVersion is the Kafka version whose tools this package imitates.
 const kafkaVersion = "4.2.2"
 
 // checkRequired returns an error if one of the options is missing.
@@ -274,8 +275,8 @@ func (e *Env) checkRequired(o *options, names ...string) error {
 	return nil
 }
 
-// countOf returns how many of these options the command line has.
-func (o *options) countOf(names ...string) int {
+// countPresent returns how many of these options the command line has.
+func (o *options) countPresent(names ...string) int {
 	n := 0
 	for _, name := range names {
 		if o.has(name) {
@@ -285,7 +286,8 @@ func (o *options) countOf(names ...string) int {
 	return n
 }
 
-// checkExclusive returns an error if the command line has an option and one of the others.
+// checkExclusive returns an error if the named option is used together with any option in
+// others.
 func (e *Env) checkExclusive(o *options, name string, others ...string) error {
 	if !o.has(name) {
 		return nil

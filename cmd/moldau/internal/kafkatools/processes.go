@@ -10,11 +10,11 @@ import (
 // server is a broker that runs on this machine.
 type server struct {
 	pid      int
-	settings properties // From its server.properties. Empty if that cannot be read.
+	settings properties // From the broker's server.properties; empty if the file is unreadable.
 }
 
-// runningServers returns the brokers among the processes of a Linux proc directory. They run
-// as kafka-server-start or as moldau serve.
+// runningServers scans a Linux proc directory for broker processes, that is, processes started
+// as kafka-server-start or moldau serve.
 func runningServers(proc string) ([]server, error) {
 	entries, err := os.ReadDir(proc)
 	if err != nil {
@@ -31,7 +31,7 @@ func runningServers(proc string) ([]server, error) {
 			continue // The process has ended, or belongs to another user.
 		}
 		args := strings.Split(strings.TrimRight(string(line), "\x00"), "\x00")
-		file, ok := servesOn(args)
+		file, ok := brokerConfigFromArgs(args)
 		if !ok {
 			continue
 		}
@@ -47,8 +47,8 @@ func runningServers(proc string) ([]server, error) {
 	return found, nil
 }
 
-// servesOn reports whether a command line runs a broker, and returns its settings file.
-func servesOn(args []string) (file string, ok bool) {
+// brokerConfigFromArgs reports whether a command line runs a broker, and returns its settings file.
+func brokerConfigFromArgs(args []string) (file string, ok bool) {
 	program := strings.TrimSuffix(filepath.Base(args[0]), ".sh")
 	switch {
 	case program == "kafka-server-start" && len(args) > 1:

@@ -48,45 +48,46 @@ var producerOptions = []option{
 // renamedOption is an option with an old and a new name. Using both is an error.
 type renamedOption struct{ old, now, warning string }
 
-// consoleProducer is kafka-console-producer. Each line of standard input is a record.
+// consoleProducer implements kafka-console-producer. It sends each line of standard input as a
+// record.
 func consoleProducer(ctx context.Context, e *Env, args []string) error {
-	o, err := producerArgs(e, args)
+	o, err := parseProducerArgs(e, args)
 	if err != nil {
 		return err
 	}
 	settings, reader, err := producerSettings(o)
 	var opts []kgo.Opt
 	if err == nil {
-		opts, err = producerClient(settings)
+		opts, err = producerClientOptions(settings)
 	}
 	if err == nil {
-		err = settings.unsupported()
+		err = settings.checkSecurityProtocol()
 	}
 	if err != nil {
-		return e.javaTrace(err)
+		return e.exitWithException(err)
 	}
-	seeds, err := e.seeds(ctx, o.str("bootstrap-server"))
+	seeds, err := e.parseBootstrapServers(ctx, o.str("bootstrap-server"))
 	if err != nil {
-		return e.javaTrace(clientNotCreated(noProducer))
+		return e.exitWithException(clientNotCreated(noProducer))
 	}
 	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(seeds...))...)
 	if err != nil {
-		return e.javaTrace(err)
+		return e.exitWithException(err)
 	}
 	defer cl.Close()
 	p := &lineProducer{e: e, cl: cl, topic: o.str("topic"), sync: o.has("sync"), block: settings.millis("max.block.ms", time.Minute)}
 	err = p.run(ctx, reader)
-	// After an error, too, send the records that were read before it. Kafka's producer does
-	// so when the process ends.
+	// Flush even after an error, so that the records already read are sent. Kafka's producer
+	// does the same when the process exits.
 	_ = cl.Flush(ctx)
 	if err != nil {
-		return e.javaTrace(err)
+		return e.exitWithException(err)
 	}
 	return nil
 }
 
-// javaTrace prints an exception that ends the program.
-func (e *Env) javaTrace(err error) error {
+// exitWithException prints an exception that ends the program.
+func (e *Env) exitWithException(err error) error {
 	if _, ok := errors.AsType[*exitError](err); ok {
 		return err
 	}
@@ -99,7 +100,7 @@ func (e *Env) javaTrace(err error) error {
 	return &exitError{1}
 }
 
-func producerArgs(e *Env, args []string) (*options, error) {
+func parseProducerArgs(e *Env, args []string) (*options, error) {
 	o, err := parseOptions(producerOptions, args)
 	if err != nil {
 		return nil, e.usage(producerOptions, "%s", err)
@@ -121,19 +122,20 @@ func producerArgs(e *Env, args []string) (*options, error) {
 		}
 	}
 	for _, r := range []renamedOption{names[1], names[0], names[2]} {
-		o.rename(e, r)
+		o.applyDeprecatedAlias(e, r)
 	}
 	if o.has("max-partition-memory-bytes") {
 		fmt.Fprintln(e.Out, "Warning: --max-partition-memory-bytes is deprecated and will be removed in Apache Kafka 5.0. Use --batch-size instead.")
 	}
 	if reader := o.str("line-reader"); reader != "" && reader != "org.apache.kafka.tools.LineMessageReader" {
-		return nil, exitWithLine(e, "--line-reader %s is not supported by moldau's tools: only Kafka's LineMessageReader, which is the default", reader)
+		return nil, exitWithMessage(e, "--line-reader %s is not supported by moldau's tools: only Kafka's LineMessageReader, which is the default", reader)
 	}
-	return o, e.validServers(o)
+	return o, e.validateBootstrapServers(o)
 }
 
-// rename moves the arguments of the old name to the new one, and prints a warning.
-func (o *options) rename(e *Env, r renamedOption) {
+// applyDeprecatedAlias copies the arguments of a deprecated option to the option that replaces it, and
+// prints a warning.
+func (o *options) applyDeprecatedAlias(e *Env, r renamedOption) {
 	if !o.has(r.old) {
 		return
 	}
@@ -142,8 +144,8 @@ func (o *options) rename(e *Env, r renamedOption) {
 	o.given = append(o.given, r.now)
 }
 
-// validServers checks the format of --bootstrap-server.
-func (e *Env) validServers(o *options) error {
+// validateBootstrapServers checks the format of --bootstrap-server.
+func (e *Env) validateBootstrapServers(o *options) error {
 	servers := o.str("bootstrap-server")
 	if strings.TrimSpace(servers) == "" {
 		return e.usage(o.known[len(defaultOptions):], "Error while validating the bootstrap address\n")
@@ -165,7 +167,7 @@ func producerSettings(o *options) (properties, *lineReader, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	reader, err := newLineReader(file.with(o.allValues("reader-property")))
+	reader, err := newLineReader(file.withOverrides(o.allValues("reader-property")))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -173,7 +175,7 @@ func producerSettings(o *options) (properties, *lineReader, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	settings = settings.with(o.allValues("command-property"))
+	settings = settings.withOverrides(o.allValues("command-property"))
 	settings["compression.type"] = "none"
 	if o.has("compression-codec") {
 		settings["compression.type"] = o.str("compression-codec")
@@ -181,7 +183,7 @@ func producerSettings(o *options) (properties, *lineReader, error) {
 			settings["compression.type"] = "gzip"
 		}
 	}
-	for _, m := range [][3]string{ // Setting, option, default.
+	for _, m := range [][3]string{ // Each entry is {setting name, option name, default value}.
 		{"linger.ms", "timeout", "1000"},
 		{"acks", "request-required-acks", "-1"},
 		{"request.timeout.ms", "request-timeout-ms", "1500"},
@@ -206,8 +208,8 @@ func producerSettings(o *options) (properties, *lineReader, error) {
 	return settings, reader, nil
 }
 
-// producerClient returns the options of the client for the settings.
-func producerClient(s properties) ([]kgo.Opt, error) {
+// producerClientOptions converts the producer settings to franz-go client options.
+func producerClientOptions(s properties) ([]kgo.Opt, error) {
 	invalid := func(name, words string) error {
 		return &failure{
 			"org.apache.kafka.common.config.ConfigException",
@@ -224,7 +226,7 @@ func producerClient(s properties) ([]kgo.Opt, error) {
 	}
 	opts := []kgo.Opt{
 		kgo.ProducerBatchCompression(codec), kgo.AllowAutoTopicCreation(), kgo.ClientID(id), kgo.MaxBufferedRecords(100_000),
-		// A person may type the lines, so send each at once.
+		// The input may be typed interactively, so send each line immediately.
 		kgo.ProducerLinger(0), kgo.UnknownTopicRetries(20), kgo.RecordDeliveryTimeout(s.millis("delivery.timeout.ms", 2*time.Minute)),
 		kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)),
 	}
@@ -265,7 +267,7 @@ func (p *lineProducer) run(ctx context.Context, reader *lineReader) error {
 			return err
 		}
 		line = bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))
-		record, err := reader.record(string(line), number)
+		record, err := reader.parseRecord(string(line), number)
 		if err != nil {
 			return err
 		}
@@ -285,7 +287,7 @@ func (p *lineProducer) send(ctx context.Context, r *kgo.Record) error {
 		defer cancel()
 		err := p.cl.ProduceSync(limited, r).FirstErr()
 		if err != nil {
-			return p.failure(err)
+			return p.deliveryException(err)
 		}
 		return nil
 	}
@@ -298,13 +300,13 @@ func (p *lineProducer) send(ctx context.Context, r *kgo.Record) error {
 		defer p.mu.Unlock()
 		p.e.log("ERROR", callbackLogger, fmt.Sprintf("Error when sending message to topic %s with key: %s, value: %s with error:",
 			r.Topic, byteCount(r.Key), byteCount(r.Value)))
-		fmt.Fprintln(p.e.Err, p.failure(err).String())
+		fmt.Fprintln(p.e.Err, p.deliveryException(err).String())
 	})
 	return nil
 }
 
-// failure returns the exception for a record that was not delivered.
-func (p *lineProducer) failure(err error) *failure {
+// deliveryException returns the exception for a record that was not delivered.
+func (p *lineProducer) deliveryException(err error) *failure {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kgo.ErrRecordTimeout) {
 		return &failure{
 			errorsPackage + "TimeoutException",

@@ -35,7 +35,7 @@ var quorumCommand = &command{
 	},
 }
 
-// metadataQuorum is kafka-metadata-quorum.
+// metadataQuorum implements kafka-metadata-quorum.
 func metadataQuorum(ctx context.Context, e *Env, args []string) error {
 	p, err := quorumCommand.parse(e, args)
 	if err == nil {
@@ -44,8 +44,8 @@ func metadataQuorum(ctx context.Context, e *Env, args []string) error {
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	if r, ok := errors.AsType[*refusal](err); ok {
-		return exitWithRefusal(e, r)
+	if r, ok := errors.AsType[*unsupportedOptionError](err); ok {
+		return exitIfUnsupportedOption(e, r)
 	}
 	return e.exitWithError(err)
 }
@@ -53,25 +53,25 @@ func metadataQuorum(ctx context.Context, e *Env, args []string) error {
 func describeQuorum(ctx context.Context, e *Env, p *parsedArgs) error {
 	settings, err := loadProperties(p.str("--command-config"))
 	if err != nil {
-		return exitWithLine(e, "Properties file %s does not exist.", p.str("--command-config"))
+		return exitWithMessage(e, "Properties file %s does not exist.", p.str("--command-config"))
 	}
-	seeds, err := e.seeds(ctx, p.str("--bootstrap-server"))
+	seeds, err := e.parseBootstrapServers(ctx, p.str("--bootstrap-server"))
 	if err != nil {
 		return clientNotCreated(noAdminClient)
 	}
 	switch {
 	case p.has("--status") && p.has("--replication"):
-		return exitWithLine(e, "Only one of --status or --replication should be specified with describe sub-command")
+		return exitWithMessage(e, "Only one of --status or --replication should be specified with describe sub-command")
 	case !p.has("--status") && !p.has("--replication"):
-		return exitWithLine(e, "One of --status or --replication must be specified with describe sub-command")
+		return exitWithMessage(e, "One of --status or --replication must be specified with describe sub-command")
 	case p.has("--status") && p.has("--human-readable"):
-		return exitWithLine(e, "The option --human-readable is only supported along with --replication")
+		return exitWithMessage(e, "The option --human-readable is only supported along with --replication")
 	}
 	call := "describeMetadataQuorum"
 	if p.has("--status") {
 		call = "describeCluster"
 	}
-	cl, err := e.connect(ctx, connection{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
+	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
 	if err != nil {
 		return &failure{"java.util.concurrent.ExecutionException", exceptionOf(err).String()}
 	}
@@ -93,7 +93,7 @@ func describeQuorum(ctx context.Context, e *Env, p *parsedArgs) error {
 }
 
 func printQuorumStatus(w io.Writer, clusterID string, q *kmsg.DescribeQuorumResponseTopicPartition, nodes []kmsg.DescribeQuorumResponseNode) {
-	leader := replicaOf(q, q.LeaderID)
+	leader := findVoterState(q, q.LeaderID)
 	slowest := leader
 	for _, v := range q.CurrentVoters {
 		if v.LogEndOffset < slowest.LogEndOffset {
@@ -114,8 +114,8 @@ func printQuorumStatus(w io.Writer, clusterID string, q *kmsg.DescribeQuorumResp
 		{"HighWatermark", q.HighWatermark},
 		{"MaxFollowerLag", leader.LogEndOffset - slowest.LogEndOffset},
 		{"MaxFollowerLagTimeMs", behind},
-		{"CurrentVoters", replicaList(q.CurrentVoters, nodes)},
-		{"CurrentObservers", replicaList(q.Observers, nodes)},
+		{"CurrentVoters", formatReplicas(q.CurrentVoters, nodes)},
+		{"CurrentObservers", formatReplicas(q.Observers, nodes)},
 	} {
 		fmt.Fprintf(w, "%-23s %v\n", fmt.Sprint(line[0], ":"), line[1])
 	}
@@ -124,7 +124,7 @@ func printQuorumStatus(w io.Writer, clusterID string, q *kmsg.DescribeQuorumResp
 // replica is the state of a node in the metadata quorum.
 type replica = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
 
-func replicaOf(q *kmsg.DescribeQuorumResponseTopicPartition, id int32) replica {
+func findVoterState(q *kmsg.DescribeQuorumResponseTopicPartition, id int32) replica {
 	for _, v := range q.CurrentVoters {
 		if v.ReplicaID == id {
 			return v
@@ -133,8 +133,8 @@ func replicaOf(q *kmsg.DescribeQuorumResponseTopicPartition, id int32) replica {
 	return replica{ReplicaID: id, LastFetchTimestamp: -1, LastCaughtUpTimestamp: -1}
 }
 
-// replicaList formats nodes as this tool does.
-func replicaList(replicas []replica, nodes []kmsg.DescribeQuorumResponseNode) string {
+// formatReplicas formats a list of quorum replicas as kafka-metadata-quorum does.
+func formatReplicas(replicas []replica, nodes []kmsg.DescribeQuorumResponseNode) string {
 	out := make([]string, len(replicas))
 	for i, r := range replicas {
 		text := fmt.Sprintf(`{"id": %d`, r.ReplicaID)
@@ -159,7 +159,7 @@ func replicaList(replicas []replica, nodes []kmsg.DescribeQuorumResponseNode) st
 }
 
 func printReplication(w io.Writer, q *kmsg.DescribeQuorumResponseTopicPartition, human bool) {
-	leader := replicaOf(q, q.LeaderID)
+	leader := findVoterState(q, q.LeaderID)
 	rows := [][]string{{"NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status"}}
 	add := func(r replica, status string) {
 		when := func(ms int64) string {

@@ -13,8 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 )
 
-// netcat is nc. It only supports the check whether a port is open, nc -z HOST PORT, for
-// health checks.
+// netcat implements a minimal nc for health checks. It supports only "nc -z HOST PORT", which
+// tests whether a port is open.
 func netcat(ctx context.Context, e *Env, args []string) error {
 	var rest []string
 	zero, verbose := false, false
@@ -40,13 +40,13 @@ func netcat(ctx context.Context, e *Env, args []string) error {
 				}
 				seconds, err := strconv.Atoi(value)
 				if err != nil {
-					return exitWithLine(e, "nc: -%c %q is not a number of seconds", letter, value)
+					return exitWithMessage(e, "nc: -%c %q is not a number of seconds", letter, value)
 				}
 				if letter == 'w' && seconds > 0 {
 					wait = time.Duration(seconds) * time.Second
 				}
 			default:
-				return exitWithLine(e, "nc: -%c is not supported: moldau's nc only looks whether a port is open, nc -z [-v] [-w SECONDS] HOST PORT", letter)
+				return exitWithMessage(e, "nc: -%c is not supported: moldau's nc only looks whether a port is open, nc -z [-v] [-w SECONDS] HOST PORT", letter)
 			}
 			if strings.ContainsRune("wqi", letter) {
 				break
@@ -54,7 +54,7 @@ func netcat(ctx context.Context, e *Env, args []string) error {
 		}
 	}
 	if !zero || len(rest) != 2 {
-		return exitWithLine(e, "nc: moldau's nc only looks whether a port is open: nc -z [-v] [-w SECONDS] HOST PORT")
+		return exitWithMessage(e, "nc: moldau's nc only looks whether a port is open: nc -z [-v] [-w SECONDS] HOST PORT")
 	}
 	conn, err := (&net.Dialer{Timeout: wait}).DialContext(ctx, "tcp", net.JoinHostPort(rest[0], rest[1]))
 	if err != nil {
@@ -74,12 +74,13 @@ func netcat(ctx context.Context, e *Env, args []string) error {
 // BROKERS SECONDS.
 func cub(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 || args[0] != "kafka-ready" {
-		return exitWithLine(e, "cub: moldau knows only cub kafka-ready [-b HOST:PORT] [-c FILE] BROKERS SECONDS")
+		return exitWithMessage(e, "cub: moldau knows only cub kafka-ready [-b HOST:PORT] [-c FILE] BROKERS SECONDS")
 	}
 	return kafkaReady(ctx, e, "cub", args[1:])
 }
 
-// kafkaReady waits for a number of brokers, for a limited number of seconds.
+// kafkaReady waits until the requested number of brokers is available or the timeout, given in
+// seconds, expires.
 func kafkaReady(ctx context.Context, e *Env, tool string, args []string) error {
 	servers, file := os.Getenv("KAFKA_BOOTSTRAP_SERVERS"), ""
 	var rest []string
@@ -99,22 +100,22 @@ func kafkaReady(ctx context.Context, e *Env, tool string, args []string) error {
 			file = take()
 		case "-s", "--security", "--security-protocol":
 			if p := take(); p != "PLAINTEXT" {
-				return exitWithLine(e, "%s: security protocol %s is not supported by moldau's tools: use PLAINTEXT", tool, p)
+				return exitWithMessage(e, "%s: security protocol %s is not supported by moldau's tools: use PLAINTEXT", tool, p)
 			}
 		default:
 			if strings.HasPrefix(name, "-") {
-				return exitWithLine(e, "%s kafka-ready: %s is not supported by moldau's tools", tool, name)
+				return exitWithMessage(e, "%s kafka-ready: %s is not supported by moldau's tools", tool, name)
 			}
 			rest = append(rest, args[i])
 		}
 	}
 	if servers == "" || len(rest) != 2 {
-		return exitWithLine(e, "%s kafka-ready needs the number of brokers, the seconds to wait, and -b HOST:PORT", tool)
+		return exitWithMessage(e, "%s kafka-ready needs the number of brokers, the seconds to wait, and -b HOST:PORT", tool)
 	}
 	brokers, err1 := strconv.Atoi(rest[0])
 	seconds, err2 := strconv.Atoi(rest[1])
 	if err1 != nil || err2 != nil {
-		return exitWithLine(e, "%s kafka-ready: %s brokers and %s seconds must be numbers", tool, rest[0], rest[1])
+		return exitWithMessage(e, "%s kafka-ready: %s brokers and %s seconds must be numbers", tool, rest[0], rest[1])
 	}
 	settings, err := loadProperties(file)
 	if err != nil {
@@ -127,10 +128,10 @@ func awaitBrokers(ctx context.Context, e *Env, servers string, settings properti
 	settings["default.api.timeout.ms"] = strconv.FormatInt(wait.Milliseconds(), 10)
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	seeds, err := e.seeds(ctx, servers)
+	seeds, err := e.parseBootstrapServers(ctx, servers)
 	var cl *cluster.Client
 	if err == nil {
-		cl, err = e.connect(ctx, connection{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listNodes"})
+		cl, err = e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listNodes"})
 	}
 	if err != nil {
 		fmt.Fprintf(e.Err, "Kafka is not ready at %s: %v\n", servers, err)
@@ -153,11 +154,11 @@ func awaitBrokers(ctx context.Context, e *Env, servers string, settings properti
 	}
 }
 
-// ub is Confluent's newer tool for containers. It supports what the start scripts of the
-// images use, except templates.
+// ub implements ub, Confluent's newer tool for containers. It supports the commands that the
+// startup scripts of Confluent's images use, except template rendering.
 func ub(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 {
-		return exitWithLine(e, "ub: name a command: kafka-ready, ensure, ensure-atleast-one, path or listeners")
+		return exitWithMessage(e, "ub: name a command: kafka-ready, ensure, ensure-atleast-one, path or listeners")
 	}
 	rest := args[1:]
 	switch args[0] {
@@ -166,7 +167,7 @@ func ub(ctx context.Context, e *Env, args []string) error {
 	case "ensure":
 		for _, name := range rest {
 			if _, ok := os.LookupEnv(name); !ok {
-				return exitWithLine(e, "environment variable %q is not set", name)
+				return exitWithMessage(e, "environment variable %q is not set", name)
 			}
 		}
 		return nil
@@ -176,24 +177,24 @@ func ub(ctx context.Context, e *Env, args []string) error {
 				return nil
 			}
 		}
-		return exitWithLine(e, "none of the environment variables %s is set", strings.Join(rest, ", "))
+		return exitWithMessage(e, "none of the environment variables %s is set", strings.Join(rest, ", "))
 	case "path":
 		return checkPath(e, rest)
 	case "listeners":
 		if len(rest) != 1 || rest[0] == "" {
-			return exitWithLine(e, "ub listeners needs the advertised listeners")
+			return exitWithMessage(e, "ub listeners needs the advertised listeners")
 		}
 		fmt.Fprintln(e.Out, environment.EveryInterface(rest[0]))
 		return nil
 	}
-	return exitWithLine(e, "ub: %s is not supported by moldau's tools", args[0])
+	return exitWithMessage(e, "ub: %s is not supported by moldau's tools", args[0])
 }
 
 // checkPath checks a path: whether it exists, or whether this process may read, write or
 // execute it.
 func checkPath(e *Env, args []string) error {
 	if len(args) != 2 {
-		return exitWithLine(e, "ub path needs a path and one of existence, readable, writable, executable")
+		return exitWithMessage(e, "ub path needs a path and one of existence, readable, writable, executable")
 	}
 	path, way := args[0], args[1]
 	st, err := os.Stat(path)
@@ -206,22 +207,22 @@ func checkPath(e *Env, args []string) error {
 				err = f.Close()
 			}
 		case "writable":
-			err = writable(path, st)
+			err = checkWritable(path, st)
 		case "executable":
 			if st.Mode()&0o111 == 0 {
 				err = os.ErrPermission
 			}
 		default:
-			return exitWithLine(e, "ub path: %q is none of existence, readable, writable, executable", way)
+			return exitWithMessage(e, "ub path: %q is none of existence, readable, writable, executable", way)
 		}
 	}
 	if err != nil {
-		return exitWithLine(e, "path %s fails the check %q: %v", path, way, err)
+		return exitWithMessage(e, "path %s fails the check %q: %v", path, way, err)
 	}
 	return nil
 }
 
-func writable(path string, st os.FileInfo) error {
+func checkWritable(path string, st os.FileInfo) error {
 	if st.IsDir() {
 		f, err := os.CreateTemp(path, ".writable-*")
 		if err != nil {

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// toolClasses are the Java classes of Kafka's tools, without their packages: Kafka has
-// moved most of them between kafka.admin, kafka.tools and org.apache.kafka.tools.
+// toolClasses maps Java class names to tool names. The package is omitted because Kafka has
+// moved most of these classes between kafka.admin, kafka.tools and org.apache.kafka.tools.
 var toolClasses = map[string]string{
 	"BrokerApiVersionsCommand": "kafka-broker-api-versions",
 	"ClusterTool":              "kafka-cluster",
@@ -24,7 +24,7 @@ var toolClasses = map[string]string{
 	"TopicCommand":             "kafka-topics",
 }
 
-// The map of tools cannot name runClass, which reads it.
+// runClass reads the tools map, so it is registered in init to avoid an initialization cycle.
 func init() { tools["kafka-run-class"] = runClass }
 
 // runClass is kafka-run-class: it runs the tool that a Java class belongs to.
@@ -36,9 +36,9 @@ func runClass(ctx context.Context, e *Env, args []string) error {
 			daemon = true
 		case args[0] == "-name" && len(args) > 1:
 			output, args = args[1]+".out", args[1:]
-		case args[0] == "-loggc", strings.HasPrefix(args[0], "-D"), strings.HasPrefix(args[0], "-X"): // For the JVM.
+		case args[0] == "-loggc", strings.HasPrefix(args[0], "-D"), strings.HasPrefix(args[0], "-X"): // JVM options are ignored.
 		default:
-			return exitWithLine(e, "kafka-run-class: %s is not supported by moldau's tools", args[0])
+			return exitWithMessage(e, "kafka-run-class: %s is not supported by moldau's tools", args[0])
 		}
 		args = args[1:]
 	}
@@ -49,7 +49,7 @@ func runClass(ctx context.Context, e *Env, args []string) error {
 	class := args[0]
 	name, known := toolClasses[class[strings.LastIndex(class, ".")+1:]]
 	if !known || !strings.HasPrefix(class, "kafka.") && !strings.HasPrefix(class, "org.apache.kafka.") {
-		return exitWithLine(e, "Error: Could not find or load main class %s\nmoldau has no Java classes; its kafka-run-class knows those of the tools that it has: moldau tool --help", class)
+		return exitWithMessage(e, "Error: Could not find or load main class %s\nmoldau has no Java classes; its kafka-run-class knows those of the tools that it has: moldau tool --help", class)
 	}
 	if daemon {
 		return startDaemon(name, output, args[1:])

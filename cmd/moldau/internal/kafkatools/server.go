@@ -41,13 +41,13 @@ func serverStart(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return e.exitWithError(err)
 	}
-	overrides := properties{}.with(o.allValues("override"))
-	merged := settings.with(o.allValues("override"))
+	overrides := properties{}.withOverrides(o.allValues("override"))
+	merged := settings.withOverrides(o.allValues("override"))
 	if merged["log.dirs"] == "" && merged["log.dir"] == "" {
 		overrides["log.dir"] = "/tmp/kafka-logs" // Kafka's default. moldau serve has another.
 	}
 	if err := e.Serve(ctx, args[0], overrides); err != nil {
-		return exitWithLine(e, "moldau: %v", err)
+		return exitWithMessage(e, "moldau: %v", err)
 	}
 	return nil
 }
@@ -66,8 +66,8 @@ func nonOptions(words []string) []string {
 	return out
 }
 
-// startDaemon starts a tool as a background process. Its output goes to a file in LOG_DIR,
-// or else in the folder logs next to that of the program, as in Kafka's scripts.
+// startDaemon starts a tool as a background process. As in Kafka's scripts, the output goes to
+// a file in LOG_DIR, which defaults to ../logs relative to the program's directory.
 func startDaemon(tool, output string, args []string) error {
 	dir := os.Getenv("LOG_DIR")
 	if dir == "" {
@@ -85,7 +85,8 @@ func startDaemon(tool, output string, args []string) error {
 	if err != nil {
 		return err
 	}
-	// The child inherits ignored signals, so it survives the end of the terminal.
+	// Ignore SIGHUP. The child process inherits this setting, so it keeps running when the
+	// terminal closes.
 	signal.Ignore(syscall.SIGHUP)
 	cmd := exec.Command(self, append([]string{"tool", tool}, args...)...)
 	cmd.Stdout, cmd.Stderr = out, out
@@ -104,7 +105,7 @@ func serverStop(_ context.Context, e *Env, args []string) error {
 		case "--process-role":
 			role = value
 		default:
-			return exitWithLine(e, "kafka-server-stop: unknown option %s; use --node-id=ID or --process-role=ROLE", arg)
+			return exitWithMessage(e, "kafka-server-stop: unknown option %s; use --node-id=ID or --process-role=ROLE", arg)
 		}
 	}
 	if nodeID != "" && role != "" {
@@ -112,7 +113,7 @@ func serverStop(_ context.Context, e *Env, args []string) error {
 	}
 	servers, err := runningServers("/proc")
 	if err != nil {
-		return exitWithLine(e, "kafka-server-stop needs /proc, which this system lacks: %v; end the process by its id", err)
+		return exitWithMessage(e, "kafka-server-stop needs /proc, which this system lacks: %v; end the process by its id", err)
 	}
 	if len(servers) == 0 {
 		fmt.Fprintln(e.Out, "No kafka server to stop")

@@ -42,11 +42,11 @@ var storageCommand = &command{prog: "kafka-storage", help: "Show or format the d
 	{prog: "kafka-storage random-uuid", help: "Print a random id."},
 }}
 
-// storage is kafka-storage.
+// storage implements kafka-storage.
 func storage(_ context.Context, e *Env, args []string) error {
 	p, err := storageCommand.parse(e, args)
 	if err != nil {
-		return exitWithRefusal(e, err)
+		return exitIfUnsupportedOption(e, err)
 	}
 	if p.command == "random-uuid" {
 		fmt.Fprintln(e.Out, randomID())
@@ -66,9 +66,10 @@ func storage(_ context.Context, e *Env, args []string) error {
 	return storageFormat(e, p, settings, dirs)
 }
 
-// exitWithRefusal prints a refusal and ends the tool.
-func exitWithRefusal(e *Env, err error) error {
-	if r, ok := errors.AsType[*refusal](err); ok {
+// exitIfUnsupportedOption prints an unsupported-option error and makes the tool exit with code 1. It
+// returns other errors unchanged.
+func exitIfUnsupportedOption(e *Env, err error) error {
+	if r, ok := errors.AsType[*unsupportedOptionError](err); ok {
 		fmt.Fprintln(e.Err, r.Error())
 		return &exitError{1}
 	}
@@ -187,27 +188,27 @@ func printParagraph(e *Env, one, several string, lines []string) {
 	fmt.Fprintln(e.Out)
 }
 
-// exitWithLine prints one line on standard error and ends the tool with 1.
-func exitWithLine(e *Env, format string, args ...any) error {
+// exitWithMessage prints one line to standard error and makes the tool exit with code 1.
+func exitWithMessage(e *Env, format string, args ...any) error {
 	fmt.Fprintf(e.Err, format+"\n", args...)
 	return &exitError{1}
 }
 
 func storageFormat(e *Env, p *parsedArgs, settings properties, dirs []string) error {
 	if v := p.str("--release-version"); v != "" && v != releaseVersion {
-		return exitWithLine(e, "--release-version %s is not supported by moldau's tools: this release formats with %s", v, releaseVersion)
+		return exitWithMessage(e, "--release-version %s is not supported by moldau's tools: this release formats with %s", v, releaseVersion)
 	}
 	first := broker.FirstVoters{Standalone: p.has("--standalone"), List: p.str("--initial-controllers")}
 	founds, joins := first != broker.FirstVoters{}, p.has("--no-initial-controllers")
 	if founds && joins {
-		return exitWithLine(e, "--no-initial-controllers is not allowed with --standalone or --initial-controllers")
+		return exitWithMessage(e, "--no-initial-controllers is not allowed with --standalone or --initial-controllers")
 	}
 	if founds && settings["controller.quorum.voters"] != "" {
-		return exitWithLine(e, "You cannot specify controller.quorum.voters and format the node with --initial-controllers or --standalone. "+
+		return exitWithMessage(e, "You cannot specify controller.quorum.voters and format the node with --initial-controllers or --standalone. "+
 			"If you want to use dynamic quorum, please remove controller.quorum.voters and specify controller.quorum.bootstrap.servers instead.")
 	}
 	if !founds && !joins && strings.Contains(settings["process.roles"], "controller") && settings["controller.quorum.voters"] == "" {
-		return exitWithLine(e, "Because controller.quorum.voters is not set on this controller, you must specify one of the following: "+
+		return exitWithMessage(e, "Because controller.quorum.voters is not set on this controller, you must specify one of the following: "+
 			"--standalone, --initial-controllers, or --no-initial-controllers.")
 	}
 	id := p.str("--cluster-id")
@@ -226,7 +227,7 @@ func storageFormat(e *Env, p *parsedArgs, settings properties, dirs []string) er
 				filepath.Join(dir, "meta.properties"), id, meta["cluster.id"])}
 		}
 		if !p.has("--ignore-formatted") {
-			return exitWithLine(e, "Log directory %s is already formatted. Use --ignore-formatted to ignore this directory and format the others.", dir)
+			return exitWithMessage(e, "Log directory %s is already formatted. Use --ignore-formatted to ignore this directory and format the others.", dir)
 		}
 	}
 	if unformatted == 0 {
@@ -235,7 +236,7 @@ func storageFormat(e *Env, p *parsedArgs, settings properties, dirs []string) er
 	}
 	levels, err := broker.Format(broker.Config{Settings: settings, ClusterID: id}, first)
 	if err != nil {
-		return exitWithLine(e, "%v", err)
+		return exitWithMessage(e, "%v", err)
 	}
 	var records []string
 	for _, l := range levels {
@@ -247,7 +248,8 @@ func storageFormat(e *Env, p *parsedArgs, settings properties, dirs []string) er
 	return nil
 }
 
-// directoryKind returns Kafka's name for the directory of a node.
+// directoryKind returns the phrase that Kafka uses to describe a node's data directory, such
+// as "dynamic metadata voter directory".
 func directoryKind(first broker.FirstVoters, node string) string {
 	listed := slices.ContainsFunc(config.SplitList(first.List), func(voter string) bool { return strings.HasPrefix(voter, node+"@") })
 	switch {

@@ -7,13 +7,14 @@ import (
 	"strings"
 )
 
-// param is an argument of a tool that uses argparse4j.
+// param describes a command-line argument of a Kafka tool that uses the Java library
+// argparse4j.
 type param struct {
 	long, short string // With dashes. short may be empty.
 	flag        bool   // Takes no value.
 	required    bool
 	help        string
-	refused     string // As in type option.
+	refused     string // If not empty, the reason why Moldau does not support this argument.
 }
 
 // command is a tool that uses argparse4j, or a subcommand of one. Names of arguments may be
@@ -43,7 +44,8 @@ func (p *parsedArgs) str(long string) string {
 	return ""
 }
 
-// parse parses a command line. It prints errors and --help itself, and both end the tool.
+// parse parses a command line. For an invalid command line or --help, it prints the message
+// itself and returns an error that makes the tool exit.
 func (c *command) parse(e *Env, words []string) (*parsedArgs, error) {
 	p := &parsedArgs{values: map[string][]string{}}
 	return p, c.parseInto(e, p, words)
@@ -63,13 +65,13 @@ func (c *command) parseInto(e *Env, p *parsedArgs, words []string) error {
 			}
 			i := slices.IndexFunc(c.subs, func(s *command) bool { return s.name() == word })
 			if i < 0 {
-				return c.usageError(e, "invalid choice: '%s' (choose from %s)", word, "'"+strings.Join(c.subNames(), "', '")+"'")
+				return c.usageError(e, "invalid choice: '%s' (choose from %s)", word, "'"+strings.Join(c.subcommandNames(), "', '")+"'")
 			}
-			if err := c.checkComplete(e, p); err != nil {
+			if err := c.checkRequiredArgs(e, p); err != nil {
 				return err
 			}
 			if why := c.subs[i].refused; why != "" {
-				return exitWithLine(e, "%s is not supported by moldau's tools: %s", c.subs[i].prog, why)
+				return exitWithMessage(e, "%s is not supported by moldau's tools: %s", c.subs[i].prog, why)
 			}
 			p.command = word
 			return c.subs[i].parseInto(e, p, words)
@@ -79,7 +81,7 @@ func (c *command) parseInto(e *Env, p *parsedArgs, words []string) error {
 			return err
 		}
 	}
-	if err := c.checkComplete(e, p); err != nil {
+	if err := c.checkRequiredArgs(e, p); err != nil {
 		return err
 	}
 	if len(c.subs) > 0 {
@@ -93,9 +95,9 @@ func (c *command) parseArgument(e *Env, p *parsedArgs, word string, words []stri
 	name, value, hasValue := strings.Cut(word, "=")
 	fits := c.matchingParams(name)
 	if len(fits) == 0 && !strings.HasPrefix(word, "--") && len(word) > 2 {
-		if fits = c.matchingParams(word[:2]); len(fits) > 0 { // -tVALUE
+		if fits = c.matchingParams(word[:2]); len(fits) > 0 { // A short option with an attached value, such as -tVALUE.
 			value, hasValue = strings.TrimPrefix(word[2:], "="), true
-			if fits[0].flag { // -gs
+			if fits[0].flag { // Combined short flags, such as -gs.
 				value, hasValue, words = "", false, append([]string{"-" + word[2:]}, words...)
 			}
 		}
@@ -109,7 +111,7 @@ func (c *command) parseArgument(e *Env, p *parsedArgs, word string, words []stri
 	it := fits[0]
 	switch {
 	case it.refused != "":
-		return nil, &refusal{strings.TrimPrefix(it.long, "--"), it.refused}
+		return nil, &unsupportedOptionError{strings.TrimPrefix(it.long, "--"), it.refused}
 	case it.flag:
 		p.values[it.long] = nil
 		return words, nil
@@ -123,7 +125,7 @@ func (c *command) parseArgument(e *Env, p *parsedArgs, word string, words []stri
 	return words, nil
 }
 
-// matchingParams returns the arguments that a shortened name may mean.
+// matchingParams returns the parameters that match name, which may be abbreviated.
 func (c *command) matchingParams(name string) []param {
 	var fits []param
 	for _, it := range c.params {
@@ -143,8 +145,8 @@ func (c *command) isArgument(word string) bool {
 	return strings.HasPrefix(word, "-") && len(c.matchingParams(name)) > 0
 }
 
-// checkComplete returns an error if a required argument is missing.
-func (c *command) checkComplete(e *Env, p *parsedArgs) error {
+// checkRequiredArgs returns an error if a required argument is missing.
+func (c *command) checkRequiredArgs(e *Env, p *parsedArgs) error {
 	for _, it := range c.params {
 		if it.required && !p.has(it.long) {
 			return c.usageError(e, "argument %s is required", it.names())
@@ -160,7 +162,7 @@ func (c *command) subcommand(name string) *command {
 	return c.subs[slices.IndexFunc(c.subs, func(s *command) bool { return s.name() == name })]
 }
 
-func (c *command) subNames() []string {
+func (c *command) subcommandNames() []string {
 	names := make([]string, len(c.subs))
 	for i, s := range c.subs {
 		names[i] = s.name()
@@ -175,7 +177,7 @@ func (it param) names() string {
 	return it.long + "/" + it.short
 }
 
-// usageError prints the usage and an error, and ends the tool with 1.
+// usageError prints the usage and an error message, and makes the tool exit with code 1.
 func (c *command) usageError(e *Env, format string, args ...any) error {
 	c.printUsage(e.Err)
 	tool, _, _ := strings.Cut(c.prog, " ")
@@ -213,7 +215,7 @@ func (c *command) usageParts() []string {
 		usageParts = append(usageParts, piece)
 	}
 	if len(c.subs) > 0 {
-		usageParts = append(usageParts, "{"+strings.Join(c.subNames(), ",")+"}", "...")
+		usageParts = append(usageParts, "{"+strings.Join(c.subcommandNames(), ",")+"}", "...")
 	}
 	return usageParts
 }

@@ -52,9 +52,9 @@ var topicOptions = []option{
 
 const topicLogger = "org.apache.kafka.tools.TopicCommand"
 
-// topics is kafka-topics.
+// topics implements kafka-topics.
 func topics(ctx context.Context, e *Env, args []string) error {
-	o, err := topicArgs(e, args)
+	o, err := parseTopicArgs(e, args)
 	if err == nil {
 		err = o.check("command-config", "bootstrap-server")
 	}
@@ -68,28 +68,28 @@ func topics(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return e.exitWithError(err)
 	}
-	seeds, err := e.seeds(ctx, o.str("bootstrap-server"))
+	seeds, err := e.parseBootstrapServers(ctx, o.str("bootstrap-server"))
 	if err != nil {
 		return e.exitWithError(clientNotCreated(noAdminClient))
 	}
-	t := &topicTool{e: e, o: o, connection: connection{seeds: seeds, settings: settings, clientID: "adminclient-1"}}
+	t := &topicTool{e: e, o: o, connection: connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1"}}
 	if err := t.run(ctx); err != nil {
 		f := exceptionOf(err)
 		fmt.Fprintf(e.Out, "Error while executing topic command : %s\n", f.message)
-		e.log("ERROR", topicLogger, f.stack())
+		e.log("ERROR", topicLogger, f.formatForLog())
 		return &exitError{1}
 	}
 	return nil
 }
 
-// exitWithError prints an error and ends the tool with 1.
+// exitWithError prints an error and makes the tool exit with code 1.
 func (e *Env) exitWithError(err error) error {
 	fmt.Fprintln(e.Err, exceptionOf(err).message)
 	return &exitError{1}
 }
 
-// topicArgs parses the command line and checks which options may be combined.
-func topicArgs(e *Env, args []string) (*options, error) {
+// parseTopicArgs parses the command line and checks which options may be combined.
+func parseTopicArgs(e *Env, args []string) (*options, error) {
 	if len(args) == 0 {
 		return nil, e.usage(topicOptions, "Create, delete, describe, or change a topic.")
 	}
@@ -100,19 +100,19 @@ func topicArgs(e *Env, args []string) (*options, error) {
 	if err := e.helpOrVersion(o, args, "This tool helps to create, delete, describe, or change a topic."); err != nil {
 		return nil, err
 	}
-	if o.countOf(topicActions...) != 1 {
+	if o.countPresent(topicActions...) != 1 {
 		return nil, e.usage(topicOptions, "Command must include exactly one action: --list, --describe, --create, --alter or --delete")
 	}
 	if o.has("delete-config") {
 		fmt.Fprintln(e.Err, "delete-config option is no longer supported and deprecated since version 4.0. "+
 			"The config will be fully removed in future releases.")
 	}
-	return o, topicRules(e, o)
+	return o, validateTopicOptions(e, o)
 }
 
-// topicRules checks the options in the order of Kafka's tool, which reports only the first
-// error.
-func topicRules(e *Env, o *options) error {
+// validateTopicOptions validates the options. The checks run in the same order as in Kafka's tool,
+// because only the first error is reported.
+func validateTopicOptions(e *Env, o *options) error {
 	if !o.has("bootstrap-server") {
 		return illegalArgument("--bootstrap-server must be specified")
 	}
@@ -171,11 +171,11 @@ func topicRules(e *Env, o *options) error {
 	return nil
 }
 
-// topicTool is one run of kafka-topics.
+// topicTool holds the state of one run of kafka-topics.
 type topicTool struct {
 	e          *Env
 	o          *options
-	connection connection
+	connection connectConfig
 	cl         *cluster.Client
 }
 
@@ -195,14 +195,15 @@ func (t *topicTool) run(ctx context.Context) error {
 	return nil
 }
 
-// connect connects to the cluster. call is as in connection.
+// connect connects to the cluster. call is Kafka's name for the first request; it appears in
+// the error message if no broker answers.
 func (t *topicTool) connect(ctx context.Context, call string) (err error) {
 	t.connection.call = call
 	t.cl, err = t.e.connect(ctx, t.connection)
 	return err
 }
 
-// newTopic returns the topic that the options of --create and --alter describe.
+// newTopic builds a topic specification from the options given with --create or --alter.
 func (t *topicTool) newTopic() (*kmsg.CreateTopicsRequestTopic, error) {
 	if err := t.o.check("topic", "partitions", "replication-factor", "replica-assignment"); err != nil {
 		return nil, err
@@ -215,7 +216,7 @@ func (t *topicTool) newTopic() (*kmsg.CreateTopicsRequestTopic, error) {
 	if topic.ReplicaAssignment, err = replicaAssignment(t.o.str("replica-assignment")); err != nil {
 		return nil, err
 	}
-	if topic.Configs, err = topicConfigs(t.o.allValues("config")); err != nil {
+	if topic.Configs, err = parseTopicConfigs(t.o.allValues("config")); err != nil {
 		return nil, err
 	}
 	if t.o.has("create") {
@@ -282,9 +283,9 @@ func javaList[T any](items []T) string {
 	return "[" + strings.Join(out, ", ") + "]"
 }
 
-// topicConfigs parses name=value settings. It also checks the values, as Kafka's tool does
+// parseTopicConfigs parses name=value settings. It also checks the values, as Kafka's tool does
 // before it sends a request.
-func topicConfigs(pairs []string) ([]kmsg.CreateTopicsRequestTopicConfig, error) {
+func parseTopicConfigs(pairs []string) ([]kmsg.CreateTopicsRequestTopicConfig, error) {
 	set := map[string]string{}
 	for _, pair := range pairs {
 		parts := strings.Split(strings.TrimRight(pair, "="), "=")
@@ -294,7 +295,7 @@ func topicConfigs(pairs []string) ([]kmsg.CreateTopicsRequestTopicConfig, error)
 		set[strings.TrimSpace(parts[0])] = strings.TrimSpace(parts[1])
 	}
 	if _, err := config.CheckTopic(set, config.Layers{}.TopicValues()); err != nil {
-		return nil, settingFailure(err)
+		return nil, invalidConfigException(err)
 	}
 	var out []kmsg.CreateTopicsRequestTopicConfig
 	for _, name := range slices.Sorted(maps.Keys(set)) {
@@ -305,8 +306,8 @@ func topicConfigs(pairs []string) ([]kmsg.CreateTopicsRequestTopicConfig, error)
 	return out, nil
 }
 
-// settingFailure returns the exception for an invalid setting.
-func settingFailure(err error) error {
+// invalidConfigException returns the exception for an invalid setting.
+func invalidConfigException(err error) error {
 	if _, ok := errors.AsType[*config.UnknownError](err); ok {
 		return &failure{errorsPackage + "InvalidConfigurationException", err.Error()}
 	}
@@ -344,8 +345,8 @@ func (t *topicTool) create(ctx context.Context) error {
 	return nil
 }
 
-// names returns the topics that match --topic, sorted.
-func (t *topicTool) names(ctx context.Context) ([]string, error) {
+// matchingTopics returns the topics that match --topic, sorted.
+func (t *topicTool) matchingTopics(ctx context.Context) ([]string, error) {
 	if err := t.o.check("topic"); err != nil {
 		return nil, err
 	}
@@ -358,7 +359,7 @@ func (t *topicTool) names(ctx context.Context) ([]string, error) {
 	}
 	matches := func(string) bool { return true }
 	if t.o.has("topic") {
-		if matches, err = includeList(t.o.str("topic")); err != nil {
+		if matches, err = compileTopicFilter(t.o.str("topic")); err != nil {
 			return nil, err
 		}
 	}
@@ -372,9 +373,9 @@ func (t *topicTool) names(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// existingTopics is like names, but fails if no topic matches --topic.
+// existingTopics is like matchingTopics, but fails if no topic matches --topic.
 func (t *topicTool) existingTopics(ctx context.Context) ([]string, error) {
-	names, err := t.names(ctx)
+	names, err := t.matchingTopics(ctx)
 	if err == nil && len(names) == 0 && t.o.str("topic") != "" && !t.o.has("if-exists") {
 		err = illegalArgument(fmt.Sprintf("Topic '%s' does not exist as expected", t.o.str("topic")))
 	}
@@ -382,7 +383,7 @@ func (t *topicTool) existingTopics(ctx context.Context) ([]string, error) {
 }
 
 func (t *topicTool) list(ctx context.Context) error {
-	names, err := t.names(ctx)
+	names, err := t.matchingTopics(ctx)
 	if err != nil {
 		return err
 	}

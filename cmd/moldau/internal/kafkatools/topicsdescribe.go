@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-// topicDescription is what --describe prints of a topic.
+// topicDescription holds the information that --describe prints for a topic.
 type topicDescription struct {
 	name       string
 	id         [16]byte
@@ -26,7 +26,7 @@ type partitionDescription struct {
 	number, leader   int32 // leader is -1 if there is none.
 	replicas, isr    []int32
 	elr, lastELR     []int32
-	withoutELR       bool // The broker does not support it.
+	withoutELR       bool // The broker does not support eligible leader replicas.
 	reassigned       bool
 	adding, removing []int32
 	leaderIsAlive    bool
@@ -60,7 +60,7 @@ func (t *topicTool) describe(ctx context.Context) error {
 		}
 		for _, p := range d.partitions {
 			p.minInsync = minInsync
-			if !t.o.has("topics-with-overrides") && (!reports || t.isInReport(p)) {
+			if !t.o.has("topics-with-overrides") && (!reports || t.matchesDescribeFilter(p)) {
 				t.printPartition(d.name, p)
 			}
 		}
@@ -68,15 +68,17 @@ func (t *topicTool) describe(ctx context.Context) error {
 	return nil
 }
 
-// isInReport reports whether p belongs into the selected reports.
-func (t *topicTool) isInReport(p partitionDescription) bool {
+// matchesDescribeFilter reports whether partition p matches one of the selected filters, such as
+// --under-replicated-partitions.
+func (t *topicTool) matchesDescribeFilter(p partitionDescription) bool {
 	return t.o.has("under-replicated-partitions") && p.replicationFactor() > len(p.isr) ||
 		t.o.has("unavailable-partitions") && !p.leaderIsAlive ||
 		t.o.has("under-min-isr-partitions") && (p.leader < 0 || len(p.isr) < p.minInsync) ||
 		t.o.has("at-min-isr-partitions") && len(p.isr) == p.minInsync
 }
 
-// replicationFactor returns the number of replicas after a running reassignment.
+// replicationFactor returns the number of replicas, excluding replicas that an ongoing
+// reassignment is adding.
 func (p partitionDescription) replicationFactor() int {
 	if p.reassigned {
 		return len(p.replicas) - len(p.adding)
@@ -129,7 +131,7 @@ func deref(s *string, without string) string {
 	return *s
 }
 
-// describeTopics returns the topics that the options name, by id or by name.
+// describeTopics describes the topics selected by --topic-id or --topic.
 func (t *topicTool) describeTopics(ctx context.Context) ([]*topicDescription, error) {
 	if id := t.o.str("topic-id"); id != "" {
 		parsed, err := parseID(id)
@@ -137,21 +139,21 @@ func (t *topicTool) describeTopics(ctx context.Context) ([]*topicDescription, er
 			return nil, err
 		}
 		if parsed != [16]byte{} {
-			return t.describedByID(ctx, id, parsed)
+			return t.describeByID(ctx, id, parsed)
 		}
 	}
 	names, err := t.existingTopics(ctx)
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
-	found, err := t.describedByName(ctx, names)
+	found, err := t.describeByName(ctx, names)
 	if cluster.IsNotServed(err) {
-		return t.describedByMetadata(ctx, names)
+		return t.describeViaMetadata(ctx, names)
 	}
 	return found, err
 }
 
-func (t *topicTool) describedByID(ctx context.Context, given string, id [16]byte) ([]*topicDescription, error) {
+func (t *topicTool) describeByID(ctx context.Context, given string, id [16]byte) ([]*topicDescription, error) {
 	if err := t.connect(ctx, "listTopics"); err != nil {
 		return nil, err
 	}
@@ -161,7 +163,7 @@ func (t *topicTool) describedByID(ctx context.Context, given string, id [16]byte
 	}
 	for _, d := range all {
 		if d.ID == id && !(t.o.has("exclude-internal") && (d.IsInternal || isInternalTopic(d.Topic))) {
-			return t.describedByMetadata(ctx, []string{d.Topic})
+			return t.describeViaMetadata(ctx, []string{d.Topic})
 		}
 	}
 	if t.o.has("if-exists") {
@@ -170,9 +172,9 @@ func (t *topicTool) describedByID(ctx context.Context, given string, id [16]byte
 	return nil, illegalArgument(fmt.Sprintf("TopicId '%s' does not exist as expected", given))
 }
 
-// describedByName uses DescribeTopicPartitions, page by page, because only this request
-// returns the eligible leaders.
-func (t *topicTool) describedByName(ctx context.Context, names []string) ([]*topicDescription, error) {
+// describeByName describes topics with paginated DescribeTopicPartitions requests, because
+// only that API returns the eligible leader replicas.
+func (t *topicTool) describeByName(ctx context.Context, names []string) ([]*topicDescription, error) {
 	alive, err := t.liveBrokers(ctx)
 	if err != nil {
 		return nil, err
@@ -230,8 +232,9 @@ func (t *topicTool) liveBrokers(ctx context.Context) (map[int32]bool, error) {
 	return alive, nil
 }
 
-// describedByMetadata uses Metadata, for topics by id and for older brokers.
-func (t *topicTool) describedByMetadata(ctx context.Context, names []string) ([]*topicDescription, error) {
+// describeViaMetadata describes topics with a Metadata request. It is used for topics selected
+// by ID and for older brokers.
+func (t *topicTool) describeViaMetadata(ctx context.Context, names []string) ([]*topicDescription, error) {
 	alive, err := t.liveBrokers(ctx)
 	if err != nil {
 		return nil, err

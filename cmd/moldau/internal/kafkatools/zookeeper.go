@@ -22,12 +22,12 @@ func zooKeeperStart(ctx context.Context, e *Env, args []string) error {
 	}
 	settings, err := loadProperties(args[0])
 	if err != nil {
-		return exitWithLine(e, "zookeeper-server-start: %v", err)
+		return exitWithMessage(e, "zookeeper-server-start: %v", err)
 	}
 	addr := net.JoinHostPort(settings["clientPortAddress"], cmp.Or(settings["clientPort"], "2181"))
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
 	if err != nil {
-		return exitWithLine(e, "zookeeper-server-start: clientPort of %s: %v", args[0], err)
+		return exitWithMessage(e, "zookeeper-server-start: clientPort of %s: %v", args[0], err)
 	}
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 	fmt.Fprintln(e.Out, noZooKeeper)
@@ -37,7 +37,7 @@ func zooKeeperStart(ctx context.Context, e *Env, args []string) error {
 			return nil
 		}
 		if err != nil {
-			return exitWithLine(e, "zookeeper-server-start: %v", err)
+			return exitWithMessage(e, "zookeeper-server-start: %v", err)
 		}
 		_ = c.Close()
 	}
