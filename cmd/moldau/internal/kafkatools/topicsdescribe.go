@@ -86,9 +86,28 @@ func (p partitionDescription) replicationFactor() int {
 	return len(p.replicas)
 }
 
+// inHashMapOrder returns configs in the order of a Java HashMap keyed by their names, which is
+// the order that Kafka's tool prints.
+func inHashMapOrder(configs []kmsg.DescribeConfigsResponseResourceConfig) []kmsg.DescribeConfigsResponseResourceConfig {
+	buckets := uint32(16)
+	for int(buckets)*3/4 < len(configs) {
+		buckets *= 2
+	}
+	bucket := func(name string) int {
+		var hash uint32
+		for _, c := range name {
+			hash = 31*hash + uint32(c)
+		}
+		return int((hash ^ hash>>16) % buckets)
+	}
+	return slices.SortedStableFunc(slices.Values(configs), func(a, b kmsg.DescribeConfigsResponseResourceConfig) int {
+		return bucket(a.Name) - bucket(b.Name)
+	})
+}
+
 func (t *topicTool) printTopic(d *topicDescription) {
 	var own []string
-	for _, c := range d.configs {
+	for _, c := range inHashMapOrder(d.configs) {
 		if c.Source != kmsg.ConfigSourceDefaultConfig {
 			own = append(own, c.Name+"="+deref(c.Value, "null"))
 		}
