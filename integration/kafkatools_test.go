@@ -306,7 +306,7 @@ func newJavaTools(t *testing.T) *javaTools {
 			j.classes[strings.TrimSuffix(filepath.Base(script), ".sh")] = string(m[1])
 		}
 	}
-	cmd := exec.Command("nice", "java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+	cmd := exec.Command("java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
 		"-Dlog4j2.configurationFile="+filepath.Join(apacheHome(), "bin", "log4j2-tools.properties"),
 		"-cp", filepath.Join(apacheHome(), "libs", "*"), "testdata/ToolRunner.java")
 	cmd.Stderr = os.Stderr

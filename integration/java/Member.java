@@ -54,9 +54,26 @@ public final class Member implements ConsumerRebalanceListener {
         }
     }
 
+    /**
+     * Polls. The 4.2 client can throw if its background thread learns a new leader epoch during
+     * the poll. The records of that poll are dropped, so the member returns to its committed offsets.
+     */
+    private ConsumerRecords<String, String> poll() {
+        try {
+            return consumer.poll(Duration.ofMillis(100));
+        } catch (IllegalStateException e) {
+            if (!String.valueOf(e.getMessage()).contains("without a valid current position")) {
+                throw e;
+            }
+            System.err.println("poll: " + e);
+            consumer.committed(consumer.assignment()).forEach((p, at) -> consumer.seek(p, at == null ? 0 : at.offset()));
+            return ConsumerRecords.empty();
+        }
+    }
+
     /** Takes some records, and commits them before it takes others. */
     private void step() {
-        ConsumerRecords<String, String> records = consumer.poll(Duration.ofMillis(100));
+        ConsumerRecords<String, String> records = poll();
         Map<TopicPartition, OffsetAndMetadata> next = new HashMap<>();
         for (ConsumerRecord<String, String> r : records) {
             System.out.println("record\t" + r.topic() + "\t" + r.partition() + "\t" + r.offset() + "\t" + r.value());
