@@ -33,13 +33,17 @@ func (c *conn) answerLater(complete func(context.Context) api.Answer) error {
 	done := make(chan struct{})
 	c.pending = append(c.pending, done)
 	key, received := c.call.Key, c.call.Received
-	go func() {
-		defer close(done)
-		defer c.recoverPendingResponsePanic()
-		answer := complete(c.life)
+	awaitTurn := func() {
 		if before != nil {
 			<-before
 		}
+	}
+	go func() {
+		defer close(done)
+		defer awaitTurn() // After a panic, too, the next response must not run beside an earlier one.
+		defer c.recoverPendingResponsePanic()
+		answer := complete(c.life)
+		awaitTurn()
 		answer.None = answer.None || c.life.Err() != nil
 		if err := c.finishRequest(answer, false); err != nil {
 			c.abort(err)
