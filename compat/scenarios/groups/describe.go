@@ -64,6 +64,8 @@ func describeStable(t *scenario.T) {
 func describeRebalancing(t *scenario.T) {
 	m := t.Member(t.Group()).LeaveAtEnd()
 	m.Join()
+	// Kafka answers JoinGroup before the new group's record is replicated, and describes it only after.
+	t.Until("the group to exist", func() bool { return t.DescribeGroup(0, m.Group).State != "Dead" })
 	t.Each(kmsg.DescribeGroups, 0, 6, func(v int16) {
 		g := t.DescribeGroup(v, m.Group)
 		scenario.Equal(t, "state", g.State, "CompletingRebalance")
