@@ -36,6 +36,8 @@
 //     for election again. If the others heard of it, but could not reach it, it would be
 //     elected again and again.
 //   - The first election of an empty quorum has a shorter timeout.
+//   - A leader that learns of a newer epoch answers waiting fetches at once. Apache's lets them
+//     time out unless it knows the new leader.
 //   - A follower does not wait for the fetch timeout if the leader's port refuses connections.
 //   - A voter that starts with an empty log votes only after it has caught up, unless the
 //     candidate's log is empty too. Apache relies on the operator not to format a wiped disk too early.

@@ -21,7 +21,7 @@ import (
 )
 
 var (
-	oracleScripts = flag.Int("kraft.scripts", 1000, "how many scripts to play to Apache Kafka's KafkaRaftClient")
+	oracleScripts = flag.Int("kraft.scripts", 1200, "how many scripts to play to Apache Kafka's KafkaRaftClient")
 	oracleFirst   = flag.Uint64("kraft.script", 0, "the first of them")
 )
 
@@ -179,6 +179,16 @@ func (p *play) compare(kind string, eff Effects, trigger []entry, format string,
 	}
 	if s.role == Leader && s.leader.committed != theirs.hw {
 		p.fail("the high watermark is %d, Apache's %d", s.leader.committed, theirs.hw)
+	}
+	if last == Leader && s.role == Unattached {
+		// Here, a deposed leader answers its waiting fetches at once. Apache's lets them time out.
+		for ticket, a := range ours.answers {
+			if _, both := theirs.answers[ticket]; !both && a.Response.header().Err == kerr.NotLeaderForPartition {
+				delete(ours.answers, ticket)
+				p.over = true
+				p.counts["ended at a waiting fetch"]++
+			}
+		}
 	}
 	if diff := cmp.Diff(theirs.answers, ours.answers); diff != "" {
 		p.fail("the answer differs (- Apache's):\n%s", diff)
