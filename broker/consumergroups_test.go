@@ -16,10 +16,11 @@ import (
 )
 
 // consumer is a client that reads topics as a member of a group of the consumer
-// protocol (KIP-848).
+// protocol (KIP-848). It gives up no partition between a poll and its commit, because the
+// client would then fail the commit.
 func (w *world) consumer(topics string) *kgo.Client {
 	return w.client(kgo.ConsumeRegex(), kgo.ConsumeTopics(topics), kgo.ConsumerGroup("g"),
-		kgo.ServerSideBalancer(), kgo.DisableAutoCommit())
+		kgo.ServerSideBalancer(), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll())
 }
 
 // poll reads for some time and commits what it has read.
@@ -38,6 +39,7 @@ func poll(t *testing.T, cl *kgo.Client, long time.Duration, into map[int]int) {
 		if err := cl.CommitUncommittedOffsets(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+		cl.AllowRebalance()
 	}
 }
 
