@@ -108,7 +108,7 @@ linters:
         linters: [funlen]
       - path: ^protocol/config/
         linters: [funlen]
-        text: Table
+        text: Settings
       # "A NotLeaderError says …" reads better than the form that godoc once wanted.
       - linters: [revive]
         text: should be of the form
