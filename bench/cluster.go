@@ -24,20 +24,20 @@ type clusterBench struct {
 	filled   bool       // fillPartitions has already run.
 }
 
-// clusterPart is a group of measurements with its own section in the report.
-type clusterPart struct {
+// clusterBenchSection is a group of measurements with its own section in the report.
+type clusterBenchSection struct {
 	name, title string
 	withApache  bool
-	measure     func(*clusterBench, context.Context) ([]clusterRow, error)
+	measure     func(*clusterBench, context.Context) ([]clusterReportRow, error)
 }
 
 // clusterParts run in this order. The idle measurement comes before the restart, because
 // partition leadership moves back to a node some minutes after it restarts.
-var clusterParts = []clusterPart{
+var clusterParts = []clusterBenchSection{
 	{"speed", "Speed", true, (*clusterBench).measureSpeed},
-	{"failover", "A producer's longest pause", true, (*clusterBench).failover},
-	{"idle", "Idle partitions", false, (*clusterBench).idlePartitions},
-	{"restart", "Restart with many partitions", false, (*clusterBench).restartNode},
+	{"failover", "A producer's longest pause", true, (*clusterBench).measureFailover},
+	{"idle", "Idle partitions", false, (*clusterBench).measureIdlePartitions},
+	{"restart", "Restart with many partitions", false, (*clusterBench).measureNodeRestart},
 }
 
 // partLimit is the timeout for starting a cluster and for each part of the benchmark, not
@@ -68,7 +68,7 @@ func clusterCommand() *cobra.Command {
 
 // run runs the selected parts of the benchmark. Missing a performance target is not an error.
 func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
-	parts := slices.DeleteFunc(slices.Clone(clusterParts), func(p clusterPart) bool { return !slices.Contains(b.parts, p.name) })
+	parts := slices.DeleteFunc(slices.Clone(clusterParts), func(p clusterBenchSection) bool { return !slices.Contains(b.parts, p.name) })
 	if len(parts) == 0 || len(parts) != len(b.parts) {
 		return fmt.Errorf("--parts %v: use speed, failover, idle or restart, each at most once", b.parts)
 	}
@@ -76,25 +76,25 @@ func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 		return err
 	}
 	defer func() {
-		b.keepFirstClusters(0)
+		b.killExtraClusters(0)
 		err = errors.Join(err, os.RemoveAll(b.dir))
 	}()
-	if err := b.startCluster(ctx, "Moldau", moldauNode(b.moldau)); err != nil {
+	if err := b.startCluster(ctx, "Moldau", moldauNodeCommand(b.moldau)); err != nil {
 		return err
 	}
 	if b.apache != "" && parts[0].withApache {
-		if err := b.startCluster(ctx, nameApache, apacheNode(b.apache)); err != nil {
+		if err := b.startCluster(ctx, nameApache, apacheNodeCommand(b.apache)); err != nil {
 			return err
 		}
 	}
 	for _, part := range parts {
-		err = errors.Join(err, b.runPart(ctx, part, out))
+		err = errors.Join(err, b.runSection(ctx, part, out))
 	}
 	return err
 }
 
 // startCluster starts a cluster.
-func (b *clusterBench) startCluster(ctx context.Context, name string, command nodeCommand) error {
+func (b *clusterBench) startCluster(ctx context.Context, name string, command nodeCommandBuilder) error {
 	ctx, cancel := context.WithTimeout(ctx, partLimit)
 	defer cancel()
 	c := &cluster{name: name}
@@ -102,16 +102,16 @@ func (b *clusterBench) startCluster(ctx context.Context, name string, command no
 	return c.start(ctx, b.dir, command)
 }
 
-// keepFirstClusters kills all but the first n clusters.
-func (b *clusterBench) keepFirstClusters(n int) {
+// killExtraClusters kills all but the first n clusters.
+func (b *clusterBench) killExtraClusters(n int) {
 	for _, c := range b.clusters[n:] {
 		c.kill()
 	}
 	b.clusters = b.clusters[:n]
 }
 
-// runPart measures a part, prints its section and writes it to the report.
-func (b *clusterBench) runPart(ctx context.Context, part clusterPart, out io.Writer) error {
+// runSection measures a part, prints its section and writes it to the report.
+func (b *clusterBench) runSection(ctx context.Context, part clusterBenchSection, out io.Writer) error {
 	limit := partLimit
 	if part.name == "idle" {
 		limit += b.idle
@@ -119,16 +119,16 @@ func (b *clusterBench) runPart(ctx context.Context, part clusterPart, out io.Wri
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if !part.withApache {
-		b.keepFirstClusters(1)
+		b.killExtraClusters(1)
 	}
-	m := thisMachine()
+	m := readMachineInfo()
 	figures, err := part.measure(b, ctx)
 	if err != nil {
 		return fmt.Errorf("%s: %w", part.name, err)
 	}
 	body := fmt.Sprintf("Commit %s, %s UTC, scale %g, took %s. %s, %d cores; load average %s before and %s after.\n\n%s",
 		b.commit, m.when.Format(time.DateTime), b.scale, formatDuration(time.Since(m.when)), m.model, m.cores, m.loadBefore, loadAverage(), formatClusterTable(figures))
-	fmt.Fprint(out, withSection("", part.title, body))
+	fmt.Fprint(out, setMarkdownSection("", part.title, body))
 	if b.report == "" {
 		return nil
 	}
@@ -136,5 +136,5 @@ func (b *clusterBench) runPart(ctx context.Context, part clusterPart, out io.Wri
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	return os.WriteFile(b.report, []byte(withSection(string(old), part.title, body)), 0o644)
+	return os.WriteFile(b.report, []byte(setMarkdownSection(string(old), part.title, body)), 0o644)
 }

@@ -13,32 +13,32 @@ import (
 // sessionMs is the default of broker.session.timeout.ms.
 const sessionMs = 9000
 
-// outage is a way to stop or kill the leader of a partition.
-type outage struct {
+// leaderStopMethod is a way to stop or kill the leader of a partition.
+type leaderStopMethod struct {
 	name       string
-	end        func(*peer) error
+	end        func(*brokerProcess) error
 	controller bool // The leader is also the active controller.
-	goals      []goal
+	goals      []performanceGoal
 }
 
-// failover measures how long a producer waits when the leader of its partition is stopped or
+// measureFailover measures how long a producer waits when the leader of its partition is stopped or
 // killed.
-func (b *clusterBench) failover(ctx context.Context) ([]clusterRow, error) {
-	stopped := []goal{{text: "≤ 300 ms", limit: 300}}
-	killed := []goal{{text: "≤ session + 300 ms", limit: sessionMs + 300}, {text: "≤ Apache's", limit: 1, ofApache: true}}
-	outages := []outage{
-		{"clean stop of the leader", (*peer).stop, false, stopped},
-		{"clean stop of a leader that is the active controller", (*peer).stop, true, stopped},
-		{"kill -9 of the leader", (*peer).kill, false, killed},
-		{"kill -9 of a leader that is the active controller", (*peer).kill, true, killed},
+func (b *clusterBench) measureFailover(ctx context.Context) ([]clusterReportRow, error) {
+	stopped := []performanceGoal{{text: "≤ 300 ms", limit: 300}}
+	killed := []performanceGoal{{text: "≤ session + 300 ms", limit: sessionMs + 300}, {text: "≤ Apache's", limit: 1, ofApache: true}}
+	outages := []leaderStopMethod{
+		{"clean stop of the leader", (*brokerProcess).stop, false, stopped},
+		{"clean stop of a leader that is the active controller", (*brokerProcess).stop, true, stopped},
+		{"kill -9 of the leader", (*brokerProcess).kill, false, killed},
+		{"kill -9 of a leader that is the active controller", (*brokerProcess).kill, true, killed},
 	}
-	figures := make([]clusterRow, len(outages))
+	figures := make([]clusterReportRow, len(outages))
 	for i, o := range outages {
-		figures[i] = clusterRow{name: o.name, format: "%.0f ms", goals: o.goals}
+		figures[i] = clusterReportRow{name: o.name, format: "%.0f ms", goals: o.goals}
 	}
 	for _, c := range b.clusters {
 		for i, o := range outages {
-			d, err := c.longestPause(ctx, o)
+			d, err := c.measureFailoverPause(ctx, o)
 			if err != nil {
 				return nil, fmt.Errorf("%s, %s: %w", c.name, o.name, err)
 			}
@@ -48,16 +48,16 @@ func (b *clusterBench) failover(ctx context.Context) ([]clusterRow, error) {
 	return figures, nil
 }
 
-// longestPause stops or kills a node while a producer is running, and returns the producer's
+// measureFailoverPause stops or kills a node while a producer is running, and returns the producer's
 // longest pause. It restarts the node afterwards.
-func (c *cluster) longestPause(ctx context.Context, o outage) (time.Duration, error) {
-	t := c.target(clusterSize)
-	topic, remove, err := t.topic(ctx)
+func (c *cluster) measureFailoverPause(ctx context.Context, o leaderStopMethod) (time.Duration, error) {
+	t := c.asLoadTarget(clusterSize)
+	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer remove()
-	node, err := c.controller(ctx)
+	node, err := c.activeControllerID(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -67,7 +67,7 @@ func (c *cluster) longestPause(ctx context.Context, o outage) (time.Duration, er
 	// Use a short retry backoff, so that the result shows the cluster's pause and not the
 	// client's backoff.
 	const retry = 20 * time.Millisecond
-	cl, err := t.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
+	cl, err := t.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
 		kgo.MetadataMinAge(retry), kgo.RetryBackoffFn(func(int) time.Duration { return retry }))
 	if err != nil {
 		return 0, err
@@ -86,7 +86,7 @@ func (c *cluster) longestPause(ctx context.Context, o outage) (time.Duration, er
 	if err != nil {
 		return 0, err
 	}
-	return longest, c.rejoin(ctx, node)
+	return longest, c.startNodeAndAwaitISR(ctx, node)
 }
 
 // partitionLedBy returns a partition of the topic that the node leads.
@@ -113,12 +113,12 @@ func slowestProduceDuring(ctx context.Context, event func() error, produce func(
 		}
 	}
 	var over atomic.Bool
-	r, err := run(ctx, 0, 2, func(ctx context.Context, worker int, sum *workerResult) error {
+	r, err := runWorkers(ctx, 0, 2, func(ctx context.Context, worker int, sum *workerResult) error {
 		if worker == 0 {
 			defer over.Store(true)
 			return event()
 		}
-		for left := margin; left > 0 && pause(ctx, time.Millisecond) == nil; {
+		for left := margin; left > 0 && sleepWithContext(ctx, time.Millisecond) == nil; {
 			began := time.Now()
 			if err := produce(ctx); err != nil {
 				return err

@@ -36,21 +36,21 @@ moldau.admin.listener=%s
 // and a controller.
 type cluster struct {
 	name   string
-	nodes  []*peer  // By node id.
-	admins []string // The addresses of the nodes' metrics.
+	nodes  []*brokerProcess // By node id.
+	admins []string         // The addresses of the nodes' metrics.
 }
 
-// nodeCommand prepares a node with the given settings file, and returns its command line.
-type nodeCommand func(ctx context.Context, settings string) ([]string, error)
+// nodeCommandBuilder prepares a node with the given settings file, and returns its command line.
+type nodeCommandBuilder func(ctx context.Context, settings string) ([]string, error)
 
-func moldauNode(program string) nodeCommand {
+func moldauNodeCommand(program string) nodeCommandBuilder {
 	return func(_ context.Context, settings string) ([]string, error) {
 		return []string{program, "serve", "--config", settings}, nil
 	}
 }
 
-// apacheNode runs Apache Kafka with the heap and the garbage collector of its start script.
-func apacheNode(home string) nodeCommand {
+// apacheNodeCommand runs Apache Kafka with the heap and the garbage collector of its start script.
+func apacheNodeCommand(home string) nodeCommandBuilder {
 	return func(ctx context.Context, settings string) ([]string, error) {
 		format := exec.CommandContext(ctx, filepath.Join(home, "bin", "kafka-storage.sh"),
 			"format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", settings)
@@ -67,7 +67,7 @@ func apacheNode(home string) nodeCommand {
 
 // start starts the nodes in dir and waits until they serve. The caller must call kill, also
 // after an error.
-func (c *cluster) start(ctx context.Context, dir string, command nodeCommand) error {
+func (c *cluster) start(ctx context.Context, dir string, command nodeCommandBuilder) error {
 	addrs, err := freeAddrs(3 * clusterSize)
 	if err != nil {
 		return err
@@ -79,7 +79,7 @@ func (c *cluster) start(ctx context.Context, dir string, command nodeCommand) er
 		voters[id] = fmt.Sprintf("%d@%s", id, addr)
 	}
 	for id := range clusterSize {
-		p := &peer{name: fmt.Sprintf("%s %d", c.name, id), addr: addrs[id]}
+		p := &brokerProcess{name: fmt.Sprintf("%s %d", c.name, id), addr: addrs[id]}
 		p.data = filepath.Join(dir, strings.ReplaceAll(p.name, " ", "-"))
 		p.log = p.data + ".log"
 		text := fmt.Appendf(nil, nodeSettings, id, strings.Join(voters, ","), p.addr, controllers[id], p.data, c.admins[id])
@@ -89,7 +89,7 @@ func (c *cluster) start(ctx context.Context, dir string, command nodeCommand) er
 		if p.argv, err = command(ctx, p.data+".properties"); err != nil {
 			return err
 		}
-		if err := p.launch(); err != nil {
+		if err := p.startWithoutWaiting(); err != nil {
 			return err
 		}
 		c.nodes = append(c.nodes, p)
@@ -108,31 +108,31 @@ func (c *cluster) kill() {
 	}
 }
 
-// target returns the cluster as the target of a load.
-func (c *cluster) target(partitions int) Target {
-	t := Target{Partitions: partitions, Replicas: clusterSize}
+// asLoadTarget returns the cluster as the target of a load.
+func (c *cluster) asLoadTarget(partitions int) TargetBroker {
+	t := TargetBroker{Partitions: partitions, Replicas: clusterSize}
 	for _, p := range c.nodes {
 		t.Bootstrap = append(t.Bootstrap, p.addr)
 	}
 	return t
 }
 
-// cpuDuring returns the CPU time that all nodes spend while work runs.
-func (c *cluster) cpuDuring(work func() error) (time.Duration, error) {
-	before, err := c.cpu()
+// measureCPUTime returns the CPU time that all nodes spend while work runs.
+func (c *cluster) measureCPUTime(work func() error) (time.Duration, error) {
+	before, err := c.totalCPUTime()
 	if err != nil {
 		return 0, err
 	}
 	if err := work(); err != nil {
 		return 0, err
 	}
-	after, err := c.cpu()
+	after, err := c.totalCPUTime()
 	return after - before, err
 }
 
-func (c *cluster) cpu() (sum time.Duration, err error) {
+func (c *cluster) totalCPUTime() (sum time.Duration, err error) {
 	for _, p := range c.nodes {
-		d, err := readCPU(p.pid())
+		d, err := readCPUTime(p.pid())
 		if err != nil {
 			return 0, err
 		}
@@ -141,9 +141,9 @@ func (c *cluster) cpu() (sum time.Duration, err error) {
 	return sum, nil
 }
 
-// request sends one request to one node.
-func (c *cluster) request(ctx context.Context, node int, req kmsg.Request) (kmsg.Response, error) {
-	cl, err := c.nodes[node].target().client()
+// sendRequest sends one request to one node.
+func (c *cluster) sendRequest(ctx context.Context, node int, req kmsg.Request) (kmsg.Response, error) {
+	cl, err := c.nodes[node].asLoadTarget().newClient()
 	if err != nil {
 		return nil, err
 	}
@@ -151,14 +151,14 @@ func (c *cluster) request(ctx context.Context, node int, req kmsg.Request) (kmsg
 	return cl.SeedBrokers()[0].Request(ctx, req)
 }
 
-// controller returns the id of the active controller.
-func (c *cluster) controller(ctx context.Context) (int, error) {
+// activeControllerID returns the id of the active controller.
+func (c *cluster) activeControllerID(ctx context.Context) (int, error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	topic := kmsg.NewDescribeQuorumRequestTopic()
 	topic.Topic = "__cluster_metadata"
 	topic.Partitions = append(topic.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
 	req.Topics = append(req.Topics, topic)
-	resp, err := c.request(ctx, 0, req)
+	resp, err := c.sendRequest(ctx, 0, req)
 	if err != nil {
 		return 0, err
 	}
@@ -170,10 +170,10 @@ func (c *cluster) controller(ctx context.Context) (int, error) {
 	return int(p.LeaderID), kerr.ErrorForCode(p.ErrorCode)
 }
 
-// inSync returns an error unless the node's metadata lists all brokers and shows all replicas
+// checkReplicasInSync returns an error unless the node's metadata lists all brokers and shows all replicas
 // as in sync.
-func (c *cluster) inSync(ctx context.Context, node int) error {
-	resp, err := c.request(ctx, node, kmsg.NewPtrMetadataRequest())
+func (c *cluster) checkReplicasInSync(ctx context.Context, node int) error {
+	resp, err := c.sendRequest(ctx, node, kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		return err
 	}
@@ -191,20 +191,20 @@ func (c *cluster) inSync(ctx context.Context, node int) error {
 	return nil
 }
 
-// awaitInSync polls until inSync succeeds. It pauses between requests, because the Metadata
+// awaitInSync polls until checkReplicasInSync succeeds. It pauses between requests, because the Metadata
 // response may be large.
 func (c *cluster) awaitInSync(ctx context.Context, node int) error {
 	for {
-		err := c.inSync(ctx, node)
-		if err == nil || pause(ctx, 100*time.Millisecond) != nil {
+		err := c.checkReplicasInSync(ctx, node)
+		if err == nil || sleepWithContext(ctx, 100*time.Millisecond) != nil {
 			return err
 		}
 	}
 }
 
-// rejoin starts a stopped node and waits until its replicas are in sync. It polls a different
+// startNodeAndAwaitISR starts a stopped node and waits until its replicas are in sync. It polls a different
 // node, because that node has seen the replicas leave the ISR.
-func (c *cluster) rejoin(ctx context.Context, node int) error {
+func (c *cluster) startNodeAndAwaitISR(ctx context.Context, node int) error {
 	if _, err := c.nodes[node].start(ctx); err != nil {
 		return err
 	}

@@ -16,11 +16,11 @@ import (
 func (b *clusterBench) fillPartitions(ctx context.Context) (*cluster, error) {
 	c := b.clusters[0]
 	if !b.filled {
-		topics, err := makePartitions(ctx, c.target(0), b.partitions)
+		topics, err := createTopicsWithPartitions(ctx, c.asLoadTarget(0), b.partitions)
 		if err != nil {
 			return nil, err
 		}
-		if err := topics.produce(ctx, c.target(0)); err != nil {
+		if err := topics.produceToEachPartition(ctx, c.asLoadTarget(0)); err != nil {
 			return nil, err
 		}
 		b.filled = true
@@ -28,8 +28,8 @@ func (b *clusterBench) fillPartitions(ctx context.Context) (*cluster, error) {
 	return c, c.awaitInSync(ctx, 0)
 }
 
-// restartNode measures a controlled restart of one node.
-func (b *clusterBench) restartNode(ctx context.Context) ([]clusterRow, error) {
+// measureNodeRestart measures a controlled restart of one node.
+func (b *clusterBench) measureNodeRestart(ctx context.Context) ([]clusterReportRow, error) {
 	c, err := b.fillPartitions(ctx)
 	if err != nil {
 		return nil, err
@@ -39,29 +39,29 @@ func (b *clusterBench) restartNode(ctx context.Context) ([]clusterRow, error) {
 		return nil, err
 	}
 	stopped := time.Since(began)
-	if err := c.rejoin(ctx, 0); err != nil {
+	if err := c.startNodeAndAwaitISR(ctx, 0); err != nil {
 		return nil, err
 	}
 	took := time.Since(began)
-	resident, err := c.residentMemory()
-	return []clusterRow{
-		{fmt.Sprintf("%d partitions: from SIGTERM until all replicas are in sync", b.partitions), "%.2f s", []float64{took.Seconds()}, []goal{{text: "≤ 5 s", limit: 5}}},
+	resident, err := c.residentMemoryRow()
+	return []clusterReportRow{
+		{fmt.Sprintf("%d partitions: from SIGTERM until all replicas are in sync", b.partitions), "%.2f s", []float64{took.Seconds()}, []performanceGoal{{text: "≤ 5 s", limit: 5}}},
 		{"of that, until the process has ended", "%.2f s", []float64{stopped.Seconds()}, nil},
 		resident,
 	}, err
 }
 
-// idlePartitions measures the cluster while no client uses it.
-func (b *clusterBench) idlePartitions(ctx context.Context) ([]clusterRow, error) {
+// measureIdlePartitions measures the cluster while no client uses it.
+func (b *clusterBench) measureIdlePartitions(ctx context.Context) ([]clusterReportRow, error) {
 	c, err := b.fillPartitions(ctx)
 	if err != nil {
 		return nil, err
 	}
-	before, err := c.isrChanges(ctx)
+	before, err := c.countISRChanges(ctx)
 	if err != nil {
 		return nil, err
 	}
-	cpu, err := c.cpuDuring(func() error { return pause(ctx, b.idle) })
+	cpu, err := c.measureCPUTime(func() error { return sleepWithContext(ctx, b.idle) })
 	if err != nil {
 		return nil, err
 	}
@@ -70,33 +70,33 @@ func (b *clusterBench) idlePartitions(ctx context.Context) ([]clusterRow, error)
 	if err := c.awaitInSync(ctx, 0); err != nil {
 		return nil, err
 	}
-	after, err := c.isrChanges(ctx)
+	after, err := c.countISRChanges(ctx)
 	if err != nil {
 		return nil, err
 	}
-	resident, err := c.residentMemory()
-	return []clusterRow{
-		{fmt.Sprintf("%d partitions: ISR changes in %s", b.partitions, b.idle), "%.0f", []float64{after - before}, []goal{{text: "none"}}},
+	resident, err := c.residentMemoryRow()
+	return []clusterReportRow{
+		{fmt.Sprintf("%d partitions: ISR changes in %s", b.partitions, b.idle), "%.0f", []float64{after - before}, []performanceGoal{{text: "none"}}},
 		{"CPU of all nodes", "%.1f %% of a core", []float64{100 * cpu.Seconds() / b.idle.Seconds()}, nil},
 		resident,
 	}, err
 }
 
-// residentMemory returns the report row with the largest resident memory of any node.
-func (c *cluster) residentMemory() (clusterRow, error) {
+// residentMemoryRow returns the report row with the largest resident memory of any node.
+func (c *cluster) residentMemoryRow() (clusterReportRow, error) {
 	var most int64
 	for _, p := range c.nodes {
 		m, err := readMemory(p.pid())
 		if err != nil {
-			return clusterRow{}, err
+			return clusterReportRow{}, err
 		}
 		most = max(most, m.anonBytes+m.fileBytes)
 	}
-	return clusterRow{"resident memory of the largest node afterwards", "%.0f MiB", []float64{float64(most) / (1 << 20)}, []goal{{text: "≤ 200 MiB", limit: 200}}}, nil
+	return clusterReportRow{"resident memory of the largest node afterwards", "%.0f MiB", []float64{float64(most) / (1 << 20)}, []performanceGoal{{text: "≤ 200 MiB", limit: 200}}}, nil
 }
 
-// isrChanges returns how many changes of in-sync replicas the leaders have proposed.
-func (c *cluster) isrChanges(ctx context.Context) (sum float64, err error) {
+// countISRChanges returns how many changes of in-sync replicas the leaders have proposed.
+func (c *cluster) countISRChanges(ctx context.Context) (sum float64, err error) {
 	for _, addr := range c.admins {
 		n, err := readMetric(ctx, addr, "moldau_replica_isr_proposals_total")
 		if err != nil {

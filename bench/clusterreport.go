@@ -5,22 +5,22 @@ import (
 	"strings"
 )
 
-// clusterRow is a row in the report about clusters.
-type clusterRow struct {
+// clusterReportRow is a row in the report about clusters.
+type clusterReportRow struct {
 	name   string
 	format string    // Prints a value with its unit.
 	values []float64 // Moldau's, then Apache Kafka's if measured.
-	goals  []goal
+	goals  []performanceGoal
 }
 
-// goal is a performance target: an upper limit for a value measured on Moldau.
-type goal struct {
+// performanceGoal is a performance target: an upper limit for a value measured on Moldau.
+type performanceGoal struct {
 	text     string
 	limit    float64
 	ofApache bool // limit is multiplied by Apache Kafka's value.
 }
 
-func (g goal) verdict(values []float64) string {
+func (g performanceGoal) formatPassOrFail(values []float64) string {
 	if g.ofApache {
 		if len(values) < 2 {
 			return g.text + ": not measured"
@@ -33,7 +33,7 @@ func (g goal) verdict(values []float64) string {
 	return g.text + ": **missed**"
 }
 
-func formatClusterTable(figures []clusterRow) string {
+func formatClusterTable(figures []clusterReportRow) string {
 	var b strings.Builder
 	b.WriteString("| | Moldau | Apache Kafka | targets |\n|---|---|---|---|\n")
 	for _, f := range figures {
@@ -43,15 +43,15 @@ func formatClusterTable(figures []clusterRow) string {
 		}
 		verdicts := make([]string, len(f.goals))
 		for i, g := range f.goals {
-			verdicts[i] = g.verdict(f.values)
+			verdicts[i] = g.formatPassOrFail(f.values)
 		}
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", f.name, cells[0], cells[1], strings.Join(verdicts, "; "))
 	}
 	return b.String()
 }
 
-// withSection replaces the body of a section of a Markdown page, or appends the section.
-func withSection(page, title, body string) string {
+// setMarkdownSection replaces the body of a section of a Markdown page, or appends the section.
+func setMarkdownSection(page, title, body string) string {
 	heading := "\n## " + title + "\n"
 	before, rest, _ := strings.Cut(page, heading)
 	if next := strings.Index(rest, "\n## "); next >= 0 {

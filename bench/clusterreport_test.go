@@ -8,16 +8,16 @@ func TestWithSection(t *testing.T) {
 		"the last one is replaced":  {"# T\n\n## A\n\nold\n", "# T\n\n## A\n\nnew\n"},
 		"other sections stay":       {"# T\n\n## A\n\nold\n\n## B\n\nb\n", "# T\n\n## A\n\nnew\n\n## B\n\nb\n"},
 	} {
-		if got := withSection(tc.page, "A", "new\n"); got != tc.want {
+		if got := setMarkdownSection(tc.page, "A", "new\n"); got != tc.want {
 			t.Errorf("%s: got %q, want %q", name, got, tc.want)
 		}
 	}
 }
 
 func TestGoalRelativeToApache(t *testing.T) {
-	half := goal{text: "half", limit: 0.5, ofApache: true}
+	half := performanceGoal{text: "half", limit: 0.5, ofApache: true}
 	for want, values := range map[string][]float64{"half: met": {2, 4}, "half: **missed**": {2.1, 4}, "half: not measured": {0}} {
-		if got := half.verdict(values); got != want {
+		if got := half.formatPassOrFail(values); got != want {
 			t.Errorf("%v: got %q, want %q", values, got, want)
 		}
 	}

@@ -14,13 +14,13 @@ const (
 	countedRuns = 3
 )
 
-// trial runs a load once and returns the measured value.
-type trial func() (float64, error)
+// measurementFunc runs a load once and returns the measured value.
+type measurementFunc func() (float64, error)
 
-// medians repeatedly runs load on each cluster, followed by the trials in further. It returns
+// measureMedians repeatedly runs load on each cluster, followed by the trials in further. It returns
 // the median result for each cluster and each further trial.
-func (b *clusterBench) medians(ctx context.Context, load func(context.Context, *cluster) (float64, error), further ...trial) ([]float64, error) {
-	trials := make([]trial, 0, len(b.clusters)+len(further))
+func (b *clusterBench) measureMedians(ctx context.Context, load func(context.Context, *cluster) (float64, error), further ...measurementFunc) ([]float64, error) {
+	trials := make([]measurementFunc, 0, len(b.clusters)+len(further))
 	for _, c := range b.clusters {
 		trials = append(trials, func() (float64, error) { return load(ctx, c) })
 	}
@@ -44,16 +44,16 @@ func (b *clusterBench) medians(ctx context.Context, load func(context.Context, *
 
 // measureSpeed measures throughput, latency and CPU time. The load with the most requests comes
 // first, because it warms the JVM for the others.
-func (b *clusterBench) measureSpeed(ctx context.Context) ([]clusterRow, error) {
-	throughput, err := b.medians(ctx, b.singleConnectionThroughput)
+func (b *clusterBench) measureSpeed(ctx context.Context) ([]clusterReportRow, error) {
+	throughput, err := b.measureMedians(ctx, b.singleConnectionThroughput)
 	if err != nil {
 		return nil, err
 	}
-	p99, err := b.medians(ctx, b.latency)
+	p99, err := b.measureMedians(ctx, b.measureP99Latency)
 	if err != nil {
 		return nil, err
 	}
-	probe, err := floorPeer(b.dir)
+	probe, err := newBaselineProcess(b.dir)
 	if err != nil {
 		return nil, err
 	}
@@ -61,75 +61,75 @@ func (b *clusterBench) measureSpeed(ctx context.Context) ([]clusterRow, error) {
 		return nil, err
 	}
 	defer func() { _ = probe.stop() }()
-	cpu, err := b.medians(ctx, b.cpuSecondsPerGiB, func() (float64, error) { return b.baselineCPUPerGiB(ctx, probe) })
+	cpu, err := b.measureMedians(ctx, b.cpuSecondsPerGiB, func() (float64, error) { return b.baselineCPUPerGiB(ctx, probe) })
 	if err != nil {
 		return nil, err
 	}
 	cpu, floor := cpu[:len(b.clusters)], cpu[len(b.clusters)]
-	return []clusterRow{
-		{"CPU of all nodes", "%.2f s/GiB", cpu, []goal{
+	return []clusterReportRow{
+		{"CPU of all nodes", "%.2f s/GiB", cpu, []performanceGoal{
 			{text: fmt.Sprintf("≤ 1.4 × the floor of %.2f s/GiB (is %.2f ×)", floor, cpu[0]/floor), limit: 1.4 * floor},
 			{text: "≤ half of Apache's", limit: 0.5, ofApache: true},
 		}},
 		{"one connection, one partition, batches of 16 KiB", "%.0f MiB/s", throughput, nil},
-		{"p99 from producer to consumer at 1,000 records/s", "%.2f ms", p99, []goal{{text: "≤ Apache's", limit: 1, ofApache: true}}},
+		{"p99 from producer to consumer at 1,000 records/s", "%.2f ms", p99, []performanceGoal{{text: "≤ Apache's", limit: 1, ofApache: true}}},
 	}, nil
 }
 
 // singleConnectionThroughput returns the MiB per second of a producer with the Java client's batch size.
 func (b *clusterBench) singleConnectionThroughput(ctx context.Context, c *cluster) (float64, error) {
-	r, err := Produce(ctx, c.target(1), ProduceLoad{RecordBytes: 1024, Acks: -1, BatchBytes: 16 << 10, Count: int64(b.scale * (128 << 10))})
+	r, err := Produce(ctx, c.asLoadTarget(1), ProduceLoad{RecordBytes: 1024, Acks: -1, BatchBytes: 16 << 10, Count: int64(b.scale * (128 << 10))})
 	return r.BytesPerSecond() / (1 << 20), err
 }
 
-// latency returns the 99th percentile in milliseconds.
-func (b *clusterBench) latency(ctx context.Context, c *cluster) (float64, error) {
-	r, err := EndToEnd(ctx, c.target(1), EndToEndLoad{
+// measureP99Latency returns the 99th percentile in milliseconds.
+func (b *clusterBench) measureP99Latency(ctx context.Context, c *cluster) (float64, error) {
+	r, err := MeasureEndToEndLatency(ctx, c.asLoadTarget(1), EndToEndLoad{
 		RecordBytes: 1024, RatePerSecond: 1000, Acks: -1, Duration: time.Duration(b.scale * float64(2*time.Second)),
 	})
 	return r.Latency.P99.Seconds() * 1000, err
 }
 
-// bulkLoad returns the load used to measure CPU time: half a GiB in large batches.
-func (b *clusterBench) bulkLoad() ProduceLoad {
+// largeBatchProduceLoad returns the load used to measure CPU time: half a GiB in large batches.
+func (b *clusterBench) largeBatchProduceLoad() ProduceLoad {
 	return ProduceLoad{RecordBytes: 1024, Acks: -1, Count: int64(b.scale * (512 << 10))}
 }
 
 // cpuSecondsPerGiB returns the CPU seconds of all nodes per GiB.
 func (b *clusterBench) cpuSecondsPerGiB(ctx context.Context, c *cluster) (float64, error) {
-	t := c.target(clusterSize)
-	topic, remove, err := t.topic(ctx)
+	t := c.asLoadTarget(clusterSize)
+	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer remove()
-	if err := warmPageCache(b.dir, clusterSize*b.bulkLoad().Count<<10); err != nil {
+	if err := warmPageCache(b.dir, clusterSize*b.largeBatchProduceLoad().Count<<10); err != nil {
 		return 0, err
 	}
 	var r Result
-	cpu, err := c.cpuDuring(func() (err error) {
-		r, err = produceTo(ctx, t, b.bulkLoad(), topic)
+	cpu, err := c.measureCPUTime(func() (err error) {
+		r, err = produceToTopic(ctx, t, b.largeBatchProduceLoad(), topic)
 		return err
 	})
-	r.Broker = &Usage{CPU: cpu}
+	r.Broker = &ResourceUsage{CPU: cpu}
 	return r.CPUPerGiB(), err
 }
 
 // baselineCPUPerGiB returns the CPU seconds per GiB that no cluster can avoid: each replica receives,
 // checks and writes the records, and the leader sends them to each follower.
-func (b *clusterBench) baselineCPUPerGiB(ctx context.Context, probe *peer) (float64, error) {
-	t := probe.target()
+func (b *clusterBench) baselineCPUPerGiB(ctx context.Context, probe *brokerProcess) (float64, error) {
+	t := probe.asLoadTarget()
 	t.Partitions = clusterSize
-	topic, remove, err := t.topic(ctx)
+	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer remove()
 	t.Topic = topic
-	if err := warmPageCache(b.dir, b.bulkLoad().Count<<10); err != nil {
+	if err := warmPageCache(b.dir, b.largeBatchProduceLoad().Count<<10); err != nil {
 		return 0, err
 	}
-	written, err := Produce(ctx, t, b.bulkLoad())
+	written, err := Produce(ctx, t, b.largeBatchProduceLoad())
 	if err != nil {
 		return 0, err
 	}

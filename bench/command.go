@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// flags holds the flags that the commands share.
-type flags struct {
-	target  Target
+// commandFlags holds the flags that the commands share.
+type commandFlags struct {
+	target  TargetBroker
 	produce ProduceLoad
 	acks    string
 	format  string
@@ -31,11 +31,11 @@ func Command() *cobra.Command {
 			"process on this machine, it also reports the CPU time and memory of the broker.\n" +
 			"Without --topic it creates a topic, and deletes it afterwards.",
 	}
-	cmd.AddCommand(produceCommand(), consumeCommand(), e2eCommand(), floorCommand(), compareCommand(), clusterCommand())
+	cmd.AddCommand(produceCommand(), consumeCommand(), e2eCommand(), baselineServerCommand(), compareCommand(), clusterCommand())
 	return cmd
 }
 
-func (f *flags) addCommonFlags(cmd *cobra.Command) {
+func (f *commandFlags) addCommonFlags(cmd *cobra.Command) {
 	set := cmd.Flags()
 	set.StringSliceVar(&f.target.Bootstrap, "bootstrap", []string{"localhost:9092"}, "the broker's `HOST:PORT`")
 	set.IntVar(&f.target.PID, "pid", 0, "the broker's process `id`, to report its CPU and memory (Linux)")
@@ -46,7 +46,7 @@ func (f *flags) addCommonFlags(cmd *cobra.Command) {
 	set.DurationVar(&f.timeout, "timeout", 10*time.Minute, "give up after this time")
 }
 
-func (f *flags) addProduceFlags(cmd *cobra.Command) {
+func (f *commandFlags) addProduceFlags(cmd *cobra.Command) {
 	set := cmd.Flags()
 	set.IntVar(&f.produce.RecordBytes, "record-size", 1024, "the size of each value in `bytes`")
 	set.StringVar(&f.produce.Compression, "compression", "none", "none, gzip, snappy, lz4 or zstd")
@@ -55,8 +55,8 @@ func (f *flags) addProduceFlags(cmd *cobra.Command) {
 	set.IntVar(&f.produce.Connections, "connections", 1, "the number of producing clients, each with its own connection")
 }
 
-// run runs a load with the timeout of --timeout, and prints the result.
-func (f *flags) run(cmd *cobra.Command, drive func(ctx context.Context) (Result, error)) error {
+// runLoadAndPrint runs a load with the timeout of --timeout, and prints the result.
+func (f *commandFlags) runLoadAndPrint(cmd *cobra.Command, drive func(ctx context.Context) (Result, error)) error {
 	acks := map[string]int{"0": 0, "1": 1, "-1": -1, "all": -1}
 	var ok bool
 	if f.produce.Acks, ok = acks[f.acks]; !ok {
@@ -68,11 +68,11 @@ func (f *flags) run(cmd *cobra.Command, drive func(ctx context.Context) (Result,
 	if err != nil {
 		return err
 	}
-	return r.write(cmd.OutOrStdout(), f.format)
+	return r.printTableOrJSON(cmd.OutOrStdout(), f.format)
 }
 
 func produceCommand() *cobra.Command {
-	var f flags
+	var f commandFlags
 	cmd := &cobra.Command{
 		Use:   "produce",
 		Short: "Measure producing",
@@ -82,7 +82,7 @@ func produceCommand() *cobra.Command {
 			"full speed a record mostly waits in the client's buffer.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return f.run(cmd, func(ctx context.Context) (Result, error) { return Produce(ctx, f.target, f.produce) })
+			return f.runLoadAndPrint(cmd, func(ctx context.Context) (Result, error) { return Produce(ctx, f.target, f.produce) })
 		},
 	}
 	f.addCommonFlags(cmd)
@@ -93,7 +93,7 @@ func produceCommand() *cobra.Command {
 }
 
 func consumeCommand() *cobra.Command {
-	var f flags
+	var f commandFlags
 	var consumers int
 	cmd := &cobra.Command{
 		Use:   "consume",
@@ -104,7 +104,7 @@ func consumeCommand() *cobra.Command {
 			"The latency is the time of a fetch request.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return f.run(cmd, func(ctx context.Context) (Result, error) {
+			return f.runLoadAndPrint(cmd, func(ctx context.Context) (Result, error) {
 				fill := f.produce
 				if fill.Count == 0 {
 					fill.Count = max(gib/int64(max(fill.RecordBytes, 1)), 1)
@@ -121,7 +121,7 @@ func consumeCommand() *cobra.Command {
 }
 
 func e2eCommand() *cobra.Command {
-	var f flags
+	var f commandFlags
 	var rate int
 	var duration time.Duration
 	cmd := &cobra.Command{
@@ -131,8 +131,8 @@ func e2eCommand() *cobra.Command {
 			"producer until the consumer has the record. The first second does not count.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return f.run(cmd, func(ctx context.Context) (Result, error) {
-				return EndToEnd(ctx, f.target, EndToEndLoad{
+			return f.runLoadAndPrint(cmd, func(ctx context.Context) (Result, error) {
+				return MeasureEndToEndLatency(ctx, f.target, EndToEndLoad{
 					RecordBytes: f.produce.RecordBytes, RatePerSecond: rate, Duration: duration, Acks: f.produce.Acks,
 				})
 			})
@@ -147,7 +147,7 @@ func e2eCommand() *cobra.Command {
 	return cmd
 }
 
-func floorCommand() *cobra.Command {
+func baselineServerCommand() *cobra.Command {
 	var listen, dir string
 	cmd := &cobra.Command{
 		Use:    "floor",
@@ -163,7 +163,7 @@ func floorCommand() *cobra.Command {
 				return err
 			}
 			defer func() { _ = os.RemoveAll(data) }() // At worst, temporary files remain.
-			f, err := NewFloor(listen, data, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
+			f, err := NewBaselineServer(listen, data, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
 			if err != nil {
 				return err
 			}

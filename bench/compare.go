@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// comparison holds the flags of `moldau-bench compare`.
-type comparison struct {
+// brokerComparison holds the flags of `moldau-bench compare`.
+type brokerComparison struct {
 	scale      float64
 	runs       int
 	starts     int
@@ -37,7 +37,7 @@ type comparison struct {
 }
 
 func compareCommand() *cobra.Command {
-	var c comparison
+	var c brokerComparison
 	cmd := &cobra.Command{
 		Use:    "compare",
 		Hidden: true,
@@ -70,8 +70,8 @@ func compareCommand() *cobra.Command {
 	return cmd
 }
 
-// cell is the result of a workload on one broker.
-type cell struct {
+// workloadResult is the result of a workload on one broker.
+type workloadResult struct {
 	Result
 
 	err    error
@@ -80,46 +80,46 @@ type cell struct {
 	spread float64 // The relative standard error of the cost.
 }
 
-// row is a workload with its results.
-type row struct {
+// workloadRow is a workload with its results.
+type workloadRow struct {
 	workload
 
-	cells map[string]cell
+	cells map[string]workloadResult
 }
 
-// idleResult holds the startup time of a broker and its resource usage while idle.
-type idleResult struct {
+// idleBrokerResult holds the startup time of a broker and its resource usage while idle.
+type idleBrokerResult struct {
 	start      time.Duration // Process start to first answered request, median.
 	startErr   error
-	idle       Usage
+	idle       ResourceUsage
 	idleErr    error
 	idleFor    time.Duration
 	created    time.Duration // The time to create the idle partitions.
-	partitions Usage
+	partitions ResourceUsage
 	err        error // The error from measuring idle partitions.
 }
 
-// findings holds all results of a comparison.
-type findings struct {
-	comparison
+// comparisonResults holds all results of a comparison.
+type comparisonResults struct {
+	brokerComparison
 
 	peers     []string
-	rows      []row
-	restarted []restartRow
-	atRest    map[string]*idleResult
-	machine   machine
+	rows      []workloadRow
+	restarted []restartReportRow
+	atRest    map[string]*idleBrokerResult
+	machine   machineInfo
 	cut       error // Why the comparison ended early, or nil.
 }
 
 // run runs the whole comparison. If a broker fails, run reports the failure and continues. It
 // stops early only if ctx is done.
-func (c comparison) run(ctx context.Context, out io.Writer) error {
+func (c brokerComparison) run(ctx context.Context, out io.Writer) error {
 	dir, err := os.MkdirTemp(c.dir, "moldau-bench-")
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // At worst, temporary files remain.
-	peers, err := c.peers(ctx, dir)
+	peers, err := c.prepareBrokers(ctx, dir)
 	if err != nil {
 		return err
 	}
@@ -128,20 +128,20 @@ func (c comparison) run(ctx context.Context, out io.Writer) error {
 			_ = p.stop()
 		}
 	}()
-	f := findings{comparison: c, atRest: map[string]*idleResult{}, machine: thisMachine()}
+	f := comparisonResults{brokerComparison: c, atRest: map[string]*idleBrokerResult{}, machine: readMachineInfo()}
 	for _, p := range peers {
 		f.peers = append(f.peers, p.name)
-		f.atRest[p.name] = &idleResult{}
+		f.atRest[p.name] = &idleBrokerResult{}
 	}
-	if err := c.measure(ctx, peers, &f); err != nil {
-		return f.writePartial(out, err)
+	if err := c.runAllMeasurements(ctx, peers, &f); err != nil {
+		return f.printPartialReport(out, err)
 	}
 	f.machine.loadAfter = loadAverage()
-	return errors.Join(f.write(out), f.failed())
+	return errors.Join(f.writeReport(out), f.measurementError())
 }
 
-// failed returns an error if a measurement has failed.
-func (f findings) failed() error {
+// measurementError returns an error if a measurement has failed.
+func (f comparisonResults) measurementError() error {
 	n := 0
 	count := func(errs ...error) {
 		for _, err := range errs {
@@ -169,21 +169,21 @@ func (f findings) failed() error {
 	return fmt.Errorf("%d measurements failed; the report says which and why", n)
 }
 
-// measure starts the brokers, runs all workloads and measures the brokers while idle. It
+// runAllMeasurements starts the brokers, runs all workloads and measures the brokers while idle. It
 // returns an error only if ctx is done.
-func (c comparison) measure(ctx context.Context, peers []*peer, f *findings) error {
-	left := c.estimate(peers)
-	c.logf("all of it takes about %s on a quiet machine of two cores", left.text())
+func (c brokerComparison) runAllMeasurements(ctx context.Context, peers []*brokerProcess, f *comparisonResults) error {
+	left := c.newTimeLeftEstimator(peers)
+	c.logf("all of it takes about %s on a quiet machine of two cores", left.formatTimeLeft())
 	for _, p := range peers {
-		c.measureStart(ctx, p, f.atRest[p.name])
+		c.measureStartup(ctx, p, f.atRest[p.name])
 	}
-	c.measureIdle(ctx, peers, func(p *peer, u Usage, d time.Duration, err error) {
+	c.measureIdle(ctx, peers, func(p *brokerProcess, u ResourceUsage, d time.Duration, err error) {
 		s := f.atRest[p.name]
 		s.idle, s.idleFor, s.idleErr = u, d, err
 	})
 	c.warmUpBrokers(ctx, peers)
 	left.finishStep("starting, idling and warming", c)
-	for _, w := range c.workloads() {
+	for _, w := range c.selectedWorkloads() {
 		r, err := c.runWorkload(ctx, w, peers)
 		if err != nil {
 			return err
@@ -191,11 +191,11 @@ func (c comparison) measure(ctx context.Context, peers []*peer, f *findings) err
 		f.rows = append(f.rows, r)
 		left.finishStep(w.name, c)
 	}
-	if c.idlePartitionsSelected() {
-		c.measurePartitions(ctx, peers, f.atRest)
+	if c.shouldMeasureIdlePartitions() {
+		c.measureIdlePartitions(ctx, peers, f.atRest)
 		left.finishStep(c.idlePartitionsRowName(), c)
 	}
-	for _, r := range c.restarts() {
+	for _, r := range c.restartBenchmarks() {
 		played, err := c.runRestartBenchmark(ctx, r, peers)
 		if len(played.found) > 0 { // Report partial results after an interruption.
 			f.restarted = append(f.restarted, played)
@@ -208,55 +208,55 @@ func (c comparison) measure(ctx context.Context, peers []*peer, f *findings) err
 	return context.Cause(ctx)
 }
 
-// workloads returns the workloads that --only selects.
-func (c comparison) workloads() []workload {
-	return slices.DeleteFunc(workloads(scale(c.scale)), func(w workload) bool { return !contains(w.name, c.only) })
+// selectedWorkloads returns the workloads that --only selects.
+func (c brokerComparison) selectedWorkloads() []workload {
+	return slices.DeleteFunc(allWorkloads(workloadScale(c.scale)), func(w workload) bool { return !contains(w.name, c.only) })
 }
 
 // idlePartitionsRowName is the name of the row about idle partitions.
-func (c comparison) idlePartitionsRowName() string {
+func (c brokerComparison) idlePartitionsRowName() string {
 	return fmt.Sprintf("%d idle partitions", c.partitions)
 }
 
-// idlePartitionsSelected reports whether --only selects the measurement of idle partitions.
-func (c comparison) idlePartitionsSelected() bool {
+// shouldMeasureIdlePartitions reports whether --only selects the measurement of idle partitions.
+func (c brokerComparison) shouldMeasureIdlePartitions() bool {
 	return c.partitions > 0 && contains(c.idlePartitionsRowName(), c.only)
 }
 
-// peers prepares the brokers to compare. They are not running when it returns.
-func (c comparison) peers(ctx context.Context, dir string) ([]*peer, error) {
-	var peers []*peer
+// prepareBrokers prepares the brokers to compare. They are not running when it returns.
+func (c brokerComparison) prepareBrokers(ctx context.Context, dir string) ([]*brokerProcess, error) {
+	var peers []*brokerProcess
 	var errs []error
-	add := func(p *peer, err error) {
+	add := func(p *brokerProcess, err error) {
 		peers, errs = append(peers, p), append(errs, err)
 	}
-	add(floorPeer(dir))
-	add(moldauPeer(nameOurs, c.moldau, dir))
-	add(moldauPeer(nameHeader, c.moldau, dir, "moldau.produce.validation=header"))
+	add(newBaselineProcess(dir))
+	add(newMoldauProcess(nameOurs, c.moldau, dir))
+	add(newMoldauProcess(nameHeader, c.moldau, dir, "moldau.produce.validation=header"))
 	if c.other != "" {
-		add(moldauPeer(nameOther, c.other, dir))
+		add(newMoldauProcess(nameOther, c.other, dir))
 	}
 	if c.kfake != "" {
-		add(kfakePeer(dir, c.kfake))
+		add(newKfakeProcess(dir, c.kfake))
 	}
 	if c.apache != "" {
 		c.logf("readying Apache Kafka")
-		p, err := apachePeer(ctx, dir, c.apache)
+		p, err := newApacheKafkaProcess(ctx, dir, c.apache)
 		if err != nil {
 			c.logf("Apache Kafka takes no part: %v", err)
-			p = &peer{name: nameApache, lost: err}
+			p = &brokerProcess{name: nameApache, lost: err}
 		}
 		add(p, ctx.Err())
 	}
 	return peers, errors.Join(errs...)
 }
 
-func (c comparison) logf(format string, args ...any) {
+func (c brokerComparison) logf(format string, args ...any) {
 	fmt.Fprintf(c.progress, time.Now().Format("15:04:05 ")+format+"\n", args...)
 }
 
-// measureStart measures the start of a broker and leaves it running.
-func (c comparison) measureStart(ctx context.Context, p *peer, to *idleResult) {
+// measureStartup measures the start of a broker and leaves it running.
+func (c brokerComparison) measureStartup(ctx context.Context, p *brokerProcess, to *idleBrokerResult) {
 	to.start, to.startErr = c.medianStartupTime(ctx, p)
 	if to.startErr != nil {
 		c.logf("%s: %v", p.name, to.startErr)
@@ -265,7 +265,7 @@ func (c comparison) measureStart(ctx context.Context, p *peer, to *idleResult) {
 	c.logf("%s started in %s", p.name, formatDuration(to.start))
 }
 
-func (c comparison) medianStartupTime(ctx context.Context, p *peer) (time.Duration, error) {
+func (c brokerComparison) medianStartupTime(ctx context.Context, p *brokerProcess) (time.Duration, error) {
 	// The first start does not count: it creates the data directory and reads the program
 	// from disk.
 	if err := c.ensureRunning(ctx, p); err != nil {
@@ -296,8 +296,8 @@ const apacheStarts = 2
 
 // ensureRunning starts a broker if it is not running. If that fails, the broker is excluded
 // from the rest of the comparison.
-func (c comparison) ensureRunning(ctx context.Context, p *peer) error {
-	if p.lost != nil || p.running() {
+func (c brokerComparison) ensureRunning(ctx context.Context, p *brokerProcess) error {
+	if p.lost != nil || p.isRunning() {
 		return p.lost
 	}
 	if err := p.stop(); err != nil {
@@ -312,9 +312,9 @@ func (c comparison) ensureRunning(ctx context.Context, p *peer) error {
 	return nil
 }
 
-// causeOf returns context.Cause(ctx) if err is not nil and ctx is done. Otherwise it returns
+// preferContextCause returns context.Cause(ctx) if err is not nil and ctx is done. Otherwise it returns
 // err.
-func causeOf(ctx context.Context, err error) error {
+func preferContextCause(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); err != nil && cause != nil {
 		return cause
 	}
@@ -322,29 +322,29 @@ func causeOf(ctx context.Context, err error) error {
 }
 
 // measureIdle measures all brokers at the same time while no client uses them.
-func (c comparison) measureIdle(ctx context.Context, peers []*peer, found func(*peer, Usage, time.Duration, error)) {
-	if pause(ctx, min(3*time.Second, c.idle)) != nil { // Let the brokers finish starting.
+func (c brokerComparison) measureIdle(ctx context.Context, peers []*brokerProcess, found func(*brokerProcess, ResourceUsage, time.Duration, error)) {
+	if sleepWithContext(ctx, min(3*time.Second, c.idle)) != nil { // Let the brokers finish starting.
 		return
 	}
-	meters := map[*peer]*meter{}
+	meters := map[*brokerProcess]*resourceMeter{}
 	for _, p := range peers {
-		if !p.running() {
-			found(p, Usage{}, 0, fmt.Errorf("%s does not run", p.name))
+		if !p.isRunning() {
+			found(p, ResourceUsage{}, 0, fmt.Errorf("%s does not run", p.name))
 			continue
 		}
-		m, err := startMeter(p.pid())
+		m, err := startResourceMeter(p.pid())
 		if err != nil {
-			found(p, Usage{}, 0, err)
+			found(p, ResourceUsage{}, 0, err)
 			continue
 		}
 		meters[p] = m
 	}
 	began := time.Now()
-	_ = pause(ctx, c.idle) // The caller checks ctx.
+	_ = sleepWithContext(ctx, c.idle) // The caller checks ctx.
 	for p, m := range meters {
 		u, err := m.finish()
 		if err != nil {
-			found(p, Usage{}, 0, err)
+			found(p, ResourceUsage{}, 0, err)
 			continue
 		}
 		found(p, *u, time.Since(began), nil)
@@ -352,50 +352,50 @@ func (c comparison) measureIdle(ctx context.Context, peers []*peer, found func(*
 }
 
 // warmUpBytes returns how many bytes a broker handles before the measurements.
-func (c comparison) warmUpBytes(name string) int64 {
+func (c brokerComparison) warmUpBytes(name string) int64 {
 	if name == nameApache {
-		return scale(c.scale).bytes(4 * gib)
+		return workloadScale(c.scale).scaledBytes(4 * gib)
 	}
-	return scale(c.scale).bytes(gib / 8)
+	return workloadScale(c.scale).scaledBytes(gib / 8)
 }
 
 // warmUpBrokers puts a load on each broker before the measurements, because Apache Kafka's JVM
 // compiles code while it runs. Errors are only logged, because the measurements will hit the
 // same errors.
-func (c comparison) warmUpBrokers(ctx context.Context, peers []*peer) {
+func (c brokerComparison) warmUpBrokers(ctx context.Context, peers []*brokerProcess) {
 	for _, p := range peers {
 		if c.ensureRunning(ctx, p) != nil {
 			continue
 		}
 		c.logf("warming %s with %s", p.name, formatBytes(c.warmUpBytes(p.name)))
 		limited, cancel := p.contextUntilExit(ctx, cellLimit)
-		if err := causeOf(limited, c.warmUpBroker(limited, p)); err != nil {
+		if err := preferContextCause(limited, c.warmUpBroker(limited, p)); err != nil {
 			c.logf("warming %s failed: %v", p.name, err)
 		}
 		cancel()
 	}
 }
 
-func (c comparison) warmUpBroker(ctx context.Context, p *peer) error {
+func (c brokerComparison) warmUpBroker(ctx context.Context, p *brokerProcess) error {
 	for range 4 {
 		load := ConsumeLoad{Fill: ProduceLoad{RecordBytes: 1 << 10, Acks: -1, Count: c.warmUpBytes(p.name) / 4 >> 10}}
-		if _, err := Consume(ctx, p.target(), load); err != nil {
+		if _, err := Consume(ctx, p.asLoadTarget(), load); err != nil {
 			return err
 		}
 	}
-	small := ProduceLoad{RecordBytes: 1 << 10, Acks: -1, OneByOne: true, Count: scale(c.scale).count(warmSmall)}
-	_, err := Produce(ctx, p.target(), small)
+	small := ProduceLoad{RecordBytes: 1 << 10, Acks: -1, OneByOne: true, Count: workloadScale(c.scale).scaledCount(warmSmall)}
+	_, err := Produce(ctx, p.asLoadTarget(), small)
 	return err
 }
 
 // warmSmall is the number of single-record requests that warm each broker.
 const warmSmall = 40_000
 
-// target returns the broker as a Target whose topics delete their files without delay. By
+// asLoadTarget returns the broker as a TargetBroker whose topics delete their files without delay. By
 // default Kafka keeps deleted files for a minute, and they would occupy page cache that the
 // next broker needs.
-func (p *peer) target() Target {
-	return Target{
+func (p *brokerProcess) asLoadTarget() TargetBroker {
+	return TargetBroker{
 		Bootstrap: []string{p.addr}, PID: p.pid(),
 		TopicConfigs: map[string]string{"file.delete.delay.ms": "0"},
 	}
@@ -409,34 +409,34 @@ const cellLimit = 5 * time.Minute
 
 // runWorkload repeats a workload on each broker in turn until there are enough runs, and
 // combines the results.
-func (c comparison) runWorkload(ctx context.Context, w workload, peers []*peer) (row, error) {
-	all := map[string][]cell{}
+func (c brokerComparison) runWorkload(ctx context.Context, w workload, peers []*brokerProcess) (workloadRow, error) {
+	all := map[string][]workloadResult{}
 	for n := 0; c.anyBrokerNeedsRun(w, peers, all, n); n++ {
 		// Start each round with a different broker, so that no broker always runs after the
 		// same other broker.
 		first := n % len(peers)
 		for _, p := range slices.Concat(peers[first:], peers[:first]) {
-			if slices.Contains(w.except, p.name) || failedTwice(all[p.name]) || !c.needsRun(w, p.name, all[p.name], n) {
+			if slices.Contains(w.except, p.name) || hasFailedTwice(all[p.name]) || !c.needsRun(w, p.name, all[p.name], n) {
 				continue
 			}
-			if err := pause(ctx, settleFor); err != nil {
-				return row{}, err
+			if err := sleepWithContext(ctx, settleFor); err != nil {
+				return workloadRow{}, err
 			}
 			r, err := c.runWorkloadOnce(ctx, w, p)
 			if ctx.Err() != nil {
-				return row{}, context.Cause(ctx)
+				return workloadRow{}, context.Cause(ctx)
 			}
 			if err != nil {
 				c.logf("%s: %s failed: %v", w.name, p.name, err)
 			}
-			all[p.name] = append(all[p.name], cell{Result: r, err: err})
+			all[p.name] = append(all[p.name], workloadResult{Result: r, err: err})
 		}
 	}
-	out := row{workload: w, cells: map[string]cell{}}
+	out := workloadRow{workload: w, cells: map[string]workloadResult{}}
 	for name, cells := range all {
 		out.cells[name] = combineRuns(cells, w.by)
 		if got := out.cells[name]; got.err == nil {
-			c.logf("%s: %s %s, %.0f records/s, p99 %s", w.name, name, w.by.text(got.Result), got.RecordsPerSecond(), formatDuration(got.Latency.P99))
+			c.logf("%s: %s %s, %.0f records/s, p99 %s", w.name, name, w.by.formatValue(got.Result), got.RecordsPerSecond(), formatDuration(got.Latency.P99))
 		}
 	}
 	return out, nil
@@ -444,30 +444,30 @@ func (c comparison) runWorkload(ctx context.Context, w workload, peers []*peer) 
 
 // runWorkloadOnce runs a workload once on one broker. If the run times out, it stops the broker, so
 // that the next workload restarts it.
-func (c comparison) runWorkloadOnce(ctx context.Context, w workload, p *peer) (Result, error) {
+func (c brokerComparison) runWorkloadOnce(ctx context.Context, w workload, p *brokerProcess) (Result, error) {
 	if err := c.ensureRunning(ctx, p); err != nil {
 		return Result{}, err
 	}
-	if err := warmPageCache(filepath.Dir(p.log), scale(c.scale).bytes(w.writes)); err != nil {
+	if err := warmPageCache(filepath.Dir(p.log), workloadScale(c.scale).scaledBytes(w.writes)); err != nil {
 		return Result{}, err
 	}
 	runtime.GC() // This process is the client. Each run starts with a clean heap.
 	limited, cancel := p.contextUntilExit(ctx, c.limit)
 	defer cancel()
-	r, err := w.play(limited, p.target(), scale(c.scale))
-	err = causeOf(limited, err)
-	if err != nil && limited.Err() != nil && p.running() {
+	r, err := w.play(limited, p.asLoadTarget(), workloadScale(c.scale))
+	err = preferContextCause(limited, err)
+	if err != nil && limited.Err() != nil && p.isRunning() {
 		err = errors.Join(err, p.stop())
 	}
 	return r, err
 }
 
-// measurePartitions creates many partitions on each broker and then measures the broker's idle
+// measureIdlePartitions creates many partitions on each broker and then measures the broker's idle
 // resource usage again.
-func (c comparison) measurePartitions(ctx context.Context, peers []*peer, to map[string]*idleResult) {
-	var there []*peer
+func (c brokerComparison) measureIdlePartitions(ctx context.Context, peers []*brokerProcess, to map[string]*idleBrokerResult) {
+	var there []*brokerProcess
 	for _, p := range peers {
-		if p.name == nameFloor || p.name == nameHeader {
+		if p.name == nameBaseline || p.name == nameHeader {
 			continue
 		}
 		s := to[p.name]
@@ -476,9 +476,9 @@ func (c comparison) measurePartitions(ctx context.Context, peers []*peer, to map
 		}
 		began := time.Now()
 		limited, cancel := p.contextUntilExit(ctx, cellLimit)
-		made, err := makePartitions(limited, p.target(), c.partitions)
-		defer c.cleanUp(ctx, p, made.deleteFunc(p.target()))
-		s.created, s.err = time.Since(began), causeOf(limited, err)
+		made, err := createTopicsWithPartitions(limited, p.asLoadTarget(), c.partitions)
+		defer c.removeTestData(ctx, p, made.deleteFunc(p.asLoadTarget()))
+		s.created, s.err = time.Since(began), preferContextCause(limited, err)
 		cancel()
 		if s.err != nil {
 			c.logf("%s could not make %d partitions: %v", p.name, c.partitions, s.err)
@@ -487,7 +487,7 @@ func (c comparison) measurePartitions(ctx context.Context, peers []*peer, to map
 		c.logf("%s made %d partitions in %s", p.name, c.partitions, formatDuration(s.created))
 		there = append(there, p)
 	}
-	c.measureIdle(ctx, there, func(p *peer, u Usage, d time.Duration, err error) {
+	c.measureIdle(ctx, there, func(p *brokerProcess, u ResourceUsage, d time.Duration, err error) {
 		s := to[p.name]
 		s.partitions, s.err = u, err
 		if s.idleFor == 0 {

@@ -44,7 +44,7 @@ func runFloor(args []string) error {
 // TestComparisonGoesOn: a broker that does not start fails its rows, which say why,
 // and the others are measured.
 func TestComparisonGoesOn(t *testing.T) {
-	c := comparison{
+	c := brokerComparison{
 		moldau: os.Args[0], scale: 0.001, runs: 2, starts: 1, idle: time.Millisecond, dir: t.TempDir(), groups: 10,
 		apache: "/nowhere/control", only: "acks 1", limit: cellLimit,
 	}
@@ -73,11 +73,11 @@ func TestComparisonGoesOn(t *testing.T) {
 
 // TestBrokerThatDies: the row says so at once, and the next one has it running again.
 func TestBrokerThatDies(t *testing.T) {
-	p, err := floorPeer(t.TempDir())
+	p, err := newBaselineProcess(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := comparison{scale: 0.001, runs: 1, progress: io.Discard, limit: cellLimit}
+	c := brokerComparison{scale: 0.001, runs: 1, progress: io.Discard, limit: cellLimit}
 	if err := c.ensureRunning(t.Context(), p); err != nil {
 		t.Fatal(err)
 	}
@@ -86,43 +86,43 @@ func TestBrokerThatDies(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	killed := workload{name: "killed", play: func(ctx context.Context, target Target, _ scale) (Result, error) {
+	killed := workload{name: "killed", play: func(ctx context.Context, target TargetBroker, _ workloadScale) (Result, error) {
 		if err := syscall.Kill(target.PID, syscall.SIGKILL); err != nil {
 			return Result{}, err
 		}
 		<-ctx.Done() // As a client that tries again for ever.
 		return Result{}, ctx.Err()
 	}}
-	r, err := c.runWorkload(t.Context(), killed, []*peer{p})
+	r, err := c.runWorkload(t.Context(), killed, []*brokerProcess{p})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if found := r.cells[nameFloor].err; found == nil || !strings.Contains(found.Error(), "floor ended by itself") {
+	if found := r.cells[nameBaseline].err; found == nil || !strings.Contains(found.Error(), "floor ended by itself") {
 		t.Errorf("the row says %v", found)
 	}
-	r, err = c.runWorkload(t.Context(), workloads(scale(c.scale))[1], []*peer{p})
-	if err != nil || r.cells[nameFloor].err != nil || r.cells[nameFloor].Records == 0 {
-		t.Errorf("the next row: %+v, %v", r.cells[nameFloor], err)
+	r, err = c.runWorkload(t.Context(), allWorkloads(workloadScale(c.scale))[1], []*brokerProcess{p})
+	if err != nil || r.cells[nameBaseline].err != nil || r.cells[nameBaseline].Records == 0 {
+		t.Errorf("the next row: %+v, %v", r.cells[nameBaseline], err)
 	}
 }
 
 // TestStuckBroker: one that takes all of its time is stopped, and starts again.
 func TestStuckBroker(t *testing.T) {
-	p, err := floorPeer(t.TempDir())
+	p, err := newBaselineProcess(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := comparison{scale: 0.001, progress: io.Discard, limit: 10 * time.Millisecond}
+	c := brokerComparison{scale: 0.001, progress: io.Discard, limit: 10 * time.Millisecond}
 	if err := c.ensureRunning(t.Context(), p); err != nil {
 		t.Fatal(err)
 	}
 	before := p.pid()
-	_, err = c.runWorkloadOnce(t.Context(), workload{play: func(ctx context.Context, _ Target, _ scale) (Result, error) {
+	_, err = c.runWorkloadOnce(t.Context(), workload{play: func(ctx context.Context, _ TargetBroker, _ workloadScale) (Result, error) {
 		<-ctx.Done()
 		return Result{}, ctx.Err()
 	}}, p)
-	if err == nil || err.Error() != "not done within 10ms" || p.running() {
-		t.Errorf("error %v, running %v", err, p.running())
+	if err == nil || err.Error() != "not done within 10ms" || p.isRunning() {
+		t.Errorf("error %v, running %v", err, p.isRunning())
 	}
 	if err := c.ensureRunning(t.Context(), p); err != nil || p.pid() == before {
 		t.Errorf("not started again: %v", err)

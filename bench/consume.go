@@ -18,15 +18,15 @@ type ConsumeLoad struct {
 	// CPU makes the clients read the topic again until the broker has spent this CPU time.
 	// With 0 they read it once. Each pass uses a new client.
 	CPU time.Duration
-	// Fill is the load that fills the topic before it is consumed, if Target.Topic is empty.
+	// Fill is the load that fills the topic before it is consumed, if TargetBroker.Topic is empty.
 	// Filling is not measured.
 	Fill ProduceLoad
 }
 
 // Consume reads a topic from its start to its current end. A topic that was just written is
 // read from the page cache, not from disk.
-func Consume(ctx context.Context, t Target, load ConsumeLoad) (Result, error) {
-	topic, remove, err := t.topic(ctx)
+func Consume(ctx context.Context, t TargetBroker, load ConsumeLoad) (Result, error) {
+	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
 		return Result{}, err
 	}
@@ -34,7 +34,7 @@ func Consume(ctx context.Context, t Target, load ConsumeLoad) (Result, error) {
 	if t.Topic == "" {
 		fill := t
 		fill.PID = 0
-		if _, err := produceTo(ctx, fill, load.Fill, topic); err != nil {
+		if _, err := produceToTopic(ctx, fill, load.Fill, topic); err != nil {
 			return Result{}, fmt.Errorf("filling the topic: %w", err)
 		}
 	}
@@ -44,17 +44,17 @@ func Consume(ctx context.Context, t Target, load ConsumeLoad) (Result, error) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	passes := loadLimit{count: int64(max(load.Consumers, 1)), cpu: load.CPU}
+	passes := loadStopCondition{count: int64(max(load.Consumers, 1)), cpu: load.CPU}
 	if load.CPU > 0 {
 		passes.count = 0
 	}
-	todo, err := newBudget(ctx, t.PID, passes)
+	todo, err := newRecordBudget(ctx, t.PID, passes)
 	if err != nil {
 		return Result{}, err
 	}
-	return run(ctx, t.PID, max(load.Consumers, 1), func(ctx context.Context, _ int, sum *workerResult) error {
+	return runWorkers(ctx, t.PID, max(load.Consumers, 1), func(ctx context.Context, _ int, sum *workerResult) error {
 		for todo.take(1) == 1 {
-			if err := t.read(ctx, topic, starts, ends, sum); err != nil {
+			if err := t.consumeToEnd(ctx, topic, starts, ends, sum); err != nil {
 				return err
 			}
 		}
@@ -63,8 +63,8 @@ func Consume(ctx context.Context, t Target, load ConsumeLoad) (Result, error) {
 }
 
 // offsetRanges returns the first offset and the end of each partition with records.
-func (t Target) offsetRanges(ctx context.Context, topic string) (ends map[int32]int64, starts map[int32]kgo.Offset, err error) {
-	cl, err := t.client()
+func (t TargetBroker) offsetRanges(ctx context.Context, topic string) (ends map[int32]int64, starts map[int32]kgo.Offset, err error) {
+	cl, err := t.newClient()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -98,10 +98,10 @@ func (t Target) offsetRanges(ctx context.Context, topic string) (ends map[int32]
 	return ends, starts, nil
 }
 
-// read consumes until every partition has reached its end.
-func (t Target) read(ctx context.Context, topic string, starts map[int32]kgo.Offset, ends map[int32]int64, sum *workerResult) error {
-	fetches := &fetchTimes{}
-	cl, err := t.client(
+// consumeToEnd consumes until every partition has reached its end.
+func (t TargetBroker) consumeToEnd(ctx context.Context, topic string, starts map[int32]kgo.Offset, ends map[int32]int64, sum *workerResult) error {
+	fetches := &fetchLatencyHook{}
+	cl, err := t.newClient(
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: starts}),
 		// The last record may be a transaction marker.
 		kgo.KeepControlRecords(),
@@ -141,8 +141,8 @@ func (t Target) read(ctx context.Context, topic string, starts map[int32]kgo.Off
 	return nil
 }
 
-// fetchTimes is a hook of the client that measures each fetch.
-type fetchTimes struct {
+// fetchLatencyHook is a hook of the client that measures each fetch.
+type fetchLatencyHook struct {
 	mu struct {
 		sync.Mutex
 
@@ -154,7 +154,7 @@ type fetchTimes struct {
 const keyFetch = 1
 
 // OnBrokerE2E is called by the client after each response.
-func (f *fetchTimes) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2E) {
+func (f *fetchLatencyHook) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2E) {
 	if key != keyFetch || e2e.Err() != nil {
 		return
 	}
@@ -163,10 +163,10 @@ func (f *fetchTimes) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.Broker
 	f.mu.histogram.Add(e2e.DurationE2E())
 }
 
-var _ kgo.HookBrokerE2E = (*fetchTimes)(nil)
+var _ kgo.HookBrokerE2E = (*fetchLatencyHook)(nil)
 
-// pause waits for d, or until ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
+// sleepWithContext waits for d, or until ctx ends.
+func sleepWithContext(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

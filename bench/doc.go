@@ -1,12 +1,12 @@
 // Package bench measures brokers that speak Kafka's protocol. Its command is moldau-bench.
 //
-// Produce, Consume, EndToEnd and Transact put a load on a broker with franz-go. They report
+// Produce, Consume, MeasureEndToEndLatency and Transact put a load on a broker with franz-go. They report
 // throughput and latency, and for a process on the same machine also its CPU time and
 // memory.
 //
 // Absolute numbers depend on the machine and on what else runs on it. So `make bench`
 // (compare.go) runs each workload against several brokers in turn. One of them is the floor
-// (floor.go), a baseline server that does only what every broker must do: framing, CRC, write
+// (baseline.go), a baseline server that does only what every broker must do: framing, CRC, write
 // and sendfile. The meaningful result is the ratio of a broker to the floor.
 //
 // `make bench-cluster` (cluster.go) compares clusters of three nodes.

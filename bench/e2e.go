@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// EndToEndLoad describes the load of EndToEnd.
+// EndToEndLoad describes the load of MeasureEndToEndLatency.
 type EndToEndLoad struct {
 	// RecordBytes is the size of each value, at least 8.
 	RecordBytes int
@@ -21,34 +21,34 @@ type EndToEndLoad struct {
 	Acks int
 }
 
-// warmUp is how long EndToEnd runs before it measures.
+// warmUp is how long MeasureEndToEndLatency runs before it measures.
 const warmUp = time.Second
 
-// EndToEnd sends records at a steady rate while a consumer waits for them. It measures the
+// MeasureEndToEndLatency sends records at a steady rate while a consumer waits for them. It measures the
 // time from the call of Produce until the consumer has the record. The producer does not
 // wait for the broker: if the broker stalls, the delay counts for every record sent
 // meanwhile.
-func EndToEnd(ctx context.Context, t Target, load EndToEndLoad) (Result, error) {
+func MeasureEndToEndLatency(ctx context.Context, t TargetBroker, load EndToEndLoad) (Result, error) {
 	if load.RecordBytes < 8 || load.RatePerSecond <= 0 || load.Duration <= 0 {
 		return Result{}, fmt.Errorf("a load of %d bytes at %d a second for %v: use at least 8 bytes, a rate and a duration", load.RecordBytes, load.RatePerSecond, load.Duration)
 	}
-	topic, remove, err := t.topic(ctx)
+	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
 		return Result{}, err
 	}
 	defer remove()
 	produce := ProduceLoad{RecordBytes: load.RecordBytes, Acks: load.Acks, OneByOne: true, Count: 1}
-	opts, err := produce.options(topic)
+	opts, err := produce.clientOptions(topic)
 	if err != nil {
 		return Result{}, err
 	}
-	producer, err := t.client(opts...)
+	producer, err := t.newClient(opts...)
 	if err != nil {
 		return Result{}, err
 	}
 	defer producer.CloseAllowingRebalance()
 	// The consumer starts at the end, because an existing topic may have records.
-	consumer, err := t.client(kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
+	consumer, err := t.newClient(kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
 	if err != nil {
 		return Result{}, err
 	}
@@ -59,11 +59,11 @@ func EndToEnd(ctx context.Context, t Target, load EndToEndLoad) (Result, error) 
 	}
 	total := load.recordCount(warmUp + load.Duration)
 	skip := load.recordCount(warmUp)
-	r, err := run(ctx, t.PID, 2, func(ctx context.Context, worker int, sum *workerResult) error {
+	r, err := runWorkers(ctx, t.PID, 2, func(ctx context.Context, worker int, sum *workerResult) error {
 		if worker == 0 {
 			return sendAtRate(ctx, producer, load, total)
 		}
-		return receive(ctx, consumer, skip, total, sum)
+		return consumeAndMeasureLatency(ctx, consumer, skip, total, sum)
 	})
 	return r, err
 }
@@ -94,11 +94,11 @@ func sendAtRate(ctx context.Context, cl *kgo.Client, load EndToEndLoad, total in
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	period := time.Second / time.Duration(load.RatePerSecond)
-	text := payloads(load.RecordBytes, 1)
+	text := generatePayloads(load.RecordBytes, 1)
 	start := time.Now()
 	for i := range total {
 		if ahead := time.Until(start.Add(time.Duration(i) * period)); ahead > 0 {
-			if err := pause(ctx, ahead); err != nil {
+			if err := sleepWithContext(ctx, ahead); err != nil {
 				return err
 			}
 		}
@@ -120,9 +120,9 @@ func sendAtRate(ctx context.Context, cl *kgo.Client, load EndToEndLoad, total in
 // the monotonic clock, so changes of the wall clock do not matter.
 var epoch = time.Now()
 
-// receive reads total records and measures their latency. The parameter skip is the number of
+// consumeAndMeasureLatency reads total records and measures their latency. The parameter skip is the number of
 // initial records that are not measured.
-func receive(ctx context.Context, cl *kgo.Client, skip, total int64, sum *workerResult) error {
+func consumeAndMeasureLatency(ctx context.Context, cl *kgo.Client, skip, total int64, sum *workerResult) error {
 	for seen := int64(0); seen < total; {
 		polled := cl.PollFetches(ctx)
 		now := time.Since(epoch)

@@ -21,18 +21,18 @@ func estimatedStartStopTime(name string) time.Duration {
 	return 100 * time.Millisecond
 }
 
-// estimate predicts how long the rest of a comparison takes. The predictions assume an
+// timeLeftEstimator predicts how long the rest of a comparison takes. The predictions assume an
 // otherwise idle machine with two cores, and are scaled by how long the finished steps
 // actually took.
-type estimate struct {
+type timeLeftEstimator struct {
 	steps []time.Duration // The remaining steps.
 	past  time.Duration   // The predicted time of the finished steps.
 	began time.Time
 }
 
-func (c comparison) estimate(peers []*peer) *estimate {
-	e := &estimate{began: time.Now()}
-	s := scale(c.scale)
+func (c brokerComparison) newTimeLeftEstimator(peers []*brokerProcess) *timeLeftEstimator {
+	e := &timeLeftEstimator{began: time.Now()}
+	s := workloadScale(c.scale)
 	first := 3*time.Second + c.idle
 	for _, p := range peers {
 		starts := c.starts
@@ -41,10 +41,10 @@ func (c comparison) estimate(peers []*peer) *estimate {
 		}
 		first += time.Duration(1+max(starts, 1)) * estimatedStartStopTime(p.name)
 		warm := float64(c.warmUpBytes(p.name))
-		first += durationAtRate(warm, 280<<20) + durationAtRate(warm, 550<<20) + durationAtRate(float64(s.count(warmSmall)), 7000)
+		first += durationAtRate(warm, 280<<20) + durationAtRate(warm, 550<<20) + durationAtRate(float64(s.scaledCount(warmSmall)), 7000)
 	}
 	e.steps = append(e.steps, first)
-	for _, w := range c.workloads() {
+	for _, w := range c.selectedWorkloads() {
 		plays := 0
 		for _, p := range peers {
 			if !slices.Contains(w.except, p.name) {
@@ -53,7 +53,7 @@ func (c comparison) estimate(peers []*peer) *estimate {
 		}
 		e.steps = append(e.steps, time.Duration(plays)*(w.takes(s)+cellOverhead))
 	}
-	if c.idlePartitionsSelected() {
+	if c.shouldMeasureIdlePartitions() {
 		step := 3*time.Second + c.idle
 		for _, p := range peers {
 			if p.name == nameApache {
@@ -62,10 +62,10 @@ func (c comparison) estimate(peers []*peer) *estimate {
 		}
 		e.steps = append(e.steps, step)
 	}
-	for _, r := range c.restarts() {
+	for _, r := range c.restartBenchmarks() {
 		var step time.Duration
 		for _, p := range peers {
-			if runsRestartBenchmarks(p.name) {
+			if supportsRestartBenchmarks(p.name) {
 				step += r.takes(p.name)
 			}
 		}
@@ -75,7 +75,7 @@ func (c comparison) estimate(peers []*peer) *estimate {
 }
 
 // timeLeft returns the predicted time until the end.
-func (e *estimate) timeLeft() time.Duration {
+func (e *timeLeftEstimator) timeLeft() time.Duration {
 	var sum time.Duration
 	for _, step := range e.steps {
 		sum += step
@@ -86,7 +86,7 @@ func (e *estimate) timeLeft() time.Duration {
 	return time.Duration(float64(sum) * float64(time.Since(e.began)) / float64(e.past))
 }
 
-func (e *estimate) text() string {
+func (e *timeLeftEstimator) formatTimeLeft() string {
 	d := e.timeLeft()
 	if d < 2*time.Minute {
 		return d.Round(time.Second).String()
@@ -96,10 +96,10 @@ func (e *estimate) text() string {
 
 // finishStep marks the current step of the comparison as done and logs the estimated remaining
 // time.
-func (e *estimate) finishStep(what string, c comparison) {
+func (e *timeLeftEstimator) finishStep(what string, c brokerComparison) {
 	e.past += e.steps[0]
 	e.steps = e.steps[1:]
 	if len(e.steps) > 0 {
-		c.logf("%s done, about %s left", what, e.text())
+		c.logf("%s done, about %s left", what, e.formatTimeLeft())
 	}
 }

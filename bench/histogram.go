@@ -17,8 +17,8 @@ type Histogram struct {
 	max    time.Duration
 }
 
-// bucket returns the bucket of v nanoseconds.
-func bucket(v uint64) int {
+// bucketIndex returns the bucket of v nanoseconds.
+func bucketIndex(v uint64) int {
 	if v < 1<<subBits {
 		return int(v)
 	}
@@ -39,7 +39,7 @@ func bucketMax(i int) uint64 {
 // Add counts d. A negative duration counts as zero.
 func (h *Histogram) Add(d time.Duration) {
 	d = max(d, 0)
-	h.counts[bucket(uint64(d))]++
+	h.counts[bucketIndex(uint64(d))]++
 	h.total++
 	h.max = max(h.max, d)
 }
@@ -73,8 +73,8 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	return h.max
 }
 
-// Latency holds the percentiles of a histogram.
-type Latency struct {
+// LatencyPercentiles holds the percentiles of a histogram.
+type LatencyPercentiles struct {
 	Samples uint64        `json:"samples"`
 	P50     time.Duration `json:"p50_ns"`
 	P90     time.Duration `json:"p90_ns"`
@@ -83,9 +83,9 @@ type Latency struct {
 	Max     time.Duration `json:"max_ns"`
 }
 
-// Latency returns the percentiles, with an error below 1 %.
-func (h *Histogram) Latency() Latency {
-	return Latency{
+// Percentiles returns the percentiles, with an error below 1 %.
+func (h *Histogram) Percentiles() LatencyPercentiles {
+	return LatencyPercentiles{
 		Samples: h.total,
 		P50:     h.Quantile(0.5),
 		P90:     h.Quantile(0.9),

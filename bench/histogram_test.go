@@ -14,7 +14,7 @@ import (
 func TestBucketBounds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := rapid.Uint64Range(0, math.MaxInt64).Draw(t, "v")
-		i := bucket(v)
+		i := bucketIndex(v)
 		if up := bucketMax(i); up < v || float64(up-v) > float64(v)/100 {
 			t.Fatalf("%d is counted in bucket %d, which ends at %d", v, i, up)
 		}
@@ -51,7 +51,7 @@ func TestQuantilesMatchSort(t *testing.T) {
 
 func TestHistogramEdges(t *testing.T) {
 	var h Histogram
-	if got := h.Latency(); got != (Latency{}) {
+	if got := h.Percentiles(); got != (LatencyPercentiles{}) {
 		t.Errorf("nothing counted gives %+v", got)
 	}
 	h.Add(-time.Second)

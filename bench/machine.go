@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// machine describes where a comparison has run.
-type machine struct {
+// machineInfo describes where a comparison has run.
+type machineInfo struct {
 	model, kernel        string
 	cores                int
 	memoryBytes          int64
@@ -19,8 +19,8 @@ type machine struct {
 	goVersion, goos, gar string
 }
 
-func thisMachine() machine {
-	m := machine{
+func readMachineInfo() machineInfo {
+	m := machineInfo{
 		model: "unknown processor", cores: runtime.NumCPU(), loadBefore: loadAverage(), when: time.Now().UTC(),
 		goVersion: runtime.Version(), goos: runtime.GOOS, gar: runtime.GOARCH,
 	}

@@ -16,20 +16,22 @@ type Result struct {
 	Bytes   int64         `json:"bytes"`
 	Elapsed time.Duration `json:"elapsed_ns"`
 	// Latency depends on the load. For Produce it is the time until a record is acknowledged,
-	// and for EndToEnd until the consumer has the record. For Consume it is the duration of a
+	// and for MeasureEndToEndLatency until the consumer has the record. For Consume it is the duration of a
 	// fetch, and for Transact of a transaction.
-	Latency Latency `json:"latency"`
-	// Broker is the CPU and memory usage of the broker process, Target.PID.
-	Broker *Usage `json:"broker,omitempty"`
+	Latency LatencyPercentiles `json:"latency"`
+	// Broker is the CPU and memory usage of the broker process, TargetBroker.PID.
+	Broker *ResourceUsage `json:"broker,omitempty"`
 }
 
 const gib = 1 << 30
 
 // RecordsPerSecond returns the rate.
-func (r Result) RecordsPerSecond() float64 { return divide(float64(r.Records), r.Elapsed.Seconds()) }
+func (r Result) RecordsPerSecond() float64 {
+	return divideOrZero(float64(r.Records), r.Elapsed.Seconds())
+}
 
 // BytesPerSecond returns the throughput.
-func (r Result) BytesPerSecond() float64 { return divide(float64(r.Bytes), r.Elapsed.Seconds()) }
+func (r Result) BytesPerSecond() float64 { return divideOrZero(float64(r.Bytes), r.Elapsed.Seconds()) }
 
 // CPUPerGiB returns the broker's CPU time in seconds per GiB of records, or 0 if its process
 // was not measured.
@@ -37,7 +39,7 @@ func (r Result) CPUPerGiB() float64 {
 	if r.Broker == nil {
 		return 0
 	}
-	return divide(r.Broker.CPU.Seconds(), float64(r.Bytes)/gib)
+	return divideOrZero(r.Broker.CPU.Seconds(), float64(r.Bytes)/gib)
 }
 
 // CPUPerRecord returns the broker's CPU time per record, or 0 if its process was not
@@ -49,7 +51,7 @@ func (r Result) CPUPerRecord() time.Duration {
 	return r.Broker.CPU / time.Duration(r.Records)
 }
 
-func divide(a, b float64) float64 {
+func divideOrZero(a, b float64) float64 {
 	if b == 0 {
 		return 0
 	}
@@ -62,12 +64,12 @@ type workerResult struct {
 	latency        Histogram
 }
 
-// run starts n workers, waits for them and adds their results. The first error ends all
+// runWorkers starts n workers, waits for them and adds their results. The first error ends all
 // workers.
-func run(ctx context.Context, pid, n int, work func(ctx context.Context, worker int, t *workerResult) error) (Result, error) {
+func runWorkers(ctx context.Context, pid, n int, work func(ctx context.Context, worker int, t *workerResult) error) (Result, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	m, err := startMeter(pid)
+	m, err := startResourceMeter(pid)
 	if err != nil {
 		return Result{}, err
 	}
@@ -93,20 +95,20 @@ func run(ctx context.Context, pid, n int, work func(ctx context.Context, worker 
 		r.Bytes += tallies[i].bytes
 		all.Merge(&tallies[i].latency)
 	}
-	r.Latency = all.Latency()
+	r.Latency = all.Percentiles()
 	return r, err
 }
 
-// loadLimit says when a load ends. Only one of the fields is set.
-type loadLimit struct {
+// loadStopCondition says when a load ends. Only one of the fields is set.
+type loadStopCondition struct {
 	count    int64         // After this many records, summed over all workers.
 	duration time.Duration // After this time.
 	cpu      time.Duration // When the broker has spent this CPU time.
 }
 
-// budget tells the workers of a load how many records they may send, until the loadLimit is
+// recordBudget tells the workers of a load how many records they may send, until the loadStopCondition is
 // reached.
-type budget struct {
+type recordBudget struct {
 	counted bool
 	left    atomic.Int64
 	done    atomic.Bool
@@ -115,15 +117,15 @@ type budget struct {
 // cpuEvery is how often a budget looks at the CPU time of the broker.
 const cpuEvery = 5 * time.Millisecond
 
-// newBudget returns a budget that starts counting now. The caller must cancel ctx to release
+// newRecordBudget returns a budget that starts counting now. The caller must cancel ctx to release
 // the budget's resources.
-func newBudget(ctx context.Context, pid int, a loadLimit) (*budget, error) {
-	b := &budget{counted: a.count > 0}
+func newRecordBudget(ctx context.Context, pid int, a loadStopCondition) (*recordBudget, error) {
+	b := &recordBudget{counted: a.count > 0}
 	b.left.Store(a.count)
 	switch {
 	case b.counted:
 	case a.cpu > 0:
-		start, err := readCPU(pid)
+		start, err := readCPUTime(pid)
 		if err != nil {
 			return nil, err
 		}
@@ -136,7 +138,7 @@ func newBudget(ctx context.Context, pid int, a loadLimit) (*budget, error) {
 				case <-ctx.Done():
 					return
 				}
-				if now, err := readCPU(pid); err != nil || now-start >= a.cpu {
+				if now, err := readCPUTime(pid); err != nil || now-start >= a.cpu {
 					b.done.Store(true)
 					return
 				}
@@ -151,7 +153,7 @@ func newBudget(ctx context.Context, pid int, a loadLimit) (*budget, error) {
 
 // take returns how many records a worker may send next, at most want. Zero means that the
 // worker must stop.
-func (b *budget) take(want int64) int64 {
+func (b *recordBudget) take(want int64) int64 {
 	if b.done.Load() {
 		return 0
 	}

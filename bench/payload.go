@@ -5,16 +5,16 @@ import (
 	"strconv"
 )
 
-// payloads returns the values of the records. The text resembles JSON events: lz4 compresses
+// generatePayloads returns the values of the records. The text resembles JSON events: lz4 compresses
 // it to a third and zstd to a fifth. Random bytes would not compress, and a repeated letter
 // would compress too well. There are so many values that they do not repeat within a batch.
-func payloads(sizeBytes int, seed uint64) [][]byte {
+func generatePayloads(sizeBytes int, seed uint64) [][]byte {
 	const distinctBytes = 4 << 20
 	n := min(max(distinctBytes/max(sizeBytes, 1), 16), 8192)
 	rng := rand.New(rand.NewPCG(seed, uint64(sizeBytes)))
 	values := make([][]byte, n)
 	for i := range values {
-		values[i] = payload(rng, sizeBytes)
+		values[i] = generatePayload(rng, sizeBytes)
 	}
 	return values
 }
@@ -24,7 +24,7 @@ var (
 	fieldWords = []string{"created", "paid", "shipped", "returned", "eu-central", "us-east", "phone", "desktop", "tablet", "unknown"}
 )
 
-func payload(rng *rand.Rand, sizeBytes int) []byte {
+func generatePayload(rng *rand.Rand, sizeBytes int) []byte {
 	b := make([]byte, 0, sizeBytes+64)
 	b = append(b, '{')
 	for len(b) < sizeBytes {

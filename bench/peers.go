@@ -18,8 +18,8 @@ import (
 	"time"
 )
 
-// peer is a broker in its own process that takes part in the comparison.
-type peer struct {
+// brokerProcess is a broker in its own process that takes part in the comparison.
+type brokerProcess struct {
 	name string
 	addr string
 	argv []string // Starts the broker, each time on the same data.
@@ -37,15 +37,15 @@ type peer struct {
 const startLimit = 4 * time.Minute
 
 // start starts the process and returns the time until the first response.
-func (p *peer) start(ctx context.Context) (time.Duration, error) {
-	if err := p.launch(); err != nil {
+func (p *brokerProcess) start(ctx context.Context) (time.Duration, error) {
+	if err := p.startWithoutWaiting(); err != nil {
 		return 0, err
 	}
 	return p.awaitFirstResponse(ctx)
 }
 
-// launch starts the process and does not wait.
-func (p *peer) launch() error {
+// startWithoutWaiting starts the process and does not wait.
+func (p *brokerProcess) startWithoutWaiting() error {
 	out, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func (p *peer) launch() error {
 }
 
 // awaitFirstResponse waits for the first response and returns the time since the start of the process.
-func (p *peer) awaitFirstResponse(ctx context.Context) (time.Duration, error) {
+func (p *brokerProcess) awaitFirstResponse(ctx context.Context) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
 	answered := make(chan error, 1)
@@ -86,8 +86,8 @@ func (p *peer) awaitFirstResponse(ctx context.Context) (time.Duration, error) {
 	}
 }
 
-// running reports whether the process runs.
-func (p *peer) running() bool {
+// isRunning reports whether the process runs.
+func (p *brokerProcess) isRunning() bool {
 	if p.process == nil {
 		return false
 	}
@@ -101,7 +101,7 @@ func (p *peer) running() bool {
 
 // contextUntilExit returns a context that is canceled when the process exits or limit has passed.
 // Without it, a client would keep retrying against a dead broker.
-func (p *peer) contextUntilExit(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+func (p *brokerProcess) contextUntilExit(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancelCause(ctx)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done within %s", formatDuration(limit)))
 	go func(exited <-chan struct{}) {
@@ -116,7 +116,7 @@ func (p *peer) contextUntilExit(ctx context.Context, limit time.Duration) (conte
 }
 
 // logTail returns the end of the process's log, for use in an error message.
-func (p *peer) logTail() string {
+func (p *brokerProcess) logTail() string {
 	const most = 300
 	text, err := os.ReadFile(p.log)
 	if err != nil {
@@ -127,7 +127,7 @@ func (p *peer) logTail() string {
 }
 
 // pid returns the id of the process, or 0 if it does not run.
-func (p *peer) pid() int {
+func (p *brokerProcess) pid() int {
 	if p.process == nil {
 		return 0
 	}
@@ -140,11 +140,11 @@ const stopLimit = 3 * time.Minute
 
 // stop sends SIGTERM and waits for the process to exit. It fails if the process had already
 // exited or had to be killed.
-func (p *peer) stop() error {
+func (p *brokerProcess) stop() error {
 	if p.process == nil {
 		return nil
 	}
-	process, alive := p.process, p.running()
+	process, alive := p.process, p.isRunning()
 	p.process = nil
 	if !alive {
 		return fmt.Errorf("%s ended by itself%s", p.name, p.logTail())
@@ -161,7 +161,7 @@ func (p *peer) stop() error {
 }
 
 // kill ends the process as kill -9 does, and waits for its end.
-func (p *peer) kill() error {
+func (p *brokerProcess) kill() error {
 	if p.process == nil {
 		return nil
 	}
@@ -176,7 +176,7 @@ func pollUntilResponding(ctx context.Context, addr string) error {
 	again := time.NewTicker(time.Millisecond)
 	defer again.Stop()
 	for {
-		err := askAPIVersions(ctx, addr)
+		err := requestAPIVersions(ctx, addr)
 		if err == nil {
 			return nil
 		}
@@ -188,8 +188,8 @@ func pollUntilResponding(ctx context.Context, addr string) error {
 	}
 }
 
-// askAPIVersions sends one ApiVersions request, version 0, and waits for the response.
-func askAPIVersions(ctx context.Context, addr string) error {
+// requestAPIVersions sends one ApiVersions request, version 0, and waits for the response.
+func requestAPIVersions(ctx context.Context, addr string) error {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return err
@@ -234,8 +234,8 @@ func freeAddrs(n int) ([]string, error) {
 	return addrs, nil
 }
 
-// moldauPeer returns a peer that runs the Moldau executable program with the given settings.
-func moldauPeer(name, program, dir string, settings ...string) (*peer, error) {
+// newMoldauProcess returns a peer that runs the Moldau executable program with the given settings.
+func newMoldauProcess(name, program, dir string, settings ...string) (*brokerProcess, error) {
 	addr, _, err := freeAddr()
 	if err != nil {
 		return nil, err
@@ -245,26 +245,26 @@ func moldauPeer(name, program, dir string, settings ...string) (*peer, error) {
 	for _, s := range settings {
 		argv = append(argv, "--set", s)
 	}
-	return &peer{name: name, addr: addr, argv: argv, log: home + ".log", data: home}, nil
+	return &brokerProcess{name: name, addr: addr, argv: argv, log: home + ".log", data: home}, nil
 }
 
-// floorPeer returns a peer that runs the baseline server Floor from the current executable.
-func floorPeer(dir string) (*peer, error) {
+// newBaselineProcess returns a peer that runs the baseline server BaselineServer from the current executable.
+func newBaselineProcess(dir string) (*brokerProcess, error) {
 	addr, _, err := freeAddr()
 	if err != nil {
 		return nil, err
 	}
 	self, err := os.Executable()
-	return &peer{
-		name: nameFloor, addr: addr, log: filepath.Join(dir, "floor.log"),
+	return &brokerProcess{
+		name: nameBaseline, addr: addr, log: filepath.Join(dir, "floor.log"),
 		argv: []string{self, "floor", "--listen", addr, "--dir", dir},
 	}, err
 }
 
-// kfakePeer returns franz-go's kfake, which compat/kfake builds.
-func kfakePeer(dir, program string) (*peer, error) {
+// newKfakeProcess returns franz-go's kfake, which compat/kfake builds.
+func newKfakeProcess(dir, program string) (*brokerProcess, error) {
 	addr, port, err := freeAddr()
-	return &peer{name: nameKfake, addr: addr, argv: []string{program, port}, log: filepath.Join(dir, "kfake.log")}, err
+	return &brokerProcess{name: nameKfake, addr: addr, argv: []string{program, port}, log: filepath.Join(dir, "kfake.log")}, err
 }
 
 // servingPID matches the process id in the output of compat/apache/control.
@@ -277,10 +277,10 @@ const (
 	apacheController = "19393"
 )
 
-// apachePeer returns a peer that runs Apache Kafka with its own port and data directory. It
+// newApacheKafkaProcess returns a peer that runs Apache Kafka with its own port and data directory. It
 // starts Kafka once with the script compat/apache/control, which fetches the jars and formats
 // the directory. Then it copies the command line of the process and stops the process.
-func apachePeer(ctx context.Context, dir, control string) (*peer, error) {
+func newApacheKafkaProcess(ctx context.Context, dir, control string) (*brokerProcess, error) {
 	data := filepath.Join(dir, "apache")
 	env := []string{"APACHE_PORT=" + apachePort, "APACHE_CONTROLLER_PORT=" + apacheController, "APACHE_DATA=" + data}
 	script := func(ctx context.Context, arg string) (string, error) {
@@ -316,5 +316,5 @@ func apachePeer(ctx context.Context, dir, control string) (*peer, error) {
 		return nil, err
 	}
 	argv := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")
-	return &peer{name: nameApache, addr: found[1], argv: argv, log: filepath.Join(dir, "apache.log"), data: data}, nil
+	return &brokerProcess{name: nameApache, addr: found[1], argv: argv, log: filepath.Join(dir, "apache.log"), data: data}, nil
 }

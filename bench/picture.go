@@ -26,18 +26,18 @@ var colours = map[string]string{
 	nameApache: "#999999",
 }
 
-// axis is a logarithmic scale.
-type axis struct{ low, high float64 }
+// chartAxis is a logarithmic scale.
+type chartAxis struct{ low, high float64 }
 
 // position returns the position of a value, from the left edge of the plot.
-func (a axis) position(v float64) float64 {
+func (a chartAxis) position(v float64) float64 {
 	v = min(max(v, a.low), a.high)
 	return plotWidth * math.Log2(v/a.low) / math.Log2(a.high/a.low)
 }
 
-// axisFor returns an axis for the bars, with powers of two as its ends.
-func axisFor(ratios []float64) axis {
-	a := axis{0.5, 4}
+// newChartAxis returns an axis for the bars, with powers of two as its ends.
+func newChartAxis(ratios []float64) chartAxis {
+	a := chartAxis{0.5, 4}
 	for _, r := range ratios {
 		for r > a.high {
 			a.high *= 2
@@ -49,36 +49,36 @@ func axisFor(ratios []float64) axis {
 	return a
 }
 
-// bar is one bar of the chart: the ratio of a broker's cost to the baseline's cost.
-type bar struct {
+// chartBar is one bar of the chart: the ratio of a broker's cost to the baseline's cost.
+type chartBar struct {
 	name  string
 	ratio float64
 }
 
-// bars returns the known ratios of a row, in the order of the brokers.
-func (f findings) bars(r row) []bar {
-	var found []bar
+// chartBarsForRow returns the known ratios of a row, in the order of the brokers.
+func (f comparisonResults) chartBarsForRow(r workloadRow) []chartBar {
+	var found []chartBar
 	for _, name := range f.peers {
-		if x, known := r.ratio(name); known && name != nameFloor {
-			found = append(found, bar{name, x})
+		if x, known := r.ratioToBaseline(name); known && name != nameBaseline {
+			found = append(found, chartBar{name, x})
 		}
 	}
 	return found
 }
 
-// svg draws a bar chart of each broker's cost relative to the baseline server Floor. Each bar
-// starts at 1, the baseline.
-func (f findings) svg() string {
+// renderSVGChart draws a bar chart of each broker's cost relative to the baseline server
+// BaselineServer. Each bar starts at 1, the baseline.
+func (f comparisonResults) renderSVGChart() string {
 	var all []float64
 	height := topMargin
-	f.rows = slices.DeleteFunc(slices.Clone(f.rows), func(r row) bool { return slices.Contains(r.except, nameFloor) })
+	f.rows = slices.DeleteFunc(slices.Clone(f.rows), func(r workloadRow) bool { return slices.Contains(r.except, nameBaseline) })
 	for _, r := range f.rows {
-		for _, b := range f.bars(r) {
+		for _, b := range f.chartBarsForRow(r) {
 			all = append(all, b.ratio)
 		}
-		height += rowHeight(len(f.bars(r)))
+		height += rowHeight(len(f.chartBarsForRow(r)))
 	}
-	a := axisFor(all)
+	a := newChartAxis(all)
 	bottom := height
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="Helvetica,Arial,sans-serif" font-size="11">`+"\n",
@@ -91,7 +91,7 @@ func (f findings) svg() string {
 	a.draw(&b, bottom)
 	y := topMargin
 	for _, r := range f.rows {
-		bars, top := f.bars(r), y
+		bars, top := f.chartBarsForRow(r), y
 		middle := y + len(bars)*barHeight/2 + 4
 		fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`+"\n", sideMargin+labelWidth-8, middle, html.EscapeString(r.name))
 		for _, one := range bars {
@@ -107,7 +107,7 @@ func (f findings) svg() string {
 // rowHeight returns the height of a row: enough for its bars, and at least for its name.
 func rowHeight(bars int) int { return max(bars*barHeight, 12) + rowGap }
 
-func (f findings) drawLegend(b *strings.Builder) {
+func (f comparisonResults) drawLegend(b *strings.Builder) {
 	x := sideMargin + labelWidth
 	for _, name := range f.peers {
 		colour, ok := colours[name]
@@ -121,7 +121,7 @@ func (f findings) drawLegend(b *strings.Builder) {
 }
 
 // draw draws the lines of the axis.
-func (a axis) draw(b *strings.Builder, bottom int) {
+func (a chartAxis) draw(b *strings.Builder, bottom int) {
 	for v := a.low; v <= a.high; v *= 2 {
 		x := sideMargin + labelWidth + a.position(v)
 		colour, text := "#dddddd", fmt.Sprintf("%g", v)
@@ -134,7 +134,7 @@ func (a axis) draw(b *strings.Builder, bottom int) {
 }
 
 // drawBar draws a bar from 1 to the ratio.
-func (a axis) drawBar(b *strings.Builder, y int, one bar) {
+func (a chartAxis) drawBar(b *strings.Builder, y int, one chartBar) {
 	from, to := a.position(1), a.position(one.ratio)
 	left := sideMargin + labelWidth + min(from, to)
 	right := sideMargin + labelWidth + max(from, to)

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Usage is the CPU time and memory of a process during a measurement.
-type Usage struct {
+// ResourceUsage is the CPU time and memory of a process during a measurement.
+type ResourceUsage struct {
 	// CPU is user and system time of all its threads.
 	CPU time.Duration `json:"cpu_ns"`
 	// AnonPeakBytes is the peak of the anonymous memory: heap and stacks.
@@ -20,12 +20,12 @@ type Usage struct {
 	FilePeakBytes int64 `json:"file_peak_bytes"`
 }
 
-// memory is the resident memory of a process at one moment.
-type memory struct{ anonBytes, fileBytes int64 }
+// memoryUsage is the resident memory of a process at one moment.
+type memoryUsage struct{ anonBytes, fileBytes int64 }
 
 // parseMemory parses the text of /proc/PID/status.
-func parseMemory(status string) (memory, error) {
-	var m memory
+func parseMemory(status string) (memoryUsage, error) {
+	var m memoryUsage
 	seen := 0
 	for line := range strings.Lines(status) {
 		name, value, _ := strings.Cut(line, ":")
@@ -51,10 +51,10 @@ func parseMemory(status string) (memory, error) {
 	return m, nil
 }
 
-func readMemory(pid int) (memory, error) {
+func readMemory(pid int) (memoryUsage, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
-		return memory{}, err
+		return memoryUsage{}, err
 	}
 	return parseMemory(string(text))
 }
@@ -63,34 +63,34 @@ func readMemory(pid int) (memory, error) {
 // µs.
 const sampleEvery = 50 * time.Millisecond
 
-// meter measures the CPU time and memory of a process until finish is called.
-type meter struct {
+// resourceMeter measures the CPU time and memory of a process until finish is called.
+type resourceMeter struct {
 	pid    int
 	before time.Duration
 	stop   chan struct{}
-	peak   chan memory
+	peak   chan memoryUsage
 }
 
-// startMeter starts to measure a process. With pid 0 it measures nothing.
-func startMeter(pid int) (*meter, error) {
-	m := &meter{pid: pid, stop: make(chan struct{}), peak: make(chan memory, 1)}
+// startResourceMeter starts to measure a process. With pid 0 it measures nothing.
+func startResourceMeter(pid int) (*resourceMeter, error) {
+	m := &resourceMeter{pid: pid, stop: make(chan struct{}), peak: make(chan memoryUsage, 1)}
 	if pid == 0 {
 		return m, nil
 	}
 	var err error
-	if m.before, err = readCPU(pid); err != nil {
+	if m.before, err = readCPUTime(pid); err != nil {
 		return nil, err
 	}
 	first, err := readMemory(pid)
 	if err != nil {
 		return nil, err
 	}
-	go m.sample(first)
+	go m.samplePeakMemory(first)
 	return m, nil
 }
 
-// sample reads the memory at intervals, and sends the peak at the end.
-func (m *meter) sample(peak memory) {
+// samplePeakMemory reads the memory at intervals, and sends the peak at the end.
+func (m *resourceMeter) samplePeakMemory(peak memoryUsage) {
 	ticker := time.NewTicker(sampleEvery)
 	defer ticker.Stop()
 	for running := true; running; {
@@ -108,15 +108,15 @@ func (m *meter) sample(peak memory) {
 }
 
 // finish ends the measurement. It returns nil if the meter has no process.
-func (m *meter) finish() (*Usage, error) {
+func (m *resourceMeter) finish() (*ResourceUsage, error) {
 	if m.pid == 0 {
 		return nil, nil //nolint:nilnil // No process, nothing spent, no fault.
 	}
 	close(m.stop)
 	peak := <-m.peak
-	after, err := readCPU(m.pid)
+	after, err := readCPUTime(m.pid)
 	if err != nil {
 		return nil, err
 	}
-	return &Usage{CPU: after - m.before, AnonPeakBytes: peak.anonBytes, FilePeakBytes: peak.fileBytes}, nil
+	return &ResourceUsage{CPU: after - m.before, AnonPeakBytes: peak.anonBytes, FilePeakBytes: peak.fileBytes}, nil
 }

@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readCPU returns the user and system time of a process with all its threads, also those
+// readCPUTime returns the user and system time of a process with all its threads, also those
 // that have ended. It reads the process's CPU clock, because /proc only counts hundredths of
 // a second.
-func readCPU(pid int) (time.Duration, error) {
+func readCPUTime(pid int) (time.Duration, error) {
 	const (
 		scheduled = 2       // CPUCLOCK_SCHED, as in clock_getcpuclockid(3).
 		most      = 1 << 22 // PID_MAX_LIMIT. A higher number would name another clock.

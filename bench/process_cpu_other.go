@@ -8,6 +8,6 @@ import (
 	"time"
 )
 
-func readCPU(pid int) (time.Duration, error) {
+func readCPUTime(pid int) (time.Duration, error) {
 	return 0, fmt.Errorf("--pid %d: what a process costs is read on Linux alone, this is %s", pid, runtime.GOOS)
 }

@@ -9,7 +9,7 @@ import (
 
 func TestParseMemory(t *testing.T) {
 	got, err := parseMemory("Name:\tx\nRssAnon:\t    2048 kB\nRssFile:\t 3 kB\nRssShmem:\t 9 kB\n")
-	if want := (memory{2 << 20, 3 << 10}); got != want || err != nil {
+	if want := (memoryUsage{2 << 20, 3 << 10}); got != want || err != nil {
 		t.Errorf("%+v, %v, want %+v", got, err, want)
 	}
 	for _, bad := range []string{"", "RssAnon: 1 kB\n", "RssAnon: x kB\nRssFile: 1 kB\n"} {
@@ -24,7 +24,7 @@ func TestMeterSeesThisProcess(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux tells what a process costs")
 	}
-	m, err := startMeter(os.Getpid())
+	m, err := startResourceMeter(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestMeterSeesThisProcess(t *testing.T) {
 		for i := range hold {
 			hold[i]++
 		}
-		if now, err := readCPU(os.Getpid()); err != nil || now > start {
+		if now, err := readCPUTime(os.Getpid()); err != nil || now > start {
 			break
 		}
 	}
@@ -44,7 +44,7 @@ func TestMeterSeesThisProcess(t *testing.T) {
 		t.Errorf("%+v, %v", use, err)
 	}
 	for _, pid := range []int{1 << 30, 1 << 22, -1} {
-		if _, err := startMeter(pid); err == nil || !strings.Contains(err.Error(), "--pid") {
+		if _, err := startResourceMeter(pid); err == nil || !strings.Contains(err.Error(), "--pid") {
 			t.Errorf("process %d, which is not there: %v", pid, err)
 		}
 	}

@@ -36,23 +36,23 @@ type ProduceLoad struct {
 const everyNth = 16
 
 // Produce sends records to the partitions in turn, and returns when all are acknowledged.
-func Produce(ctx context.Context, t Target, load ProduceLoad) (Result, error) {
-	topic, remove, err := t.topic(ctx)
+func Produce(ctx context.Context, t TargetBroker, load ProduceLoad) (Result, error) {
+	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
 		return Result{}, err
 	}
 	defer remove()
-	return produceTo(ctx, t, load, topic)
+	return produceToTopic(ctx, t, load, topic)
 }
 
-func produceTo(ctx context.Context, t Target, load ProduceLoad, topic string) (Result, error) {
-	opts, err := load.options(topic)
+func produceToTopic(ctx context.Context, t TargetBroker, load ProduceLoad, topic string) (Result, error) {
+	opts, err := load.clientOptions(topic)
 	if err != nil {
 		return Result{}, err
 	}
 	clients := make([]*kgo.Client, max(load.Connections, 1))
 	for i := range clients {
-		if clients[i], err = t.client(opts...); err != nil {
+		if clients[i], err = t.newClient(opts...); err != nil {
 			return Result{}, err
 		}
 		defer clients[i].CloseAllowingRebalance()
@@ -60,14 +60,14 @@ func produceTo(ctx context.Context, t Target, load ProduceLoad, topic string) (R
 	if err := load.sendWarmUp(ctx, clients, max(t.Partitions, 1)); err != nil {
 		return Result{}, fmt.Errorf("%v did not accept the first record: %w", t.Bootstrap, err)
 	}
-	values := payloads(load.RecordBytes, 1)
+	values := generatePayloads(load.RecordBytes, 1)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	todo, err := newBudget(ctx, t.PID, loadLimit{load.Count, load.Duration, load.CPU})
+	todo, err := newRecordBudget(ctx, t.PID, loadStopCondition{load.Count, load.Duration, load.CPU})
 	if err != nil {
 		return Result{}, err
 	}
-	return run(ctx, t.PID, len(clients), func(ctx context.Context, worker int, sum *workerResult) error {
+	return runWorkers(ctx, t.PID, len(clients), func(ctx context.Context, worker int, sum *workerResult) error {
 		if load.OneByOne {
 			return sendOneByOne(ctx, clients[worker], values, todo, sum)
 		}
@@ -92,8 +92,8 @@ func (load ProduceLoad) sendWarmUp(ctx context.Context, clients []*kgo.Client, p
 	return nil
 }
 
-// options returns the options of the clients.
-func (load ProduceLoad) options(topic string) ([]kgo.Opt, error) {
+// clientOptions returns the options of the clients.
+func (load ProduceLoad) clientOptions(topic string) ([]kgo.Opt, error) {
 	codecs := map[string]kgo.CompressionCodec{
 		"":       kgo.NoCompression(),
 		"none":   kgo.NoCompression(),
@@ -136,7 +136,7 @@ func (load ProduceLoad) options(topic string) ([]kgo.Opt, error) {
 }
 
 // sendAsync produces records asynchronously, fast enough to keep the client's buffer full.
-func sendAsync(ctx context.Context, cl *kgo.Client, values [][]byte, todo *budget, sum *workerResult) error {
+func sendAsync(ctx context.Context, cl *kgo.Client, values [][]byte, todo *recordBudget, sum *workerResult) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// The client calls produce callbacks one at a time, so they can update sum without a lock.
@@ -174,7 +174,7 @@ func sendAsync(ctx context.Context, cl *kgo.Client, values [][]byte, todo *budge
 }
 
 // sendOneByOne waits for the acknowledgement of each record before it sends the next.
-func sendOneByOne(ctx context.Context, cl *kgo.Client, values [][]byte, todo *budget, sum *workerResult) error {
+func sendOneByOne(ctx context.Context, cl *kgo.Client, values [][]byte, todo *recordBudget, sum *workerResult) error {
 	for next := 0; todo.take(1) == 1; next++ {
 		rec := &kgo.Record{Value: values[next%len(values)]}
 		start := time.Now()

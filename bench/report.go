@@ -14,34 +14,34 @@ import (
 // notesMark ends the generated part of a report. A new report keeps the notes below it.
 const notesMark = "<!-- Written by hand from here on. -->"
 
-// write prints the report and writes the files of --report and --picture.
-func (f findings) write(out io.Writer) error {
-	text := f.markdown()
+// writeReport prints the report and writes the files of --report and --picture.
+func (f comparisonResults) writeReport(out io.Writer) error {
+	text := f.renderMarkdown()
 	if _, err := io.WriteString(out, text); err != nil {
 		return err
 	}
 	if f.report != "" {
-		if err := os.WriteFile(f.report, []byte(keepNotes(f.report, text)), 0o644); err != nil {
+		if err := os.WriteFile(f.report, []byte(appendPreviousReportNotes(f.report, text)), 0o644); err != nil {
 			return err
 		}
 	}
 	if f.picture != "" {
-		return os.WriteFile(f.picture, []byte(f.svg()), 0o644)
+		return os.WriteFile(f.picture, []byte(f.renderSVGChart()), 0o644)
 	}
 	return nil
 }
 
-// writePartial prints the results so far if the comparison ends early. It does not change the
+// printPartialReport prints the results so far if the comparison ends early. It does not change the
 // files, because they should hold complete reports.
-func (f findings) writePartial(out io.Writer, cause error) error {
+func (f comparisonResults) printPartialReport(out io.Writer, cause error) error {
 	f.machine.loadAfter = loadAverage()
 	f.cut = cause
-	_, err := io.WriteString(out, f.markdown())
+	_, err := io.WriteString(out, f.renderMarkdown())
 	return errors.Join(cause, err)
 }
 
-// keepNotes appends the notes of an earlier report to a new one.
-func keepNotes(path, text string) string {
+// appendPreviousReportNotes appends the notes of an earlier report to a new one.
+func appendPreviousReportNotes(path, text string) string {
 	old, err := os.ReadFile(path)
 	if err != nil {
 		return text
@@ -52,7 +52,7 @@ func keepNotes(path, text string) string {
 	return text
 }
 
-func (f findings) markdown() string {
+func (f comparisonResults) renderMarkdown() string {
 	var b strings.Builder
 	m := f.machine
 	fmt.Fprintf(&b, "# Benchmarks\n\n")
@@ -72,16 +72,16 @@ func (f findings) markdown() string {
 	if f.picture != "" {
 		fmt.Fprintf(&b, "![CPU over the floor's](%s)\n\n", filepath.Base(f.picture))
 	}
-	f.writeVerdicts(&b)
-	f.writeRows(&b)
-	f.writeRestarts(&b)
+	f.writeGoalResults(&b)
+	f.writeWorkloadTable(&b)
+	f.writeRestartResults(&b)
 	f.writeIdleResults(&b)
 	return b.String()
 }
 
-func (f findings) writeVerdicts(b *strings.Builder) {
+func (f comparisonResults) writeGoalResults(b *strings.Builder) {
 	b.WriteString("## Targets\n\n| workload | target | found | |\n|---|---|---|---|\n")
-	line := func(v verdict) {
+	line := func(v performanceGoalResult) {
 		mark := "met"
 		if !v.ok {
 			mark = "**missed**"
@@ -89,24 +89,24 @@ func (f findings) writeVerdicts(b *strings.Builder) {
 		fmt.Fprintf(b, "| %s | %s | %s | %s |\n", v.what, v.promise, v.found, mark)
 	}
 	for _, r := range f.rows {
-		for _, v := range r.verdicts() {
+		for _, v := range r.checkGoals() {
 			line(v)
 		}
 	}
 	for _, r := range f.restarted {
-		for _, v := range r.verdicts() {
+		for _, v := range r.checkGoals() {
 			line(v)
 		}
 	}
 	if s := f.atRest[nameOurs]; s != nil {
-		for _, v := range s.verdicts() {
+		for _, v := range s.checkGoals() {
 			line(v)
 		}
 	}
 	b.WriteString("\n")
 }
 
-func (f findings) writeRows(b *strings.Builder) {
+func (f comparisonResults) writeWorkloadTable(b *strings.Builder) {
 	b.WriteString("## Workloads\n\n" +
 		"The ratio compares CPU time, or p99 if the workload has a fixed rate.\n\n" +
 		"| workload | broker | × floor | CPU | records/s | MiB/s | p50 | p99 | p99.9 | anonymous | file-backed |\n" +
@@ -118,11 +118,11 @@ func (f findings) writeRows(b *strings.Builder) {
 				continue
 			}
 			if c.err != nil {
-				fmt.Fprintf(b, "| %s | %s%s | failed: %s |\n", r.name, name, c.failures(), errorCellText(c.err))
+				fmt.Fprintf(b, "| %s | %s%s | failed: %s |\n", r.name, name, c.formatFailureCount(), errorCellText(c.err))
 				continue
 			}
 			fmt.Fprintf(b, "| %s | %s%s | %s | %s | %.0f | %.1f | %s | %s | %s | %s |\n",
-				r.name, name, c.failures(), ratioText(r.ratio(name)), r.cpu(c), c.RecordsPerSecond(), c.BytesPerSecond()/(1<<20),
+				r.name, name, c.formatFailureCount(), ratioText(r.ratioToBaseline(name)), r.formatCPUCost(c), c.RecordsPerSecond(), c.BytesPerSecond()/(1<<20),
 				formatDuration(c.Latency.P50), formatDuration(c.Latency.P99), formatDuration(c.Latency.P999), memoryText(c.Broker))
 		}
 	}
@@ -135,23 +135,23 @@ func errorCellText(err error) string {
 	return strings.NewReplacer("\n", " ", "|", "\\|").Replace(err.Error())
 }
 
-// failures returns the number of failed runs as text, or "".
-func (c cell) failures() string {
+// formatFailureCount returns the number of failed runs as text, or "".
+func (c workloadResult) formatFailureCount() string {
 	if c.failed == 0 {
 		return ""
 	}
 	return fmt.Sprintf(" (%d of %d runs failed)", c.failed, c.runs)
 }
 
-// cpu prints the CPU cost of a row and its standard error.
-func (r row) cpu(c cell) string {
+// formatCPUCost prints the CPU cost of a row and its standard error.
+func (r workloadRow) formatCPUCost(c workloadResult) string {
 	if r.by == latencyP99 {
-		return cpuPerRecord.text(c.Result)
+		return cpuPerRecord.formatValue(c.Result)
 	}
 	if c.spread == 0 {
-		return r.by.text(c.Result)
+		return r.by.formatValue(c.Result)
 	}
-	return fmt.Sprintf("%s ± %.0f %%", r.by.text(c.Result), 100*c.spread)
+	return fmt.Sprintf("%s ± %.0f %%", r.by.formatValue(c.Result), 100*c.spread)
 }
 
 func ratioText(x float64, known bool) string {
@@ -162,14 +162,14 @@ func ratioText(x float64, known bool) string {
 }
 
 // memoryText formats the peak anonymous and file-backed memory as two table cells.
-func memoryText(u *Usage) string {
+func memoryText(u *ResourceUsage) string {
 	if u == nil {
 		return "– | –"
 	}
 	return formatBytes(u.AnonPeakBytes) + " | " + formatBytes(u.FilePeakBytes)
 }
 
-func (f findings) writeIdleResults(b *strings.Builder) {
+func (f comparisonResults) writeIdleResults(b *strings.Builder) {
 	fmt.Fprintf(b, "## At rest\n\nMeasured for %s without clients. The start ends with the first response; the data directory exists\n"+
 		"before it.\n\n"+
 		"| broker | start | idle CPU | anonymous | file-backed | making %d partitions | idle CPU with them | anonymous | file-backed |\n"+
@@ -196,8 +196,8 @@ func (f findings) writeIdleResults(b *strings.Builder) {
 	}
 }
 
-// writeRestarts prints the results of the restarts.
-func (f findings) writeRestarts(b *strings.Builder) {
+// writeRestartResults prints the results of the restarts.
+func (f comparisonResults) writeRestartResults(b *strings.Builder) {
 	if len(f.restarted) == 0 {
 		return
 	}
@@ -219,7 +219,7 @@ func (f findings) writeRestarts(b *strings.Builder) {
 				continue
 			}
 			fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s | %s | %.2f s | %s |\n", r.name, name, formatDuration(found.stopped),
-				formatDuration(found.first), r.done, formatDuration(found.done), r.rate(found), found.usage.CPU.Seconds(), memoryText(&found.usage))
+				formatDuration(found.first), r.done, formatDuration(found.done), r.formatItemsPerSecond(found), found.usage.CPU.Seconds(), memoryText(&found.usage))
 		}
 	}
 	b.WriteString("\n")
@@ -227,5 +227,5 @@ func (f findings) writeRestarts(b *strings.Builder) {
 
 // formatCoreUsage formats a CPU time as a share of one core.
 func formatCoreUsage(cpu, elapsed time.Duration) string {
-	return fmt.Sprintf("%.2f %%", 100*divide(cpu.Seconds(), elapsed.Seconds()))
+	return fmt.Sprintf("%.2f %%", 100*divideOrZero(cpu.Seconds(), elapsed.Seconds()))
 }

@@ -18,54 +18,54 @@ import (
 func spent(cpu time.Duration, rate float64) Result {
 	return Result{
 		Records: 1_000_000, Bytes: gib, Elapsed: time.Duration(1_000_000 / rate * float64(time.Second)),
-		Broker: &Usage{CPU: cpu, AnonPeakBytes: 10 << 20, FilePeakBytes: 300 << 20},
+		Broker: &ResourceUsage{CPU: cpu, AnonPeakBytes: 10 << 20, FilePeakBytes: 300 << 20},
 	}
 }
 
 func TestVerdicts(t *testing.T) {
-	plain := target{cpuToFloor: 1.5, rateToFloor: 0.65, below: []string{nameKfake, nameApache}}
+	plain := workloadPerformanceGoals{cpuToFloor: 1.5, rateToFloor: 0.65, below: []string{nameKfake, nameApache}}
 	for name, tc := range map[string]struct {
-		want  target
-		cells map[string]cell
+		want  workloadPerformanceGoals
+		cells map[string]workloadResult
 		met   []bool
 	}{
-		"exactly at both limits": {plain, map[string]cell{
-			nameFloor: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1500*time.Millisecond, 650)},
+		"exactly at both limits": {plain, map[string]workloadResult{
+			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1500*time.Millisecond, 650)},
 		}, []bool{true, true}},
-		"a little past both": {plain, map[string]cell{
-			nameFloor: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1510*time.Millisecond, 640)},
+		"a little past both": {plain, map[string]workloadResult{
+			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1510*time.Millisecond, 640)},
 		}, []bool{false, false}},
-		"as dear as one peer, cheaper than the other": {plain, map[string]cell{
-			nameFloor: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(time.Second, 1000)},
+		"as dear as one peer, cheaper than the other": {plain, map[string]workloadResult{
+			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(time.Second, 1000)},
 			nameKfake: {Result: spent(time.Second, 1000)}, nameApache: {Result: spent(2*time.Second, 1000)},
 		}, []bool{true, true, false, true}},
-		"ours failed": {plain, map[string]cell{
-			nameFloor: {Result: spent(time.Second, 1000)}, nameOurs: {err: errors.New("no")},
+		"ours failed": {plain, map[string]workloadResult{
+			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {err: errors.New("no")},
 			nameApache: {Result: spent(2*time.Second, 1000)},
 		}, []bool{false, false, false}},
-		"the floor was below the clock's tick": {target{cpuToFloor: 1.5}, map[string]cell{
-			nameFloor: {Result: spent(0, 1000)}, nameOurs: {Result: spent(0, 1000)},
+		"the floor was below the clock's tick": {workloadPerformanceGoals{cpuToFloor: 1.5}, map[string]workloadResult{
+			nameBaseline: {Result: spent(0, 1000)}, nameOurs: {Result: spent(0, 1000)},
 		}, []bool{false}},
-		"memory": {target{anonBytes: 64 << 20, fileBytes: 256 << 20}, map[string]cell{
+		"memory": {workloadPerformanceGoals{anonBytes: 64 << 20, fileBytes: 256 << 20}, map[string]workloadResult{
 			nameOurs: {Result: spent(0, 1000)},
 		}, []bool{true, false}},
-		"memory of a run that failed": {target{anonBytes: 64 << 20, fileBytes: 256 << 20}, map[string]cell{
-			nameOurs: {Result: Result{Broker: &Usage{AnonPeakBytes: 1, FilePeakBytes: 1}}, err: errors.New("no")},
+		"memory of a run that failed": {workloadPerformanceGoals{anonBytes: 64 << 20, fileBytes: 256 << 20}, map[string]workloadResult{
+			nameOurs: {Result: Result{Broker: &ResourceUsage{AnonPeakBytes: 1, FilePeakBytes: 1}}, err: errors.New("no")},
 		}, []bool{false, false}},
-		"memory that was not watched": {target{anonBytes: 64 << 20, fileBytes: 256 << 20}, map[string]cell{
+		"memory that was not watched": {workloadPerformanceGoals{anonBytes: 64 << 20, fileBytes: 256 << 20}, map[string]workloadResult{
 			nameOurs: {Result: Result{}},
 		}, []bool{false, false}},
-		"as fast as another": {target{notSlower: []string{nameApache}}, map[string]cell{
+		"as fast as another": {workloadPerformanceGoals{notSlower: []string{nameApache}}, map[string]workloadResult{
 			nameOurs: {Result: spent(0, 1000)}, nameApache: {Result: spent(0, 1000)},
 		}, []bool{true}},
-		"slower than another": {target{notSlower: []string{nameApache}}, map[string]cell{
+		"slower than another": {workloadPerformanceGoals{notSlower: []string{nameApache}}, map[string]workloadResult{
 			nameOurs: {Result: spent(0, 999)}, nameApache: {Result: spent(0, 1000)},
 		}, []bool{false}},
-		"the other is not there": {target{notSlower: []string{nameApache}}, map[string]cell{nameOurs: {Result: spent(0, 999)}}, nil},
-		"nothing promised":       {target{}, map[string]cell{nameOurs: {Result: spent(0, 1)}}, nil},
+		"the other is not there": {workloadPerformanceGoals{notSlower: []string{nameApache}}, map[string]workloadResult{nameOurs: {Result: spent(0, 999)}}, nil},
+		"nothing promised":       {workloadPerformanceGoals{}, map[string]workloadResult{nameOurs: {Result: spent(0, 1)}}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := row{workload{name: name, by: cpuPerGiB, want: tc.want}, tc.cells}.verdicts()
+			got := workloadRow{workload{name: name, by: cpuPerGiB, want: tc.want}, tc.cells}.checkGoals()
 			if len(got) != len(tc.met) {
 				t.Fatalf("%d verdicts %+v, want %d", len(got), got, len(tc.met))
 			}
@@ -79,22 +79,22 @@ func TestVerdicts(t *testing.T) {
 }
 
 func TestMedian(t *testing.T) {
-	c := func(d time.Duration) cell { return cell{Result: spent(d, 1)} }
-	failed := cell{err: errors.New("no")}
+	c := func(d time.Duration) workloadResult { return workloadResult{Result: spent(d, 1)} }
+	failed := workloadResult{err: errors.New("no")}
 	for name, tc := range map[string]struct {
-		cells []cell
+		cells []workloadResult
 		want  time.Duration
 		fails bool
 	}{
-		"odd":                      {[]cell{c(3), c(1), c(2)}, 2, false},
-		"even takes the lower":     {[]cell{c(4), c(1), c(2), c(3)}, 2, false},
-		"one failure is the worst": {[]cell{c(1), failed, c(5)}, 5, false},
-		"two of three are a fail":  {[]cell{failed, c(5), failed}, 0, true},
-		"one of two, the lower":    {[]cell{failed, c(5)}, 5, false},
-		"nothing but failures":     {[]cell{failed}, 0, true},
+		"odd":                      {[]workloadResult{c(3), c(1), c(2)}, 2, false},
+		"even takes the lower":     {[]workloadResult{c(4), c(1), c(2), c(3)}, 2, false},
+		"one failure is the worst": {[]workloadResult{c(1), failed, c(5)}, 5, false},
+		"two of three are a fail":  {[]workloadResult{failed, c(5), failed}, 0, true},
+		"one of two, the lower":    {[]workloadResult{failed, c(5)}, 5, false},
+		"nothing but failures":     {[]workloadResult{failed}, 0, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := median(tc.cells, cpuPerGiB)
+			got := medianRun(tc.cells, cpuPerGiB)
 			if tc.fails != (got.err != nil) || !tc.fails && got.Broker.CPU != tc.want {
 				t.Errorf("%+v", got)
 			}
@@ -114,21 +114,23 @@ func TestMedian(t *testing.T) {
 // TestStandardError: more runs are wanted while the costs vary, of those brokers alone that
 // are held to a target.
 func TestStandardError(t *testing.T) {
-	run := func(cpu time.Duration) cell { return cell{Result: spent(cpu*time.Millisecond, 1000)} }
-	cells := []cell{run(90), run(100), run(110)} // A standard deviation of 10 %.
+	run := func(cpu time.Duration) workloadResult {
+		return workloadResult{Result: spent(cpu*time.Millisecond, 1000)}
+	}
+	cells := []workloadResult{run(90), run(100), run(110)} // A standard deviation of 10 %.
 	if got := standardError(cells, cpuPerGiB); math.Abs(got-0.1/math.Sqrt(3)) > 1e-9 {
 		t.Errorf("standard error %v", got)
 	}
-	w := workload{by: cpuPerGiB, want: target{cpuToFloor: 1.2}}
+	w := workload{by: cpuPerGiB, want: workloadPerformanceGoals{cpuToFloor: 1.2}}
 	if needsMoreRuns(workload{by: cpuPerGiB}, nameOurs, cells) {
 		t.Error("a row without a target relative to the floor needs more runs")
 	}
-	if !needsMoreRuns(w, nameOurs, cells) || needsMoreRuns(w, nameApache, cells) || needsMoreRuns(w, nameOurs, []cell{run(100), run(101)}) {
+	if !needsMoreRuns(w, nameOurs, cells) || needsMoreRuns(w, nameApache, cells) || needsMoreRuns(w, nameOurs, []workloadResult{run(100), run(101)}) {
 		t.Error("the wrong brokers need more runs")
 	}
-	c, peers := comparison{runs: 3}, []*peer{{name: nameOurs}}
+	c, peers := brokerComparison{runs: 3}, []*brokerProcess{{name: nameOurs}}
 	for n, want := range map[int]bool{2: true, 3: true, 11: true, 12: false} {
-		if got := c.anyBrokerNeedsRun(w, peers, map[string][]cell{nameOurs: cells}, n); got != want {
+		if got := c.anyBrokerNeedsRun(w, peers, map[string][]workloadResult{nameOurs: cells}, n); got != want {
 			t.Errorf("run %d is wanted: %v", n, got)
 		}
 	}
@@ -136,17 +138,17 @@ func TestStandardError(t *testing.T) {
 
 // TestCombine: failed runs do not count, and the latency is that of the median run.
 func TestCombine(t *testing.T) {
-	run := func(cpu, p99 time.Duration, anon int64) cell {
+	run := func(cpu, p99 time.Duration, anon int64) workloadResult {
 		r := spent(cpu, 1000)
 		r.Latency.P99, r.Broker.AnonPeakBytes = p99, anon
-		return cell{Result: r}
+		return workloadResult{Result: r}
 	}
-	got := combineRuns([]cell{run(3, 30, 1), run(1, 10, 9), {err: errors.New("no")}, run(2, 20, 5)}, cpuPerGiB)
+	got := combineRuns([]workloadResult{run(3, 30, 1), run(1, 10, 9), {err: errors.New("no")}, run(2, 20, 5)}, cpuPerGiB)
 	if got.Broker.CPU != 6 || got.Bytes != 3*gib || got.Records != 3_000_000 || got.Broker.AnonPeakBytes != 9 ||
 		got.Latency.P99 != 20 || got.failed != 1 || got.runs != 4 || got.RecordsPerSecond() != 1000 {
 		t.Errorf("%+v with %+v", got, got.Broker)
 	}
-	if got := combineRuns([]cell{{err: errors.New("no")}}, cpuPerGiB); got.err == nil {
+	if got := combineRuns([]workloadResult{{err: errors.New("no")}}, cpuPerGiB); got.err == nil {
 		t.Error("a failed run is a result")
 	}
 }
@@ -155,20 +157,20 @@ func TestCombine(t *testing.T) {
 // the picture is XML, and each row and verdict is there.
 func TestReport(t *testing.T) {
 	dir := t.TempDir()
-	f := findings{
-		comparison: comparison{report: filepath.Join(dir, "r.md"), picture: filepath.Join(dir, "p.svg"), commit: "<abc>"},
-		peers:      []string{nameFloor, nameOurs, nameApache},
-		rows: []row{{workload{name: "produce <x>", by: cpuPerGiB, want: target{cpuToFloor: 1.5}}, map[string]cell{
-			nameFloor: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1250*time.Millisecond, 900)},
+	f := comparisonResults{
+		brokerComparison: brokerComparison{report: filepath.Join(dir, "r.md"), picture: filepath.Join(dir, "p.svg"), commit: "<abc>"},
+		peers:            []string{nameBaseline, nameOurs, nameApache},
+		rows: []workloadRow{{workload{name: "produce <x>", by: cpuPerGiB, want: workloadPerformanceGoals{cpuToFloor: 1.5}}, map[string]workloadResult{
+			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1250*time.Millisecond, 900)},
 			nameApache: {err: errors.New("two\nlines"), failed: 2, runs: 3},
 		}}},
-		restarted: []restartRow{{restart{name: "comeback", done: "all of it", count: 50, units: "things", want: restartTarget{done: 2 * time.Second}}, map[string]restartResult{
+		restarted: []restartReportRow{{restartBenchmark{name: "comeback", done: "all of it", count: 50, units: "things", want: restartPerformanceGoals{done: 2 * time.Second}}, map[string]restartResult{
 			nameOurs: {first: time.Second, done: 3 * time.Second}, nameApache: {err: errors.New("a|b")},
 		}}},
-		atRest:  map[string]*idleResult{nameFloor: {}, nameOurs: {start: 31 * time.Millisecond}, nameApache: {err: errors.New("no")}},
-		machine: thisMachine(),
+		atRest:  map[string]*idleBrokerResult{nameBaseline: {}, nameOurs: {start: 31 * time.Millisecond}, nameApache: {err: errors.New("no")}},
+		machine: readMachineInfo(),
 	}
-	if err := f.write(io.Discard); err != nil {
+	if err := f.writeReport(io.Discard); err != nil {
 		t.Fatal(err)
 	}
 	text, err := os.ReadFile(f.report)
@@ -179,7 +181,7 @@ func TestReport(t *testing.T) {
 	if err := os.WriteFile(f.report, append(text, notesMark+notes...), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.write(io.Discard); err != nil {
+	if err := f.writeReport(io.Discard); err != nil {
 		t.Fatal(err)
 	}
 	if text, err = os.ReadFile(f.report); err != nil {
@@ -220,8 +222,8 @@ func TestReport(t *testing.T) {
 }
 
 func TestAxis(t *testing.T) {
-	a := axisFor([]float64{0.3, 5, 1})
-	if a != (axis{0.25, 8}) {
+	a := newChartAxis([]float64{0.3, 5, 1})
+	if a != (chartAxis{0.25, 8}) {
 		t.Errorf("axis %+v", a)
 	}
 	if a.position(0.25) != 0 || a.position(8) != plotWidth || a.position(1) != plotWidth*2/5.0 || a.position(0) != 0 {
@@ -233,7 +235,7 @@ func TestAxis(t *testing.T) {
 // unique, and what is left out is the name of a broker.
 func TestWorkloads(t *testing.T) {
 	seen := map[string]bool{}
-	for _, w := range workloads(1) {
+	for _, w := range allWorkloads(1) {
 		if seen[w.name] {
 			t.Errorf("%s is there twice", w.name)
 		}
@@ -241,7 +243,7 @@ func TestWorkloads(t *testing.T) {
 		for _, name := range slices.Concat(w.want.below, w.want.notSlower, w.except) {
 			switch name {
 			case nameHeader, nameKfake, nameApache:
-			case nameFloor: // It takes no part in what it does not know.
+			case nameBaseline: // It takes no part in what it does not know.
 				if !slices.Contains(w.except, name) {
 					t.Errorf("%s is held to the floor as to a broker", w.name)
 				}
@@ -256,18 +258,18 @@ func TestWorkloads(t *testing.T) {
 // stay as they were.
 func TestCutShort(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "r.md")
-	f := findings{
-		comparison: comparison{report: path},
-		peers:      []string{nameFloor, nameOurs},
-		rows: []row{{workload{name: "produce", by: cpuPerGiB}, map[string]cell{
-			nameFloor: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1250*time.Millisecond, 900)},
+	f := comparisonResults{
+		brokerComparison: brokerComparison{report: path},
+		peers:            []string{nameBaseline, nameOurs},
+		rows: []workloadRow{{workload{name: "produce", by: cpuPerGiB}, map[string]workloadResult{
+			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1250*time.Millisecond, 900)},
 		}}},
-		restarted: []restartRow{{restart{name: "comeback", done: "all of it"}, map[string]restartResult{nameOurs: {first: time.Second, done: 3 * time.Second}}}},
-		atRest:    map[string]*idleResult{nameFloor: {}, nameOurs: {}},
-		machine:   thisMachine(),
+		restarted: []restartReportRow{{restartBenchmark{name: "comeback", done: "all of it"}, map[string]restartResult{nameOurs: {first: time.Second, done: 3 * time.Second}}}},
+		atRest:    map[string]*idleBrokerResult{nameBaseline: {}, nameOurs: {}},
+		machine:   readMachineInfo(),
 	}
 	var out strings.Builder
-	if err := f.writePartial(&out, context.Canceled); !errors.Is(err, context.Canceled) {
+	if err := f.printPartialReport(&out, context.Canceled); !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v", err)
 	}
 	for _, want := range []string{"**Not complete**: the comparison ended after 2 rows: context canceled", "| produce | moldau | 1.25 |", "| comeback | moldau | 0s | 1s |"} {
@@ -282,8 +284,8 @@ func TestCutShort(t *testing.T) {
 
 // TestLongRowSaysWhatItReads: its name is true at every scale.
 func TestLongRowSaysWhatItReads(t *testing.T) {
-	for s, want := range map[scale]string{1: "consume 10.0 GiB of 10 KiB, once", 0.25: "consume 2.5 GiB of 10 KiB, once"} {
-		all := workloads(s)
+	for s, want := range map[workloadScale]string{1: "consume 10.0 GiB of 10 KiB, once", 0.25: "consume 2.5 GiB of 10 KiB, once"} {
+		all := allWorkloads(s)
 		if got := all[len(all)-1]; got.name != want || got.runs != 1 {
 			t.Errorf("at scale %g: %q", float64(s), got.name)
 		}

@@ -8,37 +8,37 @@ import (
 	"time"
 )
 
-// restart is a benchmark in which a broker is filled with data, stopped and started again. It
+// restartBenchmark is a benchmark in which a broker is filled with data, stopped and started again. It
 // measures the time until the broker has finished its work after startup.
-type restart struct {
+type restartBenchmark struct {
 	name string
 	// done describes, for the report, the event that ends the measurement.
 	done string
 	// count is the number of items from which a rate is computed. 0 means no rate.
 	count int64
 	units string
-	want  restartTarget
+	want  restartPerformanceGoals
 	limit time.Duration // Timeout of each phase except startup and shutdown.
 	takes func(name string) time.Duration
-	fill  func(ctx context.Context, p *peer) (brokerContents, error)
+	fill  func(ctx context.Context, p *brokerProcess) (restartFixture, error)
 }
 
-// restartTarget holds Moldau's performance targets for a restart benchmark. A zero field sets
+// restartPerformanceGoals holds Moldau's performance targets for a restart benchmark. A zero field sets
 // no target.
-type restartTarget struct {
+type restartPerformanceGoals struct {
 	first         time.Duration // From process start to the first response.
 	done          time.Duration // From process start until the work is finished.
 	anonBytes     int64         // The peak until the end of the measurement.
 	residentBytes int64         // Peak of anonymous plus file-backed memory.
 }
 
-// brokerContents holds the operations on the test data that a broker was filled with before a
+// restartFixture holds the operations on the test data that a broker was filled with before a
 // restart.
-type brokerContents struct {
+type restartFixture struct {
 	// await waits until the broker has finished its work.
-	await func(ctx context.Context, p *peer) error
+	await func(ctx context.Context, p *brokerProcess) error
 	// check verifies the data after the restart. It is nil if await already verifies the data.
-	check func(ctx context.Context, p *peer) error
+	check func(ctx context.Context, p *brokerProcess) error
 	// remove deletes the contents.
 	remove func(ctx context.Context)
 }
@@ -47,41 +47,41 @@ type brokerContents struct {
 type restartResult struct {
 	filled, stopped time.Duration
 	first, done     time.Duration // Measured from process start.
-	usage           Usage         // From process start until the work is finished.
+	usage           ResourceUsage // From process start until the work is finished.
 	err             error
 }
 
-// restartRow is a restart with its results.
-type restartRow struct {
-	restart
+// restartReportRow is a restart with its results.
+type restartReportRow struct {
+	restartBenchmark
 
 	found map[string]restartResult
 }
 
-// restarts returns the restart benchmarks, which run after the workloads. The one with
+// restartBenchmarks returns the restart benchmarks, which run after the workloads. The one with
 // consumer groups comes last, because the records of deleted groups stay in the log for a
 // while and would slow down the next startup.
-func (c comparison) restarts() []restart {
-	rows := []restart{compactionBenchmark(scale(c.scale).count(10_000_000))}
+func (c brokerComparison) restartBenchmarks() []restartBenchmark {
+	rows := []restartBenchmark{compactionBenchmark(workloadScale(c.scale).scaledCount(10_000_000))}
 	if c.partitions > 0 {
 		rows = append(rows, manyPartitionsBenchmark(c.partitions))
 	}
 	if c.groups > 0 {
 		rows = append(rows, manyGroupsBenchmark(c.groups))
 	}
-	return slices.DeleteFunc(rows, func(r restart) bool { return !contains(r.name, c.only) })
+	return slices.DeleteFunc(rows, func(r restartBenchmark) bool { return !contains(r.name, c.only) })
 }
 
-// runsRestartBenchmarks reports whether the restart benchmarks run on the named broker. The baseline
+// supportsRestartBenchmarks reports whether the restart benchmarks run on the named broker. The baseline
 // server and kfake persist nothing, and the variants of Moldau would give the same results as
 // Moldau itself.
-func runsRestartBenchmarks(name string) bool { return name == nameOurs || name == nameApache }
+func supportsRestartBenchmarks(name string) bool { return name == nameOurs || name == nameApache }
 
 // runRestartBenchmark runs a restart benchmark on each broker in turn.
-func (c comparison) runRestartBenchmark(ctx context.Context, r restart, peers []*peer) (restartRow, error) {
-	out := restartRow{restart: r, found: map[string]restartResult{}}
+func (c brokerComparison) runRestartBenchmark(ctx context.Context, r restartBenchmark, peers []*brokerProcess) (restartReportRow, error) {
+	out := restartReportRow{restartBenchmark: r, found: map[string]restartResult{}}
 	for _, p := range peers {
-		if !runsRestartBenchmarks(p.name) {
+		if !supportsRestartBenchmarks(p.name) {
 			continue
 		}
 		found := c.measureRestart(ctx, r, p)
@@ -99,7 +99,7 @@ func (c comparison) runRestartBenchmark(ctx context.Context, r restart, peers []
 	return out, nil
 }
 
-func (c comparison) measureRestart(ctx context.Context, r restart, p *peer) (found restartResult) {
+func (c brokerComparison) measureRestart(ctx context.Context, r restartBenchmark, p *brokerProcess) (found restartResult) {
 	if found.err = c.ensureRunning(ctx, p); found.err != nil {
 		return found
 	}
@@ -107,9 +107,9 @@ func (c comparison) measureRestart(ctx context.Context, r restart, p *peer) (fou
 	limited, cancel := p.contextUntilExit(ctx, r.limit)
 	given, err := r.fill(limited, p)
 	if given.remove != nil {
-		defer func() { c.cleanUp(ctx, p, given.remove) }()
+		defer func() { c.removeTestData(ctx, p, given.remove) }()
 	}
-	err = causeOf(limited, err)
+	err = preferContextCause(limited, err)
 	cancel()
 	if err != nil {
 		found.err = fmt.Errorf("before the restart: %w", err)
@@ -121,23 +121,23 @@ func (c comparison) measureRestart(ctx context.Context, r restart, p *peer) (fou
 		return found
 	}
 	found.stopped = time.Since(began)
-	found.err = found.measure(ctx, r, p, given)
+	found.err = found.measureStartup(ctx, r, p, given)
 	return found
 }
 
-// measure starts the broker and waits until its work is finished.
-func (found *restartResult) measure(ctx context.Context, r restart, p *peer, given brokerContents) error {
-	if err := p.launch(); err != nil {
+// measureStartup starts the broker and waits until its work is finished.
+func (found *restartResult) measureStartup(ctx context.Context, r restartBenchmark, p *brokerProcess, given restartFixture) error {
+	if err := p.startWithoutWaiting(); err != nil {
 		return err
 	}
-	m, err := startMeter(p.pid())
+	m, err := startResourceMeter(p.pid())
 	if err != nil {
 		return errors.Join(err, p.stop())
 	}
 	found.first, err = p.awaitFirstResponse(ctx)
 	if err == nil {
 		limited, cancel := p.contextUntilExit(ctx, r.limit)
-		err = causeOf(limited, given.await(limited, p))
+		err = preferContextCause(limited, given.await(limited, p))
 		found.done = time.Since(p.began)
 		cancel()
 	}
@@ -151,12 +151,12 @@ func (found *restartResult) measure(ctx context.Context, r restart, p *peer, giv
 	}
 	limited, cancel := p.contextUntilExit(ctx, r.limit)
 	defer cancel()
-	return causeOf(limited, given.check(limited, p))
+	return preferContextCause(limited, given.check(limited, p))
 }
 
-// cleanUp removes the test data if the broker is running.
-func (c comparison) cleanUp(ctx context.Context, p *peer, remove func(context.Context)) {
-	if !p.running() {
+// removeTestData removes the test data if the broker is running.
+func (c brokerComparison) removeTestData(ctx context.Context, p *brokerProcess, remove func(context.Context)) {
+	if !p.isRunning() {
 		return
 	}
 	limited, cancel := p.contextUntilExit(context.WithoutCancel(ctx), removeLimit)
@@ -167,16 +167,16 @@ func (c comparison) cleanUp(ctx context.Context, p *peer, remove func(context.Co
 // removeLimit is the timeout for removing the test data.
 const removeLimit = time.Minute
 
-// verdicts compares Moldau's result with its performance targets.
-func (r restartRow) verdicts() []verdict {
+// checkGoals compares Moldau's result with its performance targets.
+func (r restartReportRow) checkGoals() []performanceGoalResult {
 	found, there := r.found[nameOurs]
 	known := there && found.err == nil
-	var all []verdict
+	var all []performanceGoalResult
 	add := func(promise, value string, ok bool) {
 		if !known {
 			value = "not measured"
 		}
-		all = append(all, verdict{r.name, promise, value, known && ok})
+		all = append(all, performanceGoalResult{r.name, promise, value, known && ok})
 	}
 	if limit := r.want.first; limit > 0 {
 		add("first answer after a clean stop < "+formatDuration(limit), formatDuration(found.first), found.first < limit)
@@ -194,11 +194,11 @@ func (r restartRow) verdicts() []verdict {
 	return all
 }
 
-// rate formats the number of items processed per second, not counting the time before the
+// formatItemsPerSecond formats the number of items processed per second, not counting the time before the
 // broker's first response.
-func (r restartRow) rate(found restartResult) string {
+func (r restartReportRow) formatItemsPerSecond(found restartResult) string {
 	if r.count == 0 {
 		return "–"
 	}
-	return fmt.Sprintf("%.0f %s", divide(float64(r.count), (found.done-found.first).Seconds()), r.units)
+	return fmt.Sprintf("%.0f %s", divideOrZero(float64(r.count), (found.done-found.first).Seconds()), r.units)
 }

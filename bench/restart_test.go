@@ -15,14 +15,14 @@ import (
 // TestRestarts gives a broker what the rows give it, restarts it and has it found
 // again; and has what is missing noticed.
 func TestRestarts(t *testing.T) {
-	for name, r := range map[string]restart{
+	for name, r := range map[string]restartBenchmark{
 		"groups": manyGroupsBenchmark(25), "partitions": manyPartitionsBenchmark(25), "compaction": compactionBenchmark(2000),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			mb := brokertest.Start(t, brokertest.Dir(dir))
-			p := &peer{addr: mb.Addr(), data: dir}
+			p := &brokerProcess{addr: mb.Addr(), data: dir}
 			given, err := r.fill(t.Context(), p)
 			if err != nil {
 				t.Fatal(err)
@@ -44,12 +44,12 @@ func TestRestarts(t *testing.T) {
 
 func TestGroupsThatAreNotTheirs(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", partitionsOfGroup))
-	p := &peer{addr: mb.Addr()}
-	g := committedGroups{topic: "orders", groups: []string{"a", "b"}}
-	if err := g.commit(t.Context(), p.target()); err != nil {
+	p := &brokerProcess{addr: mb.Addr()}
+	g := groupsWithOffsets{topic: "orders", groups: []string{"a", "b"}}
+	if err := g.commitAllGroups(t.Context(), p.asLoadTarget()); err != nil {
 		t.Fatal(err)
 	}
-	for name, g := range map[string]committedGroups{
+	for name, g := range map[string]groupsWithOffsets{
 		"a group without offsets": {"orders", []string{"a", "b", "c"}},
 		"the offsets of another":  {"orders", []string{"b", "a"}},
 	} {
@@ -61,12 +61,12 @@ func TestGroupsThatAreNotTheirs(t *testing.T) {
 
 func TestPartitionsThatAreNotAsTheyWere(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 2))
-	p := &peer{addr: mb.Addr()}
+	p := &brokerProcess{addr: mb.Addr()}
 	c := createdTopics{topics: []string{"orders"}, sizes: []int{2}}
 	if _, wrong := errors.AsType[*wrongResponseError](c.awaitEndOffsets(t.Context(), p)); !wrong {
 		t.Error("empty partitions are taken for those with a record")
 	}
-	if err := c.produce(t.Context(), p.target()); err != nil {
+	if err := c.produceToEachPartition(t.Context(), p.asLoadTarget()); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.awaitEndOffsets(t.Context(), p); err != nil {
@@ -78,7 +78,7 @@ func TestPartitionsThatAreNotAsTheyWere(t *testing.T) {
 func TestKeysThatAreNotCompacted(t *testing.T) {
 	dir := t.TempDir()
 	mb := brokertest.Start(t, brokertest.Dir(dir), brokertest.Config("log.cleaner.enable=false"))
-	p := &peer{addr: mb.Addr(), data: dir}
+	p := &brokerProcess{addr: mb.Addr(), data: dir}
 	given, err := compactionBenchmark(500).fill(t.Context(), p)
 	if err != nil {
 		t.Fatal(err)
@@ -103,17 +103,17 @@ func TestShuffled(t *testing.T) {
 		}
 	}
 	for _, i := range []int64{0, 9_999_999} {
-		if got := len(keyOf(i)); got != keyBytes {
+		if got := len(recordKeyForIndex(i)); got != keyBytes {
 			t.Errorf("a key of %d bytes", got)
 		}
 	}
 }
 
 func TestRestartVerdicts(t *testing.T) {
-	r := restart{name: "many", done: "all of it", want: restartTarget{
+	r := restartBenchmark{name: "many", done: "all of it", want: restartPerformanceGoals{
 		first: time.Second, done: 5 * time.Second, anonBytes: 100 << 20, residentBytes: 200 << 20,
 	}}
-	good := restartResult{first: time.Second - 1, done: 5*time.Second - 1, usage: Usage{AnonPeakBytes: 100<<20 - 1, FilePeakBytes: 100 << 20}}
+	good := restartResult{first: time.Second - 1, done: 5*time.Second - 1, usage: ResourceUsage{AnonPeakBytes: 100<<20 - 1, FilePeakBytes: 100 << 20}}
 	failed := good
 	failed.err = errors.New("no")
 	for name, tc := range map[string]struct {
@@ -121,12 +121,12 @@ func TestRestartVerdicts(t *testing.T) {
 		met   []bool
 	}{
 		"all met":        {map[string]restartResult{nameOurs: good}, []bool{true, true, true, true}},
-		"at each limit":  {map[string]restartResult{nameOurs: {first: time.Second, done: 5 * time.Second, usage: Usage{AnonPeakBytes: 100 << 20, FilePeakBytes: 100 << 20}}}, []bool{false, false, false, false}},
+		"at each limit":  {map[string]restartResult{nameOurs: {first: time.Second, done: 5 * time.Second, usage: ResourceUsage{AnonPeakBytes: 100 << 20, FilePeakBytes: 100 << 20}}}, []bool{false, false, false, false}},
 		"failed":         {map[string]restartResult{nameOurs: failed}, []bool{false, false, false, false}},
 		"only of others": {map[string]restartResult{nameApache: good}, []bool{false, false, false, false}},
 	} {
 		var met []bool
-		for _, v := range (restartRow{r, tc.found}).verdicts() {
+		for _, v := range (restartReportRow{r, tc.found}).checkGoals() {
 			met = append(met, v.ok)
 		}
 		if !slices.Equal(met, tc.met) {
@@ -138,7 +138,7 @@ func TestRestartVerdicts(t *testing.T) {
 // TestCompactionSaysHowMuch: its name is true at every scale.
 func TestCompactionSaysHowMuch(t *testing.T) {
 	for s, want := range map[float64]string{1: "compaction of 10 M keys", 0.25: "compaction of 2.5 M keys", 0.001: "compaction of 10000 keys"} {
-		if got := (comparison{scale: s}).restarts()[0].name; got != want {
+		if got := (brokerComparison{scale: s}).restartBenchmarks()[0].name; got != want {
 			t.Errorf("at scale %g: %q", s, got)
 		}
 	}

@@ -26,12 +26,14 @@ const compactionBytes = 256 << 20
 // that has just been switched to compaction. It ends when the cleaner's checkpoint covers the
 // log. The broker compacts soon after startup, so most of the measured memory is used for
 // compaction.
-func compactionBenchmark(n int64) restart {
-	return restart{
+func compactionBenchmark(n int64) restartBenchmark {
+	return restartBenchmark{
 		name: fmt.Sprintf("compaction of %s keys", formatMillions(n)), done: "compacted", count: n, units: "keys",
-		want:  restartTarget{anonBytes: compactionBytes},
+		want:  restartPerformanceGoals{anonBytes: compactionBytes},
 		limit: compactionLimit,
-		fill:  func(ctx context.Context, p *peer) (brokerContents, error) { return fillKeys(ctx, p, n) },
+		fill: func(ctx context.Context, p *brokerProcess) (restartFixture, error) {
+			return fillCompactionTopic(ctx, p, n)
+		},
 		takes: func(name string) time.Duration {
 			if name == nameApache {
 				return estimatedStartStopTime(name) + durationAtRate(float64(n), 60_000)
@@ -53,24 +55,24 @@ func formatMillions(n int64) string {
 	return strconv.FormatFloat(float64(n)/1e6, 'f', -1, 64) + " M"
 }
 
-// keyedTopic is a topic of one partition that has every key twice.
-type keyedTopic struct {
+// compactionTopic is a topic of one partition that has every key twice.
+type compactionTopic struct {
 	topic string
 	keys  int64
 	end   int64 // Where compaction ends: the active segment's base offset.
 }
 
-func fillKeys(ctx context.Context, p *peer, n int64) (brokerContents, error) {
-	t := p.target()
+func fillCompactionTopic(ctx context.Context, p *brokerProcess, n int64) (restartFixture, error) {
+	t := p.asLoadTarget()
 	if err := setCleanerBackoff(ctx, t, kadm.SetConfig); err != nil {
-		return brokerContents{}, err
+		return restartFixture{}, err
 	}
-	topic, remove, err := t.topic(ctx)
+	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
-		return brokerContents{}, err
+		return restartFixture{}, err
 	}
-	k := &keyedTopic{topic: topic, keys: n}
-	given := brokerContents{await: k.awaitCompaction, check: k.check, remove: func(ctx context.Context) {
+	k := &compactionTopic{topic: topic, keys: n}
+	given := restartFixture{await: k.awaitCompaction, check: k.verifyCompacted, remove: func(ctx context.Context) {
 		_ = setCleanerBackoff(ctx, t, kadm.DeleteConfig) // On failure, the cleaner just keeps polling more often.
 		remove()
 	}}
@@ -82,8 +84,8 @@ func fillKeys(ctx context.Context, p *peer, n int64) (brokerContents, error) {
 
 // setCleanerBackoff lowers or resets log.cleaner.backoff.ms, depending on op. With the default value,
 // a cleaner that looks for work before the topics are loaded waits 15 s before it looks again.
-func setCleanerBackoff(ctx context.Context, t Target, op kadm.IncrementalOp) error {
-	cl, err := t.client()
+func setCleanerBackoff(ctx context.Context, t TargetBroker, op kadm.IncrementalOp) error {
+	cl, err := t.newClient()
 	if err != nil {
 		return err
 	}
@@ -105,9 +107,9 @@ const (
 	versionBytes = 40
 )
 
-// keyOf returns key number i. Its last 8 bytes hold i in binary, so that keyedTopic.check can
-// read the number back.
-func keyOf(i int64) []byte {
+// recordKeyForIndex returns key number i. Its last 8 bytes hold i in binary, so that
+// compactionTopic.verifyCompacted can read the number back.
+func recordKeyForIndex(i int64) []byte {
 	return binary.BigEndian.AppendUint64(fmt.Appendf(make([]byte, 0, keyBytes), "key-%04d", i%10_000), uint64(i))
 }
 
@@ -121,13 +123,13 @@ func shuffledIndex(i, n int64) int64 {
 }
 
 // produce writes all keys, and then all keys again in another order.
-func (k *keyedTopic) produce(ctx context.Context, t Target) error {
+func (k *compactionTopic) produce(ctx context.Context, t TargetBroker) error {
 	load := ProduceLoad{RecordBytes: versionBytes, Acks: -1, Count: 2 * k.keys}
-	opts, err := load.options(k.topic)
+	opts, err := load.clientOptions(k.topic)
 	if err != nil {
 		return err
 	}
-	cl, err := t.client(opts...)
+	cl, err := t.newClient(opts...)
 	if err != nil {
 		return err
 	}
@@ -139,7 +141,7 @@ func (k *keyedTopic) produce(ctx context.Context, t Target) error {
 			cancel(fmt.Errorf("a record was not accepted: %w", err))
 		}
 	}
-	texts := payloads(versionBytes-1, 1)
+	texts := generatePayloads(versionBytes-1, 1)
 	var values [2][][]byte
 	for version := range values {
 		for _, text := range texts {
@@ -151,7 +153,7 @@ func (k *keyedTopic) produce(ctx context.Context, t Target) error {
 		if version == 1 {
 			key = shuffledIndex(2*k.keys-1-i, k.keys)
 		}
-		cl.Produce(ctx, &kgo.Record{Key: keyOf(key), Value: values[version][i%int64(len(texts))]}, taken)
+		cl.Produce(ctx, &kgo.Record{Key: recordKeyForIndex(key), Value: values[version][i%int64(len(texts))]}, taken)
 	}
 	if err := cl.Flush(ctx); err != nil && context.Cause(ctx) == nil {
 		return err
@@ -161,8 +163,8 @@ func (k *keyedTopic) produce(ctx context.Context, t Target) error {
 
 // enableCompactionAndRoll turns the topic into a compacted one and closes the segment with the last keys,
 // because the cleaner does not touch the active segment.
-func (k *keyedTopic) enableCompactionAndRoll(ctx context.Context, p *peer) error {
-	cl, err := p.target().client(kgo.DefaultProduceTopic(k.topic))
+func (k *compactionTopic) enableCompactionAndRoll(ctx context.Context, p *brokerProcess) error {
+	cl, err := p.asLoadTarget().newClient(kgo.DefaultProduceTopic(k.topic))
 	if err != nil {
 		return err
 	}
@@ -184,18 +186,18 @@ func (k *keyedTopic) enableCompactionAndRoll(ctx context.Context, p *peer) error
 		if err := cl.ProduceSync(ctx, &kgo.Record{Key: []byte("roll"), Value: []byte("roll")}).FirstErr(); err != nil {
 			return err
 		}
-		if err := pause(ctx, 20*time.Millisecond); err != nil {
+		if err := sleepWithContext(ctx, 20*time.Millisecond); err != nil {
 			return err
 		}
-		if k.end, err = lastSegment(filepath.Join(p.data, k.topic+"-0")); err != nil {
+		if k.end, err = lastSegmentBaseOffset(filepath.Join(p.data, k.topic+"-0")); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// lastSegment returns the base offset of the newest segment in the directory of a log.
-func lastSegment(dir string) (int64, error) {
+// lastSegmentBaseOffset returns the base offset of the newest segment in the directory of a log.
+func lastSegmentBaseOffset(dir string) (int64, error) {
 	paths, err := filepath.Glob(filepath.Join(dir, "*.log"))
 	if err != nil || len(paths) == 0 {
 		return 0, errors.Join(fmt.Errorf("%s has no segments", dir), err)
@@ -204,7 +206,7 @@ func lastSegment(dir string) (int64, error) {
 }
 
 // awaitCompaction waits until the cleaner's checkpoint has reached the end.
-func (k *keyedTopic) awaitCompaction(ctx context.Context, p *peer) error {
+func (k *compactionTopic) awaitCompaction(ctx context.Context, p *brokerProcess) error {
 	return retryUntilSuccess(ctx, func() error {
 		cleaned, err := checkpointOffset(filepath.Join(p.data, "cleaner-offset-checkpoint"), k.topic)
 		if err == nil && cleaned < k.end {
@@ -230,9 +232,9 @@ func checkpointOffset(path, topic string) (int64, error) {
 	return 0, lines.Err()
 }
 
-// check reads the compacted log. Each key must be there once, with its last value.
-func (k *keyedTopic) check(ctx context.Context, p *peer) error {
-	cl, err := p.target().client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{k.topic: {0: kgo.NewOffset().AtStart()}}))
+// verifyCompacted reads the compacted log. Each key must be there once, with its last value.
+func (k *compactionTopic) verifyCompacted(ctx context.Context, p *brokerProcess) error {
+	cl, err := p.asLoadTarget().newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{k.topic: {0: kgo.NewOffset().AtStart()}}))
 	if err != nil {
 		return err
 	}

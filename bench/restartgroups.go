@@ -17,50 +17,54 @@ const partitionsOfGroup = 10
 
 // manyGroupsBenchmark returns a restart benchmark with n consumer groups that have committed offsets.
 // It ends when the broker has answered OffsetFetch for all groups.
-func manyGroupsBenchmark(n int) restart {
-	return restart{
+func manyGroupsBenchmark(n int) restartBenchmark {
+	return restartBenchmark{
 		name: fmt.Sprintf("%d groups", n), done: "offsets of all groups",
-		want:  restartTarget{done: 2 * time.Second},
+		want:  restartPerformanceGoals{done: 2 * time.Second},
 		limit: cellLimit,
-		fill:  func(ctx context.Context, p *peer) (brokerContents, error) { return fillGroups(ctx, p, n) },
+		fill: func(ctx context.Context, p *brokerProcess) (restartFixture, error) {
+			return createGroupsWithOffsets(ctx, p, n)
+		},
 		takes: func(name string) time.Duration {
 			return estimatedStartStopTime(name) + durationAtRate(float64(n), 1500) // Committing and deleting.
 		},
 	}
 }
 
-func fillGroups(ctx context.Context, p *peer, n int) (brokerContents, error) {
-	t := p.target()
+func createGroupsWithOffsets(ctx context.Context, p *brokerProcess, n int) (restartFixture, error) {
+	t := p.asLoadTarget()
 	t.Partitions = partitionsOfGroup
-	topic, remove, err := t.topic(ctx)
+	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
-		return brokerContents{}, err
+		return restartFixture{}, err
 	}
-	g := committedGroups{topic: topic}
+	g := groupsWithOffsets{topic: topic}
 	for i := range n {
 		g.groups = append(g.groups, fmt.Sprintf("%s-%05d", topic, i))
 	}
-	return brokerContents{
+	return restartFixture{
 		await: g.awaitOffsets,
 		remove: func(ctx context.Context) {
-			g.remove(ctx, p)
+			g.deleteGroups(ctx, p)
 			remove()
 		},
-	}, g.commit(ctx, t)
+	}, g.commitAllGroups(ctx, t)
 }
 
-// committedGroups holds groups that have committed offsets for one topic.
-type committedGroups struct {
+// groupsWithOffsets holds groups that have committed offsets for one topic.
+type groupsWithOffsets struct {
 	topic  string
 	groups []string
 }
 
-// offset returns the committed offset of a group for a partition.
-func offset(group int, partition int32) int64 { return int64(group) + int64(partition) + 1 }
+// expectedCommittedOffset returns the committed offset of a group for a partition.
+func expectedCommittedOffset(group int, partition int32) int64 {
+	return int64(group) + int64(partition) + 1
+}
 
-// commit commits the offsets of all groups without joining the groups.
-func (g committedGroups) commit(ctx context.Context, t Target) error {
-	cl, err := t.client()
+// commitAllGroups commits the offsets of all groups without joining the groups.
+func (g groupsWithOffsets) commitAllGroups(ctx context.Context, t TargetBroker) error {
+	cl, err := t.newClient()
 	if err != nil {
 		return err
 	}
@@ -71,9 +75,9 @@ func (g committedGroups) commit(ctx context.Context, t Target) error {
 		todo <- i
 	}
 	close(todo)
-	_, err = run(ctx, 0, atOnce, func(ctx context.Context, _ int, _ *workerResult) error {
+	_, err = runWorkers(ctx, 0, atOnce, func(ctx context.Context, _ int, _ *workerResult) error {
 		for i := range todo {
-			if err := g.commitOne(ctx, cl, i); err != nil {
+			if err := g.commitGroup(ctx, cl, i); err != nil {
 				return fmt.Errorf("the offsets of group %s: %w", g.groups[i], err)
 			}
 		}
@@ -82,10 +86,10 @@ func (g committedGroups) commit(ctx context.Context, t Target) error {
 	return err
 }
 
-func (g committedGroups) commitOne(ctx context.Context, cl *kgo.Client, group int) error {
+func (g groupsWithOffsets) commitGroup(ctx context.Context, cl *kgo.Client, group int) error {
 	var offsets kadm.Offsets
 	for p := range int32(partitionsOfGroup) {
-		offsets.AddOffset(g.topic, p, offset(group, p), -1)
+		offsets.AddOffset(g.topic, p, expectedCommittedOffset(group, p), -1)
 	}
 	answer, err := kadm.NewClient(cl).CommitOffsets(ctx, g.groups[group], offsets)
 	if err == nil {
@@ -98,24 +102,24 @@ func (g committedGroups) commitOne(ctx context.Context, cl *kgo.Client, group in
 const groupsOfRequest = 1000
 
 // awaitOffsets fetches the offsets of all groups until each group returns all of its offsets.
-func (g committedGroups) awaitOffsets(ctx context.Context, p *peer) error {
-	cl, err := p.target().client()
+func (g groupsWithOffsets) awaitOffsets(ctx context.Context, p *brokerProcess) error {
+	cl, err := p.asLoadTarget().newClient()
 	if err != nil {
 		return err
 	}
 	defer cl.CloseAllowingRebalance()
 	for from := 0; from < len(g.groups); from += groupsOfRequest {
 		upTo := min(from+groupsOfRequest, len(g.groups))
-		if err := retryUntilSuccess(ctx, func() error { return g.fetch(ctx, cl, from, upTo) }); err != nil {
+		if err := retryUntilSuccess(ctx, func() error { return g.fetchOffsets(ctx, cl, from, upTo) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// fetch sends OffsetFetch directly to the broker, because the client would first look up the
+// fetchOffsets sends OffsetFetch directly to the broker, because the client would first look up the
 // coordinator and wait too long before it retries.
-func (g committedGroups) fetch(ctx context.Context, cl *kgo.Client, from, upTo int) error {
+func (g groupsWithOffsets) fetchOffsets(ctx context.Context, cl *kgo.Client, from, upTo int) error {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	for _, name := range g.groups[from:upTo] {
 		group := kmsg.NewOffsetFetchRequestGroup()
@@ -142,15 +146,15 @@ func (g committedGroups) fetch(ctx context.Context, cl *kgo.Client, from, upTo i
 }
 
 // verifyOffsets returns an error if a group lacks a committed offset.
-func (g committedGroups) verifyOffsets(i int, group kmsg.OffsetFetchResponseGroup) error {
+func (g groupsWithOffsets) verifyOffsets(i int, group kmsg.OffsetFetchResponseGroup) error {
 	seen := 0
 	for _, topic := range group.Topics {
 		for _, p := range topic.Partitions {
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 				return err
 			}
-			if p.Offset != offset(i, p.Partition) {
-				return fmt.Errorf("group %s, partition %d: offset %d, %d was committed", group.Group, p.Partition, p.Offset, offset(i, p.Partition))
+			if p.Offset != expectedCommittedOffset(i, p.Partition) {
+				return fmt.Errorf("group %s, partition %d: offset %d, %d was committed", group.Group, p.Partition, p.Offset, expectedCommittedOffset(i, p.Partition))
 			}
 			seen++
 		}
@@ -161,8 +165,8 @@ func (g committedGroups) verifyOffsets(i int, group kmsg.OffsetFetchResponseGrou
 	return nil
 }
 
-func (g committedGroups) remove(ctx context.Context, p *peer) {
-	cl, err := p.target().client()
+func (g groupsWithOffsets) deleteGroups(ctx context.Context, p *brokerProcess) {
+	cl, err := p.asLoadTarget().newClient()
 	if err != nil {
 		return
 	}

@@ -21,16 +21,16 @@ type createdTopics struct {
 	sizes  []int
 }
 
-// makePartitions creates topics with n partitions in total. On error it also returns the
+// createTopicsWithPartitions creates topics with n partitions in total. On error it also returns the
 // topics created so far.
-func makePartitions(ctx context.Context, t Target, n int) (createdTopics, error) {
+func createTopicsWithPartitions(ctx context.Context, t TargetBroker, n int) (createdTopics, error) {
 	var c createdTopics
 	for left, topics := n, createdTopicCount; topics > 0; topics-- {
 		t.Partitions = left / topics
 		if left -= t.Partitions; t.Partitions == 0 {
 			continue
 		}
-		name, _, err := t.topic(ctx)
+		name, _, err := t.ensureTopic(ctx)
 		if err != nil {
 			return c, err
 		}
@@ -40,9 +40,9 @@ func makePartitions(ctx context.Context, t Target, n int) (createdTopics, error)
 }
 
 // deleteFunc returns a function that deletes the topics.
-func (c createdTopics) deleteFunc(t Target) func(context.Context) {
+func (c createdTopics) deleteFunc(t TargetBroker) func(context.Context) {
 	return func(ctx context.Context) {
-		cl, err := t.client()
+		cl, err := t.newClient()
 		if err != nil {
 			return
 		}
@@ -55,18 +55,18 @@ func (c createdTopics) deleteFunc(t Target) func(context.Context) {
 
 // manyPartitionsBenchmark returns a restart benchmark with n partitions of one record each. It ends
 // when the broker has answered ListOffsets for all partitions.
-func manyPartitionsBenchmark(n int) restart {
-	return restart{
+func manyPartitionsBenchmark(n int) restartBenchmark {
+	return restartBenchmark{
 		name: fmt.Sprintf("%d partitions with a record each", n), done: "offsets of all partitions",
-		want:  restartTarget{first: time.Second, done: 5 * time.Second, residentBytes: 200 << 20},
+		want:  restartPerformanceGoals{first: time.Second, done: 5 * time.Second, residentBytes: 200 << 20},
 		limit: partitionsLimit,
-		fill: func(ctx context.Context, p *peer) (brokerContents, error) {
-			t := p.target()
-			c, err := makePartitions(ctx, t, n)
+		fill: func(ctx context.Context, p *brokerProcess) (restartFixture, error) {
+			t := p.asLoadTarget()
+			c, err := createTopicsWithPartitions(ctx, t, n)
 			if err == nil {
-				err = c.produce(ctx, t)
+				err = c.produceToEachPartition(ctx, t)
 			}
-			return brokerContents{await: c.awaitEndOffsets, remove: c.deleteFunc(t)}, err
+			return restartFixture{await: c.awaitEndOffsets, remove: c.deleteFunc(t)}, err
 		},
 		takes: func(name string) time.Duration {
 			if name == nameApache {
@@ -82,9 +82,9 @@ func manyPartitionsBenchmark(n int) restart {
 // their files when the first record arrives.
 const partitionsLimit = 15 * time.Minute
 
-// produce sends a record to each partition.
-func (c createdTopics) produce(ctx context.Context, t Target) error {
-	cl, err := t.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+// produceToEachPartition sends a record to each partition.
+func (c createdTopics) produceToEachPartition(ctx context.Context, t TargetBroker) error {
+	cl, err := t.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		return err
 	}
@@ -102,8 +102,8 @@ func (c createdTopics) produce(ctx context.Context, t Target) error {
 }
 
 // awaitEndOffsets requests the end offset of each partition until all have answered.
-func (c createdTopics) awaitEndOffsets(ctx context.Context, p *peer) error {
-	cl, err := p.target().client()
+func (c createdTopics) awaitEndOffsets(ctx context.Context, p *brokerProcess) error {
+	cl, err := p.asLoadTarget().newClient()
 	if err != nil {
 		return err
 	}

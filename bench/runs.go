@@ -7,7 +7,7 @@ import (
 )
 
 // minRuns returns the minimum number of runs of a workload on the named broker.
-func (c comparison) minRuns(w workload, name string) int {
+func (c brokerComparison) minRuns(w workload, name string) int {
 	runs := max(c.runs, 1)
 	if w.runs > 0 {
 		runs = min(runs, w.runs)
@@ -20,14 +20,14 @@ func (c comparison) minRuns(w workload, name string) int {
 
 // needsRun reports whether run number n of a workload is needed on a broker, given the
 // broker's results so far in cells.
-func (c comparison) needsRun(w workload, name string, cells []cell, n int) bool {
+func (c brokerComparison) needsRun(w workload, name string, cells []workloadResult, n int) bool {
 	least := c.minRuns(w, name)
 	return n < least || w.runs == 0 && n < mostRuns*least && needsMoreRuns(w, name, cells)
 }
 
 // anyBrokerNeedsRun reports whether any broker needs run n of a workload.
-func (c comparison) anyBrokerNeedsRun(w workload, peers []*peer, all map[string][]cell, n int) bool {
-	return slices.ContainsFunc(peers, func(p *peer) bool { return c.needsRun(w, p.name, all[p.name], n) })
+func (c brokerComparison) anyBrokerNeedsRun(w workload, peers []*brokerProcess, all map[string][]workloadResult, n int) bool {
+	return slices.ContainsFunc(peers, func(p *brokerProcess) bool { return c.needsRun(w, p.name, all[p.name], n) })
 }
 
 const (
@@ -44,13 +44,13 @@ const (
 
 // needsMoreRuns reports whether a broker's results for a workload still vary too much. Only
 // targets that are relative to the baseline server need this precision.
-func needsMoreRuns(w workload, name string, cells []cell) bool {
+func needsMoreRuns(w workload, name string, cells []workloadResult) bool {
 	return w.want.cpuToFloor > 0 && name != nameKfake && name != nameApache && standardError(cells, w.by) > exactError
 }
 
 // standardError returns the relative standard error of the mean of a measure. It is 0 after
 // a single run, and if a run has failed.
-func standardError(cells []cell, by measure) float64 {
+func standardError(cells []workloadResult, by comparisonMetric) float64 {
 	if len(cells) < 2 {
 		return 0
 	}
@@ -60,26 +60,26 @@ func standardError(cells []cell, by measure) float64 {
 		if c.err != nil {
 			return 0
 		}
-		sum += by.valueOf(c.Result)
+		sum += by.valueFromResult(c.Result)
 	}
 	mean := sum / n
 	for _, c := range cells {
-		squares += (by.valueOf(c.Result) - mean) * (by.valueOf(c.Result) - mean)
+		squares += (by.valueFromResult(c.Result) - mean) * (by.valueFromResult(c.Result) - mean)
 	}
-	return divide(math.Sqrt(squares/(n-1)/n), mean)
+	return divideOrZero(math.Sqrt(squares/(n-1)/n), mean)
 }
 
-// failedTwice reports whether a workload has failed twice on a broker. It is not tried
+// hasFailedTwice reports whether a workload has failed twice on a broker. It is not tried
 // again, because each attempt may take cellLimit.
-func failedTwice(cells []cell) bool {
+func hasFailedTwice(cells []workloadResult) bool {
 	return len(cells) == 2 && cells[0].err != nil && cells[1].err != nil
 }
 
 // combineRuns returns the sum of all runs that succeeded. CPU time for the same work varies
 // by a tenth from run to run, so a sum of many short runs is more exact than the median of
 // a few long ones. Latencies cannot be added: they are those of the median run.
-func combineRuns(cells []cell, by measure) cell {
-	all := median(cells, by)
+func combineRuns(cells []workloadResult, by comparisonMetric) workloadResult {
+	all := medianRun(cells, by)
 	if all.err != nil {
 		return all
 	}
@@ -102,18 +102,18 @@ func (r *Result) add(other Result) {
 		return
 	}
 	if r.Broker == nil {
-		r.Broker = &Usage{}
+		r.Broker = &ResourceUsage{}
 	}
 	r.Broker.CPU += other.Broker.CPU
 	r.Broker.AnonPeakBytes = max(r.Broker.AnonPeakBytes, other.Broker.AnonPeakBytes)
 	r.Broker.FilePeakBytes = max(r.Broker.FilePeakBytes, other.Broker.FilePeakBytes)
 }
 
-// median returns the median run according to the given measure. A failed run counts as worse
+// medianRun returns the median run according to the given measure. A failed run counts as worse
 // than any successful run.
-func median(cells []cell, by measure) cell {
+func medianRun(cells []workloadResult, by comparisonMetric) workloadResult {
 	sorted := slices.Clone(cells)
-	slices.SortStableFunc(sorted, func(a, b cell) int {
+	slices.SortStableFunc(sorted, func(a, b workloadResult) int {
 		switch {
 		case a.err != nil && b.err != nil:
 			return 0
@@ -122,7 +122,7 @@ func median(cells []cell, by measure) cell {
 		case b.err != nil:
 			return -1
 		}
-		return cmp.Compare(by.valueOf(a.Result), by.valueOf(b.Result))
+		return cmp.Compare(by.valueFromResult(a.Result), by.valueFromResult(b.Result))
 	})
 	middle := sorted[(len(sorted)-1)/2]
 	middle.runs = len(sorted)

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// write prints a result as a table or as JSON.
-func (r Result) write(w io.Writer, format string) error {
+// printTableOrJSON prints a result as a table or as JSON.
+func (r Result) printTableOrJSON(w io.Writer, format string) error {
 	switch format {
 	case "json":
 		enc := json.NewEncoder(w)

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Target is the broker to measure, and the topic to use.
-type Target struct {
+// TargetBroker is the broker to measure, and the topic to use.
+type TargetBroker struct {
 	// Bootstrap is one or more addresses, host:port.
 	Bootstrap []string
 	// PID is the process of the broker if it runs on this machine, else 0.
@@ -28,8 +28,8 @@ type Target struct {
 	TopicConfigs map[string]string
 }
 
-// client returns a client of the target.
-func (t Target) client(opts ...kgo.Opt) (*kgo.Client, error) {
+// newClient returns a client of the target.
+func (t TargetBroker) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	if t.Replicas > 1 {
 		// A node may not know a new topic yet, so refresh metadata sooner than the client's
 		// default of 5 s.
@@ -38,12 +38,12 @@ func (t Target) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(t.Bootstrap...), kgo.ClientID("moldau-bench")}, opts...)...)
 }
 
-// topic returns the topic to use. remove deletes it if this call has created it.
-func (t Target) topic(ctx context.Context) (name string, remove func(), err error) {
+// ensureTopic returns the topic to use. remove deletes it if this call has created it.
+func (t TargetBroker) ensureTopic(ctx context.Context) (name string, remove func(), err error) {
 	if t.Topic != "" {
 		return t.Topic, func() {}, nil
 	}
-	cl, err := t.client()
+	cl, err := t.newClient()
 	if err != nil {
 		return "", nil, err
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TransactLoad describes the load of Transact.
-type TransactLoad struct {
+// TransactionLoad describes the load of Transact.
+type TransactionLoad struct {
 	// RecordBytes is the size of each value; there is no key.
 	RecordBytes int
 	// Records is the number of records in a transaction.
@@ -26,20 +26,20 @@ type TransactLoad struct {
 
 // Transact commits transactions. The latency is the time from the first record of a
 // transaction until its commit is acknowledged.
-func Transact(ctx context.Context, t Target, load TransactLoad) (Result, error) {
+func Transact(ctx context.Context, t TargetBroker, load TransactionLoad) (Result, error) {
 	if load.RecordBytes <= 0 || load.Records <= 0 || load.Count <= 0 && load.CPU <= 0 {
 		return Result{}, errors.New("a load needs a record size, records and a count above zero")
 	}
 	t.Partitions = max(load.Producers, 1)
-	topic, remove, err := t.topic(ctx)
+	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
 		return Result{}, err
 	}
 	defer remove()
-	values := payloads(load.RecordBytes, 1)
+	values := generatePayloads(load.RecordBytes, 1)
 	clients := make([]*kgo.Client, t.Partitions)
 	for i := range clients {
-		clients[i], err = t.client(
+		clients[i], err = t.newClient(
 			kgo.TransactionalID(fmt.Sprintf("%s-%d", topic, i)),
 			kgo.DefaultProduceTopic(topic),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()),
@@ -51,21 +51,21 @@ func Transact(ctx context.Context, t Target, load TransactLoad) (Result, error) 
 		defer clients[i].CloseAllowingRebalance()
 		// The first transaction is not measured, because it also looks up metadata, the
 		// coordinator and the producer id.
-		if err := load.commit(ctx, clients[i], values[:1], i); err != nil {
+		if err := load.runTransaction(ctx, clients[i], values[:1], i); err != nil {
 			return Result{}, fmt.Errorf("the first transaction: %w", err)
 		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	todo, err := newBudget(ctx, t.PID, loadLimit{count: load.Count, cpu: load.CPU})
+	todo, err := newRecordBudget(ctx, t.PID, loadStopCondition{count: load.Count, cpu: load.CPU})
 	if err != nil {
 		return Result{}, err
 	}
-	return run(ctx, t.PID, len(clients), func(ctx context.Context, worker int, sum *workerResult) error {
+	return runWorkers(ctx, t.PID, len(clients), func(ctx context.Context, worker int, sum *workerResult) error {
 		for next := 0; todo.take(1) == 1; next++ {
 			start := time.Now()
 			from := next * load.Records % len(values)
-			if err := load.commit(ctx, clients[worker], values[from:], worker); err != nil {
+			if err := load.runTransaction(ctx, clients[worker], values[from:], worker); err != nil {
 				return fmt.Errorf("a transaction: %w", err)
 			}
 			sum.latency.Add(time.Since(start))
@@ -76,8 +76,8 @@ func Transact(ctx context.Context, t Target, load TransactLoad) (Result, error) 
 	})
 }
 
-// commit runs one transaction with records for one partition.
-func (load TransactLoad) commit(ctx context.Context, cl *kgo.Client, values [][]byte, partition int) error {
+// runTransaction runs one transaction with records for one partition.
+func (load TransactionLoad) runTransaction(ctx context.Context, cl *kgo.Client, values [][]byte, partition int) error {
 	if err := cl.BeginTransaction(); err != nil {
 		return err
 	}

@@ -8,8 +8,8 @@ import (
 
 func contains(name, part string) bool { return strings.Contains(name, part) }
 
-// valueOf returns the value of the metric m in r.
-func (m measure) valueOf(r Result) float64 {
+// valueFromResult returns the value of the metric m in r.
+func (m comparisonMetric) valueFromResult(r Result) float64 {
 	switch m {
 	case cpuPerGiB:
 		return r.CPUPerGiB()
@@ -21,8 +21,8 @@ func (m measure) valueOf(r Result) float64 {
 	panic(fmt.Sprintf("BUG: measure %d", m))
 }
 
-// text formats the value of the metric m in r, with its unit.
-func (m measure) text(r Result) string {
+// formatValue formats the value of the metric m in r, with its unit.
+func (m comparisonMetric) formatValue(r Result) string {
 	switch m {
 	case cpuPerGiB:
 		return fmt.Sprintf("%.2f CPU s/GiB", r.CPUPerGiB())
@@ -34,14 +34,14 @@ func (m measure) text(r Result) string {
 	panic(fmt.Sprintf("BUG: measure %d", m))
 }
 
-// ratio returns the named broker's measured value divided by the baseline server's. It returns
+// ratioToBaseline returns the named broker's measured value divided by the baseline server's. It returns
 // false if either value is unknown.
-func (r row) ratio(name string) (float64, bool) {
-	return r.ratioTo(name, nameFloor, r.by.valueOf)
+func (r workloadRow) ratioToBaseline(name string) (float64, bool) {
+	return r.ratioBetweenBrokers(name, nameBaseline, r.by.valueFromResult)
 }
 
-// ratioTo returns the measured value of the broker name divided by that of the broker base.
-func (r row) ratioTo(name, base string, of func(Result) float64) (float64, bool) {
+// ratioBetweenBrokers returns the measured value of the broker name divided by that of the broker base.
+func (r workloadRow) ratioBetweenBrokers(name, base string, of func(Result) float64) (float64, bool) {
 	a, okA := r.cells[name]
 	b, okB := r.cells[base]
 	if !okA || !okB || a.err != nil || b.err != nil || of(b.Result) == 0 {
@@ -50,30 +50,30 @@ func (r row) ratioTo(name, base string, of func(Result) float64) (float64, bool)
 	return of(a.Result) / of(b.Result), true
 }
 
-// verdict holds a performance target and whether Moldau meets it.
-type verdict struct {
+// performanceGoalResult holds a performance target and whether Moldau meets it.
+type performanceGoalResult struct {
 	what    string
 	promise string
 	found   string
 	ok      bool
 }
 
-// verdicts compares a row with its targets.
-func (r row) verdicts() []verdict {
-	var found []verdict
+// checkGoals compares a row with its targets.
+func (r workloadRow) checkGoals() []performanceGoalResult {
+	var found []performanceGoalResult
 	add := func(promise string, value float64, unit string, known, ok bool) {
-		v := verdict{what: r.name, promise: promise, found: fmt.Sprintf("%.2f%s", value, unit), ok: known && ok}
+		v := performanceGoalResult{what: r.name, promise: promise, found: fmt.Sprintf("%.2f%s", value, unit), ok: known && ok}
 		if !known {
 			v.found = "not measured"
 		}
 		found = append(found, v)
 	}
 	if limit := r.want.cpuToFloor; limit > 0 {
-		x, known := r.ratio(nameOurs)
+		x, known := r.ratioToBaseline(nameOurs)
 		add(fmt.Sprintf("CPU ≤ %.1f × floor", limit), x, " ×", known, x <= limit)
 	}
 	if limit := r.want.rateToFloor; limit > 0 {
-		x, known := r.ratioTo(nameOurs, nameFloor, Result.RecordsPerSecond)
+		x, known := r.ratioBetweenBrokers(nameOurs, nameBaseline, Result.RecordsPerSecond)
 		add(fmt.Sprintf("rate ≥ %.2f × floor", limit), x, " ×", known, x >= limit)
 	}
 	for _, other := range r.want.below {
@@ -84,21 +84,21 @@ func (r row) verdicts() []verdict {
 		if r.by == latencyP99 {
 			what = "p99"
 		}
-		x, known := r.ratioTo(nameOurs, other, r.by.valueOf)
+		x, known := r.ratioBetweenBrokers(nameOurs, other, r.by.valueFromResult)
 		add(fmt.Sprintf("%s below %s", what, other), x, " ×", known, x < 1)
 	}
 	for _, other := range r.want.notSlower {
 		if _, there := r.cells[other]; !there {
 			continue
 		}
-		x, known := r.ratioTo(nameOurs, other, Result.RecordsPerSecond)
+		x, known := r.ratioBetweenBrokers(nameOurs, other, Result.RecordsPerSecond)
 		unit := " ×"
 		if n := float64(r.transactions); known && n > 0 {
 			unit += fmt.Sprintf(", %.0f/s", r.cells[nameOurs].RecordsPerSecond()/n)
 		}
 		add("rate ≥ "+other, x, unit, known, x >= 1)
 	}
-	memory := func(what string, limit int64, of func(*Usage) int64) {
+	memory := func(what string, limit int64, of func(*ResourceUsage) int64) {
 		if limit == 0 {
 			return
 		}
@@ -109,8 +109,8 @@ func (r row) verdicts() []verdict {
 		}
 		add(fmt.Sprintf("%s memory < %d MiB", what, limit>>20), float64(bytes)/(1<<20), " MiB", known, bytes < limit)
 	}
-	memory("anonymous", r.want.anonBytes, func(u *Usage) int64 { return u.AnonPeakBytes })
-	memory("file-backed", r.want.fileBytes, func(u *Usage) int64 { return u.FilePeakBytes })
+	memory("anonymous", r.want.anonBytes, func(u *ResourceUsage) int64 { return u.AnonPeakBytes })
+	memory("file-backed", r.want.fileBytes, func(u *ResourceUsage) int64 { return u.FilePeakBytes })
 	return found
 }
 
@@ -121,10 +121,10 @@ const (
 	idleCoreTarget  = 0.001
 )
 
-func (s idleResult) verdicts() []verdict {
+func (s idleBrokerResult) checkGoals() []performanceGoalResult {
 	idle := s.idle.AnonPeakBytes + s.idle.FilePeakBytes
-	core := divide(s.idle.CPU.Seconds(), s.idleFor.Seconds())
-	all := []verdict{
+	core := divideOrZero(s.idle.CPU.Seconds(), s.idleFor.Seconds())
+	all := []performanceGoalResult{
 		{"start to first answer", "< " + formatDuration(startTarget), formatDuration(s.start), s.start < startTarget},
 		{"idle, resident memory", "< " + formatBytes(idleBytesTarget), formatBytes(idle), idle < idleBytesTarget},
 		{"idle, CPU", fmt.Sprintf("< %.1f %% of a core", 100*idleCoreTarget), fmt.Sprintf("%.2f %%", 100*core), core < idleCoreTarget},

@@ -9,19 +9,19 @@ import (
 
 // Names of the brokers in the report.
 const (
-	nameOurs   = "moldau"
-	nameHeader = "moldau, header check"
-	nameOther  = "moldau, other build"
-	nameFloor  = "floor"
-	nameKfake  = "kfake"
-	nameApache = "Apache Kafka"
+	nameOurs     = "moldau"
+	nameHeader   = "moldau, header check"
+	nameOther    = "moldau, other build"
+	nameBaseline = "floor"
+	nameKfake    = "kfake"
+	nameApache   = "Apache Kafka"
 )
 
-// measure selects the metric by which brokers are compared in a workload.
-type measure int
+// comparisonMetric selects the metric by which brokers are compared in a workload.
+type comparisonMetric int
 
 const (
-	cpuPerGiB measure = iota
+	cpuPerGiB comparisonMetric = iota
 	cpuPerRecord
 	latencyP99
 )
@@ -29,9 +29,9 @@ const (
 // workload is one row of the comparison.
 type workload struct {
 	name string
-	by   measure
+	by   comparisonMetric
 	// want is the performance target for Moldau.
-	want target
+	want workloadPerformanceGoals
 	// transactions is the number of records in each transaction, 0 without transactions.
 	transactions int64
 	// except lists the brokers that skip this workload.
@@ -41,12 +41,12 @@ type workload struct {
 	// writes is about how many bytes a run writes at scale 1.
 	writes int64
 	// takes estimates how long a run takes on a quiet machine of two cores.
-	takes func(s scale) time.Duration
-	play  func(ctx context.Context, t Target, s scale) (Result, error)
+	takes func(s workloadScale) time.Duration
+	play  func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error)
 }
 
-// target holds Moldau's performance targets for a workload. A zero field sets no target.
-type target struct {
+// workloadPerformanceGoals holds Moldau's performance targets for a workload. A zero field sets no target.
+type workloadPerformanceGoals struct {
 	cpuToFloor  float64  // At most this multiple of the baseline's CPU time.
 	rateToFloor float64  // At least this fraction of the baseline's rate.
 	below       []string // Less CPU time than these brokers.
@@ -55,71 +55,71 @@ type target struct {
 	fileBytes   int64
 }
 
-// scale sets how much work the comparison does.
-type scale float64
+// workloadScale sets how much work the comparison does.
+type workloadScale float64
 
-// cpu returns the broker CPU time after which a run of most workloads ends. With the default
+// cpuTimePerRun returns the broker CPU time after which a run of most workloads ends. With the default
 // scale, 7 runs add up to more than 2 s. Runs do not have a fixed size, because some brokers
 // would then use so little CPU time that two measurements of the same binary differ by 25 %.
-func (s scale) cpu() time.Duration {
+func (s workloadScale) cpuTimePerRun() time.Duration {
 	return max(time.Duration(float64(s)*1200)*time.Millisecond, time.Millisecond)
 }
 
-func (s scale) bytes(n int64) int64 { return max(int64(float64(s)*float64(n)), 1<<20) }
-func (s scale) count(n int64) int64 { return max(int64(float64(s)*float64(n)), 100) }
+func (s workloadScale) scaledBytes(n int64) int64 { return max(int64(float64(s)*float64(n)), 1<<20) }
+func (s workloadScale) scaledCount(n int64) int64 { return max(int64(float64(s)*float64(n)), 100) }
 
-// seconds scales a duration. It returns at least 3 s, because percentiles need many records.
-func (s scale) seconds(n float64) time.Duration {
+// scaledDuration scales a duration. It returns at least 3 s, because percentiles need many records.
+func (s workloadScale) scaledDuration(n float64) time.Duration {
 	return max(time.Duration(float64(s)*n*float64(time.Second)), 3*time.Second)
 }
 
-// cpuBoundEstimate returns a function that estimates the duration of a run that ends when the
+// cpuLimitedRunTimeEstimator returns a function that estimates the duration of a run that ends when the
 // broker has used its CPU time budget. share is the fraction of the time that the broker keeps
 // one core busy.
-func cpuBoundEstimate(share float64) func(scale) time.Duration {
-	return func(s scale) time.Duration { return time.Duration(float64(s.cpu()) / share) }
+func cpuLimitedRunTimeEstimator(share float64) func(workloadScale) time.Duration {
+	return func(s workloadScale) time.Duration { return time.Duration(float64(s.cpuTimePerRun()) / share) }
 }
 
 // produceWorkload is a workload that produces as fast as possible.
-func produceWorkload(name string, want target, load ProduceLoad, partitions int) workload {
+func produceWorkload(name string, want workloadPerformanceGoals, load ProduceLoad, partitions int) workload {
 	share := 0.6
 	if load.Compression != "" {
 		share = 0.12 // The client compresses.
 	}
 	return workload{
-		name: name, by: cpuPerGiB, want: want, writes: 3 * gib, takes: cpuBoundEstimate(share),
-		play: func(ctx context.Context, t Target, s scale) (Result, error) {
+		name: name, by: cpuPerGiB, want: want, writes: 3 * gib, takes: cpuLimitedRunTimeEstimator(share),
+		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
 			t.Partitions = partitions
 			load := load
-			load.CPU = s.cpu()
+			load.CPU = s.cpuTimePerRun()
 			return Produce(ctx, t, load)
 		},
 	}
 }
 
 // singleRecordWorkload is a workload of requests with one record each.
-func singleRecordWorkload(name string, want target, connections int, configs map[string]string) workload {
+func singleRecordWorkload(name string, want workloadPerformanceGoals, connections int, configs map[string]string) workload {
 	return workload{
-		name: name, by: cpuPerRecord, want: want, writes: gib / 8, takes: cpuBoundEstimate(0.6),
-		play: func(ctx context.Context, t Target, s scale) (Result, error) {
+		name: name, by: cpuPerRecord, want: want, writes: gib / 8, takes: cpuLimitedRunTimeEstimator(0.6),
+		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
 			t.TopicConfigs = maps.Clone(t.TopicConfigs)
 			maps.Copy(t.TopicConfigs, configs)
 			return Produce(ctx, t, ProduceLoad{
-				RecordBytes: 1 << 10, Acks: -1, OneByOne: true, Connections: connections, CPU: s.cpu(),
+				RecordBytes: 1 << 10, Acks: -1, OneByOne: true, Connections: connections, CPU: s.cpuTimePerRun(),
 			})
 		},
 	}
 }
 
 // consumeWorkload is a workload of consumers that read a topic again and again.
-func consumeWorkload(name string, want target, recordBytes, consumers int) workload {
+func consumeWorkload(name string, want workloadPerformanceGoals, recordBytes, consumers int) workload {
 	return workload{
-		name: name, by: cpuPerGiB, want: want, writes: gib / 2, takes: cpuBoundEstimate(0.25),
-		play: func(ctx context.Context, t Target, s scale) (Result, error) {
+		name: name, by: cpuPerGiB, want: want, writes: gib / 2, takes: cpuLimitedRunTimeEstimator(0.25),
+		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
 			return Consume(ctx, t, ConsumeLoad{
 				Consumers: consumers,
-				CPU:       s.cpu(),
-				Fill:      ProduceLoad{RecordBytes: recordBytes, Acks: -1, Count: s.bytes(gib/2) / int64(recordBytes)},
+				CPU:       s.cpuTimePerRun(),
+				Fill:      ProduceLoad{RecordBytes: recordBytes, Acks: -1, Count: s.scaledBytes(gib/2) / int64(recordBytes)},
 			})
 		},
 	}
@@ -127,14 +127,14 @@ func consumeWorkload(name string, want target, recordBytes, consumers int) workl
 
 // largeTopicWorkload returns a workload that reads a large topic once. The workload's name includes the
 // topic size, because the memory target applies to that size.
-func largeTopicWorkload(s scale) workload {
+func largeTopicWorkload(s workloadScale) workload {
 	const bytes, recordBytes = 10 * gib, 10 << 10
 	return workload{
-		name: fmt.Sprintf("consume %s of 10 KiB, once", formatBytes(s.bytes(bytes))), by: cpuPerGiB, runs: 1, writes: bytes,
-		want:  target{anonBytes: 64 << 20, fileBytes: 256 << 20},
-		takes: func(s scale) time.Duration { return durationAtRate(float64(s.bytes(bytes)), 190<<20) },
-		play: func(ctx context.Context, t Target, s scale) (Result, error) {
-			return Consume(ctx, t, ConsumeLoad{Fill: ProduceLoad{RecordBytes: recordBytes, Acks: -1, Count: s.bytes(bytes) / recordBytes}})
+		name: fmt.Sprintf("consume %s of 10 KiB, once", formatBytes(s.scaledBytes(bytes))), by: cpuPerGiB, runs: 1, writes: bytes,
+		want:  workloadPerformanceGoals{anonBytes: 64 << 20, fileBytes: 256 << 20},
+		takes: func(s workloadScale) time.Duration { return durationAtRate(float64(s.scaledBytes(bytes)), 190<<20) },
+		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
+			return Consume(ctx, t, ConsumeLoad{Fill: ProduceLoad{RecordBytes: recordBytes, Acks: -1, Count: s.scaledBytes(bytes) / recordBytes}})
 		},
 	}
 }
@@ -145,26 +145,26 @@ const recordsOfTransaction = 100
 // transactionWorkload is a workload of transactions.
 func transactionWorkload(name string, producers int) workload {
 	return workload{
-		name: name, by: cpuPerRecord, want: target{notSlower: []string{nameApache}},
-		takes: cpuBoundEstimate(0.5), writes: gib / 2,
+		name: name, by: cpuPerRecord, want: workloadPerformanceGoals{notSlower: []string{nameApache}},
+		takes: cpuLimitedRunTimeEstimator(0.5), writes: gib / 2,
 		transactions: recordsOfTransaction,
 		// The baseline server does not support transactions.
-		except: []string{nameFloor},
-		play: func(ctx context.Context, t Target, s scale) (Result, error) {
-			return Transact(ctx, t, TransactLoad{
-				RecordBytes: 1 << 10, Records: recordsOfTransaction, Producers: producers, CPU: s.cpu(),
+		except: []string{nameBaseline},
+		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
+			return Transact(ctx, t, TransactionLoad{
+				RecordBytes: 1 << 10, Records: recordsOfTransaction, Producers: producers, CPU: s.cpuTimePerRun(),
 			})
 		},
 	}
 }
 
-// workloads returns the workloads in the order of the report.
-func workloads(s scale) []workload {
+// allWorkloads returns the workloads in the order of the report.
+func allWorkloads(s workloadScale) []workload {
 	const kib = 1 << 10
-	plain := target{cpuToFloor: 1.2, rateToFloor: 0.65, below: []string{nameKfake, nameApache}}
-	packed := target{below: []string{nameApache}}
-	read := target{cpuToFloor: 1.2, below: []string{nameKfake, nameApache}}
-	small := target{cpuToFloor: 1.5}
+	plain := workloadPerformanceGoals{cpuToFloor: 1.2, rateToFloor: 0.65, below: []string{nameKfake, nameApache}}
+	packed := workloadPerformanceGoals{below: []string{nameApache}}
+	read := workloadPerformanceGoals{cpuToFloor: 1.2, below: []string{nameKfake, nameApache}}
+	small := workloadPerformanceGoals{cpuToFloor: 1.5}
 	all := func(size int) ProduceLoad { return ProduceLoad{RecordBytes: size, Acks: -1} }
 	with := func(load ProduceLoad, change func(*ProduceLoad)) ProduceLoad { change(&load); return load }
 	rows := []workload{
@@ -180,8 +180,8 @@ func workloads(s scale) []workload {
 		singleRecordWorkload("one record a request", small, 1, nil),
 		singleRecordWorkload("one record a request, 8 connections", small, 8, nil),
 		singleRecordWorkload("one record a request, 64 connections", small, 64, nil),
-		singleRecordWorkload("flush.messages=1, 1 connection", target{}, 1, map[string]string{"flush.messages": "1"}),
-		singleRecordWorkload("flush.messages=1, 64 connections", target{}, 64, map[string]string{"flush.messages": "1"}),
+		singleRecordWorkload("flush.messages=1, 1 connection", workloadPerformanceGoals{}, 1, map[string]string{"flush.messages": "1"}),
+		singleRecordWorkload("flush.messages=1, 64 connections", workloadPerformanceGoals{}, 64, map[string]string{"flush.messages": "1"}),
 		consumeWorkload("consume 100 B", read, 100, 1),
 		consumeWorkload("consume 1 KiB", read, kib, 1),
 		consumeWorkload("consume 10 KiB", read, 10*kib, 1),
@@ -189,10 +189,10 @@ func workloads(s scale) []workload {
 		transactionWorkload("transactions of 100 records", 1),
 		transactionWorkload("transactions of 100 records, 4 producers", 4),
 		{
-			name: "end to end, 1,000 a second", by: latencyP99, runs: 3, want: target{below: []string{nameApache}},
-			takes: func(s scale) time.Duration { return s.seconds(12) + 2*warmUp },
-			play: func(ctx context.Context, t Target, s scale) (Result, error) {
-				return EndToEnd(ctx, t, EndToEndLoad{RecordBytes: kib, RatePerSecond: 1000, Duration: s.seconds(12), Acks: -1})
+			name: "end to end, 1,000 a second", by: latencyP99, runs: 3, want: workloadPerformanceGoals{below: []string{nameApache}},
+			takes: func(s workloadScale) time.Duration { return s.scaledDuration(12) + 2*warmUp },
+			play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
+				return MeasureEndToEndLatency(ctx, t, EndToEndLoad{RecordBytes: kib, RatePerSecond: 1000, Duration: s.scaledDuration(12), Acks: -1})
 			},
 		},
 	}

@@ -16,7 +16,7 @@ import (
 // clients can reach the advertised address.
 func (r *runningNode) logListeners() {
 	for _, l := range r.settings.listeners {
-		bind := l.Bind()
+		bind := l.BindAddress()
 		if addr := r.ListenerAddr(l.Name); addr != nil {
 			bind = addr.String()
 		}
@@ -56,9 +56,9 @@ func isLoopback(host string) bool {
 	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }
 
-// loopbackWarnings logs a warning, once per listener, when a loopback address is advertised to
+// advertisedLoopbackWarner logs a warning, once per listener, when a loopback address is advertised to
 // a client on another machine. Its methods may be called concurrently.
-type loopbackWarnings struct {
+type advertisedLoopbackWarner struct {
 	log       *slog.Logger
 	listeners []listener
 
@@ -73,14 +73,14 @@ type loopbackWarnings struct {
 // warn logs the warning and suggests a value for advertised.listeners. It logs nothing if the
 // client's address may be the gateway of a container network, because that client is the
 // container's host, which can reach a published port through the loopback address.
-func (m *loopbackWarnings) warn(c *api.Conn, host string) {
+func (m *advertisedLoopbackWarner) warn(c *api.Conn, host string) {
 	peer, err := netip.ParseAddrPort(c.Peer.String())
 	if err != nil {
 		return
 	}
 	m.mu.Lock()
 	if m.mu.gateways == nil {
-		m.mu.warned, m.mu.gateways = map[string]bool{}, containerGateways(localNetworks())
+		m.mu.warned, m.mu.gateways = map[string]bool{}, containerGatewayIPs(localNetworks())
 	}
 	quiet := m.mu.warned[c.Listener] || m.mu.gateways[peer.Addr().Unmap()]
 	m.mu.warned[c.Listener] = m.mu.warned[c.Listener] || !quiet
@@ -97,7 +97,7 @@ func (m *loopbackWarnings) warn(c *api.Conn, host string) {
 
 // suggestAdvertisedListeners returns a suggested value for advertised.listeners that uses the address that the
 // client connected to.
-func (m *loopbackWarnings) suggestAdvertisedListeners(c *api.Conn) string {
+func (m *advertisedLoopbackWarner) suggestAdvertisedListeners(c *api.Conn) string {
 	var out []string
 	for _, l := range m.listeners {
 		told, _ := l.advertisedAddress()
@@ -126,9 +126,9 @@ func localNetworks() []netip.Prefix {
 	return out
 }
 
-// containerGateways returns the addresses that container engines give to their host: the first
+// containerGatewayIPs returns the addresses that container engines give to their host: the first
 // address of each network, unless it is this machine's.
-func containerGateways(own []netip.Prefix) map[netip.Addr]bool {
+func containerGatewayIPs(own []netip.Prefix) map[netip.Addr]bool {
 	out := map[netip.Addr]bool{}
 	for _, p := range own {
 		if first := p.Masked().Addr().Next(); first != p.Addr() && !p.IsSingleIP() {

@@ -23,7 +23,7 @@ func serveAt(t *testing.T, settings map[string]string) (ask func(from, dial stri
 	t.Helper()
 	w := &world{t: t, net: memnet.New(), log: &logLines{}, done: make(chan error, 1)}
 	b, err := New(Config{
-		Dir: "/data", Settings: settings, FS: vfs.NewMem(), ListenFunc: w.net.Listen,
+		Dir: "/data", Settings: settings, FS: vfs.NewMemFS(), ListenFunc: w.net.Listen,
 		Logger: slog.New(slog.NewTextHandler(w.log, nil)),
 	})
 	if err != nil {
@@ -87,7 +87,7 @@ func TestMisledClient(t *testing.T) {
 }
 
 // Without an advertised address every client is told the one that it used, and
-// nobody is loopbackWarnings; each listener is introduced.
+// nobody is advertisedLoopbackWarner; each listener is introduced.
 func TestReachedAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ask, log := serveAt(t, map[string]string{"listeners": "PLAINTEXT://:9092"})
@@ -132,7 +132,7 @@ func TestGateways(t *testing.T) {
 		own = append(own, netip.MustParsePrefix(p))
 	}
 	want := map[netip.Addr]bool{netip.MustParseAddr("172.18.0.1"): true, netip.MustParseAddr("fd00::1"): true}
-	if diff := cmp.Diff(want, containerGateways(own), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
+	if diff := cmp.Diff(want, containerGatewayIPs(own), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
 		t.Error(diff)
 	}
 }

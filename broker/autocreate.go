@@ -18,10 +18,10 @@ import (
 // franz-go retry after 250 ms, so the delay costs them one retry.
 const recreateDelay = 200 * time.Millisecond
 
-// autoCreate creates a topic for a Metadata request, using the broker's defaults. As in Kafka,
+// autoCreateTopic creates a topic for a Metadata request, using the broker's defaults. As in Kafka,
 // the controller's defaults apply only to CreateTopics.
-func (r *runningNode) autoCreate(ctx context.Context, topic string) error {
-	if r.control.deletions.recent(topic, time.Now()) {
+func (r *runningNode) autoCreateTopic(ctx context.Context, topic string) error {
+	if r.control.deletions.contains(topic, time.Now()) {
 		return kerr.UnknownTopicOrPartition
 	}
 	t := kmsg.NewCreateTopicsRequestTopic()
@@ -61,8 +61,8 @@ func (d *recentTopicDeletions) add(topics []*controller.Topic, now time.Time) {
 	}
 }
 
-// recent reports whether a topic was deleted during the last recreateDelay.
-func (d *recentTopicDeletions) recent(topic string, now time.Time) bool {
+// contains reports whether a topic was deleted during the last recreateDelay.
+func (d *recentTopicDeletions) contains(topic string, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	at, ok := d.mu.at[topic]

@@ -16,7 +16,7 @@ import (
 // that the topic can be created anew with other settings. Later it does, as in Kafka.
 func TestDeletedTopicIsNotRecreatedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		serveOnce(t, Config{FS: vfs.NewMem()}, func(w *world) {
+		serveOnce(t, Config{FS: vfs.NewMemFS()}, func(w *world) {
 			cl := w.client()
 			defer cl.Close()
 			metadata := func(topic string) (partitions int, err error) {

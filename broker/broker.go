@@ -115,7 +115,7 @@ func (b *Broker) Waiting() string {
 	return b.mu.waiting
 }
 
-func (b *Broker) setWaiting(what string) {
+func (b *Broker) setStartupWaitReason(what string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.waiting = what
@@ -129,14 +129,14 @@ func (b *Broker) Run(ctx context.Context) error {
 		b.log.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("reason", w.Reason))
 	}
 	r := &runningNode{Broker: b, fatal: make(chan error, 1)}
-	if err := r.checkUniqueVoter(ctx); err != nil {
+	if err := r.checkVoterAddressUnused(ctx); err != nil {
 		return err
 	}
-	founding, err := r.findCluster(ctx)
+	founding, err := r.discoverCluster(ctx)
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
-	if err := r.open(founding); err != nil {
+	if err := r.openDataDirectory(founding); err != nil {
 		return err
 	}
 	failure := r.run(ctx)
@@ -151,22 +151,22 @@ func (b *Broker) Run(ctx context.Context) error {
 type runningNode struct {
 	*Broker
 	store    *logstore.Store
-	meta     logstore.Meta
+	meta     logstore.MetaProperties
 	control  *controlPlane
 	replicas *replica.Manager
 	loaded   bool // The logs of replicas are open.
-	groups   *groupPlane
-	txns     *txnPlane
-	ids      *api.ProducerIDs
-	member   *membership
+	groups   *groupCoordinator
+	txns     *txnCoordinator
+	ids      *api.ProducerIDManager
+	member   *lifecycleManager
 
 	// controllers is the server for the controller listeners, or nil if the node has none.
 	controllers *server.Server
 	metrics     *server.Metrics // Shared by the client and controller servers.
 
-	neighbours *neighbours
+	neighbours *interBrokerClients
 	fetchers   *replication.Fetchers
-	proposals  *replication.Proposals
+	proposals  *replication.ISRChangeSender
 
 	fatal chan error // An error that stops the broker, such as a failed metadata log.
 	abort func()     // Cancels startup after a fatal error.
@@ -181,21 +181,21 @@ type runningNode struct {
 	}
 }
 
-// open opens the data directory. It checks the ports first, so that the directory stays
+// openDataDirectory opens the data directory. It checks the ports first, so that the directory stays
 // untouched if a port is in use.
-func (r *runningNode) open(f initialQuorum) error {
+func (r *runningNode) openDataDirectory(f initialQuorum) error {
 	if err := r.checkPortsFree(); err != nil {
 		return err
 	}
-	r.setWaiting("opening the data directory")
+	r.setStartupWaitReason("opening the data directory")
 	store, meta, err := openDirectory(r.cfg, r.settings, f, logstore.Options{
 		Dir: r.settings.dir, FS: r.cfg.FS, Logger: r.log,
 		Metrics:               logstore.NewMetrics(r.cfg.Metrics),
 		MaxFiles:              maxOpenFiles(),
 		LoadThreads:           int(r.settings.values.Int("num.recovery.threads.per.data.dir")),
-		HighWatermarkInterval: r.settings.values.Millis("replica.high.watermark.checkpoint.interval.ms"),
-		PointsInterval:        r.settings.values.Millis("log.flush.offset.checkpoint.interval.ms"),
-		RetentionInterval:     r.settings.values.Millis("log.retention.check.interval.ms"),
+		HighWatermarkInterval: r.settings.values.DurationFromMillis("replica.high.watermark.checkpoint.interval.ms"),
+		PointsInterval:        r.settings.values.DurationFromMillis("log.flush.offset.checkpoint.interval.ms"),
+		RetentionInterval:     r.settings.values.DurationFromMillis("log.retention.check.interval.ms"),
 		FirstRetention:        firstRetention,
 	})
 	if err != nil {
@@ -211,10 +211,10 @@ func (r *runningNode) checkPortsFree() error {
 		if l.Port == 0 {
 			continue
 		}
-		s, err := r.cfg.ListenFunc("tcp", l.Bind())
+		s, err := r.cfg.ListenFunc("tcp", l.BindAddress())
 		if err != nil {
 			return fmt.Errorf("listener %s cannot have %s: %w; stop what uses the port, or set another by --listen or listeners",
-				l.Name, l.Bind(), err)
+				l.Name, l.BindAddress(), err)
 		}
 		if err := s.Close(); err != nil {
 			return err
@@ -229,7 +229,7 @@ func (r *runningNode) run(ctx context.Context) error {
 	starting, abort := context.WithCancel(ctx)
 	defer abort()
 	r.abort = abort
-	steps := []func(context.Context) error{r.startController, r.register, r.loadReplicas, r.joinCluster, r.serve}
+	steps := []func(context.Context) error{r.startController, r.setUpAndRegisterBroker, r.loadReplicas, r.joinCluster, r.startServingClients}
 	if !r.settings.roles.Broker {
 		steps = []func(context.Context) error{r.startController, r.serveControllerOnly}
 	}
@@ -254,10 +254,10 @@ func (r *runningNode) serveControllerOnly(context.Context) error {
 	ctx, stop := context.WithCancel(context.Background())
 	r.loops.stop = stop
 	r.loops.Go(func() { r.snapshotLoop(ctx) })
-	if err := r.startAdmin(); err != nil {
+	if err := r.startAdminServer(); err != nil {
 		return err
 	}
-	r.setWaiting("")
+	r.setStartupWaitReason("")
 	r.logStarted()
 	close(r.ready)
 	return nil
@@ -265,24 +265,24 @@ func (r *runningNode) serveControllerOnly(context.Context) error {
 
 // startController starts the metadata quorum and the controller.
 func (r *runningNode) startController(ctx context.Context) error {
-	r.setWaiting("the metadata log")
+	r.setStartupWaitReason("the metadata log")
 	var err error
 	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, func() bool { return r.otherControllerHasLog(ctx) }); err != nil {
 		return err
 	}
-	if err := r.serveControllers(); err != nil {
+	if err := r.openControllerListeners(); err != nil {
 		return err
 	}
 	qctx, stop := context.WithCancel(context.Background())
 	r.quorum.stop = stop
 	r.quorum.Go(func() {
 		if err := r.control.node.Run(qctx); err != nil {
-			r.fail(err)
+			r.stopWithError(err)
 		}
 	})
 	r.quorum.Go(func() {
-		if err := r.control.followLog(qctx); err != nil {
-			r.fail(err)
+		if err := r.control.followMetadataLog(qctx); err != nil {
+			r.stopWithError(err)
 		}
 	})
 	slow := time.AfterFunc(quorumPatience, r.warnNoQuorum)
@@ -292,10 +292,10 @@ func (r *runningNode) startController(ctx context.Context) error {
 		err = r.checkVoters(ctx)
 	}
 	if err == nil && r.settings.isSingleNode() {
-		err = r.control.restoreTopics(ctx, r.store, r.meta, newOffsetsTopic(r.settings), newTransactionsTopic(r.settings))
+		err = r.control.restoreTopics(ctx, r.store, r.meta, offsetsTopicCreateRequest(r.settings), txnStateTopicCreateRequest(r.settings))
 	}
 	if errors.Is(err, errNoMetadata) {
-		return <-r.fatal // The error from node.Run or followLog.
+		return <-r.fatal // The error from node.Run or followMetadataLog.
 	}
 	if err != nil {
 		return r.preferFatalError(err)
@@ -306,8 +306,8 @@ func (r *runningNode) startController(ctx context.Context) error {
 	return r.settings.checkACLs(r.control.image.Load())
 }
 
-// fail stops the broker because of an error.
-func (r *runningNode) fail(err error) {
+// stopWithError stops the broker because of an error.
+func (r *runningNode) stopWithError(err error) {
 	select {
 	case r.fatal <- err:
 	default:
@@ -326,11 +326,11 @@ func (r *runningNode) preferFatalError(err error) error {
 	}
 }
 
-// register creates the components that serve requests, and registers this broker with the
+// setUpAndRegisterBroker creates the components that serve requests, and registers this broker with the
 // controller. It returns only after the broker has caught up with the metadata log, because
 // with outdated partition assignments the broker would treat in-sync replicas as stray.
-func (r *runningNode) register(ctx context.Context) error {
-	r.setWaiting("the controller")
+func (r *runningNode) setUpAndRegisterBroker(ctx context.Context) error {
+	r.setStartupWaitReason("the controller")
 	r.createReplicasAndCoordinators()
 	srv, err := r.newServer()
 	if err != nil {
@@ -339,20 +339,20 @@ func (r *runningNode) register(ctx context.Context) error {
 	r.mu.Lock()
 	r.mu.server = srv
 	r.mu.Unlock()
-	endpoints, err := r.endpoints(srv)
+	endpoints, err := r.endpointsToRegister(srv)
 	if err != nil {
 		return err
 	}
-	previous, clean := r.store.CleanShutdown()
+	previous, clean := r.store.WasCleanShutdown()
 	if !clean {
 		previous = -1
 	}
-	r.member = newMembership(r.control, r.settings, r.meta, endpoints, previous, r.log)
+	r.member = newLifecycleManager(r.control, r.settings, r.meta, endpoints, previous, r.log)
 	mctx, stop := context.WithCancel(context.Background())
 	r.loops.stop = stop
 	r.loops.Go(func() {
 		if err := r.member.run(mctx); err != nil {
-			r.fail(err)
+			r.stopWithError(err)
 		}
 	})
 	return r.member.awaitState(ctx, lifecycle.Recovery)
@@ -361,51 +361,51 @@ func (r *runningNode) register(ctx context.Context) error {
 // createReplicasAndCoordinators creates the replica manager and the group and transaction coordinators. They do
 // not lead any partition yet.
 func (r *runningNode) createReplicasAndCoordinators() {
-	r.groups = newGroupPlane(r.settings, r.control, r.cfg)
-	r.ids = api.NewProducerIDs(r.allocateProducerIDs)
-	r.txns = newTxnPlane(r.settings, r.control, r.cfg, r.ids.Run, r.writeMarkers)
+	r.groups = newGroupCoordinator(r.settings, r.control, r.cfg)
+	r.ids = api.NewProducerIDManager(r.allocateProducerIDs)
+	r.txns = newTxnCoordinator(r.settings, r.control, r.cfg, r.ids.NextRange, r.writeTxnMarkers)
 	r.setUpReplication()
 	r.replicas = replica.New(replica.Options{
 		Store: r.store, NodeID: r.meta.NodeID, Logger: r.log,
-		Timing: replica.Timing{
-			LagTime: r.settings.values.Millis("replica.lag.time.max.ms"),
-			Backoff: r.settings.values.Millis("replica.fetch.backoff.ms"),
+		Timing: replica.Timeouts{
+			LagTime: r.settings.values.DurationFromMillis("replica.lag.time.max.ms"),
+			Backoff: r.settings.values.DurationFromMillis("replica.fetch.backoff.ms"),
 		},
 		Metrics: replica.NewMetrics(r.cfg.Metrics),
-		Fetch:   r.fetchers.Changed,
-		Propose: func(p *replica.Partition, change state.Proposal) { r.proposals.Propose(p, change) },
-		Leadership: func(l replica.Leadership) {
-			r.groups.onLeadership(l)
-			r.txns.onLeadership(l)
+		Fetch:   r.fetchers.OnPartitionChanged,
+		Propose: func(p *replica.Partition, change state.ISRProposal) { r.proposals.Propose(p, change) },
+		Leadership: func(l replica.LeadershipChange) {
+			r.groups.onLeadershipChange(l)
+			r.txns.onLeadershipChange(l)
 		},
 		// Kafka, too, stops when its only log directory fails.
 		CannotLead: func(err error) {
-			r.fail(fmt.Errorf("%w; this broker stops so that other replicas take over: restart it when its disk works again", err))
+			r.stopWithError(fmt.Errorf("%w; this broker stops so that other replicas take over: restart it when its disk works again", err))
 		},
 	})
 }
 
 // loadReplicas opens the logs that the metadata assigns to this broker.
 func (r *runningNode) loadReplicas(ctx context.Context) error {
-	r.setWaiting("loading logs")
-	im := r.control.beginApplying()
+	r.setStartupWaitReason("loading logs")
+	im := r.control.startTrackingAppliedOffset()
 	r.loaded = true
 	r.updateFetcherEndpoints(im)
-	if err := r.replicas.Load(ctx, im, r.topicConfigs(im)); err != nil || !r.settings.isSingleNode() {
+	if err := r.replicas.LoadLogs(ctx, im, r.topicConfigResolver(im)); err != nil || !r.settings.isSingleNode() {
 		return err
 	}
-	return r.control.restoreCounters(ctx, r.store.Logs(), r.meta)
+	return r.control.restoreEpochsAndProducerID(ctx, r.store.Logs(), r.meta)
 }
 
 // joinCluster applies the metadata, waits until the controller unfences this broker, and until its
 // coordinators are loaded.
 func (r *runningNode) joinCluster(ctx context.Context) error {
-	r.setWaiting("the controller")
-	r.applyImages()
+	r.setStartupWaitReason("the controller")
+	r.applyMetadataImages()
 	lctx, stop := context.WithCancel(context.Background())
 	next := r.loops.stop
 	r.loops.stop = func() { stop(); next() }
-	r.loops.Go(func() { r.applyImagesLoop(lctx) })
+	r.loops.Go(func() { r.applyMetadataImagesLoop(lctx) })
 	r.loops.Go(func() { r.proposals.Run(lctx) })
 	if !r.settings.isSingleNode() {
 		// Open the listeners now, because followers start fetching from this broker as soon as
@@ -414,41 +414,41 @@ func (r *runningNode) joinCluster(ctx context.Context) error {
 			return err
 		}
 	}
-	r.member.sendEvent(lifecycle.Loaded{})
+	r.member.sendEvent(lifecycle.LogsLoaded{})
 	if err := r.member.awaitState(ctx, lifecycle.Running); err != nil {
 		return err
 	}
-	r.control.waitApplied(ctx, r.control.node.Status().Committed)
+	r.control.awaitAppliedOffset(ctx, r.control.node.Status().Committed)
 	// A remote controller's response may arrive before the metadata record that unfences this
 	// broker, so wait for that record.
-	r.control.awaitImage(ctx, func(im *controller.Image) bool {
+	r.control.awaitMetadataImage(ctx, func(im *controller.Image) bool {
 		b, ok := im.Broker(r.meta.NodeID)
 		return ok && !b.Fenced
 	})
 	r.loops.Go(func() { r.replicas.Run(lctx) })
 	r.loops.Go(func() { r.runLogCleaner(lctx) })
 	r.loops.Go(func() { r.snapshotLoop(lctx) })
-	r.setWaiting("groups and transactions")
+	r.setStartupWaitReason("groups and transactions")
 	if err := r.replicas.AwaitFlushes(ctx); err != nil {
 		return err // Serving now would hide records after the last checkpoint.
 	}
-	if err := r.groups.runtime.Ready(ctx); err != nil {
+	if err := r.groups.runtime.WaitUntilLoaded(ctx); err != nil {
 		return err
 	}
-	return r.txns.runtime.Ready(ctx)
+	return r.txns.runtime.WaitUntilLoaded(ctx)
 }
 
-// serve creates the configured topics, opens the client listeners and reports that the
+// startServingClients creates the configured topics, opens the client listeners and reports that the
 // broker is ready.
-func (r *runningNode) serve(ctx context.Context) error {
-	r.createTopics(ctx)
+func (r *runningNode) startServingClients(ctx context.Context) error {
+	r.createConfiguredTopics(ctx)
 	if err := r.openListeners(); err != nil {
 		return err
 	}
-	if err := r.startAdmin(); err != nil {
+	if err := r.startAdminServer(); err != nil {
 		return err
 	}
-	r.setWaiting("")
+	r.setStartupWaitReason("")
 	r.logListeners()
 	r.logStarted()
 	close(r.ready)
@@ -472,10 +472,10 @@ func (r *runningNode) logStarted() {
 	}
 }
 
-// applyImagesLoop applies each published metadata image, in order.
-func (r *runningNode) applyImagesLoop(ctx context.Context) {
+// applyMetadataImagesLoop applies each published metadata image, in order.
+func (r *runningNode) applyMetadataImagesLoop(ctx context.Context) {
 	for {
-		r.applyImages()
+		r.applyMetadataImages()
 		select {
 		case <-r.control.published:
 		case <-ctx.Done():
@@ -484,10 +484,10 @@ func (r *runningNode) applyImagesLoop(ctx context.Context) {
 	}
 }
 
-// applyImages applies the metadata images that were published since the last call. It must not
+// applyMetadataImages applies the metadata images that were published since the last call. It must not
 // wait for a coordinator or a disk sync, because that would delay the next image.
-func (r *runningNode) applyImages() {
-	for _, im := range r.control.takeImages() {
+func (r *runningNode) applyMetadataImages() {
+	for _, im := range r.control.takePendingMetadataImages() {
 		r.groups.countPartitions(im)
 		r.txns.countPartitions(im)
 		if d := im.Delta(); d.Full || len(d.Brokers) > 0 {
@@ -495,13 +495,13 @@ func (r *runningNode) applyImages() {
 		}
 		// Only OldImageError is fatal. Any other error affects a single partition: the error
 		// is logged and the partition goes offline.
-		if old, ok := errors.AsType[*replica.OldImageError](r.replicas.Apply(im, r.topicConfigs(im))); ok {
-			r.fail(old)
+		if old, ok := errors.AsType[*replica.StaleMetadataImageError](r.replicas.ApplyMetadataImage(im, r.topicConfigResolver(im))); ok {
+			r.stopWithError(old)
 			return
 		}
-		r.groups.removeOffsets(im)
-		r.txns.markers.imageChanged()
-		r.control.setApplied(im.Offset)
+		r.groups.removeDeletedTopicOffsets(im)
+		r.txns.markers.onMetadataChange()
+		r.control.setAppliedOffset(im.Offset)
 	}
 }
 
@@ -509,7 +509,7 @@ func (r *runningNode) applyImages() {
 func (r *runningNode) snapshotLoop(ctx context.Context) {
 	every := snapshotThresholds{
 		bytes: r.settings.values.Int("metadata.log.max.record.bytes.between.snapshots"),
-		age:   r.settings.values.Millis("metadata.log.max.snapshot.interval.ms"),
+		age:   r.settings.values.DurationFromMillis("metadata.log.max.snapshot.interval.ms"),
 	}
 	tick := time.NewTicker(10 * time.Second)
 	defer tick.Stop()
@@ -517,15 +517,15 @@ func (r *runningNode) snapshotLoop(ctx context.Context) {
 	for {
 		select {
 		case now := <-tick.C:
-			failing = r.snapshot(ctx, now, every, failing)
+			failing = r.snapshotMetadataIfDue(ctx, now, every, failing)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// snapshot writes a snapshot if one is due. It logs the first failure, not each attempt.
-func (r *runningNode) snapshot(ctx context.Context, now time.Time, every snapshotThresholds, failing bool) bool {
+// snapshotMetadataIfDue writes a snapshot if one is due. It logs the first failure, not each attempt.
+func (r *runningNode) snapshotMetadataIfDue(ctx context.Context, now time.Time, every snapshotThresholds, failing bool) bool {
 	err := r.control.maybeSnapshot(ctx, now, every)
 	switch {
 	case ctx.Err() != nil:

@@ -176,7 +176,7 @@ func consume(t *testing.T, cl *kgo.Client, n int) {
 
 func TestProduceAndConsumeByGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMem(), nil)
+		w := start(t, vfs.NewMemFS(), nil)
 		p := w.client()
 		produce(t, p, "lines", 0, 50)
 		p.Close()
@@ -204,7 +204,7 @@ func TestProduceAndConsumeByGroup(t *testing.T) {
 func TestStartWaitsForNoTimer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		w := start(t, vfs.NewMem(), nil)
+		w := start(t, vfs.NewMemFS(), nil)
 		if took := time.Since(began); took > 0 {
 			t.Errorf("the start waited for %v", took)
 		}
@@ -226,7 +226,7 @@ func TestRestart(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				disk := vfs.NewMem()
+				disk := vfs.NewMemFS()
 				w := start(t, disk, tc.settings)
 				cl := w.member("lines", "g")
 				produce(t, cl, "lines", 0, 20)
@@ -240,7 +240,7 @@ func TestRestart(t *testing.T) {
 					w.end()
 					after = disk
 				} else {
-					after = disk.Crash(rand.New(rand.NewPCG(1, 2)), tc.crash)
+					after = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), tc.crash)
 					cl.Close()
 					w.end()
 				}
@@ -265,7 +265,7 @@ func TestRestart(t *testing.T) {
 // wait for.
 func TestLogIsShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMem(), nil)
+		w := start(t, vfs.NewMemFS(), nil)
 		cl := w.client()
 		produce(t, cl, "lines", 0, 1)
 		cl.Close()
@@ -287,7 +287,7 @@ func TestLogIsShort(t *testing.T) {
 
 func TestDirectoryOfAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
+		disk := vfs.NewMemFS()
 		start(t, disk, nil).end()
 		run := func(c Config) error {
 			c.Dir, c.FS, c.Listen, c.ListenFunc = "/data", disk, memAddr, memnet.New().Listen
@@ -326,7 +326,7 @@ func TestDirectoryOfAnother(t *testing.T) {
 // starts after the user has done what the error says.
 func TestDamagedMetaProperties(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
+		disk := vfs.NewMemFS()
 		start(t, disk, nil).end()
 		const path = "/data/meta.properties"
 		whole, err := vfs.ReadFile(disk, path)
@@ -360,7 +360,7 @@ func TestDamagedMetaProperties(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = tryStart(t, memnet.New(), disk, disk, nil)
-		if _, ok := errors.AsType[*quorum.ForeignLogError](err); !ok {
+		if _, ok := errors.AsType[*quorum.LogOfOtherNodeError](err); !ok {
 			t.Errorf("another directory id: %v, want a *quorum.ForeignLogError", err)
 		}
 		text += directory + "\n"
@@ -375,7 +375,7 @@ func TestDamagedMetaProperties(t *testing.T) {
 // version, and no request of defaults is answered UNKNOWN_SERVER_ERROR.
 func TestEmptyRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMem(), nil)
+		w := start(t, vfs.NewMemFS(), nil)
 		served := askRaw(t, w, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "test", ClientSoftwareVersion: "1"})
 		keys := served.(*kmsg.ApiVersionsResponse).ApiKeys
 		if len(keys) < 40 {
@@ -415,7 +415,7 @@ func askRaw(t *testing.T, w *world, req kmsg.Request) kmsg.Response {
 	if again := resp.AppendTo(nil); !bytes.Equal(wire, again) {
 		t.Errorf("%s: the answer is %x, of which the version has %x", name, wire, again)
 	}
-	for _, field := range api.Unknowns(resp) {
+	for _, field := range api.UnknownServerErrorFields(resp) {
 		t.Errorf("%s: UNKNOWN_SERVER_ERROR in %s", name, field)
 	}
 	return resp

@@ -30,8 +30,8 @@ func (r *runningNode) warnNoQuorum() {
 	}
 }
 
-// checkUniqueVoter returns an error if a controller already answers at this static voter's address.
-func (r *runningNode) checkUniqueVoter(ctx context.Context) error {
+// checkVoterAddressUnused returns an error if a controller already answers at this static voter's address.
+func (r *runningNode) checkVoterAddressUnused(ctx context.Context) error {
 	s := r.settings
 	for _, v := range s.quorum.Voters {
 		if v.ID != s.nodeID || s.isSingleNode() {
@@ -83,11 +83,11 @@ func (r *runningNode) checkStaticVoters(ctx context.Context) error {
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
 	for !r.control.isActiveController() {
-		try, cancel := context.WithTimeout(ctx, r.settings.values.Millis("controller.quorum.request.timeout.ms"))
-		resp, err := r.control.remote.Try(try, req)
+		try, cancel := context.WithTimeout(ctx, r.settings.values.DurationFromMillis("controller.quorum.request.timeout.ms"))
+		resp, err := r.control.remote.DoWithoutRetry(try, req)
 		cancel()
 		if err == nil {
-			if leader, theirs := describedVoters(resp.(*kmsg.DescribeQuorumResponse)); slices.Equal(theirs, r.control.voters()) {
+			if leader, theirs := leaderAndVotersFromResponse(resp.(*kmsg.DescribeQuorumResponse)); slices.Equal(theirs, r.control.voters()) {
 				return nil
 			} else if theirs != nil {
 				return &SettingError{
@@ -105,9 +105,9 @@ func (r *runningNode) checkStaticVoters(ctx context.Context) error {
 	return nil
 }
 
-// describedVoters returns the leader and the sorted ids of the voters; nil if the response is an
+// leaderAndVotersFromResponse returns the leader and the sorted ids of the voters; nil if the response is an
 // error.
-func describedVoters(resp *kmsg.DescribeQuorumResponse) (leader int32, ids []int32) {
+func leaderAndVotersFromResponse(resp *kmsg.DescribeQuorumResponse) (leader int32, ids []int32) {
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
 		return -1, nil
 	}

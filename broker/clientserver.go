@@ -8,12 +8,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// endpoints returns the addresses to register for this broker's listeners. A listener with
+// endpointsToRegister returns the addresses to register for this broker's listeners. A listener with
 // port 0 is bound now, because its address includes the port.
-func (r *runningNode) endpoints(srv *server.Server) ([]controllerEndpoint, error) {
-	var out []controllerEndpoint
+func (r *runningNode) endpointsToRegister(srv *server.Server) ([]registeredListener, error) {
+	var out []registeredListener
 	for _, l := range r.settings.listeners {
-		ep := controllerEndpoint{listener: l.Name, host: l.AdvertisedHost, port: uint16(l.AdvertisedPort)}
+		ep := registeredListener{listener: l.Name, host: l.AdvertisedHost, port: uint16(l.AdvertisedPort)}
 		if ep.port == 0 {
 			ep.port = uint16(l.Port)
 		}
@@ -58,15 +58,15 @@ func (r *runningNode) serverMetrics() *server.Metrics {
 // newServer returns the server of the client listeners.
 func (r *runningNode) newServer() (*server.Server, error) {
 	v := r.settings.values
-	buffers := new(protocol.Pool)
+	buffers := new(protocol.BufferPool)
 	cfg := server.Config{
-		Handler: r.handler(buffers), Listen: r.cfg.ListenFunc, Logger: r.log,
+		Handler: r.clientRequestHandler(buffers), Listen: r.cfg.ListenFunc, Logger: r.log,
 		Metrics: r.serverMetrics(), Buffers: buffers,
-		Limits:              protocol.Limits{Produce: int(v.Int("socket.request.max.bytes"))},
-		MaxConnections:      toServerLimit(v.Int("max.connections")),
-		MaxConnectionsPerIP: toServerLimit(v.Int("max.connections.per.ip")),
+		Limits:              protocol.FrameSizeLimits{Produce: int(v.Int("socket.request.max.bytes"))},
+		MaxConnections:      zeroLimitToMinusOne(v.Int("max.connections")),
+		MaxConnectionsPerIP: zeroLimitToMinusOne(v.Int("max.connections.per.ip")),
 		AcceptRate:          max(1, int(v.Int("max.connection.creation.rate"))), // Kafka delays a connection by 1 s at most.
-		IdleTimeout:         v.Millis("connections.max.idle.ms"),
+		IdleTimeout:         v.DurationFromMillis("connections.max.idle.ms"),
 	}
 	if n := v.Int("queued.max.request.bytes"); n > 0 {
 		cfg.QueuedBytes = n
@@ -79,26 +79,26 @@ func (r *runningNode) newServer() (*server.Server, error) {
 		return nil, &SettingError{"max.connections.per.ip", "0", "no client could connect; list the allowed addresses in max.connections.per.ip.overrides"}
 	}
 	for _, l := range r.settings.listeners {
-		cfg.Listeners = append(cfg.Listeners, server.Listener{Name: l.Name, Protocol: l.Protocol, Bind: l.Bind()})
+		cfg.Listeners = append(cfg.Listeners, server.Listener{Name: l.Name, Protocol: l.Protocol, Bind: l.BindAddress()})
 	}
 	return server.New(cfg)
 }
 
-// toServerLimit converts a limit of 0 to -1, because in package server 0 means the default and -1
+// zeroLimitToMinusOne converts a limit of 0 to -1, because in package server 0 means the default and -1
 // means a limit of zero.
-func toServerLimit(limit int64) int {
+func zeroLimitToMinusOne(limit int64) int {
 	if limit == 0 {
 		return -1
 	}
 	return int(limit)
 }
 
-// handler returns the handler of all client requests.
-func (r *runningNode) handler(buffers *protocol.Pool) server.Handler {
+// clientRequestHandler returns the handler of all client requests.
+func (r *runningNode) clientRequestHandler(buffers *protocol.BufferPool) server.Handler {
 	if r.cfg.Wrap == nil {
-		return r.env(buffers)
+		return r.newHandlerEnv(buffers)
 	}
-	return r.cfg.Wrap(r.env(buffers))
+	return r.cfg.Wrap(r.newHandlerEnv(buffers))
 }
 
 var _ server.Handler = (*api.Env)(nil)

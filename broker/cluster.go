@@ -17,12 +17,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// roles says what a node does in its cluster. Kafka's process.roles.
-type roles struct{ Broker, Controller bool }
+// processRoles says what a node does in its cluster. Kafka's process.roles.
+type processRoles struct{ Broker, Controller bool }
 
 // parseRoles reads process.roles.
-func parseRoles(text string) (roles, error) {
-	var r roles
+func parseRoles(text string) (processRoles, error) {
+	var r processRoles
 	for _, role := range config.SplitList(text) {
 		switch role {
 		case "broker":
@@ -33,7 +33,7 @@ func parseRoles(text string) (roles, error) {
 			return r, &SettingError{"process.roles", text, "the roles are broker, controller, or both: broker,controller"}
 		}
 	}
-	if r == (roles{}) {
+	if r == (processRoles{}) {
 		return r, &SettingError{"process.roles", text, "name broker, controller, or both: broker,controller"}
 	}
 	return r, nil
@@ -56,7 +56,7 @@ func (v voter) String() string {
 func parseVoters(text string) ([]voter, error) {
 	const key = "controller.quorum.voters"
 	var out []voter
-	for _, item := range nonEmpty(config.SplitList(text)) {
+	for _, item := range dropEmptyStrings(config.SplitList(text)) {
 		id, address, found := strings.Cut(item, "@")
 		n, err := strconv.ParseInt(id, 10, 32)
 		if !found || err != nil || n < 0 {
@@ -80,7 +80,7 @@ func parseVoters(text string) ([]voter, error) {
 func parseBootstrapServers(text string) ([]string, error) {
 	const key = "controller.quorum.bootstrap.servers"
 	var out []string
-	for _, item := range nonEmpty(config.SplitList(text)) {
+	for _, item := range dropEmptyStrings(config.SplitList(text)) {
 		host, port, err := parseAddress(key, item)
 		if err != nil {
 			return nil, err
@@ -118,7 +118,7 @@ type quorumSettings struct {
 
 // parseQuorum reads the settings of the quorum, and checks them against the node's id and
 // roles as Kafka does.
-func parseQuorum(v config.Values, node int32, r roles) (quorumSettings, error) {
+func parseQuorum(v config.Values, node int32, r processRoles) (quorumSettings, error) {
 	voters, err := parseVoters(v("controller.quorum.voters"))
 	if err != nil {
 		return quorumSettings{}, err
@@ -152,16 +152,16 @@ func parseQuorum(v config.Values, node int32, r roles) (quorumSettings, error) {
 	return q, nil
 }
 
-// Alone reports whether the quorum settings mention no node other than the given one. Such a
+// IsSingleNode reports whether the quorum settings mention no node other than the given one. Such a
 // node may format its data directory as a single-node cluster.
-func (q quorumSettings) Alone(node int32) bool {
+func (q quorumSettings) IsSingleNode(node int32) bool {
 	return len(q.Servers) == 0 && !slices.ContainsFunc(q.Voters, func(v voter) bool { return v.ID != node })
 }
 
-// clusterID derives the id of a new cluster from its static voters. All nodes with the same
+// clusterIDFromVoters derives the id of a new cluster from its static voters. All nodes with the same
 // list get the same id without communicating. Nodes with different lists reject each other
 // because their cluster ids differ.
-func clusterID(voters []voter) string {
+func clusterIDFromVoters(voters []voter) string {
 	h := sha256.New()
 	for _, v := range voters {
 		fmt.Fprintln(h, v)
@@ -172,7 +172,7 @@ func clusterID(voters []voter) string {
 // clusterIDFromHash turns a hash of at least 16 bytes into a cluster id that does not begin with a dash.
 func clusterIDFromHash(sum []byte) string {
 	for {
-		if id := uuid([16]byte(sum)); !strings.HasPrefix(id, "-") {
+		if id := toVersion4UUID([16]byte(sum)); !strings.HasPrefix(id, "-") {
 			return id
 		}
 		next := sha256.Sum256(sum)
@@ -180,8 +180,8 @@ func clusterIDFromHash(sum []byte) string {
 	}
 }
 
-// uuid formats id the way Kafka formats a random (version 4) UUID.
-func uuid(id [16]byte) string {
+// toVersion4UUID formats id the way Kafka formats a random (version 4) UUID.
+func toVersion4UUID(id [16]byte) string {
 	id[6] = id[6]&0x0f | 0x40
 	id[8] = id[8]&0x3f | 0x80
 	return base64.RawURLEncoding.EncodeToString(id[:])
@@ -195,16 +195,16 @@ func (s *settings) controllerListener() string {
 }
 
 // kraftConfig describes this node and its quorum.
-func (s *settings) kraftConfig(meta logstore.Meta) kraft.Config {
+func (s *settings) kraftConfig(meta logstore.MetaProperties) kraft.Config {
 	listener := s.controllerListener()
 	c := kraft.Config{
 		Replica:         kraft.ReplicaKey{ID: meta.NodeID, DirectoryID: meta.DirectoryID},
 		Controller:      s.roles.Controller,
 		Listener:        listener,
-		ElectionTimeout: s.values.Millis("controller.quorum.election.timeout.ms"),
-		FetchTimeout:    s.values.Millis("controller.quorum.fetch.timeout.ms"),
-		ElectionBackoff: s.values.Millis("controller.quorum.election.backoff.max.ms"),
-		RetryBackoff:    s.values.Millis("controller.quorum.retry.backoff.ms"),
+		ElectionTimeout: s.values.DurationFromMillis("controller.quorum.election.timeout.ms"),
+		FetchTimeout:    s.values.DurationFromMillis("controller.quorum.fetch.timeout.ms"),
+		ElectionBackoff: s.values.DurationFromMillis("controller.quorum.election.backoff.max.ms"),
+		RetryBackoff:    s.values.DurationFromMillis("controller.quorum.retry.backoff.ms"),
 	}
 	for _, l := range s.controllers {
 		if port := cmp.Or(l.AdvertisedPort, l.Port); port != 0 {
@@ -244,9 +244,9 @@ func (s *settings) isThisNode(server string) bool {
 func (s *settings) newClusterID() (string, error) {
 	switch {
 	case s.isSingleNode():
-		return uuid(newID()), nil
+		return toVersion4UUID(newRandomUUID()), nil
 	case len(s.quorum.Voters) > 0:
-		return clusterID(s.quorum.Voters), nil
+		return clusterIDFromVoters(s.quorum.Voters), nil
 	}
 	return "", &SettingError{
 		"controller.quorum.bootstrap.servers", strings.Join(s.quorum.Servers, ","),

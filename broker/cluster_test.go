@@ -40,7 +40,7 @@ func TestParseQuorum(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, err := parseQuorum(config.Layers{Static: map[string]string{
+			got, err := parseQuorum(config.LayeredSettings{Static: map[string]string{
 				"controller.quorum.voters": tt.voters, "controller.quorum.bootstrap.servers": tt.servers,
 			}}.BrokerValues(), tt.node, r)
 			if tt.err != "" {
@@ -55,15 +55,15 @@ func TestParseQuorum(t *testing.T) {
 			if diff := cmp.Diff(tt.want, got); diff != "" {
 				t.Error(diff)
 			}
-			if got.Alone(tt.node) != tt.alone {
-				t.Errorf("alone %v, want %v", got.Alone(tt.node), tt.alone)
+			if got.IsSingleNode(tt.node) != tt.alone {
+				t.Errorf("alone %v, want %v", got.IsSingleNode(tt.node), tt.alone)
 			}
 		})
 	}
 }
 
 func TestParseRoles(t *testing.T) {
-	for text, want := range map[string]roles{
+	for text, want := range map[string]processRoles{
 		"broker": {Broker: true}, "controller": {Controller: true}, "controller, broker": {Broker: true, Controller: true},
 	} {
 		if got, err := parseRoles(text); err != nil || got != want {
@@ -83,7 +83,7 @@ func TestClusterIDFollowsFromVoters(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return clusterID(voters)
+		return clusterIDFromVoters(voters)
 	}
 	first := id("1@a:9093,2@b:9093,3@c:9093")
 	if len(first) != 22 || strings.HasPrefix(first, "-") {

@@ -12,13 +12,13 @@ func (r *runningNode) runLogCleaner(ctx context.Context) {
 	if !r.settings.values.Bool("log.cleaner.enable") {
 		return
 	}
-	r.store.Compact(ctx, func() logstore.CleanerConfig {
+	r.store.RunCleaner(ctx, func() logstore.CleanerConfig {
 		v := configLayers(r.settings.static, r.control.image.Load(), r.meta.NodeID).BrokerValues()
 		return logstore.CleanerConfig{
 			MapBytes:       v.Int("log.cleaner.dedupe.buffer.size"),
 			MapLoad:        v.Float("log.cleaner.io.buffer.load.factor"),
 			BytesPerSecond: v.Float("log.cleaner.io.max.bytes.per.second"),
-			Backoff:        v.Millis("log.cleaner.backoff.ms"),
+			Backoff:        v.DurationFromMillis("log.cleaner.backoff.ms"),
 		}
 	})
 }

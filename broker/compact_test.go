@@ -21,7 +21,7 @@ import (
 // delete, and records can be deleted (C05, C09).
 func TestCompactedTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
+		disk := vfs.NewMemFS()
 		settings := map[string]string{"log.cleaner.backoff.ms": "1000"}
 		w := start(t, disk, settings)
 		cl := w.client()
@@ -84,7 +84,7 @@ func TestCleanerSettings(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := start(t, vfs.NewMem(), tc.settings)
+				w := start(t, vfs.NewMemFS(), tc.settings)
 				defer w.end()
 				cl := w.client()
 				defer cl.Close()

@@ -34,7 +34,7 @@ func TestConnectionLimitsOfZero(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := start(t, vfs.NewMem(), tc.settings)
+				w := start(t, vfs.NewMemFS(), tc.settings)
 				got := map[string]string{}
 				for ip := range tc.want {
 					got[ip] = w.outcome(t, ip)
@@ -51,7 +51,7 @@ func TestConnectionLimitsOfZero(t *testing.T) {
 // seconds after the first.
 func TestConnectionRateOfZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMem(), map[string]string{"max.connection.creation.rate": "0"})
+		w := start(t, vfs.NewMemFS(), map[string]string{"max.connection.creation.rate": "0"})
 		w.outcome(t, "10.0.0.1")
 		began := time.Now()
 		for range 3 {
@@ -96,7 +96,7 @@ func TestNobodyMayConnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := memnet.New()
 		b, err := New(Config{
-			Dir: "/data", Listen: memAddr, FS: vfs.NewMem(), ListenFunc: net.Listen,
+			Dir: "/data", Listen: memAddr, FS: vfs.NewMemFS(), ListenFunc: net.Listen,
 			Settings: map[string]string{"max.connections.per.ip": "0"},
 		})
 		if err != nil {

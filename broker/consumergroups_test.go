@@ -71,7 +71,7 @@ func describeGroup(t *testing.T, cl *kgo.Client) kmsg.ConsumerGroupDescribeRespo
 // matches, and go on as the same members after the broker was killed.
 func TestConsumerGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
+		disk := vfs.NewMemFS()
 		w := start(t, disk, nil)
 		p := w.client()
 		createTopics(t, p, 2, "lines-a", "lines-b", "other")
@@ -100,7 +100,7 @@ func TestConsumerGroup(t *testing.T) {
 			t.Errorf("of four partitions the members have %v", shares)
 		}
 
-		after := disk.Crash(rand.New(rand.NewPCG(1, 2)), vfs.CrashKeepAll)
+		after := disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashKeepAll)
 		w.end()
 		again := startOn(t, w.net, after, nil)
 		produce(t, p, "lines-b", 40, 60)

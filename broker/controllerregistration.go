@@ -18,7 +18,7 @@ import (
 //
 // The active controller raises a feature level only if all registered controllers support it.
 func (r *runningNode) keepControllerRegistered(ctx context.Context) {
-	req := r.controllerRegistration()
+	req := r.controllerRegistrationRequest()
 	backoff := peer.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Minute} // As in Kafka.
 	accepted, replaced := false, [16]byte{}
 	for {
@@ -41,7 +41,7 @@ func (r *runningNode) keepControllerRegistered(ctx context.Context) {
 			moved, retry = nil, time.After(time.Minute)
 		case accepted && registered == replaced:
 			// The image does not have the new registration yet.
-		case im.Level() >= metadata.Level37IV0:
+		case im.MetadataVersion() >= metadata.Level37IV0:
 			replaced = registered
 			if err := r.registerController(ctx, req); err != nil {
 				r.log.Debug("the active controller did not register this controller", slog.Any("err", err))
@@ -68,11 +68,11 @@ func (r *runningNode) registerController(ctx context.Context, req *kmsg.Controll
 	return kerr.ErrorForCode(resp.(*kmsg.ControllerRegistrationResponse).ErrorCode)
 }
 
-// controllerRegistration returns the request that registers this controller's endpoints and
+// controllerRegistrationRequest returns the request that registers this controller's endpoints and
 // supported features with the active controller.
-func (r *runningNode) controllerRegistration() *kmsg.ControllerRegistrationRequest {
+func (r *runningNode) controllerRegistrationRequest() *kmsg.ControllerRegistrationRequest {
 	req := kmsg.NewPtrControllerRegistrationRequest()
-	req.ControllerID, req.IncarnationID = r.meta.NodeID, newID()
+	req.ControllerID, req.IncarnationID = r.meta.NodeID, newRandomUUID()
 	for _, ep := range r.settings.kraftConfig(r.meta).Endpoints {
 		l := kmsg.NewControllerRegistrationRequestListener()
 		l.Name, l.Host, l.Port, l.SecurityProtocol = ep.Name, ep.Host, ep.Port, plaintext

@@ -11,27 +11,27 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// serveControllers opens the controller listeners. They must accept requests before the quorum
+// openControllerListeners opens the controller listeners. They must accept requests before the quorum
 // has a leader, because the election uses them.
-func (r *runningNode) serveControllers() error {
+func (r *runningNode) openControllerListeners() error {
 	if len(r.settings.controllers) == 0 {
 		return nil
 	}
-	buffers := new(protocol.Pool)
+	buffers := new(protocol.BufferPool)
 	var err error
-	r.controllers, err = r.listenAsController(&controllerHandler{env: r.env(buffers), control: r.control}, buffers)
+	r.controllers, err = r.serveOnControllerListeners(&controllerHandler{env: r.newHandlerEnv(buffers), control: r.control}, buffers)
 	return err
 }
 
-// listenAsController serves a handler on the controller listeners.
-func (r *runningNode) listenAsController(h server.Handler, buffers *protocol.Pool) (*server.Server, error) {
+// serveOnControllerListeners serves a handler on the controller listeners.
+func (r *runningNode) serveOnControllerListeners(h server.Handler, buffers *protocol.BufferPool) (*server.Server, error) {
 	cfg := server.Config{
 		Handler: h,
 		Listen:  r.cfg.ListenFunc, Logger: r.log, Metrics: r.serverMetrics(), Buffers: buffers,
-		IdleTimeout: r.settings.values.Millis("connections.max.idle.ms"),
+		IdleTimeout: r.settings.values.DurationFromMillis("connections.max.idle.ms"),
 	}
 	for _, l := range r.settings.controllers {
-		cfg.Listeners = append(cfg.Listeners, server.Listener{Name: l.Name, Protocol: l.Protocol, Bind: l.Bind(), Controller: true})
+		cfg.Listeners = append(cfg.Listeners, server.Listener{Name: l.Name, Protocol: l.Protocol, Bind: l.BindAddress(), Controller: true})
 	}
 	srv, err := server.New(cfg)
 	if err != nil {
@@ -39,7 +39,7 @@ func (r *runningNode) listenAsController(h server.Handler, buffers *protocol.Poo
 	}
 	for _, l := range r.settings.controllers {
 		if err := srv.Start(l.Name); err != nil {
-			r.shutdown(srv)
+			r.shutdownServer(srv)
 			return nil, err
 		}
 	}
@@ -58,15 +58,15 @@ type controllerHandler struct {
 
 // Serve implements server.Handler. Until this node has a metadata image, it serves only the
 // requests that do not need metadata.
-func (h *controllerHandler) Serve(ctx context.Context, call *api.Call) (api.Answer, error) {
+func (h *controllerHandler) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 	if h.control.image.Load() == nil {
 		switch kmsg.Key(call.Key) {
 		case kmsg.ApiVersions, kmsg.Vote, kmsg.BeginQuorumEpoch, kmsg.EndQuorumEpoch, kmsg.Fetch, kmsg.FetchSnapshot,
 			kmsg.BrokerRegistration, kmsg.BrokerHeartbeat, kmsg.Envelope:
 		case kmsg.DescribeCluster: // Unformatted nodes need the cluster id before they can vote.
-			return api.Identity{ClusterID: h.env.ClusterID, HasLog: h.control.node.Status().End > 0}.Serve(ctx, call)
+			return api.ControllerIdentity{ClusterID: h.env.ClusterID, HasLog: h.control.node.Status().End > 0}.Serve(ctx, call)
 		default:
-			return api.Answer{}, errNoImage
+			return api.EncodedResponse{}, errNoImage
 		}
 	}
 	return h.env.Serve(ctx, call)

@@ -32,18 +32,18 @@ type controlPlane struct {
 	metadataLog *logstore.Log
 	node        *quorum.Node
 	runtime     *coordinator.Runtime
-	remote      *peer.Controller // The active controller in another process.
-	listener    string           // The name of the controllers' listener.
-	single      bool             // The cluster is configured with only this node.
+	remote      *peer.ControllerClient // The active controller in another process.
+	listener    string                 // The name of the controllers' listener.
+	single      bool                   // The cluster is configured with only this node.
 	image       atomic.Pointer[controller.Image]
 	deletions   recentTopicDeletions
 	// othersHaveLog asks the other controllers whether they have metadata records.
 	othersHaveLog func() bool
 	// published is signaled when a new metadata image is available.
 	published chan struct{}
-	ended     chan struct{} // Closed when followLog has returned: there will be no more images.
+	ended     chan struct{} // Closed when followMetadataLog has returned: there will be no more images.
 	// seed is the initial state for the newest instance of the controller's state machine.
-	seed atomic.Pointer[controller.Seed]
+	seed atomic.Pointer[controller.StateSnapshot]
 
 	// snapshotted describes the last snapshot: its offset, when it was written, and the
 	// size of the log then. Only the snapshot loop uses it.
@@ -70,7 +70,7 @@ type controlPlane struct {
 // applied the change. A client that creates a topic can then use it at once.
 const appliedWait = time.Second
 
-func newControlPlane(s *settings, store *logstore.Store, meta logstore.Meta, cfg Config, othersHaveLog func() bool) (*controlPlane, error) {
+func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaProperties, cfg Config, othersHaveLog func() bool) (*controlPlane, error) {
 	c := &controlPlane{
 		log: cfg.Logger, clusterID: meta.ClusterID, single: s.isSingleNode(),
 		listener: s.controllerListener(), othersHaveLog: othersHaveLog,
@@ -78,14 +78,14 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.Meta, cfg
 	}
 	c.mu.moved = make(chan struct{})
 	c.mu.applied = -1
-	err := c.openLog(s, store, meta, cfg)
-	if lost, ok := errors.AsType[*quorum.LostError](err); ok {
-		err = c.replaceLostLog(lost, s, store, meta, cfg)
+	err := c.openMetadataLog(s, store, meta, cfg)
+	if lost, ok := errors.AsType[*quorum.UnrecoverableLogError](err); ok {
+		err = c.replaceUnusableMetadataLog(lost, s, store, meta, cfg)
 	}
 	if err != nil {
 		return nil, err
 	}
-	c.remote = peer.NewController(peer.Options{
+	c.remote = peer.NewControllerClient(peer.Options{
 		Dial: cfg.DialFunc, ClientID: strconv.Itoa(int(meta.NodeID)), Logger: cfg.Logger,
 	}, c.locateController)
 	c.runtime = coordinator.New(coordinator.Options{
@@ -93,15 +93,15 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.Meta, cfg
 		Logger:  cfg.Logger,
 		Metrics: coordinator.NewMetrics(cfg.Metrics, "controller"),
 		NewShard: func(int32) coordinator.Shard {
-			return controller.NewFrom(controller.Config{
+			return controller.NewFromSnapshot(controller.Config{
 				NodeID:            s.nodeID,
 				ClusterID:         meta.ClusterID,
-				Schema:            controller.Schema{Static: s.static},
+				Schema:            controller.KafkaConfigSchema{Static: s.static},
 				NumPartitions:     int32(s.values.Int("num.partitions")),
 				ReplicationFactor: int16(s.values.Int("default.replication.factor")),
 				MinInsyncReplicas: int(s.values.Int("min.insync.replicas")),
 				NoTopicDeletion:   !s.values.Bool("delete.topic.enable"),
-				SessionTimeout:    s.values.Millis("broker.session.timeout.ms"),
+				SessionTimeout:    s.values.DurationFromMillis("broker.session.timeout.ms"),
 				Bootstrap:         bootstrapRecords(),
 				Supported:         supportedFeatures(),
 				Voters:            c.voters,
@@ -113,12 +113,12 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.Meta, cfg
 	return c, nil
 }
 
-// openLog opens the metadata log and the quorum's node.
-func (c *controlPlane) openLog(s *settings, store *logstore.Store, meta logstore.Meta, cfg Config) error {
+// openMetadataLog opens the metadata log and the quorum's node.
+func (c *controlPlane) openMetadataLog(s *settings, store *logstore.Store, meta logstore.MetaProperties, cfg Config) error {
 	var err error
 	c.metadataLog, err = store.OpenMetadataLog(logstore.Config{
 		SegmentBytes:   s.values.Int("metadata.log.segment.bytes"),
-		SegmentAge:     s.values.Millis("metadata.log.segment.ms"),
+		SegmentAge:     s.values.DurationFromMillis("metadata.log.segment.ms"),
 		RetentionBytes: -1, RetentionAge: -1, // Records are deleted only after a snapshot.
 	})
 	if err != nil {
@@ -129,19 +129,19 @@ func (c *controlPlane) openLog(s *settings, store *logstore.Store, meta logstore
 		Quorum: s.kraftConfig(meta), OthersHaveLog: c.othersHaveLog,
 		Peers: peer.Options{
 			Dial: cfg.DialFunc, ClientID: strconv.Itoa(int(meta.NodeID)), Logger: cfg.Logger,
-			RequestTimeout: s.values.Millis("controller.quorum.request.timeout.ms"),
+			RequestTimeout: s.values.DurationFromMillis("controller.quorum.request.timeout.ms"),
 		},
 		RetentionBytes: s.values.Int("metadata.max.retention.bytes"),
-		RetentionAge:   s.values.Millis("metadata.max.retention.ms"),
+		RetentionAge:   s.values.DurationFromMillis("metadata.max.retention.ms"),
 	})
 	return err
 }
 
-// replaceLostLog starts a new metadata log and keeps the files of the unusable one. The other
+// replaceUnusableMetadataLog starts a new metadata log and keeps the files of the unusable one. The other
 // controllers then replicate the records to this node. If there are no other controllers,
 // restoreTopics restores the topics.
-func (c *controlPlane) replaceLostLog(lost *quorum.LostError, s *settings, store *logstore.Store, meta logstore.Meta, cfg Config) error {
-	if err := store.SetAside(c.metadataLog); err != nil {
+func (c *controlPlane) replaceUnusableMetadataLog(lost *quorum.UnrecoverableLogError, s *settings, store *logstore.Store, meta logstore.MetaProperties, cfg Config) error {
+	if err := store.MarkLogAsStray(c.metadataLog); err != nil {
 		return err
 	}
 	kept := c.metadataLog.Dir()
@@ -151,13 +151,13 @@ func (c *controlPlane) replaceLostLog(lost *quorum.LostError, s *settings, store
 	} else {
 		c.log.Error("metadata log lost, copying it from the other controllers", attrs...)
 	}
-	if err := formatMetadata(cfg, s, meta, nil); err != nil {
+	if err := writeInitialMetadataSnapshot(cfg, s, meta, nil); err != nil {
 		return err
 	}
-	if err := quorum.CopyState(cfg.FS, kept, lost.Dir); err != nil {
+	if err := quorum.CopyElectionStateFile(cfg.FS, kept, lost.Dir); err != nil {
 		return err
 	}
-	return c.openLog(s, store, meta, cfg)
+	return c.openMetadataLog(s, store, meta, cfg)
 }
 
 // voters lists the node ids of the controllers that vote.
@@ -173,10 +173,10 @@ func (c *controlPlane) voters() []int32 {
 // version of Kafka 4.2 and the supported features.
 func bootstrapRecords() []metadata.Record {
 	return []metadata.Record{
-		&metadata.FeatureLevel{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.Level42IV1)},
-		&metadata.FeatureLevel{Name: metadata.FeatureELR, FeatureLevel: 1},
-		&metadata.FeatureLevel{Name: metadata.FeatureGroup, FeatureLevel: 1},
-		&metadata.FeatureLevel{Name: metadata.FeatureTransaction, FeatureLevel: 2},
+		&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.Level42IV1)},
+		&metadata.FeatureLevelRecord{Name: metadata.FeatureELR, FeatureLevel: 1},
+		&metadata.FeatureLevelRecord{Name: metadata.FeatureGroup, FeatureLevel: 1},
+		&metadata.FeatureLevelRecord{Name: metadata.FeatureTransaction, FeatureLevel: 2},
 	}
 }
 
@@ -192,23 +192,23 @@ func supportedFeatures() map[string]controller.FeatureRange {
 	}
 }
 
-// followLog builds metadata images from the records that the quorum has committed, and runs
+// followMetadataLog builds metadata images from the records that the quorum has committed, and runs
 // the active controller while this node leads the quorum. It returns when ctx is done or the
 // quorum node stops. It returns an error if this node cannot follow the metadata log.
-func (c *controlPlane) followLog(ctx context.Context) error {
+func (c *controlPlane) followMetadataLog(ctx context.Context) error {
 	defer close(c.ended)
-	reader := c.node.NewReader()
-	var replica *controller.Replica
+	reader := c.node.NewCommittedLogReader()
+	var replica *controller.ImageBuilder
 	var leads *quorum.Leadership
 	defer func() {
 		if leads != nil {
-			c.runtime.Resign(0, leads.Epoch()) // No more records can be committed.
+			c.runtime.ResignLeadership(0, leads.Epoch()) // No more records can be committed.
 		}
 	}()
 	last := int64(-1) // Offset of the newest image.
 	for {
 		st, err := reader.Next(ctx,
-			func() { replica = controller.NewReplica(c.clusterID, supportedFeatures()) },
+			func() { replica = controller.NewImageBuilder(c.clusterID, supportedFeatures()) },
 			func(b batch.Batch) error {
 				_, err := coordinator.ReplayBatch(replica, b)
 				return err
@@ -221,25 +221,25 @@ func (c *controlPlane) followLog(ctx context.Context) error {
 		}
 		if l := st.Leadership; l != leads {
 			if leads != nil {
-				c.runtime.Resign(0, leads.Epoch())
+				c.runtime.ResignLeadership(0, leads.Epoch())
 			}
 			if leads = l; l != nil {
-				c.seed.Store(replica.Seed())
-				c.runtime.Elect(0, l.Epoch(), l.From(st.Committed))
+				c.seed.Store(replica.SnapshotState())
+				c.runtime.BecomeLeader(0, l.Epoch(), l.ControllerLogFrom(st.Committed))
 			}
 		}
-		if st.Committed <= last || replica.Empty() {
+		if st.Committed <= last || replica.IsEmpty() {
 			continue
 		}
 		if im, ok := replica.Image(st.Committed, st.LeaderID, st.Epoch); ok {
 			last = st.Committed
-			c.publish(im)
+			c.publishMetadataImage(im)
 		}
 	}
 }
 
-// publish makes im the current metadata image and queues it to be applied. It does not block.
-func (c *controlPlane) publish(im *controller.Image) {
+// publishMetadataImage makes im the current metadata image and queues it to be applied. It does not block.
+func (c *controlPlane) publishMetadataImage(im *controller.Image) {
 	// Record deletions before storing the image, so that a request that finds a topic missing
 	// also sees that it was just deleted.
 	c.deletions.add(im.Delta().Deleted, time.Now())
@@ -250,7 +250,7 @@ func (c *controlPlane) publish(im *controller.Image) {
 		// than the one used for loading would give partitions outdated roles and delete the
 		// logs of newer topics.
 		c.mu.queue = nil
-		c.setAppliedLocked(im.Offset)
+		c.setAppliedOffsetLocked(im.Offset)
 	}
 	c.mu.queue = append(c.mu.queue, im)
 	c.mu.Unlock()
@@ -260,8 +260,8 @@ func (c *controlPlane) publish(im *controller.Image) {
 	}
 }
 
-// takeImages returns the images that were published since the last call.
-func (c *controlPlane) takeImages() []*controller.Image {
+// takePendingMetadataImages returns the images that were published since the last call.
+func (c *controlPlane) takePendingMetadataImages() []*controller.Image {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	out := c.mu.queue
@@ -269,7 +269,7 @@ func (c *controlPlane) takeImages() []*controller.Image {
 	return out
 }
 
-// errNoMetadata means that followLog returned before it built the metadata image that the
+// errNoMetadata means that followMetadataLog returned before it built the metadata image that the
 // caller was waiting for.
 var errNoMetadata = errors.New("the metadata log cannot be read")
 
@@ -286,10 +286,10 @@ func (c *controlPlane) awaitMetadataOffset(ctx context.Context, offset int64) er
 		}
 	}
 	select {
-	case c.published <- struct{}{}: // Pass the signal on to applyImagesLoop.
+	case c.published <- struct{}{}: // Pass the signal on to applyMetadataImagesLoop.
 	default:
 	}
-	return c.runtime.Ready(ctx)
+	return c.runtime.WaitUntilLoaded(ctx)
 }
 
 // isActiveController reports whether the active controller is in this process.
@@ -323,14 +323,14 @@ var errMoved = errors.New("the active controller was not reached")
 
 func (c *controlPlane) trySendToController(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	if c.isActiveController() {
-		resp, err := c.Ask(ctx, controller.Request{Body: req, Local: true})
+		resp, err := c.CallLocalController(ctx, controller.Request{Body: req, Local: true})
 		if errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrLoading) || errors.Is(err, coordinator.ErrUnavailable) {
 			err = fmt.Errorf("%w: %w", errMoved, err)
 		}
 		return resp, err
 	}
-	resp, err := c.remote.Try(ctx, req)
-	if _, ok := errors.AsType[*peer.VersionError](err); err != nil && !ok && !errors.Is(err, peer.ErrClosed) {
+	resp, err := c.remote.DoWithoutRetry(ctx, req)
+	if _, ok := errors.AsType[*peer.UnsupportedVersionError](err); err != nil && !ok && !errors.Is(err, peer.ErrClosed) {
 		err = fmt.Errorf("%w: %w", errMoved, err)
 	}
 	return resp, err
@@ -340,17 +340,17 @@ func (c *controlPlane) trySendToController(ctx context.Context, req kmsg.Request
 // admin request. The timeout inside the request is left to the controller.
 const forwardTimeout = 30 * time.Second
 
-// forward sends a client's request to the active controller in another process.
-func (c *controlPlane) forward(ctx context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
+// forwardToController sends a client's request to the active controller in another process.
+func (c *controlPlane) forwardToController(ctx context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
 	for !c.isActiveController() {
-		resp, err := c.remote.Try(ctx, req)
+		resp, err := c.remote.DoWithoutRetry(ctx, req)
 		if err == nil {
 			return resp.(*kmsg.EnvelopeResponse), nil
 		}
-		if _, ok := errors.AsType[*peer.VersionError](err); ok || errors.Is(err, peer.ErrClosed) {
+		if _, ok := errors.AsType[*peer.UnsupportedVersionError](err); ok || errors.Is(err, peer.ErrClosed) {
 			return nil, err
 		}
 		select {
@@ -362,22 +362,22 @@ func (c *controlPlane) forward(ctx context.Context, req *kmsg.EnvelopeRequest) (
 	return nil, kerr.NotController // This node is now the active controller and handles the request.
 }
 
-// Ask sends a request to the controller in this process and returns its response.
-func (c *controlPlane) Ask(ctx context.Context, req controller.Request) (kmsg.Response, error) {
-	out, err := c.runtime.Ask(ctx, 0, req)
+// CallLocalController sends a request to the controller in this process and returns its response.
+func (c *controlPlane) CallLocalController(ctx context.Context, req controller.Request) (kmsg.Response, error) {
+	out, err := c.runtime.SubmitAndWait(ctx, 0, req)
 	if err != nil {
 		return nil, err
 	}
 	return out.(kmsg.Response), nil
 }
 
-// askWhenLoaded is like Ask, but waits if this node leads the quorum and its controller is
+// callControllerWhenLoaded is like Ask, but waits if this node leads the quorum and its controller is
 // still loading. Kafka's brokers never expose this state to clients, so some clients would not
 // retry.
-func (c *controlPlane) askWhenLoaded(ctx context.Context, req controller.Request) (kmsg.Response, error) {
+func (c *controlPlane) callControllerWhenLoaded(ctx context.Context, req controller.Request) (kmsg.Response, error) {
 	backoff := peer.Backoff{Min: time.Millisecond, Max: 100 * time.Millisecond}
 	for until := time.Now().Add(forwardTimeout); ; {
-		resp, err := c.Ask(ctx, req)
+		resp, err := c.CallLocalController(ctx, req)
 		early := errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrLoading)
 		if !early || !c.isActiveController() || time.Now().After(until) {
 			return resp, err
@@ -390,22 +390,22 @@ func (c *controlPlane) askWhenLoaded(ctx context.Context, req controller.Request
 	}
 }
 
-// Control sends a request to the controller and waits until this broker has applied the
+// CallControllerAndAwaitApply sends a request to the controller and waits until this broker has applied the
 // result, at most appliedWait.
-func (c *controlPlane) Control(ctx context.Context, req controller.Request) (kmsg.Response, error) {
-	resp, err := c.askWhenLoaded(ctx, req)
+func (c *controlPlane) CallControllerAndAwaitApply(ctx context.Context, req controller.Request) (kmsg.Response, error) {
+	resp, err := c.callControllerWhenLoaded(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	wait, cancel := context.WithTimeout(ctx, appliedWait)
 	defer cancel()
-	c.waitApplied(wait, c.node.Status().Committed)
+	c.awaitAppliedOffset(wait, c.node.Status().Committed)
 	return resp, nil
 }
 
-// waitApplied waits until this broker has applied the metadata up to offset, or until ctx is
+// awaitAppliedOffset waits until this broker has applied the metadata up to offset, or until ctx is
 // done.
-func (c *controlPlane) waitApplied(ctx context.Context, offset int64) {
+func (c *controlPlane) awaitAppliedOffset(ctx context.Context, offset int64) {
 	for {
 		c.mu.Lock()
 		applied, moved := c.mu.applied, c.mu.moved
@@ -429,24 +429,24 @@ func (c *controlPlane) appliedOffset() (applied int64, moved <-chan struct{}) {
 	return c.mu.applied, c.mu.moved
 }
 
-// beginApplying marks the point from which a metadata image counts as applied only when
-// setApplied is called, instead of when it is published. It returns the first image that
-// takeImages will return. At least one image must have been published.
-func (c *controlPlane) beginApplying() *controller.Image {
+// startTrackingAppliedOffset marks the point from which a metadata image counts as applied only when
+// setAppliedOffset is called, instead of when it is published. It returns the first image that
+// takePendingMetadataImages will return. At least one image must have been published.
+func (c *controlPlane) startTrackingAppliedOffset() *controller.Image {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.serves = true
 	return c.mu.queue[0]
 }
 
-// setApplied records that this broker has applied the metadata up to offset.
-func (c *controlPlane) setApplied(offset int64) {
+// setAppliedOffset records that this broker has applied the metadata up to offset.
+func (c *controlPlane) setAppliedOffset(offset int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.setAppliedLocked(offset)
+	c.setAppliedOffsetLocked(offset)
 }
 
-func (c *controlPlane) setAppliedLocked(offset int64) {
+func (c *controlPlane) setAppliedOffsetLocked(offset int64) {
 	c.mu.applied = offset
 	close(c.mu.moved)
 	c.mu.moved = make(chan struct{})
@@ -469,24 +469,24 @@ func (c *controlPlane) maybeSnapshot(ctx context.Context, now time.Time, every s
 			return err
 		}
 	}
-	logBytes := c.logBytes()
+	logBytes := c.metadataLogSize()
 	im := c.image.Load()
 	old := every.age > 0 && now.Sub(last.at) >= every.age && im.Offset > last.offset
 	if logBytes-last.bytes < every.bytes && !old {
 		return nil
 	}
 	records := func(yield func([]byte) bool) {
-		for r := range controller.Snapshot(im) {
+		for r := range controller.SnapshotRecords(im) {
 			if !yield(r.Value) {
 				return
 			}
 		}
 	}
-	if err := c.node.Snapshot(ctx, im.Offset, now, records); err != nil {
+	if err := c.node.TakeSnapshot(ctx, im.Offset, now, records); err != nil {
 		return fmt.Errorf("metadata snapshot: %w", err)
 	}
 	// Read the size again, because the snapshot may have deleted a part of the log.
-	last.at, last.bytes, last.offset = now, c.logBytes(), im.Offset
+	last.at, last.bytes, last.offset = now, c.metadataLogSize(), im.Offset
 	return nil
 }
 
@@ -497,7 +497,7 @@ func (c *controlPlane) findLastSnapshot() error {
 	if err != nil {
 		return fmt.Errorf("last metadata snapshot: %w", err)
 	}
-	before := c.logBytes()
+	before := c.metadataLogSize()
 	for b, err := range c.metadataLog.Batches(offset, c.metadataLog.End().Offset) {
 		if err != nil {
 			return err
@@ -508,8 +508,8 @@ func (c *controlPlane) findLastSnapshot() error {
 	return nil
 }
 
-// logBytes returns the size of the metadata log.
-func (c *controlPlane) logBytes() int64 { return c.metadataLog.Size() }
+// metadataLogSize returns the size of the metadata log.
+func (c *controlPlane) metadataLogSize() int64 { return c.metadataLog.Size() }
 
 // close stops the controller. The quorum node is stopped separately, by canceling its context.
 func (c *controlPlane) close() {

@@ -17,7 +17,7 @@ import (
 // everything else is served.
 func TestDamagedCoordinatorLogs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
+		disk := vfs.NewMemFS()
 		settings := map[string]string{"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
 		w := start(t, disk, settings)
 		transact := func(id string) {

@@ -54,36 +54,36 @@ func (e *MetaPropertiesError) Error() string {
 
 // openDirectory opens the data directory. It formats an empty one: as a cluster of one node,
 // or for the cluster that the settings name.
-func openDirectory(cfg Config, s *settings, f initialQuorum, opts logstore.Options) (*logstore.Store, logstore.Meta, error) {
-	if err := checkDirectory(cfg.FS, s.dir); err != nil {
-		return nil, logstore.Meta{}, err
+func openDirectory(cfg Config, s *settings, f initialQuorum, opts logstore.Options) (*logstore.Store, logstore.MetaProperties, error) {
+	if err := checkNoUnrelatedFiles(cfg.FS, s.dir); err != nil {
+		return nil, logstore.MetaProperties{}, err
 	}
-	opts.Accept = func(m logstore.Meta, formatted bool) error {
+	opts.Accept = func(m logstore.MetaProperties, formatted bool) error {
 		if !formatted {
 			return nil
 		}
-		return s.checkOwnership(cfg, m)
+		return s.checkDirectoryBelongsToNode(cfg, m)
 	}
 	store, err := logstore.Open(opts)
 	if err != nil {
-		return nil, logstore.Meta{}, err
+		return nil, logstore.MetaProperties{}, err
 	}
-	meta, formatted := store.Meta()
+	meta, formatted := store.MetaProperties()
 	switch {
 	case !formatted:
-		meta, err = format(cfg, s, f, store)
+		meta, err = formatDataDirectory(cfg, s, f, store)
 	case meta.DirectoryID == [16]byte{}: // Kafka before 3.7 wrote no directory id, but controllers need it.
-		meta.DirectoryID = newID()
+		meta.DirectoryID = newRandomUUID()
 		err = store.Format(meta)
 	}
 	if err != nil {
-		return nil, logstore.Meta{}, errors.Join(err, store.Abandon())
+		return nil, logstore.MetaProperties{}, errors.Join(err, store.CloseWithoutFlush())
 	}
 	return store, meta, nil
 }
 
-// checkOwnership checks that a formatted directory belongs to this node.
-func (s *settings) checkOwnership(cfg Config, meta logstore.Meta) error {
+// checkDirectoryBelongsToNode checks that a formatted directory belongs to this node.
+func (s *settings) checkDirectoryBelongsToNode(cfg Config, meta logstore.MetaProperties) error {
 	if meta.NodeID < 0 {
 		return &MetaPropertiesError{s.dir, "is damaged, it has no node.id"}
 	}
@@ -100,18 +100,18 @@ func (s *settings) checkOwnership(cfg Config, meta logstore.Meta) error {
 	return nil
 }
 
-// format initializes the data directory for a new node. A single node becomes the only voter
+// formatDataDirectory initializes the data directory for a new node. A single node becomes the only voter
 // of a new cluster; otherwise the voters come from f. meta.properties is written last, so that
 // after a crash the directory still counts as unformatted.
-func format(cfg Config, s *settings, f initialQuorum, store *logstore.Store) (logstore.Meta, error) {
-	meta := logstore.Meta{ClusterID: cfg.ClusterID, NodeID: s.nodeID, DirectoryID: cmp.Or(f.directory, newID())}
+func formatDataDirectory(cfg Config, s *settings, f initialQuorum, store *logstore.Store) (logstore.MetaProperties, error) {
+	meta := logstore.MetaProperties{ClusterID: cfg.ClusterID, NodeID: s.nodeID, DirectoryID: cmp.Or(f.directory, newRandomUUID())}
 	if meta.ClusterID == "" {
 		var err error
 		if meta.ClusterID, err = s.newClusterID(); err != nil {
 			return meta, err
 		}
 	}
-	if err := formatMetadata(cfg, s, meta, f.voters); err != nil {
+	if err := writeInitialMetadataSnapshot(cfg, s, meta, f.voters); err != nil {
 		return meta, err
 	}
 	if err := store.Format(meta); err != nil || f.directory == [16]byte{} {
@@ -123,22 +123,22 @@ func format(cfg Config, s *settings, f initialQuorum, store *logstore.Store) (lo
 	return meta, nil // The id came from the caller of Format.
 }
 
-// formatMetadata writes the initial snapshot of a new node's metadata log. voters is nil if
+// writeInitialMetadataSnapshot writes the initial snapshot of a new node's metadata log. voters is nil if
 // the node learns the voters from its settings or from the leader.
-func formatMetadata(cfg Config, s *settings, meta logstore.Meta, voters *metadata.Voters) error {
+func writeInitialMetadataSnapshot(cfg Config, s *settings, meta logstore.MetaProperties, voters *metadata.VotersRecord) error {
 	if s.isSingleNode() {
-		voters = &metadata.Voters{Voters: []metadata.VoterNode{{ID: meta.NodeID, DirectoryID: meta.DirectoryID, MaxKRaftVersion: 1}}}
+		voters = &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: meta.NodeID, DirectoryID: meta.DirectoryID, MaxKRaftVersion: 1}}}
 	}
 	var records [][]byte
 	for _, r := range bootstrapRecords() {
 		records = append(records, metadata.Encode(r, 0))
 	}
-	return quorum.Format(cfg.FS, filepath.Join(s.dir, metadataDir), voters, records, time.Now().UnixMilli())
+	return quorum.WriteBootstrapSnapshot(cfg.FS, filepath.Join(s.dir, metadataDir), voters, records, time.Now().UnixMilli())
 }
 
-// newID returns a random id. As in Kafka, its base64 form never starts with a dash, because
+// newRandomUUID returns a random id. As in Kafka, its base64 form never starts with a dash, because
 // command-line tools would mistake it for a flag.
-func newID() [16]byte {
+func newRandomUUID() [16]byte {
 	for {
 		var id [16]byte
 		rand.Read(id[:])
@@ -150,9 +150,9 @@ func newID() [16]byte {
 	}
 }
 
-// checkDirectory returns an error if dir is not a broker's data directory and contains
+// checkNoUnrelatedFiles returns an error if dir is not a broker's data directory and contains
 // unrelated files.
-func checkDirectory(fsys vfs.FS, dir string) error {
+func checkNoUnrelatedFiles(fsys vfs.FS, dir string) error {
 	files, err := fsys.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

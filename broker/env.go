@@ -25,13 +25,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// env returns what the request handlers need from this broker.
-func (r *runningNode) env(buffers *protocol.Pool) *api.Env {
+// newHandlerEnv returns what the request handlers need from this broker.
+func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.Env {
 	reached := map[string]bool{}
 	for _, l := range r.settings.listeners {
 		reached[l.Name] = l.AdvertisedHost == ""
 	}
-	layers := func(im *controller.Image) config.Layers { return configLayers(r.settings.static, im, r.meta.NodeID) }
+	layers := func(im *controller.Image) config.LayeredSettings {
+		return configLayers(r.settings.static, im, r.meta.NodeID)
+	}
 	settings := func() config.Values { return layers(r.control.image.Load()).BrokerValues() }
 	slots := int(r.settings.values.Int("max.incremental.fetch.session.cache.slots"))
 	if slots == 0 {
@@ -41,16 +43,16 @@ func (r *runningNode) env(buffers *protocol.Pool) *api.Env {
 		NodeID: r.meta.NodeID, ClusterID: r.meta.ClusterID, Logger: r.log, Buffers: buffers,
 		Image:    r.control.image.Load,
 		Reached:  func(listener string) bool { return reached[listener] },
-		Misled:   (&loopbackWarnings{log: r.log, listeners: r.settings.listeners}).warn,
+		Misled:   (&advertisedLoopbackWarner{log: r.log, listeners: r.settings.listeners}).warn,
 		Settings: settings,
 		Layers:   layers,
 		Features: r.features,
-		Control:  r.control.Control,
-		Ask:      r.control.Ask,
+		Control:  r.control.CallControllerAndAwaitApply,
+		Ask:      r.control.CallLocalController,
 		Active:   r.control.isActiveController,
-		Forward:  r.control.forward,
+		Forward:  r.control.forwardToController,
 
-		MetadataLog: r.control.node.Handle,
+		MetadataLog: r.control.node.HandleRequest,
 
 		Quorum: r.describeQuorum,
 		Groups: r.groups,
@@ -59,32 +61,32 @@ func (r *runningNode) env(buffers *protocol.Pool) *api.Env {
 		AddAtCoordinator: r.addPartitionsToTxn,
 
 		Replicas:      r.replicas,
-		Fetches:       api.NewFetches(session.Config{Slots: slots}, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
+		Fetches:       api.NewFetchSessions(session.Config{Slots: slots}, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
 		FetchMaxBytes: int(r.settings.values.Int("fetch.max.bytes")),
 		ProducerID:    r.ids.Next,
 	}
 	if r.settings.values.Bool("auto.create.topics.enable") {
-		env.AutoCreate = r.autoCreate
+		env.AutoCreate = r.autoCreateTopic
 	}
 	return env
 }
 
 // features returns the features for ApiVersions.
 func (r *runningNode) features() api.Features {
-	f := api.Features{Epoch: -1, Supported: map[string]api.Levels{}}
+	f := api.Features{Epoch: -1, Supported: map[string]api.FeatureLevelRange{}}
 	if im := r.control.image.Load(); im != nil { // Nil if another controller asks before metadata is loaded.
-		f.Epoch, f.Finalized = im.Offset-1, im.Features()
+		f.Epoch, f.Finalized = im.Offset-1, im.FeatureLevels()
 		f.Finalized[metadata.FeatureKRaftVersion] = r.control.node.Status().KRaftVersion
 	}
 	for name, levels := range supportedFeatures() {
-		f.Supported[name] = api.Levels{Min: levels.Min, Max: levels.Max}
+		f.Supported[name] = api.FeatureLevelRange{Min: levels.Min, Max: levels.Max}
 	}
 	return f
 }
 
-// writeMarkers writes transaction markers on the given broker, which may be this one. It
+// writeTxnMarkers writes transaction markers on the given broker, which may be this one. It
 // returns nil if the request to another broker fails.
-func (r *runningNode) writeMarkers(ctx context.Context, broker int32, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
+func (r *runningNode) writeTxnMarkers(ctx context.Context, broker int32, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
 	if broker == r.meta.NodeID {
 		return api.WriteMarkers(ctx, r.replicas, r.groups, req)
 	}
@@ -96,11 +98,11 @@ func (r *runningNode) writeMarkers(ctx context.Context, broker int32, req *kmsg.
 	return resp.(*kmsg.WriteTxnMarkersResponse)
 }
 
-// peerOptions are the options of all connections to other nodes.
-func (r *runningNode) peerOptions() peer.Options {
+// peerConnectionOptions are the options of all connections to other nodes.
+func (r *runningNode) peerConnectionOptions() peer.Options {
 	return peer.Options{
 		Dial: r.cfg.DialFunc, ClientID: strconv.Itoa(int(r.settings.nodeID)), Logger: r.log,
-		RequestTimeout: r.settings.values.Millis("replica.socket.timeout.ms"),
+		RequestTimeout: r.settings.values.DurationFromMillis("replica.socket.timeout.ms"),
 	}
 }
 
@@ -113,7 +115,7 @@ func (r *runningNode) allocateProducerIDs(ctx context.Context) (first int64, cou
 		return 0, 0, ctx.Err()
 	}
 	req := kmsg.NewPtrAllocateProducerIDsRequest()
-	req.BrokerID, req.BrokerEpoch = r.meta.NodeID, r.member.epoch()
+	req.BrokerID, req.BrokerEpoch = r.meta.NodeID, r.member.brokerEpoch()
 	resp, err := r.control.sendToController(ctx, req)
 	if err != nil {
 		return 0, 0, err
@@ -123,39 +125,39 @@ func (r *runningNode) allocateProducerIDs(ctx context.Context) (first int64, cou
 }
 
 // describeQuorum returns the quorum's state for DescribeQuorum.
-func (r *runningNode) describeQuorum(ctx context.Context) (api.Quorum, error) {
+func (r *runningNode) describeQuorum(ctx context.Context) (api.QuorumState, error) {
 	st, voters, observers, err := r.control.node.Describe(ctx)
 	if err != nil {
-		return api.Quorum{}, err
+		return api.QuorumState{}, err
 	}
-	q := api.Quorum{LeaderID: st.LeaderID, Epoch: st.Epoch, HighWatermark: st.Committed}
+	q := api.QuorumState{LeaderID: st.LeaderID, Epoch: st.Epoch, HighWatermark: st.Committed}
 	for i, p := range voters {
-		v := quorumReplica(p)
+		v := toQuorumReplica(p)
 		for _, ep := range st.Voters[i].Endpoints {
 			v.Endpoints = append(v.Endpoints, api.QuorumEndpoint{Name: ep.Name, Host: ep.Host, Port: ep.Port})
 		}
 		q.Voters = append(q.Voters, v)
 	}
 	for _, p := range observers {
-		q.Observers = append(q.Observers, quorumReplica(p))
+		q.Observers = append(q.Observers, toQuorumReplica(p))
 	}
 	return q, nil
 }
 
-func quorumReplica(p kraft.Progress) api.QuorumReplica {
+func toQuorumReplica(p kraft.ReplicaProgress) api.QuorumReplica {
 	return api.QuorumReplica{
 		ID: p.Replica.ID, DirectoryID: p.Replica.DirectoryID, LogEndOffset: p.End, FetchedAt: p.FetchedAt, CaughtUpAt: p.CaughtUpAt,
 	}
 }
 
-// topicConfigs returns a function that resolves topics' configurations in an image.
-func (r *runningNode) topicConfigs(im *controller.Image) func(topic string) replica.TopicConfig {
+// topicConfigResolver returns a function that resolves topics' configurations in an image.
+func (r *runningNode) topicConfigResolver(im *controller.Image) func(topic string) replica.TopicConfig {
 	layers := configLayers(r.settings.static, im, r.meta.NodeID)
 	return func(topic string) replica.TopicConfig {
 		l := layers
 		l.Topic = im.Config(controller.KindTopic, topic)
-		cfg := replica.ConfigOf(l.TopicValues())
-		cfg.Log.ProducerIDExpiry = l.BrokerValues().Millis("producer.id.expiration.ms")
+		cfg := replica.NewTopicConfig(l.TopicValues())
+		cfg.Log.ProducerIDExpiry = l.BrokerValues().DurationFromMillis("producer.id.expiration.ms")
 		cfg.Rules.HeaderOnly = l.BrokerValues()(config.ProduceValidation) == "header"
 		return cfg
 	}
@@ -173,7 +175,7 @@ func hostName() string {
 // parsePerIPLimits parses max.connections.per.ip.overrides: a list of ADDRESS:LIMIT.
 func parsePerIPLimits(text string) (map[string]int, error) {
 	out := map[string]int{}
-	for _, item := range nonEmpty(config.SplitList(text)) {
+	for _, item := range dropEmptyStrings(config.SplitList(text)) {
 		i := strings.LastIndex(item, ":")
 		if i < 0 {
 			return nil, &SettingError{"max.connections.per.ip.overrides", item, "each entry is ADDRESS:LIMIT"}
@@ -194,8 +196,8 @@ func parsePerIPLimits(text string) (map[string]int, error) {
 	return out, nil
 }
 
-// startAdmin opens the admin listener for metrics and health, if one is configured.
-func (r *runningNode) startAdmin() error {
+// startAdminServer opens the admin listener for metrics and health, if one is configured.
+func (r *runningNode) startAdminServer() error {
 	if r.settings.admin == "" {
 		return nil
 	}

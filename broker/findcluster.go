@@ -31,17 +31,17 @@ const askTimeout = 500 * time.Millisecond
 // cluster with controller.quorum.bootstrap.servers. It is zero for all other nodes.
 type initialQuorum struct {
 	directory [16]byte
-	voters    *metadata.Voters // nil if another controller has formatted its directory first.
+	voters    *metadata.VotersRecord // nil if another controller has formatted its directory first.
 }
 
-// findCluster discovers which cluster a node with an empty data directory belongs to, so that
+// discoverCluster discovers which cluster a node with an empty data directory belongs to, so that
 // the user need not format the directory. The cluster may be an Apache Kafka cluster.
-// findCluster returns no error if ctx is canceled.
+// discoverCluster returns no error if ctx is canceled.
 //
 // A broker waits until a controller reports the cluster id. A controller with static voters
 // asks once; if nobody answers, it derives the id from the voter list, as the other
 // controllers do. A controller with bootstrap servers uses the protocol in package formation.
-func (r *runningNode) findCluster(ctx context.Context) (initialQuorum, error) {
+func (r *runningNode) discoverCluster(ctx context.Context) (initialQuorum, error) {
 	s := r.settings
 	dynamic := s.roles.Controller && len(s.quorum.Servers) > 0
 	if s.isSingleNode() || r.cfg.ClusterID != "" && !dynamic {
@@ -50,47 +50,47 @@ func (r *runningNode) findCluster(ctx context.Context) (initialQuorum, error) {
 	if _, err := r.cfg.FS.Stat(filepath.Join(s.dir, "meta.properties")); !errors.Is(err, fs.ErrNotExist) {
 		return initialQuorum{}, nil // Opening the directory reports any other error.
 	}
-	if err := checkDirectory(r.cfg.FS, s.dir); err != nil {
+	if err := checkNoUnrelatedFiles(r.cfg.FS, s.dir); err != nil {
 		return initialQuorum{}, err
 	}
-	r.setWaiting("a controller that knows its cluster")
+	r.setStartupWaitReason("a controller that knows its cluster")
 	if dynamic {
-		return r.formCluster(ctx)
+		return r.negotiateClusterBootstrap(ctx)
 	}
-	_, err := r.planCluster(ctx, nil, !s.roles.Controller)
+	_, err := r.decideCreateOrJoinCluster(ctx, nil, !s.roles.Controller)
 	return initialQuorum{}, err
 }
 
-// formCluster shares this node's ids and address with the other unformatted controllers, until
+// negotiateClusterBootstrap shares this node's ids and address with the other unformatted controllers, until
 // it is decided whether this node creates a new cluster or joins an existing one.
-func (r *runningNode) formCluster(ctx context.Context) (f initialQuorum, err error) {
+func (r *runningNode) negotiateClusterBootstrap(ctx context.Context) (f initialQuorum, err error) {
 	s := r.settings
 	if f.directory, err = reserveDirectoryID(r.cfg.FS, s.dir); err != nil {
 		return f, fmt.Errorf("data directory %s cannot be written: %w", s.dir, err)
 	}
-	self := formation.Node{ID: s.nodeID, Directory: f.directory}
-	for _, at := range s.kraftConfig(logstore.Meta{NodeID: s.nodeID}).Endpoints {
+	self := formation.UnformattedController{ID: s.nodeID, Directory: f.directory}
+	for _, at := range s.kraftConfig(logstore.MetaProperties{NodeID: s.nodeID}).Endpoints {
 		if at.Name == s.controllerListener() {
 			self.Host, self.Port = at.Host, at.Port
 		}
 	}
-	srv, err := r.listenAsController(api.Identity{Node: self}, new(protocol.Pool))
+	srv, err := r.serveOnControllerListeners(api.ControllerIdentity{Node: self}, new(protocol.BufferPool))
 	if err != nil {
 		return f, err
 	}
-	defer r.shutdown(srv)
-	plan, err := r.planCluster(ctx, &self, true)
+	defer r.shutdownServer(srv)
+	plan, err := r.decideCreateOrJoinCluster(ctx, &self, true)
 	if plan.Found == nil {
 		return f, err
 	}
-	f.voters = &metadata.Voters{}
+	f.voters = &metadata.VotersRecord{}
 	for _, v := range plan.Found {
 		f.voters.Voters = append(f.voters.Voters, metadata.VoterNode{
 			ID: v.ID, DirectoryID: v.Directory, MaxKRaftVersion: 1,
 			Endpoints: []metadata.VoterEndpoint{{Name: s.controllerListener(), Host: v.Host, Port: v.Port}},
 		})
 	}
-	sum := formation.ClusterID(plan.Found)
+	sum := formation.DeriveClusterID(plan.Found)
 	r.cfg.ClusterID = cmp.Or(r.cfg.ClusterID, clusterIDFromHash(sum[:]))
 	return f, nil
 }
@@ -106,25 +106,25 @@ func reserveDirectoryID(fsys vfs.FS, dir string) ([16]byte, error) {
 	if err := fsys.MkdirAll(dir, 0o755); err != nil {
 		return [16]byte{}, err
 	}
-	id := newID()
+	id := newRandomUUID()
 	return id, errors.Join(fsys.SyncDir(filepath.Dir(dir)), vfs.WriteFileAtomic(fsys, path, id[:]))
 }
 
 // reservedIDFile stores the directory id until meta.properties is written.
 const reservedIDFile = ".moldau_directory_id"
 
-// planCluster queries the other controllers to decide whether to create a cluster or join one.
+// decideCreateOrJoinCluster queries the other controllers to decide whether to create a cluster or join one.
 // If repeat is true, it retries until there is a decision. When joining, it sets the cluster
 // id. self is nil for a node that cannot create a cluster.
-func (r *runningNode) planCluster(ctx context.Context, self *formation.Node, repeat bool) (formation.Plan, error) {
+func (r *runningNode) decideCreateOrJoinCluster(ctx context.Context, self *formation.UnformattedController, repeat bool) (formation.BootstrapPlan, error) {
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: askTimeout / 2}
 	warn := time.After(quorumPatience)
 	for {
 		servers, answers := r.fetchControllerIdentities(ctx)
 		if self != nil && r.settings.quorum.ListsSelf {
-			servers, answers["this node"] = append(servers, "this node"), formation.Answer{Node: *self}
+			servers, answers["this node"] = append(servers, "this node"), formation.ProbeResponse{Node: *self}
 		}
-		plan, err := formation.Decide(self, servers, answers)
+		plan, err := formation.ChooseBootstrapPlan(self, servers, answers)
 		if plan.Join != "" && r.cfg.ClusterID == "" {
 			r.log.Info("joining a cluster", slog.String("cluster_id", plan.Join))
 			r.cfg.ClusterID = plan.Join
@@ -138,15 +138,15 @@ func (r *runningNode) planCluster(ctx context.Context, self *formation.Node, rep
 				slog.Any("controllers", plan.Wait))
 		case <-time.After(backoff.Next()):
 		case <-ctx.Done():
-			return formation.Plan{}, nil
+			return formation.BootstrapPlan{}, nil
 		}
 	}
 }
 
 // fetchControllerIdentities queries the identity of all other controllers concurrently. It returns their
 // addresses, and the answers keyed by address.
-func (r *runningNode) fetchControllerIdentities(ctx context.Context) (servers []string, answers map[string]formation.Answer) {
-	answers = make(map[string]formation.Answer)
+func (r *runningNode) fetchControllerIdentities(ctx context.Context) (servers []string, answers map[string]formation.ProbeResponse) {
+	answers = make(map[string]formation.ProbeResponse)
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, at := range r.settings.otherControllers() {
@@ -155,7 +155,7 @@ func (r *runningNode) fetchControllerIdentities(ctx context.Context) (servers []
 			if id, ok := r.fetchControllerIdentity(ctx, at); ok {
 				mu.Lock()
 				defer mu.Unlock()
-				answers[at.Address()] = formation.Answer(id)
+				answers[at.Address()] = formation.ProbeResponse(id)
 			}
 		})
 	}
@@ -182,17 +182,17 @@ func (s *settings) otherControllers() (out []peer.Endpoint) {
 
 // fetchControllerIdentity requests the identity of one controller with DescribeCluster. It returns false
 // if the controller does not answer.
-func (r *runningNode) fetchControllerIdentity(ctx context.Context, at peer.Endpoint) (api.Identity, bool) {
+func (r *runningNode) fetchControllerIdentity(ctx context.Context, at peer.Endpoint) (api.ControllerIdentity, bool) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	c := peer.NewClient(r.peerOptions(), at)
+	c := peer.NewClient(r.peerConnectionOptions(), at)
 	defer c.Close()
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.Version, req.EndpointType = 1, 2 // 2 means controller endpoints (KIP-919).
 	resp, err := c.Do(ctx, req)
 	if err != nil {
 		r.log.Debug("a controller did not tell its cluster", slog.String("controller", at.Address()), slog.Any("err", err))
-		return api.Identity{}, false
+		return api.ControllerIdentity{}, false
 	}
-	return api.ReadIdentity(resp.(*kmsg.DescribeClusterResponse))
+	return api.ParseControllerIdentity(resp.(*kmsg.DescribeClusterResponse))
 }

@@ -16,9 +16,9 @@ import (
 // topics in Config.Topics.
 const brokersWait = 30 * time.Second
 
-// createTopics creates the topics in Config.Topics that do not exist. If one topic fails, the
+// createConfiguredTopics creates the topics in Config.Topics that do not exist. If one topic fails, the
 // others are still created.
-func (r *runningNode) createTopics(ctx context.Context) {
+func (r *runningNode) createConfiguredTopics(ctx context.Context) {
 	until := time.Now().Add(brokersWait)
 	for _, topic := range r.cfg.Topics {
 		if _, ok := r.control.image.Load().Topic(topic.Name); ok {
@@ -36,11 +36,11 @@ func (r *runningNode) createTopics(ctx context.Context) {
 // few brokers, because nodes can start in any order.
 func (r *runningNode) createConfiguredTopic(ctx context.Context, topic Topic, until time.Time) error {
 	for {
-		err := createTopic(ctx, r.control, topic.request())
+		err := createTopic(ctx, r.control, topic.toCreateRequestTopic())
 		if r.settings.isSingleNode() || !errors.Is(err, kerr.InvalidReplicationFactor) || time.Now().After(until) {
 			return err
 		}
-		r.setWaiting("enough brokers for the topic " + topic.Name)
+		r.setStartupWaitReason("enough brokers for the topic " + topic.Name)
 		select {
 		case <-time.After(100 * time.Millisecond):
 		case <-ctx.Done():
@@ -49,8 +49,8 @@ func (r *runningNode) createConfiguredTopic(ctx context.Context, topic Topic, un
 	}
 }
 
-// request returns the topic for a CreateTopics request.
-func (t Topic) request() kmsg.CreateTopicsRequestTopic {
+// toCreateRequestTopic returns the topic for a CreateTopics request.
+func (t Topic) toCreateRequestTopic() kmsg.CreateTopicsRequestTopic {
 	rt := kmsg.NewCreateTopicsRequestTopic()
 	rt.Topic, rt.NumPartitions, rt.ReplicationFactor = t.Name, -1, -1
 	if t.Partitions > 0 {

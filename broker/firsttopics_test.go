@@ -46,7 +46,7 @@ func serveOnce(t *testing.T, c Config, ask func(*world)) string {
 // all of them as they are.
 func TestFirstTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
+		disk := vfs.NewMemFS()
 		c := Config{FS: disk, Settings: map[string]string{"num.partitions": "2"}, Topics: []Topic{
 			{Name: "plain"},
 			{Name: "no/name"},
@@ -92,7 +92,7 @@ func TestFirstTopics(t *testing.T) {
 // A directory may keep its cluster id, which is warned about.
 func TestKeepClusterID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
+		disk := vfs.NewMemFS()
 		id := func(want string) func(*world) {
 			return func(w *world) {
 				cl := w.client()
@@ -113,14 +113,14 @@ func TestKeepClusterID(t *testing.T) {
 			t.Errorf("no warning names %s:\n%s", second, log)
 		}
 		// Kafka 4.2 formats with any text, a UUID or not.
-		serveOnce(t, Config{FS: vfs.NewMem(), ClusterID: "bad", KeepClusterID: true}, id("bad"))
+		serveOnce(t, Config{FS: vfs.NewMemFS(), ClusterID: "bad", KeepClusterID: true}, id("bad"))
 	})
 }
 
 // Kafka's node ids begin at 0, and bitnami's compose files take that one.
 func TestNodeZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
+		disk := vfs.NewMemFS()
 		for round := range 2 {
 			w := start(t, disk, map[string]string{"node.id": "0"})
 			cl := w.client()

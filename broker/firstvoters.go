@@ -34,14 +34,14 @@ func (v FirstVoters) toInitialQuorum(s *settings) (initialQuorum, error) {
 		return initialQuorum{}, errors.New("a standalone node must be a controller; add controller to process.roles")
 	case v.Standalone:
 		self := metadata.VoterNode{
-			ID: s.nodeID, DirectoryID: newID(), MaxKRaftVersion: 1,
-			Endpoints: s.kraftConfig(logstore.Meta{NodeID: s.nodeID}).Endpoints,
+			ID: s.nodeID, DirectoryID: newRandomUUID(), MaxKRaftVersion: 1,
+			Endpoints: s.kraftConfig(logstore.MetaProperties{NodeID: s.nodeID}).Endpoints,
 		}
-		return initialQuorum{directory: self.DirectoryID, voters: &metadata.Voters{Voters: []metadata.VoterNode{self}}}, nil
+		return initialQuorum{directory: self.DirectoryID, voters: &metadata.VotersRecord{Voters: []metadata.VoterNode{self}}}, nil
 	}
-	f := initialQuorum{voters: &metadata.Voters{}}
+	f := initialQuorum{voters: &metadata.VotersRecord{}}
 	for _, item := range config.SplitList(v.List) {
-		node, ok := parseFirstVoter(item, s.controllerListener())
+		node, ok := parseInitialVoter(item, s.controllerListener())
 		if !ok {
 			return f, fmt.Errorf("initial controller %q: write ID@HOST:PORT:DIRECTORY-ID; kafka-storage random-uuid prints a directory id", item)
 		}
@@ -58,8 +58,8 @@ func (v FirstVoters) toInitialQuorum(s *settings) (initialQuorum, error) {
 	return f, nil
 }
 
-// parseFirstVoter reads ID@HOST:PORT:DIRECTORY-ID.
-func parseFirstVoter(text, listener string) (metadata.VoterNode, bool) {
+// parseInitialVoter reads ID@HOST:PORT:DIRECTORY-ID.
+func parseInitialVoter(text, listener string) (metadata.VoterNode, bool) {
 	colon := strings.LastIndex(text, ":")
 	directory, err := base64.RawURLEncoding.DecodeString(text[colon+1:])
 	if colon < 0 || err != nil || len(directory) != 16 {

@@ -35,12 +35,12 @@ func Format(cfg Config, first FirstVoters) ([]FeatureLevel, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkDirectory(cfg.FS, s.dir); err != nil {
+	if err := checkNoUnrelatedFiles(cfg.FS, s.dir); err != nil {
 		return nil, err
 	}
 	store, err := logstore.Open(logstore.Options{
 		Dir: s.dir, FS: cfg.FS, Logger: slog.New(slog.DiscardHandler),
-		Accept: func(_ logstore.Meta, formatted bool) error {
+		Accept: func(_ logstore.MetaProperties, formatted bool) error {
 			if formatted {
 				return errFormatted
 			}
@@ -50,13 +50,13 @@ func Format(cfg Config, first FirstVoters) ([]FeatureLevel, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = format(cfg, s, f, store)
-	if err := errors.Join(err, store.Abandon()); err != nil {
+	_, err = formatDataDirectory(cfg, s, f, store)
+	if err := errors.Join(err, store.CloseWithoutFlush()); err != nil {
 		return nil, err
 	}
 	var levels []FeatureLevel
 	for _, r := range bootstrapRecords() {
-		if f, ok := r.(*metadata.FeatureLevel); ok {
+		if f, ok := r.(*metadata.FeatureLevelRecord); ok {
 			levels = append(levels, FeatureLevel{f.Name, f.FeatureLevel})
 		}
 	}

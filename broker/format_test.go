@@ -14,7 +14,7 @@ import (
 // A directory that was formatted for a cluster is that cluster's, and is not
 // formatted again.
 func TestFormatNamesTheCluster(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	cfg := Config{
 		FS: disk, Dir: "/data", ClusterID: "4L6g3nShT-eMCtK--X86sw",
 		Settings: map[string]string{"listeners": "PLAINTEXT://127.0.0.1:0"},
@@ -46,7 +46,7 @@ func (n *nodes) formatNode(id int, first FirstVoters) error {
 	settings := maps.Clone(n.extra)
 	settings["node.id"] = strconv.Itoa(id)
 	settings["listeners"] = fmt.Sprintf("PLAINTEXT://node-%d:9092,CONTROLLER://node-%[1]d:9093", id)
-	n.disks[id] = vfs.NewMem()
+	n.disks[id] = vfs.NewMemFS()
 	_, err := Format(Config{FS: n.disks[id], Dir: "/data", ClusterID: "cluster", Settings: settings}, first)
 	return err
 }

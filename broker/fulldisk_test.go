@@ -24,7 +24,7 @@ func TestStartOnFullDisk(t *testing.T) {
 	for n := range 8 { // A start writes five times before clients are served.
 		t.Run(fmt.Sprintf("after %d writes", n), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				disk := vfs.NewMem()
+				disk := vfs.NewMemFS()
 				w := start(t, disk, nil)
 				cl := w.client()
 				produce(t, cl, "lines", 0, 20)
@@ -37,9 +37,9 @@ func TestStartOnFullDisk(t *testing.T) {
 				w.end()
 
 				before := segments(t, disk, "/data")
-				fault := vfs.NewFault(disk)
-				fault.Inject(vfs.Rule{Op: vfs.OpWrite, Skip: n, Times: -1, Err: syscall.ENOSPC})
-				fault.Inject(vfs.Rule{Op: vfs.OpAllocate, Skip: n, Times: -1, Err: syscall.ENOSPC})
+				fault := vfs.NewFaultFS(disk)
+				fault.Inject(vfs.FaultRule{Op: vfs.OpWrite, Skip: n, Times: -1, Err: syscall.ENOSPC})
+				fault.Inject(vfs.FaultRule{Op: vfs.OpAllocate, Skip: n, Times: -1, Err: syscall.ENOSPC})
 				startFull(t, fault)
 				after := segments(t, disk, "/data")
 				for name, content := range before {

@@ -18,10 +18,10 @@ import (
 // offsetsTopic is the topic that stores groups and committed offsets.
 const offsetsTopic = "__consumer_offsets"
 
-// groupPlane is the group coordinator of this process. It has a shard for each partition of
+// groupCoordinator is the group coordinator of this process. It has a shard for each partition of
 // __consumer_offsets that this broker leads.
-type groupPlane struct {
-	*shardPlane
+type groupCoordinator struct {
+	*shardedCoordinator
 	nodeID  int32
 	lookups chan struct{} // Semaphore that limits calls of resolveTopicPatterns.
 
@@ -35,14 +35,14 @@ type groupPlane struct {
 	}
 }
 
-var _ api.Groups = (*groupPlane)(nil)
+var _ api.GroupCoordinator = (*groupCoordinator)(nil)
 
 // parseAssignors parses group.consumer.assignors. Configuration files for Kafka before 4.0 list the
 // assignors by Java class name.
 func parseAssignors(list string) []string {
 	const classes = "org.apache.kafka.coordinator.group.assignor."
 	var names []string
-	for _, name := range nonEmpty(config.SplitList(list)) {
+	for _, name := range dropEmptyStrings(config.SplitList(list)) {
 		switch name {
 		case classes + "UniformAssignor":
 			name = "uniform"
@@ -54,20 +54,20 @@ func parseAssignors(list string) []string {
 	return names
 }
 
-func newGroupPlane(s *settings, control *controlPlane, host Config) *groupPlane {
+func newGroupCoordinator(s *settings, control *controlPlane, host Config) *groupCoordinator {
 	policy := strings.ToLower(s.values("group.consumer.migration.policy"))
 	cfg := group.Config{
-		InitialRebalanceDelay:  s.values.Millis("group.initial.rebalance.delay.ms"),
-		MinSession:             s.values.Millis("group.min.session.timeout.ms"),
-		MaxSession:             s.values.Millis("group.max.session.timeout.ms"),
+		InitialRebalanceDelay:  s.values.DurationFromMillis("group.initial.rebalance.delay.ms"),
+		MinSession:             s.values.DurationFromMillis("group.min.session.timeout.ms"),
+		MaxSession:             s.values.DurationFromMillis("group.max.session.timeout.ms"),
 		NewMemberJoinTimeout:   group.DefaultConfig().NewMemberJoinTimeout,
 		MaxSize:                int(s.values.Int("group.max.size")),
 		OffsetMetadataMaxBytes: int(s.values.Int("offset.metadata.max.bytes")),
 		OffsetsRetention:       time.Duration(s.values.Int("offsets.retention.minutes")) * time.Minute,
-		RetentionCheckInterval: s.values.Millis("offsets.retention.check.interval.ms"),
+		RetentionCheckInterval: s.values.DurationFromMillis("offsets.retention.check.interval.ms"),
 		Consumer: group.ConsumerConfig{
-			Session:           s.values.Millis("group.consumer.session.timeout.ms"),
-			HeartbeatInterval: s.values.Millis("group.consumer.heartbeat.interval.ms"),
+			Session:           s.values.DurationFromMillis("group.consumer.session.timeout.ms"),
+			HeartbeatInterval: s.values.DurationFromMillis("group.consumer.heartbeat.interval.ms"),
 			MaxSize:           int(s.values.Int("group.consumer.max.size")),
 			Assignors:         parseAssignors(s.values("group.consumer.assignors")),
 			Upgrade:           policy == "bidirectional" || policy == "upgrade",
@@ -76,23 +76,23 @@ func newGroupPlane(s *settings, control *controlPlane, host Config) *groupPlane 
 		},
 		Logger: host.Logger,
 	}
-	g := &groupPlane{nodeID: s.nodeID, lookups: make(chan struct{}, maxLookups)}
+	g := &groupCoordinator{nodeID: s.nodeID, lookups: make(chan struct{}, maxLookups)}
 	g.deletions.pending = make(map[int32][]*controller.Topic)
-	g.shardPlane = newShardPlane(newOffsetsTopic(s), control, coordinator.Options{
+	g.shardedCoordinator = newShardedCoordinator(offsetsTopicCreateRequest(s), control, coordinator.Options{
 		Name:     "group",
 		NewShard: func(int32) coordinator.Shard { return group.New(cfg) },
 		Deliver:  g.resolveTopicPatterns,
 		Logger:   host.Logger,
 
-		CommitTimeout: s.values.Millis("offsets.commit.timeout.ms"),
+		CommitTimeout: s.values.DurationFromMillis("offsets.commit.timeout.ms"),
 		Metrics:       coordinator.NewMetrics(host.Metrics, "group"),
 	})
 	g.fewerReplicas = s.allowsFewerReplicas("offsets.topic.replication.factor")
 	return g
 }
 
-// newOffsetsTopic returns the request that creates __consumer_offsets.
-func newOffsetsTopic(s *settings) kmsg.CreateTopicsRequestTopic {
+// offsetsTopicCreateRequest returns the request that creates __consumer_offsets.
+func offsetsTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
 	return internalTopicRequest(offsetsTopic,
 		s.values.Int("offsets.topic.num.partitions"), s.values.Int("offsets.topic.replication.factor"),
 		[2]string{"cleanup.policy", "compact"},
@@ -108,7 +108,7 @@ const maxLookups = 4
 // resolveTopicPatterns finds the topics that match a group's subscription patterns and sends them to the
 // group's coordinator shard. If maxLookups lookups are already running, it does nothing, and
 // the shard retries later.
-func (g *groupPlane) resolveTopicPatterns(partition, _ int32, message any) {
+func (g *groupCoordinator) resolveTopicPatterns(partition, _ int32, message any) {
 	select {
 	case g.lookups <- struct{}{}:
 	default:
@@ -118,23 +118,23 @@ func (g *groupPlane) resolveTopicPatterns(partition, _ int32, message any) {
 		defer func() { <-g.lookups }()
 		// Ignore errors: if the shard has moved to another broker, it repeats the lookup
 		// there.
-		_, _ = g.runtime.Ask(g.ctx, partition, message.(group.Resolve).Match())
+		_, _ = g.runtime.SubmitAndWait(g.ctx, partition, message.(group.ResolveRegexRequest).MatchTopics())
 	})
 }
 
-// OffsetsPartition implements api.Groups.
-func (g *groupPlane) OffsetsPartition(groupID string) int32 { return g.partitionOf(groupID) }
+// OffsetsPartition implements api.GroupCoordinator.
+func (g *groupCoordinator) OffsetsPartition(groupID string) int32 { return g.partitionForKey(groupID) }
 
-// Mark implements api.Groups.
-func (g *groupPlane) Mark(ctx context.Context, partition int32, m coordinator.Marker) error {
-	_, err := g.runtime.Ask(ctx, partition, m)
+// WriteTxnMarker implements api.GroupCoordinator.
+func (g *groupCoordinator) WriteTxnMarker(ctx context.Context, partition int32, m coordinator.TxnMarker) error {
+	_, err := g.runtime.SubmitAndWait(ctx, partition, m)
 	return err
 }
 
-// removeOffsets removes the committed offsets of the topics that im deletes. It does not
+// removeDeletedTopicOffsets removes the committed offsets of the topics that im deletes. It does not
 // block: each coordinator shard is notified in the background, as soon as it is able to remove
 // the offsets.
-func (g *groupPlane) removeOffsets(im *controller.Image) {
+func (g *groupCoordinator) removeDeletedTopicOffsets(im *controller.Image) {
 	offsets, ok := im.Topic(offsetsTopic)
 	if !ok || len(im.Delta().Deleted) == 0 {
 		return
@@ -155,7 +155,7 @@ func (g *groupPlane) removeOffsets(im *controller.Image) {
 
 // notifyDeletedTopics notifies a partition's coordinator shard of deleted topics until none are
 // pending.
-func (g *groupPlane) notifyDeletedTopics(partition int32) {
+func (g *groupCoordinator) notifyDeletedTopics(partition int32) {
 	for {
 		g.deletions.Lock()
 		topics := g.deletions.pending[partition]
@@ -166,7 +166,7 @@ func (g *groupPlane) notifyDeletedTopics(partition int32) {
 		}
 		g.deletions.pending[partition] = nil
 		g.deletions.Unlock()
-		var in group.TopicsDeleted
+		var in group.TopicsDeletedEvent
 		for _, t := range topics {
 			in.Names, in.IDs = append(in.Names, t.Name), append(in.IDs, t.ID)
 		}
@@ -177,9 +177,9 @@ func (g *groupPlane) notifyDeletedTopics(partition int32) {
 // sendToShardWithRetry sends a request to a coordinator shard and retries until it succeeds, because the
 // shard may temporarily be loading, offline or short of replicas. It gives up if the broker
 // shuts down or no longer leads the partition.
-func (g *groupPlane) sendToShardWithRetry(partition int32, in any) {
+func (g *groupCoordinator) sendToShardWithRetry(partition int32, in any) {
 	for pause := retryAsking; ; pause = min(2*pause, maxRetryAsking) {
-		if _, err := g.runtime.Ask(g.ctx, partition, in); err == nil {
+		if _, err := g.runtime.SubmitAndWait(g.ctx, partition, in); err == nil {
 			return
 		}
 		select {

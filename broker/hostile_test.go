@@ -66,12 +66,12 @@ func TestHostileRequests(t *testing.T) {
 type siege struct {
 	t       *testing.T
 	rng     *rand.Rand
-	fill    *hostile.Filler
+	fill    *hostile.RequestGenerator
 	env     *api.Env
 	conn    api.Conn
 	log     *logLines
 	served  []kmsg.ApiVersionsResponseApiKey
-	last    hostile.Frame
+	last    hostile.EncodedRequest
 	most    *allocations
 	current string // For messages.
 	stop    func()
@@ -79,10 +79,10 @@ type siege struct {
 
 func newSiege(t *testing.T, seed uint64, most *allocations) *siege {
 	s := &siege{t: t, rng: rand.New(rand.NewPCG(seed, 17)), log: &logLines{}, most: most}
-	s.fill = hostile.NewFiller(s.rng, []string{"t", "u", "absent"}, []string{"g", "h"})
+	s.fill = hostile.NewRequestGenerator(s.rng, []string{"t", "u", "absent"}, []string{"g", "h"})
 	r, stop := serveInMemory(t, s.log)
 	s.stop = stop
-	s.env = r.env(new(protocol.Pool))
+	s.env = r.newHandlerEnv(new(protocol.BufferPool))
 	peer := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}
 	s.conn = api.Conn{Listener: "PLAINTEXT", Protocol: "PLAINTEXT", Authenticated: true, Principal: "User:ANONYMOUS", Peer: peer, Local: peer}
 	s.served = s.routes()
@@ -92,14 +92,14 @@ func newSiege(t *testing.T, seed uint64, most *allocations) *siege {
 // serveInMemory runs a broker that has the topics t and u.
 func serveInMemory(t *testing.T, log *logLines) (r *runningNode, stop func()) {
 	b, err := New(Config{
-		Dir: "/data", FS: vfs.NewMem(), ListenFunc: noListener, Logger: slog.New(slog.NewTextHandler(log, nil)),
+		Dir: "/data", FS: vfs.NewMemFS(), ListenFunc: noListener, Logger: slog.New(slog.NewTextHandler(log, nil)),
 		Settings: map[string]string{"offsets.topic.num.partitions": "2", "group.initial.rebalance.delay.ms": "0"},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	r = &runningNode{Broker: b, fatal: make(chan error, 1)}
-	if err := r.open(initialQuorum{}); err != nil {
+	if err := r.openDataDirectory(initialQuorum{}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -149,7 +149,7 @@ func (s *silent) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1
 
 // routes asks the broker what it serves.
 func (s *siege) routes() []kmsg.ApiVersionsResponseApiKey {
-	resp := s.send(hostile.Locate(&kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "siege", ClientSoftwareVersion: "1"}))
+	resp := s.send(hostile.EncodeAndLocateFields(&kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "siege", ClientSoftwareVersion: "1"}))
 	return resp.(*kmsg.ApiVersionsResponse).ApiKeys
 }
 
@@ -158,14 +158,14 @@ func (s *siege) run(n int) {
 	for n > 0 && !s.t.Failed() {
 		key := s.served[s.rng.IntN(len(s.served))]
 		version := key.MinVersion + int16(s.rng.IntN(int(key.MaxVersion-key.MinVersion)+1))
-		req := s.fill.Request(key.ApiKey, version)
-		frame := hostile.Locate(req)
+		req := s.fill.RandomRequest(key.ApiKey, version)
+		frame := hostile.EncodeAndLocateFields(req)
 		s.current = "valid"
 		s.send(frame)
 		for range min(n, 1+s.rng.IntN(12)) {
 			n--
 			damaged := frame
-			damaged.Body, s.current = hostile.Mutate(s.rng, frame, s.last)
+			damaged.Body, s.current = hostile.MutateRequest(s.rng, frame, s.last)
 			if s.rng.IntN(20) == 0 { // The body of another version.
 				damaged.Version = key.MinVersion + int16(s.rng.IntN(int(key.MaxVersion-key.MinVersion)+1))
 			}
@@ -182,7 +182,7 @@ func (s *siege) run(n int) {
 const patience = 500 * time.Millisecond
 
 // send gives the handlers a request and checks the answer; nil is none.
-func (s *siege) send(f hostile.Frame) kmsg.Response {
+func (s *siege) send(f hostile.EncodedRequest) kmsg.Response {
 	ctx, hangUp := context.WithTimeout(context.Background(), patience)
 	defer hangUp()
 	call := &api.Call{Key: f.Key, Version: f.Version, Correlation: 7, Body: bytes.Clone(f.Body), Conn: &s.conn, Received: time.Now()}
@@ -217,26 +217,26 @@ func allowance(key int16) uint64 {
 }
 
 // explain says which request a panic belongs to.
-func (s *siege) explain(f hostile.Frame) {
+func (s *siege) explain(f hostile.EncodedRequest) {
 	if r := recover(); r != nil {
 		s.fail(f, "panic: %v\n%s", r, debug.Stack())
 	}
 }
 
-func (s *siege) fail(f hostile.Frame, format string, args ...any) {
+func (s *siege) fail(f hostile.EncodedRequest, format string, args ...any) {
 	s.t.Helper()
 	s.t.Errorf("%s version %d, %s: %s\n%x", kmsg.NameForKey(f.Key), f.Version, s.current, fmt.Sprintf(format, args...), f.Body)
 }
 
-func (s *siege) audit(f hostile.Frame, resp kmsg.Response) {
-	if found := api.Unknowns(resp); found != nil {
+func (s *siege) audit(f hostile.EncodedRequest, resp kmsg.Response) {
+	if found := api.UnknownServerErrorFields(resp); found != nil {
 		s.fail(f, "UNKNOWN_SERVER_ERROR: %v", found)
 	}
-	s.fill.Learn(resp)
+	s.fill.RememberResponseIDs(resp)
 }
 
 // decode reads an answer as a client would.
-func (s *siege) decode(f hostile.Frame, answer api.Answer) kmsg.Response {
+func (s *siege) decode(f hostile.EncodedRequest, answer api.EncodedResponse) kmsg.Response {
 	var wire []byte
 	for _, p := range answer.Parts {
 		if p.Span == nil {

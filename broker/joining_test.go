@@ -219,12 +219,12 @@ func TestOnlyTheNewestImageIsAppliedAtStart(t *testing.T) {
 	c.mu.moved = make(chan struct{})
 	shard := controller.New(controller.Config{})
 	for offset := range int64(3) {
-		c.publish(shard.Image(offset, 1))
+		c.publishMetadataImage(shard.Image(offset, 1))
 	}
-	first := c.beginApplying()
+	first := c.startTrackingAppliedOffset()
 	next := shard.Image(3, 1)
-	c.publish(next)
-	if got := c.takeImages(); first.Offset != 2 || !slices.Equal(got, []*controller.Image{first, next}) {
+	c.publishMetadataImage(next)
+	if got := c.takePendingMetadataImages(); first.Offset != 2 || !slices.Equal(got, []*controller.Image{first, next}) {
 		t.Errorf("the logs are loaded at offset %d, and %d images are applied", first.Offset, len(got))
 	}
 }

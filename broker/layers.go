@@ -9,8 +9,8 @@ import (
 
 // configLayers returns a broker's settings: those of its file, and those stored in the
 // metadata.
-func configLayers(static map[string]string, im *controller.Image, nodeID int32) config.Layers {
-	return config.Layers{
+func configLayers(static map[string]string, im *controller.Image, nodeID int32) config.LayeredSettings {
+	return config.LayeredSettings{
 		Broker:         im.Config(controller.KindBroker, strconv.Itoa(int(nodeID))),
 		ClusterDefault: im.Config(controller.KindBroker, ""),
 		Static:         static,

@@ -17,9 +17,9 @@ import (
 // Kafka waits five minutes, but container engines kill the process after ten seconds.
 const shutdownTimeout = 5 * time.Second
 
-// membership keeps this broker registered with the controller. It performs the I/O for the
+// lifecycleManager keeps this broker registered with the controller. It performs the I/O for the
 // state machine in package lifecycle. It is safe for concurrent use.
-type membership struct {
+type lifecycleManager struct {
 	control  *controlPlane
 	log      *slog.Logger
 	interval time.Duration // Heartbeat interval, also the request timeout.
@@ -29,14 +29,14 @@ type membership struct {
 	mu struct {
 		sync.Mutex
 
-		machine *lifecycle.Machine
+		machine *lifecycle.StateMachine
 		changed chan struct{} // Closed and replaced on each state change.
 		failure error
 	}
 }
 
-// controllerEndpoint is a listener of this broker, as registered with the controller.
-type controllerEndpoint struct {
+// registeredListener is a listener of this broker, as registered with the controller.
+type registeredListener struct {
 	listener, host string
 	port           uint16
 }
@@ -44,29 +44,29 @@ type controllerEndpoint struct {
 // plaintext is the number of the security protocol PLAINTEXT.
 const plaintext = 0
 
-// newMembership returns the membership of a broker that is not registered yet.
+// newLifecycleManager returns the membership of a broker that is not registered yet.
 // previousEpoch is the broker epoch of the last clean stop, or -1.
-func newMembership(control *controlPlane, s *settings, meta logstore.Meta, endpoints []controllerEndpoint, previousEpoch int64, log *slog.Logger) *membership {
-	m := &membership{
-		control: control, log: log, interval: s.values.Millis("broker.heartbeat.interval.ms"),
+func newLifecycleManager(control *controlPlane, s *settings, meta logstore.MetaProperties, endpoints []registeredListener, previousEpoch int64, log *slog.Logger) *lifecycleManager {
+	m := &lifecycleManager{
+		control: control, log: log, interval: s.values.DurationFromMillis("broker.heartbeat.interval.ms"),
 		events: make(chan lifecycle.Event), ended: make(chan struct{}),
 	}
 	m.mu.changed = make(chan struct{})
 	m.mu.machine = lifecycle.New(lifecycle.Config{
-		Registration:        registration(s, meta, endpoints),
+		Registration:        brokerRegistrationRequest(s, meta, endpoints),
 		PreviousEpoch:       previousEpoch,
 		HeartbeatInterval:   m.interval,
-		RegistrationTimeout: s.values.Millis("initial.broker.registration.timeout.ms"),
+		RegistrationTimeout: s.values.DurationFromMillis("initial.broker.registration.timeout.ms"),
 		ShutdownTimeout:     shutdownTimeout,
 	})
 	return m
 }
 
-// registration returns the request that registers this broker with the controller.
-func registration(s *settings, meta logstore.Meta, endpoints []controllerEndpoint) *kmsg.BrokerRegistrationRequest {
+// brokerRegistrationRequest returns the request that registers this broker with the controller.
+func brokerRegistrationRequest(s *settings, meta logstore.MetaProperties, endpoints []registeredListener) *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = 4
-	req.BrokerID, req.ClusterID, req.IncarnationID = meta.NodeID, meta.ClusterID, newID()
+	req.BrokerID, req.ClusterID, req.IncarnationID = meta.NodeID, meta.ClusterID, newRandomUUID()
 	req.LogDirs = [][16]byte{meta.DirectoryID}
 	if s.rack != "" {
 		req.Rack = &s.rack
@@ -86,7 +86,7 @@ func registration(s *settings, meta logstore.Meta, endpoints []controllerEndpoin
 
 // run drives the lifecycle state machine until the broker has left the cluster or ctx is done.
 // It returns an error if the broker can never join the cluster.
-func (m *membership) run(ctx context.Context) error {
+func (m *lifecycleManager) run(ctx context.Context) error {
 	defer close(m.ended)
 	ctx, stop := context.WithCancel(ctx)
 	var requests sync.WaitGroup
@@ -97,7 +97,7 @@ func (m *membership) run(ctx context.Context) error {
 	tick := time.NewTimer(0)
 	defer tick.Stop()
 	applied, moved := m.control.appliedOffset()
-	ev := lifecycle.Event(lifecycle.Applied{Offset: applied - 1})
+	ev := lifecycle.Event(lifecycle.MetadataApplied{Offset: applied - 1})
 	for {
 		eff := m.step(ev)
 		if eff.Warning != nil {
@@ -107,7 +107,7 @@ func (m *membership) run(ctx context.Context) error {
 			return eff.Failure
 		}
 		if eff.Request != nil {
-			requests.Go(func() { answers <- m.send(ctx, eff.Request) })
+			requests.Go(func() { answers <- m.sendControllerRequest(ctx, eff.Request) })
 		}
 		tick.Stop()
 		if !eff.Wake.IsZero() {
@@ -118,7 +118,7 @@ func (m *membership) run(ctx context.Context) error {
 		case ev = <-m.events:
 		case <-moved:
 			applied, moved = m.control.appliedOffset()
-			ev = lifecycle.Applied{Offset: applied - 1, Awaited: m.anyBrokerShuttingDown()}
+			ev = lifecycle.MetadataApplied{Offset: applied - 1, Awaited: m.anyBrokerShuttingDown()}
 		case <-tick.C:
 			ev = lifecycle.Tick{}
 		case <-ctx.Done():
@@ -128,7 +128,7 @@ func (m *membership) run(ctx context.Context) error {
 }
 
 // anyBrokerShuttingDown reports whether any unfenced broker in the cluster is in controlled shutdown.
-func (m *membership) anyBrokerShuttingDown() bool {
+func (m *lifecycleManager) anyBrokerShuttingDown() bool {
 	im := m.control.image.Load()
 	if im == nil {
 		return false
@@ -141,20 +141,20 @@ func (m *membership) anyBrokerShuttingDown() bool {
 	return false
 }
 
-// send sends one request to the active controller. As in Kafka, the timeout is the heartbeat
+// sendControllerRequest sends one request to the active controller. As in Kafka, the timeout is the heartbeat
 // interval.
-func (m *membership) send(ctx context.Context, req kmsg.Request) lifecycle.Event {
+func (m *lifecycleManager) sendControllerRequest(ctx context.Context, req kmsg.Request) lifecycle.Event {
 	ctx, cancel := context.WithTimeout(ctx, m.interval)
 	defer cancel()
 	resp, err := m.control.sendToController(ctx, req)
 	if err != nil {
 		hopeless := m.control.isActiveController() && !errors.Is(err, errMoved) && ctx.Err() == nil
-		return lifecycle.Unanswered{Err: err, Hopeless: hopeless}
+		return lifecycle.RequestFailed{Err: err, Hopeless: hopeless}
 	}
-	return lifecycle.Answered{Response: resp}
+	return lifecycle.ResponseReceived{Response: resp}
 }
 
-func (m *membership) step(ev lifecycle.Event) lifecycle.Effects {
+func (m *lifecycleManager) step(ev lifecycle.Event) lifecycle.Effects {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	before := m.mu.machine.State()
@@ -169,28 +169,28 @@ func (m *membership) step(ev lifecycle.Event) lifecycle.Effects {
 
 // sendEvent passes an event to the lifecycle state machine, unless the broker has already left
 // the cluster.
-func (m *membership) sendEvent(ev lifecycle.Event) {
+func (m *lifecycleManager) sendEvent(ev lifecycle.Event) {
 	select {
 	case m.events <- ev:
 	case <-m.ended:
 	}
 }
 
-func (m *membership) state() lifecycle.State {
+func (m *lifecycleManager) state() lifecycle.BrokerState {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.machine.State()
 }
 
-// epoch is the broker epoch of the current registration, or -1.
-func (m *membership) epoch() int64 {
+// brokerEpoch is the broker epoch of the current registration, or -1.
+func (m *lifecycleManager) brokerEpoch() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.mu.machine.Epoch()
+	return m.mu.machine.BrokerEpoch()
 }
 
 // awaitState waits until the broker has reached or passed the lifecycle state want.
-func (m *membership) awaitState(ctx context.Context, want lifecycle.State) error {
+func (m *lifecycleManager) awaitState(ctx context.Context, want lifecycle.BrokerState) error {
 	for {
 		m.mu.Lock()
 		state, failure, changed := m.mu.machine.State(), m.mu.failure, m.mu.changed
@@ -206,9 +206,9 @@ func (m *membership) awaitState(ctx context.Context, want lifecycle.State) error
 	}
 }
 
-// leave asks the controller to move partition leadership away from this broker, and waits. The
+// runControlledShutdown asks the controller to move partition leadership away from this broker, and waits. The
 // broker keeps serving requests in the meantime.
-func (m *membership) leave(alone bool) {
-	m.sendEvent(lifecycle.Stop{Alone: alone})
+func (m *lifecycleManager) runControlledShutdown(alone bool) {
+	m.sendEvent(lifecycle.StopRequested{Alone: alone})
 	<-m.ended
 }

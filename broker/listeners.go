@@ -22,8 +22,8 @@ type listener struct {
 	AdvertisedPort int // 0 for the bound port.
 }
 
-// Bind returns the address to bind.
-func (l listener) Bind() string { return net.JoinHostPort(l.Host, strconv.Itoa(l.Port)) }
+// BindAddress returns the address to bind.
+func (l listener) BindAddress() string { return net.JoinHostPort(l.Host, strconv.Itoa(l.Port)) }
 
 // endpoint is a parsed NAME://HOST:PORT.
 type endpoint struct {
@@ -54,7 +54,7 @@ func parseEndpoint(key, text string) (endpoint, error) {
 // listener.security.protocol.map. The listeners of controller.listener.names are for other
 // nodes, the rest is for clients.
 func parseListeners(v config.Values) (clients, controllers []listener, err error) {
-	protocols, err := parseProtocols(v("listener.security.protocol.map"))
+	protocols, err := parseSecurityProtocolMap(v("listener.security.protocol.map"))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -62,14 +62,14 @@ func parseListeners(v config.Values) (clients, controllers []listener, err error
 	for _, name := range config.SplitList(v("controller.listener.names")) {
 		controller[strings.ToUpper(name)] = true
 	}
-	advertised, err := parseAdvertised(v("advertised.listeners"))
+	advertised, err := parseAdvertisedListeners(v("advertised.listeners"))
 	if err != nil {
 		return nil, nil, err
 	}
 
 	seen := map[string]bool{}
 	ports := map[int]string{}
-	for _, text := range nonEmpty(config.SplitList(v("listeners"))) {
+	for _, text := range dropEmptyStrings(config.SplitList(v("listeners"))) {
 		e, err := parseEndpoint("listeners", text)
 		if err != nil {
 			return nil, nil, err
@@ -89,7 +89,7 @@ func parseListeners(v config.Values) (clients, controllers []listener, err error
 		if a, ok := advertised[e.name]; ok {
 			l.AdvertisedHost, l.AdvertisedPort = a.host, a.port
 			delete(advertised, e.name)
-		} else if e.host != "" && !isWildcard(e.host) {
+		} else if e.host != "" && !isWildcardHost(e.host) {
 			l.AdvertisedHost = e.host
 		}
 		if controller[e.name] {
@@ -122,16 +122,16 @@ func parseListeners(v config.Values) (clients, controllers []listener, err error
 	return clients, controllers, nil
 }
 
-// parseAdvertised parses advertised.listeners. Like Kafka it ignores empty items, for
+// parseAdvertisedListeners parses advertised.listeners. Like Kafka it ignores empty items, for
 // example after a trailing comma.
-func parseAdvertised(text string) (map[string]endpoint, error) {
+func parseAdvertisedListeners(text string) (map[string]endpoint, error) {
 	out := map[string]endpoint{}
-	for _, item := range nonEmpty(config.SplitList(text)) {
+	for _, item := range dropEmptyStrings(config.SplitList(text)) {
 		e, err := parseEndpoint("advertised.listeners", item)
 		if err != nil {
 			return nil, err
 		}
-		if isWildcard(e.host) {
+		if isWildcardHost(e.host) {
 			return nil, &SettingError{
 				"advertised.listeners", item,
 				"clients cannot connect to " + e.host + "; name the host that they reach",
@@ -142,10 +142,10 @@ func parseAdvertised(text string) (map[string]endpoint, error) {
 	return out, nil
 }
 
-// parseProtocols parses listener.security.protocol.map.
-func parseProtocols(text string) (map[string]string, error) {
+// parseSecurityProtocolMap parses listener.security.protocol.map.
+func parseSecurityProtocolMap(text string) (map[string]string, error) {
 	out := map[string]string{}
-	for _, item := range nonEmpty(config.SplitList(text)) {
+	for _, item := range dropEmptyStrings(config.SplitList(text)) {
 		name, protocol, ok := strings.Cut(item, ":")
 		protocol = strings.ToUpper(strings.TrimSpace(protocol))
 		switch protocol {
@@ -164,7 +164,7 @@ func parseProtocols(text string) (map[string]string, error) {
 	return out, nil
 }
 
-func nonEmpty(items []string) []string {
+func dropEmptyStrings(items []string) []string {
 	var out []string
 	for _, item := range items {
 		if item != "" {
@@ -174,7 +174,7 @@ func nonEmpty(items []string) []string {
 	return out
 }
 
-func isWildcard(host string) bool {
+func isWildcardHost(host string) bool {
 	ip := net.ParseIP(host)
 	return ip != nil && ip.IsUnspecified()
 }

@@ -20,7 +20,7 @@ const (
 	maxPlausibleProducerID = 1 << 48
 )
 
-// restoreCounters raises the leader epochs and the next producer id in the metadata log above
+// restoreEpochsAndProducerID raises the leader epochs and the next producer id in the metadata log above
 // the values found in the partition logs. The metadata can be behind only if the tail of the
 // metadata log was lost.
 //
@@ -28,18 +28,18 @@ const (
 // id is reused, the partition drops the new producer's first batch as a duplicate. If a batch
 // has a lower epoch than the previous batch, recovery treats it as corruption.
 //
-// restoreCounters does nothing if the quorum has other voters, because their metadata is
+// restoreEpochsAndProducerID does nothing if the quorum has other voters, because their metadata is
 // authoritative.
-func (c *controlPlane) restoreCounters(ctx context.Context, logs []*logstore.Log, meta logstore.Meta) error {
+func (c *controlPlane) restoreEpochsAndProducerID(ctx context.Context, logs []*logstore.Log, meta logstore.MetaProperties) error {
 	if len(c.node.Status().Voters) != 1 {
 		return nil
 	}
 	im := c.image.Load()
-	ahead := make(map[string][]foundPartition)
+	ahead := make(map[string][]partitionDirInfo)
 	highestID := int64(-1)
 	for _, l := range logs {
 		if p, ok := im.Partition(l.Topic(), l.Partition()); ok && l.LastEpoch() > p.LeaderEpoch {
-			ahead[l.Topic()] = append(ahead[l.Topic()], foundPartition{l.Partition(), l.TopicID(), l.LastEpoch()})
+			ahead[l.Topic()] = append(ahead[l.Topic()], partitionDirInfo{l.Partition(), l.TopicID(), l.LastEpoch()})
 		}
 		for _, p := range l.Producers() {
 			if p.ProducerID < maxPlausibleProducerID {
@@ -47,19 +47,19 @@ func (c *controlPlane) restoreCounters(ctx context.Context, logs []*logstore.Log
 			}
 		}
 	}
-	r := restoration{im: im, node: meta.NodeID, directory: meta.DirectoryID}
+	r := lostTopicRestorer{im: im, node: meta.NodeID, directory: meta.DirectoryID}
 	for _, topic := range slices.Sorted(maps.Keys(ahead)) {
 		r.restoreTopic(topic, ahead[topic])
 	}
 	nextID := im.NextProducerID()
 	if highestID >= nextID {
 		nextID = highestID + producerIDGap
-		r.records = append(r.records, &metadata.ProducerIDs{BrokerID: -1, BrokerEpoch: -1, NextProducerID: nextID})
+		r.records = append(r.records, &metadata.ProducerIDsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: nextID})
 	}
 	if len(r.records) == 0 {
 		return nil
 	}
 	c.log.Warn("partitions had higher leader epochs or producer ids than the metadata log, which was raised to match them",
 		slog.Any("topics", r.names), slog.Int64("next_producer_id", nextID), slog.String("metadata_log", c.metadataLog.Dir()))
-	return c.appendRepairs(ctx, r.records)
+	return c.appendRepairRecords(ctx, r.records)
 }

@@ -14,7 +14,7 @@ import (
 func TestMetadataLogLosesItsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const path = "/data/" + metadataDir + "/00000000000000000000.log"
-		disk := vfs.NewMem()
+		disk := vfs.NewMemFS()
 		w := start(t, disk, nil)
 		cl := w.client()
 		if _, err := kadm.NewClient(cl).CreateTopic(t.Context(), 1, 1, nil, "t"); err != nil {

@@ -35,30 +35,30 @@ const (
 // The parameter internal describes the coordinators' internal topics as this broker would
 // create them. restoreTopics does nothing if the quorum has other voters, because their
 // metadata is authoritative.
-func (c *controlPlane) restoreTopics(ctx context.Context, store *logstore.Store, meta logstore.Meta, internal ...kmsg.CreateTopicsRequestTopic) error {
-	dirs, err := store.Directories()
+func (c *controlPlane) restoreTopics(ctx context.Context, store *logstore.Store, meta logstore.MetaProperties, internal ...kmsg.CreateTopicsRequestTopic) error {
+	dirs, err := store.ListPartitionDirs()
 	if err != nil {
 		return err
 	}
 	im := c.image.Load()
-	unknown := func(d logstore.Directory) bool {
+	unknown := func(d logstore.PartitionDir) bool {
 		_, ok := im.Partition(d.Topic, d.Partition)
 		return !ok
 	}
 	if !slices.ContainsFunc(dirs, unknown) || len(c.node.Status().Voters) != 1 {
 		return nil
 	}
-	r := restoration{im: im, node: meta.NodeID, directory: meta.DirectoryID, internal: internal}
+	r := lostTopicRestorer{im: im, node: meta.NodeID, directory: meta.DirectoryID, internal: internal}
 	if r.deleted, err = c.deletedTopics(ctx); err != nil {
 		return err
 	}
-	found := make(map[string][]foundPartition)
+	found := make(map[string][]partitionDirInfo)
 	for _, d := range dirs {
-		id, epoch, err := store.Inspect(d)
+		id, epoch, err := store.InspectPartitionDir(d)
 		if err != nil {
 			return err
 		}
-		found[d.Topic] = append(found[d.Topic], foundPartition{d.Partition, id, epoch})
+		found[d.Topic] = append(found[d.Topic], partitionDirInfo{d.Partition, id, epoch})
 	}
 	for _, topic := range slices.Sorted(maps.Keys(found)) {
 		r.restoreTopic(topic, found[topic])
@@ -69,23 +69,23 @@ func (c *controlPlane) restoreTopics(ctx context.Context, store *logstore.Store,
 	c.log.Error("the metadata log had lost topics, they were restored from their partitions: "+
 		"set their settings again, until then they keep all records",
 		slog.Any("topics", r.names), slog.String("metadata_log", c.metadataLog.Dir()), slog.Int64("metadata_end", im.Offset))
-	return c.appendRepairs(ctx, r.records)
+	return c.appendRepairRecords(ctx, r.records)
 }
 
-// appendRepairs stops the controller, appends records to the metadata log, and starts a new controller
+// appendRepairRecords stops the controller, appends records to the metadata log, and starts a new controller
 // that has read them.
-func (c *controlPlane) appendRepairs(ctx context.Context, records []metadata.Record) error {
-	l, err := c.node.Lead(ctx)
+func (c *controlPlane) appendRepairRecords(ctx context.Context, records []metadata.Record) error {
+	l, err := c.node.WaitForLeadership(ctx)
 	if err != nil {
 		return err
 	}
-	c.runtime.Resign(0, -1)
-	log := l.From(0)
-	level := c.image.Load().Level()
+	c.runtime.ResignLeadership(0, -1)
+	log := l.ControllerLogFrom(0)
+	level := c.image.Load().MetadataVersion()
 	for part := range slices.Chunk(records, restoreBatch) {
 		var recs []coordinator.Record
 		for _, r := range part {
-			recs = append(recs, coordinator.Record{Value: metadata.Encode(r, level.VersionOf(r))})
+			recs = append(recs, coordinator.Record{Value: metadata.Encode(r, level.RecordVersion(r))})
 		}
 		if _, err := log.Append(time.Now(), recs); err != nil {
 			return fmt.Errorf("restore topics: %w", err)
@@ -101,8 +101,8 @@ func (c *controlPlane) appendRepairs(ctx context.Context, records []metadata.Rec
 // deletedTopics returns the ids of the topics whose deletion is in the metadata log.
 func (c *controlPlane) deletedTopics(ctx context.Context) (map[[16]byte]bool, error) {
 	ids := make(map[[16]byte]bool)
-	_, err := c.node.NewReader().Next(ctx, func() {}, func(b batch.Batch) error {
-		if b.Control() {
+	_, err := c.node.NewCommittedLogReader().Next(ctx, func() {}, func(b batch.Batch) error {
+		if b.IsControl() {
 			return nil
 		}
 		it := b.Records(1 << 30)
@@ -112,7 +112,7 @@ func (c *controlPlane) deletedTopics(ctx context.Context) (map[[16]byte]bool, er
 			if err != nil {
 				return err
 			}
-			if r, ok := r.(*metadata.RemoveTopic); ok {
+			if r, ok := r.(*metadata.RemoveTopicRecord); ok {
 				ids[r.TopicID] = true
 			}
 		}
@@ -121,16 +121,16 @@ func (c *controlPlane) deletedTopics(ctx context.Context) (map[[16]byte]bool, er
 	return ids, err
 }
 
-// foundPartition is the information read from a partition's directory. If unknown, the topic
+// partitionDirInfo is the information read from a partition's directory. If unknown, the topic
 // id is zero and the epoch is -1.
-type foundPartition struct {
+type partitionDirInfo struct {
 	number int32
 	id     [16]byte
 	epoch  int32 // The newest leader epoch of its records.
 }
 
-// restoration builds the metadata records that restore lost topics.
-type restoration struct {
+// lostTopicRestorer builds the metadata records that restore lost topics.
+type lostTopicRestorer struct {
 	im        *controller.Image
 	deleted   map[[16]byte]bool
 	node      int32
@@ -142,14 +142,14 @@ type restoration struct {
 }
 
 // restoreTopic restores one topic, or the partitions that it lacks.
-func (r *restoration) restoreTopic(name string, found []foundPartition) {
+func (r *lostTopicRestorer) restoreTopic(name string, found []partitionDirInfo) {
 	id := r.topicID(name, found)
 	known, ok := r.im.Topic(name)
 	if id == ([16]byte{}) {
 		return
 	}
-	found = slices.DeleteFunc(slices.Clone(found), func(p foundPartition) bool { return p.id != id && p.id != [16]byte{} })
-	count := slices.MaxFunc(found, func(a, b foundPartition) int { return cmp.Compare(a.number, b.number) }).number + 1
+	found = slices.DeleteFunc(slices.Clone(found), func(p partitionDirInfo) bool { return p.id != id && p.id != [16]byte{} })
+	count := slices.MaxFunc(found, func(a, b partitionDirInfo) int { return cmp.Compare(a.number, b.number) }).number + 1
 	if count > maxRestored {
 		return
 	}
@@ -158,19 +158,19 @@ func (r *restoration) restoreTopic(name string, found []foundPartition) {
 	case ok && known.ID == id:
 		have = known.Partitions
 	case ok:
-		r.records = append(r.records, &metadata.RemoveTopic{TopicID: known.ID})
+		r.records = append(r.records, &metadata.RemoveTopicRecord{TopicID: known.ID})
 		fallthrough
 	default:
-		r.records = append(r.records, &metadata.Topic{Name: name, TopicID: id})
+		r.records = append(r.records, &metadata.TopicRecord{Name: name, TopicID: id})
 		count = max(count, r.restoreSettings(name))
 	}
 	before := len(r.records)
 	for n := range max(count, int32(len(have))) {
 		epoch := int32(-1)
-		if i := slices.IndexFunc(found, func(p foundPartition) bool { return p.number == n }); i >= 0 {
+		if i := slices.IndexFunc(found, func(p partitionDirInfo) bool { return p.number == n }); i >= 0 {
 			epoch = found[i].epoch
 		}
-		rec := &metadata.Partition{
+		rec := &metadata.PartitionRecord{
 			PartitionID: n, TopicID: id, Replicas: []int32{r.node}, ISR: []int32{r.node}, Leader: r.node,
 			Directories: [][16]byte{r.directory}, LeaderEpoch: epoch + 1,
 		}
@@ -190,7 +190,7 @@ func (r *restoration) restoreTopic(name string, found []foundPartition) {
 // topicID returns the id of the topic that the found partition directories belong to. It returns
 // zero if that topic was deleted. It also returns zero if no directory has a topic id, because
 // such directories might not be partitions at all.
-func (r *restoration) topicID(name string, found []foundPartition) (id [16]byte) {
+func (r *lostTopicRestorer) topicID(name string, found []partitionDirInfo) (id [16]byte) {
 	known, ok := r.im.Topic(name)
 	for _, p := range found {
 		if ok && (p.id == known.ID || p.id == [16]byte{}) {
@@ -205,9 +205,9 @@ func (r *restoration) topicID(name string, found []foundPartition) (id [16]byte)
 
 // restoreSettings restores a topic's settings as far as they are known, and returns how many
 // partitions it should have at least.
-func (r *restoration) restoreSettings(name string) (partitions int32) {
+func (r *lostTopicRestorer) restoreSettings(name string) (partitions int32) {
 	set := func(key, value string) {
-		r.records = append(r.records, &metadata.Config{
+		r.records = append(r.records, &metadata.ConfigRecord{
 			ResourceType: int8(controller.KindTopic), ResourceName: name, Name: key, Value: &value,
 		})
 	}

@@ -21,7 +21,7 @@ func TestDamagedMetadataLog(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				disk := vfs.NewMem()
+				disk := vfs.NewMemFS()
 				w := start(t, disk, nil)
 				cl := w.client()
 				adm := kadm.NewClient(cl)

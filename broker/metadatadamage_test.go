@@ -65,7 +65,7 @@ func TestDamagedMetadataFiles(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				whole := vfs.NewMem()
+				whole := vfs.NewMemFS()
 				for i := range 3 {
 					w := start(t, whole, settings)
 					cl := w.client()
@@ -77,7 +77,7 @@ func TestDamagedMetadataFiles(t *testing.T) {
 				}
 				for _, files := range [][]string{{"*.log"}, {"*.checkpoint"}, {"quorum-state"}, {"*.log", "*.checkpoint"}, {"*.log", "*.checkpoint", "quorum-state"}} {
 					for _, harm := range slices.Sorted(maps.Keys(fileHarms)) {
-						disk := whole.Crash(nil, vfs.CrashKeepAll)
+						disk := whole.SimulateCrash(nil, vfs.CrashKeepAll)
 						if !damage(t, disk, harm, files...) {
 							t.Fatalf("there is no file %s", files)
 						}

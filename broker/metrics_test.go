@@ -19,7 +19,7 @@ import (
 func TestCoordinatorMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const address = "127.0.0.1:9644"
-		w := start(t, vfs.NewMem(), map[string]string{
+		w := start(t, vfs.NewMemFS(), map[string]string{
 			config.AdminListener: address, "transaction.state.log.num.partitions": "2",
 		})
 		cl := w.client(kgo.TransactionalID("t"))

@@ -17,9 +17,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// neighbours sends requests to the other brokers of the cluster, over one connection to each.
+// interBrokerClients sends requests to the other brokers of the cluster, over one connection to each.
 // Any goroutine may use it.
-type neighbours struct {
+type interBrokerClients struct {
 	opts     peer.Options
 	listener string // Name of the inter-broker listener.
 	image    func() *controller.Image
@@ -31,23 +31,23 @@ type neighbours struct {
 	}
 }
 
-func newNeighbours(opts peer.Options, listener string, image func() *controller.Image) *neighbours {
-	n := &neighbours{opts: opts, listener: listener, image: image}
+func newInterBrokerClients(opts peer.Options, listener string, image func() *controller.Image) *interBrokerClients {
+	n := &interBrokerClients{opts: opts, listener: listener, image: image}
 	n.mu.clients = map[int32]*peer.Client{}
 	return n
 }
 
 // Do sends a request to a broker and returns its response. It does not try again.
-func (n *neighbours) Do(ctx context.Context, id int32, req kmsg.Request) (kmsg.Response, error) {
-	at, ok := endpointOf(n.image(), id, n.listener)
+func (n *interBrokerClients) Do(ctx context.Context, id int32, req kmsg.Request) (kmsg.Response, error) {
+	at, ok := brokerListenerAddress(n.image(), id, n.listener)
 	if !ok {
 		return nil, fmt.Errorf("broker %d has no listener %s", id, n.listener)
 	}
-	return n.client(id, at).Do(ctx, req)
+	return n.clientForBroker(id, at).Do(ctx, req)
 }
 
-// client returns the client of a broker at its present address.
-func (n *neighbours) client(id int32, at peer.Endpoint) *peer.Client {
+// clientForBroker returns the client of a broker at its present address.
+func (n *interBrokerClients) clientForBroker(id int32, at peer.Endpoint) *peer.Client {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	c := n.mu.clients[id]
@@ -63,7 +63,7 @@ func (n *neighbours) client(id int32, at peer.Endpoint) *peer.Client {
 }
 
 // close closes the connections to all other brokers, which ends in-flight requests.
-func (n *neighbours) close() {
+func (n *interBrokerClients) close() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range n.mu.clients {
@@ -71,8 +71,8 @@ func (n *neighbours) close() {
 	}
 }
 
-// endpointOf finds the address of a broker's listener.
-func endpointOf(im *controller.Image, id int32, listener string) (peer.Endpoint, bool) {
+// brokerListenerAddress finds the address of a broker's listener.
+func brokerListenerAddress(im *controller.Image, id int32, listener string) (peer.Endpoint, bool) {
 	if b, ok := im.Broker(id); ok {
 		for _, e := range b.Endpoints {
 			if e.Listener == listener {
@@ -87,16 +87,16 @@ func endpointOf(im *controller.Image, id int32, listener string) (peer.Endpoint,
 // other brokers.
 func (r *runningNode) setUpReplication() {
 	v := r.settings.values
-	r.neighbours = newNeighbours(r.peerOptions(), r.settings.interBrokerListener(), r.control.image.Load)
-	r.fetchers = replication.NewFetchers(replication.Options{
-		NodeID: r.meta.NodeID, BrokerEpoch: func() int64 { return r.member.epoch() },
-		Level: func() metadata.Level { return r.control.image.Load().Level() },
-		Peers: r.peerOptions(), Logger: r.log,
-		MaxWait: v.Millis("replica.fetch.wait.max.ms"), MinBytes: int32(v.Int("replica.fetch.min.bytes")),
+	r.neighbours = newInterBrokerClients(r.peerConnectionOptions(), r.settings.interBrokerListener(), r.control.image.Load)
+	r.fetchers = replication.NewFetchers(replication.FetcherOptions{
+		NodeID: r.meta.NodeID, BrokerEpoch: func() int64 { return r.member.brokerEpoch() },
+		Level: func() metadata.VersionLevel { return r.control.image.Load().MetadataVersion() },
+		Peers: r.peerConnectionOptions(), Logger: r.log,
+		MaxWait: v.DurationFromMillis("replica.fetch.wait.max.ms"), MinBytes: int32(v.Int("replica.fetch.min.bytes")),
 		MaxBytes: int32(v.Int("replica.fetch.response.max.bytes")), PartitionMaxBytes: int32(v.Int("replica.fetch.max.bytes")),
-		Backoff: v.Millis("replica.fetch.backoff.ms"),
+		Backoff: v.DurationFromMillis("replica.fetch.backoff.ms"),
 	})
-	r.proposals = replication.NewProposals(r.meta.NodeID, func() int64 { return r.member.epoch() }, r.log,
+	r.proposals = replication.NewISRChangeSender(r.meta.NodeID, func() int64 { return r.member.brokerEpoch() }, r.log,
 		func(ctx context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
 			resp, err := r.control.sendToController(ctx, req)
 			if err != nil {
@@ -110,22 +110,22 @@ func (r *runningNode) setUpReplication() {
 func (r *runningNode) updateFetcherEndpoints(im *controller.Image) {
 	at := map[int32]peer.Endpoint{}
 	for b := range im.Brokers() {
-		if e, ok := endpointOf(im, b.ID, r.settings.interBrokerListener()); ok && b.ID != r.meta.NodeID {
+		if e, ok := brokerListenerAddress(im, b.ID, r.settings.interBrokerListener()); ok && b.ID != r.meta.NodeID {
 			at[b.ID] = e
 		}
 	}
-	r.fetchers.Brokers(at)
+	r.fetchers.SetBrokerAddresses(at)
 }
 
 // addPartitionsToTxn asks the transaction coordinator to add partitions to a transaction, or to
 // verify that they are already part of it (KIP-890). The coordinator may be on another broker.
-func (r *runningNode) addPartitionsToTxn(ctx context.Context, in txn.Add) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
-	id, err := r.txns.Coordinator(ctx, in.TransactionalID)
+func (r *runningNode) addPartitionsToTxn(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+	id, err := r.txns.FindCoordinator(ctx, in.TransactionalID)
 	if err != nil {
 		return nil, err
 	}
 	if id == r.meta.NodeID {
-		out, err := r.txns.Ask(ctx, in.TransactionalID, in)
+		out, err := r.txns.CallShard(ctx, in.TransactionalID, in)
 		if err != nil {
 			return nil, err
 		}

@@ -41,8 +41,8 @@ func commitOnce(t *testing.T, cl *kgo.Client, group, topic string, offset int64)
 }
 
 // failNextSync makes the next sync of a partition of __consumer_offsets fail.
-func failNextSync(fault *vfs.Fault, partition int) {
-	fault.Inject(vfs.Rule{Op: vfs.OpSync, Path: fmt.Sprintf("%s-%d/*.log", offsetsTopic, partition), Times: 1, Err: syscall.EIO})
+func failNextSync(fault *vfs.FaultFS, partition int) {
+	fault.Inject(vfs.FaultRule{Op: vfs.OpSync, Path: fmt.Sprintf("%s-%d/*.log", offsetsTopic, partition), Times: 1, Err: syscall.EIO})
 }
 
 // endFailed stops a broker of which a disk has failed.
@@ -59,8 +59,8 @@ func (w *world) endFailed() {
 // clients there, and new topics are served as before.
 func TestFailedSyncOfOffsets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
-		fault := vfs.NewFault(disk)
+		disk := vfs.NewMemFS()
+		fault := vfs.NewFaultFS(disk)
 		w := startWith(t, memnet.New(), disk, fault, map[string]string{
 			"log.flush.interval.messages": "1", "offsets.topic.num.partitions": "1",
 		})
@@ -93,8 +93,8 @@ func TestFailedSyncOfOffsets(t *testing.T) {
 // also when the log of another one has failed.
 func TestOffsetsOfDeletedTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
-		fault := vfs.NewFault(disk)
+		disk := vfs.NewMemFS()
+		fault := vfs.NewFaultFS(disk)
 		w := startWith(t, memnet.New(), disk, fault, map[string]string{"log.flush.interval.messages": "1"})
 		defer w.endFailed()
 		cl := w.client()
@@ -104,7 +104,7 @@ func TestOffsetsOfDeletedTopics(t *testing.T) {
 		groups := map[int32]string{}
 		for i := 0; len(groups) < 3; i++ {
 			group := fmt.Sprint("g", i)
-			if p := coordinator.Partition(group, 3); groups[p] == "" {
+			if p := coordinator.PartitionForKey(group, 3); groups[p] == "" {
 				groups[p] = group
 			}
 		}

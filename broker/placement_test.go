@@ -15,7 +15,7 @@ import (
 // cannot change anything, and expects what Kafka answers there.
 func TestPlacementOnOneNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMem(), nil)
+		w := start(t, vfs.NewMemFS(), nil)
 		cl := w.client()
 		defer cl.Close()
 		adm := kadm.NewClient(cl)

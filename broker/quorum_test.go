@@ -47,7 +47,7 @@ func newNodes(t *testing.T) *nodes {
 func (n *nodes) launch(id int, roles string) *member {
 	n.t.Helper()
 	if n.disks[id] == nil {
-		n.disks[id] = vfs.NewMem()
+		n.disks[id] = vfs.NewMemFS()
 	}
 	listeners := []string{}
 	if strings.Contains(roles, "broker") {

@@ -15,7 +15,7 @@ type settings struct {
 	nodeID    int32
 	rack      string
 	dir       string
-	roles     roles
+	roles     processRoles
 	quorum    quorumSettings
 	listeners []listener // For clients.
 	// controllers are the controller listeners, which serve other nodes. Controllers reach
@@ -24,11 +24,11 @@ type settings struct {
 	admin       string // HOST:PORT; empty for none.
 	static      map[string]string
 	values      config.Values
-	warnings    []warning
+	warnings    []ignoredSettingWarning
 }
 
-// warning says why a setting has no effect.
-type warning struct{ Name, Reason string }
+// ignoredSettingWarning says why a setting has no effect.
+type ignoredSettingWarning struct{ Name, Reason string }
 
 // A SettingError says which broker setting is invalid, and what to do.
 type SettingError struct {
@@ -40,8 +40,8 @@ func (e *SettingError) Error() string {
 	return fmt.Sprintf("setting %s cannot be %q: %s", e.Name, e.Value, e.Mend)
 }
 
-// defaults returns the settings of a broker without configuration: a cluster of one node.
-func defaults() map[string]string {
+// defaultSettings returns the settings of a broker without configuration: a cluster of one node.
+func defaultSettings() map[string]string {
 	return map[string]string{
 		"process.roles":             "broker,controller",
 		"node.id":                   "1",
@@ -57,7 +57,7 @@ func resolveSettings(c Config) (*settings, error) {
 	for _, name := range slices.Sorted(maps.Keys(c.Settings)) {
 		if name == authorizerClass && authorizerAllowsAll(c.Settings) {
 			s.static[name] = strings.TrimSpace(c.Settings[name])
-			s.warnings = append(s.warnings, warning{name, "this release has no ACLs: everything is allowed, " +
+			s.warnings = append(s.warnings, ignoredSettingWarning{name, "this release has no ACLs: everything is allowed, " +
 				"as your settings ask for, and requests to create ACLs are refused"})
 			continue
 		}
@@ -65,7 +65,7 @@ func resolveSettings(c Config) (*settings, error) {
 			return nil, err
 		}
 	}
-	s.warnUnsecured()
+	s.warnTLSAndSASLIgnored()
 	if id, ok := s.static["broker.id"]; ok && s.static["node.id"] == "" && id != "-1" {
 		s.static["node.id"] = id
 	}
@@ -74,16 +74,16 @@ func resolveSettings(c Config) (*settings, error) {
 		delete(s.static, "advertised.listeners")
 		delete(s.static, "listener.security.protocol.map")
 	}
-	for name, value := range defaults() {
+	for name, value := range defaultSettings() {
 		if _, ok := s.static[name]; !ok {
 			s.static[name] = value
 		}
 	}
-	s.values = config.Layers{Static: s.static}.BrokerValues()
-	if err := s.readNode(c); err != nil {
+	s.values = config.LayeredSettings{Static: s.static}.BrokerValues()
+	if err := s.parseNodeSettings(c); err != nil {
 		return nil, err
 	}
-	if err := s.readListeners(); err != nil {
+	if err := s.parseListenerSettings(); err != nil {
 		return nil, err
 	}
 	return s, s.checkInterBrokerListener()
@@ -123,14 +123,14 @@ func (s *settings) checkACLs(im *controller.Image) error {
 
 // addSetting checks and stores one setting of the user.
 func (s *settings) addSetting(name, value string) error {
-	d, ok := config.Broker(name)
+	d, ok := config.LookupBrokerSetting(name)
 	switch {
 	case ok && d.Class == config.Rejected && value != d.Default:
 		return &SettingError{name, value, "this release does not have it; take the line out"}
 	case ok:
 		// Kafka accepts a trailing comma in advertised.listeners.
 		if d.Type == config.List {
-			value = strings.Join(nonEmpty(config.SplitList(value)), ",")
+			value = strings.Join(dropEmptyStrings(config.SplitList(value)), ",")
 		}
 		normal, err := d.Normalize(value)
 		if err != nil {
@@ -138,42 +138,42 @@ func (s *settings) addSetting(name, value string) error {
 		}
 		s.static[name] = normal
 		if d.Class == config.Ignored && normal != d.Default {
-			s.warnings = append(s.warnings, warning{name, "this release does not have it: " + d.Instead})
+			s.warnings = append(s.warnings, ignoredSettingWarning{name, "this release does not have it: " + d.Instead})
 		}
-	case config.Removed(name):
-		s.warnings = append(s.warnings, warning{name, "it was taken out of Kafka in 4.0"})
-	case config.Plugin(name) != "":
-		s.warnings = append(s.warnings, warning{name, "it is for " + config.Plugin(name) + ", which this release does not have"})
+	case config.IsRemovedBrokerSetting(name):
+		s.warnings = append(s.warnings, ignoredSettingWarning{name, "it was taken out of Kafka in 4.0"})
+	case config.PluginOfSetting(name) != "":
+		s.warnings = append(s.warnings, ignoredSettingWarning{name, "it is for " + config.PluginOfSetting(name) + ", which this release does not have"})
 	default:
-		s.warnings = append(s.warnings, warning{name, "it is not one of Kafka's"})
+		s.warnings = append(s.warnings, ignoredSettingWarning{name, "it is not one of Kafka's"})
 	}
 	return nil
 }
 
-// warnUnsecured adds one warning for all TLS and SASL settings. All listeners are
+// warnTLSAndSASLIgnored adds one warning for all TLS and SASL settings. All listeners are
 // PLAINTEXT, so they have no effect. Kafka does not warn, but the user may believe that
 // they protect the broker.
-func (s *settings) warnUnsecured() {
+func (s *settings) warnTLSAndSASLIgnored() {
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(s.static)) {
-		if d, ok := config.Broker(name); ok && config.Secures(name) && s.static[name] != d.Default {
+		if d, ok := config.LookupBrokerSetting(name); ok && config.IsSecuritySetting(name) && s.static[name] != d.Default {
 			names = append(names, name)
 		}
 	}
 	if len(names) > 0 {
-		s.warnings = append(s.warnings, warning{
+		s.warnings = append(s.warnings, ignoredSettingWarning{
 			strings.Join(names, ", "), "every listener is PLAINTEXT: there is no encryption (TLS) and no authentication (SASL)",
 		})
 	}
 }
 
-// readNode reads this node's id, rack, role in the cluster and data directory.
-func (s *settings) readNode(c Config) error {
+// parseNodeSettings reads this node's id, rack, role in the cluster and data directory.
+func (s *settings) parseNodeSettings(c Config) error {
 	s.nodeID = int32(s.values.Int("node.id"))
 	s.rack = s.values("broker.rack")
 	s.admin = s.values(config.AdminListener)
 
-	if err := s.readQuorum(); err != nil {
+	if err := s.parseQuorumSettings(); err != nil {
 		return err
 	}
 	s.dir = c.Dir
@@ -190,8 +190,8 @@ func (s *settings) readNode(c Config) error {
 	return nil
 }
 
-// readQuorum reads this node's roles and the settings for finding the controllers.
-func (s *settings) readQuorum() (err error) {
+// parseQuorumSettings reads this node's roles and the settings for finding the controllers.
+func (s *settings) parseQuorumSettings() (err error) {
 	if s.roles, err = parseRoles(s.values("process.roles")); err != nil {
 		return err
 	}
@@ -200,11 +200,11 @@ func (s *settings) readQuorum() (err error) {
 }
 
 // isSingleNode reports whether the cluster consists of only this node.
-func (s *settings) isSingleNode() bool { return s.quorum.Alone(s.nodeID) }
+func (s *settings) isSingleNode() bool { return s.quorum.IsSingleNode(s.nodeID) }
 
-// readListeners reads the listeners, and checks that the node has the listeners that its roles
+// parseListenerSettings reads the listeners, and checks that the node has the listeners that its roles
 // require.
-func (s *settings) readListeners() (err error) {
+func (s *settings) parseListenerSettings() (err error) {
 	if s.listeners, s.controllers, err = parseListeners(s.values); err != nil {
 		return err
 	}

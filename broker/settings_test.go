@@ -217,20 +217,20 @@ func TestACLsOfTheDataDirectory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := controller.NewReplica("4L6g3nShT-eMCtK--X86sw", nil)
+	r := controller.NewImageBuilder("4L6g3nShT-eMCtK--X86sw", nil)
 	image := func(offset int64, rec metadata.Record) *controller.Image {
-		value := metadata.Encode(rec, metadata.Level42IV1.VersionOf(rec))
-		if err := r.Replay(coordinator.At{Offset: offset}, coordinator.Record{Value: value}); err != nil {
+		value := metadata.Encode(rec, metadata.Level42IV1.RecordVersion(rec))
+		if err := r.Replay(coordinator.RecordMetadata{Offset: offset}, coordinator.Record{Value: value}); err != nil {
 			t.Fatal(err)
 		}
 		im, _ := r.Image(offset+1, 1, 1)
 		return im
 	}
-	im := image(0, &metadata.FeatureLevel{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.Level42IV1)})
+	im := image(0, &metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.Level42IV1)})
 	if err := s.checkACLs(im); err != nil {
 		t.Errorf("without ACLs: %v", err)
 	}
-	im = image(1, &metadata.AccessControlEntry{ID: [16]byte{1}, Principal: "User:a"})
+	im = image(1, &metadata.AccessControlEntryRecord{ID: [16]byte{1}, Principal: "User:a"})
 	if err := s.checkACLs(im); err == nil {
 		t.Error("a broker that checks no ACLs would serve a directory that has one")
 	}

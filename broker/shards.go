@@ -16,10 +16,10 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// shardPlane is the common part of the group coordinator and the transaction coordinator. It
+// shardedCoordinator is the common part of the group coordinator and the transaction coordinator. It
 // manages an internal topic and runs one shard (a coordinator state machine) for each
 // partition of the topic that this broker leads. Its methods may be called concurrently.
-type shardPlane struct {
+type shardedCoordinator struct {
 	// topic is the request that creates the topic if it does not exist.
 	topic kmsg.CreateTopicsRequestTopic
 	// fewerReplicas allows the topic to have fewer replicas if there are too few brokers.
@@ -42,9 +42,9 @@ type partitionCount struct {
 	seen  int64 // Offset of the image.
 }
 
-// newShardPlane returns a shardPlane that does not lead any partition yet.
-func newShardPlane(topic kmsg.CreateTopicsRequestTopic, control *controlPlane, opts coordinator.Options) *shardPlane {
-	p := &shardPlane{topic: topic, control: control, log: opts.Logger, runtime: coordinator.New(opts)}
+// newShardedCoordinator returns a shardedCoordinator that does not lead any partition yet.
+func newShardedCoordinator(topic kmsg.CreateTopicsRequestTopic, control *controlPlane, opts coordinator.Options) *shardedCoordinator {
+	p := &shardedCoordinator{topic: topic, control: control, log: opts.Logger, runtime: coordinator.New(opts)}
 	p.ctx, p.stop = context.WithCancel(context.Background())
 	return p
 }
@@ -52,7 +52,7 @@ func newShardPlane(topic kmsg.CreateTopicsRequestTopic, control *controlPlane, o
 // countPartitions returns the number of partitions over which keys (group ids or transactional
 // ids) are distributed. As in Kafka, partitions added while the broker is running are ignored,
 // so that each key stays in its partition.
-func (p *shardPlane) countPartitions(im *controller.Image) int32 {
+func (p *shardedCoordinator) countPartitions(im *controller.Image) int32 {
 	t, ok := im.Topic(p.topic.Topic)
 	if !ok {
 		return p.topic.NumPartitions
@@ -66,69 +66,69 @@ func (p *shardPlane) countPartitions(im *controller.Image) int32 {
 	}
 }
 
-// partitionOf returns the partition of a key.
-func (p *shardPlane) partitionOf(key string) int32 {
-	return coordinator.Partition(key, p.countPartitions(p.control.image.Load()))
+// partitionForKey returns the partition of a key.
+func (p *shardedCoordinator) partitionForKey(key string) int32 {
+	return coordinator.PartitionForKey(key, p.countPartitions(p.control.image.Load()))
 }
 
-// Ask sends a request to the coordinator shard that is responsible for key, and waits for the
+// CallShard sends a request to the coordinator shard that is responsible for key, and waits for the
 // reply.
-func (p *shardPlane) Ask(ctx context.Context, key string, in any) (any, error) {
-	return p.runtime.Ask(ctx, p.partitionOf(key), in)
+func (p *shardedCoordinator) CallShard(ctx context.Context, key string, in any) (any, error) {
+	return p.runtime.SubmitAndWait(ctx, p.partitionForKey(key), in)
 }
 
-// AskAll sends a request to every coordinator shard on this broker and returns the replies.
-func (p *shardPlane) AskAll(ctx context.Context, newInput func() any) ([]any, error) {
-	return p.runtime.Broadcast(ctx, newInput)
+// CallAllShards sends a request to every coordinator shard on this broker and returns the replies.
+func (p *shardedCoordinator) CallAllShards(ctx context.Context, newInput func() any) ([]any, error) {
+	return p.runtime.SubmitToAllShards(ctx, newInput)
 }
 
-// Coordinator returns the broker that leads the partition of a key. It creates the topic if
+// FindCoordinator returns the broker that leads the partition of a key. It creates the topic if
 // it does not exist.
-func (p *shardPlane) Coordinator(ctx context.Context, key string) (int32, error) {
+func (p *shardedCoordinator) FindCoordinator(ctx context.Context, key string) (int32, error) {
 	if _, ok := p.control.image.Load().Topic(p.topic.Topic); !ok {
-		if err := p.create(ctx); err != nil {
+		if err := p.createInternalTopic(ctx); err != nil {
 			return -1, err
 		}
 	}
-	at, ok := p.control.image.Load().Partition(p.topic.Topic, p.partitionOf(key))
+	at, ok := p.control.image.Load().Partition(p.topic.Topic, p.partitionForKey(key))
 	if !ok || at.Leader < 0 {
 		return -1, coordinator.ErrUnavailable
 	}
 	return at.Leader, nil
 }
 
-// create creates the topic and waits until its shards are loaded. Kafka does not wait: it
+// createInternalTopic creates the topic and waits until its shards are loaded. Kafka does not wait: it
 // answers COORDINATOR_NOT_AVAILABLE, and clients retry.
-func (p *shardPlane) create(ctx context.Context) error {
+func (p *shardedCoordinator) createInternalTopic(ctx context.Context) error {
 	t := p.topic
 	if p.fewerReplicas {
-		t.ReplicationFactor = min(t.ReplicationFactor, max(p.control.liveBrokers(), 1))
+		t.ReplicationFactor = min(t.ReplicationFactor, max(p.control.countLiveBrokers(), 1))
 	}
 	if err := createTopic(ctx, p.control, t); err != nil {
 		return err
 	}
-	return p.runtime.Ready(ctx)
+	return p.runtime.WaitUntilLoaded(ctx)
 }
 
-// onLeadership starts or stops the coordinator shard of a partition when its leadership
+// onLeadershipChange starts or stops the coordinator shard of a partition when its leadership
 // changes. It reports whether the partition belongs to this coordinator's internal topic.
-func (p *shardPlane) onLeadership(l replica.Leadership) bool {
+func (p *shardedCoordinator) onLeadershipChange(l replica.LeadershipChange) bool {
 	if l.Partition.Topic() != p.topic.Topic {
 		return false
 	}
 	switch n := l.Partition.Number(); {
 	case l.Leads:
-		p.runtime.Elect(n, l.Epoch, l.Partition.ShardLog(l.Epoch))
+		p.runtime.BecomeLeader(n, l.Epoch, l.Partition.AsCoordinatorLog(l.Epoch))
 	case l.Gone:
-		p.runtime.Resign(n, -1) // A recreated topic starts again at epoch 0.
+		p.runtime.ResignLeadership(n, -1) // A recreated topic starts again at epoch 0.
 	default:
-		p.runtime.Resign(n, l.Epoch)
+		p.runtime.ResignLeadership(n, l.Epoch)
 	}
 	return true
 }
 
 // close stops the shards and the goroutines that use them. It writes nothing.
-func (p *shardPlane) close() {
+func (p *shardedCoordinator) close() {
 	p.stop()
 	p.runtime.Close()
 	p.work.Wait()
@@ -155,8 +155,8 @@ func (s *settings) allowsFewerReplicas(setting string) bool {
 	return s.isSingleNode() && s.static[setting] == ""
 }
 
-// liveBrokers counts the brokers that are not fenced.
-func (c *controlPlane) liveBrokers() int16 {
+// countLiveBrokers counts the brokers that are not fenced.
+func (c *controlPlane) countLiveBrokers() int16 {
 	alive := int16(0)
 	for b := range c.image.Load().Brokers() {
 		if !b.Fenced {
@@ -190,15 +190,15 @@ func createTopic(ctx context.Context, control *controlPlane, t kmsg.CreateTopics
 
 // awaitTopic waits until this broker serves a topic, at most appliedWait.
 func (c *controlPlane) awaitTopic(ctx context.Context, topic string) {
-	c.awaitImage(ctx, func(im *controller.Image) bool {
+	c.awaitMetadataImage(ctx, func(im *controller.Image) bool {
 		_, ok := im.Topic(topic)
 		return ok
 	})
 }
 
-// awaitImage waits until this broker has applied a metadata image for which wanted returns
+// awaitMetadataImage waits until this broker has applied a metadata image for which wanted returns
 // true, but no longer than appliedWait.
-func (c *controlPlane) awaitImage(ctx context.Context, wanted func(*controller.Image) bool) {
+func (c *controlPlane) awaitMetadataImage(ctx context.Context, wanted func(*controller.Image) bool) {
 	ctx, cancel := context.WithTimeout(ctx, appliedWait)
 	defer cancel()
 	for {

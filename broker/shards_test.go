@@ -38,7 +38,7 @@ func TestDeletedShardTopics(t *testing.T) {
 	} {
 		t.Run(topic, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := start(t, vfs.NewMem(), txnSettings)
+				w := start(t, vfs.NewMemFS(), txnSettings)
 				cl := w.client()
 				defer cl.Close()
 				produce(t, cl, "lines", 0, 1)
@@ -84,7 +84,7 @@ func TestMorePartitionsOfShardTopics(t *testing.T) {
 	} {
 		t.Run(topic, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				disk := vfs.NewMem()
+				disk := vfs.NewMemFS()
 				w := start(t, disk, txnSettings)
 				cl := w.client()
 				produce(t, cl, "lines", 0, 1)

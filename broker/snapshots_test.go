@@ -18,8 +18,8 @@ import (
 // also when nothing more is written to the metadata log.
 func TestFailedSnapshotIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
-		fault := vfs.NewFault(disk)
+		disk := vfs.NewMemFS()
+		fault := vfs.NewFaultFS(disk)
 		w := startWith(t, memnet.New(), disk, fault, map[string]string{
 			"metadata.log.max.record.bytes.between.snapshots": "1",
 		})
@@ -33,7 +33,7 @@ func TestFailedSnapshotIsTriedAgain(t *testing.T) {
 		if _, err := kadm.NewClient(cl).CreateTopic(t.Context(), 1, 1, nil, "lines"); err != nil {
 			t.Fatal(err)
 		}
-		fault.Inject(vfs.Rule{Op: vfs.OpSync, Path: "*.checkpoint.part", Times: 2, Err: syscall.ENOSPC})
+		fault.Inject(vfs.FaultRule{Op: vfs.OpSync, Path: "*.checkpoint.part", Times: 2, Err: syscall.ENOSPC})
 		before := snapshotsOf(t, disk)
 		wait(2)
 		if n := strings.Count(w.log.String(), "metadata snapshot failed"); n != 1 {
@@ -58,7 +58,7 @@ func TestFailedSnapshotIsTriedAgain(t *testing.T) {
 // TestSnapshotsOfShortLives: a broker that never runs for long writes snapshots all the same.
 func TestSnapshotsOfShortLives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
+		disk := vfs.NewMemFS()
 		before := 0
 		for life := range 5 {
 			w := start(t, disk, map[string]string{"metadata.log.max.record.bytes.between.snapshots": "3000"})

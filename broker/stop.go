@@ -20,13 +20,13 @@ var ErrAbort = errors.New("the broker was aborted")
 // close stops the broker's components in reverse startup order. After any failure the data
 // directory is not marked as cleanly shut down, so that the next startup checks the logs.
 func (r *runningNode) close(failure error) error {
-	r.setWaiting("stopping")
+	r.setStartupWaitReason("stopping")
 	began := time.Now()
 	if r.member != nil && failure == nil {
-		r.member.leave(r.skipsControlledShutdown())
+		r.member.runControlledShutdown(r.skipsControlledShutdown())
 	}
 	if r.mu.server != nil {
-		r.shutdown(r.mu.server)
+		r.shutdownServer(r.mu.server)
 	}
 	if r.loops.stop != nil {
 		r.loops.stop()
@@ -52,7 +52,7 @@ func (r *runningNode) close(failure error) error {
 		err = r.preferFatalError(nil)
 	}
 	if r.controllers != nil { // Quorum leadership has been handed over by now.
-		r.shutdown(r.controllers)
+		r.shutdownServer(r.controllers)
 	}
 	err = errors.Join(err, r.closeStore(failure == nil && err == nil))
 	if err == nil {
@@ -75,8 +75,8 @@ func (r *runningNode) skipsControlledShutdown() bool {
 	return true
 }
 
-// shutdown stops a server. In-flight requests get up to shutdownGrace to finish.
-func (r *runningNode) shutdown(s *server.Server) {
+// shutdownServer stops a server. In-flight requests get up to shutdownGrace to finish.
+func (r *runningNode) shutdownServer(s *server.Server) {
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownGrace)
 	defer cancel()
 	if err := s.Shutdown(ctx); err != nil {
@@ -92,16 +92,16 @@ func (r *runningNode) closeStore(clean bool) error {
 		// The partitions are unchanged since the previous shutdown. If that shutdown was
 		// clean, the controller must still treat the replicas as complete at the next
 		// registration (KIP-966).
-		epoch, _ := r.store.CleanShutdown()
+		epoch, _ := r.store.WasCleanShutdown()
 		if r.member != nil && epoch >= 0 {
-			epoch = max(epoch, r.member.epoch())
+			epoch = max(epoch, r.member.brokerEpoch())
 		}
 		if err := r.store.Close(epoch); clean {
 			return err
 		}
 		return nil // The startup error is more informative.
 	case clean:
-		return r.replicas.Close(r.member.epoch())
+		return r.replicas.Close(r.member.brokerEpoch())
 	}
-	return r.replicas.Abandon()
+	return r.replicas.CloseUncleanly()
 }

@@ -22,14 +22,14 @@ import (
 // said, and the directory is not marked as cleanly stopped.
 func TestFailureWhileStopping(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
-		fault := vfs.NewFault(disk)
+		disk := vfs.NewMemFS()
+		fault := vfs.NewFaultFS(disk)
 		b, err := New(Config{Dir: "/data", FS: fault, Listen: memAddr, ListenFunc: memnet.New().Listen})
 		if err != nil {
 			t.Fatal(err)
 		}
 		r := &runningNode{Broker: b, fatal: make(chan error, 1)}
-		if err := r.open(initialQuorum{}); err != nil {
+		if err := r.openDataDirectory(initialQuorum{}); err != nil {
 			t.Fatal(err)
 		}
 		ctx, stop := context.WithCancel(t.Context())
@@ -38,12 +38,12 @@ func TestFailureWhileStopping(t *testing.T) {
 		<-b.Ready()
 		stop()
 		failure := <-done
-		fault.Inject(vfs.Rule{Op: vfs.OpSync, Path: metadataDir + "/*.log", Times: -1, Err: syscall.EIO})
+		fault.Inject(vfs.FaultRule{Op: vfs.OpSync, Path: metadataDir + "/*.log", Times: -1, Err: syscall.EIO})
 		req := kmsg.NewPtrCreateTopicsRequest()
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "lines", 1, 1
 		req.Topics = append(req.Topics, topic)
-		if _, err := r.control.Ask(t.Context(), controller.Request{Body: req}); err == nil {
+		if _, err := r.control.CallLocalController(t.Context(), controller.Request{Body: req}); err == nil {
 			t.Error("a topic was made on a disk that fails")
 		}
 		if err := r.close(failure); !errors.Is(err, syscall.EIO) {
@@ -59,7 +59,7 @@ func TestFailureWhileStopping(t *testing.T) {
 // for a stop, and gets one.
 func TestStopBeforeTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
+		disk := vfs.NewMemFS()
 		start(t, disk, nil).end()
 		for name, ctx := range map[string]func() context.Context{
 			"canceled": func() context.Context {
@@ -89,21 +89,21 @@ func TestStopBeforeTheStart(t *testing.T) {
 // one, whatever of the logs was open by then, and the next start recovers the rest.
 func TestStopWhileRecovering(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
+		disk := vfs.NewMemFS()
 		w := start(t, disk, nil)
 		cl := w.client()
 		for _, topic := range []string{"a", "b", "c"} {
 			produce(t, cl, topic, 0, 20)
 		}
-		disk = disk.Crash(rand.New(rand.NewPCG(1, 2)), vfs.CrashKeepAll)
+		disk = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashKeepAll)
 		cl.Close()
 		w.end()
 
 		for opened := range 3 {
-			fault := vfs.NewFault(disk)
+			fault := vfs.NewFaultFS(disk)
 			ctx, stop := context.WithCancel(t.Context())
 			logs := map[string]bool{}
-			fault.Hook(func(e vfs.Event) {
+			fault.SetBeforeCallHook(func(e vfs.Call) {
 				if dir := filepath.Dir(e.Path); len(dir) == len("/data/a-0") && strings.HasSuffix(e.Path, ".log") {
 					if logs[dir] = true; len(logs) > opened {
 						stop()

@@ -25,39 +25,39 @@ const (
 	maxRetryAsking = 10 * time.Second
 )
 
-// txnPlane is the transaction coordinator of this process. It has a shard for each
+// txnCoordinator is the transaction coordinator of this process. It has a shard for each
 // partition of __transaction_state that this broker leads, and provides what the shards
 // request: markers (txnmarkers.go) and producer ids.
-type txnPlane struct {
-	*shardPlane
+type txnCoordinator struct {
+	*shardedCoordinator
 
 	// ids allocates a range of unused producer ids.
 	ids     func(ctx context.Context, count int32) (first int64, n int32, err error)
 	markers *markerSender
 }
 
-var _ api.Transactions = (*txnPlane)(nil)
+var _ api.TxnCoordinator = (*txnCoordinator)(nil)
 
-// newTxnPlane returns a transaction coordinator that does not lead any partition yet. It calls
+// newTxnCoordinator returns a transaction coordinator that does not lead any partition yet. It calls
 // write to write transaction markers to partitions on any broker.
-func newTxnPlane(s *settings, control *controlPlane, host Config, ids func(context.Context, int32) (int64, int32, error), write writeMarkers) *txnPlane {
-	t := &txnPlane{ids: ids}
+func newTxnCoordinator(s *settings, control *controlPlane, host Config, ids func(context.Context, int32) (int64, int32, error), write writeTxnMarkersFunc) *txnCoordinator {
+	t := &txnCoordinator{ids: ids}
 	cfg := txn.Config{
-		MaxTimeout:           s.values.Millis("transaction.max.timeout.ms"),
-		AbortInterval:        s.values.Millis("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
-		IDExpiration:         s.values.Millis("transactional.id.expiration.ms"),
-		IDExpirationInterval: s.values.Millis("transaction.remove.expired.transaction.cleanup.interval.ms"),
-		Version:              func() int16 { return control.image.Load().Feature(metadata.FeatureTransaction) },
+		MaxTimeout:           s.values.DurationFromMillis("transaction.max.timeout.ms"),
+		AbortInterval:        s.values.DurationFromMillis("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
+		IDExpiration:         s.values.DurationFromMillis("transactional.id.expiration.ms"),
+		IDExpirationInterval: s.values.DurationFromMillis("transaction.remove.expired.transaction.cleanup.interval.ms"),
+		Version:              func() int16 { return control.image.Load().FeatureLevel(metadata.FeatureTransaction) },
 		Logger:               host.Logger,
 	}
-	t.shardPlane = newShardPlane(newTransactionsTopic(s), control, coordinator.Options{
+	t.shardedCoordinator = newShardedCoordinator(txnStateTopicCreateRequest(s), control, coordinator.Options{
 		Name:     "transaction",
 		NewShard: func(int32) coordinator.Shard { return txn.New(cfg) },
 		Deliver:  t.handleShardMessage,
 		Logger:   host.Logger,
 		// Kafka uses the transaction's timeout here, but clients wait no longer than
 		// request.timeout.ms anyway.
-		CommitTimeout: s.values.Millis("request.timeout.ms"),
+		CommitTimeout: s.values.DurationFromMillis("request.timeout.ms"),
 		Metrics:       coordinator.NewMetrics(host.Metrics, "transaction"),
 	})
 	t.fewerReplicas = s.allowsFewerReplicas("transaction.state.log.replication.factor")
@@ -65,8 +65,8 @@ func newTxnPlane(s *settings, control *controlPlane, host Config, ids func(conte
 	return t
 }
 
-// newTransactionsTopic returns the request that creates __transaction_state.
-func newTransactionsTopic(s *settings) kmsg.CreateTopicsRequestTopic {
+// txnStateTopicCreateRequest returns the request that creates __transaction_state.
+func txnStateTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
 	return internalTopicRequest(transactionsTopic,
 		s.values.Int("transaction.state.log.num.partitions"), s.values.Int("transaction.state.log.replication.factor"),
 		[2]string{"cleanup.policy", "compact"},
@@ -77,20 +77,21 @@ func newTransactionsTopic(s *settings) kmsg.CreateTopicsRequestTopic {
 	)
 }
 
-// onLeadership is like shardPlane.onLeadership. If the shard stops, its unsent markers are dropped.
-func (t *txnPlane) onLeadership(l replica.Leadership) {
-	if t.shardPlane.onLeadership(l) && !l.Leads {
-		t.markers.dropShard(l.Partition.Number(), l.Epoch)
+// onLeadershipChange is like shardedCoordinator.onLeadershipChange. If the shard stops, its unsent
+// markers are dropped.
+func (t *txnCoordinator) onLeadershipChange(l replica.LeadershipChange) {
+	if t.shardedCoordinator.onLeadershipChange(l) && !l.Leads {
+		t.markers.dropMarkersOfShard(l.Partition.Number(), l.Epoch)
 	}
 }
 
 // handleShardMessage handles a message from a coordinator shard. It must not block or send a request to a
 // shard.
-func (t *txnPlane) handleShardMessage(partition, epoch int32, message any) {
+func (t *txnCoordinator) handleShardMessage(partition, epoch int32, message any) {
 	switch m := message.(type) {
-	case txn.Markers:
-		t.markers.add(partition, epoch, m)
-	case txn.WantProducerIDs:
+	case txn.WriteMarkersRequest:
+		t.markers.enqueue(partition, epoch, m)
+	case txn.ProducerIDBlockRequest:
 		t.work.Go(func() {
 			first, n, err := t.ids(t.ctx, m.Count)
 			if err != nil {
@@ -99,7 +100,7 @@ func (t *txnPlane) handleShardMessage(partition, epoch int32, message any) {
 				}
 				first, n = 0, 0
 			}
-			t.sendToShard(partition, txn.ProducerIDs{First: first, Count: n})
+			t.sendToShard(partition, txn.ProducerIDBlock{First: first, Count: n})
 		})
 	}
 }
@@ -107,9 +108,9 @@ func (t *txnPlane) handleShardMessage(partition, epoch int32, message any) {
 // sendToShard sends a request to a coordinator shard and retries while the shard is
 // unavailable. If the shard is reloaded in the meantime, the shard itself asks again for any
 // data it still needs.
-func (t *txnPlane) sendToShard(partition int32, in any) {
+func (t *txnCoordinator) sendToShard(partition int32, in any) {
 	for {
-		_, err := t.runtime.Ask(t.ctx, partition, in)
+		_, err := t.runtime.SubmitAndWait(t.ctx, partition, in)
 		if !errors.Is(err, coordinator.ErrUnavailable) || t.ctx.Err() != nil {
 			return
 		}
@@ -122,7 +123,7 @@ func (t *txnPlane) sendToShard(partition int32, in any) {
 }
 
 // close stops the transaction marker sender and then the coordinator shards.
-func (t *txnPlane) close() {
+func (t *txnCoordinator) close() {
 	t.markers.close()
-	t.shardPlane.close()
+	t.shardedCoordinator.close()
 }

@@ -66,7 +66,7 @@ func wantValues(t *testing.T, got []string, want ...string) {
 
 func TestTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMem(), txnSettings)
+		w := start(t, vfs.NewMemFS(), txnSettings)
 		p := w.client(kgo.TransactionalID("t"))
 		transact(t, p, "lines", true, "a", "b")
 		transact(t, p, "lines", false, "c", "d")
@@ -95,7 +95,7 @@ func TestTransactions(t *testing.T) {
 // longer than its transaction may last.
 func TestTransactionTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMem(), txnSettings)
+		w := start(t, vfs.NewMemFS(), txnSettings)
 		p := w.client(kgo.TransactionalID("t"), kgo.TransactionTimeout(20*time.Second))
 		if err := p.BeginTransaction(); err != nil {
 			t.Fatal(err)
@@ -131,7 +131,7 @@ func TestTransactionsSurvive(t *testing.T) {
 				settings["log.flush.interval.messages"] = tc.flush
 			}
 			synctest.Test(t, func(t *testing.T) {
-				disk := vfs.NewMem()
+				disk := vfs.NewMemFS()
 				w := start(t, disk, settings)
 				var network atomic.Pointer[memnet.Network] // That of the broker of the day.
 				network.Store(w.net)
@@ -147,7 +147,7 @@ func TestTransactionsSurvive(t *testing.T) {
 					t.Fatal(err)
 				}
 				if !tc.clean {
-					disk = disk.Crash(rand.New(rand.NewPCG(1, 2)), tc.crash)
+					disk = disk.SimulateCrash(rand.New(rand.NewPCG(1, 2)), tc.crash)
 				}
 				w.end()
 				w = start(t, disk, settings)
@@ -190,7 +190,7 @@ func listTransactions(t *testing.T, w *world) map[string]string {
 // has written to it does not hold up the rest.
 func TestDeletedTopicInTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMem(), txnSettings)
+		w := start(t, vfs.NewMemFS(), txnSettings)
 		p := w.client(kgo.TransactionalID("t"))
 		if err := p.BeginTransaction(); err != nil {
 			t.Fatal(err)
@@ -219,7 +219,7 @@ func TestDeletedTopicInTransaction(t *testing.T) {
 // TestConsumeTransformProduce: offsets that a transaction commits count with it.
 func TestConsumeTransformProduce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMem(), txnSettings)
+		w := start(t, vfs.NewMemFS(), txnSettings)
 		in := w.client()
 		produce(t, in, "in", 0, 10)
 		in.Close()
@@ -263,7 +263,7 @@ func (w *world) session(t *testing.T, id, group, topic string) *kgo.GroupTransac
 // wait for topics and ids to be made.
 func TestFirstInitProducerID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMem(), nil)
+		w := start(t, vfs.NewMemFS(), nil)
 		began := time.Now()
 		cl := w.client(kgo.TransactionalID("t"))
 		if _, _, err := cl.ProducerID(t.Context()); err != nil {
@@ -291,7 +291,7 @@ func ask[R kmsg.Response](t *testing.T, cl *kgo.Client, req kmsg.Request) R {
 // coordinator knows.
 func TestAbortHangingTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := start(t, vfs.NewMem(), txnSettings)
+		w := start(t, vfs.NewMemFS(), txnSettings)
 		p := w.client(kgo.TransactionalID("t"))
 		if err := p.BeginTransaction(); err != nil {
 			t.Fatal(err)

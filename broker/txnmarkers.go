@@ -11,27 +11,27 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
 )
 
-// writeMarkers writes markers to partitions that a broker leads and waits until they are
+// writeTxnMarkersFunc writes markers to partitions that a broker leads and waits until they are
 // committed. It returns nil if the broker does not answer.
-type writeMarkers func(ctx context.Context, broker int32, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse
+type writeTxnMarkersFunc func(ctx context.Context, broker int32, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse
 
 // markerSender sends the transaction markers of this broker's transaction coordinators. The
 // state machine marker.Sender decides what to send, and markerSender performs the I/O. Its
 // methods may be called concurrently.
 type markerSender struct {
-	txns  *txnPlane
-	write writeMarkers
+	txns  *txnCoordinator
+	write writeTxnMarkersFunc
 
 	mu struct {
 		sync.Mutex
 
 		sender *marker.Sender
-		alarm  *time.Timer // Fires marker.Due; nil before its first use.
+		alarm  *time.Timer // Fires marker.TimerEvent; nil before its first use.
 		closed bool
 	}
 }
 
-func newMarkerSender(t *txnPlane, write writeMarkers) *markerSender {
+func newMarkerSender(t *txnCoordinator, write writeTxnMarkersFunc) *markerSender {
 	m := &markerSender{txns: t, write: write}
 	m.mu.sender = marker.New(marker.Config{
 		Leader: func(topic string, n int32) (int32, bool) {
@@ -46,24 +46,24 @@ func newMarkerSender(t *txnPlane, write writeMarkers) *markerSender {
 	return m
 }
 
-// add queues the transaction markers that a coordinator shard needs to have written.
-func (m *markerSender) add(partition, epoch int32, owes txn.Markers) {
-	m.handleEvent(marker.Owed{Partition: partition, Epoch: epoch, Markers: owes})
+// enqueue queues the transaction markers that a coordinator shard needs to have written.
+func (m *markerSender) enqueue(partition, epoch int32, owes txn.WriteMarkersRequest) {
+	m.handleEvent(marker.SendMarkersEvent{Partition: partition, Epoch: epoch, Markers: owes})
 }
 
-// dropShard drops the markers of a shard that this broker no longer leads.
-func (m *markerSender) dropShard(partition, epoch int32) {
-	m.handleEvent(marker.Resigned{Partition: partition, Epoch: epoch})
+// dropMarkersOfShard drops the markers of a shard that this broker no longer leads.
+func (m *markerSender) dropMarkersOfShard(partition, epoch int32) {
+	m.handleEvent(marker.CoordinatorResignedEvent{Partition: partition, Epoch: epoch})
 }
 
-// imageChanged notifies the sender of a new metadata image, because partitions with pending
+// onMetadataChange notifies the sender of a new metadata image, because partitions with pending
 // markers may have a new leader or may have been deleted.
-func (m *markerSender) imageChanged() {
+func (m *markerSender) onMetadataChange() {
 	m.mu.Lock()
-	waiting := m.mu.sender.Waiting()
+	waiting := m.mu.sender.PendingTxnCount()
 	m.mu.Unlock()
 	if waiting > 0 {
-		m.handleEvent(marker.Moved{})
+		m.handleEvent(marker.LeadersChangedEvent{})
 	}
 }
 
@@ -87,7 +87,7 @@ func (m *markerSender) handleEvent(event any) {
 	case eff.Wake.IsZero():
 		m.mu.alarm.Stop()
 	case m.mu.alarm == nil:
-		m.mu.alarm = time.AfterFunc(time.Until(eff.Wake), func() { m.handleEvent(marker.Due{}) })
+		m.mu.alarm = time.AfterFunc(time.Until(eff.Wake), func() { m.handleEvent(marker.TimerEvent{}) })
 	default:
 		m.mu.alarm.Reset(time.Until(eff.Wake))
 	}
@@ -95,7 +95,7 @@ func (m *markerSender) handleEvent(event any) {
 
 // send sends one WriteTxnMarkers request and passes the response to the state machine.
 func (m *markerSender) send(q marker.Request) {
-	m.handleEvent(marker.Answered{Request: q.ID, Response: m.write(m.txns.ctx, q.Broker, q.Body)})
+	m.handleEvent(marker.ResponseEvent{Request: q.ID, Response: m.write(m.txns.ctx, q.Broker, q.Body)})
 }
 
 // close stops sending markers. The coordinator shards resend pending markers after the next

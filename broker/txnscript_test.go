@@ -42,7 +42,7 @@ func TestTransactionScripts(t *testing.T) {
 		got = s.play(string(want))
 	} else {
 		synctest.Test(t, func(t *testing.T) {
-			w := start(t, vfs.NewMem(), txnSettings)
+			w := start(t, vfs.NewMemFS(), txnSettings)
 			s := newTxnScript(t, func() (net.Conn, error) { return w.net.Dial(t.Context(), "tcp", memAddr) })
 			got = s.play(string(want))
 			w.end()
@@ -240,7 +240,7 @@ func (s *txnScript) again(req kmsg.Request, code func(kmsg.Response) int16) kmsg
 
 // oneBatch is a batch of one record.
 func oneBatch(p producerOf, seq int32, transactional bool) []byte {
-	m := batch.Plain(0, -1)
+	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = p.id, p.epoch, seq, transactional
 	b := batch.NewBuilder(m)
 	b.Append(time.Now().UnixMilli(), []byte("k"), []byte("v"))

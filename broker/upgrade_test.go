@@ -15,7 +15,7 @@ import (
 // TestDirectoryOfEtcdRaft starts on the data directory of a release whose quorum was
 // etcd/raft. It was killed in epoch 2, with a snapshot of epoch 1.
 func TestDirectoryOfEtcdRaft(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	const dir = "testdata/etcd-raft"
 	for _, sub := range []string{".", metadataDir} {
 		if err := disk.MkdirAll(filepath.Join("/data", sub), 0o755); err != nil {

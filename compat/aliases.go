@@ -14,13 +14,13 @@ type (
 	T = scenario.T
 	// Version is one version of an API. It records whether the broker responded in that
 	// version and whether the responses were well-formed.
-	Version = scenario.Version
+	Version = scenario.APIVersionResult
 	// Conn is a connection that sends exactly the requests and bytes that it is given.
 	Conn = scenario.Conn
 	// Exchange is a request with its response.
-	Exchange = scenario.Exchange
+	Exchange = scenario.RequestResponsePair
 	// Pending is a request whose response has not been read.
-	Pending = scenario.Pending
+	Pending = scenario.PendingRequest
 )
 
 // Default time limits for scenarios that do not set their own.
@@ -38,8 +38,8 @@ func Dial(ctx context.Context, addr, clientID string) (*Conn, error) {
 	return scenario.Dial(ctx, addr, clientID)
 }
 
-// Readable formats a request or response as human-readable text.
-func Readable(m any) string { return scenario.Readable(m) }
+// FormatMessage formats a request or response as human-readable text.
+func FormatMessage(m any) string { return scenario.FormatMessage(m) }
 
-// ValidRelease reports whether a text is a release of Kafka, such as 3.9 or 4.0.1.
-func ValidRelease(release string) bool { return scenario.ValidRelease(release) }
+// IsValidKafkaRelease reports whether a text is a release of Kafka, such as 3.9 or 4.0.1.
+func IsValidKafkaRelease(release string) bool { return scenario.IsValidRelease(release) }

@@ -18,7 +18,7 @@ import (
 var pageText string
 
 var page = template.Must(template.New("page").Funcs(template.FuncMap{
-	"percent": percent,
+	"percent": percentRoundedDown,
 	"seconds": func(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) },
 	"join":    func(all []string) string { return strings.Join(all, ", ") },
 	"lines":   indentMessage,
@@ -26,71 +26,71 @@ var page = template.Must(template.New("page").Funcs(template.FuncMap{
 	"title":   versionTooltip,
 }).Parse(pageText))
 
-// percent rounds down, so that a single failure among thousands does not become 100 %.
-func percent(p float64) string {
+// percentRoundedDown rounds down, so that a single failure among thousands does not become 100 %.
+func percentRoundedDown(p float64) string {
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", math.Floor(p*10)/10), ".0") + " %"
 }
 
 // WriteHTML writes the report as one page without external files. If against is not nil, the
 // page shows both reports and marks the differences.
 func (r *Report) WriteHTML(w io.Writer, against *Report) error {
-	return page.Execute(w, newPageView(r, against))
+	return page.Execute(w, newHTMLReportData(r, against))
 }
 
-// pageView is the data passed to the HTML report template.
-type pageView struct {
+// htmlReportData is the data passed to the HTML report template.
+type htmlReportData struct {
 	Title     string
-	Sides     []pageBrokerReport
+	Sides     []htmlBrokerReport
 	Against   bool
 	Different int
-	Areas     []pageArea
-	Scenarios []pageScenario
-	APIs      []pageAPI
+	Areas     []htmlScenarioCategory
+	Scenarios []htmlScenarioRow
+	APIs      []htmlAPIRow
 }
 
-// pageBrokerReport is one broker's report, as shown on the HTML page.
-type pageBrokerReport struct {
+// htmlBrokerReport is one broker's report, as shown on the HTML page.
+type htmlBrokerReport struct {
 	*Report
 
-	All  Count
+	All  OutcomeCounts
 	Took time.Duration
 }
 
-// pageArea is one area (category) of scenarios on the HTML page, with the outcome counts for
+// htmlScenarioCategory is one area (category) of scenarios on the HTML page, with the outcome counts for
 // each broker.
-type pageArea struct {
+type htmlScenarioCategory struct {
 	Name      string
-	Counts    []Count
-	Scenarios []pageScenario
+	Counts    []OutcomeCounts
+	Scenarios []htmlScenarioRow
 }
 
-// pageScenario is a scenario with its results, one for each broker.
-type pageScenario struct {
+// htmlScenarioRow is a scenario with its results, one for each broker.
+type htmlScenarioRow struct {
 	Result
 
 	Is   string // Keywords that the page's filter matches against.
 	Open bool
-	Ends []pageResult
+	Ends []htmlScenarioResult
 }
 
-// pageResult is the result of a scenario on one broker. A failure message of the form "X: got Y,
+// htmlScenarioResult is the result of a scenario on one broker. A failure message of the form "X: got Y,
 // want Z" is split into the fields At, Got and Want.
-type pageResult struct {
+type htmlScenarioResult struct {
 	Result
 
 	Broker        string
 	At, Got, Want string
 }
 
-// pageAPI is an API with its versions on each broker.
-type pageAPI struct {
+// htmlAPIRow is an API with its versions on each broker.
+type htmlAPIRow struct {
 	Key      int16
 	Name     string
-	Versions [][]scenario.Version
+	Versions [][]scenario.APIVersionResult
 }
 
 // versionCSSClass returns the CSS class for an API version in the HTML report.
-func versionCSSClass(v scenario.Version) string {
+func versionCSSClass(v scenario.APIVersionResult) string {
 	switch {
 	case v.Unsound:
 		return "unsound"
@@ -101,7 +101,7 @@ func versionCSSClass(v scenario.Version) string {
 }
 
 // versionTooltip returns the tooltip for an API version in the HTML report.
-func versionTooltip(v scenario.Version) string {
+func versionTooltip(v scenario.APIVersionResult) string {
 	return map[string]string{
 		"sound":   "advertised, answered, and exactly as the version says",
 		"unsound": "advertised and answered, but not as the version says",
@@ -109,26 +109,26 @@ func versionTooltip(v scenario.Version) string {
 	}[versionCSSClass(v)]
 }
 
-func newPageView(r, against *Report) pageView {
-	v := pageView{Title: "moldau-compat: " + r.Broker(), Against: against != nil}
+func newHTMLReportData(r, against *Report) htmlReportData {
+	v := htmlReportData{Title: "moldau-compat: " + r.BrokerName(), Against: against != nil}
 	reports := []*Report{r}
 	if against != nil {
 		reports = append(reports, against)
-		v.Title += " and " + against.Broker()
+		v.Title += " and " + against.BrokerName()
 		v.Different = len(r.Differences(against))
 	}
 	for _, one := range reports {
-		side := pageBrokerReport{Report: one}
-		_, side.All = one.Counts()
+		side := htmlBrokerReport{Report: one}
+		_, side.All = one.CountsByCategory()
 		for _, res := range one.Results {
 			side.Took += res.Took
 		}
 		v.Sides = append(v.Sides, side)
 	}
-	v.Scenarios = pageScenarios(reports)
+	v.Scenarios = buildHTMLScenarioRows(reports)
 	for _, s := range v.Scenarios {
 		if n := len(v.Areas); n == 0 || v.Areas[n-1].Name != s.Area {
-			v.Areas = append(v.Areas, pageArea{Name: s.Area})
+			v.Areas = append(v.Areas, htmlScenarioCategory{Name: s.Area})
 		}
 		area := &v.Areas[len(v.Areas)-1]
 		area.Scenarios = append(area.Scenarios, s)
@@ -138,13 +138,13 @@ func newPageView(r, against *Report) pageView {
 			v.Areas[i].Counts = append(v.Areas[i].Counts, one.countOutcomes(v.Areas[i].Name))
 		}
 	}
-	v.APIs = pageAPIs(reports)
+	v.APIs = buildHTMLAPIRows(reports)
 	return v
 }
 
 // countOutcomes counts the outcomes of the scenarios in one area.
-func (r *Report) countOutcomes(area string) Count {
-	c := Count{Area: area}
+func (r *Report) countOutcomes(area string) OutcomeCounts {
+	c := OutcomeCounts{Area: area}
 	for _, res := range r.Results {
 		if res.Area == area {
 			c.add(res.Outcome)
@@ -153,16 +153,16 @@ func (r *Report) countOutcomes(area string) Count {
 	return c
 }
 
-// pageScenarios returns the scenarios of all reports, sorted by id.
-func pageScenarios(reports []*Report) []pageScenario {
-	var all []pageScenario
+// buildHTMLScenarioRows returns the scenarios of all reports, sorted by id.
+func buildHTMLScenarioRows(reports []*Report) []htmlScenarioRow {
+	var all []htmlScenarioRow
 	for _, r := range reports {
 		for _, res := range r.Results {
-			i, found := slices.BinarySearchFunc(all, res.ID, func(s pageScenario, id string) int { return strings.Compare(s.ID, id) })
+			i, found := slices.BinarySearchFunc(all, res.ID, func(s htmlScenarioRow, id string) int { return strings.Compare(s.ID, id) })
 			if !found {
-				all = slices.Insert(all, i, pageScenario{Result: res})
+				all = slices.Insert(all, i, htmlScenarioRow{Result: res})
 			}
-			all[i].Ends = append(all[i].Ends, newPageResult(r.Broker(), res))
+			all[i].Ends = append(all[i].Ends, newHTMLScenarioResult(r.BrokerName(), res))
 		}
 	}
 	var differ []string
@@ -186,24 +186,24 @@ func pageScenarios(reports []*Report) []pageScenario {
 	return all
 }
 
-// gotWant matches the message of a failed comparison (see scenario.Equal).
+// gotWant matches the message of a failed comparison (see scenario.RequireEqual).
 var gotWant = regexp.MustCompile(`(?s)^(.*?): got (.*), want (.*)$`)
 
-func newPageResult(broker string, res Result) pageResult {
-	end := pageResult{Result: res, Broker: broker}
+func newHTMLScenarioResult(broker string, res Result) htmlScenarioResult {
+	end := htmlScenarioResult{Result: res, Broker: broker}
 	if m := gotWant.FindStringSubmatch(res.Why); m != nil && res.Outcome == Failed {
 		end.At, end.Got, end.Want, end.Why = m[1], m[2], m[3], ""
 	}
 	return end
 }
 
-func pageAPIs(reports []*Report) []pageAPI {
-	var all []pageAPI
+func buildHTMLAPIRows(reports []*Report) []htmlAPIRow {
+	var all []htmlAPIRow
 	for side, r := range reports {
 		for _, api := range r.APIs {
-			i, found := slices.BinarySearchFunc(all, api.Key, func(a pageAPI, key int16) int { return int(a.Key) - int(key) })
+			i, found := slices.BinarySearchFunc(all, api.Key, func(a htmlAPIRow, key int16) int { return int(a.Key) - int(key) })
 			if !found {
-				all = slices.Insert(all, i, pageAPI{Key: api.Key, Name: api.Name, Versions: make([][]scenario.Version, len(reports))})
+				all = slices.Insert(all, i, htmlAPIRow{Key: api.Key, Name: api.Name, Versions: make([][]scenario.APIVersionResult, len(reports))})
 			}
 			all[i].Versions[side] = api.Versions
 		}
@@ -220,28 +220,28 @@ func indentMessage(s string) string {
 	for i := 0; i < len(s); {
 		switch c := s[i]; c {
 		case '"', '<':
-			n := literalLength(s[i:])
+			n := leadingLiteralLength(s[i:])
 			b.WriteString(s[i : i+n])
 			i += n
 			continue
 		case '{', '[':
-			if n := structureLength(s[i:]); n <= short {
+			if n := leadingStructOrListLength(s[i:]); n <= short {
 				b.WriteString(s[i : i+n])
 				i += n
 				continue
 			}
 			depth++
 			b.WriteByte(c)
-			newLine(&b, depth)
+			writeIndentedNewline(&b, depth)
 		case '}', ']':
 			depth = max(depth-1, 0)
-			newLine(&b, depth)
+			writeIndentedNewline(&b, depth)
 			b.WriteByte(c)
 		case ' ':
 			if depth == 0 {
 				b.WriteByte(c)
 			} else {
-				newLine(&b, depth)
+				writeIndentedNewline(&b, depth)
 			}
 		default:
 			b.WriteByte(c)
@@ -251,12 +251,12 @@ func indentMessage(s string) string {
 	return b.String()
 }
 
-func newLine(b *strings.Builder, depth int) {
+func writeIndentedNewline(b *strings.Builder, depth int) {
 	b.WriteString("\n" + strings.Repeat("  ", depth))
 }
 
-// literalLength returns the length of the string or byte literal at the start of s.
-func literalLength(s string) int {
+// leadingLiteralLength returns the length of the string or byte literal at the start of s.
+func leadingLiteralLength(s string) int {
 	end := byte('>')
 	if s[0] == '"' {
 		end = '"'
@@ -272,13 +272,13 @@ func literalLength(s string) int {
 	return len(s)
 }
 
-// structureLength returns the length of the structure or list at the start of s.
-func structureLength(s string) int {
+// leadingStructOrListLength returns the length of the structure or list at the start of s.
+func leadingStructOrListLength(s string) int {
 	depth := 0
 	for i := 0; i < len(s); {
 		switch s[i] {
 		case '"', '<':
-			i += literalLength(s[i:])
+			i += leadingLiteralLength(s[i:])
 			continue
 		case '{', '[':
 			depth++

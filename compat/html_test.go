@@ -23,7 +23,7 @@ func TestLines(t *testing.T) {
 
 func TestPercent(t *testing.T) {
 	for p, want := range map[float64]string{100: "100 %", 99.99: "99.9 %", 50: "50 %", 0: "0 %", 33.34: "33.3 %"} {
-		if got := percent(p); got != want {
+		if got := percentRoundedDown(p); got != want {
 			t.Errorf("%v is told as %s, want %s", p, got, want)
 		}
 	}

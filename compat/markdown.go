@@ -15,10 +15,10 @@ func WriteMarkdown(w io.Writer, reports ...*Report) error {
 	var b strings.Builder
 	b.WriteString("| area |")
 	for _, r := range reports {
-		fmt.Fprintf(&b, " %s |", r.Broker())
+		fmt.Fprintf(&b, " %s |", r.BrokerName())
 	}
 	b.WriteString("\n|---|" + strings.Repeat("--:|", len(reports)) + "\n")
-	for _, area := range scenarioAreas(reports) {
+	for _, area := range scenarioCategories(reports) {
 		fmt.Fprintf(&b, "| %s |", area)
 		for _, r := range reports {
 			fmt.Fprintf(&b, " %s |", r.formatPassRate(area))
@@ -30,7 +30,7 @@ func WriteMarkdown(w io.Writer, reports ...*Report) error {
 		outcome Outcome
 		head    string
 	}{
-		{Failed, "These scenarios fail on " + first.Broker() + ":"},
+		{Failed, "These scenarios fail on " + first.BrokerName() + ":"},
 		{Deviates, "These end differently from Kafka on purpose. They count as passed:"},
 		{NotApplicable, "These do not apply, because the broker does not offer what they need:"},
 	} {
@@ -41,8 +41,8 @@ func WriteMarkdown(w io.Writer, reports ...*Report) error {
 	return err
 }
 
-// scenarioAreas returns the areas of all reports in order, and "all" at the end.
-func scenarioAreas(reports []*Report) []string {
+// scenarioCategories returns the areas of all reports in order, and "all" at the end.
+func scenarioCategories(reports []*Report) []string {
 	var areas []string
 	for _, r := range reports {
 		for _, res := range r.Results {
@@ -56,7 +56,7 @@ func scenarioAreas(reports []*Report) []string {
 // formatPassRate formats the percentage and the number of an area's applicable scenarios that did not
 // fail.
 func (r *Report) formatPassRate(area string) string {
-	areas, all := r.Counts()
+	areas, all := r.CountsByCategory()
 	for _, c := range append(areas, all) {
 		if n := c.Passed + c.Deviates + c.Failed; c.Area == area && n > 0 {
 			return fmt.Sprintf("%d %% (%d of %d)", 100*(n-c.Failed)/n, n-c.Failed, n)
@@ -100,5 +100,5 @@ func (r *Report) formatUnansweredVersions() string {
 	if b.Len() == 0 {
 		return ""
 	}
-	return "\nVersions that " + r.Broker() + " advertises and no scenario got a well-formed answer in:\n\n" + b.String()
+	return "\nVersions that " + r.BrokerName() + " advertises and no scenario got a well-formed answer in:\n\n" + b.String()
 }

@@ -13,8 +13,8 @@ func TestWriteMarkdown(t *testing.T) {
 	here := &Report{
 		Name: "ours",
 		APIs: []API{
-			{Name: "Fetch", Versions: []scenario.Version{{Version: 4, Answered: true}}},
-			{Name: "Produce", Versions: []scenario.Version{{Version: 0}, {Version: 1}, {Version: 2, Answered: true}, {Version: 3, Answered: true, Unsound: true}}},
+			{Name: "Fetch", Versions: []scenario.APIVersionResult{{Version: 4, Answered: true}}},
+			{Name: "Produce", Versions: []scenario.APIVersionResult{{Version: 0}, {Version: 1}, {Version: 2, Answered: true}, {Version: 3, Answered: true, Unsound: true}}},
 		},
 		Results: []Result{
 			{ID: "b.x", Area: "b", Outcome: Passed},

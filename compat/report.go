@@ -24,8 +24,8 @@ type Report struct {
 	Results   []Result `json:"results"`
 }
 
-// Broker returns the broker's name, or its address if it has no name.
-func (r *Report) Broker() string { return cmp.Or(r.Name, r.Bootstrap) }
+// BrokerName returns the broker's name, or its address if it has no name.
+func (r *Report) BrokerName() string { return cmp.Or(r.Name, r.Bootstrap) }
 
 // API is an API that a broker advertises.
 type API struct {
@@ -35,19 +35,19 @@ type API struct {
 	Max  int16  `json:"max"`
 	// Versions has one entry for each version from Min to Max, which records whether the
 	// broker's responses in that version were well-formed.
-	Versions []scenario.Version `json:"versions"`
+	Versions []scenario.APIVersionResult `json:"versions"`
 }
 
-func advertisedAPIs(t *scenario.Target) []API {
+func advertisedAPIs(t *scenario.TargetBroker) []API {
 	var all []API
-	for _, k := range t.Advertised() {
-		all = append(all, API{k.ApiKey, kmsg.NameForKey(k.ApiKey), k.MinVersion, k.MaxVersion, t.Seen(k)})
+	for _, k := range t.AdvertisedAPIs() {
+		all = append(all, API{k.ApiKey, kmsg.NameForKey(k.ApiKey), k.MinVersion, k.MaxVersion, t.APIVersionResults(k)})
 	}
 	return all
 }
 
-// Count holds the number of scenarios with each outcome in one area, such as "produce".
-type Count struct {
+// OutcomeCounts holds the number of scenarios with each outcome in one area, such as "produce".
+type OutcomeCounts struct {
 	Area          string `json:"area"`
 	Passed        int    `json:"passed"`
 	Deviates      int    `json:"deviates"`
@@ -55,15 +55,15 @@ type Count struct {
 	NotApplicable int    `json:"not_applicable"`
 }
 
-// Percent is the share of the applicable scenarios that did not fail, or 100 if none apply.
-func (c Count) Percent() float64 {
+// PassPercent is the share of the applicable scenarios that did not fail, or 100 if none apply.
+func (c OutcomeCounts) PassPercent() float64 {
 	if n := c.Passed + c.Deviates + c.Failed; n > 0 {
 		return 100 * float64(n-c.Failed) / float64(n)
 	}
 	return 100
 }
 
-func (c *Count) add(o Outcome) {
+func (c *OutcomeCounts) add(o Outcome) {
 	switch o {
 	case Passed:
 		c.Passed++
@@ -76,13 +76,13 @@ func (c *Count) add(o Outcome) {
 	}
 }
 
-// Counts returns the counts of each area, sorted by area, and their sum.
-func (r *Report) Counts() (areas []Count, all Count) {
+// CountsByCategory returns the counts of each area, sorted by area, and their sum.
+func (r *Report) CountsByCategory() (areas []OutcomeCounts, all OutcomeCounts) {
 	all.Area = "all"
 	for _, res := range r.Results {
-		i, ok := slices.BinarySearchFunc(areas, res.Area, func(c Count, a string) int { return strings.Compare(c.Area, a) })
+		i, ok := slices.BinarySearchFunc(areas, res.Area, func(c OutcomeCounts, a string) int { return strings.Compare(c.Area, a) })
 		if !ok {
-			areas = slices.Insert(areas, i, Count{Area: res.Area})
+			areas = slices.Insert(areas, i, OutcomeCounts{Area: res.Area})
 		}
 		areas[i].add(res.Outcome)
 		all.add(res.Outcome)
@@ -90,22 +90,22 @@ func (r *Report) Counts() (areas []Count, all Count) {
 	return areas, all
 }
 
-// Failed reports whether a scenario failed.
-func (r *Report) Failed() bool {
+// HasFailures reports whether a scenario failed.
+func (r *Report) HasFailures() bool {
 	return slices.ContainsFunc(r.Results, func(res Result) bool { return res.Outcome == Failed })
 }
 
-// formatSince formats the note "(since Kafka X)", where X is the first release with the
+// formatSinceKafkaRelease formats the note "(since Kafka X)", where X is the first release with the
 // behavior that a scenario expects.
-func formatSince(release string) string {
+func formatSinceKafkaRelease(release string) string {
 	if release == "" {
 		return ""
 	}
 	return " (since Kafka " + release + ")"
 }
 
-// failedCleanups formats the cleanups that failed.
-func (r Result) failedCleanups() []string {
+// formatFailedCleanups formats the cleanups that failed.
+func (r Result) formatFailedCleanups() []string {
 	var lines []string
 	for _, l := range r.Left {
 		lines = append(lines, "not undone: "+l)
@@ -121,8 +121,8 @@ func (r *Report) WriteTable(w io.Writer) error {
 		if res.Outcome == Passed && len(res.Left) == 0 {
 			continue
 		}
-		fmt.Fprintf(&b, "%s  %s\n    %s%s\n", res.Outcome, res.ID, res.Says, formatSince(res.Since))
-		for _, line := range slices.Concat(strings.Split(res.Why, "\n"), res.failedCleanups()) {
+		fmt.Fprintf(&b, "%s  %s\n    %s%s\n", res.Outcome, res.ID, res.Says, formatSinceKafkaRelease(res.Since))
+		for _, line := range slices.Concat(strings.Split(res.Why, "\n"), res.formatFailedCleanups()) {
 			if line != "" {
 				fmt.Fprintf(&b, "    %s\n", line)
 			}
@@ -131,12 +131,12 @@ func (r *Report) WriteTable(w io.Writer) error {
 			fmt.Fprintf(&b, "    > %s\n    < %s\n", x.Request, x.Response)
 		}
 	}
-	areas, all := r.Counts()
-	fmt.Fprintf(&b, "\n%s\n", r.Broker())
+	areas, all := r.CountsByCategory()
+	fmt.Fprintf(&b, "\n%s\n", r.BrokerName())
 	tab := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprint(tab, "area\tpassed\tdeviates\tfailed\tn/a\t%\t\n")
 	for _, c := range append(areas, all) {
-		fmt.Fprintf(tab, "%s\t%d\t%d\t%d\t%d\t%.1f\t\n", c.Area, c.Passed, c.Deviates, c.Failed, c.NotApplicable, c.Percent())
+		fmt.Fprintf(tab, "%s\t%d\t%d\t%d\t%d\t%.1f\t\n", c.Area, c.Passed, c.Deviates, c.Failed, c.NotApplicable, c.PassPercent())
 	}
 	if err := tab.Flush(); err != nil {
 		return err
@@ -162,23 +162,23 @@ type junitSuite struct {
 }
 
 type junitCase struct {
-	Class   string     `xml:"classname,attr"`
-	Name    string     `xml:"name,attr"`
-	Seconds string     `xml:"time,attr"`
-	Failure *junitText `xml:"failure"`
-	Skipped *junitText `xml:"skipped"`
-	Out     string     `xml:"system-out,omitempty"`
+	Class   string        `xml:"classname,attr"`
+	Name    string        `xml:"name,attr"`
+	Seconds string        `xml:"time,attr"`
+	Failure *junitMessage `xml:"failure"`
+	Skipped *junitMessage `xml:"skipped"`
+	Out     string        `xml:"system-out,omitempty"`
 }
 
-type junitText struct {
+type junitMessage struct {
 	Message string `xml:"message,attr"`
 	Body    string `xml:",chardata"`
 }
 
 // WriteJUnit writes the report in JUnit's XML format for continuous integration.
 func (r *Report) WriteJUnit(w io.Writer) error {
-	_, all := r.Counts()
-	s := junitSuite{Name: "moldau-compat " + r.Broker(), Tests: len(r.Results), Failures: all.Failed, Skipped: all.NotApplicable}
+	_, all := r.CountsByCategory()
+	s := junitSuite{Name: "moldau-compat " + r.BrokerName(), Tests: len(r.Results), Failures: all.Failed, Skipped: all.NotApplicable}
 	for _, res := range r.Results {
 		c := junitCase{Class: res.Area, Name: res.ID, Seconds: fmt.Sprintf("%.3f", res.Took.Seconds())}
 		var body strings.Builder
@@ -187,14 +187,14 @@ func (r *Report) WriteJUnit(w io.Writer) error {
 		}
 		switch res.Outcome {
 		case Failed:
-			c.Failure = &junitText{res.Why, body.String()}
+			c.Failure = &junitMessage{res.Why, body.String()}
 		case NotApplicable:
-			c.Skipped = &junitText{Message: res.Why}
+			c.Skipped = &junitMessage{Message: res.Why}
 		case Deviates:
 			c.Out = "deviates: " + res.Why
 		case Passed:
 		}
-		if left := strings.Join(res.failedCleanups(), "\n"); left != "" {
+		if left := strings.Join(res.formatFailedCleanups(), "\n"); left != "" {
 			c.Out = strings.TrimPrefix(c.Out+"\n"+left, "\n")
 		}
 		s.Cases = append(s.Cases, c)
@@ -211,8 +211,8 @@ func (r *Report) WriteJUnit(w io.Writer) error {
 	return err
 }
 
-// Difference is a scenario with different results on two brokers.
-type Difference struct {
+// ResultDifference is a scenario with different results on two brokers.
+type ResultDifference struct {
 	ID       string  `json:"id"`
 	Here     Outcome `json:"here"`
 	There    Outcome `json:"there"`
@@ -229,15 +229,15 @@ func sameFailureMessage(a, b string) bool {
 }
 
 // Differences returns the scenarios whose results in r and other differ.
-func (r *Report) Differences(other *Report) []Difference {
+func (r *Report) Differences(other *Report) []ResultDifference {
 	there := make(map[string]Result)
 	for _, res := range other.Results {
 		there[res.ID] = res
 	}
-	var all []Difference
+	var all []ResultDifference
 	for _, res := range r.Results {
 		if o, ok := there[res.ID]; ok && (o.Outcome != res.Outcome || o.Outcome == Failed && !sameFailureMessage(o.Why, res.Why)) {
-			all = append(all, Difference{res.ID, res.Outcome, o.Outcome, res.Why, o.Why})
+			all = append(all, ResultDifference{res.ID, res.Outcome, o.Outcome, res.Why, o.Why})
 		}
 	}
 	return all

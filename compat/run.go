@@ -57,20 +57,20 @@ const (
 
 // Result is the result of one scenario.
 type Result struct {
-	ID      string        `json:"id"`
-	Area    string        `json:"area"`
-	Says    string        `json:"says"`
-	Refs    []string      `json:"refs,omitempty"`
-	Since   string        `json:"since,omitempty"` // The first Kafka release that behaves like this.
-	Outcome Outcome       `json:"outcome"`
-	Why     string        `json:"why,omitempty"`
-	Left    []string      `json:"left,omitempty"` // Cleanups that failed, each with its error.
-	Wire    []Wire        `json:"wire,omitempty"` // The last exchange of each connection.
-	Took    time.Duration `json:"took_ns"`
+	ID      string                `json:"id"`
+	Area    string                `json:"area"`
+	Says    string                `json:"says"`
+	Refs    []string              `json:"refs,omitempty"`
+	Since   string                `json:"since,omitempty"` // The first Kafka release that behaves like this.
+	Outcome Outcome               `json:"outcome"`
+	Why     string                `json:"why,omitempty"`
+	Left    []string              `json:"left,omitempty"` // Cleanups that failed, each with its error.
+	Wire    []RequestResponseText `json:"wire,omitempty"` // The last exchange of each connection.
+	Took    time.Duration         `json:"took_ns"`
 }
 
-// Wire is a request and its response as text.
-type Wire struct {
+// RequestResponseText is a request and its response as text.
+type RequestResponseText struct {
 	Request  string `json:"request"`
 	Response string `json:"response"`
 }
@@ -79,15 +79,15 @@ type Wire struct {
 // cluster's coordinators cannot be moved to this broker before the run and moved back
 // afterwards.
 func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Report, err error) {
-	target, err := scenario.NewTarget(ctx, r.Bootstrap, r.Dial)
+	target, err := scenario.NewTargetBroker(ctx, r.Bootstrap, r.Dial)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", r.Bootstrap, err)
 	}
 	if r.Restart != nil {
-		target.RestartBy(r.Restart)
+		target.SetRestartFunc(r.Restart)
 	}
-	target.StopBy(r.Stop)
-	undo, err := target.Prepare(ctx)
+	target.SetStopFunc(r.Stop)
+	undo, err := target.TakeOverCoordinators(ctx)
 	defer func() {
 		if failed := undo(context.WithoutCancel(ctx)); failed != nil {
 			err = errors.Join(err, fmt.Errorf("%s: move the coordinators back: %w", r.Bootstrap, failed))
@@ -111,7 +111,7 @@ func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Repo
 	// Start the slow scenarios first, so that the fast ones can run while the slow ones are
 	// waiting.
 	slices.SortStableFunc(together, func(a, b scenario.Scenario) int { return cmp.Compare(slowFirstSortKey(a), slowFirstSortKey(b)) })
-	results := &results{failFast: r.FailFast, all: len(together) + len(alone) + len(restarting), progress: r.Progress}
+	results := &resultCollector{failFast: r.FailFast, all: len(together) + len(alone) + len(restarting), progress: r.Progress}
 	r.runScenarios(ctx, target, together, cmp.Or(r.Parallel, 8), results)
 	r.runScenarios(ctx, target, alone, 1, results)
 	r.runScenarios(ctx, target, restarting, len(restarting), results) // Restart scenarios wait for each other, so all must run concurrently.
@@ -126,8 +126,8 @@ func slowFirstSortKey(s scenario.Scenario) int {
 	return 1
 }
 
-// results collects the results of concurrent scenarios.
-type results struct {
+// resultCollector collects the results of concurrent scenarios.
+type resultCollector struct {
 	all      int
 	failFast bool
 	progress func(done, all int, r Result)
@@ -136,7 +136,7 @@ type results struct {
 	failed   bool
 }
 
-func (rs *results) add(r Result) {
+func (rs *resultCollector) add(r Result) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.list = append(rs.list, r)
@@ -147,13 +147,13 @@ func (rs *results) add(r Result) {
 }
 
 // shouldStop reports whether FailFast ends the run.
-func (rs *results) shouldStop() bool {
+func (rs *resultCollector) shouldStop() bool {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	return rs.failFast && rs.failed
 }
 
-func (r Runner) runScenarios(ctx context.Context, target *scenario.Target, scenarios []scenario.Scenario, workers int, results *results) {
+func (r Runner) runScenarios(ctx context.Context, target *scenario.TargetBroker, scenarios []scenario.Scenario, workers int, results *resultCollector) {
 	queue := make(chan scenario.Scenario)
 	var wg sync.WaitGroup
 	for range workers {
@@ -176,14 +176,14 @@ func (r Runner) runScenarios(ctx context.Context, target *scenario.Target, scena
 }
 
 // runScenario runs one scenario and returns its result.
-func (r Runner) runScenario(ctx context.Context, target *scenario.Target, s scenario.Scenario) Result {
+func (r Runner) runScenario(ctx context.Context, target *scenario.TargetBroker, s scenario.Scenario) Result {
 	res := Result{ID: s.ID, Area: s.Area(), Says: s.Says, Refs: s.Refs, Since: s.Since, Outcome: Passed}
-	if s.Newer(r.Release) {
+	if s.NeedsNewerRelease(r.Release) {
 		res.Outcome, res.Why = NotApplicable, "Kafka does so since "+s.Since
 		return res
 	}
-	end := scenario.Play(ctx, target, s)
-	res.Why, res.Wire, res.Left, res.Took = end.Why, formatExchanges(end.Exchanges), end.Left, end.Took
+	end := scenario.Execute(ctx, target, s)
+	res.Why, res.Wire, res.Left, res.Took = end.Why, formatRequestsAndResponses(end.Exchanges), end.Left, end.Took
 	switch {
 	case end.Failed, end.Deviates && r.Strict:
 		res.Outcome = Failed
@@ -195,10 +195,10 @@ func (r Runner) runScenario(ctx context.Context, target *scenario.Target, s scen
 	return res
 }
 
-func formatExchanges(exchanges []scenario.Exchange) (all []Wire) {
+func formatRequestsAndResponses(exchanges []scenario.RequestResponsePair) (all []RequestResponseText) {
 	for _, e := range exchanges {
-		request, response := e.Readable()
-		all = append(all, Wire{request, response})
+		request, response := e.FormatMessages()
+		all = append(all, RequestResponseText{request, response})
 	}
 	return all
 }

@@ -15,23 +15,23 @@ import (
 // log forever. If the shard ran for longer, the last reload evidently helped.
 const reloadPause = time.Hour
 
-// phase is the state of an actor.
-type phase int8
+// actorState is the state of an actor.
+type actorState int8
 
 const (
-	loading phase = iota // The log is being read.
-	active               // The shard handles inputs.
-	offline              // The shard failed twice and waits for the next election.
-	stopped              // The leadership has ended, or the runtime was closed.
+	loading actorState = iota // The log is being read.
+	active                    // The shard handles inputs.
+	offline                   // The shard failed twice and waits for the next election.
+	stopped                   // The leadership has ended, or the runtime was closed.
 )
 
-// actor runs one shard (the state machine of a coordinator partition) for one term of
+// shardActor runs one shard (the state machine of a coordinator partition) for one term of
 // leadership.
 //
 // The goroutine that sets mu.running is called the owner. It has exclusive access to the shard
 // and to all fields declared after mu, until it runs out of work and clears mu.running. Any
 // goroutine that holds the lock may use the fields inside mu.
-type actor struct {
+type shardActor struct {
 	rt        *Runtime
 	partition int32
 	epoch     int32
@@ -43,12 +43,12 @@ type actor struct {
 
 	mu struct {
 		sync.Mutex
-		phase    phase
+		phase    actorState
 		err      error // Returned by post while the phase is not active.
 		running  bool
-		queue    []job
-		waiters  map[Ticket]chan<- answer
-		last     Ticket
+		queue    []queuedInput
+		waiters  map[RequestID]chan<- replyOrError
+		last     RequestID
 		commit   bool          // The result of log.Committed or log.Err has changed.
 		due      bool          // A timer is due.
 		settled  chan struct{} // Closed when the phase is no longer loading.
@@ -57,30 +57,30 @@ type actor struct {
 
 	rand      *rand.Rand
 	shard     Shard
-	timers    timers
+	timers    timerQueue
 	alarm     *time.Timer
-	alarmAt   time.Time     // When alarm fires; zero if it is not set.
-	parked    []parkedReply // Ordered by offset.
+	alarmAt   time.Time             // When alarm fires; zero if it is not set.
+	parked    []replyAwaitingCommit // Ordered by offset.
 	published int64
 }
 
-// job is an input in the queue.
-type job struct {
-	ticket Ticket
+// queuedInput is an input in the queue.
+type queuedInput struct {
+	ticket RequestID
 	in     any
 }
 
-// parkedReply is a reply that is held back until the log is committed up to the offset end. If
+// replyAwaitingCommit is a reply that is held back until the log is committed up to the offset end. If
 // send is not nil, it is an outgoing message instead of a reply.
-type parkedReply struct {
+type replyAwaitingCommit struct {
 	end   int64
 	since time.Time
 	reply Reply // reply.To is set to 0 after the caller got a timeout error.
 	send  any
 }
 
-func newActor(rt *Runtime, partition, epoch int32, log Log) *actor {
-	a := &actor{
+func newShardActor(rt *Runtime, partition, epoch int32, log Log) *shardActor {
+	a := &shardActor{
 		rt:        rt,
 		partition: partition,
 		epoch:     epoch,
@@ -93,24 +93,24 @@ func newActor(rt *Runtime, partition, epoch int32, log Log) *actor {
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	a.mu.phase, a.mu.err = loading, ErrLoading
 	a.mu.running = true // The goroutine that calls begin owns the shard first.
-	a.mu.waiters = make(map[Ticket]chan<- answer)
+	a.mu.waiters = make(map[RequestID]chan<- replyOrError)
 	a.mu.settled = make(chan struct{})
 	return a
 }
 
-// begin loads the shard. It first waits for the actor of the previous leader epoch to stop,
-// because that actor may still be appending to the log.
-func (a *actor) begin(old *actor) {
+// loadAfterPreviousActorStops loads the shard. It first waits for the actor of the previous leader
+// epoch to stop, because that actor may still be appending to the log.
+func (a *shardActor) loadAfterPreviousActorStops(old *shardActor) {
 	if old != nil {
 		<-old.done
 	}
 	a.log.OnCommit(a.onCommit)
-	a.load()
+	a.loadShard()
 }
 
-// post adds an input to the queue and returns the channel for its answer. If the shard is
+// submitInput adds an input to the queue and returns the channel for its answer. If the shard is
 // idle, post handles the input before it returns.
-func (a *actor) post(in any) (<-chan answer, error) {
+func (a *shardActor) submitInput(in any) (<-chan replyOrError, error) {
 	a.mu.Lock()
 	if a.mu.phase != active {
 		defer a.mu.Unlock()
@@ -121,10 +121,10 @@ func (a *actor) post(in any) (<-chan answer, error) {
 		a.rt.opts.Metrics.Rejected.Inc()
 		return nil, fmt.Errorf("%w: %d inputs wait for partition %d", ErrUnavailable, a.rt.opts.QueueLimit, a.partition)
 	}
-	answers := make(chan answer, 1)
+	answers := make(chan replyOrError, 1)
 	a.mu.last++
 	a.mu.waiters[a.mu.last] = answers
-	a.mu.queue = append(a.mu.queue, job{a.mu.last, in})
+	a.mu.queue = append(a.mu.queue, queuedInput{a.mu.last, in})
 	wake := a.tryMarkRunningLocked()
 	a.mu.Unlock()
 	if wake {
@@ -135,7 +135,7 @@ func (a *actor) post(in any) (<-chan answer, error) {
 
 // onCommit is called when the result of log.Committed or log.Err has changed. It runs the
 // shard on a new goroutine, because the caller may hold the log's lock.
-func (a *actor) onCommit() {
+func (a *shardActor) onCommit() {
 	a.mu.Lock()
 	a.mu.commit = true
 	wake := a.mu.phase == active && a.tryMarkRunningLocked()
@@ -145,8 +145,8 @@ func (a *actor) onCommit() {
 	}
 }
 
-// onAlarm is called when a timer is due.
-func (a *actor) onAlarm() {
+// onTimerDue is called when a timer is due.
+func (a *shardActor) onTimerDue() {
 	a.mu.Lock()
 	a.mu.due = true
 	wake := a.mu.phase == active && a.tryMarkRunningLocked()
@@ -158,7 +158,7 @@ func (a *actor) onAlarm() {
 
 // tryMarkRunningLocked gives the calling goroutine exclusive ownership of the shard. It returns false if
 // another goroutine is already running the shard.
-func (a *actor) tryMarkRunningLocked() bool {
+func (a *shardActor) tryMarkRunningLocked() bool {
 	if a.mu.running {
 		return false
 	}
@@ -168,7 +168,7 @@ func (a *actor) tryMarkRunningLocked() bool {
 
 // stop stops the actor. Waiting callers get err immediately. If the shard is handling an
 // input, it finishes that input.
-func (a *actor) stop(err error) {
+func (a *shardActor) stop(err error) {
 	a.cancel()
 	a.mu.Lock()
 	was := a.mu.phase
@@ -185,36 +185,36 @@ func (a *actor) stop(err error) {
 	wake := a.tryMarkRunningLocked()
 	a.mu.Unlock()
 	if wake {
-		a.release()
+		a.releaseResources()
 	}
 }
 
-// release frees the resources of a stopped actor and closes a.done. It is the last call of the
+// releaseResources frees the resources of a stopped actor and closes a.done. It is the last call of the
 // goroutine that runs the shard.
-func (a *actor) release() {
+func (a *shardActor) releaseResources() {
 	if a.alarm != nil {
 		a.alarm.Stop()
 	}
 	a.log.OnCommit(nil)
-	a.log, a.shard, a.parked, a.timers = nil, nil, nil, timers{}
+	a.log, a.shard, a.parked, a.timers = nil, nil, nil, timerQueue{}
 	close(a.done)
 }
 
-// fail discards the shard after an error, and sends an error to all waiting callers. The shard
-// is reloaded, unless it already failed within reloadPause. Losing the leadership does not
-// count as a failure and causes no reload. The calling goroutine must own the shard, and gives
-// up ownership.
-func (a *actor) fail(err error) {
+// discardShardAfterError discards the shard after an error, and sends an error to all waiting
+// callers. The shard is reloaded, unless it already failed within reloadPause. Losing the
+// leadership does not count as a failure and causes no reload. The calling goroutine must own the
+// shard, and gives up ownership.
+func (a *shardActor) discardShardAfterError(err error) {
 	if a.alarm != nil {
 		a.alarm.Stop()
 	}
-	a.shard, a.parked, a.timers, a.alarmAt = nil, nil, timers{}, time.Time{}
+	a.shard, a.parked, a.timers, a.alarmAt = nil, nil, timerQueue{}, time.Time{}
 	a.published = -1 // The reloaded shard must be told the committed offset again.
 
 	a.mu.Lock()
 	if a.mu.phase == stopped {
 		a.mu.Unlock()
-		a.release()
+		a.releaseResources()
 		return
 	}
 	defer a.mu.Unlock()
@@ -237,10 +237,10 @@ func (a *actor) fail(err error) {
 	switch {
 	case again:
 		a.mu.phase, a.mu.err = loading, ErrLoading
-		go a.load() // The new goroutine takes over the shard.
+		go a.loadShard() // The new goroutine takes over the shard.
 		return
 	case lost:
-		// The leadership was lost, so Elect or Resign will be called soon. Reloading the shard
+		// The leadership was lost, so BecomeLeader or ResignLeadership will be called soon. Reloading the shard
 		// now would be useless.
 		a.mu.phase, a.mu.err = offline, ErrNotCoordinator
 	default:
@@ -252,15 +252,15 @@ func (a *actor) fail(err error) {
 	a.mu.running = false
 }
 
-func (a *actor) failWaitersLocked(err error) {
+func (a *shardActor) failWaitersLocked(err error) {
 	for t, w := range a.mu.waiters {
 		delete(a.mu.waiters, t)
-		w <- answer{err: err}
+		w <- replyOrError{err: err}
 	}
 }
 
-// loadEnded returns a channel that is closed when the actor is no longer loading.
-func (a *actor) loadEnded() <-chan struct{} {
+// loadDoneChan returns a channel that is closed when the actor is no longer loading.
+func (a *shardActor) loadDoneChan() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.mu.settled

@@ -17,12 +17,12 @@ func BenchmarkAsk(b *testing.B) {
 		Logger:   slog.New(slog.DiscardHandler),
 	})
 	defer rt.Close()
-	rt.Elect(0, 1, coordtest.NewLog())
-	if err := rt.Ready(b.Context()); err != nil {
+	rt.BecomeLeader(0, 1, coordtest.NewLog())
+	if err := rt.WaitUntilLoaded(b.Context()); err != nil {
 		b.Fatal(err)
 	}
 	ask := func(b *testing.B, in any) {
-		if _, err := rt.Ask(b.Context(), 0, in); err != nil {
+		if _, err := rt.SubmitAndWait(b.Context(), 0, in); err != nil {
 			b.Error(err)
 		}
 	}

@@ -13,31 +13,31 @@ import (
 func TestElections(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
-		r.log.Hold()
+		r.log.PauseCommits()
 		waiting := r.begin(t.Context(), put{"a", "1"})
 		synctest.Wait()
 
-		r.rt.Resign(0, 0)
-		r.rt.Elect(0, 1, coordtest.NewLog())
+		r.rt.ResignLeadership(0, 0)
+		r.rt.BecomeLeader(0, 1, coordtest.NewLog())
 		synctest.Wait()
 		if waiting.done {
 			t.Fatalf("old news ended the wait: %+v", *waiting)
 		}
-		r.rt.Resign(0, 2)
+		r.rt.ResignLeadership(0, 2)
 		synctest.Wait()
 		if !errors.Is(waiting.err, coordinator.ErrNotCoordinator) {
 			t.Errorf("resigned, and who waits got %+v", *waiting)
 		}
-		r.rt.Elect(0, 2, r.log)
+		r.rt.BecomeLeader(0, 2, r.log)
 		r.fails(get{"a"}, coordinator.ErrNotCoordinator)
-		r.log.Release()
-		r.rt.Elect(0, 3, r.log)
+		r.log.ResumeCommits()
+		r.rt.BecomeLeader(0, 3, r.log)
 		r.ready()
 		if got := r.ask(get{"a"}); got != "1" {
 			t.Errorf("the log says 1, the shard %v", got)
 		}
-		r.rt.Resign(0, -1)
-		r.rt.Elect(0, 0, coordtest.NewLog())
+		r.rt.ResignLeadership(0, -1)
+		r.rt.BecomeLeader(0, 0, coordtest.NewLog())
 		r.ready()
 		if got := r.ask(get{"a"}); got != "" {
 			t.Errorf("the topic was made again, and a is %v", got)
@@ -50,15 +50,15 @@ func TestElections(t *testing.T) {
 // leadership was elsewhere in between.
 func TestElectionWaitsForTheLastAppend(t *testing.T) {
 	for name, elect := range map[string]func(*rig){
-		"elected again": func(r *rig) { r.rt.Elect(0, 2, r.log) },
+		"elected again": func(r *rig) { r.rt.BecomeLeader(0, 2, r.log) },
 		"elsewhere in between": func(r *rig) {
-			r.rt.Resign(0, 2)
-			r.rt.Resign(0, 3)
-			r.rt.Elect(0, 4, r.log)
+			r.rt.ResignLeadership(0, 2)
+			r.rt.ResignLeadership(0, 3)
+			r.rt.BecomeLeader(0, 4, r.log)
 		},
 		"made again": func(r *rig) {
-			r.rt.Resign(0, -1)
-			r.rt.Elect(0, 0, r.log)
+			r.rt.ResignLeadership(0, -1)
+			r.rt.BecomeLeader(0, 0, r.log)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

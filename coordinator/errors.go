@@ -22,13 +22,13 @@ var (
 	ErrNotCommitted = errors.New("coordinator's log was not committed in time")
 )
 
-// RefusedError is returned by Log.Append if the append failed and nothing was written. Only
+// AppendRejectedError is returned by Log.Append if the append failed and nothing was written. Only
 // the current input fails; the shard keeps running. After any other error it is unknown which
 // records were written.
-type RefusedError struct {
+type AppendRejectedError struct {
 	Err error // The reason; never nil.
 }
 
-func (e *RefusedError) Error() string { return "append refused: " + e.Err.Error() }
+func (e *AppendRejectedError) Error() string { return "append refused: " + e.Err.Error() }
 
-func (e *RefusedError) Unwrap() error { return e.Err }
+func (e *AppendRejectedError) Unwrap() error { return e.Err }

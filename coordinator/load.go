@@ -12,16 +12,16 @@ import (
 // are at most message.max.bytes before compression.
 const maxRecordBytes = 128 << 20
 
-// load replays the log into a new shard and then handles the queued inputs. The calling
+// loadShard replays the log into a new shard and then handles the queued inputs. The calling
 // goroutine must own the shard (mu.running).
-func (a *actor) load() {
+func (a *shardActor) loadShard() {
 	select {
 	case a.rt.loads <- struct{}{}:
 	case <-a.ctx.Done():
 		a.run(1) // run sees that the actor has stopped, and cleans up.
 		return
 	}
-	err := a.recoverPanic(a.replayAll)
+	err := a.runWithPanicRecovery(a.replayLog)
 	<-a.rt.loads
 	if err == nil {
 		a.mu.Lock()
@@ -30,20 +30,20 @@ func (a *actor) load() {
 			close(a.mu.settled)
 		}
 		a.mu.Unlock()
-		err = a.recoverPanic(a.start)
+		err = a.runWithPanicRecovery(a.notifyShardLoaded)
 	}
 	if err != nil {
 		if a.ctx.Err() == nil {
 			a.logger.LogAttrs(a.ctx, slog.LevelError, "shard was not loaded", slog.Any("err", err))
 		}
-		a.fail(err)
+		a.discardShardAfterError(err)
 		return
 	}
 	a.run(-1)
 }
 
-// replayAll creates a new shard from the log.
-func (a *actor) replayAll() error {
+// replayLog creates a new shard from the log.
+func (a *shardActor) replayLog() error {
 	if err := a.log.Err(); err != nil {
 		return err
 	}
@@ -75,28 +75,28 @@ func logLevelForLoadTime(took time.Duration) slog.Level {
 	return slog.LevelDebug
 }
 
-// start calls Shard.Loaded and executes the effects it returns, which may include writing
+// notifyShardLoaded calls Shard.OnLoaded and executes the effects it returns, which may include writing
 // records.
-func (a *actor) start() error {
+func (a *shardActor) notifyShardLoaded() error {
 	a.publishCommittedOffset()
-	return a.step(0, nil, a.shard.Loaded)
+	return a.step(0, nil, a.shard.OnLoaded)
 }
 
-// A Replayer applies the records of a coordinator log. It is either a Shard or a read-only
+// LogReplayer applies the records of a coordinator log. It is either a Shard or a read-only
 // consumer of a shard's log.
-type Replayer interface {
-	Replay(At, Record) error
+type LogReplayer interface {
+	Replay(RecordMetadata, Record) error
 	ReplayMarker(producerID int64, epoch int16, commit bool)
 }
 
-// ReplayBatch passes a batch's records or transaction marker to a Replayer and returns the
+// ReplayBatch passes a batch's records or transaction marker to a LogReplayer and returns the
 // number of records.
-func ReplayBatch(s Replayer, b batch.Batch) (records int, err error) {
-	if b.Control() {
+func ReplayBatch(s LogReplayer, b batch.Batch) (records int, err error) {
+	if b.IsControl() {
 		return 0, replayControlBatch(s, b)
 	}
-	at := At{ProducerID: -1, ProducerEpoch: -1}
-	if b.Transactional() {
+	at := RecordMetadata{ProducerID: -1, ProducerEpoch: -1}
+	if b.IsTransactional() {
 		at.ProducerID, at.ProducerEpoch = b.ProducerID(), b.ProducerEpoch()
 	}
 	it := b.Records(maxRecordBytes)
@@ -106,7 +106,7 @@ func ReplayBatch(s Replayer, b batch.Batch) (records int, err error) {
 		r := it.Record()
 		// Copy the key and the value, because the iterator reuses its buffers and the shard
 		// may keep the record.
-		if err := s.Replay(at, Record{Key: clone(r.Key), Value: clone(r.Value)}); err != nil {
+		if err := s.Replay(at, Record{Key: cloneBytes(r.Key), Value: cloneBytes(r.Value)}); err != nil {
 			return records, fmt.Errorf("offset %d: %w", at.Offset, err)
 		}
 		records++
@@ -117,12 +117,12 @@ func ReplayBatch(s Replayer, b batch.Batch) (records int, err error) {
 	return records, nil
 }
 
-// replayControlBatch passes a transaction marker to the Replayer. It ignores other control records.
-func replayControlBatch(s Replayer, b batch.Batch) error {
+// replayControlBatch passes a transaction marker to the LogReplayer. It ignores other control records.
+func replayControlBatch(s LogReplayer, b batch.Batch) error {
 	it := b.Records(maxRecordBytes)
 	defer it.Close()
 	for it.Next() {
-		switch typ, ok := batch.ControlType(it.Record().Key); {
+		switch typ, ok := batch.ParseControlType(it.Record().Key); {
 		case !ok:
 			return fmt.Errorf("control record at offset %d has no type", it.Offset())
 		case typ == batch.ControlAbort:
@@ -134,8 +134,8 @@ func replayControlBatch(s Replayer, b batch.Batch) error {
 	return it.Err()
 }
 
-// clone copies b. nil stays nil, because it marks a tombstone.
-func clone(b []byte) []byte {
+// cloneBytes copies b. nil stays nil, because it marks a tombstone.
+func cloneBytes(b []byte) []byte {
 	if b == nil {
 		return nil
 	}

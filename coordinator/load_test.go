@@ -43,14 +43,14 @@ func TestLoading(t *testing.T) {
 			r.log.AppendMarker(now, int64(producer), 0, commit)
 		}
 		log := &gatedLog{r.log, make(chan struct{})}
-		r.rt.Elect(0, 1, log)
+		r.rt.BecomeLeader(0, 1, log)
 		r.fails(get{"a"}, coordinator.ErrLoading)
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := r.rt.Ready(short); !errors.Is(err, context.DeadlineExceeded) {
+		if err := r.rt.WaitUntilLoaded(short); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Ready while loading: %v", err)
 		}
-		if _, err := r.rt.Broadcast(t.Context(), func() any { return get{"a"} }); !errors.Is(err, coordinator.ErrLoading) {
+		if _, err := r.rt.SubmitToAllShards(t.Context(), func() any { return get{"a"} }); !errors.Is(err, coordinator.ErrLoading) {
 			t.Errorf("Broadcast while loading: %v", err)
 		}
 		close(log.gate)
@@ -74,7 +74,7 @@ func TestLoadsAreBounded(t *testing.T) {
 		gate := make(chan struct{})
 		var reading atomic.Int32
 		for p := range int32(5) {
-			rt.Elect(p, 1, &countedLog{gatedLog{coordtest.NewLog(), gate}, &reading})
+			rt.BecomeLeader(p, 1, &countedLog{gatedLog{coordtest.NewLog(), gate}, &reading})
 		}
 		for range 3 {
 			synctest.Wait()
@@ -84,7 +84,7 @@ func TestLoadsAreBounded(t *testing.T) {
 			gate <- struct{}{}
 		}
 		close(gate)
-		if err := rt.Ready(t.Context()); err != nil {
+		if err := rt.WaitUntilLoaded(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -104,8 +104,8 @@ func (l *countedLog) Replay(ctx context.Context, f func(batch.Batch) error) erro
 
 func TestLoadThatFailsIsTriedOnce(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
-		r.log.FailReplay(errors.New("checksum"))
-		r.rt.Elect(0, 1, r.log)
+		r.log.InjectReplayError(errors.New("checksum"))
+		r.rt.BecomeLeader(0, 1, r.log)
 		r.ready()
 		r.fails(get{"a"}, coordinator.ErrUnavailable)
 		if len(r.toys) != 2 {

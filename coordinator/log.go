@@ -15,23 +15,23 @@ import (
 type Log interface {
 	// Append writes the records as one batch with the timestamp now, completely or not at
 	// all, and returns the offset of the first record. It does not wait for the commit.
-	// *RefusedError means that nothing was written and the log still works; after any other
+	// *AppendRejectedError means that nothing was written and the log still works; after any other
 	// error the runtime loads the shard again. Append must not keep the records' bytes.
 	Append(now time.Time, recs []Record) (base int64, err error)
 
 	// End returns the offset of the next record.
 	End() int64
 
-	// Committed returns the first offset that is not committed. It never decreases during one
+	// CommittedOffset returns the first offset that is not committed. It never decreases during one
 	// term of leadership.
-	Committed() int64
+	CommittedOffset() int64
 
 	// Err returns the error that stops the log from committing more records, for example a
 	// failed fsync, or nil if the log works. The error is ErrNotCoordinator if another broker
 	// should be the leader now.
 	Err() error
 
-	// OnCommit sets the function to call when the result of Committed or Err has changed;
+	// OnCommit sets the function to call when the result of CommittedOffset or Err has changed;
 	// nil removes it. It is called from any goroutine, also during Append, and must not
 	// block.
 	OnCommit(func())

@@ -30,11 +30,11 @@ func TestMetrics(t *testing.T) {
 		})
 		r.elect()
 		r.ask(put{"a", "1"})
-		r.log.Fail(&coordinator.RefusedError{Err: errors.New("full")})
-		r.rt.Ask(t.Context(), 0, put{"a", "2"})
-		r.rt.Ask(t.Context(), 0, boom{})
+		r.log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("full")})
+		r.rt.SubmitAndWait(t.Context(), 0, put{"a", "2"})
+		r.rt.SubmitAndWait(t.Context(), 0, boom{})
 		r.ready()
-		r.log.Fail(coordinator.ErrNotCoordinator) // That is nobody's failure.
+		r.log.FailNextAppend(coordinator.ErrNotCoordinator) // That is nobody's failure.
 		r.fails(put{"a", "2"}, coordinator.ErrNotCoordinator)
 	})
 	if families, err = reg.Gather(); err != nil {

@@ -17,7 +17,7 @@ func TestPartition(t *testing.T) {
 		"surrogate pair counts as two units": {"\U0001F600", (0xD83D*31 + 0xDE00) % 50},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := Partition(tc.key, 50); got != tc.want {
+			if got := PartitionForKey(tc.key, 50); got != tc.want {
 				t.Errorf("Partition(%q, 50) = %d, want %d", tc.key, got, tc.want)
 			}
 		})

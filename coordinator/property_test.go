@@ -61,9 +61,9 @@ func runHistory(rt *rapid.T) {
 		Logger:   slog.New(slog.DiscardHandler),
 	})
 	defer h.rt.Close()
-	h.rt.Elect(0, 1, h.log)
+	h.rt.BecomeLeader(0, 1, h.log)
 	synctest.Wait()
-	h.log.Hold()
+	h.log.PauseCommits()
 	rt.Repeat(map[string]func(*rapid.T){
 		"put":    h.put,
 		"get":    func(rt *rapid.T) { h.ask(get{key(rt)}) },
@@ -77,7 +77,7 @@ func runHistory(rt *rapid.T) {
 			h.check()
 		},
 	})
-	h.log.Release()
+	h.log.ResumeCommits()
 	time.Sleep(time.Minute)
 	synctest.Wait()
 	h.atRest()
@@ -90,7 +90,7 @@ func (h *history) ask(in any) *asked {
 	a := &asked{in: in}
 	h.all = append(h.all, a)
 	go func() {
-		body, err := h.rt.Ask(context.Background(), 0, in)
+		body, err := h.rt.SubmitAndWait(context.Background(), 0, in)
 		a.result = result{true, body, err}
 	}()
 	synctest.Wait()
@@ -106,7 +106,7 @@ func (h *history) put(rt *rapid.T) {
 func (h *history) refuse(rt *rapid.T) {
 	before := maps.Clone(h.toy.values)
 	why := errors.New("refused")
-	h.log.Fail(&coordinator.RefusedError{Err: why})
+	h.log.FailNextAppend(&coordinator.AppendRejectedError{Err: why})
 	h.puts++
 	a := h.ask(put{key(rt), "refused"})
 	if a.result.done && !errors.Is(a.result.err, why) {
@@ -120,9 +120,9 @@ func (h *history) refuse(rt *rapid.T) {
 func (h *history) breakLog(rt *rapid.T) {
 	time.Sleep(2 * time.Hour) // So that it is not the second failure within one.
 	synctest.Wait()
-	fail := h.log.Fail
+	fail := h.log.FailNextAppend
 	if rapid.Bool().Draw(rt, "wrote") {
-		fail = h.log.FailAfterWrite
+		fail = h.log.FailNextAppendAfterWrite
 	}
 	fail(errors.New("broken"))
 	h.puts++
@@ -139,14 +139,14 @@ func (h *history) breakLog(rt *rapid.T) {
 
 func (h *history) check() {
 	for _, a := range h.all {
-		if a.result.done && a.result.err == nil && a.rests > h.log.Committed() {
+		if a.result.done && a.result.err == nil && a.rests > h.log.CommittedOffset() {
 			if _, asleep := a.in.(sleep); !asleep { // It rests on less: no promise broken.
-				h.t.Fatalf("%#v answered at commit %d, rests on %d", a.in, h.log.Committed(), a.rests)
+				h.t.Fatalf("%#v answered at commit %d, rests on %d", a.in, h.log.CommittedOffset(), a.rests)
 			}
 		}
 	}
 	replayed := newToy()
-	if err := coordtest.Replay(replayed, h.log); err != nil {
+	if err := coordtest.ReplayLogIntoShard(replayed, h.log); err != nil {
 		h.t.Fatal(err)
 	}
 	if !maps.Equal(replayed.values, h.toy.values) {

@@ -57,7 +57,7 @@ type Runtime struct {
 		// epochs holds the newest known leader epoch of each partition, so that outdated
 		// elections are ignored.
 		epochs map[int32]int32
-		actors map[int32]*actor
+		actors map[int32]*shardActor
 	}
 }
 
@@ -78,14 +78,14 @@ func New(opts Options) *Runtime {
 	opts.Logger = opts.Logger.With(slog.String("coordinator", opts.Name))
 	rt := &Runtime{opts: opts, loads: make(chan struct{}, opts.LoadLimit)}
 	rt.mu.epochs = make(map[int32]int32)
-	rt.mu.actors = make(map[int32]*actor)
+	rt.mu.actors = make(map[int32]*shardActor)
 	return rt
 }
 
-// Elect makes this process the leader of a partition, starting at the given leader epoch. It
-// loads the shard from log in the background; Ask returns ErrLoading until loading is done.
+// BecomeLeader makes this process the leader of a partition, starting at the given leader epoch. It
+// loads the shard from log in the background; SubmitAndWait returns ErrLoading until loading is done.
 // The call is ignored if the epoch is not newer than the last known epoch.
-func (rt *Runtime) Elect(partition, epoch int32, log Log) {
+func (rt *Runtime) BecomeLeader(partition, epoch int32, log Log) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	if last, ok := rt.mu.epochs[partition]; rt.mu.closed || ok && epoch <= last {
@@ -96,15 +96,15 @@ func (rt *Runtime) Elect(partition, epoch int32, log Log) {
 	if old != nil {
 		old.stop(ErrNotCoordinator)
 	}
-	a := newActor(rt, partition, epoch, log)
+	a := newShardActor(rt, partition, epoch, log)
 	rt.mu.actors[partition] = a
-	go a.begin(old)
+	go a.loadAfterPreviousActorStops(old)
 }
 
-// Resign ends this process's leadership of a partition. Waiting callers get
+// ResignLeadership ends this process's leadership of a partition. Waiting callers get
 // ErrNotCoordinator. An epoch older than the last known one is ignored. A negative epoch
 // means that the partition was deleted, so that the epochs of a new topic may start at 0.
-func (rt *Runtime) Resign(partition, epoch int32) {
+func (rt *Runtime) ResignLeadership(partition, epoch int32) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	last, ok := rt.mu.epochs[partition]
@@ -116,14 +116,14 @@ func (rt *Runtime) Resign(partition, epoch int32) {
 		delete(rt.mu.epochs, partition)
 	}
 	if a := rt.mu.actors[partition]; a != nil {
-		a.stop(ErrNotCoordinator) // The actor stays in the map, so that the next Elect and Close can wait for it to exit.
+		a.stop(ErrNotCoordinator) // The actor stays in the map, so that the next BecomeLeader and Close can wait for it to exit.
 	}
 }
 
-// Ask passes an input to the shard of a partition and waits for its reply, which is sent
+// SubmitAndWait passes an input to the shard of a partition and waits for its reply, which is sent
 // once the records before it are committed. If ctx ends first, the input may still take
 // effect.
-func (rt *Runtime) Ask(ctx context.Context, partition int32, in any) (any, error) {
+func (rt *Runtime) SubmitAndWait(ctx context.Context, partition int32, in any) (any, error) {
 	rt.mu.Lock()
 	a := rt.mu.actors[partition]
 	closed := rt.mu.closed
@@ -134,20 +134,20 @@ func (rt *Runtime) Ask(ctx context.Context, partition int32, in any) (any, error
 	case a == nil:
 		return nil, ErrNotCoordinator
 	}
-	answers, err := a.post(in)
+	answers, err := a.submitInput(in)
 	if err != nil {
 		return nil, err
 	}
-	return wait(ctx, answers)
+	return waitForReply(ctx, answers)
 }
 
-// Broadcast passes an input to every shard of this process and returns the replies, ordered
+// SubmitToAllShards passes an input to every shard of this process and returns the replies, ordered
 // by partition. It calls newInput once per shard. Shards that lose their leadership
 // meanwhile are left out; any other error ends the call, ErrLoading included.
-func (rt *Runtime) Broadcast(ctx context.Context, newInput func() any) ([]any, error) {
-	var waits []<-chan answer
+func (rt *Runtime) SubmitToAllShards(ctx context.Context, newInput func() any) ([]any, error) {
+	var waits []<-chan replyOrError
 	for _, a := range rt.sortedActors() {
-		w, err := a.post(newInput())
+		w, err := a.submitInput(newInput())
 		switch {
 		case errors.Is(err, ErrNotCoordinator):
 		case err != nil:
@@ -158,7 +158,7 @@ func (rt *Runtime) Broadcast(ctx context.Context, newInput func() any) ([]any, e
 	}
 	var bodies []any
 	for _, w := range waits {
-		body, err := wait(ctx, w)
+		body, err := waitForReply(ctx, w)
 		switch {
 		case errors.Is(err, ErrNotCoordinator):
 		case err != nil:
@@ -170,11 +170,11 @@ func (rt *Runtime) Broadcast(ctx context.Context, newInput func() any) ([]any, e
 	return bodies, nil
 }
 
-// Ready waits until no shard is loading, or until ctx ends.
-func (rt *Runtime) Ready(ctx context.Context) error {
+// WaitUntilLoaded waits until no shard is loading, or until ctx ends.
+func (rt *Runtime) WaitUntilLoaded(ctx context.Context) error {
 	for _, a := range rt.sortedActors() {
 		select {
-		case <-a.loadEnded():
+		case <-a.loadDoneChan():
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -198,14 +198,14 @@ func (rt *Runtime) Close() {
 }
 
 // sortedActors returns the actors of all shards, ordered by partition.
-func (rt *Runtime) sortedActors() []*actor {
+func (rt *Runtime) sortedActors() []*shardActor {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
-	actors := make([]*actor, 0, len(rt.mu.actors))
+	actors := make([]*shardActor, 0, len(rt.mu.actors))
 	for _, a := range rt.mu.actors {
 		actors = append(actors, a)
 	}
-	slices.SortFunc(actors, func(x, y *actor) int { return int(x.partition) - int(y.partition) })
+	slices.SortFunc(actors, func(x, y *shardActor) int { return int(x.partition) - int(y.partition) })
 	return actors
 }
 
@@ -217,13 +217,13 @@ func newRand() *rand.Rand {
 	return rand.New(rand.NewChaCha8(seed))
 }
 
-// answer is the reply or the error that a waiting caller receives.
-type answer struct {
+// replyOrError is the reply or the error that a waiting caller receives.
+type replyOrError struct {
 	body any
 	err  error
 }
 
-func wait(ctx context.Context, answers <-chan answer) (any, error) {
+func waitForReply(ctx context.Context, answers <-chan replyOrError) (any, error) {
 	select {
 	case a := <-answers:
 		return a.body, a.err

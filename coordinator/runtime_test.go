@@ -37,7 +37,7 @@ func TestAsk(t *testing.T) {
 func TestReadsWaitToo(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
-		r.log.Hold()
+		r.log.PauseCommits()
 		write, read := r.begin(t.Context(), put{"a", "1"}), (*result)(nil)
 		synctest.Wait()
 		read = r.begin(t.Context(), get{"a"})
@@ -58,7 +58,7 @@ func TestReadsWaitToo(t *testing.T) {
 func TestSends(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
-		r.log.Hold()
+		r.log.PauseCommits()
 		r.begin(t.Context(), notify{"a", "1"})
 		synctest.Wait()
 		if len(r.sent) != 0 {
@@ -69,8 +69,8 @@ func TestSends(t *testing.T) {
 		r.begin(t.Context(), notify{"a", "2"})
 		synctest.Wait()
 		r.prep = func(s *toy) { s.owed = []any{"again"} }
-		r.rt.Elect(0, 2, r.log)
-		r.log.Release()
+		r.rt.BecomeLeader(0, 2, r.log)
+		r.log.ResumeCommits()
 		r.ready()
 		synctest.Wait()
 		if want := []string{"0/1 1", "0/2 again"}; !slices.Equal(r.sent, want) {
@@ -91,19 +91,19 @@ func TestTransactions(t *testing.T) {
 			t.Errorf("an open transaction put %v", got)
 		}
 		full := errors.New("disk full")
-		r.log.Fail(&coordinator.RefusedError{Err: full})
-		r.fails(coordinator.Marker{ProducerID: 7, Commit: true}, full)
+		r.log.FailNextAppend(&coordinator.AppendRejectedError{Err: full})
+		r.fails(coordinator.TxnMarker{ProducerID: 7, Commit: true}, full)
 		if got := r.ask(get{"a"}); got != "" {
 			t.Errorf("a refused marker put %v", got)
 		}
-		r.ask(coordinator.Marker{ProducerID: 8})
-		r.log.Hold()
-		end := r.begin(t.Context(), coordinator.Marker{ProducerID: 7, Commit: true})
+		r.ask(coordinator.TxnMarker{ProducerID: 8})
+		r.log.PauseCommits()
+		end := r.begin(t.Context(), coordinator.TxnMarker{ProducerID: 7, Commit: true})
 		synctest.Wait()
 		if end.done {
 			t.Error("a marker was acknowledged before it is committed")
 		}
-		r.log.Release()
+		r.log.ResumeCommits()
 		synctest.Wait()
 		for range 2 {
 			for key, want := range map[string]string{"a": "1", "b": "", "c": "3"} {
@@ -111,7 +111,7 @@ func TestTransactions(t *testing.T) {
 					t.Errorf("%s is %q, want %q", key, got, want)
 				}
 			}
-			r.rt.Elect(0, 2, r.log)
+			r.rt.BecomeLeader(0, 2, r.log)
 			r.ready()
 		}
 	})
@@ -122,7 +122,7 @@ func TestTransactions(t *testing.T) {
 func TestPublished(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
-		r.log.Hold()
+		r.log.PauseCommits()
 		a := r.begin(t.Context(), put{"a", "1"})
 		synctest.Wait()
 		b := r.begin(t.Context(), put{"b", "2"})
@@ -149,7 +149,7 @@ func TestPublishedAfterFailure(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
 		r.ask(put{"a", "1"})
-		r.log.Fail(errors.New("input/output error"))
+		r.log.FailNextAppend(errors.New("input/output error"))
 		r.fails(put{"a", "2"}, coordinator.ErrUnavailable)
 		r.ready()
 		synctest.Wait()
@@ -164,13 +164,13 @@ func TestRefused(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
 		short := errors.New("not enough in-sync replicas")
-		r.log.Hold()
+		r.log.PauseCommits()
 		before := r.begin(t.Context(), put{"a", "1"})
 		synctest.Wait()
-		r.log.Fail(&coordinator.RefusedError{Err: short})
+		r.log.FailNextAppend(&coordinator.AppendRejectedError{Err: short})
 		refused := r.begin(t.Context(), put{"a", "2"})
 		synctest.Wait()
-		r.log.Release()
+		r.log.ResumeCommits()
 		synctest.Wait()
 		if !before.done || before.err != nil {
 			t.Errorf("the input before: %+v", *before)
@@ -192,11 +192,11 @@ func TestRefused(t *testing.T) {
 func TestBrokenAppend(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
-		r.log.Hold()
+		r.log.PauseCommits()
 		waiting := r.begin(t.Context(), put{"a", "1"})
 		synctest.Wait()
 		broken := errors.New("input/output error")
-		r.log.FailAfterWrite(broken)
+		r.log.FailNextAppendAfterWrite(broken)
 		failing := r.begin(t.Context(), put{"b", "2"})
 		synctest.Wait()
 		for name, res := range map[string]*result{"waiting": waiting, "failing": failing} {
@@ -207,7 +207,7 @@ func TestBrokenAppend(t *testing.T) {
 		if !errors.Is(failing.err, broken) {
 			t.Errorf("the cause is lost: %v", failing.err)
 		}
-		r.log.Release()
+		r.log.ResumeCommits()
 		r.ready()
 		if got := r.ask(get{"b"}); got != "2" {
 			t.Errorf("after the load b is %q, the log says 2", got)
@@ -218,13 +218,13 @@ func TestBrokenAppend(t *testing.T) {
 func TestLostLeadershipIsNotAFailure(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
-		r.log.Fail(coordinator.ErrNotCoordinator)
+		r.log.FailNextAppend(coordinator.ErrNotCoordinator)
 		r.fails(put{"a", "1"}, coordinator.ErrNotCoordinator)
 		r.fails(get{"a"}, coordinator.ErrNotCoordinator)
 		if len(r.toys) != 1 {
 			t.Errorf("read the log %d times; leading is over", len(r.toys))
 		}
-		r.rt.Elect(0, 2, r.log)
+		r.rt.BecomeLeader(0, 2, r.log)
 		r.ready()
 		r.ask(put{"a", "1"})
 	})
@@ -250,7 +250,7 @@ func TestFailsAgain(t *testing.T) {
 				fail := func() {
 					t.Helper()
 					if tc.broken != nil {
-						r.log.Fail(tc.broken)
+						r.log.FailNextAppend(tc.broken)
 					}
 					r.fails(tc.in, coordinator.ErrUnavailable)
 					synctest.Wait()
@@ -268,7 +268,7 @@ func TestFailsAgain(t *testing.T) {
 				time.Sleep(time.Hour - 1)
 				fail()
 				r.fails(get{"a"}, coordinator.ErrUnavailable)
-				r.rt.Elect(0, 2, r.log)
+				r.rt.BecomeLeader(0, 2, r.log)
 				r.ready()
 				r.ask(get{"a"})
 			})
@@ -281,8 +281,8 @@ func TestFailsAgain(t *testing.T) {
 func TestCloseWaitsForTheLastAppend(t *testing.T) {
 	for name, before := range map[string]func(*rig){
 		"leading":  func(*rig) {},
-		"resigned": func(r *rig) { r.rt.Resign(0, 2) },
-		"deleted":  func(r *rig) { r.rt.Resign(0, -1) },
+		"resigned": func(r *rig) { r.rt.ResignLeadership(0, 2) },
+		"deleted":  func(r *rig) { r.rt.ResignLeadership(0, -1) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, r *rig) {
@@ -413,11 +413,11 @@ func TestDueInOrder(t *testing.T) {
 func TestClose(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.elect()
-		r.log.Hold()
+		r.log.PauseCommits()
 		parked := r.begin(t.Context(), put{"a", "1"})
 		asleep := r.begin(t.Context(), sleep{"s", time.Hour})
 		gated := &gatedLog{coordtest.NewLog(), make(chan struct{})}
-		r.rt.Elect(1, 1, gated)
+		r.rt.BecomeLeader(1, 1, gated)
 		synctest.Wait()
 		r.rt.Close()
 		synctest.Wait()
@@ -427,7 +427,7 @@ func TestClose(t *testing.T) {
 			}
 		}
 		r.fails(get{"a"}, coordinator.ErrUnavailable)
-		r.rt.Elect(2, 1, coordtest.NewLog())
+		r.rt.BecomeLeader(2, 1, coordtest.NewLog())
 		r.rt.Close()
 	})
 }
@@ -439,10 +439,10 @@ func TestBroadcast(t *testing.T) {
 			if _, err := log.Append(time.Now(), []coordinator.Record{{Key: []byte("a"), Value: []byte(value)}}); err != nil {
 				t.Fatal(err)
 			}
-			r.rt.Elect(int32(partition), 1, log)
+			r.rt.BecomeLeader(int32(partition), 1, log)
 		}
 		r.ready()
-		got, err := r.rt.Broadcast(t.Context(), func() any { return get{"a"} })
+		got, err := r.rt.SubmitToAllShards(t.Context(), func() any { return get{"a"} })
 		if want := []any{"x", "y", "z"}; err != nil || !slices.Equal(got, want) {
 			t.Errorf("Broadcast = %v, %v; want %v", got, err, want)
 		}
@@ -454,13 +454,13 @@ func TestNextOffset(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		var offsets []int64
 		r.prep = func(s *toy) {
-			s.onStep = func(m coordinator.Moment) { offsets = append(offsets, m.NextOffset) }
+			s.onStep = func(m coordinator.ShardCallContext) { offsets = append(offsets, m.NextOffset) }
 		}
 		r.elect()
 		r.ask(put{"a", "1"})
 		r.ask(get{"a"})
-		r.log.Fail(&coordinator.RefusedError{Err: errors.New("full")})
-		r.rt.Ask(t.Context(), 0, put{"a", "2"})
+		r.log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("full")})
+		r.rt.SubmitAndWait(t.Context(), 0, put{"a", "2"})
 		r.ask(put{"a", "3"})
 		if want := []int64{0, 1, 1, 1}; !slices.Equal(offsets, want) {
 			t.Errorf("NextOffset was %v, want %v", offsets, want)
@@ -472,7 +472,7 @@ func TestNextOffset(t *testing.T) {
 // and what is committed later is not answered again.
 func TestCommitTimeout(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
-		r.elect().log.Hold()
+		r.elect().log.PauseCommits()
 		first := r.begin(t.Context(), put{"a", "1"})
 		time.Sleep(2 * time.Second)
 		second := r.begin(t.Context(), get{"a"})
@@ -487,7 +487,7 @@ func TestCommitTimeout(t *testing.T) {
 		if !first.done || !errors.Is(first.err, coordinator.ErrNotCommitted) || second.done {
 			t.Errorf("after 5 s, the first: %+v; the second, after 3 s: %+v", *first, *second)
 		}
-		r.log.Release()
+		r.log.ResumeCommits()
 		synctest.Wait()
 		if !second.done || second.err != nil {
 			t.Errorf("committed in time: %+v", *second)
@@ -502,10 +502,10 @@ func TestCommitTimeout(t *testing.T) {
 // once, and the shard is not loaded again before the next election.
 func TestFailedSync(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
-		r.elect().log.Hold()
+		r.elect().log.PauseCommits()
 		waits := r.begin(t.Context(), put{"a", "1"})
 		synctest.Wait()
-		r.log.FailSync(coordinator.ErrNotCoordinator)
+		r.log.InjectFsyncError(coordinator.ErrNotCoordinator)
 		synctest.Wait()
 		if !waits.done || !errors.Is(waits.err, coordinator.ErrNotCoordinator) {
 			t.Errorf("the waiting caller: %+v", *waits)

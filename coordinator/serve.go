@@ -8,24 +8,24 @@ import (
 	"time"
 )
 
-// roundOfWork is the work for one iteration of the actor's loop: either notifications (a
+// workItem is the work for one iteration of the actor's loop: either notifications (a
 // commit, due timers) or one input.
-type roundOfWork struct {
+type workItem struct {
 	commit, due bool
-	job         job // job.ticket is 0 if this round has no input.
+	job         queuedInput // job.ticket is 0 if this round has no input.
 }
 
 // run handles at most the given number of rounds of work (-1 means no limit), and hands any
 // remaining work to a new goroutine. The calling goroutine must own the shard, and no longer
 // owns it when run returns.
-func (a *actor) run(rounds int) {
+func (a *shardActor) run(rounds int) {
 	for ; rounds != 0; rounds-- {
-		w, ok := a.takeWork()
+		w, ok := a.takeNextWorkItem()
 		if !ok {
 			return
 		}
-		if err := a.recoverPanic(func() error { return a.handleWork(w) }); err != nil {
-			a.fail(err)
+		if err := a.runWithPanicRecovery(func() error { return a.handleWork(w) }); err != nil {
+			a.discardShardAfterError(err)
 			return
 		}
 	}
@@ -36,7 +36,7 @@ func (a *actor) run(rounds int) {
 
 // hasMoreWork reports whether the actor has more work. If not, it clears mu.running, so the
 // calling goroutine no longer owns the shard.
-func (a *actor) hasMoreWork() bool {
+func (a *shardActor) hasMoreWork() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.mu.phase == active && len(a.mu.queue) == 0 && !a.mu.commit && !a.mu.due {
@@ -46,18 +46,18 @@ func (a *actor) hasMoreWork() bool {
 	return true
 }
 
-// takeWork returns the next work to do. If there is none, the calling goroutine gives up
+// takeNextWorkItem returns the next work to do. If there is none, the calling goroutine gives up
 // ownership of the shard. Commit notifications come first, because they unblock the callers
 // that have waited longest.
-func (a *actor) takeWork() (roundOfWork, bool) {
+func (a *shardActor) takeNextWorkItem() (workItem, bool) {
 	a.mu.Lock()
 	if a.mu.phase == stopped {
 		a.mu.Unlock()
-		a.release()
-		return roundOfWork{}, false
+		a.releaseResources()
+		return workItem{}, false
 	}
 	defer a.mu.Unlock()
-	w := roundOfWork{commit: a.mu.commit, due: a.mu.due}
+	w := workItem{commit: a.mu.commit, due: a.mu.due}
 	a.mu.commit, a.mu.due = false, false
 	if !w.commit && !w.due {
 		if len(a.mu.queue) == 0 {
@@ -66,7 +66,7 @@ func (a *actor) takeWork() (roundOfWork, bool) {
 			return w, false
 		}
 		w.job = a.mu.queue[0]
-		a.mu.queue[0] = job{}
+		a.mu.queue[0] = queuedInput{}
 		a.mu.queue = a.mu.queue[1:]
 	}
 	return w, true
@@ -74,7 +74,7 @@ func (a *actor) takeWork() (roundOfWork, bool) {
 
 // handleWork handles one round of work. If it returns an error, the caller must discard the
 // shard.
-func (a *actor) handleWork(w roundOfWork) error {
+func (a *shardActor) handleWork(w workItem) error {
 	if w.commit {
 		if err := a.log.Err(); err != nil {
 			return fmt.Errorf("the log failed: %w", err)
@@ -86,11 +86,11 @@ func (a *actor) handleWork(w roundOfWork) error {
 			return err
 		}
 	}
-	if m, ok := w.job.in.(Marker); ok {
-		return a.writeMarker(w.job.ticket, m)
+	if m, ok := w.job.in.(TxnMarker); ok {
+		return a.writeTxnMarker(w.job.ticket, m)
 	}
 	if w.job.ticket != 0 {
-		return a.step(w.job.ticket, w.job.in, func(m Moment) Effects {
+		return a.step(w.job.ticket, w.job.in, func(m ShardCallContext) Effects {
 			return a.shard.Step(m, w.job.ticket, w.job.in)
 		})
 	}
@@ -99,39 +99,39 @@ func (a *actor) handleWork(w roundOfWork) error {
 
 // fireDueTimers fires the timers that are due. If the shard meanwhile sets a timer that is already
 // due, that timer waits for the next round, so that this loop cannot run forever.
-func (a *actor) fireDueTimers() error {
+func (a *shardActor) fireDueTimers() error {
 	a.alarmAt = time.Time{}
-	now := a.moment().Now
+	now := a.newCallContext().Now
 	for range len(a.timers.heap) {
-		key, ok := a.timers.pop(now)
+		key, ok := a.timers.popDue(now)
 		if !ok {
 			break
 		}
-		if key == (commitTimer{}) {
-			a.expireReplies(now)
+		if key == (commitTimeoutTimerKey{}) {
+			a.failTimedOutReplies(now)
 			continue
 		}
-		err := a.step(0, key, func(m Moment) Effects { return a.shard.Fired(m, key) })
+		err := a.step(0, key, func(m ShardCallContext) Effects { return a.shard.OnTimer(m, key) })
 		if err != nil {
 			return err
 		}
 	}
-	a.setAlarm()
+	a.scheduleNextTimer()
 	return nil
 }
 
 // step runs one transition of the shard's state machine: it calls decide and executes the
 // returned effects.
-func (a *actor) step(t Ticket, in any, decide func(Moment) Effects) error {
-	m := a.moment()
+func (a *shardActor) step(t RequestID, in any, decide func(ShardCallContext) Effects) error {
+	m := a.newCallContext()
 	eff := decide(m)
 	if len(eff.Records) > 0 {
-		refused, err := a.write(m, eff)
+		refused, err := a.appendAndReplay(m, eff)
 		if err != nil {
 			return err
 		}
 		if refused != nil {
-			eff = a.shard.Refused(a.moment(), t, in, refused)
+			eff = a.shard.OnAppendRejected(a.newCallContext(), t, in, refused)
 			if len(eff.Records) > 0 {
 				panic(fmt.Sprintf("BUG: shard wrote %d records because an append was refused: %v", len(eff.Records), refused))
 			}
@@ -141,13 +141,13 @@ func (a *actor) step(t Ticket, in any, decide func(Moment) Effects) error {
 	return nil
 }
 
-// write appends eff.Records to the log and replays them into the shard. If the log rejected
+// appendAndReplay appends eff.Records to the log and replays them into the shard. If the log rejected
 // the records without writing any, write returns that error as refused, and the shard can keep
 // running.
-func (a *actor) write(m Moment, eff Effects) (refused, err error) {
+func (a *shardActor) appendAndReplay(m ShardCallContext, eff Effects) (refused, err error) {
 	recs := eff.Records
-	base, err := a.append(m.Now, eff)
-	if r, ok := errors.AsType[*RefusedError](err); ok {
+	base, err := a.appendRecords(m.Now, eff)
+	if r, ok := errors.AsType[*AppendRejectedError](err); ok {
 		a.rt.opts.Metrics.Refused.Inc()
 		return r, nil
 	}
@@ -157,7 +157,7 @@ func (a *actor) write(m Moment, eff Effects) (refused, err error) {
 	if base != m.NextOffset {
 		panic(fmt.Sprintf("BUG: records were decided for offset %d and appended at %d: somebody else writes to the shard's log", m.NextOffset, base))
 	}
-	at := At{TimestampMs: m.Now.UnixMilli(), ProducerID: -1, ProducerEpoch: -1}
+	at := RecordMetadata{TimestampMs: m.Now.UnixMilli(), ProducerID: -1, ProducerEpoch: -1}
 	if w := eff.Within; w != nil {
 		at.ProducerID, at.ProducerEpoch = w.ProducerID, w.Epoch
 	}
@@ -173,37 +173,37 @@ func (a *actor) write(m Moment, eff Effects) (refused, err error) {
 
 // applyEffects queues the replies and messages of eff until their records are committed, sends
 // those that need not wait, and sets the timers.
-func (a *actor) applyEffects(now time.Time, eff Effects) {
+func (a *shardActor) applyEffects(now time.Time, eff Effects) {
 	end := a.log.End()
 	for _, r := range eff.Replies {
 		if r.To != 0 {
-			a.parked = append(a.parked, parkedReply{end: end, since: now, reply: r})
+			a.parked = append(a.parked, replyAwaitingCommit{end: end, since: now, reply: r})
 		}
 	}
 	for _, message := range eff.Sends {
-		a.parked = append(a.parked, parkedReply{end: end, send: message})
+		a.parked = append(a.parked, replyAwaitingCommit{end: end, send: message})
 	}
 	for _, t := range eff.Timers {
 		a.timers.set(t.Key, t.At)
 	}
 	a.publishCommittedOffset()
 	limit := a.rt.opts.CommitTimeout
-	parked := limit > 0 && len(a.parked) > 0 && !a.timers.has(commitTimer{})
+	parked := limit > 0 && len(a.parked) > 0 && !a.timers.has(commitTimeoutTimerKey{})
 	if parked {
-		a.timers.set(commitTimer{}, now.Add(limit))
+		a.timers.set(commitTimeoutTimerKey{}, now.Add(limit))
 	}
 	if parked || len(eff.Timers) > 0 {
-		a.setAlarm()
+		a.scheduleNextTimer()
 	}
 }
 
-// commitTimer is the key of the timer that fires when the oldest waiting reply may have
+// commitTimeoutTimerKey is the key of the timer that fires when the oldest waiting reply may have
 // reached CommitTimeout. The runtime keeps this timer in the same queue as the shard's timers.
-type commitTimer struct{}
+type commitTimeoutTimerKey struct{}
 
-// expireReplies sends an error for each reply that has waited for CommitTimeout, and sets
+// failTimedOutReplies sends an error for each reply that has waited for CommitTimeout, and sets
 // the timer for the next one.
-func (a *actor) expireReplies(now time.Time) {
+func (a *shardActor) failTimedOutReplies(now time.Time) {
 	limit := a.rt.opts.CommitTimeout
 	for i := range a.parked {
 		p := &a.parked[i]
@@ -211,7 +211,7 @@ func (a *actor) expireReplies(now time.Time) {
 			continue
 		}
 		if now.Sub(p.since) < limit {
-			a.timers.set(commitTimer{}, p.since.Add(limit))
+			a.timers.set(commitTimeoutTimerKey{}, p.since.Add(limit))
 			return
 		}
 		a.sendReply(Reply{To: p.reply.To, Err: ErrNotCommitted})
@@ -221,12 +221,12 @@ func (a *actor) expireReplies(now time.Time) {
 
 // publishCommittedOffset reports the committed offset to the shard, and sends the replies and messages that
 // were waiting for this commit.
-func (a *actor) publishCommittedOffset() {
-	committed := a.log.Committed()
+func (a *shardActor) publishCommittedOffset() {
+	committed := a.log.CommittedOffset()
 	if committed > a.published {
 		a.published = committed
-		if p, ok := a.shard.(Publisher); ok {
-			p.Published(committed)
+		if p, ok := a.shard.(CommitListener); ok {
+			p.OnCommitted(committed)
 		}
 	}
 	n := 0
@@ -236,7 +236,7 @@ func (a *actor) publishCommittedOffset() {
 		} else if a.parked[n].reply.To != 0 {
 			a.sendReply(a.parked[n].reply)
 		}
-		a.parked[n] = parkedReply{}
+		a.parked[n] = replyAwaitingCommit{}
 		n++
 	}
 	a.parked = a.parked[n:]
@@ -246,7 +246,7 @@ func (a *actor) publishCommittedOffset() {
 }
 
 // sendReply delivers a reply to the caller that waits for it.
-func (a *actor) sendReply(r Reply) {
+func (a *shardActor) sendReply(r Reply) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	w, ok := a.mu.waiters[r.To]
@@ -257,18 +257,18 @@ func (a *actor) sendReply(r Reply) {
 		panic(fmt.Sprintf("BUG: shard answers ticket %d, which is answered already or was never given: %+v", r.To, r.Body))
 	}
 	delete(a.mu.waiters, r.To)
-	w <- answer{r.Body, r.Err}
+	w <- replyOrError{r.Body, r.Err}
 }
 
-// moment returns the current time, the random source and the log end offset, for the next call
+// newCallContext returns the current time, the random source and the log end offset, for the next call
 // into the shard.
-func (a *actor) moment() Moment {
-	return Moment{Now: time.Now(), Rand: a.rand, NextOffset: a.log.End()}
+func (a *shardActor) newCallContext() ShardCallContext {
+	return ShardCallContext{Now: time.Now(), Rand: a.rand, NextOffset: a.log.End()}
 }
 
-// setAlarm sets the actor's single time.Timer to fire when the shard's earliest timer is due.
-func (a *actor) setAlarm() {
-	at, ok := a.timers.next()
+// scheduleNextTimer sets the actor's single time.Timer to fire when the shard's earliest timer is due.
+func (a *shardActor) scheduleNextTimer() {
+	at, ok := a.timers.nextDeadline()
 	if at.Equal(a.alarmAt) {
 		return // The usual case: a heartbeat reset a timer other than the earliest one.
 	}
@@ -278,15 +278,15 @@ func (a *actor) setAlarm() {
 		a.alarm.Stop()
 	case !ok:
 	case a.alarm == nil:
-		a.alarm = time.AfterFunc(max(0, time.Until(at)), a.onAlarm)
+		a.alarm = time.AfterFunc(max(0, time.Until(at)), a.onTimerDue)
 	default:
 		a.alarm.Reset(max(0, time.Until(at)))
 	}
 }
 
-// recoverPanic runs f and turns a panic into an error, so that a bug in one shard does not stop
+// runWithPanicRecovery runs f and turns a panic into an error, so that a bug in one shard does not stop
 // the others.
-func (a *actor) recoverPanic(f func() error) (err error) {
+func (a *shardActor) runWithPanicRecovery(f func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			a.rt.opts.Metrics.Panics.Inc()

@@ -11,13 +11,13 @@ type Record struct {
 	Key, Value []byte
 }
 
-// Ticket identifies a caller that waits for the reply to an input. The runtime chooses it;
+// RequestID identifies a caller that waits for the reply to an input. The runtime chooses it;
 // a shard only stores it and copies it into a Reply. 0 means that no caller waits.
-type Ticket uint64
+type RequestID uint64
 
-// Moment holds the external values that a shard may use during one call: the time, a random
+// ShardCallContext holds the external values that a shard may use during one call: the time, a random
 // source and the log end offset.
-type Moment struct {
+type ShardCallContext struct {
 	// Now is the current time. It has a monotonic clock reading, so Sub and After never see
 	// time go backwards while the shard stays loaded; timers rely on this. The wall-clock
 	// time, which is written to logs, may go backwards.
@@ -35,10 +35,10 @@ type Moment struct {
 type Effects struct {
 	Records []Record
 	// Within is the transaction to which the records belong; nil for none.
-	Within  *Within
+	Within  *TxnIdentity
 	Replies []Reply
 	// Sends are messages for Options.Deliver, in order. A message is lost if the leadership
-	// ends or the shard fails before delivery, so Shard.Loaded must resend every message that
+	// ends or the shard fails before delivery, so Shard.OnLoaded must resend every message that
 	// must not be lost.
 	Sends  []any
 	Timers []Timer
@@ -47,20 +47,20 @@ type Effects struct {
 // Reply is the reply to the waiting caller that To identifies. Replying to the same caller
 // twice is a bug.
 type Reply struct {
-	To   Ticket
+	To   RequestID
 	Body any
 	Err  error
 }
 
-// Timer asks the runtime to call Shard.Fired with Key once the time At is reached. Each key
+// Timer asks the runtime to call Shard.OnTimer with Key once the time At is reached. Each key
 // has at most one timer: setting the key again replaces the timer, and a zero At cancels it.
 type Timer struct {
 	Key any // Must be comparable.
 	At  time.Time
 }
 
-// At describes a replayed record: its place in the log and its producer.
-type At struct {
+// RecordMetadata describes a replayed record: its place in the log and its producer.
+type RecordMetadata struct {
 	Offset      int64
 	TimestampMs int64
 	// ProducerID and ProducerEpoch are set for transactional records, and are -1 for other
@@ -80,35 +80,35 @@ type At struct {
 type Shard interface {
 	// Step handles one input. t identifies the waiting caller. The shard returns the Reply for
 	// t either from this call or from a later call.
-	Step(m Moment, t Ticket, in any) Effects
+	Step(m ShardCallContext, t RequestID, in any) Effects
 
-	// Refused is called instead of Replay if the log rejected the records that Step, Fired or
+	// OnAppendRejected is called instead of Replay if the log rejected the records that Step, OnTimer or
 	// Loaded returned. Nothing was written, and the replies and timers of that call are
-	// dropped. The effects of Refused replace them and must not contain records. After Step, t
-	// and in are the arguments of Step. After Fired they are 0 and the timer's key, and after
+	// dropped. The effects of OnAppendRejected replace them and must not contain records. After Step, t
+	// and in are the arguments of Step. After OnTimer they are 0 and the timer's key, and after
 	// Loaded they are 0 and nil.
-	Refused(m Moment, t Ticket, in any, err error) Effects
+	OnAppendRejected(m ShardCallContext, t RequestID, in any, err error) Effects
 
-	// Fired is called when a timer is due. The timer is no longer set.
-	Fired(m Moment, key any) Effects
+	// OnTimer is called when a timer is due. The timer is no longer set.
+	OnTimer(m ShardCallContext, key any) Effects
 
 	// Replay applies one record to the shard's persistent (hard) state. It is called while the
 	// log is loaded, and after each append. An error means that the log is unreadable, and
 	// stops the shard. The shard may keep the record's bytes, but must not modify them.
-	Replay(at At, r Record) error
+	Replay(at RecordMetadata, r Record) error
 
 	// ReplayMarker ends a producer's transaction. If commit is true, the transaction's records
 	// take effect now; otherwise they are discarded.
 	ReplayMarker(producerID int64, epoch int16, commit bool)
 
-	// Loaded lets the shard set its timers. It is called once, after the log was replayed and
+	// OnLoaded lets the shard set its timers. It is called once, after the log was replayed and
 	// before the first call of Step.
-	Loaded(m Moment) Effects
+	OnLoaded(m ShardCallContext) Effects
 }
 
-// Publisher is a Shard that needs to know which of its records are committed.
-type Publisher interface {
-	// Published tells the shard that all records below the given offset are committed. The
-	// offset never decreases. Published is not called while the shard handles an input.
-	Published(committed int64)
+// CommitListener is a Shard that needs to know which of its records are committed.
+type CommitListener interface {
+	// OnCommitted tells the shard that all records below the given offset are committed. The
+	// offset never decreases. OnCommitted is not called while the shard handles an input.
+	OnCommitted(committed int64)
 }

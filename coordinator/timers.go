@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// timers is the queue of a shard's timers. Only the goroutine that runs the shard uses it.
+// timerQueue is the queue of a shard's timers. Only the goroutine that runs the shard uses it.
 // Timers with the same deadline fire in the order in which they were set, which keeps runs
 // deterministic.
-type timers struct {
+type timerQueue struct {
 	byKey map[any]*timer
 	heap  timerHeap
 	seq   uint64
@@ -22,7 +22,7 @@ type timer struct {
 }
 
 // set sets the timer of a key, or cancels it if at is zero.
-func (ts *timers) set(key any, at time.Time) {
+func (ts *timerQueue) set(key any, at time.Time) {
 	t, ok := ts.byKey[key]
 	switch {
 	case at.IsZero() && ok:
@@ -45,11 +45,11 @@ func (ts *timers) set(key any, at time.Time) {
 }
 
 // has reports whether the timer of a key is set.
-func (ts *timers) has(key any) bool { return ts.byKey[key] != nil }
+func (ts *timerQueue) has(key any) bool { return ts.byKey[key] != nil }
 
-// pop removes and returns the next timer that is due.
-func (ts *timers) pop(now time.Time) (key any, ok bool) {
-	at, ok := ts.next()
+// popDue removes and returns the next timer that is due.
+func (ts *timerQueue) popDue(now time.Time) (key any, ok bool) {
+	at, ok := ts.nextDeadline()
 	if !ok || at.After(now) {
 		return nil, false
 	}
@@ -58,8 +58,8 @@ func (ts *timers) pop(now time.Time) (key any, ok bool) {
 	return t.key, true
 }
 
-// next returns the time of the next timer.
-func (ts *timers) next() (time.Time, bool) {
+// nextDeadline returns the time of the next timer.
+func (ts *timerQueue) nextDeadline() (time.Time, bool) {
 	if len(ts.heap) == 0 {
 		return time.Time{}, false
 	}

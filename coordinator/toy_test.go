@@ -18,21 +18,21 @@ import (
 // toy is a shard that keeps a map. It is as small as a shard can be that uses
 // all that the runtime offers.
 type toy struct {
-	values  map[string]string            // Hard.
-	pending map[int64]map[string]string  // Hard: open transactions.
-	sleeper map[any]coordinator.Ticket   // Soft.
-	told    []int64                      // What Published said.
-	owed    []any                        // Sent by Loaded.
-	onStep  func(m coordinator.Moment)   // For tests to look in.
-	loaded  []coordinator.Timer          // Effects of Loaded.
-	fired   func(key any, now time.Time) // Told of timers.
+	values  map[string]string                    // Hard.
+	pending map[int64]map[string]string          // Hard: open transactions.
+	sleeper map[any]coordinator.RequestID        // Soft.
+	told    []int64                              // What OnCommitted said.
+	owed    []any                                // Sent by OnLoaded.
+	onStep  func(m coordinator.ShardCallContext) // For tests to look in.
+	loaded  []coordinator.Timer                  // Effects of OnLoaded.
+	fired   func(key any, now time.Time)         // Told of timers.
 }
 
 func newToy() *toy {
 	return &toy{
 		values:  make(map[string]string),
 		pending: make(map[int64]map[string]string),
-		sleeper: make(map[any]coordinator.Ticket),
+		sleeper: make(map[any]coordinator.RequestID),
 	}
 }
 
@@ -46,7 +46,7 @@ type (
 	}
 	cancel struct{ key any }                      // Cancels the timer of a sleeper.
 	boom   struct{}                               // Panics.
-	reply  struct{ to coordinator.Ticket }        // Answers a ticket of somebody else.
+	reply  struct{ to coordinator.RequestID }     // Answers a ticket of somebody else.
 	block  struct{ until, entered chan struct{} } // Holds the shard.
 	notify struct{ key, value string }            // As put, and sends the value.
 	within struct {                               // As put, in a transaction.
@@ -55,11 +55,11 @@ type (
 	}
 )
 
-func answer(t coordinator.Ticket, body any) coordinator.Effects {
+func answer(t coordinator.RequestID, body any) coordinator.Effects {
 	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Body: body}}}
 }
 
-func (s *toy) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordinator.Effects {
+func (s *toy) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	if s.onStep != nil {
 		s.onStep(m)
 	}
@@ -76,7 +76,7 @@ func (s *toy) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordinat
 	case within:
 		eff := answer(t, in.value)
 		eff.Records = []coordinator.Record{{Key: []byte(in.key), Value: []byte(in.value)}}
-		eff.Within = &coordinator.Within{ProducerID: in.producerID}
+		eff.Within = &coordinator.TxnIdentity{ProducerID: in.producerID}
 		return eff
 	case get:
 		return answer(t, s.values[in.key])
@@ -97,11 +97,11 @@ func (s *toy) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordinat
 	panic(fmt.Sprintf("toy got %T", in))
 }
 
-func (s *toy) Refused(_ coordinator.Moment, t coordinator.Ticket, _ any, err error) coordinator.Effects {
+func (s *toy) OnAppendRejected(_ coordinator.ShardCallContext, t coordinator.RequestID, _ any, err error) coordinator.Effects {
 	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: err}}}
 }
 
-func (s *toy) Fired(m coordinator.Moment, key any) coordinator.Effects {
+func (s *toy) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
 	if s.fired != nil {
 		s.fired(key, m.Now)
 	}
@@ -110,7 +110,7 @@ func (s *toy) Fired(m coordinator.Moment, key any) coordinator.Effects {
 	return answer(t, "awake")
 }
 
-func (s *toy) Replay(at coordinator.At, r coordinator.Record) error {
+func (s *toy) Replay(at coordinator.RecordMetadata, r coordinator.Record) error {
 	if string(r.Key) == "unreadable" {
 		return errors.New("unreadable record")
 	}
@@ -132,11 +132,11 @@ func (s *toy) ReplayMarker(producerID int64, _ int16, commit bool) {
 	delete(s.pending, producerID)
 }
 
-func (s *toy) Loaded(coordinator.Moment) coordinator.Effects {
+func (s *toy) OnLoaded(coordinator.ShardCallContext) coordinator.Effects {
 	return coordinator.Effects{Timers: s.loaded, Sends: s.owed}
 }
 
-func (s *toy) Published(committed int64) { s.told = append(s.told, committed) }
+func (s *toy) OnCommitted(committed int64) { s.told = append(s.told, committed) }
 
 // rig is a runtime with toys for shards.
 type rig struct {
@@ -176,14 +176,14 @@ func newRig(t *testing.T) *rig {
 
 // elect makes the runtime the leader of partition 0 in epoch 1, and waits.
 func (r *rig) elect() *rig {
-	r.rt.Elect(0, 1, r.log)
+	r.rt.BecomeLeader(0, 1, r.log)
 	r.ready()
 	return r
 }
 
 func (r *rig) ready() {
 	r.t.Helper()
-	if err := r.rt.Ready(r.t.Context()); err != nil {
+	if err := r.rt.WaitUntilLoaded(r.t.Context()); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -194,7 +194,7 @@ func (r *rig) toy() *toy { return r.toys[len(r.toys)-1] }
 // ask asks and wants an answer without an error.
 func (r *rig) ask(in any) any {
 	r.t.Helper()
-	body, err := r.rt.Ask(r.t.Context(), 0, in)
+	body, err := r.rt.SubmitAndWait(r.t.Context(), 0, in)
 	if err != nil {
 		r.t.Fatalf("Ask(%#v): %v", in, err)
 	}
@@ -204,7 +204,7 @@ func (r *rig) ask(in any) any {
 // fails asks and wants an error.
 func (r *rig) fails(in any, want error) {
 	r.t.Helper()
-	if body, err := r.rt.Ask(r.t.Context(), 0, in); !errors.Is(err, want) {
+	if body, err := r.rt.SubmitAndWait(r.t.Context(), 0, in); !errors.Is(err, want) {
 		r.t.Fatalf("Ask(%#v) = %v, %v; want error %v", in, body, err, want)
 	}
 }
@@ -220,7 +220,7 @@ func (r *rig) atWork() (first, second *result, release func()) {
 	return first, second, func() { close(hold.until) }
 }
 
-// result is what an Ask in the background came to.
+// result is what an SubmitAndWait in the background came to.
 type result struct {
 	done bool
 	body any
@@ -231,7 +231,7 @@ type result struct {
 func (r *rig) begin(ctx context.Context, in any) *result {
 	res := new(result)
 	go func() {
-		body, err := r.rt.Ask(ctx, 0, in)
+		body, err := r.rt.SubmitAndWait(ctx, 0, in)
 		*res = result{true, body, err}
 	}()
 	return res

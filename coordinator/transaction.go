@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Within identifies the transaction to which Effects.Records belong. The records take effect
-// when a Marker commits the transaction, and are discarded if a Marker aborts it.
-type Within struct {
+// TxnIdentity identifies the transaction to which Effects.Records belong. The records take effect
+// when a TxnMarker commits the transaction, and are discarded if a TxnMarker aborts it.
+type TxnIdentity struct {
 	ProducerID int64
 	Epoch      int16
 	// Guard proves to the log that the transaction's coordinator knows of this partition
@@ -16,10 +16,10 @@ type Within struct {
 	Guard uint64
 }
 
-// Marker is an input that ends a producer's transaction in a shard's log. The runtime
+// TxnMarker is an input that ends a producer's transaction in a shard's log. The runtime
 // writes it like a record and calls ReplayMarker instead of Step. The reply is nil, or the
 // error with which the log refused it.
-type Marker struct {
+type TxnMarker struct {
 	ProducerID int64
 	Epoch      int16
 	Commit     bool
@@ -34,15 +34,15 @@ type Marker struct {
 type TxnLog interface {
 	Log
 
-	// AppendWithin is like Append, but writes the records as part of the transaction w.
-	AppendWithin(now time.Time, w Within, recs []Record) (base int64, err error)
+	// AppendTransactional is like Append, but writes the records as part of the transaction w.
+	AppendTransactional(now time.Time, w TxnIdentity, recs []Record) (base int64, err error)
 
-	// AppendEnd writes a transaction marker.
-	AppendEnd(now time.Time, m Marker) error
+	// AppendTxnMarker writes a transaction marker.
+	AppendTxnMarker(now time.Time, m TxnMarker) error
 }
 
 // txnLog returns the actor's log as a TxnLog.
-func (a *actor) txnLog() TxnLog {
+func (a *shardActor) txnLog() TxnLog {
 	l, ok := a.log.(TxnLog)
 	if !ok {
 		panic(fmt.Sprintf("BUG: a shard of the %s coordinator takes part in a transaction, and its log cannot", a.rt.opts.Name))
@@ -50,19 +50,19 @@ func (a *actor) txnLog() TxnLog {
 	return l
 }
 
-// append appends eff.Records to the log, as part of a transaction if eff.Within is set.
-func (a *actor) append(now time.Time, eff Effects) (base int64, err error) {
+// appendRecords appends eff.Records to the log, as part of a transaction if eff.Within is set.
+func (a *shardActor) appendRecords(now time.Time, eff Effects) (base int64, err error) {
 	if eff.Within != nil {
-		return a.txnLog().AppendWithin(now, *eff.Within, eff.Records)
+		return a.txnLog().AppendTransactional(now, *eff.Within, eff.Records)
 	}
 	return a.log.Append(now, eff.Records)
 }
 
-// writeMarker writes a transaction marker and replays it.
-func (a *actor) writeMarker(t Ticket, m Marker) error {
-	now := a.moment().Now
-	err := a.txnLog().AppendEnd(now, m)
-	if refused, ok := errors.AsType[*RefusedError](err); ok {
+// writeTxnMarker writes a transaction marker and replays it.
+func (a *shardActor) writeTxnMarker(t RequestID, m TxnMarker) error {
+	now := a.newCallContext().Now
+	err := a.txnLog().AppendTxnMarker(now, m)
+	if refused, ok := errors.AsType[*AppendRejectedError](err); ok {
 		a.rt.opts.Metrics.Refused.Inc()
 		a.applyEffects(now, Effects{Replies: []Reply{{To: t, Err: refused.Err}}})
 		return nil

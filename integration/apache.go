@@ -21,9 +21,9 @@ func apacheHome() string {
 	return home
 }
 
-// apacheTool returns the path of a command-line tool of Apache Kafka. It skips the test if the
+// apacheToolPath returns the path of a command-line tool of Apache Kafka. It skips the test if the
 // tool is missing.
-func apacheTool(t testing.TB, name string) string {
+func apacheToolPath(t testing.TB, name string) string {
 	t.Helper()
 	path := filepath.Join(apacheHome(), "bin", name+".sh")
 	if _, err := os.Stat(path); err != nil {
@@ -50,8 +50,8 @@ type Apache struct {
 	running          bool
 }
 
-// NewApache returns a stopped Apache Kafka with an empty data directory.
-func NewApache(t testing.TB) *Apache {
+// NewApacheBroker returns a stopped Apache Kafka with an empty data directory.
+func NewApacheBroker(t testing.TB) *Apache {
 	t.Helper()
 	// Pick the two ports independently, because port+1 may be in use even if port is free.
 	port, controller := freePorts(t)

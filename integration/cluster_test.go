@@ -35,7 +35,7 @@ const (
 
 // cluster is three brokers that are also the controllers.
 type cluster struct {
-	nodes       []*Moldau
+	nodes       []*MoldauBroker
 	files       []string // The port files.
 	controllers []string // The addresses of the controller listeners.
 	client      *kgo.Client
@@ -74,7 +74,7 @@ func stoppedCluster(t *testing.T, addrs, controllers []string) *cluster {
 		} {
 			args = append(args, "--set", s)
 		}
-		node := NewMoldau(t, args...)
+		node := NewMoldauBroker(t, args...)
 		node.addr = addr
 		c.nodes, c.files = append(c.nodes, node), append(c.files, file)
 	}
@@ -103,7 +103,7 @@ func (c *cluster) launch(t *testing.T, i int) {
 	t.Helper()
 	_ = os.Remove(c.files[i]) // The first start has none.
 	n := c.nodes[i]
-	n.run(t, slices.Concat([]string{
+	n.startProcess(t, slices.Concat([]string{
 		"serve", "--data-dir", n.dir, "--port-file", c.files[i],
 		"--set", "listeners=PLAINTEXT://" + n.addr + ",CONTROLLER://" + c.controllers[i],
 	}, n.args))
@@ -115,7 +115,7 @@ func (c *cluster) awaitReady(t *testing.T, i int) {
 	ctx, cancel := context.WithTimeout(t.Context(), readyIn)
 	defer cancel()
 	if err := waitUntil(ctx, fmt.Sprintf("node %d", i+1), func() bool {
-		if c.nodes[i].crashed() {
+		if c.nodes[i].hasCrashed() {
 			t.Fatalf("node %d has ended by itself", i+1)
 		}
 		_, err := os.Stat(c.files[i])
@@ -196,26 +196,26 @@ type disturbance struct {
 	name string
 	// all says that it concerns all nodes at once. Clients make no progress then.
 	all   bool
-	begin func(t *testing.T, n *Moldau)
+	begin func(t *testing.T, n *MoldauBroker)
 	// end is nil if the process has ended. Then it is started again.
-	end func(t *testing.T, n *Moldau)
+	end func(t *testing.T, n *MoldauBroker)
 }
 
 // disturbances happen in turn.
 var disturbances = []disturbance{
-	{name: "kill", begin: func(t *testing.T, n *Moldau) { n.Kill(t) }},
+	{name: "kill", begin: func(t *testing.T, n *MoldauBroker) { n.Kill(t) }},
 	{name: "pause", begin: signal(syscall.SIGSTOP), end: signal(syscall.SIGCONT)},
-	{name: "stop", begin: func(t *testing.T, n *Moldau) { n.Stop(t) }},
-	{name: "kill", all: true, begin: func(t *testing.T, n *Moldau) { n.Kill(t) }},
-	{name: "new port", begin: func(t *testing.T, n *Moldau) {
+	{name: "stop", begin: func(t *testing.T, n *MoldauBroker) { n.Stop(t) }},
+	{name: "kill", all: true, begin: func(t *testing.T, n *MoldauBroker) { n.Kill(t) }},
+	{name: "new port", begin: func(t *testing.T, n *MoldauBroker) {
 		n.Kill(t)
 		n.addr = freeAddr(t)
 	}},
 	{name: "pause", all: true, begin: signal(syscall.SIGSTOP), end: signal(syscall.SIGCONT)},
 }
 
-func signal(s syscall.Signal) func(*testing.T, *Moldau) {
-	return func(t *testing.T, n *Moldau) {
+func signal(s syscall.Signal) func(*testing.T, *MoldauBroker) {
+	return func(t *testing.T, n *MoldauBroker) {
 		if err := n.cmd.Process.Signal(s); err != nil {
 			t.Fatal(err)
 		}
@@ -357,7 +357,7 @@ func (l *clusterLoad) produce(ctx context.Context) error {
 		return err
 	}
 	defer client.Close()
-	var failed firstError
+	var failed firstErrorRecorder
 	var mu sync.Mutex
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()

@@ -15,12 +15,12 @@ import (
 )
 
 // consumer is a client that reads a topic from the beginning and passes each record to a
-// lineChecker, until all expected lines have arrived or the topic ends.
+// consumedLineChecker, until all expected lines have arrived or the topic ends.
 type consumer struct {
 	name  string
 	group bool // The client uses a consumer group and survives a broker restart.
 	// start returns the function that consumes the topic. start may skip the test.
-	start func(t *testing.T, addr, topic string) func(ctx context.Context, into *lineChecker) error
+	start func(t *testing.T, addr, topic string) func(ctx context.Context, into *consumedLineChecker) error
 }
 
 var consumers = []consumer{
@@ -30,20 +30,20 @@ var consumers = []consumer{
 	{"sarama", true, saramaGroupConsumer},
 }
 
-func kcatConsumer(t *testing.T, addr, topic string) func(context.Context, *lineChecker) error {
+func kcatConsumer(t *testing.T, addr, topic string) func(context.Context, *consumedLineChecker) error {
 	path := kcatPath(t)
-	return func(ctx context.Context, into *lineChecker) error {
-		out := &lineWriter{to: into}
+	return func(ctx context.Context, into *consumedLineChecker) error {
+		out := &lineSplittingWriter{to: into}
 		err := runClientCommand(exec.CommandContext(ctx, path, "-C", "-b", addr, "-t", topic,
 			"-o", "beginning", "-e", "-q", "-X", "check.crcs=true"), nil, out)
 		return errors.Join(out.err, err)
 	}
 }
 
-func consoleConsumer(t *testing.T, addr, topic string) func(context.Context, *lineChecker) error {
-	path := apacheTool(t, "kafka-console-consumer")
-	return func(ctx context.Context, into *lineChecker) error {
-		out := &lineWriter{to: into}
+func consoleConsumer(t *testing.T, addr, topic string) func(context.Context, *consumedLineChecker) error {
+	path := apacheToolPath(t, "kafka-console-consumer")
+	return func(ctx context.Context, into *consumedLineChecker) error {
+		out := &lineSplittingWriter{to: into}
 		err := runClientCommand(exec.CommandContext(ctx, path, "--bootstrap-server", addr, "--topic", topic,
 			"--from-beginning", "--max-messages", strconv.Itoa(into.want), "--timeout-ms", "30000"), nil, out)
 		return errors.Join(out.err, err)
@@ -63,9 +63,9 @@ type duplicateDetector struct {
 	}
 }
 
-// add passes a record to the lineChecker unless its offset was added before. It returns an
+// add passes a record to the consumedLineChecker unless its offset was added before. It returns an
 // error if records of a partition arrive out of order.
-func (s *duplicateDetector) add(into *lineChecker, partition int32, offset int64, value []byte) error {
+func (s *duplicateDetector) add(into *consumedLineChecker, partition int32, offset int64, value []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.next == nil {
@@ -82,8 +82,8 @@ func (s *duplicateDetector) add(into *lineChecker, partition int32, offset int64
 	return into.add(value)
 }
 
-func franzGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, *lineChecker) error {
-	return func(ctx context.Context, into *lineChecker) error {
+func franzGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, *consumedLineChecker) error {
+	return func(ctx context.Context, into *consumedLineChecker) error {
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
 		var all sync.WaitGroup
@@ -116,9 +116,9 @@ func franzGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, 
 	}
 }
 
-// waitForAllLines waits until the lineChecker has received every line. If ctx ends first, it returns
+// waitForAllLines waits until the consumedLineChecker has received every line. If ctx ends first, it returns
 // context.Cause(ctx).
-func waitForAllLines(ctx context.Context, into *lineChecker) error {
+func waitForAllLines(ctx context.Context, into *consumedLineChecker) error {
 	select {
 	case <-into.full:
 		return nil
@@ -127,8 +127,8 @@ func waitForAllLines(ctx context.Context, into *lineChecker) error {
 	}
 }
 
-func saramaGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, *lineChecker) error {
-	return func(ctx context.Context, into *lineChecker) error {
+func saramaGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, *consumedLineChecker) error {
+	return func(ctx context.Context, into *consumedLineChecker) error {
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
 		h := &saramaHandler{into: into, stop: stop}
@@ -157,9 +157,9 @@ func saramaGroupConsumer(_ *testing.T, addr, topic string) func(context.Context,
 	}
 }
 
-// saramaHandler passes the records of all claimed partitions to one lineChecker.
+// saramaHandler passes the records of all claimed partitions to one consumedLineChecker.
 type saramaHandler struct {
-	into *lineChecker
+	into *consumedLineChecker
 	once duplicateDetector
 	stop context.CancelCauseFunc
 }

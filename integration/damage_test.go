@@ -106,7 +106,7 @@ func mayLose(file, harm string) int {
 func TestDamagedFiles(t *testing.T) {
 	brokers := []damageBroker{{t: t, name: "Moldau"}}
 	if *damageApache {
-		apacheTool(t, "kafka-run-class")
+		apacheToolPath(t, "kafka-run-class")
 		brokers = append(brokers, damageBroker{t: t, name: "Apache"})
 	}
 	table := &damageTable{}
@@ -203,7 +203,7 @@ func damageTopic(file, harm string) string {
 // that there are checkpoints after kill -9, too.
 func makeDamageBase(t *testing.T, dir, stop string) {
 	t.Helper()
-	m := &Moldau{bin: binaryPath(t), dir: dir}
+	m := &MoldauBroker{bin: binaryPath(t), dir: dir}
 	m.Start(t)
 	client, transactional := damageClient(t, m.addr), damageClient(t, m.addr, kgo.TransactionalID("damage"))
 	defer client.Close()

@@ -22,8 +22,8 @@ func verifyWithDumpLog(t *testing.T, dir string) {
 // dumpLogProblems returns the problems that kafka-dump-log reports.
 func dumpLogProblems(t *testing.T, dir string) []string {
 	t.Helper()
-	tool := apacheTool(t, "kafka-dump-log")
-	byDecoder, err := dumpableFiles(dir)
+	tool := apacheToolPath(t, "kafka-dump-log")
+	byDecoder, err := filesForDumpLog(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,9 +51,9 @@ func dumpLogProblems(t *testing.T, dir string) []string {
 	return found
 }
 
-// dumpableFiles returns the files under dir that kafka-dump-log can read, grouped by the
+// filesForDumpLog returns the files under dir that kafka-dump-log can read, grouped by the
 // decoder flag that their topic needs. User topics need no decoder.
-func dumpableFiles(dir string) (map[string][]string, error) {
+func filesForDumpLog(dir string) (map[string][]string, error) {
 	decoders := map[string]string{
 		"__cluster_metadata":  "--cluster-metadata-decoder",
 		"__consumer_offsets":  "--offsets-decoder",

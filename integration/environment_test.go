@@ -93,7 +93,7 @@ func TestEnvironment(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := NewMoldau(t)
+			m := NewMoldauBroker(t)
 			m.addr = freeAddr(t)
 			_, port, err := net.SplitHostPort(m.addr)
 			if err != nil {
@@ -113,7 +113,7 @@ func TestEnvironment(t *testing.T) {
 						m.call(t, args)
 					}
 				}
-				m.run(t, tc.serve(file))
+				m.startProcess(t, tc.serve(file))
 				m.waitForLine(t, readyLine, times)
 			}
 			start(1)
@@ -122,7 +122,7 @@ func TestEnvironment(t *testing.T) {
 			start(2)
 			numbers(t, m.addr, 100, 200)
 			m.Stop(t)
-			if log := m.Log(); !strings.Contains(log, tc.prints) || !strings.Contains(log, "broker stopped") {
+			if log := m.LogOutput(); !strings.Contains(log, tc.prints) || !strings.Contains(log, "broker stopped") {
 				t.Errorf("the log lacks %q or the clean end:\n%s", tc.prints, log)
 			}
 		})
@@ -130,7 +130,7 @@ func TestEnvironment(t *testing.T) {
 }
 
 // call runs the binary to its end, into the same log.
-func (m *Moldau) call(t *testing.T, args []string) {
+func (m *MoldauBroker) call(t *testing.T, args []string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), m.bin, args...)
 	cmd.Env = append(cmd.Environ(), m.env...)
@@ -141,7 +141,7 @@ func (m *Moldau) call(t *testing.T, args []string) {
 }
 
 // waitForLine waits until the log has a text that many times.
-func (m *Moldau) waitForLine(t *testing.T, text string, times int) {
+func (m *MoldauBroker) waitForLine(t *testing.T, text string, times int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyIn)
 	defer cancel()

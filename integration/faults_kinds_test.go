@@ -23,7 +23,7 @@ var faultKinds = map[string]func(r *faultRun, nodes []int){
 		r.cut(r.hosts[nodes[0]], r.hosts[nodes[1]])
 		r.cut(r.hosts[nodes[0]], r.hosts[nodes[2]])
 		r.holdWithout(nodes[:1])
-		testbed.Reconnect(r.t)
+		testbed.StopDroppingPackets(r.t)
 	},
 	"isolate-all": partitionBy(func(r *faultRun, a, b, c testbed.Host) {
 		r.cut(a, b)
@@ -34,21 +34,21 @@ var faultKinds = map[string]func(r *faultRun, nodes []int){
 	"bridge": partitionBy(func(r *faultRun, a, b, _ testbed.Host) { r.cut(a, b) }),
 	// The requests of one node are lost, while the other nodes' requests to it are answered.
 	"one-way-out": partitionBy(func(r *faultRun, a, b, c testbed.Host) {
-		testbed.Drop(r.t, a, b, brokerPort, controllerPort)
-		testbed.Drop(r.t, a, c, brokerPort, controllerPort)
+		testbed.DropPackets(r.t, a, b, brokerPort, controllerPort)
+		testbed.DropPackets(r.t, a, c, brokerPort, controllerPort)
 	}),
 	// The reverse: the node sends heartbeats, but its followers cannot fetch.
 	"one-way-in": partitionBy(func(r *faultRun, a, b, c testbed.Host) {
-		testbed.Drop(r.t, b, a, brokerPort, controllerPort)
-		testbed.Drop(r.t, c, a, brokerPort, controllerPort)
+		testbed.DropPackets(r.t, b, a, brokerPort, controllerPort)
+		testbed.DropPackets(r.t, c, a, brokerPort, controllerPort)
 	}),
 	// A node carries out requests, its responses to clients are lost, and then it is killed. So
 	// producers send replicated batches again, to the next leader.
 	"lost-responses": func(r *faultRun, nodes []int) {
-		testbed.Drop(r.t, r.hosts[nodes[0]], testbed.Router)
+		testbed.DropPackets(r.t, r.hosts[nodes[0]], testbed.Router)
 		r.waitUpTo(*clusterSession)
 		r.kill(nodes[:1])
-		testbed.Reconnect(r.t)
+		testbed.StopDroppingPackets(r.t)
 	},
 }
 
@@ -102,13 +102,13 @@ func (r *faultRun) restartInTurn(nodes []int) {
 // its log asks for a restart. Otherwise it must recover by itself.
 func (r *faultRun) fillDisk(i int) {
 	n := r.nodes[i]
-	logged := len(n.Log())
-	said := func(words string) bool { return strings.Contains(n.Log()[logged:], words) }
+	logged := len(n.LogOutput())
+	said := func(words string) bool { return strings.Contains(n.LogOutput()[logged:], words) }
 	r.disks[i].Fill(r.t)
 	r.await("a write that fails", func() bool { return said(syscall.ENOSPC.Error()) })
 	r.holdWithout([]int{i})
-	r.disks[i].Free(r.t)
-	broken := func() bool { return n.crashed() || said("restart the broker") }
+	r.disks[i].UndoFill(r.t)
+	broken := func() bool { return n.hasCrashed() || said("restart the broker") }
 	settled := func() bool { return broken() || r.lacking(r.t.Context()) == "" }
 	r.await("the recovery or the end of the node", settled)
 	if !broken() {
@@ -127,12 +127,12 @@ func partitionBy(drop func(r *faultRun, a, b, c testbed.Host)) func(*faultRun, [
 	return func(r *faultRun, nodes []int) {
 		drop(r, r.hosts[nodes[0]], r.hosts[nodes[1]], r.hosts[nodes[2]])
 		r.hold()
-		testbed.Reconnect(r.t)
+		testbed.StopDroppingPackets(r.t)
 	}
 }
 
 // cut drops all packets between two hosts.
 func (r *faultRun) cut(a, b testbed.Host) {
-	testbed.Drop(r.t, a, b)
-	testbed.Drop(r.t, b, a)
+	testbed.DropPackets(r.t, a, b)
+	testbed.DropPackets(r.t, b, a)
 }

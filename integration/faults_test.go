@@ -41,7 +41,7 @@ func TestFaults(t *testing.T) {
 	if *faultsTime == 0 {
 		t.Skip("SKIP live faults: they take minutes; run make faults")
 	}
-	if !testbed.Enter(t, "-binary", binaryPath(t)) {
+	if !testbed.EnterNamespaces(t, "-binary", binaryPath(t)) {
 		return
 	}
 	kinds := chosenFaults(t)
@@ -190,7 +190,7 @@ var alarms = regexp.MustCompile(`BUG:|panic|fatal error|committed records were c
 // checkNodes fails the test if a node has ended by itself.
 func (r *faultRun) checkNodes() {
 	for i, n := range r.nodes {
-		if n.crashed() {
+		if n.hasCrashed() {
 			r.t.Fatalf("node %d has ended by itself", i+1)
 		}
 	}
@@ -199,7 +199,7 @@ func (r *faultRun) checkNodes() {
 // checkLogs fails the test if a node has logged an alarm.
 func (r *faultRun) checkLogs() {
 	for i, n := range r.nodes {
-		for line := range strings.Lines(n.Log()) {
+		for line := range strings.Lines(n.LogOutput()) {
 			if alarms.MatchString(line) {
 				r.t.Errorf("node %d has logged: %s", i+1, line)
 				break

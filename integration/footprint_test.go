@@ -53,7 +53,7 @@ func TestConnections(t *testing.T) {
 		t.Skip("SKIP footprint: reads /proc")
 	}
 	const connections, limit = 5000, 64 << 20
-	b := NewMoldau(t)
+	b := NewMoldauBroker(t)
 	b.Start(t)
 	before := anonymous(t, b.cmd.Process.Pid)
 
@@ -93,7 +93,7 @@ func TestHangUpsLeaveNothing(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("SKIP footprint: reads /proc")
 	}
-	b := NewMoldau(t)
+	b := NewMoldauBroker(t)
 	b.Start(t)
 	if _, err := admin(t, b.Addr()).ListTopics(t.Context()); err != nil {
 		t.Fatal(err)
@@ -141,7 +141,7 @@ func readFrame(c net.Conn, buf []byte) (int, error) {
 // BenchmarkProduce sends records of 1 KiB by one franz-go producer with acks=all
 // over loopback, as fast as it goes: client and broker share the machine.
 func BenchmarkProduce(b *testing.B) {
-	m := NewMoldau(b)
+	m := NewMoldauBroker(b)
 	m.Start(b)
 	client, err := kgo.NewClient(kgo.SeedBrokers(m.Addr()), kgo.DefaultProduceTopic("bench"), kgo.AllowAutoTopicCreation(),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(100_000))
@@ -150,7 +150,7 @@ func BenchmarkProduce(b *testing.B) {
 	}
 	defer client.Close()
 	value := make([]byte, 1024)
-	var failed firstError
+	var failed firstErrorRecorder
 	if err := client.ProduceSync(b.Context(), &kgo.Record{Value: value}).FirstErr(); err != nil {
 		b.Fatal(err)
 	}

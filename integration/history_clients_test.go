@@ -43,7 +43,7 @@ func (r *historyRun) activities() []string {
 
 // add records an operation of one of activities.
 func (r *historyRun) add(activity string, op history.Op) {
-	r.history.Add(op)
+	r.history.AddOperation(op)
 	if op.Outcome == history.Committed {
 		r.succeeded.Store(activity, op.Begin)
 	}
@@ -238,7 +238,7 @@ func (r *historyRun) read(ctx context.Context, n int) {
 			op := history.Op{Process: process, Begin: r.now(), Outcome: history.Committed}
 			fetches := cl.PollFetches(ctx)
 			op.Polls, op.End = polled(fetches), r.now()
-			r.history.Add(op)
+			r.history.AddOperation(op)
 			if r.lostPosition(fetches) {
 				return
 			}

@@ -41,7 +41,7 @@ func (r *historyRun) observeEnds(ctx context.Context, adm *kadm.Client) {
 	}
 	high.Each(func(h kadm.ListedOffset) {
 		if s, ok := stable.Lookup(h.Topic, h.Partition); ok && errors.Join(s.Err, h.Err) == nil && s.LeaderEpoch == h.LeaderEpoch {
-			r.history.Mark(history.Mark{Partition: partitionOf(h.Topic, h.Partition), Stable: s.Offset, High: h.Offset, Epoch: h.LeaderEpoch})
+			r.history.AddWatermarkSample(history.WatermarkSample{Partition: partitionOf(h.Topic, h.Partition), Stable: s.Offset, High: h.Offset, Epoch: h.LeaderEpoch})
 		}
 	})
 }
@@ -75,7 +75,7 @@ func (r *historyRun) observeCommits(ctx context.Context, cl *kgo.Client, group s
 		if !ok {
 			offset = -1
 		}
-		r.history.Commit(history.Commit{Group: group, Partition: partitionOf(historyIn, p), Offset: offset, Epoch: at.epoch})
+		r.history.AddCommittedOffset(history.CommittedOffsetSample{Group: group, Partition: partitionOf(historyIn, p), Offset: offset, Epoch: at.epoch})
 	}
 }
 

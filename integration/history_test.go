@@ -41,7 +41,7 @@ var historySettings = []string{
 // Records go one way, from the writers over the groups to the readers: precommitted-read
 // and G1c but for real time, which need a way back, cannot come up.
 func TestHistory(t *testing.T) {
-	m := NewMoldau(t, historySettings...)
+	m := NewMoldauBroker(t, historySettings...)
 	m.Start(t)
 	t.Logf("-history.seed %d", *historySeed)
 	r := newHistoryRun(t, historyConfig{
@@ -79,7 +79,7 @@ func newHistoryRun(t *testing.T, cfg historyConfig) *historyRun {
 		t.Fatal(err)
 	}
 	for _, g := range r.groups {
-		r.history.Processed = append(r.history.Processed, history.Processing{
+		r.history.Processed = append(r.history.Processed, history.ExactlyOncePipeline{
 			Group: g.name, In: partitionsOf(historyIn), Out: partitionsOf(g.out),
 		})
 	}
@@ -159,7 +159,7 @@ func (r *historyRun) check() historyCounts {
 			t.Errorf("the run has no %s, and so shows nothing of any", what)
 		}
 	}
-	found := history.Check(&r.history)
+	found := history.FindAnomalies(&r.history)
 	for _, a := range found[:min(len(found), 20)] {
 		t.Error(a)
 	}
@@ -187,7 +187,7 @@ func partitionOf(topic string, p int32) history.Partition {
 
 // restartAgainAndAgain kills or stops the broker every few seconds for -history,
 // and returns how often.
-func restartAgainAndAgain(t *testing.T, m *Moldau) (restarts int) {
+func restartAgainAndAgain(t *testing.T, m *MoldauBroker) (restarts int) {
 	random := rand.New(rand.NewPCG(*historySeed, 0))
 	end := time.After(*historyTime)
 	for {

@@ -50,8 +50,8 @@ func (e errNoJava) Error() string { return string(e) }
 // compiled is the directory of the compiled Java classes. TestMain removes it.
 var compiled string
 
-// removeClasses removes the compiled classes.
-func removeClasses() {
+// removeCompiledJavaClasses removes the compiled classes.
+func removeCompiledJavaClasses() {
 	if compiled != "" {
 		_ = os.RemoveAll(compiled) // Best effort: it is a temporary directory.
 	}
@@ -80,9 +80,9 @@ func fetchJavaClients() (string, error) {
 	return filepath.Join(dir, "*"), os.WriteFile(stamp, pom, 0o644)
 }
 
-// program is a process of one of the Java programs. Its methods must be called from the test's
+// javaProcess is a process of one of the Java programs. Its methods must be called from the test's
 // goroutine.
-type program struct {
+type javaProcess struct {
 	name   string
 	cmd    *exec.Cmd
 	stdin  io.Closer
@@ -107,16 +107,16 @@ func requireJava(t testing.TB) string {
 	return classes
 }
 
-// startProgram runs a Java program and calls line with each line of its output in another
+// startJavaProcess runs a Java program and calls line with each line of its output in another
 // goroutine. At the end of the test the program is killed. If the test has failed, its
 // standard error is printed.
-func startProgram(t testing.TB, line func(string), class string, args ...string) *program {
+func startJavaProcess(t testing.TB, line func(string), class string, args ...string) *javaProcess {
 	t.Helper()
 	java := []string{
 		"-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
 		"-Dlog4j2.configurationFile=../compat/apache/log4j2-tools.properties", "-cp", requireJava(t), class,
 	}
-	p := &program{name: class, cmd: exec.Command("java", append(java, args...)...), exited: make(chan error, 1)}
+	p := &javaProcess{name: class, cmd: exec.Command("java", append(java, args...)...), exited: make(chan error, 1)}
 	p.cmd.Stderr = &p.stderr
 	stdin, err := p.cmd.StdinPipe()
 	if err != nil {
@@ -148,8 +148,8 @@ func startProgram(t testing.TB, line func(string), class string, args ...string)
 	return p
 }
 
-// close closes the program's standard input, which tells it to end.
-func (p *program) close(t testing.TB) {
+// closeStdin closes the program's standard input, which tells it to end.
+func (p *javaProcess) closeStdin(t testing.TB) {
 	t.Helper()
 	if err := p.stdin.Close(); err != nil && !errors.Is(err, os.ErrClosed) {
 		t.Fatal(err)
@@ -158,7 +158,7 @@ func (p *program) close(t testing.TB) {
 
 // wait waits until the program has exited successfully and all its output lines were passed to
 // the callback.
-func (p *program) wait(t testing.TB, within time.Duration) {
+func (p *javaProcess) wait(t testing.TB, within time.Duration) {
 	t.Helper()
 	select {
 	case err := <-p.exited:
@@ -171,15 +171,15 @@ func (p *program) wait(t testing.TB, within time.Duration) {
 	}
 }
 
-// closeAndWait closes the program's standard input and waits for the program to exit.
-func (p *program) closeAndWait(t testing.TB) {
+// closeStdinAndWait closes the program's standard input and waits for the program to exit.
+func (p *javaProcess) closeStdinAndWait(t testing.TB) {
 	t.Helper()
-	p.close(t)
+	p.closeStdin(t)
 	p.wait(t, programEndsIn)
 }
 
 // kill ends the program with SIGKILL.
-func (p *program) kill(t testing.TB) {
+func (p *javaProcess) kill(t testing.TB) {
 	t.Helper()
 	if err := p.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		t.Fatal(err)

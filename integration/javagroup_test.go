@@ -52,7 +52,7 @@ func TestJavaPatternGroupAcrossKill(t *testing.T) {
 	g.waitUntil("each member to own three partitions", func() bool { return owns(members) == "3 3 3" })
 	g.waitUntil("all to be taken", func() bool { return g.count() >= 3900 })
 
-	members[1].program.closeAndWait(t)
+	members[1].program.closeStdinAndWait(t)
 	members = append(members[:1], members[2])
 	g.waitUntil("the rest of the members to own all", func() bool { s := owns(members); return s == "4 5" || s == "5 4" })
 	g.produce("orders-eu", 1500)
@@ -64,7 +64,7 @@ func TestJavaPatternGroupAcrossKill(t *testing.T) {
 	g.waitUntil("the newcomer to own its share", func() bool { return owns(members) == "3 3 3" })
 	g.waitUntil("the rest to be taken", func() bool { return g.count() >= 6000 })
 	for _, m := range members {
-		m.program.closeAndWait(t)
+		m.program.closeStdinAndWait(t)
 	}
 	g.check(adm)
 }
@@ -104,7 +104,7 @@ type patternGroup struct {
 
 // member is one member as a process.
 type member struct {
-	program *program
+	program *javaProcess
 	mu      struct {
 		sync.Mutex
 		partitions string // How many it owns.
@@ -117,7 +117,7 @@ func (g *patternGroup) join() *member { return g.joinBy(memberPattern) }
 func (g *patternGroup) joinBy(pattern string) *member {
 	g.t.Helper()
 	m := &member{}
-	m.program = startProgram(g.t, func(line string) { g.line(m, line) }, "Member", g.addr, memberGroup, pattern)
+	m.program = startJavaProcess(g.t, func(line string) { g.line(m, line) }, "Member", g.addr, memberGroup, pattern)
 	return m
 }
 

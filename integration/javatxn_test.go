@@ -30,11 +30,11 @@ func TestJavaTransactionsAcrossKill(t *testing.T) {
 	createTopic(t, admin(t, b.Addr()), txnTopic, writerPartitions)
 
 	var read valuesByPartition
-	reader := startProgram(t, read.add, "Reader", b.Addr(), txnTopic, "read_committed")
+	reader := startJavaProcess(t, read.add, "Reader", b.Addr(), txnTopic, "read_committed")
 	var done atomic.Int64
-	var all []*program
+	var all []*javaProcess
 	for w := range writers {
-		all = append(all, startProgram(t, func(string) { done.Add(1) }, "Writer", b.Addr(), txnTopic,
+		all = append(all, startJavaProcess(t, func(string) { done.Add(1) }, "Writer", b.Addr(), txnTopic,
 			strconv.Itoa(writerPartitions), writerID(w), strconv.Itoa(writerTransactions), strconv.Itoa(writerRecords)))
 	}
 	for kill := range int64(3) {
@@ -53,7 +53,7 @@ func TestJavaTransactionsAcrossKill(t *testing.T) {
 	if got := done.Load(); got != writers*writerTransactions {
 		t.Errorf("%d transactions were told of, want %d", got, writers*writerTransactions)
 	}
-	reader.closeAndWait(t)
+	reader.closeStdinAndWait(t)
 	for p := range int32(writerPartitions) {
 		for w := range writers {
 			compareLists(t, fmt.Sprintf("partition %d of %s", p, writerID(w)), read.of(p, writerID(w)+"/"), committedValues(w, p))
@@ -65,7 +65,7 @@ func TestJavaTransactionsAcrossKill(t *testing.T) {
 
 	// What was aborted is there for who reads all, or the above has shown nothing.
 	var uncommitted valuesByPartition
-	startProgram(t, uncommitted.add, "Reader", b.Addr(), txnTopic, "read_uncommitted").closeAndWait(t)
+	startJavaProcess(t, uncommitted.add, "Reader", b.Addr(), txnTopic, "read_uncommitted").closeStdinAndWait(t)
 	if got, least := uncommitted.len(), writers*writerTransactions*writerRecords; got < least {
 		t.Errorf("%d records with the aborted ones, want at least %d", got, least)
 	}

@@ -42,10 +42,10 @@ func TestKafkaTools(t *testing.T) {
 	ours := toolLinks(t)
 	brokers := map[string]func(t *testing.T) Broker{
 		"moldau": func(t *testing.T) Broker {
-			return NewMoldau(t, "--set", "group.initial.rebalance.delay.ms=0", "--set", "offsets.topic.num.partitions=4",
+			return NewMoldauBroker(t, "--set", "group.initial.rebalance.delay.ms=0", "--set", "offsets.topic.num.partitions=4",
 				"--set", "transaction.state.log.num.partitions=4", "--set", "offsets.topic.replication.factor=1")
 		},
-		"apache": func(t *testing.T) Broker { return NewApache(t) },
+		"apache": func(t *testing.T) Broker { return NewApacheBroker(t) },
 	}
 	for _, kind := range []string{"moldau", "apache"} {
 		t.Run(kind, func(t *testing.T) {
@@ -291,7 +291,7 @@ type javaTools struct {
 // newJavaTools starts the JVM, which ends with the test.
 func newJavaTools(t *testing.T) *javaTools {
 	t.Helper()
-	apacheTool(t, "kafka-topics")
+	apacheToolPath(t, "kafka-topics")
 	j := &javaTools{classes: map[string]string{}}
 	scripts, err := filepath.Glob(filepath.Join(apacheHome(), "bin", "*.sh"))
 	if err != nil {

@@ -8,10 +8,10 @@ import (
 	"sync"
 )
 
-// appendLine appends line n of the text to dst, without a newline. Each line begins with its
+// appendTestLine appends line n of the text to dst, without a newline. Each line begins with its
 // number, so all are different. They have different lengths, and none is empty. The text is
 // UTF-8, because Apache's console tools decode it.
-func appendLine(dst []byte, n int) []byte {
+func appendTestLine(dst []byte, n int) []byte {
 	const words = "the river Moldau springs in the Šumava, meets the Otava, passes under Prague's bridges\tand ends in the Elbe – "
 	dst = fmt.Appendf(dst, "%07d ", n)
 	x := uint64(n)*0x9e3779b97f4a7c15 + 1 // Mixes the bits so that neighbouring lines differ.
@@ -26,9 +26,9 @@ func appendLine(dst []byte, n int) []byte {
 	return strconv.AppendUint(dst, x, 36)
 }
 
-// text is an io.Reader that generates the first n lines of the test data, each with its
+// testLineGenerator is an io.Reader that generates the first n lines of the test data, each with its
 // newline.
-type text struct {
+type testLineGenerator struct {
 	n, next int
 	rest    []byte
 
@@ -39,7 +39,7 @@ type text struct {
 }
 
 // Read implements io.Reader.
-func (r *text) Read(p []byte) (int, error) {
+func (r *testLineGenerator) Read(p []byte) (int, error) {
 	if len(r.rest) == 0 {
 		if r.next == r.n {
 			return 0, io.EOF
@@ -47,7 +47,7 @@ func (r *text) Read(p []byte) (int, error) {
 		if r.until != nil && r.next == r.gate {
 			<-r.until
 		}
-		r.rest = append(appendLine(r.rest[:0], r.next), '\n')
+		r.rest = append(appendTestLine(r.rest[:0], r.next), '\n')
 		r.next++
 	}
 	n := copy(p, r.rest)
@@ -55,9 +55,9 @@ func (r *text) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// lineChecker compares the lines that were read with those that were written. It is safe for
+// consumedLineChecker compares the lines that were read with those that were written. It is safe for
 // concurrent use.
-type lineChecker struct {
+type consumedLineChecker struct {
 	want    int
 	ordered bool // Lines must arrive in order, as from a single partition.
 
@@ -70,15 +70,15 @@ type lineChecker struct {
 	full chan struct{} // Closed when all lines have arrived.
 }
 
-func newLineChecker(want int, ordered bool) *lineChecker {
-	c := &lineChecker{want: want, ordered: ordered, full: make(chan struct{})}
+func newConsumedLineChecker(want int, ordered bool) *consumedLineChecker {
+	c := &consumedLineChecker{want: want, ordered: ordered, full: make(chan struct{})}
 	c.mu.seen = make([]bool, want)
 	return c
 }
 
 // add adds a line that was read, without its newline. It returns an error if the line was
 // never written, was read before, or is out of order.
-func (c *lineChecker) add(line []byte) error {
+func (c *consumedLineChecker) add(line []byte) error {
 	head, _, _ := bytes.Cut(line, []byte(" "))
 	n, err := strconv.Atoi(string(head))
 	if err != nil || n < 0 || n >= c.want {
@@ -86,7 +86,7 @@ func (c *lineChecker) add(line []byte) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.scratch = appendLine(c.mu.scratch[:0], n)
+	c.mu.scratch = appendTestLine(c.mu.scratch[:0], n)
 	switch {
 	case !bytes.Equal(line, c.mu.scratch):
 		return fmt.Errorf("line %d came out as %q, went in as %q", n, line, c.mu.scratch)
@@ -104,14 +104,14 @@ func (c *lineChecker) add(line []byte) error {
 }
 
 // count returns how many lines have arrived.
-func (c *lineChecker) count() int {
+func (c *consumedLineChecker) count() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.count
 }
 
-// missing returns an error that names the missing lines, or nil.
-func (c *lineChecker) missing() error {
+// missingLinesError returns an error that names the missing lines, or nil.
+func (c *consumedLineChecker) missingLinesError() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.count == c.want {
@@ -126,16 +126,16 @@ func (c *lineChecker) missing() error {
 	return fmt.Errorf("%d of %d lines lost, the first of them %v", c.want-c.mu.count, c.want, first)
 }
 
-// lineWriter splits the output of a program into lines and passes them to a lineChecker. It
+// lineSplittingWriter splits the output of a program into lines and passes them to a consumedLineChecker. It
 // keeps the first error.
-type lineWriter struct {
-	to   *lineChecker
+type lineSplittingWriter struct {
+	to   *consumedLineChecker
 	rest []byte
 	err  error
 }
 
 // Write implements io.Writer.
-func (w *lineWriter) Write(p []byte) (int, error) {
+func (w *lineSplittingWriter) Write(p []byte) (int, error) {
 	w.rest = append(w.rest, p...)
 	for w.err == nil {
 		line, rest, ok := bytes.Cut(w.rest, []byte("\n"))

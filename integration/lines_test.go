@@ -62,7 +62,7 @@ func produceAcrossKill(t *testing.T, b Broker, adm *kadm.Client, p producer, top
 	back := make(chan struct{})
 	done := make(chan error, 1)
 	go func() {
-		done <- run(ctx, &text{n: *lines, gate: *lines * 2 / 3, until: back})
+		done <- run(ctx, &testLineGenerator{n: *lines, gate: *lines * 2 / 3, until: back})
 	}()
 	err := waitUntil(ctx, "a third of the text to be in "+topic, func() bool {
 		select {
@@ -101,7 +101,7 @@ func consumeAll(t *testing.T, b Broker, c consumer, topic string, ordered, kill 
 	ctx, cancel := context.WithTimeout(t.Context(), patience())
 	defer cancel()
 
-	into := newLineChecker(*lines, ordered)
+	into := newConsumedLineChecker(*lines, ordered)
 	done := make(chan error, 1)
 	go func() { done <- run(ctx, into) }()
 	if kill {
@@ -114,7 +114,7 @@ func consumeAll(t *testing.T, b Broker, c consumer, topic string, ordered, kill 
 	if err := <-done; err != nil {
 		t.Errorf("%s: %v", c.name, err)
 	}
-	if err := into.missing(); err != nil {
+	if err := into.missingLinesError(); err != nil {
 		t.Error(err)
 	}
 }

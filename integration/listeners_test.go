@@ -45,8 +45,8 @@ no.such.key=1
 	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	b := NewMoldau(t)
-	b.startWith(t, "--config", file)
+	b := NewMoldauBroker(t)
+	b.startWithArgs(t, "--config", file)
 
 	for _, l := range []struct{ dial, want string }{{inside, inside}, {outside, "localhost:" + outsidePort}} {
 		meta, err := admin(t, l.dial).BrokerMetadata(t.Context())
@@ -71,8 +71,8 @@ no.such.key=1
 	}
 	notCreated(t, outside, adm)
 	adminListener(t, ops)
-	if !strings.Contains(b.Log(), "no.such.key") {
-		t.Errorf("an unknown key was not warned about:\n%s", b.Log())
+	if !strings.Contains(b.LogOutput(), "no.such.key") {
+		t.Errorf("an unknown key was not warned about:\n%s", b.LogOutput())
 	}
 }
 

@@ -20,7 +20,7 @@ func TestMain(m *testing.M) {
 	flag.Parse()
 	code := m.Run()
 	removeBinary()
-	removeClasses()
+	removeCompiledJavaClasses()
 	os.Exit(code)
 }
 
@@ -29,9 +29,9 @@ func newBroker(t *testing.T) Broker {
 	t.Helper()
 	switch *against {
 	case "moldau":
-		return NewMoldau(t, "--set", "group.initial.rebalance.delay.ms=0")
+		return NewMoldauBroker(t, "--set", "group.initial.rebalance.delay.ms=0")
 	case "apache":
-		return NewApache(t)
+		return NewApacheBroker(t)
 	default:
 		t.Fatalf("-against %s: use moldau or apache", *against)
 		return nil

@@ -17,8 +17,8 @@ import (
 	"time"
 )
 
-// Moldau is a process of the binary under test.
-type Moldau struct {
+// MoldauBroker is a process of the binary under test.
+type MoldauBroker struct {
 	bin, dir string
 	args     []string // Arguments in addition to the data directory and the address.
 	env      []string // Environment variables added to the test's environment.
@@ -73,11 +73,11 @@ func binaryPath(t testing.TB) string {
 	return bin
 }
 
-// NewMoldau returns a stopped broker with an empty data directory. At the end of the test it
+// NewMoldauBroker returns a stopped broker with an empty data directory. At the end of the test it
 // is killed. If the test has failed, its log is printed.
-func NewMoldau(t testing.TB, args ...string) *Moldau {
+func NewMoldauBroker(t testing.TB, args ...string) *MoldauBroker {
 	t.Helper()
-	m := &Moldau{bin: binaryPath(t), dir: filepath.Join(t.TempDir(), "data"), args: args}
+	m := &MoldauBroker{bin: binaryPath(t), dir: filepath.Join(t.TempDir(), "data"), args: args}
 	t.Cleanup(func() {
 		if m.cmd != nil {
 			m.Kill(t)
@@ -90,30 +90,30 @@ func NewMoldau(t testing.TB, args ...string) *Moldau {
 }
 
 // Addr implements Broker.
-func (m *Moldau) Addr() string { return m.addr }
+func (m *MoldauBroker) Addr() string { return m.addr }
 
 // Dir implements Broker.
-func (m *Moldau) Dir() string { return m.dir }
+func (m *MoldauBroker) Dir() string { return m.dir }
 
-// Log returns the log since the first start.
-func (m *Moldau) Log() string { return m.log.String() }
+// LogOutput returns the log since the first start.
+func (m *MoldauBroker) LogOutput() string { return m.log.String() }
 
 // Start implements Broker. The first start uses a free port, later ones use the same port
 // again.
-func (m *Moldau) Start(t testing.TB) {
+func (m *MoldauBroker) Start(t testing.TB) {
 	t.Helper()
 	listen := m.addr
 	if listen == "" {
 		listen = "127.0.0.1:0"
 	}
-	m.startWith(t, "--listen", listen)
+	m.startWithArgs(t, "--listen", listen)
 }
 
-// startWith is like Start, but passes args to the broker instead of the --listen flag.
-func (m *Moldau) startWith(t testing.TB, args ...string) {
+// startWithArgs is like Start, but passes args to the broker instead of the --listen flag.
+func (m *MoldauBroker) startWithArgs(t testing.TB, args ...string) {
 	t.Helper()
 	portFile := filepath.Join(t.TempDir(), "port")
-	m.run(t, slices.Concat([]string{"serve", "--data-dir", m.dir, "--port-file", portFile}, args, m.args))
+	m.startProcess(t, slices.Concat([]string{"serve", "--data-dir", m.dir, "--port-file", portFile}, args, m.args))
 
 	ctx, cancel := context.WithTimeout(context.Background(), readyIn)
 	defer cancel()
@@ -135,8 +135,8 @@ func (m *Moldau) startWith(t testing.TB, args ...string) {
 	m.addr = net.JoinHostPort("127.0.0.1", strings.TrimSpace(string(port)))
 }
 
-// run starts the process and does not wait for it.
-func (m *Moldau) run(t testing.TB, args []string) {
+// startProcess starts the process and does not wait for it.
+func (m *MoldauBroker) startProcess(t testing.TB, args []string) {
 	t.Helper()
 	line := slices.Concat(m.wrapper, []string{m.bin}, args)
 	cmd := exec.Command(line[0], line[1:]...)
@@ -154,11 +154,11 @@ func (m *Moldau) run(t testing.TB, args []string) {
 	go func() { exited <- cmd.Wait() }()
 }
 
-// crashed reports whether the process has ended without Stop or Kill.
-func (m *Moldau) crashed() bool { return m.cmd != nil && len(m.exited) > 0 }
+// hasCrashed reports whether the process has ended without Stop or Kill.
+func (m *MoldauBroker) hasCrashed() bool { return m.cmd != nil && len(m.exited) > 0 }
 
 // Stop implements Broker. It fails the test if the shutdown takes long or ends with an error.
-func (m *Moldau) Stop(t testing.TB) {
+func (m *MoldauBroker) Stop(t testing.TB) {
 	t.Helper()
 	if err := m.signalAndWait(t, syscall.SIGTERM); err != nil {
 		t.Errorf("the broker ended after SIGTERM with %v", err)
@@ -166,13 +166,13 @@ func (m *Moldau) Stop(t testing.TB) {
 }
 
 // Kill implements Broker.
-func (m *Moldau) Kill(t testing.TB) {
+func (m *MoldauBroker) Kill(t testing.TB) {
 	t.Helper()
 	_ = m.signalAndWait(t, syscall.SIGKILL) // The error is always "signal: killed".
 }
 
 // signalAndWait sends a signal and waits until the process ends.
-func (m *Moldau) signalAndWait(t testing.TB, signal syscall.Signal) error {
+func (m *MoldauBroker) signalAndWait(t testing.TB, signal syscall.Signal) error {
 	t.Helper()
 	if err := m.cmd.Process.Signal(signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		t.Fatal(err)

@@ -43,7 +43,7 @@ func kcatProducer(t *testing.T, addr, topic string) func(context.Context, io.Rea
 }
 
 func consoleProducer(t *testing.T, addr, topic string) func(context.Context, io.Reader) error {
-	path := apacheTool(t, "kafka-console-producer")
+	path := apacheToolPath(t, "kafka-console-producer")
 	return func(ctx context.Context, lines io.Reader) error {
 		return runClientCommand(exec.CommandContext(ctx, path, "--bootstrap-server", addr, "--topic", topic,
 			"--message-send-max-retries", "2147483647", "--timeout", "20",
@@ -76,7 +76,7 @@ func franzProducer(_ *testing.T, addr, topic string) func(context.Context, io.Re
 			return err
 		}
 		defer client.Close()
-		var failed firstError
+		var failed firstErrorRecorder
 		in := bufio.NewScanner(lines)
 		for in.Scan() {
 			client.Produce(ctx, &kgo.Record{Value: bytes.Clone(in.Bytes())}, func(_ *kgo.Record, err error) { failed.add(err) })
@@ -100,7 +100,7 @@ func saramaProducer(_ *testing.T, addr, topic string) func(context.Context, io.R
 		if err != nil {
 			return err
 		}
-		var failed firstError
+		var failed firstErrorRecorder
 		var answered, drained sync.WaitGroup
 		drained.Go(func() {
 			for e := range p.Errors() {
@@ -134,15 +134,15 @@ func saramaConfig() *sarama.Config {
 	return config
 }
 
-// firstError keeps the first of several errors. It is safe for concurrent use.
-type firstError struct {
+// firstErrorRecorder keeps the first of several errors. It is safe for concurrent use.
+type firstErrorRecorder struct {
 	mu struct {
 		sync.Mutex
 		err error
 	}
 }
 
-func (f *firstError) add(err error) {
+func (f *firstErrorRecorder) add(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.err == nil {
@@ -150,7 +150,7 @@ func (f *firstError) add(err error) {
 	}
 }
 
-func (f *firstError) get() error {
+func (f *firstErrorRecorder) get() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.err

@@ -21,7 +21,7 @@ var segments = flag.Int("segments", 10_000, "how many segments the long log of B
 // from a log of ten segments and from one of -segments: finding the segment may not
 // cost what the log is long.
 func BenchmarkFetchAmongSegments(b *testing.B) {
-	m := NewMoldau(b)
+	m := NewMoldauBroker(b)
 	m.Start(b)
 	for _, count := range []int{10, *segments} {
 		topic := fmt.Sprintf("segments-%d", count)
@@ -45,7 +45,7 @@ func BenchmarkFetchAmongSegments(b *testing.B) {
 
 // fillSegments writes a log of count segments, each of one record: the record's
 // time is further from the one before than segment.ms allows.
-func fillSegments(b *testing.B, m *Moldau, topic string, count int) {
+func fillSegments(b *testing.B, m *MoldauBroker, topic string, count int) {
 	b.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(m.Addr()), kgo.DefaultProduceTopic(topic),
 		kgo.ProducerBatchMaxBytes(512), kgo.ProducerLinger(0), kgo.MaxBufferedRecords(1000),
@@ -59,7 +59,7 @@ func fillSegments(b *testing.B, m *Moldau, topic string, count int) {
 		b.Fatal(err)
 	}
 
-	var failed firstError
+	var failed firstErrorRecorder
 	start, value := time.Now().Add(-24*time.Hour), make([]byte, 400) // Two do not fit one batch.
 	for n := range count {
 		r := &kgo.Record{Value: value, Timestamp: start.Add(time.Duration(n) * 10 * time.Millisecond)}

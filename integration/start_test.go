@@ -29,7 +29,7 @@ func ours(t *testing.T) {
 // exit code 0, and the marker of a clean shutdown. Then again, on the same directory.
 func TestStartAndStop(t *testing.T) {
 	ours(t)
-	b := NewMoldau(t)
+	b := NewMoldauBroker(t)
 	before := 0
 	for _, start := range []string{"first", "second"} {
 		b.Start(t)
@@ -44,7 +44,7 @@ func TestStartAndStop(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(b.Dir(), ".kafka_cleanshutdown")); err != nil {
 			t.Errorf("%s stop left no marker: %v", start, err)
 		}
-		log := b.Log()[before:]
+		log := b.LogOutput()[before:]
 		before += len(log)
 		if n := strings.Count(log, "\n"); n >= 15 {
 			t.Errorf("%s start and stop wrote %d lines, want under 15:\n%s", start, n, log)
@@ -65,7 +65,7 @@ func TestStartAndStop(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	ours(t)
 	formatted := func(t *testing.T) string {
-		b := NewMoldau(t)
+		b := NewMoldauBroker(t)
 		b.Start(t)
 		b.Stop(t)
 		return b.Dir()
@@ -91,7 +91,7 @@ func TestRefusals(t *testing.T) {
 		prepare func(t *testing.T) (dir string, args []string, names string)
 	}{
 		"a second process on a directory": {func(t *testing.T) (string, []string, string) {
-			b := NewMoldau(t)
+			b := NewMoldauBroker(t)
 			b.Start(t)
 			return b.Dir(), nil, b.Dir()
 		}},

@@ -34,11 +34,11 @@ func TestStreamsExactlyOnceAcrossKill(t *testing.T) {
 	createTopic(t, adm, streamsInput, streamsPartitions)
 	createTopic(t, adm, streamsOutput, streamsPartitions)
 	state := filepath.Join(t.TempDir(), "state")
-	run := func() *program {
-		return startProgram(t, func(string) {}, "WordCount", b.Addr(), "word-count", streamsInput, streamsOutput, state)
+	run := func() *javaProcess {
+		return startJavaProcess(t, func(string) {}, "WordCount", b.Addr(), "word-count", streamsInput, streamsOutput, state)
 	}
 	var out valuesByPartition
-	reader := startProgram(t, out.add, "Reader", b.Addr(), streamsOutput, "read_committed")
+	reader := startJavaProcess(t, out.add, "Reader", b.Addr(), streamsOutput, "read_committed")
 	app := run()
 
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -69,8 +69,8 @@ func TestStreamsExactlyOnceAcrossKill(t *testing.T) {
 	}
 	app = run()
 	counted(3 * wordsOfPart)
-	app.closeAndWait(t)
-	reader.closeAndWait(t) // Whatever comes besides, it sees.
+	app.closeStdinAndWait(t)
+	reader.closeStdinAndWait(t) // Whatever comes besides, it sees.
 
 	checkCounts(t, &out, want)
 	b.Stop(t)

@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Appended is the result of an append.
-type Appended struct {
+// AppendResult is the result of an append.
+type AppendResult struct {
 	Base, Last int64 // Offsets of the first and the last record.
 	// TimestampMs is the newest timestamp of the batch. With LogAppendTime it is the time of
 	// the append.
@@ -28,85 +28,85 @@ type Appended struct {
 }
 
 // Append appends one batch as the leader. It sets the offsets and the leader epoch in b and
-// writes it. The caller has checked the batch with batch.Admit.
+// writes it. The caller has checked the batch with batch.ValidateForAppend.
 //
 // If the batch is rejected, the error comes from producer.Check or is a *BatchTooLargeError.
-// After a *StorageError the log is unchanged. After a *FailedError the log rejects all writes.
+// After a *StorageError the log is unchanged. After a *LogFailedError the log rejects all writes.
 //
 // Append does not check whether the transaction coordinator knows of the batch's transaction;
-// see AppendGuarded.
-func (l *Log) Append(now time.Time, b batch.Batch, epoch int32, o producer.Origin) (Appended, error) {
+// see AppendWithVerificationGuard.
+func (l *Log) Append(now time.Time, b batch.Batch, epoch int32, o producer.AppendOrigin) (AppendResult, error) {
 	return l.appendAsLeader(now, b, epoch, o, producer.Trusted, 0)
 }
 
-// AppendGuarded is like Append, for a batch that may begin a transaction. g is the
-// verification guard that Verify returned for the batch.
-func (l *Log) AppendGuarded(now time.Time, b batch.Batch, epoch int32, o producer.Origin, g producer.Guard) (Appended, error) {
+// AppendWithVerificationGuard is like Append, for a batch that may begin a transaction. g is the
+// verification guard that TxnVerificationGuard returned for the batch.
+func (l *Log) AppendWithVerificationGuard(now time.Time, b batch.Batch, epoch int32, o producer.AppendOrigin, g producer.VerificationGuard) (AppendResult, error) {
 	return l.appendAsLeader(now, b, epoch, o, g, 0)
 }
 
-// Verify returns the verification guard (KIP-890) for a transactional batch; see
+// TxnVerificationGuard returns the verification guard (KIP-890) for a transactional batch; see
 // producer.State.Verify. Any goroutine may call it.
-func (l *Log) Verify(now time.Time, v producer.Verification) (producer.Guard, error) {
+func (l *Log) TxnVerificationGuard(now time.Time, v producer.TxnVerificationRequest) (producer.VerificationGuard, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mu.producers.Verify(v, now.UnixMilli())
+	return l.mu.producers.StartTxnVerification(v, now.UnixMilli())
 }
 
 // AppendMarker appends the control batch that ends a transaction. txnVersion is the transaction
 // version of the WriteTxnMarkers request: from 2 on, the marker must have a higher producer
 // epoch than the data (KIP-890).
-func (l *Log) AppendMarker(now time.Time, b batch.Batch, epoch int32, txnVersion int16) (Appended, error) {
+func (l *Log) AppendMarker(now time.Time, b batch.Batch, epoch int32, txnVersion int16) (AppendResult, error) {
 	return l.appendAsLeader(now, b, epoch, producer.Coordinator, producer.Trusted, txnVersion)
 }
 
-func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o producer.Origin, g producer.Guard, txnVersion int16) (Appended, error) {
+func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o producer.AppendOrigin, g producer.VerificationGuard, txnVersion int16) (AppendResult, error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.checkWritableLocked(); err != nil {
-		return Appended{}, err
+		return AppendResult{}, err
 	}
 	if limit := l.config.Load().SegmentBytes; int64(len(b)) > limit {
-		return Appended{}, &BatchTooLargeError{int64(len(b)), limit}
+		return AppendResult{}, &BatchTooLargeError{int64(len(b)), limit}
 	}
-	marker, err := markerOf(b)
+	marker, err := parseTxnMarker(b)
 	if err != nil {
-		return Appended{}, err
+		return AppendResult{}, err
 	}
 	switch v, err := l.checkProducer(b, marker, o, g, txnVersion); {
 	case err != nil:
-		return Appended{}, err
+		return AppendResult{}, err
 	case v.Duplicate:
 		// The caller must flush even for a duplicate, because the original append may not be
 		// durable yet.
-		return Appended{Base: v.Base, Last: v.Last, TimestampMs: v.TimestampMs, Duplicate: true, FlushDue: l.FlushDue()}, nil
+		return AppendResult{Base: v.Base, Last: v.Last, TimestampMs: v.TimestampMs, Duplicate: true, FlushDue: l.IsFlushMessageLimitReached()}, nil
 	}
 	b.SetBaseOffset(l.End().Offset)
 	b.SetLeaderEpoch(epoch)
-	if err := l.write(now, b, extentOf(b)); err != nil {
-		return Appended{}, err
+	if err := l.write(now, b, batchRangeOf(b)); err != nil {
+		return AppendResult{}, err
 	}
 	l.updateStateAfterAppend(now, b, marker)
-	return Appended{Base: b.BaseOffset(), Last: b.LastOffset(), TimestampMs: b.MaxTimestamp(), FlushDue: l.FlushDue()}, l.Err()
+	return AppendResult{Base: b.BaseOffset(), Last: b.LastOffset(), TimestampMs: b.MaxTimestamp(), FlushDue: l.IsFlushMessageLimitReached()}, l.Err()
 }
 
-func (l *Log) checkProducer(b batch.Batch, m *producer.Marker, o producer.Origin, g producer.Guard, txnVersion int16) (producer.Verdict, error) {
+func (l *Log) checkProducer(b batch.Batch, m *producer.TxnMarker, o producer.AppendOrigin, g producer.VerificationGuard, txnVersion int16) (producer.BatchCheckResult, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if m != nil {
-		return producer.Verdict{}, l.mu.producers.CheckMarker(b, *m, o, txnVersion)
+		return producer.BatchCheckResult{}, l.mu.producers.CheckMarker(b, *m, o, txnVersion)
 	}
-	return l.mu.producers.Check(b, o, g)
+	return l.mu.producers.CheckBatch(b, o, g)
 }
 
-// AppendReplica appends whole batches from the leader and keeps their offsets and epochs.
+// AppendAsFollower appends whole batches from the leader and keeps their offsets and epochs.
 // Offsets may have gaps. It checks checksums and order before it writes anything. If the
-// batches begin below the end of the log, the error is an *AppendOffsetError.
+// batches begin below the end of the log, the error is an *UnexpectedAppendOffsetError.
 //
 // The leader's log start offset may be in the middle of a batch. A follower that starts
 // fetching at that offset receives the whole batch. The follower's data then begins at the
 // batch's base offset, but its log start offset (Start) does not change.
-func (l *Log) AppendReplica(now time.Time, batches []byte) error {
+func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.checkWritableLocked(); err != nil {
@@ -117,10 +117,10 @@ func (l *Log) AppendReplica(now time.Time, batches []byte) error {
 		return err
 	}
 	batches = batches[:x.sizeBytes] // The next fetch returns the incomplete batch again.
-	start, end := l.Start(), l.End().Offset
+	start, end := l.StartOffset(), l.End().Offset
 	if x.first < end {
 		if end != start || x.last < end {
-			return &AppendOffsetError{x.first, end}
+			return &UnexpectedAppendOffsetError{x.first, end}
 		}
 		if err := l.resetToEmptyAt(now, x.first); err != nil {
 			return err
@@ -130,73 +130,73 @@ func (l *Log) AppendReplica(now time.Time, batches []byte) error {
 		return err
 	}
 	for rest := batches; len(rest) > 0; {
-		b, after, _ := batch.Next(rest) // Already validated by validateReplicaBatches.
-		marker, err := markerOf(b)
+		b, after, _ := batch.ParseNext(rest) // Already validated by validateReplicaBatches.
+		marker, err := parseTxnMarker(b)
 		if err != nil {
 			marker = nil // Keep the batch anyway, because the leader accepted it.
 		}
 		l.updateStateAfterAppend(now, b, marker)
 		rest = after
 	}
-	if l.Start() < start {
-		l.publish(func(s *state) {
+	if l.StartOffset() < start {
+		l.publishState(func(s *logState) {
 			s.start = start
-			s.hw = Mark{start, s.end.Segment, 0}
+			s.hw = LogPosition{start, s.end.Segment, 0}
 		})
 	}
 	return l.Err()
 }
 
-// Reserve reserves disk space for the next append of up to n bytes, if the file system
+// ReserveDiskSpace reserves disk space for the next append of up to n bytes, if the file system
 // supports that. It is for callers that cannot roll back if the append fails. Only the log's
 // single writer may call it.
-func (l *Log) Reserve(n int) error {
+func (l *Log) ReserveDiskSpace(n int) error {
 	if err := l.Err(); err != nil {
 		return err
 	}
 	if !l.onDisk.Load() {
 		return nil // There is no file yet.
 	}
-	if err := l.state.Load().active().Reserve(int64(n)); err != nil {
+	if err := l.state.Load().activeSegment().Preallocate(int64(n)); err != nil {
 		return &StorageError{Op: "reserve space", Dir: l.Dir(), Err: err}
 	}
 	return nil
 }
 
-// extent describes batches that are written together.
-type extent struct {
+// batchRange describes batches that are written together.
+type batchRange struct {
 	first, last int64 // Offsets of the first and the last record.
 	newest      int64 // Newest timestamp.
 	sizeBytes   int64
 }
 
-func extentOf(b batch.Batch) extent {
-	return extent{b.BaseOffset(), b.LastOffset(), b.MaxTimestamp(), int64(len(b))}
+func batchRangeOf(b batch.Batch) batchRange {
+	return batchRange{b.BaseOffset(), b.LastOffset(), b.MaxTimestamp(), int64(len(b))}
 }
 
 // validateReplicaBatches checks the batches that a follower received. It ignores an incomplete batch at the
 // end.
-func (l *Log) validateReplicaBatches(batches []byte) (extent, error) {
-	x := extent{newest: segment.NoTimestamp}
+func (l *Log) validateReplicaBatches(batches []byte) (batchRange, error) {
+	x := batchRange{newest: segment.NoTimestamp}
 	for rest := batches; len(rest) > 0; {
-		b, after, err := batch.Next(rest)
+		b, after, err := batch.ParseNext(rest)
 		if err != nil {
 			if errors.Is(err, io.ErrUnexpectedEOF) {
 				break
 			}
-			return extent{}, err
+			return batchRange{}, err
 		}
 		if err := b.CheckCRC(); err != nil {
-			return extent{}, err
+			return batchRange{}, err
 		}
 		if b.LastOffsetDelta() < 0 || x.sizeBytes > 0 && b.BaseOffset() <= x.last {
-			return extent{}, &batch.CorruptError{Offset: b.BaseOffset(), Reason: fmt.Sprintf("offset follows %d in one append", x.last)}
+			return batchRange{}, &batch.CorruptError{Offset: b.BaseOffset(), Reason: fmt.Sprintf("offset follows %d in one append", x.last)}
 		}
 		if x.sizeBytes == 0 {
 			x.first = b.BaseOffset()
 		}
 		if b.LastOffset()-x.first > maxRelative { // The offset range is too wide for one segment.
-			return extent{}, &batch.CorruptError{Offset: b.BaseOffset(), Reason: fmt.Sprintf("offset is too far above %d for one append", x.first)}
+			return batchRange{}, &batch.CorruptError{Offset: b.BaseOffset(), Reason: fmt.Sprintf("offset is too far above %d for one append", x.first)}
 		}
 		x.last, x.newest = b.LastOffset(), max(x.newest, b.MaxTimestamp())
 		x.sizeBytes += int64(len(b))
@@ -207,7 +207,7 @@ func (l *Log) validateReplicaBatches(batches []byte) (extent, error) {
 
 // write appends batches to the active segment, and begins a new segment first if necessary. It
 // logs when writes begin to fail and when they succeed again.
-func (l *Log) write(now time.Time, batches []byte, x extent) error {
+func (l *Log) write(now time.Time, batches []byte, x batchRange) error {
 	err := l.tryWrite(now, batches, x)
 	switch refused := err != nil; {
 	case refused == l.writer.refused:
@@ -221,13 +221,13 @@ func (l *Log) write(now time.Time, batches []byte, x extent) error {
 	return err
 }
 
-func (l *Log) tryWrite(now time.Time, batches []byte, x extent) error {
+func (l *Log) tryWrite(now time.Time, batches []byte, x batchRange) error {
 	l.writer.touched = true
 	if err := l.createFiles(); err != nil {
-		return l.ioError("append", err)
+		return l.wrapIOError("append", err)
 	}
 	before := l.state.Load()
-	due, err := l.rollDue(now, x)
+	due, err := l.shouldRollSegment(now, x)
 	if err == nil && due {
 		base := l.writer.tail
 		if x.last-base > maxRelative {
@@ -236,19 +236,19 @@ func (l *Log) tryWrite(now time.Time, batches []byte, x extent) error {
 		err = l.roll(now, base)
 	}
 	if err != nil {
-		return l.ioError("roll", err)
+		return l.wrapIOError("roll", err)
 	}
-	active := l.state.Load().active()
+	active := l.state.Load().activeSegment()
 	if err := active.WriteBatches(batches); err != nil {
-		if torn, ok := errors.AsType[*segment.TornError](err); ok {
-			return l.fail(torn)
+		if torn, ok := errors.AsType[*segment.TornWriteError](err); ok {
+			return l.markFailed(torn)
 		}
-		if active.Base() > l.writer.tail {
+		if active.BaseOffset() > l.writer.tail {
 			if undo := l.undoRoll(before); undo != nil {
-				return l.fail(errors.Join(err, undo))
+				return l.markFailed(errors.Join(err, undo))
 			}
 		}
-		return l.ioError("append", err)
+		return l.wrapIOError("append", err)
 	}
 	l.store.metrics.observeAppend(len(batches))
 	return nil
@@ -256,21 +256,21 @@ func (l *Log) tryWrite(now time.Time, batches []byte, x extent) error {
 
 // updateStateAfterAppend updates the leader epochs, the producer state, the transaction index and the end
 // of the log after a batch was written.
-func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.Marker) {
+func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.TxnMarker) {
 	st := l.state.Load()
-	active := st.active()
-	at := Mark{b.BaseOffset(), active.Base(), st.end.Position}
-	if st.end.Segment != active.Base() {
+	active := st.activeSegment()
+	at := LogPosition{b.BaseOffset(), active.BaseOffset(), st.end.Position}
+	if st.end.Segment != active.BaseOffset() {
 		at.Position = 0
 	}
-	end := Mark{b.NextOffset(), active.Base(), at.Position + int64(len(b))}
+	end := LogPosition{b.NextOffset(), active.BaseOffset(), at.Position + int64(len(b))}
 	l.writer.tail = end.Offset
 
 	l.mu.Lock()
 	if b.LeaderEpoch() >= 0 && l.mu.epochs.Assign(b.LeaderEpoch(), b.BaseOffset()) || l.mu.epochWaits {
 		l.mu.epochsDirty, l.mu.epochWaits = true, false
 	}
-	done := l.mu.producers.Apply(b, m)
+	done := l.mu.producers.ApplyBatch(b, m)
 	l.mu.recent.push(batchPosition{at, end.Offset, int64(len(b))})
 	l.mu.unflushed += end.Offset - at.Offset
 	if l.mu.dirtySince.IsZero() {
@@ -284,10 +284,10 @@ func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.M
 		// index cannot be updated. Without the index entry, readers would see aborted records
 		// as committed. Therefore the log is marked as failed, and the next startup rebuilds
 		// the index.
-		if err := active.AddAborted(done.Index()); err != nil {
-			_ = l.fail(fmt.Errorf("transaction index of segment %d: %w", active.Base(), err))
+		if err := active.AddAbortedTxn(done.ToIndexEntry()); err != nil {
+			_ = l.markFailed(fmt.Errorf("transaction index of segment %d: %w", active.BaseOffset(), err))
 		}
 	}
-	l.publish(func(s *state) { s.end = end })
+	l.publishState(func(s *logState) { s.end = end })
 	l.requestMaintenance()
 }

@@ -67,7 +67,7 @@ func BenchmarkReadRandom(b *testing.B) {
 // manySegments makes a log of n segments of two batches each.
 func manySegments(tb testing.TB, n int) *Log {
 	// In memory: making so many files takes minutes.
-	_, l := openLog(tb, vfs.NewMem(), Config{SegmentBytes: 200, IndexIntervalBytes: 1 << 20})
+	_, l := openLog(tb, vfs.NewMemFS(), Config{SegmentBytes: 200, IndexIntervalBytes: 1 << 20})
 	for range 2 * n {
 		mustAppend(tb, l, records(2, t0, "value"))
 	}
@@ -103,7 +103,7 @@ func BenchmarkOpen(b *testing.B) {
 		b.Fatal(err)
 	}
 	for i := range int32(partitions) {
-		l, err := s.Create("t", i, testID, Config{})
+		l, err := s.CreateLog("t", i, testID, Config{})
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -116,7 +116,7 @@ func BenchmarkOpen(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if err := s.Load(b.Context(), func(string, int32, [16]byte) (Config, Keep) { return Config{}, KeepLog }); err != nil {
+		if err := s.Load(b.Context(), func(string, int32, [16]byte) (Config, DirLoadAction) { return Config{}, KeepLog }); err != nil {
 			b.Fatal(err)
 		}
 		b.ReportMetric(float64(time.Since(began).Microseconds())/partitions, "µs/partition")

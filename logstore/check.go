@@ -4,8 +4,8 @@ package logstore
 
 import "fmt"
 
-// check panics if an invariant of Log is broken; see doc.go.
-func (l *Log) check() {
+// checkInvariants panics if an invariant of Log is broken; see doc.go.
+func (l *Log) checkInvariants() {
 	st := l.state.Load()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -17,12 +17,12 @@ func (l *Log) check() {
 	assert(len(st.segments) > 0, "no segment")
 	assert(st.start <= st.stable.Offset && st.stable.Offset <= st.hw.Offset && st.hw.Offset <= st.end.Offset,
 		"start %d, stable %d, high watermark %d, end %d", st.start, st.stable.Offset, st.hw.Offset, st.end.Offset)
-	assert(st.segments[0].Base() <= st.start || len(st.segments) == 1, "first segment %d, start %d", st.segments[0].Base(), st.start)
+	assert(st.segments[0].BaseOffset() <= st.start || len(st.segments) == 1, "first segment %d, start %d", st.segments[0].BaseOffset(), st.start)
 	for i := 1; i < len(st.segments); i++ {
-		assert(st.segments[i-1].Base() < st.segments[i].Base(), "segment %d before %d", st.segments[i-1].Base(), st.segments[i].Base())
+		assert(st.segments[i-1].BaseOffset() < st.segments[i].BaseOffset(), "segment %d before %d", st.segments[i-1].BaseOffset(), st.segments[i].BaseOffset())
 	}
-	active := st.active()
-	assert(st.end.Segment <= active.Base(), "end in segment %d, active is %d", st.end.Segment, active.Base())
+	active := st.activeSegment()
+	assert(st.end.Segment <= active.BaseOffset(), "end in segment %d, active is %d", st.end.Segment, active.BaseOffset())
 	for i := 1; i < len(l.mu.epochs); i++ {
 		a, b := l.mu.epochs[i-1], l.mu.epochs[i]
 		assert(a.Epoch < b.Epoch && a.Start < b.Start, "epochs %v", l.mu.epochs)

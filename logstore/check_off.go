@@ -2,5 +2,5 @@
 
 package logstore
 
-// check verifies the invariants of Log in builds with the tag invariants.
-func (l *Log) check() {}
+// checkInvariants verifies the invariants of Log in builds with the tag invariants.
+func (l *Log) checkInvariants() {}

@@ -8,23 +8,23 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 )
 
-// offsetsFile is a checkpoint file of the data directory, with one offset for each log. After
+// offsetCheckpointFile is a checkpoint file of the data directory, with one offset for each log. After
 // a failed write, the file may have the old or the new content. The store then assumes the
 // higher of each log's two offsets, because an offset that is too high is the dangerous case,
 // and it does not skip the next write.
-type offsetsFile struct {
+type offsetCheckpointFile struct {
 	name     string
 	most     map[partitionKey]int64 // The highest offsets that the file on disk may contain.
 	doubtful bool                   // The last write failed.
 }
 
 // write durably replaces the file, unless it has these values already.
-func (f *offsetsFile) write(s *Store, values map[partitionKey]int64) error {
+func (f *offsetCheckpointFile) write(s *Store, values map[partitionKey]int64) error {
 	if !f.doubtful && maps.Equal(values, f.most) {
 		return nil
 	}
 	f.doubtful = true
-	if err := checkpoint.WriteOffsets(s.fs, s.path(f.name), offsetList(values)); err != nil {
+	if err := checkpoint.WriteOffsets(s.fs, s.path(f.name), sortedCheckpointEntries(values)); err != nil {
 		for key, v := range values {
 			f.most[key] = max(f.most[key], v)
 		}
@@ -34,13 +34,13 @@ func (f *offsetsFile) write(s *Store, values map[partitionKey]int64) error {
 	return nil
 }
 
-// offsetList returns the entries of a checkpoint in order.
-func offsetList(values map[partitionKey]int64) []checkpoint.Offset {
-	list := make([]checkpoint.Offset, 0, len(values))
+// sortedCheckpointEntries returns the entries of a checkpoint in order.
+func sortedCheckpointEntries(values map[partitionKey]int64) []checkpoint.PartitionOffset {
+	list := make([]checkpoint.PartitionOffset, 0, len(values))
 	for key, v := range values {
-		list = append(list, checkpoint.Offset{Topic: key.topic, Partition: key.partition, Offset: v})
+		list = append(list, checkpoint.PartitionOffset{Topic: key.topic, Partition: key.partition, Offset: v})
 	}
-	slices.SortFunc(list, func(a, b checkpoint.Offset) int {
+	slices.SortFunc(list, func(a, b checkpoint.PartitionOffset) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	return list
@@ -85,7 +85,7 @@ func (s *Store) writeRecoveryAndStartOffsets() error {
 // start offsets that equal the first segment's base offset, because they are needed until the
 // removal of older segments is durable.
 func (s *Store) writeStartOffsetsLocked() error {
-	return s.pointsFile.starts.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.Start(), l.Start() > 0 },
+	return s.pointsFile.starts.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.StartOffset(), l.StartOffset() > 0 },
 		func(p checkpointOffsets) int64 { return p.start }))
 }
 
@@ -100,7 +100,7 @@ func (s *Store) rewriteCheckpointsIfTooHigh(l *Log) error {
 	key := partitionKey{l.topic, l.partition}
 	s.pointsFile.Lock()
 	defer s.pointsFile.Unlock()
-	if s.pointsFile.starts.most[key] > l.Start() {
+	if s.pointsFile.starts.most[key] > l.StartOffset() {
 		if err := s.writeStartOffsetsLocked(); err != nil {
 			return err
 		}

@@ -12,8 +12,8 @@ import (
 
 // unsyncedRename makes the next sync of the data directory fail. A checkpoint written there
 // has its new content, but may lose it in a power cut.
-func unsyncedRename(fs *vfs.Fault) {
-	fs.Inject(vfs.Rule{Op: vfs.OpSyncDir, Path: "data", Err: syscall.EIO})
+func unsyncedRename(fs *vfs.FaultFS) {
+	fs.Inject(vfs.FaultRule{Op: vfs.OpSyncDir, Path: "data", Err: syscall.EIO})
 }
 
 // pointOf reads what a checkpoint says of the log of the tests.
@@ -41,10 +41,10 @@ func TestUnsyncedRecoveryPoint(t *testing.T) {
 		"restart":  func(l *Log) error { return l.TruncateFully(1) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			disk := vfs.NewMem()
-			fs := vfs.NewFault(disk)
+			disk := vfs.NewMemFS()
+			fs := vfs.NewFaultFS(disk)
 			s, l := openLog(t, fs, Config{SegmentBytes: 300})
-			for l.Segments() < 4 {
+			for l.SegmentCount() < 4 {
 				mustAppend(t, l, records(1, t0, "value"))
 			}
 			if err := l.Flush(); err != nil {
@@ -60,7 +60,7 @@ func TestUnsyncedRecoveryPoint(t *testing.T) {
 			if err := cut(l); err != nil {
 				t.Fatal(err)
 			}
-			for _, after := range []*vfs.Mem{disk, disk.Crash(nil, vfs.CrashLoseAll), disk.Crash(nil, vfs.CrashKeepAll)} {
+			for _, after := range []*vfs.Mem{disk, disk.SimulateCrash(nil, vfs.CrashLoseAll), disk.SimulateCrash(nil, vfs.CrashKeepAll)} {
 				if got := pointOf(t, after, checkpoint.RecoveryPoints); got > 1 {
 					t.Errorf("recovery point %d of a log that ends at 1", got)
 				}
@@ -71,14 +71,14 @@ func TestUnsyncedRecoveryPoint(t *testing.T) {
 
 // TestUnsyncedLogStart: a log that starts anew below its old start keeps its records.
 func TestUnsyncedLogStart(t *testing.T) {
-	disk := vfs.NewMem()
-	fs := vfs.NewFault(disk)
+	disk := vfs.NewMemFS()
+	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
 	for range 20 {
 		mustAppend(t, l, records(1, t0, "value"))
 	}
 	l.SetHighWatermark(20)
-	if err := l.AdvanceStart(15); err != nil {
+	if err := l.AdvanceStartOffset(15); err != nil {
 		t.Fatal(err)
 	}
 	unsyncedRename(fs)
@@ -97,9 +97,9 @@ func TestUnsyncedLogStart(t *testing.T) {
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	_, l = openLog(t, disk.Crash(nil, vfs.CrashLoseAll), Config{})
-	if l.Start() != 5 || l.End().Offset != 8 || len(batchesOf(t, l)) != 3 {
-		t.Errorf("after a power cut: log [%d, %d), want [5, 8)", l.Start(), l.End().Offset)
+	_, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
+	if l.StartOffset() != 5 || l.End().Offset != 8 || len(batchesOf(t, l)) != 3 {
+		t.Errorf("after a power cut: log [%d, %d), want [5, 8)", l.StartOffset(), l.End().Offset)
 	}
 }
 
@@ -108,11 +108,11 @@ func TestUnsyncedLogStart(t *testing.T) {
 // written and says the same ever since.
 func TestUnsyncedStartKeepsFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := vfs.NewMem()
-		fs := vfs.NewFault(disk)
+		disk := vfs.NewMemFS()
+		fs := vfs.NewFaultFS(disk)
 		cfg := Config{SegmentBytes: 300, Delete: true, RetentionBytes: 1, RetentionAge: -1}
 		s, l := openLog(t, fs, cfg)
-		for l.Segments() < 4 {
+		for l.SegmentCount() < 4 {
 			mustAppend(t, l, records(1, t0, "value"))
 		}
 		if err := l.Flush(); err != nil {
@@ -120,7 +120,7 @@ func TestUnsyncedStartKeepsFiles(t *testing.T) {
 		}
 		l.SetHighWatermark(l.End().Offset)
 		unsyncedRename(fs)
-		if err := s.Maintain(time.Now()); err == nil {
+		if err := s.RunMaintenance(time.Now()); err == nil {
 			t.Fatal("retention without a sync of the directory")
 		}
 		for _, path := range []string{"00000000000000000000.log"} {
@@ -128,12 +128,12 @@ func TestUnsyncedStartKeepsFiles(t *testing.T) {
 				t.Errorf("file is gone before the start is durable: %v", err)
 			}
 		}
-		if err := s.Maintain(time.Now().Add(s.opt.RetentionInterval)); err != nil {
+		if err := s.RunMaintenance(time.Now().Add(s.opt.RetentionInterval)); err != nil {
 			t.Fatal(err)
 		}
-		after := disk.Crash(nil, vfs.CrashLoseAll)
-		if got := pointOf(t, after, checkpoint.LogStarts); got != l.Start() {
-			t.Errorf("log start %d is durable, files below %d are gone", got, l.Start())
+		after := disk.SimulateCrash(nil, vfs.CrashLoseAll)
+		if got := pointOf(t, after, checkpoint.LogStarts); got != l.StartOffset() {
+			t.Errorf("log start %d is durable, files below %d are gone", got, l.StartOffset())
 		}
 	})
 }
@@ -141,8 +141,8 @@ func TestUnsyncedStartKeepsFiles(t *testing.T) {
 // TestUnsyncedValueComesBack: a checkpoint was written and not synced, and what it tells
 // of is again as it was before. The file is written all the same: it says otherwise.
 func TestUnsyncedValueComesBack(t *testing.T) {
-	disk := vfs.NewMem()
-	fs := vfs.NewFault(disk)
+	disk := vfs.NewMemFS()
+	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
 	for range 20 {
 		mustAppend(t, l, records(1, t0, "value"))
@@ -162,7 +162,7 @@ func TestUnsyncedValueComesBack(t *testing.T) {
 	if err := s.writeHighWatermarks(); err != nil {
 		t.Fatal(err)
 	}
-	for _, after := range []*vfs.Mem{disk, disk.Crash(nil, vfs.CrashLoseAll)} {
+	for _, after := range []*vfs.Mem{disk, disk.SimulateCrash(nil, vfs.CrashLoseAll)} {
 		if got := pointOf(t, after, checkpoint.HighWatermarks); got != 5 {
 			t.Errorf("high watermark %d on disk, is 5", got)
 		}

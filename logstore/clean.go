@@ -28,17 +28,17 @@ const maxCleanedBytes = math.MaxInt32
 const cleanBufferBytes = 1 << 20
 
 // planCompaction returns the plan for a round of compaction, and the closed segments.
-func (l *Log) planCompaction(now time.Time, st *state) (compact.Plan, []compact.Segment, error) {
+func (l *Log) planCompaction(now time.Time, st *logState) (compact.Plan, []compact.Segment, error) {
 	rules := l.config.Load().compactionRules()
-	if rules.MaxLag > 0 { // Segment.FirstTime requires the writer lock.
+	if rules.MaxLag > 0 { // Segment.FirstBatchTimestamp requires the writer lock.
 		l.writer.Lock()
 		defer l.writer.Unlock()
 	}
 	list := make([]compact.Segment, len(st.segments)-1)
 	for i := range list {
 		seg := st.segments[i]
-		c := compact.Segment{Base: seg.Base(), End: st.segments[i+1].Base(), SizeBytes: seg.Size()}
-		c.IndexBytes, c.TimesBytes = seg.IndexBytes()
+		c := compact.Segment{Base: seg.BaseOffset(), End: st.segments[i+1].BaseOffset(), SizeBytes: seg.Size()}
+		c.IndexBytes, c.TimesBytes = seg.IndexSizes()
 		if rules.MinLag > 0 {
 			at, err := newestRecordTime(seg)
 			if err != nil {
@@ -47,7 +47,7 @@ func (l *Log) planCompaction(now time.Time, st *state) (compact.Plan, []compact.
 			c.NewestMs = at.UnixMilli()
 		}
 		if rules.MaxLag > 0 {
-			ts, ok, err := seg.FirstTime()
+			ts, ok, err := seg.FirstBatchTimestamp()
 			if err != nil {
 				return compact.Plan{}, nil, err
 			}
@@ -57,7 +57,7 @@ func (l *Log) planCompaction(now time.Time, st *state) (compact.Plan, []compact.
 		}
 		list[i] = c
 	}
-	p := compact.Make(list, rules, now, l.cleaned.Load(), st.start, st.end.Offset, st.stable.Offset)
+	p := compact.NewPlan(list, rules, now, l.cleaned.Load(), st.start, st.end.Offset, st.stable.Offset)
 	return p, list, nil
 }
 
@@ -66,17 +66,17 @@ type compactionRound struct {
 	ctx  context.Context
 	log  *Log
 	now  time.Time
-	st   *state // Log state at the start of the round. Only a truncation changes its closed segments.
+	st   *logState // Log state at the start of the round. Only a truncation changes its closed segments.
 	cfg  *Config
 	opt  CleanerConfig
-	pace *pacer
+	pace *byteRateLimiter
 }
 
 // run compacts the log. It returns statistics and the offset up to which the log is now
 // compacted.
 func (c *compactionRound) run(p compact.Plan, list []compact.Segment) (compact.Stats, int64, error) {
 	// Sync the old segments before compaction replaces them.
-	if err := c.log.flushSealed(); err != nil {
+	if err := c.log.flushSealedSegments(); err != nil {
 		return compact.Stats{}, 0, err
 	}
 	keys, err := c.buildOffsetMap(p)
@@ -91,14 +91,14 @@ func (c *compactionRound) run(p compact.Plan, list []compact.Segment) (compact.S
 	// Checkpoint the recovery point first, because compaction may remove the last batches of a
 	// segment, which leaves an offset gap. If that gap were above the recovery point and
 	// compaction were later turned off, crash recovery would mistake the gap for lost records;
-	// see gapAfter.
+	// see checkGapAfterSegment.
 	if err := c.log.store.writeRecoveryAndStartOffsets(); err != nil {
 		return compact.Stats{}, 0, err
 	}
 	filter := compact.NewFilter(keys, c.now, c.cfg.DeleteRetention, c.log.Producers(), c.st.hw.Offset)
 	from := 0
-	for _, to := range compact.Groups(list[:below], compact.Limits{SizeBytes: c.cfg.SegmentBytes, IndexBytes: c.cfg.SegmentIndexBytes}) {
-		if err := c.compactSegments(filter, c.st.segments[from:to], c.st.segments[to].Base()); err != nil {
+	for _, to := range compact.GroupSegmentsBySize(list[:below], compact.SegmentSizeLimits{SizeBytes: c.cfg.SegmentBytes, IndexBytes: c.cfg.SegmentIndexBytes}) {
+		if err := c.compactSegments(filter, c.st.segments[from:to], c.st.segments[to].BaseOffset()); err != nil {
 			return filter.Stats(), 0, err
 		}
 		from = to
@@ -117,14 +117,14 @@ func (c *compactionRound) errIfStopped() error {
 
 // buildOffsetMap returns a map from each key to its last offset, for the part of the log that is not
 // compacted yet. The caller closes it.
-func (c *compactionRound) buildOffsetMap(p compact.Plan) (*compact.Map, error) {
-	var txns compact.Txns
+func (c *compactionRound) buildOffsetMap(p compact.Plan) (*compact.OffsetMap, error) {
+	var txns compact.TxnTracker
 	aborted, err := c.st.abortedTxns(p.From, p.UpTo)
 	if err != nil {
 		return nil, err
 	}
-	txns.Expect(aborted)
-	keys := compact.NewMap(p.From, c.opt.MapBytes, c.opt.MapLoad, c.log.store.cleanerSecret, mmap.Memory)
+	txns.AddAbortedTxns(aborted)
+	keys := compact.NewOffsetMap(p.From, c.opt.MapBytes, c.opt.MapLoad, c.log.store.cleanerSecret, mmap.AllocateOffHeap)
 	var failed error
 	err = c.st.batches(p.From, p.UpTo, false, func(b batch.Batch, err error) bool {
 		if err == nil {
@@ -135,7 +135,7 @@ func (c *compactionRound) buildOffsetMap(p compact.Plan) (*compact.Map, error) {
 		}
 		room := true
 		if err == nil {
-			room, err = indexBatch(keys, &txns, b)
+			room, err = addBatchToOffsetMap(keys, &txns, b)
 		}
 		failed = err
 		return err == nil && room
@@ -144,59 +144,59 @@ func (c *compactionRound) buildOffsetMap(p compact.Plan) (*compact.Map, error) {
 		keys.Close()
 		return nil, err
 	}
-	if !keys.Full() {
-		keys.Skip(p.UpTo)
+	if !keys.IsFull() {
+		keys.SkipToOffset(p.UpTo)
 	}
 	return keys, nil
 }
 
-// indexBatch adds the keys of a batch to the map. It returns false if the map is full.
-func indexBatch(keys *compact.Map, txns *compact.Txns, b batch.Batch) (room bool, err error) {
+// addBatchToOffsetMap adds the keys of a batch to the map. It returns false if the map is full.
+func addBatchToOffsetMap(keys *compact.OffsetMap, txns *compact.TxnTracker, b batch.Batch) (room bool, err error) {
 	switch {
 	case b.NextOffset() <= keys.End():
 		return true, nil
-	case b.Control():
-		if _, _, err := txns.Control(b); err != nil {
+	case b.IsControl():
+		if _, _, err := txns.OnControlBatch(b); err != nil {
 			return false, err
 		}
-	case !txns.Data(b):
-		return keys.Add(b)
+	case !txns.OnDataBatch(b):
+		return keys.AddBatch(b)
 	}
-	keys.Skip(b.NextOffset())
+	keys.SkipToOffset(b.NextOffset())
 	return true, nil
 }
 
 // compactSegments compacts consecutive source segments into one new segment, or into several if the
 // result is too large. end is the offset after the last source segment.
 func (c *compactionRound) compactSegments(f *compact.Filter, sources []*segment.Segment, end int64) (err error) {
-	w := &cleanWriter{c: c, next: sources[0].Base()}
+	w := &compactedSegmentWriter{c: c, next: sources[0].BaseOffset()}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, w.deleteFiles())
 		}
 	}()
 	changed := len(sources) > 1
-	filled := sources[0].Base() // Base offset of the last non-empty source segment.
+	filled := sources[0].BaseOffset() // Base offset of the last non-empty source segment.
 	for i, seg := range sources {
 		upTo := end
 		if i+1 < len(sources) {
-			upTo = sources[i+1].Base()
+			upTo = sources[i+1].BaseOffset()
 		}
-		aborted, err := c.st.abortedTxns(seg.Base(), upTo)
+		aborted, err := c.st.abortedTxns(seg.BaseOffset(), upTo)
 		if err != nil {
 			return err
 		}
-		f.Expect(aborted)
+		f.AddAbortedTxns(aborted)
 		if seg.Size() > 0 {
-			filled = seg.Base()
+			filled = seg.BaseOffset()
 		}
-		err = seg.Batches(0, seg.Size(), func(b batch.Batch, pos int64) (bool, error) {
-			r, err := c.filter(f, seg, b, pos)
+		err = seg.ForEachBatch(0, seg.Size(), func(b batch.Batch, pos int64) (bool, error) {
+			r, err := c.filterBatch(f, seg, b, pos)
 			if err != nil {
 				return false, err
 			}
 			changed = changed || r.Changed
-			return true, w.put(r)
+			return true, w.writeBatch(r)
 		})
 		if err != nil {
 			return err
@@ -211,32 +211,32 @@ func (c *compactionRound) compactSegments(f *compact.Filter, sources []*segment.
 	return c.log.swapInCompactedSegments(c, sources, w.made, end)
 }
 
-// filter applies the compaction filter to one batch and returns the part to keep.
-func (c *compactionRound) filter(f *compact.Filter, seg *segment.Segment, b batch.Batch, pos int64) (compact.Result, error) {
+// filterBatch applies the compaction filter to one batch and returns the part to keep.
+func (c *compactionRound) filterBatch(f *compact.Filter, seg *segment.Segment, b batch.Batch, pos int64) (compact.BatchResult, error) {
 	if err := c.errIfStopped(); err != nil {
-		return compact.Result{}, err
+		return compact.BatchResult{}, err
 	}
 	if err := b.CheckCRC(); err != nil {
-		return compact.Result{}, &CorruptError{Path: seg.Path(), Position: pos, Reason: err.Error()}
+		return compact.BatchResult{}, &CorruptError{Path: seg.Path(), Position: pos, Reason: err.Error()}
 	}
-	r, err := f.Next(b)
+	r, err := f.CompactBatch(b)
 	if err != nil {
-		return compact.Result{}, &CorruptError{Path: seg.Path(), Position: pos, Reason: err.Error()}
+		return compact.BatchResult{}, &CorruptError{Path: seg.Path(), Position: pos, Reason: err.Error()}
 	}
 	return r, c.pace.throttle(c.ctx, len(b)+len(r.Batch))
 }
 
-// cleanWriter writes the batches that survive compaction to new segment files with the suffix
+// compactedSegmentWriter writes the batches that survive compaction to new segment files with the suffix
 // .cleaned.
-type cleanWriter struct {
+type compactedSegmentWriter struct {
 	c    *compactionRound
 	made []*segment.Segment // The new segments; the last one is being written.
 	buf  []byte
 	next int64 // Base offset of the next segment.
 }
 
-// put writes the part of a batch that survived compaction.
-func (w *cleanWriter) put(r compact.Result) error {
+// writeBatch writes the part of a batch that survived compaction.
+func (w *compactedSegmentWriter) writeBatch(r compact.BatchResult) error {
 	if len(w.made) == 0 {
 		if err := w.startSegment(); err != nil {
 			return err
@@ -247,7 +247,7 @@ func (w *cleanWriter) put(r compact.Result) error {
 	}
 	cur := w.made[len(w.made)-1]
 	size := cur.Size() + int64(len(w.buf))
-	if size > 0 && (size+int64(len(r.Batch)) > maxCleanedBytes || r.Batch.LastOffset()-cur.Base() > maxRelative) {
+	if size > 0 && (size+int64(len(r.Batch)) > maxCleanedBytes || r.Batch.LastOffset()-cur.BaseOffset() > maxRelative) {
 		if r.Batch.LastOffset()-w.next > maxRelative {
 			w.next = r.Batch.BaseOffset()
 		}
@@ -259,7 +259,7 @@ func (w *cleanWriter) put(r compact.Result) error {
 	w.buf = append(w.buf, r.Batch...)
 	w.next = r.Batch.NextOffset()
 	if r.Aborted != nil {
-		if err := cur.AddAborted(*r.Aborted); err != nil {
+		if err := cur.AddAbortedTxn(*r.Aborted); err != nil {
 			return err
 		}
 	}
@@ -269,15 +269,15 @@ func (w *cleanWriter) put(r compact.Result) error {
 	return nil
 }
 
-func (w *cleanWriter) startSegment() error {
+func (w *compactedSegmentWriter) startSegment() error {
 	l := w.c.log
 	seg := segment.New(l.pool, l.dir, w.next, w.c.cfg.IndexIntervalBytes, w.c.now)
 	seg.SetSuffix(segment.CleanedSuffix)
 	w.made = append(w.made, seg)
-	return seg.Make(0)
+	return seg.CreateDataFile(0)
 }
 
-func (w *cleanWriter) flush() error {
+func (w *compactedSegmentWriter) flush() error {
 	if len(w.buf) == 0 {
 		return nil
 	}
@@ -293,7 +293,7 @@ func (w *cleanWriter) flush() error {
 // the end of the new segments. filled is the base offset of the last non-empty source. If
 // compaction removed all batches from that offset on, finish adds an empty segment there to
 // mark the end. Otherwise recovery could keep an old segment and bring back a deleted value.
-func (w *cleanWriter) finish(filled int64) error {
+func (w *compactedSegmentWriter) finish(filled int64) error {
 	if len(w.made) == 0 { // The source segments had no batches.
 		if err := w.startSegment(); err != nil {
 			return err
@@ -302,14 +302,14 @@ func (w *cleanWriter) finish(filled int64) error {
 	if err := w.flush(); err != nil {
 		return err
 	}
-	if filled >= w.next && filled > w.made[len(w.made)-1].Base() {
+	if filled >= w.next && filled > w.made[len(w.made)-1].BaseOffset() {
 		w.next = filled
 		if err := w.startSegment(); err != nil {
 			return err
 		}
 	}
 	for _, seg := range w.made {
-		if err := seg.Seal(); err != nil {
+		if err := seg.FinalizeIndexes(); err != nil {
 			return err
 		}
 		if err := seg.Sync(true); err != nil {
@@ -320,7 +320,7 @@ func (w *cleanWriter) finish(filled int64) error {
 }
 
 // deleteFiles deletes the files that were written.
-func (w *cleanWriter) deleteFiles() error {
+func (w *compactedSegmentWriter) deleteFiles() error {
 	var errs []error
 	for _, seg := range w.made {
 		errs = append(errs, seg.Remove())
@@ -333,7 +333,7 @@ func (w *cleanWriter) deleteFiles() error {
 // fresh, whose files are already durable. Reads that are in progress on the source segments
 // continue. Appends wait during the swap.
 //
-// After a crash, finishCompaction undoes the swap if a .cleaned file still exists, and
+// After a crash, recoverInterruptedCompaction undoes the swap if a .cleaned file still exists, and
 // completes the swap otherwise. Therefore the renames to .swap must be durable before a source
 // segment is removed, and the removals must be durable before a compacted file gets its final
 // name.
@@ -350,52 +350,52 @@ func (l *Log) swapInCompactedSegments(c *compactionRound, sources, fresh []*segm
 	l.writer.touched = true
 	for _, seg := range slices.Backward(fresh) {
 		if err := seg.Rename(segment.SwapSuffix); err != nil {
-			return l.undoSwap(fresh, err)
+			return l.undoSegmentSwap(fresh, err)
 		}
 		if err := l.fs.SyncDir(l.Dir()); err != nil {
-			return l.fail(fmt.Errorf("compaction: %w", err)) // The renames may or may not be durable.
+			return l.markFailed(fmt.Errorf("compaction: %w", err)) // The renames may or may not be durable.
 		}
 	}
 	for _, seg := range fresh {
-		release, err := seg.Hold()
+		release, err := seg.KeepFilesOpen()
 		if err != nil {
-			return l.fail(fmt.Errorf("compaction: %w", err))
+			return l.markFailed(fmt.Errorf("compaction: %w", err))
 		}
 		defer release()
 	}
-	l.publish(func(s *state) {
+	l.publishState(func(s *logState) {
 		s.segments = slices.Concat(s.segments[:at], fresh, s.segments[at+len(sources):])
 		s.hw, s.stable, s.end = s.hw.moveToNextSegment(sources, end), s.stable.moveToNextSegment(sources, end), s.end.moveToNextSegment(sources, end)
 		l.mu.recent.removeBelow(end)
 	})
-	if err := l.replaceFiles(sources, fresh); err != nil {
-		return l.fail(fmt.Errorf("compaction: %w", err))
+	if err := l.replaceWithCompactedFiles(sources, fresh); err != nil {
+		return l.markFailed(fmt.Errorf("compaction: %w", err))
 	}
-	l.check()
+	l.checkInvariants()
 	return nil
 }
 
-// undoSwap deletes the compacted files of an incomplete segment swap. If the deletion fails,
+// undoSegmentSwap deletes the compacted files of an incomplete segment swap. If the deletion fails,
 // it marks the log as failed, because the next startup would find the files and complete the
 // swap.
-func (l *Log) undoSwap(fresh []*segment.Segment, why error) error {
+func (l *Log) undoSegmentSwap(fresh []*segment.Segment, why error) error {
 	for _, seg := range fresh {
 		for _, suffix := range []string{segment.SwapSuffix, segment.CleanedSuffix} {
 			seg.SetSuffix(suffix)
 			if err := seg.Remove(); err != nil {
-				return l.fail(fmt.Errorf("compaction: %w", errors.Join(why, err)))
+				return l.markFailed(fmt.Errorf("compaction: %w", errors.Join(why, err)))
 			}
 		}
 	}
 	if err := l.fs.SyncDir(l.Dir()); err != nil {
-		return l.fail(fmt.Errorf("compaction: %w", errors.Join(why, err)))
+		return l.markFailed(fmt.Errorf("compaction: %w", errors.Join(why, err)))
 	}
-	return l.ioError("compact", why)
+	return l.wrapIOError("compact", why)
 }
 
-// replaceFiles removes the files of the source segments and gives the compacted files their
+// replaceWithCompactedFiles removes the files of the source segments and gives the compacted files their
 // final names. The caller holds l.writer.
-func (l *Log) replaceFiles(sources, fresh []*segment.Segment) error {
+func (l *Log) replaceWithCompactedFiles(sources, fresh []*segment.Segment) error {
 	due := l.store.now().Add(l.config.Load().FileDeleteDelay) // Use the current time: compaction may have taken longer than the delay.
 	var gone []int64
 	for _, seg := range sources {
@@ -404,8 +404,8 @@ func (l *Log) replaceFiles(sources, fresh []*segment.Segment) error {
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(fresh, func(s *segment.Segment) bool { return s.Base() == seg.Base() }) {
-			gone = append(gone, seg.Base())
+		if !slices.ContainsFunc(fresh, func(s *segment.Segment) bool { return s.BaseOffset() == seg.BaseOffset() }) {
+			gone = append(gone, seg.BaseOffset())
 		}
 	}
 	if err := l.fs.SyncDir(l.Dir()); err != nil {
@@ -423,17 +423,17 @@ func (l *Log) replaceFiles(sources, fresh []*segment.Segment) error {
 // moveToNextSegment adjusts a log position after compaction. If m points past the last batch
 // of the replaced segments (sources), the result points to the beginning of the following
 // segment.
-func (m Mark) moveToNextSegment(sources []*segment.Segment, end int64) Mark {
-	if m.Offset >= end && m.Segment >= sources[0].Base() && m.Segment < end {
-		return Mark{m.Offset, end, 0}
+func (m LogPosition) moveToNextSegment(sources []*segment.Segment, end int64) LogPosition {
+	if m.Offset >= end && m.Segment >= sources[0].BaseOffset() && m.Segment < end {
+		return LogPosition{m.Offset, end, 0}
 	}
 	return m
 }
 
-// abortedTxns is like Log.Aborted, but searches this snapshot of the log's state.
-func (s *state) abortedTxns(from, upTo int64) (found []producer.Aborted, err error) {
+// abortedTxns is like Log.AbortedTxns, but searches this snapshot of the log's state.
+func (s *logState) abortedTxns(from, upTo int64) (found []producer.AbortedTxn, err error) {
 	for i := s.segmentIndexOf(from); i < len(s.segments); i++ {
-		more, err := s.segments[i].Aborted(from, upTo, func(a producer.Aborted) { found = append(found, a) })
+		more, err := s.segments[i].ForEachAbortedTxn(from, upTo, func(a producer.AbortedTxn) { found = append(found, a) })
 		if err != nil || !more {
 			return found, err
 		}

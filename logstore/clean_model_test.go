@@ -81,7 +81,7 @@ func (m *table) append(t testing.TB, l *Log, pick draw) {
 		if r.value == "" {
 			v = nil
 		}
-		bl.Append(t0.UnixMilli()+int64(m.count), []byte(r.key), v, batch.Header{Key: []byte("of"), Value: []byte(r.key + r.value)})
+		bl.Append(t0.UnixMilli()+int64(m.count), []byte(r.key), v, batch.RecordHeader{Key: []byte("of"), Value: []byte(r.key + r.value)})
 		m.rows = append(m.rows, r)
 	}
 	mustAppend(t, l, bl.Build())
@@ -92,15 +92,15 @@ func (m *table) append(t testing.TB, l *Log, pick draw) {
 // after a round.
 func checkEmptied(t testing.TB, l *Log) {
 	t.Helper()
-	for b, err := range l.Batches(l.Start(), l.cleaned.Load()) {
+	for b, err := range l.Batches(l.StartOffset(), l.cleaned.Load()) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if b.Count() > 0 || b.NextOffset() == l.HighWatermark().Offset {
+		if b.RecordCount() > 0 || b.NextOffset() == l.HighWatermark().Offset {
 			continue
 		}
-		needed := slices.ContainsFunc(l.Producers(), func(e producer.Entry) bool {
-			marks := e.LastOffset < 0 && b.Control() && e.Epoch == b.ProducerEpoch()
+		needed := slices.ContainsFunc(l.Producers(), func(e producer.StateEntry) bool {
+			marks := e.LastOffset < 0 && b.IsControl() && e.Epoch == b.ProducerEpoch()
 			return e.ProducerID == b.ProducerID() && (e.LastOffset == b.LastOffset() || marks)
 		})
 		if !needed {
@@ -133,11 +133,11 @@ func TestCompactModel(t *testing.T) {
 		cfg := compacted
 		cfg.DeleteRetention = rapid.SampledFrom([]time.Duration{1, time.Hour}).Draw(rt, "delete retention")
 		cfg.SegmentBytes = rapid.Int64Range(400, 1500).Draw(rt, "segment bytes")
-		disk, m := vfs.NewMem(), newTable()
+		disk, m := vfs.NewMemFS(), newTable()
 		s, l := openLog(t, disk, cfg)
 		pick := func(n int) int { return rapid.IntRange(0, n-1).Draw(rt, "pick") }
 		check := func() {
-			if diff := cmp.Diff(m.latest(l.Start()), latest(t, l)); diff != "" {
+			if diff := cmp.Diff(m.latest(l.StartOffset()), latest(t, l)); diff != "" {
 				rt.Fatalf("values (-written +read)\n%s", diff)
 			}
 		}
@@ -158,13 +158,13 @@ func TestCompactModel(t *testing.T) {
 			},
 			"delete records": func(*rapid.T) {
 				if hw := l.HighWatermark().Offset; pick(4) == 0 {
-					if err := l.AdvanceStart(l.Start() + int64(pick(int(hw-l.Start())+1))); err != nil {
+					if err := l.AdvanceStartOffset(l.StartOffset() + int64(pick(int(hw-l.StartOffset())+1))); err != nil {
 						rt.Fatal(err)
 					}
 				}
 			},
 			"maintain": func(*rapid.T) {
-				if err := s.Maintain(t0.Add(time.Duration(m.count) * time.Hour)); err != nil {
+				if err := s.RunMaintenance(t0.Add(time.Duration(m.count) * time.Hour)); err != nil {
 					rt.Fatal(err)
 				}
 			},
@@ -172,7 +172,7 @@ func TestCompactModel(t *testing.T) {
 				before := known(l.Producers())
 				if pick(2) == 0 {
 					closeStore(t, s)
-				} else if err := s.Abandon(); err != nil { // kill -9: the page cache survives.
+				} else if err := s.CloseWithoutFlush(); err != nil { // kill -9: the page cache survives.
 					rt.Fatal(err)
 				}
 				s, l = openLog(t, disk, cfg)
@@ -184,7 +184,7 @@ func TestCompactModel(t *testing.T) {
 		})
 		closeStore(t, s)
 		if l.onDisk.Load() {
-			if err := Verify(disk, l.Dir(), false); err != nil {
+			if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 				rt.Fatal(err)
 			}
 		}
@@ -194,7 +194,7 @@ func TestCompactModel(t *testing.T) {
 // known is what a log must know of its producers even if it has to read them from its
 // batches: the last marker of one that has written data since may go, and with it the
 // epoch of the coordinator, as in Kafka.
-func known(list []producer.Entry) []producer.Entry {
+func known(list []producer.StateEntry) []producer.StateEntry {
 	for i := range list {
 		list[i].CoordinatorEpoch, list[i].TimestampMs = -1, 0
 	}
@@ -207,8 +207,8 @@ func known(list []producer.Entry) []producer.Entry {
 func TestCrashWhileCompacting(t *testing.T) {
 	for seed := *crashSeed; seed < *crashSeed+1+uint64(*crashOps/100); seed++ {
 		rng := rand.New(rand.NewPCG(seed, 9))
-		disk, m := vfs.NewMem(), newTable()
-		fault := vfs.NewFault(disk)
+		disk, m := vfs.NewMemFS(), newTable()
+		fault := vfs.NewFaultFS(disk)
 		cfg := compacted
 		cfg.DeleteRetention, cfg.FileDeleteDelay = 1, 1
 		s, l := openLog(t, fault, cfg)
@@ -222,14 +222,14 @@ func TestCrashWhileCompacting(t *testing.T) {
 			}
 			commitAll(l)
 			want, producers, end := m.latest(0), known(l.Producers()), l.End().Offset
-			fault.Hook(func(e vfs.Event) {
+			fault.SetBeforeCallHook(func(e vfs.Call) {
 				// Of the many small writes a few will do: none is synced yet.
-				if !e.Mutates() || (e.Op == vfs.OpWrite || e.Op == vfs.OpOpen) && rng.IntN(8) > 0 {
+				if !e.IsMutation() || (e.Op == vfs.OpWrite || e.Op == vfs.OpOpen) && rng.IntN(8) > 0 {
 					return
 				}
 				for _, mode := range vfs.CrashModes() {
 					cuts++
-					after := disk.Crash(rand.New(rand.NewPCG(rng.Uint64(), 0)), mode)
+					after := disk.SimulateCrash(rand.New(rand.NewPCG(rng.Uint64(), 0)), mode)
 					inspectFuture(t, fmt.Sprintf("seed %d, round %d, %v, before %v %s", seed, round, mode, e.Op, e.Path),
 						after, cfg, rng.IntN(2) == 0, want, producers, end)
 				}
@@ -238,13 +238,13 @@ func TestCrashWhileCompacting(t *testing.T) {
 				}
 			})
 			compactNow(s)
-			if err := s.Maintain(t0.Add(time.Hour)); err != nil {
+			if err := s.RunMaintenance(t0.Add(time.Hour)); err != nil {
 				t.Fatal(err)
 			}
-			fault.Hook(nil)
+			fault.SetBeforeCallHook(nil)
 			// An open transaction in the first segment leaves nothing to compact.
-			if got := l.cleaned.Load(); got == 0 && l.Stable().Segment > 0 || got > l.Stable().Offset {
-				t.Errorf("compacted up to %d of %d", got, l.Stable().Offset)
+			if got := l.cleaned.Load(); got == 0 && l.LastStablePosition().Segment > 0 || got > l.LastStablePosition().Offset {
+				t.Errorf("compacted up to %d of %d", got, l.LastStablePosition().Offset)
 			}
 		}
 		closeStore(t, s)
@@ -255,31 +255,31 @@ func TestCrashWhileCompacting(t *testing.T) {
 }
 
 // crashAgain cuts the power while a start completes a swap.
-func crashAgain(t *testing.T, rng *rand.Rand, disk *vfs.Mem, cfg Config, want map[string]string, producers []producer.Entry, end int64) {
+func crashAgain(t *testing.T, rng *rand.Rand, disk *vfs.Mem, cfg Config, want map[string]string, producers []producer.StateEntry, end int64) {
 	t.Helper()
-	first := disk.Crash(rng, vfs.CrashKeepAll)
-	fault := vfs.NewFault(first)
-	fault.Hook(func(e vfs.Event) {
-		if !e.Mutates() {
+	first := disk.SimulateCrash(rng, vfs.CrashKeepAll)
+	fault := vfs.NewFaultFS(first)
+	fault.SetBeforeCallHook(func(e vfs.Call) {
+		if !e.IsMutation() {
 			return
 		}
 		for _, mode := range vfs.CrashModes() {
 			inspectFuture(t, fmt.Sprintf("second cut, %v, before %v %s", mode, e.Op, e.Path),
-				first.Crash(rand.New(rand.NewPCG(rng.Uint64(), 0)), mode), cfg, rng.IntN(2) == 0, want, producers, end)
+				first.SimulateCrash(rand.New(rand.NewPCG(rng.Uint64(), 0)), mode), cfg, rng.IntN(2) == 0, want, producers, end)
 		}
 	})
 	s, err := tryOpen(fault, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	fault.Hook(nil)
-	if err := s.Abandon(); err != nil {
+	fault.SetBeforeCallHook(nil)
+	if err := s.CloseWithoutFlush(); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // inspectFuture opens what a power cut left.
-func inspectFuture(t *testing.T, where string, disk *vfs.Mem, cfg Config, compacts bool, want map[string]string, producers []producer.Entry, end int64) {
+func inspectFuture(t *testing.T, where string, disk *vfs.Mem, cfg Config, compacts bool, want map[string]string, producers []producer.StateEntry, end int64) {
 	t.Helper()
 	if !compacts { // The policy was changed before the power came back.
 		cfg.Compact, cfg.Delete = false, true
@@ -289,14 +289,14 @@ func inspectFuture(t *testing.T, where string, disk *vfs.Mem, cfg Config, compac
 		t.Fatalf("%s: %v", where, err)
 	}
 	l, ok := s.Log("t", 0)
-	if !ok || l.End().Offset != end || l.Start() != 0 {
-		t.Fatalf("%s: log is there: %v, [%d, %d), want [0, %d)", where, ok, l.Start(), l.End().Offset, end)
+	if !ok || l.End().Offset != end || l.StartOffset() != 0 {
+		t.Fatalf("%s: log is there: %v, [%d, %d), want [0, %d)", where, ok, l.StartOffset(), l.End().Offset, end)
 	}
 	for i, segs := 0, l.state.Load().segments; i+1 < len(segs); i++ {
 		// Both of a source and its replacement would show here only: a reader from the
 		// beginning passes the source by.
-		if end, err := segs[i].End(); err != nil || end > segs[i+1].Base() {
-			t.Fatalf("%s: segment %d ends at %d, the next begins at %d: %v", where, segs[i].Base(), end, segs[i+1].Base(), err)
+		if end, err := segs[i].End(); err != nil || end > segs[i+1].BaseOffset() {
+			t.Fatalf("%s: segment %d ends at %d, the next begins at %d: %v", where, segs[i].BaseOffset(), end, segs[i+1].BaseOffset(), err)
 		}
 	}
 	if diff := cmp.Diff(want, latest(t, l)); diff != "" {
@@ -314,7 +314,7 @@ func inspectFuture(t *testing.T, where string, disk *vfs.Mem, cfg Config, compac
 		t.Fatalf("%s: after another round %v, want %v", where, got, want)
 	}
 	closeStore(t, s)
-	if err := Verify(disk, l.Dir(), false); err != nil {
+	if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 		t.Fatalf("%s: %v", where, err)
 	}
 }

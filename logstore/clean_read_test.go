@@ -21,10 +21,10 @@ func firstBatch(t testing.TB, l *Log, offset int64) batch.Batch {
 	}
 	defer span.Release()
 	buf := make([]byte, span.Len())
-	if err := span.Copy(buf); err != nil {
+	if err := span.CopyTo(buf); err != nil {
 		t.Fatal(err)
 	}
-	b, _, err := batch.Next(buf)
+	b, _, err := batch.ParseNext(buf)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func firstBatch(t testing.TB, l *Log, offset int64) batch.Batch {
 
 // TestFetchAtGap is C07: a fetch of an offset whose record went gives the next batch.
 func TestFetchAtGap(t *testing.T) {
-	s, l := openLog(t, vfs.NewMem(), compacted)
+	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
 	for i := range 40 {
 		mustAppend(t, l, keyed(t0, 0, fmt.Sprint(i), "k"))
@@ -49,7 +49,7 @@ func TestFetchAtGap(t *testing.T) {
 
 // TestPinnedReaderSurvives holds a span of a segment that compaction replaces.
 func TestPinnedReaderSurvives(t *testing.T) {
-	s, l := openLog(t, vfs.NewMem(), compacted)
+	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
 	for i := range 40 {
 		mustAppend(t, l, keyed(t0, 0, fmt.Sprint(i), "k"))
@@ -61,12 +61,12 @@ func TestPinnedReaderSurvives(t *testing.T) {
 	}
 	defer span.Release()
 	before := make([]byte, span.Len())
-	if err := span.Copy(before); err != nil {
+	if err := span.CopyTo(before); err != nil {
 		t.Fatal(err)
 	}
 	compactNow(s)
 	after := make([]byte, span.Len())
-	if err := span.Copy(after); err != nil || !slices.Equal(before, after) {
+	if err := span.CopyTo(after); err != nil || !slices.Equal(before, after) {
 		t.Errorf("the span changed: %v", err)
 	}
 	if b := firstBatch(t, l, 0); b.BaseOffset() == 0 {
@@ -89,7 +89,7 @@ func TestReadWhileCompacted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s, l := openLog(t, vfs.NewMem(), compacted)
+				s, l := openLog(t, vfs.NewMemFS(), compacted)
 				for i := range 60 {
 					mustAppend(t, l, keyed(time.Now(), codec.None, fmt.Sprint("value", i), fmt.Sprint("key", i%7), "common"))
 				}
@@ -105,7 +105,7 @@ func TestReadWhileCompacted(t *testing.T) {
 					}
 					s.compactAll(t.Context(), CleanerConfig{BytesPerSecond: tc.bytesPerSecond}.withDefaults())
 					time.Sleep(tc.pause)
-					if err := s.Maintain(time.Now()); err != nil {
+					if err := s.RunMaintenance(time.Now()); err != nil {
 						t.Fatal(err)
 					}
 					if _, unsettled, err := listFiles(s.fs, l.Dir()); err != nil || unsettled != tc.wantKept {

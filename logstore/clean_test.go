@@ -32,14 +32,14 @@ func keyed(at time.Time, c codec.Codec, value string, keys ...string) batch.Batc
 	return keyedOf(m, at, value, keys...)
 }
 
-func keyedOf(m batch.Meta, at time.Time, value string, keys ...string) batch.Batch {
+func keyedOf(m batch.HeaderFields, at time.Time, value string, keys ...string) batch.Batch {
 	bl := batch.NewBuilder(m)
 	for _, k := range keys {
 		var v []byte
 		if value != "" {
 			v = []byte(value)
 		}
-		bl.Append(at.UnixMilli(), []byte(k), v, batch.Header{Key: []byte("of"), Value: []byte(k + value)})
+		bl.Append(at.UnixMilli(), []byte(k), v, batch.RecordHeader{Key: []byte("of"), Value: []byte(k + value)})
 	}
 	return bl.Build()
 }
@@ -57,8 +57,8 @@ func latest(t testing.TB, l *Log) map[string]string {
 	t.Helper()
 	values := make(map[string]string)
 	at := int64(-1)
-	for rest := drain(t, l, l.Start(), 300); len(rest) > 0; {
-		b, after, err := batch.Next(rest)
+	for rest := drain(t, l, l.StartOffset(), 300); len(rest) > 0; {
+		b, after, err := batch.ParseNext(rest)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -67,7 +67,7 @@ func latest(t testing.TB, l *Log) map[string]string {
 			t.Fatalf("batch at %d after offset %d", b.BaseOffset(), at)
 		}
 		at = b.LastOffset()
-		if b.Control() || isAborted(t, l, b) {
+		if b.IsControl() || isAborted(t, l, b) {
 			continue
 		}
 		it := b.Records(0)
@@ -76,7 +76,7 @@ func latest(t testing.TB, l *Log) map[string]string {
 			if len(r.Headers) > 0 && string(r.Headers[0].Value) != string(r.Key)+string(r.Value) {
 				t.Fatalf("record %s=%s at %d has the header of %s", r.Key, r.Value, it.Offset(), r.Headers[0].Value)
 			}
-			if it.Offset() < l.Start() {
+			if it.Offset() < l.StartOffset() {
 				continue
 			}
 			if r.Value == nil {
@@ -95,20 +95,20 @@ func latest(t testing.TB, l *Log) map[string]string {
 
 func isAborted(t testing.TB, l *Log, b batch.Batch) bool {
 	t.Helper()
-	if !b.Transactional() {
+	if !b.IsTransactional() {
 		return false
 	}
-	list, err := l.Aborted(b.BaseOffset(), b.NextOffset())
+	list, err := l.AbortedTxns(b.BaseOffset(), b.NextOffset())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return slices.ContainsFunc(list, func(a producer.Aborted) bool {
+	return slices.ContainsFunc(list, func(a producer.AbortedTxn) bool {
 		return a.ProducerID == b.ProducerID() && a.First <= b.BaseOffset() && b.BaseOffset() < a.Last
 	})
 }
 
 func TestCompact(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, compacted)
 	want := map[string]string{}
 	for i := range 60 {
@@ -119,7 +119,7 @@ func TestCompact(t *testing.T) {
 	commitAll(l)
 	before, end := l.Size(), l.End()
 	compactNow(s)
-	if l.Size() > before/2 || l.End() != end || l.Start() != 0 {
+	if l.Size() > before/2 || l.End() != end || l.StartOffset() != 0 {
 		t.Errorf("%d of %d bytes, end %v", l.Size(), before, l.End())
 	}
 	if got := latest(t, l); !maps.Equal(got, want) {
@@ -132,7 +132,7 @@ func TestCompact(t *testing.T) {
 		t.Error("compacted again without a reason")
 	}
 	closeStore(t, s)
-	if err := Verify(disk, l.Dir(), false); err != nil {
+	if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 		t.Error(err)
 	}
 	offsets, err := checkpoint.ReadOffsets(disk, dataDir+"/"+checkpoint.Cleaned)
@@ -148,7 +148,7 @@ func TestCompact(t *testing.T) {
 
 // TestCompactSmallMap takes a map that holds two keys: many rounds, the same end.
 func TestCompactSmallMap(t *testing.T) {
-	s, l := openLog(t, vfs.NewMem(), compacted)
+	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
 	want, segments := map[string]string{}, 0
 	for i := range 80 {
@@ -157,10 +157,10 @@ func TestCompactSmallMap(t *testing.T) {
 		want[k] = fmt.Sprint(i)
 	}
 	commitAll(l)
-	segments = l.Segments()
+	segments = l.SegmentCount()
 	s.compactAll(context.Background(), CleanerConfig{MapBytes: 60}.withDefaults())
-	if l.Segments() > segments/2 {
-		t.Errorf("%d segments of %d, small ones were not put together", l.Segments(), segments)
+	if l.SegmentCount() > segments/2 {
+		t.Errorf("%d segments of %d, small ones were not put together", l.SegmentCount(), segments)
 	}
 	if got := latest(t, l); !maps.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
@@ -174,11 +174,11 @@ func TestCompactSmallMap(t *testing.T) {
 // round that kept it, then gone.
 func TestTombstone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, l := openLog(t, vfs.NewMem(), compacted)
+		s, l := openLog(t, vfs.NewMemFS(), compacted)
 		defer closeStore(t, s)
 		present := func() bool {
 			for rest := drain(t, l, 0, 1000); len(rest) > 0; {
-				b, after, _ := batch.Next(rest)
+				b, after, _ := batch.ParseNext(rest)
 				rest = after
 				it := b.Records(0)
 				for it.Next() {
@@ -215,8 +215,8 @@ func TestTombstone(t *testing.T) {
 // segment: whichever of the files that go are still there, the value must not be back.
 func TestCrashRevivesNothing(t *testing.T) {
 	for seed := range uint64(8) {
-		disk := vfs.NewMem()
-		fault := vfs.NewFault(disk)
+		disk := vfs.NewMemFS()
+		fault := vfs.NewFaultFS(disk)
 		cfg := compacted
 		cfg.SegmentBytes = 100
 		s, l := openLog(t, fault, cfg)
@@ -225,7 +225,7 @@ func TestCrashRevivesNothing(t *testing.T) {
 		} {
 			b.SetBaseOffset(int64(i))
 			b.SetLeaderEpoch(0)
-			if err := l.AppendReplica(t0, b); err != nil {
+			if err := l.AppendAsFollower(t0, b); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -236,19 +236,19 @@ func TestCrashRevivesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		rng := rand.New(rand.NewPCG(seed, 0))
-		fault.Hook(func(e vfs.Event) {
-			if !e.Mutates() {
+		fault.SetBeforeCallHook(func(e vfs.Call) {
+			if !e.IsMutation() {
 				return
 			}
 			for _, mode := range vfs.CrashModes() {
-				after := disk.Crash(rand.New(rand.NewPCG(rng.Uint64(), 0)), mode)
+				after := disk.SimulateCrash(rand.New(rand.NewPCG(rng.Uint64(), 0)), mode)
 				inspectFuture(t, fmt.Sprintf("seed %d, %v, before %v %s", seed, mode, e.Op, e.Path), after, cfg, true,
 					map[string]string{"other": "stays", "open": "v"}, known(l.Producers()), 4)
 			}
 		})
 		compactNow(s)
-		fault.Hook(nil)
-		if n := l.Segments(); n != 3 { // What is left, an empty one that ends it, and the open one.
+		fault.SetBeforeCallHook(nil)
+		if n := l.SegmentCount(); n != 3 { // What is left, an empty one that ends it, and the open one.
 			t.Errorf("%d segments", n)
 		}
 		closeStore(t, s)
@@ -259,7 +259,7 @@ func TestCrashRevivesNothing(t *testing.T) {
 func tombstone(since time.Time, key string) batch.Batch {
 	bl := batch.NewBuilder(plainMeta)
 	bl.Append(since.UnixMilli(), []byte(key), nil)
-	b, err := bl.Build().Retain(func(int32) bool { return true }, since.UnixMilli())
+	b, err := bl.Build().FilterRecords(func(int32) bool { return true }, since.UnixMilli())
 	if err != nil {
 		panic(err)
 	}
@@ -270,7 +270,7 @@ func tombstone(since time.Time, key string) batch.Batch {
 // left no recovery point, as when another Kafka compacted it: what it knows to be
 // compacted has gaps, and none is taken for a loss.
 func TestCompactedByAnother(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, compacted)
 	for range 60 {
 		mustAppend(t, l, keyed(t0, 0, "v", "k"))
@@ -278,7 +278,7 @@ func TestCompactedByAnother(t *testing.T) {
 	commitAll(l)
 	compactNow(s)
 	end := l.End().Offset
-	if err := s.Abandon(); err != nil {
+	if err := s.CloseWithoutFlush(); err != nil {
 		t.Fatal(err)
 	}
 	if err := disk.Remove(dataDir + "/" + checkpoint.RecoveryPoints); err != nil {
@@ -294,7 +294,7 @@ func TestCompactedByAnother(t *testing.T) {
 // TestTruncateIntoGap cuts a log inside of what compaction took away, goes on behind it,
 // and follows a leader over the gap that this leaves.
 func TestTruncateIntoGap(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, compacted)
 	for i := range 60 {
 		mustAppend(t, l, keyed(t0, 0, fmt.Sprint(i), "k"))
@@ -310,7 +310,7 @@ func TestTruncateIntoGap(t *testing.T) {
 	far := keyed(t0, 0, "70", "k")
 	far.SetBaseOffset(70)
 	far.SetLeaderEpoch(firstBatch(t, l, 20).LeaderEpoch())
-	if err := l.AppendReplica(t0, far); err != nil {
+	if err := l.AppendAsFollower(t0, far); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -320,25 +320,25 @@ func TestTruncateIntoGap(t *testing.T) {
 		if b := firstBatch(t, l, 21); b.BaseOffset() != 70 {
 			t.Errorf("batch at %d", b.BaseOffset())
 		}
-		if err := s.Abandon(); err != nil {
+		if err := s.CloseWithoutFlush(); err != nil {
 			t.Fatal(err)
 		}
 		s, l = openLog(t, disk, compacted)
 	}
 	closeStore(t, s)
-	if err := Verify(disk, l.Dir(), false); err != nil {
+	if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 		t.Error(err)
 	}
 }
 
 // TestCompactLeavesUndecided is A-12: nothing at or above the last stable offset.
 func TestCompactLeavesUndecided(t *testing.T) {
-	s, l := openLog(t, vfs.NewMem(), compacted)
+	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
 	for range 10 {
 		mustAppend(t, l, keyed(t0, 0, "old", "k"))
 	}
-	m := batch.Meta{ProducerID: 1, Transactional: true}
+	m := batch.HeaderFields{ProducerID: 1, Transactional: true}
 	open := mustAppend(t, l, keyedOf(m, t0, "open", "k")).Base
 	for range 20 {
 		mustAppend(t, l, keyed(t0, 0, "new", "k"))
@@ -358,10 +358,10 @@ func TestCompactLeavesUndecided(t *testing.T) {
 	commitAll(l)
 	compactNow(s)
 	// The aborted batch is emptied, as the producer's last; its marker is there, and in the index.
-	if b := firstBatch(t, l, open); b.BaseOffset() != open || b.Count() != 0 || b.ProducerID() != 1 {
-		t.Errorf("aborted batch: %d at %d", b.Count(), b.BaseOffset())
+	if b := firstBatch(t, l, open); b.BaseOffset() != open || b.RecordCount() != 0 || b.ProducerID() != 1 {
+		t.Errorf("aborted batch: %d at %d", b.RecordCount(), b.BaseOffset())
 	}
-	if list, err := l.Aborted(0, l.End().Offset); err != nil || len(list) != 1 || list[0].First != open {
+	if list, err := l.AbortedTxns(0, l.End().Offset); err != nil || len(list) != 1 || list[0].First != open {
 		t.Errorf("aborted %v, %v", list, err)
 	}
 	if got := latest(t, l); !maps.Equal(got, map[string]string{"k": "newer"}) {
@@ -371,7 +371,7 @@ func TestCompactLeavesUndecided(t *testing.T) {
 
 // TestPolicyChanges is C05, and the other ways round.
 func TestPolicyChanges(t *testing.T) {
-	s, l := openLog(t, vfs.NewMem(), Config{SegmentBytes: 600, MinCleanableRatio: -1, RetentionAge: -1})
+	s, l := openLog(t, vfs.NewMemFS(), Config{SegmentBytes: 600, MinCleanableRatio: -1, RetentionAge: -1})
 	defer closeStore(t, s)
 	fill := func() {
 		for range 30 {
@@ -391,8 +391,8 @@ func TestPolicyChanges(t *testing.T) {
 	both := compacted
 	both.Delete, both.RetentionBytes = true, 1
 	l.SetConfig(both)
-	if _, err := l.Retain(t0); err != nil || l.Start() == 0 {
-		t.Errorf("retention does not run beside compaction: start %d, %v", l.Start(), err)
+	if _, err := l.ApplyRetention(t0); err != nil || l.StartOffset() == 0 {
+		t.Errorf("retention does not run beside compaction: start %d, %v", l.StartOffset(), err)
 	}
 	l.SetConfig(Config{SegmentBytes: 600, Delete: true, RetentionBytes: 1, RetentionAge: -1, MinCleanableRatio: -1})
 	fill()
@@ -400,14 +400,14 @@ func TestPolicyChanges(t *testing.T) {
 	if compactNow(s); l.cleaned.Load() != before {
 		t.Error("compacted though the policy is delete")
 	}
-	if n, err := l.Retain(t0); err != nil || n == 0 {
+	if n, err := l.ApplyRetention(t0); err != nil || n == 0 {
 		t.Errorf("%d segments removed, %v", n, err)
 	}
 }
 
 // TestStartInOpenSegment is C11: the start has passed all that could be compacted.
 func TestStartInOpenSegment(t *testing.T) {
-	s, l := openLog(t, vfs.NewMem(), compacted)
+	s, l := openLog(t, vfs.NewMemFS(), compacted)
 	defer closeStore(t, s)
 	fill := func() {
 		for range 30 {
@@ -416,7 +416,7 @@ func TestStartInOpenSegment(t *testing.T) {
 		commitAll(l)
 	}
 	fill()
-	if err := l.AdvanceStart(l.End().Offset - 1); err != nil {
+	if err := l.AdvanceStartOffset(l.End().Offset - 1); err != nil {
 		t.Fatal(err)
 	}
 	compactNow(s)
@@ -436,12 +436,12 @@ func TestCompactionStops(t *testing.T) {
 	for name, act := range map[string]func(*Store, *Log) error{
 		"truncated":   func(_ *Store, l *Log) error { return l.Truncate(25) },
 		"emptied":     func(_ *Store, l *Log) error { return l.TruncateFully(100) },
-		"deleted":     func(s *Store, l *Log) error { return s.Delete(l) },
+		"deleted":     func(s *Store, l *Log) error { return s.DeleteLog(l) },
 		"not compact": func(_ *Store, l *Log) error { l.SetConfig(Config{SegmentBytes: 600}); return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
-			disk := vfs.NewMem()
-			fault := vfs.NewFault(disk)
+			disk := vfs.NewMemFS()
+			fault := vfs.NewFaultFS(disk)
 			s, l := openLog(t, fault, compacted)
 			for range 60 {
 				mustAppend(t, l, keyed(t0, 0, "v", "k"))
@@ -452,7 +452,7 @@ func TestCompactionStops(t *testing.T) {
 			}
 			st := l.state.Load()
 			done := false
-			fault.BeforeSync(func(e vfs.Event) {
+			fault.SetBeforeSyncHook(func(e vfs.Call) {
 				if !done && segmentFile(e.Path, ".log.cleaned") {
 					done = true
 					if err := act(s, l); err != nil {
@@ -464,7 +464,7 @@ func TestCompactionStops(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			c := compactionRound{ctx: t.Context(), log: l, now: t0, st: st, cfg: l.config.Load(), opt: CleanerConfig{}.withDefaults(), pace: &pacer{bytesPerSecond: math.Inf(1)}}
+			c := compactionRound{ctx: t.Context(), log: l, now: t0, st: st, cfg: l.config.Load(), opt: CleanerConfig{}.withDefaults(), pace: &byteRateLimiter{bytesPerSecond: math.Inf(1)}}
 			if _, _, err := c.run(p, list); !errors.Is(err, errCleaningStopped) || !done {
 				t.Errorf("done %v: %v", done, err)
 			}
@@ -489,7 +489,7 @@ func segmentFile(name, suffix string) bool {
 // TestPacer holds compaction to its rate, and lets it end in a nap.
 func TestPacer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pacer{bytesPerSecond: 1000}
+		p := &byteRateLimiter{bytesPerSecond: 1000}
 		began := time.Now()
 		for range 500 {
 			if err := p.throttle(t.Context(), 10); err != nil {
@@ -510,12 +510,12 @@ func TestPacer(t *testing.T) {
 // TestCompactLoop runs the loop as the broker does: it finds work by itself, in time.
 func TestCompactLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, l := openLog(t, vfs.NewMem(), compacted)
+		s, l := openLog(t, vfs.NewMemFS(), compacted)
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			s.Compact(ctx, func() CleanerConfig { return CleanerConfig{Backoff: time.Minute} })
+			s.RunCleaner(ctx, func() CleanerConfig { return CleanerConfig{Backoff: time.Minute} })
 		}()
 		synctest.Wait()
 		for range 40 {

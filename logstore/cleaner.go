@@ -41,13 +41,13 @@ func (c CleanerConfig) withDefaults() CleanerConfig {
 	return c
 }
 
-// Compact compacts logs, one at a time, until ctx ends. It starts with the log that has the
+// RunCleaner compacts logs, one at a time, until ctx ends. It starts with the log that has the
 // highest dirty ratio. Call it once, after Load; it must return before Close. It calls
 // settings before each round, so the configuration can change at run time.
 //
-// If a log is damaged, Compact logs an error and skips that log until the broker restarts.
+// If a log is damaged, RunCleaner logs an error and skips that log until the broker restarts.
 // After a disk error it retries the log later.
-func (s *Store) Compact(ctx context.Context, settings func() CleanerConfig) {
+func (s *Store) RunCleaner(ctx context.Context, settings func() CleanerConfig) {
 	for ctx.Err() == nil {
 		cfg := settings().withDefaults()
 		s.compactAll(ctx, cfg)
@@ -63,7 +63,7 @@ func (s *Store) Compact(ctx context.Context, settings func() CleanerConfig) {
 // compactAll compacts logs until none needs compaction. A log whose compaction fails is not
 // retried within this call.
 func (s *Store) compactAll(ctx context.Context, cfg CleanerConfig) {
-	pace := &pacer{bytesPerSecond: cfg.BytesPerSecond}
+	pace := &byteRateLimiter{bytesPerSecond: cfg.BytesPerSecond}
 	tried := make(map[*Log]bool)
 	for ctx.Err() == nil {
 		l, c, ok := s.dirtiestLog(ctx, cfg, pace, tried)
@@ -88,7 +88,7 @@ type plannedCompaction struct {
 }
 
 // dirtiestLog returns the log with the highest dirty ratio among the logs that need compaction.
-func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *pacer, except map[*Log]bool) (*Log, *plannedCompaction, bool) {
+func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRateLimiter, except map[*Log]bool) (*Log, *plannedCompaction, bool) {
 	var best *Log
 	var bestRound *plannedCompaction
 	now, ratio, damaged := s.now(), 0.0, 0
@@ -110,8 +110,8 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *pacer,
 			}
 			continue
 		}
-		ratio = max(ratio, p.Ratio())
-		if !p.Due(logConfig.compactionRules()) || best != nil && p.Ratio() <= bestRound.plan.Ratio() {
+		ratio = max(ratio, p.DirtyRatio())
+		if !p.ShouldRun(logConfig.compactionRules()) || best != nil && p.DirtyRatio() <= bestRound.plan.DirtyRatio() {
 			continue
 		}
 		c := compactionRound{ctx: ctx, log: l, now: now, st: st, cfg: logConfig, opt: cfg, pace: pace}
@@ -166,8 +166,8 @@ func (l *Log) lowerCompactedOffset(offset int64) {
 	l.cleaned.Store(min(l.cleaned.Load(), offset))
 }
 
-// pacer limits compaction to a number of bytes per second.
-type pacer struct {
+// byteRateLimiter limits compaction to a number of bytes per second.
+type byteRateLimiter struct {
 	bytesPerSecond float64
 	since          time.Time
 	spent          float64 // Bytes processed in the current period.
@@ -182,7 +182,7 @@ const (
 
 // throttle charges bytes against the rate limit and sleeps if the limit is exceeded. It returns
 // an error if ctx ends.
-func (p *pacer) throttle(ctx context.Context, bytes int) error {
+func (p *byteRateLimiter) throttle(ctx context.Context, bytes int) error {
 	if math.IsInf(p.bytesPerSecond, 1) || p.bytesPerSecond == math.MaxFloat64 {
 		return nil
 	}

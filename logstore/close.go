@@ -22,17 +22,17 @@ const manyLogs = 256
 // the others from being synced.
 func (s *Store) closeLogs() error {
 	open := slices.DeleteFunc(s.allLogs(), func(l *Log) bool { return l.closed.Load() })
-	completed := s.eachLog("logs closing", open, (*Log).prepareClose)
-	if v, ok := s.lock.(vfs.Volume); ok && completed == nil {
+	completed := s.forEachLogParallel("logs closing", open, (*Log).prepareClose)
+	if v, ok := s.lock.(vfs.VolumeSyncer); ok && completed == nil {
 		if err := s.syncWholeFileSystem(v, open); err != nil {
 			s.logger.Warn("file system could not be synced, logs are synced one by one", slog.String("dir", s.dir), slog.Any("err", err))
 		}
 	}
-	return cmp.Or(completed, s.eachLog("logs syncing", open, (*Log).syncAndCloseFiles))
+	return cmp.Or(completed, s.forEachLogParallel("logs syncing", open, (*Log).syncAndCloseFiles))
 }
 
-// eachLog calls do for all logs in parallel, also after an error. It returns the first error.
-func (s *Store) eachLog(what string, logs []*Log, do func(*Log) error) error {
+// forEachLogParallel calls do for all logs in parallel, also after an error. It returns the first error.
+func (s *Store) forEachLogParallel(what string, logs []*Log, do func(*Log) error) error {
 	var done atomic.Int64
 	progress := s.newProgressLogger(what, &done, len(logs))
 	var failed sync.Once
@@ -60,19 +60,19 @@ func (l *Log) prepareClose() error {
 		return err
 	}
 	st := l.state.Load()
-	if err := st.active().Seal(); err != nil {
-		return l.ioError("close", err)
+	if err := st.activeSegment().FinalizeIndexes(); err != nil {
+		return l.wrapIOError("close", err)
 	}
 	// Take the snapshot at the end of the last batch on disk, because that offset becomes the
 	// log end offset at the next startup. The current log end offset can be higher after a
 	// truncation.
-	if err := l.takeSnapshot(l.writer.tail); err != nil {
-		return l.ioError("close", err)
+	if err := l.takeProducerSnapshot(l.writer.tail); err != nil {
+		return l.wrapIOError("close", err)
 	}
 	// Seal the active segment, so that one pass syncs its data and its indexes.
-	if st.active().Dirty() || l.Flushed() < st.end.Offset {
+	if st.activeSegment().HasUnsyncedIndexes() || l.FlushedOffset() < st.end.Offset {
 		l.sync.names.recordChange() // New index files may need a directory sync.
-		l.seal(st.active())
+		l.sealSegment(st.activeSegment())
 	}
 	return nil
 }
@@ -90,12 +90,12 @@ func (l *Log) syncAndCloseFiles() error {
 		return err
 	}
 	if l.writer.touched {
-		if err := l.flushSealed(); err != nil {
+		if err := l.flushSealedSegments(); err != nil {
 			return err
 		}
 	}
 	if err := l.syncAuxiliaryFiles(); err != nil {
-		return l.fail(err)
+		return l.markFailed(err)
 	}
 	if l.writer.touched {
 		l.sync.flushed.Store(min(l.sync.flushed.Load(), l.writer.tail)) // See recoveryPoint.
@@ -106,13 +106,13 @@ func (l *Log) syncAndCloseFiles() error {
 // syncWholeFileSystem makes many logs durable at shutdown by syncing their whole file system twice.
 // The first sync makes the new content of the leader epoch files durable, and these files are
 // renamed into place before the second sync. After an error, no log is marked as synced.
-func (s *Store) syncWholeFileSystem(v vfs.Volume, logs []*Log) error {
-	logs = slices.DeleteFunc(slices.Clone(logs), func(l *Log) bool { return !l.onlyActiveSegmentNeedsSync() || !v.Holds(l.Dir()) })
+func (s *Store) syncWholeFileSystem(v vfs.VolumeSyncer, logs []*Log) error {
+	logs = slices.DeleteFunc(slices.Clone(logs), func(l *Log) bool { return !l.onlyActiveSegmentNeedsSync() || !v.ContainsDir(l.Dir()) })
 	if len(logs) < manyLogs {
 		return nil
 	}
 	for _, step := range []func(*Log) error{(*Log).writeTempEpochFile, (*Log).renameTempEpochFile} {
-		if err := s.eachLog("logs syncing", logs, step); err != nil {
+		if err := s.forEachLogParallel("logs syncing", logs, step); err != nil {
 			return err
 		}
 		if err := v.SyncAll(); err != nil {
@@ -130,21 +130,21 @@ func (s *Store) syncWholeFileSystem(v vfs.Volume, logs []*Log) error {
 func (l *Log) onlyActiveSegmentNeedsSync() bool {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
-	return len(l.sync.mu.sealed) == 1 && l.sync.mu.sealed[0].Segment == l.state.Load().active()
+	return len(l.sync.mu.sealed) == 1 && l.sync.mu.sealed[0].Segment == l.state.Load().activeSegment()
 }
 
 func (l *Log) writeTempEpochFile() error {
-	return l.ifEpochsDirty(func(path string, list checkpoint.Epochs) error {
-		return vfs.Stage(l.fs, path, checkpoint.EncodeEpochs(list))
+	return l.runIfEpochFileStale(func(path string, list checkpoint.LeaderEpochList) error {
+		return vfs.WriteTempFile(l.fs, path, checkpoint.EncodeEpochs(list))
 	})
 }
 
 func (l *Log) renameTempEpochFile() error {
-	return l.ifEpochsDirty(func(path string, _ checkpoint.Epochs) error { return vfs.Install(l.fs, path) })
+	return l.runIfEpochFileStale(func(path string, _ checkpoint.LeaderEpochList) error { return vfs.ReplaceWithTempFile(l.fs, path) })
 }
 
-// ifEpochsDirty calls do if the leader epoch file is out of date.
-func (l *Log) ifEpochsDirty(do func(path string, list checkpoint.Epochs) error) error {
+// runIfEpochFileStale calls do if the leader epoch file is out of date.
+func (l *Log) runIfEpochFileStale(do func(path string, list checkpoint.LeaderEpochList) error) error {
 	l.sync.epochs.Lock()
 	defer l.sync.epochs.Unlock()
 	l.mu.Lock()

@@ -15,7 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// volumeFS is a file system whose lock is a vfs.Volume.
+// volumeFS is a file system whose lock is a vfs.VolumeSyncer.
 type volumeFS struct {
 	vfs.FS
 	io.Closer
@@ -24,8 +24,8 @@ type volumeFS struct {
 	syncAll func() error
 }
 
-func (v *volumeFS) Holds(string) bool { return !v.foreign }
-func (v *volumeFS) SyncAll() error    { return v.syncAll() }
+func (v *volumeFS) ContainsDir(string) bool { return !v.foreign }
+func (v *volumeFS) SyncAll() error          { return v.syncAll() }
 func (v *volumeFS) Lock(name string) (_ io.Closer, err error) {
 	v.Closer, err = v.FS.Lock(name)
 	return v, err
@@ -60,8 +60,8 @@ func syncTree(t *testing.T, fsys vfs.FS, dir string, into map[string]string) {
 // are left, and the number of single syncs. Call number failAt of SyncAll fails.
 func closeMany(t *testing.T, foreign bool, failAt int) (files map[string]string, syncs int64) {
 	t.Helper()
-	mem, calls := vfs.NewMem(), 0
-	fault := vfs.NewFault(mem)
+	mem, calls := vfs.NewMemFS(), 0
+	fault := vfs.NewFaultFS(mem)
 	s := openStore(t, &volumeFS{FS: fault, foreign: foreign, syncAll: func() error {
 		if calls++; calls == failAt {
 			return errors.New("bad block")
@@ -70,17 +70,17 @@ func closeMany(t *testing.T, foreign bool, failAt int) (files map[string]string,
 		return nil
 	}}, Config{})
 	for n := range int32(manyLogs) {
-		l, err := s.Create("t", n, testID, Config{})
+		l, err := s.CreateLog("t", n, testID, Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		mustAppend(t, l, produced(7, 0, 0, 2, false, t0))
 	}
 	var count atomic.Int64
-	fault.BeforeSync(func(vfs.Event) { count.Add(1) })
+	fault.SetBeforeSyncHook(func(vfs.Call) { count.Add(1) })
 	closeStore(t, s)
 	files = map[string]string{}
-	syncTree(t, mem.Crash(rand.New(rand.NewPCG(1, 2)), vfs.CrashLoseAll), dataDir, files)
+	syncTree(t, mem.SimulateCrash(rand.New(rand.NewPCG(1, 2)), vfs.CrashLoseAll), dataDir, files)
 	delete(files, filepath.Join(dataDir, manifestName)) // It has the times of files.
 	return files, count.Load()
 }

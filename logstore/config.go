@@ -53,9 +53,9 @@ type Config struct {
 	DeleteRetention time.Duration
 
 	// FlushMessages is the number of unsynced records at which Append starts to set
-	// Appended.FlushDue. Default: never. Kafka's flush.messages.
+	// AppendResult.FlushDue. Default: never. Kafka's flush.messages.
 	FlushMessages int64
-	// FlushInterval is the age of an unsynced record after which Store.Maintain syncs the log.
+	// FlushInterval is the age of an unsynced record after which Store.RunMaintenance syncs the log.
 	// Default: never. Kafka's flush.ms.
 	FlushInterval time.Duration
 
@@ -95,13 +95,13 @@ func orDefault[T comparable](v, def T) T {
 }
 
 // compactionRules returns the settings that decide when the log is compacted.
-func (c *Config) compactionRules() compact.Rules {
-	return compact.Rules{MinRatio: max(c.MinCleanableRatio, 0), MinLag: c.MinCompactionLag, MaxLag: c.MaxCompactionLag}
+func (c *Config) compactionRules() compact.Settings {
+	return compact.Settings{MinRatio: max(c.MinCleanableRatio, 0), MinLag: c.MinCompactionLag, MaxLag: c.MaxCompactionLag}
 }
 
-// rollAge returns the maximum difference between timestamps in a segment. In a compacted log it
+// maxSegmentAge returns the maximum difference between timestamps in a segment. In a compacted log it
 // is at most MaxCompactionLag, because the active segment is not compacted.
-func (c *Config) rollAge() time.Duration {
+func (c *Config) maxSegmentAge() time.Duration {
 	if c.Compact && c.MaxCompactionLag > 0 {
 		return min(c.SegmentAge, c.MaxCompactionLag)
 	}

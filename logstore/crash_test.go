@@ -51,7 +51,7 @@ type crasher struct {
 	t     *testing.T
 	rng   *rand.Rand
 	disk  *vfs.Mem
-	fs    *vfs.Fault
+	fs    *vfs.FaultFS
 	cfg   Config
 	store *Store
 	log   *Log
@@ -67,15 +67,15 @@ type crasher struct {
 
 func newCrasher(t *testing.T, seed uint64) *crasher {
 	c := &crasher{
-		t: t, rng: rand.New(rand.NewPCG(seed, 0)), disk: vfs.NewMem(), now: t0,
+		t: t, rng: rand.New(rand.NewPCG(seed, 0)), disk: vfs.NewMemFS(), now: t0,
 		cfg: Config{
 			SegmentBytes: 900, IndexIntervalBytes: 150, FlushMessages: 1, Delete: true, RetentionBytes: 4000,
 			RetentionAge: -1, ProducerIDExpiry: math.MaxInt64, FileDeleteDelay: 3 * time.Second,
 		},
 		timelines: [][]batch.Batch{nil},
 	}
-	c.fs = vfs.NewFault(c.disk)
-	c.fs.BeforeSync(func(vfs.Event) { c.cut() })
+	c.fs = vfs.NewFaultFS(c.disk)
+	c.fs.SetBeforeSyncHook(func(vfs.Call) { c.cut() })
 	c.store, c.log = openLog(t, c.fs, c.cfg)
 	return c
 }
@@ -92,18 +92,18 @@ func (c *crasher) step() {
 		c.truncate()
 	case p < 84:
 		hw := c.log.HighWatermark().Offset
-		c.start = max(c.start, c.log.Start()+c.rng.Int64N(hw-c.log.Start()+1))
-		c.must(c.log.AdvanceStart(c.start))
+		c.start = max(c.start, c.log.StartOffset()+c.rng.Int64N(hw-c.log.StartOffset()+1))
+		c.must(c.log.AdvanceStartOffset(c.start))
 	case p < 90:
 		// Retention moves the start by itself; where to is not known before.
 		c.start = c.log.HighWatermark().Offset
-		_, err := c.log.Retain(c.now)
+		_, err := c.log.ApplyRetention(c.now)
 		c.must(err)
-		c.start = c.log.Start()
+		c.start = c.log.StartOffset()
 	case p < 98:
 		c.start = c.log.HighWatermark().Offset // It retains, too.
 		c.maintain()
-		c.start = c.log.Start()
+		c.start = c.log.StartOffset()
 	default:
 		closeStore(c.t, c.store)
 		c.store, c.log = openLog(c.t, c.fs, c.cfg)
@@ -118,15 +118,15 @@ func (c *crasher) maintain() {
 		c.now = c.now.Add(c.store.opt.PointsInterval)
 	}
 	if c.rng.IntN(2) == 0 {
-		c.fs.Inject(vfs.Rule{Op: vfs.OpSyncDir, Skip: c.rng.IntN(3), Err: syscall.EIO})
+		c.fs.Inject(vfs.FaultRule{Op: vfs.OpSyncDir, Skip: c.rng.IntN(3), Err: syscall.EIO})
 	}
-	err := c.store.Maintain(c.now)
-	c.fs.Heal()
+	err := c.store.RunMaintenance(c.now)
+	c.fs.ClearRules()
 	if !errors.Is(err, syscall.EIO) {
 		c.must(err)
 	}
 	if c.log.Err() != nil {
-		c.must(c.store.Abandon())
+		c.must(c.store.CloseWithoutFlush())
 		c.store, c.log = openLog(c.t, c.fs, c.cfg)
 	}
 }
@@ -141,7 +141,7 @@ func (c *crasher) must(err error) {
 // append adds a batch of some kind and acknowledges it, mostly.
 func (c *crasher) append() {
 	pid := int64(c.rng.IntN(3))
-	e := producer.Entry{ProducerID: pid, LastSequence: -1, TxnFirst: -1}
+	e := producer.StateEntry{ProducerID: pid, LastSequence: -1, TxnFirst: -1}
 	for _, known := range c.log.Producers() {
 		if known.ProducerID == pid {
 			e = known
@@ -163,7 +163,7 @@ func (c *crasher) append() {
 		b = produced(pid, 0, e.LastSequence+1, 1+c.rng.IntN(3), true, c.now)
 	}
 	o := producer.Client
-	if b.Control() {
+	if b.IsControl() {
 		o = producer.Coordinator
 	}
 	// A crash may show the batch from its first byte on; its stamps are known before.
@@ -183,7 +183,7 @@ func (c *crasher) append() {
 
 func (c *crasher) truncate() {
 	end := c.log.End().Offset
-	to := max(end-c.rng.Int64N(8), c.log.Start())
+	to := max(end-c.rng.Int64N(8), c.log.StartOffset())
 	cut := *c.current()
 	for len(cut) > 0 && cut[len(cut)-1].LastOffset() >= to {
 		cut = cut[:len(cut)-1]
@@ -206,7 +206,7 @@ func (c *crasher) cut() {
 	for _, mode := range vfs.CrashModes() {
 		c.cuts++
 		seed := c.rng.Uint64()
-		after := c.disk.Crash(rand.New(rand.NewPCG(seed, 0)), mode)
+		after := c.disk.SimulateCrash(rand.New(rand.NewPCG(seed, 0)), mode)
 		where := fmt.Sprintf("%s, power cut %d (%v)", c.op, c.cuts, mode)
 		s, err := tryOpen(after, c.cfg)
 		if err != nil {
@@ -215,7 +215,7 @@ func (c *crasher) cut() {
 		c.inspect(where, s)
 		closeStore(c.t, s)
 		if l, ok := s.Log("t", 0); ok && l.onDisk.Load() {
-			if err := Verify(after, l.Dir(), false); err != nil {
+			if err := VerifyPartitionDir(after, l.Dir(), false); err != nil {
 				c.t.Fatalf("%s: %v", where, err)
 			}
 		}
@@ -232,7 +232,7 @@ func (c *crasher) inspect(where string, s *Store) {
 		return
 	}
 	var got []batch.Batch
-	for b, err := range l.Batches(l.Start(), math.MaxInt64) {
+	for b, err := range l.Batches(l.StartOffset(), math.MaxInt64) {
 		if err != nil {
 			c.t.Fatalf("%s: %v", where, err)
 		}
@@ -241,11 +241,11 @@ func (c *crasher) inspect(where string, s *Store) {
 	if end := l.End().Offset; end < c.acked {
 		c.t.Fatalf("%s: log ends at %d, %d was acknowledged", where, end, c.acked)
 	}
-	if l.Start() > c.start && l.Start() > 0 {
-		c.t.Fatalf("%s: log starts at %d, nothing above %d was removed", where, l.Start(), c.start)
+	if l.StartOffset() > c.start && l.StartOffset() > 0 {
+		c.t.Fatalf("%s: log starts at %d, nothing above %d was removed", where, l.StartOffset(), c.start)
 	}
-	if !c.possible(got, l.Start()) {
-		c.t.Fatalf("%s: log [%d, %d) of %d batches was never there", where, l.Start(), l.End().Offset, len(got))
+	if !c.possible(got, l.StartOffset()) {
+		c.t.Fatalf("%s: log [%d, %d) of %d batches was never there", where, l.StartOffset(), l.End().Offset, len(got))
 	}
 	c.inspectProducers(where, l, got)
 	// It must be ready to go on.
@@ -284,19 +284,19 @@ func (c *crasher) possible(got []batch.Batch, start int64) bool {
 // inspectProducers compares the producer state with one made from the batches alone.
 func (c *crasher) inspectProducers(where string, l *Log, got []batch.Batch) {
 	p := producer.New(math.MaxInt64)
-	var aborted []producer.Aborted
+	var aborted []producer.AbortedTxn
 	for _, b := range got {
-		m, err := markerOf(b)
+		m, err := parseTxnMarker(b)
 		c.must(err)
-		if done := p.Apply(b, m); done != nil && done.Aborted {
-			aborted = append(aborted, done.Index())
+		if done := p.ApplyBatch(b, m); done != nil && done.Aborted {
+			aborted = append(aborted, done.ToIndexEntry())
 		}
 	}
-	if l.Start() == 0 { // Else it knows of more than is left to read.
+	if l.StartOffset() == 0 { // Else it knows of more than is left to read.
 		if diff := cmp.Diff(p.Entries(), l.Producers()); diff != "" {
 			c.t.Fatalf("%s: producers (-batches +log)\n%s", where, diff)
 		}
-		have, err := l.Aborted(0, math.MaxInt64)
+		have, err := l.AbortedTxns(0, math.MaxInt64)
 		c.must(err)
 		if diff := cmp.Diff(aborted, have); diff != "" {
 			c.t.Fatalf("%s: aborted transactions (-batches +log)\n%s", where, diff)
@@ -318,19 +318,19 @@ func (c *crasher) inspectProducers(where string, l *Log, got []batch.Batch) {
 // TestFlushWhileNamesAreSynced: a flush that comes while a truncation is syncing the
 // directory must not be done before the names of its own segments are durable.
 func TestFlushWhileNamesAreSynced(t *testing.T) {
-	disk := vfs.NewMem()
-	fs := vfs.NewFault(disk)
+	disk := vfs.NewMemFS()
+	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{SegmentBytes: 300})
 	mustAppend(t, l, records(1, t0, "value"))
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	for l.Segments() < 4 {
+	for l.SegmentCount() < 4 {
 		mustAppend(t, l, records(1, t0, "value"))
 	}
-	to := l.state.Load().active().Base() - 1
+	to := l.state.Load().activeSegment().BaseOffset() - 1
 	flushes := 0
-	fs.BeforeSync(func(e vfs.Event) {
+	fs.SetBeforeSyncHook(func(e vfs.Call) {
 		if e.Op != vfs.OpSyncDir || flushes > 0 {
 			return
 		}
@@ -338,7 +338,7 @@ func TestFlushWhileNamesAreSynced(t *testing.T) {
 		if err := l.Flush(); err != nil {
 			t.Errorf("flush: %v", err)
 		}
-		_, after := openLog(t, disk.Crash(nil, vfs.CrashLoseAll), Config{SegmentBytes: 300})
+		_, after := openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{SegmentBytes: 300})
 		if got := after.End().Offset; got < to {
 			t.Errorf("a power cut after the flush left a log up to %d, want %d", got, to)
 		}
@@ -356,13 +356,13 @@ func TestFlushWhileNamesAreSynced(t *testing.T) {
 // after that must find a prefix of the log as well, in a compacted topic too, where a
 // segment that ends before the next one begins is nothing unusual.
 func TestCrashInRecovery(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	cfg := Config{SegmentBytes: 300, Compact: true}
 	s, l := openLog(t, disk, cfg)
-	for l.Segments() < 4 {
+	for l.SegmentCount() < 4 {
 		mustAppend(t, l, records(1, t0, "value"))
 	}
-	if err := s.Abandon(); err != nil {
+	if err := s.CloseWithoutFlush(); err != nil {
 		t.Fatal(err)
 	}
 	f, err := disk.OpenFile(l.state.Load().segments[1].Path(), os.O_RDWR, 0)
@@ -372,12 +372,12 @@ func TestCrashInRecovery(t *testing.T) {
 	if _, err := f.WriteAt([]byte{0xff}, l.state.Load().segments[1].Size()-1); err != nil {
 		t.Fatal(err)
 	}
-	disk = disk.Crash(nil, vfs.CrashKeepAll)
-	fs, cuts := vfs.NewFault(disk), uint64(0)
-	fs.BeforeSync(func(vfs.Event) {
+	disk = disk.SimulateCrash(nil, vfs.CrashKeepAll)
+	fs, cuts := vfs.NewFaultFS(disk), uint64(0)
+	fs.SetBeforeSyncHook(func(vfs.Call) {
 		for _, mode := range vfs.CrashModes() {
 			cuts++
-			_, after := openLog(t, disk.Crash(rand.New(rand.NewPCG(cuts, 0)), mode), cfg)
+			_, after := openLog(t, disk.SimulateCrash(rand.New(rand.NewPCG(cuts, 0)), mode), cfg)
 			next := int64(0)
 			for b, err := range after.Batches(0, math.MaxInt64) {
 				if err != nil {
@@ -391,7 +391,7 @@ func TestCrashInRecovery(t *testing.T) {
 		}
 	})
 	s, _ = openLog(t, fs, cfg)
-	fs.Hook(nil)
+	fs.SetBeforeCallHook(nil)
 	closeStore(t, s)
 }
 
@@ -399,11 +399,11 @@ func TestCrashInRecovery(t *testing.T) {
 // truncation, and is sealed once more while a flush syncs it. The flush must not take
 // what was written to its indexes after for synced.
 func TestSealedAgainWhileSynced(t *testing.T) {
-	disk := vfs.NewMem()
-	fs := vfs.NewFault(disk)
+	disk := vfs.NewMemFS()
+	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{SegmentBytes: 600, IndexIntervalBytes: 1})
 	add := func() { mustAppend(t, l, records(1, t0.Add(time.Duration(l.End().Offset)*time.Second), "value")) }
-	for l.Segments() < 2 {
+	for l.SegmentCount() < 2 {
 		add()
 	}
 	if err := l.Truncate(3); err != nil {
@@ -411,10 +411,10 @@ func TestSealedAgainWhileSynced(t *testing.T) {
 	}
 	add()
 	sealedAgain := false
-	fs.BeforeSync(func(e vfs.Event) {
+	fs.SetBeforeSyncHook(func(e vfs.Call) {
 		if strings.HasSuffix(e.Path, ".snapshot") && !sealedAgain { // The indexes are synced.
 			sealedAgain = true
-			for l.Segments() < 2 {
+			for l.SegmentCount() < 2 {
 				add()
 			}
 		}
@@ -425,14 +425,14 @@ func TestSealedAgainWhileSynced(t *testing.T) {
 	if !sealedAgain {
 		t.Fatal("no snapshot was synced")
 	}
-	if err := l.flushSealed(); err != nil {
+	if err := l.flushSealedSegments(); err != nil {
 		t.Fatal(err)
 	}
 	if l.recoveryPoint() == 0 {
 		t.Fatal("the recovery point has not passed the segment")
 	}
 	want := readNames(t, disk, l.Dir())
-	got := readNames(t, disk.Crash(nil, vfs.CrashLoseAll), l.Dir())
+	got := readNames(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), l.Dir())
 	for _, name := range []string{"00000000000000000000.index", "00000000000000000000.timeindex"} {
 		if got[name] != want[name] {
 			t.Errorf("%s has %d bytes after a power cut, want %d", name, len(got[name]), len(want[name]))
@@ -446,7 +446,7 @@ func TestSealedAgainWhileSynced(t *testing.T) {
 // for a clean stop, and each opens as one of the first cut does.
 func TestCrashWhileRecovering(t *testing.T) {
 	c := newCrasher(t, *crashSeed)
-	c.fs.Hook(nil)
+	c.fs.SetBeforeCallHook(nil)
 	for i := range *crashOps {
 		c.op = fmt.Sprintf("op %d", i)
 		if c.step(); i%10 != 9 {
@@ -465,21 +465,21 @@ func TestCrashWhileRecovering(t *testing.T) {
 // recover opens the log as a power cut leaves it, and looks at the futures of every
 // change on the way.
 func (c *crasher) recover(first vfs.CrashMode) {
-	disk := c.disk.Crash(rand.New(rand.NewPCG(c.rng.Uint64(), 0)), first)
-	fs := vfs.NewFault(disk)
-	fs.Hook(func(e vfs.Event) {
-		if !e.Mutates() {
+	disk := c.disk.SimulateCrash(rand.New(rand.NewPCG(c.rng.Uint64(), 0)), first)
+	fs := vfs.NewFaultFS(disk)
+	fs.SetBeforeCallHook(func(e vfs.Call) {
+		if !e.IsMutation() {
 			return
 		}
 		for _, mode := range vfs.CrashModes() {
 			c.cuts++
 			where := fmt.Sprintf("%s, %v, %v %s in recovery, %v", c.op, first, e.Op, e.Path, mode)
-			after := disk.Crash(rand.New(rand.NewPCG(c.rng.Uint64(), 0)), mode)
+			after := disk.SimulateCrash(rand.New(rand.NewPCG(c.rng.Uint64(), 0)), mode)
 			s, err := tryOpen(after, c.cfg)
 			if err != nil {
 				c.t.Fatalf("%s: %v", where, err)
 			}
-			if _, clean := s.CleanShutdown(); clean {
+			if _, clean := s.WasCleanShutdown(); clean {
 				c.t.Fatalf("%s: taken for a clean stop", where)
 			}
 			c.inspect(where, s)
@@ -487,33 +487,33 @@ func (c *crasher) recover(first vfs.CrashMode) {
 		}
 	})
 	s, err := tryOpen(fs, c.cfg)
-	fs.Hook(nil)
+	fs.SetBeforeCallHook(nil)
 	if err != nil {
 		c.t.Fatalf("%s, %v: %v", c.op, first, err)
 	}
-	c.must(s.Abandon())
+	c.must(s.CloseWithoutFlush())
 }
 
 // TestStopSyncsSealedIndexes: a log that was cut to where its last segment begins has
 // nothing to flush, and still the indexes of the one before must be durable when it
 // stops, for the next start trusts them.
 func TestStopSyncsSealedIndexes(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	cfg := Config{SegmentBytes: 300, IndexIntervalBytes: 1}
 	s, l := openLog(t, disk, cfg)
-	for l.state.Load().active().Base() == 0 {
+	for l.state.Load().activeSegment().BaseOffset() == 0 {
 		if err := l.Flush(); err != nil {
 			t.Fatal(err)
 		}
 		mustAppend(t, l, records(1, t0.Add(time.Duration(l.End().Offset)), "value"))
 	}
-	if err := l.Truncate(l.state.Load().active().Base()); err != nil {
+	if err := l.Truncate(l.state.Load().activeSegment().BaseOffset()); err != nil {
 		t.Fatal(err)
 	}
 	closeStore(t, s)
 
 	want := readNames(t, disk, l.Dir())
-	if got := readNames(t, disk.Crash(nil, vfs.CrashLoseAll), l.Dir()); !cmp.Equal(got, want) {
+	if got := readNames(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), l.Dir()); !cmp.Equal(got, want) {
 		t.Errorf("a power cut after the stop changed files (-stopped +cut)\n%s", cmp.Diff(want, got))
 	}
 }
@@ -521,10 +521,10 @@ func TestStopSyncsSealedIndexes(t *testing.T) {
 // TestStopSyncsRepairedIndexes: indexes that a start made anew are trusted by the one
 // after the next stop, and by the manifest, so their names must be durable then.
 func TestStopSyncsRepairedIndexes(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	cfg := Config{SegmentBytes: 300, IndexIntervalBytes: 1}
 	s, l := openLog(t, disk, cfg)
-	for l.Segments() < 3 {
+	for l.SegmentCount() < 3 {
 		mustAppend(t, l, records(1, t0.Add(time.Duration(l.End().Offset)), "value"))
 	}
 	closeStore(t, s)
@@ -540,7 +540,7 @@ func TestStopSyncsRepairedIndexes(t *testing.T) {
 	closeStore(t, s)
 
 	want := readNames(t, disk, l.Dir())
-	if got := readNames(t, disk.Crash(nil, vfs.CrashLoseAll), l.Dir()); !cmp.Equal(got, want) {
+	if got := readNames(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), l.Dir()); !cmp.Equal(got, want) {
 		t.Errorf("a power cut after the stop changed files (-stopped +cut)\n%s", cmp.Diff(want, got))
 	}
 }

@@ -42,7 +42,7 @@ var harms = map[string]func(b []byte) []byte{
 // flipHeader changes a byte in the header of a batch in the middle.
 func flipHeader(b []byte, at int) []byte {
 	for rest := b; ; {
-		_, after, err := batch.Next(rest)
+		_, after, err := batch.ParseNext(rest)
 		if err != nil {
 			return b // No .log.
 		}
@@ -59,7 +59,7 @@ func flipHeader(b []byte, at int) []byte {
 func TestDamagedFiles(t *testing.T) {
 	cfg := Config{SegmentBytes: 1000, IndexIntervalBytes: 150, ProducerIDExpiry: 1 << 62, RetentionAge: -1}
 	for _, stop := range []string{"clean stop", "kill -9"} {
-		disk := bootDisk{vfs.NewMem()}
+		disk := bootDisk{vfs.NewMemFS()}
 		disk.SetClock(func() time.Time { return t0 })
 		s, l := openLog(t, disk, cfg)
 		for i := range int32(36) {
@@ -77,10 +77,10 @@ func TestDamagedFiles(t *testing.T) {
 		if stop == "clean stop" {
 			closeStore(t, s)
 		} else {
-			if err := s.Maintain(t0); err != nil {
+			if err := s.RunMaintenance(t0); err != nil {
 				t.Fatal(err)
 			}
-			if err := s.Abandon(); err != nil {
+			if err := s.CloseWithoutFlush(); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -106,7 +106,7 @@ func TestDamagedFiles(t *testing.T) {
 					continue // Flushed segments are not scanned after a kill: readers get what is there.
 				}
 				t.Run(fmt.Sprintf("%s/%s/%s", stop, filepath.Base(file), name), func(t *testing.T) {
-					disk := bootDisk{disk.Crash(nil, vfs.CrashKeepAll)}
+					disk := bootDisk{disk.SimulateCrash(nil, vfs.CrashKeepAll)}
 					disk.SetClock(func() time.Time { return t0.Add(time.Hour) })
 					harmed := harmFile(t, disk, file, harm)
 					s, err := tryOpen(disk, cfg)
@@ -122,7 +122,7 @@ func TestDamagedFiles(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					if err := s.Abandon(); err != nil {
+					if err := s.CloseWithoutFlush(); err != nil {
 						t.Fatal(err)
 					}
 					_, l = openLog(t, disk, cfg)
@@ -179,28 +179,28 @@ type found struct {
 // checksum.
 func readAll(t *testing.T, l *Log) (all []found) {
 	t.Helper()
-	for from := l.Start(); ; {
+	for from := l.StartOffset(); ; {
 		span, err := l.Read(from, 500, l.End(), true)
 		if err != nil {
 			t.Fatalf("read at %d: %v", from, err)
 		}
 		buf := make([]byte, span.Len())
-		if err := span.Copy(buf); err != nil {
+		if err := span.CopyTo(buf); err != nil {
 			t.Fatal(err)
 		}
-		at, position, next := span.Mark(), span.Mark().Position, from
+		at, position, next := span.StartPosition(), span.StartPosition().Position, from
 		span.Release()
 		for rest := buf; ; {
-			b, after, err := batch.Next(rest)
+			b, after, err := batch.ParseNext(rest)
 			if err != nil {
 				break
 			}
 			if b.CheckCRC() == nil && b.NextOffset() > next {
-				aborted, err := l.Aborted(b.BaseOffset(), b.NextOffset())
+				aborted, err := l.AbortedTxns(b.BaseOffset(), b.NextOffset())
 				if err != nil {
 					t.Fatal(err)
 				}
-				all = append(all, found{at.Segment, position, b.BaseOffset(), l.EpochAt(b.LastOffset()), fmt.Sprint(aborted), string(b)})
+				all = append(all, found{at.Segment, position, b.BaseOffset(), l.EpochForOffset(b.LastOffset()), fmt.Sprint(aborted), string(b)})
 			}
 			position, next, rest = position+int64(len(b)), max(next, b.NextOffset()), after
 		}

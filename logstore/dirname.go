@@ -20,8 +20,8 @@ const (
 // maxNameBytes is the maximum length of a file name.
 const maxNameBytes = 255
 
-// dirName returns the name of a partition's directory.
-func dirName(topic string, partition int32) string {
+// partitionDirName returns the name of a partition's directory.
+func partitionDirName(topic string, partition int32) string {
 	return topic + "-" + strconv.Itoa(int(partition))
 }
 

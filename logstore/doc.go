@@ -4,7 +4,7 @@
 //
 // # How a record is written and read
 //
-// Append receives a batch that was checked by protocol/batch.Admit. It checks the producer's
+// Append receives a batch that was checked by protocol/batch.ValidateForAppend. It checks the producer's
 // sequence, sets the offsets and the leader epoch in the header, which the checksum does not
 // cover, and appends the bytes to the newest segment with one write. Then it updates the
 // indexes and the producer state in memory and publishes the new end of the log. It syncs
@@ -13,18 +13,18 @@
 // Read finds the segment and the last index entry before the offset, and reads batch headers
 // from there. It returns a Span, a range of the segment file, which the broker sends from a
 // read-only mapping or with sendfile. Go code must not read mapped memory, because a truncated
-// file would crash the process. Use Span.Copy to get the bytes.
+// file would crash the process. Use Span.CopyTo to get the bytes.
 //
 // # Log state and positions
 //
 // A Log publishes an immutable state: its segments, its start, and three marks (end, high
-// watermark and last stable offset). A Mark is an offset and its position on disk. A reader
+// watermark and last stable offset). A LogPosition is an offset and its position on disk. A reader
 // uses one state throughout, so appends and reads never wait for each other.
 //
 // # Concurrency
 //
 // A log has a single writer: only the code that manages the partition may call Append,
-// AppendReplica, Truncate, TruncateFully, AssignEpoch, SetHighWatermark and AdvanceStart, and
+// AppendAsFollower, Truncate, TruncateFully, AssignEpoch, SetHighWatermark and AdvanceStartOffset, and
 // never concurrently. Any goroutine may call the other methods.
 //
 // # Crashes

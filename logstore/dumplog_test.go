@@ -83,12 +83,12 @@ func writeTraffic(t *testing.T, dir string) {
 		if s, err = Open(Options{Dir: dir}); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Load(context.Background(), func(string, int32, [16]byte) (Config, Keep) { return cfg, KeepLog }); err != nil {
+		if err := s.Load(context.Background(), func(string, int32, [16]byte) (Config, DirLoadAction) { return cfg, KeepLog }); err != nil {
 			t.Fatal(err)
 		}
 		var ok bool
 		if l, ok = s.Log("t", 0); !ok {
-			if l, err = s.Create("t", 0, testID, cfg); err != nil {
+			if l, err = s.CreateLog("t", 0, testID, cfg); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -101,7 +101,7 @@ func writeTraffic(t *testing.T, dir string) {
 		pid := int64(rng.IntN(4))
 		switch n := 1 + rng.IntN(5); rng.IntN(6) {
 		case 0, 1:
-			bl := batch.NewBuilder(batch.Meta{ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1, Codec: codec.Codec(rng.IntN(5)), Level: codec.DefaultLevel})
+			bl := batch.NewBuilder(batch.HeaderFields{ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1, Codec: codec.Codec(rng.IntN(5)), Level: codec.DefaultLevel})
 			for j := range n {
 				bl.Append(at.UnixMilli()+int64(rng.IntN(50)), nil, fmt.Appendf(nil, "value %d.%d %s", i, j, strings.Repeat("x", rng.IntN(300))))
 			}
@@ -117,7 +117,7 @@ func writeTraffic(t *testing.T, dir string) {
 			b = marker(pid+100, 0, rng.IntN(2) == 0, at)
 		}
 		o := producer.Client
-		if b.Control() {
+		if b.IsControl() {
 			o = producer.Coordinator
 		}
 		if _, err := l.Append(at, b, int32(i/300), o); err != nil {
@@ -126,7 +126,7 @@ func writeTraffic(t *testing.T, dir string) {
 		if i%400 == 399 {
 			if i == 799 {
 				// A crash: the next start scans.
-				if err := s.Abandon(); err != nil {
+				if err := s.CloseWithoutFlush(); err != nil {
 					t.Fatal(err)
 				}
 			} else {
@@ -136,7 +136,7 @@ func writeTraffic(t *testing.T, dir string) {
 		}
 	}
 	closeStore(t, s)
-	if err := Verify(s.fs, l.Dir(), true); err != nil {
+	if err := VerifyPartitionDir(s.fs, l.Dir(), true); err != nil {
 		t.Error(err)
 	}
 }
@@ -149,7 +149,7 @@ func writeCompacted(t *testing.T, dir string) {
 	}
 	cfg := compacted
 	cfg.SegmentBytes = 4000
-	l, err := s.Create("t", 0, testID, cfg)
+	l, err := s.CreateLog("t", 0, testID, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -162,7 +162,7 @@ func writeCompacted(t *testing.T, dir string) {
 		compactNow(s)
 	}
 	closeStore(t, s)
-	if err := Verify(s.fs, l.Dir(), false); err != nil {
+	if err := VerifyPartitionDir(s.fs, l.Dir(), false); err != nil {
 		t.Error(err)
 	}
 }

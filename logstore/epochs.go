@@ -23,7 +23,7 @@ func (l *Log) AssignEpoch(epoch int32) {
 		l.mu.epochWaits = true
 	}
 	l.mu.Unlock()
-	l.check()
+	l.checkInvariants()
 }
 
 // LastEpoch returns the newest leader epoch, or -1.
@@ -33,35 +33,35 @@ func (l *Log) LastEpoch() int32 {
 	return latestEpoch(l.mu.epochs)
 }
 
-// EpochEnd returns the end offset of a leader epoch, as Kafka's OffsetForLeaderEpoch does. If
+// EndOffsetForEpoch returns the end offset of a leader epoch, as Kafka's OffsetForLeaderEpoch does. If
 // the epoch has no records here, it returns the end of the newest epoch before it, and that
 // epoch. It returns (-1, -1) if the epoch is unknown.
-func (l *Log) EpochEnd(epoch int32) (found int32, end int64) {
+func (l *Log) EndOffsetForEpoch(epoch int32) (found int32, end int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.epochs.End(epoch, l.state.Load().end.Offset)
 }
 
-// EpochAt returns the leader epoch of the record at offset, or -1.
-func (l *Log) EpochAt(offset int64) int32 {
+// EpochForOffset returns the leader epoch of the record at offset, or -1.
+func (l *Log) EpochForOffset(offset int64) int32 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mu.epochs.At(offset)
+	return l.mu.epochs.EpochForOffset(offset)
 }
 
 // loadEpochs reads the leader epoch file. If the file is damaged or contradicts the batches,
 // loadEpochs rebuilds it: from the manifest if the batches have not changed since the manifest
 // was written, and otherwise from the batches.
-func (l *Log) loadEpochs(segs []*segment.Segment, files dirFiles, start int64, was *manifestEntry) error {
+func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start int64, was *manifestEntry) error {
 	list, err := checkpoint.ReadEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs))
-	reason := checkpointDamage(err)
+	reason := errIfCheckpointCorrupt(err)
 	if reason == nil && err != nil {
 		return err
 	}
 	if was != nil && files[checkpoint.LeaderEpochs] != was.files[checkpoint.LeaderEpochs] && sameLogFiles(files, was.files) {
 		list, reason = was.epochs, errors.New("the file changed while the broker was stopped")
 	} else if reason == nil {
-		if reason, err = epochsMismatch(list, segs, start); err != nil {
+		if reason, err = checkEpochsMatchSegment(list, segs, start); err != nil {
 			return err
 		}
 		if reason != nil {
@@ -81,28 +81,28 @@ func (l *Log) loadEpochs(segs []*segment.Segment, files dirFiles, start int64, w
 }
 
 // sameLogFiles reports whether the two listings have the same .log files.
-func sameLogFiles(a, b dirFiles) bool {
-	logs := func(files dirFiles) dirFiles {
+func sameLogFiles(a, b fileStatsByName) bool {
+	logs := func(files fileStatsByName) fileStatsByName {
 		only := maps.Clone(files)
-		maps.DeleteFunc(only, func(name string, _ fileStamp) bool { return !strings.HasSuffix(name, segment.LogSuffix) })
+		maps.DeleteFunc(only, func(name string, _ fileSizeAndModTime) bool { return !strings.HasSuffix(name, segment.LogSuffix) })
 		return only
 	}
 	return maps.Equal(logs(a), logs(b))
 }
 
-// epochsMismatch returns a reason if the leader epochs do not match the newest segment, else nil.
+// checkEpochsMatchSegment returns a reason if the leader epochs do not match the newest segment, else nil.
 // start is the log start offset.
-func epochsMismatch(e checkpoint.Epochs, segs []*segment.Segment, start int64) (reason, err error) {
+func checkEpochsMatchSegment(e checkpoint.LeaderEpochList, segs []*segment.Segment, start int64) (reason, err error) {
 	for _, seg := range slices.Backward(segs) {
-		first, ok, err := firstHeader(seg)
+		first, ok, err := firstBatchHeader(seg)
 		if err != nil {
 			return nil, err
 		}
 		if !ok {
 			continue
 		}
-		if epoch := first.LeaderEpoch(); epoch >= 0 && first.LastOffset() >= start && e.At(first.LastOffset()) != epoch {
-			return fmt.Errorf("offset %d has leader epoch %d, the file says %d", first.LastOffset(), epoch, e.At(first.LastOffset())), nil
+		if epoch := first.LeaderEpoch(); epoch >= 0 && first.LastOffset() >= start && e.EpochForOffset(first.LastOffset()) != epoch {
+			return fmt.Errorf("offset %d has leader epoch %d, the file says %d", first.LastOffset(), epoch, e.EpochForOffset(first.LastOffset())), nil
 		}
 		return nil, nil
 	}
@@ -111,15 +111,15 @@ func epochsMismatch(e checkpoint.Epochs, segs []*segment.Segment, start int64) (
 
 // epochsFromBatches rebuilds the list of leader epochs from the batch headers. Because epochs never
 // decrease, it scans a segment only if the next segment begins with a different epoch.
-func epochsFromBatches(segs []*segment.Segment) (checkpoint.Epochs, error) {
-	var epochs checkpoint.Epochs
+func epochsFromBatches(segs []*segment.Segment) (checkpoint.LeaderEpochList, error) {
+	var epochs checkpoint.LeaderEpochList
 	note := func(h batch.Batch) {
 		if h.LeaderEpoch() >= 0 {
 			epochs.Assign(h.LeaderEpoch(), h.BaseOffset())
 		}
 	}
 	for i, seg := range segs {
-		first, ok, err := firstHeader(seg)
+		first, ok, err := firstBatchHeader(seg)
 		if err != nil {
 			return nil, err
 		}
@@ -128,7 +128,7 @@ func epochsFromBatches(segs []*segment.Segment) (checkpoint.Epochs, error) {
 		}
 		note(first)
 		if i+1 < len(segs) {
-			next, ok, err := firstHeader(segs[i+1])
+			next, ok, err := firstBatchHeader(segs[i+1])
 			if err != nil {
 				return nil, err
 			}
@@ -136,16 +136,16 @@ func epochsFromBatches(segs []*segment.Segment) (checkpoint.Epochs, error) {
 				continue
 			}
 		}
-		if err := seg.Headers(func(h batch.Batch) bool { note(h); return true }); err != nil {
+		if err := seg.ForEachBatchHeader(func(h batch.Batch) bool { note(h); return true }); err != nil {
 			return nil, err
 		}
 	}
 	return epochs, nil
 }
 
-// firstHeader returns the header of the first valid batch of a segment; false if there is none.
-func firstHeader(seg *segment.Segment) (first batch.Batch, ok bool, err error) {
-	err = seg.Headers(func(h batch.Batch) bool {
+// firstBatchHeader returns the header of the first valid batch of a segment; false if there is none.
+func firstBatchHeader(seg *segment.Segment) (first batch.Batch, ok bool, err error) {
+	err = seg.ForEachBatchHeader(func(h batch.Batch) bool {
 		first, ok = slices.Clone(h), true
 		return false
 	})
@@ -153,7 +153,7 @@ func firstHeader(seg *segment.Segment) (first batch.Batch, ok bool, err error) {
 }
 
 // latestEpoch returns the newest leader epoch, or -1.
-func latestEpoch(e checkpoint.Epochs) int32 {
+func latestEpoch(e checkpoint.LeaderEpochList) int32 {
 	last, ok := e.Latest()
 	if !ok {
 		return -1
@@ -174,7 +174,7 @@ func (l *Log) writeEpochs() error {
 	if !dirty {
 		return nil
 	}
-	err := l.sync.names.trackSync(func() error { return checkpoint.WriteEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs), list) })
+	err := l.sync.names.syncAndMarkDurable(func() error { return checkpoint.WriteEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs), list) })
 	if err != nil {
 		l.mu.Lock()
 		l.mu.epochsDirty = true

@@ -13,7 +13,7 @@ import (
 // written, the file tells of the newer epoch; the scan must take that out of the history
 // and nothing else, for by it the replica finds where its log and another's part.
 func TestOlderEpochAfterCrash(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := vfs.NewMemFS()
 	s, l := openLog(t, fs, Config{})
 	appendAt := func(epoch int32) {
 		t.Helper()
@@ -34,21 +34,21 @@ func TestOlderEpochAfterCrash(t *testing.T) {
 	b := records(1, t0, "of the new leader")
 	b.SetBaseOffset(3)
 	b.SetLeaderEpoch(3)
-	if err := l.AppendReplica(t0, b); err != nil {
+	if err := l.AppendAsFollower(t0, b); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Abandon(); err != nil {
+	if err := s.CloseWithoutFlush(); err != nil {
 		t.Fatal(err)
 	}
 
 	s, l = openLog(t, fs, Config{})
 	defer closeStore(t, s)
 	for offset, want := range []int32{1, 3, 3, 3} {
-		if got := l.EpochAt(int64(offset)); got != want {
+		if got := l.EpochForOffset(int64(offset)); got != want {
 			t.Errorf("epoch at offset %d is %d, want %d", offset, got, want)
 		}
 	}
-	if epoch, end := l.EpochEnd(2); epoch != 1 || end != 1 {
+	if epoch, end := l.EndOffsetForEpoch(2); epoch != 1 || end != 1 {
 		t.Errorf("epoch 2 ends at %d, epoch %d; want 1, epoch 1", end, epoch)
 	}
 }
@@ -57,14 +57,14 @@ func TestOlderEpochAfterCrash(t *testing.T) {
 // an older one has its middle now, when the process is killed. Every record of the batch
 // has the epoch that the batch bears.
 func TestEpochOfTailThatWasCut(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{})
 	for epoch := range int32(2) {
 		if _, err := l.Append(t0, records(1, t0, "cut off"), epoch, producer.Client); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := s.Maintain(t0); err != nil { // It writes the epochs.
+	if err := s.RunMaintenance(t0); err != nil { // It writes the epochs.
 		t.Fatal(err)
 	}
 	if err := l.Truncate(0); err != nil {
@@ -73,17 +73,17 @@ func TestEpochOfTailThatWasCut(t *testing.T) {
 	if _, err := l.Append(t0, records(2, t0, "new"), 0, producer.Client); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Abandon(); err != nil {
+	if err := s.CloseWithoutFlush(); err != nil {
 		t.Fatal(err)
 	}
-	s, l = openLog(t, disk.Crash(nil, vfs.CrashKeepAll), Config{})
+	s, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashKeepAll), Config{})
 	defer closeStore(t, s)
 	for offset := range int64(2) {
-		if got := l.EpochAt(offset); got != 0 {
+		if got := l.EpochForOffset(offset); got != 0 {
 			t.Errorf("record %d is of epoch %d, the batch bears 0", offset, got)
 		}
 	}
-	if epoch, end := l.EpochEnd(0); l.LastEpoch() != 0 || epoch != 0 || end != 2 {
+	if epoch, end := l.EndOffsetForEpoch(0); l.LastEpoch() != 0 || epoch != 0 || end != 2 {
 		t.Errorf("epoch %d ends at %d, the newest is %d", epoch, end, l.LastEpoch())
 	}
 }
@@ -91,14 +91,14 @@ func TestEpochOfTailThatWasCut(t *testing.T) {
 // TestFreshLogsAreNotSynced: the first records of a partition cost no sync, in whatever
 // number partitions are written to. After a crash their leader epochs are still known.
 func TestFreshLogsAreNotSynced(t *testing.T) {
-	disk := vfs.NewMem()
-	trace := vfs.NewFault(disk)
+	disk := vfs.NewMemFS()
+	trace := vfs.NewFaultFS(disk)
 	s := openStore(t, trace, Config{})
-	if err := s.Maintain(t0); err != nil { // Writes the checkpoints.
+	if err := s.RunMaintenance(t0); err != nil { // Writes the checkpoints.
 		t.Fatal(err)
 	}
 	for i := range int32(10) {
-		l, err := s.Create("t", i, testID, Config{})
+		l, err := s.CreateLog("t", i, testID, Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -107,16 +107,16 @@ func TestFreshLogsAreNotSynced(t *testing.T) {
 		}
 	}
 	trace.StartTrace(dataDir, vfs.OpSync, vfs.OpSyncDir)
-	if err := s.Maintain(t0.Add(time.Second)); err != nil {
+	if err := s.RunMaintenance(t0.Add(time.Second)); err != nil {
 		t.Fatal(err)
 	}
 	if got := trace.TakeTrace(); got != "" {
 		t.Errorf("synced:\n%s", got)
 	}
-	if err := s.Abandon(); err != nil {
+	if err := s.CloseWithoutFlush(); err != nil {
 		t.Fatal(err)
 	}
-	s = openStore(t, disk.Crash(nil, vfs.CrashKeepAll), Config{})
+	s = openStore(t, disk.SimulateCrash(nil, vfs.CrashKeepAll), Config{})
 	for _, l := range s.Logs() {
 		if got := l.LastEpoch(); got != 7 {
 			t.Errorf("%s: leader epoch %d, want 7", l.Dir(), got)

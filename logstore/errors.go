@@ -7,22 +7,22 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// OffsetError means that an offset is outside the log.
-type OffsetError struct {
+// OffsetOutOfRangeError means that an offset is outside the log.
+type OffsetOutOfRangeError struct {
 	Want       int64
 	Start, End int64 // The log contains [Start, End).
 }
 
-func (e *OffsetError) Error() string {
+func (e *OffsetOutOfRangeError) Error() string {
 	return fmt.Sprintf("offset %d outside log [%d, %d)", e.Want, e.Start, e.End)
 }
 
-// AppendOffsetError means that a follower received a batch below the end of its log.
-type AppendOffsetError struct {
+// UnexpectedAppendOffsetError means that a follower received a batch below the end of its log.
+type UnexpectedAppendOffsetError struct {
 	Base, End int64 // First offset of the batch, and end of the log.
 }
 
-func (e *AppendOffsetError) Error() string {
+func (e *UnexpectedAppendOffsetError) Error() string {
 	return fmt.Sprintf("batch at offset %d cannot follow a log that ends at %d", e.Base, e.End)
 }
 
@@ -50,51 +50,51 @@ func (e *StorageError) Error() string {
 
 func (e *StorageError) Unwrap() error { return e.Err }
 
-// FailedError means that the log refuses writes until the broker restarts, because a sync
+// LogFailedError means that the log refuses writes until the broker restarts, because a sync
 // failed or an incomplete write could not be undone. Err is the first error. Kafka answers
 // KAFKA_STORAGE_ERROR.
-type FailedError struct {
+type LogFailedError struct {
 	Dir string
 	Err error
 }
 
-func (e *FailedError) Error() string {
+func (e *LogFailedError) Error() string {
 	return fmt.Sprintf("log in %s refuses writes until restart: %v", e.Dir, e.Err)
 }
 
-func (e *FailedError) Unwrap() error { return e.Err }
+func (e *LogFailedError) Unwrap() error { return e.Err }
 
 // CorruptError means that there is no valid batch at a position of a segment.
 type CorruptError = segment.CorruptError
 
-// OldMagicError means that a segment has batches of message format 0 or 1, which Kafka has not
+// OldMessageFormatError means that a segment has batches of message format 0 or 1, which Kafka has not
 // written since 0.11 and this store cannot read.
-type OldMagicError = segment.OldMagicError
+type OldMessageFormatError = segment.OldMagicError
 
-// LockedError means that another process uses the data directory.
-type LockedError struct {
+// DirLockedError means that another process uses the data directory.
+type DirLockedError struct {
 	Dir string
 	Err error
 }
 
-func (e *LockedError) Error() string {
+func (e *DirLockedError) Error() string {
 	return fmt.Sprintf("data directory %s is in use by another process (%v); stop that one or choose another log.dirs", e.Dir, e.Err)
 }
 
-func (e *LockedError) Unwrap() error { return e.Err }
+func (e *DirLockedError) Unwrap() error { return e.Err }
 
-// NotWritableError means that the data directory cannot be written.
-type NotWritableError struct {
+// DirNotWritableError means that the data directory cannot be written.
+type DirNotWritableError struct {
 	Dir string
 	Err error
 }
 
-func (e *NotWritableError) Error() string {
+func (e *DirNotWritableError) Error() string {
 	return fmt.Sprintf("data directory %s is not writable%s: %v; check its owner and mode, and that the volume is mounted read-write",
 		e.Dir, describeProcessUser(), e.Err)
 }
 
-func (e *NotWritableError) Unwrap() error { return e.Err }
+func (e *DirNotWritableError) Unwrap() error { return e.Err }
 
 // describeProcessUser returns the user and group id of this process for an error message. It returns nothing
 // on Windows.
@@ -116,10 +116,10 @@ func (e *NewerFormatError) Error() string {
 	return fmt.Sprintf("%s has version %d and this release reads up to %d; start the release that wrote it", e.Path, e.Have, e.Want)
 }
 
-// ExistsError means that the log exists already.
-type ExistsError struct{ Name string }
+// LogExistsError means that the log exists already.
+type LogExistsError struct{ Name string }
 
-func (e *ExistsError) Error() string { return fmt.Sprintf("partition %s exists already", e.Name) }
+func (e *LogExistsError) Error() string { return fmt.Sprintf("partition %s exists already", e.Name) }
 
 // ClosedError means that the log was closed or deleted.
 type ClosedError struct{ Dir string }

@@ -17,11 +17,11 @@ import (
 // TestFullDisk: an append that does not fit leaves the log as it was, on disk too, and
 // the next one that fits is appended.
 func TestFullDisk(t *testing.T) {
-	disk := vfs.NewMem()
-	fs := vfs.NewFault(disk)
+	disk := vfs.NewMemFS()
+	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
 	mustAppend(t, l, records(3, t0, "first"))
-	fs.Inject(vfs.Rule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, PartialBytes: 40})
+	fs.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, PartialBytes: 40})
 	_, err := l.Append(t0, records(3, t0, "second"), 1, producer.Client)
 	var storage *StorageError
 	if !errors.As(err, &storage) || !errors.Is(err, syscall.ENOSPC) {
@@ -34,25 +34,25 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("append after the disk was full at %d", a.Base)
 	}
 	closeStore(t, s)
-	if err := Verify(disk, l.Dir(), true); err != nil {
+	if err := VerifyPartitionDir(disk, l.Dir(), true); err != nil {
 		t.Error(err)
 	}
 }
 
 // TestFullDiskIsTold: once when it begins, with the directory, and once when it is over.
 func TestFullDiskIsTold(t *testing.T) {
-	fs := vfs.NewFault(vfs.NewMem())
+	fs := vfs.NewFaultFS(vfs.NewMemFS())
 	var text strings.Builder
 	s, err := Open(Options{Dir: "/data", FS: fs, Logger: slog.New(slog.NewTextHandler(&text, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer closeStore(t, s)
-	l, err := s.Create("t", 0, testID, Config{})
+	l, err := s.CreateLog("t", 0, testID, Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	fs.Inject(vfs.Rule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, Times: 3})
+	fs.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, Times: 3})
 	for range 3 {
 		if _, err := l.Append(t0, records(1, t0, "x"), 1, producer.Client); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatal(err)
@@ -69,14 +69,14 @@ func TestFullDiskIsTold(t *testing.T) {
 
 // TestTornWrite: what was half written and could not be cut off must not be appended to.
 func TestTornWrite(t *testing.T) {
-	disk := vfs.NewMem()
-	fs := vfs.NewFault(disk)
+	disk := vfs.NewMemFS()
+	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
 	want := mustAppend(t, l, records(3, t0, "first"))
-	fs.Inject(vfs.Rule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.EIO, PartialBytes: 40})
-	fs.Inject(vfs.Rule{Op: vfs.OpTruncate, Path: "*.log", Err: syscall.EIO})
+	fs.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.EIO, PartialBytes: 40})
+	fs.Inject(vfs.FaultRule{Op: vfs.OpTruncate, Path: "*.log", Err: syscall.EIO})
 	for range 2 {
-		var failed *FailedError
+		var failed *LogFailedError
 		if _, err := l.Append(t0, records(3, t0, "second"), 1, producer.Client); !errors.As(err, &failed) {
 			t.Fatalf("append: %v", err)
 		}
@@ -88,7 +88,7 @@ func TestTornWrite(t *testing.T) {
 		t.Error("a store with a failed log was closed as if it were clean")
 	}
 	s, l = openLog(t, disk, Config{})
-	if _, clean := s.CleanShutdown(); clean || l.End().Offset != want.Last+1 {
+	if _, clean := s.WasCleanShutdown(); clean || l.End().Offset != want.Last+1 {
 		t.Errorf("after restart: clean %v, end %d", clean, l.End().Offset)
 	}
 }
@@ -96,25 +96,25 @@ func TestTornWrite(t *testing.T) {
 // TestFailedSync: after a sync failed, what it covered may be lost while a second one
 // would report success. The log stays failed and nothing more counts as durable.
 func TestFailedSync(t *testing.T) {
-	disk := vfs.NewMem()
-	fs := vfs.NewFault(disk)
+	disk := vfs.NewMemFS()
+	fs := vfs.NewFaultFS(disk)
 	_, l := openLog(t, fs, Config{FlushMessages: 1})
 	mustAppend(t, l, records(1, t0, "x"))
-	if err := l.Flush(); err != nil || l.Flushed() != 1 {
-		t.Fatal(err, l.Flushed())
+	if err := l.Flush(); err != nil || l.FlushedOffset() != 1 {
+		t.Fatal(err, l.FlushedOffset())
 	}
-	fs.Inject(vfs.Rule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Discard: true})
+	fs.Inject(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Discard: true})
 	if a := mustAppend(t, l, records(1, t0, "x")); !a.FlushDue {
 		t.Error("flush.messages=1 asks for no flush")
 	}
 	for range 2 {
-		var failed *FailedError
+		var failed *LogFailedError
 		if err := l.Flush(); !errors.As(err, &failed) {
 			t.Errorf("flush: %v", err)
 		}
 	}
-	if l.Flushed() != 1 {
-		t.Errorf("flushed up to %d", l.Flushed())
+	if l.FlushedOffset() != 1 {
+		t.Errorf("flushed up to %d", l.FlushedOffset())
 	}
 	if _, err := l.Append(t0, records(1, t0, "x"), 1, producer.Client); err == nil {
 		t.Error("a failed log took an append")
@@ -124,7 +124,7 @@ func TestFailedSync(t *testing.T) {
 // TestFailedRoll: when the next segment cannot be made the append fails, and the log
 // goes on when it can.
 func TestFailedRoll(t *testing.T) {
-	for _, rule := range []vfs.Rule{
+	for _, rule := range []vfs.FaultRule{
 		{Op: vfs.OpOpen, Path: "00000000000000000003.log"},
 		{Op: vfs.OpWrite, Path: "*.snapshot", PartialBytes: 5},
 		{Op: vfs.OpWrite, Path: "*.timeindex"},
@@ -132,19 +132,19 @@ func TestFailedRoll(t *testing.T) {
 	} {
 		t.Run(rule.Op.String()+" "+rule.Path, func(t *testing.T) {
 			rule.Err = syscall.ENOSPC
-			disk := vfs.NewMem()
-			fs := vfs.NewFault(disk)
+			disk := vfs.NewMemFS()
+			fs := vfs.NewFaultFS(disk)
 			s, l := openLog(t, fs, Config{SegmentBytes: 150})
 			mustAppend(t, l, records(3, t0, "x"))
 			fs.Inject(rule)
 			if _, err := l.Append(t0, records(3, t0, "x"), 1, producer.Client); !errors.Is(err, syscall.ENOSPC) {
 				t.Fatalf("append: %v", err)
 			}
-			if a := mustAppend(t, l, records(3, t0, "x")); a.Base != 3 || l.Segments() != 2 {
-				t.Errorf("appended at %d, %d segments", a.Base, l.Segments())
+			if a := mustAppend(t, l, records(3, t0, "x")); a.Base != 3 || l.SegmentCount() != 2 {
+				t.Errorf("appended at %d, %d segments", a.Base, l.SegmentCount())
 			}
 			closeStore(t, s)
-			if err := Verify(disk, l.Dir(), true); err != nil {
+			if err := VerifyPartitionDir(disk, l.Dir(), true); err != nil {
 				t.Error(err)
 			}
 		})
@@ -154,7 +154,7 @@ func TestFailedRoll(t *testing.T) {
 // TestSharedFlush: all callers that arrive during a sync share the next sync.
 func TestSharedFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewFault(vfs.NewMem())
+		fs := vfs.NewFaultFS(vfs.NewMemFS())
 		_, l := openLog(t, fs, Config{})
 		mustAppend(t, l, records(1, t0, "x"))
 		if err := l.Flush(); err != nil {
@@ -162,7 +162,7 @@ func TestSharedFlush(t *testing.T) {
 		}
 		var mu sync.Mutex
 		syncs, release := 0, make(chan struct{})
-		fs.BeforeSync(func(vfs.Event) {
+		fs.SetBeforeSyncHook(func(vfs.Call) {
 			mu.Lock()
 			syncs++
 			mu.Unlock()
@@ -184,8 +184,8 @@ func TestSharedFlush(t *testing.T) {
 		synctest.Wait()
 		close(release)
 		wg.Wait()
-		if syncs != 2 || l.Flushed() != 3 {
-			t.Errorf("%d syncs for 21 flushes, flushed up to %d", syncs, l.Flushed())
+		if syncs != 2 || l.FlushedOffset() != 3 {
+			t.Errorf("%d syncs for 21 flushes, flushed up to %d", syncs, l.FlushedOffset())
 		}
 	})
 }
@@ -194,12 +194,12 @@ func TestSharedFlush(t *testing.T) {
 // watermark or queries for the end offset.
 func TestReadersDoNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := vfs.NewFault(vfs.NewMem())
+		fs := vfs.NewFaultFS(vfs.NewMemFS())
 		_, l := openLog(t, fs, Config{})
 		b := records(3, t0, "x")
 		mustAppend(t, l, b)
 		release := make(chan struct{})
-		fs.Hook(func(e vfs.Event) {
+		fs.SetBeforeCallHook(func(e vfs.Call) {
 			if e.Op == vfs.OpWrite {
 				<-release
 			}
@@ -221,16 +221,16 @@ func TestReadersDoNotWait(t *testing.T) {
 // TestFailedSyncAtStop: a stop that cannot make a log durable says why, and is no clean
 // one.
 func TestFailedSyncAtStop(t *testing.T) {
-	disk := vfs.NewMem()
-	fs := vfs.NewFault(disk)
+	disk := vfs.NewMemFS()
+	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
 	mustAppend(t, l, records(1, t0, "value"))
-	fs.Inject(vfs.Rule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Discard: true})
+	fs.Inject(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Discard: true})
 	if err := s.Close(1); !errors.Is(err, syscall.EIO) {
 		t.Errorf("stop with a disk that fails: %v", err)
 	}
-	fs.Heal()
-	if _, clean := openStore(t, disk, Config{}).CleanShutdown(); clean {
+	fs.ClearRules()
+	if _, clean := openStore(t, disk, Config{}).WasCleanShutdown(); clean {
 		t.Error("the stop counts as clean")
 	}
 }

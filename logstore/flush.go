@@ -14,9 +14,9 @@ import (
 
 // syncState tracks which changes are durable.
 type syncState struct {
-	flushed atomic.Int64    // All offsets below this one are durable.
-	names   unsyncedChanges // Files created, renamed or removed in the partition's directory.
-	dirMade atomic.Int64    // Sequence number in Store.dirs of the directory's creation, or 0.
+	flushed atomic.Int64   // All offsets below this one are durable.
+	names   dirSyncTracker // Files created, renamed or removed in the partition's directory.
+	dirMade atomic.Int64   // Sequence number in Store.dirs of the directory's creation, or 0.
 
 	mu struct {
 		sync.Mutex // Never held during a system call.
@@ -34,29 +34,29 @@ type syncState struct {
 }
 
 // sealedSegment is an entry in the list of segments that wait for a sync. Each call of
-// Log.seal creates a distinct entry, because a segment can be sealed again after a truncation
+// Log.sealSegment creates a distinct entry, because a segment can be sealed again after a truncation
 // has made it active.
 type sealedSegment struct{ *segment.Segment }
 
-// unsyncedChanges tracks which changes to a directory are durable, by giving each change a
+// dirSyncTracker tracks which changes to a directory are durable, by giving each change a
 // sequence number. A sync covers only the changes made before the sync began.
-type unsyncedChanges struct{ changed, synced atomic.Int64 }
+type dirSyncTracker struct{ changed, synced atomic.Int64 }
 
 // recordChange records a change to the directory and returns the change's sequence number.
-func (u *unsyncedChanges) recordChange() int64 { return u.changed.Add(1) }
+func (u *dirSyncTracker) recordChange() int64 { return u.changed.Add(1) }
 
-// sync calls do to sync the directory, unless the change with the given sequence number is
+// syncIfNeeded calls do to sync the directory, unless the change with the given sequence number is
 // already durable. Any goroutine may call it.
-func (u *unsyncedChanges) sync(number int64, do func() error) error {
+func (u *dirSyncTracker) syncIfNeeded(number int64, do func() error) error {
 	if u.synced.Load() >= number {
 		return nil
 	}
-	return u.trackSync(do)
+	return u.syncAndMarkDurable(do)
 }
 
-// trackSync calls do to sync the directory, and then marks all changes made before the call as
+// syncAndMarkDurable calls do to sync the directory, and then marks all changes made before the call as
 // durable.
-func (u *unsyncedChanges) trackSync(do func() error) error {
+func (u *dirSyncTracker) syncAndMarkDurable(do func() error) error {
 	upTo := u.changed.Load()
 	if err := do(); err != nil {
 		return err
@@ -68,8 +68,8 @@ func (u *unsyncedChanges) trackSync(do func() error) error {
 	}
 }
 
-// Flushed returns the offset below which all records are durable.
-func (l *Log) Flushed() int64 { return l.sync.flushed.Load() }
+// FlushedOffset returns the offset below which all records are durable.
+func (l *Log) FlushedOffset() int64 { return l.sync.flushed.Load() }
 
 // recoveryPoint returns the offset below which batches and indexes are durable, so crash
 // recovery need not check them. While the log is open, the recovery point is at most the base
@@ -83,22 +83,22 @@ func (l *Log) recoveryPoint() int64 {
 		return point
 	}
 	if len(l.sync.mu.sealed) > 0 {
-		point = min(point, l.sync.mu.sealed[0].Base())
+		point = min(point, l.sync.mu.sealed[0].BaseOffset())
 	}
-	return min(point, l.state.Load().active().Base())
+	return min(point, l.state.Load().activeSegment().BaseOffset())
 }
 
 // Flush syncs everything that was appended before the call. Concurrent calls share one sync. If
-// a sync fails, the log refuses writes until the broker restarts (*FailedError): the kernel may
+// a sync fails, the log refuses writes until the broker restarts (*LogFailedError): the kernel may
 // have dropped the data, and another sync would report success.
 func (l *Log) Flush() error { return l.flushTo(l.End().Offset, true) }
 
-// flushSealed syncs all segments but the active one, and their indexes.
-func (l *Log) flushSealed() error {
+// flushSealedSegments syncs all segments but the active one, and their indexes.
+func (l *Log) flushSealedSegments() error {
 	if !l.hasUnsyncedSealedSegments() {
 		return nil
 	}
-	return l.flushTo(l.state.Load().active().Base(), false)
+	return l.flushTo(l.state.Load().activeSegment().BaseOffset(), false)
 }
 
 // hasUnsyncedSealedSegments reports whether any sealed segment still needs a sync.
@@ -129,7 +129,7 @@ func (l *Log) flushTo(target int64, active bool) error {
 		l.sync.mu.running, l.sync.mu.done = true, make(chan struct{})
 		l.sync.mu.Unlock()
 
-		end, err := l.syncOnce(active)
+		end, err := l.syncAppendedRecords(active)
 
 		l.sync.mu.Lock()
 		l.sync.mu.running = false
@@ -139,7 +139,7 @@ func (l *Log) flushTo(target int64, active bool) error {
 			return &ClosedError{l.Dir()} // Another goroutine deleted the log.
 		}
 		if err != nil {
-			return l.fail(err)
+			return l.markFailed(err)
 		}
 		if end < target {
 			return nil // A truncation removed the records that were to be synced.
@@ -148,9 +148,9 @@ func (l *Log) flushTo(target int64, active bool) error {
 	return nil
 }
 
-// syncOnce syncs the appended records and returns the offset up to which they are now durable.
+// syncAppendedRecords syncs the appended records and returns the offset up to which they are now durable.
 // Only one call runs at a time.
-func (l *Log) syncOnce(active bool) (end int64, err error) {
+func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 	began := l.store.now()
 	l.mu.Lock()
 	covered := l.mu.unflushed
@@ -165,15 +165,15 @@ func (l *Log) syncOnce(active bool) (end int64, err error) {
 	// truncation removed the segments after it.
 	amongSealed := slices.ContainsFunc(waiting, func(s *sealedSegment) bool { return s.Segment == st.segments[last] })
 	if !active && !amongSealed {
-		end = st.segments[last].Base()
+		end = st.segments[last].BaseOffset()
 	}
 	for _, s := range waiting {
-		if err := s.Sync(true); err != nil && !l.fileRemoved(s.Segment, err) {
+		if err := s.Sync(true); err != nil && !l.isRemovedSegmentError(s.Segment, err) {
 			return 0, err
 		}
 	}
 	if active && !amongSealed {
-		if err := st.segments[last].Sync(false); err != nil && !l.fileRemoved(st.segments[last], err) {
+		if err := st.segments[last].Sync(false); err != nil && !l.isRemovedSegmentError(st.segments[last], err) {
 			return 0, err
 		}
 	}
@@ -185,8 +185,8 @@ func (l *Log) syncOnce(active bool) (end int64, err error) {
 	return end, nil
 }
 
-// fileRemoved reports whether a file does not exist because its segment was removed.
-func (l *Log) fileRemoved(seg *segment.Segment, err error) bool {
+// isRemovedSegmentError reports whether a file does not exist because its segment was removed.
+func (l *Log) isRemovedSegmentError(seg *segment.Segment, err error) bool {
 	return errors.Is(err, fs.ErrNotExist) && !slices.Contains(l.state.Load().segments, seg)
 }
 
@@ -221,11 +221,11 @@ func (l *Log) syncSnapshots() error {
 // syncDirectories syncs the partition's directory and its parent, if they have unsynced entries for
 // this log.
 func (l *Log) syncDirectories() error {
-	err := l.sync.names.sync(l.sync.names.changed.Load(), func() error { return l.fs.SyncDir(l.Dir()) })
+	err := l.sync.names.syncIfNeeded(l.sync.names.changed.Load(), func() error { return l.fs.SyncDir(l.Dir()) })
 	if err != nil {
 		return err
 	}
-	return l.store.dirs.sync(l.sync.dirMade.Load(), func() error { return l.fs.SyncDir(l.store.dir) })
+	return l.store.dirs.syncIfNeeded(l.sync.dirMade.Load(), func() error { return l.fs.SyncDir(l.store.dir) })
 }
 
 // syncFile syncs a file, if it exists.
@@ -243,7 +243,7 @@ func (l *Log) syncFile(name string) (err error) {
 
 // advanceFlushedOffset advances the flushed offset to end, unless the log was truncated since the
 // state st was loaded. The parameter all is true if the active segment was synced too.
-func (l *Log) advanceFlushedOffset(st *state, end, covered int64, all bool, synced []*sealedSegment) {
+func (l *Log) advanceFlushedOffset(st *logState, end, covered int64, all bool, synced []*sealedSegment) {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
 	if l.state.Load().cuts != st.cuts {
@@ -277,9 +277,9 @@ func (l *Log) lowerFlushedOffset(offset int64) error {
 	return l.store.rewriteCheckpointsIfTooHigh(l)
 }
 
-// flushOverdue reports whether the oldest record that is not synced is older than
+// isFlushIntervalExceeded reports whether the oldest record that is not synced is older than
 // Config.FlushInterval.
-func (l *Log) flushOverdue(now time.Time) bool {
+func (l *Log) isFlushIntervalExceeded(now time.Time) bool {
 	interval := l.config.Load().FlushInterval
 	if interval <= 0 {
 		return false
@@ -289,8 +289,8 @@ func (l *Log) flushOverdue(now time.Time) bool {
 	return !l.mu.dirtySince.IsZero() && now.Sub(l.mu.dirtySince) >= interval
 }
 
-// FlushDue reports whether at least Config.FlushMessages records are not synced.
-func (l *Log) FlushDue() bool {
+// IsFlushMessageLimitReached reports whether at least Config.FlushMessages records are not synced.
+func (l *Log) IsFlushMessageLimitReached() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.unflushed >= l.config.Load().FlushMessages

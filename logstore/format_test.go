@@ -15,7 +15,7 @@ import (
 
 // TestFormatPage holds docs/format/checkpoints.md to what reads and writes the files.
 func TestFormatPage(t *testing.T) {
-	for name, again := range map[string]func(in []byte, n *formattest.Notes) ([]byte, error){
+	for name, again := range map[string]func(in []byte, n *formattest.FieldAnnotations) ([]byte, error){
 		"offsets.hex":            againOffsets,
 		"leader-epoch.hex":       againEpochs,
 		"partition-metadata.hex": againTopicID,
@@ -23,9 +23,9 @@ func TestFormatPage(t *testing.T) {
 		"clean-shutdown.hex":     againShutdown,
 		"manifest.hex":           againManifest,
 	} {
-		golden := formattest.Read(t, name)
-		in, want := golden.Bytes(), golden.Notes()
-		var got formattest.Notes
+		golden := formattest.ReadGoldenFile(t, name)
+		in, want := golden.Bytes(), golden.Annotations()
+		var got formattest.FieldAnnotations
 		written, err := again(in, &got)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -40,79 +40,79 @@ func TestFormatPage(t *testing.T) {
 	}
 }
 
-func againOffsets(in []byte, n *formattest.Notes) ([]byte, error) {
+func againOffsets(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 	list, err := checkpoint.DecodeOffsets(in)
-	n.Say("version", 0)
-	n.Say("count", len(list))
+	n.Add("version", 0)
+	n.Add("count", len(list))
 	for _, o := range list {
-		n.Say(o.Topic, fmt.Sprint(o.Partition, " ", o.Offset))
+		n.Add(o.Topic, fmt.Sprint(o.Partition, " ", o.Offset))
 	}
 	return checkpoint.EncodeOffsets(list), err
 }
 
-func againEpochs(in []byte, n *formattest.Notes) ([]byte, error) {
+func againEpochs(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 	list, err := checkpoint.DecodeEpochs(in)
-	n.Say("version", 0)
-	n.Say("count", len(list))
+	n.Add("version", 0)
+	n.Add("count", len(list))
 	for _, e := range list {
-		n.Say(fmt.Sprint(e.Epoch), e.Start)
+		n.Add(fmt.Sprint(e.Epoch), e.Start)
 	}
 	return checkpoint.EncodeEpochs(list), err
 }
 
-func againTopicID(in []byte, n *formattest.Notes) ([]byte, error) {
+func againTopicID(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 	id, err := checkpoint.DecodeTopicID(in)
-	n.Say("version:", 0)
-	n.Say("topic_id:", checkpoint.FormatID(id))
+	n.Add("version:", 0)
+	n.Add("topic_id:", checkpoint.FormatUUID(id))
 	return checkpoint.EncodeTopicID(id), err
 }
 
-func againMeta(in []byte, n *formattest.Notes) ([]byte, error) {
-	m, err := checkpoint.DecodeMeta(in)
-	n.Say("cluster.id", m.ClusterID)
-	n.Say("directory.id", checkpoint.FormatID(m.Directory))
-	n.Say("node.id", m.NodeID)
-	n.Say("version", m.Version)
-	return checkpoint.EncodeMeta(m), err
+func againMeta(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
+	m, err := checkpoint.DecodeMetaProperties(in)
+	n.Add("cluster.id", m.ClusterID)
+	n.Add("directory.id", checkpoint.FormatUUID(m.Directory))
+	n.Add("node.id", m.NodeID)
+	n.Add("version", m.Version)
+	return checkpoint.EncodeMetaProperties(m), err
 }
 
-func againShutdown(in []byte, n *formattest.Notes) ([]byte, error) {
+func againShutdown(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 	epoch, err := checkpoint.DecodeCleanShutdown(in)
-	n.Say("brokerEpoch", epoch)
+	n.Add("brokerEpoch", epoch)
 	return checkpoint.EncodeCleanShutdown(epoch), err
 }
 
-func againManifest(in []byte, n *formattest.Notes) ([]byte, error) {
+func againManifest(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 	all, err := decodeManifest(in)
-	n.Say("version", manifestVersion)
-	n.Say("crc", fmt.Sprintf("%x", in[4:8])) // Compared by decodeManifest.
-	n.Say("logs", len(all))
+	n.Add("version", manifestVersion)
+	n.Add("crc", fmt.Sprintf("%x", in[4:8])) // Compared by decodeManifest.
+	n.Add("logs", len(all))
 	for key, r := range all {
-		n.Say("topic", key.topic)
-		n.Say("topicId", checkpoint.FormatID(r.topicID))
-		n.Say("partition", key.partition)
-		n.Say("logStart", r.start)
-		n.Say("highWatermark", r.hw)
-		n.Say("end", r.end)
-		n.Say("producers", map[bool]int{true: 1}[r.producers])
-		n.Say("epochs", len(r.epochs))
+		n.Add("topic", key.topic)
+		n.Add("topicId", checkpoint.FormatUUID(r.topicID))
+		n.Add("partition", key.partition)
+		n.Add("logStart", r.start)
+		n.Add("highWatermark", r.hw)
+		n.Add("end", r.end)
+		n.Add("producers", map[bool]int{true: 1}[r.producers])
+		n.Add("epochs", len(r.epochs))
 		for _, e := range r.epochs {
-			n.Say("epoch", e.Epoch)
-			n.Say("start", e.Start)
+			n.Add("epoch", e.Epoch)
+			n.Add("start", e.Start)
 		}
-		n.Say("files", len(r.files))
+		n.Add("files", len(r.files))
 		for _, name := range slices.Sorted(maps.Keys(r.files)) {
-			n.Say("file", name)
-			n.Say("size", r.files[name].sizeBytes)
-			n.Say("modified", r.files[name].modTimeNs)
+			n.Add("file", name)
+			n.Add("size", r.files[name].sizeBytes)
+			n.Add("modified", r.files[name].modTimeNs)
 		}
-		n.Say("damaged", len(r.holes))
+		n.Add("damaged", len(r.holes))
 		for _, base := range slices.Sorted(maps.Keys(r.holes)) {
-			n.Say("segment", base)
-			n.Say("ranges", len(r.holes[base]))
+			n.Add("segment", base)
+			n.Add("ranges", len(r.holes[base]))
 			for _, h := range r.holes[base] {
-				n.Say("from", h.From)
-				n.Say("to", h.To)
+				n.Add("from", h.From)
+				n.Add("to", h.To)
 			}
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // empty state, which would let duplicates in, is not an answer.
 func FuzzSnapshot(f *testing.F) {
 	cfg := Config{SegmentBytes: 300, ProducerIDExpiry: math.MaxInt64}
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	s, l := openLog(f, disk, cfg)
 	for i := range int32(12) {
 		mustAppend(f, l, produced(7, 0, i*2, 2, false, t0))
@@ -27,9 +27,9 @@ func FuzzSnapshot(f *testing.F) {
 	f.Add(good, false)
 	f.Add(good[:20], true)
 	f.Add([]byte{}, false)
-	f.Add(producer.Encode([]producer.Entry{{ProducerID: 1, Epoch: 2, LastOffset: -1, TxnFirst: 3}}), true)
+	f.Add(producer.EncodeSnapshot([]producer.StateEntry{{ProducerID: 1, Epoch: 2, LastOffset: -1, TxnFirst: 3}}), true)
 	f.Fuzz(func(t *testing.T, content []byte, crash bool) {
-		fs := disk.Crash(nil, vfs.CrashKeepAll)
+		fs := disk.SimulateCrash(nil, vfs.CrashKeepAll)
 		if err := vfs.WriteFileAtomic(fs, newest, content); err != nil {
 			t.Fatal(err)
 		}
@@ -39,7 +39,7 @@ func FuzzSnapshot(f *testing.F) {
 			}
 		}
 		s, l := openLog(t, fs, cfg)
-		entries, err := producer.Decode(content)
+		entries, err := producer.DecodeSnapshot(content)
 		if got := l.Producers(); err != nil || crash {
 			if len(got) != 1 || got[0].LastSequence != 23 {
 				t.Fatalf("snapshot %v, %v; producers %+v", entries, err, got)

@@ -30,7 +30,7 @@ func stamped(offset int64, epoch int32, value string) batch.Batch {
 // batchesOf returns copies of all batches of a log.
 func batchesOf(t testing.TB, l *Log) (all []batch.Batch) {
 	t.Helper()
-	for b, err := range l.Batches(l.Start(), math.MaxInt64) {
+	for b, err := range l.Batches(l.StartOffset(), math.MaxInt64) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -73,17 +73,17 @@ func TestFailedAppendOverGap(t *testing.T) {
 			return disk
 		},
 		"kill": func(t *testing.T, disk *vfs.Mem, s *Store) *vfs.Mem {
-			if err := s.Abandon(); err != nil {
+			if err := s.CloseWithoutFlush(); err != nil {
 				t.Fatal(err)
 			}
-			return disk.Crash(nil, vfs.CrashKeepAll)
+			return disk.SimulateCrash(nil, vfs.CrashKeepAll)
 		},
 		"power cut after a flush": func(t *testing.T, disk *vfs.Mem, s *Store) *vfs.Mem {
 			l, _ := s.Log("t", 0)
 			if err := l.Flush(); err != nil {
 				t.Fatal(err)
 			}
-			return disk.Crash(nil, vfs.CrashLoseAll)
+			return disk.SimulateCrash(nil, vfs.CrashLoseAll)
 		},
 	}
 	for _, compacts := range []bool{true, false} {
@@ -94,26 +94,26 @@ func TestFailedAppendOverGap(t *testing.T) {
 					name += ", compacted"
 				}
 				t.Run(name, func(t *testing.T) {
-					disk := vfs.NewMem()
-					fs := vfs.NewFault(disk)
+					disk := vfs.NewMemFS()
+					fs := vfs.NewFaultFS(disk)
 					cfg := Config{Compact: compacts, IndexIntervalBytes: 1, ProducerIDExpiry: math.MaxInt64}
 					s, l := openLog(t, fs, cfg)
 					want := []batch.Batch{produced(7, 0, 0, 1, false, t0)}
 					mustAppend(t, l, want[0])
 					want = append(want, replicated(t, l, stamped(1, 1, "near")))
 
-					fs.Inject(vfs.Rule{Op: vfs.OpWrite, Path: segment.FileName(farOffset, segment.LogSuffix), Err: syscall.ENOSPC, PartialBytes: 80})
-					if err := l.AppendReplica(t0, stamped(farOffset, 1, "far")); !errors.Is(err, syscall.ENOSPC) {
+					fs.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: segment.FileName(farOffset, segment.LogSuffix), Err: syscall.ENOSPC, PartialBytes: 80})
+					if err := l.AppendAsFollower(t0, stamped(farOffset, 1, "far")); !errors.Is(err, syscall.ENOSPC) {
 						t.Fatalf("append on a full disk: %v", err)
 					}
 					if l.End().Offset != 4 || l.Err() != nil {
 						t.Fatalf("end %d, failed: %v", l.End().Offset, l.Err())
 					}
-					if err := s.Maintain(t0); err != nil { // It syncs what was rolled.
+					if err := s.RunMaintenance(t0); err != nil { // It syncs what was rolled.
 						t.Fatal(err)
 					}
-					if l.Flushed() > l.End().Offset || l.recoveryPoint() > l.End().Offset {
-						t.Errorf("flushed up to %d, recovery point %d, end %d", l.Flushed(), l.recoveryPoint(), l.End().Offset)
+					if l.FlushedOffset() > l.End().Offset || l.recoveryPoint() > l.End().Offset {
+						t.Errorf("flushed up to %d, recovery point %d, end %d", l.FlushedOffset(), l.recoveryPoint(), l.End().Offset)
 					}
 					if b := appendNext(t, l); b != nil {
 						want = append(want, b)
@@ -128,7 +128,7 @@ func TestFailedAppendOverGap(t *testing.T) {
 						t.Error(err)
 					}
 					closeStore(t, s)
-					if err := Verify(s.fs, l.Dir(), false); err != nil {
+					if err := VerifyPartitionDir(s.fs, l.Dir(), false); err != nil {
 						t.Error(err)
 					}
 				})
@@ -139,7 +139,7 @@ func TestFailedAppendOverGap(t *testing.T) {
 
 func replicated(t *testing.T, l *Log, b batch.Batch) batch.Batch {
 	t.Helper()
-	if err := l.AppendReplica(t0, b); err != nil {
+	if err := l.AppendAsFollower(t0, b); err != nil {
 		t.Fatal(err)
 	}
 	return b
@@ -175,11 +175,11 @@ func compareBatches(t *testing.T, l *Log, want []batch.Batch) {
 // TestGapIsNoHole: a segment that begins beyond a wide gap follows the one before it,
 // also after a power cut and in a topic that is not compacted any more.
 func TestGapIsNoHole(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{})
 	want := []batch.Batch{replicated(t, l, stamped(0, 1, "near")), replicated(t, l, stamped(farOffset, 1, "far"))}
-	if l.Segments() != 2 {
-		t.Fatalf("%d segments", l.Segments())
+	if l.SegmentCount() != 2 {
+		t.Fatalf("%d segments", l.SegmentCount())
 	}
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
@@ -187,7 +187,7 @@ func TestGapIsNoHole(t *testing.T) {
 	if _, err := vfs.ReadFile(disk, s.path(checkpoint.RecoveryPoints)); err == nil {
 		t.Fatal("there is a recovery point")
 	}
-	_, l = openLog(t, disk.Crash(nil, vfs.CrashLoseAll), Config{})
+	_, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
 	compareBatches(t, l, want)
 }
 
@@ -207,19 +207,19 @@ func TestHoleBeforeDamage(t *testing.T) {
 		"index":              {segment.IndexSuffix, 0, "\x00\x00\x00\x01\xff\xff\xff\xff"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			disk := vfs.NewMem()
+			disk := vfs.NewMemFS()
 			cfg := Config{SegmentBytes: 300, IndexIntervalBytes: 1}
 			s, l := openLog(t, disk, cfg)
-			for l.Segments() < 4 {
+			for l.SegmentCount() < 4 {
 				mustAppend(t, l, records(1, t0, "value"))
 			}
-			if err := s.Abandon(); err != nil {
+			if err := s.CloseWithoutFlush(); err != nil {
 				t.Fatal(err)
 			}
 			first, second := l.state.Load().segments[0], l.state.Load().segments[1]
 			all := batchesOf(t, l)
 			overwrite(t, disk, first.Path(), func(f vfs.File) error { return f.Truncate(int64(len(all[0]))) })
-			path := l.filePath(segment.FileName(second.Base(), damage.kind))
+			path := l.filePath(segment.FileName(second.BaseOffset(), damage.kind))
 			overwrite(t, disk, path, func(f vfs.File) error {
 				_, err := f.WriteAt([]byte(damage.bytes), damage.at)
 				return err
@@ -227,7 +227,7 @@ func TestHoleBeforeDamage(t *testing.T) {
 			s, l = openLog(t, disk, cfg)
 			compareBatches(t, l, all[:1])
 			closeStore(t, s)
-			if err := Verify(disk, l.Dir(), false); err != nil {
+			if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 				t.Error(err)
 			}
 		})
@@ -249,15 +249,15 @@ func overwrite(t *testing.T, fs vfs.FS, path string, change func(vfs.File) error
 // wide gap and the append for which it was begun.
 func TestEmptySegmentBeyondGap(t *testing.T) {
 	for _, compacts := range []bool{true, false} {
-		disk := vfs.NewMem()
-		fs := vfs.NewFault(disk)
+		disk := vfs.NewMemFS()
+		fs := vfs.NewFaultFS(disk)
 		cfg := Config{Compact: compacts}
 		_, l := openLog(t, fs, cfg)
 		near := replicated(t, l, stamped(0, 1, "near"))
 		var after *vfs.Mem
-		fs.Hook(func(e vfs.Event) {
+		fs.SetBeforeCallHook(func(e vfs.Call) {
 			if e.Op == vfs.OpWrite && e.Path == l.filePath(segment.FileName(farOffset, segment.LogSuffix)) {
-				after = disk.Crash(nil, vfs.CrashKeepAll)
+				after = disk.SimulateCrash(nil, vfs.CrashKeepAll)
 			}
 		})
 		replicated(t, l, stamped(farOffset, 1, "far"))
@@ -269,7 +269,7 @@ func TestEmptySegmentBeyondGap(t *testing.T) {
 		next := replicated(t, l, stamped(farOffset, 1, "far"))
 		compareBatches(t, l, []batch.Batch{near, next})
 		closeStore(t, s)
-		if err := Verify(after, l.Dir(), false); err != nil {
+		if err := VerifyPartitionDir(after, l.Dir(), false); err != nil {
 			t.Error(err)
 		}
 	}
@@ -279,7 +279,7 @@ func TestEmptySegmentBeyondGap(t *testing.T) {
 // offsets in 31 bits. No leader answers more than one segment at once.
 func TestSpreadAppend(t *testing.T) {
 	for _, empty := range []bool{true, false} {
-		disk := vfs.NewMem()
+		disk := vfs.NewMemFS()
 		s, l := openLog(t, disk, Config{Compact: true})
 		var want []batch.Batch
 		if !empty {
@@ -289,18 +289,18 @@ func TestSpreadAppend(t *testing.T) {
 		fits := append(bytes.Clone(stamped(end, 1, "a")), stamped(end+maxRelative-2, 1, "b")...)
 		spread := append(bytes.Clone(stamped(end, 1, "a")), stamped(end+maxRelative-1, 1, "b")...)
 		var corrupt *batch.CorruptError
-		if err := l.AppendReplica(t0, spread); !errors.As(err, &corrupt) || corrupt.Offset != end+maxRelative-1 {
+		if err := l.AppendAsFollower(t0, spread); !errors.As(err, &corrupt) || corrupt.Offset != end+maxRelative-1 {
 			t.Errorf("append over 2^31 offsets: %v", err)
 		}
 		if l.End().Offset != end {
 			t.Fatalf("end %d, was %d", l.End().Offset, end)
 		}
-		if err := l.AppendReplica(t0, fits); err != nil {
+		if err := l.AppendAsFollower(t0, fits); err != nil {
 			t.Fatal(err)
 		}
 		compareBatches(t, l, append(want, stamped(end, 1, "a"), stamped(end+maxRelative-2, 1, "b")))
 		closeStore(t, s)
-		if err := Verify(disk, l.Dir(), false); err != nil {
+		if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 			t.Error(err)
 		}
 	}
@@ -309,7 +309,7 @@ func TestSpreadAppend(t *testing.T) {
 // TestCutBelowGapKeepsMark: the high watermark lies in a gap, and so at the segment after
 // it. A truncation takes that segment. What is appended then is not committed.
 func TestCutBelowGapKeepsMark(t *testing.T) {
-	s, l := openLog(t, vfs.NewMem(), Config{Compact: true})
+	s, l := openLog(t, vfs.NewMemFS(), Config{Compact: true})
 	defer closeStore(t, s)
 	near := replicated(t, l, stamped(0, 1, "near"))
 	replicated(t, l, stamped(farOffset, 1, "far"))
@@ -318,7 +318,7 @@ func TestCutBelowGapKeepsMark(t *testing.T) {
 		t.Fatal(err)
 	}
 	replicated(t, l, stamped(7, 2, "other"))
-	for _, upTo := range []Mark{l.HighWatermark(), l.Stable()} {
+	for _, upTo := range []LogPosition{l.HighWatermark(), l.LastStablePosition()} {
 		span, err := l.Read(0, 1000, upTo, true)
 		if err != nil {
 			t.Fatal(err)

@@ -90,7 +90,7 @@ func TestKafkaDirectories(t *testing.T) {
 			if err := json.Unmarshal(bytes, &want); err != nil {
 				t.Fatal(err)
 			}
-			m := vfs.NewMem()
+			m := vfs.NewMemFS()
 			copyTree(t, m, "testdata/kafka-4.2/"+left, dataDir)
 			// What Kafka knew of "clean" was read from its newest snapshot, which has all
 			// producers. It opened the others, and dropped producers that had been idle
@@ -100,10 +100,10 @@ func TestKafkaDirectories(t *testing.T) {
 				expiry = 24*time.Hour + time.Since(goldenWritten)
 			}
 			s := openGolden(t, m, expiry)
-			if m, ok := s.Meta(); !ok || m.NodeID != 1 || m.ClusterID == "" || m.DirectoryID == ([16]byte{}) {
+			if m, ok := s.MetaProperties(); !ok || m.NodeID != 1 || m.ClusterID == "" || m.DirectoryID == ([16]byte{}) {
 				t.Errorf("meta.properties: %+v %v", m, ok)
 			}
-			if _, clean := s.CleanShutdown(); clean != (left == "clean") {
+			if _, clean := s.WasCleanShutdown(); clean != (left == "clean") {
 				t.Errorf("clean shutdown: %v", clean)
 			}
 			logs := s.allLogs()
@@ -116,7 +116,7 @@ func TestKafkaDirectories(t *testing.T) {
 			// Closed and opened again, now cleanly, everything must be the same.
 			closeStore(t, s)
 			for name := range want {
-				if err := Verify(m, filepath.Join(dataDir, name), false); err != nil {
+				if err := VerifyPartitionDir(m, filepath.Join(dataDir, name), false); err != nil {
 					t.Errorf("verify after close: %v", err)
 				}
 			}
@@ -139,7 +139,7 @@ func openGolden(t *testing.T, fsys vfs.FS, expiry time.Duration) *Store {
 	if _, err := s.OpenMetadataLog(keep); err != nil {
 		t.Fatal(err)
 	}
-	err = s.Load(context.Background(), func(topic string, _ int32, id [16]byte) (Config, Keep) {
+	err = s.Load(context.Background(), func(topic string, _ int32, id [16]byte) (Config, DirLoadAction) {
 		if id == ([16]byte{}) {
 			t.Errorf("%s has no topic id", topic)
 		}
@@ -169,7 +169,7 @@ func compareGolden(t *testing.T, l *Log, want goldenLog, left string) {
 		want.Segments[0].Index = want.Segments[0].Index[:3]
 		want.Segments[0].TimeIndex = want.Segments[0].TimeIndex[:4]
 	}
-	check("start", l.Start(), want.Start)
+	check("start", l.StartOffset(), want.Start)
 	check("end", l.End().Offset, want.End)
 	var epochs [][2]int64
 	for _, e := range l.mu.epochs {
@@ -188,29 +188,29 @@ func compareGolden(t *testing.T, l *Log, want goldenLog, left string) {
 	check("batches", ourBatches(t, l), visible(want))
 	var segments, wantSegments [][2]int64
 	for _, s := range l.state.Load().segments {
-		segments = append(segments, [2]int64{s.Base(), s.Size()})
+		segments = append(segments, [2]int64{s.BaseOffset(), s.Size()})
 	}
 	for _, s := range want.Segments {
 		wantSegments = append(wantSegments, [2]int64{s.Base, s.Bytes})
 	}
 	check("segments", segments, wantSegments)
-	aborted, err := l.Aborted(l.Start(), math.MaxInt64)
+	aborted, err := l.AbortedTxns(l.StartOffset(), math.MaxInt64)
 	if err != nil {
 		t.Error(err)
 	}
-	var wantAborted []producer.Aborted
+	var wantAborted []producer.AbortedTxn
 	for _, s := range want.Segments {
 		for _, a := range s.Aborted {
-			wantAborted = append(wantAborted, producer.Aborted{ProducerID: a.ID, First: a.First, Last: a.Marker, LastStable: a.Stable})
+			wantAborted = append(wantAborted, producer.AbortedTxn{ProducerID: a.ID, First: a.First, Last: a.Marker, LastStable: a.Stable})
 		}
 	}
 	check("aborted transactions", aborted, wantAborted)
 }
 
-func goldenProducers(want goldenLog) []producer.Entry {
-	list := []producer.Entry{}
+func goldenProducers(want goldenLog) []producer.StateEntry {
+	list := []producer.StateEntry{}
 	for _, p := range want.Producers {
-		e := producer.Entry{
+		e := producer.StateEntry{
 			ProducerID: p.ID, Epoch: p.Epoch, LastSequence: -1, LastOffset: -1, OffsetDelta: p.Delta,
 			TimestampMs: p.Timestamp, CoordinatorEpoch: p.Coordinator, TxnFirst: -1,
 		}
@@ -239,20 +239,20 @@ func visible(want goldenLog) []goldenBatch {
 func ourBatches(t *testing.T, l *Log) []goldenBatch {
 	t.Helper()
 	var list []goldenBatch
-	for b, err := range l.Batches(l.Start(), math.MaxInt64) {
+	for b, err := range l.Batches(l.StartOffset(), math.MaxInt64) {
 		if err != nil {
 			t.Fatal(err)
 		}
 		g := goldenBatch{
 			Base: b.BaseOffset(), Last: b.LastOffset(), Bytes: int64(len(b)), Epoch: b.LeaderEpoch(),
-			CRC: b.CRC(), Max: b.MaxTimestamp(), Count: b.Count(), Records: []goldenRecord{},
+			CRC: b.CRC(), Max: b.MaxTimestamp(), Count: b.RecordCount(), Records: []goldenRecord{},
 		}
 		// The place is found on its own way, through the index.
-		span, err := l.Read(max(g.Base, l.Start()), len(b), l.End(), true)
+		span, err := l.Read(max(g.Base, l.StartOffset()), len(b), l.End(), true)
 		if err != nil {
 			t.Fatal(err)
 		}
-		g.Segment, g.Position = span.Mark().Segment, span.Mark().Position
+		g.Segment, g.Position = span.StartPosition().Segment, span.StartPosition().Position
 		span.Release()
 		it := b.Records(1 << 20)
 		for it.Next() {

@@ -35,7 +35,7 @@ func tryOpen(fs vfs.FS, cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = s.Load(context.Background(), func(string, int32, [16]byte) (Config, Keep) { return cfg, KeepLog })
+	err = s.Load(context.Background(), func(string, int32, [16]byte) (Config, DirLoadAction) { return cfg, KeepLog })
 	return s, err
 }
 
@@ -46,7 +46,7 @@ func openLog(t testing.TB, fs vfs.FS, cfg Config) (*Store, *Log) {
 	l, ok := s.Log("t", 0)
 	if !ok {
 		var err error
-		if l, err = s.Create("t", 0, testID, cfg); err != nil {
+		if l, err = s.CreateLog("t", 0, testID, cfg); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -62,11 +62,11 @@ func records(n int, at time.Time, value string) batch.Batch {
 	return b.Build()
 }
 
-var plainMeta = batch.Meta{ProducerID: batch.NoProducerID, ProducerEpoch: batch.NoProducerEpoch, BaseSequence: batch.NoSequence}
+var plainMeta = batch.HeaderFields{ProducerID: batch.NoProducerID, ProducerEpoch: batch.NoProducerEpoch, BaseSequence: batch.NoSequence}
 
 // produced makes a batch of an idempotent or transactional producer.
 func produced(pid int64, epoch int16, seq int32, n int, txn bool, at time.Time) batch.Batch {
-	b := batch.NewBuilder(batch.Meta{ProducerID: pid, ProducerEpoch: epoch, BaseSequence: seq, Transactional: txn})
+	b := batch.NewBuilder(batch.HeaderFields{ProducerID: pid, ProducerEpoch: epoch, BaseSequence: seq, Transactional: txn})
 	for i := range n {
 		b.Append(at.UnixMilli(), nil, fmt.Appendf(nil, "%d/%d", pid, seq+int32(i)))
 	}
@@ -75,13 +75,13 @@ func produced(pid int64, epoch int16, seq int32, n int, txn bool, at time.Time) 
 
 // marker makes the control batch that ends a transaction.
 func marker(pid int64, epoch int16, commit bool, at time.Time) batch.Batch {
-	return batch.EndTxn(batch.Meta{ProducerID: pid, ProducerEpoch: epoch}, commit, 0, at.UnixMilli())
+	return batch.NewEndTxnMarker(batch.HeaderFields{ProducerID: pid, ProducerEpoch: epoch}, commit, 0, at.UnixMilli())
 }
 
-func mustAppend(t testing.TB, l *Log, b batch.Batch) Appended {
+func mustAppend(t testing.TB, l *Log, b batch.Batch) AppendResult {
 	t.Helper()
 	o := producer.Client
-	if b.Control() {
+	if b.IsControl() {
 		o = producer.Coordinator
 	}
 	a, err := l.Append(t0, b, 1, o)
@@ -104,12 +104,12 @@ func drain(t testing.TB, l *Log, from int64, maxBytes int) (all []byte) {
 			return all
 		}
 		buf := make([]byte, span.Len())
-		if err := span.Copy(buf); err != nil {
+		if err := span.CopyTo(buf); err != nil {
 			t.Fatal(err)
 		}
 		span.Release()
 		for rest := buf; ; {
-			b, after, err := batch.Next(rest)
+			b, after, err := batch.ParseNext(rest)
 			if err != nil {
 				if len(rest) == len(buf) {
 					t.Fatalf("first batch at %d is not whole: %v", from, err)

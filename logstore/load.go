@@ -35,7 +35,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifest
 	segs := found.openSegments(l, now)
 	if was != nil {
 		for _, seg := range segs {
-			seg.SetHoles(was.holes[seg.Base()]) // Known damaged ranges; only needed if the segment is not rescanned.
+			seg.SetDamagedRanges(was.holes[seg.BaseOffset()]) // Known damaged ranges; only needed if the segment is not rescanned.
 		}
 	}
 	if clean && l.topic == metadataTopic {
@@ -47,7 +47,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifest
 	}
 	scannedFrom := len(segs)
 	if !clean {
-		scannedFrom = (&state{segments: segs}).segmentIndexOf(p.flushed)
+		scannedFrom = (&logState{segments: segs}).segmentIndexOf(p.flushed)
 	}
 	// Load the leader epochs only for the segments before scannedFrom. The recovery scan finds
 	// the epochs of the later segments.
@@ -59,16 +59,16 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifest
 		l.sync.names.recordChange() // The crashed process may have left unsynced directory changes.
 		segs, scanned, err = l.recover(now, segs, p)
 	} else {
-		err = l.repairIndexes(now, segs, len(segs), func(i int) error { return reasonToScan(segs[i], i+1 == len(segs), found.files, was) })
+		err = l.repairIndexes(now, segs, len(segs), func(i int) error { return reasonToScanSegment(segs[i], i+1 == len(segs), found.files, was) })
 	}
 	if err != nil {
 		return err
 	}
-	st, err := l.assembleState(now, segs, p)
+	st, err := l.buildStateFromSegments(now, segs, p)
 	if err != nil {
 		return err
 	}
-	if err := l.loadProducersAtStart(now, st, clean, scanned); err != nil {
+	if err := l.loadProducersAtStartup(now, st, clean, scanned); err != nil {
 		return err
 	}
 	l.sync.flushed.Store(st.end.Offset)
@@ -76,44 +76,44 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifest
 		l.sync.flushed.Store(min(p.flushed, st.end.Offset))
 	}
 	l.mu.producers.OnHighWatermark(st.hw.Offset)
-	l.publish(func(s *state) { *s = *st })
+	l.publishState(func(s *logState) { *s = *st })
 	if clean { // The leader epoch file must be correct up to the recovery point.
 		return l.writeEpochs()
 	}
 	return nil
 }
 
-// listing is the content of a log's directory.
-type listing struct {
-	files     dirFiles
-	segments  map[int64]segment.Files
+// logDirListing is the content of a log's directory.
+type logDirListing struct {
+	files     fileStatsByName
+	segments  map[int64]segment.FileSizes
 	bases     []int64 // Base offsets of the segments, ascending.
 	snapshots []int64 // Offsets of the producer snapshots, ascending.
 }
 
-// listDirectory lists the directory after finishCompaction has cleaned it up.
-func (l *Log) listDirectory() (listing, error) {
+// listDirectory lists the directory after recoverInterruptedCompaction has cleaned it up.
+func (l *Log) listDirectory() (logDirListing, error) {
 	files, unsettled, err := listFiles(l.fs, l.Dir())
 	if err != nil {
-		return listing{}, err
+		return logDirListing{}, err
 	}
 	if unsettled {
-		if err := l.finishCompaction(); err != nil {
-			return listing{}, err
+		if err := l.recoverInterruptedCompaction(); err != nil {
+			return logDirListing{}, err
 		}
 		if files, _, err = listFiles(l.fs, l.Dir()); err != nil {
-			return listing{}, err
+			return logDirListing{}, err
 		}
 	}
-	var found listing
-	orphans := found.addAll(files)
+	var found logDirListing
+	orphans := found.addFiles(files)
 	return found, l.deleteOrphanedIndexes(orphans)
 }
 
-// addAll adds the files of the directory. It returns the base offsets of index files that have
+// addFiles adds the files of the directory. It returns the base offsets of index files that have
 // no .log file.
-func (f *listing) addAll(files dirFiles) (orphans []int64) {
-	f.files, f.segments = files, make(map[int64]segment.Files)
+func (f *logDirListing) addFiles(files fileStatsByName) (orphans []int64) {
+	f.files, f.segments = files, make(map[int64]segment.FileSizes)
 	for name, stamp := range files {
 		base, kind, ok := segment.ParseFileName(name)
 		if !ok {
@@ -125,7 +125,7 @@ func (f *listing) addAll(files dirFiles) (orphans []int64) {
 		}
 		files, known := f.segments[base]
 		if !known {
-			files = segment.Files{Log: -1, Index: -1, TimeIndex: -1, TxnIndex: -1}
+			files = segment.FileSizes{Log: -1, Index: -1, TimeIndex: -1, TxnIndex: -1}
 		}
 		size := map[string]*int64{
 			segment.LogSuffix: &files.Log, segment.IndexSuffix: &files.Index,
@@ -153,14 +153,14 @@ func (f *listing) addAll(files dirFiles) (orphans []int64) {
 func (l *Log) deleteOrphanedIndexes(bases []int64) error {
 	for _, base := range bases {
 		l.logger.Warn("index files without a segment removed", slog.String("dir", l.Dir()), slog.Int64("base_offset", base))
-		if err := segment.Open(l.pool, l.dir, base, 0, segment.Files{}, time.Time{}).Remove(); err != nil {
+		if err := segment.Open(l.pool, l.dir, base, 0, segment.FileSizes{}, time.Time{}).Remove(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (f *listing) openSegments(l *Log, now time.Time) []*segment.Segment {
+func (f *logDirListing) openSegments(l *Log, now time.Time) []*segment.Segment {
 	segs := make([]*segment.Segment, len(f.bases))
 	for i, base := range f.bases {
 		segs[i] = segment.Open(l.pool, l.dir, base, l.config.Load().IndexIntervalBytes, f.segments[base], now)
@@ -168,22 +168,22 @@ func (f *listing) openSegments(l *Log, now time.Time) []*segment.Segment {
 	return segs
 }
 
-// reasonToScan returns the reason why a segment must be scanned despite a clean shutdown, or
+// reasonToScanSegment returns the reason why a segment must be scanned despite a clean shutdown, or
 // nil. The parameter was is the log's manifest entry, or nil.
 //
 // If only some files of a segment have changed, the segment is scanned. If all files have new
-// modification times but unchanged sizes, the directory was probably copied; then reasonToScan
+// modification times but unchanged sizes, the directory was probably copied; then reasonToScanSegment
 // checks only the indexes and the last batch.
-func reasonToScan(seg *segment.Segment, newest bool, files dirFiles, was *manifestEntry) error {
+func reasonToScanSegment(seg *segment.Segment, newest bool, files fileStatsByName, was *manifestEntry) error {
 	if was == nil {
-		if err := seg.Sane(newest); err != nil || !newest {
+		if err := seg.SanityCheckIndexes(newest); err != nil || !newest {
 			return err
 		}
-		return seg.CheckEnd()
+		return seg.CheckLastBatch()
 	}
 	same, changed := 0, ""
 	for _, kind := range []string{segment.LogSuffix, segment.IndexSuffix, segment.TimeIndexSuffix, segment.TxnIndexSuffix} {
-		name := segment.FileName(seg.Base(), kind)
+		name := segment.FileName(seg.BaseOffset(), kind)
 		before, there := was.files[name]
 		now, is := files[name]
 		switch {
@@ -204,20 +204,20 @@ func reasonToScan(seg *segment.Segment, newest bool, files dirFiles, was *manife
 	if err := seg.CheckIndexes(); err != nil || !newest {
 		return err
 	}
-	return seg.CheckEnd()
+	return seg.CheckLastBatch()
 }
 
 // checkBatches returns an error for the first damaged batch.
 func checkBatches(segs []*segment.Segment) error {
 	for _, seg := range segs {
-		if err := seg.Valid(0, seg.Size(), false, func(batch.Batch, int64) (bool, error) { return true, nil }); err != nil {
+		if err := seg.ForEachValidBatch(0, seg.Size(), false, func(batch.Batch, int64) (bool, error) { return true, nil }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// repairIndexes rebuilds the indexes of each of the first n segments for which reasonToScan
+// repairIndexes rebuilds the indexes of each of the first n segments for which reasonToScanSegment
 // returns a reason. It does not change the batches. It removes invalid bytes only at the end
 // of the log, because new batches would otherwise be appended after those bytes.
 func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reasonToScan func(i int) error) error {
@@ -227,17 +227,17 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reaso
 			continue
 		}
 		l.logger.Warn("segment was changed or its indexes are damaged, scanning it and rebuilding the indexes", slog.String("path", seg.Path()), slog.Any("reason", reason))
-		state, err := l.producersAt(now, segs[:i], seg.Base())
+		state, err := l.producerStateAt(now, segs[:i], seg.BaseOffset())
 		if err != nil {
 			return err
 		}
-		found, err := seg.Recover(true, l.replayInto(seg, state))
+		found, err := seg.Recover(true, l.newBatchReplayFunc(seg, state))
 		if err != nil {
 			return err
 		}
 		l.reportLostRecords(seg, found)
 		if found.TailBytes > 0 && i+1 == len(segs) {
-			if err := seg.CutInvalid(found.TailBytes); err != nil {
+			if err := seg.TruncateInvalidTail(found.TailBytes); err != nil {
 				return err
 			}
 		}
@@ -250,9 +250,9 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reaso
 }
 
 // reportLostRecords logs which records a scan found damaged.
-func (l *Log) reportLostRecords(seg *segment.Segment, found segment.Recovered) {
+func (l *Log) reportLostRecords(seg *segment.Segment, found segment.RecoveryResult) {
 	for _, d := range found.Damage {
-		l.store.reportDamage(d)
+		l.store.logDamagedRecords(d)
 	}
 	if found.TailBytes > 0 {
 		l.logger.Error("records lost: the end of a segment is damaged", slog.String("path", seg.Path()),
@@ -260,22 +260,22 @@ func (l *Log) reportLostRecords(seg *segment.Segment, found segment.Recovered) {
 	}
 }
 
-// reportDamage logs which records between two valid batches are lost.
-func (s *Store) reportDamage(d segment.Damage) {
+// logDamagedRecords logs which records between two valid batches are lost.
+func (s *Store) logDamagedRecords(d segment.DamageReport) {
 	s.logger.Error("records lost: damaged bytes in a segment were skipped", slog.String("path", d.Path), slog.Int64("position", d.Position),
 		slog.Int64("bytes", d.SizeBytes), slog.Int64("from_offset", d.From), slog.Int64("to_offset", d.To), slog.String("reason", d.Reason))
 }
 
-// replayInto returns a function for Segment.Recover that updates the producer state and the
+// newBatchReplayFunc returns a function for Segment.Recover that updates the producer state and the
 // transaction index.
-func (l *Log) replayInto(seg *segment.Segment, p *producer.State) func(batch.Batch) error {
+func (l *Log) newBatchReplayFunc(seg *segment.Segment, p *producer.State) func(batch.Batch) error {
 	return func(b batch.Batch) error {
-		m, err := markerOf(b)
+		m, err := parseTxnMarker(b)
 		if err != nil {
 			m = nil // Not disk damage, because the checksum is valid.
 		}
-		if done := p.Apply(b, m); done != nil && done.Aborted {
-			return seg.AddAborted(done.Index())
+		if done := p.ApplyBatch(b, m); done != nil && done.Aborted {
+			return seg.AddAbortedTxn(done.ToIndexEntry())
 		}
 		return nil
 	}
@@ -292,28 +292,28 @@ func (l *Log) recover(now time.Time, segs []*segment.Segment, p checkpointOffset
 	if len(segs) == 0 {
 		return nil, nil, nil
 	}
-	first := (&state{segments: segs}).segmentIndexOf(p.flushed)
-	if err := l.repairIndexes(now, segs, first, func(i int) error { return segs[i].Sane(true) }); err != nil {
+	first := (&logState{segments: segs}).segmentIndexOf(p.flushed)
+	if err := l.repairIndexes(now, segs, first, func(i int) error { return segs[i].SanityCheckIndexes(true) }); err != nil {
 		return nil, nil, err
 	}
-	prod, err := l.producersAt(now, segs[:first], segs[first].Base())
+	prod, err := l.producerStateAt(now, segs[:first], segs[first].BaseOffset())
 	if err != nil {
 		return nil, nil, err
 	}
-	l.mu.producers = prod // takeSnapshot reads this field.
+	l.mu.producers = prod // takeProducerSnapshot reads this field.
 	// Later producer snapshots may also be damaged, so delete and rebuild them.
-	if err := l.removeSnapshots(func(o int64) bool { return o > segs[first].Base() }); err != nil {
+	if err := l.removeSnapshots(func(o int64) bool { return o > segs[first].BaseOffset() }); err != nil {
 		return nil, nil, err
 	}
-	l.queueSnapshotSync(segs[first].Base())
+	l.queueSnapshotSync(segs[first].BaseOffset())
 	past := l.store.sameBoot && l.topic != metadataTopic // The metadata log must have no gap.
 	for i := first; i < len(segs); i++ {
 		if i > first {
-			if err := l.takeSnapshot(segs[i].Base()); err != nil {
+			if err := l.takeProducerSnapshot(segs[i].BaseOffset()); err != nil {
 				return nil, nil, err
 			}
 		}
-		replay := l.replayInto(segs[i], prod)
+		replay := l.newBatchReplayFunc(segs[i], prod)
 		found, err := segs[i].Recover(past, func(b batch.Batch) error {
 			l.updateEpochsFromBatch(b, p.start)
 			return replay(b)
@@ -329,7 +329,7 @@ func (l *Log) recover(now time.Time, segs []*segment.Segment, p checkpointOffset
 		}
 		bytes, reason := found.TailBytes, found.Reason
 		if reason == nil {
-			if reason, err = l.gapAfter(segs, i, max(p.start, p.cleaned)); err != nil {
+			if reason, err = l.checkGapAfterSegment(segs, i, max(p.start, p.cleaned)); err != nil {
 				return nil, nil, err
 			}
 		}
@@ -344,27 +344,27 @@ func (l *Log) recover(now time.Time, segs []*segment.Segment, p checkpointOffset
 		if err := l.removeTrailingSegments(segs[i+1:]); err != nil {
 			return nil, nil, err
 		}
-		if err := segs[i].CutInvalid(bytes); err != nil {
+		if err := segs[i].TruncateInvalidTail(bytes); err != nil {
 			return nil, nil, err
 		}
 		segs = segs[:i+1]
 	}
 	for _, seg := range segs[first : len(segs)-1] {
-		l.seal(seg) // Queue a sync, because the scan did not sync the segment.
+		l.sealSegment(seg) // Queue a sync, because the scan did not sync the segment.
 	}
 	return segs, prod, nil
 }
 
-// gapAfter returns a reason if batches are missing between the i-th segment and the next one.
+// checkGapAfterSegment returns a reason if batches are missing between the i-th segment and the next one.
 // Scanning a segment cannot detect that whole batches were lost at its end. Normally each
 // segment's base offset equals the end offset of the previous segment. Compaction and
 // interrupted retention also leave gaps, but only below the offset "from".
-func (l *Log) gapAfter(segs []*segment.Segment, i int, from int64) (reason, err error) {
-	if i+1 == len(segs) || segs[i+1].Base() <= from || l.config.Load().Compact {
+func (l *Log) checkGapAfterSegment(segs []*segment.Segment, i int, from int64) (reason, err error) {
+	if i+1 == len(segs) || segs[i+1].BaseOffset() <= from || l.config.Load().Compact {
 		return nil, nil
 	}
 	end, err := segs[i].End()
-	if err != nil || segs[i+1].Base() <= end {
+	if err != nil || segs[i+1].BaseOffset() <= end {
 		return nil, err
 	}
 	if wide, err := overflowsRelativeOffset(segs[i+1], end); wide || err != nil {
@@ -372,7 +372,7 @@ func (l *Log) gapAfter(segs []*segment.Segment, i int, from int64) (reason, err 
 	}
 	return &CorruptError{
 		Path: segs[i].Path(), Position: segs[i].Size(),
-		Reason: fmt.Sprintf("ends at offset %d, the next segment begins at %d", end, segs[i+1].Base()),
+		Reason: fmt.Sprintf("ends at offset %d, the next segment begins at %d", end, segs[i+1].BaseOffset()),
 	}, nil
 }
 
@@ -380,7 +380,7 @@ func (l *Log) gapAfter(segs []*segment.Segment, i int, from int64) (reason, err 
 // overflow the relative offsets of a segment whose base offset is "from". It does not use the
 // indexes.
 func overflowsRelativeOffset(seg *segment.Segment, from int64) (beyond bool, err error) {
-	err = seg.Batches(0, seg.Size(), func(b batch.Batch, _ int64) (bool, error) {
+	err = seg.ForEachBatch(0, seg.Size(), func(b batch.Batch, _ int64) (bool, error) {
 		if b.CheckCRC() != nil {
 			return false, nil // The recovery scan will stop at this batch.
 		}
@@ -402,7 +402,7 @@ func (l *Log) updateEpochsFromBatch(b batch.Batch, start int64) {
 	if epoch < 0 || b.NextOffset() <= start {
 		return
 	}
-	if e := l.mu.epochs; e.At(from) == epoch && e.At(b.LastOffset()) == epoch {
+	if e := l.mu.epochs; e.EpochForOffset(from) == epoch && e.EpochForOffset(b.LastOffset()) == epoch {
 		return
 	}
 	if l.mu.epochs.Assign(epoch, from) {
@@ -410,17 +410,17 @@ func (l *Log) updateEpochsFromBatch(b batch.Batch, start int64) {
 	}
 }
 
-// producersAt returns the producer state at offset end, from the segments below it.
-func (l *Log) producersAt(now time.Time, below []*segment.Segment, end int64) (*producer.State, error) {
-	st := &state{segments: below, start: end}
+// producerStateAt returns the producer state at offset end, from the segments below it.
+func (l *Log) producerStateAt(now time.Time, below []*segment.Segment, end int64) (*producer.State, error) {
+	st := &logState{segments: below, start: end}
 	if n := len(below); n > 0 {
-		st.end = Mark{end, below[n-1].Base(), below[n-1].Size()}
+		st.end = LogPosition{end, below[n-1].BaseOffset(), below[n-1].Size()}
 	}
 	return l.rebuildProducerState(now, st, end)
 }
 
-// assembleState returns the state of the log from its segments.
-func (l *Log) assembleState(now time.Time, segs []*segment.Segment, p checkpointOffsets) (*state, error) {
+// buildStateFromSegments returns the state of the log from its segments.
+func (l *Log) buildStateFromSegments(now time.Time, segs []*segment.Segment, p checkpointOffsets) (*logState, error) {
 	end := p.start
 	if n := len(segs); n > 0 {
 		last, err := segs[n-1].End()
@@ -441,7 +441,7 @@ func (l *Log) assembleState(now time.Time, segs []*segment.Segment, p checkpoint
 	}
 	if len(segs) == 0 {
 		fresh := segment.New(l.pool, l.dir, end, l.config.Load().IndexIntervalBytes, now)
-		if err := fresh.Make(l.preallocationBytes()); err != nil {
+		if err := fresh.CreateDataFile(l.preallocationBytes()); err != nil {
 			return nil, err
 		}
 		segs = append(segs, fresh)
@@ -449,18 +449,18 @@ func (l *Log) assembleState(now time.Time, segs []*segment.Segment, p checkpoint
 	}
 	l.writer.tail = end
 	last := segs[len(segs)-1]
-	st := &state{segments: segs, start: max(p.start, segs[0].Base()), end: Mark{end, last.Base(), last.Size()}}
-	cutEnd, cutStart := l.mu.epochs.CutEnd(end), l.mu.epochs.CutStart(st.start)
+	st := &logState{segments: segs, start: max(p.start, segs[0].BaseOffset()), end: LogPosition{end, last.BaseOffset(), last.Size()}}
+	cutEnd, cutStart := l.mu.epochs.TruncateFromEnd(end), l.mu.epochs.TruncateFromStart(st.start)
 	l.mu.epochsDirty = l.mu.epochsDirty || cutEnd || cutStart
 	var err error
-	st.hw, err = l.locate(st, min(max(p.hw, st.start), end))
+	st.hw, err = l.positionOfOffset(st, min(max(p.hw, st.start), end))
 	return st, err
 }
 
-// loadProducersAtStart initializes the producer state at startup. If the segments were
+// loadProducersAtStartup initializes the producer state at startup. If the segments were
 // scanned, it uses the state from the scan. If there is no snapshot after a clean shutdown, it
 // writes empty snapshots as Kafka does.
-func (l *Log) loadProducersAtStart(now time.Time, st *state, clean bool, scanned *producer.State) error {
+func (l *Log) loadProducersAtStartup(now time.Time, st *logState, clean bool, scanned *producer.State) error {
 	none := len(l.writer.snapshots) == 0
 	if err := l.removeSnapshots(func(o int64) bool { return o > st.end.Offset || o < st.firstOffset() }); err != nil {
 		return err
@@ -468,21 +468,21 @@ func (l *Log) loadProducersAtStart(now time.Time, st *state, clean bool, scanned
 	if err := l.pruneSnapshots(st.segments); err != nil {
 		return err
 	}
-	if scanned != nil && scanned.MapEnd() <= st.end.Offset && st.end.Offset > st.start {
-		scanned.AdvanceStart(st.start)
-		scanned.SetMapEnd(st.end.Offset)
+	if scanned != nil && scanned.AppliedEndOffset() <= st.end.Offset && st.end.Offset > st.start {
+		scanned.AdvanceLogStartOffset(st.start)
+		scanned.SetAppliedEndOffset(st.end.Offset)
 		l.mu.producers = scanned
 	} else if clean && none {
 		l.mu.producers.Reset(st.start)
 		for _, s := range st.segments[max(len(st.segments)-2, 0):] {
-			if err := l.takeSnapshot(s.Base()); err != nil {
+			if err := l.takeProducerSnapshot(s.BaseOffset()); err != nil {
 				return err
 			}
 		}
 	} else if err := l.loadProducers(st, st.end.Offset, now); err != nil {
 		return err
 	}
-	return l.takeSnapshot(st.end.Offset)
+	return l.takeProducerSnapshot(st.end.Offset)
 }
 
 // isTransientFile reports whether a file is being compacted or removed.
@@ -503,7 +503,7 @@ func (l *Log) createFiles() error {
 	if err := l.writeTopicID(); err != nil {
 		return err
 	}
-	if err := l.state.Load().active().Make(l.preallocationBytes()); err != nil {
+	if err := l.state.Load().activeSegment().CreateDataFile(l.preallocationBytes()); err != nil {
 		return err
 	}
 	l.sync.names.recordChange()

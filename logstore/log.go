@@ -14,9 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// Mark is a position in a log: an offset, together with the segment and byte position of the
-// batch with that offset. If a Mark is used as an upper bound, Offset is exclusive.
-type Mark struct {
+// LogPosition is a position in a log: an offset, together with the segment and byte position of the
+// batch with that offset. If a LogPosition is used as an upper bound, Offset is exclusive.
+type LogPosition struct {
 	Offset   int64
 	Segment  int64 // Base offset of the segment.
 	Position int64 // Bytes from the beginning of the segment.
@@ -25,23 +25,23 @@ type Mark struct {
 // Log is the data of one partition on disk.
 //
 // A Log has a single writer: only the code that manages the partition may call Append,
-// AppendReplica, Truncate, TruncateFully, AssignEpoch, SetHighWatermark, AdvanceStart,
+// AppendAsFollower, Truncate, TruncateFully, AssignEpoch, SetHighWatermark, AdvanceStartOffset,
 // SetTopicID and SetConfig, and never concurrently. Any goroutine may call the other methods.
 type Log struct {
 	store     *Store
 	fs        vfs.FS
-	pool      *segment.Pool
+	pool      *segment.FilePool
 	logger    *slog.Logger
 	topic     string
 	partition int32
 	dir       *segment.Dir
 
-	state  atomic.Pointer[state]
+	state  atomic.Pointer[logState]
 	config atomic.Pointer[Config]
-	failed atomic.Pointer[FailedError]
+	failed atomic.Pointer[LogFailedError]
 	onDisk atomic.Bool // The directory and its files exist.
 	closed atomic.Bool // The store was closed or the log was deleted.
-	due    atomic.Bool // The next Store.Maintain must process this log.
+	due    atomic.Bool // The next Store.RunMaintenance must process this log.
 
 	cleaned atomic.Int64 // Offset up to which the log is compacted. Changed under mu.
 	damaged atomic.Bool  // Compaction found a damaged batch and skips this log.
@@ -67,10 +67,10 @@ type Log struct {
 		sync.Mutex // Never held during a system call.
 
 		producers   *producer.State
-		epochs      checkpoint.Epochs
-		recent      recentPositions
-		unstable    Mark // Position at which the oldest open transaction begins.
-		located     bool // Whether the field unstable is valid.
+		epochs      checkpoint.LeaderEpochList
+		recent      batchPositionCache
+		unstable    LogPosition // Position at which the oldest open transaction begins.
+		located     bool        // Whether the field unstable is valid.
 		topicID     [16]byte
 		unflushed   int64     // Records appended since the last flush.
 		dirtySince  time.Time // Append time of the oldest unflushed record; zero if none.
@@ -81,56 +81,56 @@ type Log struct {
 	sync syncState
 }
 
-// state is an immutable snapshot of a log for readers. publish replaces it with a new
+// logState is an immutable snapshot of a log for readers. publish replaces it with a new
 // snapshot.
-type state struct {
+type logState struct {
 	// segments has at least one element. Later states share the array, so elements are never
 	// overwritten.
 	segments []*segment.Segment
 	start    int64 // First offset that may be read.
-	end      Mark
-	hw       Mark  // High watermark.
-	stable   Mark  // Last stable offset; at most hw.
-	cuts     int64 // Number of truncations. Positions from before a truncation are invalid.
+	end      LogPosition
+	hw       LogPosition // High watermark.
+	stable   LogPosition // Last stable offset; at most hw.
+	cuts     int64       // Number of truncations. Positions from before a truncation are invalid.
 }
 
 // firstOffset returns the lowest offset that may be on disk.
-func (s *state) firstOffset() int64 {
+func (s *logState) firstOffset() int64 {
 	if len(s.segments) == 0 {
 		return s.start
 	}
-	return min(s.segments[0].Base(), s.start)
+	return min(s.segments[0].BaseOffset(), s.start)
 }
 
-// active returns the segment that appends go to.
-func (s *state) active() *segment.Segment { return s.segments[len(s.segments)-1] }
+// activeSegment returns the segment that appends go to.
+func (s *logState) activeSegment() *segment.Segment { return s.segments[len(s.segments)-1] }
 
 // segmentIndexOf returns the index of the last segment whose base offset is at most offset, or 0.
-func (s *state) segmentIndexOf(offset int64) int {
-	i := sort.Search(len(s.segments), func(i int) bool { return s.segments[i].Base() > offset })
+func (s *logState) segmentIndexOf(offset int64) int {
+	i := sort.Search(len(s.segments), func(i int) bool { return s.segments[i].BaseOffset() > offset })
 	return max(i-1, 0)
 }
 
 // readLimitInSegment returns the byte position in the i-th segment at which a read must stop, given the
 // exclusive upper bound mark.
-func (s *state) readLimitInSegment(i int, mark Mark) int64 {
+func (s *logState) readLimitInSegment(i int, mark LogPosition) int64 {
 	switch seg := s.segments[i]; {
-	case i == len(s.segments)-1 && seg.Base() < mark.Segment:
+	case i == len(s.segments)-1 && seg.BaseOffset() < mark.Segment:
 		return s.end.Position // mark is in a segment created after this snapshot.
-	case seg.Base() < mark.Segment:
+	case seg.BaseOffset() < mark.Segment:
 		return seg.Size()
-	case seg.Base() == mark.Segment:
+	case seg.BaseOffset() == mark.Segment:
 		return min(mark.Position, seg.Size()) // Compaction may have shrunk the segment since mark was taken.
 	default:
 		return 0
 	}
 }
 
-// publish copies the state, applies change to the copy, updates the last stable offset and
+// publishState copies the state, applies change to the copy, updates the last stable offset and
 // makes the copy visible. change may run more than once and must not take a lock.
-func (l *Log) publish(change func(*state)) {
+func (l *Log) publishState(change func(*logState)) {
 	for {
-		next := new(state)
+		next := new(logState)
 		l.mu.Lock()
 		*next = *l.state.Load()
 		change(next)
@@ -140,16 +140,16 @@ func (l *Log) publish(change func(*state)) {
 		}
 		l.mu.Unlock()
 		if ok {
-			l.check()
+			l.checkInvariants()
 			return
 		}
 		// Look up the position on disk without holding l.mu. No truncation can run
 		// concurrently, because the log has a single writer.
-		at, err := l.locate(next, missing)
+		at, err := l.positionOfOffset(next, missing)
 		if err != nil {
 			l.logger.Error("last stable offset cannot be read from disk, read_committed consumers receive no more records",
 				slog.String("dir", l.Dir()), slog.Int64("offset", missing), slog.Any("err", err))
-			at = Mark{Offset: missing, Segment: -1} // read_committed consumers receive no more records.
+			at = LogPosition{Offset: missing, Segment: -1} // read_committed consumers receive no more records.
 		}
 		l.mu.Lock()
 		l.mu.unstable, l.mu.located = at, true
@@ -159,9 +159,9 @@ func (l *Log) publish(change func(*state)) {
 
 // updateLastStableOffsetLocked sets the last stable offset of s. If it does not know the position of that
 // offset, it returns false and the offset.
-func (l *Log) updateLastStableOffsetLocked(s *state) (missing int64, ok bool) {
+func (l *Log) updateLastStableOffsetLocked(s *logState) (missing int64, ok bool) {
 	s.stable = s.hw
-	first, unstable := l.mu.producers.FirstUnstable()
+	first, unstable := l.mu.producers.FirstUnstableOffset()
 	if !unstable {
 		return 0, true
 	}
@@ -180,10 +180,10 @@ func (l *Log) updateLastStableOffsetLocked(s *state) (missing int64, ok bool) {
 	return 0, true
 }
 
-// locate returns the position of the batch that contains offset, or of the next batch.
-func (l *Log) locate(s *state, offset int64) (Mark, error) {
+// positionOfOffset returns the position of the batch that contains offset, or of the next batch.
+func (l *Log) positionOfOffset(s *logState, offset int64) (LogPosition, error) {
 	if offset >= s.end.Offset {
-		return Mark{offset, s.end.Segment, s.end.Position}, nil
+		return LogPosition{offset, s.end.Segment, s.end.Position}, nil
 	}
 	l.mu.Lock()
 	at, ok := l.mu.recent.positionOf(offset)
@@ -192,28 +192,28 @@ func (l *Log) locate(s *state, offset int64) (Mark, error) {
 		return at, nil
 	}
 	for i := s.segmentIndexOf(offset); i < len(s.segments); i++ {
-		p, ok, err := s.segments[i].Locate(offset, s.readLimitInSegment(i, s.end))
+		p, ok, err := s.segments[i].LocateBatch(offset, s.readLimitInSegment(i, s.end))
 		if err != nil {
-			return Mark{}, l.ioError("locate", err)
+			return LogPosition{}, l.wrapIOError("locate", err)
 		}
 		if ok {
-			return Mark{offset, s.segments[i].Base(), p.Position}, nil
+			return LogPosition{offset, s.segments[i].BaseOffset(), p.Position}, nil
 		}
 	}
-	return Mark{offset, s.end.Segment, s.end.Position}, nil
+	return LogPosition{offset, s.end.Segment, s.end.Position}, nil
 }
 
 // End returns the end of the log: the offset that the next record gets.
-func (l *Log) End() Mark { return l.state.Load().end }
+func (l *Log) End() LogPosition { return l.state.Load().end }
 
 // HighWatermark returns the high watermark: offsets below it are committed.
-func (l *Log) HighWatermark() Mark { return l.state.Load().hw }
+func (l *Log) HighWatermark() LogPosition { return l.state.Load().hw }
 
-// Stable returns the last stable offset: below it every transaction has ended.
-func (l *Log) Stable() Mark { return l.state.Load().stable }
+// LastStablePosition returns the last stable offset: below it every transaction has ended.
+func (l *Log) LastStablePosition() LogPosition { return l.state.Load().stable }
 
-// Start returns the log start offset. It may be in the middle of a batch.
-func (l *Log) Start() int64 { return l.state.Load().start }
+// StartOffset returns the log start offset. It may be in the middle of a batch.
+func (l *Log) StartOffset() int64 { return l.state.Load().start }
 
 // SetHighWatermark moves the high watermark to offset, or to the nearest offset in the log, and
 // updates the last stable offset. It reports whether the high watermark changed.
@@ -224,7 +224,7 @@ func (l *Log) SetHighWatermark(offset int64) (changed bool) {
 		if want == st.hw.Offset {
 			return false
 		}
-		at, err := l.locate(st, want)
+		at, err := l.positionOfOffset(st, want)
 		if err != nil {
 			l.logger.Error("high watermark not moved", slog.String("dir", l.Dir()),
 				slog.Int64("offset", want), slog.Any("err", err))
@@ -238,7 +238,7 @@ func (l *Log) SetHighWatermark(offset int64) (changed bool) {
 		}
 		l.mu.Unlock()
 		if moved {
-			l.publish(func(s *state) { s.hw = at })
+			l.publishState(func(s *logState) { s.hw = at })
 			return true
 		}
 	}
@@ -283,17 +283,17 @@ func (l *Log) Size() int64 {
 	return bytes
 }
 
-// Segments returns the number of segments.
-func (l *Log) Segments() int { return len(l.state.Load().segments) }
+// SegmentCount returns the number of segments.
+func (l *Log) SegmentCount() int { return len(l.state.Load().segments) }
 
 // Producers returns the state of each producer, ordered by producer id.
-func (l *Log) Producers() []producer.Entry {
+func (l *Log) Producers() []producer.StateEntry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.producers.Entries()
 }
 
-// Err returns a *FailedError if the log refuses writes, else nil.
+// Err returns a *LogFailedError if the log refuses writes, else nil.
 func (l *Log) Err() error {
 	if f := l.failed.Load(); f != nil {
 		return f
@@ -301,20 +301,20 @@ func (l *Log) Err() error {
 	return nil
 }
 
-// fail makes the log refuse writes until the broker restarts. Later errors do not replace the
+// markFailed makes the log refuse writes until the broker restarts. Later errors do not replace the
 // first one.
-func (l *Log) fail(err error) error {
-	f := &FailedError{Dir: l.Dir(), Err: err}
+func (l *Log) markFailed(err error) error {
+	f := &LogFailedError{Dir: l.Dir(), Err: err}
 	if l.failed.CompareAndSwap(nil, f) {
 		l.logger.Error("log failed, writes are refused until restart",
 			slog.String("dir", l.Dir()), slog.Any("err", err))
-		l.store.metrics.countFailure()
+		l.store.metrics.countFailedLog()
 	}
 	return l.Err()
 }
 
-// ioError adds the operation and the directory to an error.
-func (l *Log) ioError(op string, err error) error {
+// wrapIOError adds the operation and the directory to an error.
+func (l *Log) wrapIOError(op string, err error) error {
 	return &StorageError{Op: op, Dir: l.Dir(), Err: err}
 }
 
@@ -328,6 +328,6 @@ func (l *Log) checkWritableLocked() error {
 }
 
 // name returns the name of the partition as in directories and checkpoints.
-func (l *Log) name() string { return dirName(l.topic, l.partition) }
+func (l *Log) name() string { return partitionDirName(l.topic, l.partition) }
 
 func (l *Log) filePath(name string) string { return filepath.Join(l.Dir(), name) }

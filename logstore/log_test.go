@@ -12,7 +12,7 @@ import (
 )
 
 func TestAppendReadReopen(t *testing.T) {
-	for name, fs := range map[string]vfs.FS{"memory": vfs.NewMem()} {
+	for name, fs := range map[string]vfs.FS{"memory": vfs.NewMemFS()} {
 		t.Run(name, func(t *testing.T) {
 			cfg := Config{SegmentBytes: 2000, IndexIntervalBytes: 100}
 			s, l := openLog(t, fs, cfg)
@@ -25,8 +25,8 @@ func TestAppendReadReopen(t *testing.T) {
 				}
 				want = append(want, b...)
 			}
-			if l.Segments() < 5 {
-				t.Fatalf("%d segments", l.Segments())
+			if l.SegmentCount() < 5 {
+				t.Fatalf("%d segments", l.SegmentCount())
 			}
 			for range 2 {
 				for _, maxBytes := range []int{1, 500, 1 << 20} {
@@ -40,7 +40,7 @@ func TestAppendReadReopen(t *testing.T) {
 				if l.End() != end || l.LastEpoch() != epoch || l.TopicID() != testID {
 					t.Fatalf("end %+v epoch %d id %v", l.End(), l.LastEpoch(), l.TopicID())
 				}
-				if n, clean := s.CleanShutdown(); n != 7 || !clean {
+				if n, clean := s.WasCleanShutdown(); n != 7 || !clean {
 					t.Fatalf("clean shutdown %d %v", n, clean)
 				}
 			}
@@ -49,10 +49,10 @@ func TestAppendReadReopen(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	_, l := openLog(t, vfs.NewMem(), Config{SegmentBytes: 1000})
+	_, l := openLog(t, vfs.NewMemFS(), Config{SegmentBytes: 1000})
 	mustAppend(t, l, records(3, t0, "x"))
-	var offset *OffsetError
-	if _, err := l.Read(4, 1, l.End(), true); !errors.As(err, &offset) || *offset != (OffsetError{4, 0, 3}) {
+	var offset *OffsetOutOfRangeError
+	if _, err := l.Read(4, 1, l.End(), true); !errors.As(err, &offset) || *offset != (OffsetOutOfRangeError{4, 0, 3}) {
 		t.Errorf("read above the end: %v", err)
 	}
 	if span, err := l.Read(3, 1, l.End(), true); err != nil || span.Len() != 0 {
@@ -62,17 +62,17 @@ func TestRefusals(t *testing.T) {
 	if _, err := l.Append(t0, records(1, t0, string(make([]byte, 2000))), 1, producer.Client); !errors.As(err, &large) {
 		t.Errorf("large batch: %v", err)
 	}
-	var below *AppendOffsetError
+	var below *UnexpectedAppendOffsetError
 	b := records(2, t0, "x")
 	b.SetBaseOffset(1)
-	if err := l.AppendReplica(t0, b); !errors.As(err, &below) {
+	if err := l.AppendAsFollower(t0, b); !errors.As(err, &below) {
 		t.Errorf("replica append below the end: %v", err)
 	}
 	var corrupt *batch.CorruptError
 	b = records(2, t0, "x")
 	b.SetBaseOffset(3)
 	b[len(b)-1]++
-	if err := l.AppendReplica(t0, b); !errors.As(err, &corrupt) {
+	if err := l.AppendAsFollower(t0, b); !errors.As(err, &corrupt) {
 		t.Errorf("damaged replica append: %v", err)
 	}
 	if l.End().Offset != 3 {

@@ -4,31 +4,31 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// Found is a record that was found by its timestamp.
-type Found = segment.Found
+// TimestampAndOffset is a record that was found by its timestamp.
+type TimestampAndOffset = segment.TimestampMatch
 
 // OffsetByTime returns the first record with a timestamp at or after tsMs; false if there is
 // none. Timestamps need not increase. The result is exact, even inside a compressed batch.
-func (l *Log) OffsetByTime(tsMs int64) (f Found, ok bool, err error) {
-	err = l.withStateRetry(func(st *state) error {
+func (l *Log) OffsetByTime(tsMs int64) (f TimestampAndOffset, ok bool, err error) {
+	err = l.retryIfSegmentRemoved(func(st *logState) error {
 		f, ok, err = l.offsetByTime(st, tsMs)
 		return err
 	})
 	return f, ok, err
 }
 
-func (l *Log) offsetByTime(st *state, tsMs int64) (Found, bool, error) {
+func (l *Log) offsetByTime(st *logState, tsMs int64) (TimestampAndOffset, bool, error) {
 	for i, seg := range st.segments {
-		newest, _, err := seg.Newest()
+		newest, _, err := seg.MaxTimestampAndOffset()
 		if err != nil {
-			return Found{}, false, l.ioError("look up a timestamp", err)
+			return TimestampAndOffset{}, false, l.wrapIOError("look up a timestamp", err)
 		}
 		if newest < tsMs {
 			continue
 		}
-		f, ok, err := seg.FirstAtOrAfter(tsMs, st.start, st.readLimitInSegment(i, st.end))
+		f, ok, err := seg.FindRecordByTimestamp(tsMs, st.start, st.readLimitInSegment(i, st.end))
 		if err != nil {
-			return Found{}, false, l.ioError("look up a timestamp", err)
+			return TimestampAndOffset{}, false, l.wrapIOError("look up a timestamp", err)
 		}
 		// Kafka searches only this segment. This code continues with the next segment if all
 		// matching records in this one are below the log start offset.
@@ -36,33 +36,33 @@ func (l *Log) offsetByTime(st *state, tsMs int64) (Found, bool, error) {
 			return f, true, nil
 		}
 	}
-	return Found{}, false, nil
+	return TimestampAndOffset{}, false, nil
 }
 
-// OffsetOfMaxTime returns the first record with the newest timestamp of the log; false if the
+// OffsetOfMaxTimestamp returns the first record with the newest timestamp of the log; false if the
 // log is empty.
-func (l *Log) OffsetOfMaxTime() (f Found, ok bool, err error) {
-	err = l.withStateRetry(func(st *state) error {
-		f, ok, err = l.offsetOfMaxTime(st)
+func (l *Log) OffsetOfMaxTimestamp() (f TimestampAndOffset, ok bool, err error) {
+	err = l.retryIfSegmentRemoved(func(st *logState) error {
+		f, ok, err = l.offsetOfMaxTimestamp(st)
 		return err
 	})
 	return f, ok, err
 }
 
-func (l *Log) offsetOfMaxTime(st *state) (Found, bool, error) {
+func (l *Log) offsetOfMaxTimestamp(st *logState) (TimestampAndOffset, bool, error) {
 	best, bestTS, bestOffset := -1, int64(0), int64(0)
 	for i, seg := range st.segments {
-		ts, offset, err := seg.Newest()
+		ts, offset, err := seg.MaxTimestampAndOffset()
 		if err != nil {
-			return Found{}, false, l.ioError("look up a timestamp", err)
+			return TimestampAndOffset{}, false, l.wrapIOError("look up a timestamp", err)
 		}
 		if best < 0 || ts > bestTS {
 			best, bestTS, bestOffset = i, ts, offset
 		}
 	}
-	f, ok, err := st.segments[best].FirstNewest(bestTS, bestOffset, st.readLimitInSegment(best, st.end))
+	f, ok, err := st.segments[best].FindMaxTimestampRecord(bestTS, bestOffset, st.readLimitInSegment(best, st.end))
 	if err != nil {
-		return Found{}, false, l.ioError("look up a timestamp", err)
+		return TimestampAndOffset{}, false, l.wrapIOError("look up a timestamp", err)
 	}
 	return f, ok, nil
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// lastMaintenanceTimes records when Maintain last ran each periodic task. Only Maintain uses it.
+// lastMaintenanceTimes records when RunMaintenance last ran each periodic task. Only RunMaintenance uses it.
 type lastMaintenanceTimes struct {
 	highWatermarks, points, retention, idle, producers time.Time
 }
@@ -30,17 +30,17 @@ func (s *Store) deleteLater(due time.Time, paths ...string) {
 	}
 }
 
-// Maintain syncs closed segments and logs with a FlushInterval, writes checkpoints, applies
+// RunMaintenance syncs closed segments and logs with a FlushInterval, writes checkpoints, applies
 // retention, deletes removed files, closes idle files and forgets old producers, each if it is
 // due. Call it about once a second.
 //
 // An error means that the directory could not be written. The next call tries again.
-func (s *Store) Maintain(now time.Time) error {
+func (s *Store) RunMaintenance(now time.Time) error {
 	logs := s.allLogs()
 	var errs []error
 	for _, l := range logs {
 		if l.due.Swap(false) {
-			errs = append(errs, l.maintain(now))
+			errs = append(errs, l.flushIfDue(now))
 		}
 	}
 	every := func(interval time.Duration, last *time.Time, do func() error) {
@@ -60,14 +60,14 @@ func (s *Store) Maintain(now time.Time) error {
 	every(s.opt.ProducerExpiryInterval, &s.upkeep.producers, func() error {
 		for _, l := range logs {
 			l.mu.Lock()
-			l.mu.producers.Expire(now.UnixMilli())
+			l.mu.producers.ExpireIdleProducers(now.UnixMilli())
 			l.mu.Unlock()
 		}
 		return nil
 	})
 	every(s.opt.HighWatermarkInterval, &s.upkeep.highWatermarks, s.writeHighWatermarks)
 	every(s.opt.PointsInterval, &s.upkeep.points, s.writeRecoveryAndStartOffsets)
-	every(s.opt.IdleAfter, &s.upkeep.idle, func() error { s.pool.Sweep(); return nil })
+	every(s.opt.IdleAfter, &s.upkeep.idle, func() error { s.pool.CloseIdleFiles(); return nil })
 	errs = append(errs, s.deleteDueFiles(now))
 	return errors.Join(errs...)
 }
@@ -81,8 +81,8 @@ func (s *Store) applyRetention(now time.Time) error {
 		if l.topic == metadataTopic {
 			continue // The Raft layer deletes metadata segments after a snapshot.
 		}
-		_, err := l.Retain(now)
-		errs = append(errs, ignoreClosed(err))
+		_, err := l.ApplyRetention(now)
+		errs = append(errs, ignoreClosedError(err))
 	}
 	s.pointsFile.Lock()
 	err := s.writeStartOffsetsLocked()
@@ -93,7 +93,7 @@ func (s *Store) applyRetention(now time.Time) error {
 	for _, l := range logs {
 		// Add the elapsed time to now, because checking all logs may have taken long, and the
 		// file deletion delay must start at the current time.
-		errs = append(errs, ignoreClosed(l.removeRetired(now.Add(s.now().Sub(began)))))
+		errs = append(errs, ignoreClosedError(l.removeDroppedSegmentFiles(now.Add(s.now().Sub(began)))))
 	}
 	return errors.Join(errs...)
 }
@@ -109,7 +109,7 @@ func (s *Store) allLogs() []*Log {
 	return logs
 }
 
-// requestMaintenance marks the log for the next call of Store.Maintain. Maintain skips unmarked
+// requestMaintenance marks the log for the next call of Store.RunMaintenance. Maintain skips unmarked
 // logs, so idle logs cost almost nothing.
 func (l *Log) requestMaintenance() {
 	if !l.due.Load() {
@@ -117,19 +117,19 @@ func (l *Log) requestMaintenance() {
 	}
 }
 
-// maintain flushes the whole log if its flush interval has elapsed, and otherwise syncs only
+// flushIfDue flushes the whole log if its flush interval has elapsed, and otherwise syncs only
 // the sealed segments.
-func (l *Log) maintain(now time.Time) (err error) {
+func (l *Log) flushIfDue(now time.Time) (err error) {
 	if l.Err() != nil {
 		return nil // The log's failure was already reported.
 	}
-	if l.config.Load().FlushInterval > 0 && l.Flushed() < l.End().Offset {
+	if l.config.Load().FlushInterval > 0 && l.FlushedOffset() < l.End().Offset {
 		l.requestMaintenance() // Check the flush interval again in the next call.
 	}
-	if l.flushOverdue(now) {
+	if l.isFlushIntervalExceeded(now) {
 		err = l.Flush()
 	} else {
-		err = l.flushSealed()
+		err = l.flushSealedSegments()
 	}
 	if err != nil {
 		l.requestMaintenance()
@@ -137,11 +137,11 @@ func (l *Log) maintain(now time.Time) (err error) {
 	return err
 }
 
-func ignoreClosed(err error) error {
+func ignoreClosedError(err error) error {
 	if _, ok := errors.AsType[*ClosedError](err); ok {
 		return nil
 	}
-	if _, ok := errors.AsType[*FailedError](err); ok {
+	if _, ok := errors.AsType[*LogFailedError](err); ok {
 		return nil // The log's failure was already reported.
 	}
 	return err
@@ -215,9 +215,9 @@ func (s *Store) isLoaded() bool {
 	return s.mu.loaded
 }
 
-// Abandon closes all files without writing anything. The next startup recovers as after a
+// CloseWithoutFlush closes all files without writing anything. The next startup recovers as after a
 // crash.
-func (s *Store) Abandon() error {
+func (s *Store) CloseWithoutFlush() error {
 	if !s.markClosed() {
 		return nil
 	}

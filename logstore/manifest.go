@@ -35,27 +35,27 @@ type manifestEntry struct {
 	hw        int64
 	end       int64 // Offset after the last batch.
 	producers bool  // There are producers, so the newest snapshot must be read.
-	epochs    checkpoint.Epochs
-	files     dirFiles
-	holes     map[int64][]segment.Hole // Damaged ranges of segments, by base offset.
+	epochs    checkpoint.LeaderEpochList
+	files     fileStatsByName
+	holes     map[int64][]segment.DamagedRange // Damaged ranges of segments, by base offset.
 }
 
-// fileStamp is the size and the modification time of a file. If both are the same, the file has
+// fileSizeAndModTime is the size and the modification time of a file. If both are the same, the file has
 // not changed.
-type fileStamp struct{ sizeBytes, modTimeNs int64 }
+type fileSizeAndModTime struct{ sizeBytes, modTimeNs int64 }
 
-// dirFiles holds the size and modification time of each file in a partition's directory, by
-// name. It excludes the temporary files that finishCompaction cleans up.
-type dirFiles map[string]fileStamp
+// fileStatsByName holds the size and modification time of each file in a partition's directory, by
+// name. It excludes the temporary files that recoverInterruptedCompaction cleans up.
+type fileStatsByName map[string]fileSizeAndModTime
 
 // listFiles lists the files in a directory. unsettled is true if the directory contains files
 // that await deletion, or temporary files of a compaction.
-func listFiles(fsys vfs.FS, dir string) (files dirFiles, unsettled bool, err error) {
+func listFiles(fsys vfs.FS, dir string) (files fileStatsByName, unsettled bool, err error) {
 	entries, err := fsys.ReadDir(dir)
 	if err != nil {
 		return nil, false, err
 	}
-	files = make(dirFiles, len(entries))
+	files = make(fileStatsByName, len(entries))
 	for _, e := range entries {
 		if e.IsDir() {
 			continue
@@ -68,7 +68,7 @@ func listFiles(fsys vfs.FS, dir string) (files dirFiles, unsettled bool, err err
 		if err != nil {
 			return nil, false, err
 		}
-		files[e.Name()] = fileStamp{info.Size(), info.ModTime().UnixNano()}
+		files[e.Name()] = fileSizeAndModTime{info.Size(), info.ModTime().UnixNano()}
 	}
 	return files, unsettled, nil
 }
@@ -84,22 +84,22 @@ func (l *Log) manifestEntry() (manifestEntry, bool) {
 	defer l.writer.Unlock()
 	// Omit the log from the manifest if segments removed by retention still have files, or if
 	// all batches are below the log start offset.
-	if len(l.writer.retired) > 0 || l.writer.tail < l.Start() {
+	if len(l.writer.retired) > 0 || l.writer.tail < l.StartOffset() {
 		return manifestEntry{}, false
 	}
-	var holes map[int64][]segment.Hole
+	var holes map[int64][]segment.DamagedRange
 	for _, seg := range l.state.Load().segments {
-		if list := seg.Holes(); len(list) > 0 {
+		if list := seg.DamagedRanges(); len(list) > 0 {
 			if holes == nil {
-				holes = make(map[int64][]segment.Hole)
+				holes = make(map[int64][]segment.DamagedRange)
 			}
-			holes[seg.Base()] = list
+			holes[seg.BaseOffset()] = list
 		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return manifestEntry{
-		topicID: l.mu.topicID, start: l.Start(), hw: l.HighWatermark().Offset, end: l.writer.tail,
+		topicID: l.mu.topicID, start: l.StartOffset(), hw: l.HighWatermark().Offset, end: l.writer.tail,
 		producers: l.mu.producers.Len() > 0, epochs: l.mu.epochs.Clone(), files: files, holes: holes,
 	}, true
 }
@@ -148,8 +148,8 @@ func (s *Store) readManifest(bytes []byte) map[partitionKey]manifestEntry {
 // loadFromManifest loads a log from its entry in the manifest. It reads no file, except the newest
 // snapshot if there are producers.
 func (l *Log) loadFromManifest(now time.Time, r manifestEntry) error {
-	var found listing
-	found.addAll(r.files)
+	var found logDirListing
+	found.addFiles(r.files)
 	if len(found.bases) == 0 {
 		return errManifest
 	}
@@ -162,12 +162,12 @@ func (l *Log) loadFromManifest(now time.Time, r manifestEntry) error {
 	l.onDisk.Store(true)
 	segs := found.openSegments(l, now)
 	for _, seg := range segs {
-		seg.SetHoles(r.holes[seg.Base()])
+		seg.SetDamagedRanges(r.holes[seg.BaseOffset()])
 	}
 	last := segs[len(segs)-1]
-	st := &state{segments: segs, start: max(r.start, segs[0].Base()), end: Mark{r.end, last.Base(), last.Size()}}
+	st := &logState{segments: segs, start: max(r.start, segs[0].BaseOffset()), end: LogPosition{r.end, last.BaseOffset(), last.Size()}}
 	var err error
-	if st.hw, err = l.locate(st, min(max(r.hw, st.start), r.end)); err != nil {
+	if st.hw, err = l.positionOfOffset(st, min(max(r.hw, st.start), r.end)); err != nil {
 		return err
 	}
 	if r.producers {
@@ -178,7 +178,7 @@ func (l *Log) loadFromManifest(now time.Time, r manifestEntry) error {
 		l.mu.producers.Reset(r.end)
 	}
 	l.sync.flushed.Store(r.end)
-	l.publish(func(s *state) { *s = *st })
+	l.publishState(func(s *logState) { *s = *st })
 	return nil
 }
 
@@ -260,28 +260,28 @@ func decodeManifest(b []byte) (map[partitionKey]manifestEntry, error) {
 	}
 	c := manifestReader{rest: b[8:]}
 	all := make(map[partitionKey]manifestEntry)
-	for range c.count() {
+	for range c.readListLength() {
 		var r manifestEntry
-		topic := string(c.bytes(c.count()))
-		copy(r.topicID[:], c.bytes(len(r.topicID)))
-		key := partitionKey{topic, int32(c.int())}
-		r.start, r.hw, r.end, r.producers = c.int(), c.int(), c.int(), c.int() == 1
-		for range c.count() {
-			r.epochs = append(r.epochs, checkpoint.Epoch{Epoch: int32(c.int()), Start: c.int()})
+		topic := string(c.readBytes(c.readListLength()))
+		copy(r.topicID[:], c.readBytes(len(r.topicID)))
+		key := partitionKey{topic, int32(c.readVarint())}
+		r.start, r.hw, r.end, r.producers = c.readVarint(), c.readVarint(), c.readVarint(), c.readVarint() == 1
+		for range c.readListLength() {
+			r.epochs = append(r.epochs, checkpoint.EpochEntry{Epoch: int32(c.readVarint()), Start: c.readVarint()})
 		}
-		r.files = make(dirFiles)
-		for range c.count() {
-			name := c.fileName()
-			r.files[name] = fileStamp{c.int(), c.int()}
+		r.files = make(fileStatsByName)
+		for range c.readListLength() {
+			name := c.readFileName()
+			r.files[name] = fileSizeAndModTime{c.readVarint(), c.readVarint()}
 		}
-		for range c.count() {
+		for range c.readListLength() {
 			if r.holes == nil {
-				r.holes = make(map[int64][]segment.Hole)
+				r.holes = make(map[int64][]segment.DamagedRange)
 			}
-			base := c.int()
+			base := c.readVarint()
 			r.holes[base] = nil
-			for range c.count() {
-				r.holes[base] = append(r.holes[base], segment.Hole{From: c.int(), To: c.int()})
+			for range c.readListLength() {
+				r.holes[base] = append(r.holes[base], segment.DamagedRange{From: c.readVarint(), To: c.readVarint()})
 			}
 		}
 		if c.failed {
@@ -301,7 +301,7 @@ type manifestReader struct {
 	failed bool
 }
 
-func (c *manifestReader) int() int64 {
+func (c *manifestReader) readVarint() int64 {
 	v, n := binary.Varint(c.rest)
 	if n <= 0 {
 		c.failed, c.rest = true, nil
@@ -311,24 +311,24 @@ func (c *manifestReader) int() int64 {
 	return v
 }
 
-func (c *manifestReader) fileName() string {
-	switch i := c.int(); {
+func (c *manifestReader) readFileName() string {
+	switch i := c.readVarint(); {
 	case i == 0:
-		return string(c.bytes(c.count()))
+		return string(c.readBytes(c.readListLength()))
 	case i < 0 || i >= int64(len(fileKinds)):
 		c.failed, c.rest = true, nil
 		return ""
 	case fileKinds[i][0] == '.':
-		return segment.FileName(c.int(), fileKinds[i])
+		return segment.FileName(c.readVarint(), fileKinds[i])
 	default:
 		return fileKinds[i]
 	}
 }
 
-// count reads the length of a list. A length above the number of remaining bytes is an error,
+// readListLength reads the length of a list. A length above the number of remaining bytes is an error,
 // because each element takes at least one byte.
-func (c *manifestReader) count() int {
-	v := c.int()
+func (c *manifestReader) readListLength() int {
+	v := c.readVarint()
 	if v < 0 || v > int64(len(c.rest)) || v > math.MaxInt32 {
 		c.failed, c.rest = true, nil
 		return 0
@@ -336,7 +336,7 @@ func (c *manifestReader) count() int {
 	return int(v)
 }
 
-func (c *manifestReader) bytes(n int) []byte {
+func (c *manifestReader) readBytes(n int) []byte {
 	if n > len(c.rest) {
 		c.failed, c.rest = true, nil
 		return nil

@@ -15,7 +15,7 @@ import (
 
 // TestManifestTellsTheSame opens a directory with the manifest and without.
 func TestManifestTellsTheSame(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	cfg := Config{SegmentBytes: 300, ProducerIDExpiry: 1 << 62}
 	s, l := openLog(t, disk, cfg)
 	l.AssignEpoch(3)
@@ -24,36 +24,36 @@ func TestManifestTellsTheSame(t *testing.T) {
 	}
 	mustAppend(t, l, marker(1, 0, false, t0))
 	l.SetHighWatermark(15)
-	if err := l.AdvanceStart(5); err != nil {
+	if err := l.AdvanceStartOffset(5); err != nil {
 		t.Fatal(err)
 	}
 	closeStore(t, s)
 
 	open := func(fs vfs.FS, wantReads bool) [6]any {
 		t.Helper()
-		fault := vfs.NewFault(fs)
+		fault := vfs.NewFaultFS(fs)
 		fault.StartTrace(dataDir, vfs.OpOpen)
 		s, l := openLog(t, fault, cfg)
 		if read := strings.Contains(fault.TakeTrace(), "t-0/"+checkpoint.LeaderEpochs); read != wantReads {
 			t.Errorf("files of the log read: %v", read)
 		}
-		list, err := l.Aborted(0, 100)
+		list, err := l.AbortedTxns(0, 100)
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := [6]any{l.Start(), [3]Mark{l.Stable(), l.HighWatermark(), l.End()}, l.mu.epochs, l.Producers(), list, drain(t, l, l.Start(), 1000)}
+		got := [6]any{l.StartOffset(), [3]LogPosition{l.LastStablePosition(), l.HighWatermark(), l.End()}, l.mu.epochs, l.Producers(), list, drain(t, l, l.StartOffset(), 1000)}
 		mustAppend(t, l, records(1, t0, "after"))
 		closeStore(t, s)
-		if err := Verify(fs, l.Dir(), true); err != nil {
+		if err := VerifyPartitionDir(fs, l.Dir(), true); err != nil {
 			t.Error(err)
 		}
 		return got
 	}
-	without := disk.Crash(nil, vfs.CrashKeepAll)
+	without := disk.SimulateCrash(nil, vfs.CrashKeepAll)
 	if err := without.Remove(dataDir + "/" + manifestName); err != nil {
 		t.Fatal(err)
 	}
-	damaged := disk.Crash(nil, vfs.CrashKeepAll)
+	damaged := disk.SimulateCrash(nil, vfs.CrashKeepAll)
 	bytes, err := vfs.ReadFile(damaged, dataDir+"/"+manifestName)
 	if err != nil {
 		t.Fatal(err)
@@ -62,7 +62,7 @@ func TestManifestTellsTheSame(t *testing.T) {
 	if err := vfs.WriteFileAtomic(damaged, dataDir+"/"+manifestName, bytes); err != nil {
 		t.Fatal(err)
 	}
-	changed := disk.Crash(nil, vfs.CrashKeepAll)
+	changed := disk.SimulateCrash(nil, vfs.CrashKeepAll)
 	changed.SetClock(func() time.Time { return t0.Add(1000 * time.Hour) })
 	if err := changed.Remove(l.Dir() + "/00000000000000000000.index"); err != nil {
 		t.Fatal(err)
@@ -82,8 +82,8 @@ func TestManifestTellsTheSame(t *testing.T) {
 func FuzzManifest(f *testing.F) {
 	f.Add(encodeManifest(nil))
 	f.Add(encodeManifest(map[partitionKey]manifestEntry{{"t", 3}: {
-		topicID: testID, start: 1, hw: 6, end: 7, producers: true, epochs: checkpoint.Epochs{{Epoch: 1, Start: 2}},
-		files: dirFiles{"00000000000000000000.log": {1, 2}, "partition.metadata": {3, 4}, "notes": {5, 6}},
+		topicID: testID, start: 1, hw: 6, end: 7, producers: true, epochs: checkpoint.LeaderEpochList{{Epoch: 1, Start: 2}},
+		files: fileStatsByName{"00000000000000000000.log": {1, 2}, "partition.metadata": {3, 4}, "notes": {5, 6}},
 	}}))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		if len(in) >= 8 {
@@ -94,7 +94,7 @@ func FuzzManifest(f *testing.F) {
 			return
 		}
 		again, err := decodeManifest(encodeManifest(all))
-		if diff := cmp.Diff(all, again, cmp.AllowUnexported(manifestEntry{}, partitionKey{}, fileStamp{})); err != nil || diff != "" {
+		if diff := cmp.Diff(all, again, cmp.AllowUnexported(manifestEntry{}, partitionKey{}, fileSizeAndModTime{})); err != nil || diff != "" {
 			t.Fatalf("%v\n%s", err, diff)
 		}
 	})
@@ -103,7 +103,7 @@ func FuzzManifest(f *testing.F) {
 // TestEpochWithoutBatchComesBack: the manifest knows a newest epoch that the checkpoint
 // file does not, so the first batch of it after a clean start must bring it there.
 func TestEpochWithoutBatchComesBack(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := vfs.NewMemFS()
 	s, l := openLog(t, fs, Config{})
 	appendAt := func(epoch int32) {
 		t.Helper()
@@ -124,7 +124,7 @@ func TestEpochWithoutBatchComesBack(t *testing.T) {
 	}
 	appendAt(1)
 	closeStore(t, s)
-	if err := Verify(fs, l.Dir(), true); err != nil {
+	if err := VerifyPartitionDir(fs, l.Dir(), true); err != nil {
 		t.Error(err)
 	}
 }
@@ -132,16 +132,16 @@ func TestEpochWithoutBatchComesBack(t *testing.T) {
 // TestManifestGoesWithMark: a power cut after the next start leaves no manifest of a stop
 // whose mark is gone. Another Kafka may use the directory then, and stop cleanly.
 func TestManifestGoesWithMark(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{})
 	mustAppend(t, l, records(1, t0, "value"))
 	closeStore(t, s)
 	s = openStore(t, disk, Config{})
-	if err := s.Abandon(); err != nil {
+	if err := s.CloseWithoutFlush(); err != nil {
 		t.Fatal(err)
 	}
 	for _, mode := range []vfs.CrashMode{vfs.CrashLoseAll, vfs.CrashKeepAll} {
-		after := disk.Crash(nil, mode)
+		after := disk.SimulateCrash(nil, mode)
 		for _, name := range []string{manifestName, checkpoint.CleanShutdown} {
 			if _, err := after.Stat(s.path(name)); !errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("%s after a power cut, %v: %v", name, mode, err)

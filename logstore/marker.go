@@ -5,10 +5,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// markerOf returns the transaction marker in a control batch. It returns nil for other batches,
+// parseTxnMarker returns the transaction marker in a control batch. It returns nil for other batches,
 // for control batches that compaction has emptied, and for unknown control types.
-func markerOf(b batch.Batch) (*producer.Marker, error) {
-	if !b.Control() || b.ProducerID() < 0 {
+func parseTxnMarker(b batch.Batch) (*producer.TxnMarker, error) {
+	if !b.IsControl() || b.ProducerID() < 0 {
 		return nil, nil
 	}
 	it := b.Records(int64(len(b))) // Control batches are never compressed.
@@ -16,13 +16,13 @@ func markerOf(b batch.Batch) (*producer.Marker, error) {
 	if !it.Next() {
 		return nil, it.Err()
 	}
-	kind, ok := batch.ControlType(it.Record().Key)
+	kind, ok := batch.ParseControlType(it.Record().Key)
 	if !ok || kind != batch.ControlAbort && kind != batch.ControlCommit {
 		return nil, nil
 	}
-	epoch, ok := batch.ParseEndTxn(it.Record().Value)
+	epoch, ok := batch.ParseEndTxnMarker(it.Record().Value)
 	if !ok {
 		return nil, &batch.CorruptError{Offset: b.BaseOffset(), Reason: "transaction marker without a coordinator epoch"}
 	}
-	return &producer.Marker{Abort: kind == batch.ControlAbort, CoordinatorEpoch: epoch}, nil
+	return &producer.TxnMarker{Abort: kind == batch.ControlAbort, CoordinatorEpoch: epoch}, nil
 }

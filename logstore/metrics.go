@@ -122,7 +122,7 @@ func (m *Metrics) observeSync(took time.Duration) {
 	}
 }
 
-func (m *Metrics) countFailure() {
+func (m *Metrics) countFailedLog() {
 	if m != nil {
 		m.FailedLogs.Inc()
 	}

@@ -22,8 +22,8 @@ import (
 // both in every way. Crashes are kill -9: nothing written may be missing after them.
 func TestLogIsTheModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		disk := vfs.NewMem()
-		m := &model{disk: disk, fs: vfs.NewFault(disk), now: t0, cfg: Config{
+		disk := vfs.NewMemFS()
+		m := &model{disk: disk, fs: vfs.NewFaultFS(disk), now: t0, cfg: Config{
 			SegmentBytes:       rapid.SampledFrom([]int64{300, 1000, 5000}).Draw(rt, "segment.bytes"),
 			IndexIntervalBytes: rapid.SampledFrom([]int64{1, 200, 4096}).Draw(rt, "index.interval.bytes"),
 			SegmentIndexBytes:  rapid.SampledFrom([]int64{0, 36}).Draw(rt, "segment.index.bytes"),
@@ -46,7 +46,7 @@ func TestLogIsTheModel(t *testing.T) {
 			rt.Fatal(err)
 		}
 		if m.log.onDisk.Load() {
-			if err := Verify(m.disk, m.log.Dir(), false); err != nil {
+			if err := VerifyPartitionDir(m.disk, m.log.Dir(), false); err != nil {
 				rt.Fatal(err)
 			}
 		}
@@ -56,7 +56,7 @@ func TestLogIsTheModel(t *testing.T) {
 // model is a log and what must be in it.
 type model struct {
 	disk  *vfs.Mem
-	fs    *vfs.Fault // Of disk.
+	fs    *vfs.FaultFS // Of disk.
 	cfg   Config
 	store *Store
 	log   *Log
@@ -74,7 +74,7 @@ func (m *model) open(rt *rapid.T) {
 	}
 	var ok bool
 	if m.log, ok = m.store.Log("t", 0); !ok {
-		if m.log, err = m.store.Create("t", 0, testID, m.cfg); err != nil {
+		if m.log, err = m.store.CreateLog("t", 0, testID, m.cfg); err != nil {
 			rt.Fatal(err)
 		}
 	}
@@ -88,7 +88,7 @@ func (m *model) added(b batch.Batch) {
 
 func (m *model) append(rt *rapid.T) {
 	m.now = m.now.Add(time.Duration(rapid.IntRange(-500, 1000).Draw(rt, "later, ms")) * time.Millisecond)
-	bl := batch.NewBuilder(batch.Meta{
+	bl := batch.NewBuilder(batch.HeaderFields{
 		ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1, Level: codec.DefaultLevel,
 		Codec: rapid.SampledFrom([]codec.Codec{codec.None, codec.LZ4, codec.Zstd}).Draw(rt, "codec"),
 	})
@@ -98,7 +98,7 @@ func (m *model) append(rt *rapid.T) {
 	}
 	b := bl.Build()
 	a, err := m.log.Append(m.now, b, m.epoch, producer.Client)
-	if err != nil || a.Base != m.end || a.Last != m.end+int64(b.Count())-1 {
+	if err != nil || a.Base != m.end || a.Last != m.end+int64(b.RecordCount())-1 {
 		rt.Fatalf("append at %d: %+v, %v", m.end, a, err)
 	}
 	m.added(b)
@@ -127,7 +127,7 @@ func (m *model) produce(rt *rapid.T) {
 // replicate appends batches as a leader stamped them, with gaps and a torn end.
 func (m *model) replicate(rt *rapid.T) {
 	sent, whole := m.fromLeader(rt)
-	if err := m.log.AppendReplica(m.now, sent); err != nil {
+	if err := m.log.AppendAsFollower(m.now, sent); err != nil {
 		rt.Fatal(err)
 	}
 	for _, b := range whole {
@@ -138,9 +138,9 @@ func (m *model) replicate(rt *rapid.T) {
 // fail is replicate on a disk that refuses the batches: nothing has changed.
 func (m *model) fail(rt *rapid.T) {
 	sent, _ := m.fromLeader(rt)
-	m.fs.Inject(vfs.Rule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, PartialBytes: rapid.IntRange(0, 100).Draw(rt, "written")})
-	defer m.fs.Heal()
-	if err := m.log.AppendReplica(m.now, sent); !errors.Is(err, syscall.ENOSPC) {
+	m.fs.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, PartialBytes: rapid.IntRange(0, 100).Draw(rt, "written")})
+	defer m.fs.ClearRules()
+	if err := m.log.AppendAsFollower(m.now, sent); !errors.Is(err, syscall.ENOSPC) {
 		rt.Fatalf("append on a full disk: %v", err)
 	}
 }
@@ -188,7 +188,7 @@ func (m *model) truncate(rt *rapid.T) {
 func (m *model) advance(rt *rapid.T) {
 	m.log.SetHighWatermark(rapid.Int64Range(m.log.HighWatermark().Offset, m.end).Draw(rt, "high watermark"))
 	m.start = rapid.Int64Range(m.start, m.log.HighWatermark().Offset).Draw(rt, "start")
-	if err := m.log.AdvanceStart(m.start); err != nil {
+	if err := m.log.AdvanceStartOffset(m.start); err != nil {
 		rt.Fatal(err)
 	}
 }
@@ -196,19 +196,19 @@ func (m *model) advance(rt *rapid.T) {
 func (m *model) retain(rt *rapid.T) {
 	m.cfg.RetentionBytes = int64(rapid.IntRange(1, 3000).Draw(rt, "retention.bytes"))
 	m.log.SetConfig(m.cfg)
-	if _, err := m.log.Retain(m.now); err != nil {
+	if _, err := m.log.ApplyRetention(m.now); err != nil {
 		rt.Fatal(err)
 	}
-	if s := m.log.Start(); s < m.start || s > m.log.HighWatermark().Offset {
+	if s := m.log.StartOffset(); s < m.start || s > m.log.HighWatermark().Offset {
 		rt.Fatalf("start went from %d to %d, high watermark %d", m.start, s, m.log.HighWatermark().Offset)
 	}
-	m.start = m.log.Start()
+	m.start = m.log.StartOffset()
 	if rapid.Bool().Draw(rt, "maintain") {
 		m.now = m.now.Add(10 * time.Minute)
-		if err := m.store.Maintain(m.now); err != nil {
+		if err := m.store.RunMaintenance(m.now); err != nil {
 			rt.Fatal(err)
 		}
-		m.start = m.log.Start()
+		m.start = m.log.StartOffset()
 	}
 }
 
@@ -220,13 +220,13 @@ func (m *model) reopen(rt *rapid.T) {
 			rt.Fatal(err)
 		}
 	} else {
-		if err := m.store.Abandon(); err != nil {
+		if err := m.store.CloseWithoutFlush(); err != nil {
 			rt.Fatal(err)
 		}
 		hw, m.start = 0, 0 // As of a checkpoint that may not have been written.
 	}
 	m.open(rt)
-	m.start = max(m.start, m.log.Start())
+	m.start = max(m.start, m.log.StartOffset())
 	// A truncation through a batch leaves a gap at the end that no restart knows of, unless
 	// an empty segment begins in it: behind a wide gap, of which all batches were cut off.
 	was := m.end
@@ -235,7 +235,7 @@ func (m *model) reopen(rt *rapid.T) {
 	} else {
 		m.end = m.start
 	}
-	if base := m.log.state.Load().active().Base(); base <= was {
+	if base := m.log.state.Load().activeSegment().BaseOffset(); base <= was {
 		m.end = max(m.end, base)
 	}
 	if got := m.log.HighWatermark().Offset; got < min(hw, m.end) {
@@ -257,8 +257,8 @@ func (m *model) restart(rt *rapid.T) {
 // compare reads the log in every way.
 func (m *model) compare(rt *rapid.T) {
 	l := m.log
-	if l.Start() != m.start || l.End().Offset != m.end {
-		rt.Fatalf("log [%d, %d), want [%d, %d)", l.Start(), l.End().Offset, m.start, m.end)
+	if l.StartOffset() != m.start || l.End().Offset != m.end {
+		rt.Fatalf("log [%d, %d), want [%d, %d)", l.StartOffset(), l.End().Offset, m.start, m.end)
 	}
 	i := slices.IndexFunc(m.batches, func(b batch.Batch) bool { return b.LastOffset() >= m.start })
 	want := m.batches
@@ -278,8 +278,8 @@ func (m *model) compare(rt *rapid.T) {
 		rt.Fatalf("%d batches, want %d", len(got), len(want))
 	}
 	for _, b := range want {
-		if at := max(b.BaseOffset(), m.start); l.EpochAt(at) != b.LeaderEpoch() {
-			rt.Fatalf("epoch at %d is %d, the batch bears %d; history %v", at, l.EpochAt(at), b.LeaderEpoch(), l.mu.epochs)
+		if at := max(b.BaseOffset(), m.start); l.EpochForOffset(at) != b.LeaderEpoch() {
+			rt.Fatalf("epoch at %d is %d, the batch bears %d; history %v", at, l.EpochForOffset(at), b.LeaderEpoch(), l.mu.epochs)
 		}
 	}
 	m.compareRead(rt, want)
@@ -291,14 +291,14 @@ func (m *model) compareRead(rt *rapid.T, want []batch.Batch) {
 	l := m.log
 	from := rapid.Int64Range(m.start, m.end).Draw(rt, "from")
 	limit := rapid.SampledFrom([]int{0, 1, 100, 500, 1 << 20}).Draw(rt, "max bytes")
-	upTo := rapid.SampledFrom([]Mark{l.End(), l.HighWatermark(), l.Stable()}).Draw(rt, "up to")
+	upTo := rapid.SampledFrom([]LogPosition{l.End(), l.HighWatermark(), l.LastStablePosition()}).Draw(rt, "up to")
 	span, err := l.Read(from, limit, upTo, true)
 	if err != nil {
 		rt.Fatal(err)
 	}
 	defer span.Release()
 	got := make([]byte, span.Len())
-	if err := span.Copy(got); err != nil {
+	if err := span.CopyTo(got); err != nil {
 		rt.Fatal(err)
 	}
 	i := slices.IndexFunc(want, func(b batch.Batch) bool { return b.LastOffset() >= from })
@@ -342,12 +342,12 @@ func (m *model) compareTimes(rt *rapid.T, want []batch.Batch) {
 	if err != nil || ok != (i >= 0) || ok && (f.Offset != all[i].offset || f.TimestampMs != all[i].ts) {
 		rt.Fatalf("timestamp %d: %+v %v %v, want record %d of %v", ts, f, ok, err, i, all)
 	}
-	if len(all) == 0 || m.start > want[0].BaseOffset() || m.log.state.Load().segments[0].Base() < m.start {
+	if len(all) == 0 || m.start > want[0].BaseOffset() || m.log.state.Load().segments[0].BaseOffset() < m.start {
 		return // The newest may lie below the start; Kafka answers it all the same.
 	}
 	newest := slices.MaxFunc(all, func(a, b rec) int { return int(a.ts - b.ts) }).ts
 	i = slices.IndexFunc(all, func(r rec) bool { return r.ts == newest })
-	f, ok, err = m.log.OffsetOfMaxTime()
+	f, ok, err = m.log.OffsetOfMaxTimestamp()
 	if err != nil || !ok || f.Offset != all[i].offset || f.TimestampMs != newest {
 		rt.Fatalf("newest timestamp: %+v %v %v, want %v", f, ok, err, all[i])
 	}

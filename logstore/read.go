@@ -15,9 +15,9 @@ import (
 // minOne is set, it returns the first batch even if that batch exceeds maxBytes. The span is
 // empty if the first batch does not fit or if there is no record below upTo.
 //
-// If from is below the start or above the end of the log, the error is an *OffsetError.
-func (l *Log) Read(from int64, maxBytes int, upTo Mark, minOne bool) (span Span, err error) {
-	err = l.withStateRetry(func(st *state) error {
+// If from is below the start or above the end of the log, the error is an *OffsetOutOfRangeError.
+func (l *Log) Read(from int64, maxBytes int, upTo LogPosition, minOne bool) (span Span, err error) {
+	err = l.retryIfSegmentRemoved(func(st *logState) error {
 		span, err = l.readFromState(st, from, maxBytes, upTo, minOne)
 		return err
 	})
@@ -28,9 +28,9 @@ func (l *Log) Read(from int64, maxBytes int, upTo Mark, minOne bool) (span Span,
 // concurrently.
 const maxReadTries = 5
 
-// withStateRetry calls do with the current state. If a file does not exist because its segment was
+// retryIfSegmentRemoved calls do with the current state. If a file does not exist because its segment was
 // removed meanwhile, it calls do again with the new state.
-func (l *Log) withStateRetry(do func(*state) error) error {
+func (l *Log) retryIfSegmentRemoved(do func(*logState) error) error {
 	for try := 1; ; try++ {
 		st := l.state.Load()
 		err := do(st)
@@ -40,9 +40,9 @@ func (l *Log) withStateRetry(do func(*state) error) error {
 	}
 }
 
-func (l *Log) readFromState(st *state, from int64, maxBytes int, upTo Mark, minOne bool) (Span, error) {
+func (l *Log) readFromState(st *logState, from int64, maxBytes int, upTo LogPosition, minOne bool) (Span, error) {
 	if from < st.start || from > st.end.Offset {
-		return Span{}, &OffsetError{from, st.start, st.end.Offset}
+		return Span{}, &OffsetOutOfRangeError{from, st.start, st.end.Offset}
 	}
 	if upTo.Offset > st.end.Offset {
 		upTo = st.end // The log was truncated after the caller obtained upTo.
@@ -52,7 +52,7 @@ func (l *Log) readFromState(st *state, from int64, maxBytes int, upTo Mark, minO
 	}
 	seg, p, limit, ok, err := l.seek(st, from, upTo)
 	if err != nil {
-		return Span{}, l.ioError("read", err)
+		return Span{}, l.wrapIOError("read", err)
 	}
 	n := int64(max(maxBytes, 0))
 	switch {
@@ -62,7 +62,7 @@ func (l *Log) readFromState(st *state, from int64, maxBytes int, upTo Mark, minO
 		n = 0
 	}
 	if ok {
-		limit = seg.UntilHole(p.Position, limit)
+		limit = seg.NextDamagePosition(p.Position, limit)
 	}
 	n = min(n, limit-p.Position)
 	if !ok || n <= 0 {
@@ -72,40 +72,40 @@ func (l *Log) readFromState(st *state, from int64, maxBytes int, upTo Mark, minO
 	if n > p.SizeBytes && p.Position+n < limit {
 		end, err := l.lastBatchBoundary(seg, p, p.Position+n)
 		if err != nil {
-			return Span{}, l.ioError("read", err)
+			return Span{}, l.wrapIOError("read", err)
 		}
 		held, n = p.Position+n-end, end-p.Position
 	}
-	handle, err := seg.Pin()
+	handle, err := seg.PinDataFile()
 	if err != nil {
-		return Span{}, l.ioError("read", err)
+		return Span{}, l.wrapIOError("read", err)
 	}
-	return Span{&spanRange{seg: seg, handle: handle, at: Mark{from, seg.Base(), p.Position}, n: n, held: held}}, nil
+	return Span{&pinnedSegmentRange{seg: seg, handle: handle, at: LogPosition{from, seg.BaseOffset(), p.Position}, n: n, held: held}}, nil
 }
 
 // lastBatchBoundary returns the last byte position at or below limit where a batch ends. The search
 // starts after the batch "first", which must end below limit.
-func (l *Log) lastBatchBoundary(seg *segment.Segment, first segment.Place, limit int64) (int64, error) {
+func (l *Log) lastBatchBoundary(seg *segment.Segment, first segment.BatchPosition, limit int64) (int64, error) {
 	l.mu.Lock()
-	end, ok := l.mu.recent.lastBatchEnd(seg.Base(), limit)
+	end, ok := l.mu.recent.lastBatchEnd(seg.BaseOffset(), limit)
 	l.mu.Unlock()
 	if ok {
 		return end, nil
 	}
-	return seg.LastEnd(first.Position+first.SizeBytes, limit)
+	return seg.LastBatchBoundary(first.Position+first.SizeBytes, limit)
 }
 
 // seek finds the first batch that ends at or above offset, and the position up to which its
 // segment may be read.
-func (l *Log) seek(st *state, offset int64, upTo Mark) (*segment.Segment, segment.Place, int64, bool, error) {
+func (l *Log) seek(st *logState, offset int64, upTo LogPosition) (*segment.Segment, segment.BatchPosition, int64, bool, error) {
 	i := st.segmentIndexOf(offset)
 	l.mu.Lock()
 	r, ok := l.mu.recent.find(offset)
 	l.mu.Unlock()
 	if ok {
 		for ; i < len(st.segments); i++ {
-			if st.segments[i].Base() == r.Segment {
-				p := segment.Place{Base: r.Offset, Next: r.next, Position: r.Position, SizeBytes: r.sizeBytes}
+			if st.segments[i].BaseOffset() == r.Segment {
+				p := segment.BatchPosition{Base: r.Offset, Next: r.next, Position: r.Position, SizeBytes: r.sizeBytes}
 				limit := st.readLimitInSegment(i, upTo)
 				return st.segments[i], p, limit, p.Position < limit, nil
 			}
@@ -114,10 +114,10 @@ func (l *Log) seek(st *state, offset int64, upTo Mark) (*segment.Segment, segmen
 	}
 	for ; i < len(st.segments); i++ {
 		seg, limit := st.segments[i], st.readLimitInSegment(i, upTo)
-		if limit == 0 && seg.Base() > upTo.Segment {
+		if limit == 0 && seg.BaseOffset() > upTo.Segment {
 			break
 		}
-		p, ok, err := seg.Locate(offset, limit)
+		p, ok, err := seg.LocateBatch(offset, limit)
 		if _, corrupt := errors.AsType[*CorruptError](err); corrupt && i+1 < len(st.segments) {
 			continue // No valid batch follows in this segment.
 		}
@@ -125,7 +125,7 @@ func (l *Log) seek(st *state, offset int64, upTo Mark) (*segment.Segment, segmen
 			return seg, p, limit, ok, err
 		}
 	}
-	return nil, segment.Place{}, 0, false, nil
+	return nil, segment.BatchPosition{}, 0, false, nil
 }
 
 // Batches returns the batches that contain offsets in [from, to) and checks their checksums. A
@@ -140,7 +140,7 @@ func (l *Log) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 		for tries := 0; ; tries++ {
 			st := l.state.Load()
 			if next < st.start || next > st.end.Offset {
-				yield(nil, &OffsetError{next, st.start, st.end.Offset})
+				yield(nil, &OffsetOutOfRangeError{next, st.start, st.end.Offset})
 				return
 			}
 			err := st.batches(next, to, l.topic != metadataTopic, func(b batch.Batch, _ error) bool {
@@ -151,7 +151,7 @@ func (l *Log) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 				return
 			}
 			if tries >= maxReadTries || !errors.Is(err, fs.ErrNotExist) || l.state.Load() == st {
-				yield(nil, l.ioError("read", err))
+				yield(nil, l.wrapIOError("read", err))
 				return
 			}
 		}
@@ -160,14 +160,14 @@ func (l *Log) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 
 // batches is like Log.Batches, but reads this snapshot of the log's state. If past is true, it
 // skips damaged batches. It returns nil if yield returned false.
-func (s *state) batches(from, to int64, past bool, yield func(batch.Batch, error) bool) error {
+func (s *logState) batches(from, to int64, past bool, yield func(batch.Batch, error) bool) error {
 	for i := s.segmentIndexOf(from); i < len(s.segments); i++ {
 		seg := s.segments[i]
-		if seg.Base() >= to {
+		if seg.BaseOffset() >= to {
 			break
 		}
 		limit := s.readLimitInSegment(i, s.end)
-		p, ok, err := seg.Locate(from, limit)
+		p, ok, err := seg.LocateBatch(from, limit)
 		if _, corrupt := errors.AsType[*CorruptError](err); corrupt && past {
 			continue // No valid batch follows in this segment.
 		}
@@ -178,7 +178,7 @@ func (s *state) batches(from, to int64, past bool, yield func(batch.Batch, error
 			continue
 		}
 		stopped := false
-		err = seg.Valid(p.Position, limit, past, func(b batch.Batch, _ int64) (bool, error) {
+		err = seg.ForEachValidBatch(p.Position, limit, past, func(b batch.Batch, _ int64) (bool, error) {
 			stopped = b.BaseOffset() >= to || !yield(b, nil)
 			return !stopped, nil
 		})
@@ -189,16 +189,16 @@ func (s *state) batches(from, to int64, past bool, yield func(batch.Batch, error
 	return nil
 }
 
-// Aborted returns the aborted transactions that overlap [from, upTo), ordered by the offsets of
+// AbortedTxns returns the aborted transactions that overlap [from, upTo), ordered by the offsets of
 // their markers.
-func (l *Log) Aborted(from, upTo int64) ([]producer.Aborted, error) {
-	var found []producer.Aborted
-	err := l.withStateRetry(func(st *state) error {
+func (l *Log) AbortedTxns(from, upTo int64) ([]producer.AbortedTxn, error) {
+	var found []producer.AbortedTxn
+	err := l.retryIfSegmentRemoved(func(st *logState) error {
 		found = nil
 		for i := st.segmentIndexOf(from); i < len(st.segments); i++ {
-			more, err := st.segments[i].Aborted(from, upTo, func(a producer.Aborted) { found = append(found, a) })
+			more, err := st.segments[i].ForEachAbortedTxn(from, upTo, func(a producer.AbortedTxn) { found = append(found, a) })
 			if err != nil {
-				return l.ioError("read", err)
+				return l.wrapIOError("read", err)
 			}
 			if !more {
 				break
@@ -209,9 +209,9 @@ func (l *Log) Aborted(from, upTo int64) ([]producer.Aborted, error) {
 	return found, err
 }
 
-// AbortedIn returns the aborted transactions that a reader of the span needs. Like Kafka, it
+// AbortedTxnsInSpan returns the aborted transactions that a reader of the span needs. Like Kafka, it
 // may also return some that end after the span.
-func (l *Log) AbortedIn(s Span) ([]producer.Aborted, error) {
+func (l *Log) AbortedTxnsInSpan(s Span) ([]producer.AbortedTxn, error) {
 	if s.r == nil {
 		return nil, nil
 	}
@@ -219,24 +219,24 @@ func (l *Log) AbortedIn(s Span) ([]producer.Aborted, error) {
 	if err != nil {
 		return nil, err
 	}
-	return l.Aborted(s.r.at.Offset, upTo)
+	return l.AbortedTxns(s.r.at.Offset, upTo)
 }
 
-// AbortedAt returns the aborted transactions for a fetch at the offset "from" whose size limit
+// AbortedTxnsForEmptyFetch returns the aborted transactions for a fetch at the offset "from" whose size limit
 // was too small for the first batch. As in Kafka, the result is the same as if that batch had
 // been returned.
-func (l *Log) AbortedAt(from int64, upTo Mark) (found []producer.Aborted, err error) {
-	err = l.withStateRetry(func(st *state) error {
+func (l *Log) AbortedTxnsForEmptyFetch(from int64, upTo LogPosition) (found []producer.AbortedTxn, err error) {
+	err = l.retryIfSegmentRemoved(func(st *logState) error {
 		seg, p, _, ok, err := l.seek(st, from, upTo)
 		if err != nil {
-			return l.ioError("read", err)
+			return l.wrapIOError("read", err)
 		}
 		if !ok {
 			return nil
 		}
 		end, err := l.offsetUpperBoundAt(st, seg, p.Position)
 		if err == nil {
-			found, err = l.Aborted(from, end)
+			found, err = l.AbortedTxns(from, end)
 		}
 		return err
 	})
@@ -245,15 +245,15 @@ func (l *Log) AbortedAt(from int64, upTo Mark) (found []producer.Aborted, err er
 
 // offsetUpperBoundAt returns an exclusive upper bound for the offsets of all batches that begin
 // before the given byte position in seg.
-func (l *Log) offsetUpperBoundAt(st *state, seg *segment.Segment, position int64) (int64, error) {
-	offset, ok, err := seg.Above(position)
-	switch i := st.segmentIndexOf(seg.Base()); {
+func (l *Log) offsetUpperBoundAt(st *logState, seg *segment.Segment, position int64) (int64, error) {
+	offset, ok, err := seg.OffsetUpperBoundAt(position)
+	switch i := st.segmentIndexOf(seg.BaseOffset()); {
 	case err != nil:
-		return 0, l.ioError("read", err)
+		return 0, l.wrapIOError("read", err)
 	case ok:
 		return offset, nil
 	case i+1 < len(st.segments):
-		return st.segments[i+1].Base(), nil
+		return st.segments[i+1].BaseOffset(), nil
 	}
 	return st.end.Offset, nil
 }

@@ -7,19 +7,19 @@ import "sort"
 // a few fetches.
 const recentBatches = 32
 
-// recentPositions remembers the positions of the newest batches, so that reads at the end of the log
+// batchPositionCache remembers the positions of the newest batches, so that reads at the end of the log
 // need no index lookup.
-type recentPositions struct {
+type batchPositionCache struct {
 	batches []batchPosition // Ascending; at most recentBatches.
 }
 
 // batchPosition is the position of one batch.
 type batchPosition struct {
-	Mark            // The batch's base offset and file position.
+	LogPosition     // The batch's base offset and file position.
 	next, sizeBytes int64
 }
 
-func (r *recentPositions) push(p batchPosition) {
+func (r *batchPositionCache) push(p batchPosition) {
 	if len(r.batches) == recentBatches {
 		// Evict half of the entries at once, so that most appends need not shift the slice.
 		n := copy(r.batches, r.batches[recentBatches/2:])
@@ -32,24 +32,24 @@ func (r *recentPositions) push(p batchPosition) {
 }
 
 // removeAbove removes the batches that end above offset.
-func (r *recentPositions) removeAbove(offset int64) {
+func (r *batchPositionCache) removeAbove(offset int64) {
 	i := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].next > offset })
 	r.batches = r.batches[:i]
 }
 
 // removeBelow evicts the cached positions of batches below offset, because compaction has
 // moved those batches.
-func (r *recentPositions) removeBelow(offset int64) {
+func (r *batchPositionCache) removeBelow(offset int64) {
 	i := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].Offset >= offset })
 	r.batches = append([]batchPosition(nil), r.batches[i:]...)
 }
 
 // clear removes all batches and frees the memory.
-func (r *recentPositions) clear() { r.batches = nil }
+func (r *batchPositionCache) clear() { r.batches = nil }
 
 // find returns the cached position of the batch that contains offset, or of the next batch. It
 // returns false on a cache miss.
-func (r *recentPositions) find(offset int64) (batchPosition, bool) {
+func (r *batchPositionCache) find(offset int64) (batchPosition, bool) {
 	if len(r.batches) == 0 || offset < r.batches[0].Offset {
 		return batchPosition{}, false
 	}
@@ -61,14 +61,14 @@ func (r *recentPositions) find(offset int64) (batchPosition, bool) {
 }
 
 // positionOf returns the position of the batch that contains offset.
-func (r *recentPositions) positionOf(offset int64) (Mark, bool) {
+func (r *batchPositionCache) positionOf(offset int64) (LogPosition, bool) {
 	p, ok := r.find(offset)
-	return Mark{offset, p.Segment, p.Position}, ok
+	return LogPosition{offset, p.Segment, p.Position}, ok
 }
 
 // lastBatchEnd returns the last byte position at or below limit where a batch of the segment ends.
 // It returns false on a cache miss.
-func (r *recentPositions) lastBatchEnd(segment, limit int64) (int64, bool) {
+func (r *batchPositionCache) lastBatchEnd(segment, limit int64) (int64, bool) {
 	for i := len(r.batches) - 1; i >= 0; i-- {
 		if p := r.batches[i]; p.Segment == segment && p.Position <= limit {
 			if end := p.Position + p.sizeBytes; end <= limit {

@@ -7,15 +7,15 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// Retain removes old segments and returns how many: segments below the log start, then segments
+// ApplyRetention removes old segments and returns how many: segments below the log start, then segments
 // above the size limit, then expired ones. It never removes uncommitted records, and always
 // keeps one segment. A segment expires by the timestamps of its records, so a timestamp in the
 // far future keeps it.
 //
-// The removed segments can no longer be read, but Store.Maintain deletes their files only
+// The removed segments can no longer be read, but Store.RunMaintenance deletes their files only
 // after the new log start offset is durable. Otherwise a crash could bring back some of the
 // files and leave a gap in the log.
-func (l *Log) Retain(now time.Time) (removed int, err error) {
+func (l *Log) ApplyRetention(now time.Time) (removed int, err error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.checkWritableLocked(); err != nil {
@@ -25,22 +25,24 @@ func (l *Log) Retain(now time.Time) (removed int, err error) {
 	for _, rule := range []struct {
 		name string
 		on   bool
-		run  func([]retentionInput, *Config, time.Time) int
+		run  func([]segmentRetentionInfo, *Config, time.Time) int
 	}{
-		{"log start", true, func(s []retentionInput, _ *Config, _ time.Time) int { return countSegmentsBelowStart(s, l.Start()) }},
-		{"retention.bytes", cfg.Delete && cfg.RetentionBytes >= 0, func(s []retentionInput, c *Config, _ time.Time) int {
+		{"log start", true, func(s []segmentRetentionInfo, _ *Config, _ time.Time) int {
+			return countSegmentsBelowStart(s, l.StartOffset())
+		}},
+		{"retention.bytes", cfg.Delete && cfg.RetentionBytes >= 0, func(s []segmentRetentionInfo, c *Config, _ time.Time) int {
 			return countSegmentsOverSizeLimit(s, c.RetentionBytes)
 		}},
-		{"retention.ms", cfg.Delete && cfg.RetentionAge >= 0, func(s []retentionInput, c *Config, now time.Time) int {
+		{"retention.ms", cfg.Delete && cfg.RetentionAge >= 0, func(s []segmentRetentionInfo, c *Config, now time.Time) int {
 			return countExpiredSegments(s, c.RetentionAge, now)
 		}},
 	} {
 		if !rule.on {
 			continue
 		}
-		segs, err := l.retentionInputs(rule.name == "retention.ms")
+		segs, err := l.segmentRetentionInfos(rule.name == "retention.ms")
 		if err != nil {
-			return removed, l.ioError("retention", err)
+			return removed, l.wrapIOError("retention", err)
 		}
 		n := min(rule.run(segs, cfg, now), countCommittedSegments(segs, l.HighWatermark().Offset))
 		if n == 0 {
@@ -51,27 +53,27 @@ func (l *Log) Retain(now time.Time) (removed int, err error) {
 		}
 		removed += n
 		l.logger.Info("segments removed", slog.String("dir", l.Dir()), slog.String("rule", rule.name),
-			slog.Int("count", n), slog.Int64("log_start", l.Start()))
+			slog.Int("count", n), slog.Int64("log_start", l.StartOffset()))
 	}
-	l.check()
+	l.checkInvariants()
 	return removed, nil
 }
 
-// retentionInput is the input of the retention rules for one segment.
-type retentionInput struct {
+// segmentRetentionInfo is the input of the retention rules for one segment.
+type segmentRetentionInfo struct {
 	end    int64 // The base offset of the next segment, or the end of the log.
 	active bool
 	bytes  int64
 	newest time.Time // The newest timestamp, or the time of the last write if no record has one.
 }
 
-func (l *Log) retentionInputs(withTimes bool) ([]retentionInput, error) {
+func (l *Log) segmentRetentionInfos(withTimes bool) ([]segmentRetentionInfo, error) {
 	st := l.state.Load()
-	list := make([]retentionInput, len(st.segments))
+	list := make([]segmentRetentionInfo, len(st.segments))
 	for i, s := range st.segments {
-		r := retentionInput{end: st.end.Offset, active: true, bytes: s.Size()}
+		r := segmentRetentionInfo{end: st.end.Offset, active: true, bytes: s.Size()}
 		if i+1 < len(st.segments) {
-			r.end, r.active = st.segments[i+1].Base(), false
+			r.end, r.active = st.segments[i+1].BaseOffset(), false
 		}
 		if withTimes {
 			var err error
@@ -88,7 +90,7 @@ func newestRecordTime(s *segment.Segment) (time.Time, error) {
 	if s.Size() == 0 {
 		return time.Time{}, nil // The time is unused: an empty segment is never removed.
 	}
-	ts, _, err := s.Newest()
+	ts, _, err := s.MaxTimestampAndOffset()
 	if err != nil {
 		return time.Time{}, err
 	}
@@ -102,18 +104,18 @@ func newestRecordTime(s *segment.Segment) (time.Time, error) {
 // the first segment that must be kept.
 
 // countSegmentsBelowStart counts segments that are wholly below the log start.
-func countSegmentsBelowStart(segs []retentionInput, start int64) int {
-	return countPrefix(segs, func(r retentionInput) bool { return !r.active && r.end <= start })
+func countSegmentsBelowStart(segs []segmentRetentionInfo, start int64) int {
+	return countLeadingSegments(segs, func(r segmentRetentionInfo) bool { return !r.active && r.end <= start })
 }
 
 // countSegmentsOverSizeLimit counts segments that can be removed without making the log smaller than limit.
-func countSegmentsOverSizeLimit(segs []retentionInput, limit int64) int {
+func countSegmentsOverSizeLimit(segs []segmentRetentionInfo, limit int64) int {
 	var surplus int64
 	for _, r := range segs {
 		surplus += r.bytes
 	}
 	surplus -= limit
-	return countPrefix(segs, func(r retentionInput) bool {
+	return countLeadingSegments(segs, func(r segmentRetentionInfo) bool {
 		if surplus < r.bytes {
 			return false
 		}
@@ -123,16 +125,16 @@ func countSegmentsOverSizeLimit(segs []retentionInput, limit int64) int {
 }
 
 // countExpiredSegments counts segments whose newest record is older than age.
-func countExpiredSegments(segs []retentionInput, age time.Duration, now time.Time) int {
-	return countPrefix(segs, func(r retentionInput) bool { return now.Sub(r.newest) > age })
+func countExpiredSegments(segs []segmentRetentionInfo, age time.Duration, now time.Time) int {
+	return countLeadingSegments(segs, func(r segmentRetentionInfo) bool { return now.Sub(r.newest) > age })
 }
 
 // countCommittedSegments counts segments below the high watermark, except an empty active one.
-func countCommittedSegments(segs []retentionInput, hw int64) int {
-	return countPrefix(segs, func(r retentionInput) bool { return r.end <= hw && (!r.active || r.bytes > 0) })
+func countCommittedSegments(segs []segmentRetentionInfo, hw int64) int {
+	return countLeadingSegments(segs, func(r segmentRetentionInfo) bool { return r.end <= hw && (!r.active || r.bytes > 0) })
 }
 
-func countPrefix(segs []retentionInput, goes func(retentionInput) bool) int {
+func countLeadingSegments(segs []segmentRetentionInfo, goes func(segmentRetentionInfo) bool) int {
 	for i, r := range segs {
 		if !goes(r) {
 			return i
@@ -149,22 +151,22 @@ func (l *Log) removeOldestSegments(now time.Time, n int) error {
 	start := st.end.Offset
 	if n == len(st.segments) {
 		if err := l.roll(now, l.writer.tail); err != nil {
-			return l.ioError("roll", err)
+			return l.wrapIOError("roll", err)
 		}
 		st = l.state.Load()
 	} else {
-		start = st.segments[n].Base()
+		start = st.segments[n].BaseOffset()
 	}
 	l.writer.retired = append(l.writer.retired, st.segments[:n]...)
-	l.advanceStart(start)
-	l.publish(func(s *state) { s.segments = s.segments[n:] })
+	l.advanceStartOffset(start)
+	l.publishState(func(s *logState) { s.segments = s.segments[n:] })
 	return nil
 }
 
-// removeRetired removes the files of the segments that Retain dropped from the log. The new
+// removeDroppedSegmentFiles removes the files of the segments that ApplyRetention dropped from the log. The new
 // log start offset must already be durable. The metadata log has no checkpoint for that offset
 // and starts at its oldest segment, so its segments are removed one at a time.
-func (l *Log) removeRetired(now time.Time) error {
+func (l *Log) removeDroppedSegmentFiles(now time.Time) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.checkWritableLocked(); err != nil {
@@ -180,7 +182,7 @@ func (l *Log) removeRetired(now time.Time) error {
 			return err
 		}
 		if err := l.syncDirectories(); err != nil {
-			return l.fail(err)
+			return l.markFailed(err)
 		}
 	}
 	return nil

@@ -9,16 +9,16 @@ import (
 )
 
 // sized makes segments of ten records each with the given bytes; the last is active.
-func sized(bytes ...int64) []retentionInput {
-	list := make([]retentionInput, len(bytes))
+func sized(bytes ...int64) []segmentRetentionInfo {
+	list := make([]segmentRetentionInfo, len(bytes))
 	for i, n := range bytes {
-		list[i] = retentionInput{end: int64(i+1) * 10, bytes: n, active: i == len(bytes)-1}
+		list[i] = segmentRetentionInfo{end: int64(i+1) * 10, bytes: n, active: i == len(bytes)-1}
 	}
 	return list
 }
 
 // aged is sized, of 100 bytes each, with the newest record so many hours before t0.
-func aged(hours ...int) []retentionInput {
+func aged(hours ...int) []segmentRetentionInfo {
 	list := sized(make([]int64, len(hours))...)
 	for i, h := range hours {
 		list[i].bytes, list[i].newest = 100, t0.Add(-time.Duration(h)*time.Hour)
@@ -27,13 +27,13 @@ func aged(hours ...int) []retentionInput {
 }
 
 func TestRetentionRules(t *testing.T) {
-	size := func(limit int64) func([]retentionInput) int {
-		return func(s []retentionInput) int { return countSegmentsOverSizeLimit(s, limit) }
+	size := func(limit int64) func([]segmentRetentionInfo) int {
+		return func(s []segmentRetentionInfo) int { return countSegmentsOverSizeLimit(s, limit) }
 	}
-	age := func(s []retentionInput) int { return countExpiredSegments(s, 5*time.Hour, t0) }
+	age := func(s []segmentRetentionInfo) int { return countExpiredSegments(s, 5*time.Hour, t0) }
 	for name, tc := range map[string]struct {
-		segments []retentionInput
-		rule     func([]retentionInput) int
+		segments []segmentRetentionInfo
+		rule     func([]segmentRetentionInfo) int
 		want     int
 	}{
 		"size: what remains would be below the limit":   {sized(1000, 1000, 1000), size(2500), 0},
@@ -46,11 +46,11 @@ func TestRetentionRules(t *testing.T) {
 		"age: young one shields an old":                 {aged(9, 1, 9, 0), age, 1},
 		"age: a record from the future pins":            {aged(-1, 9), age, 0},
 		"age: the active one too":                       {aged(9), age, 1},
-		"start: inside the second":                      {sized(1, 1, 1), func(s []retentionInput) int { return countSegmentsBelowStart(s, 15) }, 1},
-		"start: at the beginning of the third":          {sized(1, 1, 1), func(s []retentionInput) int { return countSegmentsBelowStart(s, 20) }, 2},
-		"start: the active one stays":                   {sized(1, 1, 1), func(s []retentionInput) int { return countSegmentsBelowStart(s, 30) }, 2},
-		"committed: up to the high watermark":           {sized(1, 1, 1), func(s []retentionInput) int { return countCommittedSegments(s, 25) }, 2},
-		"committed: an empty active one stays":          {sized(1, 1, 0), func(s []retentionInput) int { return countCommittedSegments(s, 30) }, 2},
+		"start: inside the second":                      {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStart(s, 15) }, 1},
+		"start: at the beginning of the third":          {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStart(s, 20) }, 2},
+		"start: the active one stays":                   {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStart(s, 30) }, 2},
+		"committed: up to the high watermark":           {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countCommittedSegments(s, 25) }, 2},
+		"committed: an empty active one stays":          {sized(1, 1, 0), func(s []segmentRetentionInfo) int { return countCommittedSegments(s, 30) }, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := tc.rule(tc.segments); got != tc.want {
@@ -61,57 +61,57 @@ func TestRetentionRules(t *testing.T) {
 }
 
 func TestRetainKeepsWhatIsNotCommitted(t *testing.T) {
-	_, l := openLog(t, vfs.NewMem(), Config{SegmentBytes: 200, Delete: true, RetentionBytes: 1, RetentionAge: -1})
+	_, l := openLog(t, vfs.NewMemFS(), Config{SegmentBytes: 200, Delete: true, RetentionBytes: 1, RetentionAge: -1})
 	for range 10 {
 		mustAppend(t, l, records(2, t0, "x"))
 	}
-	if n, err := l.Retain(t0); n != 0 || err != nil {
+	if n, err := l.ApplyRetention(t0); n != 0 || err != nil {
 		t.Errorf("removed %d, %v: nothing was committed", n, err)
 	}
 	l.SetHighWatermark(11)
-	n, err := l.Retain(t0)
-	if err != nil || n == 0 || l.Start() > 11 {
-		t.Errorf("removed %d, %v, start %d", n, err, l.Start())
+	n, err := l.ApplyRetention(t0)
+	if err != nil || n == 0 || l.StartOffset() > 11 {
+		t.Errorf("removed %d, %v, start %d", n, err, l.StartOffset())
 	}
 }
 
 // TestRetainWholeLog: the active segment goes too, after a new one was begun, and the
 // log goes on where it was.
 func TestRetainWholeLog(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := vfs.NewMemFS()
 	cfg := Config{SegmentBytes: 200, Delete: true, RetentionAge: time.Hour}
 	s, l := openLog(t, fs, cfg)
 	for range 10 {
 		mustAppend(t, l, records(2, t0, "x"))
 	}
 	l.SetHighWatermark(20)
-	n, err := l.Retain(t0.Add(time.Hour + time.Millisecond))
-	if err != nil || n < 4 || l.Start() != 20 || l.Size() != 0 || l.Segments() != 1 {
-		t.Fatalf("removed %d, %v; start %d, %d bytes in %d segments", n, err, l.Start(), l.Size(), l.Segments())
+	n, err := l.ApplyRetention(t0.Add(time.Hour + time.Millisecond))
+	if err != nil || n < 4 || l.StartOffset() != 20 || l.Size() != 0 || l.SegmentCount() != 1 {
+		t.Fatalf("removed %d, %v; start %d, %d bytes in %d segments", n, err, l.StartOffset(), l.Size(), l.SegmentCount())
 	}
-	if n, err := l.Retain(t0.Add(100 * time.Hour)); n != 0 || err != nil {
+	if n, err := l.ApplyRetention(t0.Add(100 * time.Hour)); n != 0 || err != nil {
 		t.Errorf("empty log: removed %d, %v", n, err)
 	}
-	if err := s.Maintain(s.now()); err != nil {
+	if err := s.RunMaintenance(s.now()); err != nil {
 		t.Fatal(err)
 	}
 	closeStore(t, s)
 	_, l = openLog(t, fs, cfg)
-	if a := mustAppend(t, l, records(1, t0, "x")); a.Base != 20 || l.Start() != 20 {
-		t.Errorf("append after retention and restart at %d, start %d", a.Base, l.Start())
+	if a := mustAppend(t, l, records(1, t0, "x")); a.Base != 20 || l.StartOffset() != 20 {
+		t.Errorf("append after retention and restart at %d, start %d", a.Base, l.StartOffset())
 	}
 }
 
 // TestDeleteAllRecords is the case of a produce after DeleteRecords of everything.
 func TestDeleteAllRecords(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := vfs.NewMemFS()
 	s, l := openLog(t, fs, Config{})
 	mustAppend(t, l, produced(5, 0, 0, 10, false, t0))
 	l.SetHighWatermark(10)
-	if err := l.AdvanceStart(11); err == nil {
+	if err := l.AdvanceStartOffset(11); err == nil {
 		t.Error("start moved above the high watermark")
 	}
-	if err := l.AdvanceStart(10); err != nil {
+	if err := l.AdvanceStartOffset(10); err != nil {
 		t.Fatal(err)
 	}
 	if a := mustAppend(t, l, records(1, t0, "x")); a.Base != 10 {
@@ -119,22 +119,22 @@ func TestDeleteAllRecords(t *testing.T) {
 	}
 	closeStore(t, s)
 	_, l = openLog(t, fs, Config{ProducerIDExpiry: 1 << 62})
-	if l.Start() != 10 || l.End().Offset != 11 || len(l.Producers()) != 1 {
-		t.Errorf("start %d, end %d, producers %v", l.Start(), l.End().Offset, l.Producers())
+	if l.StartOffset() != 10 || l.End().Offset != 11 || len(l.Producers()) != 1 {
+		t.Errorf("start %d, end %d, producers %v", l.StartOffset(), l.End().Offset, l.Producers())
 	}
 }
 
 // TestFirstRetention: what is old as it comes can be read for a while after a start.
 func TestFirstRetention(t *testing.T) {
-	s, err := Open(Options{Dir: "/data", FS: vfs.NewMem(), RetentionInterval: 5 * time.Minute, FirstRetention: 30 * time.Second})
+	s, err := Open(Options{Dir: "/data", FS: vfs.NewMemFS(), RetentionInterval: 5 * time.Minute, FirstRetention: 30 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = s.Abandon() })
-	if err := s.Format(Meta{ClusterID: "c", NodeID: 1}); err != nil {
+	t.Cleanup(func() { _ = s.CloseWithoutFlush() })
+	if err := s.Format(MetaProperties{ClusterID: "c", NodeID: 1}); err != nil {
 		t.Fatal(err)
 	}
-	l, err := s.Create("t", 0, [16]byte{1}, Config{Delete: true, RetentionAge: time.Hour})
+	l, err := s.CreateLog("t", 0, [16]byte{1}, Config{Delete: true, RetentionAge: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -145,10 +145,10 @@ func TestFirstRetention(t *testing.T) {
 		after time.Duration
 		want  int64
 	}{{0, 0}, {time.Second, 0}, {29 * time.Second, 0}, {30 * time.Second, 2}} {
-		if err := s.Maintain(start.Add(step.after)); err != nil {
+		if err := s.RunMaintenance(start.Add(step.after)); err != nil {
 			t.Fatal(err)
 		}
-		if got := l.Start(); got != step.want {
+		if got := l.StartOffset(); got != step.want {
 			t.Errorf("%v after the first Maintain the log begins at %d, want %d", step.after, got, step.want)
 		}
 	}
@@ -158,8 +158,8 @@ func TestFirstRetention(t *testing.T) {
 // a power cut that brings back some of the segments that retention took must not bring
 // back one from before a gap: the start would cut the log there.
 func TestMetadataRetentionLeavesNoHole(t *testing.T) {
-	disk := vfs.NewMem()
-	fs := vfs.NewFault(disk)
+	disk := vfs.NewMemFS()
+	fs := vfs.NewFaultFS(disk)
 	open := func(fs vfs.FS) (*Store, *Log) {
 		t.Helper()
 		s := openStore(t, fs, Config{})
@@ -170,10 +170,10 @@ func TestMetadataRetentionLeavesNoHole(t *testing.T) {
 		return s, l
 	}
 	s, l := open(fs)
-	for l.Segments() < 6 {
+	for l.SegmentCount() < 6 {
 		b := records(1, t0, "value")
 		b.SetBaseOffset(l.End().Offset)
-		if err := l.AppendReplica(t0, b); err != nil {
+		if err := l.AppendAsFollower(t0, b); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -182,27 +182,27 @@ func TestMetadataRetentionLeavesNoHole(t *testing.T) {
 	}
 	end := l.End().Offset
 	l.SetHighWatermark(end)
-	if err := l.AdvanceStart(l.state.Load().active().Base()); err != nil {
+	if err := l.AdvanceStartOffset(l.state.Load().activeSegment().BaseOffset()); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := l.Retain(t0); err != nil || n != 5 {
+	if n, err := l.ApplyRetention(t0); err != nil || n != 5 {
 		t.Fatalf("%d segments went: %v", n, err)
 	}
-	cut := func(vfs.Event) {
+	cut := func(vfs.Call) {
 		for seed := range uint64(20) {
 			for _, mode := range vfs.CrashModes() {
-				_, after := open(disk.Crash(rand.New(rand.NewPCG(seed, 0)), mode))
+				_, after := open(disk.SimulateCrash(rand.New(rand.NewPCG(seed, 0)), mode))
 				if got := after.End().Offset; got != end {
 					t.Fatalf("seed %d, %v: the log ends at %d, was flushed up to %d", seed, mode, got, end)
 				}
 			}
 		}
 	}
-	fs.BeforeSync(cut)
-	if err := s.Maintain(t0); err != nil {
+	fs.SetBeforeSyncHook(cut)
+	if err := s.RunMaintenance(t0); err != nil {
 		t.Fatal(err)
 	}
-	cut(vfs.Event{})
-	fs.Hook(nil)
+	cut(vfs.Call{})
+	fs.SetBeforeCallHook(nil)
 	closeStore(t, s)
 }

@@ -9,19 +9,19 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// rollDue reports whether a new segment must begin before x is appended.
-func (l *Log) rollDue(now time.Time, x extent) (bool, error) {
+// shouldRollSegment reports whether a new segment must begin before x is appended.
+func (l *Log) shouldRollSegment(now time.Time, x batchRange) (bool, error) {
 	cfg := l.config.Load()
-	active := l.state.Load().active()
+	active := l.state.Load().activeSegment()
 	size := active.Size()
-	if size > cfg.SegmentBytes-x.sizeBytes || !active.Room(x.last, cfg.SegmentIndexBytes) {
-		return size > 0 || x.last-active.Base() > maxRelative, nil
+	if size > cfg.SegmentBytes-x.sizeBytes || !active.HasIndexRoom(x.last, cfg.SegmentIndexBytes) {
+		return size > 0 || x.last-active.BaseOffset() > maxRelative, nil
 	}
 	if size == 0 {
 		return false, nil
 	}
-	waited, err := active.Waited(x.newest, now)
-	return waited > cfg.rollAge()-l.writer.jitter, err
+	waited, err := active.AgeForRoll(x.newest, now)
+	return waited > cfg.maxSegmentAge()-l.writer.jitter, err
 }
 
 // maxRelative is the largest distance between a segment's base offset and an offset in it,
@@ -29,31 +29,31 @@ func (l *Log) rollDue(now time.Time, x extent) (bool, error) {
 const maxRelative = 1<<31 - 1
 
 // roll closes the active segment and begins a new one at offset base. It completes the index
-// files and writes a producer snapshot; the next Maintain syncs them.
+// files and writes a producer snapshot; the next RunMaintenance syncs them.
 func (l *Log) roll(now time.Time, base int64) error {
 	l.writer.touched = true
 	began := l.store.now()
 	st := l.state.Load()
-	old := st.active()
-	if err := old.Seal(); err != nil {
+	old := st.activeSegment()
+	if err := old.FinalizeIndexes(); err != nil {
 		return err
 	}
-	if err := l.takeSnapshot(base); err != nil {
+	if err := l.takeProducerSnapshot(base); err != nil {
 		return err
 	}
 	if err := l.syncBeforeRoll(st); err != nil {
-		return l.fail(err)
+		return l.markFailed(err)
 	}
 	fresh := segment.New(l.pool, l.dir, base, l.config.Load().IndexIntervalBytes, now)
-	if err := fresh.Make(l.preallocationBytes()); err != nil {
+	if err := fresh.CreateDataFile(l.preallocationBytes()); err != nil {
 		return l.removeUnfinishedSegment(fresh, err)
 	}
 	l.sync.names.recordChange()
-	l.seal(old)
+	l.sealSegment(old)
 	l.writer.jitter = l.store.jitter(l.config.Load().SegmentJitter)
-	l.publish(func(s *state) {
+	l.publishState(func(s *logState) {
 		s.segments = append(s.segments, fresh)
-		s.end = Mark{s.end.Offset, base, 0}
+		s.end = LogPosition{s.end.Offset, base, 0}
 		if s.hw.Offset == s.end.Offset {
 			s.hw = s.end
 		}
@@ -67,9 +67,9 @@ func (l *Log) roll(now time.Time, base int64) error {
 // syncBeforeRoll syncs data whose loss in a power failure could not be detected by recovery: a
 // lost first segment looks like the result of retention, and a gap in a compacted log looks
 // like the result of compaction. A follower would never fetch the lost records again.
-func (l *Log) syncBeforeRoll(st *state) error {
+func (l *Log) syncBeforeRoll(st *logState) error {
 	if l.config.Load().Compact {
-		if err := st.active().Sync(false); err != nil {
+		if err := st.activeSegment().Sync(false); err != nil {
 			return err
 		}
 	} else if len(st.segments) > 1 {
@@ -84,7 +84,7 @@ func (l *Log) syncBeforeRoll(st *state) error {
 func (l *Log) removeUnfinishedSegment(fresh *segment.Segment, why error) error {
 	l.sync.names.recordChange()
 	if err := errors.Join(fresh.Remove(), l.syncDirectories()); err != nil {
-		return l.fail(errors.Join(why, err))
+		return l.markFailed(errors.Join(why, err))
 	}
 	return why
 }
@@ -93,11 +93,11 @@ func (l *Log) removeUnfinishedSegment(fresh *segment.Segment, why error) error {
 // only if the new segment begins after an offset gap, because the next append may have offsets
 // inside that gap. before is the log state before the roll. The new file is durably removed
 // before any further append, so that a crash cannot bring it back.
-func (l *Log) undoRoll(before *state) error {
-	fresh, old := l.state.Load().active(), before.active()
-	l.publish(func(s *state) {
+func (l *Log) undoRoll(before *logState) error {
+	fresh, old := l.state.Load().activeSegment(), before.activeSegment()
+	l.publishState(func(s *logState) {
 		s.segments = slices.Clip(before.segments) // Clip, so that append cannot modify the array that readers share.
-		s.end = Mark{s.end.Offset, old.Base(), old.Size()}
+		s.end = LogPosition{s.end.Offset, old.BaseOffset(), old.Size()}
 		s.cuts++ // Count as a truncation, so a concurrent sync does not advance the flushed offset.
 		if s.hw.Offset == s.end.Offset {
 			s.hw = s.end
@@ -115,8 +115,8 @@ func (l *Log) undoRoll(before *state) error {
 	return l.syncDirectories()
 }
 
-// seal marks the files of a segment as complete, to be synced by the next flush.
-func (l *Log) seal(seg *segment.Segment) {
+// sealSegment marks the files of a segment as complete, to be synced by the next flush.
+func (l *Log) sealSegment(seg *segment.Segment) {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
 	l.sync.mu.sealed = append(slices.Clip(l.sync.mu.sealed), &sealedSegment{seg})

@@ -32,12 +32,12 @@ var rollCases = map[string]rollCase{
 // writes. Then it goes on, and is stopped, or the power is cut.
 func TestRollFailsAnywhere(t *testing.T) {
 	for name, c := range rollCases {
-		calls := c.run(t, vfs.Rule{Op: vfs.OpLock, Err: syscall.EIO}, false)
+		calls := c.run(t, vfs.FaultRule{Op: vfs.OpLock, Err: syscall.EIO}, false)
 		for n := range calls {
 			for _, times := range []int{1, -1} {
 				for _, flushed := range []bool{false, true} {
 					t.Run(fmt.Sprintf("%s, call %d, %d times, flushed %v", name, n, times, flushed), func(t *testing.T) {
-						c.run(t, vfs.Rule{Op: vfs.OpAny, Skip: n, Times: times, Err: syscall.EIO}, flushed)
+						c.run(t, vfs.FaultRule{Op: vfs.OpAny, Skip: n, Times: times, Err: syscall.EIO}, flushed)
 					})
 				}
 			}
@@ -46,23 +46,23 @@ func TestRollFailsAnywhere(t *testing.T) {
 }
 
 // run returns how many calls to the disk the append made.
-func (c rollCase) run(t *testing.T, rule vfs.Rule, flushed bool) (calls int) {
-	disk := vfs.NewMem()
-	disks := vfs.NewFault(disk)
+func (c rollCase) run(t *testing.T, rule vfs.FaultRule, flushed bool) (calls int) {
+	disk := vfs.NewMemFS()
+	disks := vfs.NewFaultFS(disk)
 	cfg := Config{Compact: true, Preallocate: true, SegmentBytes: 450}
 	s, l := openLog(t, disks, cfg)
 	want := []batch.Batch{replicated(t, l, stamped(0, 1, "first"))}
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	disks.Hook(func(vfs.Event) { calls++ })
+	disks.SetBeforeCallHook(func(vfs.Call) { calls++ })
 	disks.Inject(rule)
-	disks.Inject(vfs.Rule{Op: vfs.OpWrite, Path: fmt.Sprintf("%020d.log", c.base), Err: syscall.ENOSPC, Times: -1})
-	if err := l.AppendReplica(t0, c.refused); err == nil {
+	disks.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: fmt.Sprintf("%020d.log", c.base), Err: syscall.ENOSPC, Times: -1})
+	if err := l.AppendAsFollower(t0, c.refused); err == nil {
 		t.Fatal("appended on a full disk")
 	}
-	disks.Hook(nil)
-	disks.Heal()
+	disks.SetBeforeCallHook(nil)
+	disks.ClearRules()
 	sure := len(want)
 	if l.Err() == nil {
 		want = append(want, replicated(t, l, c.next))
@@ -76,7 +76,7 @@ func (c rollCase) run(t *testing.T, rule vfs.Rule, flushed bool) (calls int) {
 	}
 	for _, mode := range vfs.CrashModes() {
 		for seed := range uint64(5) {
-			after := disk.Crash(rand.New(rand.NewPCG(seed, 0)), mode)
+			after := disk.SimulateCrash(rand.New(rand.NewPCG(seed, 0)), mode)
 			c.restart(t, after, cfg, want, sure)
 		}
 	}
@@ -112,7 +112,7 @@ func (c rollCase) restart(t *testing.T, disk *vfs.Mem, cfg Config, want []batch.
 	}
 	compareBatches(t, l, append(slices.Clip(want), next))
 	closeStore(t, s)
-	if err := Verify(disk, l.Dir(), false); err != nil {
+	if err := VerifyPartitionDir(disk, l.Dir(), false); err != nil {
 		t.Fatal(err)
 	}
 }

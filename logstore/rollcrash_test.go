@@ -12,13 +12,13 @@ import (
 // A follower fetches from the end of its log, so it would never get records that it lost below.
 func TestPowerCutAfterRollsLeavesAPrefix(t *testing.T) {
 	for _, compact := range []bool{false, true} {
-		mem, cfg := vfs.NewMem(), Config{SegmentBytes: 1000, Compact: compact}
+		mem, cfg := vfs.NewMemFS(), Config{SegmentBytes: 1000, Compact: compact}
 		s, l := openLog(t, mem, cfg)
 		for range 3 {
 			mustAppend(t, l, records(1, time.Now(), strings.Repeat("v", 600)))
 		}
 		for seed := range uint64(100) {
-			after := openStore(t, mem.Crash(rand.New(rand.NewPCG(seed, 0)), vfs.CrashSubset), cfg)
+			after := openStore(t, mem.SimulateCrash(rand.New(rand.NewPCG(seed, 0)), vfs.CrashSubset), cfg)
 			for _, left := range after.Logs() {
 				if end := left.End().Offset; left.Size() != end*l.Size()/3 {
 					t.Fatalf("compact %v, seed %d: the log ends at %d, but has only %d bytes", compact, seed, end, left.Size())

@@ -23,7 +23,7 @@ var update = flag.Bool("update", false, "write the answers of the scripts anew")
 
 // TestScripts runs the scripts in testdata/scripts. A line that begins with "> " is a
 // command; what follows is its answer: what it returned, and the calls that change the
-// disk, as vfs.Fault traces them. A script is run twice and must answer the same, and
+// disk, as vfs.FaultFS traces them. A script is run twice and must answer the same, and
 // the directory it leaves must verify.
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/scripts/*.txt")
@@ -53,7 +53,7 @@ func TestScripts(t *testing.T) {
 
 // runScript answers every command of a script.
 func runScript(t *testing.T, text string) string {
-	s := &script{t: t, disk: vfs.NewMem(), now: t0, cfg: Config{
+	s := &script{t: t, disk: vfs.NewMemFS(), now: t0, cfg: Config{
 		SegmentBytes: 400, IndexIntervalBytes: 100, Delete: true, RetentionAge: -1, ProducerIDExpiry: 1 << 62,
 	}}
 	s.open()
@@ -72,7 +72,7 @@ func runScript(t *testing.T, text string) string {
 	}
 	s.run([]string{"close"})
 	if s.log.onDisk.Load() {
-		if err := Verify(s.disk, filepath.Join(dataDir, "t-0"), true); err != nil {
+		if err := VerifyPartitionDir(s.disk, filepath.Join(dataDir, "t-0"), true); err != nil {
 			t.Errorf("the directory that is left: %v", err)
 		}
 	}
@@ -90,7 +90,7 @@ func indent(text, by string) string {
 type script struct {
 	t     *testing.T
 	disk  *vfs.Mem
-	fs    *vfs.Fault
+	fs    *vfs.FaultFS
 	cfg   Config
 	store *Store
 	log   *Log
@@ -100,7 +100,7 @@ type script struct {
 }
 
 func (s *script) open() {
-	s.fs = vfs.NewFault(s.disk)
+	s.fs = vfs.NewFaultFS(s.disk)
 	s.store, s.log = openLog(s.t, s.fs, s.cfg)
 	s.seqs = map[int64]int32{}
 	for _, e := range s.log.Producers() {
@@ -128,7 +128,7 @@ func (s *script) run(words []string) string {
 	case "produce", "txn": // producer, records
 		pid := arg(1)
 		b := produced(pid, 0, s.seqs[pid], int(max(arg(2), 1)), words[0] == "txn", s.now)
-		s.seqs[pid] += b.Count()
+		s.seqs[pid] += b.RecordCount()
 		answer, err = s.append(b)
 	case "commit", "abort": // producer
 		answer, err = s.append(marker(arg(1), 0, words[0] == "commit", s.now))
@@ -146,26 +146,26 @@ func (s *script) run(words []string) string {
 	case "restart-at":
 		err = s.log.TruncateFully(arg(1))
 	case "advance":
-		err = s.log.AdvanceStart(arg(1))
+		err = s.log.AdvanceStartOffset(arg(1))
 	case "retain": // retention.bytes
 		s.cfg.RetentionBytes = arg(1)
 		s.log.SetConfig(s.cfg)
-		n, e := s.log.Retain(s.now)
+		n, e := s.log.ApplyRetention(s.now)
 		answer, err = fmt.Sprintln("removed", n), e
 	case "maintain": // seconds later
 		s.now = s.now.Add(time.Duration(arg(1)) * time.Second)
-		err = s.store.Maintain(s.now)
+		err = s.store.RunMaintenance(s.now)
 	case "aborted": // from, up to
-		list, e := s.log.Aborted(arg(1), arg(2))
+		list, e := s.log.AbortedTxns(arg(1), arg(2))
 		answer, err = fmt.Sprintln(list), e
 	case "close":
 		err = s.store.Close(1)
 	case "kill":
-		s.disk = s.disk.Crash(rand.New(rand.NewPCG(1, 1)), vfs.CrashKeepAll)
+		s.disk = s.disk.SimulateCrash(rand.New(rand.NewPCG(1, 1)), vfs.CrashKeepAll)
 	case "power-cut":
-		s.disk = s.disk.Crash(rand.New(rand.NewPCG(1, 1)), vfs.CrashLoseAll)
+		s.disk = s.disk.SimulateCrash(rand.New(rand.NewPCG(1, 1)), vfs.CrashLoseAll)
 	case "open":
-		s.fs = vfs.NewFault(s.disk)
+		s.fs = vfs.NewFaultFS(s.disk)
 		s.fs.StartTrace(dataDir)
 		keep := s.fs
 		s.store, s.log = openLog(s.t, keep, s.cfg)
@@ -182,7 +182,7 @@ func (s *script) run(words []string) string {
 
 func (s *script) append(b batch.Batch) (string, error) {
 	o := producer.Client
-	if b.Control() {
+	if b.IsControl() {
 		o = producer.Coordinator
 	}
 	a, err := s.log.Append(s.now, b, s.epoch, o)
@@ -196,13 +196,13 @@ func (s *script) read(from int64, maxBytes int) (string, error) {
 	}
 	defer span.Release()
 	buf := make([]byte, span.Len())
-	if err := span.Copy(buf); err != nil {
+	if err := span.CopyTo(buf); err != nil {
 		return "", err
 	}
 	var out bytes.Buffer
-	fmt.Fprintf(&out, "%d bytes of segment %d at %d:", len(buf), span.Mark().Segment, span.Mark().Position)
+	fmt.Fprintf(&out, "%d bytes of segment %d at %d:", len(buf), span.StartPosition().Segment, span.StartPosition().Position)
 	for rest := buf; len(rest) > 0; {
-		b, after, err := batch.Next(rest)
+		b, after, err := batch.ParseNext(rest)
 		if err != nil {
 			fmt.Fprintf(&out, " and %d bytes", len(rest))
 			break
@@ -216,9 +216,9 @@ func (s *script) read(from int64, maxBytes int) (string, error) {
 func (s *script) state() string {
 	l, st := s.log, s.log.state.Load()
 	var out strings.Builder
-	fmt.Fprintf(&out, "start %d stable %d high watermark %d end %d flushed %d\n", st.start, st.stable.Offset, st.hw.Offset, st.end.Offset, l.Flushed())
+	fmt.Fprintf(&out, "start %d stable %d high watermark %d end %d flushed %d\n", st.start, st.stable.Offset, st.hw.Offset, st.end.Offset, l.FlushedOffset())
 	for _, seg := range st.segments {
-		fmt.Fprintf(&out, "segment %d: %d bytes\n", seg.Base(), seg.Size())
+		fmt.Fprintf(&out, "segment %d: %d bytes\n", seg.BaseOffset(), seg.Size())
 	}
 	for _, e := range l.mu.epochs {
 		fmt.Fprintf(&out, "epoch %d from %d\n", e.Epoch, e.Start)

@@ -11,20 +11,20 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// finishCompaction undoes or completes a compaction that was interrupted, and deletes removed
+// recoverInterruptedCompaction undoes or completes a compaction that was interrupted, and deletes removed
 // files.
 //
 // Compaction writes .cleaned files, renames them to .swap in descending order of base offset,
 // and then replaces the old segments. If a .cleaned file still exists, the old segments are
-// intact, so finishCompaction deletes the .cleaned files and the .swap files with higher base
-// offsets. Otherwise the .swap files are complete, and finishCompaction replaces the old
+// intact, so recoverInterruptedCompaction deletes the .cleaned files and the .swap files with higher base
+// offsets. Otherwise the .swap files are complete, and recoverInterruptedCompaction replaces the old
 // segments with them.
-func (l *Log) finishCompaction() error {
+func (l *Log) recoverInterruptedCompaction() error {
 	entries, err := l.fs.ReadDir(l.Dir())
 	if err != nil {
 		return err
 	}
-	plan, err := planRecovery(entries, l.swapSegmentEndOffset)
+	plan, err := planCompactionRecovery(entries, l.swapSegmentEndOffset)
 	if err != nil {
 		return err
 	}
@@ -53,16 +53,17 @@ func (l *Log) finishCompaction() error {
 	return l.fs.SyncDir(l.Dir())
 }
 
-// recoveryPlan lists the files that finishCompaction removes, and then those that it renames.
-type recoveryPlan struct {
+// compactionRecoveryPlan lists the files that recoverInterruptedCompaction removes, and then those
+// that it renames.
+type compactionRecoveryPlan struct {
 	remove []string
 	adopt  []string // .swap files that get their final names.
 }
 
-// planRecovery decides which files to remove or rename after an interrupted compaction.
+// planCompactionRecovery decides which files to remove or rename after an interrupted compaction.
 // swapRange returns the end offset of a .swap segment.
-func planRecovery(entries []fs.DirEntry, swapRange func(base int64) (end int64, err error)) (recoveryPlan, error) {
-	var plan recoveryPlan
+func planCompactionRecovery(entries []fs.DirEntry, swapRange func(base int64) (end int64, err error)) (compactionRecoveryPlan, error) {
+	var plan compactionRecoveryPlan
 	var swaps []string
 	firstCleaned := int64(math.MaxInt64)
 	for _, e := range entries {
@@ -91,7 +92,7 @@ func planRecovery(entries []fs.DirEntry, swapRange func(base int64) (end int64, 
 		}
 		end, err := swapRange(base)
 		if err != nil {
-			return recoveryPlan{}, err
+			return compactionRecoveryPlan{}, err
 		}
 		// An empty .swap segment replaces the old segment of the same name.
 		lo, hi = min(lo, base), max(hi, end, base+1)
@@ -112,8 +113,8 @@ func (l *Log) swapSegmentEndOffset(base int64) (end int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	s := segment.Open(l.pool, l.dir, base, 0, segment.Files{Log: info.Size()}, time.Time{})
+	s := segment.Open(l.pool, l.dir, base, 0, segment.FileSizes{Log: info.Size()}, time.Time{})
 	s.SetSuffix(segment.SwapSuffix)
-	defer s.Release()
+	defer s.CloseIdleFiles()
 	return s.End()
 }

@@ -17,48 +17,48 @@ func TestPlanSettle(t *testing.T) {
 	ends := map[int64]int64{0: 15, 15: 30, 40: 44, 50: 50}
 	for what, tc := range map[string]struct {
 		names []string
-		want  recoveryPlan
+		want  compactionRecoveryPlan
 	}{
 		"still cleaning": {
 			[]string{name(0, ".log"), name(0, ".log.cleaned"), name(10, ".log"), name(20, ".log"), name(30, ".log")},
-			recoveryPlan{remove: []string{name(0, ".log.cleaned")}},
+			compactionRecoveryPlan{remove: []string{name(0, ".log.cleaned")}},
 		},
 		"renaming, from the highest base down": {
 			[]string{name(0, ".log"), name(0, ".log.cleaned"), name(10, ".log"), name(15, ".log.swap"), name(20, ".log"), name(30, ".log")},
-			recoveryPlan{remove: []string{name(0, ".log.cleaned"), name(15, ".log.swap")}},
+			compactionRecoveryPlan{remove: []string{name(0, ".log.cleaned"), name(15, ".log.swap")}},
 		},
 		"all renamed, sources still there": {
 			[]string{name(0, ".index.swap"), name(0, ".log"), name(0, ".log.swap"), name(10, ".log"), name(10, ".timeindex"), name(15, ".log.swap"), name(20, ".log"), name(30, ".log")},
-			recoveryPlan{
+			compactionRecoveryPlan{
 				remove: []string{name(0, ".log"), name(10, ".log"), name(10, ".timeindex"), name(20, ".log")},
 				adopt:  []string{name(0, ".index.swap"), name(0, ".log.swap"), name(15, ".log.swap")},
 			},
 		},
 		"sources being removed": {
 			[]string{name(0, ".log.deleted"), name(0, ".log.swap"), name(10, ".log.deleted"), name(15, ".log.swap"), name(20, ".log"), name(30, ".log")},
-			recoveryPlan{
+			compactionRecoveryPlan{
 				remove: []string{name(0, ".log.deleted"), name(10, ".log.deleted"), name(20, ".log")},
 				adopt:  []string{name(0, ".log.swap"), name(15, ".log.swap")},
 			},
 		},
 		"a swap of an earlier group is complete though a later group is being cleaned": {
 			[]string{name(0, ".log.swap"), name(10, ".log"), name(30, ".log"), name(30, ".log.cleaned")},
-			recoveryPlan{remove: []string{name(30, ".log.cleaned"), name(10, ".log")}, adopt: []string{name(0, ".log.swap")}},
+			compactionRecoveryPlan{remove: []string{name(30, ".log.cleaned"), name(10, ".log")}, adopt: []string{name(0, ".log.swap")}},
 		},
 		"an empty segment says how far the sources went": {
 			[]string{name(40, ".log.swap"), name(45, ".log"), name(50, ".index"), name(50, ".log"), name(50, ".log.swap"), name(60, ".log")},
-			recoveryPlan{
+			compactionRecoveryPlan{
 				remove: []string{name(45, ".log"), name(50, ".index"), name(50, ".log")},
 				adopt:  []string{name(40, ".log.swap"), name(50, ".log.swap")},
 			},
 		},
 		"other files are left alone": {
 			[]string{"leader-epoch-checkpoint", name(5, ".snapshot"), "x.swap"},
-			recoveryPlan{},
+			compactionRecoveryPlan{},
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
-			m := vfs.NewMem()
+			m := vfs.NewMemFS()
 			if err := m.MkdirAll("/d", 0o755); err != nil {
 				t.Fatal(err)
 			}
@@ -73,11 +73,11 @@ func TestPlanSettle(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, err := planRecovery(entries, func(base int64) (int64, error) { return ends[base], nil })
+			got, err := planCompactionRecovery(entries, func(base int64) (int64, error) { return ends[base], nil })
 			if err != nil {
 				t.Fatal(err)
 			}
-			if diff := cmp.Diff(tc.want, got, cmp.AllowUnexported(recoveryPlan{})); diff != "" {
+			if diff := cmp.Diff(tc.want, got, cmp.AllowUnexported(compactionRecoveryPlan{})); diff != "" {
 				t.Error(diff)
 			}
 		})
@@ -86,7 +86,7 @@ func TestPlanSettle(t *testing.T) {
 
 // TestSettleCompletesCompaction opens a directory in which the swap files are complete.
 func TestSettleCompletesCompaction(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	s, l := openLog(t, disk, Config{SegmentBytes: 200})
 	for range 6 {
 		mustAppend(t, l, records(2, t0, "x"))
@@ -106,12 +106,12 @@ func TestSettleCompletesCompaction(t *testing.T) {
 		}
 	}
 	s, l = openLog(t, disk, Config{SegmentBytes: 200})
-	if l.Start() != 0 || l.End().Offset != 12 {
-		t.Errorf("log [%d, %d)", l.Start(), l.End().Offset)
+	if l.StartOffset() != 0 || l.End().Offset != 12 {
+		t.Errorf("log [%d, %d)", l.StartOffset(), l.End().Offset)
 	}
 	drain(t, l, 0, 100)
 	closeStore(t, s)
-	if err := Verify(disk, dir, true); err != nil {
+	if err := VerifyPartitionDir(disk, dir, true); err != nil {
 		t.Error(err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 // TestIdleLogIsSmall: there may be a hundred thousand logs that nobody uses.
 func TestIdleLogIsSmall(t *testing.T) {
 	const logs, limitBytes = 2000, 2048
-	s := openStore(t, vfs.NewMem(), Config{})
+	s := openStore(t, vfs.NewMemFS(), Config{})
 	allocated := func() uint64 { // What is garbage afterwards counts too: little is.
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
@@ -18,7 +18,7 @@ func TestIdleLogIsSmall(t *testing.T) {
 	}
 	before := allocated()
 	for i := range int32(logs) {
-		if _, err := s.Create("topic", i, testID, Config{}); err != nil {
+		if _, err := s.CreateLog("topic", i, testID, Config{}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -14,16 +14,16 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// takeSnapshot writes a snapshot of the producer state as of offset, unless a snapshot at or
+// takeProducerSnapshot writes a snapshot of the producer state as of offset, unless a snapshot at or
 // above offset exists. The recovery point does not advance past the snapshot until the
 // snapshot is synced. The caller holds l.writer.
-func (l *Log) takeSnapshot(offset int64) error {
+func (l *Log) takeProducerSnapshot(offset int64) error {
 	if n := len(l.writer.snapshots); offset <= 0 || n > 0 && l.writer.snapshots[n-1] >= offset {
 		return nil
 	}
 	l.mu.Lock()
-	l.mu.producers.SetMapEnd(offset)
-	bytes := l.mu.producers.Encode()
+	l.mu.producers.SetAppliedEndOffset(offset)
+	bytes := l.mu.producers.EncodeSnapshot()
 	l.mu.Unlock()
 	if err := l.writeSnapshot(offset, bytes); err != nil {
 		return err
@@ -81,10 +81,10 @@ func (l *Log) pruneSnapshots(segs []*segment.Segment) error {
 	if n := len(l.writer.snapshots); n > 0 {
 		newest = l.writer.snapshots[n-1]
 	}
-	top := segs[len(segs)-1].Base()
+	top := segs[len(segs)-1].BaseOffset()
 	return l.removeSnapshots(func(offset int64) bool {
 		_, matches := slices.BinarySearchFunc(segs, offset, func(s *segment.Segment, o int64) int {
-			return int(min(max(s.Base()-o, -1), 1))
+			return int(min(max(s.BaseOffset()-o, -1), 1))
 		})
 		return !matches && !(offset == newest && offset > top)
 	})
@@ -93,7 +93,7 @@ func (l *Log) pruneSnapshots(segs []*segment.Segment) error {
 // loadProducers rebuilds the producer state as of offset end. It reads the newest snapshot at
 // or below end, and replays the batches after it. It deletes a damaged snapshot and falls back
 // to the previous one, because starting with an empty state would let duplicate batches in.
-func (l *Log) loadProducers(st *state, end int64, now time.Time) error {
+func (l *Log) loadProducers(st *logState, end int64, now time.Time) error {
 	if err := l.removeSnapshots(func(o int64) bool { return o > end || o < st.firstOffset() }); err != nil {
 		return err
 	}
@@ -102,14 +102,14 @@ func (l *Log) loadProducers(st *state, end int64, now time.Time) error {
 		return err
 	}
 	l.mu.Lock()
-	p.Replaces(l.mu.producers)
+	p.InheritGuardCounter(l.mu.producers)
 	l.mu.producers = p
 	l.mu.Unlock()
 	return nil
 }
 
 // rebuildProducerState builds and returns the producer state as of offset end; see loadProducers.
-func (l *Log) rebuildProducerState(now time.Time, st *state, end int64) (*producer.State, error) {
+func (l *Log) rebuildProducerState(now time.Time, st *logState, end int64) (*producer.State, error) {
 	p := producer.New(l.config.Load().ProducerIDExpiry)
 	p.Reset(min(st.firstOffset(), end)) // Include records below the log start: they cannot be read, but they are part of the producers' state.
 	at := len(l.writer.snapshots)
@@ -120,7 +120,7 @@ func (l *Log) rebuildProducerState(now time.Time, st *state, end int64) (*produc
 		offset := l.writer.snapshots[at-1]
 		entries, err := l.readSnapshot(offset)
 		if err == nil {
-			p.Load(entries, offset, now.UnixMilli())
+			p.LoadSnapshot(entries, offset, now.UnixMilli())
 			break
 		}
 		if _, damaged := errors.AsType[*producer.SnapshotError](err); !damaged && !errors.Is(err, fs.ErrNotExist) {
@@ -135,30 +135,30 @@ func (l *Log) rebuildProducerState(now time.Time, st *state, end int64) (*produc
 	return p, replayProducers(p, st, end)
 }
 
-func (l *Log) readSnapshot(offset int64) ([]producer.Entry, error) {
+func (l *Log) readSnapshot(offset int64) ([]producer.StateEntry, error) {
 	bytes, err := vfs.ReadFile(l.fs, l.filePath(segment.FileName(offset, segment.SnapshotSuffix)))
 	if err != nil {
 		return nil, err
 	}
-	return producer.Decode(bytes)
+	return producer.DecodeSnapshot(bytes)
 }
 
 // replayProducers applies the batches up to offset end to the producer state p.
-func replayProducers(p *producer.State, st *state, end int64) error {
+func replayProducers(p *producer.State, st *logState, end int64) error {
 	var failed error
-	err := st.batches(p.MapEnd(), end, true, func(b batch.Batch, err error) bool {
-		var m *producer.Marker
+	err := st.batches(p.AppliedEndOffset(), end, true, func(b batch.Batch, err error) bool {
+		var m *producer.TxnMarker
 		if err == nil {
-			m, err = markerOf(b)
+			m, err = parseTxnMarker(b)
 		}
 		if err != nil {
 			failed = err
 			return false
 		}
-		p.Apply(b, m)
+		p.ApplyBatch(b, m)
 		return true
 	})
-	p.SetMapEnd(end)
+	p.SetAppliedEndOffset(end)
 	return errors.Join(err, failed)
 }
 
@@ -171,6 +171,6 @@ func (l *Log) reloadProducers(now time.Time, end int64) error {
 	l.mu.Lock()
 	l.mu.producers.OnHighWatermark(st.hw.Offset)
 	l.mu.Unlock()
-	l.publish(func(*state) {})
-	return l.takeSnapshot(l.writer.tail)
+	l.publishState(func(*logState) {})
+	return l.takeProducerSnapshot(l.writer.tail)
 }

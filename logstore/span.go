@@ -13,16 +13,16 @@ import (
 // Release, even if the log is truncated or deleted.
 //
 // The zero Span is empty. Calling Release on one copy of a Span releases all copies.
-type Span struct{ r *spanRange }
+type Span struct{ r *pinnedSegmentRange }
 
-type spanRange struct {
+type pinnedSegmentRange struct {
 	seg      *segment.Segment
-	handle   *segment.Handle
-	mapping  *mmap.Map // Memory mapping of the file; pinned by Span.Buffers.
-	bytes    []byte    // The span's bytes within the memory mapping.
-	at       Mark      // First offset asked for, and position of the first batch.
+	handle   *segment.FileHandle
+	mapping  *mmap.Mapping // Memory mapping of the file; pinned by Span.AppendMappedBuffers.
+	bytes    []byte        // The span's bytes within the memory mapping.
+	at       LogPosition   // First offset asked for, and position of the first batch.
 	n        int64
-	held     int64 // Size of the omitted partial batch; see HeldBack.
+	held     int64 // Size of the omitted partial batch; see OmittedPartialBatchBytes.
 	released atomic.Bool
 }
 
@@ -34,36 +34,36 @@ func (s Span) Len() int {
 	return int(s.r.n)
 }
 
-// HeldBack returns how many bytes of the next, partial batch would still fit within the fetch
+// OmittedPartialBatchBytes returns how many bytes of the next, partial batch would still fit within the fetch
 // size limit. The span omits these bytes, because clients ignore a partial batch. Kafka sends
 // them and counts them towards fetch.min.bytes.
-func (s Span) HeldBack() int {
+func (s Span) OmittedPartialBatchBytes() int {
 	if s.r == nil {
 		return 0
 	}
 	return int(s.r.held)
 }
 
-// Mark returns the first offset that was asked for and the position of the first batch, or the
-// zero Mark if the span is empty.
-func (s Span) Mark() Mark {
+// StartPosition returns the first offset that was asked for and the position of the first batch, or the
+// zero LogPosition if the span is empty.
+func (s Span) StartPosition() LogPosition {
 	if s.r == nil {
-		return Mark{}
+		return LogPosition{}
 	}
 	return s.r.at
 }
 
-// Buffers appends the span to dst as slices of a read-only mapping. Pass them only to system
+// AppendMappedBuffers appends the span to dst as slices of a read-only mapping. Pass them only to system
 // calls such as writev: if the file is truncated, Go code that reads them crashes, but a system
-// call returns an error. If there is no mapping, Buffers returns false and dst unchanged. Only
+// call returns an error. If there is no mapping, AppendMappedBuffers returns false and dst unchanged. Only
 // one goroutine may call it.
-func (s Span) Buffers(dst net.Buffers) (net.Buffers, bool) {
+func (s Span) AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool) {
 	if s.r == nil {
 		return dst, true
 	}
 	r := s.r
 	if r.mapping == nil {
-		m, bytes, ok := r.handle.Map(r.at.Position + r.n)
+		m, bytes, ok := r.handle.PinMapping(r.at.Position + r.n)
 		if !ok {
 			return dst, false
 		}
@@ -98,8 +98,8 @@ func (s Span) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// Copy reads the whole span into p, which must have at least Len bytes.
-func (s Span) Copy(p []byte) error {
+// CopyTo reads the whole span into p, which must have at least Len bytes.
+func (s Span) CopyTo(p []byte) error {
 	if s.r == nil {
 		return nil
 	}
@@ -116,7 +116,7 @@ func (s Span) Release() {
 		return
 	}
 	if r.mapping != nil {
-		_ = r.mapping.DontNeed(r.at.Position, r.n) // If this fails, it only costs memory.
+		_ = r.mapping.ReleasePages(r.at.Position, r.n) // If this fails, it only costs memory.
 		r.mapping.Unpin()
 	}
 	r.handle.Unpin()

@@ -23,11 +23,11 @@ func onDisk(t testing.TB, o Options, cfg Config) (*Store, *Log) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = s.Abandon() })
-	if err := s.Load(context.Background(), func(string, int32, [16]byte) (Config, Keep) { return cfg, KeepLog }); err != nil {
+	t.Cleanup(func() { _ = s.CloseWithoutFlush() })
+	if err := s.Load(context.Background(), func(string, int32, [16]byte) (Config, DirLoadAction) { return cfg, KeepLog }); err != nil {
 		t.Fatal(err)
 	}
-	l, err := s.Create("t", 0, testID, cfg)
+	l, err := s.CreateLog("t", 0, testID, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,14 +47,14 @@ func TestSpan(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := int(span.Mark().Position)
+	at := int(span.StartPosition().Position)
 	size := len(want) / 50
-	if span.Mark().Offset != 20 || span.Len() != 1000/size*size || span.Len()+span.HeldBack() != 1000 {
-		t.Errorf("span of %d bytes at %+v, %d held back", span.Len(), span.Mark(), span.HeldBack())
+	if span.StartPosition().Offset != 20 || span.Len() != 1000/size*size || span.Len()+span.OmittedPartialBatchBytes() != 1000 {
+		t.Errorf("span of %d bytes at %+v, %d held back", span.Len(), span.StartPosition(), span.OmittedPartialBatchBytes())
 	}
 	want = want[at : at+span.Len()]
 	got := make([]byte, span.Len())
-	if err := span.Copy(got); err != nil || !bytes.Equal(got, want) {
+	if err := span.CopyTo(got); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("copy differs, %v", err)
 	}
 	if n, err := span.ReadAt(got, 900); n != span.Len()-900 || err == nil || !bytes.Equal(got[:n], want[900:]) {
@@ -66,7 +66,7 @@ func TestSpan(t *testing.T) {
 	if mmap.Supported {
 		head := net.Buffers{[]byte("head")}
 		for range 2 {
-			bufs, ok := span.Buffers(head)
+			bufs, ok := span.AppendMappedBuffers(head)
 			if !ok || len(bufs) != 2 {
 				t.Fatalf("%d buffers, %v", len(bufs), ok)
 			}
@@ -124,7 +124,7 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bufs, mapped := span.Buffers(nil)
+	bufs, mapped := span.AppendMappedBuffers(nil)
 	for range 20 {
 		mustAppend(t, l, records(2, t0, "more"))
 	}
@@ -133,8 +133,8 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, ok := other.Buffers(nil); ok && mapped {
-			if files, maps := s.pool.Open(); maps > 1 || files > 4 {
+		if _, ok := other.AppendMappedBuffers(nil); ok && mapped {
+			if files, maps := s.pool.CountFilesAndMappings(); maps > 1 || files > 4 {
 				t.Fatalf("%d files and %d mappings are open", files, maps)
 			}
 		}
@@ -143,14 +143,14 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 	if err := l.TruncateFully(500); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Maintain(s.now().Add(time.Minute)); err != nil {
+	if err := s.RunMaintenance(s.now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(l.filePath("00000000000000000000.log.deleted")); !os.IsNotExist(err) {
 		t.Errorf("the segment is still there: %v", err)
 	}
 	got := make([]byte, span.Len())
-	if err := span.Copy(got); err != nil || !bytes.Equal(got, b) {
+	if err := span.CopyTo(got); err != nil || !bytes.Equal(got, b) {
 		t.Errorf("copy of a removed segment: %v", err)
 	}
 	if mapped {
@@ -168,11 +168,11 @@ func TestIdleLogsHoldNothing(t *testing.T) {
 	drain(t, l, 0, 100)
 	now := s.now()
 	for i := range 3 {
-		if err := s.Maintain(now.Add(time.Duration(i*2) * time.Second)); err != nil {
+		if err := s.RunMaintenance(now.Add(time.Duration(i*2) * time.Second)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if files, maps := s.pool.Open(); files+maps != 0 {
+	if files, maps := s.pool.CountFilesAndMappings(); files+maps != 0 {
 		t.Errorf("%d files and %d mappings are open", files, maps)
 	}
 	mustAppend(t, l, records(2, t0, "x"))
@@ -206,9 +206,9 @@ func TestManyAtOnce(t *testing.T) {
 	around(func() error { return readSome(l) })
 	around(func() error { return readSome(l) })
 	around(l.Flush)
-	around(func() error { return s.Maintain(s.now()) })
+	around(func() error { return s.RunMaintenance(s.now()) })
 	around(func() error {
-		_, _, err := l.OffsetByTime(t0.UnixMilli() + l.Start())
+		_, _, err := l.OffsetByTime(t0.UnixMilli() + l.StartOffset())
 		return err
 	})
 	for i := range 1500 {
@@ -229,30 +229,30 @@ func TestManyAtOnce(t *testing.T) {
 
 // readSome reads from the middle of the log. Offsets may be removed meanwhile.
 func readSome(l *Log) error {
-	from := (l.Start() + l.HighWatermark().Offset) / 2
+	from := (l.StartOffset() + l.HighWatermark().Offset) / 2
 	span, err := l.Read(from, 2000, l.HighWatermark(), true)
 	if err != nil {
-		if _, removed := err.(*OffsetError); removed { //nolint:errorlint // As Read returns it.
+		if _, removed := err.(*OffsetOutOfRangeError); removed { //nolint:errorlint // As Read returns it.
 			return nil
 		}
 		return err
 	}
 	defer span.Release()
 	buf := make([]byte, span.Len())
-	if err := span.Copy(buf); err != nil || len(buf) == 0 {
+	if err := span.CopyTo(buf); err != nil || len(buf) == 0 {
 		return nil //nolint:nilerr // Truncated under the reader: an error is right.
 	}
-	if b, _, err := batch.Next(buf); err == nil && b.NextOffset() <= from {
-		return &OffsetError{Want: from, Start: b.BaseOffset(), End: b.NextOffset()}
+	if b, _, err := batch.ParseNext(buf); err == nil && b.NextOffset() <= from {
+		return &OffsetOutOfRangeError{Want: from, Start: b.BaseOffset(), End: b.NextOffset()}
 	}
-	_, _ = span.Buffers(nil)
+	_, _ = span.AppendMappedBuffers(nil)
 	return nil
 }
 
 // TestSpanEndsWithBatch reads with every limit, from the newest batches, whose places are in
 // memory, and from older ones.
 func TestSpanEndsWithBatch(t *testing.T) {
-	_, l := openLog(t, vfs.NewMem(), Config{IndexIntervalBytes: 300})
+	_, l := openLog(t, vfs.NewMemFS(), Config{IndexIntervalBytes: 300})
 	for i := range 100 {
 		mustAppend(t, l, records(1+i%3, t0, "value"))
 	}
@@ -263,17 +263,17 @@ func TestSpanEndsWithBatch(t *testing.T) {
 				t.Fatal(err)
 			}
 			buf := make([]byte, span.Len())
-			if err := span.Copy(buf); err != nil {
+			if err := span.CopyTo(buf); err != nil {
 				t.Fatal(err)
 			}
 			span.Release()
 			batches, rest := 0, buf
 			for ; len(rest) > 0; batches++ {
-				if _, rest, err = batch.Next(rest); err != nil {
+				if _, rest, err = batch.ParseNext(rest); err != nil {
 					t.Fatalf("from %d, %d bytes: %v", from, limit, err)
 				}
 			}
-			if held := span.HeldBack(); batches > 1 && len(buf) > limit || held > 0 && len(buf)+held != limit || held > 130 {
+			if held := span.OmittedPartialBatchBytes(); batches > 1 && len(buf) > limit || held > 0 && len(buf)+held != limit || held > 130 {
 				t.Fatalf("from %d, %d bytes: %d batches of %d bytes, %d held back", from, limit, batches, len(buf), held)
 			}
 		}

@@ -33,7 +33,7 @@ func TestStopIsDurable(t *testing.T) {
 			for range 3 {
 				w.work(30)
 				if w.rng.IntN(2) == 0 { // The start after it scans, and makes files anew.
-					w.must(w.store.Abandon())
+					w.must(w.store.CloseWithoutFlush())
 					w.open()
 					w.work(w.rng.IntN(12))
 				}
@@ -41,7 +41,7 @@ func TestStopIsDurable(t *testing.T) {
 				closeStore(t, w.store)
 				tree := readTree(t, w.disk, dataDir)
 				for _, mode := range vfs.CrashModes() {
-					after := w.disk.Crash(rand.New(rand.NewPCG(seed, 1)), mode)
+					after := w.disk.SimulateCrash(rand.New(rand.NewPCG(seed, 1)), mode)
 					if got := readTree(t, after, dataDir); !cmp.Equal(got, tree) {
 						t.Fatalf("a power cut after the stop, %v (-stopped +cut)\n%s", mode, cmp.Diff(tree, got))
 					}
@@ -57,7 +57,7 @@ func TestStopIsDurable(t *testing.T) {
 // TestRestartIsDurable: a log that starts anew, and what is flushed to it, is there after
 // a power cut, even if nothing but the batches is written: they bear no leader epoch.
 func TestRestartIsDurable(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	_, l := openLog(t, disk, Config{})
 	unled := func() batch.Batch { return replicated(t, l, stamped(l.End().Offset, batch.NoLeaderEpoch, "value")) }
 	unled()
@@ -67,30 +67,30 @@ func TestRestartIsDurable(t *testing.T) {
 	if err := l.TruncateFully(9); err != nil {
 		t.Fatal(err)
 	}
-	_, after := openLog(t, disk.Crash(nil, vfs.CrashLoseAll), Config{})
-	if after.Start() != 9 || after.End().Offset != 9 {
-		t.Errorf("log [%d, %d) after a power cut, want [9, 9)", after.Start(), after.End().Offset)
+	_, after := openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
+	if after.StartOffset() != 9 || after.End().Offset != 9 {
+		t.Errorf("log [%d, %d) after a power cut, want [9, 9)", after.StartOffset(), after.End().Offset)
 	}
 	want := unled()
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	_, after = openLog(t, disk.Crash(nil, vfs.CrashLoseAll), Config{})
+	_, after = openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
 	compareBatches(t, after, []batch.Batch{want})
 }
 
 // TestFlushAfterKill: a process is killed when it has made a log's first segment, and what
 // the next one flushes to it is there after a power cut: with the segment's name.
 func TestFlushAfterKill(t *testing.T) {
-	disk := vfs.NewMem()
-	fs := vfs.NewFault(disk)
+	disk := vfs.NewMemFS()
+	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
 	unled := stamped(0, batch.NoLeaderEpoch, "value") // So that no epoch has to be written.
-	fs.Inject(vfs.Rule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC})
-	if err := l.AppendReplica(t0, unled); err == nil {
+	fs.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC})
+	if err := l.AppendAsFollower(t0, unled); err == nil {
 		t.Fatal("appended on a full disk")
 	}
-	if err := s.Abandon(); err != nil {
+	if err := s.CloseWithoutFlush(); err != nil {
 		t.Fatal(err)
 	}
 	_, l = openLog(t, fs, Config{})
@@ -98,7 +98,7 @@ func TestFlushAfterKill(t *testing.T) {
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	_, l = openLog(t, disk.Crash(nil, vfs.CrashLoseAll), Config{})
+	_, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
 	compareBatches(t, l, []batch.Batch{want})
 }
 
@@ -107,11 +107,11 @@ func TestFlushAfterKill(t *testing.T) {
 // that was there; any other start finds what was flushed.
 func TestFailedStop(t *testing.T) {
 	for seed := range uint64(4) {
-		calls := stopWithFault(t, seed, vfs.Rule{Op: vfs.OpLock, Err: syscall.EIO})
+		calls := stopWithFault(t, seed, vfs.FaultRule{Op: vfs.OpLock, Err: syscall.EIO})
 		for n := range calls {
 			for _, times := range []int{1, -1} {
 				t.Run(fmt.Sprintf("seed %d, call %d, %d times", seed, n, times), func(t *testing.T) {
-					stopWithFault(t, seed, vfs.Rule{Op: vfs.OpAny, Skip: n, Times: times, Err: syscall.EIO, Discard: true})
+					stopWithFault(t, seed, vfs.FaultRule{Op: vfs.OpAny, Skip: n, Times: times, Err: syscall.EIO, Discard: true})
 				})
 			}
 		}
@@ -119,24 +119,24 @@ func TestFailedStop(t *testing.T) {
 }
 
 // stopWithFault returns how many calls to the disk the stop made.
-func stopWithFault(t *testing.T, seed uint64, rule vfs.Rule) (calls int) {
+func stopWithFault(t *testing.T, seed uint64, rule vfs.FaultRule) (calls int) {
 	w := newStopWorld(t, seed)
 	w.work(60)
 	want, flushed := w.content(), w.flushed
 	var made atomic.Int64 // Logs are closed at the same time.
-	w.fs.Hook(func(vfs.Event) { made.Add(1) })
+	w.fs.SetBeforeCallHook(func(vfs.Call) { made.Add(1) })
 	w.fs.Inject(rule)
 	_ = w.store.Close(7) // What it says is not to the point: a later call may have failed.
-	w.fs.Hook(nil)
-	w.fs.Heal()
+	w.fs.SetBeforeCallHook(nil)
+	w.fs.ClearRules()
 	for _, mode := range vfs.CrashModes() {
-		after := w.disk.Crash(rand.New(rand.NewPCG(seed, 1)), mode)
+		after := w.disk.SimulateCrash(rand.New(rand.NewPCG(seed, 1)), mode)
 		s := openStore(t, after, w.cfg)
-		_, clean := s.CleanShutdown()
-		if err := s.Abandon(); err != nil {
+		_, clean := s.WasCleanShutdown()
+		if err := s.CloseWithoutFlush(); err != nil {
 			t.Fatal(err)
 		}
-		after = w.disk.Crash(rand.New(rand.NewPCG(seed, 1)), mode)
+		after = w.disk.SimulateCrash(rand.New(rand.NewPCG(seed, 1)), mode)
 		w.compareStart(after, want, flushed, clean)
 	}
 	return int(made.Load())
@@ -148,7 +148,7 @@ type stopWorld struct {
 	t       *testing.T
 	rng     *rand.Rand
 	disk    *vfs.Mem
-	fs      *vfs.Fault
+	fs      *vfs.FaultFS
 	cfg     Config
 	store   *Store
 	now     time.Time
@@ -156,9 +156,9 @@ type stopWorld struct {
 }
 
 func newStopWorld(t *testing.T, seed uint64) *stopWorld {
-	disk := vfs.NewMem()
+	disk := vfs.NewMemFS()
 	w := &stopWorld{
-		t: t, rng: rand.New(rand.NewPCG(seed, 0)), disk: disk, fs: vfs.NewFault(disk), now: t0, flushed: make(map[string]int64),
+		t: t, rng: rand.New(rand.NewPCG(seed, 0)), disk: disk, fs: vfs.NewFaultFS(disk), now: t0, flushed: make(map[string]int64),
 		cfg: Config{
 			SegmentBytes: 700, IndexIntervalBytes: 150, Delete: true, Compact: seed%2 == 0, MinCleanableRatio: -1,
 			RetentionAge: -1, RetentionBytes: 6000, ProducerIDExpiry: math.MaxInt64, Preallocate: seed%3 == 0,
@@ -181,7 +181,7 @@ func (w *stopWorld) open() {
 }
 
 func (w *stopWorld) create(p int32) {
-	if _, err := w.store.Create("t", p, testID, w.cfg); err != nil {
+	if _, err := w.store.CreateLog("t", p, testID, w.cfg); err != nil {
 		w.t.Fatal(err)
 	}
 }
@@ -211,24 +211,24 @@ func (w *stopWorld) work(n int) {
 		case p < 72:
 			l.SetHighWatermark(l.End().Offset)
 		case p < 78:
-			to := max(l.Start(), l.End().Offset-w.rng.Int64N(12))
+			to := max(l.StartOffset(), l.End().Offset-w.rng.Int64N(12))
 			w.must(l.Truncate(to))
 			w.flushed[l.Dir()] = min(w.flushed[l.Dir()], l.writer.tail)
 		case p < 81:
 			w.flushed[l.Dir()] = 0
-			w.must(l.TruncateFully(l.Start() + w.rng.Int64N(20)))
+			w.must(l.TruncateFully(l.StartOffset() + w.rng.Int64N(20)))
 		case p < 85 && l.topic != metadataTopic: // The quorum keeps the start of that one.
-			w.must(l.AdvanceStart(l.Start() + w.rng.Int64N(l.HighWatermark().Offset-l.Start()+1)))
+			w.must(l.AdvanceStartOffset(l.StartOffset() + w.rng.Int64N(l.HighWatermark().Offset-l.StartOffset()+1)))
 		case p < 89 && p > 84:
 			l.AssignEpoch(l.LastEpoch() + 1)
 		case p < 93:
 			w.now = w.now.Add(time.Duration(w.rng.IntN(400)) * time.Second)
-			w.must(w.store.Maintain(w.now))
+			w.must(w.store.RunMaintenance(w.now))
 		case p < 96:
 			compactNow(w.store)
 		case p < 98 && l.topic != metadataTopic:
 			delete(w.flushed, l.Dir())
-			w.must(w.store.Delete(l))
+			w.must(w.store.DeleteLog(l))
 			w.create(l.partition)
 		}
 	}
@@ -253,8 +253,8 @@ func (w *stopWorld) append(l *Log) {
 			b = marker(pid, 0, w.rng.IntN(2) == 0, w.now)
 		}
 	}
-	if l.config.Load().Compact && !b.Control() && b.ProducerID() >= 0 {
-		b = keyedOf(batch.Meta{ProducerID: pid, BaseSequence: next, Transactional: open}, w.now, "value", fmt.Sprint("k", w.rng.IntN(5)))
+	if l.config.Load().Compact && !b.IsControl() && b.ProducerID() >= 0 {
+		b = keyedOf(batch.HeaderFields{ProducerID: pid, BaseSequence: next, Transactional: open}, w.now, "value", fmt.Sprint("k", w.rng.IntN(5)))
 	}
 	mustAppendAs(w.t, l, b, max(l.LastEpoch(), 0))
 }
@@ -263,7 +263,7 @@ func mustAppendAs(t *testing.T, l *Log, b batch.Batch, epoch int32) {
 	t.Helper()
 	b.SetBaseOffset(l.End().Offset)
 	b.SetLeaderEpoch(epoch)
-	if err := l.AppendReplica(t0, b); err != nil {
+	if err := l.AppendAsFollower(t0, b); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -284,16 +284,16 @@ func (w *stopWorld) content() map[string]stopped {
 		if !l.onDisk.Load() {
 			continue
 		}
-		aborted, err := l.Aborted(l.Start(), math.MaxInt64)
+		aborted, err := l.AbortedTxns(l.StartOffset(), math.MaxInt64)
 		w.must(err)
 		producers := ""
 		for _, e := range l.Producers() {
 			producers += fmt.Sprintf("%+v\n", e)
 		}
 		// A truncation through a batch leaves a gap at the end that no restart knows of.
-		end := max(l.writer.tail, l.Start())
+		end := max(l.writer.tail, l.StartOffset())
 		all[l.Dir()] = stopped{
-			l.Start(), end, min(l.HighWatermark().Offset, end), showBatches(batchesOf(w.t, l)),
+			l.StartOffset(), end, min(l.HighWatermark().Offset, end), showBatches(batchesOf(w.t, l)),
 			fmt.Sprint(epochsBelow(l, end)), producers, fmt.Sprint(aborted),
 		}
 	}
@@ -310,7 +310,7 @@ func showBatches(bs []batch.Batch) string {
 
 // epochsBelow are the leader epochs that begin below an offset: the file need not have
 // one without a batch.
-func epochsBelow(l *Log, end int64) (list checkpoint.Epochs) {
+func epochsBelow(l *Log, end int64) (list checkpoint.LeaderEpochList) {
 	for _, e := range l.mu.epochs {
 		if e.Start < end {
 			list = append(list, e)
@@ -324,8 +324,8 @@ func epochsBelow(l *Log, end int64) (list checkpoint.Epochs) {
 func (w *stopWorld) compareStart(disk *vfs.Mem, want map[string]stopped, flushed map[string]int64, clean bool) {
 	w.t.Helper()
 	reads := 0
-	fs := vfs.NewFault(disk)
-	fs.Hook(func(e vfs.Event) {
+	fs := vfs.NewFaultFS(disk)
+	fs.SetBeforeCallHook(func(e vfs.Call) {
 		if e.Op == vfs.OpRead && strings.HasSuffix(e.Path, ".log") && e.Len > 64<<10 {
 			reads++
 		}
@@ -333,8 +333,8 @@ func (w *stopWorld) compareStart(disk *vfs.Mem, want map[string]stopped, flushed
 	after := *w
 	after.fs = fs
 	after.open()
-	defer func() { w.must(after.store.Abandon()) }()
-	if _, got := after.store.CleanShutdown(); got != clean {
+	defer func() { w.must(after.store.CloseWithoutFlush()) }()
+	if _, got := after.store.WasCleanShutdown(); got != clean {
 		w.t.Fatalf("clean stop: %v, want %v", got, clean)
 	}
 	got := after.content()

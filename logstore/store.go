@@ -38,12 +38,12 @@ type Options struct {
 	// quarter of what Linux allows a process.
 	MaxMaps int
 
-	// HighWatermarkInterval, PointsInterval and RetentionInterval are how often Maintain writes
+	// HighWatermarkInterval, PointsInterval and RetentionInterval are how often RunMaintenance writes
 	// high watermarks, writes recovery points and log start offsets, and applies retention.
 	// Defaults 5 s, 60 s, 5 min. Kafka's replica.high.watermark.checkpoint.interval.ms,
 	// log.flush.(start.)offset.checkpoint.interval.ms, log.retention.check.interval.ms.
 	HighWatermarkInterval, PointsInterval, RetentionInterval time.Duration
-	// FirstRetention is the delay between the first call of Maintain and the first retention
+	// FirstRetention is the delay between the first call of RunMaintenance and the first retention
 	// check, at most RetentionInterval. Default 0. Kafka's log.initial.task.delay.ms, which
 	// defaults to 30 s.
 	FirstRetention time.Duration
@@ -56,7 +56,7 @@ type Options struct {
 	// Accept is called with the content of meta.properties before Open changes anything. If
 	// Accept rejects the directory with an error, Open returns that error. Default: accept
 	// every directory.
-	Accept func(m Meta, formatted bool) error
+	Accept func(m MetaProperties, formatted bool) error
 }
 
 func (o Options) withDefaults() Options {
@@ -83,8 +83,8 @@ func (o Options) withDefaults() Options {
 // Store is one data directory: its logs, its checkpoints, and the lock that keeps other
 // processes out.
 //
-// Call Open, then Format if Meta reports a new directory, then OpenMetadataLog if the node is a
-// controller, then Load. After that any goroutine may call the other methods, but Maintain and
+// Call Open, then Format if MetaProperties reports a new directory, then OpenMetadataLog if the node is a
+// controller, then Load. After that any goroutine may call the other methods, but RunMaintenance and
 // Close only one at a time.
 type Store struct {
 	opt     Options
@@ -92,10 +92,10 @@ type Store struct {
 	dir     string
 	logger  *slog.Logger
 	metrics *Metrics
-	pool    *segment.Pool
+	pool    *segment.FilePool
 	lock    io.Closer
 
-	meta        Meta
+	meta        MetaProperties
 	formatted   bool
 	sameBoot    bool  // The machine was not rebooted since the directory was last used.
 	brokerEpoch int64 // Saved by the last clean shutdown; -1 if unknown.
@@ -122,17 +122,17 @@ type Store struct {
 		*rand.Rand
 	}
 	upkeep lastMaintenanceTimes
-	dirs   unsyncedChanges // Tracks unsynced creations of partition directories; one sync covers many.
+	dirs   dirSyncTracker // Tracks unsynced creations of partition directories; one sync covers many.
 
-	cleanerSecret  [16]byte    // Secret for hashing record keys; see compact.NewMap.
-	cleaned        offsetsFile // The log cleaner's checkpoint; used only by the cleaner.
-	highWatermarks offsetsFile // The high watermark checkpoint; used only by Maintain.
+	cleanerSecret  [16]byte             // Secret for hashing record keys; see compact.NewOffsetMap.
+	cleaned        offsetCheckpointFile // The log cleaner's checkpoint; used only by the cleaner.
+	highWatermarks offsetCheckpointFile // The high watermark checkpoint; used only by RunMaintenance.
 	// pointsFile holds the checkpoints of recovery points and log start offsets, and is locked
 	// while they are written. If these files held offsets that are too high, records would be
 	// lost after a crash.
 	pointsFile struct {
 		sync.Mutex
-		recovery, starts offsetsFile
+		recovery, starts offsetCheckpointFile
 	}
 }
 
@@ -141,8 +141,8 @@ type partitionKey struct {
 	partition int32
 }
 
-// Meta is the content of meta.properties.
-type Meta struct {
+// MetaProperties is the content of meta.properties.
+type MetaProperties struct {
 	ClusterID   string
 	NodeID      int32
 	DirectoryID [16]byte // Zero if the file has none, as before Kafka 3.7.
@@ -154,26 +154,26 @@ const lockName = ".lock"
 // Open opens and locks a data directory, and creates it if necessary. It reads meta.properties
 // and the checkpoints, and removes the clean shutdown file. It opens no log.
 //
-// Errors are *LockedError, *NotWritableError and *NewerFormatError.
+// Errors are *DirLockedError, *DirNotWritableError and *NewerFormatError.
 func Open(o Options) (*Store, error) {
 	o = o.withDefaults()
 	s := &Store{opt: o, fs: o.FS, dir: o.Dir, logger: o.Logger, metrics: o.Metrics, brokerEpoch: -1}
-	s.pool = segment.NewPool(o.FS, o.MaxFiles, o.MaxMaps)
-	s.pool.OnDamage = s.reportDamage
+	s.pool = segment.NewFilePool(o.FS, o.MaxFiles, o.MaxMaps)
+	s.pool.OnDamage = s.logDamagedRecords
 	s.random.Rand = o.Rand
 	binary.NativeEndian.PutUint64(s.cleanerSecret[:], o.Rand.Uint64())
 	binary.NativeEndian.PutUint64(s.cleanerSecret[8:], o.Rand.Uint64())
 	s.mu.logs = make(map[partitionKey]*Log)
 	s.mu.failed = make(map[partitionKey]*failedLog)
 	if err := makeDir(s.fs, s.dir); err != nil {
-		return nil, &NotWritableError{s.dir, err}
+		return nil, &DirNotWritableError{s.dir, err}
 	}
 	lock, err := s.fs.Lock(filepath.Join(s.dir, lockName))
 	switch {
 	case errors.Is(err, vfs.ErrLocked):
-		return nil, &LockedError{s.dir, err}
+		return nil, &DirLockedError{s.dir, err}
 	case err != nil:
-		return nil, &NotWritableError{s.dir, err}
+		return nil, &DirNotWritableError{s.dir, err}
 	}
 	s.lock = lock
 	if err := s.readTopLevelFiles(); err != nil {
@@ -205,10 +205,10 @@ func makeDir(fsys vfs.FS, path string) error {
 // readTopLevelFiles reads the top-level files of the data directory, such as meta.properties and the
 // checkpoints.
 func (s *Store) readTopLevelFiles() error {
-	m, err := checkpoint.ReadMeta(s.fs, s.path(checkpoint.MetaProperties))
+	m, err := checkpoint.ReadMetaProperties(s.fs, s.path(checkpoint.MetaProperties))
 	switch {
 	case err == nil:
-		s.meta, s.formatted = Meta{m.ClusterID, m.NodeID, m.Directory}, true
+		s.meta, s.formatted = MetaProperties{m.ClusterID, m.NodeID, m.Directory}, true
 	case !errors.Is(err, fs.ErrNotExist):
 		return toNewerFormatError(err)
 	}
@@ -217,12 +217,12 @@ func (s *Store) readTopLevelFiles() error {
 			return err
 		}
 	}
-	s.sameBoot = s.checkBootID()
+	s.sameBoot = s.checkNoRebootSinceLastUse()
 	manifest, err := s.readAndDeleteManifest()
 	if err != nil {
 		return err
 	}
-	s.brokerEpoch, s.clean, err = checkpoint.TakeCleanShutdown(s.fs, s.dir)
+	s.brokerEpoch, s.clean, err = checkpoint.ReadAndRemoveCleanShutdown(s.fs, s.dir)
 	if err != nil {
 		return toNewerFormatError(err)
 	}
@@ -230,12 +230,12 @@ func (s *Store) readTopLevelFiles() error {
 		// Sync the directory, because a killed process may have left unsynced directory
 		// entries, and the following checks assume that those entries are durable.
 		if err := s.fs.SyncDir(s.dir); err != nil {
-			return &NotWritableError{s.dir, err}
+			return &DirNotWritableError{s.dir, err}
 		}
 	}
 	s.points = make(map[partitionKey]checkpointOffsets)
 	for _, c := range []struct {
-		file  *offsetsFile
+		file  *offsetCheckpointFile
 		name  string
 		field func(*checkpointOffsets) *int64
 	}{
@@ -244,9 +244,9 @@ func (s *Store) readTopLevelFiles() error {
 		{&s.highWatermarks, checkpoint.HighWatermarks, func(p *checkpointOffsets) *int64 { return &p.hw }},
 		{&s.cleaned, checkpoint.Cleaned, func(p *checkpointOffsets) *int64 { return &p.cleaned }},
 	} {
-		*c.file = offsetsFile{name: c.name, most: make(map[partitionKey]int64)}
+		*c.file = offsetCheckpointFile{name: c.name, most: make(map[partitionKey]int64)}
 		list, err := checkpoint.ReadOffsets(s.fs, s.path(c.name))
-		if reason := checkpointDamage(err); reason != nil {
+		if reason := errIfCheckpointCorrupt(err); reason != nil {
 			s.logger.Warn("damaged checkpoint ignored, its offsets are determined again", slog.String("path", s.path(c.name)), slog.Any("reason", reason))
 			c.file.doubtful = true
 			continue
@@ -265,10 +265,10 @@ func (s *Store) readTopLevelFiles() error {
 	return nil
 }
 
-// checkBootID reports whether the machine has stayed up since the directory was last used. If
+// checkNoRebootSinceLastUse reports whether the machine has stayed up since the directory was last used. If
 // so, even unsynced writes are intact. It compares the current boot id with the one in the
 // lock file, and returns false if the system has no boot id.
-func (s *Store) checkBootID() bool {
+func (s *Store) checkNoRebootSinceLastUse() bool {
 	id := vfs.BootID(s.fs)
 	if id == "" {
 		return false
@@ -288,10 +288,10 @@ func (s *Store) checkBootID() bool {
 	return false
 }
 
-// checkpointDamage returns err if it means that a checkpoint file is damaged, and nil
+// errIfCheckpointCorrupt returns err if it means that a checkpoint file is damaged, and nil
 // otherwise. Such an error is not fatal, because the store can recompute the offsets.
-func checkpointDamage(err error) error {
-	_, damaged := errors.AsType[*checkpoint.Error](err)
+func errIfCheckpointCorrupt(err error) error {
+	_, damaged := errors.AsType[*checkpoint.CorruptFileError](err)
 	_, version := errors.AsType[*checkpoint.VersionError](err)
 	if damaged || version {
 		return err
@@ -312,27 +312,27 @@ func (s *Store) path(name string) string { return filepath.Join(s.dir, name) }
 // Dir returns the data directory.
 func (s *Store) Dir() string { return s.dir }
 
-// Meta returns the content of meta.properties, and false if the directory is not formatted.
-func (s *Store) Meta() (Meta, bool) { return s.meta, s.formatted }
+// MetaProperties returns the content of meta.properties, and false if the directory is not formatted.
+func (s *Store) MetaProperties() (MetaProperties, bool) { return s.meta, s.formatted }
 
 // Format writes meta.properties. It replaces an existing file without asking.
-func (s *Store) Format(m Meta) error {
-	err := checkpoint.WriteMeta(s.fs, s.path(checkpoint.MetaProperties), checkpoint.Meta{
+func (s *Store) Format(m MetaProperties) error {
+	err := checkpoint.WriteMetaProperties(s.fs, s.path(checkpoint.MetaProperties), checkpoint.MetaPropertiesContent{
 		Version: 1, ClusterID: m.ClusterID, NodeID: m.NodeID, Directory: m.DirectoryID,
 	})
 	if err != nil {
-		return &NotWritableError{s.dir, err}
+		return &DirNotWritableError{s.dir, err}
 	}
 	s.meta, s.formatted = m, true
 	return nil
 }
 
-// CleanShutdown reports whether the last shutdown was clean. It also returns the broker epoch
+// WasCleanShutdown reports whether the last shutdown was clean. It also returns the broker epoch
 // that was passed to Close, or -1 if unknown.
-func (s *Store) CleanShutdown() (brokerEpoch int64, clean bool) { return s.brokerEpoch, s.clean }
+func (s *Store) WasCleanShutdown() (brokerEpoch int64, clean bool) { return s.brokerEpoch, s.clean }
 
-// Usage returns the size of the volume in bytes, and how many bytes may still be written.
-func (s *Store) Usage() (total, usable int64, err error) { return vfs.Usage(s.fs, s.dir) }
+// DiskUsage returns the size of the volume in bytes, and how many bytes may still be written.
+func (s *Store) DiskUsage() (total, usable int64, err error) { return vfs.Usage(s.fs, s.dir) }
 
 // Log returns the log of a partition, if it exists.
 func (s *Store) Log(topic string, partition int32) (*Log, bool) {
@@ -353,12 +353,12 @@ func (s *Store) Logs() []*Log {
 	return list
 }
 
-// Create adds an empty log. The first append creates its directory, so an unused partition
-// needs no disk. If the log exists, the error is an *ExistsError. If Load could not open it,
-// Create returns the error of Load.
-func (s *Store) Create(topic string, partition int32, id [16]byte, cfg Config) (*Log, error) {
+// CreateLog adds an empty log. The first append creates its directory, so an unused partition
+// needs no disk. If the log exists, the error is an *LogExistsError. If Load could not open it,
+// CreateLog returns the error of Load.
+func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config) (*Log, error) {
 	if err := cfg.Validate(); err != nil {
-		return nil, fmt.Errorf("create %s: %w", dirName(topic, partition), err)
+		return nil, fmt.Errorf("create %s: %w", partitionDirName(topic, partition), err)
 	}
 	key := partitionKey{topic, partition}
 	l := s.newLog(topic, partition, cfg)
@@ -370,7 +370,7 @@ func (s *Store) Create(topic string, partition int32, id [16]byte, cfg Config) (
 		return nil, &ClosedError{s.dir}
 	}
 	if _, taken := s.mu.logs[key]; taken {
-		return nil, &ExistsError{dirName(topic, partition)}
+		return nil, &LogExistsError{partitionDirName(topic, partition)}
 	}
 	if f, failed := s.mu.failed[key]; failed && (f.id == id || f.id == [16]byte{}) {
 		return nil, f.err
@@ -383,7 +383,7 @@ func (s *Store) Create(topic string, partition int32, id [16]byte, cfg Config) (
 // newLog returns a log that is not loaded yet.
 func (s *Store) newLog(topic string, partition int32, cfg Config) *Log {
 	l := &Log{store: s, fs: s.fs, pool: s.pool, logger: s.logger, topic: topic, partition: partition}
-	l.dir = segment.NewDir(s.path(dirName(topic, partition)))
+	l.dir = segment.NewDir(s.path(partitionDirName(topic, partition)))
 	cfg = cfg.withDefaults()
 	l.config.Store(&cfg)
 	l.mu.producers = producer.New(cfg.ProducerIDExpiry)
@@ -394,19 +394,19 @@ func (s *Store) newLog(topic string, partition int32, cfg Config) *Log {
 // initEmpty initializes the log as empty, without creating any files.
 func (l *Log) initEmpty(now time.Time) {
 	first := segment.New(l.pool, l.dir, 0, l.config.Load().IndexIntervalBytes, now)
-	l.state.Store(&state{segments: []*segment.Segment{first}})
+	l.state.Store(&logState{segments: []*segment.Segment{first}})
 }
 
-// Delete renames the directory of a log at once and deletes it after Config.FileDeleteDelay.
+// DeleteLog renames the directory of a log at once and deletes it after Config.FileDeleteDelay.
 // Running reads can finish.
-func (s *Store) Delete(l *Log) error { return s.remove(l, deleteSuffix) }
+func (s *Store) DeleteLog(l *Log) error { return s.closeAndRenameLog(l, deleteSuffix) }
 
-// SetAside closes a log and renames its directory to one that ends in -stray. Nothing is
+// MarkLogAsStray closes a log and renames its directory to one that ends in -stray. Nothing is
 // deleted.
-func (s *Store) SetAside(l *Log) error { return s.remove(l, straySuffix) }
+func (s *Store) MarkLogAsStray(l *Log) error { return s.closeAndRenameLog(l, straySuffix) }
 
-// remove closes a log and gives its directory a name that ends in suffix.
-func (s *Store) remove(l *Log, suffix string) error {
+// closeAndRenameLog closes a log and gives its directory a name that ends in suffix.
+func (s *Store) closeAndRenameLog(l *Log, suffix string) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	s.mu.Lock()
@@ -426,14 +426,14 @@ func (s *Store) remove(l *Log, suffix string) error {
 	l.closeIdleFiles()
 	to := s.path(uniqueDirNameWithSuffix(l.topic, l.partition, suffix))
 	if err := s.fs.Rename(l.Dir(), to); err != nil {
-		return l.ioError("delete", err)
+		return l.wrapIOError("delete", err)
 	}
-	l.dir.Move(to)
+	l.dir.SetPath(to)
 	if suffix == deleteSuffix {
 		s.deleteLater(s.now().Add(l.config.Load().FileDeleteDelay), to)
 	}
 	if err := s.fs.SyncDir(s.dir); err != nil {
-		return l.ioError("delete", err)
+		return l.wrapIOError("delete", err)
 	}
 	return nil
 }
@@ -441,7 +441,7 @@ func (s *Store) remove(l *Log, suffix string) error {
 // closeIdleFiles closes the log's idle files.
 func (l *Log) closeIdleFiles() {
 	for _, seg := range l.state.Load().segments {
-		seg.Release()
+		seg.CloseIdleFiles()
 	}
 }
 

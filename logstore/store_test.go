@@ -19,7 +19,7 @@ func TestStoreIsLocked(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var locked *LockedError
+	var locked *DirLockedError
 	if _, err := Open(Options{Dir: dir}); !errors.As(err, &locked) || !strings.Contains(err.Error(), dir) {
 		t.Errorf("second open: %v", err)
 	}
@@ -28,13 +28,13 @@ func TestStoreIsLocked(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Abandon(); err != nil {
+	if err := s.CloseWithoutFlush(); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestStoreRefusesNewerFormat(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := vfs.NewMemFS()
 	if err := fs.MkdirAll(dataDir, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func TestStoreNotWritable(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	var not *NotWritableError
+	var not *DirNotWritableError
 	_, err := Open(Options{Dir: file + "/data"})
 	if !errors.As(err, &not) {
 		t.Fatalf("below a file: %v", err)
@@ -64,15 +64,15 @@ func TestStoreNotWritable(t *testing.T) {
 }
 
 func TestFormat(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := vfs.NewMemFS()
 	s, err := Open(Options{Dir: dataDir, FS: fs})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := s.Meta(); ok {
+	if _, ok := s.MetaProperties(); ok {
 		t.Error("an empty directory is formatted")
 	}
-	want := Meta{ClusterID: "abc", NodeID: 3, DirectoryID: testID}
+	want := MetaProperties{ClusterID: "abc", NodeID: 3, DirectoryID: testID}
 	if err := s.Format(want); err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func TestFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, ok := s.Meta(); !ok || got != want {
+	if got, ok := s.MetaProperties(); !ok || got != want {
 		t.Errorf("meta %+v", got)
 	}
 }
@@ -121,7 +121,7 @@ func TestParseDirName(t *testing.T) {
 }
 
 func TestLoadIgnoresStrangeDirectories(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := vfs.NewMemFS()
 	for _, name := range []string{"lost+found", "remote-log-index-cache", ".snapshots", "backup", "junk-x"} {
 		if err := fs.MkdirAll(dataDir+"/"+name, 0o755); err != nil {
 			t.Fatal(err)
@@ -136,11 +136,11 @@ func TestLoadIgnoresStrangeDirectories(t *testing.T) {
 // TestCloseAfterUnfinishedLoad: a store that has not looked at all of its logs does
 // not vouch for them, and leaves what is known of them.
 func TestCloseAfterUnfinishedLoad(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := vfs.NewMemFS()
 	s, l := openLog(t, fs, Config{})
 	mustAppend(t, l, records(5, t0, "x"))
 	l.SetHighWatermark(4)
-	if err := l.AdvanceStart(2); err != nil {
+	if err := l.AdvanceStartOffset(2); err != nil {
 		t.Fatal(err)
 	}
 	closeStore(t, s)
@@ -152,27 +152,27 @@ func TestCloseAfterUnfinishedLoad(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(stop)
-	keep := func(string, int32, [16]byte) (Config, Keep) { return Config{}, KeepLog }
+	keep := func(string, int32, [16]byte) (Config, DirLoadAction) { return Config{}, KeepLog }
 	if err := s.Load(ctx, keep); !errors.Is(err, stop) {
 		t.Fatal("load:", err)
 	}
 	closeStore(t, s)
 
 	s, l = openLog(t, fs, Config{})
-	if _, clean := s.CleanShutdown(); clean {
+	if _, clean := s.WasCleanShutdown(); clean {
 		t.Error("the stop was marked as a clean one")
 	}
-	if l.Start() != 2 || l.HighWatermark().Offset != 4 || l.End().Offset != 5 {
-		t.Errorf("the log is [%d, %d), committed below %d", l.Start(), l.End().Offset, l.HighWatermark().Offset)
+	if l.StartOffset() != 2 || l.HighWatermark().Offset != 4 || l.End().Offset != 5 {
+		t.Errorf("the log is [%d, %d), committed below %d", l.StartOffset(), l.End().Offset, l.HighWatermark().Offset)
 	}
 	closeStore(t, s)
-	if _, clean := openStore(t, fs, Config{}).CleanShutdown(); !clean {
+	if _, clean := openStore(t, fs, Config{}).WasCleanShutdown(); !clean {
 		t.Error("the stop after a finished load was not marked as a clean one")
 	}
 }
 
 func TestDeleteAndCreateAgain(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := vfs.NewMemFS()
 	s, l := openLog(t, fs, Config{FileDeleteDelay: time.Minute})
 	want := records(3, t0, "old")
 	mustAppend(t, l, want)
@@ -180,14 +180,14 @@ func TestDeleteAndCreateAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Delete(l); err != nil {
+	if err := s.DeleteLog(l); err != nil {
 		t.Fatal(err)
 	}
 	var closed *ClosedError
 	if _, err := l.Append(t0, records(1, t0, "x"), 1, 0); !errors.As(err, &closed) {
 		t.Errorf("append to a deleted log: %v", err)
 	}
-	again, err := s.Create("t", 0, [16]byte{9}, Config{})
+	again, err := s.CreateLog("t", 0, [16]byte{9}, Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,7 +195,7 @@ func TestDeleteAndCreateAgain(t *testing.T) {
 		t.Errorf("new log begins at %d", a.Base)
 	}
 	got := make([]byte, span.Len())
-	if err := span.Copy(got); err != nil || string(got) != string(want) {
+	if err := span.CopyTo(got); err != nil || string(got) != string(want) {
 		t.Errorf("span of the deleted log: %v", err)
 	}
 	span.Release()
@@ -203,14 +203,14 @@ func TestDeleteAndCreateAgain(t *testing.T) {
 	if n := countDirs(t, fs, deleteSuffix); n != 1 {
 		t.Errorf("%d directories wait for removal", n)
 	}
-	if err := s.Maintain(s.now().Add(2 * time.Minute)); err != nil {
+	if err := s.RunMaintenance(s.now().Add(2 * time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	if n := countDirs(t, fs, deleteSuffix); n != 0 {
 		t.Errorf("%d directories were not removed", n)
 	}
-	var exists *ExistsError
-	if _, err := s.Create("t", 0, [16]byte{9}, Config{}); !errors.As(err, &exists) {
+	var exists *LogExistsError
+	if _, err := s.CreateLog("t", 0, [16]byte{9}, Config{}); !errors.As(err, &exists) {
 		t.Errorf("create twice: %v", err)
 	}
 }
@@ -232,10 +232,10 @@ func countDirs(t *testing.T, fs vfs.FS, suffix string) (n int) {
 // TestStrays: what the metadata does not assign here is put aside, and what was deleted
 // is deleted again.
 func TestStrays(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := vfs.NewMemFS()
 	s := openStore(t, fs, Config{})
 	for i := range int32(3) {
-		l, err := s.Create("t", i, testID, Config{})
+		l, err := s.CreateLog("t", i, testID, Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -246,11 +246,11 @@ func TestStrays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = s.Load(context.Background(), func(_ string, partition int32, id [16]byte) (Config, Keep) {
+	err = s.Load(context.Background(), func(_ string, partition int32, id [16]byte) (Config, DirLoadAction) {
 		if id != testID {
 			t.Errorf("topic id %v", id)
 		}
-		return Config{}, Keep(partition)
+		return Config{}, DirLoadAction(partition)
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -260,7 +260,7 @@ func TestStrays(t *testing.T) {
 	}
 	closeStore(t, s)
 	s = openStore(t, fs, Config{})
-	if err := s.Maintain(s.now().Add(time.Hour)); err != nil {
+	if err := s.RunMaintenance(s.now().Add(time.Hour)); err != nil {
 		t.Fatal(err)
 	}
 	if countDirs(t, fs, straySuffix) != 1 || countDirs(t, fs, deleteSuffix) != 0 {
@@ -270,10 +270,10 @@ func TestStrays(t *testing.T) {
 
 // TestCreateTouchesNoDisk: a partition that nobody writes to has no files.
 func TestCreateTouchesNoDisk(t *testing.T) {
-	fs := vfs.NewFault(vfs.NewMem())
+	fs := vfs.NewFaultFS(vfs.NewMemFS())
 	s := openStore(t, fs, Config{})
 	fs.StartTrace(dataDir)
-	l, err := s.Create("t", 0, testID, Config{})
+	l, err := s.CreateLog("t", 0, testID, Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -293,19 +293,19 @@ func TestCreateTouchesNoDisk(t *testing.T) {
 // TestDirectoryInTheWay: what lies where a new partition's directory is to be does not
 // become part of it.
 func TestDirectoryInTheWay(t *testing.T) {
-	disk := vfs.NewMem()
-	fs := vfs.NewFault(disk)
+	disk := vfs.NewMemFS()
+	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
 	mustAppend(t, l, records(3, t0, "old"))
-	fs.Inject(vfs.Rule{Op: vfs.OpRename, Path: "t-0", Err: os.ErrPermission})
-	if err := s.Delete(l); err == nil {
+	fs.Inject(vfs.FaultRule{Op: vfs.OpRename, Path: "t-0", Err: os.ErrPermission})
+	if err := s.DeleteLog(l); err == nil {
 		t.Fatal("delete succeeded")
 	}
-	l, err := s.Create("t", 0, [16]byte{9}, Config{})
+	l, err := s.CreateLog("t", 0, [16]byte{9}, Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	fs.Inject(vfs.Rule{Op: vfs.OpWrite, Path: "t-0/partition.metadata.tmp", Err: os.ErrPermission})
+	fs.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "t-0/partition.metadata.tmp", Err: os.ErrPermission})
 	if _, err := l.Append(t0, records(1, t0, "new"), 1, 0); err == nil {
 		t.Fatal("append without partition.metadata succeeded")
 	}
@@ -323,7 +323,7 @@ func TestDirectoryInTheWay(t *testing.T) {
 // TestIdleRestartWritesNoOffsets: a start that finds what the stop before it wrote does
 // not write the same again.
 func TestIdleRestartWritesNoOffsets(t *testing.T) {
-	fs := vfs.NewFault(vfs.NewMem())
+	fs := vfs.NewFaultFS(vfs.NewMemFS())
 	s, l := openLog(t, fs, Config{})
 	mustAppend(t, l, records(3, t0, "value"))
 	l.SetHighWatermark(2)
@@ -331,7 +331,7 @@ func TestIdleRestartWritesNoOffsets(t *testing.T) {
 
 	fs.StartTrace(dataDir)
 	s, _ = openLog(t, fs, Config{})
-	if err := s.Maintain(t0); err != nil {
+	if err := s.RunMaintenance(t0); err != nil {
 		t.Fatal(err)
 	}
 	closeStore(t, s)

@@ -20,16 +20,16 @@ import (
 // metadataTopic is the topic of the metadata log, which OpenMetadataLog opens. Load ignores it.
 const metadataTopic = "__cluster_metadata"
 
-// Keep says what Load does with a partition's directory.
-type Keep int
+// DirLoadAction says what Load does with a partition's directory.
+type DirLoadAction int
 
 const (
 	// KeepLog opens the log.
-	KeepLog Keep = iota
+	KeepLog DirLoadAction = iota
 	// KeepStray renames the directory with the suffix -stray. It is for a partition that the
 	// metadata does not assign to this broker; an operator decides what to do with the data.
 	KeepStray
-	// KeepDelete deletes the directory in the same way as Store.Delete.
+	// KeepDelete deletes the directory in the same way as Store.DeleteLog.
 	KeepDelete
 )
 
@@ -40,7 +40,7 @@ const progressInterval = 10 * time.Second
 // partition, with the topic id from the partition's directory, or zero if the id is unknown.
 // After an unclean shutdown, Load scans the segments that may not have been synced and logs
 // its progress.
-func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32, id [16]byte) (Config, Keep)) error {
+func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32, id [16]byte) (Config, DirLoadAction)) error {
 	began := s.now()
 	s.loadBegun = true
 	found, err := s.scanPartitionDirs()
@@ -73,7 +73,7 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 	}
 	var found []partitionKey
 	for _, e := range entries {
-		if !e.IsDir() || ignoredDir(e.Name()) {
+		if !e.IsDir() || isIgnoredDir(e.Name()) {
 			continue
 		}
 		topic, partition, kind, reason := parseDirName(e.Name())
@@ -94,9 +94,9 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 	return found, nil
 }
 
-// ignoredDir reports whether a directory belongs to Kafka's tiered storage or to the file
+// isIgnoredDir reports whether a directory belongs to Kafka's tiered storage or to the file
 // system.
-func ignoredDir(name string) bool {
+func isIgnoredDir(name string) bool {
 	return name == "remote-log-index-cache" || name == "lost+found" || strings.HasPrefix(name, ".")
 }
 
@@ -108,9 +108,9 @@ type failedLog struct {
 }
 
 // loadPartition opens the log of one partition. If its files are damaged beyond repair, only that
-// partition is offline: Create returns the error.
-func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte) (Config, Keep)) error {
-	path := s.path(dirName(key.topic, key.partition))
+// partition is offline: CreateLog returns the error.
+func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte) (Config, DirLoadAction)) error {
+	path := s.path(partitionDirName(key.topic, key.partition))
 	files, unsettled, err := listFiles(s.fs, path)
 	if err != nil {
 		return err
@@ -129,7 +129,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	}
 	c, keep := cfg(key.topic, key.partition, id)
 	if keep != KeepLog {
-		return s.renameUnassigned(key, path, keep)
+		return s.renameUnassignedPartitionDir(key, path, keep)
 	}
 	if err := c.Validate(); err != nil {
 		return fmt.Errorf("configuration of %s: %w", path, err)
@@ -151,7 +151,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if isContentError(err) {
+	if isBadFileContentError(err) {
 		l.closeIdleFiles()
 		s.mu.failed[key] = &failedLog{id, s.points[key], err}
 		s.logger.Error("log cannot be opened, the partition is offline", slog.String("path", path), slog.Any("err", err))
@@ -163,12 +163,12 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	return err
 }
 
-// isContentError reports whether an error is about the content of a log's files. Other errors are
+// isBadFileContentError reports whether an error is about the content of a log's files. Other errors are
 // about the disk.
-func isContentError(err error) bool {
+func isBadFileContentError(err error) bool {
 	_, corrupt := errors.AsType[*CorruptError](err)
 	_, batch := errors.AsType[*batch.CorruptError](err)
-	_, old := errors.AsType[*OldMagicError](err)
+	_, old := errors.AsType[*OldMessageFormatError](err)
 	return corrupt || batch || old
 }
 
@@ -178,7 +178,7 @@ func isContentError(err error) bool {
 func (s *Store) readTopicID(dir string, recorded [16]byte) ([16]byte, error) {
 	path := filepath.Join(dir, checkpoint.PartitionMetadata)
 	id, err := checkpoint.ReadTopicID(s.fs, path)
-	reason := checkpointDamage(err)
+	reason := errIfCheckpointCorrupt(err)
 	none := [16]byte{}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -198,8 +198,8 @@ func (s *Store) readTopicID(dir string, recorded [16]byte) ([16]byte, error) {
 	return recorded, checkpoint.WriteTopicID(s.fs, path, recorded)
 }
 
-// renameUnassigned renames the directory of a partition that does not belong to this broker.
-func (s *Store) renameUnassigned(key partitionKey, path string, keep Keep) error {
+// renameUnassignedPartitionDir renames the directory of a partition that does not belong to this broker.
+func (s *Store) renameUnassignedPartitionDir(key partitionKey, path string, keep DirLoadAction) error {
 	suffix := straySuffix
 	if keep == KeepDelete {
 		suffix = deleteSuffix

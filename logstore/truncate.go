@@ -21,7 +21,7 @@ func (l *Log) Truncate(to int64) error {
 		// There are no records to remove, but the leader epochs may still need truncation:
 		// this broker may have been the leader for an epoch without appending anything.
 		l.mu.Lock()
-		if l.mu.epochs.CutEnd(st.end.Offset) {
+		if l.mu.epochs.TruncateFromEnd(st.end.Offset) {
 			l.mu.epochsDirty = true
 		}
 		l.mu.Unlock()
@@ -32,39 +32,39 @@ func (l *Log) Truncate(to int64) error {
 			slog.Int64("to", to), slog.Int64("high_watermark", st.hw.Offset))
 	}
 	now := l.store.now()
-	if to < st.segments[0].Base() {
+	if to < st.segments[0].BaseOffset() {
 		return l.resetToEmptyAt(now, to)
 	}
 	if err := l.truncateLocked(now, st, to); err != nil {
-		return l.fail(err) // The state in memory no longer matches the files.
+		return l.markFailed(err) // The state in memory no longer matches the files.
 	}
-	l.check()
+	l.checkInvariants()
 	return nil
 }
 
-func (l *Log) truncateLocked(now time.Time, st *state, to int64) error {
+func (l *Log) truncateLocked(now time.Time, st *logState, to int64) error {
 	// Publish the new state before changing the files, so that new reads do not see the data
 	// being removed. A read in progress gets an error, or bytes that fail the client's
 	// checksum.
 	l.writer.touched = true
 	i := st.segmentIndexOf(to)
 	seg, doomed := st.segments[i], st.segments[i+1:]
-	at, err := l.locate(st, to)
+	at, err := l.positionOfOffset(st, to)
 	if err != nil {
 		return err
 	}
-	end := Mark{to, seg.Base(), seg.Size()}
-	if at.Segment == seg.Base() {
+	end := LogPosition{to, seg.BaseOffset(), seg.Size()}
+	if at.Segment == seg.BaseOffset() {
 		end.Position = at.Position
 	}
 	l.invalidateCachesAbove(to)
-	l.publish(func(s *state) {
+	l.publishState(func(s *logState) {
 		s.segments = slices.Clip(s.segments[:i+1]) // Clip, so that append cannot modify the array that readers share.
 		s.end = end
 		s.start = min(s.start, to)
 		s.cuts++
 		if s.hw.Offset >= to || s.hw.Segment > end.Segment { // The second case: the high watermark is in an offset gap at the new end.
-			s.hw = Mark{min(s.hw.Offset, to), end.Segment, end.Position}
+			s.hw = LogPosition{min(s.hw.Offset, to), end.Segment, end.Position}
 		}
 	})
 	if err := l.removeTrailingSegments(doomed); err != nil {
@@ -93,7 +93,7 @@ func (l *Log) invalidateCachesAbove(offset int64) {
 	defer l.mu.Unlock()
 	l.mu.recent.removeAbove(offset)
 	l.mu.located = false
-	if l.mu.epochs.CutEnd(offset) {
+	if l.mu.epochs.TruncateFromEnd(offset) {
 		l.mu.epochsDirty = true
 	}
 }
@@ -113,7 +113,7 @@ func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 	doomed := slices.Concat(l.writer.retired, l.state.Load().segments)
 	l.writer.retired, l.writer.touched = nil, true
 	fresh := segment.New(l.pool, l.dir, start, l.config.Load().IndexIntervalBytes, now)
-	at := Mark{start, start, 0}
+	at := LogPosition{start, start, 0}
 	l.writer.tail = start
 	l.mu.Lock()
 	l.mu.recent.clear()
@@ -123,22 +123,22 @@ func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 	}
 	l.mu.producers.Reset(start)
 	l.mu.Unlock()
-	l.publish(func(s *state) {
-		*s = state{segments: []*segment.Segment{fresh}, start: start, end: at, hw: at, cuts: s.cuts + 1}
+	l.publishState(func(s *logState) {
+		*s = logState{segments: []*segment.Segment{fresh}, start: start, end: at, hw: at, cuts: s.cuts + 1}
 	})
 	if !l.onDisk.Load() {
 		if start == 0 {
 			return nil
 		}
 		if err := l.createFiles(); err != nil { // The new log start offset must be stored on disk.
-			return l.fail(err) // The in-memory state already has the new start offset.
+			return l.markFailed(err) // The in-memory state already has the new start offset.
 		}
-		l.check()
+		l.checkInvariants()
 		return nil
 	}
 	err := l.removeTrailingSegments(doomed)
 	if err == nil {
-		err = fresh.Make(l.preallocationBytes())
+		err = fresh.CreateDataFile(l.preallocationBytes())
 		l.sync.names.recordChange()
 	}
 	if err == nil {
@@ -151,37 +151,37 @@ func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 		err = l.syncDirectories()
 	}
 	if err != nil {
-		return l.fail(err)
+		return l.markFailed(err)
 	}
-	l.check()
+	l.checkInvariants()
 	return nil
 }
 
-// AdvanceStart raises the log start offset, for DeleteRecords and for followers. Records below
+// AdvanceStartOffset raises the log start offset, for DeleteRecords and for followers. Records below
 // it can no longer be read; the next retention check removes segments that are wholly below it.
 // An offset below the current start changes nothing. An offset above the high watermark is an
-// *OffsetError.
-func (l *Log) AdvanceStart(offset int64) error {
+// *OffsetOutOfRangeError.
+func (l *Log) AdvanceStartOffset(offset int64) error {
 	st := l.state.Load()
 	if offset > st.hw.Offset {
-		return &OffsetError{offset, st.start, st.hw.Offset}
+		return &OffsetOutOfRangeError{offset, st.start, st.hw.Offset}
 	}
 	if offset <= st.start {
 		return nil
 	}
-	l.advanceStart(offset)
+	l.advanceStartOffset(offset)
 	return l.Err()
 }
 
-// advanceStart is AdvanceStart without its checks.
-func (l *Log) advanceStart(offset int64) {
+// advanceStartOffset is AdvanceStartOffset without its checks.
+func (l *Log) advanceStartOffset(offset int64) {
 	l.mu.Lock()
-	if l.mu.epochs.CutStart(offset) {
+	if l.mu.epochs.TruncateFromStart(offset) {
 		l.mu.epochsDirty = true
 	}
-	l.mu.producers.AdvanceStart(offset)
+	l.mu.producers.AdvanceLogStartOffset(offset)
 	l.mu.Unlock()
-	l.publish(func(s *state) { s.start = max(s.start, offset) })
+	l.publishState(func(s *logState) { s.start = max(s.start, offset) })
 	l.requestMaintenance()
 }
 
@@ -213,9 +213,9 @@ func (l *Log) scheduleSegmentDeletion(now time.Time, doomed []*segment.Segment) 
 		paths, err := s.MarkDeleted()
 		l.store.deleteLater(due, paths...)
 		if err != nil {
-			return l.ioError("remove a segment", err)
+			return l.wrapIOError("remove a segment", err)
 		}
-		gone = append(gone, s.Base())
+		gone = append(gone, s.BaseOffset())
 	}
 	l.sync.names.recordChange()
 	return l.removeSnapshots(func(offset int64) bool {

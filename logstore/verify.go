@@ -16,16 +16,16 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Fault is an error that Verify found.
-type Fault struct {
+// VerificationError is an error that VerifyPartitionDir found.
+type VerificationError struct {
 	Path string
 	What string
 }
 
-func (f *Fault) Error() string { return f.Path + ": " + f.What }
+func (f *VerificationError) Error() string { return f.Path + ": " + f.What }
 
-// Verify checks the files in the directory of a closed partition. It returns all errors as
-// joined *Fault values, or nil. It checks what Kafka's kafka-dump-log checks, and more:
+// VerifyPartitionDir checks the files in the directory of a closed partition. It returns all errors as
+// joined *VerificationError values, or nil. It checks what Kafka's kafka-dump-log checks, and more:
 //
 //	batches are complete, their checksums are right, and their offsets increase, with dense
 //	without gaps (compaction leaves some);
@@ -36,9 +36,9 @@ func (f *Fault) Error() string { return f.Path + ": " + f.What }
 //	transaction indexes and producer snapshots can be decoded;
 //	the leader epoch file matches the batches.
 //
-// To be an independent check, Verify shares only the whole-file decoders with the rest of the
+// To be an independent check, VerifyPartitionDir shares only the whole-file decoders with the rest of the
 // storage code.
-func Verify(fsys vfs.FS, dir string, dense bool) error {
+func VerifyPartitionDir(fsys vfs.FS, dir string, dense bool) error {
 	v := &verifier{fs: fsys, dir: dir, dense: dense}
 	if err := v.run(); err != nil {
 		v.faults = append(v.faults, err)
@@ -52,7 +52,7 @@ type verifier struct {
 	dense  bool
 	faults []error
 
-	epochs checkpoint.Epochs
+	epochs checkpoint.LeaderEpochList
 	next   int64 // Offset after the last batch so far; -1 before the first one.
 }
 
@@ -62,8 +62,8 @@ type verifiedBatch struct {
 	empty             bool // Emptied by compaction; its timestamp comes from removed records.
 }
 
-func (v *verifier) addFault(path, format string, args ...any) {
-	v.faults = append(v.faults, &Fault{path, fmt.Sprintf(format, args...)})
+func (v *verifier) addError(path, format string, args ...any) {
+	v.faults = append(v.faults, &VerificationError{path, fmt.Sprintf(format, args...)})
 }
 
 func (v *verifier) run() error {
@@ -90,12 +90,12 @@ func (v *verifier) run() error {
 			if err != nil {
 				return err
 			}
-			if _, err := producer.Decode(bytes); err != nil {
-				v.addFault(v.path(e.Name()), "%v", err)
+			if _, err := producer.DecodeSnapshot(bytes); err != nil {
+				v.addError(v.path(e.Name()), "%v", err)
 			}
 		case segment.IndexSuffix, segment.TimeIndexSuffix, segment.TxnIndexSuffix:
 			if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == segment.FileName(base, segment.LogSuffix) }) {
-				v.addFault(v.path(e.Name()), "no segment belongs to it")
+				v.addError(v.path(e.Name()), "no segment belongs to it")
 			}
 		}
 	}
@@ -112,19 +112,19 @@ func (v *verifier) verifySegment(base int64) error {
 		return err
 	}
 	if base < v.next {
-		v.addFault(path, "begins at %d, the one before it ends at %d", base, v.next)
+		v.addError(path, "begins at %d, the one before it ends at %d", base, v.next)
 	}
 	v.next = max(v.next, base)
 	var batches []verifiedBatch
 	for rest := bytes; len(rest) > 0; {
 		pos := int64(len(bytes) - len(rest))
-		b, after, err := batch.Next(rest)
+		b, after, err := batch.ParseNext(rest)
 		if err != nil {
-			v.addFault(path, "%d bytes at %d are no batch: %v", len(rest), pos, err)
+			v.addError(path, "%d bytes at %d are no batch: %v", len(rest), pos, err)
 			break
 		}
 		v.verifyBatch(path, pos, b, base)
-		batches = append(batches, verifiedBatch{pos, b.LastOffset(), b.MaxTimestamp(), b.Count() == 0})
+		batches = append(batches, verifiedBatch{pos, b.LastOffset(), b.MaxTimestamp(), b.RecordCount() == 0})
 		rest = after
 	}
 	return errors.Join(v.verifyOffsetIndex(base, batches), v.verifyTimeIndex(base, batches), v.verifyTxnIndex(base))
@@ -132,17 +132,17 @@ func (v *verifier) verifySegment(base int64) error {
 
 func (v *verifier) verifyBatch(path string, pos int64, b batch.Batch, base int64) {
 	if err := b.CheckCRC(); err != nil {
-		v.addFault(path, "at %d: %v", pos, err)
+		v.addError(path, "at %d: %v", pos, err)
 		return
 	}
 	if b.BaseOffset() < v.next || v.dense && b.BaseOffset() != v.next {
-		v.addFault(path, "at %d: offset %d follows %d", pos, b.BaseOffset(), v.next-1)
+		v.addError(path, "at %d: offset %d follows %d", pos, b.BaseOffset(), v.next-1)
 	}
 	if b.LastOffset()-base > maxRelative {
-		v.addFault(path, "at %d: offset %d is too far from the base", pos, b.LastOffset())
+		v.addError(path, "at %d: offset %d is too far from the base", pos, b.LastOffset())
 	}
-	if e := b.LeaderEpoch(); e >= 0 && len(v.epochs) > 0 && v.epochs[0].Start <= b.BaseOffset() && v.epochs.At(b.BaseOffset()) != e {
-		v.addFault(path, "at %d: leader epoch %d, the checkpoint says %d", pos, e, v.epochs.At(b.BaseOffset()))
+	if e := b.LeaderEpoch(); e >= 0 && len(v.epochs) > 0 && v.epochs[0].Start <= b.BaseOffset() && v.epochs.EpochForOffset(b.BaseOffset()) != e {
+		v.addError(path, "at %d: leader epoch %d, the checkpoint says %d", pos, e, v.epochs.EpochForOffset(b.BaseOffset()))
 	}
 	v.verifyRecords(path, pos, b)
 	v.next = max(v.next, b.NextOffset())
@@ -155,17 +155,17 @@ func (v *verifier) verifyRecords(path string, pos int64, b batch.Batch) {
 	defer it.Close()
 	for it.Next(io.Discard) {
 		if it.Offset() <= last || v.dense && it.Offset() != last+1 {
-			v.addFault(path, "at %d: record %d follows %d", pos, it.Offset(), last)
+			v.addError(path, "at %d: record %d follows %d", pos, it.Offset(), last)
 		}
 		last, newest, count = it.Offset(), max(newest, it.Timestamp()), count+1
 	}
 	switch {
 	case it.Err() != nil:
-		v.addFault(path, "at %d: %v", pos, it.Err())
-	case count != b.Count() || last > b.LastOffset() || v.dense && last != b.LastOffset():
-		v.addFault(path, "at %d: %d records up to %d, the header says %d up to %d", pos, count, last, b.Count(), b.LastOffset())
+		v.addError(path, "at %d: %v", pos, it.Err())
+	case count != b.RecordCount() || last > b.LastOffset() || v.dense && last != b.LastOffset():
+		v.addError(path, "at %d: %d records up to %d, the header says %d up to %d", pos, count, last, b.RecordCount(), b.LastOffset())
 	case count > 0 && newest != b.MaxTimestamp():
-		v.addFault(path, "at %d: newest timestamp is %d, the header says %d", pos, newest, b.MaxTimestamp())
+		v.addError(path, "at %d: newest timestamp is %d, the header says %d", pos, newest, b.MaxTimestamp())
 	}
 }
 
@@ -181,7 +181,7 @@ func (v *verifier) forEachIndexEntry(base int64, kind string, size int, visit fu
 		return err
 	}
 	if len(bytes)%size != 0 {
-		v.addFault(path, "%d bytes are not a multiple of %d", len(bytes), size)
+		v.addError(path, "%d bytes are not a multiple of %d", len(bytes), size)
 	}
 	for ; len(bytes) >= size; bytes = bytes[size:] {
 		visit(path, bytes[:size])
@@ -196,11 +196,11 @@ func (v *verifier) verifyOffsetIndex(base int64, batches []verifiedBatch) error 
 		i, ok := slices.BinarySearchFunc(batches, pos, func(b verifiedBatch, pos int64) int { return int(b.pos - pos) })
 		switch {
 		case !ok:
-			v.addFault(path, "offset %d leads to %d, where no batch begins", offset, pos)
+			v.addError(path, "offset %d leads to %d, where no batch begins", offset, pos)
 		case batches[i].last != offset:
-			v.addFault(path, "offset %d leads to the batch that ends at %d", offset, batches[i].last)
+			v.addError(path, "offset %d leads to the batch that ends at %d", offset, batches[i].last)
 		case offset <= before:
-			v.addFault(path, "offset %d follows %d", offset, before)
+			v.addError(path, "offset %d follows %d", offset, before)
 		}
 		before = offset
 	})
@@ -213,15 +213,15 @@ func (v *verifier) verifyTimeIndex(base int64, batches []verifiedBatch) error {
 		i, ok := slices.BinarySearchFunc(batches, offset, func(b verifiedBatch, o int64) int { return int(b.last - o) })
 		switch {
 		case !ok:
-			v.addFault(path, "offset %d is not the last of a batch", offset)
+			v.addError(path, "offset %d is not the last of a batch", offset)
 		case batches[i].newest != ts:
-			v.addFault(path, "timestamp %d of the batch up to %d, whose newest is %d", ts, offset, batches[i].newest)
+			v.addError(path, "timestamp %d of the batch up to %d, whose newest is %d", ts, offset, batches[i].newest)
 		case ts <= before:
-			v.addFault(path, "timestamp %d follows %d", ts, before)
+			v.addError(path, "timestamp %d follows %d", ts, before)
 		default:
 			for _, b := range batches[:i] {
 				if b.newest > ts && !b.empty {
-					v.addFault(path, "timestamp %d up to offset %d, but the batch up to %d has %d", ts, offset, b.last, b.newest)
+					v.addError(path, "timestamp %d up to offset %d, but the batch up to %d has %d", ts, offset, b.last, b.newest)
 				}
 			}
 		}
@@ -238,8 +238,8 @@ func (v *verifier) verifyTxnIndex(base int64) error {
 	if err != nil {
 		return err
 	}
-	if _, err := producer.DecodeAborted(bytes, base); err != nil {
-		v.addFault(path, "%v", err)
+	if _, err := producer.DecodeTxnIndex(bytes, base); err != nil {
+		v.addError(path, "%v", err)
 	}
 	return nil
 }

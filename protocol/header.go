@@ -50,7 +50,7 @@ func ReadRequestHeader(frame []byte) (h RequestHeader, body []byte, err error) {
 	}
 	h.Version = int16(binary.BigEndian.Uint16(frame[2:]))
 	h.Correlation = int32(binary.BigEndian.Uint32(frame[4:]))
-	if !knownAPI(h.Key) {
+	if !isKnownAPI(h.Key) {
 		return h, nil, &HeaderError{Key: h.Key, Reason: "unknown API key"}
 	}
 
@@ -63,7 +63,7 @@ func ReadRequestHeader(frame []byte) (h RequestHeader, body []byte, err error) {
 	case n >= 0:
 		h.ClientID, body = body[:n:n], body[n:]
 	}
-	if !Flexible(h.Key, h.Version) {
+	if !IsFlexibleVersion(h.Key, h.Version) {
 		return h, body, nil
 	}
 	if body, err = skipTags(body); err != nil {
@@ -83,7 +83,7 @@ func AppendRequestHeader(dst []byte, h RequestHeader) []byte {
 	}
 	dst = binary.BigEndian.AppendUint16(dst, uint16(n))
 	dst = append(dst, h.ClientID...)
-	if Flexible(h.Key, h.Version) {
+	if IsFlexibleVersion(h.Key, h.Version) {
 		dst = append(dst, 0)
 	}
 	return dst
@@ -97,7 +97,7 @@ func AppendRequestHeader(dst []byte, h RequestHeader) []byte {
 // 0 to a request of any version (KIP-511).
 func AppendResponseHeader(dst []byte, key, version int16, correlation int32) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(correlation))
-	if key != int16(kmsg.ApiVersions) && Flexible(key, version) {
+	if key != int16(kmsg.ApiVersions) && IsFlexibleVersion(key, version) {
 		dst = append(dst, 0)
 	}
 	return dst
@@ -110,7 +110,7 @@ func ReadResponseHeader(frame []byte, key, version int16) (correlation int32, bo
 		return 0, nil, fmt.Errorf("malformed response header: %d bytes are too few", len(frame))
 	}
 	correlation, body = int32(binary.BigEndian.Uint32(frame)), frame[4:]
-	if key != int16(kmsg.ApiVersions) && Flexible(key, version) {
+	if key != int16(kmsg.ApiVersions) && IsFlexibleVersion(key, version) {
 		if body, err = skipTags(body); err != nil {
 			return correlation, nil, fmt.Errorf("malformed response header: %w", err)
 		}
@@ -118,20 +118,20 @@ func ReadResponseHeader(frame []byte, key, version int16) (correlation int32, bo
 	return correlation, body, nil
 }
 
-// Flexible reports whether this version of the API has tagged fields and compact lengths
+// IsFlexibleVersion reports whether this version of the API has tagged fields and compact lengths
 // (KIP-482). Its requests then have header version 2.
-func Flexible(key, version int16) bool {
-	return knownAPI(key) && version >= firstFlexible[key]
+func IsFlexibleVersion(key, version int16) bool {
+	return isKnownAPI(key) && version >= firstFlexible[key]
 }
 
-func knownAPI(key int16) bool {
+func isKnownAPI(key int16) bool {
 	return key >= 0 && int(key) < len(firstFlexible)
 }
 
 // firstFlexible holds the first flexible version of each API, by its key.
-var firstFlexible = flexibleVersions()
+var firstFlexible = firstFlexibleVersions()
 
-func flexibleVersions() (first [kmsg.MaxKey + 1]int16) {
+func firstFlexibleVersions() (first [kmsg.MaxKey + 1]int16) {
 	for key := range first {
 		first[key] = math.MaxInt16 // SaslHandshake and OffsetDelete have no flexible version.
 		req := kmsg.RequestForKey(int16(key))

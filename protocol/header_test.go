@@ -115,7 +115,7 @@ func TestResponseHeader(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	l := Limits{}.WithDefaults()
+	l := FrameSizeLimits{}.WithDefaults()
 	for name, tc := range map[string]struct {
 		key  int16
 		size int64
@@ -138,7 +138,7 @@ func TestLimits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			err := l.Check(tc.size, tc.auth)
 			if err == nil {
-				err = l.CheckAPI(tc.key, tc.size)
+				err = l.CheckForAPI(tc.key, tc.size)
 			}
 			if tc.max == 0 {
 				if err != nil {
@@ -146,13 +146,13 @@ func TestLimits(t *testing.T) {
 				}
 				return
 			}
-			size, ok := errors.AsType[*SizeError](err)
+			size, ok := errors.AsType[*FrameSizeError](err)
 			if !ok || size.Max != tc.max || size.Size != tc.size {
 				t.Errorf("error %v, want a limit of %d", err, tc.max)
 			}
 		})
 	}
-	if small := (Limits{Produce: 1 << 20}).WithDefaults(); small.Other != 1<<20 {
+	if small := (FrameSizeLimits{Produce: 1 << 20}).WithDefaults(); small.Other != 1<<20 {
 		t.Errorf("other requests may have %d bytes where socket.request.max.bytes is less", small.Other)
 	}
 }
@@ -164,8 +164,8 @@ func TestSizeErrorGuessesTheProtocol(t *testing.T) {
 		"\x7f\xff\xff\xff": "more than the",
 		"\xff\xff\xff\xff": "fewer than a request has",
 	} {
-		r := NewReader(strings.NewReader(first+"rest"), new(Pool), nil)
-		if _, err := next(r, Limits{}.WithDefaults()); err == nil || !strings.Contains(err.Error(), want) {
+		r := NewFrameReader(strings.NewReader(first+"rest"), new(BufferPool), nil)
+		if _, err := next(r, FrameSizeLimits{}.WithDefaults()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v, want %q", first, err, want)
 		}
 	}

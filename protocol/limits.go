@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Defaults of Limits, in bytes.
+// Defaults of FrameSizeLimits, in bytes.
 const (
 	DefaultProduceBytes         = 100 << 20
 	DefaultOtherBytes           = 8 << 20
@@ -20,9 +20,9 @@ const (
 // wire size.
 const DecodeFactor = 90
 
-// Limits bounds the size of request frames in bytes, without the 4 bytes of the size
+// FrameSizeLimits bounds the size of request frames in bytes, without the 4 bytes of the size
 // field. A zero field means its default.
-type Limits struct {
+type FrameSizeLimits struct {
 	// Produce bounds Produce requests. Default 100 MiB. Kafka's socket.request.max.bytes.
 	Produce int
 	// Other bounds all other requests. Default 8 MiB, far more than clients send. Kafka
@@ -36,23 +36,23 @@ type Limits struct {
 }
 
 // WithDefaults returns the limits with defaults instead of zeros.
-func (l Limits) WithDefaults() Limits {
-	return Limits{
+func (l FrameSizeLimits) WithDefaults() FrameSizeLimits {
+	return FrameSizeLimits{
 		Produce:         cmp.Or(l.Produce, DefaultProduceBytes),
 		Other:           min(cmp.Or(l.Other, DefaultOtherBytes), cmp.Or(l.Produce, DefaultProduceBytes)),
 		Unauthenticated: cmp.Or(l.Unauthenticated, DefaultUnauthenticatedBytes),
 	}
 }
 
-// SizeError reports a frame whose size field is out of range. Nothing after the size
+// FrameSizeError reports a frame whose size field is out of range. Nothing after the size
 // field was read.
-type SizeError struct {
+type FrameSizeError struct {
 	Key  int16 // API key; -1 if the size is invalid for all APIs.
 	Size int64 // The size in the frame's size field.
 	Max  int64 // The largest allowed size.
 }
 
-func (e *SizeError) Error() string {
+func (e *FrameSizeError) Error() string {
 	what := "a request"
 	if e.Key >= 0 {
 		what = "a " + kmsg.NameForKey(e.Key) + " request"
@@ -69,7 +69,7 @@ func (e *SizeError) Error() string {
 
 // wrongProtocolHint returns a hint for the error message if the size field is really the first bytes of
 // another protocol, such as TLS or HTTP. That is the most common cause of an invalid size.
-func (e *SizeError) wrongProtocolHint() string {
+func (e *FrameSizeError) wrongProtocolHint() string {
 	first := string([]byte{byte(e.Size >> 24), byte(e.Size >> 16), byte(e.Size >> 8), byte(e.Size)})
 	switch {
 	case first[0] == 0x16 && first[1] == 3, first[0] == 0x15 && first[1] == 3:
@@ -82,21 +82,21 @@ func (e *SizeError) wrongProtocolHint() string {
 
 // Check returns an error if size is outside the limits that apply to all requests, regardless
 // of their API.
-func (l Limits) Check(size int64, authenticated bool) error {
+func (l FrameSizeLimits) Check(size int64, authenticated bool) error {
 	most := int64(max(l.Produce, l.Other))
 	if !authenticated {
 		most = int64(l.Unauthenticated)
 	}
 	if size < MinRequestBytes || size > most {
-		return &SizeError{Key: -1, Size: size, Max: most}
+		return &FrameSizeError{Key: -1, Size: size, Max: most}
 	}
 	return nil
 }
 
-// CheckAPI returns an error if size exceeds the request size limit of the given API.
-func (l Limits) CheckAPI(key int16, size int64) error {
+// CheckForAPI returns an error if size exceeds the request size limit of the given API.
+func (l FrameSizeLimits) CheckForAPI(key int16, size int64) error {
 	if key != int16(kmsg.Produce) && size > int64(l.Other) {
-		return &SizeError{Key: key, Size: size, Max: int64(l.Other)}
+		return &FrameSizeError{Key: key, Size: size, Max: int64(l.Other)}
 	}
 	return nil
 }

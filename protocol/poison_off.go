@@ -2,4 +2,4 @@
 
 package protocol
 
-func poison([]byte) {}
+func poisonFreedBuffer([]byte) {}

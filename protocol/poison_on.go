@@ -2,9 +2,9 @@
 
 package protocol
 
-// poison overwrites a buffer that is returned to its pool, so that a reader that still
+// poisonFreedBuffer overwrites a buffer that is returned to its pool, so that a reader that still
 // uses it fails visibly.
-func poison(b []byte) {
+func poisonFreedBuffer(b []byte) {
 	for i := range b {
 		b[i] = 0xDB
 	}

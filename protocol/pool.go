@@ -2,11 +2,11 @@ package protocol
 
 import "sync"
 
-// Buffer is a buffer from a Pool. After Put, the caller must no longer use B or any slice of
+// Buffer is a buffer from a BufferPool. After Put, the caller must no longer use B or any slice of
 // it.
 type Buffer struct {
 	B     []byte
-	class int8 // Index into Pool.classes; -1 if the buffer is too large for the pool.
+	class int8 // Index into BufferPool.classes; -1 if the buffer is too large for the pool.
 }
 
 // Pooled buffers have 4 KiB, 16 KiB, ... 4 MiB. Larger ones are rare and left to the
@@ -23,15 +23,15 @@ const (
 	LargeBuffer = SmallBuffer << ((classes - 1) * classStep)
 )
 
-// Pool reuses buffers of a few fixed sizes. New memory costs half a millisecond per MiB
+// BufferPool reuses buffers of a few fixed sizes. New memory costs half a millisecond per MiB
 // in page faults, a pooled buffer 30 ns. Garbage collections free unused buffers. The
-// zero Pool is ready to use, from any goroutine.
-type Pool struct {
+// zero BufferPool is ready to use, from any goroutine.
+type BufferPool struct {
 	classes [classes]sync.Pool
 }
 
 // Get returns a buffer of at least n bytes. The buffer is not zeroed and may contain old data.
-func (p *Pool) Get(n int) *Buffer {
+func (p *BufferPool) Get(n int) *Buffer {
 	for c := range p.classes {
 		size := SmallBuffer << (c * classStep)
 		if n > size {
@@ -46,7 +46,7 @@ func (p *Pool) Get(n int) *Buffer {
 }
 
 // Put returns a buffer to the pool. A nil buffer is allowed.
-func (p *Pool) Put(b *Buffer) {
+func (p *BufferPool) Put(b *Buffer) {
 	if b == nil || b.class < 0 {
 		return
 	}
@@ -54,6 +54,6 @@ func (p *Pool) Put(b *Buffer) {
 	if len(b.B) != SmallBuffer<<(int(b.class)*classStep) {
 		return // The caller has replaced b.B, so it no longer fits its size class.
 	}
-	poison(b.B)
+	poisonFreedBuffer(b.B)
 	p.classes[b.class].Put(b)
 }

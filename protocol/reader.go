@@ -22,19 +22,19 @@ const aheadBytes = 64
 // ErrFrameEnd reports that the frame has fewer bytes than requested.
 var ErrFrameEnd = errors.New("the request has fewer bytes than its fields need")
 
-// Reader reads request frames from a connection: Begin starts the next frame, Peek waits
+// FrameReader reads request frames from a connection: Begin starts the next frame, Peek waits
 // for some or all of its bytes, and Skip consumes them.
 //
-// While the client sends nothing, the Reader holds no pooled buffer. The first bytes of a
+// While the client sends nothing, the FrameReader holds no pooled buffer. The first bytes of a
 // frame arrive in a small array of at most 4 KiB. The first 64 KiB of buffer are
 // available to every connection. Beyond that, the buffer only grows when it is full, by a
 // factor of four, so that a client cannot make it large by announcing a large frame.
 //
-// Only one goroutine at a time may use a Reader.
-type Reader struct {
+// Only one goroutine at a time may use a FrameReader.
+type FrameReader struct {
 	src     io.Reader
-	pool    *Pool
-	reserve Reserve
+	pool    *BufferPool
+	reserve ReserveMemoryFunc
 	small   [512]byte // Large enough for most requests without records.
 	first   []byte    // Buffer for a frame's first read: f.small, or a larger one from growInitialBuffer.
 
@@ -44,40 +44,40 @@ type Reader struct {
 	err  error   // Read error from src; returned once the buffered bytes are consumed.
 }
 
-// Reserve is a callback that accounts for buffer memory beyond the first 64 KiB (freeBytes). A
-// Reader calls it with a positive n before it uses n more bytes, and with a negative n when it
-// releases them. Reserve may block or return an error, which Peek then returns.
-type Reserve func(n int) error
+// ReserveMemoryFunc is a callback that accounts for buffer memory beyond the first 64 KiB (freeBytes). A
+// FrameReader calls it with a positive n before it uses n more bytes, and with a negative n when it
+// releases them. ReserveMemoryFunc may block or return an error, which Peek then returns.
+type ReserveMemoryFunc func(n int) error
 
-// NewReader returns a Reader of the frames in src, with buffers from pool. If reserve is nil,
+// NewFrameReader returns a FrameReader of the frames in src, with buffers from pool. If reserve is nil,
 // buffer memory is not limited.
-func NewReader(src io.Reader, pool *Pool, reserve Reserve) *Reader {
+func NewFrameReader(src io.Reader, pool *BufferPool, reserve ReserveMemoryFunc) *FrameReader {
 	if reserve == nil {
 		reserve = func(int) error { return nil }
 	}
-	f := &Reader{src: src, pool: pool, reserve: reserve}
+	f := &FrameReader{src: src, pool: pool, reserve: reserve}
 	f.first = f.small[:]
 	return f
 }
 
 // Buffered returns the number of bytes that have arrived and are not consumed.
-func (f *Reader) Buffered() int { return f.w - f.r }
+func (f *FrameReader) Buffered() int { return f.w - f.r }
 
-// Ready reports whether a whole frame is buffered, so that Begin and Peek do not block.
-func (f *Reader) Ready() bool {
+// HasCompleteFrame reports whether a whole frame is buffered, so that NextFrame and Peek do not block.
+func (f *FrameReader) HasCompleteFrame() bool {
 	return f.Buffered() >= sizeBytes && int64(f.Buffered()-sizeBytes) >= f.frameSize()
 }
 
-// Begin waits for the next frame and returns its API key. It first skips any unread part of
+// NextFrame waits for the next frame and returns its API key. It first skips any unread part of
 // the previous frame. The size limit depends on whether the client is authenticated.
 //
 // The error is io.EOF at the end of the stream, or io.ErrUnexpectedEOF if the stream ends
 // inside a frame.
-func (f *Reader) Begin(l Limits, authenticated bool) (key int16, err error) {
+func (f *FrameReader) NextFrame(l FrameSizeLimits, authenticated bool) (key int16, err error) {
 	if err := f.SkipFrame(); err != nil {
 		return 0, err
 	}
-	f.Release()
+	f.ReleaseBuffer()
 	if err := f.awaitBytes(sizeBytes); err != nil {
 		return 0, err
 	}
@@ -89,7 +89,7 @@ func (f *Reader) Begin(l Limits, authenticated bool) (key int16, err error) {
 		return 0, err
 	}
 	key = int16(binary.BigEndian.Uint16(f.buf.B[f.r+sizeBytes:]))
-	if err := l.CheckAPI(key, size); err != nil {
+	if err := l.CheckForAPI(key, size); err != nil {
 		return 0, err
 	}
 	f.r += sizeBytes
@@ -102,19 +102,19 @@ func (f *Reader) Begin(l Limits, authenticated bool) (key int16, err error) {
 // this size need only one read. A client that sends one record per request sends many frames
 // of similar size, and a second read would cost a tenth of each request's processing time.
 // Frames above SmallBuffer need several reads anyway.
-func (f *Reader) growInitialBuffer(n int) {
+func (f *FrameReader) growInitialBuffer(n int) {
 	if len(f.first) < n && n <= SmallBuffer {
 		f.first = make([]byte, 1<<bits.Len(uint(n-1)))
 	}
 }
 
-// Left returns the number of bytes of the frame that are not consumed.
-func (f *Reader) Left() int { return f.left }
+// RemainingFrameBytes returns the number of bytes of the frame that are not consumed.
+func (f *FrameReader) RemainingFrameBytes() int { return f.left }
 
 // Peek waits for the next n bytes of the frame and returns them without consuming them.
 // They are valid until the next Peek. If the frame has fewer bytes, the error is
 // ErrFrameEnd.
-func (f *Reader) Peek(n int) ([]byte, error) {
+func (f *FrameReader) Peek(n int) ([]byte, error) {
 	if n < 0 || n > f.left {
 		return nil, ErrFrameEnd
 	}
@@ -131,7 +131,7 @@ func (f *Reader) Peek(n int) ([]byte, error) {
 }
 
 // Skip consumes n bytes that Peek has returned.
-func (f *Reader) Skip(n int) {
+func (f *FrameReader) Skip(n int) {
 	if n > f.left || n > f.Buffered() {
 		panic("BUG: protocol: bytes were skipped that have not arrived")
 	}
@@ -140,7 +140,7 @@ func (f *Reader) Skip(n int) {
 }
 
 // SkipFrame reads and discards the rest of the frame.
-func (f *Reader) SkipFrame() error {
+func (f *FrameReader) SkipFrame() error {
 	for f.left > 0 {
 		n := min(f.left, freeBytes/2)
 		if _, err := f.Peek(n); err != nil {
@@ -151,17 +151,17 @@ func (f *Reader) SkipFrame() error {
 	return nil
 }
 
-// Release returns the buffer to the pool if all its bytes are consumed. Slices returned by
-// Peek then become invalid. Begin also calls Release, but a caller may call it earlier to free
+// ReleaseBuffer returns the buffer to the pool if all its bytes are consumed. Slices returned by
+// Peek then become invalid. Begin also calls ReleaseBuffer, but a caller may call it earlier to free
 // the buffer before doing other work.
-func (f *Reader) Release() {
+func (f *FrameReader) ReleaseBuffer() {
 	if f.buf != nil && f.r == f.w {
 		f.Close()
 	}
 }
 
 // Close returns the buffer to the pool and discards its content.
-func (f *Reader) Close() {
+func (f *FrameReader) Close() {
 	if f.buf == nil {
 		return
 	}
@@ -174,13 +174,13 @@ func (f *Reader) Close() {
 }
 
 // bytesToReserve returns the size of b in excess of freeBytes. Only this part is accounted for by
-// the Reserve callback.
+// the ReserveMemoryFunc callback.
 func bytesToReserve(b *Buffer) int { return max(0, len(b.B)-freeBytes) }
 
-// Unread pushes back a byte that the caller read directly from the stream. The Reader's buffer
+// PushBackByte pushes back a byte that the caller read directly from the stream. The FrameReader's buffer
 // must be empty.
-func (f *Reader) Unread(b byte) {
-	f.Release()
+func (f *FrameReader) PushBackByte(b byte) {
+	f.ReleaseBuffer()
 	if f.buf != nil {
 		panic("BUG: protocol: a byte read past buffered ones")
 	}
@@ -189,12 +189,12 @@ func (f *Reader) Unread(b byte) {
 	f.r, f.w = 0, 1
 }
 
-func (f *Reader) frameSize() int64 {
+func (f *FrameReader) frameSize() int64 {
 	return int64(int32(binary.BigEndian.Uint32(f.buf.B[f.r:])))
 }
 
 // awaitBytes waits until n bytes are buffered.
-func (f *Reader) awaitBytes(n int) error {
+func (f *FrameReader) awaitBytes(n int) error {
 	for f.Buffered() < n {
 		if err := f.fill(n); err != nil {
 			if errors.Is(err, io.EOF) && f.Buffered() > 0 {
@@ -207,7 +207,7 @@ func (f *Reader) awaitBytes(n int) error {
 }
 
 // fill reads at least one of the n bytes that the caller needs.
-func (f *Reader) fill(n int) error {
+func (f *FrameReader) fill(n int) error {
 	if f.err != nil {
 		return f.err
 	}
@@ -238,7 +238,7 @@ func (f *Reader) fill(n int) error {
 
 // handleReadError handles a Read that returned both data and an error. It saves io.EOF for the next
 // call, and returns other errors immediately.
-func (f *Reader) handleReadError(got int, err error) error {
+func (f *FrameReader) handleReadError(got int, err error) error {
 	if got == 0 {
 		if err == nil {
 			err = io.ErrNoProgress
@@ -254,7 +254,7 @@ func (f *Reader) handleReadError(got int, err error) error {
 
 // makeRoom compacts or grows the buffer so that at least one more byte can be read into it. n
 // is the total number of unconsumed bytes that the caller needs.
-func (f *Reader) makeRoom(n int) error {
+func (f *FrameReader) makeRoom(n int) error {
 	switch {
 	case f.r+n <= len(f.buf.B):
 	case n <= len(f.buf.B):
@@ -266,7 +266,7 @@ func (f *Reader) makeRoom(n int) error {
 	return nil
 }
 
-func (f *Reader) grow(n int) error {
+func (f *FrameReader) grow(n int) error {
 	bigger := f.pool.Get(n)
 	if more := bytesToReserve(bigger) - bytesToReserve(f.buf); more > 0 {
 		if err := f.reserve(more); err != nil {
@@ -290,7 +290,7 @@ func ReadFrame(r io.Reader, limit int) ([]byte, error) {
 	}
 	size := int64(int32(binary.BigEndian.Uint32(head[:])))
 	if size < 0 || size > int64(limit) {
-		return nil, &SizeError{Key: -1, Size: size, Max: int64(limit)}
+		return nil, &FrameSizeError{Key: -1, Size: size, Max: int64(limit)}
 	}
 	frame := make([]byte, 0, min(size, SmallBuffer))
 	for int64(len(frame)) < size {

@@ -22,11 +22,11 @@ func frameOf(size int, fill byte) []byte {
 
 // next takes the next frame whole, as a server does. It is valid until the reader is
 // used again.
-func next(r *Reader, l Limits) ([]byte, error) {
-	if _, err := r.Begin(l, true); err != nil {
+func next(r *FrameReader, l FrameSizeLimits) ([]byte, error) {
+	if _, err := r.NextFrame(l, true); err != nil {
 		return nil, err
 	}
-	frame, err := r.Peek(r.Left())
+	frame, err := r.Peek(r.RemainingFrameBytes())
 	if err != nil {
 		return nil, err
 	}
@@ -37,8 +37,8 @@ func next(r *Reader, l Limits) ([]byte, error) {
 // TestReaderTakesEveryFrame reads streams of frames of all kinds of sizes, cut
 // into pieces of all kinds of sizes, and wants the same frames in order.
 func TestReaderTakesEveryFrame(t *testing.T) {
-	var pool Pool
-	limits := Limits{}.WithDefaults()
+	var pool BufferPool
+	limits := FrameSizeLimits{}.WithDefaults()
 	rapid.Check(t, func(t *rapid.T) {
 		sizes := rapid.SliceOfN(rapid.OneOf(
 			rapid.IntRange(MinRequestBytes, 200),
@@ -50,7 +50,7 @@ func TestReaderTakesEveryFrame(t *testing.T) {
 		}
 		src := &chunks{rest: stream, next: func() int { return rapid.SampledFrom([]int{1, 3, 511, 512, 513, 5000, 1 << 20}).Draw(t, "chunk") }}
 		reserved := 0
-		r := NewReader(src, &pool, func(n int) error { reserved += n; return nil })
+		r := NewFrameReader(src, &pool, func(n int) error { reserved += n; return nil })
 		for i, n := range sizes {
 			frame, err := next(r, limits)
 			if err != nil {
@@ -59,7 +59,7 @@ func TestReaderTakesEveryFrame(t *testing.T) {
 			if want := frameOf(n, byte(i+1))[sizeBytes:]; !bytes.Equal(frame, want) {
 				t.Fatalf("frame %d has %d bytes or other content, want %d", i, len(frame), n)
 			}
-			r.Release()
+			r.ReleaseBuffer()
 		}
 		if _, err := next(r, limits); !errors.Is(err, io.EOF) {
 			t.Fatalf("after the last frame: %v", err)
@@ -76,7 +76,7 @@ func TestReaderTakesEveryFrame(t *testing.T) {
 // TestReaderByPieces takes frames in pieces of all sizes, sometimes not to their
 // end, and wants what was sent; and memory for the largest piece, not the frame.
 func TestReaderByPieces(t *testing.T) {
-	var pool Pool
+	var pool BufferPool
 	rapid.Check(t, func(t *rapid.T) {
 		sizes := rapid.SliceOfN(rapid.SampledFrom([]int{MinRequestBytes, 100, 5000, 100_000, 1_000_000}), 1, 4).Draw(t, "sizes")
 		var stream []byte
@@ -84,18 +84,18 @@ func TestReaderByPieces(t *testing.T) {
 			stream = append(stream, frameOf(n, byte(i+1))...)
 		}
 		chunk := rapid.SampledFrom([]int{7_000, 50_000, 1 << 20}).Draw(t, "chunk")
-		r := NewReader(&chunks{rest: stream, next: func() int { return chunk }}, &pool, nil)
+		r := NewFrameReader(&chunks{rest: stream, next: func() int { return chunk }}, &pool, nil)
 		largest := 0
 		for i, size := range sizes {
-			if _, err := r.Begin(Limits{}.WithDefaults(), true); err != nil {
+			if _, err := r.NextFrame(FrameSizeLimits{}.WithDefaults(), true); err != nil {
 				t.Fatalf("frame %d: %v", i, err)
 			}
-			if r.Left() != size {
-				t.Fatalf("frame %d has %d bytes, want %d", i, r.Left(), size)
+			if r.RemainingFrameBytes() != size {
+				t.Fatalf("frame %d has %d bytes, want %d", i, r.RemainingFrameBytes(), size)
 			}
 			want := frameOf(size, byte(i+1))[sizeBytes:]
-			for r.Left() > 0 && rapid.IntRange(0, 20).Draw(t, "go on") > 0 {
-				n := min(r.Left(), rapid.SampledFrom([]int{1, 9, 60, 4096, 30_000, 200_000}).Draw(t, "piece"))
+			for r.RemainingFrameBytes() > 0 && rapid.IntRange(0, 20).Draw(t, "go on") > 0 {
+				n := min(r.RemainingFrameBytes(), rapid.SampledFrom([]int{1, 9, 60, 4096, 30_000, 200_000}).Draw(t, "piece"))
 				largest = max(largest, n)
 				got, err := r.Peek(n)
 				if err != nil || !bytes.Equal(got, want[:n]) {
@@ -108,11 +108,11 @@ func TestReaderByPieces(t *testing.T) {
 				r.Skip(skip)
 				want = want[skip:]
 			}
-			if _, err := r.Peek(r.Left() + 1); !errors.Is(err, ErrFrameEnd) {
+			if _, err := r.Peek(r.RemainingFrameBytes() + 1); !errors.Is(err, ErrFrameEnd) {
 				t.Fatalf("beyond the frame: %v", err)
 			}
 		}
-		if _, err := r.Begin(Limits{}.WithDefaults(), true); !errors.Is(err, io.EOF) {
+		if _, err := r.NextFrame(FrameSizeLimits{}.WithDefaults(), true); !errors.Is(err, io.EOF) {
 			t.Fatalf("after the last frame: %v", err)
 		}
 	})
@@ -134,7 +134,7 @@ func (c *chunks) Read(p []byte) (int, error) {
 }
 
 func TestReaderErrors(t *testing.T) {
-	limits := Limits{}.WithDefaults()
+	limits := FrameSizeLimits{}.WithDefaults()
 	broken := errors.New("broken")
 	for name, tc := range map[string]struct {
 		src  io.Reader
@@ -147,7 +147,7 @@ func TestReaderErrors(t *testing.T) {
 		"an error in a frame": {io.MultiReader(bytes.NewReader(frameOf(100, 1)[:50]), iotest.ErrReader(broken)), broken},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := NewReader(tc.src, new(Pool), nil)
+			r := NewFrameReader(tc.src, new(BufferPool), nil)
 			if _, err := next(r, limits); !errors.Is(err, tc.want) {
 				t.Errorf("error %v, want %v", err, tc.want)
 			}
@@ -161,8 +161,8 @@ func TestReaderMemoryFollowsArrivedBytes(t *testing.T) {
 	for _, arrived := range []int{10, 50, 5_000, 100_000, 1 << 20, 5 << 20} {
 		t.Run(fmt.Sprint(arrived), func(t *testing.T) {
 			stream := frameOf(100<<20, 1)[:arrived]
-			r := NewReader(bytes.NewReader(stream), new(Pool), nil)
-			_, err := next(r, Limits{}.WithDefaults())
+			r := NewFrameReader(bytes.NewReader(stream), new(BufferPool), nil)
+			_, err := next(r, FrameSizeLimits{}.WithDefaults())
 			if !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Fatal(err)
 			}
@@ -176,15 +176,15 @@ func TestReaderMemoryFollowsArrivedBytes(t *testing.T) {
 // TestReaderRefusesBeforeReading gives an oversize frame and wants it refused
 // with no more read than its size and its API.
 func TestReaderRefusesBeforeReading(t *testing.T) {
-	limits := Limits{Other: 1000}.WithDefaults()
+	limits := FrameSizeLimits{Other: 1000}.WithDefaults()
 	metadata := binary.BigEndian.AppendUint32(nil, 1001)
 	metadata = append(metadata, 0, 3)
 	giant := binary.BigEndian.AppendUint32(nil, 1<<31-1)
 	for name, in := range map[string][]byte{"for its API": metadata, "for any": giant} {
 		t.Run(name, func(t *testing.T) {
 			// The stream ends after these bytes: to need more would be ErrUnexpectedEOF.
-			_, err := next(NewReader(bytes.NewReader(in), new(Pool), nil), limits)
-			if _, ok := errors.AsType[*SizeError](err); !ok {
+			_, err := next(NewFrameReader(bytes.NewReader(in), new(BufferPool), nil), limits)
+			if _, ok := errors.AsType[*FrameSizeError](err); !ok {
 				t.Errorf("error %v, want a SizeError", err)
 			}
 		})
@@ -203,14 +203,14 @@ func TestReaderReserves(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			left := tc.budget
-			r := NewReader(bytes.NewReader(frameOf(tc.size, 1)), new(Pool), func(n int) error {
+			r := NewFrameReader(bytes.NewReader(frameOf(tc.size, 1)), new(BufferPool), func(n int) error {
 				if n > left {
 					return refused
 				}
 				left -= n
 				return nil
 			})
-			if _, err := next(r, Limits{}.WithDefaults()); !errors.Is(err, tc.want) {
+			if _, err := next(r, FrameSizeLimits{}.WithDefaults()); !errors.Is(err, tc.want) {
 				t.Fatalf("error %v, want %v", err, tc.want)
 			}
 			if r.Close(); left != tc.budget {
@@ -248,9 +248,9 @@ func TestReaderLearnsFrameSize(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			src := &countedReads{frame: frameOf(tc.size, 1)}
-			r := NewReader(src, new(Pool), nil)
+			r := NewFrameReader(src, new(BufferPool), nil)
 			for range 10 {
-				frame, err := next(r, Limits{}.WithDefaults())
+				frame, err := next(r, FrameSizeLimits{}.WithDefaults())
 				if err != nil || !bytes.Equal(frame, src.frame[sizeBytes:]) {
 					t.Fatalf("%d bytes, %v", len(frame), err)
 				}
@@ -264,9 +264,9 @@ func TestReaderLearnsFrameSize(t *testing.T) {
 
 func TestReaderUnread(t *testing.T) {
 	stream := frameOf(20, 1)
-	r := NewReader(bytes.NewReader(stream[1:]), new(Pool), nil)
-	r.Unread(stream[0])
-	frame, err := next(r, Limits{}.WithDefaults())
+	r := NewFrameReader(bytes.NewReader(stream[1:]), new(BufferPool), nil)
+	r.PushBackByte(stream[0])
+	frame, err := next(r, FrameSizeLimits{}.WithDefaults())
 	if err != nil || !bytes.Equal(frame, stream[sizeBytes:]) {
 		t.Errorf("%x, %v", frame, err)
 	}
@@ -294,10 +294,10 @@ func FuzzReader(f *testing.F) {
 	f.Add([]byte{0x7f, 0xff, 0xff, 0xff, 0, 0}, uint8(1))
 	f.Fuzz(func(t *testing.T, in []byte, chunk uint8) {
 		src := &chunks{rest: in, next: func() int { return int(chunk) + 1 }}
-		r := NewReader(src, new(Pool), nil)
+		r := NewFrameReader(src, new(BufferPool), nil)
 		at := 0
 		for {
-			frame, err := next(r, Limits{}.WithDefaults())
+			frame, err := next(r, FrameSizeLimits{}.WithDefaults())
 			if r.buf != nil && len(r.buf.B) > max(freeBytes, 4*len(in)) {
 				t.Fatalf("holds %d bytes of %d", len(r.buf.B), len(in))
 			}

@@ -24,7 +24,7 @@ func (c *Cluster) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, erro
 	if len(ids) == 0 {
 		return nil, errDown
 	}
-	if i := slices.IndexFunc(ids, c.links.reachesController); i >= 0 {
+	if i := slices.IndexFunc(ids, c.links.canReachController); i >= 0 {
 		return c.DoAt(ctx, ids[i], req)
 	}
 	return c.DoAt(ctx, ids[0], req)
@@ -33,12 +33,12 @@ func (c *Cluster) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, erro
 // DoAt is like Do, but sends the request to a specific node, such as a leader or a
 // coordinator.
 func (c *Cluster) DoAt(ctx context.Context, node int, req kmsg.Request) (kmsg.Response, error) {
-	if err := c.opts.checkNode(node); err != nil {
+	if err := c.opts.checkNodeID(node); err != nil {
 		return nil, err
 	}
 	c.mu.Lock()
 	p := c.mu.running[node]
-	if p == nil || !p.ready() {
+	if p == nil || !p.isReady() {
 		c.mu.Unlock()
 		return nil, fmt.Errorf("node %d: %w", node, errDown)
 	}
@@ -64,7 +64,7 @@ func (c *Cluster) DoAt(ctx context.Context, node int, req kmsg.Request) (kmsg.Re
 }
 
 // callHandler passes a request to the broker's handler.
-func (p *process) callHandler(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+func (p *runningBroker) callHandler(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	id := "brokertest"
 	call := &api.Call{
 		Key: req.Key(), Version: req.GetVersion(), ClientID: &id, Body: req.AppendTo(nil),
@@ -77,7 +77,7 @@ func (p *process) callHandler(ctx context.Context, req kmsg.Request) (kmsg.Respo
 	if err != nil {
 		return nil, err
 	}
-	resp, _, err := decodeAnswer(call, a)
+	resp, _, err := decodeResponse(call, a)
 	return resp, err
 }
 
@@ -91,14 +91,14 @@ func (c *Cluster) createInitialData() error {
 	for _, s := range c.opts.seeds {
 		if !named[s.topic] {
 			named[s.topic] = true
-			topics = append(topics, topic{name: s.topic, partitions: 1})
+			topics = append(topics, initialTopic{name: s.topic, partitions: 1})
 		}
 	}
 	if err := c.createTopics(topics); err != nil {
 		return err
 	}
 	for _, s := range c.opts.seeds {
-		if err := c.write(context.Background(), s.topic, s.records); err != nil {
+		if err := c.produceRecords(context.Background(), s.topic, s.records); err != nil {
 			return err
 		}
 	}
@@ -106,7 +106,7 @@ func (c *Cluster) createInitialData() error {
 }
 
 // createTopics creates topics. Topics that already exist in the data directory are left unchanged.
-func (c *Cluster) createTopics(topics []topic) error {
+func (c *Cluster) createTopics(topics []initialTopic) error {
 	if len(topics) == 0 {
 		return nil
 	}
@@ -139,14 +139,14 @@ func (c *Cluster) createTopics(topics []topic) error {
 	if len(errs) > 0 || len(c.nodes) == 1 {
 		return errors.Join(errs...)
 	}
-	return await(context.Background(), func(ctx context.Context) error { return c.checkTopicsKnown(ctx, topics) })
+	return retryUntilSuccess(context.Background(), func(ctx context.Context) error { return c.checkTopicsKnown(ctx, topics) })
 }
 
 // checkTopicsKnown returns an error unless all nodes know these topics.
-func (c *Cluster) checkTopicsKnown(ctx context.Context, topics []topic) error {
+func (c *Cluster) checkTopicsKnown(ctx context.Context, topics []initialTopic) error {
 	for _, n := range c.nodes {
 		for _, t := range topics {
-			if _, err := c.describeAt(ctx, n.id, t.name); err != nil {
+			if _, err := c.describeTopicOnNode(ctx, n.id, t.name); err != nil {
 				return fmt.Errorf("topic %s at node %d: %w", t.name, n.id, err)
 			}
 		}

@@ -20,8 +20,8 @@ type Cluster struct {
 	t      testing.TB
 	opts   *options
 	nodes  []*node
-	links  *links
-	hooks  *hooks
+	links  *interNodeNetwork
+	hooks  *hookRegistry
 	log    *logTail
 	chance *rand.Rand    // Randomness for simulated power cuts. Guarded by turn.
 	turn   chan struct{} // A lock that must be held to start or stop nodes.
@@ -29,8 +29,8 @@ type Cluster struct {
 	mu struct {
 		sync.Mutex
 
-		running map[int]*process // By node.
-		cut     bool             // Clients are cut off; stays set across restarts.
+		running map[int]*runningBroker // By node.
+		cut     bool                   // Clients are cut off; stays set across restarts.
 	}
 }
 
@@ -43,17 +43,17 @@ func Start(t testing.TB, opts ...Option) *Cluster {
 		t.Fatal(err)
 	}
 	c := &Cluster{
-		t: t, opts: o, links: newLinks(o.nodes), hooks: &hooks{defect: t.Errorf}, log: new(logTail),
+		t: t, opts: o, links: newInterNodeNetwork(o.nodes), hooks: &hookRegistry{defect: t.Errorf}, log: new(logTail),
 		chance: rand.New(rand.NewPCG(1, 1)), turn: make(chan struct{}, 1),
 	}
-	c.mu.running = map[int]*process{}
+	c.mu.running = map[int]*runningBroker{}
 	c.turn <- struct{}{}
 	if o.logger == nil {
 		o.logger = slog.New(slog.NewTextHandler(c.log, nil))
 	}
 	for id := 1; id <= o.nodes; id++ {
 		n := &node{id: id, storage: newStorage(t, o, id)}
-		n.net, err = newNetwork(o, id)
+		n.net, err = newClientNetwork(o, id)
 		c.failOnError(err)
 		t.Cleanup(n.net.close)
 		c.nodes = append(c.nodes, n)
@@ -104,7 +104,7 @@ func (c *Cluster) failOnError(err error) {
 func (c *Cluster) selectNodes(ids []int) []*node {
 	c.t.Helper()
 	for _, id := range ids {
-		c.failOnError(c.opts.checkNode(id))
+		c.failOnError(c.opts.checkNodeID(id))
 	}
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return len(ids) > 0 && !slices.Contains(ids, n.id) })
 }
@@ -115,7 +115,7 @@ func (c *Cluster) startWithInitialData() error {
 		return err
 	}
 	if len(c.nodes) > 1 {
-		if err := await(context.Background(), c.checkSettled); err != nil {
+		if err := retryUntilSuccess(context.Background(), c.checkStable); err != nil {
 			return err
 		}
 	}
@@ -126,7 +126,7 @@ func (c *Cluster) startWithInitialData() error {
 // shutdown, because the last node would wait for a controller that has already stopped.
 func (c *Cluster) stopAll() error {
 	for _, n := range c.nodes {
-		n.net.sever() // So that the broker does not wait for its clients.
+		n.net.blockConnections() // So that the broker does not wait for its clients.
 	}
 	if len(c.nodes) > 1 && c.opts.dir == "" {
 		return c.stop(c.nodes, broker.ErrAbort)

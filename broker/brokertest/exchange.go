@@ -18,13 +18,13 @@ import (
 // hookHandler passes requests through the hooks of a cluster to the broker's handler.
 type hookHandler struct {
 	next  server.Handler
-	hooks *hooks
+	hooks *hookRegistry
 	node  int
 }
 
 // Serve implements server.Handler. It fails the test on a panic, because the server recovers
 // from panics and the test might otherwise pass.
-func (h *hookHandler) Serve(ctx context.Context, call *api.Call) (api.Answer, error) {
+func (h *hookHandler) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 	defer func() {
 		if r := recover(); r != nil {
 			h.hooks.defect("panic under a %s request: %v\n%s", kmsg.NameForKey(call.Key), r, debug.Stack())
@@ -38,15 +38,15 @@ func (h *hookHandler) Serve(ctx context.Context, call *api.Call) (api.Answer, er
 	call.AllowLater = false // No deferred response: hooks must see it.
 	call, err := readBody(call)
 	if err != nil {
-		return api.Answer{}, err
+		return api.EncodedResponse{}, err
 	}
 	body, err := decodeRequest(call)
 	if err != nil { // The broker answers malformed requests itself.
 		return h.next.Serve(ctx, call)
 	}
-	x := &exchange{next: h.next, call: call, list: list}
-	x.req = Request{Body: body, ClientID: call.Client(), Peer: call.Conn.Peer, Node: h.node, x: x}
-	return x.run(ctx, 0)
+	x := &interceptedCall{next: h.next, call: call, list: list}
+	x.req = Request{Body: body, ClientID: call.ClientIDOrEmpty(), Peer: call.Conn.Peer, Node: h.node, x: x}
+	return x.runNextHookOrBroker(ctx, 0)
 }
 
 // cancelOnShutdown returns a context that is also canceled when the broker starts shutting down,
@@ -64,30 +64,30 @@ func cancelOnShutdown(ctx context.Context, draining <-chan struct{}) (context.Co
 	return ctx, func() { close(done); cancel() }
 }
 
-// exchange is a request on its way through the hooks. Only the goroutine of its connection
+// interceptedCall is a request on its way through the hooks. Only the goroutine of its connection
 // uses it.
-type exchange struct {
+type interceptedCall struct {
 	next server.Handler
 	call *api.Call
 	list []*Hook
 	req  Request
 	// passed is the result of Request.Serve, if the Handler has called it.
-	passed *outcome
+	passed *responseOrError
 }
 
-// outcome is a response or an error.
-type outcome struct {
-	answer api.Answer
+// responseOrError is a response or an error.
+type responseOrError struct {
+	answer api.EncodedResponse
 	err    error
 }
 
-func (x *exchange) request(rest int) *Request {
+func (x *interceptedCall) requestForHook(rest int) *Request {
 	x.req.rest = rest
 	return &x.req
 }
 
-// run passes the request to the first remaining hook that matches it, or to the broker.
-func (x *exchange) run(ctx context.Context, from int) (api.Answer, error) {
+// runNextHookOrBroker passes the request to the first remaining hook that matches it, or to the broker.
+func (x *interceptedCall) runNextHookOrBroker(ctx context.Context, from int) (api.EncodedResponse, error) {
 	for i, h := range x.list[from:] {
 		if h.matches(&x.req) {
 			return h.act(ctx, x, from+i+1)
@@ -96,11 +96,11 @@ func (x *exchange) run(ctx context.Context, from int) (api.Answer, error) {
 	return x.next.Serve(ctx, x.call)
 }
 
-// handle calls a Handler.
-func (x *exchange) handle(ctx context.Context, h Handler, rest int) (api.Answer, error) {
+// callHookHandler calls a Handler.
+func (x *interceptedCall) callHookHandler(ctx context.Context, h Handler, rest int) (api.EncodedResponse, error) {
 	hctx, cancel := cancelOnShutdown(ctx, x.call.Conn.Draining)
 	defer cancel()
-	r := *x.request(rest)
+	r := *x.requestForHook(rest)
 	r.handled = true
 	outer := x.passed
 	x.passed = nil
@@ -110,18 +110,18 @@ func (x *exchange) handle(ctx context.Context, h Handler, rest int) (api.Answer,
 	x.req.Body = r.Body
 	switch {
 	case err != nil:
-		return api.Answer{}, fmt.Errorf("a test's hook closed the connection: %w", err)
+		return api.EncodedResponse{}, fmt.Errorf("a test's hook closed the connection: %w", err)
 	case resp != nil:
-		return x.answer(resp), nil
+		return x.buildEncodedResponse(resp), nil
 	case passed != nil:
 		return passed.answer, passed.err
 	}
 	x.applyRequestChanges()
-	return x.run(ctx, rest)
+	return x.runNextHookOrBroker(ctx, rest)
 }
 
 // applyRequestChanges passes the changes that a Handler made to the request on to the broker.
-func (x *exchange) applyRequestChanges() {
+func (x *interceptedCall) applyRequestChanges() {
 	if x.req.Body.GetVersion() != x.call.Version {
 		panic(fmt.Sprintf("a hook changed the version of a %s request from %d to %d: a client cannot read the answer",
 			kmsg.NameForKey(x.call.Key), x.call.Version, x.req.Body.GetVersion()))
@@ -133,8 +133,8 @@ func (x *exchange) applyRequestChanges() {
 	}
 }
 
-// serve implements Request.Serve.
-func (x *exchange) serve(ctx context.Context, r *Request) (kmsg.Response, error) {
+// forwardAndDecodeResponse implements Request.Serve.
+func (x *interceptedCall) forwardAndDecodeResponse(ctx context.Context, r *Request) (kmsg.Response, error) {
 	switch {
 	case !r.handled:
 		panic("Request.Serve was called outside of a Handler")
@@ -143,27 +143,27 @@ func (x *exchange) serve(ctx context.Context, r *Request) (kmsg.Response, error)
 	}
 	x.req.Body = r.Body
 	x.applyRequestChanges()
-	a, err := x.run(ctx, r.rest)
-	x.passed = &outcome{err: err}
+	a, err := x.runNextHookOrBroker(ctx, r.rest)
+	x.passed = &responseOrError{err: err}
 	if err != nil {
 		return nil, err
 	}
-	resp, frame, err := decodeAnswer(x.call, a)
+	resp, frame, err := decodeResponse(x.call, a)
 	a.Release = nil
 	if !a.None {
-		a.Parts = []api.Part{{Bytes: frame}}
+		a.Parts = []api.ResponsePart{{Bytes: frame}}
 	}
-	x.passed = &outcome{a, err}
+	x.passed = &responseOrError{a, err}
 	return resp, err
 }
 
-// answer encodes a response. A Produce with acks=0 gets no response; if it failed, the
+// buildEncodedResponse encodes a response. A Produce with acks=0 gets no response; if it failed, the
 // connection is closed, as in Kafka.
-func (x *exchange) answer(resp kmsg.Response) api.Answer {
+func (x *interceptedCall) buildEncodedResponse(resp kmsg.Response) api.EncodedResponse {
 	if p, ok := x.req.Body.(*kmsg.ProduceRequest); ok && p.Acks == 0 {
-		return api.Answer{None: true, Close: responseHasError(resp)}
+		return api.EncodedResponse{None: true, Close: responseHasError(resp)}
 	}
-	return encodeAnswer(x.call, resp)
+	return encodeResponse(x.call, resp)
 }
 
 // readBody reads the whole body of a streamed request into memory, because hooks need the
@@ -173,9 +173,9 @@ func readBody(call *api.Call) (*api.Call, error) {
 		return call, nil
 	}
 	whole := *call
-	whole.Stream, whole.Body = nil, make([]byte, 0, call.Stream.Left())
-	for call.Stream.Left() > 0 {
-		piece, err := call.Stream.Peek(min(call.Stream.Left(), pieceBytes))
+	whole.Stream, whole.Body = nil, make([]byte, 0, call.Stream.RemainingFrameBytes())
+	for call.Stream.RemainingFrameBytes() > 0 {
+		piece, err := call.Stream.Peek(min(call.Stream.RemainingFrameBytes(), pieceBytes))
 		if err != nil {
 			return nil, err
 		}
@@ -202,9 +202,9 @@ func decodeRequest(call *api.Call) (req kmsg.Request, err error) {
 	return req, req.ReadFrom(bytes.Clone(call.Body))
 }
 
-// decodeAnswer decodes a and then releases it. It returns the response and its encoded bytes.
+// decodeResponse decodes a and then releases it. It returns the response and its encoded bytes.
 // The response is nil if the request gets no response.
-func decodeAnswer(call *api.Call, a api.Answer) (kmsg.Response, []byte, error) {
+func decodeResponse(call *api.Call, a api.EncodedResponse) (kmsg.Response, []byte, error) {
 	if a.Release != nil {
 		defer a.Release()
 	}
@@ -241,8 +241,8 @@ func isUnsupportedVersion(body []byte) bool {
 	return len(body) >= 2 && binary.BigEndian.Uint16(body) == 35
 }
 
-// encodeAnswer encodes a response to a call.
-func encodeAnswer(call *api.Call, resp kmsg.Response) api.Answer {
+// encodeResponse encodes a response to a call.
+func encodeResponse(call *api.Call, resp kmsg.Response) api.EncodedResponse {
 	version := call.Version
 	if v, ok := resp.(*kmsg.ApiVersionsResponse); ok && v.ErrorCode == 35 {
 		version = 0
@@ -251,7 +251,7 @@ func encodeAnswer(call *api.Call, resp kmsg.Response) api.Answer {
 	frame := protocol.AppendResponseHeader(make([]byte, 4), call.Key, version, call.Correlation)
 	frame = resp.AppendTo(frame)
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
-	a := api.Answer{Parts: []api.Part{{Bytes: frame}}}
+	a := api.EncodedResponse{Parts: []api.ResponsePart{{Bytes: frame}}}
 	if t, ok := resp.(kmsg.ThrottleResponse); ok {
 		if ms, after := t.Throttle(); after {
 			a.Throttle = time.Duration(ms) * time.Millisecond

@@ -14,7 +14,7 @@ import (
 // responses. The map sources lists the exceptions.
 func errorResponse(req kmsg.Request, code int16) kmsg.Response {
 	resp := req.ResponseKind()
-	fillErrorElement(reflect.ValueOf(req).Elem(), reflect.ValueOf(resp).Elem(), code)
+	fillErrorResponseEntry(reflect.ValueOf(req).Elem(), reflect.ValueOf(resp).Elem(), code)
 	return resp
 }
 
@@ -41,11 +41,11 @@ var unknowns = map[string]bool{
 	"HighWatermark": true, "LastStableOffset": true, "LowWatermark": true, "LeaderEpoch": true, "EndOffset": true,
 }
 
-// fillErrorElement fills an element of a response from an element of the request, which may be a struct
+// fillErrorResponseEntry fills an element of a response from an element of the request, which may be a struct
 // or a plain name or number.
-func fillErrorElement(src, dst reflect.Value, code int16) {
+func fillErrorResponseEntry(src, dst reflect.Value, code int16) {
 	if src.Kind() != reflect.Struct {
-		setIdentityField(src, dst)
+		copyNameOrIDField(src, dst)
 	}
 	for i := range dst.NumField() {
 		name, field := dst.Type().Field(i).Name, dst.Field(i)
@@ -56,15 +56,15 @@ func fillErrorElement(src, dst reflect.Value, code int16) {
 			field.SetInt(-1)
 		case src.Kind() != reflect.Struct:
 		case identities[name]:
-			assign(field, src.FieldByName(name))
+			copyReflectValue(field, src.FieldByName(name))
 		case field.Kind() == reflect.Slice && field.Type().Elem().Kind() == reflect.Struct:
-			fillErrorList(src, field, name, code)
+			fillErrorResponseList(src, field, name, code)
 		}
 	}
 }
 
-// fillErrorList fills a list of a response with one element for each element of the request.
-func fillErrorList(src, dst reflect.Value, name string, code int16) {
+// fillErrorResponseList fills a list of a response with one element for each element of the request.
+func fillErrorResponseList(src, dst reflect.Value, name string, code int16) {
 	from := sources[name]
 	if from == nil {
 		from = []string{name}
@@ -79,25 +79,25 @@ func fillErrorList(src, dst reflect.Value, name string, code int16) {
 			if d, ok := elem.Interface().(interface{ Default() }); ok {
 				d.Default()
 			}
-			fillErrorElement(list.Index(i), elem.Elem(), code)
+			fillErrorResponseEntry(list.Index(i), elem.Elem(), code)
 			dst.Set(reflect.Append(dst, elem.Elem()))
 		}
 	}
 }
 
-// setIdentityField copies src into the first field of dst that is listed in identities and has a
+// copyNameOrIDField copies src into the first field of dst that is listed in identities and has a
 // matching type.
-func setIdentityField(src, dst reflect.Value) {
+func copyNameOrIDField(src, dst reflect.Value) {
 	for i := range dst.NumField() {
-		if identities[dst.Type().Field(i).Name] && assign(dst.Field(i), src) {
+		if identities[dst.Type().Field(i).Name] && copyReflectValue(dst.Field(i), src) {
 			return
 		}
 	}
 }
 
-// assign copies src to dst, converting between T and *T if needed. It reports whether it
+// copyReflectValue copies src to dst, converting between T and *T if needed. It reports whether it
 // copied the value.
-func assign(dst, src reflect.Value) bool {
+func copyReflectValue(dst, src reflect.Value) bool {
 	switch {
 	case !src.IsValid():
 		return false

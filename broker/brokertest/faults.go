@@ -35,7 +35,7 @@ func (c *Cluster) crash(nodes []*node, mode vfs.CrashMode) {
 		c.disconnect(n)
 	}
 	for _, n := range nodes {
-		n.storage = n.storage.crash(c.chance, mode)
+		n.storage = n.storage.simulateCrash(c.chance, mode)
 	}
 	c.stop(nodes, broker.ErrAbort) //nolint:errcheck // The brokers may fail, because their disks are gone.
 }
@@ -78,7 +78,7 @@ func (c *Cluster) Cut(nodes ...int) {
 		first := c.selectNodes(nodes[:1])[0]
 		for _, other := range c.selectNodes(nodes[1:]) {
 			if other != first {
-				c.links.cut(first.id, other.id)
+				c.links.disconnectNodePair(first.id, other.id)
 			}
 		}
 		return
@@ -87,18 +87,18 @@ func (c *Cluster) Cut(nodes ...int) {
 	defer c.mu.Unlock()
 	c.mu.cut = true
 	for _, n := range c.nodes {
-		n.net.sever()
+		n.net.blockConnections()
 	}
 }
 
 // Heal undoes all earlier calls of Cut.
 func (c *Cluster) Heal() {
-	c.links.heal()
+	c.links.restoreAllLinks()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.cut = false
 	for id := range c.mu.running {
-		c.nodes[id-1].net.mend()
+		c.nodes[id-1].net.allowConnections()
 	}
 }
 

@@ -24,7 +24,7 @@ type Request struct {
 	// Node is the node that received the request.
 	Node int
 
-	x       *exchange
+	x       *interceptedCall
 	rest    int  // The index of the first hook that Serve passes the request to.
 	handled bool // Only a Handler may call Serve.
 }
@@ -36,7 +36,7 @@ func (r *Request) Key() kmsg.Key { return kmsg.Key(r.Body.Key()) }
 // Handler may change and return it. It is nil for a Produce request with acks=0. Only a
 // Handler may call Serve, and only once.
 func (r *Request) Serve(ctx context.Context) (kmsg.Response, error) {
-	return r.x.serve(ctx, r)
+	return r.x.forwardAndDecodeResponse(ctx, r)
 }
 
 // Handler answers requests in place of the broker. It runs on the goroutine of the connection,
@@ -81,7 +81,7 @@ func (r Rule) Client(id string) Rule {
 // Node limits the hook to requests that this node receives.
 func (r Rule) Node(id int) Rule {
 	r.c.t.Helper()
-	r.c.failOnError(r.c.opts.checkNode(id))
+	r.c.failOnError(r.c.opts.checkNodeID(id))
 	r.node = id
 	return r
 }
@@ -97,24 +97,24 @@ func (r Rule) If(accept func(*Request) bool) Rule {
 // error code field of the response. The broker does not process the request. For a Produce
 // request with acks=0, Fail closes the connection instead.
 func (r Rule) Fail(code int16) *Hook {
-	return r.add(func(_ context.Context, x *exchange, _ int) (api.Answer, error) {
-		return x.answer(errorResponse(x.req.Body, code)), nil
+	return r.registerHook(func(_ context.Context, x *interceptedCall, _ int) (api.EncodedResponse, error) {
+		return x.buildEncodedResponse(errorResponse(x.req.Body, code)), nil
 	})
 }
 
 // Delay waits before the broker processes the request. If the client disconnects or the broker
 // stops first, the request is dropped.
 func (r Rule) Delay(d time.Duration) *Hook {
-	return r.add(func(ctx context.Context, x *exchange, rest int) (api.Answer, error) {
+	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
 		timer := time.NewTimer(d)
 		defer timer.Stop()
 		select {
 		case <-timer.C:
-			return x.run(ctx, rest)
+			return x.runNextHookOrBroker(ctx, rest)
 		case <-x.call.Conn.Draining:
-			return api.Answer{None: true, Close: true}, nil
+			return api.EncodedResponse{None: true, Close: true}, nil
 		case <-ctx.Done():
-			return api.Answer{}, context.Cause(ctx)
+			return api.EncodedResponse{}, context.Cause(ctx)
 		}
 	})
 }
@@ -123,27 +123,27 @@ func (r Rule) Delay(d time.Duration) *Hook {
 // (franz-go assumes that SASL is missing if a connection is closed before its first response,
 // and does not retry some requests then.)
 func (r Rule) Drop() *Hook {
-	return r.add(func(context.Context, *exchange, int) (api.Answer, error) {
-		return api.Answer{None: true, Close: true}, nil
+	return r.registerHook(func(context.Context, *interceptedCall, int) (api.EncodedResponse, error) {
+		return api.EncodedResponse{None: true, Close: true}, nil
 	})
 }
 
 // LoseAnswer lets the broker process the request and closes the connection in place of the
 // response, so the client does not know the result.
 func (r Rule) LoseAnswer() *Hook {
-	return r.add(func(ctx context.Context, x *exchange, rest int) (api.Answer, error) {
-		a, err := x.run(ctx, rest)
+	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
+		a, err := x.runNextHookOrBroker(ctx, rest)
 		if err == nil && a.Release != nil {
 			a.Release()
 		}
-		return api.Answer{None: true, Close: true}, err
+		return api.EncodedResponse{None: true, Close: true}, err
 	})
 }
 
 // CloseAfter closes the connection after the response is written.
 func (r Rule) CloseAfter() *Hook {
-	return r.add(func(ctx context.Context, x *exchange, rest int) (api.Answer, error) {
-		a, err := x.run(ctx, rest)
+	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
+		a, err := x.runNextHookOrBroker(ctx, rest)
 		a.Close = true
 		return a, err
 	})
@@ -152,20 +152,20 @@ func (r Rule) CloseAfter() *Hook {
 // Observe calls fn with each request before the broker processes it. fn runs on the goroutine
 // of the connection, so data that it shares with the test needs synchronization.
 func (r Rule) Observe(fn func(*Request)) *Hook {
-	return r.add(func(ctx context.Context, x *exchange, rest int) (api.Answer, error) {
-		fn(x.request(rest))
-		return x.run(ctx, rest)
+	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
+		fn(x.requestForHook(rest))
+		return x.runNextHookOrBroker(ctx, rest)
 	})
 }
 
 // Handle adds a hook that passes matching requests to h.
 func (r Rule) Handle(h Handler) *Hook {
-	return r.add(func(ctx context.Context, x *exchange, rest int) (api.Answer, error) {
-		return x.handle(ctx, h, rest)
+	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
+		return x.callHookHandler(ctx, h, rest)
 	})
 }
 
-func (r Rule) add(act action) *Hook {
+func (r Rule) registerHook(act hookAction) *Hook {
 	h := &Hook{hooks: r.c.hooks, rule: r, act: act}
 	h.mu.left = r.times
 	r.c.hooks.mu.Lock()
@@ -174,14 +174,14 @@ func (r Rule) add(act action) *Hook {
 	return h
 }
 
-// action processes a request. rest is the index of the next hook.
-type action func(ctx context.Context, x *exchange, rest int) (api.Answer, error)
+// hookAction processes a request. rest is the index of the next hook.
+type hookAction func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error)
 
 // Hook is an active hook. It is safe for concurrent use.
 type Hook struct {
-	hooks *hooks
+	hooks *hookRegistry
 	rule  Rule
-	act   action
+	act   hookAction
 
 	mu struct {
 		sync.Mutex
@@ -223,8 +223,8 @@ func (h *Hook) matches(r *Request) bool {
 	return true
 }
 
-// hooks has the hooks of a cluster in the order of their definition.
-type hooks struct {
+// hookRegistry has the hooks of a cluster in the order of their definition.
+type hookRegistry struct {
 	// defect fails the test to report a bug in a hook or in the broker.
 	defect func(format string, args ...any)
 
@@ -235,14 +235,14 @@ type hooks struct {
 	}
 }
 
-func (h *hooks) clear() {
+func (h *hookRegistry) clear() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.list = nil
 }
 
 // forAPIKey returns the hooks for an API.
-func (h *hooks) forAPIKey(key int16) []*Hook {
+func (h *hookRegistry) forAPIKey(key int16) []*Hook {
 	h.mu.Lock()
 	list := h.mu.list
 	h.mu.Unlock()

@@ -17,9 +17,9 @@ import (
 // 45 s.
 const patience = 2 * time.Minute
 
-// await calls try until it succeeds. If the timeout (patience) expires first, it returns the
+// retryUntilSuccess calls try until it succeeds. If the timeout (patience) expires first, it returns the
 // last error.
-func await(ctx context.Context, try func(context.Context) error) error {
+func retryUntilSuccess(ctx context.Context, try func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
@@ -40,9 +40,9 @@ func await(ctx context.Context, try func(context.Context) error) error {
 func (c *Cluster) servingNodes() []int {
 	var all, current []int
 	for _, n := range c.nodes {
-		if p := c.process(n.id); p != nil && p.ready() {
+		if p := c.runningBrokerOfNode(n.id); p != nil && p.isReady() {
 			all = append(all, n.id)
-			if c.links.reachesMajority(n.id) {
+			if c.links.canReachMajority(n.id) {
 				current = append(current, n.id)
 			}
 		}
@@ -57,40 +57,40 @@ func (c *Cluster) servingNodes() []int {
 // majority, it waits for the next one.
 func (c *Cluster) Leader(topic string, partition int32) int {
 	c.t.Helper()
-	id, err := c.leader(c.t.Context(), topic, partition)
+	id, err := c.findPartitionLeader(c.t.Context(), topic, partition)
 	if err != nil {
 		c.t.Fatalf("topic %s partition %d: %v", topic, partition, err)
 	}
 	return id
 }
 
-func (c *Cluster) leader(ctx context.Context, topic string, partition int32) (id int, err error) {
+func (c *Cluster) findPartitionLeader(ctx context.Context, topic string, partition int32) (id int, err error) {
 	if len(c.nodes) == 1 {
-		_, err = c.offset(ctx, 1, topic, partition, earliest)
+		_, err = c.listOffset(ctx, 1, topic, partition, earliest)
 		return 1, err
 	}
-	if _, err := c.newestLeader(ctx, topic, partition); err != nil {
+	if _, err := c.leaderWithHighestEpoch(ctx, topic, partition); err != nil {
 		return 0, err // The partition does not exist, so do not wait.
 	}
-	err = await(ctx, func(ctx context.Context) (err error) {
-		if id, err = c.newestLeader(ctx, topic, partition); err != nil {
+	err = retryUntilSuccess(ctx, func(ctx context.Context) (err error) {
+		if id, err = c.leaderWithHighestEpoch(ctx, topic, partition); err != nil {
 			return err
 		}
 		if !slices.Contains(c.servingNodes(), id) {
 			return kerr.LeaderNotAvailable
 		}
-		_, err = c.offset(ctx, id, topic, partition, earliest) // Fails until the node acts as leader.
+		_, err = c.listOffset(ctx, id, topic, partition, earliest) // Fails until the node acts as leader.
 		return err
 	})
 	return id, err
 }
 
-// newestLeader returns the leader of the highest leader epoch that any node knows, or -1 if that
+// leaderWithHighestEpoch returns the leader of the highest leader epoch that any node knows, or -1 if that
 // epoch has none.
-func (c *Cluster) newestLeader(ctx context.Context, topic string, partition int32) (int, error) {
+func (c *Cluster) leaderWithHighestEpoch(ctx context.Context, topic string, partition int32) (int, error) {
 	var newest *kmsg.MetadataResponseTopicPartition
 	for _, id := range c.servingNodes() {
-		t, err := c.describeAt(ctx, id, topic)
+		t, err := c.describeTopicOnNode(ctx, id, topic)
 		if err != nil {
 			continue // Another node may know the topic already.
 		}
@@ -113,7 +113,7 @@ func (c *Cluster) Controller() (id int) {
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
 		Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
 	}}
-	c.failOnError(await(c.t.Context(), func(ctx context.Context) error {
+	c.failOnError(retryUntilSuccess(c.t.Context(), func(ctx context.Context) error {
 		resp, err := c.Do(ctx, req)
 		if err != nil {
 			return err
@@ -138,15 +138,15 @@ func (c *Cluster) Controller() (id int) {
 // two live nodes cannot reach each other.
 func (c *Cluster) Settle() {
 	c.t.Helper()
-	c.failOnError(await(c.t.Context(), c.checkSettled))
+	c.failOnError(retryUntilSuccess(c.t.Context(), c.checkStable))
 }
 
-// checkSettled returns nil if the cluster is stable as defined by Settle. Otherwise the error
+// checkStable returns nil if the cluster is stable as defined by Settle. Otherwise the error
 // describes the unmet condition.
-func (c *Cluster) checkSettled(ctx context.Context) error {
+func (c *Cluster) checkStable(ctx context.Context) error {
 	var alive []int32
 	for _, n := range c.nodes {
-		if c.links.reachesMajority(n.id) {
+		if c.links.canReachMajority(n.id) {
 			alive = append(alive, int32(n.id))
 		}
 	}
@@ -159,7 +159,7 @@ func (c *Cluster) checkSettled(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		leaders, err := settledLeaders(resp.(*kmsg.MetadataResponse), alive)
+		leaders, err := stablePartitionLeaders(resp.(*kmsg.MetadataResponse), alive)
 		if err != nil {
 			return fmt.Errorf("node %d says: %w", id, err)
 		}
@@ -171,9 +171,9 @@ func (c *Cluster) checkSettled(ctx context.Context) error {
 	return nil
 }
 
-// settledLeaders returns the leader of each partition, or an error if the metadata does not fit
+// stablePartitionLeaders returns the leader of each partition, or an error if the metadata does not fit
 // the nodes that are alive.
-func settledLeaders(m *kmsg.MetadataResponse, alive []int32) (map[string]int32, error) {
+func stablePartitionLeaders(m *kmsg.MetadataResponse, alive []int32) (map[string]int32, error) {
 	sorted := func(ids []int32) []int32 { return slices.Sorted(slices.Values(ids)) }
 	var brokers []int32
 	for _, b := range m.Brokers {

@@ -16,16 +16,16 @@ import (
 // the client port, because all listeners of a node need different ports.
 const controllerPort, brokerPort = 1, 2
 
-// maxNodes is the maximum cluster size, limited by the number of IP addresses that hostOf can
+// maxNodes is the maximum cluster size, limited by the number of IP addresses that nodeHostAddress can
 // return.
 const maxNodes = 254
 
-// hostOf returns the address of a node in the network between nodes.
-func hostOf(id int) string { return "127.0.1." + strconv.Itoa(id) }
+// nodeHostAddress returns the address of a node in the network between nodes.
+func nodeHostAddress(id int) string { return "127.0.1." + strconv.Itoa(id) }
 
-// links is the network between the nodes. It is always in memory. It is safe for concurrent
+// interNodeNetwork is the network between the nodes. It is always in memory. It is safe for concurrent
 // use.
-type links struct {
+type interNodeNetwork struct {
 	mem *memnet.Network
 	ids map[string]int // Node ids by host. Never modified.
 
@@ -37,23 +37,23 @@ type links struct {
 	}
 }
 
-func newLinks(nodes int) *links {
-	l := &links{mem: memnet.New(), ids: map[string]int{}}
+func newInterNodeNetwork(nodes int) *interNodeNetwork {
+	l := &interNodeNetwork{mem: memnet.New(), ids: map[string]int{}}
 	l.mu.plugged, l.mu.cut = map[int]bool{}, map[[2]int]bool{}
 	for id := 1; id <= nodes; id++ {
-		l.ids[hostOf(id)] = id
+		l.ids[nodeHostAddress(id)] = id
 	}
 	return l
 }
 
 // dialer returns the function with which a node connects to the others.
-func (l *links) dialer(from int) func(context.Context, string, string) (net.Conn, error) {
+func (l *interNodeNetwork) dialer(from int) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		host, _, err := net.SplitHostPort(address)
 		if err != nil {
 			return nil, err
 		}
-		conn, err := l.mem.DialFrom(ctx, hostOf(from), network, address)
+		conn, err := l.mem.DialFrom(ctx, nodeHostAddress(from), network, address)
 		// Check reachability after dialing, because a concurrent call of cut may miss this
 		// connection.
 		if err == nil && !slices.Contains(l.reachableNodes(from), l.ids[host]) {
@@ -65,38 +65,38 @@ func (l *links) dialer(from int) func(context.Context, string, string) (net.Conn
 }
 
 // connectNode connects a starting node to the network.
-func (l *links) connectNode(id int) {
+func (l *interNodeNetwork) connectNode(id int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.plugged[id] = true
 }
 
 // disconnectNode disconnects a stopping node from the network.
-func (l *links) disconnectNode(id int) {
+func (l *interNodeNetwork) disconnectNode(id int) {
 	l.mu.Lock()
 	delete(l.mu.plugged, id)
 	l.mu.Unlock()
 	for host := range l.ids {
-		l.mem.CutBetween(hostOf(id), host)
+		l.mem.ResetConnsBetween(nodeHostAddress(id), host)
 	}
 }
 
-// cut disconnects two nodes from each other until heal is called.
-func (l *links) cut(a, b int) {
+// disconnectNodePair disconnects two nodes from each other until heal is called.
+func (l *interNodeNetwork) disconnectNodePair(a, b int) {
 	l.mu.Lock()
 	l.mu.cut[[2]int{a, b}], l.mu.cut[[2]int{b, a}] = true, true
 	l.mu.Unlock()
-	l.mem.CutBetween(hostOf(a), hostOf(b))
+	l.mem.ResetConnsBetween(nodeHostAddress(a), nodeHostAddress(b))
 }
 
-func (l *links) heal() {
+func (l *interNodeNetwork) restoreAllLinks() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	clear(l.mu.cut)
 }
 
 // reachableNodes returns the nodes that a node can connect to, including itself.
-func (l *links) reachableNodes(from int) []int {
+func (l *interNodeNetwork) reachableNodes(from int) []int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var ids []int
@@ -108,16 +108,18 @@ func (l *links) reachableNodes(from int) []int {
 	return ids
 }
 
-func (l *links) reachesMajority(id int) bool { return len(l.reachableNodes(id)) > len(l.ids)/2 }
+func (l *interNodeNetwork) canReachMajority(id int) bool {
+	return len(l.reachableNodes(id)) > len(l.ids)/2
+}
 
-// reachesController reports whether a controller can be elected and the given node can reach
+// canReachController reports whether a controller can be elected and the given node can reach
 // every node that could be the active controller.
-func (l *links) reachesController(id int) bool {
+func (l *interNodeNetwork) canReachController(id int) bool {
 	reached := l.reachableNodes(id)
 	for _, other := range l.ids {
-		if l.reachesMajority(other) && !slices.Contains(reached, other) {
+		if l.canReachMajority(other) && !slices.Contains(reached, other) {
 			return false
 		}
 	}
-	return l.reachesMajority(id)
+	return l.canReachMajority(id)
 }

@@ -14,22 +14,22 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/memnet"
 )
 
-// network connects clients to one node. It survives restarts of the broker, so that the
+// clientNetwork connects clients to one node. It survives restarts of the broker, so that the
 // address stays the same.
-type network interface {
+type clientNetwork interface {
 	// addr returns the address as HOST:PORT.
 	addr() string
 	// listen returns the broker's listener. Only one may exist at a time.
 	listen(network, address string) (net.Listener, error)
 	dial(ctx context.Context, network, address string) (net.Conn, error)
-	// sever resets all connections and refuses new ones until mend is called.
-	sever()
-	mend()
+	// blockConnections resets all connections and refuses new ones until mend is called.
+	blockConnections()
+	allowConnections()
 	close()
 }
 
-// newNetwork returns the network of a node.
-func newNetwork(o *options, id int) (network, error) {
+// newClientNetwork returns the network of a node.
+func newClientNetwork(o *options, id int) (clientNetwork, error) {
 	switch {
 	case o.memoryNet || inSynctestBubble():
 		return newMemoryNetwork(cmp.Or(o.port, 9092) + id - 1), nil
@@ -69,14 +69,14 @@ func (m *memoryNetwork) dial(ctx context.Context, network, address string) (net.
 	return c, err
 }
 
-func (m *memoryNetwork) sever() {
+func (m *memoryNetwork) blockConnections() {
 	m.severed.Store(true)
-	m.mem.Cut(m.at)
+	m.mem.ResetConnsTo(m.at)
 }
 
-func (m *memoryNetwork) mend() { m.severed.Store(false) }
+func (m *memoryNetwork) allowConnections() { m.severed.Store(false) }
 
-func (m *memoryNetwork) close() { m.sever() }
+func (m *memoryNetwork) close() { m.blockConnections() }
 
 // tcpNetwork holds a TCP port for the whole test, so that no other process can take the port
 // while the broker is down. While the broker is down, it resets new connections.
@@ -88,7 +88,7 @@ type tcpNetwork struct {
 		sync.Mutex
 
 		severed bool
-		broker  *handoffListener // The broker's listener. Nil while the broker is down.
+		broker  *channelListener // The broker's listener. Nil while the broker is down.
 		conns   []*net.TCPConn
 		prune   int // The length of conns at which closed ones are removed.
 	}
@@ -101,7 +101,7 @@ func newTCPNetwork(port int) (*tcpNetwork, error) {
 	}
 	s := &tcpNetwork{listener: l.(*net.TCPListener), done: make(chan struct{})}
 	s.mu.prune = 64
-	go s.run()
+	go s.acceptLoop()
 	return s, nil
 }
 
@@ -111,8 +111,8 @@ func (s *tcpNetwork) dial(ctx context.Context, network, address string) (net.Con
 	return new(net.Dialer).DialContext(ctx, network, address)
 }
 
-// run accepts connections until close.
-func (s *tcpNetwork) run() {
+// acceptLoop accepts connections until close.
+func (s *tcpNetwork) acceptLoop() {
 	defer close(s.done)
 	for {
 		c, err := s.listener.AcceptTCP()
@@ -123,7 +123,7 @@ func (s *tcpNetwork) run() {
 		d := s.mu.broker
 		if s.mu.severed || d == nil {
 			s.mu.Unlock()
-			reset(c)
+			resetConnection(c)
 			continue
 		}
 		s.trackConnLocked(c)
@@ -131,7 +131,7 @@ func (s *tcpNetwork) run() {
 		select {
 		case d.conns <- c:
 		case <-d.done:
-			reset(c)
+			resetConnection(c)
 		}
 	}
 }
@@ -153,24 +153,24 @@ func (s *tcpNetwork) trackConnLocked(c *net.TCPConn) {
 	s.mu.conns = append(s.mu.conns, c)
 }
 
-// reset closes a connection so that the peer gets an error and not EOF.
-func reset(c *net.TCPConn) {
+// resetConnection closes a connection so that the peer gets an error and not EOF.
+func resetConnection(c *net.TCPConn) {
 	c.SetLinger(0) //nolint:errcheck // Cannot fail in a way that matters.
 	c.Close()      //nolint:errcheck // Nor does it need this.
 }
 
-func (s *tcpNetwork) sever() {
+func (s *tcpNetwork) blockConnections() {
 	s.mu.Lock()
 	s.mu.severed = true
 	conns := s.mu.conns
 	s.mu.conns = nil
 	s.mu.Unlock()
 	for _, c := range conns {
-		reset(c)
+		resetConnection(c)
 	}
 }
 
-func (s *tcpNetwork) mend() {
+func (s *tcpNetwork) allowConnections() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.severed = false
@@ -179,7 +179,7 @@ func (s *tcpNetwork) mend() {
 func (s *tcpNetwork) close() {
 	s.listener.Close() //nolint:errcheck // The port is released in any case.
 	<-s.done
-	s.sever()
+	s.blockConnections()
 }
 
 func (s *tcpNetwork) listen(_, address string) (net.Listener, error) {
@@ -191,13 +191,13 @@ func (s *tcpNetwork) listen(_, address string) (net.Listener, error) {
 	if s.mu.broker != nil {
 		return nil, &net.OpError{Op: "listen", Net: "tcp", Addr: s.listener.Addr(), Err: os.NewSyscallError("bind", syscall.EADDRINUSE)}
 	}
-	s.mu.broker = &handoffListener{sockets: s, conns: make(chan *net.TCPConn), done: make(chan struct{})}
+	s.mu.broker = &channelListener{sockets: s, conns: make(chan *net.TCPConn), done: make(chan struct{})}
 	return s.mu.broker, nil
 }
 
-// handoffListener is the net.Listener given to the broker. It receives the connections that tcpNetwork
+// channelListener is the net.Listener given to the broker. It receives the connections that tcpNetwork
 // accepts.
-type handoffListener struct {
+type channelListener struct {
 	sockets *tcpNetwork
 	conns   chan *net.TCPConn
 	once    sync.Once
@@ -205,7 +205,7 @@ type handoffListener struct {
 }
 
 // Accept implements net.Listener.
-func (d *handoffListener) Accept() (net.Conn, error) {
+func (d *channelListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-d.conns:
 		return c, nil
@@ -215,7 +215,7 @@ func (d *handoffListener) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener. The TCP port stays bound, because tcpNetwork owns it.
-func (d *handoffListener) Close() error {
+func (d *channelListener) Close() error {
 	d.once.Do(func() {
 		d.sockets.mu.Lock()
 		d.sockets.mu.broker = nil
@@ -226,4 +226,4 @@ func (d *handoffListener) Close() error {
 }
 
 // Addr implements net.Listener.
-func (d *handoffListener) Addr() net.Addr { return d.sockets.listener.Addr() }
+func (d *channelListener) Addr() net.Addr { return d.sockets.listener.Addr() }

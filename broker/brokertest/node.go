@@ -23,12 +23,12 @@ const clientListener, brokerListener = "PLAINTEXT", "INTERNAL"
 // node is one machine of the cluster. It exists for the whole test.
 type node struct {
 	id      int
-	net     network // For clients.
-	storage storage // Guarded by Cluster.turn.
+	net     clientNetwork // For clients.
+	storage storage       // Guarded by Cluster.turn.
 }
 
-// process is one run of a node's broker.
-type process struct {
+// runningBroker is one run of a node's broker.
+type runningBroker struct {
 	broker  *broker.Broker
 	ctx     context.Context
 	stop    context.CancelCauseFunc
@@ -38,7 +38,7 @@ type process struct {
 	calls   sync.WaitGroup // Running calls of DoAt.
 }
 
-func (p *process) ready() bool {
+func (p *runningBroker) isReady() bool {
 	select {
 	case <-p.broker.Ready():
 		return true
@@ -47,10 +47,10 @@ func (p *process) ready() bool {
 	}
 }
 
-// config returns the configuration of a node's broker.
-func (c *Cluster) config(n *node) broker.Config {
+// brokerConfig returns the configuration of a node's broker.
+func (c *Cluster) brokerConfig(n *node) broker.Config {
 	cfg := broker.Config{
-		Dir: n.storage.dir, FS: n.storage.fs, Settings: defaults(len(c.nodes)),
+		Dir: n.storage.dir, FS: n.storage.fs, Settings: defaultTestSettings(len(c.nodes)),
 		ClusterID: c.opts.clusterID, Logger: c.opts.logger,
 	}
 	maps.Copy(cfg.Settings, c.opts.settings)
@@ -61,7 +61,7 @@ func (c *Cluster) config(n *node) broker.Config {
 	}
 	var voters []string
 	for _, v := range c.nodes {
-		voters = append(voters, fmt.Sprintf("%d@%s:%d", v.id, hostOf(v.id), controllerPort))
+		voters = append(voters, fmt.Sprintf("%d@%s:%d", v.id, nodeHostAddress(v.id), controllerPort))
 	}
 	maps.Copy(cfg.Settings, map[string]string{
 		"node.id":                        strconv.Itoa(n.id),
@@ -70,7 +70,7 @@ func (c *Cluster) config(n *node) broker.Config {
 		"listener.security.protocol.map": clientListener + ":PLAINTEXT," + brokerListener + ":PLAINTEXT",
 	})
 	cfg.Settings["listeners"] = fmt.Sprintf("%s://%s,%s://%s:%d,CONTROLLER://%s:%d",
-		clientListener, n.net.addr(), brokerListener, hostOf(n.id), brokerPort, hostOf(n.id), controllerPort)
+		clientListener, n.net.addr(), brokerListener, nodeHostAddress(n.id), brokerPort, nodeHostAddress(n.id), controllerPort)
 	cfg.Logger = cfg.Logger.With(slog.Int("at_node", n.id))
 	cfg.DialFunc = c.links.dialer(n.id)
 	cfg.ListenFunc = func(network, address string) (net.Listener, error) {
@@ -87,7 +87,7 @@ func (c *Cluster) config(n *node) broker.Config {
 type listenerRouter struct{ clients, brokers server.Handler }
 
 // Serve implements server.Handler.
-func (h listenerRouter) Serve(ctx context.Context, call *api.Call) (api.Answer, error) {
+func (h listenerRouter) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 	if call.Conn.Listener == brokerListener {
 		return h.brokers.Serve(ctx, call)
 	}
@@ -98,15 +98,15 @@ func (h listenerRouter) Serve(ctx context.Context, call *api.Call) (api.Answer, 
 // the active controller. Every caller except Start must hold the lock c.turn.
 func (c *Cluster) start(nodes []*node) error {
 	for _, n := range nodes {
-		if err := c.launch(n); err != nil {
+		if err := c.startNodeWithoutWaiting(n); err != nil {
 			return err
 		}
 	}
 	limit := time.NewTimer(patience)
 	defer limit.Stop()
 	for _, n := range c.nodes {
-		p := c.process(n.id)
-		if p == nil || !c.links.reachesController(n.id) {
+		p := c.runningBrokerOfNode(n.id)
+		if p == nil || !c.links.canReachController(n.id) {
 			continue
 		}
 		select {
@@ -120,15 +120,15 @@ func (c *Cluster) start(nodes []*node) error {
 	return nil
 }
 
-// launch runs a node and does not wait for it.
-func (c *Cluster) launch(n *node) (err error) {
-	p := &process{done: make(chan struct{})}
-	cfg := c.config(n)
+// startNodeWithoutWaiting runs a node and does not wait for it.
+func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
+	p := &runningBroker{done: make(chan struct{})}
+	cfg := c.brokerConfig(n)
 	cfg.Wrap = func(next server.Handler) server.Handler {
 		p.handler = limitVersions(next, c.opts.versions)
 		return listenerRouter{
 			clients: &hookHandler{next: p.handler, hooks: c.hooks, node: n.id},
-			brokers: &hookHandler{next: next, hooks: &hooks{defect: c.hooks.defect}}, // Only to report panics.
+			brokers: &hookHandler{next: next, hooks: &hookRegistry{defect: c.hooks.defect}}, // Only to report panics.
 		}
 	}
 	if p.broker, err = broker.New(cfg); err != nil {
@@ -144,13 +144,13 @@ func (c *Cluster) launch(n *node) (err error) {
 	defer c.mu.Unlock()
 	c.mu.running[n.id] = p
 	if !c.mu.cut {
-		n.net.mend()
+		n.net.allowConnections()
 	}
 	return nil
 }
 
-// process returns the process of a node, or nil while the node is down.
-func (c *Cluster) process(id int) *process {
+// runningBrokerOfNode returns the process of a node, or nil while the node is down.
+func (c *Cluster) runningBrokerOfNode(id int) *runningBroker {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.running[id]
@@ -185,6 +185,6 @@ func (c *Cluster) stop(nodes []*node, cause error) error {
 
 // disconnect separates a node from clients and from the other nodes until it starts again.
 func (c *Cluster) disconnect(n *node) {
-	n.net.sever()
+	n.net.blockConnections()
 	c.links.disconnectNode(n.id)
 }

@@ -17,8 +17,8 @@ type options struct {
 	nodes        int
 	settings     map[string]string
 	nodeSettings map[int]map[string]string
-	topics       []topic
-	seeds        []seed
+	topics       []initialTopic
+	seeds        []initialRecords
 	disk         bool
 	dir          string
 	memoryNet    bool
@@ -39,34 +39,34 @@ func applyOptions(opts []Option) (*options, error) {
 		return nil, fmt.Errorf("a cluster has 1 to %d nodes, not %d", maxNodes, o.nodes)
 	}
 	for id := range o.nodeSettings {
-		o.errs = append(o.errs, o.checkNode(id))
+		o.errs = append(o.errs, o.checkNodeID(id))
 	}
 	return o, errors.Join(o.errs...)
 }
 
-func (o *options) checkNode(id int) error {
+func (o *options) checkNodeID(id int) error {
 	if id < 1 || id > o.nodes {
 		return fmt.Errorf("there is no node %d: the nodes are 1 to %d", id, o.nodes)
 	}
 	return nil
 }
 
-// topic is a topic to create in Start.
-type topic struct {
+// initialTopic is a topic to create in Start.
+type initialTopic struct {
 	name       string
 	partitions int
 	config     map[string]string
 }
 
-// seed has records to write in Start.
-type seed struct {
+// initialRecords has records to write in Start.
+type initialRecords struct {
 	topic   string
 	records []Record
 }
 
-// defaults returns the settings that differ from Kafka's defaults, because they suit tests
+// defaultTestSettings returns the settings that differ from Kafka's defaults, because they suit tests
 // better.
-func defaults(nodes int) map[string]string {
+func defaultTestSettings(nodes int) map[string]string {
 	replicas := min(nodes, 3)
 	factor, minISR := strconv.Itoa(replicas), strconv.Itoa(max(1, replicas-1))
 	settings := map[string]string{
@@ -102,14 +102,14 @@ func Topic(name string, partitions int, config ...string) Option {
 		if err != nil {
 			o.errs = append(o.errs, fmt.Errorf("topic %s: %w", name, err))
 		}
-		o.topics = append(o.topics, topic{name, partitions, set})
+		o.topics = append(o.topics, initialTopic{name, partitions, set})
 	}
 }
 
 // Records writes records to a topic. If no Topic option creates the topic, it is created with
 // one partition.
 func Records(topic string, records ...Record) Option {
-	return func(o *options) { o.seeds = append(o.seeds, seed{topic, records}) }
+	return func(o *options) { o.seeds = append(o.seeds, initialRecords{topic, records}) }
 }
 
 // Config sets broker settings in the form "auto.create.topics.enable=false", with Kafka's

@@ -34,7 +34,7 @@ type Header struct {
 // uncompressed batch. Produce waits for a leader and for all in-sync replicas.
 func (c *Cluster) Produce(topic string, records ...Record) {
 	c.t.Helper()
-	if err := c.write(c.t.Context(), topic, records); err != nil {
+	if err := c.produceRecords(c.t.Context(), topic, records); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -43,15 +43,15 @@ func (c *Cluster) Produce(topic string, records ...Record) {
 // records of open and aborted transactions.
 func (c *Cluster) Records(topic string) []Record {
 	c.t.Helper()
-	all, err := c.read(c.t.Context(), topic)
+	all, err := c.readAllRecords(c.t.Context(), topic)
 	if err != nil {
 		c.t.Fatalf("topic %s: %v", topic, err)
 	}
 	return all
 }
 
-// write sends one batch to each partition that has records.
-func (c *Cluster) write(ctx context.Context, topic string, records []Record) error {
+// produceRecords sends one batch to each partition that has records.
+func (c *Cluster) produceRecords(ctx context.Context, topic string, records []Record) error {
 	id, err := c.topicID(ctx, topic)
 	if err != nil {
 		return fmt.Errorf("topic %s: %w", topic, err)
@@ -60,15 +60,15 @@ func (c *Cluster) write(ctx context.Context, topic string, records []Record) err
 	now := time.Now()
 	for _, r := range records {
 		if batches[r.Partition] == nil {
-			batches[r.Partition] = batch.NewBuilder(batch.Plain(0, -1))
+			batches[r.Partition] = batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 		}
 		at := r.Time
 		if at.IsZero() {
 			at = now
 		}
-		var headers []batch.Header
+		var headers []batch.RecordHeader
 		for _, h := range r.Headers {
-			headers = append(headers, batch.Header{Key: []byte(h.Key), Value: h.Value})
+			headers = append(headers, batch.RecordHeader{Key: []byte(h.Key), Value: h.Value})
 		}
 		batches[r.Partition].Append(at.UnixMilli(), r.Key, r.Value, headers...)
 	}
@@ -84,7 +84,7 @@ func (c *Cluster) write(ctx context.Context, topic string, records []Record) err
 // writeBatch sends a batch to the leader of a partition. It does not try again, because that
 // could write the records twice.
 func (c *Cluster) writeBatch(ctx context.Context, topic string, id [16]byte, partition int32, records []byte) error {
-	leader, err := c.leader(ctx, topic, partition)
+	leader, err := c.findPartitionLeader(ctx, topic, partition)
 	if err != nil {
 		return err
 	}
@@ -106,23 +106,23 @@ func (c *Cluster) writeBatch(ctx context.Context, topic string, id [16]byte, par
 
 // topicID returns the id of a topic, which newer requests need.
 func (c *Cluster) topicID(ctx context.Context, topic string) ([16]byte, error) {
-	t, err := c.describe(ctx, topic)
+	t, err := c.describeTopic(ctx, topic)
 	return t.TopicID, err
 }
 
-// describe returns the metadata of a topic from the first node that knows it.
-func (c *Cluster) describe(ctx context.Context, topic string) (t kmsg.MetadataResponseTopic, err error) {
+// describeTopic returns the metadata of a topic from the first node that knows it.
+func (c *Cluster) describeTopic(ctx context.Context, topic string) (t kmsg.MetadataResponseTopic, err error) {
 	err = errDown
 	for _, id := range c.servingNodes() {
-		if t, err = c.describeAt(ctx, id, topic); err == nil {
+		if t, err = c.describeTopicOnNode(ctx, id, topic); err == nil {
 			break
 		}
 	}
 	return t, err
 }
 
-// describeAt returns what a node knows about a topic.
-func (c *Cluster) describeAt(ctx context.Context, node int, topic string) (kmsg.MetadataResponseTopic, error) {
+// describeTopicOnNode returns what a node knows about a topic.
+func (c *Cluster) describeTopicOnNode(ctx context.Context, node int, topic string) (kmsg.MetadataResponseTopic, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	rt := kmsg.NewMetadataRequestTopic()
 	rt.Topic = &topic
@@ -135,23 +135,23 @@ func (c *Cluster) describeAt(ctx context.Context, node int, topic string) (kmsg.
 	return t, kerr.ErrorForCode(t.ErrorCode)
 }
 
-// read reads all partitions of a topic.
-func (c *Cluster) read(ctx context.Context, topic string) ([]Record, error) {
-	t, err := c.describe(ctx, topic)
+// readAllRecords reads all partitions of a topic.
+func (c *Cluster) readAllRecords(ctx context.Context, topic string) ([]Record, error) {
+	t, err := c.describeTopic(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
 	var all []Record
 	for n := range int32(len(t.Partitions)) {
-		leader, err := c.leader(ctx, topic, n)
+		leader, err := c.findPartitionLeader(ctx, topic, n)
 		if err != nil {
 			return nil, fmt.Errorf("partition %d: %w", n, err)
 		}
-		start, err := c.offset(ctx, leader, topic, n, earliest)
+		start, err := c.listOffset(ctx, leader, topic, n, earliest)
 		if err != nil {
 			return nil, fmt.Errorf("partition %d: %w", n, err)
 		}
-		end, err := c.offset(ctx, leader, topic, n, latest)
+		end, err := c.listOffset(ctx, leader, topic, n, latest)
 		for err == nil && start < end {
 			var p kmsg.FetchResponseTopicPartition
 			if p, err = c.fetch(ctx, leader, topic, t.TopicID, n, start); err != nil {
@@ -172,9 +172,9 @@ func (c *Cluster) read(ctx context.Context, topic string) ([]Record, error) {
 // Special timestamps of ListOffsets.
 const latest, earliest = -1, -2
 
-// offset returns the start or end offset of a partition. After a restart it waits until the
+// listOffset returns the start or end offset of a partition. After a restart it waits until the
 // leader knows its high watermark.
-func (c *Cluster) offset(ctx context.Context, node int, topic string, partition int32, which int64) (int64, error) {
+func (c *Cluster) listOffset(ctx context.Context, node int, topic string, partition int32, which int64) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	req := kmsg.NewPtrListOffsetsRequest()
@@ -244,16 +244,16 @@ const maxRecordBytes = 1 << 30
 // below from. It also returns the offset after the last record.
 func appendDecodedRecords(all []Record, in []byte, partition int32, from int64) ([]Record, int64, error) {
 	for len(in) > 0 {
-		b, rest, err := batch.Next(in)
+		b, rest, err := batch.ParseNext(in)
 		if err != nil {
 			return all, from, err
 		}
 		in = rest
-		if !b.Control() {
+		if !b.IsControl() {
 			records := b.Records(maxRecordBytes)
 			for records.Next() {
 				if records.Offset() >= from {
-					all = append(all, record(partition, records))
+					all = append(all, copyCurrentRecord(partition, records))
 				}
 			}
 			records.Close()
@@ -266,8 +266,8 @@ func appendDecodedRecords(all []Record, in []byte, partition int32, from int64) 
 	return all, from, nil
 }
 
-// record copies the current record of an iterator.
-func record(partition int32, at *batch.Iter) Record {
+// copyCurrentRecord copies the current record of an iterator.
+func copyCurrentRecord(partition int32, at *batch.RecordIterator) Record {
 	r := at.Record()
 	out := Record{
 		Partition: partition, Offset: at.Offset(), Time: time.UnixMilli(at.Timestamp()),

@@ -14,41 +14,41 @@ import (
 type storage struct {
 	fs    vfs.FS
 	dir   string
-	mem   *vfs.Mem   // Nil unless the data is in memory.
-	fault *vfs.Fault // Nil unless the data is on disk.
+	mem   *vfs.Mem     // Nil unless the data is in memory.
+	fault *vfs.FaultFS // Nil unless the data is on disk.
 }
 
 func newStorage(t testing.TB, o *options, id int) storage {
 	switch {
 	case o.dir != "" && o.nodes > 1:
-		return onDisk(filepath.Join(o.dir, "node-"+strconv.Itoa(id)))
+		return newDiskStorage(filepath.Join(o.dir, "node-"+strconv.Itoa(id)))
 	case o.dir != "":
-		return onDisk(o.dir)
+		return newDiskStorage(o.dir)
 	case o.disk:
-		return onDisk(t.TempDir())
+		return newDiskStorage(t.TempDir())
 	}
-	return inMemory(vfs.NewMem())
+	return newMemoryStorage(vfs.NewMemFS())
 }
 
-func inMemory(m *vfs.Mem) storage { return storage{fs: m, dir: "/data", mem: m} }
+func newMemoryStorage(m *vfs.Mem) storage { return storage{fs: m, dir: "/data", mem: m} }
 
-func onDisk(dir string) storage {
-	f := vfs.NewFault(vfs.OS)
+func newDiskStorage(dir string) storage {
+	f := vfs.NewFaultFS(vfs.OS)
 	return storage{fs: f, dir: dir, fault: f}
 }
 
-// crash returns a storage with the data that survives a crash. Later writes by the running
+// simulateCrash returns a storage with the data that survives a crash. Later writes by the running
 // broker do not affect the result. On a real disk all data survives, regardless of mode.
-func (s storage) crash(chance *rand.Rand, mode vfs.CrashMode) storage {
+func (s storage) simulateCrash(chance *rand.Rand, mode vfs.CrashMode) storage {
 	if s.mem != nil {
-		return inMemory(s.mem.Crash(chance, mode))
+		return newMemoryStorage(s.mem.SimulateCrash(chance, mode))
 	}
 	killed := errors.New("killed by the test")
 	for _, op := range []vfs.Op{
 		vfs.OpOpen, vfs.OpWrite, vfs.OpTruncate, vfs.OpSync, vfs.OpAllocate, vfs.OpRemove,
 		vfs.OpRemoveAll, vfs.OpRename, vfs.OpMkdir, vfs.OpSyncDir,
 	} {
-		s.fault.Inject(vfs.Rule{Op: op, Times: -1, Err: killed})
+		s.fault.Inject(vfs.FaultRule{Op: op, Times: -1, Err: killed})
 	}
-	return onDisk(s.dir)
+	return newDiskStorage(s.dir)
 }

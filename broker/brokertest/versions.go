@@ -26,36 +26,36 @@ func limitVersions(next server.Handler, highest func(key int16) (int16, bool)) s
 }
 
 // Serve implements server.Handler.
-func (l versionLimiter) Serve(ctx context.Context, call *api.Call) (api.Answer, error) {
+func (l versionLimiter) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 	top, ok := l.highest(call.Key)
 	asksVersions := call.Key == int16(kmsg.ApiVersions)
 	switch {
 	case !ok:
-		return api.Answer{}, &api.UnsupportedError{Key: call.Key, Version: call.Version, Min: -1, Max: -1}
+		return api.EncodedResponse{}, &api.UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: -1, Max: -1}
 	case call.Version > top && asksVersions:
 		resp := kmsg.NewPtrApiVersionsResponse()
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
 		k := kmsg.NewApiVersionsResponseApiKey()
 		k.ApiKey, k.MaxVersion = call.Key, top
 		resp.ApiKeys = append(resp.ApiKeys, k)
-		return encodeAnswer(call, resp), nil
+		return encodeResponse(call, resp), nil
 	case call.Version > top:
-		return api.Answer{}, &api.UnsupportedError{Key: call.Key, Version: call.Version, Max: top}
+		return api.EncodedResponse{}, &api.UnsupportedAPIError{Key: call.Key, Version: call.Version, Max: top}
 	}
 	a, err := l.next.Serve(ctx, call)
 	if err != nil || !asksVersions {
 		return a, err
 	}
-	resp, _, err := decodeAnswer(call, a)
+	resp, _, err := decodeResponse(call, a)
 	if err != nil {
-		return api.Answer{}, err
+		return api.EncodedResponse{}, err
 	}
-	l.filter(resp.(*kmsg.ApiVersionsResponse))
-	return encodeAnswer(call, resp), nil
+	l.removeUnsupportedVersions(resp.(*kmsg.ApiVersionsResponse))
+	return encodeResponse(call, resp), nil
 }
 
-// filter removes unsupported APIs and versions from a response.
-func (l versionLimiter) filter(resp *kmsg.ApiVersionsResponse) {
+// removeUnsupportedVersions removes unsupported APIs and versions from a response.
+func (l versionLimiter) removeUnsupportedVersions(resp *kmsg.ApiVersionsResponse) {
 	var kept []kmsg.ApiVersionsResponseApiKey
 	for _, k := range resp.ApiKeys {
 		top, ok := l.highest(k.ApiKey)

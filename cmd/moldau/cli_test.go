@@ -138,7 +138,7 @@ func TestDescribeGroupOfConsumerProtocol(t *testing.T) {
 	if _, errs, code := execute(t, "one\ntwo\n", "produce", "lines", "-q", "-b", mb.Addr()); code != 0 {
 		t.Fatal(errs)
 	}
-	cl, err := cluster.New(time.Minute, kgo.SeedBrokers(mb.Addr()))
+	cl, err := cluster.NewClient(time.Minute, kgo.SeedBrokers(mb.Addr()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,12 +146,12 @@ func TestDescribeGroupOfConsumerProtocol(t *testing.T) {
 	join := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	join.Group, join.MemberID, join.RebalanceTimeoutMillis = "readers", "member-1", 60_000
 	join.SubscribedTopicNames, join.Topics = []string{"lines"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-	if err := cl.WhenCoordinated(t.Context(), func() error {
-		resp, err := cluster.Ask[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), cl, join)
+	if err := cl.RetryUntilCoordinatorReady(t.Context(), func() error {
+		resp, err := cluster.SendRequest[*kmsg.ConsumerGroupHeartbeatResponse](t.Context(), cl, join)
 		if err != nil {
 			return err
 		}
-		return cluster.ErrorOf(resp.ErrorCode, resp.ErrorMessage)
+		return cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// environmentCommand prints the settings that `serve --from-environment` would use. The
+// printEnvSettingsCommand prints the settings that `serve --from-environment` would use. The
 // scripts of the container image write them to a server.properties for Kafka's tools.
-func environmentCommand() *cobra.Command {
+func printEnvSettingsCommand() *cobra.Command {
 	f := serveFlags{fromEnvironment: true}
 	cmd := &cobra.Command{
 		Use:   "environment",
@@ -19,7 +19,7 @@ func environmentCommand() *cobra.Command {
 			"format of server.properties. Warnings go to standard error.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			cfg, err := f.config()
+			cfg, err := f.loadConfig()
 			if err != nil {
 				return err
 			}

@@ -35,7 +35,7 @@ func TestEnvironmentCommand(t *testing.T) {
 	t.Setenv("KAFKA_LOG4J_ROOT_LOGLEVEL", "ERROR")
 	for given, want := range map[bool]string{false: "error", true: "debug"} {
 		f := serveFlags{configFile: file, fromEnvironment: true, logLevel: "debug", levelGiven: given}
-		if _, err := f.config(); err != nil || f.logLevel != want || f.rootLevel == given {
+		if _, err := f.loadConfig(); err != nil || f.logLevel != want || f.rootLevel == given {
 			t.Errorf("--log-level given is %t: level %s (%v), want %s", given, f.logLevel, err, want)
 		}
 	}
@@ -65,7 +65,7 @@ func TestSettingsWithoutAFile(t *testing.T) {
 		"its own flag":         {serveFlags{set: []string{delay + "=100"}}, "100"},
 		"a file of the user's": {serveFlags{configFile: file}, ""},
 	} {
-		cfg, err := tc.flags.config()
+		cfg, err := tc.flags.loadConfig()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +84,7 @@ func TestClusterByFlagsReplicatesInternalTopics(t *testing.T) {
 		"controller.quorum.bootstrap.servers=a:9093":             "",
 		factor + "=1 controller.quorum.voters=1@a:9093,2@b:9093": "1",
 	} {
-		cfg, err := (&serveFlags{set: strings.Fields(flags)}).config()
+		cfg, err := (&serveFlags{set: strings.Fields(flags)}).loadConfig()
 		if got := cfg.Settings[factor]; err != nil || got != want {
 			t.Errorf("%s: %s is %q (%v), want %q", flags, factor, got, err, want)
 		}

@@ -29,11 +29,11 @@ func healthCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.fromEnvironment = f.configFile == ""
-			cfg, err := f.config()
+			cfg, err := f.loadConfig()
 			if err != nil {
 				return err
 			}
-			addr, err := localAddress(cfg.Settings)
+			addr, err := localListenerAddress(cfg.Settings)
 			if err != nil {
 				return err
 			}
@@ -44,10 +44,10 @@ func healthCommand() *cobra.Command {
 	return cmd
 }
 
-// localAddress returns the address at which a process on the same machine reaches the first
+// localListenerAddress returns the address at which a process on the same machine reaches the first
 // client listener in the settings. For a controller-only node, which has no client listeners,
 // it uses the first controller listener.
-func localAddress(settings map[string]string) (string, error) {
+func localListenerAddress(settings map[string]string) (string, error) {
 	controllers := config.SplitList(settings["controller.listener.names"])
 	onlyController := strings.TrimSpace(settings["process.roles"]) == "controller"
 	for _, text := range config.SplitList(settings["listeners"]) {

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func initCommand() *cobra.Command {
+func containerInitCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "init COMMAND...",
 		Hidden: true,

@@ -13,11 +13,11 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// initCommand runs as PID 1 of a container, in place of a shell script. The kernel delivers a
+// containerInitCommand runs as PID 1 of a container, in place of a shell script. The kernel delivers a
 // signal to PID 1 only if that process handles it, and a shell handles no signals while it
 // waits for the broker. Without this command, a stop request would be ignored, and the
 // container engine would kill the container after 10 s.
-func initCommand() *cobra.Command {
+func containerInitCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:                "init COMMAND...",
 		Short:              "Run a command as the first process of a container, and forward signals to all processes",
@@ -27,7 +27,7 @@ func initCommand() *cobra.Command {
 			if len(args) == 0 {
 				return errors.New("init: name the command to run")
 			}
-			code, err := runInit(args)
+			code, err := runContainerInit(args)
 			if err != nil {
 				return err
 			}
@@ -37,10 +37,10 @@ func initCommand() *cobra.Command {
 	}
 }
 
-// runInit runs a command and returns its exit code. It forwards each signal to every process
+// runContainerInit runs a command and returns its exit code. It forwards each signal to every process
 // of the container. After a signal it waits for all processes to exit, not only for the
 // command.
-func runInit(args []string) (int, error) {
+func runContainerInit(args []string) (int, error) {
 	path, err := exec.LookPath(args[0])
 	if err != nil {
 		return 0, fmt.Errorf("init: %w", err)
@@ -53,7 +53,7 @@ func runInit(args []string) (int, error) {
 	}
 	ended := make(chan int, 1)
 	none := make(chan struct{})
-	go reap(child.Pid, ended, none)
+	go reapChildProcesses(child.Pid, ended, none)
 	code, stopping := 0, false
 	for {
 		select {
@@ -81,10 +81,10 @@ func runInit(args []string) (int, error) {
 	}
 }
 
-// reap waits for every child of this process, including inherited orphans. It sends the exit
+// reapChildProcesses waits for every child of this process, including inherited orphans. It sends the exit
 // code of process pid on the channel "ended", and closes the channel "none" when no children
 // are left.
-func reap(pid int, ended chan<- int, none chan<- struct{}) {
+func reapChildProcesses(pid int, ended chan<- int, none chan<- struct{}) {
 	defer close(none)
 	for {
 		var status syscall.WaitStatus

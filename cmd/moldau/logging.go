@@ -57,7 +57,7 @@ func (h *kafkaLogHandler) Handle(_ context.Context, r slog.Record) error {
 		}
 		return true
 	})
-	if r.Level < h.levelOf(name) {
+	if r.Level < h.levelForLogger(name) {
 		return nil
 	}
 	if name != "" {
@@ -70,7 +70,7 @@ func (h *kafkaLogHandler) Handle(_ context.Context, r slog.Record) error {
 	return err
 }
 
-func (h *kafkaLogHandler) levelOf(logger string) slog.Level {
+func (h *kafkaLogHandler) levelForLogger(logger string) slog.Level {
 	if strings.HasPrefix(logger, "kafka.") {
 		return h.kafka.Level()
 	}

@@ -76,7 +76,7 @@ func serveCommand() *cobra.Command {
 }
 
 func serve(ctx context.Context, f serveFlags) error {
-	cfg, err := f.config()
+	cfg, err := f.loadConfig()
 	if err != nil {
 		return err
 	}
@@ -116,9 +116,9 @@ func serve(ctx context.Context, f serveFlags) error {
 	return <-done
 }
 
-// config reads the settings. Flags override environment variables, which override the
+// loadConfig reads the settings. Flags override environment variables, which override the
 // settings file.
-func (f *serveFlags) config() (broker.Config, error) {
+func (f *serveFlags) loadConfig() (broker.Config, error) {
 	var cfg broker.Config
 	set := map[string]string{}
 	for _, pair := range f.set {
@@ -133,11 +133,11 @@ func (f *serveFlags) config() (broker.Config, error) {
 	case f.fromEnvironment:
 		err = f.loadEnvironment(&cfg)
 	case f.configFile != "":
-		cfg.Settings, err = environment.ReadFile(f.configFile)
+		cfg.Settings, err = environment.ReadPropertiesFile(f.configFile)
 	case set["controller.quorum.voters"] != "" || set["controller.quorum.bootstrap.servers"] != "":
 		cfg.Settings = environment.ClusterDefaults()
 	default:
-		cfg.Settings = environment.Defaults()
+		cfg.Settings = environment.SingleNodeDefaults()
 	}
 	if err != nil {
 		return cfg, err
@@ -152,11 +152,11 @@ func (f *serveFlags) config() (broker.Config, error) {
 
 // loadEnvironment reads the variables and the mounted files of a container.
 func (f *serveFlags) loadEnvironment(cfg *broker.Config) error {
-	src, err := environment.OfContainer(f.configFile)
+	src, err := environment.ReadContainerConfig(f.configFile)
 	if err != nil {
 		return err
 	}
-	start, err := environment.Read(src)
+	start, err := environment.BuildStartupConfig(src)
 	if err != nil {
 		return err
 	}

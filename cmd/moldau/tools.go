@@ -15,7 +15,7 @@ import (
 // toolCommand returns `moldau tool NAME`, which runs one of Kafka's command-line tools without
 // needing a link named after that tool.
 func toolCommand() *cobra.Command {
-	names := kafkatools.Names()
+	names := kafkatools.ToolNames()
 	return &cobra.Command{
 		Use:   "tool NAME [FLAGS]",
 		Short: "Run one of Kafka's command-line tools, e.g. kafka-topics",
@@ -37,11 +37,11 @@ func toolCommand() *cobra.Command {
 
 // parseToolInvocation returns the name and arguments of a Kafka tool if the command line runs one.
 func parseToolInvocation(argv []string) (name string, args []string, ok bool) {
-	if name = kafkatools.Name(argv[0]); name != "" {
+	if name = kafkatools.ToolNameFromPath(argv[0]); name != "" {
 		return name, argv[1:], true
 	}
 	if len(argv) > 2 && argv[1] == "tool" {
-		if name = kafkatools.Name(argv[2]); name != "" {
+		if name = kafkatools.ToolNameFromPath(argv[2]); name != "" {
 			return name, argv[3:], true
 		}
 	}

@@ -39,7 +39,7 @@ func TestToolsAreInImage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, name := range kafkatools.Names() {
+		for _, name := range kafkatools.ToolNames() {
 			if !regexp.MustCompile("[\\s`]" + name + "[\\s`;]").Match(text) {
 				t.Errorf("%s lacks %s", path, name)
 			}

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// broker is a running broker.
-type broker struct {
+// runningBroker is a running broker.
+type runningBroker struct {
 	name, version, bootstrap string
 
 	stop func()
@@ -22,21 +22,21 @@ type broker struct {
 
 // startBroker starts bin/moldau if name is "moldau", or Apache Kafka if name is "apache". Any other
 // name is the HOST:PORT of a running broker.
-func startBroker(ctx context.Context, here, name string) (*broker, error) {
+func startBroker(ctx context.Context, here, name string) (*runningBroker, error) {
 	root := filepath.Dir(filepath.Dir(here))
 	switch name {
 	case "moldau":
 		return startMoldau(ctx, root)
 	case "apache":
-		return startApache(ctx, root)
+		return startApacheKafka(ctx, root)
 	}
 	if _, _, err := net.SplitHostPort(name); err != nil {
 		return nil, fmt.Errorf("%q is no broker: want moldau, apache or HOST:PORT", name)
 	}
-	return &broker{name: name, bootstrap: name, stop: func() {}}, nil
+	return &runningBroker{name: name, bootstrap: name, stop: func() {}}, nil
 }
 
-func startMoldau(ctx context.Context, root string) (*broker, error) {
+func startMoldau(ctx context.Context, root string) (*runningBroker, error) {
 	work, err := os.MkdirTemp("", "clients-moldau")
 	if err != nil {
 		return nil, err
@@ -54,7 +54,7 @@ func startMoldau(ctx context.Context, root string) (*broker, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("the broker cannot be started; make build makes it: %w", err)
 	}
-	b := &broker{name: "Moldau", version: repositoryVersion(root), stop: func() {
+	b := &runningBroker{name: "Moldau", version: repositoryVersion(root), stop: func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		_ = cmd.Wait()
 		_ = log.Close()
@@ -82,7 +82,7 @@ func repositoryVersion(root string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func startApache(ctx context.Context, root string) (*broker, error) {
+func startApacheKafka(ctx context.Context, root string) (*runningBroker, error) {
 	port := os.Getenv("APACHE_PORT")
 	if port == "" {
 		port = "19692"
@@ -96,7 +96,7 @@ func startApache(ctx context.Context, root string) (*broker, error) {
 		cmd.Env = append(os.Environ(), "APACHE_PORT="+port, "APACHE_DATA="+filepath.Join(data, "data"))
 		return cmd.CombinedOutput()
 	}
-	b := &broker{name: "Apache Kafka", bootstrap: "127.0.0.1:" + port, stop: func() {
+	b := &runningBroker{name: "Apache Kafka", bootstrap: "127.0.0.1:" + port, stop: func() {
 		_, _ = control(context.Background(), "stop")
 		_ = os.RemoveAll(data)
 	}}

@@ -26,8 +26,8 @@ const (
 	kafkaConnect = "Kafka Connect"
 )
 
-// client is a client with the commands to install and run it.
-type client struct {
+// clientUnderTest is a client with the commands to install and run it.
+type clientUnderTest struct {
 	name, version, kind string
 	needs               []installStep // Installation steps, in order.
 	command             []string      // The program that runs the scripts.
@@ -44,9 +44,9 @@ type installStep struct {
 // own.
 const allowance = 6 * time.Minute
 
-// clients returns all clients, in the order in which the report lists them. The parameter here
+// allClients returns all clients, in the order in which the report lists them. The parameter here
 // is this module's directory. The client versions come from the lock files.
-func clients(here string) []client {
+func allClients(here string) []clientUnderTest {
 	work := filepath.Join(here, ".work")
 	bin := func(name string) string { return filepath.Join(work, "bin", name) }
 	at := func(dir string) string { return filepath.Join(here, dir) }
@@ -59,15 +59,15 @@ func clients(here string) []client {
 	golang := installStep{"Go's clients", []string{"go", "build", "-o", filepath.Join(work, "bin") + "/", "./franzgo", "./sarama", "./kafkago", "./kcat"}, here}
 	kcat := installStep{"kcat", []string{"kcat", "-V"}, here}
 
-	python := func(name, module string) client {
-		return client{name, pinnedVersion(at("python/requirements.txt"), name+"=="), general, []installStep{venv, pip}, []string{filepath.Join(work, "venv", "bin", "python"), at("python/run_" + module + ".py")}}
+	python := func(name, module string) clientUnderTest {
+		return clientUnderTest{name, pinnedVersion(at("python/requirements.txt"), name+"=="), general, []installStep{venv, pip}, []string{filepath.Join(work, "venv", "bin", "python"), at("python/run_" + module + ".py")}}
 	}
-	gone := func(name, module, program string, args ...string) client {
-		return client{name, pinnedVersion(at("go.mod"), module+" "), general, []installStep{golang}, append([]string{bin(program)}, args...)}
+	gone := func(name, module, program string, args ...string) clientUnderTest {
+		return clientUnderTest{name, pinnedVersion(at("go.mod"), module+" "), general, []installStep{golang}, append([]string{bin(program)}, args...)}
 	}
-	java := func(name, folder, class, kind string) client {
+	java := func(name, folder, class, kind string) clientUnderTest {
 		jars := filepath.Join(work, "java-"+folder)
-		return client{
+		return clientUnderTest{
 			name, readXMLElement(at("java/"+folder+"/pom.xml"), "kafka.version"), kind,
 			[]installStep{{"Java's " + folder + " clients", []string{at("java/build"), folder, work}, here}},
 			[]string{
@@ -76,7 +76,7 @@ func clients(here string) []client {
 			},
 		}
 	}
-	list := []client{
+	list := []clientUnderTest{
 		java("kafka-clients", "current", "Clients", general),
 		java("kafka-clients-old", "old", "Clients", general),
 		python("confluent-kafka", "confluent"),
@@ -117,14 +117,14 @@ func pinnedVersion(file, prefix string) string {
 	return "?"
 }
 
-// install runs the installation steps and records which clients could not be installed.
-func install(ctx context.Context, here string, list []client, columns []Column, progress io.Writer) {
+// installClients runs the installation steps and records which clients could not be installed.
+func installClients(ctx context.Context, here string, list []clientUnderTest, columns []ClientResults, progress io.Writer) {
 	done := map[string]error{}
 	for i, c := range list {
 		for _, s := range c.needs {
 			if _, ok := done[s.name]; !ok {
 				fmt.Fprintln(progress, "installing", s.name)
-				done[s.name] = s.do(ctx)
+				done[s.name] = s.execute(ctx)
 			}
 			if err := done[s.name]; err != nil {
 				fmt.Fprintf(progress, "    %s is not had: %v\n", c.name, err)
@@ -135,7 +135,7 @@ func install(ctx context.Context, here string, list []client, columns []Column, 
 	}
 }
 
-func (s installStep) do(ctx context.Context) error {
+func (s installStep) execute(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, s.run[0], s.run[1:]...)
@@ -149,7 +149,7 @@ func (s installStep) do(ctx context.Context) error {
 
 // run runs a client's test scripts and returns their results. The client's other output goes
 // to a file in the work directory.
-func (c client) run(ctx context.Context, bootstrap string, s settings, work string) []script.Result {
+func (c clientUnderTest) run(ctx context.Context, bootstrap string, s commandLineFlags, work string) []script.Result {
 	ctx, cancel := context.WithTimeout(ctx, allowance)
 	defer cancel()
 	args := append(append([]string{"-n", "5"}, c.command...), "--bootstrap", bootstrap, "--script", s.script)

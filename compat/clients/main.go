@@ -37,15 +37,15 @@ func main() {
 	}
 }
 
-// settings holds the command-line flags.
-type settings struct {
+// commandLineFlags holds the command-line flags.
+type commandLineFlags struct {
 	only, script   string
 	corrupt        bool
 	markdown, json string
 }
 
-func parseFlags(args []string) (settings, []string, error) {
-	var s settings
+func parseFlags(args []string) (commandLineFlags, []string, error) {
+	var s commandLineFlags
 	flags := flag.NewFlagSet("clients", flag.ContinueOnError)
 	flags.StringVar(&s.only, "only", "", "the clients to run, by name and separated by commas; empty is all")
 	flags.StringVar(&s.script, "script", "all", "the script to run")
@@ -70,15 +70,15 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (red int, 
 	if err != nil {
 		return 0, err
 	}
-	chosen, err := selectClients(clients(here), s.only)
+	chosen, err := selectClients(allClients(here), s.only)
 	if err != nil {
 		return 0, err
 	}
 	report := Report{Corrupt: s.corrupt}
 	for _, c := range chosen {
-		report.Clients = append(report.Clients, Column{Name: c.name, Version: c.version, Kind: c.kind})
+		report.Clients = append(report.Clients, ClientResults{Name: c.name, Version: c.version, Kind: c.kind})
 	}
-	install(ctx, here, chosen, report.Clients, progress)
+	installClients(ctx, here, chosen, report.Clients, progress)
 
 	for _, name := range brokers {
 		begin := time.Now()
@@ -91,17 +91,17 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (red int, 
 		return 0, err
 	}
 	_, err = io.WriteString(out, report.Markdown())
-	return report.Red(), err
+	return report.CountUnexpectedFailures(), err
 }
 
 // runAgainstBroker runs all clients against one broker.
-func runAgainstBroker(ctx context.Context, here, name string, s settings, chosen []client, report *Report, progress io.Writer) error {
+func runAgainstBroker(ctx context.Context, here, name string, s commandLineFlags, chosen []clientUnderTest, report *Report, progress io.Writer) error {
 	b, err := startBroker(ctx, here, name)
 	if err != nil {
 		return err
 	}
 	defer b.stop()
-	report.Brokers = append(report.Brokers, Broker{Name: b.name, Version: b.version})
+	report.Brokers = append(report.Brokers, TestedBroker{Name: b.name, Version: b.version})
 	for i, c := range chosen {
 		column := &report.Clients[i]
 		if column.NotHad != "" {
@@ -124,13 +124,13 @@ func runAgainstBroker(ctx context.Context, here, name string, s settings, chosen
 
 // selectClients returns the clients named in the comma-separated list only, or all clients if
 // the list is empty.
-func selectClients(all []client, only string) ([]client, error) {
+func selectClients(all []clientUnderTest, only string) ([]clientUnderTest, error) {
 	if only == "" {
 		return all, nil
 	}
-	var chosen []client
+	var chosen []clientUnderTest
 	for name := range strings.SplitSeq(only, ",") {
-		i := slices.IndexFunc(all, func(c client) bool { return c.name == name })
+		i := slices.IndexFunc(all, func(c clientUnderTest) bool { return c.name == name })
 		if i < 0 {
 			var names []string
 			for _, c := range all {

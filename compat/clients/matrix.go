@@ -10,20 +10,20 @@ import (
 
 // Report has the results of a run.
 type Report struct {
-	Brokers []Broker `json:"brokers"`
-	Clients []Column `json:"clients"`
-	Corrupt bool     `json:"corrupt,omitempty"`
+	Brokers []TestedBroker  `json:"brokers"`
+	Clients []ClientResults `json:"clients"`
+	Corrupt bool            `json:"corrupt,omitempty"`
 }
 
-// Broker is a broker that the clients ran against.
-type Broker struct {
+// TestedBroker is a broker that the clients ran against.
+type TestedBroker struct {
 	Name    string  `json:"name"`
 	Version string  `json:"version,omitempty"`
 	Seconds float64 `json:"seconds"`
 }
 
-// Column has the results of one client.
-type Column struct {
+// ClientResults has the results of one client.
+type ClientResults struct {
 	Name    string            `json:"name"`
 	Version string            `json:"version"`
 	Kind    string            `json:"kind"`
@@ -47,7 +47,7 @@ func scriptOutcome(results []script.Result, name string) string {
 
 // formatCell formats one table cell: the outcome of a script against each broker, separated by
 // slashes. If every outcome is a dash, it returns a single dash.
-func (c Column) formatCell(name string) string {
+func (c ClientResults) formatCell(name string) string {
 	if c.NotHad != "" {
 		return "not installed"
 	}
@@ -76,9 +76,9 @@ func (r Report) scriptNames(kind string) []string {
 	return names
 }
 
-// Red counts the scripts that fail with the first broker and pass with the last one. With a
+// CountUnexpectedFailures counts the scripts that fail with the first broker and pass with the last one. With a
 // single broker it counts all failures.
-func (r Report) Red() int {
+func (r Report) CountUnexpectedFailures() int {
 	red := 0
 	for _, c := range r.Clients {
 		if len(c.Results) == 0 {
@@ -109,7 +109,7 @@ func (r Report) Markdown() string {
 	for _, kind := range []string{general, kafkaStreams, kafkaConnect} {
 		r.writeTable(&b, kind)
 	}
-	r.writeNotes(&b)
+	r.writeFailuresAndSkips(&b)
 	b.WriteString("\n## Time\n\n")
 	for _, broker := range r.Brokers {
 		fmt.Fprintf(&b, "- %s: %.0f s for all clients, one after the other\n", broker.Name, broker.Seconds)
@@ -135,23 +135,23 @@ func (r Report) writeTable(b *strings.Builder, kind string) {
 	}
 }
 
-// writeNotes lists failures, skipped scripts and clients that could not be installed.
-func (r Report) writeNotes(b *strings.Builder) {
+// writeFailuresAndSkips lists failures, skipped scripts and clients that could not be installed.
+func (r Report) writeFailuresAndSkips(b *strings.Builder) {
 	var failed, left, missing []string
 	for _, c := range r.Clients {
 		if c.NotHad != "" {
-			missing = append(missing, fmt.Sprintf("- %s: %s", c.Name, oneLine(c.NotHad)))
+			missing = append(missing, fmt.Sprintf("- %s: %s", c.Name, truncateToOneLine(c.NotHad)))
 		}
 		for i, results := range c.Results {
 			for _, result := range results {
 				if result.Error != "" {
-					failed = append(failed, fmt.Sprintf("- %s, %s, with %s: %s", c.Name, result.Script, r.Brokers[i].Name, oneLine(result.Error)))
+					failed = append(failed, fmt.Sprintf("- %s, %s, with %s: %s", c.Name, result.Script, r.Brokers[i].Name, truncateToOneLine(result.Error)))
 				}
 				if i > 0 {
 					continue // Missing client features do not depend on the broker, so list them once.
 				}
 				if result.NotApplicable != "" {
-					left = append(left, fmt.Sprintf("- %s, %s: %s", c.Name, result.Script, oneLine(result.NotApplicable)))
+					left = append(left, fmt.Sprintf("- %s, %s: %s", c.Name, result.Script, truncateToOneLine(result.NotApplicable)))
 				}
 				if len(result.Without) > 0 {
 					left = append(left, fmt.Sprintf("- %s, %s, without: %s", c.Name, result.Script, strings.Join(result.Without, ", ")))
@@ -169,8 +169,8 @@ func (r Report) writeNotes(b *strings.Builder) {
 	}
 }
 
-// oneLine collapses text into a single line and truncates it after 400 characters.
-func oneLine(text string) string {
+// truncateToOneLine collapses text into a single line and truncates it after 400 characters.
+func truncateToOneLine(text string) string {
 	text = strings.Join(strings.Fields(text), " ")
 	if short := []rune(text); len(short) > 400 {
 		text = string(short[:400]) + "..."

@@ -7,8 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/compat/clients/script"
 )
 
-func column(kind string, results ...[]script.Result) Column {
-	return Column{Name: "c", Version: "1", Kind: kind, Results: results}
+func column(kind string, results ...[]script.Result) ClientResults {
+	return ClientResults{Name: "c", Version: "1", Kind: kind, Results: results}
 }
 
 // TestRed counts what is wrong with the first broker alone.
@@ -31,8 +31,8 @@ func TestRed(t *testing.T) {
 		"the first fails, other left it": {[][]script.Result{failed, left}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := Report{Brokers: make([]Broker, len(tc.results)), Clients: []Column{column(general, tc.results...)}}
-			if got := r.Red(); got != tc.want {
+			r := Report{Brokers: make([]TestedBroker, len(tc.results)), Clients: []ClientResults{column(general, tc.results...)}}
+			if got := r.CountUnexpectedFailures(); got != tc.want {
 				t.Errorf("%d are red, want %d", got, tc.want)
 			}
 		})
@@ -42,8 +42,8 @@ func TestRed(t *testing.T) {
 // TestMarkdown holds the page to all that is in the report.
 func TestMarkdown(t *testing.T) {
 	r := Report{
-		Brokers: []Broker{{"A", "1", 2}, {"B", "2", 3}},
-		Clients: []Column{
+		Brokers: []TestedBroker{{"A", "1", 2}, {"B", "2", 3}},
+		Clients: []ClientResults{
 			column(general,
 				[]script.Result{{Script: "s", OK: true, Without: []string{"zstd"}}, {Script: "t", Error: "why\nso"}},
 				[]script.Result{{Script: "s", OK: true}, {Script: "t", OK: true}}),

@@ -11,9 +11,9 @@ import (
 )
 
 // everything are all APIs that actions ask, at the versions that kmsg knows.
-func everything() versions {
-	all := versions{}
-	for _, a := range actions() {
+func everything() apiVersionRanges {
+	all := apiVersionRanges{}
+	for _, a := range allWeightedActions() {
 		all[a.api] = [2]int16{0, kmsg.RequestForKey(a.api.Int16()).MaxVersion()}
 	}
 	return all
@@ -22,9 +22,9 @@ func everything() versions {
 // TestWorldsOfASeed: the same seed and number draw the same requests, another other ones.
 func TestWorldsOfASeed(t *testing.T) {
 	script := func(seed uint64, world int) string {
-		v, lines := newView("p-", 1000), []string{}
-		for _, s := range (Fuzzer{Seed: seed, Steps: 40}).Draw(world, everything()) {
-			lines = append(lines, s.title()+v.normalise(s.request(v)).String())
+		v, lines := newBrokerState("p-", 1000), []string{}
+		for _, s := range (Fuzzer{Seed: seed, Steps: 40}).GenerateTestCase(world, everything()) {
+			lines = append(lines, s.apiVersionLabel()+v.normalise(s.buildRequest(v)).String())
 		}
 		return strings.Join(lines, "\n")
 	}
@@ -42,9 +42,9 @@ func TestWorldsOfASeed(t *testing.T) {
 func TestWorldsAskEverything(t *testing.T) {
 	asked := map[kmsg.Key]map[int16]bool{}
 	for world := range 60 {
-		v := newView("p-", 1000)
-		for _, s := range (Fuzzer{Seed: 1, Steps: 40}).Draw(world, everything()) {
-			req := s.request(v)
+		v := newBrokerState("p-", 1000)
+		for _, s := range (Fuzzer{Seed: 1, Steps: 40}).GenerateTestCase(world, everything()) {
+			req := s.buildRequest(v)
 			if req.Key() != s.API.Int16() || req.GetVersion() != s.Version {
 				t.Fatalf("step %d is %s v%d and asks API %d v%d", s.Number, s.API.Name(), s.Version, req.Key(), req.GetVersion())
 			}
@@ -69,8 +69,8 @@ func TestWorldsAskEverything(t *testing.T) {
 // TestNormalise: what a broker draws itself has the same name on both sides, what it
 // decides has not.
 func TestNormalise(t *testing.T) {
-	view := func(prefix string, producer int64, topic byte, member string) *view {
-		v := newView(prefix, 1_000_000)
+	view := func(prefix string, producer int64, topic byte, member string) *brokerState {
+		v := newBrokerState(prefix, 1_000_000)
 		v.setProducer("p0", producer, 3)
 		v.setTopic("t0", [16]byte{topic}, 1)
 		v.symbolicName("member", member)
@@ -175,10 +175,10 @@ func assigned(version int16, topics ...string) []byte {
 // TestBatchesAreRead: what a batch says is compared, whatever its codec; and a
 // change of it is seen.
 func TestBatchesAreRead(t *testing.T) {
-	v := newView("p-", 1_000_000)
-	read := func(b batch) string { return v.normaliseBatches(b.bytes(v, "t0-0")).String() }
+	v := newBrokerState("p-", 1_000_000)
+	read := func(b batchSpec) string { return v.normaliseBatches(b.encode(v, "t0-0")).String() }
 	for codec := range int16(5) {
-		b := batch{count: 2, codec: codec, at: 5, tag: 9}
+		b := batchSpec{count: 2, codec: codec, at: 5, tag: 9}
 		got := read(b)
 		if !strings.Contains(got, `s9-1`) || !strings.Contains(got, "FirstTimestamp:t+5") || strings.Contains(got, "Checksum") {
 			t.Errorf("codec %d: %s", codec, got)
@@ -203,7 +203,7 @@ func TestShrink(t *testing.T) {
 			steps[i] = i
 		}
 		needed := slices.Compact(slices.Sorted(slices.Values(rapid.SliceOfN(rapid.IntRange(0, n-1), 1, 4).Draw(t, "needed"))))
-		got := shrink(steps, 10_000, func(some []int) bool {
+		got := shrinkTestCase(steps, 10_000, func(some []int) bool {
 			return !slices.ContainsFunc(needed, func(s int) bool { return !slices.Contains(some, s) })
 		})
 		if diff := cmp.Diff(needed, got); diff != "" {
@@ -227,9 +227,9 @@ func TestWhoIsNamedFirst(t *testing.T) {
 	}
 	reversed := told("z", "y", "x").(*kmsg.JoinGroupResponse)
 	slices.Reverse(reversed.Members)
-	here := newView("w.", 0).normalise(told("z", "y", "x")).String()
+	here := newBrokerState("w.", 0).normalise(told("z", "y", "x")).String()
 	for name, other := range map[string]kmsg.Response{"other ids": told("1", "2", "3"), "ids the other way round": told("x", "y", "z"), "another order": reversed} {
-		if there := newView("w.", 0).normalise(other).String(); there != here {
+		if there := newBrokerState("w.", 0).normalise(other).String(); there != here {
 			t.Errorf("%s:\n%s\n%s", name, here, there)
 		}
 	}

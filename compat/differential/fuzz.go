@@ -57,17 +57,17 @@ type Difference struct {
 	Here, There string // The field's value on the broker under test and on Kafka.
 
 	HereAnswer, ThereAnswer string
-	Lines                   []Line // The requests and responses that led to the difference.
-	Known                   *Known
+	Lines                   []TranscriptEntry // The requests and responses that led to the difference.
+	Known                   *KnownDifference
 
 	sent    kmsg.Request // The request to Apache Kafka.
 	answers [2]kmsg.Response
-	near    [2]valueNode // The struct that contains the differing field, in each response.
-	line    int          // Index in Lines of the request whose responses differ.
+	near    [2]normalisedNode // The struct that contains the differing field, in each response.
+	line    int               // Index in Lines of the request whose responses differ.
 }
 
-// signature returns a key that is equal for similar differences, so that they can be grouped.
-func (d *Difference) signature() string {
+// groupingKey returns a key that is equal for similar differences, so that they can be grouped.
+func (d *Difference) groupingKey() string {
 	return fmt.Sprintf("%s%s: %s, not %s", d.API.Name(), d.Path, elideLongValue(d.Here), elideLongValue(d.There))
 }
 
@@ -79,8 +79,8 @@ func elideLongValue(s string) string {
 	return s
 }
 
-// Tally holds the statistics of a fuzzing run.
-type Tally struct {
+// FuzzStats holds the statistics of a fuzzing run.
+type FuzzStats struct {
 	Worlds, Requests int
 	Known            map[string]int
 	Found            map[string]int // Number of differences, by signature.
@@ -88,7 +88,7 @@ type Tally struct {
 }
 
 // Run generates and runs test cases until the limit f.Worlds or f.Duration is reached.
-func (f Fuzzer) Run(ctx context.Context) (*Tally, error) {
+func (f Fuzzer) Run(ctx context.Context) (*FuzzStats, error) {
 	f.Steps, f.Patience = cmp.Or(f.Steps, 40), cmp.Or(f.Patience, 3*time.Second)
 	offered, err := f.commonAPIVersions(ctx)
 	if err != nil {
@@ -97,9 +97,9 @@ func (f Fuzzer) Run(ctx context.Context) (*Tally, error) {
 	if err := f.waitForCoordinators(ctx); err != nil {
 		return nil, err
 	}
-	r := &run{
+	r := &fuzzRun{
 		Fuzzer: f, offered: offered, tag: strconv.FormatInt(time.Now().UnixMilli(), 36), printed: time.Now(),
-		tally: Tally{Known: map[string]int{}, Found: map[string]int{}, APIs: map[string]int{}},
+		tally: FuzzStats{Known: map[string]int{}, Found: map[string]int{}, APIs: map[string]int{}},
 	}
 	begin := time.Now()
 	for n := f.First; f.Worlds == 0 || n < f.First+f.Worlds; n++ {
@@ -120,20 +120,20 @@ func (f Fuzzer) Run(ctx context.Context) (*Tally, error) {
 	return &r.tally, nil
 }
 
-// run holds the state of one call to Fuzzer.Run.
-type run struct {
+// fuzzRun holds the state of one call to Fuzzer.Run.
+type fuzzRun struct {
 	Fuzzer
-	offered versions
+	offered apiVersionRanges
 	tag     string
 	serial  int
-	tally   Tally
+	tally   FuzzStats
 	printed time.Time
 }
 
-func (r *run) runSteps(ctx context.Context, steps []Step, count bool) (*Difference, int, error) {
+func (r *fuzzRun) runSteps(ctx context.Context, steps []RequestStep, count bool) (*Difference, int, error) {
 	r.serial++
 	base := time.Now().Add(-10 * time.Hour).UnixMilli()
-	w := newWorld(r.Here, r.There, fmt.Sprintf("fz%s-%d-", r.tag, r.serial), base, r.Patience, func(d *Difference) {
+	w := newTestCaseRun(r.Here, r.There, fmt.Sprintf("fz%s-%d-", r.tag, r.serial), base, r.Patience, func(d *Difference) {
 		if count {
 			r.tally.Known[d.Known.Name]++
 		}
@@ -142,8 +142,8 @@ func (r *run) runSteps(ctx context.Context, steps []Step, count bool) (*Differen
 	return d, len(w.lines), err
 }
 
-func (r *run) runTestCase(ctx context.Context, n int) error {
-	steps := r.Draw(n, r.offered)
+func (r *fuzzRun) runTestCase(ctx context.Context, n int) error {
+	steps := r.GenerateTestCase(n, r.offered)
 	d, asked, err := r.runSteps(ctx, steps, true)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		r.tally.Found[tooLong]++
@@ -162,7 +162,7 @@ func (r *run) runTestCase(ctx context.Context, n int) error {
 		return nil
 	}
 	d.Seed, d.World = r.Seed, n
-	sig := d.signature()
+	sig := d.groupingKey()
 	r.tally.Found[sig]++
 	if r.tally.Found[sig] > 1 { // Shrink only the first difference with this signature, although the causes may differ.
 		_, err := fmt.Fprintf(r.Out, "\nagain %s (seed %d, world %d)\n  %s\n  here:    %s\n  control: %s\n", sig, d.Seed, d.World,
@@ -179,7 +179,7 @@ const tooLong = "a world took longer than its limit"
 const shrinkLimit = time.Minute
 
 // reportDifference shrinks the test case that produced a difference, and prints the result.
-func (r *run) reportDifference(ctx context.Context, steps []Step, d *Difference) error {
+func (r *fuzzRun) reportDifference(ctx context.Context, steps []RequestStep, d *Difference) error {
 	for i, s := range steps { // The steps after the difference are not needed.
 		if s.Number == d.Lines[len(d.Lines)-1].Number {
 			steps = steps[:i+1]
@@ -187,12 +187,12 @@ func (r *run) reportDifference(ctx context.Context, steps []Step, d *Difference)
 		}
 	}
 	least, until := d, time.Now().Add(shrinkLimit)
-	shrink(steps, 80, func(some []Step) bool {
+	shrinkTestCase(steps, 80, func(some []RequestStep) bool {
 		if time.Now().After(until) {
 			return false
 		}
 		again, _, err := r.runSteps(ctx, some, false)
-		if err != nil || again == nil || again.signature() != d.signature() {
+		if err != nil || again == nil || again.groupingKey() != d.groupingKey() {
 			return false
 		}
 		least = again
@@ -206,7 +206,7 @@ func (r *run) reportDifference(ctx context.Context, steps []Step, d *Difference)
 // String formats the difference and the steps that lead to it.
 func (d *Difference) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "\n%s (seed %d, world %d)\n", d.signature(), d.Seed, d.World)
+	fmt.Fprintf(&b, "\n%s (seed %d, world %d)\n", d.groupingKey(), d.Seed, d.World)
 	fmt.Fprintf(&b, "  here:    %s\n  control: %s\n", truncateTo(d.near[0].String(), 400), truncateTo(d.near[1].String(), 400))
 	for i, l := range d.Lines {
 		fmt.Fprintf(&b, "  %2d. %s\n", l.Number, truncateLongText(l.Request))
@@ -232,7 +232,7 @@ func truncateTo(s string, n int) string {
 }
 
 // printProgress prints the progress at most once a minute.
-func (r *run) printProgress(since time.Duration) {
+func (r *fuzzRun) printProgress(since time.Duration) {
 	if time.Since(r.printed) < time.Minute {
 		return
 	}
@@ -249,7 +249,7 @@ func sum(m map[string]int) (n int) {
 }
 
 // String formats the summary of a run.
-func (t *Tally) String() string {
+func (t *FuzzStats) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d worlds, %d requests\n", t.Worlds, t.Requests)
 	for _, api := range slices.Sorted(maps.Keys(t.APIs)) {
@@ -268,10 +268,10 @@ func (t *Tally) String() string {
 	return b.String()
 }
 
-// versions has the lowest and highest version of each API that both brokers advertise.
-type versions map[kmsg.Key][2]int16
+// apiVersionRanges has the lowest and highest version of each API that both brokers advertise.
+type apiVersionRanges map[kmsg.Key][2]int16
 
-func (f Fuzzer) commonAPIVersions(ctx context.Context) (versions, error) {
+func (f Fuzzer) commonAPIVersions(ctx context.Context) (apiVersionRanges, error) {
 	here, err := advertisedVersions(ctx, f.Here)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.Here, err)
@@ -280,7 +280,7 @@ func (f Fuzzer) commonAPIVersions(ctx context.Context) (versions, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.There, err)
 	}
-	both := versions{}
+	both := apiVersionRanges{}
 	for key, h := range here {
 		if t, ok := there[key]; ok {
 			lo, hi := max(h[0], t[0]), min(h[1], t[1], kmsg.RequestForKey(key.Int16()).MaxVersion())
@@ -292,7 +292,7 @@ func (f Fuzzer) commonAPIVersions(ctx context.Context) (versions, error) {
 	return both, nil
 }
 
-func advertisedVersions(ctx context.Context, addr string) (versions, error) {
+func advertisedVersions(ctx context.Context, addr string) (apiVersionRanges, error) {
 	c, err := compat.Dial(ctx, addr, "fuzz")
 	if err != nil {
 		return nil, err
@@ -300,11 +300,11 @@ func advertisedVersions(ctx context.Context, addr string) (versions, error) {
 	defer func() { _ = c.Close() }()
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 3, "fuzz", "1"
-	resp, err := c.Do(req)
+	resp, err := c.RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}
-	all := versions{}
+	all := apiVersionRanges{}
 	for _, k := range resp.(*kmsg.ApiVersionsResponse).ApiKeys {
 		if kmsg.RequestForKey(k.ApiKey) != nil {
 			all[kmsg.Key(k.ApiKey)] = [2]int16{k.MinVersion, k.MaxVersion}

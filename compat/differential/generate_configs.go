@@ -4,19 +4,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var configActions = []action{
-	{kmsg.DescribeConfigs, 3, (*generator).describeConfigs},
-	{kmsg.AlterConfigs, 1, (*generator).alterConfigs},
-	{kmsg.IncrementalAlterConfigs, 3, (*generator).incrementalAlterConfigs},
+var configActions = []weightedAction{
+	{kmsg.DescribeConfigs, 3, (*requestGenerator).describeConfigs},
+	{kmsg.AlterConfigs, 1, (*requestGenerator).alterConfigs},
+	{kmsg.IncrementalAlterConfigs, 3, (*requestGenerator).incrementalAlterConfigs},
 }
 
-// setting is a topic configuration key with examples of valid and invalid values.
-type setting struct {
+// topicConfigSamples is a topic configuration key with examples of valid and invalid values.
+type topicConfigSamples struct {
 	name      string
 	good, bad []string
 }
 
-var settings = []setting{
+var settings = []topicConfigSamples{
 	{"cleanup.policy", []string{"delete", "compact", "compact,delete", "delete"}, []string{"none of them", "delete;compact"}},
 	{"retention.ms", []string{"-1", "172800000", "604800000"}, []string{"-2", "long", "1.5"}},
 	{"retention.bytes", []string{"-1", "1000000"}, []string{"x"}},
@@ -38,9 +38,9 @@ var settings = []setting{
 	{"no.such.setting", nil, []string{"1"}},
 }
 
-func (g *generator) settingValue(bad bool) (string, *string) {
+func (g *requestGenerator) randomConfigEntry(bad bool) (string, *string) {
 	for {
-		s := pick(g, settings...)
+		s := pickRandom(g, settings...)
 		values := s.good
 		if bad {
 			values = s.bad
@@ -48,32 +48,32 @@ func (g *generator) settingValue(bad bool) (string, *string) {
 		if len(values) == 0 {
 			continue
 		}
-		value := pick(g, values...)
-		if bad && g.oneIn(6) {
+		value := pickRandom(g, values...)
+		if bad && g.oneInNChance(6) {
 			return s.name, nil
 		}
 		return s.name, &value
 	}
 }
 
-func (g *generator) topicSetting(bad bool) kmsg.CreateTopicsRequestTopicConfig {
+func (g *requestGenerator) randomCreateTopicConfig(bad bool) kmsg.CreateTopicsRequestTopicConfig {
 	c := kmsg.NewCreateTopicsRequestTopicConfig()
-	c.Name, c.Value = g.settingValue(bad)
+	c.Name, c.Value = g.randomConfigEntry(bad)
 	return c
 }
 
 // randomConfigResource picks a random config resource to describe or alter, usually a topic.
-func (g *generator) randomConfigResource() (kmsg.ConfigResourceType, string) {
-	if g.oneIn(20) {
-		return pick(g, kmsg.ConfigResourceType(0), 3, 99), "x"
+func (g *requestGenerator) randomConfigResource() (kmsg.ConfigResourceType, string) {
+	if g.oneInNChance(20) {
+		return pickRandom(g, kmsg.ConfigResourceType(0), 3, 99), "x"
 	}
-	if g.oneIn(20) {
-		return kmsg.ConfigResourceTypeBroker, pick(g, "!2", "!x", "!-1")
+	if g.oneInNChance(20) {
+		return kmsg.ConfigResourceTypeBroker, pickRandom(g, "!2", "!x", "!-1")
 	}
 	return kmsg.ConfigResourceTypeTopic, g.randomTopic()
 }
 
-func (g *generator) describeConfigs() {
+func (g *requestGenerator) describeConfigs() {
 	type asked struct {
 		kind  kmsg.ConfigResourceType
 		name  string
@@ -82,44 +82,44 @@ func (g *generator) describeConfigs() {
 	resources := randomList(g, 2, func() asked {
 		var a asked
 		a.kind, a.name = g.randomConfigResource()
-		if !g.oneIn(3) {
-			a.names = unique(randomList(g, 4, func() string { n, _ := g.settingValue(g.oneIn(10)); return n }))
+		if !g.oneInNChance(3) {
+			a.names = unique(randomList(g, 4, func() string { n, _ := g.randomConfigEntry(g.oneInNChance(10)); return n }))
 		}
 		return a
 	})
-	synonyms, docs := g.oneIn(2), g.oneIn(4)
-	g.addRequest(kmsg.DescribeConfigs, func(v *view, _ int16) kmsg.Request {
+	synonyms, docs := g.oneInNChance(2), g.oneInNChance(4)
+	g.addRequest(kmsg.DescribeConfigs, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.IncludeSynonyms, req.IncludeDocumentation = synonyms, docs
 		for _, a := range resources {
 			r := kmsg.NewDescribeConfigsRequestResource()
-			r.ResourceType, r.ResourceName, r.ConfigNames = a.kind, v.resolveName(a.name), a.names
+			r.ResourceType, r.ResourceName, r.ConfigNames = a.kind, v.resolveSymbolicName(a.name), a.names
 			req.Resources = append(req.Resources, r)
 		}
 		return req
 	}, nil)
 }
 
-func (g *generator) alterConfigs() {
+func (g *requestGenerator) alterConfigs() {
 	kind, name := g.randomConfigResource()
-	validate := g.oneIn(5)
+	validate := g.oneInNChance(5)
 	var configs []kmsg.AlterConfigsRequestResourceConfig
 	for range g.IntN(3) {
 		c := kmsg.NewAlterConfigsRequestResourceConfig()
-		c.Name, c.Value = g.settingValue(g.oneIn(6))
+		c.Name, c.Value = g.randomConfigEntry(g.oneInNChance(6))
 		configs = append(configs, c)
 	}
-	g.addRequest(kmsg.AlterConfigs, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.AlterConfigs, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrAlterConfigsRequest()
 		req.ValidateOnly = validate
 		r := kmsg.NewAlterConfigsRequestResource()
-		r.ResourceType, r.ResourceName, r.Configs = kind, v.resolveName(name), configs
+		r.ResourceType, r.ResourceName, r.Configs = kind, v.resolveSymbolicName(name), configs
 		req.Resources = append(req.Resources, r)
 		return req
 	}, nil)
 }
 
-func (g *generator) incrementalAlterConfigs() {
+func (g *requestGenerator) incrementalAlterConfigs() {
 	type asked struct {
 		kind    kmsg.ConfigResourceType
 		name    string
@@ -129,10 +129,10 @@ func (g *generator) incrementalAlterConfigs() {
 		a.kind, a.name = g.randomConfigResource()
 		for range 1 + g.IntN(2) {
 			c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-			c.Name, c.Value = g.settingValue(g.oneIn(6))
+			c.Name, c.Value = g.randomConfigEntry(g.oneInNChance(6))
 			c.Op = kmsg.IncrementalAlterConfigOpSet
-			if g.oneIn(3) {
-				c.Op = pick(g, kmsg.IncrementalAlterConfigOpDelete, kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract)
+			if g.oneInNChance(3) {
+				c.Op = pickRandom(g, kmsg.IncrementalAlterConfigOpDelete, kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract)
 			}
 			a.configs = append(a.configs, c)
 		}
@@ -141,13 +141,13 @@ func (g *generator) incrementalAlterConfigs() {
 	if len(resources) == 2 && resources[0].name == resources[1].name {
 		resources = resources[:1] // Duplicate resources are covered by a separate compat test.
 	}
-	validate := g.oneIn(5)
-	g.addRequest(kmsg.IncrementalAlterConfigs, func(v *view, _ int16) kmsg.Request {
+	validate := g.oneInNChance(5)
+	g.addRequest(kmsg.IncrementalAlterConfigs, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		req.ValidateOnly = validate
 		for _, a := range resources {
 			r := kmsg.NewIncrementalAlterConfigsRequestResource()
-			r.ResourceType, r.ResourceName, r.Configs = a.kind, v.resolveName(a.name), a.configs
+			r.ResourceType, r.ResourceName, r.Configs = a.kind, v.resolveSymbolicName(a.name), a.configs
 			req.Resources = append(req.Resources, r)
 		}
 		return req

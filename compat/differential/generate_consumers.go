@@ -6,34 +6,34 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var consumerActions = []action{
-	{kmsg.ConsumerGroupHeartbeat, 12, (*generator).consumerHeartbeat},
-	{kmsg.ConsumerGroupDescribe, 4, (*generator).consumerDescribe},
+var consumerActions = []weightedAction{
+	{kmsg.ConsumerGroupHeartbeat, 12, (*requestGenerator).consumerGroupHeartbeat},
+	{kmsg.ConsumerGroupDescribe, 4, (*requestGenerator).consumerGroupDescribe},
 }
 
-func (g *generator) consumerHeartbeat() {
-	group, name := g.randomGroup(consumerNames), pick(g, memberNames[:2]...)
+func (g *requestGenerator) consumerGroupHeartbeat() {
+	group, name := g.randomGroup(consumerNames), pickRandom(g, memberNames[:2]...)
 	key := group + "/" + name
-	join := !g.joined[key] || g.oneIn(8)
-	leave := !join && g.oneIn(6)
+	join := !g.joined[key] || g.oneInNChance(8)
+	leave := !join && g.oneInNChance(6)
 	g.joined[key] = !leave
 	off := g.randomOffByOne()
-	topics := unique(randomList(g, 2, func() string { return pick(g, topicNames...) }))
-	subscribe, own := join || g.oneIn(4), g.oneIn(2)
+	topics := unique(randomList(g, 2, func() string { return pickRandom(g, topicNames...) }))
+	subscribe, own := join || g.oneInNChance(4), g.oneInNChance(2)
 	var assignor *string
-	if g.oneIn(12) {
-		assignor = pick(g, new("range"), new("uniform"), new("odd"))
+	if g.oneInNChance(12) {
+		assignor = pickRandom(g, new("range"), new("uniform"), new("odd"))
 	}
-	static, regex, timeout := g.oneIn(10), g.oneIn(10), int32(60000)
-	if g.oneIn(20) {
-		timeout = pick(g, int32(-1), 0)
+	static, regex, timeout := g.oneInNChance(10), g.oneInNChance(10), int32(60000)
+	if g.oneInNChance(20) {
+		timeout = pickRandom(g, int32(-1), 0)
 	}
-	g.addRequest(kmsg.ConsumerGroupHeartbeat, func(v *view, version int16) kmsg.Request {
-		m := v.member(group, name)
+	g.addRequest(kmsg.ConsumerGroupHeartbeat, func(v *brokerState, version int16) kmsg.Request {
+		m := v.memberByName(group, name)
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = v.resolveName(group), m.id, m.generation+off, -1
+		req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = v.resolveSymbolicName(group), m.id, m.generation+off, -1
 		if m.id == "" && version >= 1 {
-			req.MemberID = v.resolveName(name) // From version 1 members choose their own id.
+			req.MemberID = v.resolveSymbolicName(name) // From version 1 members choose their own id.
 		}
 		req.InstanceID = staticInstanceID(v, name, static)
 		switch {
@@ -53,15 +53,15 @@ func (g *generator) consumerHeartbeat() {
 		if subscribe {
 			req.SubscribedTopicNames = []string{}
 			for _, t := range topics {
-				req.SubscribedTopicNames = append(req.SubscribedTopicNames, v.resolveName(t))
+				req.SubscribedTopicNames = append(req.SubscribedTopicNames, v.resolveSymbolicName(t))
 			}
 		}
 		if regex && version >= 1 {
-			pattern := v.resolveName("t.*")
+			pattern := v.resolveSymbolicName("t.*")
 			req.SubscribedTopicNames, req.SubscribedTopicRegex = nil, &pattern
 		}
 		return req
-	}, func(v *view, resp kmsg.Response) {
+	}, func(v *brokerState, resp kmsg.Response) {
 		r := resp.(*kmsg.ConsumerGroupHeartbeatResponse)
 		if r.ErrorCode != 0 || r.MemberID == nil {
 			return
@@ -70,7 +70,7 @@ func (g *generator) consumerHeartbeat() {
 			delete(v.members, key)
 			return
 		}
-		m := v.member(group, name)
+		m := v.memberByName(group, name)
 		m.id, m.generation = *r.MemberID, r.MemberEpoch
 		if r.Assignment != nil {
 			m.owned = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
@@ -86,16 +86,18 @@ func (g *generator) consumerHeartbeat() {
 }
 
 // topicIDSymbol returns the symbolic name of a topic ID.
-func (v *view) topicIDSymbol(id [16]byte) string { return v.symbolicName("topic", string(id[:])) }
+func (v *brokerState) topicIDSymbol(id [16]byte) string {
+	return v.symbolicName("topic", string(id[:]))
+}
 
-func (g *generator) consumerDescribe() {
+func (g *requestGenerator) consumerGroupDescribe() {
 	names := unique(randomList(g, 2, func() string { return g.randomGroup(consumerNames) }))
-	operations := g.oneIn(5)
-	g.addRequest(kmsg.ConsumerGroupDescribe, func(v *view, _ int16) kmsg.Request {
+	operations := g.oneInNChance(5)
+	g.addRequest(kmsg.ConsumerGroupDescribe, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrConsumerGroupDescribeRequest()
 		req.IncludeAuthorizedOperations = operations
 		for _, n := range names {
-			req.Groups = append(req.Groups, v.resolveName(n))
+			req.Groups = append(req.Groups, v.resolveSymbolicName(n))
 		}
 		return req
 	}, nil)

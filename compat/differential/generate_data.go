@@ -7,16 +7,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var dataActions = []action{
-	{kmsg.Produce, 10, (*generator).producePlain},
-	{kmsg.Produce, 8, (*generator).produceIdempotent},
-	{kmsg.Fetch, 8, (*generator).fetch},
-	{kmsg.Fetch, 5, (*generator).fetchSession},
-	{kmsg.ListOffsets, 5, (*generator).listOffsets},
-	{kmsg.OffsetForLeaderEpoch, 3, (*generator).offsetForLeaderEpoch},
-	{kmsg.DeleteRecords, 3, (*generator).deleteRecords},
-	{kmsg.DescribeProducers, 2, (*generator).describeProducers},
-	{kmsg.DescribeLogDirs, 1, (*generator).describeLogDirs},
+var dataActions = []weightedAction{
+	{kmsg.Produce, 10, (*requestGenerator).produceNonIdempotent},
+	{kmsg.Produce, 8, (*requestGenerator).produceIdempotent},
+	{kmsg.Fetch, 8, (*requestGenerator).fetch},
+	{kmsg.Fetch, 5, (*requestGenerator).addSessionFetchRequest},
+	{kmsg.ListOffsets, 5, (*requestGenerator).listOffsets},
+	{kmsg.OffsetForLeaderEpoch, 3, (*requestGenerator).offsetForLeaderEpoch},
+	{kmsg.DeleteRecords, 3, (*requestGenerator).deleteRecords},
+	{kmsg.DescribeProducers, 2, (*requestGenerator).describeProducers},
+	{kmsg.DescribeLogDirs, 1, (*requestGenerator).describeLogDirs},
 }
 
 // topicPartition is a partition of a topic.
@@ -27,73 +27,73 @@ type topicPartition struct {
 
 func (a topicPartition) String() string { return fmt.Sprintf("%s-%d", a.topic, a.partition) }
 
-func (g *generator) randomTopicPartition() topicPartition {
+func (g *requestGenerator) randomTopicPartition() topicPartition {
 	t := g.randomTopic()
 	return topicPartition{t, g.randomPartition(t)}
 }
 
 // randomTopicPartitions picks up to n distinct random partitions.
-func (g *generator) randomTopicPartitions(n int) []topicPartition {
+func (g *requestGenerator) randomTopicPartitions(n int) []topicPartition {
 	return unique(randomList(g, n, g.randomTopicPartition))
 }
 
 // randomBatch generates a random record batch, which is usually valid.
-func (g *generator) randomBatch() batch {
-	b := batch{count: 1 + g.IntN(3), at: g.Int64N(1000), tag: len(g.steps) + 1}
-	if g.oneIn(2) {
+func (g *requestGenerator) randomBatch() batchSpec {
+	b := batchSpec{count: 1 + g.IntN(3), at: g.Int64N(1000), tag: len(g.steps) + 1}
+	if g.oneInNChance(2) {
 		b.codec = int16(g.IntN(5))
 	}
-	if g.oneIn(8) {
+	if g.oneInNChance(8) {
 		b.size = 400
 	}
-	if g.oneIn(10) {
-		b.fault = pick(g, faultCRC, faultCount, faultDelta, faultMagic, faultEmpty, faultControl, faultTwice, faultCut, faultLogTime, faultSequence, faultKey)
+	if g.oneInNChance(10) {
+		b.fault = pickRandom(g, faultCRC, faultCount, faultDelta, faultMagic, faultEmpty, faultControl, faultTwice, faultCut, faultLogTime, faultSequence, faultKey)
 	}
 	return b
 }
 
-func (g *generator) producePlain() {
+func (g *requestGenerator) produceNonIdempotent() {
 	places := g.randomTopicPartitions(3)
-	batches := make([]batch, len(places))
+	batches := make([]batchSpec, len(places))
 	for i := range batches {
 		batches[i] = g.randomBatch()
 	}
-	acks := pick(g, int16(-1), -1, -1, -1, 1)
-	if g.oneIn(30) {
+	acks := pickRandom(g, int16(-1), -1, -1, -1, 1)
+	if g.oneInNChance(30) {
 		acks = 2
 	}
-	g.produce(acks, nil, places, batches, nil)
+	g.addProduceRequest(acks, nil, places, batches, nil)
 }
 
-func (g *generator) produceIdempotent() {
-	name := pick(g, idempotentNames...)
+func (g *requestGenerator) produceIdempotent() {
+	name := pickRandom(g, idempotentNames...)
 	if !g.began[name] {
 		g.began[name] = true
-		g.initProducer(name, "", 0)
+		g.addInitProducerIDRequest(name, "", 0)
 	}
 	b := g.randomBatch()
-	if g.oneIn(3) {
+	if g.oneInNChance(3) {
 		b.fault = faultNone
 	}
 	b.producer = name
-	if g.oneIn(5) {
-		b.sequence = pick(g, int32(-1), 1, -2, -int32(b.count))
+	if g.oneInNChance(5) {
+		b.sequence = pickRandom(g, int32(-1), 1, -2, -int32(b.count))
 	}
-	if g.oneIn(15) {
-		b.epoch = pick(g, int16(-1), 1)
+	if g.oneInNChance(15) {
+		b.epoch = pickRandom(g, int16(-1), 1)
 	}
 	place := g.randomTopicPartition()
-	g.produce(-1, nil, []topicPartition{place}, []batch{b}, advanceSequenceOnSuccess(b, place))
+	g.addProduceRequest(-1, nil, []topicPartition{place}, []batchSpec{b}, advanceSequenceOnSuccess(b, place))
 }
 
 // advanceSequenceOnSuccess returns a response callback that advances the producer's next sequence number if
 // the batch was appended. It returns nil for a batch with a deliberately wrong sequence or
 // epoch.
-func advanceSequenceOnSuccess(b batch, place topicPartition) func(*view, kmsg.Response) {
+func advanceSequenceOnSuccess(b batchSpec, place topicPartition) func(*brokerState, kmsg.Response) {
 	if b.sequence != 0 || b.epoch != 0 {
 		return nil
 	}
-	return func(v *view, resp kmsg.Response) {
+	return func(v *brokerState, resp kmsg.Response) {
 		for _, t := range resp.(*kmsg.ProduceResponse).Topics {
 			for _, p := range t.Partitions {
 				if next := v.producers[b.producer].next; p.ErrorCode == 0 && next != nil {
@@ -104,13 +104,13 @@ func advanceSequenceOnSuccess(b batch, place topicPartition) func(*view, kmsg.Re
 	}
 }
 
-// produce adds a Produce request with one batch for each partition to the test case.
-func (g *generator) produce(acks int16, txn *string, places []topicPartition, batches []batch, learn func(*view, kmsg.Response)) {
-	g.addRequest(kmsg.Produce, func(v *view, version int16) kmsg.Request {
+// addProduceRequest adds a Produce request with one batch for each partition to the test case.
+func (g *requestGenerator) addProduceRequest(acks int16, txn *string, places []topicPartition, batches []batchSpec, learn func(*brokerState, kmsg.Response)) {
+	g.addRequest(kmsg.Produce, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrProduceRequest()
 		req.Acks, req.TimeoutMillis = acks, 10000
 		if txn != nil {
-			id := v.resolveName(*txn)
+			id := v.resolveSymbolicName(*txn)
 			req.TransactionID = &id
 		}
 		for _, topic := range v.dedupeUnknownTopics(distinctTopics(places), version >= 13) {
@@ -118,12 +118,12 @@ func (g *generator) produce(acks int16, txn *string, places []topicPartition, ba
 			if version >= 13 {
 				t.TopicID = v.topicID(topic)
 			} else {
-				t.Topic = v.resolveName(topic)
+				t.Topic = v.resolveSymbolicName(topic)
 			}
 			for i, place := range places {
 				if place.topic == topic {
 					p := kmsg.NewProduceRequestTopicPartition()
-					p.Partition, p.Records = place.partition, batches[i].bytes(v, place.String())
+					p.Partition, p.Records = place.partition, batches[i].encode(v, place.String())
 					t.Partitions = append(t.Partitions, p)
 				}
 			}
@@ -136,7 +136,7 @@ func (g *generator) produce(acks int16, txn *string, places []topicPartition, ba
 // dedupeUnknownTopics removes topics that would be duplicates in a request. If the request
 // identifies topics by ID, all unknown topics share one placeholder ID, so only the first
 // unknown topic is kept.
-func (v *view) dedupeUnknownTopics(topics []string, byID bool) []string {
+func (v *brokerState) dedupeUnknownTopics(topics []string, byID bool) []string {
 	strange := false
 	return slices.DeleteFunc(topics, func(name string) bool {
 		if !byID || v.topicID(name) != strangerTopic {
@@ -168,36 +168,36 @@ func partitionsOfTopic(places []topicPartition, topic string) []int32 {
 	return all
 }
 
-// fetchPartition is a partition in a Fetch request.
-type fetchPartition struct {
+// fetchPartitionSpec is a partition in a Fetch request.
+type fetchPartitionSpec struct {
 	topicPartition
 	offset         int64
 	max            int32
 	current, epoch int32
 }
 
-func (g *generator) randomFetchPartitions() []fetchPartition {
-	var all []fetchPartition
+func (g *requestGenerator) randomFetchPartitions() []fetchPartitionSpec {
+	var all []fetchPartitionSpec
 	for _, p := range g.randomTopicPartitions(3) {
-		f := fetchPartition{topicPartition: p, offset: g.randomOffset(), max: 1 << 20, current: -1, epoch: -1}
-		if g.oneIn(2) {
+		f := fetchPartitionSpec{topicPartition: p, offset: g.randomOffset(), max: 1 << 20, current: -1, epoch: -1}
+		if g.oneInNChance(2) {
 			f.offset = 0
 		}
-		if g.oneIn(6) {
-			f.max = pick(g, int32(0), 1, 200)
+		if g.oneInNChance(6) {
+			f.max = pickRandom(g, int32(0), 1, 200)
 		}
-		if g.oneIn(6) {
-			f.current = pick(g, int32(0), 0, 1)
+		if g.oneInNChance(6) {
+			f.current = pickRandom(g, int32(0), 0, 1)
 		}
-		if g.oneIn(8) {
-			f.epoch = pick(g, int32(0), 0, 1)
+		if g.oneInNChance(8) {
+			f.epoch = pickRandom(g, int32(0), 0, 1)
 		}
 		all = append(all, f)
 	}
 	return all
 }
 
-func fetchTopics(v *view, version int16, parts []fetchPartition) []kmsg.FetchRequestTopic {
+func buildFetchTopics(v *brokerState, version int16, parts []fetchPartitionSpec) []kmsg.FetchRequestTopic {
 	var topics []kmsg.FetchRequestTopic
 	var named []topicPartition
 	for _, f := range parts {
@@ -211,7 +211,7 @@ func fetchTopics(v *view, version int16, parts []fetchPartition) []kmsg.FetchReq
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.FetchOffset, p.PartitionMaxBytes = f.partition, f.offset, f.max
 		p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.LogStartOffset = f.current, f.epoch, -1
-		name, id := v.resolveName(f.topic), v.topicID(f.topic)
+		name, id := v.resolveSymbolicName(f.topic), v.topicID(f.topic)
 		found := false
 		for i := range topics {
 			if topics[i].Topic == name {
@@ -231,30 +231,30 @@ func fetchTopics(v *view, version int16, parts []fetchPartition) []kmsg.FetchReq
 	return topics
 }
 
-func (g *generator) fetch() {
-	parts, isolation, bytes := g.randomFetchPartitions(), int8(g.IntN(2)), pick(g, int32(50<<20), 50<<20, 1, 0)
-	g.addRequest(kmsg.Fetch, func(v *view, version int16) kmsg.Request {
+func (g *requestGenerator) fetch() {
+	parts, isolation, bytes := g.randomFetchPartitions(), int8(g.IntN(2)), pickRandom(g, int32(50<<20), 50<<20, 1, 0)
+	g.addRequest(kmsg.Fetch, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.MaxBytes, req.IsolationLevel, req.SessionEpoch = -1, bytes, isolation, -1
-		req.Topics = fetchTopics(v, version, parts)
+		req.Topics = buildFetchTopics(v, version, parts)
 		return req
 	}, nil)
 	g.steps[len(g.steps)-1].Reads = true
 }
 
-// fetchSession starts a fetch session or continues one.
-func (g *generator) fetchSession() {
-	name := pick(g, "s0", "s1")
+// addSessionFetchRequest starts a fetch session or continues one.
+func (g *requestGenerator) addSessionFetchRequest() {
+	name := pickRandom(g, "s0", "s1")
 	parts := g.randomFetchPartitions()
-	begin, none, strange, off := !g.began[name] || g.oneIn(6), g.oneIn(2), g.oneIn(20), g.randomOffByOne()
+	begin, none, strange, off := !g.began[name] || g.oneInNChance(6), g.oneInNChance(2), g.oneInNChance(20), g.randomOffByOne()
 	g.began[name] = true
-	var forget []fetchPartition
-	if g.oneIn(4) {
+	var forget []fetchPartitionSpec
+	if g.oneInNChance(4) {
 		forget = g.randomFetchPartitions()
 	}
-	isolation, last := int8(g.IntN(2)), g.oneIn(12)
+	isolation, last := int8(g.IntN(2)), g.oneInNChance(12)
 	version := max(7, g.randomVersion(kmsg.Fetch))
-	g.addRequestWithVersion(kmsg.Fetch, version, func(v *view, version int16) kmsg.Request {
+	g.addRequestWithVersion(kmsg.Fetch, version, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.MaxBytes, req.IsolationLevel = -1, 50<<20, isolation
 		s := v.sessions[name]
@@ -270,10 +270,10 @@ func (g *generator) fetchSession() {
 			req.SessionEpoch += off
 		}
 		if begin || !none {
-			req.Topics = fetchTopics(v, version, parts)
+			req.Topics = buildFetchTopics(v, version, parts)
 		}
 		if !begin {
-			for _, t := range fetchTopics(v, version, forget) {
+			for _, t := range buildFetchTopics(v, version, forget) {
 				f := kmsg.NewFetchRequestForgottenTopic()
 				f.Topic, f.TopicID = t.Topic, t.TopicID
 				for _, p := range t.Partitions {
@@ -283,21 +283,21 @@ func (g *generator) fetchSession() {
 			}
 		}
 		return req
-	}, func(v *view, resp kmsg.Response) {
+	}, func(v *brokerState, resp kmsg.Response) {
 		r := resp.(*kmsg.FetchResponse)
 		if r.ErrorCode != 0 {
 			return
 		}
 		switch s := v.sessions[name]; {
 		case r.SessionID != 0 && r.SessionID != s.id:
-			v.sessions[name] = session{r.SessionID, 1}
+			v.sessions[name] = fetchSessionState{r.SessionID, 1}
 		case r.SessionID != 0 && off == 0:
-			v.sessions[name] = session{s.id, s.epoch + 1}
+			v.sessions[name] = fetchSessionState{s.id, s.epoch + 1}
 		}
 	})
 }
 
-func (g *generator) listOffsets() {
+func (g *requestGenerator) listOffsets() {
 	type asked struct {
 		topicPartition
 		when    int64
@@ -307,19 +307,19 @@ func (g *generator) listOffsets() {
 	var parts []asked
 	for _, p := range g.randomTopicPartitions(3) {
 		a := asked{topicPartition: p, when: g.Int64N(1100), epoch: -1}
-		if !g.oneIn(3) {
-			a.when, a.literal = pick(g, int64(-1), -2, -3, -1, -2, -4, -5), true
+		if !g.oneInNChance(3) {
+			a.when, a.literal = pickRandom(g, int64(-1), -2, -3, -1, -2, -4, -5), true
 		}
-		if g.oneIn(20) {
-			a.when, a.literal = pick(g, int64(-6), -7, -100, 0), true
+		if g.oneInNChance(20) {
+			a.when, a.literal = pickRandom(g, int64(-6), -7, -100, 0), true
 		}
-		if g.oneIn(6) {
-			a.epoch = pick(g, int32(0), 1)
+		if g.oneInNChance(6) {
+			a.epoch = pickRandom(g, int32(0), 1)
 		}
 		parts = append(parts, a)
 	}
 	isolation := int8(g.IntN(2))
-	g.addRequest(kmsg.ListOffsets, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.ListOffsets, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrListOffsetsRequest()
 		req.ReplicaID, req.IsolationLevel, req.TimeoutMillis = -1, isolation, 5000
 		for _, a := range parts {
@@ -330,13 +330,13 @@ func (g *generator) listOffsets() {
 			}
 			found := false
 			for i := range req.Topics {
-				if req.Topics[i].Topic == v.resolveName(a.topic) {
+				if req.Topics[i].Topic == v.resolveSymbolicName(a.topic) {
 					req.Topics[i].Partitions, found = append(req.Topics[i].Partitions, p), true
 				}
 			}
 			if !found {
 				t := kmsg.NewListOffsetsRequestTopic()
-				t.Topic, t.Partitions = v.resolveName(a.topic), append(t.Partitions, p)
+				t.Topic, t.Partitions = v.resolveSymbolicName(a.topic), append(t.Partitions, p)
 				req.Topics = append(req.Topics, t)
 			}
 		}
@@ -344,15 +344,15 @@ func (g *generator) listOffsets() {
 	}, nil)
 }
 
-func (g *generator) offsetForLeaderEpoch() {
+func (g *requestGenerator) offsetForLeaderEpoch() {
 	places := g.randomTopicPartitions(3)
-	epoch, current := pick(g, int32(0), 0, 0, 1, -1), pick(g, int32(-1), -1, 0, 1)
-	g.addRequest(kmsg.OffsetForLeaderEpoch, func(v *view, _ int16) kmsg.Request {
+	epoch, current := pickRandom(g, int32(0), 0, 0, 1, -1), pickRandom(g, int32(-1), -1, 0, 1)
+	g.addRequest(kmsg.OffsetForLeaderEpoch, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 		req.ReplicaID = -1
 		for _, topic := range distinctTopics(places) {
 			t := kmsg.NewOffsetForLeaderEpochRequestTopic()
-			t.Topic = v.resolveName(topic)
+			t.Topic = v.resolveSymbolicName(topic)
 			for _, n := range partitionsOfTopic(places, topic) {
 				p := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
 				p.Partition, p.LeaderEpoch, p.CurrentLeaderEpoch = n, epoch, current
@@ -364,15 +364,15 @@ func (g *generator) offsetForLeaderEpoch() {
 	}, nil)
 }
 
-func (g *generator) deleteRecords() {
+func (g *requestGenerator) deleteRecords() {
 	places := g.randomTopicPartitions(2)
-	offset := pick(g, int64(-1), 0, 1, 2, 3, 1000, -2)
-	g.addRequest(kmsg.DeleteRecords, func(v *view, _ int16) kmsg.Request {
+	offset := pickRandom(g, int64(-1), 0, 1, 2, 3, 1000, -2)
+	g.addRequest(kmsg.DeleteRecords, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.TimeoutMillis = 10000
 		for _, topic := range distinctTopics(places) {
 			t := kmsg.NewDeleteRecordsRequestTopic()
-			t.Topic = v.resolveName(topic)
+			t.Topic = v.resolveSymbolicName(topic)
 			for _, n := range partitionsOfTopic(places, topic) {
 				p := kmsg.NewDeleteRecordsRequestTopicPartition()
 				p.Partition, p.Offset = n, offset
@@ -384,28 +384,28 @@ func (g *generator) deleteRecords() {
 	}, nil)
 }
 
-func (g *generator) describeProducers() {
+func (g *requestGenerator) describeProducers() {
 	names := g.randomTopics(2)
 	partitions := g.randomPartitions(names[0])
-	g.addRequest(kmsg.DescribeProducers, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.DescribeProducers, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeProducersRequest()
 		for _, n := range names {
 			t := kmsg.NewDescribeProducersRequestTopic()
-			t.Topic, t.Partitions = v.resolveName(n), partitions
+			t.Topic, t.Partitions = v.resolveSymbolicName(n), partitions
 			req.Topics = append(req.Topics, t)
 		}
 		return req
 	}, nil)
 }
 
-func (g *generator) describeLogDirs() {
+func (g *requestGenerator) describeLogDirs() {
 	names := g.randomTopics(2)
 	partitions := g.randomPartitions(names[0])
-	g.addRequest(kmsg.DescribeLogDirs, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.DescribeLogDirs, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		for _, n := range names {
 			t := kmsg.NewDescribeLogDirsRequestTopic()
-			t.Topic, t.Partitions = v.resolveName(n), partitions
+			t.Topic, t.Partitions = v.resolveSymbolicName(n), partitions
 			req.Topics = append(req.Topics, t)
 		}
 		return req

@@ -6,77 +6,77 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var groupActions = []action{
-	{kmsg.JoinGroup, 6, (*generator).joinGroup},
-	{kmsg.JoinGroup, 4, (*generator).joinAndSync},
-	{kmsg.SyncGroup, 4, (*generator).syncGroup},
-	{kmsg.Heartbeat, 3, (*generator).heartbeat},
-	{kmsg.LeaveGroup, 2, (*generator).leaveGroup},
-	{kmsg.DescribeGroups, 3, (*generator).describeGroups},
-	{kmsg.ListGroups, 2, (*generator).listGroups},
-	{kmsg.DeleteGroups, 2, (*generator).deleteGroups},
+var groupActions = []weightedAction{
+	{kmsg.JoinGroup, 6, (*requestGenerator).joinGroup},
+	{kmsg.JoinGroup, 4, (*requestGenerator).joinAndSync},
+	{kmsg.SyncGroup, 4, (*requestGenerator).syncGroup},
+	{kmsg.Heartbeat, 3, (*requestGenerator).heartbeat},
+	{kmsg.LeaveGroup, 2, (*requestGenerator).leaveGroup},
+	{kmsg.DescribeGroups, 3, (*requestGenerator).describeGroups},
+	{kmsg.ListGroups, 2, (*requestGenerator).listGroups},
+	{kmsg.DeleteGroups, 2, (*requestGenerator).deleteGroups},
 }
 
 // randomGroup picks a random group name, usually from the given list.
-func (g *generator) randomGroup(usual []string) string {
+func (g *requestGenerator) randomGroup(usual []string) string {
 	switch {
-	case g.oneIn(40):
+	case g.oneInNChance(40):
 		return "!"
-	case g.oneIn(15):
-		return pick(g, groupNames...)
-	case g.oneIn(20):
+	case g.oneInNChance(15):
+		return pickRandom(g, groupNames...)
+	case g.oneInNChance(20):
 		return "g9"
 	}
-	return pick(g, usual...)
+	return pickRandom(g, usual...)
 }
 
 // encodeSubscription encodes the subscription of a classic member.
-func encodeSubscription(v *view, topics []string) []byte {
+func encodeSubscription(v *brokerState, topics []string) []byte {
 	m := kmsg.NewConsumerMemberMetadata()
 	m.Version = 1
 	for _, t := range topics {
-		m.Topics = append(m.Topics, v.resolveName(t))
+		m.Topics = append(m.Topics, v.resolveSymbolicName(t))
 	}
 	return m.AppendTo(nil)
 }
 
 // staticInstanceID returns the instance id of a static member, else nil.
-func staticInstanceID(v *view, member string, static bool) *string {
+func staticInstanceID(v *brokerState, member string, static bool) *string {
 	if !static {
 		return nil
 	}
-	id := v.resolveName("static-" + member)
+	id := v.resolveSymbolicName("static-" + member)
 	return &id
 }
 
-func (g *generator) joinGroup() {
-	g.join(g.randomGroup(classicNames), pick(g, memberNames...), g.oneIn(12))
+func (g *requestGenerator) joinGroup() {
+	g.addJoinGroupRequests(g.randomGroup(classicNames), pickRandom(g, memberNames...), g.oneInNChance(12))
 }
 
-// join adds the JoinGroup requests for one member to the test case. A member without an ID
+// addJoinGroupRequests adds the JoinGroup requests for one member to the test case. A member without an ID
 // needs two requests (KIP-394).
-func (g *generator) join(group, name string, static bool) {
+func (g *requestGenerator) addJoinGroupRequests(group, name string, static bool) {
 	protocols := []string{"range"}
-	if g.oneIn(4) {
-		protocols = pick(g, []string{"range", "roundrobin"}, []string{"roundrobin"}, nil)
+	if g.oneInNChance(4) {
+		protocols = pickRandom(g, []string{"range", "roundrobin"}, []string{"roundrobin"}, nil)
 	}
-	if g.oneIn(60) {
+	if g.oneInNChance(60) {
 		protocols = []string{"range", "range"}
 	}
 	kind := "consumer"
-	if g.oneIn(15) {
-		kind = pick(g, "connect", "")
+	if g.oneInNChance(15) {
+		kind = pickRandom(g, "connect", "")
 	}
-	topics := unique(randomList(g, 2, func() string { return pick(g, topicNames...) }))
-	junk, session, stranger := g.oneIn(20), int32(60000), g.oneIn(20)
-	if g.oneIn(25) {
-		session = pick(g, int32(1), 0, 10_000_000, -1)
+	topics := unique(randomList(g, 2, func() string { return pickRandom(g, topicNames...) }))
+	junk, session, stranger := g.oneInNChance(20), int32(60000), g.oneInNChance(20)
+	if g.oneInNChance(25) {
+		session = pickRandom(g, int32(1), 0, 10_000_000, -1)
 	}
-	build := func(v *view, version int16) kmsg.Request {
+	build := func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrJoinGroupRequest()
-		req.Group, req.MemberID, req.ProtocolType = v.resolveName(group), v.member(group, name).id, kind
+		req.Group, req.MemberID, req.ProtocolType = v.resolveSymbolicName(group), v.memberByName(group, name).id, kind
 		if stranger {
-			req.MemberID = v.resolveName("nobody")
+			req.MemberID = v.resolveSymbolicName("nobody")
 		}
 		req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = session, 60000
 		if version >= 5 {
@@ -92,9 +92,9 @@ func (g *generator) join(group, name string, static bool) {
 		}
 		return req
 	}
-	learn := func(v *view, resp kmsg.Response) {
+	learn := func(v *brokerState, resp kmsg.Response) {
 		r := resp.(*kmsg.JoinGroupResponse)
-		m := v.member(group, name)
+		m := v.memberByName(group, name)
 		switch r.ErrorCode {
 		case 79: // MEMBER_ID_REQUIRED.
 			m.id = r.MemberID
@@ -111,7 +111,7 @@ func (g *generator) join(group, name string, static bool) {
 		v.members[group+"/"+name] = m
 	}
 	times := 1
-	if !g.joined[group+"/"+name] && !g.oneIn(4) {
+	if !g.joined[group+"/"+name] && !g.oneInNChance(4) {
 		times = 2
 	}
 	g.joined[group+"/"+name] = true
@@ -126,34 +126,34 @@ func (g *generator) join(group, name string, static bool) {
 
 // joinAndSync adds the JoinGroup and SyncGroup requests of a complete rebalance to the test
 // case.
-func (g *generator) joinAndSync() {
-	group := pick(g, classicNames...)
+func (g *requestGenerator) joinAndSync() {
+	group := pickRandom(g, classicNames...)
 	members := memberNames[:1+g.IntN(2)]
 	for _, m := range members {
-		g.join(group, m, false)
+		g.addJoinGroupRequests(group, m, false)
 	}
 	if len(members) > 1 {
-		g.join(group, members[0], false)
+		g.addJoinGroupRequests(group, members[0], false)
 	}
 	for _, m := range members {
-		g.sync(group, m, 0)
+		g.addSyncGroupRequest(group, m, 0)
 	}
 }
 
-func (g *generator) syncGroup() {
-	g.sync(g.randomGroup(classicNames), pick(g, memberNames...), g.randomOffByOne())
+func (g *requestGenerator) syncGroup() {
+	g.addSyncGroupRequest(g.randomGroup(classicNames), pickRandom(g, memberNames...), g.randomOffByOne())
 }
 
-func (g *generator) sync(group, name string, off int32) {
-	kind, protocol, static := "consumer", "range", g.oneIn(15)
-	if g.oneIn(15) {
-		kind, protocol = pick(g, "consumer", "connect"), pick(g, "range", "roundrobin")
+func (g *requestGenerator) addSyncGroupRequest(group, name string, off int32) {
+	kind, protocol, static := "consumer", "range", g.oneInNChance(15)
+	if g.oneInNChance(15) {
+		kind, protocol = pickRandom(g, "consumer", "connect"), pickRandom(g, "range", "roundrobin")
 	}
-	bare := g.oneIn(20)
-	g.addRequest(kmsg.SyncGroup, func(v *view, version int16) kmsg.Request {
-		m := v.member(group, name)
+	bare := g.oneInNChance(20)
+	g.addRequest(kmsg.SyncGroup, func(v *brokerState, version int16) kmsg.Request {
+		m := v.memberByName(group, name)
 		req := kmsg.NewPtrSyncGroupRequest()
-		req.Group, req.MemberID, req.Generation = v.resolveName(group), m.id, m.generation+off
+		req.Group, req.MemberID, req.Generation = v.resolveSymbolicName(group), m.id, m.generation+off
 		if version >= 3 {
 			req.InstanceID = staticInstanceID(v, name, static)
 		}
@@ -174,18 +174,18 @@ func (g *generator) sync(group, name string, off int32) {
 			})
 		}
 		return req
-	}, func(*view, kmsg.Response) {})
+	}, func(*brokerState, kmsg.Response) {})
 }
 
 // memberName returns the symbolic name of a member ID.
-func (v *view) memberName(id string) string { return v.normaliseString(id, "MemberID").text }
+func (v *brokerState) memberName(id string) string { return v.normaliseString(id, "MemberID").text }
 
-func (g *generator) heartbeat() {
-	group, name, off, static := g.randomGroup(classicNames), pick(g, memberNames...), g.randomOffByOne(), g.oneIn(12)
-	g.addRequest(kmsg.Heartbeat, func(v *view, version int16) kmsg.Request {
-		m := v.member(group, name)
+func (g *requestGenerator) heartbeat() {
+	group, name, off, static := g.randomGroup(classicNames), pickRandom(g, memberNames...), g.randomOffByOne(), g.oneInNChance(12)
+	g.addRequest(kmsg.Heartbeat, func(v *brokerState, version int16) kmsg.Request {
+		m := v.memberByName(group, name)
 		req := kmsg.NewPtrHeartbeatRequest()
-		req.Group, req.MemberID, req.Generation = v.resolveName(group), m.id, m.generation+off
+		req.Group, req.MemberID, req.Generation = v.resolveSymbolicName(group), m.id, m.generation+off
 		if version >= 3 {
 			req.InstanceID = staticInstanceID(v, name, static)
 		}
@@ -193,29 +193,29 @@ func (g *generator) heartbeat() {
 	}, nil)
 }
 
-func (g *generator) leaveGroup() {
-	group, static := g.randomGroup(classicNames), g.oneIn(6)
-	names := unique(randomList(g, 2, func() string { return pick(g, memberNames...) }))
+func (g *requestGenerator) leaveGroup() {
+	group, static := g.randomGroup(classicNames), g.oneInNChance(6)
+	names := unique(randomList(g, 2, func() string { return pickRandom(g, memberNames...) }))
 	for _, n := range names {
 		delete(g.joined, group+"/"+n)
 	}
-	g.addRequest(kmsg.LeaveGroup, func(v *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.LeaveGroup, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrLeaveGroupRequest()
-		req.Group = v.resolveName(group)
+		req.Group = v.resolveSymbolicName(group)
 		for _, n := range names {
 			if version < 3 {
-				req.MemberID = v.member(group, n).id
+				req.MemberID = v.memberByName(group, n).id
 				break
 			}
 			m := kmsg.NewLeaveGroupRequestMember()
-			m.MemberID, m.InstanceID = v.member(group, n).id, staticInstanceID(v, n, static)
+			m.MemberID, m.InstanceID = v.memberByName(group, n).id, staticInstanceID(v, n, static)
 			if static {
 				m.MemberID = ""
 			}
 			req.Members = append(req.Members, m)
 		}
 		return req
-	}, func(v *view, resp kmsg.Response) {
+	}, func(v *brokerState, resp kmsg.Response) {
 		r := resp.(*kmsg.LeaveGroupResponse)
 		for i, n := range names {
 			if r.ErrorCode == 0 && (i >= len(r.Members) || r.Members[i].ErrorCode == 0) {
@@ -228,30 +228,30 @@ func (g *generator) leaveGroup() {
 	})
 }
 
-func (g *generator) describeGroups() {
+func (g *requestGenerator) describeGroups() {
 	names := unique(randomList(g, 2, func() string { return g.randomGroup(classicNames) }))
-	operations := g.oneIn(5)
-	g.addRequest(kmsg.DescribeGroups, func(v *view, _ int16) kmsg.Request {
+	operations := g.oneInNChance(5)
+	g.addRequest(kmsg.DescribeGroups, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.IncludeAuthorizedOperations = operations
 		for _, n := range names {
-			req.Groups = append(req.Groups, v.resolveName(n))
+			req.Groups = append(req.Groups, v.resolveSymbolicName(n))
 		}
 		return req
 	}, nil)
 }
 
-func (g *generator) listGroups() {
+func (g *requestGenerator) listGroups() {
 	var states, types []string
-	if g.oneIn(2) {
+	if g.oneInNChance(2) {
 		states = randomList(g, 2, func() string {
-			return pick(g, "Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Dead", "stable", "Odd", "Reconciling", "Assigning")
+			return pickRandom(g, "Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Dead", "stable", "Odd", "Reconciling", "Assigning")
 		})
 	}
-	if g.oneIn(3) {
-		types = randomList(g, 2, func() string { return pick(g, "classic", "consumer", "Consumer", "odd") })
+	if g.oneInNChance(3) {
+		types = randomList(g, 2, func() string { return pickRandom(g, "classic", "consumer", "Consumer", "odd") })
 	}
-	g.addRequest(kmsg.ListGroups, func(_ *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.ListGroups, func(_ *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrListGroupsRequest()
 		if version >= 4 {
 			req.StatesFilter = states
@@ -263,12 +263,12 @@ func (g *generator) listGroups() {
 	}, nil)
 }
 
-func (g *generator) deleteGroups() {
+func (g *requestGenerator) deleteGroups() {
 	names := unique(randomList(g, 2, func() string { return g.randomGroup(groupNames) }))
-	g.addRequest(kmsg.DeleteGroups, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.DeleteGroups, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDeleteGroupsRequest()
 		for _, n := range names {
-			req.Groups = append(req.Groups, v.resolveName(n))
+			req.Groups = append(req.Groups, v.resolveSymbolicName(n))
 		}
 		return req
 	}, nil)

@@ -6,35 +6,35 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var offsetActions = []action{
-	{kmsg.OffsetCommit, 6, (*generator).offsetCommit},
-	{kmsg.OffsetFetch, 6, (*generator).offsetFetch},
-	{kmsg.OffsetDelete, 2, (*generator).offsetDelete},
+var offsetActions = []weightedAction{
+	{kmsg.OffsetCommit, 6, (*requestGenerator).offsetCommit},
+	{kmsg.OffsetFetch, 6, (*requestGenerator).offsetFetch},
+	{kmsg.OffsetDelete, 2, (*requestGenerator).offsetDelete},
 }
 
-func (g *generator) offsetCommit() {
+func (g *requestGenerator) offsetCommit() {
 	group, places := g.randomGroup(groupNames), g.randomTopicPartitions(3)
 	as, off, offset := "", g.randomOffByOne(), g.Int64N(30)
-	if g.oneIn(2) {
-		as = pick(g, memberNames...)
+	if g.oneInNChance(2) {
+		as = pickRandom(g, memberNames...)
 	}
-	if g.oneIn(20) {
+	if g.oneInNChance(20) {
 		offset = -1
 	}
 	metadata := g.maybeNull("said")
-	if g.oneIn(15) {
+	if g.oneInNChance(15) {
 		long := strings.Repeat("m", 5000)
 		metadata = &long
 	}
-	retention, epoch := pick(g, int64(-1), -1, 1000), pick(g, int32(-1), 0, 3)
-	g.addRequest(kmsg.OffsetCommit, func(v *view, version int16) kmsg.Request {
+	retention, epoch := pickRandom(g, int64(-1), -1, 1000), pickRandom(g, int32(-1), 0, 3)
+	g.addRequest(kmsg.OffsetCommit, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetCommitRequest()
-		req.Group, req.Generation, req.RetentionTimeMillis = v.resolveName(group), -1, -1
+		req.Group, req.Generation, req.RetentionTimeMillis = v.resolveSymbolicName(group), -1, -1
 		if version <= 4 {
 			req.RetentionTimeMillis = retention
 		}
 		if as != "" {
-			m := v.member(group, as)
+			m := v.memberByName(group, as)
 			req.MemberID, req.Generation = m.id, m.generation+off
 		}
 		for _, topic := range v.dedupeUnknownTopics(distinctTopics(places), version >= 10) {
@@ -42,7 +42,7 @@ func (g *generator) offsetCommit() {
 			if version >= 10 {
 				t.TopicID = v.topicID(topic)
 			} else {
-				t.Topic = v.resolveName(topic)
+				t.Topic = v.resolveSymbolicName(topic)
 			}
 			for _, n := range partitionsOfTopic(places, topic) {
 				p := kmsg.NewOffsetCommitRequestTopicPartition()
@@ -55,21 +55,21 @@ func (g *generator) offsetCommit() {
 	}, nil)
 }
 
-func (g *generator) offsetFetch() {
+func (g *requestGenerator) offsetFetch() {
 	groups := unique(randomList(g, 2, func() string { return g.randomGroup(groupNames) }))
-	places, all, stable := g.randomTopicPartitions(3), g.oneIn(4), g.oneIn(2)
+	places, all, stable := g.randomTopicPartitions(3), g.oneInNChance(4), g.oneInNChance(2)
 	as, off := "", g.randomOffByOne()
-	if g.oneIn(5) {
-		as = pick(g, memberNames...)
+	if g.oneInNChance(5) {
+		as = pickRandom(g, memberNames...)
 	}
-	g.addRequest(kmsg.OffsetFetch, func(v *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.OffsetFetch, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.RequireStable = stable && version >= 7
 		if version < 8 {
-			req.Group = v.resolveName(groups[0])
+			req.Group = v.resolveSymbolicName(groups[0])
 			for _, topic := range distinctTopics(places) {
 				t := kmsg.NewOffsetFetchRequestTopic()
-				t.Topic, t.Partitions = v.resolveName(topic), partitionsOfTopic(places, topic)
+				t.Topic, t.Partitions = v.resolveSymbolicName(topic), partitionsOfTopic(places, topic)
 				req.Topics = append(req.Topics, t)
 			}
 			if all && version >= 2 {
@@ -79,9 +79,9 @@ func (g *generator) offsetFetch() {
 		}
 		for _, name := range groups {
 			r := kmsg.NewOffsetFetchRequestGroup()
-			r.Group, r.MemberEpoch = v.resolveName(name), -1
+			r.Group, r.MemberEpoch = v.resolveSymbolicName(name), -1
 			if as != "" && version >= 9 {
-				m := v.member(name, as)
+				m := v.memberByName(name, as)
 				r.MemberID, r.MemberEpoch = &m.id, m.generation+off
 			}
 			for _, topic := range v.dedupeUnknownTopics(distinctTopics(places), version >= 10) {
@@ -90,7 +90,7 @@ func (g *generator) offsetFetch() {
 				if version >= 10 {
 					t.TopicID = v.topicID(topic)
 				} else {
-					t.Topic = v.resolveName(topic)
+					t.Topic = v.resolveSymbolicName(topic)
 				}
 				r.Topics = append(r.Topics, t)
 			}
@@ -103,14 +103,14 @@ func (g *generator) offsetFetch() {
 	}, nil)
 }
 
-func (g *generator) offsetDelete() {
+func (g *requestGenerator) offsetDelete() {
 	group, places := g.randomGroup(groupNames), g.randomTopicPartitions(2)
-	g.addRequest(kmsg.OffsetDelete, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.OffsetDelete, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetDeleteRequest()
-		req.Group = v.resolveName(group)
+		req.Group = v.resolveSymbolicName(group)
 		for _, topic := range distinctTopics(places) {
 			t := kmsg.NewOffsetDeleteRequestTopic()
-			t.Topic = v.resolveName(topic)
+			t.Topic = v.resolveSymbolicName(topic)
 			for _, n := range partitionsOfTopic(places, topic) {
 				p := kmsg.NewOffsetDeleteRequestTopicPartition()
 				p.Partition = n

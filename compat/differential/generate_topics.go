@@ -4,23 +4,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var topicActions = []action{
-	{kmsg.CreateTopics, 5, (*generator).createTopics},
-	{kmsg.DeleteTopics, 3, (*generator).deleteTopics},
-	{kmsg.CreatePartitions, 3, (*generator).createPartitions},
-	{kmsg.Metadata, 4, (*generator).metadata},
-	{kmsg.DescribeTopicPartitions, 3, (*generator).describeTopicPartitions},
+var topicActions = []weightedAction{
+	{kmsg.CreateTopics, 5, (*requestGenerator).createTopics},
+	{kmsg.DeleteTopics, 3, (*requestGenerator).deleteTopics},
+	{kmsg.CreatePartitions, 3, (*requestGenerator).createPartitions},
+	{kmsg.Metadata, 4, (*requestGenerator).metadata},
+	{kmsg.DescribeTopicPartitions, 3, (*requestGenerator).describeTopicPartitions},
 }
 
 // createValidTopics creates topics with a valid request.
-func (g *generator) createValidTopics(names []string) {
+func (g *requestGenerator) createValidTopics(names []string) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 10000
 	for _, name := range names {
 		t := kmsg.NewCreateTopicsRequestTopic()
 		t.Topic, t.NumPartitions, t.ReplicationFactor = name, 1+g.Int32N(3), 1
-		if g.oneIn(4) {
-			t.Configs = append(t.Configs, g.topicSetting(false))
+		if g.oneInNChance(4) {
+			t.Configs = append(t.Configs, g.randomCreateTopicConfig(false))
 		}
 		g.made[name] = t.NumPartitions
 		req.Topics = append(req.Topics, t)
@@ -30,39 +30,39 @@ func (g *generator) createValidTopics(names []string) {
 
 // addCreateTopicsRequest adds a CreateTopics request to the test case. The topic names in req are symbolic;
 // they are replaced with real names when the request is sent.
-func (g *generator) addCreateTopicsRequest(req *kmsg.CreateTopicsRequest) {
-	g.addRequest(kmsg.CreateTopics, func(v *view, _ int16) kmsg.Request {
+func (g *requestGenerator) addCreateTopicsRequest(req *kmsg.CreateTopicsRequest) {
+	g.addRequest(kmsg.CreateTopics, func(v *brokerState, _ int16) kmsg.Request {
 		sent := *req
 		sent.Topics = nil
 		for _, t := range req.Topics {
-			t.Topic = v.resolveName(t.Topic)
+			t.Topic = v.resolveSymbolicName(t.Topic)
 			sent.Topics = append(sent.Topics, t)
 		}
 		return &sent
 	}, nil)
 }
 
-func (g *generator) createTopics() {
+func (g *requestGenerator) createTopics() {
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis, req.ValidateOnly = 10000, g.oneIn(6)
+	req.TimeoutMillis, req.ValidateOnly = 10000, g.oneInNChance(6)
 	for range 1 + g.IntN(2) {
 		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic, t.ReplicationFactor = pick(g, topicNames...), 1
+		t.Topic, t.ReplicationFactor = pickRandom(g, topicNames...), 1
 		t.NumPartitions = 1 + g.Int32N(3)
-		if g.oneIn(12) {
-			t.Topic = pick(g, badTopics...)
+		if g.oneInNChance(12) {
+			t.Topic = pickRandom(g, badTopics...)
 		}
-		if g.oneIn(8) {
-			t.NumPartitions = pick(g, int32(0), -1, -2)
+		if g.oneInNChance(8) {
+			t.NumPartitions = pickRandom(g, int32(0), -1, -2)
 		}
-		if g.oneIn(8) {
-			t.ReplicationFactor = pick(g, int16(0), -1, 2, -2)
+		if g.oneInNChance(8) {
+			t.ReplicationFactor = pickRandom(g, int16(0), -1, 2, -2)
 		}
-		if g.oneIn(6) {
+		if g.oneInNChance(6) {
 			t.NumPartitions, t.ReplicationFactor, t.ReplicaAssignment = g.randomReplicaAssignment()
 		}
-		for g.oneIn(3) {
-			t.Configs = append(t.Configs, g.topicSetting(g.oneIn(4)))
+		for g.oneInNChance(3) {
+			t.Configs = append(t.Configs, g.randomCreateTopicConfig(g.oneInNChance(4)))
 		}
 		if !req.ValidateOnly && g.made[t.Topic] == 0 && t.ReplicationFactor == 1 && t.NumPartitions > 0 {
 			g.made[t.Topic] = t.NumPartitions
@@ -74,40 +74,40 @@ func (g *generator) createTopics() {
 
 // randomReplicaAssignment generates a random manual replica assignment, which uses either the cluster's
 // only broker or unknown brokers.
-func (g *generator) randomReplicaAssignment() (int32, int16, []kmsg.CreateTopicsRequestTopicReplicaAssignment) {
+func (g *requestGenerator) randomReplicaAssignment() (int32, int16, []kmsg.CreateTopicsRequestTopicReplicaAssignment) {
 	var all []kmsg.CreateTopicsRequestTopicReplicaAssignment
 	first := int32(0)
-	if g.oneIn(8) {
+	if g.oneInNChance(8) {
 		first = 1
 	}
 	for i := range 1 + g.Int32N(2) {
 		a := kmsg.NewCreateTopicsRequestTopicReplicaAssignment()
 		a.Partition, a.Replicas = first+i, []int32{1}
-		if g.oneIn(6) {
-			a.Replicas = pick(g, []int32{}, []int32{5}, []int32{1, 1}, []int32{-1})
+		if g.oneInNChance(6) {
+			a.Replicas = pickRandom(g, []int32{}, []int32{5}, []int32{1, 1}, []int32{-1})
 		}
 		all = append(all, a)
 	}
-	if g.oneIn(8) {
+	if g.oneInNChance(8) {
 		return 1, -1, all
 	}
 	return -1, -1, all
 }
 
-func (g *generator) deleteTopics() {
+func (g *requestGenerator) deleteTopics() {
 	names := g.randomTopics(2)
-	if g.oneIn(12) {
+	if g.oneInNChance(12) {
 		names = append(names, names[0])
 	}
-	byID, both := g.oneIn(2), g.oneIn(20)
+	byID, both := g.oneInNChance(2), g.oneInNChance(20)
 	for _, n := range names {
 		delete(g.made, n)
 	}
-	g.addRequest(kmsg.DeleteTopics, func(v *view, version int16) kmsg.Request {
+	g.addRequest(kmsg.DeleteTopics, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.TimeoutMillis = 10000
 		for _, n := range names {
-			name := v.resolveName(n)
+			name := v.resolveSymbolicName(n)
 			if version < 6 {
 				req.TopicNames = append(req.TopicNames, name)
 				continue
@@ -125,24 +125,24 @@ func (g *generator) deleteTopics() {
 	}, nil)
 }
 
-func (g *generator) createPartitions() {
+func (g *requestGenerator) createPartitions() {
 	names := g.randomTopics(2)
-	if g.oneIn(12) {
+	if g.oneInNChance(12) {
 		names = append(names, names[0])
 	}
 	var topics []kmsg.CreatePartitionsRequestTopic
-	validate := g.oneIn(5)
+	validate := g.oneInNChance(5)
 	for _, n := range names {
 		t := kmsg.NewCreatePartitionsRequestTopic()
 		t.Topic, t.Count = n, g.made[n]+1
-		if g.oneIn(4) {
-			t.Count = pick(g, g.made[n], 0, -1, g.made[n]-1)
+		if g.oneInNChance(4) {
+			t.Count = pickRandom(g, g.made[n], 0, -1, g.made[n]-1)
 		}
-		if g.oneIn(5) {
+		if g.oneInNChance(5) {
 			a := kmsg.NewCreatePartitionsRequestTopicAssignment()
-			a.Replicas = pick(g, []int32{1}, []int32{1}, []int32{7}, []int32{}, []int32{1, 1})
+			a.Replicas = pickRandom(g, []int32{1}, []int32{1}, []int32{7}, []int32{}, []int32{1, 1})
 			t.Assignment = append(t.Assignment, a)
-			if g.oneIn(4) {
+			if g.oneInNChance(4) {
 				t.Assignment = append(t.Assignment, a)
 			}
 		}
@@ -151,21 +151,21 @@ func (g *generator) createPartitions() {
 		}
 		topics = append(topics, t)
 	}
-	g.addRequest(kmsg.CreatePartitions, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.CreatePartitions, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		req.TimeoutMillis, req.ValidateOnly = 10000, validate
 		for _, t := range topics {
-			t.Topic = v.resolveName(t.Topic)
+			t.Topic = v.resolveSymbolicName(t.Topic)
 			req.Topics = append(req.Topics, t)
 		}
 		return req
 	}, nil)
 }
 
-func (g *generator) metadata() {
+func (g *requestGenerator) metadata() {
 	names := g.randomTopics(3)
-	all, byID, operations, create := g.oneIn(8), g.oneIn(3), g.oneIn(5), g.oneIn(12)
-	g.addRequest(kmsg.Metadata, func(v *view, version int16) kmsg.Request {
+	all, byID, operations, create := g.oneInNChance(8), g.oneInNChance(3), g.oneInNChance(5), g.oneInNChance(12)
+	g.addRequest(kmsg.Metadata, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrMetadataRequest()
 		req.AllowAutoTopicCreation = create
 		req.IncludeTopicAuthorizedOperations, req.IncludeClusterAuthorizedOperations = operations, operations
@@ -177,7 +177,7 @@ func (g *generator) metadata() {
 		}
 		for _, n := range names {
 			t := kmsg.NewMetadataRequestTopic()
-			name := v.resolveName(n)
+			name := v.resolveSymbolicName(n)
 			t.Topic = &name
 			if byID && version >= 12 {
 				t.Topic, t.TopicID = nil, v.topicID(n)
@@ -193,24 +193,24 @@ func (g *generator) metadata() {
 	}, nil)
 }
 
-func (g *generator) describeTopicPartitions() {
+func (g *requestGenerator) describeTopicPartitions() {
 	names := g.randomTopics(3)
-	limit := pick(g, int32(2000), 2000, 1, 2, 3, 0)
+	limit := pickRandom(g, int32(2000), 2000, 1, 2, 3, 0)
 	cursor, at := "", int32(0)
-	if g.oneIn(3) {
+	if g.oneInNChance(3) {
 		cursor, at = g.randomTopic(), g.randomPartition(names[0])
 	}
-	g.addRequest(kmsg.DescribeTopicPartitions, func(v *view, _ int16) kmsg.Request {
+	g.addRequest(kmsg.DescribeTopicPartitions, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 		req.ResponsePartitionLimit = limit
 		for _, n := range names {
 			t := kmsg.NewDescribeTopicPartitionsRequestTopic()
-			t.Topic = v.resolveName(n)
+			t.Topic = v.resolveSymbolicName(n)
 			req.Topics = append(req.Topics, t)
 		}
 		if cursor != "" {
 			c := kmsg.NewDescribeTopicPartitionsRequestCursor()
-			c.Topic, c.Partition = v.resolveName(cursor), at
+			c.Topic, c.Partition = v.resolveSymbolicName(cursor), at
 			req.Cursor = &c
 		}
 		return req

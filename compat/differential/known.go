@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Known describes an expected difference between the two brokers: either an intended deviation
+// KnownDifference describes an expected difference between the two brokers: either an intended deviation
 // or a bug in Kafka.
-type Known struct {
+type KnownDifference struct {
 	// Name is a short description for the summary.
 	Name string
 	// Reference justifies the difference. It is either a link to a row of docs/deviations.md
@@ -27,19 +27,19 @@ type Known struct {
 const deviations = "docs/deviations.md#"
 
 // known lists all expected differences between this broker and Kafka.
-var known = []Known{
+var known = []KnownDifference{
 	{
 		Name:      "min.insync.replicas is a config of the whole cluster",
 		Reference: "KIP-966: in a cluster that is formatted with eligible.leader.replicas",
 		is: func(d *Difference) bool {
-			return d.near[1].field("Name") == `"min.insync.replicas"` && d.near[1].field("Value") == d.near[0].field("Value")
+			return d.near[1].fieldText("Name") == `"min.insync.replicas"` && d.near[1].fieldText("Value") == d.near[0].fieldText("Value")
 		},
 	},
 	{
 		Name:      "a batch with a producer id and a negative epoch that the broker must rewrite",
 		Reference: "MemoryRecordsBuilder throws IllegalArgumentException, for which there is no error code",
 		is: func(d *Difference) bool {
-			return d.API == kmsg.Produce && d.There == "UNKNOWN_SERVER_ERROR" && slices.ContainsFunc(sentBatches(d.sent), func(b kmsg.RecordBatch) bool {
+			return d.API == kmsg.Produce && d.There == "UNKNOWN_SERVER_ERROR" && slices.ContainsFunc(producedBatchHeaders(d.sent), func(b kmsg.RecordBatch) bool {
 				return b.ProducerID >= 0 && b.ProducerEpoch < 0
 			})
 		},
@@ -52,7 +52,7 @@ var known = []Known{
 			here, _ := strconv.Atoi(d.Here)
 			there, _ := strconv.Atoi(d.There)
 			return (d.API == kmsg.ConsumerGroupHeartbeat || d.API == kmsg.ConsumerGroupDescribe) && strings.HasSuffix(d.Path, "Epoch") &&
-				here > there && here-there <= len(assignorRequests(d))
+				here > there && here-there <= len(heartbeatsNamingAssignor(d))
 		},
 		ends: true,
 	},
@@ -129,7 +129,7 @@ var known = []Known{
 		Reference: "each implementation of gzip, lz4 and zstd compresses differently; the records are compared in Fetch responses",
 		is: func(d *Difference) bool {
 			return d.API == kmsg.DescribeLogDirs && strings.HasSuffix(d.Path, ".Size") &&
-				slices.ContainsFunc(d.Lines, func(l Line) bool { return compressesItself.MatchString(l.Request) })
+				slices.ContainsFunc(d.Lines, func(l TranscriptEntry) bool { return compressesItself.MatchString(l.Request) })
 		},
 	},
 	{
@@ -156,7 +156,7 @@ var known = []Known{
 		is: func(d *Difference) bool {
 			req, ok := d.sent.(*kmsg.FetchRequest)
 			resp, answered := d.answers[1].(*kmsg.FetchResponse)
-			return ok && answered && resp.ErrorCode == kerr.UnsupportedVersion.Code && req.Version < 12 && req.SessionEpoch > 0 && slices.ContainsFunc(d.Lines[:d.line], func(l Line) bool {
+			return ok && answered && resp.ErrorCode == kerr.UnsupportedVersion.Code && req.Version < 12 && req.SessionEpoch > 0 && slices.ContainsFunc(d.Lines[:d.line], func(l TranscriptEntry) bool {
 				return divergedFetch.MatchString(l.Request)
 			})
 		},
@@ -168,10 +168,10 @@ var known = []Known{
 			if d.API != kmsg.Fetch || !strings.HasSuffix(d.Path, ".LastStableOffset") {
 				return false
 			}
-			here, _ := strconv.ParseInt(d.near[0].field("LastStableOffset"), 10, 64)
-			there, err := strconv.ParseInt(d.near[1].field("LastStableOffset"), 10, 64)
-			return err == nil && there < here && d.near[0].field("LogStartOffset") == strconv.FormatInt(here, 10) &&
-				d.near[1].field("LogStartOffset") == strconv.FormatInt(here, 10)
+			here, _ := strconv.ParseInt(d.near[0].fieldText("LastStableOffset"), 10, 64)
+			there, err := strconv.ParseInt(d.near[1].fieldText("LastStableOffset"), 10, 64)
+			return err == nil && there < here && d.near[0].fieldText("LogStartOffset") == strconv.FormatInt(here, 10) &&
+				d.near[1].fieldText("LogStartOffset") == strconv.FormatInt(here, 10)
 		},
 	},
 	{
@@ -251,9 +251,9 @@ func memberHasLeftGroup(d *Difference) bool {
 	})
 }
 
-// assignorRequests returns the indexes in d.Lines of the group's successful heartbeats that
+// heartbeatsNamingAssignor returns the indexes in d.Lines of the group's successful heartbeats that
 // requested a server-side assignor.
-func assignorRequests(d *Difference) []int {
+func heartbeatsNamingAssignor(d *Difference) []int {
 	return slices.DeleteFunc(d.linesForSameGroup(), func(i int) bool {
 		l := d.Lines[i]
 		return !strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") || !strings.Contains(l.Request, "ServerAssignor:") || strings.Contains(l.Answer, "ErrorCode:")
@@ -315,8 +315,8 @@ func countTargetPartitions(resp kmsg.Response) (n int) {
 	return n
 }
 
-// sentBatches returns the headers of the batches in a Produce request.
-func sentBatches(sent kmsg.Request) []kmsg.RecordBatch {
+// producedBatchHeaders returns the headers of the batches in a Produce request.
+func producedBatchHeaders(sent kmsg.Request) []kmsg.RecordBatch {
 	req, ok := sent.(*kmsg.ProduceRequest)
 	if !ok {
 		return nil
@@ -334,7 +334,7 @@ func sentBatches(sent kmsg.Request) []kmsg.RecordBatch {
 }
 
 // findKnownDifference returns the entry in the list of known differences that matches d, or nil.
-func findKnownDifference(d *Difference) *Known {
+func findKnownDifference(d *Difference) *KnownDifference {
 	for i := range known {
 		if known[i].is(d) {
 			return &known[i]

@@ -59,31 +59,33 @@ func TestKnownIsNarrow(t *testing.T) {
 		join         = `JoinGroup v9 {Group:"g0" Protocols:[{Name:"range"}]}`
 		inconsistent = "INCONSISTENT_GROUP_PROTOCOL"
 	)
-	answered := func(request, answer string) Line { return Line{Request: request, Answer: answer, Answered: true} }
+	answered := func(request, answer string) TranscriptEntry {
+		return TranscriptEntry{Request: request, Answer: answer, Answered: true}
+	}
 	for name, c := range map[string]struct {
 		api               kmsg.Key
 		path, here, there string
-		lines             []Line // The last one differs.
+		lines             []TranscriptEntry // The last one differs.
 		want              string
 	}{
-		"an epoch after a wish":         {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "2", []Line{answered(wished, "{}"), answered(beat, "{}")}, wish},
-		"the wish itself":               {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "2", []Line{answered(wished, "{}")}, wish},
-		"a wish, described":             {kmsg.ConsumerGroupDescribe, ".Groups[].Epoch", "3", "2", []Line{answered(wished, "{}"), answered(describe, "{}")}, wish},
-		"two epochs of one wish":        {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "4", "2", []Line{answered(wished, "{}"), answered(beat, "{}")}, ""},
-		"an epoch of another group":     {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "2", []Line{answered(wished, "{}"), answered(beatC1, "{}")}, ""},
-		"a wish that was refused":       {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "2", []Line{answered(wished, "{ErrorCode:UNSUPPORTED_ASSIGNOR}"), answered(beat, "{}")}, ""},
-		"a producer's epoch":            {kmsg.EndTxn, ".ProducerEpoch", "3", "2", []Line{answered(wished, "{}"), answered(`EndTxn v5 {TransactionalID:"c0"}`, "{}")}, ""},
-		"sizes, compressed here":        {kmsg.DescribeLogDirs, ".Dirs[].Topics[].Partitions[].Size", "102", "101", []Line{answered(squeezed, "{}"), answered(dirs, "{}")}, size},
-		"sizes, as they came":           {kmsg.DescribeLogDirs, ".Dirs[].Topics[].Partitions[].Size", "102", "101", []Line{answered(kept, "{}"), answered(dirs, "{}")}, ""},
-		"an unanswered join":            {kmsg.JoinGroup, "", "{}", noAnswer, []Line{answered(doubled, noAnswer)}, twice},
-		"a failed join":                 {kmsg.JoinGroup, ".ErrorCode", "0", unknown, []Line{answered(doubled, "{ErrorCode:UNKNOWN_SERVER_ERROR}")}, twice},
-		"what comes after it":           {kmsg.LeaveGroup, ".ErrorCode", "0", unknown, []Line{{Request: doubled}, answered(leave, "{}")}, twice},
-		"a join after it":               {kmsg.JoinGroup, ".ErrorCode", "0", inconsistent, []Line{answered(doubled, "{}"), answered(join, "{ErrorCode:INCONSISTENT_GROUP_PROTOCOL}")}, twice},
-		"a join after one refused":      {kmsg.JoinGroup, ".ErrorCode", "0", inconsistent, []Line{answered(doubled, "{ErrorCode:UNKNOWN_MEMBER_ID}"), answered(join, "{ErrorCode:INCONSISTENT_GROUP_PROTOCOL}")}, ""},
-		"another group after it":        {kmsg.LeaveGroup, ".ErrorCode", "0", unknown, []Line{{Request: doubled}, answered(leaveG1, "{}")}, ""},
-		"after a join that was refused": {kmsg.LeaveGroup, ".ErrorCode", "0", unknown, []Line{answered(doubled, "{ErrorCode:UNKNOWN_MEMBER_ID}"), answered(leave, "{}")}, ""},
-		"a join refused otherwise":      {kmsg.JoinGroup, ".ErrorCode", "UNKNOWN_MEMBER_ID", "INVALID_GROUP_ID", []Line{answered(doubled, "{ErrorCode:INVALID_GROUP_ID}")}, ""},
-		"a join that was overtaken":     {kmsg.JoinGroup, "", "{ErrorCode:REBALANCE_IN_PROGRESS}", noAnswer, []Line{answered(doubled, noAnswer)}, over},
+		"an epoch after a wish":         {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "2", []TranscriptEntry{answered(wished, "{}"), answered(beat, "{}")}, wish},
+		"the wish itself":               {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "2", []TranscriptEntry{answered(wished, "{}")}, wish},
+		"a wish, described":             {kmsg.ConsumerGroupDescribe, ".Groups[].Epoch", "3", "2", []TranscriptEntry{answered(wished, "{}"), answered(describe, "{}")}, wish},
+		"two epochs of one wish":        {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "4", "2", []TranscriptEntry{answered(wished, "{}"), answered(beat, "{}")}, ""},
+		"an epoch of another group":     {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "2", []TranscriptEntry{answered(wished, "{}"), answered(beatC1, "{}")}, ""},
+		"a wish that was refused":       {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "2", []TranscriptEntry{answered(wished, "{ErrorCode:UNSUPPORTED_ASSIGNOR}"), answered(beat, "{}")}, ""},
+		"a producer's epoch":            {kmsg.EndTxn, ".ProducerEpoch", "3", "2", []TranscriptEntry{answered(wished, "{}"), answered(`EndTxn v5 {TransactionalID:"c0"}`, "{}")}, ""},
+		"sizes, compressed here":        {kmsg.DescribeLogDirs, ".Dirs[].Topics[].Partitions[].Size", "102", "101", []TranscriptEntry{answered(squeezed, "{}"), answered(dirs, "{}")}, size},
+		"sizes, as they came":           {kmsg.DescribeLogDirs, ".Dirs[].Topics[].Partitions[].Size", "102", "101", []TranscriptEntry{answered(kept, "{}"), answered(dirs, "{}")}, ""},
+		"an unanswered join":            {kmsg.JoinGroup, "", "{}", noAnswer, []TranscriptEntry{answered(doubled, noAnswer)}, twice},
+		"a failed join":                 {kmsg.JoinGroup, ".ErrorCode", "0", unknown, []TranscriptEntry{answered(doubled, "{ErrorCode:UNKNOWN_SERVER_ERROR}")}, twice},
+		"what comes after it":           {kmsg.LeaveGroup, ".ErrorCode", "0", unknown, []TranscriptEntry{{Request: doubled}, answered(leave, "{}")}, twice},
+		"a join after it":               {kmsg.JoinGroup, ".ErrorCode", "0", inconsistent, []TranscriptEntry{answered(doubled, "{}"), answered(join, "{ErrorCode:INCONSISTENT_GROUP_PROTOCOL}")}, twice},
+		"a join after one refused":      {kmsg.JoinGroup, ".ErrorCode", "0", inconsistent, []TranscriptEntry{answered(doubled, "{ErrorCode:UNKNOWN_MEMBER_ID}"), answered(join, "{ErrorCode:INCONSISTENT_GROUP_PROTOCOL}")}, ""},
+		"another group after it":        {kmsg.LeaveGroup, ".ErrorCode", "0", unknown, []TranscriptEntry{{Request: doubled}, answered(leaveG1, "{}")}, ""},
+		"after a join that was refused": {kmsg.LeaveGroup, ".ErrorCode", "0", unknown, []TranscriptEntry{answered(doubled, "{ErrorCode:UNKNOWN_MEMBER_ID}"), answered(leave, "{}")}, ""},
+		"a join refused otherwise":      {kmsg.JoinGroup, ".ErrorCode", "UNKNOWN_MEMBER_ID", "INVALID_GROUP_ID", []TranscriptEntry{answered(doubled, "{ErrorCode:INVALID_GROUP_ID}")}, ""},
+		"a join that was overtaken":     {kmsg.JoinGroup, "", "{ErrorCode:REBALANCE_IN_PROGRESS}", noAnswer, []TranscriptEntry{answered(doubled, noAnswer)}, over},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := ""
@@ -100,8 +102,8 @@ func TestKnownIsNarrow(t *testing.T) {
 // TestWhoIsGivenThePartition: of two members and one partition either may have it, of one
 // member only he.
 func TestWhoIsGivenThePartition(t *testing.T) {
-	beat := func(member string) Line {
-		return Line{Request: `ConsumerGroupHeartbeat v1 {Group:"c0"}`, Answer: "{MemberID:" + member + " MemberEpoch:1}", Answered: true}
+	beat := func(member string) TranscriptEntry {
+		return TranscriptEntry{Request: `ConsumerGroupHeartbeat v1 {Group:"c0"}`, Answer: "{MemberID:" + member + " MemberEpoch:1}", Answered: true}
 	}
 	given := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	given.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{{Partitions: []int32{0}}}}
@@ -109,18 +111,18 @@ func TestWhoIsGivenThePartition(t *testing.T) {
 	two.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{{Partitions: []int32{0, 1}}}}
 	none := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	for name, c := range map[string]struct {
-		before      []Line
+		before      []TranscriptEntry
 		here, there kmsg.Response
 		want        bool
 	}{
-		"two members":                    {[]Line{beat(`"m0"`)}, none, given, true},
-		"two members, the other way":     {[]Line{beat(`"m0"`)}, given, none, true},
+		"two members":                    {[]TranscriptEntry{beat(`"m0"`)}, none, given, true},
+		"two members, the other way":     {[]TranscriptEntry{beat(`"m0"`)}, given, none, true},
 		"one member":                     {nil, none, given, false},
-		"one member, who comes again":    {[]Line{beat("member-1")}, none, given, false},
-		"a classic member and another":   {[]Line{{Request: `JoinGroup v9 {Group:"c0"}`, Answer: `{Generation:1 LeaderID:member-2 MemberID:member-2}`}}, none, given, true},
-		"a classic member without an id": {[]Line{{Request: `JoinGroup v9 {Group:"c0"}`, Answer: `{ErrorCode:MEMBER_ID_REQUIRED Generation:-1 MemberID:member-2}`}}, none, given, false},
-		"two members and two partitions": {[]Line{beat(`"m0"`)}, none, two, false},
-		"a member who was refused":       {[]Line{{Request: beat("").Request, Answer: `{ErrorCode:FENCED_MEMBER_EPOCH MemberID:"m0"}`}}, none, given, false},
+		"one member, who comes again":    {[]TranscriptEntry{beat("member-1")}, none, given, false},
+		"a classic member and another":   {[]TranscriptEntry{{Request: `JoinGroup v9 {Group:"c0"}`, Answer: `{Generation:1 LeaderID:member-2 MemberID:member-2}`}}, none, given, true},
+		"a classic member without an id": {[]TranscriptEntry{{Request: `JoinGroup v9 {Group:"c0"}`, Answer: `{ErrorCode:MEMBER_ID_REQUIRED Generation:-1 MemberID:member-2}`}}, none, given, false},
+		"two members and two partitions": {[]TranscriptEntry{beat(`"m0"`)}, none, two, false},
+		"a member who was refused":       {[]TranscriptEntry{{Request: beat("").Request, Answer: `{ErrorCode:FENCED_MEMBER_EPOCH MemberID:"m0"}`}}, none, given, false},
 	} {
 		d := &Difference{
 			API: kmsg.ConsumerGroupHeartbeat, Path: ".Assignment.Topics", HereAnswer: "{MemberID:member-1 MemberEpoch:2}",
@@ -135,22 +137,22 @@ func TestWhoIsGivenThePartition(t *testing.T) {
 // TestSyncOfWhoLeaves: only the leave of the member that waits explains that it is never
 // answered.
 func TestSyncOfWhoLeaves(t *testing.T) {
-	leave := func(member, answer string) Line {
-		return Line{Request: `LeaveGroup v5 {Group:"g0" Members:[{MemberID:"other"} {MemberID:` + member + `}]}`, Answer: answer, Answered: true}
+	leave := func(member, answer string) TranscriptEntry {
+		return TranscriptEntry{Request: `LeaveGroup v5 {Group:"g0" Members:[{MemberID:"other"} {MemberID:` + member + `}]}`, Answer: answer, Answered: true}
 	}
 	for name, c := range map[string]struct {
-		after Line
+		after TranscriptEntry
 		want  bool
 	}{
 		"it leaves":                  {leave("member-2", "{Members:[{MemberID:member-2}]}"), true},
 		"another leaves":             {leave("member-22", "{Members:[{MemberID:member-22}]}"), false},
 		"its leave is refused":       {leave("member-2", "{Members:[{MemberID:member-2 ErrorCode:UNKNOWN_MEMBER_ID}]}"), false},
-		"it leaves in another group": {Line{Request: `LeaveGroup v0 {Group:"g1" MemberID:member-2}`, Answer: "{}"}, false},
-		"it does not leave":          {Line{Request: `Heartbeat v0 {Group:"g0" MemberID:member-2}`, Answer: "{}"}, false},
+		"it leaves in another group": {TranscriptEntry{Request: `LeaveGroup v0 {Group:"g1" MemberID:member-2}`, Answer: "{}"}, false},
+		"it does not leave":          {TranscriptEntry{Request: `Heartbeat v0 {Group:"g0" MemberID:member-2}`, Answer: "{}"}, false},
 	} {
 		d := &Difference{
 			API: kmsg.SyncGroup, Here: `{ErrorCode:UNKNOWN_MEMBER_ID MemberAssignment:""}`, There: "no answer yet",
-			Lines: []Line{{Request: `SyncGroup v5 {Group:"g0" Generation:2 MemberID:member-2 ProtocolType:"consumer"}`}, c.after},
+			Lines: []TranscriptEntry{{Request: `SyncGroup v5 {Group:"g0" Generation:2 MemberID:member-2 ProtocolType:"consumer"}`}, c.after},
 		}
 		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
@@ -161,19 +163,19 @@ func TestSyncOfWhoLeaves(t *testing.T) {
 // TestWhoWaitsForAFailedUpgrade: only an attempt that failed while it waited explains that
 // a classic member is answered by Kafka alone.
 func TestWhoWaitsForAFailedUpgrade(t *testing.T) {
-	beat := func(group, answer string) Line {
-		return Line{Request: `ConsumerGroupHeartbeat v1 {Group:"` + group + `" MemberID:"m0"}`, Answer: answer, Answered: true}
+	beat := func(group, answer string) TranscriptEntry {
+		return TranscriptEntry{Request: `ConsumerGroupHeartbeat v1 {Group:"` + group + `" MemberID:"m0"}`, Answer: answer, Answered: true}
 	}
-	waits := Line{Request: `JoinGroup v9 {Group:"g0" MemberID:member-1}`}
+	waits := TranscriptEntry{Request: `JoinGroup v9 {Group:"g0" MemberID:member-1}`}
 	for name, c := range map[string]struct {
-		lines []Line
+		lines []TranscriptEntry
 		at    int
 		want  bool
 	}{
-		"it fails":               {[]Line{waits, beat("g0", "{ErrorCode:GROUP_ID_NOT_FOUND ErrorMessage:said}")}, 0, true},
-		"it failed before":       {[]Line{beat("g0", "{ErrorCode:GROUP_ID_NOT_FOUND ErrorMessage:said}"), waits}, 1, false},
-		"it succeeds":            {[]Line{waits, beat("g0", "{MemberEpoch:1}")}, 0, false},
-		"it is of another group": {[]Line{waits, beat("g1", "{ErrorCode:GROUP_ID_NOT_FOUND ErrorMessage:said}")}, 0, false},
+		"it fails":               {[]TranscriptEntry{waits, beat("g0", "{ErrorCode:GROUP_ID_NOT_FOUND ErrorMessage:said}")}, 0, true},
+		"it failed before":       {[]TranscriptEntry{beat("g0", "{ErrorCode:GROUP_ID_NOT_FOUND ErrorMessage:said}"), waits}, 1, false},
+		"it succeeds":            {[]TranscriptEntry{waits, beat("g0", "{MemberEpoch:1}")}, 0, false},
+		"it is of another group": {[]TranscriptEntry{waits, beat("g1", "{ErrorCode:GROUP_ID_NOT_FOUND ErrorMessage:said}")}, 0, false},
 	} {
 		d := &Difference{API: kmsg.JoinGroup, Here: "no answer yet", There: "{ErrorCode:REBALANCE_IN_PROGRESS Generation:-1}", Lines: c.lines, line: c.at}
 		if k := findKnownDifference(d); (k != nil) != c.want {
@@ -201,7 +203,7 @@ func TestWhoTakesOnAnInstanceID(t *testing.T) {
 	} {
 		d := &Difference{
 			API: kmsg.ConsumerGroupHeartbeat, Path: ".Assignment.Topics", sent: req, line: 1,
-			Lines:   []Line{{Request: c.before, Answer: "{}"}, {Request: `ConsumerGroupHeartbeat v1 {Group:"c0" MemberID:member-1 InstanceID:"i"}`, Answer: "{}"}},
+			Lines:   []TranscriptEntry{{Request: c.before, Answer: "{}"}, {Request: `ConsumerGroupHeartbeat v1 {Group:"c0" MemberID:member-1 InstanceID:"i"}`, Answer: "{}"}},
 			answers: [2]kmsg.Response{given, kmsg.NewPtrConsumerGroupHeartbeatResponse()},
 		}
 		if k := findKnownDifference(d); (k != nil) != c.want {
@@ -220,11 +222,11 @@ func TestWhoIsSyncedWhat(t *testing.T) {
 		resp.MemberAssignment = a.AppendTo(nil)
 		return resp
 	}
-	joins := Line{Request: `ConsumerGroupHeartbeat v1 {Group:"g1" MemberID:"m1"}`, Answer: `{MemberID:"m1" MemberEpoch:1}`}
-	refused := Line{Request: joins.Request, Answer: "{ErrorCode:GROUP_ID_NOT_FOUND}"}
-	classic := Line{Request: `JoinGroup v9 {Group:"g1"}`, Answer: "{Generation:1 MemberID:member-1}"}
+	joins := TranscriptEntry{Request: `ConsumerGroupHeartbeat v1 {Group:"g1" MemberID:"m1"}`, Answer: `{MemberID:"m1" MemberEpoch:1}`}
+	refused := TranscriptEntry{Request: joins.Request, Answer: "{ErrorCode:GROUP_ID_NOT_FOUND}"}
+	classic := TranscriptEntry{Request: `JoinGroup v9 {Group:"g1"}`, Answer: "{Generation:1 MemberID:member-1}"}
 	for name, c := range map[string]struct {
-		before      Line
+		before      TranscriptEntry
 		here, there *kmsg.SyncGroupResponse
 		want        bool
 	}{
@@ -237,7 +239,7 @@ func TestWhoIsSyncedWhat(t *testing.T) {
 	} {
 		d := &Difference{
 			API: kmsg.SyncGroup, Path: "MemberAssignment.Topics[].Partitions", line: 1, answers: [2]kmsg.Response{c.here, c.there},
-			Lines: []Line{c.before, {Request: `SyncGroup v5 {Group:"g1" Generation:4 MemberID:member-2}`}},
+			Lines: []TranscriptEntry{c.before, {Request: `SyncGroup v5 {Group:"g1" Generation:4 MemberID:member-2}`}},
 		}
 		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
@@ -248,13 +250,13 @@ func TestWhoIsSyncedWhat(t *testing.T) {
 // TestStableBelowTheStart: only a last stable offset that is below the start of the log in
 // Kafka, and at it here, is explained.
 func TestStableBelowTheStart(t *testing.T) {
-	fetched := func(stable, start int64) valueNode {
+	fetched := func(stable, start int64) normalisedNode {
 		p := kmsg.NewFetchResponseTopicPartition()
 		p.LastStableOffset, p.LogStartOffset = stable, start
-		return *newView("w.", 0).normalise(&p)
+		return *newBrokerState("w.", 0).normalise(&p)
 	}
 	for name, c := range map[string]struct {
-		here, there valueNode
+		here, there normalisedNode
 		want        bool
 	}{
 		"below the start":       {fetched(3, 3), fetched(2, 3), true},
@@ -263,7 +265,7 @@ func TestStableBelowTheStart(t *testing.T) {
 		"ours is not the start": {fetched(4, 3), fetched(2, 3), false},
 		"ours is the lower":     {fetched(2, 2), fetched(3, 2), false},
 	} {
-		d := &Difference{API: kmsg.Fetch, Path: ".Topics[].Partitions[].LastStableOffset", near: [2]valueNode{c.here, c.there}, Lines: []Line{{Request: "Fetch v10 {}"}}}
+		d := &Difference{API: kmsg.Fetch, Path: ".Topics[].Partitions[].LastStableOffset", near: [2]normalisedNode{c.here, c.there}, Lines: []TranscriptEntry{{Request: "Fetch v10 {}"}}}
 		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}
@@ -292,7 +294,7 @@ func TestTargetsAreCountedAlone(t *testing.T) {
 		"a target of three more": {".TargetAssignment.TopicPartitions", described(0, 0, 1, 2, 3), described(0, 0), false},
 		"three more, and had":    {".Assignment.TopicPartitions", described(3, 0), described(6, 1), false},
 	} {
-		d := &Difference{API: kmsg.ConsumerGroupDescribe, Path: "Groups[].Members[]" + c.path, Lines: []Line{{}}, answers: [2]kmsg.Response{c.here, c.there}}
+		d := &Difference{API: kmsg.ConsumerGroupDescribe, Path: "Groups[].Members[]" + c.path, Lines: []TranscriptEntry{{}}, answers: [2]kmsg.Response{c.here, c.there}}
 		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}
@@ -315,7 +317,7 @@ func TestSessionsThatGoBack(t *testing.T) {
 	} {
 		req := kmsg.NewPtrFetchRequest()
 		req.Version, req.SessionEpoch = c.version, c.epoch
-		d := &Difference{API: kmsg.Fetch, sent: req, answers: [2]kmsg.Response{nil, &kmsg.FetchResponse{ErrorCode: 35}}, line: 1, Lines: []Line{{Request: c.before}, {Request: "Fetch"}}}
+		d := &Difference{API: kmsg.Fetch, sent: req, answers: [2]kmsg.Response{nil, &kmsg.FetchResponse{ErrorCode: 35}}, line: 1, Lines: []TranscriptEntry{{Request: c.before}, {Request: "Fetch"}}}
 		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}

@@ -13,14 +13,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// valueNode is a node in the normalised tree form of a request or response. Values that a
+// normalisedNode is a node in the normalised tree form of a request or response. Values that a
 // broker chooses, such as IDs, are replaced with symbolic names.
-type valueNode struct {
+type normalisedNode struct {
 	text   string // The text of a scalar value.
 	zero   bool
 	list   bool
 	names  []string // The names of the fields of a structure.
-	inside []*valueNode
+	inside []*normalisedNode
 }
 
 // hour is one hour in milliseconds. The generated timestamps of a test case lie within a range
@@ -81,16 +81,16 @@ var unordered = map[string]string{
 }
 
 // normalise returns the comparable form of a request or response.
-func (v *view) normalise(m any) *valueNode {
+func (v *brokerState) normalise(m any) *normalisedNode {
 	if f, ok := m.(*kmsg.FetchResponse); ok {
-		m = mergeTopics(f)
+		m = mergeFetchTopicEntries(f)
 	}
 	return v.normaliseValue(reflect.ValueOf(m), "", "")
 }
 
-// mergeTopics merges the entries of each topic in a Fetch response. Kafka starts a new entry
+// mergeFetchTopicEntries merges the entries of each topic in a Fetch response. Kafka starts a new entry
 // whenever the topic changes from one partition to the next.
-func mergeTopics(f *kmsg.FetchResponse) *kmsg.FetchResponse {
+func mergeFetchTopicEntries(f *kmsg.FetchResponse) *kmsg.FetchResponse {
 	out := *f
 	out.Topics = nil
 	for _, t := range f.Topics {
@@ -104,11 +104,11 @@ func mergeTopics(f *kmsg.FetchResponse) *kmsg.FetchResponse {
 	return &out
 }
 
-func (v *view) normaliseValue(x reflect.Value, owner, field string) *valueNode {
+func (v *brokerState) normaliseValue(x reflect.Value, owner, field string) *normalisedNode {
 	switch x.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		if x.IsNil() || field == "ErrorMessage" && x.Elem().String() == "" {
-			return &valueNode{text: "null", zero: true}
+			return &normalisedNode{text: "null", zero: true}
 		}
 		n := v.normaliseValue(x.Elem(), owner, field)
 		n.zero = false // An empty string differs from null.
@@ -125,16 +125,16 @@ func (v *view) normaliseValue(x reflect.Value, owner, field string) *valueNode {
 	case reflect.String:
 		return v.normaliseString(x.String(), field)
 	case reflect.Bool:
-		return &valueNode{text: strconv.FormatBool(x.Bool()), zero: !x.Bool()}
+		return &normalisedNode{text: strconv.FormatBool(x.Bool()), zero: !x.Bool()}
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		return v.normaliseNumber(x.Int(), owner, field)
 	default:
-		return &valueNode{text: fmt.Sprint(x.Interface()), zero: x.IsZero()}
+		return &normalisedNode{text: fmt.Sprint(x.Interface()), zero: x.IsZero()}
 	}
 }
 
-func (v *view) normaliseStruct(x reflect.Value) *valueNode {
-	n := &valueNode{zero: true}
+func (v *brokerState) normaliseStruct(x reflect.Value) *normalisedNode {
+	n := &normalisedNode{zero: true}
 	for i := range x.NumField() {
 		f := x.Type().Field(i)
 		switch f.Name {
@@ -151,29 +151,29 @@ func (v *view) normaliseStruct(x reflect.Value) *valueNode {
 	return n
 }
 
-func (v *view) normaliseElements(x reflect.Value, owner, field string) *valueNode {
-	n := &valueNode{list: true, zero: x.IsNil()}
+func (v *brokerState) normaliseElements(x reflect.Value, owner, field string) *normalisedNode {
+	n := &normalisedNode{list: true, zero: x.IsNil()}
 	if _, filtered := v.belongsToOtherTestCase(reflect.Zero(x.Type().Elem())); x.IsNil() && !filtered {
 		n.text = "null"
 	}
 	anyOrder := unordered[x.Type().Elem().Name()] != "" || unordered[owner+"."+field] != ""
-	for _, i := range v.visitOrder(x, field, anyOrder) {
+	for _, i := range v.normalisationOrder(x, field, anyOrder) {
 		if foreign, _ := v.belongsToOtherTestCase(x.Index(i)); foreign {
 			continue
 		}
 		n.inside = append(n.inside, v.normaliseValue(x.Index(i), x.Type().Elem().Name(), field))
 	}
 	if anyOrder {
-		slices.SortStableFunc(n.inside, func(a, b *valueNode) int { return cmp.Compare(a.String(), b.String()) })
+		slices.SortStableFunc(n.inside, func(a, b *normalisedNode) int { return cmp.Compare(a.String(), b.String()) })
 	}
 	return n
 }
 
-// visitOrder returns the order in which to normalise the elements of a list. The order matters
+// normalisationOrder returns the order in which to normalise the elements of a list. The order matters
 // because broker-generated values, such as IDs, are numbered as they are first seen. An
 // unordered list is sorted by its elements' other fields, so that the numbering is the same
 // for both brokers.
-func (v *view) visitOrder(x reflect.Value, field string, anyOrder bool) []int {
+func (v *brokerState) normalisationOrder(x reflect.Value, field string, anyOrder bool) []int {
 	all := make([]int, x.Len())
 	said := make([]string, x.Len())
 	for i := range all {
@@ -195,7 +195,7 @@ func (v *view) visitOrder(x reflect.Value, field string, anyOrder bool) []int {
 // belongsToOtherTestCase reports whether a list element, such as a topic or group, belongs to another
 // test case (foreign), and whether lists of this type can contain such elements at all
 // (filtered).
-func (v *view) belongsToOtherTestCase(x reflect.Value) (foreign, filtered bool) {
+func (v *brokerState) belongsToOtherTestCase(x reflect.Value) (foreign, filtered bool) {
 	switch e := x.Interface().(type) {
 	case kmsg.ListGroupsResponseGroup:
 		return !strings.HasPrefix(e.Group, v.prefix), true
@@ -207,11 +207,11 @@ func (v *view) belongsToOtherTestCase(x reflect.Value) (foreign, filtered bool) 
 	return false, false
 }
 
-func (v *view) normaliseBytes(x reflect.Value, field string) *valueNode {
+func (v *brokerState) normaliseBytes(x reflect.Value, field string) *normalisedNode {
 	b := x.Bytes()
 	switch {
 	case x.IsNil():
-		return &valueNode{text: "null", zero: true}
+		return &normalisedNode{text: "null", zero: true}
 	case field == "RecordBatches" || field == "Records":
 		return v.normaliseBatches(b)
 	case field == "MemberAssignment":
@@ -219,53 +219,53 @@ func (v *view) normaliseBytes(x reflect.Value, field string) *valueNode {
 			return n
 		}
 	}
-	return &valueNode{text: fmt.Sprintf("%q", strings.ReplaceAll(string(b), v.prefix, ""))}
+	return &normalisedNode{text: fmt.Sprintf("%q", strings.ReplaceAll(string(b), v.prefix, ""))}
 }
 
 // normaliseAssignment decodes b as a consumer protocol assignment. It returns nil if b is not a valid
 // assignment.
-func (v *view) normaliseAssignment(b []byte) *valueNode {
+func (v *brokerState) normaliseAssignment(b []byte) *normalisedNode {
 	var a kmsg.ConsumerMemberAssignment
 	if a.ReadFrom(b) != nil || !bytes.Equal(a.AppendTo(nil), b) {
 		return nil
 	}
 	n := v.normaliseStruct(reflect.ValueOf(a))
 	n.names = append(n.names, "AssignmentVersion") // The version of the assignment, not of a request.
-	n.inside = append(n.inside, &valueNode{text: strconv.Itoa(int(a.Version))})
+	n.inside = append(n.inside, &normalisedNode{text: strconv.Itoa(int(a.Version))})
 	n.zero = false
 	return n
 }
 
-func (v *view) normaliseUUID(x reflect.Value) *valueNode {
+func (v *brokerState) normaliseUUID(x reflect.Value) *normalisedNode {
 	b := make([]byte, x.Len())
 	reflect.Copy(reflect.ValueOf(b), x)
 	if x.IsZero() {
-		return &valueNode{text: "0", zero: true}
+		return &normalisedNode{text: "0", zero: true}
 	}
 	if [16]byte(b) == strangerTopic {
-		return &valueNode{text: "unknown-id"}
+		return &normalisedNode{text: "unknown-id"}
 	}
-	return &valueNode{text: v.symbolicName("topic", string(b))}
+	return &normalisedNode{text: v.symbolicName("topic", string(b))}
 }
 
 // normaliseString replaces broker-specific strings, such as IDs and error messages, with
 // placeholders.
-func (v *view) normaliseString(s, field string) *valueNode {
+func (v *brokerState) normaliseString(s, field string) *normalisedNode {
 	switch field {
 	case "ClusterID", "Host", "LogDir", "Dir", "Documentation":
-		return &valueNode{text: "a " + field, zero: s == ""}
+		return &normalisedNode{text: "a " + field, zero: s == ""}
 	case "ErrorMessage":
-		return &valueNode{text: "said", zero: s == ""}
+		return &normalisedNode{text: "said", zero: s == ""}
 	case "MemberID", "LeaderID":
 		if name := strings.TrimPrefix(s, v.prefix); s != "" && name != "nobody" && !slices.Contains(memberNames, name) {
-			return &valueNode{text: v.symbolicName("member", s)}
+			return &normalisedNode{text: v.symbolicName("member", s)}
 		}
 	}
-	return &valueNode{text: strconv.Quote(strings.ReplaceAll(s, v.prefix, "")), zero: s == ""}
+	return &normalisedNode{text: strconv.Quote(strings.ReplaceAll(s, v.prefix, "")), zero: s == ""}
 }
 
-func (v *view) normaliseNumber(i int64, _, field string) *valueNode {
-	n := &valueNode{text: strconv.FormatInt(i, 10), zero: i == 0}
+func (v *brokerState) normaliseNumber(i int64, _, field string) *normalisedNode {
+	n := &normalisedNode{text: strconv.FormatInt(i, 10), zero: i == 0}
 	switch {
 	case field == "ErrorCode":
 		n.text = errorCodeName(int16(i))
@@ -283,7 +283,7 @@ func (v *view) normaliseNumber(i int64, _, field string) *valueNode {
 	return n
 }
 
-func (v *view) producerName(id int64) string {
+func (v *brokerState) producerName(id int64) string {
 	if name, ok := v.symbols["producer"][strconv.FormatInt(id, 10)]; ok {
 		return name
 	}
@@ -295,7 +295,7 @@ func (v *view) producerName(id int64) string {
 
 // normaliseTimestamp formats a timestamp relative to the test case's base time, or as "now" if the broker
 // assigned the timestamp.
-func (v *view) normaliseTimestamp(at int64) string {
+func (v *brokerState) normaliseTimestamp(at int64) string {
 	if at < v.base+hour {
 		return fmt.Sprintf("t+%d", at-v.base)
 	}
@@ -313,13 +313,13 @@ func errorCodeName(code int16) string {
 }
 
 // String formats the value as human-readable text, omitting fields that are zero.
-func (n *valueNode) String() string {
+func (n *normalisedNode) String() string {
 	var b strings.Builder
 	n.write(&b)
 	return b.String()
 }
 
-func (n *valueNode) write(b *strings.Builder) {
+func (n *normalisedNode) write(b *strings.Builder) {
 	switch {
 	case n.list && n.text == "null":
 		b.WriteString("null")
@@ -339,7 +339,7 @@ func (n *valueNode) write(b *strings.Builder) {
 	}
 }
 
-func (n *valueNode) writeFields(b *strings.Builder) {
+func (n *normalisedNode) writeFields(b *strings.Builder) {
 	b.WriteByte('{')
 	first := true
 	for i, name := range n.names {
@@ -358,44 +358,44 @@ func (n *valueNode) writeFields(b *strings.Builder) {
 
 // valueDifference describes a field that differs between two normalised responses.
 type valueDifference struct {
-	path        string       // Path of the field, without list indexes.
-	here, there string       // The field's value on the broker under test and on Kafka.
-	near        [2]valueNode // The struct that contains the differing field, in each response.
+	path        string            // Path of the field, without list indexes.
+	here, there string            // The field's value on the broker under test and on Kafka.
+	near        [2]normalisedNode // The struct that contains the differing field, in each response.
 }
 
 // isExtraErrorMessage reports whether the broker under test returned an error message where
 // Kafka returned null. This difference is allowed.
 func (p valueDifference) isExtraErrorMessage() bool {
-	code := p.near[0].field("ErrorCode")
+	code := p.near[0].fieldText("ErrorCode")
 	return strings.HasSuffix(p.path, ".ErrorMessage") && p.there == "null" && code != "" && code != "0"
 }
 
 // compareNodes returns the differences between two nodes.
-func compareNodes(a, b *valueNode) []valueDifference {
+func compareNodes(a, b *normalisedNode) []valueDifference {
 	var found []valueDifference
-	collectDifferences(a, b, "", [2]*valueNode{a, b}, &found)
+	collectDifferences(a, b, "", [2]*normalisedNode{a, b}, &found)
 	return found
 }
 
-func collectDifferences(a, b *valueNode, path string, near [2]*valueNode, found *[]valueDifference) {
+func collectDifferences(a, b *normalisedNode, path string, near [2]*normalisedNode, found *[]valueDifference) {
 	switch {
 	case a.list != b.list, len(a.names) != len(b.names), (a.text == "null") != (b.text == "null"), len(a.inside) != len(b.inside):
-		*found = append(*found, valueDifference{path, a.String(), b.String(), [2]valueNode{*near[0], *near[1]}})
+		*found = append(*found, valueDifference{path, a.String(), b.String(), [2]normalisedNode{*near[0], *near[1]}})
 	case a.list:
 		for i := range a.inside {
 			collectDifferences(a.inside[i], b.inside[i], path+"[]", near, found)
 		}
 	case a.names != nil:
 		for i := range a.inside {
-			collectDifferences(a.inside[i], b.inside[i], path+"."+a.names[i], [2]*valueNode{a, b}, found)
+			collectDifferences(a.inside[i], b.inside[i], path+"."+a.names[i], [2]*normalisedNode{a, b}, found)
 		}
 	case a.text != b.text:
-		*found = append(*found, valueDifference{path, a.text, b.text, [2]valueNode{*near[0], *near[1]}})
+		*found = append(*found, valueDifference{path, a.text, b.text, [2]normalisedNode{*near[0], *near[1]}})
 	}
 }
 
-// field returns the text of a field, or "" if the node does not have it.
-func (n *valueNode) field(name string) string {
+// fieldText returns the text of a field, or "" if the node does not have it.
+func (n *normalisedNode) fieldText(name string) string {
 	for i := range n.names {
 		if n.names[i] == name {
 			return n.inside[i].String()

@@ -29,61 +29,61 @@ const (
 // passing matches the names of retriable error codes.
 var passing = regexp.MustCompile(`\b(COORDINATOR_LOAD_IN_PROGRESS|COORDINATOR_NOT_AVAILABLE|NOT_COORDINATOR|CONCURRENT_TRANSACTIONS)\b`)
 
-// brokerSide holds the connections and state for one of the two brokers during a test case.
-type brokerSide struct {
+// brokerClient holds the connections and state for one of the two brokers during a test case.
+type brokerClient struct {
 	addr string
-	view *view
+	view *brokerState
 	conn *compat.Conn
 	all  []*compat.Conn
 }
 
-// answer is the result of sending one request to one broker.
-type answer struct {
-	request  *valueNode
+// requestResult is the result of sending one request to one broker.
+type requestResult struct {
+	request  *normalisedNode
 	sent     kmsg.Request
 	response kmsg.Response
 	err      error
-	late     chan answer // Set if the response is still pending; delivers it later.
+	late     chan requestResult // Set if the response is still pending; delivers it later.
 }
 
-// world is one running test case: a sequence of requests sent to both brokers.
-type world struct {
-	sides   [2]*brokerSide
+// testCaseRun is one running test case: a sequence of requests sent to both brokers.
+type testCaseRun struct {
+	sides   [2]*brokerClient
 	reread  time.Duration // How long to wait for the two brokers' responses to match.
-	waiting []pendingStep
-	lines   []Line
+	waiting []pendingRequest
+	lines   []TranscriptEntry
 	known   func(*Difference)
 }
 
-// pendingStep is a request that neither broker has responded to yet.
-type pendingStep struct {
-	step Step
+// pendingRequest is a request that neither broker has responded to yet.
+type pendingRequest struct {
+	step RequestStep
 	line int
 	sent [2]kmsg.Request
-	late [2]chan answer
-	got  [2]*answer
+	late [2]chan requestResult
+	got  [2]*requestResult
 }
 
-// Line is one entry in the transcript of a test case: a request and its response as text.
-type Line struct {
+// TranscriptEntry is one entry in the transcript of a test case: a request and its response as text.
+type TranscriptEntry struct {
 	Number   int
 	Request  string
 	Answer   string // The response of both brokers.
 	Answered bool
 }
 
-func newWorld(here, there, prefix string, base int64, reread time.Duration, known func(*Difference)) *world {
-	return &world{
-		sides: [2]*brokerSide{
-			{addr: here, view: newView(prefix, base)},
-			{addr: there, view: newView(prefix, base)},
+func newTestCaseRun(here, there, prefix string, base int64, reread time.Duration, known func(*Difference)) *testCaseRun {
+	return &testCaseRun{
+		sides: [2]*brokerClient{
+			{addr: here, view: newBrokerState(prefix, base)},
+			{addr: there, view: newBrokerState(prefix, base)},
 		},
 		reread: reread, known: known,
 	}
 }
 
 // onBothBrokers calls do concurrently for both brokers and waits for both calls to return.
-func (w *world) onBothBrokers(do func(i int, s *brokerSide)) {
+func (w *testCaseRun) onBothBrokers(do func(i int, s *brokerClient)) {
 	var wg sync.WaitGroup
 	for i, s := range w.sides {
 		wg.Go(func() { do(i, s) })
@@ -92,7 +92,7 @@ func (w *world) onBothBrokers(do func(i int, s *brokerSide)) {
 }
 
 // runSteps sends the requests to both brokers in order, and stops early if their responses differ.
-func (w *world) runSteps(ctx context.Context, steps []Step) (*Difference, error) {
+func (w *testCaseRun) runSteps(ctx context.Context, steps []RequestStep) (*Difference, error) {
 	ctx, cancel := context.WithTimeout(ctx, worldLimit)
 	defer cancel()
 	defer w.close()
@@ -109,23 +109,23 @@ func (w *world) runSteps(ctx context.Context, steps []Step) (*Difference, error)
 	return nil, nil
 }
 
-func (w *world) runStep(ctx context.Context, s Step) (*Difference, error) {
-	var got [2]answer
-	w.onBothBrokers(func(i int, side *brokerSide) { got[i] = side.sendWithRetries(ctx, s) })
+func (w *testCaseRun) runStep(ctx context.Context, s RequestStep) (*Difference, error) {
+	var got [2]requestResult
+	w.onBothBrokers(func(i int, side *brokerClient) { got[i] = side.sendWithRetries(ctx, s) })
 	if got[0].late != nil && got[1].late != nil {
-		w.lines = append(w.lines, Line{Number: s.Number, Request: s.title() + got[0].request.String()})
-		w.waiting = append(w.waiting, pendingStep{step: s, line: len(w.lines) - 1, sent: [2]kmsg.Request{got[0].sent, got[1].sent}, late: [2]chan answer{got[0].late, got[1].late}})
+		w.lines = append(w.lines, TranscriptEntry{Number: s.Number, Request: s.apiVersionLabel() + got[0].request.String()})
+		w.waiting = append(w.waiting, pendingRequest{step: s, line: len(w.lines) - 1, sent: [2]kmsg.Request{got[0].sent, got[1].sent}, late: [2]chan requestResult{got[0].late, got[1].late}})
 		return nil, ctx.Err()
 	}
-	w.onBothBrokers(func(i int, _ *brokerSide) { got[i] = got[i].wait(ctx, otherLimit) })
-	w.lines = append(w.lines, Line{Number: s.Number, Request: s.title() + got[0].request.String()})
+	w.onBothBrokers(func(i int, _ *brokerClient) { got[i] = got[i].wait(ctx, otherLimit) })
+	w.lines = append(w.lines, TranscriptEntry{Number: s.Number, Request: s.apiVersionLabel() + got[0].request.String()})
 	d := w.compareResponses(s, got, len(w.lines)-1, !s.Reads)
 	until := time.Now().Add(w.reread)
 	for d != nil && s.Reads && time.Now().Before(until) {
-		if err := pause(ctx, rereadEvery); err != nil {
+		if err := sleepContext(ctx, rereadEvery); err != nil {
 			return nil, err
 		}
-		w.onBothBrokers(func(i int, side *brokerSide) { got[i] = side.sendWithRetries(ctx, s).wait(ctx, otherLimit) })
+		w.onBothBrokers(func(i int, side *brokerClient) { got[i] = side.sendWithRetries(ctx, s).wait(ctx, otherLimit) })
 		d = w.compareResponses(s, got, len(w.lines)-1, false)
 	}
 	if ctx.Err() != nil {
@@ -137,15 +137,15 @@ func (w *world) runStep(ctx context.Context, s Step) (*Difference, error) {
 	if d != nil {
 		return d, nil
 	}
-	w.onBothBrokers(func(i int, side *brokerSide) { side.awaitChangesVisible(ctx, got[i]) })
+	w.onBothBrokers(func(i int, side *brokerClient) { side.awaitChangesVisible(ctx, got[i]) })
 	return nil, ctx.Err()
 }
 
 // compareResponses compares the two brokers' responses and returns the first difference that is not
 // listed in known.go. If tell is true, it passes the listed differences to the w.known
 // callback.
-func (w *world) compareResponses(s Step, got [2]answer, line int, tell bool) *Difference {
-	var nodes [2]*valueNode
+func (w *testCaseRun) compareResponses(s RequestStep, got [2]requestResult, line int, tell bool) *Difference {
+	var nodes [2]*normalisedNode
 	for i, side := range w.sides {
 		nodes[i] = side.processResponse(s, got[i])
 	}
@@ -158,7 +158,7 @@ func (w *world) compareResponses(s Step, got [2]answer, line int, tell bool) *Di
 			API: s.API, Version: s.Version, Path: p.path, Here: p.here, There: p.there, near: p.near,
 			sent: got[1].sent, answers: [2]kmsg.Response{got[0].response, got[1].response},
 			HereAnswer: nodes[0].String(), ThereAnswer: nodes[1].String(),
-			Lines: append([]Line(nil), w.lines...), line: line,
+			Lines: append([]TranscriptEntry(nil), w.lines...), line: line,
 		}
 		d.Known = findKnownDifference(d)
 		if d.Known != nil && tell {
@@ -173,18 +173,18 @@ func (w *world) compareResponses(s Step, got [2]answer, line int, tell bool) *Di
 
 // checkPendingRequests checks whether any blocked requests have received a response. If one broker has
 // responded to a request, the other broker must respond too.
-func (w *world) checkPendingRequests(ctx context.Context) (*Difference, error) {
-	if err := pause(ctx, pendingRest); err != nil {
+func (w *testCaseRun) checkPendingRequests(ctx context.Context) (*Difference, error) {
+	if err := sleepContext(ctx, pendingRest); err != nil {
 		return nil, err
 	}
-	var still []pendingStep
+	var still []pendingRequest
 	for i, p := range w.waiting {
 		if !p.hasResponse() {
 			still = append(still, p)
 			continue
 		}
-		var got [2]answer
-		w.onBothBrokers(func(i int, _ *brokerSide) {
+		var got [2]requestResult
+		w.onBothBrokers(func(i int, _ *brokerClient) {
 			got[i] = p.awaitResponse(ctx, i)
 			got[i].sent = p.sent[i]
 		})
@@ -198,7 +198,7 @@ func (w *world) checkPendingRequests(ctx context.Context) (*Difference, error) {
 }
 
 // hasResponse reports whether one of the brokers has answered.
-func (p *pendingStep) hasResponse() bool {
+func (p *pendingRequest) hasResponse() bool {
 	for i := range p.late {
 		if p.got[i] != nil {
 			return true
@@ -213,23 +213,23 @@ func (p *pendingStep) hasResponse() bool {
 	return false
 }
 
-func (p *pendingStep) awaitResponse(ctx context.Context, i int) answer {
+func (p *pendingRequest) awaitResponse(ctx context.Context, i int) requestResult {
 	if p.got[i] != nil {
 		return *p.got[i]
 	}
-	return answer{late: p.late[i]}.wait(ctx, otherLimit)
+	return requestResult{late: p.late[i]}.wait(ctx, otherLimit)
 }
 
 // processResponse updates the tracked broker state from a response, and returns the response normalised
 // for comparison.
-func (s *brokerSide) processResponse(step Step, a answer) *valueNode {
+func (s *brokerClient) processResponse(step RequestStep, a requestResult) *normalisedNode {
 	switch {
 	case a.late != nil:
-		return &valueNode{text: "no answer yet"}
+		return &normalisedNode{text: "no answer yet"}
 	case errors.Is(a.err, compat.ErrClosed):
-		return &valueNode{text: "the connection is closed"}
+		return &normalisedNode{text: "the connection is closed"}
 	case a.err != nil:
-		return &valueNode{text: a.err.Error()}
+		return &normalisedNode{text: a.err.Error()}
 	}
 	if step.learn != nil {
 		step.learn(s.view, a.response)
@@ -241,47 +241,47 @@ func (s *brokerSide) processResponse(step Step, a answer) *valueNode {
 func isBlockingAPI(api kmsg.Key) bool { return api == kmsg.JoinGroup || api == kmsg.SyncGroup }
 
 // sendWithRetries sends the step's request, and retries it after a retriable error.
-func (s *brokerSide) sendWithRetries(ctx context.Context, step Step) answer {
+func (s *brokerClient) sendWithRetries(ctx context.Context, step RequestStep) requestResult {
 	until := time.Now().Add(retryLimit)
 	for {
 		a := s.sendOnce(ctx, step)
 		if a.late != nil || a.err != nil || !passing.MatchString(s.view.normalise(a.response).String()) || time.Now().After(until) {
 			return a
 		}
-		if pause(ctx, retryEvery) != nil {
+		if sleepContext(ctx, retryEvery) != nil {
 			return a
 		}
 	}
 }
 
-func (s *brokerSide) sendOnce(ctx context.Context, step Step) answer {
-	req := step.request(s.view)
-	a := s.exchange(ctx, req, isBlockingAPI(step.API))
+func (s *brokerClient) sendOnce(ctx context.Context, step RequestStep) requestResult {
+	req := step.buildRequest(s.view)
+	a := s.roundTrip(ctx, req, isBlockingAPI(step.API))
 	a.sent, a.request = req, s.view.normalise(req)
 	return a
 }
 
-// exchange sends a request to this broker. It opens a new connection if the previous one is
+// roundTrip sends a request to this broker. It opens a new connection if the previous one is
 // closed or is still waiting for a response.
-func (s *brokerSide) exchange(ctx context.Context, req kmsg.Request, mayBlock bool) answer {
+func (s *brokerClient) roundTrip(ctx context.Context, req kmsg.Request, mayBlock bool) requestResult {
 	if s.conn == nil {
 		c, err := compat.Dial(ctx, s.addr, "fuzz")
 		if err != nil {
-			return answer{err: err}
+			return requestResult{err: err}
 		}
 		s.conn, s.all = c, append(s.all, c)
 	}
 	conn := s.conn
-	done := make(chan answer, 1)
+	done := make(chan requestResult, 1)
 	go func() {
-		resp, err := conn.Do(req)
-		done <- answer{response: resp, err: err}
+		resp, err := conn.RoundTrip(req)
+		done <- requestResult{response: resp, err: err}
 	}()
 	limit := stepLimit
 	if mayBlock {
 		limit = blockAfter
 	}
-	a := answer{late: done}.wait(ctx, limit)
+	a := requestResult{late: done}.wait(ctx, limit)
 	if a.late != nil || a.err != nil {
 		s.conn = nil
 	}
@@ -289,7 +289,7 @@ func (s *brokerSide) exchange(ctx context.Context, req kmsg.Request, mayBlock bo
 }
 
 // wait waits up to limit for a response that is still pending.
-func (a answer) wait(ctx context.Context, limit time.Duration) answer {
+func (a requestResult) wait(ctx context.Context, limit time.Duration) requestResult {
 	if a.late == nil {
 		return a
 	}
@@ -305,7 +305,7 @@ func (a answer) wait(ctx context.Context, limit time.Duration) answer {
 	return a
 }
 
-func (w *world) close() {
+func (w *testCaseRun) close() {
 	for _, s := range w.sides {
 		for _, c := range s.all {
 			_ = c.Close() // Closing also ends the connection's pending requests.
@@ -313,8 +313,8 @@ func (w *world) close() {
 	}
 }
 
-// pause sleeps for d. It returns ctx.Err() if ctx is done first.
-func pause(ctx context.Context, d time.Duration) error {
+// sleepContext sleeps for d. It returns ctx.Err() if ctx is done first.
+func sleepContext(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -325,4 +325,4 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-func (s Step) title() string { return fmt.Sprintf("%s v%d ", s.API.Name(), s.Version) }
+func (s RequestStep) apiVersionLabel() string { return fmt.Sprintf("%s v%d ", s.API.Name(), s.Version) }

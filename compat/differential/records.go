@@ -13,27 +13,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// fault is a defect that is deliberately injected into a record batch.
-type fault string
+// batchDefect is a defect that is deliberately injected into a record batch.
+type batchDefect string
 
 const (
-	faultNone     fault = ""
-	faultCRC      fault = "crc"
-	faultCount    fault = "count"
-	faultDelta    fault = "last-delta"
-	faultMagic    fault = "magic"
-	faultEmpty    fault = "empty"
-	faultControl  fault = "control"
-	faultTwice    fault = "two batches"
-	faultCut      fault = "cut"
-	faultLogTime  fault = "log-append-time"
-	faultSequence fault = "no sequence"
-	faultKey      fault = "no key"
+	faultNone     batchDefect = ""
+	faultCRC      batchDefect = "crc"
+	faultCount    batchDefect = "count"
+	faultDelta    batchDefect = "last-delta"
+	faultMagic    batchDefect = "magic"
+	faultEmpty    batchDefect = "empty"
+	faultControl  batchDefect = "control"
+	faultTwice    batchDefect = "two batches"
+	faultCut      batchDefect = "cut"
+	faultLogTime  batchDefect = "log-append-time"
+	faultSequence batchDefect = "no sequence"
+	faultKey      batchDefect = "no key"
 )
 
-// batch describes a record batch in broker-independent form, with a symbolic producer name and
+// batchSpec describes a record batch in broker-independent form, with a symbolic producer name and
 // relative values.
-type batch struct {
+type batchSpec struct {
 	count    int
 	codec    int16
 	at       int64  // Timestamp in ms, relative to the test case's base time.
@@ -43,7 +43,7 @@ type batch struct {
 	txn      bool
 	sequence int32 // Added to the producer's next sequence number; 0 is valid.
 	epoch    int16 // Added to the producer's current epoch; 0 is valid.
-	fault    fault
+	fault    batchDefect
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -58,16 +58,16 @@ const (
 // controlBatch is the attribute bit that marks a control batch, such as a transaction marker.
 const controlBatch = 1 << 5
 
-// bytes encodes the batch for the given partition, using the broker-specific producer state in
+// encode encodes the batch for the given partition, using the broker-specific producer state in
 // v.
-func (b batch) bytes(v *view, partition string) []byte {
+func (b batchSpec) encode(v *brokerState, partition string) []byte {
 	rb := kmsg.RecordBatch{
 		PartitionLeaderEpoch: -1, Magic: 2, LastOffsetDelta: int32(b.count - 1), NumRecords: int32(b.count),
 		ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, Attributes: b.codec,
 		FirstTimestamp: v.base + b.at, MaxTimestamp: v.base + b.at + int64(b.count-1),
 	}
 	if b.producer != "" {
-		p := v.producer(b.producer)
+		p := v.producerByName(b.producer)
 		rb.ProducerID, rb.ProducerEpoch, rb.FirstSequence = p.id, p.epoch+b.epoch, p.next[partition]+b.sequence
 	}
 	if b.txn {
@@ -101,7 +101,7 @@ func (b batch) bytes(v *view, partition string) []byte {
 
 // corruptHeader applies the batch's injected defect to the header. It runs before the checksum
 // is computed.
-func (b batch) corruptHeader(rb *kmsg.RecordBatch) {
+func (b batchSpec) corruptHeader(rb *kmsg.RecordBatch) {
 	switch b.fault {
 	case faultCount:
 		rb.NumRecords++
@@ -118,7 +118,7 @@ func (b batch) corruptHeader(rb *kmsg.RecordBatch) {
 	}
 }
 
-func appendRecord(out []byte, i int, b batch) []byte {
+func appendRecord(out []byte, i int, b batchSpec) []byte {
 	body := []byte{0}
 	body = binary.AppendVarint(body, int64(i))
 	body = binary.AppendVarint(body, int64(i))
@@ -161,8 +161,8 @@ func compress(b []byte, codec int16) []byte {
 }
 
 // normaliseBatches decodes a list of batches. Like clients, it ignores an incomplete batch at the end.
-func (v *view) normaliseBatches(in []byte) *valueNode {
-	list := &valueNode{list: true, zero: len(in) == 0}
+func (v *brokerState) normaliseBatches(in []byte) *normalisedNode {
+	list := &normalisedNode{list: true, zero: len(in) == 0}
 	for len(in) >= 12 {
 		size := 12 + int(int32(binary.BigEndian.Uint32(in[8:])))
 		if size < 61 || size > len(in) {
@@ -174,10 +174,10 @@ func (v *view) normaliseBatches(in []byte) *valueNode {
 	return list
 }
 
-func (v *view) normaliseBatch(in []byte) *valueNode {
+func (v *brokerState) normaliseBatch(in []byte) *normalisedNode {
 	var rb kmsg.RecordBatch
 	if err := rb.ReadFrom(in); err != nil {
-		return &valueNode{text: "unreadable: " + err.Error()}
+		return &normalisedNode{text: "unreadable: " + err.Error()}
 	}
 	body := rb.Records
 	if codec := rb.Attributes & 7; codec != 0 {
@@ -200,12 +200,12 @@ func (v *view) normaliseBatch(in []byte) *valueNode {
 	rb.CRC, rb.Length, rb.Records = 0, 0, nil
 	n := v.normaliseStruct(reflect.ValueOf(rb))
 	n.names = append(n.names, "Checksum", "Holds")
-	n.inside = append(n.inside, &valueNode{text: sum, zero: sum == "good"}, &valueNode{text: shorten(fmt.Sprintf("%q", body))})
+	n.inside = append(n.inside, &normalisedNode{text: sum, zero: sum == "good"}, &normalisedNode{text: abbreviateWithChecksum(fmt.Sprintf("%q", body))})
 	return n
 }
 
-// shorten replaces the middle of a long text by its length and checksum.
-func shorten(s string) string {
+// abbreviateWithChecksum replaces the middle of a long text by its length and checksum.
+func abbreviateWithChecksum(s string) string {
 	if len(s) <= 160 {
 		return s
 	}

@@ -19,7 +19,7 @@ const (
 // awaitChangesVisible waits until a change that the broker has acknowledged is visible to later
 // requests. This is needed because Kafka responds before all of its components have applied
 // the change.
-func (s *brokerSide) awaitChangesVisible(ctx context.Context, a answer) {
+func (s *brokerClient) awaitChangesVisible(ctx context.Context, a requestResult) {
 	if a.err != nil || a.late != nil {
 		return
 	}
@@ -29,10 +29,10 @@ func (s *brokerSide) awaitChangesVisible(ctx context.Context, a answer) {
 	switch resp := a.response.(type) {
 	case *kmsg.CreateTopicsResponse, *kmsg.DeleteTopicsResponse, *kmsg.CreatePartitionsResponse,
 		*kmsg.AlterConfigsResponse, *kmsg.IncrementalAlterConfigsResponse:
-		_ = pause(ctx, configRest) // If ctx is cancelled, the next request reports the error.
+		_ = sleepContext(ctx, configRest) // If ctx is cancelled, the next request reports the error.
 	case *kmsg.ConsumerGroupHeartbeatResponse:
 		if pattern := a.sent.(*kmsg.ConsumerGroupHeartbeatRequest).SubscribedTopicRegex; resp.ErrorCode == 0 && pattern != nil && *pattern != "" {
-			_ = pause(ctx, configRest) // The coordinator resolves the regex asynchronously and does not signal completion.
+			_ = sleepContext(ctx, configRest) // The coordinator resolves the regex asynchronously and does not signal completion.
 		}
 	case *kmsg.EndTxnResponse:
 		if resp.ErrorCode == 0 {
@@ -42,9 +42,9 @@ func (s *brokerSide) awaitChangesVisible(ctx context.Context, a answer) {
 	}
 }
 
-func (s *brokerSide) pollUntil(ctx context.Context, done func() bool) {
+func (s *brokerClient) pollUntil(ctx context.Context, done func() bool) {
 	for end := time.Now().Add(retryLimit); !done() && time.Now().Before(end); {
-		if pause(ctx, retryEvery) != nil {
+		if sleepContext(ctx, retryEvery) != nil {
 			return
 		}
 	}
@@ -52,7 +52,7 @@ func (s *brokerSide) pollUntil(ctx context.Context, done func() bool) {
 
 // changedTopics returns the new partition count of each topic that a request changed, keyed by
 // the topic's name on the broker.
-func (s *brokerSide) changedTopics(a answer) map[string]int32 {
+func (s *brokerClient) changedTopics(a requestResult) map[string]int32 {
 	all := map[string]int32{}
 	switch resp := a.response.(type) {
 	case *kmsg.CreateTopicsResponse:
@@ -87,13 +87,13 @@ func (s *brokerSide) changedTopics(a answer) map[string]int32 {
 
 // hasPartitions reports whether a topic has the expected number of partitions and all are
 // available. It also records the topic id.
-func (s *brokerSide) hasPartitions(ctx context.Context, topic string, want int32) bool {
+func (s *brokerClient) hasPartitions(ctx context.Context, topic string, want int32) bool {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version = 12
 	rt := kmsg.NewMetadataRequestTopic()
 	rt.Topic = &topic
 	req.Topics = append(req.Topics, rt)
-	resp, ok := s.exchange(ctx, req, false).response.(*kmsg.MetadataResponse)
+	resp, ok := s.roundTrip(ctx, req, false).response.(*kmsg.MetadataResponse)
 	if !ok || len(resp.Topics) != 1 {
 		return false
 	}
@@ -113,7 +113,7 @@ func (s *brokerSide) hasPartitions(ctx context.Context, topic string, want int32
 	return true
 }
 
-func (s *brokerSide) isPartitionAvailable(ctx context.Context, topic string, partition int32) bool {
+func (s *brokerClient) isPartitionAvailable(ctx context.Context, topic string, partition int32) bool {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version, req.ReplicaID = 7, -1
 	rp := kmsg.NewListOffsetsRequestTopicPartition()
@@ -121,72 +121,72 @@ func (s *brokerSide) isPartitionAvailable(ctx context.Context, topic string, par
 	rt := kmsg.NewListOffsetsRequestTopic()
 	rt.Topic, rt.Partitions = topic, append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
-	resp, ok := s.exchange(ctx, req, false).response.(*kmsg.ListOffsetsResponse)
+	resp, ok := s.roundTrip(ctx, req, false).response.(*kmsg.ListOffsetsResponse)
 	return ok && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 && resp.Topics[0].Partitions[0].ErrorCode == 0
 }
 
 // isTransactionCompleting reports whether a transaction is still waiting for its commit or abort markers to
 // be written.
-func (s *brokerSide) isTransactionCompleting(ctx context.Context, id string) bool {
+func (s *brokerClient) isTransactionCompleting(ctx context.Context, id string) bool {
 	req := kmsg.NewPtrDescribeTransactionsRequest()
 	req.TransactionalIDs = []string{id}
-	resp, ok := s.exchange(ctx, req, false).response.(*kmsg.DescribeTransactionsResponse)
+	resp, ok := s.roundTrip(ctx, req, false).response.(*kmsg.DescribeTransactionsResponse)
 	return ok && len(resp.TransactionStates) == 1 && strings.HasPrefix(resp.TransactionStates[0].State, "Prepare")
 }
 
 // cleanUp deletes the resources that the test case created, on a best-effort basis.
-func (w *world) cleanUp(ctx context.Context) {
-	w.onBothBrokers(func(_ int, s *brokerSide) {
+func (w *testCaseRun) cleanUp(ctx context.Context) {
+	w.onBothBrokers(func(_ int, s *brokerClient) {
 		groups := map[string]bool{}
 		for _, key := range slices.Sorted(maps.Keys(s.view.members)) {
 			group, name, _ := strings.Cut(key, "/")
 			groups[group] = true
 			s.leaveGroup(ctx, group, name)
 		}
-		s.endTransactions(ctx)
+		s.abortOpenTransactions(ctx)
 		del := kmsg.NewPtrDeleteGroupsRequest()
 		for _, g := range slices.Concat(groupNames, []string{"!", "g9"}) { // "!" is the empty group ID, which all test cases share.
-			del.Groups = append(del.Groups, s.view.resolveName(g))
+			del.Groups = append(del.Groups, s.view.resolveSymbolicName(g))
 		}
 		del.Version = 2
-		s.exchange(ctx, del, false)
+		s.roundTrip(ctx, del, false)
 		topics := kmsg.NewPtrDeleteTopicsRequest()
 		topics.Version, topics.TimeoutMillis = 5, 10000
 		for name := range s.view.topics {
-			topics.TopicNames = append(topics.TopicNames, s.view.resolveName(name))
+			topics.TopicNames = append(topics.TopicNames, s.view.resolveSymbolicName(name))
 		}
-		s.exchange(ctx, topics, false)
+		s.roundTrip(ctx, topics, false)
 	})
 }
 
 // leaveGroup removes a member from its group, whether the group uses the classic or the consumer
 // protocol.
-func (s *brokerSide) leaveGroup(ctx context.Context, group, name string) {
-	m := s.view.member(group, name)
+func (s *brokerClient) leaveGroup(ctx context.Context, group, name string) {
+	m := s.view.memberByName(group, name)
 	if m.id == "" {
 		return
 	}
 	classic := kmsg.NewPtrLeaveGroupRequest()
 	lm := kmsg.NewLeaveGroupRequestMember()
 	lm.MemberID = m.id
-	classic.Version, classic.Group, classic.Members = 4, s.view.resolveName(group), append(classic.Members, lm)
-	s.exchange(ctx, classic, false)
+	classic.Version, classic.Group, classic.Members = 4, s.view.resolveSymbolicName(group), append(classic.Members, lm)
+	s.roundTrip(ctx, classic, false)
 	next := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	next.Group, next.MemberID, next.MemberEpoch = s.view.resolveName(group), m.id, -1
-	s.exchange(ctx, next, false)
+	next.Group, next.MemberID, next.MemberEpoch = s.view.resolveSymbolicName(group), m.id, -1
+	s.roundTrip(ctx, next, false)
 }
 
-// endTransactions aborts open transactions by requesting a new epoch.
-func (s *brokerSide) endTransactions(ctx context.Context) {
+// abortOpenTransactions aborts open transactions by requesting a new epoch.
+func (s *brokerClient) abortOpenTransactions(ctx context.Context) {
 	for _, name := range transactionalNames {
 		if _, ok := s.view.producers[name]; !ok {
 			continue
 		}
-		id := s.view.resolveName(name)
+		id := s.view.resolveSymbolicName(name)
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.Version, req.TransactionalID, req.TransactionTimeoutMillis = 2, &id, 60000
 		s.pollUntil(ctx, func() bool {
-			resp, ok := s.exchange(ctx, req, false).response.(*kmsg.InitProducerIDResponse)
+			resp, ok := s.roundTrip(ctx, req, false).response.(*kmsg.InitProducerIDResponse)
 			return !ok || resp.ErrorCode != 51
 		})
 	}

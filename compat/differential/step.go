@@ -4,9 +4,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Step is one request of a generated test case. It uses symbolic names, which are resolved to
+// RequestStep is one request of a generated test case. It uses symbolic names, which are resolved to
 // real values separately for each broker.
-type Step struct {
+type RequestStep struct {
 	// Number is the step's position in the original test case, before shrinking.
 	Number int
 	// API and Version are the request's API key and version. Both brokers advertise this
@@ -16,12 +16,12 @@ type Step struct {
 	// Reads is true for a read-only request, which is safe to repeat.
 	Reads bool
 
-	build func(v *view) kmsg.Request // Must not use random values, because it is called for each broker.
-	learn func(v *view, resp kmsg.Response)
+	build func(v *brokerState) kmsg.Request // Must not use random values, because it is called for each broker.
+	learn func(v *brokerState, resp kmsg.Response)
 }
 
-// request returns the request for one broker.
-func (s Step) request(v *view) kmsg.Request {
+// buildRequest returns the request for one broker.
+func (s RequestStep) buildRequest(v *brokerState) kmsg.Request {
 	req := s.build(v)
 	req.SetVersion(s.Version)
 	return req

@@ -8,34 +8,34 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// view maps the symbolic names of a test case, such as "p0", to the real values that one
+// brokerState maps the symbolic names of a test case, such as "p0", to the real values that one
 // broker assigned, such as a producer ID. It is not safe for concurrent use.
-type view struct {
+type brokerState struct {
 	prefix    string // Prepended to names to make them unique to this test case.
 	base      int64  // Base of generated timestamps, in ms. Hours in the past, so none equals the current time.
-	topics    map[string]topic
-	producers map[string]producer
-	members   map[string]member  // By group and member, such as "g0/m1".
-	peeks     bool               // If true, symbolicName does not register new values (see visitOrder).
-	sessions  map[string]session // Fetch sessions.
+	topics    map[string]topicState
+	producers map[string]producerIDAndEpoch
+	members   map[string]groupMemberState  // By group and member, such as "g0/m1".
+	peeks     bool                         // If true, symbolicName does not register new values (see normalisationOrder).
+	sessions  map[string]fetchSessionState // Fetch sessions.
 	symbols   map[string]map[string]string
 }
 
-// topic is the last known state of a topic.
-type topic struct {
+// topicState is the last known state of a topic.
+type topicState struct {
 	id         [16]byte
 	partitions int32
 }
 
-// producer is a producer id with its epoch.
-type producer struct {
+// producerIDAndEpoch is a producer id with its epoch.
+type producerIDAndEpoch struct {
 	id    int64
 	epoch int16
 	next  map[string]int32 // The next sequence of each "topic-partition".
 }
 
-// member is the state of a group member, in either the classic or the consumer protocol.
-type member struct {
+// groupMemberState is the state of a group member, in either the classic or the consumer protocol.
+type groupMemberState struct {
 	id         string
 	generation int32 // The member epoch in the consumer protocol.
 	leader     bool
@@ -43,7 +43,7 @@ type member struct {
 	owned      []kmsg.ConsumerGroupHeartbeatRequestTopic
 }
 
-type session struct{ id, epoch int32 }
+type fetchSessionState struct{ id, epoch int32 }
 
 // Placeholder IDs for unknown producers and fetch sessions. A broker never assigns these
 // values.
@@ -54,19 +54,19 @@ const (
 
 var strangerTopic = [16]byte{0xee, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
 
-func newView(prefix string, base int64) *view {
-	return &view{
+func newBrokerState(prefix string, base int64) *brokerState {
+	return &brokerState{
 		prefix: prefix, base: base,
-		topics: map[string]topic{}, producers: map[string]producer{},
-		members: map[string]member{}, sessions: map[string]session{},
+		topics: map[string]topicState{}, producers: map[string]producerIDAndEpoch{},
+		members: map[string]groupMemberState{}, sessions: map[string]fetchSessionState{},
 		symbols: map[string]map[string]string{},
 	}
 }
 
-// resolveName converts a symbolic name to the name sent to the broker, by adding the test case's
+// resolveSymbolicName converts a symbolic name to the name sent to the broker, by adding the test case's
 // prefix. A leading "!" marks a deliberately invalid name, which is sent without the "!" and
 // without the prefix.
-func (v *view) resolveName(n string) string {
+func (v *brokerState) resolveSymbolicName(n string) string {
 	if bad, ok := strings.CutPrefix(n, "!"); ok {
 		return bad
 	}
@@ -74,22 +74,22 @@ func (v *view) resolveName(n string) string {
 }
 
 // topicID returns the last known id of a topic.
-func (v *view) topicID(name string) [16]byte {
+func (v *brokerState) topicID(name string) [16]byte {
 	if t, ok := v.topics[name]; ok {
 		return t.id
 	}
 	return strangerTopic
 }
 
-func (v *view) producer(name string) producer {
+func (v *brokerState) producerByName(name string) producerIDAndEpoch {
 	if p, ok := v.producers[name]; ok {
 		return p
 	}
-	return producer{id: strangerProducer}
+	return producerIDAndEpoch{id: strangerProducer}
 }
 
 // setProducer records the id and epoch of a producer. A new epoch starts at sequence 0.
-func (v *view) setProducer(name string, id int64, epoch int16) {
+func (v *brokerState) setProducer(name string, id int64, epoch int16) {
 	if id < 0 {
 		return
 	}
@@ -97,19 +97,19 @@ func (v *view) setProducer(name string, id int64, epoch int16) {
 	if p, ok := v.producers[name]; ok && p.id == id && p.epoch == epoch {
 		return
 	}
-	v.producers[name] = producer{id: id, epoch: epoch, next: map[string]int32{}}
+	v.producers[name] = producerIDAndEpoch{id: id, epoch: epoch, next: map[string]int32{}}
 }
 
-func (v *view) member(group, name string) member {
+func (v *brokerState) memberByName(group, name string) groupMemberState {
 	if m, ok := v.members[group+"/"+name]; ok {
 		return m
 	}
-	return member{generation: -1}
+	return groupMemberState{generation: -1}
 }
 
 // setTopic records the ID of a topic. If the topic was recreated, its new ID gets a new
 // symbolic name, such as "t0#2".
-func (v *view) setTopic(name string, id [16]byte, partitions int32) {
+func (v *brokerState) setTopic(name string, id [16]byte, partitions int32) {
 	if v.topics[name].id != id {
 		incarnation := 1
 		for _, n := range v.symbols["topic"] {
@@ -119,10 +119,10 @@ func (v *view) setTopic(name string, id [16]byte, partitions int32) {
 		}
 		v.symbolTable("topic")[string(id[:])] = fmt.Sprintf("%s#%d", name, incarnation)
 	}
-	v.topics[name] = topic{id, partitions}
+	v.topics[name] = topicState{id, partitions}
 }
 
-func (v *view) symbolTable(class string) map[string]string {
+func (v *brokerState) symbolTable(class string) map[string]string {
 	if v.symbols[class] == nil {
 		v.symbols[class] = map[string]string{}
 	}
@@ -131,7 +131,7 @@ func (v *view) symbolTable(class string) map[string]string {
 
 // symbolicName returns the symbolic name of a broker-generated value, such as "producer-1" for a
 // producer ID. Values of the same class are numbered in order of first appearance.
-func (v *view) symbolicName(class, value string) string {
+func (v *brokerState) symbolicName(class, value string) string {
 	known := v.symbolTable(class)
 	if _, ok := known[value]; !ok && v.peeks {
 		return class + "-?"

@@ -14,16 +14,16 @@ const warmNames = 64
 
 // waitForCoordinators waits until the broker's group and transaction coordinators are
 // available. Their internal topics are created only on first use.
-func (s *brokerSide) waitForCoordinators(ctx context.Context) error {
+func (s *brokerClient) waitForCoordinators(ctx context.Context) error {
 	for kind := range int8(2) {
 		find := kmsg.NewPtrFindCoordinatorRequest()
-		find.Version, find.CoordinatorType, find.CoordinatorKeys = 4, kind, []string{s.view.resolveName("warm")}
+		find.Version, find.CoordinatorType, find.CoordinatorKeys = 4, kind, []string{s.view.resolveSymbolicName("warm")}
 		groups := kmsg.NewPtrDescribeGroupsRequest()
 		groups.Version = 5
 		txns := kmsg.NewPtrDescribeTransactionsRequest()
 		for i := range warmNames {
-			groups.Groups = append(groups.Groups, s.view.resolveName(fmt.Sprint("warm", i)))
-			txns.TransactionalIDs = append(txns.TransactionalIDs, s.view.resolveName(fmt.Sprint("warm", i)))
+			groups.Groups = append(groups.Groups, s.view.resolveSymbolicName(fmt.Sprint("warm", i)))
+			txns.TransactionalIDs = append(txns.TransactionalIDs, s.view.resolveSymbolicName(fmt.Sprint("warm", i)))
 		}
 		requests := []kmsg.Request{find, groups}
 		if kind == 1 {
@@ -31,7 +31,7 @@ func (s *brokerSide) waitForCoordinators(ctx context.Context) error {
 		}
 		for _, req := range requests {
 			for until := time.Now().Add(time.Minute); ; {
-				a := s.exchange(ctx, req, false)
+				a := s.roundTrip(ctx, req, false)
 				if a.err != nil {
 					return a.err
 				}
@@ -41,7 +41,7 @@ func (s *brokerSide) waitForCoordinators(ctx context.Context) error {
 				if time.Now().After(until) {
 					return fmt.Errorf("the coordinators do not serve: %s", s.view.normalise(a.response))
 				}
-				if err := pause(ctx, retryEvery); err != nil {
+				if err := sleepContext(ctx, retryEvery); err != nil {
 					return err
 				}
 			}
@@ -52,7 +52,7 @@ func (s *brokerSide) waitForCoordinators(ctx context.Context) error {
 
 // waitForCoordinators waits for the coordinators of both brokers.
 func (f Fuzzer) waitForCoordinators(ctx context.Context) error {
-	w := newWorld(f.Here, f.There, "fz-", 0, 0, nil)
+	w := newTestCaseRun(f.Here, f.There, "fz-", 0, 0, nil)
 	defer w.close()
 	for _, s := range w.sides {
 		if err := s.waitForCoordinators(ctx); err != nil {

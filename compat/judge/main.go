@@ -34,11 +34,11 @@ func main() {
 }
 
 func run(stream io.Reader, out io.Writer, all bool, judge resultChecker) error {
-	allow, err := readList("tests.allow")
+	allow, err := readTestList("tests.allow")
 	if err != nil {
 		return err
 	}
-	excluded, err := readList("tests.excluded")
+	excluded, err := readTestList("tests.excluded")
 	if err != nil {
 		return err
 	}
@@ -61,15 +61,15 @@ func run(stream io.Reader, out io.Writer, all bool, judge resultChecker) error {
 	return nil
 }
 
-// result is the result of a test or subtest.
-type result struct {
+// testResult is the result of a test or subtest.
+type testResult struct {
 	action  string // "pass", "fail" or "skip"; "run" if the test never finished.
 	seconds float64
 }
 
 // readTestResults reads results from the output of "go test -json".
-func readTestResults(stream io.Reader) (map[string]result, error) {
-	results := map[string]result{}
+func readTestResults(stream io.Reader) (map[string]testResult, error) {
+	results := map[string]testResult{}
 	in := bufio.NewScanner(stream)
 	in.Buffer(nil, 16<<20)
 	for in.Scan() {
@@ -85,18 +85,18 @@ func readTestResults(stream io.Reader) (map[string]result, error) {
 		}
 		switch event.Action {
 		case "run", "pass", "fail", "skip":
-			results[event.Test] = result{event.Action, event.Elapsed}
+			results[event.Test] = testResult{event.Action, event.Elapsed}
 		}
 	}
 	return results, in.Err()
 }
 
 // resultChecker is a function that checks test results and returns a message for each violation.
-type resultChecker func(results map[string]result, allow, excluded map[string]string, all bool) []string
+type resultChecker func(results map[string]testResult, allow, excluded map[string]string, all bool) []string
 
 // checkExcludedTests checks a run against Apache Kafka. The exclusion reason "control" claims that
 // a test fails on Kafka too, so such a test must not pass in this run.
-func checkExcludedTests(results map[string]result, _, excluded map[string]string, _ bool) []string {
+func checkExcludedTests(results map[string]testResult, _, excluded map[string]string, _ bool) []string {
 	var wrong []string
 	for name, reason := range excluded {
 		if reason != "control" {
@@ -114,7 +114,7 @@ func checkExcludedTests(results map[string]result, _, excluded map[string]string
 
 // checkResults returns the allowed tests that did not pass, and the skipped tests that are not
 // excluded. If all is true, excluded tests have to pass too.
-func checkResults(results map[string]result, allow, excluded map[string]string, all bool) []string {
+func checkResults(results map[string]testResult, allow, excluded map[string]string, all bool) []string {
 	var wrong []string
 	for name, r := range results {
 		_, listed := excluded[name]
@@ -123,7 +123,7 @@ func checkResults(results map[string]result, allow, excluded map[string]string, 
 			wrong = append(wrong, fmt.Sprintf("%s: %s", name, r.action))
 		case r.action == "skip" && !listed:
 			wrong = append(wrong, name+": skipped without a reason in tests.excluded")
-		case r.action == "skip" && all && mustRun(name, excluded):
+		case r.action == "skip" && all && isRequiredToRun(name, excluded):
 			wrong = append(wrong, name+": skipped by a broker that has every feature")
 		}
 	}
@@ -136,7 +136,7 @@ func checkResults(results map[string]result, allow, excluded map[string]string, 
 	}
 	if all {
 		for name := range excluded {
-			if _, ok := results[name]; !ok && mustRun(name, excluded) {
+			if _, ok := results[name]; !ok && isRequiredToRun(name, excluded) {
 				wrong = append(wrong, name+": did not run")
 			}
 		}
@@ -145,10 +145,10 @@ func checkResults(results map[string]result, allow, excluded map[string]string, 
 	return wrong
 }
 
-// mustRun reports whether an excluded test must still run against a broker that has every
+// isRequiredToRun reports whether an excluded test must still run against a broker that has every
 // feature. Subtests are exempt, because the suite may skip them before it knows what the
 // broker supports.
-func mustRun(name string, excluded map[string]string) bool {
+func isRequiredToRun(name string, excluded map[string]string) bool {
 	return !strings.Contains(name, "/") && !slices.Contains([]string{"sasl", "control"}, excluded[name])
 }
 
@@ -162,9 +162,9 @@ var reasons = []string{
 	"control", "suite", "race", "answer",
 }
 
-// readList reads a list of tests: one name a line and, for an exclusion, its reason. It skips
+// readTestList reads a list of tests: one name a line and, for an exclusion, its reason. It skips
 // empty lines and lines that start with #.
-func readList(path string) (map[string]string, error) {
+func readTestList(path string) (map[string]string, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err

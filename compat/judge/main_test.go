@@ -50,12 +50,12 @@ func TestJudge(t *testing.T) {
 func TestJudgeExcluded(t *testing.T) {
 	excluded := map[string]string{"TestA": "control", "TestB/part": "control", "TestC": "sasl"}
 	for name, tc := range map[string]struct {
-		results map[string]result
+		results map[string]testResult
 		want    []string
 	}{
-		"none passes":     {map[string]result{"TestA": {action: "fail"}, "TestB/part": {action: "run"}}, nil},
-		"one passes":      {map[string]result{"TestA": {action: "skip"}, "TestB/part": {action: "pass"}}, []string{"TestB/part: passes on the control, and is excluded"}},
-		"one did not run": {map[string]result{"TestB/part": {action: "fail"}}, []string{"TestA: did not run"}},
+		"none passes":     {map[string]testResult{"TestA": {action: "fail"}, "TestB/part": {action: "run"}}, nil},
+		"one passes":      {map[string]testResult{"TestA": {action: "skip"}, "TestB/part": {action: "pass"}}, []string{"TestB/part: passes on the control, and is excluded"}},
+		"one did not run": {map[string]testResult{"TestB/part": {action: "fail"}}, []string{"TestA: did not run"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := checkExcludedTests(tc.results, nil, excluded, false); !slices.Equal(got, tc.want) {

@@ -8,16 +8,16 @@ import (
 
 // TestAnswersAreNoted: a version is sound until an answer of it is not.
 func TestAnswersAreNoted(t *testing.T) {
-	var a answeredVersions
-	a.record(3, 1, nil)
-	a.record(3, 2, nil)
-	a.record(3, 2, io.ErrUnexpectedEOF)
-	a.record(3, 2, nil)
-	got := a.inRange(3, 0, 2)
-	if want := []Version{{0, false, false}, {1, true, false}, {2, true, true}}; !slices.Equal(got, want) {
+	var a apiVersionCoverage
+	a.recordResponse(3, 1, nil)
+	a.recordResponse(3, 2, nil)
+	a.recordResponse(3, 2, io.ErrUnexpectedEOF)
+	a.recordResponse(3, 2, nil)
+	got := a.resultsInRange(3, 0, 2)
+	if want := []APIVersionResult{{0, false, false}, {1, true, false}, {2, true, true}}; !slices.Equal(got, want) {
 		t.Errorf("noted %+v", got)
 	}
-	if n := len(a.inRange(3, -32768, 32767)); n != mostVersions {
+	if n := len(a.resultsInRange(3, -32768, 32767)); n != mostVersions {
 		t.Errorf("%d versions are told", n)
 	}
 }

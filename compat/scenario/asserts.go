@@ -10,37 +10,37 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Code fails the scenario unless the error code got equals want.Code. If want is nil, it
+// RequireErrorCode fails the scenario unless the error code got equals want.Code. If want is nil, it
 // expects no error.
-func (t *T) Code(what string, got int16, want *kerr.Error) {
+func (t *T) RequireErrorCode(what string, got int16, want *kerr.Error) {
 	var code int16
 	if want != nil {
 		code = want.Code
 	}
 	if got != code {
-		t.Fatalf("%s: got error %s, want %s", what, CodeName(got), CodeName(code))
+		t.Fatalf("%s: got error %s, want %s", what, ErrorCodeName(got), ErrorCodeName(code))
 	}
 }
 
-// OK fails the scenario if got is an error code.
-func (t *T) OK(what string, got int16) { t.Code(what, got, nil) }
+// RequireNoErrorCode fails the scenario if got is an error code.
+func (t *T) RequireNoErrorCode(what string, got int16) { t.RequireErrorCode(what, got, nil) }
 
-// Equal fails the scenario unless both values are equal.
-func Equal[V comparable](t *T, what string, got, want V) {
+// RequireEqual fails the scenario unless both values are equal.
+func RequireEqual[V comparable](t *T, what string, got, want V) {
 	if got != want {
-		t.Fatalf("%s: got %v, want %v", what, Plain(got), Plain(want))
+		t.Fatalf("%s: got %v, want %v", what, FormatValue(got), FormatValue(want))
 	}
 }
 
-// EqualLists fails the scenario unless both lists are equal.
-func EqualLists[V comparable](t *T, what string, got, want []V) {
+// RequireEqualLists fails the scenario unless both lists are equal.
+func RequireEqualLists[V comparable](t *T, what string, got, want []V) {
 	if !slices.Equal(got, want) {
-		t.Fatalf("%s: got %v, want %v", what, Plain(got), Plain(want))
+		t.Fatalf("%s: got %v, want %v", what, FormatValue(got), FormatValue(want))
 	}
 }
 
-// Contains fails the scenario unless the message contains want.
-func (t *T) Contains(what string, got *string, want string) {
+// RequireContains fails the scenario unless the message contains want.
+func (t *T) RequireContains(what string, got *string, want string) {
 	switch {
 	case got == nil:
 		t.Fatalf("%s: got null, want a text with %q", what, want)
@@ -49,8 +49,8 @@ func (t *T) Contains(what string, got *string, want string) {
 	}
 }
 
-// Text fails the scenario unless a nullable string has the value want.
-func (t *T) Text(what string, got *string, want string) {
+// RequireStringEqual fails the scenario unless a nullable string has the value want.
+func (t *T) RequireStringEqual(what string, got *string, want string) {
 	switch {
 	case got == nil:
 		t.Fatalf("%s: got null, want %q", what, want)
@@ -59,23 +59,23 @@ func (t *T) Text(what string, got *string, want string) {
 	}
 }
 
-// One fails the scenario unless the list has exactly one element, and returns it.
-func One[V any](t *T, what string, list []V) V {
+// RequireSingle fails the scenario unless the list has exactly one element, and returns it.
+func RequireSingle[V any](t *T, what string, list []V) V {
 	if len(list) != 1 {
-		t.Fatalf("%s: got %d elements, want 1: %v", what, len(list), Plain(list))
+		t.Fatalf("%s: got %d elements, want 1: %v", what, len(list), FormatValue(list))
 	}
 	return list[0]
 }
 
-// Closes fails the scenario unless the broker closes the connection.
-func (t *T) Closes(c *Conn) {
-	if err := c.Closed(); err != nil {
+// RequireConnClosed fails the scenario unless the broker closes the connection.
+func (t *T) RequireConnClosed(c *Conn) {
+	if err := c.WaitForClose(); err != nil {
 		t.Fatalf("%v", err)
 	}
 }
 
-// CodeName formats an error code as name and number.
-func CodeName(code int16) string {
+// ErrorCodeName formats an error code as name and number.
+func ErrorCodeName(code int16) string {
 	if code == 0 {
 		return "NONE"
 	}
@@ -85,8 +85,8 @@ func CodeName(code int16) string {
 	return fmt.Sprintf("(%d)", code)
 }
 
-// Recent fails the scenario unless the time, in ms, is within an hour of now.
-func (t *T) Recent(what string, ms int64) {
+// RequireRecentTimestamp fails the scenario unless the time, in ms, is within an hour of now.
+func (t *T) RequireRecentTimestamp(what string, ms int64) {
 	if age := time.Since(time.UnixMilli(ms)); age.Abs() > time.Hour {
 		t.Fatalf("%s: %v is %v ago", what, time.UnixMilli(ms), age)
 	}

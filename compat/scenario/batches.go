@@ -77,8 +77,8 @@ type Batch struct {
 	Extra     []byte // Bytes after the records, inside the batch.
 }
 
-// PlainBatch returns a batch with these values and the keys k0, k1 and so on.
-func PlainBatch(values ...string) Batch {
+// BatchOfValues returns a batch with these values and the keys k0, k1 and so on.
+func BatchOfValues(values ...string) Batch {
 	var b Batch
 	for i, v := range values {
 		b.Records = append(b.Records, Record{Key: fmt.Appendf(nil, "k%d", i), Value: []byte(v)})
@@ -86,8 +86,8 @@ func PlainBatch(values ...string) Batch {
 	return b
 }
 
-// NumberedBatch returns a batch of an idempotent producer with n records.
-func NumberedBatch(producer int64, epoch int16, sequence int32, n int) Batch {
+// IdempotentBatch returns a batch of an idempotent producer with n records.
+func IdempotentBatch(producer int64, epoch int16, sequence int32, n int) Batch {
 	b := Batch{idempotent: true, producer: producer, Epoch: epoch, sequence: sequence}
 	for i := range n {
 		b.Records = append(b.Records, Record{Value: fmt.Appendf(nil, "s%d", sequence+int32(i))})
@@ -95,8 +95,8 @@ func NumberedBatch(producer int64, epoch int16, sequence int32, n int) Batch {
 	return b
 }
 
-// AtTimes returns a batch with one record for each timestamp.
-func AtTimes(codec int16, at ...int64) Batch {
+// BatchWithTimestamps returns a batch with one record for each timestamp.
+func BatchWithTimestamps(codec int16, at ...int64) Batch {
 	b := Batch{Codec: codec}
 	for _, ts := range at {
 		b.Records = append(b.Records, Record{At: ts, Key: []byte("k"), Value: fmt.Append(nil, ts)})
@@ -197,8 +197,8 @@ func compress(b []byte, codec int16) []byte {
 	return bytes.Clone(out)
 }
 
-// GotBatch is a batch from a response.
-type GotBatch struct {
+// DecodedBatch is a batch from a response.
+type DecodedBatch struct {
 	Base        int64
 	LeaderEpoch int32
 	Attrs       int16
@@ -208,11 +208,11 @@ type GotBatch struct {
 	Producer    int64
 	Epoch       int16
 	Sequence    int32
-	Records     []GotRecord
+	Records     []DecodedRecord
 }
 
-// GotRecord is a record from a response.
-type GotRecord struct {
+// DecodedRecord is a record from a response.
+type DecodedRecord struct {
 	Offset  int64
 	At      int64
 	Key     []byte
@@ -220,10 +220,10 @@ type GotRecord struct {
 	Headers []Header
 }
 
-// Batches decodes the batches of a response. Like clients, it ignores an incomplete batch at
+// DecodeBatches decodes the batches of a response. Like clients, it ignores an incomplete batch at
 // the end. It fails the scenario if a batch is malformed.
-func (t *T) Batches(in []byte) []GotBatch {
-	var all []GotBatch
+func (t *T) DecodeBatches(in []byte) []DecodedBatch {
+	var all []DecodedBatch
 	for len(in) >= sizeAt {
 		size := sizeAt + int(int32(binary.BigEndian.Uint32(in[8:])))
 		if size < BatchHead {
@@ -242,24 +242,24 @@ func (t *T) Batches(in []byte) []GotBatch {
 	return all
 }
 
-// Records returns the records of all complete batches.
-func (t *T) Records(in []byte) []GotRecord {
-	var all []GotRecord
-	for _, b := range t.Batches(in) {
+// DecodeRecords returns the records of all complete batches.
+func (t *T) DecodeRecords(in []byte) []DecodedRecord {
+	var all []DecodedRecord
+	for _, b := range t.DecodeBatches(in) {
 		all = append(all, b.Records...)
 	}
 	return all
 }
 
-func readBatch(in []byte) (GotBatch, error) {
+func readBatch(in []byte) (DecodedBatch, error) {
 	be := binary.BigEndian
 	if in[16] != 2 {
-		return GotBatch{}, fmt.Errorf("magic %d", in[16])
+		return DecodedBatch{}, fmt.Errorf("magic %d", in[16])
 	}
 	if got, want := crc32.Checksum(in[21:], Castagnoli), be.Uint32(in[17:]); got != want {
-		return GotBatch{}, fmt.Errorf("its checksum is %08x, it says %08x", got, want)
+		return DecodedBatch{}, fmt.Errorf("its checksum is %08x, it says %08x", got, want)
 	}
-	b := GotBatch{
+	b := DecodedBatch{
 		Base: int64(be.Uint64(in)), LeaderEpoch: int32(be.Uint32(in[12:])), Attrs: int16(be.Uint16(in[21:])),
 		LastDelta: int32(be.Uint32(in[23:])), FirstTime: int64(be.Uint64(in[27:])), MaxTime: int64(be.Uint64(in[35:])),
 		Producer: int64(be.Uint64(in[43:])), Epoch: int16(be.Uint16(in[51:])), Sequence: int32(be.Uint32(in[53:])),
@@ -271,9 +271,9 @@ func readBatch(in []byte) (GotBatch, error) {
 			return b, err
 		}
 	}
-	r := reader{in: body}
+	r := recordDecoder{in: body}
 	for range int32(be.Uint32(in[57:])) {
-		b.Records = append(b.Records, r.record(b))
+		b.Records = append(b.Records, r.readRecord(b))
 	}
 	if r.short || len(r.in) > 0 {
 		return b, fmt.Errorf("its records do not fill it (%d bytes left, too short: %v)", len(r.in), r.short)
@@ -281,13 +281,13 @@ func readBatch(in []byte) (GotBatch, error) {
 	return b, nil
 }
 
-// reader decodes records. short is set if the input ended too early.
-type reader struct {
+// recordDecoder decodes records. short is set if the input ended too early.
+type recordDecoder struct {
 	in    []byte
 	short bool
 }
 
-func (r *reader) varint() int64 {
+func (r *recordDecoder) readVarint() int64 {
 	v, n := binary.Varint(r.in)
 	if n <= 0 {
 		r.short, r.in = true, nil
@@ -297,8 +297,8 @@ func (r *reader) varint() int64 {
 	return v
 }
 
-func (r *reader) nullableBytes() []byte {
-	n := r.varint()
+func (r *recordDecoder) readNullableBytes() []byte {
+	n := r.readVarint()
 	if n < 0 {
 		return nil
 	}
@@ -311,30 +311,30 @@ func (r *reader) nullableBytes() []byte {
 	return b
 }
 
-func (r *reader) record(b GotBatch) GotRecord {
-	r.varint() // Length.
+func (r *recordDecoder) readRecord(b DecodedBatch) DecodedRecord {
+	r.readVarint() // Length.
 	if len(r.in) == 0 {
 		r.short = true
-		return GotRecord{}
+		return DecodedRecord{}
 	}
 	r.in = r.in[1:] // Attributes.
-	at := b.FirstTime + r.varint()
+	at := b.FirstTime + r.readVarint()
 	if b.Attrs&AttrLogAppendTime != 0 {
 		at = b.MaxTime
 	}
-	got := GotRecord{At: at, Offset: b.Base + r.varint()}
-	got.Key, got.Value = r.nullableBytes(), r.nullableBytes()
-	for range r.varint() {
+	got := DecodedRecord{At: at, Offset: b.Base + r.readVarint()}
+	got.Key, got.Value = r.readNullableBytes(), r.readNullableBytes()
+	for range r.readVarint() {
 		if r.short {
 			break
 		}
-		got.Headers = append(got.Headers, Header{Key: string(r.nullableBytes()), Value: r.nullableBytes()})
+		got.Headers = append(got.Headers, Header{Key: string(r.readNullableBytes()), Value: r.readNullableBytes()})
 	}
 	return got
 }
 
-// Values returns the values of records as strings.
-func Values(rs []GotRecord) []string {
+// RecordValues returns the values of records as strings.
+func RecordValues(rs []DecodedRecord) []string {
 	var all []string
 	for _, r := range rs {
 		all = append(all, string(r.Value))
@@ -342,8 +342,8 @@ func Values(rs []GotRecord) []string {
 	return all
 }
 
-// Offsets returns the offsets of records.
-func Offsets(rs []GotRecord) []int64 {
+// RecordOffsets returns the offsets of records.
+func RecordOffsets(rs []DecodedRecord) []int64 {
 	var all []int64
 	for _, r := range rs {
 		all = append(all, r.Offset)

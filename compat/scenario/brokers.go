@@ -10,11 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// replication is the replication factor of the topics that T.Topic creates, if the cluster has
+// replication is the replication factor of the topics that T.NewTopic creates, if the cluster has
 // enough brokers.
 const replication = 3
 
-func addrOf(b kmsg.MetadataResponseBroker) string {
+func brokerAddress(b kmsg.MetadataResponseBroker) string {
 	return net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 }
 
@@ -30,13 +30,13 @@ func nodeIDForAddress(addr string, brokers []kmsg.MetadataResponseBroker) (int32
 	var samePort []int32
 	var advertised []string
 	for _, b := range brokers {
-		if len(brokers) == 1 || addrOf(b) == addr {
+		if len(brokers) == 1 || brokerAddress(b) == addr {
 			return b.NodeID, nil
 		}
 		if strconv.Itoa(int(b.Port)) == port {
 			samePort = append(samePort, b.NodeID)
 		}
-		advertised = append(advertised, addrOf(b))
+		advertised = append(advertised, brokerAddress(b))
 	}
 	if len(samePort) != 1 {
 		return 0, fmt.Errorf("no broker advertises this address: use one of %v", advertised)
@@ -47,9 +47,9 @@ func nodeIDForAddress(addr string, brokers []kmsg.MetadataResponseBroker) (int32
 // Brokers returns the brokers that the cluster had at the start of the run, sorted by node id.
 func (t *T) Brokers() []kmsg.MetadataResponseBroker { return slices.Clone(t.target.brokers) }
 
-// Replicas returns the replicas of the partitions that Topic creates: the broker under test,
+// DefaultReplicas returns the replicas of the partitions that NewTopic creates: the broker under test,
 // which leads them, and up to two followers.
-func (t *T) Replicas() []int32 {
+func (t *T) DefaultReplicas() []int32 {
 	nodes := []int32{t.target.node}
 	for _, b := range t.target.brokers {
 		if b.NodeID != t.target.node && len(nodes) < replication {
@@ -59,23 +59,23 @@ func (t *T) Replicas() []int32 {
 	return nodes
 }
 
-// Use directs the scenario's later requests to the given broker. Connections already returned
+// UseBroker directs the scenario's later requests to the given broker. Connections already returned
 // by Dial are not affected. Cleanup functions start with their requests directed to the broker
 // under test.
-func (t *T) Use(node int32) { t.node = node }
+func (t *T) UseBroker(node int32) { t.node = node }
 
-// On runs f with requests going to another broker.
-func (t *T) On(node int32, f func()) {
-	defer t.Use(t.node)
-	t.Use(node)
+// RunOnBroker runs f with requests going to another broker.
+func (t *T) RunOnBroker(node int32, f func()) {
+	defer t.UseBroker(t.node)
+	t.UseBroker(node)
 	f()
 }
 
-// OnEachBroker runs f once for each running broker, with requests going to that broker.
-func (t *T) OnEachBroker(f func()) {
+// RunOnEachBroker runs f once for each running broker, with requests going to that broker.
+func (t *T) RunOnEachBroker(f func()) {
 	for _, b := range t.target.brokers {
 		if b.NodeID != t.target.node || !t.target.stopped {
-			t.On(b.NodeID, f)
+			t.RunOnBroker(b.NodeID, f)
 		}
 	}
 }
@@ -89,5 +89,5 @@ func (t *T) Addr() string {
 	if i < 0 {
 		t.Fatalf("the cluster had no broker %d at the start of the run", t.node)
 	}
-	return addrOf(t.target.brokers[i])
+	return brokerAddress(t.target.brokers[i])
 }

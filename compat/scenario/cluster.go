@@ -18,67 +18,68 @@ const (
 // afterwards.
 const prepareLimit = 2 * time.Minute
 
-func (t *Target) hasMultipleBrokers() bool { return len(t.brokers) > 1 }
+func (t *TargetBroker) hasMultipleBrokers() bool { return len(t.brokers) > 1 }
 
-// Prepare makes the broker under test the coordinator of all groups and transactions in its
+// TakeOverCoordinators makes the broker under test the coordinator of all groups and transactions in its
 // cluster. The returned undo function restores the replica assignments of the internal topics;
-// call it even if Prepare fails. In a single-broker cluster, Prepare and undo do nothing.
-func (t *Target) Prepare(ctx context.Context) (undo func(context.Context) error, err error) {
+// call it even if TakeOverCoordinators fails. In a single-broker cluster, TakeOverCoordinators and
+// undo do nothing.
+func (t *TargetBroker) TakeOverCoordinators(ctx context.Context) (undo func(context.Context) error, err error) {
 	if !t.hasMultipleBrokers() {
 		return func(context.Context) error { return nil }, nil
 	}
 	marker := "compat-" + t.run + "-marker"
-	before := map[string]Assignment{}
+	before := map[string]ReplicaAssignment{}
 	undo = func(ctx context.Context) error {
 		t.barrier = nil
 		return t.runAsScenario(ctx, func(s *T) {
-			s.DeleteTopicAtEnd(marker)
+			s.DeleteTopicOnCleanup(marker)
 			for topic, assignment := range before {
 				s.reassignAndElectLeaders(topic, assignment)
 			}
 		})
 	}
 	return undo, t.runAsScenario(ctx, func(s *T) {
-		s.OK("create "+marker, s.TryCreateTopic(s.Newest(kmsg.CreateTopics, 5), CreateTopicRequest(marker, 1)).ErrorCode)
-		s.OnEachBroker(func() { s.Until(marker, func() bool { return s.TopicExists(marker) }) })
-		t.barrier = &barrier{topic: marker, busy: make(chan struct{}, 1)}
+		s.RequireNoErrorCode("create "+marker, s.TryCreateTopic(s.NewestVersion(kmsg.CreateTopics, 5), CreateTopicRequest(marker, 1)).ErrorCode)
+		s.RunOnEachBroker(func() { s.WaitUntil(marker, func() bool { return s.TopicExists(marker) }) })
+		t.barrier = &metadataBarrier{topic: marker, busy: make(chan struct{}, 1)}
 		for keyType, topic := range []string{OffsetsTopic, TransactionsTopic} {
-			s.Coordinator(int8(keyType), marker) // Looking up a coordinator creates the internal topic.
-			before[topic] = Assignment{}
-			for _, p := range s.Partitions(topic) {
+			s.WaitForCoordinator(int8(keyType), marker) // Looking up a coordinator creates the internal topic.
+			before[topic] = ReplicaAssignment{}
+			for _, p := range s.PartitionMetadata(topic) {
 				before[topic][p.Partition] = p.Replicas
 			}
 		}
-		s.GatherCoordinators()
+		s.MoveCoordinatorsToBroker()
 	})
 }
 
 // runAsScenario runs a setup or teardown function as an unnamed scenario and returns its failure as an
 // error.
-func (t *Target) runAsScenario(ctx context.Context, steps func(*T)) error {
-	if end := Play(ctx, t, Scenario{Limit: prepareLimit, Run: steps}); end.Why != "" {
+func (t *TargetBroker) runAsScenario(ctx context.Context, steps func(*T)) error {
+	if end := Execute(ctx, t, Scenario{Limit: prepareLimit, Run: steps}); end.Why != "" {
 		return errors.New(end.Why)
 	}
 	return nil
 }
 
-// Coordinator waits until a group (key type 0) or a transactional id (1) has a coordinator, and
+// WaitForCoordinator waits until a group (key type 0) or a transactional id (1) has a coordinator, and
 // returns its node id.
-func (t *T) Coordinator(keyType int8, key string) int32 {
+func (t *T) WaitForCoordinator(keyType int8, key string) int32 {
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorType, req.CoordinatorKey = keyType, key
-	resp := RetryBusy(t, t.Newest(kmsg.FindCoordinator, 3), req, func(r *kmsg.FindCoordinatorResponse) []int16 { return []int16{r.ErrorCode} })
-	t.OK("FindCoordinator", resp.ErrorCode)
+	resp := RetryWhileCoordinatorBusy(t, t.NewestVersion(kmsg.FindCoordinator, 3), req, func(r *kmsg.FindCoordinatorResponse) []int16 { return []int16{r.ErrorCode} })
+	t.RequireNoErrorCode("FindCoordinator", resp.ErrorCode)
 	return resp.NodeID
 }
 
-// GatherCoordinators makes the broker the coordinator of all groups and transactions, and waits
+// MoveCoordinatorsToBroker makes the broker the coordinator of all groups and transactions, and waits
 // until it has loaded them.
-func (t *T) GatherCoordinators() {
+func (t *T) MoveCoordinatorsToBroker() {
 	t.MoveLeaders(OffsetsTopic, t.node)
 	t.MoveLeaders(TransactionsTopic, t.node)
-	RetryBusy(t, 0, kmsg.NewPtrListGroupsRequest(), func(r *kmsg.ListGroupsResponse) []int16 { return []int16{r.ErrorCode} })
-	if t.Has(kmsg.ListTransactions, 0) {
-		RetryBusy(t, 0, kmsg.NewPtrListTransactionsRequest(), func(r *kmsg.ListTransactionsResponse) []int16 { return []int16{r.ErrorCode} })
+	RetryWhileCoordinatorBusy(t, 0, kmsg.NewPtrListGroupsRequest(), func(r *kmsg.ListGroupsResponse) []int16 { return []int16{r.ErrorCode} })
+	if t.HasAPIVersion(kmsg.ListTransactions, 0) {
+		RetryWhileCoordinatorBusy(t, 0, kmsg.NewPtrListTransactionsRequest(), func(r *kmsg.ListTransactionsResponse) []int16 { return []int16{r.ErrorCode} })
 	}
 }

@@ -22,19 +22,19 @@ type Conn struct {
 	in       *bufio.Reader
 	client   string
 	next     int32 // The next correlation id.
-	exchange *Exchange
-	answered *answeredVersions // May be nil.
+	exchange *RequestResponsePair
+	answered *apiVersionCoverage // May be nil.
 }
 
-// Exchange is a request with its response, for the report of a failure.
-type Exchange struct {
+// RequestResponsePair is a request with its response, for the report of a failure.
+type RequestResponsePair struct {
 	Request  kmsg.Request
 	Response kmsg.Response // Nil until the response is read.
 	Err      error
 }
 
-// Pending is a request whose response has not been read.
-type Pending struct {
+// PendingRequest is a request whose response has not been read.
+type PendingRequest struct {
 	Correlation int32
 	Request     kmsg.Request
 }
@@ -64,17 +64,17 @@ func Dial(ctx context.Context, addr, clientID string) (*Conn, error) {
 // Close closes the connection.
 func (c *Conn) Close() error { return c.net.Close() }
 
-// Frame encodes a request, with its length in front.
-func (c *Conn) Frame(req kmsg.Request, correlation int32) []byte {
+// EncodeFrame encodes a request, with its length in front.
+func (c *Conn) EncodeFrame(req kmsg.Request, correlation int32) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.client)).AppendRequest(nil, req, correlation)
 }
 
 // Send writes a request in the version that is set in it. It does not read the response.
-func (c *Conn) Send(req kmsg.Request) (Pending, error) {
-	p := Pending{Correlation: c.next, Request: req}
+func (c *Conn) Send(req kmsg.Request) (PendingRequest, error) {
+	p := PendingRequest{Correlation: c.next, Request: req}
 	c.next++
-	c.exchange = &Exchange{Request: req}
-	err := c.SendRaw(c.Frame(req, p.Correlation))
+	c.exchange = &RequestResponsePair{Request: req}
+	err := c.SendRaw(c.EncodeFrame(req, p.Correlation))
 	c.exchange.Err = err
 	return p, err
 }
@@ -82,7 +82,7 @@ func (c *Conn) Send(req kmsg.Request) (Pending, error) {
 // SendRaw writes bytes.
 func (c *Conn) SendRaw(b []byte) error {
 	_, err := c.net.Write(b)
-	return closedError(err)
+	return normalizeClosedError(err)
 }
 
 // ReadFrame reads one response and returns it without the length prefix: the correlation ID,
@@ -90,7 +90,7 @@ func (c *Conn) SendRaw(b []byte) error {
 func (c *Conn) ReadFrame() ([]byte, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(c.in, size[:]); err != nil {
-		return nil, closedError(err)
+		return nil, normalizeClosedError(err)
 	}
 	n := binary.BigEndian.Uint32(size[:])
 	if n < 4 || n > maxFrame {
@@ -98,18 +98,18 @@ func (c *Conn) ReadFrame() ([]byte, error) {
 	}
 	b := make([]byte, n)
 	_, err := io.ReadFull(c.in, b)
-	return b, closedError(err)
+	return b, normalizeClosedError(err)
 }
 
 // Receive reads the next response. It returns an error if this is not the response of p.
-func (c *Conn) Receive(p Pending) (kmsg.Response, error) {
-	c.exchange = &Exchange{Request: p.Request}
+func (c *Conn) Receive(p PendingRequest) (kmsg.Response, error) {
+	c.exchange = &RequestResponsePair{Request: p.Request}
 	resp, err := c.receive(p)
 	c.exchange.Response, c.exchange.Err = resp, err
 	return resp, err
 }
 
-func (c *Conn) receive(p Pending) (kmsg.Response, error) {
+func (c *Conn) receive(p PendingRequest) (kmsg.Response, error) {
 	b, err := c.ReadFrame()
 	if err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (c *Conn) receive(p Pending) (kmsg.Response, error) {
 	resp := p.Request.ResponseKind()
 	resp.SetVersion(p.Request.GetVersion())
 	err = c.decodeResponse(resp, b[4:])
-	c.answered.record(resp.Key(), resp.GetVersion(), err)
+	c.answered.recordResponse(resp.Key(), resp.GetVersion(), err)
 	return resp, err
 }
 
@@ -149,8 +149,8 @@ func (c *Conn) checkNoTrailingBytes(resp kmsg.Response, body []byte) error {
 	return nil
 }
 
-// Do sends a request and reads its response.
-func (c *Conn) Do(req kmsg.Request) (kmsg.Response, error) {
+// RoundTrip sends a request and reads its response.
+func (c *Conn) RoundTrip(req kmsg.Request) (kmsg.Response, error) {
 	p, err := c.Send(req)
 	if err != nil {
 		return nil, err
@@ -158,9 +158,9 @@ func (c *Conn) Do(req kmsg.Request) (kmsg.Response, error) {
 	return c.Receive(p)
 }
 
-// Closed waits until the broker closes the connection. It returns an error if the broker sends
+// WaitForClose waits until the broker closes the connection. It returns an error if the broker sends
 // a response instead.
-func (c *Conn) Closed() error {
+func (c *Conn) WaitForClose() error {
 	b, err := c.ReadFrame()
 	switch {
 	case errors.Is(err, ErrClosed):
@@ -171,9 +171,9 @@ func (c *Conn) Closed() error {
 	return fmt.Errorf("the broker answered with %d bytes instead of closing the connection", len(b))
 }
 
-// closedError returns ErrClosed for every error that means that the peer closed the
+// normalizeClosedError returns ErrClosed for every error that means that the peer closed the
 // connection.
-func closedError(err error) error {
+func normalizeClosedError(err error) error {
 	var timeout net.Error
 	switch {
 	case err == nil:

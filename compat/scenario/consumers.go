@@ -22,27 +22,27 @@ type ConsumerMember struct {
 	Has       []kmsg.ConsumerGroupHeartbeatRequestTopic
 }
 
-// ConsumerMember returns a member that has not joined yet. It leaves the group at the end of
+// NewConsumerMember returns a member that has not joined yet. It leaves the group at the end of
 // the scenario.
-func (t *T) ConsumerMember(group, id string, topics ...string) *ConsumerMember {
-	t.Newest(kmsg.ConsumerGroupHeartbeat, 1)
+func (t *T) NewConsumerMember(group, id string, topics ...string) *ConsumerMember {
+	t.NewestVersion(kmsg.ConsumerGroupHeartbeat, 1)
 	m := &ConsumerMember{t: t, Conn: t.Dial(), group: group, ID: id, Topics: topics, Rebalance: 30000}
 	t.Cleanup(func() {
 		m.Conn = t.Dial()
-		m.TryBeat(func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = -1 })
+		m.TryHeartbeat(func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = -1 })
 	})
 	return m
 }
 
-// version returns the ConsumerGroupHeartbeat version to use. It is at least 1, the first
+// heartbeatVersion returns the ConsumerGroupHeartbeat version to use. It is at least 1, the first
 // version in which members generate their own ID.
-func (m *ConsumerMember) version() int16 {
-	return max(1, m.t.Newest(kmsg.ConsumerGroupHeartbeat, 1))
+func (m *ConsumerMember) heartbeatVersion() int16 {
+	return max(1, m.t.NewestVersion(kmsg.ConsumerGroupHeartbeat, 1))
 }
 
-// TryBeat builds a heartbeat with all fields set, lets the change callback modify it, and
+// TryHeartbeat builds a heartbeat with all fields set, lets the change callback modify it, and
 // sends it. It returns the response without checking the error code.
-func (m *ConsumerMember) TryBeat(change func(r *kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatResponse {
+func (m *ConsumerMember) TryHeartbeat(change func(r *kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatResponse {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Group, req.MemberID, req.MemberEpoch, req.InstanceID = m.group, m.ID, m.Epoch, m.Instance
 	req.RebalanceTimeoutMillis, req.SubscribedTopicNames, req.SubscribedTopicRegex, req.ServerAssignor = m.Rebalance, m.Topics, m.Regex, m.Assignor
@@ -50,21 +50,21 @@ func (m *ConsumerMember) TryBeat(change func(r *kmsg.ConsumerGroupHeartbeatReque
 	if change != nil {
 		change(req)
 	}
-	return AskOn[*kmsg.ConsumerGroupHeartbeatResponse](m.t, m.Conn, m.version(), req)
+	return RoundTripOnConn[*kmsg.ConsumerGroupHeartbeatResponse](m.t, m.Conn, m.heartbeatVersion(), req)
 }
 
-// Beat sends a heartbeat, which must succeed, and returns the assignment in the response, or
-// nil. Call Take to make the member accept the assignment.
-func (m *ConsumerMember) Beat() (told *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
-	resp := m.TryBeat(nil)
-	m.t.OK("heartbeat of "+m.ID, resp.ErrorCode)
+// Heartbeat sends a heartbeat, which must succeed, and returns the assignment in the response, or
+// nil. Call AcceptAssignment to make the member accept the assignment.
+func (m *ConsumerMember) Heartbeat() (told *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
+	resp := m.TryHeartbeat(nil)
+	m.t.RequireNoErrorCode("heartbeat of "+m.ID, resp.ErrorCode)
 	m.Epoch = resp.MemberEpoch
 	return resp.Assignment
 }
 
-// Take accepts an assignment, so that later heartbeats report its partitions as owned. A nil
+// AcceptAssignment accepts an assignment, so that later heartbeats report its partitions as owned. A nil
 // assignment changes nothing.
-func (m *ConsumerMember) Take(told *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
+func (m *ConsumerMember) AcceptAssignment(told *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
 	if told == nil {
 		return
 	}
@@ -74,23 +74,23 @@ func (m *ConsumerMember) Take(told *kmsg.ConsumerGroupHeartbeatResponseAssignmen
 	}
 }
 
-// Holds returns how many partitions the member owns.
-func (m *ConsumerMember) Holds() (n int) {
+// OwnedPartitionCount returns how many partitions the member owns.
+func (m *ConsumerMember) OwnedPartitionCount() (n int) {
 	for _, rt := range m.Has {
 		n += len(rt.Partitions)
 	}
 	return n
 }
 
-// SettleAll lets all members send heartbeats and follow their assignments until each owns the
+// HeartbeatUntilStable lets all members send heartbeats and follow their assignments until each owns the
 // wanted number of partitions and all have the same epoch.
-func SettleAll(t *T, members []*ConsumerMember, want ...int) {
-	t.Until(fmt.Sprint("members with ", want, " partitions"), func() bool {
+func HeartbeatUntilStable(t *T, members []*ConsumerMember, want ...int) {
+	t.WaitUntil(fmt.Sprint("members with ", want, " partitions"), func() bool {
 		var have []int
 		one := true
 		for _, m := range members {
-			m.Take(m.Beat())
-			have = append(have, m.Holds())
+			m.AcceptAssignment(m.Heartbeat())
+			have = append(have, m.OwnedPartitionCount())
 			one = one && m.Epoch == members[0].Epoch
 		}
 		return one && slices.Equal(have, want)
@@ -100,22 +100,22 @@ func SettleAll(t *T, members []*ConsumerMember, want ...int) {
 // Leave leaves the group. Pass epoch -1 to leave permanently, or -2 for a static member that
 // will rejoin.
 func (m *ConsumerMember) Leave(epoch int32) {
-	resp := m.TryBeat(func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = epoch })
-	m.t.OK("leave of "+m.ID, resp.ErrorCode)
-	Equal(m.t, "epoch in the response to leaving", resp.MemberEpoch, epoch)
+	resp := m.TryHeartbeat(func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = epoch })
+	m.t.RequireNoErrorCode("leave of "+m.ID, resp.ErrorCode)
+	RequireEqual(m.t, "epoch in the response to leaving", resp.MemberEpoch, epoch)
 	m.Has = nil
 }
 
-// Refused fails the scenario unless the broker rejects a heartbeat with this code.
-func (m *ConsumerMember) Refused(what string, want *kerr.Error, change func(r *kmsg.ConsumerGroupHeartbeatRequest)) {
-	m.t.Code(what, m.TryBeat(change).ErrorCode, want)
+// RequireHeartbeatError fails the scenario unless the broker rejects a heartbeat with this code.
+func (m *ConsumerMember) RequireHeartbeatError(what string, want *kerr.Error, change func(r *kmsg.ConsumerGroupHeartbeatRequest)) {
+	m.t.RequireErrorCode(what, m.TryHeartbeat(change).ErrorCode, want)
 }
 
-// DescribeConsumers describes a consumer group.
-func (t *T) DescribeConsumers(group string) kmsg.ConsumerGroupDescribeResponseGroup {
+// DescribeConsumerGroup describes a consumer group.
+func (t *T) DescribeConsumerGroup(group string) kmsg.ConsumerGroupDescribeResponseGroup {
 	req := kmsg.NewPtrConsumerGroupDescribeRequest()
 	req.Groups = []string{group}
-	g := One(t, "groups", Ask[*kmsg.ConsumerGroupDescribeResponse](t, t.Newest(kmsg.ConsumerGroupDescribe, 1), req).Groups)
-	t.OK("ConsumerGroupDescribe", g.ErrorCode)
+	g := RequireSingle(t, "groups", RoundTrip[*kmsg.ConsumerGroupDescribeResponse](t, t.NewestVersion(kmsg.ConsumerGroupDescribe, 1), req).Groups)
+	t.RequireNoErrorCode("ConsumerGroupDescribe", g.ErrorCode)
 	return g
 }

@@ -9,10 +9,10 @@
 //
 // The broker under test may be part of a cluster. Scenarios can ignore this, because that
 // broker leads the partitions of their topics (leaders.go) and coordinates all groups and
-// transactions (cluster.go), and because Ask waits until a metadata change has reached all
-// brokers (barrier.go). Multi-broker scenarios send requests to other brokers with T.Use and
-// T.On (brokers.go).
+// transactions (cluster.go), and because RoundTrip waits until a metadata change has reached all
+// brokers (barrier.go). Multi-broker scenarios send requests to other brokers with T.UseBroker and
+// T.RunOnBroker (brokers.go).
 //
-// Play runs one scenario against a Target. Package compat runs many scenarios and reports the
+// Play runs one scenario against a TargetBroker. Package compat runs many scenarios and reports the
 // results. The scenarios themselves are in compat/scenarios.
 package scenario

@@ -8,39 +8,39 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// EqualFields fails the scenario unless the two responses are equal in every field. Fields
+// RequireEqualFields fails the scenario unless the two responses are equal in every field. Fields
 // that do not exist in the API version of the received response are ignored.
-func EqualFields[R kmsg.Response](t *T, what string, got, want R) {
+func RequireEqualFields[R kmsg.Response](t *T, what string, got, want R) {
 	want.SetVersion(got.GetVersion())
 	said := want.RequestKind().ResponseKind()
 	said.SetVersion(got.GetVersion())
 	if err := said.ReadFrom(want.AppendTo(nil)); err != nil {
 		t.Fatalf("BUG: %s: the wanted response cannot be encoded as version %d: %v", what, got.GetVersion(), err)
 	}
-	if all := differences("", reflect.ValueOf(got).Elem(), reflect.ValueOf(said).Elem()); len(all) > 0 {
+	if all := fieldDifferences("", reflect.ValueOf(got).Elem(), reflect.ValueOf(said).Elem()); len(all) > 0 {
 		t.Fatalf("%s: %s", what, strings.Join(all, "; "))
 	}
 }
 
-// differences compares two values of the same type and returns a line for each field or
+// fieldDifferences compares two values of the same type and returns a line for each field or
 // element that differs.
-func differences(at string, got, want reflect.Value) []string {
+func fieldDifferences(at string, got, want reflect.Value) []string {
 	differ := func() []string {
-		return []string{fmt.Sprintf("%s: got %s, want %s", strings.TrimPrefix(at, "."), Plain(got.Interface()), Plain(want.Interface()))}
+		return []string{fmt.Sprintf("%s: got %s, want %s", strings.TrimPrefix(at, "."), FormatValue(got.Interface()), FormatValue(want.Interface()))}
 	}
 	switch got.Kind() {
 	case reflect.Pointer:
 		if got.IsNil() || want.IsNil() {
 			break
 		}
-		return differences(at, got.Elem(), want.Elem())
+		return fieldDifferences(at, got.Elem(), want.Elem())
 	case reflect.Struct:
 		if got.Type() == reflect.TypeFor[kmsg.Tags]() {
 			break
 		}
 		var all []string
 		for i := range got.NumField() {
-			all = append(all, differences(at+"."+got.Type().Field(i).Name, got.Field(i), want.Field(i))...)
+			all = append(all, fieldDifferences(at+"."+got.Type().Field(i).Name, got.Field(i), want.Field(i))...)
 		}
 		return all
 	case reflect.Slice:
@@ -49,7 +49,7 @@ func differences(at string, got, want reflect.Value) []string {
 		}
 		var all []string
 		for i := range got.Len() {
-			all = append(all, differences(fmt.Sprintf("%s[%d]", at, i), got.Index(i), want.Index(i))...)
+			all = append(all, fieldDifferences(fmt.Sprintf("%s[%d]", at, i), got.Index(i), want.Index(i))...)
 		}
 		return all
 	}
@@ -59,9 +59,9 @@ func differences(at string, got, want reflect.Value) []string {
 	return nil
 }
 
-// Filled returns a Kafka protocol struct that is initialized with its default values and then
+// BuildMessage returns a Kafka protocol struct that is initialized with its default values and then
 // modified by the set callback.
-func Filled[V any, P interface {
+func BuildMessage[V any, P interface {
 	*V
 	Default()
 }](set func(v P)) V {
@@ -71,11 +71,11 @@ func Filled[V any, P interface {
 	return v
 }
 
-// FilledPtr is like Filled and returns a pointer.
-func FilledPtr[V any, P interface {
+// BuildMessagePtr is like BuildMessage and returns a pointer.
+func BuildMessagePtr[V any, P interface {
 	*V
 	Default()
 }](set func(v P)) P {
-	v := Filled[V, P](set)
+	v := BuildMessage[V, P](set)
 	return &v
 }

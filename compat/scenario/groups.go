@@ -15,22 +15,22 @@ func (t *T) OffsetDelete(group, topic string, partition int32) (top, part int16)
 	rp.Partition = partition
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
-	resp := Ask[*kmsg.OffsetDeleteResponse](t, 0, req)
+	resp := RoundTrip[*kmsg.OffsetDeleteResponse](t, 0, req)
 	if resp.ErrorCode != 0 {
 		return resp.ErrorCode, 0
 	}
-	return 0, One(t, "partitions", One(t, "topics", resp.Topics).Partitions).ErrorCode
+	return 0, RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode
 }
 
-// Subscribed returns the only member of a new group, subscribed to topics like a Java
+// NewSubscribedMember returns the only member of a new group, subscribed to topics like a Java
 // consumer.
-func (t *T) Subscribed(group string, topics ...string) *Member {
-	m := t.Member(group)
+func (t *T) NewSubscribedMember(group string, topics ...string) *ClassicMember {
+	m := t.NewClassicMember(group)
 	m.Kind = "consumer"
 	m.Metadata = func(string) []byte {
 		s := kmsg.NewConsumerMemberMetadata()
 		s.Topics = topics
 		return s.AppendTo(nil)
 	}
-	return m.Settle()
+	return m.JoinAndSync()
 }

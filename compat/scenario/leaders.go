@@ -8,40 +8,40 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Assignment maps each partition of a topic to its replicas. The first replica is the
+// ReplicaAssignment maps each partition of a topic to its replicas. The first replica is the
 // preferred leader.
-type Assignment map[int32][]int32
+type ReplicaAssignment map[int32][]int32
 
-// Partitions returns the metadata of a topic's partitions in their order. It returns none if
+// PartitionMetadata returns the metadata of a topic's partitions in their order. It returns none if
 // the broker does not know the topic.
-func (t *T) Partitions(topic string) []kmsg.MetadataResponseTopicPartition {
-	all := t.MetadataOf(t.Newest(kmsg.Metadata, 9), topic).Partitions
+func (t *T) PartitionMetadata(topic string) []kmsg.MetadataResponseTopicPartition {
+	all := t.TopicMetadata(t.NewestVersion(kmsg.Metadata, 9), topic).Partitions
 	slices.SortFunc(all, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })
 	return all
 }
 
 // StartReassignment starts reassigning partitions to the given replicas. A nil replica list
 // cancels that partition's reassignment.
-func (t *T) StartReassignment(topic string, to Assignment) {
+func (t *T) StartReassignment(topic string, to ReplicaAssignment) {
 	rt := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic}
 	for p, replicas := range to {
 		rt.Partitions = append(rt.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: p, Replicas: replicas})
 	}
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.Topics = append(req.Topics, rt)
-	resp := Ask[*kmsg.AlterPartitionAssignmentsResponse](t, 0, req)
-	t.OK("reassign "+topic, resp.ErrorCode)
-	for _, p := range One(t, "topics", resp.Topics).Partitions {
-		t.OK("reassign "+topic, p.ErrorCode)
+	resp := RoundTrip[*kmsg.AlterPartitionAssignmentsResponse](t, 0, req)
+	t.RequireNoErrorCode("reassign "+topic, resp.ErrorCode)
+	for _, p := range RequireSingle(t, "topics", resp.Topics).Partitions {
+		t.RequireNoErrorCode("reassign "+topic, p.ErrorCode)
 	}
 }
 
 // Reassign moves partitions to the given replicas and waits until all replicas are in sync.
-func (t *T) Reassign(topic string, to Assignment) {
+func (t *T) Reassign(topic string, to ReplicaAssignment) {
 	t.StartReassignment(topic, to)
-	t.OnEachBroker(func() {
-		t.Until(fmt.Sprintf("replicas %v of %s to be in sync", to, topic), func() bool {
-			now := t.Partitions(topic)
+	t.RunOnEachBroker(func() {
+		t.WaitUntil(fmt.Sprintf("replicas %v of %s to be in sync", to, topic), func() bool {
+			now := t.PartitionMetadata(topic)
 			for p, replicas := range to {
 				if int(p) >= len(now) || !slices.Equal(now[p].Replicas, replicas) || len(now[p].ISR) != len(replicas) {
 					return false
@@ -52,29 +52,29 @@ func (t *T) Reassign(topic string, to Assignment) {
 	})
 }
 
-// ElectPreferred asks for the election of a partition's preferred leader and returns the error
+// ElectPreferredLeader asks for the election of a partition's preferred leader and returns the error
 // code.
-func (t *T) ElectPreferred(topic string, partition int32) int16 {
+func (t *T) ElectPreferredLeader(topic string, partition int32) int16 {
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: topic, Partitions: []int32{partition}}}
-	resp := Ask[*kmsg.ElectLeadersResponse](t, t.Newest(kmsg.ElectLeaders, 2), req)
-	t.OK("ElectLeaders", resp.ErrorCode)
-	return One(t, "partitions", One(t, "topics", resp.Topics).Partitions).ErrorCode
+	resp := RoundTrip[*kmsg.ElectLeadersResponse](t, t.NewestVersion(kmsg.ElectLeaders, 2), req)
+	t.RequireNoErrorCode("ElectLeaders", resp.ErrorCode)
+	return RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode
 }
 
 // reassignAndElectLeaders reassigns partitions and waits until their preferred leaders serve them.
-func (t *T) reassignAndElectLeaders(topic string, to Assignment) {
+func (t *T) reassignAndElectLeaders(topic string, to ReplicaAssignment) {
 	if len(to) == 0 {
 		return
 	}
 	t.Reassign(topic, to)
 	for p, replicas := range to {
-		if code := t.ElectPreferred(topic, p); code != kerr.ElectionNotNeeded.Code {
-			t.OK("elect a leader of "+topic, code)
+		if code := t.ElectPreferredLeader(topic, p); code != kerr.ElectionNotNeeded.Code {
+			t.RequireNoErrorCode("elect a leader of "+topic, code)
 		}
-		t.On(replicas[0], func() {
-			t.Until("the new leader of "+topic, func() bool {
-				return t.ListOffsetOf(t.Newest(kmsg.ListOffsets, 5), topic, p, -1, -1).ErrorCode == 0
+		t.RunOnBroker(replicas[0], func() {
+			t.WaitUntil("the new leader of "+topic, func() bool {
+				return t.ListPartitionOffset(t.NewestVersion(kmsg.ListOffsets, 5), topic, p, -1, -1).ErrorCode == 0
 			})
 		})
 	}
@@ -83,8 +83,8 @@ func (t *T) reassignAndElectLeaders(topic string, to Assignment) {
 // MoveLeaders makes a broker the leader of all partitions of a topic. The broker also becomes
 // the preferred leader, so that the controller does not move the partitions back.
 func (t *T) MoveLeaders(topic string, node int32) {
-	to := Assignment{}
-	for _, p := range t.Partitions(topic) {
+	to := ReplicaAssignment{}
+	for _, p := range t.PartitionMetadata(topic) {
 		if p.Leader != node || p.Replicas[0] != node {
 			others := slices.DeleteFunc(slices.Clone(p.Replicas), func(n int32) bool { return n == node })
 			to[p.Partition] = append([]int32{node}, others...)[:len(p.Replicas)]

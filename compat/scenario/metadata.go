@@ -7,10 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// MetadataOf returns the metadata of one topic. It disables automatic topic creation if the
+// TopicMetadata returns the metadata of one topic. It disables automatic topic creation if the
 // request version supports that.
-func (t *T) MetadataOf(version int16, name string) kmsg.MetadataResponseTopic {
-	return One(t, "topics", Ask[*kmsg.MetadataResponse](t, version, MetadataRequest(name)).Topics)
+func (t *T) TopicMetadata(version int16, name string) kmsg.MetadataResponseTopic {
+	return RequireSingle(t, "topics", RoundTrip[*kmsg.MetadataResponse](t, version, MetadataRequest(name)).Topics)
 }
 
 // MetadataRequest returns a Metadata request for these topics. Without names it asks for no
@@ -26,9 +26,9 @@ func MetadataRequest(names ...string) *kmsg.MetadataRequest {
 	return req
 }
 
-// CheckBrokers fails the scenario unless the response has valid brokers, one of them the
+// RequireValidBrokers fails the scenario unless the response has valid brokers, one of them the
 // controller, and a cluster id.
-func (t *T) CheckBrokers(v int16, resp *kmsg.MetadataResponse) {
+func (t *T) RequireValidBrokers(v int16, resp *kmsg.MetadataResponse) {
 	if len(resp.Brokers) == 0 {
 		t.Fatalf("the response has no broker")
 	}
@@ -56,12 +56,12 @@ const (
 	ClusterOperations = 1<<5 | 1<<7 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12
 )
 
-// Broker returns the Metadata entry of the broker that the scenario sends its requests to.
-func (t *T) Broker() kmsg.MetadataResponseBroker {
-	resp := Ask[*kmsg.MetadataResponse](t, t.Newest(kmsg.Metadata, 9), MetadataRequest())
-	i := slices.IndexFunc(resp.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == t.Node() })
+// BrokerMetadata returns the Metadata entry of the broker that the scenario sends its requests to.
+func (t *T) BrokerMetadata() kmsg.MetadataResponseBroker {
+	resp := RoundTrip[*kmsg.MetadataResponse](t, t.NewestVersion(kmsg.Metadata, 9), MetadataRequest())
+	i := slices.IndexFunc(resp.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == t.NodeID() })
 	if i < 0 {
-		t.Fatalf("Metadata does not return broker %d", t.Node())
+		t.Fatalf("Metadata does not return broker %d", t.NodeID())
 	}
 	return resp.Brokers[i]
 }

@@ -9,28 +9,28 @@ import (
 	"time"
 )
 
-// Ended is the result of a scenario. It passed if no field except Took is set.
-type Ended struct {
+// Result is the result of a scenario. It passed if no field except Took is set.
+type Result struct {
 	Failed        bool
 	NotApplicable bool   // The broker does not offer what the scenario needs.
 	Deviates      bool   // The broker differs from Kafka in a way listed in docs/deviations.md.
 	Why           string // Why the scenario did not pass.
-	// Exchanges holds the last request and response of each connection, if Failed or Deviates
+	// Exchanges holds the last request and response of each connection, if Failed or ReportKnownDeviation
 	// is set.
-	Exchanges []Exchange
+	Exchanges []RequestResponsePair
 	Left      []string // Cleanups that failed, each with its error.
 	Took      time.Duration
 }
 
-// Play runs one scenario and then its cleanups.
-func Play(ctx context.Context, target *Target, s Scenario) (end Ended) {
-	var restarts *restarts
+// Execute runs one scenario and then its cleanups.
+func Execute(ctx context.Context, target *TargetBroker, s Scenario) (end Result) {
+	var restarts *restartBarrier
 	if s.Restarts {
 		if restarts = target.restarts; restarts == nil {
-			return Ended{NotApplicable: true, Why: "no command to restart the broker was given"}
+			return Result{NotApplicable: true, Why: "no command to restart the broker was given"}
 		}
 		if err := restarts.beginScenario(ctx); err != nil {
-			return Ended{Failed: true, Why: err.Error()}
+			return Result{Failed: true, Why: err.Error()}
 		}
 		defer restarts.endScenario(ctx)
 	}
@@ -43,7 +43,7 @@ func Play(ctx context.Context, target *Target, s Scenario) (end Ended) {
 		end.Failed, end.NotApplicable = !f.notApplicable, f.notApplicable
 		end.Why, end.Exchanges = f.text, f.exchanges
 	} else if t.deviation != "" {
-		end.Deviates, end.Why, end.Exchanges = true, t.deviation, t.lastExchanges()
+		end.Deviates, end.Why, end.Exchanges = true, t.deviation, t.lastRequestsAndResponses()
 	}
 	end.Took = time.Since(began)
 
@@ -59,7 +59,7 @@ func Play(ctx context.Context, target *Target, s Scenario) (end Ended) {
 	return end
 }
 
-func newT(ctx context.Context, target *Target) *T {
+func newT(ctx context.Context, target *TargetBroker) *T {
 	return &T{
 		target: target, ctx: ctx, node: target.node,
 		prefix: "compat-" + target.run + "-" + strconv.FormatInt(target.serial.Add(1), 10),
@@ -71,7 +71,7 @@ func newT(ctx context.Context, target *Target) *T {
 type failure struct {
 	text          string
 	notApplicable bool
-	exchanges     []Exchange
+	exchanges     []RequestResponsePair
 }
 
 // catchFailure runs f and returns the failure that ended it early, or nil.
@@ -89,8 +89,8 @@ func (t *T) catchFailure(f func(*T)) (end *failure) {
 	return nil
 }
 
-// lastExchanges returns the last request and response of each connection.
-func (t *T) lastExchanges() (all []Exchange) {
+// lastRequestsAndResponses returns the last request and response of each connection.
+func (t *T) lastRequestsAndResponses() (all []RequestResponsePair) {
 	for _, c := range t.conns {
 		if c.exchange != nil {
 			all = append(all, *c.exchange)

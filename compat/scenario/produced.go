@@ -10,9 +10,9 @@ import (
 // NoTopic is a topic id that does not exist.
 var NoTopic = [16]byte{5, 5, 5}
 
-// ProducedAnswer builds an expected Produce response from the given partitions of each topic.
+// ExpectedProduceResponse builds an expected Produce response from the given partitions of each topic.
 // The topic named by the argument missing gets the id NoTopic.
-func (t *T) ProducedAnswer(topics map[string][]kmsg.ProduceResponseTopicPartition, missing string) *kmsg.ProduceResponse {
+func (t *T) ExpectedProduceResponse(topics map[string][]kmsg.ProduceResponseTopicPartition, missing string) *kmsg.ProduceResponse {
 	resp := kmsg.NewPtrProduceResponse()
 	for name, partitions := range topics {
 		rt := kmsg.NewProduceResponseTopic()
@@ -22,12 +22,12 @@ func (t *T) ProducedAnswer(topics map[string][]kmsg.ProduceResponseTopicPartitio
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return ProducedInOrder(resp)
+	return SortProduceResponse(resp)
 }
 
-// ProducedInOrder sorts the topics of a response by their number of partitions, and the
+// SortProduceResponse sorts the topics of a response by their number of partitions, and the
 // partitions by their index.
-func ProducedInOrder(resp *kmsg.ProduceResponse) *kmsg.ProduceResponse {
+func SortProduceResponse(resp *kmsg.ProduceResponse) *kmsg.ProduceResponse {
 	slices.SortFunc(resp.Topics, func(a, b kmsg.ProduceResponseTopic) int { return cmp.Compare(len(a.Partitions), len(b.Partitions)) })
 	for _, rt := range resp.Topics {
 		slices.SortFunc(rt.Partitions, func(a, b kmsg.ProduceResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
@@ -35,18 +35,18 @@ func ProducedInOrder(resp *kmsg.ProduceResponse) *kmsg.ProduceResponse {
 	return resp
 }
 
-// Written returns the expected Produce response for partition n after a successful write, with
+// ExpectedProduceSuccess returns the expected Produce response for partition n after a successful write, with
 // the given base offset and log start offset.
-func Written(n int32, base, start int64) kmsg.ProduceResponseTopicPartition {
-	return Filled(func(p *kmsg.ProduceResponseTopicPartition) {
+func ExpectedProduceSuccess(n int32, base, start int64) kmsg.ProduceResponseTopicPartition {
+	return BuildMessage(func(p *kmsg.ProduceResponseTopicPartition) {
 		p.Partition, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = n, base, -1, start
 	})
 }
 
 // RetryProduce repeats a Produce request while any partition returns an error code for which
-// CoordinatorBusy is true.
+// IsCoordinatorBusy is true.
 func (t *T) RetryProduce(v int16, req *kmsg.ProduceRequest) *kmsg.ProduceResponse {
-	return ProducedInOrder(RetryBusy(t, v, req, func(r *kmsg.ProduceResponse) (codes []int16) {
+	return SortProduceResponse(RetryWhileCoordinatorBusy(t, v, req, func(r *kmsg.ProduceResponse) (codes []int16) {
 		for _, rt := range r.Topics {
 			for _, p := range rt.Partitions {
 				codes = append(codes, p.ErrorCode)

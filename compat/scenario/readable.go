@@ -13,9 +13,9 @@ import (
 // maxReadable is the greatest length of a formatted request or response.
 const maxReadable = 2000
 
-// Readable formats a request or response as human-readable text: its name, its version and its
+// FormatMessage formats a request or response as human-readable text: its name, its version and its
 // non-zero fields.
-func Readable(m any) string {
+func FormatMessage(m any) string {
 	if m == nil || reflect.ValueOf(m).Kind() == reflect.Pointer && reflect.ValueOf(m).IsNil() {
 		return "nothing"
 	}
@@ -26,16 +26,16 @@ func Readable(m any) string {
 	case kmsg.Response:
 		name = fmt.Sprintf("%sResponse v%d ", kmsg.NameForKey(m.Key()), m.GetVersion())
 	}
-	return truncateText(name+Plain(m), maxReadable)
+	return truncateText(name+FormatValue(m), maxReadable)
 }
 
-// Readable formats the request and the response. If the request failed, the error text
+// FormatMessages formats the request and the response. If the request failed, the error text
 // replaces the response.
-func (e Exchange) Readable() (request, response string) {
+func (e RequestResponsePair) FormatMessages() (request, response string) {
 	if e.Err != nil {
-		return Readable(e.Request), e.Err.Error()
+		return FormatMessage(e.Request), e.Err.Error()
 	}
-	return Readable(e.Request), Readable(e.Response)
+	return FormatMessage(e.Request), FormatMessage(e.Response)
 }
 
 func truncateText(s string, n int) string {
@@ -48,8 +48,8 @@ func truncateText(s string, n int) string {
 	return s[:n] + "…"
 }
 
-// Plain formats a value without zero fields, type names and pointers.
-func Plain(v any) string {
+// FormatValue formats a value without zero fields, type names and pointers.
+func FormatValue(v any) string {
 	var b strings.Builder
 	writeValue(&b, reflect.ValueOf(v))
 	return b.String()
@@ -91,7 +91,7 @@ func writeStruct(b *strings.Builder, v reflect.Value) {
 		b.WriteString(field.Name)
 		b.WriteByte(':')
 		if field.Name == "ErrorCode" {
-			b.WriteString(CodeName(int16(v.Field(i).Int())))
+			b.WriteString(ErrorCodeName(int16(v.Field(i).Int())))
 			continue
 		}
 		writeValue(b, v.Field(i))

@@ -6,33 +6,33 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Advertised returns the range of versions that the broker advertises for an API.
-func (t *T) Advertised(key kmsg.Key) kmsg.ApiVersionsResponseApiKey {
+// AdvertisedVersions returns the range of versions that the broker advertises for an API.
+func (t *T) AdvertisedVersions(key kmsg.Key) kmsg.ApiVersionsResponseApiKey {
 	return t.target.versions[key.Int16()]
 }
 
-// Has reports whether the broker advertises this version of an API.
-func (t *T) Has(key kmsg.Key, version int16) bool {
+// HasAPIVersion reports whether the broker advertises this version of an API.
+func (t *T) HasAPIVersion(key kmsg.Key, version int16) bool {
 	k, ok := t.target.versions[key.Int16()]
 	return ok && k.MinVersion <= version && version <= k.MaxVersion
 }
 
-// Newest returns the highest advertised version of an API, at most limit. If there is none,
+// NewestVersion returns the highest advertised version of an API, at most limit. If there is none,
 // the scenario does not apply.
-func (t *T) Newest(key kmsg.Key, limit int16) int16 {
+func (t *T) NewestVersion(key kmsg.Key, limit int16) int16 {
 	k, ok := t.target.versions[key.Int16()]
 	if !ok || k.MinVersion > limit {
-		t.NotApplicable("%s up to version %d is not advertised", key.Name(), limit)
+		t.SkipNotApplicable("%s up to version %d is not advertised", key.Name(), limit)
 	}
 	return min(limit, k.MaxVersion)
 }
 
-// Each runs f for every advertised version from lo to hi. If there is none, the scenario does
+// ForEachVersion runs f for every advertised version from lo to hi. If there is none, the scenario does
 // not apply.
-func (t *T) Each(key kmsg.Key, lo, hi int16, f func(version int16)) {
+func (t *T) ForEachVersion(key kmsg.Key, lo, hi int16, f func(version int16)) {
 	any := false
 	for v := lo; v <= hi; v++ {
-		if !t.Has(key, v) {
+		if !t.HasAPIVersion(key, v) {
 			continue
 		}
 		any = true
@@ -41,24 +41,24 @@ func (t *T) Each(key kmsg.Key, lo, hi int16, f func(version int16)) {
 	}
 	t.part = ""
 	if !any {
-		t.NotApplicable("%s %d to %d is not advertised", key.Name(), lo, hi)
+		t.SkipNotApplicable("%s %d to %d is not advertised", key.Name(), lo, hi)
 	}
 }
 
-// Ask sends a request on the scenario's first connection and returns the response. If the
+// RoundTrip sends a request on the scenario's first connection and returns the response. If the
 // version is not advertised, the scenario does not apply. If the request changes the metadata
-// of a cluster, Ask returns after all brokers know the change.
-func Ask[R kmsg.Response](t *T, version int16, req kmsg.Request) R {
-	return AskOn[R](t, t.Conn(), version, req)
+// of a cluster, RoundTrip returns after all brokers know the change.
+func RoundTrip[R kmsg.Response](t *T, version int16, req kmsg.Request) R {
+	return RoundTripOnConn[R](t, t.Conn(), version, req)
 }
 
-// AskOn is like Ask, but uses the given connection.
-func AskOn[R kmsg.Response](t *T, c *Conn, version int16, req kmsg.Request) R {
-	if !t.Has(kmsg.Key(req.Key()), version) {
-		t.NotApplicable("%s version %d is not advertised", kmsg.NameForKey(req.Key()), version)
+// RoundTripOnConn is like RoundTrip, but uses the given connection.
+func RoundTripOnConn[R kmsg.Response](t *T, c *Conn, version int16, req kmsg.Request) R {
+	if !t.HasAPIVersion(kmsg.Key(req.Key()), version) {
+		t.SkipNotApplicable("%s version %d is not advertised", kmsg.NameForKey(req.Key()), version)
 	}
 	req.SetVersion(version)
-	resp, err := c.Do(req)
+	resp, err := c.RoundTrip(req)
 	if err != nil {
 		t.Fatalf("%s version %d: %v", kmsg.NameForKey(req.Key()), version, err)
 	}
@@ -66,8 +66,8 @@ func AskOn[R kmsg.Response](t *T, c *Conn, version int16, req kmsg.Request) R {
 	return resp.(R)
 }
 
-// Receive reads the response of a request that Send has sent.
-func Receive[R kmsg.Response](t *T, c *Conn, p Pending) R {
+// ReceiveResponse reads the response of a request that SendRequest has sent.
+func ReceiveResponse[R kmsg.Response](t *T, c *Conn, p PendingRequest) R {
 	resp, err := c.Receive(p)
 	if err != nil {
 		t.Fatalf("%s: %v", kmsg.NameForKey(p.Request.Key()), err)
@@ -75,8 +75,8 @@ func Receive[R kmsg.Response](t *T, c *Conn, p Pending) R {
 	return resp.(R)
 }
 
-// Send sends a request and does not wait for the response.
-func (t *T) Send(c *Conn, version int16, req kmsg.Request) Pending {
+// SendRequest sends a request and does not wait for the response.
+func (t *T) SendRequest(c *Conn, version int16, req kmsg.Request) PendingRequest {
 	req.SetVersion(version)
 	p, err := c.Send(req)
 	if err != nil {

@@ -6,25 +6,25 @@ import (
 	"time"
 )
 
-// restarts lets scenarios that restart the broker run in parallel. The broker restarts once
+// restartBarrier lets scenarios that restart the broker run in parallel. The broker restarts once
 // every running scenario has asked for it.
-type restarts struct {
+type restartBarrier struct {
 	restart func(ctx context.Context) error
 
 	free    chan struct{} // Acts as a lock for the fields below: receive to lock, send to unlock.
 	playing int           // Number of running scenarios.
 	waiting int           // Number of scenarios that wait for the restart.
-	next    *restart
+	next    *pendingRestart
 }
 
-// restart is one pending broker restart that scenarios are waiting for.
-type restart struct {
+// pendingRestart is one pending broker restart that scenarios are waiting for.
+type pendingRestart struct {
 	done chan struct{}
 	err  error // Valid after done is closed.
 }
 
-func newRestarts(do func(ctx context.Context) error) *restarts {
-	r := &restarts{restart: do, free: make(chan struct{}, 1), next: &restart{done: make(chan struct{})}}
+func newRestartBarrier(do func(ctx context.Context) error) *restartBarrier {
+	r := &restartBarrier{restart: do, free: make(chan struct{}, 1), next: &pendingRestart{done: make(chan struct{})}}
 	r.free <- struct{}{}
 	return r
 }
@@ -32,7 +32,7 @@ func newRestarts(do func(ctx context.Context) error) *restarts {
 // withLock runs f while holding the lock r.free, or returns ctx.Err() if ctx is done first.
 // The lock is a channel instead of a mutex so that waiting can be cancelled, because f may
 // perform a slow broker restart.
-func (r *restarts) withLock(ctx context.Context, f func()) error {
+func (r *restartBarrier) withLock(ctx context.Context, f func()) error {
 	select {
 	case <-r.free:
 		defer func() { r.free <- struct{}{} }()
@@ -44,11 +44,11 @@ func (r *restarts) withLock(ctx context.Context, f func()) error {
 }
 
 // beginScenario increments the number of running scenarios.
-func (r *restarts) beginScenario(ctx context.Context) error {
+func (r *restartBarrier) beginScenario(ctx context.Context) error {
 	return r.withLock(ctx, func() { r.playing++ })
 }
 
-func (r *restarts) endScenario(ctx context.Context) {
+func (r *restartBarrier) endScenario(ctx context.Context) {
 	_ = r.withLock(context.WithoutCancel(ctx), func() {
 		r.playing--
 		r.restartIfAllWait(ctx)
@@ -56,8 +56,8 @@ func (r *restarts) endScenario(ctx context.Context) {
 }
 
 // waitForRestart waits until the broker has been restarted.
-func (r *restarts) waitForRestart(ctx context.Context) error {
-	var mine *restart
+func (r *restartBarrier) waitForRestart(ctx context.Context) error {
+	var mine *pendingRestart
 	if err := r.withLock(ctx, func() {
 		mine = r.next
 		r.waiting++
@@ -83,7 +83,7 @@ func (r *restarts) waitForRestart(ctx context.Context) error {
 const restartLimit = 2 * time.Minute
 
 // restartIfAllWait restarts the broker if every running scenario is waiting for a restart.
-func (r *restarts) restartIfAllWait(ctx context.Context) {
+func (r *restartBarrier) restartIfAllWait(ctx context.Context) {
 	if r.waiting == 0 || r.waiting < r.playing {
 		return
 	}
@@ -93,12 +93,12 @@ func (r *restarts) restartIfAllWait(ctx context.Context) {
 	defer cancel()
 	r.next.err = r.restart(limited)
 	close(r.next.done)
-	r.waiting, r.next = 0, &restart{done: make(chan struct{})}
+	r.waiting, r.next = 0, &pendingRestart{done: make(chan struct{})}
 }
 
-// Restart stops the broker and starts it again with the same address and data. It first waits
+// RestartBroker stops the broker and starts it again with the same address and data. It first waits
 // for all other scenarios that restart the broker, and closes the connections.
-func (t *T) Restart() {
+func (t *T) RestartBroker() {
 	if t.restarts == nil {
 		t.Fatalf("BUG: Scenario.Restarts must be true for a scenario that restarts the broker")
 	}
@@ -116,12 +116,12 @@ func (t *T) Reconnect() {
 	t.conns, t.main = nil, nil
 }
 
-// WhileStopped stops the broker under test, runs f, and starts the broker again. f can talk to
+// RunWhileBrokerStopped stops the broker under test, runs f, and starts the broker again. f can talk to
 // the other brokers of the cluster. The scenario must set Scenario.Alone.
-func (t *T) WhileStopped(f func()) {
+func (t *T) RunWhileBrokerStopped(f func()) {
 	target := t.target
 	if target.stop == nil || target.restarts == nil {
-		t.NotApplicable("no commands to stop and restart the broker were given")
+		t.SkipNotApplicable("no commands to stop and restart the broker were given")
 	}
 	if err := target.stop(t.ctx); err != nil {
 		t.Fatalf("stop the broker: %v", err)

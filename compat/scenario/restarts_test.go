@@ -10,8 +10,8 @@ import (
 )
 
 // counted restarts nothing, and counts how often.
-func counted(times *int, err error) *restarts {
-	return newRestarts(func(context.Context) error {
+func counted(times *int, err error) *restartBarrier {
+	return newRestartBarrier(func(context.Context) error {
 		*times++
 		time.Sleep(time.Minute) // In a bubble.
 		return err
@@ -20,7 +20,7 @@ func counted(times *int, err error) *restarts {
 
 // plays runs scenarios at once, each of which asks for a restart after each of the times
 // that it is told, but ends after a negative one; it returns what each was told last.
-func plays(t *testing.T, r *restarts, limit time.Duration, scenarios ...[]time.Duration) []error {
+func plays(t *testing.T, r *restartBarrier, limit time.Duration, scenarios ...[]time.Duration) []error {
 	t.Helper()
 	errs := make([]error, len(scenarios))
 	for range scenarios {
@@ -132,12 +132,12 @@ func TestRestartThatFails(t *testing.T) {
 // not say that it restarts is wrong.
 func TestWhoMayRestart(t *testing.T) {
 	ran := false
-	end := Play(t.Context(), new(Target), Scenario{Restarts: true, Run: func(*T) { ran = true }})
+	end := Execute(t.Context(), new(TargetBroker), Scenario{Restarts: true, Run: func(*T) { ran = true }})
 	if !end.NotApplicable || ran {
 		t.Errorf("%+v, ran %v", end, ran)
 	}
 	times := 0
-	f := (&T{target: &Target{restarts: counted(&times, nil)}}).catchFailure((*T).Restart)
+	f := (&T{target: &TargetBroker{restarts: counted(&times, nil)}}).catchFailure((*T).RestartBroker)
 	if f == nil || f.notApplicable || !strings.Contains(f.text, "Scenario.Restarts") || times != 0 {
 		t.Errorf("%+v after %d restarts", f, times)
 	}

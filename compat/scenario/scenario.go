@@ -31,10 +31,10 @@ type Scenario struct {
 	// Alone marks scenarios that would disturb others, for example because they change a
 	// setting of the broker. They run last, one at a time.
 	Alone bool
-	// Restarts marks scenarios that call T.Restart. They run after all others, at the same
+	// Restarts marks scenarios that call T.RestartBroker. They run after all others, at the same
 	// time, and share the restarts. Their default limit is RestartLimit.
 	Restarts bool
-	// Run executes the scenario. Methods such as T.Fatalf and T.NotApplicable end it early.
+	// Run executes the scenario. Methods such as T.Fatalf and T.SkipNotApplicable end it early.
 	Run func(t *T)
 }
 
@@ -44,14 +44,14 @@ func (s Scenario) Area() string {
 	return area
 }
 
-// Newer reports whether the scenario requires a Kafka release newer than the given one. It
+// NeedsNewerRelease reports whether the scenario requires a Kafka release newer than the given one. It
 // returns false if release is empty.
-func (s Scenario) Newer(release string) bool {
+func (s Scenario) NeedsNewerRelease(release string) bool {
 	return release != "" && s.Since != "" && slices.Compare(parseRelease(s.Since), parseRelease(release)) > 0
 }
 
-// ValidRelease reports whether a text is a release of Kafka, such as 3.9 or 4.0.1.
-func ValidRelease(release string) bool { return releases.MatchString(release) }
+// IsValidRelease reports whether a text is a release of Kafka, such as 3.9 or 4.0.1.
+func IsValidRelease(release string) bool { return releases.MatchString(release) }
 
 var releases = regexp.MustCompile(`^\d+(\.\d+)+$`)
 
@@ -59,7 +59,7 @@ var releases = regexp.MustCompile(`^\d+(\.\d+)+$`)
 func parseRelease(release string) []int {
 	var all []int
 	for part := range strings.SplitSeq(release, ".") {
-		n, _ := strconv.Atoi(part) // ValidRelease has checked the text.
+		n, _ := strconv.Atoi(part) // IsValidRelease has checked the text.
 		all = append(all, n)
 	}
 	return all

@@ -4,8 +4,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Session is a fetch session on one connection.
-type Session struct {
+// FetchSession is a fetch session on one connection.
+type FetchSession struct {
 	T       *T
 	Topic   string
 	Version int16
@@ -14,7 +14,7 @@ type Session struct {
 }
 
 // Poll sends the next Fetch request of the session. The first one creates the session.
-func (s *Session) Poll(change func(*kmsg.FetchRequest), parts ...Fetching) *kmsg.FetchResponse {
+func (s *FetchSession) Poll(change func(*kmsg.FetchRequest), parts ...PartitionToFetch) *kmsg.FetchResponse {
 	req := s.T.FetchRequest(s.Version, s.Topic, parts...)
 	if len(parts) == 0 {
 		req.Topics = nil
@@ -23,7 +23,7 @@ func (s *Session) Poll(change func(*kmsg.FetchRequest), parts ...Fetching) *kmsg
 	if change != nil {
 		change(req)
 	}
-	resp := Ask[*kmsg.FetchResponse](s.T, s.Version, req)
+	resp := RoundTrip[*kmsg.FetchResponse](s.T, s.Version, req)
 	if resp.ErrorCode == 0 {
 		s.ID = resp.SessionID
 		s.Epoch++
@@ -31,20 +31,20 @@ func (s *Session) Poll(change func(*kmsg.FetchRequest), parts ...Fetching) *kmsg
 	return resp
 }
 
-// Session creates a fetch session and returns it with the first response.
-func (t *T) Session(version int16, topic string, parts ...Fetching) (*Session, *kmsg.FetchResponse) {
-	s := &Session{T: t, Topic: topic, Version: version}
+// NewFetchSession creates a fetch session and returns it with the first response.
+func (t *T) NewFetchSession(version int16, topic string, parts ...PartitionToFetch) (*FetchSession, *kmsg.FetchResponse) {
+	s := &FetchSession{T: t, Topic: topic, Version: version}
 	resp := s.Poll(nil, parts...)
-	t.OK("the first fetch", resp.ErrorCode)
+	t.RequireNoErrorCode("the first fetch", resp.ErrorCode)
 	if s.ID == 0 {
-		t.NotApplicable("the broker created no session")
+		t.SkipNotApplicable("the broker created no session")
 	}
 	return s, resp
 }
 
-// AppendTo produces a batch to a partition, which must succeed.
-func (t *T) AppendTo(topic string, partition int32, b Batch) {
-	version := t.Newest(kmsg.Produce, 9)
-	resp := Ask[*kmsg.ProduceResponse](t, version, t.ProduceRequest(version, -1, topic, Portion{partition, b.Bytes()}))
-	t.OK("produce", One(t, "partitions", One(t, "topics", resp.Topics).Partitions).ErrorCode)
+// MustProduceToPartition produces a batch to a partition, which must succeed.
+func (t *T) MustProduceToPartition(topic string, partition int32, b Batch) {
+	version := t.NewestVersion(kmsg.Produce, 9)
+	resp := RoundTrip[*kmsg.ProduceResponse](t, version, t.ProduceRequest(version, -1, topic, PartitionData{partition, b.Bytes()}))
+	t.RequireNoErrorCode("produce", RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode)
 }

@@ -28,14 +28,14 @@ func (t *T) DescribeConfigs(version int16, kind kmsg.ConfigResourceType, name st
 	if change != nil {
 		change(req)
 	}
-	got := One(t, "resources", Ask[*kmsg.DescribeConfigsResponse](t, version, req).Resources)
-	Equal(t, "resource type", got.ResourceType, kind)
-	Equal(t, "resource name", got.ResourceName, name)
+	got := RequireSingle(t, "resources", RoundTrip[*kmsg.DescribeConfigsResponse](t, version, req).Resources)
+	RequireEqual(t, "resource type", got.ResourceType, kind)
+	RequireEqual(t, "resource name", got.ResourceName, name)
 	return got
 }
 
-// ByName returns configs by their names.
-func ByName(cs []kmsg.DescribeConfigsResponseResourceConfig) map[string]kmsg.DescribeConfigsResponseResourceConfig {
+// ConfigsByName returns configs by their names.
+func ConfigsByName(cs []kmsg.DescribeConfigsResponseResourceConfig) map[string]kmsg.DescribeConfigsResponseResourceConfig {
 	m := map[string]kmsg.DescribeConfigsResponseResourceConfig{}
 	for _, c := range cs {
 		m[c.Name] = c
@@ -43,10 +43,10 @@ func ByName(cs []kmsg.DescribeConfigsResponseResourceConfig) map[string]kmsg.Des
 	return m
 }
 
-// Setting returns the value of a config, or "" if it has none.
-func (t *T) Setting(kind kmsg.ConfigResourceType, name, key string) string {
-	got := t.DescribeConfigs(t.Newest(kmsg.DescribeConfigs, 2), kind, name, []string{key}, nil)
-	t.OK("describe "+name, got.ErrorCode)
+// ConfigValue returns the value of a config, or "" if it has none.
+func (t *T) ConfigValue(kind kmsg.ConfigResourceType, name, key string) string {
+	got := t.DescribeConfigs(t.NewestVersion(kmsg.DescribeConfigs, 2), kind, name, []string{key}, nil)
+	t.RequireNoErrorCode("describe "+name, got.ErrorCode)
 	for _, c := range got.Configs {
 		if c.Value != nil {
 			return *c.Value
@@ -55,28 +55,30 @@ func (t *T) Setting(kind kmsg.ConfigResourceType, name, key string) string {
 	return ""
 }
 
-// TopicSetting returns the value of a config of a topic.
-func (t *T) TopicSetting(topic, key string) string {
-	return t.Setting(kmsg.ConfigResourceTypeTopic, topic, key)
+// TopicConfigValue returns the value of a config of a topic.
+func (t *T) TopicConfigValue(topic, key string) string {
+	return t.ConfigValue(kmsg.ConfigResourceTypeTopic, topic, key)
 }
 
-// Change is one operation of an IncrementalAlterConfigs request.
-type Change struct {
+// ConfigChange is one operation of an IncrementalAlterConfigs request.
+type ConfigChange struct {
 	Op    kmsg.IncrementalAlterConfigOp
 	Name  string
 	Value *string
 }
 
-// Set returns a change that sets a config.
-func Set(name, value string) Change {
-	return Change{kmsg.IncrementalAlterConfigOpSet, name, &value}
+// SetConfigOp returns a change that sets a config.
+func SetConfigOp(name, value string) ConfigChange {
+	return ConfigChange{kmsg.IncrementalAlterConfigOpSet, name, &value}
 }
 
-// Unset returns a change that resets a config to its default.
-func Unset(name string) Change { return Change{kmsg.IncrementalAlterConfigOpDelete, name, nil} }
+// DeleteConfigOp returns a change that resets a config to its default.
+func DeleteConfigOp(name string) ConfigChange {
+	return ConfigChange{kmsg.IncrementalAlterConfigOpDelete, name, nil}
+}
 
-// IncrementalAlter returns an IncrementalAlterConfigs request for one resource.
-func IncrementalAlter(kind kmsg.ConfigResourceType, name string, changes ...Change) *kmsg.IncrementalAlterConfigsRequest {
+// IncrementalAlterRequest returns an IncrementalAlterConfigs request for one resource.
+func IncrementalAlterRequest(kind kmsg.ConfigResourceType, name string, changes ...ConfigChange) *kmsg.IncrementalAlterConfigsRequest {
 	rr := kmsg.NewIncrementalAlterConfigsRequestResource()
 	rr.ResourceType, rr.ResourceName = kind, name
 	for _, c := range changes {
@@ -89,33 +91,33 @@ func IncrementalAlter(kind kmsg.ConfigResourceType, name string, changes ...Chan
 	return req
 }
 
-// Alter changes configs of one resource and returns the response.
-func (t *T) Alter(version int16, kind kmsg.ConfigResourceType, name string, changes ...Change) kmsg.IncrementalAlterConfigsResponseResource {
-	return One(t, "resources", Ask[*kmsg.IncrementalAlterConfigsResponse](t, version, IncrementalAlter(kind, name, changes...)).Resources)
+// AlterConfigs changes configs of one resource and returns the response.
+func (t *T) AlterConfigs(version int16, kind kmsg.ConfigResourceType, name string, changes ...ConfigChange) kmsg.IncrementalAlterConfigsResponseResource {
+	return RequireSingle(t, "resources", RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, version, IncrementalAlterRequest(kind, name, changes...)).Resources)
 }
 
-// AlterTopic changes configs of a topic, which must succeed.
-func (t *T) AlterTopic(topic string, changes ...Change) {
-	t.OK("alter "+topic, t.Alter(t.Newest(kmsg.IncrementalAlterConfigs, 1), kmsg.ConfigResourceTypeTopic, topic, changes...).ErrorCode)
+// AlterTopicConfigs changes configs of a topic, which must succeed.
+func (t *T) AlterTopicConfigs(topic string, changes ...ConfigChange) {
+	t.RequireNoErrorCode("alter "+topic, t.AlterConfigs(t.NewestVersion(kmsg.IncrementalAlterConfigs, 1), kmsg.ConfigResourceTypeTopic, topic, changes...).ErrorCode)
 }
 
-// UnsetAtEnd resets configs to their defaults at the end of the scenario.
-func (t *T) UnsetAtEnd(version int16, kind kmsg.ConfigResourceType, name string, keys ...string) {
+// ResetConfigsOnCleanup resets configs to their defaults at the end of the scenario.
+func (t *T) ResetConfigsOnCleanup(version int16, kind kmsg.ConfigResourceType, name string, keys ...string) {
 	t.Cleanup(func() {
-		var changes []Change
+		var changes []ConfigChange
 		for _, key := range keys {
-			changes = append(changes, Unset(key))
+			changes = append(changes, DeleteConfigOp(key))
 		}
-		t.OK(fmt.Sprintf("unset %v of %s %q", keys, kind, name), t.Alter(version, kind, name, changes...).ErrorCode)
+		t.RequireNoErrorCode(fmt.Sprintf("unset %v of %s %q", keys, kind, name), t.AlterConfigs(version, kind, name, changes...).ErrorCode)
 	})
 }
 
-// WaitForSetting waits until a topic config has the wanted value. This is needed because Kafka
+// WaitForTopicConfig waits until a topic config has the wanted value. This is needed because Kafka
 // acknowledges a config change before all its components have applied it.
-func (t *T) WaitForSetting(topic, key, want string) {
+func (t *T) WaitForTopicConfig(topic, key, want string) {
 	got := ""
-	t.Until(fmt.Sprintf("%s of %s becoming %q", key, topic, want), func() bool {
-		got = t.TopicSetting(topic, key)
+	t.WaitUntil(fmt.Sprintf("%s of %s becoming %q", key, topic, want), func() bool {
+		got = t.TopicConfigValue(topic, key)
 		return got == want
 	})
 }

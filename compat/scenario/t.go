@@ -12,7 +12,7 @@ import (
 // to testing.T. It creates topics and groups that are private to the scenario. It is not safe
 // for concurrent use.
 type T struct {
-	target *Target
+	target *TargetBroker
 	ctx    context.Context //nolint:containedctx // The run is the scope of T, as with testing.T.
 	prefix string
 	serial int
@@ -22,7 +22,7 @@ type T struct {
 	conns    []*Conn
 	cleanups []func()
 	topicIDs map[string][16]byte
-	restarts *restarts // Nil unless the scenario restarts the broker.
+	restarts *restartBarrier // Nil unless the scenario restarts the broker.
 
 	part      string // Current part of the scenario, such as "v7"; prefixes failure messages.
 	deviation string
@@ -34,30 +34,30 @@ func (t *T) Fatalf(format string, args ...any) {
 	if t.part != "" {
 		f.text = t.part + ": " + f.text
 	}
-	f.exchanges = t.lastExchanges()
+	f.exchanges = t.lastRequestsAndResponses()
 	panic(f)
 }
 
-// NotApplicable ends the scenario because the broker does not offer what it needs.
-func (t *T) NotApplicable(format string, args ...any) {
+// SkipNotApplicable ends the scenario because the broker does not offer what it needs.
+func (t *T) SkipNotApplicable(format string, args ...any) {
 	panic(&failure{text: fmt.Sprintf(format, args...), notApplicable: true})
 }
 
-// Deviates records a known difference between the broker and Kafka. id identifies the row of
+// ReportKnownDeviation records a known difference between the broker and Kafka. id identifies the row of
 // docs/deviations.md that describes the difference. The scenario continues.
-func (t *T) Deviates(id, format string, args ...any) {
+func (t *T) ReportKnownDeviation(id, format string, args ...any) {
 	t.deviation = fmt.Sprintf(format, args...) + " (" + id + ")"
 }
 
-// Part sets the name of the current part of the scenario. Failure messages are prefixed with
+// SetFailurePrefix sets the name of the current part of the scenario. Failure messages are prefixed with
 // this name.
-func (t *T) Part(name string) { t.part = name }
+func (t *T) SetFailurePrefix(name string) { t.part = name }
 
-// Node returns the node id of the broker that requests go to.
-func (t *T) Node() int32 { return t.node }
+// NodeID returns the node id of the broker that requests go to.
+func (t *T) NodeID() int32 { return t.node }
 
-// NodeName returns the node id as text, which is the resource name for the broker's configs.
-func (t *T) NodeName() string { return strconv.Itoa(int(t.Node())) }
+// NodeIDString returns the node id as text, which is the resource name for the broker's configs.
+func (t *T) NodeIDString() string { return strconv.Itoa(int(t.NodeID())) }
 
 // DialContext opens a connection. The caller must close it.
 func (t *T) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -79,10 +79,10 @@ func (t *T) Conn() *Conn {
 }
 
 // Dial makes another connection, which is closed at the end of the scenario.
-func (t *T) Dial() *Conn { return t.DialAs("moldau-compat") }
+func (t *T) Dial() *Conn { return t.DialWithClientID("moldau-compat") }
 
-// DialAs is like Dial for a client with this client id.
-func (t *T) DialAs(clientID string) *Conn {
+// DialWithClientID is like Dial for a client with this client id.
+func (t *T) DialWithClientID(clientID string) *Conn {
 	c, err := dial(t.ctx, t.target.dial, t.Addr(), clientID)
 	if err != nil {
 		t.Fatalf("connect: %v", err)
@@ -96,15 +96,15 @@ func (t *T) DialAs(clientID string) *Conn {
 // first.
 func (t *T) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
 
-// Name returns a new name, for example for a topic or group, that is unique on the broker.
-func (t *T) Name(kind string) string {
+// UniqueName returns a new name, for example for a topic or group, that is unique on the broker.
+func (t *T) UniqueName(kind string) string {
 	t.serial++
 	return fmt.Sprintf("%s.%s%d", t.prefix, kind, t.serial)
 }
 
-// Until calls done every few milliseconds until it returns true. If the time limit ends first,
+// WaitUntil calls done every few milliseconds until it returns true. If the time limit ends first,
 // the scenario fails with a message that names what it waited for.
-func (t *T) Until(what string, done func() bool) {
+func (t *T) WaitUntil(what string, done func() bool) {
 	wait := 2 * time.Millisecond
 	for !done() {
 		select {
@@ -116,9 +116,9 @@ func (t *T) Until(what string, done func() bool) {
 	}
 }
 
-// Pause sleeps for d, so that time passes on the broker. It fails the scenario if the time
+// Sleep sleeps for d, so that time passes on the broker. It fails the scenario if the time
 // limit expires first.
-func (t *T) Pause(d time.Duration) {
+func (t *T) Sleep(d time.Duration) {
 	select {
 	case <-t.ctx.Done():
 		t.Fatalf("the time limit ended during a pause of %v", d)

@@ -15,29 +15,29 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Target is the broker that scenarios run against.
-type Target struct {
+// TargetBroker is the broker that scenarios run against.
+type TargetBroker struct {
 	addr     string
 	dial     func(ctx context.Context, network, addr string) (net.Conn, error)
 	versions map[int16]kmsg.ApiVersionsResponseApiKey
-	answered *answeredVersions
+	answered *apiVersionCoverage
 	node     int32
 	brokers  []kmsg.MetadataResponseBroker // Sorted by node id.
-	barrier  *barrier                      // Nil unless Prepare has found several brokers.
+	barrier  *metadataBarrier              // Nil unless TakeOverCoordinators has found several brokers.
 	run      string                        // Id of this run; included in generated topic and group names.
 	serial   *atomic.Int64                 // Sequence number of the most recently started scenario.
-	restarts *restarts                     // Nil unless RestartBy was called.
+	restarts *restartBarrier               // Nil unless SetRestartFunc was called.
 
-	stop    func(ctx context.Context) error // Nil unless StopBy was called.
-	stopped bool                            // True during T.WhileStopped.
+	stop    func(ctx context.Context) error // Nil unless SetStopFunc was called.
+	stopped bool                            // True during T.RunWhileBrokerStopped.
 }
 
-// NewTarget connects to the broker at addr and reads the advertised versions and the node id.
+// NewTargetBroker connects to the broker at addr and reads the advertised versions and the node id.
 // If dialer is nil, it uses a net.Dialer.
-func NewTarget(ctx context.Context, addr string, dialer func(ctx context.Context, network, addr string) (net.Conn, error)) (*Target, error) {
-	t := &Target{
+func NewTargetBroker(ctx context.Context, addr string, dialer func(ctx context.Context, network, addr string) (net.Conn, error)) (*TargetBroker, error) {
+	t := &TargetBroker{
 		addr: addr, dial: dialer, versions: make(map[int16]kmsg.ApiVersionsResponseApiKey),
-		answered: new(answeredVersions), run: strconv.FormatInt(time.Now().UnixMilli(), 36), serial: new(atomic.Int64),
+		answered: new(apiVersionCoverage), run: strconv.FormatInt(time.Now().UnixMilli(), 36), serial: new(atomic.Int64),
 	}
 	if t.dial == nil {
 		t.dial = new(net.Dialer).DialContext
@@ -50,7 +50,7 @@ func NewTarget(ctx context.Context, addr string, dialer func(ctx context.Context
 	}
 	defer func() { _ = c.Close() }()
 	c.answered = t.answered
-	resp, err := c.Do(kmsg.NewPtrApiVersionsRequest())
+	resp, err := c.RoundTrip(kmsg.NewPtrApiVersionsRequest())
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func NewTarget(ctx context.Context, addr string, dialer func(ctx context.Context
 	md := kmsg.NewPtrMetadataRequest()
 	md.Version = 1
 	md.Topics = []kmsg.MetadataRequestTopic{}
-	if resp, err = c.Do(md); err != nil {
+	if resp, err = c.RoundTrip(md); err != nil {
 		return nil, err
 	}
 	t.brokers = resp.(*kmsg.MetadataResponse).Brokers
@@ -74,39 +74,39 @@ func NewTarget(ctx context.Context, addr string, dialer func(ctx context.Context
 	return t, nil
 }
 
-// Advertised returns the APIs that the broker advertises, by key.
-func (t *Target) Advertised() []kmsg.ApiVersionsResponseApiKey {
+// AdvertisedAPIs returns the APIs that the broker advertises, by key.
+func (t *TargetBroker) AdvertisedAPIs() []kmsg.ApiVersionsResponseApiKey {
 	return slices.SortedFunc(maps.Values(t.versions), func(a, b kmsg.ApiVersionsResponseApiKey) int { return cmp.Compare(a.ApiKey, b.ApiKey) })
 }
 
-// Seen returns all advertised versions of an API, and how the broker answered in them so far.
-func (t *Target) Seen(k kmsg.ApiVersionsResponseApiKey) []Version {
-	return t.answered.inRange(k.ApiKey, k.MinVersion, k.MaxVersion)
+// APIVersionResults returns all advertised versions of an API, and how the broker answered in them so far.
+func (t *TargetBroker) APIVersionResults(k kmsg.ApiVersionsResponseApiKey) []APIVersionResult {
+	return t.answered.resultsInRange(k.ApiKey, k.MinVersion, k.MaxVersion)
 }
 
-// RestartBy sets how to stop the broker and start it again with the same address and data.
+// SetRestartFunc sets how to stop the broker and start it again with the same address and data.
 // Without it, scenarios that restart the broker do not apply.
-func (t *Target) RestartBy(restart func(ctx context.Context) error) {
-	t.restarts = newRestarts(func(ctx context.Context) error {
+func (t *TargetBroker) SetRestartFunc(restart func(ctx context.Context) error) {
+	t.restarts = newRestartBarrier(func(ctx context.Context) error {
 		if err := restart(ctx); err != nil {
 			return err
 		}
 		if err := t.waitUntilResponsive(ctx); err != nil || !t.hasMultipleBrokers() {
 			return err
 		}
-		return t.runAsScenario(ctx, (*T).GatherCoordinators)
+		return t.runAsScenario(ctx, (*T).MoveCoordinatorsToBroker)
 	})
 }
 
-// StopBy sets the function that stops the broker. The function passed to RestartBy must be
+// SetStopFunc sets the function that stops the broker. The function passed to SetRestartFunc must be
 // able to start it again. Unless both are set, scenarios that need a cluster with a stopped
 // broker do not apply.
-func (t *Target) StopBy(stop func(ctx context.Context) error) { t.stop = stop }
+func (t *TargetBroker) SetStopFunc(stop func(ctx context.Context) error) { t.stop = stop }
 
 // waitUntilResponsive waits until the broker answers.
-func (t *Target) waitUntilResponsive(ctx context.Context) error {
+func (t *TargetBroker) waitUntilResponsive(ctx context.Context) error {
 	for {
-		_, err := NewTarget(ctx, t.addr, t.dial)
+		_, err := NewTargetBroker(ctx, t.addr, t.dial)
 		if err == nil {
 			return nil
 		}

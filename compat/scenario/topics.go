@@ -7,33 +7,33 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Topic creates a topic with configs such as "retention.ms=1000" and waits until its
+// NewTopic creates a topic with configs such as "retention.ms=1000" and waits until its
 // partitions are available. The topic is deleted at the end of the scenario.
-func (t *T) Topic(partitions int32, settings ...string) string {
-	name := t.Name("t")
+func (t *T) NewTopic(partitions int32, settings ...string) string {
+	name := t.UniqueName("t")
 	t.CreateTopic(name, partitions, settings...)
 	return name
 }
 
-// OldTopic creates a topic with one partition and unlimited retention, so that records with
+// NewUnlimitedRetentionTopic creates a topic with one partition and unlimited retention, so that records with
 // old timestamps are not deleted.
-func (t *T) OldTopic(settings ...string) string {
-	return t.Topic(1, append(settings, "retention.ms=-1")...)
+func (t *T) NewUnlimitedRetentionTopic(settings ...string) string {
+	return t.NewTopic(1, append(settings, "retention.ms=-1")...)
 }
 
-// CreateTopic is like Topic with a given name.
+// CreateTopic is like NewTopic with a given name.
 func (t *T) CreateTopic(name string, partitions int32, settings ...string) {
 	req := CreateTopicRequest(name, partitions, settings...)
 	if t.target.hasMultipleBrokers() {
 		rt := &req.Topics[0]
 		rt.NumPartitions, rt.ReplicationFactor = -1, -1
 		for p := range partitions {
-			rt.ReplicaAssignment = append(rt.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: t.Replicas()})
+			rt.ReplicaAssignment = append(rt.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: t.DefaultReplicas()})
 		}
 	}
-	resp := Ask[*kmsg.CreateTopicsResponse](t, t.Newest(kmsg.CreateTopics, 5), req)
-	t.OK("create "+name, One(t, "topics", resp.Topics).ErrorCode)
-	t.DeleteTopicAtEnd(name)
+	resp := RoundTrip[*kmsg.CreateTopicsResponse](t, t.NewestVersion(kmsg.CreateTopics, 5), req)
+	t.RequireNoErrorCode("create "+name, RequireSingle(t, "topics", resp.Topics).ErrorCode)
+	t.DeleteTopicOnCleanup(name)
 	t.WaitForPartitions(name, partitions)
 }
 
@@ -52,8 +52,8 @@ func CreateTopicRequest(name string, partitions int32, settings ...string) *kmsg
 	return req
 }
 
-// DeleteTopicAtEnd deletes a topic at the end of the scenario if it exists then.
-func (t *T) DeleteTopicAtEnd(name string) {
+// DeleteTopicOnCleanup deletes a topic at the end of the scenario if it exists then.
+func (t *T) DeleteTopicOnCleanup(name string) {
 	t.Cleanup(func() { t.DeleteTopic(name) })
 }
 
@@ -62,8 +62,8 @@ func (t *T) DeleteTopic(name string) int16 {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TopicNames = []string{name}
 	req.TimeoutMillis = 10000
-	resp := AskOn[*kmsg.DeleteTopicsResponse](t, t.Dial(), t.Newest(kmsg.DeleteTopics, 3), req)
-	return One(t, "topics", resp.Topics).ErrorCode
+	resp := RoundTripOnConn[*kmsg.DeleteTopicsResponse](t, t.Dial(), t.NewestVersion(kmsg.DeleteTopics, 3), req)
+	return RequireSingle(t, "topics", resp.Topics).ErrorCode
 }
 
 // WaitForPartitions waits until all partitions of a topic are available, which may be later
@@ -71,12 +71,12 @@ func (t *T) DeleteTopic(name string) int16 {
 // leader of all these partitions.
 func (t *T) WaitForPartitions(name string, partitions int32) {
 	if t.target.hasMultipleBrokers() {
-		t.OnEachBroker(func() {
-			t.Until("the metadata of "+name, func() bool { return len(t.Partitions(name)) >= int(partitions) })
+		t.RunOnEachBroker(func() {
+			t.WaitUntil("the metadata of "+name, func() bool { return len(t.PartitionMetadata(name)) >= int(partitions) })
 		})
 		t.MoveLeaders(name, t.node)
 	}
-	t.Until("partitions of "+name, func() bool {
+	t.WaitUntil("partitions of "+name, func() bool {
 		req := kmsg.NewPtrListOffsetsRequest()
 		req.ReplicaID = -1
 		topic := kmsg.NewListOffsetsRequestTopic()
@@ -87,8 +87,8 @@ func (t *T) WaitForPartitions(name string, partitions int32) {
 			topic.Partitions = append(topic.Partitions, ask)
 		}
 		req.Topics = append(req.Topics, topic)
-		resp := Ask[*kmsg.ListOffsetsResponse](t, t.Newest(kmsg.ListOffsets, 4), req)
-		for _, p := range One(t, "topics", resp.Topics).Partitions {
+		resp := RoundTrip[*kmsg.ListOffsetsResponse](t, t.NewestVersion(kmsg.ListOffsets, 4), req)
+		for _, p := range RequireSingle(t, "topics", resp.Topics).Partitions {
 			if p.ErrorCode != 0 {
 				return false
 			}
@@ -106,9 +106,9 @@ func (t *T) TopicID(name string) [16]byte {
 	topic := kmsg.NewMetadataRequestTopic()
 	topic.Topic = &name
 	req.Topics = append(req.Topics, topic)
-	resp := Ask[*kmsg.MetadataResponse](t, t.Newest(kmsg.Metadata, 12), req)
-	got := One(t, "topics", resp.Topics)
-	t.OK("metadata of "+name, got.ErrorCode)
+	resp := RoundTrip[*kmsg.MetadataResponse](t, t.NewestVersion(kmsg.Metadata, 12), req)
+	got := RequireSingle(t, "topics", resp.Topics)
+	t.RequireNoErrorCode("metadata of "+name, got.ErrorCode)
 	t.SetTopicID(name, got.TopicID)
 	return got.TopicID
 }
@@ -127,17 +127,17 @@ func (t *T) ForgetTopicIDs() { t.topicIDs = nil }
 // TryCreateTopic sends a CreateTopics request for one topic and returns the response, even if
 // it contains an error.
 func (t *T) TryCreateTopic(version int16, req *kmsg.CreateTopicsRequest) kmsg.CreateTopicsResponseTopic {
-	resp := Ask[*kmsg.CreateTopicsResponse](t, version, req)
-	got := One(t, "topics", resp.Topics)
-	Equal(t, "topic", got.Topic, req.Topics[0].Topic)
+	resp := RoundTrip[*kmsg.CreateTopicsResponse](t, version, req)
+	got := RequireSingle(t, "topics", resp.Topics)
+	RequireEqual(t, "topic", got.Topic, req.Topics[0].Topic)
 	return got
 }
 
 // TopicExists reports whether Metadata knows a topic.
 func (t *T) TopicExists(name string) bool {
-	code := t.MetadataOf(t.Newest(kmsg.Metadata, 8), name).ErrorCode
+	code := t.TopicMetadata(t.NewestVersion(kmsg.Metadata, 8), name).ErrorCode
 	if code != kerr.UnknownTopicOrPartition.Code && code != kerr.InvalidTopicException.Code {
-		t.OK("metadata of "+name, code)
+		t.RequireNoErrorCode("metadata of "+name, code)
 	}
 	return code == 0
 }
@@ -153,7 +153,7 @@ func (t *T) CreatePartitions(version int16, topic string, count int32, change fu
 	if change != nil {
 		change(req)
 	}
-	got := One(t, "topics", Ask[*kmsg.CreatePartitionsResponse](t, version, req).Topics)
-	Equal(t, "topic", got.Topic, topic)
+	got := RequireSingle(t, "topics", RoundTrip[*kmsg.CreatePartitionsResponse](t, version, req).Topics)
+	RequireEqual(t, "topic", got.Topic, topic)
 	return got
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// session holds the state that the controller tracks from a broker's heartbeats.
-type session struct {
+// brokerSession holds the state that the controller tracks from a broker's heartbeats.
+type brokerSession struct {
 	epoch   int64     // The epoch of the broker's registration.
 	contact time.Time // The time of the last heartbeat; zero if there was none.
 	offset  int64     // The last offset of the metadata log that the broker applied.
@@ -25,30 +25,30 @@ type session struct {
 // sessionTimerKey is the key of the timer that expires a broker's session.
 type sessionTimerKey struct{ id int32 }
 
-// session returns the session of a broker. A new registration epoch gets a new session.
-func (s *Shard) session(b *Broker) *session {
+// sessionForBroker returns the session of a broker. A new registration epoch gets a new session.
+func (s *Shard) sessionForBroker(b *Broker) *brokerSession {
 	ses := s.sessions[b.ID]
 	if ses == nil || ses.epoch != b.Epoch {
-		ses = &session{epoch: b.Epoch, offset: -1, shutdown: -1}
+		ses = &brokerSession{epoch: b.Epoch, offset: -1, shutdown: -1}
 		s.sessions[b.ID] = ses
 	}
 	return ses
 }
 
-// valid reports whether the session has not expired.
-func (ses *session) valid(now time.Time, timeout time.Duration) bool {
+// isValid reports whether the session has not expired.
+func (ses *brokerSession) isValid(now time.Time, timeout time.Duration) bool {
 	return !ses.contact.IsZero() && now.Before(ses.contact.Add(timeout))
 }
 
-// checkEpoch returns the broker that sent a request, if the request carries its current
+// checkBrokerEpoch returns the broker that sent a request, if the request carries its current
 // epoch.
-func (s *Shard) checkEpoch(id int32, epoch int64) (*Broker, *Refusal) {
+func (s *Shard) checkBrokerEpoch(id int32, epoch int64) (*Broker, *APIError) {
 	b, ok := s.brokers.Get(id)
 	if !ok {
-		return nil, refuse(kerr.StaleBrokerEpoch, "No broker registration found for broker id %d", id)
+		return nil, newAPIError(kerr.StaleBrokerEpoch, "No broker registration found for broker id %d", id)
 	}
 	if b.Epoch != epoch {
-		return nil, refuse(kerr.StaleBrokerEpoch, "Expected broker epoch %d, but got broker epoch %d", b.Epoch, epoch)
+		return nil, newAPIError(kerr.StaleBrokerEpoch, "Expected broker epoch %d, but got broker epoch %d", b.Epoch, epoch)
 	}
 	return b, nil
 }
@@ -56,7 +56,7 @@ func (s *Shard) checkEpoch(id int32, epoch int64) (*Broker, *Refusal) {
 // pendingRegistration is a BrokerRegistration request that needs several batches of records,
 // because the broker's previous incarnation must be removed from very many ISRs.
 type pendingRegistration struct {
-	ticket coordinator.Ticket
+	ticket coordinator.RequestID
 	req    *kmsg.BrokerRegistrationRequest
 	local  bool
 }
@@ -64,9 +64,9 @@ type pendingRegistration struct {
 // registrationTimerKey is the key of the timer that resumes a pending broker registration.
 type registrationTimerKey struct{ id int32 }
 
-// register registers a broker. If the changes do not fit into one batch of records, a timer
+// startOrResumeRegistration registers a broker. If the changes do not fit into one batch of records, a timer
 // resumes the registration later.
-func (s *Shard) register(st *step, j pendingRegistration) ([]metadata.Record, []coordinator.Reply) {
+func (s *Shard) startOrResumeRegistration(st *inputContext, j pendingRegistration) ([]metadata.Record, []coordinator.Reply) {
 	id := j.req.BrokerID
 	var replies []coordinator.Reply
 	if other, ok := s.registrations[id]; ok && other.ticket != j.ticket {
@@ -89,7 +89,7 @@ func (s *Shard) register(st *step, j pendingRegistration) ([]metadata.Record, []
 // heartbeats show that it has caught up with the metadata log. Its broker epoch is the offset
 // of the first returned record. A nil response means that registerBroker must be called again,
 // because the previous incarnation is still in some ISRs.
-func (s *Shard) registerBroker(st *step, req *kmsg.BrokerRegistrationRequest) ([]metadata.Record, *kmsg.BrokerRegistrationResponse) {
+func (s *Shard) registerBroker(st *inputContext, req *kmsg.BrokerRegistrationRequest) ([]metadata.Record, *kmsg.BrokerRegistrationResponse) {
 	resp := req.ResponseKind().(*kmsg.BrokerRegistrationResponse)
 	existing, _ := s.brokers.Get(req.BrokerID)
 	refusal := s.checkRegistration(st, existing, req)
@@ -122,44 +122,44 @@ func (s *Shard) registerBroker(st *step, req *kmsg.BrokerRegistrationRequest) ([
 	resp.BrokerEpoch = b.Epoch
 	// Write the registration record last, so that the previous incarnation has left all ISRs
 	// by the time a broker sees this record.
-	return append(recs, b.record(s.level)), resp
+	return append(recs, b.registrationRecord(s.level)), resp
 }
 
 // checkRegistration returns the reason why a broker may not register, or nil.
-func (s *Shard) checkRegistration(st *step, existing *Broker, req *kmsg.BrokerRegistrationRequest) *Refusal {
+func (s *Shard) checkRegistration(st *inputContext, existing *Broker, req *kmsg.BrokerRegistrationRequest) *APIError {
 	if req.ClusterID != s.cfg.ClusterID {
-		return refuse(kerr.InconsistentClusterID, "Expected cluster ID %s, but got cluster ID %s", s.cfg.ClusterID, req.ClusterID)
+		return newAPIError(kerr.InconsistentClusterID, "Expected cluster ID %s, but got cluster ID %s", s.cfg.ClusterID, req.ClusterID)
 	}
 	own := st.local && req.BrokerID == s.cfg.NodeID
-	if existing != nil && existing.Incarnation != req.IncarnationID && !own && s.session(existing).valid(st.Now, s.cfg.SessionTimeout) {
-		return refuse(kerr.DuplicateBrokerRegistration, "Another broker is registered with that broker id.")
+	if existing != nil && existing.Incarnation != req.IncarnationID && !own && s.sessionForBroker(existing).isValid(st.Now, s.cfg.SessionTimeout) {
+		return newAPIError(kerr.DuplicateBrokerRegistration, "Another broker is registered with that broker id.")
 	}
 	if req.IsMigratingZkBroker {
-		return refuse(kerr.BrokerIDNotRegistered, "Controller does not support registering ZK brokers.")
+		return newAPIError(kerr.BrokerIDNotRegistered, "Controller does not support registering ZK brokers.")
 	}
-	if refusal := s.checkDirs(req); refusal != nil {
+	if refusal := s.checkBrokerLogDirs(req); refusal != nil {
 		return refusal
 	}
 	return s.checkBrokerFeatures(req)
 }
 
-func (s *Shard) checkDirs(req *kmsg.BrokerRegistrationRequest) *Refusal {
-	if !s.level.Directories() {
+func (s *Shard) checkBrokerLogDirs(req *kmsg.BrokerRegistrationRequest) *APIError {
+	if !s.level.SupportsReplicaLogDirs() {
 		return nil
 	}
 	if len(req.LogDirs) == 0 {
-		return refuse(kerr.InvalidRegistration, "No directories specified in request")
+		return newAPIError(kerr.InvalidRegistration, "No directories specified in request")
 	}
 	for i, dir := range req.LogDirs {
 		switch {
 		case isReservedDirID(dir):
-			return refuse(kerr.InvalidRegistration, "Reserved directory ID in request")
+			return newAPIError(kerr.InvalidRegistration, "Reserved directory ID in request")
 		case slices.Contains(req.LogDirs[:i], dir):
-			return refuse(kerr.InvalidRegistration, "Duplicate directory ID in request")
+			return newAPIError(kerr.InvalidRegistration, "Duplicate directory ID in request")
 		}
-		for b := range values(s.brokers) {
+		for b := range btreeValues(s.brokers) {
 			if b.ID != req.BrokerID && slices.Contains(b.Dirs, dir) {
-				return refuse(kerr.InvalidRegistration, "Broker %d is already registered with directory %x", b.ID, dir)
+				return newAPIError(kerr.InvalidRegistration, "Broker %d is already registered with directory %x", b.ID, dir)
 			}
 		}
 	}
@@ -167,21 +167,21 @@ func (s *Shard) checkDirs(req *kmsg.BrokerRegistrationRequest) *Refusal {
 }
 
 // checkBrokerFeatures rejects a broker that does not support a finalized feature level.
-func (s *Shard) checkBrokerFeatures(req *kmsg.BrokerRegistrationRequest) *Refusal {
+func (s *Shard) checkBrokerFeatures(req *kmsg.BrokerRegistrationRequest) *APIError {
 	offered := map[string]FeatureRange{}
 	for _, f := range req.Features {
 		offered[f.Name] = FeatureRange{f.MinSupportedVersion, f.MaxSupportedVersion}
 	}
-	check := func(name string, level int16) *Refusal {
+	check := func(name string, level int16) *APIError {
 		r := offered[name]
 		if r.contains(level) {
 			return nil
 		}
-		return refuse(kerr.UnsupportedVersion, "Unable to register because the broker does not support finalized version %d of %s. "+
+		return newAPIError(kerr.UnsupportedVersion, "Unable to register because the broker does not support finalized version %d of %s. "+
 			"The broker wants a version between %d and %d, inclusive.", level, name, r.Min, r.Max)
 	}
 	for _, f := range req.Features {
-		level := s.feature(f.Name)
+		level := s.featureLevel(f.Name)
 		if f.Name == metadata.FeatureKRaftVersion {
 			level = s.cfg.KRaftVersion()
 		}
@@ -190,7 +190,7 @@ func (s *Shard) checkBrokerFeatures(req *kmsg.BrokerRegistrationRequest) *Refusa
 		}
 	}
 	if _, ok := offered[metadata.FeatureMetadataVersion]; !ok {
-		return refuse(kerr.InvalidRegistration, "Request features do not contain '%s'", metadata.FeatureMetadataVersion)
+		return newAPIError(kerr.InvalidRegistration, "Request features do not contain '%s'", metadata.FeatureMetadataVersion)
 	}
 	for name, level := range s.features.Scan {
 		if refusal := check(name, level); refusal != nil {
@@ -200,36 +200,36 @@ func (s *Shard) checkBrokerFeatures(req *kmsg.BrokerRegistrationRequest) *Refusa
 	return check(metadata.FeatureKRaftVersion, s.cfg.KRaftVersion())
 }
 
-// controlState is the state of a broker in the controller, as in Kafka's
+// brokerControlState is the state of a broker in the controller, as in Kafka's
 // BrokerControlState.
-type controlState int8
+type brokerControlState int8
 
 const (
-	controlFenced controlState = iota
+	controlFenced brokerControlState = iota
 	controlUnfenced
 	controlShutdown // The broker's leaderships are being moved to other brokers.
 	controlStop     // The broker is fenced and may shut down now.
 )
 
-// heartbeat handles BrokerHeartbeat.
-func (s *Shard) heartbeat(st *step, req *kmsg.BrokerHeartbeatRequest) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
+// handleBrokerHeartbeat handles BrokerHeartbeat.
+func (s *Shard) handleBrokerHeartbeat(st *inputContext, req *kmsg.BrokerHeartbeatRequest) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
 	resp := req.ResponseKind().(*kmsg.BrokerHeartbeatResponse)
-	b, refusal := s.checkEpoch(req.BrokerID, req.BrokerEpoch)
+	b, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch)
 	if refusal != nil {
 		resp.ErrorCode, resp.IsFenced = refusal.code(), true
 		return nil, resp
 	}
-	ses := s.session(b)
+	ses := s.sessionForBroker(b)
 	ses.contact = st.Now
-	current := s.controlState(b, ses)
+	current := s.currentBrokerState(b, ses)
 	next := s.nextBrokerState(current, b, ses, req)
 	recs, next := s.changeBrokerState(st, current, next, b)
 	ses.offset = req.CurrentMetadataOffset
-	if s.level.Directories() {
+	if s.level.SupportsReplicaLogDirs() {
 		recs = append(recs, s.handleOfflineDirs(b, req.OfflineLogDirs)...)
 	}
-	if req.CordonedLogDirs != nil && s.level.RegisterBrokerVersion() >= 4 && !slices.Equal(req.CordonedLogDirs, b.Cordoned) {
-		recs = append(recs, &metadata.BrokerRegistrationChange{BrokerID: b.ID, BrokerEpoch: b.Epoch, CordonedLogDirs: req.CordonedLogDirs})
+	if req.CordonedLogDirs != nil && s.level.RegisterBrokerRecordVersion() >= 4 && !slices.Equal(req.CordonedLogDirs, b.Cordoned) {
+		recs = append(recs, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, CordonedLogDirs: req.CordonedLogDirs})
 	}
 	switch next {
 	case controlShutdown:
@@ -254,7 +254,7 @@ func (s *Shard) heartbeat(st *step, req *kmsg.BrokerHeartbeatRequest) ([]metadat
 	return recs, resp
 }
 
-func (s *Shard) controlState(b *Broker, ses *session) controlState {
+func (s *Shard) currentBrokerState(b *Broker, ses *brokerSession) brokerControlState {
 	switch {
 	case ses.shutdown >= 0:
 		return controlShutdown
@@ -265,7 +265,7 @@ func (s *Shard) controlState(b *Broker, ses *session) controlState {
 }
 
 // nextBrokerState returns a broker's state after a heartbeat.
-func (s *Shard) nextBrokerState(current controlState, b *Broker, ses *session, req *kmsg.BrokerHeartbeatRequest) controlState {
+func (s *Shard) nextBrokerState(current brokerControlState, b *Broker, ses *brokerSession, req *kmsg.BrokerHeartbeatRequest) brokerControlState {
 	switch current {
 	case controlFenced:
 		switch {
@@ -299,16 +299,16 @@ func (s *Shard) nextBrokerState(current controlState, b *Broker, ses *session, r
 // changeBrokerState returns the records that move a broker from the state current to the state next,
 // and the state that the broker reaches. The state stays unchanged if the transition needs
 // more batches of records.
-func (s *Shard) changeBrokerState(st *step, current, next controlState, b *Broker) ([]metadata.Record, controlState) {
+func (s *Shard) changeBrokerState(st *inputContext, current, next brokerControlState, b *Broker) ([]metadata.Record, brokerControlState) {
 	switch {
 	case next == controlShutdown:
-		return s.moveLeaderships(b), next
+		return s.moveLeadersOffBroker(b), next
 	case next == current, b.Fenced && next == controlStop:
 		return nil, next
 	case next == controlUnfenced:
-		return s.unfence(st, b), next
+		return s.unfenceBroker(st, b), next
 	}
-	recs, done := s.fence(b)
+	recs, done := s.fenceBroker(b)
 	if !done {
 		next = current
 	}
@@ -319,8 +319,8 @@ func (s *Shard) changeBrokerState(st *step, current, next controlState, b *Broke
 // that are fenced or shutting down.
 func (s *Shard) lowestAppliedOffset() int64 {
 	lowest := int64(1<<63 - 1)
-	for b := range values(s.brokers) {
-		if ses := s.session(b); !b.Fenced && ses.shutdown < 0 {
+	for b := range btreeValues(s.brokers) {
+		if ses := s.sessionForBroker(b); !b.Fenced && ses.shutdown < 0 {
 			lowest = min(lowest, ses.offset)
 		}
 	}
@@ -333,10 +333,10 @@ func (s *Shard) handleOfflineDirs(b *Broker, offline [][16]byte) []metadata.Reco
 	if len(online) == len(b.Dirs) {
 		return nil
 	}
-	u := noBrokerChange()
+	u := emptyBrokerStateChange()
 	u.remove = b.ID
 	recs, done := s.updatePartitions(u, func(p *Partition) bool {
-		dir, assigned := p.directory(b.ID)
+		dir, assigned := p.replicaLogDir(b.ID)
 		return assigned && slices.Contains(offline, dir) && slices.Contains(b.Dirs, dir)
 	})
 	if len(online) == 0 || !done {
@@ -345,7 +345,7 @@ func (s *Shard) handleOfflineDirs(b *Broker, offline [][16]byte) []metadata.Reco
 		// false, the next heartbeat reports the same offline directories again.
 		return recs
 	}
-	return append(recs, &metadata.BrokerRegistrationChange{BrokerID: b.ID, BrokerEpoch: b.Epoch, LogDirs: online})
+	return append(recs, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, LogDirs: online})
 }
 
 // lateTimer is the longest normal delay of a session timer. A longer delay means that the
@@ -355,12 +355,12 @@ const lateTimer = time.Second
 
 // fenceIfSessionExpired fences a broker whose session has expired. Each call fences only one broker, so
 // that the next call sees the newly elected leaders.
-func (s *Shard) fenceIfSessionExpired(st *step, key sessionTimerKey) []metadata.Record {
+func (s *Shard) fenceIfSessionExpired(st *inputContext, key sessionTimerKey) []metadata.Record {
 	b, ok := s.brokers.Get(key.id)
 	if !ok || b.Fenced {
 		return nil
 	}
-	ses := s.session(b)
+	ses := s.sessionForBroker(b)
 	due := ses.contact.Add(s.cfg.SessionTimeout)
 	switch {
 	case st.Now.Before(due):
@@ -371,7 +371,7 @@ func (s *Shard) fenceIfSessionExpired(st *step, key sessionTimerKey) []metadata.
 		st.setTimer(key, st.Now.Add(lateTimer))
 		return nil
 	}
-	recs, done := s.fence(b)
+	recs, done := s.fenceBroker(b)
 	if ses.fencing = !done; !done {
 		st.setTimer(key, st.Now)
 		return recs
@@ -381,35 +381,35 @@ func (s *Shard) fenceIfSessionExpired(st *step, key sessionTimerKey) []metadata.
 }
 
 // unregisterBroker handles UnregisterBroker.
-func (s *Shard) unregisterBroker(st *step, req *kmsg.UnregisterBrokerRequest) ([]metadata.Record, *kmsg.UnregisterBrokerResponse) {
+func (s *Shard) unregisterBroker(st *inputContext, req *kmsg.UnregisterBrokerRequest) ([]metadata.Record, *kmsg.UnregisterBrokerResponse) {
 	resp := req.ResponseKind().(*kmsg.UnregisterBrokerResponse)
 	b, ok := s.brokers.Get(req.BrokerID)
 	if !ok {
-		refusal := refuse(kerr.BrokerIDNotRegistered, "Broker ID %d is not currently registered", req.BrokerID)
-		resp.ErrorCode, resp.ErrorMessage = refusal.code(), refusal.text()
+		refusal := newAPIError(kerr.BrokerIDNotRegistered, "Broker ID %d is not currently registered", req.BrokerID)
+		resp.ErrorCode, resp.ErrorMessage = refusal.code(), refusal.messageOrNil()
 		return nil, resp
 	}
-	u := noBrokerChange()
+	u := emptyBrokerStateChange()
 	u.remove = b.ID
-	recs, done := s.updatePartitions(u, inISROrELR(b.ID))
+	recs, done := s.updatePartitions(u, brokerInISROrELRFilter(b.ID))
 	if !done {
-		refusal := refuse(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
-		resp.ErrorCode, resp.ErrorMessage = refusal.code(), refusal.text()
+		refusal := newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
+		resp.ErrorCode, resp.ErrorMessage = refusal.code(), refusal.messageOrNil()
 		return nil, resp
 	}
 	st.setTimer(sessionTimerKey{b.ID}, time.Time{})
-	return append(recs, &metadata.UnregisterBroker{BrokerID: b.ID, BrokerEpoch: b.Epoch}), resp
+	return append(recs, &metadata.UnregisterBrokerRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch}), resp
 }
 
 // registerController handles ControllerRegistration.
-func (s *Shard) registerController(_ *step, req *kmsg.ControllerRegistrationRequest) ([]metadata.Record, *kmsg.ControllerRegistrationResponse) {
+func (s *Shard) registerController(_ *inputContext, req *kmsg.ControllerRegistrationRequest) ([]metadata.Record, *kmsg.ControllerRegistrationResponse) {
 	resp := req.ResponseKind().(*kmsg.ControllerRegistrationResponse)
 	if s.level < metadata.Level37IV0 {
-		refusal := refuse(kerr.UnsupportedVersion, "The current MetadataVersion is too old to support controller registrations.")
-		resp.ErrorCode, resp.ErrorMessage = refusal.code(), refusal.text()
+		refusal := newAPIError(kerr.UnsupportedVersion, "The current MetadataVersion is too old to support controller registrations.")
+		resp.ErrorCode, resp.ErrorMessage = refusal.code(), refusal.messageOrNil()
 		return nil, resp
 	}
-	r := &metadata.RegisterController{ControllerID: req.ControllerID, IncarnationID: req.IncarnationID}
+	r := &metadata.RegisterControllerRecord{ControllerID: req.ControllerID, IncarnationID: req.IncarnationID}
 	for _, l := range req.Listeners {
 		r.EndPoints = append(r.EndPoints, metadata.Endpoint{Name: l.Name, Host: l.Host, Port: l.Port, SecurityProtocol: l.SecurityProtocol})
 	}
@@ -425,9 +425,9 @@ func (s *Shard) registerController(_ *step, req *kmsg.ControllerRegistrationRequ
 const ProducerIDBlock = 1000
 
 // allocateProducerIDs handles AllocateProducerIds.
-func (s *Shard) allocateProducerIDs(_ *step, req *kmsg.AllocateProducerIDsRequest) ([]metadata.Record, *kmsg.AllocateProducerIDsResponse) {
+func (s *Shard) allocateProducerIDs(_ *inputContext, req *kmsg.AllocateProducerIDsRequest) ([]metadata.Record, *kmsg.AllocateProducerIDsResponse) {
 	resp := req.ResponseKind().(*kmsg.AllocateProducerIDsResponse)
-	if _, refusal := s.checkEpoch(req.BrokerID, req.BrokerEpoch); refusal != nil {
+	if _, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch); refusal != nil {
 		resp.ErrorCode = refusal.code()
 		return nil, resp
 	}
@@ -437,7 +437,7 @@ func (s *Shard) allocateProducerIDs(_ *step, req *kmsg.AllocateProducerIDsReques
 		return nil, resp
 	}
 	resp.ProducerIDStart, resp.ProducerIDLen = first, ProducerIDBlock
-	return []metadata.Record{&metadata.ProducerIDs{
+	return []metadata.Record{&metadata.ProducerIDsRecord{
 		BrokerID: req.BrokerID, BrokerEpoch: req.BrokerEpoch, NextProducerID: first + ProducerIDBlock,
 	}}, resp
 }

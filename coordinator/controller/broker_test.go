@@ -128,7 +128,7 @@ func TestSessionExpires(t *testing.T) {
 	c := newCluster(t, 2)
 	c.create(newTopic("t", 4, 2))
 	for range 3 {
-		c.Tick(3 * time.Second)
+		c.AdvanceClock(3 * time.Second)
 		c.beat(1)
 	}
 	if b, _ := c.image().Broker(2); !b.Fenced {
@@ -151,11 +151,11 @@ func TestSessionExpires(t *testing.T) {
 
 func TestSessionHoldsOutItsTime(t *testing.T) {
 	c := newCluster(t, 1)
-	c.Tick(9*time.Second - time.Millisecond)
+	c.AdvanceClock(9*time.Second - time.Millisecond)
 	if b, _ := c.image().Broker(1); b.Fenced {
 		t.Error("fenced before the session ended")
 	}
-	c.Tick(time.Millisecond)
+	c.AdvanceClock(time.Millisecond)
 	if b, _ := c.image().Broker(1); !b.Fenced {
 		t.Error("not fenced when the session ended")
 	}
@@ -164,13 +164,13 @@ func TestSessionHoldsOutItsTime(t *testing.T) {
 // TestFailoverGivesFullSessions: the time without a controller is no broker's fault.
 func TestFailoverGivesFullSessions(t *testing.T) {
 	c := newCluster(t, 1)
-	c.Tick(8 * time.Second)
+	c.AdvanceClock(8 * time.Second)
 	c.Failover()
-	c.Tick(8 * time.Second)
+	c.AdvanceClock(8 * time.Second)
 	if b, _ := c.image().Broker(1); b.Fenced {
 		t.Error("fenced 8 seconds after failover")
 	}
-	c.Tick(time.Second)
+	c.AdvanceClock(time.Second)
 	if b, _ := c.image().Broker(1); !b.Fenced {
 		t.Error("not fenced 9 seconds after failover")
 	}

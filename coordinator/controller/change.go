@@ -6,13 +6,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// election says which replicas may become leader.
-type election int8
+// electionType says which replicas may become leader.
+type electionType int8
 
 const (
-	electOnline    election = iota // An in-sync replica, preferably the current leader.
-	electPreferred                 // An in-sync replica, preferably the preferred one.
-	electUnclean                   // Any replica, if no in-sync replica can lead. Records may be lost.
+	electOnline    electionType = iota // An in-sync replica, preferably the current leader.
+	electPreferred                     // An in-sync replica, preferably the preferred one.
+	electUnclean                       // Any replica, if no in-sync replica can lead. Records may be lost.
 )
 
 // partitionChange computes the new state of one partition from the wanted ISR, replicas and
@@ -28,11 +28,11 @@ type partitionChange struct {
 	// directory is online.
 	canHostLeader func(broker int32) bool
 	defaultDir    func(broker int32) [16]byte
-	level         metadata.Level
+	level         metadata.VersionLevel
 	elr           bool
 	minISR        int // If the ISR is smaller than this, eligible leader replicas are tracked.
 
-	election   election
+	election   electionType
 	isr        []int32
 	replicas   []int32
 	removing   []int32
@@ -46,45 +46,45 @@ type partitionChange struct {
 // newPartitionChange returns a partitionChange that is initialized with the partition's current state.
 func (s *Shard) newPartitionChange(t *Topic, p *Partition, minISR int) *partitionChange {
 	c := &partitionChange{
-		p: p, topic: t.ID, defaultDir: s.defaultDir, level: s.level, elr: s.elrEnabled(), minISR: minISR,
+		p: p, topic: t.ID, defaultDir: s.defaultLogDir, level: s.level, elr: s.elrEnabled(), minISR: minISR,
 		isr: p.ISR, replicas: p.Replicas, removing: p.Removing, adding: p.Adding, eligible: p.ELR,
 		recovering: p.Recovering, unclean: metadata.NoLeader,
 	}
-	c.canHostLeader = s.leaderFilter(p, s.isBrokerActive)
+	c.canHostLeader = s.canLeadPredicate(p, s.isBrokerActive)
 	return c
 }
 
-// leaderFilter returns a function that reports whether a broker can lead the partition:
+// canLeadPredicate returns a function that reports whether a broker can lead the partition:
 // active(broker) must be true, and the replica's log directory must be online.
-func (s *Shard) leaderFilter(p *Partition, active func(int32) bool) func(int32) bool {
+func (s *Shard) canLeadPredicate(p *Partition, active func(int32) bool) func(int32) bool {
 	return func(broker int32) bool {
 		b, registered := s.brokers.Get(broker)
-		dir, assigned := p.directory(broker)
+		dir, assigned := p.replicaLogDir(broker)
 		return registered && assigned && active(broker) && b.isDirOnline(dir)
 	}
 }
 
-// record returns the change as a record, or nil if nothing changes.
-func (c *partitionChange) record() *metadata.PartitionChange {
+// toRecord returns the change as a record, or nil if nothing changes.
+func (c *partitionChange) toRecord() *metadata.PartitionChangeRecord {
 	r := metadata.NewPartitionChange(c.topic, c.p.ID)
 	c.completeReassignment()
 	c.updateEligibleLeaders()
-	c.elect(r)
+	c.electLeader(r)
 	if r.Leader == metadata.LeaderAsBefore && !containsAll(c.replicas, c.p.Replicas) {
 		// A removed replica must not fetch or count as in sync any more. A new leader
 		// epoch fences it.
 		r.Leader = c.p.Leader
 	}
-	c.recordISR(r)
+	c.writeISRToRecord(r)
 	c.recordLastKnownLeader(r)
-	c.recordAssignment(r)
+	c.writeAssignmentToRecord(r)
 	if c.recovering != c.p.Recovering {
 		r.LeaderRecoveryState = metadata.Recovered
 		if c.recovering {
 			r.LeaderRecoveryState = metadata.Recovering
 		}
 	}
-	if r.Empty() {
+	if r.IsEmpty() {
 		return nil
 	}
 	return r
@@ -95,7 +95,7 @@ func (c *partitionChange) completeReassignment() {
 	if len(c.adding) == 0 && len(c.removing) == 0 {
 		return
 	}
-	isr, replicas := without(c.isr, c.removing), without(c.replicas, c.removing)
+	isr, replicas := sliceDifference(c.isr, c.removing), sliceDifference(c.replicas, c.removing)
 	if len(replicas) == 0 || !containsAll(isr, replicas) {
 		return
 	}
@@ -126,16 +126,16 @@ func (c *partitionChange) updateEligibleLeaders() {
 	c.eligible = eligible
 }
 
-// elect chooses a leader, and writes it to the record if it is not the current one.
-func (c *partitionChange) elect(r *metadata.PartitionChange) {
-	leader, unclean := c.leader()
+// electLeader chooses a leader, and writes it to the record if it is not the current one.
+func (c *partitionChange) electLeader(r *metadata.PartitionChangeRecord) {
+	leader, unclean := c.chooseLeader()
 	if leader == c.p.Leader {
 		return
 	}
 	r.Leader = leader
 	if slices.Contains(c.eligible, leader) {
 		c.isr = []int32{leader}
-		c.eligible = without(c.eligible, c.isr)
+		c.eligible = sliceDifference(c.eligible, c.isr)
 	}
 	if unclean {
 		// The other replicas must truncate to the new leader's log, so they leave the
@@ -147,9 +147,9 @@ func (c *partitionChange) elect(r *metadata.PartitionChange) {
 	}
 }
 
-// leader returns the broker that should lead. unclean reports that it may lack
+// chooseLeader returns the broker that should lead. unclean reports that it may lack
 // acknowledged records.
-func (c *partitionChange) leader() (broker int32, unclean bool) {
+func (c *partitionChange) chooseLeader() (broker int32, unclean bool) {
 	if c.election == electPreferred && len(c.replicas) > 0 && c.canLead(c.replicas[0]) {
 		return c.replicas[0], false
 	}
@@ -177,18 +177,18 @@ func (c *partitionChange) canLead(broker int32) bool {
 	return has && c.canHostLeader(broker)
 }
 
-// recordISR writes changes to the ISR and to the eligible leader replicas.
-func (c *partitionChange) recordISR(r *metadata.PartitionChange) {
+// writeISRToRecord writes changes to the ISR and to the eligible leader replicas.
+func (c *partitionChange) writeISRToRecord(r *metadata.PartitionChangeRecord) {
 	if r.ISR != nil || !c.elr {
 		c.eligible = nil
 	}
 	if !slices.Equal(c.eligible, c.p.ELR) {
-		r.ELR = nonNil(c.eligible)
+		r.ELR = emptyIfNil(c.eligible)
 	}
 	// Without eligible leader replicas (ELR), the last replica is never removed from the ISR,
 	// because only that replica may become leader later.
 	if r.ISR == nil && (len(c.isr) > 0 || c.elr) && !slices.Equal(c.isr, c.p.ISR) {
-		r.ISR = nonNil(c.isr)
+		r.ISR = emptyIfNil(c.isr)
 	}
 	if c.level < metadata.Level36IV0 && r.Leader == metadata.LeaderAsBefore && r.ISR != nil && !containsAll(r.ISR, c.p.ISR) {
 		// Older brokers need a new leader epoch when the ISR shrinks (KAFKA-15021).
@@ -198,7 +198,7 @@ func (c *partitionChange) recordISR(r *metadata.PartitionChange) {
 
 // recordLastKnownLeader stores the previous leader in LastKnownELR when the partition loses its
 // leader, and clears the field when a new leader is elected.
-func (c *partitionChange) recordLastKnownLeader(r *metadata.PartitionChange) {
+func (c *partitionChange) recordLastKnownLeader(r *metadata.PartitionChangeRecord) {
 	switch {
 	case !c.elr:
 	case r.Leader == metadata.NoLeader && len(c.p.LastKnownELR) == 0:
@@ -208,39 +208,39 @@ func (c *partitionChange) recordLastKnownLeader(r *metadata.PartitionChange) {
 	}
 }
 
-func (c *partitionChange) recordAssignment(r *metadata.PartitionChange) {
+func (c *partitionChange) writeAssignmentToRecord(r *metadata.PartitionChangeRecord) {
 	if len(c.replicas) > 0 {
 		if !slices.Equal(c.replicas, c.p.Replicas) {
 			r.Replicas = c.replicas
 		}
-		if dirs := c.directories(); c.level.Directories() && !slices.Equal(dirs, c.p.Directories) {
+		if dirs := c.replicaLogDirs(); c.level.SupportsReplicaLogDirs() && !slices.Equal(dirs, c.p.Directories) {
 			r.Directories = dirs
 		}
 	}
 	if !slices.Equal(c.removing, c.p.Removing) {
-		r.RemovingReplicas = nonNil(c.removing)
+		r.RemovingReplicas = emptyIfNil(c.removing)
 	}
 	if !slices.Equal(c.adding, c.p.Adding) {
-		r.AddingReplicas = nonNil(c.adding)
+		r.AddingReplicas = emptyIfNil(c.adding)
 	}
 }
 
-func (c *partitionChange) directories() [][16]byte {
+func (c *partitionChange) replicaLogDirs() [][16]byte {
 	dirs := make([][16]byte, len(c.replicas))
 	for i, id := range c.replicas {
 		var ok bool
 		if dirs[i], ok = c.dirs[id]; ok {
 			continue
 		}
-		if dirs[i], ok = c.p.directory(id); !ok {
+		if dirs[i], ok = c.p.replicaLogDir(id); !ok {
 			dirs[i] = c.defaultDir(id)
 		}
 	}
 	return dirs
 }
 
-// nonNil returns an empty list for nil, because nil in a record means no change.
-func nonNil(ids []int32) []int32 {
+// emptyIfNil returns an empty list for nil, because nil in a record means no change.
+func emptyIfNil(ids []int32) []int32 {
 	if ids == nil {
 		return []int32{}
 	}
@@ -256,8 +256,8 @@ func containsAll(in, want []int32) bool {
 	return true
 }
 
-// without returns the elements of a that are not in b. It does not change a.
-func without(a, b []int32) []int32 {
+// sliceDifference returns the elements of a that are not in b. It does not change a.
+func sliceDifference(a, b []int32) []int32 {
 	var out []int32
 	for _, id := range a {
 		if !slices.Contains(b, id) {

@@ -19,7 +19,7 @@ type Config struct {
 	// Schema validates the settings of topics, brokers, groups and client metrics.
 	Schema ConfigSchema
 	// Bootstrap holds the records that the controller writes first if the metadata log is
-	// empty. Default Bootstrap(Level42IV1).
+	// empty. Default BootstrapRecords(Level42IV1).
 	Bootstrap []metadata.Record
 	// Supported holds the feature levels that this controller supports. Default
 	// SupportedFeatures().
@@ -60,7 +60,7 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	if c.Bootstrap == nil {
-		c.Bootstrap = Bootstrap(metadata.Level42IV1)
+		c.Bootstrap = BootstrapRecords(metadata.Level42IV1)
 	}
 	if c.Supported == nil {
 		c.Supported = SupportedFeatures()
@@ -83,22 +83,22 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// ConfigKind is the type of a resource that has settings. The numbers are those of
+// ConfigResourceType is the type of a resource that has settings. The numbers are those of
 // Kafka's requests and records.
-type ConfigKind int8
+type ConfigResourceType int8
 
 // Resource types. Settings of broker loggers are not in the metadata: each broker keeps
 // its own.
 const (
-	KindTopic         ConfigKind = 2
-	KindBroker        ConfigKind = 4 // The resource name is the broker id, or "" for all brokers.
-	KindClientMetrics ConfigKind = 16
-	KindGroup         ConfigKind = 32
+	KindTopic         ConfigResourceType = 2
+	KindBroker        ConfigResourceType = 4 // The resource name is the broker id, or "" for all brokers.
+	KindClientMetrics ConfigResourceType = 16
+	KindGroup         ConfigResourceType = 32
 )
 
 // ConfigResource names one resource that has settings.
 type ConfigResource struct {
-	Kind ConfigKind
+	Kind ConfigResourceType
 	Name string
 }
 
@@ -106,18 +106,18 @@ type ConfigResource struct {
 type ConfigSchema interface {
 	// Check validates all settings that a resource would have after a change. before
 	// holds its current settings. The client sees the error's text, with the code
-	// INVALID_CONFIG unless the error is a *Refusal.
+	// INVALID_CONFIG unless the error is a *APIError.
 	Check(r ConfigResource, before, after map[string]string) error
 	// IsList reports whether a setting is a list, which takes APPEND and SUBTRACT.
-	IsList(kind ConfigKind, key string) bool
-	// Default returns a setting's default value. APPEND and SUBTRACT start from this value if
+	IsList(kind ConfigResourceType, key string) bool
+	// DefaultValue returns a setting's default value. APPEND and SUBTRACT start from this value if
 	// the resource does not override the setting.
-	Default(kind ConfigKind, key string) string
-	// Ignored reports whether a setting is accepted but not stored.
-	Ignored(kind ConfigKind, key string) bool
-	// TopicValue returns the effective value of a topic setting, given the topic's own
+	DefaultValue(kind ConfigResourceType, key string) string
+	// IsIgnored reports whether a setting is accepted but not stored.
+	IsIgnored(kind ConfigResourceType, key string) bool
+	// EffectiveTopicValue returns the effective value of a topic setting, given the topic's own
 	// settings, the per-broker settings and the cluster-wide settings.
-	TopicValue(key string, topic, broker, cluster map[string]string) string
+	EffectiveTopicValue(key string, topic, broker, cluster map[string]string) string
 	// TopicConfigs lists the settings of a topic by name, for a CreateTopics response.
 	TopicConfigs(topic, broker, cluster map[string]string) []kmsg.CreateTopicsResponseTopicConfig
 }

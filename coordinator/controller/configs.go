@@ -27,26 +27,26 @@ func (s *Shard) nodeConfig() map[string]string {
 
 // topicConfigValue returns the effective value of a topic's setting.
 func (s *Shard) topicConfigValue(topic, key string) string {
-	return s.cfg.Schema.TopicValue(key, s.config(ConfigResource{KindTopic, topic}), s.nodeConfig(), s.clusterConfig())
+	return s.cfg.Schema.EffectiveTopicValue(key, s.config(ConfigResource{KindTopic, topic}), s.nodeConfig(), s.clusterConfig())
 }
 
-// Alteration is a change of one setting.
-type Alteration struct {
+// ConfigAlteration is a change of one setting.
+type ConfigAlteration struct {
 	Key   string
 	Op    kmsg.IncrementalAlterConfigOp
 	Value *string // Nil if the request has a null value.
 }
 
-// CheckAlterations checks that the config changes for one resource are well-formed. It returns
+// CheckConfigAlterations checks that the config changes for one resource are well-formed. It returns
 // INVALID_REQUEST for duplicate keys, and for a null value in any operation except DELETE.
 // Brokers call it before authorization, as Kafka does. The controller calls it again, because
 // it cannot know whether a broker has checked the request.
-func CheckAlterations(ops []Alteration) *Refusal {
+func CheckConfigAlterations(ops []ConfigAlteration) *APIError {
 	seen := make(map[string]bool, len(ops))
 	var null []string
 	for _, op := range ops {
 		if seen[op.Key] {
-			return refuse(kerr.InvalidRequest, "Error due to duplicate config keys")
+			return newAPIError(kerr.InvalidRequest, "Error due to duplicate config keys")
 		}
 		seen[op.Key] = true
 		if op.Value == nil && op.Op != kmsg.IncrementalAlterConfigOpDelete {
@@ -54,26 +54,26 @@ func CheckAlterations(ops []Alteration) *Refusal {
 		}
 	}
 	if null != nil {
-		return refuse(kerr.InvalidRequest, "Null value not supported for : %s", strings.Join(null, ", "))
+		return newAPIError(kerr.InvalidRequest, "Null value not supported for : %s", strings.Join(null, ", "))
 	}
 	return nil
 }
 
 // newTopicConfigs validates a new topic's settings. It returns their records and the
 // settings that the topic will have.
-func (s *Shard) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) (recs []metadata.Record, set map[string]string, refusal *Refusal) {
-	var ops []Alteration
+func (s *Shard) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) (recs []metadata.Record, set map[string]string, refusal *APIError) {
+	var ops []ConfigAlteration
 	var null []string
 	for _, c := range t.Configs {
 		if c.Value == nil {
 			null = append(null, c.Name)
 		}
 		// If a config name appears more than once, the last value wins.
-		ops = slices.DeleteFunc(ops, func(o Alteration) bool { return o.Key == c.Name })
-		ops = append(ops, Alteration{c.Name, kmsg.IncrementalAlterConfigOpSet, c.Value})
+		ops = slices.DeleteFunc(ops, func(o ConfigAlteration) bool { return o.Key == c.Name })
+		ops = append(ops, ConfigAlteration{c.Name, kmsg.IncrementalAlterConfigOpSet, c.Value})
 	}
 	if null != nil {
-		return nil, nil, refuse(kerr.InvalidConfig, "Null value not supported for topic configs: %s", strings.Join(null, ","))
+		return nil, nil, newAPIError(kerr.InvalidConfig, "Null value not supported for topic configs: %s", strings.Join(null, ","))
 	}
 	r := ConfigResource{KindTopic, t.Topic}
 	recs, after, refusal := s.applyConfigAlterations(r, ops)
@@ -82,17 +82,17 @@ func (s *Shard) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) (recs []metada
 
 // applyConfigAlterations applies changes to a resource's settings. It returns the records and the settings
 // after the change. It does not check that the resource exists.
-func (s *Shard) applyConfigAlterations(r ConfigResource, ops []Alteration) ([]metadata.Record, map[string]string, *Refusal) {
+func (s *Shard) applyConfigAlterations(r ConfigResource, ops []ConfigAlteration) ([]metadata.Record, map[string]string, *APIError) {
 	before := s.config(r)
 	after := map[string]string{}
 	maps.Copy(after, before)
 	var recs []metadata.Record
 	for _, op := range ops {
-		if s.cfg.Schema.Ignored(r.Kind, op.Key) {
+		if s.cfg.Schema.IsIgnored(r.Kind, op.Key) {
 			continue
 		}
 		old, had := before[op.Key]
-		value, refusal := s.alteredValue(r.Kind, op, old, had)
+		value, refusal := s.configValueAfterChange(r.Kind, op, old, had)
 		if refusal != nil {
 			return nil, nil, refusal
 		}
@@ -101,14 +101,14 @@ func (s *Shard) applyConfigAlterations(r ConfigResource, ops []Alteration) ([]me
 		// stores.
 		same := value == nil && !had || value != nil && had && *value == old
 		if !same || r.Kind == KindBroker {
-			recs = append(recs, &metadata.Config{ResourceType: int8(r.Kind), ResourceName: r.Name, Name: op.Key, Value: value})
+			recs = append(recs, &metadata.ConfigRecord{ResourceType: int8(r.Kind), ResourceName: r.Name, Name: op.Key, Value: value})
 		}
 	}
 	return recs, after, s.validateAlteredConfigs(r, recs, before, after)
 }
 
-// alteredValue returns a setting's value after one change; nil if it is deleted.
-func (s *Shard) alteredValue(kind ConfigKind, op Alteration, old string, had bool) (*string, *Refusal) {
+// configValueAfterChange returns a setting's value after one change; nil if it is deleted.
+func (s *Shard) configValueAfterChange(kind ConfigResourceType, op ConfigAlteration, old string, had bool) (*string, *APIError) {
 	switch op.Op {
 	case kmsg.IncrementalAlterConfigOpSet:
 		return op.Value, nil
@@ -120,10 +120,10 @@ func (s *Shard) alteredValue(kind ConfigKind, op Alteration, old string, had boo
 		word = "SUBTRACT"
 	}
 	if !s.cfg.Schema.IsList(kind, op.Key) {
-		return nil, refuse(kerr.InvalidConfig, "Can't %s to key %s because its type is not LIST.", word, op.Key)
+		return nil, newAPIError(kerr.InvalidConfig, "Can't %s to key %s because its type is not LIST.", word, op.Key)
 	}
 	if !had {
-		old = s.cfg.Schema.Default(kind, op.Key)
+		old = s.cfg.Schema.DefaultValue(kind, op.Key)
 	}
 	items := slices.DeleteFunc(splitComma(old), func(v string) bool { return v == "" })
 	for _, v := range splitComma(*op.Value) {
@@ -150,19 +150,19 @@ func splitComma(s string) []string {
 
 // validateAlteredConfigs applies the config records to the map named after, and validates the resulting
 // settings.
-func (s *Shard) validateAlteredConfigs(r ConfigResource, recs []metadata.Record, before, after map[string]string) *Refusal {
+func (s *Shard) validateAlteredConfigs(r ConfigResource, recs []metadata.Record, before, after map[string]string) *APIError {
 	for _, rec := range recs {
-		c := rec.(*metadata.Config)
+		c := rec.(*metadata.ConfigRecord)
 		elrBound := c.Name == minInsyncReplicas && r.Kind == KindBroker && s.elrEnabled()
 		switch {
 		case elrBound && r.Name != "":
-			return refuse(kerr.InvalidConfig, "Broker-level %s cannot be altered while ELR is enabled.", minInsyncReplicas)
+			return newAPIError(kerr.InvalidConfig, "Broker-level %s cannot be altered while ELR is enabled.", minInsyncReplicas)
 		case elrBound && c.Value == nil:
-			return refuse(kerr.InvalidConfig, "Cluster-level %s cannot be removed while ELR is enabled.", minInsyncReplicas)
+			return newAPIError(kerr.InvalidConfig, "Cluster-level %s cannot be removed while ELR is enabled.", minInsyncReplicas)
 		case c.Value == nil:
 			delete(after, c.Name)
 		case utf16Len(*c.Value) > math.MaxInt16:
-			return refuse(kerr.InvalidConfig,
+			return newAPIError(kerr.InvalidConfig,
 				"The configuration value cannot be added because it exceeds the maximum value size of %d bytes.", math.MaxInt16)
 		default:
 			after[c.Name] = *c.Value
@@ -175,10 +175,10 @@ func (s *Shard) validateAlteredConfigs(r ConfigResource, recs []metadata.Record,
 	if err == nil {
 		return nil
 	}
-	if refusal, ok := errors.AsType[*Refusal](err); ok {
+	if refusal, ok := errors.AsType[*APIError](err); ok {
 		return refusal
 	}
-	return refuse(kerr.InvalidConfig, "%s", err.Error())
+	return newAPIError(kerr.InvalidConfig, "%s", err.Error())
 }
 
 // utf16Len returns the length of a string in Java, in UTF-16 code units.
@@ -192,38 +192,38 @@ func utf16Len(s string) int {
 	return n
 }
 
-func checkResourceName(r ConfigResource) *Refusal {
+func checkResourceName(r ConfigResource) *APIError {
 	switch r.Kind {
 	case KindTopic:
 		if r.Name == "" {
-			return refuse(kerr.InvalidRequest, "Default topic resources are not allowed.")
+			return newAPIError(kerr.InvalidRequest, "Default topic resources are not allowed.")
 		}
 		if why := CheckTopicName(r.Name); why != "" {
-			return refuse(kerr.InvalidTopicException, "%s", why)
+			return newAPIError(kerr.InvalidTopicException, "%s", why)
 		}
 	case KindBroker:
 		if r.Name == "" {
 			return nil
 		}
 		if id, err := strconv.ParseInt(r.Name, 10, 32); err != nil {
-			return refuse(kerr.InvalidRequest, "Unable to parse broker name as a base 10 number.")
+			return newAPIError(kerr.InvalidRequest, "Unable to parse broker name as a base 10 number.")
 		} else if id < 0 {
-			return refuse(kerr.InvalidRequest, "Invalid negative broker ID.")
+			return newAPIError(kerr.InvalidRequest, "Invalid negative broker ID.")
 		}
 	case KindGroup:
 		if r.Name == "" {
-			return refuse(kerr.InvalidRequest, "Default group resources are not allowed.")
+			return newAPIError(kerr.InvalidRequest, "Default group resources are not allowed.")
 		}
 	}
 	return nil
 }
 
 // checkResourceExists returns an error if a resource does not exist.
-func (s *Shard) checkResourceExists(r ConfigResource) *Refusal {
+func (s *Shard) checkResourceExists(r ConfigResource) *APIError {
 	switch r.Kind {
 	case KindTopic:
 		if _, ok := s.topics.Get(r.Name); !ok {
-			return refuse(kerr.UnknownTopicOrPartition, "The topic '%s' does not exist.", r.Name)
+			return newAPIError(kerr.UnknownTopicOrPartition, "The topic '%s' does not exist.", r.Name)
 		}
 	case KindBroker:
 		if r.Name == "" {
@@ -233,35 +233,35 @@ func (s *Shard) checkResourceExists(r ConfigResource) *Refusal {
 		_, broker := s.brokers.Get(int32(id))
 		_, controller := s.controllers.Get(int32(id))
 		if !broker && !controller && !slices.Contains(s.cfg.Voters(), int32(id)) {
-			return refuse(kerr.BrokerIDNotRegistered, "No node with id %d found.", id)
+			return newAPIError(kerr.BrokerIDNotRegistered, "No node with id %d found.", id)
 		}
 	}
 	return nil
 }
 
-// resourceChange holds the changes of one resource in a request.
-type resourceChange struct {
+// resourceConfigChange holds the changes of one resource in a request.
+type resourceConfigChange struct {
 	ConfigResource
-	ops     []Alteration
+	ops     []ConfigAlteration
 	replace bool // Set for AlterConfigs, which deletes all settings not listed.
 }
 
 // incrementalAlterConfigs handles IncrementalAlterConfigs. The changes to each resource are
 // applied atomically. Changes to broker loggers are handled by the brokers, not here.
-func (s *Shard) incrementalAlterConfigs(_ *step, req *kmsg.IncrementalAlterConfigsRequest) ([]metadata.Record, *kmsg.IncrementalAlterConfigsResponse) {
+func (s *Shard) incrementalAlterConfigs(_ *inputContext, req *kmsg.IncrementalAlterConfigsRequest) ([]metadata.Record, *kmsg.IncrementalAlterConfigsResponse) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	changes := make([]resourceChange, len(req.Resources))
+	changes := make([]resourceConfigChange, len(req.Resources))
 	for i, r := range req.Resources {
-		changes[i].ConfigResource = ConfigResource{ConfigKind(r.ResourceType), r.ResourceName}
+		changes[i].ConfigResource = ConfigResource{ConfigResourceType(r.ResourceType), r.ResourceName}
 		for _, c := range r.Configs {
-			changes[i].ops = append(changes[i].ops, Alteration{c.Name, c.Op, c.Value})
+			changes[i].ops = append(changes[i].ops, ConfigAlteration{c.Name, c.Op, c.Value})
 		}
 	}
 	recs, refusals := s.changeConfigs(changes)
 	for i, r := range req.Resources {
 		rr := kmsg.NewIncrementalAlterConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
-		rr.ErrorCode, rr.ErrorMessage = refusals[i].code(), refusals[i].text()
+		rr.ErrorCode, rr.ErrorMessage = refusals[i].code(), refusals[i].messageOrNil()
 		resp.Resources = append(resp.Resources, rr)
 	}
 	if req.ValidateOnly {
@@ -271,20 +271,20 @@ func (s *Shard) incrementalAlterConfigs(_ *step, req *kmsg.IncrementalAlterConfi
 }
 
 // alterConfigs handles AlterConfigs, which replaces all settings of a resource.
-func (s *Shard) alterConfigs(_ *step, req *kmsg.AlterConfigsRequest) ([]metadata.Record, *kmsg.AlterConfigsResponse) {
+func (s *Shard) alterConfigs(_ *inputContext, req *kmsg.AlterConfigsRequest) ([]metadata.Record, *kmsg.AlterConfigsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
-	changes := make([]resourceChange, len(req.Resources))
+	changes := make([]resourceConfigChange, len(req.Resources))
 	for i, r := range req.Resources {
-		changes[i] = resourceChange{ConfigResource: ConfigResource{ConfigKind(r.ResourceType), r.ResourceName}, replace: true}
+		changes[i] = resourceConfigChange{ConfigResource: ConfigResource{ConfigResourceType(r.ResourceType), r.ResourceName}, replace: true}
 		for _, c := range r.Configs {
-			changes[i].ops = append(changes[i].ops, Alteration{c.Name, kmsg.IncrementalAlterConfigOpSet, c.Value})
+			changes[i].ops = append(changes[i].ops, ConfigAlteration{c.Name, kmsg.IncrementalAlterConfigOpSet, c.Value})
 		}
 	}
 	recs, refusals := s.changeConfigs(changes)
 	for i, r := range req.Resources {
 		rr := kmsg.NewAlterConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
-		rr.ErrorCode, rr.ErrorMessage = refusals[i].code(), refusals[i].text()
+		rr.ErrorCode, rr.ErrorMessage = refusals[i].code(), refusals[i].messageOrNil()
 		resp.Resources = append(resp.Resources, rr)
 	}
 	if req.ValidateOnly {
@@ -295,16 +295,16 @@ func (s *Shard) alterConfigs(_ *step, req *kmsg.AlterConfigsRequest) ([]metadata
 
 // changeConfigs returns the records of all valid resources, and for each resource its
 // error or nil.
-func (s *Shard) changeConfigs(changes []resourceChange) ([]metadata.Record, []*Refusal) {
+func (s *Shard) changeConfigs(changes []resourceConfigChange) ([]metadata.Record, []*APIError) {
 	times := map[ConfigResource]int{}
 	for _, c := range changes {
 		times[c.ConfigResource]++
 	}
-	refusals := make([]*Refusal, len(changes))
+	refusals := make([]*APIError, len(changes))
 	var recs []metadata.Record
 	for i, c := range changes {
 		if times[c.ConfigResource] > 1 {
-			refusals[i] = refuse(kerr.InvalidRequest, "Each resource must appear at most once.")
+			refusals[i] = newAPIError(kerr.InvalidRequest, "Each resource must appear at most once.")
 			continue
 		}
 		var r []metadata.Record
@@ -316,20 +316,20 @@ func (s *Shard) changeConfigs(changes []resourceChange) ([]metadata.Record, []*R
 	if len(recs) > maxRecords {
 		recs = nil
 		for i := range refusals {
-			refusals[i] = refuse(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
+			refusals[i] = newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
 		}
 	}
 	return recs, refusals
 }
 
-func (s *Shard) changeConfig(c resourceChange) ([]metadata.Record, *Refusal) {
+func (s *Shard) changeConfig(c resourceConfigChange) ([]metadata.Record, *APIError) {
 	if refusal := c.checkWellFormed(); refusal != nil {
 		return nil, refusal
 	}
 	if c.replace {
 		for _, key := range slices.Sorted(maps.Keys(s.config(c.ConfigResource))) {
-			if !slices.ContainsFunc(c.ops, func(o Alteration) bool { return o.Key == key }) {
-				c.ops = append(c.ops, Alteration{Key: key, Op: kmsg.IncrementalAlterConfigOpDelete})
+			if !slices.ContainsFunc(c.ops, func(o ConfigAlteration) bool { return o.Key == key }) {
+				c.ops = append(c.ops, ConfigAlteration{Key: key, Op: kmsg.IncrementalAlterConfigOpDelete})
 			}
 		}
 	}
@@ -342,20 +342,20 @@ func (s *Shard) changeConfig(c resourceChange) ([]metadata.Record, *Refusal) {
 
 // checkWellFormed checks that the change is well-formed. It does not validate the values of the
 // settings.
-func (c *resourceChange) checkWellFormed() *Refusal {
-	if refusal := CheckAlterations(c.ops); refusal != nil {
+func (c *resourceConfigChange) checkWellFormed() *APIError {
+	if refusal := CheckConfigAlterations(c.ops); refusal != nil {
 		return refusal
 	}
 	switch c.Kind {
 	case KindTopic, KindBroker, KindClientMetrics, KindGroup:
 	default:
-		return refuse(kerr.InvalidRequest, "Unknown resource type %d", c.Kind)
+		return newAPIError(kerr.InvalidRequest, "Unknown resource type %d", c.Kind)
 	}
 	for _, op := range c.ops {
 		if op.Op < kmsg.IncrementalAlterConfigOpSet || op.Op > kmsg.IncrementalAlterConfigOpSubtract {
 			// Kafka's controller fails with a NullPointerException here, which gives this
 			// error.
-			return refuseWithoutMessage(kerr.UnknownServerError)
+			return apiErrorWithoutMessage(kerr.UnknownServerError)
 		}
 	}
 	return nil
@@ -366,12 +366,12 @@ func (c *resourceChange) checkWellFormed() *Refusal {
 func (s *Shard) clearELR(recs []metadata.Record) []metadata.Record {
 	var out []metadata.Record
 	for _, r := range recs {
-		c, ok := r.(*metadata.Config)
+		c, ok := r.(*metadata.ConfigRecord)
 		if !ok || c.Name != minInsyncReplicas || !s.elrEnabled() {
 			continue
 		}
-		clear := &metadata.ClearELR{}
-		if ConfigKind(c.ResourceType) == KindTopic {
+		clear := &metadata.ClearELRRecord{}
+		if ConfigResourceType(c.ResourceType) == KindTopic {
 			clear.TopicName = c.ResourceName
 		}
 		out = append(out, clear)

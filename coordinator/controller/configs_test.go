@@ -16,7 +16,7 @@ type edit struct {
 	value string
 }
 
-func editRequest(kind ConfigKind, name string, edits ...edit) *kmsg.IncrementalAlterConfigsRequest {
+func editRequest(kind ConfigResourceType, name string, edits ...edit) *kmsg.IncrementalAlterConfigsRequest {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Version = 1
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
@@ -34,7 +34,7 @@ func editRequest(kind ConfigKind, name string, edits ...edit) *kmsg.IncrementalA
 }
 
 // edit changes the settings of a resource and returns how that ended.
-func (c *cluster) edit(kind ConfigKind, name string, edits ...edit) refusal {
+func (c *cluster) edit(kind ConfigResourceType, name string, edits ...edit) refusal {
 	c.t.Helper()
 	r := ask[*kmsg.IncrementalAlterConfigsResponse](c, editRequest(kind, name, edits...)).Resources[0]
 	return refusal{r.ErrorCode, text(r.ErrorMessage)}
@@ -45,7 +45,7 @@ func (c *cluster) edit(kind ConfigKind, name string, edits ...edit) refusal {
 func TestIncrementalAlterConfigsErrors(t *testing.T) {
 	const topic = "golden.one"
 	for name, tc := range map[string]struct {
-		kind  ConfigKind
+		kind  ConfigResourceType
 		name  string
 		edits []edit
 		want  refusal
@@ -251,7 +251,7 @@ func TestUpdateFeatures(t *testing.T) {
 			f := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
 			f.Feature, f.MaxVersionLevel, f.UpgradeType = tc.feature, tc.level, tc.kind
 			req.FeatureUpdates = append(req.FeatureUpdates, f)
-			before := c.image().Feature(tc.feature)
+			before := c.image().FeatureLevel(tc.feature)
 			resp := ask[*kmsg.UpdateFeaturesResponse](c, req)
 			if got := (refusal{resp.ErrorCode, text(resp.ErrorMessage)}); got != tc.want {
 				t.Errorf("got  %v\nwant %v", got, tc.want)
@@ -260,7 +260,7 @@ func TestUpdateFeatures(t *testing.T) {
 			if tc.want.Code == 0 {
 				want = tc.level
 			}
-			if got := c.image().Feature(tc.feature); got != want {
+			if got := c.image().FeatureLevel(tc.feature); got != want {
 				t.Errorf("level %d, want %d", got, want)
 			}
 		})

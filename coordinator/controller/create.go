@@ -16,7 +16,7 @@ const maxPartitionsPerRequest = 10_000
 
 // createTopics handles CreateTopics. Each topic succeeds or fails on its own. As in Kafka, the
 // errors for duplicate topics and for __cluster_metadata come last in the response.
-func (s *Shard) createTopics(st *step, req *kmsg.CreateTopicsRequest) ([]metadata.Record, *kmsg.CreateTopicsResponse) {
+func (s *Shard) createTopics(st *inputContext, req *kmsg.CreateTopicsRequest) ([]metadata.Record, *kmsg.CreateTopicsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
 	times := map[string]int{}
 	for _, t := range req.Topics {
@@ -28,29 +28,29 @@ func (s *Shard) createTopics(st *step, req *kmsg.CreateTopicsRequest) ([]metadat
 			wanted = append(wanted, &req.Topics[i])
 		}
 	}
-	if refusal := s.tooManyPartitions(wanted); refusal != nil {
-		return nil, refuseTopics(req, resp, refusal)
+	if refusal := s.checkPartitionLimit(wanted); refusal != nil {
+		return nil, rejectAllTopics(req, resp, refusal)
 	}
 	var recs []metadata.Record
 	for _, t := range wanted {
 		r, rt, refusal := s.createTopic(st, t)
 		if refusal != nil {
-			rt = refusedTopic(t.Topic, refusal)
+			rt = createTopicErrorResult(t.Topic, refusal)
 		}
 		recs = append(recs, r...)
 		resp.Topics = append(resp.Topics, rt)
 	}
 	if len(recs) > maxRecords {
-		return nil, refuseTopics(req, resp, refuse(kerr.PolicyViolation, "Unable to perform excessively large batch operation."))
+		return nil, rejectAllTopics(req, resp, newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation."))
 	}
 	for _, t := range req.Topics {
 		switch n := times[t.Topic]; {
 		case n > 1:
 			times[t.Topic] = 0
-			resp.Topics = append(resp.Topics, refusedTopic(t.Topic, refuse(kerr.InvalidRequest, "Duplicate topic name.")))
+			resp.Topics = append(resp.Topics, createTopicErrorResult(t.Topic, newAPIError(kerr.InvalidRequest, "Duplicate topic name.")))
 		case n == 1 && t.Topic == clusterMetadataTopic:
-			resp.Topics = append(resp.Topics, refusedTopic(t.Topic,
-				refuse(kerr.InvalidRequest, "Creation of internal topic %s is prohibited.", clusterMetadataTopic)))
+			resp.Topics = append(resp.Topics, createTopicErrorResult(t.Topic,
+				newAPIError(kerr.InvalidRequest, "Creation of internal topic %s is prohibited.", clusterMetadataTopic)))
 		}
 	}
 	if req.ValidateOnly {
@@ -59,7 +59,7 @@ func (s *Shard) createTopics(st *step, req *kmsg.CreateTopicsRequest) ([]metadat
 	return recs, resp
 }
 
-func (s *Shard) tooManyPartitions(topics []*kmsg.CreateTopicsRequestTopic) *Refusal {
+func (s *Shard) checkPartitionLimit(topics []*kmsg.CreateTopicsRequestTopic) *APIError {
 	var total int64
 	for _, t := range topics {
 		switch {
@@ -72,30 +72,30 @@ func (s *Shard) tooManyPartitions(topics []*kmsg.CreateTopicsRequestTopic) *Refu
 		}
 	}
 	if total > maxPartitionsPerRequest {
-		return refuse(kerr.PolicyViolation, "Excessively large number of partitions per request.")
+		return newAPIError(kerr.PolicyViolation, "Excessively large number of partitions per request.")
 	}
 	return nil
 }
 
-// refuseTopics fills the response with the same error for every topic.
-func refuseTopics(req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse, refusal *Refusal) *kmsg.CreateTopicsResponse {
+// rejectAllTopics fills the response with the same error for every topic.
+func rejectAllTopics(req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse, refusal *APIError) *kmsg.CreateTopicsResponse {
 	resp.Topics = nil
 	for _, t := range req.Topics {
-		resp.Topics = append(resp.Topics, refusedTopic(t.Topic, refusal))
+		resp.Topics = append(resp.Topics, createTopicErrorResult(t.Topic, refusal))
 	}
 	return resp
 }
 
-func refusedTopic(name string, refusal *Refusal) kmsg.CreateTopicsResponseTopic {
+func createTopicErrorResult(name string, refusal *APIError) kmsg.CreateTopicsResponseTopic {
 	rt := kmsg.NewCreateTopicsResponseTopic()
-	rt.Topic, rt.ErrorCode, rt.ErrorMessage = name, refusal.code(), refusal.text()
+	rt.Topic, rt.ErrorCode, rt.ErrorMessage = name, refusal.code(), refusal.messageOrNil()
 	rt.Configs = []kmsg.CreateTopicsResponseTopicConfig{} // Kafka sends an empty list, not null.
 	return rt
 }
 
 // createTopic validates one topic and returns its records. The checks are in Kafka's
 // order.
-func (s *Shard) createTopic(st *step, t *kmsg.CreateTopicsRequestTopic) ([]metadata.Record, kmsg.CreateTopicsResponseTopic, *Refusal) {
+func (s *Shard) createTopic(st *inputContext, t *kmsg.CreateTopicsRequestTopic) ([]metadata.Record, kmsg.CreateTopicsResponseTopic, *APIError) {
 	rt := kmsg.NewCreateTopicsResponseTopic()
 	if refusal := s.checkNewTopic(t.Topic); refusal != nil {
 		return nil, rt, refusal
@@ -116,37 +116,37 @@ func (s *Shard) createTopic(st *step, t *kmsg.CreateTopicsRequestTopic) ([]metad
 	} else {
 		rt.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
 	}
-	recs := slices.Concat([]metadata.Record{&metadata.Topic{Name: t.Topic, TopicID: id}}, configs, s.clearELR(configs))
+	recs := slices.Concat([]metadata.Record{&metadata.TopicRecord{Name: t.Topic, TopicID: id}}, configs, s.clearELR(configs))
 	for _, p := range parts {
 		recs = append(recs, s.partitionRecord(id, p))
 	}
 	return recs, rt, nil
 }
 
-func (s *Shard) checkNewTopic(name string) *Refusal {
+func (s *Shard) checkNewTopic(name string) *APIError {
 	if _, ok := s.topics.Get(name); ok {
-		return refuse(kerr.TopicAlreadyExists, "Topic '%s' already exists.", name)
+		return newAPIError(kerr.TopicAlreadyExists, "Topic '%s' already exists.", name)
 	}
-	if other, ok := s.collidingTopic(name); ok {
-		return refuse(kerr.InvalidTopicException, "Topic '%s' collides with existing topic: %s", name, other)
+	if other, ok := s.findTopicWithCollidingName(name); ok {
+		return newAPIError(kerr.InvalidTopicException, "Topic '%s' collides with existing topic: %s", name, other)
 	}
 	if why := CheckTopicName(name); why != "" {
-		return refuse(kerr.InvalidTopicException, "%s", why)
+		return newAPIError(kerr.InvalidTopicException, "%s", why)
 	}
 	return nil
 }
 
 // newPartitions creates the partitions of a new topic. It uses the request's replica
 // assignment if there is one, and otherwise places the replicas automatically.
-func (s *Shard) newPartitions(rnd *rand.Rand, t *kmsg.CreateTopicsRequestTopic) ([]*Partition, *Refusal) {
+func (s *Shard) newPartitions(rnd *rand.Rand, t *kmsg.CreateTopicsRequestTopic) ([]*Partition, *APIError) {
 	if len(t.ReplicaAssignment) > 0 {
 		return s.partitionsFromAssignment(t)
 	}
 	if t.ReplicationFactor < -1 || t.ReplicationFactor == 0 {
-		return nil, refuse(kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
+		return nil, newAPIError(kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
 	}
 	if t.NumPartitions < -1 || t.NumPartitions == 0 {
-		return nil, refuse(kerr.InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
+		return nil, newAPIError(kerr.InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
 	}
 	count, factor := t.NumPartitions, t.ReplicationFactor
 	if count == -1 {
@@ -157,7 +157,7 @@ func (s *Shard) newPartitions(rnd *rand.Rand, t *kmsg.CreateTopicsRequestTopic) 
 	}
 	placed, why := s.placeReplicas(rnd, int(count), int(factor))
 	if why != "" {
-		return nil, refuse(kerr.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): %s", factor, why)
+		return nil, newAPIError(kerr.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): %s", factor, why)
 	}
 	parts := make([]*Partition, len(placed))
 	for i, replicas := range placed {
@@ -168,19 +168,19 @@ func (s *Shard) newPartitions(rnd *rand.Rand, t *kmsg.CreateTopicsRequestTopic) 
 
 // partitionsFromAssignment creates the partitions of a new topic from the manual replica assignment
 // in the request.
-func (s *Shard) partitionsFromAssignment(t *kmsg.CreateTopicsRequestTopic) ([]*Partition, *Refusal) {
+func (s *Shard) partitionsFromAssignment(t *kmsg.CreateTopicsRequestTopic) ([]*Partition, *APIError) {
 	const manual = "A manual partition assignment was specified, but "
 	if t.ReplicationFactor != -1 {
-		return nil, refuse(kerr.InvalidRequest, manual+"replication factor was not set to -1.")
+		return nil, newAPIError(kerr.InvalidRequest, manual+"replication factor was not set to -1.")
 	}
 	if t.NumPartitions != -1 {
-		return nil, refuse(kerr.InvalidRequest, manual+"numPartitions was not set to -1.")
+		return nil, newAPIError(kerr.InvalidRequest, manual+"numPartitions was not set to -1.")
 	}
 	byID := map[int32]*Partition{}
 	factor := -1
 	for _, a := range t.ReplicaAssignment {
 		if byID[a.Partition] != nil {
-			return nil, refuse(kerr.InvalidReplicaAssignment, "Found multiple manual partition assignments for partition %d", a.Partition)
+			return nil, newAPIError(kerr.InvalidReplicaAssignment, "Found multiple manual partition assignments for partition %d", a.Partition)
 		}
 		if refusal := s.checkAssignment(a.Replicas, factor); refusal != nil {
 			return nil, refusal
@@ -195,14 +195,14 @@ func (s *Shard) partitionsFromAssignment(t *kmsg.CreateTopicsRequestTopic) ([]*P
 	parts := make([]*Partition, len(byID))
 	for i := range parts {
 		if parts[i] = byID[int32(i)]; parts[i] == nil {
-			return nil, refuse(kerr.InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence")
+			return nil, newAPIError(kerr.InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence")
 		}
 	}
 	return parts, nil
 }
 
-func allBrokersFencedError(partition int32) *Refusal {
-	return refuse(kerr.InvalidReplicaAssignment,
+func allBrokersFencedError(partition int32) *APIError {
+	return newAPIError(kerr.InvalidReplicaAssignment,
 		"All brokers specified in the manual partition assignment for partition %d are fenced or in controlled shutdown.", partition)
 }
 
@@ -211,7 +211,7 @@ func allBrokersFencedError(partition int32) *Refusal {
 func (s *Shard) newPartition(id int32, replicas []int32) *Partition {
 	p := &Partition{ID: id, Replicas: replicas}
 	for _, r := range replicas {
-		p.Directories = append(p.Directories, s.defaultDir(r))
+		p.Directories = append(p.Directories, s.defaultLogDir(r))
 		if s.isBrokerActive(r) {
 			p.ISR = append(p.ISR, r)
 		}
@@ -245,7 +245,7 @@ func (s *Shard) newTopicID(rnd *rand.Rand) [16]byte {
 
 // deleteTopics handles DeleteTopics. Versions up to 5 identify topics by name; later versions
 // identify them by name or by id.
-func (s *Shard) deleteTopics(_ *step, req *kmsg.DeleteTopicsRequest) ([]metadata.Record, *kmsg.DeleteTopicsResponse) {
+func (s *Shard) deleteTopics(_ *inputContext, req *kmsg.DeleteTopicsRequest) ([]metadata.Record, *kmsg.DeleteTopicsResponse) {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	topics := req.Topics
 	for _, name := range req.TopicNames {
@@ -254,49 +254,49 @@ func (s *Shard) deleteTopics(_ *step, req *kmsg.DeleteTopicsRequest) ([]metadata
 		topics = append(topics, t)
 	}
 	if s.cfg.NoTopicDeletion {
-		refusal := refuseWithDefaultMessage(kerr.TopicDeletionDisabled)
+		refusal := apiErrorWithDefaultMessage(kerr.TopicDeletionDisabled)
 		if req.Version < 3 {
-			refusal = refuse(kerr.InvalidRequest, "This version does not support topic deletion.")
+			refusal = newAPIError(kerr.InvalidRequest, "This version does not support topic deletion.")
 		}
 		for _, t := range topics {
-			resp.Topics = append(resp.Topics, deletedTopic(t.Topic, t.TopicID, refusal))
+			resp.Topics = append(resp.Topics, deleteTopicResult(t.Topic, t.TopicID, refusal))
 		}
 		return nil, resp
 	}
 	var recs []metadata.Record
-	for _, d := range s.findDeletions(topics) {
+	for _, d := range s.findTopicsToDelete(topics) {
 		if d.refusal == nil {
-			recs = append(recs, &metadata.RemoveTopic{TopicID: d.id})
+			recs = append(recs, &metadata.RemoveTopicRecord{TopicID: d.id})
 		}
-		resp.Topics = append(resp.Topics, deletedTopic(d.name, d.id, d.refusal))
+		resp.Topics = append(resp.Topics, deleteTopicResult(d.name, d.id, d.refusal))
 	}
 	if len(recs) > maxRecords {
 		resp.Topics = nil
 		for _, t := range topics {
-			resp.Topics = append(resp.Topics, deletedTopic(t.Topic, t.TopicID,
-				refuse(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")))
+			resp.Topics = append(resp.Topics, deleteTopicResult(t.Topic, t.TopicID,
+				newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")))
 		}
 		return nil, resp
 	}
 	return recs, resp
 }
 
-func deletedTopic(name *string, id [16]byte, refusal *Refusal) kmsg.DeleteTopicsResponseTopic {
+func deleteTopicResult(name *string, id [16]byte, refusal *APIError) kmsg.DeleteTopicsResponseTopic {
 	rt := kmsg.NewDeleteTopicsResponseTopic()
-	rt.Topic, rt.TopicID, rt.ErrorCode, rt.ErrorMessage = name, id, refusal.code(), refusal.text()
+	rt.Topic, rt.TopicID, rt.ErrorCode, rt.ErrorMessage = name, id, refusal.code(), refusal.messageOrNil()
 	return rt
 }
 
-// deletion is a topic to delete, or the reason why it cannot be deleted.
-type deletion struct {
+// topicDeletion is a topic to delete, or the reason why it cannot be deleted.
+type topicDeletion struct {
 	name    *string
 	id      [16]byte
-	refusal *Refusal
+	refusal *APIError
 }
 
-// findDeletions looks up the topics of a DeleteTopics request. A topic that is listed more
+// findTopicsToDelete looks up the topics of a DeleteTopics request. A topic that is listed more
 // than once gets a single result.
-func (s *Shard) findDeletions(topics []kmsg.DeleteTopicsRequestTopic) []deletion {
+func (s *Shard) findTopicsToDelete(topics []kmsg.DeleteTopicsRequestTopic) []topicDeletion {
 	names, ids := map[string]int{}, map[[16]byte]int{}
 	for _, t := range topics {
 		switch {
@@ -306,36 +306,36 @@ func (s *Shard) findDeletions(topics []kmsg.DeleteTopicsRequestTopic) []deletion
 			ids[t.TopicID]++
 		}
 	}
-	var out []deletion
+	var out []topicDeletion
 	for _, t := range topics {
-		var d deletion
+		var d topicDeletion
 		switch {
 		case t.Topic == nil && t.TopicID == [16]byte{}:
-			d.refusal = refuse(kerr.InvalidRequest, "Neither topic name nor id were specified.")
+			d.refusal = newAPIError(kerr.InvalidRequest, "Neither topic name nor id were specified.")
 		case t.Topic != nil && t.TopicID != [16]byte{}:
-			d = deletion{t.Topic, t.TopicID, refuse(kerr.InvalidRequest, "You may not specify both topic name and topic id.")}
+			d = topicDeletion{t.Topic, t.TopicID, newAPIError(kerr.InvalidRequest, "You may not specify both topic name and topic id.")}
 		case t.Topic == nil:
 			n := ids[t.TopicID]
-			if ids[t.TopicID] = 0; n == 0 || n == 1 && s.isAlsoListedByName(t.TopicID, topics) {
+			if ids[t.TopicID] = 0; n == 0 || n == 1 && s.isTopicAlsoRequestedByName(t.TopicID, topics) {
 				continue
 			}
-			d = s.deleteByID(t.TopicID, n)
+			d = s.findTopicToDeleteByID(t.TopicID, n)
 		default:
 			n := names[*t.Topic]
 			if names[*t.Topic] = 0; n == 0 {
 				continue
 			}
-			d = s.deleteByName(t.Topic, n, topics)
+			d = s.findTopicToDeleteByName(t.Topic, n, topics)
 		}
 		out = append(out, d)
 	}
 	return out
 }
 
-// isAlsoListedByName reports whether the topic with this id is also listed by name, exactly once, in
+// isTopicAlsoRequestedByName reports whether the topic with this id is also listed by name, exactly once, in
 // the request. In that case the topic is not deleted, and the response has a single error, for
 // the name.
-func (s *Shard) isAlsoListedByName(id [16]byte, topics []kmsg.DeleteTopicsRequestTopic) bool {
+func (s *Shard) isTopicAlsoRequestedByName(id [16]byte, topics []kmsg.DeleteTopicsRequestTopic) bool {
 	t, ok := s.topicByID(id)
 	n := 0
 	for _, other := range topics {
@@ -346,29 +346,29 @@ func (s *Shard) isAlsoListedByName(id [16]byte, topics []kmsg.DeleteTopicsReques
 	return n == 1
 }
 
-func (s *Shard) deleteByID(id [16]byte, times int) deletion {
+func (s *Shard) findTopicToDeleteByID(id [16]byte, times int) topicDeletion {
 	if times > 1 {
-		return deletion{nil, id, refuse(kerr.InvalidRequest, "Duplicate topic id.")}
+		return topicDeletion{nil, id, newAPIError(kerr.InvalidRequest, "Duplicate topic id.")}
 	}
 	t, ok := s.topicByID(id)
 	if !ok {
-		return deletion{nil, id, refuseWithDefaultMessage(kerr.UnknownTopicID)}
+		return topicDeletion{nil, id, apiErrorWithDefaultMessage(kerr.UnknownTopicID)}
 	}
-	return deletion{name: new(t.Name), id: id}
+	return topicDeletion{name: new(t.Name), id: id}
 }
 
-func (s *Shard) deleteByName(name *string, times int, topics []kmsg.DeleteTopicsRequestTopic) deletion {
+func (s *Shard) findTopicToDeleteByName(name *string, times int, topics []kmsg.DeleteTopicsRequestTopic) topicDeletion {
 	if times > 1 {
-		return deletion{name: name, refusal: refuse(kerr.InvalidRequest, "Duplicate topic name.")}
+		return topicDeletion{name: name, refusal: newAPIError(kerr.InvalidRequest, "Duplicate topic name.")}
 	}
 	t, ok := s.topics.Get(*name)
 	if !ok {
-		return deletion{name: name, refusal: refuseWithDefaultMessage(kerr.UnknownTopicOrPartition)}
+		return topicDeletion{name: name, refusal: apiErrorWithDefaultMessage(kerr.UnknownTopicOrPartition)}
 	}
 	for _, other := range topics {
 		if other.Topic == nil && other.TopicID == t.ID {
-			return deletion{name, t.ID, refuse(kerr.InvalidRequest, "The provided topic name maps to an ID that was already supplied.")}
+			return topicDeletion{name, t.ID, newAPIError(kerr.InvalidRequest, "The provided topic name maps to an ID that was already supplied.")}
 		}
 	}
-	return deletion{name: name, id: t.ID}
+	return topicDeletion{name: name, id: t.ID}
 }

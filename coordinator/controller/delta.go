@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// Delta lists the differences between an image and the image published before it, so that
+// MetadataDelta lists the differences between an image and the image published before it, so that
 // readers need not compare images. Lists are sorted by name or id.
-type Delta struct {
+type MetadataDelta struct {
 	// Since is the offset of the previous image. If a reader's last image has a different
 	// offset, the reader has missed some images and must process the whole new image instead
 	// of this delta.
@@ -30,10 +30,10 @@ type Delta struct {
 	Features, Security, Quotas bool
 }
 
-// changes accumulates the metadata changes from which a Delta is built. A nil *changes ignores
+// deltaBuilder accumulates the metadata changes from which a MetadataDelta is built. A nil *changes ignores
 // all changes; it is used when there is no earlier image to compare with.
-type changes struct {
-	topics   map[[16]byte]topicChange
+type deltaBuilder struct {
+	topics   map[[16]byte]topicChangeKind
 	gone     map[[16]byte]*Topic
 	configs  map[ConfigResource]bool
 	brokers  map[int32]bool
@@ -42,36 +42,36 @@ type changes struct {
 	quota    bool
 }
 
-// topicChange says what happened to a topic.
-type topicChange int8
+// topicChangeKind says what happened to a topic.
+type topicChangeKind int8
 
 const (
-	topicCreated topicChange = iota + 1
+	topicCreated topicChangeKind = iota + 1
 	topicChanged
 )
 
-func newChanges() *changes {
-	return &changes{
-		topics:  map[[16]byte]topicChange{},
+func newDeltaBuilder() *deltaBuilder {
+	return &deltaBuilder{
+		topics:  map[[16]byte]topicChangeKind{},
 		gone:    map[[16]byte]*Topic{},
 		configs: map[ConfigResource]bool{},
 		brokers: map[int32]bool{},
 	}
 }
 
-func (c *changes) markTopicCreated(id [16]byte) {
+func (c *deltaBuilder) markTopicCreated(id [16]byte) {
 	if c != nil {
 		c.topics[id] = topicCreated
 	}
 }
 
-func (c *changes) markTopicChanged(id [16]byte) {
+func (c *deltaBuilder) markTopicChanged(id [16]byte) {
 	if c != nil && c.topics[id] == 0 {
 		c.topics[id] = topicChanged
 	}
 }
 
-func (c *changes) markTopicDeleted(t *Topic) {
+func (c *deltaBuilder) markTopicDeleted(t *Topic) {
 	if c == nil {
 		return
 	}
@@ -83,38 +83,38 @@ func (c *changes) markTopicDeleted(t *Topic) {
 	delete(c.topics, t.ID)
 }
 
-func (c *changes) markConfigChanged(r ConfigResource) {
+func (c *deltaBuilder) markConfigChanged(r ConfigResource) {
 	if c != nil {
 		c.configs[r] = true
 	}
 }
 
-func (c *changes) markBrokerChanged(id int32) {
+func (c *deltaBuilder) markBrokerChanged(id int32) {
 	if c != nil {
 		c.brokers[id] = true
 	}
 }
 
-func (c *changes) markFeaturesChanged() {
+func (c *deltaBuilder) markFeaturesChanged() {
 	if c != nil {
 		c.features = true
 	}
 }
 
-func (c *changes) markSecurityChanged() {
+func (c *deltaBuilder) markSecurityChanged() {
 	if c != nil {
 		c.secure = true
 	}
 }
 
-func (c *changes) markQuotasChanged() {
+func (c *deltaBuilder) markQuotasChanged() {
 	if c != nil {
 		c.quota = true
 	}
 }
 
 // merge adds a newer set of changes to c.
-func (c *changes) merge(later *changes) {
+func (c *deltaBuilder) merge(later *deltaBuilder) {
 	for _, t := range later.gone {
 		c.markTopicDeleted(t)
 	}
@@ -132,13 +132,13 @@ func (c *changes) merge(later *changes) {
 	c.quota = c.quota || later.quota
 }
 
-// delta converts the collected changes to a Delta. since is the offset of the previous image,
+// build converts the collected changes to a MetadataDelta. since is the offset of the previous image,
 // and s is the new state.
-func (c *changes) delta(since int64, s *state) *Delta {
+func (c *deltaBuilder) build(since int64, s *clusterState) *MetadataDelta {
 	if c == nil {
-		return &Delta{Since: since, Full: true}
+		return &MetadataDelta{Since: since, Full: true}
 	}
-	d := &Delta{Since: since, Features: c.features, Security: c.secure, Quotas: c.quota}
+	d := &MetadataDelta{Since: since, Features: c.features, Security: c.secure, Quotas: c.quota}
 	for id, f := range c.topics {
 		t, ok := s.topicByID(id)
 		if !ok {

@@ -9,7 +9,7 @@
 //
 // The rest of the process reads metadata from an Image, an immutable snapshot of the state at
 // one committed offset. An image shares all unchanged data with earlier images. A Shard
-// publishes one image per commit. On a node that is not the active controller, a Replica
+// publishes one image per commit. On a node that is not the active controller, a ImageBuilder
 // builds the images from the fetched metadata log.
 //
 // This package does not contain consensus and snapshot files (see broker/internal/quorum), the

@@ -12,23 +12,23 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// feature describes one feature other than metadata.version.
-type feature struct {
+// featureDefinition describes one feature other than metadata.version.
+type featureDefinition struct {
 	max int16
 	// bootstrap[i] is the lowest metadata.version at which a new cluster starts with level i+1
 	// of this feature.
-	bootstrap []metadata.Level
+	bootstrap []metadata.VersionLevel
 	// needs is the minimum metadata.version that level 1 of this feature requires.
-	needs metadata.Level
+	needs metadata.VersionLevel
 }
 
 // knownFeatures holds Kafka 4.2's features, with the levels that it supports.
-var knownFeatures = map[string]feature{
-	metadata.FeatureTransaction: {2, []metadata.Level{24, 24}, 0},
-	metadata.FeatureGroup:       {1, []metadata.Level{22}, 0},
-	metadata.FeatureELR:         {1, []metadata.Level{26}, metadata.Level40IV1},
-	metadata.FeatureShare:       {1, []metadata.Level{28}, 0},
-	metadata.FeatureStreams:     {1, []metadata.Level{29}, 0},
+var knownFeatures = map[string]featureDefinition{
+	metadata.FeatureTransaction: {2, []metadata.VersionLevel{24, 24}, 0},
+	metadata.FeatureGroup:       {1, []metadata.VersionLevel{22}, 0},
+	metadata.FeatureELR:         {1, []metadata.VersionLevel{26}, metadata.Level40IV1},
+	metadata.FeatureShare:       {1, []metadata.VersionLevel{28}, 0},
+	metadata.FeatureStreams:     {1, []metadata.VersionLevel{29}, 0},
 }
 
 // SupportedFeatures returns the feature levels that Kafka 4.2 supports.
@@ -43,10 +43,10 @@ func SupportedFeatures() map[string]FeatureRange {
 	return out
 }
 
-// Bootstrap returns the first records of a new cluster's log: the feature levels that
+// BootstrapRecords returns the first records of a new cluster's log: the feature levels that
 // Kafka's formatter finalizes by default for this metadata.version.
-func Bootstrap(level metadata.Level) []metadata.Record {
-	out := []metadata.Record{&metadata.FeatureLevel{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(level)}}
+func BootstrapRecords(level metadata.VersionLevel) []metadata.Record {
+	out := []metadata.Record{&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(level)}}
 	for _, name := range slices.Sorted(maps.Keys(knownFeatures)) {
 		var finalized int16
 		for i, from := range knownFeatures[name].bootstrap {
@@ -55,7 +55,7 @@ func Bootstrap(level metadata.Level) []metadata.Record {
 			}
 		}
 		if finalized > 0 {
-			out = append(out, &metadata.FeatureLevel{Name: name, FeatureLevel: finalized})
+			out = append(out, &metadata.FeatureLevelRecord{Name: name, FeatureLevel: finalized})
 		}
 	}
 	return out
@@ -69,7 +69,7 @@ func (s *Shard) activationRecords() []metadata.Record {
 	var out []metadata.Record
 	level := s.level
 	if s.before != nil {
-		out = append(out, &metadata.AbortTransaction{Reason: new("Controller failover")})
+		out = append(out, &metadata.AbortTransactionRecord{Reason: new("Controller failover")})
 		level = s.before.level // Ignore any metadata.version that the aborted transaction set.
 	}
 	if level != 0 {
@@ -77,33 +77,33 @@ func (s *Shard) activationRecords() []metadata.Record {
 	}
 	var elr bool
 	for _, r := range s.cfg.Bootstrap {
-		if f, ok := r.(*metadata.FeatureLevel); ok {
+		if f, ok := r.(*metadata.FeatureLevelRecord); ok {
 			elr = elr || f.Name == metadata.FeatureELR && f.FeatureLevel > 0
 			if f.Name == metadata.FeatureMetadataVersion {
-				level = metadata.Level(f.FeatureLevel)
+				level = metadata.VersionLevel(f.FeatureLevel)
 			}
 		}
 	}
 	if level == 0 {
 		panic("BUG: Config.Bootstrap does not set metadata.version")
 	}
-	if level.Transactions() {
-		out = append(out, &metadata.BeginTransaction{Name: new("Bootstrap records")})
+	if level.SupportsTransactions() {
+		out = append(out, &metadata.BeginTransactionRecord{Name: new("Bootstrap records")})
 	}
 	out = append(out, s.cfg.Bootstrap...)
 	if elr {
 		// With ELR, leader elections depend on min.insync.replicas, so all brokers must
 		// have the same value.
-		out = append(out, minISRConfig(new(strconv.Itoa(s.cfg.MinInsyncReplicas)), ""))
+		out = append(out, minISRConfigRecord(new(strconv.Itoa(s.cfg.MinInsyncReplicas)), ""))
 	}
-	if level.Transactions() {
-		out = append(out, &metadata.EndTransaction{})
+	if level.SupportsTransactions() {
+		out = append(out, &metadata.EndTransactionRecord{})
 	}
 	return out
 }
 
-func minISRConfig(value *string, broker string) *metadata.Config {
-	return &metadata.Config{ResourceType: int8(KindBroker), ResourceName: broker, Name: minInsyncReplicas, Value: value}
+func minISRConfigRecord(value *string, broker string) *metadata.ConfigRecord {
+	return &metadata.ConfigRecord{ResourceType: int8(KindBroker), ResourceName: broker, Name: minInsyncReplicas, Value: value}
 }
 
 // Values of UpgradeType in an UpdateFeatures request.
@@ -114,7 +114,7 @@ const (
 )
 
 // updateFeatures handles UpdateFeatures. All updates of a request are applied, or none.
-func (s *Shard) updateFeatures(_ *step, req *kmsg.UpdateFeaturesRequest) ([]metadata.Record, *kmsg.UpdateFeaturesResponse) {
+func (s *Shard) updateFeatures(_ *inputContext, req *kmsg.UpdateFeaturesRequest) ([]metadata.Record, *kmsg.UpdateFeaturesResponse) {
 	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 	proposed := maps.Collect(s.features.Scan)
 	proposed[metadata.FeatureMetadataVersion] = int16(s.level)
@@ -154,20 +154,20 @@ func (s *Shard) updateFeatures(_ *step, req *kmsg.UpdateFeaturesRequest) ([]meta
 func (s *Shard) clusterWideMinISRRecords() []metadata.Record {
 	var recs []metadata.Record
 	if _, ok := s.clusterConfig()[minInsyncReplicas]; !ok {
-		recs = append(recs, minISRConfig(new(strconv.Itoa(s.cfg.MinInsyncReplicas)), ""))
+		recs = append(recs, minISRConfigRecord(new(strconv.Itoa(s.cfg.MinInsyncReplicas)), ""))
 	}
 	for key, set := range s.configs.Scan {
-		if _, ok := set[minInsyncReplicas]; ok && ConfigKind(key[0]) == KindBroker && len(key) > 1 {
-			recs = append(recs, minISRConfig(nil, key[1:]))
+		if _, ok := set[minInsyncReplicas]; ok && ConfigResourceType(key[0]) == KindBroker && len(key) > 1 {
+			recs = append(recs, minISRConfigRecord(nil, key[1:]))
 		}
 	}
 	return recs
 }
 
 // updateFeature validates one update and returns its record.
-func (s *Shard) updateFeature(u kmsg.UpdateFeaturesRequestFeatureUpdate, version int16, proposed map[string]int16) (metadata.Record, *Refusal) {
-	refusal := func(why string) *Refusal {
-		return refuse(kerr.InvalidUpdateVersion, "Invalid update version %d for feature %s. %s", u.MaxVersionLevel, u.Feature, why)
+func (s *Shard) updateFeature(u kmsg.UpdateFeaturesRequestFeatureUpdate, version int16, proposed map[string]int16) (metadata.Record, *APIError) {
+	refusal := func(why string) *APIError {
+		return newAPIError(kerr.InvalidUpdateVersion, "Invalid update version %d for feature %s. %s", u.MaxVersionLevel, u.Feature, why)
 	}
 	kind := u.UpgradeType
 	if version == 0 {
@@ -176,11 +176,11 @@ func (s *Shard) updateFeature(u kmsg.UpdateFeaturesRequestFeatureUpdate, version
 			kind = safeDowngrade
 		}
 	}
-	current := s.feature(u.Feature)
+	current := s.featureLevel(u.Feature)
 	if u.Feature == metadata.FeatureKRaftVersion {
 		current = s.cfg.KRaftVersion()
 	}
-	switch why := s.unsupportedReason(u.Feature, u.MaxVersionLevel); {
+	switch why := s.unsupportedFeatureReason(u.Feature, u.MaxVersionLevel); {
 	case kind < upgrade || kind > unsafeDowngrade:
 		return nil, refusal("The controller does not support the given upgrade type.")
 	case u.MaxVersionLevel < 0:
@@ -192,37 +192,37 @@ func (s *Shard) updateFeature(u kmsg.UpdateFeaturesRequestFeatureUpdate, version
 	case u.MaxVersionLevel > current && kind != upgrade:
 		return nil, refusal("Can't downgrade to a newer version.")
 	case u.Feature == metadata.FeatureMetadataVersion:
-		return s.updateMetadataVersion(metadata.Level(u.MaxVersionLevel), kind)
+		return s.updateMetadataVersion(metadata.VersionLevel(u.MaxVersionLevel), kind)
 	case u.Feature == metadata.FeatureKRaftVersion && u.MaxVersionLevel != current:
 		// kraft.version cannot be changed here, because it is stored in a control record,
 		// which only the Raft quorum writes.
 		return nil, refusal("Can't change the version of this feature here.")
 	case u.Feature == metadata.FeatureKRaftVersion:
-		return &metadata.NoOp{}, nil
+		return &metadata.NoOpRecord{}, nil
 	}
 	if f := knownFeatures[u.Feature]; u.MaxVersionLevel > 0 && f.needs > 0 && proposed[metadata.FeatureMetadataVersion] < int16(f.needs) {
 		return nil, refusal(fmt.Sprintf("%s could not be set to %d because it depends on %s level %d",
 			u.Feature, u.MaxVersionLevel, metadata.FeatureMetadataVersion, f.needs))
 	}
-	return &metadata.FeatureLevel{Name: u.Feature, FeatureLevel: u.MaxVersionLevel}, nil
+	return &metadata.FeatureLevelRecord{Name: u.Feature, FeatureLevel: u.MaxVersionLevel}, nil
 }
 
 // updateMetadataVersion validates an update of metadata.version. A downgrade must not lose
 // metadata.
-func (s *Shard) updateMetadataVersion(to metadata.Level, kind int8) (metadata.Record, *Refusal) {
-	if to < s.level && s.level.ChangedSince(to) {
+func (s *Shard) updateMetadataVersion(to metadata.VersionLevel, kind int8) (metadata.Record, *APIError) {
+	if to < s.level && s.level.HasFormatChangedSince(to) {
 		why := "Refusing to perform the requested downgrade because it might delete metadata information."
 		if kind == unsafeDowngrade {
 			why = "Unsafe metadata downgrade is not supported in this version."
 		}
-		return nil, refuse(kerr.InvalidUpdateVersion, "Unsupported metadata.version downgrade from %d to %d. %s", int16(s.level), int16(to), why)
+		return nil, newAPIError(kerr.InvalidUpdateVersion, "Unsupported metadata.version downgrade from %d to %d. %s", int16(s.level), int16(to), why)
 	}
-	return &metadata.FeatureLevel{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(to)}, nil
+	return &metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(to)}, nil
 }
 
-// unsupportedReason returns a message about the first node that does not support a feature
+// unsupportedFeatureReason returns a message about the first node that does not support a feature
 // level, or "" if all do.
-func (s *Shard) unsupportedReason(name string, level int16) string {
+func (s *Shard) unsupportedFeatureReason(name string, level int16) string {
 	reason := func(what string, r FeatureRange) string {
 		switch {
 		case r.contains(level):
@@ -237,12 +237,12 @@ func (s *Shard) unsupportedReason(name string, level int16) string {
 	if why := reason(fmt.Sprintf("Local controller %d", s.cfg.NodeID), s.cfg.Supported[name]); why != "" {
 		return why
 	}
-	for b := range values(s.brokers) {
+	for b := range btreeValues(s.brokers) {
 		if why := reason(fmt.Sprintf("Broker %d", b.ID), b.Features[name]); why != "" {
 			return why
 		}
 	}
-	for c := range values(s.controllers) {
+	for c := range btreeValues(s.controllers) {
 		if why := reason(fmt.Sprintf("Controller %d", c.ID), c.Features[name]); c.ID != s.cfg.NodeID && why != "" {
 			return why
 		}

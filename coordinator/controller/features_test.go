@@ -25,7 +25,7 @@ func (c *cluster) feature(name string, level int16, kind int8, adjust ...func(*k
 // TestBootstrapLevels: what a new cluster finalizes follows from its
 // metadata.version, as Kafka's formatter has it.
 func TestBootstrapLevels(t *testing.T) {
-	for level, want := range map[metadata.Level]string{
+	for level, want := range map[metadata.VersionLevel]string{
 		21: "metadata.version=21",
 		22: "metadata.version=22 group.version=1",
 		24: "metadata.version=24 group.version=1 transaction.version=2",
@@ -34,8 +34,8 @@ func TestBootstrapLevels(t *testing.T) {
 		29: "metadata.version=29 eligible.leader.replicas.version=1 group.version=1 share.version=1 streams.version=1 transaction.version=2",
 	} {
 		var got string
-		for _, r := range Bootstrap(level) {
-			f := r.(*metadata.FeatureLevel)
+		for _, r := range BootstrapRecords(level) {
+			f := r.(*metadata.FeatureLevelRecord)
 			if got += f.Name + "=" + string(rune('0'+f.FeatureLevel)) + " "; f.Name == metadata.FeatureMetadataVersion {
 				got = "metadata.version=" + string([]rune{rune('0' + f.FeatureLevel/10), rune('0' + f.FeatureLevel%10)}) + " "
 			}
@@ -50,12 +50,12 @@ func TestBootstrapLevels(t *testing.T) {
 // all brokers first.
 func TestELRBegins(t *testing.T) {
 	c := newCluster(t, 1, func(cfg *Config) {
-		cfg.Bootstrap = slices.DeleteFunc(Bootstrap(metadata.Level42IV1), func(r metadata.Record) bool {
-			return r.(*metadata.FeatureLevel).Name == metadata.FeatureELR
+		cfg.Bootstrap = slices.DeleteFunc(BootstrapRecords(metadata.Level42IV1), func(r metadata.Record) bool {
+			return r.(*metadata.FeatureLevelRecord).Name == metadata.FeatureELR
 		})
 		cfg.MinInsyncReplicas = 2
 	})
-	if c.image().ELR() || c.image().Config(KindBroker, "") != nil {
+	if c.image().IsELREnabled() || c.image().Config(KindBroker, "") != nil {
 		t.Fatal("it began with ELR")
 	}
 	if got := c.edit(KindBroker, "1", edit{"min.insync.replicas", 0, "3"}, edit{"log.cleaner.threads", 0, "2"}); got.Code != 0 {
@@ -64,7 +64,7 @@ func TestELRBegins(t *testing.T) {
 	if got := c.feature(metadata.FeatureELR, 1, upgrade); got.Code != 0 {
 		t.Fatal(got)
 	}
-	if !c.image().ELR() || c.image().Features()[metadata.FeatureELR] != 1 {
+	if !c.image().IsELREnabled() || c.image().FeatureLevels()[metadata.FeatureELR] != 1 {
 		t.Error("it has not begun")
 	}
 	if got := c.image().Config(KindBroker, ""); !cmp.Equal(got, map[string]string{"min.insync.replicas": "2"}) {
@@ -162,7 +162,7 @@ func TestUpdateFeaturesIsAllOrNothing(t *testing.T) {
 
 // TestELRNeedsItsLevel: a feature that depends on another is refused without it.
 func TestELRNeedsItsLevel(t *testing.T) {
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Bootstrap = Bootstrap(22) })
+	c := newCluster(t, 1, func(cfg *Config) { cfg.Bootstrap = BootstrapRecords(22) })
 	got := c.feature(metadata.FeatureELR, 1, upgrade)
 	want := refusal{95, "The update failed for all features since the following feature had an error: " +
 		"Invalid update version 1 for feature eligible.leader.replicas.version. " +
@@ -170,7 +170,7 @@ func TestELRNeedsItsLevel(t *testing.T) {
 	if got != want {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}
-	if got := c.feature(metadata.FeatureMetadataVersion, 29, upgrade); got.Code != 0 || c.image().Level() != metadata.Level42IV1 {
-		t.Errorf("%v, level %s", got, c.image().Level())
+	if got := c.feature(metadata.FeatureMetadataVersion, 29, upgrade); got.Code != 0 || c.image().MetadataVersion() != metadata.Level42IV1 {
+		t.Errorf("%v, level %s", got, c.image().MetadataVersion())
 	}
 }

@@ -49,9 +49,9 @@ func kafkaLog(t testing.TB) (offsets []int64, records []coordinator.Record) {
 // TestKafkaLog replays a log that Kafka wrote, and looks at what it says.
 func TestKafkaLog(t *testing.T) {
 	offsets, records := kafkaLog(t)
-	r := NewReplica(testCluster, nil)
+	r := NewImageBuilder(testCluster, nil)
 	for i, rec := range records {
-		if err := r.Replay(coordinator.At{Offset: offsets[i]}, rec); err != nil {
+		if err := r.Replay(coordinator.RecordMetadata{Offset: offsets[i]}, rec); err != nil {
 			t.Fatalf("offset %d: %v", offsets[i], err)
 		}
 	}
@@ -77,27 +77,27 @@ func TestKafkaLog(t *testing.T) {
 	if p, _ := im.Partition("second-topic", 1); p.Leader != -1 || !cmp.Equal(p.ELR, []int32{1}) || !cmp.Equal(p.LastKnownELR, []int32{1}) {
 		t.Errorf("partition %+v", p)
 	}
-	if _, ok := im.Credential(2, "bob"); !ok {
+	if _, ok := im.SCRAMCredential(2, "bob"); !ok {
 		t.Error("bob's SCRAM-SHA-512 credential is missing")
 	}
-	if _, ok := im.Credential(1, "bob"); ok {
+	if _, ok := im.SCRAMCredential(1, "bob"); ok {
 		t.Error("bob's SCRAM-SHA-256 credential was deleted, and is there")
 	}
-	if im.Level() != metadata.Level42IV1 || im.NextProducerID() != 1000 || im.Epoch != 3 || im.ControllerID() != 1 {
-		t.Errorf("level %s, producer id %d, epoch %d, controller %d", im.Level(), im.NextProducerID(), im.Epoch, im.ControllerID())
+	if im.MetadataVersion() != metadata.Level42IV1 || im.NextProducerID() != 1000 || im.Epoch != 3 || im.ControllerID() != 1 {
+		t.Errorf("level %s, producer id %d, epoch %d, controller %d", im.MetadataVersion(), im.NextProducerID(), im.Epoch, im.ControllerID())
 	}
 }
 
 // TestKafkaLogIsTakenOver: a controller that loads Kafka's log goes on from there.
 func TestKafkaLogIsTakenOver(t *testing.T) {
 	offsets, records := kafkaLog(t)
-	s := New(Config{ClusterID: testCluster, NodeID: 1, Schema: Schema{}})
+	s := New(Config{ClusterID: testCluster, NodeID: 1, Schema: KafkaConfigSchema{}})
 	for i, rec := range records {
-		if err := s.Replay(coordinator.At{Offset: offsets[i]}, rec); err != nil {
+		if err := s.Replay(coordinator.RecordMetadata{Offset: offsets[i]}, rec); err != nil {
 			t.Fatalf("offset %d: %v", offsets[i], err)
 		}
 	}
-	if eff := s.Loaded(coordinator.Moment{NextOffset: s.end}); len(eff.Records) != 0 {
+	if eff := s.OnLoaded(coordinator.ShardCallContext{NextOffset: s.end}); len(eff.Records) != 0 {
 		t.Errorf("it begins with %d records", len(eff.Records))
 	}
 }
@@ -126,28 +126,28 @@ func (n *told) epoch(epoch int64) int {
 // yet.
 func (n *told) line(r metadata.Record) string {
 	switch r := r.(type) {
-	case *metadata.Topic:
+	case *metadata.TopicRecord:
 		return fmt.Sprintf("topic %s is %s", r.Name, n.topic(r.TopicID))
-	case *metadata.RemoveTopic:
+	case *metadata.RemoveTopicRecord:
 		return "remove " + n.topic(r.TopicID)
-	case *metadata.Partition:
+	case *metadata.PartitionRecord:
 		id := n.topic(r.TopicID)
 		r.TopicID, r.Directories = [16]byte{}, make([][16]byte, len(r.Directories))
 		return fmt.Sprintf("partition of %s %+v", id, *r)
-	case *metadata.PartitionChange:
+	case *metadata.PartitionChangeRecord:
 		id := n.topic(r.TopicID)
 		r.TopicID = [16]byte{}
 		return fmt.Sprintf("change of %s %+v", id, *r)
-	case *metadata.BrokerRegistrationChange:
+	case *metadata.BrokerRegistrationChangeRecord:
 		epoch := n.epoch(r.BrokerEpoch)
 		r.BrokerEpoch = 0
 		return fmt.Sprintf("broker of epoch %d %+v", epoch, *r)
-	case *metadata.RegisterBroker:
+	case *metadata.RegisterBrokerRecord:
 		return fmt.Sprintf("broker %d has epoch %d, fenced %v, shutting down %v, %d directory, features %v",
-			r.BrokerID, n.epoch(r.BrokerEpoch), r.Fenced, r.InControlledShutdown, len(r.LogDirs), featureRanges(r.Features))
-	case *metadata.ProducerIDs:
+			r.BrokerID, n.epoch(r.BrokerEpoch), r.Fenced, r.InControlledShutdown, len(r.LogDirs), featureRangesFromRecord(r.Features))
+	case *metadata.ProducerIDsRecord:
 		return fmt.Sprintf("producer ids up to %d, epoch %d", r.NextProducerID, n.epoch(r.BrokerEpoch))
-	case *metadata.Config, *metadata.ClearELR, *metadata.FeatureLevel:
+	case *metadata.ConfigRecord, *metadata.ClearELRRecord, *metadata.FeatureLevelRecord:
 		return showRecord(r)
 	}
 	return ""
@@ -170,7 +170,7 @@ func story(t *testing.T, records []coordinator.Record) []string {
 			continue
 		}
 		lines = append(lines, line)
-		if _, ok := r.(*metadata.Config); ok {
+		if _, ok := r.(*metadata.ConfigRecord); ok {
 			configs++
 			slices.Sort(lines[len(lines)-configs:])
 		} else {

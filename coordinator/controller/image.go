@@ -25,15 +25,15 @@ type Image struct {
 	ClusterID string
 
 	controller int32
-	delta      *Delta
-	state      state
+	delta      *MetadataDelta
+	state      clusterState
 }
 
 // ControllerID returns the active controller's id, or -1 if it is unknown.
 func (im *Image) ControllerID() int32 { return im.controller }
 
 // Delta returns the changes since the previously published image.
-func (im *Image) Delta() *Delta { return im.delta }
+func (im *Image) Delta() *MetadataDelta { return im.delta }
 
 // Topic finds a topic by name.
 func (im *Image) Topic(name string) (*Topic, bool) { return im.state.topics.Get(name) }
@@ -42,7 +42,7 @@ func (im *Image) Topic(name string) (*Topic, bool) { return im.state.topics.Get(
 func (im *Image) TopicByID(id [16]byte) (*Topic, bool) { return im.state.topicByID(id) }
 
 // Topics lists all topics, sorted by name.
-func (im *Image) Topics() iter.Seq[*Topic] { return values(im.state.topics) }
+func (im *Image) Topics() iter.Seq[*Topic] { return btreeValues(im.state.topics) }
 
 // TopicCount returns the number of topics.
 func (im *Image) TopicCount() int { return im.state.topics.Len() }
@@ -63,13 +63,13 @@ func (t *Topic) Partition(id int32) (*Partition, bool) { return t.partition(id) 
 func (im *Image) Broker(id int32) (*Broker, bool) { return im.state.brokers.Get(id) }
 
 // Brokers lists the registered brokers, fenced or not, sorted by id.
-func (im *Image) Brokers() iter.Seq[*Broker] { return values(im.state.brokers) }
+func (im *Image) Brokers() iter.Seq[*Broker] { return btreeValues(im.state.brokers) }
 
 // Controller finds a registered controller.
 func (im *Image) Controller(id int32) (*Controller, bool) { return im.state.controllers.Get(id) }
 
 // Controllers lists the registered controllers, sorted by id.
-func (im *Image) Controllers() iter.Seq[*Controller] { return values(im.state.controllers) }
+func (im *Image) Controllers() iter.Seq[*Controller] { return btreeValues(im.state.controllers) }
 
 // Endpoint returns the address of one of the broker's listeners.
 func (b *Broker) Endpoint(listener string) (Endpoint, bool) {
@@ -82,7 +82,7 @@ func (b *Broker) Endpoint(listener string) (Endpoint, bool) {
 }
 
 // Config returns the settings that were set for a resource, or nil if there are none.
-func (im *Image) Config(kind ConfigKind, name string) map[string]string {
+func (im *Image) Config(kind ConfigResourceType, name string) map[string]string {
 	return im.state.config(ConfigResource{kind, name})
 }
 
@@ -90,17 +90,17 @@ func (im *Image) Config(kind ConfigKind, name string) map[string]string {
 func (im *Image) ConfigResources() iter.Seq[ConfigResource] {
 	return func(yield func(ConfigResource) bool) {
 		im.state.configs.Scan(func(key string, _ map[string]string) bool {
-			return yield(ConfigResource{ConfigKind(key[0]), key[1:]})
+			return yield(ConfigResource{ConfigResourceType(key[0]), key[1:]})
 		})
 	}
 }
 
-// Feature returns the finalized level of a feature, or 0 if it has none. It does not cover
+// FeatureLevel returns the finalized level of a feature, or 0 if it has none. It does not cover
 // kraft.version, which the Raft quorum manages.
-func (im *Image) Feature(name string) int16 { return im.state.feature(name) }
+func (im *Image) FeatureLevel(name string) int16 { return im.state.featureLevel(name) }
 
-// Features returns the finalized levels of all features that have one.
-func (im *Image) Features() map[string]int16 {
+// FeatureLevels returns the finalized levels of all features that have one.
+func (im *Image) FeatureLevels() map[string]int16 {
 	out := maps.Collect(im.state.features.Scan)
 	if im.state.level != 0 {
 		out[metadata.FeatureMetadataVersion] = int16(im.state.level)
@@ -108,35 +108,39 @@ func (im *Image) Features() map[string]int16 {
 	return out
 }
 
-// Level returns the finalized level of metadata.version; 0 before the first record.
-func (im *Image) Level() metadata.Level { return im.state.level }
+// MetadataVersion returns the finalized level of metadata.version; 0 before the first record.
+func (im *Image) MetadataVersion() metadata.VersionLevel { return im.state.level }
 
-// ELR reports whether eligible leader replicas are enabled (KIP-966).
-func (im *Image) ELR() bool { return im.state.elrEnabled() }
+// IsELREnabled reports whether eligible leader replicas are enabled (KIP-966).
+func (im *Image) IsELREnabled() bool { return im.state.elrEnabled() }
 
 // NextProducerID returns the first producer id that is not allocated yet.
 func (im *Image) NextProducerID() int64 { return max(im.state.producerID, 0) }
 
 // ACLs lists the ACLs, sorted by id.
-func (im *Image) ACLs() iter.Seq[*metadata.AccessControlEntry] { return values(im.state.acls) }
+func (im *Image) ACLs() iter.Seq[*metadata.AccessControlEntryRecord] {
+	return btreeValues(im.state.acls)
+}
 
-// Credential finds a user's SCRAM credential.
-func (im *Image) Credential(mechanism int8, user string) (*metadata.UserScramCredential, bool) {
+// SCRAMCredential finds a user's SCRAM credential.
+func (im *Image) SCRAMCredential(mechanism int8, user string) (*metadata.UserScramCredentialRecord, bool) {
 	return im.state.credentials.Get(credentialKey(mechanism, user))
 }
 
-// Credentials lists the SCRAM credentials, sorted by mechanism and user.
-func (im *Image) Credentials() iter.Seq[*metadata.UserScramCredential] {
-	return values(im.state.credentials)
+// SCRAMCredentials lists the SCRAM credentials, sorted by mechanism and user.
+func (im *Image) SCRAMCredentials() iter.Seq[*metadata.UserScramCredentialRecord] {
+	return btreeValues(im.state.credentials)
 }
 
 // Quotas lists the client quotas, sorted by entity and name.
-func (im *Image) Quotas() iter.Seq[*metadata.ClientQuota] { return values(im.state.quotas) }
+func (im *Image) Quotas() iter.Seq[*metadata.ClientQuotaRecord] { return btreeValues(im.state.quotas) }
 
-// Tokens lists the delegation tokens, sorted by id.
-func (im *Image) Tokens() iter.Seq[*metadata.DelegationToken] { return values(im.state.tokens) }
+// DelegationTokens lists the delegation tokens, sorted by id.
+func (im *Image) DelegationTokens() iter.Seq[*metadata.DelegationTokenRecord] {
+	return btreeValues(im.state.tokens)
+}
 
-func values[K interface{ ~int32 | ~string }, V any](m *btree.Map[K, V]) iter.Seq[V] {
+func btreeValues[K interface{ ~int32 | ~string }, V any](m *btree.Map[K, V]) iter.Seq[V] {
 	return func(yield func(V) bool) {
 		m.Scan(func(_ K, v V) bool { return yield(v) })
 	}

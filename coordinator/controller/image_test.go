@@ -70,18 +70,18 @@ func TestOnlyCommittedIsPublished(t *testing.T) {
 	c := newCluster(t, 1)
 	c.create(newTopic("a", 1, 1))
 	before, shown := len(c.images), dump(&c.image().state)
-	c.Log.Hold()
-	if _, answered := c.Ask(Request{Body: createRequest(newTopic("b", 1, 1))}); answered {
+	c.Log.PauseCommits()
+	if _, answered := c.SubmitAndGetReply(Request{Body: createRequest(newTopic("b", 1, 1))}); answered {
 		t.Error("answered before it was committed")
 	}
 	first := c.Log.End()
-	c.Ask(Request{Body: editRequest(KindTopic, "a", edit{"retention.ms", 0, "5"})})
-	c.Ask(Request{Body: createRequest(newTopic("c", 1, 1))})
+	c.SubmitAndGetReply(Request{Body: editRequest(KindTopic, "a", edit{"retention.ms", 0, "5"})})
+	c.SubmitAndGetReply(Request{Body: createRequest(newTopic("c", 1, 1))})
 	if len(c.images) != before {
 		t.Fatalf("%d images were published of what is not committed", len(c.images)-before)
 	}
 	c.Log.CommitTo(first)
-	c.Ask(Request{Body: kmsg.NewPtrListPartitionReassignmentsRequest()}) // Lets the shard hear of it.
+	c.SubmitAndGetReply(Request{Body: kmsg.NewPtrListPartitionReassignmentsRequest()}) // Lets the shard hear of it.
 	if im := c.image(); len(c.images) != before+1 || im.Offset != first || im.TopicCount() != 2 || im.Config(KindTopic, "a") != nil {
 		t.Errorf("%d images, the last at %d with %d topics", len(c.images)-before, im.Offset, im.TopicCount())
 	}
@@ -100,35 +100,35 @@ func TestOnlyCommittedIsPublished(t *testing.T) {
 
 // TestTransactionIsHidden: no image shows a part of a metadata transaction.
 func TestTransactionIsHidden(t *testing.T) {
-	r := NewReplica(testCluster, nil)
+	r := NewImageBuilder(testCluster, nil)
 	var offset int64
 	replay := func(recs ...metadata.Record) {
 		t.Helper()
 		for _, rec := range recs {
-			value := metadata.Encode(rec, metadata.Level42IV1.VersionOf(rec))
-			if err := r.Replay(coordinator.At{Offset: offset}, coordinator.Record{Value: value}); err != nil {
+			value := metadata.Encode(rec, metadata.Level42IV1.RecordVersion(rec))
+			if err := r.Replay(coordinator.RecordMetadata{Offset: offset}, coordinator.Record{Value: value}); err != nil {
 				t.Fatal(err)
 			}
 			offset++
 		}
 	}
-	topic := func(n byte) *metadata.Topic {
-		return &metadata.Topic{Name: fmt.Sprintf("t%d", n), TopicID: [16]byte{n}}
+	topic := func(n byte) *metadata.TopicRecord {
+		return &metadata.TopicRecord{Name: fmt.Sprintf("t%d", n), TopicID: [16]byte{n}}
 	}
-	replay(&metadata.FeatureLevel{Name: metadata.FeatureMetadataVersion, FeatureLevel: 29}, topic(1))
+	replay(&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: 29}, topic(1))
 	if im, ok := r.Image(offset, 1, 1); !ok || im.TopicCount() != 1 {
 		t.Fatal("no first image")
 	}
-	replay(topic(2), &metadata.BeginTransaction{}, topic(3), &metadata.RemoveTopic{TopicID: [16]byte{1}})
+	replay(topic(2), &metadata.BeginTransactionRecord{}, topic(3), &metadata.RemoveTopicRecord{TopicID: [16]byte{1}})
 	if _, ok := r.Image(offset, 1, 1); ok {
 		t.Error("an image in the midst of a transaction")
 	}
-	replay(&metadata.AbortTransaction{}, topic(4))
+	replay(&metadata.AbortTransactionRecord{}, topic(4))
 	im, ok := r.Image(offset, 1, 1)
 	if d := im.Delta(); !ok || im.TopicCount() != 3 || !cmp.Equal(names(d.Created), []string{"t2", "t4"}) || d.Deleted != nil {
 		t.Errorf("after the abort: %d topics, %+v", im.TopicCount(), d)
 	}
-	replay(&metadata.BeginTransaction{}, topic(5), &metadata.RemoveTopic{TopicID: [16]byte{1}}, &metadata.EndTransaction{})
+	replay(&metadata.BeginTransactionRecord{}, topic(5), &metadata.RemoveTopicRecord{TopicID: [16]byte{1}}, &metadata.EndTransactionRecord{})
 	im, ok = r.Image(offset, 1, 1)
 	if d := im.Delta(); !ok || im.TopicCount() != 3 || !cmp.Equal(names(d.Created), []string{"t5"}) || !cmp.Equal(names(d.Deleted), []string{"t1"}) {
 		t.Errorf("after the end: %d topics, %+v", im.TopicCount(), d)
@@ -137,23 +137,23 @@ func TestTransactionIsHidden(t *testing.T) {
 
 // TestOpenTransactionIsAborted: a successor ends what its predecessor left open.
 func TestOpenTransactionIsAborted(t *testing.T) {
-	s := New(Config{ClusterID: testCluster, Schema: Schema{}})
+	s := New(Config{ClusterID: testCluster, Schema: KafkaConfigSchema{}})
 	for i, rec := range []metadata.Record{
-		&metadata.BeginTransaction{},
-		&metadata.FeatureLevel{Name: metadata.FeatureMetadataVersion, FeatureLevel: 29},
+		&metadata.BeginTransactionRecord{},
+		&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: 29},
 	} {
-		if err := s.Replay(coordinator.At{Offset: int64(i)}, coordinator.Record{Value: metadata.Encode(rec, 0)}); err != nil {
+		if err := s.Replay(coordinator.RecordMetadata{Offset: int64(i)}, coordinator.Record{Value: metadata.Encode(rec, 0)}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	eff := s.Loaded(coordinator.Moment{NextOffset: s.end})
+	eff := s.OnLoaded(coordinator.ShardCallContext{NextOffset: s.end})
 	for i, rec := range eff.Records {
-		if err := s.Replay(coordinator.At{Offset: s.end}, rec); err != nil {
+		if err := s.Replay(coordinator.RecordMetadata{Offset: s.end}, rec); err != nil {
 			t.Fatalf("record %d: %v", i, err)
 		}
 	}
-	if s.before != nil || s.level != metadata.Level42IV1 || s.feature(metadata.FeatureGroup) != 1 {
-		t.Errorf("level %s, group.version %d, a transaction is open: %v", s.level, s.feature(metadata.FeatureGroup), s.before != nil)
+	if s.before != nil || s.level != metadata.Level42IV1 || s.featureLevel(metadata.FeatureGroup) != 1 {
+		t.Errorf("level %s, group.version %d, a transaction is open: %v", s.level, s.featureLevel(metadata.FeatureGroup), s.before != nil)
 	}
 }
 
@@ -163,30 +163,30 @@ func TestReplayRefuses(t *testing.T) {
 	id := [16]byte{1}
 	change := metadata.NewPartitionChange(id, 1)
 	for name, recs := range map[string][]metadata.Record{
-		"level from the future":        {&metadata.FeatureLevel{Name: metadata.FeatureMetadataVersion, FeatureLevel: 30}},
-		"unknown feature":              {&metadata.FeatureLevel{Name: "nosuch.version", FeatureLevel: 1}},
-		"topic twice":                  {&metadata.Topic{Name: "a", TopicID: id}, &metadata.Topic{Name: "a", TopicID: [16]byte{2}}},
-		"topic id twice":               {&metadata.Topic{Name: "a", TopicID: id}, &metadata.Topic{Name: "b", TopicID: id}},
-		"partition of no topic":        {&metadata.Partition{TopicID: id}},
-		"partition 1 before 0":         {&metadata.Topic{Name: "a", TopicID: id}, &metadata.Partition{TopicID: id, PartitionID: 1}},
-		"directories of others":        {&metadata.Topic{Name: "a", TopicID: id}, &metadata.Partition{TopicID: id, Replicas: []int32{1}, Directories: [][16]byte{{9}, {8}}}},
+		"level from the future":        {&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: 30}},
+		"unknown feature":              {&metadata.FeatureLevelRecord{Name: "nosuch.version", FeatureLevel: 1}},
+		"topic twice":                  {&metadata.TopicRecord{Name: "a", TopicID: id}, &metadata.TopicRecord{Name: "a", TopicID: [16]byte{2}}},
+		"topic id twice":               {&metadata.TopicRecord{Name: "a", TopicID: id}, &metadata.TopicRecord{Name: "b", TopicID: id}},
+		"partition of no topic":        {&metadata.PartitionRecord{TopicID: id}},
+		"partition 1 before 0":         {&metadata.TopicRecord{Name: "a", TopicID: id}, &metadata.PartitionRecord{TopicID: id, PartitionID: 1}},
+		"directories of others":        {&metadata.TopicRecord{Name: "a", TopicID: id}, &metadata.PartitionRecord{TopicID: id, Replicas: []int32{1}, Directories: [][16]byte{{9}, {8}}}},
 		"change of no topic":           {change},
-		"change of no partition":       {&metadata.Topic{Name: "a", TopicID: id}, change},
-		"removal of no topic":          {&metadata.RemoveTopic{TopicID: id}},
-		"ELR of no topic":              {&metadata.ClearELR{TopicName: "a"}},
-		"producer ids fall":            {&metadata.ProducerIDs{NextProducerID: 5}, &metadata.ProducerIDs{NextProducerID: 5}},
-		"change of no broker":          {&metadata.BrokerRegistrationChange{BrokerID: 1}},
-		"change of another epoch":      {&metadata.RegisterBroker{BrokerID: 1, BrokerEpoch: 1}, &metadata.FenceBroker{ID: 1, Epoch: 2}},
-		"unregistration of no broker":  {&metadata.UnregisterBroker{BrokerID: 1}},
-		"unregistration of no control": {&metadata.UnregisterController{ControllerID: 1}},
-		"end of no transaction":        {&metadata.EndTransaction{}},
-		"transaction in transaction":   {&metadata.BeginTransaction{}, &metadata.BeginTransaction{}},
+		"change of no partition":       {&metadata.TopicRecord{Name: "a", TopicID: id}, change},
+		"removal of no topic":          {&metadata.RemoveTopicRecord{TopicID: id}},
+		"ELR of no topic":              {&metadata.ClearELRRecord{TopicName: "a"}},
+		"producer ids fall":            {&metadata.ProducerIDsRecord{NextProducerID: 5}, &metadata.ProducerIDsRecord{NextProducerID: 5}},
+		"change of no broker":          {&metadata.BrokerRegistrationChangeRecord{BrokerID: 1}},
+		"change of another epoch":      {&metadata.RegisterBrokerRecord{BrokerID: 1, BrokerEpoch: 1}, &metadata.FenceBrokerRecord{ID: 1, Epoch: 2}},
+		"unregistration of no broker":  {&metadata.UnregisterBrokerRecord{BrokerID: 1}},
+		"unregistration of no control": {&metadata.UnregisterControllerRecord{ControllerID: 1}},
+		"end of no transaction":        {&metadata.EndTransactionRecord{}},
+		"transaction in transaction":   {&metadata.BeginTransactionRecord{}, &metadata.BeginTransactionRecord{}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := NewReplica(testCluster, nil)
+			r := NewImageBuilder(testCluster, nil)
 			for i, rec := range recs {
-				value := metadata.Encode(rec, metadata.Level42IV1.VersionOf(rec))
-				err := r.Replay(coordinator.At{Offset: int64(i)}, coordinator.Record{Value: value})
+				value := metadata.Encode(rec, metadata.Level42IV1.RecordVersion(rec))
+				err := r.Replay(coordinator.RecordMetadata{Offset: int64(i)}, coordinator.Record{Value: value})
 				if last := i == len(recs)-1; last != (err != nil) {
 					t.Errorf("record %d: %v", i, err)
 				}
@@ -247,14 +247,14 @@ func BenchmarkFollow(b *testing.B) {
 func BenchmarkReplay(b *testing.B) {
 	s := big(b, 100_000).shard()
 	var recs []coordinator.Record
-	for r := range Snapshot(s.Image(s.end, 1)) {
+	for r := range SnapshotRecords(s.Image(s.end, 1)) {
 		recs = append(recs, r)
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		r := NewReplica(testCluster, nil)
+		r := NewImageBuilder(testCluster, nil)
 		for i, rec := range recs {
-			if err := r.Replay(coordinator.At{Offset: int64(i)}, rec); err != nil {
+			if err := r.Replay(coordinator.RecordMetadata{Offset: int64(i)}, rec); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -303,7 +303,7 @@ func TestImagesAreReadWhileOthersAreMade(t *testing.T) {
 	readers.Wait()
 }
 
-// TestNewFromReplica: a shard that begins with what a Replica knows, at any offset, is the
+// TestNewFromReplica: a shard that begins with what a ImageBuilder knows, at any offset, is the
 // shard that has read the whole log, and shares nothing with the replica that either changes.
 func TestNewFromReplica(t *testing.T) {
 	c := newCluster(t, 3)
@@ -323,31 +323,31 @@ func TestNewFromReplica(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	replay := func(r coordinator.Replayer, from, to int) {
+	replay := func(r coordinator.LogReplayer, from, to int) {
 		t.Helper()
 		for i := from; i < to; i++ {
-			if err := r.Replay(coordinator.At{Offset: int64(i)}, coordinator.Record{Value: recs[i]}); err != nil {
+			if err := r.Replay(coordinator.RecordMetadata{Offset: int64(i)}, coordinator.Record{Value: recs[i]}); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	all := New(Config{})
 	replay(all, 0, len(recs))
-	want := slices.Collect(Snapshot(all.Image(0, 0)))
+	want := slices.Collect(SnapshotRecords(all.Image(0, 0)))
 	for at := range recs {
-		r := NewReplica("", nil)
+		r := NewImageBuilder("", nil)
 		replay(r, 0, at)
-		seed := r.Seed()
+		seed := r.SnapshotState()
 		for range 2 { // The runtime may load the shard again.
-			s := NewFrom(Config{}, seed)
+			s := NewFromSnapshot(Config{}, seed)
 			replay(s, at, len(recs))
-			if diff := cmp.Diff(want, slices.Collect(Snapshot(s.Image(0, 0)))); diff != "" {
+			if diff := cmp.Diff(want, slices.Collect(SnapshotRecords(s.Image(0, 0)))); diff != "" {
 				t.Fatalf("from offset %d: %s", at, diff)
 			}
 		}
 		replay(r, at, len(recs))
 		im, _ := r.Image(0, 0, 0)
-		if diff := cmp.Diff(want, slices.Collect(Snapshot(im))); diff != "" {
+		if diff := cmp.Diff(want, slices.Collect(SnapshotRecords(im))); diff != "" {
 			t.Fatalf("the replica after a shard began at offset %d: %s", at, diff)
 		}
 	}

@@ -11,9 +11,9 @@ import (
 
 // alterPartition handles AlterPartition, in which a leader proposes new ISRs for
 // partitions that it leads.
-func (s *Shard) alterPartition(_ *step, req *kmsg.AlterPartitionRequest) ([]metadata.Record, *kmsg.AlterPartitionResponse) {
+func (s *Shard) alterPartition(_ *inputContext, req *kmsg.AlterPartitionRequest) ([]metadata.Record, *kmsg.AlterPartitionResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionResponse)
-	if _, refusal := s.checkEpoch(req.BrokerID, req.BrokerEpoch); refusal != nil {
+	if _, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch); refusal != nil {
 		resp.ErrorCode = refusal.code()
 		return nil, resp
 	}
@@ -29,14 +29,14 @@ func (s *Shard) alterPartition(_ *step, req *kmsg.AlterPartitionRequest) ([]meta
 					rp.NewEpochISR = append(rp.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: id, BrokerEpoch: -1})
 				}
 			}
-			var r *metadata.PartitionChange
+			var r *metadata.PartitionChangeRecord
 			op := kmsg.NewAlterPartitionResponseTopicPartition()
 			op.Partition = rp.Partition
 			if !ok {
 				op.ErrorCode = kerr.UnknownTopicID.Code
 			} else if len(recs) == maxRecords {
 				op.ErrorCode = kerr.OperationNotAttempted.Code // The leader retries.
-			} else if r = s.proposeISR(req.BrokerID, t, &rp, &op); r != nil {
+			} else if r = s.handleProposedISR(req.BrokerID, t, &rp, &op); r != nil {
 				recs = append(recs, r)
 			}
 			out.Partitions = append(out.Partitions, op)
@@ -46,8 +46,8 @@ func (s *Shard) alterPartition(_ *step, req *kmsg.AlterPartitionRequest) ([]meta
 	return recs, resp
 }
 
-// proposeISR checks one proposed ISR and fills in its part of the response.
-func (s *Shard) proposeISR(broker int32, t *Topic, rp *kmsg.AlterPartitionRequestTopicPartition, op *kmsg.AlterPartitionResponseTopicPartition) *metadata.PartitionChange {
+// handleProposedISR checks one proposed ISR and fills in its part of the response.
+func (s *Shard) handleProposedISR(broker int32, t *Topic, rp *kmsg.AlterPartitionRequestTopicPartition, op *kmsg.AlterPartitionResponseTopicPartition) *metadata.PartitionChangeRecord {
 	p, ok := t.partition(rp.Partition)
 	if !ok {
 		op.ErrorCode = kerr.UnknownTopicOrPartition.Code
@@ -58,16 +58,16 @@ func (s *Shard) proposeISR(broker int32, t *Topic, rp *kmsg.AlterPartitionReques
 		return nil
 	}
 	c := s.newPartitionChange(t, p, s.minISR(t))
-	if s.uncleanAllowed(t) {
+	if s.isUncleanElectionAllowed(t) {
 		c.election = electUnclean
 	}
 	c.isr = proposedISR(rp)
 	c.recovering = rp.LeaderRecoveryState == metadata.Recovering
-	r := c.record()
+	r := c.toRecord()
 	after := p
 	if r != nil {
 		var err error
-		if after, err = p.merge(r); err != nil {
+		if after, err = p.withChangeApplied(r); err != nil {
 			panic("BUG: " + err.Error())
 		}
 		if r.Leader != broker && r.Leader != metadata.LeaderAsBefore {
@@ -119,7 +119,7 @@ func (s *Shard) checkProposedISR(broker int32, p *Partition, rp *kmsg.AlterParti
 	for _, m := range rp.NewEpochISR {
 		b, ok := s.brokers.Get(m.BrokerID)
 		// The epoch is -1 if the leader does not know it.
-		if !ok || !b.Active() || m.BrokerEpoch != -1 && m.BrokerEpoch != b.Epoch {
+		if !ok || !b.IsActive() || m.BrokerEpoch != -1 && m.BrokerEpoch != b.Epoch {
 			return kerr.IneligibleReplica
 		}
 	}
@@ -131,13 +131,13 @@ func hasDuplicates(ids []int32) bool {
 	return len(slices.Compact(sorted)) != len(ids)
 }
 
-// assignDirs handles AssignReplicasToDirs, with which a broker with several log
+// assignReplicasToDirs handles AssignReplicasToDirs, with which a broker with several log
 // directories reports where its replicas are (KIP-858).
-func (s *Shard) assignDirs(_ *step, req *kmsg.AssignReplicasToDirsRequest) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
+func (s *Shard) assignReplicasToDirs(_ *inputContext, req *kmsg.AssignReplicasToDirsRequest) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
 	resp := req.ResponseKind().(*kmsg.AssignReplicasToDirsResponse)
-	b, refusal := s.checkEpoch(req.BrokerID, req.BrokerEpoch)
-	if refusal == nil && !s.level.Directories() {
-		refusal = refuse(kerr.UnsupportedVersion, "Directory assignment is not supported yet.")
+	b, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch)
+	if refusal == nil && !s.level.SupportsReplicaLogDirs() {
+		refusal = newAPIError(kerr.UnsupportedVersion, "Directory assignment is not supported yet.")
 	}
 	if refusal != nil {
 		resp.ErrorCode = refusal.code()
@@ -155,7 +155,7 @@ func (s *Shard) assignDirs(_ *step, req *kmsg.AssignReplicasToDirsRequest) ([]me
 				op.Partition = rp.Partition
 				r, k := metadata.Record(nil), kerr.OperationNotAttempted
 				if len(recs) < maxRecords {
-					r, k = s.assignDir(b, dir.ID, rt.TopicID, rp.Partition)
+					r, k = s.assignReplicaToDir(b, dir.ID, rt.TopicID, rp.Partition)
 				}
 				if k != nil {
 					op.ErrorCode = k.Code
@@ -172,7 +172,7 @@ func (s *Shard) assignDirs(_ *step, req *kmsg.AssignReplicasToDirsRequest) ([]me
 	return recs, resp
 }
 
-func (s *Shard) assignDir(b *Broker, dir, topic [16]byte, partition int32) (metadata.Record, *kerr.Error) {
+func (s *Shard) assignReplicaToDir(b *Broker, dir, topic [16]byte, partition int32) (metadata.Record, *kerr.Error) {
 	t, ok := s.topicByID(topic)
 	if !ok {
 		return nil, kerr.UnknownTopicID
@@ -188,13 +188,13 @@ func (s *Shard) assignDir(b *Broker, dir, topic [16]byte, partition int32) (meta
 	c.dirs = map[int32][16]byte{b.ID: dir}
 	if !b.isDirOnline(dir) {
 		// The directory is offline, so this replica cannot be in sync or lead.
-		c.isr = without(p.ISR, []int32{b.ID})
-		c.canHostLeader = s.leaderFilter(p, func(id int32) bool { return id != b.ID && s.isBrokerActive(id) })
-		if s.uncleanAllowed(t) {
+		c.isr = sliceDifference(p.ISR, []int32{b.ID})
+		c.canHostLeader = s.canLeadPredicate(p, func(id int32) bool { return id != b.ID && s.isBrokerActive(id) })
+		if s.isUncleanElectionAllowed(t) {
 			c.election = electUnclean
 		}
 	}
-	if r := c.record(); r != nil {
+	if r := c.toRecord(); r != nil {
 		return r, nil
 	}
 	return nil, nil

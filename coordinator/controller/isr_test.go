@@ -140,7 +140,7 @@ func TestUncleanElection(t *testing.T) {
 	}
 	c.edit(KindTopic, "t", edit{"unclean.leader.election.enable", 0, "true"})
 	for range 200 { // The timer's turn comes within 5 minutes.
-		c.Tick(2 * time.Second)
+		c.AdvanceClock(2 * time.Second)
 		c.beat(2)
 	}
 	p := c.partition("t", 0)
@@ -207,7 +207,7 @@ func TestBalance(t *testing.T) {
 		t.Fatalf("leader %d", got)
 	}
 	for range 160 {
-		c.Tick(2 * time.Second)
+		c.AdvanceClock(2 * time.Second)
 		c.beat(1)
 		c.beat(2)
 	}

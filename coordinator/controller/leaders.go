@@ -19,19 +19,19 @@ func (s *Shard) minISR(t *Topic) int {
 	return min(n, len(t.Partitions[0].Replicas))
 }
 
-func (s *Shard) uncleanAllowed(t *Topic) bool {
+func (s *Shard) isUncleanElectionAllowed(t *Topic) bool {
 	return s.topicConfigValue(t.Name, uncleanLeaderElection) == "true"
 }
 
-// brokerChange describes a change of broker state that affects partition leaders and ISRs.
+// brokerStateChange describes a change of broker state that affects partition leaders and ISRs.
 // Each field is a broker id, or -1 for none.
-type brokerChange struct {
+type brokerStateChange struct {
 	remove  int32 // This broker leaves all ISRs and loses its leaderships.
 	add     int32 // This broker may become leader, although it is still marked as fenced.
 	unclean int32 // This broker leaves all ISRs and ELRs, because it may have lost records.
 }
 
-func noBrokerChange() brokerChange { return brokerChange{-1, -1, -1} }
+func emptyBrokerStateChange() brokerStateChange { return brokerStateChange{-1, -1, -1} }
 
 // maxPartitionChanges is the maximum number of partition changes in one batch. A batch holds
 // up to maxRecords records, so this leaves room for a few other records. The remaining
@@ -44,12 +44,12 @@ const maxPartitionChanges = maxRecords - 10
 // updatePartitions scans all partitions. The scan takes a few milliseconds for 100,000
 // partitions, and only runs when a broker joins or leaves, so an index of partitions by broker
 // is not worth maintaining.
-func (s *Shard) updatePartitions(u brokerChange, pick func(*Partition) bool) (recs []metadata.Record, done bool) {
+func (s *Shard) updatePartitions(u brokerStateChange, pick func(*Partition) bool) (recs []metadata.Record, done bool) {
 	active := func(id int32) bool {
 		return id != u.remove && id != u.unclean && (id == u.add || s.isBrokerActive(id))
 	}
 	gone := []int32{u.remove, u.unclean}
-	for t := range values(s.topics) {
+	for t := range btreeValues(s.topics) {
 		minISR, how := -1, electOnline
 		for _, p := range t.Partitions {
 			if !pick(p) {
@@ -57,15 +57,15 @@ func (s *Shard) updatePartitions(u brokerChange, pick func(*Partition) bool) (re
 			}
 			if minISR < 0 { // Read a topic's settings once, and only if a partition changes.
 				minISR = s.minISR(t)
-				if s.uncleanAllowed(t) {
+				if s.isUncleanElectionAllowed(t) {
 					how = electUnclean
 				}
 			}
 			c := s.newPartitionChange(t, p, minISR)
-			c.canHostLeader = s.leaderFilter(p, active)
+			c.canHostLeader = s.canLeadPredicate(p, active)
 			c.election, c.unclean = how, u.unclean
-			c.isr = without(p.ISR, gone)
-			if r := c.record(); r != nil {
+			c.isr = sliceDifference(p.ISR, gone)
+			if r := c.toRecord(); r != nil {
 				if len(recs) == maxPartitionChanges {
 					return recs, false
 				}
@@ -77,19 +77,19 @@ func (s *Shard) updatePartitions(u brokerChange, pick func(*Partition) bool) (re
 }
 
 // These functions select partitions for updatePartitions.
-func inISR(id int32) func(*Partition) bool {
+func brokerInISRFilter(id int32) func(*Partition) bool {
 	return func(p *Partition) bool { return slices.Contains(p.ISR, id) }
 }
 
-func inISROrELR(id int32) func(*Partition) bool {
+func brokerInISROrELRFilter(id int32) func(*Partition) bool {
 	return func(p *Partition) bool { return slices.Contains(p.ISR, id) || slices.Contains(p.ELR, id) }
 }
 
-func leaderless(p *Partition) bool { return p.Leader == metadata.NoLeader }
+func isLeaderless(p *Partition) bool { return p.Leader == metadata.NoLeader }
 
 // leadsAnyPartition reports whether a broker leads any partition.
 func (s *Shard) leadsAnyPartition(id int32) bool {
-	for t := range values(s.topics) {
+	for t := range btreeValues(s.topics) {
 		if slices.ContainsFunc(t.Partitions, func(p *Partition) bool { return p.Leader == id }) {
 			return true
 		}
@@ -97,27 +97,27 @@ func (s *Shard) leadsAnyPartition(id int32) bool {
 	return false
 }
 
-// fence removes a broker from all ISRs, then fences it. If done is false, the broker is
+// fenceBroker removes a broker from all ISRs, then fences it. If done is false, the broker is
 // not fenced yet and another call is needed.
-func (s *Shard) fence(b *Broker) (recs []metadata.Record, done bool) {
-	u := noBrokerChange()
+func (s *Shard) fenceBroker(b *Broker) (recs []metadata.Record, done bool) {
+	u := emptyBrokerStateChange()
 	u.remove = b.ID
-	recs, done = s.updatePartitions(u, inISR(b.ID))
+	recs, done = s.updatePartitions(u, brokerInISRFilter(b.ID))
 	if !done {
 		return recs, false
 	}
-	return append(recs, &metadata.BrokerRegistrationChange{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.Fence}), true
+	return append(recs, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.Fence}), true
 }
 
-// unfence unfences a broker, and elects it as leader of partitions that have none.
-func (s *Shard) unfence(st *step, b *Broker) []metadata.Record {
-	unfenced := &metadata.BrokerRegistrationChange{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.Unfence}
+// unfenceBroker unfences a broker, and elects it as leader of partitions that have none.
+func (s *Shard) unfenceBroker(st *inputContext, b *Broker) []metadata.Record {
+	unfenced := &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.Unfence}
 	if b.ShuttingDown {
 		return []metadata.Record{unfenced} // Elect no leaders: the broker is still in controlled shutdown.
 	}
-	u := noBrokerChange()
+	u := emptyBrokerStateChange()
 	u.add = b.ID
-	recs, done := s.updatePartitions(u, leaderless)
+	recs, done := s.updatePartitions(u, isLeaderless)
 	if !done {
 		st.setTimer(electionTimerKey{}, st.Now)
 	}
@@ -130,22 +130,22 @@ type electionTimerKey struct{}
 
 // electRemainingLeaders elects leaders for the leaderless partitions that did not fit into the batch
 // written when a broker was unfenced.
-func (s *Shard) electRemainingLeaders(st *step) []metadata.Record {
-	recs, done := s.updatePartitions(noBrokerChange(), leaderless)
+func (s *Shard) electRemainingLeaders(st *inputContext) []metadata.Record {
+	recs, done := s.updatePartitions(emptyBrokerStateChange(), isLeaderless)
 	if !done {
 		st.setTimer(electionTimerKey{}, st.Now)
 	}
 	return recs
 }
 
-// moveLeaderships moves partition leaderships away from a broker in controlled shutdown. If
+// moveLeadersOffBroker moves partition leaderships away from a broker in controlled shutdown. If
 // the changes do not fit into one batch, the rest are made at the broker's next heartbeat.
-func (s *Shard) moveLeaderships(b *Broker) []metadata.Record {
-	u := noBrokerChange()
+func (s *Shard) moveLeadersOffBroker(b *Broker) []metadata.Record {
+	u := emptyBrokerStateChange()
 	u.remove = b.ID
-	recs, _ := s.updatePartitions(u, inISR(b.ID))
+	recs, _ := s.updatePartitions(u, brokerInISRFilter(b.ID))
 	if !b.ShuttingDown {
-		begins := &metadata.BrokerRegistrationChange{BrokerID: b.ID, BrokerEpoch: b.Epoch, InControlledShutdown: metadata.ShutdownBegins}
+		begins := &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, InControlledShutdown: metadata.ShutdownBegins}
 		recs = append([]metadata.Record{begins}, recs...)
 	}
 	return recs
@@ -155,13 +155,13 @@ func (s *Shard) moveLeaderships(b *Broker) []metadata.Record {
 // registers. If the previous one did not shut down cleanly, it may have lost unflushed
 // records.
 func (s *Shard) removePreviousIncarnation(id int32, clean bool) (recs []metadata.Record, done bool) {
-	u := noBrokerChange()
+	u := emptyBrokerStateChange()
 	if s.elrEnabled() && !clean {
 		u.unclean = id
-		return s.updatePartitions(u, inISROrELR(id))
+		return s.updatePartitions(u, brokerInISROrELRFilter(id))
 	}
 	u.remove = id
-	return s.updatePartitions(u, inISR(id))
+	return s.updatePartitions(u, brokerInISRFilter(id))
 }
 
 // maxElections is the maximum number of leaders that one periodic election run elects.
@@ -175,14 +175,14 @@ func (s *Shard) balanceLeaders() []metadata.Record {
 // electUncleanLeaders runs unclean leader elections for leaderless partitions whose topic
 // allows them. Records may be lost.
 func (s *Shard) electUncleanLeaders() []metadata.Record {
-	return s.electLeadersForPartitions(electUnclean, leaderless, s.uncleanAllowed)
+	return s.electLeadersForPartitions(electUnclean, isLeaderless, s.isUncleanElectionAllowed)
 }
 
 // electLeadersForPartitions elects leaders for partitions that pick selects, in topics for which allow
 // returns true. A nil allow allows all topics.
-func (s *Shard) electLeadersForPartitions(how election, pick func(*Partition) bool, allow func(*Topic) bool) []metadata.Record {
+func (s *Shard) electLeadersForPartitions(how electionType, pick func(*Partition) bool, allow func(*Topic) bool) []metadata.Record {
 	var recs []metadata.Record
-	for t := range values(s.topics) {
+	for t := range btreeValues(s.topics) {
 		for _, p := range t.Partitions {
 			if len(recs) == maxElections {
 				return recs
@@ -192,7 +192,7 @@ func (s *Shard) electLeadersForPartitions(how election, pick func(*Partition) bo
 			}
 			c := s.newPartitionChange(t, p, s.minISR(t))
 			c.election = how
-			if r := c.record(); r != nil {
+			if r := c.toRecord(); r != nil {
 				recs = append(recs, r)
 			}
 		}
@@ -208,12 +208,12 @@ const (
 
 // electLeaders handles ElectLeaders. A request without topics applies to all partitions; the
 // response then omits the partitions that need no election.
-func (s *Shard) electLeaders(_ *step, req *kmsg.ElectLeadersRequest) ([]metadata.Record, *kmsg.ElectLeadersResponse) {
+func (s *Shard) electLeaders(_ *inputContext, req *kmsg.ElectLeadersRequest) ([]metadata.Record, *kmsg.ElectLeadersResponse) {
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	unknown := req.ElectionType != preferredElection && req.ElectionType != uncleanElection
 	topics := req.Topics
 	if topics == nil && !unknown {
-		for t := range values(s.topics) {
+		for t := range btreeValues(s.topics) {
 			rt := kmsg.NewElectLeadersRequestTopic()
 			rt.Topic = t.Name
 			for _, p := range t.Partitions {
@@ -235,7 +235,7 @@ func (s *Shard) electLeaders(_ *step, req *kmsg.ElectLeadersRequest) ([]metadata
 				recs = append(recs, r)
 			}
 			rp := kmsg.NewElectLeadersResponseTopicPartition()
-			rp.Partition, rp.ErrorCode, rp.ErrorMessage = id, refusal.code(), refusal.text()
+			rp.Partition, rp.ErrorCode, rp.ErrorMessage = id, refusal.code(), refusal.messageOrNil()
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		resp.Topics = append(resp.Topics, rt)
@@ -250,31 +250,31 @@ func (s *Shard) electLeaders(_ *step, req *kmsg.ElectLeadersRequest) ([]metadata
 	return recs, resp
 }
 
-func (s *Shard) electLeader(topic string, partition int32, kind int8) (metadata.Record, *Refusal) {
+func (s *Shard) electLeader(topic string, partition int32, kind int8) (metadata.Record, *APIError) {
 	if kind != preferredElection && kind != uncleanElection {
-		return nil, refuse(kerr.InvalidRequest, "Unknown election type %d", kind)
+		return nil, newAPIError(kerr.InvalidRequest, "Unknown election type %d", kind)
 	}
 	t, ok := s.topics.Get(topic)
 	if !ok {
-		return nil, refuse(kerr.UnknownTopicOrPartition, "No such topic as %s", topic)
+		return nil, newAPIError(kerr.UnknownTopicOrPartition, "No such topic as %s", topic)
 	}
 	p, ok := t.partition(partition)
 	if !ok {
-		return nil, refuse(kerr.UnknownTopicOrPartition, "No such partition as %s-%d", topic, partition)
+		return nil, newAPIError(kerr.UnknownTopicOrPartition, "No such partition as %s-%d", topic, partition)
 	}
-	if kind == preferredElection && p.Leader == p.preferredLeader() || kind == uncleanElection && !leaderless(p) {
-		return nil, refuse(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
+	if kind == preferredElection && p.Leader == p.preferredLeader() || kind == uncleanElection && !isLeaderless(p) {
+		return nil, newAPIError(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
 	}
 	c := s.newPartitionChange(t, p, s.minISR(t))
 	c.election = electPreferred
 	if kind == uncleanElection {
 		c.election = electUnclean
 	}
-	if r := c.record(); r != nil {
+	if r := c.toRecord(); r != nil {
 		return r, nil
 	}
 	if kind == preferredElection {
-		return nil, refuse(kerr.PreferredLeaderNotAvailable, "The preferred leader was not available.")
+		return nil, newAPIError(kerr.PreferredLeaderNotAvailable, "The preferred leader was not available.")
 	}
-	return nil, refuse(kerr.EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.")
+	return nil, newAPIError(kerr.EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.")
 }

@@ -34,7 +34,7 @@ func TestManyPartitions(t *testing.T) {
 	}
 	settle := func() {
 		for range 4 {
-			c.Tick(time.Millisecond)
+			c.AdvanceClock(time.Millisecond)
 		}
 	}
 	check := func(when string, want int) {
@@ -47,7 +47,7 @@ func TestManyPartitions(t *testing.T) {
 		t.Helper()
 		req := registration(1, run)
 		req.PreviousBrokerEpoch = previous
-		ticket := c.Do(Request{Body: req, Local: true})
+		ticket := c.SubmitInput(Request{Body: req, Local: true})
 		settle()
 		reply, ok := c.Replies[ticket]
 		if !ok {
@@ -78,7 +78,7 @@ func TestManyPartitions(t *testing.T) {
 	restart(3, -1)
 	check("killed and started again", partitions)
 
-	c.Tick(9 * time.Second)
+	c.AdvanceClock(9 * time.Second)
 	settle()
 	check("its session ended", 0)
 	if b, _ := c.image().Broker(1); !b.Fenced {
@@ -94,8 +94,8 @@ func TestManyPartitions(t *testing.T) {
 	check("fenced as it wanted", 0)
 
 	err := c.Log.Replay(t.Context(), func(b batch.Batch) error {
-		if b.Count() > maxRecords {
-			return fmt.Errorf("%d records in the batch at %d", b.Count(), b.BaseOffset())
+		if b.RecordCount() > maxRecords {
+			return fmt.Errorf("%d records in the batch at %d", b.RecordCount(), b.BaseOffset())
 		}
 		return nil
 	})
@@ -111,12 +111,12 @@ func TestRegistrationOvertaken(t *testing.T) {
 	for i := range 3 {
 		c.create(newTopic(fmt.Sprintf("t%d", i), 4000, 1))
 	}
-	first := c.Do(Request{Body: registration(1, 2), Local: true})
-	second := c.Do(Request{Body: registration(1, 3), Local: true})
+	first := c.SubmitInput(Request{Body: registration(1, 2), Local: true})
+	second := c.SubmitInput(Request{Body: registration(1, 3), Local: true})
 	for range 4 {
-		c.Tick(time.Millisecond)
+		c.AdvanceClock(time.Millisecond)
 	}
-	for ticket, want := range map[coordinator.Ticket]int16{first: 101, second: 0} {
+	for ticket, want := range map[coordinator.RequestID]int16{first: 101, second: 0} {
 		reply, ok := c.Replies[ticket]
 		if !ok || reply.Body.(*kmsg.BrokerRegistrationResponse).ErrorCode != want {
 			t.Errorf("%+v, %v, want %d", reply.Body, ok, want)

@@ -22,28 +22,28 @@ func CheckTopicName(name string) string {
 		return prefix + "'" + name + "' is not allowed"
 	case len(name) > maxNameLength:
 		return prefix + fmt.Sprintf("the length of '%s' is longer than the max allowed length %d", name, maxNameLength)
-	case strings.ContainsFunc(name, func(c rune) bool { return !legalNameChar(c) }):
+	case strings.ContainsFunc(name, func(c rune) bool { return !isValidTopicNameChar(c) }):
 		return prefix + "'" + name + "' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
 	}
 	return ""
 }
 
-func legalNameChar(c rune) bool {
+func isValidTopicNameChar(c rune) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' || c == '-'
 }
 
-// collisionKey returns the same key for names that only differ in '.' and '_'. Kafka's
+// topicNameCollisionKey returns the same key for names that only differ in '.' and '_'. Kafka's
 // metrics cannot tell such topics apart. A name without these characters has no key.
-func collisionKey(name string) (string, bool) {
+func topicNameCollisionKey(name string) (string, bool) {
 	if !strings.ContainsAny(name, "._") {
 		return "", false
 	}
 	return strings.ReplaceAll(name, ".", "_") + "\x00", true
 }
 
-// collidingTopic returns a topic whose name collides with name.
-func (s *state) collidingTopic(name string) (other string, ok bool) {
-	key, may := collisionKey(name)
+// findTopicWithCollidingName returns a topic whose name collides with name.
+func (s *clusterState) findTopicWithCollidingName(name string) (other string, ok bool) {
+	key, may := topicNameCollisionKey(name)
 	if !may {
 		return "", false
 	}

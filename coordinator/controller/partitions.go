@@ -11,17 +11,17 @@ import (
 
 // createPartitions handles CreatePartitions. Count is the topic's new total number of
 // partitions. The response lists duplicate topics first.
-func (s *Shard) createPartitions(st *step, req *kmsg.CreatePartitionsRequest) ([]metadata.Record, *kmsg.CreatePartitionsResponse) {
+func (s *Shard) createPartitions(st *inputContext, req *kmsg.CreatePartitionsRequest) ([]metadata.Record, *kmsg.CreatePartitionsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
-	respond := func(name string, refusal *Refusal) {
+	respond := func(name string, refusal *APIError) {
 		rt := kmsg.NewCreatePartitionsResponseTopic()
-		rt.Topic, rt.ErrorCode, rt.ErrorMessage = name, refusal.code(), refusal.text()
+		rt.Topic, rt.ErrorCode, rt.ErrorMessage = name, refusal.code(), refusal.messageOrNil()
 		resp.Topics = append(resp.Topics, rt)
 	}
 	times := map[string]int{}
 	for _, t := range req.Topics {
 		if times[t.Topic]++; times[t.Topic] == 2 {
-			respond(t.Topic, refuse(kerr.InvalidRequest, "Duplicate topic name."))
+			respond(t.Topic, newAPIError(kerr.InvalidRequest, "Duplicate topic name."))
 		}
 	}
 	var recs []metadata.Record
@@ -41,35 +41,35 @@ func (s *Shard) createPartitions(st *step, req *kmsg.CreatePartitionsRequest) ([
 
 // addPartitions validates the new partitions of one topic and returns their records. It fails
 // if the number of records would exceed room.
-func (s *Shard) addPartitions(st *step, req *kmsg.CreatePartitionsRequestTopic, room int) ([]metadata.Record, *Refusal) {
+func (s *Shard) addPartitions(st *inputContext, req *kmsg.CreatePartitionsRequestTopic, room int) ([]metadata.Record, *APIError) {
 	t, ok := s.topics.Get(req.Topic)
 	if !ok {
-		return nil, refuseWithoutMessage(kerr.UnknownTopicOrPartition)
+		return nil, apiErrorWithoutMessage(kerr.UnknownTopicOrPartition)
 	}
 	have := len(t.Partitions)
 	switch {
 	case int(req.Count) == have:
-		return nil, refuse(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)
+		return nil, newAPIError(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)
 	case int(req.Count) < have:
-		return nil, refuse(kerr.InvalidPartitions,
+		return nil, newAPIError(kerr.InvalidPartitions,
 			"The topic %s currently has %d partition(s); %d would not be an increase.", t.Name, have, req.Count)
 	}
 	add := int(req.Count) - have
 	if req.Assignment != nil && len(req.Assignment) != add {
-		return nil, refuse(kerr.InvalidReplicaAssignment,
+		return nil, newAPIError(kerr.InvalidReplicaAssignment,
 			"Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", add, len(req.Assignment))
 	}
 	if add > room {
 		// Kafka gives the same error, because its list of records overflows. Unlike
 		// Kafka, this controller then creates no partition at all.
-		return nil, refuseWithoutMessage(kerr.UnknownServerError)
+		return nil, apiErrorWithoutMessage(kerr.UnknownServerError)
 	}
 	factor := len(t.Partitions[0].Replicas)
 	var placed [][]int32
 	if req.Assignment == nil {
 		var why string
 		if placed, why = s.placeReplicas(st.Rand, add, factor); why != "" {
-			return nil, refuse(kerr.InvalidReplicationFactor, "%s", why)
+			return nil, newAPIError(kerr.InvalidReplicationFactor, "%s", why)
 		}
 	}
 	for _, a := range req.Assignment {
@@ -91,25 +91,25 @@ func (s *Shard) addPartitions(st *step, req *kmsg.CreatePartitionsRequestTopic, 
 
 // checkAssignment validates a manual list of replicas. factor is the required number of
 // replicas; -1 accepts any.
-func (s *Shard) checkAssignment(replicas []int32, factor int) *Refusal {
+func (s *Shard) checkAssignment(replicas []int32, factor int) *APIError {
 	const manual = "The manual partition assignment includes "
 	if len(replicas) == 0 {
-		return refuse(kerr.InvalidReplicaAssignment, manual+"an empty replica list.")
+		return newAPIError(kerr.InvalidReplicaAssignment, manual+"an empty replica list.")
 	}
 	sorted := slices.Sorted(slices.Values(replicas))
 	for i, id := range sorted {
 		b, ok := s.brokers.Get(id)
 		switch {
 		case !ok:
-			return refuse(kerr.InvalidReplicaAssignment, manual+"broker %d, but no such broker is registered.", id)
+			return newAPIError(kerr.InvalidReplicaAssignment, manual+"broker %d, but no such broker is registered.", id)
 		case !b.acceptsNewReplicas():
-			return refuse(kerr.InvalidReplicaAssignment, manual+"broker %d, but all its log directories are cordoned.", id)
+			return newAPIError(kerr.InvalidReplicaAssignment, manual+"broker %d, but all its log directories are cordoned.", id)
 		case i > 0 && sorted[i-1] == id:
-			return refuse(kerr.InvalidReplicaAssignment, manual+"the broker %d more than once.", id)
+			return newAPIError(kerr.InvalidReplicaAssignment, manual+"the broker %d more than once.", id)
 		}
 	}
 	if factor >= 0 && len(replicas) != factor {
-		return refuse(kerr.InvalidReplicaAssignment, manual+"a partition with %d replica(s), but this is not consistent with previous "+
+		return newAPIError(kerr.InvalidReplicaAssignment, manual+"a partition with %d replica(s), but this is not consistent with previous "+
 			"partitions, which have %d replica(s).", len(replicas), factor)
 	}
 	return nil

@@ -7,35 +7,35 @@ import (
 	"slices"
 )
 
-// placer assigns replicas to brokers. It spreads leaders evenly over the racks, and over
+// replicaPlacer assigns replicas to brokers. It spreads leaders evenly over the racks, and over
 // the brokers of each rack. The replicas of a partition are on different racks if
 // possible, and on active brokers before fenced ones.
 //
 // The placer picks racks round-robin, and brokers round-robin within each rack. It starts at a
 // random position, which advances by one for each partition. After each full round it shuffles
 // racks and brokers, so that the same brokers do not always share partitions.
-type placer struct {
+type replicaPlacer struct {
 	rand  *rand.Rand
-	racks []*rack
+	racks []*rackBrokers
 	live  int // The number of active brokers.
 	total int
 	dealt int // Partitions placed since the last shuffle.
 	first int // The first rack to try for the next leader.
 }
 
-type rack struct {
+type rackBrokers struct {
 	name         string
-	live, fenced ring
+	live, fenced brokerRing
 }
 
-// ring is a circular list of brokers.
-type ring struct {
+// brokerRing is a circular list of brokers.
+type brokerRing struct {
 	ids   []int32
 	start int // The first broker for the current partition.
 	taken int // The number of brokers already picked for the current partition.
 }
 
-func (r *ring) next() (int32, bool) {
+func (r *brokerRing) nextBroker() (int32, bool) {
 	if r.taken == len(r.ids) {
 		return 0, false
 	}
@@ -44,20 +44,20 @@ func (r *ring) next() (int32, bool) {
 	return id, true
 }
 
-// nextPartition prepares the ring for the next partition. If the previous partition used a
+// advanceToNextPartition prepares the ring for the next partition. If the previous partition used a
 // broker of this ring, the start position advances by one.
-func (r *ring) nextPartition() {
+func (r *brokerRing) advanceToNextPartition() {
 	if r.taken > 0 {
 		r.start = (r.start + 1) % len(r.ids)
 	}
 	r.taken = 0
 }
 
-// newPlacer returns a placer for these brokers. Brokers without a rack are in one rack
+// newReplicaPlacer returns a placer for these brokers. Brokers without a rack are in one rack
 // together.
-func newPlacer(rnd *rand.Rand, brokers []*Broker) *placer {
-	p := &placer{rand: rnd}
-	byName := map[string]*rack{}
+func newReplicaPlacer(rnd *rand.Rand, brokers []*Broker) *replicaPlacer {
+	p := &replicaPlacer{rand: rnd}
+	byName := map[string]*rackBrokers{}
 	for _, b := range brokers {
 		var name string
 		if b.Rack != nil {
@@ -65,7 +65,7 @@ func newPlacer(rnd *rand.Rand, brokers []*Broker) *placer {
 		}
 		r := byName[name]
 		if r == nil {
-			r = &rack{name: name}
+			r = &rackBrokers{name: name}
 			byName[name] = r
 			p.racks = append(p.racks, r)
 		}
@@ -77,9 +77,9 @@ func newPlacer(rnd *rand.Rand, brokers []*Broker) *placer {
 		}
 		p.total++
 	}
-	slices.SortFunc(p.racks, func(a, b *rack) int { return cmp.Compare(a.name, b.name) })
+	slices.SortFunc(p.racks, func(a, b *rackBrokers) int { return cmp.Compare(a.name, b.name) })
 	for _, r := range p.racks {
-		for _, ring := range []*ring{&r.live, &r.fenced} {
+		for _, ring := range []*brokerRing{&r.live, &r.fenced} {
 			slices.Sort(ring.ids)
 			if n := len(ring.ids); n > 0 {
 				ring.start = rnd.IntN(n)
@@ -94,19 +94,19 @@ func newPlacer(rnd *rand.Rand, brokers []*Broker) *placer {
 
 // nextReplicas returns the replicas of the next partition, the leader first. There must be at
 // least factor brokers, and an active one among them.
-func (p *placer) nextReplicas(factor int) []int32 {
+func (p *replicaPlacer) nextReplicas(factor int) []int32 {
 	if p.live > 1 && p.dealt == p.live {
-		p.shuffle()
+		p.shuffleRacksAndBrokers()
 	}
 	for _, r := range p.racks {
-		r.live.nextPartition()
-		r.fenced.nextPartition()
+		r.live.advanceToNextPartition()
+		r.fenced.advanceToNextPartition()
 	}
 	n := len(p.racks)
 	replicas := make([]int32, 0, factor)
 	leaders := p.first
 	for len(replicas) == 0 {
-		if id, ok := p.racks[leaders].live.next(); ok {
+		if id, ok := p.racks[leaders].live.nextBroker(); ok {
 			replicas = append(replicas, id)
 		} else {
 			leaders = (leaders + 1) % n
@@ -119,7 +119,7 @@ func (p *placer) nextReplicas(factor int) []int32 {
 			leaders = -1
 			continue
 		}
-		if id, ok := p.racks[i].next(); ok {
+		if id, ok := p.racks[i].nextBroker(); ok {
 			replicas = append(replicas, id)
 		}
 	}
@@ -128,14 +128,14 @@ func (p *placer) nextReplicas(factor int) []int32 {
 	return replicas
 }
 
-func (r *rack) next() (int32, bool) {
-	if id, ok := r.live.next(); ok {
+func (r *rackBrokers) nextBroker() (int32, bool) {
+	if id, ok := r.live.nextBroker(); ok {
 		return id, true
 	}
-	return r.fenced.next()
+	return r.fenced.nextBroker()
 }
 
-func (p *placer) shuffle() {
+func (p *replicaPlacer) shuffleRacksAndBrokers() {
 	p.rand.Shuffle(len(p.racks), func(i, j int) { p.racks[i], p.racks[j] = p.racks[j], p.racks[i] })
 	for _, r := range p.racks {
 		for _, ids := range [][]int32{r.live.ids, r.fenced.ids} {
@@ -149,14 +149,14 @@ func (p *placer) shuffle() {
 // impossible.
 func (s *Shard) placeReplicas(rnd *rand.Rand, partitions, factor int) ([][]int32, string) {
 	var usable []*Broker
-	for b := range values(s.brokers) {
+	for b := range btreeValues(s.brokers) {
 		// ShuttingDown stays set after a broker has stopped. A stopped broker is also fenced,
 		// and can be assigned replicas like any other fenced broker.
 		if (b.Fenced || !b.ShuttingDown) && b.acceptsNewReplicas() {
 			usable = append(usable, b)
 		}
 	}
-	p := newPlacer(rnd, usable)
+	p := newReplicaPlacer(rnd, usable)
 	switch {
 	case factor <= 0:
 		return nil, fmt.Sprintf("Invalid replication factor %d: the replication factor must be positive.", factor)

@@ -73,20 +73,20 @@ func (w *world) broker(n int) (*Broker, bool) {
 func (w *world) play(o op) {
 	switch o.kind {
 	case "tick":
-		w.Tick(time.Duration(o.a%2000) * time.Millisecond)
+		w.AdvanceClock(time.Duration(o.a%2000) * time.Millisecond)
 	case "expire":
-		w.Tick(9 * time.Second)
+		w.AdvanceClock(9 * time.Second)
 	case "failover":
-		w.Log.Release()
+		w.Log.ResumeCommits()
 		w.Failover()
 	case "hold":
-		w.Log.Hold()
+		w.Log.PauseCommits()
 	case "commit":
-		w.Log.Release()
+		w.Log.ResumeCommits()
 		w.Commit()
 	default:
 		if req := w.request(o); req != nil {
-			w.Ask(Request{Body: req})
+			w.SubmitAndGetReply(Request{Body: req})
 		}
 	}
 }
@@ -215,7 +215,7 @@ func (w *world) proposal(t *Topic, p *Partition, o op) kmsg.Request {
 // check holds the state and the images to what must always be true.
 func (w *world) check() {
 	s := w.shard()
-	for t := range values(s.topics) {
+	for t := range btreeValues(s.topics) {
 		if byID, _ := s.topicByID(t.ID); byID != t {
 			w.fail("topic %s by name and by id differ", t.Name)
 		}
@@ -294,23 +294,23 @@ func (w *world) checkDelta(old, im *Image) {
 
 // end checks what a whole history must leave behind.
 func (w *world) end() string {
-	w.Log.Release()
+	w.Log.ResumeCommits()
 	w.Commit()
 	w.check()
-	live := dump(&w.shard().state)
-	if got := dump(&w.Replayed().(*Shard).state); got != live {
+	live := dump(&w.shard().clusterState)
+	if got := dump(&w.ReplayIntoNewShard().(*Shard).clusterState); got != live {
 		w.fail("replaying the log gives another state (-live +replayed)\n%s", cmp.Diff(live, got))
 	}
 	if got := dump(&w.image().state); got != live {
 		w.fail("the last image is not the state\n%s", cmp.Diff(live, got))
 	}
-	r := NewReplica(testCluster, nil)
-	for rec := range Snapshot(w.image()) {
-		if err := r.Replay(coordinator.At{}, rec); err != nil {
+	r := NewImageBuilder(testCluster, nil)
+	for rec := range SnapshotRecords(w.image()) {
+		if err := r.Replay(coordinator.RecordMetadata{}, rec); err != nil {
 			w.fail("loading the snapshot: %v", err)
 		}
 	}
-	if got := dump(&r.journal.state); got != live {
+	if got := dump(&r.journal.clusterState); got != live {
 		w.fail("loading the snapshot gives another state (-live +loaded)\n%s", cmp.Diff(live, got))
 	}
 	for im, was := range w.shown {
@@ -364,7 +364,7 @@ func TestPlacement(t *testing.T) {
 			brokers[0].Fenced, live = false, 1
 		}
 		factor := rapid.IntRange(1, n).Draw(t, "factor")
-		p := newPlacer(newRand(rapid.Uint64().Draw(t, "seed")), brokers)
+		p := newReplicaPlacer(newRand(rapid.Uint64().Draw(t, "seed")), brokers)
 		leaders := map[int32]int{}
 		for range 3 * live {
 			got := p.nextReplicas(factor)

@@ -9,9 +9,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// reassign handles AlterPartitionReassignments. It starts a reassignment of replicas, or
+// alterPartitionReassignments handles AlterPartitionReassignments. It starts a reassignment of replicas, or
 // cancels one if the list of replicas is null.
-func (s *Shard) reassign(_ *step, req *kmsg.AlterPartitionAssignmentsRequest) ([]metadata.Record, *kmsg.AlterPartitionAssignmentsResponse) {
+func (s *Shard) alterPartitionReassignments(_ *inputContext, req *kmsg.AlterPartitionAssignmentsRequest) ([]metadata.Record, *kmsg.AlterPartitionAssignmentsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	mayResize := req.Version < 1 || req.AllowReplicationFactorChange
@@ -25,30 +25,30 @@ func (s *Shard) reassign(_ *step, req *kmsg.AlterPartitionAssignmentsRequest) ([
 				recs = append(recs, r)
 			}
 			op := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
-			op.Partition, op.ErrorCode, op.ErrorMessage = rp.Partition, refusal.code(), refusal.text()
+			op.Partition, op.ErrorCode, op.ErrorMessage = rp.Partition, refusal.code(), refusal.messageOrNil()
 			ot.Partitions = append(ot.Partitions, op)
 		}
 		resp.Topics = append(resp.Topics, ot)
 	}
 	if len(recs) > maxRecords {
-		refusal := refuse(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
-		resp.ErrorCode, resp.ErrorMessage, resp.Topics = refusal.code(), refusal.text(), nil
+		refusal := newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
+		resp.ErrorCode, resp.ErrorMessage, resp.Topics = refusal.code(), refusal.messageOrNil(), nil
 		return nil, resp
 	}
 	return recs, resp
 }
 
-func (s *Shard) reassignPartition(topic string, partition int32, target []int32, mayResize bool) (metadata.Record, *Refusal) {
+func (s *Shard) reassignPartition(topic string, partition int32, target []int32, mayResize bool) (metadata.Record, *APIError) {
 	t, ok := s.topics.Get(topic)
 	if !ok {
-		return nil, refuse(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", topic)
+		return nil, newAPIError(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", topic)
 	}
 	p, ok := t.partition(partition)
 	if !ok {
-		return nil, refuse(kerr.UnknownTopicOrPartition, "Unable to find partition %s:%d.", topic, partition)
+		return nil, newAPIError(kerr.UnknownTopicOrPartition, "Unable to find partition %s:%d.", topic, partition)
 	}
 	c := s.newPartitionChange(t, p, s.minISR(t))
-	var refusal *Refusal
+	var refusal *APIError
 	if target == nil {
 		refusal = s.cancelReassignment(c, t, p)
 	} else {
@@ -57,7 +57,7 @@ func (s *Shard) reassignPartition(topic string, partition int32, target []int32,
 	if refusal != nil {
 		return nil, refusal
 	}
-	if r := c.record(); r != nil {
+	if r := c.toRecord(); r != nil {
 		return r, nil
 	}
 	return nil, nil
@@ -65,16 +65,16 @@ func (s *Shard) reassignPartition(topic string, partition int32, target []int32,
 
 // cancelReassignment cancels a reassignment: added replicas are removed, and replicas to be removed
 // stay.
-func (s *Shard) cancelReassignment(c *partitionChange, t *Topic, p *Partition) *Refusal {
-	if !p.reassigning() {
-		return refuseWithoutMessage(kerr.NoReassignmentInProgress)
+func (s *Shard) cancelReassignment(c *partitionChange, t *Topic, p *Partition) *APIError {
+	if !p.isReassigning() {
+		return apiErrorWithoutMessage(kerr.NoReassignmentInProgress)
 	}
-	unclean := s.uncleanAllowed(t)
-	c.replicas, c.isr = without(p.Replicas, p.Adding), without(p.ISR, p.Adding)
+	unclean := s.isUncleanElectionAllowed(t)
+	c.replicas, c.isr = sliceDifference(p.Replicas, p.Adding), sliceDifference(p.ISR, p.Adding)
 	if len(c.isr) == 0 {
 		// No remaining replica is in sync, so records may be lost.
 		if !unclean {
-			return refuse(kerr.InvalidReplicaAssignment,
+			return newAPIError(kerr.InvalidReplicaAssignment,
 				"Unable to revert partition assignment for %s:%d because it would require an unclean leader election.", t.Name, p.ID)
 		}
 		c.isr = c.replicas[:1:1]
@@ -87,15 +87,15 @@ func (s *Shard) cancelReassignment(c *partitionChange, t *Topic, p *Partition) *
 }
 
 // startReassignment starts a reassignment, or changes the target of one in progress.
-func (s *Shard) startReassignment(c *partitionChange, p *Partition, target []int32, mayResize bool) *Refusal {
+func (s *Shard) startReassignment(c *partitionChange, p *Partition, target []int32, mayResize bool) *APIError {
 	if refusal := s.checkAssignment(target, -1); refusal != nil {
 		return refusal
 	}
-	if now := len(without(p.Replicas, p.Removing)); !mayResize && now != len(target) {
-		return refuse(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d", now, len(target))
+	if now := len(sliceDifference(p.Replicas, p.Removing)); !mayResize && now != len(target) {
+		return newAPIError(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d", now, len(target))
 	}
-	removing := slices.Sorted(slices.Values(without(p.Replicas, target)))
-	adding := slices.Sorted(slices.Values(without(target, p.Replicas)))
+	removing := slices.Sorted(slices.Values(sliceDifference(p.Replicas, target)))
+	adding := slices.Sorted(slices.Values(sliceDifference(target, p.Replicas)))
 	// Keep the replicas that the previous reassignment was adding in the adding list if they
 	// are in the new target, because they may not be in sync yet.
 	for _, id := range p.Adding {
@@ -109,13 +109,13 @@ func (s *Shard) startReassignment(c *partitionChange, p *Partition, target []int
 
 // listReassignments handles ListPartitionReassignments. Without topics it lists all
 // reassignments in progress.
-func (s *Shard) listReassignments(_ *step, req *kmsg.ListPartitionReassignmentsRequest) ([]metadata.Record, *kmsg.ListPartitionReassignmentsResponse) {
+func (s *Shard) listReassignments(_ *inputContext, req *kmsg.ListPartitionReassignmentsRequest) ([]metadata.Record, *kmsg.ListPartitionReassignmentsResponse) {
 	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 	list := func(t *Topic, wanted func(*Partition) bool) {
 		ot := kmsg.NewListPartitionReassignmentsResponseTopic()
 		ot.Topic = t.Name
 		for _, p := range t.Partitions {
-			if !p.reassigning() || !wanted(p) {
+			if !p.isReassigning() || !wanted(p) {
 				continue
 			}
 			op := kmsg.NewListPartitionReassignmentsResponseTopicPartition()
@@ -127,7 +127,7 @@ func (s *Shard) listReassignments(_ *step, req *kmsg.ListPartitionReassignmentsR
 		}
 	}
 	if req.Topics == nil {
-		for t := range values(s.topics) {
+		for t := range btreeValues(s.topics) {
 			list(t, func(*Partition) bool { return true })
 		}
 		return nil, resp

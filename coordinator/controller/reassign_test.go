@@ -72,7 +72,7 @@ func TestReassign(t *testing.T) {
 		t.Errorf("the leader that goes: error %d, want 108", got.ErrorCode)
 	}
 	p = c.partition("t", 0)
-	if !cmp.Equal(p.Replicas, []int32{3, 2}) || !cmp.Equal(p.ISR, []int32{2, 3}) || p.reassigning() || p.Leader != 3 || p.LeaderEpoch != 1 || len(p.Directories) != 2 {
+	if !cmp.Equal(p.Replicas, []int32{3, 2}) || !cmp.Equal(p.ISR, []int32{2, 3}) || p.isReassigning() || p.Leader != 3 || p.LeaderEpoch != 1 || len(p.Directories) != 2 {
 		t.Errorf("done: %+v", p)
 	}
 	if got := ask[*kmsg.ListPartitionReassignmentsResponse](c, list).Topics; len(got) != 0 {
@@ -90,7 +90,7 @@ func TestReassignCanceled(t *testing.T) {
 		t.Fatal(got)
 	}
 	p := c.partition("t", 0)
-	if !cmp.Equal(p.Replicas, []int32{2, 1}) || !cmp.Equal(p.ISR, []int32{1, 2}) || p.reassigning() || p.Leader != 1 || p.LeaderEpoch != 1 {
+	if !cmp.Equal(p.Replicas, []int32{2, 1}) || !cmp.Equal(p.ISR, []int32{1, 2}) || p.isReassigning() || p.Leader != 1 || p.LeaderEpoch != 1 {
 		t.Errorf("%+v", p)
 	}
 }
@@ -104,7 +104,7 @@ func TestReassignBack(t *testing.T) {
 		t.Fatalf("%+v", p)
 	}
 	c.reassign("t", 0, []int32{1, 2})
-	if p := c.partition("t", 0); !cmp.Equal(p.Replicas, []int32{1, 2}) || p.reassigning() {
+	if p := c.partition("t", 0); !cmp.Equal(p.Replicas, []int32{1, 2}) || p.isReassigning() {
 		t.Errorf("%+v", p)
 	}
 }
@@ -116,7 +116,7 @@ func TestReassignCanceledLate(t *testing.T) {
 	c.reassign("t", 0, []int32{3, 4})
 	c.propose(1, []int32{1, 2, 3}) // 4 has not caught up: the move is not done.
 	c.reassign("t", 0, nil)
-	if p := c.partition("t", 0); !cmp.Equal(p.ISR, []int32{1, 2}) || !cmp.Equal(p.Replicas, []int32{1, 2}) || p.Leader != 1 || p.reassigning() {
+	if p := c.partition("t", 0); !cmp.Equal(p.ISR, []int32{1, 2}) || !cmp.Equal(p.Replicas, []int32{1, 2}) || p.Leader != 1 || p.isReassigning() {
 		t.Errorf("%+v", p)
 	}
 }
@@ -128,13 +128,13 @@ func TestReassignShrinks(t *testing.T) {
 	c.create(assigned("t", map[int32][]int32{0: {1, 2, 3}}, 0))
 	c.propose(1, []int32{1, 2})
 	c.reassign("t", 0, []int32{2, 3})
-	if p := c.partition("t", 0); !p.reassigning() || len(p.Replicas) != 3 {
+	if p := c.partition("t", 0); !p.isReassigning() || len(p.Replicas) != 3 {
 		t.Fatalf("3 is not in sync, and it is done: %+v", p)
 	}
 	if got := c.propose(1, []int32{1, 2, 3}); got.ErrorCode != 108 {
 		t.Errorf("error %d, want 108", got.ErrorCode)
 	}
-	if p := c.partition("t", 0); !cmp.Equal(p.Replicas, []int32{2, 3}) || !cmp.Equal(p.ISR, []int32{2, 3}) || p.reassigning() {
+	if p := c.partition("t", 0); !cmp.Equal(p.Replicas, []int32{2, 3}) || !cmp.Equal(p.ISR, []int32{2, 3}) || p.isReassigning() {
 		t.Errorf("%+v", p)
 	}
 }

@@ -21,109 +21,109 @@ func isReservedDirID(id [16]byte) bool {
 	return [15]byte(id[:15]) == [15]byte{} && id[15] < 100
 }
 
-// journal applies records to a state and collects the changes since the last image.
+// metadataReplayer applies records to a state and collects the changes since the last image.
 //
 // Records between BeginTransaction and EndTransaction are applied immediately, but must not be
 // visible in images until the transaction ends. While the transaction is open, journal.before
 // holds the state at its start. An abort restores that state.
-type journal struct {
-	state
+type metadataReplayer struct {
+	clusterState
 	supported map[string]FeatureRange
-	changes   *changes // The changes since the last image; nil before the first image.
+	changes   *deltaBuilder // The changes since the last image; nil before the first image.
 
-	before        *state // The state before the open transaction; nil if none is open.
-	beforeChanges *changes
+	before        *clusterState // The state before the open transaction; nil if none is open.
+	beforeChanges *deltaBuilder
 }
 
-func newJournal(supported map[string]FeatureRange) *journal {
-	return &journal{state: newState(), supported: supported}
+func newMetadataReplayer(supported map[string]FeatureRange) *metadataReplayer {
+	return &metadataReplayer{clusterState: newClusterState(), supported: supported}
 }
 
 // replay applies one record. It fails if this release does not support the record, or if
 // the record contradicts the state.
-func (j *journal) replay(offset int64, value []byte) error {
+func (j *metadataReplayer) replay(offset int64, value []byte) error {
 	r, err := metadata.Decode(value)
 	if err != nil {
 		return err
 	}
 	j.end = offset + 1
 	if err := j.apply(r); err != nil {
-		return fmt.Errorf("%s: %w", r.Key(), err)
+		return fmt.Errorf("%s: %w", r.RecordType(), err)
 	}
 	return nil
 }
 
-func (j *journal) apply(r metadata.Record) error {
+func (j *metadataReplayer) apply(r metadata.Record) error {
 	switch r := r.(type) {
-	case *metadata.Topic:
+	case *metadata.TopicRecord:
 		return j.applyTopic(r)
-	case *metadata.Partition:
+	case *metadata.PartitionRecord:
 		return j.applyPartition(r)
-	case *metadata.PartitionChange:
+	case *metadata.PartitionChangeRecord:
 		return j.applyPartitionChange(r)
-	case *metadata.RemoveTopic:
+	case *metadata.RemoveTopicRecord:
 		return j.applyRemoveTopic(r)
-	case *metadata.ClearELR:
+	case *metadata.ClearELRRecord:
 		return j.applyClearELR(r)
-	case *metadata.Config:
+	case *metadata.ConfigRecord:
 		j.applyConfig(r)
-	case *metadata.FeatureLevel:
+	case *metadata.FeatureLevelRecord:
 		return j.applyFeature(r)
-	case *metadata.ProducerIDs:
+	case *metadata.ProducerIDsRecord:
 		if r.NextProducerID <= j.producerID {
 			return fmt.Errorf("next producer id falls from %d to %d", j.producerID, r.NextProducerID)
 		}
 		j.producerID = r.NextProducerID
-	case *metadata.BeginTransaction, *metadata.EndTransaction, *metadata.AbortTransaction:
+	case *metadata.BeginTransactionRecord, *metadata.EndTransactionRecord, *metadata.AbortTransactionRecord:
 		return j.applyTransaction(r)
-	case *metadata.NoOp, *metadata.ZkMigrationState:
+	case *metadata.NoOpRecord, *metadata.ZkMigrationStateRecord:
 	default:
-		return j.applyOther(r)
+		return j.applyNodeOrSecurityRecord(r)
 	}
 	return nil
 }
 
-func (j *journal) applyOther(r metadata.Record) error {
+func (j *metadataReplayer) applyNodeOrSecurityRecord(r metadata.Record) error {
 	switch r := r.(type) {
-	case *metadata.RegisterBroker, *metadata.UnregisterBroker, *metadata.BrokerRegistrationChange,
-		*metadata.FenceBroker, *metadata.UnfenceBroker:
-		return j.applyBroker(r)
-	case *metadata.RegisterController:
+	case *metadata.RegisterBrokerRecord, *metadata.UnregisterBrokerRecord, *metadata.BrokerRegistrationChangeRecord,
+		*metadata.FenceBrokerRecord, *metadata.UnfenceBrokerRecord:
+		return j.applyBrokerRecord(r)
+	case *metadata.RegisterControllerRecord:
 		j.controllers.Set(r.ControllerID, &Controller{
 			ID: r.ControllerID, Incarnation: r.IncarnationID,
-			Endpoints: endpoints(r.EndPoints), Features: featureRanges(r.Features),
+			Endpoints: endpointsFromRecord(r.EndPoints), Features: featureRangesFromRecord(r.Features),
 		})
-	case *metadata.UnregisterController:
+	case *metadata.UnregisterControllerRecord:
 		if _, ok := j.controllers.Delete(r.ControllerID); !ok {
 			return fmt.Errorf("controller %d is not registered", r.ControllerID)
 		}
 	default:
-		return j.applySecurity(r)
+		return j.applySecurityRecord(r)
 	}
 	return nil
 }
 
-func (j *journal) applySecurity(r metadata.Record) error {
+func (j *metadataReplayer) applySecurityRecord(r metadata.Record) error {
 	switch r := r.(type) {
-	case *metadata.AccessControlEntry:
+	case *metadata.AccessControlEntryRecord:
 		j.acls.Set(string(r.ID[:]), r)
 		j.changes.markSecurityChanged()
-	case *metadata.RemoveAccessControlEntry:
+	case *metadata.RemoveAccessControlEntryRecord:
 		j.acls.Delete(string(r.ID[:]))
 		j.changes.markSecurityChanged()
-	case *metadata.UserScramCredential:
+	case *metadata.UserScramCredentialRecord:
 		j.credentials.Set(credentialKey(r.Mechanism, r.Name), r)
 		j.changes.markSecurityChanged()
 	case *metadata.RemoveUserScramCredential:
 		j.credentials.Delete(credentialKey(r.Mechanism, r.Name))
 		j.changes.markSecurityChanged()
-	case *metadata.DelegationToken:
+	case *metadata.DelegationTokenRecord:
 		j.tokens.Set(r.TokenID, r)
 		j.changes.markSecurityChanged()
-	case *metadata.RemoveDelegationToken:
+	case *metadata.RemoveDelegationTokenRecord:
 		j.tokens.Delete(r.TokenID)
 		j.changes.markSecurityChanged()
-	case *metadata.ClientQuota:
+	case *metadata.ClientQuotaRecord:
 		if r.Remove {
 			j.quotas.Delete(quotaKey(r))
 		} else {
@@ -131,7 +131,7 @@ func (j *journal) applySecurity(r metadata.Record) error {
 		}
 		j.changes.markQuotasChanged()
 	default:
-		panic(fmt.Sprintf("BUG: the controller cannot apply %s", r.Key()))
+		panic(fmt.Sprintf("BUG: the controller cannot apply %s", r.RecordType()))
 	}
 	return nil
 }
@@ -140,7 +140,7 @@ func credentialKey(mechanism int8, user string) string { return string(byte(mech
 
 // quotaKey returns the map key of a quota. Keys sort by entity and then by quota name. The
 // order of the entity's components does not affect the key.
-func quotaKey(r *metadata.ClientQuota) string {
+func quotaKey(r *metadata.ClientQuotaRecord) string {
 	parts := slices.SortedFunc(slices.Values(r.Entity), func(a, b metadata.QuotaEntity) int {
 		return cmp.Compare(a.Type, b.Type)
 	})
@@ -155,7 +155,7 @@ func quotaKey(r *metadata.ClientQuota) string {
 	return key.String() + "\x00" + r.Name
 }
 
-func (j *journal) applyTopic(r *metadata.Topic) error {
+func (j *metadataReplayer) applyTopic(r *metadata.TopicRecord) error {
 	if old, ok := j.topics.Get(r.Name); ok {
 		return fmt.Errorf("topic %s exists, with id %x", r.Name, old.ID)
 	}
@@ -163,14 +163,14 @@ func (j *journal) applyTopic(r *metadata.Topic) error {
 		return fmt.Errorf("topic id %x exists, of %s", r.TopicID, old.Name)
 	}
 	j.setTopic(&Topic{ID: r.TopicID, Name: r.Name, owner: j.generation})
-	if key, ok := collisionKey(r.Name); ok {
+	if key, ok := topicNameCollisionKey(r.Name); ok {
 		j.collisions.Set(key+r.Name, r.Name)
 	}
 	j.changes.markTopicCreated(r.TopicID)
 	return nil
 }
 
-func (j *journal) applyPartition(r *metadata.Partition) error {
+func (j *metadataReplayer) applyPartition(r *metadata.PartitionRecord) error {
 	t, ok := j.topicByID(r.TopicID)
 	if !ok {
 		return fmt.Errorf("no topic has the id %x", r.TopicID)
@@ -213,7 +213,7 @@ func nilIfEmpty[T any](v []T) []T {
 	return v
 }
 
-func (j *journal) applyPartitionChange(r *metadata.PartitionChange) error {
+func (j *metadataReplayer) applyPartitionChange(r *metadata.PartitionChangeRecord) error {
 	t, ok := j.topicByID(r.TopicID)
 	if !ok {
 		return fmt.Errorf("no topic has the id %x", r.TopicID)
@@ -222,7 +222,7 @@ func (j *journal) applyPartitionChange(r *metadata.PartitionChange) error {
 	if !ok {
 		return fmt.Errorf("partition %d of %s, which has %d", r.PartitionID, t.Name, len(t.Partitions))
 	}
-	next, err := p.merge(r)
+	next, err := p.withChangeApplied(r)
 	if err != nil {
 		return fmt.Errorf("partition %s-%d: %w", t.Name, p.ID, err)
 	}
@@ -231,8 +231,8 @@ func (j *journal) applyPartitionChange(r *metadata.PartitionChange) error {
 	return nil
 }
 
-// merge returns a copy of the partition with the change record applied.
-func (p *Partition) merge(r *metadata.PartitionChange) (*Partition, error) {
+// withChangeApplied returns a copy of the partition with the change record applied.
+func (p *Partition) withChangeApplied(r *metadata.PartitionChangeRecord) (*Partition, error) {
 	n := *p
 	n.PartitionEpoch++
 	replaceIfSet(&n.ISR, r.ISR)
@@ -260,13 +260,13 @@ func replaceIfSet[T any](v *[]T, with []T) {
 	}
 }
 
-func (j *journal) applyRemoveTopic(r *metadata.RemoveTopic) error {
+func (j *metadataReplayer) applyRemoveTopic(r *metadata.RemoveTopicRecord) error {
 	t, ok := j.topicIDs.Delete(string(r.TopicID[:]))
 	if !ok {
 		return fmt.Errorf("no topic has the id %x", r.TopicID)
 	}
 	j.topics.Delete(t.Name)
-	if key, ok := collisionKey(t.Name); ok {
+	if key, ok := topicNameCollisionKey(t.Name); ok {
 		j.collisions.Delete(key + t.Name)
 	}
 	j.changes.markTopicDeleted(t)
@@ -277,7 +277,7 @@ func (j *journal) applyRemoveTopic(r *metadata.RemoveTopic) error {
 	return nil
 }
 
-func (j *journal) applyClearELR(r *metadata.ClearELR) error {
+func (j *metadataReplayer) applyClearELR(r *metadata.ClearELRRecord) error {
 	var topics []*Topic
 	if r.TopicName == "" {
 		topics = j.topics.Values()
@@ -304,8 +304,8 @@ func (j *journal) applyClearELR(r *metadata.ClearELR) error {
 	return nil
 }
 
-func (j *journal) applyConfig(r *metadata.Config) {
-	resource := ConfigResource{ConfigKind(r.ResourceType), r.ResourceName}
+func (j *metadataReplayer) applyConfig(r *metadata.ConfigRecord) {
+	resource := ConfigResource{ConfigResourceType(r.ResourceType), r.ResourceName}
 	// An image may share the old map, so copy it.
 	next := maps.Clone(j.config(resource))
 	switch {
@@ -324,7 +324,7 @@ func (j *journal) applyConfig(r *metadata.Config) {
 	j.changes.markConfigChanged(resource)
 }
 
-func (j *journal) applyFeature(r *metadata.FeatureLevel) error {
+func (j *metadataReplayer) applyFeature(r *metadata.FeatureLevelRecord) error {
 	if r.Name == metadata.FeatureKRaftVersion {
 		return nil // Kafka wrote it by mistake (KAFKA-18979); control records hold this level.
 	}
@@ -334,7 +334,7 @@ func (j *journal) applyFeature(r *metadata.FeatureLevel) error {
 	}
 	switch {
 	case r.Name == metadata.FeatureMetadataVersion:
-		j.level = metadata.Level(r.FeatureLevel)
+		j.level = metadata.VersionLevel(r.FeatureLevel)
 	case r.FeatureLevel == 0:
 		j.features.Delete(r.Name)
 	default:
@@ -344,28 +344,28 @@ func (j *journal) applyFeature(r *metadata.FeatureLevel) error {
 	return nil
 }
 
-func (j *journal) applyTransaction(r metadata.Record) error {
-	_, begin := r.(*metadata.BeginTransaction)
+func (j *metadataReplayer) applyTransaction(r metadata.Record) error {
+	_, begin := r.(*metadata.BeginTransactionRecord)
 	if begin == (j.before != nil) {
 		return fmt.Errorf("a metadata transaction is open: %v", j.before != nil)
 	}
 	switch r.(type) {
-	case *metadata.BeginTransaction:
-		before := j.state.copy()
+	case *metadata.BeginTransactionRecord:
+		before := j.clusterState.readOnlyCopy()
 		j.before, j.beforeChanges = &before, j.changes
 		if j.changes != nil {
-			j.changes = newChanges()
+			j.changes = newDeltaBuilder()
 		}
-	case *metadata.EndTransaction:
+	case *metadata.EndTransactionRecord:
 		if j.beforeChanges != nil {
 			j.beforeChanges.merge(j.changes)
 			j.changes = j.beforeChanges
 		}
 		j.before, j.beforeChanges = nil, nil
-	case *metadata.AbortTransaction:
+	case *metadata.AbortTransactionRecord:
 		// Restore a copy of j.before, because images may share that state.
 		generation, end := j.generation, j.end
-		j.state, j.changes = j.before.copy(), j.beforeChanges
+		j.clusterState, j.changes = j.before.readOnlyCopy(), j.beforeChanges
 		j.generation, j.end = generation+1, end
 		j.before, j.beforeChanges = nil, nil
 	}

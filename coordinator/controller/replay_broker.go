@@ -7,42 +7,42 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-func (j *journal) applyBroker(r metadata.Record) error {
+func (j *metadataReplayer) applyBrokerRecord(r metadata.Record) error {
 	switch r := r.(type) {
-	case *metadata.RegisterBroker:
+	case *metadata.RegisterBrokerRecord:
 		j.setBroker(&Broker{
 			ID: r.BrokerID, Epoch: r.BrokerEpoch, Incarnation: r.IncarnationID,
-			Endpoints: endpoints(r.EndPoints), Rack: r.Rack,
+			Endpoints: endpointsFromRecord(r.EndPoints), Rack: r.Rack,
 			Fenced: r.Fenced, ShuttingDown: r.InControlledShutdown,
-			Features: featureRanges(r.Features), Dirs: r.LogDirs, Cordoned: r.CordonedLogDirs,
+			Features: featureRangesFromRecord(r.Features), Dirs: r.LogDirs, Cordoned: r.CordonedLogDirs,
 			registered: j.end - 1,
 		})
 		return nil
-	case *metadata.UnregisterBroker:
+	case *metadata.UnregisterBrokerRecord:
 		if _, err := j.brokerWithEpoch(r.BrokerID, r.BrokerEpoch); err != nil {
 			return err
 		}
 		j.brokers.Delete(r.BrokerID)
 		j.changes.markBrokerChanged(r.BrokerID)
 		return nil
-	case *metadata.FenceBroker:
-		return j.changeBroker(&metadata.BrokerRegistrationChange{BrokerID: r.ID, BrokerEpoch: r.Epoch, Fenced: metadata.Fence})
-	case *metadata.UnfenceBroker:
-		return j.changeBroker(&metadata.BrokerRegistrationChange{BrokerID: r.ID, BrokerEpoch: r.Epoch, Fenced: metadata.Unfence})
-	case *metadata.BrokerRegistrationChange:
-		return j.changeBroker(r)
+	case *metadata.FenceBrokerRecord:
+		return j.applyRegistrationChange(&metadata.BrokerRegistrationChangeRecord{BrokerID: r.ID, BrokerEpoch: r.Epoch, Fenced: metadata.Fence})
+	case *metadata.UnfenceBrokerRecord:
+		return j.applyRegistrationChange(&metadata.BrokerRegistrationChangeRecord{BrokerID: r.ID, BrokerEpoch: r.Epoch, Fenced: metadata.Unfence})
+	case *metadata.BrokerRegistrationChangeRecord:
+		return j.applyRegistrationChange(r)
 	}
-	panic(fmt.Sprintf("BUG: %s is not about brokers", r.Key()))
+	panic(fmt.Sprintf("BUG: %s is not about brokers", r.RecordType()))
 }
 
-func (j *journal) setBroker(b *Broker) {
+func (j *metadataReplayer) setBroker(b *Broker) {
 	j.brokers.Set(b.ID, b)
 	j.changes.markBrokerChanged(b.ID)
 }
 
 // brokerWithEpoch returns the broker with the given id. It fails if the broker is not registered or
 // has a different epoch.
-func (j *journal) brokerWithEpoch(id int32, epoch int64) (*Broker, error) {
+func (j *metadataReplayer) brokerWithEpoch(id int32, epoch int64) (*Broker, error) {
 	b, ok := j.brokers.Get(id)
 	if !ok {
 		return nil, fmt.Errorf("broker %d is not registered", id)
@@ -53,7 +53,7 @@ func (j *journal) brokerWithEpoch(id int32, epoch int64) (*Broker, error) {
 	return b, nil
 }
 
-func (j *journal) changeBroker(r *metadata.BrokerRegistrationChange) error {
+func (j *metadataReplayer) applyRegistrationChange(r *metadata.BrokerRegistrationChangeRecord) error {
 	b, err := j.brokerWithEpoch(r.BrokerID, r.BrokerEpoch)
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func (j *journal) changeBroker(r *metadata.BrokerRegistrationChange) error {
 	return nil
 }
 
-func endpoints(in []metadata.Endpoint) []Endpoint {
+func endpointsFromRecord(in []metadata.Endpoint) []Endpoint {
 	var out []Endpoint
 	for _, e := range in {
 		out = append(out, Endpoint{Listener: e.Name, Host: e.Host, Port: e.Port, Protocol: e.SecurityProtocol})
@@ -93,7 +93,7 @@ func endpoints(in []metadata.Endpoint) []Endpoint {
 	return out
 }
 
-func featureRanges(in []metadata.FeatureRange) map[string]FeatureRange {
+func featureRangesFromRecord(in []metadata.FeatureRange) map[string]FeatureRange {
 	out := make(map[string]FeatureRange, len(in))
 	for _, f := range in {
 		out[f.Name] = FeatureRange{f.MinSupportedVersion, f.MaxSupportedVersion}
@@ -121,13 +121,13 @@ func (b *Broker) acceptsNewReplicas() bool {
 	return slices.ContainsFunc(b.Dirs, func(d [16]byte) bool { return !slices.Contains(b.Cordoned, d) })
 }
 
-// defaultDir returns the log directory to record for a new replica on a broker. If the broker
+// defaultLogDir returns the log directory to record for a new replica on a broker. If the broker
 // has several directories, the replica is left unassigned, because the broker chooses the
 // directory itself.
-func (s *state) defaultDir(broker int32) [16]byte {
+func (s *clusterState) defaultLogDir(broker int32) [16]byte {
 	b, ok := s.brokers.Get(broker)
 	switch {
-	case !s.level.Directories():
+	case !s.level.SupportsReplicaLogDirs():
 		return dirMigrating
 	case !ok:
 		return dirUnassigned

@@ -10,7 +10,7 @@ import (
 // Request is the input of Shard.Step. The reply is the kmsg response to Body, in the same
 // version.
 type Request struct {
-	// Body is the Kafka request. Its type must be one that Shard.handle or
+	// Body is the Kafka request. Its type must be one that Shard.handleRequest or
 	// Shard.handleNodeRequest accepts.
 	Body kmsg.Request
 	// Describable reports whether the client may describe a topic, and so see its
@@ -22,38 +22,38 @@ type Request struct {
 	Local bool
 }
 
-// Refusal is the reason why a request, or a part of it, was rejected.
-type Refusal struct {
+// APIError is the reason why a request, or a part of it, was rejected.
+type APIError struct {
 	Kerr    *kerr.Error
 	Message string // The error message for the client; "" becomes null.
 }
 
-func (r *Refusal) Error() string { return r.Kerr.Message + ": " + r.Message }
+func (r *APIError) Error() string { return r.Kerr.Message + ": " + r.Message }
 
 // Unwrap returns the Kafka error.
-func (r *Refusal) Unwrap() error { return r.Kerr }
+func (r *APIError) Unwrap() error { return r.Kerr }
 
-// refuse returns a Refusal with the Kafka error k and a formatted message.
-func refuse(k *kerr.Error, format string, args ...any) *Refusal {
-	return &Refusal{k, fmt.Sprintf(format, args...)}
+// newAPIError returns a APIError with the Kafka error k and a formatted message.
+func newAPIError(k *kerr.Error, format string, args ...any) *APIError {
+	return &APIError{k, fmt.Sprintf(format, args...)}
 }
 
-// refuseWithDefaultMessage returns a refusal with Kafka's standard message for the error.
-func refuseWithDefaultMessage(k *kerr.Error) *Refusal { return &Refusal{k, k.Description} }
+// apiErrorWithDefaultMessage returns a refusal with Kafka's standard message for the error.
+func apiErrorWithDefaultMessage(k *kerr.Error) *APIError { return &APIError{k, k.Description} }
 
-// refuseWithoutMessage returns a Refusal without an error message. Kafka responds this way when its
+// apiErrorWithoutMessage returns a APIError without an error message. Kafka responds this way when its
 // Java exception has no message.
-func refuseWithoutMessage(k *kerr.Error) *Refusal { return &Refusal{Kerr: k} }
+func apiErrorWithoutMessage(k *kerr.Error) *APIError { return &APIError{Kerr: k} }
 
 // code returns the error code for a response; 0 if r is nil.
-func (r *Refusal) code() int16 {
+func (r *APIError) code() int16 {
 	if r == nil {
 		return 0
 	}
 	return r.Kerr.Code
 }
 
-func (r *Refusal) text() *string {
+func (r *APIError) messageOrNil() *string {
 	if r == nil || r.Message == "" {
 		return nil
 	}

@@ -14,48 +14,48 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Schema implements ConfigSchema with the settings of protocol/config. The zero value
+// KafkaConfigSchema implements ConfigSchema with the settings of protocol/config. The zero value
 // uses Kafka's defaults.
-type Schema struct {
+type KafkaConfigSchema struct {
 	// Static holds the settings of this node's configuration file. It is read-only.
 	Static map[string]string
 }
 
-var _ ConfigSchema = Schema{}
+var _ ConfigSchema = KafkaConfigSchema{}
 
 // Check implements ConfigSchema.
-func (s Schema) Check(r ConfigResource, before, after map[string]string) error {
+func (s KafkaConfigSchema) Check(r ConfigResource, before, after map[string]string) error {
 	switch r.Kind {
 	case KindTopic:
-		_, err := config.CheckTopic(after, config.Layers{Static: s.Static}.TopicValues())
+		_, err := config.ValidateTopicSettings(after, config.LayeredSettings{Static: s.Static}.TopicValues())
 		return err
 	case KindGroup:
-		return s.checkGroup(after)
+		return s.checkGroupConfigs(after)
 	case KindClientMetrics:
 		return checkClientMetrics(r.Name, after)
 	}
 	return checkBrokerConfigs(r.Name != "", before, after)
 }
 
-// checkGroup validates a group's settings, also against the broker's bounds. For example,
+// checkGroupConfigs validates a group's settings, also against the broker's bounds. For example,
 // group.consumer.max.session.timeout.ms limits consumer.session.timeout.ms.
-func (s Schema) checkGroup(after map[string]string) error {
+func (s KafkaConfigSchema) checkGroupConfigs(after map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(after)) {
-		d, ok := config.Group(name)
+		d, ok := config.LookupGroupSetting(name)
 		if !ok {
 			return fmt.Errorf("Unknown group config name: %s", name) //nolint:staticcheck // Kafka's words.
 		}
 		if _, err := d.Normalize(after[name]); err != nil {
 			return err
 		}
-		if err := s.checkGroupBounds(name, after[name]); err != nil {
+		if err := s.checkGroupConfigBounds(name, after[name]); err != nil {
 			return err
 		}
 	}
-	return s.checkGroupSessions(after)
+	return s.checkGroupSessionTimeouts(after)
 }
 
-func (s Schema) checkGroupBounds(name, value string) error {
+func (s KafkaConfigSchema) checkGroupConfigBounds(name, value string) error {
 	kind, what, _ := strings.Cut(name, ".")
 	what = strings.TrimPrefix(what, "num.")
 	low, least := s.numericBrokerConfig("group." + kind + ".min." + what)
@@ -76,9 +76,9 @@ func (s Schema) checkGroupBounds(name, value string) error {
 	return nil
 }
 
-// checkGroupSessions rejects a session timeout that is not longer than the heartbeat
+// checkGroupSessionTimeouts rejects a session timeout that is not longer than the heartbeat
 // interval.
-func (s Schema) checkGroupSessions(after map[string]string) error {
+func (s KafkaConfigSchema) checkGroupSessionTimeouts(after map[string]string) error {
 	for _, kind := range []string{"consumer", "share", "streams"} {
 		number := func(what string) (n int64, set bool) {
 			if v, ok := after[kind+"."+what]; ok {
@@ -99,12 +99,12 @@ func (s Schema) checkGroupSessions(after map[string]string) error {
 
 // numericBrokerConfig returns the value of a numeric broker setting; false if there is no such
 // setting.
-func (s Schema) numericBrokerConfig(name string) (int64, bool) {
-	d, ok := config.Broker(name)
+func (s KafkaConfigSchema) numericBrokerConfig(name string) (int64, bool) {
+	d, ok := config.LookupBrokerSetting(name)
 	if !ok {
 		return 0, false
 	}
-	n, err := strconv.ParseInt(config.Layers{Static: s.Static}.BrokerValue(d), 10, 64)
+	n, err := strconv.ParseInt(config.LayeredSettings{Static: s.Static}.BrokerValue(d), 10, 64)
 	return n, err == nil
 }
 
@@ -117,7 +117,7 @@ func checkBrokerConfigs(one bool, before, after map[string]string) error {
 		if old, ok := before[name]; ok && old == after[name] {
 			continue
 		}
-		d, ok := config.Broker(name)
+		d, ok := config.LookupBrokerSetting(name)
 		if !ok {
 			continue // Kafka keeps unknown settings, because a plugin may use them.
 		}
@@ -128,15 +128,15 @@ func checkBrokerConfigs(one bool, before, after map[string]string) error {
 			perBroker = append(perBroker, name)
 		default:
 			if _, err := d.Normalize(after[name]); err != nil {
-				return refuse(kerr.InvalidRequest, "%s", err.Error())
+				return newAPIError(kerr.InvalidRequest, "%s", err.Error())
 			}
 		}
 	}
 	if fixed != nil {
-		return refuse(kerr.InvalidRequest, "Cannot update these configs dynamically: Set(%s)", strings.Join(fixed, ", "))
+		return newAPIError(kerr.InvalidRequest, "Cannot update these configs dynamically: Set(%s)", strings.Join(fixed, ", "))
 	}
 	if perBroker != nil {
-		return refuse(kerr.InvalidRequest, "Cannot update these configs at default cluster level, broker id must be specified: Set(%s)",
+		return newAPIError(kerr.InvalidRequest, "Cannot update these configs at default cluster level, broker id must be specified: Set(%s)",
 			strings.Join(perBroker, ", "))
 	}
 	return nil
@@ -154,11 +154,11 @@ var matchable = []string{"client_instance_id", "client_id", "client_software_nam
 
 func checkClientMetrics(name string, after map[string]string) error {
 	if name == "" {
-		return refuse(kerr.InvalidRequest, "Subscription name can't be empty")
+		return newAPIError(kerr.InvalidRequest, "Subscription name can't be empty")
 	}
 	for _, key := range slices.Sorted(maps.Keys(after)) {
 		if key != metricsList && key != metricsInterval && key != metricsMatch {
-			return refuse(kerr.InvalidRequest, "Unknown client metrics configuration: %s", key)
+			return newAPIError(kerr.InvalidRequest, "Unknown client metrics configuration: %s", key)
 		}
 	}
 	if v, ok := after[metricsInterval]; ok {
@@ -167,7 +167,7 @@ func checkClientMetrics(name string, after map[string]string) error {
 			return fmt.Errorf("Invalid value %s for configuration %s: Not a number of type INT", v, metricsInterval) //nolint:staticcheck // Kafka's words.
 		}
 		if n < 100 || n > 3600000 {
-			return refuse(kerr.InvalidRequest, "Invalid value %s for %s, interval must be between 100 and 3600000 (1 hour)", v, metricsInterval)
+			return newAPIError(kerr.InvalidRequest, "Invalid value %s for %s, interval must be between 100 and 3600000 (1 hour)", v, metricsInterval)
 		}
 	}
 	for _, pattern := range config.SplitList(after[metricsMatch]) {
@@ -181,26 +181,26 @@ func checkClientMetrics(name string, after map[string]string) error {
 }
 
 // configDef returns the definition of a setting.
-func configDef(kind ConfigKind, key string) (*config.Def, bool) {
+func configDef(kind ConfigResourceType, key string) (*config.Definition, bool) {
 	switch kind {
 	case KindTopic:
-		return config.Topic(key)
+		return config.LookupTopicSetting(key)
 	case KindBroker:
-		return config.Broker(key)
+		return config.LookupBrokerSetting(key)
 	case KindGroup:
-		return config.Group(key)
+		return config.LookupGroupSetting(key)
 	}
 	return nil, false
 }
 
 // IsList implements ConfigSchema.
-func (s Schema) IsList(kind ConfigKind, key string) bool {
+func (s KafkaConfigSchema) IsList(kind ConfigResourceType, key string) bool {
 	d, ok := configDef(kind, key)
 	return ok && d.Type == config.List
 }
 
-// Default implements ConfigSchema.
-func (s Schema) Default(kind ConfigKind, key string) string {
+// DefaultValue implements ConfigSchema.
+func (s KafkaConfigSchema) DefaultValue(kind ConfigResourceType, key string) string {
 	d, ok := configDef(kind, key)
 	if !ok || d.NoDefault {
 		return ""
@@ -208,25 +208,25 @@ func (s Schema) Default(kind ConfigKind, key string) string {
 	return d.Default
 }
 
-// Ignored implements ConfigSchema.
-func (s Schema) Ignored(kind ConfigKind, key string) bool {
-	return kind == KindTopic && config.Dropped(key)
+// IsIgnored implements ConfigSchema.
+func (s KafkaConfigSchema) IsIgnored(kind ConfigResourceType, key string) bool {
+	return kind == KindTopic && config.IsRemovedTopicSetting(key)
 }
 
-// TopicValue implements ConfigSchema.
-func (s Schema) TopicValue(key string, topic, broker, cluster map[string]string) string {
-	return s.layers(topic, broker, cluster).TopicValues()(key)
+// EffectiveTopicValue implements ConfigSchema.
+func (s KafkaConfigSchema) EffectiveTopicValue(key string, topic, broker, cluster map[string]string) string {
+	return s.configLayers(topic, broker, cluster).TopicValues()(key)
 }
 
-func (s Schema) layers(topic, broker, cluster map[string]string) config.Layers {
-	return config.Layers{Topic: topic, Broker: broker, ClusterDefault: cluster, Static: s.Static}
+func (s KafkaConfigSchema) configLayers(topic, broker, cluster map[string]string) config.LayeredSettings {
+	return config.LayeredSettings{Topic: topic, Broker: broker, ClusterDefault: cluster, Static: s.Static}
 }
 
 // TopicConfigs implements ConfigSchema.
-func (s Schema) TopicConfigs(topic, broker, cluster map[string]string) []kmsg.CreateTopicsResponseTopicConfig {
-	layers := s.layers(topic, broker, cluster)
+func (s KafkaConfigSchema) TopicConfigs(topic, broker, cluster map[string]string) []kmsg.CreateTopicsResponseTopicConfig {
+	layers := s.configLayers(topic, broker, cluster)
 	var out []kmsg.CreateTopicsResponseTopicConfig
-	for _, d := range config.Topics() {
+	for _, d := range config.TopicSettings() {
 		if d.Internal {
 			continue
 		}
@@ -235,7 +235,7 @@ func (s Schema) TopicConfigs(topic, broker, cluster map[string]string) []kmsg.Cr
 		if from := layers.TopicSynonyms(d); len(from) > 0 {
 			source = from[0].Source
 		}
-		c.Name, c.Source, c.IsSensitive = d.Name, int8(source), d.Sensitive()
+		c.Name, c.Source, c.IsSensitive = d.Name, int8(source), d.IsSensitive()
 		if !c.IsSensitive {
 			c.Value = &value
 		}

@@ -32,7 +32,7 @@ func TestSchemaChecks(t *testing.T) {
 		"topic settings that clash": {ConfigResource{KindTopic, "t"}, nil, map[string]string{"min.compaction.lag.ms": "9", "max.compaction.lag.ms": "8"}, 40, "conflict topic config setting min.compaction.lag.ms (9) > max.compaction.lag.ms (8)"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			err := Schema{}.Check(tc.resource, tc.before, tc.after)
+			err := KafkaConfigSchema{}.Check(tc.resource, tc.before, tc.after)
 			if tc.code == 0 {
 				if err != nil {
 					t.Error(err)
@@ -43,7 +43,7 @@ func TestSchemaChecks(t *testing.T) {
 			if err != nil {
 				text = err.Error()
 			}
-			if r, ok := errors.AsType[*Refusal](err); ok {
+			if r, ok := errors.AsType[*APIError](err); ok {
 				code, text = r.code(), r.Message
 			}
 			if code != tc.code || text != tc.text {
@@ -55,7 +55,7 @@ func TestSchemaChecks(t *testing.T) {
 
 // TestStaticSettings: what the node's file says is the default of topics.
 func TestStaticSettings(t *testing.T) {
-	s := Schema{Static: map[string]string{"min.insync.replicas": "3", "log.retention.hours": "2"}}
+	s := KafkaConfigSchema{Static: map[string]string{"min.insync.replicas": "3", "log.retention.hours": "2"}}
 	none := map[string]string(nil)
 	for _, tc := range []struct {
 		key                    string
@@ -67,7 +67,7 @@ func TestStaticSettings(t *testing.T) {
 		{"min.insync.replicas", map[string]string{"min.insync.replicas": "1"}, none, none, "1"},
 		{"retention.ms", none, none, none, "7200000"},
 	} {
-		if got := s.TopicValue(tc.key, tc.topic, tc.broker, tc.cluster); got != tc.want {
+		if got := s.EffectiveTopicValue(tc.key, tc.topic, tc.broker, tc.cluster); got != tc.want {
 			t.Errorf("%s of %v, %v, %v is %s, want %s", tc.key, tc.topic, tc.broker, tc.cluster, got, tc.want)
 		}
 	}
@@ -86,7 +86,7 @@ func TestDroppedSettings(t *testing.T) {
 // TestGroupSessionsOutlastHeartbeats: what is checked is what would hold, the
 // group's own or else the broker's.
 func TestGroupSessionsOutlastHeartbeats(t *testing.T) {
-	s := Schema{Static: map[string]string{
+	s := KafkaConfigSchema{Static: map[string]string{
 		"group.consumer.min.session.timeout.ms": "1000", "group.consumer.max.heartbeat.interval.ms": "50000",
 	}}
 	for name, tc := range map[string]struct {

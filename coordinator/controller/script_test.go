@@ -33,7 +33,7 @@ func TestScripts(t *testing.T) {
 	for _, path := range files {
 		t.Run(filepath.Base(path), func(t *testing.T) {
 			play := &scripted{}
-			coordtest.Run(t, coordtest.Script{
+			coordtest.RunScriptFile(t, coordtest.ScriptRunner{
 				NewShard:   play.newShard,
 				Parse:      play.parse,
 				ShowRecord: play.showRecord,
@@ -51,7 +51,7 @@ type scripted struct {
 }
 
 func (p *scripted) newShard() coordinator.Shard {
-	p.shard = New(Config{ClusterID: testCluster, NodeID: 1, Schema: Schema{}})
+	p.shard = New(Config{ClusterID: testCluster, NodeID: 1, Schema: KafkaConfigSchema{}})
 	return p.shard
 }
 
@@ -168,17 +168,17 @@ func (p *scripted) showRecord(rec coordinator.Record) string {
 		return err.Error()
 	}
 	switch r := r.(type) {
-	case *metadata.Topic:
+	case *metadata.TopicRecord:
 		return "topic " + r.Name
-	case *metadata.RemoveTopic:
+	case *metadata.RemoveTopicRecord:
 		return "topic removed"
-	case *metadata.Partition:
+	case *metadata.PartitionRecord:
 		return fmt.Sprintf("partition %d replicas=%v isr=%v leader=%d", r.PartitionID, r.Replicas, r.ISR, r.Leader)
-	case *metadata.PartitionChange:
+	case *metadata.PartitionChangeRecord:
 		return p.showChange(r)
-	case *metadata.RegisterBroker:
+	case *metadata.RegisterBrokerRecord:
 		return fmt.Sprintf("broker %d registered epoch=%d fenced=%v", r.BrokerID, r.BrokerEpoch, r.Fenced)
-	case *metadata.BrokerRegistrationChange:
+	case *metadata.BrokerRegistrationChangeRecord:
 		switch {
 		case r.Fenced == metadata.Fence:
 			return fmt.Sprintf("broker %d fenced", r.BrokerID)
@@ -186,17 +186,17 @@ func (p *scripted) showRecord(rec coordinator.Record) string {
 			return fmt.Sprintf("broker %d unfenced", r.BrokerID)
 		}
 		return fmt.Sprintf("broker %d in controlled shutdown", r.BrokerID)
-	case *metadata.Config:
+	case *metadata.ConfigRecord:
 		return fmt.Sprintf("config %q %s=%s", r.ResourceName, r.Name, text(r.Value))
-	case *metadata.FeatureLevel:
+	case *metadata.FeatureLevelRecord:
 		return fmt.Sprintf("feature %s=%d", r.Name, r.FeatureLevel)
-	case *metadata.ClearELR:
+	case *metadata.ClearELRRecord:
 		return fmt.Sprintf("elr of %q cleared", r.TopicName)
 	}
-	return strings.ToLower(r.Key().String())
+	return strings.ToLower(r.RecordType().String())
 }
 
-func (p *scripted) showChange(r *metadata.PartitionChange) string {
+func (p *scripted) showChange(r *metadata.PartitionChangeRecord) string {
 	name := "?"
 	if t, ok := p.shard.topicByID(r.TopicID); ok {
 		name = t.Name
@@ -247,12 +247,12 @@ func showReply(r coordinator.Reply) string {
 
 // showState prints brokers, topics and settings: features stay as they began.
 func (p *scripted) showState(sh coordinator.Shard) string {
-	s := &sh.(*Shard).state
+	s := &sh.(*Shard).clusterState
 	var out strings.Builder
-	for b := range values(s.brokers) {
+	for b := range btreeValues(s.brokers) {
 		fmt.Fprintf(&out, "broker %d epoch=%d fenced=%v stopping=%v\n", b.ID, b.Epoch, b.Fenced, b.ShuttingDown)
 	}
-	for t := range values(s.topics) {
+	for t := range btreeValues(s.topics) {
 		for _, p := range t.Partitions {
 			fmt.Fprintf(&out, "%s-%d replicas=%v isr=%v leader=%d epoch=%d/%d elr=%v last=%v\n",
 				t.Name, p.ID, p.Replicas, p.ISR, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.ELR, p.LastKnownELR)

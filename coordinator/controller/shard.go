@@ -15,14 +15,14 @@ import (
 const maxRecords = 10_000
 
 // Shard is the active controller. It implements coordinator.Shard and
-// coordinator.Publisher. Only the runtime calls it.
+// coordinator.CommitListener. Only the runtime calls it.
 //
 // The embedded journal is the replicated state, and only Replay changes it. The other fields
 // are local to this process: broker sessions, and images whose records are not committed yet.
 type Shard struct {
-	*journal
+	*metadataReplayer
 	cfg           Config
-	sessions      map[int32]*session            // By broker id.
+	sessions      map[int32]*brokerSession      // By broker id.
 	registrations map[int32]pendingRegistration // By broker id.
 
 	waiting   []pendingImage // Uncommitted images, by offset.
@@ -31,44 +31,44 @@ type Shard struct {
 }
 
 var (
-	_ coordinator.Shard     = (*Shard)(nil)
-	_ coordinator.Publisher = (*Shard)(nil)
+	_ coordinator.Shard          = (*Shard)(nil)
+	_ coordinator.CommitListener = (*Shard)(nil)
 )
 
 // pendingImage is an image that waits until its offset is committed.
 type pendingImage struct {
 	end     int64
-	state   state
-	changes *changes
+	state   clusterState
+	changes *deltaBuilder
 }
 
 // New returns a controller with empty state.
 func New(cfg Config) *Shard {
 	cfg = cfg.withDefaults()
 	return &Shard{
-		journal:       newJournal(cfg.Supported),
-		cfg:           cfg,
-		sessions:      map[int32]*session{},
-		registrations: map[int32]pendingRegistration{},
-		published:     -1,
+		metadataReplayer: newMetadataReplayer(cfg.Supported),
+		cfg:              cfg,
+		sessions:         map[int32]*brokerSession{},
+		registrations:    map[int32]pendingRegistration{},
+		published:        -1,
 	}
 }
 
-// step holds the input of one call of Step or Fired, and the timers that the call sets.
-type step struct {
-	coordinator.Moment
+// inputContext holds the input of one call of Step or OnTimer, and the timers that the call sets.
+type inputContext struct {
+	coordinator.ShardCallContext
 	describable func(topic string) bool
 	local       bool
 	timers      []coordinator.Timer
 }
 
-func (st *step) setTimer(key any, at time.Time) {
+func (st *inputContext) setTimer(key any, at time.Time) {
 	st.timers = append(st.timers, coordinator.Timer{Key: key, At: at})
 }
 
 // Step implements coordinator.Shard. in must be a Request.
-func (s *Shard) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordinator.Effects {
-	s.snapshotImage()
+func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
+	s.queueImageForPublishing()
 	req, ok := in.(Request)
 	if !ok {
 		panic(fmt.Sprintf("BUG: the controller was given a %T", in))
@@ -78,24 +78,24 @@ func (s *Shard) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordin
 		// append.
 		return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: coordinator.ErrLoading}}}
 	}
-	st := &step{Moment: m, describable: req.Describable, local: req.Local}
+	st := &inputContext{ShardCallContext: m, describable: req.Describable, local: req.Local}
 	var recs []metadata.Record
 	var replies []coordinator.Reply
 	if r, ok := req.Body.(*kmsg.BrokerRegistrationRequest); ok {
-		recs, replies = s.register(st, pendingRegistration{t, r, req.Local})
+		recs, replies = s.startOrResumeRegistration(st, pendingRegistration{t, r, req.Local})
 	} else {
 		var resp kmsg.Response
-		recs, resp = s.handle(st, req.Body)
+		recs, resp = s.handleRequest(st, req.Body)
 		replies = []coordinator.Reply{{To: t, Body: resp}}
 	}
-	eff := s.effects(st, recs)
+	eff := s.buildShardActions(st, recs)
 	eff.Replies = replies
 	return eff
 }
 
-// handle returns the response to a request, and the records that must be committed before
+// handleRequest returns the response to a request, and the records that must be committed before
 // it is sent.
-func (s *Shard) handle(st *step, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
+func (s *Shard) handleRequest(st *inputContext, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
 	switch req := body.(type) {
 	case *kmsg.CreateTopicsRequest:
 		return asResponse(s.createTopics(st, req))
@@ -112,7 +112,7 @@ func (s *Shard) handle(st *step, body kmsg.Request) ([]metadata.Record, kmsg.Res
 	case *kmsg.ElectLeadersRequest:
 		return asResponse(s.electLeaders(st, req))
 	case *kmsg.AlterPartitionAssignmentsRequest:
-		return asResponse(s.reassign(st, req))
+		return asResponse(s.alterPartitionReassignments(st, req))
 	case *kmsg.ListPartitionReassignmentsRequest:
 		return asResponse(s.listReassignments(st, req))
 	}
@@ -121,10 +121,10 @@ func (s *Shard) handle(st *step, body kmsg.Request) ([]metadata.Record, kmsg.Res
 
 // handleNodeRequest handles the requests that brokers and controllers send, and admin requests about
 // these nodes.
-func (s *Shard) handleNodeRequest(st *step, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
+func (s *Shard) handleNodeRequest(st *inputContext, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
 	switch req := body.(type) {
 	case *kmsg.BrokerHeartbeatRequest:
-		return asResponse(s.heartbeat(st, req))
+		return asResponse(s.handleBrokerHeartbeat(st, req))
 	case *kmsg.UnregisterBrokerRequest:
 		return asResponse(s.unregisterBroker(st, req))
 	case *kmsg.ControllerRegistrationRequest:
@@ -134,7 +134,7 @@ func (s *Shard) handleNodeRequest(st *step, body kmsg.Request) ([]metadata.Recor
 	case *kmsg.AlterPartitionRequest:
 		return asResponse(s.alterPartition(st, req))
 	case *kmsg.AssignReplicasToDirsRequest:
-		return asResponse(s.assignDirs(st, req))
+		return asResponse(s.assignReplicasToDirs(st, req))
 	}
 	panic(fmt.Sprintf("BUG: the controller does not serve %T", body))
 }
@@ -144,21 +144,21 @@ func asResponse[R kmsg.Response](recs []metadata.Record, resp R) ([]metadata.Rec
 	return recs, resp
 }
 
-// effects returns the coordinator.Effects that append recs to the log and set the timers
+// buildShardActions returns the coordinator.Effects that append recs to the log and set the timers
 // collected in st.
-func (s *Shard) effects(st *step, recs []metadata.Record) coordinator.Effects {
+func (s *Shard) buildShardActions(st *inputContext, recs []metadata.Record) coordinator.Effects {
 	eff := coordinator.Effects{Timers: st.timers}
 	for _, r := range recs {
-		eff.Records = append(eff.Records, coordinator.Record{Value: metadata.Encode(r, s.level.VersionOf(r))})
+		eff.Records = append(eff.Records, coordinator.Record{Value: metadata.Encode(r, s.level.RecordVersion(r))})
 	}
 	return eff
 }
 
-// Refused implements coordinator.Shard.
-func (s *Shard) Refused(m coordinator.Moment, t coordinator.Ticket, in any, err error) coordinator.Effects {
+// OnAppendRejected implements coordinator.Shard.
+func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
 	if t == 0 {
 		if in == nil {
-			in = activationTimerKey{} // The rejected records are the activation records from Loaded.
+			in = activationTimerKey{} // The rejected records are the activation records from OnLoaded.
 		}
 		// The log rejected the records that a timer produced. Retry by firing the timer again
 		// in one second.
@@ -177,10 +177,10 @@ type (
 	uncleanElectionTimerKey struct{}
 )
 
-// Fired implements coordinator.Shard.
-func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
-	s.snapshotImage()
-	st := &step{Moment: m}
+// OnTimer implements coordinator.Shard.
+func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
+	s.queueImageForPublishing()
+	st := &inputContext{ShardCallContext: m}
 	var recs []metadata.Record
 	var replies []coordinator.Reply
 	switch key := key.(type) {
@@ -192,7 +192,7 @@ func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
 		recs = s.electRemainingLeaders(st)
 	case registrationTimerKey:
 		if j, ok := s.registrations[key.id]; ok {
-			recs, replies = s.register(st, j)
+			recs, replies = s.startOrResumeRegistration(st, j)
 		}
 	case leaderBalanceTimerKey:
 		st.setTimer(key, m.Now.Add(s.cfg.BalanceInterval))
@@ -203,27 +203,27 @@ func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
 	default:
 		panic(fmt.Sprintf("BUG: the controller has no timer %T", key))
 	}
-	eff := s.effects(st, recs)
+	eff := s.buildShardActions(st, recs)
 	eff.Replies = replies
 	return eff
 }
 
 // Replay implements coordinator.Shard.
-func (s *Shard) Replay(at coordinator.At, r coordinator.Record) error {
+func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) error {
 	return s.replay(at.Offset, r.Value)
 }
 
 // ReplayMarker implements coordinator.Shard. The metadata log has no transaction markers.
 func (s *Shard) ReplayMarker(int64, int16, bool) {}
 
-// Loaded implements coordinator.Shard. If the log is empty, it writes the bootstrap records.
+// OnLoaded implements coordinator.Shard. If the log is empty, it writes the bootstrap records.
 // Every unfenced broker gets a new session, because brokers could not send heartbeats while
 // there was no controller.
-func (s *Shard) Loaded(m coordinator.Moment) coordinator.Effects {
-	st := &step{Moment: m}
-	for b := range values(s.brokers) {
+func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
+	st := &inputContext{ShardCallContext: m}
+	for b := range btreeValues(s.brokers) {
 		if !b.Fenced {
-			s.session(b).contact = m.Now
+			s.sessionForBroker(b).contact = m.Now
 			st.setTimer(sessionTimerKey{b.ID}, m.Now.Add(s.cfg.SessionTimeout))
 		}
 	}
@@ -233,24 +233,24 @@ func (s *Shard) Loaded(m coordinator.Moment) coordinator.Effects {
 	if s.cfg.UncleanInterval > 0 {
 		st.setTimer(uncleanElectionTimerKey{}, m.Now.Add(s.cfg.UncleanInterval))
 	}
-	return s.effects(st, s.activationRecords())
+	return s.buildShardActions(st, s.activationRecords())
 }
 
-// snapshotImage queues an image of the current state for publishing, unless nothing changed or
+// queueImageForPublishing queues an image of the current state for publishing, unless nothing changed or
 // a metadata transaction is open. It runs before each request or timer is handled, so that
 // each batch in the log gets its own image.
-func (s *Shard) snapshotImage() {
+func (s *Shard) queueImageForPublishing() {
 	if s.cfg.Publish == nil || s.end == s.imageEnd || s.before != nil {
 		return
 	}
-	s.waiting = append(s.waiting, pendingImage{s.end, s.journal.copy(), s.changes})
-	s.changes = newChanges()
+	s.waiting = append(s.waiting, pendingImage{s.end, s.metadataReplayer.readOnlyCopy(), s.changes})
+	s.changes = newDeltaBuilder()
 	s.imageEnd = s.end
 }
 
-// Published implements coordinator.Publisher.
-func (s *Shard) Published(committed int64) {
-	s.snapshotImage()
+// OnCommitted implements coordinator.CommitListener.
+func (s *Shard) OnCommitted(committed int64) {
+	s.queueImageForPublishing()
 	n := 0
 	for n < len(s.waiting) && s.waiting[n].end <= committed {
 		n++
@@ -273,23 +273,23 @@ func (s *Shard) Published(committed int64) {
 	if len(s.waiting) == 0 {
 		offset = committed // The remaining records are control records, which do not change the state.
 	}
-	im := s.image(offset, newest.state)
-	im.delta = all.delta(s.published, &im.state)
+	im := s.newImage(offset, newest.state)
+	im.delta = all.build(s.published, &im.state)
 	s.published = im.Offset
 	s.cfg.Publish(im)
 }
 
-func (s *Shard) image(offset int64, st state) *Image {
+func (s *Shard) newImage(offset int64, st clusterState) *Image {
 	id, epoch := s.cfg.Leader()
 	return &Image{Offset: offset, Epoch: epoch, ClusterID: s.cfg.ClusterID, controller: id, state: st}
 }
 
 // Image returns the current state, including uncommitted changes, as an image at the given
-// offset. It takes constant time regardless of the cluster size. The image's Delta.Full is
+// offset. It takes constant time regardless of the cluster size. The image's MetadataDelta.Full is
 // true.
 func (s *Shard) Image(offset int64, epoch int32) *Image {
-	im := s.image(offset, s.journal.copy())
+	im := s.newImage(offset, s.metadataReplayer.readOnlyCopy())
 	im.Epoch = epoch
-	im.delta = &Delta{Since: -1, Full: true}
+	im.delta = &MetadataDelta{Since: -1, Full: true}
 	return im
 }

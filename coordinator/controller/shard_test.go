@@ -18,7 +18,7 @@ const testCluster = "4L6g3nShT-eMCtK--X86sw"
 
 // cluster is a controller on a log in memory, and the brokers that talk to it.
 type cluster struct {
-	*coordtest.Machine
+	*coordtest.ShardSimulator
 	t      testing.TB
 	images []*Image // As published.
 	epochs map[int32]int64
@@ -27,14 +27,14 @@ type cluster struct {
 // newCluster starts a controller and registers and unfences brokers 1 to n.
 func newCluster(t testing.TB, n int, adjust ...func(*Config)) *cluster {
 	c := &cluster{t: t, epochs: map[int32]int64{}}
-	cfg := Config{ClusterID: testCluster, NodeID: 1, Schema: Schema{}}
+	cfg := Config{ClusterID: testCluster, NodeID: 1, Schema: KafkaConfigSchema{}}
 	for _, f := range adjust {
 		f(&cfg)
 	}
 	if cfg.Publish == nil {
 		cfg.Publish = func(im *Image) { c.images = append(c.images, im) }
 	}
-	c.Machine = coordtest.NewMachine(func() coordinator.Shard { return New(cfg) }, 1)
+	c.ShardSimulator = coordtest.NewShardSimulator(func() coordinator.Shard { return New(cfg) }, 1)
 	for id := int32(1); id <= int32(n); id++ {
 		c.start(id)
 	}
@@ -59,7 +59,7 @@ func ask[R kmsg.Response](c *cluster, req kmsg.Request) R {
 
 func askAs[R kmsg.Response](c *cluster, req Request) R {
 	c.t.Helper()
-	reply, ok := c.Ask(req)
+	reply, ok := c.SubmitAndGetReply(req)
 	if !ok || reply.Err != nil {
 		c.t.Fatalf("%T: answered %v, %v", req.Body, ok, reply.Err)
 	}
@@ -171,9 +171,9 @@ func text(s *string) string {
 }
 
 // show prints what a state's snapshot holds, one record a line.
-func show(s *state) string {
+func show(s *clusterState) string {
 	var out strings.Builder
-	for r := range s.records() {
+	for r := range s.snapshotRecords() {
 		fmt.Fprintln(&out, showRecord(r))
 	}
 	return out.String()
@@ -182,14 +182,14 @@ func show(s *state) string {
 func showRecord(r metadata.Record) string {
 	body, err := json.Marshal(r)
 	if err != nil { // A quota that is not a number.
-		body = fmt.Appendf(nil, "%x", metadata.Encode(r, r.Key().MaxVersion()))
+		body = fmt.Appendf(nil, "%x", metadata.Encode(r, r.RecordType().MaxVersion()))
 	}
-	return r.Key().String() + " " + string(body)
+	return r.RecordType().String() + " " + string(body)
 }
 
 // dump prints all of a state, without the detour by records: what a snapshot forgets
 // must show.
-func dump(s *state) string {
+func dump(s *clusterState) string {
 	var out strings.Builder
 	line := func(v any) {
 		text, err := json.Marshal(v)
@@ -203,13 +203,13 @@ func dump(s *state) string {
 	for name, level := range s.features.Scan {
 		line([]any{name, level})
 	}
-	for b := range values(s.brokers) {
+	for b := range btreeValues(s.brokers) {
 		line(b)
 	}
-	for c := range values(s.controllers) {
+	for c := range btreeValues(s.controllers) {
 		line(c)
 	}
-	for t := range values(s.topics) {
+	for t := range btreeValues(s.topics) {
 		line([]any{t.Name, t.ID, len(t.Partitions)})
 		for _, p := range t.Partitions {
 			n := *p // Null and empty are the same to a partition.
@@ -221,16 +221,16 @@ func dump(s *state) string {
 	for key, set := range s.configs.Scan {
 		line([]any{key, set})
 	}
-	for r := range values(s.quotas) {
+	for r := range btreeValues(s.quotas) {
 		line(r)
 	}
-	for r := range values(s.acls) {
+	for r := range btreeValues(s.acls) {
 		line(r)
 	}
-	for r := range values(s.credentials) {
+	for r := range btreeValues(s.credentials) {
 		line(r)
 	}
-	for r := range values(s.tokens) {
+	for r := range btreeValues(s.tokens) {
 		line(r)
 	}
 	return out.String()

@@ -9,14 +9,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Snapshot lists the records that rebuild the image from an empty state, in Kafka's
+// SnapshotRecords lists the records that rebuild the image from an empty state, in Kafka's
 // order: metadata.version, other features, nodes, topics with their partitions, settings,
 // quotas, producer ids, security. Each part is sorted by name or id, so that all nodes
 // write the same bytes.
-func Snapshot(im *Image) iter.Seq[coordinator.Record] {
+func SnapshotRecords(im *Image) iter.Seq[coordinator.Record] {
 	return func(yield func(coordinator.Record) bool) {
-		for r := range im.state.records() {
-			value := metadata.Encode(r, im.state.level.VersionOf(r))
+		for r := range im.state.snapshotRecords() {
+			value := metadata.Encode(r, im.state.level.RecordVersion(r))
 			if !yield(coordinator.Record{Value: value}) {
 				return
 			}
@@ -24,37 +24,37 @@ func Snapshot(im *Image) iter.Seq[coordinator.Record] {
 	}
 }
 
-// records returns the same records as Snapshot, but without encoding them.
-func (s *state) records() iter.Seq[metadata.Record] {
+// snapshotRecords returns the same records as SnapshotRecords, but without encoding them.
+func (s *clusterState) snapshotRecords() iter.Seq[metadata.Record] {
 	return func(yield func(metadata.Record) bool) {
 		_ = s.featureRecords(yield) && s.nodeRecords(yield) && s.topicRecords(yield) &&
-			s.configRecords(yield) && s.otherRecords(yield)
+			s.configRecords(yield) && s.quotaProducerIDAndAuthRecords(yield)
 	}
 }
 
-func (s *state) featureRecords(yield func(metadata.Record) bool) bool {
+func (s *clusterState) featureRecords(yield func(metadata.Record) bool) bool {
 	if s.level == 0 {
 		return true // The log is still empty.
 	}
-	if !yield(&metadata.FeatureLevel{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(s.level)}) {
+	if !yield(&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(s.level)}) {
 		return false
 	}
 	for name, level := range s.features.Scan {
-		if !yield(&metadata.FeatureLevel{Name: name, FeatureLevel: level}) {
+		if !yield(&metadata.FeatureLevelRecord{Name: name, FeatureLevel: level}) {
 			return false
 		}
 	}
 	return true
 }
 
-func (s *state) nodeRecords(yield func(metadata.Record) bool) bool {
-	for b := range values(s.brokers) {
-		if !yield(b.record(s.level)) {
+func (s *clusterState) nodeRecords(yield func(metadata.Record) bool) bool {
+	for b := range btreeValues(s.brokers) {
+		if !yield(b.registrationRecord(s.level)) {
 			return false
 		}
 	}
-	for c := range values(s.controllers) {
-		if !yield(&metadata.RegisterController{
+	for c := range btreeValues(s.controllers) {
+		if !yield(&metadata.RegisterControllerRecord{
 			ControllerID: c.ID, IncarnationID: c.Incarnation,
 			EndPoints: endpointRecords(c.Endpoints), Features: featureRecords(c.Features),
 		}) {
@@ -64,17 +64,17 @@ func (s *state) nodeRecords(yield func(metadata.Record) bool) bool {
 	return true
 }
 
-// record returns the broker's registration as a record.
-func (b *Broker) record(level metadata.Level) *metadata.RegisterBroker {
-	r := &metadata.RegisterBroker{
+// registrationRecord returns the broker's registration as a record.
+func (b *Broker) registrationRecord(level metadata.VersionLevel) *metadata.RegisterBrokerRecord {
+	r := &metadata.RegisterBrokerRecord{
 		BrokerID: b.ID, IncarnationID: b.Incarnation, BrokerEpoch: b.Epoch,
 		EndPoints: endpointRecords(b.Endpoints), Features: featureRecords(b.Features),
 		Rack: b.Rack, Fenced: b.Fenced, InControlledShutdown: b.ShuttingDown,
 	}
-	if level.RegisterBrokerVersion() >= 3 {
+	if level.RegisterBrokerRecordVersion() >= 3 {
 		r.LogDirs = b.Dirs
 	}
-	if level.RegisterBrokerVersion() >= 4 {
+	if level.RegisterBrokerRecordVersion() >= 4 {
 		r.CordonedLogDirs = b.Cordoned
 	}
 	return r
@@ -96,9 +96,9 @@ func featureRecords(in map[string]FeatureRange) []metadata.FeatureRange {
 	return out
 }
 
-func (s *state) topicRecords(yield func(metadata.Record) bool) bool {
-	for t := range values(s.topics) {
-		if !yield(&metadata.Topic{Name: t.Name, TopicID: t.ID}) {
+func (s *clusterState) topicRecords(yield func(metadata.Record) bool) bool {
+	for t := range btreeValues(s.topics) {
+		if !yield(&metadata.TopicRecord{Name: t.Name, TopicID: t.ID}) {
 			return false
 		}
 		for _, p := range t.Partitions {
@@ -111,8 +111,8 @@ func (s *state) topicRecords(yield func(metadata.Record) bool) bool {
 }
 
 // partitionRecord returns the whole state of a partition as a record.
-func (s *state) partitionRecord(topic [16]byte, p *Partition) *metadata.Partition {
-	r := &metadata.Partition{
+func (s *clusterState) partitionRecord(topic [16]byte, p *Partition) *metadata.PartitionRecord {
+	r := &metadata.PartitionRecord{
 		PartitionID: p.ID, TopicID: topic,
 		Replicas: p.Replicas, ISR: p.ISR, RemovingReplicas: p.Removing, AddingReplicas: p.Adding,
 		Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch,
@@ -120,19 +120,19 @@ func (s *state) partitionRecord(topic [16]byte, p *Partition) *metadata.Partitio
 	if p.Recovering {
 		r.LeaderRecoveryState = metadata.Recovering
 	}
-	if s.level.Directories() {
+	if s.level.SupportsReplicaLogDirs() {
 		r.Directories = p.Directories
 	}
-	if s.level.PartitionVersion() >= 2 {
+	if s.level.PartitionRecordVersion() >= 2 {
 		r.ELR, r.LastKnownELR = nilIfEmpty(p.ELR), nilIfEmpty(p.LastKnownELR)
 	}
 	return r
 }
 
-func (s *state) configRecords(yield func(metadata.Record) bool) bool {
+func (s *clusterState) configRecords(yield func(metadata.Record) bool) bool {
 	for key, set := range s.configs.Scan {
 		for _, name := range slices.Sorted(maps.Keys(set)) {
-			if !yield(&metadata.Config{ResourceType: int8(key[0]), ResourceName: key[1:], Name: name, Value: new(set[name])}) {
+			if !yield(&metadata.ConfigRecord{ResourceType: int8(key[0]), ResourceName: key[1:], Name: name, Value: new(set[name])}) {
 				return false
 			}
 		}
@@ -140,26 +140,26 @@ func (s *state) configRecords(yield func(metadata.Record) bool) bool {
 	return true
 }
 
-func (s *state) otherRecords(yield func(metadata.Record) bool) bool {
-	for r := range values(s.quotas) {
+func (s *clusterState) quotaProducerIDAndAuthRecords(yield func(metadata.Record) bool) bool {
+	for r := range btreeValues(s.quotas) {
 		if !yield(r) {
 			return false
 		}
 	}
-	if s.producerID >= 0 && !yield(&metadata.ProducerIDs{BrokerID: -1, BrokerEpoch: -1, NextProducerID: s.producerID}) {
+	if s.producerID >= 0 && !yield(&metadata.ProducerIDsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: s.producerID}) {
 		return false
 	}
-	for r := range values(s.acls) {
+	for r := range btreeValues(s.acls) {
 		if !yield(r) {
 			return false
 		}
 	}
-	for r := range values(s.credentials) {
+	for r := range btreeValues(s.credentials) {
 		if !yield(r) {
 			return false
 		}
 	}
-	for r := range values(s.tokens) {
+	for r := range btreeValues(s.tokens) {
 		if !yield(r) {
 			return false
 		}

@@ -61,8 +61,8 @@ type Broker struct {
 	registered int64
 }
 
-// Active reports whether the broker may be in an ISR and lead partitions.
-func (b *Broker) Active() bool { return !b.Fenced && !b.ShuttingDown }
+// IsActive reports whether the broker may be in an ISR and lead partitions.
+func (b *Broker) IsActive() bool { return !b.Fenced && !b.ShuttingDown }
 
 // Controller is a registered controller. It is immutable.
 type Controller struct {
@@ -72,11 +72,11 @@ type Controller struct {
 	Features    map[string]FeatureRange
 }
 
-// state is the cluster's state after all records replayed so far. Copying it takes constant
+// clusterState is the cluster's state after all records replayed so far. Copying it takes constant
 // time, because the B-trees are copy-on-write.
-type state struct {
+type clusterState struct {
 	end      int64 // The offset after the last record applied.
-	level    metadata.Level
+	level    metadata.VersionLevel
 	features *btree.Map[string, int16] // Finalized levels, except metadata.version. Level 0 is not stored.
 
 	brokers     *btree.Map[int32, *Broker]
@@ -90,18 +90,18 @@ type state struct {
 	// Kafka's metrics, followed by the real name.
 	collisions *btree.Map[string, string]
 
-	quotas      *btree.Map[string, *metadata.ClientQuota]
-	acls        *btree.Map[string, *metadata.AccessControlEntry]
-	credentials *btree.Map[string, *metadata.UserScramCredential]
-	tokens      *btree.Map[string, *metadata.DelegationToken]
+	quotas      *btree.Map[string, *metadata.ClientQuotaRecord]
+	acls        *btree.Map[string, *metadata.AccessControlEntryRecord]
+	credentials *btree.Map[string, *metadata.UserScramCredentialRecord]
+	tokens      *btree.Map[string, *metadata.DelegationTokenRecord]
 
 	// generation increases each time the state is copied. If Topic.owner differs from
 	// generation, the topic is shared with a copy and must not be modified in place.
 	generation uint64
 }
 
-func newState() state {
-	return state{
+func newClusterState() clusterState {
+	return clusterState{
 		features:    new(btree.Map[string, int16]),
 		brokers:     new(btree.Map[int32, *Broker]),
 		controllers: new(btree.Map[int32, *Controller]),
@@ -110,16 +110,16 @@ func newState() state {
 		configs:     new(btree.Map[string, map[string]string]),
 		producerID:  -1,
 		collisions:  new(btree.Map[string, string]),
-		quotas:      new(btree.Map[string, *metadata.ClientQuota]),
-		acls:        new(btree.Map[string, *metadata.AccessControlEntry]),
-		credentials: new(btree.Map[string, *metadata.UserScramCredential]),
-		tokens:      new(btree.Map[string, *metadata.DelegationToken]),
+		quotas:      new(btree.Map[string, *metadata.ClientQuotaRecord]),
+		acls:        new(btree.Map[string, *metadata.AccessControlEntryRecord]),
+		credentials: new(btree.Map[string, *metadata.UserScramCredentialRecord]),
+		tokens:      new(btree.Map[string, *metadata.DelegationTokenRecord]),
 		generation:  1,
 	}
 }
 
-// copy returns a read-only copy of the state. The original may change afterwards.
-func (s *state) copy() state {
+// readOnlyCopy returns a read-only copy of the state. The original may change afterwards.
+func (s *clusterState) readOnlyCopy() clusterState {
 	c := *s
 	c.features = s.features.Copy()
 	c.brokers = s.brokers.Copy()
@@ -136,17 +136,17 @@ func (s *state) copy() state {
 	return c
 }
 
-func (s *state) topicByID(id [16]byte) (*Topic, bool) { return s.topicIDs.Get(string(id[:])) }
+func (s *clusterState) topicByID(id [16]byte) (*Topic, bool) { return s.topicIDs.Get(string(id[:])) }
 
 // setTopic stores a topic by name and by id.
-func (s *state) setTopic(t *Topic) {
+func (s *clusterState) setTopic(t *Topic) {
 	s.topics.Set(t.Name, t)
 	s.topicIDs.Set(string(t.ID[:]), t)
 }
 
 // mutableTopic returns a version of t that may be modified in place. It copies t only if an image
 // shares it, so many changes to one topic copy the partition list only once.
-func (s *state) mutableTopic(t *Topic) *Topic {
+func (s *clusterState) mutableTopic(t *Topic) *Topic {
 	if t.owner == s.generation {
 		return t
 	}
@@ -157,7 +157,7 @@ func (s *state) mutableTopic(t *Topic) *Topic {
 	return &own
 }
 
-func (s *state) setPartition(t *Topic, p *Partition) {
+func (s *clusterState) setPartition(t *Topic, p *Partition) {
 	t = s.mutableTopic(t)
 	if int(p.ID) == len(t.Partitions) {
 		t.Partitions = append(t.Partitions, p)
@@ -169,17 +169,19 @@ func (s *state) setPartition(t *Topic, p *Partition) {
 // configKey is the key of a resource in configs. It sorts by kind, then by name.
 func configKey(r ConfigResource) string { return string(byte(r.Kind)) + r.Name }
 
-func (s *state) config(r ConfigResource) map[string]string {
+func (s *clusterState) config(r ConfigResource) map[string]string {
 	c, _ := s.configs.Get(configKey(r))
 	return c
 }
 
 // clusterConfig returns the dynamic settings that apply to every broker.
-func (s *state) clusterConfig() map[string]string { return s.config(ConfigResource{KindBroker, ""}) }
+func (s *clusterState) clusterConfig() map[string]string {
+	return s.config(ConfigResource{KindBroker, ""})
+}
 
-// feature returns the finalized level of a feature, or 0 if it has none. It does not cover
+// featureLevel returns the finalized level of a feature, or 0 if it has none. It does not cover
 // kraft.version, which is stored in control records.
-func (s *state) feature(name string) int16 {
+func (s *clusterState) featureLevel(name string) int16 {
 	if name == metadata.FeatureMetadataVersion {
 		return int16(s.level)
 	}
@@ -188,12 +190,12 @@ func (s *state) feature(name string) int16 {
 }
 
 // elrEnabled reports whether the feature eligible.leader.replicas.version is on (KIP-966).
-func (s *state) elrEnabled() bool { return s.feature(metadata.FeatureELR) >= 1 }
+func (s *clusterState) elrEnabled() bool { return s.featureLevel(metadata.FeatureELR) >= 1 }
 
 // isBrokerActive reports whether a broker may be in an ISR and lead partitions.
-func (s *state) isBrokerActive(id int32) bool {
+func (s *clusterState) isBrokerActive(id int32) bool {
 	b, ok := s.brokers.Get(id)
-	return ok && b.Active()
+	return ok && b.IsActive()
 }
 
 // partition finds a partition by id.
@@ -204,8 +206,8 @@ func (t *Topic) partition(id int32) (*Partition, bool) {
 	return t.Partitions[id], true
 }
 
-// reassigning reports whether a reassignment of the partition is in progress.
-func (p *Partition) reassigning() bool { return len(p.Adding) > 0 || len(p.Removing) > 0 }
+// isReassigning reports whether a reassignment of the partition is in progress.
+func (p *Partition) isReassigning() bool { return len(p.Adding) > 0 || len(p.Removing) > 0 }
 
 // preferredLeader returns the replica that should lead: the first one.
 func (p *Partition) preferredLeader() int32 {
@@ -215,8 +217,8 @@ func (p *Partition) preferredLeader() int32 {
 	return p.Replicas[0]
 }
 
-// directory returns the log directory of a broker's replica.
-func (p *Partition) directory(broker int32) ([16]byte, bool) {
+// replicaLogDir returns the log directory of a broker's replica.
+func (p *Partition) replicaLogDir(broker int32) ([16]byte, bool) {
 	i := slices.Index(p.Replicas, broker)
 	if i < 0 || i >= len(p.Directories) {
 		return [16]byte{}, false

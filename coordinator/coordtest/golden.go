@@ -8,11 +8,11 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// GoldenRecord reads an example record from docs/format. notes holds the expected values
+// ReadGoldenRecord reads an example record from docs/format. notes holds the expected values
 // of its fields.
-func GoldenRecord(t testing.TB, name string) (r coordinator.Record, notes formattest.Notes) {
+func ReadGoldenRecord(t testing.TB, name string) (r coordinator.Record, notes formattest.FieldAnnotations) {
 	t.Helper()
-	golden := formattest.Read(t, name)
+	golden := formattest.ReadGoldenFile(t, name)
 	for _, f := range golden {
 		if strings.HasPrefix(f.Note, "key.") {
 			r.Key = append(r.Key, f.Bytes...)
@@ -20,5 +20,5 @@ func GoldenRecord(t testing.TB, name string) (r coordinator.Record, notes format
 			r.Value = append(r.Value, f.Bytes...)
 		}
 	}
-	return r, golden.Notes()
+	return r, golden.Annotations()
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Log is an in-memory coordinator.Log. It commits records immediately, unless Hold was called.
+// Log is an in-memory coordinator.Log. It commits records immediately, unless PauseCommits was called.
 // It is safe for concurrent use.
 type Log struct {
 	mu struct {
@@ -20,14 +20,14 @@ type Log struct {
 		committed int64
 		held      bool
 		onCommit  func()
-		failing   []failure
+		failing   []injectedAppendError
 		replayErr error
 		err       error
 	}
 }
 
-// failure is an injected error that a future append will return.
-type failure struct {
+// injectedAppendError is an injected error that a future append will return.
+type injectedAppendError struct {
 	err   error
 	wrote bool // The records are appended despite the error.
 }
@@ -46,16 +46,16 @@ func (l *Log) Append(now time.Time, recs []coordinator.Record) (int64, error) {
 // TxnOffsetCommit. Producer id -1 means no transaction.
 func (l *Log) AppendTxn(now time.Time, producerID int64, epoch int16, recs []coordinator.Record) (int64, error) {
 	l.mu.Lock()
-	defer l.notify()
+	defer l.runCommitCallback()
 	defer l.mu.Unlock()
-	var fail failure
+	var fail injectedAppendError
 	if len(l.mu.failing) > 0 {
 		fail, l.mu.failing = l.mu.failing[0], l.mu.failing[1:]
 	}
 	if fail.err != nil && !fail.wrote {
 		return -1, fail.err
 	}
-	b := batch.NewBuilder(batch.Meta{
+	b := batch.NewBuilder(batch.HeaderFields{
 		BaseOffset:    l.mu.end,
 		ProducerID:    producerID,
 		ProducerEpoch: epoch,
@@ -65,18 +65,18 @@ func (l *Log) AppendTxn(now time.Time, producerID int64, epoch int16, recs []coo
 	for _, r := range recs {
 		b.Append(now.UnixMilli(), r.Key, r.Value)
 	}
-	return l.addLocked(b.Build(), int64(len(recs))), fail.err
+	return l.addBatchLocked(b.Build(), int64(len(recs))), fail.err
 }
 
-// AppendWithin implements coordinator.TxnLog.
-func (l *Log) AppendWithin(now time.Time, w coordinator.Within, recs []coordinator.Record) (int64, error) {
+// AppendTransactional implements coordinator.TxnLog.
+func (l *Log) AppendTransactional(now time.Time, w coordinator.TxnIdentity, recs []coordinator.Record) (int64, error) {
 	return l.AppendTxn(now, w.ProducerID, w.Epoch, recs)
 }
 
-// AppendEnd implements coordinator.TxnLog.
-func (l *Log) AppendEnd(now time.Time, m coordinator.Marker) error {
+// AppendTxnMarker implements coordinator.TxnLog.
+func (l *Log) AppendTxnMarker(now time.Time, m coordinator.TxnMarker) error {
 	l.mu.Lock()
-	var fail failure
+	var fail injectedAppendError
 	if len(l.mu.failing) > 0 {
 		fail, l.mu.failing = l.mu.failing[0], l.mu.failing[1:]
 	}
@@ -90,13 +90,13 @@ func (l *Log) AppendEnd(now time.Time, m coordinator.Marker) error {
 // AppendMarker appends the marker that ends a producer's transaction.
 func (l *Log) AppendMarker(now time.Time, producerID int64, epoch int16, commit bool) {
 	l.mu.Lock()
-	defer l.notify()
+	defer l.runCommitCallback()
 	defer l.mu.Unlock()
-	meta := batch.Meta{BaseOffset: l.mu.end, ProducerID: producerID, ProducerEpoch: epoch, BaseSequence: -1}
-	l.addLocked(batch.EndTxn(meta, commit, 0, now.UnixMilli()), 1)
+	meta := batch.HeaderFields{BaseOffset: l.mu.end, ProducerID: producerID, ProducerEpoch: epoch, BaseSequence: -1}
+	l.addBatchLocked(batch.NewEndTxnMarker(meta, commit, 0, now.UnixMilli()), 1)
 }
 
-func (l *Log) addLocked(b batch.Batch, n int64) (base int64) {
+func (l *Log) addBatchLocked(b batch.Batch, n int64) (base int64) {
 	base = l.mu.end
 	l.mu.batches = append(l.mu.batches, b)
 	l.mu.end += n
@@ -106,8 +106,8 @@ func (l *Log) addLocked(b batch.Batch, n int64) (base int64) {
 	return base
 }
 
-// notify calls the callback that was registered with OnCommit. The caller must not hold l.mu.
-func (l *Log) notify() {
+// runCommitCallback calls the callback that was registered with OnCommit. The caller must not hold l.mu.
+func (l *Log) runCommitCallback() {
 	l.mu.Lock()
 	f := l.mu.onCommit
 	l.mu.Unlock()
@@ -123,8 +123,8 @@ func (l *Log) End() int64 {
 	return l.mu.end
 }
 
-// Committed implements coordinator.Log.
-func (l *Log) Committed() int64 {
+// CommittedOffset implements coordinator.Log.
+func (l *Log) CommittedOffset() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.committed
@@ -163,16 +163,16 @@ func (l *Log) Replay(ctx context.Context, f func(batch.Batch) error) error {
 	return nil
 }
 
-// Hold pauses automatic commits: records appended afterwards stay uncommitted until Commit or
-// Release is called.
-func (l *Log) Hold() {
+// PauseCommits pauses automatic commits: records appended afterwards stay uncommitted until Commit or
+// ResumeCommits is called.
+func (l *Log) PauseCommits() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.held = true
 }
 
-// Release commits all records and undoes Hold.
-func (l *Log) Release() {
+// ResumeCommits commits all records and undoes PauseCommits.
+func (l *Log) ResumeCommits() {
 	l.mu.Lock()
 	l.mu.held = false
 	l.mu.Unlock()
@@ -187,39 +187,39 @@ func (l *Log) CommitTo(offset int64) {
 	l.mu.Lock()
 	l.mu.committed = max(l.mu.committed, min(offset, l.mu.end))
 	l.mu.Unlock()
-	l.notify()
+	l.runCommitCallback()
 }
 
-// Fail makes the next append return err and write nothing. Calling Fail n times makes the next
-// n appends fail. A nil err clears all pending failures.
-func (l *Log) Fail(err error) {
+// FailNextAppend makes the next append return err and write nothing. Calling FailNextAppend n times
+// makes the next n appends fail. A nil err clears all pending failures.
+func (l *Log) FailNextAppend(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err == nil {
 		l.mu.failing = nil
 		return
 	}
-	l.mu.failing = append(l.mu.failing, failure{err: err})
+	l.mu.failing = append(l.mu.failing, injectedAppendError{err: err})
 }
 
-// FailSync simulates a failed background fsync: Err returns err from now on, and no more
+// InjectFsyncError simulates a failed background fsync: Err returns err from now on, and no more
 // records are committed.
-func (l *Log) FailSync(err error) {
+func (l *Log) InjectFsyncError(err error) {
 	l.mu.Lock()
 	l.mu.err, l.mu.held = err, true
 	l.mu.Unlock()
-	l.notify()
+	l.runCommitCallback()
 }
 
-// FailAfterWrite makes the next append write its records and then fail with err.
-func (l *Log) FailAfterWrite(err error) {
+// FailNextAppendAfterWrite makes the next append write its records and then fail with err.
+func (l *Log) FailNextAppendAfterWrite(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.failing = append(l.mu.failing, failure{err, true})
+	l.mu.failing = append(l.mu.failing, injectedAppendError{err, true})
 }
 
-// FailReplay makes Replay fail with err, or work again if err is nil.
-func (l *Log) FailReplay(err error) {
+// InjectReplayError makes Replay fail with err, or work again if err is nil.
+func (l *Log) InjectReplayError(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.replayErr = err

@@ -11,37 +11,37 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Machine is a test driver that runs one shard in the same way as coordinator.Runtime, but
+// ShardSimulator is a test driver that runs one shard in the same way as coordinator.Runtime, but
 // with a simulated clock. It panics on errors for which the runtime would stop the shard. Only
 // one goroutine may use it.
-type Machine struct {
+type ShardSimulator struct {
 	// Log holds the shard's records.
 	Log *Log
-	// Replies holds the replies that were sent, keyed by the ticket (request id) that Do
+	// Replies holds the replies that were sent, keyed by the ticket (request id) that SubmitInput
 	// returned.
-	Replies map[coordinator.Ticket]coordinator.Reply
+	Replies map[coordinator.RequestID]coordinator.Reply
 	// OnEvent, if set, is called for each event.
-	OnEvent func(Event)
+	OnEvent func(ShardEvent)
 
 	newShard  func() coordinator.Shard
 	shard     coordinator.Shard
 	rand      *rand.Rand
 	now       time.Time
-	last      coordinator.Ticket
+	last      coordinator.RequestID
 	timers    map[any]timer
 	timerSeq  int
-	pending   []pendingOutput
-	published int64 // The last offset given to Published.
+	pending   []outputAwaitingCommit
+	published int64 // The last offset given to OnCommitted.
 }
 
-// Event is something that happened: a timer fired, or the shard wrote a record, replied
+// ShardEvent is something that happened: a timer fired, or the shard wrote a record, replied
 // or sent a message.
-type Event struct {
+type ShardEvent struct {
 	Due    any // The key of a timer that fired.
 	Record *coordinator.Record
 	Offset int64 // The offset of Record.
 	// Within is the transaction that contains Record; nil if there is none.
-	Within *coordinator.Within
+	Within *coordinator.TxnIdentity
 	Reply  *coordinator.Reply
 	Send   any
 }
@@ -51,57 +51,57 @@ type timer struct {
 	seq int
 }
 
-type pendingOutput struct {
+type outputAwaitingCommit struct {
 	end   int64
 	reply coordinator.Reply
 	send  any // If set, the entry is a message, not a reply.
 }
 
-// Start is the initial time of every Machine's simulated clock.
+// Start is the initial time of every ShardSimulator's simulated clock.
 var Start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// NewMachine returns a machine with a new shard that has loaded an empty log. Machines
+// NewShardSimulator returns a machine with a new shard that has loaded an empty log. Machines
 // with the same seed behave the same.
-func NewMachine(newShard func() coordinator.Shard, seed uint64) *Machine {
-	m := &Machine{
+func NewShardSimulator(newShard func() coordinator.Shard, seed uint64) *ShardSimulator {
+	m := &ShardSimulator{
 		Log:      NewLog(),
-		Replies:  make(map[coordinator.Ticket]coordinator.Reply),
+		Replies:  make(map[coordinator.RequestID]coordinator.Reply),
 		newShard: newShard,
 		rand:     rand.New(rand.NewPCG(seed, seed)),
 		now:      Start,
 	}
-	m.load()
+	m.loadShard()
 	return m
 }
 
 // Now returns the machine's time.
-func (m *Machine) Now() time.Time { return m.now }
+func (m *ShardSimulator) Now() time.Time { return m.now }
 
 // Shard returns the current shard.
-func (m *Machine) Shard() coordinator.Shard { return m.shard }
+func (m *ShardSimulator) Shard() coordinator.Shard { return m.shard }
 
-// Do passes an input to the shard. It returns the ticket under which the reply will be stored
+// SubmitInput passes an input to the shard. It returns the ticket under which the reply will be stored
 // in Replies.
-func (m *Machine) Do(in any) coordinator.Ticket {
+func (m *ShardSimulator) SubmitInput(in any) coordinator.RequestID {
 	m.last++
 	t := m.last
-	if marker, ok := in.(coordinator.Marker); ok {
+	if marker, ok := in.(coordinator.TxnMarker); ok {
 		m.appendMarker(t, marker)
 		return t
 	}
-	m.step(t, in, func(at coordinator.Moment) coordinator.Effects { return m.shard.Step(at, t, in) })
+	m.step(t, in, func(at coordinator.ShardCallContext) coordinator.Effects { return m.shard.Step(at, t, in) })
 	return t
 }
 
-// Ask passes an input to the shard and returns the reply. It returns false if the shard has
+// SubmitAndGetReply passes an input to the shard and returns the reply. It returns false if the shard has
 // not replied yet.
-func (m *Machine) Ask(in any) (coordinator.Reply, bool) {
-	r, ok := m.Replies[m.Do(in)]
+func (m *ShardSimulator) SubmitAndGetReply(in any) (coordinator.Reply, bool) {
+	r, ok := m.Replies[m.SubmitInput(in)]
 	return r, ok
 }
 
-// Tick advances the clock by d, and fires each timer that becomes due at its scheduled time.
-func (m *Machine) Tick(d time.Duration) {
+// AdvanceClock advances the clock by d, and fires each timer that becomes due at its scheduled time.
+func (m *ShardSimulator) AdvanceClock(d time.Duration) {
 	until := m.now.Add(d)
 	for {
 		key, at, ok := m.nextTimer()
@@ -112,15 +112,15 @@ func (m *Machine) Tick(d time.Duration) {
 		if at.After(m.now) {
 			m.now = at
 		}
-		m.emitEvent(Event{Due: key})
-		m.step(0, key, func(at coordinator.Moment) coordinator.Effects { return m.shard.Fired(at, key) })
+		m.emitEvent(ShardEvent{Due: key})
+		m.step(0, key, func(at coordinator.ShardCallContext) coordinator.Effects { return m.shard.OnTimer(at, key) })
 	}
 	m.now = until
 }
 
-// SetClock simulates a jump of the wall clock by d, which may be negative. The remaining time
+// ShiftWallClock simulates a jump of the wall clock by d, which may be negative. The remaining time
 // of each timer does not change.
-func (m *Machine) SetClock(d time.Duration) {
+func (m *ShardSimulator) ShiftWallClock(d time.Duration) {
 	m.now = m.now.Add(d)
 	for key, t := range m.timers {
 		t.at = t.at.Add(d)
@@ -130,46 +130,46 @@ func (m *Machine) SetClock(d time.Duration) {
 
 // Commit commits all records in the log, and sends the replies and messages that were waiting
 // for the commit.
-func (m *Machine) Commit() {
+func (m *ShardSimulator) Commit() {
 	m.Log.Commit()
-	m.flush()
+	m.sendCommittedOutputs()
 }
 
 // Failover simulates a leader change by loading the log into a new shard. Pending requests get
 // no reply.
-func (m *Machine) Failover() {
+func (m *ShardSimulator) Failover() {
 	m.pending = nil
-	m.load()
+	m.loadShard()
 }
 
-// Replayed returns a new shard into which the log has been replayed. It does not call the
-// shard's Loaded method.
-func (m *Machine) Replayed() coordinator.Shard {
+// ReplayIntoNewShard returns a new shard into which the log has been replayed. It does not call the
+// shard's OnLoaded method.
+func (m *ShardSimulator) ReplayIntoNewShard() coordinator.Shard {
 	shard := m.newShard()
-	if err := Replay(shard, m.Log); err != nil {
+	if err := ReplayLogIntoShard(shard, m.Log); err != nil {
 		panic(fmt.Sprintf("replay: %v", err))
 	}
 	return shard
 }
 
-func (m *Machine) load() {
-	m.shard = m.Replayed()
+func (m *ShardSimulator) loadShard() {
+	m.shard = m.ReplayIntoNewShard()
 	m.timers = make(map[any]timer)
 	m.published = -1
-	m.flush()
-	m.step(0, nil, m.shard.Loaded)
+	m.sendCommittedOutputs()
+	m.step(0, nil, m.shard.OnLoaded)
 }
 
-func (m *Machine) moment() coordinator.Moment {
-	return coordinator.Moment{Now: m.now, Rand: m.rand, NextOffset: m.Log.End()}
+func (m *ShardSimulator) newCallContext() coordinator.ShardCallContext {
+	return coordinator.ShardCallContext{Now: m.now, Rand: m.rand, NextOffset: m.Log.End()}
 }
 
-func (m *Machine) step(t coordinator.Ticket, in any, decide func(coordinator.Moment) coordinator.Effects) {
-	eff := decide(m.moment())
+func (m *ShardSimulator) step(t coordinator.RequestID, in any, decide func(coordinator.ShardCallContext) coordinator.Effects) {
+	eff := decide(m.newCallContext())
 	if len(eff.Records) > 0 {
-		base, err := m.append(eff)
-		if refused, ok := errors.AsType[*coordinator.RefusedError](err); ok {
-			eff = m.shard.Refused(m.moment(), t, in, refused)
+		base, err := m.appendRecords(eff)
+		if refused, ok := errors.AsType[*coordinator.AppendRejectedError](err); ok {
+			eff = m.shard.OnAppendRejected(m.newCallContext(), t, in, refused)
 			if len(eff.Records) > 0 {
 				panic("BUG: records from Refused")
 			}
@@ -177,7 +177,7 @@ func (m *Machine) step(t coordinator.Ticket, in any, decide func(coordinator.Mom
 			panic(fmt.Sprintf("append: %v", err))
 		}
 		for i, r := range eff.Records {
-			at := coordinator.At{
+			at := coordinator.RecordMetadata{
 				Offset: base + int64(i), TimestampMs: m.now.UnixMilli(), ProducerID: -1, ProducerEpoch: -1,
 			}
 			if w := eff.Within; w != nil {
@@ -186,16 +186,16 @@ func (m *Machine) step(t coordinator.Ticket, in any, decide func(coordinator.Mom
 			if err := m.shard.Replay(at, r); err != nil {
 				panic(fmt.Sprintf("BUG: replay of own record: %v", err))
 			}
-			m.emitEvent(Event{Record: &r, Offset: at.Offset, Within: eff.Within})
+			m.emitEvent(ShardEvent{Record: &r, Offset: at.Offset, Within: eff.Within})
 		}
 	}
 	for _, r := range eff.Replies {
 		if r.To != 0 {
-			m.pending = append(m.pending, pendingOutput{end: m.Log.End(), reply: r})
+			m.pending = append(m.pending, outputAwaitingCommit{end: m.Log.End(), reply: r})
 		}
 	}
 	for _, message := range eff.Sends {
-		m.pending = append(m.pending, pendingOutput{end: m.Log.End(), send: message})
+		m.pending = append(m.pending, outputAwaitingCommit{end: m.Log.End(), send: message})
 	}
 	for _, t := range eff.Timers {
 		if delete(m.timers, t.Key); !t.At.IsZero() {
@@ -203,54 +203,54 @@ func (m *Machine) step(t coordinator.Ticket, in any, decide func(coordinator.Mom
 			m.timers[t.Key] = timer{t.At, m.timerSeq}
 		}
 	}
-	m.flush()
+	m.sendCommittedOutputs()
 }
 
-func (m *Machine) append(eff coordinator.Effects) (int64, error) {
+func (m *ShardSimulator) appendRecords(eff coordinator.Effects) (int64, error) {
 	if eff.Within != nil {
-		return m.Log.AppendWithin(m.now, *eff.Within, eff.Records)
+		return m.Log.AppendTransactional(m.now, *eff.Within, eff.Records)
 	}
 	return m.Log.Append(m.now, eff.Records)
 }
 
 // appendMarker appends a transaction's marker and replays it.
-func (m *Machine) appendMarker(t coordinator.Ticket, marker coordinator.Marker) {
+func (m *ShardSimulator) appendMarker(t coordinator.RequestID, marker coordinator.TxnMarker) {
 	reply := coordinator.Reply{To: t}
-	err := m.Log.AppendEnd(m.now, marker)
-	if refused, ok := errors.AsType[*coordinator.RefusedError](err); ok {
+	err := m.Log.AppendTxnMarker(m.now, marker)
+	if refused, ok := errors.AsType[*coordinator.AppendRejectedError](err); ok {
 		reply.Err = refused.Err
 	} else if err != nil {
 		panic(fmt.Sprintf("append: %v", err))
 	} else {
 		m.shard.ReplayMarker(marker.ProducerID, marker.Epoch, marker.Commit)
 	}
-	m.pending = append(m.pending, pendingOutput{end: m.Log.End(), reply: reply})
-	m.flush()
+	m.pending = append(m.pending, outputAwaitingCommit{end: m.Log.End(), reply: reply})
+	m.sendCommittedOutputs()
 }
 
-// flush sends the replies and messages whose records are committed.
-func (m *Machine) flush() {
-	committed := m.Log.Committed()
-	if p, ok := m.shard.(coordinator.Publisher); ok && committed > m.published {
-		p.Published(committed)
+// sendCommittedOutputs sends the replies and messages whose records are committed.
+func (m *ShardSimulator) sendCommittedOutputs() {
+	committed := m.Log.CommittedOffset()
+	if p, ok := m.shard.(coordinator.CommitListener); ok && committed > m.published {
+		p.OnCommitted(committed)
 	}
 	m.published = committed
 	for len(m.pending) > 0 && m.pending[0].end <= committed {
 		r, message := m.pending[0].reply, m.pending[0].send
 		m.pending = m.pending[1:]
 		if message != nil {
-			m.emitEvent(Event{Send: message})
+			m.emitEvent(ShardEvent{Send: message})
 			continue
 		}
 		if _, ok := m.Replies[r.To]; ok || r.To > m.last {
 			panic(fmt.Sprintf("BUG: ticket %d answered twice or never given", r.To))
 		}
 		m.Replies[r.To] = r
-		m.emitEvent(Event{Reply: &r})
+		m.emitEvent(ShardEvent{Reply: &r})
 	}
 }
 
-func (m *Machine) emitEvent(e Event) {
+func (m *ShardSimulator) emitEvent(e ShardEvent) {
 	if m.OnEvent != nil {
 		m.OnEvent(e)
 	}
@@ -258,7 +258,7 @@ func (m *Machine) emitEvent(e Event) {
 
 // nextTimer returns the next timer to fire. Timers with the same time fire in the order in
 // which they were set.
-func (m *Machine) nextTimer() (key any, at time.Time, ok bool) {
+func (m *ShardSimulator) nextTimer() (key any, at time.Time, ok bool) {
 	var best timer
 	for k, t := range m.timers {
 		if c := t.at.Compare(best.at); !ok || c < 0 || c == 0 && t.seq < best.seq {
@@ -268,8 +268,8 @@ func (m *Machine) nextTimer() (key any, at time.Time, ok bool) {
 	return key, best.at, ok
 }
 
-// Replay replays a log's records and markers into a shard.
-func Replay(s coordinator.Shard, l *Log) error {
+// ReplayLogIntoShard replays a log's records and markers into a shard.
+func ReplayLogIntoShard(s coordinator.Shard, l *Log) error {
 	return l.Replay(context.Background(), func(b batch.Batch) error {
 		_, err := coordinator.ReplayBatch(s, b)
 		return err

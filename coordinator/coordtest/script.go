@@ -16,17 +16,17 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the output in scripts instead of comparing with it")
 
-// Update reports whether the -update flag is set. Tests that have their own golden files use
+// ShouldUpdateGoldenFiles reports whether the -update flag is set. Tests that have their own golden files use
 // it to decide whether to rewrite them.
-func Update() bool { return *update }
+func ShouldUpdateGoldenFiles() bool { return *update }
 
-// Script holds the callbacks that Run needs to test one type of shard: they create the shard,
+// ScriptRunner holds the callbacks that RunScriptFile needs to test one type of shard: they create the shard,
 // parse script commands and format the results.
-type Script struct {
+type ScriptRunner struct {
 	// NewShard makes an empty shard.
 	NewShard func() coordinator.Shard
 	// Parse converts a script command to an input for the shard. It is not called for the
-	// built-in commands; see Run.
+	// built-in commands; see RunScriptFile.
 	Parse func(command string) (any, error)
 	// ShowRecord, ShowReply and ShowTimer each format their argument as one line of output.
 	// The reply passed to ShowReply may have an error and a nil body.
@@ -44,7 +44,7 @@ type Script struct {
 	ShowSoft func(coordinator.Shard) string
 }
 
-// Run runs the test script in the file at path.
+// RunScriptFile runs the test script in the file at path.
 //
 // An unindented line is a command. The indented lines below it are the expected output; the
 // -update flag rewrites them. If a timer fires several times in a row without other output, it
@@ -60,10 +60,10 @@ type Script struct {
 //	state        print the state that is in the log
 //	soft         print the other state
 //
-// All other commands are passed to Script.Parse. Run executes every script twice, and both
+// All other commands are passed to ScriptRunner.Parse. Run executes every script twice, and both
 // runs must give the same output. Finally it replays the log into a new shard, which must
 // reach the same state.
-func Run(t *testing.T, s Script, path string) {
+func RunScriptFile(t *testing.T, s ScriptRunner, path string) {
 	t.Helper()
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -73,7 +73,7 @@ func Run(t *testing.T, s Script, path string) {
 	if again, _ := s.runCommands(t, string(raw)); again != got {
 		t.Fatalf("%s: the second run printed something else:\n%s", path, cmp.Diff(got, again))
 	}
-	if live, replayed := s.ShowState(m.Shard()), s.ShowState(m.Replayed()); live != replayed {
+	if live, replayed := s.ShowState(m.Shard()), s.ShowState(m.ReplayIntoNewShard()); live != replayed {
 		t.Errorf("%s: replaying the log gives another state (-live +replayed):\n%s", path, cmp.Diff(live, replayed))
 	}
 	if *update {
@@ -89,7 +89,7 @@ func Run(t *testing.T, s Script, path string) {
 
 // runCommands runs the script's commands and returns the script text with the actual output in place
 // of the expected output.
-func (s Script) runCommands(t *testing.T, text string) (string, *Machine) {
+func (s ScriptRunner) runCommands(t *testing.T, text string) (string, *ShardSimulator) {
 	t.Helper()
 	var out strings.Builder
 	var due string // The last output line, if it reports a fired timer.
@@ -103,7 +103,7 @@ func (s Script) runCommands(t *testing.T, text string) (string, *Machine) {
 		}
 		due, times = "", 0
 	}
-	show := func(e Event) {
+	show := func(e ShardEvent) {
 		if e.Due != nil {
 			if line := "due " + s.ShowTimer(e.Due); line != due {
 				flush()
@@ -122,7 +122,7 @@ func (s Script) runCommands(t *testing.T, text string) (string, *Machine) {
 			fmt.Fprintf(&out, "  send %s\n", s.ShowSend(e.Send))
 		}
 	}
-	m := NewMachine(s.NewShard, 1)
+	m := NewShardSimulator(s.NewShard, 1)
 	m.OnEvent = show
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
@@ -142,7 +142,7 @@ func (s Script) runCommands(t *testing.T, text string) (string, *Machine) {
 	return out.String(), m
 }
 
-func (s Script) runCommand(m *Machine, line string, out *strings.Builder) error {
+func (s ScriptRunner) runCommand(m *ShardSimulator, line string, out *strings.Builder) error {
 	word, rest, _ := strings.Cut(line, " ")
 	switch word {
 	case "tick":
@@ -150,34 +150,34 @@ func (s Script) runCommand(m *Machine, line string, out *strings.Builder) error 
 		if err != nil {
 			return err
 		}
-		m.Tick(d)
+		m.AdvanceClock(d)
 	case "hold":
-		m.Log.Hold()
+		m.Log.PauseCommits()
 	case "commit":
 		m.Commit()
 	case "release":
-		m.Log.Release()
+		m.Log.ResumeCommits()
 		m.Commit()
 	case "refuse":
-		m.Log.Fail(&coordinator.RefusedError{Err: errors.New(rest)})
+		m.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New(rest)})
 	case "failover":
 		m.Failover()
 	case "state":
-		indent(out, s.ShowState(m.Shard()))
+		writeIndented(out, s.ShowState(m.Shard()))
 	case "soft":
-		indent(out, s.ShowSoft(m.Shard()))
+		writeIndented(out, s.ShowSoft(m.Shard()))
 	default:
 		in, err := s.Parse(line)
 		if err != nil {
 			return err
 		}
-		m.Do(in)
+		m.SubmitInput(in)
 	}
 	return nil
 }
 
-// indent writes the lines to out with indentation, which marks them as a command's output.
-func indent(out *strings.Builder, lines string) {
+// writeIndented writes the lines to out with indentation, which marks them as a command's output.
+func writeIndented(out *strings.Builder, lines string) {
 	for l := range strings.Lines(lines) {
 		fmt.Fprintf(out, "  %s", l)
 	}

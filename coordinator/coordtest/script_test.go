@@ -11,12 +11,12 @@ import (
 
 // counter is a shard that counts, and says so a second later.
 type counter struct {
-	n      int                // Hard.
-	waiter coordinator.Ticket // Soft.
-	told   []int64            // Soft.
+	n      int                   // Hard.
+	waiter coordinator.RequestID // Soft.
+	told   []int64               // Soft.
 }
 
-func (c *counter) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordinator.Effects {
+func (c *counter) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	if in == "later" {
 		c.waiter = t
 		return coordinator.Effects{Timers: []coordinator.Timer{{Key: "later", At: m.Now.Add(time.Second)}}}
@@ -27,27 +27,29 @@ func (c *counter) Step(m coordinator.Moment, t coordinator.Ticket, in any) coord
 	}
 }
 
-func (c *counter) Refused(_ coordinator.Moment, t coordinator.Ticket, _ any, err error) coordinator.Effects {
+func (c *counter) OnAppendRejected(_ coordinator.ShardCallContext, t coordinator.RequestID, _ any, err error) coordinator.Effects {
 	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: err}}}
 }
 
-func (c *counter) Fired(coordinator.Moment, any) coordinator.Effects {
+func (c *counter) OnTimer(coordinator.ShardCallContext, any) coordinator.Effects {
 	return coordinator.Effects{Replies: []coordinator.Reply{{To: c.waiter, Body: "late"}}}
 }
 
-func (c *counter) Replay(_ coordinator.At, r coordinator.Record) error {
+func (c *counter) Replay(_ coordinator.RecordMetadata, r coordinator.Record) error {
 	_, err := fmt.Sscan(string(r.Value), &c.n)
 	return err
 }
 
 func (c *counter) ReplayMarker(int64, int16, bool) {}
 
-func (c *counter) Loaded(coordinator.Moment) coordinator.Effects { return coordinator.Effects{} }
+func (c *counter) OnLoaded(coordinator.ShardCallContext) coordinator.Effects {
+	return coordinator.Effects{}
+}
 
-func (c *counter) Published(committed int64) { c.told = append(c.told, committed) }
+func (c *counter) OnCommitted(committed int64) { c.told = append(c.told, committed) }
 
-func counterScript() Script {
-	return Script{
+func counterScript() ScriptRunner {
+	return ScriptRunner{
 		NewShard:   func() coordinator.Shard { return new(counter) },
 		Parse:      func(command string) (any, error) { return command, nil },
 		ShowRecord: func(r coordinator.Record) string { return fmt.Sprintf("%s=%s", r.Key, r.Value) },
@@ -64,7 +66,7 @@ func counterScript() Script {
 }
 
 // TestRun plays a script that uses every command.
-func TestRun(t *testing.T) { Run(t, counterScript(), "testdata/counter.script") }
+func TestRun(t *testing.T) { RunScriptFile(t, counterScript(), "testdata/counter.script") }
 
 // TestPlayReplacesOutput: what stands in a script does not matter to what comes
 // out, so that a wrong line is found.

@@ -20,8 +20,8 @@ const (
 // group. Older versions return a group in the state Dead.
 const describeNotFound = 6
 
-// list handles ListGroups (16), versions 0 to 5, for this shard's groups.
-func (s *Shard) list(t coordinator.Ticket, req *kmsg.ListGroupsRequest) {
+// listGroups handles ListGroups (16), versions 0 to 5, for this shard's groups.
+func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest) {
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
 	passes := func(filter []string, value string) bool {
 		return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool {
@@ -29,7 +29,7 @@ func (s *Shard) list(t coordinator.Ticket, req *kmsg.ListGroupsRequest) {
 		})
 	}
 	for _, id := range sortedKeys(s.groups) {
-		g := s.visibleGroup(id)
+		g := s.findGroupForRead(id)
 		if g == nil {
 			continue
 		}
@@ -43,17 +43,17 @@ func (s *Shard) list(t coordinator.Ticket, req *kmsg.ListGroupsRequest) {
 			})
 		}
 	}
-	s.reply(t, resp)
+	s.queueReply(t, resp)
 }
 
-// describe handles DescribeGroups (15), versions 0 to 6, for this shard's groups. The
+// describeGroups handles DescribeGroups (15), versions 0 to 6, for this shard's groups. The
 // protocol and the members' metadata are only shown for a stable group.
-func (s *Shard) describe(t coordinator.Ticket, req *kmsg.DescribeGroupsRequest) {
+func (s *Shard) describeGroups(t coordinator.RequestID, req *kmsg.DescribeGroupsRequest) {
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
 	for _, id := range req.Groups {
 		og := kmsg.NewDescribeGroupsResponseGroup()
 		og.Group = id
-		g := s.visibleGroup(id)
+		g := s.findGroupForRead(id)
 		if g == nil || g.consumers != nil {
 			og.State = "Dead"
 			if req.Version >= describeNotFound {
@@ -76,19 +76,19 @@ func (s *Shard) describe(t coordinator.Ticket, req *kmsg.DescribeGroupsRequest) 
 				ProtocolMetadata: []byte{}, MemberAssignment: m.assignment,
 			}
 			if g.state == stable {
-				om.ProtocolMetadata = g.metadata(m)
+				om.ProtocolMetadata = g.memberProtocolMetadata(m)
 			}
 			og.Members = append(og.Members, om)
 		}
 		resp.Groups = append(resp.Groups, og)
 	}
-	s.reply(t, resp)
+	s.queueReply(t, resp)
 }
 
 // deleteGroups handles DeleteGroups (42), versions 0 to 2, for this shard's groups. It deletes
 // a group and its offsets in one batch, so that replaying the log never finds a partly deleted
 // group.
-func (s *Shard) deleteGroups(t coordinator.Ticket, req *kmsg.DeleteGroupsRequest) {
+func (s *Shard) deleteGroups(t coordinator.RequestID, req *kmsg.DeleteGroupsRequest) {
 	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
 	seen := make(map[string]bool)
 	for _, id := range req.Groups {
@@ -99,25 +99,25 @@ func (s *Shard) deleteGroups(t coordinator.Ticket, req *kmsg.DeleteGroupsRequest
 		g := s.groups[id]
 		switch {
 		case g == nil:
-			resp.Groups = append(resp.Groups, deleteResult(id, kerr.GroupIDNotFound.Code))
+			resp.Groups = append(resp.Groups, deleteGroupResult(id, kerr.GroupIDNotFound.Code))
 		case !g.isEmpty():
-			resp.Groups = append(resp.Groups, deleteResult(id, kerr.NonEmptyGroup.Code))
+			resp.Groups = append(resp.Groups, deleteGroupResult(id, kerr.NonEmptyGroup.Code))
 		default:
 			for _, k := range g.allOffsetKeys() {
-				s.write(offsetTombstone(k))
+				s.queueRecords(offsetTombstone(k))
 			}
-			s.write(g.tombstones()...)
+			s.queueRecords(g.tombstones()...)
 			for _, member := range sortedKeys(g.pendingJoin) {
 				s.cancelTimer(timerKey{sessionTimer, id, member})
 			}
 			s.undo = func(int16, error) {} // If the append fails, the group still exists and keeps its timers.
-			resp.Groups = append(resp.Groups, deleteResult(id, 0))
+			resp.Groups = append(resp.Groups, deleteGroupResult(id, 0))
 		}
 	}
-	s.reply(t, resp)
+	s.queueReply(t, resp)
 }
 
-func deleteResult(id string, code int16) kmsg.DeleteGroupsResponseGroup {
+func deleteGroupResult(id string, code int16) kmsg.DeleteGroupsResponseGroup {
 	og := kmsg.NewDeleteGroupsResponseGroup()
 	og.Group, og.ErrorCode = id, code
 	return og

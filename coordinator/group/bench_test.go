@@ -51,27 +51,27 @@ func BenchmarkRebalance(b *testing.B) {
 
 func replay(tb testing.TB, s *Shard, eff coordinator.Effects) {
 	for n, r := range eff.Records {
-		if err := s.Replay(coordinator.At{Offset: int64(n), ProducerID: -1}, r); err != nil {
+		if err := s.Replay(coordinator.RecordMetadata{Offset: int64(n), ProducerID: -1}, r); err != nil {
 			tb.Fatal(err)
 		}
 	}
 }
 
 // stableGroup is a shard with one stable group.
-func stableGroup(tb testing.TB, size int) (*Shard, coordinator.Moment) {
+func stableGroup(tb testing.TB, size int) (*Shard, coordinator.ShardCallContext) {
 	s := New(DefaultConfig())
-	m := coordinator.Moment{Now: time.Unix(0, 0), Rand: rand.New(rand.NewPCG(1, 1))}
-	s.Loaded(m)
+	m := coordinator.ShardCallContext{Now: time.Unix(0, 0), Rand: rand.New(rand.NewPCG(1, 1))}
+	s.OnLoaded(m)
 	for n := range size {
 		req := kmsg.NewPtrJoinGroupRequest()
 		req.Version, req.Group, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 3, "g", 10000, 60000
 		req.ProtocolType = "consumer"
 		req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription("t")}}
-		replay(tb, s, s.Step(m, coordinator.Ticket(n+1), Request{ClientID: fmt.Sprint("c", n), Body: req}))
+		replay(tb, s, s.Step(m, coordinator.RequestID(n+1), Request{ClientID: fmt.Sprint("c", n), Body: req}))
 	}
 	for s.groups["g"].state == preparing {
 		m.Now = m.Now.Add(3 * time.Second)
-		s.Fired(m, timerKey{kind: joinTimer, group: "g"})
+		s.OnTimer(m, timerKey{kind: joinTimer, group: "g"})
 	}
 	for _, mem := range s.groups["g"].members {
 		req := kmsg.NewPtrSyncGroupRequest()
@@ -83,9 +83,9 @@ func stableGroup(tb testing.TB, size int) (*Shard, coordinator.Moment) {
 
 // stableConsumers is a shard with a group of the consumer protocol of n members,
 // who read a topic of n partitions.
-func stableConsumers(tb testing.TB, n int) (*Shard, coordinator.Moment, image) {
+func stableConsumers(tb testing.TB, n int) (*Shard, coordinator.ShardCallContext, image) {
 	s := New(DefaultConfig())
-	m := coordinator.Moment{Now: time.Unix(0, 0), Rand: rand.New(rand.NewPCG(1, 1))}
+	m := coordinator.ShardCallContext{Now: time.Unix(0, 0), Rand: rand.New(rand.NewPCG(1, 1))}
 	im := image{version: 1, topics: map[string]Topic{"t": {ID: topicID("t"), Name: "t", Partitions: int32(n)}}}
 	for i := range n {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()

@@ -13,17 +13,17 @@ import (
 
 // consumerInMemoryState is the part of a consumer group's state that is not persisted in the log.
 type consumerInMemoryState struct {
-	// hashedAt is the Cluster.Version at which the hash of the group's subscribed topics was
+	// hashedAt is the ClusterMetadata.Version at which the hash of the group's subscribed topics was
 	// last checked. It is 0 if there was no check since the shard was loaded.
 	hashedAt int64
-	regexes  patternLookup
+	regexes  regexResolutionState
 	// toldToJoin holds the classic members that were told to join again.
 	toldToJoin map[string]struct{}
 }
 
-// groupChange is a pending update of a consumer group. It collects the group's next state and
+// consumerGroupUpdate is a pending update of a consumer group. It collects the group's next state and
 // the records that persist it. The update takes effect when apply is called.
-type groupChange struct {
+type consumerGroupUpdate struct {
 	s       *Shard
 	g       *group
 	now     *consumerGroup
@@ -43,54 +43,54 @@ type groupChange struct {
 	noAssign bool
 }
 
-// startChange returns an empty groupChange, which collects updates to g.
-func (s *Shard) startChange(g *group) *groupChange {
+// newGroupUpdate returns an empty consumerGroupUpdate, which collects updates to g.
+func (s *Shard) newGroupUpdate(g *group) *consumerGroupUpdate {
 	now := g.consumers
 	if now == nil {
 		now = newConsumerGroup()
 	}
-	return &groupChange{s: s, g: g, now: now, drafted: g.consumers == nil, hashedAt: g.memory.hashedAt}
+	return &consumerGroupUpdate{s: s, g: g, now: now, drafted: g.consumers == nil, hashedAt: g.memory.hashedAt}
 }
 
-// startConsumerGroupChange looks up a consumer group by id and starts a change to it. If joins is true (a
+// startConsumerGroupUpdate looks up a consumer group by id and starts a change to it. If joins is true (a
 // member is joining), it may create the group, or convert a classic group to a consumer group.
-func (s *Shard) startConsumerGroupChange(id string, joins bool) (*groupChange, *refusal) {
+func (s *Shard) startConsumerGroupUpdate(id string, joins bool) (*consumerGroupUpdate, *apiError) {
 	g := s.groups[id]
 	switch {
 	case g == nil && !joins:
-		return nil, refuse(kerr.GroupIDNotFound, "Consumer group %s not found.", id)
+		return nil, newAPIError(kerr.GroupIDNotFound, "Consumer group %s not found.", id)
 	case g == nil:
-		return s.startChange(newGroup(id, s.nowMs())), nil
+		return s.newGroupUpdate(newGroup(id, s.nowMs())), nil
 	case g.consumers != nil:
-		return s.startChange(g), nil
+		return s.newGroupUpdate(g), nil
 	case !joins:
-		return nil, refuse(kerr.GroupIDNotFound, "Group %s is not a consumer group.", id)
+		return nil, newAPIError(kerr.GroupIDNotFound, "Group %s is not a consumer group.", id)
 	case g.state != empty:
-		return s.upgrade(g)
+		return s.upgradeToConsumerGroup(g)
 	}
-	ch := s.startChange(g)
-	ch.write(groupTombstone(id))
+	ch := s.newGroupUpdate(g)
+	ch.addRecords(groupTombstone(id))
 	ch.cancelClassicTimers()
 	return ch, nil
 }
 
 // checkGroupCapacity returns an error if the member is new and the group has reached its maximum size. A
 // static member that rejoins with a known instance id does not count as new.
-func (ch *groupChange) checkGroupCapacity(id string, instance *string) *refusal {
+func (ch *consumerGroupUpdate) checkGroupCapacity(id string, instance *string) *apiError {
 	most := ch.s.cfg.Consumer.MaxSize
 	if ch.now.staticMember(instance) != nil || ch.now.members[id] != nil || len(ch.now.members) < most {
 		return nil
 	}
-	return refuse(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.", most)
+	return newAPIError(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.", most)
 }
 
-func (ch *groupChange) write(records ...coordinator.Record) {
+func (ch *consumerGroupUpdate) addRecords(records ...coordinator.Record) {
 	ch.records = append(ch.records, records...)
 }
 
 // mutableState returns a copy of the group's state that this change may modify. The state is
 // copied at most once.
-func (ch *groupChange) mutableState() *consumerGroup {
+func (ch *consumerGroupUpdate) mutableState() *consumerGroup {
 	if !ch.drafted {
 		ch.now, ch.drafted = ch.now.mutableCopy(), true
 	}
@@ -99,9 +99,9 @@ func (ch *groupChange) mutableState() *consumerGroup {
 
 // apply adds the records, replies and timers of this change to the effects that the shard
 // returns to the runtime.
-func (ch *groupChange) apply() {
+func (ch *consumerGroupUpdate) apply() {
 	s := ch.s
-	s.write(ch.records...)
+	s.queueRecords(ch.records...)
 	s.eff.Replies = append(s.eff.Replies, ch.replies...)
 	s.eff.Timers = append(s.eff.Timers, ch.timers...)
 	s.eff.Sends = append(s.eff.Sends, ch.sends...)
@@ -121,36 +121,36 @@ func (ch *groupChange) apply() {
 	}
 }
 
-// update stores a member's updated metadata, such as its subscription. If the update affects
+// updateMember stores a member's updated metadata, such as its subscription. If the update affects
 // the assignment, the group gets a new epoch and a new target assignment.
-func (ch *groupChange) update(was, m *consumerMember, rq Request) *refusal {
+func (ch *consumerGroupUpdate) updateMember(was, m *consumerMember, rq Request) *apiError {
 	changed := ch.now.members[m.id] == nil || !was.sameMetadata(m)
 	renamed := !slices.Equal(was.topics, m.topics)
 	ch.newSubscription = renamed || was.regex != m.regex
 	if changed {
-		ch.write(memberRecord(ch.g.id, m))
+		ch.addRecords(memberRecord(ch.g.id, m))
 	}
-	matched, err := ch.changeRegex(was.regex, m.regex)
+	matched, err := ch.changeSubscribedRegex(was.regex, m.regex)
 	if err != nil {
 		return err
 	}
-	assignor := ch.now.assignor(ch.defaultAssignor())
+	assignor := ch.now.preferredAssignor(ch.defaultAssignor())
 	if changed {
 		ch.mutableState().putMember(m)
 	}
 	ch.dropRegexIfUnused(ch.oldPattern)
 	ch.refreshRegexes(rq)
-	ch.bumpEpoch(renamed || matched || ch.now.epoch == 0 || ch.now.assignor(ch.defaultAssignor()) != assignor)
-	ch.assign()
+	ch.bumpEpoch(renamed || matched || ch.now.epoch == 0 || ch.now.preferredAssignor(ch.defaultAssignor()) != assignor)
+	ch.computeTargetAssignment()
 	return nil
 }
 
 // defaultAssignor returns the assignor to use if no member chooses one.
-func (ch *groupChange) defaultAssignor() string { return ch.s.cfg.Consumer.Assignors[0] }
+func (ch *consumerGroupUpdate) defaultAssignor() string { return ch.s.cfg.Consumer.Assignors[0] }
 
 // bumpEpoch increments the group epoch if the metadata hash of the subscribed topics has
 // changed. If the argument "must" is true, it always increments the epoch.
-func (ch *groupChange) bumpEpoch(must bool) {
+func (ch *consumerGroupUpdate) bumpEpoch(must bool) {
 	version := ch.s.cluster.Version()
 	if !must && ch.hashedAt == version {
 		return
@@ -163,21 +163,21 @@ func (ch *groupChange) bumpEpoch(must bool) {
 	d := ch.mutableState()
 	d.epoch++
 	d.hash = hash
-	ch.write(epochRecord(ch.g.id, d.epoch, d.hash))
+	ch.addRecords(groupEpochRecord(ch.g.id, d.epoch, d.hash))
 	if d.oldMetadata {
 		d.oldMetadata = false
-		ch.write(consumerTombstone(keyOldMetadata, ch.g.id))
+		ch.addRecords(consumerTombstone(keyOldMetadata, ch.g.id))
 	}
 }
 
-// assign computes a new target assignment if the group's epoch has increased.
-func (ch *groupChange) assign() {
+// computeTargetAssignment computes a new target assignment if the group's epoch has increased.
+func (ch *consumerGroupUpdate) computeTargetAssignment() {
 	if ch.now.assignmentEpoch >= ch.now.epoch || ch.noAssign {
 		return
 	}
 	d := ch.mutableState()
-	name := d.assignor(ch.defaultAssignor())
-	assignor, ok := assign.ByName(name)
+	name := d.preferredAssignor(ch.defaultAssignor())
+	assignor, ok := assign.AssignorByName(name)
 	if !ok { // A newer release stored an assignor that this one lacks.
 		assignor = assign.Uniform
 	}
@@ -185,21 +185,21 @@ func (ch *groupChange) assign() {
 	for _, id := range sortedKeys(d.members) {
 		p := target[id]
 		if p == nil {
-			p = make(assign.Partitions)
+			p = make(assign.PartitionSet)
 		}
 		if old, ok := d.target[id]; !ok || !old.Equal(p) {
 			d.target[id] = p
-			ch.write(targetAssignmentRecord(ch.g.id, id, p))
+			ch.addRecords(targetAssignmentRecord(ch.g.id, id, p))
 		}
 	}
 	d.assignmentEpoch = d.epoch
-	ch.write(targetEpochRecord(ch.g.id, d.assignmentEpoch))
+	ch.addRecords(targetAssignmentEpochRecord(ch.g.id, d.assignmentEpoch))
 	ch.s.cfg.Logger.Info("group got a new target assignment", slog.String("group", ch.g.id), slog.Int("epoch", int(d.epoch)),
 		slog.String("assignor", name), slog.Int("members", len(d.members)))
 }
 
 // assignorInput converts the group to the input type of the assignors.
-func (ch *groupChange) assignorInput() assign.Group {
+func (ch *consumerGroupUpdate) assignorInput() assign.Group {
 	g := assign.Group{Counts: make(map[assign.TopicID]int32)}
 	for _, id := range sortedKeys(ch.now.members) {
 		m := ch.now.members[id]
@@ -215,15 +215,15 @@ func (ch *groupChange) assignorInput() assign.Group {
 	return g
 }
 
-// reconcile moves a member one step towards its target assignment.
-func (ch *groupChange) reconcile(m *consumerMember, owned assign.Partitions) (*consumerMember, *refusal) {
+// reconcileMember moves a member one step towards its target assignment.
+func (ch *consumerGroupUpdate) reconcileMember(m *consumerMember, owned assign.PartitionSet) (*consumerMember, *apiError) {
 	reads := make(map[assign.TopicID]bool)
-	c := reconcileInput{
+	c := assignmentReconciler{
 		epoch: ch.now.assignmentEpoch, target: ch.now.target[m.id], owned: owned, newSubscription: ch.newSubscription,
 		reads: func(topic assign.TopicID) bool { return reads[topic] },
 		owner: func(topic assign.TopicID, n int32) string { return ch.now.owners[topic][n] },
 	}
-	if !c.newSubscription && m.hasReachedTarget(c.epoch) {
+	if !c.newSubscription && m.hasReachedTargetAssignment(c.epoch) {
 		return m, nil
 	}
 	for _, name := range ch.now.subscribedTopicNames(m) {
@@ -231,21 +231,21 @@ func (ch *groupChange) reconcile(m *consumerMember, owned assign.Partitions) (*c
 			reads[t.ID] = true
 		}
 	}
-	next, ok := c.next(m)
+	next, ok := c.nextMemberState(m)
 	if !ok {
-		return nil, refuse(kerr.FencedMemberEpoch,
+		return nil, newAPIError(kerr.FencedMemberEpoch,
 			"The consumer group member is in a unknown state. The member must abandon all its partitions and rejoin.")
 	}
 	if next.sameAssignment(m) {
 		return next, nil
 	}
 	ch.mutableState().putMember(next)
-	ch.write(currentAssignmentRecord(ch.g.id, next))
+	ch.addRecords(currentAssignmentRecord(ch.g.id, next))
 	key := timerKey{revokeTimer, ch.g.id, next.id}
 	switch {
 	case next.classic != nil: // A classic member has join and sync timeouts instead.
 	case next.state == unrevoked:
-		ch.setTimer(key, millis(next.rebalanceMs))
+		ch.setTimer(key, millisToDuration(next.rebalanceMs))
 	default:
 		ch.cancelTimer(key)
 	}
@@ -254,7 +254,7 @@ func (ch *groupChange) reconcile(m *consumerMember, owned assign.Partitions) (*c
 
 // replaceStaticMember moves a static member to the new member id with which it has rejoined. If another
 // member already has this id, that member is removed.
-func (ch *groupChange) replaceStaticMember(old *consumerMember, id string) *consumerMember {
+func (ch *consumerGroupUpdate) replaceStaticMember(old *consumerMember, id string) *consumerMember {
 	m := *old
 	m.id, m.epoch, m.previousEpoch = id, 0, 0
 	d := ch.mutableState()
@@ -266,7 +266,7 @@ func (ch *groupChange) replaceStaticMember(old *consumerMember, id string) *cons
 	}
 	d.putMember(&m)
 	d.target[id] = target
-	ch.write(
+	ch.addRecords(
 		consumerTombstone(keyCurrent, ch.g.id, old.id),
 		consumerTombstone(keyTarget, ch.g.id, old.id),
 		consumerTombstone(keyMember, ch.g.id, old.id),
@@ -280,34 +280,34 @@ func (ch *groupChange) replaceStaticMember(old *consumerMember, id string) *cons
 	return &m
 }
 
-func (ch *groupChange) setTimer(key timerKey, d time.Duration) {
+func (ch *consumerGroupUpdate) setTimer(key timerKey, d time.Duration) {
 	ch.timers = append(ch.timers, coordinator.Timer{Key: key, At: ch.s.now.Add(d)})
 }
 
-func (ch *groupChange) cancelTimer(key timerKey) {
+func (ch *consumerGroupUpdate) cancelTimer(key timerKey) {
 	ch.timers = append(ch.timers, coordinator.Timer{Key: key})
 }
 
 // cancelRejoinTimer cancels a timer of a member that has joined again.
-func (ch *groupChange) cancelRejoinTimer(key timerKey) {
+func (ch *consumerGroupUpdate) cancelRejoinTimer(key timerKey) {
 	delete(ch.g.memory.toldToJoin, key.member)
 	ch.cancelTimer(key)
 }
 
 // cancelTimers cancels all timers of a member that is removed.
-func (ch *groupChange) cancelTimers(id string) {
+func (ch *consumerGroupUpdate) cancelTimers(id string) {
 	ch.cancelRejoinTimer(timerKey{joinTimer, ch.g.id, id})
 	for _, kind := range []timerKind{sessionTimer, revokeTimer, syncTimer} {
 		ch.cancelTimer(timerKey{kind, ch.g.id, id})
 	}
 }
 
-// remove removes members from the group. The next heartbeat of another member computes a
+// removeMembers removes members from the group. The next heartbeat of another member computes a
 // new assignment.
-func (ch *groupChange) remove(members ...*consumerMember) {
+func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
 	d := ch.mutableState()
 	for _, m := range members {
-		ch.write(
+		ch.addRecords(
 			consumerTombstone(keyCurrent, ch.g.id, m.id),
 			consumerTombstone(keyTarget, ch.g.id, m.id),
 			consumerTombstone(keyMember, ch.g.id, m.id),
@@ -323,7 +323,7 @@ func (ch *groupChange) remove(members ...*consumerMember) {
 	if v := ch.s.cluster.Version(); v >= 0 { // The version is negative until a request brings cluster metadata.
 		d.hash = topicsHash(d.allSubscribedTopics(), ch.s.cluster)
 	}
-	ch.write(epochRecord(ch.g.id, d.epoch, d.hash))
+	ch.addRecords(groupEpochRecord(ch.g.id, d.epoch, d.hash))
 }
 
 // tombstones returns the tombstones of all records of a group.

@@ -49,7 +49,7 @@ func (g *group) checkMembers() error {
 		if m.join.isWaiting() {
 			joining++
 		}
-		if g.isPending(m.id) {
+		if g.isPendingMember(m.id) {
 			return fmt.Errorf("member %q is pending", m.id)
 		}
 		if m.assignment == nil {
@@ -105,7 +105,7 @@ func (g *group) checkState() error {
 			return fmt.Errorf("%d members", len(g.members))
 		}
 	case preparing:
-		if g.previous != empty && g.allJoined() {
+		if g.previous != empty && g.haveAllMembersJoined() {
 			return fmt.Errorf("all have joined, and nothing happens")
 		}
 	default:
@@ -126,7 +126,7 @@ func (g *group) checkStored() error {
 	}
 	for i, m := range g.members {
 		sm := g.stored.Members[i]
-		if sm.MemberID != m.id || !bytes.Equal(sm.Assignment, m.assignment) || !bytes.Equal(sm.Subscription, g.metadata(m)) {
+		if sm.MemberID != m.id || !bytes.Equal(sm.Assignment, m.assignment) || !bytes.Equal(sm.Subscription, g.memberProtocolMetadata(m)) {
 			return fmt.Errorf("member %+v is stored as %+v", m, sm)
 		}
 	}

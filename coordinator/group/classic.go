@@ -12,23 +12,23 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// state is the state of a classic group.
+// classicGroupState is the state of a classic group.
 //
 //	empty      --join-->                        preparing
 //	preparing  --all joined, or timeout-->      completing, or empty if nobody joined
 //	completing --leader's assignment-->         stable
 //	completing, stable --join, leave, expiry--> preparing
-type state int8
+type classicGroupState int8
 
 const (
-	empty      state = iota // No members, but maybe offsets.
-	preparing               // Members are joining.
-	completing              // All members have joined, and the leader has not sent the assignment.
-	stable                  // All members have an assignment.
+	empty      classicGroupState = iota // No members, but maybe offsets.
+	preparing                           // Members are joining.
+	completing                          // All members have joined, and the leader has not sent the assignment.
+	stable                              // All members have an assignment.
 )
 
 // String returns the state's name in ListGroups and DescribeGroups.
-func (st state) String() string {
+func (st classicGroupState) String() string {
 	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable"}[st]
 }
 
@@ -52,7 +52,7 @@ type group struct {
 	open map[string]map[int32]map[int64]struct{}
 
 	// shownFrom hides the group from read-only requests until Shard.replayed, the number of
-	// replayed records, reaches this value. See keepUnpersistedGroup.
+	// replayed records, reaches this value. See keepNewGroupInMemory.
 	shownFrom int64
 
 	classicGroup
@@ -68,7 +68,7 @@ type group struct {
 //	leader is a member, or "" if there are none
 //	joining is the number of members with a waiting join
 type classicGroup struct {
-	state, previous state
+	state, previous classicGroupState
 	sinceMs         int64 // When the group entered its current state; -1 if unknown.
 	generation      int32
 	protocolType    string // Empty if the group only stores offsets.
@@ -83,12 +83,12 @@ type classicGroup struct {
 	supports        map[string]int // The number of members that support each protocol.
 	// subscribed holds the topics that members subscribe to; nil if unknown.
 	subscribed map[string]struct{}
-	initial    initialDelay
+	initial    initialRebalanceDelay
 }
 
-// initialDelay is the time for which the first rebalance of an empty group waits for more
+// initialRebalanceDelay is the time for which the first rebalance of an empty group waits for more
 // members.
-type initialDelay struct {
+type initialRebalanceDelay struct {
 	delay, remaining time.Duration
 	grew             bool // A member has joined since the delay was last extended.
 }
@@ -103,18 +103,18 @@ type member struct {
 	sessionMs   int32
 	protocols   []kmsg.JoinGroupRequestProtocol // In order of preference.
 	assignment  []byte
-	join, sync  waitingRequest
+	join, sync  waitingJoinOrSync
 	isNew       bool // The member waits for its first rebalance.
 }
 
-// waitingRequest is a JoinGroup or SyncGroup request that has not been answered yet. The zero
+// waitingJoinOrSync is a JoinGroup or SyncGroup request that has not been answered yet. The zero
 // value means that no request is waiting.
-type waitingRequest struct {
-	ticket  coordinator.Ticket
+type waitingJoinOrSync struct {
+	ticket  coordinator.RequestID
 	version int16
 }
 
-func (w waitingRequest) isWaiting() bool { return w.ticket != 0 }
+func (w waitingJoinOrSync) isWaiting() bool { return w.ticket != 0 }
 
 func newGroup(id string, nowMs int64) *group {
 	return &group{id: id, classicGroup: classicGroup{sinceMs: nowMs}}
@@ -122,14 +122,14 @@ func newGroup(id string, nowMs int64) *group {
 
 func (g *classicGroup) hasMember(id string) bool { return g.byID[id] != nil }
 
-func (g *classicGroup) isPending(id string) bool {
+func (g *classicGroup) isPendingMember(id string) bool {
 	_, ok := g.pendingJoin[id]
 	return ok
 }
 
 // transitionTo changes the state.
-func (g *classicGroup) transitionTo(st state, nowMs int64) {
-	valid := map[state][]state{
+func (g *classicGroup) transitionTo(st classicGroupState, nowMs int64) {
+	valid := map[classicGroupState][]classicGroupState{
 		empty:      {preparing},
 		preparing:  {stable, completing, empty},
 		completing: {preparing},
@@ -145,8 +145,8 @@ func (g *classicGroup) transitionTo(st state, nowMs int64) {
 // false if the group is already preparing a rebalance.
 func (g *classicGroup) canRebalance() bool { return g.state != preparing }
 
-// add adds a member.
-func (g *classicGroup) add(m *member, protocolType string) {
+// addMember adds a member.
+func (g *classicGroup) addMember(m *member, protocolType string) {
 	if g.byID == nil {
 		g.byID = make(map[string]*member)
 		g.statics = make(map[string]string)
@@ -173,10 +173,10 @@ func (g *classicGroup) add(m *member, protocolType string) {
 	delete(g.pendingJoin, m.id)
 }
 
-// remove removes a member, or a pending member id that has not joined yet. The caller must
+// removeMember removes a member, or a pending member id that has not joined yet. The caller must
 // first answer the member's waiting requests. pendingSync is not updated here, because the
 // following rebalance clears it.
-func (g *classicGroup) remove(id string) {
+func (g *classicGroup) removeMember(id string) {
 	if m := g.byID[id]; m != nil {
 		if m.join.isWaiting() || m.sync.isWaiting() {
 			panic(fmt.Sprintf("BUG: member %q is removed while it waits", id))
@@ -212,8 +212,8 @@ func (g *classicGroup) changeMemberID(m *member, id string) {
 	g.byID[id] = m
 }
 
-// update stores the protocols and timeouts of a member that joins again.
-func (g *classicGroup) update(m *member, protocols []kmsg.JoinGroupRequestProtocol, rebalanceMs, sessionMs int32) {
+// updateMember stores the protocols and timeouts of a member that joins again.
+func (g *classicGroup) updateMember(m *member, protocols []kmsg.JoinGroupRequestProtocol, rebalanceMs, sessionMs int32) {
 	g.adjustProtocolCounts(m, -1)
 	m.protocols, m.rebalanceMs, m.sessionMs = protocols, rebalanceMs, sessionMs
 	g.adjustProtocolCounts(m, 1)
@@ -231,9 +231,9 @@ func (g *classicGroup) adjustProtocolCounts(m *member, n int) {
 	}
 }
 
-// storeJoin stores w as the member's waiting JoinGroup request. It returns the request that
+// storeWaitingJoin stores w as the member's waiting JoinGroup request. It returns the request that
 // was waiting before, if any.
-func (g *classicGroup) storeJoin(m *member, w waitingRequest) (before waitingRequest) {
+func (g *classicGroup) storeWaitingJoin(m *member, w waitingJoinOrSync) (before waitingJoinOrSync) {
 	before, m.join = m.join, w
 	if !before.isWaiting() {
 		g.joining++
@@ -241,18 +241,18 @@ func (g *classicGroup) storeJoin(m *member, w waitingRequest) (before waitingReq
 	return before
 }
 
-// takeJoin removes and returns the member's waiting JoinGroup request, so that the caller can
+// takeWaitingJoin removes and returns the member's waiting JoinGroup request, so that the caller can
 // answer it.
-func (g *classicGroup) takeJoin(m *member) waitingRequest {
+func (g *classicGroup) takeWaitingJoin(m *member) waitingJoinOrSync {
 	w := m.join
 	if w.isWaiting() {
-		m.join = waitingRequest{}
+		m.join = waitingJoinOrSync{}
 		g.joining--
 	}
 	return w
 }
 
-func (g *classicGroup) allJoined() bool {
+func (g *classicGroup) haveAllMembersJoined() bool {
 	return len(g.members) == g.joining && len(g.pendingJoin) == 0
 }
 
@@ -312,8 +312,8 @@ func (g *classicGroup) electLeader() bool {
 	return false
 }
 
-// nextGeneration starts the next generation with the current members.
-func (g *classicGroup) nextGeneration(nowMs int64) {
+// startNextGeneration starts the next generation with the current members.
+func (g *classicGroup) startNextGeneration(nowMs int64) {
 	g.generation++
 	g.pendingSync = nil
 	if len(g.members) == 0 {
@@ -333,11 +333,11 @@ func (g *classicGroup) rebalanceTimeout() time.Duration {
 	for _, m := range g.members {
 		ms = max(ms, m.rebalanceMs)
 	}
-	return millis(ms)
+	return millisToDuration(ms)
 }
 
-// metadata returns m's metadata for the group's protocol.
-func (g *classicGroup) metadata(m *member) []byte {
+// memberProtocolMetadata returns m's metadata for the group's protocol.
+func (g *classicGroup) memberProtocolMetadata(m *member) []byte {
 	if g.protocol != nil {
 		for _, p := range m.protocols {
 			if p.Name == *g.protocol {
@@ -348,10 +348,10 @@ func (g *classicGroup) metadata(m *member) []byte {
 	panic(fmt.Sprintf("BUG: member %q does not know the group's protocol", m.id))
 }
 
-// isWaiting reports whether m is waiting for a JoinGroup or SyncGroup response. Such a member
-// cannot send heartbeats, so its session must not expire. isWaiting always returns false for a
+// isAwaitingJoinOrSync reports whether m is waiting for a JoinGroup or SyncGroup response. Such a member
+// cannot send heartbeats, so its session must not expire. isAwaitingJoinOrSync always returns false for a
 // new member, whose session may expire while it waits.
-func (m *member) isWaiting() bool {
+func (m *member) isAwaitingJoinOrSync() bool {
 	return !m.isNew && (m.join.isWaiting() || m.sync.isWaiting())
 }
 
@@ -391,7 +391,7 @@ func (g *classicGroup) subscriptions() map[string]struct{} {
 		return nil
 	}
 	for _, m := range g.members {
-		topics, ok := subscribedTopics(g.metadata(m))
+		topics, ok := subscribedTopics(g.memberProtocolMetadata(m))
 		if !ok {
 			return nil
 		}
@@ -431,7 +431,7 @@ func classicGroupFromRecord(v *kmsg.GroupMetadataValue) classicGroup {
 			continue // Skip a duplicate member; a valid record has none.
 		}
 		m.protocols = []kmsg.JoinGroupRequestProtocol{{Name: *g.protocol, Metadata: vm.Subscription}}
-		g.add(m, v.ProtocolType)
+		g.addMember(m, v.ProtocolType)
 	}
 	if len(g.members) > 0 {
 		g.state = stable

@@ -36,19 +36,19 @@ func readSubscription(metadata []byte) (s consumerMetadata, ok bool) {
 }
 
 // classicJoinToConsumerGroup handles a classic JoinGroup request for a KIP-848 consumer group.
-func (s *Shard) classicJoinToConsumerGroup(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequest, g *group) {
-	ch := s.startChange(g)
-	resp, code := ch.join(rq, req)
+func (s *Shard) classicJoinToConsumerGroup(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest, g *group) {
+	ch := s.newGroupUpdate(g)
+	resp, code := ch.joinClassicMember(rq, req)
 	if code != 0 {
-		s.reply(t, joinError(req, "", code))
+		s.queueReply(t, joinErrorResponse(req, "", code))
 		return
 	}
-	s.reply(t, resp)
+	s.queueReply(t, resp)
 }
 
-// join adds a classic member to the consumer group, or advances an existing member towards its
+// joinClassicMember adds a classic member to the consumer group, or advances an existing member towards its
 // target assignment.
-func (ch *groupChange) join(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, int16) {
+func (ch *consumerGroupUpdate) joinClassicMember(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, int16) {
 	c, isNew := ch.s.cfg.Consumer, req.MemberID == ""
 	id := req.MemberID
 	if isNew {
@@ -62,19 +62,19 @@ func (ch *groupChange) join(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinG
 	case !ch.now.supportsClassicProtocols(req.ProtocolType, req.Protocols):
 		return nil, kerr.InconsistentGroupProtocol.Code
 	case isNew && req.InstanceID == nil && req.Version >= joinNeedsMemberID:
-		return joinFailure(req.Version, id, kerr.MemberIDRequired.Code), 0
+		return joinErrorResponseForVersion(req.Version, id, kerr.MemberIDRequired.Code), 0
 	}
 	said, ok := readSubscription(req.Protocols[0].Metadata)
 	if !ok {
 		return nil, kerr.InconsistentGroupProtocol.Code
 	}
 	replaced := ch.now.staticMember(req.InstanceID)
-	was, code := ch.joiningMember(id, isNew, req.InstanceID)
+	was, code := ch.getOrCreateJoiningMember(id, isNew, req.InstanceID)
 	if code != 0 {
 		return nil, code
 	}
 	m := *was
-	m.update(rq, &kmsg.ConsumerGroupHeartbeatRequest{
+	m.updateFromHeartbeat(rq, &kmsg.ConsumerGroupHeartbeatRequest{
 		InstanceID: req.InstanceID, RackID: said.rack, RebalanceTimeoutMillis: req.RebalanceTimeoutMillis,
 		SubscribedTopicNames: said.topics, SubscribedTopicRegex: new(""),
 	})
@@ -85,11 +85,11 @@ func (ch *groupChange) join(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinG
 	}
 	ch.cancelRejoinTimer(timerKey{joinTimer, ch.g.id, m.id})
 	if !downgraded {
-		ch.setTimer(timerKey{sessionTimer, ch.g.id, m.id}, millis(req.SessionTimeoutMillis))
-		ch.setTimer(timerKey{syncTimer, ch.g.id, m.id}, millis(req.RebalanceTimeoutMillis))
+		ch.setTimer(timerKey{sessionTimer, ch.g.id, m.id}, millisToDuration(req.SessionTimeoutMillis))
+		ch.setTimer(timerKey{syncTimer, ch.g.id, m.id}, millisToDuration(req.RebalanceTimeoutMillis))
 		ch.apply()
 	}
-	resp := joinFailure(req.Version, m.id, 0)
+	resp := joinErrorResponseForVersion(req.Version, m.id, 0)
 	resp.Generation = next.epoch
 	resp.ProtocolType, resp.Protocol = new(consumerProtocol), &req.Protocols[0].Name
 	return resp, 0
@@ -98,16 +98,16 @@ func (ch *groupChange) join(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinG
 // assignAfterJoin computes a new target assignment that includes the joining member, and
 // advances that member towards its target. If the member replaces the last member that used
 // the consumer protocol, the group is downgraded to a classic group.
-func (ch *groupChange) assignAfterJoin(was, m *consumerMember, rq Request, owned assign.Partitions, replaced *consumerMember) (next *consumerMember, downgraded bool, code int16) {
-	downgraded = replaced != nil && replaced.classic == nil && ch.mayDowngrade(1, m)
+func (ch *consumerGroupUpdate) assignAfterJoin(was, m *consumerMember, rq Request, owned assign.PartitionSet, replaced *consumerMember) (next *consumerMember, downgraded bool, code int16) {
+	downgraded = replaced != nil && replaced.classic == nil && ch.shouldDowngradeToClassic(1, m)
 	ch.noAssign = downgraded
-	if err := ch.update(was, m, rq); err != nil {
+	if err := ch.updateMember(was, m, rq); err != nil {
 		return nil, false, err.code
 	}
 	next = m
 	if !downgraded || ch.now.assignmentEpoch >= ch.now.epoch {
-		var err *refusal
-		if next, err = ch.reconcile(m, owned); err != nil {
+		var err *apiError
+		if next, err = ch.reconcileMember(m, owned); err != nil {
 			return nil, false, err.code
 		}
 	}
@@ -116,19 +116,19 @@ func (ch *groupChange) assignAfterJoin(was, m *consumerMember, rq Request, owned
 		if ch.now.assignmentEpoch < ch.now.epoch {
 			why = "the group became a classic one before it was assigned anew"
 		}
-		ch.downgrade(why)
+		ch.downgradeToClassic(why)
 	}
 	return next, downgraded, 0
 }
 
-// joiningMember looks up the member that sent a JoinGroup request, or creates it if it is new.
-func (ch *groupChange) joiningMember(id string, isNew bool, instance *string) (*consumerMember, int16) {
+// getOrCreateJoiningMember looks up the member that sent a JoinGroup request, or creates it if it is new.
+func (ch *consumerGroupUpdate) getOrCreateJoiningMember(id string, isNew bool, instance *string) (*consumerMember, int16) {
 	old := ch.now.staticMember(instance)
 	switch m := ch.now.members[id]; {
 	case instance == nil && m != nil:
 		return m, 0
 	case instance == nil, old == nil && isNew:
-		return newConsumer(id), 0
+		return newConsumerMember(id), 0
 	case old == nil:
 		return nil, kerr.UnknownMemberID.Code
 	case isNew:
@@ -167,8 +167,8 @@ func protocolNames(protocols []kmsg.JoinGroupRequestProtocol) map[string]bool {
 
 // ownedPartitions returns the partitions that a classic member reports as owned in its
 // subscription metadata.
-func (s *Shard) ownedPartitions(said consumerMetadata) assign.Partitions {
-	p := make(assign.Partitions)
+func (s *Shard) ownedPartitions(said consumerMetadata) assign.PartitionSet {
+	p := make(assign.PartitionSet)
 	for _, o := range said.owned {
 		if t, ok := s.cluster.Topic(o.Topic); ok {
 			for _, n := range o.Partitions {
@@ -179,8 +179,8 @@ func (s *Shard) ownedPartitions(said consumerMetadata) assign.Partitions {
 	return p
 }
 
-// classicMemberOf returns the classic member that sent a request.
-func (c *consumerGroup) classicMemberOf(id string, instance *string, generation int32) (*consumerMember, int16) {
+// findClassicMember returns the classic member that sent a request.
+func (c *consumerGroup) findClassicMember(id string, instance *string, generation int32) (*consumerMember, int16) {
 	m := c.members[id]
 	if instance != nil {
 		m = c.staticMember(instance)
@@ -198,9 +198,9 @@ func (c *consumerGroup) classicMemberOf(id string, instance *string, generation 
 }
 
 // classicSyncInConsumerGroup handles a classic SyncGroup request for a KIP-848 consumer group.
-func (s *Shard) classicSyncInConsumerGroup(t coordinator.Ticket, req *kmsg.SyncGroupRequest, g *group) {
-	w := waitingRequest{t, req.Version}
-	m, code := g.consumers.classicMemberOf(req.MemberID, req.InstanceID, req.Generation)
+func (s *Shard) classicSyncInConsumerGroup(t coordinator.RequestID, req *kmsg.SyncGroupRequest, g *group) {
+	w := waitingJoinOrSync{t, req.Version}
+	m, code := g.consumers.findClassicMember(req.MemberID, req.InstanceID, req.Generation)
 	switch {
 	case code != 0:
 	case req.ProtocolType != nil && *req.ProtocolType != consumerProtocol,
@@ -212,33 +212,33 @@ func (s *Shard) classicSyncInConsumerGroup(t coordinator.Ticket, req *kmsg.SyncG
 		s.startRejoinTimer(g, m)
 		code = kerr.RebalanceInProgress.Code
 	}
-	resp := syncFailure(w, code)
+	resp := syncErrorResponse(w, code)
 	if code == 0 {
 		s.cancelTimer(timerKey{syncTimer, g.id, m.id})
-		s.setTimer(timerKey{sessionTimer, g.id, m.id}, millis(m.classic.sessionMs))
+		s.setTimer(timerKey{sessionTimer, g.id, m.id}, millisToDuration(m.classic.sessionMs))
 		resp.ProtocolType, resp.Protocol = req.ProtocolType, req.Protocol
-		resp.MemberAssignment = s.startChange(g).encodeClassicAssignment(m.classic.protocols[0].Metadata, m.assigned)
+		resp.MemberAssignment = s.newGroupUpdate(g).encodeClassicAssignment(m.classic.protocols[0].Metadata, m.assigned)
 	}
-	s.reply(t, resp)
+	s.queueReply(t, resp)
 }
 
 // classicHeartbeatInConsumerGroup handles a Heartbeat request to a consumer group.
 func (s *Shard) classicHeartbeatInConsumerGroup(g *group, req *kmsg.HeartbeatRequest) int16 {
 	c := g.consumers
-	m, code := c.classicMemberOf(req.MemberID, req.InstanceID, req.Generation)
+	m, code := c.findClassicMember(req.MemberID, req.InstanceID, req.Generation)
 	if code != 0 {
 		return code
 	}
-	s.setTimer(timerKey{sessionTimer, g.id, m.id}, millis(m.classic.sessionMs))
-	if m.epoch < c.assignmentEpoch || m.state == unrevoked || m.state == unreleased && !c.awaitsPartitions(m) {
+	s.setTimer(timerKey{sessionTimer, g.id, m.id}, millisToDuration(m.classic.sessionMs))
+	if m.epoch < c.assignmentEpoch || m.state == unrevoked || m.state == unreleased && !c.hasUnreleasedPartitions(m) {
 		s.startRejoinTimer(g, m)
 		return kerr.RebalanceInProgress.Code
 	}
 	return 0
 }
 
-// awaitsPartitions reports whether another member still has a partition of m's target assignment.
-func (c *consumerGroup) awaitsPartitions(m *consumerMember) bool {
+// hasUnreleasedPartitions reports whether another member still has a partition of m's target assignment.
+func (c *consumerGroup) hasUnreleasedPartitions(m *consumerMember) bool {
 	for topic, list := range c.target[m.id] {
 		for _, n := range list {
 			if !m.assigned.Has(topic, n) && c.owners[topic][n] != "" {
@@ -259,7 +259,7 @@ func (s *Shard) startRejoinTimer(g *group, m *consumerMember) {
 		g.memory.toldToJoin = make(map[string]struct{})
 	}
 	g.memory.toldToJoin[m.id] = struct{}{}
-	s.setTimer(timerKey{joinTimer, g.id, m.id}, millis(m.rebalanceMs))
+	s.setTimer(timerKey{joinTimer, g.id, m.id}, millisToDuration(m.rebalanceMs))
 }
 
 // classicLeaveFromConsumerGroup handles a classic LeaveGroup request for a KIP-848 consumer group.
@@ -276,13 +276,13 @@ func (s *Shard) classicLeaveFromConsumerGroup(g *group, leaving []kmsg.LeaveGrou
 		if m == nil {
 			code = kerr.UnknownMemberID.Code
 		}
-		if code == 0 && !isOneOf(m, gone) {
+		if code == 0 && !isMemberInList(m, gone) {
 			gone = append(gone, m)
 		}
 		codes = append(codes, code)
 	}
 	if len(gone) > 0 {
-		s.fence(g, gone...)
+		s.fenceMembers(g, gone...)
 	}
 	return codes
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// Cluster is an immutable snapshot of the cluster metadata that the group coordinator needs.
+// ClusterMetadata is an immutable snapshot of the cluster metadata that the group coordinator needs.
 // Each request carries a snapshot, and the shard keeps the newest one.
-type Cluster interface {
+type ClusterMetadata interface {
 	// Version increases with each change of the cluster.
 	Version() int64
 	// Topic finds a topic by its name.
@@ -22,7 +22,7 @@ type Cluster interface {
 	GroupConfig(group string) map[string]string
 }
 
-// Topic is one topic of a Cluster.
+// Topic is one topic of a ClusterMetadata.
 type Topic struct {
 	ID         assign.TopicID
 	Name       string
@@ -31,18 +31,18 @@ type Topic struct {
 	Racks func(partition int32) []string
 }
 
-// noCluster is an empty Cluster. A shard uses it until the first request brings real cluster
+// emptyClusterMetadata is an empty ClusterMetadata. A shard uses it until the first request brings real cluster
 // metadata.
-type noCluster struct{}
+type emptyClusterMetadata struct{}
 
-func (noCluster) Version() int64                         { return -1 }
-func (noCluster) Topic(string) (Topic, bool)             { return Topic{}, false }
-func (noCluster) TopicByID(assign.TopicID) (Topic, bool) { return Topic{}, false }
-func (noCluster) TopicNames() iter.Seq[string]           { return func(func(string) bool) {} }
-func (noCluster) GroupConfig(string) map[string]string   { return nil }
+func (emptyClusterMetadata) Version() int64                         { return -1 }
+func (emptyClusterMetadata) Topic(string) (Topic, bool)             { return Topic{}, false }
+func (emptyClusterMetadata) TopicByID(assign.TopicID) (Topic, bool) { return Topic{}, false }
+func (emptyClusterMetadata) TopicNames() iter.Seq[string]           { return func(func(string) bool) {} }
+func (emptyClusterMetadata) GroupConfig(string) map[string]string   { return nil }
 
-// storeCluster replaces the shard's cluster metadata with c if c is newer.
-func (s *Shard) storeCluster(c Cluster) {
+// updateClusterMetadata replaces the shard's cluster metadata with c if c is newer.
+func (s *Shard) updateClusterMetadata(c ClusterMetadata) {
 	if c != nil && c.Version() > s.cluster.Version() {
 		s.cluster = c
 	}

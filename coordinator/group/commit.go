@@ -19,32 +19,32 @@ const (
 	commitNamesByID      = 10 // From this version, topic ids are sent and stored in the record.
 )
 
-// commit handles OffsetCommit (8), versions 0 to 10. The caller has already validated the
+// handleOffsetCommit handles OffsetCommit (8), versions 0 to 10. The caller has already validated the
 // topics and, for version 10, has resolved the topic ids to names.
-func (s *Shard) commit(t coordinator.Ticket, req *kmsg.OffsetCommitRequest) {
+func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetCommitRequest) {
 	g := s.groups[req.Group]
 	if g == nil && req.Generation >= 0 {
 		code := kerr.IllegalGeneration.Code
 		if req.Version >= commitNotFound {
 			code = kerr.GroupIDNotFound.Code
 		}
-		s.reply(t, commitError(req, code))
+		s.queueReply(t, offsetCommitErrorResponse(req, code))
 		return
 	}
 	if g != nil && g.consumers != nil {
 		if code := g.consumers.validateCommit(req.MemberID, req.Generation, req.Version); code != 0 {
-			s.reply(t, commitError(req, code))
+			s.queueReply(t, offsetCommitErrorResponse(req, code))
 			return
 		}
 	} else if g != nil {
 		if code := g.validateCommit(req.MemberID, req.InstanceID, req.Generation); code != 0 {
-			s.reply(t, commitError(req, code))
+			s.queueReply(t, offsetCommitErrorResponse(req, code))
 			return
 		}
 		// Treat the commit as a heartbeat, because the consumer's next heartbeat may be
 		// late.
 		if m := g.byID[req.MemberID]; m != nil {
-			s.resetSession(g, m)
+			s.resetSessionTimer(g, m)
 		}
 	}
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
@@ -60,16 +60,16 @@ func (s *Shard) commit(t coordinator.Ticket, req *kmsg.OffsetCommitRequest) {
 		resp.Topics = append(resp.Topics, ot)
 	}
 	if g == nil {
-		s.keepUnpersistedGroup(req.Group)
+		s.keepNewGroupInMemory(req.Group)
 	}
-	s.reply(t, resp)
+	s.queueReply(t, resp)
 }
 
-// keepUnpersistedGroup keeps a new group in memory after an offset commit that wrote no records, as
+// keepNewGroupInMemory keeps a new group in memory after an offset commit that wrote no records, as
 // Kafka does. Requests that modify groups see the group immediately. Read-only requests see it
 // only after the shard has written another record. The group stays until the next cleanup or
 // failover.
-func (s *Shard) keepUnpersistedGroup(id string) {
+func (s *Shard) keepNewGroupInMemory(id string) {
 	if len(s.eff.Records) > 0 {
 		return // Replaying the records creates the group.
 	}
@@ -78,9 +78,9 @@ func (s *Shard) keepUnpersistedGroup(id string) {
 	s.groups[id] = g
 }
 
-// visibleGroup looks up a group for a read-only request. It returns nil if the group does not
+// findGroupForRead looks up a group for a read-only request. It returns nil if the group does not
 // exist or is not yet visible to such requests.
-func (s *Shard) visibleGroup(id string) *group {
+func (s *Shard) findGroupForRead(id string) *group {
 	if g := s.groups[id]; g != nil && g.shownFrom <= s.replayed {
 		return g
 	}
@@ -96,7 +96,7 @@ func (g *classicGroup) validateCommit(id string, instance *string, generation in
 	case generation < 0 && id == "" && instance == nil:
 		return kerr.UnknownMemberID.Code
 	}
-	if code := g.validate(id, instance); code != 0 {
+	if code := g.validateMember(id, instance); code != 0 {
 		return code
 	}
 	switch {
@@ -135,12 +135,12 @@ func (s *Shard) commitPartitionOffset(req *kmsg.OffsetCommitRequest, rt kmsg.Off
 	if req.Version >= commitFirstRetention && req.Version <= commitLastRetention && req.RetentionTimeMillis != -1 {
 		c.expireMs = s.nowMs() + req.RetentionTimeMillis
 	}
-	s.write(offsetRecord(offsetKey{req.Group, rt.Topic, rp.Partition}, c))
+	s.queueRecords(offsetRecord(offsetKey{req.Group, rt.Topic, rp.Partition}, c))
 	return 0
 }
 
-// commitError returns a response with the same error for all partitions.
-func commitError(req *kmsg.OffsetCommitRequest, code int16) *kmsg.OffsetCommitResponse {
+// offsetCommitErrorResponse returns a response with the same error for all partitions.
+func offsetCommitErrorResponse(req *kmsg.OffsetCommitRequest, code int16) *kmsg.OffsetCommitResponse {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	for _, rt := range req.Topics {
 		ot := kmsg.NewOffsetCommitResponseTopic()
@@ -167,7 +167,7 @@ func utf16Len(s string) (n int) {
 }
 
 // deleteOffsets handles OffsetDelete (47), version 0.
-func (s *Shard) deleteOffsets(t coordinator.Ticket, req *kmsg.OffsetDeleteRequest) {
+func (s *Shard) deleteOffsets(t coordinator.RequestID, req *kmsg.OffsetDeleteRequest) {
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 	g := s.groups[req.Group]
 	switch {
@@ -182,7 +182,7 @@ func (s *Shard) deleteOffsets(t coordinator.Ticket, req *kmsg.OffsetDeleteReques
 			resp.Topics = append(resp.Topics, s.deleteTopicOffsets(g, rt))
 		}
 	}
-	s.reply(t, resp)
+	s.queueReply(t, resp)
 }
 
 func (s *Shard) deleteTopicOffsets(g *group, rt kmsg.OffsetDeleteRequestTopic) kmsg.OffsetDeleteResponseTopic {
@@ -195,7 +195,7 @@ func (s *Shard) deleteTopicOffsets(g *group, rt kmsg.OffsetDeleteRequestTopic) k
 		case subscribed:
 			op.ErrorCode = kerr.GroupSubscribedToTopic.Code
 		case has || g.hasPendingTxnOffset(rt.Topic, rp.Partition):
-			s.write(offsetTombstone(offsetKey{g.id, rt.Topic, rp.Partition}))
+			s.queueRecords(offsetTombstone(offsetKey{g.id, rt.Topic, rp.Partition}))
 		}
 		ot.Partitions = append(ot.Partitions, op)
 	}

@@ -31,8 +31,8 @@ type consumerGroup struct {
 	// topicsHash.
 	hash    int64
 	members map[string]*consumerMember
-	target  map[string]assign.Partitions // The target assignment, by member id.
-	regexes map[string]resolvedPattern   // The topics that match each regular expression.
+	target  map[string]assign.PartitionSet // The target assignment, by member id.
+	regexes map[string]resolvedRegex       // The topics that match each regular expression.
 	// oldMetadata is true if the log holds a keyOldMetadata record for this group. Kafka no
 	// longer writes this record type.
 	oldMetadata bool
@@ -44,10 +44,10 @@ type consumerGroup struct {
 	votes    map[string]int                      // The number of members that prefer each assignor.
 }
 
-// resolvedPattern holds the topics that match a regular expression.
-type resolvedPattern struct {
+// resolvedRegex holds the topics that match a regular expression.
+type resolvedRegex struct {
 	topics  []string // Sorted.
-	version int64    // The Cluster.Version at which the regex was resolved.
+	version int64    // The ClusterMetadata.Version at which the regex was resolved.
 	atMs    int64
 }
 
@@ -77,8 +77,8 @@ type consumerMember struct {
 
 	epoch, previousEpoch int32
 	state                memberState
-	assigned             assign.Partitions
-	revoking             assign.Partitions // Partitions pending revocation; the member may still read them.
+	assigned             assign.PartitionSet
+	revoking             assign.PartitionSet // Partitions pending revocation; the member may still read them.
 }
 
 // classicMember holds the session timeout and protocols that a classic-protocol member sent in
@@ -100,8 +100,8 @@ const (
 func newConsumerGroup() *consumerGroup {
 	return &consumerGroup{
 		members: make(map[string]*consumerMember),
-		target:  make(map[string]assign.Partitions),
-		regexes: make(map[string]resolvedPattern),
+		target:  make(map[string]assign.PartitionSet),
+		regexes: make(map[string]resolvedRegex),
 		statics: make(map[string]string),
 		owners:  make(map[assign.TopicID]map[int32]string),
 
@@ -110,8 +110,8 @@ func newConsumerGroup() *consumerGroup {
 	}
 }
 
-// newConsumer returns a new consumer group member with no subscription or other metadata yet.
-func newConsumer(id string) *consumerMember {
+// newConsumerMember returns a new consumer group member with no subscription or other metadata yet.
+func newConsumerMember(id string) *consumerMember {
 	return &consumerMember{id: id, rebalanceMs: noRebalanceLimit}
 }
 
@@ -124,22 +124,22 @@ func (c *consumerGroup) state() string {
 		return "Assigning"
 	}
 	for _, m := range c.members {
-		if !m.hasReachedTarget(c.assignmentEpoch) {
+		if !m.hasReachedTargetAssignment(c.assignmentEpoch) {
 			return "Reconciling"
 		}
 	}
 	return "Stable"
 }
 
-// hasReachedTarget reports whether the member is fully reconciled with the target assignment
+// hasReachedTargetAssignment reports whether the member is fully reconciled with the target assignment
 // of the given epoch.
-func (m *consumerMember) hasReachedTarget(epoch int32) bool {
+func (m *consumerMember) hasReachedTargetAssignment(epoch int32) bool {
 	return m.state == settled && m.epoch == epoch
 }
 
-// heldPartitions returns the partitions that the member may be reading: those assigned to it and those
-// pending revocation.
-func (m *consumerMember) heldPartitions() assign.Partitions {
+// assignedOrRevokingPartitions returns the partitions that the member may be reading: those
+// assigned to it and those pending revocation.
+func (m *consumerMember) assignedOrRevokingPartitions() assign.PartitionSet {
 	has := m.assigned.Clone()
 	for topic, list := range m.revoking {
 		for _, n := range list {
@@ -165,7 +165,7 @@ func (c *consumerGroup) putMember(m *consumerMember) {
 	if m.instance != nil {
 		c.statics[*m.instance] = m.id
 	}
-	for _, set := range []assign.Partitions{m.assigned, m.revoking} {
+	for _, set := range []assign.PartitionSet{m.assigned, m.revoking} {
 		for topic, list := range set {
 			if c.owners[topic] == nil {
 				c.owners[topic] = make(map[int32]string)
@@ -188,7 +188,7 @@ func (c *consumerGroup) removeMember(id string) {
 	if m.instance != nil && c.statics[*m.instance] == id {
 		delete(c.statics, *m.instance)
 	}
-	for _, set := range []assign.Partitions{m.assigned, m.revoking} {
+	for _, set := range []assign.PartitionSet{m.assigned, m.revoking} {
 		for topic, list := range set {
 			for _, n := range list {
 				if c.owners[topic][n] == id {
@@ -202,8 +202,8 @@ func (c *consumerGroup) removeMember(id string) {
 	}
 }
 
-// adjustRegexAndAssignorCounts adds n to the number of members that use m's regex, and to the number of members that
-// prefer m's assignor.
+// adjustRegexAndAssignorCounts adds n to the number of members that use m's regex, and to the
+// number of members that prefer m's assignor.
 func (c *consumerGroup) adjustRegexAndAssignorCounts(m *consumerMember, n int) {
 	add := func(counts map[string]int, name string) {
 		if counts[name] += n; counts[name] == 0 {
@@ -218,8 +218,8 @@ func (c *consumerGroup) adjustRegexAndAssignorCounts(m *consumerMember, n int) {
 	}
 }
 
-// subscribes reports whether a member subscribes to a topic, by name or pattern.
-func (c *consumerGroup) subscribes(topic string) bool {
+// isMemberSubscribed reports whether a member subscribes to a topic, by name or pattern.
+func (c *consumerGroup) isMemberSubscribed(topic string) bool {
 	for _, m := range c.members {
 		if slices.Contains(m.topics, topic) || slices.Contains(c.regexes[m.regex].topics, topic) {
 			return true
@@ -267,11 +267,11 @@ func (c *consumerGroup) allSubscribedTopics() []string {
 	return sortedKeys(set)
 }
 
-// assignor returns the assignor that most members prefer, or the fallback argument "unset" if
+// preferredAssignor returns the assignor that most members prefer, or the fallback argument "unset" if
 // no member has a preference. In a tie between uniform and range, uniform wins. This matches
 // Kafka, where hash table order breaks the tie (ConsumerGroup.preferredServerAssignor),
 // regardless of the order in group.consumer.assignors.
-func (c *consumerGroup) assignor(unset string) string {
+func (c *consumerGroup) preferredAssignor(unset string) string {
 	best, most := unset, 0
 	for name, n := range c.votes {
 		if n > most || n == most && name > best {

@@ -15,15 +15,15 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// refusal is the error code and message of a rejected request. The message uses Kafka's
+// apiError is the error code and message of a rejected request. The message uses Kafka's
 // wording, because clients show it to their users.
-type refusal struct {
+type apiError struct {
 	code    int16
 	message string
 }
 
-func refuse(err *kerr.Error, format string, args ...any) *refusal {
-	return &refusal{err.Code, fmt.Sprintf(format, args...)}
+func newAPIError(err *kerr.Error, format string, args ...any) *apiError {
+	return &apiError{err.Code, fmt.Sprintf(format, args...)}
 }
 
 // beatMakesNoID is the first ConsumerGroupHeartbeat version in which the client, not the
@@ -33,7 +33,7 @@ const beatMakesNoID = 1
 // consumerGroupHeartbeat handles ConsumerGroupHeartbeat (68), versions 0 and 1. Members use it to
 // join, to leave, to report their subscription and partitions, and to receive their
 // assignment.
-func (s *Shard) consumerGroupHeartbeat(t coordinator.Ticket, rq Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
+func (s *Shard) consumerGroupHeartbeat(t coordinator.RequestID, rq Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 	err := s.validateConsumerHeartbeat(req)
 	switch {
@@ -46,40 +46,40 @@ func (s *Shard) consumerGroupHeartbeat(t coordinator.Ticket, rq Request, req *km
 	if err != nil {
 		*resp = kmsg.ConsumerGroupHeartbeatResponse{Version: req.Version, ErrorCode: err.code, ErrorMessage: &err.message}
 	}
-	s.reply(t, resp)
+	s.queueReply(t, resp)
 }
 
 // validateConsumerHeartbeat runs the checks of a ConsumerGroupHeartbeat request that do not depend on the
 // group's state.
-func (s *Shard) validateConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) *refusal {
+func (s *Shard) validateConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) *apiError {
 	blank := func(v *string) bool { return v != nil && strings.TrimSpace(*v) == "" }
 	needsID := req.Version >= beatMakesNoID || req.MemberEpoch > 0 || req.MemberEpoch == epochLeaves
 	switch {
 	case needsID && blank(&req.MemberID):
-		return refuse(kerr.InvalidRequest, "MemberId can't be empty.")
+		return newAPIError(kerr.InvalidRequest, "MemberId can't be empty.")
 	case blank(&req.Group):
-		return refuse(kerr.InvalidRequest, "GroupId can't be empty.")
+		return newAPIError(kerr.InvalidRequest, "GroupId can't be empty.")
 	case blank(req.InstanceID):
-		return refuse(kerr.InvalidRequest, "InstanceId can't be empty.")
+		return newAPIError(kerr.InvalidRequest, "InstanceId can't be empty.")
 	case blank(req.RackID):
-		return refuse(kerr.InvalidRequest, "RackId can't be empty.")
+		return newAPIError(kerr.InvalidRequest, "RackId can't be empty.")
 	case req.MemberEpoch < epochLeavesFor:
-		return refuse(kerr.InvalidRequest, "MemberEpoch is invalid.")
+		return newAPIError(kerr.InvalidRequest, "MemberEpoch is invalid.")
 	case req.MemberEpoch == epochLeavesFor && req.InstanceID == nil:
-		return refuse(kerr.InvalidRequest, "InstanceId can't be null.")
+		return newAPIError(kerr.InvalidRequest, "InstanceId can't be null.")
 	}
 	if req.MemberEpoch == epochJoins {
 		switch {
 		case req.RebalanceTimeoutMillis == noRebalanceLimit:
-			return refuse(kerr.InvalidRequest, "RebalanceTimeoutMs must be provided in first request.")
+			return newAPIError(kerr.InvalidRequest, "RebalanceTimeoutMs must be provided in first request.")
 		case req.Topics == nil || len(req.Topics) > 0:
-			return refuse(kerr.InvalidRequest, "TopicPartitions must be empty when (re-)joining.")
+			return newAPIError(kerr.InvalidRequest, "TopicPartitions must be empty when (re-)joining.")
 		case req.SubscribedTopicNames == nil && req.SubscribedTopicRegex == nil:
-			return refuse(kerr.InvalidRequest, "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.")
+			return newAPIError(kerr.InvalidRequest, "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.")
 		}
 	}
 	if req.ServerAssignor != nil && !slices.Contains(s.cfg.Consumer.Assignors, *req.ServerAssignor) {
-		return refuse(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.",
+		return newAPIError(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.",
 			*req.ServerAssignor, strings.Join(s.cfg.Consumer.Assignors, ", "))
 	}
 	return nil
@@ -87,12 +87,12 @@ func (s *Shard) validateConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatReques
 
 // joinOrUpdateConsumer handles a ConsumerGroupHeartbeat that is not a request to leave: either a join
 // or a regular heartbeat.
-func (s *Shard) joinOrUpdateConsumer(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *refusal {
+func (s *Shard) joinOrUpdateConsumer(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *apiError {
 	if req.MemberID == "" {
 		req.MemberID = s.newConsumerID()
 	}
 	joins := req.MemberEpoch == epochJoins
-	ch, err := s.startConsumerGroupChange(req.Group, joins)
+	ch, err := s.startConsumerGroupUpdate(req.Group, joins)
 	if err != nil {
 		return err
 	}
@@ -100,16 +100,16 @@ func (s *Shard) joinOrUpdateConsumer(rq Request, req *kmsg.ConsumerGroupHeartbea
 		return err
 	}
 	owned := ownedPartitions(req.Topics)
-	was, err := ch.member(req, joins, owned)
+	was, err := ch.getOrCreateMember(req, joins, owned)
 	if err != nil {
 		return err
 	}
 	m := *was
-	m.update(rq, req)
-	if err := ch.update(was, &m, rq); err != nil {
+	m.updateFromHeartbeat(rq, req)
+	if err := ch.updateMember(was, &m, rq); err != nil {
 		return err
 	}
-	next, err := ch.reconcile(&m, owned)
+	next, err := ch.reconcileMember(&m, owned)
 	if err != nil {
 		return err
 	}
@@ -125,14 +125,14 @@ func (s *Shard) joinOrUpdateConsumer(rq Request, req *kmsg.ConsumerGroupHeartbea
 	full := req.RebalanceTimeoutMillis != noRebalanceLimit && owned != nil &&
 		(req.SubscribedTopicNames != nil || req.SubscribedTopicRegex != nil)
 	if joins || full || !next.assigned.Equal(was.assigned) {
-		resp.Assignment = heartbeatAssignment(next.assigned)
+		resp.Assignment = toHeartbeatAssignment(next.assigned)
 	}
 	return nil
 }
 
-// update copies the member's metadata from a heartbeat request into m. Fields that the request
+// updateFromHeartbeat copies the member's metadata from a heartbeat request into m. Fields that the request
 // omits keep their values.
-func (m *consumerMember) update(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
+func (m *consumerMember) updateFromHeartbeat(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
 	if req.InstanceID != nil {
 		m.instance = req.InstanceID
 	}
@@ -154,26 +154,26 @@ func (m *consumerMember) update(rq Request, req *kmsg.ConsumerGroupHeartbeatRequ
 	m.clientID, m.clientHost, m.classic = rq.ClientID, rq.ClientHost, nil
 }
 
-// member looks up the member that sent a heartbeat, or creates it if it is joining for the
+// getOrCreateMember looks up the member that sent a heartbeat, or creates it if it is joining for the
 // first time.
-func (ch *groupChange) member(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, owned assign.Partitions) (*consumerMember, *refusal) {
+func (ch *consumerGroupUpdate) getOrCreateMember(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, owned assign.PartitionSet) (*consumerMember, *apiError) {
 	if req.InstanceID != nil {
-		return ch.staticMember(req, joins, owned)
+		return ch.getOrCreateStaticMember(req, joins, owned)
 	}
 	m := ch.now.members[req.MemberID]
 	switch {
 	case m == nil && joins:
-		return newConsumer(req.MemberID), nil
+		return newConsumerMember(req.MemberID), nil
 	case m == nil:
-		return nil, refuse(kerr.UnknownMemberID, "Member %s is not a member of group %s.", req.MemberID, req.Group)
+		return nil, newAPIError(kerr.UnknownMemberID, "Member %s is not a member of group %s.", req.MemberID, req.Group)
 	}
 	return m, m.validateEpoch(req.MemberEpoch, owned)
 }
 
-// staticMember looks up or creates the static member that sent a heartbeat. A rejoining member
+// getOrCreateStaticMember looks up or creates the static member that sent a heartbeat. A rejoining member
 // replaces the previous member with the same instance id, provided that the previous member
 // has left.
-func (ch *groupChange) staticMember(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, owned assign.Partitions) (*consumerMember, *refusal) {
+func (ch *consumerGroupUpdate) getOrCreateStaticMember(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, owned assign.PartitionSet) (*consumerMember, *apiError) {
 	instance := *req.InstanceID
 	old := ch.now.staticMember(req.InstanceID)
 	switch {
@@ -181,17 +181,17 @@ func (ch *groupChange) staticMember(req *kmsg.ConsumerGroupHeartbeatRequest, joi
 		if m := ch.now.members[req.MemberID]; m != nil {
 			return m, nil
 		}
-		return newConsumer(req.MemberID), nil
+		return newConsumerMember(req.MemberID), nil
 	case old == nil:
-		return nil, refuse(kerr.UnknownMemberID, "Instance id %s is unknown.", instance)
+		return nil, newAPIError(kerr.UnknownMemberID, "Instance id %s is unknown.", instance)
 	case joins && old.classic == nil && old.epoch != epochLeavesFor:
-		return nil, refuse(kerr.UnreleasedInstanceID,
+		return nil, newAPIError(kerr.UnreleasedInstanceID,
 			"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
 			req.MemberID, instance, old.id)
 	case joins:
 		return ch.replaceStaticMember(old, req.MemberID), nil
 	case old.id != req.MemberID:
-		return nil, refuse(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.",
+		return nil, newAPIError(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.",
 			req.MemberID, instance, old.id)
 	}
 	return old, old.validateEpoch(req.MemberEpoch, owned)
@@ -200,65 +200,65 @@ func (ch *groupChange) staticMember(req *kmsg.ConsumerGroupHeartbeatRequest, joi
 // validateEpoch returns an error if the member epoch in a heartbeat is invalid. The member may
 // have missed the response with its new epoch, so the previous epoch is also accepted if all
 // partitions that the member owns are assigned to it.
-func (m *consumerMember) validateEpoch(epoch int32, owned assign.Partitions) *refusal {
+func (m *consumerMember) validateEpoch(epoch int32, owned assign.PartitionSet) *apiError {
 	const told = "The consumer group member has a %s member epoch (%d) than the one known by the group coordinator (%d). " +
 		"The member must abandon all its partitions and rejoin."
 	switch {
 	case epoch == epochJoins || epoch == m.epoch:
 		return nil
 	case epoch > m.epoch:
-		return refuse(kerr.FencedMemberEpoch, told, "greater", epoch, m.epoch)
-	case epoch != m.previousEpoch || owned == nil || !owned.Within(m.assigned):
-		return refuse(kerr.FencedMemberEpoch, told, "smaller", epoch, m.epoch)
+		return newAPIError(kerr.FencedMemberEpoch, told, "greater", epoch, m.epoch)
+	case epoch != m.previousEpoch || owned == nil || !owned.IsSubsetOf(m.assigned):
+		return newAPIError(kerr.FencedMemberEpoch, told, "smaller", epoch, m.epoch)
 	}
 	return nil
 }
 
 // handleConsumerLeave handles the heartbeat of a member that leaves the group, either permanently
 // or, for a static member, temporarily.
-func (s *Shard) handleConsumerLeave(req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *refusal {
+func (s *Shard) handleConsumerLeave(req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *apiError {
 	g := s.groups[req.Group]
 	switch {
 	case g == nil:
-		return refuse(kerr.GroupIDNotFound, "Group %s not found.", req.Group)
+		return newAPIError(kerr.GroupIDNotFound, "Group %s not found.", req.Group)
 	case g.consumers == nil:
-		return refuse(kerr.GroupIDNotFound, "Group %s is not a consumer group.", req.Group)
+		return newAPIError(kerr.GroupIDNotFound, "Group %s is not a consumer group.", req.Group)
 	}
 	m := g.consumers.members[req.MemberID]
 	if req.InstanceID != nil {
 		m = g.consumers.staticMember(req.InstanceID)
 		switch {
 		case m == nil:
-			return refuse(kerr.UnknownMemberID, "Instance id %s is unknown.", *req.InstanceID)
+			return newAPIError(kerr.UnknownMemberID, "Instance id %s is unknown.", *req.InstanceID)
 		case m.id != req.MemberID:
-			return refuse(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.",
+			return newAPIError(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.",
 				req.MemberID, *req.InstanceID, m.id)
 		}
 	}
 	if m == nil {
-		return refuse(kerr.UnknownMemberID, "Member %s is not a member of group %s.", req.MemberID, req.Group)
+		return newAPIError(kerr.UnknownMemberID, "Member %s is not a member of group %s.", req.MemberID, req.Group)
 	}
 	resp.MemberID, resp.MemberEpoch = &m.id, req.MemberEpoch
 	if req.MemberEpoch == epochLeavesFor {
 		// The member keeps its partitions until it comes back or its session expires.
 		away := *m
 		away.epoch, away.revoking = epochLeavesFor, nil
-		s.write(currentAssignmentRecord(g.id, &away))
+		s.queueRecords(currentAssignmentRecord(g.id, &away))
 		return nil
 	}
 	s.cfg.Logger.Info("member left", slog.String("group", g.id), slog.String("member", m.id))
-	s.fence(g, m)
+	s.fenceMembers(g, m)
 	return nil
 }
 
-// fence removes members from a consumer group and releases their partitions.
-func (s *Shard) fence(g *group, members ...*consumerMember) {
-	ch := s.startChange(g)
-	if ch.mayDowngrade(0, members...) {
-		ch.downgrade("the last member of the consumer protocol is gone", members...)
+// fenceMembers removes members from a consumer group and releases their partitions.
+func (s *Shard) fenceMembers(g *group, members ...*consumerMember) {
+	ch := s.newGroupUpdate(g)
+	if ch.shouldDowngradeToClassic(0, members...) {
+		ch.downgradeToClassic("the last member of the consumer protocol is gone", members...)
 		return
 	}
-	ch.remove(members...)
+	ch.removeMembers(members...)
 	ch.apply()
 }
 
@@ -266,11 +266,11 @@ func (s *Shard) fence(g *group, members ...*consumerMember) {
 func (s *Shard) handleConsumerTimer(g *group, k timerKey) {
 	switch k.kind {
 	case sessionTimer:
-		s.consumerSessionExpired(g, k.member)
+		s.onConsumerSessionTimeout(g, k.member)
 	case revokeTimer:
-		s.revocationExpired(g, k.member)
+		s.onRevocationTimeout(g, k.member)
 	case joinTimer, syncTimer:
-		s.joinOrSyncTimedOut(g, k.member)
+		s.onJoinOrSyncTimeout(g, k.member)
 	}
 	if undo := s.undo; undo != nil {
 		s.undo = func(code int16, err error) {
@@ -284,31 +284,31 @@ func (s *Shard) handleConsumerTimer(g *group, k timerKey) {
 // appended to the log.
 const fenceRetry = 500 * time.Millisecond
 
-// consumerSessionExpired runs when a member has sent nothing for its session timeout.
-func (s *Shard) consumerSessionExpired(g *group, id string) {
+// onConsumerSessionTimeout runs when a member has sent nothing for its session timeout.
+func (s *Shard) onConsumerSessionTimeout(g *group, id string) {
 	if m := g.consumers.members[id]; m != nil {
 		s.cfg.Logger.Info("member's session expired", slog.String("group", g.id), slog.String("member", id))
-		s.fence(g, m)
+		s.fenceMembers(g, m)
 	}
 }
 
-// revocationExpired fences a member that has not revoked its partitions within the rebalance
+// onRevocationTimeout fences a member that has not revoked its partitions within the rebalance
 // timeout.
-func (s *Shard) revocationExpired(g *group, id string) {
+func (s *Shard) onRevocationTimeout(g *group, id string) {
 	if m := g.consumers.members[id]; m != nil && m.state == unrevoked {
 		s.cfg.Logger.Info("member did not give up its partitions in time", slog.String("group", g.id),
 			slog.String("member", id), slog.Int("epoch", int(m.epoch)))
-		s.fence(g, m)
+		s.fenceMembers(g, m)
 	}
 }
 
-// joinOrSyncTimedOut fences a classic member of a consumer group that did not send JoinGroup or
+// onJoinOrSyncTimeout fences a classic member of a consumer group that did not send JoinGroup or
 // SyncGroup in time.
-func (s *Shard) joinOrSyncTimedOut(g *group, id string) {
+func (s *Shard) onJoinOrSyncTimeout(g *group, id string) {
 	delete(g.memory.toldToJoin, id)
 	if m := g.consumers.members[id]; m != nil {
 		s.cfg.Logger.Info("member did not join or sync in time", slog.String("group", g.id), slog.String("member", id))
-		s.fence(g, m)
+		s.fenceMembers(g, m)
 	}
 }
 
@@ -319,7 +319,7 @@ func (s *Shard) restartConsumerTimers(g *group) {
 		m := g.consumers.members[id]
 		s.setTimer(timerKey{sessionTimer, g.id, id}, s.memberSessionTimeout(g, m))
 		if m.state == unrevoked && m.classic == nil {
-			s.setTimer(timerKey{revokeTimer, g.id, id}, millis(m.rebalanceMs))
+			s.setTimer(timerKey{revokeTimer, g.id, id}, millisToDuration(m.rebalanceMs))
 		}
 	}
 }
@@ -327,7 +327,7 @@ func (s *Shard) restartConsumerTimers(g *group) {
 // memberSessionTimeout returns a member's session timeout.
 func (s *Shard) memberSessionTimeout(g *group, m *consumerMember) time.Duration {
 	if m.classic != nil {
-		return millis(m.classic.sessionMs)
+		return millisToDuration(m.classic.sessionMs)
 	}
 	return s.consumerSessionTimeout(g.id)
 }
@@ -350,18 +350,18 @@ func (s *Shard) consumerHeartbeatInterval(group string) time.Duration {
 // returns the fallback argument "unset" if the group does not override the config.
 func (s *Shard) groupConfigDuration(group, name string, unset time.Duration) time.Duration {
 	if ms, err := strconv.ParseInt(s.cluster.GroupConfig(group)[name], 10, 32); err == nil {
-		return millis(int32(ms))
+		return millisToDuration(int32(ms))
 	}
 	return unset
 }
 
 // ownedPartitions converts the list of owned partitions in a heartbeat. It returns nil if the
 // list is null.
-func ownedPartitions(list []kmsg.ConsumerGroupHeartbeatRequestTopic) assign.Partitions {
+func ownedPartitions(list []kmsg.ConsumerGroupHeartbeatRequestTopic) assign.PartitionSet {
 	if list == nil {
 		return nil
 	}
-	p := make(assign.Partitions)
+	p := make(assign.PartitionSet)
 	for _, t := range list {
 		for _, n := range t.Partitions {
 			p.Add(t.TopicID, n)
@@ -370,7 +370,7 @@ func ownedPartitions(list []kmsg.ConsumerGroupHeartbeatRequestTopic) assign.Part
 	return p
 }
 
-func heartbeatAssignment(p assign.Partitions) *kmsg.ConsumerGroupHeartbeatResponseAssignment {
+func toHeartbeatAssignment(p assign.PartitionSet) *kmsg.ConsumerGroupHeartbeatResponseAssignment {
 	a := kmsg.NewConsumerGroupHeartbeatResponseAssignment()
 	for _, topic := range p.Topics() {
 		a.Topics = append(a.Topics, kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: topic, Partitions: p[topic]})

@@ -16,12 +16,12 @@ const (
 
 // handleConsumerGroupDescribe handles ConsumerGroupDescribe (69), versions 0 and 1, for this
 // shard's groups.
-func (s *Shard) handleConsumerGroupDescribe(t coordinator.Ticket, req *kmsg.ConsumerGroupDescribeRequest) {
+func (s *Shard) handleConsumerGroupDescribe(t coordinator.RequestID, req *kmsg.ConsumerGroupDescribeRequest) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupDescribeResponse)
 	for _, id := range req.Groups {
 		og := kmsg.NewConsumerGroupDescribeResponseGroup()
 		og.Group = id
-		switch g := s.visibleGroup(id); {
+		switch g := s.findGroupForRead(id); {
 		case id == "":
 			og.ErrorCode = kerr.InvalidGroupID.Code
 		case g == nil:
@@ -33,19 +33,19 @@ func (s *Shard) handleConsumerGroupDescribe(t coordinator.Ticket, req *kmsg.Cons
 		}
 		resp.Groups = append(resp.Groups, og)
 	}
-	s.reply(t, resp)
+	s.queueReply(t, resp)
 }
 
 func (s *Shard) describeConsumerGroup(c *consumerGroup, og *kmsg.ConsumerGroupDescribeResponseGroup) {
 	og.State, og.Epoch, og.AssignmentEpoch = c.state(), c.epoch, c.assignmentEpoch
-	og.AssignorName = c.assignor(s.cfg.Consumer.Assignors[0])
+	og.AssignorName = c.preferredAssignor(s.cfg.Consumer.Assignors[0])
 	for _, id := range sortedKeys(c.members) {
 		m := c.members[id]
 		om := kmsg.ConsumerGroupDescribeResponseGroupMember{
 			MemberID: id, InstanceID: m.instance, RackID: m.rack, MemberEpoch: m.epoch,
 			ClientID: m.clientID, ClientHost: m.clientHost,
 			SubscribedTopics: m.topics, SubscribedTopicRegex: &m.regex,
-			Assignment: s.describeAssignment(m.heldPartitions()), TargetAssignment: s.describeAssignment(c.target[id]),
+			Assignment: s.describeAssignment(m.assignedOrRevokingPartitions()), TargetAssignment: s.describeAssignment(c.target[id]),
 			MemberType: memberIsConsumer,
 		}
 		if m.classic != nil {
@@ -57,7 +57,7 @@ func (s *Shard) describeConsumerGroup(c *consumerGroup, og *kmsg.ConsumerGroupDe
 
 // describeAssignment converts an assignment for a ConsumerGroupDescribe response. It omits
 // deleted topics.
-func (s *Shard) describeAssignment(p assign.Partitions) kmsg.Assignment {
+func (s *Shard) describeAssignment(p assign.PartitionSet) kmsg.Assignment {
 	a := kmsg.NewAssignment()
 	for _, id := range p.Topics() {
 		if t, ok := s.cluster.TopicByID(id); ok {

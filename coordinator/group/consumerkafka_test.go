@@ -21,11 +21,11 @@ func (g *group) again(typ int16, about string) coordinator.Record {
 	c := g.consumers
 	switch typ {
 	case keyEpoch:
-		return epochRecord(g.id, c.epoch, c.hash)
+		return groupEpochRecord(g.id, c.epoch, c.hash)
 	case keyMember:
 		return memberRecord(g.id, c.members[about])
 	case keyTargetEpoch:
-		return targetEpochRecord(g.id, c.assignmentEpoch)
+		return targetAssignmentEpochRecord(g.id, c.assignmentEpoch)
 	case keyTarget:
 		return targetAssignmentRecord(g.id, about, c.target[about])
 	case keyCurrent:
@@ -36,7 +36,7 @@ func (g *group) again(typ int16, about string) coordinator.Record {
 
 // keyAbout is what a key names after the group.
 func keyAbout(k []byte) string {
-	key := reader{kbin.Reader{Src: k[2:]}}
+	key := recordValueReader{kbin.Reader{Src: k[2:]}}
 	_ = key.String()
 	if len(key.Src) == 0 {
 		return ""
@@ -67,7 +67,7 @@ func TestKafkasConsumerRecords(t *testing.T) {
 			r.Value, err = hex.DecodeString(words[3])
 			must(err)
 		}
-		if err := s.Replay(coordinator.At{Offset: offset, ProducerID: -1}, r); err != nil {
+		if err := s.Replay(coordinator.RecordMetadata{Offset: offset, ProducerID: -1}, r); err != nil {
 			t.Fatal(err)
 		}
 		typ := int16(binary.BigEndian.Uint16(r.Key))

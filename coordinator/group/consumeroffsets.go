@@ -41,9 +41,9 @@ func (c *consumerGroup) validateTxnCommit(id string, instance *string, epoch int
 	return 0
 }
 
-// validateFetch returns an error code if a request names a member that does not exist or
+// validateOffsetFetch returns an error code if a request names a member that does not exist or
 // has another epoch.
-func (s *Shard) validateFetch(rg kmsg.OffsetFetchRequestGroup) int16 {
+func (s *Shard) validateOffsetFetch(rg kmsg.OffsetFetchRequestGroup) int16 {
 	g := s.groups[rg.Group]
 	if g == nil || g.consumers == nil || rg.MemberID == nil && rg.MemberEpoch < 0 {
 		return 0

@@ -29,9 +29,9 @@ const (
 	consumerKeyFields = 2  // The maximum number of strings in a record key.
 )
 
-// consumerKey encodes a record key: the record type, the group id and, for most types, a
+// consumerGroupRecordKey encodes a record key: the record type, the group id and, for most types, a
 // member id or a regex.
-func consumerKey(typ int16, parts ...string) []byte {
+func consumerGroupRecordKey(typ int16, parts ...string) []byte {
 	key := binary.BigEndian.AppendUint16(nil, uint16(typ))
 	for _, p := range parts {
 		key = kbin.AppendString(key, p)
@@ -40,7 +40,7 @@ func consumerKey(typ int16, parts ...string) []byte {
 }
 
 func consumerTombstone(typ int16, parts ...string) coordinator.Record {
-	return coordinator.Record{Key: consumerKey(typ, parts...)}
+	return coordinator.Record{Key: consumerGroupRecordKey(typ, parts...)}
 }
 
 // newRecordValue returns a new record value that holds only the version prefix.
@@ -50,22 +50,22 @@ func newRecordValue() []byte { return binary.BigEndian.AppendUint16(nil, consume
 // encoding.
 func appendEmptyTaggedFields(b []byte) []byte { return append(b, 0) }
 
-// appendOneTag appends a tagged-fields section with one field, which ends a struct in the
+// appendSingleTaggedField appends a tagged-fields section with one field, which ends a struct in the
 // flexible encoding.
-func appendOneTag(b []byte, tag uint32, field []byte) []byte {
+func appendSingleTaggedField(b []byte, tag uint32, field []byte) []byte {
 	b = kbin.AppendUvarint(append(b, 1), tag)
 	b = kbin.AppendUvarint(b, uint32(len(field)))
 	return append(b, field...)
 }
 
-func epochRecord(group string, epoch int32, hash int64) coordinator.Record {
+func groupEpochRecord(group string, epoch int32, hash int64) coordinator.Record {
 	v := kbin.AppendInt32(newRecordValue(), epoch)
 	if hash == 0 {
 		v = appendEmptyTaggedFields(v)
 	} else {
-		v = appendOneTag(v, tagHash, kbin.AppendInt64(nil, hash))
+		v = appendSingleTaggedField(v, tagHash, kbin.AppendInt64(nil, hash))
 	}
-	return coordinator.Record{Key: consumerKey(keyEpoch, group), Value: v}
+	return coordinator.Record{Key: consumerGroupRecordKey(keyEpoch, group), Value: v}
 }
 
 func memberRecord(group string, m *consumerMember) coordinator.Record {
@@ -78,7 +78,7 @@ func memberRecord(group string, m *consumerMember) coordinator.Record {
 	v = kbin.AppendInt32(v, m.rebalanceMs)
 	v = kbin.AppendCompactNullableString(v, m.assignor)
 	if m.classic == nil {
-		return coordinator.Record{Key: consumerKey(keyMember, group, m.id), Value: appendOneTag(v, tagClassic, []byte{0})}
+		return coordinator.Record{Key: consumerGroupRecordKey(keyMember, group, m.id), Value: appendSingleTaggedField(v, tagClassic, []byte{0})}
 	}
 	c := kbin.AppendInt32([]byte{1}, m.classic.sessionMs) // The leading 1 marks the struct as not null.
 	c = kbin.AppendCompactArrayLen(c, len(m.classic.protocols))
@@ -86,17 +86,17 @@ func memberRecord(group string, m *consumerMember) coordinator.Record {
 		c = kbin.AppendCompactString(c, p.Name)
 		c = appendEmptyTaggedFields(kbin.AppendCompactBytes(c, p.Metadata))
 	}
-	return coordinator.Record{Key: consumerKey(keyMember, group, m.id), Value: appendOneTag(v, tagClassic, appendEmptyTaggedFields(c))}
+	return coordinator.Record{Key: consumerGroupRecordKey(keyMember, group, m.id), Value: appendSingleTaggedField(v, tagClassic, appendEmptyTaggedFields(c))}
 }
 
-func targetEpochRecord(group string, epoch int32) coordinator.Record {
+func targetAssignmentEpochRecord(group string, epoch int32) coordinator.Record {
 	v := appendEmptyTaggedFields(kbin.AppendInt32(newRecordValue(), epoch))
-	return coordinator.Record{Key: consumerKey(keyTargetEpoch, group), Value: v}
+	return coordinator.Record{Key: consumerGroupRecordKey(keyTargetEpoch, group), Value: v}
 }
 
-func targetAssignmentRecord(group, member string, p assign.Partitions) coordinator.Record {
+func targetAssignmentRecord(group, member string, p assign.PartitionSet) coordinator.Record {
 	return coordinator.Record{
-		Key: consumerKey(keyTarget, group, member), Value: appendEmptyTaggedFields(appendPartitions(newRecordValue(), p)),
+		Key: consumerGroupRecordKey(keyTarget, group, member), Value: appendEmptyTaggedFields(appendPartitions(newRecordValue(), p)),
 	}
 }
 
@@ -106,14 +106,14 @@ func currentAssignmentRecord(group string, m *consumerMember) coordinator.Record
 	v = kbin.AppendInt8(v, int8(m.state))
 	v = appendPartitions(v, m.assigned)
 	v = appendEmptyTaggedFields(appendPartitions(v, m.revoking))
-	return coordinator.Record{Key: consumerKey(keyCurrent, group, m.id), Value: v}
+	return coordinator.Record{Key: consumerGroupRecordKey(keyCurrent, group, m.id), Value: v}
 }
 
-func regexRecord(group, regex string, r resolvedPattern) coordinator.Record {
+func regexRecord(group, regex string, r resolvedRegex) coordinator.Record {
 	v := appendStrings(newRecordValue(), r.topics)
 	v = kbin.AppendInt64(v, r.version)
 	v = appendEmptyTaggedFields(kbin.AppendInt64(v, r.atMs))
-	return coordinator.Record{Key: consumerKey(keyRegex, group, regex), Value: v}
+	return coordinator.Record{Key: consumerGroupRecordKey(keyRegex, group, regex), Value: v}
 }
 
 func appendStrings(b []byte, list []string) []byte {
@@ -124,7 +124,7 @@ func appendStrings(b []byte, list []string) []byte {
 	return b
 }
 
-func appendPartitions(b []byte, p assign.Partitions) []byte {
+func appendPartitions(b []byte, p assign.PartitionSet) []byte {
 	b = kbin.AppendCompactArrayLen(b, len(p))
 	for _, topic := range p.Topics() {
 		b = append(b, topic[:]...)
@@ -137,15 +137,15 @@ func appendPartitions(b []byte, p assign.Partitions) []byte {
 	return b
 }
 
-// reader decodes a record value. After a decoding error, all further reads return zero values.
-type reader struct{ kbin.Reader }
+// recordValueReader decodes a record value. After a decoding error, all further reads return zero values.
+type recordValueReader struct{ kbin.Reader }
 
-// tags reads the tagged fields of a struct and passes each field to the callback, if the
+// readTaggedFields reads the tagged fields of a struct and passes each field to the callback, if the
 // callback is not nil.
-func (r *reader) tags(known func(tag uint32, field *reader)) {
+func (r *recordValueReader) readTaggedFields(known func(tag uint32, field *recordValueReader)) {
 	for range r.Uvarint() {
 		tag, size := r.Uvarint(), r.Uvarint()
-		field := reader{kbin.Reader{Src: r.Span(int(size))}}
+		field := recordValueReader{kbin.Reader{Src: r.Span(int(size))}}
 		if !r.Ok() {
 			return
 		}
@@ -155,9 +155,9 @@ func (r *reader) tags(known func(tag uint32, field *reader)) {
 	}
 }
 
-// list reads the length of a compact array, and calls the callback once per element to decode
+// readArray reads the length of a compact array, and calls the callback once per element to decode
 // it.
-func (r *reader) list(each func()) {
+func (r *recordValueReader) readArray(each func()) {
 	for range max(0, r.CompactArrayLen()) {
 		if each(); !r.Ok() {
 			return
@@ -165,65 +165,65 @@ func (r *reader) list(each func()) {
 	}
 }
 
-func (r *reader) strings() (out []string) {
-	r.list(func() { out = append(out, r.CompactString()) })
+func (r *recordValueReader) readSortedStrings() (out []string) {
+	r.readArray(func() { out = append(out, r.CompactString()) })
 	slices.Sort(out)
 	return slices.Compact(out)
 }
 
-func (r *reader) partitions() assign.Partitions {
-	p := make(assign.Partitions)
-	r.list(func() {
+func (r *recordValueReader) readPartitions() assign.PartitionSet {
+	p := make(assign.PartitionSet)
+	r.readArray(func() {
 		topic := r.Uuid()
-		r.list(func() { p.Add(topic, r.Int32()) })
-		r.tags(nil)
+		r.readArray(func() { p.Add(topic, r.Int32()) })
+		r.readTaggedFields(nil)
 	})
 	return p
 }
 
-func (r *reader) classicMember() *classicMember {
+func (r *recordValueReader) readClassicMember() *classicMember {
 	if r.Int8() <= 0 {
 		return nil
 	}
 	c := &classicMember{sessionMs: r.Int32()}
-	r.list(func() {
+	r.readArray(func() {
 		p := kmsg.JoinGroupRequestProtocol{Name: r.CompactString(), Metadata: r.CompactBytes()}
-		r.tags(nil)
+		r.readTaggedFields(nil)
 		c.protocols = append(c.protocols, p)
 	})
-	r.tags(nil)
+	r.readTaggedFields(nil)
 	return c
 }
 
 // readMember decodes a member metadata record into m.
-func (r *reader) readMember(m *consumerMember) {
+func (r *recordValueReader) readMember(m *consumerMember) {
 	m.instance, m.rack = r.CompactNullableString(), r.CompactNullableString()
 	m.clientID, m.clientHost = r.CompactString(), r.CompactString()
-	m.topics, m.regex = r.strings(), ""
+	m.topics, m.regex = r.readSortedStrings(), ""
 	if regex := r.CompactNullableString(); regex != nil {
 		m.regex = *regex
 	}
 	m.rebalanceMs, m.assignor, m.classic = r.Int32(), r.CompactNullableString(), nil
-	r.tags(func(tag uint32, field *reader) {
+	r.readTaggedFields(func(tag uint32, field *recordValueReader) {
 		if tag == tagClassic {
-			m.classic = field.classicMember()
+			m.classic = field.readClassicMember()
 		}
 	})
 }
 
 // readCurrentAssignment reads m's current assignment.
-func (r *reader) readCurrentAssignment(m *consumerMember) {
+func (r *recordValueReader) readCurrentAssignment(m *consumerMember) {
 	m.epoch, m.previousEpoch, m.state = r.Int32(), r.Int32(), memberState(r.Int8())
 	if m.state < settled || m.state > unreleased {
 		m.state = unknown // A newer release wrote a state that this one does not know.
 	}
-	m.assigned, m.revoking = r.partitions(), r.partitions()
-	r.tags(nil)
+	m.assigned, m.revoking = r.readPartitions(), r.readPartitions()
+	r.readTaggedFields(nil)
 }
 
-// replayConsumer applies a record of a consumer group.
-func (s *Shard) replayConsumer(at coordinator.At, typ int16, r coordinator.Record) error {
-	key := reader{kbin.Reader{Src: r.Key[2:]}}
+// replayConsumerGroupRecord applies a record of a consumer group.
+func (s *Shard) replayConsumerGroupRecord(at coordinator.RecordMetadata, typ int16, r coordinator.Record) error {
+	key := recordValueReader{kbin.Reader{Src: r.Key[2:]}}
 	id, about := key.String(), ""
 	if typ == keyMember || typ == keyTarget || typ == keyCurrent || typ == keyRegex {
 		about = key.String()
@@ -245,7 +245,7 @@ func (s *Shard) replayConsumer(at coordinator.At, typ int16, r coordinator.Recor
 	if g.consumers == nil {
 		g.consumers = newConsumerGroup()
 	}
-	v := &reader{kbin.Reader{Src: r.Value}}
+	v := &recordValueReader{kbin.Reader{Src: r.Value}}
 	if version := v.Int16(); version != consumerValue {
 		return fmt.Errorf("record of type %d of consumer group %q at offset %d has version %d; a newer release wrote it", typ, id, at.Offset, version)
 	}
@@ -256,11 +256,11 @@ func (s *Shard) replayConsumer(at coordinator.At, typ int16, r coordinator.Recor
 	return nil
 }
 
-func (c *consumerGroup) replay(typ int16, about string, v *reader) {
+func (c *consumerGroup) replay(typ int16, about string, v *recordValueReader) {
 	switch typ {
 	case keyEpoch:
 		c.epoch, c.hash = v.Int32(), 0
-		v.tags(func(tag uint32, field *reader) {
+		v.readTaggedFields(func(tag uint32, field *recordValueReader) {
 			if tag == tagHash {
 				c.hash = field.Int64()
 			}
@@ -269,7 +269,7 @@ func (c *consumerGroup) replay(typ int16, about string, v *reader) {
 		c.oldMetadata = true
 		v.Src = nil // The content is not needed.
 	case keyMember, keyCurrent:
-		m := newConsumer(about)
+		m := newConsumerMember(about)
 		if old := c.members[about]; old != nil {
 			*m = *old
 		}
@@ -281,13 +281,13 @@ func (c *consumerGroup) replay(typ int16, about string, v *reader) {
 		c.putMember(m)
 	case keyTargetEpoch:
 		c.assignmentEpoch = v.Int32()
-		v.tags(nil)
+		v.readTaggedFields(nil)
 	case keyTarget:
-		c.target[about] = v.partitions()
-		v.tags(nil)
+		c.target[about] = v.readPartitions()
+		v.readTaggedFields(nil)
 	case keyRegex:
-		c.regexes[about] = resolvedPattern{topics: v.strings(), version: v.Int64(), atMs: v.Int64()}
-		v.tags(nil)
+		c.regexes[about] = resolvedRegex{topics: v.readSortedStrings(), version: v.Int64(), atMs: v.Int64()}
+		v.readTaggedFields(nil)
 	}
 }
 

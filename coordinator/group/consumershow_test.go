@@ -130,7 +130,7 @@ func showBeat(b *kmsg.ConsumerGroupHeartbeatResponse) string {
 		s += fmt.Sprintf(" interval=%d", b.HeartbeatIntervalMillis)
 	}
 	if b.Assignment != nil {
-		p := make(assign.Partitions)
+		p := make(assign.PartitionSet)
 		for _, t := range b.Assignment.Topics {
 			p[t.TopicID] = t.Partitions
 		}
@@ -142,7 +142,7 @@ func showBeat(b *kmsg.ConsumerGroupHeartbeatResponse) string {
 func showConsumerGroups(b *kmsg.ConsumerGroupDescribeResponse) string {
 	var s strings.Builder
 	show := func(a kmsg.Assignment) string {
-		p := make(assign.Partitions)
+		p := make(assign.PartitionSet)
 		for _, t := range a.TopicPartitions {
 			p[t.TopicID] = t.Partitions
 		}
@@ -162,7 +162,7 @@ func showConsumerGroups(b *kmsg.ConsumerGroupDescribeResponse) string {
 	return s.String()
 }
 
-func showPartitions(p assign.Partitions) string {
+func showPartitions(p assign.PartitionSet) string {
 	if len(p) == 0 {
 		return "-"
 	}
@@ -183,7 +183,7 @@ func showPartitions(p assign.Partitions) string {
 var stateNames = map[memberState]string{settled: "settled", unrevoked: "unrevoked", unreleased: "unreleased", unknown: "unknown"}
 
 func showConsumerRecord(typ int16, r coordinator.Record) string {
-	key := reader{kbin.Reader{Src: r.Key[2:]}}
+	key := recordValueReader{kbin.Reader{Src: r.Key[2:]}}
 	name := fmt.Sprintf("%s/%s", map[int16]string{
 		keyEpoch: "epoch", keyOldMetadata: "metadata", keyMember: "member", keyTargetEpoch: "target",
 		keyTarget: "target", keyCurrent: "current", keyRegex: "regex",
@@ -197,7 +197,7 @@ func showConsumerRecord(typ int16, r coordinator.Record) string {
 		return name + " gone"
 	}
 	c := newConsumerGroup()
-	v := &reader{kbin.Reader{Src: r.Value[2:]}}
+	v := &recordValueReader{kbin.Reader{Src: r.Value[2:]}}
 	c.replay(typ, about, v)
 	must(v.Complete())
 	return name + " " + map[int16]func() string{
@@ -244,12 +244,12 @@ func (m *consumerMember) showHas() string {
 	return s
 }
 
-func (r resolvedPattern) String() string {
+func (r resolvedRegex) String() string {
 	return fmt.Sprintf("%s version=%d at=%s", strings.Join(r.topics, "+"), r.version, sinceStart(r.atMs))
 }
 
 func showSend(message any) string {
-	r := message.(Resolve)
+	r := message.(ResolveRegexRequest)
 	return fmt.Sprintf("resolve %s %s version=%d", r.Group, strings.Join(r.Regexes, " "), r.Cluster.Version())
 }
 
@@ -290,7 +290,7 @@ func (g *group) checkConsumers() error {
 		if m.state == unrevoked != (len(m.revoking) > 0) && m.epoch != epochLeavesFor {
 			return fmt.Errorf("member %q is %s and gives up %v", id, stateNames[m.state], m.revoking)
 		}
-		for _, set := range []assign.Partitions{m.assigned, m.revoking} {
+		for _, set := range []assign.PartitionSet{m.assigned, m.revoking} {
 			for topic, list := range set {
 				for _, n := range list {
 					if owners[topic] == nil {
@@ -322,7 +322,7 @@ func (g *group) checkConsumers() error {
 	if !maps.EqualFunc(owners, c.owners, maps.Equal[map[int32]string, map[int32]string]) {
 		return fmt.Errorf("owners are %v, kept %v", owners, c.owners)
 	}
-	targets := make(assign.Partitions)
+	targets := make(assign.PartitionSet)
 	for id, p := range c.target {
 		if c.members[id] == nil {
 			return fmt.Errorf("%q has a target and is no member", id)
@@ -347,4 +347,4 @@ func (g *group) checkConsumers() error {
 	return nil
 }
 
-var _ Cluster = image{}
+var _ ClusterMetadata = image{}

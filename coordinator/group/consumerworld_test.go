@@ -27,7 +27,7 @@ type client struct {
 	regex    *string
 	assignor *string
 	epoch    int32
-	owned    assign.Partitions
+	owned    assign.PartitionSet
 	fresh    bool // What it says of itself, and has, must be sent.
 	classic  bool // It speaks the classic protocol; fresh: it has to join.
 }
@@ -35,13 +35,13 @@ type client struct {
 // consumerWorld is a group of clients that is driven at random.
 type consumerWorld struct {
 	t       *rapid.T
-	machine *coordtest.Machine
+	machine *coordtest.ShardSimulator
 	log     strings.Builder
 	clients []*client
 	made    int
 	cluster image
-	asked   []Resolve
-	done    []func(*coordtest.Machine)
+	asked   []ResolveRegexRequest
+	done    []func(*coordtest.ShardSimulator)
 }
 
 func newConsumerWorld(t *rapid.T) *consumerWorld {
@@ -50,12 +50,12 @@ func newConsumerWorld(t *rapid.T) *consumerWorld {
 	w := &consumerWorld{t: t, cluster: image{version: 1, topics: map[string]Topic{}}}
 	w.topic("a", 4)
 	w.topic("b", 2)
-	w.machine = coordtest.NewMachine(func() coordinator.Shard { return New(cfg) }, 1)
+	w.machine = coordtest.NewShardSimulator(func() coordinator.Shard { return New(cfg) }, 1)
 	w.machine.OnEvent = w.event
 	return w
 }
 
-func (w *consumerWorld) event(e coordtest.Event) {
+func (w *consumerWorld) event(e coordtest.ShardEvent) {
 	switch {
 	case e.Due != nil:
 		fmt.Fprintln(&w.log, "due", e.Due)
@@ -65,7 +65,7 @@ func (w *consumerWorld) event(e coordtest.Event) {
 		fmt.Fprintln(&w.log, "reply", e.Reply.To, showReply(*e.Reply))
 	case e.Send != nil:
 		fmt.Fprintln(&w.log, showSend(e.Send))
-		w.asked = append(w.asked, e.Send.(Resolve))
+		w.asked = append(w.asked, e.Send.(ResolveRegexRequest))
 	}
 }
 
@@ -77,7 +77,7 @@ func (w *consumerWorld) topic(name string, count int32) {
 	w.cluster = image{version: w.cluster.version + 1, topics: topics}
 }
 
-func (w *consumerWorld) do(f func(*coordtest.Machine)) {
+func (w *consumerWorld) do(f func(*coordtest.ShardSimulator)) {
 	w.done = append(w.done, f)
 	f(w.machine)
 }
@@ -85,8 +85,8 @@ func (w *consumerWorld) do(f func(*coordtest.Machine)) {
 // ask sends a request; the answer is nil if it was lost on the way.
 func (w *consumerWorld) ask(body kmsg.Request) (resp any) {
 	cluster := w.cluster
-	w.do(func(m *coordtest.Machine) {
-		r, ok := m.Ask(Request{ClientID: "c", ClientHost: "/h", Cluster: cluster, Body: body})
+	w.do(func(m *coordtest.ShardSimulator) {
+		r, ok := m.SubmitAndGetReply(Request{ClientID: "c", ClientHost: "/h", Cluster: cluster, Body: body})
 		if resp = nil; ok {
 			resp = r.Body
 		}
@@ -176,7 +176,7 @@ func (w *consumerWorld) classicBeat(c *client, lost bool) {
 	}
 	var a kmsg.ConsumerMemberAssignment
 	must(a.ReadFrom(synced.MemberAssignment))
-	c.owned, c.fresh = make(assign.Partitions), false
+	c.owned, c.fresh = make(assign.PartitionSet), false
 	for _, t := range a.Topics {
 		c.owned[topicID(t.Topic)] = t.Partitions
 	}
@@ -223,7 +223,7 @@ func (w *consumerWorld) heartbeat(c *client, lost bool) {
 		c.epoch, c.fresh = resp.MemberEpoch, false
 		if resp.Assignment != nil {
 			before := c.owned
-			c.owned = make(assign.Partitions)
+			c.owned = make(assign.PartitionSet)
 			for _, topic := range resp.Assignment.Topics {
 				c.owned[topic.TopicID] = slices.Clone(topic.Partitions)
 			}
@@ -306,8 +306,8 @@ func (w *consumerWorld) resolve(*rapid.T) {
 	}
 	r := w.asked[0]
 	w.asked = w.asked[1:]
-	answer := r.Match()
-	w.do(func(m *coordtest.Machine) { m.Do(answer) })
+	answer := r.MatchTopics()
+	w.do(func(m *coordtest.ShardSimulator) { m.SubmitInput(answer) })
 }
 
 func (w *consumerWorld) actions() map[string]func(*rapid.T) {
@@ -331,9 +331,9 @@ func (w *consumerWorld) actions() map[string]func(*rapid.T) {
 		}),
 		"tick": func(t *rapid.T) {
 			d := pick(t, "time", time.Second, 5*time.Second, 21*time.Second)
-			w.do(func(m *coordtest.Machine) { m.Tick(d) })
+			w.do(func(m *coordtest.ShardSimulator) { m.AdvanceClock(d) })
 		},
-		"failover": seldom(func(*rapid.T) { w.do((*coordtest.Machine).Failover) }),
+		"failover": seldom(func(*rapid.T) { w.do((*coordtest.ShardSimulator).Failover) }),
 		"refuse": func(t *rapid.T) {
 			hard := w.machine.Shard().(*Shard).hard()
 			end := w.machine.Log.End()
@@ -355,7 +355,7 @@ func (w *consumerWorld) check(t *rapid.T) {
 	if err := shard.check(); err != nil {
 		t.Fatalf("%v\n%s", err, w.log.String())
 	}
-	if live, replayed := shard.hard(), w.machine.Replayed().(*Shard).hard(); live != replayed {
+	if live, replayed := shard.hard(), w.machine.ReplayIntoNewShard().(*Shard).hard(); live != replayed {
 		t.Fatalf("live\n%s\nreplayed\n%s", live, replayed)
 	}
 	g := shard.groups["g"]
@@ -390,7 +390,7 @@ func (w *consumerWorld) converge(t *rapid.T) {
 		for len(w.asked) > 0 {
 			w.resolve(t)
 		}
-		w.do(func(m *coordtest.Machine) { m.Tick(5 * time.Second) })
+		w.do(func(m *coordtest.ShardSimulator) { m.AdvanceClock(5 * time.Second) })
 	}
 	g := w.machine.Shard().(*Shard).groups["g"]
 	if g == nil || g.consumers == nil || len(w.clients) == 0 {

@@ -20,9 +20,9 @@ func errorCodeForFailedAppend(err error) int16 {
 	return kerr.CoordinatorNotAvailable.Code
 }
 
-// replyRefused sends the error response for a request whose records could not be appended to
+// replyWithAppendError sends the error response for a request whose records could not be appended to
 // the log.
-func (s *Shard) replyRefused(t coordinator.Ticket, in any, err error) {
+func (s *Shard) replyWithAppendError(t coordinator.RequestID, in any, err error) {
 	rq, ok := in.(Request)
 	if !ok {
 		s.eff.Replies = append(s.eff.Replies, coordinator.Reply{To: t, Err: err})
@@ -34,27 +34,27 @@ func (s *Shard) replyRefused(t coordinator.Ticket, in any, err error) {
 		if code == kerr.UnknownServerError.Code {
 			code = kerr.InvalidCommitOffsetSize.Code
 		}
-		s.reply(t, commitError(req, code))
+		s.queueReply(t, offsetCommitErrorResponse(req, code))
 	case *kmsg.JoinGroupRequest:
-		s.reply(t, joinError(req, "", code))
+		s.queueReply(t, joinErrorResponse(req, "", code))
 	case *kmsg.ConsumerGroupHeartbeatRequest:
 		resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 		resp.ErrorCode = code
-		s.reply(t, resp)
+		s.queueReply(t, resp)
 	case *kmsg.LeaveGroupRequest:
 		resp := req.ResponseKind().(*kmsg.LeaveGroupResponse)
 		resp.ErrorCode = code
-		s.reply(t, resp)
+		s.queueReply(t, resp)
 	case *kmsg.OffsetDeleteRequest:
 		resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 		resp.ErrorCode = code
-		s.reply(t, resp)
+		s.queueReply(t, resp)
 	case *kmsg.DeleteGroupsRequest:
 		resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
 		for _, id := range req.Groups {
-			resp.Groups = append(resp.Groups, deleteResult(id, code))
+			resp.Groups = append(resp.Groups, deleteGroupResult(id, code))
 		}
-		s.reply(t, resp)
+		s.queueReply(t, resp)
 	default:
 		s.eff.Replies = append(s.eff.Replies, coordinator.Reply{To: t, Err: err})
 	}

@@ -14,24 +14,24 @@ import (
 // between batches. Kafka also splits the records of a cleanup into several batches.
 const cleanupBytes = 128 << 10
 
-// cleanup tracks the progress of deleting expired offsets and the offsets of deleted topics.
+// offsetCleanupProgress tracks the progress of deleting expired offsets and the offsets of deleted topics.
 // It is not persisted. After a failover, the next cleanup starts from the beginning, and the
-// broker resends TopicsDeleted if it got no reply.
-type cleanup struct {
+// broker resends TopicsDeletedEvent if it got no reply.
+type offsetCleanupProgress struct {
 	expired string // The last group that the current cleanup has finished.
-	topics  []deletedTopics
+	topics  []deletedTopicsCleanup
 }
 
-// deletedTopics tracks a TopicsDeleted request whose offsets are still being deleted.
-type deletedTopics struct {
-	TopicsDeleted
-	ticket coordinator.Ticket
+// deletedTopicsCleanup tracks a TopicsDeletedEvent request whose offsets are still being deleted.
+type deletedTopicsCleanup struct {
+	TopicsDeletedEvent
+	ticket coordinator.RequestID
 	after  string
 }
 
-// topicsDeleted deletes the offsets of deleted topics.
-func (s *Shard) topicsDeleted(t coordinator.Ticket, in TopicsDeleted) {
-	s.cleanup.topics = append(s.cleanup.topics, deletedTopics{TopicsDeleted: in, ticket: t})
+// onTopicsDeleted deletes the offsets of deleted topics.
+func (s *Shard) onTopicsDeleted(t coordinator.RequestID, in TopicsDeletedEvent) {
+	s.cleanup.topics = append(s.cleanup.topics, deletedTopicsCleanup{TopicsDeletedEvent: in, ticket: t})
 	if len(s.cleanup.topics) == 1 {
 		s.cleanUpDeletedTopicOffsets()
 	}
@@ -45,9 +45,9 @@ func (s *Shard) cleanUpDeletedTopicOffsets() {
 	}
 	d := &s.cleanup.topics[0]
 	ticket := d.ticket
-	done := s.visitGroupsAfter(&d.after, func(g *group) bool { return s.dropOffsetsOfDeletedTopics(g, d.TopicsDeleted) })
+	done := s.forEachGroupAfterID(&d.after, func(g *group) bool { return s.dropOffsetsOfDeletedTopics(g, d.TopicsDeletedEvent) })
 	if done {
-		s.reply(ticket, nil)
+		s.queueReply(ticket, nil)
 		s.cleanup.topics = s.cleanup.topics[1:]
 	}
 	if len(s.cleanup.topics) > 0 {
@@ -69,7 +69,7 @@ func (s *Shard) cleanUpDeletedTopicOffsets() {
 // next cleanup runs after RetentionCheckInterval.
 func (s *Shard) cleanUpExpiredOffsets() {
 	pause := func(d time.Duration) { s.setTimer(timerKey{kind: cleanupTimer}, d) }
-	if s.visitGroupsAfter(&s.cleanup.expired, s.expireGroupOffsets) {
+	if s.forEachGroupAfterID(&s.cleanup.expired, s.expireGroupOffsets) {
 		s.cleanup.expired = ""
 		pause(s.cfg.RetentionCheckInterval)
 	} else {
@@ -78,10 +78,10 @@ func (s *Shard) cleanUpExpiredOffsets() {
 	s.undo = func(int16, error) { pause(s.cfg.RetentionCheckInterval) }
 }
 
-// visitGroupsAfter calls visit, in id order, for each group whose id is greater than *after, and reports
+// forEachGroupAfterID calls visit, in id order, for each group whose id is greater than *after, and reports
 // whether it finished the last group. visit returns false if the current batch is full; the
 // next call then resumes at the same group.
-func (s *Shard) visitGroupsAfter(after *string, visit func(*group) (done bool)) (done bool) {
+func (s *Shard) forEachGroupAfterID(after *string, visit func(*group) (done bool)) (done bool) {
 	ids := sortedKeys(s.groups)
 	first, found := slices.BinarySearch(ids, *after)
 	if found && *after != "" {
@@ -102,14 +102,14 @@ func (s *Shard) tryWriteTombstones(tombstones ...coordinator.Record) (wrote bool
 	if s.written >= cleanupBytes {
 		return false
 	}
-	s.write(tombstones...)
+	s.queueRecords(tombstones...)
 	return true
 }
 
 // dropOffsetsOfDeletedTopics deletes a group's offsets for deleted topics. It returns false if some of these
 // offsets did not fit into the batch. An offset with a different topic id is kept, because it
 // belongs to a new topic with the same name.
-func (s *Shard) dropOffsetsOfDeletedTopics(g *group, d TopicsDeleted) (done bool) {
+func (s *Shard) dropOffsetsOfDeletedTopics(g *group, d TopicsDeletedEvent) (done bool) {
 	var none [16]byte
 	for i, topic := range d.Names {
 		for _, p := range g.partitionsWithOffsets(topic) {
@@ -181,7 +181,7 @@ func (s *Shard) isOffsetExpired(g *group, k offsetKey, c committedOffset) bool {
 // must not be deleted.
 func (g *group) subscribesToTopic(topic string) bool {
 	if g.consumers != nil {
-		return g.consumers.subscribes(topic)
+		return g.consumers.isMemberSubscribed(topic)
 	}
 	return g.isSubscribed(topic)
 }

@@ -15,9 +15,9 @@ import (
 // splits the request, because the groups may be on different shards.
 const fetchBatchVersion = 8
 
-// fetch handles OffsetFetch (9), versions 0 to 10, for one group. Null topics mean all
+// handleOffsetFetch handles OffsetFetch (9), versions 0 to 10, for one group. Null topics mean all
 // topics (from version 2 on). A missing offset is -1.
-func (s *Shard) fetch(t coordinator.Ticket, req *kmsg.OffsetFetchRequest) {
+func (s *Shard) handleOffsetFetch(t coordinator.RequestID, req *kmsg.OffsetFetchRequest) {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	if req.Version >= fetchBatchVersion {
 		if len(req.Groups) != 1 {
@@ -26,15 +26,15 @@ func (s *Shard) fetch(t coordinator.Ticket, req *kmsg.OffsetFetchRequest) {
 		rg := req.Groups[0]
 		og := kmsg.NewOffsetFetchResponseGroup()
 		og.Group = rg.Group
-		if code := s.validateFetch(rg); code != 0 {
+		if code := s.validateOffsetFetch(rg); code != 0 {
 			og.ErrorCode = code
 			resp.Groups = []kmsg.OffsetFetchResponseGroup{og}
-			s.reply(t, resp)
+			s.queueReply(t, resp)
 			return
 		}
 		og.Topics = s.fetchGroupOffsets(rg.Group, rg.Topics, req.RequireStable)
 		resp.Groups = []kmsg.OffsetFetchResponseGroup{og}
-		s.reply(t, resp)
+		s.queueReply(t, resp)
 		return
 	}
 	var topics []kmsg.OffsetFetchRequestGroupTopic // nil means all topics.
@@ -55,7 +55,7 @@ func (s *Shard) fetch(t coordinator.Ticket, req *kmsg.OffsetFetchRequest) {
 		}
 		resp.Topics = append(resp.Topics, ot)
 	}
-	s.reply(t, resp)
+	s.queueReply(t, resp)
 }
 
 // fetchGroupOffsets returns the offsets of a group.

@@ -9,7 +9,7 @@ import (
 // assignment: ids, names, numbers of partitions and the racks of their replicas. Kafka's
 // coordinator computes the same hash (KIP-1101), so a group that moves between Kafka and
 // Moldau needs no new assignment.
-func topicsHash(names []string, c Cluster) int64 {
+func topicsHash(names []string, c ClusterMetadata) int64 {
 	var all []byte
 	for _, name := range names {
 		if t, ok := c.Topic(name); ok {

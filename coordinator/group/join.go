@@ -20,15 +20,15 @@ const (
 	joinLeaveCauseVersion = 8 // KIP-800: the client gives a reason.
 )
 
-// join handles JoinGroup (11), versions 0 to 9.
-func (s *Shard) join(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequest) {
-	session := millis(req.SessionTimeoutMillis)
+// handleJoinGroup handles JoinGroup (11), versions 0 to 9.
+func (s *Shard) handleJoinGroup(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest) {
+	session := millisToDuration(req.SessionTimeoutMillis)
 	switch {
 	case req.Group == "":
-		s.reply(t, joinError(req, req.MemberID, kerr.InvalidGroupID.Code))
+		s.queueReply(t, joinErrorResponse(req, req.MemberID, kerr.InvalidGroupID.Code))
 		return
 	case session < s.cfg.MinSession || session > s.cfg.MaxSession:
-		s.reply(t, joinError(req, req.MemberID, kerr.InvalidSessionTimeout.Code))
+		s.queueReply(t, joinErrorResponse(req, req.MemberID, kerr.InvalidSessionTimeout.Code))
 		return
 	}
 	if req.Version < joinRebalanceTimeout {
@@ -44,7 +44,7 @@ func (s *Shard) join(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupReques
 	}
 	isNew := g == nil || g.consumers != nil
 	if isNew && req.MemberID != "" {
-		s.reply(t, joinError(req, req.MemberID, kerr.UnknownMemberID.Code))
+		s.queueReply(t, joinErrorResponse(req, req.MemberID, kerr.UnknownMemberID.Code))
 		return
 	}
 	undo := func() { delete(s.groups, req.Group) }
@@ -52,30 +52,30 @@ func (s *Shard) join(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupReques
 		g = newGroup(req.Group, s.nowMs())
 		s.groups[req.Group] = g
 	} else if isNew { // An empty consumer group becomes a classic group.
-		s.write(g.tombstones()...)
+		s.queueRecords(g.tombstones()...)
 		undo = func() { g.classicGroup = classicGroup{sinceMs: s.nowMs()} }
 	}
 	switch {
-	case !s.hasRoomFor(g, req.MemberID):
-		s.reply(t, joinError(req, "", kerr.GroupMaxSizeReached.Code))
+	case !s.hasCapacityForMember(g, req.MemberID):
+		s.queueReply(t, joinErrorResponse(req, "", kerr.GroupMaxSizeReached.Code))
 		s.removeMemberOverSizeLimit(g, req.MemberID)
 	case !g.supportsProtocols(req.ProtocolType, req.Protocols):
-		s.reply(t, joinError(req, req.MemberID, kerr.InconsistentGroupProtocol.Code))
+		s.queueReply(t, joinErrorResponse(req, req.MemberID, kerr.InconsistentGroupProtocol.Code))
 	case req.MemberID == "":
 		s.joinNewMember(t, rq, req, g)
 	default:
-		s.rejoin(t, rq, req, g)
+		s.joinExistingMember(t, rq, req, g)
 	}
 	if isNew {
 		// The group must be in the log before a client gets a response.
-		s.write(g.newGroupRecord())
+		s.queueRecords(g.newGroupRecord())
 		s.undo = func(int16, error) { undo() }
 	}
 }
 
-// hasRoomFor reports whether the group has room for one more member, or already has this
+// hasCapacityForMember reports whether the group has room for one more member, or already has this
 // one.
-func (s *Shard) hasRoomFor(g *group, id string) bool {
+func (s *Shard) hasCapacityForMember(g *group, id string) bool {
 	m := g.byID[id]
 	switch g.state {
 	case empty:
@@ -92,15 +92,15 @@ func (s *Shard) hasRoomFor(g *group, id string) bool {
 // rebalance does not wait for it. In Kafka, the other members wait until the rebalance timeout
 // expires.
 func (s *Shard) removeMemberOverSizeLimit(g *group, id string) {
-	if g.hasMember(id) || g.isPending(id) {
-		g.remove(id)
+	if g.hasMember(id) || g.isPendingMember(id) {
+		g.removeMember(id)
 		s.cancelTimer(timerKey{sessionTimer, g.id, id})
-		s.completeIfJoined(g)
+		s.completeJoinIfAllJoined(g)
 	}
 }
 
 // joinNewMember handles a join without a member id.
-func (s *Shard) joinNewMember(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequest, g *group) {
+func (s *Shard) joinNewMember(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest, g *group) {
 	if req.InstanceID != nil {
 		id := s.newMemberID(*req.InstanceID)
 		if old, ok := g.statics[*req.InstanceID]; ok {
@@ -119,22 +119,22 @@ func (s *Shard) joinNewMember(t coordinator.Ticket, rq Request, req *kmsg.JoinGr
 		g.pendingJoin = make(map[string]struct{})
 	}
 	g.pendingJoin[id] = struct{}{}
-	s.setTimer(timerKey{sessionTimer, g.id, id}, millis(req.SessionTimeoutMillis))
-	s.reply(t, joinError(req, id, kerr.MemberIDRequired.Code))
+	s.setTimer(timerKey{sessionTimer, g.id, id}, millisToDuration(req.SessionTimeoutMillis))
+	s.queueReply(t, joinErrorResponse(req, id, kerr.MemberIDRequired.Code))
 }
 
-// rejoin handles a join with a member id.
-func (s *Shard) rejoin(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequest, g *group) {
-	if g.isPending(req.MemberID) {
+// joinExistingMember handles a join with a member id.
+func (s *Shard) joinExistingMember(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest, g *group) {
+	if g.isPendingMember(req.MemberID) {
 		if req.InstanceID != nil { // Pending member ids are only given to dynamic members.
-			s.reply(t, joinError(req, req.MemberID, kerr.UnknownMemberID.Code))
+			s.queueReply(t, joinErrorResponse(req, req.MemberID, kerr.UnknownMemberID.Code))
 			return
 		}
 		s.addMember(t, rq, req, g, req.MemberID)
 		return
 	}
-	if code := g.validate(req.MemberID, req.InstanceID); code != 0 {
-		s.reply(t, joinError(req, req.MemberID, code))
+	if code := g.validateMember(req.MemberID, req.InstanceID); code != 0 {
+		s.queueReply(t, joinErrorResponse(req, req.MemberID, code))
 		return
 	}
 	m := g.byID[req.MemberID]
@@ -144,7 +144,7 @@ func (s *Shard) rejoin(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequ
 		s.updateMember(t, req, g, m, "a member joins")
 	case g.state == completing && same, g.state == stable && same && g.leader != m.id:
 		// The client may not have received the last response, so send it again.
-		s.reply(t, s.joinResponse(g, m, req.Version))
+		s.queueReply(t, s.joinResponse(g, m, req.Version))
 	case g.state == stable && g.leader == m.id:
 		// The leader joins again when it notices a change that is not in the members'
 		// metadata, such as new partitions.
@@ -154,9 +154,9 @@ func (s *Shard) rejoin(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequ
 	}
 }
 
-// validate returns an error code if the member is unknown, or if its instance id now belongs
+// validateMember returns an error code if the member is unknown, or if its instance id now belongs
 // to a different member id.
-func (g *classicGroup) validate(id string, instance *string) (code int16) {
+func (g *classicGroup) validateMember(id string, instance *string) (code int16) {
 	if instance != nil {
 		holder, ok := g.statics[*instance]
 		switch {
@@ -173,7 +173,7 @@ func (g *classicGroup) validate(id string, instance *string) (code int16) {
 }
 
 // addMember adds a new member and starts a rebalance.
-func (s *Shard) addMember(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupRequest, g *group, id string) {
+func (s *Shard) addMember(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest, g *group, id string) {
 	m := &member{
 		id:          id,
 		instance:    req.InstanceID,
@@ -183,36 +183,36 @@ func (s *Shard) addMember(t coordinator.Ticket, rq Request, req *kmsg.JoinGroupR
 		sessionMs:   req.SessionTimeoutMillis,
 		protocols:   req.Protocols,
 		assignment:  []byte{},
-		join:        waitingRequest{t, req.Version},
+		join:        waitingJoinOrSync{t, req.Version},
 		isNew:       true,
 	}
 	if g.state == preparing && g.previous == empty {
 		g.initial.grew = true
 	}
-	g.add(m, req.ProtocolType)
+	g.addMember(m, req.ProtocolType)
 	s.setTimer(timerKey{sessionTimer, g.id, id}, s.cfg.NewMemberJoinTimeout)
-	s.rebalanceOrComplete(g, "a new member joined"+clientReason(req.Version, joinLeaveCauseVersion, req.Reason))
+	s.startRebalanceOrCompleteJoin(g, "a new member joined"+formatJoinOrLeaveReason(req.Version, joinLeaveCauseVersion, req.Reason))
 }
 
 // updateMember updates a member that joins again and starts a rebalance.
-func (s *Shard) updateMember(t coordinator.Ticket, req *kmsg.JoinGroupRequest, g *group, m *member, reason string) {
-	g.update(m, req.Protocols, req.RebalanceTimeoutMillis, req.SessionTimeoutMillis)
-	s.storeJoin(g, m, waitingRequest{t, req.Version})
-	s.rebalanceOrComplete(g, reason+clientReason(req.Version, joinLeaveCauseVersion, req.Reason))
+func (s *Shard) updateMember(t coordinator.RequestID, req *kmsg.JoinGroupRequest, g *group, m *member, reason string) {
+	g.updateMember(m, req.Protocols, req.RebalanceTimeoutMillis, req.SessionTimeoutMillis)
+	s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
+	s.startRebalanceOrCompleteJoin(g, reason+formatJoinOrLeaveReason(req.Version, joinLeaveCauseVersion, req.Reason))
 }
 
-// storeJoin stores w as the member's waiting JoinGroup request. If an earlier JoinGroup of the
+// storeWaitingJoin stores w as the member's waiting JoinGroup request. If an earlier JoinGroup of the
 // member is still waiting, the client has abandoned it, and it is answered with
 // REBALANCE_IN_PROGRESS. Kafka never answers the earlier request.
-func (s *Shard) storeJoin(g *group, m *member, w waitingRequest) {
-	if before := g.storeJoin(m, w); before.isWaiting() {
-		s.reply(before.ticket, joinFailure(before.version, m.id, kerr.RebalanceInProgress.Code))
+func (s *Shard) storeWaitingJoin(g *group, m *member, w waitingJoinOrSync) {
+	if before := g.storeWaitingJoin(m, w); before.isWaiting() {
+		s.queueReply(before.ticket, joinErrorResponseForVersion(before.version, m.id, kerr.RebalanceInProgress.Code))
 	}
 }
 
 // replaceStaticMember gives a static member a new id, because it has lost the old one, for
 // example in a restart. The old id is fenced.
-func (s *Shard) replaceStaticMember(t coordinator.Ticket, req *kmsg.JoinGroupRequest, g *group, m *member, id string) {
+func (s *Shard) replaceStaticMember(t coordinator.RequestID, req *kmsg.JoinGroupRequest, g *group, m *member, id string) {
 	oldID, oldLeader := m.id, g.leader
 	old := *m
 	s.failWaitingJoin(g, m, oldID, kerr.FencedInstanceID.Code)
@@ -220,32 +220,32 @@ func (s *Shard) replaceStaticMember(t coordinator.Ticket, req *kmsg.JoinGroupReq
 	g.changeMemberID(m, id)
 	m.isNew = false
 	s.cancelTimer(timerKey{sessionTimer, g.id, oldID})
-	g.update(m, req.Protocols, req.RebalanceTimeoutMillis, req.SessionTimeoutMillis)
-	s.resetSession(g, m)
+	g.updateMember(m, req.Protocols, req.RebalanceTimeoutMillis, req.SessionTimeoutMillis)
+	s.resetSessionTimer(g, m)
 	s.cfg.Logger.Info("static member was replaced", slog.String("group", g.id),
 		slog.String("instance", *req.InstanceID), slog.String("member", id), slog.String("fenced", oldID))
 
 	switch {
 	case g.state == stable && *g.protocol == g.electProtocol():
-		s.persistReplacement(t, req, g, m, old, oldLeader)
+		s.persistNewStaticMemberID(t, req, g, m, old, oldLeader)
 		return
 	case g.state == stable:
-		s.storeJoin(g, m, waitingRequest{t, req.Version})
-		s.rebalanceOrComplete(g, "a static member changed the group's protocol")
+		s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
+		s.startRebalanceOrCompleteJoin(g, "a static member changed the group's protocol")
 	case g.state == completing:
 		// Start a new rebalance, because the leader may be computing an assignment for the old
 		// member id.
-		s.storeJoin(g, m, waitingRequest{t, req.Version})
+		s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
 		s.prepareRebalance(g, "a static member was replaced while the assignment was awaited")
 	default:
-		s.storeJoin(g, m, waitingRequest{t, req.Version})
-		s.completeIfJoined(g)
+		s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
+		s.completeJoinIfAllJoined(g)
 	}
 }
 
-// persistReplacement finishes replacing a static member when no rebalance is needed. It writes
+// persistNewStaticMemberID finishes replacing a static member when no rebalance is needed. It writes
 // the new member id to the log, because otherwise a failover would restore the old id.
-func (s *Shard) persistReplacement(t coordinator.Ticket, req *kmsg.JoinGroupRequest, g *group, m *member, old member, oldLeader string) {
+func (s *Shard) persistNewStaticMemberID(t coordinator.RequestID, req *kmsg.JoinGroupRequest, g *group, m *member, old member, oldLeader string) {
 	resp := s.joinResponse(g, m, req.Version)
 	if leads := g.leader == m.id; req.Version >= joinSkipsAssignment {
 		resp.SkipAssignment = leads
@@ -254,23 +254,23 @@ func (s *Shard) persistReplacement(t coordinator.Ticket, req *kmsg.JoinGroupRequ
 		// assignment.
 		resp.LeaderID, resp.Members = oldLeader, nil
 	}
-	s.write(g.record())
-	s.reply(t, resp)
+	s.queueRecords(g.metadataRecord())
+	s.queueReply(t, resp)
 	s.undo = func(code int16, _ error) {
 		s.cancelTimer(timerKey{sessionTimer, g.id, m.id})
 		g.changeMemberID(m, old.id)
-		g.update(m, old.protocols, old.rebalanceMs, old.sessionMs)
-		s.resetSession(g, m)
+		g.updateMember(m, old.protocols, old.rebalanceMs, old.sessionMs)
+		s.resetSessionTimer(g, m)
 		failed := s.joinResponse(g, m, req.Version)
 		failed.ErrorCode, failed.MemberID, failed.LeaderID, failed.Members = code, "", oldLeader, nil
-		s.reply(t, failed)
+		s.queueReply(t, failed)
 	}
 }
 
 // joinResponse returns a member's JoinGroup response for the current generation. Only the
 // leader gets the list of members.
 func (s *Shard) joinResponse(g *group, m *member, version int16) *kmsg.JoinGroupResponse {
-	resp := joinFailure(version, m.id, 0)
+	resp := joinErrorResponseForVersion(version, m.id, 0)
 	resp.Generation = g.generation
 	resp.ProtocolType = new(g.protocolType)
 	resp.Protocol = g.protocol
@@ -280,7 +280,7 @@ func (s *Shard) joinResponse(g *group, m *member, version int16) *kmsg.JoinGroup
 			resp.Members = append(resp.Members, kmsg.JoinGroupResponseMember{
 				MemberID:         x.id,
 				InstanceID:       x.instance,
-				ProtocolMetadata: g.metadata(x),
+				ProtocolMetadata: g.memberProtocolMetadata(x),
 			})
 		}
 	}
@@ -289,24 +289,24 @@ func (s *Shard) joinResponse(g *group, m *member, version int16) *kmsg.JoinGroup
 
 // failWaitingJoin answers the member's waiting JoinGroup request, if there is one, with an error.
 func (s *Shard) failWaitingJoin(g *group, m *member, id string, code int16) {
-	if w := g.takeJoin(m); w.isWaiting() {
-		s.reply(w.ticket, joinFailure(w.version, id, code))
+	if w := g.takeWaitingJoin(m); w.isWaiting() {
+		s.queueReply(w.ticket, joinErrorResponseForVersion(w.version, id, code))
 	}
 }
 
-func joinError(req *kmsg.JoinGroupRequest, id string, code int16) *kmsg.JoinGroupResponse {
-	return joinFailure(req.Version, id, code)
+func joinErrorResponse(req *kmsg.JoinGroupRequest, id string, code int16) *kmsg.JoinGroupResponse {
+	return joinErrorResponseForVersion(req.Version, id, code)
 }
 
-func joinFailure(version int16, id string, code int16) *kmsg.JoinGroupResponse {
+func joinErrorResponseForVersion(version int16, id string, code int16) *kmsg.JoinGroupResponse {
 	resp := kmsg.NewPtrJoinGroupResponse()
 	resp.Version, resp.MemberID, resp.ErrorCode = version, id, code
 	return resp
 }
 
-// clientReason formats the reason that a client gave for joining or leaving (KIP-800) for use
+// formatJoinOrLeaveReason formats the reason that a client gave for joining or leaving (KIP-800) for use
 // in a log message.
-func clientReason(version, since int16, reason *string) string {
+func formatJoinOrLeaveReason(version, since int16, reason *string) string {
 	if version < since || reason == nil || *reason == "" {
 		return ""
 	}

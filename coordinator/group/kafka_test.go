@@ -21,12 +21,12 @@ const kafkasLog = "../../logstore/testdata/kafka-4.2/clean/__consumer_offsets-0/
 // (logstore/testdata/kafka-4.2/clean.__consumer_offsets.txt).
 func TestLoadsKafkasLog(t *testing.T) {
 	s := New(DefaultConfig())
-	coordtest.KafkaBatches(t, kafkasLog, func(b batch.Batch) {
+	coordtest.ForEachKafkaSegmentBatch(t, kafkasLog, func(b batch.Batch) {
 		if _, err := coordinator.ReplayBatch(s, b); err != nil {
 			t.Fatal(err)
 		}
 	})
-	if coordtest.Update() {
+	if coordtest.ShouldUpdateGoldenFiles() {
 		must(os.WriteFile("testdata/kafka-4.2.state", []byte(s.hard()), 0o644))
 	}
 	want, err := os.ReadFile("testdata/kafka-4.2.state")
@@ -45,8 +45,8 @@ func TestLoadsKafkasLog(t *testing.T) {
 // same bytes.
 func TestWritesAsKafka(t *testing.T) {
 	groups, offsets, modern := 0, 0, 0
-	coordtest.KafkaBatches(t, kafkasLog, func(b batch.Batch) {
-		if b.Control() {
+	coordtest.ForEachKafkaSegmentBatch(t, kafkasLog, func(b batch.Batch) {
+		if b.IsControl() {
 			return
 		}
 		it := b.Records(1 << 20)
@@ -57,7 +57,7 @@ func TestWritesAsKafka(t *testing.T) {
 				continue
 			}
 			s := New(DefaultConfig())
-			at := coordinator.At{Offset: it.Offset(), TimestampMs: it.Timestamp(), ProducerID: -1}
+			at := coordinator.RecordMetadata{Offset: it.Offset(), TimestampMs: it.Timestamp(), ProducerID: -1}
 			if err := s.Replay(at, r); err != nil {
 				t.Fatal(err)
 			}
@@ -72,7 +72,7 @@ func TestWritesAsKafka(t *testing.T) {
 			case keyGroupMetadata:
 				groups++
 				for _, g := range s.groups {
-					again = g.record()
+					again = g.metadataRecord()
 				}
 			case keyEpoch, keyMember, keyTargetEpoch, keyTarget, keyCurrent, keyRegex:
 				modern++
@@ -100,7 +100,7 @@ func TestWritesAsKafka(t *testing.T) {
 func readsAs(t *testing.T, r coordinator.Record, s *Shard) bool {
 	t.Helper()
 	other := New(DefaultConfig())
-	if err := other.Replay(coordinator.At{ProducerID: -1}, r); err != nil {
+	if err := other.Replay(coordinator.RecordMetadata{ProducerID: -1}, r); err != nil {
 		t.Fatal(err)
 	}
 	return other.hard() == s.hard()

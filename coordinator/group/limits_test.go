@@ -19,15 +19,15 @@ import (
 // bench is a machine that is given commands in the language of scripts.
 type bench struct {
 	t *testing.T
-	*coordtest.Machine
+	*coordtest.ShardSimulator
 	parser  parser
 	records int // How many were written since the last take.
 }
 
 func newBench(t *testing.T, cfg *Config) *bench {
 	b := &bench{t: t, parser: parser{ids: &names{numbers: make(map[string]string)}}}
-	b.Machine = coordtest.NewMachine(func() coordinator.Shard { return New(*cfg) }, 1)
-	b.OnEvent = func(e coordtest.Event) {
+	b.ShardSimulator = coordtest.NewShardSimulator(func() coordinator.Shard { return New(*cfg) }, 1)
+	b.OnEvent = func(e coordtest.ShardEvent) {
 		if e.Record != nil {
 			b.records++
 		}
@@ -42,7 +42,7 @@ func (b *bench) run(command string) string {
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	r, ok := b.Ask(in)
+	r, ok := b.SubmitAndGetReply(in)
 	if !ok {
 		return ""
 	}
@@ -66,7 +66,7 @@ func TestLiveGroupKeepsWhatItReads(t *testing.T) {
 	for _, g := range []string{"knows protocols:=range:t", "damaged protocols:=range:!", "connect type:=connect protocols:=range:t"} {
 		name, _, _ := strings.Cut(g, " ")
 		b.run("join " + g + " v:=3 session:=30m client:=" + name)
-		b.Tick(3 * time.Second)
+		b.AdvanceClock(3 * time.Second)
 		b.parser.ids.short(b.shard().soft()) // Gives the member its short name.
 	}
 	b.want("sync knows v:=3 member:=knows-1", `type=null protocol=null assigned=""`)
@@ -77,7 +77,7 @@ func TestLiveGroupKeepsWhatItReads(t *testing.T) {
 	}
 	beats := func(d time.Duration) {
 		for range d / (20 * time.Minute) {
-			b.Tick(20 * time.Minute)
+			b.AdvanceClock(20 * time.Minute)
 			for n, g := range []string{"knows", "damaged", "connect"} {
 				b.want(fmt.Sprintf("beat %s member:=%s-%d", g, g, n+1), "ok ")
 			}
@@ -101,7 +101,7 @@ func TestOverCapacity(t *testing.T) {
 	for _, c := range []string{"a", "b", "d"} {
 		b.run("join g v:=3 client:=" + c)
 	}
-	b.Tick(6 * time.Second)
+	b.AdvanceClock(6 * time.Second)
 	b.parser.ids.short(b.shard().soft())
 	b.run("sync g v:=3 member:=a-1")
 	cfg.MaxSize = 2
@@ -119,8 +119,8 @@ func TestOverCapacity(t *testing.T) {
 // their turn between them, and nothing is forgotten, whether the offsets are those
 // of many groups or of one.
 func TestCleaningIsCutUp(t *testing.T) {
-	expire := func(b *bench) { b.Tick(2 * DefaultConfig().OffsetsRetention) }
-	forget := func(b *bench) { b.want("topics-deleted t", ""); b.Tick(0) }
+	expire := func(b *bench) { b.AdvanceClock(2 * DefaultConfig().OffsetsRetention) }
+	forget := func(b *bench) { b.want("topics-deleted t", ""); b.AdvanceClock(0) }
 	many := func(b *bench) (offsets int64) {
 		for n := range int64(5000) {
 			b.run(fmt.Sprintf("save %s-%d t/0=1", strings.Repeat("g", 50), n))
@@ -150,7 +150,7 @@ func TestCleaningIsCutUp(t *testing.T) {
 			b := newBench(t, &cfg)
 			offsets := tc.fill(b)
 			largest, size := 0, 0
-			b.OnEvent = func(e coordtest.Event) {
+			b.OnEvent = func(e coordtest.ShardEvent) {
 				switch {
 				case e.Record == nil:
 					size = 0
@@ -181,11 +181,11 @@ func TestRefusedInTheMiddle(t *testing.T) {
 	for n := range 3000 {
 		b.run(fmt.Sprintf("save %s-%d t/0=1", strings.Repeat("g", 50), n))
 	}
-	first := b.Do(TopicsDeleted{Names: []string{"t"}})
-	second := b.Do(TopicsDeleted{Names: []string{"t"}})
-	why := &coordinator.RefusedError{Err: errors.New("disk full")}
-	b.Log.Fail(why)
-	b.Tick(time.Second)
+	first := b.SubmitInput(TopicsDeletedEvent{Names: []string{"t"}})
+	second := b.SubmitInput(TopicsDeletedEvent{Names: []string{"t"}})
+	why := &coordinator.AppendRejectedError{Err: errors.New("disk full")}
+	b.Log.FailNextAppend(why)
+	b.AdvanceClock(time.Second)
 	if r := b.Replies[first]; !errors.Is(r.Err, why) {
 		t.Errorf("the first got %+v", r)
 	}
@@ -211,22 +211,22 @@ func TestRefusedCleaning(t *testing.T) {
 			}
 			b.run(string(command))
 			end, tries := b.Log.End(), 0
-			b.OnEvent = func(e coordtest.Event) {
+			b.OnEvent = func(e coordtest.ShardEvent) {
 				if e.Due != nil {
 					tries++
 				}
 			}
-			b.Tick(cfg.OffsetsRetention - cfg.RetentionCheckInterval/2)
+			b.AdvanceClock(cfg.OffsetsRetention - cfg.RetentionCheckInterval/2)
 			tries = 0
 			for range 100 {
-				b.Log.Fail(&coordinator.RefusedError{Err: errors.New("no replicas")})
+				b.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("no replicas")})
 			}
-			b.Tick(3 * cfg.RetentionCheckInterval)
+			b.AdvanceClock(3 * cfg.RetentionCheckInterval)
 			if tries != 3 || b.Log.End() != end {
 				t.Errorf("tried %d times in three intervals, and wrote %d records", tries, b.Log.End()-end)
 			}
-			b.Log.Fail(nil)
-			b.Tick(cfg.RetentionCheckInterval)
+			b.Log.FailNextAppend(nil)
+			b.AdvanceClock(cfg.RetentionCheckInterval)
 			b.want("list", "groups")
 		})
 	}
@@ -244,8 +244,8 @@ func TestCommitVersions(t *testing.T) {
 		req.Topics = []kmsg.OffsetCommitRequestTopic{{
 			Topic: "t", TopicID: id, Partitions: []kmsg.OffsetCommitRequestTopicPartition{rp},
 		}}
-		eff := s.Step(coordinator.Moment{Now: coordtest.Start}, 1, Request{Body: req})
-		if err := s.Replay(coordinator.At{ProducerID: -1}, eff.Records[0]); err != nil {
+		eff := s.Step(coordinator.ShardCallContext{Now: coordtest.Start}, 1, Request{Body: req})
+		if err := s.Replay(coordinator.RecordMetadata{ProducerID: -1}, eff.Records[0]); err != nil {
 			t.Fatal(err)
 		}
 		got := s.groups["g"].offsets["t"][0]
@@ -268,15 +268,15 @@ func TestCommitVersions(t *testing.T) {
 // TestDeletedTopicsByID: the offsets of a topic that was made again stay.
 func TestDeletedTopicsByID(t *testing.T) {
 	s := New(DefaultConfig())
-	m := coordinator.Moment{Now: coordtest.Start}
+	m := coordinator.ShardCallContext{Now: coordtest.Start}
 	old, again := [16]byte{1}, [16]byte{2}
 	for p, id := range [][16]byte{old, again, {}} {
 		r := offsetRecord(offsetKey{"g", "t", int32(p)}, committedOffset{expireMs: -1, topicID: id})
-		if err := s.Replay(coordinator.At{Offset: int64(p), ProducerID: -1}, r); err != nil {
+		if err := s.Replay(coordinator.RecordMetadata{Offset: int64(p), ProducerID: -1}, r); err != nil {
 			t.Fatal(err)
 		}
 	}
-	eff := s.Step(m, 1, TopicsDeleted{Names: []string{"t"}, IDs: [][16]byte{old}})
+	eff := s.Step(m, 1, TopicsDeletedEvent{Names: []string{"t"}, IDs: [][16]byte{old}})
 	var gone []int32
 	for _, r := range eff.Records {
 		var k kmsg.OffsetCommitKey
@@ -293,15 +293,15 @@ func TestTooLarge(t *testing.T) {
 	cfg := DefaultConfig()
 	b := newBench(t, &cfg)
 	b.run("join g v:=3")
-	b.Tick(3 * time.Second)
+	b.AdvanceClock(3 * time.Second)
 	b.parser.ids.short(b.shard().soft())
-	large := &coordinator.RefusedError{Err: fmt.Errorf("append: %w", &batch.TooLargeError{})}
-	b.Log.Fail(large)
+	large := &coordinator.AppendRejectedError{Err: fmt.Errorf("append: %w", &batch.TooLargeError{})}
+	b.Log.FailNextAppend(large)
 	b.want("sync g v:=3 member:=c-1", "UNKNOWN_SERVER_ERROR")
-	b.Log.Fail(large)
+	b.Log.FailNextAppend(large)
 	b.want("save o t/0=1", "saved t/0:INVALID_COMMIT_OFFSET_SIZE")
 	b.want("save o t/0=1", "saved t/0:")
-	b.Log.Fail(large)
+	b.Log.FailNextAppend(large)
 	b.want("forget o t/0", "forgot UNKNOWN_SERVER_ERROR")
 	if kerr.UnknownServerError.Code != -1 {
 		t.Error("UNKNOWN_SERVER_ERROR is not -1")
@@ -327,7 +327,7 @@ func TestUnreadable(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := New(DefaultConfig())
-			if err := s.Replay(coordinator.At{ProducerID: -1}, tc.record); (err != nil) != tc.fails {
+			if err := s.Replay(coordinator.RecordMetadata{ProducerID: -1}, tc.record); (err != nil) != tc.fails {
 				t.Errorf("Replay: %v, want an error: %v", err, tc.fails)
 			}
 			if len(s.groups) > 0 {

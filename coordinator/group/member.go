@@ -14,8 +14,8 @@ const (
 	leaveReasonVersion = 5
 )
 
-// heartbeat handles Heartbeat (12), versions 0 to 4.
-func (s *Shard) heartbeat(t coordinator.Ticket, req *kmsg.HeartbeatRequest) {
+// handleHeartbeat handles Heartbeat (12), versions 0 to 4.
+func (s *Shard) handleHeartbeat(t coordinator.RequestID, req *kmsg.HeartbeatRequest) {
 	resp := req.ResponseKind().(*kmsg.HeartbeatResponse)
 	g := s.groups[req.Group]
 	switch {
@@ -28,30 +28,30 @@ func (s *Shard) heartbeat(t coordinator.Ticket, req *kmsg.HeartbeatRequest) {
 	default:
 		resp.ErrorCode = s.classicGroupHeartbeat(g, req)
 	}
-	s.reply(t, resp)
+	s.queueReply(t, resp)
 }
 
 func (s *Shard) classicGroupHeartbeat(g *group, req *kmsg.HeartbeatRequest) int16 {
-	if code := g.validate(req.MemberID, req.InstanceID); code != 0 {
+	if code := g.validateMember(req.MemberID, req.InstanceID); code != 0 {
 		return code
 	}
 	if req.Generation != g.generation {
 		return kerr.IllegalGeneration.Code
 	}
-	s.resetSession(g, g.byID[req.MemberID])
+	s.resetSessionTimer(g, g.byID[req.MemberID])
 	if g.state == preparing {
 		return kerr.RebalanceInProgress.Code
 	}
 	return 0
 }
 
-// leave handles LeaveGroup (13), versions 0 to 5. Admin tools can remove a static member by
+// handleLeaveGroup handles LeaveGroup (13), versions 0 to 5. Admin tools can remove a static member by
 // its instance id, without giving the member id.
-func (s *Shard) leave(t coordinator.Ticket, req *kmsg.LeaveGroupRequest) {
+func (s *Shard) handleLeaveGroup(t coordinator.RequestID, req *kmsg.LeaveGroupRequest) {
 	resp := req.ResponseKind().(*kmsg.LeaveGroupResponse)
 	if req.Group == "" {
 		resp.ErrorCode = kerr.InvalidGroupID.Code
-		s.reply(t, resp)
+		s.queueReply(t, resp)
 		return
 	}
 	leaving := req.Members
@@ -80,15 +80,15 @@ func (s *Shard) leave(t coordinator.Ticket, req *kmsg.LeaveGroupRequest) {
 			MemberID: l.MemberID, InstanceID: l.InstanceID, ErrorCode: code,
 		})
 	}
-	s.reply(t, resp)
+	s.queueReply(t, resp)
 	if !left || codes != nil {
 		return
 	}
 	switch g.state {
 	case stable, completing:
-		s.rebalanceOrComplete(g, "a member left"+clientReason(req.Version, leaveReasonVersion, leaving[0].Reason))
+		s.startRebalanceOrCompleteJoin(g, "a member left"+formatJoinOrLeaveReason(req.Version, leaveReasonVersion, leaving[0].Reason))
 	case preparing:
-		s.completeIfJoined(g)
+		s.completeJoinIfAllJoined(g)
 	}
 }
 
@@ -103,9 +103,9 @@ func (s *Shard) removeLeavingMember(g *group, l kmsg.LeaveGroupRequestMember) in
 		if id, ok = g.statics[*l.InstanceID]; !ok {
 			return kerr.UnknownMemberID.Code
 		}
-	case g.isPending(id):
+	case g.isPendingMember(id):
 	default:
-		if code := g.validate(id, l.InstanceID); code != 0 {
+		if code := g.validateMember(id, l.InstanceID); code != 0 {
 			return code
 		}
 	}
@@ -113,7 +113,7 @@ func (s *Shard) removeLeavingMember(g *group, l kmsg.LeaveGroupRequestMember) in
 		s.failWaitingJoin(g, m, "", kerr.UnknownMemberID.Code)
 		s.failPendingSync(m, kerr.UnknownMemberID.Code)
 	}
-	g.remove(id)
+	g.removeMember(id)
 	s.cancelTimer(timerKey{sessionTimer, g.id, id})
 	s.cfg.Logger.Info("member left", slog.String("group", g.id), slog.String("member", id))
 	return 0

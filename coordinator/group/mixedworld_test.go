@@ -68,8 +68,8 @@ func (w *mixedWorld) change(t *rapid.T) {
 	case rapid.Bool().Draw(t, "delete"):
 		w.setTopic(Topic{Name: name})
 		if rapid.Bool().Draw(t, "told") {
-			in := TopicsDeleted{Names: []string{name}, IDs: [][16]byte{topic.ID}}
-			w.forgetting(func() { w.do(func(m *coordtest.Machine) { w.last = m.Do(in) }) })
+			in := TopicsDeletedEvent{Names: []string{name}, IDs: [][16]byte{topic.ID}}
+			w.forgetting(func() { w.do(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) }) })
 		}
 	case topic.Partitions < 6:
 		topic.Partitions++
@@ -109,8 +109,8 @@ func (w *mixedWorld) askVisible(t *rapid.T, body kmsg.Request) {
 		visible = func(topic string) bool { return topic != "u" }
 	}
 	cluster := w.cluster
-	w.do(func(m *coordtest.Machine) {
-		w.last = m.Do(Request{ClientID: "c", ClientHost: "/10.0.0.1", Cluster: cluster, Visible: visible, Body: another(body)})
+	w.do(func(m *coordtest.ShardSimulator) {
+		w.last = m.SubmitInput(Request{ClientID: "c", ClientHost: "/10.0.0.1", Cluster: cluster, Visible: visible, Body: another(body)})
 	})
 }
 
@@ -179,13 +179,13 @@ func (w *mixedWorld) followClassic(id string, m *consumerMember) {
 // resolve answers what patterns match, in any order, now and then of a group that
 // did not ask.
 func (w *mixedWorld) resolve(t *rapid.T) {
-	in := Resolved{Group: w.group(t), Version: w.image.version, Topics: map[string][]string{"t|u": {"t"}}}
+	in := ResolveRegexResult{Group: w.group(t), Version: w.image.version, Topics: map[string][]string{"t|u": {"t"}}}
 	if n := len(w.asked); n > 0 {
 		i := rapid.IntRange(0, n-1).Draw(t, "which")
-		in = w.asked[i].Match()
+		in = w.asked[i].MatchTopics()
 		w.asked = slices.Delete(w.asked, i, i+1)
 	}
-	w.do(func(m *coordtest.Machine) { w.last = m.Do(in) })
+	w.do(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) })
 }
 
 func (w *mixedWorld) actions() map[string]func(*rapid.T) {
@@ -236,7 +236,7 @@ func (g *group) seen() seenGroup {
 // subscriber, and assigns no other partition.
 func (w *mixedWorld) checkTarget(c *consumerGroup) error {
 	cluster := w.machine.Shard().(*Shard).cluster
-	given := make(assign.Partitions)
+	given := make(assign.PartitionSet)
 	for _, id := range sortedKeys(c.target) {
 		names := c.subscribedTopicNames(c.members[id])
 		for topic, list := range c.target[id] {

@@ -21,7 +21,7 @@ type committedOffset struct {
 }
 
 // replayOffset applies the record of a committed offset, or its tombstone.
-func (s *Shard) replayOffset(at coordinator.At, k offsetKey, value []byte) error {
+func (s *Shard) replayOffset(at coordinator.RecordMetadata, k offsetKey, value []byte) error {
 	if value == nil {
 		s.dropOffset(k)
 		return nil
@@ -70,7 +70,7 @@ func (s *Shard) ReplayMarker(producerID int64, _ int16, commit bool) {
 		if old, ok := g.offsets[k.topic][k.partition]; commit && (!ok || old.at < c.at) {
 			g.putOffset(k, c)
 		}
-		s.removeIfUnused(g)
+		s.removeGroupIfUnused(g)
 	}
 	delete(s.pending, producerID)
 }
@@ -97,12 +97,12 @@ func (s *Shard) dropOffset(k offsetKey) {
 			delete(g.open, k.topic)
 		}
 	}
-	s.removeIfUnused(g)
+	s.removeGroupIfUnused(g)
 }
 
-// removeIfUnused removes a group that has no metadata and no offsets left, but only while the
+// removeGroupIfUnused removes a group that has no metadata and no offsets left, but only while the
 // shard is loading. After loading, such a group stays until the next cleanup, as in Kafka.
-func (s *Shard) removeIfUnused(g *group) {
+func (s *Shard) removeGroupIfUnused(g *group) {
 	if !s.loaded && g.stored == nil && g.consumers == nil && len(g.offsets) == 0 && len(g.open) == 0 {
 		delete(s.groups, g.id)
 	}
@@ -147,7 +147,7 @@ func (g *group) hasPendingTxnOffset(topic string, partition int32) bool {
 }
 
 // skipUnknownRecord ignores a record of an unknown type. It logs the first record of each type.
-func (s *Shard) skipUnknownRecord(at coordinator.At, typ uint16) {
+func (s *Shard) skipUnknownRecord(at coordinator.RecordMetadata, typ uint16) {
 	if s.skipped[typ] {
 		return
 	}

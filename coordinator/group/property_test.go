@@ -20,18 +20,18 @@ import (
 // world is a machine that is driven at random, and what its clients know.
 type world struct {
 	t       *rapid.T
-	machine *coordtest.Machine
-	log     strings.Builder    // What happened, for comparing two runs.
-	since   coordinator.Ticket // Tickets up to here were lost in a failover.
-	last    coordinator.Ticket // The newest.
-	ids     []string           // Member ids that were ever told.
-	cluster Cluster            // What requests see; nil: nothing.
-	asked   []Resolve          // Sent and not yet answered.
+	machine *coordtest.ShardSimulator
+	log     strings.Builder       // What happened, for comparing two runs.
+	since   coordinator.RequestID // Tickets up to here were lost in a failover.
+	last    coordinator.RequestID // The newest.
+	ids     []string              // Member ids that were ever told.
+	cluster ClusterMetadata       // What requests see; nil: nothing.
+	asked   []ResolveRegexRequest // Sent and not yet answered.
 	ledger  *ledger
 	forgets bool  // What is being done may forget offsets.
 	broken  error // What of the ledger does not hold.
 	// done is what was done to the machine, to be done again to another.
-	done []func(*coordtest.Machine)
+	done []func(*coordtest.ShardSimulator)
 }
 
 // retention is how long offsets are kept here: members can outlive them.
@@ -44,12 +44,12 @@ func newWorld(t *rapid.T) *world {
 	cfg.OffsetsRetention, cfg.RetentionCheckInterval = retention, 10*time.Second
 	cfg.Consumer.MaxSize = 3
 	w := &world{t: t, ids: []string{"", "stranger"}, ledger: newLedger()}
-	w.machine = coordtest.NewMachine(func() coordinator.Shard { return New(cfg) }, 1)
+	w.machine = coordtest.NewShardSimulator(func() coordinator.Shard { return New(cfg) }, 1)
 	w.machine.OnEvent = w.event
 	return w
 }
 
-func (w *world) event(e coordtest.Event) {
+func (w *world) event(e coordtest.ShardEvent) {
 	switch {
 	case e.Due != nil:
 		fmt.Fprintln(&w.log, "due", e.Due)
@@ -61,7 +61,7 @@ func (w *world) event(e coordtest.Event) {
 		w.told(e.Reply.Body)
 	case e.Send != nil:
 		fmt.Fprintln(&w.log, showSend(e.Send))
-		w.asked = append(w.asked, e.Send.(Resolve))
+		w.asked = append(w.asked, e.Send.(ResolveRegexRequest))
 	}
 }
 
@@ -93,7 +93,7 @@ func (w *world) mayForget(k offsetKey, s saved, open bool) error {
 		return fmt.Errorf("%v is forgotten with a transaction open", k)
 	case !old:
 		return fmt.Errorf("%v is forgotten, which was committed at %d, now is %d", k, s.commitMs, nowMs)
-	case g.consumers != nil && g.consumers.subscribes(k.topic):
+	case g.consumers != nil && g.consumers.isMemberSubscribed(k.topic):
 		return fmt.Errorf("%v is forgotten while members read the topic", k)
 	}
 	return nil
@@ -131,8 +131,8 @@ func instance(t *rapid.T) *string {
 
 func (w *world) ask(body kmsg.Request) {
 	cluster := w.cluster
-	w.do(func(m *coordtest.Machine) {
-		w.last = m.Do(Request{ClientID: "c", ClientHost: "/10.0.0.1", Cluster: cluster, Body: another(body)})
+	w.do(func(m *coordtest.ShardSimulator) {
+		w.last = m.SubmitInput(Request{ClientID: "c", ClientHost: "/10.0.0.1", Cluster: cluster, Body: another(body)})
 	})
 }
 
@@ -252,9 +252,9 @@ func (w *world) txnCommit(t *rapid.T) {
 
 // marker ends a transaction, or one that is not open.
 func (w *world) marker(t *rapid.T) {
-	in := coordinator.Marker{ProducerID: rapid.Int64Range(1, 3).Draw(t, "producer"), Epoch: 3, Commit: rapid.Bool().Draw(t, "commit")}
+	in := coordinator.TxnMarker{ProducerID: rapid.Int64Range(1, 3).Draw(t, "producer"), Epoch: 3, Commit: rapid.Bool().Draw(t, "commit")}
 	end := w.machine.Log.End()
-	w.do(func(m *coordtest.Machine) { w.last = m.Do(in) })
+	w.do(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) })
 	if w.machine.Log.End() == end {
 		return // The log refused it.
 	}
@@ -337,11 +337,11 @@ func (w *world) tools(t *rapid.T) {
 		req.Groups = []string{group, "none"}
 		w.ask(req)
 	case 5:
-		in := TopicsDeleted{Names: []string{pick(t, "topic", "t", "u")}}
+		in := TopicsDeletedEvent{Names: []string{pick(t, "topic", "t", "u")}}
 		if rapid.Bool().Draw(t, "by id") {
 			in.IDs = [][16]byte{topicID(in.Names[0])}
 		}
-		w.forgetting(func() { w.do(func(m *coordtest.Machine) { w.last = m.Do(in) }) })
+		w.forgetting(func() { w.do(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) }) })
 	}
 }
 
@@ -376,7 +376,7 @@ func (w *world) settle(t *rapid.T) {
 			req.ProtocolType, req.Protocols = "consumer", m.protocols
 			w.ask(req)
 		}
-		w.do(func(m *coordtest.Machine) { m.Tick(3 * time.Second) })
+		w.do(func(m *coordtest.ShardSimulator) { m.AdvanceClock(3 * time.Second) })
 	default:
 		for _, m := range members {
 			req := kmsg.NewPtrSyncGroupRequest()
@@ -412,7 +412,7 @@ func (w *world) restart(t *rapid.T) {
 
 func (w *world) failover(*rapid.T) {
 	w.since = w.last
-	w.do((*coordtest.Machine).Failover)
+	w.do((*coordtest.ShardSimulator).Failover)
 }
 
 // refuse has the next append refused, and what a client does next must leave the
@@ -430,14 +430,14 @@ func (w *world) refuse(t *rapid.T, more ...func(*rapid.T)) {
 	}
 }
 
-func refuseNext(m *coordtest.Machine) {
-	m.Log.Fail(&coordinator.RefusedError{Err: errors.New("refused")})
+func refuseNext(m *coordtest.ShardSimulator) {
+	m.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("refused")})
 }
 
-func refuseNone(m *coordtest.Machine) { m.Log.Fail(nil) }
+func refuseNone(m *coordtest.ShardSimulator) { m.Log.FailNextAppend(nil) }
 
-func release(m *coordtest.Machine) {
-	m.Log.Release()
+func release(m *coordtest.ShardSimulator) {
+	m.Log.ResumeCommits()
 	m.Commit()
 }
 
@@ -458,9 +458,9 @@ func (w *world) actions() map[string]func(*rapid.T) {
 		"refuse": func(t *rapid.T) { w.refuse(t) }, "failover": seldom(w.failover), "tick": w.tick,
 		"clock": seldom(func(t *rapid.T) {
 			d := pick(t, "by", -time.Hour, -time.Second, time.Minute)
-			w.do(func(m *coordtest.Machine) { m.SetClock(d) })
+			w.do(func(m *coordtest.ShardSimulator) { m.ShiftWallClock(d) })
 		}),
-		"hold":    func(*rapid.T) { w.do(func(m *coordtest.Machine) { m.Log.Hold() }) },
+		"hold":    func(*rapid.T) { w.do(func(m *coordtest.ShardSimulator) { m.Log.PauseCommits() }) },
 		"release": func(*rapid.T) { w.do(release) },
 		"":        w.check,
 	}
@@ -468,7 +468,7 @@ func (w *world) actions() map[string]func(*rapid.T) {
 
 func (w *world) tick(t *rapid.T) {
 	d := pick(t, "time", time.Second, 3*time.Second, 10*time.Second, time.Minute, time.Hour)
-	w.do(func(m *coordtest.Machine) { m.Tick(d) })
+	w.do(func(m *coordtest.ShardSimulator) { m.AdvanceClock(d) })
 }
 
 func (w *world) check(t *rapid.T) {
@@ -476,7 +476,7 @@ func (w *world) check(t *rapid.T) {
 	if err := cmp.Or(shard.check(), w.broken, w.ledger.check(shard)); err != nil {
 		t.Fatalf("%v\n%s", err, w.log.String())
 	}
-	replayed := w.machine.Replayed().(*Shard)
+	replayed := w.machine.ReplayIntoNewShard().(*Shard)
 	if live, loaded := shard.hard(), replayed.hard(); live != loaded {
 		t.Fatalf("live\n%s\nreplayed\n%s", live, loaded)
 	}
@@ -486,7 +486,7 @@ func (w *world) check(t *rapid.T) {
 }
 
 // do does something to the machine, and remembers it.
-func (w *world) do(f func(*coordtest.Machine)) {
+func (w *world) do(f func(*coordtest.ShardSimulator)) {
 	w.done = append(w.done, f)
 	f(w.machine)
 }
@@ -506,7 +506,7 @@ func TestWorld(t *testing.T) {
 // end lets all come to its end, and does it all again to another world.
 func (w *world) end(t *rapid.T, again *world) {
 	w.do(release)
-	w.do(func(m *coordtest.Machine) { m.Tick(2 * time.Hour) })
+	w.do(func(m *coordtest.ShardSimulator) { m.AdvanceClock(2 * time.Hour) })
 	w.check(t)
 	for ticket := w.since + 1; ticket <= w.last; ticket++ {
 		if _, ok := w.machine.Replies[ticket]; !ok {

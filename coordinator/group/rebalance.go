@@ -7,13 +7,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// rebalanceOrComplete runs after a member joined, left or changed. It starts a rebalance,
+// startRebalanceOrCompleteJoin runs after a member joined, left or changed. It starts a rebalance,
 // or ends the current one if all members have joined.
-func (s *Shard) rebalanceOrComplete(g *group, reason string) {
+func (s *Shard) startRebalanceOrCompleteJoin(g *group, reason string) {
 	if g.canRebalance() {
 		s.prepareRebalance(g, reason)
 	} else {
-		s.completeIfJoined(g)
+		s.completeJoinIfAllJoined(g)
 	}
 }
 
@@ -32,7 +32,7 @@ func (s *Shard) prepareRebalance(g *group, reason string) {
 		s.completeJoinOrWait(g)
 		return
 	}
-	g.initial = initialDelay{
+	g.initial = initialRebalanceDelay{
 		delay:     s.cfg.InitialRebalanceDelay,
 		remaining: max(0, g.rebalanceTimeout()-s.cfg.InitialRebalanceDelay),
 	}
@@ -42,23 +42,23 @@ func (s *Shard) prepareRebalance(g *group, reason string) {
 // completeJoinOrWait completes the join phase of the rebalance if all members have joined.
 // Otherwise it sets the join timer to the longest rebalance timeout of the members.
 func (s *Shard) completeJoinOrWait(g *group) {
-	if g.allJoined() {
+	if g.haveAllMembersJoined() {
 		s.completeJoin(g)
 		return
 	}
 	s.setTimer(timerKey{kind: joinTimer, group: g.id}, g.rebalanceTimeout())
 }
 
-// completeIfJoined completes the join phase of the rebalance if all members have joined. It
+// completeJoinIfAllJoined completes the join phase of the rebalance if all members have joined. It
 // does nothing in the first rebalance of an empty group, which always waits for more members.
-func (s *Shard) completeIfJoined(g *group) {
-	if g.state == preparing && g.previous != empty && g.allJoined() {
+func (s *Shard) completeJoinIfAllJoined(g *group) {
+	if g.state == preparing && g.previous != empty && g.haveAllMembersJoined() {
 		s.completeJoin(g)
 	}
 }
 
-// joinExpired runs when the join phase of a rebalance times out.
-func (s *Shard) joinExpired(g *group) {
+// onJoinTimeout runs when the join phase of a rebalance times out.
+func (s *Shard) onJoinTimeout(g *group) {
 	if in := &g.initial; in.grew && in.remaining > 0 {
 		// Members are still joining, so wait for more.
 		delay := min(s.cfg.InitialRebalanceDelay, in.remaining)
@@ -73,11 +73,11 @@ func (s *Shard) joinExpired(g *group) {
 // completeJoin completes the join phase of the rebalance. It removes dynamic members that have
 // not rejoined. Static members stay until their session expires.
 func (s *Shard) completeJoin(g *group) {
-	g.initial = initialDelay{}
+	g.initial = initialRebalanceDelay{}
 	s.cancelTimer(timerKey{kind: joinTimer, group: g.id})
 	for _, m := range slices.Clone(g.members) {
 		if !m.join.isWaiting() && m.instance == nil {
-			g.remove(m.id)
+			g.removeMember(m.id)
 			s.cancelTimer(timerKey{sessionTimer, g.id, m.id})
 			s.cfg.Logger.Info("member did not join in time", slog.String("group", g.id), slog.String("member", m.id))
 		}
@@ -88,54 +88,54 @@ func (s *Shard) completeJoin(g *group) {
 		s.setTimer(timerKey{kind: joinTimer, group: g.id}, g.rebalanceTimeout())
 		return
 	}
-	g.nextGeneration(s.nowMs())
+	g.startNextGeneration(s.nowMs())
 	if g.state == empty {
 		// It is harmless if appending this record fails: a failover then restores the previous
 		// generation, and the sessions of its members expire again.
 		s.cfg.Logger.Info("group is empty", slog.String("group", g.id), slog.Int("generation", int(g.generation)))
-		s.write(g.record())
+		s.queueRecords(g.metadataRecord())
 		return
 	}
 	s.cfg.Logger.Info("all members joined the group", slog.String("group", g.id), slog.Int("generation", int(g.generation)),
 		slog.String("protocol", *g.protocol), slog.String("leader", g.leader), slog.Any("members", memberIDs(g.members)))
 	g.pendingSync = make(map[string]struct{})
 	for _, m := range g.members {
-		if w := g.takeJoin(m); w.isWaiting() {
-			s.reply(w.ticket, s.joinResponse(g, m, w.version))
+		if w := g.takeWaitingJoin(m); w.isWaiting() {
+			s.queueReply(w.ticket, s.joinResponse(g, m, w.version))
 		}
 		m.isNew = false
-		s.resetSession(g, m)
+		s.resetSessionTimer(g, m)
 		g.pendingSync[m.id] = struct{}{}
 	}
 	s.setTimer(timerKey{kind: syncTimer, group: g.id}, g.rebalanceTimeout())
 }
 
-// resetSession restarts a member's session timeout.
-func (s *Shard) resetSession(g *group, m *member) {
-	s.setTimer(timerKey{sessionTimer, g.id, m.id}, millis(m.sessionMs))
+// resetSessionTimer restarts a member's session timeout.
+func (s *Shard) resetSessionTimer(g *group, m *member) {
+	s.setTimer(timerKey{sessionTimer, g.id, m.id}, millisToDuration(m.sessionMs))
 }
 
-// sessionExpired runs when a member has sent nothing for its session timeout.
-func (s *Shard) sessionExpired(g *group, id string) {
-	if g.isPending(id) {
-		g.remove(id)
-		if g.state == preparing && g.allJoined() {
+// onSessionTimeout runs when a member has sent nothing for its session timeout.
+func (s *Shard) onSessionTimeout(g *group, id string) {
+	if g.isPendingMember(id) {
+		g.removeMember(id)
+		if g.state == preparing && g.haveAllMembersJoined() {
 			s.completeJoin(g)
 		}
 		return
 	}
 	m := g.byID[id]
-	if m == nil || m.isWaiting() {
+	if m == nil || m.isAwaitingJoinOrSync() {
 		return
 	}
 	s.cfg.Logger.Info("member's session expired", slog.String("group", g.id), slog.String("member", id))
 	s.failWaitingJoin(g, m, "", kerr.UnknownMemberID.Code)
 	s.failPendingSync(m, kerr.UnknownMemberID.Code)
-	g.remove(id)
+	g.removeMember(id)
 	switch {
 	case g.state == stable || g.state == completing:
-		s.rebalanceOrComplete(g, "a member's session expired")
-	case g.state == preparing && g.allJoined():
+		s.startRebalanceOrCompleteJoin(g, "a member's session expired")
+	case g.state == preparing && g.haveAllMembersJoined():
 		s.completeJoin(g)
 	}
 }

@@ -4,11 +4,11 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// reconcileInput holds everything that determines a member's next step towards its target
+// assignmentReconciler holds everything that determines a member's next step towards its target
 // assignment.
-type reconcileInput struct {
+type assignmentReconciler struct {
 	epoch  int32 // The epoch of the target assignment.
-	target assign.Partitions
+	target assign.PartitionSet
 	// reads reports whether the given topic exists and the member subscribes to it.
 	reads func(assign.TopicID) bool
 	// newSubscription means that the member has just changed its subscription.
@@ -17,55 +17,55 @@ type reconcileInput struct {
 	owner func(assign.TopicID, int32) string
 	// owned holds the partitions that the member reports as owned; nil if the request omits
 	// the list.
-	owned assign.Partitions
+	owned assign.PartitionSet
 }
 
-// next moves a member one step towards its target and returns its next state. That is m
+// nextMemberState moves a member one step towards its target and returns its next state. That is m
 // itself if the member has to wait or has reached its target. ok is false if m's state is
 // unknown.
-func (c reconcileInput) next(m *consumerMember) (next *consumerMember, ok bool) {
-	if !c.newSubscription && m.hasReachedTarget(c.epoch) {
+func (c assignmentReconciler) nextMemberState(m *consumerMember) (next *consumerMember, ok bool) {
+	if !c.newSubscription && m.hasReachedTargetAssignment(c.epoch) {
 		return m, true
 	}
 	switch m.state {
 	case settled:
 		switch {
 		case m.epoch != c.epoch:
-			return c.moveToTarget(m), true
+			return c.moveTowardsTargetAssignment(m), true
 		case c.newSubscription:
-			return c.dropUnsubscribed(m), true
+			return c.revokeUnsubscribedTopics(m), true
 		}
 		return m, true
 	case unrevoked:
 		switch {
-		case !c.memberMayOwnAny(m.revoking):
-			return c.moveToTarget(m), true
+		case !c.memberMayOwnAnyPartition(m.revoking):
+			return c.moveTowardsTargetAssignment(m), true
 		case c.newSubscription:
-			return c.dropUnsubscribed(m), true
+			return c.revokeUnsubscribedTopics(m), true
 		}
 		return m, true
 	case unreleased:
-		return c.moveToTarget(m), true
+		return c.moveTowardsTargetAssignment(m), true
 	}
 	if c.owned == nil || len(c.owned) > 0 {
 		return nil, false
 	}
 	fresh := *m
 	fresh.epoch, fresh.state = c.epoch, settled
-	return c.moveToTarget(&fresh), true
+	return c.moveTowardsTargetAssignment(&fresh), true
 }
 
-// memberMayOwnAny reports whether the member may still own any partition in p. This is assumed until the
-// member reports a list of owned partitions that contains none of them.
-func (c reconcileInput) memberMayOwnAny(p assign.Partitions) bool {
+// memberMayOwnAnyPartition reports whether the member may still own any partition in p. This is
+// assumed until the member reports a list of owned partitions that contains none of them.
+func (c assignmentReconciler) memberMayOwnAnyPartition(p assign.PartitionSet) bool {
 	return c.owned == nil || c.owned.Overlaps(p)
 }
 
-// moveToTarget advances a member towards its target assignment in two phases. First the member
+// moveTowardsTargetAssignment advances a member towards its target assignment in two phases. First the member
 // keeps its epoch and revokes the partitions that are not in the target. Then it moves to the
 // target's epoch and receives the target partitions that no other member owns.
-func (c reconcileInput) moveToTarget(m *consumerMember) *consumerMember {
-	keep, revoke, add := make(assign.Partitions), make(assign.Partitions), make(assign.Partitions)
+func (c assignmentReconciler) moveTowardsTargetAssignment(m *consumerMember) *consumerMember {
+	keep, revoke, add := make(assign.PartitionSet), make(assign.PartitionSet), make(assign.PartitionSet)
 	for topic, list := range m.assigned {
 		wanted := c.reads(topic)
 		for _, n := range list {
@@ -96,7 +96,7 @@ func (c reconcileInput) moveToTarget(m *consumerMember) *consumerMember {
 	}
 	next := *m
 	next.previousEpoch = m.epoch
-	if len(revoke) > 0 && c.memberMayOwnAny(revoke) {
+	if len(revoke) > 0 && c.memberMayOwnAnyPartition(revoke) {
 		next.state, next.assigned, next.revoking = unrevoked, keep, revoke
 		return &next
 	}
@@ -112,10 +112,10 @@ func (c reconcileInput) moveToTarget(m *consumerMember) *consumerMember {
 	return &next
 }
 
-// dropUnsubscribed revokes the member's partitions of topics to which it no longer subscribes,
+// revokeUnsubscribedTopics revokes the member's partitions of topics to which it no longer subscribes,
 // without waiting for a new target assignment.
-func (c reconcileInput) dropUnsubscribed(m *consumerMember) *consumerMember {
-	keep, revoke := make(assign.Partitions), m.revoking.Clone()
+func (c assignmentReconciler) revokeUnsubscribedTopics(m *consumerMember) *consumerMember {
+	keep, revoke := make(assign.PartitionSet), m.revoking.Clone()
 	for topic, list := range m.assigned {
 		if c.reads(topic) {
 			keep[topic] = list
@@ -130,7 +130,7 @@ func (c reconcileInput) dropUnsubscribed(m *consumerMember) *consumerMember {
 	}
 	next := *m
 	next.previousEpoch, next.assigned = m.epoch, keep
-	if c.memberMayOwnAny(revoke) {
+	if c.memberMayOwnAnyPartition(revoke) {
 		next.state, next.revoking = unrevoked, revoke
 	}
 	return &next

@@ -58,8 +58,8 @@ func groupTombstone(id string) coordinator.Record {
 	return coordinator.Record{Key: groupRecordKey(id)}
 }
 
-// record returns the GroupMetadata record of the group's current state.
-func (g *group) record() coordinator.Record {
+// metadataRecord returns the GroupMetadata record of the group's current state.
+func (g *group) metadataRecord() coordinator.Record {
 	v := kmsg.GroupMetadataValue{
 		Version:               groupVersion,
 		ProtocolType:          g.protocolType,
@@ -78,7 +78,7 @@ func (g *group) record() coordinator.Record {
 			ClientHost:             m.clientHost,
 			RebalanceTimeoutMillis: m.rebalanceMs,
 			SessionTimeoutMillis:   m.sessionMs,
-			Subscription:           g.metadata(m),
+			Subscription:           g.memberProtocolMetadata(m),
 			Assignment:             m.assignment,
 		})
 	}
@@ -93,7 +93,7 @@ func (g *group) newGroupRecord() coordinator.Record {
 
 // Replay implements coordinator.Shard. It skips unknown record types, because a newer
 // release may have written them before a downgrade.
-func (s *Shard) Replay(at coordinator.At, r coordinator.Record) error {
+func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) error {
 	s.replayed++
 	if len(r.Key) < 2 {
 		return fmt.Errorf("record at offset %d has a key of %d bytes, too short for a record type", at.Offset, len(r.Key))
@@ -112,7 +112,7 @@ func (s *Shard) Replay(at coordinator.At, r coordinator.Record) error {
 		}
 		return s.replayGroup(at, key.Group, r.Value)
 	case keyEpoch, keyOldMetadata, keyMember, keyTargetEpoch, keyTarget, keyCurrent, keyRegex:
-		return s.replayConsumer(at, int16(typ), r)
+		return s.replayConsumerGroupRecord(at, int16(typ), r)
 	default:
 		s.skipUnknownRecord(at, typ)
 		return nil
@@ -122,7 +122,7 @@ func (s *Shard) Replay(at coordinator.At, r coordinator.Record) error {
 // replayGroup applies a GroupMetadata record. While the shard is loading, it also restores the
 // classic state machine from the record. After loading this is unnecessary, because the code
 // that wrote the record has already updated the state machine.
-func (s *Shard) replayGroup(at coordinator.At, id string, value []byte) error {
+func (s *Shard) replayGroup(at coordinator.RecordMetadata, id string, value []byte) error {
 	if value == nil {
 		if g := s.groups[id]; g != nil {
 			s.clearGroupMetadata(g, at.TimestampMs)

@@ -16,39 +16,39 @@ import (
 // patterns.
 const regexPause = 10 * time.Second
 
-// Resolve asks the broker for the topics that match a group's regular expressions. The shard
+// ResolveRegexRequest asks the broker for the topics that match a group's regular expressions. The shard
 // sends it through coordinator.Effects.Sends, because matching all topics itself would block
-// the shard for too long. The broker passes the result to the same shard as a Resolved input.
+// the shard for too long. The broker passes the result to the same shard as a ResolveRegexResult input.
 // If no result arrives, the shard asks again.
-type Resolve struct {
+type ResolveRegexRequest struct {
 	Group string
 	// Regexes lists all patterns of the group's members, sorted.
 	Regexes []string
 	// Cluster is the metadata snapshot whose topics are searched.
-	Cluster Cluster
+	Cluster ClusterMetadata
 	// Visible reports whether the member that caused the lookup may see a topic. Nil
 	// allows all topics.
 	Visible func(topic string) bool
 }
 
-// Resolved is the shard input that carries the result of a Resolve request. The shard
+// ResolveRegexResult is the shard input that carries the result of a ResolveRegexRequest request. The shard
 // acknowledges it with a nil reply.
-type Resolved struct {
+type ResolveRegexResult struct {
 	Group string
-	// Version is the version of the Cluster that was searched.
+	// Version is the version of the ClusterMetadata that was searched.
 	Version int64
 	// Topics holds the sorted names of the topics that match each pattern.
 	Topics map[string][]string
 }
 
-// Match matches the regular expressions against the cluster's topic names and returns the
+// MatchTopics matches the regular expressions against the cluster's topic names and returns the
 // result.
-func (r Resolve) Match() Resolved {
-	out := Resolved{Group: r.Group, Version: r.Cluster.Version(), Topics: make(map[string][]string, len(r.Regexes))}
+func (r ResolveRegexRequest) MatchTopics() ResolveRegexResult {
+	out := ResolveRegexResult{Group: r.Group, Version: r.Cluster.Version(), Topics: make(map[string][]string, len(r.Regexes))}
 	compiled := make(map[string]*regexp.Regexp, len(r.Regexes))
 	for _, expr := range r.Regexes {
 		out.Topics[expr] = nil
-		if re, err := compile(expr); err == nil { // Another release may have accepted an invalid pattern.
+		if re, err := compileTopicRegex(expr); err == nil { // Another release may have accepted an invalid pattern.
 			compiled[expr] = re
 		}
 	}
@@ -71,8 +71,8 @@ func (r Resolve) Match() Resolved {
 	return out
 }
 
-// compile compiles a pattern so that it matches only whole names.
-func compile(expr string) (*regexp.Regexp, error) {
+// compileTopicRegex compiles a pattern so that it matches only whole names.
+func compileTopicRegex(expr string) (*regexp.Regexp, error) {
 	if _, err := regexp.Compile(expr); err != nil {
 		return nil, err // Unbalanced parentheses in expr could pair with those added below.
 	}
@@ -80,8 +80,8 @@ func compile(expr string) (*regexp.Regexp, error) {
 }
 
 // validateRegex returns an error if a pattern is invalid.
-func validateRegex(expr string) *refusal {
-	_, err := compile(expr)
+func validateRegex(expr string) *apiError {
+	_, err := compileTopicRegex(expr)
 	if err == nil {
 		return nil
 	}
@@ -89,26 +89,26 @@ func validateRegex(expr string) *refusal {
 	if bad, ok := errors.AsType[*syntax.Error](err); ok {
 		why = bad.Code.String()
 	}
-	return refuse(kerr.InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %s.", expr, why)
+	return newAPIError(kerr.InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %s.", expr, why)
 }
 
-// patternLookup is the in-memory state of resolving a group's regular expressions to topics.
+// regexResolutionState is the in-memory state of resolving a group's regular expressions to topics.
 // The log may hold newer results, written by another coordinator.
-type patternLookup struct {
+type regexResolutionState struct {
 	since   time.Time // When the lookup started; zero if none is in progress.
-	version int64     // The Cluster.Version of the last result, even if that result changed nothing.
+	version int64     // The ClusterMetadata.Version of the last result, even if that result changed nothing.
 	atMs    int64
 }
 
-// changeRegex is called before a member changes its subscription regex. The result "matched"
+// changeSubscribedRegex is called before a member changes its subscription regex. The result "matched"
 // reports whether the member's subscribed topics have changed. It is false for a regex that is
 // new to the group, because the matching topics are not known yet.
-func (ch *groupChange) changeRegex(was, is string) (matched bool, err *refusal) {
+func (ch *consumerGroupUpdate) changeSubscribedRegex(was, is string) (matched bool, err *apiError) {
 	if was == is {
 		return false, nil
 	}
 	if was != "" && ch.now.patterns[was] == 1 {
-		ch.forgetRegex(was)
+		ch.deleteResolvedRegex(was)
 	}
 	if is == "" {
 		return true, nil
@@ -121,23 +121,23 @@ func (ch *groupChange) changeRegex(was, is string) (matched bool, err *refusal) 
 }
 
 // dropRegexIfUnused removes a pattern to which no member subscribes.
-func (ch *groupChange) dropRegexIfUnused(regex string) {
+func (ch *consumerGroupUpdate) dropRegexIfUnused(regex string) {
 	if regex != "" && ch.now.patterns[regex] == 0 {
-		ch.forgetRegex(regex)
+		ch.deleteResolvedRegex(regex)
 	}
 }
 
-func (ch *groupChange) forgetRegex(regex string) {
+func (ch *consumerGroupUpdate) deleteResolvedRegex(regex string) {
 	if _, ok := ch.now.regexes[regex]; !ok {
 		return
 	}
 	delete(ch.mutableState().regexes, regex)
-	ch.write(consumerTombstone(keyRegex, ch.g.id, regex))
+	ch.addRecords(consumerTombstone(keyRegex, ch.g.id, regex))
 }
 
 // refreshRegexes starts a lookup of the group's patterns if a result is missing or old,
 // or if the cluster has changed.
-func (ch *groupChange) refreshRegexes(rq Request) {
+func (ch *consumerGroupUpdate) refreshRegexes(rq Request) {
 	used := ch.now.patterns
 	if len(used) == 0 {
 		return
@@ -156,22 +156,22 @@ func (ch *groupChange) refreshRegexes(rq Request) {
 		return
 	}
 	if missing || version < ch.s.cluster.Version() || now > atMs+ch.s.cfg.Consumer.RegexRefresh.Milliseconds() {
-		ch.sends = append(ch.sends, Resolve{
+		ch.sends = append(ch.sends, ResolveRegexRequest{
 			Group: ch.g.id, Regexes: sortedKeys(used), Cluster: ch.s.cluster, Visible: rq.Visible,
 		})
 	}
 }
 
 // storeResolvedRegexes stores the topics that were found to match a group's regular expressions.
-func (s *Shard) storeResolvedRegexes(t coordinator.Ticket, in Resolved) {
-	defer s.reply(t, nil)
+func (s *Shard) storeResolvedRegexes(t coordinator.RequestID, in ResolveRegexResult) {
+	defer s.queueReply(t, nil)
 	g := s.groups[in.Group]
 	if g == nil || g.consumers == nil {
 		return
 	}
 	now := s.nowMs()
-	g.memory.regexes = patternLookup{version: in.Version, atMs: now}
-	ch, differs := s.startChange(g), false
+	g.memory.regexes = regexResolutionState{version: in.Version, atMs: now}
+	ch, differs := s.newGroupUpdate(g), false
 	for _, regex := range sortedKeys(in.Topics) {
 		if ch.now.patterns[regex] == 0 {
 			continue
@@ -182,9 +182,9 @@ func (s *Shard) storeResolvedRegexes(t coordinator.Ticket, in Resolved) {
 			continue
 		}
 		differs = differs || !same
-		r := resolvedPattern{topics: in.Topics[regex], version: in.Version, atMs: now}
+		r := resolvedRegex{topics: in.Topics[regex], version: in.Version, atMs: now}
 		ch.mutableState().regexes[regex] = r
-		ch.write(regexRecord(g.id, regex, r))
+		ch.addRecords(regexRecord(g.id, regex, r))
 	}
 	// Force bumpEpoch to recompute the hash of the subscribed topics, because the topics that
 	// match a new regex were not known until now.

@@ -28,7 +28,7 @@ func TestRecordVersions(t *testing.T) {
 			}
 			s := New(DefaultConfig())
 			r := coordinator.Record{Key: groupRecordKey("g"), Value: v.AppendTo(nil)}
-			if err := s.Replay(coordinator.At{ProducerID: -1}, r); err != nil {
+			if err := s.Replay(coordinator.RecordMetadata{ProducerID: -1}, r); err != nil {
 				t.Fatal(err)
 			}
 			g := s.groups["g"]
@@ -69,7 +69,7 @@ func TestRecordVersions(t *testing.T) {
 				key := kmsg.OffsetCommitKey{Version: keyVersion, Group: "g", Topic: "t", Partition: 2}
 				s := New(DefaultConfig())
 				r := coordinator.Record{Key: key.AppendTo(nil), Value: v.AppendTo(nil)}
-				if err := s.Replay(coordinator.At{Offset: 1, ProducerID: -1}, r); err != nil {
+				if err := s.Replay(coordinator.RecordMetadata{Offset: 1, ProducerID: -1}, r); err != nil {
 					t.Fatal(err)
 				}
 				if diff := cmp.Diff(want, s.groups["g"].offsets["t"][2], cmp.AllowUnexported(committedOffset{})); diff != "" {
@@ -134,7 +134,7 @@ func TestTransactions(t *testing.T) {
 			l := &log{T: t}
 			tc.write(l)
 			s := New(DefaultConfig())
-			if err := coordtest.Replay(s, &l.Log); err != nil {
+			if err := coordtest.ReplayLogIntoShard(s, &l.Log); err != nil {
 				t.Fatal(err)
 			}
 			if err := s.check(); err != nil {
@@ -144,7 +144,7 @@ func TestTransactions(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			eff := s.Step(coordinator.Moment{Now: coordtest.Start}, 1, in)
+			eff := s.Step(coordinator.ShardCallContext{Now: coordtest.Start}, 1, in)
 			if got := showReply(eff.Replies[0]); got != tc.stable {
 				t.Errorf("%s\nwant %s", got, tc.stable)
 			}
@@ -166,7 +166,7 @@ func TestPendingHoldsTheGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.Failover()
-	b.Tick(cfg.OffsetsRetention + time.Hour)
+	b.AdvanceClock(cfg.OffsetsRetention + time.Hour)
 	b.want("list", "groups g::Empty:classic")
 	b.want("fetch g t/0 stable:=yes", `offsets t/0=-1 epoch=-1 ""UNSTABLE_OFFSET_COMMIT`)
 	b.want("fetch g", `offsets t/0=5 epoch=-1 ""`)
@@ -185,8 +185,8 @@ func TestPendingHoldsTheGroup(t *testing.T) {
 func TestConsumersOutliveTheirOffsets(t *testing.T) {
 	for name, offset := range map[string]func(*bench){
 		"a transaction that was aborted": func(b *bench) {
-			txnCommit(t, b.Machine, nil)
-			b.Do(coordinator.Marker{ProducerID: 7, Epoch: 1})
+			txnCommit(t, b.ShardSimulator, nil)
+			b.SubmitInput(coordinator.TxnMarker{ProducerID: 7, Epoch: 1})
 		},
 		"an offset that was deleted": func(b *bench) {
 			b.want("save g member:=m gen:=1 u/0=1", "saved u/0:")

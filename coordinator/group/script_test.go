@@ -15,7 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// TestScripts plays testdata/*.script; commands are those of coordtest.Run and
+// TestScripts plays testdata/*.script; commands are those of coordtest.RunScriptFile and
 // of parser.parse.
 func TestScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.script")
@@ -24,17 +24,17 @@ func TestScripts(t *testing.T) {
 	}
 	for _, path := range paths {
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".script"), func(t *testing.T) {
-			coordtest.Run(t, newScript(), path)
+			coordtest.RunScriptFile(t, newScript(), path)
 		})
 	}
 }
 
-func newScript() coordtest.Script {
+func newScript() coordtest.ScriptRunner {
 	ids := &names{numbers: make(map[string]string)}
 	cfg := DefaultConfig()
 	cfg.MaxSize, cfg.Consumer.MaxSize = 4, 4
 	cfg.OffsetMetadataMaxBytes = 10
-	return coordtest.Script{
+	return coordtest.ScriptRunner{
 		NewShard:   func() coordinator.Shard { return New(cfg) },
 		Parse:      (&parser{ids: ids}).parse,
 		ShowRecord: func(r coordinator.Record) string { return ids.short(showRecord(r)) },
@@ -82,7 +82,7 @@ func (n *names) long(s string) string {
 // settings: "join g v=4 protocols=range:a,rr".
 type parser struct {
 	ids     *names
-	cluster Cluster
+	cluster ClusterMetadata
 	set     map[string]string
 	err     error
 }
@@ -100,12 +100,12 @@ func (p *parser) parse(line string) (any, error) {
 	}
 	switch words[0] {
 	case "topics-deleted":
-		return TopicsDeleted{Names: args}, nil
+		return TopicsDeletedEvent{Names: args}, nil
 	case "topics": // From now on the cluster is this: a version, and topics as a=3.
 		p.cluster = p.image(args)
-		return TopicsDeleted{}, p.err
-	case "resolve": // The answer to a Resolve.
-		return Resolve{Group: args[0], Regexes: args[1:], Cluster: p.cluster, Visible: p.visible()}.Match(), nil
+		return TopicsDeletedEvent{}, p.err
+	case "resolve": // The answer to a ResolveRegexRequest.
+		return ResolveRegexRequest{Group: args[0], Regexes: args[1:], Cluster: p.cluster, Visible: p.visible()}.MatchTopics(), nil
 	}
 	body := p.request(words[0], args)
 	if body == nil {

@@ -25,11 +25,11 @@ type Request struct {
 	// /10.0.0.1.
 	ClientHost string
 	// Guard is the transaction verification guard of a TxnOffsetCommit request; see
-	// coordinator.Within.
+	// coordinator.TxnIdentity.
 	Guard uint64
 	// Cluster is the cluster metadata for this request. If it is nil, the shard uses the
 	// metadata that it received last.
-	Cluster Cluster
+	Cluster ClusterMetadata
 	// Visible reports whether the client may see a topic. Nil allows all topics.
 	Visible func(topic string) bool
 	// Body is one of ConsumerGroupHeartbeat, ConsumerGroupDescribe, JoinGroup, SyncGroup,
@@ -39,8 +39,8 @@ type Request struct {
 	Body kmsg.Request
 }
 
-// TopicsDeleted deletes the committed offsets of deleted topics. The reply is nil.
-type TopicsDeleted struct {
+// TopicsDeletedEvent deletes the committed offsets of deleted topics. The reply is nil.
+type TopicsDeletedEvent struct {
 	Names []string
 	// IDs, if not nil, holds the id of each topic in Names. Offsets that were committed
 	// for another id are kept.
@@ -62,11 +62,11 @@ type Shard struct {
 	// pending holds the offsets of open transactions by producer id. These offsets are also
 	// stored in the log.
 	pending map[int64]map[offsetKey]committedOffset
-	cleanup cleanup
+	cleanup offsetCleanupProgress
 	skipped map[uint16]bool // Unknown record types that were skipped.
 	// replayed is the number of records and markers since the load began.
 	replayed int64
-	cluster  Cluster // The newest cluster metadata received with a request.
+	cluster  ClusterMetadata // The newest cluster metadata received with a request.
 
 	// These fields are reset for each input that the shard handles (a step). If the log
 	// refuses the step's records, undo reverts the step's changes in memory. undo is nil if
@@ -76,7 +76,7 @@ type Shard struct {
 	eff     coordinator.Effects
 	written int // The size of the keys in eff.Records, in bytes.
 	undo    func(code int16, err error)
-	kept    coordinator.Effects // The effects of the previous input, kept for Refused.
+	kept    coordinator.Effects // The effects of the previous input, kept for OnAppendRejected.
 }
 
 // offsetKey identifies a committed offset within a shard.
@@ -92,55 +92,55 @@ func New(cfg Config) *Shard {
 	}
 	return &Shard{
 		cfg:     cfg,
-		cluster: noCluster{},
+		cluster: emptyClusterMetadata{},
 		groups:  make(map[string]*group),
 		pending: make(map[int64]map[offsetKey]committedOffset),
 	}
 }
 
-// Step implements coordinator.Shard. in is a Request, TopicsDeleted or Resolved.
-func (s *Shard) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordinator.Effects {
-	s.beginStep(m)
+// Step implements coordinator.Shard. in is a Request, TopicsDeletedEvent or ResolveRegexResult.
+func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
+	s.beginInputHandling(m)
 	switch in := in.(type) {
 	case Request:
 		s.handleRequest(t, in)
-	case TopicsDeleted:
-		s.topicsDeleted(t, in)
-	case Resolved:
+	case TopicsDeletedEvent:
+		s.onTopicsDeleted(t, in)
+	case ResolveRegexResult:
 		s.storeResolvedRegexes(t, in)
 	default:
 		panic(fmt.Sprintf("BUG: group shard was given a %T", in))
 	}
-	return s.endStep()
+	return s.finishInputHandling()
 }
 
-func (s *Shard) handleRequest(t coordinator.Ticket, rq Request) {
-	s.storeCluster(rq.Cluster)
+func (s *Shard) handleRequest(t coordinator.RequestID, rq Request) {
+	s.updateClusterMetadata(rq.Cluster)
 	switch req := rq.Body.(type) {
 	case *kmsg.ConsumerGroupHeartbeatRequest:
 		s.consumerGroupHeartbeat(t, rq, req)
 	case *kmsg.ConsumerGroupDescribeRequest:
 		s.handleConsumerGroupDescribe(t, req)
 	case *kmsg.JoinGroupRequest:
-		s.join(t, rq, req)
+		s.handleJoinGroup(t, rq, req)
 	case *kmsg.SyncGroupRequest:
 		s.handleSyncGroup(t, req)
 	case *kmsg.HeartbeatRequest:
-		s.heartbeat(t, req)
+		s.handleHeartbeat(t, req)
 	case *kmsg.LeaveGroupRequest:
-		s.leave(t, req)
+		s.handleLeaveGroup(t, req)
 	case *kmsg.OffsetCommitRequest:
-		s.commit(t, req)
+		s.handleOffsetCommit(t, req)
 	case *kmsg.TxnOffsetCommitRequest:
-		s.txnCommit(t, rq.Guard, req)
+		s.handleTxnOffsetCommit(t, rq.Guard, req)
 	case *kmsg.OffsetFetchRequest:
-		s.fetch(t, req)
+		s.handleOffsetFetch(t, req)
 	case *kmsg.OffsetDeleteRequest:
 		s.deleteOffsets(t, req)
 	case *kmsg.DescribeGroupsRequest:
-		s.describe(t, req)
+		s.describeGroups(t, req)
 	case *kmsg.ListGroupsRequest:
-		s.list(t, req)
+		s.listGroups(t, req)
 	case *kmsg.DeleteGroupsRequest:
 		s.deleteGroups(t, req)
 	default:
@@ -148,11 +148,11 @@ func (s *Shard) handleRequest(t coordinator.Ticket, rq Request) {
 	}
 }
 
-// Refused implements coordinator.Shard. It handles a failed append: the sender of the request
+// OnAppendRejected implements coordinator.Shard. It handles a failed append: the sender of the request
 // gets an error. Changes to in-memory state are reverted only if the handler has set s.undo.
-func (s *Shard) Refused(m coordinator.Moment, t coordinator.Ticket, in any, err error) coordinator.Effects {
+func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
 	undo, kept := s.undo, s.kept
-	s.beginStep(m)
+	s.beginInputHandling(m)
 	if undo != nil {
 		undo(errorCodeForFailedAppend(err), err)
 	} else {
@@ -164,15 +164,15 @@ func (s *Shard) Refused(m coordinator.Moment, t coordinator.Ticket, in any, err 
 		}
 	}
 	if t != 0 && !s.hasReplyFor(t) {
-		s.replyRefused(t, in, err)
+		s.replyWithAppendError(t, in, err)
 	}
 	// Log only at debug level, because every commit fails here while too few replicas are in
 	// sync. The coordinator runtime counts these errors.
 	s.cfg.Logger.Debug("log refused records of a group", slog.Any("err", err))
-	return s.endStep()
+	return s.finishInputHandling()
 }
 
-func (s *Shard) hasReplyFor(t coordinator.Ticket) bool {
+func (s *Shard) hasReplyFor(t coordinator.RequestID) bool {
 	return slices.ContainsFunc(s.eff.Replies, func(r coordinator.Reply) bool { return r.To == t })
 }
 
@@ -213,9 +213,9 @@ func (k timerKey) String() string {
 	return "cleanup"
 }
 
-// Fired implements coordinator.Shard.
-func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
-	s.beginStep(m)
+// OnTimer implements coordinator.Shard.
+func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
+	s.beginInputHandling(m)
 	k := key.(timerKey)
 	g := s.groups[k.group]
 	switch {
@@ -227,19 +227,19 @@ func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
 	case g.consumers != nil:
 		s.handleConsumerTimer(g, k)
 	case k.kind == sessionTimer:
-		s.sessionExpired(g, k.member)
+		s.onSessionTimeout(g, k.member)
 	case k.kind == joinTimer:
-		s.joinExpired(g)
+		s.onJoinTimeout(g)
 	case k.kind == syncTimer:
 		s.onSyncTimeout(g)
 	}
-	return s.endStep()
+	return s.finishInputHandling()
 }
 
-// Loaded implements coordinator.Shard. Every member gets a new session, because it could
+// OnLoaded implements coordinator.Shard. Every member gets a new session, because it could
 // not send heartbeats while there was no coordinator.
-func (s *Shard) Loaded(m coordinator.Moment) coordinator.Effects {
-	s.beginStep(m)
+func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
+	s.beginInputHandling(m)
 	s.loaded = true
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
@@ -248,34 +248,34 @@ func (s *Shard) Loaded(m coordinator.Moment) coordinator.Effects {
 			continue
 		}
 		for _, mem := range g.members {
-			s.resetSession(g, mem)
+			s.resetSessionTimer(g, mem)
 		}
 		if len(g.members) > s.cfg.MaxSize { // MaxSize was lowered after the members joined.
 			s.prepareRebalance(g, "the group is larger than group.max.size")
 		}
 	}
 	s.setTimer(timerKey{kind: cleanupTimer}, s.cfg.RetentionCheckInterval)
-	return s.endStep()
+	return s.finishInputHandling()
 }
 
-func (s *Shard) beginStep(m coordinator.Moment) {
+func (s *Shard) beginInputHandling(m coordinator.ShardCallContext) {
 	s.now, s.rand = m.Now, m.Rand
 	s.eff, s.written, s.undo = coordinator.Effects{}, 0, nil
 }
 
-func (s *Shard) endStep() coordinator.Effects {
+func (s *Shard) finishInputHandling() coordinator.Effects {
 	s.kept = s.eff
 	return s.eff
 }
 
 func (s *Shard) nowMs() int64 { return s.now.UnixMilli() }
 
-// reply queues the reply to the request that t identifies. body may be nil.
-func (s *Shard) reply(t coordinator.Ticket, body any) {
+// queueReply queues the reply to the request that t identifies. body may be nil.
+func (s *Shard) queueReply(t coordinator.RequestID, body any) {
 	s.eff.Replies = append(s.eff.Replies, coordinator.Reply{To: t, Body: body})
 }
 
-func (s *Shard) write(recs ...coordinator.Record) {
+func (s *Shard) queueRecords(recs ...coordinator.Record) {
 	s.eff.Records = append(s.eff.Records, recs...)
 	for _, r := range recs {
 		s.written += len(r.Key)
@@ -319,4 +319,4 @@ func (s *Shard) randomUUID() (hi, lo uint64) {
 	return hi, lo
 }
 
-func millis(ms int32) time.Duration { return time.Duration(ms) * time.Millisecond }
+func millisToDuration(ms int32) time.Duration { return time.Duration(ms) * time.Millisecond }

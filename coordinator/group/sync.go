@@ -15,18 +15,18 @@ const syncNamesProtocol = 5
 
 // handleSyncGroup handles SyncGroup (14), versions 0 to 5. The leader sends the assignment, and
 // every member gets its part.
-func (s *Shard) handleSyncGroup(t coordinator.Ticket, req *kmsg.SyncGroupRequest) {
-	w := waitingRequest{t, req.Version}
+func (s *Shard) handleSyncGroup(t coordinator.RequestID, req *kmsg.SyncGroupRequest) {
+	w := waitingJoinOrSync{t, req.Version}
 	g := s.groups[req.Group]
 	switch {
 	case req.Version >= syncNamesProtocol && (req.ProtocolType == nil || req.Protocol == nil):
-		s.reply(t, syncFailure(w, kerr.InconsistentGroupProtocol.Code))
+		s.queueReply(t, syncErrorResponse(w, kerr.InconsistentGroupProtocol.Code))
 		return
 	case req.Group == "":
-		s.reply(t, syncFailure(w, kerr.InvalidGroupID.Code))
+		s.queueReply(t, syncErrorResponse(w, kerr.InvalidGroupID.Code))
 		return
 	case g == nil || g.consumers == nil && g.state == empty:
-		s.reply(t, syncFailure(w, kerr.UnknownMemberID.Code))
+		s.queueReply(t, syncErrorResponse(w, kerr.UnknownMemberID.Code))
 		return
 	}
 	if g.consumers != nil {
@@ -34,13 +34,13 @@ func (s *Shard) handleSyncGroup(t coordinator.Ticket, req *kmsg.SyncGroupRequest
 		return
 	}
 	if code := g.validateSync(req); code != 0 {
-		s.reply(t, syncFailure(w, code))
+		s.queueReply(t, syncErrorResponse(w, code))
 		return
 	}
 	m := g.byID[req.MemberID]
 	switch g.state {
 	case preparing:
-		s.reply(t, syncFailure(w, kerr.RebalanceInProgress.Code))
+		s.queueReply(t, syncErrorResponse(w, kerr.RebalanceInProgress.Code))
 	case completing:
 		// If an earlier SyncGroup request of this member is still waiting, fail it, because
 		// the client has abandoned it.
@@ -52,12 +52,12 @@ func (s *Shard) handleSyncGroup(t coordinator.Ticket, req *kmsg.SyncGroupRequest
 		}
 	case stable:
 		delete(g.pendingSync, m.id)
-		s.reply(t, syncResponse(g, m, w))
+		s.queueReply(t, syncResponse(g, m, w))
 	}
 }
 
 func (g *classicGroup) validateSync(req *kmsg.SyncGroupRequest) int16 {
-	if code := g.validate(req.MemberID, req.InstanceID); code != 0 {
+	if code := g.validateMember(req.MemberID, req.InstanceID); code != 0 {
 		return code
 	}
 	differs := func(asked, is *string) bool { return asked != nil && is != nil && *asked != *is }
@@ -83,18 +83,18 @@ func (s *Shard) storeLeaderAssignment(g *group, req *kmsg.SyncGroupRequest) {
 		// because they may be part of the request's frame.
 		m.assignment = append([]byte{}, parts[m.id]...)
 	}
-	waiting := make(map[*member]waitingRequest, len(g.members))
+	waiting := make(map[*member]waitingJoinOrSync, len(g.members))
 	for _, m := range g.members {
 		if m.sync.isWaiting() {
 			waiting[m] = m.sync
-			s.reply(m.sync.ticket, syncResponse(g, m, m.sync))
-			m.sync = waitingRequest{}
-			s.resetSession(g, m)
+			s.queueReply(m.sync.ticket, syncResponse(g, m, m.sync))
+			m.sync = waitingJoinOrSync{}
+			s.resetSessionTimer(g, m)
 		}
 	}
-	record, since := g.record(), g.sinceMs
+	record, since := g.metadataRecord(), g.sinceMs
 	g.transitionTo(stable, s.nowMs())
-	s.write(record)
+	s.queueRecords(record)
 	s.cfg.Logger.Info("group is stable", slog.String("group", g.id), slog.Int("generation", int(g.generation)),
 		slog.Int("members", len(g.members)))
 	s.undo = func(code int16, _ error) {
@@ -103,7 +103,7 @@ func (s *Shard) storeLeaderAssignment(g *group, req *kmsg.SyncGroupRequest) {
 			m.sync = w
 		}
 		s.resetAssignment(g, code)
-		s.rebalanceOrComplete(g, "the assignment could not be written")
+		s.startRebalanceOrCompleteJoin(g, "the assignment could not be written")
 	}
 }
 
@@ -114,7 +114,7 @@ func (s *Shard) resetAssignment(g *group, code int16) {
 		m.assignment = []byte{}
 		if m.sync.isWaiting() {
 			s.failPendingSync(m, code)
-			s.resetSession(g, m)
+			s.resetSessionTimer(g, m)
 		}
 	}
 }
@@ -126,7 +126,7 @@ func (s *Shard) onSyncTimeout(g *group) {
 	}
 	late := sortedKeys(g.pendingSync)
 	for _, id := range late {
-		g.remove(id)
+		g.removeMember(id)
 		s.cancelTimer(timerKey{sessionTimer, g.id, id})
 	}
 	s.prepareRebalance(g, "members did not sync in time")
@@ -135,20 +135,20 @@ func (s *Shard) onSyncTimeout(g *group) {
 // failPendingSync fails the member's waiting SyncGroup request, if any, with the error code.
 func (s *Shard) failPendingSync(m *member, code int16) {
 	if m.sync.isWaiting() {
-		s.reply(m.sync.ticket, syncFailure(m.sync, code))
-		m.sync = waitingRequest{}
+		s.queueReply(m.sync.ticket, syncErrorResponse(m.sync, code))
+		m.sync = waitingJoinOrSync{}
 	}
 }
 
 // syncResponse returns the response with a member's assignment.
-func syncResponse(g *group, m *member, w waitingRequest) *kmsg.SyncGroupResponse {
-	resp := syncFailure(w, 0)
+func syncResponse(g *group, m *member, w waitingJoinOrSync) *kmsg.SyncGroupResponse {
+	resp := syncErrorResponse(w, 0)
 	resp.ProtocolType, resp.Protocol = new(g.protocolType), g.protocol
 	resp.MemberAssignment = m.assignment
 	return resp
 }
 
-func syncFailure(w waitingRequest, code int16) *kmsg.SyncGroupResponse {
+func syncErrorResponse(w waitingJoinOrSync, code int16) *kmsg.SyncGroupResponse {
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.Version, resp.ErrorCode = w.version, code
 	resp.MemberAssignment = []byte{} // The field cannot be null.

@@ -13,10 +13,10 @@ const (
 	txnCommitNamesByID = 6 // As in OffsetCommit, older versions store no topic id.
 )
 
-// txnCommit handles TxnOffsetCommit (28), versions 0 to 5. The offsets take effect when
+// handleTxnOffsetCommit handles TxnOffsetCommit (28), versions 0 to 5. The offsets take effect when
 // the transaction commits. The caller has checked the topics, and the log checks the
 // producer.
-func (s *Shard) txnCommit(t coordinator.Ticket, guard uint64, req *kmsg.TxnOffsetCommitRequest) {
+func (s *Shard) handleTxnOffsetCommit(t coordinator.RequestID, guard uint64, req *kmsg.TxnOffsetCommitRequest) {
 	g := s.groups[req.Group]
 	code := kerr.IllegalGeneration.Code
 	switch {
@@ -42,10 +42,10 @@ func (s *Shard) txnCommit(t coordinator.Ticket, guard uint64, req *kmsg.TxnOffse
 		resp.Topics = append(resp.Topics, ot)
 	}
 	if g == nil && code == 0 {
-		s.keepUnpersistedGroup(req.Group)
+		s.keepNewGroupInMemory(req.Group)
 	}
-	s.eff.Within = &coordinator.Within{ProducerID: req.ProducerID, Epoch: req.ProducerEpoch, Guard: guard}
-	s.reply(t, resp)
+	s.eff.Within = &coordinator.TxnIdentity{ProducerID: req.ProducerID, Epoch: req.ProducerEpoch, Guard: guard}
+	s.queueReply(t, resp)
 }
 
 // validateTxnCommit returns an error code unless the member may commit transactional offsets
@@ -59,7 +59,7 @@ func (g *classicGroup) validateTxnCommit(id string, instance *string, generation
 	case generation < 0 && id == "" && instance == nil:
 		return 0
 	}
-	if code := g.validate(id, instance); code != 0 {
+	if code := g.validateMember(id, instance); code != 0 {
 		return code
 	}
 	if generation != g.generation {
@@ -83,6 +83,6 @@ func (s *Shard) writeTxnOffset(req *kmsg.TxnOffsetCommitRequest, rt kmsg.TxnOffs
 	if utf16Len(c.metadata) > s.cfg.OffsetMetadataMaxBytes {
 		return kerr.OffsetMetadataTooLarge.Code
 	}
-	s.write(offsetRecord(offsetKey{req.Group, rt.Topic, rp.Partition}, c))
+	s.queueRecords(offsetRecord(offsetKey{req.Group, rt.Topic, rp.Partition}, c))
 	return 0
 }

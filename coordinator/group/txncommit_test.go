@@ -15,7 +15,7 @@ import (
 
 // txnCommit asks to commit an offset of t/0 for group "g" in a producer's
 // transaction, and returns the code.
-func txnCommit(t *testing.T, m *coordtest.Machine, change func(*kmsg.TxnOffsetCommitRequest)) int16 {
+func txnCommit(t *testing.T, m *coordtest.ShardSimulator, change func(*kmsg.TxnOffsetCommitRequest)) int16 {
 	t.Helper()
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	req.Version, req.Group, req.ProducerID, req.ProducerEpoch, req.Generation = 5, "g", 7, 1, -1
@@ -25,7 +25,7 @@ func txnCommit(t *testing.T, m *coordtest.Machine, change func(*kmsg.TxnOffsetCo
 	if change != nil {
 		change(req)
 	}
-	r, ok := m.Ask(Request{Body: req, Guard: 99})
+	r, ok := m.SubmitAndGetReply(Request{Body: req, Guard: 99})
 	if !ok || r.Err != nil {
 		t.Fatalf("answered %v: %v", ok, r.Err)
 	}
@@ -34,14 +34,14 @@ func txnCommit(t *testing.T, m *coordtest.Machine, change func(*kmsg.TxnOffsetCo
 
 // fetchOne says what is committed for t/0 of group "g", as a stable reader sees it
 // and as any does.
-func fetchOne(t *testing.T, m *coordtest.Machine) (stable, any string) {
+func fetchOne(t *testing.T, m *coordtest.ShardSimulator) (stable, any string) {
 	t.Helper()
 	var out []string
 	for _, requireStable := range []bool{true, false} {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.Version, req.RequireStable = 8, requireStable
 		req.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "g", Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: []int32{0}}}}}
-		r, _ := m.Ask(Request{Body: req})
+		r, _ := m.SubmitAndGetReply(Request{Body: req})
 		p := r.Body.(*kmsg.OffsetFetchResponse).Groups[0].Topics[0].Partitions[0]
 		out = append(out, strings.TrimSpace(fmt.Sprintf("%d %s", p.Offset, errorName(p.ErrorCode))))
 	}
@@ -54,7 +54,7 @@ func TestTxnCommit(t *testing.T) {
 	for _, commit := range []bool{true, false} {
 		for _, failover := range []bool{true, false} {
 			t.Run(fmt.Sprintf("commit=%v failover=%v", commit, failover), func(t *testing.T) {
-				m := coordtest.NewMachine(newScript().NewShard, 1)
+				m := coordtest.NewShardSimulator(newScript().NewShard, 1)
 				if code := txnCommit(t, m, nil); code != 0 {
 					t.Fatalf("code %d", code)
 				}
@@ -64,8 +64,8 @@ func TestTxnCommit(t *testing.T) {
 				if stable, any := fetchOne(t, m); stable != "-1 UNSTABLE_OFFSET_COMMIT" || any != "-1" {
 					t.Errorf("open: stable %q, any %q", stable, any)
 				}
-				m.Do(coordinator.Marker{ProducerID: 8, Epoch: 1, Commit: !commit}) // Somebody else's.
-				m.Do(coordinator.Marker{ProducerID: 7, Epoch: 2, Commit: commit})
+				m.SubmitInput(coordinator.TxnMarker{ProducerID: 8, Epoch: 1, Commit: !commit}) // Somebody else's.
+				m.SubmitInput(coordinator.TxnMarker{ProducerID: 7, Epoch: 2, Commit: commit})
 				if failover {
 					m.Failover()
 				}
@@ -97,7 +97,7 @@ func TestTxnCommitIsRefused(t *testing.T) {
 		"nobody in particular":     {nil, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := coordtest.NewMachine(newScript().NewShard, 1)
+			m := coordtest.NewShardSimulator(newScript().NewShard, 1)
 			member := joinAlone(m)
 			code := txnCommit(t, m, func(r *kmsg.TxnOffsetCommitRequest) {
 				if tc.change != nil {
@@ -118,26 +118,26 @@ func TestTxnCommitIsRefused(t *testing.T) {
 }
 
 // joinAlone makes group "g" of one member, in its first generation.
-func joinAlone(m *coordtest.Machine) (member string) {
+func joinAlone(m *coordtest.ShardSimulator) (member string) {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Version, req.Group, req.ProtocolType = 3, "g", "consumer"
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 10_000, 60_000
 	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription("t")}}
-	ticket := m.Do(Request{ClientID: "c", Body: req})
-	m.Tick(DefaultConfig().InitialRebalanceDelay)
+	ticket := m.SubmitInput(Request{ClientID: "c", Body: req})
+	m.AdvanceClock(DefaultConfig().InitialRebalanceDelay)
 	return m.Replies[ticket].Body.(*kmsg.JoinGroupResponse).MemberID
 }
 
 // TestTxnCommitRefusedByLog: what the log finds wrong with the producer is for the
 // caller to say.
 func TestTxnCommitRefusedByLog(t *testing.T) {
-	m := coordtest.NewMachine(newScript().NewShard, 1)
+	m := coordtest.NewShardSimulator(newScript().NewShard, 1)
 	fenced := errors.New("producer was fenced")
-	m.Log.Fail(&coordinator.RefusedError{Err: fenced})
+	m.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: fenced})
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	req.Group, req.Generation = "g", -1
 	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "t", Partitions: make([]kmsg.TxnOffsetCommitRequestTopicPartition, 1)}}
-	if r, _ := m.Ask(Request{Body: req}); !errors.Is(r.Err, fenced) {
+	if r, _ := m.SubmitAndGetReply(Request{Body: req}); !errors.Is(r.Err, fenced) {
 		t.Errorf("answered %v, %v", r.Body, r.Err)
 	}
 }
@@ -147,7 +147,7 @@ func TestTxnCommitRefusedByLog(t *testing.T) {
 func TestTxnCommitOfTooMuchMetadata(t *testing.T) {
 	cfg := DefaultConfig()
 	b := newBench(t, &cfg)
-	bad := txnCommit(t, b.Machine, func(r *kmsg.TxnOffsetCommitRequest) {
+	bad := txnCommit(t, b.ShardSimulator, func(r *kmsg.TxnOffsetCommitRequest) {
 		good := r.Topics[0].Partitions[0]
 		good.Partition = 1
 		r.Topics[0].Partitions[0].Metadata = new(strings.Repeat("m", 10_000))
@@ -157,21 +157,21 @@ func TestTxnCommitOfTooMuchMetadata(t *testing.T) {
 		t.Errorf("code %d", bad)
 	}
 	b.want("fetch g t/0 t/1 stable:=yes", `offsets t/0=-1 epoch=-1 "" t/1=-1 epoch=-1 ""UNSTABLE_OFFSET_COMMIT`)
-	b.Do(coordinator.Marker{ProducerID: 7, Epoch: 1, Commit: true})
+	b.SubmitInput(coordinator.TxnMarker{ProducerID: 7, Epoch: 1, Commit: true})
 	b.want("fetch g t/0 t/1 stable:=yes", `offsets t/0=-1 epoch=-1 "" t/1=10 epoch=-1 ""`)
 }
 
 // TestTxnCommitUnwritten: of a commit of which nothing was written the group is left.
 func TestTxnCommitUnwritten(t *testing.T) {
 	for _, generation := range []int32{-1, 1} {
-		m := coordtest.NewMachine(newScript().NewShard, 1)
+		m := coordtest.NewShardSimulator(newScript().NewShard, 1)
 		txnCommit(t, m, func(req *kmsg.TxnOffsetCommitRequest) {
 			req.Generation = generation
 			req.Topics[0].Partitions[0].Metadata = new("more than ten")
 		})
 		req := kmsg.NewPtrDeleteGroupsRequest()
 		req.Groups = []string{"g"}
-		r, _ := m.Ask(Request{Body: req})
+		r, _ := m.SubmitAndGetReply(Request{Body: req})
 		want := int16(0)
 		if generation >= 0 {
 			want = kerr.GroupIDNotFound.Code

@@ -10,26 +10,26 @@ import (
 // addPartitions handles one transaction of AddPartitionsToTxn (24), versions 0 to 5, or
 // AddOffsetsToTxn (25), versions 0 to 4. It adds all partitions or none. The caller has
 // checked that they exist and that the client is authorized.
-func (s *Shard) addPartitions(t coordinator.Ticket, in Add) {
+func (s *Shard) addPartitions(t coordinator.RequestID, in AddPartitionsRequest) {
 	if in.VerifyOnly {
 		s.reply(t, s.verifyPartitions(in))
 		return
 	}
-	e := s.get(in.TransactionalID)
+	e := s.lookupTxnState(in.TransactionalID)
 	if code := e.validateAddPartitions(in); code != 0 {
 		s.reply(t, addPartitionsResponse(in, func(string, int32) int16 { return code }))
 		return
 	}
 	next := *e
 	for _, topic := range in.Topics {
-		next.topics = mergeTopics(next.topics, []Topic{{topic.Topic, topic.Partitions}})
+		next.topics = mergeTopicPartitions(next.topics, []TopicPartitions{{topic.Topic, topic.Partitions}})
 	}
 	if e.status != ongoing || !e.containsAllPartitions(in) {
 		if e.status != ongoing {
 			next.status, next.startMs = ongoing, s.nowMs()
 		}
 		next.prevProducerID, next.updateMs, next.clientVersion = noID, s.nowMs(), in.ClientVersion
-		s.write(&next)
+		s.appendStateRecord(&next)
 		s.scheduleTimeoutScan()
 	}
 	s.reply(t, addPartitionsResponse(in, func(string, int32) int16 { return 0 }))
@@ -38,7 +38,7 @@ func (s *Shard) addPartitions(t coordinator.Ticket, in Add) {
 // validateAddPartitions returns an error code unless the producer may add partitions now. It checks for
 // PrepareCommit and PrepareAbort before it compares producer ids, because in these states the
 // client may already use the replacement for a producer id that ran out of epochs.
-func (e *entry) validateAddPartitions(in Add) int16 {
+func (e *txnIDState) validateAddPartitions(in AddPartitionsRequest) int16 {
 	switch {
 	case in.TransactionalID == "":
 		return kerr.InvalidRequest.Code
@@ -54,10 +54,10 @@ func (e *entry) validateAddPartitions(in Add) int16 {
 	return 0
 }
 
-func (e *entry) containsAllPartitions(in Add) bool {
+func (e *txnIDState) containsAllPartitions(in AddPartitionsRequest) bool {
 	for _, topic := range in.Topics {
 		for _, p := range topic.Partitions {
-			if !e.contains(topic.Topic, p) {
+			if !e.containsPartition(topic.Topic, p) {
 				return false
 			}
 		}
@@ -68,8 +68,8 @@ func (e *entry) containsAllPartitions(in Add) bool {
 // verifyPartitions checks which partitions are in the producer's open transaction (KIP-890). A partition
 // leader requests this check before it appends the first batch of a transaction. Without the
 // check, the partition could get a hanging transaction that is unknown to the coordinator.
-func (s *Shard) verifyPartitions(in Add) *kmsg.AddPartitionsToTxnResponseTransaction {
-	e := s.get(in.TransactionalID)
+func (s *Shard) verifyPartitions(in AddPartitionsRequest) *kmsg.AddPartitionsToTxnResponseTransaction {
+	e := s.lookupTxnState(in.TransactionalID)
 	var code int16
 	switch {
 	case in.TransactionalID == "":
@@ -82,7 +82,7 @@ func (s *Shard) verifyPartitions(in Add) *kmsg.AddPartitionsToTxnResponseTransac
 		code = kerr.ConcurrentTransactions.Code
 	}
 	return addPartitionsResponse(in, func(topic string, partition int32) int16 {
-		if code == 0 && !e.contains(topic, partition) {
+		if code == 0 && !e.containsPartition(topic, partition) {
 			return kerr.TransactionAbortable.Code
 		}
 		return code
@@ -90,7 +90,7 @@ func (s *Shard) verifyPartitions(in Add) *kmsg.AddPartitionsToTxnResponseTransac
 }
 
 // addPartitionsResponse returns a response with a code for each partition.
-func addPartitionsResponse(in Add, code func(topic string, partition int32) int16) *kmsg.AddPartitionsToTxnResponseTransaction {
+func addPartitionsResponse(in AddPartitionsRequest, code func(topic string, partition int32) int16) *kmsg.AddPartitionsToTxnResponseTransaction {
 	resp := kmsg.NewAddPartitionsToTxnResponseTransaction()
 	resp.TransactionalID = in.TransactionalID
 	for _, topic := range in.Topics {

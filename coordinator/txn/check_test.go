@@ -27,7 +27,7 @@ func (s *Shard) check() error {
 		case e.status == ongoing && e.startMs < 0:
 			return fmt.Errorf("%q is open since ever", id)
 		}
-		if !slices.IsSortedFunc(e.topics, func(a, b Topic) int { return strings.Compare(a.Name, b.Name) }) {
+		if !slices.IsSortedFunc(e.topics, func(a, b TopicPartitions) int { return strings.Compare(a.Name, b.Name) }) {
 			return fmt.Errorf("%q has topics out of order: %v", id, e.topics)
 		}
 	}

@@ -9,10 +9,10 @@ import (
 // transaction. The producer has to wait for the retry.
 const completeRetry = 100 * time.Millisecond
 
-// markers returns the request to write commit or abort markers to the transaction's
+// writeMarkersRequest returns the request to write commit or abort markers to the transaction's
 // partitions.
-func (t *transaction) markers() Markers {
-	return Markers{
+func (t *transaction) writeMarkersRequest() WriteMarkersRequest {
+	return WriteMarkersRequest{
 		TransactionalID: t.id,
 		ProducerID:      t.producerID,
 		Epoch:           t.epoch,
@@ -22,9 +22,9 @@ func (t *transaction) markers() Markers {
 	}
 }
 
-// markersWritten completes a transaction whose markers are all written, if it is still the
+// onMarkersWritten completes a transaction whose markers are all written, if it is still the
 // current transaction of its transactional id.
-func (s *Shard) markersWritten(in Written) {
+func (s *Shard) onMarkersWritten(in MarkersWrittenEvent) {
 	e := s.ids[in.TransactionalID]
 	if e == nil || !e.isPreparing() || e.producerID != in.ProducerID || e.epoch != in.Epoch {
 		return
@@ -35,9 +35,9 @@ func (s *Shard) markersWritten(in Written) {
 
 // completeTxn writes the record that marks a transaction as complete, and returns the new
 // state.
-func (s *Shard) completeTxn(e *entry) *entry {
+func (s *Shard) completeTxn(e *txnIDState) *txnIDState {
 	done := e.completedState(s.nowMs())
-	s.write(done)
+	s.appendStateRecord(done)
 	s.cfg.Logger.Debug("transaction was completed", slog.String("transactional_id", e.id),
 		slog.Int64("producer_id", e.producerID), slog.Int("epoch", int(e.epoch)), slog.Bool("committed", e.willCommit()))
 	return done
@@ -45,7 +45,7 @@ func (s *Shard) completeTxn(e *entry) *entry {
 
 // completedState returns the state of e after all markers are written. A producer id that ran out
 // of epochs is replaced only at this point, because the markers must carry the old id.
-func (e *entry) completedState(nowMs int64) *entry {
+func (e *txnIDState) completedState(nowMs int64) *txnIDState {
 	done := *e
 	done.status = completeAbort
 	if e.willCommit() {
@@ -59,8 +59,8 @@ func (e *entry) completedState(nowMs int64) *entry {
 	return &done
 }
 
-// retryCompletion schedules another attempt to write a transaction's completion record, after
+// scheduleCompletionRetry schedules another attempt to write a transaction's completion record, after
 // the log refused that record.
-func (s *Shard) retryCompletion(id string) {
+func (s *Shard) scheduleCompletionRetry(id string) {
 	s.setTimer(timerKey{kind: completeTimer, id: id}, completeRetry)
 }

@@ -10,8 +10,8 @@
 //
 // The life of a transaction, file by file: InitProducerId gives the producer an epoch
 // (init.go). Partitions are added (add.go). EndTxn or the timeout decides the outcome
-// (end.go, expire.go). The shard then sends Markers for the partitions, and when it hears
-// that all are Written, the transaction is complete (complete.go). Producer ids come from
+// (end.go, expire.go). The shard then sends WriteMarkersRequest for the partitions, and when it hears
+// that all are MarkersWrittenEvent, the transaction is complete (complete.go). Producer ids come from
 // outside in small ranges (ids.go). list.go serves the requests of tools.
 //
 // KIP-890 added a second version of transactions. In the first version the producer adds

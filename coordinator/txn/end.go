@@ -9,16 +9,16 @@ import (
 // next epoch.
 const endEpochBump = 5
 
-// endRequest is the content of an EndTxn request.
-type endRequest struct {
-	producer
+// endTxnRequest is the content of an EndTxn request.
+type endTxnRequest struct {
+	producerIDAndEpoch
 	commit bool
 }
 
-// endDecision says how to handle an EndTxn request. If end is true, the coordinator ends the
+// endTxnDecision says how to handle an EndTxn request. If end is true, the coordinator ends the
 // transaction. Otherwise it only responds with code, which is 0 if the transaction already
 // ended with the same outcome.
-type endDecision struct {
+type endTxnDecision struct {
 	end  bool
 	code int16
 }
@@ -26,8 +26,8 @@ type endDecision struct {
 // endTxn handles EndTxn (26), versions 0 to 5. The response means that the outcome is
 // decided; the markers are written later.
 func (s *Shard) endTxn(q pendingRequest, req *kmsg.EndTxnRequest) {
-	e, ask := s.get(req.TransactionalID), endRequest{producer{req.ProducerID, req.ProducerEpoch}, req.Commit}
-	var v endDecision
+	e, ask := s.lookupTxnState(req.TransactionalID), endTxnRequest{producerIDAndEpoch{req.ProducerID, req.ProducerEpoch}, req.Commit}
+	var v endTxnDecision
 	var version int16
 	switch {
 	case req.TransactionalID == "":
@@ -56,53 +56,53 @@ func (s *Shard) endTxn(q pendingRequest, req *kmsg.EndTxnRequest) {
 
 // decideEndTxnV1 decides how to handle EndTxn from a client that keeps its epoch across
 // transactions. It cannot tell whether a delayed EndTxn belongs to the previous transaction.
-func (e *entry) decideEndTxnV1(ask endRequest) endDecision {
+func (e *txnIDState) decideEndTxnV1(ask endTxnRequest) endTxnDecision {
 	switch {
 	case ask.id != e.producerID:
-		return endDecision{code: kerr.InvalidProducerIDMapping.Code}
+		return endTxnDecision{code: kerr.InvalidProducerIDMapping.Code}
 	case ask.epoch != e.epoch:
-		return endDecision{code: kerr.ProducerFenced.Code}
+		return endTxnDecision{code: kerr.ProducerFenced.Code}
 	case e.isPreparing():
-		return endDecision{code: kerr.ConcurrentTransactions.Code}
+		return endTxnDecision{code: kerr.ConcurrentTransactions.Code}
 	case e.status == ongoing:
-		return endDecision{end: true}
+		return endTxnDecision{end: true}
 	case e.status != empty && e.willCommit() == ask.commit:
-		return endDecision{}
+		return endTxnDecision{}
 	}
-	return endDecision{code: kerr.InvalidTxnState.Code}
+	return endTxnDecision{code: kerr.InvalidTxnState.Code}
 }
 
 // decideEndTxnV2 decides how to handle EndTxn from a client whose epoch increases with every
 // transaction (KIP-890). A request with the previous epoch is a retry after a lost response. A
 // client that does not know whether a transaction is open may always abort.
-func (e *entry) decideEndTxnV2(ask endRequest) endDecision {
+func (e *txnIDState) decideEndTxnV2(ask endTxnRequest) endTxnDecision {
 	bumped := int(ask.epoch)+1 == int(e.epoch) && e.epoch != maxEpoch // maxEpoch comes from fencing, not from EndTxn.
 	rotated := ask.id == e.prevProducerID && ask.epoch == lastEpoch && e.epoch == 0
 	switch {
 	case e.isPreparing():
-		return endDecision{code: kerr.ConcurrentTransactions.Code}
+		return endTxnDecision{code: kerr.ConcurrentTransactions.Code}
 	case ask.id != e.producerID && !rotated:
-		return endDecision{code: kerr.InvalidProducerIDMapping.Code}
+		return endTxnDecision{code: kerr.InvalidProducerIDMapping.Code}
 	}
 	complete := e.status == completeCommit || e.status == completeAbort
 	switch {
 	case complete && (bumped || rotated):
 		if e.willCommit() == ask.commit {
-			return endDecision{}
+			return endTxnDecision{}
 		}
-		return endDecision{code: kerr.InvalidTxnState.Code}
+		return endTxnDecision{code: kerr.InvalidTxnState.Code}
 	case ask.epoch != e.epoch:
-		return endDecision{code: kerr.ProducerFenced.Code}
+		return endTxnDecision{code: kerr.ProducerFenced.Code}
 	case e.status != ongoing && ask.commit:
-		return endDecision{code: kerr.InvalidTxnState.Code}
+		return endTxnDecision{code: kerr.InvalidTxnState.Code}
 	}
-	return endDecision{end: true}
+	return endTxnDecision{end: true}
 }
 
 // prepareCommitOrAbort writes the PrepareCommit or PrepareAbort record of e's transaction and sends the
 // markers. It returns the state that e will have when all markers are written. ok is false if
 // a new producer id is needed and none is available.
-func (s *Shard) prepareCommitOrAbort(e *entry, commit bool, version int16) (done *entry, ok bool) {
+func (s *Shard) prepareCommitOrAbort(e *txnIDState, commit bool, version int16) (done *txnIDState, ok bool) {
 	next := *e
 	next.status = prepareAbort
 	if commit {
@@ -114,24 +114,24 @@ func (s *Shard) prepareCommitOrAbort(e *entry, commit bool, version int16) (done
 		next.startMs = s.nowMs() // No transaction was open, so it starts and ends now.
 	}
 	if version >= epochBump {
-		if e.epochsExhausted() {
+		if e.isEpochExhausted() {
 			if next.nextProducerID, ok = s.allocateProducerID(); !ok {
 				return nil, false
 			}
 		}
 		next.epoch, next.last = e.nextEpoch(), e.epoch
 	}
-	s.write(&next)
+	s.appendStateRecord(&next)
 	if len(next.topics) == 0 {
 		return s.completeTxn(&next), true
 	}
-	s.eff.Sends = append(s.eff.Sends, next.markers())
+	s.eff.Sends = append(s.eff.Sends, next.writeMarkersRequest())
 	return next.completedState(s.nowMs()), true
 }
 
-// fence aborts e's transaction and bumps the epoch to a value that no client has, which fences
+// abortAndFenceProducer aborts e's transaction and bumps the epoch to a value that no client has, which fences
 // the producer. ok is false if a new producer id is needed and none is available.
-func (s *Shard) fence(e *entry) (ok bool) {
+func (s *Shard) abortAndFenceProducer(e *txnIDState) (ok bool) {
 	if version := s.cfg.Version(); version >= epochBump {
 		_, ok = s.prepareCommitOrAbort(e, false, version)
 		return ok
@@ -145,6 +145,6 @@ func (s *Shard) fence(e *entry) (ok bool) {
 func (s *Shard) replyEndTxn(q pendingRequest, req *kmsg.EndTxnRequest, id int64, epoch, code int16) {
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 	resp.ProducerID, resp.ProducerEpoch = id, epoch
-	resp.ErrorCode = fencedCode(code, req.Version, endFenced)
+	resp.ErrorCode = fencedErrorCodeForVersion(code, req.Version, endFenced)
 	s.reply(q.ticket, resp)
 }

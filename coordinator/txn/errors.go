@@ -16,18 +16,18 @@ const (
 	endFenced  = 2
 )
 
-// fencedCode replaces PRODUCER_FENCED with INVALID_PRODUCER_EPOCH for old request versions.
+// fencedErrorCodeForVersion replaces PRODUCER_FENCED with INVALID_PRODUCER_EPOCH for old request versions.
 // since is the first version that supports PRODUCER_FENCED.
-func fencedCode(code, version, since int16) int16 {
+func fencedErrorCodeForVersion(code, version, since int16) int16 {
 	if code == kerr.ProducerFenced.Code && version < since {
 		return kerr.InvalidProducerEpoch.Code
 	}
 	return code
 }
 
-// appendErrorCode returns the error code for a record that the log refused. If the record is
+// errorCodeForFailedAppend returns the error code for a record that the log refused. If the record is
 // too large, a retry cannot help. Kafka answers UNKNOWN_SERVER_ERROR in that case.
-func appendErrorCode(err error) int16 {
+func errorCodeForFailedAppend(err error) int16 {
 	if _, ok := errors.AsType[*batch.TooLargeError](err); ok {
 		return kerr.UnknownServerError.Code
 	}
@@ -37,7 +37,7 @@ func appendErrorCode(err error) int16 {
 // replyWithError answers a request with an error.
 func (s *Shard) replyWithError(q pendingRequest, code int16) {
 	switch in := q.in.(type) {
-	case Add:
+	case AddPartitionsRequest:
 		s.reply(q.ticket, addPartitionsResponse(in, func(string, int32) int16 { return code }))
 	case Request:
 		switch req := in.Body.(type) {

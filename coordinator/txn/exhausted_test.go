@@ -13,17 +13,17 @@ import (
 
 // at returns a script's machine in which id "a" has come to the given epoch of
 // producer 100 by its last transaction.
-func at(t *testing.T, level, epoch int16, status kmsg.TransactionState) *coordtest.Machine {
+func at(t *testing.T, level, epoch int16, status kmsg.TransactionState) *coordtest.ShardSimulator {
 	t.Helper()
-	m := coordtest.NewMachine(newScript(level).NewShard, 1)
+	m := coordtest.NewShardSimulator(newScript(level).NewShard, 1)
 	tr := transaction{
 		id: "a", producerID: 100, prevProducerID: noID, nextProducerID: noID, epoch: epoch, timeoutMs: 60_000,
 		status: status, startMs: m.Now().UnixMilli(), updateMs: m.Now().UnixMilli(), clientVersion: level,
 	}
 	if status == ongoing {
-		tr.topics = []Topic{{"t", []int32{0}}}
+		tr.topics = []TopicPartitions{{"t", []int32{0}}}
 	}
-	if _, err := m.Log.Append(m.Now(), []coordinator.Record{tr.record(level)}); err != nil {
+	if _, err := m.Log.Append(m.Now(), []coordinator.Record{tr.toRecord(level)}); err != nil {
 		t.Fatal(err)
 	}
 	m.Failover()
@@ -103,10 +103,10 @@ func TestExhausted(t *testing.T) {
 }
 
 // play does the lines of a script to m and compares what comes of each.
-func play(t *testing.T, s coordtest.Script, m *coordtest.Machine, lines []string) {
+func play(t *testing.T, s coordtest.ScriptRunner, m *coordtest.ShardSimulator, lines []string) {
 	t.Helper()
 	var got []string
-	m.OnEvent = func(e coordtest.Event) {
+	m.OnEvent = func(e coordtest.ShardEvent) {
 		switch {
 		case e.Reply != nil:
 			got = append(got, "> "+s.ShowReply(*e.Reply))
@@ -128,17 +128,17 @@ func play(t *testing.T, s coordtest.Script, m *coordtest.Machine, lines []string
 		if wait, ok := strings.CutPrefix(line, "tick "); ok {
 			d, err := time.ParseDuration(wait)
 			must(err)
-			m.Tick(d)
+			m.AdvanceClock(d)
 		} else {
 			in, err := s.Parse(line)
 			must(err)
-			m.Do(in)
+			m.SubmitInput(in)
 		}
 		if err := m.Shard().(*Shard).check(); err != nil {
 			t.Fatalf("after %q: %v", line, err)
 		}
 	}
-	if live, replayed := s.ShowState(m.Shard()), s.ShowState(m.Replayed()); live != replayed {
+	if live, replayed := s.ShowState(m.Shard()), s.ShowState(m.ReplayIntoNewShard()); live != replayed {
 		t.Errorf("replayed\n%s, live\n%s", replayed, live)
 	}
 }

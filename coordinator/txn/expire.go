@@ -23,19 +23,19 @@ func (s *Shard) scheduleTimeoutScan() {
 	s.setTimer(timerKey{kind: scanTimer}, s.cfg.AbortInterval)
 }
 
-// abortTimedOut aborts transactions that timed out.
-func (s *Shard) abortTimedOut() {
+// abortTimedOutTxns aborts transactions that timed out.
+func (s *Shard) abortTimedOutTxns() {
 	for _, id := range slices.Sorted(maps.Keys(s.ongoing)) {
-		e := s.get(id)
-		if e.status != ongoing || !e.timedOut(s.nowMs()) {
+		e := s.lookupTxnState(id)
+		if e.status != ongoing || !e.hasTimedOut(s.nowMs()) {
 			continue
 		}
-		if recordBytes(s.eff.Records) >= maxStepBytes {
+		if estimateRecordsSize(s.eff.Records) >= maxStepBytes {
 			s.flags.scanning = true
 			s.setTimer(timerKey{kind: scanTimer}, 0) // Fire again immediately to abort the rest.
 			return
 		}
-		if !s.fence(e) {
+		if !s.abortAndFenceProducer(e) {
 			s.flags.timeoutNeedsID = true
 			s.requestProducerIDs()
 			continue
@@ -48,16 +48,16 @@ func (s *Shard) abortTimedOut() {
 	}
 }
 
-// timedOut reports whether the transaction is older than its timeout.
-func (t *transaction) timedOut(nowMs int64) bool {
+// hasTimedOut reports whether the transaction is older than its timeout.
+func (t *transaction) hasTimedOut(nowMs int64) bool {
 	return t.timeoutMs != noTimeout && nowMs-t.startMs > int64(t.timeoutMs)
 }
 
-// deleteExpiredIDs deletes transactional ids that have not been used for IDExpiration.
-func (s *Shard) deleteExpiredIDs() {
+// deleteExpiredTxnIDs deletes transactional ids that have not been used for IDExpiration.
+func (s *Shard) deleteExpiredTxnIDs() {
 	next := s.cfg.IDExpirationInterval
-	for _, id := range s.expiredIDs() {
-		if recordBytes(s.eff.Records) >= maxStepBytes {
+	for _, id := range s.expiredTxnIDs() {
+		if estimateRecordsSize(s.eff.Records) >= maxStepBytes {
 			next = 0 // Fire again immediately to delete the rest.
 			break
 		}
@@ -70,9 +70,9 @@ func (s *Shard) deleteExpiredIDs() {
 	}
 }
 
-// expiredIDs lists the ids to delete, sorted. An id with an open or preparing transaction
+// expiredTxnIDs lists the ids to delete, sorted. An id with an open or preparing transaction
 // never expires.
-func (s *Shard) expiredIDs() []string {
+func (s *Shard) expiredTxnIDs() []string {
 	limit := s.now.Add(-s.cfg.IDExpiration).UnixMilli()
 	var ids []string
 	for id, e := range s.ids {
@@ -84,8 +84,8 @@ func (s *Shard) expiredIDs() []string {
 	return ids
 }
 
-// recordBytes returns the approximate size of the records in bytes.
-func recordBytes(recs []coordinator.Record) (n int) {
+// estimateRecordsSize returns the approximate size of the records in bytes.
+func estimateRecordsSize(recs []coordinator.Record) (n int) {
 	const overhead = 20 // Upper bound for a record's length and delta fields.
 	for _, r := range recs {
 		n += len(r.Key) + len(r.Value) + overhead

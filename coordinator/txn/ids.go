@@ -30,13 +30,13 @@ func (s *Shard) requestProducerIDs() {
 		return
 	}
 	s.flags.requestedIDs = true
-	s.eff.Sends = append(s.eff.Sends, WantProducerIDs{Count: int32(max(idBatch, len(s.waiting)))})
+	s.eff.Sends = append(s.eff.Sends, ProducerIDBlockRequest{Count: int32(max(idBatch, len(s.waiting)))})
 }
 
 // addProducerIDs stores new producer ids and handles the requests that waited for them. If no ids were
 // allocated, the clients get COORDINATOR_LOAD_IN_PROGRESS and retry. Kafka chose this code
 // because old clients do not treat it as fatal.
-func (s *Shard) addProducerIDs(in ProducerIDs) {
+func (s *Shard) addProducerIDs(in ProducerIDBlock) {
 	waiting := s.waiting
 	s.waiting, s.flags.requestedIDs = nil, false
 	if in.Count <= 0 {
@@ -47,10 +47,10 @@ func (s *Shard) addProducerIDs(in ProducerIDs) {
 	}
 	s.nextID, s.endID = in.First, in.First+int64(in.Count)
 	for _, q := range waiting {
-		s.handle(q)
+		s.handleRequest(q)
 	}
 	if s.flags.timeoutNeedsID {
 		s.flags.timeoutNeedsID = false
-		s.abortTimedOut()
+		s.abortTimedOutTxns()
 	}
 }

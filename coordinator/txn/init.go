@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// producer is a producer id and epoch from a request. The id is noID if the request has
+// producerIDAndEpoch is a producer id and epoch from a request. The id is noID if the request has
 // none.
-type producer struct {
+type producerIDAndEpoch struct {
 	id    int64
 	epoch int16
 }
@@ -19,8 +19,8 @@ type producer struct {
 // producer of the transactional id. From version 3 on (KIP-360) a client may send its current
 // producer id and epoch. Such a client is fenced if another producer has replaced it.
 func (s *Shard) initProducerID(q pendingRequest, req *kmsg.InitProducerIDRequest) {
-	id, was := *req.TransactionalID, producer{req.ProducerID, req.ProducerEpoch}
-	switch timeout := millis(req.TransactionTimeoutMillis); {
+	id, was := *req.TransactionalID, producerIDAndEpoch{req.ProducerID, req.ProducerEpoch}
+	switch timeout := millisToDuration(req.TransactionTimeoutMillis); {
 	case (was.id == noID) != (was.epoch == noEpoch), id == "":
 		s.replyInitProducerID(q, req, noID, noEpoch, kerr.InvalidRequest.Code)
 		return
@@ -28,8 +28,8 @@ func (s *Shard) initProducerID(q pendingRequest, req *kmsg.InitProducerIDRequest
 		s.replyInitProducerID(q, req, noID, noEpoch, kerr.InvalidTransactionTimeout.Code)
 		return
 	}
-	e := s.get(id)
-	next, code, ok := s.stateAfterInit(e, id, was)
+	e := s.lookupTxnState(id)
+	next, code, ok := s.stateAfterInitProducerID(e, id, was)
 	switch {
 	case !ok:
 		s.waitForProducerIDs(q)
@@ -41,21 +41,21 @@ func (s *Shard) initProducerID(q pendingRequest, req *kmsg.InitProducerIDRequest
 	next.status, next.topics = empty, nil
 	next.timeoutMs = req.TransactionTimeoutMillis
 	next.startMs, next.updateMs = -1, s.nowMs()
-	s.write(next)
+	s.appendStateRecord(next)
 	s.replyInitProducerID(q, req, next.producerID, next.epoch, 0)
 	s.cfg.Logger.Debug("producer was initialized", slog.String("transactional_id", id),
 		slog.Int64("producer_id", next.producerID), slog.Int("epoch", int(next.epoch)))
 }
 
-// stateAfterInit returns the state of a transactional id after InitProducerId, or an error code. e
+// stateAfterInitProducerID returns the state of a transactional id after InitProducerId, or an error code. e
 // is the current state. ok is false if a new producer id is needed and none is available.
-func (s *Shard) stateAfterInit(e *entry, id string, was producer) (next *entry, code int16, ok bool) {
+func (s *Shard) stateAfterInitProducerID(e *txnIDState, id string, was producerIDAndEpoch) (next *txnIDState, code int16, ok bool) {
 	switch {
 	case e == nil:
 		// The transactional id is new or has expired, so ignore the producer id that the
 		// client sends.
 		pid, ok := s.allocateProducerID()
-		return &entry{
+		return &txnIDState{
 			transaction: transaction{id: id, producerID: pid, prevProducerID: noID, nextProducerID: noID},
 			last:        noEpoch,
 		}, 0, ok
@@ -67,13 +67,13 @@ func (s *Shard) stateAfterInit(e *entry, id string, was producer) (next *entry, 
 	case !e.acceptsProducer(was):
 		return nil, kerr.ProducerFenced.Code, true
 	case e.status == ongoing:
-		if !s.fence(e) {
+		if !s.abortAndFenceProducer(e) {
 			return nil, 0, false
 		}
 		// The epoch used for the abort is never given to a client. The client retries until
 		// the abort is complete, and then gets the next epoch.
 		return nil, kerr.ConcurrentTransactions.Code, true
-	case e.epochsExhausted() && (was.id == noID || was.epoch == e.epoch):
+	case e.isEpochExhausted() && (was.id == noID || was.epoch == e.epoch):
 		next, ok = s.withNewProducerID(e, was)
 		return next, 0, ok
 	}
@@ -84,12 +84,12 @@ func (s *Shard) stateAfterInit(e *entry, id string, was producer) (next *entry, 
 // acceptsProducer reports whether the client's producer id is acceptable: absent, the current
 // id, or the previous id if that ran out of epochs. In the last case the client may not have
 // received the new id yet.
-func (e *entry) acceptsProducer(was producer) bool {
+func (e *txnIDState) acceptsProducer(was producerIDAndEpoch) bool {
 	return was.id == noID || was.id == e.producerID || was.id == e.prevProducerID && was.epoch >= lastEpoch
 }
 
 // withNewProducerID returns e with a new producer id, because the old one has no epoch left.
-func (s *Shard) withNewProducerID(e *entry, was producer) (*entry, bool) {
+func (s *Shard) withNewProducerID(e *txnIDState, was producerIDAndEpoch) (*txnIDState, bool) {
 	pid, ok := s.allocateProducerID()
 	if !ok {
 		return nil, false
@@ -105,7 +105,7 @@ func (s *Shard) withNewProducerID(e *entry, was producer) (*entry, bool) {
 
 // withNextEpoch returns e with its next epoch, or unchanged if the producer repeats its last
 // request.
-func (e *entry) withNextEpoch(was producer) (*entry, int16) {
+func (e *txnIDState) withNextEpoch(was producerIDAndEpoch) (*txnIDState, int16) {
 	next := *e
 	switch {
 	case was.id != noID && was.epoch == e.last && was.epoch != e.epoch:
@@ -124,6 +124,6 @@ func (e *entry) withNextEpoch(was producer) (*entry, int16) {
 func (s *Shard) replyInitProducerID(q pendingRequest, req *kmsg.InitProducerIDRequest, id int64, epoch, code int16) {
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	resp.ProducerID, resp.ProducerEpoch = id, epoch
-	resp.ErrorCode = fencedCode(code, req.Version, initFenced)
+	resp.ErrorCode = fencedErrorCodeForVersion(code, req.Version, initFenced)
 	s.reply(q.ticket, resp)
 }

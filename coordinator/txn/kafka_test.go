@@ -19,12 +19,12 @@ const kafkasLog = "../../logstore/testdata/kafka-4.2/clean/__transaction_state-0
 // (logstore/testdata/kafka-4.2/clean.__transaction_state.txt).
 func TestLoadsKafkasLog(t *testing.T) {
 	s := New(DefaultConfig())
-	coordtest.KafkaBatches(t, kafkasLog, func(b batch.Batch) {
+	coordtest.ForEachKafkaSegmentBatch(t, kafkasLog, func(b batch.Batch) {
 		if _, err := coordinator.ReplayBatch(s, b); err != nil {
 			t.Fatal(err)
 		}
 	})
-	if coordtest.Update() {
+	if coordtest.ShouldUpdateGoldenFiles() {
 		must(os.WriteFile("testdata/kafka-4.2.state", []byte(s.hard()), 0o644))
 	}
 	want, err := os.ReadFile("testdata/kafka-4.2.state")
@@ -40,18 +40,18 @@ func TestLoadsKafkasLog(t *testing.T) {
 // same bytes.
 func TestWritesAsKafka(t *testing.T) {
 	seen := make(map[string]int)
-	coordtest.KafkaBatches(t, kafkasLog, func(b batch.Batch) {
+	coordtest.ForEachKafkaSegmentBatch(t, kafkasLog, func(b batch.Batch) {
 		it := b.Records(1 << 20)
 		defer it.Close()
 		for it.Next() {
 			r := coordinator.Record{Key: bytes.Clone(it.Record().Key), Value: bytes.Clone(it.Record().Value)}
 			s := New(DefaultConfig())
-			if err := s.Replay(coordinator.At{Offset: it.Offset(), ProducerID: -1}, r); err != nil {
+			if err := s.Replay(coordinator.RecordMetadata{Offset: it.Offset(), ProducerID: -1}, r); err != nil {
 				t.Fatal(err)
 			}
 			for _, e := range s.ids {
 				seen[e.status.String()]++
-				again := e.record(epochBump)
+				again := e.toRecord(epochBump)
 				if !bytes.Equal(again.Key, r.Key) || !bytes.Equal(again.Value, r.Value) {
 					t.Errorf("offset %d: wrote\n%x %x\nKafka wrote\n%x %x", it.Offset(), again.Key, again.Value, r.Key, r.Value)
 				}

@@ -11,13 +11,13 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// describe handles DescribeTransactions (65), version 0, for ids of this shard.
-func (s *Shard) describe(t coordinator.Ticket, req *kmsg.DescribeTransactionsRequest) {
+// describeTransactions handles DescribeTransactions (65), version 0, for ids of this shard.
+func (s *Shard) describeTransactions(t coordinator.RequestID, req *kmsg.DescribeTransactionsRequest) {
 	resp := req.ResponseKind().(*kmsg.DescribeTransactionsResponse)
 	for _, id := range req.TransactionalIDs {
 		st := kmsg.NewDescribeTransactionsResponseTransactionState()
 		st.TransactionalID = id
-		e := s.get(id)
+		e := s.lookupTxnState(id)
 		switch {
 		case id == "":
 			st.ErrorCode = kerr.InvalidRequest.Code
@@ -37,13 +37,13 @@ func (s *Shard) describe(t coordinator.Ticket, req *kmsg.DescribeTransactionsReq
 	s.reply(t, resp)
 }
 
-// List lists the shard's transactional ids that match a filter. The reply is a
+// ListRequest lists the shard's transactional ids that match a filter. The reply is a
 // []kmsg.ListTransactionsResponseTransactionState, sorted by id.
-type List struct {
-	Filter Filter
+type ListRequest struct {
+	Filter ListFilter
 }
 
-func (s *Shard) list(t coordinator.Ticket, f Filter) {
+func (s *Shard) listTransactions(t coordinator.RequestID, f ListFilter) {
 	var found []kmsg.ListTransactionsResponseTransactionState
 	for id, e := range s.ids {
 		if f.matches(e, s.nowMs()) {
@@ -58,19 +58,19 @@ func (s *Shard) list(t coordinator.Ticket, f Filter) {
 	s.reply(t, found)
 }
 
-// Filter holds the filters of a ListTransactions request (66), versions 0 to 2.
-type Filter struct {
+// ListFilter holds the filters of a ListTransactions request (66), versions 0 to 2.
+type ListFilter struct {
 	producerIDs []int64  // Empty matches all producer ids.
 	states      []string // Empty matches all states.
 	longerMs    int64    // Matches transactions open for longer; negative matches all.
 	pattern     *regexp.Regexp
 }
 
-// NewFilter parses a request's filters. unknown lists the names in the state filter that are
+// NewListFilter parses a request's filters. unknown lists the names in the state filter that are
 // not valid transaction states. The pattern must match the whole transactional id and uses RE2
 // syntax. Kafka uses Java's syntax, which is the same for the patterns that clients use.
-func NewFilter(req *kmsg.ListTransactionsRequest) (f Filter, unknown []string, errorCode int16) {
-	f = Filter{producerIDs: req.ProducerIDFilters, states: req.StateFilters, longerMs: req.DurationFilterMillis}
+func NewListFilter(req *kmsg.ListTransactionsRequest) (f ListFilter, unknown []string, errorCode int16) {
+	f = ListFilter{producerIDs: req.ProducerIDFilters, states: req.StateFilters, longerMs: req.DurationFilterMillis}
 	if req.Version < 1 {
 		f.longerMs = -1
 	}
@@ -90,7 +90,7 @@ func NewFilter(req *kmsg.ListTransactionsRequest) (f Filter, unknown []string, e
 	return f, unknown, 0
 }
 
-func (f Filter) matches(e *entry, nowMs int64) bool {
+func (f ListFilter) matches(e *txnIDState, nowMs int64) bool {
 	switch {
 	case len(f.producerIDs) > 0 && !slices.Contains(f.producerIDs, e.producerID):
 		return false

@@ -25,7 +25,7 @@ func TestNewFilter(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			req := kmsg.NewPtrListTransactionsRequest()
 			req.Version, req.StateFilters, req.TransactionalIDPattern = 2, tc.states, &tc.pattern
-			if _, unknown, code := NewFilter(req); code != tc.code || !slices.Equal(unknown, tc.unknown) {
+			if _, unknown, code := NewListFilter(req); code != tc.code || !slices.Equal(unknown, tc.unknown) {
 				t.Errorf("code %d, unknown %q", code, unknown)
 			}
 		})

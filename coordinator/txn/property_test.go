@@ -19,26 +19,26 @@ import (
 type world struct {
 	begun    int16 // The level in the beginning.
 	level    int16
-	machine  *coordtest.Machine
-	ops      []func(*coordtest.Machine) // All that was done, to be done again.
-	log      strings.Builder            // What came of it.
-	since    coordinator.Ticket         // Tickets up to here were lost in a failover.
-	last     coordinator.Ticket         // The newest.
-	known    []told                     // Producers that some client was told of.
-	owed     []Markers                  // Sent and not yet known to be written.
-	wants    int                        // Producer ids asked for.
+	machine  *coordtest.ShardSimulator
+	ops      []func(*coordtest.ShardSimulator) // All that was done, to be done again.
+	log      strings.Builder                   // What came of it.
+	since    coordinator.RequestID             // Tickets up to here were lost in a failover.
+	last     coordinator.RequestID             // The newest.
+	known    []told                            // Producers that some client was told of.
+	owed     []WriteMarkersRequest             // Sent and not yet known to be written.
+	wants    int                               // Producer ids asked for.
 	nextID   int64
-	owner    map[int64]string             // The id that each producer id was given to.
-	decided  map[coordinator.Ticket]error // What an EndTxn must not be told to be done.
-	acked    map[Written]bool             // Markers said to be written.
-	newest   map[string]*transaction      // Newest record by id.
+	owner    map[int64]string                // The id that each producer id was given to.
+	decided  map[coordinator.RequestID]error // What an EndTxn must not be told to be done.
+	acked    map[MarkersWrittenEvent]bool    // Markers said to be written.
+	newest   map[string]*transaction         // Newest record by id.
 	problems []string
 }
 
 // told is a producer as a client knows it.
 type told struct {
 	id string
-	producer
+	producerIDAndEpoch
 }
 
 func newWorld(t *rapid.T) *world {
@@ -46,8 +46,8 @@ func newWorld(t *rapid.T) *world {
 		begun:   rapid.Int16Range(0, 2).Draw(t, "level"),
 		nextID:  1000,
 		owner:   make(map[int64]string),
-		decided: make(map[coordinator.Ticket]error),
-		acked:   make(map[Written]bool),
+		decided: make(map[coordinator.RequestID]error),
+		acked:   make(map[MarkersWrittenEvent]bool),
 		newest:  make(map[string]*transaction),
 	}
 	w.machine = w.newMachine()
@@ -57,21 +57,21 @@ func newWorld(t *rapid.T) *world {
 
 // newMachine has an id that has but a few epochs left, and one with none, whose
 // transaction is open.
-func (w *world) newMachine() *coordtest.Machine {
+func (w *world) newMachine() *coordtest.ShardSimulator {
 	w.level = w.begun
 	cfg := DefaultConfig()
 	cfg.Version = func() int16 { return w.level }
 	cfg.IDExpiration = 3 * time.Hour
-	m := coordtest.NewMachine(func() coordinator.Shard { return New(cfg) }, 1)
+	m := coordtest.NewShardSimulator(func() coordinator.Shard { return New(cfg) }, 1)
 	old := transaction{
 		id: "old", producerID: 7, prevProducerID: noID, nextProducerID: noID, epoch: lastEpoch - 3,
 		timeoutMs: 60_000, startMs: -1, updateMs: m.Now().UnixMilli(),
 	}
 	worn := old
 	worn.id, worn.producerID, worn.epoch, worn.status, worn.startMs = "worn", 8, lastEpoch, ongoing, old.updateMs
-	worn.topics, worn.clientVersion = []Topic{{"t", []int32{0}}}, epochBump
+	worn.topics, worn.clientVersion = []TopicPartitions{{"t", []int32{0}}}, epochBump
 	for _, x := range []*transaction{&old, &worn} {
-		if _, err := m.Log.Append(m.Now(), []coordinator.Record{x.record(w.level)}); err != nil {
+		if _, err := m.Log.Append(m.Now(), []coordinator.Record{x.toRecord(w.level)}); err != nil {
 			panic(err)
 		}
 		w.newest[x.id], w.owner[x.producerID] = x, x.id
@@ -81,16 +81,16 @@ func (w *world) newMachine() *coordtest.Machine {
 }
 
 // do does something to the machine, and remembers it.
-func (w *world) do(op func(*coordtest.Machine)) {
+func (w *world) do(op func(*coordtest.ShardSimulator)) {
 	w.ops = append(w.ops, op)
 	op(w.machine)
 }
 
 func (w *world) ask(in any) {
-	w.do(func(m *coordtest.Machine) { w.last = m.Do(in) })
+	w.do(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) })
 }
 
-func (w *world) event(e coordtest.Event) {
+func (w *world) event(e coordtest.ShardEvent) {
 	describeEvent(&w.log, e)
 	switch {
 	case e.Record != nil:
@@ -99,15 +99,15 @@ func (w *world) event(e coordtest.Event) {
 		w.reply(*e.Reply)
 	case e.Send != nil:
 		switch m := e.Send.(type) {
-		case Markers:
+		case WriteMarkersRequest:
 			w.owed = append(w.owed, m)
-		case WantProducerIDs:
+		case ProducerIDBlockRequest:
 			w.wants += int(m.Count)
 		}
 	}
 }
 
-func describeEvent(log *strings.Builder, e coordtest.Event) {
+func describeEvent(log *strings.Builder, e coordtest.ShardEvent) {
 	switch {
 	case e.Due != nil:
 		fmt.Fprintln(log, "due", e.Due)
@@ -135,7 +135,7 @@ func (w *world) record(r coordinator.Record) {
 	}
 	v := kmsg.NewTxnMetadataValue()
 	must(v.ReadFrom(r.Value))
-	is, err := fromRecord(id, &v)
+	is, err := transactionFromRecord(id, &v)
 	must(err)
 	w.newest[id] = &is
 	if owner, ok := w.owner[is.producerID]; ok && owner != id {
@@ -152,7 +152,7 @@ func (w *world) record(r coordinator.Record) {
 		switch {
 		case is.isPreparing(), is.willCommit() != was.willCommit():
 			w.fail("%s became %v after %v", id, is.status, was.status)
-		case len(was.topics) > 0 && !w.acked[Written{id, was.producerID, was.epoch}]:
+		case len(was.topics) > 0 && !w.acked[MarkersWrittenEvent{id, was.producerID, was.epoch}]:
 			w.fail("%s is complete before its markers are written", id)
 		}
 	}
@@ -186,7 +186,7 @@ func (w *world) tell(id int64, epoch int16) {
 		w.fail("a client was given epoch %d", epoch)
 	}
 	if w.owner[id] != "" {
-		w.known = append(w.known, told{w.owner[id], producer{id, epoch}})
+		w.known = append(w.known, told{w.owner[id], producerIDAndEpoch{id, epoch}})
 	}
 }
 
@@ -205,7 +205,7 @@ func (w *world) client(t *rapid.T) told {
 		c.epoch += pick(t, "off", int16(0), 0, 0, 0, 0, -1, 1)
 		return c
 	}
-	return told{pick(t, "id", "a", "b", "old", "worn", ""), producer{rapid.Int64Range(-1, 9).Draw(t, "pid"), pick(t, "epoch", int16(-1), 0, 1, lastEpoch, maxEpoch)}}
+	return told{pick(t, "id", "a", "b", "old", "worn", ""), producerIDAndEpoch{rapid.Int64Range(-1, 9).Draw(t, "pid"), pick(t, "epoch", int16(-1), 0, 1, lastEpoch, maxEpoch)}}
 }
 
 func (w *world) init(t *rapid.T) {
@@ -215,7 +215,7 @@ func (w *world) init(t *rapid.T) {
 	req.ProducerID, req.ProducerEpoch = noID, noEpoch
 	if rapid.Bool().Draw(t, "again") {
 		c := w.client(t)
-		id, req.ProducerID, req.ProducerEpoch = c.id, c.producer.id, c.epoch
+		id, req.ProducerID, req.ProducerEpoch = c.id, c.producerIDAndEpoch.id, c.epoch
 	}
 	req.TransactionalID = &id
 	req.TransactionTimeoutMillis = pick(t, "timeout", int32(60_000), 5_000, 900_000, 0, 900_001)
@@ -224,8 +224,8 @@ func (w *world) init(t *rapid.T) {
 
 func (w *world) add(t *rapid.T) {
 	c := w.client(t)
-	var in Add
-	in.TransactionalID, in.ProducerID, in.ProducerEpoch = c.id, c.producer.id, c.epoch
+	var in AddPartitionsRequest
+	in.TransactionalID, in.ProducerID, in.ProducerEpoch = c.id, c.producerIDAndEpoch.id, c.epoch
 	in.ClientVersion = pick(t, "tv", int16(0), epochBump)
 	in.VerifyOnly = rapid.IntRange(0, 4).Draw(t, "verify") == 0
 	for range rapid.IntRange(0, 2).Draw(t, "topics") {
@@ -241,7 +241,7 @@ func (w *world) add(t *rapid.T) {
 	e := w.newest[c.id]
 	for _, rt := range r.Topics {
 		for _, p := range rt.Partitions {
-			if p.ErrorCode == 0 && (e == nil || e.status != ongoing || e.producerID != c.producer.id || e.epoch != c.epoch || !e.contains(rt.Topic, p.Partition)) {
+			if p.ErrorCode == 0 && (e == nil || e.status != ongoing || e.producerID != c.producerIDAndEpoch.id || e.epoch != c.epoch || !e.containsPartition(rt.Topic, p.Partition)) {
 				t.Fatalf("%s/%d is said to be in the transaction of %+v, and the log says %+v", rt.Topic, p.Partition, c, e)
 			}
 		}
@@ -252,7 +252,7 @@ func (w *world) end(t *rapid.T) {
 	c := w.client(t)
 	req := kmsg.NewPtrEndTxnRequest()
 	req.Version = pick(t, "version", int16(1), 4, 5, 5, 5)
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch = c.id, c.producer.id, c.epoch
+	req.TransactionalID, req.ProducerID, req.ProducerEpoch = c.id, c.producerIDAndEpoch.id, c.epoch
 	req.Commit = rapid.Bool().Draw(t, "commit")
 	w.ask(Request{Body: req})
 	// The answer may come later; what it rests on is now, unless it waits for an id.
@@ -267,10 +267,10 @@ func (w *world) end(t *rapid.T) {
 
 // written says that markers are written, mostly of those that are owed.
 func (w *world) written(t *rapid.T) {
-	in := Written{TransactionalID: "a", ProducerID: 1000, Epoch: 0}
+	in := MarkersWrittenEvent{TransactionalID: "a", ProducerID: 1000, Epoch: 0}
 	if n := len(w.owed); n > 0 && rapid.IntRange(0, 9).Draw(t, "owed") > 0 {
 		m := w.owed[rapid.IntRange(max(0, n-3), n-1).Draw(t, "which")]
-		in = Written{m.TransactionalID, m.ProducerID, m.Epoch}
+		in = MarkersWrittenEvent{m.TransactionalID, m.ProducerID, m.Epoch}
 	}
 	w.acked[in] = true
 	w.ask(in)
@@ -283,7 +283,7 @@ func (w *world) ids(t *rapid.T) {
 	w.wants = 0
 	n := rapid.Int32Range(0, 3).Draw(t, "count")
 	w.nextID += int64(n)
-	w.ask(ProducerIDs{First: w.nextID - int64(n), Count: n})
+	w.ask(ProducerIDBlock{First: w.nextID - int64(n), Count: n})
 }
 
 func (w *world) tools(t *rapid.T) {
@@ -298,13 +298,13 @@ func (w *world) tools(t *rapid.T) {
 	req.Version, req.ProducerIDFilters = 2, pick(t, "producers", nil, []int64{7, 1000})
 	req.TransactionalIDPattern = pick(t, "pattern", nil, new("o.*"), new(""), new("("))
 	req.DurationFilterMillis = pick(t, "duration", int64(-1), 0, 1000)
-	f, _, _ := NewFilter(req)
-	w.ask(List{Filter: f})
+	f, _, _ := NewListFilter(req)
+	w.ask(ListRequest{Filter: f})
 }
 
 func (w *world) failover(*rapid.T) {
 	w.since, w.wants, w.owed = w.last, 0, nil
-	w.do((*coordtest.Machine).Failover)
+	w.do((*coordtest.ShardSimulator).Failover)
 }
 
 // refuse has the next append refused; what is done then must leave the hard state
@@ -312,9 +312,11 @@ func (w *world) failover(*rapid.T) {
 func (w *world) refuse(t *rapid.T) {
 	shard := w.machine.Shard().(*Shard)
 	before, end := shard.hard(), w.machine.Log.End()
-	w.do(func(m *coordtest.Machine) { m.Log.Fail(&coordinator.RefusedError{Err: errors.New("refused")}) })
+	w.do(func(m *coordtest.ShardSimulator) {
+		m.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("refused")})
+	})
 	pick(t, "input", w.init, w.add, w.end, w.written, w.ids, w.tick)(t)
-	w.do(func(m *coordtest.Machine) { m.Log.Fail(nil) })
+	w.do(func(m *coordtest.ShardSimulator) { m.Log.FailNextAppend(nil) })
 	if w.machine.Log.End() == end && shard.hard() != before {
 		t.Fatalf("nothing was written, and the hard state changed:\n%s\nwas\n%s", shard.hard(), before)
 	}
@@ -322,7 +324,7 @@ func (w *world) refuse(t *rapid.T) {
 
 func (w *world) tick(t *rapid.T) {
 	d := pick(t, "time", time.Second, 10*time.Second, time.Minute, 20*time.Minute, 2*time.Hour)
-	w.do(func(m *coordtest.Machine) { m.Tick(d) })
+	w.do(func(m *coordtest.ShardSimulator) { m.AdvanceClock(d) })
 }
 
 func (w *world) actions() map[string]func(*rapid.T) {
@@ -341,21 +343,21 @@ func (w *world) actions() map[string]func(*rapid.T) {
 		},
 		"clock": func(t *rapid.T) {
 			d := pick(t, "by", -10*time.Second, -time.Second, time.Minute)
-			w.do(func(m *coordtest.Machine) { m.SetClock(d) })
+			w.do(func(m *coordtest.ShardSimulator) { m.ShiftWallClock(d) })
 		},
 		"level": func(t *rapid.T) {
 			level := rapid.Int16Range(0, 2).Draw(t, "level")
-			w.do(func(*coordtest.Machine) { w.level = level })
+			w.do(func(*coordtest.ShardSimulator) { w.level = level })
 		},
-		"hold":    func(*rapid.T) { w.do(func(m *coordtest.Machine) { m.Log.Hold() }) },
+		"hold":    func(*rapid.T) { w.do(func(m *coordtest.ShardSimulator) { m.Log.PauseCommits() }) },
 		"release": func(*rapid.T) { w.release() },
 		"":        w.check,
 	}
 }
 
 func (w *world) release() {
-	w.do(func(m *coordtest.Machine) {
-		m.Log.Release()
+	w.do(func(m *coordtest.ShardSimulator) {
+		m.Log.ResumeCommits()
 		m.Commit()
 	})
 }
@@ -368,7 +370,7 @@ func (w *world) check(t *rapid.T) {
 	if len(w.problems) > 0 {
 		t.Fatalf("%v\n%s", w.problems, w.log.String())
 	}
-	if live, loaded := shard.hard(), w.machine.Replayed().(*Shard).hard(); live != loaded {
+	if live, loaded := shard.hard(), w.machine.ReplayIntoNewShard().(*Shard).hard(); live != loaded {
 		t.Fatalf("live\n%s\nreplayed\n%s", live, loaded)
 	}
 }
@@ -380,14 +382,14 @@ func (w *world) settle(t *rapid.T) {
 	for range 4 {
 		w.wants = 0
 		w.nextID += 100
-		w.ask(ProducerIDs{First: w.nextID - 100, Count: 100})
+		w.ask(ProducerIDBlock{First: w.nextID - 100, Count: 100})
 		for _, m := range w.owed {
-			in := Written{m.TransactionalID, m.ProducerID, m.Epoch}
+			in := MarkersWrittenEvent{m.TransactionalID, m.ProducerID, m.Epoch}
 			w.acked[in] = true
 			w.ask(in)
 		}
 		w.owed = nil
-		w.do(func(m *coordtest.Machine) { m.Tick(20 * time.Minute) })
+		w.do(func(m *coordtest.ShardSimulator) { m.AdvanceClock(20 * time.Minute) })
 	}
 	w.check(t)
 }
@@ -413,7 +415,7 @@ func TestWorld(t *testing.T) {
 		}
 		var again strings.Builder
 		m := w.newMachine()
-		m.OnEvent = func(e coordtest.Event) { describeEvent(&again, e) }
+		m.OnEvent = func(e coordtest.ShardEvent) { describeEvent(&again, e) }
 		for _, op := range w.ops {
 			op(m)
 		}

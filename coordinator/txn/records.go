@@ -23,8 +23,8 @@ func recordKey(id string) []byte {
 	return key.AppendTo(nil)
 }
 
-// record returns the transaction as a record. level is the finalized transaction.version.
-func (t *transaction) record(level int16) coordinator.Record {
+// toRecord returns the transaction as a record. level is the finalized transaction.version.
+func (t *transaction) toRecord(level int16) coordinator.Record {
 	v := kmsg.NewTxnMetadataValue()
 	v.ProducerID, v.ProducerEpoch = t.producerID, t.epoch
 	v.TimeoutMillis, v.State = t.timeoutMs, t.status
@@ -47,7 +47,7 @@ func (t *transaction) record(level int16) coordinator.Record {
 
 // Replay implements coordinator.Shard. It skips unknown record types, because a newer
 // release may have written them before a downgrade.
-func (s *Shard) Replay(at coordinator.At, r coordinator.Record) error {
+func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) error {
 	if len(r.Key) < 2 {
 		return fmt.Errorf("record at offset %d has a key of %d bytes, too short for a record type", at.Offset, len(r.Key))
 	}
@@ -60,7 +60,7 @@ func (s *Shard) Replay(at coordinator.At, r coordinator.Record) error {
 		return fmt.Errorf("transaction key at offset %d: %w", at.Offset, err)
 	}
 	if r.Value == nil {
-		s.put(key.TransactionalID, nil)
+		s.setOrDeleteTxnState(key.TransactionalID, nil)
 		return nil
 	}
 	if len(r.Value) < 2 {
@@ -75,17 +75,17 @@ func (s *Shard) Replay(at coordinator.At, r coordinator.Record) error {
 	if err := v.ReadFrom(r.Value); err != nil {
 		return fmt.Errorf("transactional id %q at offset %d: %w", key.TransactionalID, at.Offset, err)
 	}
-	t, err := fromRecord(key.TransactionalID, &v)
+	t, err := transactionFromRecord(key.TransactionalID, &v)
 	if err != nil {
 		return fmt.Errorf("transactional id %q at offset %d: %w", key.TransactionalID, at.Offset, err)
 	}
-	s.put(t.id, &t)
+	s.setOrDeleteTxnState(t.id, &t)
 	return nil
 }
 
-// fromRecord converts a record value to a transaction. A transaction whose markers are not all
+// transactionFromRecord converts a record value to a transaction. A transaction whose markers are not all
 // written must list its partitions, because otherwise it would appear complete.
-func fromRecord(id string, v *kmsg.TxnMetadataValue) (transaction, error) {
+func transactionFromRecord(id string, v *kmsg.TxnMetadataValue) (transaction, error) {
 	t := transaction{
 		id:             id,
 		producerID:     v.ProducerID,
@@ -108,24 +108,24 @@ func fromRecord(id string, v *kmsg.TxnMetadataValue) (transaction, error) {
 		t.prevProducerID = noID // Newer Kafka releases repeat an unchanged id here.
 	}
 	for _, topic := range v.Topics {
-		t.topics = mergeTopics(t.topics, []Topic{{topic.Topic, topic.Partitions}})
+		t.topics = mergeTopicPartitions(t.topics, []TopicPartitions{{topic.Topic, topic.Partitions}})
 	}
 	return t, nil
 }
 
-func (s *Shard) logSkippedRecord(at coordinator.At, what string, number int16) {
+func (s *Shard) logSkippedRecord(at coordinator.RecordMetadata, what string, number int16) {
 	s.cfg.Logger.Warn("skipped a transaction record that a newer release wrote",
 		slog.Int64("offset", at.Offset), slog.String("unknown", what), slog.Int("number", int(number)))
 }
 
-// put sets the state of an id, or deletes the id if t is nil.
-func (s *Shard) put(id string, t *transaction) {
+// setOrDeleteTxnState sets the state of an id, or deletes the id if t is nil.
+func (s *Shard) setOrDeleteTxnState(id string, t *transaction) {
 	delete(s.ongoing, id)
 	if t == nil {
 		delete(s.ids, id)
 		return
 	}
-	e := &entry{transaction: *t, last: noEpoch}
+	e := &txnIDState{transaction: *t, last: noEpoch}
 	if staged := s.staged[id]; staged != nil { // This shard has just written the record.
 		e.last = staged.last
 	}

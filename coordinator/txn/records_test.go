@@ -44,7 +44,7 @@ func TestReplay(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := New(Config{})
-			err := s.Replay(coordinator.At{Offset: 5, ProducerID: -1}, tc.record)
+			err := s.Replay(coordinator.RecordMetadata{Offset: 5, ProducerID: -1}, tc.record)
 			if (err == nil) != (tc.err == "") || err != nil && !strings.Contains(err.Error(), tc.err) {
 				t.Errorf("error %v, want %q", err, tc.err)
 			}
@@ -59,40 +59,40 @@ func TestReplay(t *testing.T) {
 // all of it, and at once.
 func TestSweeps(t *testing.T) {
 	const ids = 3000
-	m := coordtest.NewMachine(newScript(epochBump).NewShard, 1)
+	m := coordtest.NewShardSimulator(newScript(epochBump).NewShard, 1)
 	var recs []coordinator.Record
 	for i := range ids {
 		tr := transaction{
 			id: fmt.Sprintf("%0400d", i), producerID: int64(i), prevProducerID: noID, nextProducerID: noID,
-			timeoutMs: 60_000, status: ongoing, topics: []Topic{{"t", []int32{0}}},
+			timeoutMs: 60_000, status: ongoing, topics: []TopicPartitions{{"t", []int32{0}}},
 			startMs: m.Now().UnixMilli(), updateMs: m.Now().UnixMilli(),
 		}
-		recs = append(recs, tr.record(epochBump))
+		recs = append(recs, tr.toRecord(epochBump))
 	}
 	if _, err := m.Log.Append(m.Now(), recs); err != nil {
 		t.Fatal(err)
 	}
 	m.Failover()
-	var owed []Markers
+	var owed []WriteMarkersRequest
 	gone, steps := 0, 0
-	m.OnEvent = func(e coordtest.Event) {
+	m.OnEvent = func(e coordtest.ShardEvent) {
 		switch {
 		case e.Due != nil:
 			steps++
 		case e.Send != nil:
-			owed = append(owed, e.Send.(Markers))
+			owed = append(owed, e.Send.(WriteMarkersRequest))
 		case e.Record != nil && e.Record.Value == nil:
 			gone++
 		}
 	}
-	m.Tick(70 * time.Second)
+	m.AdvanceClock(70 * time.Second)
 	if steps < 10 || len(owed) != ids {
 		t.Errorf("%d transactions of %d were aborted in %d steps", len(owed), ids, steps)
 	}
 	for _, o := range owed {
-		m.Do(Written{o.TransactionalID, o.ProducerID, o.Epoch})
+		m.SubmitInput(MarkersWrittenEvent{o.TransactionalID, o.ProducerID, o.Epoch})
 	}
-	m.Tick(170 * time.Hour)
+	m.AdvanceClock(170 * time.Hour)
 	if gone != ids {
 		t.Errorf("%d ids of %d expired", gone, ids)
 	}
@@ -110,7 +110,7 @@ func FuzzReplay(f *testing.F) {
 	f.Add(full.Key, full.Value)
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		s, again := New(Config{}), New(Config{})
-		at := coordinator.At{ProducerID: -1}
+		at := coordinator.RecordMetadata{ProducerID: -1}
 		if err := s.Replay(at, coordinator.Record{Key: key, Value: value}); err != nil {
 			return
 		}
@@ -119,7 +119,7 @@ func FuzzReplay(f *testing.F) {
 			level = int16(binary.BigEndian.Uint16(value))
 		}
 		for _, e := range s.ids {
-			if err := again.Replay(at, e.record(level)); err != nil {
+			if err := again.Replay(at, e.toRecord(level)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/coordtest"
 )
 
-// TestScripts plays testdata/*.script; commands are those of coordtest.Run and of
+// TestScripts plays testdata/*.script; commands are those of coordtest.RunScriptFile and of
 // parse. A script whose name begins with v0 or v1 runs under that
 // transaction.version, the others under 2.
 func TestScripts(t *testing.T) {
@@ -32,15 +32,15 @@ func TestScripts(t *testing.T) {
 			case strings.HasPrefix(name, "v1"):
 				level = flexibleRecords
 			}
-			coordtest.Run(t, newScript(level), path)
+			coordtest.RunScriptFile(t, newScript(level), path)
 		})
 	}
 }
 
-func newScript(level int16) coordtest.Script {
+func newScript(level int16) coordtest.ScriptRunner {
 	cfg := DefaultConfig()
 	cfg.Version = func() int16 { return level }
-	return coordtest.Script{
+	return coordtest.ScriptRunner{
 		NewShard:   func() coordinator.Shard { return New(cfg) },
 		Parse:      parse,
 		ShowRecord: showRecord,
@@ -78,7 +78,7 @@ func parse(command string) (any, error) {
 		}
 		return Request{Body: req}, a.err
 	case "add", "verify":
-		var in Add
+		var in AddPartitionsRequest
 		in.ClientVersion, in.VerifyOnly = a.number("tv", epochBump), word == "verify"
 		in.TransactionalID = a.next()
 		in.ProducerID, in.ProducerEpoch = a.producer()
@@ -93,13 +93,13 @@ func parse(command string) (any, error) {
 		req.Commit = a.next() == "commit"
 		return Request{Body: req}, a.err
 	case "written":
-		in := Written{TransactionalID: a.next()}
+		in := MarkersWrittenEvent{TransactionalID: a.next()}
 		in.ProducerID, in.Epoch = a.producer()
 		return in, a.err
 	case "ids":
 		first, _ := strconv.ParseInt(a.next(), 10, 64)
 		count, err := strconv.ParseInt(a.next(), 10, 32)
-		return ProducerIDs{First: first, Count: int32(count)}, err
+		return ProducerIDBlock{First: first, Count: int32(count)}, err
 	case "describe":
 		req := kmsg.NewPtrDescribeTransactionsRequest()
 		for len(a.words) > 0 {
@@ -131,11 +131,11 @@ func parseList(a *args) (any, error) {
 	if v, ok := a.named["like"]; ok {
 		req.TransactionalIDPattern = &v
 	}
-	f, unknown, code := NewFilter(req)
+	f, unknown, code := NewListFilter(req)
 	if code != 0 || len(unknown) > 0 {
 		return nil, fmt.Errorf("code %d, states %v", code, unknown)
 	}
-	return List{Filter: f}, a.err
+	return ListRequest{Filter: f}, a.err
 }
 
 // args are a command's words in order, and those of the form name=value.

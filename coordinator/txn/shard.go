@@ -21,10 +21,10 @@ type Request struct {
 	Body kmsg.Request
 }
 
-// Add adds partitions to a transaction. With VerifyOnly it only checks that they are in
+// AddPartitionsRequest adds partitions to a transaction. With VerifyOnly it only checks that they are in
 // the transaction. The reply is a *kmsg.AddPartitionsToTxnResponseTransaction with the
 // error codes of AddPartitionsToTxn version 2 and later.
-type Add struct {
+type AddPartitionsRequest struct {
 	kmsg.AddPartitionsToTxnRequestTransaction
 	// ClientVersion is the transaction protocol version (KIP-890) that the producer uses. It
 	// is 0 if the producer adds partitions itself (AddPartitionsToTxn up to version 3,
@@ -33,24 +33,25 @@ type Add struct {
 	ClientVersion int16
 }
 
-// Written tells the shard that all Markers of a transaction are written or no longer needed.
-// The reply is nil. The message may arrive late, twice, or from an earlier coordinator epoch.
-type Written struct {
+// MarkersWrittenEvent tells the shard that all WriteMarkersRequest of a transaction are written or
+// no longer needed. The reply is nil. The message may arrive late, twice, or from an earlier
+// coordinator epoch.
+type MarkersWrittenEvent struct {
 	TransactionalID string
 	ProducerID      int64
 	Epoch           int16
 }
 
-// ProducerIDs answers WantProducerIDs with the ids First to First+Count-1. Count is 0 if
+// ProducerIDBlock answers ProducerIDBlockRequest with the ids First to First+Count-1. Count is 0 if
 // no ids could be allocated. The reply is nil.
-type ProducerIDs struct {
+type ProducerIDBlock struct {
 	First int64
 	Count int32
 }
 
-// Markers asks for the outcome of a transaction to be written to its partitions. The
-// receiver answers with Written.
-type Markers struct {
+// WriteMarkersRequest asks for the outcome of a transaction to be written to its partitions. The
+// receiver answers with MarkersWrittenEvent.
+type WriteMarkersRequest struct {
 	TransactionalID string
 	ProducerID      int64
 	Epoch           int16
@@ -59,12 +60,12 @@ type Markers struct {
 	// on, a partition requires the marker's epoch to be higher than the epoch of the
 	// transaction's records.
 	Version int16
-	Topics  []Topic
+	Topics  []TopicPartitions
 }
 
-// WantProducerIDs asks for producer ids. The receiver answers with ProducerIDs. A shard
+// ProducerIDBlockRequest asks for producer ids. The receiver answers with ProducerIDBlock. A shard
 // has at most one such request open.
-type WantProducerIDs struct {
+type ProducerIDBlockRequest struct {
 	Count int32
 }
 
@@ -80,34 +81,34 @@ type WantProducerIDs struct {
 //	if requests wait for producer ids, the shard has asked for ids
 type Shard struct {
 	cfg     Config
-	ids     map[string]*entry
+	ids     map[string]*txnIDState
 	ongoing map[string]struct{}
 
 	// Unused producer ids are [nextID, endID). waiting holds requests that need one.
 	nextID, endID int64
 	waiting       []pendingRequest
-	flags         flags
+	flags         revertibleShardState
 
 	// These fields are reset for each input that the shard handles. staged holds the new
 	// states of transactional ids until their records are in the log; a nil entry deletes the
 	// id. asked holds the requests that are being answered.
 	now    time.Time
 	eff    coordinator.Effects
-	staged map[string]*entry
+	staged map[string]*txnIDState
 	asked  []pendingRequest
-	before flags
+	before revertibleShardState
 }
 
-// flags holds the shard state that is rolled back if appending records to the log fails.
-type flags struct {
+// revertibleShardState holds the shard state that is rolled back if appending records to the log fails.
+type revertibleShardState struct {
 	scanning       bool // The scan timer is set.
-	requestedIDs   bool // WantProducerIDs was sent and not yet answered.
+	requestedIDs   bool // ProducerIDBlockRequest was sent and not yet answered.
 	timeoutNeedsID bool // Aborting a timed-out transaction needs a new producer id.
 }
 
 // pendingRequest is an input whose sender waits for a reply.
 type pendingRequest struct {
-	ticket coordinator.Ticket
+	ticket coordinator.RequestID
 	in     any
 }
 
@@ -121,37 +122,37 @@ func New(cfg Config) *Shard {
 	}
 	return &Shard{
 		cfg:     cfg,
-		ids:     make(map[string]*entry),
+		ids:     make(map[string]*txnIDState),
 		ongoing: make(map[string]struct{}),
-		staged:  make(map[string]*entry),
+		staged:  make(map[string]*txnIDState),
 	}
 }
 
-// Step implements coordinator.Shard. in is a Request, Add, List,
-// Written or ProducerIDs.
-func (s *Shard) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordinator.Effects {
+// Step implements coordinator.Shard. in is a Request, AddPartitionsRequest, ListRequest,
+// MarkersWrittenEvent or ProducerIDBlock.
+func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	s.beginStep(m)
 	switch in := in.(type) {
-	case Written:
-		s.markersWritten(in)
+	case MarkersWrittenEvent:
+		s.onMarkersWritten(in)
 		s.reply(t, nil)
-	case ProducerIDs:
+	case ProducerIDBlock:
 		s.addProducerIDs(in)
 		s.reply(t, nil)
 	default:
-		s.handle(pendingRequest{t, in})
+		s.handleRequest(pendingRequest{t, in})
 	}
 	return s.eff
 }
 
-// handle handles an input whose sender waits for a reply.
-func (s *Shard) handle(q pendingRequest) {
+// handleRequest handles an input whose sender waits for a reply.
+func (s *Shard) handleRequest(q pendingRequest) {
 	s.asked = append(s.asked, q)
 	switch in := q.in.(type) {
-	case Add:
+	case AddPartitionsRequest:
 		s.addPartitions(q.ticket, in)
-	case List:
-		s.list(q.ticket, in.Filter)
+	case ListRequest:
+		s.listTransactions(q.ticket, in.Filter)
 	case Request:
 		switch req := in.Body.(type) {
 		case *kmsg.InitProducerIDRequest:
@@ -159,7 +160,7 @@ func (s *Shard) handle(q pendingRequest) {
 		case *kmsg.EndTxnRequest:
 			s.endTxn(q, req)
 		case *kmsg.DescribeTransactionsRequest:
-			s.describe(q.ticket, req)
+			s.describeTransactions(q.ticket, req)
 		default:
 			panic(fmt.Sprintf("BUG: transaction shard was given a request %T", req))
 		}
@@ -168,22 +169,22 @@ func (s *Shard) handle(q pendingRequest) {
 	}
 }
 
-// Refused implements coordinator.Shard. It handles a failed append: the staged changes are
+// OnAppendRejected implements coordinator.Shard. It handles a failed append: the staged changes are
 // discarded, and all requests that were being handled get an error.
-func (s *Shard) Refused(m coordinator.Moment, t coordinator.Ticket, in any, err error) coordinator.Effects {
+func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
 	asked := s.asked
 	s.flags = s.before
 	s.beginStep(m)
 	for _, q := range asked {
 		if !slices.ContainsFunc(s.waiting, func(w pendingRequest) bool { return w.ticket == q.ticket }) {
-			s.replyWithError(q, appendErrorCode(err))
+			s.replyWithError(q, errorCodeForFailedAppend(err))
 		}
 	}
 	switch in := in.(type) {
-	case Written:
-		s.retryCompletion(in.TransactionalID)
+	case MarkersWrittenEvent:
+		s.scheduleCompletionRetry(in.TransactionalID)
 		s.reply(t, nil)
-	case ProducerIDs:
+	case ProducerIDBlock:
 		s.flags.requestedIDs = false
 		if len(s.waiting) > 0 {
 			s.requestProducerIDs()
@@ -192,7 +193,7 @@ func (s *Shard) Refused(m coordinator.Moment, t coordinator.Ticket, in any, err 
 	case timerKey:
 		switch in.kind {
 		case completeTimer:
-			s.retryCompletion(in.id)
+			s.scheduleCompletionRetry(in.id)
 		case scanTimer:
 			s.flags.scanning = false
 			s.scheduleTimeoutScan()
@@ -230,15 +231,15 @@ func (k timerKey) String() string {
 	return "complete/" + k.id
 }
 
-// Fired implements coordinator.Shard.
-func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
+// OnTimer implements coordinator.Shard.
+func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
 	s.beginStep(m)
 	switch k := key.(timerKey); k.kind {
 	case scanTimer:
 		s.flags.scanning = false
-		s.abortTimedOut()
+		s.abortTimedOutTxns()
 	case expireTimer:
-		s.deleteExpiredIDs()
+		s.deleteExpiredTxnIDs()
 	case completeTimer:
 		if e := s.ids[k.id]; e != nil && e.isPreparing() && e.written {
 			s.completeTxn(e)
@@ -247,13 +248,13 @@ func (s *Shard) Fired(m coordinator.Moment, key any) coordinator.Effects {
 	return s.eff
 }
 
-// Loaded implements coordinator.Shard. It resends all outstanding markers, because it does not
+// OnLoaded implements coordinator.Shard. It resends all outstanding markers, because it does not
 // know which of them the previous coordinator delivered.
-func (s *Shard) Loaded(m coordinator.Moment) coordinator.Effects {
+func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
 	s.beginStep(m)
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
 		if e := s.ids[id]; e.isPreparing() {
-			s.eff.Sends = append(s.eff.Sends, e.markers())
+			s.eff.Sends = append(s.eff.Sends, e.writeMarkersRequest())
 		}
 	}
 	if len(s.ongoing) > 0 {
@@ -263,7 +264,7 @@ func (s *Shard) Loaded(m coordinator.Moment) coordinator.Effects {
 	return s.eff
 }
 
-func (s *Shard) beginStep(m coordinator.Moment) {
+func (s *Shard) beginStep(m coordinator.ShardCallContext) {
 	s.now = m.Now
 	s.eff, s.asked, s.before = coordinator.Effects{}, nil, s.flags
 	clear(s.staged)
@@ -271,25 +272,25 @@ func (s *Shard) beginStep(m coordinator.Moment) {
 
 func (s *Shard) nowMs() int64 { return s.now.UnixMilli() }
 
-// get returns the state of a transactional id, including staged changes that are not yet in
+// lookupTxnState returns the state of a transactional id, including staged changes that are not yet in
 // the log. It returns nil if the id does not exist.
-func (s *Shard) get(id string) *entry {
+func (s *Shard) lookupTxnState(id string) *txnIDState {
 	if e, ok := s.staged[id]; ok {
 		return e
 	}
 	return s.ids[id]
 }
 
-// write appends the record of e, which becomes the id's state once the record is in the
+// appendStateRecord appends the record of e, which becomes the id's state once the record is in the
 // log.
-func (s *Shard) write(e *entry) {
-	checkTransition(s.get(e.id), e.transaction)
+func (s *Shard) appendStateRecord(e *txnIDState) {
+	assertValidTransition(s.lookupTxnState(e.id), e.transaction)
 	s.staged[e.id] = e
-	s.eff.Records = append(s.eff.Records, e.record(s.cfg.Version()))
+	s.eff.Records = append(s.eff.Records, e.toRecord(s.cfg.Version()))
 }
 
 // reply queues the reply to the request that t identifies. body may be nil.
-func (s *Shard) reply(t coordinator.Ticket, body any) {
+func (s *Shard) reply(t coordinator.RequestID, body any) {
 	s.eff.Replies = append(s.eff.Replies, coordinator.Reply{To: t, Body: body})
 }
 
@@ -297,4 +298,4 @@ func (s *Shard) setTimer(key timerKey, d time.Duration) {
 	s.eff.Timers = append(s.eff.Timers, coordinator.Timer{Key: key, At: s.now.Add(d)})
 }
 
-func millis(ms int32) time.Duration { return time.Duration(ms) * time.Millisecond }
+func millisToDuration(ms int32) time.Duration { return time.Duration(ms) * time.Millisecond }

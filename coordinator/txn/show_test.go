@@ -42,7 +42,7 @@ func showRecord(r coordinator.Record) string {
 	}
 	v := kmsg.NewTxnMetadataValue()
 	must(v.ReadFrom(r.Value))
-	t, err := fromRecord(key.TransactionalID, &v)
+	t, err := transactionFromRecord(key.TransactionalID, &v)
 	must(err)
 	return fmt.Sprintf("v%d %s", v.Version, showTransaction(&t))
 }
@@ -107,7 +107,7 @@ func showReply(r coordinator.Reply) string {
 
 func showSend(message any) string {
 	switch m := message.(type) {
-	case Markers:
+	case WriteMarkersRequest:
 		outcome := "abort"
 		if m.Commit {
 			outcome = "commit"
@@ -117,7 +117,7 @@ func showSend(message any) string {
 			s += fmt.Sprintf(" %s%v", t.Name, t.Partitions)
 		}
 		return s
-	case WantProducerIDs:
+	case ProducerIDBlockRequest:
 		return fmt.Sprintf("want %d ids", m.Count)
 	}
 	panic(fmt.Sprintf("send %T", message))

@@ -47,7 +47,7 @@ type transaction struct {
 	epoch          int16
 	timeoutMs      int32
 	status         kmsg.TransactionState
-	topics         []Topic // Sorted, without duplicates.
+	topics         []TopicPartitions // Sorted, without duplicates.
 	// startMs is the time when the newest transaction began; -1 if there was none since
 	// InitProducerId.
 	startMs  int64
@@ -57,9 +57,9 @@ type transaction struct {
 	clientVersion int16
 }
 
-// entry is the in-memory state of a transactional id. Only the embedded transaction is stored
+// txnIDState is the in-memory state of a transactional id. Only the embedded transaction is stored
 // in the log.
-type entry struct {
+type txnIDState struct {
 	transaction
 
 	// last is the previous epoch if the producer bumped its own epoch, and noEpoch otherwise.
@@ -71,8 +71,8 @@ type entry struct {
 	written bool
 }
 
-// Topic holds some partitions of a topic, sorted.
-type Topic struct {
+// TopicPartitions holds some partitions of a topic, sorted.
+type TopicPartitions struct {
 	Name       string
 	Partitions []int32
 }
@@ -87,15 +87,15 @@ func (t *transaction) willCommit() bool {
 	return t.status == prepareCommit || t.status == completeCommit
 }
 
-// epochsExhausted reports whether the producer id has no epoch left for another client.
-func (t *transaction) epochsExhausted() bool { return t.epoch >= lastEpoch }
+// isEpochExhausted reports whether the producer id has no epoch left for another client.
+func (t *transaction) isEpochExhausted() bool { return t.epoch >= lastEpoch }
 
 // nextEpoch returns the epoch plus one, capped at maxEpoch, because an overflow would let
 // every fenced producer write again.
 func (t *transaction) nextEpoch() int16 { return min(t.epoch, lastEpoch) + 1 }
 
-// contains reports whether a partition is in the transaction.
-func (t *transaction) contains(topic string, partition int32) bool {
+// containsPartition reports whether a partition is in the transaction.
+func (t *transaction) containsPartition(topic string, partition int32) bool {
 	i, ok := findTopic(t.topics, topic)
 	if !ok {
 		return false
@@ -104,13 +104,13 @@ func (t *transaction) contains(topic string, partition int32) bool {
 	return ok
 }
 
-func findTopic(topics []Topic, name string) (int, bool) {
-	return slices.BinarySearchFunc(topics, name, func(t Topic, name string) int { return cmp.Compare(t.Name, name) })
+func findTopic(topics []TopicPartitions, name string) (int, bool) {
+	return slices.BinarySearchFunc(topics, name, func(t TopicPartitions, name string) int { return cmp.Compare(t.Name, name) })
 }
 
-// mergeTopics returns all partitions of both lists, sorted. It does not change its arguments.
+// mergeTopicPartitions returns all partitions of both lists, sorted. It does not change its arguments.
 // add need not be sorted.
-func mergeTopics(topics, add []Topic) []Topic {
+func mergeTopicPartitions(topics, add []TopicPartitions) []TopicPartitions {
 	topics = slices.Clone(topics)
 	for _, a := range add {
 		if len(a.Partitions) == 0 {
@@ -118,7 +118,7 @@ func mergeTopics(topics, add []Topic) []Topic {
 		}
 		i, ok := findTopic(topics, a.Name)
 		if !ok {
-			topics = slices.Insert(topics, i, Topic{Name: a.Name})
+			topics = slices.Insert(topics, i, TopicPartitions{Name: a.Name})
 		}
 		all := append(slices.Clone(topics[i].Partitions), a.Partitions...)
 		slices.Sort(all)
@@ -127,9 +127,9 @@ func mergeTopics(topics, add []Topic) []Topic {
 	return topics
 }
 
-// validTransition reports whether a record with status to may follow one with status
+// isValidTransition reports whether a record with status to may follow one with status
 // from.
-func validTransition(from, to kmsg.TransactionState) bool {
+func isValidTransition(from, to kmsg.TransactionState) bool {
 	resting := from == empty || from == completeCommit || from == completeAbort
 	switch to {
 	case empty:
@@ -148,12 +148,12 @@ func validTransition(from, to kmsg.TransactionState) bool {
 	return false
 }
 
-// checkTransition panics if a new record contradicts the id's current state.
-func checkTransition(from *entry, to transaction) {
+// assertValidTransition panics if a new record contradicts the id's current state.
+func assertValidTransition(from *txnIDState, to transaction) {
 	switch {
 	case from == nil && to.status != empty:
 		panic(fmt.Sprintf("BUG: transactional id %q would start as %v", to.id, to.status))
-	case from != nil && !validTransition(from.status, to.status):
+	case from != nil && !isValidTransition(from.status, to.status):
 		panic(fmt.Sprintf("BUG: transactional id %q would go from %v to %v", to.id, from.status, to.status))
 	case to.producerID < 0 || to.epoch < 0:
 		panic(fmt.Sprintf("BUG: transactional id %q would get producer %d epoch %d", to.id, to.producerID, to.epoch))

@@ -12,7 +12,7 @@ import (
 // The start sequence of each module of another language ends with a broker that a
 // client works with through the mapped port.
 func TestReplays(t *testing.T) {
-	for name, r := range allStartups() {
+	for name, r := range allStartupSequences() {
 		t.Run(name, func(t *testing.T) {
 			opts := []testcontainers.ContainerCustomizer{
 				testcontainers.WithEnv(r.env), testcontainers.WithCmd(r.command...), testcontainers.WithExposedPorts(r.port),

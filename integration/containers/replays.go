@@ -101,9 +101,9 @@ func exportAdvertisedListeners(mapped, broker string) string {
 	return "export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://" + mapped + ",BROKER://" + broker + "\n"
 }
 
-// javaStartups returns the startup sequences of the three Kafka modules of testcontainers-java: one
+// javaStartupSequences returns the startup sequences of the three Kafka modules of testcontainers-java: one
 // for Apache's image, and a current and an older one for Confluent's image.
-func javaStartups() map[string]startupSequence {
+func javaStartupSequences() map[string]startupSequence {
 	const script = "/tmp/testcontainers_start.sh"
 	wait := []string{"sh", "-c", waitForScriptCommand("-f", script, script)}
 	modern := func(run string) startupSequence {
@@ -133,9 +133,9 @@ func javaStartups() map[string]startupSequence {
 	}
 }
 
-// pythonStartups returns the startup sequences of testcontainers-python. Their script finds the
+// pythonStartupSequences returns the startup sequences of testcontainers-python. Their script finds the
 // broker's address with "hostname -i".
-func pythonStartups() map[string]startupSequence {
+func pythonStartupSequences() map[string]startupSequence {
 	const script = "/tc-start.sh"
 	of := func(env map[string]string, waits, first, prints string) startupSequence {
 		return startupSequence{
@@ -155,9 +155,9 @@ func pythonStartups() map[string]startupSequence {
 	}
 }
 
-// dotnetStartups returns the startup sequences of testcontainers-dotnet. Their advertised.listeners
+// dotnetStartupSequences returns the startup sequences of testcontainers-dotnet. Their advertised.listeners
 // value ends with a comma.
-func dotnetStartups() map[string]startupSequence {
+func dotnetStartupSequences() map[string]startupSequence {
 	const script = "/testcontainers.sh"
 	of := func(run string) startupSequence {
 		return startupSequence{
@@ -174,9 +174,9 @@ func dotnetStartups() map[string]startupSequence {
 	}
 }
 
-// rustStartups returns the startup sequence of testcontainers-rs for Apache's image. The container's
+// rustStartupSequences returns the startup sequence of testcontainers-rs for Apache's image. The container's
 // user writes the script into Kafka's directory.
-func rustStartups() map[string]startupSequence {
+func rustStartupSequences() map[string]startupSequence {
 	const script = "/opt/kafka/testcontainers_start.sh"
 	return map[string]startupSequence{"rust apache/kafka": {
 		env: kraftEnv("9092", "9093"), entrypoint: []string{"bash"},
@@ -188,11 +188,11 @@ func rustStartups() map[string]startupSequence {
 	}}
 }
 
-// strimziStartups returns the startup sequence of Strimzi's test container, which uses a
+// strimziStartupSequences returns the startup sequence of Strimzi's test container, which uses a
 // server.properties file and calls Kafka's scripts from the working directory. The startup
 // script's file mode is 700 in decimal, not octal, so the file's group may execute it but its
 // owner may not.
-func strimziStartups() map[string]startupSequence {
+func strimziStartupSequences() map[string]startupSequence {
 	const script = "/testcontainers_start.sh"
 	return map[string]startupSequence{"strimzi": {
 		command: []string{"sh", "-c", waitForScriptCommand("-x", script, script)},
@@ -214,10 +214,10 @@ func strimziStartups() map[string]startupSequence {
 	}}
 }
 
-// allStartups returns the startup sequences of all Testcontainers modules by name.
-func allStartups() map[string]startupSequence {
+// allStartupSequences returns the startup sequences of all Testcontainers modules by name.
+func allStartupSequences() map[string]startupSequence {
 	out := map[string]startupSequence{}
-	for _, some := range []map[string]startupSequence{javaStartups(), pythonStartups(), dotnetStartups(), rustStartups(), strimziStartups()} {
+	for _, some := range []map[string]startupSequence{javaStartupSequences(), pythonStartupSequences(), dotnetStartupSequences(), rustStartupSequences(), strimziStartupSequences()} {
 		maps.Copy(out, some)
 	}
 	return out

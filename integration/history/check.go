@@ -15,19 +15,19 @@ type Anomaly struct {
 
 func (a Anomaly) String() string { return a.Name + ": " + a.Text }
 
-// Check returns the anomalies of a history.
-func Check(h *History) []Anomaly {
+// FindAnomalies returns the anomalies of a history.
+func FindAnomalies(h *History) []Anomaly {
 	c := newChecker(h)
 	c.checkOffsets()
-	c.checkGaps()
+	c.checkOffsetGaps()
 	c.checkReads()
 	c.checkWrites()
-	c.checkPolls()
-	c.checkSends()
-	c.checkCycles()
-	c.checkProcessing()
+	c.checkPollOrder()
+	c.checkSendOrder()
+	c.checkDependencyCycles()
+	c.checkExactlyOnceProcessing()
 	c.checkWatermarks()
-	c.checkCommits()
+	c.checkCommittedOffsets()
 	return c.found
 }
 
@@ -74,8 +74,8 @@ func (c *checker) addAnomaly(name, format string, args ...any) {
 	c.found = append(c.found, Anomaly{name, fmt.Sprintf(format, args...)})
 }
 
-// eachRecord calls f for every record with a known offset.
-func (c *checker) eachRecord(f func(Record)) {
+// forEachRecord calls f for every record with a known offset.
+func (c *checker) forEachRecord(f func(Record)) {
 	for _, op := range c.ops {
 		for _, list := range [][]Record{op.Sends, op.Polls} {
 			for _, r := range list {
@@ -99,9 +99,9 @@ func (c *checker) eachRecord(f func(Record)) {
 	}
 }
 
-// checkGaps finds logs whose offsets are not 0, 1, 2 and so on (offset-gap). Nothing deletes or
+// checkOffsetGaps finds logs whose offsets are not 0, 1, 2 and so on (offset-gap). Nothing deletes or
 // compacts records in these runs.
-func (c *checker) checkGaps() {
+func (c *checker) checkOffsetGaps() {
 	for p, records := range c.Logs {
 		var next int64
 		for _, r := range records {
@@ -117,7 +117,7 @@ func (c *checker) checkGaps() {
 // (duplicate).
 func (c *checker) checkOffsets() {
 	values, offsets := make(map[recordPosition]string), make(map[string]recordPosition)
-	c.eachRecord(func(r Record) {
+	c.forEachRecord(func(r Record) {
 		p := recordPosition{r.Partition, r.Offset}
 		if v, ok := values[p]; ok && v != r.Value {
 			c.addAnomaly("inconsistent-offsets", "%s, offset %d is %s and %s", p.partition, p.offset, v, r.Value)
@@ -230,9 +230,9 @@ func anomalyName(name string, one bool) string {
 	return name
 }
 
-// checkPolls finds consumers that go backwards (nonmonotonic-poll) or skip records that existed at
+// checkPollOrder finds consumers that go backwards (nonmonotonic-poll) or skip records that existed at
 // that time (poll-skip).
-func (c *checker) checkPolls() {
+func (c *checker) checkPollOrder() {
 	c.forEachConsecutivePair(func(op *Op) []Record { return op.Polls }, func(before, r *Record, one bool) {
 		if before == nil {
 			return
@@ -250,10 +250,10 @@ func (c *checker) checkPolls() {
 	})
 }
 
-// checkSends finds records of a producer whose offsets are not in send order
+// checkSendOrder finds records of a producer whose offsets are not in send order
 // (nonmonotonic-send). Records of other producers may be interleaved, because Kafka does not
 // isolate writes.
-func (c *checker) checkSends() {
+func (c *checker) checkSendOrder() {
 	c.forEachConsecutivePair(func(op *Op) []Record { return op.Sends }, func(before, r *Record, one bool) {
 		if before != nil && r.Offset <= before.Offset {
 			c.addAnomaly(anomalyName("nonmonotonic-send", one), "%s: %s at offset %d was sent after %s at offset %d",
@@ -262,15 +262,15 @@ func (c *checker) checkSends() {
 	})
 }
 
-// checkProcessing finds input records for which an exactly-once consumer group produced no
+// checkExactlyOnceProcessing finds input records for which an exactly-once consumer group produced no
 // output record (unprocessed) or more than one (processed-twice).
-func (c *checker) checkProcessing() {
+func (c *checker) checkExactlyOnceProcessing() {
 	for _, p := range c.Processed {
 		derived := make(map[string]int)
 		for _, out := range p.Out {
 			for _, r := range c.Final[out] {
 				if w := c.writer[r.Value]; w != nil {
-					derived[sourceValueOf(w, r.Value)]++
+					derived[inputValueForOutput(w, r.Value)]++
 				}
 			}
 		}
@@ -291,8 +291,8 @@ func (c *checker) checkProcessing() {
 	}
 }
 
-// sourceValueOf returns the value of the input record from which op derived the given output value.
-func sourceValueOf(op *Op, value string) string {
+// inputValueForOutput returns the value of the input record from which op derived the given output value.
+func inputValueForOutput(op *Op, value string) string {
 	for _, r := range op.Sends {
 		if r.Value == value {
 			return r.Of
@@ -306,7 +306,7 @@ func sourceValueOf(op *Op, value string) string {
 // because, as in Kafka, a former leader returns stale offsets until it learns about the new
 // leader.
 func (c *checker) checkWatermarks() {
-	last := make(map[Partition]Mark)
+	last := make(map[Partition]WatermarkSample)
 	for _, m := range c.Marks {
 		before := last[m.Partition]
 		if m.Epoch < before.Epoch {
@@ -325,14 +325,14 @@ func (c *checker) checkWatermarks() {
 	}
 }
 
-// checkCommits finds committed offsets that decrease or disappear; the tests never reset
+// checkCommittedOffsets finds committed offsets that decrease or disappear; the tests never reset
 // offsets. Like checkWatermarks, it ignores responses from an earlier leader epoch.
-func (c *checker) checkCommits() {
+func (c *checker) checkCommittedOffsets() {
 	type key struct {
 		group     string
 		partition Partition
 	}
-	last := make(map[key]Commit)
+	last := make(map[key]CommittedOffsetSample)
 	for _, commit := range c.Commits {
 		k := key{commit.Group, commit.Partition}
 		before, ok := last[k]

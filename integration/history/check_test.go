@@ -31,12 +31,12 @@ func run() *History {
 			{Process: 3, Begin: 45, End: 48, Outcome: Committed, Polls: []Record{at(5, "c1"), at(6, "c2")}},
 			{Process: 3, Begin: 60, End: 65, Outcome: Committed, Moved: true, Polls: []Record{at(1, "a2"), at(5, "c1")}},
 		},
-		Marks:   []Mark{{in, 0, 2, 0}, {in, 3, 4, 1}, {in, 8, 8, 1}, {out, 6, 6, 0}, {in, 0, 2, 0}},
-		Commits: []Commit{{"g", in, -1, 0}, {"g", in, 3, 0}, {"g", in, 8, 1}, {"g", in, 3, 0}},
+		Marks:   []WatermarkSample{{in, 0, 2, 0}, {in, 3, 4, 1}, {in, 8, 8, 1}, {out, 6, 6, 0}, {in, 0, 2, 0}},
+		Commits: []CommittedOffsetSample{{"g", in, -1, 0}, {"g", in, 3, 0}, {"g", in, 8, 1}, {"g", in, 3, 0}},
 		Logs: map[Partition][]Record{
 			in: {at(0, "a1"), at(1, "a2"), at(2, ""), at(3, "b1"), at(4, ""), at(5, "c1"), at(6, "c2"), at(7, "")},
 		},
-		Processed: []Processing{{"g", []Partition{in}, []Partition{out}}},
+		Processed: []ExactlyOncePipeline{{"g", []Partition{in}, []Partition{out}}},
 		Final: map[Partition][]Record{
 			in:  {at(0, "a1"), at(1, "a2"), at(5, "c1"), at(6, "c2")},
 			out: {derived(0, "a1"), derived(1, "a2"), derived(3, "c1"), derived(4, "c2")},
@@ -45,7 +45,7 @@ func run() *History {
 }
 
 func TestCorrectHistory(t *testing.T) {
-	for _, a := range Check(run()) {
+	for _, a := range FindAnomalies(run()) {
 		t.Error(a)
 	}
 }
@@ -79,7 +79,7 @@ func TestAnomalies(t *testing.T) {
 		"stable-above-high":      func(h *History) { h.Marks[1].Stable = 5 },
 		"committed-offset-falls": func(h *History) { h.Commits[2].Offset = 2 },
 		"committed-offset-falls, to none": func(h *History) {
-			h.Commits = append(h.Commits, Commit{"g", "in-0", -1, 1})
+			h.Commits = append(h.Commits, CommittedOffsetSample{"g", "in-0", -1, 1})
 		},
 		"offset-gap":               func(h *History) { h.Logs["in-0"] = slices.Delete(h.Logs["in-0"], 2, 3) },
 		"offset-gap, at the start": func(h *History) { h.Logs["in-0"] = h.Logs["in-0"][1:] },
@@ -88,7 +88,7 @@ func TestAnomalies(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := run()
 			corrupt(h)
-			found := Check(h)
+			found := FindAnomalies(h)
 			name, _, _ := strings.Cut(name, ",")
 			if !slices.ContainsFunc(found, func(a Anomaly) bool { return a.Name == name }) {
 				t.Errorf("not found, but %v", found)
@@ -110,7 +110,7 @@ func TestCorrectBroker(t *testing.T) {
 			op := Op{Begin: clock, End: clock + 1}
 			if rapid.Bool().Draw(t, "write") {
 				op.Process = rapid.IntRange(0, 2).Draw(t, "writer")
-				op.Outcome = rapid.SampledFrom([]Outcome{Unknown, Committed, Aborted}).Draw(t, "outcome")
+				op.Outcome = rapid.SampledFrom([]OperationOutcome{Unknown, Committed, Aborted}).Draw(t, "outcome")
 				there := op.Outcome == Committed || op.Outcome == Unknown && rapid.Bool().Draw(t, "committed")
 				for k := range rapid.IntRange(1, 4).Draw(t, "records") {
 					p := Partition(fmt.Sprint("t-", rapid.IntRange(0, 1).Draw(t, "partition")))
@@ -139,7 +139,7 @@ func TestCorrectBroker(t *testing.T) {
 			}
 			h.Ops = append(h.Ops, op)
 		}
-		for _, a := range Check(h) {
+		for _, a := range FindAnomalies(h) {
 			t.Error(a)
 		}
 	})

@@ -11,10 +11,10 @@ import (
 	"gonum.org/v1/gonum/graph/topo"
 )
 
-// checkCycles finds operations that cannot be ordered so that each reads only earlier writes (G1c),
+// checkDependencyCycles finds operations that cannot be ordered so that each reads only earlier writes (G1c),
 // also if the order must match real time (G1c-realtime). It ignores the order of writes,
 // because Kafka isolates writes only by fencing.
-func (c *checker) checkCycles() {
+func (c *checker) checkDependencyCycles() {
 	reads := simple.NewDirectedGraph()
 	for n := range c.ops {
 		reads.AddNode(simple.Node(n))

@@ -4,7 +4,7 @@
 // anomalies.
 //
 // The package does not depend on a client library: a test run records operations, watermarks
-// and committed offsets, and Check examines them afterwards. Each record value is unique in a
+// and committed offsets, and FindAnomalies examines them afterwards. Each record value is unique in a
 // run and identifies its record.
 package history
 
@@ -24,47 +24,47 @@ type Record struct {
 	Of        string // The value of the input record that this one was derived from, or empty.
 }
 
-// Outcome is the result of an operation, as far as the client knows.
-type Outcome int8
+// OperationOutcome is the result of an operation, as far as the client knows.
+type OperationOutcome int8
 
 // The possible outcomes of an operation.
 const (
-	Unknown   Outcome = iota // The client asked to commit and got no response.
-	Committed                // Committed or acknowledged.
-	Aborted                  // Aborted, or the client never asked to commit.
+	Unknown   OperationOutcome = iota // The client asked to commit and got no response.
+	Committed                         // Committed or acknowledged.
+	Aborted                           // Aborted, or the client never asked to commit.
 )
 
 // Op is an operation of one process: a transaction, a plain send, or a poll.
 type Op struct {
 	Process    int // Identifies the client; a recreated client gets a new number.
 	Begin, End time.Duration
-	Outcome    Outcome
+	Outcome    OperationOutcome
 	Moved      bool     // The consumer's positions were reset since its previous operation.
 	Polls      []Record // In the order of arrival.
 	Sends      []Record // In the order of sending.
 }
 
-// Mark is a sample of a partition's high watermark and last stable offset. A single observing
+// WatermarkSample is a sample of a partition's high watermark and last stable offset. A single observing
 // client takes all samples of a test run.
-type Mark struct {
+type WatermarkSample struct {
 	Partition Partition
 	Stable    int64 // Last stable offset.
 	High      int64 // High watermark.
 	Epoch     int32 // Leader epoch of the broker that answered.
 }
 
-// Commit is a sample of a consumer group's committed offset, taken by the test's observing
+// CommittedOffsetSample is a sample of a consumer group's committed offset, taken by the test's observing
 // client.
-type Commit struct {
+type CommittedOffsetSample struct {
 	Group     string
 	Partition Partition
 	Offset    int64 // -1 means none.
 	Epoch     int32 // Leader epoch of the coordinator that answered.
 }
 
-// Processing describes a consumer group that produces one output record for each record of its
+// ExactlyOncePipeline describes a consumer group that produces one output record for each record of its
 // input partitions.
-type Processing struct {
+type ExactlyOncePipeline struct {
 	Group string
 	In    []Partition
 	Out   []Partition
@@ -74,9 +74,9 @@ type Processing struct {
 // concurrent use; its fields may be used only after the run.
 type History struct {
 	Ops       []Op
-	Marks     []Mark   // In the order in which they were seen.
-	Commits   []Commit // In the order in which they were seen.
-	Processed []Processing
+	Marks     []WatermarkSample       // In the order in which they were seen.
+	Commits   []CommittedOffsetSample // In the order in which they were seen.
+	Processed []ExactlyOncePipeline
 
 	// Final has all records of each partition after all clients have stopped, read with
 	// read_committed.
@@ -88,22 +88,22 @@ type History struct {
 	mu sync.Mutex
 }
 
-// Add records an operation.
-func (h *History) Add(op Op) {
+// AddOperation records an operation.
+func (h *History) AddOperation(op Op) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.Ops = append(h.Ops, op)
 }
 
-// Mark records the end offsets of a partition.
-func (h *History) Mark(m Mark) {
+// AddWatermarkSample records the end offsets of a partition.
+func (h *History) AddWatermarkSample(m WatermarkSample) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.Marks = append(h.Marks, m)
 }
 
-// Commit records a committed offset.
-func (h *History) Commit(c Commit) {
+// AddCommittedOffset records a committed offset.
+func (h *History) AddCommittedOffset(c CommittedOffsetSample) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.Commits = append(h.Commits, c)

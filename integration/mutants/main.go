@@ -52,13 +52,13 @@ func main() {
 // run injects count faults, one at a time, and prints the result of each. The parameter after
 // is the number of faults to skip first.
 func run(ctx context.Context, root string, folders []string, after, count int, seed uint64, limit time.Duration, command []string) error {
-	commands, err := split(command)
+	commands, err := splitCommands(command)
 	if err != nil {
 		return err
 	}
-	var sites []site
+	var sites []mutationSite
 	for _, folder := range folders {
-		found, err := folderSites(root, folder)
+		found, err := findMutationsInFolder(root, folder)
 		if err != nil {
 			return err
 		}
@@ -72,8 +72,8 @@ func run(ctx context.Context, root string, folders []string, after, count int, s
 	}
 	defer os.RemoveAll(dir)
 
-	p := planter{root: root, dir: dir, commands: commands, limit: limit}
-	if err := p.checkBaseline(ctx); err != nil {
+	p := mutationTester{root: root, dir: dir, commands: commands, limit: limit}
+	if err := p.checkUnmutatedCodePasses(ctx); err != nil {
 		return err
 	}
 	fmt.Printf("%d of %d places, seed %d, in %s\n\n", count, len(sites), seed, strings.Join(folders, ", "))
@@ -84,12 +84,12 @@ func run(ctx context.Context, root string, folders []string, after, count int, s
 			break
 		}
 		if planted < after {
-			if p.builds(ctx, s) {
+			if p.canBuildMutant(ctx, s) {
 				planted++
 			}
 			continue
 		}
-		verdict, err := p.tryFault(ctx, s)
+		verdict, err := p.testMutation(ctx, s)
 		if err != nil {
 			return err
 		}
@@ -108,8 +108,8 @@ func run(ctx context.Context, root string, folders []string, after, count int, s
 	return nil
 }
 
-// split splits the arguments into commands at each --.
-func split(args []string) (commands [][]string, err error) {
+// splitCommands splits the arguments into commands at each --.
+func splitCommands(args []string) (commands [][]string, err error) {
 	for {
 		n := slices.Index(args, "--")
 		if n < 0 {
@@ -135,21 +135,21 @@ const (
 	by      = "%s, by %d"
 )
 
-// planter builds binaries with faults and runs the commands against them.
-type planter struct {
+// mutationTester builds binaries with faults and runs the commands against them.
+type mutationTester struct {
 	root, dir string
 	commands  [][]string
 	limit     time.Duration
 }
 
-// checkBaseline returns an error if the test commands fail on the unmodified code, because
+// checkUnmutatedCodePasses returns an error if the test commands fail on the unmodified code, because
 // their failures would then say nothing about the injected faults.
-func (p planter) checkBaseline(ctx context.Context) error {
-	binary, err := p.build(ctx, nil)
+func (p mutationTester) checkUnmutatedCodePasses(ctx context.Context) error {
+	binary, err := p.buildWithOverlay(ctx, nil)
 	if err != nil {
 		return err
 	}
-	switch verdict, output := p.judge(ctx, binary); verdict {
+	switch verdict, output := p.runTestCommands(ctx, binary); verdict {
 	case missed:
 		return nil
 	default:
@@ -157,17 +157,17 @@ func (p planter) checkBaseline(ctx context.Context) error {
 	}
 }
 
-// tryFault injects a fault, runs the test commands, and returns whether they detected the
+// testMutation injects a fault, runs the test commands, and returns whether they detected the
 // fault.
-func (p planter) tryFault(ctx context.Context, s site) (verdict string, err error) {
-	binary, err := p.plant(ctx, s)
+func (p mutationTester) testMutation(ctx context.Context, s mutationSite) (verdict string, err error) {
+	binary, err := p.buildMutant(ctx, s)
 	if ctx.Err() != nil {
 		return "", ctx.Err()
 	}
 	if err != nil || binary == "" {
 		return unbuilt, err // The mutated code does not compile, e.g. due to an unused variable.
 	}
-	verdict, output := p.judge(ctx, binary)
+	verdict, output := p.runTestCommands(ctx, binary)
 	if ctx.Err() != nil {
 		return "", ctx.Err()
 	}
@@ -175,15 +175,15 @@ func (p planter) tryFault(ctx context.Context, s site) (verdict string, err erro
 	return verdict, nil
 }
 
-// builds reports whether the program builds with a fault.
-func (p planter) builds(ctx context.Context, s site) bool {
-	binary, err := p.plant(ctx, s)
+// canBuildMutant reports whether the program builds with a fault.
+func (p mutationTester) canBuildMutant(ctx context.Context, s mutationSite) bool {
+	binary, err := p.buildMutant(ctx, s)
 	return err == nil && binary != ""
 }
 
-// plant builds the binary with a fault injected and returns its path, or "" if the mutated
+// buildMutant builds the binary with a fault injected and returns its path, or "" if the mutated
 // code does not compile.
-func (p planter) plant(ctx context.Context, s site) (binary string, err error) {
+func (p mutationTester) buildMutant(ctx context.Context, s mutationSite) (binary string, err error) {
 	original := filepath.Join(p.root, s.path)
 	source, err := os.ReadFile(original)
 	if err != nil {
@@ -198,18 +198,18 @@ func (p planter) plant(ctx context.Context, s site) (binary string, err error) {
 	if err != nil {
 		return "", err
 	}
-	binary, err = p.build(ctx, map[string]string{absolute: changed})
+	binary, err = p.buildWithOverlay(ctx, map[string]string{absolute: changed})
 	if err != nil {
 		return "", nil //nolint:nilerr // A compiler error is a valid result.
 	}
 	return binary, nil
 }
 
-func (p planter) overlay() string { return filepath.Join(p.dir, "overlay.json") }
+func (p mutationTester) overlayFilePath() string { return filepath.Join(p.dir, "overlay.json") }
 
-// build builds the binary with some files replaced.
-func (p planter) build(ctx context.Context, replace map[string]string) (string, error) {
-	overlay := p.overlay()
+// buildWithOverlay builds the binary with some files replaced.
+func (p mutationTester) buildWithOverlay(ctx context.Context, replace map[string]string) (string, error) {
+	overlay := p.overlayFilePath()
 	text, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {
 		return "", err
@@ -226,11 +226,11 @@ func (p planter) build(ctx context.Context, replace map[string]string) (string, 
 	return binary, nil
 }
 
-// judge runs the commands against a binary until one finds the fault. It returns the end of
+// runTestCommands runs the commands against a binary until one finds the fault. It returns the end of
 // the last command's output.
-func (p planter) judge(ctx context.Context, binary string) (verdict, output string) {
+func (p mutationTester) runTestCommands(ctx context.Context, binary string) (verdict, output string) {
 	for n, command := range p.commands {
-		if verdict, output = p.ask(ctx, command, binary); verdict != missed {
+		if verdict, output = p.runTestCommand(ctx, command, binary); verdict != missed {
 			if len(p.commands) > 1 {
 				verdict = fmt.Sprintf(by, verdict, n+1)
 			}
@@ -240,10 +240,10 @@ func (p planter) judge(ctx context.Context, binary string) (verdict, output stri
 	return verdict, output
 }
 
-func (p planter) ask(ctx context.Context, command []string, binary string) (verdict, output string) {
+func (p mutationTester) runTestCommand(ctx context.Context, command []string, binary string) (verdict, output string) {
 	ctx, cancel := context.WithTimeout(ctx, p.limit)
 	defer cancel()
-	replace := strings.NewReplacer("$MOLDAU", binary, "$OVERLAY", p.overlay())
+	replace := strings.NewReplacer("$MOLDAU", binary, "$OVERLAY", p.overlayFilePath())
 	args := make([]string, len(command))
 	for n, arg := range command {
 		args[n] = replace.Replace(arg)
@@ -251,7 +251,7 @@ func (p planter) ask(ctx context.Context, command []string, binary string) (verd
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // A process group lets us also kill the command's brokers.
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.Env = append(os.Environ(), "MOLDAU="+binary, "OVERLAY="+p.overlay())
+	cmd.Env = append(os.Environ(), "MOLDAU="+binary, "OVERLAY="+p.overlayFilePath())
 	out, err := cmd.CombinedOutput()
 	if cmd.Process != nil {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // Kill brokers that a failed command left running.

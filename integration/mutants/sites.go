@@ -11,9 +11,9 @@ import (
 	"strings"
 )
 
-// site is one possible mutation: a place in a source file and the replacement text that
+// mutationSite is one possible mutation: a place in a source file and the replacement text that
 // injects a fault there.
-type site struct {
+type mutationSite struct {
 	path       string // Relative to the root of the repository.
 	line       int
 	start, end int    // The byte range of the replaced text.
@@ -21,12 +21,12 @@ type site struct {
 	kind       string
 }
 
-func (s site) String() string {
-	return fmt.Sprintf("%s:%d %s: %s -> %s", s.path, s.line, s.kind, oneLine(s.old), oneLine(s.text))
+func (s mutationSite) String() string {
+	return fmt.Sprintf("%s:%d %s: %s -> %s", s.path, s.line, s.kind, collapseToOneLine(s.old), collapseToOneLine(s.text))
 }
 
-// oneLine formats a text on one line.
-func oneLine(text string) string {
+// collapseToOneLine formats a text on one line.
+func collapseToOneLine(text string) string {
 	text = strings.Join(strings.Fields(text), " ")
 	if text == "" {
 		return "(nothing)"
@@ -37,10 +37,10 @@ func oneLine(text string) string {
 	return text
 }
 
-// folderSites returns the possible mutations in all non-test files under folder that are built
+// findMutationsInFolder returns the possible mutations in all non-test files under folder that are built
 // on this system.
-func folderSites(root, folder string) ([]site, error) {
-	var sites []site
+func findMutationsInFolder(root, folder string) ([]mutationSite, error) {
+	var sites []mutationSite
 	err := filepath.WalkDir(filepath.Join(root, folder), func(path string, d os.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -61,7 +61,7 @@ func folderSites(root, folder string) ([]site, error) {
 		if err != nil {
 			return err
 		}
-		found, err := fileSites(relative, source)
+		found, err := findMutationsInFile(relative, source)
 		sites = append(sites, found...)
 		return err
 	})
@@ -75,19 +75,19 @@ var opposite = map[token.Token]token.Token{
 	token.EQL: token.NEQ, token.NEQ: token.EQL, token.LAND: token.LOR, token.LOR: token.LAND,
 }
 
-// fileSites returns the possible mutations in one source file.
-func fileSites(path string, source []byte) ([]site, error) {
+// findMutationsInFile returns the possible mutations in one source file.
+func findMutationsInFile(path string, source []byte) ([]mutationSite, error) {
 	fset := token.NewFileSet()
 	file, err := parser.ParseFile(fset, path, source, parser.SkipObjectResolution)
 	if err != nil {
 		return nil, err
 	}
-	var sites []site
+	var sites []mutationSite
 	add := func(kind string, from, to token.Pos, text string) {
 		start, end := fset.Position(from), fset.Position(to)
-		sites = append(sites, site{path, start.Line, start.Offset, end.Offset, string(source[start.Offset:end.Offset]), text, kind})
+		sites = append(sites, mutationSite{path, start.Line, start.Offset, end.Offset, string(source[start.Offset:end.Offset]), text, kind})
 	}
-	codes := errorCodes(file)
+	codes := kafkaErrorCodesInFile(file)
 	ast.Inspect(file, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.BinaryExpr:
@@ -99,11 +99,11 @@ func fileSites(path string, source []byte) ([]site, error) {
 			}
 		case *ast.BlockStmt:
 			for _, s := range n.List {
-				removableStatements(s, add)
+				addStatementRemovalMutation(s, add)
 			}
 		case *ast.CaseClause:
 			for _, s := range n.Body {
-				removableStatements(s, add)
+				addStatementRemovalMutation(s, add)
 			}
 		case *ast.SelectorExpr:
 			if name := n.Sel.Name; isKafkaErrorCode(n) && len(codes) > 1 {
@@ -116,9 +116,9 @@ func fileSites(path string, source []byte) ([]site, error) {
 	return sites, nil
 }
 
-// removableStatements adds a mutation that removes s, if s is an assignment to a field or a
+// addStatementRemovalMutation adds a mutation that removes s, if s is an assignment to a field or a
 // call whose results are unused.
-func removableStatements(s ast.Stmt, add func(kind string, from, to token.Pos, text string)) {
+func addStatementRemovalMutation(s ast.Stmt, add func(kind string, from, to token.Pos, text string)) {
 	switch s := s.(type) {
 	case *ast.AssignStmt:
 		if s.Tok != token.ASSIGN || len(s.Lhs) != 1 {
@@ -145,9 +145,9 @@ func isKafkaErrorCode(n *ast.SelectorExpr) bool {
 	return ok && id.Name == "kerr" && n.Sel.Name != "ErrorForCode" && n.Sel.Name != "Error" && n.Sel.Name != "TypedErrorForCode"
 }
 
-// errorCodes returns the error codes of package kerr in a file, in the order of their first
+// kafkaErrorCodesInFile returns the error codes of package kerr in a file, in the order of their first
 // use.
-func errorCodes(file *ast.File) []string {
+func kafkaErrorCodesInFile(file *ast.File) []string {
 	var codes []string
 	ast.Inspect(file, func(n ast.Node) bool {
 		if sel, ok := n.(*ast.SelectorExpr); ok && isKafkaErrorCode(sel) && !slices.Contains(codes, sel.Sel.Name) {

@@ -26,7 +26,7 @@ func f(a, b int, r *response) {
 
 // TestSites: every kind of fault is found where it can be, and nothing else is.
 func TestSites(t *testing.T) {
-	sites, err := fileSites("x.go", []byte(source))
+	sites, err := findMutationsInFile("x.go", []byte(source))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestCommands(t *testing.T) {
 		"a --":        nil,
 		"-- a":        nil,
 	} {
-		got, err := split(strings.Fields(text))
+		got, err := splitCommands(strings.Fields(text))
 		if (err != nil) != (want == nil) {
 			t.Errorf("%q: %v", text, err)
 		}

@@ -18,8 +18,8 @@ type Disk struct {
 func NewDisk(t *testing.T, sizeBytes int64) Disk {
 	t.Helper()
 	d := Disk{Dir: t.TempDir()}
-	run(t, "mount", "-t", "tmpfs", "-o", fmt.Sprint("size=", sizeBytes), "disk", d.Dir)
-	t.Cleanup(func() { run(t, "umount", "--lazy", d.Dir) })
+	runCommand(t, "mount", "-t", "tmpfs", "-o", fmt.Sprint("size=", sizeBytes), "disk", d.Dir)
+	t.Cleanup(func() { runCommand(t, "umount", "--lazy", d.Dir) })
 	return d
 }
 
@@ -40,8 +40,8 @@ func (d Disk) Fill(t *testing.T) {
 	}
 }
 
-// Free gives back the space that Fill took.
-func (d Disk) Free(t *testing.T) {
+// UndoFill gives back the space that Fill took.
+func (d Disk) UndoFill(t *testing.T) {
 	t.Helper()
 	if err := os.Remove(d.fillerFilePath()); err != nil {
 		t.Fatal(err)

@@ -19,9 +19,9 @@ var Router = Host{IP: "10.0.0.254"}
 
 func startRouter(t *testing.T) {
 	t.Helper()
-	run(t, "mount", "-t", "tmpfs", "run", "/run") // The ip command stores its namespaces in /run.
-	run(t, "ip", "link", "set", "lo", "up")
-	run(t, "nft", "add table ip testbed; add chain ip testbed cuts { type filter hook prerouting priority 0; }")
+	runCommand(t, "mount", "-t", "tmpfs", "run", "/run") // The ip command stores its namespaces in /run.
+	runCommand(t, "ip", "link", "set", "lo", "up")
+	runCommand(t, "nft", "add table ip testbed; add chain ip testbed cuts { type filter hook prerouting priority 0; }")
 	if err := os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -32,33 +32,33 @@ func NewHost(t *testing.T, n int) Host {
 	t.Helper()
 	name := fmt.Sprint("host", n)
 	h := Host{IP: fmt.Sprint("10.0.0.", n), Exec: []string{"nsenter", "--net=/run/netns/" + name}}
-	run(t, "ip", "netns", "add", name)
-	run(t, "ip", "link", "add", "name", name, "type", "veth", "peer", "name", "eth0", "netns", name)
-	run(t, "ip", "address", "add", Router.IP, "peer", h.IP, "dev", name)
-	run(t, "ip", "link", "set", name, "up")
-	run(t, append(h.Exec, "ip", "address", "add", h.IP, "peer", Router.IP, "dev", "eth0")...)
-	run(t, append(h.Exec, "ip", "link", "set", "lo", "up")...)
-	run(t, append(h.Exec, "ip", "link", "set", "eth0", "up")...)
-	run(t, append(h.Exec, "ip", "route", "add", "default", "via", Router.IP)...)
+	runCommand(t, "ip", "netns", "add", name)
+	runCommand(t, "ip", "link", "add", "name", name, "type", "veth", "peer", "name", "eth0", "netns", name)
+	runCommand(t, "ip", "address", "add", Router.IP, "peer", h.IP, "dev", name)
+	runCommand(t, "ip", "link", "set", name, "up")
+	runCommand(t, append(h.Exec, "ip", "address", "add", h.IP, "peer", Router.IP, "dev", "eth0")...)
+	runCommand(t, append(h.Exec, "ip", "link", "set", "lo", "up")...)
+	runCommand(t, append(h.Exec, "ip", "link", "set", "eth0", "up")...)
+	runCommand(t, append(h.Exec, "ip", "route", "add", "default", "via", Router.IP)...)
 	return h
 }
 
-// Drop drops the packets from one host to another until Reconnect; if ports are given, only
+// DropPackets drops the packets from one host to another until StopDroppingPackets; if ports are given, only
 // the packets to these ports. The sender gets no error, and TCP delivers the data late if the
 // connection survives. The sender must not be Router.
-func Drop(t *testing.T, from, to Host, ports ...int) {
+func DropPackets(t *testing.T, from, to Host, ports ...int) {
 	t.Helper()
 	rule := fmt.Sprintf("add rule ip testbed cuts ip saddr %s ip daddr %s", from.IP, to.IP)
 	if len(ports) == 0 {
-		run(t, "nft", rule+" drop")
+		runCommand(t, "nft", rule+" drop")
 	}
 	for _, port := range ports {
-		run(t, "nft", fmt.Sprintf("%s tcp dport %d drop", rule, port))
+		runCommand(t, "nft", fmt.Sprintf("%s tcp dport %d drop", rule, port))
 	}
 }
 
-// Reconnect ends the effect of all calls of Drop.
-func Reconnect(t *testing.T) {
+// StopDroppingPackets ends the effect of all calls of DropPackets.
+func StopDroppingPackets(t *testing.T) {
 	t.Helper()
-	run(t, "nft", "flush chain ip testbed cuts")
+	runCommand(t, "nft", "flush chain ip testbed cuts")
 }

@@ -1,7 +1,7 @@
 // Package testbed gives each process of a test its own network address and its own disk, so
 // that the test can drop packets and fill disks.
 //
-// The test runs again in new Linux namespaces (see Enter), which have no route to the outside and
+// The test runs again in new Linux namespaces (see EnterNamespaces), which have no route to the outside and
 // end with the test. Each host is a network namespace, and the test's own namespace is the router
 // between the hosts. The package needs unprivileged user namespaces or root, and the programs
 // unshare, nsenter, mount, ip and nft.
@@ -18,10 +18,10 @@ import (
 // new Linux namespaces.
 const insideVariable = "MOLDAU_INSIDE_TESTBED"
 
-// Enter reports whether the test already runs in its own Linux namespaces. If not, Enter
+// EnterNamespaces reports whether the test already runs in its own Linux namespaces. If not, EnterNamespaces
 // reruns the test in a child process in new namespaces, with the given extra flags, and
 // reports the child's result through t. The caller must then return.
-func Enter(t *testing.T, flags ...string) bool {
+func EnterNamespaces(t *testing.T, flags ...string) bool {
 	t.Helper()
 	if os.Getenv(insideVariable) != "" {
 		startRouter(t)
@@ -38,8 +38,8 @@ func Enter(t *testing.T, flags ...string) bool {
 	return false
 }
 
-// run runs a program that changes the network or the mounts.
-func run(t *testing.T, line ...string) {
+// runCommand runs a program that changes the network or the mounts.
+func runCommand(t *testing.T, line ...string) {
 	t.Helper()
 	if os.Getenv(insideVariable) == "" {
 		t.Fatalf("%q would change the real machine; call Enter first", line)

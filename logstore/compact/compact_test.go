@@ -20,12 +20,12 @@ var t0 = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 type rec struct{ key, value string }
 
 func at(offset int64, c codec.Codec, recs ...rec) batch.Batch {
-	m := batch.Plain(offset, 1)
+	m := batch.DefaultHeaderFields(offset, 1)
 	m.Codec = c
 	return of(m, recs...)
 }
 
-func of(m batch.Meta, recs ...rec) batch.Batch {
+func of(m batch.HeaderFields, recs ...rec) batch.Batch {
 	bl := batch.NewBuilder(m)
 	for i, r := range recs {
 		var key, value []byte
@@ -35,21 +35,21 @@ func of(m batch.Meta, recs ...rec) batch.Batch {
 		if r.value != "" {
 			value = []byte(r.value)
 		}
-		bl.Append(t0.UnixMilli()+int64(i), key, value, batch.Header{Key: []byte("h"), Value: []byte(r.key + r.value)})
+		bl.Append(t0.UnixMilli()+int64(i), key, value, batch.RecordHeader{Key: []byte("h"), Value: []byte(r.key + r.value)})
 	}
 	return bl.Build()
 }
 
 func txn(offset, pid int64, seq int32, recs ...rec) batch.Batch {
-	m := batch.Plain(offset, 1)
+	m := batch.DefaultHeaderFields(offset, 1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = pid, 0, seq, true
 	return of(m, recs...)
 }
 
 func marker(offset, pid int64, commit bool) batch.Batch {
-	m := batch.Plain(offset, 1)
+	m := batch.DefaultHeaderFields(offset, 1)
 	m.ProducerID, m.ProducerEpoch = pid, 0
-	return batch.EndTxn(m, commit, 0, t0.UnixMilli())
+	return batch.NewEndTxnMarker(m, commit, 0, t0.UnixMilli())
 }
 
 // show writes a batch as a test reads it. Every record's header and timestamp must
@@ -66,7 +66,7 @@ func show(t *testing.T, b batch.Batch) string {
 	defer it.Close()
 	for it.Next() {
 		r := it.Record()
-		if b.Control() {
+		if b.IsControl() {
 			s += " marker"
 			continue
 		}
@@ -89,27 +89,27 @@ func show(t *testing.T, b batch.Batch) string {
 }
 
 // round runs one round over the whole of a log. hw is the high watermark.
-func round(t *testing.T, log []batch.Batch, now time.Time, hw int64, aborted []producer.Aborted, producers ...producer.Entry) (kept []batch.Batch, index []producer.Aborted) {
+func round(t *testing.T, log []batch.Batch, now time.Time, hw int64, aborted []producer.AbortedTxn, producers ...producer.StateEntry) (kept []batch.Batch, index []producer.AbortedTxn) {
 	t.Helper()
-	keys := NewMap(0, 1<<20, 0.9, [16]byte{1}, heap)
-	var txns Txns
-	txns.Expect(aborted)
+	keys := NewOffsetMap(0, 1<<20, 0.9, [16]byte{1}, heap)
+	var txns TxnTracker
+	txns.AddAbortedTxns(aborted)
 	for _, b := range log {
-		if b.Control() {
-			if _, _, err := txns.Control(b); err != nil {
+		if b.IsControl() {
+			if _, _, err := txns.OnControlBatch(b); err != nil {
 				t.Fatal(err)
 			}
-		} else if !txns.Data(b) {
-			if ok, err := keys.Add(b); !ok || err != nil {
+		} else if !txns.OnDataBatch(b) {
+			if ok, err := keys.AddBatch(b); !ok || err != nil {
 				t.Fatal(ok, err)
 			}
 		}
-		keys.Skip(b.NextOffset())
+		keys.SkipToOffset(b.NextOffset())
 	}
 	f := NewFilter(keys, now, time.Hour, producers, hw)
-	f.Expect(aborted)
+	f.AddAbortedTxns(aborted)
 	for _, b := range log {
-		r, err := f.Next(b)
+		r, err := f.CompactBatch(b)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -125,15 +125,15 @@ func round(t *testing.T, log []batch.Batch, now time.Time, hw int64, aborted []p
 
 func TestFilter(t *testing.T) {
 	a, b, del := rec{"a", "1"}, rec{"b", "2"}, rec{"a", ""}
-	abort := []producer.Aborted{{ProducerID: 5, First: 0, Last: 2, LastStable: 3}}
+	abort := []producer.AbortedTxn{{ProducerID: 5, First: 0, Last: 2, LastStable: 3}}
 	for name, tc := range map[string]struct {
 		log       []batch.Batch
 		later     time.Duration // When a second round is run, if it is.
 		hw        int64
-		aborted   []producer.Aborted
-		producers []producer.Entry
+		aborted   []producer.AbortedTxn
+		producers []producer.StateEntry
 		want      []string
-		index     []producer.Aborted
+		index     []producer.AbortedTxn
 	}{
 		"the latest of a key stays": {
 			log:  []batch.Batch{at(0, 0, a, b), at(2, 0, rec{"a", "3"}), at(3, 0, rec{"c", "4"})},
@@ -156,7 +156,7 @@ func TestFilter(t *testing.T) {
 			want: []string{"[1-1 1:a=1]", "[2-2]"},
 		},
 		"and goes when there are more": {
-			log:  []batch.Batch{at(0, 0, a), batch.Empty(batch.Plain(1, 1), 0, 0), at(2, 0, b)},
+			log:  []batch.Batch{at(0, 0, a), batch.NewEmpty(batch.DefaultHeaderFields(1, 1), 0, 0), at(2, 0, b)},
 			hw:   3,
 			want: []string{"[0-0 0:a=1]", "[2-2 2:b=2]"},
 		},
@@ -178,9 +178,9 @@ func TestFilter(t *testing.T) {
 		},
 		"aborted data does not supersede": {
 			log:     []batch.Batch{at(0, 0, a), txn(1, 5, 0, rec{"a", "x"}), marker(2, 5, false), at(3, 0, b)},
-			aborted: []producer.Aborted{{ProducerID: 5, First: 1, Last: 2, LastStable: 3}},
+			aborted: []producer.AbortedTxn{{ProducerID: 5, First: 1, Last: 2, LastStable: 3}},
 			want:    []string{"[0-0 0:a=1]", "[2-2 marker]", "[3-3 3:b=2]"},
-			index:   []producer.Aborted{{ProducerID: 5, First: 1, Last: 2, LastStable: 3}},
+			index:   []producer.AbortedTxn{{ProducerID: 5, First: 1, Last: 2, LastStable: 3}},
 		},
 		"a marker of nothing gets a horizon in the second round": {
 			log: []batch.Batch{txn(0, 5, 0, a), marker(2, 5, false), at(3, 0, a)}, later: time.Minute,
@@ -196,12 +196,12 @@ func TestFilter(t *testing.T) {
 		},
 		"the last batch of a producer stays without records": {
 			log:       []batch.Batch{txn(0, 5, 0, a, b), marker(2, 5, true), at(3, 0, a, b)},
-			producers: []producer.Entry{{ProducerID: 5, LastOffset: 1}},
+			producers: []producer.StateEntry{{ProducerID: 5, LastOffset: 1}},
 			want:      []string{"[0-1]", "[2-2 marker]", "[3-4 3:a=1 4:b=2]"},
 		},
 		"the last marker of a producer without data stays": {
 			log: []batch.Batch{txn(0, 5, 0, a), marker(1, 5, true), at(2, 0, a)}, later: 48 * time.Hour,
-			producers: []producer.Entry{{ProducerID: 5, LastOffset: -1, Epoch: 0}},
+			producers: []producer.StateEntry{{ProducerID: 5, LastOffset: -1, Epoch: 0}},
 			want:      []string{"[1-1 until 49h0m0s marker]", "[2-2 2:a=1]"},
 		},
 		"a key that looks like a marker's is only a key": {
@@ -209,9 +209,9 @@ func TestFilter(t *testing.T) {
 				txn(0, 5, 0, a), marker(1, 5, false),
 				at(2, 0, rec{string(batch.ControlKey(batch.ControlAbort)), "x"}, rec{string(batch.ControlKey(batch.ControlCommit)), "y"}),
 			},
-			aborted: []producer.Aborted{{ProducerID: 5, First: 0, Last: 1, LastStable: 2}},
+			aborted: []producer.AbortedTxn{{ProducerID: 5, First: 0, Last: 1, LastStable: 2}},
 			want:    []string{"[1-1 marker]", "[2-3 2:\x00\x00\x00\x00=x 3:\x00\x00\x00\x01=y]"},
-			index:   []producer.Aborted{{ProducerID: 5, First: 0, Last: 1, LastStable: 2}},
+			index:   []producer.AbortedTxn{{ProducerID: 5, First: 0, Last: 1, LastStable: 2}},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -237,7 +237,7 @@ func TestFilter(t *testing.T) {
 func TestFilterKeepsHeader(t *testing.T) {
 	for c := codec.None; c <= codec.Zstd; c++ {
 		for _, appendTime := range []bool{false, true} {
-			m := batch.Meta{
+			m := batch.HeaderFields{
 				BaseOffset: 7, LeaderEpoch: 3, Codec: c, LogAppendTime: appendTime,
 				ProducerID: 9, ProducerEpoch: 2, BaseSequence: 40, Transactional: true,
 			}
@@ -248,11 +248,11 @@ func TestFilterKeepsHeader(t *testing.T) {
 			}
 			b := kept[0]
 			if b.Codec() != c || b.LogAppendTime() != appendTime || b.LeaderEpoch() != 3 || b.ProducerID() != 9 || b.ProducerEpoch() != 2 ||
-				b.BaseSequence() != 40 || b.LastSequence() != 42 || !b.Transactional() || b.Control() || b.BaseOffset() != 7 || b.LastOffset() != 9 {
+				b.BaseSequence() != 40 || b.LastSequence() != 42 || !b.IsTransactional() || b.IsControl() || b.BaseOffset() != 7 || b.LastOffset() != 9 {
 				t.Errorf("%v: header %x became %x", c, in[:batch.HeaderLen], b[:batch.HeaderLen])
 			}
-			if b.Count() != 2 || b.MaxTimestamp() != in.MaxTimestamp() || !b.HasDeleteHorizon() {
-				t.Errorf("%v: %d records, newest %d of %d", c, b.Count(), b.MaxTimestamp(), in.MaxTimestamp())
+			if b.RecordCount() != 2 || b.MaxTimestamp() != in.MaxTimestamp() || !b.HasDeleteHorizon() {
+				t.Errorf("%v: %d records, newest %d of %d", c, b.RecordCount(), b.MaxTimestamp(), in.MaxTimestamp())
 			}
 		}
 	}
@@ -275,7 +275,7 @@ func TestFilterMemory(t *testing.T) {
 	if n := after.TotalAlloc - before.TotalAlloc; n > most {
 		t.Errorf("%d bytes were allocated", n)
 	}
-	if len(kept) != 2 || kept[0].Count() != 2 || kept[1].Count() != 1 {
+	if len(kept) != 2 || kept[0].RecordCount() != 2 || kept[1].RecordCount() != 1 {
 		t.Errorf("%d batches were kept", len(kept))
 	}
 }
@@ -288,13 +288,13 @@ func heap(bytes int) ([]byte, func()) { return make([]byte, bytes), func() {} }
 func TestMapMemory(t *testing.T) {
 	for _, slots := range []int{2000, 3000, 4096, 5000, 50_001} {
 		held, most := 0, 0
-		m := NewMap(0, int64(slots*slotBytes), 0.9, [16]byte{1}, func(bytes int) ([]byte, func()) {
+		m := NewOffsetMap(0, int64(slots*slotBytes), 0.9, [16]byte{1}, func(bytes int) ([]byte, func()) {
 			held += bytes
 			most = max(most, held)
 			return make([]byte, bytes), func() { held -= bytes }
 		})
-		for i := int64(0); !m.Full(); i++ {
-			if _, err := m.Add(at(i, 0, rec{fmt.Sprint(i), "x"})); err != nil {
+		for i := int64(0); !m.IsFull(); i++ {
+			if _, err := m.AddBatch(at(i, 0, rec{fmt.Sprint(i), "x"})); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -314,7 +314,7 @@ func TestMapMemory(t *testing.T) {
 }
 
 func TestMap(t *testing.T) {
-	m := NewMap(0, 3000*slotBytes, 0.9, [16]byte{1}, heap)
+	m := NewOffsetMap(0, 3000*slotBytes, 0.9, [16]byte{1}, heap)
 	next := int64(0)
 	key := func(i int64) string { return fmt.Sprint(i % 2000) }
 	for ; next < 5000; next += 10 {
@@ -322,12 +322,12 @@ func TestMap(t *testing.T) {
 		for i := range int64(10) {
 			recs = append(recs, rec{key(next + i), "x"})
 		}
-		if ok, err := m.Add(at(next, 0, recs...)); !ok || err != nil {
+		if ok, err := m.AddBatch(at(next, 0, recs...)); !ok || err != nil {
 			t.Fatal(next, ok, err)
 		}
 	}
-	if m.Len() != 2000 || m.End() != 5000 || m.Full() {
-		t.Errorf("%d keys below %d, full %v", m.Len(), m.End(), m.Full())
+	if m.Len() != 2000 || m.End() != 5000 || m.IsFull() {
+		t.Errorf("%d keys below %d, full %v", m.Len(), m.End(), m.IsFull())
 	}
 	for i := range int64(2000) {
 		want := 4000 + i
@@ -344,31 +344,31 @@ func TestMap(t *testing.T) {
 }
 
 // lastOf is the offset that m has for a key.
-func lastOf(m *Map, key string) int64 {
+func lastOf(m *OffsetMap, key string) int64 {
 	s := at(0, 0, rec{key, "x"}).Scan()
 	m.scanNextKey(s)
-	return m.lastOffsetOf(m.hash())
+	return m.lastOffsetOf(m.currentKeyHash())
 }
 
 // TestMapFull fills a map in the middle of a batch. The round ends at the first record
 // that does not fit.
 func TestMapFull(t *testing.T) {
-	m := NewMap(100, 10*slotBytes, 0.5, [16]byte{1}, heap)
+	m := NewOffsetMap(100, 10*slotBytes, 0.5, [16]byte{1}, heap)
 	many := func(from, n int) (recs []rec) {
 		for i := range n {
 			recs = append(recs, rec{fmt.Sprint(from + i), "x"})
 		}
 		return recs
 	}
-	if ok, err := m.Add(at(95, 0, many(0, 8)...)); !ok || err != nil || m.Len() != 3 {
+	if ok, err := m.AddBatch(at(95, 0, many(0, 8)...)); !ok || err != nil || m.Len() != 3 {
 		t.Fatal(ok, err, m.Len()) // Those below 100 do not count.
 	}
-	if ok, err := m.Add(at(103, 0, many(5, 6)...)); ok || err != nil || m.End() != 108 || !m.Full() || m.Len() != 5 {
+	if ok, err := m.AddBatch(at(103, 0, many(5, 6)...)); ok || err != nil || m.End() != 108 || !m.IsFull() || m.Len() != 5 {
 		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.End())
 	}
 	// However small the map is, a round gets further than the one before.
-	m = NewMap(0, 1, 0.1, [16]byte{1}, heap)
-	if ok, err := m.Add(at(0, codec.Zstd, many(0, 5000)...)); ok || err != nil || m.End() != 1 || m.Len() != 1 {
+	m = NewOffsetMap(0, 1, 0.1, [16]byte{1}, heap)
+	if ok, err := m.AddBatch(at(0, codec.Zstd, many(0, 5000)...)); ok || err != nil || m.End() != 1 || m.Len() != 1 {
 		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.End())
 	}
 }
@@ -381,31 +381,31 @@ func TestMake(t *testing.T) {
 		{Base: 20, End: 30, SizeBytes: 300, NewestMs: ago(1), FirstMs: ago(2)},
 	}
 	for name, tc := range map[string]struct {
-		rules                           Rules
+		rules                           Settings
 		checkpoint, start, end, decided int64
 		want                            Plan
 		due                             bool
 	}{
-		"nothing compacted before":     {Rules{MinRatio: 0.99}, 0, 0, 35, 35, Plan{0, 30, 600, 600, false}, true},
-		"half of it":                   {Rules{MinRatio: 0.5}, 20, 0, 35, 35, Plan{20, 30, 300, 600, false}, false},
-		"a little more than half":      {Rules{MinRatio: 0.49}, 20, 0, 35, 35, Plan{20, 30, 300, 600, false}, true},
-		"inside a segment":             {Rules{}, 25, 0, 35, 35, Plan{25, 30, 300, 600, false}, true},
-		"all of it":                    {Rules{}, 30, 0, 35, 35, Plan{30, 30, 0, 600, false}, false},
-		"an open transaction":          {Rules{}, 0, 0, 35, 29, Plan{0, 20, 300, 300, false}, true},
-		"open from the first on":       {Rules{}, 0, 0, 35, 5, Plan{0, 0, 0, 0, false}, false},
-		"young records wait":           {Rules{MinLag: 3 * time.Hour}, 0, 0, 35, 35, Plan{0, 20, 300, 300, false}, true},
-		"exactly as old as they must":  {Rules{MinLag: time.Hour}, 0, 0, 35, 35, Plan{0, 30, 600, 600, false}, true},
-		"young ones that were done":    {Rules{MinLag: 3 * time.Hour}, 30, 0, 35, 35, Plan{30, 30, 0, 600, false}, false},
-		"overdue":                      {Rules{MinRatio: 1, MaxLag: time.Hour}, 20, 0, 35, 35, Plan{20, 30, 300, 600, true}, true},
-		"exactly as old as they may":   {Rules{MinRatio: 1, MaxLag: 2 * time.Hour}, 20, 0, 35, 35, Plan{20, 30, 300, 600, false}, false},
-		"the checkpoint is below":      {Rules{}, 5, 12, 35, 35, Plan{12, 30, 500, 600, false}, true},
-		"the checkpoint is above":      {Rules{}, 50, 12, 35, 35, Plan{12, 30, 500, 600, false}, true},
-		"the start is in the open one": {Rules{}, 5, 33, 35, 35, Plan{33, 33, 0, 600, false}, false},
+		"nothing compacted before":     {Settings{MinRatio: 0.99}, 0, 0, 35, 35, Plan{0, 30, 600, 600, false}, true},
+		"half of it":                   {Settings{MinRatio: 0.5}, 20, 0, 35, 35, Plan{20, 30, 300, 600, false}, false},
+		"a little more than half":      {Settings{MinRatio: 0.49}, 20, 0, 35, 35, Plan{20, 30, 300, 600, false}, true},
+		"inside a segment":             {Settings{}, 25, 0, 35, 35, Plan{25, 30, 300, 600, false}, true},
+		"all of it":                    {Settings{}, 30, 0, 35, 35, Plan{30, 30, 0, 600, false}, false},
+		"an open transaction":          {Settings{}, 0, 0, 35, 29, Plan{0, 20, 300, 300, false}, true},
+		"open from the first on":       {Settings{}, 0, 0, 35, 5, Plan{0, 0, 0, 0, false}, false},
+		"young records wait":           {Settings{MinLag: 3 * time.Hour}, 0, 0, 35, 35, Plan{0, 20, 300, 300, false}, true},
+		"exactly as old as they must":  {Settings{MinLag: time.Hour}, 0, 0, 35, 35, Plan{0, 30, 600, 600, false}, true},
+		"young ones that were done":    {Settings{MinLag: 3 * time.Hour}, 30, 0, 35, 35, Plan{30, 30, 0, 600, false}, false},
+		"overdue":                      {Settings{MinRatio: 1, MaxLag: time.Hour}, 20, 0, 35, 35, Plan{20, 30, 300, 600, true}, true},
+		"exactly as old as they may":   {Settings{MinRatio: 1, MaxLag: 2 * time.Hour}, 20, 0, 35, 35, Plan{20, 30, 300, 600, false}, false},
+		"the checkpoint is below":      {Settings{}, 5, 12, 35, 35, Plan{12, 30, 500, 600, false}, true},
+		"the checkpoint is above":      {Settings{}, 50, 12, 35, 35, Plan{12, 30, 500, 600, false}, true},
+		"the start is in the open one": {Settings{}, 5, 33, 35, 35, Plan{33, 33, 0, 600, false}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := Make(segs, tc.rules, t0, tc.checkpoint, tc.start, tc.end, tc.decided)
-			if got != tc.want || got.Due(tc.rules) != tc.due {
-				t.Errorf("%+v, due %v; want %+v", got, got.Due(tc.rules), tc.want)
+			got := NewPlan(segs, tc.rules, t0, tc.checkpoint, tc.start, tc.end, tc.decided)
+			if got != tc.want || got.ShouldRun(tc.rules) != tc.due {
+				t.Errorf("%+v, due %v; want %+v", got, got.ShouldRun(tc.rules), tc.want)
 			}
 		})
 	}
@@ -415,7 +415,7 @@ func TestGroups(t *testing.T) {
 	seg := func(base, end, size int64) Segment {
 		return Segment{Base: base, End: end, SizeBytes: size, IndexBytes: 8, TimesBytes: 12}
 	}
-	l := Limits{SizeBytes: 100, IndexBytes: 36}
+	l := SegmentSizeLimits{SizeBytes: 100, IndexBytes: 36}
 	for name, tc := range map[string]struct {
 		segs []Segment
 		want []int
@@ -428,7 +428,7 @@ func TestGroups(t *testing.T) {
 		"offsets are too far": {[]Segment{seg(5, 6, 1), seg(6, 1<<31+6, 1)}, []int{1, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if diff := cmp.Diff(tc.want, Groups(tc.segs, l)); diff != "" {
+			if diff := cmp.Diff(tc.want, GroupSegmentsBySize(tc.segs, l)); diff != "" {
 				t.Error(diff)
 			}
 		})

@@ -3,10 +3,10 @@
 // still need.
 //
 // A compaction round covers the log from its first segment up to some offset, in two passes.
-// The first pass adds the uncompacted batches to a Map, which stores the last offset of each
+// The first pass adds the uncompacted batches to a OffsetMap, which stores the last offset of each
 // key. If the map fills up, the round covers the log only up to that point. The second pass
 // gives every batch to a Filter, which returns the part to keep. Plan describes a possible
-// round, and Groups decides which segments are merged.
+// round, and GroupSegmentsBySize decides which segments are merged.
 //
 // The rules are Kafka's (Cleaner, CleanedTransactionMetadata and LogCleanerManager; KIP-58,
 // KIP-98, KIP-354, KIP-534, and the implemented parts of KIP-280):

@@ -14,16 +14,16 @@ import (
 // key's length.
 const slotBytes = 24
 
-// Memory returns zeroed memory and a function that frees it.
-type Memory func(bytes int) (table []byte, free func())
+// MemoryAllocator returns zeroed memory and a function that frees it.
+type MemoryAllocator func(bytes int) (table []byte, free func())
 
-// Map stores the offset of each key's last record in a hash table of limited size. The table
+// OffsetMap stores the offset of each key's last record in a hash table of limited size. The table
 // doubles when it is full, and temporarily needs 50% more memory during the resize.
 //
 // Each slot holds the key's 128-bit hash, followed by the offset of the key's last record plus
 // one. A free slot is all zeros.
-type Map struct {
-	memory  Memory
+type OffsetMap struct {
+	memory  MemoryAllocator
 	table   []byte // The hash table, with slotBytes bytes per slot.
 	free    func()
 	used    int
@@ -44,53 +44,53 @@ type keyHash [2]uint64
 // minSlots is the smallest size of a table.
 const minSlots = 1 << 10
 
-// NewMap returns a map for the offsets from start on. sizeBytes is its memory limit and load
+// NewOffsetMap returns a map for the offsets from start on. sizeBytes is its memory limit and load
 // is its maximum load factor (Kafka's log.cleaner.dedupe.buffer.size and
 // log.cleaner.io.buffer.load.factor). The secret makes hash collisions unpredictable. Close
 // frees the memory.
-func NewMap(start, sizeBytes int64, load float64, secret [16]byte, memory Memory) *Map {
-	m := &Map{
+func NewOffsetMap(start, sizeBytes int64, load float64, secret [16]byte, memory MemoryAllocator) *OffsetMap {
+	m := &OffsetMap{
 		memory: memory, most: int(min(max(sizeBytes/slotBytes, 2), math.MaxInt32)),
 		load: min(max(load, 0.1), 0.95), secret: secret, digest: sha256.New(), end: start,
 	}
-	for m.size() > 2*minSlots {
+	for m.slotCount() > 2*minSlots {
 		m.halved++
 	}
-	m.table, m.free = memory(m.size() * slotBytes)
+	m.table, m.free = memory(m.slotCount() * slotBytes)
 	return m
 }
 
-// size returns the number of slots.
-func (m *Map) size() int {
+// slotCount returns the number of slots.
+func (m *OffsetMap) slotCount() int {
 	return (m.most + 1<<m.halved - 1) >> m.halved
 }
 
 // Close frees the memory. The map must not be used afterwards.
-func (m *Map) Close() {
+func (m *OffsetMap) Close() {
 	m.free()
 	m.table, m.free = nil, func() {}
 }
 
 // End returns the offset below which the map knows the last record of every key.
-func (m *Map) End() int64 { return m.end }
+func (m *OffsetMap) End() int64 { return m.end }
 
 // Len returns the number of keys.
-func (m *Map) Len() int { return m.used }
+func (m *OffsetMap) Len() int { return m.used }
 
-// Full reports whether a key did not fit into the map. If so, the compaction round stops at
+// IsFull reports whether a key did not fit into the map. If so, the compaction round stops at
 // the offset that End returns.
-func (m *Map) Full() bool { return m.full }
+func (m *OffsetMap) IsFull() bool { return m.full }
 
-// Fill returns the used share of the table, from 0 to 1.
-func (m *Map) Fill() float64 { return float64(m.used) / float64(m.most) }
+// Utilization returns the used share of the table, from 0 to 1.
+func (m *OffsetMap) Utilization() float64 { return float64(m.used) / float64(m.most) }
 
-// Skip advances End to offset without adding keys. Call it when the records in between need
+// SkipToOffset advances End to offset without adding keys. Call it when the records in between need
 // not be in the map.
-func (m *Map) Skip(offset int64) { m.end = max(m.end, offset) }
+func (m *OffsetMap) SkipToOffset(offset int64) { m.end = max(m.end, offset) }
 
-// Add adds the keys of the batch's records at or above End, and reports whether they all fit.
+// AddBatch adds the keys of the batch's records at or above End, and reports whether they all fit.
 // If not, End returns the offset of the first record that did not fit.
-func (m *Map) Add(b batch.Batch) (bool, error) {
+func (m *OffsetMap) AddBatch(b batch.Batch) (bool, error) {
 	s := b.Scan()
 	defer s.Close()
 	start := m.end
@@ -98,38 +98,38 @@ func (m *Map) Add(b batch.Batch) (bool, error) {
 		if !s.HasKey() || s.Offset() < start {
 			continue
 		}
-		if !m.put(m.hash(), s.Offset()) {
+		if !m.put(m.currentKeyHash(), s.Offset()) {
 			m.full = true
-			m.Skip(s.Offset())
+			m.SkipToOffset(s.Offset())
 			return false, nil
 		}
 	}
 	if err := s.Err(); err != nil {
 		return false, err
 	}
-	m.Skip(b.NextOffset())
+	m.SkipToOffset(b.NextOffset())
 	return true, nil
 }
 
 // scanNextKey reads the next record of s and hashes its key.
-func (m *Map) scanNextKey(s *batch.Scanner) bool {
+func (m *OffsetMap) scanNextKey(s *batch.Scanner) bool {
 	m.digest.Reset()
 	m.digest.Write(m.secret[:])
 	return s.Next(m.digest)
 }
 
-// hash returns the hash of the key that scanNextKey read last.
-func (m *Map) hash() keyHash {
+// currentKeyHash returns the hash of the key that scanNextKey read last.
+func (m *OffsetMap) currentKeyHash() keyHash {
 	m.scratch = m.digest.Sum(m.scratch[:0])
 	return keyHash{binary.BigEndian.Uint64(m.scratch), binary.BigEndian.Uint64(m.scratch[8:])}
 }
 
 // lastOffsetOf returns the offset of the last record of a key, or -1.
-func (m *Map) lastOffsetOf(h keyHash) int64 {
+func (m *OffsetMap) lastOffsetOf(h keyHash) int64 {
 	return slotNextOffset(m.table[findSlot(m.table, h):]) - 1
 }
 
-func (m *Map) put(h keyHash, offset int64) bool {
+func (m *OffsetMap) put(h keyHash, offset int64) bool {
 	at := findSlot(m.table, h)
 	if slotNextOffset(m.table[at:]) == 0 {
 		// Always accept the first key, so that every compaction round makes progress.
@@ -146,12 +146,12 @@ func (m *Map) put(h keyHash, offset int64) bool {
 }
 
 // grow doubles the table, up to its maximum size.
-func (m *Map) grow() bool {
+func (m *OffsetMap) grow() bool {
 	if m.halved == 0 {
 		return false
 	}
 	m.halved--
-	larger, free := m.memory(m.size() * slotBytes)
+	larger, free := m.memory(m.slotCount() * slotBytes)
 	for at := 0; at < len(m.table); at += slotBytes {
 		if n := slotNextOffset(m.table[at:]); n != 0 {
 			h := slotHash(m.table[at:])

@@ -14,8 +14,8 @@ type Segment struct {
 	FirstMs                int64 // Newest timestamp of the first batch; 0 or less if there is none.
 }
 
-// Rules are the log's settings for compaction.
-type Rules struct {
+// Settings are the log's settings for compaction.
+type Settings struct {
 	// MinRatio is the fraction of uncompacted data above which a log is compacted. Kafka's
 	// min.cleanable.dirty.ratio.
 	MinRatio float64
@@ -39,24 +39,24 @@ type Plan struct {
 	Overdue bool
 }
 
-// Ratio returns the share of the log that is not compacted, from 0 to 1.
-func (p Plan) Ratio() float64 {
+// DirtyRatio returns the share of the log that is not compacted, from 0 to 1.
+func (p Plan) DirtyRatio() float64 {
 	if p.TotalBytes == 0 {
 		return 0
 	}
 	return float64(p.DirtyBytes) / float64(p.TotalBytes)
 }
 
-// Due reports whether the planned compaction should run now.
-func (p Plan) Due(r Rules) bool {
-	return p.DirtyBytes > 0 && (p.Overdue || p.Ratio() > r.MinRatio)
+// ShouldRun reports whether the planned compaction should run now.
+func (p Plan) ShouldRun(r Settings) bool {
+	return p.DirtyBytes > 0 && (p.Overdue || p.DirtyRatio() > r.MinRatio)
 }
 
-// Make plans a compaction round over the closed segments of a log with the offsets [start,
+// NewPlan plans a compaction round over the closed segments of a log with the offsets [start,
 // end). checkpoint is the offset up to which the log is already compacted, or 0 if unknown.
 // decided is the last stable offset. The round stays below that offset, because later records
 // are not committed or may still be aborted.
-func Make(segs []Segment, r Rules, now time.Time, checkpoint, start, end, decided int64) Plan {
+func NewPlan(segs []Segment, r Settings, now time.Time, checkpoint, start, end, decided int64) Plan {
 	p := Plan{From: max(checkpoint, start)}
 	if checkpoint > end {
 		p.From = start // A truncation made the checkpoint invalid, so start over.
@@ -81,15 +81,15 @@ func Make(segs []Segment, r Rules, now time.Time, checkpoint, start, end, decide
 	return p
 }
 
-// Limits are the maximum sizes of a compacted segment.
-type Limits struct {
+// SegmentSizeLimits are the maximum sizes of a compacted segment.
+type SegmentSizeLimits struct {
 	SizeBytes  int64 // Kafka's segment.bytes.
 	IndexBytes int64 // Size of each index. Kafka's segment.index.bytes.
 }
 
-// Groups splits segs into runs of consecutive segments that compaction merges, and returns the
+// GroupSegmentsBySize splits segs into runs of consecutive segments that compaction merges, and returns the
 // end index of each run. It uses the segment sizes before compaction.
-func Groups(segs []Segment, l Limits) (ends []int) {
+func GroupSegmentsBySize(segs []Segment, l SegmentSizeLimits) (ends []int) {
 	for i := 0; i < len(segs); {
 		first := segs[i]
 		size, index, times := first.SizeBytes, first.IndexBytes, first.TimesBytes

@@ -8,26 +8,26 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Txns tracks transactions while batches are read in order. It tells which batches were
+// TxnTracker tracks transactions while batches are read in order. It tells which batches were
 // aborted, and whether a transaction still has records in the log when its marker is reached.
 // The zero value is ready to use.
-type Txns struct {
-	ahead     []producer.Aborted // Aborted transactions not reached yet, ordered by first offset.
+type TxnTracker struct {
+	ahead     []producer.AbortedTxn // Aborted transactions not reached yet, ordered by first offset.
 	aborted   map[int64]*abortedTxn
 	committed map[int64]struct{} // Producers with a batch since their last marker.
 }
 
 type abortedTxn struct {
-	producer.Aborted
+	producer.AbortedTxn
 
 	seen bool // A batch of this transaction was seen, even an empty one.
 }
 
-// Expect registers the aborted transactions that end in the upcoming batches. Registering a
+// AddAbortedTxns registers the aborted transactions that end in the upcoming batches. Registering a
 // transaction twice does no harm.
-func (t *Txns) Expect(list []producer.Aborted) {
+func (t *TxnTracker) AddAbortedTxns(list []producer.AbortedTxn) {
 	t.ahead = append(t.ahead, list...)
-	slices.SortFunc(t.ahead, func(a, b producer.Aborted) int {
+	slices.SortFunc(t.ahead, func(a, b producer.AbortedTxn) int {
 		return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(a.Last, b.Last))
 	})
 	t.ahead = slices.Compact(t.ahead)
@@ -35,7 +35,7 @@ func (t *Txns) Expect(list []producer.Aborted) {
 
 // trackAbortedUpTo starts tracking the expected aborted transactions whose first offset is at or
 // below offset.
-func (t *Txns) trackAbortedUpTo(offset int64) {
+func (t *TxnTracker) trackAbortedUpTo(offset int64) {
 	for len(t.ahead) > 0 && t.ahead[0].First <= offset {
 		a := t.ahead[0]
 		t.ahead = t.ahead[1:]
@@ -43,15 +43,15 @@ func (t *Txns) trackAbortedUpTo(offset int64) {
 			t.aborted = make(map[int64]*abortedTxn)
 		}
 		if t.aborted[a.ProducerID] == nil {
-			t.aborted[a.ProducerID] = &abortedTxn{Aborted: a}
+			t.aborted[a.ProducerID] = &abortedTxn{AbortedTxn: a}
 		}
 	}
 }
 
-// Data reports whether a batch belongs to an aborted transaction.
-func (t *Txns) Data(b batch.Batch) (aborted bool) {
+// OnDataBatch reports whether a batch belongs to an aborted transaction.
+func (t *TxnTracker) OnDataBatch(b batch.Batch) (aborted bool) {
 	t.trackAbortedUpTo(b.LastOffset())
-	if !b.Transactional() {
+	if !b.IsTransactional() {
 		return false
 	}
 	if a := t.aborted[b.ProducerID()]; a != nil {
@@ -65,11 +65,11 @@ func (t *Txns) Data(b batch.Batch) (aborted bool) {
 	return false
 }
 
-// Control handles a control batch. needless reports whether the transaction has no remaining
+// OnControlBatch handles a control batch. needless reports whether the transaction has no remaining
 // records. If entry is not nil, the marker needs this entry in the transaction index.
-func (t *Txns) Control(b batch.Batch) (needless bool, entry *producer.Aborted, err error) {
+func (t *TxnTracker) OnControlBatch(b batch.Batch) (needless bool, entry *producer.AbortedTxn, err error) {
 	t.trackAbortedUpTo(b.LastOffset())
-	kind, ok, err := controlType(b)
+	kind, ok, err := controlBatchType(b)
 	switch {
 	case err != nil:
 		return false, nil, err
@@ -81,7 +81,7 @@ func (t *Txns) Control(b batch.Batch) (needless bool, entry *producer.Aborted, e
 		a := t.aborted[b.ProducerID()]
 		delete(t.aborted, b.ProducerID())
 		if a != nil && a.seen {
-			return false, &a.Aborted, nil
+			return false, &a.AbortedTxn, nil
 		}
 		return true, nil, nil
 	case batch.ControlCommit:
@@ -97,14 +97,14 @@ func (t *Txns) Control(b batch.Batch) (needless bool, entry *producer.Aborted, e
 // control records.
 const maxControlBytes = 1 << 10
 
-// controlType returns the type of a control batch; false if the batch is empty.
-func controlType(b batch.Batch) (int16, bool, error) {
+// controlBatchType returns the type of a control batch; false if the batch is empty.
+func controlBatchType(b batch.Batch) (int16, bool, error) {
 	it := b.Records(maxControlBytes)
 	defer it.Close()
 	if !it.Next() {
 		return 0, false, it.Err()
 	}
-	kind, ok := batch.ControlType(it.Record().Key)
+	kind, ok := batch.ParseControlType(it.Record().Key)
 	if !ok {
 		return -1, true, nil
 	}

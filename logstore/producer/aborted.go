@@ -8,33 +8,33 @@ import (
 // AbortedLen is the size of a transaction index entry in bytes.
 const AbortedLen = 34
 
-// Aborted is an aborted transaction in one partition, as a .txnindex file stores it. A fetch
+// AbortedTxn is an aborted transaction in one partition, as a .txnindex file stores it. A fetch
 // of [from, upTo) needs the entries with Last >= from and First < upTo. It can stop at the
 // first entry with LastStable >= upTo.
-type Aborted struct {
+type AbortedTxn struct {
 	ProducerID int64
 	First      int64 // Offset of the transaction's first batch; may be in an earlier segment.
 	Last       int64 // Offset of its ABORT marker, in this segment.
 	LastStable int64 // Last stable offset after the transaction ended.
 }
 
-// IndexError means that a transaction index is damaged and must be rebuilt from the batches.
-type IndexError struct {
+// CorruptTxnIndexError means that a transaction index is damaged and must be rebuilt from the batches.
+type CorruptTxnIndexError struct {
 	Entry  int // Zero-based index of the damaged entry.
 	Reason string
 }
 
-func (e *IndexError) Error() string {
+func (e *CorruptTxnIndexError) Error() string {
 	return fmt.Sprintf("damaged transaction index: entry %d: %s", e.Entry, e.Reason)
 }
 
-// Index returns the index entry of an aborted transaction.
-func (t Txn) Index() Aborted {
-	return Aborted{ProducerID: t.ProducerID, First: t.First, Last: t.Last, LastStable: t.LastStable}
+// ToIndexEntry returns the index entry of an aborted transaction.
+func (t CompletedTxn) ToIndexEntry() AbortedTxn {
+	return AbortedTxn{ProducerID: t.ProducerID, First: t.First, Last: t.Last, LastStable: t.LastStable}
 }
 
-// AppendAborted encodes an entry in Kafka's format, version 0.
-func AppendAborted(dst []byte, a Aborted) []byte {
+// AppendAbortedTxn encodes an entry in Kafka's format, version 0.
+func AppendAbortedTxn(dst []byte, a AbortedTxn) []byte {
 	dst = binary.BigEndian.AppendUint16(dst, 0)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(a.ProducerID))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(a.First))
@@ -42,9 +42,9 @@ func AppendAborted(dst []byte, a Aborted) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(a.LastStable))
 }
 
-// ParseAborted decodes the first entry of b without checking it.
-func ParseAborted(b []byte) Aborted {
-	return Aborted{
+// ParseAbortedTxn decodes the first entry of b without checking it.
+func ParseAbortedTxn(b []byte) AbortedTxn {
+	return AbortedTxn{
 		ProducerID: int64(binary.BigEndian.Uint64(b[2:])),
 		First:      int64(binary.BigEndian.Uint64(b[10:])),
 		Last:       int64(binary.BigEndian.Uint64(b[18:])),
@@ -52,22 +52,22 @@ func ParseAborted(b []byte) Aborted {
 	}
 }
 
-// DecodeAborted decodes the transaction index of the segment with the given base offset. The
-// error is an *IndexError.
-func DecodeAborted(b []byte, base int64) ([]Aborted, error) {
+// DecodeTxnIndex decodes the transaction index of the segment with the given base offset. The
+// error is an *CorruptTxnIndexError.
+func DecodeTxnIndex(b []byte, base int64) ([]AbortedTxn, error) {
 	if len(b)%AbortedLen != 0 {
-		return nil, &IndexError{len(b) / AbortedLen, fmt.Sprintf("%d bytes left over", len(b)%AbortedLen)}
+		return nil, &CorruptTxnIndexError{len(b) / AbortedLen, fmt.Sprintf("%d bytes left over", len(b)%AbortedLen)}
 	}
-	entries := make([]Aborted, 0, len(b)/AbortedLen)
+	entries := make([]AbortedTxn, 0, len(b)/AbortedLen)
 	last := base - 1
 	for i := 0; len(b) > 0; i, b = i+1, b[AbortedLen:] {
 		if v := int16(binary.BigEndian.Uint16(b)); v != 0 {
-			return nil, &IndexError{i, fmt.Sprintf("version is %d, only 0 is supported", v)}
+			return nil, &CorruptTxnIndexError{i, fmt.Sprintf("version is %d, only 0 is supported", v)}
 		}
-		a := ParseAborted(b)
+		a := ParseAbortedTxn(b)
 		// Entries must be sorted by the offset of their abort marker.
 		if a.Last <= last || a.First > a.Last {
-			return nil, &IndexError{i, fmt.Sprintf("transaction from %d to %d after marker %d of segment %d", a.First, a.Last, last, base)}
+			return nil, &CorruptTxnIndexError{i, fmt.Sprintf("transaction from %d to %d after marker %d of segment %d", a.First, a.Last, last, base)}
 		}
 		last = a.Last
 		entries = append(entries, a)

@@ -7,12 +7,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Origin identifies who appends a batch. It determines which checks apply to the batch.
-type Origin int8
+// AppendOrigin identifies who appends a batch. It determines which checks apply to the batch.
+type AppendOrigin int8
 
 const (
 	// Client is a producer: check epoch, sequence and transaction.
-	Client Origin = iota
+	Client AppendOrigin = iota
 	// Coordinator is the group coordinator, which writes offsets inside a transaction, or the
 	// transaction coordinator, which writes markers. They use no sequences: check the epoch
 	// only.
@@ -22,7 +22,7 @@ const (
 	Replica
 )
 
-func (o Origin) String() string {
+func (o AppendOrigin) String() string {
 	switch o {
 	case Client:
 		return "client"
@@ -34,19 +34,19 @@ func (o Origin) String() string {
 	return "unknown"
 }
 
-// Verdict is the result of a successful Check. If Duplicate is set, the batch must not be
+// BatchCheckResult is the result of a successful CheckBatch. If Duplicate is set, the batch must not be
 // appended again, and the other fields describe the original append. The response to a
 // duplicate must still wait for replication.
-type Verdict struct {
+type BatchCheckResult struct {
 	Duplicate   bool
 	Base, Last  int64 // First and last offset.
 	TimestampMs int64
 }
 
-// EpochError means that the producer was replaced by one with a newer epoch. It maps to
+// StaleEpochError means that the producer was replaced by one with a newer epoch. It maps to
 // INVALID_PRODUCER_EPOCH. A Produce response must not use PRODUCER_FENCED, because the client
 // could then not abort its transaction and continue (KIP-588).
-type EpochError struct {
+type StaleEpochError struct {
 	ProducerID     int64
 	Epoch, Current int16
 	// Strict means that Epoch had to be strictly greater than Current. This rule applies to
@@ -54,7 +54,7 @@ type EpochError struct {
 	Strict bool
 }
 
-func (e *EpochError) Error() string {
+func (e *StaleEpochError) Error() string {
 	if e.Strict {
 		return fmt.Sprintf("transaction marker of producer %d has epoch %d, must be above the last seen %d", e.ProducerID, e.Epoch, e.Current)
 	}
@@ -97,37 +97,37 @@ func (e *CoordinatorFencedError) Error() string {
 	return fmt.Sprintf("transaction marker of producer %d comes from coordinator epoch %d, replaced by %d", e.ProducerID, e.Epoch, e.Current)
 }
 
-// Check decides whether a data batch may be appended, or is a duplicate. It ignores the
+// CheckBatch decides whether a data batch may be appended, or is a duplicate. It ignores the
 // batch's offsets. Batches without a producer id are always accepted. Use CheckMarker for
-// transaction markers. g is the verification guard returned by Verify. Errors are *EpochError,
-// *SequenceError, *TxnStateError and *UnverifiedError.
-func (s *State) Check(h batch.Batch, o Origin, g Guard) (Verdict, error) {
-	if h.ProducerID() < 0 || h.Control() || o == Replica {
-		return Verdict{}, nil
+// transaction markers. g is the verification guard returned by StartTxnVerification. Errors are
+// *StaleEpochError, *SequenceError, *TxnStateError and *UnverifiedTxnError.
+func (s *State) CheckBatch(h batch.Batch, o AppendOrigin, g VerificationGuard) (BatchCheckResult, error) {
+	if h.ProducerID() < 0 || h.IsControl() || o == Replica {
+		return BatchCheckResult{}, nil
 	}
 	e, ok := s.producers[h.ProducerID()]
 	if ok && o == Client {
 		if a, ok := e.findDuplicate(h); ok {
-			return Verdict{Duplicate: true, Base: a.firstOffset(), Last: a.lastOffset, TimestampMs: a.timestampMs}, nil
+			return BatchCheckResult{Duplicate: true, Base: a.firstOffset(), Last: a.lastOffset, TimestampMs: a.timestampMs}, nil
 		}
 	}
 	if err := s.checkVerificationGuard(h, g); err != nil {
-		return Verdict{}, err
+		return BatchCheckResult{}, err
 	}
 	if ok && h.ProducerEpoch() < e.epoch {
-		return Verdict{}, &EpochError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), Current: e.epoch}
+		return BatchCheckResult{}, &StaleEpochError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), Current: e.epoch}
 	}
 	if o == Client {
 		if err := s.checkFirstSequence(h); err != nil {
-			return Verdict{}, err
+			return BatchCheckResult{}, err
 		}
 	}
 	if !ok {
 		// The producer is new or expired, or its records were deleted, so any sequence is
 		// accepted (KIP-360).
-		return Verdict{}, nil
+		return BatchCheckResult{}, nil
 	}
-	return Verdict{}, e.checkDataBatch(h, o)
+	return BatchCheckResult{}, e.checkDataBatch(h, o)
 }
 
 // findDuplicate returns the earlier batch that has exactly the same sequences, if there is one.
@@ -143,13 +143,13 @@ func (e *producerEntry) findDuplicate(h batch.Batch) (appendedBatch, bool) {
 	return appendedBatch{}, false
 }
 
-func (e *producerEntry) checkDataBatch(h batch.Batch, o Origin) error {
+func (e *producerEntry) checkDataBatch(h batch.Batch, o AppendOrigin) error {
 	if o == Client {
 		if want, any := e.nextSeq(h.ProducerEpoch()); !any && h.BaseSequence() != want {
 			return &SequenceError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), First: h.BaseSequence(), Want: want}
 		}
 	}
-	if e.txnFirst >= 0 && !h.Transactional() {
+	if e.txnFirst >= 0 && !h.IsTransactional() {
 		return &TxnStateError{ProducerID: h.ProducerID(), TxnFirst: e.txnFirst}
 	}
 	return nil
@@ -166,7 +166,7 @@ func (e *producerEntry) nextSeq(epoch int16) (want int32, any bool) {
 	if epoch != e.epoch || !ok {
 		return 0, false
 	}
-	return batch.AddSequence(last.lastSeq, 1), false
+	return batch.IncrementSequence(last.lastSeq, 1), false
 }
 
 // CheckMarker decides whether a transaction marker may be appended. txnVersion comes from
@@ -174,8 +174,8 @@ func (e *producerEntry) nextSeq(epoch int16) (want int32, any bool) {
 // every marker, so a marker with the same epoch as the open transaction is stale. If no
 // transaction is open, a marker with the same epoch is a retry and is appended again. For
 // origin Replica, txnVersion is unknown, because the log does not store it. Errors are
-// *EpochError and *CoordinatorFencedError.
-func (s *State) CheckMarker(h batch.Batch, m Marker, o Origin, txnVersion int16) error {
+// *StaleEpochError and *CoordinatorFencedError.
+func (s *State) CheckMarker(h batch.Batch, m TxnMarker, o AppendOrigin, txnVersion int16) error {
 	e, ok := s.producers[h.ProducerID()]
 	if !ok || o == Replica {
 		return nil
@@ -183,7 +183,7 @@ func (s *State) CheckMarker(h batch.Batch, m Marker, o Origin, txnVersion int16)
 	epoch, strict := h.ProducerEpoch(), txnVersion >= 2
 	resent := epoch == e.epoch && (e.txnFirst < 0 || epoch == math.MaxInt16)
 	if epoch < e.epoch || (strict && epoch == e.epoch && !resent) {
-		return &EpochError{ProducerID: h.ProducerID(), Epoch: epoch, Current: e.epoch, Strict: strict}
+		return &StaleEpochError{ProducerID: h.ProducerID(), Epoch: epoch, Current: e.epoch, Strict: strict}
 	}
 	if m.CoordinatorEpoch < e.coordinatorEpoch {
 		return &CoordinatorFencedError{ProducerID: h.ProducerID(), Epoch: m.CoordinatorEpoch, Current: e.coordinatorEpoch}

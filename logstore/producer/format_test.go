@@ -10,33 +10,33 @@ import (
 	"github.com/moldau-broker/moldau/protocol/formattest"
 )
 
-// TestFormatPage holds docs/format/producer-snapshot.md to Decode and Encode, and to the
+// TestFormatPage holds docs/format/producer-snapshot.md to DecodeSnapshot and EncodeSnapshot, and to the
 // file that Kafka wrote.
 func TestFormatPage(t *testing.T) {
-	golden := formattest.Read(t, "producer-snapshot.hex")
-	in, want := golden.Bytes(), golden.Notes()
-	entries, err := Decode(in)
+	golden := formattest.ReadGoldenFile(t, "producer-snapshot.hex")
+	in, want := golden.Bytes(), golden.Annotations()
+	entries, err := DecodeSnapshot(in)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var got formattest.Notes
-	got.Say("version", snapshotVersion)
-	got.Say("crc", fmt.Sprintf("%x", in[snapshotAtCRC:snapshotAtCount])) // Decode compared it.
-	got.Say("count", len(entries))
+	var got formattest.FieldAnnotations
+	got.Add("version", snapshotVersion)
+	got.Add("crc", fmt.Sprintf("%x", in[snapshotAtCRC:snapshotAtCount])) // Decode compared it.
+	got.Add("count", len(entries))
 	for _, e := range entries {
-		got.Say("producerId", e.ProducerID)
-		got.Say("producerEpoch", e.Epoch)
-		got.Say("lastSequence", e.LastSequence)
-		got.Say("lastOffset", e.LastOffset)
-		got.Say("offsetDelta", e.OffsetDelta)
-		got.Say("timestamp", e.TimestampMs)
-		got.Say("coordinatorEpoch", e.CoordinatorEpoch)
-		got.Say("currentTxnFirstOffset", e.TxnFirst)
+		got.Add("producerId", e.ProducerID)
+		got.Add("producerEpoch", e.Epoch)
+		got.Add("lastSequence", e.LastSequence)
+		got.Add("lastOffset", e.LastOffset)
+		got.Add("offsetDelta", e.OffsetDelta)
+		got.Add("timestamp", e.TimestampMs)
+		got.Add("coordinatorEpoch", e.CoordinatorEpoch)
+		got.Add("currentTxnFirstOffset", e.TxnFirst)
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-said +decoded)\n%s", diff)
 	}
-	if diff := cmp.Diff(in, Encode(entries)); diff != "" {
+	if diff := cmp.Diff(in, EncodeSnapshot(entries)); diff != "" {
 		t.Errorf("(-read +written again)\n%s", diff)
 	}
 	kafkas, err := os.ReadFile("../testdata/kafka-4.2/clean/transactions-0/00000000000000000048.snapshot")

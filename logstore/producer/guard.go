@@ -7,23 +7,23 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Guard is a token that proves that the coordinator has added this partition to the producer's
+// VerificationGuard is a token that proves that the coordinator has added this partition to the producer's
 // transaction (KIP-890). Verify creates the guard before the coordinator is asked. The guard
 // becomes invalid when the transaction begins or ends in this partition, so that a delayed
 // coordinator response cannot begin a transaction. Guards are never reused.
-type Guard uint64
+type VerificationGuard uint64
 
 const (
 	// NoGuard is used for batches of a transaction that is already open, which need no
 	// verification.
-	NoGuard Guard = 0
+	NoGuard VerificationGuard = 0
 	// Trusted makes a batch skip transaction verification. It is used if verification is
 	// disabled (Kafka's transaction.partition.verification.enable) or was already done.
-	Trusted Guard = math.MaxUint64
+	Trusted VerificationGuard = math.MaxUint64
 )
 
-// Verification describes the first batch of a transaction.
-type Verification struct {
+// TxnVerificationRequest describes the first batch of a transaction.
+type TxnVerificationRequest struct {
 	ProducerID int64
 	Epoch      int16
 	// FirstSequence is the first sequence of the batch, or -1.
@@ -32,36 +32,36 @@ type Verification struct {
 	EpochBump bool
 }
 
-// verification is the state of a producer whose transaction is being verified with the
+// pendingTxnVerification is the state of a producer whose transaction is being verified with the
 // coordinator.
-type verification struct {
-	guard       Guard
+type pendingTxnVerification struct {
+	guard       VerificationGuard
 	epoch       int16
 	lowest      int32 // Lowest sequence seen in this epoch; the first appended batch must not start above it.
 	epochBump   bool
 	timestampMs int64
 }
 
-// Verify returns the verification guard for the producer's next batch. NoGuard means that the
+// StartTxnVerification returns the verification guard for the producer's next batch. NoGuard means that the
 // transaction is already open. Otherwise the caller must ask the coordinator whether this
 // partition is part of the transaction, and if so, append the batch with the guard. The error
-// is an *EpochError.
-func (s *State) Verify(v Verification, nowMs int64) (Guard, error) {
+// is an *StaleEpochError.
+func (s *State) StartTxnVerification(v TxnVerificationRequest, nowMs int64) (VerificationGuard, error) {
 	if e, ok := s.producers[v.ProducerID]; ok {
 		switch {
 		case v.Epoch < e.epoch:
-			return NoGuard, &EpochError{ProducerID: v.ProducerID, Epoch: v.Epoch, Current: e.epoch}
+			return NoGuard, &StaleEpochError{ProducerID: v.ProducerID, Epoch: v.Epoch, Current: e.epoch}
 		case s.hasOpenTxn(v.ProducerID, v.Epoch):
 			return NoGuard, nil
 		}
 	}
 	if s.verifying == nil {
-		s.verifying = make(map[int64]*verification)
+		s.verifying = make(map[int64]*pendingTxnVerification)
 	}
 	p := s.verifying[v.ProducerID]
 	switch {
 	case p == nil:
-		p = &verification{guard: s.nextVerificationGuard(), epoch: v.Epoch, lowest: v.FirstSequence, epochBump: v.EpochBump, timestampMs: nowMs}
+		p = &pendingTxnVerification{guard: s.nextVerificationGuard(), epoch: v.Epoch, lowest: v.FirstSequence, epochBump: v.EpochBump, timestampMs: nowMs}
 		s.verifying[v.ProducerID] = p
 	case v.Epoch > p.epoch:
 		p.epoch, p.lowest = v.Epoch, v.FirstSequence
@@ -71,14 +71,14 @@ func (s *State) Verify(v Verification, nowMs int64) (Guard, error) {
 	return p.guard, nil
 }
 
-func (s *State) nextVerificationGuard() Guard {
+func (s *State) nextVerificationGuard() VerificationGuard {
 	s.lastGuard++
 	return s.lastGuard
 }
 
-// Replaces takes over the verification guard counter from old, so that no guard value is
+// InheritGuardCounter takes over the verification guard counter from old, so that no guard value is
 // reused when a log replaces its producer state.
-func (s *State) Replaces(old *State) { s.lastGuard = max(s.lastGuard, old.lastGuard) }
+func (s *State) InheritGuardCounter(old *State) { s.lastGuard = max(s.lastGuard, old.lastGuard) }
 
 // endVerification invalidates the producer's verification guard, because its transaction has
 // ended. A guard for the producer's next epoch is kept, because the next transaction may be
@@ -97,15 +97,15 @@ func (s *State) hasOpenTxn(producerID int64, epoch int16) bool {
 }
 
 // checkVerificationGuard checks whether a transactional batch may continue or begin a transaction.
-func (s *State) checkVerificationGuard(h batch.Batch, g Guard) error {
-	if !h.Transactional() || g == Trusted || s.hasOpenTxn(h.ProducerID(), h.ProducerEpoch()) {
+func (s *State) checkVerificationGuard(h batch.Batch, g VerificationGuard) error {
+	if !h.IsTransactional() || g == Trusted || s.hasOpenTxn(h.ProducerID(), h.ProducerEpoch()) {
 		return nil
 	}
 	if e, ok := s.producers[h.ProducerID()]; ok && h.ProducerEpoch() < e.epoch {
-		return &EpochError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), Current: e.epoch}
+		return &StaleEpochError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), Current: e.epoch}
 	}
 	if p := s.verifying[h.ProducerID()]; p == nil || p.guard != g {
-		return &UnverifiedError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch()}
+		return &UnverifiedTxnError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch()}
 	}
 	return nil
 }
@@ -129,13 +129,13 @@ func (s *State) checkFirstSequence(h batch.Batch) error {
 	return nil
 }
 
-// UnverifiedError means that a batch would begin a transaction that was not verified with the
+// UnverifiedTxnError means that a batch would begin a transaction that was not verified with the
 // coordinator. It maps to INVALID_TXN_STATE.
-type UnverifiedError struct {
+type UnverifiedTxnError struct {
 	ProducerID int64
 	Epoch      int16
 }
 
-func (e *UnverifiedError) Error() string {
+func (e *UnverifiedTxnError) Error() string {
 	return fmt.Sprintf("batch of producer %d epoch %d is not part of an open transaction", e.ProducerID, e.Epoch)
 }

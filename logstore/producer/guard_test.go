@@ -9,9 +9,9 @@ import (
 func isA[E error](err error) bool { _, ok := errors.AsType[E](err); return ok }
 
 // begin asks for a guard for producer 9.
-func begin(t *testing.T, s *State, epoch int16, seq int32) Guard {
+func begin(t *testing.T, s *State, epoch int16, seq int32) VerificationGuard {
 	t.Helper()
-	g, err := s.Verify(Verification{ProducerID: 9, Epoch: epoch, FirstSequence: seq}, 0)
+	g, err := s.StartTxnVerification(TxnVerificationRequest{ProducerID: 9, Epoch: epoch, FirstSequence: seq}, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -19,27 +19,27 @@ func begin(t *testing.T, s *State, epoch int16, seq int32) Guard {
 }
 
 // try checks a transactional batch, and applies it if it passes.
-func try(s *State, at head, o Origin, g Guard) error {
+func try(s *State, at head, o AppendOrigin, g VerificationGuard) error {
 	at.pid, at.txn = 9, true
-	_, err := s.Check(at.batch(), o, g)
+	_, err := s.CheckBatch(at.batch(), o, g)
 	if err == nil {
-		s.Apply(at.batch(), nil)
+		s.ApplyBatch(at.batch(), nil)
 	}
 	return err
 }
 
 func end(s *State, offset int64, epoch int16) {
-	s.Apply(head{offset: offset, pid: 9, epoch: epoch, control: true}.batch(), &Marker{Abort: true})
+	s.ApplyBatch(head{offset: offset, pid: 9, epoch: epoch, control: true}.batch(), &TxnMarker{Abort: true})
 }
 
 func TestGuardBeginsTransaction(t *testing.T) {
-	for _, o := range []Origin{Client, Coordinator} {
+	for _, o := range []AppendOrigin{Client, Coordinator} {
 		s := New(expiry)
-		if err := try(s, head{}, o, NoGuard); !isA[*UnverifiedError](err) {
+		if err := try(s, head{}, o, NoGuard); !isA[*UnverifiedTxnError](err) {
 			t.Errorf("%v: without a guard: %v", o, err)
 		}
 		g := begin(t, s, 0, 0)
-		if err := try(s, head{}, o, g+1); !isA[*UnverifiedError](err) {
+		if err := try(s, head{}, o, g+1); !isA[*UnverifiedTxnError](err) {
 			t.Errorf("%v: with another guard: %v", o, err)
 		}
 		if err := try(s, head{}, o, g); err != nil {
@@ -61,11 +61,11 @@ func TestGuardEndsWithTransaction(t *testing.T) {
 	s := New(expiry)
 	old := begin(t, s, 0, 0)
 	end(s, 0, 0)
-	if err := try(s, head{offset: 1}, Client, old); !isA[*UnverifiedError](err) {
+	if err := try(s, head{offset: 1}, Client, old); !isA[*UnverifiedTxnError](err) {
 		t.Errorf("after the marker: %v", err)
 	}
 	g := begin(t, s, 0, 0)
-	if err := try(s, head{offset: 1}, Client, old); g == old || !isA[*UnverifiedError](err) {
+	if err := try(s, head{offset: 1}, Client, old); g == old || !isA[*UnverifiedTxnError](err) {
 		t.Errorf("guard %d after %d: %v", g, old, err)
 	}
 	if err := try(s, head{offset: 1}, Client, g); err != nil {
@@ -73,10 +73,10 @@ func TestGuardEndsWithTransaction(t *testing.T) {
 	}
 	// An epoch that is over is told as such, whatever the guard.
 	end(s, 2, 1)
-	if err := try(s, head{offset: 3}, Client, g); !isA[*EpochError](err) {
+	if err := try(s, head{offset: 3}, Client, g); !isA[*StaleEpochError](err) {
 		t.Errorf("old epoch: %v", err)
 	}
-	if _, err := s.Verify(Verification{ProducerID: 9, Epoch: 0}, 0); !isA[*EpochError](err) {
+	if _, err := s.StartTxnVerification(TxnVerificationRequest{ProducerID: 9, Epoch: 0}, 0); !isA[*StaleEpochError](err) {
 		t.Errorf("verifying an old epoch: %v", err)
 	}
 }
@@ -102,7 +102,7 @@ func TestGuardKeepsOrder(t *testing.T) {
 	}
 	// A producer that gets a new epoch for each transaction must begin at sequence 0.
 	s = New(expiry)
-	g, err := s.Verify(Verification{ProducerID: 9, FirstSequence: 3, EpochBump: true}, 0)
+	g, err := s.StartTxnVerification(TxnVerificationRequest{ProducerID: 9, FirstSequence: 3, EpochBump: true}, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +119,7 @@ func TestGuardOfTheNextTransaction(t *testing.T) {
 		if err := try(s, head{epoch: 0}, Client, begin(t, s, 0, 0)); err != nil {
 			t.Fatal(err)
 		}
-		g, err := s.Verify(Verification{ProducerID: 9, Epoch: 1, EpochBump: bump}, 0)
+		g, err := s.StartTxnVerification(TxnVerificationRequest{ProducerID: 9, Epoch: 1, EpochBump: bump}, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -128,12 +128,12 @@ func TestGuardOfTheNextTransaction(t *testing.T) {
 			t.Errorf("bump %v: %v", bump, err)
 		}
 		// The marker of the transaction that was asked for does count.
-		g, err = s.Verify(Verification{ProducerID: 9, Epoch: 1, EpochBump: bump}, 0)
+		g, err = s.StartTxnVerification(TxnVerificationRequest{ProducerID: 9, Epoch: 1, EpochBump: bump}, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		end(s, 3, 2)
-		if err := try(s, head{offset: 4, epoch: 1}, Client, g); !isA[*EpochError](err) {
+		if err := try(s, head{offset: 4, epoch: 1}, Client, g); !isA[*StaleEpochError](err) {
 			t.Errorf("bump %v: after its marker: %v", bump, err)
 		}
 	}
@@ -142,11 +142,11 @@ func TestGuardOfTheNextTransaction(t *testing.T) {
 func TestGuardExpires(t *testing.T) {
 	s := New(time.Hour)
 	g := begin(t, s, 0, 0)
-	s.Expire(time.Hour.Milliseconds() - 1)
+	s.ExpireIdleProducers(time.Hour.Milliseconds() - 1)
 	if again := begin(t, s, 0, 0); again != g {
 		t.Errorf("guard %d, had %d", again, g)
 	}
-	s.Expire(time.Hour.Milliseconds())
+	s.ExpireIdleProducers(time.Hour.Milliseconds())
 	if again := begin(t, s, 0, 0); again == g {
 		t.Error("a guard was kept for an hour")
 	}
@@ -156,14 +156,14 @@ func TestGuardExpires(t *testing.T) {
 // truncation, to making no guard that the other has made: an answer that was asked
 // for under the old one must not open a transaction under the new.
 func TestGuardOfReplacedState(t *testing.T) {
-	v := Verification{ProducerID: 7, FirstSequence: 0}
+	v := TxnVerificationRequest{ProducerID: 7, FirstSequence: 0}
 	old, replaced := New(time.Hour), New(time.Hour)
-	before, err := old.Verify(v, 0)
+	before, err := old.StartTxnVerification(v, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	replaced.Replaces(old)
-	after, err := replaced.Verify(v, 0)
+	replaced.InheritGuardCounter(old)
+	after, err := replaced.StartTxnVerification(v, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +181,7 @@ func TestGuardsGoOnAfterReset(t *testing.T) {
 	if g := begin(t, s, 0, 0); g == old {
 		t.Errorf("guard %d is given twice", g)
 	}
-	if err := try(s, head{}, Client, old); !isA[*UnverifiedError](err) {
+	if err := try(s, head{}, Client, old); !isA[*UnverifiedTxnError](err) {
 		t.Errorf("with the guard from before: %v", err)
 	}
 }

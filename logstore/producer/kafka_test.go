@@ -59,7 +59,7 @@ func TestKafkaSnapshots(t *testing.T) {
 	entries := 0
 	for _, path := range kafkaFiles(t, kafkaDirs, "*.snapshot") {
 		b := readFile(t, path)
-		list, err := Decode(b)
+		list, err := DecodeSnapshot(b)
 		if _, damaged := errors.AsType[*SnapshotError](err); damaged && strings.Contains(path, "torn/transactions-0") {
 			continue // It was damaged on purpose.
 		}
@@ -68,7 +68,7 @@ func TestKafkaSnapshots(t *testing.T) {
 			continue
 		}
 		entries += len(list)
-		if diff := cmp.Diff(hex.Dump(b), hex.Dump(Encode(list))); diff != "" {
+		if diff := cmp.Diff(hex.Dump(b), hex.Dump(EncodeSnapshot(list))); diff != "" {
 			t.Errorf("%s (-Kafka +ours):\n%s", path, diff)
 		}
 	}
@@ -81,7 +81,7 @@ func TestKafkaTransactionIndexes(t *testing.T) {
 	entries := 0
 	for _, path := range kafkaFiles(t, kafkaDirs, "*.txnindex") {
 		b := readFile(t, path)
-		list, err := DecodeAborted(b, numberOf(t, path))
+		list, err := DecodeTxnIndex(b, numberOf(t, path))
 		if err != nil {
 			t.Errorf("%s: %v", path, err)
 			continue
@@ -89,7 +89,7 @@ func TestKafkaTransactionIndexes(t *testing.T) {
 		entries += len(list)
 		var again []byte
 		for _, a := range list {
-			again = AppendAborted(again, a)
+			again = AppendAbortedTxn(again, a)
 		}
 		if diff := cmp.Diff(hex.Dump(b), hex.Dump(again)); diff != "" {
 			t.Errorf("%s (-Kafka +ours):\n%s", path, diff)
@@ -112,13 +112,13 @@ func TestReplayOfKafkaLogs(t *testing.T) {
 }
 
 func replayKafkaLog(t *testing.T, dir string) {
-	snapshots := map[int64][]Entry{}
+	snapshots := map[int64][]StateEntry{}
 	for _, path := range kafkaFiles(t, dir, "*.snapshot") {
-		list, err := Decode(readFile(t, path))
+		list, err := DecodeSnapshot(readFile(t, path))
 		if err != nil {
 			t.Fatal(err)
 		}
-		slices.SortFunc(list, func(a, b Entry) int { return stdcmp.Compare(a.ProducerID, b.ProducerID) })
+		slices.SortFunc(list, func(a, b StateEntry) int { return stdcmp.Compare(a.ProducerID, b.ProducerID) })
 		snapshots[numberOf(t, path)] = list
 	}
 	s, compared := New(expiry), 0
@@ -133,16 +133,16 @@ func replayKafkaLog(t *testing.T, dir string) {
 		}
 	}
 	for _, path := range kafkaFiles(t, dir, "*.log") {
-		aborted := []Aborted{}
+		aborted := []AbortedTxn{}
 		for rest := readFile(t, path); len(rest) > 0 && !zeros(rest); {
 			var b batch.Batch
 			var err error
-			if b, rest, err = batch.Next(rest); err != nil {
+			if b, rest, err = batch.ParseNext(rest); err != nil {
 				t.Fatal(err)
 			}
 			compare(b.BaseOffset())
-			if done := s.Apply(b, markerIn(t, b)); done != nil && done.Aborted {
-				aborted = append(aborted, done.Index())
+			if done := s.ApplyBatch(b, markerIn(t, b)); done != nil && done.Aborted {
+				aborted = append(aborted, done.ToIndexEntry())
 			}
 			if err := s.check(); err != nil {
 				t.Fatal(err)
@@ -152,7 +152,7 @@ func replayKafkaLog(t *testing.T, dir string) {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			t.Fatal(err)
 		}
-		want, err := DecodeAborted(index, numberOf(t, path))
+		want, err := DecodeTxnIndex(index, numberOf(t, path))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -160,7 +160,7 @@ func replayKafkaLog(t *testing.T, dir string) {
 			t.Errorf("%s: aborted (-Kafka +ours):\n%s", path, diff)
 		}
 	}
-	compare(s.MapEnd())
+	compare(s.AppliedEndOffset())
 	if compared == 0 || compared != len(snapshots) {
 		t.Errorf("compared %d of %d snapshots", compared, len(snapshots))
 	}
@@ -169,9 +169,9 @@ func replayKafkaLog(t *testing.T, dir string) {
 // zeros says whether only preallocated space is left of a log.
 func zeros(b []byte) bool { return !slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) }
 
-func markerIn(t *testing.T, b batch.Batch) *Marker {
+func markerIn(t *testing.T, b batch.Batch) *TxnMarker {
 	t.Helper()
-	if !b.Control() || b.ProducerID() < 0 {
+	if !b.IsControl() || b.ProducerID() < 0 {
 		return nil
 	}
 	it := b.Records(1 << 10)
@@ -179,10 +179,10 @@ func markerIn(t *testing.T, b batch.Batch) *Marker {
 	if !it.Next() {
 		t.Fatalf("empty marker at %d: %v", b.BaseOffset(), it.Err())
 	}
-	kind, _ := batch.ControlType(it.Record().Key)
-	epoch, ok := batch.ParseEndTxn(it.Record().Value)
+	kind, _ := batch.ParseControlType(it.Record().Key)
+	epoch, ok := batch.ParseEndTxnMarker(it.Record().Value)
 	if !ok {
 		t.Fatalf("no marker at %d", b.BaseOffset())
 	}
-	return &Marker{Abort: kind == batch.ControlAbort, CoordinatorEpoch: epoch}
+	return &TxnMarker{Abort: kind == batch.ControlAbort, CoordinatorEpoch: epoch}
 }

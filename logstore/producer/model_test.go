@@ -166,9 +166,9 @@ func (h *history) markerVerdict(e event, version int16) string {
 	return "ok"
 }
 
-func verdictOf(v Verdict, err error) string {
+func verdictOf(v BatchCheckResult, err error) string {
 	switch {
-	case errors.As(err, new(*EpochError)):
+	case errors.As(err, new(*StaleEpochError)):
 		return "epoch"
 	case errors.As(err, new(*SequenceError)):
 		return "sequence"
@@ -185,14 +185,14 @@ func verdictOf(v Verdict, err error) string {
 }
 
 // entries is what Entries must say.
-func (h *history) entries() []Entry {
-	list := []Entry{}
+func (h *history) entries() []StateEntry {
+	list := []StateEntry{}
 	for pid := range int64(4) {
 		events := h.of(pid)
 		if len(events) == 0 {
 			continue
 		}
-		e := Entry{
+		e := StateEntry{
 			ProducerID: pid, Epoch: h.epoch(pid), LastSequence: -1, LastOffset: -1,
 			TimestampMs: events[len(events)-1].ts, CoordinatorEpoch: h.coordinator(pid), TxnFirst: h.open(pid),
 		}
@@ -239,12 +239,12 @@ func (w *world) compare(t *rapid.T) {
 	if diff := cmp.Diff(w.h.entries(), w.s.Entries()); diff != "" {
 		t.Fatalf("entries (-want +got):\n%s", diff)
 	}
-	got, ok := w.s.FirstUnstable()
+	got, ok := w.s.FirstUnstableOffset()
 	if !ok {
 		got = -1
 	}
-	if got != w.h.firstUnstable() || w.s.MapEnd() != w.end {
-		t.Fatalf("first unstable %d, want %d; map end %d, want %d", got, w.h.firstUnstable(), w.s.MapEnd(), w.end)
+	if got != w.h.firstUnstable() || w.s.AppliedEndOffset() != w.end {
+		t.Fatalf("first unstable %d, want %d; map end %d, want %d", got, w.h.firstUnstable(), w.s.AppliedEndOffset(), w.end)
 	}
 }
 
@@ -252,13 +252,13 @@ func (w *world) compare(t *rapid.T) {
 func (w *world) apply(t *rapid.T, e event) {
 	e.offset, e.ts = w.end, w.end*10
 	w.end = e.last() + 1
-	var m *Marker
+	var m *TxnMarker
 	if e.control {
-		m = &Marker{Abort: e.abort, CoordinatorEpoch: e.coordinator}
+		m = &TxnMarker{Abort: e.abort, CoordinatorEpoch: e.coordinator}
 	}
 	before := w.h.open(e.pid)
 	w.h.events = append(w.h.events, e)
-	done := w.s.Apply(e.batch(), m)
+	done := w.s.ApplyBatch(e.batch(), m)
 	if (done != nil) != (e.control && before >= 0) {
 		t.Fatalf("completed %+v, open since %d", done, before)
 	}
@@ -271,7 +271,7 @@ func (w *world) apply(t *rapid.T, e event) {
 			stable = o.first
 		}
 	}
-	want := Txn{ProducerID: e.pid, First: before, Last: e.offset, Aborted: e.abort, LastStable: stable}
+	want := CompletedTxn{ProducerID: e.pid, First: before, Last: e.offset, Aborted: e.abort, LastStable: stable}
 	if diff := cmp.Diff(want, *done); diff != "" {
 		t.Fatalf("completed (-want +got):\n%s", diff)
 	}
@@ -309,7 +309,7 @@ func (w *world) draw(t *rapid.T) event {
 func (w *world) client(t *rapid.T) {
 	e := w.draw(t)
 	want := w.h.verdict(e)
-	v, err := w.s.Check(e.batch(), Client, Trusted)
+	v, err := w.s.CheckBatch(e.batch(), Client, Trusted)
 	if got := verdictOf(v, err); got != want {
 		t.Fatalf("%+v: %s, want %s", e, got, want)
 	}
@@ -320,7 +320,7 @@ func (w *world) client(t *rapid.T) {
 
 func (w *world) replica(t *rapid.T) {
 	e := w.draw(t)
-	if got := verdictOf(w.s.Check(e.batch(), Replica, Trusted)); got != "ok" {
+	if got := verdictOf(w.s.CheckBatch(e.batch(), Replica, Trusted)); got != "ok" {
 		t.Fatalf("%+v: %s", e, got)
 	}
 	w.apply(t, e)
@@ -335,8 +335,8 @@ func (w *world) marker(t *rapid.T) {
 	}
 	version := rapid.Int16Range(0, 2).Draw(t, "version")
 	want := w.h.markerVerdict(e, version)
-	err := w.s.CheckMarker(e.batch(), Marker{Abort: e.abort, CoordinatorEpoch: e.coordinator}, Coordinator, version)
-	if got := verdictOf(Verdict{}, err); got != want {
+	err := w.s.CheckMarker(e.batch(), TxnMarker{Abort: e.abort, CoordinatorEpoch: e.coordinator}, Coordinator, version)
+	if got := verdictOf(BatchCheckResult{}, err); got != want {
 		t.Fatalf("%+v, version %d: %s, want %s", e, version, got, want)
 	}
 	if want == "ok" {
@@ -346,10 +346,10 @@ func (w *world) marker(t *rapid.T) {
 
 // restart loads the state from a snapshot of itself.
 func (w *world) restart(t *rapid.T) {
-	entries, err := Decode(w.s.Encode())
+	entries, err := DecodeSnapshot(w.s.EncodeSnapshot())
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.s.Load(entries, w.end, 0)
+	w.s.LoadSnapshot(entries, w.end, 0)
 	w.h.loaded = len(w.h.events)
 }

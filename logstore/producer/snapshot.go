@@ -26,12 +26,12 @@ type SnapshotError struct{ Reason string }
 
 func (e *SnapshotError) Error() string { return "damaged producer snapshot: " + e.Reason }
 
-// Encode returns the content of a snapshot file in Kafka's format, version 1. It has only the
+// EncodeSnapshot returns the content of a snapshot file in Kafka's format, version 1. It has only the
 // last batch of each producer, and no transactions that have ended.
-func (s *State) Encode() []byte { return Encode(s.Entries()) }
+func (s *State) EncodeSnapshot() []byte { return EncodeSnapshot(s.Entries()) }
 
-// Encode returns the content of a snapshot file with these entries.
-func Encode(entries []Entry) []byte {
+// EncodeSnapshot returns the content of a snapshot file with these entries.
+func EncodeSnapshot(entries []StateEntry) []byte {
 	if len(entries) > math.MaxInt32 {
 		panic(fmt.Sprintf("BUG: %d producers in one partition", len(entries)))
 	}
@@ -52,8 +52,8 @@ func Encode(entries []Entry) []byte {
 	return b
 }
 
-// Decode decodes a snapshot file. The error is a *SnapshotError.
-func Decode(b []byte) ([]Entry, error) {
+// DecodeSnapshot decodes a snapshot file. The error is a *SnapshotError.
+func DecodeSnapshot(b []byte) ([]StateEntry, error) {
 	if len(b) < snapshotHeadLen {
 		return nil, &SnapshotError{fmt.Sprintf("%d bytes are too short", len(b))}
 	}
@@ -69,7 +69,7 @@ func Decode(b []byte) ([]Entry, error) {
 	if int64(len(b)) != int64(count)*snapshotLen {
 		return nil, &SnapshotError{fmt.Sprintf("%d entries in %d bytes", count, len(b))}
 	}
-	entries := make([]Entry, 0, count)
+	entries := make([]StateEntry, 0, count)
 	seen := make(map[int64]struct{}, count)
 	for ; len(b) > 0; b = b[snapshotLen:] {
 		e := decodeEntry(b)
@@ -82,8 +82,8 @@ func Decode(b []byte) ([]Entry, error) {
 	return entries, nil
 }
 
-func decodeEntry(b []byte) Entry {
-	return Entry{
+func decodeEntry(b []byte) StateEntry {
+	return StateEntry{
 		ProducerID:       int64(binary.BigEndian.Uint64(b)),
 		Epoch:            int16(binary.BigEndian.Uint16(b[8:])),
 		LastSequence:     int32(binary.BigEndian.Uint32(b[10:])),

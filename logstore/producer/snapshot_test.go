@@ -26,7 +26,7 @@ ffffffffffffffff 00000000 0000018bcfe56801
 00000000 ffffffffffffffff
 `
 
-var goldenEntries = []Entry{
+var goldenEntries = []StateEntry{
 	{ProducerID: 1000, Epoch: 2, LastSequence: 11, LastOffset: 100, OffsetDelta: 4, TimestampMs: 1700000000000, CoordinatorEpoch: 5, TxnFirst: 96},
 	{ProducerID: 1001, LastSequence: -1, LastOffset: -1, TimestampMs: 1700000000001, TxnFirst: -1},
 }
@@ -48,10 +48,10 @@ func unhex(t testing.TB, text string) []byte {
 
 func TestSnapshotGolden(t *testing.T) {
 	want := unhex(t, golden)
-	if diff := cmp.Diff(hex.Dump(want), hex.Dump(Encode(goldenEntries))); diff != "" {
+	if diff := cmp.Diff(hex.Dump(want), hex.Dump(EncodeSnapshot(goldenEntries))); diff != "" {
 		t.Errorf("Encode (-want +got):\n%s", diff)
 	}
-	got, err := Decode(want)
+	got, err := DecodeSnapshot(want)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,11 +67,11 @@ func TestSnapshotOfState(t *testing.T) {
 		head{offset: 101, pid: 9, seq: 3, ts: 5},
 		head{offset: 102, pid: 9, seq: 4, ts: 6},
 		head{offset: 103, pid: 8, ts: 7, control: true})
-	entries, err := Decode(s.Encode())
+	entries, err := DecodeSnapshot(s.EncodeSnapshot())
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []Entry{
+	want := []StateEntry{
 		{ProducerID: 8, LastSequence: -1, LastOffset: -1, TimestampMs: 7, CoordinatorEpoch: 3, TxnFirst: -1},
 		{ProducerID: 9, LastSequence: 4, LastOffset: 102, TimestampMs: 6, CoordinatorEpoch: -1, TxnFirst: -1},
 		{ProducerID: 1000, Epoch: 2, LastSequence: 11, LastOffset: 100, OffsetDelta: 4, TimestampMs: 1, CoordinatorEpoch: -1, TxnFirst: 96},
@@ -81,25 +81,25 @@ func TestSnapshotOfState(t *testing.T) {
 	}
 
 	loaded := New(time.Hour)
-	loaded.Load(entries, 104, 0)
+	loaded.LoadSnapshot(entries, 104, 0)
 	if err := loaded.check(); err != nil {
 		t.Error(err)
 	}
 	if diff := cmp.Diff(want, loaded.Entries()); diff != "" {
 		t.Errorf("loaded (-want +got):\n%s", diff)
 	}
-	if first, ok := loaded.FirstUnstable(); first != 96 || !ok || loaded.MapEnd() != 104 {
-		t.Errorf("first unstable offset %d, %v; map end %d", first, ok, loaded.MapEnd())
+	if first, ok := loaded.FirstUnstableOffset(); first != 96 || !ok || loaded.AppliedEndOffset() != 104 {
+		t.Errorf("first unstable offset %d, %v; map end %d", first, ok, loaded.AppliedEndOffset())
 	}
 	// The window is one batch now: the newest is a duplicate, the one before is not.
-	if v, err := loaded.Check(head{pid: 9, seq: 4}.batch(), Client, Trusted); !v.Duplicate || v.Base != 102 || v.TimestampMs != 6 || err != nil {
+	if v, err := loaded.CheckBatch(head{pid: 9, seq: 4}.batch(), Client, Trusted); !v.Duplicate || v.Base != 102 || v.TimestampMs != 6 || err != nil {
 		t.Errorf("the last batch again: %+v, %v", v, err)
 	}
-	if v, err := loaded.Check(head{pid: 9, seq: 3}.batch(), Client, Trusted); err == nil {
+	if v, err := loaded.CheckBatch(head{pid: 9, seq: 3}.batch(), Client, Trusted); err == nil {
 		t.Errorf("the batch before it again: %+v", v)
 	}
 
-	loaded.Load(entries, 104, time.Hour.Milliseconds()+6)
+	loaded.LoadSnapshot(entries, 104, time.Hour.Milliseconds()+6)
 	if got := loaded.Entries(); len(got) != 2 || got[0].ProducerID != 8 || got[1].ProducerID != 1000 {
 		t.Errorf("expired producers came back: %+v", got)
 	}
@@ -121,7 +121,7 @@ func TestSnapshotDamage(t *testing.T) {
 		"producer 1000 is twice in it":         change(func(b []byte) []byte { copy(b[56:64], b[10:18]); return sealed(b) }),
 		"producer -1 is twice in it, or no pr": change(func(b []byte) []byte { copy(b[56:], "\xff\xff\xff\xff\xff\xff\xff\xff"); return sealed(b) }),
 	} {
-		_, err := Decode(b)
+		_, err := DecodeSnapshot(b)
 		if _, ok := errors.AsType[*SnapshotError](err); !ok || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
@@ -135,96 +135,96 @@ func TestAbortedGolden(t *testing.T) {
 0000 00000000000003e9
 0000000000000008 000000000000000c 000000000000000d
 `
-	want := []Aborted{{1000, 5, 11, 8}, {1001, 8, 12, 13}}
+	want := []AbortedTxn{{1000, 5, 11, 8}, {1001, 8, 12, 13}}
 	var b []byte
 	for _, a := range want {
-		b = AppendAborted(b, a)
+		b = AppendAbortedTxn(b, a)
 	}
 	if diff := cmp.Diff(hex.Dump(unhex(t, golden)), hex.Dump(b)); diff != "" {
 		t.Errorf("AppendAborted (-want +got):\n%s", diff)
 	}
-	got, err := DecodeAborted(b, 10) // A transaction may begin before the segment.
+	got, err := DecodeTxnIndex(b, 10) // A transaction may begin before the segment.
 	if err != nil {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("DecodeAborted (-want +got):\n%s", diff)
 	}
-	txn := Txn{ProducerID: 1000, First: 5, Last: 11, Aborted: true, LastStable: 8}
-	if got := txn.Index(); got != want[0] {
+	txn := CompletedTxn{ProducerID: 1000, First: 5, Last: 11, Aborted: true, LastStable: 8}
+	if got := txn.ToIndexEntry(); got != want[0] {
 		t.Errorf("index entry %+v", got)
 	}
 }
 
 func TestAbortedDamage(t *testing.T) {
-	encode := func(entries ...Aborted) (b []byte) {
+	encode := func(entries ...AbortedTxn) (b []byte) {
 		for _, a := range entries {
-			b = AppendAborted(b, a)
+			b = AppendAbortedTxn(b, a)
 		}
 		return b
 	}
-	version := encode(Aborted{1, 10, 11, 12})
+	version := encode(AbortedTxn{1, 10, 11, 12})
 	version[1] = 1
 	for want, b := range map[string][]byte{
 		"entry 0: 33 bytes left over":      make([]byte, 33),
 		"entry 0: version is 1":            version,
-		"from 5 to 9 after marker 9":       encode(Aborted{1, 5, 9, 10}),
-		"entry 1: transaction from 5 to 1": encode(Aborted{1, 5, 11, 12}, Aborted{2, 5, 11, 12}),
-		"from 12 to 11":                    encode(Aborted{1, 12, 11, 12}),
+		"from 5 to 9 after marker 9":       encode(AbortedTxn{1, 5, 9, 10}),
+		"entry 1: transaction from 5 to 1": encode(AbortedTxn{1, 5, 11, 12}, AbortedTxn{2, 5, 11, 12}),
+		"from 12 to 11":                    encode(AbortedTxn{1, 12, 11, 12}),
 	} {
-		_, err := DecodeAborted(b, 10)
-		if _, ok := errors.AsType[*IndexError](err); !ok || !strings.Contains(err.Error(), want) {
+		_, err := DecodeTxnIndex(b, 10)
+		if _, ok := errors.AsType[*CorruptTxnIndexError](err); !ok || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 }
 
-// FuzzDecode holds Decode to its contract on any bytes: a SnapshotError, or entries
+// FuzzDecode holds DecodeSnapshot to its contract on any bytes: a SnapshotError, or entries
 // that a state takes in and that encode to the same bytes. Sealing some inputs
 // gets the fuzzer past the checksum.
 func FuzzDecode(f *testing.F) {
 	f.Add(unhex(f, golden), false)
-	f.Add(Encode(nil), true)
+	f.Add(EncodeSnapshot(nil), true)
 	f.Fuzz(func(t *testing.T, in []byte, seal bool) {
 		if seal && len(in) >= 6 {
 			binary.BigEndian.PutUint32(in[2:], crc32.Checksum(in[6:], castagnoli))
 		}
-		entries, err := Decode(in)
+		entries, err := DecodeSnapshot(in)
 		if err != nil {
 			if _, ok := errors.AsType[*SnapshotError](err); !ok {
 				t.Fatalf("unnamed error %v", err)
 			}
 			return
 		}
-		if diff := cmp.Diff(in, Encode(entries)); diff != "" {
+		if diff := cmp.Diff(in, EncodeSnapshot(entries)); diff != "" {
 			t.Fatalf("encoded again (-want +got):\n%s", diff)
 		}
 		s := New(expiry)
-		s.Load(entries, 1<<62, 0)
-		again, err := Decode(s.Encode())
+		s.LoadSnapshot(entries, 1<<62, 0)
+		again, err := DecodeSnapshot(s.EncodeSnapshot())
 		if err != nil || len(again) > len(entries) {
 			t.Fatalf("a loaded state does not save: %v", err)
 		}
 		for _, e := range entries {
-			_, _ = s.Check(head{pid: e.ProducerID, epoch: e.Epoch, seq: e.LastSequence}.batch(), Client, Trusted)
-			s.Apply(head{offset: 1 << 61, pid: e.ProducerID, control: true}.batch(), &Marker{})
+			_, _ = s.CheckBatch(head{pid: e.ProducerID, epoch: e.Epoch, seq: e.LastSequence}.batch(), Client, Trusted)
+			s.ApplyBatch(head{offset: 1 << 61, pid: e.ProducerID, control: true}.batch(), &TxnMarker{})
 		}
-		if _, ok := s.FirstUnstable(); ok {
+		if _, ok := s.FirstUnstableOffset(); ok {
 			s.OnHighWatermark(1 << 62)
 		}
-		if first, ok := s.FirstUnstable(); ok {
+		if first, ok := s.FirstUnstableOffset(); ok {
 			t.Fatalf("unstable from %d with every transaction decided", first)
 		}
 	})
 }
 
-// FuzzDecodeAborted holds DecodeAborted to its contract on any bytes.
+// FuzzDecodeAborted holds DecodeTxnIndex to its contract on any bytes.
 func FuzzDecodeAborted(f *testing.F) {
-	f.Add(AppendAborted(AppendAborted(nil, Aborted{1, 5, 11, 8}), Aborted{2, 8, 12, 13}), int64(10))
+	f.Add(AppendAbortedTxn(AppendAbortedTxn(nil, AbortedTxn{1, 5, 11, 8}), AbortedTxn{2, 8, 12, 13}), int64(10))
 	f.Fuzz(func(t *testing.T, in []byte, base int64) {
-		entries, err := DecodeAborted(in, base)
+		entries, err := DecodeTxnIndex(in, base)
 		if err != nil {
-			if _, ok := errors.AsType[*IndexError](err); !ok {
+			if _, ok := errors.AsType[*CorruptTxnIndexError](err); !ok {
 				t.Fatalf("unnamed error %v", err)
 			}
 			return
@@ -234,7 +234,7 @@ func FuzzDecodeAborted(f *testing.F) {
 			if a.Last < base {
 				t.Fatalf("marker %d below the segment's base %d", a.Last, base)
 			}
-			out = AppendAborted(out, a)
+			out = AppendAbortedTxn(out, a)
 		}
 		if diff := cmp.Diff(hex.Dump(in), hex.Dump(out)); diff != "" {
 			t.Fatalf("encoded again (-want +got):\n%s", diff)

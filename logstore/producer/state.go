@@ -47,13 +47,13 @@ type State struct {
 	expiry    time.Duration
 	producers map[int64]*producerEntry // Nil if there are none, as in most partitions.
 
-	ongoing      []txn // Open transactions, by first offset.
-	unreplicated []txn // Ended transactions whose marker is not yet below the high watermark.
+	ongoing      []txnOffsetRange // Open transactions, by first offset.
+	unreplicated []txnOffsetRange // Ended transactions whose marker is not yet below the high watermark.
 
 	mapEnd int64
 
-	verifying map[int64]*verification // Pending transaction verifications, by producer id.
-	lastGuard Guard                   // Most recently issued verification guard.
+	verifying map[int64]*pendingTxnVerification // Pending transaction verifications, by producer id.
+	lastGuard VerificationGuard                 // Most recently issued verification guard.
 }
 
 // producerEntry is the state of one producer. Keep it small and free of pointers, because every client
@@ -78,16 +78,16 @@ type appendedBatch struct {
 func (a appendedBatch) firstSeq() int32    { return (a.lastSeq - a.offsetDelta) & math.MaxInt32 }
 func (a appendedBatch) firstOffset() int64 { return a.lastOffset - int64(a.offsetDelta) }
 
-// txn is a transaction. last is the offset of its marker, if it has ended.
-type txn struct {
+// txnOffsetRange is a transaction. last is the offset of its marker, if it has ended.
+type txnOffsetRange struct {
 	first, last int64
 	producerID  int64
 }
 
-func compareFirstOffset(a, b txn) int { return cmp.Compare(a.first, b.first) }
+func compareFirstOffset(a, b txnOffsetRange) int { return cmp.Compare(a.first, b.first) }
 
-// Txn is a transaction that has ended in this partition.
-type Txn struct {
+// CompletedTxn is a transaction that has ended in this partition.
+type CompletedTxn struct {
 	ProducerID int64
 	First      int64 // Offset of its first batch in this partition.
 	Last       int64 // Offset of its marker.
@@ -97,8 +97,8 @@ type Txn struct {
 	LastStable int64
 }
 
-// Entry describes a producer, for snapshots and DescribeProducers.
-type Entry struct {
+// StateEntry describes a producer, for snapshots and DescribeProducers.
+type StateEntry struct {
 	ProducerID       int64
 	Epoch            int16
 	LastSequence     int32 // Last sequence of the last data batch, or -1.
@@ -109,8 +109,8 @@ type Entry struct {
 	TxnFirst         int64 // First offset of the open transaction, or -1.
 }
 
-// Marker is the content of a transaction marker.
-type Marker struct {
+// TxnMarker is the content of a transaction marker.
+type TxnMarker struct {
 	Abort            bool
 	CoordinatorEpoch int32
 }
@@ -122,27 +122,27 @@ func New(expiry time.Duration) *State { return &State{expiry: expiry} }
 // SetExpiry changes how long idle producers are remembered.
 func (s *State) SetExpiry(expiry time.Duration) { s.expiry = expiry }
 
-// MapEnd returns the offset up to which batches have been applied. Snapshot files are named
+// AppliedEndOffset returns the offset up to which batches have been applied. Snapshot files are named
 // after this offset.
-func (s *State) MapEnd() int64 { return s.mapEnd }
+func (s *State) AppliedEndOffset() int64 { return s.mapEnd }
 
-// SetMapEnd advances MapEnd to offset. It is used to skip batches without a producer id, which
-// need not be applied.
-func (s *State) SetMapEnd(offset int64) { s.mapEnd = max(s.mapEnd, offset) }
+// SetAppliedEndOffset advances AppliedEndOffset to offset. It is used to skip batches without a
+// producer id, which need not be applied.
+func (s *State) SetAppliedEndOffset(offset int64) { s.mapEnd = max(s.mapEnd, offset) }
 
 // Len returns the number of producers.
 func (s *State) Len() int { return len(s.producers) }
 
-// Apply updates the state after a batch was appended. m is the transaction marker of a control
-// batch, or nil. If the batch ends a transaction, Apply returns that transaction.
+// ApplyBatch updates the state after a batch was appended. m is the transaction marker of a control
+// batch, or nil. If the batch ends a transaction, ApplyBatch returns that transaction.
 //
-// Apply does no validation, because batches that are already in the log are authoritative.
-func (s *State) Apply(h batch.Batch, m *Marker) (completed *Txn) {
+// ApplyBatch does no validation, because batches that are already in the log are authoritative.
+func (s *State) ApplyBatch(h batch.Batch, m *TxnMarker) (completed *CompletedTxn) {
 	s.mapEnd = max(s.mapEnd, h.NextOffset())
 	switch {
 	case h.ProducerID() < 0:
 		return nil
-	case !h.Control():
+	case !h.IsControl():
 		s.applyDataBatch(h)
 		return nil
 	case m != nil:
@@ -152,7 +152,7 @@ func (s *State) Apply(h batch.Batch, m *Marker) (completed *Txn) {
 }
 
 func (s *State) applyDataBatch(h batch.Batch) {
-	if h.Transactional() {
+	if h.IsTransactional() {
 		delete(s.verifying, h.ProducerID())
 	}
 	e := s.getOrCreateEntry(h.ProducerID())
@@ -164,19 +164,19 @@ func (s *State) applyDataBatch(h batch.Batch) {
 		lastSeq:     h.LastSequence(),
 		offsetDelta: h.LastOffsetDelta(),
 	})
-	if h.Transactional() && e.txnFirst < 0 {
+	if h.IsTransactional() && e.txnFirst < 0 {
 		e.txnFirst = h.BaseOffset()
-		s.beginTxn(txn{first: e.txnFirst, last: -1, producerID: h.ProducerID()})
+		s.beginTxn(txnOffsetRange{first: e.txnFirst, last: -1, producerID: h.ProducerID()})
 	}
 }
 
 // applyMarker ends the producer's transaction, if one is open. In any case it updates the
 // epochs.
-func (s *State) applyMarker(h batch.Batch, m Marker) (completed *Txn) {
+func (s *State) applyMarker(h batch.Batch, m TxnMarker) (completed *CompletedTxn) {
 	s.endVerification(h)
 	e := s.getOrCreateEntry(h.ProducerID())
 	if e.txnFirst >= 0 {
-		completed = &Txn{ProducerID: h.ProducerID(), First: e.txnFirst, Last: h.BaseOffset(), Aborted: m.Abort}
+		completed = &CompletedTxn{ProducerID: h.ProducerID(), First: e.txnFirst, Last: h.BaseOffset(), Aborted: m.Abort}
 		s.completeTxn(completed)
 	}
 	e.setEpoch(h.ProducerEpoch())
@@ -226,14 +226,14 @@ func (e *producerEntry) lastBatch() (appendedBatch, bool) {
 
 // beginTxn inserts an open transaction into s.ongoing, sorted by first offset. Transactions
 // arrive out of order only when a snapshot is loaded.
-func (s *State) beginTxn(t txn) {
+func (s *State) beginTxn(t txnOffsetRange) {
 	i, _ := slices.BinarySearchFunc(s.ongoing, t, compareFirstOffset)
 	s.ongoing = slices.Insert(s.ongoing, i, t)
 }
 
 // completeTxn moves a transaction from s.ongoing to s.unreplicated.
-func (s *State) completeTxn(done *Txn) {
-	mine := func(t txn) bool { return t.producerID == done.ProducerID }
+func (s *State) completeTxn(done *CompletedTxn) {
+	mine := func(t txnOffsetRange) bool { return t.producerID == done.ProducerID }
 	i := slices.IndexFunc(s.ongoing, mine)
 	if i < 0 {
 		panic(fmt.Sprintf("BUG: producer %d ends a transaction from offset %d that is not open", done.ProducerID, done.First))
@@ -250,10 +250,10 @@ func (s *State) completeTxn(done *Txn) {
 	}
 }
 
-// FirstUnstable returns the first offset of the oldest transaction that is open, or whose
+// FirstUnstableOffset returns the first offset of the oldest transaction that is open, or whose
 // marker is not below the high watermark; false if there is none. The last stable offset is the
 // lower of this and the high watermark, but at least the log start offset.
-func (s *State) FirstUnstable() (int64, bool) {
+func (s *State) FirstUnstableOffset() (int64, bool) {
 	switch {
 	case len(s.ongoing) == 0 && len(s.unreplicated) == 0:
 		return 0, false
@@ -267,20 +267,20 @@ func (s *State) FirstUnstable() (int64, bool) {
 
 // OnHighWatermark removes ended transactions whose markers are below the high watermark.
 func (s *State) OnHighWatermark(hw int64) {
-	s.unreplicated = slices.DeleteFunc(s.unreplicated, func(t txn) bool { return t.last < hw })
+	s.unreplicated = slices.DeleteFunc(s.unreplicated, func(t txnOffsetRange) bool { return t.last < hw })
 }
 
-// AdvanceStart drops ended transactions below the new log start offset. It keeps the
+// AdvanceLogStartOffset drops ended transactions below the new log start offset. It keeps the
 // producers, because their epochs and sequences must still be checked.
-func (s *State) AdvanceStart(start int64) {
+func (s *State) AdvanceLogStartOffset(start int64) {
 	s.OnHighWatermark(start)
-	s.SetMapEnd(start)
+	s.SetAppliedEndOffset(start)
 }
 
-// Expire removes idle producers without an open transaction, and returns how many.
-func (s *State) Expire(nowMs int64) (expired int) {
+// ExpireIdleProducers removes idle producers without an open transaction, and returns how many.
+func (s *State) ExpireIdleProducers(nowMs int64) (expired int) {
 	for id, e := range s.producers {
-		if s.expired(e.txnFirst, e.timestampMs, nowMs) {
+		if s.isProducerExpired(e.txnFirst, e.timestampMs, nowMs) {
 			delete(s.producers, id)
 			expired++
 		}
@@ -299,31 +299,31 @@ func (s *State) Expire(nowMs int64) (expired int) {
 	return expired
 }
 
-func (s *State) expired(txnFirst, timestampMs, nowMs int64) bool {
+func (s *State) isProducerExpired(txnFirst, timestampMs, nowMs int64) bool {
 	return txnFirst < 0 && nowMs-timestampMs >= s.expiry.Milliseconds()
 }
 
 // Entry returns one producer, if it is known.
-func (s *State) Entry(producerID int64) (Entry, bool) {
+func (s *State) Entry(producerID int64) (StateEntry, bool) {
 	e, ok := s.producers[producerID]
 	if !ok {
-		return Entry{}, false
+		return StateEntry{}, false
 	}
-	return e.describe(producerID), true
+	return e.toStateEntry(producerID), true
 }
 
 // Entries returns all producers, sorted by id.
-func (s *State) Entries() []Entry {
-	list := make([]Entry, 0, len(s.producers))
+func (s *State) Entries() []StateEntry {
+	list := make([]StateEntry, 0, len(s.producers))
 	for id, e := range s.producers {
-		list = append(list, e.describe(id))
+		list = append(list, e.toStateEntry(id))
 	}
-	slices.SortFunc(list, func(a, b Entry) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
+	slices.SortFunc(list, func(a, b StateEntry) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
 	return list
 }
 
-func (e *producerEntry) describe(producerID int64) Entry {
-	d := Entry{
+func (e *producerEntry) toStateEntry(producerID int64) StateEntry {
+	d := StateEntry{
 		ProducerID:       producerID,
 		Epoch:            e.epoch,
 		LastSequence:     batch.NoSequence,
@@ -346,12 +346,12 @@ func (s *State) Reset(end int64) {
 	*s = State{expiry: s.expiry, mapEnd: end, lastGuard: s.lastGuard}
 }
 
-// Load replaces all producers by the entries of the snapshot at offset end. Like Kafka it drops
+// LoadSnapshot replaces all producers by the entries of the snapshot at offset end. Like Kafka it drops
 // producers that have expired by nowMs.
-func (s *State) Load(entries []Entry, end, nowMs int64) {
+func (s *State) LoadSnapshot(entries []StateEntry, end, nowMs int64) {
 	s.Reset(end)
 	for _, d := range entries {
-		if s.expired(d.TxnFirst, d.TimestampMs, nowMs) {
+		if s.isProducerExpired(d.TxnFirst, d.TimestampMs, nowMs) {
 			continue
 		}
 		e := s.getOrCreateEntry(d.ProducerID)
@@ -360,7 +360,7 @@ func (s *State) Load(entries []Entry, end, nowMs int64) {
 			e.addRecentBatch(appendedBatch{d.LastOffset, d.TimestampMs, d.LastSequence, d.OffsetDelta})
 		}
 		if e.txnFirst = d.TxnFirst; e.txnFirst >= 0 {
-			s.beginTxn(txn{first: e.txnFirst, last: -1, producerID: d.ProducerID})
+			s.beginTxn(txnOffsetRange{first: e.txnFirst, last: -1, producerID: d.ProducerID})
 		}
 	}
 }

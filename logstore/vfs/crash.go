@@ -47,17 +47,17 @@ func (c CrashMode) String() string {
 	return names[c]
 }
 
-// Crash returns the file system that a power cut at this moment would leave. Everything in it
+// SimulateCrash returns the file system that a power cut at this moment would leave. Everything in it
 // is durable. m does not change, so a test can look at many crashes of the same moment. The
 // same seed gives the same result.
-func (m *Mem) Crash(rng *rand.Rand, mode CrashMode) *Mem {
+func (m *Mem) SimulateCrash(rng *rand.Rand, mode CrashMode) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	keepNames, content := m.chooseSurvivingChangesLocked(rng, mode)
-	keepDependencies(m.mu.names, keepNames)
+	keepPrerequisiteChanges(m.mu.names, keepNames)
 
-	trees := map[*node]map[string]*node{}
-	entries := func(dir *node) map[string]*node {
+	trees := map[*inode]map[string]*inode{}
+	entries := func(dir *inode) map[string]*inode {
 		if trees[dir] == nil {
 			trees[dir] = maps.Clone(dir.synced)
 		}
@@ -68,7 +68,7 @@ func (m *Mem) Crash(rng *rand.Rand, mode CrashMode) *Mem {
 			op.apply(entries)
 		}
 	}
-	after := NewMem()
+	after := NewMemFS()
 	after.mu.now = m.mu.now
 	after.mu.root = copyAfterCrash(m.mu.root, entries, content)
 	return after
@@ -76,10 +76,10 @@ func (m *Mem) Crash(rng *rand.Rand, mode CrashMode) *Mem {
 
 // copyAfterCrash copies a file or directory tree as it would be after the crash. It visits
 // entries sorted by name, so that the result depends only on the random seed.
-func copyAfterCrash(n *node, entries func(*node) map[string]*node, content func(*node) []byte) *node {
+func copyAfterCrash(n *inode, entries func(*inode) map[string]*inode, content func(*inode) []byte) *inode {
 	if !n.isDir() {
 		data := content(n)
-		return &node{data: data, durable: slices.Clone(data), modTime: n.modTime}
+		return &inode{data: data, durable: slices.Clone(data), modTime: n.modTime}
 	}
 	cp := newDir(n.modTime)
 	children := entries(n)
@@ -92,7 +92,7 @@ func copyAfterCrash(n *node, entries func(*node) map[string]*node, content func(
 
 // chooseSurvivingChangesLocked decides which unsynced directory changes survive the crash. It also returns a
 // function that computes a file's content after the crash.
-func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keepNames []bool, content func(*node) []byte) {
+func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keepNames []bool, content func(*inode) []byte) {
 	names := func(keep func(directoryChange) bool) []bool {
 		flags := make([]bool, len(m.mu.names))
 		for i, op := range m.mu.names {
@@ -100,8 +100,8 @@ func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keep
 		}
 		return flags
 	}
-	before := func(cut uint64) ([]bool, func(*node) []byte) {
-		return names(func(op directoryChange) bool { return op.seq < cut }), func(n *node) []byte { return replayEditsBefore(n, cut) }
+	before := func(cut uint64) ([]bool, func(*inode) []byte) {
+		return names(func(op directoryChange) bool { return op.seq < cut }), func(n *inode) []byte { return replayEditsBefore(n, cut) }
 	}
 	switch mode {
 	case CrashLoseAll:
@@ -110,29 +110,29 @@ func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keep
 		return before(m.mu.seq + 1)
 	case CrashPrefix:
 		if rng.IntN(2) == 0 {
-			return before(randomCutoff(rng, m.unsyncedChangeSeqsLocked()))
+			return before(randomCrashPoint(rng, m.unsyncedChangeSeqsLocked()))
 		}
 		var nameSeqs []uint64
 		for _, op := range m.mu.names {
 			nameSeqs = append(nameSeqs, op.seq)
 		}
-		cut := randomCutoff(rng, nameSeqs)
-		return names(func(op directoryChange) bool { return op.seq < cut }), func(n *node) []byte {
-			return replayEditsBefore(n, randomCutoff(rng, editSeqs(n)))
+		cut := randomCrashPoint(rng, nameSeqs)
+		return names(func(op directoryChange) bool { return op.seq < cut }), func(n *inode) []byte {
+			return replayEditsBefore(n, randomCrashPoint(rng, unsyncedEditSeqs(n)))
 		}
 	case CrashSubset:
 		blockBytes := []int64{512, 4096}[rng.IntN(2)]
-		return names(func(directoryChange) bool { return rng.IntN(2) == 0 }), func(n *node) []byte {
+		return names(func(directoryChange) bool { return rng.IntN(2) == 0 }), func(n *inode) []byte {
 			return applyRandomBlocks(rng, n, blockBytes)
 		}
 	case CrashTorn:
 		victim, ok := m.chooseTornWriteLocked(rng)
 		if !ok {
-			return before(randomCutoff(rng, m.unsyncedChangeSeqsLocked()))
+			return before(randomCrashPoint(rng, m.unsyncedChangeSeqsLocked()))
 		}
 		keepNames, content := before(victim.seq)
-		return keepNames, func(n *node) []byte {
-			if slices.ContainsFunc(n.pending, func(e edit) bool { return e.seq == victim.seq }) {
+		return keepNames, func(n *inode) []byte {
+			if slices.ContainsFunc(n.pending, func(e unsyncedEdit) bool { return e.seq == victim.seq }) {
 				return applyTornWrite(rng, content(n), victim)
 			}
 			return content(n)
@@ -148,13 +148,13 @@ func (m *Mem) unsyncedChangeSeqsLocked() []uint64 {
 		seqs = append(seqs, op.seq)
 	}
 	for _, n := range m.mu.dirty {
-		seqs = append(seqs, editSeqs(n)...)
+		seqs = append(seqs, unsyncedEditSeqs(n)...)
 	}
 	slices.Sort(seqs)
 	return seqs
 }
 
-func editSeqs(n *node) []uint64 {
+func unsyncedEditSeqs(n *inode) []uint64 {
 	var seqs []uint64
 	for _, e := range n.pending {
 		seqs = append(seqs, e.seq)
@@ -162,9 +162,9 @@ func editSeqs(n *node) []uint64 {
 	return seqs
 }
 
-// randomCutoff picks a random cutoff for the sequence numbers in seqs. Changes below the cutoff
+// randomCrashPoint picks a random cutoff for the sequence numbers in seqs. Changes below the cutoff
 // survive the crash.
-func randomCutoff(rng *rand.Rand, seqs []uint64) uint64 {
+func randomCrashPoint(rng *rand.Rand, seqs []uint64) uint64 {
 	i := rng.IntN(len(seqs) + 1)
 	if i == len(seqs) {
 		if i == 0 {
@@ -177,7 +177,7 @@ func randomCutoff(rng *rand.Rand, seqs []uint64) uint64 {
 
 // replayEditsBefore returns a file's durable content after applying the unsynced changes whose sequence
 // number is below cut.
-func replayEditsBefore(n *node, cut uint64) []byte {
+func replayEditsBefore(n *inode, cut uint64) []byte {
 	buf := slices.Clone(n.durable)
 	for _, e := range n.pending {
 		if e.seq < cut {
@@ -189,7 +189,7 @@ func replayEditsBefore(n *node, cut uint64) []byte {
 
 // applyRandomBlocks returns a file's durable content after applying randomly chosen blocks of its
 // unsynced changes.
-func applyRandomBlocks(rng *rand.Rand, n *node, blockBytes int64) []byte {
+func applyRandomBlocks(rng *rand.Rand, n *inode, blockBytes int64) []byte {
 	if len(n.pending) == 0 {
 		return slices.Clone(n.durable)
 	}
@@ -221,8 +221,8 @@ func applyRandomBlocks(rng *rand.Rand, n *node, blockBytes int64) []byte {
 }
 
 // chooseTornWriteLocked chooses a write of at least two bytes for CrashTorn.
-func (m *Mem) chooseTornWriteLocked(rng *rand.Rand) (edit, bool) {
-	var writes []edit
+func (m *Mem) chooseTornWriteLocked(rng *rand.Rand) (unsyncedEdit, bool) {
+	var writes []unsyncedEdit
 	for _, n := range m.mu.dirty {
 		for _, e := range n.pending {
 			if len(e.data) >= 2 {
@@ -231,15 +231,15 @@ func (m *Mem) chooseTornWriteLocked(rng *rand.Rand) (edit, bool) {
 		}
 	}
 	if len(writes) == 0 {
-		return edit{}, false
+		return unsyncedEdit{}, false
 	}
-	slices.SortFunc(writes, func(a, b edit) int { return int(int64(a.seq) - int64(b.seq)) })
+	slices.SortFunc(writes, func(a, b unsyncedEdit) int { return int(int64(a.seq) - int64(b.seq)) })
 	return writes[rng.IntN(len(writes))], true
 }
 
 // applyTornWrite copies a part of a write to buf: its beginning, or its end, because a disk may write
 // sectors in any order.
-func applyTornWrite(rng *rand.Rand, buf []byte, e edit) []byte {
+func applyTornWrite(rng *rand.Rand, buf []byte, e unsyncedEdit) []byte {
 	at := 1 + rng.Int64N(int64(len(e.data))-1)
 	switch rng.IntN(3) {
 	case 0:
@@ -256,7 +256,7 @@ func applyTornWrite(rng *rand.Rand, buf []byte, e edit) []byte {
 
 // apply performs the creation, removal or rename. The entries function returns a directory's
 // entry map, which apply modifies.
-func (o directoryChange) apply(entries func(*node) map[string]*node) {
+func (o directoryChange) apply(entries func(*inode) map[string]*inode) {
 	if o.from.dir != nil && entries(o.from.dir)[o.from.name] == o.node {
 		delete(entries(o.from.dir), o.from.name)
 	}
@@ -265,10 +265,10 @@ func (o directoryChange) apply(entries func(*node) map[string]*node) {
 	}
 }
 
-// keepDependencies extends keep: if a directory change is kept, all earlier changes to the same
+// keepPrerequisiteChanges extends keep: if a directory change is kept, all earlier changes to the same
 // directory entries are kept, too. Real file systems never lose an earlier change to an entry
 // while keeping a later one.
-func keepDependencies(ops []directoryChange, keep []bool) {
+func keepPrerequisiteChanges(ops []directoryChange, keep []bool) {
 	needed := map[dirEntryKey]bool{}
 	for i, op := range slices.Backward(ops) {
 		places := op.affectedEntries()

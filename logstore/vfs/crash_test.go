@@ -17,7 +17,7 @@ func outcomes(t *testing.T, m *Mem, mode CrashMode, paths ...string) map[string]
 	t.Helper()
 	seen := map[string]bool{}
 	for seed := range uint64(400) {
-		after := m.Crash(rand.New(rand.NewPCG(seed, 1)), mode)
+		after := m.SimulateCrash(rand.New(rand.NewPCG(seed, 1)), mode)
 		var parts []string
 		for _, p := range paths {
 			b, err := ReadFile(after, p)
@@ -34,7 +34,7 @@ func outcomes(t *testing.T, m *Mem, mode CrashMode, paths ...string) map[string]
 // moment makes /f with durable content "old", then unsynced "AAAA" at 0 and
 // "BBBB" at 4.
 func moment(t *testing.T) *Mem {
-	m := NewMem()
+	m := NewMemFS()
 	f := open(t, m, "/f", os.O_CREATE|os.O_RDWR)
 	write(t, f, 0, "old")
 	must(t, f.Sync())
@@ -74,7 +74,7 @@ func TestCrashModesReachTheirOutcomes(t *testing.T) {
 }
 
 func TestCrashSubsetSplitsAtBlocks(t *testing.T) {
-	m := NewMem()
+	m := NewMemFS()
 	f := open(t, m, "/f", os.O_CREATE|os.O_RDWR)
 	must(t, m.SyncDir("/"))
 	// One write of eight small blocks and a little, not aligned.
@@ -97,7 +97,7 @@ func TestCrashSubsetSplitsAtBlocks(t *testing.T) {
 }
 
 func TestCrashOfUnsyncedTruncate(t *testing.T) {
-	m := NewMem()
+	m := NewMemFS()
 	f := open(t, m, "/f", os.O_CREATE|os.O_RDWR)
 	write(t, f, 0, "abcdef")
 	must(t, f.Sync())
@@ -131,7 +131,7 @@ func TestCrashOfUnsyncedRename(t *testing.T) {
 		"synced before": {true, []string{"new|-", "old|-", "old|new"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := NewMem()
+			m := NewMemFS()
 			must(t, WriteFileAtomic(m, "/f", []byte("old")))
 			f := open(t, m, "/f.tmp", os.O_CREATE|os.O_RDWR)
 			write(t, f, 0, "new")
@@ -158,7 +158,7 @@ func TestCrashOfUnsyncedRename(t *testing.T) {
 }
 
 func TestCrashOfUnsyncedCreateAndRemove(t *testing.T) {
-	m := NewMem()
+	m := NewMemFS()
 	must(t, WriteFileAtomic(m, "/gone", []byte("x")))
 	must(t, m.Remove("/gone"))
 	f := open(t, m, "/made", os.O_CREATE|os.O_RDWR)
@@ -178,12 +178,12 @@ func TestCrashOfUnsyncedCreateAndRemove(t *testing.T) {
 }
 
 func TestCrashOfNewDirectory(t *testing.T) {
-	m := NewMem()
+	m := NewMemFS()
 	must(t, m.MkdirAll("/d", 0o755))
 	f := open(t, m, "/d/f", os.O_CREATE|os.O_RDWR)
 	must(t, f.Sync())
 	must(t, m.SyncDir("/d"))
-	lose := func() *Mem { return m.Crash(rand.New(rand.NewPCG(1, 1)), CrashLoseAll) }
+	lose := func() *Mem { return m.SimulateCrash(rand.New(rand.NewPCG(1, 1)), CrashLoseAll) }
 	if got := names(t, lose(), "/"); len(got) != 0 {
 		t.Errorf("a directory is durable by syncing its inside: %v", got)
 	}
@@ -196,7 +196,7 @@ func TestCrashOfNewDirectory(t *testing.T) {
 // TestSyncDirTakesWhatItRestsOn moves a file between directories over a name that
 // another file has just left.
 func TestSyncDirTakesWhatItRestsOn(t *testing.T) {
-	m := NewMem()
+	m := NewMemFS()
 	must(t, m.MkdirAll("/a", 0o755))
 	must(t, m.MkdirAll("/b", 0o755))
 	must(t, m.SyncDir("/"))
@@ -205,7 +205,7 @@ func TestSyncDirTakesWhatItRestsOn(t *testing.T) {
 	must(t, writeWholeFile(m, "/a/x", []byte("2"), true))
 	must(t, m.Rename("/a/x", "/b/x"))
 	must(t, m.SyncDir("/b"))
-	after := m.Crash(rand.New(rand.NewPCG(1, 1)), CrashLoseAll)
+	after := m.SimulateCrash(rand.New(rand.NewPCG(1, 1)), CrashLoseAll)
 	if got := read(t, after, "/a/y") + read(t, after, "/b/x"); got != "12" {
 		t.Errorf("files hold %q, want 12", got)
 	}
@@ -213,7 +213,7 @@ func TestSyncDirTakesWhatItRestsOn(t *testing.T) {
 
 func TestCrashLeavesTheOriginalAlone(t *testing.T) {
 	m := moment(t)
-	after := m.Crash(rand.New(rand.NewPCG(1, 1)), CrashKeepAll)
+	after := m.SimulateCrash(rand.New(rand.NewPCG(1, 1)), CrashKeepAll)
 	write(t, open(t, after, "/f", os.O_RDWR), 0, "after")
 	write(t, open(t, m, "/f", os.O_RDWR), 7, "!")
 	if got := read(t, m, "/f") + read(t, after, "/f"); got != "AAAABBB!afterBBB" {
@@ -222,7 +222,7 @@ func TestCrashLeavesTheOriginalAlone(t *testing.T) {
 	if _, err := m.Lock("/.lock"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := m.Crash(rand.New(rand.NewPCG(1, 1)), CrashKeepAll).Lock("/.lock"); err != nil {
+	if _, err := m.SimulateCrash(rand.New(rand.NewPCG(1, 1)), CrashKeepAll).Lock("/.lock"); err != nil {
 		t.Errorf("a crash keeps the lock: %v", err)
 	}
 }

@@ -15,7 +15,7 @@ import (
 // Op is a kind of file system operation.
 type Op int8
 
-// The file system operations. In a Rule, OpAny matches all of them.
+// The file system operations. In a FaultRule, OpAny matches all of them.
 const (
 	OpAny Op = iota
 	OpOpen
@@ -48,8 +48,8 @@ func (o Op) String() string {
 	return names[o]
 }
 
-// Event describes a file system call that is about to be made.
-type Event struct {
+// Call describes a file system call that is about to be made.
+type Call struct {
 	Op   Op
 	Path string
 	To   string // The new name, for OpRename.
@@ -59,8 +59,8 @@ type Event struct {
 	Creates, Cuts bool
 }
 
-// Mutates reports whether the call changes files or directories.
-func (e Event) Mutates() bool {
+// IsMutation reports whether the call changes files or directories.
+func (e Call) IsMutation() bool {
 	switch e.Op {
 	case OpOpen:
 		return e.Creates || e.Cuts
@@ -70,8 +70,8 @@ func (e Event) Mutates() bool {
 	return false
 }
 
-// Rule describes which file system calls should fail, and how.
-type Rule struct {
+// FaultRule describes which file system calls should fail, and how.
+type FaultRule struct {
 	// Op is the kind of calls that fail, or OpAny.
 	Op Op
 	// Path is a pattern as in path.Match for the last elements of the path: "*.log" matches all
@@ -91,7 +91,7 @@ type Rule struct {
 	Discard bool
 }
 
-func (r Rule) matches(e Event) bool {
+func (r FaultRule) matches(e Call) bool {
 	if r.Op != OpAny && r.Op != e.Op {
 		return false
 	}
@@ -112,61 +112,61 @@ func matchPathSuffix(pattern, name string) bool {
 	return ok
 }
 
-// Fault wraps a file system for tests. It makes calls fail, calls a hook before each call, and
+// FaultFS wraps a file system for tests. It makes calls fail, calls a hook before each call, and
 // records calls. Any goroutine may use it.
-type Fault struct {
+type FaultFS struct {
 	inner FS
 
 	mu struct {
 		sync.Mutex
 
 		rules   []*injectedRule
-		hook    func(Event)
-		tracing func(Event) bool // Nil if calls are not recorded.
+		hook    func(Call)
+		tracing func(Call) bool // Nil if calls are not recorded.
 		root    string
 		trace   strings.Builder
 	}
 }
 
-// injectedRule is an injected Rule with a count of the calls that have matched it so far.
+// injectedRule is an injected FaultRule with a count of the calls that have matched it so far.
 type injectedRule struct {
-	Rule
+	FaultRule
 	seen int
 }
 
-// NewFault wraps a file system.
-func NewFault(inner FS) *Fault { return &Fault{inner: inner} }
+// NewFaultFS wraps a file system.
+func NewFaultFS(inner FS) *FaultFS { return &FaultFS{inner: inner} }
 
 // Inject adds a fault rule. Each rule counts its matching calls independently. If several
 // rules would fail a call, the first rule is used.
-func (f *Fault) Inject(r Rule) {
+func (f *FaultFS) Inject(r FaultRule) {
 	if r.Err == nil {
 		panic("BUG: a fault rule needs an error")
 	}
 	matchPathSuffix(r.Path, "x") // Panic early if the pattern is invalid.
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mu.rules = append(f.mu.rules, &injectedRule{Rule: r})
+	f.mu.rules = append(f.mu.rules, &injectedRule{FaultRule: r})
 }
 
-// Heal removes all rules.
-func (f *Fault) Heal() {
+// ClearRules removes all rules.
+func (f *FaultFS) ClearRules() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.rules = nil
 }
 
-// Hook sets a function that is called before every call, on the caller's goroutine and without
-// a lock. It may call Mem.Crash, or block to simulate a slow disk. Nil removes it.
-func (f *Fault) Hook(fn func(Event)) {
+// SetBeforeCallHook sets a function that is called before every call, on the caller's goroutine and without
+// a lock. It may call Mem.SimulateCrash, or block to simulate a slow disk. Nil removes it.
+func (f *FaultFS) SetBeforeCallHook(fn func(Call)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.hook = fn
 }
 
-// BeforeSync sets a hook that is only called before files and directories are synced.
-func (f *Fault) BeforeSync(fn func(Event)) {
-	f.Hook(func(e Event) {
+// SetBeforeSyncHook sets a hook that is only called before files and directories are synced.
+func (f *FaultFS) SetBeforeSyncHook(fn func(Call)) {
+	f.SetBeforeCallHook(func(e Call) {
 		if e.Op == OpSync || e.Op == OpSyncDir {
 			fn(e)
 		}
@@ -175,14 +175,14 @@ func (f *Fault) BeforeSync(fn func(Event)) {
 
 // StartTrace begins to record the given kinds of calls. If none is given, it records those that
 // change something. Paths below root are recorded relative to it.
-func (f *Fault) StartTrace(root string, kinds ...Op) {
+func (f *FaultFS) StartTrace(root string, kinds ...Op) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.root = root
 	f.mu.trace.Reset()
-	f.mu.tracing = Event.Mutates
+	f.mu.tracing = Call.IsMutation
 	if len(kinds) > 0 {
-		f.mu.tracing = func(e Event) bool {
+		f.mu.tracing = func(e Call) bool {
 			return slices.Contains(kinds, e.Op) || slices.Contains(kinds, OpAny)
 		}
 	}
@@ -190,7 +190,7 @@ func (f *Fault) StartTrace(root string, kinds ...Op) {
 
 // TakeTrace returns the calls recorded since StartTrace or the last TakeTrace, one per line,
 // with the error if a call failed.
-func (f *Fault) TakeTrace() string {
+func (f *FaultFS) TakeTrace() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	defer f.mu.trace.Reset()
@@ -198,7 +198,7 @@ func (f *Fault) TakeTrace() string {
 }
 
 // beforeCall calls the hook and returns the rule that makes the call fail, if there is one.
-func (f *Fault) beforeCall(e Event) *Rule {
+func (f *FaultFS) beforeCall(e Call) *FaultRule {
 	f.mu.Lock()
 	hook := f.mu.hook
 	f.mu.Unlock()
@@ -207,7 +207,7 @@ func (f *Fault) beforeCall(e Event) *Rule {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	var failing *Rule
+	var failing *FaultRule
 	for _, r := range f.mu.rules {
 		if !r.matches(e) {
 			continue
@@ -218,20 +218,20 @@ func (f *Fault) beforeCall(e Event) *Rule {
 			times = 1
 		}
 		if failing == nil && r.seen > r.Skip && (times < 0 || r.seen <= r.Skip+times) {
-			failing = &r.Rule
+			failing = &r.FaultRule
 		}
 	}
 	return failing
 }
 
 // recordCall records the call and returns its error.
-func (f *Fault) recordCall(e Event, err error) error {
+func (f *FaultFS) recordCall(e Call, err error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.tracing == nil || !f.mu.tracing(e) {
 		return err
 	}
-	f.mu.trace.WriteString(f.formatEventLocked(e))
+	f.mu.trace.WriteString(f.formatCallLocked(e))
 	if err != nil {
 		fmt.Fprintf(&f.mu.trace, " ! %v", unwrapPathError(err))
 	}
@@ -239,7 +239,7 @@ func (f *Fault) recordCall(e Event, err error) error {
 	return err
 }
 
-func (f *Fault) formatEventLocked(e Event) string {
+func (f *FaultFS) formatCallLocked(e Call) string {
 	line := e.Op.String() + " " + f.relativePathLocked(e.Path)
 	switch e.Op {
 	case OpOpen:
@@ -259,7 +259,7 @@ func (f *Fault) formatEventLocked(e Event) string {
 	return line
 }
 
-func (f *Fault) relativePathLocked(name string) string {
+func (f *FaultFS) relativePathLocked(name string) string {
 	if rel, err := filepath.Rel(f.mu.root, name); f.mu.root != "" && err == nil && filepath.IsLocal(rel) {
 		name = rel
 	}
@@ -277,18 +277,18 @@ func unwrapPathError(err error) error {
 	}
 }
 
-// call runs do, unless a rule injects an error instead. It is for operations that cannot fail
+// runOrInjectError runs do, unless a rule injects an error instead. It is for operations that cannot fail
 // partially.
-func (f *Fault) call(e Event, do func() error) error {
+func (f *FaultFS) runOrInjectError(e Call, do func() error) error {
 	if r := f.beforeCall(e); r != nil {
 		return f.recordCall(e, &fs.PathError{Op: e.Op.String(), Path: e.Path, Err: r.Err})
 	}
 	return f.recordCall(e, do())
 }
 
-// callWithResult is like Fault.call, for operations that also return a value.
-func callWithResult[T any](f *Fault, e Event, do func() (T, error)) (v T, err error) {
-	err = f.call(e, func() error {
+// callWithResult is like FaultFS.runOrInjectError, for operations that also return a value.
+func callWithResult[T any](f *FaultFS, e Call, do func() (T, error)) (v T, err error) {
+	err = f.runOrInjectError(e, func() error {
 		v, err = do()
 		return err
 	})
@@ -296,8 +296,8 @@ func callWithResult[T any](f *Fault, e Event, do func() (T, error)) (v T, err er
 }
 
 // OpenFile implements FS.
-func (f *Fault) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
-	e := Event{Op: OpOpen, Path: name, Creates: flag&os.O_CREATE != 0, Cuts: flag&os.O_TRUNC != 0}
+func (f *FaultFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
+	e := Call{Op: OpOpen, Path: name, Creates: flag&os.O_CREATE != 0, Cuts: flag&os.O_TRUNC != 0}
 	return callWithResult(f, e, func() (File, error) {
 		file, err := f.inner.OpenFile(name, flag, perm)
 		if err != nil {
@@ -308,44 +308,44 @@ func (f *Fault) OpenFile(name string, flag int, perm fs.FileMode) (File, error) 
 }
 
 // Remove implements FS.
-func (f *Fault) Remove(name string) error {
-	return f.call(Event{Op: OpRemove, Path: name}, func() error { return f.inner.Remove(name) })
+func (f *FaultFS) Remove(name string) error {
+	return f.runOrInjectError(Call{Op: OpRemove, Path: name}, func() error { return f.inner.Remove(name) })
 }
 
 // RemoveAll implements FS.
-func (f *Fault) RemoveAll(name string) error {
-	return f.call(Event{Op: OpRemoveAll, Path: name}, func() error { return f.inner.RemoveAll(name) })
+func (f *FaultFS) RemoveAll(name string) error {
+	return f.runOrInjectError(Call{Op: OpRemoveAll, Path: name}, func() error { return f.inner.RemoveAll(name) })
 }
 
 // Rename implements FS.
-func (f *Fault) Rename(oldName, newName string) error {
-	return f.call(Event{Op: OpRename, Path: oldName, To: newName}, func() error { return f.inner.Rename(oldName, newName) })
+func (f *FaultFS) Rename(oldName, newName string) error {
+	return f.runOrInjectError(Call{Op: OpRename, Path: oldName, To: newName}, func() error { return f.inner.Rename(oldName, newName) })
 }
 
 // MkdirAll implements FS.
-func (f *Fault) MkdirAll(name string, perm fs.FileMode) error {
-	return f.call(Event{Op: OpMkdir, Path: name}, func() error { return f.inner.MkdirAll(name, perm) })
+func (f *FaultFS) MkdirAll(name string, perm fs.FileMode) error {
+	return f.runOrInjectError(Call{Op: OpMkdir, Path: name}, func() error { return f.inner.MkdirAll(name, perm) })
 }
 
 // ReadDir implements FS.
-func (f *Fault) ReadDir(name string) ([]fs.DirEntry, error) {
-	return callWithResult(f, Event{Op: OpReadDir, Path: name}, func() ([]fs.DirEntry, error) { return f.inner.ReadDir(name) })
+func (f *FaultFS) ReadDir(name string) ([]fs.DirEntry, error) {
+	return callWithResult(f, Call{Op: OpReadDir, Path: name}, func() ([]fs.DirEntry, error) { return f.inner.ReadDir(name) })
 }
 
 // Stat implements FS.
-func (f *Fault) Stat(name string) (fs.FileInfo, error) {
-	return callWithResult(f, Event{Op: OpStat, Path: name}, func() (fs.FileInfo, error) { return f.inner.Stat(name) })
+func (f *FaultFS) Stat(name string) (fs.FileInfo, error) {
+	return callWithResult(f, Call{Op: OpStat, Path: name}, func() (fs.FileInfo, error) { return f.inner.Stat(name) })
 }
 
 // SyncDir implements FS.
-func (f *Fault) SyncDir(name string) error {
-	return f.call(Event{Op: OpSyncDir, Path: name}, func() error { return f.inner.SyncDir(name) })
+func (f *FaultFS) SyncDir(name string) error {
+	return f.runOrInjectError(Call{Op: OpSyncDir, Path: name}, func() error { return f.inner.SyncDir(name) })
 }
 
 // Lock implements FS.
-func (f *Fault) Lock(name string) (io.Closer, error) {
-	return callWithResult(f, Event{Op: OpLock, Path: name}, func() (io.Closer, error) { return f.inner.Lock(name) })
+func (f *FaultFS) Lock(name string) (io.Closer, error) {
+	return callWithResult(f, Call{Op: OpLock, Path: name}, func() (io.Closer, error) { return f.inner.Lock(name) })
 }
 
 // Usage returns the disk usage of the wrapped file system; see vfs.Usage.
-func (f *Fault) Usage(name string) (total, usable int64, err error) { return Usage(f.inner, name) }
+func (f *FaultFS) Usage(name string) (total, usable int64, err error) { return Usage(f.inner, name) }

@@ -2,22 +2,22 @@ package vfs
 
 import "io/fs"
 
-// faultFile is a file opened by a Fault.
+// faultFile is a file opened by a FaultFS.
 type faultFile struct {
 	File
-	f    *Fault
+	f    *FaultFS
 	path string
 }
 
 func (ff *faultFile) ReadAt(p []byte, off int64) (int, error) {
-	return callWithResult(ff.f, Event{Op: OpRead, Path: ff.path, Off: off, Len: int64(len(p))}, func() (int, error) {
+	return callWithResult(ff.f, Call{Op: OpRead, Path: ff.path, Off: off, Len: int64(len(p))}, func() (int, error) {
 		return ff.File.ReadAt(p, off)
 	})
 }
 
 // WriteAt may write part of p before it returns an injected error, as happens on a full disk.
 func (ff *faultFile) WriteAt(p []byte, off int64) (int, error) {
-	e := Event{Op: OpWrite, Path: ff.path, Off: off, Len: int64(len(p))}
+	e := Call{Op: OpWrite, Path: ff.path, Off: off, Len: int64(len(p))}
 	r := ff.f.beforeCall(e)
 	if r == nil {
 		n, err := ff.File.WriteAt(p, off)
@@ -34,37 +34,37 @@ func (ff *faultFile) WriteAt(p []byte, off int64) (int, error) {
 }
 
 func (ff *faultFile) Truncate(size int64) error {
-	return ff.f.call(Event{Op: OpTruncate, Path: ff.path, Off: size}, func() error { return ff.File.Truncate(size) })
+	return ff.f.runOrInjectError(Call{Op: OpTruncate, Path: ff.path, Off: size}, func() error { return ff.File.Truncate(size) })
 }
 
-// Sync may lose unsynced bytes when it fails; see Rule.Discard.
+// Sync may lose unsynced bytes when it fails; see FaultRule.Discard.
 func (ff *faultFile) Sync() error {
-	e := Event{Op: OpSync, Path: ff.path}
+	e := Call{Op: OpSync, Path: ff.path}
 	r := ff.f.beforeCall(e)
 	if r == nil {
 		return ff.f.recordCall(e, ff.File.Sync())
 	}
 	if r.Discard {
-		d, ok := ff.File.(interface{ discard() })
+		d, ok := ff.File.(interface{ discardUnsyncedWrites() })
 		if !ok {
 			panic("BUG: Rule.Discard needs a Mem below the Fault")
 		}
-		d.discard()
+		d.discardUnsyncedWrites()
 	}
 	return ff.f.recordCall(e, &fs.PathError{Op: "sync", Path: ff.path, Err: r.Err})
 }
 
 func (ff *faultFile) Allocate(off, n int64) error {
-	return ff.f.call(Event{Op: OpAllocate, Path: ff.path, Off: off, Len: n}, func() error { return ff.File.Allocate(off, n) })
+	return ff.f.runOrInjectError(Call{Op: OpAllocate, Path: ff.path, Off: off, Len: n}, func() error { return ff.File.Allocate(off, n) })
 }
 
 func (ff *faultFile) Stat() (fs.FileInfo, error) {
-	return callWithResult(ff.f, Event{Op: OpStat, Path: ff.path}, ff.File.Stat)
+	return callWithResult(ff.f, Call{Op: OpStat, Path: ff.path}, ff.File.Stat)
 }
 
 // Close always closes the wrapped file.
 func (ff *faultFile) Close() error {
-	e := Event{Op: OpClose, Path: ff.path}
+	e := Call{Op: OpClose, Path: ff.path}
 	if r := ff.f.beforeCall(e); r != nil {
 		_ = ff.File.Close()
 		return ff.f.recordCall(e, &fs.PathError{Op: "close", Path: ff.path, Err: r.Err})

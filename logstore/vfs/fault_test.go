@@ -13,22 +13,22 @@ import (
 
 func TestFaultFailsTheChosenCalls(t *testing.T) {
 	for name, tc := range map[string]struct {
-		rule Rule
+		rule FaultRule
 		want []bool // Which of the writes a.log, b.log, a.log, a.index, a.log fail.
 	}{
-		"the first":           {Rule{Op: OpWrite}, []bool{true, false, false, false, false}},
-		"the third":           {Rule{Op: OpWrite, Skip: 2}, []bool{false, false, true, false, false}},
-		"two from the second": {Rule{Op: OpWrite, Skip: 1, Times: 2}, []bool{false, true, true, false, false}},
-		"all of a kind":       {Rule{Op: OpWrite, Path: "*.log", Times: -1}, []bool{true, true, true, false, true}},
-		"by directory":        {Rule{Op: OpAny, Path: "d/a.*", Skip: 1, Times: -1}, []bool{false, false, true, true, true}},
-		"another directory":   {Rule{Op: OpWrite, Path: "e/*", Times: -1}, []bool{false, false, false, false, false}},
-		"a deeper pattern":    {Rule{Op: OpWrite, Path: "*/*/*/*/*", Times: -1}, []bool{false, false, false, false, false}},
-		"another operation":   {Rule{Op: OpSync, Times: -1}, []bool{false, false, false, false, false}},
+		"the first":           {FaultRule{Op: OpWrite}, []bool{true, false, false, false, false}},
+		"the third":           {FaultRule{Op: OpWrite, Skip: 2}, []bool{false, false, true, false, false}},
+		"two from the second": {FaultRule{Op: OpWrite, Skip: 1, Times: 2}, []bool{false, true, true, false, false}},
+		"all of a kind":       {FaultRule{Op: OpWrite, Path: "*.log", Times: -1}, []bool{true, true, true, false, true}},
+		"by directory":        {FaultRule{Op: OpAny, Path: "d/a.*", Skip: 1, Times: -1}, []bool{false, false, true, true, true}},
+		"another directory":   {FaultRule{Op: OpWrite, Path: "e/*", Times: -1}, []bool{false, false, false, false, false}},
+		"a deeper pattern":    {FaultRule{Op: OpWrite, Path: "*/*/*/*/*", Times: -1}, []bool{false, false, false, false, false}},
+		"another operation":   {FaultRule{Op: OpSync, Times: -1}, []bool{false, false, false, false, false}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := NewMem()
+			m := NewMemFS()
 			must(t, m.MkdirAll("/d", 0o755))
-			f := NewFault(m)
+			f := NewFaultFS(m)
 			files := map[string]File{}
 			for _, n := range []string{"a.log", "b.log", "a.index"} {
 				files[n] = open(t, f, "/d/"+n, os.O_CREATE|os.O_RDWR)
@@ -46,7 +46,7 @@ func TestFaultFailsTheChosenCalls(t *testing.T) {
 			if diff := cmp.Diff(tc.want, got); diff != "" {
 				t.Error(diff)
 			}
-			f.Heal()
+			f.ClearRules()
 			write(t, files["a.log"], 0, "x")
 		})
 	}
@@ -54,9 +54,9 @@ func TestFaultFailsTheChosenCalls(t *testing.T) {
 
 func TestFaultWritesAPart(t *testing.T) {
 	for want, partial := range map[string]int{"": 0, "ab": 2, "abc": 99} {
-		f := NewFault(NewMem())
+		f := NewFaultFS(NewMemFS())
 		file := open(t, f, "/f", os.O_CREATE|os.O_RDWR)
-		f.Inject(Rule{Op: OpWrite, Err: syscall.ENOSPC, PartialBytes: partial})
+		f.Inject(FaultRule{Op: OpWrite, Err: syscall.ENOSPC, PartialBytes: partial})
 		n, err := file.WriteAt([]byte("abcd"), 0)
 		if n != len(want) || !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("partial %d: wrote %d, %v", partial, n, err)
@@ -69,14 +69,14 @@ func TestFaultWritesAPart(t *testing.T) {
 
 // TestFaultSyncThatLies is what programs that retry a failed sync fall for.
 func TestFaultSyncThatLies(t *testing.T) {
-	m := NewMem()
-	f := NewFault(m)
+	m := NewMemFS()
+	f := NewFaultFS(m)
 	file := open(t, f, "/f", os.O_CREATE|os.O_RDWR)
 	must(t, f.SyncDir("/"))
 	write(t, file, 0, "durable")
 	must(t, file.Sync())
 	write(t, file, 7, " lost")
-	f.Inject(Rule{Op: OpSync, Err: syscall.EIO, Discard: true})
+	f.Inject(FaultRule{Op: OpSync, Err: syscall.EIO, Discard: true})
 	if err := file.Sync(); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("first sync: %v", err)
 	}
@@ -86,16 +86,16 @@ func TestFaultSyncThatLies(t *testing.T) {
 	}
 	write(t, file, 12, " more")
 	must(t, file.Sync())
-	after := m.Crash(rand.New(rand.NewPCG(1, 1)), CrashKeepAll)
+	after := m.SimulateCrash(rand.New(rand.NewPCG(1, 1)), CrashKeepAll)
 	if got := read(t, after, "/f"); got != "durable\x00\x00\x00\x00\x00 more" {
 		t.Errorf("the disk holds %q", got)
 	}
 }
 
 func TestFaultOfEveryKind(t *testing.T) {
-	m := NewMem()
+	m := NewMemFS()
 	must(t, m.MkdirAll("/d", 0o755))
-	f := NewFault(m)
+	f := NewFaultFS(m)
 	file := open(t, f, "/d/f", os.O_CREATE|os.O_RDWR)
 	calls := map[Op]func() error{
 		OpOpen:      func() error { _, err := f.OpenFile("/d/f", os.O_RDWR, 0); return err },
@@ -116,8 +116,8 @@ func TestFaultOfEveryKind(t *testing.T) {
 	}
 	for op := OpOpen; op < ops; op++ {
 		t.Run(op.String(), func(t *testing.T) {
-			f.Heal()
-			f.Inject(Rule{Op: op, Err: syscall.EIO})
+			f.ClearRules()
+			f.Inject(FaultRule{Op: op, Err: syscall.EIO})
 			if err := calls[op](); !errors.Is(err, syscall.EIO) {
 				t.Errorf("failing call: %v", err)
 			}
@@ -132,13 +132,13 @@ func TestFaultOfEveryKind(t *testing.T) {
 }
 
 func TestFaultTrace(t *testing.T) {
-	m := NewMem()
+	m := NewMemFS()
 	root := filepath.FromSlash("/root")
 	must(t, m.MkdirAll(root, 0o755))
-	f := NewFault(m)
+	f := NewFaultFS(m)
 	f.StartTrace(root)
 	must(t, WriteFileAtomic(f, filepath.Join(root, "check"), []byte("0\n0\n")))
-	f.Inject(Rule{Op: OpSync, Err: syscall.EIO})
+	f.Inject(FaultRule{Op: OpSync, Err: syscall.EIO})
 	if err := WriteFileAtomic(f, filepath.Join(root, "check"), []byte("0\n1\n")); err == nil {
 		t.Error("no error from a failed sync")
 	}
@@ -166,16 +166,16 @@ remove check.tmp
 // TestWriteFileAtomicAtEveryCall cuts the power before every call of an atomic
 // write: the old content or the new must be there, whole.
 func TestWriteFileAtomicAtEveryCall(t *testing.T) {
-	m := NewMem()
+	m := NewMemFS()
 	must(t, WriteFileAtomic(m, "/f", []byte("the old content")))
-	f := NewFault(m)
+	f := NewFaultFS(m)
 	rng := rand.New(rand.NewPCG(1, 2))
 	moments, seen := 0, map[string]bool{}
-	f.Hook(func(e Event) {
+	f.SetBeforeCallHook(func(e Call) {
 		moments++
 		for _, mode := range CrashModes() {
 			for range 20 {
-				after := m.Crash(rng, mode)
+				after := m.SimulateCrash(rng, mode)
 				got := read(t, after, "/f")
 				if seen[got] = true; got != "the old content" && got != "new" {
 					t.Fatalf("%v before %v of %s: %q", mode, e.Op, e.Path, got)
@@ -190,9 +190,9 @@ func TestWriteFileAtomicAtEveryCall(t *testing.T) {
 }
 
 func TestBeforeSync(t *testing.T) {
-	f := NewFault(NewMem())
+	f := NewFaultFS(NewMemFS())
 	var got []string
-	f.BeforeSync(func(e Event) { got = append(got, e.Op.String()+" "+e.Path) })
+	f.SetBeforeSyncHook(func(e Call) { got = append(got, e.Op.String()+" "+e.Path) })
 	must(t, WriteFileAtomic(f, "/f", []byte("x")))
 	if diff := cmp.Diff([]string{"sync /f.tmp", "syncdir " + filepath.Dir("/f")}, got); diff != "" {
 		t.Error(diff)

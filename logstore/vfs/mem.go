@@ -17,7 +17,7 @@ import (
 )
 
 // Mem is a file system in memory that knows which changes are durable. Calls always see all
-// changes; only Crash loses some. Any goroutine may use it.
+// changes; only SimulateCrash loses some. Any goroutine may use it.
 //
 // Creations, removals and renames are kept in one ordered list for all directories, because a
 // rename may affect two directories.
@@ -25,32 +25,32 @@ type Mem struct {
 	mu struct {
 		sync.RWMutex
 
-		root   *node
+		root   *inode
 		seq    uint64            // Sequence number of the latest unsynced change.
 		names  []directoryChange // Unsynced creations, removals and renames, oldest first.
-		dirty  []*node           // Files with unsynced bytes, in the order of their first change.
+		dirty  []*inode          // Files with unsynced bytes, in the order of their first change.
 		locked map[string]bool
 		now    func() time.Time
 	}
 }
 
-// node is a file or directory. Like an inode, it stays usable through open files after it is
+// inode is a file or directory. Like an inode, it stays usable through open files after it is
 // unlinked.
-type node struct {
-	entries map[string]*node // Current entries of a directory; nil for a file.
-	synced  map[string]*node // Durable entries of a directory.
+type inode struct {
+	entries map[string]*inode // Current entries of a directory; nil for a file.
+	synced  map[string]*inode // Durable entries of a directory.
 
-	data    []byte // Current content of a file.
-	durable []byte // Durable content of a file, without the pending edits.
-	pending []edit // Changes since the last sync, oldest first.
+	data    []byte         // Current content of a file.
+	durable []byte         // Durable content of a file, without the pending edits.
+	pending []unsyncedEdit // Changes since the last sync, oldest first.
 
 	modTime time.Time
 }
 
-func (n *node) isDir() bool { return n.entries != nil }
+func (n *inode) isDir() bool { return n.entries != nil }
 
-// edit is an unsynced change of a file's content.
-type edit struct {
+// unsyncedEdit is an unsynced change of a file's content.
+type unsyncedEdit struct {
 	seq      uint64
 	off      int64
 	data     []byte
@@ -58,7 +58,7 @@ type edit struct {
 }
 
 // apply returns buf after the edit. Gaps are zeros.
-func (e edit) apply(buf []byte) []byte {
+func (e unsyncedEdit) apply(buf []byte) []byte {
 	if e.truncate {
 		return resize(buf, e.off)
 	}
@@ -67,7 +67,7 @@ func (e edit) apply(buf []byte) []byte {
 
 // dirEntryKey identifies a directory entry by its parent directory and its name.
 type dirEntryKey struct {
-	dir  *node
+	dir  *inode
 	name string
 }
 
@@ -75,7 +75,7 @@ type dirEntryKey struct {
 // or a rename.
 type directoryChange struct {
 	seq      uint64
-	node     *node
+	node     *inode
 	from, to dirEntryKey
 }
 
@@ -89,8 +89,8 @@ func (o directoryChange) affectedEntries() []dirEntryKey {
 	return ps
 }
 
-// NewMem returns an empty file system. Its root is the current directory.
-func NewMem() *Mem {
+// NewMemFS returns an empty file system. Its root is the current directory.
+func NewMemFS() *Mem {
 	m := &Mem{}
 	m.mu.now = time.Now
 	m.mu.root = newDir(time.Time{})
@@ -98,8 +98,8 @@ func NewMem() *Mem {
 	return m
 }
 
-func newDir(t time.Time) *node {
-	return &node{entries: map[string]*node{}, synced: map[string]*node{}, modTime: t}
+func newDir(t time.Time) *inode {
+	return &inode{entries: map[string]*inode{}, synced: map[string]*inode{}, modTime: t}
 }
 
 // SetClock sets the clock for modification times. The default is time.Now.
@@ -117,7 +117,7 @@ func splitPath(name string) []string {
 }
 
 // findLocked returns the file or directory at the given path.
-func (m *Mem) findLocked(name string) (*node, error) {
+func (m *Mem) findLocked(name string) (*inode, error) {
 	n := m.mu.root
 	for _, elem := range splitPath(name) {
 		if !n.isDir() {
@@ -150,9 +150,9 @@ func (m *Mem) resolveParentLocked(name string) (dirEntryKey, error) {
 	return dirEntryKey{dir, elems[last]}, nil
 }
 
-// moveLocked creates, removes or renames a directory entry, and records the change as unsynced
+// changeDirEntryLocked creates, removes or renames a directory entry, and records the change as unsynced
 // until the next SyncDir.
-func (m *Mem) moveLocked(n *node, from, to dirEntryKey) {
+func (m *Mem) changeDirEntryLocked(n *inode, from, to dirEntryKey) {
 	if from.dir != nil {
 		delete(from.dir.entries, from.name)
 		from.dir.modTime = m.mu.now()
@@ -176,7 +176,7 @@ func (m *Mem) OpenFile(name string, flag int, _ fs.FileMode) (File, error) {
 	return &memFile{m: m, n: n, name: name, flag: flag}, nil
 }
 
-func (m *Mem) openLocked(name string, flag int) (*node, error) {
+func (m *Mem) openLocked(name string, flag int) (*inode, error) {
 	if flag&os.O_APPEND != 0 {
 		return nil, errAppend
 	}
@@ -188,7 +188,7 @@ func (m *Mem) openLocked(name string, flag int) (*node, error) {
 		return nil, syscall.EISDIR
 	case err == nil:
 		if flag&os.O_TRUNC != 0 && len(n.data) > 0 {
-			m.editLocked(n, edit{truncate: true})
+			m.editFileLocked(n, unsyncedEdit{truncate: true})
 		}
 		return n, nil
 	case !errors.Is(err, fs.ErrNotExist) || flag&os.O_CREATE == 0:
@@ -198,8 +198,8 @@ func (m *Mem) openLocked(name string, flag int) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n = &node{modTime: m.mu.now()}
-	m.moveLocked(n, dirEntryKey{}, at)
+	n = &inode{modTime: m.mu.now()}
+	m.changeDirEntryLocked(n, dirEntryKey{}, at)
 	return n, nil
 }
 
@@ -219,7 +219,7 @@ func (m *Mem) Remove(name string) error {
 		if len(n.entries) > 0 {
 			return syscall.ENOTEMPTY
 		}
-		m.moveLocked(n, at, dirEntryKey{})
+		m.changeDirEntryLocked(n, at, dirEntryKey{})
 		return nil
 	}()
 	if err != nil {
@@ -246,11 +246,11 @@ func (m *Mem) RemoveAll(name string) error {
 	return nil
 }
 
-func (m *Mem) removeAllLocked(n *node, at dirEntryKey) {
+func (m *Mem) removeAllLocked(n *inode, at dirEntryKey) {
 	for _, name := range slices.Sorted(maps.Keys(n.entries)) {
 		m.removeAllLocked(n.entries[name], dirEntryKey{n, name})
 	}
-	m.moveLocked(n, at, dirEntryKey{})
+	m.changeDirEntryLocked(n, at, dirEntryKey{})
 }
 
 // Rename implements FS.
@@ -288,12 +288,12 @@ func (m *Mem) renameLocked(oldName, newName string) error {
 	case exists && n.isDir() && !target.isDir():
 		return syscall.ENOTDIR
 	}
-	m.moveLocked(n, from, to)
+	m.changeDirEntryLocked(n, from, to)
 	return nil
 }
 
 // containsDir reports whether dir is n or a descendant of n.
-func containsDir(n, dir *node) bool {
+func containsDir(n, dir *inode) bool {
 	if n == dir {
 		return true
 	}
@@ -314,7 +314,7 @@ func (m *Mem) MkdirAll(name string, _ fs.FileMode) error {
 		next, ok := n.entries[elem]
 		if !ok {
 			next = newDir(m.mu.now())
-			m.moveLocked(next, dirEntryKey{}, dirEntryKey{n, elem})
+			m.changeDirEntryLocked(next, dirEntryKey{}, dirEntryKey{n, elem})
 		}
 		if !next.isDir() {
 			return &fs.PathError{Op: "mkdir", Path: name, Err: syscall.ENOTDIR}
@@ -369,11 +369,11 @@ func (m *Mem) SyncDir(name string) error {
 	for i, op := range m.mu.names {
 		keep[i] = op.from.dir == n || op.to.dir == n
 	}
-	keepDependencies(m.mu.names, keep)
+	keepPrerequisiteChanges(m.mu.names, keep)
 	var rest []directoryChange
 	for i, op := range m.mu.names {
 		if keep[i] {
-			op.apply(func(dir *node) map[string]*node { return dir.synced })
+			op.apply(func(dir *inode) map[string]*inode { return dir.synced })
 		} else {
 			rest = append(rest, op)
 		}
@@ -383,7 +383,7 @@ func (m *Mem) SyncDir(name string) error {
 }
 
 // Usage returns the size and free space of the simulated disk; see vfs.Usage. The disk is
-// large and never full; use Fault to simulate a full disk.
+// large and never full; use FaultFS to simulate a full disk.
 func (m *Mem) Usage(string) (total, usable int64, err error) {
 	const diskBytes = 1 << 40
 	m.mu.RLock()
@@ -391,7 +391,7 @@ func (m *Mem) Usage(string) (total, usable int64, err error) {
 	return diskBytes, diskBytes - usedBytes(m.mu.root), nil
 }
 
-func usedBytes(n *node) int64 {
+func usedBytes(n *inode) int64 {
 	sum := int64(len(n.data))
 	for _, child := range n.entries {
 		sum += usedBytes(child)
@@ -399,7 +399,7 @@ func usedBytes(n *node) int64 {
 	return sum
 }
 
-// Lock implements FS. The file system that Crash returns has no locks.
+// Lock implements FS. The file system that SimulateCrash returns has no locks.
 func (m *Mem) Lock(name string) (io.Closer, error) {
 	f, err := m.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {

@@ -14,14 +14,14 @@ import (
 // memFile is an open file of a Mem.
 type memFile struct {
 	m      *Mem
-	n      *node
+	n      *inode
 	name   string
 	flag   int
 	closed atomic.Bool
 }
 
-// editLocked changes a file's content and remembers the change until the next sync.
-func (m *Mem) editLocked(n *node, e edit) {
+// editFileLocked changes a file's content and remembers the change until the next sync.
+func (m *Mem) editFileLocked(n *inode, e unsyncedEdit) {
 	m.mu.seq++
 	e.seq = m.mu.seq
 	n.data = e.apply(n.data)
@@ -33,9 +33,9 @@ func (m *Mem) editLocked(n *node, e edit) {
 }
 
 // clearPendingEditsLocked forgets the unsynced changes of a file.
-func (m *Mem) clearPendingEditsLocked(n *node) {
+func (m *Mem) clearPendingEditsLocked(n *inode) {
 	n.pending = nil
-	m.mu.dirty = slices.DeleteFunc(m.mu.dirty, func(d *node) bool { return d == n })
+	m.mu.dirty = slices.DeleteFunc(m.mu.dirty, func(d *inode) bool { return d == n })
 }
 
 func (f *memFile) pathError(op string, err error) error {
@@ -86,7 +86,7 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	}
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
-	f.m.editLocked(f.n, edit{off: off, data: slices.Clone(p)})
+	f.m.editFileLocked(f.n, unsyncedEdit{off: off, data: slices.Clone(p)})
 	return len(p), nil
 }
 
@@ -99,7 +99,7 @@ func (f *memFile) Truncate(size int64) error {
 	}
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
-	f.m.editLocked(f.n, edit{off: size, truncate: true})
+	f.m.editFileLocked(f.n, unsyncedEdit{off: size, truncate: true})
 	return nil
 }
 
@@ -117,9 +117,9 @@ func (f *memFile) Sync() error {
 	return nil
 }
 
-// discard simulates Linux after a failed sync: reads still return the bytes, but they never
+// discardUnsyncedWrites simulates Linux after a failed sync: reads still return the bytes, but they never
 // reach the disk.
-func (f *memFile) discard() {
+func (f *memFile) discardUnsyncedWrites() {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	f.m.clearPendingEditsLocked(f.n)
@@ -174,25 +174,25 @@ func writeInto(buf []byte, off int64, p []byte) []byte {
 	return buf
 }
 
-// info implements fs.FileInfo.
-type info struct {
+// memFileInfo implements fs.FileInfo.
+type memFileInfo struct {
 	name    string
 	size    int64
 	dir     bool
 	modTime time.Time
 }
 
-func newFileInfo(n *node, name string) info {
-	return info{name: name, size: int64(len(n.data)), dir: n.isDir(), modTime: n.modTime}
+func newFileInfo(n *inode, name string) memFileInfo {
+	return memFileInfo{name: name, size: int64(len(n.data)), dir: n.isDir(), modTime: n.modTime}
 }
 
-func (i info) Name() string       { return i.name }
-func (i info) Size() int64        { return i.size }
-func (i info) ModTime() time.Time { return i.modTime }
-func (i info) IsDir() bool        { return i.dir }
-func (i info) Sys() any           { return nil }
+func (i memFileInfo) Name() string       { return i.name }
+func (i memFileInfo) Size() int64        { return i.size }
+func (i memFileInfo) ModTime() time.Time { return i.modTime }
+func (i memFileInfo) IsDir() bool        { return i.dir }
+func (i memFileInfo) Sys() any           { return nil }
 
-func (i info) Mode() fs.FileMode {
+func (i memFileInfo) Mode() fs.FileMode {
 	if i.dir {
 		return fs.ModeDir | 0o755
 	}

@@ -55,7 +55,7 @@ func (w *modelFS) durable() map[string]string {
 }
 
 func (w *modelFS) crash(t *rapid.T, seed uint64, mode CrashMode) map[string]string {
-	return contents(t, w.m.Crash(rand.New(rand.NewPCG(seed, 0)), mode))
+	return contents(t, w.m.SimulateCrash(rand.New(rand.NewPCG(seed, 0)), mode))
 }
 
 func same(t *rapid.T, what string, want, got map[string]string) {
@@ -68,7 +68,7 @@ func same(t *rapid.T, what string, want, got map[string]string) {
 // keeping all must give just what the model has; once all is synced, every mode must.
 func TestCrashAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := &modelFS{m: NewMem(), visible: map[string]*modelFile{}, synced: map[string]*modelFile{}}
+		w := &modelFS{m: NewMemFS(), visible: map[string]*modelFile{}, synced: map[string]*modelFile{}}
 		t.Repeat(map[string]func(*rapid.T){
 			"write": w.write, "truncate": w.truncate, "sync": w.sync, "rename": w.rename,
 			"remove": w.remove, "sync names": w.syncNames, "quiet": w.quiet, "": w.compare,

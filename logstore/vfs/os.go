@@ -52,7 +52,7 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	if err := lockFile(f); err != nil {
 		return nil, errors.Join(&fs.PathError{Op: "lock", Path: name, Err: err}, f.Close())
 	}
-	return withVolume(f), nil // Closing the file releases the lock.
+	return wrapAsVolumeSyncer(f), nil // Closing the file releases the lock.
 }
 
 // osFile adds the missing methods of File to *os.File.

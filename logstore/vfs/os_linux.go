@@ -12,7 +12,7 @@ import (
 // readers and recovery see only what was written. For EOPNOTSUPP and ENOSYS, errors.Is reports
 // errors.ErrUnsupported.
 func allocate(f *os.File, off, n int64) error {
-	return retry(func() error {
+	return retryOnEINTR(func() error {
 		return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, off, n)
 	})
 }
@@ -22,7 +22,7 @@ func allocate(f *os.File, off, n int64) error {
 // broker cannot use the same directory at the same time.
 func lockFile(f *os.File) error {
 	all := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart}
-	err := retry(func() error { return unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &all) })
+	err := retryOnEINTR(func() error { return unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &all) })
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
 		return ErrLocked
 	}

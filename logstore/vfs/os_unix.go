@@ -31,18 +31,18 @@ func syncDir(name string) (err error) {
 
 func diskUsage(name string) (total, usable int64, err error) {
 	var st unix.Statfs_t
-	if err := retry(func() error { return unix.Statfs(name, &st) }); err != nil {
+	if err := retryOnEINTR(func() error { return unix.Statfs(name, &st) }); err != nil {
 		return 0, 0, &fs.PathError{Op: "statfs", Path: name, Err: err}
 	}
 	blockBytes := uint64(st.Bsize)
-	return clampBytes(uint64(st.Blocks) * blockBytes), clampBytes(uint64(st.Bavail) * blockBytes), nil
+	return clampToInt64(uint64(st.Blocks) * blockBytes), clampToInt64(uint64(st.Bavail) * blockBytes), nil
 }
 
-func clampBytes(n uint64) int64 { return int64(min(n, math.MaxInt64)) }
+func clampToInt64(n uint64) int64 { return int64(min(n, math.MaxInt64)) }
 
-// retry repeats a system call that was interrupted by a signal. The Go runtime often sends
+// retryOnEINTR repeats a system call that was interrupted by a signal. The Go runtime often sends
 // signals to itself.
-func retry(call func() error) error {
+func retryOnEINTR(call func() error) error {
 	for {
 		if err := call(); err != unix.EINTR { //nolint:errorlint // The error of a system call is never wrapped.
 			return err

@@ -12,7 +12,7 @@ import (
 // lockFile locks the file. The lock belongs to this open file, so a second attempt fails even
 // in the same process.
 func lockFile(f *os.File) error {
-	err := retry(func() error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) })
+	err := retryOnEINTR(func() error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) })
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		return ErrLocked
 	}

@@ -91,14 +91,14 @@ func WriteFileAtomic(fsys FS, path string, data []byte) error {
 	return fsys.SyncDir(filepath.Dir(path))
 }
 
-// Stage writes the new content of path to path.tmp without syncing it. The sequence Stage,
-// Volume.SyncAll, Install, Volume.SyncAll is equivalent to WriteFileAtomic.
-func Stage(fsys FS, path string, data []byte) error {
+// WriteTempFile writes the new content of path to path.tmp without syncing it. The sequence WriteTempFile,
+// VolumeSyncer.SyncAll, ReplaceWithTempFile, VolumeSyncer.SyncAll is equivalent to WriteFileAtomic.
+func WriteTempFile(fsys FS, path string, data []byte) error {
 	return writeWholeFile(fsys, path+tmpSuffix, data, false)
 }
 
-// Install replaces path by the file that Stage has written.
-func Install(fsys FS, path string) error { return fsys.Rename(path+tmpSuffix, path) }
+// ReplaceWithTempFile replaces path by the file that WriteTempFile has written.
+func ReplaceWithTempFile(fsys FS, path string) error { return fsys.Rename(path+tmpSuffix, path) }
 
 // writeWholeFile creates or overwrites a file. If sync is true, it makes the content durable, but
 // not the directory entry.

@@ -17,11 +17,11 @@ func each(t *testing.T, test func(t *testing.T, fsys FS, dir string)) {
 	t.Run("os", func(t *testing.T) { test(t, OS, t.TempDir()) })
 	t.Run("mem", func(t *testing.T) {
 		dir := filepath.FromSlash("/data")
-		m := NewMem()
+		m := NewMemFS()
 		must(t, m.MkdirAll(dir, 0o755))
 		test(t, m, dir)
 	})
-	t.Run("fault", func(t *testing.T) { test(t, NewFault(OS), t.TempDir()) })
+	t.Run("fault", func(t *testing.T) { test(t, NewFaultFS(OS), t.TempDir()) })
 }
 
 func must(t *testing.T, err error) {

@@ -8,18 +8,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// volume is a locked file that implements Volume.
-type volume struct {
+// syncfsVolume is a locked file that implements VolumeSyncer.
+type syncfsVolume struct {
 	*os.File
 
 	stat unix.Stat_t
 }
 
-// withVolume wraps the lock file in a Volume if it is on ext4 or XFS. Otherwise it returns f
+// wrapAsVolumeSyncer wraps the lock file in a VolumeSyncer if it is on ext4 or XFS. Otherwise it returns f
 // unchanged, because on other file systems, such as FUSE, syncfs may return before the data is
 // durable.
-func withVolume(f *os.File) io.Closer {
-	v := &volume{File: f}
+func wrapAsVolumeSyncer(f *os.File) io.Closer {
+	v := &syncfsVolume{File: f}
 	var kind unix.Statfs_t
 	if !syncfsReportsErrors() || unix.Fstat(int(f.Fd()), &v.stat) != nil || unix.Fstatfs(int(f.Fd()), &kind) != nil {
 		return f
@@ -42,13 +42,13 @@ func syncfsReportsErrors() bool {
 	return err == nil && (major > 5 || major == 5 && minor >= 17)
 }
 
-func (v *volume) Holds(dir string) bool {
+func (v *syncfsVolume) ContainsDir(dir string) bool {
 	var stat unix.Stat_t
 	return unix.Stat(dir, &stat) == nil && stat.Dev == v.stat.Dev
 }
 
-func (v *volume) SyncAll() error {
-	if err := retry(func() error { return unix.Syncfs(int(v.Fd())) }); err != nil {
+func (v *syncfsVolume) SyncAll() error {
+	if err := retryOnEINTR(func() error { return unix.Syncfs(int(v.Fd())) }); err != nil {
 		return &os.PathError{Op: "syncfs", Path: v.Name(), Err: err}
 	}
 	// Sync again to flush the disk cache, because on ext4 without a journal, syncfs writes its

@@ -7,6 +7,6 @@ import (
 	"os"
 )
 
-// withVolume returns f unchanged, without Volume support, because only Linux can sync a whole
+// wrapAsVolumeSyncer returns f unchanged, without VolumeSyncer support, because only Linux can sync a whole
 // file system and report errors.
-func withVolume(f *os.File) io.Closer { return f }
+func wrapAsVolumeSyncer(f *os.File) io.Closer { return f }

@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// Rules are the conditions that a client's batch must meet, mostly settings of the topic.
-type Rules struct {
+// ValidationRules are the conditions that a client's batch must meet, mostly settings of the topic.
+type ValidationRules struct {
 	// NowMs is the time of the append, in ms.
 	NowMs int64
 	// LogAppendTime replaces the records' timestamps by NowMs: message.timestamp.type.
@@ -37,36 +37,36 @@ type Rules struct {
 	// AllowZstd accepts zstd, which Produce allows from version 7 on.
 	AllowZstd bool
 	// MaxRecordBytes bounds each decompressed record of a compressed batch:
-	// max.decompressed.message.bytes. Zero means no bound. Like Kafka, Admit does not limit
+	// max.decompressed.message.bytes. Zero means no bound. Like Kafka, ValidateForAppend does not limit
 	// the total decompressed size; it holds only a small part of the decompressed data in
 	// memory.
 	MaxRecordBytes int64
 }
 
 // targetCodec returns the codec for storing a batch, given the codec c that the client used.
-func (r *Rules) targetCodec(c codec.Codec) codec.Codec {
+func (r *ValidationRules) targetCodec(c codec.Codec) codec.Codec {
 	if r.Recompress {
 		return r.Codec
 	}
 	return c
 }
 
-// Admit validates the records that a client sent for one partition, and prepares them for the
-// log. The input must contain exactly one batch. If the topic's rules require it, Admit
+// ValidateForAppend validates the records that a client sent for one partition, and prepares them for the
+// log. The input must contain exactly one batch. If the topic's rules require it, ValidateForAppend
 // modifies the batch in place, or returns a new batch if the records must be rewritten. The
 // caller must still set the offset and the leader epoch.
 //
-// Errors are *CorruptError, *RecordsError, *TooLargeError and *CodecError. Admit runs its
+// Errors are *CorruptError, *InvalidRecordsError, *TooLargeError and *CodecError. Admit runs its
 // checks in the same order as Kafka, and leaves the input unchanged on error. Like Kafka, it
 // ignores an incomplete batch after the first batch.
 //
 // Admit differs from Kafka where Kafka answers UNKNOWN_SERVER_ERROR. It returns a
-// *RecordsError for records that cannot be decompressed, and for compressed records whose
+// *InvalidRecordsError for records that cannot be decompressed, and for compressed records whose
 // offset deltas are not 0, 1, 2, …, and a *CodecError for an unknown codec. Kafka stores
 // wrong offset deltas of uncompressed records, so that two records can have the same
-// offset; Admit corrects them.
-func Admit(in []byte, r Rules) (Batch, error) {
-	b, err := Only(in, r.AllowZstd)
+// offset; ValidateForAppend corrects them.
+func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
+	b, err := ParseSingle(in, r.AllowZstd)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func Admit(in []byte, r Rules) (Batch, error) {
 	}
 	switch {
 	case target != b.Codec() || !dense && target == codec.None:
-		return rebuild(b, &r, target)
+		return rebuildWithCodec(b, &r, target)
 	case !dense:
 		return nil, newInvalidBatchError("offset deltas of the records are not 0, 1, 2, …")
 	}
@@ -92,11 +92,11 @@ func Admit(in []byte, r Rules) (Batch, error) {
 	return b, nil
 }
 
-// Only returns the single batch in the input. It runs the checks that Kafka applies to the
-// whole Produce request before looking at the partition; Admit repeats these checks. It
-// returns the same errors as Admit, but a *RecordsError lists no records.
-func Only(in []byte, allowZstd bool) (Batch, error) {
-	b, rest, err := Next(in)
+// ParseSingle returns the single batch in the input. It runs the checks that Kafka applies to the
+// whole Produce request before looking at the partition; ValidateForAppend repeats these checks. It
+// returns the same errors as ValidateForAppend, but a *InvalidRecordsError lists no records.
+func ParseSingle(in []byte, allowZstd bool) (Batch, error) {
+	b, rest, err := ParseNext(in)
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, newInvalidBatchError("there is no whole record batch in %d bytes", len(in))
@@ -108,7 +108,7 @@ func Only(in []byte, allowZstd bool) (Batch, error) {
 	if b.Codec() == codec.Zstd && !allowZstd {
 		return nil, &CodecError{codec.Zstd}
 	}
-	switch _, _, err := Next(rest); {
+	switch _, _, err := ParseNext(rest); {
 	case err == nil || isLegacyFormat(err):
 		return nil, newInvalidBatchError("there is more than one record batch for the partition")
 	case !errors.Is(err, io.ErrUnexpectedEOF):
@@ -123,7 +123,7 @@ func isLegacyFormat(err error) bool {
 }
 
 // checkHeader makes all checks that do not need the records.
-func checkHeader(b Batch, r *Rules) error {
+func checkHeader(b Batch, r *ValidationRules) error {
 	if b.BaseOffset() != 0 {
 		return newInvalidBatchError("base offset is %d, a producer sends 0", b.BaseOffset())
 	}
@@ -133,10 +133,10 @@ func checkHeader(b Batch, r *Rules) error {
 	if err := b.CheckCRC(); err != nil {
 		return err
 	}
-	if !b.Codec().Known() {
+	if !b.Codec().IsKnown() {
 		return &CodecError{b.Codec()}
 	}
-	count, delta := b.Count(), b.LastOffsetDelta()
+	count, delta := b.RecordCount(), b.LastOffsetDelta()
 	switch {
 	case delta < 0:
 		return newInvalidBatchError("last offset delta is %d", delta)
@@ -144,7 +144,7 @@ func checkHeader(b Batch, r *Rules) error {
 		return newInvalidBatchError("record count is %d", count)
 	case int64(delta)+1 != int64(count):
 		return newInvalidBatchError("record count is %d, but there are %d offsets", count, int64(delta)+1)
-	case b.Control():
+	case b.IsControl():
 		return newInvalidBatchError("clients may not write control records")
 	case b.ProducerID() > NoProducerID && b.BaseSequence() < 0:
 		return newInvalidBatchError("sequence is %d with producer id %d", b.BaseSequence(), b.ProducerID())
@@ -155,7 +155,7 @@ func checkHeader(b Batch, r *Rules) error {
 // headerTimestampsInRange reports whether the batch header alone shows that all record timestamps are
 // in the allowed range. The header has the largest timestamp but not the smallest, so the
 // records must be read if the lower bound is after the Unix epoch.
-func headerTimestampsInRange(b Batch, r *Rules) bool {
+func headerTimestampsInRange(b Batch, r *ValidationRules) bool {
 	if b.LogAppendTime() {
 		return false
 	}
@@ -164,7 +164,7 @@ func headerTimestampsInRange(b Batch, r *Rules) bool {
 }
 
 // timestampBounds returns the smallest and the largest allowed timestamp.
-func (r *Rules) timestampBounds() (lo, hi int64) {
+func (r *ValidationRules) timestampBounds() (lo, hi int64) {
 	if r.LogAppendTime {
 		return math.MinInt64, math.MaxInt64
 	}
@@ -181,12 +181,12 @@ func (r *Rules) timestampBounds() (lo, hi int64) {
 // StampAppendTime sets the timestamp of all records to the time of the append. If a topic uses
 // LogAppendTime, the leader calls it for batches that the broker itself creates.
 func (b Batch) StampAppendTime(nowMs int64) {
-	setTimestamps(b, &Rules{LogAppendTime: true, NowMs: nowMs}, NoTimestamp)
+	setTimestamps(b, &ValidationRules{LogAppendTime: true, NowMs: nowMs}, NoTimestamp)
 }
 
 // setTimestamps sets the header's timestamp type and maximum timestamp. newest is the largest
 // record timestamp. The CRC is recomputed only if the header changed.
-func setTimestamps(b Batch, r *Rules, newest int64) {
+func setTimestamps(b Batch, r *ValidationRules, newest int64) {
 	attrs := b.Attributes() &^ attrLogAppendTime
 	if r.LogAppendTime {
 		attrs |= attrLogAppendTime
@@ -197,5 +197,5 @@ func setTimestamps(b Batch, r *Rules, newest int64) {
 	}
 	b.setAttributes(attrs)
 	binary.BigEndian.PutUint64(b[atMaxTimestamp:], uint64(newest))
-	b.Seal()
+	b.UpdateCRC()
 }

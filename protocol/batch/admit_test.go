@@ -19,13 +19,13 @@ import (
 const nowMs = 1_700_000_000_000
 
 // defaults are the rules of a topic without settings.
-var defaults = Rules{
+var defaults = ValidationRules{
 	NowMs: nowMs, BeforeMaxMs: math.MaxInt64, AfterMaxMs: 3_600_000,
 	MaxBytes: 1_048_588, AllowZstd: true,
 }
 
 // with is defaults, changed.
-func with(change func(r *Rules)) Rules {
+func with(change func(r *ValidationRules)) ValidationRules {
 	r := defaults
 	change(&r)
 	return r
@@ -33,13 +33,13 @@ func with(change func(r *Rules)) Rules {
 
 // changed is a good batch of three records, changed and sealed again.
 func changed(change func(b Batch)) []byte {
-	b := buildOf(Plain(0, NoLeaderEpoch), []entry{
+	b := buildOf(DefaultHeaderFields(0, NoLeaderEpoch), []entry{
 		{Timestamp: nowMs, Key: []byte("a"), Value: []byte("1")},
 		{Timestamp: nowMs - 5, Key: []byte("b"), Value: []byte("2")},
 		{Timestamp: nowMs - 1, Key: []byte("c"), Value: []byte("3")},
 	})
 	change(b)
-	b.Seal()
+	b.UpdateCRC()
 	return b
 }
 
@@ -59,11 +59,11 @@ func all(changes ...func(Batch)) func(Batch) {
 	}
 }
 
-// kind is which of Admit's errors err is, in few words.
+// kind is which of ValidateForAppend's errors err is, in few words.
 func kind(err error) string {
 	var (
 		bad     *CorruptError
-		records *RecordsError
+		records *InvalidRecordsError
 		large   *TooLargeError
 		unknown *CodecError
 	)
@@ -88,17 +88,17 @@ func kind(err error) string {
 // headerCase is an input whose header decides.
 type headerCase struct {
 	in    []byte
-	rules Rules
+	rules ValidationRules
 	want  string
 	// apache is what Kafka says instead: an unknown error, or one of the request
-	// that is not Admit's to find.
+	// that is not ValidateForAppend's to find.
 	apache string
 }
 
 func headerCases() map[string]headerCase {
 	none := func(Batch) {}
 	good := changed(none)
-	old := with(func(r *Rules) { r.AllowZstd = false })
+	old := with(func(r *ValidationRules) { r.AllowZstd = false })
 	return map[string]headerCase{
 		"good":                            {good, defaults, "ok", ""},
 		"nothing":                         {[]byte{}, defaults, "invalid", ""},
@@ -114,10 +114,10 @@ func headerCases() map[string]headerCase {
 		"base offset":                     {changed(func(b Batch) { b.SetBaseOffset(1) }), defaults, "invalid", ""},
 		"damaged":                         {flip(good, 70), defaults, "corrupt", ""},
 		"damaged, base offset":            {flip(changed(func(b Batch) { b.SetBaseOffset(1) }), 70), defaults, "invalid", ""},
-		"exactly max.message.bytes":       {good, with(func(r *Rules) { r.MaxBytes = len(good) }), "ok", ""},
-		"a byte too large":                {good, with(func(r *Rules) { r.MaxBytes = len(good) - 1 }), "large", ""},
-		"too large and damaged":           {flip(good, 70), with(func(r *Rules) { r.MaxBytes = 80 }), "large", ""},
-		"no size limit":                   {good, with(func(r *Rules) { r.MaxBytes = 0 }), "ok", ""},
+		"exactly max.message.bytes":       {good, with(func(r *ValidationRules) { r.MaxBytes = len(good) }), "ok", ""},
+		"a byte too large":                {good, with(func(r *ValidationRules) { r.MaxBytes = len(good) - 1 }), "large", ""},
+		"too large and damaged":           {flip(good, 70), with(func(r *ValidationRules) { r.MaxBytes = 80 }), "large", ""},
+		"no size limit":                   {good, with(func(r *ValidationRules) { r.MaxBytes = 0 }), "ok", ""},
 		"unknown codec":                   {changed(attrs(5)), defaults, "codec", "unknown"},
 		"unknown codec, damaged":          {flip(changed(attrs(5)), 70), defaults, "corrupt", ""},
 		"zstd in an old request":          {sample(codec.Zstd, 1, 1), old, "codec", ""},
@@ -126,7 +126,7 @@ func headerCases() map[string]headerCase {
 		"negative last offset":            {changed(put32(atLastOffsetDelta, -1)), defaults, "invalid", ""},
 		"count too small":                 {changed(put32(atCount, 2)), defaults, "invalid", ""},
 		"no records":                      {changed(all(put32(atCount, 0), put32(atLastOffsetDelta, 0))), defaults, "invalid", ""},
-		"an empty batch":                  {Empty(Plain(0, 0), 0, 0), defaults, "invalid", ""},
+		"an empty batch":                  {NewEmpty(DefaultHeaderFields(0, 0), 0, 0), defaults, "invalid", ""},
 		"last offset too large":           {changed(put32(atLastOffsetDelta, 3)), defaults, "invalid", ""},
 		"last offset 2^31-1":              {changed(put32(atLastOffsetDelta, math.MaxInt32)), defaults, "invalid", ""},
 		"control":                         {changed(attrs(attrControl)), defaults, "invalid", ""},
@@ -146,7 +146,7 @@ func TestAdmitHeader(t *testing.T) {
 			for _, headerOnly := range []bool{false, true} {
 				in := bytes.Clone(tc.in)
 				tc.rules.HeaderOnly = headerOnly
-				b, err := Admit(in, tc.rules)
+				b, err := ValidateForAppend(in, tc.rules)
 				if got := kind(err); got != tc.want {
 					t.Errorf("header only %v: %s, %v; want %s", headerOnly, got, err, tc.want)
 				}
@@ -168,7 +168,7 @@ func flip(in []byte, at int) []byte {
 type recordCase struct {
 	es     []entry
 	change func(Batch)
-	rules  []func(*Rules)
+	rules  []func(*ValidationRules)
 	want   string
 	faulty []int32
 	max    int64
@@ -180,9 +180,9 @@ const beforeMs, afterMs, distanceMs = 1_000_000, 500_000, 100_000
 
 func recordCases(now int64) map[string]recordCase {
 	key := []byte("k")
-	bounded := func(r *Rules) { r.BeforeMaxMs, r.AfterMaxMs = beforeMs, afterMs }
-	appendTime := func(r *Rules) { r.LogAppendTime = true }
-	compacted := func(r *Rules) { r.Compacted = true }
+	bounded := func(r *ValidationRules) { r.BeforeMaxMs, r.AfterMaxMs = beforeMs, afterMs }
+	appendTime := func(r *ValidationRules) { r.LogAppendTime = true }
+	compacted := func(r *ValidationRules) { r.Compacted = true }
 	at := func(ts ...int64) (es []entry) {
 		for _, ts := range ts {
 			es = append(es, entry{Timestamp: ts, Key: key})
@@ -193,35 +193,35 @@ func recordCases(now int64) map[string]recordCase {
 	oldest, newest := now-beforeMs, now+afterMs
 	const d = distanceMs
 	return map[string]recordCase{
-		"within bounds":                {at(oldest+d, newest-d), nil, []func(*Rules){bounded}, "ok", nil, newest - d},
-		"too old":                      {at(oldest+d, oldest-d), nil, []func(*Rules){bounded}, "timestamp", []int32{1}, 0},
-		"too new":                      {at(newest+d, now, newest+2*d), nil, []func(*Rules){bounded}, "timestamp", []int32{0, 2}, 0},
-		"only the second too new":      {at(now, newest+d), nil, []func(*Rules){bounded}, "timestamp", []int32{1}, 0},
+		"within bounds":                {at(oldest+d, newest-d), nil, []func(*ValidationRules){bounded}, "ok", nil, newest - d},
+		"too old":                      {at(oldest+d, oldest-d), nil, []func(*ValidationRules){bounded}, "timestamp", []int32{1}, 0},
+		"too new":                      {at(newest+d, now, newest+2*d), nil, []func(*ValidationRules){bounded}, "timestamp", []int32{0, 2}, 0},
+		"only the second too new":      {at(now, newest+d), nil, []func(*ValidationRules){bounded}, "timestamp", []int32{1}, 0},
 		"second too new, no oldest":    {at(now, now+2*3_600_000), nil, nil, "timestamp", []int32{1}, 0},
-		"none at all":                  {at(-1, -1), nil, []func(*Rules){bounded}, "ok", nil, -1},
+		"none at all":                  {at(-1, -1), nil, []func(*ValidationRules){bounded}, "ok", nil, -1},
 		"before 1970":                  {at(-100, -100), nil, nil, "ok", nil, -1},
-		"before 1970, bounded":         {at(-100, -1), nil, []func(*Rules){bounded}, "timestamp", []int32{0}, 0},
+		"before 1970, bounded":         {at(-100, -1), nil, []func(*ValidationRules){bounded}, "timestamp", []int32{0}, 0},
 		"time 0":                       {at(0), nil, nil, "ok", nil, 0},
-		"out of bounds, append time":   {at(5, 2*now), nil, []func(*Rules){bounded, appendTime}, "ok", nil, now},
+		"out of bounds, append time":   {at(5, 2*now), nil, []func(*ValidationRules){bounded, appendTime}, "ok", nil, now},
 		"largest is first":             {at(now+9, now, now+3), nil, nil, "ok", nil, now + 9},
 		"header lies about the max":    {at(now, now-1), func(b Batch) { binary.BigEndian.PutUint64(b[atMaxTimestamp:], 1) }, nil, "ok", nil, now},
 		"no keys, not compacted":       {[]entry{{Timestamp: now}}, nil, nil, "ok", nil, now},
-		"empty key":                    {[]entry{{Timestamp: now, Key: []byte{}}}, nil, []func(*Rules){compacted}, "ok", nil, now},
-		"null keys":                    {[]entry{{Timestamp: now}, {Timestamp: now, Key: key}, {Timestamp: now}}, nil, []func(*Rules){compacted}, "invalid", []int32{0, 2}, 0},
-		"null key and bad time":        {[]entry{{Timestamp: now}, {Timestamp: 2 * now, Key: key}}, nil, []func(*Rules){compacted}, "timestamp", []int32{0, 1}, 0},
-		"null key of a bad time":       {[]entry{{Timestamp: 2 * now}}, nil, []func(*Rules){compacted}, "invalid", []int32{0}, 0},
-		"null key, append time":        {[]entry{{Timestamp: 2 * now}}, nil, []func(*Rules){compacted, appendTime}, "invalid", []int32{0}, 0},
+		"empty key":                    {[]entry{{Timestamp: now, Key: []byte{}}}, nil, []func(*ValidationRules){compacted}, "ok", nil, now},
+		"null keys":                    {[]entry{{Timestamp: now}, {Timestamp: now, Key: key}, {Timestamp: now}}, nil, []func(*ValidationRules){compacted}, "invalid", []int32{0, 2}, 0},
+		"null key and bad time":        {[]entry{{Timestamp: now}, {Timestamp: 2 * now, Key: key}}, nil, []func(*ValidationRules){compacted}, "timestamp", []int32{0, 1}, 0},
+		"null key of a bad time":       {[]entry{{Timestamp: 2 * now}}, nil, []func(*ValidationRules){compacted}, "invalid", []int32{0}, 0},
+		"null key, append time":        {[]entry{{Timestamp: 2 * now}}, nil, []func(*ValidationRules){compacted, appendTime}, "invalid", []int32{0}, 0},
 		"claims append time, in time":  {at(now-7, now), claims, nil, "ok", nil, now},
 		"claims append time, too new":  {at(now, 2*now), claims, nil, "timestamp", []int32{0, 1}, 0},
 		"claims append time, has none": {at(-1, -1), claims, nil, "timestamp", []int32{0, 1}, 0},
-		"claims it where it is rule":   {at(now, now), claims, []func(*Rules){appendTime}, "timestamp", []int32{0, 1}, 0},
-		"claims it, null key":          {[]entry{{Timestamp: now}}, claims, []func(*Rules){appendTime, compacted}, "invalid", []int32{0}, 0},
+		"claims it where it is rule":   {at(now, now), claims, []func(*ValidationRules){appendTime}, "timestamp", []int32{0, 1}, 0},
+		"claims it, null key":          {[]entry{{Timestamp: now}}, claims, []func(*ValidationRules){appendTime, compacted}, "invalid", []int32{0}, 0},
 	}
 }
 
 // faultyRecords are the indices that err names.
 func faultyRecords(err error) (faulty []int32) {
-	if bad, ok := errors.AsType[*RecordsError](err); ok {
+	if bad, ok := errors.AsType[*InvalidRecordsError](err); ok {
 		for _, r := range bad.Records {
 			faulty = append(faulty, r.Index)
 		}
@@ -231,12 +231,12 @@ func faultyRecords(err error) (faulty []int32) {
 
 // batch is the case as a client sends it.
 func (tc recordCase) batch(c codec.Codec) Batch {
-	m := Plain(0, NoLeaderEpoch)
+	m := DefaultHeaderFields(0, NoLeaderEpoch)
 	m.Codec = c
 	in := buildOf(m, tc.es)
 	if tc.change != nil {
 		tc.change(in)
-		in.Seal()
+		in.UpdateCRC()
 	}
 	return in
 }
@@ -255,7 +255,7 @@ func TestAdmitRecords(t *testing.T) {
 					for _, change := range tc.rules {
 						change(&r)
 					}
-					b, err := Admit(tc.batch(c), r)
+					b, err := ValidateForAppend(tc.batch(c), r)
 					if got := kind(err); got != tc.want {
 						t.Fatalf("%s, %v; want %s", got, err, tc.want)
 					}
@@ -295,8 +295,8 @@ func TestAdmitBounds(t *testing.T) {
 		"as old as can be told": {math.MaxInt64, 0, nowMs - math.MaxInt64, "ok"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := with(func(r *Rules) { r.BeforeMaxMs, r.AfterMaxMs = tc.before, tc.after })
-			_, err := Admit(recordCase{es: []entry{{Timestamp: tc.ts}}}.batch(codec.None), r)
+			r := with(func(r *ValidationRules) { r.BeforeMaxMs, r.AfterMaxMs = tc.before, tc.after })
+			_, err := ValidateForAppend(recordCase{es: []entry{{Timestamp: tc.ts}}}.batch(codec.None), r)
 			if got := kind(err); got != tc.want {
 				t.Errorf("%v, want %s", err, tc.want)
 			}
@@ -311,9 +311,9 @@ func TestAdmitBadRecords(t *testing.T) {
 		for c := codec.None; c <= codec.Zstd; c++ {
 			t.Run(name+"/"+c.String(), func(t *testing.T) {
 				in := crafted(t, c, tc.count, tc.payload)
-				r := with(func(r *Rules) { r.Compacted, r.BeforeMaxMs = true, 1 })
-				_, err := Admit(in, r)
-				bad, ok := errors.AsType[*RecordsError](err)
+				r := with(func(r *ValidationRules) { r.Compacted, r.BeforeMaxMs = true, 1 })
+				_, err := ValidateForAppend(in, r)
+				bad, ok := errors.AsType[*InvalidRecordsError](err)
 				if !ok || bad.Timestamp || len(bad.Records) != 0 || !strings.Contains(bad.Message, tc.why) {
 					t.Errorf("error %v, want an invalid batch: %s", err, tc.why)
 				}
@@ -335,12 +335,12 @@ func TestAdmitUndecodable(t *testing.T) {
 		} {
 			in := Batch(append(bytes.Clone(whole[:HeaderLen]), payload...))
 			in.setLength()
-			in.Seal()
-			if _, err := Admit(in, defaults); kind(err) != "invalid" {
+			in.UpdateCRC()
+			if _, err := ValidateForAppend(in, defaults); kind(err) != "invalid" {
 				t.Errorf("%v, %s: %v", c, name, err)
 			}
-			r := with(func(r *Rules) { r.HeaderOnly = true; r.AfterMaxMs = math.MaxInt64 })
-			if _, err := Admit(in, r); err != nil {
+			r := with(func(r *ValidationRules) { r.HeaderOnly = true; r.AfterMaxMs = math.MaxInt64 })
+			if _, err := ValidateForAppend(in, r); err != nil {
 				t.Errorf("%v, %s, header only: %v", c, name, err)
 			}
 		}
@@ -349,13 +349,13 @@ func TestAdmitUndecodable(t *testing.T) {
 
 // TestAdmitManyFaults: the list of faults is bounded, their effect is not.
 func TestAdmitManyFaults(t *testing.T) {
-	bl := NewBuilder(Plain(0, NoLeaderEpoch))
+	bl := NewBuilder(DefaultHeaderFields(0, NoLeaderEpoch))
 	for range MaxRecordErrors + 10 {
 		bl.Append(nowMs, nil, nil)
 	}
 	bl.Append(nowMs*2, []byte("k"), nil)
-	_, err := Admit(bl.Build(), with(func(r *Rules) { r.Compacted = true }))
-	bad, ok := errors.AsType[*RecordsError](err)
+	_, err := ValidateForAppend(bl.Build(), with(func(r *ValidationRules) { r.Compacted = true }))
+	bad, ok := errors.AsType[*InvalidRecordsError](err)
 	if !ok || len(bad.Records) != MaxRecordErrors || !bad.Timestamp {
 		t.Errorf("%d records at fault, %v", len(bad.Records), err)
 	}
@@ -365,7 +365,7 @@ func TestAdmitManyFaults(t *testing.T) {
 func TestAdmitAllocates(t *testing.T) {
 	in := changed(func(Batch) {})
 	if n := testing.AllocsPerRun(100, func() {
-		if _, err := Admit(in, defaults); err != nil {
+		if _, err := ValidateForAppend(in, defaults); err != nil {
 			t.Error(err)
 		}
 	}); n != 0 {
@@ -374,17 +374,17 @@ func TestAdmitAllocates(t *testing.T) {
 }
 
 // TestAdmitKeeps: whatever the rules about codec and time, the records come
-// through as they were, and the batch is one that Admit itself takes again.
+// through as they were, and the batch is one that ValidateForAppend itself takes again.
 func TestAdmitKeeps(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := drawEntries(t)
-		m := Plain(0, NoLeaderEpoch)
+		m := DefaultHeaderFields(0, NoLeaderEpoch)
 		m.Codec = drawCodec(t)
 		if rapid.Bool().Draw(t, "idempotent") {
 			m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 77, 3, math.MaxInt32, rapid.Bool().Draw(t, "transactional")
 		}
 		in := buildOf(m, want)
-		r := Rules{
+		r := ValidationRules{
 			NowMs: nowMs, BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, AllowZstd: true,
 			LogAppendTime: rapid.Bool().Draw(t, "append time"),
 			Recompress:    rapid.Bool().Draw(t, "recompress"),
@@ -392,7 +392,7 @@ func TestAdmitKeeps(t *testing.T) {
 			HeaderOnly:    rapid.Bool().Draw(t, "header only"),
 		}
 		original := bytes.Clone(in)
-		b, err := Admit(in, r)
+		b, err := ValidateForAppend(in, r)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -414,15 +414,15 @@ func TestAdmitKeeps(t *testing.T) {
 			t.Fatalf("sent (-), stored (+):\n%s", diff)
 		}
 		if b.MaxTimestamp() != largest || b.Codec() != r.targetCodec(m.Codec) || b.ProducerID() != m.ProducerID ||
-			b.ProducerEpoch() != m.ProducerEpoch || b.BaseSequence() != m.BaseSequence || b.Transactional() != m.Transactional {
+			b.ProducerEpoch() != m.ProducerEpoch || b.BaseSequence() != m.BaseSequence || b.IsTransactional() != m.Transactional {
 			t.Fatalf("stored a header that says %v", fmt.Sprint(b[:HeaderLen]))
 		}
 		if b.Codec() == m.Codec && !r.LogAppendTime && !bytes.Equal(b, original) {
 			t.Fatal("a batch that was right was changed")
 		}
 		b.setAttributes(b.Attributes() &^ attrLogAppendTime) // A client may not send that.
-		b.Seal()
-		if _, err := Admit(b, r); err != nil {
+		b.UpdateCRC()
+		if _, err := ValidateForAppend(b, r); err != nil {
 			t.Fatalf("not taken again: %v", err)
 		}
 	})
@@ -438,8 +438,8 @@ func TestAdmitOffsetDeltas(t *testing.T) {
 		}
 		for from := codec.None; from <= codec.Zstd; from++ {
 			for to := codec.None; to <= codec.Zstd; to++ {
-				r := with(func(r *Rules) { r.Recompress, r.Codec = true, to })
-				b, err := Admit(crafted(t, from, int32(len(records)), records...), r)
+				r := with(func(r *ValidationRules) { r.Recompress, r.Codec = true, to })
+				b, err := ValidateForAppend(crafted(t, from, int32(len(records)), records...), r)
 				if from == to && from != codec.None {
 					if kind(err) != "invalid" {
 						t.Errorf("%s, %v: %v", name, from, err)
@@ -476,7 +476,7 @@ func FuzzAdmit(f *testing.F) {
 		r.Codec = codec.Codec(how>>3&7) % 5
 		r.MaxRecordBytes = 1 << 20
 		before := bytes.Clone(in)
-		b, err := Admit(in, r)
+		b, err := ValidateForAppend(in, r)
 		if err != nil {
 			if k := kind(err); k == err.Error() || !bytes.Equal(in, before) {
 				t.Fatalf("refused an input that it changed, or with %v", err)
@@ -487,8 +487,8 @@ func FuzzAdmit(f *testing.F) {
 			t.Fatal(err)
 		}
 		got, err := entries(b, 0)
-		if err != nil || len(got) != int(b.Count()) {
-			t.Fatalf("admitted %d records, %d can be read: %v", b.Count(), len(got), err)
+		if err != nil || len(got) != int(b.RecordCount()) {
+			t.Fatalf("admitted %d records, %d can be read: %v", b.RecordCount(), len(got), err)
 		}
 		for i, e := range got {
 			if e.Offset != int64(i) {
@@ -496,9 +496,9 @@ func FuzzAdmit(f *testing.F) {
 			}
 		}
 		b.setAttributes(b.Attributes() &^ attrLogAppendTime)
-		b.Seal()
+		b.UpdateCRC()
 		r.AfterMaxMs, r.BeforeMaxMs = math.MaxInt64, math.MaxInt64
-		if _, err := Admit(b, r); err != nil && kind(err) != "timestamp" {
+		if _, err := ValidateForAppend(b, r); err != nil && kind(err) != "timestamp" {
 			t.Fatalf("not taken again: %v", err)
 		}
 	})

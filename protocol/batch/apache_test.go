@@ -23,7 +23,7 @@ import (
 )
 
 // apacheEnv names the address (host:port) of an Apache Kafka broker. The tests of
-// this file send it what the other tests give to Admit, and compare.
+// this file send it what the other tests give to ValidateForAppend, and compare.
 const apacheEnv = "MOLDAU_APACHE"
 
 // apache is the judge.
@@ -59,7 +59,7 @@ func dialApache(t *testing.T, produce int16) *apache {
 }
 
 // topic makes a topic with the rules, to be deleted after the test.
-func (a *apache) topic(t *testing.T, r Rules) string {
+func (a *apache) topic(t *testing.T, r ValidationRules) string {
 	a.topics++
 	name := a.prefix + "-" + strconv.Itoa(a.topics)
 	set := map[string]*string{
@@ -156,7 +156,7 @@ func (a *apache) stored(t *testing.T, topic string, offset int64) Batch {
 	if err := kerr.ErrorForCode(part.ErrorCode); err != nil {
 		t.Fatal(err)
 	}
-	b, _, err := Next(part.RecordBatches)
+	b, _, err := ParseNext(part.RecordBatches)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func (a *apache) stored(t *testing.T, topic string, offset int64) Batch {
 
 func TestApacheHeaders(t *testing.T) {
 	newest, oldest := dialApache(t, 9), dialApache(t, 6)
-	byRules := map[Rules]string{}
+	byRules := map[ValidationRules]string{}
 	for name, tc := range headerCases() {
 		t.Run(name, func(t *testing.T) {
 			a := newest
@@ -212,12 +212,12 @@ func TestApacheRecords(t *testing.T) {
 }
 
 // compareStored admits in and compares with what Apache stored of it.
-func compareStored(t *testing.T, in Batch, r Rules, theirs Batch) {
+func compareStored(t *testing.T, in Batch, r ValidationRules, theirs Batch) {
 	t.Helper()
 	if r.LogAppendTime {
 		r.NowMs = theirs.MaxTimestamp()
 	}
-	ours, err := Admit(in, r)
+	ours, err := ValidateForAppend(in, r)
 	if err != nil {
 		t.Error(err)
 		return
@@ -259,8 +259,8 @@ func TestApacheBadRecords(t *testing.T) {
 func TestApacheRecordSize(t *testing.T) {
 	a := dialApache(t, 9)
 	for _, size := range recordSizes {
-		exact := a.topic(t, with(func(r *Rules) { r.MaxBytes, r.MaxRecordBytes = 0, bodyBytes(size) }))
-		less := a.topic(t, with(func(r *Rules) { r.MaxBytes, r.MaxRecordBytes = 0, bodyBytes(size)-1 }))
+		exact := a.topic(t, with(func(r *ValidationRules) { r.MaxBytes, r.MaxRecordBytes = 0, bodyBytes(size) }))
+		less := a.topic(t, with(func(r *ValidationRules) { r.MaxBytes, r.MaxRecordBytes = 0, bodyBytes(size)-1 }))
 		for c := codec.None; c <= codec.Zstd; c++ {
 			in := twoRecords(t, c, size)
 			if verdict, _, _ := a.produce(t, exact, in); verdict != "ok" {
@@ -293,17 +293,17 @@ func TestApacheLZ4Checksums(t *testing.T) {
 		copy(in.Payload()[4:], tc.header)
 		in = append(in, "none"...)
 		in.setLength()
-		in.Seal()
+		in.UpdateCRC()
 		if verdict, _, _ := a.produce(t, topic, in); verdict != tc.want {
 			t.Errorf("%s: Apache says %s", name, verdict)
 		}
-		if _, err := Admit(in, defaults); (err == nil) != (tc.want == "ok") {
+		if _, err := ValidateForAppend(in, defaults); (err == nil) != (tc.want == "ok") {
 			t.Errorf("%s: we say %v", name, err)
 		}
 	}
 }
 
-// TestApacheOffsetDeltas shows what Admit does not take over.
+// TestApacheOffsetDeltas shows what ValidateForAppend does not take over.
 func TestApacheOffsetDeltas(t *testing.T) {
 	a := dialApache(t, 9)
 	topic := a.topic(t, defaults)
@@ -319,7 +319,7 @@ func TestApacheOffsetDeltas(t *testing.T) {
 	if err != nil || got[1].Offset != base+5 {
 		t.Errorf("the second record at base %d is %+v, %v", base, got[1], err)
 	}
-	r := with(func(r *Rules) { r.Recompress, r.Codec = true, codec.Zstd })
+	r := with(func(r *ValidationRules) { r.Recompress, r.Codec = true, codec.Zstd })
 	topic = a.topic(t, r)
 	in := crafted(t, codec.Gzip, 2, records...)
 	verdict, _, base = a.produce(t, topic, in)
@@ -334,7 +334,7 @@ func TestApacheOffsetDeltas(t *testing.T) {
 func TestApacheRecompresses(t *testing.T) {
 	a := dialApache(t, 9)
 	for c := codec.None; c <= codec.Zstd; c++ {
-		r := with(func(r *Rules) { r.Recompress, r.Codec = true, c })
+		r := with(func(r *ValidationRules) { r.Recompress, r.Codec = true, c })
 		topic := a.topic(t, r)
 		for from := codec.None; from <= codec.Zstd; from++ {
 			in := sample(from, 40, 60)
@@ -374,7 +374,7 @@ func TestApacheMarkers(t *testing.T) {
 			t.Fatal(err)
 		}
 		marker := a.stored(t, topic, int64(2*i+1))
-		if !marker.Control() || !marker.Transactional() || marker.Count() != 1 {
+		if !marker.IsControl() || !marker.IsTransactional() || marker.RecordCount() != 1 {
 			t.Errorf("%s: %x", name, []byte(marker))
 		}
 		if dir := os.Getenv("MOLDAU_GOLDEN"); dir != "" {

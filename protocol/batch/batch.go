@@ -5,7 +5,7 @@
 // writes the offset and epoch into it, and the records stay as the client compressed them.
 // Copying or decoding the records would take most of a broker's time. Admit checks a client's
 // batch as Kafka's LogValidator does. Records and Scan read the records. Builder creates new
-// batches. Begin with Next and Admit.
+// batches. Begin with ParseNext and ValidateForAppend.
 //
 // Batches come from untrusted clients. This package never panics on malformed input, and never
 // allocates memory based on a length field alone.
@@ -75,15 +75,15 @@ const smallestLegacyLength = 14
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Batch is one record batch, including its header. The header's methods need only the
-// first HeaderLen bytes; Payload, CheckCRC, Seal, Records and Scan need the whole batch.
-// Next returns whole batches.
+// first HeaderLen bytes; Payload, CheckCRC, UpdateCRC, Records and Scan need the whole batch.
+// ParseNext returns whole batches.
 type Batch []byte
 
-// Next returns the first batch of the input, and the remaining bytes. It checks only that the
+// ParseNext returns the first batch of the input, and the remaining bytes. It checks only that the
 // batch is complete and has magic 2; it does not verify the CRC. The error is a *CorruptError
 // if the input does not start with a batch, and io.ErrUnexpectedEOF if the input is empty or
 // ends within the batch.
-func Next(in []byte) (b Batch, rest []byte, err error) {
+func ParseNext(in []byte) (b Batch, rest []byte, err error) {
 	if len(in) < lengthOverhead {
 		return nil, in, io.ErrUnexpectedEOF
 	}
@@ -151,12 +151,12 @@ func (b Batch) Codec() codec.Codec { return codec.Codec(b.Attributes() & attrCod
 // all records.
 func (b Batch) LogAppendTime() bool { return b.Attributes()&attrLogAppendTime != 0 }
 
-// Transactional reports whether the batch belongs to a transaction.
-func (b Batch) Transactional() bool { return b.Attributes()&attrTransactional != 0 }
+// IsTransactional reports whether the batch belongs to a transaction.
+func (b Batch) IsTransactional() bool { return b.Attributes()&attrTransactional != 0 }
 
-// Control reports whether the batch holds control records, which consumers do not
-// deliver; see ControlType.
-func (b Batch) Control() bool { return b.Attributes()&attrControl != 0 }
+// IsControl reports whether the batch holds control records, which consumers do not
+// deliver; see ParseControlType.
+func (b Batch) IsControl() bool { return b.Attributes()&attrControl != 0 }
 
 // HasDeleteHorizon reports whether BaseTimestamp holds the delete horizon: the earliest time,
 // in ms, at which compaction may drop the batch's tombstones or transaction marker. Record
@@ -198,15 +198,15 @@ func (b Batch) LastSequence() int32 {
 	if b.BaseSequence() == NoSequence {
 		return NoSequence
 	}
-	return AddSequence(b.BaseSequence(), b.LastOffsetDelta())
+	return IncrementSequence(b.BaseSequence(), b.LastOffsetDelta())
 }
 
-// AddSequence returns the sequence number seq+n, wrapping around to 0 after 2^31-1.
-func AddSequence(seq, n int32) int32 { return (seq + n) & math.MaxInt32 }
+// IncrementSequence returns the sequence number seq+n, wrapping around to 0 after 2^31-1.
+func IncrementSequence(seq, n int32) int32 { return (seq + n) & math.MaxInt32 }
 
-// Count returns the number of records according to the header. It is 0 if compaction
+// RecordCount returns the number of records according to the header. It is 0 if compaction
 // removed all records.
-func (b Batch) Count() int32 { return int32(binary.BigEndian.Uint32(b[atCount:])) }
+func (b Batch) RecordCount() int32 { return int32(binary.BigEndian.Uint32(b[atCount:])) }
 
 // Payload returns the records, still compressed.
 func (b Batch) Payload() []byte { return b[HeaderLen:] }
@@ -221,6 +221,6 @@ func (b Batch) CheckCRC() error {
 	return nil
 }
 
-// Seal recomputes the CRC. Call it after changing any bytes that follow the CRC field.
+// UpdateCRC recomputes the CRC. Call it after changing any bytes that follow the CRC field.
 // Changing the base offset or the leader epoch does not require it.
-func (b Batch) Seal() { binary.BigEndian.PutUint32(b[atCRC:], b.computeCRC()) }
+func (b Batch) UpdateCRC() { binary.BigEndian.PutUint32(b[atCRC:], b.computeCRC()) }

@@ -46,7 +46,7 @@ func TestNext(t *testing.T) {
 		"negative magic":                {in: with(func(b Batch) { b[atMagic] = 0xff }), corrupt: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b, rest, err := Next(tc.in)
+			b, rest, err := ParseNext(tc.in)
 			var bad *CorruptError
 			switch {
 			case b != nil || !bytes.Equal(rest, tc.in):
@@ -58,7 +58,7 @@ func TestNext(t *testing.T) {
 			}
 		})
 	}
-	b, rest, err := Next(append(bytes.Clone(whole), "more"...))
+	b, rest, err := ParseNext(append(bytes.Clone(whole), "more"...))
 	if err != nil || !bytes.Equal(b, whole) || string(rest) != "more" {
 		t.Errorf("two inputs in one came apart as %d and %d bytes, %v", len(b), len(rest), err)
 	}
@@ -71,7 +71,7 @@ func TestNext(t *testing.T) {
 // Kafka's own schema, lays them out.
 func TestHeader(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		m := Meta{
+		m := HeaderFields{
 			BaseOffset:    rapid.Int64().Draw(t, "offset"),
 			LeaderEpoch:   rapid.Int32().Draw(t, "epoch"),
 			ProducerID:    rapid.Int64().Draw(t, "producer"),
@@ -105,16 +105,16 @@ func TestHeader(t *testing.T) {
 			ProducerID:           b.ProducerID(),
 			ProducerEpoch:        b.ProducerEpoch(),
 			FirstSequence:        b.BaseSequence(),
-			NumRecords:           b.Count(),
+			NumRecords:           b.RecordCount(),
 			Records:              b.Payload(),
 		}
 		if diff := cmp.Diff(k, got); diff != "" {
 			t.Fatalf("kmsg reads (-) and we read (+):\n%s", diff)
 		}
-		want := Meta{
+		want := HeaderFields{
 			BaseOffset: k.FirstOffset, LeaderEpoch: k.PartitionLeaderEpoch, ProducerID: k.ProducerID,
 			ProducerEpoch: k.ProducerEpoch, BaseSequence: k.FirstSequence, LogAppendTime: b.LogAppendTime(),
-			Transactional: b.Transactional(), Control: b.Control(), Codec: b.Codec(),
+			Transactional: b.IsTransactional(), Control: b.IsControl(), Codec: b.Codec(),
 		}
 		if want != m {
 			t.Fatalf("built from %+v, reads as %+v", m, want)
@@ -139,7 +139,7 @@ func TestDeleteHorizon(t *testing.T) {
 		t.Error("a fresh batch has a delete horizon")
 	}
 	b.setAttributes(b.Attributes() | 64)
-	if !b.HasDeleteHorizon() || b.LogAppendTime() || b.Transactional() || b.Control() || b.Codec() != codec.None {
+	if !b.HasDeleteHorizon() || b.LogAppendTime() || b.IsTransactional() || b.IsControl() || b.Codec() != codec.None {
 		t.Errorf("attributes %07b read wrong", b.Attributes())
 	}
 }
@@ -154,9 +154,9 @@ func TestSequences(t *testing.T) {
 		"no sequence":          {NoSequence, 3, NoSequence},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := Plain(0, 0)
+			m := DefaultHeaderFields(0, 0)
 			m.BaseSequence = tc.base
-			b := Empty(m, tc.delta, 0)
+			b := NewEmpty(m, tc.delta, 0)
 			if got := b.LastSequence(); got != tc.want {
 				t.Errorf("last sequence %d, want %d", got, tc.want)
 			}
@@ -175,7 +175,7 @@ func TestCRC(t *testing.T) {
 		}
 	}
 	b[len(b)-1]++
-	b.Seal()
+	b.UpdateCRC()
 	if err := b.CheckCRC(); err != nil {
 		t.Error(err)
 	}
@@ -191,7 +191,7 @@ func FuzzNext(f *testing.F) {
 		if sealed {
 			in = seal(in)
 		}
-		b, rest, err := Next(in)
+		b, rest, err := ParseNext(in)
 		if got := append(bytes.Clone(b), rest...); !bytes.Equal(got, in) {
 			t.Fatalf("%d and %d bytes of %d", len(b), len(rest), len(in))
 		}
@@ -223,6 +223,6 @@ func seal(in []byte) []byte {
 	copy(b, in)
 	b[atMagic] = Magic
 	b.setLength()
-	b.Seal()
+	b.UpdateCRC()
 	return b
 }

@@ -11,7 +11,7 @@ import (
 
 // sample is a client's batch of n records whose values are size bytes long.
 func sample(c codec.Codec, n, size int) Batch {
-	m := Plain(0, NoLeaderEpoch)
+	m := DefaultHeaderFields(0, NoLeaderEpoch)
 	m.Codec = c
 	bl := NewBuilder(m)
 	for i := range n {
@@ -22,7 +22,7 @@ func sample(c codec.Codec, n, size int) Batch {
 }
 
 // anyRules let through whatever is a batch.
-var anyRules = Rules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, AllowZstd: true}
+var anyRules = ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, AllowZstd: true}
 
 func BenchmarkAdmit(b *testing.B) {
 	for _, size := range []int{10, 150, 1000} {
@@ -32,7 +32,7 @@ func BenchmarkAdmit(b *testing.B) {
 				b.ReportAllocs()
 				b.SetBytes(int64(len(in)))
 				for b.Loop() {
-					if _, err := Admit(in, anyRules); err != nil {
+					if _, err := ValidateForAppend(in, anyRules); err != nil {
 						b.Fatal(err)
 					}
 				}
@@ -42,7 +42,7 @@ func BenchmarkAdmit(b *testing.B) {
 	}
 }
 
-// BenchmarkCheckRecords is Admit without the CRC.
+// BenchmarkCheckRecords is ValidateForAppend without the CRC.
 func BenchmarkCheckRecords(b *testing.B) {
 	for _, size := range []int{10, 150} {
 		in := sample(codec.None, 100, size)
@@ -65,7 +65,7 @@ func BenchmarkHeaderOnly(b *testing.B) {
 	b.ReportAllocs()
 	b.SetBytes(int64(len(in)))
 	for b.Loop() {
-		if _, err := Admit(in, r); err != nil {
+		if _, err := ValidateForAppend(in, r); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -125,7 +125,7 @@ func BenchmarkRebuild(b *testing.B) {
 			b.ReportAllocs()
 			b.SetBytes(int64(len(in)))
 			for b.Loop() {
-				if _, err := Admit(in, r); err != nil {
+				if _, err := ValidateForAppend(in, r); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -8,9 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// Meta holds the header fields that the creator of a batch chooses. The zero value means
-// producer id 0; use Plain for a batch without a producer.
-type Meta struct {
+// HeaderFields holds the header fields that the creator of a batch chooses. The zero value means
+// producer id 0; use DefaultHeaderFields for a batch without a producer.
+type HeaderFields struct {
 	BaseOffset  int64
 	LeaderEpoch int32
 	// Codec and Level select the compression; see codec.NewWriter for Level.
@@ -27,9 +27,9 @@ type Meta struct {
 	Control       bool
 }
 
-// Plain returns the Meta of an uncompressed batch without a producer.
-func Plain(baseOffset int64, leaderEpoch int32) Meta {
-	return Meta{
+// DefaultHeaderFields returns the HeaderFields of an uncompressed batch without a producer.
+func DefaultHeaderFields(baseOffset int64, leaderEpoch int32) HeaderFields {
+	return HeaderFields{
 		BaseOffset:    baseOffset,
 		LeaderEpoch:   leaderEpoch,
 		ProducerID:    NoProducerID,
@@ -40,7 +40,7 @@ func Plain(baseOffset int64, leaderEpoch int32) Meta {
 
 // Builder builds one batch. Only one goroutine may use it.
 type Builder struct {
-	meta   Meta
+	meta   HeaderFields
 	buf    []byte // Space for the header, then uncompressed records.
 	count  int32
 	base   int64 // The timestamp of the first record.
@@ -48,13 +48,13 @@ type Builder struct {
 }
 
 // NewBuilder returns an empty builder.
-func NewBuilder(m Meta) *Builder {
+func NewBuilder(m HeaderFields) *Builder {
 	return &Builder{meta: m, buf: make([]byte, HeaderLen, 512), base: NoTimestamp, newest: NoTimestamp}
 }
 
 // Append adds a record at the next offset. The timestamp is in ms. A nil key or value is
 // null. The caller may reuse the arguments.
-func (bl *Builder) Append(timestampMs int64, key, value []byte, hs ...Header) {
+func (bl *Builder) Append(timestampMs int64, key, value []byte, hs ...RecordHeader) {
 	if bl.count == 0 {
 		bl.base = timestampMs
 	}
@@ -67,8 +67,8 @@ func (bl *Builder) Append(timestampMs int64, key, value []byte, hs ...Header) {
 // Len returns the size in bytes of the batch so far, before compression.
 func (bl *Builder) Len() int { return len(bl.buf) }
 
-// Count returns the number of records so far.
-func (bl *Builder) Count() int { return int(bl.count) }
+// RecordCount returns the number of records so far.
+func (bl *Builder) RecordCount() int { return int(bl.count) }
 
 // Build returns the finished batch, or nil if it has no records. The builder must not be
 // used afterwards.
@@ -92,10 +92,10 @@ func (bl *Builder) Build() Batch {
 	return b
 }
 
-// Empty returns a batch without records. Compaction writes such a batch to preserve the last
+// NewEmpty returns a batch without records. Compaction writes such a batch to preserve the last
 // offset or the producer's sequence number. maxTimestampMs is the maximum timestamp of the
 // original batch.
-func Empty(m Meta, lastOffsetDelta int32, maxTimestampMs int64) Batch {
+func NewEmpty(m HeaderFields, lastOffsetDelta int32, maxTimestampMs int64) Batch {
 	m.Codec = codec.None
 	b := make(Batch, HeaderLen)
 	b.putHeader(m, lastOffsetDelta, 0, NoTimestamp, maxTimestampMs)
@@ -103,7 +103,7 @@ func Empty(m Meta, lastOffsetDelta int32, maxTimestampMs int64) Batch {
 }
 
 // putHeader writes the header, including the CRC.
-func (b Batch) putHeader(m Meta, lastDelta, count int32, base, newest int64) {
+func (b Batch) putHeader(m HeaderFields, lastDelta, count int32, base, newest int64) {
 	attrs := int16(m.Codec) & attrCodec
 	if m.LogAppendTime {
 		attrs |= attrLogAppendTime
@@ -126,5 +126,5 @@ func (b Batch) putHeader(m Meta, lastDelta, count int32, base, newest int64) {
 	binary.BigEndian.PutUint16(b[atProducerEpoch:], uint16(m.ProducerEpoch))
 	binary.BigEndian.PutUint32(b[atBaseSequence:], uint32(m.BaseSequence))
 	binary.BigEndian.PutUint32(b[atCount:], uint32(count))
-	b.Seal()
+	b.UpdateCRC()
 }

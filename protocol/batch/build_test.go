@@ -12,22 +12,22 @@ import (
 )
 
 func TestBuilder(t *testing.T) {
-	if b := NewBuilder(Plain(0, 0)).Build(); b != nil {
+	if b := NewBuilder(DefaultHeaderFields(0, 0)).Build(); b != nil {
 		t.Errorf("a batch of nothing is %d bytes", len(b))
 	}
-	bl := NewBuilder(Plain(5, 2))
-	if bl.Len() != HeaderLen || bl.Count() != 0 {
-		t.Errorf("empty: %d bytes, %d records", bl.Len(), bl.Count())
+	bl := NewBuilder(DefaultHeaderFields(5, 2))
+	if bl.Len() != HeaderLen || bl.RecordCount() != 0 {
+		t.Errorf("empty: %d bytes, %d records", bl.Len(), bl.RecordCount())
 	}
 	bl.Append(7, []byte("k"), nil)
 	bl.Append(3, nil, []byte{})
 	size := bl.Len()
-	if bl.Count() != 2 {
-		t.Errorf("%d records of 2", bl.Count())
+	if bl.RecordCount() != 2 {
+		t.Errorf("%d records of 2", bl.RecordCount())
 	}
 	b := bl.Build()
-	if len(b) != size || b.NextOffset() != 7 || b.Count() != 2 || b.BaseTimestamp() != 7 || b.MaxTimestamp() != 7 {
-		t.Errorf("%d bytes of %d, %d records up to %d, times %d to %d", len(b), size, b.Count(), b.NextOffset(), b.BaseTimestamp(), b.MaxTimestamp())
+	if len(b) != size || b.NextOffset() != 7 || b.RecordCount() != 2 || b.BaseTimestamp() != 7 || b.MaxTimestamp() != 7 {
+		t.Errorf("%d bytes of %d, %d records up to %d, times %d to %d", len(b), size, b.RecordCount(), b.NextOffset(), b.BaseTimestamp(), b.MaxTimestamp())
 	}
 	want := []entry{{5, 7, []byte("k"), nil, nil}, {6, 3, nil, []byte{}, nil}}
 	got, err := entries(b, 0)
@@ -40,7 +40,7 @@ func TestBuilder(t *testing.T) {
 func TestRetain(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		all := drawEntries(t)
-		m := Meta{
+		m := HeaderFields{
 			BaseOffset: 70, LeaderEpoch: 3, ProducerID: 9, ProducerEpoch: 2, BaseSequence: 40, Transactional: true,
 			Codec: drawCodec(t), LogAppendTime: rapid.Bool().Draw(t, "append time"),
 		}
@@ -58,7 +58,7 @@ func TestRetain(t *testing.T) {
 				want, newest = append(want, e), max(newest, e.Timestamp)
 			}
 		}
-		kept, err := b.Retain(func(i int32) bool { return keep[i] }, horizon)
+		kept, err := b.FilterRecords(func(i int32) bool { return keep[i] }, horizon)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,14 +66,14 @@ func TestRetain(t *testing.T) {
 		if diff := diffEntries(want, got); err != nil || diff != "" || kept.CheckCRC() != nil {
 			t.Fatalf("%v, %v, want (-), got (+):\n%s", err, kept.CheckCRC(), diff)
 		}
-		if kept.Count() != int32(len(want)) || kept.LastOffset() != b.LastOffset() || kept.MaxTimestamp() != newest ||
+		if kept.RecordCount() != int32(len(want)) || kept.LastOffset() != b.LastOffset() || kept.MaxTimestamp() != newest ||
 			kept.HasDeleteHorizon() != (horizon != NoTimestamp) || kept.HasDeleteHorizon() && kept.BaseTimestamp() != horizon ||
 			kept.Codec() != m.Codec || kept.LogAppendTime() != m.LogAppendTime || kept.LeaderEpoch() != 3 ||
-			kept.ProducerID() != 9 || kept.LastSequence() != b.LastSequence() || !kept.Transactional() {
+			kept.ProducerID() != 9 || kept.LastSequence() != b.LastSequence() || !kept.IsTransactional() {
 			t.Fatalf("header %x became %x", b[:HeaderLen], kept[:HeaderLen])
 		}
 		// A batch that has a horizon keeps it.
-		again, err := kept.Retain(func(int32) bool { return true }, NoTimestamp)
+		again, err := kept.FilterRecords(func(int32) bool { return true }, NoTimestamp)
 		if err != nil || !bytes.Equal(again, kept) {
 			t.Fatalf("%x became %x, %v", []byte(kept), []byte(again), err)
 		}
@@ -82,9 +82,9 @@ func TestRetain(t *testing.T) {
 
 // TestBuildGolden fixes the bytes of a batch, worked out by hand from the format.
 func TestBuildGolden(t *testing.T) {
-	m := Meta{BaseOffset: 1, LeaderEpoch: 2, ProducerID: 3, ProducerEpoch: 4, BaseSequence: 5, Transactional: true}
+	m := HeaderFields{BaseOffset: 1, LeaderEpoch: 2, ProducerID: 3, ProducerEpoch: 4, BaseSequence: 5, Transactional: true}
 	bl := NewBuilder(m)
-	bl.Append(1000, []byte("k"), []byte("v"), Header{Key: []byte("h")})
+	bl.Append(1000, []byte("k"), []byte("v"), RecordHeader{Key: []byte("h")})
 	bl.Append(1001, nil, nil)
 	b := bl.Build()
 	const want = "0000000000000001" + "00000044" + "00000002" + "02" + // Up to the CRC.
@@ -99,13 +99,13 @@ func TestBuildGolden(t *testing.T) {
 }
 
 func TestEmpty(t *testing.T) {
-	m := Plain(40, 1)
+	m := DefaultHeaderFields(40, 1)
 	m.Codec, m.ProducerID, m.BaseSequence = codec.Zstd, 9, 2
-	b, rest, err := Next(Empty(m, 4, 77))
+	b, rest, err := ParseNext(NewEmpty(m, 4, 77))
 	if err != nil || len(rest) != 0 || b.CheckCRC() != nil {
 		t.Fatalf("%v, CRC %v", err, b.CheckCRC())
 	}
-	if b.NextOffset() != 45 || b.LastSequence() != 6 || b.Count() != 0 || b.MaxTimestamp() != 77 || b.BaseTimestamp() != NoTimestamp || b.Codec() != codec.None {
+	if b.NextOffset() != 45 || b.LastSequence() != 6 || b.RecordCount() != 0 || b.MaxTimestamp() != 77 || b.BaseTimestamp() != NoTimestamp || b.Codec() != codec.None {
 		t.Errorf("%x", []byte(b))
 	}
 	if got, err := entries(b, 0); err != nil || len(got) != 0 {
@@ -115,9 +115,9 @@ func TestEmpty(t *testing.T) {
 
 func TestEndTxn(t *testing.T) {
 	for _, commit := range []bool{true, false} {
-		m := Meta{BaseOffset: 3, LeaderEpoch: 4, ProducerID: 5, ProducerEpoch: 6, BaseSequence: 7, Codec: codec.Gzip}
-		b := EndTxn(m, commit, 88, 99)
-		if !b.Control() || !b.Transactional() || b.BaseSequence() != NoSequence || b.Codec() != codec.None ||
+		m := HeaderFields{BaseOffset: 3, LeaderEpoch: 4, ProducerID: 5, ProducerEpoch: 6, BaseSequence: 7, Codec: codec.Gzip}
+		b := NewEndTxnMarker(m, commit, 88, 99)
+		if !b.IsControl() || !b.IsTransactional() || b.BaseSequence() != NoSequence || b.Codec() != codec.None ||
 			b.ProducerID() != 5 || b.ProducerEpoch() != 6 || b.BaseOffset() != 3 || b.LeaderEpoch() != 4 {
 			t.Errorf("header %x", []byte(b[:HeaderLen]))
 		}
@@ -140,8 +140,8 @@ func TestEndTxn(t *testing.T) {
 		if key.Version != 0 || key.Type != want || marker.Version != 0 || marker.CoordinatorEpoch != 88 || got[0].Timestamp != 99 {
 			t.Errorf("%+v, %+v at %d", key, marker, got[0].Timestamp)
 		}
-		typ, ok := ControlType(got[0].Key)
-		if epoch, ok2 := ParseEndTxn(got[0].Value); !ok || !ok2 || epoch != 88 || (typ == ControlCommit) != commit {
+		typ, ok := ParseControlType(got[0].Key)
+		if epoch, ok2 := ParseEndTxnMarker(got[0].Value); !ok || !ok2 || epoch != 88 || (typ == ControlCommit) != commit {
 			t.Errorf("read as type %d, epoch %d, %v %v", typ, epoch, ok, ok2)
 		}
 	}
@@ -149,17 +149,17 @@ func TestEndTxn(t *testing.T) {
 
 func TestControl(t *testing.T) {
 	recs := []ControlRecord{{2, []byte("a")}, {5, []byte("b")}, {6, []byte("c")}}
-	b := Control(Plain(8, 9), 1, recs...)
+	b := NewControl(DefaultHeaderFields(8, 9), 1, recs...)
 	it := b.Records(0)
 	for _, want := range recs {
 		if !it.Next() {
 			t.Fatal(it.Err())
 		}
-		if typ, ok := ControlType(it.Record().Key); !ok || typ != want.Type || !bytes.Equal(it.Record().Value, want.Value) {
+		if typ, ok := ParseControlType(it.Record().Key); !ok || typ != want.Type || !bytes.Equal(it.Record().Value, want.Value) {
 			t.Errorf("type %d, value %q, want %+v", typ, it.Record().Value, want)
 		}
 	}
-	if it.Next() || b.Transactional() || !b.Control() || Control(Plain(0, 0), 0) != nil {
+	if it.Next() || b.IsTransactional() || !b.IsControl() || NewControl(DefaultHeaderFields(0, 0), 0) != nil {
 		t.Error("one record too many, transactional, no control or not nothing")
 	}
 	for name, tc := range map[string]struct {
@@ -172,14 +172,14 @@ func TestControl(t *testing.T) {
 		"newer version":    {[]byte{0, 9, 0, 1, 5}, 1, true},
 		"unknown type":     {[]byte{0, 0, 0, 99}, 99, true},
 	} {
-		if typ, ok := ControlType(tc.key); typ != tc.want || ok != tc.ok {
+		if typ, ok := ParseControlType(tc.key); typ != tc.want || ok != tc.ok {
 			t.Errorf("%s: %d, %v", name, typ, ok)
 		}
 	}
-	if _, ok := ParseEndTxn([]byte{0, 0, 0, 0, 1}); ok {
+	if _, ok := ParseEndTxnMarker([]byte{0, 0, 0, 0, 1}); ok {
 		t.Error("a marker of five bytes")
 	}
-	if _, ok := ParseEndTxn([]byte{0x80, 0, 0, 0, 0, 1}); ok {
+	if _, ok := ParseEndTxnMarker([]byte{0x80, 0, 0, 0, 0, 1}); ok {
 		t.Error("a marker of a negative version")
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// recordValidator validates the records of a batch against the topic's Rules and collects the errors.
+// recordValidator validates the records of a batch against the topic's ValidationRules and collects the errors.
 type recordValidator struct {
-	rules Rules
+	rules ValidationRules
 	batch Batch
 
 	// Timestamps from lo to hi are valid. If the batch has the LogAppendTime flag, which
@@ -32,7 +32,7 @@ type recordValidator struct {
 //
 // As in Kafka, validation errors of individual records are collected. A record that cannot be
 // parsed stops the check, and only its error is returned.
-func checkRecords(b Batch, r *Rules) (newest int64, dense bool, err error) {
+func checkRecords(b Batch, r *ValidationRules) (newest int64, dense bool, err error) {
 	c := recordValidator{rules: *r, batch: b, newest: NoTimestamp}
 	c.lo, c.hi = r.timestampBounds()
 	if b.LogAppendTime() {
@@ -51,7 +51,7 @@ func checkRecords(b Batch, r *Rules) (newest int64, dense bool, err error) {
 
 // checkUncompressed checks uncompressed records in place.
 func (c *recordValidator) checkUncompressed(p []byte) error {
-	base, count := c.batch.BaseTimestamp(), c.batch.Count()
+	base, count := c.batch.BaseTimestamp(), c.batch.RecordCount()
 	needKey, fixed := c.rules.Compacted, c.batch.LogAppendTime()
 	if fixed {
 		base = c.batch.MaxTimestamp()
@@ -111,7 +111,7 @@ func (c *recordValidator) checkCompressed() error {
 	if fixed {
 		base = c.batch.MaxTimestamp()
 	}
-	count, maxBytes := c.batch.Count(), cmp.Or(c.rules.MaxRecordBytes, math.MaxInt32)
+	count, maxBytes := c.batch.RecordCount(), cmp.Or(c.rules.MaxRecordBytes, math.MaxInt32)
 	for index := range count {
 		s, err := w.scan(maxBytes)
 		if _, ok := errors.AsType[*recordSizeError](err); ok {
@@ -165,7 +165,7 @@ func (c *recordValidator) addRecordError(index int32, message string) {
 	}
 }
 
-// result returns a *RecordsError that lists the invalid records, or nil if there are none.
+// result returns a *InvalidRecordsError that lists the invalid records, or nil if there are none.
 func (c *recordValidator) result() error {
 	if c.faulty == 0 {
 		return nil
@@ -174,7 +174,7 @@ func (c *recordValidator) result() error {
 	if c.timestamp {
 		message = fmt.Sprintf("batch rejected: %d of its records are invalid, with timestamps among the reasons", c.faulty)
 	}
-	return &RecordsError{Timestamp: c.timestamp, Message: message, Records: c.faults}
+	return &InvalidRecordsError{Timestamp: c.timestamp, Message: message, Records: c.faults}
 }
 
 // recordParseError returns the error for a record that cannot be read.

@@ -13,18 +13,18 @@ const (
 	ControlCommit int16 = 1
 )
 
-// ControlRecord is one record of a control batch. The format of Value depends on Type. EndTxn
-// and ParseEndTxn handle ControlAbort and ControlCommit; package metadata handles the other
+// ControlRecord is one record of a control batch. The format of Value depends on Type. NewEndTxnMarker
+// and ParseEndTxnMarker handle ControlAbort and ControlCommit; package metadata handles the other
 // types.
 type ControlRecord struct {
 	Type  int16
 	Value []byte
 }
 
-// ControlType returns the type in the key of a control record. It returns false if the
+// ParseControlType returns the type in the key of a control record. It returns false if the
 // key is too short or its version is negative. Keys of newer versions start like those of
 // version 0.
-func ControlType(key []byte) (int16, bool) {
+func ParseControlType(key []byte) (int16, bool) {
 	if len(key) < 4 || int16(binary.BigEndian.Uint16(key)) < 0 {
 		return 0, false
 	}
@@ -36,9 +36,9 @@ func ControlKey(controlType int16) []byte {
 	return binary.BigEndian.AppendUint16([]byte{0, 0}, uint16(controlType))
 }
 
-// Control returns a control batch with the given records, or nil if there are none. It
+// NewControl returns a control batch with the given records, or nil if there are none. It
 // ignores the codec and the sequence in m, because control batches have neither.
-func Control(m Meta, timestampMs int64, recs ...ControlRecord) Batch {
+func NewControl(m HeaderFields, timestampMs int64, recs ...ControlRecord) Batch {
 	m.Control, m.Codec, m.BaseSequence = true, codec.None, NoSequence
 	bl := NewBuilder(m)
 	for _, r := range recs {
@@ -47,20 +47,20 @@ func Control(m Meta, timestampMs int64, recs ...ControlRecord) Batch {
 	return bl.Build()
 }
 
-// EndTxn returns the commit or abort marker for the transaction of producer m.ProducerID.
+// NewEndTxnMarker returns the commit or abort marker for the transaction of producer m.ProducerID.
 // coordinatorEpoch is the leader epoch of the transaction coordinator's partition; it is used
 // to detect markers from a stale coordinator.
-func EndTxn(m Meta, commit bool, coordinatorEpoch int32, timestampMs int64) Batch {
+func NewEndTxnMarker(m HeaderFields, commit bool, coordinatorEpoch int32, timestampMs int64) Batch {
 	m.Transactional = true
 	marker := ControlRecord{Type: ControlAbort, Value: binary.BigEndian.AppendUint32([]byte{0, 0}, uint32(coordinatorEpoch))}
 	if commit {
 		marker.Type = ControlCommit
 	}
-	return Control(m, timestampMs, marker)
+	return NewControl(m, timestampMs, marker)
 }
 
-// ParseEndTxn reads the value of a ControlAbort or ControlCommit record.
-func ParseEndTxn(value []byte) (coordinatorEpoch int32, ok bool) {
+// ParseEndTxnMarker reads the value of a ControlAbort or ControlCommit record.
+func ParseEndTxnMarker(value []byte) (coordinatorEpoch int32, ok bool) {
 	if len(value) < 6 || int16(binary.BigEndian.Uint16(value)) < 0 {
 		return 0, false
 	}

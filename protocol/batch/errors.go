@@ -33,9 +33,9 @@ func newCorruptError(in []byte, format string, args ...any) *CorruptError {
 	return &CorruptError{Offset: Batch(in).BaseOffset(), Reason: fmt.Sprintf(format, args...)}
 }
 
-// RecordsError reports an intact batch with content that is not allowed: Kafka's
+// InvalidRecordsError reports an intact batch with content that is not allowed: Kafka's
 // INVALID_RECORD, or INVALID_TIMESTAMP if Timestamp is set.
-type RecordsError struct {
+type InvalidRecordsError struct {
 	// Timestamp means that at least one record has an invalid timestamp. Kafka then responds
 	// with INVALID_TIMESTAMP for the whole batch.
 	Timestamp bool
@@ -51,20 +51,20 @@ type RecordError struct {
 	Message string
 }
 
-// MaxRecordErrors bounds RecordsError.Records. Kafka has no bound, but a compressed batch
+// MaxRecordErrors bounds InvalidRecordsError.Records. Kafka has no bound, but a compressed batch
 // of a megabyte can hold a hundred million invalid records.
 const MaxRecordErrors = 10_000
 
-func (e *RecordsError) Error() string {
+func (e *InvalidRecordsError) Error() string {
 	if len(e.Records) == 0 {
 		return e.Message
 	}
 	return fmt.Sprintf("%s; the first, record %d: %s", e.Message, e.Records[0].Index, e.Records[0].Message)
 }
 
-// newInvalidBatchError returns a RecordsError about the batch as a whole.
-func newInvalidBatchError(format string, args ...any) *RecordsError {
-	return &RecordsError{Message: fmt.Sprintf(format, args...)}
+// newInvalidBatchError returns a InvalidRecordsError about the batch as a whole.
+func newInvalidBatchError(format string, args ...any) *InvalidRecordsError {
+	return &InvalidRecordsError{Message: fmt.Sprintf(format, args...)}
 }
 
 // TooLargeError reports a batch larger than max.message.bytes: Kafka's MESSAGE_TOO_LARGE.

@@ -14,12 +14,12 @@ import (
 // TestFormatPage holds docs/format/segment.md to what Next and Records read and what a
 // Builder writes.
 func TestFormatPage(t *testing.T) {
-	golden := formattest.Read(t, "segment.hex")
-	in, want := golden.Bytes(), golden.Notes()
-	var got formattest.Notes
+	golden := formattest.ReadGoldenFile(t, "segment.hex")
+	in, want := golden.Bytes(), golden.Annotations()
+	var got formattest.FieldAnnotations
 	var again []byte
 	for rest := in; len(rest) > 0; {
-		b, next, err := Next(rest)
+		b, next, err := ParseNext(rest)
 		if err == nil {
 			err = b.CheckCRC()
 		}
@@ -28,13 +28,13 @@ func TestFormatPage(t *testing.T) {
 		}
 		rest = next
 		sayBatch(&got, b)
-		m := Plain(b.BaseOffset(), b.LeaderEpoch())
+		m := DefaultHeaderFields(b.BaseOffset(), b.LeaderEpoch())
 		m.ProducerID, m.ProducerEpoch, m.BaseSequence = b.ProducerID(), b.ProducerEpoch(), b.BaseSequence()
-		m.Transactional, m.Control = b.Transactional(), b.Control()
+		m.Transactional, m.Control = b.IsTransactional(), b.IsControl()
 		bl := NewBuilder(m)
 		it := b.Records(1 << 10)
 		for it.Next() {
-			sayRecord(&got, *it.Record(), b.Control())
+			sayRecord(&got, *it.Record(), b.IsControl())
 			bl.Append(it.Timestamp(), it.Record().Key, it.Record().Value, it.Record().Headers...)
 		}
 		if err := it.Err(); err != nil {
@@ -51,44 +51,44 @@ func TestFormatPage(t *testing.T) {
 	}
 }
 
-func sayBatch(n *formattest.Notes, b Batch) {
-	n.Say("baseOffset", b.BaseOffset())
-	n.Say("batchLength", b.Size()-lengthOverhead)
-	n.Say("partitionLeaderEpoch", b.LeaderEpoch())
-	n.Say("magic", b.Magic())
-	n.Say("crc", fmt.Sprintf("%08x", b.CRC()))
-	n.Say("attributes", b.Attributes())
-	n.Say("lastOffsetDelta", b.LastOffsetDelta())
-	n.Say("baseTimestamp", b.BaseTimestamp())
-	n.Say("maxTimestamp", b.MaxTimestamp())
-	n.Say("producerId", b.ProducerID())
-	n.Say("producerEpoch", b.ProducerEpoch())
-	n.Say("baseSequence", b.BaseSequence())
-	n.Say("recordCount", b.Count())
+func sayBatch(n *formattest.FieldAnnotations, b Batch) {
+	n.Add("baseOffset", b.BaseOffset())
+	n.Add("batchLength", b.Size()-lengthOverhead)
+	n.Add("partitionLeaderEpoch", b.LeaderEpoch())
+	n.Add("magic", b.Magic())
+	n.Add("crc", fmt.Sprintf("%08x", b.CRC()))
+	n.Add("attributes", b.Attributes())
+	n.Add("lastOffsetDelta", b.LastOffsetDelta())
+	n.Add("baseTimestamp", b.BaseTimestamp())
+	n.Add("maxTimestamp", b.MaxTimestamp())
+	n.Add("producerId", b.ProducerID())
+	n.Add("producerEpoch", b.ProducerEpoch())
+	n.Add("baseSequence", b.BaseSequence())
+	n.Add("recordCount", b.RecordCount())
 }
 
-func sayRecord(n *formattest.Notes, r Record, control bool) {
-	n.Say("length", len(r.appendTo(nil))-1) // Of one byte, in short records.
-	n.Say("attributes", 0)
-	n.Say("timestampDelta", r.TimestampDelta)
-	n.Say("offsetDelta", r.OffsetDelta)
+func sayRecord(n *formattest.FieldAnnotations, r Record, control bool) {
+	n.Add("length", len(r.appendTo(nil))-1) // Of one byte, in short records.
+	n.Add("attributes", 0)
+	n.Add("timestampDelta", r.TimestampDelta)
+	n.Add("offsetDelta", r.OffsetDelta)
 	if control {
-		n.Say("key of", fmt.Sprintf("%d bytes", len(r.Key)))
-		n.Say("key.version", binary.BigEndian.Uint16(r.Key))
-		typ, _ := ControlType(r.Key)
-		n.Say("key.type", typ)
-		n.Say("value of", fmt.Sprintf("%d bytes", len(r.Value)))
-		n.Say("value.version", binary.BigEndian.Uint16(r.Value))
-		epoch, _ := ParseEndTxn(r.Value)
-		n.Say("value.coordinatorEpoch", epoch)
+		n.Add("key of", fmt.Sprintf("%d bytes", len(r.Key)))
+		n.Add("key.version", binary.BigEndian.Uint16(r.Key))
+		typ, _ := ParseControlType(r.Key)
+		n.Add("key.type", typ)
+		n.Add("value of", fmt.Sprintf("%d bytes", len(r.Value)))
+		n.Add("value.version", binary.BigEndian.Uint16(r.Value))
+		epoch, _ := ParseEndTxnMarker(r.Value)
+		n.Add("value.coordinatorEpoch", epoch)
 	} else {
-		n.Say("key", orNull(r.Key))
-		n.Say("value", orNull(r.Value))
+		n.Add("key", orNull(r.Key))
+		n.Add("value", orNull(r.Value))
 	}
-	n.Say("headers", len(r.Headers))
+	n.Add("headers", len(r.Headers))
 	for _, h := range r.Headers {
-		n.Say("header.key", string(h.Key))
-		n.Say("header.value", orNull(h.Value))
+		n.Add("header.key", string(h.Key))
+		n.Add("header.value", orNull(h.Value))
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 func TestGolden(t *testing.T) {
 	for c := codec.None; c <= codec.Zstd; c++ {
 		in := readGolden(t, "apache-"+c.String()+".batch")
-		b, rest, err := Next(in)
+		b, rest, err := ParseNext(in)
 		if err != nil || len(rest) != 0 || b.CheckCRC() != nil || b.Codec() != c {
 			t.Fatalf("%v: %v, %d bytes left, CRC %v, codec %v", c, err, len(rest), b.CheckCRC(), b.Codec())
 		}
@@ -50,18 +50,18 @@ func TestGoldenControl(t *testing.T) {
 		"snapshot-header": 3, "snapshot-footer": 4,
 	} {
 		t.Run(name, func(t *testing.T) {
-			b, _, err := Next(readGolden(t, "apache-"+name+".batch"))
+			b, _, err := ParseNext(readGolden(t, "apache-"+name+".batch"))
 			if err != nil || b.CheckCRC() != nil {
 				t.Fatal(err, b.CheckCRC())
 			}
-			m := Meta{
+			m := HeaderFields{
 				BaseOffset: b.BaseOffset(), LeaderEpoch: b.LeaderEpoch(), ProducerID: b.ProducerID(),
-				ProducerEpoch: b.ProducerEpoch(), BaseSequence: b.BaseSequence(), Transactional: b.Transactional(),
+				ProducerEpoch: b.ProducerEpoch(), BaseSequence: b.BaseSequence(), Transactional: b.IsTransactional(),
 			}
 			it := b.Records(0)
 			var recs []ControlRecord
 			for it.Next() {
-				typ, ok := ControlType(it.Record().Key)
+				typ, ok := ParseControlType(it.Record().Key)
 				if !ok {
 					t.Fatalf("key %x", it.Record().Key)
 				}
@@ -70,12 +70,12 @@ func TestGoldenControl(t *testing.T) {
 			if it.Err() != nil || len(recs) == 0 || recs[0].Type != want {
 				t.Fatalf("%+v, %v", recs, it.Err())
 			}
-			ours := Control(m, b.BaseTimestamp(), recs...)
-			if epoch, ok := ParseEndTxn(recs[0].Value); b.Transactional() {
+			ours := NewControl(m, b.BaseTimestamp(), recs...)
+			if epoch, ok := ParseEndTxnMarker(recs[0].Value); b.IsTransactional() {
 				if !ok {
 					t.Fatalf("marker %x", recs[0].Value)
 				}
-				ours = EndTxn(m, want == ControlCommit, epoch, b.BaseTimestamp())
+				ours = NewEndTxnMarker(m, want == ControlCommit, epoch, b.BaseTimestamp())
 			}
 			if !bytes.Equal(ours, b) {
 				t.Errorf("Kafka wrote\n%x, we\n%x", []byte(b), []byte(ours))

@@ -7,7 +7,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// Iter iterates over the records of a batch and decompresses them incrementally. Unlike a
+// RecordIterator iterates over the records of a batch and decompresses them incrementally. Unlike a
 // Scanner, it holds the whole current record in memory. Only one goroutine may use it. Use it
 // like this:
 //
@@ -17,7 +17,7 @@ import (
 //		use(it.Offset(), it.Record())
 //	}
 //	if err := it.Err(); err != nil {
-type Iter struct {
+type RecordIterator struct {
 	batch          Batch  // Only the batch header.
 	flat           []byte // The unread records of an uncompressed batch.
 	win            *recordStream
@@ -30,10 +30,10 @@ type Iter struct {
 // Records returns an iterator over the records of b, which must be a complete batch. To bound
 // memory use, a record of a compressed batch that exceeds maxRecordBytes is an error; 0 means
 // no limit. Like Kafka's iterator, it reads the number of records given in the header and
-// treats trailing bytes as corruption. If that number is 0, it reads nothing. Iter.Err reports
+// treats trailing bytes as corruption. If that number is 0, it reads nothing. RecordIterator.Err reports
 // all errors.
-func (b Batch) Records(maxRecordBytes int64) *Iter {
-	it := &Iter{batch: b[:HeaderLen], left: b.Count(), maxRecordBytes: cmp.Or(maxRecordBytes, math.MaxInt32)}
+func (b Batch) Records(maxRecordBytes int64) *RecordIterator {
+	it := &RecordIterator{batch: b[:HeaderLen], left: b.RecordCount(), maxRecordBytes: cmp.Or(maxRecordBytes, math.MaxInt32)}
 	switch {
 	case it.left < 0:
 		it.fail(errCount)
@@ -50,7 +50,7 @@ func (b Batch) Records(maxRecordBytes int64) *Iter {
 }
 
 // Next moves to the next record. It returns false at the end and after an error; see Err.
-func (it *Iter) Next() bool {
+func (it *RecordIterator) Next() bool {
 	if it.left <= 0 || it.err != nil {
 		return false
 	}
@@ -70,7 +70,7 @@ func (it *Iter) Next() bool {
 }
 
 // readRecordBody reads the next record's length and bytes.
-func (it *Iter) readRecordBody() ([]byte, error) {
+func (it *RecordIterator) readRecordBody() ([]byte, error) {
 	if it.win == nil {
 		size, n := varint32(it.flat)
 		if n == 0 || size < 0 || int(size) > len(it.flat)-n {
@@ -85,14 +85,14 @@ func (it *Iter) readRecordBody() ([]byte, error) {
 		return nil, &recordSizeError{int64(size), it.maxRecordBytes}
 	}
 	if !ok || size < 0 || !it.win.grow(int(size)) {
-		return nil, it.win.errorOr(errRecordCut)
+		return nil, it.win.streamErrorOrFallback(errRecordCut)
 	}
 	body := it.win.unreadBytes()[:size]
 	it.win.advance(int(size))
 	return body, nil
 }
 
-func (it *Iter) checkNoTrailingBytes() error {
+func (it *RecordIterator) checkNoTrailingBytes() error {
 	if it.win != nil {
 		// Do not refill the buffer here, because that could overwrite the last record, which
 		// the caller still needs.
@@ -106,7 +106,7 @@ func (it *Iter) checkNoTrailingBytes() error {
 				return errRecordsRemain
 			}
 		}
-		return it.win.errorOr(nil)
+		return it.win.streamErrorOrFallback(nil)
 	}
 	if len(it.flat) > 0 {
 		return errRecordsRemain
@@ -114,24 +114,24 @@ func (it *Iter) checkNoTrailingBytes() error {
 	return nil
 }
 
-func (it *Iter) fail(err error) { it.err = unreadableRecord(it.batch, it.left, err) }
+func (it *RecordIterator) fail(err error) { it.err = unreadableRecordError(it.batch, it.left, err) }
 
 // Record returns the current record. It is valid until the next call of Next or Close.
-func (it *Iter) Record() *Record { return &it.rec }
+func (it *RecordIterator) Record() *Record { return &it.rec }
 
 // Offset returns the current record's offset.
-func (it *Iter) Offset() int64 { return it.batch.BaseOffset() + int64(it.rec.OffsetDelta) }
+func (it *RecordIterator) Offset() int64 { return it.batch.BaseOffset() + int64(it.rec.OffsetDelta) }
 
 // Timestamp returns the current record's timestamp in ms: its create time, or the log append
 // time if the batch uses LogAppendTime.
-func (it *Iter) Timestamp() int64 { return it.batch.recordTimestamp(it.rec.TimestampDelta) }
+func (it *RecordIterator) Timestamp() int64 { return it.batch.recordTimestamp(it.rec.TimestampDelta) }
 
 // Err returns the *CorruptError that ended the iteration, or nil.
-func (it *Iter) Err() error { return it.err }
+func (it *RecordIterator) Err() error { return it.err }
 
 // Close returns the decompressor to its pool. It may be called more than once. Calling Close
 // is optional for an uncompressed batch.
-func (it *Iter) Close() {
+func (it *RecordIterator) Close() {
 	if it.win != nil {
 		it.win.close()
 		it.win = nil

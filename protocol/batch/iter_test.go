@@ -21,7 +21,7 @@ import (
 type entry struct {
 	Offset, Timestamp int64
 	Key, Value        []byte
-	Headers           []Header
+	Headers           []RecordHeader
 }
 
 // entries reads the records of b, and copies them.
@@ -33,7 +33,7 @@ func entries(b Batch, limit int64) ([]entry, error) {
 		r := it.Record()
 		e := entry{Offset: it.Offset(), Timestamp: it.Timestamp(), Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}
 		for _, h := range r.Headers {
-			e.Headers = append(e.Headers, Header{bytes.Clone(h.Key), bytes.Clone(h.Value)})
+			e.Headers = append(e.Headers, RecordHeader{bytes.Clone(h.Key), bytes.Clone(h.Value)})
 		}
 		out = append(out, e)
 	}
@@ -65,7 +65,7 @@ func drawEntries(t *rapid.T) []entry {
 		}
 		for range rapid.IntRange(0, 3).Draw(t, "headers") {
 			key := rapid.SliceOfN(rapid.Byte(), 0, 10).Draw(t, "header key")
-			e.Headers = append(e.Headers, Header{key, drawBytes(t, "header value")})
+			e.Headers = append(e.Headers, RecordHeader{key, drawBytes(t, "header value")})
 		}
 		out[i] = e
 	}
@@ -76,7 +76,7 @@ func drawCodec(t *rapid.T) codec.Codec {
 	return codec.Codec(rapid.IntRange(0, 4).Draw(t, "codec"))
 }
 
-func buildOf(m Meta, es []entry) Batch {
+func buildOf(m HeaderFields, es []entry) Batch {
 	bl := NewBuilder(m)
 	for _, e := range es {
 		bl.Append(e.Timestamp, e.Key, e.Value, e.Headers...)
@@ -89,7 +89,7 @@ func diffEntries(want, got []entry) string {
 	same := func(a, b []byte) bool { return bytes.Equal(a, b) && (a == nil) == (b == nil) }
 	if slices.EqualFunc(want, got, func(a, b entry) bool {
 		return a.Offset == b.Offset && a.Timestamp == b.Timestamp && same(a.Key, b.Key) && same(a.Value, b.Value) &&
-			slices.EqualFunc(a.Headers, b.Headers, func(a, b Header) bool {
+			slices.EqualFunc(a.Headers, b.Headers, func(a, b RecordHeader) bool {
 				return bytes.Equal(a.Key, b.Key) && same(a.Value, b.Value)
 			})
 	}) {
@@ -104,13 +104,13 @@ func diffEntries(want, got []entry) string {
 func TestBuildIterate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := drawEntries(t)
-		m := Plain(rapid.Int64Range(0, 1<<50).Draw(t, "base offset"), 3)
+		m := DefaultHeaderFields(rapid.Int64Range(0, 1<<50).Draw(t, "base offset"), 3)
 		m.Codec = drawCodec(t)
 		b := buildOf(m, want)
 		for i := range want {
 			want[i].Offset += m.BaseOffset
 		}
-		next, rest, err := Next(b)
+		next, rest, err := ParseNext(b)
 		if err != nil || len(rest) != 0 || next.CheckCRC() != nil {
 			t.Fatalf("built a batch that is not one: %v, %d left, %v", err, len(rest), next.CheckCRC())
 		}
@@ -143,7 +143,7 @@ func kmsgEntries(t *rapid.T, b Batch) []entry {
 		raw = raw[n+int(size):]
 		e := entry{Offset: b.BaseOffset() + int64(r.OffsetDelta), Timestamp: b.BaseTimestamp() + r.TimestampDelta64, Key: r.Key, Value: r.Value}
 		for _, h := range r.Headers {
-			e.Headers = append(e.Headers, Header{[]byte(h.Key), h.Value})
+			e.Headers = append(e.Headers, RecordHeader{[]byte(h.Key), h.Value})
 		}
 		out = append(out, e)
 	}
@@ -155,7 +155,7 @@ type fataler interface{ Fatal(args ...any) }
 
 // unpack is the payload, decompressed.
 func unpack(t fataler, b Batch) []byte {
-	r, err := codec.Open(b.Codec(), b.Payload())
+	r, err := codec.NewReader(b.Codec(), b.Payload())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +170,7 @@ func unpack(t fataler, b Batch) []byte {
 // crafted is a batch whose records are the given bytes, counted as n.
 func crafted(t fataler, c codec.Codec, n int32, records ...[]byte) Batch {
 	b := Batch(make([]byte, HeaderLen))
-	m := Plain(0, NoLeaderEpoch)
+	m := DefaultHeaderFields(0, NoLeaderEpoch)
 	m.Codec = c
 	b, err := codec.Compress(b, c, codec.DefaultLevel, bytes.Join(records, nil))
 	if err != nil {
@@ -266,7 +266,7 @@ func TestOddButGoodRecords(t *testing.T) {
 		want    []entry
 	}{
 		"no records, bytes ignored": {0, []byte("anything"), nil},
-		"negative lengths are null": {1, raw(byte(0), 0, 0, -7, -9, 1, 1, "h", -3), []entry{{0, 1000, nil, nil, []Header{{Key: []byte("h")}}}}},
+		"negative lengths are null": {1, raw(byte(0), 0, 0, -7, -9, 1, 1, "h", -3), []entry{{0, 1000, nil, nil, []RecordHeader{{Key: []byte("h")}}}}},
 		"attributes are ignored":    {1, raw(byte(0xff), 5, 0, 0, 0, 0), []entry{{0, 1005, []byte{}, []byte{}, nil}}},
 		"long varints":              {1, raw(byte(0), "\x82\x80\x80\x00", "\x84\x80\x00", "\x82\x80\x80\x80\x00", "k", "\x81\x80\x00", "\x80\x00"), []entry{{2, 1001, []byte("k"), nil, nil}}},
 		"delta beyond 64 bits":      {1, raw(byte(0), "\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x7f", 0, -1, -1, 0), []entry{{0, math.MinInt64 + 999, nil, nil, nil}}},
@@ -293,7 +293,7 @@ func TestRecordsNegativeCount(t *testing.T) {
 }
 
 func TestRecordsLogAppendTime(t *testing.T) {
-	m := Plain(10, 0)
+	m := DefaultHeaderFields(10, 0)
 	m.LogAppendTime = true
 	got, err := entries(buildOf(m, []entry{{Timestamp: 5}, {Timestamp: 9}}), 0)
 	if diff := diffEntries([]entry{{Offset: 10, Timestamp: 9}, {Offset: 11, Timestamp: 9}}, got); err != nil || diff != "" {
@@ -351,7 +351,7 @@ func FuzzRecords(f *testing.F) {
 	f.Fuzz(func(t *testing.T, payload []byte, count int32, c uint8) {
 		b := crafted(t, codec.Codec(c%5), max(count, 1), payload)
 		_, iterErr := entries(b, 1<<20)
-		_, _, checkErr := checkRecords(b, &Rules{LogAppendTime: true, MaxRecordBytes: 1 << 20})
+		_, _, checkErr := checkRecords(b, &ValidationRules{LogAppendTime: true, MaxRecordBytes: 1 << 20})
 		if (iterErr == nil) != (checkErr == nil) {
 			t.Fatalf("the iterator says %v, the check says %v", iterErr, checkErr)
 		}
@@ -365,12 +365,12 @@ func FuzzCompressed(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, payload []byte, count int32, c uint8) {
 		b := Batch(append(make([]byte, HeaderLen), payload...))
-		m := Plain(0, 0)
+		m := DefaultHeaderFields(0, 0)
 		m.Codec = codec.Codec(c % 8)
 		count = max(count, 1)
 		b.putHeader(m, count-1, count, 0, 0)
 		_, iterErr := entries(b, 1<<20)
-		_, _, checkErr := checkRecords(b, &Rules{LogAppendTime: true, MaxRecordBytes: 1 << 20})
+		_, _, checkErr := checkRecords(b, &ValidationRules{LogAppendTime: true, MaxRecordBytes: 1 << 20})
 		if (iterErr == nil) != (checkErr == nil) {
 			t.Fatalf("the iterator says %v, the check says %v", iterErr, checkErr)
 		}

@@ -12,11 +12,11 @@ import (
 // errFull stops the compression of a batch that is too large already.
 var errFull = errors.New("batch is full")
 
-// rebuild returns a new batch with the records of b, compressed with the target codec, with
+// rebuildWithCodec returns a new batch with the records of b, compressed with the target codec, with
 // offset deltas 0, 1, 2, …. The records must already be validated. They are streamed from the
 // decompressor to the compressor, so only the new batch, at most max.message.bytes, is held in
 // memory.
-func rebuild(b Batch, r *Rules, target codec.Codec) (Batch, error) {
+func rebuildWithCodec(b Batch, r *ValidationRules, target codec.Codec) (Batch, error) {
 	out := boundedWriter{b: append(make([]byte, 0, len(b)), b[:HeaderLen]...), max: r.MaxBytes}
 	var base int64
 	newest := int64(NoTimestamp)
@@ -43,15 +43,15 @@ func rebuild(b Batch, r *Rules, target codec.Codec) (Batch, error) {
 	return finishHeader(out.b, attrs, base, newest), nil
 }
 
-// Retain returns a new batch with those records of b for which keep returns true; at
+// FilterRecords returns a new batch with those records of b for which keep returns true; at
 // least one must stay. keep is called once for each record, in order, with its index.
 // The header and the records' offsets and timestamps stay the same. If deleteHorizonMs
 // is not NoTimestamp, it becomes the time in ms from which compaction may drop the
 // batch's tombstones or marker; see HasDeleteHorizon.
 //
 // Records go from the decompressor to the compressor in pieces: apart from the new
-// batch, Retain takes little memory, however large the records are.
-func (b Batch) Retain(keep func(index int32) bool, deleteHorizonMs int64) (Batch, error) {
+// batch, FilterRecords takes little memory, however large the records are.
+func (b Batch) FilterRecords(keep func(index int32) bool, deleteHorizonMs int64) (Batch, error) {
 	attrs := b.Attributes() & (attrCodec | attrLogAppendTime | attrTransactional | attrControl | attrDeleteHorizon)
 	base := b.BaseTimestamp()
 	if deleteHorizonMs != NoTimestamp {
@@ -74,7 +74,7 @@ func (b Batch) Retain(keep func(index int32) bool, deleteHorizonMs int64) (Batch
 		return true
 	})
 	if err != nil {
-		return nil, unreadableRecord(b, 0, err)
+		return nil, unreadableRecordError(b, 0, err)
 	}
 	binary.BigEndian.PutUint32(out.b[atCount:], uint32(count))
 	return finishHeader(out.b, attrs, base, newest), nil
@@ -86,7 +86,7 @@ func finishHeader(b Batch, attrs int16, base, newest int64) Batch {
 	binary.BigEndian.PutUint64(b[atBaseTimestamp:], uint64(base))
 	binary.BigEndian.PutUint64(b[atMaxTimestamp:], uint64(newest))
 	b.setLength()
-	b.Seal()
+	b.UpdateCRC()
 	return b
 }
 
@@ -110,7 +110,7 @@ func copyRecords(dst io.Writer, c codec.Codec, level int, b Batch, edit func(ind
 		return err
 	}
 	var scratch []byte
-	for index := int32(0); index < b.Count() && err == nil; index++ {
+	for index := int32(0); index < b.RecordCount() && err == nil; index++ {
 		scratch, err = win.copyRecord(zw, scratch, func(rec *recordDeltas) bool { return edit(index, rec) })
 	}
 	return errors.Join(err, zw.Close())
@@ -126,12 +126,12 @@ func (w *recordStream) copyRecord(dst io.Writer, scratch []byte, edit func(*reco
 	offsetDelta, okOffset := w.varint32()
 	rest := end - w.consumed
 	if !ok || !okTimestamp || !okOffset || rest < 0 {
-		return scratch, w.errorOr(errRecordCut)
+		return scratch, w.streamErrorOrFallback(errRecordCut)
 	}
 	rec := recordDeltas{timestampDelta, offsetDelta}
 	if !edit(&rec) {
 		if !w.skip(rest) {
-			return scratch, w.errorOr(errRecordCut)
+			return scratch, w.streamErrorOrFallback(errRecordCut)
 		}
 		return scratch, nil
 	}
@@ -153,7 +153,7 @@ func (w *recordStream) copyRecord(dst io.Writer, scratch []byte, edit func(*reco
 		return scratch, err
 	}
 	if !w.copyTo(dst, rest) {
-		return scratch, w.errorOr(errRecordCut)
+		return scratch, w.streamErrorOrFallback(errRecordCut)
 	}
 	return scratch, nil
 }

@@ -12,12 +12,12 @@ type Record struct {
 	OffsetDelta    int32
 	TimestampDelta int64
 	Key, Value     []byte
-	Headers        []Header
+	Headers        []RecordHeader
 }
 
-// Header is a record header. Kafka calls the key a string but does not check its
+// RecordHeader is a record header. Kafka calls the key a string but does not check its
 // encoding. A nil Value is null.
-type Header struct {
+type RecordHeader struct {
 	Key   []byte
 	Value []byte
 }
@@ -43,22 +43,22 @@ func (e *recordSizeError) Error() string {
 // minRecordLen is the length of the smallest record: seven fields of one byte.
 const minRecordLen = 7
 
-// cursor reads the fields of a record. If a field extends past the end of the data, c.bad is
+// fieldReader reads the fields of a record. If a field extends past the end of the data, c.bad is
 // set, and that field and all later ones read as zero. The caller therefore needs to check
 // c.bad only once, at the end.
-type cursor struct {
+type fieldReader struct {
 	p   []byte
 	bad bool
 }
 
-func (c *cursor) varint32() int32 {
+func (c *fieldReader) varint32() int32 {
 	v, n := varint32(c.p)
 	c.bad = c.bad || n == 0
 	c.p = c.p[n:]
 	return v
 }
 
-func (c *cursor) varint64() int64 {
+func (c *fieldReader) varint64() int64 {
 	v, n := varint64(c.p)
 	c.bad = c.bad || n == 0
 	c.p = c.p[n:]
@@ -66,7 +66,7 @@ func (c *cursor) varint64() int64 {
 }
 
 // bytes reads n bytes. Like Kafka it returns null for any negative n.
-func (c *cursor) bytes(n int32) []byte {
+func (c *fieldReader) bytes(n int32) []byte {
 	if n < 0 || c.bad {
 		return nil
 	}
@@ -85,7 +85,7 @@ func (r *Record) parse(body []byte) error {
 	if len(body) == 0 {
 		return errRecordFields
 	}
-	c := cursor{p: body[1:]} // Skip the attributes, which have no meaning yet.
+	c := fieldReader{p: body[1:]} // Skip the attributes, which have no meaning yet.
 	r.TimestampDelta = c.varint64()
 	r.OffsetDelta = c.varint32()
 	r.Key = c.bytes(c.varint32())
@@ -108,7 +108,7 @@ func (r *Record) parse(body []byte) error {
 		if c.bad {
 			return errRecordFields
 		}
-		r.Headers = append(r.Headers, Header{key, value})
+		r.Headers = append(r.Headers, RecordHeader{key, value})
 	}
 	if len(c.p) != 0 {
 		return errRecordLength

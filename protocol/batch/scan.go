@@ -40,9 +40,9 @@ func skipField(i int, n int32) int {
 	return i
 }
 
-// shortVarint reads a varint of one or two bytes at p[i]. Two bytes must be readable. For a
+// readShortVarint reads a varint of one or two bytes at p[i]. Two bytes must be readable. For a
 // longer varint the result is at least tooLong.
-func shortVarint(p []byte, i int) (u uint32, next int) {
+func readShortVarint(p []byte, i int) (u uint32, next int) {
 	u = uint32(p[i])
 	if u < 0x80 {
 		return u, i + 1
@@ -61,11 +61,11 @@ func scanRecordFast(p []byte) (s scannedRecord, n int) {
 	if len(p) < 9 {
 		return s, 0
 	}
-	size, i := shortVarint(p, 0)
+	size, i := readShortVarint(p, 0)
 	end := i + int(size>>1)
-	ts, i := shortVarint(p, i+1)
-	offset, i := shortVarint(p, i)
-	key, i := shortVarint(p, i)
+	ts, i := readShortVarint(p, i+1)
+	offset, i := readShortVarint(p, i)
+	key, i := readShortVarint(p, i)
 	if (size|ts|offset|key) >= tooLong || size&1 != 0 {
 		return s, 0
 	}
@@ -73,7 +73,7 @@ func scanRecordFast(p []byte) (s scannedRecord, n int) {
 	if i+1 >= len(p) {
 		return s, 0
 	}
-	value, i := shortVarint(p, i)
+	value, i := readShortVarint(p, i)
 	i += int(value>>1) * int(1-value&1)
 	if value >= tooLong || i >= len(p) || p[i] != 0 || i+1 != end {
 		return s, 0

@@ -27,7 +27,7 @@ type Scanner struct {
 // Scan returns a Scanner over the records of b, which must be a complete batch and not only a
 // header.
 func (b Batch) Scan() *Scanner {
-	s := &Scanner{batch: b[:HeaderLen], left: b.Count()}
+	s := &Scanner{batch: b[:HeaderLen], left: b.RecordCount()}
 	if s.left < 0 {
 		s.fail(errCount)
 	}
@@ -60,7 +60,7 @@ func (s *Scanner) Next(key io.Writer) bool {
 	return true
 }
 
-func (s *Scanner) fail(err error) { s.err = unreadableRecord(s.batch, s.left, err) }
+func (s *Scanner) fail(err error) { s.err = unreadableRecordError(s.batch, s.left, err) }
 
 // Offset is the current record's offset.
 func (s *Scanner) Offset() int64 { return s.batch.BaseOffset() + int64(s.record.offsetDelta) }
@@ -94,12 +94,12 @@ func (b Batch) recordTimestamp(delta int64) int64 {
 	return b.BaseTimestamp() + delta
 }
 
-// unreadableRecord returns the error for a record that cannot be read. left is the
+// unreadableRecordError returns the error for a record that cannot be read. left is the
 // number of records after it.
-func unreadableRecord(b Batch, left int32, err error) *CorruptError {
+func unreadableRecordError(b Batch, left int32, err error) *CorruptError {
 	return &CorruptError{
 		Offset: b.BaseOffset(),
-		Reason: fmt.Sprintf("record %d of %d", b.Count()-left, b.Count()),
+		Reason: fmt.Sprintf("record %d of %d", b.RecordCount()-left, b.RecordCount()),
 		Err:    err,
 	}
 }

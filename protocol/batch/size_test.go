@@ -16,8 +16,8 @@ func TestAdmitRecordSize(t *testing.T) {
 	for _, size := range recordSizes {
 		for c := codec.None; c <= codec.Zstd; c++ {
 			in := twoRecords(t, c, size)
-			r := with(func(r *Rules) { r.MaxBytes, r.MaxRecordBytes = 0, bodyBytes(size) })
-			if _, err := Admit(in, r); err != nil {
+			r := with(func(r *ValidationRules) { r.MaxBytes, r.MaxRecordBytes = 0, bodyBytes(size) })
+			if _, err := ValidateForAppend(in, r); err != nil {
 				t.Errorf("%v, exactly the limit: %v", c, err)
 			}
 			r.MaxRecordBytes--
@@ -25,7 +25,7 @@ func TestAdmitRecordSize(t *testing.T) {
 			if c == codec.None {
 				want = "ok"
 			}
-			if _, err := Admit(in, r); kind(err) != want {
+			if _, err := ValidateForAppend(in, r); kind(err) != want {
 				t.Errorf("%v, a byte over the limit: %v, want %s", c, err, want)
 			}
 		}
@@ -71,7 +71,7 @@ func bomb(t *testing.T, c codec.Codec, size int64) Batch {
 	if err := zw.Close(); err != nil {
 		t.Fatal(err)
 	}
-	m := Plain(0, NoLeaderEpoch)
+	m := DefaultHeaderFields(0, NoLeaderEpoch)
 	m.Codec = c
 	b := Batch(out.b)
 	b.putHeader(m, 0, 1, 1000, 1000)
@@ -82,15 +82,15 @@ func bomb(t *testing.T, c codec.Codec, size int64) Batch {
 // takes through a broker. None of them may hold the record in memory.
 func TestBombs(t *testing.T) {
 	const size, most = 16 << 20, 24 << 20
-	recompress := with(func(r *Rules) { r.Recompress, r.Codec = true, codec.Gzip })
+	recompress := with(func(r *ValidationRules) { r.Recompress, r.Codec = true, codec.Gzip })
 	for c := codec.Gzip; c <= codec.Zstd; c++ {
 		if c == codec.Snappy {
 			continue // It makes at most 22 bytes of one.
 		}
 		in := bomb(t, c, size)
 		for name, run := range map[string]func() error{
-			"admit":      func() error { _, err := Admit(in, defaults); return err },
-			"recompress": func() error { _, err := Admit(in, recompress); return err },
+			"admit":      func() error { _, err := ValidateForAppend(in, defaults); return err },
+			"recompress": func() error { _, err := ValidateForAppend(in, recompress); return err },
 			"scan": func() error {
 				s := in.Scan()
 				defer s.Close()
@@ -98,7 +98,7 @@ func TestBombs(t *testing.T) {
 				}
 				return s.Err()
 			},
-			"retain": func() error { _, err := in.Retain(func(int32) bool { return true }, nowMs); return err },
+			"retain": func() error { _, err := in.FilterRecords(func(int32) bool { return true }, nowMs); return err },
 		} {
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
@@ -116,8 +116,8 @@ func TestBombs(t *testing.T) {
 func TestAdmitRecompressedTooLarge(t *testing.T) {
 	in := crafted(t, codec.Gzip, 1, raw(byte(0), 0, 0, -1, 100_000, strings.Repeat("x", 100_000), 0))
 	for want, maxBytes := range map[string]int{"ok": 100_000 + HeaderLen + 11, "large": 100_000 + HeaderLen + 10} {
-		r := with(func(r *Rules) { r.Recompress, r.MaxBytes = true, maxBytes })
-		if _, err := Admit(in, r); kind(err) != want {
+		r := with(func(r *ValidationRules) { r.Recompress, r.MaxBytes = true, maxBytes })
+		if _, err := ValidateForAppend(in, r); kind(err) != want {
 			t.Errorf("%d bytes: %v, want %s", maxBytes, err, want)
 		}
 	}

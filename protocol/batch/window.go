@@ -34,7 +34,7 @@ func openRecordStream(b Batch) (*recordStream, error) {
 	if b.Codec() == codec.None {
 		return &recordStream{buf: b.Payload(), end: len(b.Payload()), err: io.EOF}, nil
 	}
-	src, err := codec.Open(b.Codec(), b.Payload())
+	src, err := codec.NewReader(b.Codec(), b.Payload())
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +113,7 @@ func (w *recordStream) varint64() (int64, bool) {
 // negative.
 func (w *recordStream) skip(n int64) bool { return w.copyTo(nil, n) }
 
-// copyTo consumes n bytes and writes them to dst, unless dst is nil. If a write fails, errorOr
+// copyTo consumes n bytes and writes them to dst, unless dst is nil. If a write fails, streamErrorOrFallback
 // returns the error afterwards.
 func (w *recordStream) copyTo(dst io.Writer, n int64) bool {
 	for n > 0 {
@@ -134,9 +134,9 @@ func (w *recordStream) copyTo(dst io.Writer, n int64) bool {
 	return true
 }
 
-// errorOr returns the error of the decompressor if there is one, and otherwise the given
+// streamErrorOrFallback returns the error of the decompressor if there is one, and otherwise the given
 // fallback error.
-func (w *recordStream) errorOr(cut error) error {
+func (w *recordStream) streamErrorOrFallback(cut error) error {
 	if w.err != nil && !errors.Is(w.err, io.EOF) {
 		return w.err
 	}
@@ -148,7 +148,7 @@ func (w *recordStream) checkNoTrailingBytes() error {
 	if w.fill(1) {
 		return errRecordsRemain
 	}
-	return w.errorOr(nil)
+	return w.streamErrorOrFallback(nil)
 }
 
 // scan consumes one record and validates it like scanRecord. maxBytes limits the record's
@@ -160,7 +160,7 @@ func (w *recordStream) scan(maxBytes int64) (scannedRecord, error) {
 	}
 	size, ok := w.varint32()
 	if !ok || size < 0 {
-		return scannedRecord{}, w.errorOr(errRecordCut)
+		return scannedRecord{}, w.streamErrorOrFallback(errRecordCut)
 	}
 	if int64(size) > maxBytes {
 		return scannedRecord{}, &recordSizeError{int64(size), maxBytes}
@@ -170,7 +170,7 @@ func (w *recordStream) scan(maxBytes int64) (scannedRecord, error) {
 		return s, err
 	}
 	if !w.fill(int(size)) {
-		return scannedRecord{}, w.errorOr(errRecordCut)
+		return scannedRecord{}, w.streamErrorOrFallback(errRecordCut)
 	}
 	s, err := scanRecord(w.unreadBytes()[:size])
 	w.advance(int(size))
@@ -182,20 +182,20 @@ func (w *recordStream) scan(maxBytes int64) (scannedRecord, error) {
 func (w *recordStream) scanWithKey(key io.Writer) (s scannedRecord, hasValue bool, err error) {
 	size, ok := w.varint32()
 	if !ok || size < 0 {
-		return s, false, w.errorOr(errRecordCut)
+		return s, false, w.streamErrorOrFallback(errRecordCut)
 	}
 	if int(size) > len(w.buf) {
 		return w.scanLargeRecord(int64(size), key)
 	}
 	if !w.fill(int(size)) {
-		return s, false, w.errorOr(errRecordCut)
+		return s, false, w.streamErrorOrFallback(errRecordCut)
 	}
 	body := w.unreadBytes()[:size]
 	w.advance(int(size))
 	if s, err = scanRecord(body); err != nil {
 		return s, false, err
 	}
-	c := cursor{p: body[1:]}
+	c := fieldReader{p: body[1:]}
 	c.varint64()
 	c.varint32()
 	if _, err := key.Write(c.bytes(c.varint32())); err != nil {
@@ -213,7 +213,7 @@ func (w *recordStream) scanLargeRecord(size int64, key io.Writer) (s scannedReco
 		err = errRecordCut // The data ended in the middle of the record.
 	}
 	if err != nil {
-		err = w.errorOr(err)
+		err = w.streamErrorOrFallback(err)
 	}
 	return s, hasValue, err
 }

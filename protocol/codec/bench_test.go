@@ -57,7 +57,7 @@ func BenchmarkDecompressSummedLZ4(b *testing.B) {
 	b.SetBytes(benchmarkSize)
 	buf := make([]byte, 32<<10)
 	for b.Loop() {
-		r, err := Open(LZ4, out.Bytes())
+		r, err := NewReader(LZ4, out.Bytes())
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -78,7 +78,7 @@ func BenchmarkDecompress(b *testing.B) {
 				b.SetBytes(int64(size))
 				buf := make([]byte, 32<<10)
 				for b.Loop() {
-					r, err := Open(c, packed)
+					r, err := NewReader(c, packed)
 					if err != nil {
 						b.Fatal(err)
 					}

@@ -8,7 +8,7 @@
 //
 // The formats are those of Kafka's Java client: a gzip member, snappy in
 // "xerial" framing (a bare snappy block is read too), an LZ4 frame of
-// independent blocks, a zstd frame. Begin with Open and Compress.
+// independent blocks, a zstd frame. Begin with NewReader and Compress.
 //
 // This package does not know the layout of batches or records; see protocol/batch.
 package codec
@@ -44,12 +44,12 @@ var (
 // names holds the values of compression.type, by codec.
 var names = [...]string{"none", "gzip", "snappy", "lz4", "zstd"}
 
-// Known reports whether c is one of the five codecs.
-func (c Codec) Known() bool { return c >= None && c <= Zstd }
+// IsKnown reports whether c is one of the five codecs.
+func (c Codec) IsKnown() bool { return c >= None && c <= Zstd }
 
 // String returns the codec's name in compression.type.
 func (c Codec) String() string {
-	if !c.Known() {
+	if !c.IsKnown() {
 		return "codec(" + strconv.Itoa(int(c)) + ")"
 	}
 	return names[c]

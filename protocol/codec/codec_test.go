@@ -15,7 +15,7 @@ import (
 
 // read is all of what src decompresses to.
 func read(c Codec, src []byte) ([]byte, error) {
-	r, err := Open(c, src)
+	r, err := NewReader(c, src)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func noise(n int) []byte {
 
 func TestNames(t *testing.T) {
 	for c := None; c <= Zstd; c++ {
-		if got, ok := Parse(c.String()); !ok || got != c || !c.Known() {
+		if got, ok := Parse(c.String()); !ok || got != c || !c.IsKnown() {
 			t.Errorf("%d is called %q, which is %d", c, c, got)
 		}
 	}
@@ -61,10 +61,10 @@ func TestNames(t *testing.T) {
 			t.Errorf("%q is %v", name, c)
 		}
 	}
-	if Codec(5).Known() || Codec(-1).Known() || Codec(5).String() != "codec(5)" {
+	if Codec(5).IsKnown() || Codec(-1).IsKnown() || Codec(5).String() != "codec(5)" {
 		t.Errorf("codec 5 is known as %v", Codec(5))
 	}
-	if _, err := Open(5, nil); !errors.Is(err, ErrUnknown) {
+	if _, err := NewReader(5, nil); !errors.Is(err, ErrUnknown) {
 		t.Errorf("open codec 5: %v", err)
 	}
 	if _, err := Compress(nil, 5, 0, nil); !errors.Is(err, ErrUnknown) {
@@ -126,7 +126,7 @@ func TestLevels(t *testing.T) {
 
 func TestAfterClose(t *testing.T) {
 	for c := None; c <= Zstd; c++ {
-		r, err := Open(c, compress(t, c, text(100)))
+		r, err := NewReader(c, compress(t, c, text(100)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -167,7 +167,7 @@ func (d *failsOnce) Read(p []byte) (int, error) {
 // TestErrorsStay reads on after an error. The reader must repeat it, whatever the
 // library does.
 func TestErrorsStay(t *testing.T) {
-	r := &stream{codec: LZ4, dec: &failsOnce{}}
+	r := &decompressingReader{codec: LZ4, dec: &failsOnce{}}
 	_, first := r.Read(make([]byte, 1))
 	_, second := r.Read(make([]byte, 1))
 	if !errors.Is(first, ErrCorrupt) || !errors.Is(second, first) {

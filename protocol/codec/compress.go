@@ -48,9 +48,9 @@ func toCodecLevel(c Codec, level int) codecLevel {
 // data and does not close w.
 func NewWriter(w io.Writer, c Codec, level int) (io.WriteCloser, error) {
 	if c == None {
-		return &writer{enc: uncompressedEncoder{w}}, nil
+		return &compressingWriter{enc: uncompressedEncoder{w}}, nil
 	}
-	if !c.Known() {
+	if !c.IsKnown() {
 		return nil, fmt.Errorf("%w %d", ErrUnknown, c)
 	}
 	s := toCodecLevel(c, level)
@@ -60,7 +60,7 @@ func NewWriter(w io.Writer, c Codec, level int) (io.WriteCloser, error) {
 	}
 	enc := pool.(*sync.Pool).Get().(encoder)
 	enc.Reset(w)
-	return &writer{enc: enc, pool: pool.(*sync.Pool)}, nil
+	return &compressingWriter{enc: enc, pool: pool.(*sync.Pool)}, nil
 }
 
 func newEncoder(s codecLevel) encoder {
@@ -78,20 +78,20 @@ func newEncoder(s codecLevel) encoder {
 	}
 }
 
-// writer uses a pooled encoder until Close.
-type writer struct {
+// compressingWriter uses a pooled encoder until Close.
+type compressingWriter struct {
 	enc  encoder // Nil after Close.
 	pool *sync.Pool
 }
 
-func (w *writer) Write(p []byte) (int, error) {
+func (w *compressingWriter) Write(p []byte) (int, error) {
 	if w.enc == nil {
 		return 0, errors.New("write to a closed compressor")
 	}
 	return w.enc.Write(p)
 }
 
-func (w *writer) Close() error {
+func (w *compressingWriter) Close() error {
 	enc := w.enc
 	if enc == nil {
 		return nil

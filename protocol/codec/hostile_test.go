@@ -83,7 +83,7 @@ func TestBombs(t *testing.T) {
 		}
 		var n int64
 		got := allocated(func() {
-			r, err2 := Open(c, out.b)
+			r, err2 := NewReader(c, out.b)
 			if err = err2; err == nil {
 				n, err = io.Copy(io.Discard, r)
 				r.Close()

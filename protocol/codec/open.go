@@ -26,7 +26,7 @@ var decoders = [...]sync.Pool{
 	Zstd:   {New: func() any { return newZstdDecoder() }},
 }
 
-// Open returns a reader of the decompressed content of src. If src is corrupt, Open or Read
+// NewReader returns a reader of the decompressed content of src. If src is corrupt, NewReader or Read
 // returns an error that wraps ErrCorrupt. src must not change until the reader is closed. The
 // caller must call Close, which returns the decoder to its pool.
 //
@@ -35,13 +35,13 @@ var decoders = [...]sync.Pool{
 //
 // The output may be ten thousand times as large as src, so callers must not read all of it
 // into memory.
-func Open(c Codec, src []byte) (io.ReadCloser, error) {
-	s := &stream{codec: c}
+func NewReader(c Codec, src []byte) (io.ReadCloser, error) {
+	s := &decompressingReader{codec: c}
 	switch {
 	case c == None:
 		s.dec = &uncompressedDecoder{src}
 		return s, nil
-	case !c.Known():
+	case !c.IsKnown():
 		return nil, fmt.Errorf("%w %d", ErrUnknown, c)
 	}
 	s.dec = decoders[c].Get().(decoder)
@@ -52,15 +52,15 @@ func Open(c Codec, src []byte) (io.ReadCloser, error) {
 	return s, nil
 }
 
-// stream reads from a decoder and converts its errors and panics to ErrCorrupt.
-type stream struct {
+// decompressingReader reads from a decoder and converts its errors and panics to ErrCorrupt.
+type decompressingReader struct {
 	dec    decoder // Nil after Close.
 	codec  Codec
 	err    error // The first error; all later reads return it.
 	broken bool  // The decoder panicked and must not be used again.
 }
 
-func (s *stream) Read(p []byte) (n int, err error) {
+func (s *decompressingReader) Read(p []byte) (n int, err error) {
 	if s.err != nil {
 		return 0, s.err
 	}
@@ -78,7 +78,7 @@ func (s *stream) Read(p []byte) (n int, err error) {
 
 // recoverPanic calls a compression library with untrusted data. If the library panics, the data
 // counts as corrupt.
-func (s *stream) recoverPanic(call func() error) (err error) {
+func (s *decompressingReader) recoverPanic(call func() error) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			s.broken = true
@@ -89,7 +89,7 @@ func (s *stream) recoverPanic(call func() error) (err error) {
 }
 
 // wrapError turns a library's error into an ErrCorrupt.
-func (s *stream) wrapError(err error) error {
+func (s *decompressingReader) wrapError(err error) error {
 	switch {
 	case err == nil, errors.Is(err, io.EOF):
 		return err
@@ -101,7 +101,7 @@ func (s *stream) wrapError(err error) error {
 }
 
 // Close returns the decoder to its pool.
-func (s *stream) Close() error {
+func (s *decompressingReader) Close() error {
 	dec := s.dec
 	s.dec = nil
 	if dec == nil || s.codec == None {

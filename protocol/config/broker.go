@@ -6,19 +6,19 @@ import (
 	"strings"
 )
 
-var brokerDefs = addTopicDocs(newSettingsTable(slices.Concat(
-	networkSettings(), logSettings(), coordinatorSettings(), clusterSettings(), securitySettings(), otherTable(), moldauSettings(),
+var brokerDefs = documentTopicDefaults(newSettingsTable(slices.Concat(
+	networkSettings(), logSettings(), coordinatorSettings(), clusterSettings(), securitySettings(), miscBrokerSettings(), moldauOnlySettings(),
 )), topicDefs)
 
-// Broker returns the definition of a broker setting. It ignores a
+// LookupBrokerSetting returns the definition of a broker setting. It ignores a
 // `listener.name.<listener>.` prefix.
-func Broker(name string) (*Def, bool) {
+func LookupBrokerSetting(name string) (*Definition, bool) {
 	d, ok := brokerDefs.byName[stripListenerPrefix(name)]
 	return d, ok
 }
 
-// Brokers lists the broker settings, sorted by name.
-func Brokers() []*Def { return brokerDefs.sorted }
+// BrokerSettings lists the broker settings, sorted by name.
+func BrokerSettings() []*Definition { return brokerDefs.sorted }
 
 // stripListenerPrefix strips the "listener.name.<listener>." prefix from a setting name, and any SASL
 // mechanism prefix that follows it.
@@ -56,8 +56,8 @@ var removed = map[string]bool{
 	"reserved.broker.max.id":                  true,
 }
 
-// Removed reports whether Kafka removed a broker setting in 4.0.
-func Removed(name string) bool {
+// IsRemovedBrokerSetting reports whether Kafka removed a broker setting in 4.0.
+func IsRemovedBrokerSetting(name string) bool {
 	return removed[name] || strings.HasPrefix(name, "zookeeper.")
 }
 
@@ -73,8 +73,8 @@ var plugins = []struct{ prefix, plugin string }{
 	{"rsm.config.", "tiered storage"},
 }
 
-// Plugin returns the plugin that a setting belongs to, or an empty string.
-func Plugin(name string) string {
+// PluginOfSetting returns the plugin that a setting belongs to, or an empty string.
+func PluginOfSetting(name string) string {
 	for _, p := range plugins {
 		if strings.HasPrefix(name, p.prefix) {
 			return p.plugin
@@ -83,8 +83,8 @@ func Plugin(name string) string {
 	return ""
 }
 
-// Secures reports whether a broker setting is about TLS or SASL.
-func Secures(name string) bool {
+// IsSecuritySetting reports whether a broker setting is about TLS or SASL.
+func IsSecuritySetting(name string) bool {
 	base := stripListenerPrefix(name)
 	return strings.HasPrefix(base, "ssl.") || strings.HasPrefix(base, "sasl.")
 }
@@ -96,9 +96,9 @@ const (
 	AutoCreateWait    = "moldau.auto.create.topics.wait"
 )
 
-// moldauSettings lists the settings that only Moldau has.
-func moldauSettings() []*Def {
-	return []*Def{
+// moldauOnlySettings lists the settings that only Moldau has.
+func moldauOnlySettings() []*Definition {
+	return []*Definition{
 		{
 			Name: ProduceValidation, Type: String, Default: "full", Class: Works,
 			Doc: "How a produced batch is checked: full reads every record, as Kafka does; " +
@@ -119,12 +119,12 @@ func moldauSettings() []*Def {
 
 // settingsTable holds setting definitions, both in a map by name and in a sorted list.
 type settingsTable struct {
-	byName map[string]*Def
-	sorted []*Def
+	byName map[string]*Definition
+	sorted []*Definition
 }
 
-func newSettingsTable(defs []*Def) settingsTable {
-	t := settingsTable{byName: make(map[string]*Def, len(defs))}
+func newSettingsTable(defs []*Definition) settingsTable {
+	t := settingsTable{byName: make(map[string]*Definition, len(defs))}
 	for _, d := range defs {
 		if t.byName[d.Name] != nil {
 			panic("BUG: two definitions of the setting " + d.Name)
@@ -134,15 +134,15 @@ func newSettingsTable(defs []*Def) settingsTable {
 			t.sorted = append(t.sorted, d)
 		}
 	}
-	slices.SortFunc(t.sorted, func(a, b *Def) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(t.sorted, func(a, b *Definition) int { return strings.Compare(a.Name, b.Name) })
 	return t
 }
 
 func sortedKeys(m map[string]string) []string { return slices.Sorted(maps.Keys(m)) }
 
-// addTopicDocs sets the documentation of broker settings that are defaults of topic
+// documentTopicDefaults sets the documentation of broker settings that are defaults of topic
 // settings.
-func addTopicDocs(brokers, topics settingsTable) settingsTable {
+func documentTopicDefaults(brokers, topics settingsTable) settingsTable {
 	for _, t := range topics.byName {
 		for _, syn := range t.Synonyms {
 			d := brokers.byName[syn.Name]

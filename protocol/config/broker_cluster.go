@@ -1,8 +1,8 @@
 package config
 
 // clusterSettings lists the settings of nodes, controllers and replication.
-func clusterSettings() []*Def {
-	return []*Def{
+func clusterSettings() []*Definition {
+	return []*Definition{
 		{
 			Name: "alter.config.policy.class.name", Type: ClassRef, NoDefault: true, Class: Rejected,
 			Doc: "A Java class that may refuse settings; no Java runs here.",

@@ -1,8 +1,8 @@
 package config
 
 // coordinatorSettings lists the settings of groups, offsets, transactions and producer ids.
-func coordinatorSettings() []*Def {
-	return []*Def{
+func coordinatorSettings() []*Definition {
+	return []*Definition{
 		{
 			Name: "add.partitions.to.txn.retry.backoff.max.ms", Type: Int, Default: "100", Class: Works,
 			Doc: "For how long a broker asks again, in a produce, to add a partition to a transaction whose predecessor is still ending.",

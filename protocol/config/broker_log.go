@@ -2,8 +2,8 @@ package config
 
 // logSettings lists the broker settings for logs: the defaults of topic settings, and log
 // maintenance.
-func logSettings() []*Def {
-	return []*Def{
+func logSettings() []*Definition {
+	return []*Definition{
 		{Name: "compression.gzip.level", Type: Int, Default: "-1", Class: Works, Update: ClusterWide, check: gzipLevelValidator()},
 		{Name: "compression.lz4.level", Type: Int, Default: "9", Class: Works, Update: ClusterWide, check: between(1, 17)},
 		{Name: "compression.type", Type: String, Default: "producer", Class: Works, Update: ClusterWide, check: oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")},

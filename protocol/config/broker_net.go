@@ -1,8 +1,8 @@
 package config
 
 // networkSettings lists the settings of listeners, connections and requests.
-func networkSettings() []*Def {
-	return []*Def{
+func networkSettings() []*Definition {
+	return []*Definition{
 		{
 			Name: "advertised.listeners", Type: List, NoDefault: true, Class: Works,
 			Doc: "The addresses handed to clients, one a listener; without it, what the listener is bound to.",

@@ -1,8 +1,8 @@
 package config
 
-// otherTable lists the broker settings that fit no other category.
-func otherTable() []*Def {
-	return []*Def{
+// miscBrokerSettings lists the broker settings that fit no other category.
+func miscBrokerSettings() []*Definition {
+	return []*Definition{
 		{
 			Name: "config.providers", Type: List, Update: ClusterWide,
 			Doc: "Classes that look values up elsewhere; no Java runs here.",

@@ -1,8 +1,8 @@
 package config
 
 // securitySettings lists the settings of secured listeners.
-func securitySettings() []*Def {
-	return []*Def{
+func securitySettings() []*Definition {
+	return []*Definition{
 		{
 			Name: "authorizer.class.name", Type: String, Class: Rejected,
 			Doc: "The class that decides who may do what; access control is not served yet.",

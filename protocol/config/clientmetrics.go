@@ -1,6 +1,6 @@
 package config
 
-var clientMetricsDefs = newSettingsTable([]*Def{
+var clientMetricsDefs = newSettingsTable([]*Definition{
 	{
 		Name: "interval.ms", Type: Int, Default: "300000",
 		Doc: "How often the clients that a subscription selects push their metrics.",
@@ -15,7 +15,7 @@ var clientMetricsDefs = newSettingsTable([]*Def{
 	},
 })
 
-// ClientMetrics lists the settings of client metrics subscriptions (KIP-714, resource type
+// ClientMetricsSettings lists the settings of client metrics subscriptions (KIP-714, resource type
 // 16), sorted by name. The broker stores them and returns them in DescribeConfigs, but never
 // asks clients for metrics.
-func ClientMetrics() []*Def { return clientMetricsDefs.sorted }
+func ClientMetricsSettings() []*Definition { return clientMetricsDefs.sorted }

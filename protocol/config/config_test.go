@@ -49,7 +49,7 @@ func TestNormalize(t *testing.T) {
 		"ratio above one":      {"min.cleanable.dirty.ratio", "1.5", "", "Invalid value 1.5 for configuration min.cleanable.dirty.ratio: Value must be no more than 1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d, ok := config.Topic(tc.setting)
+			d, ok := config.LookupTopicSetting(tc.setting)
 			if !ok {
 				t.Fatalf("no setting %s", tc.setting)
 			}
@@ -67,7 +67,7 @@ func TestNormalize(t *testing.T) {
 // Every default that a table gives must be a value that the setting accepts,
 // in the form in which it is shown.
 func TestDefaultsAreValid(t *testing.T) {
-	for _, defs := range [][]*config.Def{config.Topics(), config.Brokers(), config.Groups()} {
+	for _, defs := range [][]*config.Definition{config.TopicSettings(), config.BrokerSettings(), config.GroupSettings()} {
 		for _, d := range defs {
 			if d.Doc == "" {
 				t.Errorf("%s has no documentation", d.Name)
@@ -86,15 +86,15 @@ func TestDefaultsAreValid(t *testing.T) {
 }
 
 func TestCheckTopic(t *testing.T) {
-	defaults := config.Layers{}.TopicValues()
-	if _, err := config.CheckTopic(map[string]string{"foo.bar.baz": "1"}, defaults); !errors.As(err, new(*config.UnknownError)) {
+	defaults := config.LayeredSettings{}.TopicValues()
+	if _, err := config.ValidateTopicSettings(map[string]string{"foo.bar.baz": "1"}, defaults); !errors.As(err, new(*config.UnknownTopicSettingError)) {
 		t.Errorf("unknown name: %v", err)
 	}
-	_, err := config.CheckTopic(map[string]string{"min.compaction.lag.ms": "9", "max.compaction.lag.ms": "8"}, defaults)
+	_, err := config.ValidateTopicSettings(map[string]string{"min.compaction.lag.ms": "9", "max.compaction.lag.ms": "8"}, defaults)
 	if err == nil || err.Error() != "conflict topic config setting min.compaction.lag.ms (9) > max.compaction.lag.ms (8)" {
 		t.Errorf("lag conflict: %v", err)
 	}
-	got, err := config.CheckTopic(map[string]string{"cleanup.policy": "compact, delete"}, defaults)
+	got, err := config.ValidateTopicSettings(map[string]string{"cleanup.policy": "compact, delete"}, defaults)
 	if diff := cmp.Diff(map[string]string{"cleanup.policy": "compact,delete"}, got); diff != "" || err != nil {
 		t.Errorf("%v %s", err, diff)
 	}
@@ -103,8 +103,8 @@ func TestCheckTopic(t *testing.T) {
 // The strongest layer wins, and broker settings in hours or minutes give a topic
 // setting in milliseconds (case O11: KAFKA-17584).
 func TestTopicValue(t *testing.T) {
-	d, _ := config.Topic("retention.ms")
-	l := config.Layers{Static: map[string]string{"log.retention.hours": "1"}}
+	d, _ := config.LookupTopicSetting("retention.ms")
+	l := config.LayeredSettings{Static: map[string]string{"log.retention.hours": "1"}}
 	steps := []struct {
 		name   string
 		change func()
@@ -189,11 +189,11 @@ func TestListenerPrefix(t *testing.T) {
 		"listener.name.sasl-in.scram-sha-256.sasl.jaas.config",
 		"node.id",
 	} {
-		if _, ok := config.Broker(name); !ok {
+		if _, ok := config.LookupBrokerSetting(name); !ok {
 			t.Errorf("%s is not found", name)
 		}
 	}
-	if _, ok := config.Broker("listener.name.internal.nonsense"); ok {
+	if _, ok := config.LookupBrokerSetting("listener.name.internal.nonsense"); ok {
 		t.Error("nonsense is found")
 	}
 }

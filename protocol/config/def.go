@@ -33,13 +33,13 @@ func (t Type) String() string {
 	}[t]
 }
 
-// Class is Moldau's level of support for a setting.
-type Class int8
+// SupportLevel is Moldau's level of support for a setting.
+type SupportLevel int8
 
 const (
 	// Inert settings are accepted, validated and returned by DescribeConfigs, but have no
 	// effect, because they configure components that Moldau does not have (thread pools, JMX).
-	Inert Class = iota
+	Inert SupportLevel = iota
 	// Works means that the setting does what Kafka's documentation says.
 	Works
 	// Ignored settings configure a feature that this release lacks. The broker logs a warning
@@ -51,34 +51,34 @@ const (
 )
 
 // String returns the word that `moldau config` prints.
-func (c Class) String() string {
+func (c SupportLevel) String() string {
 	return [...]string{"accepted without effect", "works", "ignored with a warning", "rejected"}[c]
 }
 
-// Update says how a broker setting may change while the broker runs.
-type Update int8
+// UpdateMode says how a broker setting may change while the broker runs.
+type UpdateMode int8
 
 const (
 	// ReadOnly settings change only in server.properties, with a restart.
-	ReadOnly Update = iota
+	ReadOnly UpdateMode = iota
 	// PerBroker settings can change at run time, for one broker.
 	PerBroker
 	// ClusterWide settings can change at run time, for one broker or for all.
 	ClusterWide
 )
 
-// Def is the definition of a configuration setting.
-type Def struct {
+// Definition is the definition of a configuration setting.
+type Definition struct {
 	Name    string
 	Type    Type
 	Default string // In the form that DescribeConfigs returns; see NoDefault.
 	// NoDefault means that the value is null unless the user sets it.
 	NoDefault bool
-	Class     Class
+	Class     SupportLevel
 	// Instead describes, for a setting of class Ignored, what the broker does instead of
 	// applying it.
 	Instead string
-	Update  Update
+	Update  UpdateMode
 	// Doc describes the setting in one sentence.
 	Doc string
 	// Synonyms lists the broker settings that provide a topic setting's default, highest
@@ -87,7 +87,7 @@ type Def struct {
 	// Internal settings work, but DescribeConfigs does not return them.
 	Internal bool
 
-	check check
+	check valueValidator
 }
 
 // Synonym is a broker setting that gives a topic setting its default.
@@ -98,8 +98,8 @@ type Synonym struct {
 	Factor int64
 }
 
-// Sensitive reports whether the value must not be shown.
-func (d *Def) Sensitive() bool { return d.Type == Password || d.Type == Unknown }
+// IsSensitive reports whether the value must not be shown.
+func (d *Definition) IsSensitive() bool { return d.Type == Password || d.Type == Unknown }
 
 // A ValueError describes why a setting's value is invalid. Its message matches Kafka's.
 type ValueError struct {
@@ -111,33 +111,33 @@ func (e *ValueError) Error() string {
 	return fmt.Sprintf("Invalid value %s for configuration %s: %s", e.Value, e.Name, e.Why)
 }
 
-// A ListError describes why the value of a list setting is invalid. Its message matches
+// ListValueError describes why the value of a list setting is invalid. Its message matches
 // Kafka's.
-type ListError struct {
+type ListValueError struct {
 	Name string
 	Why  string
 }
 
-func (e *ListError) Error() string { return fmt.Sprintf("Configuration '%s' %s", e.Name, e.Why) }
+func (e *ListValueError) Error() string { return fmt.Sprintf("Configuration '%s' %s", e.Name, e.Why) }
 
 // Normalize checks a value and returns it in Kafka's form: without surrounding spaces,
 // booleans in lower case, lists without spaces and repeated items. The error is a
-// *ValueError or a *ListError.
-func (d *Def) Normalize(value string) (string, error) {
+// *ValueError or a *ListValueError.
+func (d *Definition) Normalize(value string) (string, error) {
 	v := strings.TrimSpace(value)
 	var err error
 	switch d.Type {
 	case Boolean:
 		v = strings.ToLower(v)
 		if v != "true" && v != "false" {
-			err = d.invalidValue(value, "Expected value to be either true or false")
+			err = d.invalidValueError(value, "Expected value to be either true or false")
 		}
 	case Int, Short, Long:
 		v, err = d.normalizeInteger(value, v)
 	case Double:
 		f, perr := strconv.ParseFloat(strings.TrimRight(v, "fFdD"), 64)
 		if perr != nil || v == "" {
-			return "", d.invalidValue(value, "Not a number of type "+d.Type.String())
+			return "", d.invalidValueError(value, "Not a number of type "+d.Type.String())
 		}
 		if d.check.number != nil {
 			err = d.errorIfInvalid(v, d.check.number(f))
@@ -147,13 +147,13 @@ func (d *Def) Normalize(value string) (string, error) {
 		items := distinct(SplitList(v))
 		if d.check.list != nil {
 			if why := d.check.list(items); why != "" {
-				err = &ListError{d.Name, why}
+				err = &ListValueError{d.Name, why}
 			}
 		}
 		if err == nil && d.check.text != nil {
 			for _, item := range items {
 				if why := d.check.text(item); why != "" {
-					return "", d.invalidValue(item, why)
+					return "", d.invalidValueError(item, why)
 				}
 			}
 		}
@@ -192,29 +192,31 @@ func formatJavaDouble(f float64) string {
 
 // normalizeInteger checks that a value fits the setting's integer type and allowed range, and returns
 // it in normalized form.
-func (d *Def) normalizeInteger(given, v string) (string, error) {
+func (d *Definition) normalizeInteger(given, v string) (string, error) {
 	bits := map[Type]int{Short: 16, Int: 32, Long: 64}[d.Type]
 	n, err := strconv.ParseInt(v, 10, bits)
 	if err != nil {
-		return "", d.invalidValue(given, "Not a number of type "+d.Type.String())
+		return "", d.invalidValueError(given, "Not a number of type "+d.Type.String())
 	}
 	if d.check.number != nil {
 		// Compare as float64, as Kafka does, so that bounds near 2^63 are rounded in the same
 		// way.
 		if why := d.check.number(float64(n)); why != "" {
-			return "", d.invalidValue(v, why)
+			return "", d.invalidValueError(v, why)
 		}
 	}
 	return strconv.FormatInt(n, 10), nil
 }
 
-func (d *Def) invalidValue(value, why string) error { return &ValueError{d.Name, value, why} }
+func (d *Definition) invalidValueError(value, why string) error {
+	return &ValueError{d.Name, value, why}
+}
 
-func (d *Def) errorIfInvalid(value, why string) error {
+func (d *Definition) errorIfInvalid(value, why string) error {
 	if why == "" {
 		return nil
 	}
-	return d.invalidValue(value, why)
+	return d.invalidValueError(value, why)
 }
 
 // SplitList splits a list at its commas and trims the items. An empty value is an empty
@@ -242,16 +244,16 @@ func distinct(items []string) []string {
 	return out
 }
 
-// check holds the validation functions for a setting's value, which apply in addition to the
+// valueValidator holds the validation functions for a setting's value, which apply in addition to the
 // type check. Each function returns an error message, or "" if the value is valid.
-type check struct {
+type valueValidator struct {
 	number func(float64) string
 	text   func(string) string
 	list   func([]string) string
 }
 
-func atLeast(least int64) check {
-	return check{number: func(f float64) string {
+func atLeast(least int64) valueValidator {
+	return valueValidator{number: func(f float64) string {
 		if f < float64(least) {
 			return fmt.Sprintf("Value must be at least %d", least)
 		}
@@ -259,8 +261,8 @@ func atLeast(least int64) check {
 	}}
 }
 
-func between(least, most int64) check {
-	return check{number: func(f float64) string {
+func between(least, most int64) valueValidator {
+	return valueValidator{number: func(f float64) string {
 		switch {
 		case f < float64(least):
 			return fmt.Sprintf("Value must be at least %d", least)
@@ -273,8 +275,8 @@ func between(least, most int64) check {
 
 // integerValidator returns a validator that accepts the integers for which ok is true. It is for
 // settings whose valid values are not a single range, such as compression levels.
-func integerValidator(why string, ok func(int64) bool) check {
-	return check{number: func(f float64) string {
+func integerValidator(why string, ok func(int64) bool) valueValidator {
+	return valueValidator{number: func(f float64) string {
 		if f != math.Trunc(f) || !ok(int64(f)) {
 			return why
 		}
@@ -282,8 +284,8 @@ func integerValidator(why string, ok func(int64) bool) check {
 	}}
 }
 
-func oneOf(words ...string) check {
-	return check{text: func(v string) string {
+func oneOf(words ...string) valueValidator {
+	return valueValidator{text: func(v string) string {
 		if !slices.Contains(words, v) {
 			return "String must be one of: " + strings.Join(words, ", ")
 		}
@@ -293,8 +295,8 @@ func oneOf(words ...string) check {
 
 // listValidator returns a validator for list settings. No item may be empty, and if words are given,
 // every item must be one of them.
-func listValidator(emptyAllowed bool, words ...string) check {
-	c := check{list: func(items []string) string {
+func listValidator(emptyAllowed bool, words ...string) valueValidator {
+	c := valueValidator{list: func(items []string) string {
 		if len(items) == 0 && !emptyAllowed {
 			if len(words) == 0 {
 				return "must not be empty. Valid values include: any non-empty value"

@@ -2,16 +2,19 @@ package config
 
 var groupDefs = newSettingsTable(groupSettings())
 
-// Group returns the definition of a group setting (resource type 32).
-func Group(name string) (*Def, bool) { d, ok := groupDefs.byName[name]; return d, ok }
+// LookupGroupSetting returns the definition of a group setting (resource type 32).
+func LookupGroupSetting(name string) (*Definition, bool) {
+	d, ok := groupDefs.byName[name]
+	return d, ok
+}
 
-// Groups lists the group settings, sorted by name.
-func Groups() []*Def { return groupDefs.sorted }
+// GroupSettings lists the group settings, sorted by name.
+func GroupSettings() []*Definition { return groupDefs.sorted }
 
 // groupSettings lists the group settings of Kafka 4.2. The settings of share groups (KIP-932) and
 // streams groups (KIP-1071) have no effect, because these group types are not supported yet.
-func groupSettings() []*Def {
-	return []*Def{
+func groupSettings() []*Definition {
+	return []*Definition{
 		{
 			Name: "consumer.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: atLeast(1),
 			Doc: "How often the members of a consumer group send heartbeats.",

@@ -21,17 +21,17 @@ const (
 	SourceGroup          Source = 8
 )
 
-// Layers holds the configured settings, with one map per source. A nil map means no settings.
+// LayeredSettings holds the configured settings, with one map per source. A nil map means no settings.
 // The maps must not be modified.
-type Layers struct {
+type LayeredSettings struct {
 	Topic          map[string]string // Overrides for one topic.
 	Broker         map[string]string // Dynamic settings of this broker.
 	ClusterDefault map[string]string // Dynamic cluster-wide defaults.
 	Static         map[string]string // Settings from the broker's configuration file.
 }
 
-// Entry is the value of a setting in one source.
-type Entry struct {
+// ValueWithSource is the value of a setting in one source.
+type ValueWithSource struct {
 	Name   string // Name of the setting or of one of its synonyms.
 	Value  string
 	Source Source
@@ -40,7 +40,7 @@ type Entry struct {
 // BrokerSynonyms lists the values of a broker setting, highest precedence first, as
 // DescribeConfigs returns them. The list starts at the first value with exactly the given
 // name. Synonyms in other units, such as log.retention.hours, appear only after that value.
-func (l Layers) BrokerSynonyms(name string) []Entry {
+func (l LayeredSettings) BrokerSynonyms(name string) []ValueWithSource {
 	all := l.entries(brokerSynonyms(name))
 	for i, e := range all {
 		if e.Name == name {
@@ -53,10 +53,10 @@ func (l Layers) BrokerSynonyms(name string) []Entry {
 // TopicSynonyms lists the values of a topic setting, highest precedence first, as
 // DescribeConfigs returns them: the topic's override, then the values of the broker setting
 // that provides the default.
-func (l Layers) TopicSynonyms(d *Def) []Entry {
-	var out []Entry
+func (l LayeredSettings) TopicSynonyms(d *Definition) []ValueWithSource {
+	var out []ValueWithSource
 	if v, ok := l.Topic[d.Name]; ok {
-		out = append(out, Entry{Name: d.Name, Value: v, Source: SourceTopic})
+		out = append(out, ValueWithSource{Name: d.Name, Value: v, Source: SourceTopic})
 	}
 	if len(d.Synonyms) > 0 {
 		out = append(out, l.BrokerSynonyms(d.Synonyms[0].Name)...)
@@ -64,12 +64,12 @@ func (l Layers) TopicSynonyms(d *Def) []Entry {
 	return out
 }
 
-func (l Layers) entries(names []string) []Entry {
-	var out []Entry
+func (l LayeredSettings) entries(names []string) []ValueWithSource {
+	var out []ValueWithSource
 	add := func(layer map[string]string, source Source) {
 		for _, name := range names {
 			if v, ok := layer[name]; ok {
-				out = append(out, Entry{Name: name, Value: v, Source: source})
+				out = append(out, ValueWithSource{Name: name, Value: v, Source: source})
 			}
 		}
 	}
@@ -77,8 +77,8 @@ func (l Layers) entries(names []string) []Entry {
 	add(l.ClusterDefault, SourceClusterDefault)
 	add(l.Static, SourceStatic)
 	for _, name := range names {
-		if d, ok := Broker(name); ok && !d.NoDefault && d.Name == name {
-			out = append(out, Entry{Name: name, Value: d.Default, Source: SourceDefault})
+		if d, ok := LookupBrokerSetting(name); ok && !d.NoDefault && d.Name == name {
+			out = append(out, ValueWithSource{Name: name, Value: d.Default, Source: SourceDefault})
 		}
 	}
 	return out
@@ -86,7 +86,7 @@ func (l Layers) entries(names []string) []Entry {
 
 // TopicValue returns the effective value of a topic setting. A value inherited from a broker
 // setting is converted to the topic setting's unit.
-func (l Layers) TopicValue(d *Def) string {
+func (l LayeredSettings) TopicValue(d *Definition) string {
 	if v, ok := l.Topic[d.Name]; ok {
 		return v
 	}
@@ -113,7 +113,7 @@ func (l Layers) TopicValue(d *Def) string {
 }
 
 // BrokerValue returns the effective value of a broker setting, or "" if the value is null.
-func (l Layers) BrokerValue(d *Def) string {
+func (l LayeredSettings) BrokerValue(d *Definition) string {
 	if entries := l.BrokerSynonyms(d.Name); len(entries) > 0 {
 		return entries[0].Value
 	}
@@ -121,9 +121,9 @@ func (l Layers) BrokerValue(d *Def) string {
 }
 
 // TopicValues returns a function that finds values of topic settings.
-func (l Layers) TopicValues() Values {
+func (l LayeredSettings) TopicValues() Values {
 	return func(name string) string {
-		d, ok := Topic(name)
+		d, ok := LookupTopicSetting(name)
 		if !ok {
 			panic("BUG: no topic setting " + name)
 		}
@@ -132,9 +132,9 @@ func (l Layers) TopicValues() Values {
 }
 
 // BrokerValues returns a function that finds values of broker settings.
-func (l Layers) BrokerValues() Values {
+func (l LayeredSettings) BrokerValues() Values {
 	return func(name string) string {
-		d, ok := Broker(name)
+		d, ok := LookupBrokerSetting(name)
 		if !ok {
 			panic("BUG: no broker setting " + name)
 		}
@@ -189,9 +189,9 @@ func (v Values) Float(name string) float64 {
 // Bool returns the named setting as a boolean.
 func (v Values) Bool(name string) bool { return v(name) == "true" }
 
-// Millis converts the named setting from milliseconds to a Duration, capped at the maximum
+// DurationFromMillis converts the named setting from milliseconds to a Duration, capped at the maximum
 // Duration.
-func (v Values) Millis(name string) time.Duration {
+func (v Values) DurationFromMillis(name string) time.Duration {
 	n := v.Int(name)
 	const most = int64(1<<63-1) / int64(time.Millisecond)
 	if n > most {

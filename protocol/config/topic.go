@@ -44,11 +44,14 @@ const (
 
 var topicDefs = newSettingsTable(topicSettings())
 
-// Topic returns the definition of a topic setting.
-func Topic(name string) (*Def, bool) { d, ok := topicDefs.byName[name]; return d, ok }
+// LookupTopicSetting returns the definition of a topic setting.
+func LookupTopicSetting(name string) (*Definition, bool) {
+	d, ok := topicDefs.byName[name]
+	return d, ok
+}
 
-// Topics lists the topic settings, sorted by name.
-func Topics() []*Def { return topicDefs.sorted }
+// TopicSettings lists the topic settings, sorted by name.
+func TopicSettings() []*Definition { return topicDefs.sorted }
 
 // dropped has topic settings that Kafka removed in 4.0. Old tools still send them, so
 // they are accepted and ignored (docs/deviations.md#removed-topic-settings).
@@ -58,18 +61,18 @@ var dropped = map[string]bool{
 	"message.downconversion.enable":       true,
 }
 
-// Dropped reports whether Kafka removed a topic setting in 4.0.
-func Dropped(name string) bool { return dropped[name] }
+// IsRemovedTopicSetting reports whether Kafka removed a topic setting in 4.0.
+func IsRemovedTopicSetting(name string) bool { return dropped[name] }
 
-// CheckTopic validates the names and values of one topic's settings, checks them for
+// ValidateTopicSettings validates the names and values of one topic's settings, checks them for
 // conflicts, and returns them normalized. The def function supplies the defaults of unset
 // settings. The error messages match Kafka's.
-func CheckTopic(set map[string]string, def func(name string) string) (map[string]string, error) {
+func ValidateTopicSettings(set map[string]string, def func(name string) string) (map[string]string, error) {
 	out := make(map[string]string, len(set))
 	for _, name := range sortedKeys(set) {
-		d, ok := Topic(name)
+		d, ok := LookupTopicSetting(name)
 		if !ok {
-			return nil, &UnknownError{name}
+			return nil, &UnknownTopicSettingError{name}
 		}
 		v, err := d.Normalize(set[name])
 		if err != nil {
@@ -95,11 +98,11 @@ func CheckTopic(set map[string]string, def func(name string) string) (map[string
 	return out, nil
 }
 
-// UnknownError means that there is no topic setting with this name. Its message matches
+// UnknownTopicSettingError means that there is no topic setting with this name. Its message matches
 // Kafka's.
-type UnknownError struct{ Name string }
+type UnknownTopicSettingError struct{ Name string }
 
-func (e *UnknownError) Error() string { return "Unknown topic config name: " + e.Name }
+func (e *UnknownTopicSettingError) Error() string { return "Unknown topic config name: " + e.Name }
 
 // ConflictError means that the values of two settings conflict. Its message matches Kafka's.
 type ConflictError struct{ Why string }
@@ -113,8 +116,8 @@ func synonymWithCleanerPrefix(name string) []Synonym { return []Synonym{{"log.cl
 var throttledReplicas = regexp.MustCompile(`^\d+:\d+$`)
 
 // checkThrottledReplicas checks a list of throttled replicas: `*`, or pairs of partition and broker.
-func checkThrottledReplicas() check {
-	return check{list: func(items []string) string {
+func checkThrottledReplicas() valueValidator {
+	return valueValidator{list: func(items []string) string {
 		if len(items) == 1 && items[0] == "*" {
 			return ""
 		}
@@ -128,14 +131,14 @@ func checkThrottledReplicas() check {
 	}}
 }
 
-func gzipLevelValidator() check {
+func gzipLevelValidator() valueValidator {
 	return integerValidator("Value must be between 1 and 9 or equal to -1",
 		func(n int64) bool { return n == -1 || n >= 1 && n <= 9 })
 }
 
 // topicSettings lists the topic settings of Kafka 4.2 (LogConfig).
-func topicSettings() []*Def {
-	return []*Def{
+func topicSettings() []*Definition {
+	return []*Definition{
 		{
 			Name: CleanupPolicy, Type: List, Default: "delete", Class: Works, Synonyms: synonymWithLogPrefix(CleanupPolicy),
 			Doc:   "How old data goes: delete whole segments by age and size, compact by key, both, or (empty) never.",

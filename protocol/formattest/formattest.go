@@ -11,19 +11,19 @@ import (
 	"testing"
 )
 
-// Field is a field of an example file.
-type Field struct {
+// GoldenField is a field of an example file.
+type GoldenField struct {
 	Bytes []byte
 	Note  string // The field's name and value; empty if the file has no annotation.
 }
 
-// Golden holds the fields of an example file, in order.
-type Golden []Field
+// GoldenFile holds the fields of an example file, in order.
+type GoldenFile []GoldenField
 
-// Read parses the example file docs/format/golden/<name>. Each line holds hexadecimal digits,
+// ReadGoldenFile parses the example file docs/format/golden/<name>. Each line holds hexadecimal digits,
 // and the last line of a field also has a note that describes the field. Lines that start with
 // # are comments.
-func Read(t testing.TB, name string) (g Golden) {
+func ReadGoldenFile(t testing.TB, name string) (g GoldenFile) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(moduleRoot(t), "docs", "format", "golden", name))
 	if err != nil {
@@ -41,11 +41,11 @@ func Read(t testing.TB, name string) (g Golden) {
 		}
 		field = append(field, b...)
 		if note = strings.TrimSpace(note); note != "" {
-			g, field = append(g, Field{field, note}), nil
+			g, field = append(g, GoldenField{field, note}), nil
 		}
 	}
 	if len(field) > 0 {
-		g = append(g, Field{Bytes: field})
+		g = append(g, GoldenField{Bytes: field})
 	}
 	return g
 }
@@ -71,15 +71,15 @@ func moduleRoot(t testing.TB) string {
 }
 
 // Bytes returns the content of all fields.
-func (g Golden) Bytes() (all []byte) {
+func (g GoldenFile) Bytes() (all []byte) {
 	for _, f := range g {
 		all = append(all, f.Bytes...)
 	}
 	return all
 }
 
-// Notes returns the notes of all fields.
-func (g Golden) Notes() (all Notes) {
+// Annotations returns the notes of all fields.
+func (g GoldenFile) Annotations() (all FieldAnnotations) {
 	for _, f := range g {
 		if f.Note != "" {
 			all = append(all, f.Note)
@@ -88,9 +88,11 @@ func (g Golden) Notes() (all Notes) {
 	return all
 }
 
-// Notes lists decoded fields as "name value" strings, the format of the annotations in an
+// FieldAnnotations lists decoded fields as "name value" strings, the format of the annotations in an
 // example file.
-type Notes []string
+type FieldAnnotations []string
 
-// Say appends a note with the field's name and value.
-func (n *Notes) Say(name string, value any) { *n = append(*n, fmt.Sprintf("%s %v", name, value)) }
+// Add appends a note with the field's name and value.
+func (n *FieldAnnotations) Add(name string, value any) {
+	*n = append(*n, fmt.Sprintf("%s %v", name, value))
+}

@@ -1,17 +1,17 @@
 package metadata
 
-// Config sets or deletes one configuration of a resource.
-type Config struct {
+// ConfigRecord sets or deletes one configuration of a resource.
+type ConfigRecord struct {
 	ResourceType int8 // As in the DescribeConfigs request: 2 topic, 4 broker, 16 client metrics, 32 group.
 	ResourceName string
 	Name         string
 	Value        *string // nil deletes the configuration entry.
 }
 
-// Key implements Record.
-func (*Config) Key() Key { return KeyConfig }
+// RecordType implements Record.
+func (*ConfigRecord) RecordType() RecordType { return KeyConfig }
 
-func (r *Config) fields(c *codec) {
+func (r *ConfigRecord) fields(c *codec) {
 	c.int8(&r.ResourceType)
 	c.string(&r.ResourceName)
 	c.string(&r.Name)
@@ -19,34 +19,34 @@ func (r *Config) fields(c *codec) {
 	c.taggedFields()
 }
 
-// FeatureLevel sets the finalized level of a feature. This record always has version 0,
+// FeatureLevelRecord sets the finalized level of a feature. This record always has version 0,
 // because logs and snapshots start with it to declare their metadata.version.
-type FeatureLevel struct {
+type FeatureLevelRecord struct {
 	Name         string
 	FeatureLevel int16 // 0: the feature is off.
 }
 
-// Key implements Record.
-func (*FeatureLevel) Key() Key { return KeyFeatureLevel }
+// RecordType implements Record.
+func (*FeatureLevelRecord) RecordType() RecordType { return KeyFeatureLevel }
 
-func (r *FeatureLevel) fields(c *codec) {
+func (r *FeatureLevelRecord) fields(c *codec) {
 	c.string(&r.Name)
 	c.int16(&r.FeatureLevel)
 	c.taggedFields()
 }
 
-// ProducerIDs assigns a block of producer ids to a broker. The block ends before
+// ProducerIDsRecord assigns a block of producer ids to a broker. The block ends before
 // NextProducerID.
-type ProducerIDs struct {
+type ProducerIDsRecord struct {
 	BrokerID       int32
 	BrokerEpoch    int64
 	NextProducerID int64
 }
 
-// Key implements Record.
-func (*ProducerIDs) Key() Key { return KeyProducerIDs }
+// RecordType implements Record.
+func (*ProducerIDsRecord) RecordType() RecordType { return KeyProducerIDs }
 
-func (r *ProducerIDs) fields(c *codec) {
+func (r *ProducerIDsRecord) fields(c *codec) {
 	c.int32(&r.BrokerID)
 	c.int64(&r.BrokerEpoch)
 	c.int64(&r.NextProducerID)
@@ -59,19 +59,19 @@ type QuotaEntity struct {
 	Name *string // nil is the default entity.
 }
 
-// ClientQuota sets or removes one quota.
-type ClientQuota struct {
+// ClientQuotaRecord sets or removes one quota.
+type ClientQuotaRecord struct {
 	Entity []QuotaEntity
 	Name   string // The name of the quota, such as producer_byte_rate. Kafka calls this field Key.
 	Value  float64
 	Remove bool
 }
 
-// Key implements Record.
-func (*ClientQuota) Key() Key { return KeyClientQuota }
+// RecordType implements Record.
+func (*ClientQuotaRecord) RecordType() RecordType { return KeyClientQuota }
 
-func (r *ClientQuota) fields(c *codec) {
-	array(c, &r.Entity, 3, func(e *QuotaEntity) {
+func (r *ClientQuotaRecord) fields(c *codec) {
+	readOrWriteArray(c, &r.Entity, 3, func(e *QuotaEntity) {
 		c.string(&e.Type)
 		c.nullableString(&e.Name)
 		c.taggedFields()
@@ -82,56 +82,56 @@ func (r *ClientQuota) fields(c *codec) {
 	c.taggedFields()
 }
 
-// NoOp changes nothing. It advances the log's offset and timestamp for observers.
-type NoOp struct{}
+// NoOpRecord changes nothing. It advances the log's offset and timestamp for observers.
+type NoOpRecord struct{}
 
-// Key implements Record.
-func (*NoOp) Key() Key { return KeyNoOp }
+// RecordType implements Record.
+func (*NoOpRecord) RecordType() RecordType { return KeyNoOp }
 
-func (*NoOp) fields(c *codec) { c.taggedFields() }
+func (*NoOpRecord) fields(c *codec) { c.taggedFields() }
 
-// ZkMigrationState has no meaning any more. It exists in logs from before Kafka 4.0.
-type ZkMigrationState struct {
+// ZkMigrationStateRecord has no meaning any more. It exists in logs from before Kafka 4.0.
+type ZkMigrationStateRecord struct {
 	State int8
 }
 
-// Key implements Record.
-func (*ZkMigrationState) Key() Key { return KeyZkMigrationState }
+// RecordType implements Record.
+func (*ZkMigrationStateRecord) RecordType() RecordType { return KeyZkMigrationState }
 
-func (r *ZkMigrationState) fields(c *codec) {
+func (r *ZkMigrationStateRecord) fields(c *codec) {
 	c.int8(&r.State)
 	c.taggedFields()
 }
 
-// BeginTransaction starts a metadata transaction (KIP-868). The records after it take
-// effect only with EndTransaction.
-type BeginTransaction struct {
+// BeginTransactionRecord starts a metadata transaction (KIP-868). The records after it take
+// effect only with EndTransactionRecord.
+type BeginTransactionRecord struct {
 	Name *string // Human-readable description.
 }
 
-// Key implements Record.
-func (*BeginTransaction) Key() Key { return KeyBeginTransaction }
+// RecordType implements Record.
+func (*BeginTransactionRecord) RecordType() RecordType { return KeyBeginTransaction }
 
-func (r *BeginTransaction) fields(c *codec) {
-	c.taggedFields(tag{0, 0, r.Name != nil, func() { c.nullableString(&r.Name) }})
+func (r *BeginTransactionRecord) fields(c *codec) {
+	c.taggedFields(taggedField{0, 0, r.Name != nil, func() { c.nullableString(&r.Name) }})
 }
 
-// EndTransaction commits a metadata transaction.
-type EndTransaction struct{}
+// EndTransactionRecord commits a metadata transaction.
+type EndTransactionRecord struct{}
 
-// Key implements Record.
-func (*EndTransaction) Key() Key { return KeyEndTransaction }
+// RecordType implements Record.
+func (*EndTransactionRecord) RecordType() RecordType { return KeyEndTransaction }
 
-func (*EndTransaction) fields(c *codec) { c.taggedFields() }
+func (*EndTransactionRecord) fields(c *codec) { c.taggedFields() }
 
-// AbortTransaction aborts a metadata transaction.
-type AbortTransaction struct {
+// AbortTransactionRecord aborts a metadata transaction.
+type AbortTransactionRecord struct {
 	Reason *string // Human-readable explanation.
 }
 
-// Key implements Record.
-func (*AbortTransaction) Key() Key { return KeyAbortTransaction }
+// RecordType implements Record.
+func (*AbortTransactionRecord) RecordType() RecordType { return KeyAbortTransaction }
 
-func (r *AbortTransaction) fields(c *codec) {
-	c.taggedFields(tag{0, 0, r.Reason != nil, func() { c.nullableString(&r.Reason) }})
+func (r *AbortTransactionRecord) fields(c *codec) {
+	c.taggedFields(taggedField{0, 0, r.Reason != nil, func() { c.nullableString(&r.Reason) }})
 }

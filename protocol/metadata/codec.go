@@ -126,10 +126,10 @@ func (c *codec) uuid(v *[16]byte) {
 	}
 }
 
-// length reads or writes the compact length of a string, byte string or array, encoded as the
+// compactLength reads or writes the compact length of a string, byte string or array, encoded as the
 // length plus one, or 0 for null. It returns -1 for null. size is the minimum size of an
 // element, used to reject a length that cannot fit into the remaining input.
-func (c *codec) length(n int, null bool, size int, what string) int {
+func (c *codec) compactLength(n int, null bool, size int, what string) int {
 	v := uint64(n) + 1
 	if null {
 		v = 0
@@ -148,9 +148,9 @@ func (c *codec) length(n int, null bool, size int, what string) int {
 	return -1
 }
 
-// nonNullLength is like codec.length, but treats null as an error.
-func (c *codec) nonNullLength(n, size int, what string) int {
-	got := c.length(n, false, size, what)
+// nonNullCompactLength is like codec.length, but treats null as an error.
+func (c *codec) nonNullCompactLength(n, size int, what string) int {
+	got := c.compactLength(n, false, size, what)
 	if got < 0 && c.err == nil {
 		c.fail("%s is null", what)
 	}
@@ -158,7 +158,7 @@ func (c *codec) nonNullLength(n, size int, what string) int {
 }
 
 func (c *codec) string(v *string) {
-	n := c.nonNullLength(len(*v), 1, "string")
+	n := c.nonNullCompactLength(len(*v), 1, "string")
 	if !c.reading {
 		c.out = append(c.out, *v...)
 		return
@@ -171,7 +171,7 @@ func (c *codec) nullableString(v **string) {
 	if *v != nil {
 		s = **v
 	}
-	n := c.length(len(s), *v == nil, 1, "string")
+	n := c.compactLength(len(s), *v == nil, 1, "string")
 	if !c.reading {
 		c.out = append(c.out, s...)
 		return
@@ -183,7 +183,7 @@ func (c *codec) nullableString(v **string) {
 }
 
 func (c *codec) bytes(v *[]byte) {
-	n := c.nonNullLength(len(*v), 1, "bytes")
+	n := c.nonNullCompactLength(len(*v), 1, "bytes")
 	if !c.reading {
 		c.out = append(c.out, *v...)
 		return
@@ -194,10 +194,10 @@ func (c *codec) bytes(v *[]byte) {
 	}
 }
 
-// array reads or writes an array that cannot be null. An empty array reads as nil. size
+// readOrWriteArray reads or writes an array that cannot be null. An empty array reads as nil. size
 // is the smallest size of an element in bytes.
-func array[T any](c *codec, v *[]T, size int, walk func(*T)) {
-	n := c.nonNullLength(len(*v), size, "array")
+func readOrWriteArray[T any](c *codec, v *[]T, size int, walk func(*T)) {
+	n := c.nonNullCompactLength(len(*v), size, "array")
 	if c.reading {
 		*v = nil
 		if n > 0 {
@@ -209,9 +209,9 @@ func array[T any](c *codec, v *[]T, size int, walk func(*T)) {
 	}
 }
 
-// nullableArray reads or writes an array that can be null (nil) or empty (not nil).
-func nullableArray[T any](c *codec, v *[]T, size int, walk func(*T)) {
-	n := c.length(len(*v), *v == nil, size, "array")
+// readOrWriteNullableArray reads or writes an array that can be null (nil) or empty (not nil).
+func readOrWriteNullableArray[T any](c *codec, v *[]T, size int, walk func(*T)) {
+	n := c.compactLength(len(*v), *v == nil, size, "array")
 	if c.reading {
 		*v = nil
 		if n >= 0 {
@@ -223,11 +223,11 @@ func nullableArray[T any](c *codec, v *[]T, size int, walk func(*T)) {
 	}
 }
 
-func (c *codec) int32s(v *[]int32)         { array(c, v, 4, c.int32) }
-func (c *codec) nullableInt32s(v *[]int32) { nullableArray(c, v, 4, c.int32) }
-func (c *codec) uuids(v *[][16]byte)       { array(c, v, 16, c.uuid) }
+func (c *codec) int32s(v *[]int32)         { readOrWriteArray(c, v, 4, c.int32) }
+func (c *codec) nullableInt32s(v *[]int32) { readOrWriteNullableArray(c, v, 4, c.int32) }
+func (c *codec) uuids(v *[][16]byte)       { readOrWriteArray(c, v, 16, c.uuid) }
 func (c *codec) nullableUUIDs(v *[][16]byte) {
-	nullableArray(c, v, 16, c.uuid)
+	readOrWriteNullableArray(c, v, 16, c.uuid)
 }
 
 // fieldSinceVersion reads or writes a field that exists only in record versions >= from. When an
@@ -241,8 +241,8 @@ func (c *codec) fieldSinceVersion(from int16, set bool, walk func()) {
 	}
 }
 
-// tag is a tagged field, which is written only if it differs from its default.
-type tag struct {
+// taggedField is a tagged field, which is written only if it differs from its default.
+type taggedField struct {
 	number uint64
 	since  int16
 	set    bool
@@ -251,7 +251,7 @@ type tag struct {
 
 // taggedFields reads or writes the tagged fields at the end of a struct, by increasing number.
 // Unknown tags are ignored when reading, because tagged fields are optional.
-func (c *codec) taggedFields(known ...tag) {
+func (c *codec) taggedFields(known ...taggedField) {
 	if c.reading {
 		c.readTags(known)
 		return
@@ -272,7 +272,7 @@ func (c *codec) taggedFields(known ...tag) {
 	}
 }
 
-func (c *codec) writeTag(t tag) {
+func (c *codec) writeTag(t taggedField) {
 	before := c.out
 	c.out = nil
 	t.walk()
@@ -282,7 +282,7 @@ func (c *codec) writeTag(t tag) {
 	c.out = append(c.out, body...)
 }
 
-func (c *codec) readTags(known []tag) {
+func (c *codec) readTags(known []taggedField) {
 	var n uint64
 	c.uvarint(&n)
 	for ; n > 0 && c.err == nil; n-- {

@@ -15,10 +15,10 @@ const (
 	ControlVoters         int16 = 6
 )
 
-// Control is the value of a KRaft control record: a pointer to LeaderChange, SnapshotHeader,
-// SnapshotFooter, KRaftVersion or Voters. Unlike a metadata record, it has no prefix with type
-// and version; the version is one of its fields.
-type Control interface {
+// ControlRecord is the value of a KRaft control record: a pointer to LeaderChangeMessage, SnapshotHeaderRecord,
+// SnapshotFooterRecord, KRaftVersionRecord or VotersRecord. Unlike a metadata record, it has no
+// prefix with type and version; the version is one of its fields.
+type ControlRecord interface {
 	// ControlType returns the type in the record's key.
 	ControlType() int16
 
@@ -26,7 +26,7 @@ type Control interface {
 }
 
 // EncodeControl encodes the value of a control record.
-func EncodeControl(r Control) []byte {
+func EncodeControl(r ControlRecord) []byte {
 	var c codec
 	r.controlFields(&c)
 	return c.out
@@ -38,23 +38,23 @@ func ControlKey(controlType int16) []byte {
 }
 
 // DecodeControl decodes the value of a control record of the given type. The errors are
-// *UnknownKeyError, *NewerVersionError and *MalformedError; their Key field holds the control
+// *UnknownRecordTypeError, *NewerVersionError and *MalformedError; their Key field holds the control
 // type.
-func DecodeControl(controlType int16, value []byte) (Control, error) {
-	var r Control
+func DecodeControl(controlType int16, value []byte) (ControlRecord, error) {
+	var r ControlRecord
 	switch controlType {
 	case ControlLeaderChange:
-		r = new(LeaderChange)
+		r = new(LeaderChangeMessage)
 	case ControlSnapshotHeader:
-		r = new(SnapshotHeader)
+		r = new(SnapshotHeaderRecord)
 	case ControlSnapshotFooter:
-		r = new(SnapshotFooter)
+		r = new(SnapshotFooterRecord)
 	case ControlKRaftVersion:
-		r = new(KRaftVersion)
+		r = new(KRaftVersionRecord)
 	case ControlVoters:
-		r = new(Voters)
+		r = new(VotersRecord)
 	default:
-		return nil, &UnknownKeyError{Key: uint32(uint16(controlType))}
+		return nil, &UnknownRecordTypeError{Key: uint32(uint16(controlType))}
 	}
 	c := codec{reading: true, in: value}
 	r.controlFields(&c)
@@ -67,25 +67,25 @@ func DecodeControl(controlType int16, value []byte) (Control, error) {
 	return r, nil
 }
 
-// Voter is a voter in a LeaderChange.
+// Voter is a voter in a LeaderChangeMessage.
 type Voter struct {
 	ID          int32
 	DirectoryID [16]byte // Only in version 1.
 }
 
-// LeaderChange is the first record of each leader epoch. Version 0 has no directory ids.
+// LeaderChangeMessage is the first record of each leader epoch. Version 0 has no directory ids.
 // Kafka writes version 1 if kraft.version is at least 1.
-type LeaderChange struct {
+type LeaderChangeMessage struct {
 	Version        int16
 	LeaderID       int32
 	Voters         []Voter
 	GrantingVoters []Voter
 }
 
-// ControlType implements Control.
-func (*LeaderChange) ControlType() int16 { return ControlLeaderChange }
+// ControlType implements ControlRecord.
+func (*LeaderChangeMessage) ControlType() int16 { return ControlLeaderChange }
 
-func (r *LeaderChange) controlFields(c *codec) {
+func (r *LeaderChangeMessage) controlFields(c *codec) {
 	c.int16(&r.Version)
 	if r.Version < 0 || r.Version > 1 {
 		if !c.reading {
@@ -100,52 +100,52 @@ func (r *LeaderChange) controlFields(c *codec) {
 		c.taggedFields()
 	}
 	c.int32(&r.LeaderID)
-	array(c, &r.Voters, 5, voter)
-	array(c, &r.GrantingVoters, 5, voter)
+	readOrWriteArray(c, &r.Voters, 5, voter)
+	readOrWriteArray(c, &r.GrantingVoters, 5, voter)
 	c.taggedFields()
 }
 
-// SnapshotHeader is the first record of a snapshot.
-type SnapshotHeader struct {
+// SnapshotHeaderRecord is the first record of a snapshot.
+type SnapshotHeaderRecord struct {
 	Version int16
 	// LastContainedLogTimestamp is the append time of the newest record that the
 	// snapshot covers, in milliseconds.
 	LastContainedLogTimestamp int64
 }
 
-// ControlType implements Control.
-func (*SnapshotHeader) ControlType() int16 { return ControlSnapshotHeader }
+// ControlType implements ControlRecord.
+func (*SnapshotHeaderRecord) ControlType() int16 { return ControlSnapshotHeader }
 
-func (r *SnapshotHeader) controlFields(c *codec) {
+func (r *SnapshotHeaderRecord) controlFields(c *codec) {
 	c.int16(&r.Version)
 	c.int64(&r.LastContainedLogTimestamp)
 	c.taggedFields()
 }
 
-// SnapshotFooter is the last record of a snapshot. A snapshot without it is incomplete.
-type SnapshotFooter struct {
+// SnapshotFooterRecord is the last record of a snapshot. A snapshot without it is incomplete.
+type SnapshotFooterRecord struct {
 	Version int16
 }
 
-// ControlType implements Control.
-func (*SnapshotFooter) ControlType() int16 { return ControlSnapshotFooter }
+// ControlType implements ControlRecord.
+func (*SnapshotFooterRecord) ControlType() int16 { return ControlSnapshotFooter }
 
-func (r *SnapshotFooter) controlFields(c *codec) {
+func (r *SnapshotFooterRecord) controlFields(c *codec) {
 	c.int16(&r.Version)
 	c.taggedFields()
 }
 
-// KRaftVersion sets the finalized kraft.version. At level 1 and above, the voter set is stored
+// KRaftVersionRecord sets the finalized kraft.version. At level 1 and above, the voter set is stored
 // in the log.
-type KRaftVersion struct {
+type KRaftVersionRecord struct {
 	Version      int16
 	KRaftVersion int16
 }
 
-// ControlType implements Control.
-func (*KRaftVersion) ControlType() int16 { return ControlKRaftVersion }
+// ControlType implements ControlRecord.
+func (*KRaftVersionRecord) ControlType() int16 { return ControlKRaftVersion }
 
-func (r *KRaftVersion) controlFields(c *codec) {
+func (r *KRaftVersionRecord) controlFields(c *codec) {
 	c.int16(&r.Version)
 	c.int16(&r.KRaftVersion)
 	c.taggedFields()
@@ -169,22 +169,22 @@ type VoterNode struct {
 	MaxKRaftVersion int16
 }
 
-// Voters sets the quorum's voter set. It takes effect as soon as it is in the log, even before
+// VotersRecord sets the quorum's voter set. It takes effect as soon as it is in the log, even before
 // it is committed.
-type Voters struct {
+type VotersRecord struct {
 	Version int16
 	Voters  []VoterNode
 }
 
-// ControlType implements Control.
-func (*Voters) ControlType() int16 { return ControlVoters }
+// ControlType implements ControlRecord.
+func (*VotersRecord) ControlType() int16 { return ControlVoters }
 
-func (r *Voters) controlFields(c *codec) {
+func (r *VotersRecord) controlFields(c *codec) {
 	c.int16(&r.Version)
-	array(c, &r.Voters, 4+16+1+5+1, func(v *VoterNode) {
+	readOrWriteArray(c, &r.Voters, 4+16+1+5+1, func(v *VoterNode) {
 		c.int32(&v.ID)
 		c.uuid(&v.DirectoryID)
-		array(c, &v.Endpoints, 1+1+2+1, func(e *VoterEndpoint) {
+		readOrWriteArray(c, &v.Endpoints, 1+1+2+1, func(e *VoterEndpoint) {
 			c.string(&e.Name)
 			c.string(&e.Host)
 			c.uint16(&e.Port)

@@ -72,7 +72,7 @@ func TestGolden(t *testing.T) {
 		var got any
 		var err error
 		if l.control {
-			var c Control
+			var c ControlRecord
 			c, err = DecodeControl(int16(l.key[3]), l.value)
 			if err == nil {
 				again, got = EncodeControl(c), c
@@ -83,17 +83,17 @@ func TestGolden(t *testing.T) {
 		} else {
 			var r Record
 			var version int16
-			r, version, err = DecodeVersion(l.value)
+			r, version, err = DecodeWithVersion(l.value)
 			if err == nil {
 				again, got = Encode(r, version), r
-				kind := `"type":"` + r.Key().String() + `","version":` + strconv.Itoa(int(version)) + `,`
+				kind := `"type":"` + r.RecordType().String() + `","version":` + strconv.Itoa(int(version)) + `,`
 				if !strings.Contains(l.dump, kind) {
 					t.Errorf("%s: read as %s, Kafka reads %s", l.where, kind, l.dump)
 				}
-				if v := Level42IV1.VersionOf(r); v != version {
-					t.Errorf("%s: VersionOf(%s) = %d, Kafka wrote %d", l.where, r.Key(), v, version)
+				if v := Level42IV1.RecordVersion(r); v != version {
+					t.Errorf("%s: VersionOf(%s) = %d, Kafka wrote %d", l.where, r.RecordType(), v, version)
 				}
-				seen[r.Key().String()] = true
+				seen[r.RecordType().String()] = true
 			}
 		}
 		if err != nil {

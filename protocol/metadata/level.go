@@ -16,29 +16,29 @@ const (
 	FeatureStreams         = "streams.version"
 )
 
-// Level is a level of the feature metadata.version. It determines the records that the
+// VersionLevel is a level of the feature metadata.version. It determines the records that the
 // cluster may write.
-type Level int16
+type VersionLevel int16
 
 // The metadata.version levels that affect this broker's behaviour. The variable levels has the
 // complete list.
 const (
-	Level33IV3 Level = 7  // The oldest level that Kafka 4 supports.
-	Level34IV0 Level = 8  // RegisterBroker version 2.
-	Level35IV0 Level = 9  // Fetch version 14, ListOffsets version 8.
-	Level35IV1 Level = 10 // Fetch version 15.
-	Level36IV0 Level = 12 // An ISR shrink no longer raises the leader epoch (KAFKA-15021).
-	Level36IV1 Level = 13 // Metadata transactions.
-	Level37IV0 Level = 15 // Adds controller registration.
-	Level37IV2 Level = 17 // Adds the log directories of replicas (KIP-858).
-	Level37IV4 Level = 19 // Fetch version 16.
-	Level39IV0 Level = 21 // Fetch version 17, ListOffsets version 9.
-	Level40IV1 Level = 23 // Eligible leader replicas (KIP-966).
-	Level40IV3 Level = 25 // ListOffsets version 10.
-	Level41IV1 Level = 27 // Fetch version 18.
-	Level42IV1 Level = 29 // The newest level in Kafka 4.2.
-	Level43IV0 Level = 30 // Cordoned log directories.
-	Level44IV2 Level = 33 // Adds controller unregistration (KIP-1312).
+	Level33IV3 VersionLevel = 7  // The oldest level that Kafka 4 supports.
+	Level34IV0 VersionLevel = 8  // RegisterBrokerRecord version 2.
+	Level35IV0 VersionLevel = 9  // Fetch version 14, ListOffsets version 8.
+	Level35IV1 VersionLevel = 10 // Fetch version 15.
+	Level36IV0 VersionLevel = 12 // An ISR shrink no longer raises the leader epoch (KAFKA-15021).
+	Level36IV1 VersionLevel = 13 // Metadata transactions.
+	Level37IV0 VersionLevel = 15 // Adds controller registration.
+	Level37IV2 VersionLevel = 17 // Adds the log directories of replicas (KIP-858).
+	Level37IV4 VersionLevel = 19 // Fetch version 16.
+	Level39IV0 VersionLevel = 21 // Fetch version 17, ListOffsets version 9.
+	Level40IV1 VersionLevel = 23 // Eligible leader replicas (KIP-966).
+	Level40IV3 VersionLevel = 25 // ListOffsets version 10.
+	Level41IV1 VersionLevel = 27 // Fetch version 18.
+	Level42IV1 VersionLevel = 29 // The newest level in Kafka 4.2.
+	Level43IV0 VersionLevel = 30 // Cordoned log directories.
+	Level44IV2 VersionLevel = 33 // Adds controller unregistration (KIP-1312).
 )
 
 // levels lists all metadata.version levels, starting at Level33IV3. changed is true if the
@@ -80,29 +80,29 @@ var levels = []struct {
 const NewestLevel = Level44IV2
 
 // String returns Kafka's name of the level, such as 4.2-IV1.
-func (l Level) String() string {
+func (l VersionLevel) String() string {
 	if i := int(l - Level33IV3); i >= 0 && i < len(levels) {
 		return levels[i].name
 	}
 	return "unknown level " + strconv.Itoa(int(l))
 }
 
-// ParseLevel parses a level's name (4.2-IV1), or a release (4.2 or 4.2.0), which means
+// ParseVersionLevel parses a level's name (4.2-IV1), or a release (4.2 or 4.2.0), which means
 // its newest level.
-func ParseLevel(s string) (Level, bool) {
+func ParseVersionLevel(s string) (VersionLevel, bool) {
 	if len(s) > 3 && s[3] == '.' {
 		s = s[:3]
 	}
 	for i, l := range slices.Backward(levels) {
 		if l.name == s || l.name[:3] == s {
-			return Level33IV3 + Level(i), true
+			return Level33IV3 + VersionLevel(i), true
 		}
 	}
 	return 0, false
 }
 
-// ChangedSince reports whether a downgrade from l to older can lose records or fields.
-func (l Level) ChangedSince(older Level) bool {
+// HasFormatChangedSince reports whether a downgrade from l to older can lose records or fields.
+func (l VersionLevel) HasFormatChangedSince(older VersionLevel) bool {
 	for ; l > older; l-- {
 		if levels[l-Level33IV3].changed {
 			return true
@@ -111,8 +111,8 @@ func (l Level) ChangedSince(older Level) bool {
 	return false
 }
 
-// RegisterBrokerVersion returns the version of RegisterBroker at this level.
-func (l Level) RegisterBrokerVersion() int16 {
+// RegisterBrokerRecordVersion returns the version of RegisterBrokerRecord at this level.
+func (l VersionLevel) RegisterBrokerRecordVersion() int16 {
 	switch {
 	case l >= Level43IV0:
 		return 4
@@ -124,8 +124,8 @@ func (l Level) RegisterBrokerVersion() int16 {
 	return 1
 }
 
-// PartitionVersion returns the version of Partition and PartitionChange at this level.
-func (l Level) PartitionVersion() int16 {
+// PartitionRecordVersion returns the version of PartitionRecord and PartitionChangeRecord at this level.
+func (l VersionLevel) PartitionRecordVersion() int16 {
 	switch {
 	case l >= Level40IV1:
 		return 2
@@ -135,21 +135,21 @@ func (l Level) PartitionVersion() int16 {
 	return 0
 }
 
-// Directories reports whether the metadata contains the log directories of replicas
+// SupportsReplicaLogDirs reports whether the metadata contains the log directories of replicas
 // (KIP-858).
-func (l Level) Directories() bool { return l >= Level37IV2 }
+func (l VersionLevel) SupportsReplicaLogDirs() bool { return l >= Level37IV2 }
 
-// Transactions reports whether metadata transactions are allowed (KIP-868).
-func (l Level) Transactions() bool { return l >= Level36IV1 }
+// SupportsTransactions reports whether metadata transactions are allowed (KIP-868).
+func (l VersionLevel) SupportsTransactions() bool { return l >= Level36IV1 }
 
-// VersionOf returns the version in which r is written at this level.
-func (l Level) VersionOf(r Record) int16 {
+// RecordVersion returns the version in which r is written at this level.
+func (l VersionLevel) RecordVersion(r Record) int16 {
 	switch r := r.(type) {
-	case *RegisterBroker:
-		return l.RegisterBrokerVersion()
-	case *Partition, *PartitionChange:
-		return l.PartitionVersion()
-	case *BrokerRegistrationChange:
+	case *RegisterBrokerRecord:
+		return l.RegisterBrokerRecordVersion()
+	case *PartitionRecord, *PartitionChangeRecord:
+		return l.PartitionRecordVersion()
+	case *BrokerRegistrationChangeRecord:
 		return r.lowestVersion()
 	}
 	return 0
@@ -157,7 +157,7 @@ func (l Level) VersionOf(r Record) int16 {
 
 // lowestVersion returns the oldest record version that has all the fields set in r. Kafka
 // writes the record in that version.
-func (r *BrokerRegistrationChange) lowestVersion() int16 {
+func (r *BrokerRegistrationChangeRecord) lowestVersion() int16 {
 	switch {
 	case r.CordonedLogDirs != nil:
 		return 3

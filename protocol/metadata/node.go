@@ -37,10 +37,10 @@ const (
 	featureBytes  = 1 + 2 + 2 + 1
 )
 
-// RegisterBroker registers a broker. In a snapshot it holds the current registration.
+// RegisterBrokerRecord registers a broker. In a snapshot it holds the current registration.
 // Version 1 added InControlledShutdown, 2 IsMigratingZkBroker, 3 LogDirs, 4
 // CordonedLogDirs.
-type RegisterBroker struct {
+type RegisterBrokerRecord struct {
 	BrokerID             int32
 	IsMigratingZkBroker  bool // Always false: ZooKeeper is gone.
 	IncarnationID        [16]byte
@@ -54,72 +54,72 @@ type RegisterBroker struct {
 	CordonedLogDirs      [][16]byte // Nil until the broker reports them.
 }
 
-// Key implements Record.
-func (*RegisterBroker) Key() Key { return KeyRegisterBroker }
+// RecordType implements Record.
+func (*RegisterBrokerRecord) RecordType() RecordType { return KeyRegisterBroker }
 
-func (r *RegisterBroker) fields(c *codec) {
+func (r *RegisterBrokerRecord) fields(c *codec) {
 	c.int32(&r.BrokerID)
 	c.fieldSinceVersion(2, r.IsMigratingZkBroker, func() { c.bool(&r.IsMigratingZkBroker) })
 	c.uuid(&r.IncarnationID)
 	c.int64(&r.BrokerEpoch)
-	array(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.fields(c) })
-	array(c, &r.Features, featureBytes, func(f *FeatureRange) { f.fields(c) })
+	readOrWriteArray(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.fields(c) })
+	readOrWriteArray(c, &r.Features, featureBytes, func(f *FeatureRange) { f.fields(c) })
 	c.nullableString(&r.Rack)
 	c.bool(&r.Fenced)
 	c.fieldSinceVersion(1, r.InControlledShutdown, func() { c.bool(&r.InControlledShutdown) })
 	c.taggedFields(
-		tag{0, 3, len(r.LogDirs) > 0, func() { c.uuids(&r.LogDirs) }},
-		tag{1, 4, r.CordonedLogDirs != nil, func() { c.nullableUUIDs(&r.CordonedLogDirs) }},
+		taggedField{0, 3, len(r.LogDirs) > 0, func() { c.uuids(&r.LogDirs) }},
+		taggedField{1, 4, r.CordonedLogDirs != nil, func() { c.nullableUUIDs(&r.CordonedLogDirs) }},
 	)
 }
 
-// UnregisterBroker removes a broker's registration.
-type UnregisterBroker struct {
+// UnregisterBrokerRecord removes a broker's registration.
+type UnregisterBrokerRecord struct {
 	BrokerID    int32
 	BrokerEpoch int64
 }
 
-// Key implements Record.
-func (*UnregisterBroker) Key() Key { return KeyUnregisterBroker }
+// RecordType implements Record.
+func (*UnregisterBrokerRecord) RecordType() RecordType { return KeyUnregisterBroker }
 
-func (r *UnregisterBroker) fields(c *codec) {
+func (r *UnregisterBrokerRecord) fields(c *codec) {
 	c.int32(&r.BrokerID)
 	c.int64(&r.BrokerEpoch)
 	c.taggedFields()
 }
 
-// FenceBroker fences a broker. Since 3.3 Kafka writes BrokerRegistrationChange instead,
+// FenceBrokerRecord fences a broker. Since 3.3 Kafka writes BrokerRegistrationChangeRecord instead,
 // but still reads this record.
-type FenceBroker struct {
+type FenceBrokerRecord struct {
 	ID    int32
 	Epoch int64
 }
 
-// Key implements Record.
-func (*FenceBroker) Key() Key { return KeyFenceBroker }
+// RecordType implements Record.
+func (*FenceBrokerRecord) RecordType() RecordType { return KeyFenceBroker }
 
-func (r *FenceBroker) fields(c *codec) {
+func (r *FenceBrokerRecord) fields(c *codec) {
 	c.int32(&r.ID)
 	c.int64(&r.Epoch)
 	c.taggedFields()
 }
 
-// UnfenceBroker unfences a broker; see FenceBroker.
-type UnfenceBroker struct {
+// UnfenceBrokerRecord unfences a broker; see FenceBrokerRecord.
+type UnfenceBrokerRecord struct {
 	ID    int32
 	Epoch int64
 }
 
-// Key implements Record.
-func (*UnfenceBroker) Key() Key { return KeyUnfenceBroker }
+// RecordType implements Record.
+func (*UnfenceBrokerRecord) RecordType() RecordType { return KeyUnfenceBroker }
 
-func (r *UnfenceBroker) fields(c *codec) {
+func (r *UnfenceBrokerRecord) fields(c *codec) {
 	c.int32(&r.ID)
 	c.int64(&r.Epoch)
 	c.taggedFields()
 }
 
-// Values of BrokerRegistrationChange.Fenced and InControlledShutdown.
+// Values of BrokerRegistrationChangeRecord.Fenced and InControlledShutdown.
 const (
 	Unfence        int8 = -1
 	FenceAsBefore  int8 = 0
@@ -127,9 +127,9 @@ const (
 	ShutdownBegins int8 = 1
 )
 
-// BrokerRegistrationChange changes parts of a broker's registration.
+// BrokerRegistrationChangeRecord changes parts of a broker's registration.
 // Version 1 added InControlledShutdown, 2 LogDirs, 3 CordonedLogDirs.
-type BrokerRegistrationChange struct {
+type BrokerRegistrationChangeRecord struct {
 	BrokerID             int32
 	BrokerEpoch          int64
 	Fenced               int8       // Unfence, FenceAsBefore or Fence.
@@ -138,22 +138,22 @@ type BrokerRegistrationChange struct {
 	CordonedLogDirs      [][16]byte // nil for no change.
 }
 
-// Key implements Record.
-func (*BrokerRegistrationChange) Key() Key { return KeyBrokerRegistrationChange }
+// RecordType implements Record.
+func (*BrokerRegistrationChangeRecord) RecordType() RecordType { return KeyBrokerRegistrationChange }
 
-func (r *BrokerRegistrationChange) fields(c *codec) {
+func (r *BrokerRegistrationChangeRecord) fields(c *codec) {
 	c.int32(&r.BrokerID)
 	c.int64(&r.BrokerEpoch)
 	c.taggedFields(
-		tag{0, 0, r.Fenced != FenceAsBefore, func() { c.int8(&r.Fenced) }},
-		tag{1, 1, r.InControlledShutdown != 0, func() { c.int8(&r.InControlledShutdown) }},
-		tag{2, 2, len(r.LogDirs) > 0, func() { c.uuids(&r.LogDirs) }},
-		tag{3, 3, r.CordonedLogDirs != nil, func() { c.nullableUUIDs(&r.CordonedLogDirs) }},
+		taggedField{0, 0, r.Fenced != FenceAsBefore, func() { c.int8(&r.Fenced) }},
+		taggedField{1, 1, r.InControlledShutdown != 0, func() { c.int8(&r.InControlledShutdown) }},
+		taggedField{2, 2, len(r.LogDirs) > 0, func() { c.uuids(&r.LogDirs) }},
+		taggedField{3, 3, r.CordonedLogDirs != nil, func() { c.nullableUUIDs(&r.CordonedLogDirs) }},
 	)
 }
 
-// RegisterController registers a controller (KIP-919).
-type RegisterController struct {
+// RegisterControllerRecord registers a controller (KIP-919).
+type RegisterControllerRecord struct {
 	ControllerID     int32
 	IncarnationID    [16]byte
 	ZkMigrationReady bool // Always false: ZooKeeper is gone.
@@ -161,28 +161,28 @@ type RegisterController struct {
 	Features         []FeatureRange
 }
 
-// Key implements Record.
-func (*RegisterController) Key() Key { return KeyRegisterController }
+// RecordType implements Record.
+func (*RegisterControllerRecord) RecordType() RecordType { return KeyRegisterController }
 
-func (r *RegisterController) fields(c *codec) {
+func (r *RegisterControllerRecord) fields(c *codec) {
 	c.int32(&r.ControllerID)
 	c.uuid(&r.IncarnationID)
 	c.bool(&r.ZkMigrationReady)
-	array(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.fields(c) })
-	array(c, &r.Features, featureBytes, func(f *FeatureRange) { f.fields(c) })
+	readOrWriteArray(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.fields(c) })
+	readOrWriteArray(c, &r.Features, featureBytes, func(f *FeatureRange) { f.fields(c) })
 	c.taggedFields()
 }
 
-// UnregisterController removes a controller's registration (KIP-1312, from
+// UnregisterControllerRecord removes a controller's registration (KIP-1312, from
 // metadata.version 4.4-IV2).
-type UnregisterController struct {
+type UnregisterControllerRecord struct {
 	ControllerID int32
 }
 
-// Key implements Record.
-func (*UnregisterController) Key() Key { return KeyUnregisterController }
+// RecordType implements Record.
+func (*UnregisterControllerRecord) RecordType() RecordType { return KeyUnregisterController }
 
-func (r *UnregisterController) fields(c *codec) {
+func (r *UnregisterControllerRecord) fields(c *codec) {
 	c.int32(&r.ControllerID)
 	c.taggedFields()
 }

@@ -11,78 +11,78 @@ import (
 // metadata record. Only version 1 is supported.
 const frameVersion = 1
 
-// Key is the type of a record: the apiKey in Kafka's schemas.
-type Key uint16
+// RecordType is the type of a record: the apiKey in Kafka's schemas.
+type RecordType uint16
 
 // Types of Kafka's metadata records. 6, 13 and 16 were never released.
 const (
-	KeyRegisterBroker            Key = 0
-	KeyUnregisterBroker          Key = 1
-	KeyTopic                     Key = 2
-	KeyPartition                 Key = 3
-	KeyConfig                    Key = 4
-	KeyPartitionChange           Key = 5
-	KeyFenceBroker               Key = 7
-	KeyUnfenceBroker             Key = 8
-	KeyRemoveTopic               Key = 9
-	KeyDelegationToken           Key = 10
-	KeyUserScramCredential       Key = 11
-	KeyFeatureLevel              Key = 12
-	KeyClientQuota               Key = 14
-	KeyProducerIDs               Key = 15
-	KeyBrokerRegistrationChange  Key = 17
-	KeyAccessControlEntry        Key = 18
-	KeyRemoveAccessControlEntry  Key = 19
-	KeyNoOp                      Key = 20
-	KeyZkMigrationState          Key = 21
-	KeyRemoveUserScramCredential Key = 22
-	KeyBeginTransaction          Key = 23
-	KeyEndTransaction            Key = 24
-	KeyAbortTransaction          Key = 25
-	KeyRemoveDelegationToken     Key = 26
-	KeyRegisterController        Key = 27
-	KeyClearELR                  Key = 28
-	KeyUnregisterController      Key = 29
+	KeyRegisterBroker            RecordType = 0
+	KeyUnregisterBroker          RecordType = 1
+	KeyTopic                     RecordType = 2
+	KeyPartition                 RecordType = 3
+	KeyConfig                    RecordType = 4
+	KeyPartitionChange           RecordType = 5
+	KeyFenceBroker               RecordType = 7
+	KeyUnfenceBroker             RecordType = 8
+	KeyRemoveTopic               RecordType = 9
+	KeyDelegationToken           RecordType = 10
+	KeyUserScramCredential       RecordType = 11
+	KeyFeatureLevel              RecordType = 12
+	KeyClientQuota               RecordType = 14
+	KeyProducerIDs               RecordType = 15
+	KeyBrokerRegistrationChange  RecordType = 17
+	KeyAccessControlEntry        RecordType = 18
+	KeyRemoveAccessControlEntry  RecordType = 19
+	KeyNoOp                      RecordType = 20
+	KeyZkMigrationState          RecordType = 21
+	KeyRemoveUserScramCredential RecordType = 22
+	KeyBeginTransaction          RecordType = 23
+	KeyEndTransaction            RecordType = 24
+	KeyAbortTransaction          RecordType = 25
+	KeyRemoveDelegationToken     RecordType = 26
+	KeyRegisterController        RecordType = 27
+	KeyClearELR                  RecordType = 28
+	KeyUnregisterController      RecordType = 29
 )
 
 // recordTypes holds, for each type, Kafka's name, the newest version, and a function that
 // returns a record with default values in its tagged fields.
-var recordTypes = map[Key]struct {
+var recordTypes = map[RecordType]struct {
 	name string
 	max  int16
 	make func() Record
 }{
-	KeyRegisterBroker:            {"REGISTER_BROKER_RECORD", 4, func() Record { return new(RegisterBroker) }},
-	KeyUnregisterBroker:          {"UNREGISTER_BROKER_RECORD", 0, func() Record { return new(UnregisterBroker) }},
-	KeyTopic:                     {"TOPIC_RECORD", 0, func() Record { return new(Topic) }},
-	KeyPartition:                 {"PARTITION_RECORD", 2, func() Record { return new(Partition) }},
-	KeyConfig:                    {"CONFIG_RECORD", 0, func() Record { return new(Config) }},
+	KeyRegisterBroker:            {"REGISTER_BROKER_RECORD", 4, func() Record { return new(RegisterBrokerRecord) }},
+	KeyUnregisterBroker:          {"UNREGISTER_BROKER_RECORD", 0, func() Record { return new(UnregisterBrokerRecord) }},
+	KeyTopic:                     {"TOPIC_RECORD", 0, func() Record { return new(TopicRecord) }},
+	KeyPartition:                 {"PARTITION_RECORD", 2, func() Record { return new(PartitionRecord) }},
+	KeyConfig:                    {"CONFIG_RECORD", 0, func() Record { return new(ConfigRecord) }},
 	KeyPartitionChange:           {"PARTITION_CHANGE_RECORD", 2, func() Record { return NewPartitionChange([16]byte{}, -1) }},
-	KeyFenceBroker:               {"FENCE_BROKER_RECORD", 0, func() Record { return new(FenceBroker) }},
-	KeyUnfenceBroker:             {"UNFENCE_BROKER_RECORD", 0, func() Record { return new(UnfenceBroker) }},
-	KeyRemoveTopic:               {"REMOVE_TOPIC_RECORD", 0, func() Record { return new(RemoveTopic) }},
-	KeyDelegationToken:           {"DELEGATION_TOKEN_RECORD", 0, func() Record { return new(DelegationToken) }},
-	KeyUserScramCredential:       {"USER_SCRAM_CREDENTIAL_RECORD", 0, func() Record { return new(UserScramCredential) }},
-	KeyFeatureLevel:              {"FEATURE_LEVEL_RECORD", 0, func() Record { return new(FeatureLevel) }},
-	KeyClientQuota:               {"CLIENT_QUOTA_RECORD", 0, func() Record { return new(ClientQuota) }},
-	KeyProducerIDs:               {"PRODUCER_IDS_RECORD", 0, func() Record { return new(ProducerIDs) }},
-	KeyBrokerRegistrationChange:  {"BROKER_REGISTRATION_CHANGE_RECORD", 3, func() Record { return new(BrokerRegistrationChange) }},
-	KeyAccessControlEntry:        {"ACCESS_CONTROL_ENTRY_RECORD", 0, func() Record { return new(AccessControlEntry) }},
-	KeyRemoveAccessControlEntry:  {"REMOVE_ACCESS_CONTROL_ENTRY_RECORD", 0, func() Record { return new(RemoveAccessControlEntry) }},
-	KeyNoOp:                      {"NO_OP_RECORD", 0, func() Record { return new(NoOp) }},
-	KeyZkMigrationState:          {"ZK_MIGRATION_STATE_RECORD", 0, func() Record { return new(ZkMigrationState) }},
+	KeyFenceBroker:               {"FENCE_BROKER_RECORD", 0, func() Record { return new(FenceBrokerRecord) }},
+	KeyUnfenceBroker:             {"UNFENCE_BROKER_RECORD", 0, func() Record { return new(UnfenceBrokerRecord) }},
+	KeyRemoveTopic:               {"REMOVE_TOPIC_RECORD", 0, func() Record { return new(RemoveTopicRecord) }},
+	KeyDelegationToken:           {"DELEGATION_TOKEN_RECORD", 0, func() Record { return new(DelegationTokenRecord) }},
+	KeyUserScramCredential:       {"USER_SCRAM_CREDENTIAL_RECORD", 0, func() Record { return new(UserScramCredentialRecord) }},
+	KeyFeatureLevel:              {"FEATURE_LEVEL_RECORD", 0, func() Record { return new(FeatureLevelRecord) }},
+	KeyClientQuota:               {"CLIENT_QUOTA_RECORD", 0, func() Record { return new(ClientQuotaRecord) }},
+	KeyProducerIDs:               {"PRODUCER_IDS_RECORD", 0, func() Record { return new(ProducerIDsRecord) }},
+	KeyBrokerRegistrationChange:  {"BROKER_REGISTRATION_CHANGE_RECORD", 3, func() Record { return new(BrokerRegistrationChangeRecord) }},
+	KeyAccessControlEntry:        {"ACCESS_CONTROL_ENTRY_RECORD", 0, func() Record { return new(AccessControlEntryRecord) }},
+	KeyRemoveAccessControlEntry:  {"REMOVE_ACCESS_CONTROL_ENTRY_RECORD", 0, func() Record { return new(RemoveAccessControlEntryRecord) }},
+	KeyNoOp:                      {"NO_OP_RECORD", 0, func() Record { return new(NoOpRecord) }},
+	KeyZkMigrationState:          {"ZK_MIGRATION_STATE_RECORD", 0, func() Record { return new(ZkMigrationStateRecord) }},
 	KeyRemoveUserScramCredential: {"REMOVE_USER_SCRAM_CREDENTIAL_RECORD", 0, func() Record { return new(RemoveUserScramCredential) }},
-	KeyBeginTransaction:          {"BEGIN_TRANSACTION_RECORD", 0, func() Record { return new(BeginTransaction) }},
-	KeyEndTransaction:            {"END_TRANSACTION_RECORD", 0, func() Record { return new(EndTransaction) }},
-	KeyAbortTransaction:          {"ABORT_TRANSACTION_RECORD", 0, func() Record { return new(AbortTransaction) }},
-	KeyRemoveDelegationToken:     {"REMOVE_DELEGATION_TOKEN_RECORD", 0, func() Record { return new(RemoveDelegationToken) }},
-	KeyRegisterController:        {"REGISTER_CONTROLLER_RECORD", 0, func() Record { return new(RegisterController) }},
-	KeyClearELR:                  {"CLEAR_ELR_RECORD", 0, func() Record { return new(ClearELR) }},
-	KeyUnregisterController:      {"UNREGISTER_CONTROLLER_RECORD", 0, func() Record { return new(UnregisterController) }},
+	KeyBeginTransaction:          {"BEGIN_TRANSACTION_RECORD", 0, func() Record { return new(BeginTransactionRecord) }},
+	KeyEndTransaction:            {"END_TRANSACTION_RECORD", 0, func() Record { return new(EndTransactionRecord) }},
+	KeyAbortTransaction:          {"ABORT_TRANSACTION_RECORD", 0, func() Record { return new(AbortTransactionRecord) }},
+	KeyRemoveDelegationToken:     {"REMOVE_DELEGATION_TOKEN_RECORD", 0, func() Record { return new(RemoveDelegationTokenRecord) }},
+	KeyRegisterController:        {"REGISTER_CONTROLLER_RECORD", 0, func() Record { return new(RegisterControllerRecord) }},
+	KeyClearELR:                  {"CLEAR_ELR_RECORD", 0, func() Record { return new(ClearELRRecord) }},
+	KeyUnregisterController:      {"UNREGISTER_CONTROLLER_RECORD", 0, func() Record { return new(UnregisterControllerRecord) }},
 }
 
 // String returns the name that kafka-dump-log prints.
-func (k Key) String() string {
+func (k RecordType) String() string {
 	if kind, ok := recordTypes[k]; ok {
 		return kind.name
 	}
@@ -91,7 +91,7 @@ func (k Key) String() string {
 
 // MaxVersion returns the newest version of the record that this package supports; -1 for
 // an unknown type.
-func (k Key) MaxVersion() int16 {
+func (k RecordType) MaxVersion() int16 {
 	if kind, ok := recordTypes[k]; ok {
 		return kind.max
 	}
@@ -100,25 +100,25 @@ func (k Key) MaxVersion() int16 {
 
 // Record is a record of the metadata log: a pointer to one of this package's structs.
 type Record interface {
-	// Key returns the record's type.
-	Key() Key
+	// RecordType returns the record's type.
+	RecordType() RecordType
 
 	fields(c *codec)
 }
 
-// UnknownKeyError reports a record of an unknown type. Code that replays the log must stop at
+// UnknownRecordTypeError reports a record of an unknown type. Code that replays the log must stop at
 // such a record; code that only prints the log may continue.
-type UnknownKeyError struct {
+type UnknownRecordTypeError struct {
 	Key uint32
 }
 
-func (e *UnknownKeyError) Error() string {
+func (e *UnknownRecordTypeError) Error() string {
 	return fmt.Sprintf("metadata record of unknown kind %d: it was written by a newer release, or by another product", e.Key)
 }
 
 // NewerVersionError reports a record version that this release does not support.
 type NewerVersionError struct {
-	Key     Key
+	Key     RecordType
 	Version uint32
 	Max     int16 // The newest supported version.
 }
@@ -138,9 +138,9 @@ func (e *MalformedError) Error() string {
 }
 
 // Encode encodes a record in the given version. Every field that is set in r must exist in
-// that version. Level.VersionOf returns the version that the cluster allows.
+// that version. VersionLevel.RecordVersion returns the version that the cluster allows.
 func Encode(r Record, version int16) []byte {
-	key := r.Key()
+	key := r.RecordType()
 	if version < 0 || version > key.MaxVersion() {
 		panic(fmt.Sprintf("BUG: %s has no version %d", key, version))
 	}
@@ -152,15 +152,15 @@ func Encode(r Record, version int16) []byte {
 	return c.out
 }
 
-// Decode decodes one record. The errors are *UnknownKeyError, *NewerVersionError and
+// Decode decodes one record. The errors are *UnknownRecordTypeError, *NewerVersionError and
 // *MalformedError. The returned record does not share memory with the input.
 func Decode(in []byte) (Record, error) {
-	r, _, err := DecodeVersion(in)
+	r, _, err := DecodeWithVersion(in)
 	return r, err
 }
 
-// DecodeVersion is like Decode, and also returns the record's version.
-func DecodeVersion(in []byte) (Record, int16, error) {
+// DecodeWithVersion is like Decode, and also returns the record's version.
+func DecodeWithVersion(in []byte) (Record, int16, error) {
 	c := codec{reading: true, in: in}
 	var frame, key, version uint64
 	c.uvarint(&frame)
@@ -173,14 +173,14 @@ func DecodeVersion(in []byte) (Record, int16, error) {
 		return nil, 0, &MalformedError{Key: "frame", Reason: c.err.Error()}
 	}
 	if key > math.MaxInt16 {
-		return nil, 0, &UnknownKeyError{Key: uint32(key)}
+		return nil, 0, &UnknownRecordTypeError{Key: uint32(key)}
 	}
-	kind, ok := recordTypes[Key(key)]
+	kind, ok := recordTypes[RecordType(key)]
 	if !ok {
-		return nil, 0, &UnknownKeyError{Key: uint32(key)}
+		return nil, 0, &UnknownRecordTypeError{Key: uint32(key)}
 	}
 	if version > uint64(kind.max) {
-		return nil, 0, &NewerVersionError{Key: Key(key), Version: uint32(version), Max: kind.max}
+		return nil, 0, &NewerVersionError{Key: RecordType(key), Version: uint32(version), Max: kind.max}
 	}
 	r := kind.make()
 	c.version = int16(version)
@@ -189,7 +189,7 @@ func DecodeVersion(in []byte) (Record, int16, error) {
 		c.fail("%d bytes after its end", len(c.in))
 	}
 	if c.err != nil {
-		return nil, 0, &MalformedError{Key: Key(key).String(), Reason: c.err.Error()}
+		return nil, 0, &MalformedError{Key: RecordType(key).String(), Reason: c.err.Error()}
 	}
 	return r, c.version, nil
 }

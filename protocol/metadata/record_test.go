@@ -13,7 +13,7 @@ import (
 )
 
 // introduced says which version brought the fields that not all versions have.
-var introduced = map[Key]map[string]int16{
+var introduced = map[RecordType]map[string]int16{
 	KeyRegisterBroker:           {"InControlledShutdown": 1, "IsMigratingZkBroker": 2, "LogDirs": 3, "CordonedLogDirs": 4},
 	KeyPartition:                {"Directories": 1, "ELR": 2, "LastKnownELR": 2},
 	KeyPartitionChange:          {"Directories": 1, "ELR": 2, "LastKnownELR": 2},
@@ -21,7 +21,7 @@ var introduced = map[Key]map[string]int16{
 }
 
 // nullable names the slices in which nil and empty differ.
-var nullable = map[Key][]string{
+var nullable = map[RecordType][]string{
 	KeyRegisterBroker:           {"CordonedLogDirs"},
 	KeyPartition:                {"ELR", "LastKnownELR"},
 	KeyPartitionChange:          {"ISR", "Replicas", "RemovingReplicas", "AddingReplicas", "ELR", "LastKnownELR", "Directories"},
@@ -86,9 +86,9 @@ func TestRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r, version := record(t)
 		in := Encode(r, version)
-		got, v, err := DecodeVersion(in)
+		got, v, err := DecodeWithVersion(in)
 		if err != nil {
-			t.Fatalf("%s: %v", r.Key(), err)
+			t.Fatalf("%s: %v", r.RecordType(), err)
 		}
 		if v != version {
 			t.Fatalf("version %d became %d", version, v)
@@ -109,10 +109,10 @@ func TestPrefix(t *testing.T) {
 		in := Encode(r, version)
 		n := rapid.IntRange(0, len(in)-1).Draw(t, "cut")
 		if _, err := Decode(in[:n]); !malformed(err) {
-			t.Fatalf("%d of %d bytes of %s: %v", n, len(in), r.Key(), err)
+			t.Fatalf("%d of %d bytes of %s: %v", n, len(in), r.RecordType(), err)
 		}
 		if _, err := Decode(append(in, 0)); !malformed(err) {
-			t.Fatalf("one byte more than %s: %v", r.Key(), err)
+			t.Fatalf("one byte more than %s: %v", r.RecordType(), err)
 		}
 	})
 }
@@ -129,8 +129,8 @@ func TestDecodeRefuses(t *testing.T) {
 	}{
 		"nothing":                     {nil, &MalformedError{Key: "frame", Reason: "bad varint"}},
 		"frame version 0":             {[]byte{0, 20, 0, 0}, &MalformedError{Key: "frame", Reason: "frame version 0, only 1 is known"}},
-		"key never released":          {[]byte{1, 6, 0, 0}, &UnknownKeyError{Key: 6}},
-		"key above 16 bits":           {[]byte{1, 0x80, 0x80, 0x04, 0, 0}, &UnknownKeyError{Key: 65536}},
+		"key never released":          {[]byte{1, 6, 0, 0}, &UnknownRecordTypeError{Key: 6}},
+		"key above 16 bits":           {[]byte{1, 0x80, 0x80, 0x04, 0, 0}, &UnknownRecordTypeError{Key: 65536}},
 		"version one too new":         {[]byte{1, 5, 3, 0}, &NewerVersionError{Key: KeyPartitionChange, Version: 3, Max: 2}},
 		"array longer than its bytes": {[]byte{1, 14, 0, 0xff, 0xff, 0xff, 0x7f}, &MalformedError{Key: "CLIENT_QUOTA_RECORD", Reason: "array of 268435454 elements with 0 bytes left"}},
 		"null where it may not be":    {[]byte{1, 28, 0, 0, 0}, &MalformedError{Key: "CLEAR_ELR_RECORD", Reason: "string is null"}},
@@ -148,17 +148,17 @@ func TestDecodeRefuses(t *testing.T) {
 // TestUnknownTagIsDropped: within a version tags are optional by Kafka's rule.
 func TestUnknownTagIsDropped(t *testing.T) {
 	got, err := Decode([]byte{1, 20, 0, 1, 77, 2, 1, 2})
-	if diff := cmp.Diff(Record(&NoOp{}), got); err != nil || diff != "" {
+	if diff := cmp.Diff(Record(&NoOpRecord{}), got); err != nil || diff != "" {
 		t.Errorf("%v\n%s", err, diff)
 	}
 }
 
 func TestEncodePanicsOnFieldBeyondVersion(t *testing.T) {
 	for name, f := range map[string]func(){
-		"plain field":      func() { Encode(&Partition{Directories: make([][16]byte, 1)}, 0) },
-		"tagged field":     func() { Encode(&Partition{ELR: []int32{}}, 1) },
-		"version too new":  func() { Encode(&NoOp{}, 1) },
-		"voter of version": func() { EncodeControl(&LeaderChange{Version: 2}) },
+		"plain field":      func() { Encode(&PartitionRecord{Directories: make([][16]byte, 1)}, 0) },
+		"tagged field":     func() { Encode(&PartitionRecord{ELR: []int32{}}, 1) },
+		"version too new":  func() { Encode(&NoOpRecord{}, 1) },
+		"voter of version": func() { EncodeControl(&LeaderChangeMessage{Version: 2}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			defer func() {
@@ -173,13 +173,13 @@ func TestEncodePanicsOnFieldBeyondVersion(t *testing.T) {
 
 func TestControlRoundTrip(t *testing.T) {
 	dir := [16]byte{1, 2, 3}
-	for name, r := range map[string]Control{
-		"leader change 0": &LeaderChange{LeaderID: 3, Voters: []Voter{{ID: 3}, {ID: 4}}, GrantingVoters: []Voter{{ID: 3}}},
-		"leader change 1": &LeaderChange{Version: 1, LeaderID: 3, Voters: []Voter{{3, dir}}, GrantingVoters: []Voter{{3, dir}}},
-		"header":          &SnapshotHeader{LastContainedLogTimestamp: 77},
-		"footer":          &SnapshotFooter{},
-		"kraft.version":   &KRaftVersion{KRaftVersion: 1},
-		"voters": &Voters{Voters: []VoterNode{
+	for name, r := range map[string]ControlRecord{
+		"leader change 0": &LeaderChangeMessage{LeaderID: 3, Voters: []Voter{{ID: 3}, {ID: 4}}, GrantingVoters: []Voter{{ID: 3}}},
+		"leader change 1": &LeaderChangeMessage{Version: 1, LeaderID: 3, Voters: []Voter{{3, dir}}, GrantingVoters: []Voter{{3, dir}}},
+		"header":          &SnapshotHeaderRecord{LastContainedLogTimestamp: 77},
+		"footer":          &SnapshotFooterRecord{},
+		"kraft.version":   &KRaftVersionRecord{KRaftVersion: 1},
+		"voters": &VotersRecord{Voters: []VoterNode{
 			{ID: 1, DirectoryID: dir, MaxKRaftVersion: 1, Endpoints: []VoterEndpoint{{"CONTROLLER", "a.example", 9093}}},
 		}},
 	} {
@@ -203,12 +203,12 @@ func TestControlRoundTrip(t *testing.T) {
 // for.
 func FuzzDecode(f *testing.F) {
 	f.Add(Encode(NewPartitionChange([16]byte{1}, 3), 2))
-	f.Add(Encode(&RegisterBroker{Rack: new("r"), LogDirs: make([][16]byte, 2)}, 4))
-	f.Add(Encode(&ClientQuota{Entity: []QuotaEntity{{Type: "user"}}, Name: "producer_byte_rate"}, 0))
+	f.Add(Encode(&RegisterBrokerRecord{Rack: new("r"), LogDirs: make([][16]byte, 2)}, 4))
+	f.Add(Encode(&ClientQuotaRecord{Entity: []QuotaEntity{{Type: "user"}}, Name: "producer_byte_rate"}, 0))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		r, version, err := DecodeVersion(in)
+		r, version, err := DecodeWithVersion(in)
 		if err != nil {
-			_, unknown := errors.AsType[*UnknownKeyError](err)
+			_, unknown := errors.AsType[*UnknownRecordTypeError](err)
 			_, newer := errors.AsType[*NewerVersionError](err)
 			if !malformed(err) && !unknown && !newer {
 				t.Fatalf("unnamed error %T: %v", err, err)
@@ -227,7 +227,7 @@ func FuzzDecode(f *testing.F) {
 }
 
 func BenchmarkDecodePartition(b *testing.B) {
-	in := Encode(&Partition{Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}, Directories: make([][16]byte, 3)}, 2)
+	in := Encode(&PartitionRecord{Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}, Directories: make([][16]byte, 3)}, 2)
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := Decode(in); err != nil {

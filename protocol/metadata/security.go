@@ -1,8 +1,8 @@
 package metadata
 
-// AccessControlEntry adds an ACL. Its numeric fields use the same codes as CreateAcls
+// AccessControlEntryRecord adds an ACL. Its numeric fields use the same codes as CreateAcls
 // requests.
-type AccessControlEntry struct {
+type AccessControlEntryRecord struct {
 	ID             [16]byte
 	ResourceType   int8
 	ResourceName   string
@@ -13,10 +13,10 @@ type AccessControlEntry struct {
 	PermissionType int8
 }
 
-// Key implements Record.
-func (*AccessControlEntry) Key() Key { return KeyAccessControlEntry }
+// RecordType implements Record.
+func (*AccessControlEntryRecord) RecordType() RecordType { return KeyAccessControlEntry }
 
-func (r *AccessControlEntry) fields(c *codec) {
+func (r *AccessControlEntryRecord) fields(c *codec) {
 	c.uuid(&r.ID)
 	c.int8(&r.ResourceType)
 	c.string(&r.ResourceName)
@@ -28,21 +28,21 @@ func (r *AccessControlEntry) fields(c *codec) {
 	c.taggedFields()
 }
 
-// RemoveAccessControlEntry removes the ACL with an id.
-type RemoveAccessControlEntry struct {
+// RemoveAccessControlEntryRecord removes the ACL with an id.
+type RemoveAccessControlEntryRecord struct {
 	ID [16]byte
 }
 
-// Key implements Record.
-func (*RemoveAccessControlEntry) Key() Key { return KeyRemoveAccessControlEntry }
+// RecordType implements Record.
+func (*RemoveAccessControlEntryRecord) RecordType() RecordType { return KeyRemoveAccessControlEntry }
 
-func (r *RemoveAccessControlEntry) fields(c *codec) {
+func (r *RemoveAccessControlEntryRecord) fields(c *codec) {
 	c.uuid(&r.ID)
 	c.taggedFields()
 }
 
-// UserScramCredential sets a user's SCRAM credential.
-type UserScramCredential struct {
+// UserScramCredentialRecord sets a user's SCRAM credential.
+type UserScramCredentialRecord struct {
 	Name       string
 	Mechanism  int8 // 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
 	Salt       []byte
@@ -51,10 +51,10 @@ type UserScramCredential struct {
 	Iterations int32
 }
 
-// Key implements Record.
-func (*UserScramCredential) Key() Key { return KeyUserScramCredential }
+// RecordType implements Record.
+func (*UserScramCredentialRecord) RecordType() RecordType { return KeyUserScramCredential }
 
-func (r *UserScramCredential) fields(c *codec) {
+func (r *UserScramCredentialRecord) fields(c *codec) {
 	c.string(&r.Name)
 	c.int8(&r.Mechanism)
 	c.bytes(&r.Salt)
@@ -70,8 +70,8 @@ type RemoveUserScramCredential struct {
 	Mechanism int8
 }
 
-// Key implements Record.
-func (*RemoveUserScramCredential) Key() Key { return KeyRemoveUserScramCredential }
+// RecordType implements Record.
+func (*RemoveUserScramCredential) RecordType() RecordType { return KeyRemoveUserScramCredential }
 
 func (r *RemoveUserScramCredential) fields(c *codec) {
 	c.string(&r.Name)
@@ -79,8 +79,8 @@ func (r *RemoveUserScramCredential) fields(c *codec) {
 	c.taggedFields()
 }
 
-// DelegationToken creates or renews a delegation token. Times are in ms since 1970.
-type DelegationToken struct {
+// DelegationTokenRecord creates or renews a delegation token. Times are in ms since 1970.
+type DelegationTokenRecord struct {
 	Owner               string
 	Requester           string
 	Renewers            []string
@@ -90,13 +90,13 @@ type DelegationToken struct {
 	TokenID             string
 }
 
-// Key implements Record.
-func (*DelegationToken) Key() Key { return KeyDelegationToken }
+// RecordType implements Record.
+func (*DelegationTokenRecord) RecordType() RecordType { return KeyDelegationToken }
 
-func (r *DelegationToken) fields(c *codec) {
+func (r *DelegationTokenRecord) fields(c *codec) {
 	c.string(&r.Owner)
 	c.string(&r.Requester)
-	array(c, &r.Renewers, 1, c.string)
+	readOrWriteArray(c, &r.Renewers, 1, c.string)
 	c.int64(&r.IssueTimestamp)
 	c.int64(&r.MaxTimestamp)
 	c.int64(&r.ExpirationTimestamp)
@@ -104,15 +104,15 @@ func (r *DelegationToken) fields(c *codec) {
 	c.taggedFields()
 }
 
-// RemoveDelegationToken removes a delegation token.
-type RemoveDelegationToken struct {
+// RemoveDelegationTokenRecord removes a delegation token.
+type RemoveDelegationTokenRecord struct {
 	TokenID string
 }
 
-// Key implements Record.
-func (*RemoveDelegationToken) Key() Key { return KeyRemoveDelegationToken }
+// RecordType implements Record.
+func (*RemoveDelegationTokenRecord) RecordType() RecordType { return KeyRemoveDelegationToken }
 
-func (r *RemoveDelegationToken) fields(c *codec) {
+func (r *RemoveDelegationTokenRecord) fields(c *codec) {
 	c.string(&r.TokenID)
 	c.taggedFields()
 }

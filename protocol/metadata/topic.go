@@ -1,50 +1,50 @@
 package metadata
 
-// Topic creates a topic. It is followed by one Partition record per partition.
-type Topic struct {
+// TopicRecord creates a topic. It is followed by one PartitionRecord record per partition.
+type TopicRecord struct {
 	Name    string
 	TopicID [16]byte
 }
 
-// Key implements Record.
-func (*Topic) Key() Key { return KeyTopic }
+// RecordType implements Record.
+func (*TopicRecord) RecordType() RecordType { return KeyTopic }
 
-func (r *Topic) fields(c *codec) {
+func (r *TopicRecord) fields(c *codec) {
 	c.string(&r.Name)
 	c.uuid(&r.TopicID)
 	c.taggedFields()
 }
 
-// RemoveTopic deletes a topic, its partitions and its configuration.
-type RemoveTopic struct {
+// RemoveTopicRecord deletes a topic, its partitions and its configuration.
+type RemoveTopicRecord struct {
 	TopicID [16]byte
 }
 
-// Key implements Record.
-func (*RemoveTopic) Key() Key { return KeyRemoveTopic }
+// RecordType implements Record.
+func (*RemoveTopicRecord) RecordType() RecordType { return KeyRemoveTopic }
 
-func (r *RemoveTopic) fields(c *codec) {
+func (r *RemoveTopicRecord) fields(c *codec) {
 	c.uuid(&r.TopicID)
 	c.taggedFields()
 }
 
-// Values of Leader in Partition and PartitionChange.
+// Values of Leader in PartitionRecord and PartitionChangeRecord.
 const (
 	NoLeader       int32 = -1 // The partition has no leader.
-	LeaderAsBefore int32 = -2 // PartitionChange only: the leader does not change.
+	LeaderAsBefore int32 = -2 // PartitionChangeRecord only: the leader does not change.
 )
 
 // Values of LeaderRecoveryState.
 const (
-	RecoveryAsBefore int8 = -1 // PartitionChange only: the state does not change.
+	RecoveryAsBefore int8 = -1 // PartitionChangeRecord only: the state does not change.
 	Recovered        int8 = 0  // The leader was elected from the ISR, or has recovered.
 	Recovering       int8 = 1  // The leader was elected uncleanly and is still recovering.
 )
 
-// Partition creates a partition. In a snapshot it holds the partition's current state.
+// PartitionRecord creates a partition. In a snapshot it holds the partition's current state.
 // Version 1 added Directories (KIP-858), version 2 the eligible leader replicas
 // (KIP-966).
-type Partition struct {
+type PartitionRecord struct {
 	PartitionID         int32
 	TopicID             [16]byte
 	Replicas            []int32 // Broker ids, the preferred leader first.
@@ -60,10 +60,10 @@ type Partition struct {
 	LastKnownELR        []int32    // nil if unset.
 }
 
-// Key implements Record.
-func (*Partition) Key() Key { return KeyPartition }
+// RecordType implements Record.
+func (*PartitionRecord) RecordType() RecordType { return KeyPartition }
 
-func (r *Partition) fields(c *codec) {
+func (r *PartitionRecord) fields(c *codec) {
 	c.int32(&r.PartitionID)
 	c.uuid(&r.TopicID)
 	c.int32s(&r.Replicas)
@@ -75,17 +75,17 @@ func (r *Partition) fields(c *codec) {
 	c.int32(&r.PartitionEpoch)
 	c.fieldSinceVersion(1, len(r.Directories) > 0, func() { c.uuids(&r.Directories) })
 	c.taggedFields(
-		tag{0, 0, r.LeaderRecoveryState != Recovered, func() { c.int8(&r.LeaderRecoveryState) }},
-		tag{1, 2, r.ELR != nil, func() { c.nullableInt32s(&r.ELR) }},
-		tag{2, 2, r.LastKnownELR != nil, func() { c.nullableInt32s(&r.LastKnownELR) }},
+		taggedField{0, 0, r.LeaderRecoveryState != Recovered, func() { c.int8(&r.LeaderRecoveryState) }},
+		taggedField{1, 2, r.ELR != nil, func() { c.nullableInt32s(&r.ELR) }},
+		taggedField{2, 2, r.LastKnownELR != nil, func() { c.nullableInt32s(&r.LastKnownELR) }},
 	)
 }
 
-// PartitionChange changes a partition. Create it with NewPartitionChange. Nil slices,
+// PartitionChangeRecord changes a partition. Create it with NewPartitionChange. Nil slices,
 // LeaderAsBefore and RecoveryAsBefore mean that the field does not change. Each record
 // increments the partition epoch. A record that sets Leader, even to the current leader, also
 // increments the leader epoch.
-type PartitionChange struct {
+type PartitionChangeRecord struct {
 	PartitionID         int32
 	TopicID             [16]byte
 	ISR                 []int32
@@ -100,8 +100,8 @@ type PartitionChange struct {
 }
 
 // NewPartitionChange returns a record without any change yet.
-func NewPartitionChange(topic [16]byte, partition int32) *PartitionChange {
-	return &PartitionChange{
+func NewPartitionChange(topic [16]byte, partition int32) *PartitionChangeRecord {
+	return &PartitionChangeRecord{
 		TopicID:             topic,
 		PartitionID:         partition,
 		Leader:              LeaderAsBefore,
@@ -109,43 +109,43 @@ func NewPartitionChange(topic [16]byte, partition int32) *PartitionChange {
 	}
 }
 
-// Empty reports whether the record changes nothing.
-func (r *PartitionChange) Empty() bool {
+// IsEmpty reports whether the record changes nothing.
+func (r *PartitionChangeRecord) IsEmpty() bool {
 	return r.ISR == nil && r.Leader == LeaderAsBefore && r.Replicas == nil && r.RemovingReplicas == nil &&
 		r.AddingReplicas == nil && r.LeaderRecoveryState == RecoveryAsBefore && r.ELR == nil &&
 		r.LastKnownELR == nil && r.Directories == nil
 }
 
-// Key implements Record.
-func (*PartitionChange) Key() Key { return KeyPartitionChange }
+// RecordType implements Record.
+func (*PartitionChangeRecord) RecordType() RecordType { return KeyPartitionChange }
 
-func (r *PartitionChange) fields(c *codec) {
+func (r *PartitionChangeRecord) fields(c *codec) {
 	c.int32(&r.PartitionID)
 	c.uuid(&r.TopicID)
 	c.taggedFields(
-		tag{0, 0, r.ISR != nil, func() { c.nullableInt32s(&r.ISR) }},
-		tag{1, 0, r.Leader != LeaderAsBefore, func() { c.int32(&r.Leader) }},
-		tag{2, 0, r.Replicas != nil, func() { c.nullableInt32s(&r.Replicas) }},
-		tag{3, 0, r.RemovingReplicas != nil, func() { c.nullableInt32s(&r.RemovingReplicas) }},
-		tag{4, 0, r.AddingReplicas != nil, func() { c.nullableInt32s(&r.AddingReplicas) }},
-		tag{5, 0, r.LeaderRecoveryState != RecoveryAsBefore, func() { c.int8(&r.LeaderRecoveryState) }},
-		tag{6, 2, r.ELR != nil, func() { c.nullableInt32s(&r.ELR) }},
-		tag{7, 2, r.LastKnownELR != nil, func() { c.nullableInt32s(&r.LastKnownELR) }},
-		tag{8, 1, r.Directories != nil, func() { c.nullableUUIDs(&r.Directories) }},
+		taggedField{0, 0, r.ISR != nil, func() { c.nullableInt32s(&r.ISR) }},
+		taggedField{1, 0, r.Leader != LeaderAsBefore, func() { c.int32(&r.Leader) }},
+		taggedField{2, 0, r.Replicas != nil, func() { c.nullableInt32s(&r.Replicas) }},
+		taggedField{3, 0, r.RemovingReplicas != nil, func() { c.nullableInt32s(&r.RemovingReplicas) }},
+		taggedField{4, 0, r.AddingReplicas != nil, func() { c.nullableInt32s(&r.AddingReplicas) }},
+		taggedField{5, 0, r.LeaderRecoveryState != RecoveryAsBefore, func() { c.int8(&r.LeaderRecoveryState) }},
+		taggedField{6, 2, r.ELR != nil, func() { c.nullableInt32s(&r.ELR) }},
+		taggedField{7, 2, r.LastKnownELR != nil, func() { c.nullableInt32s(&r.LastKnownELR) }},
+		taggedField{8, 1, r.Directories != nil, func() { c.nullableUUIDs(&r.Directories) }},
 	)
 }
 
-// ClearELR clears the eligible leader replicas of a topic, or of all topics if TopicName is
+// ClearELRRecord clears the eligible leader replicas of a topic, or of all topics if TopicName is
 // empty. The controller writes this record when min.insync.replicas changes, because
 // eligibility depends on that setting.
-type ClearELR struct {
+type ClearELRRecord struct {
 	TopicName string
 }
 
-// Key implements Record.
-func (*ClearELR) Key() Key { return KeyClearELR }
+// RecordType implements Record.
+func (*ClearELRRecord) RecordType() RecordType { return KeyClearELR }
 
-func (r *ClearELR) fields(c *codec) {
+func (r *ClearELRRecord) fields(c *codec) {
 	c.string(&r.TopicName)
 	c.taggedFields()
 }

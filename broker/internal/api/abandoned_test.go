@@ -19,7 +19,7 @@ import (
 
 // asks is a group coordinator that never answers. It counts the waiting callers.
 type asks struct {
-	api.Groups
+	api.GroupCoordinator
 	waiting *atomic.Int32
 }
 
@@ -30,13 +30,18 @@ func (a asks) wait(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-func (a asks) Ask(ctx context.Context, _ string, _ any) (any, error) { return nil, a.wait(ctx) }
+func (a asks) CallShard(ctx context.Context, _ string, _ any) (any, error) { return nil, a.wait(ctx) }
 
-func (a asks) AskAll(ctx context.Context, _ func() any) ([]any, error) { return nil, a.wait(ctx) }
+func (a asks) CallAllShards(ctx context.Context, _ func() any) ([]any, error) {
+	return nil, a.wait(ctx)
+}
 
-func (a asks) Coordinator(ctx context.Context, _ string) (int32, error)      { return 0, a.wait(ctx) }
-func (a asks) Mark(ctx context.Context, _ int32, _ coordinator.Marker) error { return a.wait(ctx) }
-func (a asks) OffsetsPartition(string) int32                                 { return 0 }
+func (a asks) FindCoordinator(ctx context.Context, _ string) (int32, error) { return 0, a.wait(ctx) }
+
+func (a asks) WriteTxnMarker(ctx context.Context, _ int32, _ coordinator.TxnMarker) error {
+	return a.wait(ctx)
+}
+func (a asks) OffsetsPartition(string) int32 { return 0 }
 
 // waits counts the fetch watches and offset waiters of a node's partitions. It reads private
 // fields, because package replica does not export these numbers.
@@ -123,7 +128,7 @@ var waitingRequests = map[string]struct {
 	"a produce":       {func(*waiting) kmsg.Request { return hour(produceOf(-1, "x")) }, [3]int{0, 1, 0}},
 	"a large produce": {func(*waiting) kmsg.Request { return hour(produceOf(-1, string(make([]byte, 600_000)))) }, [3]int{0, 1, 0}},
 	"a transactional produce": {func(*waiting) kmsg.Request {
-		m := batch.Plain(0, -1)
+		m := batch.DefaultHeaderFields(0, -1)
 		m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
 		b := batch.NewBuilder(m)
 		b.Append(0, nil, []byte("x"))

@@ -15,10 +15,10 @@ import (
 func alterConfigs(ctx context.Context, env *Env, call *Call, req *kmsg.AlterConfigsRequest) (*kmsg.AlterConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
 	resp.Resources = alterResources(env, call, req.Resources, true,
-		func(r kmsg.AlterConfigsRequestResource) alteredResource {
-			a := alteredResource{configResource: configResource{r.ResourceType, r.ResourceName}}
+		func(r kmsg.AlterConfigsRequestResource) resourceConfigChanges {
+			a := resourceConfigChanges{configResource: configResource{r.ResourceType, r.ResourceName}}
 			for _, c := range r.Configs {
-				a.ops = append(a.ops, controller.Alteration{Key: c.Name, Op: kmsg.IncrementalAlterConfigOpSet, Value: c.Value})
+				a.ops = append(a.ops, controller.ConfigAlteration{Key: c.Name, Op: kmsg.IncrementalAlterConfigOpSet, Value: c.Value})
 			}
 			return a
 		},
@@ -48,10 +48,10 @@ func alterConfigs(ctx context.Context, env *Env, call *Call, req *kmsg.AlterConf
 func incrementalAlterConfigs(ctx context.Context, env *Env, call *Call, req *kmsg.IncrementalAlterConfigsRequest) (*kmsg.IncrementalAlterConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	resp.Resources = alterResources(env, call, req.Resources, false,
-		func(r kmsg.IncrementalAlterConfigsRequestResource) alteredResource {
-			a := alteredResource{configResource: configResource{r.ResourceType, r.ResourceName}}
+		func(r kmsg.IncrementalAlterConfigsRequestResource) resourceConfigChanges {
+			a := resourceConfigChanges{configResource: configResource{r.ResourceType, r.ResourceName}}
 			for _, c := range r.Configs {
-				a.ops = append(a.ops, controller.Alteration{Key: c.Name, Op: c.Op, Value: c.Value})
+				a.ops = append(a.ops, controller.ConfigAlteration{Key: c.Name, Op: c.Op, Value: c.Value})
 			}
 			return a
 		},
@@ -78,10 +78,10 @@ func incrementalAlterConfigs(ctx context.Context, env *Env, call *Call, req *kms
 
 // alterResources checks each resource of a request, sends the valid ones to the controller,
 // and returns the answers in the order of the request. Kafka's controller answers in any order.
-func alterResources[Q, R any](env *Env, call *Call, asked []Q, older bool, of func(Q) alteredResource,
+func alterResources[Q, R any](env *Env, call *Call, asked []Q, older bool, of func(Q) resourceConfigChanges,
 	refusal func(r configResource, errorCode int16, message *string) R, control func([]Q) (map[configResource]R, error),
 ) []R {
-	resources, times := make([]alteredResource, len(asked)), make(map[configResource]int)
+	resources, times := make([]resourceConfigChanges, len(asked)), make(map[configResource]int)
 	for i, q := range asked {
 		resources[i] = of(q)
 		times[resources[i].configResource]++
@@ -91,7 +91,7 @@ func alterResources[Q, R any](env *Env, call *Call, asked []Q, older bool, of fu
 	var places []int // Indexes in out of the resources sent to the controller.
 	for i, q := range asked {
 		r := resources[i]
-		err := env.checkAlterable(call.Conn, r, times[r.configResource], older)
+		err := env.checkConfigsAlterable(call.Conn, r, times[r.configResource], older)
 		if err == nil {
 			rest, places = append(rest, q), append(places, i)
 			continue
@@ -126,29 +126,29 @@ type configResource struct {
 	name string
 }
 
-// alteredResource is a resource of a request and the changes of its settings.
-type alteredResource struct {
+// resourceConfigChanges is a resource of a request and the changes of its settings.
+type resourceConfigChanges struct {
 	configResource
-	ops []controller.Alteration
+	ops []controller.ConfigAlteration
 }
 
-// checkAlterable returns an error if the configs of a resource cannot be changed through this
+// checkConfigsAlterable returns an error if the configs of a resource cannot be changed through this
 // broker. times is how often the resource appears in the request. Like Kafka, it validates the
 // request before it checks authorization.
-func (e *Env) checkAlterable(c *Conn, r alteredResource, times int, older bool) *controller.Refusal {
+func (e *Env) checkConfigsAlterable(c *Conn, r resourceConfigChanges, times int, older bool) *controller.APIError {
 	if times > 1 {
-		return configRefusal(kerr.InvalidRequest, "Each resource must appear at most once.")
+		return newConfigError(kerr.InvalidRequest, "Each resource must appear at most once.")
 	}
-	if refusal := controller.CheckAlterations(r.ops); refusal != nil {
+	if refusal := controller.CheckConfigAlterations(r.ops); refusal != nil {
 		return refusal
 	}
 	logger := r.kind == kmsg.ConfigResourceTypeBrokerLogger
 	switch {
 	case !hasConfigs(r.kind) || older && logger:
-		return configRefusal(kerr.InvalidRequest, "Unknown resource type %d", int8(r.kind))
+		return newConfigError(kerr.InvalidRequest, "Unknown resource type %d", int8(r.kind))
 	case logger || r.kind == kmsg.ConfigResourceTypeBroker:
 		if !e.mayAccessCluster(c, kmsg.ACLOperationAlterConfigs) {
-			return &controller.Refusal{Kerr: kerr.ClusterAuthorizationFailed} // Kafka's brokers send no error message.
+			return &controller.APIError{Kerr: kerr.ClusterAuthorizationFailed} // Kafka's brokers send no error message.
 		}
 		if logger {
 			return e.rejectLoggerChange(r.name)
@@ -160,17 +160,17 @@ func (e *Env) checkAlterable(c *Conn, r alteredResource, times int, older bool) 
 
 // checkBrokerConfigChange rejects unknown operations and changes to another broker's configs. A controller
 // listener accepts changes for any broker.
-func (e *Env) checkBrokerConfigChange(c *Conn, r alteredResource) *controller.Refusal {
+func (e *Env) checkBrokerConfigChange(c *Conn, r resourceConfigChanges) *controller.APIError {
 	if r.name != "" {
-		if id, refusal := nodeID(r.name); refusal != nil {
+		if id, refusal := parseNodeID(r.name); refusal != nil {
 			return refusal
 		} else if id != e.NodeID && !c.Controller {
-			return configRefusal(kerr.InvalidRequest, "Unexpected broker id, expected %d, but received %s", e.NodeID, r.name)
+			return newConfigError(kerr.InvalidRequest, "Unexpected broker id, expected %d, but received %s", e.NodeID, r.name)
 		}
 	}
 	for _, o := range r.ops {
 		if o.Op < kmsg.IncrementalAlterConfigOpSet || o.Op > kmsg.IncrementalAlterConfigOpSubtract {
-			return configRefusal(kerr.InvalidRequest, "Unknown operations type %d", int8(o.Op))
+			return newConfigError(kerr.InvalidRequest, "Unknown operations type %d", int8(o.Op))
 		}
 	}
 	return nil
@@ -178,21 +178,21 @@ func (e *Env) checkBrokerConfigChange(c *Conn, r alteredResource) *controller.Re
 
 // rejectLoggerChange rejects all changes to broker loggers, because Moldau has a single log level,
 // which is fixed at startup.
-func (e *Env) rejectLoggerChange(name string) *controller.Refusal {
-	id, refusal := nodeID(name)
+func (e *Env) rejectLoggerChange(name string) *controller.APIError {
+	id, refusal := parseNodeID(name)
 	switch {
 	case refusal != nil:
 		return refusal
 	case id != e.NodeID:
-		return configRefusal(kerr.InvalidRequest, "Unexpected node id. Expected %d, but received %d", e.NodeID, id)
+		return newConfigError(kerr.InvalidRequest, "Unexpected node id. Expected %d, but received %d", e.NodeID, id)
 	}
-	return configRefusal(kerr.InvalidRequest, "This broker's loggers have no levels of their own.")
+	return newConfigError(kerr.InvalidRequest, "This broker's loggers have no levels of their own.")
 }
 
-func nodeID(name string) (int32, *controller.Refusal) {
+func parseNodeID(name string) (int32, *controller.APIError) {
 	id, err := strconv.ParseInt(name, 10, 32)
 	if err != nil {
-		return 0, configRefusal(kerr.InvalidRequest, "Node id must be an integer, but it is: %s", name)
+		return 0, newConfigError(kerr.InvalidRequest, "Node id must be an integer, but it is: %s", name)
 	}
 	return int32(id), nil
 }

@@ -13,7 +13,7 @@ import (
 // Features has the features of the cluster (KIP-584).
 type Features struct {
 	// Supported has the levels that this release supports, by feature name.
-	Supported map[string]Levels
+	Supported map[string]FeatureLevelRange
 	// Finalized has the levels that the cluster uses, by feature name. Level 0 is the
 	// same as no entry.
 	Finalized map[string]int16
@@ -22,8 +22,8 @@ type Features struct {
 	Epoch int64
 }
 
-// Levels is a range of feature levels, including both ends.
-type Levels struct {
+// FeatureLevelRange is a range of feature levels, including both ends.
+type FeatureLevelRange struct {
 	Min, Max int16
 }
 

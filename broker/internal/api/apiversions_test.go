@@ -103,7 +103,7 @@ func TestClientSoftware(t *testing.T) {
 func TestFeatures(t *testing.T) {
 	env := &Env{Features: func() Features {
 		return Features{
-			Supported: map[string]Levels{"metadata.version": {7, 29}, "group.version": {0, 1}},
+			Supported: map[string]FeatureLevelRange{"metadata.version": {7, 29}, "group.version": {0, 1}},
 			Finalized: map[string]int16{"metadata.version": 29, "group.version": 1, "share.version": 0},
 			Epoch:     42,
 		}

@@ -9,10 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Unknowns lists the fields of a response that contain UNKNOWN_SERVER_ERROR where Kafka never
+// UnknownServerErrorFields lists the fields of a response that contain UNKNOWN_SERVER_ERROR where Kafka never
 // sends that error. Such a field means that an internal error has no mapping to a Kafka error
-// code. Tests call Unknowns from Env.Audit.
-func Unknowns(resp kmsg.Response) []string {
+// code. Tests call UnknownServerErrorFields from Env.Audit.
+func UnknownServerErrorFields(resp kmsg.Response) []string {
 	if _, ok := mayBeUnknown[kmsg.Key(resp.Key())]; ok {
 		return nil
 	}

@@ -55,7 +55,7 @@ type Call struct {
 	Body []byte
 	// Stream, if not nil, replaces Body for a large Produce request. The handler appends
 	// its batches while they arrive, so that the request is never in memory as a whole.
-	Stream Stream
+	Stream RequestBodyStream
 	Conn   *Conn
 
 	// Received is the arrival time of the last byte of Body or, for a streamed request, of the
@@ -73,38 +73,38 @@ type Call struct {
 	// for memory. A handler that is waiting for records then responds immediately. Wanted may
 	// be nil.
 	Wanted <-chan struct{}
-	// AllowLater is set if the caller handles Answer.Later.
+	// AllowLater is set if the caller handles EncodedResponse.Later.
 	AllowLater bool
 
 	table   map[int16]route // The routes of the listener, for ApiVersions.
 	charged int64           // Bytes counted but not yet passed to Reserve.
 }
 
-// Stream is the body of a request that is still being received.
-type Stream interface {
+// RequestBodyStream is the body of a request that is still being received.
+type RequestBodyStream interface {
 	// Peek blocks until the next n bytes have arrived and returns them. They are valid until
 	// the next Peek. protocol.ErrFrameEnd means that the request has fewer than n bytes left;
 	// any other error comes from the connection.
 	Peek(n int) ([]byte, error)
 	// Skip drops the next n bytes, which Peek must have returned.
 	Skip(n int)
-	// Left returns how many bytes of the request have not been consumed with Skip yet.
-	Left() int
+	// RemainingFrameBytes returns how many bytes of the request have not been consumed with Skip yet.
+	RemainingFrameBytes() int
 }
 
-// Client returns the client id. Like Kafka, it returns an empty string if the id is null.
-func (c *Call) Client() string {
+// ClientIDOrEmpty returns the client id. Like Kafka, it returns an empty string if the id is null.
+func (c *Call) ClientIDOrEmpty() string {
 	if c.ClientID == nil {
 		return ""
 	}
 	return *c.ClientID
 }
 
-// Answer is an encoded response.
-type Answer struct {
+// EncodedResponse is an encoded response.
+type EncodedResponse struct {
 	// Parts are written one after another. The first begins with the size of the response
 	// and its header.
-	Parts []Part
+	Parts []ResponsePart
 	// Release, if not nil, is called once, after the parts are written or dropped.
 	Release func()
 	// Throttle is how long the server stops reading from the connection after the response
@@ -118,17 +118,17 @@ type Answer struct {
 	// response is not ready yet. Later blocks until the response is ready and returns it. It
 	// may run on another goroutine while further Produce requests of the connection are
 	// served.
-	Later func(context.Context) Answer
+	Later func(context.Context) EncodedResponse
 }
 
-// Part is a piece of a response: bytes in memory or a span of a log file.
-type Part struct {
+// ResponsePart is a piece of a response: bytes in memory or a span of a log file.
+type ResponsePart struct {
 	Bytes []byte
 	Span  Span // If it is not nil, Bytes is empty.
 }
 
 // Len returns the length of the part in bytes.
-func (p Part) Len() int {
+func (p ResponsePart) Len() int {
 	if p.Span != nil {
 		return p.Span.Len()
 	}
@@ -136,12 +136,12 @@ func (p Part) Len() int {
 }
 
 // Span is a range of bytes in a segment file that is sent to the client unchanged. It
-// stays readable until Answer.Release.
+// stays readable until EncodedResponse.Release.
 type Span interface {
 	Len() int
-	// Buffers appends the mapped memory of the span. Only writev may use it; Go code must
+	// AppendMappedBuffers appends the mapped memory of the span. Only writev may use it; Go code must
 	// not read it. It returns false and appends nothing if the file is not mapped.
-	Buffers(dst net.Buffers) (net.Buffers, bool)
+	AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool)
 	// ReadAt copies len(p) bytes, beginning at off, into p.
 	ReadAt(p []byte, off int64) (int, error)
 	// File returns the open file and the position of the span in it, for sendfile. It

@@ -50,7 +50,7 @@ func serve(t *testing.T, env *api.Env) *memnet.Network {
 func TestClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env, topic := api.NewNode(t)
-		env.ProducerID = api.NewProducerIDs(func(context.Context) (int64, int32, error) { return 1000, 1000, nil }).Next
+		env.ProducerID = api.NewProducerIDManager(func(context.Context) (int64, int32, error) { return 1000, 1000, nil }).Next
 		topic("t", 3)
 		network := serve(t, env)
 		client, err := kgo.NewClient(
@@ -120,7 +120,7 @@ func read(t *testing.T, nc net.Conn, resp kmsg.Response) int32 {
 }
 
 func produceOf(acks int16, value string) *kmsg.ProduceRequest {
-	b := batch.NewBuilder(batch.Plain(0, -1))
+	b := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 	b.Append(time.Now().UnixMilli(), nil, []byte(value))
 	req := kmsg.NewPtrProduceRequest()
 	req.Version, req.Acks, req.TimeoutMillis = 9, acks, 1000
@@ -193,11 +193,11 @@ func TestNoAcksOverTheWire(t *testing.T) {
 
 // silent is a coordinator of transactions that never answers.
 type silent struct {
-	api.Transactions
+	api.TxnCoordinator
 	asked, gone bool
 }
 
-func (s *silent) Ask(ctx context.Context, _ string, _ any) (any, error) {
+func (s *silent) CallShard(ctx context.Context, _ string, _ any) (any, error) {
 	s.asked = true
 	<-ctx.Done()
 	s.gone = true
@@ -219,7 +219,7 @@ func TestLargeTransactionalProduceEndsWithItsClient(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				m := batch.Plain(0, -1)
+				m := batch.DefaultHeaderFields(0, -1)
 				m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
 				b := batch.NewBuilder(m)
 				b.Append(time.Now().UnixMilli(), nil, make([]byte, size))

@@ -58,9 +58,9 @@ func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.Descri
 		return resp, env.describeControllers(ctx, call, resp)
 	}
 	im := env.Image()
-	resp.ClusterID, resp.ControllerID = im.ClusterID, env.adminBroker(env.liveBrokers(call.Conn, im))
+	resp.ClusterID, resp.ControllerID = im.ClusterID, env.brokerForAdminRequests(env.liveBrokers(call.Conn, im))
 	for b := range im.Brokers() {
-		host, port, ok := env.endpoint(call.Conn, b)
+		host, port, ok := env.advertisedEndpoint(call.Conn, b)
 		if !ok || b.Fenced && !req.IncludeFencedBrokers {
 			continue
 		}
@@ -122,19 +122,19 @@ var (
 func (e *Env) authorizedOperations(c *Conn, ops []kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) int32 {
 	var bits int32
 	for _, op := range ops {
-		if e.May(c, op, kind, name) {
+		if e.IsAuthorized(c, op, kind, name) {
 			bits |= 1 << op
 		}
 	}
 	return bits
 }
 
-// endpoint returns the address of a broker for clients of this listener. ok is false if
+// advertisedEndpoint returns the address of a broker for clients of this listener. ok is false if
 // the broker has no such listener.
 //
 // If this broker has no advertised address configured, endpoint returns the address that the
 // client connected to.
-func (e *Env) endpoint(c *Conn, b *controller.Broker) (host string, port int32, ok bool) {
+func (e *Env) advertisedEndpoint(c *Conn, b *controller.Broker) (host string, port int32, ok bool) {
 	for _, ep := range b.Endpoints {
 		if ep.Listener != c.Listener {
 			continue
@@ -196,17 +196,17 @@ func splitAddr(a net.Addr) (host string, port int32, ok bool) {
 func (e *Env) liveBrokers(c *Conn, im *controller.Image) []*controller.Broker {
 	var out []*controller.Broker
 	for b := range im.Brokers() {
-		if _, _, ok := e.endpoint(c, b); ok && !b.Fenced {
+		if _, _, ok := e.advertisedEndpoint(c, b); ok && !b.Fenced {
 			out = append(out, b)
 		}
 	}
 	return out
 }
 
-// adminBroker returns the broker to which clients should send admin requests: this broker if
+// brokerForAdminRequests returns the broker to which clients should send admin requests: this broker if
 // it is alive, otherwise any live broker, or -1 if there is none. Every broker serves admin
 // requests; Kafka picks one at random.
-func (e *Env) adminBroker(alive []*controller.Broker) int32 {
+func (e *Env) brokerForAdminRequests(alive []*controller.Broker) int32 {
 	for _, b := range alive {
 		if b.ID == e.NodeID {
 			return b.ID
@@ -221,9 +221,9 @@ func (e *Env) adminBroker(alive []*controller.Broker) int32 {
 // metadataTopic is the topic of the metadata log.
 const metadataTopic = "__cluster_metadata"
 
-// Quorum is the state of the metadata quorum. Only the leader knows the observers and the
+// QuorumState is the state of the metadata quorum. Only the leader knows the observers and the
 // replication progress of each replica.
-type Quorum struct {
+type QuorumState struct {
 	LeaderID      int32
 	Epoch         int32
 	HighWatermark int64
@@ -255,7 +255,7 @@ type QuorumEndpoint struct {
 func describeQuorum(ctx context.Context, env *Env, call *Call, req *kmsg.DescribeQuorumRequest) (*kmsg.DescribeQuorumResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
-		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, deniedMessage(kerr.ClusterAuthorizationFailed)
+		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
 		return resp, nil
 	}
 	resp.ErrorMessage = kmsg.StringPtr("")
@@ -444,7 +444,7 @@ func controllerErrorCode(err error) int16 {
 func updateFeatures(ctx context.Context, env *Env, call *Call, req *kmsg.UpdateFeaturesRequest) (*kmsg.UpdateFeaturesResponse, error) {
 	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
-		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, deniedMessage(kerr.ClusterAuthorizationFailed)
+		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
 		return resp, nil
 	}
 	out, err := env.Control(ctx, controller.Request{Body: req})
@@ -460,7 +460,7 @@ func updateFeatures(ctx context.Context, env *Env, call *Call, req *kmsg.UpdateF
 func describeACLs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeACLsRequest) (*kmsg.DescribeACLsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
-		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, deniedMessage(kerr.ClusterAuthorizationFailed)
+		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
 		return resp, nil
 	}
 	resp.ErrorCode = kerr.SecurityDisabled.Code

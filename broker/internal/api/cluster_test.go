@@ -50,8 +50,8 @@ func TestDescribeQuorum(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				env := &Env{NodeID: tc.nodeID, Quorum: func(context.Context) (Quorum, error) {
-					return Quorum{
+				env := &Env{NodeID: tc.nodeID, Quorum: func(context.Context) (QuorumState, error) {
+					return QuorumState{
 						LeaderID: 1, Epoch: 3, HighWatermark: 8,
 						Voters: []QuorumReplica{
 							{

@@ -205,14 +205,14 @@ func TestAlterTwice(t *testing.T) {
 func TestDescribeConfigs(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 1)
-	for _, c := range []record.Config{
+	for _, c := range []record.ConfigRecord{
 		{ResourceType: 2, ResourceName: "t", Name: "retention.ms", Value: kmsg.StringPtr("60000")},
 		{ResourceType: 32, ResourceName: "g", Name: "consumer.session.timeout.ms", Value: kmsg.StringPtr("50000")},
 	} {
 		n.commit(&c)
 	}
-	n.Layers = func(*controller.Image) config.Layers {
-		return config.Layers{
+	n.Layers = func(*controller.Image) config.LayeredSettings {
+		return config.LayeredSettings{
 			Broker: map[string]string{"log.retention.ms": "70000", "my.key": "7", "listener.name.in.max.connections": "8"},
 			ClusterDefault: map[string]string{
 				"log.retention.ms": "80000", "log.segment.bytes": "1048576", "all.keys": "9", "max.connections": "10",
@@ -294,13 +294,13 @@ func TestListConfigResources(t *testing.T) {
 	n.topic("b", 1, 1)
 	n.topic("a", 2, 1)
 	n.commit(
-		&record.RegisterBroker{BrokerID: 3, BrokerEpoch: 30, LogDirs: [][16]byte{{3}}, EndPoints: []record.Endpoint{{Name: "INTERNAL", Host: "h", Port: 1}}},
-		&record.BrokerRegistrationChange{BrokerID: 2, BrokerEpoch: 11, Fenced: record.Fence},
-		&record.Config{ResourceType: int8(kmsg.ConfigResourceTypeTopic), ResourceName: "a", Name: "retention.ms", Value: kmsg.StringPtr("1")},
-		&record.Config{ResourceType: int8(kmsg.ConfigResourceTypeGroupConfig), ResourceName: "g", Name: "consumer.session.timeout.ms", Value: kmsg.StringPtr("50000")},
-		&record.Config{ResourceType: int8(kmsg.ConfigResourceTypeGroupConfig), ResourceName: "gone", Name: "consumer.session.timeout.ms", Value: kmsg.StringPtr("50000")},
-		&record.Config{ResourceType: int8(kmsg.ConfigResourceTypeGroupConfig), ResourceName: "gone", Name: "consumer.session.timeout.ms"},
-		&record.Config{ResourceType: int8(kmsg.ConfigResourceTypeClientMetrics), ResourceName: "m", Name: "interval.ms", Value: kmsg.StringPtr("1000")},
+		&record.RegisterBrokerRecord{BrokerID: 3, BrokerEpoch: 30, LogDirs: [][16]byte{{3}}, EndPoints: []record.Endpoint{{Name: "INTERNAL", Host: "h", Port: 1}}},
+		&record.BrokerRegistrationChangeRecord{BrokerID: 2, BrokerEpoch: 11, Fenced: record.Fence},
+		&record.ConfigRecord{ResourceType: int8(kmsg.ConfigResourceTypeTopic), ResourceName: "a", Name: "retention.ms", Value: kmsg.StringPtr("1")},
+		&record.ConfigRecord{ResourceType: int8(kmsg.ConfigResourceTypeGroupConfig), ResourceName: "g", Name: "consumer.session.timeout.ms", Value: kmsg.StringPtr("50000")},
+		&record.ConfigRecord{ResourceType: int8(kmsg.ConfigResourceTypeGroupConfig), ResourceName: "gone", Name: "consumer.session.timeout.ms", Value: kmsg.StringPtr("50000")},
+		&record.ConfigRecord{ResourceType: int8(kmsg.ConfigResourceTypeGroupConfig), ResourceName: "gone", Name: "consumer.session.timeout.ms"},
+		&record.ConfigRecord{ResourceType: int8(kmsg.ConfigResourceTypeClientMetrics), ResourceName: "m", Name: "interval.ms", Value: kmsg.StringPtr("1000")},
 	)
 	type resource struct {
 		Kind int8

@@ -26,30 +26,30 @@ func init() {
 
 // betweenNodes are the APIs that only nodes of the cluster use.
 var betweenNodes = map[kmsg.Key]route{
-	kmsg.Fetch:            decodedRoute(4, 18, clusterAction, serveQuorum[*kmsg.FetchRequest, *kmsg.FetchResponse]),
-	kmsg.FetchSnapshot:    decodedRoute(0, 1, clusterAction, serveQuorum[*kmsg.FetchSnapshotRequest, *kmsg.FetchSnapshotResponse]),
-	kmsg.Vote:             decodedRoute(0, 2, clusterAction, serveQuorum[*kmsg.VoteRequest, *kmsg.VoteResponse]),
-	kmsg.BeginQuorumEpoch: decodedRoute(0, 1, clusterAction, serveQuorum[*kmsg.BeginQuorumEpochRequest, *kmsg.BeginQuorumEpochResponse]),
-	kmsg.EndQuorumEpoch:   decodedRoute(0, 1, clusterAction, serveQuorum[*kmsg.EndQuorumEpochRequest, *kmsg.EndQuorumEpochResponse]),
+	kmsg.Fetch:            routeWithDecoding(4, 18, clusterAction, serveRaftRequest[*kmsg.FetchRequest, *kmsg.FetchResponse]),
+	kmsg.FetchSnapshot:    routeWithDecoding(0, 1, clusterAction, serveRaftRequest[*kmsg.FetchSnapshotRequest, *kmsg.FetchSnapshotResponse]),
+	kmsg.Vote:             routeWithDecoding(0, 2, clusterAction, serveRaftRequest[*kmsg.VoteRequest, *kmsg.VoteResponse]),
+	kmsg.BeginQuorumEpoch: routeWithDecoding(0, 1, clusterAction, serveRaftRequest[*kmsg.BeginQuorumEpochRequest, *kmsg.BeginQuorumEpochResponse]),
+	kmsg.EndQuorumEpoch:   routeWithDecoding(0, 1, clusterAction, serveRaftRequest[*kmsg.EndQuorumEpochRequest, *kmsg.EndQuorumEpochResponse]),
 
-	kmsg.BrokerRegistration: decodedRoute(0, 4, clusterAction, controllerHandler[*kmsg.BrokerRegistrationRequest](
+	kmsg.BrokerRegistration: routeWithDecoding(0, 4, clusterAction, controllerHandler[*kmsg.BrokerRegistrationRequest](
 		func(r *kmsg.BrokerRegistrationResponse) *int16 { return &r.ErrorCode })),
-	kmsg.BrokerHeartbeat: decodedRoute(0, 1, clusterAction, controllerHandler[*kmsg.BrokerHeartbeatRequest](
+	kmsg.BrokerHeartbeat: routeWithDecoding(0, 1, clusterAction, controllerHandler[*kmsg.BrokerHeartbeatRequest](
 		func(r *kmsg.BrokerHeartbeatResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AlterPartition: decodedRoute(2, 3, clusterAction, controllerHandler[*kmsg.AlterPartitionRequest](
+	kmsg.AlterPartition: routeWithDecoding(2, 3, clusterAction, controllerHandler[*kmsg.AlterPartitionRequest](
 		func(r *kmsg.AlterPartitionResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AllocateProducerIDs: decodedRoute(0, 0, clusterAction, controllerHandler[*kmsg.AllocateProducerIDsRequest](
+	kmsg.AllocateProducerIDs: routeWithDecoding(0, 0, clusterAction, controllerHandler[*kmsg.AllocateProducerIDsRequest](
 		func(r *kmsg.AllocateProducerIDsResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AssignReplicasToDirs: decodedRoute(0, 0, clusterAction, controllerHandler[*kmsg.AssignReplicasToDirsRequest](
+	kmsg.AssignReplicasToDirs: routeWithDecoding(0, 0, clusterAction, controllerHandler[*kmsg.AssignReplicasToDirsRequest](
 		func(r *kmsg.AssignReplicasToDirsResponse) *int16 { return &r.ErrorCode })),
-	kmsg.ControllerRegistration: decodedRoute(0, 0, clusterAction, controllerHandler[*kmsg.ControllerRegistrationRequest](
+	kmsg.ControllerRegistration: routeWithDecoding(0, 0, clusterAction, controllerHandler[*kmsg.ControllerRegistrationRequest](
 		func(r *kmsg.ControllerRegistrationResponse) *int16 { return &r.ErrorCode })),
 
-	kmsg.Envelope: decodedRoute(0, 0, clusterAction, envelope),
+	kmsg.Envelope: routeWithDecoding(0, 0, clusterAction, envelope),
 }
 
 // clusterAction is the permission that cluster nodes need to send requests to each other.
-var clusterAction = requiredRight{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}
+var clusterAction = requiredPermission{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}
 
 // controllerHandler returns a handler that passes another node's request to the active controller.
 // The controller responds once the resulting records are committed. errorCode returns a
@@ -71,14 +71,14 @@ func controllerHandler[Q kmsg.Request, R kmsg.Response](errorCode func(R) *int16
 	}
 }
 
-// serveQuorum serves a request about the metadata log. This includes Fetch, because on a
+// serveRaftRequest serves a request about the metadata log. This includes Fetch, because on a
 // controller listener Fetch reads only the metadata log.
-func serveQuorum[Q kmsg.Request, R kmsg.Response](ctx context.Context, env *Env, call *Call, req Q) (R, error) {
+func serveRaftRequest[Q kmsg.Request, R kmsg.Response](ctx context.Context, env *Env, call *Call, req Q) (R, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		var none R
 		return none, kerr.ClusterAuthorizationFailed // Kafka closes the connection, too.
 	}
-	return askQuorum[R](ctx, env, req)
+	return sendRaftRequest[R](ctx, env, req)
 }
 
 // addRaftVoter serves AddRaftVoter (80), versions 0 and 1: an observer becomes a voter (KIP-853).
@@ -87,7 +87,7 @@ func addRaftVoter(ctx context.Context, env *Env, call *Call, req *kmsg.AddRaftVo
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		return &kmsg.AddRaftVoterResponse{ErrorCode: kerr.ClusterAuthorizationFailed.Code}, nil
 	}
-	return askQuorum[*kmsg.AddRaftVoterResponse](ctx, env, req)
+	return sendRaftRequest[*kmsg.AddRaftVoterResponse](ctx, env, req)
 }
 
 // removeRaftVoter serves RemoveRaftVoter (81), version 0: a voter becomes an observer (KIP-853).
@@ -95,10 +95,10 @@ func removeRaftVoter(ctx context.Context, env *Env, call *Call, req *kmsg.Remove
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		return &kmsg.RemoveRaftVoterResponse{ErrorCode: kerr.ClusterAuthorizationFailed.Code}, nil
 	}
-	return askQuorum[*kmsg.RemoveRaftVoterResponse](ctx, env, req)
+	return sendRaftRequest[*kmsg.RemoveRaftVoterResponse](ctx, env, req)
 }
 
-func askQuorum[R kmsg.Response](ctx context.Context, env *Env, req kmsg.Request) (R, error) {
+func sendRaftRequest[R kmsg.Response](ctx context.Context, env *Env, req kmsg.Request) (R, error) {
 	resp, err := env.MetadataLog(ctx, req)
 	if err != nil {
 		var none R

@@ -67,10 +67,10 @@ func TestNamedTwiceIsRefused(t *testing.T) {
 }
 
 // otherReplicas has another topic's partition wherever it is asked.
-type otherReplicas struct{ Replicas }
+type otherReplicas struct{ ReplicaManager }
 
 func (o otherReplicas) Partition(string, int32) (*replica.Partition, error) {
-	return o.Replicas.Partition("u", 0)
+	return o.ReplicaManager.Partition("u", 0)
 }
 
 // TestTopicsMadeAgain: a replica of another id than the image has is not the one that is
@@ -88,7 +88,7 @@ func TestTopicsMadeAgain(t *testing.T) {
 	if got, want := codes(ask(t, env, fetching2(13, -1))), [2]int16{kerr.InconsistentTopicID.Code, 0}; got != want {
 		t.Errorf("Fetch by id: %d, want %d", got, want)
 	}
-	produced := ask(t, env, producing2(nil, batch.Plain(0, -1))).(*kmsg.ProduceResponse).Topics
+	produced := ask(t, env, producing2(nil, batch.DefaultHeaderFields(0, -1))).(*kmsg.ProduceResponse).Topics
 	if got, want := [2]int16{produced[0].Partitions[0].ErrorCode, produced[1].Partitions[0].ErrorCode}, [2]int16{kerr.NotLeaderForPartition.Code, 0}; got != want {
 		t.Errorf("Produce: %d, want %d", got, want)
 	}
@@ -144,7 +144,7 @@ type noting struct {
 	got *any
 }
 
-func (n noting) AskAll(_ context.Context, newInput func() any) ([]any, error) {
+func (n noting) CallAllShards(_ context.Context, newInput func() any) ([]any, error) {
 	*n.got = newInput()
 	return nil, nil
 }
@@ -154,7 +154,7 @@ type notingTxns struct {
 	got *any
 }
 
-func (n notingTxns) AskAll(_ context.Context, newInput func() any) ([]any, error) {
+func (n notingTxns) CallAllShards(_ context.Context, newInput func() any) ([]any, error) {
 	*n.got = newInput()
 	return nil, nil
 }
@@ -173,8 +173,8 @@ func TestWhatShardsAreAsked(t *testing.T) {
 	listTxns := kmsg.NewPtrListTransactionsRequest()
 	listTxns.StateFilters = []string{"Ongoing", "Odd"}
 	resp := ask(t, env, listTxns).(*kmsg.ListTransactionsResponse)
-	want, _, _ := txn.NewFilter(listTxns)
-	if rq, ok := txns.(txn.List); !ok || shownFilter(rq.Filter) != shownFilter(want) {
+	want, _, _ := txn.NewListFilter(listTxns)
+	if rq, ok := txns.(txn.ListRequest); !ok || shownFilter(rq.Filter) != shownFilter(want) {
 		t.Errorf("ListTransactions asks %+v, want %+v", txns, want)
 	}
 	if diff := cmp.Diff([]string{"Odd"}, resp.UnknownStateFilters); diff != "" {
@@ -184,7 +184,7 @@ func TestWhatShardsAreAsked(t *testing.T) {
 
 func TestClientsWithoutAnID(t *testing.T) {
 	id := "c"
-	if a, b := (&Call{}).Client(), (&Call{ClientID: &id}).Client(); a != "" || b != "c" {
+	if a, b := (&Call{}).ClientIDOrEmpty(), (&Call{ClientID: &id}).ClientIDOrEmpty(); a != "" || b != "c" {
 		t.Errorf("%q and %q", a, b)
 	}
 }
@@ -206,7 +206,7 @@ func TestLogLevel(t *testing.T) {
 // block ends when the caller cancels.
 func TestRunsOfProducerIDs(t *testing.T) {
 	next, fail := int64(100), error(nil)
-	ids := NewProducerIDs(func(context.Context) (int64, int32, error) {
+	ids := NewProducerIDManager(func(context.Context) (int64, int32, error) {
 		next += 10
 		return next - 10, 10, fail
 	})
@@ -215,7 +215,7 @@ func TestRunsOfProducerIDs(t *testing.T) {
 		first int64
 		n     int32
 	}{{4, 100, 4}, {6, 104, 6}, {11, 110, 10}, {9, 120, 9}, {9, 129, 1}, {1, 130, 1}} {
-		first, n, err := ids.Run(t.Context(), tc.count)
+		first, n, err := ids.NextRange(t.Context(), tc.count)
 		if err != nil || first != tc.first || n != tc.n {
 			t.Errorf("%d ids: %d from %d, %v; want %d from %d", tc.count, n, first, err, tc.n, tc.first)
 		}
@@ -223,11 +223,11 @@ func TestRunsOfProducerIDs(t *testing.T) {
 	if id, err := ids.Next(t.Context()); id != 131 || err != nil {
 		t.Errorf("next is %d, %v", id, err)
 	}
-	if _, _, err := ids.Run(t.Context(), 8); err != nil {
+	if _, _, err := ids.NextRange(t.Context(), 8); err != nil {
 		t.Error(err)
 	}
 	fail = errors.New("no controller")
-	if first, n, err := ids.Run(t.Context(), 1); !errors.Is(err, fail) || first != -1 || n != 0 {
+	if first, n, err := ids.NextRange(t.Context(), 1); !errors.Is(err, fail) || first != -1 || n != 0 {
 		t.Errorf("%d from %d: %v", n, first, err)
 	}
 	fail = nil
@@ -243,4 +243,4 @@ func TestRunsOfProducerIDs(t *testing.T) {
 	ids.block <- taken
 }
 
-func shownFilter(f txn.Filter) string { return fmt.Sprintf("%+v", f) }
+func shownFilter(f txn.ListFilter) string { return fmt.Sprintf("%+v", f) }

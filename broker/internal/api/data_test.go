@@ -28,7 +28,7 @@ type node1 struct {
 	*Env
 	t       *testing.T
 	manager *replica.Manager
-	images  *controller.Replica
+	images  *controller.ImageBuilder
 	offset  int64
 	current atomic.Pointer[controller.Image]
 	config  map[string]replica.TopicConfig
@@ -37,34 +37,34 @@ type node1 struct {
 // newNode starts node 1 of the given number of registered brokers.
 func newNode(t *testing.T, brokers int) *node1 {
 	t.Helper()
-	store, err := logstore.Open(logstore.Options{Dir: "/data", FS: vfs.NewMem(), Rand: rand.New(rand.NewPCG(1, 2))})
+	store, err := logstore.Open(logstore.Options{Dir: "/data", FS: vfs.NewMemFS(), Rand: rand.New(rand.NewPCG(1, 2))})
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &node1{t: t, images: controller.NewReplica("cluster", nil), config: map[string]replica.TopicConfig{}}
+	n := &node1{t: t, images: controller.NewImageBuilder("cluster", nil), config: map[string]replica.TopicConfig{}}
 	n.manager = replica.New(replica.Options{Store: store, NodeID: 1})
 	t.Cleanup(func() {
-		if err := n.manager.Abandon(); err != nil {
+		if err := n.manager.CloseUncleanly(); err != nil {
 			t.Error(err)
 		}
 	})
 	n.Env = &Env{
-		NodeID: 1, ClusterID: "cluster", Buffers: new(protocol.Pool),
+		NodeID: 1, ClusterID: "cluster", Buffers: new(protocol.BufferPool),
 		Image: n.image, Replicas: n.manager, Transactions: newTxns(),
-		Settings: func() config.Values { return config.Layers{}.BrokerValues() },
-		Fetches:  NewFetches(session.Config{}, rand.New(rand.NewPCG(3, 4))),
+		Settings: func() config.Values { return config.LayeredSettings{}.BrokerValues() },
+		Fetches:  NewFetchSessions(session.Config{}, rand.New(rand.NewPCG(3, 4))),
 		Audit: func(_ *Call, resp kmsg.Response) {
-			if found := Unknowns(resp); found != nil {
+			if found := UnknownServerErrorFields(resp); found != nil {
 				t.Errorf("UNKNOWN_SERVER_ERROR: %v", found)
 			}
 		},
 	}
-	n.commit(&record.FeatureLevel{Name: record.FeatureMetadataVersion, FeatureLevel: int16(record.Level42IV1)})
-	if err := n.manager.Load(t.Context(), n.image(), n.topicConfig); err != nil {
+	n.commit(&record.FeatureLevelRecord{Name: record.FeatureMetadataVersion, FeatureLevel: int16(record.Level42IV1)})
+	if err := n.manager.LoadLogs(t.Context(), n.image(), n.topicConfig); err != nil {
 		t.Fatal(err)
 	}
 	for i := range brokers {
-		n.commit(&record.RegisterBroker{
+		n.commit(&record.RegisterBrokerRecord{
 			BrokerID: int32(i + 1), BrokerEpoch: int64(10 + i), LogDirs: [][16]byte{{byte(i + 1)}},
 			EndPoints: []record.Endpoint{{Name: "PLAINTEXT", Host: fmt.Sprintf("host%d", i+1), Port: 9092}},
 		})
@@ -87,14 +87,14 @@ func (n *node1) publish() {
 func (n *node1) commit(records ...record.Record) {
 	n.t.Helper()
 	for _, r := range records {
-		rec := coordinator.Record{Value: record.Encode(r, record.Level42IV1.VersionOf(r))}
-		if err := n.images.Replay(coordinator.At{Offset: n.offset}, rec); err != nil {
+		rec := coordinator.Record{Value: record.Encode(r, record.Level42IV1.RecordVersion(r))}
+		if err := n.images.Replay(coordinator.RecordMetadata{Offset: n.offset}, rec); err != nil {
 			n.t.Fatal(err)
 		}
 		n.offset++
 	}
 	n.publish()
-	if err := n.manager.Apply(n.image(), n.topicConfig); err != nil {
+	if err := n.manager.ApplyMetadataImage(n.image(), n.topicConfig); err != nil {
 		n.t.Fatal(err)
 	}
 }
@@ -105,7 +105,7 @@ func (n *node1) topicConfig(topic string) replica.TopicConfig {
 	}
 	return replica.TopicConfig{
 		Log:   logstore.Config{Delete: true},
-		Rules: batch.Rules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: 3_600_000, MaxBytes: 1 << 20},
+		Rules: batch.ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: 3_600_000, MaxBytes: 1 << 20},
 	}
 }
 
@@ -116,9 +116,9 @@ func (n *node1) topic(name string, id byte, partitions int, brokers ...int32) [1
 		brokers = []int32{1}
 	}
 	uuid := [16]byte{id, 0xee}
-	records := []record.Record{&record.Topic{Name: name, TopicID: uuid}}
+	records := []record.Record{&record.TopicRecord{Name: name, TopicID: uuid}}
 	for i := range partitions {
-		records = append(records, &record.Partition{
+		records = append(records, &record.PartitionRecord{
 			TopicID: uuid, PartitionID: int32(i), Replicas: brokers, ISR: brokers, Leader: brokers[0],
 			LeaderEpoch: 5, Directories: make([][16]byte, len(brokers)),
 		})
@@ -138,10 +138,10 @@ func (n *node1) partition(topic string, p int32) *replica.Partition {
 
 // records is a batch with a record for each value, keyed "k".
 func records(values ...string) batch.Batch {
-	return recordsOf(batch.Plain(0, -1), values...)
+	return recordsOf(batch.DefaultHeaderFields(0, -1), values...)
 }
 
-func recordsOf(m batch.Meta, values ...string) batch.Batch {
+func recordsOf(m batch.HeaderFields, values ...string) batch.Batch {
 	b := batch.NewBuilder(m)
 	for _, v := range values {
 		b.Append(time.Now().UnixMilli(), []byte("k"), []byte(v))
@@ -179,7 +179,7 @@ func (n *node1) fill(topic string, p int32, values ...string) {
 func valuesIn(t *testing.T, in []byte) (values []string) {
 	t.Helper()
 	for len(in) > 0 {
-		b, rest, err := batch.Next(in)
+		b, rest, err := batch.ParseNext(in)
 		if err != nil {
 			break // Cut at the limit, as Kafka cuts.
 		}

@@ -25,7 +25,7 @@ func describeConfigs(_ context.Context, env *Env, call *Call, req *kmsg.Describe
 	im := env.Image()
 	if slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool { return !hasConfigs(r.ResourceType) }) {
 		// Kafka also refuses all resources, without a specific message.
-		return refuseResources(req, configRefusal(kerr.InvalidRequest, "%s", kerr.InvalidRequest.Description)), nil
+		return describeConfigsErrorResponse(req, newConfigError(kerr.InvalidRequest, "%s", kerr.InvalidRequest.Description)), nil
 	}
 	var hidden []kmsg.DescribeConfigsResponseResource // Unauthorized resources; Kafka lists them last.
 	for _, r := range req.Resources {
@@ -38,7 +38,7 @@ func describeConfigs(_ context.Context, env *Env, call *Call, req *kmsg.Describe
 			continue
 		}
 		configs, err := d.describeResource(r)
-		if refusal, ok := errors.AsType[*controller.Refusal](err); ok {
+		if refusal, ok := errors.AsType[*controller.APIError](err); ok {
 			rr.ErrorCode, rr.ErrorMessage = refusal.Kerr.Code, kmsg.StringPtr(refusal.Message)
 		} else if err != nil {
 			rr.ErrorCode, rr.ErrorMessage = errorCodeOf(err), nil
@@ -61,23 +61,23 @@ type configDescriber struct {
 	names []string // The requested settings; empty means all.
 }
 
-// configRefusal returns an error with a message for the client.
-func configRefusal(k *kerr.Error, format string, args ...any) *controller.Refusal {
-	return &controller.Refusal{Kerr: k, Message: fmt.Sprintf(format, args...)}
+// newConfigError returns an error with a message for the client.
+func newConfigError(k *kerr.Error, format string, args ...any) *controller.APIError {
+	return &controller.APIError{Kerr: k, Message: fmt.Sprintf(format, args...)}
 }
 
 func (d *configDescriber) describeResource(r kmsg.DescribeConfigsRequestResource) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	switch r.ResourceType {
 	case kmsg.ConfigResourceTypeTopic:
-		return d.topic(r.ResourceName)
+		return d.describeTopicConfigs(r.ResourceName)
 	case kmsg.ConfigResourceTypeBroker:
-		return d.broker(r.ResourceName)
+		return d.describeBrokerConfigs(r.ResourceName)
 	case kmsg.ConfigResourceTypeBrokerLogger:
-		return d.loggers(r.ResourceName)
+		return d.describeLoggers(r.ResourceName)
 	case kmsg.ConfigResourceTypeClientMetrics:
-		return d.clientMetrics(r.ResourceName)
+		return d.describeClientMetrics(r.ResourceName)
 	case kmsg.ConfigResourceTypeGroupConfig:
-		return d.group(r.ResourceName)
+		return d.describeGroupConfigs(r.ResourceName)
 	}
 	panic(fmt.Sprintf("BUG: api: settings of kind %d are describable and nobody describes them", r.ResourceType))
 }
@@ -92,8 +92,8 @@ func hasConfigs(kind kmsg.ConfigResourceType) bool {
 	return false
 }
 
-// refuseResources returns the same error for all resources of a request.
-func refuseResources(req *kmsg.DescribeConfigsRequest, refusal *controller.Refusal) *kmsg.DescribeConfigsResponse {
+// describeConfigsErrorResponse returns the same error for all resources of a request.
+func describeConfigsErrorResponse(req *kmsg.DescribeConfigsRequest, refusal *controller.APIError) *kmsg.DescribeConfigsResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	for _, r := range req.Resources {
 		rr := kmsg.NewDescribeConfigsResponseResource()
@@ -106,14 +106,14 @@ func refuseResources(req *kmsg.DescribeConfigsRequest, refusal *controller.Refus
 
 // authorizeConfigAccess returns a refusal if the client may not do an operation on the settings of a
 // resource.
-func (e *Env) authorizeConfigAccess(c *Conn, op kmsg.ACLOperation, kind kmsg.ConfigResourceType, name string) *controller.Refusal {
+func (e *Env) authorizeConfigAccess(c *Conn, op kmsg.ACLOperation, kind kmsg.ConfigResourceType, name string) *controller.APIError {
 	switch {
 	case kind == kmsg.ConfigResourceTypeTopic && !e.mayAccessTopic(c, op, name):
-		return configRefusal(kerr.TopicAuthorizationFailed, "%s", *deniedMessage(kerr.TopicAuthorizationFailed))
+		return newConfigError(kerr.TopicAuthorizationFailed, "%s", *authorizationFailedMessage(kerr.TopicAuthorizationFailed))
 	case kind == kmsg.ConfigResourceTypeGroupConfig && !e.mayAccessGroup(c, op, name):
-		return configRefusal(kerr.GroupAuthorizationFailed, "%s", *deniedMessage(kerr.GroupAuthorizationFailed))
+		return newConfigError(kerr.GroupAuthorizationFailed, "%s", *authorizationFailedMessage(kerr.GroupAuthorizationFailed))
 	case kind != kmsg.ConfigResourceTypeTopic && kind != kmsg.ConfigResourceTypeGroupConfig && !e.mayAccessCluster(c, op):
-		return configRefusal(kerr.ClusterAuthorizationFailed, "%s", *deniedMessage(kerr.ClusterAuthorizationFailed))
+		return newConfigError(kerr.ClusterAuthorizationFailed, "%s", *authorizationFailedMessage(kerr.ClusterAuthorizationFailed))
 	}
 	return nil
 }
@@ -122,34 +122,34 @@ func (d *configDescriber) isRequested(name string) bool {
 	return len(d.names) == 0 || slices.Contains(d.names, name)
 }
 
-func (d *configDescriber) topic(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+func (d *configDescriber) describeTopicConfigs(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	if why := controller.CheckTopicName(name); why != "" {
-		return nil, configRefusal(kerr.InvalidTopicException, "%s", why)
+		return nil, newConfigError(kerr.InvalidTopicException, "%s", why)
 	}
 	if _, ok := d.im.Topic(name); !ok {
-		return nil, &controller.Refusal{Kerr: kerr.UnknownTopicOrPartition} // Kafka has no message here.
+		return nil, &controller.APIError{Kerr: kerr.UnknownTopicOrPartition} // Kafka has no message here.
 	}
 	layers := d.env.Layers(d.im)
 	layers.Topic = d.im.Config(controller.KindTopic, name)
 	var out []kmsg.DescribeConfigsResponseResourceConfig
-	for _, def := range config.Topics() {
+	for _, def := range config.TopicSettings() {
 		if d.isRequested(def.Name) {
-			out = append(out, d.entry(def, layers.TopicValue(def), false, layers.TopicSynonyms(def)))
+			out = append(out, d.describeSetting(def, layers.TopicValue(def), false, layers.TopicSynonyms(def)))
 		}
 	}
 	return out, nil
 }
 
-func (d *configDescriber) broker(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+func (d *configDescriber) describeBrokerConfigs(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	layers := d.env.Layers(d.im)
 	if name == "" {
 		// The empty name means the dynamic defaults of all brokers.
-		layers = config.Layers{ClusterDefault: layers.ClusterDefault}
+		layers = config.LayeredSettings{ClusterDefault: layers.ClusterDefault}
 	} else if err := d.checkLocalBrokerID(name, " or empty string,"); err != nil {
 		return nil, err
 	}
 	var out []kmsg.DescribeConfigsResponseResourceConfig
-	for _, def := range slices.Concat(config.Brokers(), unknownConfigDefs(layers)) {
+	for _, def := range slices.Concat(config.BrokerSettings(), unknownConfigDefs(layers)) {
 		if !d.isRequested(def.Name) {
 			continue
 		}
@@ -160,7 +160,7 @@ func (d *configDescriber) broker(name string) ([]kmsg.DescribeConfigsResponseRes
 			}
 			synonyms = synonyms[:1]
 		}
-		e := d.entry(def, layers.BrokerValue(def), def.Update == config.ReadOnly, synonyms)
+		e := d.describeSetting(def, layers.BrokerValue(def), def.Update == config.ReadOnly, synonyms)
 		if def.NoDefault && len(synonyms) == 0 {
 			e.Value = nil
 		}
@@ -172,21 +172,21 @@ func (d *configDescriber) broker(name string) ([]kmsg.DescribeConfigsResponseRes
 // unknownConfigDefs returns definitions for broker settings that are set but not in Kafka's list:
 // settings for one listener, and unknown names. Tools can delete a setting only if it is
 // described.
-func unknownConfigDefs(layers config.Layers) []*config.Def {
+func unknownConfigDefs(layers config.LayeredSettings) []*config.Definition {
 	names := map[string]bool{}
 	for _, layer := range []map[string]string{layers.Broker, layers.ClusterDefault, layers.Static} {
 		for name := range layer {
 			names[name] = true
 		}
 	}
-	var out []*config.Def
+	var out []*config.Definition
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		base, ok := config.Broker(name)
+		base, ok := config.LookupBrokerSetting(name)
 		switch {
 		case !ok:
-			out = append(out, &config.Def{Name: name, Type: config.Unknown, NoDefault: true})
+			out = append(out, &config.Definition{Name: name, Type: config.Unknown, NoDefault: true})
 		case base.Name != name:
-			out = append(out, &config.Def{Name: name, Type: base.Type, NoDefault: true})
+			out = append(out, &config.Definition{Name: name, Type: base.Type, NoDefault: true})
 		}
 	}
 	return out
@@ -196,18 +196,18 @@ func unknownConfigDefs(layers config.Layers) []*config.Def {
 func (d *configDescriber) checkLocalBrokerID(name, or string) error {
 	id, err := strconv.ParseInt(name, 10, 32)
 	if err != nil {
-		return configRefusal(kerr.InvalidRequest, "Broker id must be an integer, but it is: %s", name)
+		return newConfigError(kerr.InvalidRequest, "Broker id must be an integer, but it is: %s", name)
 	}
 	if int32(id) != d.env.NodeID {
-		return configRefusal(kerr.InvalidRequest, "Unexpected broker id, expected %d%s but received %s", d.env.NodeID, or, name)
+		return newConfigError(kerr.InvalidRequest, "Unexpected broker id, expected %d%s but received %s", d.env.NodeID, or, name)
 	}
 	return nil
 }
 
-// loggers returns the log level of the root logger, which is the broker's only logger.
-func (d *configDescriber) loggers(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+// describeLoggers returns the log level of the root logger, which is the broker's only logger.
+func (d *configDescriber) describeLoggers(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	if name == "" {
-		return nil, configRefusal(kerr.InvalidRequest, "Broker id must not be empty")
+		return nil, newConfigError(kerr.InvalidRequest, "Broker id must not be empty")
 	}
 	if err := d.checkLocalBrokerID(name, ""); err != nil {
 		return nil, err
@@ -233,53 +233,53 @@ func logLevel(l *slog.Logger) string {
 	return "OFF"
 }
 
-func (d *configDescriber) group(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+func (d *configDescriber) describeGroupConfigs(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	if name == "" {
-		return nil, configRefusal(kerr.InvalidRequest, "Group name must not be empty")
+		return nil, newConfigError(kerr.InvalidRequest, "Group name must not be empty")
 	}
-	return d.describeWithoutInheritance(config.Groups(), d.im.Config(controller.KindGroup, name), config.SourceGroup, true), nil
+	return d.describeWithoutInheritance(config.GroupSettings(), d.im.Config(controller.KindGroup, name), config.SourceGroup, true), nil
 }
 
-func (d *configDescriber) clientMetrics(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
+func (d *configDescriber) describeClientMetrics(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	if name == "" {
-		return nil, configRefusal(kerr.InvalidRequest, "Client metrics subscription name must not be empty")
+		return nil, newConfigError(kerr.InvalidRequest, "Client metrics subscription name must not be empty")
 	}
-	return d.describeWithoutInheritance(config.ClientMetrics(), d.im.Config(controller.KindClientMetrics, name), config.SourceClientMetrics, false), nil
+	return d.describeWithoutInheritance(config.ClientMetricsSettings(), d.im.Config(controller.KindClientMetrics, name), config.SourceClientMetrics, false), nil
 }
 
 // describeWithoutInheritance describes the settings of a resource that inherits no values: each setting
 // is either set on the resource or has its default. The synonym of a setting is the value set
 // on the resource, or else the default if tellsDefault is true.
-func (d *configDescriber) describeWithoutInheritance(defs []*config.Def, set map[string]string, source config.Source, tellsDefault bool) []kmsg.DescribeConfigsResponseResourceConfig {
+func (d *configDescriber) describeWithoutInheritance(defs []*config.Definition, set map[string]string, source config.Source, tellsDefault bool) []kmsg.DescribeConfigsResponseResourceConfig {
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	for _, def := range defs {
 		if !d.isRequested(def.Name) {
 			continue
 		}
-		value, synonyms := def.Default, []config.Entry(nil)
+		value, synonyms := def.Default, []config.ValueWithSource(nil)
 		if v, ok := set[def.Name]; ok {
-			value, synonyms = v, []config.Entry{{Name: def.Name, Value: v, Source: source}}
+			value, synonyms = v, []config.ValueWithSource{{Name: def.Name, Value: v, Source: source}}
 		} else if tellsDefault {
-			synonyms = []config.Entry{{Name: def.Name, Value: value, Source: config.SourceDefault}}
+			synonyms = []config.ValueWithSource{{Name: def.Name, Value: value, Source: config.SourceDefault}}
 		}
-		out = append(out, d.entry(def, value, false, synonyms))
+		out = append(out, d.describeSetting(def, value, false, synonyms))
 	}
 	return out
 }
 
 // displayValue returns a value in Kafka's form, which can differ from what the client has set.
-func displayValue(def *config.Def, value string) string {
+func displayValue(def *config.Definition, value string) string {
 	if normal, err := def.Normalize(value); err == nil {
 		return normal
 	}
 	return value
 }
 
-// entry returns the description of one setting.
-func (d *configDescriber) entry(def *config.Def, value string, readOnly bool, synonyms []config.Entry) kmsg.DescribeConfigsResponseResourceConfig {
+// describeSetting returns the description of one setting.
+func (d *configDescriber) describeSetting(def *config.Definition, value string, readOnly bool, synonyms []config.ValueWithSource) kmsg.DescribeConfigsResponseResourceConfig {
 	e := kmsg.NewDescribeConfigsResponseResourceConfig()
-	e.Name, e.ReadOnly, e.IsSensitive = def.Name, readOnly, def.Sensitive()
-	if !def.Sensitive() {
+	e.Name, e.ReadOnly, e.IsSensitive = def.Name, readOnly, def.IsSensitive()
+	if !def.IsSensitive() {
 		e.Value = kmsg.StringPtr(displayValue(def, value))
 	}
 	source := config.SourceDefault
@@ -296,7 +296,7 @@ func (d *configDescriber) entry(def *config.Def, value string, readOnly bool, sy
 		for _, syn := range synonyms {
 			s := kmsg.NewDescribeConfigsResponseResourceConfigConfigSynonym()
 			s.Name, s.Source = syn.Name, kmsg.ConfigSource(syn.Source)
-			if !def.Sensitive() {
+			if !def.IsSensitive() {
 				s.Value = kmsg.StringPtr(displayValue(def, syn.Value))
 			}
 			e.ConfigSynonyms = append(e.ConfigSynonyms, s)
@@ -357,13 +357,13 @@ func (e *Env) resourceNames(c *Conn, im *controller.Image, kind kmsg.ConfigResou
 		}
 	case kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger:
 		for b := range im.Brokers() {
-			if _, _, ok := e.endpoint(c, b); ok { // This includes fenced brokers.
+			if _, _, ok := e.advertisedEndpoint(c, b); ok { // This includes fenced brokers.
 				names = append(names, strconv.Itoa(int(b.ID)))
 			}
 		}
 	default:
 		for r := range im.ConfigResources() {
-			if r.Kind == controller.ConfigKind(kind) {
+			if r.Kind == controller.ConfigResourceType(kind) {
 				names = append(names, r.Name)
 			}
 		}

@@ -15,7 +15,7 @@ import (
 // coordinates. Version 4 adds a filter by state, 5 a filter by type.
 func listGroups(ctx context.Context, env *Env, call *Call, req *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
-	outs, err := env.Groups.AskAll(ctx, func() any { return group.Request{ClientID: call.Client(), Body: req} })
+	outs, err := env.Groups.CallAllShards(ctx, func() any { return group.Request{ClientID: call.ClientIDOrEmpty(), Body: req} })
 	if err != nil {
 		if ctx.Err() != nil {
 			return resp, ctx.Err()
@@ -43,7 +43,7 @@ func describeGroups(ctx context.Context, env *Env, call *Call, req *kmsg.Describ
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
 	may, not := env.splitGroupsByAuthorization(call.Conn, kmsg.ACLOperationDescribe, req.Groups)
 	for i, id := range append(not, may...) {
-		g := failedGroup(id, kerr.GroupAuthorizationFailed.Code)
+		g := describeGroupErrorResult(id, kerr.GroupAuthorizationFailed.Code)
 		if i >= len(not) {
 			var err error
 			if g, err = env.describeGroup(ctx, call, req, id); err != nil {
@@ -66,17 +66,17 @@ func describeGroups(ctx context.Context, env *Env, call *Call, req *kmsg.Describ
 func (e *Env) describeGroup(ctx context.Context, call *Call, req *kmsg.DescribeGroupsRequest, id string) (kmsg.DescribeGroupsResponseGroup, error) {
 	one := kmsg.NewPtrDescribeGroupsRequest()
 	one.Version, one.Groups = req.Version, []string{id}
-	out, err := e.Groups.Ask(ctx, id, group.Request{ClientID: call.Client(), Body: one})
+	out, err := e.Groups.CallShard(ctx, id, group.Request{ClientID: call.ClientIDOrEmpty(), Body: one})
 	if ctx.Err() != nil {
 		return kmsg.DescribeGroupsResponseGroup{}, ctx.Err()
 	}
 	if err != nil {
-		return failedGroup(id, coordinatorErrorCode(err)), nil
+		return describeGroupErrorResult(id, coordinatorErrorCode(err)), nil
 	}
 	return out.(*kmsg.DescribeGroupsResponse).Groups[0], nil
 }
 
-func failedGroup(id string, errorCode int16) kmsg.DescribeGroupsResponseGroup {
+func describeGroupErrorResult(id string, errorCode int16) kmsg.DescribeGroupsResponseGroup {
 	g := kmsg.NewDescribeGroupsResponseGroup()
 	g.Group, g.ErrorCode = id, errorCode
 	return g
@@ -89,11 +89,11 @@ func failedGroup(id string, errorCode int16) kmsg.DescribeGroupsResponseGroup {
 func consumerGroupDescribe(ctx context.Context, env *Env, call *Call, req *kmsg.ConsumerGroupDescribeRequest) (*kmsg.ConsumerGroupDescribeResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupDescribeResponse)
 	add := func(id string, errorCode int16) {
-		g := failedConsumerGroup(id, errorCode)
+		g := consumerGroupErrorResult(id, errorCode)
 		g.AuthorizedOperations = unasked
 		resp.Groups = append(resp.Groups, g)
 	}
-	if !env.servesConsumerGroups() {
+	if !env.isConsumerProtocolEnabled() {
 		for _, id := range req.Groups {
 			add(id, kerr.UnsupportedVersion.Code)
 		}
@@ -128,17 +128,17 @@ func consumerGroupDescribe(ctx context.Context, env *Env, call *Call, req *kmsg.
 func (e *Env) describeConsumerGroup(ctx context.Context, call *Call, req *kmsg.ConsumerGroupDescribeRequest, id string) (kmsg.ConsumerGroupDescribeResponseGroup, error) {
 	one := kmsg.NewPtrConsumerGroupDescribeRequest()
 	one.Version, one.Groups = req.Version, []string{id}
-	out, err := e.Groups.Ask(ctx, id, e.groupRequest(call, one))
+	out, err := e.Groups.CallShard(ctx, id, e.newGroupCoordinatorRequest(call, one))
 	if ctx.Err() != nil {
 		return kmsg.ConsumerGroupDescribeResponseGroup{}, ctx.Err()
 	}
 	if err != nil {
-		return failedConsumerGroup(id, coordinatorErrorCode(err)), nil
+		return consumerGroupErrorResult(id, coordinatorErrorCode(err)), nil
 	}
 	g := out.(*kmsg.ConsumerGroupDescribeResponse).Groups[0]
 	for _, topic := range assignedTopics(g) {
 		if !e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, topic) {
-			g = failedConsumerGroup(id, kerr.TopicAuthorizationFailed.Code)
+			g = consumerGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
 			g.ErrorMessage = kmsg.StringPtr("The group has described topic(s) that the client is not authorized to describe.")
 			return g, nil
 		}
@@ -146,7 +146,7 @@ func (e *Env) describeConsumerGroup(ctx context.Context, call *Call, req *kmsg.C
 	return g, nil
 }
 
-func failedConsumerGroup(id string, errorCode int16) kmsg.ConsumerGroupDescribeResponseGroup {
+func consumerGroupErrorResult(id string, errorCode int16) kmsg.ConsumerGroupDescribeResponseGroup {
 	g := kmsg.NewConsumerGroupDescribeResponseGroup()
 	g.Group, g.ErrorCode = id, errorCode
 	return g
@@ -175,11 +175,11 @@ func deleteGroups(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteGro
 		g.Group, g.ErrorCode = id, errorCode
 		resp.Groups = append(resp.Groups, g)
 	}
-	may, not := env.splitGroupsByAuthorization(call.Conn, kmsg.ACLOperationDelete, distinct(req.Groups))
+	may, not := env.splitGroupsByAuthorization(call.Conn, kmsg.ACLOperationDelete, removeDuplicates(req.Groups))
 	for _, id := range may {
 		one := kmsg.NewPtrDeleteGroupsRequest()
 		one.Version, one.Groups = req.Version, []string{id}
-		out, err := env.Groups.Ask(ctx, id, group.Request{ClientID: call.Client(), Body: one})
+		out, err := env.Groups.CallShard(ctx, id, group.Request{ClientID: call.ClientIDOrEmpty(), Body: one})
 		if ctx.Err() != nil {
 			return resp, ctx.Err()
 		}
@@ -195,8 +195,8 @@ func deleteGroups(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteGro
 	return resp, nil
 }
 
-// distinct removes repeated ids.
-func distinct(ids []string) (once []string) {
+// removeDuplicates removes repeated ids.
+func removeDuplicates(ids []string) (once []string) {
 	seen := map[string]bool{}
 	for _, id := range ids {
 		if !seen[id] {

@@ -26,10 +26,10 @@ type Env struct {
 	// every request.
 	Logger *slog.Logger
 	// Buffers is a pool for encoded responses. If it is nil, they are allocated.
-	Buffers *protocol.Pool
+	Buffers *protocol.BufferPool
 
 	// Authorize reports whether a principal may do an operation on a resource. Nil allows
-	// everything, as Kafka does without an authorizer. Handlers call May.
+	// everything, as Kafka does without an authorizer. Handlers call IsAuthorized.
 	Authorize func(conn *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool
 	// Features returns the features of the cluster. Nil means that there are none, and
 	// that their epoch is unknown.
@@ -48,7 +48,7 @@ type Env struct {
 	// Settings returns the current settings of this broker.
 	Settings func() config.Values
 	// Layers returns the settings of this broker, grouped by their source.
-	Layers func(*controller.Image) config.Layers
+	Layers func(*controller.Image) config.LayeredSettings
 	// Control sends a request to the controller and waits until its changes are
 	// committed. It then waits for up to a second until this broker has applied them.
 	Control func(ctx context.Context, req controller.Request) (kmsg.Response, error)
@@ -67,21 +67,21 @@ type Env struct {
 	// if auto.create.topics.enable is false.
 	AutoCreate func(ctx context.Context, topic string) error
 	// Quorum returns the state of the metadata quorum.
-	Quorum func(context.Context) (Quorum, error)
+	Quorum func(context.Context) (QuorumState, error)
 	// Groups is the group coordinator.
-	Groups Groups
+	Groups GroupCoordinator
 	// Transactions is the transaction coordinator.
-	Transactions Transactions
+	Transactions TxnCoordinator
 
 	// AddAtCoordinator adds partitions of this broker to a transaction, or verifies that they
 	// are part of it. The coordinator may be on another broker. It returns the same errors as
-	// Transactions.Ask. If the field is nil, handlers use the coordinator in this process.
-	AddAtCoordinator func(ctx context.Context, in txn.Add) (*kmsg.AddPartitionsToTxnResponseTransaction, error)
+	// TxnCoordinator.CallShard. If the field is nil, handlers use the coordinator in this process.
+	AddAtCoordinator func(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error)
 
 	// Replicas gives access to the partition replicas on this broker.
-	Replicas Replicas
+	Replicas ReplicaManager
 	// Fetches holds the fetch sessions. If it is nil, fetch sessions are disabled.
-	Fetches *Fetches
+	Fetches *FetchSessions
 	// FetchMaxBytes limits the records of a Fetch response. Default 55 MiB. Kafka's
 	// fetch.max.bytes.
 	FetchMaxBytes int
@@ -93,8 +93,8 @@ type Env struct {
 	Audit func(*Call, kmsg.Response)
 }
 
-// Replicas has the methods of replica.Manager that handlers use.
-type Replicas interface {
+// ReplicaManager has the methods of replica.Manager that handlers use.
+type ReplicaManager interface {
 	Partition(topic string, n int32) (*replica.Partition, error)
 	Partitions() iter.Seq[*replica.Partition]
 	LogDir() replica.LogDir
@@ -103,19 +103,19 @@ type Replicas interface {
 // clusterName is the name of the cluster resource in ACLs.
 const clusterName = "kafka-cluster"
 
-// May reports whether the client may do an operation on a resource.
-func (e *Env) May(conn *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
+// IsAuthorized reports whether the client may do an operation on a resource.
+func (e *Env) IsAuthorized(conn *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
 	return e.Authorize == nil || e.Authorize(conn, op, kind, name)
 }
 
 // mayAccessTopic reports whether the client is authorized for an operation on a topic.
 func (e *Env) mayAccessTopic(conn *Conn, op kmsg.ACLOperation, topic string) bool {
-	return e.May(conn, op, kmsg.ACLResourceTypeTopic, topic)
+	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeTopic, topic)
 }
 
 // mayAccessGroup reports whether the client is authorized for an operation on a group.
 func (e *Env) mayAccessGroup(conn *Conn, op kmsg.ACLOperation, group string) bool {
-	return e.May(conn, op, kmsg.ACLResourceTypeGroup, group)
+	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeGroup, group)
 }
 
 // splitGroupsByAuthorization splits groups into those on which the client may do an operation, and the
@@ -133,7 +133,7 @@ func (e *Env) splitGroupsByAuthorization(conn *Conn, op kmsg.ACLOperation, group
 
 // mayAccessCluster reports whether the client is authorized for an operation on the cluster.
 func (e *Env) mayAccessCluster(conn *Conn, op kmsg.ACLOperation) bool {
-	return e.May(conn, op, kmsg.ACLResourceTypeCluster, clusterName)
+	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeCluster, clusterName)
 }
 
 func (e *Env) features() Features {

@@ -12,10 +12,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// forward sends a client's request to the active controller, in an Envelope request with the
+// forwardToController sends a client's request to the active controller, in an Envelope request with the
 // client's principal and address (KIP-590). ok is false if this node must respond itself,
 // because it is the active controller or cannot reach the active controller.
-func (e *Env) forward(ctx context.Context, call *Call) (answer Answer, ok bool) {
+func (e *Env) forwardToController(ctx context.Context, call *Call) (answer EncodedResponse, ok bool) {
 	req := kmsg.NewPtrEnvelopeRequest()
 	req.RequestData = protocol.AppendRequestHeader(nil, protocol.RequestHeader{
 		Key: call.Key, Version: call.Version, Correlation: call.Correlation, ClientID: clientID(call),
@@ -25,26 +25,26 @@ func (e *Env) forward(ctx context.Context, call *Call) (answer Answer, ok bool) 
 	req.ClientHostAddress = clientIPBytes(call.Conn)
 	resp, err := e.Forward(ctx, req)
 	if err != nil || resp.ErrorCode != 0 {
-		return Answer{}, false
+		return EncodedResponse{}, false
 	}
 	frame := append(make([]byte, 4, 4+len(resp.ResponseData)), resp.ResponseData...)
 	endFrame(frame, 0)
-	return Answer{Parts: []Part{{Bytes: frame}}}, true
+	return EncodedResponse{Parts: []ResponsePart{{Bytes: frame}}}, true
 }
 
-// mustForward reports whether the request came to a broker that is not the active controller,
+// mustForwardToController reports whether the request came to a broker that is not the active controller,
 // and so must be forwarded.
-func (e *Env) mustForward(call *Call) bool {
+func (e *Env) mustForwardToController(call *Call) bool {
 	return !call.Conn.Controller && e.Active != nil && !e.Active()
 }
 
 // sendToControllerAsClient sends req, instead of the client's original request, to the active controller.
 // The request runs with the client's permissions.
 func (e *Env) sendToControllerAsClient(ctx context.Context, call *Call, req kmsg.Request) (kmsg.Response, error) {
-	if e.mustForward(call) {
+	if e.mustForwardToController(call) {
 		changed := *call
 		changed.Body = req.AppendTo(nil)
-		if answer, ok := e.forward(ctx, &changed); ok {
+		if answer, ok := e.forwardToController(ctx, &changed); ok {
 			_, body, err := protocol.ReadResponseHeader(answer.Parts[0].Bytes[4:], call.Key, call.Version)
 			if err != nil {
 				return nil, err

@@ -133,12 +133,12 @@ func TestNodesAreToldWhoIsNoController(t *testing.T) {
 // Kafka's AuthHelper.computeDescribeClusterResponse answers.
 func TestDescribeClusterFitsTheListener(t *testing.T) {
 	n := newNode(t, 1)
-	n.commit(&record.RegisterController{ControllerID: 2, EndPoints: []record.Endpoint{
+	n.commit(&record.RegisterControllerRecord{ControllerID: 2, EndPoints: []record.Endpoint{
 		{Name: "PLAINTEXT", Host: "h", Port: 9}, {Name: "OTHER", Host: "h", Port: 10},
 	}})
 	env := n.Env
 	env.ClusterID = "id"
-	env.Quorum = func(context.Context) (Quorum, error) { return Quorum{LeaderID: 2}, nil }
+	env.Quorum = func(context.Context) (QuorumState, error) { return QuorumState{LeaderID: 2}, nil }
 	for name, tt := range map[string]struct {
 		controller bool
 		asked      int8

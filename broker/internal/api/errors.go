@@ -50,8 +50,8 @@ func errorCodeOf(err error) int16 {
 
 // replicaErrorCode returns the code for errors of partitions and their logs.
 func replicaErrorCode(err error) (int16, bool) {
-	if e, ok := errors.AsType[*replica.EpochError](err); ok {
-		if e.Fenced() {
+	if e, ok := errors.AsType[*replica.LeaderEpochMismatchError](err); ok {
+		if e.IsFenced() {
 			return kerr.FencedLeaderEpoch.Code, true
 		}
 		return kerr.UnknownLeaderEpoch.Code, true
@@ -66,19 +66,19 @@ func replicaErrorCode(err error) (int16, bool) {
 		return kerr.NotEnoughReplicas.Code, true
 	}
 	switch {
-	case isError[*replica.UnknownPartitionError](err):
+	case isErrorOfType[*replica.UnknownPartitionError](err):
 		return kerr.UnknownTopicOrPartition.Code, true
-	case isError[*replica.NotLeaderError](err), isError[*replica.UnknownReplicaError](err), isError[*replica.StaleBrokerError](err):
+	case isErrorOfType[*replica.NotLeaderError](err), isErrorOfType[*replica.UnknownReplicaError](err), isErrorOfType[*replica.StaleBrokerEpochError](err):
 		return kerr.NotLeaderForPartition.Code, true
-	case isError[*replica.OfflineError](err), isError[*logstore.StorageError](err), isError[*logstore.FailedError](err), isError[*logstore.ClosedError](err):
+	case isErrorOfType[*replica.OfflineError](err), isErrorOfType[*logstore.StorageError](err), isErrorOfType[*logstore.LogFailedError](err), isErrorOfType[*logstore.ClosedError](err):
 		return kerr.KafkaStorageError.Code, true
-	case isError[*logstore.OffsetError](err):
+	case isErrorOfType[*logstore.OffsetOutOfRangeError](err):
 		return kerr.OffsetOutOfRange.Code, true
-	case isError[*replica.OffsetNotAvailableError](err):
+	case isErrorOfType[*replica.OffsetNotAvailableError](err):
 		return kerr.OffsetNotAvailable.Code, true
-	case isError[*replica.PolicyError](err):
+	case isErrorOfType[*replica.PolicyViolationError](err):
 		return kerr.PolicyViolation.Code, true
-	case isError[*logstore.BatchTooLargeError](err):
+	case isErrorOfType[*logstore.BatchTooLargeError](err):
 		return kerr.RecordListTooLarge.Code, true
 	}
 	return 0, false
@@ -86,7 +86,7 @@ func replicaErrorCode(err error) (int16, bool) {
 
 // batchErrorCode returns the Kafka error code for errors in the batches that a producer has sent.
 func batchErrorCode(err error) (int16, bool) {
-	if e, ok := errors.AsType[*batch.RecordsError](err); ok {
+	if e, ok := errors.AsType[*batch.InvalidRecordsError](err); ok {
 		if e.Timestamp {
 			return kerr.InvalidTimestamp.Code, true
 		}
@@ -99,25 +99,25 @@ func batchErrorCode(err error) (int16, bool) {
 		return kerr.CorruptMessage.Code, true
 	}
 	switch {
-	case isError[*batch.TooLargeError](err):
+	case isErrorOfType[*batch.TooLargeError](err):
 		return kerr.MessageTooLarge.Code, true
-	case isError[*batch.CodecError](err):
+	case isErrorOfType[*batch.CodecError](err):
 		return kerr.UnsupportedCompressionType.Code, true
-	case isError[*producer.EpochError](err):
+	case isErrorOfType[*producer.StaleEpochError](err):
 		return kerr.InvalidProducerEpoch.Code, true
-	case isError[*producer.SequenceError](err):
+	case isErrorOfType[*producer.SequenceError](err):
 		return kerr.OutOfOrderSequenceNumber.Code, true
-	case isError[*producer.TxnStateError](err), isError[*producer.UnverifiedError](err):
+	case isErrorOfType[*producer.TxnStateError](err), isErrorOfType[*producer.UnverifiedTxnError](err):
 		return kerr.InvalidTxnState.Code, true
-	case isError[*producer.CoordinatorFencedError](err):
+	case isErrorOfType[*producer.CoordinatorFencedError](err):
 		return kerr.TransactionCoordinatorFenced.Code, true
 	}
 	return 0, false
 }
 
-// deniedMessage returns the message that a Kafka broker sends for an authorization failure.
+// authorizationFailedMessage returns the message that a Kafka broker sends for an authorization failure.
 // Package kerr has different, longer texts, which come from Kafka's documentation.
-func deniedMessage(err *kerr.Error) *string {
+func authorizationFailedMessage(err *kerr.Error) *string {
 	texts := map[*kerr.Error]string{
 		kerr.TopicAuthorizationFailed:           "Topic authorization failed.",
 		kerr.GroupAuthorizationFailed:           "Group authorization failed.",
@@ -131,14 +131,14 @@ func deniedMessage(err *kerr.Error) *string {
 	return &text
 }
 
-// isError reports whether err wraps an error of type E.
-func isError[E error](err error) bool {
+// isErrorOfType reports whether err wraps an error of type E.
+func isErrorOfType[E error](err error) bool {
 	_, ok := errors.AsType[E](err)
 	return ok
 }
 
 // mayBeUnknown lists the cases in which Kafka itself answers UNKNOWN_SERVER_ERROR. Tests
-// fail if any other response has this code (see Unknowns).
+// fail if any other response has this code (see UnknownServerErrorFields).
 var mayBeUnknown = map[kmsg.Key]string{
 	kmsg.JoinGroup:    "the group's record is larger than the topic allows",
 	kmsg.SyncGroup:    "the group's record is larger than the topic allows",

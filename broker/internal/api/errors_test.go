@@ -24,33 +24,33 @@ func TestCode(t *testing.T) {
 		want *kerr.Error
 	}{
 		{kerr.InvalidConfig, kerr.InvalidConfig},
-		{&replica.EpochError{Got: 3, Have: 4}, kerr.FencedLeaderEpoch},
-		{&replica.EpochError{Got: 4, Have: 3}, kerr.UnknownLeaderEpoch},
+		{&replica.LeaderEpochMismatchError{Got: 3, Have: 4}, kerr.FencedLeaderEpoch},
+		{&replica.LeaderEpochMismatchError{Got: 4, Have: 3}, kerr.UnknownLeaderEpoch},
 		{&replica.UnknownReplicaError{HasEpoch: true}, kerr.UnknownLeaderEpoch},
 		{&replica.UnknownReplicaError{}, kerr.NotLeaderForPartition},
 		{&replica.NotLeaderError{}, kerr.NotLeaderForPartition},
-		{&replica.StaleBrokerError{}, kerr.NotLeaderForPartition},
+		{&replica.StaleBrokerEpochError{}, kerr.NotLeaderForPartition},
 		{&replica.NotEnoughReplicasError{Appended: true}, kerr.NotEnoughReplicasAfterAppend},
 		{&replica.NotEnoughReplicasError{}, kerr.NotEnoughReplicas},
 		{&replica.UnknownPartitionError{}, kerr.UnknownTopicOrPartition},
 		{&replica.OfflineError{Err: errors.New("no disk")}, kerr.KafkaStorageError},
 		{&logstore.StorageError{}, kerr.KafkaStorageError},
-		{&logstore.FailedError{}, kerr.KafkaStorageError},
+		{&logstore.LogFailedError{}, kerr.KafkaStorageError},
 		{&logstore.ClosedError{}, kerr.KafkaStorageError},
-		{&logstore.OffsetError{}, kerr.OffsetOutOfRange},
+		{&logstore.OffsetOutOfRangeError{}, kerr.OffsetOutOfRange},
 		{&replica.OffsetNotAvailableError{}, kerr.OffsetNotAvailable},
-		{&replica.PolicyError{}, kerr.PolicyViolation},
+		{&replica.PolicyViolationError{}, kerr.PolicyViolation},
 		{&logstore.BatchTooLargeError{}, kerr.RecordListTooLarge},
-		{&batch.RecordsError{Timestamp: true}, kerr.InvalidTimestamp},
-		{&batch.RecordsError{}, kerr.InvalidRecord},
+		{&batch.InvalidRecordsError{Timestamp: true}, kerr.InvalidTimestamp},
+		{&batch.InvalidRecordsError{}, kerr.InvalidRecord},
 		{&batch.CorruptError{Legacy: true}, kerr.InvalidRecord},
 		{&batch.CorruptError{}, kerr.CorruptMessage},
 		{&batch.TooLargeError{}, kerr.MessageTooLarge},
 		{&batch.CodecError{}, kerr.UnsupportedCompressionType},
-		{&producer.EpochError{}, kerr.InvalidProducerEpoch},
+		{&producer.StaleEpochError{}, kerr.InvalidProducerEpoch},
 		{&producer.SequenceError{}, kerr.OutOfOrderSequenceNumber},
 		{&producer.TxnStateError{}, kerr.InvalidTxnState},
-		{&producer.UnverifiedError{}, kerr.InvalidTxnState},
+		{&producer.UnverifiedTxnError{}, kerr.InvalidTxnState},
 		{&producer.CoordinatorFencedError{}, kerr.TransactionCoordinatorFenced},
 		{session.ErrNotFound, kerr.FetchSessionIDNotFound},
 		{session.ErrEpoch, kerr.InvalidFetchSessionEpoch},
@@ -114,11 +114,11 @@ func TestCodesByVersion(t *testing.T) {
 		"offset not available, in 4":  {listOffsetsErrorCode(&replica.OffsetNotAvailableError{}, 4), kerr.LeaderNotAvailable.Code},
 		"offset not available, in 5":  {listOffsetsErrorCode(&replica.OffsetNotAvailableError{}, 5), kerr.OffsetNotAvailable.Code},
 		"not the leader, in 4":        {listOffsetsErrorCode(&replica.NotLeaderError{}, 4), kerr.NotLeaderForPartition.Code},
-		"admission: fenced":           {txnJoinErrorCode(fenced, verifyAbortable), epoch},
-		"admission: abortable, plain": {txnJoinErrorCode(kerr.TransactionAbortable.Code, verifyPlain), kerr.InvalidTxnState.Code},
-		"admission: abortable":        {txnJoinErrorCode(kerr.TransactionAbortable.Code, verifyAbortable), kerr.TransactionAbortable.Code},
-		"admission: abortable, added": {txnJoinErrorCode(kerr.TransactionAbortable.Code, addPartitions), kerr.TransactionAbortable.Code},
-		"admission: another, plain":   {txnJoinErrorCode(kerr.InvalidProducerIDMapping.Code, verifyPlain), kerr.InvalidProducerIDMapping.Code},
+		"admission: fenced":           {addToTxnCodeForProducer(fenced, verifyAbortable), epoch},
+		"admission: abortable, plain": {addToTxnCodeForProducer(kerr.TransactionAbortable.Code, verifyPlain), kerr.InvalidTxnState.Code},
+		"admission: abortable":        {addToTxnCodeForProducer(kerr.TransactionAbortable.Code, verifyAbortable), kerr.TransactionAbortable.Code},
+		"admission: abortable, added": {addToTxnCodeForProducer(kerr.TransactionAbortable.Code, addPartitions), kerr.TransactionAbortable.Code},
+		"admission: another, plain":   {addToTxnCodeForProducer(kerr.InvalidProducerIDMapping.Code, verifyPlain), kerr.InvalidProducerIDMapping.Code},
 	} {
 		if got[0] != got[1] {
 			t.Errorf("%s: %v, want %v", name, kerr.TypedErrorForCode(got[0]), kerr.TypedErrorForCode(got[1]))
@@ -129,15 +129,15 @@ func TestCodesByVersion(t *testing.T) {
 // TestAdmissionOf: the versions in which a request changes how it comes into a
 // transaction, each at its bound.
 func TestAdmissionOf(t *testing.T) {
-	for version, want := range map[int16]joinMode{
+	for version, want := range map[int16]addToTxnMode{
 		3: verifyPlain, 10: verifyPlain, 11: verifyAbortable, 12: addPartitions, 13: addPartitions,
 	} {
-		if got := joinModeOf(version, produceAbortable, produceAdd); got != want {
+		if got := addToTxnModeForVersion(version, produceAbortable, produceAdd); got != want {
 			t.Errorf("Produce version %d: %d, want %d", version, got, want)
 		}
 	}
-	for version, want := range map[int16]joinMode{0: verifyPlain, 3: verifyPlain, 4: verifyAbortable, 5: addPartitions} {
-		if got := joinModeOf(version, txnOffsetsAbortable, txnOffsetsAdd); got != want {
+	for version, want := range map[int16]addToTxnMode{0: verifyPlain, 3: verifyPlain, 4: verifyAbortable, 5: addPartitions} {
+		if got := addToTxnModeForVersion(version, txnOffsetsAbortable, txnOffsetsAdd); got != want {
 			t.Errorf("TxnOffsetCommit version %d: %d, want %d", version, got, want)
 		}
 	}
@@ -149,7 +149,7 @@ func TestNotEntered(t *testing.T) {
 	again := "the coordinator of the transaction did not confirm the partition: "
 	for _, tc := range []struct {
 		code    *kerr.Error
-		how     joinMode
+		how     addToTxnMode
 		want    *kerr.Error
 		message string
 	}{
@@ -162,7 +162,7 @@ func TestNotEntered(t *testing.T) {
 		{kerr.InvalidTxnState, verifyPlain, kerr.InvalidTxnState, "the partition is not in the transaction"},
 		{kerr.InvalidProducerEpoch, verifyPlain, kerr.InvalidProducerEpoch, ""},
 	} {
-		got := txnJoinFailureResult(tc.code.Code, tc.how)
+		got := resultForAddToTxnFailure(tc.code.Code, tc.how)
 		message := ""
 		if got.message != nil {
 			message = *got.message

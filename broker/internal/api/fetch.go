@@ -23,30 +23,30 @@ import (
 // epochs, version 12 the offset where logs diverge, and version 16 the current leader
 // (KIP-951). From version 11 on, followers can serve consumers (KIP-392). Version 13 has topic
 // ids instead of names. Versions 15, 17 and 18 add fields for followers.
-func fetch(ctx context.Context, env *Env, call *Call) (Answer, error) {
-	decoded, err := decode(call)
+func fetch(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
+	decoded, err := decodeRequest(call)
 	if err != nil {
-		return Answer{}, err
+		return EncodedResponse{}, err
 	}
 	req := decoded.(*kmsg.FetchRequest)
-	f := &fetchCall{clusterView: env.view(call), req: req, fetches: env.Fetches, began: time.Now()}
+	f := &fetchCall{partitionLookup: env.newPartitionLookup(call), req: req, fetches: env.Fetches, began: time.Now()}
 	if f.fetches == nil {
-		f.fetches = NewFetches(session.Config{Slots: -1}, nil)
+		f.fetches = NewFetchSessions(session.Config{Slots: -1}, nil)
 	}
 	f.readRequest()
-	poll, err := f.fetches.begin(f.began, f.session(), f.isolation)
+	poll, err := f.fetches.beginFetch(f.began, f.sessionRequest(), f.isolation)
 	if err != nil {
 		return f.encodeResponse(errorCodeOf(err), session.NoSession), nil
 	}
 	f.poll = poll
 	if err := f.run(ctx); err != nil {
-		f.release()
-		f.fetches.abandon(poll)
-		return Answer{}, err
+		f.releaseRecords()
+		f.fetches.cancelFetch(poll)
+		return EncodedResponse{}, err
 	}
-	id, err := f.fetches.endPoll(time.Now(), poll, f.reads)
+	id, err := f.fetches.finishFetch(time.Now(), poll, f.reads)
 	if err != nil {
-		f.release()
+		f.releaseRecords()
 		f.reads = nil
 		return f.encodeResponse(errorCodeOf(err), id), nil
 	}
@@ -55,24 +55,24 @@ func fetch(ctx context.Context, env *Env, call *Call) (Answer, error) {
 
 // fetchCall is the state of one Fetch call.
 type fetchCall struct {
-	clusterView
+	partitionLookup
 	req       *kmsg.FetchRequest
-	fetches   *Fetches
-	poll      sessionPoll
+	fetches   *FetchSessions
+	poll      requestSessionState
 	began     time.Time
-	isolation replica.Isolation
+	isolation replica.IsolationLevel
 	replicaID int32 // -1 for consumers, debugReplica for debugging, otherwise the id of a follower.
 	epoch     int64 // The broker epoch of the follower; -1 if the request has none.
 	maxBytes  int
 	minBytes  int
 
-	reads []partitionRead
+	reads []partitionFetchState
 	nodes []brokerAddress // The leaders of partitions that this broker does not lead.
 }
 
-// partitionRead is one partition of a fetch.
-type partitionRead struct {
-	ask       session.Ask
+// partitionFetchState is one partition of a fetch.
+type partitionFetchState struct {
+	ask       session.PartitionToRead
 	topic     *controller.Topic  // Nil if the topic does not exist.
 	partition *replica.Partition // Nil if this broker cannot read the partition.
 	out       fetchedPartition
@@ -112,9 +112,9 @@ func (f *fetchCall) readRequest() {
 	f.minBytes = min(int(f.req.MinBytes), f.maxBytes)
 }
 
-// session returns the session part of the request.
-func (f *fetchCall) session() session.Fetch {
-	s := session.Fetch{
+// sessionRequest returns the session part of the request.
+func (f *fetchCall) sessionRequest() session.FetchRequest {
+	s := session.FetchRequest{
 		SessionID: session.NoSession, Epoch: session.FinalEpoch,
 		UsesIDs: f.req.Version >= 13, Follower: f.isFromFollower(),
 	}
@@ -123,9 +123,9 @@ func (f *fetchCall) session() session.Fetch {
 	}
 	for _, t := range f.req.Topics {
 		for _, p := range t.Partitions {
-			s.Parts = append(s.Parts, session.Part{
-				Key: session.Key{Topic: t.Topic, TopicID: t.TopicID, Partition: p.Partition},
-				Want: session.Want{
+			s.Parts = append(s.Parts, session.RequestedPartition{
+				PartitionKey: session.PartitionKey{Topic: t.Topic, TopicID: t.TopicID, Partition: p.Partition},
+				FetchParams: session.FetchParams{
 					Offset: p.FetchOffset, LogStart: p.LogStartOffset, MaxBytes: p.PartitionMaxBytes,
 					CurrentEpoch: p.CurrentLeaderEpoch, LastEpoch: p.LastFetchedEpoch,
 				},
@@ -134,7 +134,7 @@ func (f *fetchCall) session() session.Fetch {
 	}
 	for _, t := range f.req.ForgottenTopics {
 		for _, p := range t.Partitions {
-			s.Forgotten = append(s.Forgotten, session.Key{Topic: t.Topic, TopicID: t.TopicID, Partition: p})
+			s.Forgotten = append(s.Forgotten, session.PartitionKey{Topic: t.Topic, TopicID: t.TopicID, Partition: p})
 		}
 	}
 	return s
@@ -143,23 +143,23 @@ func (f *fetchCall) session() session.Fetch {
 // run reads until there are enough records, or until the maximum wait time of the
 // request.
 func (f *fetchCall) run(ctx context.Context) error {
-	if f.readPartitions(false, !f.sessionless()) {
+	if f.readPartitions(false, !f.isSessionless()) {
 		return nil
 	}
-	if f.sessionless() {
+	if f.isSessionless() {
 		// Most fetches do not need to wait, so the first read did not watch the partitions for
 		// changes. Start watching them now, and read again.
-		f.release()
+		f.releaseRecords()
 		if f.readPartitions(true, true) {
 			return nil
 		}
 	}
 	timer := time.NewTimer(time.Until(f.began.Add(time.Duration(f.req.MaxWaitMillis) * time.Millisecond)))
 	defer timer.Stop()
-	changed, passed := f.poll.listener.waiter.C(), f.poll.listener.passed
+	changed, passed := f.poll.listener.waiter.WakeupChan(), f.poll.listener.passed
 	for {
 		// Release the records, because a waiting request must not keep files open.
-		f.release()
+		f.releaseRecords()
 		last := false
 		select {
 		case <-changed:
@@ -180,8 +180,8 @@ func (f *fetchCall) run(ctx context.Context) error {
 	}
 }
 
-// sessionless reports whether the client wants no session.
-func (f *fetchCall) sessionless() bool {
+// isSessionless reports whether the client wants no session.
+func (f *fetchCall) isSessionless() bool {
 	return f.req.Version < 7 || f.req.SessionEpoch == session.FinalEpoch
 }
 
@@ -198,7 +198,7 @@ func (f *fetchCall) readPartitions(again, watch bool) (enough bool) {
 		f.reads = append(f.reads, f.resolvePartition(a))
 	}
 	if watch {
-		f.fetches.watch(f.poll, f.reads)
+		f.fetches.watchPartitions(f.poll, f.reads)
 	}
 
 	left, minOne, bytes := f.maxBytes, true, 0
@@ -211,12 +211,12 @@ func (f *fetchCall) readPartitions(again, watch bool) (enough bool) {
 		}
 		readable++
 		if r.partition != nil {
-			f.read(r, left, minOne, again)
+			f.readPartitionRecords(r, left, minOne, again)
 		}
 		size := r.out.size()
 		minOne = minOne && size == 0
 		left = max(0, left-size)
-		bytes += size + r.span.HeldBack()
+		bytes += size + r.span.OmittedPartialBatchBytes()
 		enough = enough || r.out.code != 0 || r.out.diverging != nil
 	}
 	return enough || readable == 0 || bytes >= f.minBytes
@@ -231,18 +231,18 @@ func (f *fetchCall) topicName(id [16]byte) string {
 }
 
 // resolvePartition finds the replica of a partition and checks whether the client may read it.
-func (f *fetchCall) resolvePartition(a session.Ask) partitionRead {
-	r := partitionRead{ask: a}
+func (f *fetchCall) resolvePartition(a session.PartitionToRead) partitionFetchState {
+	r := partitionFetchState{ask: a}
 	name := a.Topic
 	if f.req.Version >= 13 {
 		name = a.Name
 	}
 	ok := false
 	r.topic, ok = f.image.Topic(name)
-	t := fetchTopic{a.Topic, a.TopicID}
-	refuse := func(errorCode int16) partitionRead {
-		r.topic, r.refused, r.out = nil, true, failedFetch(t, a.Partition, errorCode)
-		r.out.aborted = []producer.Aborted{} // An empty list and not null, as in Kafka.
+	t := topicNameOrID{a.Topic, a.TopicID}
+	refuse := func(errorCode int16) partitionFetchState {
+		r.topic, r.refused, r.out = nil, true, fetchErrorResult(t, a.Partition, errorCode)
+		r.out.aborted = []producer.AbortedTxn{} // An empty list and not null, as in Kafka.
 		return r
 	}
 	switch {
@@ -255,12 +255,12 @@ func (f *fetchCall) resolvePartition(a session.Ask) partitionRead {
 	case !ok || int(a.Partition) < 0 || int(a.Partition) >= len(r.topic.Partitions):
 		return refuse(kerr.UnknownTopicOrPartition.Code)
 	}
-	r.out = failedFetch(t, a.Partition, 0)
+	r.out = fetchErrorResult(t, a.Partition, 0)
 	if f.req.Version >= 13 && r.topic.ID != a.TopicID { // The topic was deleted and created again.
 		r.out.code = kerr.InconsistentTopicID.Code
 		return r
 	}
-	p, err := f.partition(r.topic, a.Partition)
+	p, err := f.localReplica(r.topic, a.Partition)
 	if errors.Is(err, errRecreated) && f.req.Version >= 13 {
 		err = kerr.InconsistentTopicID
 	}
@@ -272,9 +272,9 @@ func (f *fetchCall) resolvePartition(a session.Ask) partitionRead {
 	return r
 }
 
-// read reads records from one partition, up to the byte limit in the parameter left. If minOne
+// readPartitionRecords reads records from one partition, up to the byte limit in the parameter left. If minOne
 // is true, it reads the first batch even if that batch exceeds the limit.
-func (f *fetchCall) read(r *partitionRead, left int, minOne, again bool) {
+func (f *fetchCall) readPartitionRecords(r *partitionFetchState, left int, minOne, again bool) {
 	q := replica.ReadRequest{
 		Offset: r.ask.Offset, CurrentEpoch: r.ask.CurrentEpoch, LastFetchedEpoch: r.ask.LastEpoch,
 		MaxBytes: max(0, min(int(r.ask.MaxBytes), left)), MinOne: minOne,
@@ -282,7 +282,7 @@ func (f *fetchCall) read(r *partitionRead, left int, minOne, again bool) {
 		AnyReplica: f.replicaID == debugReplica || f.replicaID == -1 && f.req.Version >= 11,
 	}
 	if f.isFromFollower() {
-		q.Follower = &replica.FollowerRead{ID: f.replicaID, BrokerEpoch: f.epoch, LogStart: r.ask.LogStart, Again: again}
+		q.Follower = &replica.FollowerFetchInfo{ID: f.replicaID, BrokerEpoch: f.epoch, LogStart: r.ask.LogStart, Again: again}
 	}
 	res, err := r.partition.Read(time.Now(), q)
 	if errors.Is(err, syscall.EMFILE) && !minOne {
@@ -299,7 +299,7 @@ func (f *fetchCall) read(r *partitionRead, left int, minOne, again bool) {
 	r.out.highWatermark, r.out.stable, r.out.logStart = res.HighWatermark, res.Stable, res.LogStart
 	r.out.aborted = res.Aborted
 	if res.Diverging != nil {
-		r.out.diverging = &epochEnd{res.Diverging.Epoch, res.Diverging.End}
+		r.out.diverging = &epochEndOffset{res.Diverging.Epoch, res.Diverging.End}
 	}
 	r.more = res.More
 	r.span = res.Span
@@ -318,8 +318,8 @@ func (f *fetchCall) errorCode(err error) int16 {
 	return c
 }
 
-// release releases the records that were read.
-func (f *fetchCall) release() {
+// releaseRecords releases the records that were read.
+func (f *fetchCall) releaseRecords() {
 	for i := range f.reads {
 		f.reads[i].span.Release()
 		f.reads[i].span, f.reads[i].out.records = logstore.Span{}, nil
@@ -327,7 +327,7 @@ func (f *fetchCall) release() {
 }
 
 // encodeResponse encodes the response.
-func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) Answer {
+func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) EncodedResponse {
 	resp := fetchResponse{version: f.req.Version, code: errorCode, sessionID: sessionID}
 	for i := range f.reads {
 		if r := &f.reads[i]; r.included {
@@ -336,7 +336,7 @@ func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) Answer {
 		}
 	}
 	resp.nodes = f.nodes
-	buf := f.env.buffer(0)
+	buf := f.env.allocateBuffer(0)
 	out := beginFrame(buf.B[:0], f.call, f.req.Version)
 	out, cuts := resp.appendTo(out, nil)
 	records := 0
@@ -345,8 +345,8 @@ func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) Answer {
 	}
 	endFrame(out, records)
 	giveBack := f.env.bufferReleaseFunc(buf)
-	return Answer{Parts: insertSpans(out, cuts), Release: func() {
-		f.release()
+	return EncodedResponse{Parts: insertFileRanges(out, cuts), Release: func() {
+		f.releaseRecords()
 		if giveBack != nil {
 			giveBack()
 		}
@@ -355,12 +355,12 @@ func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) Answer {
 
 // addLeaderHint adds the current leader of a partition if this broker does not lead it, or
 // if the client has an old leader epoch.
-func (f *fetchCall) addLeaderHint(r *partitionRead) {
+func (f *fetchCall) addLeaderHint(r *partitionFetchState) {
 	if f.req.Version < 16 || r.topic == nil {
 		return
 	}
 	switch r.out.code {
 	case kerr.NotLeaderForPartition.Code, kerr.FencedLeaderEpoch.Code:
-		r.out.currentLeader, f.nodes = f.leader(r.topic.Name, r.ask.Partition, f.nodes)
+		r.out.currentLeader, f.nodes = f.findLeader(r.topic.Name, r.ask.Partition, f.nodes)
 	}
 }

@@ -331,10 +331,10 @@ func TestFetchCommitted(t *testing.T) {
 	n.topic("t", 1, 1)
 	n.topic("filler", 2, 1)
 	n.fill("filler", 0, "x")
-	m := batch.Plain(0, -1)
+	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
 	p := n.partition("t", 0)
-	appendTo := func(b batch.Batch, o producer.Origin) {
+	appendTo := func(b batch.Batch, o producer.AppendOrigin) {
 		t.Helper()
 		if _, err := p.Append(time.Now(), b, replica.AppendOptions{Acks: replica.AcksLeader, Origin: o, Guard: producer.Trusted}); err != nil {
 			t.Fatal(err)
@@ -354,9 +354,9 @@ func TestFetchCommitted(t *testing.T) {
 	if got, line := fetch(0); line != "0: 0:open 1:plain" || got.AbortedTransactions != nil {
 		t.Errorf("uncommitted, open: %q %+v", line, got)
 	}
-	end := batch.Plain(0, -1)
+	end := batch.DefaultHeaderFields(0, -1)
 	end.ProducerID, end.ProducerEpoch = 7, 0
-	appendTo(batch.EndTxn(end, false, 1, time.Now().UnixMilli()), producer.Coordinator)
+	appendTo(batch.NewEndTxnMarker(end, false, 1, time.Now().UnixMilli()), producer.Coordinator)
 	got, _ := fetch(1)
 	if got.LastStableOffset != 3 || len(got.AbortedTransactions) != 1 || got.AbortedTransactions[0].ProducerID != 7 || got.AbortedTransactions[0].FirstOffset != 0 {
 		t.Errorf("committed, aborted: %+v", got)

@@ -9,11 +9,11 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/session"
 )
 
-// Fetches holds the fetch sessions of a broker (KIP-227) and watches their partitions for
-// changes. Each session has one replica.Waiter, which is registered with a partition only
+// FetchSessions holds the fetch sessions of a broker (KIP-227) and watches their partitions for
+// changes. Each session has one replica.FetchWaiter, which is registered with a partition only
 // once, when the partition joins the session. Later fetches therefore register nothing, even
-// for ten thousand partitions. Fetches is safe for concurrent use.
-type Fetches struct {
+// for ten thousand partitions. FetchSessions is safe for concurrent use.
+type FetchSessions struct {
 	mu struct {
 		sync.Mutex // Never held while a partition is read or waited for.
 
@@ -22,16 +22,16 @@ type Fetches struct {
 	}
 }
 
-// NewFetches returns an empty cache of sessions. rng creates the session ids.
-func NewFetches(cfg session.Config, rng *rand.Rand) *Fetches {
-	f := &Fetches{}
+// NewFetchSessions returns an empty cache of sessions. rng creates the session ids.
+func NewFetchSessions(cfg session.Config, rng *rand.Rand) *FetchSessions {
+	f := &FetchSessions{}
 	f.mu.cache = session.NewCache(cfg)
 	f.mu.rng = rng
 	return f
 }
 
 // Stats returns statistics of the session cache, for metrics.
-func (f *Fetches) Stats() session.Stats {
+func (f *FetchSessions) Stats() session.CacheStats {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.cache.Stats()
@@ -40,8 +40,8 @@ func (f *Fetches) Stats() session.Stats {
 // sessionNotifier wakes the waiting fetch of a session when a partition changes. It is stored in the
 // session's Tag field.
 type sessionNotifier struct {
-	waiter    *replica.Waiter
-	isolation replica.Isolation
+	waiter    *replica.FetchWaiter
+	isolation replica.IsolationLevel
 	passed    chan struct{} // Lets an older fetch of the session pass a wake-up on to the newer fetch.
 }
 
@@ -49,52 +49,52 @@ type sessionNotifier struct {
 // It is stored in the entry's Tag field.
 type watchedPartition struct {
 	partition *replica.Partition
-	watch     *replica.Watch
+	watch     *replica.PartitionWatch
 }
 
-// sessionPoll is the session state of one Fetch request. Another connection may use the same
-// session concurrently, so access to the session requires Fetches.mu.
-type sessionPoll struct {
-	*session.Poll
+// requestSessionState is the session state of one Fetch request. Another connection may use the same
+// session concurrently, so access to the session requires FetchSessions.mu.
+type requestSessionState struct {
+	*session.FetchContext
 	listener *sessionNotifier // The session's listener when the fetch began.
 }
 
-// begin finds the session of a fetch.
-func (f *Fetches) begin(now time.Time, q session.Fetch, isolation replica.Isolation) (sessionPoll, error) {
+// beginFetch finds the session of a fetch.
+func (f *FetchSessions) beginFetch(now time.Time, q session.FetchRequest, isolation replica.IsolationLevel) (requestSessionState, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	poll, err := f.mu.cache.Begin(now, q)
+	poll, err := f.mu.cache.BeginFetch(now, q)
 	if err != nil {
-		return sessionPoll{}, err
+		return requestSessionState{}, err
 	}
 	for _, e := range poll.Removed {
-		unwatch(e)
+		unwatchPartition(e)
 	}
 	f.unwatchClosedSessionsLocked(poll)
 	if l, ok := poll.Session.Tag.(*sessionNotifier); ok && l.isolation == isolation {
-		return sessionPoll{poll, l}, nil
+		return requestSessionState{poll, l}, nil
 	}
 	// The session is new, or its isolation level has changed. Read every partition again.
-	for e := range poll.Session.Entries() {
-		unwatch(e)
-		poll.Session.Ready(e)
+	for e := range poll.Session.Partitions() {
+		unwatchPartition(e)
+		poll.Session.MarkPartitionReady(e)
 	}
-	l := &sessionNotifier{replica.NewWaiter(), isolation, make(chan struct{}, 1)}
+	l := &sessionNotifier{replica.NewFetchWaiter(), isolation, make(chan struct{}, 1)}
 	poll.Session.Tag = l
-	return sessionPoll{poll, l}, nil
+	return requestSessionState{poll, l}, nil
 }
 
 // unwatchClosedSessionsLocked stops watching the partitions of sessions that have ended.
-func (f *Fetches) unwatchClosedSessionsLocked(poll *session.Poll) {
+func (f *FetchSessions) unwatchClosedSessionsLocked(poll *session.FetchContext) {
 	for _, s := range poll.Closed {
-		for e := range s.Entries() {
-			unwatch(e)
+		for e := range s.Partitions() {
+			unwatchPartition(e)
 		}
 	}
 	poll.Closed = nil
 }
 
-func unwatch(e *session.Entry) {
+func unwatchPartition(e *session.CachedPartition) {
 	if w, ok := e.Tag.(*watchedPartition); ok {
 		w.watch.Stop()
 		e.Tag = nil
@@ -105,26 +105,26 @@ func unwatch(e *session.Entry) {
 // last call, and the number of partitions in the session. name resolves a topic id to its
 // name. If a newer fetch of the session is running on another connection, partitionsToRead
 // wakes that fetch and ok is false.
-func (f *Fetches) partitionsToRead(poll sessionPoll, name func(id [16]byte) string) (asks []session.Ask, of int, ok bool) {
+func (f *FetchSessions) partitionsToRead(poll requestSessionState, name func(id [16]byte) string) (asks []session.PartitionToRead, of int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, w := range poll.listener.waiter.Take(nil) {
-		poll.Session.Ready(w.Tag.(*session.Entry))
+	for _, w := range poll.listener.waiter.TakeChangedWatches(nil) {
+		poll.Session.MarkPartitionReady(w.Tag.(*session.CachedPartition))
 	}
-	if poll.Overtaken() {
+	if poll.HasNewerRequest() {
 		select {
 		case poll.listener.passed <- struct{}{}:
 		default:
 		}
 		return nil, 0, false
 	}
-	poll.Session.Resolve(name)
-	return poll.Asks(), poll.Session.Len(), true
+	poll.Session.ResolveTopicNames(name)
+	return poll.PartitionsToRead(), poll.Session.Len(), true
 }
 
-// watch subscribes the session to changes of the given partitions. Call it before reading
+// watchPartitions subscribes the session to changes of the given partitions. Call it before reading
 // them, so that no change is missed.
-func (f *Fetches) watch(poll sessionPoll, reads []partitionRead) {
+func (f *FetchSessions) watchPartitions(poll requestSessionState, reads []partitionFetchState) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	l := poll.listener
@@ -132,12 +132,12 @@ func (f *Fetches) watch(poll sessionPoll, reads []partitionRead) {
 		return // A later fetch has changed the isolation level of the session.
 	}
 	for i := range reads {
-		e, p := reads[i].ask.Entry, reads[i].partition
+		e, p := reads[i].ask.CachedPartition, reads[i].partition
 		if w, ok := e.Tag.(*watchedPartition); ok {
 			if w.partition == p {
 				continue
 			}
-			unwatch(e)
+			unwatchPartition(e)
 		}
 		if p != nil {
 			e.Tag = &watchedPartition{p, p.Watch(l.waiter, l.isolation, e)}
@@ -145,38 +145,38 @@ func (f *Fetches) watch(poll sessionPoll, reads []partitionRead) {
 	}
 }
 
-// endPoll completes a fetch in its session. It marks the entries of reads that the response
+// finishFetch completes a fetch in its session. It marks the entries of reads that the response
 // must include, and returns the session id for the response.
-func (f *Fetches) endPoll(now time.Time, poll sessionPoll, reads []partitionRead) (id int32, err error) {
+func (f *FetchSessions) finishFetch(now time.Time, poll requestSessionState, reads []partitionFetchState) (id int32, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range reads {
 		r := &reads[i]
-		r.included = poll.Include(r.ask.Entry, session.Result{
+		r.included = poll.RecordReadResult(r.ask.CachedPartition, session.PartitionReadResult{
 			Bytes: r.out.size(), HighWatermark: r.out.highWatermark, LogStart: r.out.logStart,
 			Failed: r.out.code != 0, Diverging: r.out.diverging != nil, Preferred: r.out.preferred >= 0, More: r.more,
 		})
 	}
-	id, err = poll.Done(now, f.mu.rng)
-	f.unwatchClosedSessionsLocked(poll.Poll)
-	f.unwatchIfSessionlessLocked(poll.Poll)
+	id, err = poll.Finish(now, f.mu.rng)
+	f.unwatchClosedSessionsLocked(poll.FetchContext)
+	f.unwatchIfSessionlessLocked(poll.FetchContext)
 	return id, err
 }
 
-// abandon cleans up after a fetch whose client has disconnected.
-func (f *Fetches) abandon(poll sessionPoll) {
+// cancelFetch cleans up after a fetch whose client has disconnected.
+func (f *FetchSessions) cancelFetch(poll requestSessionState) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.unwatchIfSessionlessLocked(poll.Poll)
+	f.unwatchIfSessionlessLocked(poll.FetchContext)
 }
 
 // unwatchIfSessionlessLocked stops watching the partitions of a fetch, unless the fetch has a session that
 // stays in the cache.
-func (f *Fetches) unwatchIfSessionlessLocked(poll *session.Poll) {
-	if poll.Kept() {
+func (f *FetchSessions) unwatchIfSessionlessLocked(poll *session.FetchContext) {
+	if poll.IsSessionCached() {
 		return
 	}
-	for e := range poll.Session.Entries() {
-		unwatch(e)
+	for e := range poll.Session.Partitions() {
+		unwatchPartition(e)
 	}
 }

@@ -87,14 +87,14 @@ func TestFetchSessionKeepsTheName(t *testing.T) {
 		return resp.SessionID
 	}
 	first := step("begun", 0, 0, "1:", true, want1{1, 0})
-	n.commit(&record.RemoveTopic{TopicID: id})
+	n.commit(&record.RemoveTopicRecord{TopicID: id})
 	step("deleted", first, 1, "1: error 3", true)
 	step("still", first, 2, "1: error 3", true)
 	second := step("begun after", 0, 0, "1: error 100", true, want1{1, 0})
 	other := n.topic("t", 2, 2)
 	step("made again", first, 3, "1: error 103", false)
 	step("made again, and begun after", second, 1, "1: error 100", true)
-	n.commit(&record.RemoveTopic{TopicID: other})
+	n.commit(&record.RemoveTopicRecord{TopicID: other})
 	n.topic("t", 3, 1)
 	step("made again with fewer partitions", first, 4, "1: error 3", true)
 }
@@ -245,17 +245,17 @@ func TestWatchesEndWithTheirSession(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n := newNode(t, 1)
 			n.topic("t", 1, 3)
-			n.Fetches = NewFetches(session.Config{Slots: 1}, rand.New(rand.NewPCG(1, 2)))
+			n.Fetches = NewFetchSessions(session.Config{Slots: 1}, rand.New(rand.NewPCG(1, 2)))
 			id := askFetch(t, n, sessionFetch(0, 0, want1{0, 0}, want1{1, 0})).SessionID
-			poll, err := n.Fetches.begin(time.Now(), session.Fetch{SessionID: id, Epoch: 1}, replica.Uncommitted)
+			poll, err := n.Fetches.beginFetch(time.Now(), session.FetchRequest{SessionID: id, Epoch: 1}, replica.Uncommitted)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := n.Fetches.endPoll(time.Now(), poll, nil); err != nil {
+			if _, err := n.Fetches.finishFetch(time.Now(), poll, nil); err != nil {
 				t.Fatal(err)
 			}
 			watching := func() (count int) {
-				for e := range poll.Session.Entries() {
+				for e := range poll.Session.Partitions() {
 					if e.Tag != nil {
 						count++
 					}

@@ -15,34 +15,34 @@ type fetchResponse struct {
 	nodes []brokerAddress
 }
 
-// fetchTopic is the name or the id of a topic in the response.
-type fetchTopic struct {
+// topicNameOrID is the name or the id of a topic in the response.
+type topicNameOrID struct {
 	name string   // Up to version 12.
 	id   [16]byte // From version 13 on.
 }
 
 // fetchedPartition is one partition of the response.
 type fetchedPartition struct {
-	topic         fetchTopic
+	topic         topicNameOrID
 	index         int32
 	code          int16
 	highWatermark int64
 	stable        int64
 	logStart      int64
-	aborted       []producer.Aborted // Nil (null) for read_uncommitted.
+	aborted       []producer.AbortedTxn // Nil (null) for read_uncommitted.
 	preferred     int32
-	diverging     *epochEnd // Nil if the logs do not diverge.
+	diverging     *epochEndOffset // Nil if the logs do not diverge.
 	currentLeader leaderHint
 	records       Span // Nil if there are no records.
 }
 
-type epochEnd struct {
+type epochEndOffset struct {
 	epoch int32
 	end   int64
 }
 
-// failedFetch returns a partition with an error code and without records.
-func failedFetch(t fetchTopic, index int32, code int16) fetchedPartition {
+// fetchErrorResult returns a partition with an error code and without records.
+func fetchErrorResult(t topicNameOrID, index int32, code int16) fetchedPartition {
 	return fetchedPartition{
 		topic: t, index: index, code: code,
 		highWatermark: -1, stable: -1, logStart: -1, preferred: -1, currentLeader: noLeader,
@@ -56,34 +56,34 @@ func (p *fetchedPartition) size() int {
 	return p.records.Len()
 }
 
-// spanPosition says where a span of records is inserted into the encoded response. The field
+// fileRangeInResponse says where a span of records is inserted into the encoded response. The field
 // at is the byte offset.
-type spanPosition struct {
+type fileRangeInResponse struct {
 	at   int
 	span Span
 }
 
 // appendTo appends the encoded response without its records to dst, and the positions of
 // the records to cuts.
-func (f *fetchResponse) appendTo(dst []byte, cuts []spanPosition) ([]byte, []spanPosition) {
+func (f *fetchResponse) appendTo(dst []byte, cuts []fileRangeInResponse) ([]byte, []fileRangeInResponse) {
 	w := wireWriter{b: dst, flex: f.version >= 12}
-	w.int32(f.throttleMs)
+	w.writeInt32(f.throttleMs)
 	if f.version >= 7 {
-		w.int16(f.code)
-		w.int32(f.sessionID)
+		w.writeInt16(f.code)
+		w.writeInt32(f.sessionID)
 	}
-	w.length(f.topicCount())
+	w.writeLength(f.topicCount())
 	for rest := f.parts; len(rest) > 0; {
-		n := sameTopicPrefixLen(rest)
+		n := countPartitionsOfFirstTopic(rest)
 		if f.version >= 13 {
-			w.uuid(rest[0].topic.id)
+			w.writeUUID(rest[0].topic.id)
 		} else {
-			w.str(rest[0].topic.name)
+			w.writeString(rest[0].topic.name)
 		}
-		w.length(n)
+		w.writeLength(n)
 		for i := range rest[:n] {
 			if at := rest[i].appendTo(&w, f.version); rest[i].size() > 0 {
-				cuts = append(cuts, spanPosition{at, rest[i].records})
+				cuts = append(cuts, fileRangeInResponse{at, rest[i].records})
 			}
 			if w.flex {
 				rest[i].appendTags(&w)
@@ -103,13 +103,14 @@ func (f *fetchResponse) appendTo(dst []byte, cuts []spanPosition) ([]byte, []spa
 // topicCount returns the number of topic headers.
 func (f *fetchResponse) topicCount() (n int) {
 	for rest := f.parts; len(rest) > 0; n++ {
-		rest = rest[sameTopicPrefixLen(rest):]
+		rest = rest[countPartitionsOfFirstTopic(rest):]
 	}
 	return n
 }
 
-// sameTopicPrefixLen returns how many consecutive partitions at the start of parts belong to the same topic.
-func sameTopicPrefixLen(parts []fetchedPartition) int {
+// countPartitionsOfFirstTopic returns how many consecutive partitions at the start of parts belong
+// to the same topic.
+func countPartitionsOfFirstTopic(parts []fetchedPartition) int {
 	n := 1
 	for n < len(parts) && parts[n].topic == parts[0].topic {
 		n++
@@ -120,27 +121,27 @@ func sameTopicPrefixLen(parts []fetchedPartition) int {
 // appendTo writes the partition's fields that come before the records, and returns the byte
 // offset at which the records belong.
 func (p *fetchedPartition) appendTo(w *wireWriter, version int16) (at int) {
-	w.int32(p.index)
-	w.int16(p.code)
-	w.int64(p.highWatermark)
-	w.int64(p.stable)
+	w.writeInt32(p.index)
+	w.writeInt16(p.code)
+	w.writeInt64(p.highWatermark)
+	w.writeInt64(p.stable)
 	if version >= 5 {
-		w.int64(p.logStart)
+		w.writeInt64(p.logStart)
 	}
 	if p.aborted == nil {
-		w.length(-1)
+		w.writeLength(-1)
 	} else {
-		w.length(len(p.aborted))
+		w.writeLength(len(p.aborted))
 		for _, a := range p.aborted {
-			w.int64(a.ProducerID)
-			w.int64(a.First)
+			w.writeInt64(a.ProducerID)
+			w.writeInt64(a.First)
 			w.writeEmptyTaggedFields()
 		}
 	}
 	if version >= 11 {
-		w.int32(p.preferred)
+		w.writeInt32(p.preferred)
 	}
-	w.length(p.size())
+	w.writeLength(p.size())
 	return len(w.b)
 }
 
@@ -153,11 +154,11 @@ func (p *fetchedPartition) appendTags(w *wireWriter) {
 	if p.currentLeader != noLeader {
 		n++
 	}
-	w.uvarint(n)
+	w.writeUvarint(n)
 	if p.diverging != nil {
-		w.tag(0, 4+8+1)
-		w.int32(p.diverging.epoch)
-		w.int64(p.diverging.end)
+		w.beginTaggedField(0, 4+8+1)
+		w.writeInt32(p.diverging.epoch)
+		w.writeInt64(p.diverging.end)
 		w.writeEmptyTaggedFields()
 	}
 	if p.currentLeader != noLeader {
@@ -165,14 +166,14 @@ func (p *fetchedPartition) appendTags(w *wireWriter) {
 	}
 }
 
-// insertSpans returns the parts of an Answer: the encoded response with the spans at their
+// insertFileRanges returns the parts of an EncodedResponse: the encoded response with the spans at their
 // positions.
-func insertSpans(encoded []byte, cuts []spanPosition) []Part {
-	parts := make([]Part, 0, 2*len(cuts)+1)
+func insertFileRanges(encoded []byte, cuts []fileRangeInResponse) []ResponsePart {
+	parts := make([]ResponsePart, 0, 2*len(cuts)+1)
 	from := 0
 	for _, c := range cuts {
-		parts = append(parts, Part{Bytes: encoded[from:c.at]}, Part{Span: c.span})
+		parts = append(parts, ResponsePart{Bytes: encoded[from:c.at]}, ResponsePart{Span: c.span})
 		from = c.at
 	}
-	return append(parts, Part{Bytes: encoded[from:]})
+	return append(parts, ResponsePart{Bytes: encoded[from:]})
 }

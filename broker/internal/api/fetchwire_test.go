@@ -15,7 +15,7 @@ import (
 type memSpan []byte
 
 func (s memSpan) Len() int { return len(s) }
-func (s memSpan) Buffers(dst net.Buffers) (net.Buffers, bool) {
+func (s memSpan) AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool) {
 	return append(dst, s), true
 }
 
@@ -24,17 +24,17 @@ func (s memSpan) File() (uintptr, int64, bool)            { return 0, 0, false }
 
 // drawFetched draws a partition, and returns it as kmsg has it too.
 func drawFetched(t *rapid.T) (fetchedPartition, kmsg.FetchResponseTopicPartition) {
-	p := failedFetch(fetchTopic{}, rapid.Int32().Draw(t, "index"), rapid.SampledFrom([]int16{0, 1, 6}).Draw(t, "code"))
+	p := fetchErrorResult(topicNameOrID{}, rapid.Int32().Draw(t, "index"), rapid.SampledFrom([]int16{0, 1, 6}).Draw(t, "code"))
 	k := kmsg.NewFetchResponseTopicPartition()
 	k.Partition, k.ErrorCode = p.index, p.code
 	k.RecordBatches = []byte{} // Never null, as Kafka's.
 	p.highWatermark, p.stable, p.logStart = rapid.Int64().Draw(t, "hw"), rapid.Int64().Draw(t, "stable"), rapid.Int64().Draw(t, "start")
 	k.HighWatermark, k.LastStableOffset, k.LogStartOffset = p.highWatermark, p.stable, p.logStart
 	if rapid.Bool().Draw(t, "read committed") {
-		p.aborted = []producer.Aborted{}
+		p.aborted = []producer.AbortedTxn{}
 		k.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
 		for i := range rapid.Int64Range(0, 3).Draw(t, "aborted") {
-			p.aborted = append(p.aborted, producer.Aborted{ProducerID: i, First: i * 10, Last: 99})
+			p.aborted = append(p.aborted, producer.AbortedTxn{ProducerID: i, First: i * 10, Last: 99})
 			a := kmsg.NewFetchResponseTopicPartitionAbortedTransaction()
 			a.ProducerID, a.FirstOffset = i, i*10
 			k.AbortedTransactions = append(k.AbortedTransactions, a)
@@ -44,7 +44,7 @@ func drawFetched(t *rapid.T) (fetchedPartition, kmsg.FetchResponseTopicPartition
 		p.preferred, k.PreferredReadReplica = 2, 2
 	}
 	if rapid.Bool().Draw(t, "diverging") {
-		p.diverging = &epochEnd{4, 77}
+		p.diverging = &epochEndOffset{4, 77}
 		k.DivergingEpoch.Epoch, k.DivergingEpoch.EndOffset = 4, 77
 	}
 	if rapid.Bool().Draw(t, "leader") {
@@ -75,7 +75,7 @@ func TestFetchResponseAsKmsgWritesIt(t *testing.T) {
 			topic.Topic, topic.TopicID = string(rune('a'+i%2)), [16]byte{byte(i % 2), 9} // Topics may come again.
 			for range rapid.IntRange(1, 3).Draw(t, "partitions") {
 				p, k := drawFetched(t)
-				p.topic = fetchTopic{topic.Topic, topic.TopicID}
+				p.topic = topicNameOrID{topic.Topic, topic.TopicID}
 				f.parts = append(f.parts, p)
 				topic.Partitions = append(topic.Partitions, k)
 			}
@@ -90,7 +90,7 @@ func TestFetchResponseAsKmsgWritesIt(t *testing.T) {
 		}
 		encoded, cuts := f.appendTo([]byte("size and header"), nil)
 		var got []byte
-		for _, p := range insertSpans(encoded, cuts) {
+		for _, p := range insertFileRanges(encoded, cuts) {
 			if p.Span != nil {
 				got = append(got, p.Span.(memSpan)...)
 			} else {

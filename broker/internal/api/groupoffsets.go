@@ -16,7 +16,7 @@ func offsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetCom
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	refuseAll := func(topics []kmsg.OffsetCommitRequestTopic, errorCode int16) {
 		for _, t := range topics {
-			resp.Topics = append(resp.Topics, refusedCommit(t, errorCode))
+			resp.Topics = append(resp.Topics, offsetCommitErrorResult(t, errorCode))
 		}
 	}
 	if !env.mayAccessGroup(call.Conn, kmsg.ACLOperationRead, req.Group) {
@@ -55,8 +55,8 @@ func offsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetCom
 	}
 	body := *req
 	body.Topics = known
-	out, err := env.Groups.Ask(ctx, req.Group, group.Request{
-		ClientID: call.Client(), ClientHost: "/" + call.Conn.Host(), Body: &body,
+	out, err := env.Groups.CallShard(ctx, req.Group, group.Request{
+		ClientID: call.ClientIDOrEmpty(), ClientHost: "/" + call.Conn.Host(), Body: &body,
 	})
 	if ctx.Err() != nil {
 		return resp, ctx.Err()
@@ -64,7 +64,7 @@ func offsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetCom
 	if err != nil {
 		more := make([]kmsg.OffsetCommitResponseTopic, len(known))
 		for i, t := range known {
-			more[i] = refusedCommit(t, coordinatorErrorCode(err))
+			more[i] = offsetCommitErrorResult(t, coordinatorErrorCode(err))
 		}
 		resp.Topics = mergeCommitResults(resp.Topics, more)
 	} else {
@@ -111,7 +111,7 @@ func mergeCommitResults(to, more []kmsg.OffsetCommitResponseTopic) []kmsg.Offset
 	return to
 }
 
-func refusedCommit(t kmsg.OffsetCommitRequestTopic, errorCode int16) kmsg.OffsetCommitResponseTopic {
+func offsetCommitErrorResult(t kmsg.OffsetCommitRequestTopic, errorCode int16) kmsg.OffsetCommitResponseTopic {
 	rt := kmsg.NewOffsetCommitResponseTopic()
 	rt.Topic, rt.TopicID = t.Topic, t.TopicID
 	for _, p := range t.Partitions {
@@ -201,7 +201,7 @@ func (e *Env) fetchOffsets(ctx context.Context, call *Call, req *kmsg.OffsetFetc
 	asked, refused := e.filterOffsetFetchTopics(call, req.Version, g)
 	// Ask the coordinator even if no topics remain, because a group-level error takes
 	// precedence over topic errors.
-	out, err := e.Groups.Ask(ctx, g.Group, group.Request{ClientID: call.Client(), Body: singleGroupOffsetFetchRequest(req, asked)})
+	out, err := e.Groups.CallShard(ctx, g.Group, group.Request{ClientID: call.ClientIDOrEmpty(), Body: singleGroupOffsetFetchRequest(req, asked)})
 	if ctx.Err() != nil {
 		return rg, ctx.Err()
 	}
@@ -288,7 +288,7 @@ func offsetDelete(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetDel
 		return resp, nil
 	}
 	im := env.Image()
-	merged := newTopicMerger(func(into *kmsg.OffsetDeleteResponseTopic, more kmsg.OffsetDeleteResponseTopic) {
+	merged := newTopicResultMerger(func(into *kmsg.OffsetDeleteResponseTopic, more kmsg.OffsetDeleteResponseTopic) {
 		into.Partitions = append(into.Partitions, more.Partitions...)
 	})
 	body := *req
@@ -324,7 +324,7 @@ func offsetDelete(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetDel
 	}
 	// Ask the coordinator even if no topics remain, because a group-level error takes
 	// precedence over topic errors.
-	out, err := env.Groups.Ask(ctx, req.Group, group.Request{ClientID: call.Client(), Body: &body})
+	out, err := env.Groups.CallShard(ctx, req.Group, group.Request{ClientID: call.ClientIDOrEmpty(), Body: &body})
 	switch {
 	case ctx.Err() != nil:
 		return resp, ctx.Err()
@@ -342,19 +342,19 @@ func offsetDelete(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetDel
 	return resp, nil
 }
 
-// topicMerger collects answers with one entry for each topic, in the order in which the
+// topicResultMerger collects answers with one entry for each topic, in the order in which the
 // topics first appear.
-type topicMerger[T any] struct {
+type topicResultMerger[T any] struct {
 	topics []T
 	places map[string]int // Indexes in topics, by topic name.
 	join   func(into *T, more T)
 }
 
-func newTopicMerger[T any](join func(into *T, more T)) *topicMerger[T] {
-	return &topicMerger[T]{places: make(map[string]int), join: join}
+func newTopicResultMerger[T any](join func(into *T, more T)) *topicResultMerger[T] {
+	return &topicResultMerger[T]{places: make(map[string]int), join: join}
 }
 
-func (m *topicMerger[T]) add(topic string, more T) {
+func (m *topicResultMerger[T]) add(topic string, more T) {
 	if i, ok := m.places[topic]; ok {
 		m.join(&m.topics[i], more)
 		return

@@ -92,7 +92,7 @@ type failingGroups struct {
 	err error
 }
 
-func (g failingGroups) Ask(context.Context, string, any) (any, error) { return nil, g.err }
+func (g failingGroups) CallShard(context.Context, string, any) (any, error) { return nil, g.err }
 
 // TestOffsetFetchOfNoCoordinator is case G19: a group's error is where clients of
 // each version look for it, which below 2 is every partition.
@@ -142,7 +142,7 @@ func TestOffsetFetchOfNoCoordinator(t *testing.T) {
 // knowingGroups knows one member, "m", and has offset 5 of every partition.
 type knowingGroups struct{ groupsOf }
 
-func (knowingGroups) Ask(_ context.Context, _ string, in any) (any, error) {
+func (knowingGroups) CallShard(_ context.Context, _ string, in any) (any, error) {
 	req := in.(group.Request).Body.(*kmsg.OffsetFetchRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	out := kmsg.NewOffsetFetchResponseGroup()
@@ -203,7 +203,7 @@ func TestOffsetFetchOfUnknownIDs(t *testing.T) {
 // deletingGroups deletes whatever offset it is asked to, of groups but "none".
 type deletingGroups struct{ groupsOf }
 
-func (deletingGroups) Ask(_ context.Context, name string, in any) (any, error) {
+func (deletingGroups) CallShard(_ context.Context, name string, in any) (any, error) {
 	req := in.(group.Request).Body.(*kmsg.OffsetDeleteRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 	if name == "none" {

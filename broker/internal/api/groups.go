@@ -13,21 +13,21 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
 
-// Groups is the group coordinator on this broker.
-type Groups interface {
-	// Ask sends a request to the coordinator shard that owns a group, and waits for the reply.
+// GroupCoordinator is the group coordinator on this broker.
+type GroupCoordinator interface {
+	// CallShard sends a request to the coordinator shard that owns a group, and waits for the reply.
 	// It can fail with coordinator.ErrLoading, ErrNotCoordinator, ErrUnavailable or ctx.Err().
-	Ask(ctx context.Context, groupID string, in any) (any, error)
-	// AskAll sends a request to every group coordinator shard on this broker.
-	AskAll(ctx context.Context, newInput func() any) ([]any, error)
+	CallShard(ctx context.Context, groupID string, in any) (any, error)
+	// CallAllShards sends a request to every group coordinator shard on this broker.
+	CallAllShards(ctx context.Context, newInput func() any) ([]any, error)
 	// OffsetsPartition returns the partition of __consumer_offsets for a group.
 	OffsetsPartition(groupID string) int32
-	// Mark writes a transaction marker to a partition of __consumer_offsets and waits until
-	// the marker is committed. It returns the same errors as Ask, or an error from the log.
-	Mark(ctx context.Context, partition int32, m coordinator.Marker) error
-	// Coordinator returns the broker that coordinates a group. It creates
+	// WriteTxnMarker writes a transaction marker to a partition of __consumer_offsets and waits until
+	// the marker is committed. It returns the same errors as CallShard, or an error from the log.
+	WriteTxnMarker(ctx context.Context, partition int32, m coordinator.TxnMarker) error
+	// FindCoordinator returns the broker that coordinates a group. It creates
 	// __consumer_offsets if necessary.
-	Coordinator(ctx context.Context, groupID string) (nodeID int32, err error)
+	FindCoordinator(ctx context.Context, groupID string) (nodeID int32, err error)
 }
 
 // The coordinator types of FindCoordinator.
@@ -49,15 +49,15 @@ func coordinatorErrorCode(err error) int16 {
 	return kerr.CoordinatorNotAvailable.Code
 }
 
-// askGroupCoordinator sends a request to the coordinator shard that owns the group. If the shard does not
-// reply, askGroupCoordinator calls the failed callback to set the error code in the response.
-func askGroupCoordinator[R kmsg.Response](ctx context.Context, env *Env, call *Call, groupID string, body kmsg.Request, failed func(resp R, errorCode int16)) (R, error) {
+// callGroupCoordinator sends a request to the coordinator shard that owns the group. If the shard does not
+// reply, callGroupCoordinator calls the failed callback to set the error code in the response.
+func callGroupCoordinator[R kmsg.Response](ctx context.Context, env *Env, call *Call, groupID string, body kmsg.Request, failed func(resp R, errorCode int16)) (R, error) {
 	resp := body.ResponseKind().(R)
 	if !env.mayAccessGroup(call.Conn, kmsg.ACLOperationRead, groupID) {
 		failed(resp, kerr.GroupAuthorizationFailed.Code)
 		return resp, nil
 	}
-	out, err := env.Groups.Ask(ctx, groupID, env.groupRequest(call, body))
+	out, err := env.Groups.CallShard(ctx, groupID, env.newGroupCoordinatorRequest(call, body))
 	if err == nil {
 		return out.(R), nil
 	}
@@ -77,7 +77,7 @@ func findCoordinator(ctx context.Context, env *Env, call *Call, req *kmsg.FindCo
 		keys = []string{req.CoordinatorKey}
 	}
 	for _, key := range keys {
-		c := env.coordinatorOf(ctx, call, req.CoordinatorType, key)
+		c := env.findCoordinatorForKey(ctx, call, req.CoordinatorType, key)
 		if req.Version >= 4 {
 			resp.Coordinators = append(resp.Coordinators, c)
 			continue
@@ -88,8 +88,8 @@ func findCoordinator(ctx context.Context, env *Env, call *Call, req *kmsg.FindCo
 	return resp, nil
 }
 
-// coordinatorOf returns the FindCoordinator result for one group id or transactional id.
-func (e *Env) coordinatorOf(ctx context.Context, call *Call, kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
+// findCoordinatorForKey returns the FindCoordinator result for one group id or transactional id.
+func (e *Env) findCoordinatorForKey(ctx context.Context, call *Call, kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
 	c := kmsg.NewFindCoordinatorResponseCoordinator()
 	c.Key, c.NodeID, c.Port = key, -1, -1
 	refuse := func(err *kerr.Error) kmsg.FindCoordinatorResponseCoordinator {
@@ -100,13 +100,13 @@ func (e *Env) coordinatorOf(ctx context.Context, call *Call, kind int8, key stri
 		return c
 	}
 	deny := func(err *kerr.Error) kmsg.FindCoordinatorResponseCoordinator {
-		c.ErrorCode, c.ErrorMessage = err.Code, deniedMessage(err)
+		c.ErrorCode, c.ErrorMessage = err.Code, authorizationFailedMessage(err)
 		if call.Version >= 4 {
 			c.ErrorMessage = kmsg.StringPtr("") // Kafka sends an empty message here too.
 		}
 		return c
 	}
-	find := e.Groups.Coordinator
+	find := e.Groups.FindCoordinator
 	switch {
 	case kind == coordinatorOfGroups:
 		if !e.mayAccessGroup(call.Conn, kmsg.ACLOperationDescribe, key) {
@@ -116,7 +116,7 @@ func (e *Env) coordinatorOf(ctx context.Context, call *Call, kind int8, key stri
 		if !e.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationDescribe, key) {
 			return deny(kerr.TransactionalIDAuthorizationFailed)
 		}
-		find = e.Transactions.Coordinator
+		find = e.Transactions.FindCoordinator
 	default:
 		return refuse(kerr.InvalidRequest)
 	}
@@ -128,7 +128,7 @@ func (e *Env) coordinatorOf(ctx context.Context, call *Call, kind int8, key stri
 	if !ok || b.Fenced {
 		return refuse(kerr.CoordinatorNotAvailable)
 	}
-	host, port, ok := e.endpoint(call.Conn, b)
+	host, port, ok := e.advertisedEndpoint(call.Conn, b)
 	if !ok {
 		return refuse(kerr.CoordinatorNotAvailable)
 	}
@@ -145,7 +145,7 @@ func (e *Env) coordinatorOf(ctx context.Context, call *Call, kind int8, key stri
 // new member first gets its id and must join again with it. Version 5 adds static
 // members.
 func joinGroup(ctx context.Context, env *Env, call *Call, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, error) {
-	return askGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.JoinGroupResponse, errorCode int16) {
+	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.JoinGroupResponse, errorCode int16) {
 		resp.ErrorCode, resp.Generation, resp.MemberID = errorCode, -1, req.MemberID
 		if errorCode == kerr.GroupAuthorizationFailed.Code {
 			resp.MemberID = "" // As in Kafka, an error from before the group was asked has no member id.
@@ -166,7 +166,7 @@ func syncGroup(ctx context.Context, env *Env, call *Call, req *kmsg.SyncGroupReq
 		resp.ErrorCode = kerr.InconsistentGroupProtocol.Code
 		return resp, nil
 	}
-	return askGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.SyncGroupResponse, errorCode int16) {
+	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.SyncGroupResponse, errorCode int16) {
 		resp.ErrorCode, resp.MemberAssignment = errorCode, []byte{}
 	})
 }
@@ -175,7 +175,7 @@ func syncGroup(ctx context.Context, env *Env, call *Call, req *kmsg.SyncGroupReq
 // tells it about a rebalance. While the group is loading, the response has no error,
 // because each member gets a full session timeout after loading.
 func heartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.HeartbeatRequest) (*kmsg.HeartbeatResponse, error) {
-	return askGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.HeartbeatResponse, errorCode int16) {
+	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.HeartbeatResponse, errorCode int16) {
 		if errorCode != kerr.CoordinatorLoadInProgress.Code {
 			resp.ErrorCode = errorCode
 		}
@@ -185,7 +185,7 @@ func heartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.HeartbeatReq
 // leaveGroup serves LeaveGroup (13), versions 0 to 5. From version 3 on, several members
 // can leave at once.
 func leaveGroup(ctx context.Context, env *Env, call *Call, req *kmsg.LeaveGroupRequest) (*kmsg.LeaveGroupResponse, error) {
-	return askGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.LeaveGroupResponse, errorCode int16) {
+	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.LeaveGroupResponse, errorCode int16) {
 		resp.ErrorCode = errorCode
 	})
 }
@@ -199,7 +199,7 @@ const groupFeature = "group.version"
 func consumerGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.ConsumerGroupHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 	switch {
-	case !env.servesConsumerGroups():
+	case !env.isConsumerProtocolEnabled():
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
 		return resp, nil
 	case !env.mayAccessGroup(call.Conn, kmsg.ACLOperationRead, req.Group):
@@ -212,19 +212,19 @@ func consumerGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg
 			return resp, nil
 		}
 	}
-	return askGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.ConsumerGroupHeartbeatResponse, errorCode int16) {
+	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.ConsumerGroupHeartbeatResponse, errorCode int16) {
 		resp.ErrorCode = errorCode
 	})
 }
 
-// servesConsumerGroups reports whether the consumer protocol is turned on.
-func (e *Env) servesConsumerGroups() bool {
+// isConsumerProtocolEnabled reports whether the consumer protocol is turned on.
+func (e *Env) isConsumerProtocolEnabled() bool {
 	return e.features().Finalized[groupFeature] >= 1
 }
 
-// groupRequest wraps a request for the group coordinator.
-func (e *Env) groupRequest(call *Call, body kmsg.Request) group.Request {
-	rq := group.Request{ClientID: call.Client(), ClientHost: "/" + call.Conn.Host(), Body: body}
+// newGroupCoordinatorRequest wraps a request for the group coordinator.
+func (e *Env) newGroupCoordinatorRequest(call *Call, body kmsg.Request) group.Request {
+	rq := group.Request{ClientID: call.ClientIDOrEmpty(), ClientHost: "/" + call.Conn.Host(), Body: body}
 	if e.Image != nil {
 		if im := e.Image(); im != nil {
 			rq.Cluster = groupMetadataAdapter{im}
@@ -239,30 +239,30 @@ func (e *Env) groupRequest(call *Call, body kmsg.Request) group.Request {
 // groupMetadataAdapter gives the group coordinator access to a metadata image.
 type groupMetadataAdapter struct{ im *controller.Image }
 
-var _ group.Cluster = groupMetadataAdapter{}
+var _ group.ClusterMetadata = groupMetadataAdapter{}
 
-// Version implements group.Cluster.
+// Version implements group.ClusterMetadata.
 func (c groupMetadataAdapter) Version() int64 { return c.im.Offset }
 
-// Topic implements group.Cluster.
+// Topic implements group.ClusterMetadata.
 func (c groupMetadataAdapter) Topic(name string) (group.Topic, bool) {
 	t, ok := c.im.Topic(name)
 	if !ok {
 		return group.Topic{}, false
 	}
-	return c.topic(t), true
+	return c.toGroupTopic(t), true
 }
 
-// TopicByID implements group.Cluster.
+// TopicByID implements group.ClusterMetadata.
 func (c groupMetadataAdapter) TopicByID(id [16]byte) (group.Topic, bool) {
 	t, ok := c.im.TopicByID(id)
 	if !ok {
 		return group.Topic{}, false
 	}
-	return c.topic(t), true
+	return c.toGroupTopic(t), true
 }
 
-func (c groupMetadataAdapter) topic(t *controller.Topic) group.Topic {
+func (c groupMetadataAdapter) toGroupTopic(t *controller.Topic) group.Topic {
 	return group.Topic{ID: t.ID, Name: t.Name, Partitions: int32(len(t.Partitions)), Racks: func(n int32) (racks []string) {
 		p, ok := t.Partition(n)
 		if !ok {
@@ -277,7 +277,7 @@ func (c groupMetadataAdapter) topic(t *controller.Topic) group.Topic {
 	}}
 }
 
-// TopicNames implements group.Cluster.
+// TopicNames implements group.ClusterMetadata.
 func (c groupMetadataAdapter) TopicNames() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for t := range c.im.Topics() {
@@ -288,7 +288,7 @@ func (c groupMetadataAdapter) TopicNames() iter.Seq[string] {
 	}
 }
 
-// GroupConfig implements group.Cluster.
+// GroupConfig implements group.ClusterMetadata.
 func (c groupMetadataAdapter) GroupConfig(id string) map[string]string {
 	return c.im.Config(controller.KindGroup, id)
 }

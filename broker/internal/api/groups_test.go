@@ -12,12 +12,12 @@ import (
 // TestGroupCluster: what the group coordinator sees of the cluster.
 func TestGroupCluster(t *testing.T) {
 	n := newNode(t, 1)
-	n.commit(&record.RegisterBroker{BrokerID: 2, BrokerEpoch: 22, LogDirs: [][16]byte{{2}}, Rack: kmsg.StringPtr("east")})
+	n.commit(&record.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 22, LogDirs: [][16]byte{{2}}, Rack: kmsg.StringPtr("east")})
 	id := n.topic("t", 1, 2, 1, 2)
 	n.topic("u", 2, 1)
-	n.commit(&record.Config{ResourceType: 32, ResourceName: "g", Name: "consumer.session.timeout.ms", Value: kmsg.StringPtr("9")})
+	n.commit(&record.ConfigRecord{ResourceType: 32, ResourceName: "g", Name: "consumer.session.timeout.ms", Value: kmsg.StringPtr("9")})
 	call := callOf(kmsg.NewPtrHeartbeatRequest())
-	rq := n.groupRequest(call, kmsg.NewPtrHeartbeatRequest())
+	rq := n.newGroupCoordinatorRequest(call, kmsg.NewPtrHeartbeatRequest())
 	if rq.ClientID != "test-client" || rq.ClientHost != "/" || rq.Visible != nil {
 		t.Errorf("%+v", rq)
 	}
@@ -57,7 +57,7 @@ func TestGroupCluster(t *testing.T) {
 	if got := c.GroupConfig("h"); len(got) != 0 {
 		t.Errorf("settings of h: %v", got)
 	}
-	if got := new(Env).groupRequest(call, kmsg.NewPtrHeartbeatRequest()); got.Cluster != nil {
+	if got := new(Env).newGroupCoordinatorRequest(call, kmsg.NewPtrHeartbeatRequest()); got.Cluster != nil {
 		t.Errorf("a cluster of nothing: %v", got.Cluster)
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/formation"
 )
 
-// Identity describes a controller that has not read any metadata yet. It holds the cluster id
+// ControllerIdentity describes a controller that has not read any metadata yet. It holds the cluster id
 // or, if the data directory is still empty, the node's own ids and address. It is sent in a
 // DescribeCluster response.
-type Identity formation.Answer
+type ControllerIdentity formation.ProbeResponse
 
 // directoryTag is the tagged field with the directory id. Kafka has no such field, because its
 // nodes do not run before they are formatted.
@@ -22,14 +22,14 @@ const directoryTag = 10_000
 const hasLogTag = 10_001
 
 // Serve answers ApiVersions and DescribeCluster, and closes the connection after other requests.
-func (id Identity) Serve(ctx context.Context, call *Call) (Answer, error) {
+func (id ControllerIdentity) Serve(ctx context.Context, call *Call) (EncodedResponse, error) {
 	env := &Env{}
 	r := controllerRoutes[call.Key]
 	switch {
 	case call.Key == int16(kmsg.ApiVersions):
 		return env.Serve(ctx, call)
 	case call.Key != int16(kmsg.DescribeCluster) || call.Version < r.min || call.Version > r.max:
-		return Answer{None: true, Close: true}, nil // This node is not ready yet; the sender will retry.
+		return EncodedResponse{None: true, Close: true}, nil // This node is not ready yet; the sender will retry.
 	}
 	resp := kmsg.NewPtrDescribeClusterResponse()
 	resp.EndpointType, resp.ClusterID = int8(endpointControllers), id.ClusterID
@@ -42,22 +42,22 @@ func (id Identity) Serve(ctx context.Context, call *Call) (Answer, error) {
 		self.UnknownTags.Set(directoryTag, id.Node.Directory[:])
 		resp.Brokers = append(resp.Brokers, self)
 	}
-	return env.encode(call, call.Version, resp), nil
+	return env.serializeResponse(call, call.Version, resp), nil
 }
 
-// ReadIdentity extracts the Identity from the DescribeCluster response of a Moldau or Apache
-// Kafka controller. ok is false if the response describes neither a cluster nor a node with an
-// empty data directory.
-func ReadIdentity(resp *kmsg.DescribeClusterResponse) (id Identity, ok bool) {
+// ParseControllerIdentity extracts the ControllerIdentity from the DescribeCluster response of a
+// Moldau or Apache Kafka controller. ok is false if the response describes neither a cluster nor a
+// node with an empty data directory.
+func ParseControllerIdentity(resp *kmsg.DescribeClusterResponse) (id ControllerIdentity, ok bool) {
 	if resp.ClusterID != "" || len(resp.Brokers) != 1 {
-		id = Identity{ClusterID: resp.ClusterID, HasLog: len(resp.Brokers) > 0} // A node that lists controllers has read them from its log.
+		id = ControllerIdentity{ClusterID: resp.ClusterID, HasLog: len(resp.Brokers) > 0} // A node that lists controllers has read them from its log.
 		resp.UnknownTags.Each(func(tag uint32, _ []byte) { id.HasLog = id.HasLog || tag == hasLogTag })
 		return id, resp.ClusterID != ""
 	}
 	self := resp.Brokers[0]
 	self.UnknownTags.Each(func(tag uint32, value []byte) {
 		if tag == directoryTag && len(value) == len(id.Node.Directory) {
-			id.Node, ok = formation.Node{ID: self.NodeID, Directory: [16]byte(value), Host: self.Host, Port: uint16(self.Port)}, true
+			id.Node, ok = formation.UnformattedController{ID: self.NodeID, Directory: [16]byte(value), Host: self.Host, Port: uint16(self.Port)}, true
 		}
 	})
 	return id, ok

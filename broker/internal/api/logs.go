@@ -24,8 +24,8 @@ import (
 // are answered once.
 func listOffsets(_ context.Context, env *Env, call *Call, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
 	resp := kmsg.NewPtrListOffsetsResponse()
-	view, twice := env.view(call), duplicatePartitions(req)
-	served := newTopicMerger(func(into *kmsg.ListOffsetsResponseTopic, more kmsg.ListOffsetsResponseTopic) {
+	view, twice := env.newPartitionLookup(call), duplicatePartitions(req)
+	served := newTopicResultMerger(func(into *kmsg.ListOffsetsResponseTopic, more kmsg.ListOffsetsResponseTopic) {
 		into.Partitions = append(into.Partitions, more.Partitions...)
 	})
 	var refused []kmsg.ListOffsetsResponseTopic
@@ -75,12 +75,12 @@ func listOffsetsErrorResult(partition int32, errorCode int16) kmsg.ListOffsetsRe
 	return rp
 }
 
-func (v clusterView) listOffset(req *kmsg.ListOffsetsRequest, topic string, p kmsg.ListOffsetsRequestTopicPartition) (replica.Listed, error) {
-	r, err := v.partitionByName(topic, p.Partition)
+func (v partitionLookup) listOffset(req *kmsg.ListOffsetsRequest, topic string, p kmsg.ListOffsetsRequestTopicPartition) (replica.ListOffsetResult, error) {
+	r, err := v.localReplicaByTopicName(topic, p.Partition)
 	if err != nil {
-		return replica.Listed{}, err
+		return replica.ListOffsetResult{}, err
 	}
-	o := replica.ListOptions{
+	o := replica.ListOffsetOptions{
 		CurrentEpoch: p.CurrentLeaderEpoch, Client: req.ReplicaID == -1, AnyReplica: req.ReplicaID == debugReplica,
 	}
 	if req.IsolationLevel == 1 {
@@ -137,7 +137,7 @@ func duplicatePartitions(req *kmsg.ListOffsetsRequest) map[topicPartition]bool {
 // of a leader epoch. Consumers and followers use it to notice that a log was truncated.
 func offsetForLeaderEpoch(_ context.Context, env *Env, call *Call, req *kmsg.OffsetForLeaderEpochRequest) (*kmsg.OffsetForLeaderEpochResponse, error) {
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
-	view := env.view(call)
+	view := env.newPartitionLookup(call)
 	all := env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction)
 	var refused []kmsg.OffsetForLeaderEpochResponseTopic // Unauthorized topics; Kafka lists them last.
 	for _, t := range req.Topics {
@@ -149,9 +149,9 @@ func offsetForLeaderEpoch(_ context.Context, env *Env, call *Call, req *kmsg.Off
 			rp.Partition, rp.LeaderEpoch, rp.EndOffset = p.Partition, -1, -1
 			if !may {
 				rp.ErrorCode = kerr.TopicAuthorizationFailed.Code
-			} else if r, err := view.partitionByName(t.Topic, p.Partition); err != nil {
+			} else if r, err := view.localReplicaByTopicName(t.Topic, p.Partition); err != nil {
 				rp.ErrorCode = errorCodeOf(err)
-			} else if end, err := r.EpochEnd(p.CurrentLeaderEpoch, p.LeaderEpoch, false); err != nil {
+			} else if end, err := r.EndOffsetForEpoch(p.CurrentLeaderEpoch, p.LeaderEpoch, false); err != nil {
 				rp.ErrorCode = errorCodeOf(err)
 			} else {
 				rp.LeaderEpoch, rp.EndOffset = end.Epoch, end.End
@@ -175,7 +175,7 @@ func deleteRecords(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteRe
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(max(req.TimeoutMillis, 0))*time.Millisecond)
 	defer cancel()
 	resp := kmsg.NewPtrDeleteRecordsResponse()
-	view := env.view(call)
+	view := env.newPartitionLookup(call)
 	var waiting sync.WaitGroup // All partitions wait at the same time.
 	for _, t := range dedupePartitionsKeepLast(req.Topics) {
 		rt := kmsg.NewDeleteRecordsResponseTopic()
@@ -190,12 +190,12 @@ func deleteRecords(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteRe
 				rp.ErrorCode = kerr.TopicAuthorizationFailed.Code
 				continue
 			}
-			if _, there := view.image.Partition(t.Topic, p.Partition); there && isInternal(t.Topic) {
+			if _, there := view.image.Partition(t.Topic, p.Partition); there && isInternalTopic(t.Topic) {
 				rp.ErrorCode = kerr.InvalidTopicException.Code
 				continue
 			}
 			waiting.Go(func() {
-				if r, err := view.partitionByName(t.Topic, p.Partition); err != nil {
+				if r, err := view.localReplicaByTopicName(t.Topic, p.Partition); err != nil {
 					rp.ErrorCode = errorCodeOf(err)
 				} else if low, err := r.DeleteRecords(ctx, p.Offset); err != nil {
 					rp.ErrorCode = errorCodeOf(err)
@@ -238,16 +238,16 @@ func dedupePartitionsKeepLast(topics []kmsg.DeleteRecordsRequestTopic) (once []k
 // transactional producers that the leader of a partition knows (KIP-664).
 func describeProducers(_ context.Context, env *Env, call *Call, req *kmsg.DescribeProducersRequest) (*kmsg.DescribeProducersResponse, error) {
 	resp := kmsg.NewPtrDescribeProducersResponse()
-	view := env.view(call)
+	view := env.newPartitionLookup(call)
 	for _, t := range req.Topics {
 		rt := kmsg.NewDescribeProducersResponseTopic()
 		rt.Topic = t.Topic
-		refusal, message := view.mayDescribeProducers(t.Topic)
+		refusal, message := view.authorizeDescribeProducers(t.Topic)
 		for _, n := range t.Partitions {
 			rp := kmsg.NewDescribeProducersResponseTopicPartition()
 			rp.Partition, rp.ErrorCode, rp.ErrorMessage = n, refusal, nilIfEmpty(message)
 			if refusal == 0 {
-				rp.ActiveProducers, rp.ErrorCode = view.producers(t.Topic, n)
+				rp.ActiveProducers, rp.ErrorCode = view.activeProducers(t.Topic, n)
 			}
 			if err := call.reserveResponseMemory(&rp); err != nil {
 				return resp, err
@@ -259,14 +259,14 @@ func describeProducers(_ context.Context, env *Env, call *Call, req *kmsg.Descri
 	return resp, nil
 }
 
-// mayDescribeProducers checks that a topic exists and that the client may read it. It returns
+// authorizeDescribeProducers checks that a topic exists and that the client may read it. It returns
 // an error code and a message, or code 0 on success.
-func (v clusterView) mayDescribeProducers(topic string) (refusal int16, message string) {
+func (v partitionLookup) authorizeDescribeProducers(topic string) (refusal int16, message string) {
 	if wrong := controller.CheckTopicName(topic); wrong != "" {
 		return kerr.InvalidTopicException.Code, wrong
 	}
 	if !v.env.mayAccessTopic(v.call.Conn, kmsg.ACLOperationRead, topic) {
-		return kerr.TopicAuthorizationFailed.Code, *deniedMessage(kerr.TopicAuthorizationFailed)
+		return kerr.TopicAuthorizationFailed.Code, *authorizationFailedMessage(kerr.TopicAuthorizationFailed)
 	}
 	if _, ok := v.image.Topic(topic); !ok {
 		return kerr.UnknownTopicOrPartition.Code, kerr.UnknownTopicOrPartition.Description
@@ -274,13 +274,13 @@ func (v clusterView) mayDescribeProducers(topic string) (refusal int16, message 
 	return 0, ""
 }
 
-func (v clusterView) producers(topic string, n int32) ([]kmsg.DescribeProducersResponseTopicPartitionActiveProducer, int16) {
-	r, err := v.partitionByName(topic, n)
+func (v partitionLookup) activeProducers(topic string, n int32) ([]kmsg.DescribeProducersResponseTopicPartitionActiveProducer, int16) {
+	r, err := v.localReplicaByTopicName(topic, n)
 	if err == nil {
 		err = r.Err()
 	}
 	if err == nil {
-		err = r.View().CheckLeader()
+		err = r.LeaderAndISR().CheckLeader()
 	}
 	if err != nil {
 		return nil, errorCodeOf(err)

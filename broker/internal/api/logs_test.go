@@ -38,7 +38,7 @@ func TestListOffsets(t *testing.T) {
 	n.topic("empty", 2, 1)
 	n.topic("elsewhere", 3, 1, 2)
 	now := time.Now().UnixMilli()
-	b := batch.NewBuilder(batch.Plain(0, -1))
+	b := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 	for _, ago := range []int64{300, 100, 200} {
 		b.Append(now-1000+ago, []byte("k"), []byte("v"))
 	}
@@ -214,7 +214,7 @@ func TestDeleteRecordsTwice(t *testing.T) {
 	if diff := cmp.Diff(want, got, cmpopts.EquateEmpty(), cmpopts.IgnoreTypes(kmsg.Tags{})); diff != "" {
 		t.Error(diff)
 	}
-	if start := n.partition("t", 0).LogStart(); start != 2 {
+	if start := n.partition("t", 0).LogStartOffset(); start != 2 {
 		t.Errorf("the log starts at %d, want what was said last, 2", start)
 	}
 }
@@ -255,7 +255,7 @@ func TestDescribeProducers(t *testing.T) {
 	if got := describe("t"); got.ErrorCode != 0 || len(got.ActiveProducers) != 0 {
 		t.Errorf("nothing was produced: %+v", got)
 	}
-	m := batch.Plain(0, -1)
+	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence = 77, 2, 0
 	askProduce(t, n, produceOf(9, -1, "t", [16]byte{}, recordsOf(m, "x", "y")))
 	got := describe("t").ActiveProducers

@@ -28,14 +28,14 @@ func metadata(ctx context.Context, env *Env, call *Call, req *kmsg.MetadataReque
 	for _, b := range alive {
 		rb := kmsg.NewMetadataResponseBroker()
 		rb.NodeID, rb.Rack = b.ID, b.Rack
-		rb.Host, rb.Port, _ = env.endpoint(call.Conn, b)
+		rb.Host, rb.Port, _ = env.advertisedEndpoint(call.Conn, b)
 		if b.ID == env.NodeID {
 			env.warnIfLoopbackAdvertised(call.Conn, rb.Host)
 		}
 		resp.Brokers = append(resp.Brokers, rb)
 	}
 	resp.ClusterID = kmsg.StringPtr(im.ClusterID)
-	resp.ControllerID = env.adminBroker(alive)
+	resp.ControllerID = env.brokerForAdminRequests(alive)
 	resp.AuthorizedOperations = unasked
 	if req.IncludeClusterAuthorizedOperations && req.Version >= 8 && req.Version <= 10 {
 		resp.AuthorizedOperations = 0
@@ -44,21 +44,21 @@ func metadata(ctx context.Context, env *Env, call *Call, req *kmsg.MetadataReque
 		}
 	}
 
-	m := metadataTopics{env: env, call: call, req: req, im: im}
+	m := topicMetadataBuilder{env: env, call: call, req: req, im: im}
 	resp.Topics = m.describeRequested(ctx)
 	return resp, nil
 }
 
-// metadataTopics builds the topic entries of one Metadata response from a single metadata
+// topicMetadataBuilder builds the topic entries of one Metadata response from a single metadata
 // image.
-type metadataTopics struct {
+type topicMetadataBuilder struct {
 	env  *Env
 	call *Call
 	req  *kmsg.MetadataRequest
 	im   *controller.Image
 }
 
-func (m *metadataTopics) describeRequested(ctx context.Context) []kmsg.MetadataResponseTopic {
+func (m *topicMetadataBuilder) describeRequested(ctx context.Context) []kmsg.MetadataResponseTopic {
 	if m.req.Topics == nil || m.req.Version == 0 && len(m.req.Topics) == 0 {
 		return m.describeAll()
 	}
@@ -72,18 +72,18 @@ func (m *metadataTopics) describeRequested(ctx context.Context) []kmsg.MetadataR
 		}
 	}
 	if byID {
-		return m.byID()
+		return m.describeByID()
 	}
-	return m.byName(ctx)
+	return m.describeByName(ctx)
 }
 
 // rejectAll returns INVALID_REQUEST for every requested topic. It is used if a topic has neither
 // a name nor an id, or has an id in a version that does not support ids. From version 12 on,
 // Kafka 4.2 returns UNKNOWN_SERVER_ERROR for a missing name instead.
-func (m *metadataTopics) rejectAll() []kmsg.MetadataResponseTopic {
+func (m *topicMetadataBuilder) rejectAll() []kmsg.MetadataResponseTopic {
 	out := make([]kmsg.MetadataResponseTopic, 0, len(m.req.Topics))
 	for _, t := range m.req.Topics {
-		rt := m.errorTopic(t.Topic, t.TopicID, kerr.InvalidRequest.Code)
+		rt := m.topicErrorResult(t.Topic, t.TopicID, kerr.InvalidRequest.Code)
 		if rt.Topic == nil {
 			rt.Topic = kmsg.StringPtr("")
 		}
@@ -93,19 +93,19 @@ func (m *metadataTopics) rejectAll() []kmsg.MetadataResponseTopic {
 }
 
 // describeAll returns the metadata of every topic that the client may describe.
-func (m *metadataTopics) describeAll() []kmsg.MetadataResponseTopic {
+func (m *topicMetadataBuilder) describeAll() []kmsg.MetadataResponseTopic {
 	out := []kmsg.MetadataResponseTopic{}
 	for t := range m.im.Topics() {
 		if m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationDescribe, t.Name) {
-			out = append(out, m.topic(t))
+			out = append(out, m.describeExistingTopic(t))
 		}
 	}
 	return out
 }
 
-// byID returns the metadata of the topics requested by id. Unknown ids come first, and topics
+// describeByID returns the metadata of the topics requested by id. Unknown ids come first, and topics
 // that the client may not describe come last, as in Kafka.
-func (m *metadataTopics) byID() []kmsg.MetadataResponseTopic {
+func (m *topicMetadataBuilder) describeByID() []kmsg.MetadataResponseTopic {
 	var unknown, found, refused []kmsg.MetadataResponseTopic
 	seen := map[[16]byte]bool{{}: true}
 	for _, asked := range m.req.Topics {
@@ -116,21 +116,21 @@ func (m *metadataTopics) byID() []kmsg.MetadataResponseTopic {
 		t, ok := m.im.TopicByID(asked.TopicID)
 		switch {
 		case !ok:
-			unknown = append(unknown, m.errorTopic(nil, asked.TopicID, kerr.UnknownTopicID.Code))
+			unknown = append(unknown, m.topicErrorResult(nil, asked.TopicID, kerr.UnknownTopicID.Code))
 		case !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationDescribe, t.Name):
 			// Leave out the name, because the client may not describe this topic.
-			refused = append(refused, m.errorTopic(nil, asked.TopicID, kerr.TopicAuthorizationFailed.Code))
+			refused = append(refused, m.topicErrorResult(nil, asked.TopicID, kerr.TopicAuthorizationFailed.Code))
 		default:
-			found = append(found, m.topic(t))
+			found = append(found, m.describeExistingTopic(t))
 		}
 	}
 	return slices.Concat(unknown, found, refused)
 }
 
-// byName returns the metadata of the topics requested by name, in Kafka's order: existing
+// describeByName returns the metadata of the topics requested by name, in Kafka's order: existing
 // topics, missing topics, topics that the client may not create, and topics that it may not
 // describe.
-func (m *metadataTopics) byName(ctx context.Context) []kmsg.MetadataResponseTopic {
+func (m *topicMetadataBuilder) describeByName(ctx context.Context) []kmsg.MetadataResponseTopic {
 	var missing, uncreated, refused []kmsg.MetadataResponseTopic
 	out := []kmsg.MetadataResponseTopic{}
 	seen := map[string]bool{}
@@ -141,21 +141,21 @@ func (m *metadataTopics) byName(ctx context.Context) []kmsg.MetadataResponseTopi
 		}
 		seen[name] = true
 		if !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationDescribe, name) {
-			refused = append(refused, m.errorTopic(asked.Topic, [16]byte{}, kerr.TopicAuthorizationFailed.Code))
+			refused = append(refused, m.topicErrorResult(asked.Topic, [16]byte{}, kerr.TopicAuthorizationFailed.Code))
 			continue
 		}
 		if t, ok := m.im.Topic(name); ok {
-			out = append(out, m.topic(t))
+			out = append(out, m.describeExistingTopic(t))
 			continue
 		}
-		t, err := m.create(ctx, name)
+		t, err := m.autoCreateTopic(ctx, name)
 		if err == nil {
-			missing = append(missing, m.topic(t))
+			missing = append(missing, m.describeExistingTopic(t))
 			continue
 		}
-		rt := m.errorTopic(asked.Topic, [16]byte{}, errorCodeOf(err))
+		rt := m.topicErrorResult(asked.Topic, [16]byte{}, errorCodeOf(err))
 		if rt.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-			rt.IsInternal = isInternal(name)
+			rt.IsInternal = isInternalTopic(name)
 			uncreated = append(uncreated, rt)
 			continue
 		}
@@ -165,11 +165,11 @@ func (m *metadataTopics) byName(ctx context.Context) []kmsg.MetadataResponseTopi
 	return append(out, slices.Concat(missing, uncreated, refused)...)
 }
 
-// create creates a missing topic if the request and the settings allow it. Kafka answers
+// autoCreateTopic creates a missing topic if the request and the settings allow it. Kafka answers
 // UNKNOWN_TOPIC_OR_PARTITION, creates the topic meanwhile, and the client asks again.
 // Here the response waits for the topic, unless moldau.auto.create.topics.wait is off
 // (docs/deviations.md#auto-create-wait).
-func (m *metadataTopics) create(ctx context.Context, name string) (*controller.Topic, error) {
+func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string) (*controller.Topic, error) {
 	allowed := m.req.AllowAutoTopicCreation || m.req.Version < 4
 	if !allowed || m.env.AutoCreate == nil {
 		if controller.CheckTopicName(name) != "" {
@@ -190,27 +190,27 @@ func (m *metadataTopics) create(ctx context.Context, name string) (*controller.T
 	return nil, kerr.UnknownTopicOrPartition
 }
 
-// topic returns the metadata of an existing topic.
-func (m *metadataTopics) topic(t *controller.Topic) kmsg.MetadataResponseTopic {
-	rt := m.errorTopic(kmsg.StringPtr(t.Name), t.ID, 0)
-	rt.IsInternal = isInternal(t.Name)
+// describeExistingTopic returns the metadata of an existing topic.
+func (m *topicMetadataBuilder) describeExistingTopic(t *controller.Topic) kmsg.MetadataResponseTopic {
+	rt := m.topicErrorResult(kmsg.StringPtr(t.Name), t.ID, 0)
+	rt.IsInternal = isInternalTopic(t.Name)
 	rt.AuthorizedOperations = m.authorizedOperations(t.Name)
 	rt.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
 	for i, p := range t.Partitions {
-		rt.Partitions[i] = m.partition(p)
+		rt.Partitions[i] = m.describePartition(p)
 	}
 	return rt
 }
 
 // authorizedOperations returns what the client may do with a topic, if the request asks for it.
-func (m *metadataTopics) authorizedOperations(name string) int32 {
+func (m *topicMetadataBuilder) authorizedOperations(name string) int32 {
 	if !m.req.IncludeTopicAuthorizedOperations {
 		return unasked
 	}
 	return m.env.authorizedOperations(m.call.Conn, topicOperations, kmsg.ACLResourceTypeTopic, name)
 }
 
-func (m *metadataTopics) partition(p *controller.Partition) kmsg.MetadataResponseTopicPartition {
+func (m *topicMetadataBuilder) describePartition(p *controller.Partition) kmsg.MetadataResponseTopicPartition {
 	rp := kmsg.NewMetadataResponseTopicPartition()
 	rp.Partition, rp.Leader, rp.LeaderEpoch = p.ID, p.Leader, p.LeaderEpoch
 	rp.Replicas, rp.ISR = p.Replicas, p.ISR
@@ -221,7 +221,7 @@ func (m *metadataTopics) partition(p *controller.Partition) kmsg.MetadataRespons
 	leader, ok := m.im.Broker(p.Leader)
 	if !ok {
 		rp.Leader, rp.ErrorCode = -1, kerr.LeaderNotAvailable.Code
-	} else if _, _, ok := m.env.endpoint(m.call.Conn, leader); !ok {
+	} else if _, _, ok := m.env.advertisedEndpoint(m.call.Conn, leader); !ok {
 		rp.Leader, rp.ErrorCode = -1, kerr.ListenerNotFound.Code
 		if m.req.Version < 6 {
 			rp.ErrorCode = kerr.LeaderNotAvailable.Code
@@ -232,7 +232,7 @@ func (m *metadataTopics) partition(p *controller.Partition) kmsg.MetadataRespons
 
 // removeOfflineReplicas removes replicas that clients cannot reach, and sets REPLICA_NOT_AVAILABLE if
 // there are any.
-func (m *metadataTopics) removeOfflineReplicas(rp *kmsg.MetadataResponseTopicPartition) {
+func (m *topicMetadataBuilder) removeOfflineReplicas(rp *kmsg.MetadataResponseTopicPartition) {
 	alive := func(ids []int32) (found []int32) {
 		for _, id := range ids {
 			if !slices.Contains(rp.OfflineReplicas, id) {
@@ -253,7 +253,7 @@ func (e *Env) offlineReplicas(c *Conn, im *controller.Image, p *controller.Parti
 	for _, id := range p.Replicas {
 		b, ok := im.Broker(id)
 		if ok {
-			_, _, ok = e.endpoint(c, b)
+			_, _, ok = e.advertisedEndpoint(c, b)
 		}
 		if !ok || b.Fenced {
 			out = append(out, id)
@@ -262,8 +262,8 @@ func (e *Env) offlineReplicas(c *Conn, im *controller.Image, p *controller.Parti
 	return out
 }
 
-// errorTopic returns a topic entry with the given error code and no partitions.
-func (m *metadataTopics) errorTopic(name *string, id [16]byte, errorCode int16) kmsg.MetadataResponseTopic {
+// topicErrorResult returns a topic entry with the given error code and no partitions.
+func (m *topicMetadataBuilder) topicErrorResult(name *string, id [16]byte, errorCode int16) kmsg.MetadataResponseTopic {
 	rt := kmsg.NewMetadataResponseTopic()
 	rt.Topic, rt.TopicID, rt.ErrorCode, rt.AuthorizedOperations = name, id, errorCode, unasked
 	if name == nil && m.req.Version < 12 && errorCode == 0 {
@@ -279,16 +279,16 @@ func (m *metadataTopics) errorTopic(name *string, id [16]byte, errorCode int16) 
 func describeTopicPartitions(_ context.Context, env *Env, call *Call, req *kmsg.DescribeTopicPartitionsRequest) (*kmsg.DescribeTopicPartitionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
 	im := env.Image()
-	names, err := pageOfTopics(im, req)
+	names, err := topicNamesFromCursor(im, req)
 	if err != nil {
 		for _, t := range req.Topics {
-			resp.Topics = append(resp.Topics, describedTopic(t.Topic, errorCodeOf(err)))
+			resp.Topics = append(resp.Topics, newDescribeTopicResult(t.Topic, errorCodeOf(err)))
 		}
 		return resp, nil
 	}
 	left := int32(env.Settings().Int("max.request.partition.size.limit"))
 	left = max(min(left, req.ResponsePartitionLimit), 1)
-	names, hidden := env.describableTopics(call.Conn, names)
+	names, hidden := env.splitTopicsByAuthorization(call.Conn, names)
 	for _, name := range names {
 		if left == 0 { // The next page begins with this topic, even if it does not exist.
 			cursor := kmsg.NewDescribeTopicPartitionsResponseNextCursor()
@@ -302,8 +302,8 @@ func describeTopicPartitions(_ context.Context, env *Env, call *Call, req *kmsg.
 			if controller.CheckTopicName(name) != "" {
 				errorCode = kerr.InvalidTopicException.Code
 			}
-			rt := describedTopic(name, errorCode)
-			rt.IsInternal = isInternal(name)
+			rt := newDescribeTopicResult(name, errorCode)
+			rt.IsInternal = isInternalTopic(name)
 			rt.AuthorizedOperations = env.authorizedOperations(call.Conn, topicOperations, kmsg.ACLResourceTypeTopic, name)
 			resp.Topics = append(resp.Topics, rt)
 			continue
@@ -313,11 +313,11 @@ func describeTopicPartitions(_ context.Context, env *Env, call *Call, req *kmsg.
 			first = max(req.Cursor.Partition, 0)
 		}
 		next := first
-		rt := describedTopic(name, 0)
-		rt.TopicID, rt.IsInternal = t.ID, isInternal(name)
+		rt := newDescribeTopicResult(name, 0)
+		rt.TopicID, rt.IsInternal = t.ID, isInternalTopic(name)
 		rt.AuthorizedOperations = env.authorizedOperations(call.Conn, topicOperations, kmsg.ACLResourceTypeTopic, name)
 		for ; next < int32(len(t.Partitions)) && left > 0; next++ {
-			rt.Partitions = append(rt.Partitions, env.describedPartition(call.Conn, im, t.Partitions[next]))
+			rt.Partitions = append(rt.Partitions, env.describePartition(call.Conn, im, t.Partitions[next]))
 			left--
 		}
 		if next > first || len(t.Partitions) == 0 || left > 0 {
@@ -332,15 +332,15 @@ func describeTopicPartitions(_ context.Context, env *Env, call *Call, req *kmsg.
 	}
 	if len(req.Topics) > 0 { // As in Kafka, unauthorized topics end every page.
 		for _, name := range hidden {
-			resp.Topics = append(resp.Topics, describedTopic(name, kerr.TopicAuthorizationFailed.Code))
+			resp.Topics = append(resp.Topics, newDescribeTopicResult(name, kerr.TopicAuthorizationFailed.Code))
 		}
 	}
 	return resp, nil
 }
 
-// describableTopics splits names into topics that the client may describe, and the
+// splitTopicsByAuthorization splits names into topics that the client may describe, and the
 // others.
-func (e *Env) describableTopics(c *Conn, names []string) (describable, hidden []string) {
+func (e *Env) splitTopicsByAuthorization(c *Conn, names []string) (describable, hidden []string) {
 	for _, name := range names {
 		if e.mayAccessTopic(c, kmsg.ACLOperationDescribe, name) {
 			describable = append(describable, name)
@@ -351,10 +351,10 @@ func (e *Env) describableTopics(c *Conn, names []string) (describable, hidden []
 	return describable, hidden
 }
 
-// pageOfTopics returns the sorted names of the requested topics (all topics if the request
+// topicNamesFromCursor returns the sorted names of the requested topics (all topics if the request
 // names none), starting at the cursor. If the request names topics, the cursor's topic must be
 // one of them. Otherwise the cursor may point to a deleted topic.
-func pageOfTopics(im *controller.Image, req *kmsg.DescribeTopicPartitionsRequest) ([]string, error) {
+func topicNamesFromCursor(im *controller.Image, req *kmsg.DescribeTopicPartitionsRequest) ([]string, error) {
 	var names []string
 	for _, t := range req.Topics {
 		names = append(names, t.Topic)
@@ -375,14 +375,14 @@ func pageOfTopics(im *controller.Image, req *kmsg.DescribeTopicPartitionsRequest
 	return slices.DeleteFunc(names, func(n string) bool { return n < req.Cursor.Topic }), nil
 }
 
-func describedTopic(name string, errorCode int16) kmsg.DescribeTopicPartitionsResponseTopic {
+func newDescribeTopicResult(name string, errorCode int16) kmsg.DescribeTopicPartitionsResponseTopic {
 	rt := kmsg.NewDescribeTopicPartitionsResponseTopic()
 	rt.Topic, rt.ErrorCode = kmsg.StringPtr(name), errorCode
 	rt.AuthorizedOperations = unasked
 	return rt
 }
 
-func (e *Env) describedPartition(c *Conn, im *controller.Image, p *controller.Partition) kmsg.DescribeTopicPartitionsResponseTopicPartition {
+func (e *Env) describePartition(c *Conn, im *controller.Image, p *controller.Partition) kmsg.DescribeTopicPartitionsResponseTopicPartition {
 	rp := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
 	rp.Partition, rp.LeaderEpoch = p.ID, p.LeaderEpoch
 	rp.Replicas, rp.ISR = p.Replicas, p.ISR
@@ -390,7 +390,7 @@ func (e *Env) describedPartition(c *Conn, im *controller.Image, p *controller.Pa
 	rp.OfflineReplicas = e.offlineReplicas(c, im, p)
 	rp.LeaderID = -1 // Unlike Metadata, there is no error code.
 	if leader, ok := im.Broker(p.Leader); ok {
-		if _, _, ok := e.endpoint(c, leader); ok {
+		if _, _, ok := e.advertisedEndpoint(c, leader); ok {
 			rp.LeaderID = p.Leader
 		}
 	}
@@ -413,7 +413,7 @@ const (
 	shareGroupState  = "__share_group_state"
 )
 
-// isInternal reports whether a topic is internal.
-func isInternal(topic string) bool {
+// isInternalTopic reports whether a topic is internal.
+func isInternalTopic(topic string) bool {
 	return topic == consumerOffsets || topic == transactionState || topic == shareGroupState
 }

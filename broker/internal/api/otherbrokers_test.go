@@ -26,7 +26,7 @@ import (
 func otherNode(t *testing.T) *node1 {
 	n := newNode(t, 1)
 	for id, listener := range map[int32]string{2: "PLAINTEXT", 3: "INTERNAL", 4: "PLAINTEXT"} {
-		n.commit(&record.RegisterBroker{
+		n.commit(&record.RegisterBrokerRecord{
 			BrokerID: id, BrokerEpoch: int64(20 + id), LogDirs: [][16]byte{{byte(id)}}, Fenced: id == 2, Rack: kmsg.StringPtr(fmt.Sprint("rack", id)),
 			EndPoints: []record.Endpoint{{Name: "OTHER", Host: "nowhere", Port: 1}, {Name: listener, Host: fmt.Sprint("host", id), Port: 9092}},
 		})
@@ -95,7 +95,7 @@ func TestLeadersThatAreNotReached(t *testing.T) {
 func TestMetadataOfVersion0(t *testing.T) {
 	n := otherNode(t)
 	n.topic("all", 8, 1, 4, 1)
-	n.commit(&record.Topic{Name: "parted", TopicID: [16]byte{9}}, &record.Partition{
+	n.commit(&record.TopicRecord{Name: "parted", TopicID: [16]byte{9}}, &record.PartitionRecord{
 		TopicID: [16]byte{9}, Replicas: []int32{1, 3, 4}, ISR: []int32{4, 1}, Leader: 4, LeaderEpoch: 1, Directories: make([][16]byte, 3),
 	})
 	var got []string
@@ -145,7 +145,7 @@ func TestContact(t *testing.T) {
 	n := otherNode(t)
 	im := n.image()
 	for listener, want := range map[string]int32{"PLAINTEXT": 1, "OTHER": 3, "NONE": -1} {
-		if got := n.adminBroker(n.liveBrokers(&Conn{Listener: listener}, im)); got != want {
+		if got := n.brokerForAdminRequests(n.liveBrokers(&Conn{Listener: listener}, im)); got != want {
 			t.Errorf("%s: broker %d, want %d", listener, got, want)
 		}
 	}
@@ -157,7 +157,7 @@ type coordinatedBy struct {
 	node int32
 }
 
-func (c coordinatedBy) Coordinator(context.Context, string) (int32, error) { return c.node, nil }
+func (c coordinatedBy) FindCoordinator(context.Context, string) (int32, error) { return c.node, nil }
 
 func TestCoordinatorsThatAreNotReached(t *testing.T) {
 	n := otherNode(t)
@@ -184,12 +184,12 @@ func TestCoordinatorsThatAreNotReached(t *testing.T) {
 // TestLeaderHints: leader hints include the leader's address, once for each broker.
 func TestLeaderHints(t *testing.T) {
 	n := otherNode(t)
-	v := n.view(callOf(kmsg.NewPtrMetadataRequest()))
+	v := n.newPartitionLookup(callOf(kmsg.NewPtrMetadataRequest()))
 	var nodes []brokerAddress
 	for topic, want := range map[string]leaderHint{"of4": {4, 5}, "of2": {2, 5}, "of3": {3, 5}, "of5": {5, 5}, "none": noLeader} {
 		var hint leaderHint
 		for range 2 {
-			if hint, nodes = v.leader(topic, 0, nodes); hint != want {
+			if hint, nodes = v.findLeader(topic, 0, nodes); hint != want {
 				t.Errorf("%s: %v, want %v", topic, hint, want)
 			}
 		}
@@ -197,7 +197,7 @@ func TestLeaderHints(t *testing.T) {
 	if len(nodes) != 1 || nodes[0].id != 4 || nodes[0].host != "host4" || nodes[0].port != 9092 || *nodes[0].rack != "rack4" {
 		t.Errorf("nodes: %+v", nodes)
 	}
-	if hint, _ := v.leader("of4", 1, nil); hint != noLeader {
+	if hint, _ := v.findLeader("of4", 1, nil); hint != noLeader {
 		t.Errorf("of a partition that is not there: %v", hint)
 	}
 }
@@ -219,7 +219,7 @@ func TestReached(t *testing.T) {
 		"no port at all": {&net.UnixAddr{Name: "socket"}, 1, "host1 9092"},
 	} {
 		b, _ := n.image().Broker(tc.node)
-		host, port, ok := n.endpoint(&Conn{Listener: "PLAINTEXT", Local: tc.local}, b)
+		host, port, ok := n.advertisedEndpoint(&Conn{Listener: "PLAINTEXT", Local: tc.local}, b)
 		if got := fmt.Sprint(host, " ", port); !ok || got != tc.want {
 			t.Errorf("%s: %s, %v", name, got, ok)
 		}
@@ -267,7 +267,7 @@ func TestHost(t *testing.T) {
 
 // brokenReplicas has none of the partitions that the image has, for a reason.
 type brokenReplicas struct {
-	Replicas
+	ReplicaManager
 	err error
 }
 
@@ -319,7 +319,7 @@ func TestPartitionsThatAreNotHere(t *testing.T) {
 		}
 	}
 	env := rightsNode(t)
-	env.Replicas = brokenReplicas{err: &logstore.FailedError{}}
+	env.Replicas = brokenReplicas{err: &logstore.LogFailedError{}}
 	dirs := ask(t, env, kmsg.NewPtrDescribeLogDirsRequest()).(*kmsg.DescribeLogDirsResponse).Dirs
 	if len(dirs) != 1 || dirs[0].ErrorCode != kerr.KafkaStorageError.Code || dirs[0].Dir != "/data" || len(dirs[0].Topics) != 0 {
 		t.Errorf("DescribeLogDirs: %+v", dirs)

@@ -31,25 +31,25 @@ import (
 // partition and all later ones are rejected. Kafka rejects all partitions in this case. A
 // transactional request is validated completely before any append, so its partitions are
 // rejected together.
-func produce(ctx context.Context, env *Env, call *Call) (Answer, error) {
-	p := produceCall{clusterView: env.view(call), q: produceRequests.Get().(*produceRequest)}
-	if err := p.append(ctx); err != nil {
+func produce(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
+	p := produceCall{partitionLookup: env.newPartitionLookup(call), q: produceRequests.Get().(*produceRequest)}
+	if err := p.appendBatches(ctx); err != nil {
 		if errors.Is(err, protocol.ErrFrameEnd) || errors.Is(err, errMalformed) || errors.Is(err, errTooMany) {
 			err = &decodeError{Key: call.Key, Version: call.Version, Reason: err.Error()}
 		}
-		p.q.recycle()
-		return Answer{}, err
+		p.q.returnToPool()
+		return EncodedResponse{}, err
 	}
 	if call.AllowLater && !p.allCommitted() && p.needsNoMemoryReservation() {
-		return Answer{Later: p.detach().awaitCommits}, nil
+		return EncodedResponse{Later: p.copyForDelayedResponse().awaitCommits}, nil
 	}
 	return p.awaitCommits(ctx), nil
 }
 
 var produceRequests = sync.Pool{New: func() any { return new(produceRequest) }}
 
-// recycle keeps the memory of q for another request, unless it is very large.
-func (q *produceRequest) recycle() {
+// returnToPool keeps the memory of q for another request, unless it is very large.
+func (q *produceRequest) returnToPool() {
 	if cap(q.parts) > 4096 {
 		return
 	}
@@ -61,7 +61,7 @@ func (q *produceRequest) recycle() {
 
 // produceCall is the state of one Produce call.
 type produceCall struct {
-	clusterView
+	partitionLookup
 	q     *produceRequest
 	now   time.Time
 	nodes []brokerAddress // The leaders of partitions that this broker does not lead.
@@ -73,18 +73,18 @@ type produceCall struct {
 	memory        int                              // Memory used by results but not reserved yet, in bytes.
 	mayTxn        bool                             // The client may use the transactional id, and there is a transactional batch.
 	txnPartitions map[topicPartition]*txnPartition // The partitions with transactional batches.
-	waiting       []pendingCommit
+	waiting       []uncommittedBatch
 }
 
-// append appends the request's batches to their partitions. It starts while the request is
+// appendBatches appends the request's batches to their partitions. It starts while the request is
 // still being received, unless the whole request must be validated first.
-func (p *produceCall) append(ctx context.Context) error {
+func (p *produceCall) appendBatches(ctx context.Context) error {
 	in := p.call.Stream
-	if in == nil || p.transactional(in) {
+	if in == nil || p.isTransactional(in) {
 		body := memoryStream(p.call.Body)
 		if in != nil {
 			var err error
-			if body, err = in.Peek(in.Left()); err != nil {
+			if body, err = in.Peek(in.RemainingFrameBytes()); err != nil {
 				return err
 			}
 			in.Skip(len(body)) // The body stays buffered; skipping lets the server detect a disconnect.
@@ -93,7 +93,7 @@ func (p *produceCall) append(ctx context.Context) error {
 			return err
 		}
 		if p.mayTxn {
-			if err := p.joinTransaction(ctx, body); err != nil {
+			if err := p.ensurePartitionsInTxn(ctx, body); err != nil {
 				return err
 			}
 		}
@@ -110,9 +110,9 @@ func (p *produceCall) append(ctx context.Context) error {
 	return r.err
 }
 
-// transactional reports whether the request has a transactional id. It ignores errors,
+// isTransactional reports whether the request has a transactional id. It ignores errors,
 // because reading the id will return them again.
-func (p *produceCall) transactional(in Stream) bool {
+func (p *produceCall) isTransactional(in RequestBodyStream) bool {
 	if p.call.Version >= 9 {
 		b, _ := in.Peek(1)
 		return len(b) == 1 && b[0] != 0
@@ -126,7 +126,7 @@ func (p *produceCall) checkRequest(body memoryStream) error {
 	head := body
 	r := newProduceReader(&head, p.call.Version)
 	r.readHeader(p.q)
-	_, _, err := scanProduce(body, p.call.Version, func(_ int32, records []byte) { p.authorizeTransactionalBatch(records) })
+	_, _, err := validateProduceEncoding(body, p.call.Version, func(_ int32, records []byte) { p.authorizeTransactionalBatch(records) })
 	p.whole = true
 	return err
 }
@@ -145,7 +145,7 @@ func (p *produceCall) authorizeTransactionalBatch(records []byte) {
 	case bad != nil:
 		p.rejectRemainingPartitions(errorCodeOf(bad), "the request has records that cannot be read: "+bad.Reason)
 	case !transactional:
-	case id == nil || !p.env.May(p.call.Conn, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId, *id):
+	case id == nil || !p.env.IsAuthorized(p.call.Conn, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId, *id):
 		p.refusal = kerr.TransactionalIDAuthorizationFailed.Code
 	default:
 		p.mayTxn = true
@@ -162,11 +162,11 @@ func (p *produceCall) rejectRemainingPartitions(errorCode int16, because string)
 // with a batch of any format. It validates only the size and the magic byte, as Kafka does
 // before authorization.
 func startsWithTransactionalBatch(records []byte) (transactional bool, bad *batch.CorruptError) {
-	b, _, err := batch.Next(records)
+	b, _, err := batch.ParseNext(records)
 	bad, ok := errors.AsType[*batch.CorruptError](err)
 	switch {
 	case !ok:
-		return err == nil && b.Transactional(), nil
+		return err == nil && b.IsTransactional(), nil
 	case bad.Legacy:
 		return false, nil
 	}
@@ -174,7 +174,7 @@ func startsWithTransactionalBatch(records []byte) (transactional bool, bad *batc
 	if b.Size() < minBatchBytes || b.Magic() != batch.Magic {
 		return false, bad
 	}
-	return b.Size() <= len(records) && b.Transactional(), nil
+	return b.Size() <= len(records) && b.IsTransactional(), nil
 }
 
 // minBatchBytes is the size of the smallest batch in any message format. In the current
@@ -195,10 +195,10 @@ func (p *produceCall) appendTopic(r *produceReader) {
 		if !p.whole {
 			p.authorizeTransactionalBatch(records)
 		}
-		part := producePartitionResult{index, failedPartition(cmp.Or(p.refusal, refusal))}
+		part := producePartitionResult{index, produceErrorResult(cmp.Or(p.refusal, refusal))}
 		part.message = p.because
 		if part.code == 0 {
-			p.appendOne(topic, &part, records)
+			p.appendToPartition(topic, &part, records)
 		}
 		p.q.parts = append(p.q.parts, part)
 	}
@@ -245,9 +245,9 @@ func (p *produceCall) lookupTopic(t *produceTopic) (*controller.Topic, int16) {
 	return topic, 0
 }
 
-// appendOne appends to one partition and stores the result.
-func (p *produceCall) appendOne(topic *controller.Topic, part *producePartitionResult, records []byte) {
-	refuse := func(c int16) { part.produceResult = failedPartition(c) }
+// appendToPartition appends to one partition and stores the result.
+func (p *produceCall) appendToPartition(topic *controller.Topic, part *producePartitionResult, records []byte) {
+	refuse := func(c int16) { part.produceResult = produceErrorResult(c) }
 	if part.index < 0 || int(part.index) >= len(topic.Partitions) {
 		refuse(kerr.UnknownTopicOrPartition.Code)
 		return
@@ -260,19 +260,19 @@ func (p *produceCall) appendOne(topic *controller.Topic, part *producePartitionR
 	case p.q.acks < -1 || p.q.acks > 1:
 		refuse(kerr.InvalidRequiredAcks.Code)
 		return
-	case isInternal(topic.Name) && p.call.Client() != adminClient:
+	case isInternalTopic(topic.Name) && p.call.ClientIDOrEmpty() != adminClient:
 		refuse(kerr.InvalidTopicException.Code)
 		return
 	}
-	r, err := p.partition(topic, part.index)
+	r, err := p.localReplica(topic, part.index)
 	if err != nil {
 		refuse(errorCodeOf(err))
 		return
 	}
-	var guard producer.Guard
+	var guard producer.VerificationGuard
 	if e := p.txnPartitions[topicPartition{topic.Name, part.index}]; e != nil {
 		if e.code != 0 {
-			part.produceResult = txnJoinFailureResult(e.code, joinModeOf(p.q.version, produceAbortable, produceAdd))
+			part.produceResult = resultForAddToTxnFailure(e.code, addToTxnModeForVersion(p.q.version, produceAbortable, produceAdd))
 			return
 		}
 		guard = e.guard
@@ -281,12 +281,12 @@ func (p *produceCall) appendOne(topic *controller.Topic, part *producePartitionR
 		Acks: replica.Acks(p.q.acks), AllowZstd: p.q.allowsZstd(), Guard: guard,
 	})
 	if err != nil {
-		part.produceResult = refusedBatch(err, r)
+		part.produceResult = rejectedBatchResult(err, r)
 		return
 	}
 	part.baseOffset, part.appendTimeMs, part.logStart = a.Base, a.AppendTimeMs, a.LogStart
 	if p.q.acks == -1 {
-		p.waiting = append(p.waiting, pendingCommit{r, len(p.q.parts), a})
+		p.waiting = append(p.waiting, uncommittedBatch{r, len(p.q.parts), a})
 	}
 }
 
@@ -294,20 +294,20 @@ func (p *produceCall) appendOne(topic *controller.Topic, part *producePartitionR
 // internal topics.
 const adminClient = "__admin_client"
 
-// refusedBatch returns the result for a batch that was not appended. As in Kafka, the result
+// rejectedBatchResult returns the result for a batch that was not appended. As in Kafka, the result
 // includes the log start offset for log and producer state errors, and a message for
 // per-record errors.
-func refusedBatch(err error, r *replica.Partition) produceResult {
-	res := failedPartition(errorCodeOf(err))
+func rejectedBatchResult(err error, r *replica.Partition) produceResult {
+	res := produceErrorResult(errorCodeOf(err))
 	switch res.code {
 	case kerr.InvalidProducerEpoch.Code, kerr.OutOfOrderSequenceNumber.Code, kerr.InvalidTxnState.Code, kerr.NotEnoughReplicas.Code:
-		res.logStart = r.LogStart()
+		res.logStart = r.LogStartOffset()
 	}
-	e, ok := errors.AsType[*batch.RecordsError](err)
+	e, ok := errors.AsType[*batch.InvalidRecordsError](err)
 	if !ok {
 		return res
 	}
-	res.logStart = r.LogStart()
+	res.logStart = r.LogStartOffset()
 	if len(e.Records) > 0 {
 		res.message, res.recordErrors = &e.Message, e.Records
 	}
@@ -317,7 +317,7 @@ func refusedBatch(err error, r *replica.Partition) produceResult {
 // checkRecords checks the records of a partition against the rules of the request version. Kafka
 // does so before it checks the transaction, the acks and the leader.
 func (q *produceRequest) checkRecords(records []byte) error {
-	_, err := batch.Only(records, q.allowsZstd())
+	_, err := batch.ParseSingle(records, q.allowsZstd())
 	return err
 }
 
@@ -333,26 +333,26 @@ func (p *produceCall) addLeaderHints() {
 	for _, t := range p.q.topics {
 		for i := range parts[:t.parts] {
 			if parts[i].code == kerr.NotLeaderForPartition.Code {
-				parts[i].currentLeader, p.nodes = p.leader(t.name, parts[i].index, p.nodes)
+				parts[i].currentLeader, p.nodes = p.findLeader(t.name, parts[i].index, p.nodes)
 			}
 		}
 		parts = parts[t.parts:]
 	}
 }
 
-// answer returns the response. With acks=0 no response is sent; if a partition failed, the
+// buildResponse returns the response. With acks=0 no response is sent; if a partition failed, the
 // connection is closed instead, so that the client refreshes its metadata.
-func (p *produceCall) answer() Answer {
+func (p *produceCall) buildResponse() EncodedResponse {
 	if p.q.acks == 0 {
-		a := Answer{None: true}
+		a := EncodedResponse{None: true}
 		for i := range p.q.parts {
 			a.Close = a.Close || p.q.parts[i].code != 0
 		}
 		return a
 	}
-	buf := p.env.buffer(0)
+	buf := p.env.allocateBuffer(0)
 	out := beginFrame(buf.B[:0], p.call, p.call.Version)
-	out = p.q.appendTo(out, 0, p.nodes)
+	out = p.q.appendResponseBody(out, 0, p.nodes)
 	endFrame(out, 0)
-	return Answer{Parts: []Part{{Bytes: out}}, Release: p.env.bufferReleaseFunc(buf)}
+	return EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: p.env.bufferReleaseFunc(buf)}
 }

@@ -62,11 +62,11 @@ func TestProduceFailsByPartition(t *testing.T) {
 	corrupt[len(corrupt)-1] ^= 1
 	control := records("x")
 	control[22] |= 1 << 5
-	control.Seal()
-	keyless := batch.NewBuilder(batch.Plain(0, -1))
+	control.UpdateCRC()
+	keyless := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 	keyless.Append(time.Now().UnixMilli(), nil, []byte("v"))
-	large := recordsOf(batch.Plain(0, -1), strings.Repeat("x", 2<<20))
-	zstd := batch.Plain(0, -1)
+	large := recordsOf(batch.DefaultHeaderFields(0, -1), strings.Repeat("x", 2<<20))
+	zstd := batch.DefaultHeaderFields(0, -1)
 	zstd.Codec = codec.Zstd
 
 	for name, tc := range map[string]struct {
@@ -121,7 +121,7 @@ func TestProduceSaysWhichRecords(t *testing.T) {
 	cfg.Rules.Compacted = true
 	n.config["t"] = cfg
 	n.topic("t", 1, 1)
-	b := batch.NewBuilder(batch.Plain(0, -1))
+	b := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 	now := time.Now().UnixMilli()
 	b.Append(now, nil, []byte("0"))
 	b.Append(now, []byte("k"), []byte("1"))
@@ -157,7 +157,7 @@ func TestIdempotentProduce(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 1)
 	send := func(epoch int16, sequence int32) produced {
-		m := batch.Plain(0, -1)
+		m := batch.DefaultHeaderFields(0, -1)
 		m.ProducerID, m.ProducerEpoch, m.BaseSequence = 77, epoch, sequence
 		return askProduce(t, n, produceOf(9, -1, "t", [16]byte{}, recordsOf(m, "x")))[0]
 	}
@@ -194,7 +194,7 @@ func TestTransactionalProduceNeedsAnId(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 2)
 	txn := func(pid int64) batch.Batch {
-		m := batch.Plain(0, -1)
+		m := batch.DefaultHeaderFields(0, -1)
 		m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = pid, 0, 0, true
 		return recordsOf(m, "x")
 	}
@@ -224,7 +224,7 @@ func TestTransactionalProduceNeedsAnId(t *testing.T) {
 func TestCutTransactionalBatchNeedsNoId(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 2)
-	m := batch.Plain(0, -1)
+	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
 	whole := recordsOf(m, "x")
 	for _, id := range []*string{nil, kmsg.StringPtr("txn")} {
@@ -302,7 +302,7 @@ func TestProduceRefusesMalformedRequests(t *testing.T) {
 	for i := range call.Body {
 		cut := *call
 		cut.Body = call.Body[:i]
-		if _, err := n.Serve(t.Context(), &cut); !isError[*decodeError](err) {
+		if _, err := n.Serve(t.Context(), &cut); !isErrorOfType[*decodeError](err) {
 			t.Fatalf("%d of %d bytes: %v", i, len(call.Body), err)
 		}
 	}
@@ -333,10 +333,10 @@ func TestWhatIsToldOfARefusedBatch(t *testing.T) {
 	n.topic("t", 1, 1)
 	control := records("x")
 	control[22] |= 1 << 5
-	control.Seal()
-	m := batch.Plain(0, -1)
+	control.UpdateCRC()
+	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence = 7, 0, -1
-	future := batch.NewBuilder(batch.Plain(0, -1))
+	future := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 	future.Append(time.Now().Add(100*time.Hour).UnixMilli(), nil, []byte("x"))
 	for name, tc := range map[string]struct {
 		batch    batch.Batch
@@ -385,7 +385,7 @@ func TestProduceWhileItArrives(t *testing.T) {
 		}
 		return ends
 	}
-	m := batch.Plain(0, -1)
+	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
 	txn := recordsOf(m, "x")
 	none := kerr.TransactionalIDAuthorizationFailed.Code
@@ -439,21 +439,21 @@ func TestRefusedBatch(t *testing.T) {
 		message  string
 		faults   int
 	}{
-		{&producer.EpochError{}, kerr.InvalidProducerEpoch, 2, "", 0},
+		{&producer.StaleEpochError{}, kerr.InvalidProducerEpoch, 2, "", 0},
 		{&producer.SequenceError{}, kerr.OutOfOrderSequenceNumber, 2, "", 0},
 		{&producer.TxnStateError{}, kerr.InvalidTxnState, 2, "", 0},
-		{&producer.UnverifiedError{}, kerr.InvalidTxnState, 2, "", 0},
+		{&producer.UnverifiedTxnError{}, kerr.InvalidTxnState, 2, "", 0},
 		{&replica.NotEnoughReplicasError{}, kerr.NotEnoughReplicas, 2, "", 0},
 		{&replica.NotEnoughReplicasError{Appended: true}, kerr.NotEnoughReplicasAfterAppend, -1, "", 0},
 		{&replica.NotLeaderError{}, kerr.NotLeaderForPartition, -1, "", 0},
 		{&batch.TooLargeError{}, kerr.MessageTooLarge, -1, "", 0},
 		{&logstore.BatchTooLargeError{}, kerr.RecordListTooLarge, -1, "", 0},
 		{&logstore.StorageError{Err: errors.New("no disk")}, kerr.KafkaStorageError, -1, "", 0},
-		{&batch.RecordsError{}, kerr.InvalidRecord, 2, "", 0},
-		{&batch.RecordsError{Message: "bad", Records: faults}, kerr.InvalidRecord, 2, "bad", 1},
-		{&batch.RecordsError{Message: "late", Timestamp: true, Records: faults}, kerr.InvalidTimestamp, 2, "late", 1},
+		{&batch.InvalidRecordsError{}, kerr.InvalidRecord, 2, "", 0},
+		{&batch.InvalidRecordsError{Message: "bad", Records: faults}, kerr.InvalidRecord, 2, "bad", 1},
+		{&batch.InvalidRecordsError{Message: "late", Timestamp: true, Records: faults}, kerr.InvalidTimestamp, 2, "late", 1},
 	} {
-		got := refusedBatch(tc.err, p)
+		got := rejectedBatchResult(tc.err, p)
 		message := ""
 		if got.message != nil {
 			message = *got.message

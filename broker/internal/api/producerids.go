@@ -5,29 +5,29 @@ import (
 	"fmt"
 )
 
-// ProducerIDs returns new producer ids from blocks that the controller assigns
+// ProducerIDManager returns new producer ids from blocks that the controller assigns
 // (AllocateProducerIds). Ids are unique in the cluster for ever, because a block is
 // written to the metadata log before its first use. Any goroutine may use it.
-type ProducerIDs struct {
+type ProducerIDManager struct {
 	allot func(context.Context) (start int64, n int32, err error)
 	// block holds the unused ids of the current block. The channel acts as a lock, which a
 	// caller takes by receiving the value. Unlike waiting for a mutex, this wait can be
 	// canceled.
-	block chan idBlock
+	block chan producerIDBlock
 }
 
-type idBlock struct{ next, end int64 }
+type producerIDBlock struct{ next, end int64 }
 
-// NewProducerIDs returns ProducerIDs that call allot for a new block.
-func NewProducerIDs(allot func(context.Context) (start int64, n int32, err error)) *ProducerIDs {
-	ids := &ProducerIDs{allot: allot, block: make(chan idBlock, 1)}
-	ids.block <- idBlock{}
+// NewProducerIDManager returns ProducerIDManager that call allot for a new block.
+func NewProducerIDManager(allot func(context.Context) (start int64, n int32, err error)) *ProducerIDManager {
+	ids := &ProducerIDManager{allot: allot, block: make(chan producerIDBlock, 1)}
+	ids.block <- producerIDBlock{}
 	return ids
 }
 
-// Run returns between 1 and count consecutive new ids, beginning with first. It waits and
+// NextRange returns between 1 and count consecutive new ids, beginning with first. It waits and
 // fails like Next.
-func (ids *ProducerIDs) Run(ctx context.Context, count int32) (first int64, n int32, err error) {
+func (ids *ProducerIDManager) NextRange(ctx context.Context, count int32) (first int64, n int32, err error) {
 	b, err := ids.takeBlock(ctx)
 	if err != nil {
 		return -1, 0, err
@@ -40,15 +40,15 @@ func (ids *ProducerIDs) Run(ctx context.Context, count int32) (first int64, n in
 
 // Next returns a new producer id. It requests a new block if the current one is used up, and
 // fails if that request fails or ctx is done.
-func (ids *ProducerIDs) Next(ctx context.Context) (int64, error) {
-	id, _, err := ids.Run(ctx, 1)
+func (ids *ProducerIDManager) Next(ctx context.Context) (int64, error) {
+	id, _, err := ids.NextRange(ctx, 1)
 	return id, err
 }
 
 // takeBlock takes exclusive ownership of a block that has unused ids. The caller must send the
 // block back to ids.block.
-func (ids *ProducerIDs) takeBlock(ctx context.Context) (idBlock, error) {
-	var b idBlock
+func (ids *ProducerIDManager) takeBlock(ctx context.Context) (producerIDBlock, error) {
+	var b producerIDBlock
 	select {
 	case b = <-ids.block:
 	case <-ctx.Done():
@@ -65,5 +65,5 @@ func (ids *ProducerIDs) takeBlock(ctx context.Context) (idBlock, error) {
 	if n <= 0 || start < b.end {
 		panic(fmt.Sprintf("BUG: api: the controller allotted %d producer ids from %d, after %d", n, start, b.end))
 	}
-	return idBlock{start, start + int64(n)}, nil
+	return producerIDBlock{start, start + int64(n)}, nil
 }

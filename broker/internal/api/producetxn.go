@@ -20,20 +20,20 @@ const (
 	produceAdd       = 12
 )
 
-// joinTransaction makes the partitions of a transactional request part of its transaction,
+// ensurePartitionsInTxn makes the partitions of a transactional request part of its transaction,
 // with one request to the coordinator. The coordinator is often still completing the previous
 // transaction. In that case the broker retries for a while, because a retry by the client
 // would take longer and send the records again. The only possible error is ctx.Err().
-func (p *produceCall) joinTransaction(ctx context.Context, body memoryStream) error {
+func (p *produceCall) ensurePartitionsInTxn(ctx context.Context, body memoryStream) error {
 	verify, parts := p.transactionalBatches(body)
 	if len(parts) == 0 {
 		return nil
 	}
-	mode := joinModeOf(p.q.version, produceAbortable, produceAdd)
+	mode := addToTxnModeForVersion(p.q.version, produceAbortable, produceAdd)
 	var until time.Time
 	var backoff time.Duration
 	for {
-		if err := p.env.joinTransaction(ctx, *p.q.txnID, verify, mode, parts); err != nil {
+		if err := p.env.ensurePartitionsInTxn(ctx, *p.q.txnID, verify, mode, parts); err != nil {
 			return err
 		}
 		if mode != addPartitions || !hasConcurrentTransactionsError(parts) {
@@ -41,8 +41,8 @@ func (p *produceCall) joinTransaction(ctx context.Context, body memoryStream) er
 		}
 		if until.IsZero() {
 			s := p.env.Settings()
-			until = time.Now().Add(s.Millis("add.partitions.to.txn.retry.backoff.max.ms"))
-			backoff = s.Millis("add.partitions.to.txn.retry.backoff.ms")
+			until = time.Now().Add(s.DurationFromMillis("add.partitions.to.txn.retry.backoff.max.ms"))
+			backoff = s.DurationFromMillis("add.partitions.to.txn.retry.backoff.ms")
 		}
 		if !time.Now().Before(until) {
 			break
@@ -71,7 +71,7 @@ func hasConcurrentTransactionsError(parts []txnPartition) bool {
 
 // transactionalBatches finds the transactional batches that could be appended, and their producer. It
 // refuses a request with batches of several producers or epochs.
-func (p *produceCall) transactionalBatches(body memoryStream) (verify producer.Verification, parts []txnPartition) {
+func (p *produceCall) transactionalBatches(body memoryStream) (verify producer.TxnVerificationRequest, parts []txnPartition) {
 	r := newProduceReader(&body, p.call.Version)
 	var q produceRequest
 	first := true
@@ -82,8 +82,8 @@ func (p *produceCall) transactionalBatches(body memoryStream) (verify producer.V
 			if refusal != 0 || index < 0 || int(index) >= len(topic.Partitions) || p.q.checkRecords(records) != nil {
 				return
 			}
-			b, _, _ := batch.Next(records) // checkRecords has already validated the batch.
-			if !b.Transactional() || b.ProducerID() < 0 {
+			b, _, _ := batch.ParseNext(records) // checkRecords has already validated the batch.
+			if !b.IsTransactional() || b.ProducerID() < 0 {
 				return
 			}
 			if first {
@@ -92,7 +92,7 @@ func (p *produceCall) transactionalBatches(body memoryStream) (verify producer.V
 			if verify.ProducerID != b.ProducerID() || verify.Epoch != b.ProducerEpoch() {
 				p.rejectRemainingPartitions(kerr.InvalidProducerIDMapping.Code, "the request has transactional batches of more than one producer or epoch")
 			}
-			if r, err := p.partition(topic, index); err == nil && !isInternal(topic.Name) {
+			if r, err := p.localReplica(topic, index); err == nil && !isInternalTopic(topic.Name) {
 				parts = append(parts, txnPartition{topic: topic.Name, n: index, replica: r, seq: b.BaseSequence()})
 			}
 		}
@@ -107,12 +107,12 @@ func (p *produceCall) transactionalBatches(body memoryStream) (verify producer.V
 	return verify, parts
 }
 
-// txnJoinFailureResult returns the result for a batch whose partition could not be added to the
+// resultForAddToTxnFailure returns the result for a batch whose partition could not be added to the
 // transaction. For retriable failures, it picks an error code that makes the client retry
 // without refreshing its metadata.
-func txnJoinFailureResult(c int16, mode joinMode) produceResult {
+func resultForAddToTxnFailure(c int16, mode addToTxnMode) produceResult {
 	say := func(code int16, text string) produceResult {
-		res := failedPartition(code)
+		res := produceErrorResult(code)
 		res.message = &text
 		return res
 	}
@@ -129,17 +129,17 @@ func txnJoinFailureResult(c int16, mode joinMode) produceResult {
 	case kerr.InvalidTxnState.Code:
 		return say(c, "the partition is not in the transaction")
 	}
-	return failedPartition(c)
+	return produceErrorResult(c)
 }
 
-// joinMode says how partitions join a transaction (KIP-890). It follows from the version
+// addToTxnMode says how partitions join a transaction (KIP-890). It follows from the version
 // of the request.
-type joinMode int8
+type addToTxnMode int8
 
 const (
 	// verifyPlain only verifies that the producer has added the partitions to the transaction.
 	// It is for producers that do not support TRANSACTION_ABORTABLE.
-	verifyPlain joinMode = iota
+	verifyPlain addToTxnMode = iota
 	// verifyAbortable is like verifyPlain, but for producers that support
 	// TRANSACTION_ABORTABLE.
 	verifyAbortable
@@ -147,10 +147,10 @@ const (
 	addPartitions
 )
 
-// joinModeOf returns the joinMode for a request version. The parameter abortable is the first
+// addToTxnModeForVersion returns the addToTxnMode for a request version. The parameter abortable is the first
 // version that supports TRANSACTION_ABORTABLE, and add is the first version in which the
 // leaders add partitions to the transaction.
-func joinModeOf(version, abortable, add int16) joinMode {
+func addToTxnModeForVersion(version, abortable, add int16) addToTxnMode {
 	switch {
 	case version >= add:
 		return addPartitions
@@ -167,16 +167,16 @@ type txnPartition struct {
 	replica *replica.Partition
 	seq     int32 // The sequence of the first batch, or -1.
 
-	// The result of joinTransaction: either the verification guard to pass to the append, or
+	// The result of ensurePartitionsInTxn: either the verification guard to pass to the append, or
 	// an error code.
-	guard producer.Guard
+	guard producer.VerificationGuard
 	code  int16
 }
 
-// joinTransaction makes sure that the coordinator knows every partition that the transaction
+// ensurePartitionsInTxn makes sure that the coordinator knows every partition that the transaction
 // writes to for the first time. It stores the results in parts. The only possible error is
 // ctx.Err().
-func (e *Env) joinTransaction(ctx context.Context, id string, verify producer.Verification, mode joinMode, parts []txnPartition) error {
+func (e *Env) ensurePartitionsInTxn(ctx context.Context, id string, verify producer.TxnVerificationRequest, mode addToTxnMode, parts []txnPartition) error {
 	if mode != addPartitions && !e.Settings().Bool("transaction.partition.verification.enable") {
 		for i := range parts {
 			parts[i].guard = producer.Trusted
@@ -193,7 +193,7 @@ func (e *Env) joinTransaction(ctx context.Context, id string, verify producer.Ve
 		p := &parts[i]
 		verify.FirstSequence = p.seq
 		var err error
-		p.guard, err = p.replica.Verify(now, verify)
+		p.guard, err = p.replica.TxnVerificationGuard(now, verify)
 		if p.code = errorCodeOf(err); p.code != 0 || p.guard == producer.NoGuard {
 			continue
 		}
@@ -208,7 +208,7 @@ func (e *Env) joinTransaction(ctx context.Context, id string, verify producer.Ve
 	if len(in.Topics) == 0 {
 		return nil // The transaction is open in all partitions already.
 	}
-	out, err := e.addAtCoordinator(ctx, txn.Add{AddPartitionsToTxnRequestTransaction: in, ClientVersion: 2})
+	out, err := e.addToTxnLocalOrRemote(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in, ClientVersion: 2})
 	if err != nil {
 		return err
 	}
@@ -221,16 +221,16 @@ func (e *Env) joinTransaction(ctx context.Context, id string, verify producer.Ve
 	for i := range parts {
 		p := &parts[i]
 		if p.code == 0 && p.guard != producer.NoGuard {
-			p.code = txnJoinErrorCode(codes[topicPartition{p.topic, p.n}], mode)
+			p.code = addToTxnCodeForProducer(codes[topicPartition{p.topic, p.n}], mode)
 		}
 	}
 	return nil
 }
 
-// txnJoinErrorCode converts the coordinator's error code to the code sent to the producer.
+// addToTxnCodeForProducer converts the coordinator's error code to the code sent to the producer.
 // PRODUCER_FENCED becomes INVALID_PRODUCER_EPOCH, from which the producer can recover. Codes
 // that the request version does not support are replaced.
-func txnJoinErrorCode(c int16, mode joinMode) int16 {
+func addToTxnCodeForProducer(c int16, mode addToTxnMode) int16 {
 	switch {
 	case c == kerr.ProducerFenced.Code:
 		return kerr.InvalidProducerEpoch.Code

@@ -23,14 +23,14 @@ type busyTxns struct {
 	began time.Time
 	codes []int16
 	asked []time.Duration
-	adds  []txn.Add
+	adds  []txn.AddPartitionsRequest
 }
 
-func (b *busyTxns) Ask(ctx context.Context, _ string, in any) (any, error) {
+func (b *busyTxns) CallShard(ctx context.Context, _ string, in any) (any, error) {
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	add := in.(txn.Add)
+	add := in.(txn.AddPartitionsRequest)
 	b.asked, b.adds = append(b.asked, time.Since(b.began)), append(b.adds, add)
 	code := int16(0)
 	if n := len(b.asked); n <= len(b.codes) {
@@ -40,11 +40,11 @@ func (b *busyTxns) Ask(ctx context.Context, _ string, in any) (any, error) {
 }
 
 func settingsOf(values map[string]string) func() config.Values {
-	return func() config.Values { return config.Layers{Static: values}.BrokerValues() }
+	return func() config.Values { return config.LayeredSettings{Static: values}.BrokerValues() }
 }
 
 func inTransaction(version int16) *kmsg.ProduceRequest {
-	m := batch.Plain(0, -1)
+	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 3, 0, true
 	req := produceOf(version, -1, "t", [16]byte{1, 0xee}, recordsOf(m, "x"))
 	req.TransactionID = kmsg.StringPtr("id")
@@ -157,7 +157,7 @@ func TestWhatIsAskedOfTheCoordinator(t *testing.T) {
 				}
 			}
 			next := inTransaction(tc.version)
-			m := batch.Plain(0, -1)
+			m := batch.DefaultHeaderFields(0, -1)
 			m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 3, 1, true
 			next.Topics[0].Partitions[0].Records = recordsOf(m, "y")
 			if got := askProduce(t, n, next); got[0].Code != 0 || got[0].Base != 1 || len(coordinator.adds) != tc.asked {
@@ -174,7 +174,7 @@ func TestProduceOfTwoEpochs(t *testing.T) {
 	n.topic("t", 1, 2)
 	coordinator := &busyTxns{}
 	n.Transactions = coordinator
-	m := batch.Plain(0, -1)
+	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 3, 0, true
 	newer := m
 	newer.ProducerEpoch = 4

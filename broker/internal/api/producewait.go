@@ -8,16 +8,16 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 )
 
-// pendingCommit is a batch that is appended and waits to be committed.
-type pendingCommit struct {
+// uncommittedBatch is a batch that is appended and waits to be committed.
+type uncommittedBatch struct {
 	replica *replica.Partition
 	part    int // Index in the parts of the request.
-	batch   replica.Appended
+	batch   replica.AppendResult
 }
 
 // allCommitted reports whether the high watermarks have passed all batches.
 func (p *produceCall) allCommitted() bool {
-	return !slices.ContainsFunc(p.waiting, func(w pendingCommit) bool { return w.replica.HighWatermark() <= w.batch.Last })
+	return !slices.ContainsFunc(p.waiting, func(w uncommittedBatch) bool { return w.replica.HighWatermark() <= w.batch.Last })
 }
 
 // needsNoMemoryReservation reports whether the results are small enough to keep without reserving
@@ -31,17 +31,17 @@ func (p *produceCall) needsNoMemoryReservation() bool {
 	return len(p.waiting) == len(p.q.parts) && bytes <= freeProduceMemory
 }
 
-// detach returns a copy of p that stays valid when the connection reuses its Call.
-func (p *produceCall) detach() *produceCall {
+// copyForDelayedResponse returns a copy of p that stays valid when the connection reuses its Call.
+func (p *produceCall) copyForDelayedResponse() *produceCall {
 	call := &Call{Key: p.call.Key, Version: p.call.Version, Correlation: p.call.Correlation, Conn: p.call.Conn}
-	return &produceCall{clusterView: p.env.view(call), q: p.q, waiting: p.waiting}
+	return &produceCall{partitionLookup: p.env.newPartitionLookup(call), q: p.q, waiting: p.waiting}
 }
 
 // awaitCommits waits until all batches are committed, or until the timeout of the request, and
 // returns the response. Batches that are not committed by then stay in the log, and the
 // client gets REQUEST_TIMED_OUT.
-func (p *produceCall) awaitCommits(ctx context.Context) Answer {
-	defer p.q.recycle()
+func (p *produceCall) awaitCommits(ctx context.Context) EncodedResponse {
+	defer p.q.returnToPool()
 	if !p.allCommitted() { // Partitions without followers need no timer.
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(max(p.q.timeoutMs, 0))*time.Millisecond)
@@ -54,5 +54,5 @@ func (p *produceCall) awaitCommits(ctx context.Context) Answer {
 		}
 	}
 	p.addLeaderHints()
-	return p.answer()
+	return p.buildResponse()
 }

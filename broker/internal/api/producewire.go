@@ -37,8 +37,8 @@ type produceResult struct {
 	currentLeader leaderHint
 }
 
-// failedPartition returns the result for a partition that nothing was appended to.
-func failedPartition(code int16) produceResult {
+// produceErrorResult returns the result for a partition that nothing was appended to.
+func produceErrorResult(code int16) produceResult {
 	return produceResult{code: code, baseOffset: -1, appendTimeMs: -1, logStart: -1, currentLeader: noLeader}
 }
 
@@ -57,7 +57,7 @@ type produceReader struct {
 	version int16
 }
 
-func newProduceReader(in Stream, version int16) produceReader {
+func newProduceReader(in RequestBodyStream, version int16) produceReader {
 	return produceReader{wireReader{in: in, flex: version >= 9}, version}
 }
 
@@ -65,15 +65,15 @@ func newProduceReader(in Stream, version int16) produceReader {
 func (r *produceReader) readHeader(q *produceRequest) (topics int) {
 	q.version = r.version
 	q.txnID = r.readNullableString()
-	q.acks = r.int16()
-	q.timeoutMs = r.int32()
+	q.acks = r.readInt16()
+	q.timeoutMs = r.readInt32()
 	return r.readArrayLength(minProduceTopicBytes)
 }
 
 // readTopic reads the fields of a topic before its partitions.
 func (r *produceReader) readTopic() (t produceTopic) {
 	if r.version >= 13 {
-		t.id = r.uuid()
+		t.id = r.readUUID()
 	} else {
 		t.name = r.readNonNullString()
 	}
@@ -84,7 +84,7 @@ func (r *produceReader) readTopic() (t produceTopic) {
 // readPartition reads one partition and passes its records to the use callback, which may
 // modify them. The callback is not called if the request is truncated.
 func (r *produceReader) readPartition(use func(index int32, records []byte)) {
-	index := r.int32()
+	index := r.readInt32()
 	records := r.peekBytesField()
 	if r.err == nil {
 		use(index, records)
@@ -93,9 +93,9 @@ func (r *produceReader) readPartition(use func(index int32, records []byte)) {
 	r.skipTaggedFields()
 }
 
-// scanProduce validates a request that is completely in memory. It returns the number of
+// validateProduceEncoding validates a request that is completely in memory. It returns the number of
 // topics and partitions, or an error if the request is malformed. The use callback may be nil.
-func scanProduce(body []byte, version int16, use func(index int32, records []byte)) (topics, parts int, err error) {
+func validateProduceEncoding(body []byte, version int16, use func(index int32, records []byte)) (topics, parts int, err error) {
 	if use == nil {
 		use = func(int32, []byte) {}
 	}
@@ -117,25 +117,25 @@ func scanProduce(body []byte, version int16, use func(index int32, records []byt
 	return topics, parts, r.err
 }
 
-// appendTo appends the body of the response.
-func (q *produceRequest) appendTo(dst []byte, throttleMs int32, nodes []brokerAddress) []byte {
+// appendResponseBody appends the body of the response.
+func (q *produceRequest) appendResponseBody(dst []byte, throttleMs int32, nodes []brokerAddress) []byte {
 	w := wireWriter{b: dst, flex: q.version >= 9}
-	w.length(len(q.topics))
+	w.writeLength(len(q.topics))
 	parts := q.parts
 	for _, t := range q.topics {
 		if q.version >= 13 {
-			w.uuid(t.id)
+			w.writeUUID(t.id)
 		} else {
-			w.str(t.name)
+			w.writeString(t.name)
 		}
-		w.length(t.parts)
+		w.writeLength(t.parts)
 		for i := range parts[:t.parts] {
 			parts[i].appendTo(&w, q.version)
 		}
 		parts = parts[t.parts:]
 		w.writeEmptyTaggedFields()
 	}
-	w.int32(throttleMs)
+	w.writeInt32(throttleMs)
 	if q.version < 10 {
 		nodes = nil
 	}
@@ -144,24 +144,24 @@ func (q *produceRequest) appendTo(dst []byte, throttleMs int32, nodes []brokerAd
 }
 
 func (p *producePartitionResult) appendTo(w *wireWriter, version int16) {
-	w.int32(p.index)
-	w.int16(p.code)
-	w.int64(p.baseOffset)
-	w.int64(p.appendTimeMs)
+	w.writeInt32(p.index)
+	w.writeInt16(p.code)
+	w.writeInt64(p.baseOffset)
+	w.writeInt64(p.appendTimeMs)
 	if version >= 5 {
-		w.int64(p.logStart)
+		w.writeInt64(p.logStart)
 	}
 	if version >= 8 {
-		w.length(len(p.recordErrors))
+		w.writeLength(len(p.recordErrors))
 		for _, e := range p.recordErrors {
-			w.int32(e.Index)
-			w.strOrNull(nilIfEmpty(e.Message))
+			w.writeInt32(e.Index)
+			w.writeNullableString(nilIfEmpty(e.Message))
 			w.writeEmptyTaggedFields()
 		}
-		w.strOrNull(p.message)
+		w.writeNullableString(p.message)
 	}
 	if version >= 10 && p.currentLeader != noLeader {
-		w.uvarint(1)
+		w.writeUvarint(1)
 		w.writeCurrentLeader(0, p.currentLeader)
 		return
 	}

@@ -47,7 +47,7 @@ func drawProduce(t *rapid.T) *kmsg.ProduceRequest {
 }
 
 // readProduce reads a request as the handler does, and makes kmsg's of it.
-func readProduce(in Stream, version int16) (*kmsg.ProduceRequest, error) {
+func readProduce(in RequestBodyStream, version int16) (*kmsg.ProduceRequest, error) {
 	r := newProduceReader(in, version)
 	var q produceRequest
 	topics := r.readHeader(&q)
@@ -77,15 +77,15 @@ func TestProduceReaderAgreesWithKmsg(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		req := drawProduce(t)
 		body := req.AppendTo(nil)
-		topics, _, err := scanProduce(body, req.Version, nil)
+		topics, _, err := validateProduceEncoding(body, req.Version, nil)
 		if err != nil || topics != len(req.Topics) {
 			t.Fatalf("scanned %d topics, %v", topics, err)
 		}
 		m := memoryStream(body)
-		for name, in := range map[string]Stream{"in memory": &m, "arriving": arriving(body)} {
+		for name, in := range map[string]RequestBodyStream{"in memory": &m, "arriving": arriving(body)} {
 			got, err := readProduce(in, req.Version)
-			if err != nil || in.Left() != 0 {
-				t.Fatalf("%s: %d bytes left, %v", name, in.Left(), err)
+			if err != nil || in.RemainingFrameBytes() != 0 {
+				t.Fatalf("%s: %d bytes left, %v", name, in.RemainingFrameBytes(), err)
 			}
 			if again := got.AppendTo(nil); !bytes.Equal(again, body) {
 				t.Fatalf("%s:\n got %x\nwant %x", name, again, body)
@@ -96,11 +96,11 @@ func TestProduceReaderAgreesWithKmsg(t *testing.T) {
 
 // arriving is a body as a connection's reader hands it out, a few bytes at a
 // time.
-func arriving(body []byte) Stream {
+func arriving(body []byte) RequestBodyStream {
 	frame := binary.BigEndian.AppendUint32(nil, uint32(10+len(body)))
 	frame = append(frame, make([]byte, 10)...) // Key 0: Produce.
-	r := protocol.NewReader(iotest.OneByteReader(bytes.NewReader(append(frame, body...))), new(protocol.Pool), nil)
-	if _, err := r.Begin(protocol.Limits{}.WithDefaults(), true); err != nil {
+	r := protocol.NewFrameReader(iotest.OneByteReader(bytes.NewReader(append(frame, body...))), new(protocol.BufferPool), nil)
+	if _, err := r.NextFrame(protocol.FrameSizeLimits{}.WithDefaults(), true); err != nil {
 		panic(err)
 	}
 	if _, err := r.Peek(10); err != nil {
@@ -123,7 +123,7 @@ func TestProduceResponseAsKmsgReadsIt(t *testing.T) {
 			rt.Topic, rt.TopicID = topic.Topic, topic.TopicID
 			q.topics = append(q.topics, produceTopic{topic.Topic, topic.TopicID, len(topic.Partitions)})
 			for _, part := range topic.Partitions {
-				p := producePartitionResult{part.Partition, failedPartition(0)}
+				p := producePartitionResult{part.Partition, produceErrorResult(0)}
 				rt.Partitions = append(rt.Partitions, drawResult(t, req.Version, &p))
 				q.parts = append(q.parts, p)
 			}
@@ -133,7 +133,7 @@ func TestProduceResponseAsKmsgReadsIt(t *testing.T) {
 		if req.Version >= 10 {
 			want.Brokers = brokersOfProduce(nodes)
 		}
-		if got, want := q.appendTo(nil, want.ThrottleMillis, nodes), want.AppendTo(nil); !bytes.Equal(got, want) {
+		if got, want := q.appendResponseBody(nil, want.ThrottleMillis, nodes), want.AppendTo(nil); !bytes.Equal(got, want) {
 			t.Fatalf("version %d:\n got %x\nwant %x", req.Version, got, want)
 		}
 	})
@@ -208,7 +208,7 @@ func FuzzProduceReader(f *testing.F) {
 		if version < 3 || version > 13 {
 			return
 		}
-		topics, parts, err := scanProduce(body, version, nil)
+		topics, parts, err := validateProduceEncoding(body, version, nil)
 		if topics*minProduceTopicBytes > len(body) || parts*minProducePartBytes > len(body) {
 			t.Fatalf("%d topics and %d partitions in %d bytes", topics, parts, len(body))
 		}

@@ -5,9 +5,9 @@ import (
 	"reflect"
 )
 
-// retainedBytes returns how many bytes a decoded request or response takes in memory. It uses
+// deepSizeBytes returns how many bytes a decoded request or response takes in memory. It uses
 // reflection, which is slow, so it is called only for large requests.
-func retainedBytes(v any) int64 {
+func deepSizeBytes(v any) int64 {
 	return int64(reflect.TypeOf(v).Elem().Size()) + referencedBytes(reflect.ValueOf(v).Elem())
 }
 
@@ -91,7 +91,7 @@ const chargeStep = 256 << 10
 // encoding. Use it for responses that can be much larger than their requests. If it fails, the
 // handler must return the error.
 func (c *Call) reserveResponseMemory(piece any) error {
-	c.charged += 2 * retainedBytes(piece)
+	c.charged += 2 * deepSizeBytes(piece)
 	if c.charged < chargeStep || c.Reserve == nil {
 		return nil
 	}

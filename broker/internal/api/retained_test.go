@@ -49,7 +49,7 @@ func TestTooManyElements(t *testing.T) {
 				t.Errorf("%d: %v", tc.fits, err)
 			}
 			tc.fill(tc.fits + 1)
-			if _, err := n.Serve(t.Context(), callOf(tc.request)); !isError[*decodeError](err) {
+			if _, err := n.Serve(t.Context(), callOf(tc.request)); !isErrorOfType[*decodeError](err) {
 				t.Errorf("%d: %v, want a decodeError", tc.fits+1, err)
 			}
 		})
@@ -85,8 +85,8 @@ type tellingGroups struct{ obligingGroups }
 
 var muchToTell = strings.Repeat("x", chargeStep)
 
-func (g tellingGroups) Ask(ctx context.Context, name string, in any) (any, error) {
-	out, err := g.obligingGroups.Ask(ctx, name, in)
+func (g tellingGroups) CallShard(ctx context.Context, name string, in any) (any, error) {
+	out, err := g.obligingGroups.CallShard(ctx, name, in)
 	switch resp := out.(type) {
 	case *kmsg.DescribeGroupsResponse:
 		resp.Groups[0].State = muchToTell
@@ -119,7 +119,7 @@ func TestAnswersAreCharged(t *testing.T) {
 		n := newNode(t, 1)
 		n.topic("t", 1, 1)
 		n.Groups = tellingGroups{}
-		n.Layers = func(*controller.Image) config.Layers { return config.Layers{} }
+		n.Layers = func(*controller.Image) config.LayeredSettings { return config.LayeredSettings{} }
 		if name == "ListConfigResources" {
 			for i := range 40 {
 				n.topic(fmt.Sprintf("%0200d", i), byte(i+2), 1)
@@ -147,7 +147,7 @@ func TestAnswersAreCharged(t *testing.T) {
 // TestChargeAtItsBound asks for memory when exactly a step has come together.
 func TestChargeAtItsBound(t *testing.T) {
 	piece := kmsg.NewDescribeConfigsResponseResource()
-	each := 2 * retainedBytes(&piece)
+	each := 2 * deepSizeBytes(&piece)
 	for name, tc := range map[string]struct{ before, want int64 }{
 		"one byte short": {chargeStep - each - 1, 0}, "just enough": {chargeStep - each, chargeStep},
 	} {

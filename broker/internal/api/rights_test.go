@@ -399,9 +399,11 @@ func rightsNode(t *testing.T) *Env {
 	n.fill("u", 0, "y")
 	n.Groups, n.Transactions, n.Control = obligingGroups{}, obligingTxns{}, obligingControl
 	n.ProducerID = func(context.Context) (int64, error) { return 1000, nil }
-	n.Quorum = func(context.Context) (Quorum, error) { return Quorum{LeaderID: 1, Epoch: 3, HighWatermark: 9}, nil }
+	n.Quorum = func(context.Context) (QuorumState, error) {
+		return QuorumState{LeaderID: 1, Epoch: 3, HighWatermark: 9}, nil
+	}
 	n.MetadataLog = func(_ context.Context, req kmsg.Request) (kmsg.Response, error) { return req.ResponseKind(), nil }
-	n.Layers = func(*controller.Image) config.Layers { return config.Layers{} }
+	n.Layers = func(*controller.Image) config.LayeredSettings { return config.LayeredSettings{} }
 	n.Features = func() Features { return Features{Finalized: map[string]int16{groupFeature: 1}} }
 	n.AutoCreate = func(_ context.Context, topic string) error {
 		n.topic(topic, 9, 1)
@@ -418,17 +420,17 @@ func deny(kind kmsg.ACLResourceType) func(*Conn, kmsg.ACLOperation, kmsg.ACLReso
 // obligingGroups is a coordinator of groups g and h.
 type obligingGroups struct{}
 
-func (obligingGroups) AskAll(context.Context, func() any) ([]any, error) {
+func (obligingGroups) CallAllShards(context.Context, func() any) ([]any, error) {
 	return []any{&kmsg.ListGroupsResponse{Groups: []kmsg.ListGroupsResponseGroup{{Group: "h"}, {Group: "g"}}}}, nil
 }
 
 func (obligingGroups) OffsetsPartition(string) int32 { return 0 }
 
-func (obligingGroups) Mark(context.Context, int32, coordinator.Marker) error { return nil }
+func (obligingGroups) WriteTxnMarker(context.Context, int32, coordinator.TxnMarker) error { return nil }
 
-func (obligingGroups) Coordinator(context.Context, string) (int32, error) { return 1, nil }
+func (obligingGroups) FindCoordinator(context.Context, string) (int32, error) { return 1, nil }
 
-func (obligingGroups) Ask(_ context.Context, name string, in any) (any, error) {
+func (obligingGroups) CallShard(_ context.Context, name string, in any) (any, error) {
 	rq := in.(group.Request)
 	switch resp := rq.Body.ResponseKind().(type) {
 	case *kmsg.JoinGroupResponse:
@@ -475,13 +477,13 @@ func offsetsOf(body kmsg.Request) kmsg.Response {
 	case *kmsg.OffsetCommitRequest:
 		resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 		for _, t := range req.Topics {
-			resp.Topics = append(resp.Topics, refusedCommit(t, 0))
+			resp.Topics = append(resp.Topics, offsetCommitErrorResult(t, 0))
 		}
 		return resp
 	case *kmsg.TxnOffsetCommitRequest:
 		resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 		for _, t := range req.Topics {
-			resp.Topics = append(resp.Topics, refusedTxnCommit(t, 0))
+			resp.Topics = append(resp.Topics, txnOffsetCommitErrorResult(t, 0))
 		}
 		return resp
 	case *kmsg.OffsetDeleteRequest:
@@ -520,14 +522,14 @@ func offsetsOf(body kmsg.Request) kmsg.Response {
 // obligingTxns is a coordinator of transactional ids a and b.
 type obligingTxns struct{}
 
-func (obligingTxns) Coordinator(context.Context, string) (int32, error) { return 1, nil }
+func (obligingTxns) FindCoordinator(context.Context, string) (int32, error) { return 1, nil }
 
-func (obligingTxns) AskAll(context.Context, func() any) ([]any, error) {
+func (obligingTxns) CallAllShards(context.Context, func() any) ([]any, error) {
 	return []any{[]kmsg.ListTransactionsResponseTransactionState{{TransactionalID: "b"}, {TransactionalID: "a"}}}, nil
 }
 
-func (obligingTxns) Ask(_ context.Context, id string, in any) (any, error) {
-	if add, ok := in.(txn.Add); ok {
+func (obligingTxns) CallShard(_ context.Context, id string, in any) (any, error) {
+	if add, ok := in.(txn.AddPartitionsRequest); ok {
 		return buildAddToTxnResult(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return 0 }), nil
 	}
 	switch resp := in.(txn.Request).Body.ResponseKind().(type) {

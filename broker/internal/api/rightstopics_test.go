@@ -175,7 +175,7 @@ func metadataOf(version int16, topics ...string) *kmsg.MetadataRequest {
 var rightsOfRecords = []rightsRow{
 	{
 		name: "Produce", suffice: []string{"WRITE TOPIC t; WRITE TOPIC u"},
-		req:    func() kmsg.Request { return producing2(nil, batch.Plain(0, -1)) },
+		req:    func() kmsg.Request { return producing2(nil, batch.DefaultHeaderFields(0, -1)) },
 		served: `{Topics:[{Topic:"t" Partitions:[{BaseOffset:1 LogStartOffset:0}]} {Topic:"u" Partitions:[{BaseOffset:1 LogStartOffset:0}]}]}`,
 		without: []lacking{
 			{"WRITE TOPIC t", `{Topics:[{Topic:"t" Partitions:[{TOPIC_AUTHORIZATION_FAILED BaseOffset:-1}]} {Topic:"u" Partitions:[{BaseOffset:1 LogStartOffset:0}]}]}`},
@@ -185,7 +185,7 @@ var rightsOfRecords = []rightsRow{
 	{
 		name: "Produce in a transaction", suffice: []string{"WRITE TOPIC t; WRITE TOPIC u; WRITE TRANSACTIONAL_ID id"},
 		req: func() kmsg.Request {
-			m := batch.Plain(0, -1)
+			m := batch.DefaultHeaderFields(0, -1)
 			m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
 			return producing2(kmsg.StringPtr("id"), m)
 		},
@@ -309,7 +309,7 @@ var rightsOfRecords = []rightsRow{
 }
 
 // producing2 is a request that produces a record to t and one to u.
-func producing2(txn *string, m batch.Meta) *kmsg.ProduceRequest {
+func producing2(txn *string, m batch.HeaderFields) *kmsg.ProduceRequest {
 	req := produceOf(9, -1, "t", [16]byte{}, recordsOf(m, "x"))
 	req.TransactionID = txn
 	req.Topics = append(req.Topics, produceOf(9, -1, "u", [16]byte{}, recordsOf(m, "x")).Topics...)

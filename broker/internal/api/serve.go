@@ -14,14 +14,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// UnsupportedError means that the broker does not serve an API or a version. The
+// UnsupportedAPIError means that the broker does not serve an API or a version. The
 // connection is closed, as with Kafka.
-type UnsupportedError struct {
+type UnsupportedAPIError struct {
 	Key, Version int16
 	Min, Max     int16 // The versions that are served. Max is -1 if the API is not served at all.
 }
 
-func (e *UnsupportedError) Error() string {
+func (e *UnsupportedAPIError) Error() string {
 	if e.Max < 0 {
 		return fmt.Sprintf("%s (API key %d) is not served on this listener", kmsg.NameForKey(e.Key), e.Key)
 	}
@@ -38,15 +38,15 @@ func (e *decodeError) Error() string {
 	return fmt.Sprintf("malformed %s request, version %d: %s", kmsg.NameForKey(e.Key), e.Version, e.Reason)
 }
 
-// loginError means that a client on a SASL listener sent a request before it had
+// notAuthenticatedError means that a client on a SASL listener sent a request before it had
 // authenticated. Most often the client is configured for PLAINTEXT.
-type loginError struct {
+type notAuthenticatedError struct {
 	Key      int16
 	Listener string
 	Protocol string
 }
 
-func (e *loginError) Error() string {
+func (e *notAuthenticatedError) Error() string {
 	return fmt.Sprintf("%s before authentication: listener %s is %s; is the client's security.protocol PLAINTEXT?",
 		kmsg.NameForKey(e.Key), e.Listener, e.Protocol)
 }
@@ -57,23 +57,23 @@ func (e *loginError) Error() string {
 //
 // ctx is canceled when the client disconnects. Serve recovers only from panics during
 // decoding, because any other panic is a bug in the broker.
-func (e *Env) Serve(ctx context.Context, call *Call) (Answer, error) {
-	table := routesOf(call.Conn)
+func (e *Env) Serve(ctx context.Context, call *Call) (EncodedResponse, error) {
+	table := routesForListener(call.Conn)
 	r, ok := table[call.Key]
 	if !ok {
-		return Answer{}, &UnsupportedError{Key: call.Key, Version: call.Version, Min: -1, Max: -1}
+		return EncodedResponse{}, &UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: -1, Max: -1}
 	}
 	if call.Version < r.min || call.Version > r.max {
 		if call.Key == int16(kmsg.ApiVersions) {
-			return e.encode(call, 0, unsupportedAPIVersionsResponse(call, r)), nil
+			return e.serializeResponse(call, 0, unsupportedAPIVersionsResponse(call, r)), nil
 		}
-		return Answer{}, &UnsupportedError{Key: call.Key, Version: call.Version, Min: r.min, Max: r.max}
+		return EncodedResponse{}, &UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: r.min, Max: r.max}
 	}
 	if !call.Conn.Authenticated && !r.early {
-		return Answer{}, &loginError{Key: call.Key, Listener: call.Conn.Listener, Protocol: call.Conn.Protocol}
+		return EncodedResponse{}, &notAuthenticatedError{Key: call.Key, Listener: call.Conn.Listener, Protocol: call.Conn.Protocol}
 	}
-	if r.forwarded && !r.checksFirst && e.mustForward(call) {
-		if answer, ok := e.forward(ctx, call); ok {
+	if r.forwarded && !r.checksFirst && e.mustForwardToController(call) {
+		if answer, ok := e.forwardToController(ctx, call); ok {
 			return answer, nil
 		}
 	}
@@ -81,10 +81,10 @@ func (e *Env) Serve(ctx context.Context, call *Call) (Answer, error) {
 	return r.serve(ctx, e, call)
 }
 
-// decode decodes the body of a call. The request shares no memory with the connection's
+// decodeRequest decodes the body of a call. The request shares no memory with the connection's
 // buffer, so a handler may keep any part of it. Like Kafka, it ignores bytes after the
 // last field.
-func decode(call *Call) (req kmsg.Request, err error) {
+func decodeRequest(call *Call) (req kmsg.Request, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = &decodeError{Key: call.Key, Version: call.Version, Reason: fmt.Sprint(r)}
@@ -99,22 +99,22 @@ func decode(call *Call) (req kmsg.Request, err error) {
 		return nil, &decodeError{Key: call.Key, Version: call.Version, Reason: errTooMany.Error()}
 	}
 	if call.Retain != nil {
-		call.Retain(retainedBytes(req))
+		call.Retain(deepSizeBytes(req))
 	}
 	return req, nil
 }
 
-// encode encodes a response in the given version.
-func (e *Env) encode(call *Call, version int16, resp kmsg.Response) Answer {
+// serializeResponse encodes a response in the given version.
+func (e *Env) serializeResponse(call *Call, version int16, resp kmsg.Response) EncodedResponse {
 	resp.SetVersion(version)
 	if e.Audit != nil {
 		e.Audit(call, resp)
 	}
-	buf := e.buffer(protocol.SmallBuffer)
+	buf := e.allocateBuffer(protocol.SmallBuffer)
 	out := beginFrame(buf.B[:0], call, version)
 	out = resp.AppendTo(out)
 	endFrame(out, 0)
-	answer := Answer{Parts: []Part{{Bytes: out}}, Release: e.bufferReleaseFunc(buf)}
+	answer := EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: e.bufferReleaseFunc(buf)}
 	if t, ok := resp.(kmsg.ThrottleResponse); ok {
 		if ms, after := t.Throttle(); after {
 			answer.Throttle = time.Duration(ms) * time.Millisecond
@@ -123,14 +123,14 @@ func (e *Env) encode(call *Call, version int16, resp kmsg.Response) Answer {
 	return answer
 }
 
-func (e *Env) buffer(n int) *protocol.Buffer {
+func (e *Env) allocateBuffer(n int) *protocol.Buffer {
 	if e.Buffers == nil {
 		return &protocol.Buffer{B: make([]byte, n)}
 	}
 	return e.Buffers.Get(n)
 }
 
-// bufferReleaseFunc returns a function for Answer.Release that returns a buffer to the pool.
+// bufferReleaseFunc returns a function for EncodedResponse.Release that returns a buffer to the pool.
 func (e *Env) bufferReleaseFunc(buf *protocol.Buffer) func() {
 	if e.Buffers == nil {
 		return nil

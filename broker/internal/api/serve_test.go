@@ -40,7 +40,7 @@ func ask(t *testing.T, env *Env, req kmsg.Request) kmsg.Response {
 
 // readAnswer checks the frame around a response and decodes it in the version
 // that resp is set to.
-func readAnswer(t *testing.T, answer Answer, resp kmsg.Response) {
+func readAnswer(t *testing.T, answer EncodedResponse, resp kmsg.Response) {
 	t.Helper()
 	frame := flatten(t, answer)
 	if size := int(binary.BigEndian.Uint32(frame)); size != len(frame)-4 {
@@ -60,7 +60,7 @@ func readAnswer(t *testing.T, answer Answer, resp kmsg.Response) {
 }
 
 // flatten is what goes over the wire.
-func flatten(t *testing.T, answer Answer) []byte {
+func flatten(t *testing.T, answer EncodedResponse) []byte {
 	t.Helper()
 	var frame []byte
 	for _, p := range answer.Parts {
@@ -100,7 +100,7 @@ func TestServeRefuses(t *testing.T) {
 // testRoute runs a handler through all that Serve does, under a key that is
 // taken for the test.
 func testRoute(h func(context.Context, *Env, *Call, *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error)) route {
-	return decodedRoute(0, 9, requiredRight{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic}, h)
+	return routeWithDecoding(0, 9, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic}, h)
 }
 
 // TestDecodedRequestIsTheHandlersOwn overwrites the connection's buffer after
@@ -108,7 +108,7 @@ func testRoute(h func(context.Context, *Env, *Call, *kmsg.MetadataRequest) (*kms
 // kept unharmed.
 func TestDecodedRequestIsTheHandlersOwn(t *testing.T) {
 	var kept *kmsg.SyncGroupRequest
-	r := decodedRoute(0, 5, nothing, func(_ context.Context, _ *Env, _ *Call, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
+	r := routeWithDecoding(0, 5, nothing, func(_ context.Context, _ *Env, _ *Call, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
 		kept = req
 		return kmsg.NewPtrSyncGroupResponse(), nil
 	})
@@ -157,7 +157,7 @@ func TestLoginComesFirst(t *testing.T) {
 		}
 		call.Key, call.Version, call.Body = key, r.max, nil
 		_, err := new(Env).Serve(t.Context(), call)
-		if _, ok := errors.AsType[*loginError](err); !ok {
+		if _, ok := errors.AsType[*notAuthenticatedError](err); !ok {
 			t.Errorf("%s before login: %v", kmsg.NameForKey(key), err)
 		}
 	}
@@ -168,19 +168,19 @@ func TestUnknowns(t *testing.T) {
 	resp.Topics = append(resp.Topics, kmsg.MetadataResponseTopic{Partitions: []kmsg.MetadataResponseTopicPartition{
 		{ErrorCode: kerr.NotLeaderForPartition.Code}, {ErrorCode: kerr.UnknownServerError.Code},
 	}})
-	if diff := cmp.Diff([]string{"Metadata.Topics[0].Partitions[1].ErrorCode"}, Unknowns(resp)); diff != "" {
+	if diff := cmp.Diff([]string{"Metadata.Topics[0].Partitions[1].ErrorCode"}, UnknownServerErrorFields(resp)); diff != "" {
 		t.Error(diff)
 	}
 	join := kmsg.NewPtrJoinGroupResponse()
 	join.ErrorCode = kerr.UnknownServerError.Code
-	if got := Unknowns(join); got != nil {
+	if got := UnknownServerErrorFields(join); got != nil {
 		t.Errorf("%v, though Kafka sends it there", got)
 	}
 }
 
 func TestRetained(t *testing.T) {
 	req := kmsg.NewPtrMetadataRequest()
-	empty := retainedBytes(req)
+	empty := deepSizeBytes(req)
 	for range 1000 {
 		topic := kmsg.NewMetadataRequestTopic()
 		topic.Topic = kmsg.StringPtr("twelve bytes")
@@ -188,7 +188,7 @@ func TestRetained(t *testing.T) {
 	}
 	// At least a pointer to a string header and its bytes a topic, at most
 	// twice that and what append set aside.
-	if got := (retainedBytes(req) - empty) / 1000; got < 12+16+24 || got > 200 {
+	if got := (deepSizeBytes(req) - empty) / 1000; got < 12+16+24 || got > 200 {
 		t.Errorf("%d bytes a topic", got)
 	}
 }
@@ -213,7 +213,7 @@ func FuzzDecode(f *testing.F) {
 		call := &Call{Key: key, Version: version, Body: body}
 		var held int64
 		call.Retain = func(n int64) { held = n }
-		if _, err := decode(call); err != nil {
+		if _, err := decodeRequest(call); err != nil {
 			return
 		}
 		if most := int64(len(body)+100) * protocol.DecodeFactor; held > most {

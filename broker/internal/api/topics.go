@@ -30,7 +30,7 @@ func createTopics(ctx context.Context, env *Env, call *Call, req *kmsg.CreateTop
 			body.Topics = append(body.Topics, t)
 			continue
 		}
-		rt := refusedTopic(t.Topic, kerr.TopicAuthorizationFailed)
+		rt := createTopicErrorResult(t.Topic, kerr.TopicAuthorizationFailed)
 		rt.ErrorMessage = kmsg.StringPtr("Authorization failed.")
 		refused = append(refused, rt)
 	}
@@ -39,7 +39,7 @@ func createTopics(ctx context.Context, env *Env, call *Call, req *kmsg.CreateTop
 	}})
 	if err != nil {
 		for _, t := range body.Topics {
-			resp.Topics = append(resp.Topics, refusedTopic(t.Topic, kerr.TypedErrorForCode(controllerErrorCode(err))))
+			resp.Topics = append(resp.Topics, createTopicErrorResult(t.Topic, kerr.TypedErrorForCode(controllerErrorCode(err))))
 		}
 		resp.Topics = append(resp.Topics, refused...)
 		return resp, ctx.Err()
@@ -48,7 +48,7 @@ func createTopics(ctx context.Context, env *Env, call *Call, req *kmsg.CreateTop
 	return resp, nil
 }
 
-func refusedTopic(name string, err *kerr.Error) kmsg.CreateTopicsResponseTopic {
+func createTopicErrorResult(name string, err *kerr.Error) kmsg.CreateTopicsResponseTopic {
 	rt := kmsg.NewCreateTopicsResponseTopic()
 	rt.Topic, rt.ErrorCode, rt.ErrorMessage = name, err.Code, kmsg.StringPtr(err.Description)
 	rt.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
@@ -178,7 +178,7 @@ func deleteTopicErrorWithMessage(name *string, id [16]byte, err *kerr.Error) *km
 	rt := deleteTopicError(name, id, err.Code)
 	rt.ErrorMessage = &err.Description
 	if err == kerr.TopicAuthorizationFailed {
-		rt.ErrorMessage = deniedMessage(err)
+		rt.ErrorMessage = authorizationFailedMessage(err)
 	}
 	return &rt
 }

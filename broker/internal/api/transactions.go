@@ -11,29 +11,29 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn"
 )
 
-// Transactions is the transaction coordinator on this broker.
-type Transactions interface {
-	// Ask sends a request to the coordinator shard that owns a transactional id, and waits for
+// TxnCoordinator is the transaction coordinator on this broker.
+type TxnCoordinator interface {
+	// CallShard sends a request to the coordinator shard that owns a transactional id, and waits for
 	// the reply. It can fail with coordinator.ErrLoading, ErrNotCoordinator, ErrUnavailable or
 	// ctx.Err().
-	Ask(ctx context.Context, transactionalID string, in any) (any, error)
-	// AskAll sends a request to every transaction coordinator shard on this broker.
-	AskAll(ctx context.Context, newInput func() any) ([]any, error)
-	// Coordinator returns the broker that coordinates a transactional id. It creates
+	CallShard(ctx context.Context, transactionalID string, in any) (any, error)
+	// CallAllShards sends a request to every transaction coordinator shard on this broker.
+	CallAllShards(ctx context.Context, newInput func() any) ([]any, error)
+	// FindCoordinator returns the broker that coordinates a transactional id. It creates
 	// __transaction_state if necessary.
-	Coordinator(ctx context.Context, transactionalID string) (nodeID int32, err error)
+	FindCoordinator(ctx context.Context, transactionalID string) (nodeID int32, err error)
 }
 
 // mayAccessTransactionalID reports whether the client is authorized for an operation on a
 // transactional id.
 func (e *Env) mayAccessTransactionalID(conn *Conn, op kmsg.ACLOperation, id string) bool {
-	return e.May(conn, op, kmsg.ACLResourceTypeTransactionalId, id)
+	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeTransactionalId, id)
 }
 
-// askTxnCoordinator sends a request to the shard of its transactional id. If the shard does
+// callTxnCoordinator sends a request to the shard of its transactional id. If the shard does
 // not answer, errorCode says why.
-func askTxnCoordinator[R kmsg.Response](ctx context.Context, env *Env, id string, body kmsg.Request) (resp R, errorCode int16, err error) {
-	out, err := env.Transactions.Ask(ctx, id, txn.Request{Body: body})
+func callTxnCoordinator[R kmsg.Response](ctx context.Context, env *Env, id string, body kmsg.Request) (resp R, errorCode int16, err error) {
+	out, err := env.Transactions.CallShard(ctx, id, txn.Request{Body: body})
 	switch {
 	case err == nil:
 		return out.(R), 0, nil
@@ -55,7 +55,7 @@ func initProducerID(ctx context.Context, env *Env, call *Call, req *kmsg.InitPro
 		return resp, nil
 	}
 	if req.TransactionalID != nil {
-		out, errorCode, err := askTxnCoordinator[*kmsg.InitProducerIDResponse](ctx, env, *req.TransactionalID, req)
+		out, errorCode, err := callTxnCoordinator[*kmsg.InitProducerIDResponse](ctx, env, *req.TransactionalID, req)
 		if resp.ErrorCode = errorCode; errorCode != 0 || err != nil {
 			return resp, err
 		}
@@ -84,7 +84,7 @@ func (e *Env) checkInitProducerID(c *Conn, req *kmsg.InitProducerIDRequest) int1
 		case *req.TransactionalID == "":
 			return kerr.InvalidRequest.Code
 		}
-	} else if !e.mayAccessCluster(c, kmsg.ACLOperationIdempotentWrite) && !e.May(c, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, "") {
+	} else if !e.mayAccessCluster(c, kmsg.ACLOperationIdempotentWrite) && !e.IsAuthorized(c, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, "") {
 		return kerr.ClusterAuthorizationFailed.Code
 	}
 	if (req.ProducerID == -1) != (req.ProducerEpoch == -1) {
@@ -109,7 +109,7 @@ func addPartitionsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.Add
 			return resp, nil
 		}
 		for _, t := range req.Transactions {
-			out, err := env.addToTxnIfAllValid(ctx, txn.Add{AddPartitionsToTxnRequestTransaction: t, ClientVersion: 2}, nil)
+			out, err := env.addToTxnIfAllValid(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: t, ClientVersion: 2}, nil)
 			if err != nil {
 				return resp, err
 			}
@@ -145,15 +145,15 @@ func (e *Env) addToTxnIfAuthorized(ctx context.Context, call *Call, in kmsg.AddP
 	if !e.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationWrite, in.TransactionalID) {
 		return buildAddToTxnResult(in, func(string, int32) int16 { return kerr.TransactionalIDAuthorizationFailed.Code }), nil
 	}
-	return e.addToTxnIfAllValid(ctx, txn.Add{AddPartitionsToTxnRequestTransaction: in}, func(topic string) bool {
-		return !isInternal(topic) && e.mayAccessTopic(call.Conn, kmsg.ACLOperationWrite, topic)
+	return e.addToTxnIfAllValid(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in}, func(topic string) bool {
+		return !isInternalTopic(topic) && e.mayAccessTopic(call.Conn, kmsg.ACLOperationWrite, topic)
 	})
 }
 
 // addToTxnIfAllValid adds partitions to a transaction only if all of them exist and the client
 // may write to them. Otherwise it returns the specific error for each rejected partition, and
 // OPERATION_NOT_ATTEMPTED for the others.
-func (e *Env) addToTxnIfAllValid(ctx context.Context, in txn.Add, may func(topic string) bool) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func (e *Env) addToTxnIfAllValid(ctx context.Context, in txn.AddPartitionsRequest, may func(topic string) bool) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	im, sound := e.Image(), true
 	wrong := func(topic string, n int32) int16 {
 		if may != nil && !may(topic) {
@@ -179,16 +179,16 @@ func (e *Env) addToTxnIfAllValid(ctx context.Context, in txn.Add, may func(topic
 
 // addToTxn asks the coordinator to add partitions to a transaction, or to check that they
 // are in it. If the coordinator does not answer, each partition gets an error code.
-func (e *Env) addToTxn(ctx context.Context, in txn.Add) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
-	out, err := e.Transactions.Ask(ctx, in.TransactionalID, in)
+func (e *Env) addToTxn(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+	out, err := e.Transactions.CallShard(ctx, in.TransactionalID, in)
 	if err == nil {
 		return out.(*kmsg.AddPartitionsToTxnResponseTransaction), nil
 	}
 	return addToTxnErrorResult(ctx, in, err)
 }
 
-// addAtCoordinator is like addToTxn, but the coordinator may be on another broker.
-func (e *Env) addAtCoordinator(ctx context.Context, in txn.Add) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+// addToTxnLocalOrRemote is like addToTxn, but the coordinator may be on another broker.
+func (e *Env) addToTxnLocalOrRemote(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	if e.AddAtCoordinator == nil {
 		return e.addToTxn(ctx, in)
 	}
@@ -201,7 +201,7 @@ func (e *Env) addAtCoordinator(ctx context.Context, in txn.Add) (*kmsg.AddPartit
 
 // addToTxnErrorResult converts a coordinator error to a result in which every partition has the matching
 // error code.
-func addToTxnErrorResult(ctx context.Context, in txn.Add, err error) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func addToTxnErrorResult(ctx context.Context, in txn.AddPartitionsRequest, err error) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	if ctx.Err() != nil {
 		return nil, ctx.Err() // The client is gone.
 	}
@@ -245,7 +245,7 @@ func addOffsetsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.AddOff
 	in.Topics = []kmsg.AddPartitionsToTxnRequestTransactionTopic{{
 		Topic: consumerOffsets, Partitions: []int32{env.Groups.OffsetsPartition(req.Group)},
 	}}
-	out, err := env.addToTxn(ctx, txn.Add{AddPartitionsToTxnRequestTransaction: in})
+	out, err := env.addToTxn(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in})
 	if err != nil {
 		return resp, err
 	}
@@ -273,7 +273,7 @@ func endTxn(ctx context.Context, env *Env, call *Call, req *kmsg.EndTxnRequest) 
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
 		return resp, nil
 	}
-	out, errorCode, err := askTxnCoordinator[*kmsg.EndTxnResponse](ctx, env, req.TransactionalID, req)
+	out, errorCode, err := callTxnCoordinator[*kmsg.EndTxnResponse](ctx, env, req.TransactionalID, req)
 	if resp.ErrorCode = errorCode; errorCode != 0 || err != nil {
 		return resp, err
 	}
@@ -303,7 +303,7 @@ func (e *Env) describeTransaction(ctx context.Context, call *Call, id string) (k
 	}
 	one := kmsg.NewPtrDescribeTransactionsRequest()
 	one.TransactionalIDs = []string{id}
-	out, errorCode, err := askTxnCoordinator[*kmsg.DescribeTransactionsResponse](ctx, e, id, one)
+	out, errorCode, err := callTxnCoordinator[*kmsg.DescribeTransactionsResponse](ctx, e, id, one)
 	if st.ErrorCode = errorCode; errorCode != 0 || err != nil {
 		return st, err
 	}
@@ -323,12 +323,12 @@ func (e *Env) describeTransaction(ctx context.Context, call *Call, id string) (k
 // pattern of ids.
 func listTransactions(ctx context.Context, env *Env, call *Call, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
-	filter, unknown, errorCode := txn.NewFilter(req)
+	filter, unknown, errorCode := txn.NewListFilter(req)
 	if resp.ErrorCode = errorCode; errorCode != 0 {
 		return resp, nil
 	}
 	resp.UnknownStateFilters = unknown
-	outs, err := env.Transactions.AskAll(ctx, func() any { return txn.List{Filter: filter} })
+	outs, err := env.Transactions.CallAllShards(ctx, func() any { return txn.ListRequest{Filter: filter} })
 	if err != nil {
 		resp.ErrorCode = coordinatorErrorCode(err)
 		return resp, ctx.Err()

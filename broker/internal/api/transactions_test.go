@@ -19,8 +19,8 @@ import (
 // by the test.
 type txns struct {
 	mu      sync.Mutex
-	machine *coordtest.Machine
-	owed    []txn.Markers
+	machine *coordtest.ShardSimulator
+	owed    []txn.WriteMarkersRequest
 	wants   int32
 	nextID  int64
 	err     error // If not nil, what it answers.
@@ -28,45 +28,45 @@ type txns struct {
 
 func newTxns() *txns {
 	x := &txns{nextID: 1000}
-	x.machine = coordtest.NewMachine(func() coordinator.Shard { return txn.New(txn.DefaultConfig()) }, 1)
-	x.machine.OnEvent = func(e coordtest.Event) {
+	x.machine = coordtest.NewShardSimulator(func() coordinator.Shard { return txn.New(txn.DefaultConfig()) }, 1)
+	x.machine.OnEvent = func(e coordtest.ShardEvent) {
 		switch m := e.Send.(type) {
-		case txn.Markers:
+		case txn.WriteMarkersRequest:
 			x.owed = append(x.owed, m)
-		case txn.WantProducerIDs:
+		case txn.ProducerIDBlockRequest:
 			x.wants = m.Count
 		}
 	}
 	return x
 }
 
-func (x *txns) Ask(_ context.Context, _ string, in any) (any, error) {
+func (x *txns) CallShard(_ context.Context, _ string, in any) (any, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.err != nil {
 		return nil, x.err
 	}
-	ticket := x.machine.Do(in)
+	ticket := x.machine.SubmitInput(in)
 	if x.wants > 0 {
 		n := x.wants
 		x.wants = 0
 		x.nextID += int64(n)
-		x.machine.Do(txn.ProducerIDs{First: x.nextID - int64(n), Count: n})
+		x.machine.SubmitInput(txn.ProducerIDBlock{First: x.nextID - int64(n), Count: n})
 	}
 	r := x.machine.Replies[ticket]
 	return r.Body, r.Err
 }
 
-func (x *txns) AskAll(ctx context.Context, newInput func() any) ([]any, error) {
-	out, err := x.Ask(ctx, "", newInput())
+func (x *txns) CallAllShards(ctx context.Context, newInput func() any) ([]any, error) {
+	out, err := x.CallShard(ctx, "", newInput())
 	return []any{out}, err
 }
 
-func (x *txns) Coordinator(context.Context, string) (int32, error) { return 1, x.err }
+func (x *txns) FindCoordinator(context.Context, string) (int32, error) { return 1, x.err }
 
 func TestInitProducerID(t *testing.T) {
 	blocks := 0
-	ids := NewProducerIDs(func(context.Context) (int64, int32, error) {
+	ids := NewProducerIDManager(func(context.Context) (int64, int32, error) {
 		blocks++
 		if blocks == 3 {
 			return 0, 0, errors.New("no controller")
@@ -116,7 +116,7 @@ func TestInitProducerID(t *testing.T) {
 }
 
 // groupsOf is a group coordinator that is asked for nothing but partitions.
-type groupsOf struct{ Groups }
+type groupsOf struct{ GroupCoordinator }
 
 func (groupsOf) OffsetsPartition(string) int32 { return 0 }
 
@@ -131,7 +131,7 @@ func TestProduceWithoutCoordinator(t *testing.T) {
 		n := newNode(t, 1)
 		n.topic("t", 1, 1)
 		n.Transactions = &txns{err: err}
-		m := batch.Plain(0, -1)
+		m := batch.DefaultHeaderFields(0, -1)
 		m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
 		req := produceOf(9, -1, "t", [16]byte{}, recordsOf(m, "x"))
 		req.TransactionID = kmsg.StringPtr("id")

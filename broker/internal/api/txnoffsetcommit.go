@@ -23,13 +23,13 @@ const (
 // request also adds the group's partition to the transaction (KIP-890).
 func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, error) {
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
-	merged := newTopicMerger(func(into *kmsg.TxnOffsetCommitResponseTopic, more kmsg.TxnOffsetCommitResponseTopic) {
+	merged := newTopicResultMerger(func(into *kmsg.TxnOffsetCommitResponseTopic, more kmsg.TxnOffsetCommitResponseTopic) {
 		into.Partitions = append(into.Partitions, more.Partitions...)
 	})
 	defer func() { resp.Topics = merged.topics }()
 	refuse := func(topics []kmsg.TxnOffsetCommitRequestTopic, errorCode int16) {
 		for _, t := range topics {
-			merged.add(t.Topic, refusedTxnCommit(t, errorCode))
+			merged.add(t.Topic, txnOffsetCommitErrorResult(t, errorCode))
 		}
 	}
 	switch {
@@ -50,7 +50,7 @@ func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOff
 	}
 	body := *req
 	body.Topics = known
-	out, errorCode, err := env.commitInTxn(ctx, call, &body)
+	out, errorCode, err := env.commitOffsetsInTxn(ctx, call, &body)
 	switch {
 	case err != nil:
 		return resp, err
@@ -99,23 +99,23 @@ func (e *Env) filterTxnCommitPartitions(call *Call, req *kmsg.TxnOffsetCommitReq
 	return known
 }
 
-// commitInTxn adds the group's __consumer_offsets partition to the transaction and sends the
+// commitOffsetsInTxn adds the group's __consumer_offsets partition to the transaction and sends the
 // commit to the group's coordinator shard. It returns an error code if the log fails or a
 // coordinator does not reply.
-func (e *Env) commitInTxn(ctx context.Context, call *Call, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, int16, error) {
+func (e *Env) commitOffsetsInTxn(ctx context.Context, call *Call, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, int16, error) {
 	n := e.Groups.OffsetsPartition(req.Group)
-	p, err := e.view(call).partitionByName(consumerOffsets, n)
+	p, err := e.newPartitionLookup(call).localReplicaByTopicName(consumerOffsets, n)
 	if err != nil {
 		return nil, kerr.NotCoordinator.Code, nil
 	}
 	part := []txnPartition{{topic: consumerOffsets, n: n, replica: p, seq: -1}}
-	verify := producer.Verification{ProducerID: req.ProducerID, Epoch: req.ProducerEpoch}
-	mode := joinModeOf(req.Version, txnOffsetsAbortable, txnOffsetsAdd)
-	if err := e.joinTransaction(ctx, req.TransactionalID, verify, mode, part); err != nil || part[0].code != 0 {
+	verify := producer.TxnVerificationRequest{ProducerID: req.ProducerID, Epoch: req.ProducerEpoch}
+	mode := addToTxnModeForVersion(req.Version, txnOffsetsAbortable, txnOffsetsAdd)
+	if err := e.ensurePartitionsInTxn(ctx, req.TransactionalID, verify, mode, part); err != nil || part[0].code != 0 {
 		return nil, part[0].code, err
 	}
-	out, err := e.Groups.Ask(ctx, req.Group, group.Request{
-		ClientID: call.Client(), ClientHost: "/" + call.Conn.Host(), Body: req, Guard: uint64(part[0].guard),
+	out, err := e.Groups.CallShard(ctx, req.Group, group.Request{
+		ClientID: call.ClientIDOrEmpty(), ClientHost: "/" + call.Conn.Host(), Body: req, Guard: uint64(part[0].guard),
 	})
 	switch {
 	case err == nil:
@@ -152,7 +152,7 @@ func txnCommitCodeForClient(c, version int16) int16 {
 	return c
 }
 
-func refusedTxnCommit(t kmsg.TxnOffsetCommitRequestTopic, errorCode int16) kmsg.TxnOffsetCommitResponseTopic {
+func txnOffsetCommitErrorResult(t kmsg.TxnOffsetCommitRequestTopic, errorCode int16) kmsg.TxnOffsetCommitResponseTopic {
 	rt := kmsg.NewTxnOffsetCommitResponseTopic()
 	rt.Topic = t.Topic
 	for _, p := range t.Partitions {

@@ -19,17 +19,20 @@ type silentGroups struct {
 	err error
 }
 
-func (g silentGroups) Ask(context.Context, string, any) (any, error)         { return nil, g.err }
-func (g silentGroups) AskAll(context.Context, func() any) ([]any, error)     { return nil, g.err }
-func (g silentGroups) Coordinator(context.Context, string) (int32, error)    { return 0, g.err }
-func (g silentGroups) Mark(context.Context, int32, coordinator.Marker) error { return g.err }
+func (g silentGroups) CallShard(context.Context, string, any) (any, error) { return nil, g.err }
+
+func (g silentGroups) CallAllShards(context.Context, func() any) ([]any, error) { return nil, g.err }
+func (g silentGroups) FindCoordinator(context.Context, string) (int32, error)   { return 0, g.err }
+func (g silentGroups) WriteTxnMarker(context.Context, int32, coordinator.TxnMarker) error {
+	return g.err
+}
 
 // silentTxns is one of transactions.
 type silentTxns struct{ err error }
 
-func (x silentTxns) Ask(context.Context, string, any) (any, error)      { return nil, x.err }
-func (x silentTxns) AskAll(context.Context, func() any) ([]any, error)  { return nil, x.err }
-func (x silentTxns) Coordinator(context.Context, string) (int32, error) { return 0, x.err }
+func (x silentTxns) CallShard(context.Context, string, any) (any, error)      { return nil, x.err }
+func (x silentTxns) CallAllShards(context.Context, func() any) ([]any, error) { return nil, x.err }
+func (x silentTxns) FindCoordinator(context.Context, string) (int32, error)   { return 0, x.err }
 
 // unanswered are the answers to requests of rightsTable when no coordinator answers;
 // CODE stands for the reason. What needs no coordinator is answered all the same.

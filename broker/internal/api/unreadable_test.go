@@ -32,7 +32,7 @@ func withMagic(b batch.Batch, magic int8) batch.Batch {
 
 // ofTxn is a transactional batch of a producer, the first that it sends.
 func ofTxn(producerID int64) batch.Batch {
-	m := batch.Plain(0, -1)
+	m := batch.DefaultHeaderFields(0, -1)
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = producerID, 3, 0, true
 	return recordsOf(m, "x")
 }

@@ -12,7 +12,7 @@ import (
 // wireReader reads the fields of a request from a stream. After the first error all
 // further fields are empty, and err has the error.
 type wireReader struct {
-	in   Stream
+	in   RequestBodyStream
 	flex bool // Compact lengths and tagged fields (KIP-482).
 	err  error
 }
@@ -41,53 +41,53 @@ func (r *wireReader) peek(n int) []byte {
 	return b
 }
 
-func (r *wireReader) fail() { r.err = cmp.Or(r.err, errMalformed) }
+func (r *wireReader) markMalformed() { r.err = cmp.Or(r.err, errMalformed) }
 
-func (r *wireReader) int16() int16 {
+func (r *wireReader) readInt16() int16 {
 	if b := r.readBytes(2); b != nil {
 		return int16(binary.BigEndian.Uint16(b))
 	}
 	return 0
 }
 
-func (r *wireReader) int32() int32 {
+func (r *wireReader) readInt32() int32 {
 	if b := r.readBytes(4); b != nil {
 		return int32(binary.BigEndian.Uint32(b))
 	}
 	return 0
 }
 
-func (r *wireReader) uuid() (id [16]byte) {
+func (r *wireReader) readUUID() (id [16]byte) {
 	copy(id[:], r.readBytes(16))
 	return id
 }
 
-func (r *wireReader) uvarint() uint32 {
-	b := r.peek(min(binary.MaxVarintLen32, r.in.Left()))
+func (r *wireReader) readUvarint() uint32 {
+	b := r.peek(min(binary.MaxVarintLen32, r.in.RemainingFrameBytes()))
 	v, n := binary.Uvarint(b)
 	if n <= 0 || v > math.MaxUint32 {
-		r.fail()
+		r.markMalformed()
 		return 0
 	}
 	r.in.Skip(n)
 	return uint32(v)
 }
 
-// length reads the length of an array or of bytes. Null is -1.
-func (r *wireReader) length() int {
+// readLength reads the length of an array or of bytes. Null is -1.
+func (r *wireReader) readLength() int {
 	if r.flex {
-		return int(r.uvarint()) - 1
+		return int(r.readUvarint()) - 1
 	}
-	return int(r.int32())
+	return int(r.readInt32())
 }
 
 // readArrayLength reads the length of an array. elementBytes is the minimum size of an element. If the
 // array is null or cannot fit in the rest of the request, the reader fails and the result is
 // 0.
 func (r *wireReader) readArrayLength(elementBytes int) int {
-	n := r.length()
-	if r.err != nil || n < 0 || n > r.in.Left()/elementBytes {
-		r.fail()
+	n := r.readLength()
+	if r.err != nil || n < 0 || n > r.in.RemainingFrameBytes()/elementBytes {
+		r.markMalformed()
 		return 0
 	}
 	return n
@@ -97,9 +97,9 @@ func (r *wireReader) readArrayLength(elementBytes int) int {
 func (r *wireReader) readNullableString() *string {
 	n := 0
 	if r.flex {
-		n = r.length()
+		n = r.readLength()
 	} else {
-		n = int(r.int16())
+		n = int(r.readInt16())
 	}
 	if r.err != nil || n == -1 {
 		return nil
@@ -112,7 +112,7 @@ func (r *wireReader) readNullableString() *string {
 func (r *wireReader) readNonNullString() string {
 	s := r.readNullableString()
 	if s == nil {
-		r.fail()
+		r.markMalformed()
 		return ""
 	}
 	return *s
@@ -121,7 +121,7 @@ func (r *wireReader) readNonNullString() string {
 // peekBytesField returns the contents of a bytes field, or nil for null. The caller must then consume
 // the contents with skip.
 func (r *wireReader) peekBytesField() []byte {
-	n := r.length()
+	n := r.readLength()
 	if r.err != nil || n == -1 {
 		return nil
 	}
@@ -140,16 +140,16 @@ func (r *wireReader) skipTaggedFields() {
 	if !r.flex {
 		return
 	}
-	for n := r.uvarint(); n > 0 && r.err == nil; n-- {
-		r.uvarint()
-		r.readBytes(int(r.uvarint()))
+	for n := r.readUvarint(); n > 0 && r.err == nil; n-- {
+		r.readUvarint()
+		r.readBytes(int(r.readUvarint()))
 	}
 }
 
-// memoryStream is a Stream of bytes in memory.
+// memoryStream is a RequestBodyStream of bytes in memory.
 type memoryStream []byte
 
-// Peek implements Stream.
+// Peek implements RequestBodyStream.
 func (m *memoryStream) Peek(n int) ([]byte, error) {
 	if n < 0 || n > len(*m) {
 		return nil, protocol.ErrFrameEnd
@@ -160,11 +160,11 @@ func (m *memoryStream) Peek(n int) ([]byte, error) {
 	return (*m)[:n:n], nil
 }
 
-// Skip implements Stream.
+// Skip implements RequestBodyStream.
 func (m *memoryStream) Skip(n int) { *m = (*m)[n:] }
 
-// Left implements Stream.
-func (m *memoryStream) Left() int { return len(*m) }
+// RemainingFrameBytes implements RequestBodyStream.
+func (m *memoryStream) RemainingFrameBytes() int { return len(*m) }
 
 // wireWriter appends the fields of a response.
 type wireWriter struct {
@@ -172,41 +172,41 @@ type wireWriter struct {
 	flex bool
 }
 
-func (w *wireWriter) int16(v int16) { w.b = binary.BigEndian.AppendUint16(w.b, uint16(v)) }
-func (w *wireWriter) int32(v int32) { w.b = binary.BigEndian.AppendUint32(w.b, uint32(v)) }
-func (w *wireWriter) int64(v int64) { w.b = binary.BigEndian.AppendUint64(w.b, uint64(v)) }
-func (w *wireWriter) uuid(v [16]byte) {
+func (w *wireWriter) writeInt16(v int16) { w.b = binary.BigEndian.AppendUint16(w.b, uint16(v)) }
+func (w *wireWriter) writeInt32(v int32) { w.b = binary.BigEndian.AppendUint32(w.b, uint32(v)) }
+func (w *wireWriter) writeInt64(v int64) { w.b = binary.BigEndian.AppendUint64(w.b, uint64(v)) }
+func (w *wireWriter) writeUUID(v [16]byte) {
 	w.b = append(w.b, v[:]...)
 }
-func (w *wireWriter) uvarint(v int) { w.b = binary.AppendUvarint(w.b, uint64(v)) }
+func (w *wireWriter) writeUvarint(v int) { w.b = binary.AppendUvarint(w.b, uint64(v)) }
 
-// length writes the length of an array or of bytes. -1 is null.
-func (w *wireWriter) length(n int) {
+// writeLength writes the length of an array or of bytes. -1 is null.
+func (w *wireWriter) writeLength(n int) {
 	if w.flex {
-		w.uvarint(n + 1)
+		w.writeUvarint(n + 1)
 		return
 	}
-	w.int32(int32(n))
+	w.writeInt32(int32(n))
 }
 
-func (w *wireWriter) str(s string) {
+func (w *wireWriter) writeString(s string) {
 	if w.flex {
-		w.uvarint(len(s) + 1)
+		w.writeUvarint(len(s) + 1)
 	} else {
-		w.int16(int16(len(s)))
+		w.writeInt16(int16(len(s)))
 	}
 	w.b = append(w.b, s...)
 }
 
-// strOrNull writes a nullable string. A nil s is written as null.
-func (w *wireWriter) strOrNull(s *string) {
+// writeNullableString writes a nullable string. A nil s is written as null.
+func (w *wireWriter) writeNullableString(s *string) {
 	switch {
 	case s != nil:
-		w.str(*s)
+		w.writeString(*s)
 	case w.flex:
-		w.uvarint(0)
+		w.writeUvarint(0)
 	default:
-		w.int16(-1)
+		w.writeInt16(-1)
 	}
 }
 
@@ -217,10 +217,10 @@ func (w *wireWriter) writeEmptyTaggedFields() {
 	}
 }
 
-// tag begins a tagged field of the given size.
-func (w *wireWriter) tag(tag, size int) {
-	w.uvarint(tag)
-	w.uvarint(size)
+// beginTaggedField begins a tagged field of the given size.
+func (w *wireWriter) beginTaggedField(tag, size int) {
+	w.writeUvarint(tag)
+	w.writeUvarint(size)
 }
 
 // leaderTagBytes is the size of a CurrentLeader field.
@@ -228,9 +228,9 @@ const leaderTagBytes = 4 + 4 + 1
 
 // writeCurrentLeader writes a CurrentLeader field (KIP-951).
 func (w *wireWriter) writeCurrentLeader(tag int, l leaderHint) {
-	w.tag(tag, leaderTagBytes)
-	w.int32(l.id)
-	w.int32(l.epoch)
+	w.beginTaggedField(tag, leaderTagBytes)
+	w.writeInt32(l.id)
+	w.writeInt32(l.epoch)
 	w.writeEmptyTaggedFields()
 }
 
@@ -245,16 +245,16 @@ func (w *wireWriter) writeNodeEndpoints(nodes []brokerAddress) {
 		return
 	}
 	content := wireWriter{flex: true}
-	content.length(len(nodes))
+	content.writeLength(len(nodes))
 	for _, n := range nodes {
-		content.int32(n.id)
-		content.str(n.host)
-		content.int32(n.port)
-		content.strOrNull(n.rack)
+		content.writeInt32(n.id)
+		content.writeString(n.host)
+		content.writeInt32(n.port)
+		content.writeNullableString(n.rack)
 		content.writeEmptyTaggedFields()
 	}
-	w.uvarint(1)
-	w.tag(0, len(content.b))
+	w.writeUvarint(1)
+	w.beginTaggedField(0, len(content.b))
 	w.b = append(w.b, content.b...)
 }
 

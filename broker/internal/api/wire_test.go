@@ -31,10 +31,10 @@ func TestWireReaderAtTheEnd(t *testing.T) {
 	name := func(r *wireReader) any { return r.readNonNullString() }
 	array := func(r *wireReader) any { return r.readArrayLength(3) }
 	tags := func(r *wireReader) any { r.skipTaggedFields(); return nil }
-	int16of := func(r *wireReader) any { return r.int16() }
-	int32of := func(r *wireReader) any { return r.int32() }
-	uuid := func(r *wireReader) any { return r.uuid() }
-	uvarint := func(r *wireReader) any { return r.uvarint() }
+	int16of := func(r *wireReader) any { return r.readInt16() }
+	int32of := func(r *wireReader) any { return r.readInt32() }
+	uuid := func(r *wireReader) any { return r.readUUID() }
+	uvarint := func(r *wireReader) any { return r.readUvarint() }
 	for name, tc := range map[string]struct {
 		in   string
 		flex bool
@@ -91,8 +91,8 @@ func TestWireReaderAtTheEnd(t *testing.T) {
 	} {
 		m := memoryStream(tc.in)
 		r := wireReader{in: &m, flex: tc.flex}
-		if got := tc.read(&r); got != tc.want || !errors.Is(r.err, tc.err) || m.Left() != tc.left {
-			t.Errorf("%s: %#v, %v, with %d bytes left; want %#v, %v and %d", name, got, r.err, m.Left(), tc.want, tc.err, tc.left)
+		if got := tc.read(&r); got != tc.want || !errors.Is(r.err, tc.err) || m.RemainingFrameBytes() != tc.left {
+			t.Errorf("%s: %#v, %v, with %d bytes left; want %#v, %v and %d", name, got, r.err, m.RemainingFrameBytes(), tc.want, tc.err, tc.left)
 		}
 	}
 }
@@ -105,12 +105,12 @@ func TestWireReaderStopsAtAnError(t *testing.T) {
 	if s := r.readNullableString(); s == nil || *s != "" {
 		t.Errorf("read %v", s)
 	}
-	left := m.Left()
-	if r.int16() != 0 || r.int32() != 0 || r.readArrayLength(1) != 0 || r.readNullableString() != nil || r.readNonNullString() != "" || r.peekBytesField() != nil || r.uuid() != [16]byte{} {
+	left := m.RemainingFrameBytes()
+	if r.readInt16() != 0 || r.readInt32() != 0 || r.readArrayLength(1) != 0 || r.readNullableString() != nil || r.readNonNullString() != "" || r.peekBytesField() != nil || r.readUUID() != [16]byte{} {
 		t.Error("something was read behind the error")
 	}
-	if !errors.Is(r.err, protocol.ErrFrameEnd) || m.Left() != left {
-		t.Errorf("%v, with %d bytes left of %d", r.err, m.Left(), left)
+	if !errors.Is(r.err, protocol.ErrFrameEnd) || m.RemainingFrameBytes() != left {
+		t.Errorf("%v, with %d bytes left of %d", r.err, m.RemainingFrameBytes(), left)
 	}
 }
 
@@ -125,7 +125,7 @@ func TestServeAtTheBounds(t *testing.T) {
 			call.Version = version
 			call.Body = nil // Which no version of any API but ApiVersions is.
 			_, err := rightsNode(t).Serve(t.Context(), call)
-			refused := isError[*UnsupportedError](err)
+			refused := isErrorOfType[*UnsupportedAPIError](err)
 			if key == int16(kmsg.ApiVersions) {
 				served, refused = true, err != nil && refused
 			}
@@ -135,7 +135,7 @@ func TestServeAtTheBounds(t *testing.T) {
 		}
 	}
 	want := "Fetch version 3 is not served, only 4 to 18"
-	if err := (&UnsupportedError{Key: 1, Version: 3, Min: 4, Max: 18}); err.Error() != want {
+	if err := (&UnsupportedAPIError{Key: 1, Version: 3, Min: 4, Max: 18}); err.Error() != want {
 		t.Errorf("%q, want %q", err, want)
 	}
 }
@@ -152,12 +152,12 @@ func TestWireWriterOfNull(t *testing.T) {
 		"compact null": {true, nil, "\x00"}, "a compact string": {true, &a, "\x02a"},
 	} {
 		w := wireWriter{flex: tc.flex}
-		if w.strOrNull(tc.s); string(w.b) != tc.want {
+		if w.writeNullableString(tc.s); string(w.b) != tc.want {
 			t.Errorf("%s: %q, want %q", name, w.b, tc.want)
 		}
 	}
 	w := wireWriter{}
-	w.length(-1)
+	w.writeLength(-1)
 	if got := int32(binary.BigEndian.Uint32(w.b)); got != -1 {
 		t.Errorf("an array that is null: %d", got)
 	}

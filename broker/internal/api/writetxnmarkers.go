@@ -22,7 +22,7 @@ func writeTxnMarkers(ctx context.Context, env *Env, call *Call, req *kmsg.WriteT
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 		for _, m := range req.Markers {
-			resp.Markers = append(resp.Markers, markerResults(m, func(string, int32) int16 { return kerr.ClusterAuthorizationFailed.Code }))
+			resp.Markers = append(resp.Markers, buildTxnMarkerResult(m, func(string, int32) int16 { return kerr.ClusterAuthorizationFailed.Code }))
 		}
 		return resp, nil
 	}
@@ -36,13 +36,13 @@ const markersWait = 30 * time.Second
 // WriteMarkers writes transaction markers to partitions of this broker and waits until they
 // are committed. Markers for __consumer_offsets are written by the group coordinator shard
 // that owns the partition, so that the shard can apply the transaction's offset commits.
-func WriteMarkers(ctx context.Context, replicas Replicas, groups Groups, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
+func WriteMarkers(ctx context.Context, replicas ReplicaManager, groups GroupCoordinator, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
 	ctx, cancel := context.WithTimeout(ctx, markersWait)
 	defer cancel()
 	w := markerWriter{ctx: ctx, replicas: replicas, groups: groups, now: time.Now()}
 	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 	for _, m := range req.Markers {
-		resp.Markers = append(resp.Markers, markerResults(m, func(string, int32) int16 { return 0 }))
+		resp.Markers = append(resp.Markers, buildTxnMarkerResult(m, func(string, int32) int16 { return 0 }))
 	}
 	for i, m := range req.Markers {
 		for j, t := range m.Topics {
@@ -61,8 +61,8 @@ func WriteMarkers(ctx context.Context, replicas Replicas, groups Groups, req *km
 // markerWriter holds the state of one WriteTxnMarkers request.
 type markerWriter struct {
 	ctx      context.Context
-	replicas Replicas
-	groups   Groups
+	replicas ReplicaManager
+	groups   GroupCoordinator
 	now      time.Time
 	appended []pendingMarker
 	marking  sync.WaitGroup // Waits for the markers that the group coordinator writes.
@@ -71,7 +71,7 @@ type markerWriter struct {
 // pendingMarker is a marker that is appended but not known to be committed.
 type pendingMarker struct {
 	replica *replica.Partition
-	batch   replica.Appended
+	batch   replica.AppendResult
 	code    *int16
 }
 
@@ -85,16 +85,16 @@ func (w *markerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic string, 
 	}
 	if topic == consumerOffsets {
 		w.marking.Go(func() {
-			*result = groupMarkerErrorCode(w.groups.Mark(w.ctx, n, coordinator.Marker{
+			*result = groupMarkerErrorCode(w.groups.WriteTxnMarker(w.ctx, n, coordinator.TxnMarker{
 				ProducerID: m.ProducerID, Epoch: m.ProducerEpoch, Commit: m.Committed,
 				CoordinatorEpoch: m.CoordinatorEpoch, Version: int16(m.TransactionVersion),
 			}))
 		})
 		return
 	}
-	meta := batch.Plain(0, -1)
+	meta := batch.DefaultHeaderFields(0, -1)
 	meta.ProducerID, meta.ProducerEpoch = m.ProducerID, m.ProducerEpoch
-	b := batch.EndTxn(meta, m.Committed, m.CoordinatorEpoch, w.now.UnixMilli())
+	b := batch.NewEndTxnMarker(meta, m.Committed, m.CoordinatorEpoch, w.now.UnixMilli())
 	a, err := p.Append(w.now, b, replica.AppendOptions{
 		Acks: replica.AcksAll, Origin: producer.Coordinator, TxnVersion: int16(m.TransactionVersion),
 	})
@@ -105,9 +105,9 @@ func (w *markerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic string, 
 	w.appended = append(w.appended, pendingMarker{p, a, result})
 }
 
-// groupMarkerErrorCode converts an error from Groups.Mark to a Kafka error code. If the group coordinator
-// shard is unavailable, the code is NOT_LEADER_OR_FOLLOWER, which makes the transaction
-// coordinator look up the leader again.
+// groupMarkerErrorCode converts an error from GroupCoordinator.WriteTxnMarker to a Kafka error
+// code. If the group coordinator shard is unavailable, the code is NOT_LEADER_OR_FOLLOWER, which
+// makes the transaction coordinator look up the leader again.
 func groupMarkerErrorCode(err error) int16 {
 	switch {
 	case errors.Is(err, coordinator.ErrLoading), errors.Is(err, coordinator.ErrNotCoordinator), errors.Is(err, coordinator.ErrUnavailable),
@@ -117,9 +117,9 @@ func groupMarkerErrorCode(err error) int16 {
 	return errorCodeOf(err)
 }
 
-// markerResults builds the response entry for a marker, calling code to get the error code of
+// buildTxnMarkerResult builds the response entry for a marker, calling code to get the error code of
 // each partition.
-func markerResults(m kmsg.WriteTxnMarkersRequestMarker, code func(topic string, n int32) int16) kmsg.WriteTxnMarkersResponseMarker {
+func buildTxnMarkerResult(m kmsg.WriteTxnMarkersRequestMarker, code func(topic string, n int32) int16) kmsg.WriteTxnMarkersResponseMarker {
 	rm := kmsg.NewWriteTxnMarkersResponseMarker()
 	rm.ProducerID = m.ProducerID
 	for _, t := range m.Topics {

@@ -16,45 +16,45 @@ import (
 	"slices"
 )
 
-// Node is a controller that belongs to no cluster yet.
-type Node struct {
+// UnformattedController is a controller that belongs to no cluster yet.
+type UnformattedController struct {
 	ID        int32    // The controller's node.id.
 	Directory [16]byte // The controller's permanent directory.id.
 	Host      string   // Host at which other nodes reach the controller listener.
 	Port      uint16
 }
 
-// Answer is the response of the node at one address. A member of a cluster gives the cluster
+// ProbeResponse is the response of the node at one address. A member of a cluster gives the cluster
 // id. Any other node gives its own identity.
-type Answer struct {
+type ProbeResponse struct {
 	ClusterID string
-	Node      Node
+	Node      UnformattedController
 	HasLog    bool // The node has metadata records.
 }
 
-// Plan tells a node with an empty data directory whether to join a cluster, create one or
+// BootstrapPlan tells a node with an empty data directory whether to join a cluster, create one or
 // wait.
-type Plan struct {
+type BootstrapPlan struct {
 	// Join is the id of an existing cluster that the node joins. It learns the voters from
 	// the cluster's metadata log.
 	Join string
 	// Found lists the voters of the new cluster to create, including this node, sorted by id.
-	Found []Node
+	Found []UnformattedController
 	// Wait lists the addresses that have not responded yet. It is empty if the plan is to join
 	// or create a cluster.
 	Wait []string
 }
 
-// A ConflictError means that the controllers with empty data directories cannot create a
+// BootstrapConflictError means that the controllers with empty data directories cannot create a
 // cluster together.
-type ConflictError struct{ Reason, Mend string }
+type BootstrapConflictError struct{ Reason, Mend string }
 
-func (e *ConflictError) Error() string { return e.Reason + ": " + e.Mend }
+func (e *BootstrapConflictError) Error() string { return e.Reason + ": " + e.Mend }
 
-// Decide returns the Plan for a node with an empty data directory. answers is keyed by
+// ChooseBootstrapPlan returns the BootstrapPlan for a node with an empty data directory. answers is keyed by
 // address and omits servers that did not answer. self is nil for a node without the
 // controller role, which cannot create a cluster.
-func Decide(self *Node, servers []string, answers map[string]Answer) (Plan, error) {
+func ChooseBootstrapPlan(self *UnformattedController, servers []string, answers map[string]ProbeResponse) (BootstrapPlan, error) {
 	cluster, at := "", ""
 	for _, server := range servers {
 		switch a := answers[server]; {
@@ -62,16 +62,16 @@ func Decide(self *Node, servers []string, answers map[string]Answer) (Plan, erro
 		case cluster == "":
 			cluster, at = a.ClusterID, server
 		case a.ClusterID != cluster:
-			return Plan{}, &ConflictError{
+			return BootstrapPlan{}, &BootstrapConflictError{
 				fmt.Sprintf("%s belongs to cluster %s, and %s to cluster %s", at, cluster, server, a.ClusterID),
 				"name only controllers of one cluster in controller.quorum.bootstrap.servers",
 			}
 		}
 	}
 	if cluster != "" {
-		return Plan{Join: cluster}, nil
+		return BootstrapPlan{Join: cluster}, nil
 	}
-	var voters []Node
+	var voters []UnformattedController
 	var missing []string
 	for _, server := range servers {
 		a, ok := answers[server]
@@ -79,30 +79,30 @@ func Decide(self *Node, servers []string, answers map[string]Answer) (Plan, erro
 			missing = append(missing, server)
 			continue
 		}
-		known := slices.IndexFunc(voters, func(v Node) bool { return v.ID == a.Node.ID })
+		known := slices.IndexFunc(voters, func(v UnformattedController) bool { return v.ID == a.Node.ID })
 		switch {
 		case known < 0:
 			voters = append(voters, a.Node)
 		case voters[known].Directory != a.Node.Directory:
-			return Plan{}, &ConflictError{
+			return BootstrapPlan{}, &BootstrapConflictError{
 				fmt.Sprintf("two controllers have node.id %d, one of them is %s", a.Node.ID, server),
 				"give each node an id of its own",
 			}
 		}
 	}
 	if len(missing) > 0 {
-		return Plan{Wait: missing}, nil
+		return BootstrapPlan{Wait: missing}, nil
 	}
-	if self == nil || !slices.ContainsFunc(voters, func(v Node) bool { return v.Directory == self.Directory }) {
-		return Plan{Wait: servers}, nil // Wait until the other nodes create the cluster, then join it.
+	if self == nil || !slices.ContainsFunc(voters, func(v UnformattedController) bool { return v.Directory == self.Directory }) {
+		return BootstrapPlan{Wait: servers}, nil // Wait until the other nodes create the cluster, then join it.
 	}
-	slices.SortFunc(voters, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
-	return Plan{Found: voters}, nil
+	slices.SortFunc(voters, func(a, b UnformattedController) int { return cmp.Compare(a.ID, b.ID) })
+	return BootstrapPlan{Found: voters}, nil
 }
 
-// ClusterID derives the id of a new cluster from its voter list, so that every voter computes
+// DeriveClusterID derives the id of a new cluster from its voter list, so that every voter computes
 // the same id. The id has the format of Kafka's random UUIDs.
-func ClusterID(voters []Node) [16]byte {
+func DeriveClusterID(voters []UnformattedController) [16]byte {
 	h := sha256.New()
 	for _, v := range voters {
 		fmt.Fprintf(h, "%d %x\n", v.ID, v.Directory)

@@ -14,17 +14,17 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// Filler generates random valid requests. It often uses names and ids that the broker knows,
+// RequestGenerator generates random valid requests. It often uses names and ids that the broker knows,
 // because the broker would reject a request for a random topic immediately. The same seed and
 // the same responses produce the same requests. It is not safe for concurrent use.
-type Filler struct {
+type RequestGenerator struct {
 	rng   *rand.Rand
 	known map[string][]reflect.Value // Values from responses, by field name.
 }
 
-// NewFiller returns a Filler that knows these topics and groups.
-func NewFiller(rng *rand.Rand, topics, groups []string) *Filler {
-	f := &Filler{rng: rng, known: map[string][]reflect.Value{}}
+// NewRequestGenerator returns a RequestGenerator that knows these topics and groups.
+func NewRequestGenerator(rng *rand.Rand, topics, groups []string) *RequestGenerator {
+	f := &RequestGenerator{rng: rng, known: map[string][]reflect.Value{}}
 	for _, t := range topics {
 		f.rememberValue("Topic", reflect.ValueOf(t))
 	}
@@ -51,10 +51,12 @@ var synonyms = map[string]string{
 	"CurrentLeaderEpoch": "LeaderEpoch", "LastFetchedEpoch": "LeaderEpoch", "ID": "TopicID",
 }
 
-// Learn remembers the ids in a response.
-func (f *Filler) Learn(resp kmsg.Response) { f.learn("", reflect.ValueOf(resp).Elem()) }
+// RememberResponseIDs remembers the ids in a response.
+func (f *RequestGenerator) RememberResponseIDs(resp kmsg.Response) {
+	f.rememberIDFields("", reflect.ValueOf(resp).Elem())
+}
 
-func (f *Filler) learn(name string, v reflect.Value) {
+func (f *RequestGenerator) rememberIDFields(name string, v reflect.Value) {
 	if learned[name] {
 		f.rememberValue(name, v)
 		return
@@ -62,22 +64,22 @@ func (f *Filler) learn(name string, v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
-			f.learn(name, v.Elem())
+			f.rememberIDFields(name, v.Elem())
 		}
 	case reflect.Slice:
 		for i := range min(v.Len(), 4) {
-			f.learn(name, v.Index(i))
+			f.rememberIDFields(name, v.Index(i))
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if v.Type().Field(i).IsExported() {
-				f.learn(v.Type().Field(i).Name, v.Field(i))
+				f.rememberIDFields(v.Type().Field(i).Name, v.Field(i))
 			}
 		}
 	}
 }
 
-func (f *Filler) rememberValue(name string, v reflect.Value) {
+func (f *RequestGenerator) rememberValue(name string, v reflect.Value) {
 	for v.Kind() == reflect.Pointer {
 		if v.IsNil() {
 			return
@@ -93,21 +95,21 @@ func (f *Filler) rememberValue(name string, v reflect.Value) {
 	}
 }
 
-// Request returns a request of the given API and version, or nil if there is no such API.
-func (f *Filler) Request(key, version int16) kmsg.Request {
+// RandomRequest returns a request of the given API and version, or nil if there is no such API.
+func (f *RequestGenerator) RandomRequest(key, version int16) kmsg.Request {
 	req := kmsg.RequestForKey(key)
 	if req == nil {
 		return nil
 	}
 	req.SetVersion(version)
 	v := reflect.ValueOf(req).Elem()
-	f.fill("", v, 0)
+	f.fillRandomValue("", v, 0)
 	req.SetVersion(version)
 	return req
 }
 
-// fill sets v to a random value. Deeper arrays are shorter, to keep requests small.
-func (f *Filler) fill(name string, v reflect.Value, depth int) {
+// fillRandomValue sets v to a random value. Deeper arrays are shorter, to keep requests small.
+func (f *RequestGenerator) fillRandomValue(name string, v reflect.Value, depth int) {
 	if name == "UnknownTags" || name == "Version" {
 		return
 	}
@@ -130,20 +132,20 @@ func (f *Filler) fill(name string, v reflect.Value, depth int) {
 	case reflect.Pointer:
 		if f.rng.IntN(3) > 0 {
 			v.Set(reflect.New(v.Type().Elem()))
-			f.fill(name, v.Elem(), depth)
+			f.fillRandomValue(name, v.Elem(), depth)
 		}
 	case reflect.Slice:
 		f.fillSlice(name, v, depth)
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if field := v.Type().Field(i); field.IsExported() {
-				f.fill(field.Name, v.Field(i), depth+1)
+				f.fillRandomValue(field.Name, v.Field(i), depth+1)
 			}
 		}
 	}
 }
 
-func (f *Filler) fillSlice(name string, v reflect.Value, depth int) {
+func (f *RequestGenerator) fillSlice(name string, v reflect.Value, depth int) {
 	if v.Type().Elem().Kind() == reflect.Uint8 {
 		v.SetBytes(f.randomBytes(name))
 		return
@@ -157,13 +159,13 @@ func (f *Filler) fillSlice(name string, v reflect.Value, depth int) {
 	}
 	v.Set(reflect.MakeSlice(v.Type(), n, n))
 	for i := range n {
-		f.fill(name, v.Index(i), depth+1)
+		f.fillRandomValue(name, v.Index(i), depth+1)
 	}
 }
 
 // tryUseRememberedValue sets v to a remembered value, four times out of five. It returns false if it
 // has not set v.
-func (f *Filler) tryUseRememberedValue(name string, v reflect.Value) bool {
+func (f *RequestGenerator) tryUseRememberedValue(name string, v reflect.Value) bool {
 	list := f.known[name]
 	if list == nil {
 		list = f.known[synonyms[name]]
@@ -201,7 +203,7 @@ var likelies = map[string][]int64{
 // millis has likely values of fields for durations and times.
 var millis = []int64{0, 1, 100, 6_000, 30_000, -1, math.MaxInt32}
 
-func (f *Filler) randomInt(name string, bits int) int64 {
+func (f *RequestGenerator) randomInt(name string, bits int) int64 {
 	var n int64
 	likely := likelies[name]
 	if strings.HasSuffix(name, "Millis") {
@@ -226,7 +228,7 @@ var words = []string{
 	"metadata.version", "kraft.version", "__cluster_metadata", "min.insync.replicas", "log.retention.ms", "9223372036854775807",
 }
 
-func (f *Filler) randomString(name string) string {
+func (f *RequestGenerator) randomString(name string) string {
 	switch f.rng.IntN(8) {
 	case 0:
 		return strings.Repeat("x", f.rng.IntN(260))
@@ -236,7 +238,7 @@ func (f *Filler) randomString(name string) string {
 	return words[f.rng.IntN(len(words))]
 }
 
-func (f *Filler) randomBytes(name string) []byte {
+func (f *RequestGenerator) randomBytes(name string) []byte {
 	switch {
 	case name == "Records":
 		return f.randomBatch()
@@ -253,8 +255,8 @@ func (f *Filler) randomBytes(name string) []byte {
 }
 
 // randomBatch returns a valid record batch with random attributes.
-func (f *Filler) randomBatch() []byte {
-	meta := batch.Plain(0, -1)
+func (f *RequestGenerator) randomBatch() []byte {
+	meta := batch.DefaultHeaderFields(0, -1)
 	meta.Codec = codec.Codec(f.rng.IntN(5))
 	meta.Level = codec.DefaultLevel
 	if f.rng.IntN(2) == 0 {
@@ -267,7 +269,7 @@ func (f *Filler) randomBatch() []byte {
 	b := batch.NewBuilder(meta)
 	for range 1 + f.rng.IntN(4) {
 		b.Append(time.Now().UnixMilli(), []byte("key"), bytes.Repeat([]byte("v"), f.rng.IntN(60)),
-			batch.Header{Key: []byte("h"), Value: nil})
+			batch.RecordHeader{Key: []byte("h"), Value: nil})
 	}
 	return b.Build()
 }

@@ -9,44 +9,44 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Kind is the kind of a field on the wire.
-type Kind int8
+// FieldKind is the kind of a field on the wire.
+type FieldKind int8
 
 // The kinds of fields. On the wire, a length or count precedes its data.
 const (
-	Number Kind = iota // A number or a boolean, of fixed width.
-	Text               // The length of a string.
-	Blob               // The length of a byte array.
-	Array              // The element count of an array.
+	Number FieldKind = iota // A number or a boolean, of fixed width.
+	Text                    // The length of a string.
+	Blob                    // The length of a byte array.
+	Array                   // The element count of an array.
 )
 
-// Field is the position of a field in a request.
-type Field struct {
-	Kind    Kind
+// FieldPosition is the position of a field in a request.
+type FieldPosition struct {
+	Kind    FieldKind
 	Offset  int // Position of the number, length or count in the body.
 	Width   int // Size of the number, length or count.
 	Compact bool
 	Path    string // The path of Go field names, for messages.
 }
 
-// Frame is the body of an encoded request and the positions of its fields.
-type Frame struct {
+// EncodedRequest is the body of an encoded request and the positions of its fields.
+type EncodedRequest struct {
 	Key, Version int16
 	Body         []byte
-	Fields       []Field
+	Fields       []FieldPosition
 }
 
-// Locate encodes a request and finds the positions of its fields. It changes one field
+// EncodeAndLocateFields encodes a request and finds the positions of its fields. It changes one field
 // after another; the first byte that differs is where the field begins. It restores req.
-func Locate(req kmsg.Request) Frame {
-	l := locator{req: req, frame: Frame{Key: req.Key(), Version: req.GetVersion(), Body: req.AppendTo(nil)}}
+func EncodeAndLocateFields(req kmsg.Request) EncodedRequest {
+	l := fieldLocator{req: req, frame: EncodedRequest{Key: req.Key(), Version: req.GetVersion(), Body: req.AppendTo(nil)}}
 	l.walk(kmsg.NameForKey(req.Key()), reflect.ValueOf(req).Elem())
 	return l.frame
 }
 
-type locator struct {
+type fieldLocator struct {
 	req     kmsg.Request
-	frame   Frame
+	frame   EncodedRequest
 	scratch []byte
 }
 
@@ -54,15 +54,15 @@ type locator struct {
 // of a 16-bit length, and the first byte of a varint.
 const stretch = 257
 
-func (l *locator) walk(path string, v reflect.Value) {
+func (l *fieldLocator) walk(path string, v reflect.Value) {
 	if strings.HasSuffix(path, ".UnknownTags") || strings.HasSuffix(path, ".Version") {
 		return
 	}
 	switch v.Kind() {
 	case reflect.Bool:
-		l.locateByChangingValue(v, reflect.ValueOf(!v.Bool()), Field{Kind: Number, Width: 1, Path: path})
+		l.locateByChangingValue(v, reflect.ValueOf(!v.Bool()), FieldPosition{Kind: Number, Width: 1, Path: path})
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		l.locateByChangingValue(v, reflect.ValueOf(^v.Int()).Convert(v.Type()), Field{Kind: Number, Width: v.Type().Bits() / 8, Path: path})
+		l.locateByChangingValue(v, reflect.ValueOf(^v.Int()).Convert(v.Type()), FieldPosition{Kind: Number, Width: v.Type().Bits() / 8, Path: path})
 	case reflect.String:
 		l.locateByChangingValue(v, reflect.ValueOf(v.String()+strings.Repeat("x", stretch)), l.lengthField(Text, v.Len(), path))
 	case reflect.Array:
@@ -70,7 +70,7 @@ func (l *locator) walk(path string, v reflect.Value) {
 		for i := range v.Len() {
 			to.Index(i).SetUint(^v.Index(i).Uint() & 0xff)
 		}
-		l.locateByChangingValue(v, to, Field{Kind: Number, Width: v.Len(), Path: path})
+		l.locateByChangingValue(v, to, FieldPosition{Kind: Number, Width: v.Len(), Path: path})
 	case reflect.Pointer:
 		l.walkPointer(path, v)
 	case reflect.Slice:
@@ -84,7 +84,7 @@ func (l *locator) walk(path string, v reflect.Value) {
 	}
 }
 
-func (l *locator) walkPointer(path string, v reflect.Value) {
+func (l *fieldLocator) walkPointer(path string, v reflect.Value) {
 	if !v.IsNil() {
 		if v.Elem().Kind() == reflect.String {
 			to := v.Elem().String() + strings.Repeat("x", stretch)
@@ -100,7 +100,7 @@ func (l *locator) walkPointer(path string, v reflect.Value) {
 	}
 }
 
-func (l *locator) walkSlice(path string, v reflect.Value) {
+func (l *fieldLocator) walkSlice(path string, v reflect.Value) {
 	kind, n := Array, v.Len()
 	if v.IsNil() {
 		n = -1
@@ -119,9 +119,9 @@ func (l *locator) walkSlice(path string, v reflect.Value) {
 	}
 }
 
-// lengthField returns a Field for the length of n bytes or the count of n elements.
-func (l *locator) lengthField(kind Kind, n int, path string) Field {
-	f := Field{Kind: kind, Width: 4, Path: path}
+// lengthField returns a FieldPosition for the length of n bytes or the count of n elements.
+func (l *fieldLocator) lengthField(kind FieldKind, n int, path string) FieldPosition {
+	f := FieldPosition{Kind: kind, Width: 4, Path: path}
 	switch {
 	case l.req.IsFlexible():
 		f.Compact, f.Width = true, len(binary.AppendUvarint(nil, uint64(n+1)))
@@ -133,7 +133,7 @@ func (l *locator) lengthField(kind Kind, n int, path string) Field {
 
 // locateByChangingValue encodes the request with another value in v and records the position of the
 // first difference.
-func (l *locator) locateByChangingValue(v, to reflect.Value, f Field) {
+func (l *fieldLocator) locateByChangingValue(v, to reflect.Value, f FieldPosition) {
 	was := reflect.New(v.Type()).Elem()
 	was.Set(v)
 	v.Set(to)
@@ -164,9 +164,9 @@ func padToFourBytes(b []byte) []byte {
 	return append(b[:min(len(b), 4):min(len(b), 4)], 0, 0, 0, 0)[:4]
 }
 
-// Set returns a copy of the body in which the given field (a number, length or count) is set
+// BodyWithFieldValue returns a copy of the body in which the given field (a number, length or count) is set
 // to n. The body can grow if the field is a varint.
-func (f Frame) Set(at Field, n int64) []byte {
+func (f EncodedRequest) BodyWithFieldValue(at FieldPosition, n int64) []byte {
 	if at.Compact {
 		out := append([]byte(nil), f.Body[:at.Offset]...)
 		out = binary.AppendUvarint(out, uint64(n+1)&math.MaxUint32)
@@ -182,8 +182,8 @@ func (f Frame) Set(at Field, n int64) []byte {
 	return out
 }
 
-// Get returns the number, length or count of a field.
-func (f Frame) Get(at Field) int64 {
+// FieldValue returns the number, length or count of a field.
+func (f EncodedRequest) FieldValue(at FieldPosition) int64 {
 	b := f.Body[at.Offset : at.Offset+at.Width]
 	if at.Compact {
 		n, _ := binary.Uvarint(b)

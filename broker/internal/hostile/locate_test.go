@@ -8,21 +8,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Locate has to be right about every field of every version: what is written where
+// EncodeAndLocateFields has to be right about every field of every version: what is written where
 // it says must come out of the decoder, and nothing else may have changed.
 func TestLocate(t *testing.T) {
-	f := NewFiller(rand.New(rand.NewPCG(1, 2)), []string{"t"}, []string{"g"})
-	found := map[Kind]int{}
+	f := NewRequestGenerator(rand.New(rand.NewPCG(1, 2)), []string{"t"}, []string{"g"})
+	found := map[FieldKind]int{}
 	for key := range int16(kmsg.MaxKey + 1) {
 		if kmsg.RequestForKey(key) == nil {
 			continue
 		}
 		for version := range kmsg.RequestForKey(key).MaxVersion() + 1 {
-			frame := Locate(f.Request(key, version))
+			frame := EncodeAndLocateFields(f.RandomRequest(key, version))
 			for _, at := range frame.Fields {
 				found[at.Kind]++
-				n := frame.Get(at)
-				if body := frame.Set(at, n); at.Width <= 8 && !bytes.Equal(body, frame.Body) {
+				n := frame.FieldValue(at)
+				if body := frame.BodyWithFieldValue(at, n); at.Width <= 8 && !bytes.Equal(body, frame.Body) {
 					t.Fatalf("%s version %d: %s is %d, and writing that changes\n%x to\n%x", kmsg.NameForKey(key), version, at.Path, n, frame.Body, body)
 				}
 				if at.Kind != Number && (n < -1 || n > int64(len(frame.Body))) {
@@ -41,8 +41,8 @@ func TestLocate(t *testing.T) {
 func TestLocateKnowsPlaces(t *testing.T) {
 	r := kmsg.NewPtrHeartbeatRequest()
 	r.Version, r.Group, r.Generation, r.MemberID = 4, "group", 0x01020304, "me"
-	frame := Locate(r)
-	want := map[string]Field{
+	frame := EncodeAndLocateFields(r)
+	want := map[string]FieldPosition{
 		"Heartbeat.Group":      {Kind: Text, Offset: 0, Width: 1, Compact: true},
 		"Heartbeat.Generation": {Kind: Number, Offset: 6, Width: 4},
 		"Heartbeat.MemberID":   {Kind: Text, Offset: 10, Width: 1, Compact: true},
@@ -64,11 +64,11 @@ func TestLocateKnowsPlaces(t *testing.T) {
 // Every mutation has to change something, mostly, or the siege besieges nothing.
 func TestMutate(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
-	f := NewFiller(rng, []string{"t"}, []string{"g"})
+	f := NewRequestGenerator(rng, []string{"t"}, []string{"g"})
 	same := map[string]int{}
 	for range 5_000 {
-		a := Locate(f.Request(int16(kmsg.Produce), 9))
-		body, how := Mutate(rng, a, Locate(f.Request(int16(kmsg.Metadata), 12)))
+		a := EncodeAndLocateFields(f.RandomRequest(int16(kmsg.Produce), 9))
+		body, how := MutateRequest(rng, a, EncodeAndLocateFields(f.RandomRequest(int16(kmsg.Metadata), 12)))
 		if bytes.Equal(body, a.Body) {
 			same[how]++
 		}

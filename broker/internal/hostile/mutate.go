@@ -8,24 +8,24 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Mutate returns a randomly corrupted body of f and the name of the mutation. Some mutations
+// MutateRequest returns a randomly corrupted body of f and the name of the mutation. Some mutations
 // copy bytes from the second frame, other.
-func Mutate(rng *rand.Rand, f, other Frame) (body []byte, how string) {
+func MutateRequest(rng *rand.Rand, f, other EncodedRequest) (body []byte, how string) {
 	m := mutations[rng.IntN(len(mutations))]
 	body = m.do(rng, f, other)
 	if rng.IntN(6) == 0 { // Damage it a second time.
 		second := mutations[rng.IntN(len(mutations))]
 		g := f
 		g.Body = body
-		g.Fields = fieldsWithin(f.Fields, len(body))
+		g.Fields = fieldsWithinLength(f.Fields, len(body))
 		return second.do(rng, g, other), m.name + ", " + second.name
 	}
 	return body, m.name
 }
 
-// fieldsWithin returns the fields that lie within a body of the given length.
-func fieldsWithin(fields []Field, length int) []Field {
-	var in []Field
+// fieldsWithinLength returns the fields that lie within a body of the given length.
+func fieldsWithinLength(fields []FieldPosition, length int) []FieldPosition {
+	var in []FieldPosition
 	for _, f := range fields {
 		if f.Offset+f.Width <= length {
 			in = append(in, f)
@@ -36,7 +36,7 @@ func fieldsWithin(fields []Field, length int) []Field {
 
 var mutations = []struct {
 	name string
-	do   func(rng *rand.Rand, f, other Frame) []byte
+	do   func(rng *rand.Rand, f, other EncodedRequest) []byte
 }{
 	{"a number at the edge", mutateNumber},
 	{"a length that lies", mutateLength},
@@ -52,65 +52,65 @@ var mutations = []struct {
 	{"records damaged and sealed", corruptRecordBatch},
 }
 
-func pickRandomField(rng *rand.Rand, f Frame, accept func(Field) bool) (Field, bool) {
-	var of []Field
+func pickRandomField(rng *rand.Rand, f EncodedRequest, accept func(FieldPosition) bool) (FieldPosition, bool) {
+	var of []FieldPosition
 	for _, field := range f.Fields {
 		if accept(field) {
 			of = append(of, field)
 		}
 	}
 	if len(of) == 0 {
-		return Field{}, false
+		return FieldPosition{}, false
 	}
 	return of[rng.IntN(len(of))], true
 }
 
-func mutateNumber(rng *rand.Rand, f, other Frame) []byte {
-	at, ok := pickRandomField(rng, f, func(x Field) bool { return x.Kind == Number })
+func mutateNumber(rng *rand.Rand, f, other EncodedRequest) []byte {
+	at, ok := pickRandomField(rng, f, func(x FieldPosition) bool { return x.Kind == Number })
 	if !ok {
 		return flipBits(rng, f, other)
 	}
 	n := edges[rng.IntN(len(edges))]
 	if rng.IntN(3) == 0 {
-		n = f.Get(at) + int64(rng.IntN(5)) - 2
+		n = f.FieldValue(at) + int64(rng.IntN(5)) - 2
 	}
-	return f.Set(at, n)
+	return f.BodyWithFieldValue(at, n)
 }
 
-func mutateLength(rng *rand.Rand, f, other Frame) []byte {
-	at, ok := pickRandomField(rng, f, func(x Field) bool { return x.Kind != Number })
+func mutateLength(rng *rand.Rand, f, other EncodedRequest) []byte {
+	at, ok := pickRandomField(rng, f, func(x FieldPosition) bool { return x.Kind != Number })
 	if !ok {
 		return truncateBody(rng, f, other)
 	}
 	left := int64(len(f.Body) - at.Offset - at.Width)
 	n := []int64{
-		-1, -2, 0, 1, f.Get(at) - 1, f.Get(at) + 1, left, left + 1, left - 1, left / 2, 127, 128, 0x7ffe, 0x7fff, 0x8000,
+		-1, -2, 0, 1, f.FieldValue(at) - 1, f.FieldValue(at) + 1, left, left + 1, left - 1, left / 2, 127, 128, 0x7ffe, 0x7fff, 0x8000,
 		0xffff, 1 << 20, 1<<31 - 2, 1<<31 - 1, -1 << 31, 1<<32 - 2,
 	}
-	return f.Set(at, n[rng.IntN(len(n))])
+	return f.BodyWithFieldValue(at, n[rng.IntN(len(n))])
 }
 
-func setFieldToNull(rng *rand.Rand, f, other Frame) []byte {
-	at, ok := pickRandomField(rng, f, func(x Field) bool { return x.Kind != Number })
+func setFieldToNull(rng *rand.Rand, f, other EncodedRequest) []byte {
+	at, ok := pickRandomField(rng, f, func(x FieldPosition) bool { return x.Kind != Number })
 	if !ok {
 		return truncateBody(rng, f, other)
 	}
-	body := f.Set(at, -1)
+	body := f.BodyWithFieldValue(at, -1)
 	// Remove the text as well, so that the rest of the request stays valid.
-	if n := int(f.Get(at)); at.Kind != Array && n > 0 && at.Offset+at.Width+n <= len(body) {
+	if n := int(f.FieldValue(at)); at.Kind != Array && n > 0 && at.Offset+at.Width+n <= len(body) {
 		return append(body[:at.Offset+at.Width:at.Offset+at.Width], body[at.Offset+at.Width+n:]...)
 	}
 	return body
 }
 
-func truncateBody(rng *rand.Rand, f, _ Frame) []byte {
+func truncateBody(rng *rand.Rand, f, _ EncodedRequest) []byte {
 	if len(f.Body) == 0 {
 		return nil
 	}
 	return bytes.Clone(f.Body[:rng.IntN(len(f.Body))])
 }
 
-func flipBits(rng *rand.Rand, f, _ Frame) []byte {
+func flipBits(rng *rand.Rand, f, _ EncodedRequest) []byte {
 	body := bytes.Clone(f.Body)
 	for range 1 + rng.IntN(3) {
 		if len(body) > 0 {
@@ -120,12 +120,12 @@ func flipBits(rng *rand.Rand, f, _ Frame) []byte {
 	return body
 }
 
-func swapFields(rng *rand.Rand, f, other Frame) []byte {
-	a, ok := pickRandomField(rng, f, func(Field) bool { return true })
+func swapFields(rng *rand.Rand, f, other EncodedRequest) []byte {
+	a, ok := pickRandomField(rng, f, func(FieldPosition) bool { return true })
 	if !ok {
 		return flipBits(rng, f, other)
 	}
-	b, _ := pickRandomField(rng, f, func(Field) bool { return true })
+	b, _ := pickRandomField(rng, f, func(FieldPosition) bool { return true })
 	body := bytes.Clone(f.Body)
 	n := min(a.Width, b.Width, len(body)-max(a.Offset, b.Offset))
 	for i := range n {
@@ -134,7 +134,7 @@ func swapFields(rng *rand.Rand, f, other Frame) []byte {
 	return body
 }
 
-func spliceBodies(rng *rand.Rand, f, other Frame) []byte {
+func spliceBodies(rng *rand.Rand, f, other EncodedRequest) []byte {
 	from, to := 0, 0
 	if len(f.Body) > 0 {
 		from = rng.IntN(len(f.Body) + 1)
@@ -147,7 +147,7 @@ func spliceBodies(rng *rand.Rand, f, other Frame) []byte {
 
 // appendRandomTaggedFields puts tagged fields at the end of the body, with known and unknown numbers and some
 // wrong lengths.
-func appendRandomTaggedFields(rng *rand.Rand, f, _ Frame) []byte {
+func appendRandomTaggedFields(rng *rand.Rand, f, _ EncodedRequest) []byte {
 	body := bytes.Clone(f.Body)
 	at := len(body)
 	if at > 0 && body[at-1] == 0 {
@@ -166,8 +166,8 @@ func appendRandomTaggedFields(rng *rand.Rand, f, _ Frame) []byte {
 	return out
 }
 
-func corruptVarint(rng *rand.Rand, f, other Frame) []byte {
-	at, ok := pickRandomField(rng, f, func(x Field) bool { return x.Compact })
+func corruptVarint(rng *rand.Rand, f, other EncodedRequest) []byte {
+	at, ok := pickRandomField(rng, f, func(x FieldPosition) bool { return x.Compact })
 	if !ok {
 		return flipBits(rng, f, other)
 	}
@@ -175,7 +175,7 @@ func corruptVarint(rng *rand.Rand, f, other Frame) []byte {
 	return append(out, f.Body[at.Offset+at.Width:]...)
 }
 
-func duplicateByteRange(rng *rand.Rand, f, _ Frame) []byte {
+func duplicateByteRange(rng *rand.Rand, f, _ EncodedRequest) []byte {
 	if len(f.Body) == 0 {
 		return nil
 	}
@@ -186,15 +186,15 @@ func duplicateByteRange(rng *rand.Rand, f, _ Frame) []byte {
 
 // corruptRecordBatch corrupts a record batch and then recomputes its checksum. Otherwise the broker would
 // always reject the batch at the checksum, and later checks would not be tested.
-func corruptRecordBatch(rng *rand.Rand, f, other Frame) []byte {
-	at, ok := pickRandomField(rng, f, func(x Field) bool {
-		return x.Kind == Blob && f.Get(x) > batch.HeaderLen && x.Offset+x.Width+int(f.Get(x)) <= len(f.Body)
+func corruptRecordBatch(rng *rand.Rand, f, other EncodedRequest) []byte {
+	at, ok := pickRandomField(rng, f, func(x FieldPosition) bool {
+		return x.Kind == Blob && f.FieldValue(x) > batch.HeaderLen && x.Offset+x.Width+int(f.FieldValue(x)) <= len(f.Body)
 	})
 	if !ok {
 		return flipBits(rng, f, other)
 	}
 	body := bytes.Clone(f.Body)
-	b := body[at.Offset+at.Width:][:f.Get(at)]
+	b := body[at.Offset+at.Width:][:f.FieldValue(at)]
 	for range 1 + rng.IntN(3) {
 		i := 16 + rng.IntN(len(b)-16) // Skip the offset, length and leader epoch fields.
 		if rng.IntN(2) == 0 {
@@ -203,6 +203,6 @@ func corruptRecordBatch(rng *rand.Rand, f, other Frame) []byte {
 		b[i] = [...]byte{0, 1, 0x7f, 0x80, 0xff, b[i] + 1, b[i] - 1, byte(rng.Uint32())}[rng.IntN(8)]
 	}
 	b[16] = 2
-	batch.Batch(b).Seal()
+	batch.Batch(b).UpdateCRC()
 	return body
 }

@@ -98,17 +98,17 @@ func TestWorstArrays(t *testing.T) {
 }
 
 // worst picks the bombs of this run.
-func worst(addr string, t *testing.T) []hostile.Bomb {
+func worst(addr string, t *testing.T) []hostile.HugeArrayRequest {
 	rng := rand.New(rand.NewPCG(5, 6))
-	f := hostile.NewFiller(rng, []string{"t"}, []string{"g"})
-	var all []hostile.Bomb
+	f := hostile.NewRequestGenerator(rng, []string{"t"}, []string{"g"})
+	var all []hostile.HugeArrayRequest
 	for _, k := range served(t, addr) {
 		limit := budgetBytes/2/protocol.DecodeFactor - 64 // What is larger is refused by its size.
 		if k.ApiKey == int16(kmsg.Produce) {
 			limit, k.MinVersion = protocol.DefaultProduceBytes-64, max(k.MinVersion, 3)
 		}
 		for v := k.MinVersion; v <= k.MaxVersion; v++ {
-			for b := range hostile.Worst(f, k.ApiKey, v, limit) {
+			for b := range hostile.HugeArrayRequests(f, k.ApiKey, v, limit) {
 				if strings.Contains(b.String(), *worstMatch) {
 					all = append(all, b)
 				}
@@ -174,7 +174,7 @@ func ask(c net.Conn) ([]byte, error) {
 }
 
 // throw sends a bomb and reads away what comes back.
-func throw(addr string, b hostile.Bomb) (answered int64, err error) {
+func throw(addr string, b hostile.HugeArrayRequest) (answered int64, err error) {
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
 		return 0, err
@@ -191,7 +191,7 @@ func throw(addr string, b hostile.Bomb) (answered int64, err error) {
 			header = append(header, 0)
 		}
 	}
-	binary.BigEndian.PutUint32(header, uint32(len(header)-4+b.Bytes()))
+	binary.BigEndian.PutUint32(header, uint32(len(header)-4+b.BodySize()))
 	if _, err := c.Write(b.AppendTo(header)); err != nil {
 		return 0, err
 	}

@@ -5,7 +5,7 @@
 // asks the controller to move its leaderships away. Kafka's BrokerLifecycleManager does
 // the same.
 //
-// The package does no I/O and never blocks: Machine.Step takes the time and one event, and
+// The package does no I/O and never blocks: StateMachine.Step takes the time and one event, and
 // returns the actions that the caller must perform. Start reading at machine.go.
 package lifecycle
 
@@ -15,13 +15,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// State is a stage in a broker's lifecycle, like Kafka's BrokerState. A broker goes through
+// BrokerState is a stage in a broker's lifecycle, like Kafka's BrokerState. A broker goes through
 // the states in the order of the constants.
-type State uint8
+type BrokerState uint8
 
 const (
 	// Starting means that the broker is registering and catching up with the metadata log.
-	Starting State = iota
+	Starting BrokerState = iota
 	// Recovery means that the broker is loading its logs or waiting to be unfenced.
 	Recovery
 	// Running means that the broker is unfenced and may lead partitions.
@@ -34,11 +34,11 @@ const (
 	Left
 )
 
-func (s State) String() string {
+func (s BrokerState) String() string {
 	return [...]string{"STARTING", "RECOVERY", "RUNNING", "PENDING_CONTROLLED_SHUTDOWN", "SHUTTING_DOWN"}[s]
 }
 
-// Config is what a Machine needs to know.
+// Config is what a StateMachine needs to know.
 type Config struct {
 	// Registration is sent until the controller accepts it. The machine sets only its
 	// PreviousBrokerEpoch.
@@ -57,46 +57,46 @@ type Config struct {
 	ShutdownTimeout time.Duration
 }
 
-// An Event is one of Tick, Applied, Answered, Unanswered, Loaded and Stop.
-type Event interface{ event() }
+// An Event is one of Tick, MetadataApplied, ResponseReceived, RequestFailed, LogsLoaded and StopRequested.
+type Event interface{ isEvent() }
 
 type (
 	// Tick reports that the time requested in Effects.Wake has been reached. An early Tick is
 	// harmless.
 	Tick struct{}
-	// Applied reports that this broker has applied the metadata log up to and including
+	// MetadataApplied reports that this broker has applied the metadata log up to and including
 	// Offset. Awaited is true if another broker is shutting down: the controller lets that
 	// broker stop only after all brokers have reported that they know the new leaders.
-	Applied struct {
+	MetadataApplied struct {
 		Offset  int64
 		Awaited bool
 	}
-	// Answered has the response to the last request.
-	Answered struct{ Response kmsg.Response }
-	// Unanswered reports that the last request got no response. Err is used only in messages.
+	// ResponseReceived has the response to the last request.
+	ResponseReceived struct{ Response kmsg.Response }
+	// RequestFailed reports that the last request got no response. Err is used only in messages.
 	// Hopeless means that a retry would fail too, so a starting broker gives up.
-	Unanswered struct {
+	RequestFailed struct {
 		Err      error
 		Hopeless bool
 	}
-	// Loaded says that the broker has opened its logs and can lead partitions.
-	Loaded struct{}
-	// Stop requests a controlled shutdown. Alone is true if the cluster has no other broker
+	// LogsLoaded says that the broker has opened its logs and can lead partitions.
+	LogsLoaded struct{}
+	// StopRequested requests a controlled shutdown. Alone is true if the cluster has no other broker
 	// that could take over partition leaderships.
-	Stop struct{ Alone bool }
+	StopRequested struct{ Alone bool }
 )
 
-func (Tick) event()       {}
-func (Applied) event()    {}
-func (Answered) event()   {}
-func (Unanswered) event() {}
-func (Loaded) event()     {}
-func (Stop) event()       {}
+func (Tick) isEvent()             {}
+func (MetadataApplied) isEvent()  {}
+func (ResponseReceived) isEvent() {}
+func (RequestFailed) isEvent()    {}
+func (LogsLoaded) isEvent()       {}
+func (StopRequested) isEvent()    {}
 
-// Effects lists the actions that the caller must perform after Machine.Step.
+// Effects lists the actions that the caller must perform after StateMachine.Step.
 type Effects struct {
 	// Request must be sent to the active controller. The caller reports the outcome with an
-	// Answered or Unanswered event. At most one request is in flight.
+	// ResponseReceived or RequestFailed event. At most one request is in flight.
 	Request kmsg.Request
 	// Wake is the time at which the caller must call Step with a Tick. It replaces any Wake
 	// time returned earlier.

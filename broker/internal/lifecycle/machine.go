@@ -19,10 +19,10 @@ const catchUpPoll = 10 * time.Millisecond
 // which makes most controlled shutdowns take two seconds.
 const shutdownPoll = 50 * time.Millisecond
 
-// Machine is the lifecycle state machine of one broker. It is not safe for concurrent use.
-type Machine struct {
+// StateMachine is the lifecycle state machine of one broker. It is not safe for concurrent use.
+type StateMachine struct {
 	cfg   Config
-	state State
+	state BrokerState
 	// epoch is the broker epoch that the controller gave; -1 if the broker is not
 	// registered.
 	epoch    int64
@@ -39,18 +39,18 @@ type Machine struct {
 
 // New returns the state machine for an unregistered broker. The first call to Step returns the
 // registration request.
-func New(cfg Config) *Machine {
-	return &Machine{cfg: cfg, epoch: -1, previous: cfg.PreviousEpoch, applied: -1}
+func New(cfg Config) *StateMachine {
+	return &StateMachine{cfg: cfg, epoch: -1, previous: cfg.PreviousEpoch, applied: -1}
 }
 
 // State returns the broker's current lifecycle state.
-func (m *Machine) State() State { return m.state }
+func (m *StateMachine) State() BrokerState { return m.state }
 
-// Epoch is the broker epoch of the current registration, or -1.
-func (m *Machine) Epoch() int64 { return m.epoch }
+// BrokerEpoch is the broker epoch of the current registration, or -1.
+func (m *StateMachine) BrokerEpoch() int64 { return m.epoch }
 
 // Step processes one event and returns the actions that the caller must perform.
-func (m *Machine) Step(now time.Time, ev Event) Effects {
+func (m *StateMachine) Step(now time.Time, ev Event) Effects {
 	if m.state == Left {
 		return Effects{}
 	}
@@ -60,24 +60,24 @@ func (m *Machine) Step(now time.Time, ev Event) Effects {
 	var out Effects
 	switch ev := ev.(type) {
 	case Tick:
-	case Applied:
+	case MetadataApplied:
 		m.onMetadataApplied(now, ev.Offset)
 		if ev.Awaited && m.state == Running {
-			m.sendNow(now)
+			m.scheduleRequestNow(now)
 		}
-	case Loaded:
+	case LogsLoaded:
 		m.loaded = true
-		m.sendNow(now)
-	case Stop:
-		m.stop(now, ev.Alone)
-	case Unanswered:
+		m.scheduleRequestNow(now)
+	case StopRequested:
+		m.beginControlledShutdown(now, ev.Alone)
+	case RequestFailed:
 		m.inFlight = false
 		if ev.Hopeless && m.state < Running {
 			out.Failure = fmt.Errorf("broker %d cannot join its cluster: %w", m.cfg.Registration.BrokerID, ev.Err)
 			return out
 		}
-		m.retry(now, ev.Err, &out)
-	case Answered:
+		m.scheduleRetry(now, ev.Err, &out)
+	case ResponseReceived:
 		m.inFlight = false
 		switch resp := ev.Response.(type) {
 		case *kmsg.BrokerRegistrationResponse:
@@ -95,13 +95,13 @@ func (m *Machine) Step(now time.Time, ev Event) Effects {
 		m.inFlight, m.urgent = true, false
 		m.next = now.Add(m.cfg.HeartbeatInterval)
 	}
-	out.Wake = m.nextTick()
+	out.Wake = m.nextTickTime()
 	return out
 }
 
-// nextTick returns the time of the next tick: when the next request is due or the deadline
+// nextTickTime returns the time of the next tick: when the next request is due or the deadline
 // expires. No request is due while one is in flight. Zero means that no tick is needed.
-func (m *Machine) nextTick() time.Time {
+func (m *StateMachine) nextTickTime() time.Time {
 	switch {
 	case m.inFlight:
 		return m.deadline
@@ -119,8 +119,8 @@ func deadlineAfter(now time.Time, limit time.Duration) time.Time {
 	return now.Add(limit)
 }
 
-// sendNow makes the next request due at once.
-func (m *Machine) sendNow(now time.Time) {
+// scheduleRequestNow makes the next request due at once.
+func (m *StateMachine) scheduleRequestNow(now time.Time) {
 	m.next = now
 	m.urgent = m.inFlight
 }
@@ -128,17 +128,17 @@ func (m *Machine) sendNow(now time.Time) {
 // onMetadataApplied records the applied metadata offset. Once the broker has applied its own
 // registration (whose offset is the broker epoch), it sends a heartbeat at once, because the
 // controller waits for that offset.
-func (m *Machine) onMetadataApplied(now time.Time, offset int64) {
+func (m *StateMachine) onMetadataApplied(now time.Time, offset int64) {
 	before := m.applied
 	m.applied = offset
 	if m.epoch >= 0 && before < m.epoch && offset >= m.epoch && m.state < Running {
-		m.sendNow(now)
+		m.scheduleRequestNow(now)
 	}
 }
 
 // buildRequest builds a registration request, or a heartbeat request if the broker is already
 // registered.
-func (m *Machine) buildRequest() kmsg.Request {
+func (m *StateMachine) buildRequest() kmsg.Request {
 	if m.epoch < 0 {
 		req := *m.cfg.Registration
 		req.PreviousBrokerEpoch = m.previous
@@ -152,14 +152,14 @@ func (m *Machine) buildRequest() kmsg.Request {
 }
 
 // onRegistrationResponse handles the controller's response to a registration request.
-func (m *Machine) onRegistrationResponse(now time.Time, resp *kmsg.BrokerRegistrationResponse, out *Effects) {
+func (m *StateMachine) onRegistrationResponse(now time.Time, resp *kmsg.BrokerRegistrationResponse, out *Effects) {
 	err := kerr.ErrorForCode(resp.ErrorCode)
 	if err == nil {
 		m.epoch, m.trouble = resp.BrokerEpoch, ""
 		if m.state == Starting {
 			m.deadline = time.Time{}
 		}
-		m.sendNow(now)
+		m.scheduleRequestNow(now)
 		return
 	}
 	id := m.cfg.Registration.BrokerID
@@ -169,18 +169,18 @@ func (m *Machine) onRegistrationResponse(now time.Time, resp *kmsg.BrokerRegistr
 			"correct controller.quorum.voters or controller.quorum.bootstrap.servers, or give this broker an empty data directory",
 			id, m.cfg.Registration.ClusterID)
 	case errors.Is(err, kerr.DuplicateBrokerRegistration):
-		m.retry(now, fmt.Errorf("another running broker has node.id %d, or this broker restarted before its old session ended: "+
+		m.scheduleRetry(now, fmt.Errorf("another running broker has node.id %d, or this broker restarted before its old session ended: "+
 			"registration is tried again", id), out)
 	case errors.Is(err, kerr.UnsupportedVersion):
-		m.retry(now, fmt.Errorf("the cluster uses a feature level that this release does not support (kafka-features describe lists them); "+
+		m.scheduleRetry(now, fmt.Errorf("the cluster uses a feature level that this release does not support (kafka-features describe lists them); "+
 			"registration is tried again: %w", err), out)
 	default:
-		m.retry(now, fmt.Errorf("the controller refused the registration of broker %d, it is tried again: %w", id, err), out)
+		m.scheduleRetry(now, fmt.Errorf("the controller refused the registration of broker %d, it is tried again: %w", id, err), out)
 	}
 }
 
 // onHeartbeatResponse handles the controller's response to a heartbeat.
-func (m *Machine) onHeartbeatResponse(now time.Time, resp *kmsg.BrokerHeartbeatResponse, out *Effects) {
+func (m *StateMachine) onHeartbeatResponse(now time.Time, resp *kmsg.BrokerHeartbeatResponse, out *Effects) {
 	err := kerr.ErrorForCode(resp.ErrorCode)
 	switch {
 	case errors.Is(err, kerr.StaleBrokerEpoch), errors.Is(err, kerr.BrokerIDNotRegistered):
@@ -190,12 +190,12 @@ func (m *Machine) onHeartbeatResponse(now time.Time, resp *kmsg.BrokerHeartbeatR
 			return
 		}
 		m.previous, m.epoch = m.epoch, -1
-		m.retry(now, fmt.Errorf("the controller no longer knows this registration of broker %d, the broker registers again: %w",
+		m.scheduleRetry(now, fmt.Errorf("the controller no longer knows this registration of broker %d, the broker registers again: %w",
 			m.cfg.Registration.BrokerID, err), out)
 		m.next = now
 		return
 	case err != nil:
-		m.retry(now, fmt.Errorf("the controller refused a heartbeat: %w", err), out)
+		m.scheduleRetry(now, fmt.Errorf("the controller refused a heartbeat: %w", err), out)
 		return
 	}
 	m.trouble = ""
@@ -218,8 +218,8 @@ func (m *Machine) onHeartbeatResponse(now time.Time, resp *kmsg.BrokerHeartbeatR
 	}
 }
 
-// retry tries again after the heartbeat interval, as Kafka does.
-func (m *Machine) retry(now time.Time, err error, out *Effects) {
+// scheduleRetry tries again after the heartbeat interval, as Kafka does.
+func (m *StateMachine) scheduleRetry(now time.Time, err error, out *Effects) {
 	m.next, m.urgent = now.Add(m.cfg.HeartbeatInterval), false
 	if m.state == Leaving {
 		m.next = now.Add(min(shutdownPoll, m.cfg.HeartbeatInterval))
@@ -229,20 +229,20 @@ func (m *Machine) retry(now time.Time, err error, out *Effects) {
 	}
 }
 
-// stop begins a controlled shutdown. A broker that leads nothing, or whose leaderships
+// beginControlledShutdown begins a controlled shutdown. A broker that leads nothing, or whose leaderships
 // no other broker can take, leaves at once.
-func (m *Machine) stop(now time.Time, alone bool) {
+func (m *StateMachine) beginControlledShutdown(now time.Time, alone bool) {
 	switch {
 	case m.state == Running && !alone:
 		m.state, m.deadline = Leaving, deadlineAfter(now, m.cfg.ShutdownTimeout)
-		m.sendNow(now)
+		m.scheduleRequestNow(now)
 	case m.state < Leaving:
 		m.state = Left
 	}
 }
 
 // checkDeadline gives up the registration or the controlled shutdown after its deadline.
-func (m *Machine) checkDeadline(now time.Time, out *Effects) {
+func (m *StateMachine) checkDeadline(now time.Time, out *Effects) {
 	if m.deadline.IsZero() || now.Before(m.deadline) || out.Failure != nil {
 		return
 	}

@@ -16,7 +16,7 @@ var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 // life steps a machine and keeps what it asked for.
 type life struct {
 	*testing.T
-	m   *Machine
+	m   *StateMachine
 	now time.Time
 	out Effects
 }
@@ -64,19 +64,19 @@ func (l *life) heartbeat() *kmsg.BrokerHeartbeatRequest {
 	return req
 }
 
-func (l *life) state(want State) {
+func (l *life) state(want BrokerState) {
 	l.Helper()
 	if got := l.m.State(); got != want {
 		l.Fatalf("state %v, want %v", got, want)
 	}
 }
 
-func registered(epoch int64) Answered {
-	return Answered{&kmsg.BrokerRegistrationResponse{BrokerEpoch: epoch}}
+func registered(epoch int64) ResponseReceived {
+	return ResponseReceived{&kmsg.BrokerRegistrationResponse{BrokerEpoch: epoch}}
 }
 
-func refused(err *kerr.Error) Answered {
-	return Answered{&kmsg.BrokerRegistrationResponse{ErrorCode: err.Code, BrokerEpoch: -1}}
+func refused(err *kerr.Error) ResponseReceived {
+	return ResponseReceived{&kmsg.BrokerRegistrationResponse{ErrorCode: err.Code, BrokerEpoch: -1}}
 }
 
 // run brings a broker into service.
@@ -86,14 +86,14 @@ func (l *life) run() {
 	l.registration()
 	l.step(registered(40))
 	l.heartbeat()
-	l.step(Applied{Offset: 40})
-	l.step(Answered{&kmsg.BrokerHeartbeatResponse{IsFenced: true}})
+	l.step(MetadataApplied{Offset: 40})
+	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsFenced: true}})
 	l.heartbeat()
-	l.step(Answered{&kmsg.BrokerHeartbeatResponse{IsFenced: true, IsCaughtUp: true}})
+	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsFenced: true, IsCaughtUp: true}})
 	l.state(Recovery)
-	l.step(Loaded{})
+	l.step(LogsLoaded{})
 	l.heartbeat()
-	l.step(Answered{&kmsg.BrokerHeartbeatResponse{IsCaughtUp: true}})
+	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsCaughtUp: true}})
 	l.state(Running)
 }
 
@@ -115,8 +115,8 @@ func TestHeartbeatSaysWhatTheBrokerServes(t *testing.T) {
 	if req := l.heartbeat(); req.BrokerEpoch != 40 || req.CurrentMetadataOffset != -1 || !req.WantFence || req.WantShutdown {
 		t.Errorf("first heartbeat %+v", req)
 	}
-	l.step(Answered{&kmsg.BrokerHeartbeatResponse{IsFenced: true}})
-	l.step(Applied{Offset: 55})
+	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsFenced: true}})
+	l.step(MetadataApplied{Offset: 55})
 	if req := l.heartbeat(); req.CurrentMetadataOffset != 55 || !req.WantFence {
 		t.Errorf("heartbeat after metadata was applied %+v", req)
 	}
@@ -126,15 +126,15 @@ func TestUnfencedOnlyAfterLogsAreLoaded(t *testing.T) {
 	l := newLife(t)
 	l.step(Tick{})
 	l.step(registered(40))
-	l.step(Answered{&kmsg.BrokerHeartbeatResponse{IsFenced: true, IsCaughtUp: true}})
+	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsFenced: true, IsCaughtUp: true}})
 	l.state(Recovery)
 	for range 5 {
 		if !l.tick().Request.(*kmsg.BrokerHeartbeatRequest).WantFence {
 			t.Fatal("the broker asks to be unfenced before it has loaded its logs")
 		}
-		l.step(Answered{&kmsg.BrokerHeartbeatResponse{IsFenced: true, IsCaughtUp: true}})
+		l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{IsFenced: true, IsCaughtUp: true}})
 	}
-	l.step(Loaded{})
+	l.step(LogsLoaded{})
 	if l.heartbeat().WantFence {
 		t.Error("the broker still wants to be fenced")
 	}
@@ -174,7 +174,7 @@ func TestRegistrationHasATimeLimit(t *testing.T) {
 	l.step(Tick{})
 	for l.out.Failure == nil {
 		if l.out.Request != nil {
-			l.step(Unanswered{Err: errors.New("connection refused")})
+			l.step(RequestFailed{Err: errors.New("connection refused")})
 			continue
 		}
 		l.tick()
@@ -190,13 +190,13 @@ func TestHopelessStartEnds(t *testing.T) {
 	full := errors.New("no space left on device")
 	l := newLife(t)
 	l.step(Tick{})
-	if l.step(Unanswered{full, true}); !errors.Is(l.out.Failure, full) {
+	if l.step(RequestFailed{full, true}); !errors.Is(l.out.Failure, full) {
 		t.Errorf("failure %v", l.out.Failure)
 	}
 	l = newLife(t)
 	l.run()
 	l.tick()
-	if l.step(Unanswered{full, true}); l.out.Failure != nil || l.out.Warning == nil {
+	if l.step(RequestFailed{full, true}); l.out.Failure != nil || l.out.Warning == nil {
 		t.Errorf("failure %v, warning %v", l.out.Failure, l.out.Warning)
 	}
 }
@@ -205,7 +205,7 @@ func TestUnregisteredBrokerRegistersAgain(t *testing.T) {
 	l := newLife(t)
 	l.run()
 	l.tick()
-	l.step(Answered{&kmsg.BrokerHeartbeatResponse{ErrorCode: kerr.StaleBrokerEpoch.Code}})
+	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{ErrorCode: kerr.StaleBrokerEpoch.Code}})
 	if got := l.registration().PreviousBrokerEpoch; got != 40 {
 		t.Errorf("previous epoch %d, want 40: this process still has all of its records", got)
 	}
@@ -220,15 +220,15 @@ func TestControlledShutdown(t *testing.T) {
 		event Event
 		took  time.Duration
 	}{
-		"the controller moves the leaderships": {Answered{&kmsg.BrokerHeartbeatResponse{ShouldShutdown: true}}, 0},
-		"the controller does not answer":       {Unanswered{Err: errors.New("timeout")}, 30 * time.Second},
-		"the broker was replaced":              {Answered{&kmsg.BrokerHeartbeatResponse{ErrorCode: kerr.StaleBrokerEpoch.Code}}, 0},
+		"the controller moves the leaderships": {ResponseReceived{&kmsg.BrokerHeartbeatResponse{ShouldShutdown: true}}, 0},
+		"the controller does not answer":       {RequestFailed{Err: errors.New("timeout")}, 30 * time.Second},
+		"the broker was replaced":              {ResponseReceived{&kmsg.BrokerHeartbeatResponse{ErrorCode: kerr.StaleBrokerEpoch.Code}}, 0},
 	}
 	for name, a := range answers {
 		t.Run(name, func(t *testing.T) {
 			l := newLife(t)
 			l.run()
-			for l.step(Stop{}); l.m.State() != Left; {
+			for l.step(StopRequested{}); l.m.State() != Left; {
 				if l.out.Request == nil {
 					l.tick()
 					continue
@@ -250,20 +250,20 @@ func TestControlledShutdown(t *testing.T) {
 func TestBusyControllerHasTime(t *testing.T) {
 	l := newLife(t)
 	l.run()
-	l.step(Stop{})
+	l.step(StopRequested{})
 	for l.now.Sub(start) < time.Hour {
-		l.step(Answered{&kmsg.BrokerHeartbeatResponse{}})
+		l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{}})
 		l.state(Leaving)
 		l.tick()
 	}
-	l.step(Answered{&kmsg.BrokerHeartbeatResponse{ShouldShutdown: true}})
+	l.step(ResponseReceived{&kmsg.BrokerHeartbeatResponse{ShouldShutdown: true}})
 	l.state(Left)
 }
 
 func TestLastBrokerLeavesAtOnce(t *testing.T) {
 	l := newLife(t)
 	l.run()
-	l.step(Stop{Alone: true})
+	l.step(StopRequested{Alone: true})
 	l.state(Left)
 }
 
@@ -295,21 +295,21 @@ func TestProperties(t *testing.T) {
 				return
 			}
 			l.now = l.now.Add(time.Duration(rapid.IntRange(0, 3000).Draw(rt, "ms")) * time.Millisecond)
-			events := []Event{Tick{}, Applied{Offset: rapid.Int64Range(0, 100).Draw(rt, "applied")}, Loaded{}, Stop{}}
+			events := []Event{Tick{}, MetadataApplied{Offset: rapid.Int64Range(0, 100).Draw(rt, "applied")}, LogsLoaded{}, StopRequested{}}
 			if inFlight {
 				code := rapid.SampledFrom([]int16{0, 0, 0, kerr.StaleBrokerEpoch.Code, kerr.NotController.Code}).Draw(rt, "code")
-				answer := Event(Answered{&kmsg.BrokerHeartbeatResponse{
+				answer := Event(ResponseReceived{&kmsg.BrokerHeartbeatResponse{
 					ErrorCode: code, IsCaughtUp: rapid.Bool().Draw(rt, "caught up"),
 					IsFenced: rapid.Bool().Draw(rt, "fenced"), ShouldShutdown: rapid.Bool().Draw(rt, "should shut down"),
 				}})
-				if l.m.Epoch() < 0 {
-					answer = Answered{&kmsg.BrokerRegistrationResponse{ErrorCode: code, BrokerEpoch: 50}}
+				if l.m.BrokerEpoch() < 0 {
+					answer = ResponseReceived{&kmsg.BrokerRegistrationResponse{ErrorCode: code, BrokerEpoch: 50}}
 				}
-				events = append(events, answer, answer, Unanswered{Err: errors.New("no answer")})
+				events = append(events, answer, answer, RequestFailed{Err: errors.New("no answer")})
 			}
 			ev := rapid.SampledFrom(events).Draw(rt, "event")
 			switch ev.(type) {
-			case Answered, Unanswered:
+			case ResponseReceived, RequestFailed:
 				inFlight = false
 			}
 			l.step(ev)
@@ -321,10 +321,10 @@ func TestProperties(t *testing.T) {
 func TestAwaitedOffsetIsReportedAtOnce(t *testing.T) {
 	l := newLife(t)
 	l.run()
-	if l.step(Applied{Offset: 50}).Request != nil {
+	if l.step(MetadataApplied{Offset: 50}).Request != nil {
 		t.Fatal("a heartbeat for an offset that no broker waits for")
 	}
-	l.step(Applied{Offset: 60, Awaited: true})
+	l.step(MetadataApplied{Offset: 60, Awaited: true})
 	if got := l.heartbeat().CurrentMetadataOffset; got != 60 {
 		t.Errorf("the heartbeat has offset %d, want 60", got)
 	}

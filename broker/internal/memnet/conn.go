@@ -21,8 +21,8 @@ type Conn struct {
 	forget        func() // Removes the connection from its Network; nil on the server side.
 }
 
-// pipe returns the two ends of a new connection.
-func pipe(client, server net.Addr) (*Conn, *Conn) {
+// newConnPair returns the two ends of a new connection.
+func newConnPair(client, server net.Addr) (*Conn, *Conn) {
 	up, down := newStream(), newStream()
 	return &Conn{local: client, remote: server, in: down, out: up},
 		&Conn{local: server, remote: client, in: up, out: down}

@@ -204,11 +204,11 @@ func TestCut(t *testing.T) {
 	l, _ := n.Listen("tcp", "broker:1")
 	c, _ := n.Dial(t.Context(), "tcp", "broker:1")
 	s, _ := l.Accept()
-	n.Cut("elsewhere:1")
+	n.ResetConnsTo("elsewhere:1")
 	if _, err := c.Write([]byte("x")); err != nil {
 		t.Fatalf("another's cut: %v", err)
 	}
-	n.Cut("broker:1")
+	n.ResetConnsTo("broker:1")
 	for _, end := range []net.Conn{c, s} {
 		if _, err := end.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("read: %v", err)

@@ -11,7 +11,7 @@
 // synctest bubble.
 //
 // The package does not simulate latency, packet loss or network partitions. It can only reset
-// connections, with Cut.
+// connections, with ResetConnsTo.
 package memnet
 
 import (
@@ -83,7 +83,7 @@ func (n *Network) DialFrom(ctx context.Context, host, _, address string) (net.Co
 	if l == nil {
 		return nil, fail(os.NewSyscallError("connect", syscall.ECONNREFUSED))
 	}
-	client, server := pipe(from, l.at)
+	client, server := newConnPair(from, l.at)
 	client.forget = func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -108,13 +108,13 @@ func (n *Network) DialFrom(ctx context.Context, host, _, address string) (net.Co
 	return nil, fail(os.NewSyscallError("connect", syscall.ECONNREFUSED))
 }
 
-// Cut resets every connection to an address. The listener stays open.
-func (n *Network) Cut(address string) {
+// ResetConnsTo resets every connection to an address. The listener stays open.
+func (n *Network) ResetConnsTo(address string) {
 	n.resetMatchingConns(func(_, to string) bool { return to == address })
 }
 
-// CutBetween resets every connection between two IPv4 addresses, whichever of them dialled.
-func (n *Network) CutBetween(a, b string) {
+// ResetConnsBetween resets every connection between two IPv4 addresses, whichever of them dialled.
+func (n *Network) ResetConnsBetween(a, b string) {
 	on := func(address, host string) bool { return strings.HasPrefix(address, host+":") }
 	n.resetMatchingConns(func(from, to string) bool { return on(from, a) && on(to, b) || on(from, b) && on(to, a) })
 }

@@ -46,7 +46,7 @@ type Options struct {
 	MaxResponseBytes int
 	// FixedVersions disables ApiVersions negotiation: each request is sent with the version
 	// that the caller has set. Kafka does the same for APIs whose version is determined by
-	// metadata.version (see VersionAt).
+	// metadata.version (see FollowerAPIVersion).
 	FixedVersions bool
 	// ReuseMemory reads all responses of a connection into one buffer. The byte slices of a
 	// response are then valid only until the next request.
@@ -65,8 +65,8 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// connect opens a connection to a listener.
-func (o Options) connect(ctx context.Context, at Endpoint) (net.Conn, error) {
+// dialEndpoint opens a connection to a listener.
+func (o Options) dialEndpoint(ctx context.Context, at Endpoint) (net.Conn, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, o.SetupTimeout,
 		fmt.Errorf("no connection within %v", o.SetupTimeout))
 	defer cancel()
@@ -127,15 +127,15 @@ func (c *Client) Endpoint() Endpoint { return c.at }
 // versions, an older version is sent. GetVersion on the response returns the version that was
 // used.
 //
-// Do returns a *ConnectionError, a *VersionError, or a context error if ctx was done before
+// Do returns a *ConnectionError, a *UnsupportedVersionError, or a context error if ctx was done before
 // the request was sent. After a *ConnectionError, the next request reconnects.
 func (c *Client) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	return c.DoSince(ctx, req, 0)
+	return c.DoWithMinVersion(ctx, req, 0)
 }
 
-// DoSince is like Do, but fails with a *VersionError if the node supports only versions
+// DoWithMinVersion is like Do, but fails with a *UnsupportedVersionError if the node supports only versions
 // below oldest.
-func (c *Client) DoSince(ctx context.Context, req kmsg.Request, oldest int16) (kmsg.Response, error) {
+func (c *Client) DoWithMinVersion(ctx context.Context, req kmsg.Request, oldest int16) (kmsg.Response, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(c.life, func() { cancel(ErrClosed) })()
@@ -155,13 +155,13 @@ func (c *Client) DoSince(ctx context.Context, req kmsg.Request, oldest int16) (k
 		fmt.Errorf("%s took longer than %v", kmsg.NameForKey(req.Key()), c.opts.RequestTimeout))
 	defer stop()
 
-	if err := c.connect(ctx); err != nil {
+	if err := c.ensureConnected(ctx); err != nil {
 		return nil, &ConnectionError{At: c.at, Unsent: true, Err: err}
 	}
 	version := req.GetVersion()
 	if !c.opts.FixedVersions {
 		var err error
-		if version, err = c.conn.versions.choose(req.Key(), oldest, version); err != nil {
+		if version, err = c.conn.versions.highestInRange(req.Key(), oldest, version); err != nil {
 			return nil, err
 		}
 	}
@@ -173,16 +173,16 @@ func (c *Client) DoSince(ctx context.Context, req kmsg.Request, oldest int16) (k
 	return resp, nil
 }
 
-// connect makes sure that there is a connection. After a failure it first waits for the
+// ensureConnected makes sure that there is a connection. After a failure it first waits for the
 // end of the backoff.
-func (c *Client) connect(ctx context.Context) error {
+func (c *Client) ensureConnected(ctx context.Context) error {
 	if c.conn != nil {
 		return nil
 	}
 	if err := sleep(ctx, time.Until(c.retryAt)); err != nil {
 		return err
 	}
-	err := c.open(ctx)
+	err := c.dialAndFetchVersions(ctx)
 	if err == nil {
 		c.backoff.Reset()
 		return nil
@@ -195,9 +195,9 @@ func (c *Client) connect(ctx context.Context) error {
 	return err
 }
 
-// open connects and asks for the versions that the node serves.
-func (c *Client) open(ctx context.Context) error {
-	stream, err := c.opts.connect(ctx, c.at)
+// dialAndFetchVersions connects and asks for the versions that the node serves.
+func (c *Client) dialAndFetchVersions(ctx context.Context) error {
+	stream, err := c.opts.dialEndpoint(ctx, c.at)
 	if err != nil {
 		return err
 	}

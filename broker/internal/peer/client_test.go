@@ -148,7 +148,7 @@ func TestVersionsAreTheNewestOfBoth(t *testing.T) {
 		fixed   bool
 		oldest  int16
 		ask     int16
-		want    int16 // -1 is a *VersionError.
+		want    int16 // -1 is a *UnsupportedVersionError.
 	}{
 		"both newest":                {newest(), false, 0, 2, 2},
 		"the node is older":          {map[int16]int16{18: 4, 52: 1}, false, 0, 2, 1},
@@ -166,9 +166,9 @@ func TestVersionsAreTheNewestOfBoth(t *testing.T) {
 				c := NewClient(Options{Dial: network.Dial, ClientID: "7", FixedVersions: tc.fixed}, at)
 				defer c.Close()
 				req := vote(tc.ask)
-				resp, err := c.DoSince(t.Context(), req, tc.oldest)
+				resp, err := c.DoWithMinVersion(t.Context(), req, tc.oldest)
 				if tc.want < 0 {
-					if _, ok := errors.AsType[*VersionError](err); !ok {
+					if _, ok := errors.AsType[*UnsupportedVersionError](err); !ok {
 						t.Errorf("%v, want a *VersionError", err)
 					}
 					return
@@ -207,7 +207,7 @@ func TestOneConnectionUntilItBreaks(t *testing.T) {
 		if n.conns != 1 {
 			t.Errorf("%d connections for five requests", n.conns)
 		}
-		network.Cut("one:9093")
+		network.ResetConnsTo("one:9093")
 		_, err := c.Do(t.Context(), vote(2))
 		if e, ok := errors.AsType[*ConnectionError](err); !ok || !errors.Is(err, syscall.EPIPE) || !e.Unsent {
 			t.Errorf("after a cut: %v", err)
@@ -358,7 +358,7 @@ func TestAnswersOfOthers(t *testing.T) {
 
 func TestVersionAt(t *testing.T) {
 	// As Kafka's MetadataVersion.fetchRequestVersion and listOffsetRequestVersion.
-	for level, want := range map[metadata.Level][3]int16{
+	for level, want := range map[metadata.VersionLevel][3]int16{
 		metadata.Level33IV3:     {13, 7, 4},
 		metadata.Level37IV2:     {15, 8, 4},
 		metadata.Level40IV1:     {17, 9, 4},
@@ -367,7 +367,7 @@ func TestVersionAt(t *testing.T) {
 		metadata.Level42IV1:     {18, 11, 4},
 		metadata.NewestLevel:    {18, 11, 4},
 	} {
-		got := [3]int16{VersionAt(level, kmsg.Fetch), VersionAt(level, kmsg.ListOffsets), VersionAt(level, kmsg.OffsetForLeaderEpoch)}
+		got := [3]int16{FollowerAPIVersion(level, kmsg.Fetch), FollowerAPIVersion(level, kmsg.ListOffsets), FollowerAPIVersion(level, kmsg.OffsetForLeaderEpoch)}
 		if got != want {
 			t.Errorf("%v: %v, want %v", level, got, want)
 		}

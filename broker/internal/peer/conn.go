@@ -22,7 +22,7 @@ type conn struct {
 	clientID    []byte
 	maxResponse int
 	correlation int32
-	versions    versions
+	versions    supportedVersions
 	reuse       bool   // Options.ReuseMemory.
 	kept        []byte // The last response's buffer, kept if reuse is true.
 }
@@ -42,7 +42,7 @@ func (c *conn) roundTrip(ctx context.Context, req kmsg.Request, version int16) (
 	if _, err := c.stream.Write(c.encodeRequestFrame(req, version)); err != nil {
 		return nil, false, err
 	}
-	in, err := c.read()
+	in, err := c.readResponseFrame()
 	if err != nil {
 		return nil, true, err
 	}
@@ -53,7 +53,7 @@ func (c *conn) roundTrip(ctx context.Context, req kmsg.Request, version int16) (
 	if correlation != c.correlation {
 		return nil, true, fmt.Errorf("the response has the correlation id %d, the request had %d", correlation, c.correlation)
 	}
-	resp, err = decode(req.Key(), version, body)
+	resp, err = decodeResponse(req.Key(), version, body)
 	return resp, true, err
 }
 
@@ -70,9 +70,9 @@ func (c *conn) encodeRequestFrame(req kmsg.Request, version int16) []byte {
 	return out
 }
 
-// read reads one response frame. It allocates memory as the bytes arrive, instead of trusting
+// readResponseFrame reads one response frame. It allocates memory as the bytes arrive, instead of trusting
 // the size that the node announces.
-func (c *conn) read() ([]byte, error) {
+func (c *conn) readResponseFrame() ([]byte, error) {
 	var head [4]byte
 	if _, err := io.ReadFull(c.stream, head[:]); err != nil {
 		return nil, err
@@ -96,8 +96,8 @@ func (c *conn) read() ([]byte, error) {
 	return in, nil
 }
 
-// decode decodes a response body. The returned response may share memory with body.
-func decode(key, version int16, body []byte) (resp kmsg.Response, err error) {
+// decodeResponse decodes a response body. The returned response may share memory with body.
+func decodeResponse(key, version int16, body []byte) (resp kmsg.Response, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("malformed %s response, version %d: %v", kmsg.NameForKey(key), version, r)

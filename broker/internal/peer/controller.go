@@ -28,9 +28,9 @@ func (e *NoControllerError) Error() string {
 
 func (e *NoControllerError) Unwrap() error { return e.Err }
 
-// Controller sends requests to the active controller over one connection and follows it
+// ControllerClient sends requests to the active controller over one connection and follows it
 // when another node takes over. Any goroutine may use it.
-type Controller struct {
+type ControllerClient struct {
 	opts   Options
 	locate func() (Endpoint, bool)
 
@@ -42,25 +42,25 @@ type Controller struct {
 	}
 }
 
-// NewController returns a client of the active controller. locate returns the controller's
+// NewControllerClient returns a client of the active controller. locate returns the controller's
 // last known endpoint, or false if there is none. It must not block.
-func NewController(opts Options, locate func() (Endpoint, bool)) *Controller {
-	return &Controller{opts: opts.withDefaults(), locate: locate}
+func NewControllerClient(opts Options, locate func() (Endpoint, bool)) *ControllerClient {
+	return &ControllerClient{opts: opts.withDefaults(), locate: locate}
 }
 
 // Do sends a request to the active controller and returns its response. It tries again
 // until ctx ends if no controller is known, if the controller cannot be reached, or if it
 // answers NOT_CONTROLLER. So a request may be carried out twice, as with Kafka.
 //
-// The error is a *NoControllerError, a *VersionError or ErrClosed.
-func (c *Controller) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+// The error is a *NoControllerError, a *UnsupportedVersionError or ErrClosed.
+func (c *ControllerClient) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	backoff := Backoff{Min: c.opts.BackoffMin, Max: c.opts.BackoffMax}
 	for {
-		resp, err := c.Try(ctx, req)
+		resp, err := c.DoWithoutRetry(ctx, req)
 		if err == nil {
 			return resp, nil
 		}
-		if _, ok := errors.AsType[*VersionError](err); ok || errors.Is(err, ErrClosed) {
+		if _, ok := errors.AsType[*UnsupportedVersionError](err); ok || errors.Is(err, ErrClosed) {
 			return nil, err
 		}
 		if end := sleep(ctx, backoff.Next()); end != nil {
@@ -69,9 +69,9 @@ func (c *Controller) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, e
 	}
 }
 
-// Try is like Do but does not retry, so it can also fail with a *ConnectionError or
+// DoWithoutRetry is like Do but does not retry, so it can also fail with a *ConnectionError or
 // NOT_CONTROLLER.
-func (c *Controller) Try(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+func (c *ControllerClient) DoWithoutRetry(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	client, err := c.currentClient()
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func (c *Controller) Try(ctx context.Context, req kmsg.Request) (kmsg.Response, 
 var errMoved = errors.New("the active controller has changed")
 
 // currentClient returns the client for the last known active controller.
-func (c *Controller) currentClient() (*Client, error) {
+func (c *ControllerClient) currentClient() (*Client, error) {
 	at, known := c.locate()
 	client, old, err := c.replaceClient(at, known)
 	if old != nil {
@@ -102,7 +102,7 @@ func (c *Controller) currentClient() (*Client, error) {
 
 // replaceClient makes the cached client match the given controller endpoint. It returns the
 // current client, and the old client if one was replaced.
-func (c *Controller) replaceClient(at Endpoint, known bool) (client, old *Client, err error) {
+func (c *ControllerClient) replaceClient(at Endpoint, known bool) (client, old *Client, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.closed {
@@ -120,14 +120,14 @@ func (c *Controller) replaceClient(at Endpoint, known bool) (client, old *Client
 	return c.mu.client, old, nil
 }
 
-func (c *Controller) isClosed() bool {
+func (c *ControllerClient) isClosed() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.closed
 }
 
 // Close ends all requests with ErrClosed.
-func (c *Controller) Close() {
+func (c *ControllerClient) Close() {
 	c.mu.Lock()
 	client := c.mu.client
 	c.mu.client, c.mu.closed = nil, true
@@ -139,27 +139,27 @@ func (c *Controller) Close() {
 
 // isNotController says whether the node that answered is not the active controller.
 func isNotController(resp kmsg.Response) bool {
-	return hasError(reflect.ValueOf(resp), kerr.NotController.Code)
+	return hasErrorCode(reflect.ValueOf(resp), kerr.NotController.Code)
 }
 
-// hasError reports whether a response has the error code at the top level or in any entry.
-func hasError(v reflect.Value, code int16) bool {
+// hasErrorCode reports whether a response has the error code at the top level or in any entry.
+func hasErrorCode(v reflect.Value, code int16) bool {
 	switch v.Kind() {
 	case reflect.Pointer:
-		return !v.IsNil() && hasError(v.Elem(), code)
+		return !v.IsNil() && hasErrorCode(v.Elem(), code)
 	case reflect.Slice:
 		if v.Type().Elem().Kind() != reflect.Struct {
 			return false
 		}
 		for i := range v.Len() {
-			if hasError(v.Index(i), code) {
+			if hasErrorCode(v.Index(i), code) {
 				return true
 			}
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
 			f := v.Field(i)
-			if f.Kind() == reflect.Int16 && v.Type().Field(i).Name == "ErrorCode" && int16(f.Int()) == code || hasError(f, code) {
+			if f.Kind() == reflect.Int16 && v.Type().Field(i).Name == "ErrorCode" && int16(f.Int()) == code || hasErrorCode(f, code) {
 				return true
 			}
 		}

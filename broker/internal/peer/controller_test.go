@@ -30,7 +30,7 @@ func TestControllerIsFollowed(t *testing.T) {
 			}}
 			n.serve(network, name+":9093")
 		}
-		c := NewController(Options{Dial: network.Dial, ClientID: "7"}, func() (Endpoint, bool) {
+		c := NewControllerClient(Options{Dial: network.Dial, ClientID: "7"}, func() (Endpoint, bool) {
 			host := known.Load().(string)
 			return Endpoint{Host: host, Port: 9093}, host != ""
 		})

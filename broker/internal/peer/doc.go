@@ -3,9 +3,9 @@
 // A Client has one connection to one listener of one node. It sends one request at a time,
 // like Kafka's connections between nodes. A caller that must not queue behind other requests
 // (heartbeats, follower fetches) uses its own Client. Requests and responses are kmsg values.
-// Controller is a similar client that always connects to the currently active controller.
+// ControllerClient is a similar client that always connects to the currently active controller.
 //
-// Begin with Client.Do in client.go. Options.connect is the only place that opens
+// Begin with Client.Do in client.go. Options.dialEndpoint is the only place that opens
 // connections, so TLS and SASL belong there.
 //
 // This package does not interpret requests or track the quorum leader (see

@@ -11,13 +11,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// A VersionError says that a node does not serve an API in a version that we speak.
-type VersionError struct {
+// UnsupportedVersionError says that a node does not serve an API in a version that we speak.
+type UnsupportedVersionError struct {
 	Key, Version int16 // The API key and version of the request.
 	Min, Max     int16 // The versions that the node supports; Max is -1 if it lacks the API.
 }
 
-func (e *VersionError) Error() string {
+func (e *UnsupportedVersionError) Error() string {
 	if e.Max < 0 {
 		return fmt.Sprintf("the node does not serve %s on this listener", kmsg.NameForKey(e.Key))
 	}
@@ -25,23 +25,23 @@ func (e *VersionError) Error() string {
 		kmsg.NameForKey(e.Key), e.Min, e.Max)
 }
 
-// versions are the versions that a node serves, by API.
-type versions map[int16]kmsg.ApiVersionsResponseApiKey
+// supportedVersions are the versions that a node serves, by API.
+type supportedVersions map[int16]kmsg.ApiVersionsResponseApiKey
 
-// choose returns the highest version in the range [oldest, newest] that the node supports.
-func (v versions) choose(key, oldest, newest int16) (int16, error) {
+// highestInRange returns the highest version in the range [oldest, newest] that the node supports.
+func (v supportedVersions) highestInRange(key, oldest, newest int16) (int16, error) {
 	served, ok := v[key]
 	if !ok {
-		return 0, &VersionError{Key: key, Version: newest, Max: -1}
+		return 0, &UnsupportedVersionError{Key: key, Version: newest, Max: -1}
 	}
 	if newest < served.MinVersion || oldest > served.MaxVersion {
-		return 0, &VersionError{Key: key, Version: newest, Min: served.MinVersion, Max: served.MaxVersion}
+		return 0, &UnsupportedVersionError{Key: key, Version: newest, Min: served.MinVersion, Max: served.MaxVersion}
 	}
 	return min(newest, served.MaxVersion), nil
 }
 
 // fetchAPIVersions asks the node which versions it serves.
-func (c *conn) fetchAPIVersions(ctx context.Context) (versions, error) {
+func (c *conn) fetchAPIVersions(ctx context.Context) (supportedVersions, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau", "1"
 	for version := int16(4); ; {
@@ -50,7 +50,7 @@ func (c *conn) fetchAPIVersions(ctx context.Context) (versions, error) {
 			return nil, err
 		}
 		r := resp.(*kmsg.ApiVersionsResponse)
-		served := versions{}
+		served := supportedVersions{}
 		for _, k := range r.ApiKeys {
 			served[k.ApiKey] = k
 		}
@@ -67,7 +67,7 @@ func (c *conn) fetchAPIVersions(ctx context.Context) (versions, error) {
 // levelVersions has the request version for each metadata.version, newest first. Brokers use
 // it for the APIs that they send without an ApiVersions request.
 var levelVersions = map[kmsg.Key][]struct {
-	from    metadata.Level
+	from    metadata.VersionLevel
 	version int16
 }{
 	kmsg.Fetch: {
@@ -88,9 +88,9 @@ var levelVersions = map[kmsg.Key][]struct {
 	kmsg.OffsetForLeaderEpoch: {{metadata.Level33IV3, 4}},
 }
 
-// VersionAt is the version in which followers send an API to their leaders at a
+// FollowerAPIVersion is the version in which followers send an API to their leaders at a
 // metadata.version. It panics for APIs that followers do not send.
-func VersionAt(l metadata.Level, key kmsg.Key) int16 {
+func FollowerAPIVersion(l metadata.VersionLevel, key kmsg.Key) int16 {
 	for _, v := range levelVersions[key] {
 		if l >= v.from {
 			return v.version

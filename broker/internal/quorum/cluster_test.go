@@ -56,8 +56,8 @@ func (c *cluster) start(ids ...int32) {
 	for _, id := range ids {
 		disk := c.disks[id]
 		if disk == nil {
-			disk = vfs.NewMem()
-			if err := errors.Join(disk.MkdirAll(dataDir, 0o755), disk.SyncDir("/"), Format(disk, metaDir, nil, nil, 1)); err != nil {
+			disk = vfs.NewMemFS()
+			if err := errors.Join(disk.MkdirAll(dataDir, 0o755), disk.SyncDir("/"), WriteBootstrapSnapshot(disk, metaDir, nil, nil, 1)); err != nil {
 				c.t.Fatal(err)
 			}
 			c.disks[id] = disk
@@ -86,7 +86,7 @@ func (c *cluster) start(ids ...int32) {
 func (c *cluster) kill(id int32) {
 	n := c.nodes[id]
 	delete(c.nodes, id)
-	after := c.disks[id].Crash(rand.New(rand.NewPCG(uint64(id), 7)), vfs.CrashModes()[0])
+	after := c.disks[id].SimulateCrash(rand.New(rand.NewPCG(uint64(id), 7)), vfs.CrashModes()[0])
 	c.disks[id] = after
 	n.stop()
 }
@@ -95,7 +95,7 @@ func (c *cluster) kill(id int32) {
 func (c *cluster) cutOff(id int32) {
 	c.alone.Store(id)
 	for other := range c.nodes {
-		c.network.Cut(host(other) + ":9093")
+		c.network.ResetConnsTo(host(other) + ":9093")
 	}
 }
 
@@ -109,7 +109,7 @@ func (c *cluster) serve(n *node, address string) {
 	stop := n.stop
 	n.stop = func() {
 		l.Close()
-		c.network.Cut(address)
+		c.network.ResetConnsTo(address)
 		cancel()
 		stop()
 	}
@@ -154,7 +154,7 @@ func answer(ctx context.Context, conn net.Conn, n *Node) {
 				served.ApiKeys = append(served.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: int16(key), MaxVersion: newest})
 			}
 			resp = served
-		} else if resp, err = n.Handle(ctx, req); err != nil {
+		} else if resp, err = n.HandleRequest(ctx, req); err != nil {
 			return
 		}
 		resp.SetVersion(h.Version)
@@ -179,7 +179,7 @@ func (c *cluster) leader() *controllerLog {
 			}
 		}
 		if newest != nil {
-			return newest.From(0).(*controllerLog)
+			return newest.ControllerLogFrom(0).(*controllerLog)
 		}
 	}
 	c.t.Fatal("no node leads after a minute")
@@ -200,7 +200,7 @@ func (c *cluster) agreeOn(ids []int32, want ...int) {
 	for _, id := range ids {
 		n := c.nodes[id]
 		ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
-		st, err := n.Await(ctx, func(st Status) bool { return st.Committed >= to })
+		st, err := n.WaitForStatus(ctx, func(st Status) bool { return st.Committed >= to })
 		cancel()
 		if err != nil {
 			c.t.Fatalf("node %d has committed up to %d, the leader is at %d: %v", id, st.Committed, to, err)
@@ -244,7 +244,7 @@ func TestLeadersDie(t *testing.T) {
 			l.append(t, i)
 			want = append(want, i)
 			// This one may be lost, or not.
-			if _, err := l.Append(time.Now(), []coordinator.Record{{Value: metadata.Encode(&metadata.NoOp{}, 0)}}); err != nil {
+			if _, err := l.Append(time.Now(), []coordinator.Record{{Value: metadata.Encode(&metadata.NoOpRecord{}, 0)}}); err != nil {
 				t.Fatal(err)
 			}
 			dead := l.node.opts.Quorum.Replica.ID
@@ -283,7 +283,7 @@ func TestCutOffLeaderIsOverwritten(t *testing.T) {
 		c.alone.Store(0)
 		c.nodes[id] = cut
 		c.agree(1, 2)
-		if got := old.Committed(); got != committed {
+		if got := old.CommittedOffset(); got != committed {
 			t.Errorf("the old leader takes its records below %d for committed, want %d", got, committed)
 		}
 		if _, err := old.Append(time.Now(), []coordinator.Record{feature(99)}); !errors.Is(err, coordinator.ErrNotCoordinator) {
@@ -300,7 +300,7 @@ func TestSnapshotIsFetched(t *testing.T) {
 		c.start(1, 2, 3, 4)
 		c.leader().append(t, 1)
 		c.agree(1)
-		r := &seen{reader: c.nodes[4].NewReader()}
+		r := &seen{reader: c.nodes[4].NewCommittedLogReader()}
 		for !slices.Equal(r.levels, []int{1}) {
 			r.next(t)
 		}
@@ -310,13 +310,13 @@ func TestSnapshotIsFetched(t *testing.T) {
 		l.append(t, 2)
 		large := make([][]byte, 0, 1000) // More than one FetchSnapshot brings.
 		for i := range 1000 {
-			large = append(large, metadata.Encode(&metadata.Config{ResourceName: fmt.Sprint(i), Name: "k", Value: new(fmt.Sprintf("%010000d", i))}, 0))
+			large = append(large, metadata.Encode(&metadata.ConfigRecord{ResourceName: fmt.Sprint(i), Name: "k", Value: new(fmt.Sprintf("%010000d", i))}, 0))
 		}
 		large = append(large, feature(3).Value)
-		if err := l.node.Snapshot(t.Context(), l.Committed(), time.Now(), slices.Values(large)); err != nil {
+		if err := l.node.TakeSnapshot(t.Context(), l.CommittedOffset(), time.Now(), slices.Values(large)); err != nil {
 			t.Fatal(err)
 		}
-		start := l.node.log.Start()
+		start := l.node.log.StartOffset()
 		if start == 0 {
 			t.Fatal("the log still goes back to its beginning")
 		}
@@ -325,11 +325,11 @@ func TestSnapshotIsFetched(t *testing.T) {
 		c.start(5) // With an empty disk.
 		c.agreeOn([]int32{4, 5}, 3, 4)
 		for _, id := range []int32{4, 5} {
-			if got := c.nodes[id].log.Start(); got != start {
+			if got := c.nodes[id].log.StartOffset(); got != start {
 				t.Errorf("the log of node %d begins at %d, the leader's at %d", id, got, start)
 			}
 		}
-		for r.next(t).Committed < l.Committed() {
+		for r.next(t).Committed < l.CommittedOffset() {
 		}
 		if r.resets != 2 || !slices.Equal(r.levels, []int{3, 4}) {
 			t.Errorf("a reader began %d times and has read %v", r.resets, r.levels)
@@ -343,14 +343,14 @@ func TestStrangersAreRefused(t *testing.T) {
 	other := "another cluster"
 	vote := kmsg.NewPtrVoteRequest()
 	vote.Version, vote.ClusterID = 2, &other
-	resp, err := n.Handle(t.Context(), vote)
+	resp, err := n.HandleRequest(t.Context(), vote)
 	if err != nil || resp.(*kmsg.VoteResponse).ErrorCode != kerr.InconsistentClusterID.Code {
 		t.Errorf("a vote for another cluster: %+v, %v", resp, err)
 	}
 	fetch := kmsg.NewPtrFetchRequest()
 	fetch.Version = 17
 	fetch.Topics = []kmsg.FetchRequestTopic{{TopicID: [16]byte{3}, Partitions: make([]kmsg.FetchRequestTopicPartition, 1)}}
-	resp, err = n.Handle(t.Context(), fetch)
+	resp, err = n.HandleRequest(t.Context(), fetch)
 	if err != nil || resp.(*kmsg.FetchResponse).ErrorCode == 0 {
 		t.Errorf("a fetch of another topic: %+v, %v", resp, err)
 	}

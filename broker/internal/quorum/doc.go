@@ -12,7 +12,7 @@
 // The controller appends records through a Leadership (leadership.go). The event loop writes
 // the batch and returns. The log is synced in the background, and all batches appended during
 // one sync share the next sync. A batch is committed once a majority of the voters has it on
-// disk. Every node reads the committed batches with a Reader (reader.go) and builds its
+// disk. Every node reads the committed batches with a CommittedLogReader (reader.go) and builds its
 // metadata image from them.
 //
 // # Invariants

@@ -20,7 +20,7 @@ type snapshotDownload struct {
 	file vfs.File
 }
 
-func (n *Node) downloadPath() string {
+func (n *Node) snapshotDownloadPath() string {
 	return filepath.Join(n.log.Dir(), "fetched"+snapshotSuffix+partSuffix)
 }
 
@@ -29,7 +29,7 @@ func (n *Node) downloadPath() string {
 func (n *Node) writeSnapshotChunk(position int64, bytes []byte) error {
 	if position == 0 {
 		n.abortSnapshotDownload()
-		f, err := n.opts.FS.OpenFile(n.downloadPath(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
+		f, err := n.opts.FS.OpenFile(n.snapshotDownloadPath(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
 		if err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, er
 		return out, err
 	}
 	dir := n.log.Dir()
-	if err := n.opts.FS.Rename(n.downloadPath(), filepath.Join(dir, snapshotFileName(id))); err != nil {
+	if err := n.opts.FS.Rename(n.snapshotDownloadPath(), filepath.Join(dir, snapshotFileName(id))); err != nil {
 		return out, err
 	}
 	if err := n.opts.FS.SyncDir(dir); err != nil {
@@ -67,7 +67,7 @@ func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, er
 	if err != nil {
 		return out, err
 	}
-	// If the process crashes before this truncation, readLog completes it at the next startup.
+	// If the process crashes before this truncation, recoverLogState completes it at the next startup.
 	if err := n.log.TruncateFully(id.End); err != nil {
 		return out, err
 	}
@@ -76,9 +76,9 @@ func (n *Node) installSnapshot(id kraft.SnapshotID) (kraft.SnapshotInstalled, er
 	return out, nil
 }
 
-// addSnapshotBytes adds a chunk of the snapshot, starting at p.Position, to a FetchSnapshot
+// addSnapshotChunkToResponse adds a chunk of the snapshot, starting at p.Position, to a FetchSnapshot
 // response.
-func (n *Node) addSnapshotBytes(p *kmsg.FetchSnapshotResponseTopicPartition, maxBytes int) {
+func (n *Node) addSnapshotChunkToResponse(p *kmsg.FetchSnapshotResponseTopicPartition, maxBytes int) {
 	id := kraft.SnapshotID{End: p.SnapshotID.EndOffset, Epoch: p.SnapshotID.Epoch}
 	size, bytes, err := readFileChunk(n.opts.FS, filepath.Join(n.log.Dir(), snapshotFileName(id)), p.Position, min(maxBytes, kraft.MaxFetchBytes))
 	switch {

@@ -17,16 +17,16 @@ import (
 
 // TestFormatPage holds docs/format/metadata-log.md to what reads and writes the log.
 func TestFormatPage(t *testing.T) {
-	for name, again := range map[string]func(in []byte, n *formattest.Notes) ([]byte, error){
+	for name, again := range map[string]func(in []byte, n *formattest.FieldAnnotations) ([]byte, error){
 		"topic-record.hex":     againRecord,
 		"partition-record.hex": againRecord,
 		"leader-change.hex":    againControl,
 		"snapshot-header.hex":  againControl,
 		"quorum-state.hex":     againState,
 	} {
-		golden := formattest.Read(t, name)
-		in, want := golden.Bytes(), golden.Notes()
-		var got formattest.Notes
+		golden := formattest.ReadGoldenFile(t, name)
+		in, want := golden.Bytes(), golden.Annotations()
+		var got formattest.FieldAnnotations
 		written, err := again(in, &got)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -43,40 +43,40 @@ func TestFormatPage(t *testing.T) {
 
 func formatID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
-func againRecord(in []byte, n *formattest.Notes) ([]byte, error) {
-	r, version, err := metadata.DecodeVersion(in)
+func againRecord(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
+	r, version, err := metadata.DecodeWithVersion(in)
 	if err != nil {
 		return nil, err
 	}
-	n.Say("frameVersion", in[0]) // The only one that is read.
-	n.Say("apiKey", uint16(r.Key()))
-	n.Say("version", version)
+	n.Add("frameVersion", in[0]) // The only one that is read.
+	n.Add("apiKey", uint16(r.RecordType()))
+	n.Add("version", version)
 	switch r := r.(type) {
-	case *metadata.Topic:
-		n.Say("name", r.Name)
-		n.Say("topicId", formatID(r.TopicID))
-	case *metadata.Partition:
-		n.Say("partitionId", r.PartitionID)
-		n.Say("topicId", formatID(r.TopicID))
-		n.Say("replicas", r.Replicas)
-		n.Say("isr", r.ISR)
-		n.Say("removingReplicas", r.RemovingReplicas)
-		n.Say("addingReplicas", r.AddingReplicas)
-		n.Say("leader", r.Leader)
-		n.Say("leaderEpoch", r.LeaderEpoch)
-		n.Say("partitionEpoch", r.PartitionEpoch)
+	case *metadata.TopicRecord:
+		n.Add("name", r.Name)
+		n.Add("topicId", formatID(r.TopicID))
+	case *metadata.PartitionRecord:
+		n.Add("partitionId", r.PartitionID)
+		n.Add("topicId", formatID(r.TopicID))
+		n.Add("replicas", r.Replicas)
+		n.Add("isr", r.ISR)
+		n.Add("removingReplicas", r.RemovingReplicas)
+		n.Add("addingReplicas", r.AddingReplicas)
+		n.Add("leader", r.Leader)
+		n.Add("leaderEpoch", r.LeaderEpoch)
+		n.Add("partitionEpoch", r.PartitionEpoch)
 		var dirs []string
 		for _, id := range r.Directories {
 			dirs = append(dirs, formatID(id))
 		}
-		n.Say("directories", dirs)
+		n.Add("directories", dirs)
 	}
-	n.Say("tags", 0)
+	n.Add("tags", 0)
 	return metadata.Encode(r, version), nil
 }
 
-func againControl(in []byte, n *formattest.Notes) ([]byte, error) {
-	typ, ok := batch.ControlType(in)
+func againControl(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
+	typ, ok := batch.ParseControlType(in)
 	if !ok {
 		return nil, fmt.Errorf("no key")
 	}
@@ -85,56 +85,56 @@ func againControl(in []byte, n *formattest.Notes) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.Say("key.version", 0)
-	n.Say("key.type", typ)
+	n.Add("key.version", 0)
+	n.Add("key.type", typ)
 	switch r := r.(type) {
-	case *metadata.LeaderChange:
+	case *metadata.LeaderChangeMessage:
 		voters := func(list []metadata.Voter) (out []string) {
 			for _, v := range list {
 				out = append(out, fmt.Sprint(v.ID, " ", formatID(v.DirectoryID)))
 			}
 			return out
 		}
-		n.Say("version", r.Version)
-		n.Say("leaderId", r.LeaderID)
-		n.Say("voters", voters(r.Voters))
-		n.Say("grantingVoters", voters(r.GrantingVoters))
-		n.Say("tags", 0)
-	case *metadata.SnapshotHeader:
-		n.Say("version", r.Version)
-		n.Say("lastContainedLogTimestamp", r.LastContainedLogTimestamp)
-		n.Say("tags", 0)
+		n.Add("version", r.Version)
+		n.Add("leaderId", r.LeaderID)
+		n.Add("voters", voters(r.Voters))
+		n.Add("grantingVoters", voters(r.GrantingVoters))
+		n.Add("tags", 0)
+	case *metadata.SnapshotHeaderRecord:
+		n.Add("version", r.Version)
+		n.Add("lastContainedLogTimestamp", r.LastContainedLogTimestamp)
+		n.Add("tags", 0)
 	}
 	return slices.Concat(metadata.ControlKey(typ), metadata.EncodeControl(r)), nil
 }
 
-func againState(in []byte, n *formattest.Notes) ([]byte, error) {
+func againState(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 	s, err := decodeState(in)
-	n.Say("leaderId", s.LeaderID)
-	n.Say("leaderEpoch", s.Epoch)
-	n.Say("votedId", s.Voted.ID)
-	n.Say("votedDirectoryId", formatID(s.Voted.DirectoryID))
-	n.Say("data_version", maxStateVersion)
+	n.Add("leaderId", s.LeaderID)
+	n.Add("leaderEpoch", s.Epoch)
+	n.Add("votedId", s.Voted.ID)
+	n.Add("votedDirectoryId", formatID(s.Voted.DirectoryID))
+	n.Add("data_version", maxStateVersion)
 	return encodeState(s, maxStateVersion), err
 }
 
 // TestFormatPageSnapshot holds what the page says of a snapshot's batches to encode.
 func TestFormatPageSnapshot(t *testing.T) {
-	voters := &metadata.Voters{Voters: []metadata.VoterNode{{ID: 1}}}
+	voters := &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: 1}}}
 	c := snapshotContent{
 		id: kraft.SnapshotID{End: 93, Epoch: 1}, kraftVersion: 1, voters: voters, lastTimestampMs: 5,
-		records: slices.Values([][]byte{metadata.Encode(&metadata.NoOp{}, 0)}),
+		records: slices.Values([][]byte{metadata.Encode(&metadata.NoOpRecord{}, 0)}),
 	}
 	var got []string
 	for rest := c.encode(7); len(rest) > 0; {
-		b, next, err := batch.Next(rest)
+		b, next, err := batch.ParseNext(rest)
 		if err != nil {
 			t.Fatal(err)
 		}
 		rest = next
 		for it := b.Records(1 << 10); it.Next(); {
 			what := "data"
-			if typ, ok := batch.ControlType(it.Record().Key); ok {
+			if typ, ok := batch.ParseControlType(it.Record().Key); ok {
 				what = fmt.Sprint("control ", typ)
 			}
 			got = append(got, fmt.Sprint(it.Offset(), " ", what))

@@ -38,16 +38,16 @@ type Leadership struct {
 // Epoch is the epoch of this leadership.
 func (l *Leadership) Epoch() int32 { return l.epoch }
 
-// From returns the metadata log as a coordinator.Log for the controller, with Replay starting
+// ControllerLogFrom returns the metadata log as a coordinator.Log for the controller, with Replay starting
 // at offset. The records below offset must be committed and already applied by the controller.
-func (l *Leadership) From(offset int64) coordinator.Log {
+func (l *Leadership) ControllerLogFrom(offset int64) coordinator.Log {
 	return &controllerLog{Leadership: l, from: offset}
 }
 
 // Resign ends the leadership. The voters elect the next leader, which may be this node
 // again.
 func (l *Leadership) Resign(ctx context.Context) error {
-	return l.node.runOnLoop(ctx, func() { l.node.step(kraft.Resign{Epoch: l.epoch}, eventPayload{}) })
+	return l.node.runOnLoop(ctx, func() { l.node.step(kraft.ResignRequested{Epoch: l.epoch}, eventPayload{}) })
 }
 
 // write calls build with the next log offset, appends the resulting batch, and returns that
@@ -60,7 +60,7 @@ func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, e
 			return
 		}
 		if l.seenEnd.Load() < l.votersEnd { // A voter change shifted the offsets, which records may embed.
-			err = &coordinator.RefusedError{Err: errors.New("the voters changed while the controller made these records")}
+			err = &coordinator.AppendRejectedError{Err: errors.New("the voters changed while the controller made these records")}
 			return
 		}
 		base = n.log.End().Offset
@@ -74,14 +74,14 @@ func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, e
 
 // appendAsLeader appends a batch that this node created as the leader. voters is the voter set in
 // the batch, or nil. It runs on the event loop.
-func (n *Node) appendAsLeader(b batch.Batch, voters *metadata.Voters) error {
+func (n *Node) appendAsLeader(b batch.Batch, voters *metadata.VotersRecord) error {
 	// Reserve detects a full disk before anything is written, so only this append fails. Any
 	// other failure stops the node.
-	if err := n.log.Reserve(len(b)); err != nil {
-		return &coordinator.RefusedError{Err: err}
+	if err := n.log.ReserveDiskSpace(len(b)); err != nil {
+		return &coordinator.AppendRejectedError{Err: err}
 	}
-	n.failed = n.log.AppendReplica(time.Now(), b)
-	n.step(kraft.Appended{Batches: []kraft.Batch{{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch(), Voters: voters}}}, eventPayload{})
+	n.failed = n.log.AppendAsFollower(time.Now(), b)
+	n.step(kraft.BatchesAppended{Batches: []kraft.BatchSummary{{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch(), Voters: voters}}}, eventPayload{})
 	return n.failed
 }
 
@@ -102,11 +102,11 @@ func (l *controllerLog) Append(now time.Time, recs []coordinator.Record) (int64,
 		size += len(r.Key) + len(r.Value)
 	}
 	if len(recs) > maxRecords || size > maxBytes {
-		return 0, &coordinator.RefusedError{Err: fmt.Errorf(
+		return 0, &coordinator.AppendRejectedError{Err: fmt.Errorf(
 			"%d metadata records of %d bytes are too many for one change; at most %d of %d bytes", len(recs), size, maxRecords, maxBytes)}
 	}
 	return l.write(func(base int64) batch.Batch {
-		b := batch.NewBuilder(batch.Meta{
+		b := batch.NewBuilder(batch.HeaderFields{
 			BaseOffset: base, LeaderEpoch: l.epoch, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1,
 		})
 		for _, r := range recs {
@@ -123,9 +123,9 @@ func (l *controllerLog) End() int64 {
 	return end
 }
 
-// Committed implements coordinator.Log. It stops rising when the leadership ends, because
+// CommittedOffset implements coordinator.Log. It stops rising when the leadership ends, because
 // another leader's records may then replace those of the controller.
-func (l *controllerLog) Committed() int64 { return l.committed.Load() }
+func (l *controllerLog) CommittedOffset() int64 { return l.committed.Load() }
 
 // Err implements coordinator.Log. It always returns nil, because a failure of the metadata log
 // stops the whole broker.

@@ -13,18 +13,18 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// A LostError means that the metadata log cannot be recovered from its files, so the node must
+// UnrecoverableLogError means that the metadata log cannot be recovered from its files, so the node must
 // start with a new log.
-type LostError struct{ Dir, Reason string }
+type UnrecoverableLogError struct{ Dir, Reason string }
 
-func (e *LostError) Error() string {
+func (e *UnrecoverableLogError) Error() string {
 	return fmt.Sprintf("metadata log %s is lost: %s; restore the directory from a backup, or start with an empty data directory", e.Dir, e.Reason)
 }
 
-// readLog returns a description of the metadata log and its snapshots. It first completes any
+// recoverLogState returns a description of the metadata log and its snapshots. It first completes any
 // operations that a crash interrupted.
-func readLog(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft.Log, error) {
-	var out kraft.Log
+func recoverLogState(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft.LogSummary, error) {
+	var out kraft.LogSummary
 	dir := log.Dir()
 	if err := removeTempSnapshotFiles(fsys, dir); err != nil {
 		return out, err
@@ -34,15 +34,15 @@ func readLog(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft.Log, er
 	case err != nil:
 		return out, err
 	case snap == nil && log.End().Offset == 0:
-		return out, &LostError{dir, "it has neither records nor a snapshot (*" + snapshotSuffix + ")"}
+		return out, &UnrecoverableLogError{dir, "it has neither records nor a snapshot (*" + snapshotSuffix + ")"}
 	case snap == nil:
 		ids = []kraft.SnapshotID{bootstrapID} // Apache Kafka writes no bootstrap snapshot here for static voters.
 	case snap.voters != nil:
 		out.VoterSets = []kraft.VoterSet{{Offset: snap.id.End - 1, KRaftVersion: snap.kraftVersion, Voters: snap.voters.Voters}}
 	}
 	oldest, newest := ids[0], ids[len(ids)-1]
-	if log.Start() > newest.End {
-		return out, &LostError{dir, fmt.Sprintf("the records from offset %d to %d are missing", newest.End, log.Start())}
+	if log.StartOffset() > newest.End {
+		return out, &UnrecoverableLogError{dir, fmt.Sprintf("the records from offset %d to %d are missing", newest.End, log.StartOffset())}
 	}
 	if log.End().Offset < newest.End {
 		// Either the tail of the log was lost, or the node stopped after fetching the snapshot
@@ -53,33 +53,33 @@ func readLog(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft.Log, er
 		oldest = newest
 	}
 	log.SetHighWatermark(newest.End) // Snapshots hold committed records only.
-	if err := log.AdvanceStart(oldest.End); err != nil {
+	if err := log.AdvanceStartOffset(oldest.End); err != nil {
 		return out, err
 	}
-	out.Start, out.End, out.Flushed = log.Start(), log.End().Offset, min(log.Flushed(), log.End().Offset)
+	out.Start, out.End, out.Flushed = log.StartOffset(), log.End().Offset, min(log.FlushedOffset(), log.End().Offset)
 	out.Newest = newest
 	if out.Start > 0 {
 		out.Oldest = oldest
 	}
-	out.Epochs = epochsOf(log)
-	return out, addVoterSets(&out, log)
+	out.Epochs = leaderEpochsOf(log)
+	return out, loadVoterSetsFromLog(&out, log)
 }
 
 // newestVoters returns the latest voter set in the log, or the configured static voters if the
 // log has none.
-func newestVoters(log kraft.Log, cfg kraft.Config) []metadata.VoterNode {
+func newestVoters(log kraft.LogSummary, cfg kraft.Config) []metadata.VoterNode {
 	if n := len(log.VoterSets); n > 0 {
 		return log.VoterSets[n-1].Voters
 	}
 	return cfg.StaticVoters
 }
 
-// epochsOf lists the leader epochs of a log.
-func epochsOf(log *logstore.Log) (epochs []kraft.EpochStart) {
-	for at, end := log.Start(), log.End().Offset; at < end; {
-		epoch := log.EpochAt(at)
+// leaderEpochsOf lists the leader epochs of a log.
+func leaderEpochsOf(log *logstore.Log) (epochs []kraft.EpochStart) {
+	for at, end := log.StartOffset(), log.End().Offset; at < end; {
+		epoch := log.EpochForOffset(at)
 		epochs = append(epochs, kraft.EpochStart{Epoch: epoch, Start: at})
-		if _, next := log.EpochEnd(epoch); next > at {
+		if _, next := log.EndOffsetForEpoch(epoch); next > at {
 			at = next
 		} else {
 			break
@@ -88,16 +88,16 @@ func epochsOf(log *logstore.Log) (epochs []kraft.EpochStart) {
 	return epochs
 }
 
-// addVoterSets adds the voter sets that the records after the newest snapshot define.
-func addVoterSets(out *kraft.Log, log *logstore.Log) error {
+// loadVoterSetsFromLog adds the voter sets that the records after the newest snapshot define.
+func loadVoterSetsFromLog(out *kraft.LogSummary, log *logstore.Log) error {
 	for b, err := range log.Batches(out.Newest.End, out.End) {
 		if err != nil {
 			return fmt.Errorf("metadata log %s: %w", log.Dir(), err)
 		}
-		if !b.Control() {
+		if !b.IsControl() {
 			continue
 		}
-		summary, err := kraft.Summarize([]batch.Batch{b})
+		summary, err := kraft.SummarizeBatches([]batch.Batch{b})
 		if err != nil {
 			return fmt.Errorf("metadata log %s: %w", log.Dir(), err)
 		}
@@ -112,9 +112,9 @@ func addVoterSets(out *kraft.Log, log *logstore.Log) error {
 	return nil
 }
 
-// controlBatch is a batch of control records.
-func controlBatch(nowMs int64, base int64, epoch int32, records ...metadata.Control) batch.Batch {
-	b := batch.NewBuilder(batch.Meta{
+// buildControlBatch is a batch of control records.
+func buildControlBatch(nowMs int64, base int64, epoch int32, records ...metadata.ControlRecord) batch.Batch {
+	b := batch.NewBuilder(batch.HeaderFields{
 		BaseOffset: base, LeaderEpoch: epoch, Control: true,
 		ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1,
 	})
@@ -124,9 +124,9 @@ func controlBatch(nowMs int64, base int64, epoch int32, records ...metadata.Cont
 	return b.Build()
 }
 
-// Format writes the bootstrap snapshot of a new cluster. voters is nil if the voters are
+// WriteBootstrapSnapshot writes the bootstrap snapshot of a new cluster. voters is nil if the voters are
 // configured statically in controller.quorum.voters.
-func Format(fsys vfs.FS, dir string, voters *metadata.Voters, records [][]byte, nowMs int64) error {
+func WriteBootstrapSnapshot(fsys vfs.FS, dir string, voters *metadata.VotersRecord, records [][]byte, nowMs int64) error {
 	if err := fsys.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}

@@ -66,7 +66,7 @@ func (o Options) withDefaults() Options {
 // are safe for concurrent use.
 type Node struct {
 	opts Options
-	wire kraft.Wire
+	wire kraft.MessageCodec
 	log  *logstore.Log
 
 	work    chan func() // Functions for the event loop to run, one at a time.
@@ -78,11 +78,11 @@ type Node struct {
 	rand       *rand.Rand
 	leadership *Leadership // Nil while this node does not lead.
 	links      map[int32]*peerConnection
-	tickets    map[kraft.Ticket]chan kraft.Answer
+	tickets    map[kraft.RequestID]chan kraft.OutboundResponse
 	// foreign holds the controllers that reported a different cluster id. It is set to nil
 	// once a controller of this node's cluster has responded.
 	foreign    map[kraft.Endpoint]bool
-	lastTicket kraft.Ticket
+	lastTicket kraft.RequestID
 	download   *snapshotDownload // Nil while no snapshot is being fetched.
 	failed     error             // The first error from applying effects; it stops the event loop.
 	background sync.WaitGroup
@@ -108,7 +108,7 @@ type Status struct {
 	// KRaftVersion is 0 if the voters are configured statically, and 1 if they are stored in
 	// the metadata log.
 	KRaftVersion int16
-	// CatchingUp says that this node does not vote yet; see kraft.Election.
+	// CatchingUp says that this node does not vote yet; see kraft.ElectionState.
 	CatchingUp bool
 	// Leadership lets this node append to the metadata log. It is nil while this node
 	// does not lead, or has not committed a record of its epoch yet.
@@ -118,28 +118,28 @@ type Status struct {
 // ErrStopped means that the node's event loop has exited. Run returns the reason.
 var ErrStopped = errors.New("the metadata quorum has stopped")
 
-// A ForeignLogError means that the metadata log names another node as the only voter, and this
+// LogOfOtherNodeError means that the metadata log names another node as the only voter, and this
 // node knows no controller address to contact.
-type ForeignLogError struct {
+type LogOfOtherNodeError struct {
 	Dir    string
 	NodeID int32
 }
 
-func (e *ForeignLogError) Error() string {
+func (e *LogOfOtherNodeError) Error() string {
 	return fmt.Sprintf("node %d with the directory id of %s is not a voter of the metadata quorum, and no other controller is known: "+
 		"the data directory belongs to another node, directory.id in its meta.properties was changed, "+
 		"or controller.quorum.bootstrap.servers is missing", e.NodeID, e.Dir)
 }
 
 // Open reads the metadata log and returns a Node. It ignores damaged files if it can recover
-// from the remaining files, and otherwise returns a *LostError. The node does not vote until
+// from the remaining files, and otherwise returns a *UnrecoverableLogError. The node does not vote until
 // Run is called.
 func Open(opts Options) (*Node, error) {
 	opts = opts.withDefaults()
 	if err := checkNoConflictMarker(opts.FS, opts.Log.Dir()); err != nil {
 		return nil, err
 	}
-	log, err := readLog(opts.Log, opts.FS, opts.Logger)
+	log, err := recoverLogState(opts.Log, opts.FS, opts.Logger)
 	if err != nil {
 		return nil, err
 	}
@@ -149,10 +149,10 @@ func Open(opts Options) (*Node, error) {
 		}
 	}
 	if len(newestVoters(log, opts.Quorum)) == 0 && len(opts.Quorum.Bootstrap) == 0 {
-		return nil, &LostError{opts.Log.Dir(), "neither its records nor a snapshot name the voters"}
+		return nil, &UnrecoverableLogError{opts.Log.Dir(), "neither its records nor a snapshot name the voters"}
 	}
 	stored, err := readState(opts.FS, opts.Log.Dir())
-	if damaged, ok := errors.AsType[*damagedError](err); ok {
+	if damaged, ok := errors.AsType[*corruptFileError](err); ok {
 		if opts.Quorum.Controller && len(newestVoters(log, opts.Quorum)) > 1 {
 			return nil, fmt.Errorf("%w; this controller may have voted in an election that still runs: "+
 				"delete the file once the other controllers have a leader, then start again", damaged)
@@ -171,18 +171,18 @@ func Open(opts Options) (*Node, error) {
 		opts.Quorum.OthersHaveLog = opts.OthersHaveLog != nil && opts.OthersHaveLog()
 	}
 	n := &Node{
-		opts: opts, log: opts.Log, wire: kraft.Wire{ClusterID: opts.ClusterID, Listener: opts.Quorum.Listener},
+		opts: opts, log: opts.Log, wire: kraft.MessageCodec{ClusterID: opts.ClusterID, Listener: opts.Quorum.Listener},
 		work: make(chan func()), stopped: make(chan struct{}),
 		rand:  rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
-		links: map[int32]*peerConnection{}, tickets: map[kraft.Ticket]chan kraft.Answer{},
+		links: map[int32]*peerConnection{}, tickets: map[kraft.RequestID]chan kraft.OutboundResponse{},
 		foreign: map[kraft.Endpoint]bool{},
 	}
-	n.state, n.begin = kraft.New(time.Now(), n.rand, opts.Quorum, kraft.Stored{Election: stored, Log: log})
+	n.state, n.begin = kraft.New(time.Now(), n.rand, opts.Quorum, kraft.PersistedState{Election: stored, Log: log})
 	n.begin.Persist = n.begin.Persist || stored.CatchingUp && stored.Epoch > 0 // In epoch 0, the flag is persisted with the next epoch change.
 	// If this node is the only voter, it is already the leader. Otherwise it needs the address
 	// of another node, or it would wait for a leader forever.
 	if n.state.Role() != kraft.Leader && n.countOtherNodes() == 0 {
-		return nil, &ForeignLogError{opts.Log.Dir(), opts.Quorum.Replica.ID}
+		return nil, &LogOfOtherNodeError{opts.Log.Dir(), opts.Quorum.Replica.ID}
 	}
 	n.mu.changed = make(chan struct{})
 	n.mu.status = n.buildStatus()
@@ -227,13 +227,13 @@ func (n *Node) Run(ctx context.Context) error {
 	var giveUp <-chan time.Time
 	for n.failed == nil {
 		tick.Stop()
-		if due := n.state.Due(); !due.IsZero() {
+		if due := n.state.NextDeadline(); !due.IsZero() {
 			tick.Reset(time.Until(due))
 		}
 		select {
 		case <-stop:
 			stop, giveUp = nil, time.After(stopTimeout)
-			n.step(kraft.Stop{}, eventPayload{})
+			n.step(kraft.StopRequested{}, eventPayload{})
 		case <-giveUp:
 			return nil
 		case f := <-n.work:
@@ -241,11 +241,11 @@ func (n *Node) Run(ctx context.Context) error {
 		case <-tick.C:
 			n.step(kraft.Tick{}, eventPayload{})
 		}
-		if stop == nil && n.state.Stopped() && n.failed == nil {
+		if stop == nil && n.state.CanFinishShutdown() && n.failed == nil {
 			return nil
 		}
 	}
-	if foreign, ok := errors.AsType[*ForeignClusterError](n.failed); ok {
+	if foreign, ok := errors.AsType[*ClusterIDMismatchError](n.failed); ok {
 		return foreign
 	}
 	return fmt.Errorf("metadata log %s: %w; the broker cannot go on without it", n.log.Dir(), n.failed)
@@ -293,7 +293,7 @@ func (n *Node) step(ev kraft.Event, in eventPayload) {
 // the fields of kraft.Effects.
 func (n *Node) applyEffects(eff kraft.Effects, in eventPayload) error {
 	if eff.Persist {
-		if err := writeState(n.opts.FS, n.log.Dir(), n.state.Election(), n.state.Voters().KRaftVersion, n.opts.Quorum.StaticVoters...); err != nil {
+		if err := writeState(n.opts.FS, n.log.Dir(), n.state.ElectionState(), n.state.Voters().KRaftVersion, n.opts.Quorum.StaticVoters...); err != nil {
 			return err
 		}
 	}
@@ -339,12 +339,12 @@ func (n *Node) applyWriteEffects(eff kraft.Effects, in eventPayload) error {
 	if eff.AppendControl != nil {
 		base, epoch := n.log.End().Offset, n.state.Epoch()
 		n.leadership = &Leadership{node: n, epoch: epoch, begin: base}
-		if err := n.log.AppendReplica(time.Now(), controlBatch(time.Now().UnixMilli(), base, epoch, eff.AppendControl...)); err != nil {
+		if err := n.log.AppendAsFollower(time.Now(), buildControlBatch(time.Now().UnixMilli(), base, epoch, eff.AppendControl...)); err != nil {
 			return err
 		}
 	}
 	if eff.AppendFetched {
-		if err := n.log.AppendReplica(time.Now(), in.records); err != nil {
+		if err := n.log.AppendAsFollower(time.Now(), in.records); err != nil {
 			return err
 		}
 	}
@@ -363,7 +363,7 @@ func (n *Node) startLogSync() {
 			if err != nil && n.failed == nil {
 				n.failed = err
 			}
-			n.step(kraft.Synced{}, eventPayload{})
+			n.step(kraft.LogSynced{}, eventPayload{})
 		})
 	})
 }
@@ -377,7 +377,7 @@ func (n *Node) buildStatus() Status {
 	st := Status{
 		LeaderID: leader.ID, Leader: leader.Endpoint, Epoch: n.state.Epoch(),
 		Committed: n.state.HighWatermark(), End: n.state.End(), Voters: n.state.Voters().Voters,
-		KRaftVersion: n.state.Voters().KRaftVersion, CatchingUp: n.state.Election().CatchingUp,
+		KRaftVersion: n.state.Voters().KRaftVersion, CatchingUp: n.state.ElectionState().CatchingUp,
 	}
 	if l := n.leadership; l != nil && st.Committed > l.begin {
 		st.Leadership = l
@@ -418,16 +418,16 @@ func (n *Node) Status() Status {
 
 // Describe returns the quorum status and the replication progress of voters and observers (see
 // kraft.State.Describe).
-func (n *Node) Describe(ctx context.Context) (st Status, voters, observers []kraft.Progress, err error) {
+func (n *Node) Describe(ctx context.Context) (st Status, voters, observers []kraft.ReplicaProgress, err error) {
 	err = n.runOnLoop(ctx, func() {
 		st = n.buildStatus()
-		voters, observers = n.state.Describe(time.Now())
+		voters, observers = n.state.DescribeQuorum(time.Now())
 	})
 	return st, voters, observers, err
 }
 
-// Await waits until the wanted function returns true for the status, and returns that status.
-func (n *Node) Await(ctx context.Context, wanted func(Status) bool) (Status, error) {
+// WaitForStatus waits until the wanted function returns true for the status, and returns that status.
+func (n *Node) WaitForStatus(ctx context.Context, wanted func(Status) bool) (Status, error) {
 	for {
 		n.mu.Lock()
 		st, changed := n.mu.status, n.mu.changed
@@ -445,8 +445,8 @@ func (n *Node) Await(ctx context.Context, wanted func(Status) bool) (Status, err
 	}
 }
 
-// Lead waits until this node leads and has committed a record of its epoch.
-func (n *Node) Lead(ctx context.Context) (*Leadership, error) {
-	st, err := n.Await(ctx, func(st Status) bool { return st.Leadership != nil })
+// WaitForLeadership waits until this node leads and has committed a record of its epoch.
+func (n *Node) WaitForLeadership(ctx context.Context) (*Leadership, error) {
+	st, err := n.WaitForStatus(ctx, func(st Status) bool { return st.Leadership != nil })
 	return st.Leadership, err
 }

@@ -32,15 +32,15 @@ var (
 	directory = [16]byte{15: 7}
 )
 
-func soleVoter() *metadata.Voters {
-	return &metadata.Voters{Voters: []metadata.VoterNode{{ID: 1, DirectoryID: directory, MaxKRaftVersion: 1}}}
+func soleVoter() *metadata.VotersRecord {
+	return &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: 1, DirectoryID: directory, MaxKRaftVersion: 1}}}
 }
 
 // formatted is a file system with a new cluster's metadata directory.
 func formatted(t *testing.T) *vfs.Mem {
 	t.Helper()
-	m := vfs.NewMem()
-	if err := errors.Join(m.MkdirAll(dataDir, 0o755), m.SyncDir("/"), Format(m, metaDir, soleVoter(), nil, 1)); err != nil {
+	m := vfs.NewMemFS()
+	if err := errors.Join(m.MkdirAll(dataDir, 0o755), m.SyncDir("/"), WriteBootstrapSnapshot(m, metaDir, soleVoter(), nil, 1)); err != nil {
 		t.Fatal(err)
 	}
 	return m
@@ -73,7 +73,7 @@ func tryStart(t *testing.T, fsys vfs.FS, change ...func(*Options)) (*node, error
 	}
 	log, err := store.OpenMetadataLog(logstore.Config{RetentionBytes: -1, RetentionAge: -1})
 	if err != nil {
-		_ = store.Abandon()
+		_ = store.CloseWithoutFlush()
 		return nil, err
 	}
 	opts := Options{
@@ -86,7 +86,7 @@ func tryStart(t *testing.T, fsys vfs.FS, change ...func(*Options)) (*node, error
 	}
 	n, err := Open(opts)
 	if err != nil {
-		_ = store.Abandon()
+		_ = store.CloseWithoutFlush()
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -100,7 +100,7 @@ func tryStart(t *testing.T, fsys vfs.FS, change ...func(*Options)) (*node, error
 			if err := <-done; err != nil {
 				t.Errorf("Run: %v", err)
 			}
-			_ = store.Abandon()
+			_ = store.CloseWithoutFlush()
 		}
 	}}
 	t.Cleanup(out.stop)
@@ -110,11 +110,11 @@ func tryStart(t *testing.T, fsys vfs.FS, change ...func(*Options)) (*node, error
 // leader waits until the node leads, and returns the log of its shard.
 func (n *node) leader(t *testing.T) *controllerLog {
 	t.Helper()
-	l, err := n.Lead(t.Context())
+	l, err := n.WaitForLeadership(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return l.From(0).(*controllerLog)
+	return l.ControllerLogFrom(0).(*controllerLog)
 }
 
 // append appends feature levels and waits until they are committed.
@@ -126,7 +126,7 @@ func (l *controllerLog) append(t *testing.T, levels ...int) (base int64) {
 	}
 	base, err := l.Append(time.Now(), recs)
 	if err == nil {
-		_, err = l.node.Await(t.Context(), func(st Status) bool { return st.Committed >= base+int64(len(recs)) })
+		_, err = l.node.WaitForStatus(t.Context(), func(st Status) bool { return st.Committed >= base+int64(len(recs)) })
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -135,12 +135,12 @@ func (l *controllerLog) append(t *testing.T, levels ...int) (base int64) {
 }
 
 func feature(level int) coordinator.Record {
-	return coordinator.Record{Value: metadata.Encode(&metadata.FeatureLevel{Name: "f", FeatureLevel: int16(level)}, 0)}
+	return coordinator.Record{Value: metadata.Encode(&metadata.FeatureLevelRecord{Name: "f", FeatureLevel: int16(level)}, 0)}
 }
 
-// seen is what a Reader has read: feature levels, from the last reset on.
+// seen is what a CommittedLogReader has read: feature levels, from the last reset on.
 type seen struct {
-	reader *Reader
+	reader *CommittedLogReader
 	levels []int
 	resets int
 }
@@ -148,7 +148,7 @@ type seen struct {
 func (s *seen) next(t *testing.T) Status {
 	t.Helper()
 	st, err := s.reader.Next(t.Context(), func() { s.levels = nil; s.resets++ }, func(b batch.Batch) error {
-		if b.Control() {
+		if b.IsControl() {
 			return nil
 		}
 		it := b.Records(1 << 20)
@@ -158,7 +158,7 @@ func (s *seen) next(t *testing.T) Status {
 			if err != nil {
 				return err
 			}
-			if f, ok := r.(*metadata.FeatureLevel); ok {
+			if f, ok := r.(*metadata.FeatureLevelRecord); ok {
 				s.levels = append(s.levels, int(f.FeatureLevel))
 			}
 		}
@@ -173,7 +173,7 @@ func (s *seen) next(t *testing.T) Status {
 // levels lists the feature levels that a node has committed, once it knows that.
 func (n *node) levels(t *testing.T) []int {
 	t.Helper()
-	s := &seen{reader: n.NewReader()}
+	s := &seen{reader: n.NewCommittedLogReader()}
 	for {
 		if st := s.next(t); st.Committed >= n.Status().Committed {
 			return s.levels
@@ -191,14 +191,14 @@ func TestCommittedRecordsSurvive(t *testing.T) {
 	moved := make(chan struct{}, 9)
 	l.OnCommit(func() { moved <- struct{}{} })
 	base := l.append(t, 1, 2)
-	if l.End() != base+2 || l.Committed() != base+2 {
-		t.Errorf("end %d, committed %d, want %d", l.End(), l.Committed(), base+2)
+	if l.End() != base+2 || l.CommittedOffset() != base+2 {
+		t.Errorf("end %d, committed %d, want %d", l.End(), l.CommittedOffset(), base+2)
 	}
 	<-moved
 	n.stop()
 
 	for _, mode := range vfs.CrashModes() {
-		after := mem.Crash(rand.New(rand.NewPCG(1, uint64(mode))), mode)
+		after := mem.SimulateCrash(rand.New(rand.NewPCG(1, uint64(mode))), mode)
 		m := start(t, after)
 		// A leader never goes on in its epoch: it may have lost records of it.
 		if l := m.leader(t); l.Epoch() != 2 {
@@ -214,24 +214,24 @@ func TestCommittedRecordsSurvive(t *testing.T) {
 // Written records are committed once they are synced, and those that wait for a sync share
 // the next one.
 func TestAppendsShareASync(t *testing.T) {
-	fs := vfs.NewFault(formatted(t))
+	fs := vfs.NewFaultFS(formatted(t))
 	l := start(t, fs).leader(t)
 	held := make(chan struct{})
 	var syncs atomic.Int32
-	fs.BeforeSync(func(e vfs.Event) {
+	fs.SetBeforeSyncHook(func(e vfs.Call) {
 		if strings.HasSuffix(e.Path, ".log") {
 			syncs.Add(1)
 			<-held
 		}
 	})
-	before := l.Committed()
+	before := l.CommittedOffset()
 	for i := range 20 {
 		if _, err := l.Append(time.Now(), []coordinator.Record{feature(i)}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if l.End() != before+20 || l.Committed() != before {
-		t.Errorf("end %d, committed %d before the sync, want %d and %d", l.End(), l.Committed(), before+20, before)
+	if l.End() != before+20 || l.CommittedOffset() != before {
+		t.Errorf("end %d, committed %d before the sync, want %d and %d", l.End(), l.CommittedOffset(), before+20, before)
 	}
 	close(held)
 	l.append(t, 20)
@@ -256,7 +256,7 @@ func TestElectionRecords(t *testing.T) {
 		}
 		it := b.Records(1 << 20)
 		for it.Next() {
-			typ, _ := batch.ControlType(it.Record().Key)
+			typ, _ := batch.ParseControlType(it.Record().Key)
 			r, err := metadata.DecodeControl(typ, it.Record().Value)
 			if err != nil {
 				t.Fatal(err)
@@ -266,8 +266,8 @@ func TestElectionRecords(t *testing.T) {
 		it.Close()
 	}
 	want := []string{
-		"0 epoch 1 *metadata.LeaderChange", "1 epoch 1 *metadata.KRaftVersion", "2 epoch 1 *metadata.Voters",
-		"3 epoch 2 *metadata.LeaderChange",
+		"0 epoch 1 *metadata.LeaderChangeMessage", "1 epoch 1 *metadata.KRaftVersionRecord", "2 epoch 1 *metadata.VotersRecord",
+		"3 epoch 2 *metadata.LeaderChangeMessage",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
@@ -278,7 +278,7 @@ func TestTooLargeIsRefused(t *testing.T) {
 	l := start(t, formatted(t)).leader(t)
 	before := l.End()
 	_, err := l.Append(time.UnixMilli(1), make([]coordinator.Record, maxRecords+1))
-	if _, ok := errors.AsType[*coordinator.RefusedError](err); !ok {
+	if _, ok := errors.AsType[*coordinator.AppendRejectedError](err); !ok {
 		t.Errorf("%v, want a refusal", err)
 	}
 	if l.End() != before {
@@ -289,14 +289,14 @@ func TestTooLargeIsRefused(t *testing.T) {
 // A full disk refuses what is to be appended, and nothing else: when there is space
 // again, all goes on.
 func TestFullDiskRefuses(t *testing.T) {
-	fs := vfs.NewFault(formatted(t))
+	fs := vfs.NewFaultFS(formatted(t))
 	l := start(t, fs).leader(t)
 	l.append(t, 7)
-	fs.Inject(vfs.Rule{Op: vfs.OpAllocate, Path: "*.log", Err: syscall.ENOSPC, Times: 2})
+	fs.Inject(vfs.FaultRule{Op: vfs.OpAllocate, Path: "*.log", Err: syscall.ENOSPC, Times: 2})
 	before := l.End()
 	for range 2 {
 		_, err := l.Append(time.UnixMilli(2), []coordinator.Record{feature(8)})
-		if _, ok := errors.AsType[*coordinator.RefusedError](err); !ok || !errors.Is(err, syscall.ENOSPC) {
+		if _, ok := errors.AsType[*coordinator.AppendRejectedError](err); !ok || !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("%v, want a refusal for the full disk", err)
 		}
 	}
@@ -309,12 +309,12 @@ func TestFullDiskRefuses(t *testing.T) {
 func TestFailedLogEndsTheLoop(t *testing.T) {
 	for name, op := range map[string]vfs.Op{"write": vfs.OpWrite, "sync": vfs.OpSync} {
 		t.Run(name, func(t *testing.T) {
-			fs := vfs.NewFault(formatted(t))
+			fs := vfs.NewFaultFS(formatted(t))
 			store, err := logstore.Open(logstore.Options{Dir: dataDir, FS: fs})
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer store.Abandon() // What is left does not matter here.
+			defer store.CloseWithoutFlush() // What is left does not matter here.
 			log, err := store.OpenMetadataLog(logstore.Config{RetentionBytes: -1, RetentionAge: -1})
 			if err != nil {
 				t.Fatal(err)
@@ -325,12 +325,12 @@ func TestFailedLogEndsTheLoop(t *testing.T) {
 			}
 			done := make(chan error, 1)
 			go func() { done <- n.Run(t.Context()) }()
-			l, err := n.Lead(t.Context())
+			l, err := n.WaitForLeadership(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
-			fs.Inject(vfs.Rule{Op: op, Path: "*.log", Err: syscall.EIO})
-			if _, err := l.From(0).Append(time.UnixMilli(1), []coordinator.Record{feature(7)}); (err == nil) != (name == "sync") {
+			fs.Inject(vfs.FaultRule{Op: op, Path: "*.log", Err: syscall.EIO})
+			if _, err := l.ControllerLogFrom(0).Append(time.UnixMilli(1), []coordinator.Record{feature(7)}); (err == nil) != (name == "sync") {
 				t.Errorf("append: %v", err)
 			}
 			if err := <-done; !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), metaDir) {
@@ -348,15 +348,15 @@ func TestSnapshotAndLostPrefix(t *testing.T) {
 		l := n.leader(t)
 		l.append(t, 0, 1)
 		l.append(t, 2)
-		at := l.Committed()
+		at := l.CommittedOffset()
 		state := func() iter.Seq[[]byte] { return slices.Values([][]byte{feature(42).Value}) }
-		if err := n.Snapshot(t.Context(), at-2, time.Now(), state()); err == nil {
+		if err := n.TakeSnapshot(t.Context(), at-2, time.Now(), state()); err == nil {
 			t.Error("a snapshot was written that ends inside a batch")
 		}
-		if err := n.Snapshot(t.Context(), at+1, time.Now(), state()); err == nil {
+		if err := n.TakeSnapshot(t.Context(), at+1, time.Now(), state()); err == nil {
 			t.Error("a snapshot was written of what is not committed")
 		}
-		if err := n.Snapshot(t.Context(), at, time.Now().Add(8*24*time.Hour), state()); err != nil {
+		if err := n.TakeSnapshot(t.Context(), at, time.Now().Add(8*24*time.Hour), state()); err != nil {
 			t.Fatal(err)
 		}
 		l.append(t, 43)
@@ -429,7 +429,7 @@ func TestRetention(t *testing.T) {
 					l.append(t, i)
 					time.Sleep(time.Minute)
 					state := slices.Values([][]byte{feature(i).Value})
-					if err := n.Snapshot(t.Context(), l.Committed(), time.Now(), state); err != nil {
+					if err := n.TakeSnapshot(t.Context(), l.CommittedOffset(), time.Now(), state); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -444,8 +444,8 @@ func TestRetention(t *testing.T) {
 
 func TestUnusableDirectories(t *testing.T) {
 	t.Run("not formatted", func(t *testing.T) {
-		_, err := tryStart(t, vfs.NewMem())
-		if _, ok := errors.AsType[*LostError](err); !ok {
+		_, err := tryStart(t, vfs.NewMemFS())
+		if _, ok := errors.AsType[*UnrecoverableLogError](err); !ok {
 			t.Errorf("%v, want a *LostError", err)
 		}
 	})
@@ -456,7 +456,7 @@ func TestUnusableDirectories(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		first, _, err := batch.Next(whole)
+		first, _, err := batch.ParseNext(whole)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -468,14 +468,14 @@ func TestUnusableDirectories(t *testing.T) {
 		}
 	})
 	t.Run("another node's", func(t *testing.T) {
-		mem := vfs.NewMem()
+		mem := vfs.NewMemFS()
 		other := soleVoter()
 		other.Voters[0].DirectoryID = [16]byte{15: 8}
-		if err := Format(mem, metaDir, other, nil, 1); err != nil {
+		if err := WriteBootstrapSnapshot(mem, metaDir, other, nil, 1); err != nil {
 			t.Fatal(err)
 		}
 		_, err := tryStart(t, mem)
-		if _, ok := errors.AsType[*ForeignLogError](err); !ok {
+		if _, ok := errors.AsType[*LogOfOtherNodeError](err); !ok {
 			t.Errorf("%v, want a *ForeignLogError", err)
 		}
 	})
@@ -484,13 +484,13 @@ func TestUnusableDirectories(t *testing.T) {
 // controlsOf lists the types of a control batch's records; none of another batch.
 func controlsOf(t *testing.T, b batch.Batch) (types []int16) {
 	t.Helper()
-	if !b.Control() {
+	if !b.IsControl() {
 		return nil
 	}
 	it := b.Records(maxControlBytes)
 	defer it.Close()
 	for it.Next() {
-		typ, ok := batch.ControlType(it.Record().Key)
+		typ, ok := batch.ParseControlType(it.Record().Key)
 		if !ok {
 			t.Fatalf("a control record without a type at %d", it.Offset())
 		}

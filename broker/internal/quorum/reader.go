@@ -6,24 +6,26 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Reader reads the committed records of the metadata log in order. Every node, leader or not,
-// uses a Reader to build its metadata image. It is not safe for concurrent use.
-type Reader struct {
+// CommittedLogReader reads the committed records of the metadata log in order. Every node, leader or not,
+// uses a CommittedLogReader to build its metadata image. It is not safe for concurrent use.
+type CommittedLogReader struct {
 	node *Node
 	next int64  // The offset after the last record that was read; -1 before the first.
 	seen Status // What the last call of Next returned.
 }
 
-// NewReader returns a reader that begins with the newest snapshot.
-func (n *Node) NewReader() *Reader { return &Reader{node: n, next: -1} }
+// NewCommittedLogReader returns a reader that begins with the newest snapshot.
+func (n *Node) NewCommittedLogReader() *CommittedLogReader {
+	return &CommittedLogReader{node: n, next: -1}
+}
 
 // Next waits until more records are committed or the leader changes, and passes the new
 // records to apply. If the records come from a snapshot, it calls reset first, because a
 // snapshot replaces all earlier state.
 //
 // Status.Committed of the result is the offset after the last record that was read.
-func (r *Reader) Next(ctx context.Context, reset func(), apply func(batch.Batch) error) (Status, error) {
-	st, err := r.node.Await(ctx, func(st Status) bool {
+func (r *CommittedLogReader) Next(ctx context.Context, reset func(), apply func(batch.Batch) error) (Status, error) {
+	st, err := r.node.WaitForStatus(ctx, func(st Status) bool {
 		return st.Committed > r.next && st.Committed >= 0 || st.Leadership != r.seen.Leadership || st.LeaderID != r.seen.LeaderID
 	})
 	if err != nil {
@@ -40,16 +42,16 @@ func (r *Reader) Next(ctx context.Context, reset func(), apply func(batch.Batch)
 }
 
 // read passes all unread batches below the given end offset to apply.
-func (r *Reader) read(ctx context.Context, to int64, reset func(), apply func(batch.Batch) error) error {
+func (r *CommittedLogReader) read(ctx context.Context, to int64, reset func(), apply func(batch.Batch) error) error {
 	log := r.node.log
 	for r.next < to {
-		if r.next < log.Start() { // Always true on the first read.
+		if r.next < log.StartOffset() { // Always true on the first read.
 			if err := r.readSnapshot(ctx, reset, apply); err != nil {
 				return err
 			}
 		}
 		for b, err := range log.Batches(r.next, to) {
-			if err != nil && log.Start() > r.next {
+			if err != nil && log.StartOffset() > r.next {
 				break // A snapshot has replaced these records in the meantime.
 			}
 			if err == nil {
@@ -67,9 +69,9 @@ func (r *Reader) read(ctx context.Context, to int64, reset func(), apply func(ba
 	return nil
 }
 
-// readSnapshot reads the newest snapshot. The records of the bootstrap snapshot (see Format)
+// readSnapshot reads the newest snapshot. The records of the bootstrap snapshot (see WriteBootstrapSnapshot)
 // are not needed, because the first leader also writes them to the log.
-func (r *Reader) readSnapshot(ctx context.Context, reset func(), apply func(batch.Batch) error) error {
+func (r *CommittedLogReader) readSnapshot(ctx context.Context, reset func(), apply func(batch.Batch) error) error {
 	n := r.node
 	ids, err := listSnapshots(n.opts.FS, n.log.Dir())
 	if err != nil {

@@ -57,7 +57,7 @@ func (n *Node) connectionTo(p kraft.Peer) (*peerConnection, context.Context) {
 }
 
 // send sends a request in the background and passes the response to the KRaft state machine.
-func (n *Node) send(s kraft.Send) {
+func (n *Node) send(s kraft.OutboundRequest) {
 	l, ctx := n.connectionTo(s.To)
 	n.background.Go(func() {
 		resp, in, err := n.roundTrip(ctx, l.client, s.Request)
@@ -66,20 +66,20 @@ func (n *Node) send(s kraft.Send) {
 		}
 		n.postToLoop(func() {
 			n.checkClusterID(s.To, resp)
-			n.step(kraft.Answered{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
+			n.step(kraft.RequestCompleted{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
 		})
 	})
 }
 
-// A ForeignClusterError says that all controllers that this node knows belong to another
+// ClusterIDMismatchError says that all controllers that this node knows belong to another
 // cluster.
-type ForeignClusterError struct {
+type ClusterIDMismatchError struct {
 	At        kraft.Endpoint // The address of one of those controllers.
 	ClusterID string         // This node's cluster id.
 	Dir       string
 }
 
-func (e *ForeignClusterError) Error() string {
+func (e *ClusterIDMismatchError) Error() string {
 	return fmt.Sprintf("the controller at %s:%d belongs to another cluster than this node, whose cluster id is %s (%s): "+
 		"correct controller.quorum.voters or controller.quorum.bootstrap.servers, or give this node an empty data directory",
 		e.At.Host, e.At.Port, e.ClusterID, e.Dir)
@@ -92,11 +92,11 @@ func (n *Node) checkClusterID(from kraft.Peer, resp kraft.Response) {
 	if resp == nil || n.foreign == nil {
 		return
 	}
-	if kraft.ErrorOf(resp) != kerr.InconsistentClusterID {
+	if kraft.ResponseError(resp) != kerr.InconsistentClusterID {
 		n.foreign = nil // This controller belongs to our cluster.
 		return
 	}
-	err := &ForeignClusterError{At: from.Endpoint, ClusterID: n.opts.ClusterID, Dir: n.log.Dir()}
+	err := &ClusterIDMismatchError{At: from.Endpoint, ClusterID: n.opts.ClusterID, Dir: n.log.Dir()}
 	if !n.foreign[from.Endpoint] {
 		n.opts.Logger.Error("a controller was ignored", slog.Any("err", err))
 	}
@@ -114,8 +114,8 @@ func (n *Node) roundTrip(ctx context.Context, c *peer.Client, r kraft.Request) (
 	if v, ok := r.(*kraft.VoteRequest); ok && v.PreVote {
 		oldest = preVoteVersion
 	}
-	raw, err := c.DoSince(ctx, req, oldest)
-	if _, ok := errors.AsType[*peer.VersionError](err); ok && oldest > 0 {
+	raw, err := c.DoWithMinVersion(ctx, req, oldest)
+	if _, ok := errors.AsType[*peer.UnsupportedVersionError](err); ok && oldest > 0 {
 		return &kraft.VoteResponse{ResponseHeader: kraft.ResponseHeader{Err: kerr.UnsupportedVersion, LeaderID: -1, Epoch: -1}}, in, err
 	}
 	if err != nil {
@@ -142,11 +142,11 @@ func (n *Node) roundTrip(ctx context.Context, c *peer.Client, r kraft.Request) (
 
 // parseCompleteBatches returns the complete batches in records. It drops a truncated last batch, which
 // Kafka may send.
-func parseCompleteBatches(records []byte) (whole []byte, summary []kraft.Batch, err error) {
+func parseCompleteBatches(records []byte) (whole []byte, summary []kraft.BatchSummary, err error) {
 	var all []batch.Batch
 	size := 0
 	for rest := records; len(rest) > 0; {
-		b, next, err := batch.Next(rest)
+		b, next, err := batch.ParseNext(rest)
 		if errors.Is(err, io.ErrUnexpectedEOF) {
 			break
 		}
@@ -159,14 +159,14 @@ func parseCompleteBatches(records []byte) (whole []byte, summary []kraft.Batch, 
 		all, rest = append(all, b), next
 		size += len(b)
 	}
-	summary, err = kraft.Summarize(all)
+	summary, err = kraft.SummarizeBatches(all)
 	return records[:size], summary, err
 }
 
-// Handle answers a request of another node: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch
+// HandleRequest answers a request of another node: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch
 // of the metadata log, or FetchSnapshot. A fetch may wait for new records. It also answers an
 // operator's AddRaftVoter and RemoveRaftVoter.
-func (n *Node) Handle(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+func (n *Node) HandleRequest(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	switch req := req.(type) {
 	case *kmsg.AddRaftVoterRequest:
 		return n.addVoter(ctx, req), nil
@@ -177,13 +177,13 @@ func (n *Node) Handle(ctx context.Context, req kmsg.Request) (kmsg.Response, err
 	if r == nil {
 		return refusal, nil
 	}
-	reply := make(chan kraft.Answer, 1)
-	var ticket kraft.Ticket
+	reply := make(chan kraft.OutboundResponse, 1)
+	var ticket kraft.RequestID
 	if err := n.runOnLoop(ctx, func() {
 		n.lastTicket++
 		ticket = n.lastTicket
 		n.tickets[ticket] = reply
-		n.step(kraft.Received{Ticket: ticket, Request: r}, eventPayload{})
+		n.step(kraft.RequestReceived{Ticket: ticket, Request: r}, eventPayload{})
 	}); err != nil {
 		return nil, err
 	}
@@ -200,11 +200,11 @@ func (n *Node) Handle(ctx context.Context, req kmsg.Request) (kmsg.Response, err
 
 // buildResponse builds the Kafka response from the state machine's answer. It adds the log
 // records or snapshot bytes, which the state machine does not hold.
-func (n *Node) buildResponse(req kmsg.Request, a kraft.Answer) (kmsg.Response, error) {
+func (n *Node) buildResponse(req kmsg.Request, a kraft.OutboundResponse) (kmsg.Response, error) {
 	resp := n.wire.EncodeResponse(req, a.Response)
 	switch r := resp.(type) {
 	case *kmsg.FetchResponse:
-		if a.Read == (kraft.Range{}) {
+		if a.Read == (kraft.OffsetRange{}) {
 			break
 		}
 		records, err := n.readRecords(a.Read, int(req.(*kmsg.FetchRequest).MaxBytes))
@@ -214,14 +214,14 @@ func (n *Node) buildResponse(req kmsg.Request, a kraft.Answer) (kmsg.Response, e
 		r.Topics[0].Partitions[0].RecordBatches = records
 	case *kmsg.FetchSnapshotResponse:
 		if a.Response.(*kraft.FetchSnapshotResponse).Err == nil {
-			n.addSnapshotBytes(&r.Topics[0].Partitions[0], int(req.(*kmsg.FetchSnapshotRequest).MaxBytes))
+			n.addSnapshotChunkToResponse(&r.Topics[0].Partitions[0], int(req.(*kmsg.FetchSnapshotRequest).MaxBytes))
 		}
 	}
 	return resp, nil
 }
 
 // readRecords reads whole batches of the log: at least one, and then up to maxBytes.
-func (n *Node) readRecords(r kraft.Range, maxBytes int) ([]byte, error) {
+func (n *Node) readRecords(r kraft.OffsetRange, maxBytes int) ([]byte, error) {
 	maxBytes = min(maxBytes, kraft.MaxFetchBytes)
 	var out []byte
 	for b, err := range n.log.Batches(r.From, r.To) {

@@ -13,22 +13,22 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Snapshot writes a snapshot of the log below offset, and then deletes old snapshots and
+// TakeSnapshot writes a snapshot of the log below offset, and then deletes old snapshots and
 // records that exceed the retention limits. offset must be committed and on a batch boundary.
 // records is the metadata state at that offset, encoded as metadata records.
 //
 // The file is written on the caller's goroutine. The event loop is blocked only briefly, for
 // bookkeeping.
-func (n *Node) Snapshot(ctx context.Context, offset int64, now time.Time, records iter.Seq[[]byte]) error {
-	c := snapshotContent{id: kraft.SnapshotID{End: offset, Epoch: n.log.EpochAt(offset - 1)}, records: records}
+func (n *Node) TakeSnapshot(ctx context.Context, offset int64, now time.Time, records iter.Seq[[]byte]) error {
+	c := snapshotContent{id: kraft.SnapshotID{End: offset, Epoch: n.log.EpochForOffset(offset - 1)}, records: records}
 	var err error
 	derr := n.runOnLoop(ctx, func() {
-		if offset > n.state.HighWatermark() || offset < n.log.Start() {
-			err = fmt.Errorf("a metadata snapshot at offset %d: the committed log goes from %d to %d", offset, n.log.Start(), n.state.HighWatermark())
+		if offset > n.state.HighWatermark() || offset < n.log.StartOffset() {
+			err = fmt.Errorf("a metadata snapshot at offset %d: the committed log goes from %d to %d", offset, n.log.StartOffset(), n.state.HighWatermark())
 			return
 		}
 		if set := n.state.VotersAt(offset); set.KRaftVersion > 0 {
-			c.kraftVersion, c.voters = set.KRaftVersion, &metadata.Voters{Voters: set.Voters}
+			c.kraftVersion, c.voters = set.KRaftVersion, &metadata.VotersRecord{Voters: set.Voters}
 		}
 	})
 	if derr != nil || err != nil {
@@ -112,16 +112,16 @@ func (n *Node) enforceRetention(now time.Time) error {
 		before := n.log.Size()
 		total -= infos[0].size
 		ids, infos = ids[1:], infos[1:]
-		if err := n.log.AdvanceStart(ids[0].End); err != nil {
+		if err := n.log.AdvanceStartOffset(ids[0].End); err != nil {
 			return err
 		}
-		if _, err := n.log.Retain(now); err != nil {
+		if _, err := n.log.ApplyRetention(now); err != nil {
 			return err
 		}
 		total -= before - n.log.Size()
 	}
 	taken := kraft.SnapshotTaken{Newest: ids[len(ids)-1]}
-	if n.log.Start() > 0 {
+	if n.log.StartOffset() > 0 {
 		taken.Oldest = ids[0]
 	}
 	n.step(taken, eventPayload{})

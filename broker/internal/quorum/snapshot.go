@@ -32,7 +32,7 @@ const (
 	maxControlBytes = 1 << 20
 )
 
-// bootstrapID identifies the bootstrap snapshot, which Format writes. This snapshot is never
+// bootstrapID identifies the bootstrap snapshot, which WriteBootstrapSnapshot writes. This snapshot is never
 // sent to other nodes.
 var bootstrapID = kraft.SnapshotID{}
 
@@ -52,13 +52,13 @@ func parseSnapshotName(name string) (kraft.SnapshotID, bool) {
 	return kraft.SnapshotID{End: offset, Epoch: int32(epoch)}, err1 == nil && err2 == nil && offset >= 0 && epoch >= 0
 }
 
-// snapshot is the content of a .checkpoint file.
-type snapshot struct {
+// decodedSnapshot is the content of a .checkpoint file.
+type decodedSnapshot struct {
 	id kraft.SnapshotID
 	// kraftVersion and voters come from the snapshot's control records. voters is nil with
 	// kraft.version 0.
 	kraftVersion int16
-	voters       *metadata.Voters
+	voters       *metadata.VotersRecord
 	// batches holds the data batches in order, without the control batches.
 	batches []batch.Batch
 }
@@ -67,8 +67,8 @@ type snapshot struct {
 type snapshotContent struct {
 	id              kraft.SnapshotID
 	kraftVersion    int16
-	voters          *metadata.Voters // Nil with kraft.version 0.
-	lastTimestampMs int64            // Timestamp of the newest record that the snapshot covers.
+	voters          *metadata.VotersRecord // Nil with kraft.version 0.
+	lastTimestampMs int64                  // Timestamp of the newest record that the snapshot covers.
 	records         iter.Seq[[]byte]
 }
 
@@ -77,24 +77,24 @@ type snapshotContent struct {
 // record batches follow, and then a footer that marks the snapshot as complete. Offsets start
 // at 0.
 func (c snapshotContent) encode(nowMs int64) []byte {
-	head := []metadata.Control{
-		&metadata.SnapshotHeader{LastContainedLogTimestamp: c.lastTimestampMs},
+	head := []metadata.ControlRecord{
+		&metadata.SnapshotHeaderRecord{LastContainedLogTimestamp: c.lastTimestampMs},
 	}
 	if c.voters != nil {
-		head = append(head, &metadata.KRaftVersion{KRaftVersion: c.kraftVersion}, c.voters)
+		head = append(head, &metadata.KRaftVersionRecord{KRaftVersion: c.kraftVersion}, c.voters)
 	}
-	out := []byte(controlBatch(nowMs, 0, c.id.Epoch, head...))
+	out := []byte(buildControlBatch(nowMs, 0, c.id.Epoch, head...))
 	next := int64(len(head))
 
 	newBuilder := func() *batch.Builder {
-		return batch.NewBuilder(batch.Meta{
+		return batch.NewBuilder(batch.HeaderFields{
 			BaseOffset: next, LeaderEpoch: c.id.Epoch, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1,
 		})
 	}
 	b := newBuilder()
 	flush := func() {
-		if b.Count() > 0 {
-			next += int64(b.Count())
+		if b.RecordCount() > 0 {
+			next += int64(b.RecordCount())
 			out = append(out, b.Build()...)
 			b = newBuilder()
 		}
@@ -106,16 +106,16 @@ func (c snapshotContent) encode(nowMs int64) []byte {
 		}
 	}
 	flush()
-	return append(out, controlBatch(nowMs, next, c.id.Epoch, &metadata.SnapshotFooter{})...)
+	return append(out, buildControlBatch(nowMs, next, c.id.Epoch, &metadata.SnapshotFooterRecord{})...)
 }
 
 // decodeSnapshot parses the contents of a snapshot file, which must end with a snapshot
 // footer.
-func decodeSnapshot(id kraft.SnapshotID, in []byte) (*snapshot, error) {
-	s := &snapshot{id: id}
+func decodeSnapshot(id kraft.SnapshotID, in []byte) (*decodedSnapshot, error) {
+	s := &decodedSnapshot{id: id}
 	whole := false
 	for len(in) > 0 {
-		b, rest, err := batch.Next(in)
+		b, rest, err := batch.ParseNext(in)
 		if err == nil {
 			err = b.CheckCRC()
 		}
@@ -126,7 +126,7 @@ func decodeSnapshot(id kraft.SnapshotID, in []byte) (*snapshot, error) {
 		if whole {
 			return nil, errPastFooter
 		}
-		if !b.Control() {
+		if !b.IsControl() {
 			s.batches = append(s.batches, b)
 			continue
 		}
@@ -144,14 +144,14 @@ var errPastFooter = errors.New("it goes on after its footer")
 
 // readControlBatch reads a control batch into s and reports whether the batch contains the snapshot
 // footer.
-func (s *snapshot) readControlBatch(b batch.Batch) (footer bool, err error) {
+func (s *decodedSnapshot) readControlBatch(b batch.Batch) (footer bool, err error) {
 	it := b.Records(maxControlBytes)
 	defer it.Close()
 	for it.Next() {
 		if footer {
 			return false, errPastFooter
 		}
-		typ, ok := batch.ControlType(it.Record().Key)
+		typ, ok := batch.ParseControlType(it.Record().Key)
 		if !ok {
 			return false, fmt.Errorf("control record at offset %d has no type", it.Offset())
 		}
@@ -165,11 +165,11 @@ func (s *snapshot) readControlBatch(b batch.Batch) (footer bool, err error) {
 			return false, err
 		}
 		switch r := r.(type) {
-		case *metadata.KRaftVersion:
+		case *metadata.KRaftVersionRecord:
 			s.kraftVersion = r.KRaftVersion
-		case *metadata.Voters:
+		case *metadata.VotersRecord:
 			s.voters = r
-		case *metadata.SnapshotFooter:
+		case *metadata.SnapshotFooterRecord:
 			footer = true
 		}
 	}
@@ -233,26 +233,26 @@ func writeSnapshot(fsys vfs.FS, dir string, id kraft.SnapshotID, content []byte)
 	return fsys.SyncDir(dir)
 }
 
-// A damagedError means that the content of a file is not valid.
-type damagedError struct {
+// corruptFileError means that the content of a file is not valid.
+type corruptFileError struct {
 	path string
 	err  error
 }
 
-func (e *damagedError) Error() string { return fmt.Sprintf("%s is damaged: %v", e.path, e.err) }
-func (e *damagedError) Unwrap() error { return e.err }
+func (e *corruptFileError) Error() string { return fmt.Sprintf("%s is damaged: %v", e.path, e.err) }
+func (e *corruptFileError) Unwrap() error { return e.err }
 
 // readNewestSnapshot lists the snapshots in dir, oldest first, and reads the newest. If that
 // snapshot is damaged, it renames the file and tries the previous snapshot. It returns nil if
 // there is no valid snapshot.
-func readNewestSnapshot(fsys vfs.FS, dir string, logger *slog.Logger) ([]kraft.SnapshotID, *snapshot, error) {
+func readNewestSnapshot(fsys vfs.FS, dir string, logger *slog.Logger) ([]kraft.SnapshotID, *decodedSnapshot, error) {
 	for {
 		ids, err := listSnapshots(fsys, dir)
 		if err != nil || len(ids) == 0 {
 			return nil, nil, err
 		}
 		snap, err := readSnapshot(fsys, dir, ids[len(ids)-1])
-		damaged, ok := errors.AsType[*damagedError](err)
+		damaged, ok := errors.AsType[*corruptFileError](err)
 		if !ok {
 			return ids, snap, err
 		}
@@ -268,8 +268,8 @@ func readNewestSnapshot(fsys vfs.FS, dir string, logger *slog.Logger) ([]kraft.S
 }
 
 // readSnapshot reads and checks a snapshot. If its content is not valid, the error is a
-// *damagedError.
-func readSnapshot(fsys vfs.FS, dir string, id kraft.SnapshotID) (*snapshot, error) {
+// *corruptFileError.
+func readSnapshot(fsys vfs.FS, dir string, id kraft.SnapshotID) (*decodedSnapshot, error) {
 	path := filepath.Join(dir, snapshotFileName(id))
 	in, err := vfs.ReadFile(fsys, path)
 	if err != nil {
@@ -277,7 +277,7 @@ func readSnapshot(fsys vfs.FS, dir string, id kraft.SnapshotID) (*snapshot, erro
 	}
 	s, err := decodeSnapshot(id, in)
 	if err != nil {
-		return nil, &damagedError{path, err}
+		return nil, &corruptFileError{path, err}
 	}
 	return s, nil
 }

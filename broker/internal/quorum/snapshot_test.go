@@ -12,7 +12,7 @@ import (
 func TestSnapshotFooter(t *testing.T) {
 	c := snapshotContent{kraftVersion: 1, voters: soleVoter(), records: slices.Values([][]byte{feature(1).Value})}
 	whole := c.encode(1)
-	data := batch.NewBuilder(batch.Plain(9, 0))
+	data := batch.NewBuilder(batch.DefaultHeaderFields(9, 0))
 	data.Append(1, nil, feature(2).Value)
 	for name, tc := range map[string]struct {
 		more []byte
@@ -20,9 +20,9 @@ func TestSnapshotFooter(t *testing.T) {
 	}{
 		"nothing more":       {nil, true},
 		"data":               {data.Build(), false},
-		"a control batch":    {controlBatch(1, 9, 0, soleVoter()), false},
-		"an unknown control": {controlBatch(1, 9, 0, &metadata.KRaftVersion{KRaftVersion: 1}), false},
-		"another footer":     {controlBatch(1, 9, 0, &metadata.SnapshotFooter{}), false},
+		"a control batch":    {buildControlBatch(1, 9, 0, soleVoter()), false},
+		"an unknown control": {buildControlBatch(1, 9, 0, &metadata.KRaftVersionRecord{KRaftVersion: 1}), false},
+		"another footer":     {buildControlBatch(1, 9, 0, &metadata.SnapshotFooterRecord{}), false},
 		"half a batch":       {whole[:70], false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -33,7 +33,7 @@ func TestSnapshotFooter(t *testing.T) {
 		})
 	}
 	t.Run("in its own batch", func(t *testing.T) {
-		in := controlBatch(1, 0, 0, soleVoter(), &metadata.SnapshotFooter{}, &metadata.KRaftVersion{KRaftVersion: 1})
+		in := buildControlBatch(1, 0, 0, soleVoter(), &metadata.SnapshotFooterRecord{}, &metadata.KRaftVersionRecord{KRaftVersion: 1})
 		if _, err := decodeSnapshot(bootstrapID, in); err == nil {
 			t.Error("a record after the footer was taken")
 		}
@@ -45,16 +45,16 @@ func TestSnapshotFooter(t *testing.T) {
 func FuzzDecodeSnapshot(f *testing.F) {
 	c := snapshotContent{kraftVersion: 1, voters: soleVoter(), records: slices.Values([][]byte{feature(1).Value})}
 	f.Add(c.encode(1))
-	f.Add([]byte(controlBatch(1, 0, 0, soleVoter(), &metadata.SnapshotFooter{}, &metadata.KRaftVersion{KRaftVersion: 1})))
+	f.Add([]byte(buildControlBatch(1, 0, 0, soleVoter(), &metadata.SnapshotFooterRecord{}, &metadata.KRaftVersionRecord{KRaftVersion: 1})))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		in = slices.Clone(in)
 		var all []batch.Batch
 		for rest := in; len(rest) > 0; {
-			b, next, err := batch.Next(rest)
+			b, next, err := batch.ParseNext(rest)
 			if err != nil {
 				break
 			}
-			b.Seal()
+			b.UpdateCRC()
 			all, rest = append(all, b), next
 		}
 		s, err := decodeSnapshot(bootstrapID, in)
@@ -67,7 +67,7 @@ func FuzzDecodeSnapshot(f *testing.F) {
 		}
 		data := 0
 		for _, b := range all {
-			if !b.Control() {
+			if !b.IsControl() {
 				data++
 			}
 		}

@@ -38,7 +38,7 @@ type stateJSON struct {
 
 // encodeState returns the contents of the quorum-state file. For kraft.version 0, it includes
 // the additional fields that Kafka requires, such as the static voters.
-func encodeState(e kraft.Election, kraftVersion int16, static ...metadata.VoterNode) []byte {
+func encodeState(e kraft.ElectionState, kraftVersion int16, static ...metadata.VoterNode) []byte {
 	j := stateJSON{LeaderID: e.LeaderID, LeaderEpoch: e.Epoch, VotedID: e.Voted.ID, DataVersion: new(min(kraftVersion, maxStateVersion))}
 	j.CatchingUp = e.CatchingUp
 	if kraftVersion == 0 {
@@ -65,25 +65,25 @@ func (e stateVersionError) Error() string {
 }
 
 // decodeState parses the contents of the quorum-state file.
-func decodeState(in []byte) (kraft.Election, error) {
+func decodeState(in []byte) (kraft.ElectionState, error) {
 	j := stateJSON{LeaderID: -1, VotedID: -1}
 	if err := json.Unmarshal(in, &j); err != nil {
-		return kraft.Election{}, err
+		return kraft.ElectionState{}, err
 	}
 	if j.DataVersion == nil {
-		return kraft.Election{}, errors.New("data_version is missing")
+		return kraft.ElectionState{}, errors.New("data_version is missing")
 	}
 	if *j.DataVersion < 0 || *j.DataVersion > maxStateVersion {
-		return kraft.Election{}, stateVersionError(*j.DataVersion)
+		return kraft.ElectionState{}, stateVersionError(*j.DataVersion)
 	}
 	if j.LeaderEpoch < 0 {
-		return kraft.Election{}, fmt.Errorf("leaderEpoch %d is negative", j.LeaderEpoch)
+		return kraft.ElectionState{}, fmt.Errorf("leaderEpoch %d is negative", j.LeaderEpoch)
 	}
-	e := kraft.Election{Epoch: j.LeaderEpoch, LeaderID: j.LeaderID, Voted: kraft.ReplicaKey{ID: j.VotedID}, CatchingUp: j.CatchingUp}
+	e := kraft.ElectionState{Epoch: j.LeaderEpoch, LeaderID: j.LeaderID, Voted: kraft.ReplicaKey{ID: j.VotedID}, CatchingUp: j.CatchingUp}
 	if j.VotedDirectoryID != nil && *j.VotedDirectoryID != "" {
 		id, err := base64.RawURLEncoding.DecodeString(*j.VotedDirectoryID)
 		if err != nil || len(id) != len(e.Voted.DirectoryID) {
-			return kraft.Election{}, fmt.Errorf("votedDirectoryId %q is not a directory id", *j.VotedDirectoryID)
+			return kraft.ElectionState{}, fmt.Errorf("votedDirectoryId %q is not a directory id", *j.VotedDirectoryID)
 		}
 		copy(e.Voted.DirectoryID[:], id)
 	}
@@ -91,34 +91,34 @@ func decodeState(in []byte) (kraft.Election, error) {
 }
 
 // readState reads the quorum-state file in dir. A missing file means that the node has never
-// voted. If the content is invalid, the error is a *damagedError.
-func readState(fsys vfs.FS, dir string) (kraft.Election, error) {
+// voted. If the content is invalid, the error is a *corruptFileError.
+func readState(fsys vfs.FS, dir string) (kraft.ElectionState, error) {
 	path := filepath.Join(dir, stateFile)
 	in, err := vfs.ReadFile(fsys, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return kraft.NoElection, nil
 	}
 	if err != nil {
-		return kraft.Election{}, err
+		return kraft.ElectionState{}, err
 	}
 	e, err := decodeState(in)
 	if _, newer := errors.AsType[stateVersionError](err); newer {
-		return kraft.Election{}, fmt.Errorf("%s cannot be read: %w", path, err)
+		return kraft.ElectionState{}, fmt.Errorf("%s cannot be read: %w", path, err)
 	}
 	if err != nil {
-		return kraft.Election{}, &damagedError{path, err}
+		return kraft.ElectionState{}, &corruptFileError{path, err}
 	}
 	return e, nil
 }
 
 // writeState atomically writes and syncs the quorum-state file in dir.
-func writeState(fsys vfs.FS, dir string, e kraft.Election, kraftVersion int16, static ...metadata.VoterNode) error {
+func writeState(fsys vfs.FS, dir string, e kraft.ElectionState, kraftVersion int16, static ...metadata.VoterNode) error {
 	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, stateFile), encodeState(e, kraftVersion, static...))
 }
 
-// CopyState copies the file with the epoch and the vote to the directory of a new log, so that
+// CopyElectionStateFile copies the file with the epoch and the vote to the directory of a new log, so that
 // the node does not vote twice in an epoch.
-func CopyState(fsys vfs.FS, from, to string) error {
+func CopyElectionStateFile(fsys vfs.FS, from, to string) error {
 	in, err := vfs.ReadFile(fsys, filepath.Join(from, stateFile))
 	if errors.Is(err, fs.ErrNotExist) || from == to {
 		return nil

@@ -9,7 +9,7 @@ import (
 )
 
 func TestState(t *testing.T) {
-	for version, e := range []kraft.Election{
+	for version, e := range []kraft.ElectionState{
 		{Epoch: 7, LeaderID: 2, Voted: kraft.ReplicaKey{ID: 1}},
 		{Epoch: 7, LeaderID: 2, Voted: kraft.ReplicaKey{ID: 1, DirectoryID: directory}},
 	} {
@@ -20,16 +20,16 @@ func TestState(t *testing.T) {
 	}
 	for name, tc := range map[string]struct {
 		in   string
-		want kraft.Election
+		want kraft.ElectionState
 		bad  bool
 	}{
 		"Kafka's version 0": {
 			in:   `{"clusterId":"","leaderId":1,"leaderEpoch":3,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":1}],"data_version":0}`,
-			want: kraft.Election{Epoch: 3, LeaderID: 1, Voted: kraft.ReplicaKey{ID: -1}},
+			want: kraft.ElectionState{Epoch: 3, LeaderID: 1, Voted: kraft.ReplicaKey{ID: -1}},
 		},
 		"the release with etcd/raft": {
 			in:   `{"leaderId":-1,"leaderEpoch":3,"votedId":1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAABw","commitOffset":42,"data_version":1}`,
-			want: kraft.Election{Epoch: 3, LeaderID: -1, Voted: kraft.ReplicaKey{ID: 1, DirectoryID: directory}},
+			want: kraft.ElectionState{Epoch: 3, LeaderID: -1, Voted: kraft.ReplicaKey{ID: 1, DirectoryID: directory}},
 		},
 		"newer":       {in: `{"leaderId":1,"leaderEpoch":3,"votedId":-1,"data_version":2}`, bad: true},
 		"no version":  {in: `{"leaderId":1}`, bad: true},

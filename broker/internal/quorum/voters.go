@@ -23,8 +23,8 @@ func (n *Node) addVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) kmsg
 	defer cancel()
 	wait := req.Version == 0 || req.AckWhenCommitted // A node that adds itself cannot wait: it fetches only after the response.
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
-	resp.ErrorCode, resp.ErrorMessage = voterChangeErrorFields(n.changeVoters(ctx, req.ClusterID, wait, func() (*metadata.Voters, error) {
-		return n.state.WithVoter(time.Now(), v)
+	resp.ErrorCode, resp.ErrorMessage = voterChangeErrorFields(n.changeVoters(ctx, req.ClusterID, wait, func() (*metadata.VotersRecord, error) {
+		return n.state.BuildAddVoterRecord(time.Now(), v)
 	}))
 	return resp
 }
@@ -32,32 +32,32 @@ func (n *Node) addVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) kmsg
 // removeVoter serves RemoveRaftVoter (KIP-853).
 func (n *Node) removeVoter(ctx context.Context, req *kmsg.RemoveRaftVoterRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
-	resp.ErrorCode, resp.ErrorMessage = voterChangeErrorFields(n.changeVoters(ctx, req.ClusterID, true, func() (*metadata.Voters, error) {
-		return n.state.WithoutVoter(kraft.ReplicaKey{ID: req.VoterID, DirectoryID: req.VoterDirectoryID})
+	resp.ErrorCode, resp.ErrorMessage = voterChangeErrorFields(n.changeVoters(ctx, req.ClusterID, true, func() (*metadata.VotersRecord, error) {
+		return n.state.BuildRemoveVoterRecord(kraft.ReplicaKey{ID: req.VoterID, DirectoryID: req.VoterDirectoryID})
 	}))
 	return resp
 }
 
 // changeVoters calls decide on the event loop and appends the returned voter set to the log.
 // If wait is true, it waits until the record is committed or this node loses leadership.
-func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, decide func() (*metadata.Voters, error)) error {
+func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, decide func() (*metadata.VotersRecord, error)) error {
 	if clusterID != nil && *clusterID != n.opts.ClusterID {
 		return kerr.InconsistentClusterID
 	}
-	var b kraft.Batch
+	var b kraft.BatchSummary
 	var refusal error
 	err := n.runOnLoop(ctx, func() {
-		b = kraft.Batch{Base: n.state.End(), Next: n.state.End() + 1, Epoch: n.state.Epoch()}
+		b = kraft.BatchSummary{Base: n.state.End(), Next: n.state.End() + 1, Epoch: n.state.Epoch()}
 		if b.Voters, refusal = decide(); refusal == nil {
 			n.leadership.votersEnd = b.Next
-			refusal = n.appendAsLeader(controlBatch(time.Now().UnixMilli(), b.Base, b.Epoch, b.Voters), b.Voters)
+			refusal = n.appendAsLeader(buildControlBatch(time.Now().UnixMilli(), b.Base, b.Epoch, b.Voters), b.Voters)
 		}
 	})
 	if err := cmp.Or(err, refusal); err != nil || !wait {
 		return err
 	}
-	st, err := n.Await(ctx, func(st Status) bool { return st.Committed >= b.Next || st.Leadership == nil })
-	if err == nil && (st.Committed < b.Next || n.log.EpochAt(b.Base) != b.Epoch) {
+	st, err := n.WaitForStatus(ctx, func(st Status) bool { return st.Committed >= b.Next || st.Leadership == nil })
+	if err == nil && (st.Committed < b.Next || n.log.EpochForOffset(b.Base) != b.Epoch) {
 		return kerr.NotLeaderForPartition
 	}
 	return err

@@ -27,26 +27,26 @@ type ProduceOptions struct {
 	Acks Acks
 	// AllowZstd is set if the request's version supports zstd (7 and later).
 	AllowZstd bool
-	// Guard is the verification guard that Partition.Verify returned for the first batch of a
+	// Guard is the verification guard that Partition.TxnVerificationGuard returned for the first batch of a
 	// transaction.
-	Guard producer.Guard
+	Guard producer.VerificationGuard
 }
 
 // AppendOptions describe how to append a batch.
 type AppendOptions struct {
 	Acks Acks
 	// Origin is the writer of the batch; it decides which producer checks apply.
-	Origin producer.Origin
-	// Guard is the verification guard that Partition.Verify returned for the first batch of a
+	Origin producer.AppendOrigin
+	// Guard is the verification guard that Partition.TxnVerificationGuard returned for the first batch of a
 	// transaction.
-	Guard producer.Guard
+	Guard producer.VerificationGuard
 	// TxnVersion is the transaction version from the WriteTxnMarkers request. It applies only
 	// to transaction markers.
 	TxnVersion int16
 }
 
-// Appended describes an appended batch.
-type Appended struct {
+// AppendResult describes an appended batch.
+type AppendResult struct {
 	Base, Last int64
 	// AppendTimeMs is the time of the append if the topic uses LogAppendTime or the batch is a
 	// duplicate; otherwise -1.
@@ -65,32 +65,32 @@ type Appended struct {
 // flush.messages requires it. With AcksAll the caller must then call WaitCommitted, even for a
 // duplicate. Produce modifies the input slice.
 //
-// It returns this package's errors, or an error from batch.Admit or logstore.Log.Append.
-func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (Appended, error) {
+// It returns this package's errors, or an error from batch.ValidateForAppend or logstore.Log.Append.
+func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (AppendResult, error) {
 	// Like Kafka, check leadership and in-sync replicas before validating the batch. Append
 	// repeats both checks.
 	if err := p.checkAppendAllowed(o.Acks); err != nil {
-		return Appended{}, err
+		return AppendResult{}, err
 	}
 	rules := p.config.Load().Rules
 	rules.NowMs, rules.AllowZstd = now.UnixMilli(), o.AllowZstd
-	b, err := batch.Admit(in, rules)
+	b, err := batch.ValidateForAppend(in, rules)
 	if err != nil {
-		return Appended{}, err
+		return AppendResult{}, err
 	}
 	return p.Append(now, b, AppendOptions{Acks: o.Acks, Origin: producer.Client, Guard: o.Guard})
 }
 
-// Verify returns the verification guard (KIP-890) for the producer's next transactional batch,
+// TxnVerificationGuard returns the verification guard (KIP-890) for the producer's next transactional batch,
 // if this broker leads the partition. It returns producer.NoGuard if the producer already has
 // an open transaction in this partition. Otherwise the caller asks the transaction coordinator
 // whether the partition is part of the transaction and, if so, appends with the guard. Verify
-// returns this package's errors or *producer.EpochError.
-func (p *Partition) Verify(now time.Time, v producer.Verification) (producer.Guard, error) {
+// returns this package's errors or *producer.StaleEpochError.
+func (p *Partition) TxnVerificationGuard(now time.Time, v producer.TxnVerificationRequest) (producer.VerificationGuard, error) {
 	if err := p.checkAppendAllowed(AcksLeader); err != nil {
 		return producer.NoGuard, err
 	}
-	return p.log.Verify(now, v)
+	return p.log.TxnVerificationGuard(now, v)
 }
 
 func (p *Partition) checkAppendAllowed(acks Acks) error {
@@ -108,18 +108,18 @@ func (p *Partition) checkAppendAllowedLocked(acks Acks) error {
 
 // Append is like Produce, but for a batch that is already validated or that the broker itself
 // built.
-func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (Appended, error) {
+func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (AppendResult, error) {
 	resignations := p.resignations.Load()
 	a, err := p.append(now, b, o, -1)
 	if err != nil {
-		return Appended{}, err
+		return AppendResult{}, err
 	}
 	if a.FlushDue {
 		if err := p.flush(now); err != nil {
-			return Appended{}, err
+			return AppendResult{}, err
 		}
 	}
-	out := Appended{Base: a.Base, Last: a.Last, AppendTimeMs: -1, LogStart: p.LogStart(), Duplicate: a.Duplicate, Resignations: resignations}
+	out := AppendResult{Base: a.Base, Last: a.Last, AppendTimeMs: -1, LogStart: p.LogStartOffset(), Duplicate: a.Duplicate, Resignations: resignations}
 	if a.Duplicate || b.LogAppendTime() {
 		out.AppendTimeMs = a.TimestampMs
 	}
@@ -129,36 +129,36 @@ func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (Appen
 // append appends b to the leader's log and reports the new end offset to the replication
 // state. It fails if the current leader epoch differs from epoch, unless epoch is -1. Batches
 // from coordinators are not validated, but get the topic's timestamp type.
-func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch int32) (logstore.Appended, error) {
+func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch int32) (logstore.AppendResult, error) {
 	if o.Origin == producer.Coordinator && p.config.Load().Rules.LogAppendTime {
 		b.StampAppendTime(now.UnixMilli())
 	}
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	if err := p.checkAppendAllowedLocked(o.Acks); err != nil {
-		return logstore.Appended{}, err
+		return logstore.AppendResult{}, err
 	}
 	v := p.view.Load()
 	if epoch >= 0 && epoch != v.LeaderEpoch {
-		return logstore.Appended{}, &NotLeaderError{Leader: v.Leader, Epoch: v.LeaderEpoch}
+		return logstore.AppendResult{}, &NotLeaderError{Leader: v.Leader, Epoch: v.LeaderEpoch}
 	}
-	var a logstore.Appended
+	var a logstore.AppendResult
 	var err error
-	if b.Control() {
+	if b.IsControl() {
 		a, err = p.log.AppendMarker(now, b, v.LeaderEpoch, o.TxnVersion)
 	} else {
-		a, err = p.log.AppendGuarded(now, b, v.LeaderEpoch, o.Origin, o.Guard)
+		a, err = p.log.AppendWithVerificationGuard(now, b, v.LeaderEpoch, o.Origin, o.Guard)
 	}
 	// Report the new end offset even on error, because the log may have failed after writing
 	// the batch.
 	if end := p.End(); end > p.owner.state.End() {
-		p.stepLocked(now, state.Appended{End: end})
+		p.stepLocked(now, state.LeaderAppended{End: end})
 	}
 	if err != nil {
-		if diskFailed(err) {
+		if isDiskFailure(err) {
 			p.reportWriteFailure(err)
 		}
-		return logstore.Appended{}, p.failLocked(err)
+		return logstore.AppendResult{}, p.handleLogErrorLocked(err)
 	}
 	return a, nil
 }
@@ -167,7 +167,7 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 // *NotLeaderError or *OfflineError if this replica can no longer learn the outcome. It returns
 // *NotEnoughReplicasError if the records are committed but too few replicas are in sync now.
 // If ctx ends first, it returns ctx.Err(), and the records may still be committed later.
-func (p *Partition) WaitCommitted(ctx context.Context, b Appended) error {
+func (p *Partition) WaitCommitted(ctx context.Context, b AppendResult) error {
 	offset := b.Last + 1
 	p.owner.Lock()
 	if err := p.Err(); err != nil {
@@ -181,25 +181,25 @@ func (p *Partition) WaitCommitted(ctx context.Context, b Appended) error {
 		p.owner.Unlock()
 		return &NotLeaderError{Leader: v.Leader, Epoch: v.LeaderEpoch}
 	}
-	if done, err := p.owner.state.Committed(offset); done {
+	if done, err := p.owner.state.CommitResult(offset); done {
 		p.owner.Unlock()
 		return err
 	}
-	a, err := p.awaitAnswer(ctx, func(t state.Ticket) state.Event { return state.Wait{Ticket: t, Offset: offset} })
+	a, err := p.submitEventAndWait(ctx, func(t state.WaiterID) state.Event { return state.WaitForCommit{Ticket: t, Offset: offset} })
 	if err != nil {
 		return err
 	}
 	return a.Err
 }
 
-// awaitAnswer passes an event to the replication state and waits for the answer, which is matched by
+// submitEventAndWait passes an event to the replication state and waits for the answer, which is matched by
 // a new ticket (a request id). The caller must hold the p.owner lock; await releases it.
-func (p *Partition) awaitAnswer(ctx context.Context, ev func(state.Ticket) state.Event) (state.Answer, error) {
+func (p *Partition) submitEventAndWait(ctx context.Context, ev func(state.WaiterID) state.Event) (state.WaitResult, error) {
 	p.owner.tickets++
 	t := p.owner.tickets
-	ch := make(chan state.Answer, 1)
+	ch := make(chan state.WaitResult, 1)
 	if p.owner.waits == nil {
-		p.owner.waits = map[state.Ticket]chan state.Answer{}
+		p.owner.waits = map[state.WaiterID]chan state.WaitResult{}
 	}
 	p.owner.waits[t] = ch
 	p.stepLocked(time.Now(), ev(t))
@@ -217,7 +217,7 @@ func (p *Partition) awaitAnswer(ctx context.Context, ev func(state.Ticket) state
 		return a, nil
 	default:
 	}
-	p.stepLocked(time.Now(), state.Forget{Ticket: t})
+	p.stepLocked(time.Now(), state.CancelWait{Ticket: t})
 	delete(p.owner.waits, t)
-	return state.Answer{}, ctx.Err()
+	return state.WaitResult{}, ctx.Err()
 }

@@ -14,31 +14,31 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 )
 
-// Apply updates this broker's partitions to match a metadata image: it creates the assigned
+// ApplyMetadataImage updates this broker's partitions to match a metadata image: it creates the assigned
 // partitions, makes them leader or follower, and deletes the others. cfg returns a topic's
 // configuration in this image.
 //
-// If the image is older than the last applied image, Apply changes nothing and returns
-// *OldImageError. Any other error affects only individual partitions, which are then offline;
+// If the image is older than the last applied image, ApplyMetadataImage changes nothing and returns
+// *StaleMetadataImageError. Any other error affects only individual partitions, which are then offline;
 // each such error is logged.
-func (m *Manager) Apply(im *controller.Image, cfg func(topic string) TopicConfig) error {
+func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string) TopicConfig) error {
 	now := time.Now()
 	a := &imageApplier{m: m, im: im, cfg: cfg, now: now, configs: map[string]*TopicConfig{}}
 	if im.Offset < m.apply.offset {
-		return &OldImageError{Offset: im.Offset, Applied: m.apply.offset}
+		return &StaleMetadataImageError{Offset: im.Offset, Applied: m.apply.offset}
 	}
 	d := im.Delta()
 	if d == nil || d.Full || d.Since != m.apply.offset {
-		a.applyAll()
+		a.applyFullImage()
 	} else {
 		a.applyDelta(d)
 	}
 	m.apply.offset = im.Offset
-	a.flush()
+	a.flushLogsInBackground()
 	return errors.Join(a.errs...)
 }
 
-// imageApplier is the state of one call of Apply.
+// imageApplier is the state of one call of ApplyMetadataImage.
 type imageApplier struct {
 	m   *Manager
 	im  *controller.Image
@@ -60,9 +60,9 @@ type imageApplier struct {
 // (leader or follower).
 const maxFlushes = 16
 
-// flush syncs the logs of partitions with a new role in the background. Until then their
+// flushLogsInBackground syncs the logs of partitions with a new role in the background. Until then their
 // high watermark stays below the records that may not be on disk.
-func (a *imageApplier) flush() {
+func (a *imageApplier) flushLogsInBackground() {
 	if len(a.unflushed) == 0 {
 		return
 	}
@@ -85,7 +85,7 @@ func (a *imageApplier) flush() {
 	})
 }
 
-// AwaitFlushes waits until the background log syncs started by earlier calls of Apply have
+// AwaitFlushes waits until the background log syncs started by earlier calls of ApplyMetadataImage have
 // finished, or until ctx ends.
 func (m *Manager) AwaitFlushes(ctx context.Context) error {
 	done := m.apply.flushed.Load()
@@ -100,10 +100,10 @@ func (m *Manager) AwaitFlushes(ctx context.Context) error {
 	}
 }
 
-// applyAll applies the whole metadata image instead of a delta. It is used at startup and when
+// applyFullImage applies the whole metadata image instead of a delta. It is used at startup and when
 // images were skipped.
-func (a *imageApplier) applyAll() {
-	a.applyBrokers()
+func (a *imageApplier) applyFullImage() {
+	a.applyBrokerLiveness()
 	a.unseen = true
 	a.m.table.Range(func(name, _ any) bool {
 		if t, ok := a.im.Topic(name.(string)); ok {
@@ -118,14 +118,14 @@ func (a *imageApplier) applyAll() {
 		a.applyTopic(t)
 	}
 	for p := range a.m.Partitions() {
-		a.setConfig(p)
+		a.updatePartitionConfig(p)
 	}
 }
 
 // applyDelta applies the changes since the previous image.
-func (a *imageApplier) applyDelta(d *controller.Delta) {
+func (a *imageApplier) applyDelta(d *controller.MetadataDelta) {
 	if len(d.Brokers) > 0 {
-		a.applyBrokers()
+		a.applyBrokerLiveness()
 	}
 	for _, t := range d.Deleted {
 		a.removeDeletedTopic(t.Name, [16]byte{}) // If the topic was created again, d.Created has it.
@@ -139,8 +139,8 @@ func (a *imageApplier) applyDelta(d *controller.Delta) {
 	a.setChangedConfigs(d.Configs)
 }
 
-// config returns a topic's configuration. All partitions of the topic share it.
-func (a *imageApplier) config(topic string) *TopicConfig {
+// topicConfig returns a topic's configuration. All partitions of the topic share it.
+func (a *imageApplier) topicConfig(topic string) *TopicConfig {
 	cfg := a.configs[topic]
 	if cfg == nil {
 		cfg = new(TopicConfig)
@@ -155,28 +155,28 @@ func (a *imageApplier) config(topic string) *TopicConfig {
 func (a *imageApplier) setChangedConfigs(changed []controller.ConfigResource) {
 	if slices.ContainsFunc(changed, func(r controller.ConfigResource) bool { return r.Kind == controller.KindBroker }) {
 		for p := range a.m.Partitions() {
-			a.setConfig(p)
+			a.updatePartitionConfig(p)
 		}
 		return
 	}
 	for _, r := range changed {
 		if r.Kind == controller.KindTopic {
-			for _, p := range a.replicas(r.Name) {
-				a.setConfig(p)
+			for _, p := range a.localPartitionsOfTopic(r.Name) {
+				a.updatePartitionConfig(p)
 			}
 		}
 	}
 }
 
-func (a *imageApplier) setConfig(p *Partition) {
-	if cfg := a.config(p.topic); *cfg != p.Config() {
+func (a *imageApplier) updatePartitionConfig(p *Partition) {
+	if cfg := a.topicConfig(p.topic); *cfg != p.Config() {
 		p.setConfig(a.now, cfg)
 	}
 }
 
-// applyBrokers tells all partitions which brokers are alive.
-func (a *imageApplier) applyBrokers() {
-	var all state.Brokers
+// applyBrokerLiveness tells all partitions which brokers are alive.
+func (a *imageApplier) applyBrokerLiveness() {
+	var all state.RegisteredBrokers
 	for b := range a.im.Brokers() {
 		all = append(all, state.Broker{ID: b.ID, Epoch: b.Epoch, Fenced: b.Fenced, ShuttingDown: b.ShuttingDown})
 	}
@@ -186,8 +186,8 @@ func (a *imageApplier) applyBrokers() {
 	}
 }
 
-// replicas returns this broker's partitions of a topic, ordered by number.
-func (a *imageApplier) replicas(topic string) []*Partition {
+// localPartitionsOfTopic returns this broker's partitions of a topic, ordered by number.
+func (a *imageApplier) localPartitionsOfTopic(topic string) []*Partition {
 	h, ok := a.m.table.Load(topic)
 	if !ok {
 		return nil
@@ -202,7 +202,7 @@ func (a *imageApplier) removeDeletedTopic(topic string, id [16]byte) {
 	}
 	next := a.m.copyReplicas(topic)
 	var gone []*Partition
-	for _, p := range a.replicas(topic) {
+	for _, p := range a.localPartitionsOfTopic(topic) {
 		if p.id != id {
 			gone = append(gone, a.removeReplica(next, p))
 		}
@@ -243,29 +243,29 @@ func (a *imageApplier) assignRole(p *Partition, want *controller.Partition) {
 		return // This partition is unchanged.
 	}
 	p.assigned = want
-	before := p.View()
-	if p.step(a.now, state.Assigned{
+	before := p.LeaderAndISR()
+	if p.step(a.now, state.AssignmentReceived{
 		Leader: want.Leader, LeaderEpoch: want.LeaderEpoch, PartitionEpoch: want.PartitionEpoch,
 		Replicas: want.Replicas, ISR: want.ISR, Adding: want.Adding,
 	}) {
 		a.unflushed = append(a.unflushed, p)
 	}
-	after := p.View()
+	after := p.LeaderAndISR()
 	if before.Role == after.Role && before.LeaderEpoch == after.LeaderEpoch {
 		return
 	}
 	if before.Role == state.Leader {
-		a.m.opt.Leadership(Leadership{Partition: p, Epoch: before.LeaderEpoch})
+		a.m.opt.Leadership(LeadershipChange{Partition: p, Epoch: before.LeaderEpoch})
 	}
 	if after.Role == state.Leader {
-		a.m.opt.Leadership(Leadership{Partition: p, Epoch: after.LeaderEpoch, Leads: true})
+		a.m.opt.Leadership(LeadershipChange{Partition: p, Epoch: after.LeaderEpoch, Leads: true})
 	}
 }
 
 // openReplica creates a replica from the log on disk, or from a new one. If that fails, the
 // partition is offline until the broker restarts.
 func (a *imageApplier) openReplica(into *topicReplicas, t *controller.Topic, n int32) {
-	cfg := a.config(t.Name)
+	cfg := a.topicConfig(t.Name)
 	log, err := a.getOrCreateLog(t, n, cfg.Log)
 	if err != nil {
 		off := &OfflineError{Topic: t.Name, Partition: n, Err: err, id: t.ID}
@@ -286,11 +286,11 @@ func (a *imageApplier) getOrCreateLog(t *controller.Topic, n int32, cfg logstore
 			log.SetConfig(cfg)
 			return log, nil
 		}
-		if err := a.m.store.Delete(log); err != nil {
+		if err := a.m.store.DeleteLog(log); err != nil {
 			return nil, err
 		}
 	}
-	return a.m.store.Create(t.Name, n, t.ID, cfg)
+	return a.m.store.CreateLog(t.Name, n, t.ID, cfg)
 }
 
 // removeReplica stops serving a partition and removes it from the topic's replicas. The caller
@@ -304,9 +304,9 @@ func (a *imageApplier) removeReplica(from *topicReplicas, p *Partition) *Partiti
 // deleteLogs removes the logs of partitions that have already been removed from the Manager's
 // lookup table.
 func (a *imageApplier) deleteLogs(gone []*Partition) {
-	remove := a.m.store.Delete
+	remove := a.m.store.DeleteLog
 	if a.unseen {
-		remove = a.m.store.SetAside
+		remove = a.m.store.MarkLogAsStray
 	}
 	for _, p := range gone {
 		if a.unseen {

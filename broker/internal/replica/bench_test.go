@@ -20,7 +20,7 @@ func onDisk(b *testing.B) *Partition {
 		b.Fatal(err)
 	}
 	m := New(Options{Store: s, NodeID: 1})
-	b.Cleanup(func() { _ = m.Abandon() })
+	b.Cleanup(func() { _ = m.CloseUncleanly() })
 	a := &imageApplier{m: m, now: time.Now(), cfg: func(string) TopicConfig { return defaults() }, configs: map[string]*TopicConfig{}}
 	a.applyTopic(&controller.Topic{Name: "t", ID: id1, Partitions: []*controller.Partition{{Replicas: []int32{1}, ISR: []int32{1}, Leader: 1}}})
 	p, err := m.Partition("t", 0)
@@ -31,7 +31,7 @@ func onDisk(b *testing.B) *Partition {
 }
 
 func sized(bytesTotal, records int) batch.Batch {
-	bl := batch.NewBuilder(batch.Plain(0, -1))
+	bl := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 	value := bytes.Repeat([]byte{'x'}, (bytesTotal-batch.HeaderLen)/records-8)
 	for range records {
 		bl.Append(time.Now().UnixMilli(), nil, value)
@@ -130,7 +130,7 @@ func BenchmarkIdlePartitions(b *testing.B) {
 		b.Fatal(err)
 	}
 	m := New(Options{Store: s, NodeID: 1})
-	b.Cleanup(func() { _ = m.Abandon() })
+	b.Cleanup(func() { _ = m.CloseUncleanly() })
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
@@ -141,7 +141,7 @@ func BenchmarkIdlePartitions(b *testing.B) {
 	runtime.GC()
 	runtime.ReadMemStats(&after)
 	for b.Loop() {
-		m.refresh(began)
+		m.refreshPartitionsAndMetrics(began)
 	}
 	b.ReportMetric(float64(took.Microseconds())/count, "us/create")
 	b.ReportMetric(float64(after.HeapAlloc-before.HeapAlloc)/count, "B/partition")

@@ -19,36 +19,36 @@ type TopicConfig struct {
 	// MinISR is min.insync.replicas; 0 means 1.
 	MinISR int
 	// Rules validate produced batches. Produce sets NowMs and AllowZstd for each request.
-	Rules batch.Rules
+	Rules batch.ValidationRules
 }
 
 // commitRequiresFlush reports whether only synced records may be read and acknowledged.
 func (c *TopicConfig) commitRequiresFlush() bool { return c.Log.FlushMessages == 1 }
 
-// ConfigOf converts a topic's settings, resolved with the broker's defaults.
-func ConfigOf(v config.Values) TopicConfig {
+// NewTopicConfig converts a topic's settings, resolved with the broker's defaults.
+func NewTopicConfig(v config.Values) TopicConfig {
 	policy := config.SplitList(v(config.CleanupPolicy))
 	has := func(want string) bool { return slices.Contains(policy, want) }
 	c := TopicConfig{
 		MinISR: int(v.Int(config.MinInsyncReplicas)),
 		Log: logstore.Config{
 			SegmentBytes:       v.Int(config.SegmentBytes),
-			SegmentAge:         v.Millis(config.SegmentMs),
-			SegmentJitter:      v.Millis(config.SegmentJitterMs),
+			SegmentAge:         v.DurationFromMillis(config.SegmentMs),
+			SegmentJitter:      v.DurationFromMillis(config.SegmentJitterMs),
 			SegmentIndexBytes:  v.Int(config.SegmentIndexBytes),
 			IndexIntervalBytes: atLeastOne(v.Int(config.IndexIntervalBytes)),
 			RetentionBytes:     atLeastOne(v.Int(config.RetentionBytes)),
-			RetentionAge:       atLeastOne(v.Millis(config.RetentionMs)),
+			RetentionAge:       atLeastOne(v.DurationFromMillis(config.RetentionMs)),
 			Delete:             has("delete"),
 			Compact:            has("compact"),
 			MinCleanableRatio:  toLogstoreRatio(v.Float(config.MinCleanableDirtyRatio)),
-			MinCompactionLag:   v.Millis(config.MinCompactionLagMs),
-			DeleteRetention:    atLeastOne(v.Millis(config.DeleteRetentionMs)),
+			MinCompactionLag:   v.DurationFromMillis(config.MinCompactionLagMs),
+			DeleteRetention:    atLeastOne(v.DurationFromMillis(config.DeleteRetentionMs)),
 			FlushMessages:      v.Int(config.FlushMessages),
-			FileDeleteDelay:    atLeastOne(v.Millis(config.FileDeleteDelayMs)),
+			FileDeleteDelay:    atLeastOne(v.DurationFromMillis(config.FileDeleteDelayMs)),
 			Preallocate:        v.Bool(config.Preallocate),
 		},
-		Rules: batch.Rules{
+		Rules: batch.ValidationRules{
 			LogAppendTime: v(config.MessageTimestampType) == "LogAppendTime",
 			BeforeMaxMs:   v.Int(config.MessageTimestampBeforeMs),
 			AfterMaxMs:    v.Int(config.MessageTimestampAfterMs),
@@ -59,13 +59,13 @@ func ConfigOf(v config.Values) TopicConfig {
 			MaxRecordBytes: atLeastOne(v.Int(config.MaxDecompressedBytes)),
 		},
 	}
-	if d := v.Millis(config.FlushMs); d < math.MaxInt64 {
+	if d := v.DurationFromMillis(config.FlushMs); d < math.MaxInt64 {
 		c.Log.FlushInterval = atLeastOne(d)
 	}
-	if d := v.Millis(config.MaxCompactionLagMs); d < math.MaxInt64 {
+	if d := v.DurationFromMillis(config.MaxCompactionLagMs); d < math.MaxInt64 {
 		c.Log.MaxCompactionLag = d
 	}
-	c.Rules.Recompress, c.Rules.Codec, c.Rules.Level = compression(v)
+	c.Rules.Recompress, c.Rules.Codec, c.Rules.Level = compressionCodecAndLevel(v)
 	return c
 }
 
@@ -86,9 +86,9 @@ func toLogstoreRatio(r float64) float64 {
 	return r
 }
 
-// compression returns the codec and level for compression.type. recompress is false if
+// compressionCodecAndLevel returns the codec and level for compression.type. recompress is false if
 // batches are stored as they arrive.
-func compression(v config.Values) (recompress bool, c codec.Codec, level int) {
+func compressionCodecAndLevel(v config.Values) (recompress bool, c codec.Codec, level int) {
 	name := v(config.CompressionType)
 	switch strings.ToLower(name) {
 	case "producer":
@@ -114,15 +114,15 @@ func compression(v config.Values) (recompress bool, c codec.Codec, level int) {
 	return true, c, level
 }
 
-// Timing holds the broker's replication timeouts.
-type Timing struct {
+// Timeouts holds the broker's replication timeouts.
+type Timeouts struct {
 	// LagTime is Kafka's replica.lag.time.max.ms; 0 means 30 s.
 	LagTime time.Duration
 	// Backoff is Kafka's replica.fetch.backoff.ms; 0 means 1 s.
 	Backoff time.Duration
 }
 
-func (t Timing) withDefaults() Timing {
+func (t Timeouts) withDefaults() Timeouts {
 	if t.LagTime == 0 {
 		t.LagTime = 30 * time.Second
 	}

@@ -45,7 +45,7 @@ func TestFetchReadAgainDoesNotCount(t *testing.T) {
 		read := func(again bool) time.Time {
 			_, err := p.Read(time.Now(), ReadRequest{
 				CurrentEpoch: -1, LastFetchedEpoch: -1, Isolation: LogEnd,
-				Follower: &FollowerRead{ID: 2, BrokerEpoch: 11, Again: again},
+				Follower: &FollowerFetchInfo{ID: 2, BrokerEpoch: 11, Again: again},
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -66,13 +66,13 @@ func TestMarkedThenWoken(t *testing.T) {
 	h.c.create()
 	p := h.partition()
 	mustProduce(t, p, "a")
-	w := NewWaiter()
+	w := NewFetchWaiter()
 	p.Watch(w, Uncommitted, "u")
 	if _, err := p.DeleteRecords(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
 	select {
-	case <-w.C():
+	case <-w.WakeupChan():
 		t.Fatal("woken by a log start")
 	default:
 	}
@@ -101,9 +101,9 @@ func TestMissedImage(t *testing.T) {
 	h.c.create()
 	h.c.commitTo(nil, topic("u", id2, []int32{1}, []int32{1})...)
 	_ = h.image() // Made for somebody else.
-	h.c.commitTo(nil, &metadata.RemoveTopic{TopicID: id1})
+	h.c.commitTo(nil, &metadata.RemoveTopicRecord{TopicID: id1})
 	_ = h.image()
-	h.c.commit(&metadata.FeatureLevel{Name: "share.version", FeatureLevel: 1})
+	h.c.commit(&metadata.FeatureLevelRecord{Name: "share.version", FeatureLevel: 1})
 	if _, err := h.m.Partition("u", 0); err != nil {
 		t.Error(err)
 	}
@@ -116,22 +116,22 @@ func TestMissedImage(t *testing.T) {
 func TestAfterTheEnd(t *testing.T) {
 	replicated(t, func(t *testing.T, c *cluster) {
 		f := c.homes[1].partition()
-		ask, _, ok := f.NextFetch(time.Now())
+		ask, _, ok := f.NextFetchRequest(time.Now())
 		if !ok {
 			t.Fatal("nothing to fetch")
 		}
-		c.commit(&metadata.RemoveTopic{TopicID: id1})
-		if _, _, ok := f.NextFetch(time.Now()); ok {
+		c.commit(&metadata.RemoveTopicRecord{TopicID: id1})
+		if _, _, ok := f.NextFetchRequest(time.Now()); ok {
 			t.Error("fetches on")
 		}
-		before := f.View()
+		before := f.LeaderAndISR()
 		cfg := defaults()
 		f.setConfig(time.Now(), &cfg)
-		f.refresh(time.Now())
-		if f.Deliver(time.Now(), fetchedOK(ask, 0), values("x")) || f.End() != 0 {
+		f.detectLogChanges(time.Now())
+		if f.OnFetchResponse(time.Now(), fetchedOK(ask, 0), values("x")) || f.End() != 0 {
 			t.Error("takes records")
 		}
-		if f.View() != before {
+		if f.LeaderAndISR() != before {
 			t.Error("its state was stepped")
 		}
 	})
@@ -143,12 +143,12 @@ func TestDamagedResponse(t *testing.T) {
 		a, b := c.homes[0], c.homes[1]
 		mustProduce(t, a.partition(), "x")
 		f := b.partition()
-		ask, _, _ := f.NextFetch(time.Now())
+		ask, _, _ := f.NextFetchRequest(time.Now())
 		bad := values("x")
 		bad.SetLeaderEpoch(0)
 		bad[len(bad)-1] ^= 1
-		f.Deliver(time.Now(), fetchedOK(ask, 1), bad)
-		if _, _, ok := f.NextFetch(time.Now()); ok || f.End() != 0 {
+		f.OnFetchResponse(time.Now(), fetchedOK(ask, 1), bad)
+		if _, _, ok := f.NextFetchRequest(time.Now()); ok || f.End() != 0 {
 			t.Errorf("fetches at once, log ends at %d", f.End())
 		}
 		if !strings.Contains(b.log.String(), "could not be appended") {
@@ -171,7 +171,7 @@ func TestRun(t *testing.T) {
 		done := make(chan struct{})
 		go func() { h.m.Run(ctx); close(done) }()
 		mustProduce(t, h.partition(), "x")
-		h.fault.Inject(vfs.Rule{Op: vfs.OpRename, Err: errors.New("read-only"), Times: 30})
+		h.fault.Inject(vfs.FaultRule{Op: vfs.OpRename, Err: errors.New("read-only"), Times: 30})
 		time.Sleep(50 * time.Second)
 		cancel()
 		<-done

@@ -9,8 +9,8 @@
 //
 // Locking: the mutex Partition.owner serializes changes to a partition's log and replication
 // state. It is held during writes to the log, but never during a sync or while a caller waits.
-// Readers do not take it: they use the published state.View and log offsets. A partition's
-// list of watches and each Waiter have their own locks, which may be taken while
+// Readers do not take it: they use the published state.LeaderAndISR and log offsets. A partition's
+// list of watches and each FetchWaiter have their own locks, which may be taken while
 // Partition.owner is held.
 //
 // Other packages handle request formats and authorization (api), fetch sessions (session) and

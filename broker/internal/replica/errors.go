@@ -11,18 +11,18 @@ import (
 type (
 	// NotLeaderError is NOT_LEADER_OR_FOLLOWER.
 	NotLeaderError = state.NotLeaderError
-	// EpochError is FENCED_LEADER_EPOCH if Fenced, else UNKNOWN_LEADER_EPOCH.
-	EpochError = state.EpochError
+	// LeaderEpochMismatchError is FENCED_LEADER_EPOCH if Fenced, else UNKNOWN_LEADER_EPOCH.
+	LeaderEpochMismatchError = state.LeaderEpochMismatchError
 	// UnknownReplicaError is UNKNOWN_LEADER_EPOCH if HasEpoch, else
 	// NOT_LEADER_OR_FOLLOWER.
 	UnknownReplicaError = state.UnknownReplicaError
-	// StaleBrokerError is NOT_LEADER_OR_FOLLOWER.
-	StaleBrokerError = state.StaleBrokerError
+	// StaleBrokerEpochError is NOT_LEADER_OR_FOLLOWER.
+	StaleBrokerEpochError = state.StaleBrokerEpochError
 	// NotEnoughReplicasError is NOT_ENOUGH_REPLICAS_AFTER_APPEND if Appended, else
 	// NOT_ENOUGH_REPLICAS.
 	NotEnoughReplicasError = state.NotEnoughReplicasError
 	// OffsetError is OFFSET_OUT_OF_RANGE.
-	OffsetError = logstore.OffsetError
+	OffsetError = logstore.OffsetOutOfRangeError
 )
 
 // UnknownPartitionError means that this broker has no replica of the partition. Kafka's
@@ -63,19 +63,19 @@ func (e *OffsetNotAvailableError) Error() string {
 	return fmt.Sprintf("high watermark %d has not reached %d, where the leader epoch began", e.HighWatermark, e.EpochStart)
 }
 
-// PolicyError means that a topic with cleanup.policy=compact allows no deletion by offset.
+// PolicyViolationError means that a topic with cleanup.policy=compact allows no deletion by offset.
 // Kafka's POLICY_VIOLATION.
-type PolicyError struct{ Topic string }
+type PolicyViolationError struct{ Topic string }
 
-func (e *PolicyError) Error() string {
+func (e *PolicyViolationError) Error() string {
 	return fmt.Sprintf("records of %s cannot be deleted: its cleanup.policy is compact", e.Topic)
 }
 
-// OldImageError means that a metadata image is older than one that was applied before: the
+// StaleMetadataImageError means that a metadata image is older than one that was applied before: the
 // metadata log has lost records or belongs to another cluster.
-type OldImageError struct{ Offset, Applied int64 }
+type StaleMetadataImageError struct{ Offset, Applied int64 }
 
-func (e *OldImageError) Error() string {
+func (e *StaleMetadataImageError) Error() string {
 	return fmt.Sprintf("the metadata ends at offset %d, but this broker has applied it up to %d: "+
 		"the controllers have lost metadata, or are those of another cluster; no partition was changed", e.Offset, e.Applied)
 }

@@ -32,7 +32,7 @@ func flushing(t testing.TB) (*home, *Partition) {
 func TestFlushBeforeCommit(t *testing.T) {
 	h, p := flushing(t)
 	var seen []int64
-	h.fault.BeforeSync(func(e vfs.Event) {
+	h.fault.SetBeforeSyncHook(func(e vfs.Call) {
 		if strings.HasSuffix(e.Path, ".log") {
 			seen = append(seen, p.HighWatermark())
 		}
@@ -47,12 +47,12 @@ func TestFlushBeforeCommit(t *testing.T) {
 		t.Errorf("high watermark at each sync: %v", seen)
 	}
 	// Power cut: only what was synced survives.
-	crashed := h.mem.Crash(rand.New(rand.NewPCG(3, 4)), vfs.CrashLoseAll)
+	crashed := h.mem.SimulateCrash(rand.New(rand.NewPCG(3, 4)), vfs.CrashLoseAll)
 	s, err := logstore.Open(logstore.Options{Dir: "/data", FS: crashed})
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = s.Load(t.Context(), func(string, int32, [16]byte) (logstore.Config, logstore.Keep) {
+	err = s.Load(t.Context(), func(string, int32, [16]byte) (logstore.Config, logstore.DirLoadAction) {
 		return logstore.Config{}, logstore.KeepLog
 	})
 	if err != nil {
@@ -61,7 +61,7 @@ func TestFlushBeforeCommit(t *testing.T) {
 	if l, ok := s.Log("t", 0); !ok || l.End().Offset != 3 {
 		t.Error("records were lost")
 	}
-	if err := s.Abandon(); err != nil {
+	if err := s.CloseWithoutFlush(); err != nil {
 		t.Error(err)
 	}
 }
@@ -72,7 +72,7 @@ func TestFlushIsShared(t *testing.T) {
 	mustProduce(t, p, "makes the files")
 	var syncs atomic.Int32
 	entered, release := make(chan struct{}, 100), make(chan struct{})
-	h.fault.BeforeSync(func(e vfs.Event) {
+	h.fault.SetBeforeSyncHook(func(e vfs.Call) {
 		if strings.HasSuffix(e.Path, ".log") {
 			syncs.Add(1)
 			entered <- struct{}{}
@@ -108,9 +108,9 @@ func TestFlushIsShared(t *testing.T) {
 func TestFailedSyncTakesThePartitionOffline(t *testing.T) {
 	h, p := flushing(t)
 	mustProduce(t, p, "good")
-	w := NewWaiter()
+	w := NewFetchWaiter()
 	p.Watch(w, Uncommitted, nil)
-	h.fault.Inject(vfs.Rule{Op: vfs.OpSync, Path: "*.log", Err: errors.New("bad block"), Times: 1})
+	h.fault.Inject(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: errors.New("bad block"), Times: 1})
 	var off *OfflineError
 	if _, err := p.Produce(time.Now(), values("x"), ProduceOptions{Acks: AcksAll}); !errors.As(err, &off) {
 		t.Fatal(err)
@@ -122,11 +122,11 @@ func TestFailedSyncTakesThePartitionOffline(t *testing.T) {
 	if _, err := p.Read(time.Now(), ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1}); !errors.As(err, &off) {
 		t.Error(err)
 	}
-	if err := p.WaitCommitted(t.Context(), Appended{Last: 1}); !errors.As(err, &off) {
+	if err := p.WaitCommitted(t.Context(), AppendResult{Last: 1}); !errors.As(err, &off) {
 		t.Error(err)
 	}
 	select {
-	case <-w.C():
+	case <-w.WakeupChan():
 	default:
 		t.Error("who watches was not told")
 	}
@@ -140,7 +140,7 @@ func TestFullDiskRefusesAndGoesOn(t *testing.T) {
 	h.c.create()
 	p := h.partition()
 	mustProduce(t, p, "a")
-	h.fault.Inject(vfs.Rule{Op: vfs.OpWrite, Path: "*.log", Err: errors.New("no space left"), Times: 1})
+	h.fault.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: errors.New("no space left"), Times: 1})
 	var refused *logstore.StorageError
 	if _, err := p.Produce(time.Now(), values("x"), ProduceOptions{}); !errors.As(err, &refused) {
 		t.Fatal(err)
@@ -156,18 +156,18 @@ func TestFullDiskRefusesAndGoesOn(t *testing.T) {
 func TestApplyWaitsForNoSync(t *testing.T) {
 	h, p := flushing(t)
 	mustProduce(t, p, "a")
-	if err := h.m.Abandon(); err != nil {
+	if err := h.m.CloseUncleanly(); err != nil {
 		t.Fatal(err)
 	}
 	release := make(chan struct{})
-	h.fault.BeforeSync(func(e vfs.Event) {
+	h.fault.SetBeforeSyncHook(func(e vfs.Call) {
 		if strings.HasSuffix(e.Path, ".log") {
 			<-release
 		}
 	})
 	h.open()
 	p = h.partition()
-	if v := p.View(); v.Role != state.Leader || p.HighWatermark() != 0 {
+	if v := p.LeaderAndISR(); v.Role != state.Leader || p.HighWatermark() != 0 {
 		t.Errorf("before the sync: role %v, high watermark %d", v.Role, p.HighWatermark())
 	}
 	close(release)

@@ -9,26 +9,26 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// NextFetch returns the next fetch request to send to the leader. If ok is false, there is
+// NextFetchRequest returns the next fetch request to send to the leader. If ok is false, there is
 // nothing to send now and retry is the time to call again. A zero retry means to wait until
 // the partition's state changes.
-func (p *Partition) NextFetch(now time.Time) (f state.Fetch, retry time.Time, ok bool) {
+func (p *Partition) NextFetchRequest(now time.Time) (f state.FetchRequest, retry time.Time, ok bool) {
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	if p.owner.closed || p.Err() != nil {
-		return state.Fetch{}, time.Time{}, false
+		return state.FetchRequest{}, time.Time{}, false
 	}
-	f, ok = p.owner.state.NextFetch(now)
+	f, ok = p.owner.state.NextFetchRequest(now)
 	if !ok {
-		retry = p.owner.state.NotBefore()
+		retry = p.owner.state.FetchBackoffDeadline()
 	}
 	return f, retry, ok
 }
 
-// Deliver handles the leader's response to a fetch, with its records. If askBounds is true,
+// OnFetchResponse handles the leader's response to a fetch, with its records. If askBounds is true,
 // the caller asks the leader for its earliest and latest offset and passes them to
-// DeliverBounds.
-func (p *Partition) Deliver(now time.Time, f state.Fetched, records []byte) (askBounds bool) {
+// OnLeaderOffsetRange.
+func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived, records []byte) (askBounds bool) {
 	records = batchesUpToEpoch(records, f.Request.CurrentEpoch)
 	f.Records = len(records) > 0
 	p.owner.Lock()
@@ -39,7 +39,7 @@ func (p *Partition) Deliver(now time.Time, f state.Fetched, records []byte) (ask
 	eff := p.stepLocked(now, f)
 	flush := eff.Flush
 	if eff.Append {
-		flush = p.writeLocked(now, records)
+		flush = p.appendAsFollowerLocked(now, records)
 	}
 	p.owner.Unlock()
 	if flush {
@@ -48,26 +48,26 @@ func (p *Partition) Deliver(now time.Time, f state.Fetched, records []byte) (ask
 	return eff.AskBounds
 }
 
-// DeliverBounds handles the leader's earliest and latest offset.
-func (p *Partition) DeliverBounds(now time.Time, b state.Bounds) {
+// OnLeaderOffsetRange handles the leader's earliest and latest offset.
+func (p *Partition) OnLeaderOffsetRange(now time.Time, b state.LeaderOffsetRange) {
 	if p.step(now, b) {
 		_ = p.flush(now)
 	}
 }
 
-// writeLocked appends the leader's records to the follower's log.
-func (p *Partition) writeLocked(now time.Time, records []byte) (flush bool) {
-	err := p.log.AppendReplica(now, records)
+// appendAsFollowerLocked appends the leader's records to the follower's log.
+func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte) (flush bool) {
+	err := p.log.AppendAsFollower(now, records)
 	end := p.End()
 	if err == nil {
-		return p.stepLocked(now, state.Written{End: end}).Flush
+		return p.stepLocked(now, state.FollowerAppended{End: end}).Flush
 	}
-	_ = p.failLocked(err)
-	if !isError[*logstore.StorageError](err) { // p.log logs storage errors itself, and only once.
+	_ = p.handleLogErrorLocked(err)
+	if !isErrorOfType[*logstore.StorageError](err) { // p.log logs storage errors itself, and only once.
 		p.logger.Error("records of the leader could not be appended", slog.String("topic", p.topic),
 			slog.Int("partition", int(p.number)), slog.Int64("log_end", end), slog.Any("err", err))
 	}
-	return p.stepLocked(now, state.WriteFailed{End: end}).Flush
+	return p.stepLocked(now, state.FollowerAppendFailed{End: end}).Flush
 }
 
 // batchesUpToEpoch drops the batches whose leader epoch is newer than the epoch of the fetch request.
@@ -75,7 +75,7 @@ func (p *Partition) writeLocked(now time.Time, records []byte) (flush bool) {
 // this log (KAFKA-18723).
 func batchesUpToEpoch(records []byte, epoch int32) []byte {
 	for rest := records; len(rest) > 0; {
-		b, after, err := batch.Next(rest)
+		b, after, err := batch.ParseNext(rest)
 		if err != nil {
 			break // The later append reports the corrupt batch.
 		}
@@ -87,8 +87,8 @@ func batchesUpToEpoch(records []byte, epoch int32) []byte {
 	return records
 }
 
-// Answered handles the controller's response to a proposed ISR change.
-func (p *Partition) Answered(now time.Time, a state.Answered) {
+// OnAlterPartitionResponse handles the controller's response to a proposed ISR change.
+func (p *Partition) OnAlterPartitionResponse(now time.Time, a state.ISRResponseReceived) {
 	if p.step(now, a) {
 		p.flushInBackground()
 	}

@@ -33,7 +33,7 @@ type cluster struct {
 	offset int64
 	log    []coordinator.Record
 	homes  []*home
-	// failing: Apply is expected to fail.
+	// failing: ApplyMetadataImage is expected to fail.
 	failing bool
 }
 
@@ -42,14 +42,14 @@ type home struct {
 	c          *cluster
 	node       int32
 	mem        *vfs.Mem
-	fault      *vfs.Fault // Over mem.
+	fault      *vfs.FaultFS // Over mem.
 	store      *logstore.Store
 	m          *Manager
-	images     *controller.Replica
+	images     *controller.ImageBuilder
 	cfg        map[string]TopicConfig
 	log        bytes.Buffer
 	led        []string // What Leadership told.
-	asked      []state.Proposal
+	asked      []state.ISRProposal
 	cannotLead error // What CannotLead told last.
 }
 
@@ -57,18 +57,18 @@ type home struct {
 func newCluster(t testing.TB, n int) *cluster {
 	c := &cluster{t: t}
 	for i := range n {
-		h := &home{c: c, node: int32(i + 1), mem: vfs.NewMem(), cfg: map[string]TopicConfig{}}
-		h.fault = vfs.NewFault(h.mem)
+		h := &home{c: c, node: int32(i + 1), mem: vfs.NewMemFS(), cfg: map[string]TopicConfig{}}
+		h.fault = vfs.NewFaultFS(h.mem)
 		h.start()
 		c.homes = append(c.homes, h)
 	}
-	c.commit(&metadata.FeatureLevel{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.Level42IV1)})
+	c.commit(&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.Level42IV1)})
 	for i := range n {
-		c.commit(&metadata.RegisterBroker{BrokerID: int32(i + 1), BrokerEpoch: int64(10 + i), LogDirs: [][16]byte{{byte(i + 1)}}})
+		c.commit(&metadata.RegisterBrokerRecord{BrokerID: int32(i + 1), BrokerEpoch: int64(10 + i), LogDirs: [][16]byte{{byte(i + 1)}}})
 	}
 	t.Cleanup(func() {
 		for _, h := range c.homes {
-			if err := h.m.Abandon(); err != nil {
+			if err := h.m.CloseUncleanly(); err != nil {
 				t.Error("closing:", err)
 			}
 		}
@@ -98,9 +98,9 @@ func (h *home) open() {
 	}
 	h.m = New(Options{
 		Store: h.store, NodeID: h.node, Logger: slog.New(slog.NewTextHandler(&h.log, nil)),
-		Propose:    func(_ *Partition, p state.Proposal) { h.asked = append(h.asked, p) },
+		Propose:    func(_ *Partition, p state.ISRProposal) { h.asked = append(h.asked, p) },
 		CannotLead: func(err error) { h.cannotLead = err },
-		Leadership: func(l Leadership) {
+		Leadership: func(l LeadershipChange) {
 			gone := ""
 			if l.Gone {
 				gone = " gone"
@@ -108,17 +108,17 @@ func (h *home) open() {
 			h.led = append(h.led, fmt.Sprintf("%s-%d epoch %d leads %v%s", l.Partition.Topic(), l.Partition.Number(), l.Epoch, l.Leads, gone))
 		},
 	})
-	h.images = controller.NewReplica("cluster", nil)
+	h.images = controller.NewImageBuilder("cluster", nil)
 	for i, rec := range h.c.log {
-		if err := h.images.Replay(coordinator.At{Offset: int64(i)}, rec); err != nil {
+		if err := h.images.Replay(coordinator.RecordMetadata{Offset: int64(i)}, rec); err != nil {
 			t.Fatal(err)
 		}
 	}
 	im := h.image()
-	if err := h.m.Load(context.Background(), im, h.topicConfig); err != nil {
+	if err := h.m.LoadLogs(context.Background(), im, h.topicConfig); err != nil {
 		t.Fatal(err)
 	}
-	if err := h.m.Apply(im, h.topicConfig); err != nil {
+	if err := h.m.ApplyMetadataImage(im, h.topicConfig); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -138,16 +138,16 @@ func (c *cluster) commit(recs ...metadata.Record) { c.commitTo(c.homes, recs...)
 func (c *cluster) commitTo(homes []*home, recs ...metadata.Record) {
 	c.t.Helper()
 	for _, r := range recs {
-		rec := coordinator.Record{Value: metadata.Encode(r, metadata.Level42IV1.VersionOf(r))}
+		rec := coordinator.Record{Value: metadata.Encode(r, metadata.Level42IV1.RecordVersion(r))}
 		for _, h := range c.homes {
-			if err := h.images.Replay(coordinator.At{Offset: int64(len(c.log))}, rec); err != nil {
+			if err := h.images.Replay(coordinator.RecordMetadata{Offset: int64(len(c.log))}, rec); err != nil {
 				c.t.Fatal(err)
 			}
 		}
 		c.log = append(c.log, rec)
 	}
 	for _, h := range homes {
-		if err := h.m.Apply(h.image(), h.topicConfig); (err != nil) != c.failing {
+		if err := h.m.ApplyMetadataImage(h.image(), h.topicConfig); (err != nil) != c.failing {
 			c.t.Fatal(err)
 		}
 	}
@@ -156,7 +156,7 @@ func (c *cluster) commitTo(homes []*home, recs ...metadata.Record) {
 func defaults() TopicConfig {
 	return TopicConfig{
 		Log:   logstore.Config{Delete: true},
-		Rules: batch.Rules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: 3_600_000, MaxBytes: 1 << 20},
+		Rules: batch.ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: 3_600_000, MaxBytes: 1 << 20},
 	}
 }
 
@@ -171,13 +171,13 @@ func (h *home) topicConfig(topic string) TopicConfig {
 // of isr.
 func topic(name string, id [16]byte, replicas, isr []int32) []metadata.Record {
 	return []metadata.Record{
-		&metadata.Topic{Name: name, TopicID: id},
+		&metadata.TopicRecord{Name: name, TopicID: id},
 		partitionOf(id, 0, replicas, isr, 0),
 	}
 }
 
-func partitionOf(id [16]byte, n int32, replicas, isr []int32, epoch int32) *metadata.Partition {
-	return &metadata.Partition{
+func partitionOf(id [16]byte, n int32, replicas, isr []int32, epoch int32) *metadata.PartitionRecord {
+	return &metadata.PartitionRecord{
 		TopicID: id, PartitionID: n, Replicas: replicas, ISR: isr, Leader: isr[0],
 		LeaderEpoch: epoch, PartitionEpoch: epoch, Directories: make([][16]byte, len(replicas)),
 	}
@@ -205,14 +205,14 @@ func (h *home) partition() *Partition {
 func values(vs ...string) batch.Batch { return valuesAt(time.Now(), vs...) }
 
 func valuesAt(at time.Time, vs ...string) batch.Batch {
-	b := batch.NewBuilder(batch.Plain(0, -1))
+	b := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 	for _, v := range vs {
 		b.Append(at.UnixMilli(), []byte("k"), []byte(v))
 	}
 	return b.Build()
 }
 
-func mustProduce(t testing.TB, p *Partition, vs ...string) Appended {
+func mustProduce(t testing.TB, p *Partition, vs ...string) AppendResult {
 	t.Helper()
 	a, err := p.Produce(time.Now(), values(vs...), ProduceOptions{Acks: AcksLeader})
 	if err != nil {
@@ -222,7 +222,7 @@ func mustProduce(t testing.TB, p *Partition, vs ...string) Appended {
 }
 
 // contents reads the values that a consumer sees from an offset on.
-func contents(t testing.TB, p *Partition, from int64, iso Isolation) string {
+func contents(t testing.TB, p *Partition, from int64, iso IsolationLevel) string {
 	t.Helper()
 	r, err := p.Read(time.Now(), ReadRequest{Offset: from, CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: iso, AnyReplica: true})
 	if err != nil {
@@ -235,7 +235,7 @@ func contents(t testing.TB, p *Partition, from int64, iso Isolation) string {
 func bytesOf(t testing.TB, r ReadResult) []byte {
 	t.Helper()
 	buf := make([]byte, r.Span.Len())
-	if err := r.Span.Copy(buf); err != nil {
+	if err := r.Span.CopyTo(buf); err != nil {
 		t.Fatal(err)
 	}
 	r.Span.Release()
@@ -245,7 +245,7 @@ func bytesOf(t testing.TB, r ReadResult) []byte {
 func batchesIn(t testing.TB, in []byte) (all []batch.Batch) {
 	t.Helper()
 	for len(in) > 0 {
-		b, rest, err := batch.Next(in)
+		b, rest, err := batch.ParseNext(in)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -258,12 +258,12 @@ func valuesIn(t testing.TB, in []byte) string {
 	t.Helper()
 	var out []string
 	for len(in) > 0 {
-		b, rest, err := batch.Next(in)
+		b, rest, err := batch.ParseNext(in)
 		if err != nil {
 			t.Fatal(err)
 		}
 		it := b.Records(1 << 20)
-		for it.Next() && !b.Control() {
+		for it.Next() && !b.IsControl() {
 			out = append(out, string(it.Record().Value))
 		}
 		if err := it.Err(); err != nil {
@@ -280,40 +280,40 @@ func pump(t testing.TB, l, f *home) {
 	t.Helper()
 	follower := f.partition()
 	now := time.Now()
-	ask, _, ok := follower.NextFetch(now)
+	ask, _, ok := follower.NextFetchRequest(now)
 	if !ok {
 		return
 	}
 	r, err := l.partition().Read(now, ReadRequest{
 		Offset: ask.Offset, CurrentEpoch: ask.CurrentEpoch, LastFetchedEpoch: ask.LastEpoch,
 		MaxBytes: 1 << 20, MinOne: true, Isolation: LogEnd,
-		Follower: &FollowerRead{ID: f.node, BrokerEpoch: int64(9 + f.node), LogStart: ask.LogStart},
+		Follower: &FollowerFetchInfo{ID: f.node, BrokerEpoch: int64(9 + f.node), LogStart: ask.LogStart},
 	})
-	got := state.Fetched{Request: ask}
+	got := state.FetchResponseReceived{Request: ask}
 	if err != nil {
 		got.Failure = state.Later
 		if _, ok := errors.AsType[*OffsetError](err); ok {
 			got.Failure = state.OutOfRange
 		}
-		if follower.Deliver(now, got, nil) {
-			follower.DeliverBounds(now, state.Bounds{
-				CurrentEpoch: ask.CurrentEpoch, Start: l.partition().LogStart(), End: l.partition().End(),
+		if follower.OnFetchResponse(now, got, nil) {
+			follower.OnLeaderOffsetRange(now, state.LeaderOffsetRange{
+				CurrentEpoch: ask.CurrentEpoch, Start: l.partition().LogStartOffset(), End: l.partition().End(),
 			})
 		}
 		return
 	}
 	got.Diverging, got.HighWatermark, got.LogStart = r.Diverging, r.HighWatermark, r.LogStart
-	follower.Deliver(now, got, bytesOf(t, r))
+	follower.OnFetchResponse(now, got, bytesOf(t, r))
 }
 
 // fetchedOK is a leader's answer to ask, with records.
-func fetchedOK(ask state.Fetch, hw int64) state.Fetched {
-	return state.Fetched{Request: ask, HighWatermark: hw, Records: true}
+func fetchedOK(ask state.FetchRequest, hw int64) state.FetchResponseReceived {
+	return state.FetchResponseReceived{Request: ask, HighWatermark: hw, Records: true}
 }
 
 // transactional makes a batch of a transaction.
 func transactional(pid int64, seq int32, vs ...string) batch.Batch {
-	meta := batch.Plain(0, -1)
+	meta := batch.DefaultHeaderFields(0, -1)
 	meta.ProducerID, meta.ProducerEpoch, meta.BaseSequence, meta.Transactional = pid, 0, seq, true
 	b := batch.NewBuilder(meta)
 	for _, v := range vs {
@@ -324,9 +324,9 @@ func transactional(pid int64, seq int32, vs ...string) batch.Batch {
 
 func endTxn(t testing.TB, p *Partition, pid int64, commit bool) {
 	t.Helper()
-	meta := batch.Plain(0, -1)
+	meta := batch.DefaultHeaderFields(0, -1)
 	meta.ProducerID, meta.ProducerEpoch, meta.Transactional = pid, 0, true
-	_, err := p.Append(time.Now(), batch.EndTxn(meta, commit, 0, time.Now().UnixMilli()), AppendOptions{Acks: AcksAll, Origin: producer.Coordinator})
+	_, err := p.Append(time.Now(), batch.NewEndTxnMarker(meta, commit, 0, time.Now().UnixMilli()), AppendOptions{Acks: AcksAll, Origin: producer.Coordinator})
 	if err != nil {
 		t.Fatal(err)
 	}

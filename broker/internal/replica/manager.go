@@ -22,21 +22,21 @@ type Options struct {
 	Store  *logstore.Store
 	NodeID int32
 	Logger *slog.Logger // Default: none.
-	Timing Timing
+	Timing Timeouts
 	// Metrics are updated by the Manager. Default: unregistered metrics.
 	Metrics *Metrics
 
 	// Propose sends an ISR change to the controller. The response must be passed to
-	// Partition.Answered. Propose is called under the partition's lock, so it must not block
+	// Partition.OnAlterPartitionResponse. Propose is called under the partition's lock, so it must not block
 	// or call the partition's methods. Default: nothing is proposed.
-	Propose func(*Partition, state.Proposal)
-	// Fetch is called when the result of a follower's NextFetch may have changed. It is called
+	Propose func(*Partition, state.ISRProposal)
+	// Fetch is called when the result of a follower's NextFetchRequest may have changed. It is called
 	// under the partition's lock, so it must not block or call any method of the partition
-	// except View. Default: no partition is fetched.
+	// except LeaderAndISR. Default: no partition is fetched.
 	Fetch func(*Partition)
 	// Leadership is called when this broker starts or stops leading a partition, and when
-	// it loses a replica. Apply calls it, in order. It must not block. Default: no call.
-	Leadership func(Leadership)
+	// it loses a replica. ApplyMetadataImage calls it, in order. It must not block. Default: no call.
+	Leadership func(LeadershipChange)
 	// CannotLead is called when this broker cannot write to a partition that it leads, while
 	// another replica is in sync. The controller elects that replica only if this broker goes
 	// away. It is called under the partition's lock and must not block. Default: no call.
@@ -45,9 +45,9 @@ type Options struct {
 	background *sync.WaitGroup // Tracks the partitions' background goroutines.
 }
 
-// Leadership reports that this broker has become the leader of a partition in a given epoch,
+// LeadershipChange reports that this broker has become the leader of a partition in a given epoch,
 // or has stopped being its leader.
-type Leadership struct {
+type LeadershipChange struct {
 	Partition *Partition
 	Epoch     int32
 	Leads     bool
@@ -65,15 +65,15 @@ func (o Options) withDefaults() Options {
 		o.Metrics = NewMetrics(nil)
 	}
 	if o.Leadership == nil {
-		o.Leadership = func(Leadership) {}
+		o.Leadership = func(LeadershipChange) {}
 	}
 	o.Timing = o.Timing.withDefaults()
 	o.background = &sync.WaitGroup{}
 	return o
 }
 
-// Manager holds one broker's replicas in one data directory. Call Load first, then Apply with
-// each metadata image. Apply, Load and Close must not run concurrently; all other methods are
+// Manager holds one broker's replicas in one data directory. Call LoadLogs first, then ApplyMetadataImage with
+// each metadata image. ApplyMetadataImage, LoadLogs and Close must not run concurrently; all other methods are
 // safe for concurrent use.
 type Manager struct {
 	opt    Options
@@ -83,12 +83,12 @@ type Manager struct {
 	// table maps a topic name to a *topicReplicas. Entries are replaced, never modified.
 	table sync.Map
 
-	apply struct { // All fields except flushed are used only by Apply.
+	apply struct { // All fields except flushed are used only by ApplyMetadataImage.
 		offset  int64 // Offset of the last applied image; -1 before the first.
-		brokers state.Brokers
+		brokers state.RegisteredBrokers
 		flushes chan struct{} // Semaphore that limits concurrent log syncs after role changes.
-		// flushed holds a channel that is closed when all log syncs that Apply has started so
-		// far have finished; nil if Apply has started none.
+		// flushed holds a channel that is closed when all log syncs that ApplyMetadataImage has started so
+		// far have finished; nil if ApplyMetadataImage has started none.
 		flushed atomic.Pointer[chan struct{}]
 	}
 }
@@ -123,13 +123,13 @@ func New(o Options) *Manager {
 	return m
 }
 
-// Load opens the logs on disk that the image assigns to this broker and renames the
+// LoadLogs opens the logs on disk that the image assigns to this broker and renames the
 // directories of all others to "-stray". cfg returns a topic's configuration.
 //
-// If a log's topic id file is missing or damaged, Load assigns the log to the current topic of
+// If a log's topic id file is missing or damaged, LoadLogs assigns the log to the current topic of
 // the same name.
-func (m *Manager) Load(ctx context.Context, im *controller.Image, cfg func(topic string) TopicConfig) error {
-	err := m.store.Load(ctx, func(topic string, n int32, id [16]byte) (logstore.Config, logstore.Keep) {
+func (m *Manager) LoadLogs(ctx context.Context, im *controller.Image, cfg func(topic string) TopicConfig) error {
+	err := m.store.Load(ctx, func(topic string, n int32, id [16]byte) (logstore.Config, logstore.DirLoadAction) {
 		t, ok := im.TopicByID(id)
 		if named, exists := im.Topic(topic); exists && isDamagedTopicID(id, named.ID) {
 			t, ok = named, true
@@ -208,7 +208,7 @@ type LogDir struct {
 // LogDir describes the data directory.
 func (m *Manager) LogDir() LogDir {
 	d := LogDir{Path: m.store.Dir(), TotalBytes: -1, UsableBytes: -1}
-	total, usable, err := m.store.Usage()
+	total, usable, err := m.store.DiskUsage()
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
 	case err != nil:
@@ -238,11 +238,11 @@ func (m *Manager) Run(ctx context.Context) {
 			failing = m.maintainStore(now, failing)
 			if now.Sub(refreshed) >= refreshEvery {
 				refreshed = now
-				m.refresh(now)
+				m.refreshPartitionsAndMetrics(now)
 			}
 			if now.Sub(ticked) >= m.opt.Timing.LagTime/2 {
 				ticked = now
-				m.Tick(now)
+				m.CheckLaggingFollowers(now)
 			}
 		}
 	}
@@ -251,7 +251,7 @@ func (m *Manager) Run(ctx context.Context) {
 // maintainStore runs the store's periodic maintenance. It logs a persistent failure only once, not
 // every second.
 func (m *Manager) maintainStore(now time.Time, failing bool) bool {
-	err := m.store.Maintain(now)
+	err := m.store.RunMaintenance(now)
 	switch {
 	case err != nil && !failing:
 		m.logger.Error("maintenance of the data directory failed, it is tried again each second",
@@ -267,11 +267,11 @@ func firstLine(s string) string {
 	return line
 }
 
-func (m *Manager) refresh(now time.Time) {
+func (m *Manager) refreshPartitionsAndMetrics(now time.Time) {
 	leaders, offline := 0, 0
 	for p := range m.Partitions() {
-		p.refresh(now)
-		if p.View().Role == state.Leader {
+		p.detectLogChanges(now)
+		if p.LeaderAndISR().Role == state.Leader {
 			leaders++
 		}
 		if p.Err() != nil {
@@ -283,12 +283,12 @@ func (m *Manager) refresh(now time.Time) {
 	m.opt.Metrics.Offline.Set(float64(offline))
 }
 
-// Tick proposes to drop followers that lag too long from the in-sync replicas. Run calls
+// CheckLaggingFollowers proposes to drop followers that lag too long from the in-sync replicas. Run calls
 // it.
-func (m *Manager) Tick(now time.Time) {
+func (m *Manager) CheckLaggingFollowers(now time.Time) {
 	for p := range m.Partitions() {
-		if v := p.View(); v.Role == state.Leader && len(v.Replicas) > 1 {
-			p.step(now, state.Tick{})
+		if v := p.LeaderAndISR(); v.Role == state.Leader && len(v.Replicas) > 1 {
+			p.step(now, state.ISRCheckTick{})
 		}
 	}
 }
@@ -296,17 +296,17 @@ func (m *Manager) Tick(now time.Time) {
 // Close stops serving all partitions and closes the store cleanly. brokerEpoch goes into
 // the clean-shutdown file.
 func (m *Manager) Close(brokerEpoch int64) error {
-	m.stop()
+	m.stopAllReplicas()
 	return m.store.Close(brokerEpoch)
 }
 
-// Abandon is Close without the clean-shutdown file, as after a crash.
-func (m *Manager) Abandon() error {
-	m.stop()
-	return m.store.Abandon()
+// CloseUncleanly is Close without the clean-shutdown file, as after a crash.
+func (m *Manager) CloseUncleanly() error {
+	m.stopAllReplicas()
+	return m.store.CloseWithoutFlush()
 }
 
-func (m *Manager) stop() {
+func (m *Manager) stopAllReplicas() {
 	now := time.Now()
 	for p := range m.Partitions() {
 		m.stopReplica(now, p, false)
@@ -318,9 +318,9 @@ func (m *Manager) stop() {
 // stopReplica stops serving a partition and calls Options.Leadership if this broker led it or
 // loses the replica.
 func (m *Manager) stopReplica(now time.Time, p *Partition, gone bool) {
-	v := p.View()
+	v := p.LeaderAndISR()
 	p.close(now)
 	if gone || v.Role == state.Leader {
-		m.opt.Leadership(Leadership{Partition: p, Epoch: v.LeaderEpoch, Gone: gone})
+		m.opt.Leadership(LeadershipChange{Partition: p, Epoch: v.LeaderEpoch, Gone: gone})
 	}
 }

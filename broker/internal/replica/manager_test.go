@@ -40,7 +40,7 @@ func TestTopicComesAndGoes(t *testing.T) {
 	if _, err := h.m.Partition("t", 1); err != nil {
 		t.Error(err)
 	}
-	h.c.commit(&metadata.RemoveTopic{TopicID: id1})
+	h.c.commit(&metadata.RemoveTopicRecord{TopicID: id1})
 	if _, err := h.m.Partition("t", 0); !errors.As(err, &unknown) {
 		t.Error(err)
 	}
@@ -64,7 +64,7 @@ func TestTopicReplacedUnseen(t *testing.T) {
 	h := one(t)
 	h.c.create()
 	mustProduce(t, h.partition(), "old")
-	recs := append([]metadata.Record{&metadata.RemoveTopic{TopicID: id1}}, topic("t", id2, []int32{1}, []int32{1})...)
+	recs := append([]metadata.Record{&metadata.RemoveTopicRecord{TopicID: id1}}, topic("t", id2, []int32{1}, []int32{1})...)
 	h.c.commit(recs...)
 	if got := contents(t, h.partition(), 0, Uncommitted); got != "" {
 		t.Errorf("reads %q of the topic before", got)
@@ -85,12 +85,12 @@ func wantLed(t *testing.T, h *home, want ...string) {
 func TestGoneIsTold(t *testing.T) {
 	c := newCluster(t, 2)
 	c.create()
-	c.commit(&metadata.PartitionChange{TopicID: id1, PartitionID: 0, Leader: 2, ISR: []int32{1, 2}})
-	recs := append([]metadata.Record{&metadata.RemoveTopic{TopicID: id1}}, topic("t", id2, []int32{1}, []int32{1})...)
+	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, PartitionID: 0, Leader: 2, ISR: []int32{1, 2}})
+	recs := append([]metadata.Record{&metadata.RemoveTopicRecord{TopicID: id1}}, topic("t", id2, []int32{1}, []int32{1})...)
 	c.commitTo(nil, recs...)
 	h := c.homes[0]
-	h.image() // Apply does not see it.
-	c.commit(&metadata.RegisterBroker{BrokerID: 2, BrokerEpoch: 20, LogDirs: [][16]byte{{2}}})
+	h.image() // ApplyMetadataImage does not see it.
+	c.commit(&metadata.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 20, LogDirs: [][16]byte{{2}}})
 	wantLed(t, h, "t-0 epoch 0 leads true", "t-0 epoch 0 leads false", "t-0 epoch 1 leads false gone", "t-0 epoch 0 leads true")
 }
 
@@ -103,10 +103,10 @@ func TestRestartKeepsWhatIsAssigned(t *testing.T) {
 		t.Fatal(err)
 	}
 	// While it is down, the second topic is deleted.
-	rm := &metadata.RemoveTopic{TopicID: id2}
+	rm := &metadata.RemoveTopicRecord{TopicID: id2}
 	h.c.commitTo(nil, rm)
 	h.start()
-	if epoch, clean := h.store.CleanShutdown(); epoch != 7 || !clean {
+	if epoch, clean := h.store.WasCleanShutdown(); epoch != 7 || !clean {
 		t.Error("clean shutdown:", epoch, clean)
 	}
 	p := h.partition()
@@ -125,14 +125,14 @@ func TestReassignedAway(t *testing.T) {
 	c := newCluster(t, 2)
 	c.create()
 	none := int32(2)
-	c.commit(&metadata.PartitionChange{TopicID: id1, PartitionID: 0, Leader: none, Replicas: []int32{2}, ISR: []int32{2}, Directories: make([][16]byte, 1)})
+	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, PartitionID: 0, Leader: none, Replicas: []int32{2}, ISR: []int32{2}, Directories: make([][16]byte, 1)})
 	if _, err := c.homes[0].m.Partition("t", 0); err == nil {
 		t.Error("still here")
 	}
 	if _, ok := c.homes[0].store.Log("t", 0); ok {
 		t.Error("its log is still here")
 	}
-	if v := c.homes[1].partition().View(); v.Role != state.Leader || v.LeaderEpoch != 1 {
+	if v := c.homes[1].partition().LeaderAndISR(); v.Role != state.Leader || v.LeaderEpoch != 1 {
 		t.Errorf("the other broker: %+v", v)
 	}
 }
@@ -149,7 +149,7 @@ func TestSettingsApplyLive(t *testing.T) {
 	cfg.MinISR, cfg.Log.RetentionBytes = 2, 12345
 	h.cfg["t"] = cfg
 	value := "2"
-	c.commit(&metadata.Config{ResourceType: 2, ResourceName: "t", Name: config.MinInsyncReplicas, Value: &value})
+	c.commit(&metadata.ConfigRecord{ResourceType: 2, ResourceName: "t", Name: config.MinInsyncReplicas, Value: &value})
 	var few *NotEnoughReplicasError
 	if _, err := p.Produce(time.Now(), values("b"), ProduceOptions{Acks: AcksAll}); !errors.As(err, &few) || few.Appended {
 		t.Error("acks=all below the minimum:", err)
@@ -162,7 +162,7 @@ func TestSettingsApplyLive(t *testing.T) {
 	}
 	// A broker's default concerns every topic.
 	delete(h.cfg, "t")
-	c.commit(&metadata.Config{ResourceType: 4, ResourceName: "", Name: config.MinInsyncReplicas, Value: &value})
+	c.commit(&metadata.ConfigRecord{ResourceType: 4, ResourceName: "", Name: config.MinInsyncReplicas, Value: &value})
 	if _, err := p.Produce(time.Now(), values("c"), ProduceOptions{Acks: AcksAll}); err != nil {
 		t.Error("the minimum is still 2:", err)
 	}
@@ -171,14 +171,14 @@ func TestSettingsApplyLive(t *testing.T) {
 // The store holds a log of that name from another topic, which cannot be deleted.
 func TestLogThatCannotBeOpened(t *testing.T) {
 	h := one(t)
-	old, err := h.store.Create("t", 0, id2, defaults().Log)
+	old, err := h.store.CreateLog("t", 0, id2, defaults().Log)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := old.Append(time.Now(), values("x"), 0, producer.Client); err != nil {
 		t.Fatal(err)
 	}
-	h.fault.Inject(vfs.Rule{Op: vfs.OpRename, Err: errors.New("broken disk"), Times: 1})
+	h.fault.Inject(vfs.FaultRule{Op: vfs.OpRename, Err: errors.New("broken disk"), Times: 1})
 	h.c.failing = true
 	h.c.create()
 	var off *OfflineError
@@ -188,13 +188,13 @@ func TestLogThatCannotBeOpened(t *testing.T) {
 	if !strings.Contains(h.log.String(), "broken disk") || !strings.Contains(h.log.String(), "level=ERROR") {
 		t.Errorf("log: %s", h.log.String())
 	}
-	h.m.refresh(time.Now())
+	h.m.refreshPartitionsAndMetrics(time.Now())
 	if got := gauge(t, h.m.opt.Metrics.Offline); got != 1 {
 		t.Error("offline:", got)
 	}
 	// The topic goes, and one of its name comes: it has nothing to do with that.
 	h.c.failing = false
-	h.c.commit(&metadata.RemoveTopic{TopicID: id1})
+	h.c.commit(&metadata.RemoveTopicRecord{TopicID: id1})
 	var unknown *UnknownPartitionError
 	if _, err := h.m.Partition("t", 0); !errors.As(err, &unknown) {
 		t.Error("after the topic went:", err)
@@ -221,7 +221,7 @@ func gauge(t *testing.T, g prometheus.Metric) float64 {
 }
 
 func TestConfigOf(t *testing.T) {
-	c := ConfigOf(config.Layers{}.TopicValues())
+	c := NewTopicConfig(config.LayeredSettings{}.TopicValues())
 	if c.MinISR != 1 || !c.Log.Delete || c.Log.Compact || c.Log.SegmentBytes != 1<<30 || c.Log.RetentionAge != 7*24*time.Hour ||
 		c.Log.RetentionBytes != -1 || c.Log.FlushInterval != 0 || c.Rules.MaxBytes != 1048588 || c.Rules.Recompress || c.commitRequiresFlush() {
 		t.Errorf("defaults: %+v", c)
@@ -229,7 +229,7 @@ func TestConfigOf(t *testing.T) {
 	if err := c.Log.Validate(); err != nil {
 		t.Error(err)
 	}
-	c = ConfigOf(config.Layers{Topic: map[string]string{
+	c = NewTopicConfig(config.LayeredSettings{Topic: map[string]string{
 		config.CleanupPolicy: "compact,delete", config.CompressionType: "gzip", config.CompressionGzipLevel: "3",
 		config.RetentionMs: "0", config.RetentionBytes: "0", config.FlushMessages: "1", config.FlushMs: "0",
 		config.MessageTimestampType: "LogAppendTime", config.MinInsyncReplicas: "2",
@@ -238,12 +238,12 @@ func TestConfigOf(t *testing.T) {
 		c.Log.RetentionAge != 1 || c.Log.RetentionBytes != 1 || c.Log.FlushInterval != 1 || !c.commitRequiresFlush() || c.MinISR != 2 {
 		t.Errorf("set: %+v", c)
 	}
-	c = ConfigOf(config.Layers{Topic: map[string]string{config.MaxMessageBytes: "0", config.MaxDecompressedBytes: "0"}}.TopicValues())
+	c = NewTopicConfig(config.LayeredSettings{Topic: map[string]string{config.MaxMessageBytes: "0", config.MaxDecompressedBytes: "0"}}.TopicValues())
 	if c.Rules.MaxBytes != 1 || c.Rules.MaxRecordBytes != 1 { // 0 would be no limit.
 		t.Errorf("limits of 0 bytes: %+v", c.Rules)
 	}
 	for _, name := range []string{"uncompressed", "zstd", "lz4", "snappy", "producer"} {
-		c := ConfigOf(config.Layers{Topic: map[string]string{config.CompressionType: name}}.TopicValues())
+		c := NewTopicConfig(config.LayeredSettings{Topic: map[string]string{config.CompressionType: name}}.TopicValues())
 		if c.Rules.Recompress != (name != "producer") {
 			t.Error(name, c.Rules)
 		}
@@ -263,7 +263,7 @@ func TestMetrics(t *testing.T) {
 	h := one(t)
 	h.m.opt.Metrics = m
 	h.c.create()
-	h.m.refresh(time.Now())
+	h.m.refreshPartitionsAndMetrics(time.Now())
 	if got := gauge(t, m.Leaders); got != 1 {
 		t.Error("leaders:", got)
 	}
@@ -287,20 +287,20 @@ func TestMetadataWithoutTopic(t *testing.T) {
 	h.c.create()
 	mustProduce(t, h.partition(), "a")
 	image := func(offset int64) *controller.Image {
-		im, ok := controller.NewReplica("cluster", nil).Image(offset, 1, 1)
+		im, ok := controller.NewImageBuilder("cluster", nil).Image(offset, 1, 1)
 		if !ok {
 			t.Fatal("no image")
 		}
 		return im
 	}
-	var old *OldImageError
-	if err := h.m.Apply(image(1), h.topicConfig); !errors.As(err, &old) {
+	var old *StaleMetadataImageError
+	if err := h.m.ApplyMetadataImage(image(1), h.topicConfig); !errors.As(err, &old) {
 		t.Errorf("an older image: %v", err)
 	}
 	if got := contents(t, h.partition(), 0, Uncommitted); got != "a" {
 		t.Errorf("the log holds %q", got)
 	}
-	if err := h.m.Apply(image(1000), h.topicConfig); err != nil {
+	if err := h.m.ApplyMetadataImage(image(1000), h.topicConfig); err != nil {
 		t.Fatal(err)
 	}
 	files, err := h.mem.ReadDir("/data")

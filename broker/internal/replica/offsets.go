@@ -17,24 +17,24 @@ const (
 	EarliestPending int64 = -6 // The first offset not yet in tiered storage.
 )
 
-// ListOptions describe the sender of a request for an offset.
-type ListOptions struct {
+// ListOffsetOptions describe the sender of a request for an offset.
+type ListOffsetOptions struct {
 	CurrentEpoch int32 // -1 if the request has none.
 	// Client is set for consumers: Isolation limits what they see. Replicas see everything.
 	Client    bool
-	Isolation Isolation
+	Isolation IsolationLevel
 	// AnyReplica allows a follower to answer. It is set for requests with Kafka's debugging
 	// replica id, -2.
 	AnyReplica bool
 }
 
-// Listed is the result of ListOffset. Unknown fields are -1.
-type Listed struct {
+// ListOffsetResult is the result of ListOffset. Unknown fields are -1.
+type ListOffsetResult struct {
 	Offset, TimestampMs int64
 	Epoch               int32
 }
 
-var notFound = Listed{-1, -1, -1}
+var notFound = ListOffsetResult{-1, -1, -1}
 
 // ListOffset returns the offset of the first record at or after timestampMs, or the offset
 // selected by a special timestamp such as Latest or Earliest.
@@ -42,7 +42,7 @@ var notFound = Listed{-1, -1, -1}
 // It returns the same errors as Read, and also *OffsetNotAvailableError. Consumers get that
 // error from a new leader that does not yet know the previous leader's high watermark, because
 // the offset might be lower than an offset returned earlier (KIP-207).
-func (p *Partition) ListOffset(timestampMs int64, o ListOptions) (Listed, error) {
+func (p *Partition) ListOffset(timestampMs int64, o ListOffsetOptions) (ListOffsetResult, error) {
 	if err := p.checkReadable(o.CurrentEpoch, o.AnyReplica); err != nil {
 		return notFound, err
 	}
@@ -55,10 +55,10 @@ func (p *Partition) ListOffset(timestampMs int64, o ListOptions) (Listed, error)
 			lagging = &OffsetNotAvailableError{HighWatermark: limit, EpochStart: v.EpochStart}
 		}
 		if o.Isolation == Committed {
-			limit = p.Stable()
+			limit = p.LastStableOffset()
 		}
 	}
-	var found Listed
+	var found ListOffsetResult
 	var ok bool
 	var err error
 	switch timestampMs {
@@ -66,21 +66,21 @@ func (p *Partition) ListOffset(timestampMs int64, o ListOptions) (Listed, error)
 		if lagging != nil {
 			return notFound, lagging
 		}
-		return Listed{limit, -1, v.LeaderEpoch}, nil
+		return ListOffsetResult{limit, -1, v.LeaderEpoch}, nil
 	case Earliest, EarliestLocal:
-		start := p.LogStart()
-		return Listed{start, -1, p.log.EpochAt(start)}, nil
+		start := p.LogStartOffset()
+		return ListOffsetResult{start, -1, p.log.EpochForOffset(start)}, nil
 	case LatestTiered, EarliestPending:
 		return notFound, nil
 	case MaxTimestamp:
-		f, has, e := p.log.OffsetOfMaxTime()
-		found, ok, err = Listed{f.Offset, f.TimestampMs, f.Epoch}, has, e
+		f, has, e := p.log.OffsetOfMaxTimestamp()
+		found, ok, err = ListOffsetResult{f.Offset, f.TimestampMs, f.Epoch}, has, e
 	default:
 		f, has, e := p.log.OffsetByTime(timestampMs)
-		found, ok, err = Listed{f.Offset, f.TimestampMs, f.Epoch}, has, e
+		found, ok, err = ListOffsetResult{f.Offset, f.TimestampMs, f.Epoch}, has, e
 	}
 	if err != nil {
-		return notFound, p.fail(err)
+		return notFound, p.handleLogError(err)
 	}
 	if !ok || found.Offset >= limit {
 		return notFound, lagging
@@ -88,13 +88,13 @@ func (p *Partition) ListOffset(timestampMs int64, o ListOptions) (Listed, error)
 	return found, nil
 }
 
-// EpochEnd returns the largest leader epoch that is not above epoch, and the offset at
+// EndOffsetForEpoch returns the largest leader epoch that is not above epoch, and the offset at
 // which it ends; -1 and -1 if unknown.
-func (p *Partition) EpochEnd(currentEpoch, epoch int32, anyReplica bool) (state.EpochEnd, error) {
+func (p *Partition) EndOffsetForEpoch(currentEpoch, epoch int32, anyReplica bool) (state.EpochEnd, error) {
 	if err := p.checkReadable(currentEpoch, anyReplica); err != nil {
 		return state.EpochEnd{Epoch: -1, End: -1}, err
 	}
-	found, end := p.log.EpochEnd(epoch)
+	found, end := p.log.EndOffsetForEpoch(epoch)
 	return state.EpochEnd{Epoch: found, End: end}, nil
 }
 
@@ -102,25 +102,25 @@ func (p *Partition) EpochEnd(currentEpoch, epoch int32, anyReplica bool) (state.
 // -1. It returns when all live replicas have done so, with the smallest log start among
 // them.
 //
-// It can return *OfflineError, *NotLeaderError, *PolicyError, *OffsetError or ctx.Err(). In
+// It can return *OfflineError, *NotLeaderError, *PolicyViolationError, *OffsetError or ctx.Err(). In
 // the last case the leader has already deleted the records, and the other replicas will delete
 // them later.
 func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (lowWatermark int64, err error) {
 	p.owner.Lock()
-	if err := p.deleteLocked(&offset); err != nil {
+	if err := p.deleteRecordsLocked(&offset); err != nil {
 		p.owner.Unlock()
 		return -1, err
 	}
-	a, err := p.awaitAnswer(ctx, func(t state.Ticket) state.Event { return state.WaitLow{Ticket: t, Offset: offset} })
+	a, err := p.submitEventAndWait(ctx, func(t state.WaiterID) state.Event { return state.WaitForLowWatermark{Ticket: t, Offset: offset} })
 	if err != nil {
 		return -1, err
 	}
 	return a.LowWatermark, a.Err
 }
 
-// deleteLocked advances the leader's log start. It replaces an offset of -1 by the high
+// deleteRecordsLocked advances the leader's log start. It replaces an offset of -1 by the high
 // watermark.
-func (p *Partition) deleteLocked(offset *int64) error {
+func (p *Partition) deleteRecordsLocked(offset *int64) error {
 	if err := p.Err(); err != nil {
 		return err
 	}
@@ -128,19 +128,19 @@ func (p *Partition) deleteLocked(offset *int64) error {
 		return err
 	}
 	if cfg := p.config.Load(); cfg.Log.Compact && !cfg.Log.Delete {
-		return &PolicyError{Topic: p.topic}
+		return &PolicyViolationError{Topic: p.topic}
 	}
 	hw := p.HighWatermark()
 	if *offset == -1 {
 		*offset = hw
 	}
 	if *offset < 0 || *offset > hw {
-		return &OffsetError{Want: *offset, Start: p.LogStart(), End: hw}
+		return &OffsetError{Want: *offset, Start: p.LogStartOffset(), End: hw}
 	}
-	if err := p.log.AdvanceStart(*offset); err != nil {
-		return p.failLocked(err)
+	if err := p.log.AdvanceStartOffset(*offset); err != nil {
+		return p.handleLogErrorLocked(err)
 	}
-	p.started.Store(p.LogStart())
-	p.stepLocked(time.Now(), state.Started{Start: p.LogStart()})
+	p.started.Store(p.LogStartOffset())
+	p.stepLocked(time.Now(), state.LogStartAdvanced{Start: p.LogStartOffset()})
 	return nil
 }

@@ -26,22 +26,22 @@ func TestListOffset(t *testing.T) {
 	if _, err := p.Append(at(40), valuesAt(at(40), "not committed"), AppendOptions{Origin: producer.Client}); err != nil {
 		t.Fatal(err)
 	}
-	client := ListOptions{CurrentEpoch: -1, Client: true}
+	client := ListOffsetOptions{CurrentEpoch: -1, Client: true}
 	for name, tc := range map[string]struct {
 		ts   int64
-		o    ListOptions
-		want Listed
+		o    ListOffsetOptions
+		want ListOffsetResult
 	}{
-		"latest":                    {Latest, client, Listed{3, -1, 0}},
-		"latest of a replica":       {Latest, ListOptions{CurrentEpoch: -1}, Listed{4, -1, 0}},
-		"earliest":                  {Earliest, client, Listed{0, -1, 0}},
-		"earliest local":            {EarliestLocal, client, Listed{0, -1, 0}},
+		"latest":                    {Latest, client, ListOffsetResult{3, -1, 0}},
+		"latest of a replica":       {Latest, ListOffsetOptions{CurrentEpoch: -1}, ListOffsetResult{4, -1, 0}},
+		"earliest":                  {Earliest, client, ListOffsetResult{0, -1, 0}},
+		"earliest local":            {EarliestLocal, client, ListOffsetResult{0, -1, 0}},
 		"tiered":                    {LatestTiered, client, notFound},
 		"pending":                   {EarliestPending, client, notFound},
 		"newest, not committed":     {MaxTimestamp, client, notFound},
-		"newest of a replica":       {MaxTimestamp, ListOptions{CurrentEpoch: -1}, Listed{3, at(40).UnixMilli(), 0}},
-		"first at a time":           {at(10).UnixMilli(), client, Listed{0, at(10).UnixMilli(), 0}},
-		"first after a time":        {at(11).UnixMilli(), client, Listed{1, at(30).UnixMilli(), 0}},
+		"newest of a replica":       {MaxTimestamp, ListOffsetOptions{CurrentEpoch: -1}, ListOffsetResult{3, at(40).UnixMilli(), 0}},
+		"first at a time":           {at(10).UnixMilli(), client, ListOffsetResult{0, at(10).UnixMilli(), 0}},
+		"first after a time":        {at(11).UnixMilli(), client, ListOffsetResult{1, at(30).UnixMilli(), 0}},
 		"only beyond the watermark": {at(31).UnixMilli(), client, notFound},
 		"none":                      {at(41).UnixMilli(), client, notFound},
 	} {
@@ -61,9 +61,9 @@ func TestListOffsetAfterAnElection(t *testing.T) {
 	a, b := c.homes[0], c.homes[1]
 	mustProduce(t, a.partition(), "x")
 	pump(t, a, b) // b has it, and has not heard that it is committed.
-	c.commit(&metadata.PartitionChange{TopicID: id1, Leader: 2})
+	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 	p := b.partition()
-	client := ListOptions{CurrentEpoch: -1, Client: true}
+	client := ListOffsetOptions{CurrentEpoch: -1, Client: true}
 	var not *OffsetNotAvailableError
 	for _, ts := range []int64{Latest, MaxTimestamp, 0, time.Now().Add(time.Hour).UnixMilli()} {
 		if _, err := p.ListOffset(ts, client); !errors.As(err, &not) || not.EpochStart != 1 {
@@ -73,7 +73,7 @@ func TestListOffsetAfterAnElection(t *testing.T) {
 	if got, err := p.ListOffset(Earliest, client); err != nil || got.Offset != 0 {
 		t.Error("earliest:", got, err)
 	}
-	if got, err := p.ListOffset(Latest, ListOptions{CurrentEpoch: -1}); err != nil || got.Offset != 1 {
+	if got, err := p.ListOffset(Latest, ListOffsetOptions{CurrentEpoch: -1}); err != nil || got.Offset != 1 {
 		t.Error("latest of a replica:", got, err)
 	}
 	// A consumer at an offset that it knows as committed is not sent away.
@@ -110,13 +110,13 @@ func TestDeleteRecords(t *testing.T) {
 			low <- n
 		}()
 		synctest.Wait()
-		if p.LogStart() != 3 || len(low) != 0 {
-			t.Fatalf("log start %d, answered %d", p.LogStart(), len(low))
+		if p.LogStartOffset() != 3 || len(low) != 0 {
+			t.Fatalf("log start %d, answered %d", p.LogStartOffset(), len(low))
 		}
 		pump(t, a, b)
 		pump(t, a, b)
-		if got := <-low; got != 3 || b.partition().LogStart() != 3 {
-			t.Errorf("low watermark %d, follower's start %d", got, b.partition().LogStart())
+		if got := <-low; got != 3 || b.partition().LogStartOffset() != 3 {
+			t.Errorf("low watermark %d, follower's start %d", got, b.partition().LogStartOffset())
 		}
 		var lost *NotLeaderError
 		if _, err := b.partition().DeleteRecords(t.Context(), 0); !errors.As(err, &lost) {
@@ -125,7 +125,7 @@ func TestDeleteRecords(t *testing.T) {
 		compacted := defaults()
 		compacted.Log.Compact, compacted.Log.Delete = true, false
 		p.setConfig(time.Now(), &compacted)
-		var policy *PolicyError
+		var policy *PolicyViolationError
 		if _, err := p.DeleteRecords(t.Context(), 0); !errors.As(err, &policy) {
 			t.Error(err)
 		}

@@ -26,14 +26,14 @@ type Partition struct {
 	logger *slog.Logger
 	opt    *Options // The Manager's options.
 
-	view     atomic.Pointer[state.View]
+	view     atomic.Pointer[state.LeaderAndISR]
 	config   atomic.Pointer[TopicConfig]
 	offline  atomic.Pointer[OfflineError]
 	onCommit atomic.Pointer[func()]
 	watches  watchList
 	started  atomic.Int64          // Log start offset last reported to the replication state.
 	flushing atomic.Bool           // True while a background flush is in progress.
-	assigned *controller.Partition // Last applied metadata; used only by Manager.Apply.
+	assigned *controller.Partition // Last applied metadata; used only by Manager.ApplyMetadataImage.
 
 	// resignations counts how many times the replica has lost leadership. It is changed only
 	// while the mutex p.owner is held.
@@ -45,8 +45,8 @@ type Partition struct {
 		sync.Mutex
 
 		state   *state.State
-		waits   map[state.Ticket]chan state.Answer
-		tickets state.Ticket
+		waits   map[state.WaiterID]chan state.WaitResult
+		tickets state.WaiterID
 		marks   watchedOffsets // The offsets when watchers were last notified.
 		closed  bool
 	}
@@ -61,10 +61,10 @@ func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, o *Options) *
 		logger: o.Logger, opt: o,
 	}
 	p.config.Store(cfg)
-	p.started.Store(log.Start())
-	p.owner.state = state.New(node, p.stateConfig(cfg), log, state.Log{
-		Start: log.Start(), End: log.End().Offset,
-		Flushed: log.Flushed(), HighWatermark: log.HighWatermark().Offset,
+	p.started.Store(log.StartOffset())
+	p.owner.state = state.New(node, p.replicationConfig(cfg), log, state.InitialLogOffsets{
+		Start: log.StartOffset(), End: log.End().Offset,
+		Flushed: log.FlushedOffset(), HighWatermark: log.HighWatermark().Offset,
 	})
 	p.owner.marks = p.watchedOffsets()
 	p.view.Store(unassigned)
@@ -72,9 +72,9 @@ func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, o *Options) *
 }
 
 // unassigned is the view of a partition that has no role yet.
-var unassigned = &state.View{Leader: -1, LeaderEpoch: -1, PartitionEpoch: -1, EpochStart: -1}
+var unassigned = &state.LeaderAndISR{Leader: -1, LeaderEpoch: -1, PartitionEpoch: -1, EpochStart: -1}
 
-func (p *Partition) stateConfig(cfg *TopicConfig) state.Config {
+func (p *Partition) replicationConfig(cfg *TopicConfig) state.Config {
 	return state.Config{
 		MinISR: cfg.MinISR, LagTime: p.opt.Timing.LagTime, Backoff: p.opt.Timing.Backoff,
 		FlushedOnly: cfg.commitRequiresFlush(),
@@ -90,14 +90,14 @@ func (p *Partition) Number() int32 { return p.number }
 // TopicID returns the topic's id.
 func (p *Partition) TopicID() [16]byte { return p.id }
 
-// View returns the partition's role, leader and epochs.
-func (p *Partition) View() *state.View { return p.view.Load() }
+// LeaderAndISR returns the partition's role, leader and epochs.
+func (p *Partition) LeaderAndISR() *state.LeaderAndISR { return p.view.Load() }
 
 // Config returns the topic's configuration.
 func (p *Partition) Config() TopicConfig { return *p.config.Load() }
 
-// LogStart returns the first readable offset.
-func (p *Partition) LogStart() int64 { return p.log.Start() }
+// LogStartOffset returns the first readable offset.
+func (p *Partition) LogStartOffset() int64 { return p.log.StartOffset() }
 
 // End returns the offset of the next record.
 func (p *Partition) End() int64 { return p.log.End().Offset }
@@ -105,17 +105,17 @@ func (p *Partition) End() int64 { return p.log.End().Offset }
 // HighWatermark returns the first offset that is not committed.
 func (p *Partition) HighWatermark() int64 { return p.log.HighWatermark().Offset }
 
-// Stable returns the last stable offset: below it, no open transaction has records.
-func (p *Partition) Stable() int64 { return p.log.Stable().Offset }
+// LastStableOffset returns the last stable offset: below it, no open transaction has records.
+func (p *Partition) LastStableOffset() int64 { return p.log.LastStablePosition().Offset }
 
 // SizeBytes returns the size of the log's batches.
 func (p *Partition) SizeBytes() int64 { return p.log.Size() }
 
 // Producers lists the known producers of the partition, ordered by producer id.
-func (p *Partition) Producers() []producer.Entry { return p.log.Producers() }
+func (p *Partition) Producers() []producer.StateEntry { return p.log.Producers() }
 
 // Followers returns the progress of the followers; none if this broker does not lead.
-func (p *Partition) Followers() []state.Progress {
+func (p *Partition) Followers() []state.FollowerProgress {
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	return p.owner.state.Followers()
@@ -149,9 +149,9 @@ func (p *Partition) step(now time.Time, ev state.Event) (flush bool) {
 // must hold the p.owner lock.
 func (p *Partition) stepLocked(now time.Time, ev state.Event) state.Effects {
 	eff := p.owner.state.Step(now, ev)
-	var what change
+	var what partitionChangeFlags
 	if eff.View {
-		v := p.owner.state.View()
+		v := p.owner.state.LeaderAndISR()
 		was := p.view.Swap(v)
 		if was.Role == state.Leader && v.Role != state.Leader {
 			p.resignations.Add(1)
@@ -173,12 +173,12 @@ func (p *Partition) stepLocked(now time.Time, ev state.Event) state.Effects {
 		p.log.SetHighWatermark(eff.HighWatermark)
 	}
 	if eff.AdvanceStart >= 0 {
-		if err := p.log.AdvanceStart(eff.AdvanceStart); err != nil {
-			_ = p.failLocked(err)
+		if err := p.log.AdvanceStartOffset(eff.AdvanceStart); err != nil {
+			_ = p.handleLogErrorLocked(err)
 		}
 	}
 	for _, a := range eff.Answers {
-		p.answerLocked(a)
+		p.completeWaiterLocked(a)
 	}
 	if eff.Propose != nil && p.opt.Propose != nil {
 		p.opt.Metrics.ISRChanges.Inc()
@@ -187,12 +187,12 @@ func (p *Partition) stepLocked(now time.Time, ev state.Event) state.Effects {
 	if eff.Fetch && p.opt.Fetch != nil {
 		p.opt.Fetch(p)
 	}
-	p.notifyLocked(what)
+	p.notifyWatchersLocked(what)
 	return eff
 }
 
-// notifyLocked tells the partition's watchers which offsets have changed since the last call.
-func (p *Partition) notifyLocked(what change) {
+// notifyWatchersLocked tells the partition's watchers which offsets have changed since the last call.
+func (p *Partition) notifyWatchersLocked(what partitionChangeFlags) {
 	m, was := p.watchedOffsets(), p.owner.marks
 	p.owner.marks = m
 	if m.end != was.end {
@@ -217,7 +217,7 @@ func (p *Partition) notifyLocked(what change) {
 }
 
 func (p *Partition) watchedOffsets() watchedOffsets {
-	return watchedOffsets{p.log.Start(), p.log.End().Offset, p.log.HighWatermark().Offset, p.log.Stable().Offset}
+	return watchedOffsets{p.log.StartOffset(), p.log.End().Offset, p.log.HighWatermark().Offset, p.log.LastStablePosition().Offset}
 }
 
 func (p *Partition) truncateLocked(now time.Time, t state.Truncation) {
@@ -233,19 +233,19 @@ func (p *Partition) truncateLocked(now time.Time, t state.Truncation) {
 		err = p.log.Truncate(t.Offset)
 	}
 	if err != nil {
-		_ = p.failLocked(err)
+		_ = p.handleLogErrorLocked(err)
 		return
 	}
-	p.stepLocked(now, state.Truncated{Start: p.log.Start(), End: p.log.End().Offset})
+	p.stepLocked(now, state.LogTruncated{Start: p.log.StartOffset(), End: p.log.End().Offset})
 }
 
 // flush syncs the log and reports the synced offset to the replication state. Concurrent
 // callers share one sync.
 func (p *Partition) flush(now time.Time) error {
 	if err := p.log.Flush(); err != nil {
-		return p.fail(err)
+		return p.handleLogError(err)
 	}
-	p.step(now, state.Flushed{To: p.log.Flushed()})
+	p.step(now, state.LogFlushed{To: p.log.FlushedOffset()})
 	return nil
 }
 
@@ -264,15 +264,15 @@ func (p *Partition) flushInBackground() {
 	})
 }
 
-// fail takes the replica offline if its log has failed permanently. It returns the error that
+// handleLogError takes the replica offline if its log has failed permanently. It returns the error that
 // the caller should put in its response.
-func (p *Partition) fail(err error) error {
+func (p *Partition) handleLogError(err error) error {
 	p.owner.Lock()
 	defer p.owner.Unlock()
-	return p.failLocked(err)
+	return p.handleLogErrorLocked(err)
 }
 
-func (p *Partition) failLocked(err error) error {
+func (p *Partition) handleLogErrorLocked(err error) error {
 	if p.log.Err() == nil {
 		return err // The operation failed, but the log still works.
 	}
@@ -281,7 +281,7 @@ func (p *Partition) failLocked(err error) error {
 		p.logger.LogAttrs(context.Background(), slog.LevelError, "partition is offline because its log failed, restart the broker when its disk works again",
 			p.logAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.End()), slog.Any("err", err))...)
 		for t := range p.owner.waits {
-			p.answerLocked(state.Answer{Ticket: t, Err: off, LowWatermark: -1})
+			p.completeWaiterLocked(state.WaitResult{Ticket: t, Err: off, LowWatermark: -1})
 		}
 		p.watches.markChanged(changedRole)
 		if f := p.onCommit.Load(); f != nil {
@@ -300,15 +300,15 @@ func (p *Partition) reportWriteFailure(err error) {
 	}
 }
 
-// diskFailed reports whether the disk refused a write. A lack of file descriptors does not
+// isDiskFailure reports whether the disk refused a write. A lack of file descriptors does not
 // count, because clients can cause it with their connections.
-func diskFailed(err error) bool {
-	return isError[*logstore.StorageError](err) && !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE)
+func isDiskFailure(err error) bool {
+	return isErrorOfType[*logstore.StorageError](err) && !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE)
 }
 
-// answerLocked delivers an answer to the waiting caller that a.Ticket identifies. That caller
+// completeWaiterLocked delivers an answer to the waiting caller that a.Ticket identifies. That caller
 // may be gone already, because all waiting callers get an error when the replica goes offline.
-func (p *Partition) answerLocked(a state.Answer) {
+func (p *Partition) completeWaiterLocked(a state.WaitResult) {
 	if ch, ok := p.owner.waits[a.Ticket]; ok {
 		ch <- a // Never blocks: ch is buffered and gets only one answer.
 		delete(p.owner.waits, a.Ticket)
@@ -319,7 +319,7 @@ func (p *Partition) answerLocked(a state.Answer) {
 func (p *Partition) close(now time.Time) {
 	p.owner.Lock()
 	v := p.view.Load()
-	p.stepLocked(now, state.Assigned{
+	p.stepLocked(now, state.AssignmentReceived{
 		Leader: -1, LeaderEpoch: v.LeaderEpoch + 1, PartitionEpoch: v.PartitionEpoch + 1, Replicas: v.Replicas,
 	})
 	p.owner.closed = true
@@ -332,21 +332,21 @@ func (p *Partition) setConfig(now time.Time, cfg *TopicConfig) {
 	p.config.Store(cfg)
 	p.owner.Lock()
 	p.log.SetConfig(cfg.Log)
-	flush := !p.owner.closed && p.stepLocked(now, state.Tuned{Config: p.stateConfig(cfg)}).Flush
+	flush := !p.owner.closed && p.stepLocked(now, state.ConfigChanged{Config: p.replicationConfig(cfg)}).Flush
 	p.owner.Unlock()
 	if flush {
 		p.flushInBackground()
 	}
 }
 
-// refresh detects log changes that the replication state does not know about yet: retention
+// detectLogChanges detects log changes that the replication state does not know about yet: retention
 // advanced the log start offset, or a background sync failed.
-func (p *Partition) refresh(now time.Time) {
+func (p *Partition) detectLogChanges(now time.Time) {
 	if err := p.log.Err(); err != nil && p.offline.Load() == nil {
-		_ = p.fail(err)
+		_ = p.handleLogError(err)
 	}
-	if start := p.log.Start(); start != p.started.Load() {
+	if start := p.log.StartOffset(); start != p.started.Load() {
 		p.started.Store(start)
-		p.step(now, state.Started{Start: start})
+		p.step(now, state.LogStartAdvanced{Start: start})
 	}
 }

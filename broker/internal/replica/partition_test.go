@@ -24,7 +24,7 @@ func TestProduceToASingleReplica(t *testing.T) {
 	h.c.create()
 	p := h.partition()
 	a, err := p.Produce(time.Now(), values("a", "b"), ProduceOptions{Acks: AcksAll})
-	if diff := cmp.Diff(Appended{Base: 0, Last: 1, AppendTimeMs: -1}, a); err != nil || diff != "" {
+	if diff := cmp.Diff(AppendResult{Base: 0, Last: 1, AppendTimeMs: -1}, a); err != nil || diff != "" {
 		t.Fatal(err, diff)
 	}
 	// It is committed at once: nobody else is needed.
@@ -33,7 +33,7 @@ func TestProduceToASingleReplica(t *testing.T) {
 	if err := p.WaitCommitted(ctx, a); err != nil {
 		t.Error(err)
 	}
-	if err := p.WaitCommitted(ctx, Appended{Last: a.Last + 1}); !errors.Is(err, context.Canceled) {
+	if err := p.WaitCommitted(ctx, AppendResult{Last: a.Last + 1}); !errors.Is(err, context.Canceled) {
 		t.Error("committed beyond the end:", err)
 	}
 }
@@ -42,7 +42,7 @@ func TestProduceDuplicate(t *testing.T) {
 	h := one(t)
 	h.c.create()
 	p := h.partition()
-	meta := batch.Plain(0, -1)
+	meta := batch.DefaultHeaderFields(0, -1)
 	meta.ProducerID, meta.ProducerEpoch, meta.BaseSequence = 7, 0, 0
 	send := func() batch.Batch {
 		b := batch.NewBuilder(meta)
@@ -145,7 +145,7 @@ func TestWaitersHearOfLostLeadership(t *testing.T) {
 		errs := make(chan error, 1)
 		go func() { errs <- p.WaitCommitted(t.Context(), a) }()
 		synctest.Wait()
-		c.commit(&metadata.PartitionChange{TopicID: id1, Leader: 2})
+		c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 		var lost *NotLeaderError
 		if err := <-errs; !errors.As(err, &lost) || lost.Leader != 2 || lost.Epoch != 1 {
 			t.Error(err)
@@ -162,12 +162,12 @@ func TestReplacedBatchIsNotAcknowledged(t *testing.T) {
 	replicated(t, func(t *testing.T, c *cluster) {
 		p := c.homes[0].partition()
 		a := mustProduce(t, p, "cut off")
-		c.commit(&metadata.PartitionChange{TopicID: id1, Leader: 2})
+		c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 		mustProduce(t, c.homes[1].partition(), "replacement")
 		for range 4 {
 			pump(t, c.homes[1], c.homes[0])
 		}
-		c.commit(&metadata.PartitionChange{TopicID: id1, Leader: 1})
+		c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1})
 		if p.HighWatermark() <= a.Last {
 			t.Fatal("the replacement is not committed")
 		}
@@ -247,7 +247,7 @@ func TestOldLeaderCutsWhatNobodyElseHas(t *testing.T) {
 		pump(t, a, b)
 		pump(t, a, b)
 		mustProduce(t, a.partition(), "lost1", "lost2")
-		c.commit(&metadata.PartitionChange{TopicID: id1, Leader: 2})
+		c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 		mustProduce(t, b.partition(), "new")
 		for range 3 {
 			pump(t, b, a)
@@ -266,7 +266,7 @@ func TestOldLeaderCutsWhatNobodyElseHas(t *testing.T) {
 func TestFollowerBeginsAtTheLeadersStart(t *testing.T) {
 	replicated(t, func(t *testing.T, c *cluster) {
 		a, b := c.homes[0], c.homes[1]
-		c.commit(&metadata.PartitionChange{TopicID: id1, Leader: metadata.LeaderAsBefore, ISR: []int32{1}})
+		c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: metadata.LeaderAsBefore, ISR: []int32{1}})
 		mustProduce(t, a.partition(), "gone")
 		mustProduce(t, a.partition(), "in the middle", "kept")
 		if _, err := a.partition().DeleteRecords(expired(t), 2); !errors.Is(err, context.Canceled) {
@@ -276,8 +276,8 @@ func TestFollowerBeginsAtTheLeadersStart(t *testing.T) {
 			pump(t, a, b)
 			time.Sleep(2 * time.Second)
 		}
-		if got := b.partition(); got.LogStart() != 2 || got.End() != 3 {
-			t.Errorf("follower holds [%d, %d)", got.LogStart(), got.End())
+		if got := b.partition(); got.LogStartOffset() != 2 || got.End() != 3 {
+			t.Errorf("follower holds [%d, %d)", got.LogStartOffset(), got.End())
 		}
 	})
 }
@@ -294,12 +294,12 @@ func TestISRIsProposed(t *testing.T) {
 		p := a.partition()
 		mustProduce(t, p, "x")
 		time.Sleep(31 * time.Second)
-		a.m.Tick(time.Now())
-		want := []state.Proposal{{ID: 1, PartitionEpoch: 0, ISR: []state.Member{{ID: 1, BrokerEpoch: 10}}}}
+		a.m.CheckLaggingFollowers(time.Now())
+		want := []state.ISRProposal{{ID: 1, PartitionEpoch: 0, ISR: []state.ISRMember{{ID: 1, BrokerEpoch: 10}}}}
 		if diff := cmp.Diff(want, a.asked); diff != "" {
 			t.Fatal(diff)
 		}
-		p.Answered(time.Now(), state.Answered{Proposal: 1, PartitionEpoch: 1, ISR: []int32{1}})
+		p.OnAlterPartitionResponse(time.Now(), state.ISRResponseReceived{Proposal: 1, PartitionEpoch: 1, ISR: []int32{1}})
 		if got := p.HighWatermark(); got != 1 {
 			t.Error("high watermark after the shrinking:", got)
 		}
@@ -317,8 +317,8 @@ func TestISRIsProposed(t *testing.T) {
 func TestReadErrors(t *testing.T) {
 	c := newCluster(t, 2)
 	c.commit(topic("t", id1, []int32{1, 2}, []int32{1})...)
-	c.commit(&metadata.PartitionChange{TopicID: id1, Leader: 2, ISR: []int32{2}})
-	c.commit(&metadata.PartitionChange{TopicID: id1, Leader: 1, ISR: []int32{1}})
+	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2, ISR: []int32{2}})
+	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1, ISR: []int32{1}})
 	p := c.homes[0].partition() // Epoch 2.
 	mustProduce(t, p, "a", "b")
 	if _, err := p.DeleteRecords(expired(t), 1); err == nil {
@@ -328,13 +328,13 @@ func TestReadErrors(t *testing.T) {
 		q    ReadRequest
 		want string
 	}{
-		"older epoch":        {ReadRequest{Offset: 1, CurrentEpoch: 1, LastFetchedEpoch: -1}, "*state.EpochError"},
-		"newer epoch":        {ReadRequest{Offset: 1, CurrentEpoch: 3, LastFetchedEpoch: -1}, "*state.EpochError"},
-		"below the start":    {ReadRequest{Offset: 0, CurrentEpoch: -1, LastFetchedEpoch: -1}, "*logstore.OffsetError"},
-		"above the end":      {ReadRequest{Offset: 3, CurrentEpoch: -1, LastFetchedEpoch: -1}, "*logstore.OffsetError"},
-		"epoch never heard":  {ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: 9}, "*logstore.OffsetError"},
-		"a stranger":         {ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1, Follower: &FollowerRead{ID: 5}}, "*state.UnknownReplicaError"},
-		"an old incarnation": {ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1, Isolation: LogEnd, Follower: &FollowerRead{ID: 2, BrokerEpoch: 3}}, "*state.StaleBrokerError"},
+		"older epoch":        {ReadRequest{Offset: 1, CurrentEpoch: 1, LastFetchedEpoch: -1}, "*state.LeaderEpochMismatchError"},
+		"newer epoch":        {ReadRequest{Offset: 1, CurrentEpoch: 3, LastFetchedEpoch: -1}, "*state.LeaderEpochMismatchError"},
+		"below the start":    {ReadRequest{Offset: 0, CurrentEpoch: -1, LastFetchedEpoch: -1}, "*logstore.OffsetOutOfRangeError"},
+		"above the end":      {ReadRequest{Offset: 3, CurrentEpoch: -1, LastFetchedEpoch: -1}, "*logstore.OffsetOutOfRangeError"},
+		"epoch never heard":  {ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: 9}, "*logstore.OffsetOutOfRangeError"},
+		"a stranger":         {ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1, Follower: &FollowerFetchInfo{ID: 5}}, "*state.UnknownReplicaError"},
+		"an old incarnation": {ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1, Isolation: LogEnd, Follower: &FollowerFetchInfo{ID: 2, BrokerEpoch: 3}}, "*state.StaleBrokerEpochError"},
 		"good":               {ReadRequest{Offset: 1, CurrentEpoch: 2, LastFetchedEpoch: -1}, "<nil>"},
 		"at the end":         {ReadRequest{Offset: 2, CurrentEpoch: 2, LastFetchedEpoch: 2}, "<nil>"},
 	} {
@@ -353,19 +353,19 @@ func TestReadTellsOfDivergence(t *testing.T) {
 	h.c.create()
 	p := h.partition()
 	mustProduce(t, p, "a", "b")
-	h.c.commit(&metadata.PartitionChange{TopicID: id1, Leader: 1}) // Epoch 1.
+	h.c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1}) // Epoch 1.
 	mustProduce(t, p, "c")
 	r, err := p.Read(time.Now(), ReadRequest{Offset: 3, CurrentEpoch: 1, LastFetchedEpoch: 0, MaxBytes: 100})
 	if err != nil || r.Diverging == nil || *r.Diverging != (state.EpochEnd{Epoch: 0, End: 2}) || r.Span.Len() != 0 {
 		t.Errorf("%+v, %v", r, err)
 	}
-	if got, err := p.EpochEnd(-1, 0, false); err != nil || got != (state.EpochEnd{Epoch: 0, End: 2}) {
+	if got, err := p.EndOffsetForEpoch(-1, 0, false); err != nil || got != (state.EpochEnd{Epoch: 0, End: 2}) {
 		t.Error(got, err)
 	}
-	if got, err := p.EpochEnd(-1, 5, false); err != nil || got != (state.EpochEnd{Epoch: -1, End: -1}) {
+	if got, err := p.EndOffsetForEpoch(-1, 5, false); err != nil || got != (state.EpochEnd{Epoch: -1, End: -1}) {
 		t.Error(got, err)
 	}
-	if _, err := p.EpochEnd(0, 0, false); err == nil {
+	if _, err := p.EndOffsetForEpoch(0, 0, false); err == nil {
 		t.Error("asked in an old epoch")
 	}
 }
@@ -411,8 +411,8 @@ func TestTransactions(t *testing.T) {
 	if got := contents(t, p, 0, Committed); got != "plain" {
 		t.Errorf("with an open transaction: %q", got)
 	}
-	if p.Stable() != 1 || p.HighWatermark() != 3 {
-		t.Errorf("stable %d, high watermark %d", p.Stable(), p.HighWatermark())
+	if p.LastStableOffset() != 1 || p.HighWatermark() != 3 {
+		t.Errorf("stable %d, high watermark %d", p.LastStableOffset(), p.HighWatermark())
 	}
 	endTxn(t, p, 5, false)
 	r, err := p.Read(time.Now(), ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: Committed})

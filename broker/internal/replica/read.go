@@ -19,15 +19,15 @@ type ReadRequest struct {
 	MaxBytes int
 	MinOne   bool
 
-	Isolation Isolation
+	Isolation IsolationLevel
 	// AnyReplica lets a follower serve the read (Fetch version 11 and later).
 	AnyReplica bool
 	// Follower is set if another replica fetches.
-	Follower *FollowerRead
+	Follower *FollowerFetchInfo
 }
 
-// FollowerRead describes the follower that fetches.
-type FollowerRead struct {
+// FollowerFetchInfo describes the follower that fetches.
+type FollowerFetchInfo struct {
 	ID          int32
 	BrokerEpoch int64 // -1 if the request has none.
 	LogStart    int64
@@ -43,7 +43,7 @@ type ReadResult struct {
 	HighWatermark, Stable, LogStart, End int64
 	// Aborted lists the aborted transactions that a Committed reader must skip. It is nil
 	// for other readers, and if the reader's first batch did not fit.
-	Aborted []producer.Aborted
+	Aborted []producer.AbortedTxn
 	// Diverging is set if the reader's log has diverged from this log, and gives the epoch and
 	// offset of the divergence. The result then has no records.
 	Diverging *state.EpochEnd
@@ -53,8 +53,8 @@ type ReadResult struct {
 
 // Read returns records for a consumer or a follower without waiting for new ones.
 //
-// Errors: *OfflineError, *EpochError, *NotLeaderError, *UnknownReplicaError,
-// *StaleBrokerError, and *OffsetError if the offset is below the log start or above the log
+// Errors: *OfflineError, *LeaderEpochMismatchError, *NotLeaderError, *UnknownReplicaError,
+// *StaleBrokerEpochError, and *OffsetError if the offset is below the log start or above the log
 // end. An offset between the high watermark and the end is valid and gives no records:
 // after an election the new leader may not know yet what was committed, and a consumer that
 // was told OFFSET_OUT_OF_RANGE would reset its position.
@@ -63,16 +63,16 @@ func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 		return ReadResult{}, err
 	}
 	if q.Follower != nil {
-		if err := p.view.Load().CheckReplica(q.Follower.ID, q.CurrentEpoch >= 0); err != nil {
+		if err := p.view.Load().CheckFollowerMayFetch(q.Follower.ID, q.CurrentEpoch >= 0); err != nil {
 			return ReadResult{}, err
 		}
 	}
 	// Capture the offsets before the read, so that records appended during the read do not
 	// make a follower appear to lag.
-	end, hw, stable := p.log.End(), p.log.HighWatermark(), p.log.Stable()
-	r := ReadResult{HighWatermark: hw.Offset, Stable: stable.Offset, LogStart: p.log.Start(), End: end.Offset}
+	end, hw, stable := p.log.End(), p.log.HighWatermark(), p.log.LastStablePosition()
+	r := ReadResult{HighWatermark: hw.Offset, Stable: stable.Offset, LogStart: p.log.StartOffset(), End: end.Offset}
 	if q.LastFetchedEpoch >= 0 {
-		d, ok := state.Compare(p.log, q.LastFetchedEpoch, q.Offset, r.LogStart)
+		d, ok := state.CheckLogDivergence(p.log, q.LastFetchedEpoch, q.Offset, r.LogStart)
 		if !ok {
 			return ReadResult{}, &OffsetError{Want: q.Offset, Start: r.LogStart, End: r.End}
 		}
@@ -81,10 +81,10 @@ func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 			return r, nil
 		}
 	}
-	upTo := [...]logstore.Mark{Uncommitted: hw, Committed: stable, LogEnd: end}[q.Isolation]
+	upTo := [...]logstore.LogPosition{Uncommitted: hw, Committed: stable, LogEnd: end}[q.Isolation]
 	span, err := p.log.Read(q.Offset, q.MaxBytes, upTo, q.MinOne)
 	if err != nil {
-		return ReadResult{}, p.fail(err)
+		return ReadResult{}, p.handleLogError(err)
 	}
 	r.Span = span
 	r.More = q.Offset < upTo.Offset
@@ -122,17 +122,17 @@ func (p *Partition) checkReadable(epoch int32, anyReplica bool) error {
 
 // abortedTxns returns the aborted transactions that a reader of span must skip, even if span
 // is empty because of the size limits.
-func (p *Partition) abortedTxns(from int64, span logstore.Span, upTo logstore.Mark) (found []producer.Aborted, err error) {
+func (p *Partition) abortedTxns(from int64, span logstore.Span, upTo logstore.LogPosition) (found []producer.AbortedTxn, err error) {
 	if span.Len() == 0 && from < upTo.Offset {
-		found, err = p.log.AbortedAt(from, upTo)
+		found, err = p.log.AbortedTxnsForEmptyFetch(from, upTo)
 	} else {
-		found, err = p.log.AbortedIn(span)
+		found, err = p.log.AbortedTxnsInSpan(span)
 	}
 	if err != nil {
-		return nil, p.fail(err)
+		return nil, p.handleLogError(err)
 	}
 	if found == nil {
-		found = []producer.Aborted{}
+		found = []producer.AbortedTxn{}
 	}
 	return found, nil
 }

@@ -13,61 +13,63 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// shardLog adapts a partition to the coordinator.Log interface for the duration of one leader
+// coordinatorLog adapts a partition to the coordinator.Log interface for the duration of one leader
 // epoch.
-type shardLog struct {
+type coordinatorLog struct {
 	p        *Partition
 	epoch    int32
 	onCommit func() // Set by the coordinator runtime, never concurrently.
-	// committed is the last high watermark that Committed saw during the epoch.
+	// committed is the last high watermark that CommittedOffset saw during the epoch.
 	committed atomic.Int64
 }
 
-// ShardLog returns the partition as the log of a coordinator's shard. It accepts appends
+// AsCoordinatorLog returns the partition as the log of a coordinator's shard. It accepts appends
 // only while this broker leads in the given epoch.
-func (p *Partition) ShardLog(epoch int32) coordinator.Log { return &shardLog{p: p, epoch: epoch} }
+func (p *Partition) AsCoordinatorLog(epoch int32) coordinator.Log {
+	return &coordinatorLog{p: p, epoch: epoch}
+}
 
-var _ coordinator.TxnLog = (*shardLog)(nil)
+var _ coordinator.TxnLog = (*coordinatorLog)(nil)
 
 // Append writes the records as one batch, with the checks of AcksAll.
-func (l *shardLog) Append(now time.Time, recs []coordinator.Record) (base int64, err error) {
-	return l.write(now, recs, batch.Plain(0, l.epoch), producer.NoGuard)
+func (l *coordinatorLog) Append(now time.Time, recs []coordinator.Record) (base int64, err error) {
+	return l.buildAndAppendBatch(now, recs, batch.DefaultHeaderFields(0, l.epoch), producer.NoGuard)
 }
 
-// AppendWithin implements coordinator.TxnLog.
-func (l *shardLog) AppendWithin(now time.Time, w coordinator.Within, recs []coordinator.Record) (base int64, err error) {
-	meta := batch.Plain(0, l.epoch)
+// AppendTransactional implements coordinator.TxnLog.
+func (l *coordinatorLog) AppendTransactional(now time.Time, w coordinator.TxnIdentity, recs []coordinator.Record) (base int64, err error) {
+	meta := batch.DefaultHeaderFields(0, l.epoch)
 	meta.ProducerID, meta.ProducerEpoch, meta.Transactional = w.ProducerID, w.Epoch, true
-	return l.write(now, recs, meta, producer.Guard(w.Guard))
+	return l.buildAndAppendBatch(now, recs, meta, producer.VerificationGuard(w.Guard))
 }
 
-// AppendEnd implements coordinator.TxnLog.
-func (l *shardLog) AppendEnd(now time.Time, m coordinator.Marker) error {
-	meta := batch.Plain(0, l.epoch)
+// AppendTxnMarker implements coordinator.TxnLog.
+func (l *coordinatorLog) AppendTxnMarker(now time.Time, m coordinator.TxnMarker) error {
+	meta := batch.DefaultHeaderFields(0, l.epoch)
 	meta.ProducerID, meta.ProducerEpoch = m.ProducerID, m.Epoch
-	_, err := l.append(now, batch.EndTxn(meta, m.Commit, m.CoordinatorEpoch, now.UnixMilli()), AppendOptions{TxnVersion: m.Version})
+	_, err := l.append(now, batch.NewEndTxnMarker(meta, m.Commit, m.CoordinatorEpoch, now.UnixMilli()), AppendOptions{TxnVersion: m.Version})
 	return err
 }
 
-// write builds a batch from the records and appends it.
-func (l *shardLog) write(now time.Time, recs []coordinator.Record, meta batch.Meta, g producer.Guard) (base int64, err error) {
+// buildAndAppendBatch builds a batch from the records and appends it.
+func (l *coordinatorLog) buildAndAppendBatch(now time.Time, recs []coordinator.Record, meta batch.HeaderFields, g producer.VerificationGuard) (base int64, err error) {
 	cfg := l.p.config.Load()
 	b := batch.NewBuilder(meta)
 	for _, r := range recs {
 		b.Append(now.UnixMilli(), r.Key, r.Value)
 	}
 	if limit := cfg.Rules.MaxBytes; limit > 0 && b.Len() > limit {
-		return 0, &coordinator.RefusedError{Err: &batch.TooLargeError{Size: int64(b.Len()), Max: int64(limit)}}
+		return 0, &coordinator.AppendRejectedError{Err: &batch.TooLargeError{Size: int64(b.Len()), Max: int64(limit)}}
 	}
 	return l.append(now, b.Build(), AppendOptions{Guard: g})
 }
 
 // append appends a coordinator's batch, with the checks of AcksAll.
-func (l *shardLog) append(now time.Time, b batch.Batch, o AppendOptions) (base int64, err error) {
+func (l *coordinatorLog) append(now time.Time, b batch.Batch, o AppendOptions) (base int64, err error) {
 	o.Acks, o.Origin = AcksAll, producer.Coordinator
 	a, err := l.p.append(now, b, o, l.epoch)
 	if err != nil {
-		return 0, shardError(err)
+		return 0, toCoordinatorError(err)
 	}
 	if a.FlushDue {
 		// The coordinator shard need not wait for the sync. Its replies are sent only when the
@@ -77,46 +79,46 @@ func (l *shardLog) append(now time.Time, b batch.Batch, o AppendOptions) (base i
 	return a.Base, nil
 }
 
-// shardError translates an error for the coordinator's runtime: ErrNotCoordinator if this
-// broker can no longer write here, else *coordinator.RefusedError.
-func shardError(err error) error {
+// toCoordinatorError translates an error for the coordinator's runtime: ErrNotCoordinator if this
+// broker can no longer write here, else *coordinator.AppendRejectedError.
+func toCoordinatorError(err error) error {
 	switch {
-	case isError[*NotLeaderError](err), isError[*OfflineError](err), isError[*logstore.FailedError](err):
+	case isErrorOfType[*NotLeaderError](err), isErrorOfType[*OfflineError](err), isErrorOfType[*logstore.LogFailedError](err):
 		return fmt.Errorf("%w: %w", coordinator.ErrNotCoordinator, err)
 	}
-	return &coordinator.RefusedError{Err: err}
+	return &coordinator.AppendRejectedError{Err: err}
 }
 
-func isError[E error](err error) bool {
+func isErrorOfType[E error](err error) bool {
 	_, ok := errors.AsType[E](err)
 	return ok
 }
 
 // Err implements coordinator.Log.
-func (l *shardLog) Err() error {
+func (l *coordinatorLog) Err() error {
 	if err := l.p.Err(); err != nil {
-		return shardError(err)
+		return toCoordinatorError(err)
 	}
 	return nil
 }
 
 // End implements coordinator.Log.
-func (l *shardLog) End() int64 { return l.p.End() }
+func (l *coordinatorLog) End() int64 { return l.p.End() }
 
-// Committed implements coordinator.Log. The offset stops advancing when the leader epoch ends,
+// CommittedOffset implements coordinator.Log. The offset stops advancing when the leader epoch ends,
 // because another leader may then overwrite the records that this shard wrote.
-func (l *shardLog) Committed() int64 {
+func (l *coordinatorLog) CommittedOffset() int64 {
 	hw := l.p.HighWatermark() // Read before the epoch check, as the epoch may change in between.
-	if l.p.View().LeaderEpoch == l.epoch {
+	if l.p.LeaderAndISR().LeaderEpoch == l.epoch {
 		l.committed.Store(hw)
 	}
 	return l.committed.Load()
 }
 
 // OnCommit implements coordinator.Log. A partition has only one commit callback. A nil f
-// removes the callback only if this shardLog set it, so that a shardLog of an earlier leader
+// removes the callback only if this coordinatorLog set it, so that a coordinatorLog of an earlier leader
 // epoch cannot remove its successor's callback.
-func (l *shardLog) OnCommit(f func()) {
+func (l *coordinatorLog) OnCommit(f func()) {
 	if f == nil {
 		l.p.onCommit.CompareAndSwap(&l.onCommit, nil)
 		return
@@ -126,8 +128,8 @@ func (l *shardLog) OnCommit(f func()) {
 }
 
 // Replay implements coordinator.Log.
-func (l *shardLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
-	for b, err := range l.p.log.Batches(l.p.LogStart(), l.p.End()) {
+func (l *coordinatorLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
+	for b, err := range l.p.log.Batches(l.p.LogStartOffset(), l.p.End()) {
 		if err == nil {
 			err = ctx.Err()
 		}

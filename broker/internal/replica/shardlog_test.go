@@ -37,7 +37,7 @@ func TestShardLog(t *testing.T) {
 	h := one(t)
 	h.c.create()
 	p := h.partition()
-	l := p.ShardLog(0)
+	l := p.AsCoordinatorLog(0)
 	calls := 0
 	l.OnCommit(func() { calls++ })
 	now := time.UnixMilli(1_700_000_000_000)
@@ -47,8 +47,8 @@ func TestShardLog(t *testing.T) {
 	if base, err := l.Append(now, []coordinator.Record{{Key: []byte("a")}}); err != nil || base != 2 {
 		t.Fatal(base, err)
 	}
-	if l.End() != 3 || l.Committed() != 3 || calls != 2 {
-		t.Errorf("end %d, committed %d, %d calls", l.End(), l.Committed(), calls)
+	if l.End() != 3 || l.CommittedOffset() != 3 || calls != 2 {
+		t.Errorf("end %d, committed %d, %d calls", l.End(), l.CommittedOffset(), calls)
 	}
 	if got := replayed(t, l); got != "A B " {
 		t.Errorf("replayed %q", got)
@@ -68,10 +68,10 @@ func TestShardLogBelongsToItsEpoch(t *testing.T) {
 	h := one(t)
 	h.c.create()
 	p := h.partition()
-	old := p.ShardLog(0)
+	old := p.AsCoordinatorLog(0)
 	old.OnCommit(func() { t.Error("the election before hears of commits") })
-	h.c.commit(&metadata.PartitionChange{TopicID: id1, Leader: 1})
-	fresh := p.ShardLog(1)
+	h.c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1})
+	fresh := p.AsCoordinatorLog(1)
 	calls := 0
 	fresh.OnCommit(func() { calls++ })
 	old.OnCommit(nil) // It resigns late, and takes away its own only.
@@ -81,8 +81,8 @@ func TestShardLogBelongsToItsEpoch(t *testing.T) {
 	if _, err := fresh.Append(time.Now(), recordsOf("y")); err != nil || calls != 1 {
 		t.Error(err, calls)
 	}
-	if old.Committed() != 0 || fresh.Committed() != 1 {
-		t.Errorf("committed: %d for the old epoch and %d for the new one, want 0 and 1", old.Committed(), fresh.Committed())
+	if old.CommittedOffset() != 0 || fresh.CommittedOffset() != 1 {
+		t.Errorf("committed: %d for the old epoch and %d for the new one, want 0 and 1", old.CommittedOffset(), fresh.CommittedOffset())
 	}
 	if got := replayed(t, fresh); got != "Y" {
 		t.Errorf("log holds %q", got)
@@ -97,8 +97,8 @@ func TestShardLogRefuses(t *testing.T) {
 	h.cfg["t"] = cfg
 	c.create()
 	p := h.partition()
-	l := p.ShardLog(0)
-	var refused *coordinator.RefusedError
+	l := p.AsCoordinatorLog(0)
+	var refused *coordinator.AppendRejectedError
 	var large *batch.TooLargeError
 	if _, err := l.Append(time.Now(), recordsOf(strings.Repeat("k", 200))); !errors.As(err, &refused) || !errors.As(err, &large) {
 		t.Error("too large:", err)
@@ -106,7 +106,7 @@ func TestShardLogRefuses(t *testing.T) {
 	if _, err := l.Append(time.Now(), recordsOf("fits")); err != nil {
 		t.Error(err)
 	}
-	c.commit(&metadata.PartitionChange{TopicID: id1, Leader: metadata.LeaderAsBefore, ISR: []int32{1}})
+	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: metadata.LeaderAsBefore, ISR: []int32{1}})
 	var few *NotEnoughReplicasError
 	if _, err := l.Append(time.Now(), recordsOf("x")); !errors.As(err, &refused) || !errors.As(err, &few) {
 		t.Error("too few in sync:", err)
@@ -119,7 +119,7 @@ func TestShardLogRefuses(t *testing.T) {
 // With flush.messages=1 a shard does not wait for the disk; those it answers do.
 func TestShardLogFlushesBehind(t *testing.T) {
 	_, p := flushing(t)
-	l := p.ShardLog(0)
+	l := p.AsCoordinatorLog(0)
 	committed := make(chan struct{}, 100)
 	l.OnCommit(func() { committed <- struct{}{} })
 	for range 10 {
@@ -127,7 +127,7 @@ func TestShardLogFlushesBehind(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for l.Committed() < 10 {
+	for l.CommittedOffset() < 10 {
 		<-committed
 	}
 }

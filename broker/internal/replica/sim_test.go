@@ -25,8 +25,8 @@ import (
 type simulation struct {
 	*cluster
 	rng     *rand.Rand
-	ctl     *controller.Replica // As the controller sees it.
-	down    [4]bool             // By node.
+	ctl     *controller.ImageBuilder // As the controller sees it.
+	down    [4]bool                  // By node.
 	values  int
 	acked   map[int64]string // By offset.
 	exposed map[int64]string // What was ever below a high watermark.
@@ -38,7 +38,7 @@ type simulation struct {
 
 func newSimulation(t testing.TB, seed uint64, power bool) *simulation {
 	s := &simulation{
-		cluster: newCluster(t, 3), rng: rand.New(rand.NewPCG(seed, 5)), ctl: controller.NewReplica("cluster", nil),
+		cluster: newCluster(t, 3), rng: rand.New(rand.NewPCG(seed, 5)), ctl: controller.NewImageBuilder("cluster", nil),
 		acked: map[int64]string{}, exposed: map[int64]string{}, waiting: map[int64]string{}, power: power,
 	}
 	for _, h := range s.homes {
@@ -57,7 +57,7 @@ func newSimulation(t testing.TB, seed uint64, power bool) *simulation {
 // part is the partition as the controller has it.
 func (s *simulation) part() *controller.Partition {
 	for i := s.applied(); i < len(s.log); i++ {
-		if err := s.ctl.Replay(coordinator.At{Offset: int64(i)}, s.log[i]); err != nil {
+		if err := s.ctl.Replay(coordinator.RecordMetadata{Offset: int64(i)}, s.log[i]); err != nil {
 			s.t.Fatal(err)
 		}
 	}
@@ -82,7 +82,7 @@ func (s *simulation) change(leader int32, isr []int32) {
 
 func (s *simulation) hear(h *home) {
 	if !s.down[h.node] {
-		if err := h.m.Apply(h.image(), h.topicConfig); err != nil {
+		if err := h.m.ApplyMetadataImage(h.image(), h.topicConfig); err != nil {
 			s.t.Fatal(err)
 		}
 	}
@@ -93,13 +93,13 @@ func (s *simulation) stop(h *home) {
 	s.down[h.node] = true
 	s.kills++
 	h.asked = nil
-	if err := h.m.Abandon(); err != nil {
+	if err := h.m.CloseUncleanly(); err != nil {
 		s.t.Fatal(err)
 	}
 	if s.power {
 		modes := vfs.CrashModes()
-		h.mem = h.mem.Crash(s.rng, modes[s.rng.IntN(len(modes))])
-		h.fault = vfs.NewFault(h.mem)
+		h.mem = h.mem.SimulateCrash(s.rng, modes[s.rng.IntN(len(modes))])
+		h.fault = vfs.NewFaultFS(h.mem)
 	}
 	p := s.part()
 	isr := slices.DeleteFunc(slices.Clone(p.ISR), func(id int32) bool { return id == h.node && len(p.ISR) > 1 })
@@ -133,7 +133,7 @@ func (s *simulation) settle(h *home) {
 	q := h.asked[len(h.asked)-1]
 	h.asked = nil
 	p := s.part()
-	ans := state.Answered{Proposal: q.ID, Verdict: state.Unsettled}
+	ans := state.ISRResponseReceived{Proposal: q.ID, Verdict: state.Unsettled}
 	var isr []int32
 	dead := false
 	for _, m := range q.ISR {
@@ -150,7 +150,7 @@ func (s *simulation) settle(h *home) {
 		ans.Verdict, ans.LeaderEpoch, ans.PartitionEpoch, ans.ISR = state.Accepted, p.LeaderEpoch, p.PartitionEpoch, p.ISR
 	}
 	if s.rng.IntN(10) > 0 {
-		h.partition().Answered(time.Now(), ans)
+		h.partition().OnAlterPartitionResponse(time.Now(), ans)
 	}
 }
 
@@ -162,7 +162,7 @@ func (s *simulation) produce(h *home) {
 	if err != nil {
 		return
 	}
-	if e := p.View().LeaderEpoch; e != s.epoch {
+	if e := p.LeaderAndISR().LeaderEpoch; e != s.epoch {
 		s.epoch, s.waiting = e, map[int64]string{} // What waits elsewhere is forgotten.
 	}
 	s.waiting[a.Base] = v
@@ -171,13 +171,13 @@ func (s *simulation) produce(h *home) {
 // acknowledge asks the leader of the last produce what is committed.
 func (s *simulation) acknowledge() {
 	for _, h := range s.homes {
-		if s.down[h.node] || h.partition().View().LeaderEpoch != s.epoch || h.partition().View().Role != state.Leader {
+		if s.down[h.node] || h.partition().LeaderAndISR().LeaderEpoch != s.epoch || h.partition().LeaderAndISR().Role != state.Leader {
 			continue
 		}
 		for offset, v := range s.waiting {
 			ctx, cancel := context.WithCancel(context.Background())
 			cancel()
-			if p := h.partition(); p.WaitCommitted(ctx, Appended{Last: offset, Resignations: p.resignations.Load()}) == nil {
+			if p := h.partition(); p.WaitCommitted(ctx, AppendResult{Last: offset, Resignations: p.resignations.Load()}) == nil {
 				s.acked[offset] = v
 				delete(s.waiting, offset)
 			}
@@ -196,7 +196,7 @@ func (s *simulation) step() error {
 	case n < 20:
 		s.produce(h)
 	case n < 70:
-		if leader := h.partition().View().Leader; leader > 0 && leader != h.node && !s.down[leader] {
+		if leader := h.partition().LeaderAndISR().Leader; leader > 0 && leader != h.node && !s.down[leader] {
 			pump(s.t, s.homes[leader-1], h)
 		}
 	case n < 85:
@@ -204,13 +204,13 @@ func (s *simulation) step() error {
 	case n < 92:
 		s.settle(h)
 	case n < 94:
-		h.partition().step(time.Now().Add(time.Minute), state.Tick{})
+		h.partition().step(time.Now().Add(time.Minute), state.ISRCheckTick{})
 	case n < 96:
 		if p := s.part(); slices.Contains(p.ISR, other.node) && !s.down[other.node] {
 			s.change(other.node, p.ISR)
 		}
 	case n < 97:
-		if err := h.store.Maintain(time.Now().Add(time.Duration(s.rng.IntN(20)) * time.Second)); err != nil {
+		if err := h.store.RunMaintenance(time.Now().Add(time.Duration(s.rng.IntN(20)) * time.Second)); err != nil {
 			return err
 		}
 	case n < 99:
@@ -283,7 +283,7 @@ func (s *simulation) heal() error {
 		for _, h := range s.homes {
 			s.hear(h)
 			s.settle(h)
-			if leader := h.partition().View().Leader; leader > 0 && leader != h.node {
+			if leader := h.partition().LeaderAndISR().Leader; leader > 0 && leader != h.node {
 				pump(s.t, s.homes[leader-1], h)
 			}
 		}

@@ -16,36 +16,36 @@ func TestShardLogInTransactions(t *testing.T) {
 	h := one(t)
 	h.c.create()
 	p := h.partition()
-	log := p.ShardLog(p.View().LeaderEpoch).(coordinator.TxnLog)
+	log := p.AsCoordinatorLog(p.LeaderAndISR().LeaderEpoch).(coordinator.TxnLog)
 	recs := []coordinator.Record{{Key: []byte("k"), Value: []byte("v")}}
-	within := coordinator.Within{ProducerID: 7, Epoch: 1}
-	_, err := log.AppendWithin(time.Now(), within, recs)
-	if _, ok := errors.AsType[*producer.UnverifiedError](err); !ok || !refusedOnly(err) {
+	within := coordinator.TxnIdentity{ProducerID: 7, Epoch: 1}
+	_, err := log.AppendTransactional(time.Now(), within, recs)
+	if _, ok := errors.AsType[*producer.UnverifiedTxnError](err); !ok || !refusedOnly(err) {
 		t.Fatalf("without a guard: %v", err)
 	}
-	g, err := p.Verify(time.Now(), producer.Verification{ProducerID: 7, Epoch: 1, FirstSequence: -1, EpochBump: true})
+	g, err := p.TxnVerificationGuard(time.Now(), producer.TxnVerificationRequest{ProducerID: 7, Epoch: 1, FirstSequence: -1, EpochBump: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	within.Guard = uint64(g)
 	for range 2 { // Once it is open, any guard will do.
-		if _, err := log.AppendWithin(time.Now(), within, recs); err != nil {
+		if _, err := log.AppendTransactional(time.Now(), within, recs); err != nil {
 			t.Fatal(err)
 		}
 		within.Guard = 0
 	}
-	old := coordinator.Marker{ProducerID: 7, Epoch: 1, Commit: true, Version: 2}
-	if err := log.AppendEnd(time.Now(), old); !refusedOnly(err) {
+	old := coordinator.TxnMarker{ProducerID: 7, Epoch: 1, Commit: true, Version: 2}
+	if err := log.AppendTxnMarker(time.Now(), old); !refusedOnly(err) {
 		t.Errorf("marker of version 2 with the transaction's epoch: %v", err)
 	}
-	if err := log.AppendEnd(time.Now(), coordinator.Marker{ProducerID: 7, Epoch: 2, Commit: true, CoordinatorEpoch: 3, Version: 2}); err != nil {
+	if err := log.AppendTxnMarker(time.Now(), coordinator.TxnMarker{ProducerID: 7, Epoch: 2, Commit: true, CoordinatorEpoch: 3, Version: 2}); err != nil {
 		t.Fatal(err)
 	}
 	var got []batch.Batch
 	if err := log.Replay(t.Context(), func(b batch.Batch) error { got = append(got, b); return nil }); err != nil {
 		t.Fatal(err)
 	}
-	if len(got) != 3 || !got[0].Transactional() || got[0].ProducerID() != 7 || got[0].Control() || !got[2].Control() || got[2].ProducerEpoch() != 2 {
+	if len(got) != 3 || !got[0].IsTransactional() || got[0].ProducerID() != 7 || got[0].IsControl() || !got[2].IsControl() || got[2].ProducerEpoch() != 2 {
 		t.Errorf("the log holds %d batches: %v", len(got), got)
 	}
 	if p.Producers()[0].CoordinatorEpoch != 3 {
@@ -63,15 +63,15 @@ func TestCoordinatorsBatchesHaveTheTopicsTimestampType(t *testing.T) {
 		h.cfg["t"] = cfg
 		h.c.create()
 		p := h.partition()
-		log := p.ShardLog(p.View().LeaderEpoch).(coordinator.TxnLog)
+		log := p.AsCoordinatorLog(p.LeaderAndISR().LeaderEpoch).(coordinator.TxnLog)
 		now := time.UnixMilli(1_700_000_000_000)
 		if _, err := log.Append(now, recordsOf("a", "b")); err != nil {
 			t.Fatal(err)
 		}
-		if err := log.AppendEnd(now, coordinator.Marker{ProducerID: 7, Epoch: 1, Commit: true}); err != nil {
+		if err := log.AppendTxnMarker(now, coordinator.TxnMarker{ProducerID: 7, Epoch: 1, Commit: true}); err != nil {
 			t.Fatal(err)
 		}
-		marker := batch.EndTxn(batch.Meta{ProducerID: 7, ProducerEpoch: 1}, false, 0, now.UnixMilli())
+		marker := batch.NewEndTxnMarker(batch.HeaderFields{ProducerID: 7, ProducerEpoch: 1}, false, 0, now.UnixMilli())
 		if _, err := p.Append(now, marker, AppendOptions{Acks: AcksAll, Origin: producer.Coordinator}); err != nil {
 			t.Fatal(err)
 		}
@@ -90,6 +90,6 @@ func TestCoordinatorsBatchesHaveTheTopicsTimestampType(t *testing.T) {
 }
 
 func refusedOnly(err error) bool {
-	_, ok := errors.AsType[*coordinator.RefusedError](err)
+	_, ok := errors.AsType[*coordinator.AppendRejectedError](err)
 	return ok
 }

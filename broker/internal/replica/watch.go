@@ -5,42 +5,42 @@ import (
 	"sync/atomic"
 )
 
-// Isolation limits what a reader sees.
-type Isolation int8
+// IsolationLevel limits what a reader sees.
+type IsolationLevel int8
 
 const (
 	// Uncommitted readers see records below the high watermark. Kafka's read_uncommitted.
-	Uncommitted Isolation = iota
+	Uncommitted IsolationLevel = iota
 	// Committed readers see records below the last stable offset. Kafka's read_committed.
 	Committed
 	// LogEnd readers see all records. Followers use it.
 	LogEnd
 )
 
-// Waiter lets one fetch session wait for any number of partitions. Partition.Watch
-// registers a Watch with each partition; a partition that changes adds its Watch to the
+// FetchWaiter lets one fetch session wait for any number of partitions. Partition.Watch
+// registers a PartitionWatch with each partition; a partition that changes adds its PartitionWatch to the
 // Waiter's list. Methods may be called concurrently, but only one goroutine may receive
-// from C.
-type Waiter struct {
+// from WakeupChan.
+type FetchWaiter struct {
 	wake chan struct{}
 
 	mu struct {
 		sync.Mutex
-		changed []*Watch // Without duplicates.
+		changed []*PartitionWatch // Without duplicates.
 	}
 }
 
-// NewWaiter returns a Waiter without watches.
-func NewWaiter() *Waiter { return &Waiter{wake: make(chan struct{}, 1)} }
+// NewFetchWaiter returns a FetchWaiter without watches.
+func NewFetchWaiter() *FetchWaiter { return &FetchWaiter{wake: make(chan struct{}, 1)} }
 
-// C returns a channel that is signaled when a watched partition has new readable records or a
+// WakeupChan returns a channel that is signaled when a watched partition has new readable records or a
 // new leader. Spurious wakeups are possible.
-func (w *Waiter) C() <-chan struct{} { return w.wake }
+func (w *FetchWaiter) WakeupChan() <-chan struct{} { return w.wake }
 
-// Take appends to dst the watches whose partitions changed since the last call, and clears the
-// list. Not every such change signals Waiter.C: a new high watermark or log start offset must
+// TakeChangedWatches appends to dst the watches whose partitions changed since the last call, and clears the
+// list. Not every such change signals FetchWaiter.WakeupChan: a new high watermark or log start offset must
 // be in the next fetch response, but does not by itself trigger a response.
-func (w *Waiter) Take(dst []*Watch) []*Watch {
+func (w *FetchWaiter) TakeChangedWatches(dst []*PartitionWatch) []*PartitionWatch {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.mu.changed {
@@ -52,16 +52,16 @@ func (w *Waiter) Take(dst []*Watch) []*Watch {
 	return dst
 }
 
-// markChanged adds c to the list of changed watches, and signals Waiter.C if wake is set. It
+// markChanged adds c to the list of changed watches, and signals FetchWaiter.WakeupChan if wake is set. It
 // has a fast path for a watch that is already in the list, because there may be many abandoned
 // fetch sessions that never clear their list.
-func (w *Waiter) markChanged(c *Watch, wake bool) {
+func (w *FetchWaiter) markChanged(c *PartitionWatch, wake bool) {
 	want := marked
 	if wake {
 		want = woken
 	}
 	if c.mark.Load() >= want {
-		return // Already marked, so the next Take will report this change.
+		return // Already marked, so the next TakeChangedWatches will report this change.
 	}
 	w.mu.Lock()
 	if c.mark.Load() == unmarked {
@@ -77,37 +77,37 @@ func (w *Waiter) markChanged(c *Watch, wake bool) {
 	}
 }
 
-// Watch connects a Waiter to one partition.
-type Watch struct {
+// PartitionWatch connects a FetchWaiter to one partition.
+type PartitionWatch struct {
 	// Tag is the value passed to Partition.Watch.
 	Tag any
 
-	waiter    *Waiter
-	isolation Isolation
+	waiter    *FetchWaiter
+	isolation IsolationLevel
 	mark      atomic.Int32 // Written with waiter.mu held.
 
 	in         *watchList
-	prev, next *Watch // List links; guarded by the list's mutex (Watch.in).
+	prev, next *PartitionWatch // List links; guarded by the list's mutex (Watch.in).
 }
 
-// Values of Watch.mark.
+// Values of PartitionWatch.mark.
 const (
 	unmarked int32 = iota
 	marked         // The watch is in waiter.mu.changed.
-	woken          // Marked, and Waiter.C was also signaled.
+	woken          // Marked, and FetchWaiter.WakeupChan was also signaled.
 )
 
 // watchList is the list of a partition's watches: a ring that begins and ends at root.
 type watchList struct {
 	sync.Mutex
-	root  Watch
+	root  PartitionWatch
 	ended bool // This broker no longer has the partition.
 }
 
-// Watch reports changes of the partition to w until the returned Watch is stopped. Call it
+// Watch reports changes of the partition to w until the returned PartitionWatch is stopped. Call it
 // before reading the partition, so that no change is missed.
-func (p *Partition) Watch(w *Waiter, isolation Isolation, tag any) *Watch {
-	c := &Watch{Tag: tag, waiter: w, isolation: isolation}
+func (p *Partition) Watch(w *FetchWaiter, isolation IsolationLevel, tag any) *PartitionWatch {
+	c := &PartitionWatch{Tag: tag, waiter: w, isolation: isolation}
 	ws := &p.watches
 	ws.Lock()
 	defer ws.Unlock()
@@ -125,7 +125,7 @@ func (p *Partition) Watch(w *Waiter, isolation Isolation, tag any) *Watch {
 }
 
 // Stop ends the watch. It may be called repeatedly.
-func (c *Watch) Stop() {
+func (c *PartitionWatch) Stop() {
 	if c.in == nil {
 		return
 	}
@@ -137,19 +137,19 @@ func (c *Watch) Stop() {
 	}
 }
 
-// change is a bit set that describes which properties of a partition have changed.
-type change uint8
+// partitionChangeFlags is a bit set that describes which properties of a partition have changed.
+type partitionChangeFlags uint8
 
 const (
-	changedEnd change = 1 << iota
+	changedEnd partitionChangeFlags = 1 << iota
 	changedWatermark
 	changedStable
 	changedStart
 	changedRole // The leader, leader epoch or offline status changed.
 )
 
-// wakingChanges lists the changes that wake a reader, by its Isolation.
-var wakingChanges = [...]change{
+// wakingChanges lists the changes that wake a reader, by its IsolationLevel.
+var wakingChanges = [...]partitionChangeFlags{
 	Uncommitted: changedWatermark | changedRole,
 	Committed:   changedStable | changedRole,
 	LogEnd:      changedEnd | changedRole,
@@ -159,7 +159,7 @@ var wakingChanges = [...]change{
 // response.
 const responseChanges = changedWatermark | changedStart | changedRole
 
-func (ws *watchList) markChanged(what change) {
+func (ws *watchList) markChanged(what partitionChangeFlags) {
 	ws.Lock()
 	defer ws.Unlock()
 	if ws.root.next == nil {

@@ -10,13 +10,13 @@ import (
 )
 
 // heard tells whether a waiter was woken, and whose watches changed.
-func heard(w *Waiter) (woken bool, tags []any) {
+func heard(w *FetchWaiter) (woken bool, tags []any) {
 	select {
-	case <-w.C():
+	case <-w.WakeupChan():
 		woken = true
 	default:
 	}
-	for _, c := range w.Take(nil) {
+	for _, c := range w.TakeChangedWatches(nil) {
 		tags = append(tags, c.Tag)
 	}
 	return woken, tags
@@ -27,13 +27,13 @@ func TestWhatWakesWhom(t *testing.T) {
 	c.create()
 	a, b := c.homes[0], c.homes[1]
 	p := a.partition()
-	uncommitted, committed, logEnd := NewWaiter(), NewWaiter(), NewWaiter()
+	uncommitted, committed, logEnd := NewFetchWaiter(), NewFetchWaiter(), NewFetchWaiter()
 	p.Watch(uncommitted, Uncommitted, "u")
 	p.Watch(committed, Committed, "c")
 	p.Watch(logEnd, LogEnd, "l")
 	check := func(what string, want ...string) {
 		t.Helper()
-		for i, w := range []*Waiter{uncommitted, committed, logEnd} {
+		for i, w := range []*FetchWaiter{uncommitted, committed, logEnd} {
 			woken, tags := heard(w)
 			got := "quiet"
 			if woken {
@@ -63,11 +63,11 @@ func TestWhatWakesWhom(t *testing.T) {
 		t.Fatal("the follower has deleted already")
 	}
 	check("log start", "marked", "marked", "marked")
-	c.commit(&metadata.PartitionChange{TopicID: id1, Leader: 2})
+	c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 	check("leadership", "woken", "woken", "woken")
-	c.commit(&metadata.RemoveTopic{TopicID: id1})
+	c.commit(&metadata.RemoveTopicRecord{TopicID: id1})
 	check("deleted", "woken", "woken", "woken")
-	late := NewWaiter()
+	late := NewFetchWaiter()
 	p.Watch(late, Uncommitted, "late").Stop()
 	if woken, _ := heard(late); !woken {
 		t.Error("who comes to a partition that has gone waits for ever")
@@ -79,16 +79,16 @@ func TestRetentionIsNoticed(t *testing.T) {
 	h.c.create()
 	p := h.partition()
 	mustProduce(t, p, "a")
-	w := NewWaiter()
+	w := NewFetchWaiter()
 	p.Watch(w, Uncommitted, "u")
-	if err := p.log.AdvanceStart(1); err != nil { // As Maintain does.
+	if err := p.log.AdvanceStartOffset(1); err != nil { // As Maintain does.
 		t.Fatal(err)
 	}
-	h.m.refresh(time.Now())
+	h.m.refreshPartitionsAndMetrics(time.Now())
 	if _, tags := heard(w); len(tags) != 1 {
 		t.Error("the log start moved unnoticed")
 	}
-	h.m.refresh(time.Now())
+	h.m.refreshPartitionsAndMetrics(time.Now())
 	if _, tags := heard(w); len(tags) != 0 {
 		t.Error("nothing moved, and it was noticed")
 	}
@@ -98,10 +98,10 @@ func TestRetentionIsNoticed(t *testing.T) {
 // once, and none after Stop.
 func TestOneWaiterManyPartitions(t *testing.T) {
 	h := one(t)
-	h.c.commit(&metadata.Topic{Name: "t", TopicID: id1})
+	h.c.commit(&metadata.TopicRecord{Name: "t", TopicID: id1})
 	var parts []*Partition
-	var watches []*Watch
-	w := NewWaiter()
+	var watches []*PartitionWatch
+	w := NewFetchWaiter()
 	for n := range int32(10) {
 		h.c.commit(partitionOf(id1, n, []int32{1}, []int32{1}, 0))
 		p, err := h.m.Partition("t", n)
@@ -135,7 +135,7 @@ func TestWatchAndRead(t *testing.T) {
 		const total = 200
 		done := make(chan int64)
 		go func() {
-			w := NewWaiter()
+			w := NewFetchWaiter()
 			defer p.Watch(w, Uncommitted, nil).Stop()
 			var next int64
 			for next < total {
@@ -145,8 +145,8 @@ func TestWatchAndRead(t *testing.T) {
 					break
 				}
 				if next += int64(len(batchesIn(t, bytesOf(t, r)))); next < total && next == p.HighWatermark() {
-					<-w.C()
-					w.Take(nil)
+					<-w.WakeupChan()
+					w.TakeChangedWatches(nil)
 				}
 			}
 			done <- next
@@ -168,7 +168,7 @@ func BenchmarkMarkHundredConsumers(b *testing.B) {
 	h.c.create()
 	p := h.partition()
 	for range 100 {
-		p.Watch(NewWaiter(), Uncommitted, nil)
+		p.Watch(NewFetchWaiter(), Uncommitted, nil)
 	}
 	b.ReportAllocs()
 	for b.Loop() {

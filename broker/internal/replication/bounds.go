@@ -14,24 +14,24 @@ import (
 // fetchLeaderOffsetRanges asks the leader for the earliest and latest offsets of the partitions whose fetch
 // failed with OFFSET_OUT_OF_RANGE.
 func (f *fetcher) fetchLeaderOffsetRanges(ctx context.Context, parts []*replica.Partition) {
-	bounds := map[*replica.Partition]*state.Bounds{}
+	bounds := map[*replica.Partition]*state.LeaderOffsetRange{}
 	for _, p := range parts {
-		bounds[p] = &state.Bounds{CurrentEpoch: p.View().LeaderEpoch}
+		bounds[p] = &state.LeaderOffsetRange{CurrentEpoch: p.LeaderAndISR().LeaderEpoch}
 	}
-	f.listOffsets(ctx, parts, replica.Latest, bounds, func(b *state.Bounds, offset int64) { b.End = offset })
-	f.listOffsets(ctx, parts, replica.Earliest, bounds, func(b *state.Bounds, offset int64) { b.Start = offset })
+	f.listOffsets(ctx, parts, replica.Latest, bounds, func(b *state.LeaderOffsetRange, offset int64) { b.End = offset })
+	f.listOffsets(ctx, parts, replica.Earliest, bounds, func(b *state.LeaderOffsetRange, offset int64) { b.Start = offset })
 	now := time.Now()
 	for _, p := range parts {
-		p.DeliverBounds(now, *bounds[p])
+		p.OnLeaderOffsetRange(now, *bounds[p])
 		f.updatePartition(now, p)
 	}
 }
 
 // listOffsets asks the leader for either the earliest or the latest offset of each partition.
 // A partition that gets no offset is marked as failed and retries after a backoff.
-func (f *fetcher) listOffsets(ctx context.Context, parts []*replica.Partition, which int64, bounds map[*replica.Partition]*state.Bounds, set func(*state.Bounds, int64)) {
+func (f *fetcher) listOffsets(ctx context.Context, parts []*replica.Partition, which int64, bounds map[*replica.Partition]*state.LeaderOffsetRange, set func(*state.LeaderOffsetRange, int64)) {
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Version, req.ReplicaID = peer.VersionAt(f.opt.Level(), kmsg.ListOffsets), f.opt.NodeID
+	req.Version, req.ReplicaID = peer.FollowerAPIVersion(f.opt.Level(), kmsg.ListOffsets), f.opt.NodeID
 	topics := map[string]int{}
 	for _, p := range parts {
 		i, ok := topics[p.Topic()]

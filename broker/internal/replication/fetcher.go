@@ -31,7 +31,7 @@ const firstBackoff = 10 * time.Millisecond
 
 // fetcher copies the partitions of one leader broker.
 type fetcher struct {
-	opt    *Options
+	opt    *FetcherOptions
 	leader int32
 	stop   context.CancelFunc
 	wake   chan struct{}
@@ -47,18 +47,18 @@ type fetcher struct {
 	// The following fields are used only by the fetcher's goroutine.
 	client  *peer.Client
 	session *session.Follower
-	parts   map[session.Key]*replica.Partition
-	asked   map[session.Key]state.Fetch
+	parts   map[session.PartitionKey]*replica.Partition
+	asked   map[session.PartitionKey]state.FetchRequest
 	paused  map[*replica.Partition]time.Time
 	resume  time.Time // When the next paused partition resumes; zero if none is paused.
 	backoff peer.Backoff
 	failing bool
 }
 
-func newFetcher(opt *Options, leader int32, at peer.Endpoint, stop context.CancelFunc) *fetcher {
+func newFetcher(opt *FetcherOptions, leader int32, at peer.Endpoint, stop context.CancelFunc) *fetcher {
 	f := &fetcher{
 		opt: opt, leader: leader, stop: stop, wake: make(chan struct{}, 1), session: session.NewFollower(),
-		parts: map[session.Key]*replica.Partition{}, asked: map[session.Key]state.Fetch{}, paused: map[*replica.Partition]time.Time{},
+		parts: map[session.PartitionKey]*replica.Partition{}, asked: map[session.PartitionKey]state.FetchRequest{}, paused: map[*replica.Partition]time.Time{},
 		backoff: peer.Backoff{Min: min(firstBackoff, opt.Backoff), Max: opt.Backoff},
 	}
 	f.mu.at, f.mu.news = at, map[*replica.Partition]struct{}{}
@@ -75,10 +75,10 @@ func (f *fetcher) notifyPartitionChanged(p *replica.Partition, arrives bool) {
 		time.AfterFunc(gather, func() { cut(errNews) })
 	}
 	f.mu.Unlock()
-	f.signal()
+	f.wakeUp()
 }
 
-func (f *fetcher) signal() {
+func (f *fetcher) wakeUp() {
 	select {
 	case f.wake <- struct{}{}:
 	default:
@@ -94,7 +94,7 @@ func (f *fetcher) setAddress(at peer.Endpoint) {
 	}
 	f.mu.at = at
 	f.mu.Unlock()
-	f.signal()
+	f.wakeUp()
 }
 
 // run fetches until ctx ends.
@@ -142,7 +142,7 @@ func (f *fetcher) connect() bool {
 		f.client.Close()
 		f.client = nil
 	}
-	f.session.Failed()
+	f.session.OnFetchFailed()
 	if at.Host == "" {
 		return false
 	}
@@ -177,21 +177,21 @@ func (f *fetcher) updateSession(now time.Time) (next time.Time) {
 // updatePartition adds p to the fetch session, updates it or removes it, depending on the
 // result of p.NextFetch.
 func (f *fetcher) updatePartition(now time.Time, p *replica.Partition) {
-	key := session.Key{TopicID: p.TopicID(), Partition: p.Number()}
-	want, retry, ok := p.NextFetch(now)
+	key := session.PartitionKey{TopicID: p.TopicID(), Partition: p.Number()}
+	want, retry, ok := p.NextFetchRequest(now)
 	if !ok || want.Leader != f.leader {
 		if f.parts[key] == p {
 			delete(f.parts, key)
 			delete(f.asked, key)
-			f.session.Remove(key)
+			f.session.RemovePartition(key)
 		}
-		if retry.After(now) && p.View().Leader == f.leader {
+		if retry.After(now) && p.LeaderAndISR().Leader == f.leader {
 			f.paused[p] = retry
 		}
 		return
 	}
 	f.parts[key], f.asked[key] = p, want
-	f.session.Set(key, session.Want{
+	f.session.SetPartition(key, session.FetchParams{
 		Offset: want.Offset, LogStart: want.LogStart, MaxBytes: f.opt.PartitionMaxBytes,
 		CurrentEpoch: want.CurrentEpoch, LastEpoch: want.LastEpoch,
 	})
@@ -222,16 +222,16 @@ func (f *fetcher) fetch(ctx context.Context) {
 			f.backoff.Reset()
 			f.opt.Logger.Info("records are fetched from the leader again", slog.Int("leader", int(f.leader)))
 		}
-		f.session.Answered(resp.(*kmsg.FetchResponse).SessionID)
-		f.deliver(ctx, resp.(*kmsg.FetchResponse))
+		f.session.OnFetchSucceeded(resp.(*kmsg.FetchResponse).SessionID)
+		f.deliverResponse(ctx, resp.(*kmsg.FetchResponse))
 		return
 	case errors.Is(err, errNews), errors.Is(err, kerr.FetchSessionIDNotFound), errors.Is(err, kerr.InvalidFetchSessionEpoch):
-		f.session.Failed() // The next request begins a new session.
+		f.session.OnFetchFailed() // The next request begins a new session.
 		return
 	case ctx.Err() != nil:
 		return
 	}
-	f.session.Failed()
+	f.session.OnFetchFailed()
 	if !f.failing {
 		f.failing = true
 		f.opt.Logger.Warn("records cannot be fetched from the leader, this is tried until it works or another broker leads",
@@ -275,9 +275,9 @@ func (f *fetcher) maxWait() time.Duration {
 }
 
 func (f *fetcher) buildFetchRequest() *kmsg.FetchRequest {
-	next := f.session.Next()
+	next := f.session.NextRequest()
 	req := kmsg.NewPtrFetchRequest()
-	req.Version = peer.VersionAt(f.opt.Level(), kmsg.Fetch)
+	req.Version = peer.FollowerAPIVersion(f.opt.Level(), kmsg.Fetch)
 	req.ReplicaID = f.opt.NodeID
 	req.ReplicaState.ID, req.ReplicaState.Epoch = f.opt.NodeID, f.opt.BrokerEpoch()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(f.maxWait().Milliseconds()), f.opt.MinBytes, f.opt.MaxBytes
@@ -295,7 +295,7 @@ func (f *fetcher) buildFetchRequest() *kmsg.FetchRequest {
 		rp := kmsg.NewFetchRequestTopicPartition()
 		rp.Partition, rp.CurrentLeaderEpoch, rp.FetchOffset = part.Partition, part.CurrentEpoch, part.Offset
 		rp.LastFetchedEpoch, rp.LogStartOffset, rp.PartitionMaxBytes = part.LastEpoch, part.LogStart, part.MaxBytes
-		rp.HighWatermark = f.asked[part.Key].HighWatermark
+		rp.HighWatermark = f.asked[part.PartitionKey].HighWatermark
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, rp)
 	}
 	clear(topics)
@@ -313,20 +313,20 @@ func (f *fetcher) buildFetchRequest() *kmsg.FetchRequest {
 	return req
 }
 
-// deliver hands each partition its part of a response.
-func (f *fetcher) deliver(ctx context.Context, resp *kmsg.FetchResponse) {
+// deliverResponse hands each partition its part of a response.
+func (f *fetcher) deliverResponse(ctx context.Context, resp *kmsg.FetchResponse) {
 	now := time.Now()
 	var outside []*replica.Partition
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		for j := range t.Partitions {
 			rp := &t.Partitions[j]
-			key := session.Key{TopicID: t.TopicID, Partition: rp.Partition}
+			key := session.PartitionKey{TopicID: t.TopicID, Partition: rp.Partition}
 			p, ok := f.parts[key]
 			if !ok {
 				continue
 			}
-			if p.Deliver(now, toFetchedEvent(f.asked[key], rp), rp.RecordBatches) {
+			if p.OnFetchResponse(now, toFetchResponseEvent(f.asked[key], rp), rp.RecordBatches) {
 				outside = append(outside, p)
 			}
 			f.updatePartition(now, p)
@@ -337,16 +337,16 @@ func (f *fetcher) deliver(ctx context.Context, resp *kmsg.FetchResponse) {
 	}
 }
 
-// toFetchedEvent converts one partition of a Fetch response to a state.Fetched event.
-func toFetchedEvent(asked state.Fetch, rp *kmsg.FetchResponseTopicPartition) state.Fetched {
-	out := state.Fetched{Request: asked, Failure: failureFromErrorCode(rp.ErrorCode), HighWatermark: rp.HighWatermark, LogStart: rp.LogStartOffset}
+// toFetchResponseEvent converts one partition of a Fetch response to a state.FetchResponseReceived event.
+func toFetchResponseEvent(asked state.FetchRequest, rp *kmsg.FetchResponseTopicPartition) state.FetchResponseReceived {
+	out := state.FetchResponseReceived{Request: asked, Failure: failureFromErrorCode(rp.ErrorCode), HighWatermark: rp.HighWatermark, LogStart: rp.LogStartOffset}
 	if d := rp.DivergingEpoch; out.Failure == state.OK && d.Epoch >= 0 {
 		out.Diverging = &state.EpochEnd{Epoch: d.Epoch, End: d.EndOffset}
 	}
 	return out
 }
 
-func failureFromErrorCode(code int16) state.Failure {
+func failureFromErrorCode(code int16) state.FetchErrorKind {
 	switch code {
 	case 0:
 		return state.OK

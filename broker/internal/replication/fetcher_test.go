@@ -19,8 +19,8 @@ import (
 // The channel has the addresses that the fetcher connects to.
 func silentFetcher(at peer.Endpoint, stop context.CancelFunc) (*fetcher, <-chan string) {
 	dialed := make(chan string, 10)
-	opt := &Options{
-		BrokerEpoch: func() int64 { return 1 }, Level: func() metadata.Level { return metadata.NewestLevel },
+	opt := &FetcherOptions{
+		BrokerEpoch: func() int64 { return 1 }, Level: func() metadata.VersionLevel { return metadata.NewestLevel },
 		Logger: slog.New(slog.DiscardHandler), Backoff: time.Second,
 	}
 	opt.Peers.FixedVersions = true
@@ -31,7 +31,7 @@ func silentFetcher(at peer.Endpoint, stop context.CancelFunc) (*fetcher, <-chan 
 		return ours, nil
 	}
 	f := newFetcher(opt, 2, at, stop)
-	f.session.Set(session.Key{TopicID: [16]byte{1}}, session.Want{})
+	f.session.SetPartition(session.PartitionKey{TopicID: [16]byte{1}}, session.FetchParams{})
 	return f, dialed
 }
 

@@ -12,14 +12,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Options are the settings shared by all fetchers of a broker.
-type Options struct {
+// FetcherOptions are the settings shared by all fetchers of a broker.
+type FetcherOptions struct {
 	NodeID int32
 	// BrokerEpoch returns the epoch of this broker's current registration. A leader checks
 	// this epoch before it adds the follower to the ISR (KIP-903).
 	BrokerEpoch func() int64
 	// Level is the cluster's metadata.version, which decides the versions of requests.
-	Level  func() metadata.Level
+	Level  func() metadata.VersionLevel
 	Peers  peer.Options
 	Logger *slog.Logger
 
@@ -40,7 +40,7 @@ type Options struct {
 // Fetchers copy partitions from their leaders, with one goroutine for each leader broker.
 // Any goroutine may call its methods.
 type Fetchers struct {
-	opt Options
+	opt FetcherOptions
 	run sync.WaitGroup
 
 	mu struct {
@@ -55,7 +55,7 @@ type Fetchers struct {
 }
 
 // NewFetchers returns a Fetchers that has no broker addresses yet.
-func NewFetchers(o Options) *Fetchers {
+func NewFetchers(o FetcherOptions) *Fetchers {
 	o.Peers.FixedVersions, o.Peers.ReuseMemory = true, true
 	f := &Fetchers{opt: o}
 	f.mu.endpoints = map[int32]peer.Endpoint{}
@@ -64,10 +64,10 @@ func NewFetchers(o Options) *Fetchers {
 	return f
 }
 
-// Changed tells the fetchers that the leader or the next fetch request of p has changed. It
+// OnPartitionChanged tells the fetchers that the leader or the next fetch request of p has changed. It
 // does not block, so the caller may hold the partition's lock.
-func (f *Fetchers) Changed(p *replica.Partition) {
-	leader := p.View().Leader
+func (f *Fetchers) OnPartitionChanged(p *replica.Partition) {
+	leader := p.LeaderAndISR().Leader
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	was := f.mu.at[p]
@@ -100,8 +100,8 @@ func (f *Fetchers) getOrStartFetcherLocked(leader int32) *fetcher {
 	return next
 }
 
-// Brokers sets the inter-broker addresses of the cluster's brokers.
-func (f *Fetchers) Brokers(endpoints map[int32]peer.Endpoint) {
+// SetBrokerAddresses sets the inter-broker addresses of the cluster's brokers.
+func (f *Fetchers) SetBrokerAddresses(endpoints map[int32]peer.Endpoint) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.endpoints = maps.Clone(endpoints)

@@ -13,17 +13,17 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 )
 
-// Replica is the leader replica of a partition. *replica.Partition implements it.
-type Replica interface {
+// LeaderReplica is the leader replica of a partition. *replica.Partition implements it.
+type LeaderReplica interface {
 	TopicID() [16]byte
 	Number() int32
-	Answered(now time.Time, a state.Answered)
+	OnAlterPartitionResponse(now time.Time, a state.ISRResponseReceived)
 }
 
-// Proposals sends ISR changes to the controller (AlterPartition). Changes that are proposed
+// ISRChangeSender sends ISR changes to the controller (AlterPartition). Changes that are proposed
 // while a request is in flight are batched into the next request. It is safe for concurrent
 // use.
-type Proposals struct {
+type ISRChangeSender struct {
 	ask    func(context.Context, *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error)
 	node   int32
 	epoch  func() int64
@@ -33,23 +33,23 @@ type Proposals struct {
 	mu struct {
 		sync.Mutex
 
-		queue map[Replica]state.Proposal
+		queue map[LeaderReplica]state.ISRProposal
 	}
 }
 
-// NewProposals returns the sender of a broker's ISR changes. ask sends a request to the active
+// NewISRChangeSender returns the sender of a broker's ISR changes. ask sends a request to the active
 // controller; epoch returns the current broker epoch.
-func NewProposals(node int32, epoch func() int64, logger *slog.Logger,
+func NewISRChangeSender(node int32, epoch func() int64, logger *slog.Logger,
 	ask func(context.Context, *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error),
-) *Proposals {
-	p := &Proposals{ask: ask, node: node, epoch: epoch, logger: logger, news: make(chan struct{}, 1)}
-	p.mu.queue = map[Replica]state.Proposal{}
+) *ISRChangeSender {
+	p := &ISRChangeSender{ask: ask, node: node, epoch: epoch, logger: logger, news: make(chan struct{}, 1)}
+	p.mu.queue = map[LeaderReplica]state.ISRProposal{}
 	return p
 }
 
 // Propose queues a change and returns at once. It replaces an older proposal of the same
 // partition.
-func (p *Proposals) Propose(r Replica, change state.Proposal) {
+func (p *ISRChangeSender) Propose(r LeaderReplica, change state.ISRProposal) {
 	p.mu.Lock()
 	p.mu.queue[r] = change
 	p.mu.Unlock()
@@ -61,7 +61,7 @@ func (p *Proposals) Propose(r Replica, change state.Proposal) {
 
 // Run sends the queued ISR changes until ctx ends. A change whose outcome is unknown is sent
 // again after a backoff, unless its partition has proposed a newer change.
-func (p *Proposals) Run(ctx context.Context) {
+func (p *ISRChangeSender) Run(ctx context.Context) {
 	backoff := peer.Backoff{Min: 50 * time.Millisecond, Max: time.Second}
 	for {
 		select {
@@ -70,7 +70,7 @@ func (p *Proposals) Run(ctx context.Context) {
 			return
 		}
 		for batch := p.takeBatch(); len(batch) > 0; batch = p.takeBatch() {
-			open, err := p.send(ctx, batch)
+			open, err := p.sendBatch(ctx, batch)
 			if len(open) == 0 {
 				backoff.Reset()
 				continue
@@ -89,9 +89,9 @@ func (p *Proposals) Run(ctx context.Context) {
 	}
 }
 
-// send sends one AlterPartition request and delivers the results to the partitions. It returns
+// sendBatch sends one AlterPartition request and delivers the results to the partitions. It returns
 // the proposals that got no result, and the error that explains why.
-func (p *Proposals) send(ctx context.Context, batch []partitionProposal) (open []partitionProposal, err error) {
+func (p *ISRChangeSender) sendBatch(ctx context.Context, batch []partitionISRChange) (open []partitionISRChange, err error) {
 	resp, err := p.ask(ctx, p.buildRequest(batch))
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
@@ -116,20 +116,20 @@ func (p *Proposals) send(ctx context.Context, batch []partitionProposal) (open [
 			open = append(open, b)
 			continue
 		}
-		a := toAnsweredEvent(b.ID, rp)
+		a := toISRChangeResultEvent(b.ID, rp)
 		if a.Verdict == state.Unanswered {
 			open, err = append(open, b), kerr.ErrorForCode(rp.ErrorCode)
 			continue
 		}
-		b.Answered(now, a)
+		b.OnAlterPartitionResponse(now, a)
 	}
 	return open, err
 }
 
-// partitionProposal is the proposed ISR change of one partition in an AlterPartition request.
-type partitionProposal struct {
-	Replica
-	state.Proposal
+// partitionISRChange is the proposed ISR change of one partition in an AlterPartition request.
+type partitionISRChange struct {
+	LeaderReplica
+	state.ISRProposal
 }
 
 // maxProposals limits the number of ISR changes in one AlterPartition request. The controller
@@ -137,15 +137,15 @@ type partitionProposal struct {
 const maxProposals = 5000
 
 // takeBatch removes up to maxProposals proposals from the queue and returns them.
-func (p *Proposals) takeBatch() []partitionProposal {
+func (p *ISRChangeSender) takeBatch() []partitionISRChange {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	out := make([]partitionProposal, 0, min(len(p.mu.queue), maxProposals))
+	out := make([]partitionISRChange, 0, min(len(p.mu.queue), maxProposals))
 	for r, change := range p.mu.queue {
 		if len(out) == maxProposals {
 			break
 		}
-		out = append(out, partitionProposal{r, change})
+		out = append(out, partitionISRChange{r, change})
 		delete(p.mu.queue, r)
 	}
 	return out
@@ -153,17 +153,17 @@ func (p *Proposals) takeBatch() []partitionProposal {
 
 // requeue requeues unanswered proposals, except for partitions that have queued a newer
 // proposal.
-func (p *Proposals) requeue(batch []partitionProposal) {
+func (p *ISRChangeSender) requeue(batch []partitionISRChange) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, b := range batch {
-		if _, newer := p.mu.queue[b.Replica]; !newer {
-			p.mu.queue[b.Replica] = b.Proposal
+		if _, newer := p.mu.queue[b.LeaderReplica]; !newer {
+			p.mu.queue[b.LeaderReplica] = b.ISRProposal
 		}
 	}
 }
 
-func (p *Proposals) buildRequest(batch []partitionProposal) *kmsg.AlterPartitionRequest {
+func (p *ISRChangeSender) buildRequest(batch []partitionISRChange) *kmsg.AlterPartitionRequest {
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.Version, req.BrokerID, req.BrokerEpoch = 3, p.node, p.epoch()
 	topics := map[[16]byte]int{}
@@ -188,10 +188,10 @@ func (p *Proposals) buildRequest(batch []partitionProposal) *kmsg.AlterPartition
 	return req
 }
 
-// toAnsweredEvent converts one partition of an AlterPartition response to a state.Answered
+// toISRChangeResultEvent converts one partition of an AlterPartition response to a state.ISRResponseReceived
 // event.
-func toAnsweredEvent(id uint64, rp *kmsg.AlterPartitionResponseTopicPartition) state.Answered {
-	a := state.Answered{Proposal: id}
+func toISRChangeResultEvent(id uint64, rp *kmsg.AlterPartitionResponseTopicPartition) state.ISRResponseReceived {
+	a := state.ISRResponseReceived{Proposal: id}
 	switch rp.ErrorCode {
 	case 0:
 		a.LeaderEpoch, a.PartitionEpoch, a.ISR = rp.LeaderEpoch, rp.PartitionEpoch, rp.ISR

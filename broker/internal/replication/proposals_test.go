@@ -20,12 +20,12 @@ import (
 type copyOf struct {
 	number int32
 	mu     sync.Mutex
-	got    []state.Answered
+	got    []state.ISRResponseReceived
 }
 
 func (*copyOf) TopicID() [16]byte { return [16]byte{1} }
 func (c *copyOf) Number() int32   { return c.number }
-func (c *copyOf) Answered(_ time.Time, a state.Answered) {
+func (c *copyOf) OnAlterPartitionResponse(_ time.Time, a state.ISRResponseReceived) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.got = append(c.got, a)
@@ -60,20 +60,20 @@ func (c *asked) ask(_ context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.A
 }
 
 func TestProposals(t *testing.T) {
-	accepted := state.Answered{Proposal: 5, LeaderEpoch: 3, PartitionEpoch: 8, ISR: []int32{1, 2}}
+	accepted := state.ISRResponseReceived{Proposal: 5, LeaderEpoch: 3, PartitionEpoch: 8, ISR: []int32{1, 2}}
 	tests := map[string]struct {
 		answer   func(attempt int, partition int32) (int16, error)
 		requests int
-		want     state.Answered
+		want     state.ISRResponseReceived
 	}{
 		"accepted": {func(int, int32) (int16, error) { return 0, nil }, 1, accepted},
 		"refused": {
 			func(int, int32) (int16, error) { return kerr.IneligibleReplica.Code, nil }, 1,
-			state.Answered{Proposal: 5, Verdict: state.Reverted},
+			state.ISRResponseReceived{Proposal: 5, Verdict: state.Reverted},
 		},
 		"out of date": {
 			func(int, int32) (int16, error) { return kerr.FencedLeaderEpoch.Code, nil }, 1,
-			state.Answered{Proposal: 5, Verdict: state.Unsettled},
+			state.ISRResponseReceived{Proposal: 5, Verdict: state.Unsettled},
 		},
 		"no controller at first": {func(attempt int, _ int32) (int16, error) {
 			if attempt < 4 {
@@ -92,16 +92,16 @@ func TestProposals(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := &asked{answer: tt.answer}
-				p := NewProposals(1, func() int64 { return 77 }, slog.New(slog.DiscardHandler), c.ask)
+				p := NewISRChangeSender(1, func() int64 { return 77 }, slog.New(slog.DiscardHandler), c.ask)
 				ctx, stop := context.WithCancel(t.Context())
 				done := make(chan struct{})
 				go func() { defer close(done); p.Run(ctx) }()
 				r := &copyOf{number: 4}
-				p.Propose(r, state.Proposal{ID: 5, LeaderEpoch: 3, PartitionEpoch: 7, ISR: []state.Member{{ID: 1, BrokerEpoch: 77}, {ID: 2, BrokerEpoch: 80}}})
+				p.Propose(r, state.ISRProposal{ID: 5, LeaderEpoch: 3, PartitionEpoch: 7, ISR: []state.ISRMember{{ID: 1, BrokerEpoch: 77}, {ID: 2, BrokerEpoch: 80}}})
 				time.Sleep(time.Minute)
 				stop()
 				<-done
-				if diff := cmp.Diff([]state.Answered{tt.want}, r.got); diff != "" || len(c.requests) != tt.requests {
+				if diff := cmp.Diff([]state.ISRResponseReceived{tt.want}, r.got); diff != "" || len(c.requests) != tt.requests {
 					t.Errorf("%d requests, want %d; answers %s", len(c.requests), tt.requests, diff)
 				}
 				if req := c.requests[0]; req.BrokerID != 1 || req.BrokerEpoch != 77 || req.Topics[0].Partitions[0].NewEpochISR[1].BrokerEpoch != 80 {
@@ -117,7 +117,7 @@ func TestProposals(t *testing.T) {
 func TestProposalsShareRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &asked{answer: func(int, int32) (int16, error) { return 0, nil }}
-		p := NewProposals(1, func() int64 { return 77 }, slog.New(slog.DiscardHandler), c.ask)
+		p := NewISRChangeSender(1, func() int64 { return 77 }, slog.New(slog.DiscardHandler), c.ask)
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() { defer close(done); p.Run(ctx) }()
@@ -125,11 +125,11 @@ func TestProposalsShareRequests(t *testing.T) {
 		for n := range int32(100) {
 			replicas = append(replicas, &copyOf{number: n})
 		}
-		p.Propose(replicas[0], state.Proposal{ID: 1})
+		p.Propose(replicas[0], state.ISRProposal{ID: 1})
 		synctest.Wait()
 		for id := range uint64(3) {
 			for _, r := range replicas {
-				p.Propose(r, state.Proposal{ID: 10 + id})
+				p.Propose(r, state.ISRProposal{ID: 10 + id})
 			}
 		}
 		time.Sleep(time.Second)

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// admission enforces the limits on connections. Any goroutine may use it.
-type admission struct {
+// connLimiter enforces the limits on connections. Any goroutine may use it.
+type connLimiter struct {
 	max       int
 	perIP     int
 	overrides map[string]int
@@ -29,8 +29,8 @@ type admission struct {
 	}
 }
 
-func newAdmission(c Config) *admission {
-	a := &admission{max: c.MaxConnections, perIP: c.MaxConnectionsPerIP, overrides: c.PerIPOverrides, rate: c.AcceptRate}
+func newConnLimiter(c Config) *connLimiter {
+	a := &connLimiter{max: c.MaxConnections, perIP: c.MaxConnectionsPerIP, overrides: c.PerIPOverrides, rate: c.AcceptRate}
 	a.mu.listeners = make(map[string]int)
 	a.mu.ips = make(map[string]int)
 	a.mu.freed = make(chan struct{})
@@ -38,9 +38,9 @@ func newAdmission(c Config) *admission {
 	return a
 }
 
-// wait blocks until the listener may accept another connection. Meanwhile clients wait in
+// waitForCapacity blocks until the listener may accept another connection. Meanwhile clients wait in
 // the backlog of the socket, as with Kafka.
-func (a *admission) wait(ctx context.Context, l Listener) error {
+func (a *connLimiter) waitForCapacity(ctx context.Context, l Listener) error {
 	for {
 		freed, pause := a.mayAccept(l, time.Now())
 		if freed == nil && pause == 0 {
@@ -61,7 +61,7 @@ func (a *admission) wait(ctx context.Context, l Listener) error {
 
 // mayAccept reports whether a connection may be accepted now. If not, it returns a channel that
 // is closed when a connection ends, or the time until the rate allows the next one.
-func (a *admission) mayAccept(l Listener, now time.Time) (freed <-chan struct{}, pause time.Duration) {
+func (a *connLimiter) mayAccept(l Listener, now time.Time) (freed <-chan struct{}, pause time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.mu.open >= a.max || l.MaxConnections > 0 && a.mu.listeners[l.Name] >= l.MaxConnections {
@@ -74,7 +74,7 @@ func (a *admission) mayAccept(l Listener, now time.Time) (freed <-chan struct{},
 	return nil, 0
 }
 
-func (a *admission) refillTokensLocked(now time.Time) {
+func (a *connLimiter) refillTokensLocked(now time.Time) {
 	if !a.mu.filled.IsZero() {
 		a.mu.tokens += now.Sub(a.mu.filled).Seconds() * float64(a.rate)
 	}
@@ -84,7 +84,7 @@ func (a *admission) refillTokensLocked(now time.Time) {
 
 // tryAddConn counts an accepted connection. It returns false if the client address has too
 // many connections; the caller must close the new one.
-func (a *admission) tryAddConn(l Listener, ip string, now time.Time) bool {
+func (a *connLimiter) tryAddConn(l Listener, ip string, now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.refillTokensLocked(now)
@@ -103,7 +103,7 @@ func (a *admission) tryAddConn(l Listener, ip string, now time.Time) bool {
 }
 
 // removeConn decrements the connection counts when an admitted connection closes.
-func (a *admission) removeConn(l Listener, ip string) {
+func (a *connLimiter) removeConn(l Listener, ip string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.mu.open--
@@ -115,8 +115,8 @@ func (a *admission) removeConn(l Listener, ip string) {
 	a.mu.freed = make(chan struct{})
 }
 
-// ipOf returns the client's IP address, which is the key for the per-IP connection limit.
-func ipOf(nc net.Conn) string {
+// clientIP returns the client's IP address, which is the key for the per-IP connection limit.
+func clientIP(nc net.Conn) string {
 	if nc.RemoteAddr() == nil {
 		return ""
 	}

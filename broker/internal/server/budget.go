@@ -14,36 +14,36 @@ import (
 // errNoBudget is returned if a request has waited too long for memory.
 var errNoBudget = errors.New("no memory for the request (queued.max.request.bytes)")
 
-// budget is a memory limit that requests share. Reservations (claims) that do not fit wait in
+// memoryBudget is a memory limit that requests share. Reservations (claims) that do not fit wait in
 // a strict FIFO queue, so that small requests cannot starve a large request. It is safe for
 // concurrent use.
-type budget struct {
+type memoryBudget struct {
 	total  int64
 	wait   time.Duration // Maximum time to wait for memory.
 	gauge  prometheus.Gauge
-	demand *memoryDemand
+	demand *memoryWaiters
 
 	mu struct {
 		sync.Mutex
 
 		used int64
-		line []*claim // Waiting claims, the oldest first.
+		line []*pendingReservation // Waiting claims, the oldest first.
 	}
 }
 
-// claim is a memory reservation that is waiting to be granted.
-type claim struct {
+// pendingReservation is a memory reservation that is waiting to be granted.
+type pendingReservation struct {
 	n     int64
 	grant chan struct{} // Closed when the claim is granted.
 }
 
-func newBudget(total int64, wait time.Duration, gauge prometheus.Gauge) *budget {
-	return &budget{total: total, wait: wait, gauge: gauge, demand: newMemoryDemand()}
+func newMemoryBudget(total int64, wait time.Duration, gauge prometheus.Gauge) *memoryBudget {
+	return &memoryBudget{total: total, wait: wait, gauge: gauge, demand: newMemoryWaiters()}
 }
 
-// memoryDemand counts the reservations that are waiting for memory, so that long-polling
+// memoryWaiters counts the reservations that are waiting for memory, so that long-polling
 // handlers can return early and release their memory. It is safe for concurrent use.
-type memoryDemand struct {
+type memoryWaiters struct {
 	mu struct {
 		sync.Mutex
 
@@ -52,14 +52,14 @@ type memoryDemand struct {
 	}
 }
 
-func newMemoryDemand() *memoryDemand {
-	d := &memoryDemand{}
+func newMemoryWaiters() *memoryWaiters {
+	d := &memoryWaiters{}
 	d.mu.some = make(chan struct{})
 	return d
 }
 
 // add adds n to the number of reservations that are waiting for memory.
-func (d *memoryDemand) add(n int) {
+func (d *memoryWaiters) add(n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	before := d.mu.waiting
@@ -72,8 +72,8 @@ func (d *memoryDemand) add(n int) {
 	}
 }
 
-// contended returns a channel that is closed when a request is waiting for memory.
-func (d *memoryDemand) contended() <-chan struct{} {
+// hasWaitersChan returns a channel that is closed when a request is waiting for memory.
+func (d *memoryWaiters) hasWaitersChan() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mu.some
@@ -81,7 +81,7 @@ func (d *memoryDemand) contended() <-chan struct{} {
 
 // acquire reserves n bytes and returns the amount reserved. If n exceeds the budget, it
 // reserves the whole budget, so that a very large request is still served, but runs alone.
-func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
+func (b *memoryBudget) acquire(ctx context.Context, n int64) (int64, error) {
 	n = min(n, b.total)
 	b.mu.Lock()
 	if len(b.mu.line) == 0 && b.mu.used+n <= b.total {
@@ -90,7 +90,7 @@ func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 		b.mu.Unlock()
 		return n, nil
 	}
-	c := &claim{n: n, grant: make(chan struct{})}
+	c := &pendingReservation{n: n, grant: make(chan struct{})}
 	b.mu.line = append(b.mu.line, c)
 	b.demand.add(1)
 	b.mu.Unlock()
@@ -105,22 +105,22 @@ func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	}
-	if b.cancelClaim(c) {
+	if b.cancelReservation(c) {
 		return 0, err
 	}
 	return n, nil // The claim was granted just now.
 }
 
-// cancelClaim removes a claim from the queue. It returns false if the claim was granted
+// cancelReservation removes a claim from the queue. It returns false if the claim was granted
 // already.
-func (b *budget) cancelClaim(c *claim) bool {
+func (b *memoryBudget) cancelReservation(c *pendingReservation) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i, other := range b.mu.line {
 		if other == c {
 			b.mu.line = append(b.mu.line[:i], b.mu.line[i+1:]...)
 			b.demand.add(-1)
-			b.grantLocked() // Smaller claims behind this one may fit.
+			b.grantToWaitersLocked() // Smaller claims behind this one may fit.
 			return true
 		}
 	}
@@ -128,14 +128,14 @@ func (b *budget) cancelClaim(c *claim) bool {
 }
 
 // release returns n bytes to the budget.
-func (b *budget) release(n int64) {
+func (b *memoryBudget) release(n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.used -= n
 	if b.mu.used < 0 {
 		panic(fmt.Sprintf("BUG: server: %d more bytes were given back to the budget than taken", -b.mu.used))
 	}
-	b.grantLocked()
+	b.grantToWaitersLocked()
 }
 
 // collectBytes is the size at or above which releasing memory forces a garbage collection
@@ -146,14 +146,14 @@ const collectBytes = 16 << 20
 // it runs the garbage collector first. Otherwise the garbage and the next request's data would
 // be in memory at the same time, and the process would use twice the budget. The connection
 // that sent the large request waits for the collection.
-func (b *budget) releaseAfterGC(n int64) {
+func (b *memoryBudget) releaseAfterGC(n int64) {
 	if n >= collectBytes {
 		debug.FreeOSMemory()
 	}
 	b.release(n)
 }
 
-func (b *budget) grantLocked() {
+func (b *memoryBudget) grantToWaitersLocked() {
 	for len(b.mu.line) > 0 && b.mu.used+b.mu.line[0].n <= b.total {
 		b.mu.used += b.mu.line[0].n
 		close(b.mu.line[0].grant)
@@ -163,14 +163,14 @@ func (b *budget) grantLocked() {
 	b.gauge.Set(float64(b.mu.used))
 }
 
-// contended reports whether any request is waiting for memory from this budget.
-func (b *budget) contended() bool {
+// hasWaiters reports whether any request is waiting for memory from this budget.
+func (b *memoryBudget) hasWaiters() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.mu.line) > 0
 }
 
-func (b *budget) used() int64 {
+func (b *memoryBudget) usedBytes() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.mu.used

@@ -17,7 +17,7 @@ import (
 // Handler answers requests. An error closes the connection. A Call and its Body are valid
 // until Serve returns. The data of an Answer must stay valid until its Release is called.
 type Handler interface {
-	Serve(ctx context.Context, call *api.Call) (api.Answer, error)
+	Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error)
 }
 
 // Config configures a server. Listeners and Handler are required. The zero value of any
@@ -31,10 +31,10 @@ type Config struct {
 	Metrics *Metrics
 	// Buffers is the buffer pool that the server shares with the handler. The default is a new
 	// pool.
-	Buffers *protocol.Pool
+	Buffers *protocol.BufferPool
 
 	// Limits has the maximum sizes of requests, such as socket.request.max.bytes.
-	Limits protocol.Limits
+	Limits protocol.FrameSizeLimits
 	// QueuedBytes limits the total memory of all requests, except for a small allowance per
 	// connection. Half of QueuedBytes is for raw request bytes (but always enough for the
 	// largest request, and 4 MiB), and half is for decoded requests. An additional sixteenth
@@ -116,7 +116,7 @@ func (c Config) withDefaults() Config {
 		c.Metrics = NewMetrics(nil)
 	}
 	if c.Buffers == nil {
-		c.Buffers = new(protocol.Pool)
+		c.Buffers = new(protocol.BufferPool)
 	}
 	c.Limits = c.Limits.WithDefaults()
 	c.QueuedBytes = cmp.Or(c.QueuedBytes, 256<<20)

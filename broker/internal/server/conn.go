@@ -28,10 +28,10 @@ type conn struct {
 	tcp      *net.TCPConn // nc if it is a TCP connection, for sendfile and writev.
 	info     api.Conn
 	life     context.Context // Canceled when the connection closes.
-	ctx      context.Context // The context for handlers; a callContext that wraps conn.life.
+	ctx      context.Context // The context for handlers; a handlerContext that wraps conn.life.
 	cancel   context.CancelCauseFunc
-	watch    disconnectWatch
-	in       *protocol.Reader
+	watch    disconnectWatcher
+	in       *protocol.FrameReader
 	out      responseBuffer
 	iov      net.Buffers             // The buffers of the next writev, reused.
 	iovArray net.Buffers             // The array behind iov.
@@ -48,14 +48,14 @@ type conn struct {
 // errShutdown is the reason for closing idle connections at broker shutdown.
 var errShutdown = errors.New("the broker shuts down")
 
-// peerError ends a connection because of something that the client did.
-type peerError struct {
+// clientCausedError ends a connection because of something that the client did.
+type clientCausedError struct {
 	reason string // A label of Metrics.BrokenPeers.
 	err    error
 }
 
-func (e *peerError) Error() string { return e.err.Error() }
-func (e *peerError) Unwrap() error { return e.err }
+func (e *clientCausedError) Error() string { return e.err.Error() }
+func (e *clientCausedError) Unwrap() error { return e.err }
 
 // serve handles requests until the connection closes, and then releases the connection's
 // resources.
@@ -64,19 +64,19 @@ func (c *conn) serve(ctx context.Context) {
 	c.life = ctx
 	c.watch.c = c
 	c.room = c.reserveResponseMemory
-	c.ctx = callContext{Context: ctx, watch: &c.watch}
+	c.ctx = handlerContext{Context: ctx, watch: &c.watch}
 	defer c.close()
 	defer c.recoverPanic()
 
-	err := c.upgrade(ctx)
+	err := c.upgradeToTLS(ctx)
 	if err == nil {
-		c.in = protocol.NewReader(idleTimeoutReader{c}, c.server.cfg.Buffers, c.reserveReadBuffer)
+		c.in = protocol.NewFrameReader(idleTimeoutReader{c}, c.server.cfg.Buffers, c.reserveReadBuffer)
 		for err == nil {
 			err = c.serveNextRequest()
 		}
 	}
-	if _, broken := errors.AsType[*peerError](err); broken || errors.Is(err, errShutdown) {
-		c.awaitPending(0) //nolint:errcheck // The connection ends anyway.
+	if _, broken := errors.AsType[*clientCausedError](err); broken || errors.Is(err, errShutdown) {
+		c.awaitPendingResponses(0) //nolint:errcheck // The connection ends anyway.
 	}
 	c.flush() //nolint:errcheck // Responses to earlier requests; the client may be gone.
 	c.logClose(err)
@@ -84,35 +84,35 @@ func (c *conn) serve(ctx context.Context) {
 
 // serveNextRequest serves one request.
 func (c *conn) serveNextRequest() error {
-	size, err := c.receive()
+	size, err := c.readRequest()
 	if err != nil {
 		return err
 	}
-	answer, err := c.handle(size)
+	answer, err := c.handleRequest(size)
 	if err != nil {
 		return err
 	}
 	throttle := answer.Throttle
 	if answer.Later != nil {
-		err = c.answerLater(answer.Later)
+		err = c.respondAsync(answer.Later)
 	} else {
-		err = c.finishRequest(answer, c.in.Ready())
-		c.server.cfg.Metrics.observe(c.call.Key, time.Since(c.call.Received).Seconds())
+		err = c.finishRequest(answer, c.in.HasCompleteFrame())
+		c.server.cfg.Metrics.observeRequestDuration(c.call.Key, time.Since(c.call.Received).Seconds())
 	}
-	c.in.Release()
+	c.in.ReleaseBuffer()
 	c.unreadPeekedByte()
 	if err == nil && throttle > 0 {
-		err = c.mute(throttle)
+		err = c.muteForThrottle(throttle)
 	}
 	return err
 }
 
-// handle calls the handler and then discards any request bytes that the handler did not read.
-func (c *conn) handle(size int) (api.Answer, error) {
-	c.watch.arm(c.call.Stream != nil)
-	answer, err := c.serveCall(size)
-	watchErr := c.watch.disarm()
-	if err == nil && c.in.Left() > 0 {
+// handleRequest calls the handler and then discards any request bytes that the handler did not read.
+func (c *conn) handleRequest(size int) (api.EncodedResponse, error) {
+	c.watch.enable(c.call.Stream != nil)
+	answer, err := c.reserveMemoryAndCallHandler(size)
+	watchErr := c.watch.disable()
+	if err == nil && c.in.RemainingFrameBytes() > 0 {
 		// The handler has answered before it read the whole request.
 		err = c.in.SkipFrame()
 	}
@@ -125,51 +125,51 @@ func (c *conn) handle(size int) (api.Answer, error) {
 	if c.ctx.Err() != nil {
 		err = context.Cause(c.ctx) // Report why the context was canceled, not the resulting error.
 	}
-	return api.Answer{}, err
+	return api.EncodedResponse{}, err
 }
 
-// serveCall calls the handler after it has reserved the memory that the decoded request
+// reserveMemoryAndCallHandler calls the handler after it has reserved the memory that the decoded request
 // may need. Produce needs none, because it is decoded in place.
-func (c *conn) serveCall(size int) (api.Answer, error) {
+func (c *conn) reserveMemoryAndCallHandler(size int) (api.EncodedResponse, error) {
 	defer func() {
 		c.made.release()
 		c.small.release()
 	}()
 	if err := c.awaitEarlierResponses(); err != nil {
-		return api.Answer{}, err
+		return api.EncodedResponse{}, err
 	}
 	if c.call.Key != int16(kmsg.Produce) && size > freeDecodeBytes {
-		if err := c.reserveDecoding(size); err != nil {
-			return api.Answer{}, err
+		if err := c.reserveDecodingMemory(size); err != nil {
+			return api.EncodedResponse{}, err
 		}
 	}
 	if c.made.bytes > 0 || c.reserved > 0 {
-		c.call.Wanted = c.server.demand.contended()
+		c.call.Wanted = c.server.demand.hasWaitersChan()
 	}
 	answer, err := c.server.cfg.Handler.Serve(c.ctx, &c.call)
-	if _, known := errors.AsType[*peerError](err); err != nil && !known {
-		err = &peerError{"request", err}
+	if _, known := errors.AsType[*clientCausedError](err); err != nil && !known {
+		err = &clientCausedError{"request", err}
 	}
 	if err == nil && answer.Later == nil {
-		err = c.awaitPending(0) // Earlier responses must be written before this one.
+		err = c.awaitPendingResponses(0) // Earlier responses must be written before this one.
 	}
 	return answer, err
 }
 
 // finishRequest writes the response. If the next request has already arrived, the response may be
 // buffered for a combined write.
-func (c *conn) finishRequest(a api.Answer, nextArrived bool) error {
+func (c *conn) finishRequest(a api.EncodedResponse, nextArrived bool) error {
 	var err error
 	if !a.None {
 		more := nextArrived && a.Throttle == 0 && !a.Close
 		c.counted = c.server.unread.track(c, a.Parts)
-		err = c.send(a.Parts, more)
+		err = c.sendResponse(a.Parts, more)
 	}
 	if a.Release != nil {
 		a.Release()
 	}
 	if c.counted && !c.server.unread.untrack(c) {
-		err = &peerError{"unread", errUnread}
+		err = &clientCausedError{"unread", errUnread}
 	}
 	c.counted = false
 	if err == nil && a.Close {
@@ -184,22 +184,22 @@ func (c *conn) finishRequest(a api.Answer, nextArrived bool) error {
 // set.
 var errClosedByAnswer = errors.New("closed after the answer")
 
-// mute stops reading from the connection for the throttle time of a quota. It returns
+// muteForThrottle stops reading from the connection for the throttle time of a quota. It returns
 // early if the connection ends.
-func (c *conn) mute(d time.Duration) error {
+func (c *conn) muteForThrottle(d time.Duration) error {
 	if err := c.flush(); err != nil {
 		return err
 	}
 	c.server.cfg.Metrics.Throttled.Add(d.Seconds())
 	timer := time.NewTimer(d)
 	defer timer.Stop()
-	c.watch.arm(false)
+	c.watch.enable(false)
 	select {
 	case <-timer.C:
 	case <-c.ctx.Done():
 	case <-c.server.draining:
 	}
-	err := c.watch.disarm()
+	err := c.watch.disable()
 	c.unreadPeekedByte()
 	return err
 }
@@ -208,13 +208,13 @@ func (c *conn) mute(d time.Duration) error {
 // request reader.
 func (c *conn) unreadPeekedByte() {
 	if c.watch.gotAhead {
-		c.in.Unread(c.watch.ahead)
+		c.in.PushBackByte(c.watch.ahead)
 		c.watch.gotAhead = false
 	}
 }
 
-// upgrade runs the TLS handshake of the listener, if it has one.
-func (c *conn) upgrade(ctx context.Context) error {
+// upgradeToTLS runs the TLS handshake of the listener, if it has one.
+func (c *conn) upgradeToTLS(ctx context.Context) error {
 	if c.listener.Upgrade != nil {
 		ctx, cancel := context.WithTimeout(ctx, c.server.cfg.UpgradeTimeout)
 		defer cancel()
@@ -223,16 +223,16 @@ func (c *conn) upgrade(ctx context.Context) error {
 		case err != nil && c.server.isDraining():
 			return errShutdown
 		case err != nil:
-			return &peerError{"handshake", err}
+			return &clientCausedError{"handshake", err}
 		}
-		c.setConn(nc)
+		c.setNetConn(nc)
 		c.info.Principal = principal
 	}
 	return nil
 }
 
-// setConn makes nc the connection for all further reads and writes.
-func (c *conn) setConn(nc net.Conn) {
+// setNetConn makes nc the connection for all further reads and writes.
+func (c *conn) setNetConn(nc net.Conn) {
 	c.nc = nc
 	c.tcp, _ = nc.(*net.TCPConn)
 }
@@ -268,7 +268,7 @@ func (c *conn) recoverPanic() {
 	c.reportPanic(r, c.logAttrs())
 	// Close the socket first, because the disconnect watcher may still be blocked in a read.
 	c.nc.Close()
-	c.watch.disarm() //nolint:errcheck // The connection is lost anyway.
+	c.watch.disable() //nolint:errcheck // The connection is lost anyway.
 }
 
 // reportPanic logs a recovered panic, or panics again if the process must stop.
@@ -284,7 +284,7 @@ func (c *conn) reportPanic(r any, attrs []slog.Attr) {
 // logClose logs why the connection ended: a warning if the client was at fault, otherwise a
 // debug line.
 func (c *conn) logClose(err error) {
-	peer, broken := errors.AsType[*peerError](err)
+	peer, broken := errors.AsType[*clientCausedError](err)
 	if broken {
 		c.server.cfg.Metrics.BrokenPeers.WithLabelValues(peer.reason).Inc()
 		c.server.warner.warn(context.Background(), "connection closed: broken peer", append(c.logAttrs(), slog.Any("err", peer.err))...)
@@ -306,8 +306,8 @@ func (c *conn) logClose(err error) {
 	}
 }
 
-// peerAttrs describe the connection in a log line. Any goroutine may call it.
-func (c *conn) peerAttrs() []slog.Attr {
+// peerLogAttrs describe the connection in a log line. Any goroutine may call it.
+func (c *conn) peerLogAttrs() []slog.Attr {
 	return []slog.Attr{
 		slog.Uint64("conn", c.info.ID),
 		slog.String("listener", c.info.Listener),
@@ -317,7 +317,7 @@ func (c *conn) peerAttrs() []slog.Attr {
 
 // logAttrs describe the connection and its last request in a log line.
 func (c *conn) logAttrs() []slog.Attr {
-	attrs := c.peerAttrs()
+	attrs := c.peerLogAttrs()
 	if c.call.Conn != nil {
 		attrs = append(attrs, slog.String("api", kmsg.NameForKey(c.call.Key)), slog.Int("version", int(c.call.Version)))
 	}

@@ -24,7 +24,7 @@ import (
 func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running, handled atomic.Int32
-		r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			if running.Add(1) != 1 {
 				t.Error("two requests of one connection at once")
 			}
@@ -54,7 +54,7 @@ func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 func TestSmallAnswersLeaveTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			if call.Correlation == 1 {
 				<-release
 			}
@@ -78,7 +78,7 @@ func TestSmallAnswersLeaveTogether(t *testing.T) {
 // the next request turns out to take its time.
 func TestHeldAnswersDoNotWaitForASlowOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			if call.Correlation == 2 {
 				select {
 				case <-time.After(time.Minute):
@@ -101,12 +101,12 @@ func TestHeldAnswersDoNotWaitForASlowOne(t *testing.T) {
 func TestHangUpEndsTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var cause error
-		r := start(t, func(ctx context.Context, _ *api.Call) (api.Answer, error) {
+		r := start(t, func(ctx context.Context, _ *api.Call) (api.EncodedResponse, error) {
 			ctx, cancel := context.WithTimeout(ctx, time.Hour)
 			defer cancel()
 			<-ctx.Done()
 			cause = context.Cause(ctx)
-			return api.Answer{}, ctx.Err()
+			return api.EncodedResponse{}, ctx.Err()
 		}, nil)
 		c := r.dial()
 		began := time.Now()
@@ -117,7 +117,7 @@ func TestHangUpEndsTheWait(t *testing.T) {
 		if !errors.Is(cause, io.EOF) || time.Since(began) != 0 {
 			t.Errorf("the wait ended by %v after %v", cause, time.Since(began))
 		}
-		if n := r.Connections(); n != 0 {
+		if n := r.ConnectionCount(); n != 0 {
 			t.Errorf("%d connections are left", n)
 		}
 	})
@@ -127,7 +127,7 @@ func TestHangUpEndsTheWait(t *testing.T) {
 // byte that the watch takes from them must reach the parser.
 func TestReadAheadLosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			select {
 			case <-time.After(time.Second):
 			case <-ctx.Done():
@@ -158,9 +158,9 @@ func (c *client) wantOpenAfter(d time.Duration) {
 // acks=0 answer the request behind it.
 func TestNoAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			if call.Key == kmsg.Produce.Int16() {
-				return api.Answer{None: true}, nil
+				return api.EncodedResponse{None: true}, nil
 			}
 			return echo(ctx, call)
 		}, nil)
@@ -190,9 +190,9 @@ func TestBrokenPeers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+				r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 					if call.Key == kmsg.StopReplica.Int16() {
-						return api.Answer{}, &api.UnsupportedError{Key: call.Key, Min: -1, Max: -1}
+						return api.EncodedResponse{}, &api.UnsupportedAPIError{Key: call.Key, Min: -1, Max: -1}
 					}
 					return echo(ctx, call)
 				}, nil)
@@ -258,12 +258,12 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	}
 	t.Run("but not while a handler works", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			c := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+			c := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 				select {
 				case <-time.After(25 * time.Minute):
 					return echo(ctx, call)
 				case <-ctx.Done():
-					return api.Answer{}, context.Cause(ctx)
+					return api.EncodedResponse{}, context.Cause(ctx)
 				}
 			}, nil).dial()
 			c.send(request(kmsg.JoinGroup, 1, "patience"))
@@ -274,7 +274,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 
 func TestResponseThatDoesNotMove(t *testing.T) {
 	large := strings.Repeat("x", 1<<20)
-	handler := func(_ context.Context, call *api.Call) (api.Answer, error) {
+	handler := func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
 		return answerOf(call, []byte(large)), nil
 	}
 	t.Run("closes", func(t *testing.T) {
@@ -284,12 +284,12 @@ func TestResponseThatDoesNotMove(t *testing.T) {
 			c.send(request(kmsg.Fetch, 1, ""))
 			time.Sleep(10*time.Minute - 1)
 			synctest.Wait()
-			if r.Connections() != 1 {
+			if r.ConnectionCount() != 1 {
 				t.Fatal("closed too early")
 			}
 			time.Sleep(time.Nanosecond)
 			synctest.Wait()
-			if r.Connections() != 0 {
+			if r.ConnectionCount() != 0 {
 				t.Error("still open")
 			}
 		})
@@ -315,7 +315,7 @@ func TestResponseThatDoesNotMove(t *testing.T) {
 
 func TestThrottle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			a, err := echo(ctx, call)
 			if call.Correlation == 1 {
 				a.Throttle = 5 * time.Second
@@ -339,7 +339,7 @@ func TestThrottle(t *testing.T) {
 		c.want(1, "too much")
 		c.Close()
 		synctest.Wait()
-		if n := r.Connections(); n != 1 {
+		if n := r.ConnectionCount(); n != 1 {
 			t.Errorf("%d connections: a muted one does not see that its client left", n)
 		}
 	})
@@ -347,7 +347,7 @@ func TestThrottle(t *testing.T) {
 
 func TestCloseAfterTheAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		c := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			a, err := echo(ctx, call)
 			a.Close = true
 			return a, err
@@ -362,7 +362,7 @@ func TestDefectCostsOneConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry := prometheus.NewRegistry()
 		metrics := NewMetrics(registry)
-		r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			switch call.Correlation {
 			case 1:
 				panic("BUG: test: 7 is not 8")
@@ -403,10 +403,10 @@ func TestHalfRequestsLeaveNothing(t *testing.T) {
 			c.Close()
 		}
 		synctest.Wait()
-		if n := r.Connections(); n != 0 {
+		if n := r.ConnectionCount(); n != 0 {
 			t.Errorf("%d connections are left", n)
 		}
-		if n := r.frames.used() + r.decoding.used(); n != 0 {
+		if n := r.frames.usedBytes() + r.decoding.usedBytes(); n != 0 {
 			t.Errorf("%d bytes of the budget are lost", n)
 		}
 	})
@@ -415,7 +415,7 @@ func TestHalfRequestsLeaveNothing(t *testing.T) {
 func TestAnswerIsReleasedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var made, released atomic.Int32
-		r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			made.Add(1)
 			a := answerOf(call, make([]byte, 100_000))
 			a.Release = func() { released.Add(1) }
@@ -462,7 +462,7 @@ func TestIdleConnectionHoldsNoBuffer(t *testing.T) {
 				t.Errorf("holds %d bytes in, %v out", conn.in.Buffered(), conn.out.held)
 			}
 		}
-		if n := r.frames.used() + r.decoding.used(); n != 0 {
+		if n := r.frames.usedBytes() + r.decoding.usedBytes(); n != 0 {
 			t.Errorf("%d bytes of the budget are held by a silent connection", n)
 		}
 	})

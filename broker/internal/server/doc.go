@@ -9,7 +9,7 @@
 // requests that wait for replication overlap with later requests (pending.go).
 //
 // Every server resource that a client can consume has a limit: the number of connections
-// (admit.go), the size of a request (protocol.Limits), the memory of all requests (budget.go)
+// (admit.go), the size of a request (protocol.FrameSizeLimits), the memory of all requests (budget.go)
 // and of all unread responses (unread.go), and the time that a connection may stall
 // (request.go, write.go).
 //

@@ -20,14 +20,14 @@ import (
 )
 
 // handlerFunc is a Handler made of a func.
-type handlerFunc func(ctx context.Context, call *api.Call) (api.Answer, error)
+type handlerFunc func(ctx context.Context, call *api.Call) (api.EncodedResponse, error)
 
-func (f handlerFunc) Serve(ctx context.Context, call *api.Call) (api.Answer, error) {
+func (f handlerFunc) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 	return f(ctx, call)
 }
 
 // echo answers with the correlation number and the body of the request.
-func echo(_ context.Context, call *api.Call) (api.Answer, error) {
+func echo(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
 	body, err := bodyOf(call)
 	return answerOf(call, body), err
 }
@@ -37,17 +37,17 @@ func bodyOf(call *api.Call) ([]byte, error) {
 	if call.Stream == nil {
 		return call.Body, nil
 	}
-	body, err := call.Stream.Peek(call.Stream.Left())
+	body, err := call.Stream.Peek(call.Stream.RemainingFrameBytes())
 	if err == nil {
 		call.Stream.Skip(len(body))
 	}
 	return body, err
 }
 
-func answerOf(call *api.Call, body []byte) api.Answer {
+func answerOf(call *api.Call, body []byte) api.EncodedResponse {
 	frame := binary.BigEndian.AppendUint32(nil, uint32(4+len(body)))
 	frame = binary.BigEndian.AppendUint32(frame, uint32(call.Correlation))
-	return api.Answer{Parts: []api.Part{{Bytes: append(frame, body...)}}}
+	return api.EncodedResponse{Parts: []api.ResponsePart{{Bytes: append(frame, body...)}}}
 }
 
 // rig is a server on a network in memory.

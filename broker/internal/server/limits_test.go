@@ -33,7 +33,7 @@ func TestMaxConnections(t *testing.T) {
 				third := r.dial() // Waits in the backlog, as Kafka leaves it there.
 				third.send(request(kmsg.Metadata, 1, "at last"))
 				synctest.Wait()
-				if n := r.Connections(); n != 2 {
+				if n := r.ConnectionCount(); n != 2 {
 					t.Fatalf("%d connections", n)
 				}
 				first.Close()
@@ -130,7 +130,7 @@ func TestRequestLimits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				size := 0
-				r := start(t, func(_ context.Context, call *api.Call) (api.Answer, error) {
+				r := start(t, func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
 					body, err := bodyOf(call)
 					size = len(body)
 					return answerOf(call, nil), err
@@ -158,7 +158,7 @@ func TestRequestLimits(t *testing.T) {
 // may send what any other may.
 func TestLimitsFollowLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(_ context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
 			call.Conn.Authenticated = true
 			return answerOf(call, nil), nil
 		}, func(c *Config) { c.Listeners[0].Protocol = "SASL_PLAINTEXT" })
@@ -173,7 +173,7 @@ func TestLimitsFollowLogin(t *testing.T) {
 
 func TestBudgetIsSharedInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBudget(100, time.Minute, NewMetrics(nil).QueuedBytes.WithLabelValues("frames"))
+		b := newMemoryBudget(100, time.Minute, NewMetrics(nil).QueuedBytes.WithLabelValues("frames"))
 		var mu sync.Mutex
 		var order []int64
 		take := func(n int64, hold time.Duration) {
@@ -199,15 +199,15 @@ func TestBudgetIsSharedInOrder(t *testing.T) {
 		if got := [4]int64(order); got != [4]int64{60, 95, 10, 1000} {
 			t.Errorf("order %v", got)
 		}
-		if b.used() != 0 {
-			t.Errorf("%d bytes are lost", b.used())
+		if b.usedBytes() != 0 {
+			t.Errorf("%d bytes are lost", b.usedBytes())
 		}
 	})
 }
 
 func TestBudgetRefusesInTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBudget(100, 30*time.Second, NewMetrics(nil).QueuedBytes.WithLabelValues("frames"))
+		b := newMemoryBudget(100, 30*time.Second, NewMetrics(nil).QueuedBytes.WithLabelValues("frames"))
 		all, _ := b.acquire(t.Context(), 95)
 		began := time.Now()
 		small := make(chan error)
@@ -228,8 +228,8 @@ func TestBudgetRefusesInTheEnd(t *testing.T) {
 			t.Errorf("%v of a client that left", err)
 		}
 		b.release(all + 5)
-		if b.used() != 0 {
-			t.Errorf("%d bytes are lost", b.used())
+		if b.usedBytes() != 0 {
+			t.Errorf("%d bytes are lost", b.usedBytes())
 		}
 	})
 }
@@ -247,7 +247,7 @@ func TestHalfRequestsCannotHoldAllMemory(t *testing.T) {
 			r.dial().send(frame[:2<<20])
 		}
 		time.Sleep(5 * time.Minute)
-		if n := r.Connections(); n != 2 {
+		if n := r.ConnectionCount(); n != 2 {
 			t.Fatalf("%d connections, though nobody waited", n)
 		}
 		c := r.dial()
@@ -290,7 +290,7 @@ func TestBufferLargerThanTheBudget(t *testing.T) {
 				if took := time.Since(began); took > 0 {
 					t.Errorf("the request took %v", took)
 				}
-				if n := r.frames.used(); n != 0 {
+				if n := r.frames.usedBytes(); n != 0 {
 					t.Errorf("%d bytes are lost", n)
 				}
 			})
@@ -311,12 +311,12 @@ func TestWorstArraysStayInTheBudget(t *testing.T) {
 			decoding += n
 			most = max(most, decoding)
 		}
-		var b *budget
-		r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		var b *memoryBudget
+		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			add(int64(len(call.Body)) * protocol.DecodeFactor)
 			time.Sleep(time.Second) // As if decoding took long.
 			add(-int64(len(call.Body)) * protocol.DecodeFactor)
-			if b.used() < int64(len(call.Body))*protocol.DecodeFactor {
+			if b.usedBytes() < int64(len(call.Body))*protocol.DecodeFactor {
 				t.Error("decodes more than the budget has set aside")
 			}
 			return env.Serve(ctx, call)
@@ -336,24 +336,24 @@ func TestWorstArraysStayInTheBudget(t *testing.T) {
 		if most == 0 || most > 64<<20 {
 			t.Errorf("%d bytes of decoded requests at once", most)
 		}
-		if b.used() != 0 {
-			t.Errorf("%d bytes are lost", b.used())
+		if b.usedBytes() != 0 {
+			t.Errorf("%d bytes are lost", b.usedBytes())
 		}
 	})
 }
 
 func TestRetainGivesBackEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var b *budget
-		r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		var b *memoryBudget
+		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			if call.Correlation == 1 {
 				call.Retain(5000)
 				select {
 				case <-time.After(time.Minute):
 				case <-ctx.Done():
 				}
-				if b.used() != 5000 {
-					t.Errorf("%d bytes held while the handler waits", b.used())
+				if b.usedBytes() != 5000 {
+					t.Errorf("%d bytes held while the handler waits", b.usedBytes())
 				}
 			}
 			return answerOf(call, nil), nil
@@ -362,14 +362,14 @@ func TestRetainGivesBackEarly(t *testing.T) {
 		c := r.dial()
 		c.send(request(kmsg.JoinGroup, 1, strings.Repeat("x", 50_000)))
 		c.want(1, "")
-		if b.used() != 0 {
-			t.Errorf("%d bytes are lost", b.used())
+		if b.usedBytes() != 0 {
+			t.Errorf("%d bytes are lost", b.usedBytes())
 		}
 	})
 }
 
 func TestWarner(t *testing.T) {
-	var w warner
+	var w rateLimitedLogger
 	now := time.Unix(1000, 0)
 	for i := range 25 {
 		if _, ok := w.mayLog(now); ok != (i < warnBurst) {
@@ -420,7 +420,7 @@ func TestIsFatalFindsThePanic(t *testing.T) {
 func TestRoomForTooMuch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var took time.Duration
-		r := start(t, func(_ context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
 			began := time.Now()
 			err := call.Reserve(5 << 20)
 			if err == nil {
@@ -455,7 +455,7 @@ func TestRoomBesideTheDecodedRequest(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var took time.Duration
-				r := start(t, func(_ context.Context, call *api.Call) (api.Answer, error) {
+				r := start(t, func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
 					if tc.retained >= 0 {
 						call.Retain(tc.retained)
 					}
@@ -475,7 +475,7 @@ func TestRoomBesideTheDecodedRequest(t *testing.T) {
 					t.Errorf("it waited %v", took)
 				}
 				synctest.Wait()
-				if n := r.decoding.used(); n != 0 {
+				if n := r.decoding.usedBytes(); n != 0 {
 					t.Errorf("%d bytes are lost", n)
 				}
 			})
@@ -489,7 +489,7 @@ func TestLargeRequestsDoNotDelayOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const budget = 8 << 20
 		greedy := strings.Repeat("x", budget/protocol.DecodeFactor-200)
-		r := start(t, func(_ context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
 			if call.Correlation == 1 { // A client that reads, and waits for records.
 				select {
 				case <-time.After(10 * time.Second):

@@ -61,8 +61,8 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	return m
 }
 
-// observe records the duration of one request. Any goroutine may call it.
-func (m *Metrics) observe(key int16, seconds float64) {
+// observeRequestDuration records the duration of one request. Any goroutine may call it.
+func (m *Metrics) observeRequestDuration(key int16, seconds float64) {
 	if key < 0 || int(key) >= len(m.seconds) {
 		return
 	}

@@ -43,10 +43,10 @@ func TestMetricsLint(t *testing.T) {
 	m.BrokenPeers.WithLabelValues("size")
 	m.QueuedBytes.WithLabelValues("frames")
 	for range 2 {
-		m.observe(kmsg.Fetch.Int16(), 0.01)
+		m.observeRequestDuration(kmsg.Fetch.Int16(), 0.01)
 	}
-	m.observe(-1, 1)
-	m.observe(9999, 1)
+	m.observeRequestDuration(-1, 1)
+	m.observeRequestDuration(9999, 1)
 	families, err := reg.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -67,9 +67,9 @@ func TestMetricsLint(t *testing.T) {
 
 // TestRequestDuration holds the histogram to its help text.
 func TestRequestDuration(t *testing.T) {
-	handler := func(_ context.Context, call *api.Call) (api.Answer, error) {
+	handler := func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
 		if _, err := bodyOf(call); err != nil {
-			return api.Answer{}, err
+			return api.EncodedResponse{}, err
 		}
 		time.Sleep(time.Second)
 		return answerOf(call, make([]byte, 300_000)), nil // More than the network buffers.

@@ -19,10 +19,10 @@ const maxPending = 5
 // completes a pending response.
 var errDefect = errors.New("a pending response panicked")
 
-// answerLater starts a goroutine that completes a response and writes it after all earlier
+// respondAsync starts a goroutine that completes a response and writes it after all earlier
 // pending responses. The connection's main goroutine writes nothing while responses are
 // pending, so writes need no lock.
-func (c *conn) answerLater(complete func(context.Context) api.Answer) error {
+func (c *conn) respondAsync(complete func(context.Context) api.EncodedResponse) error {
 	if err := c.flush(); err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (c *conn) answerLater(complete func(context.Context) api.Answer) error {
 		if err := c.finishRequest(answer, false); err != nil {
 			c.abort(err)
 		}
-		c.server.cfg.Metrics.observe(key, time.Since(received).Seconds())
+		c.server.cfg.Metrics.observeRequestDuration(key, time.Since(received).Seconds())
 	}()
 	return nil
 }
@@ -58,17 +58,17 @@ func (c *conn) answerLater(complete func(context.Context) api.Answer) error {
 // otherwise observe that the records produced before it are not committed yet.
 func (c *conn) awaitEarlierResponses() error {
 	if c.call.Key == int16(kmsg.Produce) {
-		return c.awaitPending(maxPending - 1)
+		return c.awaitPendingResponses(maxPending - 1)
 	}
-	return c.awaitPending(0)
+	return c.awaitPendingResponses(0)
 }
 
-// awaitPending waits until at most n responses are pending, or until the connection ends.
-func (c *conn) awaitPending(n int) error {
+// awaitPendingResponses waits until at most n responses are pending, or until the connection ends.
+func (c *conn) awaitPendingResponses(n int) error {
 	if len(c.pending) == 0 {
 		return nil
 	}
-	for c.countPending() > n && c.life.Err() == nil {
+	for c.countPendingResponses() > n && c.life.Err() == nil {
 		select {
 		case <-c.pending[0]:
 		case <-c.ctx.Done():
@@ -77,9 +77,9 @@ func (c *conn) awaitPending(n int) error {
 	return context.Cause(c.life)
 }
 
-// countPending removes the already written responses from c.pending and returns how many are
+// countPendingResponses removes the already written responses from c.pending and returns how many are
 // still pending.
-func (c *conn) countPending() int {
+func (c *conn) countPendingResponses() int {
 	for len(c.pending) > 0 {
 		select {
 		case <-c.pending[0]:
@@ -101,7 +101,7 @@ func (c *conn) abort(err error) {
 // panic and closes the connection.
 func (c *conn) recoverPendingResponsePanic() {
 	if r := recover(); r != nil {
-		c.reportPanic(r, c.peerAttrs())
+		c.reportPanic(r, c.peerLogAttrs())
 		c.abort(errDefect)
 	}
 }

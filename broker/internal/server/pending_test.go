@@ -17,11 +17,11 @@ import (
 // its response is pending for that time.
 type replicating struct{ calls atomic.Int32 }
 
-func (h *replicating) serve(_ context.Context, call *api.Call) (api.Answer, error) {
+func (h *replicating) serve(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
 	h.calls.Add(1)
 	answer := answerOf(call, []byte("alive"))
 	if d, _ := time.ParseDuration(string(call.Body)); d != 0 {
-		return api.Answer{Later: func(ctx context.Context) api.Answer {
+		return api.EncodedResponse{Later: func(ctx context.Context) api.EncodedResponse {
 			if d < 0 {
 				panic("a defect")
 			}
@@ -92,7 +92,7 @@ func TestHangUpEndsPendingResponses(t *testing.T) {
 			c.sendAll(requests)
 			c.Close()
 			synctest.Wait()
-			if n := r.Connections(); n != 0 {
+			if n := r.ConnectionCount(); n != 0 {
 				t.Errorf("%s: %d connections are left", requests, n)
 			}
 		})

@@ -19,18 +19,18 @@ const streamBytes = 256 << 10
 // because no client sends them in the header.
 const headerBytes = 34 << 10
 
-// receive reads the next request into c.call and returns its size. For a large Produce request
+// readRequest reads the next request into c.call and returns its size. For a large Produce request
 // it reads only the header, and the handler reads the rest.
-func (c *conn) receive() (size int, err error) {
+func (c *conn) readRequest() (size int, err error) {
 	c.call = api.Call{}
-	key, err := c.in.Begin(c.server.cfg.Limits, c.info.Authenticated)
+	key, err := c.in.NextFrame(c.server.cfg.Limits, c.info.Authenticated)
 	if err != nil {
-		if _, ok := errors.AsType[*protocol.SizeError](err); ok {
-			return 0, &peerError{"size", err}
+		if _, ok := errors.AsType[*protocol.FrameSizeError](err); ok {
+			return 0, &clientCausedError{"size", err}
 		}
 		return 0, err
 	}
-	size = c.in.Left()
+	size = c.in.RemainingFrameBytes()
 	c.server.cfg.Metrics.RequestBytes.Add(float64(4 + size))
 	streams := key == int16(kmsg.Produce) && size >= streamBytes
 	first := size
@@ -43,7 +43,7 @@ func (c *conn) receive() (size int, err error) {
 	}
 	h, body, err := protocol.ReadRequestHeader(frame)
 	if err != nil {
-		return 0, &peerError{"header", err}
+		return 0, &clientCausedError{"header", err}
 	}
 	c.call = api.Call{
 		Key: h.Key, Version: h.Version, Correlation: h.Correlation, ClientID: c.internClientID(h.ClientID),
@@ -64,9 +64,9 @@ func (c *conn) receive() (size int, err error) {
 type requestStream struct{ c *conn }
 
 func (a requestStream) Peek(n int) ([]byte, error) { return a.c.in.Peek(n) }
-func (a requestStream) Left() int                  { return a.c.in.Left() }
+func (a requestStream) RemainingFrameBytes() int   { return a.c.in.RemainingFrameBytes() }
 func (a requestStream) Skip(n int) {
-	if a.c.in.Skip(n); a.c.in.Left() == 0 {
+	if a.c.in.Skip(n); a.c.in.RemainingFrameBytes() == 0 {
 		a.c.watch.onRequestComplete()
 	}
 }
@@ -106,8 +106,8 @@ func (r idleTimeoutReader) Read(p []byte) (int, error) {
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
-		if c.reserved > 0 && c.server.frames.contended() {
-			return 0, &peerError{"budget", errStalled}
+		if c.reserved > 0 && c.server.frames.hasWaiters() {
+			return 0, &clientCausedError{"budget", errStalled}
 		}
 		if idle := c.server.cfg.IdleTimeout; idle > 0 && time.Since(began) >= idle {
 			if len(c.pending) == 0 {
@@ -115,7 +115,7 @@ func (r idleTimeoutReader) Read(p []byte) (int, error) {
 			}
 			// Restart the idle timeout, because the client spent part of that time waiting for
 			// the broker's responses.
-			c.countPending()
+			c.countPendingResponses()
 			began = time.Now()
 		}
 	}
@@ -150,7 +150,7 @@ const smallDecodeBytes = 1 << 20
 
 // reservedMemory is the memory that a request has taken from a budget.
 type reservedMemory struct {
-	of    *budget
+	of    *memoryBudget
 	bytes int64
 }
 
@@ -162,10 +162,10 @@ func (h *reservedMemory) release() {
 	}
 }
 
-// chooseReservation chooses which budget provides n more bytes for the current request: the
+// chooseMemoryBudget chooses which budget provides n more bytes for the current request: the
 // small-request budget or the general decoding budget. It returns the request's reservation in
 // that budget.
-func (c *conn) chooseReservation(n int64) *reservedMemory {
+func (c *conn) chooseMemoryBudget(n int64) *reservedMemory {
 	if c.made.bytes == 0 && c.small.bytes+n <= smallDecodeBytes {
 		c.small.of = c.server.small
 		return &c.small
@@ -174,10 +174,10 @@ func (c *conn) chooseReservation(n int64) *reservedMemory {
 	return &c.made
 }
 
-// reserveDecoding reserves the memory that decoding a request of this size may need. The
+// reserveDecodingMemory reserves the memory that decoding a request of this size may need. The
 // handler releases the unused part by calling Call.Retain.
-func (c *conn) reserveDecoding(size int) error {
-	h := c.chooseReservation(int64(size) * protocol.DecodeFactor)
+func (c *conn) reserveDecodingMemory(size int) error {
+	h := c.chooseMemoryBudget(int64(size) * protocol.DecodeFactor)
 	n, err := h.of.acquire(c.ctx, int64(size)*protocol.DecodeFactor)
 	if err != nil {
 		return c.wrapBudgetError(err)
@@ -214,7 +214,7 @@ func (c *conn) reserveReadBuffer(n int) error {
 
 // reserveResponseMemory implements api.Call.Reserve. It reserves memory for a large response.
 func (c *conn) reserveResponseMemory(bytes int64) error {
-	h := c.chooseReservation(bytes)
+	h := c.chooseMemoryBudget(bytes)
 	if h.bytes+bytes > h.of.total {
 		return c.wrapBudgetError(errNoBudget) // The request would wait for memory that it holds itself.
 	}
@@ -229,7 +229,7 @@ func (c *conn) reserveResponseMemory(bytes int64) error {
 // wrapBudgetError turns errNoBudget into an error that ends the connection with a warning.
 func (c *conn) wrapBudgetError(err error) error {
 	if errors.Is(err, errNoBudget) {
-		return &peerError{"budget", err}
+		return &clientCausedError{"budget", err}
 	}
 	return err
 }

@@ -27,7 +27,7 @@ var sendfiles = make(chan struct{}, max(3, runtime.GOMAXPROCS(0)))
 // process.
 func (c *conn) sendfile(fd uintptr, off int64, n int) error {
 	for n > 0 {
-		sent, err := c.onSocket(func(socket int) (int, error) {
+		sent, err := c.withWritableSocket(func(socket int) (int, error) {
 			sendfiles <- struct{}{}
 			defer func() { <-sendfiles }()
 			return syscall.Sendfile(socket, int(fd), &off, min(n, sendfileStep))
@@ -46,26 +46,26 @@ func (c *conn) sendfile(fd uintptr, off int64, n int) error {
 // msgMore is MSG_MORE, which package syscall lacks.
 const msgMore = 0x8000
 
-// writeMore writes all of c.iov and leaves it empty. It uses MSG_MORE to tell the kernel that
+// writevWithMsgMore writes all of c.iov and leaves it empty. It uses MSG_MORE to tell the kernel that
 // file data follows. Otherwise these bytes would be sent in a separate packet and wake the
 // client too early.
-func (c *conn) writeMore() error {
+func (c *conn) writevWithMsgMore() error {
 	iov := c.iov
 	defer c.resetBuffers(iov)
-	return writeBefore(iov, func(iov net.Buffers) error {
+	return writeBuffersBeforeSendfile(iov, func(iov net.Buffers) error {
 		c.iov = iov
 		return c.writev()
 	}, func(p []byte, flags int) (int, error) {
-		return c.onSocket(func(socket int) (int, error) {
+		return c.withWritableSocket(func(socket int) (int, error) {
 			return syscall.SendmsgN(socket, p, nil, nil, flags)
 		})
 	})
 }
 
-// writeBefore writes the buffers that precede a sendfile call, using two system calls. Only
+// writeBuffersBeforeSendfile writes the buffers that precede a sendfile call, using two system calls. Only
 // the last buffer is sent with MSG_MORE, which makes the kernel hold it until the file data
 // follows.
-func writeBefore(iov net.Buffers, writev func(net.Buffers) error, sendmsg func(p []byte, flags int) (int, error)) error {
+func writeBuffersBeforeSendfile(iov net.Buffers, writev func(net.Buffers) error, sendmsg func(p []byte, flags int) (int, error)) error {
 	if len(iov) == 0 {
 		return nil
 	}
@@ -85,14 +85,14 @@ func writeBefore(iov net.Buffers, writev func(net.Buffers) error, sendmsg func(p
 	return nil
 }
 
-// onSocket calls send with the socket's file descriptor as soon as the socket is writable.
+// withWritableSocket calls send with the socket's file descriptor as soon as the socket is writable.
 // Each call gets a new write deadline.
-func (c *conn) onSocket(send func(socket int) (int, error)) (sent int, err error) {
+func (c *conn) withWritableSocket(send func(socket int) (int, error)) (sent int, err error) {
 	raw, err := c.tcp.SyscallConn()
 	if err != nil {
 		return 0, err
 	}
-	c.extendWrite()
+	c.extendWriteDeadline()
 	var sendErr error
 	err = raw.Write(func(socket uintptr) bool {
 		for {

@@ -28,7 +28,7 @@ func TestFewCallsBeforeAFile(t *testing.T) {
 				iov = append(iov, []byte(s))
 			}
 			var calls []string
-			err := writeBefore(iov, func(iov net.Buffers) error {
+			err := writeBuffersBeforeSendfile(iov, func(iov net.Buffers) error {
 				var all []string
 				for _, b := range iov {
 					all = append(all, string(b))

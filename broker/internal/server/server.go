@@ -20,13 +20,13 @@ import (
 // must not be served before the broker is ready.
 type Server struct {
 	cfg       Config
-	frames    *budget          // Memory for the bytes of large requests.
-	decoding  *budget          // Memory for decoded requests.
-	small     *budget          // Memory for decoding small requests, so they do not wait behind large ones.
-	demand    *memoryDemand    // Counts requests waiting for the frames or decoding budget.
-	unread    *unreadResponses // Memory of unread responses.
-	admission *admission
-	warner    warner
+	frames    *memoryBudget          // Memory for the bytes of large requests.
+	decoding  *memoryBudget          // Memory for decoded requests.
+	small     *memoryBudget          // Memory for decoding small requests, so they do not wait behind large ones.
+	demand    *memoryWaiters         // Counts requests waiting for the frames or decoding budget.
+	unread    *unreadResponseLimiter // Memory of unread responses.
+	admission *connLimiter
+	warner    rateLimitedLogger
 	ids       atomic.Uint64
 
 	ctx      context.Context // The parent of the contexts of all connections.
@@ -59,13 +59,13 @@ func New(cfg Config) (*Server, error) {
 	// single budget, partly received requests could use up all memory, and complete requests
 	// could not be decoded. The frames budget is always large enough for the largest buffer.
 	frames := max(s.cfg.QueuedBytes/2, int64(s.cfg.Limits.Produce), protocol.LargeBuffer)
-	s.frames = newBudget(frames, 2*s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("frames"))
-	s.decoding = newBudget(s.cfg.QueuedBytes/2, s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("decoding"))
-	s.small = newBudget(max(s.cfg.QueuedBytes/16, smallDecodeBytes), s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("small"))
+	s.frames = newMemoryBudget(frames, 2*s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("frames"))
+	s.decoding = newMemoryBudget(s.cfg.QueuedBytes/2, s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("decoding"))
+	s.small = newMemoryBudget(max(s.cfg.QueuedBytes/16, smallDecodeBytes), s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("small"))
 	s.demand = s.frames.demand
 	s.decoding.demand = s.demand
-	s.unread = newUnreadResponses(s.cfg.QueuedBytes/4, s.cfg.Metrics.QueuedBytes.WithLabelValues("answers"))
-	s.admission = newAdmission(s.cfg)
+	s.unread = newUnreadResponseLimiter(s.cfg.QueuedBytes/4, s.cfg.Metrics.QueuedBytes.WithLabelValues("answers"))
+	s.admission = newConnLimiter(s.cfg)
 	s.warner.log = s.cfg.Logger
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.accepting, s.stopAccepting = context.WithCancel(s.ctx)
@@ -78,7 +78,7 @@ func New(cfg Config) (*Server, error) {
 // Bind opens the socket of a listener and returns its address. Clients can connect from
 // then on, but get no responses before Start.
 func (s *Server) Bind(name string) (net.Addr, error) {
-	l, err := s.listener(name)
+	l, err := s.findListener(name)
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +103,7 @@ func (s *Server) Start(name string) error {
 	if _, err := s.Bind(name); err != nil {
 		return err
 	}
-	l, err := s.listener(name)
+	l, err := s.findListener(name)
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (s *Server) Start(name string) error {
 	}
 	s.mu.started[name] = true
 	bound := s.mu.bound[name]
-	s.running.Go(func() { s.accept(l, bound) })
+	s.running.Go(func() { s.acceptLoop(l, bound) })
 	s.cfg.Logger.LogAttrs(s.ctx, slog.LevelDebug, "listener started",
 		slog.String("listener", name), slog.String("protocol", l.Protocol), slog.Any("address", bound.Addr()))
 	return nil
@@ -133,14 +133,14 @@ func (s *Server) Addr(name string) net.Addr {
 	return nil
 }
 
-// Connections returns the number of open connections.
-func (s *Server) Connections() int {
+// ConnectionCount returns the number of open connections.
+func (s *Server) ConnectionCount() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.mu.conns)
 }
 
-func (s *Server) listener(name string) (Listener, error) {
+func (s *Server) findListener(name string) (Listener, error) {
 	for _, l := range s.cfg.Listeners {
 		if l.Name == name {
 			return l, nil
@@ -211,10 +211,10 @@ func (s *Server) interruptReads() {
 	}
 }
 
-// accept accepts connections from one listener until it is closed.
-func (s *Server) accept(l Listener, bound net.Listener) {
+// acceptLoop accepts connections from one listener until it is closed.
+func (s *Server) acceptLoop(l Listener, bound net.Listener) {
 	failures := 0
-	for s.admission.wait(s.accepting, l) == nil {
+	for s.admission.waitForCapacity(s.accepting, l) == nil {
 		nc, err := bound.Accept()
 		if err != nil {
 			if errors.Is(err, net.ErrClosed) {
@@ -225,7 +225,7 @@ func (s *Server) accept(l Listener, bound net.Listener) {
 			continue
 		}
 		failures = 0
-		s.admit(l, nc)
+		s.serveOrRejectConn(l, nc)
 	}
 }
 
@@ -240,10 +240,10 @@ func (s *Server) backOffAfterAcceptError(l Listener, err error, failures int) {
 	}
 }
 
-// admit starts serving a connection, or closes it if the client's IP address already has too
+// serveOrRejectConn starts serving a connection, or closes it if the client's IP address already has too
 // many connections.
-func (s *Server) admit(l Listener, nc net.Conn) {
-	ip := ipOf(nc)
+func (s *Server) serveOrRejectConn(l Listener, nc net.Conn) {
+	ip := clientIP(nc)
 	if !s.admission.tryAddConn(l, ip, time.Now()) {
 		nc.Close()
 		s.cfg.Metrics.Refused.WithLabelValues("ip").Inc()
@@ -252,7 +252,7 @@ func (s *Server) admit(l Listener, nc net.Conn) {
 		return
 	}
 	c := &conn{server: s, listener: l, raw: nc}
-	c.setConn(nc)
+	c.setNetConn(nc)
 	c.info = api.Conn{
 		ID: s.ids.Add(1), Listener: l.Name, Protocol: l.Protocol, Controller: l.Controller,
 		Peer: nc.RemoteAddr(), Local: nc.LocalAddr(),
@@ -281,7 +281,7 @@ func (s *Server) removeConn(c *conn) {
 	s.mu.Lock()
 	delete(s.mu.conns, c)
 	s.mu.Unlock()
-	s.admission.removeConn(c.listener, ipOf(c.raw))
+	s.admission.removeConn(c.listener, clientIP(c.raw))
 	s.cfg.Metrics.Connections.WithLabelValues(c.listener.Name).Dec()
 	s.running.Done()
 }

@@ -16,12 +16,12 @@ import (
 
 // waits answers after d, or fails when the connection ends first.
 func waits(d time.Duration) handlerFunc {
-	return func(ctx context.Context, call *api.Call) (api.Answer, error) {
+	return func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 		select {
 		case <-time.After(d):
 			return echo(ctx, call)
 		case <-ctx.Done():
-			return api.Answer{}, ctx.Err()
+			return api.EncodedResponse{}, ctx.Err()
 		}
 	}
 }
@@ -67,7 +67,7 @@ func TestShutdownCutsInTheEnd(t *testing.T) {
 			t.Errorf("%v after %v", err, time.Since(began))
 		}
 		c.wantClosed()
-		if n := r.Connections(); n != 0 {
+		if n := r.ConnectionCount(); n != 0 {
 			t.Errorf("%d connections are left", n)
 		}
 	})
@@ -75,12 +75,12 @@ func TestShutdownCutsInTheEnd(t *testing.T) {
 
 func TestDrainingWakesWhoWaitsForRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			select {
 			case <-call.Conn.Draining:
 				return echo(ctx, call)
 			case <-ctx.Done():
-				return api.Answer{}, ctx.Err()
+				return api.EncodedResponse{}, ctx.Err()
 			}
 		}, nil)
 		c := r.dial()
@@ -117,7 +117,7 @@ func TestBindBeforeStart(t *testing.T) {
 func TestUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var principal string
-		r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			principal = call.Conn.Principal
 			return echo(ctx, call)
 		}, func(c *Config) {

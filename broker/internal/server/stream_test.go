@@ -19,14 +19,14 @@ import (
 func TestLargeProduceIsHandledWhileItArrives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		seen := 0
-		r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			if call.Stream == nil {
 				return echo(ctx, call)
 			}
-			for call.Stream.Left() > 0 {
-				n := min(10_000, call.Stream.Left())
+			for call.Stream.RemainingFrameBytes() > 0 {
+				n := min(10_000, call.Stream.RemainingFrameBytes())
 				if _, err := call.Stream.Peek(n); err != nil {
-					return api.Answer{}, err
+					return api.EncodedResponse{}, err
 				}
 				call.Stream.Skip(n)
 				seen += n
@@ -35,7 +35,7 @@ func TestLargeProduceIsHandledWhileItArrives(t *testing.T) {
 			case <-time.After(time.Second):
 				return answerOf(call, []byte("done")), nil
 			case <-ctx.Done():
-				return api.Answer{}, ctx.Err()
+				return api.EncodedResponse{}, ctx.Err()
 			}
 		}, nil)
 		c := r.dial()
@@ -53,7 +53,7 @@ func TestLargeProduceIsHandledWhileItArrives(t *testing.T) {
 			t.Errorf("the handler has seen %d bytes of %d", seen, len(body))
 		}
 		synctest.Wait()
-		if n := r.frames.used(); n != 0 {
+		if n := r.frames.usedBytes(); n != 0 {
 			t.Errorf("%d bytes of the budget are held", n)
 		}
 	})
@@ -72,14 +72,14 @@ func TestHangUpInTheMiddle(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var saw error
-				r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+				r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 					ctx, cancel := context.WithTimeout(ctx, time.Hour) // Asks for Done before the request has arrived.
 					defer cancel()
 					if _, saw = bodyOf(call); saw == nil {
 						<-ctx.Done()
 						saw = context.Cause(ctx)
 					}
-					return api.Answer{}, saw
+					return api.EncodedResponse{}, saw
 				}, nil)
 				c := r.dial()
 				frame := request(kmsg.Produce, 1, strings.Repeat("x", 1<<20))
@@ -90,8 +90,8 @@ func TestHangUpInTheMiddle(t *testing.T) {
 				synctest.Wait()
 				c.Close()
 				synctest.Wait()
-				if !errors.Is(saw, tc.want) || r.Connections() != 0 {
-					t.Errorf("the handler saw %v, %d connections left", saw, r.Connections())
+				if !errors.Is(saw, tc.want) || r.ConnectionCount() != 0 {
+					t.Errorf("the handler saw %v, %d connections left", saw, r.ConnectionCount())
 				}
 			})
 		})
@@ -102,7 +102,7 @@ func TestHangUpInTheMiddle(t *testing.T) {
 // large request does not confuse the next one.
 func TestUnreadRequestIsSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 			if call.Stream != nil {
 				return answerOf(call, []byte("refused")), nil
 			}

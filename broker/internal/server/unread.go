@@ -20,7 +20,7 @@ const unreadGrace = time.Second
 // errUnread ends a connection whose client does not read its response.
 var errUnread = errors.New("the client did not read its response for longer than all others, and unread responses took too much memory (a share of queued.max.request.bytes)")
 
-// unreadResponses limits the memory of responses that clients have not read yet. A connection has
+// unreadResponseLimiter limits the memory of responses that clients have not read yet. A connection has
 // one such response at a time, but there may be many connections, and a client that does
 // not read keeps its response until the connection is idle for too long.
 //
@@ -28,7 +28,7 @@ var errUnread = errors.New("the client did not read its response for longer than
 // the connection that has been stalled longest is closed. Up to twice the limit, only clients
 // that have read nothing for unreadGrace are disconnected, because many healthy clients may
 // send requests at the same time. The type is safe for concurrent use.
-type unreadResponses struct {
+type unreadResponseLimiter struct {
 	total int64
 	gauge prometheus.Gauge
 
@@ -36,24 +36,24 @@ type unreadResponses struct {
 		sync.Mutex
 
 		used    int64
-		answers map[*conn]*unreadAnswer
+		answers map[*conn]*unreadResponse
 	}
 }
 
-type unreadAnswer struct {
+type unreadResponse struct {
 	bytes int64
 	moved time.Time // When the client last read part of the response, or when writing began.
 }
 
-func newUnreadResponses(total int64, gauge prometheus.Gauge) *unreadResponses {
-	u := &unreadResponses{total: total, gauge: gauge}
-	u.mu.answers = make(map[*conn]*unreadAnswer)
+func newUnreadResponseLimiter(total int64, gauge prometheus.Gauge) *unreadResponseLimiter {
+	u := &unreadResponseLimiter{total: total, gauge: gauge}
+	u.mu.answers = make(map[*conn]*unreadResponse)
 	return u
 }
 
 // track adds the response that c is about to write to the memory used by unread responses. It
 // returns false for a small response, which is not tracked.
-func (u *unreadResponses) track(c *conn, parts []api.Part) bool {
+func (u *unreadResponseLimiter) track(c *conn, parts []api.ResponsePart) bool {
 	n := int64(0)
 	for _, p := range parts {
 		n += int64(len(p.Bytes)) // Log data (p.Span) is not counted: it is in the page cache.
@@ -63,7 +63,7 @@ func (u *unreadResponses) track(c *conn, parts []api.Part) bool {
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.mu.answers[c] = &unreadAnswer{bytes: n, moved: time.Now()}
+	u.mu.answers[c] = &unreadResponse{bytes: n, moved: time.Now()}
 	u.mu.used += n
 	for u.mu.used > u.total && u.closeLongestStalledLocked(c) {
 	}
@@ -73,7 +73,7 @@ func (u *unreadResponses) track(c *conn, parts []api.Part) bool {
 
 // closeLongestStalledLocked closes the connection that has been stalled longest, excluding c. It returns false
 // if there is no such connection, or if that connection has not been stalled long enough.
-func (u *unreadResponses) closeLongestStalledLocked(c *conn) bool {
+func (u *unreadResponseLimiter) closeLongestStalledLocked(c *conn) bool {
 	var stalled *conn
 	for other, a := range u.mu.answers {
 		if other != c && (stalled == nil || a.moved.Before(u.mu.answers[stalled].moved)) {
@@ -89,8 +89,8 @@ func (u *unreadResponses) closeLongestStalledLocked(c *conn) bool {
 	return true
 }
 
-// noteProgress notes that the client of c has read some of its response.
-func (u *unreadResponses) noteProgress(c *conn) {
+// recordReadProgress notes that the client of c has read some of its response.
+func (u *unreadResponseLimiter) recordReadProgress(c *conn) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if a := u.mu.answers[c]; a != nil {
@@ -100,7 +100,7 @@ func (u *unreadResponses) noteProgress(c *conn) {
 
 // untrack stops tracking the response of c. It returns false if the connection was closed because
 // its client had stalled.
-func (u *unreadResponses) untrack(c *conn) bool {
+func (u *unreadResponseLimiter) untrack(c *conn) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	a := u.mu.answers[c]
@@ -113,7 +113,7 @@ func (u *unreadResponses) untrack(c *conn) bool {
 	return true
 }
 
-func (u *unreadResponses) used() int64 {
+func (u *unreadResponseLimiter) usedBytes() int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.mu.used

@@ -21,7 +21,7 @@ import (
 func TestUnreadAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		body := make([]byte, 400_000)
-		r := start(t, func(_ context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
 			return answerOf(call, body), nil
 		}, func(c *Config) { c.QueuedBytes = 4 << 20 }) // A MiB of answers: two.
 		slow := r.dial()
@@ -45,11 +45,11 @@ func TestUnreadAnswers(t *testing.T) {
 			c.send(request(kmsg.Metadata, 1, ""), request(kmsg.Metadata, 2, ""))
 			deaf = append(deaf, c)
 			synctest.Wait()
-			if n := r.unread.used(); n > 1<<20 {
+			if n := r.unread.usedBytes(); n > 1<<20 {
 				t.Errorf("answers take %d bytes", n)
 			}
 		}
-		if n := r.Connections(); n != 2 {
+		if n := r.ConnectionCount(); n != 2 {
 			t.Errorf("%d connections", n)
 		}
 		read()
@@ -67,7 +67,7 @@ func TestUnreadAnswers(t *testing.T) {
 			c.Close()
 		}
 		synctest.Wait()
-		if n := r.unread.used(); n != 0 {
+		if n := r.unread.usedBytes(); n != 0 {
 			t.Errorf("%d bytes are lost", n)
 		}
 		if log := r.log.String(); strings.Count(log, "did not read its response") != 4 {
@@ -81,7 +81,7 @@ func TestUnreadAnswers(t *testing.T) {
 func TestAnswersThatComeAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		body := make([]byte, 400_000)
-		r := start(t, func(_ context.Context, call *api.Call) (api.Answer, error) {
+		r := start(t, func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
 			return answerOf(call, body), nil
 		}, func(c *Config) { c.QueuedBytes = 4 << 20 })
 		var clients []*client
@@ -90,7 +90,7 @@ func TestAnswersThatComeAtOnce(t *testing.T) {
 			c.send(request(kmsg.Metadata, 1, ""))
 			clients = append(clients, c)
 			synctest.Wait()
-			if got := r.Connections(); got != want {
+			if got := r.ConnectionCount(); got != want {
 				t.Errorf("%d connections of %d", got, n+1)
 			}
 		}
@@ -103,7 +103,7 @@ func TestLargeAnswerOverTCP(t *testing.T) {
 	_, b := content(t, 1<<20)
 	s, err := New(Config{
 		Listeners: []Listener{{Name: "A", Protocol: "PLAINTEXT", Bind: "127.0.0.1:0"}},
-		Handler: handlerFunc(func(_ context.Context, call *api.Call) (api.Answer, error) {
+		Handler: handlerFunc(func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
 			return answerOf(call, b), nil
 		}),
 	})

@@ -14,8 +14,8 @@ const (
 	warnEvery = time.Second // Interval between warnings after the burst.
 )
 
-// warner logs warnings about clients, with a rate limit. Any goroutine may use it.
-type warner struct {
+// rateLimitedLogger logs warnings about clients, with a rate limit. Any goroutine may use it.
+type rateLimitedLogger struct {
 	log *slog.Logger
 
 	mu struct {
@@ -26,7 +26,7 @@ type warner struct {
 	}
 }
 
-func (w *warner) warn(ctx context.Context, msg string, attrs ...slog.Attr) {
+func (w *rateLimitedLogger) warn(ctx context.Context, msg string, attrs ...slog.Attr) {
 	suppressed, ok := w.mayLog(time.Now())
 	if !ok {
 		return
@@ -39,7 +39,7 @@ func (w *warner) warn(ctx context.Context, msg string, attrs ...slog.Attr) {
 
 // mayLog reports whether a line may be written now, and how many lines were suppressed
 // since the last one.
-func (w *warner) mayLog(now time.Time) (suppressed int, ok bool) {
+func (w *rateLimitedLogger) mayLog(now time.Time) (suppressed int, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.spent.Before(now) {

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// disconnectWatch detects that a client disconnects while its handler is waiting. Like
+// disconnectWatcher detects that a client disconnects while its handler is waiting. Like
 // net/http, it reads one byte ahead. If the read fails, it cancels the connection's context,
 // which ends the handler's wait.
 //
 // Most handlers do not wait, and starting a goroutine for each request would double the cost
 // of a small request. So the watcher goroutine starts only when the handler calls ctx.Done.
-type disconnectWatch struct {
+type disconnectWatcher struct {
 	c *conn
 
 	mu struct {
@@ -33,32 +33,32 @@ type disconnectWatch struct {
 	err      error
 }
 
-// callContext is the context that handlers get. It lasts as long as the connection, not
+// handlerContext is the context that handlers get. It lasts as long as the connection, not
 // only for one request.
-type callContext struct {
+type handlerContext struct {
 	context.Context
-	watch *disconnectWatch
+	watch *disconnectWatcher
 }
 
 // Done starts the disconnect watcher and returns a channel that is closed when the client
 // disconnects or the broker shuts down.
-func (x callContext) Done() <-chan struct{} {
-	x.watch.begin()
+func (x handlerContext) Done() <-chan struct{} {
+	x.watch.startWhenAllowed()
 	return x.Context.Done()
 }
 
-// arm allows the disconnect watcher to start, and is called before each handler call. If
+// enable allows the disconnect watcher to start, and is called before each handler call. If
 // arriving is true, the request is still being received, and the watcher does not start until
 // the request is complete.
-func (w *disconnectWatch) arm(arriving bool) {
+func (w *disconnectWatcher) enable(arriving bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.serving, w.mu.arriving, w.mu.wanted = true, arriving, false
 }
 
-// begin starts the disconnect watcher as soon as that is allowed. It is called when the
+// startWhenAllowed starts the disconnect watcher as soon as that is allowed. It is called when the
 // handler calls ctx.Done.
-func (w *disconnectWatch) begin() {
+func (w *disconnectWatcher) startWhenAllowed() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.wanted = true
@@ -66,14 +66,14 @@ func (w *disconnectWatch) begin() {
 }
 
 // onRequestComplete is called when the whole request has arrived.
-func (w *disconnectWatch) onRequestComplete() {
+func (w *disconnectWatcher) onRequestComplete() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.arriving = false
 	w.startLocked()
 }
 
-func (w *disconnectWatch) startLocked() {
+func (w *disconnectWatcher) startLocked() {
 	if !w.mu.serving || w.mu.arriving || !w.mu.wanted || w.mu.done != nil {
 		return
 	}
@@ -88,7 +88,7 @@ func (w *disconnectWatch) startLocked() {
 // flushAndWatch first writes the buffered earlier responses, because the current request may
 // take a long time. Then it blocks until the client sends a byte or disconnects. It skips that
 // read if further requests are already buffered.
-func (w *disconnectWatch) flushAndWatch() {
+func (w *disconnectWatcher) flushAndWatch() {
 	if err := w.c.flush(); err != nil {
 		w.cancelConn(err)
 		return
@@ -111,7 +111,7 @@ func (w *disconnectWatch) flushAndWatch() {
 
 // clearDeadline removes the read deadline, because a handler may wait as long as it likes. It
 // returns false if the handler has ended.
-func (w *disconnectWatch) clearDeadline() bool {
+func (w *disconnectWatcher) clearDeadline() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.serving {
@@ -121,14 +121,14 @@ func (w *disconnectWatch) clearDeadline() bool {
 }
 
 // cancelConn ends the connection's context.
-func (w *disconnectWatch) cancelConn(err error) {
+func (w *disconnectWatcher) cancelConn(err error) {
 	w.err = err
 	w.c.cancel(err)
 }
 
-// disarm stops the disconnect watcher after the handler has returned. It returns the
+// disable stops the disconnect watcher after the handler has returned. It returns the
 // connection error that the watcher saw, if any.
-func (w *disconnectWatch) disarm() error {
+func (w *disconnectWatcher) disable() error {
 	w.mu.Lock()
 	w.mu.serving = false
 	done := w.mu.done

@@ -35,9 +35,9 @@ type responseBuffer struct {
 	n    int              // Number of bytes used in the buffer.
 }
 
-// send writes any buffered responses, followed by the parts of this response. If more is true,
+// sendResponse writes any buffered responses, followed by the parts of this response. If more is true,
 // another request has already arrived, and a small response is only buffered.
-func (c *conn) send(parts []api.Part, more bool) error {
+func (c *conn) sendResponse(parts []api.ResponsePart, more bool) error {
 	total, spans := 0, false
 	for _, p := range parts {
 		total += p.Len()
@@ -49,13 +49,13 @@ func (c *conn) send(parts []api.Part, more bool) error {
 		return nil
 	}
 	if c.tcp == nil {
-		return c.sendCopied(parts)
+		return c.sendViaCopyBuffer(parts)
 	}
 	return c.sendTCP(parts)
 }
 
 // bufferResponse copies a small response into the connection's output buffer.
-func (c *conn) bufferResponse(parts []api.Part) {
+func (c *conn) bufferResponse(parts []api.ResponsePart) {
 	if c.out.held == nil {
 		c.out.held = c.server.cfg.Buffers.Get(heldBytes)
 	}
@@ -69,7 +69,7 @@ func (c *conn) flush() error {
 	if c.out.n == 0 {
 		return nil
 	}
-	return c.send(nil, false)
+	return c.sendResponse(nil, false)
 }
 
 // takeBufferedResponses removes and returns the buffered responses and their buffer. The caller must return
@@ -86,7 +86,7 @@ func (c *conn) takeBufferedResponses() ([]byte, *protocol.Buffer) {
 
 // sendTCP writes the parts of a response with few system calls: one writev for byte slices and
 // small spans of log data, and one sendfile for each large span.
-func (c *conn) sendTCP(parts []api.Part) error {
+func (c *conn) sendTCP(parts []api.ResponsePart) error {
 	held, buf := c.takeBufferedResponses()
 	defer c.server.cfg.Buffers.Put(buf)
 	c.iov = c.iovArray[:0]
@@ -95,13 +95,13 @@ func (c *conn) sendTCP(parts []api.Part) error {
 	}
 	for _, p := range parts {
 		if p.Span == nil {
-			if err := c.addBytes(p.Bytes); err != nil {
+			if err := c.queueForWritev(p.Bytes); err != nil {
 				return err
 			}
 			continue
 		}
 		if fd, off, ok := p.Span.File(); ok && canSendfile && p.Span.Len() >= sendfileBytes {
-			if err := c.writeMore(); err != nil {
+			if err := c.writevWithMsgMore(); err != nil {
 				return err
 			}
 			if err := c.sendfile(fd, off, p.Span.Len()); err != nil {
@@ -110,11 +110,11 @@ func (c *conn) sendTCP(parts []api.Part) error {
 			continue
 		}
 		var ok bool
-		if c.iov, ok = p.Span.Buffers(c.iov); !ok {
+		if c.iov, ok = p.Span.AppendMappedBuffers(c.iov); !ok {
 			if err := c.writev(); err != nil {
 				return err
 			}
-			if err := c.copySpan(p.Span); err != nil {
+			if err := c.sendLogSpanViaBuffer(p.Span); err != nil {
 				return err
 			}
 		}
@@ -122,9 +122,9 @@ func (c *conn) sendTCP(parts []api.Part) error {
 	return c.writev()
 }
 
-// addBytes queues b for the next writev. It writes a large b in chunks, so that the server can
+// queueForWritev queues b for the next writev. It writes a large b in chunks, so that the server can
 // tell whether the client is still reading.
-func (c *conn) addBytes(b []byte) error {
+func (c *conn) queueForWritev(b []byte) error {
 	for len(b) > stagingBytes {
 		c.iov = append(c.iov, b[:stagingBytes])
 		if err := c.writev(); err != nil {
@@ -143,12 +143,12 @@ func (c *conn) writev() error {
 	}
 	defer c.resetBuffers(c.iov) // Captured now, because WriteTo consumes c.iov.
 	for {
-		c.extendWrite()
+		c.extendWriteDeadline()
 		n, err := c.iov.WriteTo(c.tcp)
 		if err == nil {
 			return nil
 		}
-		if !timedOutWithProgress(n, err) {
+		if !isTimeoutAfterPartialWrite(n, err) {
 			return err
 		}
 	}
@@ -165,9 +165,9 @@ func (c *conn) resetBuffers(iov net.Buffers) {
 	c.iov = iov[:0]
 }
 
-// sendCopied writes the parts of a response to a connection that supports neither writev nor
+// sendViaCopyBuffer writes the parts of a response to a connection that supports neither writev nor
 // sendfile, such as TLS. It combines small parts into large writes.
-func (c *conn) sendCopied(parts []api.Part) error {
+func (c *conn) sendViaCopyBuffer(parts []api.ResponsePart) error {
 	held, buf := c.takeBufferedResponses()
 	defer c.server.cfg.Buffers.Put(buf)
 	staging := c.server.cfg.Buffers.Get(stagingBytes)
@@ -179,7 +179,7 @@ func (c *conn) sendCopied(parts []api.Part) error {
 	for _, p := range parts {
 		var err error
 		if p.Span != nil {
-			err = w.writeSpan(p.Span)
+			err = w.writeLogSpan(p.Span)
 		} else {
 			_, err = w.Write(p.Bytes)
 		}
@@ -190,13 +190,13 @@ func (c *conn) sendCopied(parts []api.Part) error {
 	return w.flush()
 }
 
-// copySpan sends a span of log data by copying it through a buffer. It is used if the span is
+// sendLogSpanViaBuffer sends a span of log data by copying it through a buffer. It is used if the span is
 // neither memory-mapped nor contained in a single file.
-func (c *conn) copySpan(s api.Span) error {
+func (c *conn) sendLogSpanViaBuffer(s api.Span) error {
 	staging := c.server.cfg.Buffers.Get(stagingBytes)
 	defer c.server.cfg.Buffers.Put(staging)
 	w := &bufferedWriter{c: c, buf: staging.B}
-	if err := w.writeSpan(s); err != nil {
+	if err := w.writeLogSpan(s); err != nil {
 		return err
 	}
 	return w.flush()
@@ -222,7 +222,7 @@ func (w *bufferedWriter) Write(p []byte) (int, error) {
 	}
 }
 
-func (w *bufferedWriter) writeSpan(s api.Span) error {
+func (w *bufferedWriter) writeLogSpan(s api.Span) error {
 	for off := 0; off < s.Len(); {
 		if w.n == len(w.buf) {
 			if err := w.flush(); err != nil {
@@ -251,28 +251,28 @@ func (w *bufferedWriter) flush() error {
 // write writes all of p. It times out only if the client reads nothing for IdleTimeout.
 func (c *conn) write(p []byte) error {
 	for len(p) > 0 {
-		c.extendWrite()
+		c.extendWriteDeadline()
 		n, err := c.nc.Write(p)
-		if p = p[n:]; err != nil && !timedOutWithProgress(int64(n), err) {
+		if p = p[n:]; err != nil && !isTimeoutAfterPartialWrite(int64(n), err) {
 			return err
 		}
 	}
 	return nil
 }
 
-// extendWrite gives the client another IdleTimeout to read some of the response. Call it
+// extendWriteDeadline gives the client another IdleTimeout to read some of the response. Call it
 // before each write.
-func (c *conn) extendWrite() {
+func (c *conn) extendWriteDeadline() {
 	if c.counted {
-		c.server.unread.noteProgress(c)
+		c.server.unread.recordReadProgress(c)
 	}
 	if idle := c.server.cfg.IdleTimeout; idle > 0 {
 		c.nc.SetWriteDeadline(time.Now().Add(idle)) //nolint:errcheck // A closed connection fails in the write itself.
 	}
 }
 
-// timedOutWithProgress reports whether a write timed out after writing some bytes, which means that the
+// isTimeoutAfterPartialWrite reports whether a write timed out after writing some bytes, which means that the
 // client is slow but still reading.
-func timedOutWithProgress(n int64, err error) bool {
+func isTimeoutAfterPartialWrite(n int64, err error) bool {
 	return n > 0 && errors.Is(err, os.ErrDeadlineExceeded)
 }

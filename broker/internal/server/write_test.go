@@ -28,7 +28,7 @@ type fileSpan struct {
 
 func (s fileSpan) Len() int { return s.n }
 
-func (s fileSpan) Buffers(dst net.Buffers) (net.Buffers, bool) {
+func (s fileSpan) AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool) {
 	if s.mapped == nil {
 		return dst, false
 	}
@@ -65,17 +65,17 @@ func content(t *testing.T, n int) (*os.File, []byte) {
 }
 
 // spliced answers with bytes and spans in turn, and says what a client must get.
-func spliced(f *os.File, b []byte, mapped, fd bool, reads *int) (parts []api.Part, want []byte) {
+func spliced(f *os.File, b []byte, mapped, fd bool, reads *int) (parts []api.ResponsePart, want []byte) {
 	span := func(off, n int) {
 		s := fileSpan{file: f, off: off, n: n, fd: fd, reads: reads}
 		if mapped {
 			s.mapped = b
 		}
-		parts = append(parts, api.Part{Span: s})
+		parts = append(parts, api.ResponsePart{Span: s})
 		want = append(want, b[off:off+n]...)
 	}
 	text := func(s string) {
-		parts = append(parts, api.Part{Bytes: []byte(s)})
+		parts = append(parts, api.ResponsePart{Bytes: []byte(s)})
 		want = append(want, s...)
 	}
 	text("one")
@@ -88,10 +88,10 @@ func spliced(f *os.File, b []byte, mapped, fd bool, reads *int) (parts []api.Par
 	return parts, want
 }
 
-func spliceHandler(parts []api.Part, size int) handlerFunc {
-	return func(_ context.Context, call *api.Call) (api.Answer, error) {
+func spliceHandler(parts []api.ResponsePart, size int) handlerFunc {
+	return func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
 		a := answerOf(call, make([]byte, size))
-		a.Parts = append([]api.Part{{Bytes: a.Parts[0].Bytes[:8]}}, parts...)
+		a.Parts = append([]api.ResponsePart{{Bytes: a.Parts[0].Bytes[:8]}}, parts...)
 		return a, nil
 	}
 }
@@ -171,7 +171,7 @@ func TestTruncatedFileClosesTheConnection(t *testing.T) {
 			span := fileSpan{file: f, off: 0, n: 2 << 20, fd: fd, reads: &reads}
 			s, err := New(Config{
 				Listeners: []Listener{{Name: "A", Protocol: "PLAINTEXT", Bind: "127.0.0.1:0"}},
-				Handler:   spliceHandler([]api.Part{{Span: span}}, 2<<20),
+				Handler:   spliceHandler([]api.ResponsePart{{Span: span}}, 2<<20),
 			})
 			if err != nil {
 				t.Fatal(err)

@@ -71,26 +71,26 @@ func NewCache(cfg Config) *Cache {
 	return &Cache{cfg: cfg, sessions: map[int32]*Session{}}
 }
 
-// Stats holds the values of Kafka's FetchSessionCache metrics.
-type Stats struct {
+// CacheStats holds the values of Kafka's FetchSessionCache metrics.
+type CacheStats struct {
 	Sessions   int
 	Partitions int
 	Evictions  int64
 }
 
 // Stats returns the current counts of sessions, partitions and evictions.
-func (c *Cache) Stats() Stats {
-	st := Stats{Sessions: len(c.sessions), Evictions: c.evictions}
+func (c *Cache) Stats() CacheStats {
+	st := CacheStats{Sessions: len(c.sessions), Evictions: c.evictions}
 	for _, s := range c.sessions {
 		st.Partitions += s.size
 	}
 	return st
 }
 
-// Begin looks up the session of a fetch request, and adds, updates and removes partitions as
+// BeginFetch looks up the session of a fetch request, and adds, updates and removes partitions as
 // the request specifies. A returned error applies to the whole fetch, not to a single
 // partition.
-func (c *Cache) Begin(now time.Time, f Fetch) (*Poll, error) {
+func (c *Cache) BeginFetch(now time.Time, f FetchRequest) (*FetchContext, error) {
 	if f.Epoch == firstEpoch || f.Epoch == FinalEpoch {
 		return c.beginFullFetch(f), nil
 	}
@@ -103,8 +103,8 @@ func (c *Cache) Begin(now time.Time, f Fetch) (*Poll, error) {
 	case s.usesIDs != f.UsesIDs:
 		return nil, ErrTopicID
 	}
-	p := &Poll{cache: c, Session: s, epoch: nextEpoch(f.Epoch), kind: incremental}
-	p.Removed = s.update(f.Parts, f.Forgotten)
+	p := &FetchContext{cache: c, Session: s, epoch: nextEpoch(f.Epoch), kind: incremental}
+	p.Removed = s.updatePartitions(f.Parts, f.Forgotten)
 	if len(s.entries) == 0 {
 		c.remove(s)
 		p.Closed = append(p.Closed, s)
@@ -117,8 +117,8 @@ func (c *Cache) Begin(now time.Time, f Fetch) (*Poll, error) {
 }
 
 // beginFullFetch starts a full (not incremental) fetch and closes the client's previous session.
-func (c *Cache) beginFullFetch(f Fetch) *Poll {
-	p := &Poll{cache: c, Session: newSession(f), kind: full}
+func (c *Cache) beginFullFetch(f FetchRequest) *FetchContext {
+	p := &FetchContext{cache: c, Session: newSession(f), kind: full}
 	if s, ok := c.sessions[f.SessionID]; ok {
 		c.remove(s)
 		p.Closed = append(p.Closed, s)
@@ -131,9 +131,9 @@ func (c *Cache) beginFullFetch(f Fetch) *Poll {
 
 func (c *Cache) remove(s *Session) { delete(c.sessions, s.id) }
 
-// admit stores a new session if there is a free slot, or if another session can be
+// tryAddSession stores a new session if there is a free slot, or if another session can be
 // evicted.
-func (c *Cache) admit(now time.Time, rng *rand.Rand, s *Session) (evicted *Session, ok bool) {
+func (c *Cache) tryAddSession(now time.Time, rng *rand.Rand, s *Session) (evicted *Session, ok bool) {
 	if len(c.sessions) >= c.cfg.Slots {
 		evicted = c.evictionCandidate(now, s)
 		if evicted == nil {

@@ -7,7 +7,7 @@
 //
 // A session tracks which of its partitions need to be read: partitions listed in the request,
 // partitions whose last response had records or an error, and partitions that the caller has
-// marked with Session.Ready. So if only three of ten thousand partitions have changed, a fetch
+// marked with Session.MarkPartitionReady. So if only three of ten thousand partitions have changed, a fetch
 // reads only those three. The caller must mark a partition when its offsets, its log start or
 // its leader change. As in Kafka, the least recently served partition is read first.
 //

@@ -11,26 +11,26 @@ import (
 // concurrent use.
 type Follower struct {
 	id, epoch int32
-	parts     map[Key]*followedPartition
-	changed   []Key // Partitions for the next request, in the order of the changes.
-	dropped   []Key
+	parts     map[PartitionKey]*followedPartition
+	changed   []PartitionKey // Partitions for the next request, in the order of the changes.
+	dropped   []PartitionKey
 }
 
 // followedPartition is one partition that is fetched.
 type followedPartition struct {
-	want    Want
+	want    FetchParams
 	told    bool // The partition is in the leader's copy of the session.
 	changed bool // The partition is in Follower.changed.
 }
 
 // NewFollower returns a follower that fetches nothing yet.
-func NewFollower() *Follower { return &Follower{parts: map[Key]*followedPartition{}} }
+func NewFollower() *Follower { return &Follower{parts: map[PartitionKey]*followedPartition{}} }
 
 // Len returns the number of fetched partitions.
 func (f *Follower) Len() int { return len(f.parts) }
 
-// Set starts to fetch a partition, or changes its fetch parameters.
-func (f *Follower) Set(k Key, want Want) {
+// SetPartition starts to fetch a partition, or changes its fetch parameters.
+func (f *Follower) SetPartition(k PartitionKey, want FetchParams) {
 	p := f.parts[k]
 	if p == nil {
 		p = &followedPartition{}
@@ -51,25 +51,25 @@ func (f *Follower) Set(k Key, want Want) {
 	}
 }
 
-// Remove stops fetching a partition.
-func (f *Follower) Remove(k Key) {
+// RemovePartition stops fetching a partition.
+func (f *Follower) RemovePartition(k PartitionKey) {
 	p, ok := f.parts[k]
 	if !ok {
 		return
 	}
 	delete(f.parts, k)
 	if p.changed {
-		f.changed = slices.DeleteFunc(f.changed, func(c Key) bool { return c == k })
+		f.changed = slices.DeleteFunc(f.changed, func(c PartitionKey) bool { return c == k })
 	}
 	if p.told {
 		f.dropped = append(f.dropped, k)
 	}
 }
 
-// Next returns the next fetch request. Report the request's outcome with Answered or Failed
-// before calling Next again.
-func (f *Follower) Next() Fetch {
-	out := Fetch{SessionID: f.id, Epoch: f.epoch, UsesIDs: true, Follower: true}
+// NextRequest returns the next fetch request. Report the request's outcome with OnFetchSucceeded or
+// OnFetchFailed before calling NextRequest again.
+func (f *Follower) NextRequest() FetchRequest {
+	out := FetchRequest{SessionID: f.id, Epoch: f.epoch, UsesIDs: true, Follower: true}
 	if f.epoch == firstEpoch {
 		for k, p := range f.parts {
 			if !p.changed {
@@ -77,22 +77,22 @@ func (f *Follower) Next() Fetch {
 				f.changed = append(f.changed, k)
 			}
 		}
-		slices.SortFunc(f.changed, Key.compare) // Sorted to keep simulation runs deterministic.
+		slices.SortFunc(f.changed, PartitionKey.compare) // Sorted to keep simulation runs deterministic.
 	} else {
 		out.Forgotten = f.dropped
 	}
 	for _, k := range f.changed {
 		p := f.parts[k]
 		p.told, p.changed = true, false
-		out.Parts = append(out.Parts, Part{k, p.want})
+		out.Parts = append(out.Parts, RequestedPartition{k, p.want})
 	}
 	f.changed, f.dropped = nil, nil
 	return out
 }
 
-// Answered records the session id of a successful response. NoSession means that the leader
+// OnFetchSucceeded records the session id of a successful response. NoSession means that the leader
 // had no free session slot; each request then lists all partitions.
-func (f *Follower) Answered(id int32) {
+func (f *Follower) OnFetchSucceeded(id int32) {
 	if id == NoSession {
 		f.reset(NoSession)
 		return
@@ -100,9 +100,9 @@ func (f *Follower) Answered(id int32) {
 	f.id, f.epoch = id, nextEpoch(f.epoch)
 }
 
-// Failed records that the leader rejected the last request or may not have received it. The
+// OnFetchFailed records that the leader rejected the last request or may not have received it. The
 // next request starts a new session, which makes the leader close the old session.
-func (f *Follower) Failed() { f.reset(f.id) }
+func (f *Follower) OnFetchFailed() { f.reset(f.id) }
 
 func (f *Follower) reset(id int32) {
 	f.id, f.epoch, f.dropped = id, firstEpoch, nil
@@ -111,6 +111,6 @@ func (f *Follower) reset(id int32) {
 	}
 }
 
-func (k Key) compare(o Key) int {
+func (k PartitionKey) compare(o PartitionKey) int {
 	return cmp.Or(cmp.Compare(k.Topic, o.Topic), bytes.Compare(k.TopicID[:], o.TopicID[:]), cmp.Compare(k.Partition, o.Partition))
 }

@@ -26,12 +26,12 @@ type world struct {
 	failed     [6]bool
 }
 
-func (w *world) read(n int32, offset int64, limit int) Result {
+func (w *world) read(n int32, offset int64, limit int) PartitionReadResult {
 	if w.failed[n] {
-		return Result{HighWatermark: -1, LogStart: -1, Failed: true}
+		return PartitionReadResult{HighWatermark: -1, LogStart: -1, Failed: true}
 	}
 	have := int(max(0, w.end[n]-offset))
-	return Result{Bytes: min(have, limit), HighWatermark: w.end[n], LogStart: w.start[n], More: have > limit}
+	return PartitionReadResult{Bytes: min(have, limit), HighWatermark: w.end[n], LogStart: w.start[n], More: have > limit}
 }
 
 // poll reads all in order, up to limit bytes in total, and returns what the
@@ -53,17 +53,17 @@ func (m *model) poll(w *world, limit int) (included []int32) {
 	return included
 }
 
-func (m *model) update(parts []Part, forgotten []Key) {
+func (m *model) update(parts []RequestedPartition, forgotten []PartitionKey) {
 	for _, p := range parts {
-		i := slices.IndexFunc(m.list, func(x *modelPart) bool { return x.n == p.Key.Partition })
+		i := slices.IndexFunc(m.list, func(x *modelPart) bool { return x.n == p.PartitionKey.Partition })
 		if i < 0 {
 			i = len(m.list)
-			m.list = append(m.list, &modelPart{n: p.Key.Partition, hw: -1, start: -1})
+			m.list = append(m.list, &modelPart{n: p.PartitionKey.Partition, hw: -1, start: -1})
 		}
 		m.list[i].want = p.Offset
 	}
 	m.list = slices.DeleteFunc(m.list, func(x *modelPart) bool {
-		return slices.ContainsFunc(forgotten, func(k Key) bool { return k.Partition == x.n })
+		return slices.ContainsFunc(forgotten, func(k PartitionKey) bool { return k.Partition == x.n })
 	})
 }
 
@@ -79,9 +79,9 @@ func (w *world) change(t *rapid.T, s *Session) {
 	case 3:
 		w.failed[n] = !w.failed[n]
 	}
-	for e := range s.Entries() {
+	for e := range s.Partitions() {
 		if e.Partition == n {
-			s.Ready(e)
+			s.MarkPartitionReady(e)
 		}
 	}
 }
@@ -89,12 +89,12 @@ func (w *world) change(t *rapid.T, s *Session) {
 func TestSessionIsKafkas(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w, m, c := &world{}, &model{}, NewCache(Config{})
-		p, _ := c.Begin(t0, Fetch{Parts: []Part{part("t", 0, 0), part("t", 1, 0), part("t", 2, 0)}})
-		for _, a := range p.Asks() {
-			p.Include(a.Entry, w.read(a.Key.Partition, a.Want.Offset, 0))
-			m.list = append(m.list, &modelPart{n: a.Key.Partition})
+		p, _ := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{part("t", 0, 0), part("t", 1, 0), part("t", 2, 0)}})
+		for _, a := range p.PartitionsToRead() {
+			p.RecordReadResult(a.CachedPartition, w.read(a.PartitionKey.Partition, a.FetchParams.Offset, 0))
+			m.list = append(m.list, &modelPart{n: a.PartitionKey.Partition})
 		}
-		id, _ := p.Done(t0, rng)
+		id, _ := p.Finish(t0, rng)
 		epoch := firstEpoch
 		for range rapid.IntRange(1, 40).Draw(t, "polls") {
 			for range rapid.IntRange(0, 4).Draw(t, "changes") {
@@ -102,7 +102,7 @@ func TestSessionIsKafkas(t *testing.T) {
 			}
 			parts, forgotten := drawChanges(t, w)
 			epoch = nextEpoch(epoch)
-			next, err := c.Begin(t0, Fetch{SessionID: id, Epoch: epoch, Parts: parts, Forgotten: forgotten})
+			next, err := c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: epoch, Parts: parts, Forgotten: forgotten})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -117,17 +117,17 @@ func TestSessionIsKafkas(t *testing.T) {
 			limit := rapid.IntRange(0, 12).Draw(t, "limit")
 			want := m.poll(w, limit)
 			var got []int32
-			for _, a := range p.Asks() {
-				r := w.read(a.Key.Partition, a.Want.Offset, limit)
+			for _, a := range p.PartitionsToRead() {
+				r := w.read(a.PartitionKey.Partition, a.FetchParams.Offset, limit)
 				limit -= r.Bytes
-				if p.Include(a.Entry, r) {
-					got = append(got, a.Key.Partition)
+				if p.RecordReadResult(a.CachedPartition, r) {
+					got = append(got, a.PartitionKey.Partition)
 				}
 			}
 			if !slices.Equal(got, want) {
 				t.Fatalf("answer has %v, Kafka's %v", got, want)
 			}
-			if _, err := p.Done(t0, rng); err != nil {
+			if _, err := p.Finish(t0, rng); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -136,7 +136,7 @@ func TestSessionIsKafkas(t *testing.T) {
 
 // drawChanges is what a request changes: partitions that it goes on with, adds or
 // drops.
-func drawChanges(t *rapid.T, w *world) (parts []Part, forgotten []Key) {
+func drawChanges(t *rapid.T, w *world) (parts []RequestedPartition, forgotten []PartitionKey) {
 	for n := range int32(6) {
 		switch rapid.IntRange(0, 9).Draw(t, "request") {
 		case 0, 1:

@@ -5,52 +5,52 @@ import (
 	"time"
 )
 
-// Poll holds the state of one fetch request until its response is built.
-type Poll struct {
+// FetchContext holds the state of one fetch request until its response is built.
+type FetchContext struct {
 	// Session has the partitions of the fetch. Its id is NoSession if the client wants no
 	// session, or has none yet.
 	Session *Session
 	// Removed lists partitions that the request removed from the session.
-	Removed []*Entry
-	// Closed lists the sessions that this fetch has closed or evicted in Cache.Begin or
-	// Poll.Done. The caller must stop watching their partitions.
+	Removed []*CachedPartition
+	// Closed lists the sessions that this fetch has closed or evicted in Cache.BeginFetch or
+	// FetchContext.Finish. The caller must stop watching their partitions.
 	Closed []*Session
 
 	cache *Cache
-	kind  kind
-	epoch int32 // The session epoch that Done expects to find unchanged.
+	kind  fetchKind
+	epoch int32 // The session epoch that Finish expects to find unchanged.
 }
 
-type kind int8
+type fetchKind int8
 
 const (
-	sessionless kind = iota
-	full             // The client wants a new session.
+	sessionless fetchKind = iota
+	full                  // The client wants a new session.
 	incremental
 )
 
-// Ask is one partition that the fetch must read, with its fetch parameters.
-type Ask struct {
-	*Entry
-	Want
-	// Name is the topic name that Session.Resolve found for a topic id; empty if there
+// PartitionToRead is one partition that the fetch must read, with its fetch parameters.
+type PartitionToRead struct {
+	*CachedPartition
+	FetchParams
+	// Name is the topic name that Session.ResolveTopicNames found for a topic id; empty if there
 	// was none.
 	Name string
 }
 
-// Asks returns the partitions to read, in order. If the fetch has waited, call it again
-// to include partitions that were reported by Session.Ready meanwhile.
-func (p *Poll) Asks() []Ask {
-	entries := p.Session.readyEntriesInOrder()
-	asks := make([]Ask, len(entries))
+// PartitionsToRead returns the partitions to read, in order. If the fetch has waited, call it again
+// to include partitions that were reported by Session.MarkPartitionReady meanwhile.
+func (p *FetchContext) PartitionsToRead() []PartitionToRead {
+	entries := p.Session.readyPartitionsInOrder()
+	asks := make([]PartitionToRead, len(entries))
 	for i, e := range entries {
-		asks[i] = Ask{e, e.want, e.name}
+		asks[i] = PartitionToRead{e, e.want, e.name}
 	}
 	return asks
 }
 
-// Result is the outcome of reading one partition.
-type Result struct {
+// PartitionReadResult is the outcome of reading one partition.
+type PartitionReadResult struct {
 	Bytes         int   // Size of the records.
 	HighWatermark int64 // -1 if the read failed.
 	LogStart      int64 // -1 if the read failed.
@@ -61,14 +61,14 @@ type Result struct {
 	More bool
 }
 
-// Include records the result of reading a partition, and reports whether the response must
-// contain that partition. Call it once for each partition returned by Poll.Asks, before
-// calling Done.
-func (p *Poll) Include(e *Entry, r Result) bool {
+// RecordReadResult records the result of reading a partition, and reports whether the response must
+// contain that partition. Call it once for each partition returned by FetchContext.PartitionsToRead, before
+// calling Finish.
+func (p *FetchContext) RecordReadResult(e *CachedPartition, r PartitionReadResult) bool {
 	include := p.kind != incremental || r.Bytes > 0 || r.Failed || r.Diverging || r.Preferred ||
 		e.highWatermark != r.HighWatermark || e.logStart != r.LogStart
 	if !p.isLatestRequest() {
-		return include // Another request uses the session now, and Done will return an error.
+		return include // Another request uses the session now, and Finish will return an error.
 	}
 	e.highWatermark, e.logStart = r.HighWatermark, r.LogStart
 	if r.Failed {
@@ -79,7 +79,7 @@ func (p *Poll) Include(e *Entry, r Result) bool {
 	switch {
 	case r.Bytes > 0:
 		if p.kind == incremental {
-			p.Session.moveToEnd(e)
+			p.Session.movePartitionToEnd(e)
 		}
 	case !r.Failed && !r.Diverging && !r.Preferred && !r.More:
 		e.ready = false
@@ -87,12 +87,12 @@ func (p *Poll) Include(e *Entry, r Result) bool {
 	return include
 }
 
-// Done finishes the fetch and returns the session id for the response. If the client asked for
-// a new session, Done adds the session to the cache if there is room.
-func (p *Poll) Done(now time.Time, rng *rand.Rand) (id int32, err error) {
+// Finish finishes the fetch and returns the session id for the response. If the client asked for
+// a new session, Finish adds the session to the cache if there is room.
+func (p *FetchContext) Finish(now time.Time, rng *rand.Rand) (id int32, err error) {
 	switch p.kind {
 	case full:
-		evicted, ok := p.cache.admit(now, rng, p.Session)
+		evicted, ok := p.cache.tryAddSession(now, rng, p.Session)
 		if evicted != nil {
 			p.Closed = append(p.Closed, evicted)
 		}
@@ -109,16 +109,18 @@ func (p *Poll) Done(now time.Time, rng *rand.Rand) (id int32, err error) {
 	return NoSession, nil
 }
 
-// Kept reports whether the session still exists after Done. If not, the caller stops
+// IsSessionCached reports whether the session still exists after Finish. If not, the caller stops
 // watching its partitions.
-func (p *Poll) Kept() bool {
+func (p *FetchContext) IsSessionCached() bool {
 	return p.Session.id != NoSession && p.cache.sessions[p.Session.id] == p.Session
 }
 
-// Overtaken reports whether another request has used the session since this fetch began. In
-// that case Done returns an error.
-func (p *Poll) Overtaken() bool { return !p.isLatestRequest() }
+// HasNewerRequest reports whether another request has used the session since this fetch began. In
+// that case Finish returns an error.
+func (p *FetchContext) HasNewerRequest() bool { return !p.isLatestRequest() }
 
 // isLatestRequest reports whether this fetch is still the latest request of its session. It returns
 // false if, for example, a client sends the same request twice over two connections.
-func (p *Poll) isLatestRequest() bool { return p.kind != incremental || p.Session.epoch == p.epoch }
+func (p *FetchContext) isLatestRequest() bool {
+	return p.kind != incremental || p.Session.epoch == p.epoch
+}

@@ -7,34 +7,34 @@ import (
 	"time"
 )
 
-// Fetch is the session part of a fetch request.
-type Fetch struct {
+// FetchRequest is the session part of a fetch request.
+type FetchRequest struct {
 	SessionID int32 // NoSession before version 7.
 	Epoch     int32 // FinalEpoch before version 7.
 	// UsesIDs is set if the request has topic ids (version 13 and later), not names.
 	UsesIDs bool
 	// Follower is set if the request comes from a follower replica, not from a consumer.
 	Follower  bool
-	Parts     []Part
-	Forgotten []Key
+	Parts     []RequestedPartition
+	Forgotten []PartitionKey
 }
 
-// Key identifies a partition. It uses the topic id if Fetch.UsesIDs is set, and otherwise the
+// PartitionKey identifies a partition. It uses the topic id if FetchRequest.UsesIDs is set, and otherwise the
 // topic name.
-type Key struct {
+type PartitionKey struct {
 	Topic     string
 	TopicID   [16]byte
 	Partition int32
 }
 
-// Part is one partition of a request.
-type Part struct {
-	Key
-	Want
+// RequestedPartition is one partition of a request.
+type RequestedPartition struct {
+	PartitionKey
+	FetchParams
 }
 
-// Want has the fetch parameters of a partition.
-type Want struct {
+// FetchParams has the fetch parameters of a partition.
+type FetchParams struct {
 	Offset       int64
 	LogStart     int64 // The follower's log start offset; -1 for consumers.
 	MaxBytes     int32
@@ -42,15 +42,15 @@ type Want struct {
 	LastEpoch    int32 // -1 if the request has none.
 }
 
-// Entry is a partition in a session.
-type Entry struct {
-	Key
+// CachedPartition is a partition in a session.
+type CachedPartition struct {
+	PartitionKey
 	// Tag holds arbitrary data of the caller, which uses it for its subscription to the
 	// partition's changes.
 	Tag any
 
-	name string // The topic name that Resolve found.
-	want Want
+	name string // The topic name that ResolveTopicNames found.
+	want FetchParams
 	// The offsets sent in the last response; -1 before the first response or after an error.
 	highWatermark, logStart int64
 	turn                    uint64 // Position in the serving order; lower values are read first.
@@ -71,17 +71,17 @@ type Session struct {
 	created    time.Time
 	used       time.Time
 	size       int // Number of entries at the last use.
-	entries    map[Key]*Entry
+	entries    map[PartitionKey]*CachedPartition
 	turns      uint64
-	listed     []*Entry // All ready entries and some that are no longer ready, unordered.
+	listed     []*CachedPartition // All ready entries and some that are no longer ready, unordered.
 }
 
-func newSession(f Fetch) *Session {
+func newSession(f FetchRequest) *Session {
 	s := &Session{
 		privileged: f.Follower, usesIDs: f.UsesIDs,
-		entries: make(map[Key]*Entry, len(f.Parts)),
+		entries: make(map[PartitionKey]*CachedPartition, len(f.Parts)),
 	}
-	s.update(f.Parts, nil)
+	s.updatePartitions(f.Parts, nil)
 	return s
 }
 
@@ -91,9 +91,9 @@ func (s *Session) ID() int32 { return s.id }
 // Len returns the number of partitions.
 func (s *Session) Len() int { return len(s.entries) }
 
-// Entries returns all partitions of the session, unordered.
-func (s *Session) Entries() iter.Seq[*Entry] {
-	return func(yield func(*Entry) bool) {
+// Partitions returns all partitions of the session, unordered.
+func (s *Session) Partitions() iter.Seq[*CachedPartition] {
+	return func(yield func(*CachedPartition) bool) {
 		for _, e := range s.entries {
 			if !yield(e) {
 				return
@@ -104,7 +104,7 @@ func (s *Session) Entries() iter.Seq[*Entry] {
 
 // normalizeKey normalizes k for map lookups: it clears the topic name if the session uses topic ids,
 // and otherwise clears the topic id.
-func (s *Session) normalizeKey(k Key) Key {
+func (s *Session) normalizeKey(k PartitionKey) PartitionKey {
 	if s.usesIDs {
 		k.Topic = ""
 	} else {
@@ -113,18 +113,18 @@ func (s *Session) normalizeKey(k Key) Key {
 	return k
 }
 
-// update adds or updates the given partitions in the session. It removes the partitions listed
+// updatePartitions adds or updates the given partitions in the session. It removes the partitions listed
 // in forgotten and returns their entries.
-func (s *Session) update(parts []Part, forgotten []Key) (removed []*Entry) {
+func (s *Session) updatePartitions(parts []RequestedPartition, forgotten []PartitionKey) (removed []*CachedPartition) {
 	for _, p := range parts {
-		e := s.entries[s.normalizeKey(p.Key)]
+		e := s.entries[s.normalizeKey(p.PartitionKey)]
 		if e == nil {
-			e = &Entry{Key: p.Key, highWatermark: -1, logStart: -1}
-			s.moveToEnd(e)
-			s.entries[s.normalizeKey(p.Key)] = e
+			e = &CachedPartition{PartitionKey: p.PartitionKey, highWatermark: -1, logStart: -1}
+			s.movePartitionToEnd(e)
+			s.entries[s.normalizeKey(p.PartitionKey)] = e
 		}
-		e.want = p.Want
-		s.Ready(e)
+		e.want = p.FetchParams
+		s.MarkPartitionReady(e)
 	}
 	for _, k := range forgotten {
 		if e := s.entries[s.normalizeKey(k)]; e != nil {
@@ -136,10 +136,10 @@ func (s *Session) update(parts []Part, forgotten []Key) (removed []*Entry) {
 	return removed
 }
 
-// Resolve finds the names of topics that the client gave by id. A session keeps a name
+// ResolveTopicNames finds the names of topics that the client gave by id. A session keeps a name
 // even if the topic is deleted. So, as in Kafka, the client gets an error for a deleted
 // topic, not for an unknown id.
-func (s *Session) Resolve(name func(id [16]byte) string) {
+func (s *Session) ResolveTopicNames(name func(id [16]byte) string) {
 	if !s.usesIDs {
 		return
 	}
@@ -150,10 +150,10 @@ func (s *Session) Resolve(name func(id [16]byte) string) {
 	}
 }
 
-// Ready marks a partition to be read at the next poll, because it may have changed. It
+// MarkPartitionReady marks a partition to be read at the next poll, because it may have changed. It
 // does nothing if the partition has left the session.
-func (s *Session) Ready(e *Entry) {
-	if s.entries[s.normalizeKey(e.Key)] != e {
+func (s *Session) MarkPartitionReady(e *CachedPartition) {
+	if s.entries[s.normalizeKey(e.PartitionKey)] != e {
 		return
 	}
 	e.ready = true
@@ -163,7 +163,7 @@ func (s *Session) Ready(e *Entry) {
 	}
 }
 
-func (s *Session) moveToEnd(e *Entry) {
+func (s *Session) movePartitionToEnd(e *CachedPartition) {
 	s.turns++
 	e.turn = s.turns
 }
@@ -173,12 +173,12 @@ func (s *Session) touch(now time.Time) {
 	s.size = len(s.entries)
 }
 
-// readyEntriesInOrder returns the partitions that need to be read, in the order in which they are served.
-func (s *Session) readyEntriesInOrder() []*Entry {
-	s.listed = slices.DeleteFunc(s.listed, func(e *Entry) bool {
+// readyPartitionsInOrder returns the partitions that need to be read, in the order in which they are served.
+func (s *Session) readyPartitionsInOrder() []*CachedPartition {
+	s.listed = slices.DeleteFunc(s.listed, func(e *CachedPartition) bool {
 		e.listed = e.ready
 		return !e.ready
 	})
-	slices.SortFunc(s.listed, func(a, b *Entry) int { return cmp.Compare(a.turn, b.turn) })
+	slices.SortFunc(s.listed, func(a, b *CachedPartition) int { return cmp.Compare(a.turn, b.turn) })
 	return slices.Clone(s.listed)
 }

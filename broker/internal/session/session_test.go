@@ -15,45 +15,45 @@ var (
 	rng = rand.New(rand.NewPCG(1, 2))
 )
 
-func key(topic string, n int32) Key { return Key{Topic: topic, Partition: n} }
+func key(topic string, n int32) PartitionKey { return PartitionKey{Topic: topic, Partition: n} }
 
-func part(topic string, n int32, offset int64) Part {
-	return Part{key(topic, n), Want{Offset: offset, LogStart: -1, MaxBytes: 100, CurrentEpoch: -1, LastEpoch: -1}}
+func part(topic string, n int32, offset int64) RequestedPartition {
+	return RequestedPartition{key(topic, n), FetchParams{Offset: offset, LogStart: -1, MaxBytes: 100, CurrentEpoch: -1, LastEpoch: -1}}
 }
 
 // begin opens a session with n partitions at now, and returns its poll.
-func begin(t *testing.T, c *Cache, now time.Time, n int, follower bool) *Poll {
+func begin(t *testing.T, c *Cache, now time.Time, n int, follower bool) *FetchContext {
 	t.Helper()
-	f := Fetch{Follower: follower}
+	f := FetchRequest{Follower: follower}
 	for i := range n {
 		f.Parts = append(f.Parts, part("t", int32(i), 0))
 	}
-	p, err := c.Begin(now, f)
+	p, err := c.BeginFetch(now, f)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := p.Done(now, rng); err != nil {
+	if _, err := p.Finish(now, rng); err != nil {
 		t.Fatal(err)
 	}
 	return p
 }
 
-func names(asks []Ask) (s string) {
+func names(asks []PartitionToRead) (s string) {
 	for _, a := range asks {
-		s += fmt.Sprintf("%s%d@%d ", a.Topic, a.Key.Partition, a.Want.Offset)
+		s += fmt.Sprintf("%s%d@%d ", a.Topic, a.PartitionKey.Partition, a.FetchParams.Offset)
 	}
 	return s
 }
 
 // answer includes every ask with a result and ends the poll.
-func answer(t *testing.T, p *Poll, result func(Ask) Result) (included string, id int32) {
+func answer(t *testing.T, p *FetchContext, result func(PartitionToRead) PartitionReadResult) (included string, id int32) {
 	t.Helper()
-	for _, a := range p.Asks() {
-		if p.Include(a.Entry, result(a)) {
-			included += fmt.Sprintf("%s%d ", a.Topic, a.Key.Partition)
+	for _, a := range p.PartitionsToRead() {
+		if p.RecordReadResult(a.CachedPartition, result(a)) {
+			included += fmt.Sprintf("%s%d ", a.Topic, a.PartitionKey.Partition)
 		}
 	}
-	id, err := p.Done(t0, rng)
+	id, err := p.Finish(t0, rng)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,54 +63,54 @@ func answer(t *testing.T, p *Poll, result func(Ask) Result) (included string, id
 // TestResolve: a name is looked up until it is found, and then no more.
 func TestResolve(t *testing.T) {
 	c, id := NewCache(Config{}), [16]byte{7}
-	p, err := c.Begin(t0, Fetch{UsesIDs: true, Parts: []Part{{Key: Key{TopicID: id}}}})
+	p, err := c.BeginFetch(t0, FetchRequest{UsesIDs: true, Parts: []RequestedPartition{{PartitionKey: PartitionKey{TopicID: id}}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, name := range []string{"", "t", "", "other"} {
-		p.Session.Resolve(func(of [16]byte) string {
+		p.Session.ResolveTopicNames(func(of [16]byte) string {
 			if of != id {
 				t.Errorf("asked for %x", of)
 			}
 			return name
 		})
-		if got, want := p.Asks()[0].Name, []string{"", "t", "t", "t"}[i]; got != want {
+		if got, want := p.PartitionsToRead()[0].Name, []string{"", "t", "t", "t"}[i]; got != want {
 			t.Errorf("after %q: %q, want %q", name, got, want)
 		}
 	}
-	if p, _ = c.Begin(t0, Fetch{Parts: []Part{part("t", 0, 0)}}); p == nil {
+	if p, _ = c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{part("t", 0, 0)}}); p == nil {
 		t.Fatal("no poll")
 	}
-	p.Session.Resolve(func([16]byte) string { t.Error("asked in a session of names"); return "" })
+	p.Session.ResolveTopicNames(func([16]byte) string { t.Error("asked in a session of names"); return "" })
 }
 
-func nothingNew(Ask) Result { return Result{} }
+func nothingNew(PartitionToRead) PartitionReadResult { return PartitionReadResult{} }
 
 func TestLifeOfASession(t *testing.T) {
 	c := NewCache(Config{})
-	p, err := c.Begin(t0, Fetch{Parts: []Part{part("a", 0, 5), part("b", 0, 6), part("a", 1, 7)}})
+	p, err := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{part("a", 0, 5), part("b", 0, 6), part("a", 1, 7)}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := names(p.Asks()); got != "a0@5 b0@6 a1@7 " {
+	if got := names(p.PartitionsToRead()); got != "a0@5 b0@6 a1@7 " {
 		t.Errorf("first poll asks %s", got)
 	}
 	got, id := answer(t, p, nothingNew)
-	if got != "a0 b0 a1 " || id <= 0 || !p.Kept() {
-		t.Errorf("first answer has %q, session %d, kept %v", got, id, p.Kept())
+	if got != "a0 b0 a1 " || id <= 0 || !p.IsSessionCached() {
+		t.Errorf("first answer has %q, session %d, kept %v", got, id, p.IsSessionCached())
 	}
-	next := func(epoch int32, parts []Part, forget ...Key) *Poll {
-		p, err := c.Begin(t0, Fetch{SessionID: id, Epoch: epoch, Parts: parts, Forgotten: forget})
+	next := func(epoch int32, parts []RequestedPartition, forget ...PartitionKey) *FetchContext {
+		p, err := c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: epoch, Parts: parts, Forgotten: forget})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return p
 	}
-	if got := names(next(1, nil).Asks()); got != "" {
+	if got := names(next(1, nil).PartitionsToRead()); got != "" {
 		t.Errorf("nothing is new, asks %s", got)
 	}
-	p = next(2, []Part{part("a", 1, 8), part("c", 0, 1)}, key("b", 0))
-	if got := names(p.Asks()); got != "a1@8 c0@1 " {
+	p = next(2, []RequestedPartition{part("a", 1, 8), part("c", 0, 1)}, key("b", 0))
+	if got := names(p.PartitionsToRead()); got != "a1@8 c0@1 " {
 		t.Errorf("changed partitions: asks %s", got)
 	}
 	if len(p.Removed) != 1 || p.Removed[0].Topic != "b" || p.Session.Len() != 3 {
@@ -131,30 +131,30 @@ func TestLifeOfASession(t *testing.T) {
 
 func TestBeginErrors(t *testing.T) {
 	for name, tc := range map[string]struct {
-		fetch Fetch
+		fetch FetchRequest
 		want  error
 	}{
-		"unknown id":       {Fetch{SessionID: 77, Epoch: 1}, ErrNotFound},
-		"epoch repeated":   {Fetch{SessionID: 1, Epoch: 1}, ErrEpoch},
-		"epoch skipped":    {Fetch{SessionID: 1, Epoch: 3}, ErrEpoch},
-		"ids for names":    {Fetch{SessionID: 1, Epoch: 2, UsesIDs: true}, ErrTopicID},
-		"the expected one": {Fetch{SessionID: 1, Epoch: 2}, nil},
+		"unknown id":       {FetchRequest{SessionID: 77, Epoch: 1}, ErrNotFound},
+		"epoch repeated":   {FetchRequest{SessionID: 1, Epoch: 1}, ErrEpoch},
+		"epoch skipped":    {FetchRequest{SessionID: 1, Epoch: 3}, ErrEpoch},
+		"ids for names":    {FetchRequest{SessionID: 1, Epoch: 2, UsesIDs: true}, ErrTopicID},
+		"the expected one": {FetchRequest{SessionID: 1, Epoch: 2}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := NewCache(Config{})
 			id := begin(t, c, t0, 1, false).Session.ID()
-			if _, err := c.Begin(t0, Fetch{SessionID: id, Epoch: 1}); err != nil {
+			if _, err := c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1}); err != nil {
 				t.Fatal(err)
 			}
 			if tc.fetch.SessionID == 1 {
 				tc.fetch.SessionID = id
 			}
-			if _, err := c.Begin(t0, tc.fetch); !errors.Is(err, tc.want) {
+			if _, err := c.BeginFetch(t0, tc.fetch); !errors.Is(err, tc.want) {
 				t.Errorf("got %v, want %v", err, tc.want)
 			}
 			if tc.want != nil {
 				// The session is as it was.
-				if _, err := c.Begin(t0, Fetch{SessionID: id, Epoch: 2}); err != nil {
+				if _, err := c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 2}); err != nil {
 					t.Errorf("the session suffered: %v", err)
 				}
 			}
@@ -166,7 +166,7 @@ func TestFullFetchClosesItsSession(t *testing.T) {
 	for _, epoch := range []int32{firstEpoch, FinalEpoch} {
 		c := NewCache(Config{})
 		old := begin(t, c, t0, 1, false).Session
-		p, err := c.Begin(t0, Fetch{SessionID: old.ID(), Epoch: epoch, Parts: []Part{part("a", 0, 0)}})
+		p, err := c.BeginFetch(t0, FetchRequest{SessionID: old.ID(), Epoch: epoch, Parts: []RequestedPartition{part("a", 0, 0)}})
 		if err != nil || !slices.Equal(p.Closed, []*Session{old}) {
 			t.Fatal(err, p)
 		}
@@ -183,32 +183,32 @@ func TestEpochWrapsToOne(t *testing.T) {
 }
 
 func TestWhatAnAnswerContains(t *testing.T) {
-	told := Result{HighWatermark: 10, LogStart: 2}
+	told := PartitionReadResult{HighWatermark: 10, LogStart: 2}
 	for name, tc := range map[string]struct {
-		result  Result
+		result  PartitionReadResult
 		include bool
 		again   bool // Read at the next poll too.
 	}{
-		"nothing new":       {Result{HighWatermark: 10, LogStart: 2}, false, false},
-		"records":           {Result{Bytes: 1, HighWatermark: 10, LogStart: 2}, true, true},
-		"high watermark":    {Result{HighWatermark: 11, LogStart: 2}, true, false},
-		"log start":         {Result{HighWatermark: 10, LogStart: 3}, true, false},
-		"error":             {Result{HighWatermark: -1, LogStart: -1, Failed: true}, true, true},
-		"diverging":         {Result{HighWatermark: 10, LogStart: 2, Diverging: true}, true, true},
-		"preferred replica": {Result{HighWatermark: 10, LogStart: 2, Preferred: true}, true, true},
-		"records held back": {Result{HighWatermark: 10, LogStart: 2, More: true}, false, true},
+		"nothing new":       {PartitionReadResult{HighWatermark: 10, LogStart: 2}, false, false},
+		"records":           {PartitionReadResult{Bytes: 1, HighWatermark: 10, LogStart: 2}, true, true},
+		"high watermark":    {PartitionReadResult{HighWatermark: 11, LogStart: 2}, true, false},
+		"log start":         {PartitionReadResult{HighWatermark: 10, LogStart: 3}, true, false},
+		"error":             {PartitionReadResult{HighWatermark: -1, LogStart: -1, Failed: true}, true, true},
+		"diverging":         {PartitionReadResult{HighWatermark: 10, LogStart: 2, Diverging: true}, true, true},
+		"preferred replica": {PartitionReadResult{HighWatermark: 10, LogStart: 2, Preferred: true}, true, true},
+		"records held back": {PartitionReadResult{HighWatermark: 10, LogStart: 2, More: true}, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := NewCache(Config{})
-			p, _ := c.Begin(t0, Fetch{Parts: []Part{part("a", 0, 0)}})
-			_, id := answer(t, p, func(Ask) Result { return told })
-			p, _ = c.Begin(t0, Fetch{SessionID: id, Epoch: 1, Parts: []Part{part("a", 0, 0)}})
-			got, _ := answer(t, p, func(Ask) Result { return tc.result })
+			p, _ := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{part("a", 0, 0)}})
+			_, id := answer(t, p, func(PartitionToRead) PartitionReadResult { return told })
+			p, _ = c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1, Parts: []RequestedPartition{part("a", 0, 0)}})
+			got, _ := answer(t, p, func(PartitionToRead) PartitionReadResult { return tc.result })
 			if (got != "") != tc.include {
 				t.Errorf("included: %q", got)
 			}
-			p, _ = c.Begin(t0, Fetch{SessionID: id, Epoch: 2})
-			if got := names(p.Asks()); (got != "") != tc.again {
+			p, _ = c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 2})
+			if got := names(p.PartitionsToRead()); (got != "") != tc.again {
 				t.Errorf("asked again: %q", got)
 			}
 		})
@@ -218,11 +218,11 @@ func TestWhatAnAnswerContains(t *testing.T) {
 // When an error goes away, the partition is told even if nothing else changed.
 func TestErrorGoesAway(t *testing.T) {
 	c := NewCache(Config{})
-	p, _ := c.Begin(t0, Fetch{Parts: []Part{part("a", 0, 0)}})
+	p, _ := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{part("a", 0, 0)}})
 	_, id := answer(t, p, nothingNew)
-	p, _ = c.Begin(t0, Fetch{SessionID: id, Epoch: 1, Parts: []Part{part("a", 0, 0)}})
-	answer(t, p, func(Ask) Result { return Result{Failed: true} })
-	p, _ = c.Begin(t0, Fetch{SessionID: id, Epoch: 2})
+	p, _ = c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1, Parts: []RequestedPartition{part("a", 0, 0)}})
+	answer(t, p, func(PartitionToRead) PartitionReadResult { return PartitionReadResult{Failed: true} })
+	p, _ = c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 2})
 	if got, _ := answer(t, p, nothingNew); got != "a0 " {
 		t.Errorf("answer has %q", got)
 	}
@@ -231,14 +231,14 @@ func TestErrorGoesAway(t *testing.T) {
 func TestTopicIDsTellPartitionsApart(t *testing.T) {
 	c := NewCache(Config{})
 	id1, id2 := [16]byte{1}, [16]byte{2}
-	p, _ := c.Begin(t0, Fetch{UsesIDs: true, Parts: []Part{
-		{Key: Key{TopicID: id1}}, {Key: Key{Topic: "t", TopicID: id2}},
+	p, _ := c.BeginFetch(t0, FetchRequest{UsesIDs: true, Parts: []RequestedPartition{
+		{PartitionKey: PartitionKey{TopicID: id1}}, {PartitionKey: PartitionKey{Topic: "t", TopicID: id2}},
 	}})
 	_, id := answer(t, p, nothingNew)
 	// The name of the first is known by now, the second was made anew.
-	p, err := c.Begin(t0, Fetch{UsesIDs: true, SessionID: id, Epoch: 1, Parts: []Part{
-		{Key: Key{Topic: "s", TopicID: id1}}, {Key: Key{Topic: "t", TopicID: [16]byte{3}}},
-	}, Forgotten: []Key{{TopicID: id2}}})
+	p, err := c.BeginFetch(t0, FetchRequest{UsesIDs: true, SessionID: id, Epoch: 1, Parts: []RequestedPartition{
+		{PartitionKey: PartitionKey{Topic: "s", TopicID: id1}}, {PartitionKey: PartitionKey{Topic: "t", TopicID: [16]byte{3}}},
+	}, Forgotten: []PartitionKey{{TopicID: id2}}})
 	if err != nil || p.Session.Len() != 2 || len(p.Removed) != 1 {
 		t.Fatal(err, p.Session.Len(), p.Removed)
 	}
@@ -249,23 +249,23 @@ func TestTopicIDsTellPartitionsApart(t *testing.T) {
 func TestOvertakenPoll(t *testing.T) {
 	c := NewCache(Config{})
 	id := begin(t, c, t0, 2, false).Session.ID()
-	slow, _ := c.Begin(t0, Fetch{SessionID: id, Epoch: 1})
-	if slow.Overtaken() {
+	slow, _ := c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1})
+	if slow.HasNewerRequest() {
 		t.Error("overtaken by nobody")
 	}
-	quick, _ := c.Begin(t0, Fetch{SessionID: id, Epoch: 2})
-	if !slow.Overtaken() || quick.Overtaken() {
-		t.Error("overtaken:", slow.Overtaken(), quick.Overtaken())
+	quick, _ := c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 2})
+	if !slow.HasNewerRequest() || quick.HasNewerRequest() {
+		t.Error("overtaken:", slow.HasNewerRequest(), quick.HasNewerRequest())
 	}
-	e := quick.Asks()[0].Entry
-	slow.Include(e, Result{HighWatermark: 7})
-	if _, err := slow.Done(t0, rng); !errors.Is(err, ErrEpoch) {
+	e := quick.PartitionsToRead()[0].CachedPartition
+	slow.RecordReadResult(e, PartitionReadResult{HighWatermark: 7})
+	if _, err := slow.Finish(t0, rng); !errors.Is(err, ErrEpoch) {
 		t.Error("slow:", err)
 	}
-	if !quick.Include(e, Result{HighWatermark: 7}) {
+	if !quick.RecordReadResult(e, PartitionReadResult{HighWatermark: 7}) {
 		t.Error("what the slow one would have told is lost")
 	}
-	if got, err := quick.Done(t0, rng); err != nil || got != id {
+	if got, err := quick.Finish(t0, rng); err != nil || got != id {
 		t.Error(got, err)
 	}
 }
@@ -273,10 +273,10 @@ func TestOvertakenPoll(t *testing.T) {
 func TestReadyAfterForgotten(t *testing.T) {
 	c := NewCache(Config{})
 	p := begin(t, c, t0, 2, false)
-	e := p.Asks()[0].Entry
-	p, _ = c.Begin(t0, Fetch{SessionID: p.Session.ID(), Epoch: 1, Forgotten: []Key{e.Key}})
-	p.Session.Ready(e)
-	if got := names(p.Asks()); got != "t1@0 " {
+	e := p.PartitionsToRead()[0].CachedPartition
+	p, _ = c.BeginFetch(t0, FetchRequest{SessionID: p.Session.ID(), Epoch: 1, Forgotten: []PartitionKey{e.PartitionKey}})
+	p.Session.MarkPartitionReady(e)
+	if got := names(p.PartitionsToRead()); got != "t1@0 " {
 		t.Errorf("asks %s", got)
 	}
 }
@@ -308,20 +308,20 @@ func TestEviction(t *testing.T) {
 			var all []*Session
 			for _, o := range tc.old {
 				sess := begin(t, c, t0.Add(o.made), o.size, o.follower).Session
-				if _, err := c.Begin(t0.Add(o.used), Fetch{SessionID: sess.ID(), Epoch: 1}); err != nil {
+				if _, err := c.BeginFetch(t0.Add(o.used), FetchRequest{SessionID: sess.ID(), Epoch: 1}); err != nil {
 					t.Fatal(err)
 				}
 				all = append(all, sess)
 			}
 			p := begin(t, c, t0.Add(tc.at), tc.size, tc.follower)
 			if tc.evicted < 0 {
-				if p.Kept() || p.Session.ID() != NoSession || len(p.Closed) != 0 {
+				if p.IsSessionCached() || p.Session.ID() != NoSession || len(p.Closed) != 0 {
 					t.Errorf("got slot %d, evicted %v", p.Session.ID(), p.Closed)
 				}
 				return
 			}
-			if !p.Kept() || !slices.Equal(p.Closed, []*Session{all[tc.evicted]}) || c.Stats().Evictions != 1 {
-				t.Errorf("kept %v, evicted %v", p.Kept(), p.Closed)
+			if !p.IsSessionCached() || !slices.Equal(p.Closed, []*Session{all[tc.evicted]}) || c.Stats().Evictions != 1 {
+				t.Errorf("kept %v, evicted %v", p.IsSessionCached(), p.Closed)
 			}
 		})
 	}
@@ -329,7 +329,7 @@ func TestEviction(t *testing.T) {
 
 func TestNoSlots(t *testing.T) {
 	c := NewCache(Config{Slots: -1})
-	if p := begin(t, c, t0, 1, true); p.Kept() || p.Session.ID() != NoSession {
+	if p := begin(t, c, t0, 1, true); p.IsSessionCached() || p.Session.ID() != NoSession {
 		t.Error("a session without a slot")
 	}
 }
@@ -337,28 +337,28 @@ func TestNoSlots(t *testing.T) {
 // A poll over ten thousand quiet partitions costs nothing but what is ready.
 func BenchmarkQuietPoll(b *testing.B) {
 	c := NewCache(Config{})
-	f := Fetch{}
+	f := FetchRequest{}
 	for i := range 10_000 {
 		f.Parts = append(f.Parts, part("t", int32(i), 0))
 	}
-	p, _ := c.Begin(t0, f)
-	asks := p.Asks()
+	p, _ := c.BeginFetch(t0, f)
+	asks := p.PartitionsToRead()
 	for _, a := range asks {
-		p.Include(a.Entry, Result{})
+		p.RecordReadResult(a.CachedPartition, PartitionReadResult{})
 	}
-	id, _ := p.Done(t0, rng)
+	id, _ := p.Finish(t0, rng)
 	b.ReportAllocs()
 	epoch := int32(0)
 	for b.Loop() {
 		epoch = nextEpoch(epoch)
-		p, err := c.Begin(t0, Fetch{SessionID: id, Epoch: epoch})
+		p, err := c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: epoch})
 		if err != nil {
 			b.Fatal(err)
 		}
-		p.Session.Ready(asks[epoch%10_000].Entry)
-		for _, a := range p.Asks() {
-			p.Include(a.Entry, Result{HighWatermark: int64(epoch)})
+		p.Session.MarkPartitionReady(asks[epoch%10_000].CachedPartition)
+		for _, a := range p.PartitionsToRead() {
+			p.RecordReadResult(a.CachedPartition, PartitionReadResult{HighWatermark: int64(epoch)})
 		}
-		_, _ = p.Done(t0, rng)
+		_, _ = p.Finish(t0, rng)
 	}
 }

@@ -66,7 +66,7 @@ func (a action) cutPower() {
 	if len(a.w.history.assigned[a.Part].ISR) < minISR && a.dice.IntN(2) == 0 {
 		a.syncLogs()
 	}
-	disk := a.disk.Crash(a.dice, pick(a.dice, vfs.CrashModes()...))
+	disk := a.disk.SimulateCrash(a.dice, pick(a.dice, vfs.CrashModes()...))
 	a.kill()
 	a.disk, a.hadPowerCut = disk, true
 }
@@ -91,7 +91,7 @@ func (a action) crashJoiner() {
 
 func (a action) stop() {
 	a.downtime = millis(a.ForMs)
-	a.after(0, func() { a.stepLife(lifecycle.Stop{}) })
+	a.after(0, func() { a.stepLife(lifecycle.StopRequested{}) })
 }
 
 // syncLogs syncs the partitions, as flush.ms does.

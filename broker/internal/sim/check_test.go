@@ -20,7 +20,7 @@ type history struct {
 	parts     [partCount]ledger
 	sequences map[sequenceKey]int32 // The next sequence of each producer.
 
-	images     *controller.Replica
+	images     *controller.ImageBuilder
 	assigned   [partCount]*controller.Partition // As committed last; nil before the topic exists.
 	controller int32                            // The leader of the quorum that was elected last.
 	leaders    map[int32]int32                  // The leaders of the quorum, by epoch.
@@ -109,10 +109,10 @@ func (w *world) checkElected(p *process) {
 
 func (w *world) checkQuorum(p *process) {
 	h, q := &w.history, &p.quorum
-	if q.state.Election() != p.election {
-		violated("durable votes", "node %d acts on %+v, but has stored %+v", p.id, q.state.Election(), p.election)
+	if q.state.ElectionState() != p.election {
+		violated("durable votes", "node %d acts on %+v, but has stored %+v", p.id, q.state.ElectionState(), p.election)
 	}
-	p.syncedMetadata = min(max(p.syncedMetadata, q.log.Flushed()), q.log.End().Offset)
+	p.syncedMetadata = min(max(p.syncedMetadata, q.log.FlushedOffset()), q.log.End().Offset)
 	end := h.metadata.end
 	if !h.metadata.compare(&p.checkedMetadata, q.log, q.state.HighWatermark(), w.metadataCommitted) {
 		violated("stable commits", "node %d has other metadata at offset %d than was committed", p.id, p.checkedMetadata.end)
@@ -126,7 +126,7 @@ func (w *world) checkQuorum(p *process) {
 			copies++
 		}
 	}
-	if epoch := q.log.EpochAt(h.metadata.end - 1); copies <= voterCount/2 || epoch != q.state.Epoch() {
+	if epoch := q.log.EpochForOffset(h.metadata.end - 1); copies <= voterCount/2 || epoch != q.state.Epoch() {
 		violated("durable metadata", "node %d in epoch %d commits a record of epoch %d that %d voters have synced", p.id, q.state.Epoch(), epoch, copies)
 	}
 }
@@ -185,13 +185,13 @@ func (w *world) checkChange(k part, was, now *controller.Partition) {
 }
 
 // checkProposal checks the members of an ISR that the controller may accept at any moment.
-func (w *world) checkProposal(k part, change state.Proposal) {
+func (w *world) checkProposal(k part, change state.ISRProposal) {
 	if change.PartitionEpoch != w.history.assigned[k].PartitionEpoch {
 		return
 	}
 	for _, m := range change.ISR {
 		p, end := w.nodes[m.ID-1].running, w.history.parts[k].end
-		if r := p.replica(k); r != nil && p.life.Epoch() == m.BrokerEpoch && r.End() < end {
+		if r := p.replica(k); r != nil && p.life.BrokerEpoch() == m.BrokerEpoch && r.End() < end {
 			violated("complete leaders", "node %d is proposed for the ISR of %s, but lacks committed records below offset %d", m.ID, parts[k], end)
 		}
 	}
@@ -211,8 +211,8 @@ func (w *world) checkReplica(p *process, k part) {
 	}
 	must(log.Err())
 	l, c, a := &w.history.parts[k], &p.checked[k], w.history.assigned[k]
-	if log.Flushed() > log.End().Offset {
-		violated("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.Flushed(), log.End().Offset)
+	if log.FlushedOffset() > log.End().Offset {
+		violated("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.End().Offset)
 	}
 	if !l.compare(c, log, log.HighWatermark().Offset, func(b batch.Batch) { w.batchCommitted(k, b) }) {
 		violated("stable commits", "node %d has another batch in %s at offset %d than was committed", p.id, parts[k], c.end)
@@ -228,14 +228,14 @@ func (w *world) checkReplica(p *process, k part) {
 
 func (w *world) batchCommitted(k part, b batch.Batch) {
 	w.digest.Write(b)
-	if k >= dataParts || b.ProducerID() < 0 || b.Control() {
+	if k >= dataParts || b.ProducerID() < 0 || b.IsControl() {
 		return
 	}
 	key := sequenceKey{k, b.ProducerID(), b.ProducerEpoch()}
 	if want := w.history.sequences[key]; b.BaseSequence() != want {
 		violated("once and in order", "%s has sequence %d of producer %d at offset %d, want %d", parts[k], b.BaseSequence(), key.id, b.BaseOffset(), want)
 	}
-	w.history.sequences[key] += b.Count()
+	w.history.sequences[key] += b.RecordCount()
 }
 
 // checkAcknowledged runs when the leader of an epoch acknowledges a batch with acks=all.
@@ -277,7 +277,7 @@ func (w *world) unsettled() string {
 			return fmt.Sprintf("%s has leader %d and the ISR %v of %v", parts[k], a.Leader, a.ISR, a.Replicas)
 		}
 		for _, id := range a.Replicas {
-			if r := w.nodes[id-1].running.replica(part(k)); r == nil || r.Stable() != r.End() {
+			if r := w.nodes[id-1].running.replica(part(k)); r == nil || r.LastStableOffset() != r.End() {
 				return fmt.Sprintf("node %d has uncommitted records or an open transaction in %s", id, parts[k])
 			}
 		}
@@ -298,7 +298,7 @@ func (w *world) checkDisks() {
 		logs = slices.DeleteFunc(logs, func(l *logstore.Log) bool { return l.End().Offset == 0 }) // They may have no files.
 		p.end(true)
 		for _, log := range logs {
-			if err := logstore.Verify(n.disk, log.Dir(), true); err != nil {
+			if err := logstore.VerifyPartitionDir(n.disk, log.Dir(), true); err != nil {
 				violated("sound files", "node %d: %v", n.id, err)
 			}
 		}

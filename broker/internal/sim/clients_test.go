@@ -40,7 +40,7 @@ func (w *world) startClients() {
 	for k := range part(dataParts) {
 		w.repeat((&idempotentProducer{w: w, part: k}).send)
 		w.repeat(func(done func()) { w.sendUnsafely(k, done) })
-		for _, isolation := range []replica.Isolation{replica.Uncommitted, replica.Committed} {
+		for _, isolation := range []replica.IsolationLevel{replica.Uncommitted, replica.Committed} {
 			c := &consumer{w: w, part: k, isolation: isolation}
 			w.load.consumers = append(w.load.consumers, c)
 			c.poll()
@@ -86,7 +86,7 @@ func (w *world) request(k part, serve func(at *process, reply func(outcome)), do
 	})
 }
 
-func newBatch(meta batch.Meta, value string, records int) batch.Batch {
+func newBatch(meta batch.HeaderFields, value string, records int) batch.Batch {
 	b := batch.NewBuilder(meta)
 	for range records {
 		b.Append(time.Now().UnixMilli(), nil, []byte(value))
@@ -95,7 +95,7 @@ func newBatch(meta batch.Meta, value string, records int) batch.Batch {
 }
 
 // produce models the Produce handler for acks=all.
-func (p *process) produce(r *replica.Partition, b batch.Batch, guard producer.Guard, reply func(outcome)) {
+func (p *process) produce(r *replica.Partition, b batch.Batch, guard producer.VerificationGuard, reply func(outcome)) {
 	a, err := r.Produce(time.Now(), slices.Clone(b), replica.ProduceOptions{Acks: replica.AcksAll, Guard: guard})
 	if is[*replica.NotEnoughReplicasError](err) {
 		p.w.sometimes(tooFewReplicas)
@@ -104,10 +104,10 @@ func (p *process) produce(r *replica.Partition, b batch.Batch, guard producer.Gu
 		reply(outcomeOf(err))
 		return
 	}
-	if isr := r.View().ISR; len(isr) < minISR {
+	if isr := r.LeaderAndISR().ISR; len(isr) < minISR {
 		violated("min.insync.replicas", "node %d appends to %s with the ISR %v", p.id, r.Topic(), isr)
 	}
-	epoch := r.View().LeaderEpoch
+	epoch := r.LeaderAndISR().LeaderEpoch
 	var behind time.Duration
 	if p.w.rand.IntN(10) == 0 { // The handler waits for other partitions of the request first.
 		behind = p.w.upTo(20 * time.Second)
@@ -128,7 +128,7 @@ func outcomeOf(err error) outcome {
 		return success
 	case is[*producer.SequenceError](err):
 		return outOfOrder
-	case is[*producer.EpochError](err), errors.Is(err, kerr.ProducerFenced), errors.Is(err, kerr.InvalidProducerEpoch),
+	case is[*producer.StaleEpochError](err), errors.Is(err, kerr.ProducerFenced), errors.Is(err, kerr.InvalidProducerEpoch),
 		errors.Is(err, kerr.InvalidTxnState):
 		return fenced
 	}
@@ -144,8 +144,8 @@ type idempotentProducer struct {
 
 func (c *idempotentProducer) send(done func()) {
 	const id = 1 << 40 // Far above the ids that the controller allocates.
-	b := newBatch(batch.Meta{ProducerID: id, BaseSequence: c.sequence}, "idempotent", 1+c.w.rand.IntN(3))
-	c.sequence += b.Count()
+	b := newBatch(batch.HeaderFields{ProducerID: id, BaseSequence: c.sequence}, "idempotent", 1+c.w.rand.IntN(3))
+	c.sequence += b.RecordCount()
 	c.w.request(c.part, func(at *process, reply func(outcome)) {
 		at.produce(at.replica(c.part), b, producer.NoGuard, func(o outcome) {
 			if o == outOfOrder {
@@ -160,7 +160,7 @@ func (c *idempotentProducer) send(done func()) {
 
 // sendUnsafely sends a batch once with acks=1. Such batches make the logs of replicas differ.
 func (w *world) sendUnsafely(k part, done func()) {
-	b := newBatch(batch.Plain(0, -1), strconv.Itoa(w.nextSerial()), 1+w.rand.IntN(3))
+	b := newBatch(batch.DefaultHeaderFields(0, -1), strconv.Itoa(w.nextSerial()), 1+w.rand.IntN(3))
 	call(w.clients, w.findLeader(k), requestTraffic, func(at *process, _ func(any)) {
 		if r := at.replica(k); r != nil {
 			_, _ = r.Produce(time.Now(), b, replica.ProduceOptions{Acks: replica.AcksLeader})
@@ -173,7 +173,7 @@ func (w *world) sendUnsafely(k part, done func()) {
 type consumer struct {
 	w         *world
 	part      part
-	isolation replica.Isolation
+	isolation replica.IsolationLevel
 	position  int64
 }
 
@@ -196,8 +196,8 @@ func (c *consumer) consume(res *readResult) {
 		}
 		c.position = b.NextOffset()
 		switch {
-		case c.isolation != replica.Committed || !b.Transactional() || b.Control():
-		case slices.ContainsFunc(res.Aborted, func(a producer.Aborted) bool {
+		case c.isolation != replica.Committed || !b.IsTransactional() || b.IsControl():
+		case slices.ContainsFunc(res.Aborted, func(a producer.AbortedTxn) bool {
 			return a.ProducerID == b.ProducerID() && a.First <= b.BaseOffset() && b.BaseOffset() < a.Last
 		}):
 			c.w.sometimes(abortedSkipped)
@@ -221,7 +221,7 @@ func (c *committer) commit(done func()) {
 		if offset != c.offset {
 			return // A late commit sets the offset back, in Kafka too.
 		}
-		epoch := at.replica(offsetsPart).View().LeaderEpoch
+		epoch := at.replica(offsetsPart).LeaderAndISR().LeaderEpoch
 		req := &kmsg.OffsetCommitRequest{Version: 8, Group: "plain", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{
 			Topic: parts[0], Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset, Metadata: &label}},
 		}}}
@@ -247,7 +247,7 @@ func (c *committer) commit(done func()) {
 func (w *world) expectOffset(id string, want int64, epoch int32, done func()) {
 	over := false
 	w.request(offsetsPart, func(at *process, reply func(outcome)) {
-		if at.replica(offsetsPart).View().LeaderEpoch < epoch {
+		if at.replica(offsetsPart).LeaderAndISR().LeaderEpoch < epoch {
 			reply(retry)
 			return
 		}

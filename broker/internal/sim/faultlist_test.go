@@ -91,7 +91,7 @@ var faults = []fault{
 	{"markers leave before the decision is committed", []edit{
 		{
 			"coordinator/serve.go",
-			"a.parked = append(a.parked, parkedReply{end: end, send: message})",
+			"a.parked = append(a.parked, replyAwaitingCommit{end: end, send: message})",
 			"if FAULT { a.rt.opts.Deliver(a.partition, a.epoch, message); continue }; CODE",
 		},
 	}},
@@ -99,7 +99,7 @@ var faults = []fault{
 		{"coordinator/txn/marker/answer.go", "case !ok, ", "case !ok && !FAULT, "},
 	}},
 	{"a voter fetches before its log is synced", []edit{
-		{kraftDir + "follower.go", "!s.mustSync() ||", "FAULT || CODE"},
+		{kraftDir + "follower.go", "!s.requiresLogSync() ||", "FAULT || CODE"},
 	}},
 	{"a candidate with a shorter log gets votes", []edit{
 		{kraftDir + "vote.go", "upToDate := ", "CODEFAULT || "},
@@ -111,7 +111,7 @@ var faults = []fault{
 		{stateDir + "isr.go", "p.End < s.hw", "!FAULT && CODE"},
 	}},
 	{"a proposal without a response counts as refused", []edit{
-		{stateDir + "isr.go", "eff.Propose = &s.pending.Proposal", "if FAULT { s.pending = nil; return eff }; CODE"},
+		{stateDir + "isr.go", "eff.Propose = &s.pending.ISRProposal", "if FAULT { s.pending = nil; return eff }; CODE"},
 	}},
 	{"a follower truncates to its high watermark in each leader epoch", []edit{
 		{stateDir + "follower.go", "s.epochs.LastEpoch() < 0 &&", "(FAULT || s.epochs.LastEpoch() < 0) &&"},
@@ -120,7 +120,7 @@ var faults = []fault{
 		{
 			stateDir + "follower.go",
 			"range s.waits.takeAll() {",
-			"CODE if FAULT { eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket}); continue }",
+			"CODE if FAULT { eff.Answers = append(eff.Answers, WaitResult{Ticket: w.ticket}); continue }",
 		},
 	}},
 	{"the controller accepts a proposal with an old partition epoch", []edit{
@@ -139,7 +139,7 @@ var faults = []fault{
 		{"logstore/roll.go", "l.config.Load().Compact", "!FAULT && CODE"},
 	}},
 	{"a repeated batch is appended again", []edit{
-		{"logstore/producer/check.go", "return Verdict{Duplicate: true,", "if FAULT { return Verdict{}, nil }; CODE"},
+		{"logstore/producer/check.go", "return BatchCheckResult{Duplicate: true,", "if FAULT { return BatchCheckResult{}, nil }; CODE"},
 	}},
 	{"a new transaction coordinator does not send the missing markers", []edit{
 		{"coordinator/txn/shard.go", "e := s.ids[id]; e.isPreparing()", "e := s.ids[id]; !FAULT && e.isPreparing()"},

@@ -19,14 +19,14 @@ func (p *process) deliver(epoch int32, m shardMessage) {
 		violated("commit before answer", "node %d sends %T for records up to %d, committed are %d", p.id, m.body, m.end, end)
 	}
 	switch body := m.body.(type) {
-	case txn.Markers:
-		p.stepMarkers(marker.Owed{Epoch: epoch, Markers: body})
-	case txn.WantProducerIDs:
-		req := &kmsg.AllocateProducerIDsRequest{BrokerID: p.id, BrokerEpoch: p.life.Epoch()}
+	case txn.WriteMarkersRequest:
+		p.stepMarkers(marker.SendMarkersEvent{Epoch: epoch, Markers: body})
+	case txn.ProducerIDBlockRequest:
+		req := &kmsg.AllocateProducerIDsRequest{BrokerID: p.id, BrokerEpoch: p.life.BrokerEpoch()}
 		p.askController(p.quorum.state.Leader().ID, controlTraffic, req, func(resp kmsg.Response) {
-			var ids txn.ProducerIDs
+			var ids txn.ProducerIDBlock
 			if r, ok := resp.(*kmsg.AllocateProducerIDsResponse); ok && r.ErrorCode == 0 {
-				ids = txn.ProducerIDs{First: r.ProducerIDStart, Count: r.ProducerIDLen}
+				ids = txn.ProducerIDBlock{First: r.ProducerIDStart, Count: r.ProducerIDLen}
 			}
 			ask(p, p.shards.txns, ids, func(any) {})
 		})
@@ -35,7 +35,7 @@ func (p *process) deliver(epoch int32, m shardMessage) {
 
 func (p *process) stepMarkers(ev any) {
 	eff := p.shards.markers.Step(time.Now(), ev)
-	p.setAlarm(&p.shards.markerAlarm, eff.Wake, func() { p.stepMarkers(marker.Due{}) })
+	p.setAlarm(&p.shards.markerAlarm, eff.Wake, func() { p.stepMarkers(marker.TimerEvent{}) })
 	for _, q := range eff.Requests {
 		call(p, q.Broker, requestTraffic, func(at *process, reply func(*kmsg.WriteTxnMarkersResponse)) {
 			at.writeMarkers(q.Body, reply)
@@ -43,7 +43,7 @@ func (p *process) stepMarkers(ev any) {
 			if resp == nil {
 				p.w.sometimes(markerUnanswered)
 			}
-			p.stepMarkers(marker.Answered{Request: q.ID, Response: resp})
+			p.stepMarkers(marker.ResponseEvent{Request: q.ID, Response: resp})
 		})
 	}
 	for _, d := range eff.Done {
@@ -74,14 +74,14 @@ func (p *process) writeMarkers(req *kmsg.WriteTxnMarkersRequest, reply func(*kms
 	}
 }
 
-// groupMarkers is the part of api.Groups that api.WriteMarkers uses.
+// groupMarkers is the part of api.GroupCoordinator that api.WriteMarkers uses.
 type groupMarkers struct {
-	api.Groups
+	api.GroupCoordinator
 
 	runtime *coordinator.Runtime
 }
 
-func (g groupMarkers) Mark(ctx context.Context, n int32, m coordinator.Marker) error {
-	_, err := g.runtime.Ask(ctx, n, m)
+func (g groupMarkers) WriteTxnMarker(ctx context.Context, n int32, m coordinator.TxnMarker) error {
+	_, err := g.runtime.SubmitAndWait(ctx, n, m)
 	return err
 }

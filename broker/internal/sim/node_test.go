@@ -63,7 +63,7 @@ func topicConfig(topic string) replica.TopicConfig {
 			SegmentBytes: 3000, IndexIntervalBytes: 300, RetentionBytes: -1, RetentionAge: -1,
 			Compact: strings.HasPrefix(topic, "__"), // No cleaner runs, but recovery differs.
 		},
-		Rules: batch.Rules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, MaxBytes: 1 << 20},
+		Rules: batch.ValidationRules{BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, MaxBytes: 1 << 20},
 	}
 }
 
@@ -71,8 +71,8 @@ func topicConfig(topic string) replica.TopicConfig {
 type node struct {
 	id       int32
 	disk     *vfs.Mem
-	election kraft.Election // The file quorum-state.
-	running  *process       // Nil while the node is down.
+	election kraft.ElectionState // The file quorum-state.
+	running  *process            // Nil while the node is down.
 
 	// Only the checks use these.
 	syncedMetadata int64
@@ -94,13 +94,13 @@ type process struct {
 	quorum quorumNode
 	shards shards
 
-	life      *lifecycle.Machine
+	life      *lifecycle.StateMachine
 	lifeAlarm *event
 	image     *controller.Image   // The newest; nil before the first.
 	unapplied []*controller.Image // Images that the replicas have not seen yet.
 
 	replicas *replica.Manager // Nil until the logs are loaded.
-	fetching [partCount]*state.Fetch
+	fetching [partCount]*state.FetchRequest
 	parked   []*parkedFetch
 
 	checked         [partCount]cursor
@@ -115,14 +115,14 @@ func (w *world) start(n *node) {
 		HighWatermarkInterval: 2 * time.Second, PointsInterval: 2 * time.Second,
 	})
 	must(err)
-	if _, formatted := store.Meta(); !formatted {
-		must(store.Format(logstore.Meta{ClusterID: clusterID, NodeID: n.id, DirectoryID: n.directoryID()}))
+	if _, formatted := store.MetaProperties(); !formatted {
+		must(store.Format(logstore.MetaProperties{ClusterID: clusterID, NodeID: n.id, DirectoryID: n.directoryID()}))
 	}
 	p := &process{node: n, w: w, store: store}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.startShards()
 	n.running = p
-	previous, clean := store.CleanShutdown()
+	previous, clean := store.WasCleanShutdown()
 	if !clean {
 		previous = -1
 	}
@@ -158,10 +158,10 @@ func (p *process) stepLife(ev lifecycle.Event) {
 	if eff.Request != nil {
 		p.askController(p.quorum.state.Leader().ID, heartbeatTraffic, eff.Request, func(resp kmsg.Response) {
 			if resp == nil {
-				p.stepLife(lifecycle.Unanswered{})
+				p.stepLife(lifecycle.RequestFailed{})
 				return
 			}
-			p.stepLife(lifecycle.Answered{Response: resp})
+			p.stepLife(lifecycle.ResponseReceived{Response: resp})
 		})
 	}
 	switch now := p.life.State(); {
@@ -169,7 +169,7 @@ func (p *process) stepLife(ev lifecycle.Event) {
 	case now == lifecycle.Recovery:
 		p.loadReplicas()
 	case now == lifecycle.Left:
-		p.stepQuorum(kraft.Stop{}, nil)
+		p.stepQuorum(kraft.StopRequested{}, nil)
 		p.after(20*time.Millisecond, func() { p.end(true) })
 	}
 }
@@ -179,42 +179,42 @@ func (p *process) publish(im *controller.Image) {
 	p.image = im
 	p.unapplied = append(p.unapplied, im)
 	if p.replicas == nil {
-		p.stepLife(lifecycle.Applied{Offset: im.Offset - 1})
+		p.stepLife(lifecycle.MetadataApplied{Offset: im.Offset - 1})
 		return
 	}
 	p.after(p.w.upTo(30*time.Millisecond), p.applyImage)
 }
 
 func (p *process) loadReplicas() {
-	p.w.note("node %d loads its logs in broker epoch %d", p.id, p.life.Epoch())
+	p.w.note("node %d loads its logs in broker epoch %d", p.id, p.life.BrokerEpoch())
 	p.replicas = replica.New(replica.Options{
-		Store: p.store, NodeID: p.id, Timing: replica.Timing{LagTime: lagTime, Backoff: retryPause},
+		Store: p.store, NodeID: p.id, Timing: replica.Timeouts{LagTime: lagTime, Backoff: retryPause},
 		Fetch: func(r *replica.Partition) { p.post(int(partOf(r)), func() { p.fetch(partOf(r)) }) },
-		Propose: func(r *replica.Partition, change state.Proposal) {
+		Propose: func(r *replica.Partition, change state.ISRProposal) {
 			p.post(int(partOf(r)), func() { p.propose(r, change) })
 		},
 		Leadership: p.leadershipChanged,
 	})
-	must(p.replicas.Load(p.ctx, p.image, topicConfig))
+	must(p.replicas.LoadLogs(p.ctx, p.image, topicConfig))
 	p.unapplied = p.unapplied[len(p.unapplied)-1:]
 	for len(p.unapplied) > 0 {
 		p.applyImage()
 	}
-	p.stepLife(lifecycle.Loaded{})
+	p.stepLife(lifecycle.LogsLoaded{})
 	p.maintain()
 }
 
 func (p *process) applyImage() {
 	im := p.unapplied[0]
 	p.unapplied = p.unapplied[1:]
-	must(p.replicas.Apply(im, topicConfig))
-	p.stepMarkers(marker.Moved{})
-	p.stepLife(lifecycle.Applied{Offset: im.Offset - 1})
+	must(p.replicas.ApplyMetadataImage(im, topicConfig))
+	p.stepMarkers(marker.LeadersChangedEvent{})
+	p.stepLife(lifecycle.MetadataApplied{Offset: im.Offset - 1})
 }
 
 func (p *process) maintain() {
-	must(p.store.Maintain(time.Now()))
-	p.replicas.Tick(time.Now())
+	must(p.store.RunMaintenance(time.Now()))
+	p.replicas.CheckLaggingFollowers(time.Now())
 	p.after(lagTime/2, p.maintain)
 }
 
@@ -250,11 +250,11 @@ func (p *process) end(clean bool) {
 	p.w.note("node %d ends, clean: %v", p.id, clean)
 	p.halt()
 	if clean && p.replicas != nil {
-		must(p.replicas.Close(p.life.Epoch()))
+		must(p.replicas.Close(p.life.BrokerEpoch()))
 		// A clean stop promises that everything is synced.
-		p.disk = p.disk.Crash(p.w.rand, vfs.CrashLoseAll)
+		p.disk = p.disk.SimulateCrash(p.w.rand, vfs.CrashLoseAll)
 	} else {
-		must(p.store.Abandon())
+		must(p.store.CloseWithoutFlush())
 	}
 	p.w.schedule(nil, p.downtime, func() { p.w.start(p.node) })
 }

@@ -79,7 +79,7 @@ func (p plan) play(t *testing.T, trace func(string, ...any)) (res result) {
 		w := &world{
 			rand: rand.New(rand.NewPCG(p.Seed, 1)), began: time.Now(), serial: int(partCount),
 			trace: trace, digest: fnv.New64a(), counts: map[situation]int{},
-			history: history{sequences: map[sequenceKey]int32{}, leaders: map[int32]int32{}, images: controller.NewReplica(clusterID, nil)},
+			history: history{sequences: map[sequenceKey]int32{}, leaders: map[int32]int32{}, images: controller.NewImageBuilder(clusterID, nil)},
 		}
 		defer func() {
 			r := recover()
@@ -101,7 +101,7 @@ func (p plan) play(t *testing.T, trace func(string, ...any)) (res result) {
 func (w *world) play(operations []operation) {
 	w.clients = &process{node: &node{}, w: w}
 	for id := int32(1); id <= nodeCount; id++ {
-		w.nodes = append(w.nodes, &node{id: id, disk: vfs.NewMem(), election: kraft.NoElection})
+		w.nodes = append(w.nodes, &node{id: id, disk: vfs.NewMemFS(), election: kraft.NoElection})
 		w.start(w.nodes[id-1])
 	}
 	w.settle()

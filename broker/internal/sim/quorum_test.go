@@ -19,10 +19,10 @@ type quorumNode struct {
 	state     *kraft.State
 	log       *logstore.Log
 	alarm     *event
-	replies   map[kraft.Ticket]func(quorumResponse)
+	replies   map[kraft.RequestID]func(quorumResponse)
 	slowUntil time.Duration // No sync ends before this time.
 
-	images *controller.Replica
+	images *controller.ImageBuilder
 	read   int64          // The offset up to which images has the log.
 	leads  *controllerLog // Nil unless the active controller is here.
 }
@@ -47,14 +47,14 @@ func (p *process) startQuorum() {
 			cfg.Endpoints = at
 		}
 	}
-	stored := kraft.Log{End: log.End().Offset, Flushed: min(log.Flushed(), log.End().Offset)}
+	stored := kraft.LogSummary{End: log.End().Offset, Flushed: min(log.FlushedOffset(), log.End().Offset)}
 	for at := range stored.End {
-		if epoch := log.EpochAt(at); at == 0 || epoch != log.EpochAt(at-1) {
+		if epoch := log.EpochForOffset(at); at == 0 || epoch != log.EpochForOffset(at-1) {
 			stored.Epochs = append(stored.Epochs, kraft.EpochStart{Epoch: epoch, Start: at})
 		}
 	}
-	s, eff := kraft.New(time.Now(), p.w.rand, cfg, kraft.Stored{Election: p.election, Log: stored})
-	p.quorum = quorumNode{state: s, log: log, replies: map[kraft.Ticket]func(quorumResponse){}, images: controller.NewReplica(clusterID, nil)}
+	s, eff := kraft.New(time.Now(), p.w.rand, cfg, kraft.PersistedState{Election: p.election, Log: stored})
+	p.quorum = quorumNode{state: s, log: log, replies: map[kraft.RequestID]func(quorumResponse){}, images: controller.NewImageBuilder(clusterID, nil)}
 	p.carryOut(eff, nil)
 }
 
@@ -66,7 +66,7 @@ func (p *process) carryOut(eff kraft.Effects, fetched []byte) {
 	q := &p.quorum
 	must(eff.Fatal)
 	if eff.Persist {
-		p.election = q.state.Election()
+		p.election = q.state.ElectionState()
 	}
 	if eff.Truncate != nil {
 		p.w.sometimes(metadataTruncated)
@@ -74,21 +74,21 @@ func (p *process) carryOut(eff kraft.Effects, fetched []byte) {
 	}
 	if eff.AppendControl != nil {
 		p.w.checkElected(p)
-		meta := batch.Plain(q.log.End().Offset, q.state.Epoch())
+		meta := batch.DefaultHeaderFields(q.log.End().Offset, q.state.Epoch())
 		meta.Control = true
 		b := batch.NewBuilder(meta)
 		for _, r := range eff.AppendControl {
 			b.Append(time.Now().UnixMilli(), metadata.ControlKey(r.ControlType()), metadata.EncodeControl(r))
 		}
-		must(q.log.AppendReplica(time.Now(), b.Build()))
+		must(q.log.AppendAsFollower(time.Now(), b.Build()))
 	}
 	if eff.AppendFetched {
-		must(q.log.AppendReplica(time.Now(), fetched))
+		must(q.log.AppendAsFollower(time.Now(), fetched))
 	}
 	if eff.Sync {
 		p.after(max(p.w.upTo(20*time.Millisecond), q.slowUntil-p.w.now()), func() {
 			must(q.log.Flush())
-			p.stepQuorum(kraft.Synced{}, nil)
+			p.stepQuorum(kraft.LogSynced{}, nil)
 		})
 	}
 	for _, s := range eff.Send {
@@ -103,23 +103,23 @@ func (p *process) carryOut(eff kraft.Effects, fetched []byte) {
 	if eff.Committed || eff.LeaderChanged {
 		p.after(0, p.followMetadata)
 	}
-	p.setAlarm(&q.alarm, q.state.Due(), func() { p.stepQuorum(kraft.Tick{}, nil) })
+	p.setAlarm(&q.alarm, q.state.NextDeadline(), func() { p.stepQuorum(kraft.Tick{}, nil) })
 }
 
-func (p *process) sendToVoter(s kraft.Send) {
+func (p *process) sendToVoter(s kraft.OutboundRequest) {
 	call(p, int32(s.To.Port), quorumTraffic, func(at *process, reply func(quorumResponse)) {
-		ticket := kraft.Ticket(p.w.nextSerial())
+		ticket := kraft.RequestID(p.w.nextSerial())
 		at.quorum.replies[ticket] = reply
-		at.stepQuorum(kraft.Received{Ticket: ticket, Request: s.Request}, nil)
+		at.stepQuorum(kraft.RequestReceived{Ticket: ticket, Request: s.Request}, nil)
 	}, func(r quorumResponse) {
-		p.stepQuorum(kraft.Answered{ID: s.ID, Response: r.body}, r.records)
+		p.stepQuorum(kraft.RequestCompleted{ID: s.ID, Response: r.body}, r.records)
 	})
 }
 
 // answerQuorum sends a response. It may hold only some of the records, as if they were large.
-func (p *process) answerQuorum(a kraft.Answer) {
+func (p *process) answerQuorum(a kraft.OutboundResponse) {
 	r := quorumResponse{body: a.Response}
-	if f, ok := a.Response.(*kraft.FetchResponse); ok && a.Read != (kraft.Range{}) {
+	if f, ok := a.Response.(*kraft.FetchResponse); ok && a.Read != (kraft.OffsetRange{}) {
 		for b, err := range p.quorum.log.Batches(a.Read.From, a.Read.To) {
 			must(err)
 			r.records = append(r.records, b...)
@@ -128,7 +128,7 @@ func (p *process) answerQuorum(a kraft.Answer) {
 			}
 		}
 		var err error
-		f.Batches, err = kraft.Summarize(split(r.records))
+		f.Batches, err = kraft.SummarizeBatches(split(r.records))
 		must(err)
 	}
 	p.quorum.replies[a.Ticket](r)
@@ -139,7 +139,7 @@ func (p *process) answerQuorum(a kraft.Answer) {
 func (p *process) followMetadata() {
 	q := &p.quorum
 	if q.leads != nil && !q.leads.current() {
-		p.shards.controller.Resign(0, q.leads.epoch)
+		p.shards.controller.ResignLeadership(0, q.leads.epoch)
 		q.leads = nil
 	}
 	committed := q.state.HighWatermark()
@@ -155,11 +155,11 @@ func (p *process) followMetadata() {
 	if q.leads != nil {
 		q.leads.committed = committed
 		q.leads.onCommit()
-	} else if q.state.Role() == kraft.Leader && q.log.EpochAt(committed-1) == q.state.Epoch() {
-		q.leads = &controllerLog{p: p, epoch: q.state.Epoch(), from: committed, committed: committed, seed: q.images.Seed()}
+	} else if q.state.Role() == kraft.Leader && q.log.EpochForOffset(committed-1) == q.state.Epoch() {
+		q.leads = &controllerLog{p: p, epoch: q.state.Epoch(), from: committed, committed: committed, seed: q.images.SnapshotState()}
 		p.elect(p.shards.controller, q.leads.epoch, q.leads)
 	}
-	if q.images.Empty() {
+	if q.images.IsEmpty() {
 		return
 	}
 	if im, ok := q.images.Image(committed, q.state.Leader().ID, q.state.Epoch()); ok {
@@ -171,7 +171,7 @@ func (p *process) followMetadata() {
 type controllerLog struct {
 	p               *process
 	epoch           int32
-	seed            *controller.Seed // The state at offset from.
+	seed            *controller.StateSnapshot // The state at offset from.
 	from, committed int64
 	onCommit        func()
 }
@@ -180,22 +180,22 @@ func (l *controllerLog) current() bool {
 	return l.p.quorum.state.Role() == kraft.Leader && l.p.quorum.state.Epoch() == l.epoch
 }
 
-func (l *controllerLog) End() int64        { return l.p.quorum.state.End() }
-func (l *controllerLog) Committed() int64  { return l.committed }
-func (l *controllerLog) Err() error        { return nil }
-func (l *controllerLog) OnCommit(f func()) { l.onCommit = f }
+func (l *controllerLog) End() int64             { return l.p.quorum.state.End() }
+func (l *controllerLog) CommittedOffset() int64 { return l.committed }
+func (l *controllerLog) Err() error             { return nil }
+func (l *controllerLog) OnCommit(f func())      { l.onCommit = f }
 
 func (l *controllerLog) Append(now time.Time, recs []coordinator.Record) (int64, error) {
 	if !l.current() {
 		return 0, coordinator.ErrNotCoordinator
 	}
 	base := l.End()
-	b := batch.NewBuilder(batch.Plain(base, l.epoch))
+	b := batch.NewBuilder(batch.DefaultHeaderFields(base, l.epoch))
 	for _, r := range recs {
 		b.Append(now.UnixMilli(), r.Key, r.Value)
 	}
-	must(l.p.quorum.log.AppendReplica(now, b.Build()))
-	l.p.stepQuorum(kraft.Appended{Batches: []kraft.Batch{{Base: base, Next: base + int64(len(recs)), Epoch: l.epoch}}}, nil)
+	must(l.p.quorum.log.AppendAsFollower(now, b.Build()))
+	l.p.stepQuorum(kraft.BatchesAppended{Batches: []kraft.BatchSummary{{Base: base, Next: base + int64(len(recs)), Epoch: l.epoch}}}, nil)
 	return base, nil
 }
 

@@ -39,7 +39,7 @@ func (p *process) fetch(k part) {
 	if r == nil {
 		return
 	}
-	f, retry, ok := r.NextFetch(time.Now())
+	f, retry, ok := r.NextFetchRequest(time.Now())
 	if !ok && retry.After(time.Now()) {
 		p.after(time.Until(retry), func() { p.fetch(k) })
 	}
@@ -50,7 +50,7 @@ func (p *process) fetch(k part) {
 	req := replica.ReadRequest{
 		Offset: f.Offset, CurrentEpoch: f.CurrentEpoch, LastFetchedEpoch: f.LastEpoch,
 		MaxBytes: 1 << (6 + p.w.rand.IntN(7)), MinOne: true, Isolation: replica.LogEnd,
-		Follower: &replica.FollowerRead{ID: p.id, BrokerEpoch: p.life.Epoch(), LogStart: f.LogStart},
+		Follower: &replica.FollowerFetchInfo{ID: p.id, BrokerEpoch: p.life.BrokerEpoch(), LogStart: f.LogStart},
 	}
 	call(p, f.Leader, replicaTraffic, func(at *process, reply func(*readResult)) {
 		at.serveFetch(k, req, reply)
@@ -63,13 +63,13 @@ func (p *process) fetch(k part) {
 	})
 }
 
-func (p *process) fetched(r *replica.Partition, f state.Fetch, res *readResult) {
+func (p *process) fetched(r *replica.Partition, f state.FetchRequest, res *readResult) {
 	if res == nil {
-		r.Deliver(time.Now(), state.Fetched{Request: f, Failure: state.Later}, nil)
+		r.OnFetchResponse(time.Now(), state.FetchResponseReceived{Request: f, Failure: state.Later}, nil)
 		return
 	}
 	end := r.End()
-	if r.Deliver(time.Now(), state.Fetched{
+	if r.OnFetchResponse(time.Now(), state.FetchResponseReceived{
 		Request: f, Failure: failureOf(res.err), Diverging: res.Diverging, HighWatermark: res.HighWatermark, LogStart: res.LogStart,
 	}, res.records) {
 		// No records are ever deleted, and epochs explain every other difference.
@@ -81,8 +81,8 @@ func (p *process) fetched(r *replica.Partition, f state.Fetch, res *readResult) 
 	}
 }
 
-func failureOf(err error) state.Failure {
-	if e, ok := errors.AsType[*replica.EpochError](err); ok && e.Fenced() {
+func failureOf(err error) state.FetchErrorKind {
+	if e, ok := errors.AsType[*replica.LeaderEpochMismatchError](err); ok && e.IsFenced() {
 		return state.Fenced
 	}
 	switch {
@@ -118,7 +118,7 @@ func (p *process) serveFetch(k part, req replica.ReadRequest, reply func(*readRe
 func (p *process) answerFetches() {
 	now := p.w.now()
 	p.parked = slices.DeleteFunc(p.parked, func(f *parkedFetch) bool {
-		if now < f.expiry.at && f.replica.End() == f.request.Offset && f.replica.View().LeaderEpoch == f.request.CurrentEpoch {
+		if now < f.expiry.at && f.replica.End() == f.request.Offset && f.replica.LeaderAndISR().LeaderEpoch == f.request.CurrentEpoch {
 			return false
 		}
 		f.expiry.cancel()
@@ -132,7 +132,7 @@ func read(r *replica.Partition, req replica.ReadRequest) *readResult {
 	defer res.Span.Release()
 	records := make([]byte, res.Span.Len())
 	if len(records) > 0 {
-		must(res.Span.Copy(records))
+		must(res.Span.CopyTo(records))
 	}
 	return &readResult{res, records, err}
 }
@@ -140,7 +140,7 @@ func read(r *replica.Partition, req replica.ReadRequest) *readResult {
 // split returns the whole batches at the start of records.
 func split(records []byte) (all []batch.Batch) {
 	for len(records) > 0 {
-		b, rest, err := batch.Next(records)
+		b, rest, err := batch.ParseNext(records)
 		if err != nil {
 			break
 		}
@@ -150,18 +150,18 @@ func split(records []byte) (all []batch.Batch) {
 }
 
 // propose sends a change of the ISR to the controller.
-func (p *process) propose(r *replica.Partition, change state.Proposal) {
+func (p *process) propose(r *replica.Partition, change state.ISRProposal) {
 	p.w.note("node %d proposes for %s: %+v", p.id, r.Topic(), change)
 	p.w.checkProposal(partOf(r), change)
 	rp := kmsg.AlterPartitionRequestTopicPartition{LeaderEpoch: change.LeaderEpoch, PartitionEpoch: change.PartitionEpoch}
 	for _, m := range change.ISR {
-		if isr := r.View().ISR; p.w.onJoin != nil && isr != nil && !slices.Contains(isr, m.ID) {
+		if isr := r.LeaderAndISR().ISR; p.w.onJoin != nil && isr != nil && !slices.Contains(isr, m.ID) {
 			p.w.onJoin(p.id, m.ID)
 		}
 		rp.NewEpochISR = append(rp.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: m.ID, BrokerEpoch: m.BrokerEpoch})
 	}
 	req := &kmsg.AlterPartitionRequest{
-		Version: 3, BrokerID: p.id, BrokerEpoch: p.life.Epoch(),
+		Version: 3, BrokerID: p.id, BrokerEpoch: p.life.BrokerEpoch(),
 		Topics: []kmsg.AlterPartitionRequestTopic{{TopicID: r.TopicID(), Partitions: []kmsg.AlterPartitionRequestTopicPartition{rp}}},
 	}
 	p.askController(p.quorum.state.Leader().ID, controlTraffic, req, func(resp kmsg.Response) {
@@ -177,22 +177,22 @@ func (p *process) propose(r *replica.Partition, change state.Proposal) {
 		case state.Unanswered:
 			pause = retryPause
 		}
-		p.after(pause, func() { r.Answered(time.Now(), a) })
+		p.after(pause, func() { r.OnAlterPartitionResponse(time.Now(), a) })
 	})
 }
 
-func verdictOf(resp kmsg.Response) state.Answered {
+func verdictOf(resp kmsg.Response) state.ISRResponseReceived {
 	r, ok := resp.(*kmsg.AlterPartitionResponse)
 	if !ok || r.ErrorCode != 0 {
-		return state.Answered{Verdict: state.Unanswered}
+		return state.ISRResponseReceived{Verdict: state.Unanswered}
 	}
 	switch rp := r.Topics[0].Partitions[0]; rp.ErrorCode {
 	case 0:
-		return state.Answered{Verdict: state.Accepted, LeaderEpoch: rp.LeaderEpoch, PartitionEpoch: rp.PartitionEpoch, ISR: rp.ISR}
+		return state.ISRResponseReceived{Verdict: state.Accepted, LeaderEpoch: rp.LeaderEpoch, PartitionEpoch: rp.PartitionEpoch, ISR: rp.ISR}
 	case kerr.IneligibleReplica.Code:
-		return state.Answered{Verdict: state.Reverted}
+		return state.ISRResponseReceived{Verdict: state.Reverted}
 	case kerr.NotController.Code:
-		return state.Answered{Verdict: state.Unanswered}
+		return state.ISRResponseReceived{Verdict: state.Unanswered}
 	}
-	return state.Answered{Verdict: state.Unsettled}
+	return state.ISRResponseReceived{Verdict: state.Unsettled}
 }

@@ -25,8 +25,8 @@ type shards struct {
 func (p *process) startShards() {
 	s := &p.shards
 	s.controller = p.newRuntime(func() coordinator.Shard {
-		return controller.NewFrom(controller.Config{
-			NodeID: p.id, ClusterID: clusterID, Schema: controller.Schema{}, MinInsyncReplicas: minISR,
+		return controller.NewFromSnapshot(controller.Config{
+			NodeID: p.id, ClusterID: clusterID, Schema: controller.KafkaConfigSchema{}, MinInsyncReplicas: minISR,
 			SessionTimeout: sessionTimeout, BalanceInterval: 7 * time.Second, KRaftVersion: func() int16 { return 0 },
 		}, p.quorum.leads.seed)
 	})
@@ -70,7 +70,7 @@ func (l errorLog) Write(line []byte) (int, error) {
 // ask passes an input to a shard. done gets the zero value if the runtime returns an error.
 func ask[R any](p *process, rt *coordinator.Runtime, in any, done func(R)) {
 	var out any
-	p.await(func() { out, _ = rt.Ask(p.ctx, 0, in) }, func() {
+	p.await(func() { out, _ = rt.SubmitAndWait(p.ctx, 0, in) }, func() {
 		r, _ := out.(R)
 		done(r)
 	})
@@ -78,11 +78,11 @@ func ask[R any](p *process, rt *coordinator.Runtime, in any, done func(R)) {
 
 // elect loads a shard.
 func (p *process) elect(rt *coordinator.Runtime, epoch int32, log coordinator.Log) {
-	rt.Elect(0, epoch, &steppedLog{log, p, p.w.nextSerial()})
+	rt.BecomeLeader(0, epoch, &steppedLog{log, p, p.w.nextSerial()})
 	synctest.Wait()
 }
 
-func (p *process) leadershipChanged(l replica.Leadership) {
+func (p *process) leadershipChanged(l replica.LeadershipChange) {
 	k, rt := partOf(l.Partition), p.shards.groups
 	if p.dead || k < dataParts {
 		return
@@ -92,14 +92,14 @@ func (p *process) leadershipChanged(l replica.Leadership) {
 	}
 	switch {
 	case l.Leads:
-		p.elect(rt, l.Epoch, l.Partition.ShardLog(l.Epoch))
+		p.elect(rt, l.Epoch, l.Partition.AsCoordinatorLog(l.Epoch))
 	case l.Gone:
-		rt.Resign(0, -1)
+		rt.ResignLeadership(0, -1)
 	default:
-		rt.Resign(0, l.Epoch)
+		rt.ResignLeadership(0, l.Epoch)
 	}
 	if k == txnPart && !l.Leads {
-		p.stepMarkers(marker.Resigned{Epoch: l.Epoch})
+		p.stepMarkers(marker.CoordinatorResignedEvent{Epoch: l.Epoch})
 	}
 }
 
@@ -120,12 +120,12 @@ func (l *steppedLog) OnCommit(f func()) {
 	})
 }
 
-func (l *steppedLog) AppendWithin(now time.Time, w coordinator.Within, recs []coordinator.Record) (int64, error) {
-	return l.Log.(coordinator.TxnLog).AppendWithin(now, w, recs)
+func (l *steppedLog) AppendTransactional(now time.Time, w coordinator.TxnIdentity, recs []coordinator.Record) (int64, error) {
+	return l.Log.(coordinator.TxnLog).AppendTransactional(now, w, recs)
 }
 
-func (l *steppedLog) AppendEnd(now time.Time, m coordinator.Marker) error {
-	return l.Log.(coordinator.TxnLog).AppendEnd(now, m)
+func (l *steppedLog) AppendTxnMarker(now time.Time, m coordinator.TxnMarker) error {
+	return l.Log.(coordinator.TxnLog).AppendTxnMarker(now, m)
 }
 
 // steppedShard makes the timers of a shard events, so that they have an order and stand still
@@ -151,41 +151,41 @@ type shardMessage struct {
 	end  int64
 }
 
-func (s *steppedShard) Loaded(m coordinator.Moment) coordinator.Effects {
-	return s.intercept(m, 0, s.Shard.Loaded(m))
+func (s *steppedShard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
+	return s.intercept(m, 0, s.Shard.OnLoaded(m))
 }
 
-func (s *steppedShard) Step(m coordinator.Moment, t coordinator.Ticket, in any) coordinator.Effects {
+func (s *steppedShard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	switch due, ok := in.(dueTimer); {
 	case !ok:
 		return s.intercept(m, 0, s.Shard.Step(m, t, in))
 	case due.shard == s:
-		return s.intercept(m, t, s.Fired(m, due.key))
+		return s.intercept(m, t, s.OnTimer(m, due.key))
 	}
 	return s.intercept(m, t, coordinator.Effects{}) // The timer is from an earlier election.
 }
 
-func (s *steppedShard) Refused(m coordinator.Moment, t coordinator.Ticket, in any, err error) coordinator.Effects {
+func (s *steppedShard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
 	s.p.w.sometimes(shardRefused)
 	if due, ok := in.(dueTimer); ok {
-		return s.intercept(m, t, s.Shard.Refused(m, 0, due.key, err))
+		return s.intercept(m, t, s.Shard.OnAppendRejected(m, 0, due.key, err))
 	}
-	return s.intercept(m, 0, s.Shard.Refused(m, t, in, err))
+	return s.intercept(m, 0, s.Shard.OnAppendRejected(m, t, in, err))
 }
 
-func (s *steppedShard) Replay(at coordinator.At, r coordinator.Record) error {
+func (s *steppedShard) Replay(at coordinator.RecordMetadata, r coordinator.Record) error {
 	s.setTimers()
 	return s.Shard.Replay(at, r)
 }
 
-func (s *steppedShard) Published(committed int64) {
-	if p, ok := s.Shard.(coordinator.Publisher); ok {
-		p.Published(committed)
+func (s *steppedShard) OnCommitted(committed int64) {
+	if p, ok := s.Shard.(coordinator.CommitListener); ok {
+		p.OnCommitted(committed)
 	}
 }
 
 // intercept takes the timers out of a step's effects, and answers the ticket of a dueTimer.
-func (s *steppedShard) intercept(m coordinator.Moment, due coordinator.Ticket, eff coordinator.Effects) coordinator.Effects {
+func (s *steppedShard) intercept(m coordinator.ShardCallContext, due coordinator.RequestID, eff coordinator.Effects) coordinator.Effects {
 	eff.Replies = append(eff.Replies, coordinator.Reply{To: due})
 	for i, body := range eff.Sends {
 		eff.Sends[i] = shardMessage{body, m.NextOffset + int64(len(eff.Records))}

@@ -52,10 +52,10 @@ func (c *txnProducer) transact(done func()) {
 
 // write writes to partition k and the following ones, and then ends the transaction.
 func (c *txnProducer) write(t *transaction, k part, done func()) {
-	b := newBatch(batch.Meta{ProducerID: t.producerID, ProducerEpoch: t.epoch, Transactional: true}, t.String(), 1)
+	b := newBatch(batch.HeaderFields{ProducerID: t.producerID, ProducerEpoch: t.epoch, Transactional: true}, t.String(), 1)
 	c.w.request(k, func(at *process, reply func(outcome)) {
 		r := at.replica(k)
-		at.join(t, r, reply, func(guard producer.Guard) {
+		at.join(t, r, reply, func(guard producer.VerificationGuard) {
 			if k == offsetsPart {
 				at.commitWithin(t, guard, reply)
 				return
@@ -113,12 +113,12 @@ func (c *txnProducer) changeEpoch(req kmsg.Request, done func()) {
 }
 
 // join models how a leader adds its partition to a transaction before the first append.
-func (p *process) join(t *transaction, r *replica.Partition, fail func(outcome), then func(producer.Guard)) {
-	v := producer.Verification{ProducerID: t.producerID, Epoch: t.epoch, EpochBump: true}
+func (p *process) join(t *transaction, r *replica.Partition, fail func(outcome), then func(producer.VerificationGuard)) {
+	v := producer.TxnVerificationRequest{ProducerID: t.producerID, Epoch: t.epoch, EpochBump: true}
 	if partOf(r) == offsetsPart {
 		v.FirstSequence = -1
 	}
-	guard, err := r.Verify(time.Now(), v)
+	guard, err := r.TxnVerificationGuard(time.Now(), v)
 	if err != nil {
 		fail(outcomeOf(err))
 		return
@@ -127,7 +127,7 @@ func (p *process) join(t *transaction, r *replica.Partition, fail func(outcome),
 		then(guard)
 		return
 	}
-	add := txn.Add{ClientVersion: 2}
+	add := txn.AddPartitionsRequest{ClientVersion: 2}
 	add.TransactionalID, add.ProducerID, add.ProducerEpoch = t.id, t.producerID, t.epoch
 	add.Topics = []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: r.Topic(), Partitions: []int32{0}}}
 	call(p, p.leaderOf(txnPart), requestTraffic, func(at *process, reply func(*kmsg.AddPartitionsToTxnResponseTransaction)) {
@@ -144,7 +144,7 @@ func (p *process) join(t *transaction, r *replica.Partition, fail func(outcome),
 }
 
 // commitWithin models the TxnOffsetCommit handler.
-func (p *process) commitWithin(t *transaction, guard producer.Guard, reply func(outcome)) {
+func (p *process) commitWithin(t *transaction, guard producer.VerificationGuard, reply func(outcome)) {
 	req := &kmsg.TxnOffsetCommitRequest{
 		Version: 5, TransactionalID: t.id, Group: t.id, ProducerID: t.producerID, ProducerEpoch: t.epoch, Generation: -1,
 		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: parts[0], Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: t.number}}}},

@@ -52,7 +52,7 @@ func (p *producer) addOffsetToTransaction(ctx context.Context, group, member str
 	return kerr.ErrorForCode(answer.Topics[0].Partitions[0].ErrorCode)
 }
 
-func (c *client) Committed(group, topic string, partition int) (int64, error) {
+func (c *client) CommittedOffset(group, topic string, partition int) (int64, error) {
 	ctx, cancel := withTimeout()
 	defer cancel()
 	all, err := c.admin.FetchOffsets(ctx, group)
@@ -63,7 +63,7 @@ func (c *client) Committed(group, topic string, partition int) (int64, error) {
 	return at.At, at.Err
 }
 
-func (c *client) Offsets(topic string, partition int) (begin, end int64, err error) {
+func (c *client) StartAndEndOffsets(topic string, partition int) (begin, end int64, err error) {
 	ctx, cancel := withTimeout()
 	defer cancel()
 	starts, err := c.admin.ListStartOffsets(ctx, topic)
@@ -117,14 +117,14 @@ func (c *client) Topics() ([]string, error) {
 	return topics.Names(), err
 }
 
-func (c *client) Partitions(topic string) (int, error) {
+func (c *client) PartitionCount(topic string) (int, error) {
 	ctx, cancel := withTimeout()
 	defer cancel()
 	topics, err := c.admin.ListTopics(ctx, topic)
 	return len(topics[topic].Partitions), err
 }
 
-func (c *client) Config(topic, name string) (string, error) {
+func (c *client) TopicConfig(topic, name string) (string, error) {
 	ctx, cancel := withTimeout()
 	defer cancel()
 	all, err := c.admin.DescribeTopicConfigs(ctx, topic)

@@ -38,13 +38,13 @@ type client struct {
 	admin     *kadm.Client
 }
 
-func (c *client) Has(string) error { return nil }
+func (c *client) CheckFeatureSupport(string) error { return nil }
 
 func withTimeout() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), wait)
 }
 
-func (c *client) Producer(o script.Options) (script.Producer, error) {
+func (c *client) NewProducer(o script.ProducerOptions) (script.Producer, error) {
 	codec := map[string]kgo.CompressionCodec{
 		"": kgo.NoCompression(), "none": kgo.NoCompression(), "gzip": kgo.GzipCompression(),
 		"snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
@@ -99,7 +99,7 @@ func (p topicPartitioner) Partition(r *kgo.Record, n int) int {
 
 type producer struct{ cl *kgo.Client }
 
-func (p *producer) Send(topic string, records []script.Record) ([]script.Place, error) {
+func (p *producer) Send(topic string, records []script.Record) ([]script.PartitionOffset, error) {
 	list := make([]*kgo.Record, len(records))
 	for i, r := range records {
 		list[i] = &kgo.Record{Topic: topic, Key: r.Key, Value: r.Value, Partition: int32(r.Partition)}
@@ -115,14 +115,14 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Place, 
 	if err := p.cl.ProduceSync(ctx, list...).FirstErr(); err != nil {
 		return nil, err
 	}
-	places := make([]script.Place, len(list))
+	places := make([]script.PartitionOffset, len(list))
 	for i, r := range list {
-		places[i] = script.Place{Partition: int(r.Partition), Offset: r.Offset}
+		places[i] = script.PartitionOffset{Partition: int(r.Partition), Offset: r.Offset}
 	}
 	return places, nil
 }
 
-func (p *producer) Begin() error { return p.cl.BeginTransaction() }
+func (p *producer) BeginTransaction() error { return p.cl.BeginTransaction() }
 
 func (p *producer) endTransaction(try kgo.TransactionEndTry) error {
 	ctx, cancel := withTimeout()
@@ -133,7 +133,7 @@ func (p *producer) endTransaction(try kgo.TransactionEndTry) error {
 func (p *producer) Commit() error { return p.endTransaction(kgo.TryCommit) }
 func (p *producer) Abort() error  { return p.endTransaction(kgo.TryAbort) }
 
-func (p *producer) SendOffset(m script.Consumer, group, topic string, partition int, offset int64) error {
+func (p *producer) SendOffsetToTransaction(m script.Consumer, group, topic string, partition int, offset int64) error {
 	ctx, cancel := withTimeout()
 	defer cancel()
 	member, generation := m.(*consumer).cl.GroupMetadata()
@@ -142,7 +142,7 @@ func (p *producer) SendOffset(m script.Consumer, group, topic string, partition 
 
 func (p *producer) Close() error { p.cl.Close(); return nil }
 
-func (c *client) consumer(opts ...kgo.Opt) (*consumer, error) {
+func (c *client) newConsumer(opts ...kgo.Opt) (*consumer, error) {
 	m := &consumer{}
 	cl, err := kgo.NewClient(append(opts,
 		kgo.SeedBrokers(c.bootstrap), kgo.FetchMaxWait(100*time.Millisecond), kgo.FetchMaxPartitionBytes(8<<20),
@@ -151,7 +151,7 @@ func (c *client) consumer(opts ...kgo.Opt) (*consumer, error) {
 	return m, err
 }
 
-func (c *client) Reader(topic string, partitions int, committed bool, start int64) (script.Consumer, error) {
+func (c *client) NewStandaloneConsumer(topic string, partitions int, committed bool, start int64) (script.Consumer, error) {
 	at := map[int32]kgo.Offset{}
 	for p := range partitions {
 		at[int32(p)] = kgo.NewOffset().At(start)
@@ -160,10 +160,10 @@ func (c *client) Reader(topic string, partitions int, committed bool, start int6
 	if committed {
 		level = kgo.ReadCommitted()
 	}
-	return c.consumer(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: at}), kgo.FetchIsolationLevel(level))
+	return c.newConsumer(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: at}), kgo.FetchIsolationLevel(level))
 }
 
-func (c *client) Member(group string, topics []string, protocol string) (script.Consumer, error) {
+func (c *client) NewGroupConsumer(group string, topics []string, protocol string) (script.Consumer, error) {
 	h := &ownedPartitions{}
 	opts := []kgo.Opt{
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topics...), kgo.DisableAutoCommit(),
@@ -173,7 +173,7 @@ func (c *client) Member(group string, topics []string, protocol string) (script.
 	if protocol == "consumer" {
 		opts = append(opts, kgo.ServerSideBalancer())
 	}
-	m, err := c.consumer(opts...)
+	m, err := c.newConsumer(opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +187,7 @@ type ownedPartitions struct {
 	held []string
 }
 
-func (h *ownedPartitions) updateEach(of map[string][]int32, do func(string)) {
+func (h *ownedPartitions) forEachWithLock(of map[string][]int32, do func(string)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for t, ps := range of {
@@ -198,11 +198,11 @@ func (h *ownedPartitions) updateEach(of map[string][]int32, do func(string)) {
 }
 
 func (h *ownedPartitions) add(_ context.Context, _ *kgo.Client, of map[string][]int32) {
-	h.updateEach(of, func(p string) { h.held = append(h.held, p) })
+	h.forEachWithLock(of, func(p string) { h.held = append(h.held, p) })
 }
 
 func (h *ownedPartitions) remove(_ context.Context, _ *kgo.Client, of map[string][]int32) {
-	h.updateEach(of, func(p string) {
+	h.forEachWithLock(of, func(p string) {
 		h.held = slices.DeleteFunc(h.held, func(have string) bool { return have == p })
 	})
 }
@@ -232,7 +232,7 @@ func (c *consumer) Poll(within time.Duration) ([]script.Record, error) {
 	return records, nil
 }
 
-func (c *consumer) Held() []string {
+func (c *consumer) AssignedPartitions() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.held)
@@ -244,7 +244,7 @@ func (c *consumer) Commit() error {
 	return c.cl.CommitUncommittedOffsets(ctx)
 }
 
-func (c *consumer) CommitAt(topic string, partition int, offset int64) error {
+func (c *consumer) CommitOffset(topic string, partition int, offset int64) error {
 	ctx, cancel := withTimeout()
 	defer cancel()
 	var failed error
@@ -262,6 +262,6 @@ func (c *client) ErrorName(err error) string {
 	return err.Error()
 }
 
-func (c *client) Fenced(err error) bool {
+func (c *client) IsFencedError(err error) bool {
 	return errors.Is(err, kerr.ProducerFenced) || errors.Is(err, kerr.InvalidProducerEpoch)
 }

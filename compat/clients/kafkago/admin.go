@@ -33,7 +33,7 @@ func anyError(errs map[string]error) error {
 	return nil
 }
 
-func (c *client) Committed(group, topic string, partition int) (int64, error) {
+func (c *client) CommittedOffset(group, topic string, partition int) (int64, error) {
 	answer, err := sendRequest(c.kafka.OffsetFetch,
 		&kafka.OffsetFetchRequest{GroupID: group, Topics: map[string][]int{topic: {partition}}},
 		func(a *kafka.OffsetFetchResponse) error { return a.Error })
@@ -54,7 +54,7 @@ func (c *client) listOffsets(topic string, request kafka.OffsetRequest) (kafka.P
 	return answer.Topics[topic][0], nil
 }
 
-func (c *client) Offsets(topic string, partition int) (begin, end int64, err error) {
+func (c *client) StartAndEndOffsets(topic string, partition int) (begin, end int64, err error) {
 	at, err := c.listOffsets(topic, kafka.FirstOffsetOf(partition))
 	if err != nil {
 		return 0, 0, err
@@ -85,7 +85,7 @@ func (c *client) CreateTopic(topic string, partitions int, config map[string]str
 	return err
 }
 
-func (c *client) topics() ([]kafka.Topic, error) {
+func (c *client) fetchTopicMetadata() ([]kafka.Topic, error) {
 	answer, err := sendRequest(c.kafka.Metadata, &kafka.MetadataRequest{}, func(*kafka.MetadataResponse) error { return nil })
 	if err != nil {
 		return nil, err
@@ -94,7 +94,7 @@ func (c *client) topics() ([]kafka.Topic, error) {
 }
 
 func (c *client) Topics() ([]string, error) {
-	topics, err := c.topics()
+	topics, err := c.fetchTopicMetadata()
 	var names []string
 	for _, t := range topics {
 		names = append(names, t.Name)
@@ -102,8 +102,8 @@ func (c *client) Topics() ([]string, error) {
 	return names, err
 }
 
-func (c *client) Partitions(topic string) (int, error) {
-	topics, err := c.topics()
+func (c *client) PartitionCount(topic string) (int, error) {
+	topics, err := c.fetchTopicMetadata()
 	i := slices.IndexFunc(topics, func(t kafka.Topic) bool { return t.Name == topic })
 	if err != nil || i < 0 {
 		return 0, err
@@ -111,7 +111,7 @@ func (c *client) Partitions(topic string) (int, error) {
 	return len(topics[i].Partitions), nil
 }
 
-func (c *client) Config(topic, name string) (string, error) {
+func (c *client) TopicConfig(topic, name string) (string, error) {
 	answer, err := sendRequest(c.kafka.DescribeConfigs,
 		&kafka.DescribeConfigsRequest{Resources: []kafka.DescribeConfigRequestResource{
 			{ResourceType: kafka.ResourceTypeTopic, ResourceName: topic, ConfigNames: []string{name}},
@@ -144,7 +144,7 @@ func (c *client) AddPartitions(topic string, total int) error {
 }
 
 func (c *client) DeleteRecords(string, int, int64) error {
-	return script.NotApplicable("kafka-go deletes no records")
+	return script.NewNotApplicableError("kafka-go deletes no records")
 }
 
 func (c *client) Groups() ([]string, error) {
@@ -185,4 +185,4 @@ func (c *client) ErrorName(err error) string {
 	return strings.TrimSpace(err.Error())
 }
 
-func (c *client) Fenced(error) bool { return false }
+func (c *client) IsFencedError(error) bool { return false }

@@ -31,18 +31,18 @@ type client struct {
 	kafka     *kafka.Client
 }
 
-func (c *client) Has(feature string) error {
+func (c *client) CheckFeatureSupport(feature string) error {
 	switch feature {
 	case "kip848":
-		return script.NotApplicable("kafka-go speaks the classic protocol alone")
+		return script.NewNotApplicableError("kafka-go speaks the classic protocol alone")
 	case "idempotent":
-		return script.NotApplicable("kafka-go has no idempotent producer")
+		return script.NewNotApplicableError("kafka-go has no idempotent producer")
 	case "transactions":
-		return script.NotApplicable("kafka-go writes no transactional batches")
+		return script.NewNotApplicableError("kafka-go writes no transactional batches")
 	case "nulls":
-		return script.NotApplicable("kafka-go reads an empty value as null")
+		return script.NewNotApplicableError("kafka-go reads an empty value as null")
 	case "places":
-		return script.NotApplicable("a Writer does not tell where records went")
+		return script.NewNotApplicableError("a Writer does not tell where records went")
 	}
 	return nil
 }
@@ -53,7 +53,7 @@ func withTimeout() (context.Context, context.CancelFunc) {
 
 var codecs = map[string]kafka.Compression{"gzip": kafka.Gzip, "snappy": kafka.Snappy, "lz4": kafka.Lz4, "zstd": kafka.Zstd}
 
-func (c *client) Producer(o script.Options) (script.Producer, error) {
+func (c *client) NewProducer(o script.ProducerOptions) (script.Producer, error) {
 	w := &kafka.Writer{
 		Addr: kafka.TCP(c.bootstrap), Balancer: balancer{&kafka.Hash{}}, RequiredAcks: kafka.RequireAll,
 		BatchTimeout: 5 * time.Millisecond, BatchSize: 1000, Compression: codecs[o.Codec],
@@ -76,12 +76,12 @@ func (b balancer) Balance(m kafka.Message, partitions ...int) int {
 }
 
 type producer struct {
-	script.NoTransactions
+	script.UnsupportedTransactions
 
 	w *kafka.Writer
 }
 
-func (p *producer) Send(topic string, records []script.Record) ([]script.Place, error) {
+func (p *producer) Send(topic string, records []script.Record) ([]script.PartitionOffset, error) {
 	list := make([]kafka.Message, len(records))
 	for i, r := range records {
 		list[i] = kafka.Message{Topic: topic, Key: r.Key, Value: r.Value, WriterData: r.Partition}
@@ -102,7 +102,7 @@ func (p *producer) Close() error { return p.w.Close() }
 // consumer collects the records of several readers, because kafka-go needs a reader for each
 // partition, also in a group.
 type consumer struct {
-	*script.Inbox
+	*script.RecordQueue
 
 	client  *client
 	cancel  context.CancelFunc
@@ -113,13 +113,13 @@ type consumer struct {
 	generation *kafka.Generation // Only for a member of a group.
 }
 
-func (c *client) consumer() (*consumer, context.Context) {
+func (c *client) newConsumer() (*consumer, context.Context) {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &consumer{Inbox: script.NewInbox(), client: c, cancel: cancel, close: func() error { return nil }}, ctx
+	return &consumer{RecordQueue: script.NewRecordQueue(), client: c, cancel: cancel, close: func() error { return nil }}, ctx
 }
 
-// read reads a partition until ctx ends.
-func (c *consumer) read(ctx context.Context, topic string, partition int, offset int64, level kafka.IsolationLevel) {
+// readPartition reads a partition until ctx ends.
+func (c *consumer) readPartition(ctx context.Context, topic string, partition int, offset int64, level kafka.IsolationLevel) {
 	r := kafka.NewReader(kafka.ReaderConfig{
 		Brokers: []string{c.client.bootstrap}, Topic: topic, Partition: partition, IsolationLevel: level,
 		MinBytes: 1, MaxBytes: 8 << 20, MaxWait: 100 * time.Millisecond,
@@ -133,7 +133,7 @@ func (c *consumer) read(ctx context.Context, topic string, partition int, offset
 		}
 	}
 	if ctx.Err() == nil {
-		c.Fail(err)
+		c.SetError(err)
 	}
 }
 
@@ -145,19 +145,19 @@ func messageToRecord(m kafka.Message) script.Record {
 	return r
 }
 
-func (c *client) Reader(topic string, partitions int, committed bool, start int64) (script.Consumer, error) {
-	out, ctx := c.consumer()
+func (c *client) NewStandaloneConsumer(topic string, partitions int, committed bool, start int64) (script.Consumer, error) {
+	out, ctx := c.newConsumer()
 	level := kafka.ReadUncommitted
 	if committed {
 		level = kafka.ReadCommitted
 	}
 	for p := range partitions {
-		out.readers.Go(func() { out.read(ctx, topic, p, start, level) })
+		out.readers.Go(func() { out.readPartition(ctx, topic, p, start, level) })
 	}
 	return out, nil
 }
 
-func (c *client) Member(group string, topics []string, _ string) (script.Consumer, error) {
+func (c *client) NewGroupConsumer(group string, topics []string, _ string) (script.Consumer, error) {
 	g, err := kafka.NewConsumerGroup(kafka.ConsumerGroupConfig{
 		ID: group, Brokers: []string{c.bootstrap}, Topics: topics, StartOffset: kafka.FirstOffset,
 		SessionTimeout: 10 * time.Second, HeartbeatInterval: 500 * time.Millisecond, RebalanceTimeout: 10 * time.Second,
@@ -166,7 +166,7 @@ func (c *client) Member(group string, topics []string, _ string) (script.Consume
 	if err != nil {
 		return nil, err
 	}
-	out, ctx := c.consumer()
+	out, ctx := c.newConsumer()
 	out.close = g.Close
 	out.readers.Go(func() {
 		for {
@@ -178,18 +178,18 @@ func (c *client) Member(group string, topics []string, _ string) (script.Consume
 				continue // The next call joins the group again.
 			}
 			if err != nil {
-				out.Fail(err)
+				out.SetError(err)
 				return
 			}
-			out.runGeneration(generation)
+			out.consumeGroupGeneration(generation)
 		}
 	})
 	return out, nil
 }
 
-// runGeneration consumes the partitions assigned in a group generation until the generation
+// consumeGroupGeneration consumes the partitions assigned in a group generation until the generation
 // ends.
-func (c *consumer) runGeneration(g *kafka.Generation) {
+func (c *consumer) consumeGroupGeneration(g *kafka.Generation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.generation = g
@@ -197,10 +197,10 @@ func (c *consumer) runGeneration(g *kafka.Generation) {
 	for topic, assignments := range g.Assignments {
 		for _, a := range assignments {
 			held = append(held, fmt.Sprintf("%s/%d", topic, a.ID))
-			g.Start(func(ctx context.Context) { c.read(ctx, topic, a.ID, a.Offset, kafka.ReadUncommitted) })
+			g.Start(func(ctx context.Context) { c.readPartition(ctx, topic, a.ID, a.Offset, kafka.ReadUncommitted) })
 		}
 	}
-	c.Hold(held)
+	c.SetAssignedPartitions(held)
 	// kafka-go ends a generation as soon as any function passed to Start returns, so this
 	// function blocks until the generation is over.
 	g.Start(func(ctx context.Context) {
@@ -209,7 +209,7 @@ func (c *consumer) runGeneration(g *kafka.Generation) {
 		defer c.mu.Unlock()
 		if c.generation == g {
 			c.generation = nil
-			c.Hold(nil)
+			c.SetAssignedPartitions(nil)
 		}
 	})
 }
@@ -224,9 +224,9 @@ func (c *consumer) commit(offsets map[string]map[int]int64) error {
 	return g.CommitOffsets(offsets)
 }
 
-func (c *consumer) Commit() error { return c.CommitPolled(c.commit) }
+func (c *consumer) Commit() error { return c.CommitPolledOffsets(c.commit) }
 
-func (c *consumer) CommitAt(topic string, partition int, offset int64) error {
+func (c *consumer) CommitOffset(topic string, partition int, offset int64) error {
 	return c.commit(map[string]map[int]int64{topic: {partition: offset}})
 }
 

@@ -21,7 +21,7 @@ const format = `%t %p %o %T %K %S %h\n%k%s`
 
 // consumer is a running kcat.
 type consumer struct {
-	*script.Inbox
+	*script.RecordQueue
 
 	cmd     *exec.Cmd
 	closing chan struct{} // Once this channel is closed, further records are ignored.
@@ -29,10 +29,10 @@ type consumer struct {
 	once    sync.Once
 }
 
-func (c *client) consume(args ...string) (*consumer, error) {
+func (c *client) startConsumer(args ...string) (*consumer, error) {
 	args = append([]string{"-b", c.bootstrap, "-u", "-f", format, "-X", "fetch.wait.max.ms=100", "-X", "fetch.message.max.bytes=8388608"}, args...)
 	out := &consumer{
-		Inbox: script.NewInbox(), cmd: exec.Command(*program, args...),
+		RecordQueue: script.NewRecordQueue(), cmd: exec.Command(*program, args...),
 		closing: make(chan struct{}), ended: make(chan struct{}),
 	}
 	stdout, err := out.cmd.StdoutPipe()
@@ -46,18 +46,18 @@ func (c *client) consume(args ...string) (*consumer, error) {
 	if err := out.cmd.Start(); err != nil {
 		return nil, err
 	}
-	go out.read(bufio.NewReader(stdout))
+	go out.readRecords(bufio.NewReader(stdout))
 	go out.trackAssignment(bufio.NewScanner(stderr))
 	return out, nil
 }
 
-// read reads records until the output of kcat ends.
-func (c *consumer) read(in *bufio.Reader) {
+// readRecords reads records until the output of kcat ends.
+func (c *consumer) readRecords(in *bufio.Reader) {
 	defer close(c.ended)
 	for {
 		topic, r, err := readRecord(in)
 		if err != nil {
-			c.Fail(fmt.Errorf("kcat ended: %w", err))
+			c.SetError(fmt.Errorf("kcat ended: %w", err))
 			return
 		}
 		c.Put(c.closing, topic, r)
@@ -114,11 +114,11 @@ func (c *consumer) trackAssignment(lines *bufio.Scanner) {
 		if m[1] == "revoked" {
 			held = nil
 		}
-		c.Hold(held)
+		c.SetAssignedPartitions(held)
 	}
 }
 
-func (c *client) Reader(topic string, partitions int, committed bool, start int64) (script.Consumer, error) {
+func (c *client) NewStandaloneConsumer(topic string, partitions int, committed bool, start int64) (script.Consumer, error) {
 	level := "read_uncommitted"
 	if committed {
 		level = "read_committed"
@@ -127,13 +127,13 @@ func (c *client) Reader(topic string, partitions int, committed bool, start int6
 	if partitions == 1 {
 		args = append(args, "-p", "0")
 	}
-	return c.consume(args...)
+	return c.startConsumer(args...)
 }
 
-// Member returns a member that commits every second and when it leaves, because kcat has no
+// NewGroupConsumer returns a member that commits every second and when it leaves, because kcat has no
 // other way to commit.
-func (c *client) Member(group string, topics []string, _ string) (script.Consumer, error) {
-	return c.consume(append([]string{
+func (c *client) NewGroupConsumer(group string, topics []string, _ string) (script.Consumer, error) {
+	return c.startConsumer(append([]string{
 		"-X", "auto.offset.reset=earliest", "-X", "session.timeout.ms=10000", "-X", "heartbeat.interval.ms=500",
 		"-X", "auto.commit.interval.ms=1000", "-G", group,
 	}, topics...)...)
@@ -141,8 +141,8 @@ func (c *client) Member(group string, topics []string, _ string) (script.Consume
 
 func (c *consumer) Commit() error { return nil }
 
-func (c *consumer) CommitAt(string, int, int64) error {
-	return script.NotApplicable("kcat commits what it has read, not an offset that is named")
+func (c *consumer) CommitOffset(string, int, int64) error {
+	return script.NewNotApplicableError("kcat commits what it has read, not an offset that is named")
 }
 
 // Close interrupts kcat as a user does, so that it commits and leaves the group.

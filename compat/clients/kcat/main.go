@@ -34,7 +34,7 @@ func dial(bootstrap string) (script.Client, error) {
 		return nil, err
 	}
 	c := &client{bootstrap, kadm.NewClient(cl)}
-	_, err = c.run(nil, "-L", "-t", "none")
+	_, err = c.runKcat(nil, "-L", "-t", "none")
 	return c, err
 }
 
@@ -43,26 +43,26 @@ type client struct {
 	admin     *kadm.Client
 }
 
-func (c *client) Has(feature string) error {
+func (c *client) CheckFeatureSupport(feature string) error {
 	switch feature {
 	case "admin":
 		return errAdmin
 	case "transactions":
-		return script.NotApplicable("kcat makes one transaction of all that it sends, and commits it")
+		return script.NewNotApplicableError("kcat makes one transaction of all that it sends, and commits it")
 	case "kip848":
-		return script.NotApplicable("the librdkafka of kcat speaks the classic protocol alone")
+		return script.NewNotApplicableError("the librdkafka of kcat speaks the classic protocol alone")
 	case "places":
-		return script.NotApplicable("kcat does not tell where records went")
+		return script.NewNotApplicableError("kcat does not tell where records went")
 	case "timestamps":
-		return script.NotApplicable("kcat stamps records itself")
+		return script.NewNotApplicableError("kcat stamps records itself")
 	case "null headers", "binary headers":
-		return script.NotApplicable("kcat takes headers from its command line")
+		return script.NewNotApplicableError("kcat takes headers from its command line")
 	}
 	return nil
 }
 
-// run runs kcat and returns its output.
-func (c *client) run(in io.Reader, args ...string) ([]byte, error) {
+// runKcat runs kcat and returns its output.
+func (c *client) runKcat(in io.Reader, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), wait)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, *program, append([]string{"-b", c.bootstrap, "-m", "10"}, args...)...)
@@ -74,7 +74,7 @@ func (c *client) run(in io.Reader, args ...string) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-func (c *client) Producer(o script.Options) (script.Producer, error) {
+func (c *client) NewProducer(o script.ProducerOptions) (script.Producer, error) {
 	args := []string{"-P", "-X", "linger.ms=5", "-X", "message.timeout.ms=20000", "-X", "acks=all"}
 	if o.Codec != "" {
 		args = append(args, "-z", o.Codec)
@@ -93,13 +93,13 @@ func (c *client) Producer(o script.Options) (script.Producer, error) {
 // producer sends records by running kcat, once for each sequence of records that a single kcat
 // invocation can send.
 type producer struct {
-	script.NoTransactions
+	script.UnsupportedTransactions
 
 	client *client
 	args   []string
 }
 
-func (p *producer) Send(topic string, records []script.Record) ([]script.Place, error) {
+func (p *producer) Send(topic string, records []script.Record) ([]script.PartitionOffset, error) {
 	// Sort by partition, so that one kcat invocation can produce many records.
 	records = slices.Clone(records)
 	slices.SortStableFunc(records, func(a, b script.Record) int { return a.Partition - b.Partition })
@@ -108,7 +108,7 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Place, 
 		for n < len(records) && canSendTogether(records[0], records[n]) {
 			n++
 		}
-		if err := p.send(topic, records[:n]); err != nil {
+		if err := p.sendInOneInvocation(topic, records[:n]); err != nil {
 			return nil, err
 		}
 		records = records[n:]
@@ -134,7 +134,7 @@ func canSendTogether(a, b script.Record) bool {
 	return same && a.Key == nil && a.Value != nil && b.Value != nil
 }
 
-func (p *producer) send(topic string, records []script.Record) error {
+func (p *producer) sendInOneInvocation(topic string, records []script.Record) error {
 	args := append(slices.Clone(p.args), "-t", topic)
 	if records[0].Partition != script.Any {
 		args = append(args, "-p", strconv.Itoa(records[0].Partition))
@@ -176,13 +176,13 @@ func (p *producer) send(topic string, records []script.Record) error {
 			args = append(args, name)
 		}
 	}
-	_, err := p.client.run(&in, args...)
+	_, err := p.client.runKcat(&in, args...)
 	return err
 }
 
 func (p *producer) Close() error { return nil }
 
-func (c *client) Committed(group, topic string, partition int) (int64, error) {
+func (c *client) CommittedOffset(group, topic string, partition int) (int64, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), wait)
 	defer cancel()
 	all, err := c.admin.FetchOffsets(ctx, group)
@@ -194,7 +194,7 @@ func (c *client) Committed(group, topic string, partition int) (int64, error) {
 }
 
 func (c *client) queryOffset(topic string, partition int, ms int64) (int64, error) {
-	out, err := c.run(nil, "-Q", "-t", fmt.Sprintf("%s:%d:%d", topic, partition, ms))
+	out, err := c.runKcat(nil, "-Q", "-t", fmt.Sprintf("%s:%d:%d", topic, partition, ms))
 	if err != nil {
 		return 0, err
 	}
@@ -202,7 +202,7 @@ func (c *client) queryOffset(topic string, partition int, ms int64) (int64, erro
 	return strconv.ParseInt(strings.TrimSpace(offset), 10, 64)
 }
 
-func (c *client) Offsets(topic string, partition int) (begin, end int64, err error) {
+func (c *client) StartAndEndOffsets(topic string, partition int) (begin, end int64, err error) {
 	if begin, err = c.queryOffset(topic, partition, -2); err != nil {
 		return 0, 0, err
 	}
@@ -228,17 +228,17 @@ func (c *client) CreateTopic(topic string, partitions int, config map[string]str
 	return err
 }
 
-var errAdmin = script.NotApplicable("kcat has no requests of administration")
+var errAdmin = script.NewNotApplicableError("kcat has no requests of administration")
 
-func (c *client) Topics() ([]string, error)                { return nil, errAdmin }
-func (c *client) Partitions(string) (int, error)           { return 0, errAdmin }
-func (c *client) Config(string, string) (string, error)    { return "", errAdmin }
-func (c *client) AlterConfig(string, string, string) error { return errAdmin }
-func (c *client) AddPartitions(string, int) error          { return errAdmin }
-func (c *client) DeleteRecords(string, int, int64) error   { return errAdmin }
-func (c *client) Groups() ([]string, error)                { return nil, errAdmin }
-func (c *client) DeleteGroup(string) error                 { return errAdmin }
-func (c *client) DeleteTopic(string) error                 { return errAdmin }
+func (c *client) Topics() ([]string, error)                  { return nil, errAdmin }
+func (c *client) PartitionCount(string) (int, error)         { return 0, errAdmin }
+func (c *client) TopicConfig(string, string) (string, error) { return "", errAdmin }
+func (c *client) AlterConfig(string, string, string) error   { return errAdmin }
+func (c *client) AddPartitions(string, int) error            { return errAdmin }
+func (c *client) DeleteRecords(string, int, int64) error     { return errAdmin }
+func (c *client) Groups() ([]string, error)                  { return nil, errAdmin }
+func (c *client) DeleteGroup(string) error                   { return errAdmin }
+func (c *client) DeleteTopic(string) error                   { return errAdmin }
 
 func (c *client) ErrorName(err error) string {
 	if strings.Contains(err.Error(), "Message size too large") {
@@ -247,4 +247,4 @@ func (c *client) ErrorName(err error) string {
 	return err.Error()
 }
 
-func (c *client) Fenced(error) bool { return false }
+func (c *client) IsFencedError(error) bool { return false }

@@ -8,7 +8,7 @@ import (
 	"github.com/IBM/sarama"
 )
 
-func (c *client) Committed(group, topic string, partition int) (int64, error) {
+func (c *client) CommittedOffset(group, topic string, partition int) (int64, error) {
 	answer, err := c.admin.ListConsumerGroupOffsets(group, map[string][]int32{topic: {int32(partition)}})
 	if err != nil {
 		return 0, err
@@ -20,7 +20,7 @@ func (c *client) Committed(group, topic string, partition int) (int64, error) {
 	return block.Offset, nil
 }
 
-func (c *client) Offsets(topic string, partition int) (begin, end int64, err error) {
+func (c *client) StartAndEndOffsets(topic string, partition int) (begin, end int64, err error) {
 	if begin, err = c.sarama.GetOffset(topic, int32(partition), sarama.OffsetOldest); err != nil {
 		return 0, 0, err
 	}
@@ -45,7 +45,7 @@ func (c *client) Topics() ([]string, error) {
 	return slices.Collect(maps.Keys(topics)), err
 }
 
-func (c *client) Partitions(topic string) (int, error) {
+func (c *client) PartitionCount(topic string) (int, error) {
 	found, err := c.admin.DescribeTopics([]string{topic})
 	if err != nil {
 		return 0, err
@@ -53,7 +53,7 @@ func (c *client) Partitions(topic string) (int, error) {
 	return len(found[0].Partitions), nil
 }
 
-func (c *client) Config(topic, name string) (string, error) {
+func (c *client) TopicConfig(topic, name string) (string, error) {
 	found, err := c.admin.DescribeConfig(sarama.ConfigResource{Type: sarama.TopicResource, Name: topic, ConfigNames: []string{name}})
 	if err != nil {
 		return "", err

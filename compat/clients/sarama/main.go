@@ -25,7 +25,7 @@ func dial(bootstrap string) (script.Client, error) {
 		return nil, err
 	}
 	c := &client{bootstrap: bootstrap, version: version}
-	if c.sarama, err = sarama.NewClient([]string{bootstrap}, c.config()); err != nil {
+	if c.sarama, err = sarama.NewClient([]string{bootstrap}, c.newConfig()); err != nil {
 		return nil, err
 	}
 	c.admin, err = sarama.NewClusterAdminFromClient(c.sarama)
@@ -39,7 +39,7 @@ type client struct {
 	admin     sarama.ClusterAdmin
 }
 
-func (c *client) config() *sarama.Config {
+func (c *client) newConfig() *sarama.Config {
 	config := sarama.NewConfig()
 	config.Version = c.version
 	config.Metadata.AllowAutoTopicCreation = false
@@ -47,14 +47,14 @@ func (c *client) config() *sarama.Config {
 	return config
 }
 
-func (c *client) Has(feature string) error {
+func (c *client) CheckFeatureSupport(feature string) error {
 	switch {
 	case feature == "kip848":
-		return script.NotApplicable("sarama speaks the classic protocol alone")
+		return script.NewNotApplicableError("sarama speaks the classic protocol alone")
 	case feature == "zstd" && !c.version.IsAtLeast(sarama.V2_1_0_0):
-		return script.NotApplicable("zstd is of 2.1 and later")
+		return script.NewNotApplicableError("zstd is of 2.1 and later")
 	case feature == "delete groups" && !c.version.IsAtLeast(sarama.V1_1_0_0):
-		return script.NotApplicable("groups are deleted since 1.1")
+		return script.NewNotApplicableError("groups are deleted since 1.1")
 	}
 	return nil
 }
@@ -64,8 +64,8 @@ var codecs = map[string]sarama.CompressionCodec{
 	"snappy": sarama.CompressionSnappy, "lz4": sarama.CompressionLZ4, "zstd": sarama.CompressionZSTD,
 }
 
-func (c *client) Producer(o script.Options) (script.Producer, error) {
-	config := c.config()
+func (c *client) NewProducer(o script.ProducerOptions) (script.Producer, error) {
+	config := c.newConfig()
 	config.Producer.Return.Successes = true
 	config.Producer.RequiredAcks = sarama.WaitForAll
 	config.Producer.Compression = codecs[o.Codec]
@@ -98,17 +98,17 @@ func (p partitioner) Partition(m *sarama.ProducerMessage, n int32) (int32, error
 
 type producer struct{ sarama.SyncProducer }
 
-func encoder(b []byte) sarama.Encoder {
+func nullableEncoder(b []byte) sarama.Encoder {
 	if b == nil {
 		return nil
 	}
 	return sarama.ByteEncoder(b)
 }
 
-func (p *producer) Send(topic string, records []script.Record) ([]script.Place, error) {
+func (p *producer) Send(topic string, records []script.Record) ([]script.PartitionOffset, error) {
 	list := make([]*sarama.ProducerMessage, len(records))
 	for i, r := range records {
-		list[i] = &sarama.ProducerMessage{Topic: topic, Key: encoder(r.Key), Value: encoder(r.Value), Partition: int32(r.Partition)}
+		list[i] = &sarama.ProducerMessage{Topic: topic, Key: nullableEncoder(r.Key), Value: nullableEncoder(r.Value), Partition: int32(r.Partition)}
 		if r.Timestamp > 0 {
 			list[i].Timestamp = time.UnixMilli(r.Timestamp)
 		}
@@ -119,25 +119,25 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Place, 
 	if err := p.SendMessages(list); err != nil {
 		return nil, err
 	}
-	places := make([]script.Place, len(list))
+	places := make([]script.PartitionOffset, len(list))
 	for i, m := range list {
-		places[i] = script.Place{Partition: int(m.Partition), Offset: m.Offset}
+		places[i] = script.PartitionOffset{Partition: int(m.Partition), Offset: m.Offset}
 	}
 	return places, nil
 }
 
-func (p *producer) Begin() error  { return p.BeginTxn() }
-func (p *producer) Commit() error { return p.CommitTxn() }
-func (p *producer) Abort() error  { return p.AbortTxn() }
+func (p *producer) BeginTransaction() error { return p.BeginTxn() }
+func (p *producer) Commit() error           { return p.CommitTxn() }
+func (p *producer) Abort() error            { return p.AbortTxn() }
 
-func (p *producer) SendOffset(_ script.Consumer, group, topic string, partition int, offset int64) error {
+func (p *producer) SendOffsetToTransaction(_ script.Consumer, group, topic string, partition int, offset int64) error {
 	at := []*sarama.PartitionOffsetMetadata{{Partition: int32(partition), Offset: offset, LeaderEpoch: -1}}
 	return p.AddOffsetsToTxn(map[string][]*sarama.PartitionOffsetMetadata{topic: at}, group)
 }
 
 // consumer collects the records that sarama delivers.
 type consumer struct {
-	*script.Inbox
+	*script.RecordQueue
 
 	close func() error
 
@@ -146,7 +146,7 @@ type consumer struct {
 }
 
 func (c *client) consumerConfig() *sarama.Config {
-	config := c.config()
+	config := c.newConfig()
 	config.Consumer.Return.Errors = true
 	config.Consumer.MaxWaitTime = 100 * time.Millisecond
 	config.Consumer.Fetch.Default = 8 << 20
@@ -157,7 +157,7 @@ func (c *client) consumerConfig() *sarama.Config {
 	return config
 }
 
-func (c *client) Reader(topic string, partitions int, committed bool, start int64) (script.Consumer, error) {
+func (c *client) NewStandaloneConsumer(topic string, partitions int, committed bool, start int64) (script.Consumer, error) {
 	config := c.consumerConfig()
 	if committed {
 		config.Consumer.IsolationLevel = sarama.ReadCommitted
@@ -166,7 +166,7 @@ func (c *client) Reader(topic string, partitions int, committed bool, start int6
 	if err != nil {
 		return nil, err
 	}
-	out, done := &consumer{Inbox: script.NewInbox()}, make(chan struct{})
+	out, done := &consumer{RecordQueue: script.NewRecordQueue()}, make(chan struct{})
 	var parts []sarama.PartitionConsumer
 	for p := range partitions {
 		part, err := s.ConsumePartition(topic, int32(p), start)
@@ -193,7 +193,7 @@ func (c *client) Reader(topic string, partitions int, committed bool, start int6
 
 func (c *consumer) forwardErrors(from <-chan *sarama.ConsumerError) {
 	for err := range from {
-		c.Fail(err)
+		c.SetError(err)
 	}
 }
 
@@ -205,25 +205,25 @@ func messageToRecord(m *sarama.ConsumerMessage) script.Record {
 	return r
 }
 
-func (c *client) Member(group string, topics []string, _ string) (script.Consumer, error) {
+func (c *client) NewGroupConsumer(group string, topics []string, _ string) (script.Consumer, error) {
 	g, err := sarama.NewConsumerGroup([]string{c.bootstrap}, group, c.consumerConfig())
 	if err != nil {
 		return nil, err
 	}
-	out, ended := &consumer{Inbox: script.NewInbox()}, make(chan struct{})
+	out, ended := &consumer{RecordQueue: script.NewRecordQueue()}, make(chan struct{})
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		defer close(ended)
 		for ctx.Err() == nil {
 			if err := g.Consume(ctx, topics, out); err != nil && !errors.Is(err, sarama.ErrClosedConsumerGroup) {
-				out.Fail(err)
+				out.SetError(err)
 				return
 			}
 		}
 	}()
 	go func() {
 		for err := range g.Errors() {
-			out.Fail(err)
+			out.SetError(err)
 		}
 	}()
 	out.close = func() error {
@@ -245,7 +245,7 @@ func (c *consumer) Setup(s sarama.ConsumerGroupSession) error {
 			held = append(held, fmt.Sprintf("%s/%d", t, p))
 		}
 	}
-	c.Hold(held)
+	c.SetAssignedPartitions(held)
 	return nil
 }
 
@@ -253,7 +253,7 @@ func (c *consumer) Cleanup(sarama.ConsumerGroupSession) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.session = nil
-	c.Hold(nil)
+	c.SetAssignedPartitions(nil)
 	return nil
 }
 
@@ -268,10 +268,10 @@ func (c *consumer) ConsumeClaim(s sarama.ConsumerGroupSession, claim sarama.Cons
 }
 
 func (c *consumer) Commit() error {
-	return c.CommitPolled(func(offsets map[string]map[int]int64) error {
+	return c.CommitPolledOffsets(func(offsets map[string]map[int]int64) error {
 		for topic, partitions := range offsets {
 			for p, offset := range partitions {
-				if err := c.CommitAt(topic, p, offset); err != nil {
+				if err := c.CommitOffset(topic, p, offset); err != nil {
 					return err
 				}
 			}
@@ -280,7 +280,7 @@ func (c *consumer) Commit() error {
 	})
 }
 
-func (c *consumer) CommitAt(topic string, partition int, offset int64) error {
+func (c *consumer) CommitOffset(topic string, partition int, offset int64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.session == nil {
@@ -306,7 +306,7 @@ func (c *client) ErrorName(err error) string {
 	return err.Error()
 }
 
-func (c *client) Fenced(err error) bool {
+func (c *client) IsFencedError(err error) bool {
 	if failed := sarama.ProducerErrors(nil); errors.As(err, &failed) && len(failed) > 0 {
 		err = failed[0].Err
 	}

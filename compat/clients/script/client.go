@@ -24,14 +24,14 @@ type Record struct {
 // Any lets the client choose the partition by the record's key.
 const Any = -1
 
-// Place is the partition and offset of an acknowledged record.
-type Place struct {
+// PartitionOffset is the partition and offset of an acknowledged record.
+type PartitionOffset struct {
 	Partition int
 	Offset    int64
 }
 
-// Options configures a producer.
-type Options struct {
+// ProducerOptions configures a producer.
+type ProducerOptions struct {
 	Codec           string // Empty means none.
 	Idempotent      bool
 	MaxBytes        int // 0 means the client's default.
@@ -41,60 +41,60 @@ type Options struct {
 // Producer sends records. Methods return ErrNotApplicable if the client does not support
 // transactions.
 type Producer interface {
-	Send(topic string, records []Record) ([]Place, error)
-	Begin() error
+	Send(topic string, records []Record) ([]PartitionOffset, error)
+	BeginTransaction() error
 	Commit() error
 	Abort() error
-	SendOffset(member Consumer, group, topic string, partition int, offset int64) error
+	SendOffsetToTransaction(member Consumer, group, topic string, partition int, offset int64) error
 	Close() error
 }
 
-// NoTransactions is embedded in producers without transactions.
-type NoTransactions struct{}
+// UnsupportedTransactions is embedded in producers without transactions.
+type UnsupportedTransactions struct{}
 
-// Begin returns ErrNotApplicable.
-func (NoTransactions) Begin() error { return ErrNotApplicable }
+// BeginTransaction returns ErrNotApplicable.
+func (UnsupportedTransactions) BeginTransaction() error { return ErrNotApplicable }
 
 // Commit returns ErrNotApplicable.
-func (NoTransactions) Commit() error { return ErrNotApplicable }
+func (UnsupportedTransactions) Commit() error { return ErrNotApplicable }
 
 // Abort returns ErrNotApplicable.
-func (NoTransactions) Abort() error { return ErrNotApplicable }
+func (UnsupportedTransactions) Abort() error { return ErrNotApplicable }
 
-// SendOffset returns ErrNotApplicable.
-func (NoTransactions) SendOffset(Consumer, string, string, int, int64) error {
+// SendOffsetToTransaction returns ErrNotApplicable.
+func (UnsupportedTransactions) SendOffsetToTransaction(Consumer, string, string, int, int64) error {
 	return ErrNotApplicable
 }
 
 // Consumer reads records, with or without a group.
 type Consumer interface {
 	Poll(within time.Duration) ([]Record, error)
-	// Held returns the partitions assigned to this group member, each formatted as
+	// AssignedPartitions returns the partitions assigned to this group member, each formatted as
 	// "topic/partition".
-	Held() []string
-	// Commit commits the offsets of all polled records. CommitAt commits one given offset.
+	AssignedPartitions() []string
+	// Commit commits the offsets of all polled records. CommitOffset commits one given offset.
 	Commit() error
-	CommitAt(topic string, partition int, offset int64) error
+	CommitOffset(topic string, partition int, offset int64) error
 	Close() error
 }
 
 // Client adapts a Kafka client to the scripts. Its methods return ErrNotApplicable for what
 // the client does not support.
 type Client interface {
-	// Has returns an error if the client does not support a codec or another named feature.
-	Has(feature string) error
-	Producer(Options) (Producer, error)
-	Reader(topic string, partitions int, committed bool, start int64) (Consumer, error)
-	Member(group string, topics []string, protocol string) (Consumer, error)
+	// CheckFeatureSupport returns an error if the client does not support a codec or another named feature.
+	CheckFeatureSupport(feature string) error
+	NewProducer(ProducerOptions) (Producer, error)
+	NewStandaloneConsumer(topic string, partitions int, committed bool, start int64) (Consumer, error)
+	NewGroupConsumer(group string, topics []string, protocol string) (Consumer, error)
 
-	Committed(group, topic string, partition int) (int64, error)
-	Offsets(topic string, partition int) (begin, end int64, err error)
+	CommittedOffset(group, topic string, partition int) (int64, error)
+	StartAndEndOffsets(topic string, partition int) (begin, end int64, err error)
 	OffsetForTime(topic string, partition int, ms int64) (int64, error) // -1 if there is none.
 
 	CreateTopic(topic string, partitions int, config map[string]string) error
 	Topics() ([]string, error)
-	Partitions(topic string) (int, error)
-	Config(topic, name string) (string, error)
+	PartitionCount(topic string) (int, error)
+	TopicConfig(topic, name string) (string, error)
 	AlterConfig(topic, name, value string) error
 	AddPartitions(topic string, total int) error
 	DeleteRecords(topic string, partition int, before int64) error
@@ -104,14 +104,16 @@ type Client interface {
 
 	// ErrorName returns Kafka's name of an error, or else the error's text.
 	ErrorName(error) string
-	Fenced(error) bool
+	IsFencedError(error) bool
 }
 
-// NotApplicable returns an ErrNotApplicable with its reason.
-func NotApplicable(reason string) error { return fmt.Errorf("%s: %w", reason, ErrNotApplicable) }
+// NewNotApplicableError returns an ErrNotApplicable with its reason.
+func NewNotApplicableError(reason string) error {
+	return fmt.Errorf("%s: %w", reason, ErrNotApplicable)
+}
 
-// member is a member of a group that polls and commits in a goroutine.
-type member struct {
+// groupMember is a member of a group that polls and commits in a goroutine.
+type groupMember struct {
 	consumer Consumer
 	stop     chan struct{}
 	ended    chan struct{}
@@ -126,15 +128,15 @@ type member struct {
 	}
 }
 
-func joinGroup(r *Run, c Client, group string, topics []string, protocol string) *member {
-	consumer, err := c.Member(group, topics, protocol)
-	r.Must(err)
-	m := &member{consumer: consumer, stop: make(chan struct{}), ended: make(chan struct{})}
-	go m.loop()
+func joinGroup(r *TestRun, c Client, group string, topics []string, protocol string) *groupMember {
+	consumer, err := c.NewGroupConsumer(group, topics, protocol)
+	r.RequireNoError(err)
+	m := &groupMember{consumer: consumer, stop: make(chan struct{}), ended: make(chan struct{})}
+	go m.runPollLoop()
 	return m
 }
 
-func (m *member) loop() {
+func (m *groupMember) runPollLoop() {
 	defer close(m.ended)
 	err := m.poll()
 	if closed := m.consumer.Close(); err == nil {
@@ -145,7 +147,7 @@ func (m *member) loop() {
 	m.mu.err = err
 }
 
-func (m *member) poll() error {
+func (m *groupMember) poll() error {
 	for {
 		select {
 		case <-m.stop:
@@ -161,13 +163,13 @@ func (m *member) poll() error {
 		}
 		m.mu.Lock()
 		m.mu.records = append(m.mu.records, got...)
-		m.mu.held = m.consumer.Held()
+		m.mu.held = m.consumer.AssignedPartitions()
 		m.mu.Unlock()
 	}
 }
 
 // leave makes the member leave the group and waits for its goroutine to finish.
-func (m *member) leave(r *Run) {
+func (m *groupMember) leave(r *TestRun) {
 	m.once.Do(func() { close(m.stop) })
 	select {
 	case <-m.ended:
@@ -178,15 +180,15 @@ func (m *member) leave(r *Run) {
 }
 
 // recordsRead returns the records read so far. It ends the script if the member has failed.
-func (m *member) recordsRead(r *Run) []Record {
+func (m *groupMember) recordsRead(r *TestRun) []Record {
 	m.mu.Lock()
 	records, err := m.mu.records, m.mu.err
 	m.mu.Unlock()
-	r.Must(err)
+	r.RequireNoError(err)
 	return records
 }
 
-func (m *member) ownedPartitions() []string {
+func (m *groupMember) ownedPartitions() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.held

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Inbox adapts a client that delivers records through callbacks to the polling Consumer
+// RecordQueue adapts a client that delivers records through callbacks to the polling Consumer
 // interface.
-type Inbox struct {
+type RecordQueue struct {
 	records chan deliveredRecord
 	failed  chan struct{} // Closed after the first failure.
 	polled  map[string]map[int]int64
@@ -26,21 +26,21 @@ type deliveredRecord struct {
 	record Record
 }
 
-// NewInbox returns an empty Inbox.
-func NewInbox() *Inbox {
-	return &Inbox{records: make(chan deliveredRecord), failed: make(chan struct{}), polled: map[string]map[int]int64{}}
+// NewRecordQueue returns an empty RecordQueue.
+func NewRecordQueue() *RecordQueue {
+	return &RecordQueue{records: make(chan deliveredRecord), failed: make(chan struct{}), polled: map[string]map[int]int64{}}
 }
 
 // Put waits until Poll takes the record, or until done is closed.
-func (i *Inbox) Put(done <-chan struct{}, topic string, r Record) {
+func (i *RecordQueue) Put(done <-chan struct{}, topic string, r Record) {
 	select {
 	case i.records <- deliveredRecord{topic, r}:
 	case <-done:
 	}
 }
 
-// Fail makes all later Poll calls return err. Only the first error is kept.
-func (i *Inbox) Fail(err error) {
+// SetError makes all later Poll calls return err. Only the first error is kept.
+func (i *RecordQueue) SetError(err error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.mu.err == nil {
@@ -50,14 +50,14 @@ func (i *Inbox) Fail(err error) {
 }
 
 // Err returns the first failure.
-func (i *Inbox) Err() error {
+func (i *RecordQueue) Err() error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.mu.err
 }
 
 // Poll implements Consumer.
-func (i *Inbox) Poll(within time.Duration) ([]Record, error) {
+func (i *RecordQueue) Poll(within time.Duration) ([]Record, error) {
 	var got []Record
 	for end := time.After(within); ; {
 		select {
@@ -75,9 +75,9 @@ func (i *Inbox) Poll(within time.Duration) ([]Record, error) {
 	}
 }
 
-// CommitPolled calls commit with the next offset to read for each polled partition, keyed by
+// CommitPolledOffsets calls commit with the next offset to read for each polled partition, keyed by
 // topic and partition.
-func (i *Inbox) CommitPolled(commit func(offsets map[string]map[int]int64) error) error {
+func (i *RecordQueue) CommitPolledOffsets(commit func(offsets map[string]map[int]int64) error) error {
 	err := commit(i.polled)
 	if err == nil {
 		clear(i.polled)
@@ -85,15 +85,15 @@ func (i *Inbox) CommitPolled(commit func(offsets map[string]map[int]int64) error
 	return err
 }
 
-// Hold records the partitions currently assigned to the group member.
-func (i *Inbox) Hold(partitions []string) {
+// SetAssignedPartitions records the partitions currently assigned to the group member.
+func (i *RecordQueue) SetAssignedPartitions(partitions []string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.mu.held = partitions
 }
 
-// Held implements Consumer.
-func (i *Inbox) Held() []string {
+// AssignedPartitions implements Consumer.
+func (i *RecordQueue) AssignedPartitions() []string {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return slices.Clone(i.mu.held)

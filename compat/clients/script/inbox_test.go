@@ -11,7 +11,7 @@ import (
 // TestInbox polls what was put, commits the offsets after it once, and keeps a failure.
 func TestInbox(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		in, never := NewInbox(), make(chan struct{})
+		in, never := NewRecordQueue(), make(chan struct{})
 		go func() {
 			in.Put(never, "a", Record{Partition: 1, Offset: 4})
 			in.Put(never, "a", Record{Partition: 1, Offset: 5})
@@ -22,11 +22,11 @@ func TestInbox(t *testing.T) {
 			t.Fatalf("polled %v, %v", got, err)
 		}
 		refused := errors.New("refused")
-		if err := in.CommitPolled(func(map[string]map[int]int64) error { return refused }); !errors.Is(err, refused) {
+		if err := in.CommitPolledOffsets(func(map[string]map[int]int64) error { return refused }); !errors.Is(err, refused) {
 			t.Errorf("a refused commit: %v", err)
 		}
 		for _, want := range []map[string]map[int]int64{{"a": {1: 6}, "b": {0: 8}}, {}} {
-			err := in.CommitPolled(func(offsets map[string]map[int]int64) error {
+			err := in.CommitPolledOffsets(func(offsets map[string]map[int]int64) error {
 				if !reflect.DeepEqual(offsets, want) {
 					t.Errorf("committed %v, want %v", offsets, want)
 				}
@@ -38,8 +38,8 @@ func TestInbox(t *testing.T) {
 		}
 
 		first := errors.New("first")
-		in.Fail(first)
-		in.Fail(errors.New("second"))
+		in.SetError(first)
+		in.SetError(errors.New("second"))
 		for range 2 {
 			if _, err := in.Poll(time.Second); !errors.Is(err, first) {
 				t.Errorf("after a failure: %v", err)

@@ -32,8 +32,8 @@ type Result struct {
 	Without       []string `json:"without,omitempty"` // Parts that the client does not support.
 }
 
-// Run holds the state of one running script. The script stops at its first failure.
-type Run struct {
+// TestRun holds the state of one running script. The script stops at its first failure.
+type TestRun struct {
 	id      string
 	corrupt bool
 
@@ -45,27 +45,27 @@ type Run struct {
 	}
 }
 
-// Name returns a unique name for a topic or group.
-func (r *Run) Name(what string) string { return "clients-" + r.id + "-" + what }
+// UniqueName returns a unique name for a topic or group.
+func (r *TestRun) UniqueName(what string) string { return "clients-" + r.id + "-" + what }
 
-// Waits records what the script is currently waiting for, so that a failure message can
+// SetWaitReason records what the script is currently waiting for, so that a failure message can
 // include it.
-func (r *Run) Waits(what string) {
+func (r *TestRun) SetWaitReason(what string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.waitsFor = what
 }
 
 // Fail ends the script with a failure.
-func (r *Run) Fail(format string, args ...any) {
+func (r *TestRun) Fail(format string, args ...any) {
 	r.mu.Lock()
 	r.mu.result.Error = fmt.Sprintf(format, args...) + " (last waited for " + r.mu.waitsFor + ")"
 	r.mu.Unlock()
 	runtime.Goexit()
 }
 
-// Must ends the script if err is not nil.
-func (r *Run) Must(err error) {
+// RequireNoError ends the script if err is not nil.
+func (r *TestRun) RequireNoError(err error) {
 	if errors.Is(err, ErrNotApplicable) {
 		r.mu.Lock()
 		r.mu.result.NotApplicable = strings.TrimSuffix(err.Error(), ": "+ErrNotApplicable.Error())
@@ -77,22 +77,22 @@ func (r *Run) Must(err error) {
 	}
 }
 
-// Part reports whether the client supports an optional part of the script. If err is
+// IsPartSupported reports whether the client supports an optional part of the script. If err is
 // ErrNotApplicable, the part is listed as unsupported in the result.
-func (r *Run) Part(what string, err error) bool {
+func (r *TestRun) IsPartSupported(what string, err error) bool {
 	if errors.Is(err, ErrNotApplicable) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.mu.result.Without = append(r.mu.result.Without, what)
 		return false
 	}
-	r.Must(err)
+	r.RequireNoError(err)
 	return true
 }
 
-// Same fails the script unless got equals want. With the --corrupt flag, it deliberately
+// RequireEqual fails the script unless got equals want. With the --corrupt flag, it deliberately
 // compares against a wrong value, to prove that the script can fail.
-func (r *Run) Same(what string, got, want any) {
+func (r *TestRun) RequireEqual(what string, got, want any) {
 	if r.corrupt {
 		want = differentValue(want)
 	}
@@ -101,10 +101,10 @@ func (r *Run) Same(what string, got, want any) {
 	}
 }
 
-// Until calls done until it returns true. It ends the script with a failure after a time
+// WaitUntil calls done until it returns true. It ends the script with a failure after a time
 // limit.
-func (r *Run) Until(what string, within time.Duration, done func() bool) {
-	r.Waits(what)
+func (r *TestRun) WaitUntil(what string, within time.Duration, done func() bool) {
+	r.SetWaitReason(what)
 	for end := time.Now().Add(within); !done(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
 			r.Fail("waited %v for %s", within, what)
@@ -145,8 +145,8 @@ func formatTruncated(value any) string {
 	return text
 }
 
-// payload returns bytes that compress well if seed is even, and random bytes if it is odd.
-func payload(seed, size int) []byte {
+// generatePayload returns bytes that compress well if seed is even, and random bytes if it is odd.
+func generatePayload(seed, size int) []byte {
 	if seed%2 == 0 {
 		unit := fmt.Sprintf("record %d, ", seed)
 		return []byte(strings.Repeat(unit, size/len(unit)+1))[:size]
@@ -159,18 +159,18 @@ func payload(seed, size int) []byte {
 // namedScript is a script with its name.
 type namedScript struct {
 	name string
-	run  func(Client, *Run)
+	run  func(Client, *TestRun)
 }
 
 func (o namedScript) execute(dial func(string) (Client, error), bootstrap string, corrupt bool) Result {
-	r := &Run{id: fmt.Sprintf("%010x", rand.Uint64()>>24), corrupt: corrupt}
+	r := &TestRun{id: fmt.Sprintf("%010x", rand.Uint64()>>24), corrupt: corrupt}
 	r.mu.result.Script = o.name
-	r.Waits("a first answer of " + bootstrap)
+	r.SetWaitReason("a first answer of " + bootstrap)
 	begin, done := time.Now(), make(chan struct{})
 	go func() {
 		defer close(done)
 		client, err := dial(bootstrap)
-		r.Must(err)
+		r.RequireNoError(err)
 		o.run(client, r)
 		r.mu.Lock()
 		defer r.mu.Unlock()

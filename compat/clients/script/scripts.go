@@ -10,18 +10,21 @@ import (
 
 // all lists the test scripts in the order of the results table. README.md describes them.
 var all = []namedScript{
-	{"codecs", codecsScript},
-	{"headers", headersScript},
-	{"order", orderScript},
-	{"large", largeRecordScript},
-	{"group", consumerGroupScript},
-	{"rebalance", func(c Client, r *Run) { rebalanceScript(c, r, "classic") }},
-	{"resume", resumeFromCommitScript},
-	{"offsets", offsetsScript},
-	{"idempotent", idempotentProducerScript},
-	{"transactions", transactionsScript},
-	{"admin", adminScript},
-	{"kip848", func(c Client, r *Run) { r.Must(c.Has("kip848")); rebalanceScript(c, r, "consumer") }},
+	{"codecs", testCompressionCodecs},
+	{"headers", testRecordHeaders},
+	{"order", testRecordOrder},
+	{"large", testLargeRecord},
+	{"group", testConsumerGroup},
+	{"rebalance", func(c Client, r *TestRun) { testRebalance(c, r, "classic") }},
+	{"resume", testResumeFromCommit},
+	{"offsets", testOffsetLookup},
+	{"idempotent", testIdempotentProducer},
+	{"transactions", testTransactions},
+	{"admin", testAdminOperations},
+	{"kip848", func(c Client, r *TestRun) {
+		r.RequireNoError(c.CheckFeatureSupport("kip848"))
+		testRebalance(c, r, "consumer")
+	}},
 }
 
 // sizes lists the record sizes to test, and how many records of each size to send.
@@ -71,25 +74,25 @@ func recordsInPartition(partition int, records []Record) []Record {
 	return list
 }
 
-func parseIntValues(r *Run, records []Record) []int64 {
+func parseIntValues(r *TestRun, records []Record) []int64 {
 	list := make([]int64, len(records))
 	for i, record := range records {
 		n, err := strconv.ParseInt(string(record.Value), 10, 64)
-		r.Must(err)
+		r.RequireNoError(err)
 		list[i] = n
 	}
 	return list
 }
 
-func produce(r *Run, c Client, topic string, records []Record, o Options) []Place {
+func produce(r *TestRun, c Client, topic string, records []Record, o ProducerOptions) []PartitionOffset {
 	places, err := tryProduce(r, c, topic, records, o)
-	r.Must(err)
+	r.RequireNoError(err)
 	return places
 }
 
-func tryProduce(r *Run, c Client, topic string, records []Record, o Options) ([]Place, error) {
-	p, err := c.Producer(o)
-	r.Must(err)
+func tryProduce(r *TestRun, c Client, topic string, records []Record, o ProducerOptions) ([]PartitionOffset, error) {
+	p, err := c.NewProducer(o)
+	r.RequireNoError(err)
 	places, err := p.Send(topic, records)
 	if closed := p.Close(); err == nil {
 		err = closed
@@ -98,11 +101,11 @@ func tryProduce(r *Run, c Client, topic string, records []Record, o Options) ([]
 }
 
 // pollRecords polls until it has received at least the wanted number of records.
-func pollRecords(r *Run, c Consumer, want int, what string) []Record {
+func pollRecords(r *TestRun, c Consumer, want int, what string) []Record {
 	var got []Record
-	r.Until(fmt.Sprintf("%d records of %s", want, what), 40*time.Second, func() bool {
+	r.WaitUntil(fmt.Sprintf("%d records of %s", want, what), 40*time.Second, func() bool {
 		more, err := c.Poll(200 * time.Millisecond)
-		r.Must(err)
+		r.RequireNoError(err)
 		got = append(got, more...)
 		return len(got) >= want
 	})
@@ -111,51 +114,51 @@ func pollRecords(r *Run, c Consumer, want int, what string) []Record {
 
 // readTopic reads a whole topic, waiting for at least the wanted number of records. Any additional
 // records are returned too.
-func readTopic(r *Run, c Client, topic string, want, partitions int, committed bool) []Record {
-	reader, err := c.Reader(topic, partitions, committed, 0)
-	r.Must(err)
+func readTopic(r *TestRun, c Client, topic string, want, partitions int, committed bool) []Record {
+	reader, err := c.NewStandaloneConsumer(topic, partitions, committed, 0)
+	r.RequireNoError(err)
 	defer func() { _ = reader.Close() }()
 	got := pollRecords(r, reader, want, topic)
 	// One short poll is enough to detect unexpected extra records, because they were either
 	// fetched already or will arrive immediately.
 	more, err := reader.Poll(300 * time.Millisecond)
-	r.Must(err)
+	r.RequireNoError(err)
 	return append(got, more...)
 }
 
-func codecsScript(c Client, r *Run) {
-	topic := r.Name("codecs")
-	r.Must(c.CreateTopic(topic, 1, nil))
+func testCompressionCodecs(c Client, r *TestRun) {
+	topic := r.UniqueName("codecs")
+	r.RequireNoError(c.CreateTopic(topic, 1, nil))
 	var sent []Record
 	for n, codec := range []string{"none", "gzip", "snappy", "lz4", "zstd"} {
-		if !r.Part(codec, c.Has(codec)) {
+		if !r.IsPartSupported(codec, c.CheckFeatureSupport(codec)) {
 			continue
 		}
 		var records []Record
 		for _, size := range sizes {
 			for i := range size.records {
-				records = append(records, Record{Value: payload(n*1000+i, size.bytes)})
+				records = append(records, Record{Value: generatePayload(n*1000+i, size.bytes)})
 			}
 		}
-		r.Waits(fmt.Sprintf("the acknowledgement of %d records in %s", len(records), codec))
-		places := produce(r, c, topic, records, Options{Codec: codec})
-		if c.Has("places") == nil {
+		r.SetWaitReason(fmt.Sprintf("the acknowledgement of %d records in %s", len(records), codec))
+		places := produce(r, c, topic, records, ProducerOptions{Codec: codec})
+		if c.CheckFeatureSupport("places") == nil {
 			for i, p := range places {
-				r.Same("offset of a record in "+codec, p.Offset, int64(len(sent)+i))
+				r.RequireEqual("offset of a record in "+codec, p.Offset, int64(len(sent)+i))
 			}
 		}
 		sent = append(sent, records...)
 	}
 	got := readTopic(r, c, topic, len(sent), 1, false)
-	r.Same("offsets", offsetsOf(got), offsetRange(0, int64(len(sent))))
+	r.RequireEqual("offsets", offsetsOf(got), offsetRange(0, int64(len(sent))))
 	for i, record := range got {
-		r.Same(fmt.Sprintf("value at offset %d", i), record.Value, sent[i].Value)
+		r.RequireEqual(fmt.Sprintf("value at offset %d", i), record.Value, sent[i].Value)
 	}
 }
 
-func headersScript(c Client, r *Run) {
-	topic := r.Name("headers")
-	r.Must(c.CreateTopic(topic, 1, nil))
+func testRecordHeaders(c Client, r *TestRun) {
+	topic := r.UniqueName("headers")
+	r.RequireNoError(c.CreateTopic(topic, 1, nil))
 	every := []byte(nil)
 	for b := range 256 {
 		every = append(every, byte(b))
@@ -169,62 +172,62 @@ func headersScript(c Client, r *Run) {
 		{Value: every, Key: every, Headers: []Header{{"ключ", b("utf-8")}}},
 		{Value: b("v"), Key: b("k"), Headers: []Header{{"empty", b("")}}},
 	}
-	if r.Part("headers of any byte", c.Has("binary headers")) {
+	if r.IsPartSupported("headers of any byte", c.CheckFeatureSupport("binary headers")) {
 		records = append(records, Record{Value: b("v"), Headers: []Header{{"bytes", every}}})
 	}
-	if r.Part("headers whose value is null", c.Has("null headers")) {
+	if r.IsPartSupported("headers whose value is null", c.CheckFeatureSupport("null headers")) {
 		records = append(records, Record{Value: b("v"), Key: b("k"), Headers: []Header{{"null", nil}}})
 	}
-	stamps := r.Part("timestamps", c.Has("timestamps"))
+	stamps := r.IsPartSupported("timestamps", c.CheckFeatureSupport("timestamps"))
 	for i := range records {
 		if stamps {
 			records[i].Timestamp = 1_700_000_000_000 + int64(i)
 		}
 	}
-	nulls := r.Part("null apart from empty", c.Has("nulls"))
-	r.Waits("the acknowledgements")
-	produce(r, c, topic, records, Options{})
+	nulls := r.IsPartSupported("null apart from empty", c.CheckFeatureSupport("nulls"))
+	r.SetWaitReason("the acknowledgements")
+	produce(r, c, topic, records, ProducerOptions{})
 	got := readTopic(r, c, topic, len(records), 1, false)
-	r.Same("records", len(got), len(records))
+	r.RequireEqual("records", len(got), len(records))
 	for i, want := range records {
 		at := fmt.Sprintf(" at offset %d", i)
-		r.Same("value"+at, string(got[i].Value), string(want.Value))
-		r.Same("key"+at, string(got[i].Key), string(want.Key))
+		r.RequireEqual("value"+at, string(got[i].Value), string(want.Value))
+		r.RequireEqual("key"+at, string(got[i].Key), string(want.Key))
 		if nulls {
-			r.Same("value is null"+at, got[i].Value == nil, want.Value == nil)
-			r.Same("key is null"+at, got[i].Key == nil, want.Key == nil)
+			r.RequireEqual("value is null"+at, got[i].Value == nil, want.Value == nil)
+			r.RequireEqual("key is null"+at, got[i].Key == nil, want.Key == nil)
 		}
-		r.Same("number of headers"+at, len(got[i].Headers), len(want.Headers))
+		r.RequireEqual("number of headers"+at, len(got[i].Headers), len(want.Headers))
 		for j, h := range want.Headers {
-			r.Same("header"+at, got[i].Headers[j].Key+"="+string(got[i].Headers[j].Value), h.Key+"="+string(h.Value))
+			r.RequireEqual("header"+at, got[i].Headers[j].Key+"="+string(got[i].Headers[j].Value), h.Key+"="+string(h.Value))
 			if nulls {
-				r.Same("null header"+at, got[i].Headers[j].Value == nil, h.Value == nil)
+				r.RequireEqual("null header"+at, got[i].Headers[j].Value == nil, h.Value == nil)
 			}
 		}
 		if stamps {
-			r.Same("timestamp"+at, got[i].Timestamp, want.Timestamp)
+			r.RequireEqual("timestamp"+at, got[i].Timestamp, want.Timestamp)
 		}
 	}
 }
 
-func orderScript(c Client, r *Run) {
-	topic := r.Name("order")
-	r.Must(c.CreateTopic(topic, 3, nil))
+func testRecordOrder(c Client, r *TestRun) {
+	topic := r.UniqueName("order")
+	r.RequireNoError(c.CreateTopic(topic, 3, nil))
 	records := make([]Record, 3000)
 	for i := range records {
 		records[i] = Record{Value: fmt.Append(nil, i), Key: fmt.Appendf(nil, "key-%d", i%60), Partition: Any}
 	}
-	r.Waits("3000 acknowledgements")
-	places := produce(r, c, topic, records, Options{})
+	r.SetWaitReason("3000 acknowledgements")
+	places := produce(r, c, topic, records, ProducerOptions{})
 	got := readTopic(r, c, topic, 3000, 3, false)
-	r.Same("records", len(got), 3000)
-	if c.Has("places") == nil {
-		at := map[Place]string{}
+	r.RequireEqual("records", len(got), 3000)
+	if c.CheckFeatureSupport("places") == nil {
+		at := map[PartitionOffset]string{}
 		for _, record := range got {
-			at[Place{record.Partition, record.Offset}] = string(record.Value)
+			at[PartitionOffset{record.Partition, record.Offset}] = string(record.Value)
 		}
 		for i, p := range places {
-			r.Same(fmt.Sprintf("the record at %v", p), at[p], string(records[i].Value))
+			r.RequireEqual(fmt.Sprintf("the record at %v", p), at[p], string(records[i].Value))
 		}
 	}
 	home := map[string]int{}
@@ -232,48 +235,48 @@ func orderScript(c Client, r *Run) {
 		if _, ok := home[string(record.Key)]; !ok {
 			home[string(record.Key)] = record.Partition
 		}
-		r.Same(fmt.Sprintf("the partition of %s", record.Key), record.Partition, home[string(record.Key)])
+		r.RequireEqual(fmt.Sprintf("the partition of %s", record.Key), record.Partition, home[string(record.Key)])
 	}
-	r.Same("keys", len(home), 60)
+	r.RequireEqual("keys", len(home), 60)
 	for p := range 3 {
 		mine := recordsInPartition(p, got)
-		r.Same("a partition without a record", len(mine) == 0, false)
-		r.Same(fmt.Sprintf("offsets in partition %d", p), offsetsOf(mine), offsetRange(0, int64(len(mine))))
-		r.Same(fmt.Sprintf("order in partition %d", p), parseIntValues(r, mine), sorted(parseIntValues(r, mine)))
+		r.RequireEqual("a partition without a record", len(mine) == 0, false)
+		r.RequireEqual(fmt.Sprintf("offsets in partition %d", p), offsetsOf(mine), offsetRange(0, int64(len(mine))))
+		r.RequireEqual(fmt.Sprintf("order in partition %d", p), parseIntValues(r, mine), sorted(parseIntValues(r, mine)))
 	}
 }
 
-func largeRecordScript(c Client, r *Run) {
-	topic := r.Name("large")
-	r.Must(c.CreateTopic(topic, 1, map[string]string{"max.message.bytes": strconv.Itoa(4 << 20)}))
-	big := Record{Value: payload(7, 3<<20)}
-	r.Waits("the acknowledgement of 3 MiB")
-	produce(r, c, topic, []Record{big}, Options{MaxBytes: 10 << 20})
-	r.Waits("the refusal of 5 MiB")
-	_, err := tryProduce(r, c, topic, []Record{{Value: payload(9, 5<<20)}}, Options{MaxBytes: 10 << 20})
+func testLargeRecord(c Client, r *TestRun) {
+	topic := r.UniqueName("large")
+	r.RequireNoError(c.CreateTopic(topic, 1, map[string]string{"max.message.bytes": strconv.Itoa(4 << 20)}))
+	big := Record{Value: generatePayload(7, 3<<20)}
+	r.SetWaitReason("the acknowledgement of 3 MiB")
+	produce(r, c, topic, []Record{big}, ProducerOptions{MaxBytes: 10 << 20})
+	r.SetWaitReason("the refusal of 5 MiB")
+	_, err := tryProduce(r, c, topic, []Record{{Value: generatePayload(9, 5<<20)}}, ProducerOptions{MaxBytes: 10 << 20})
 	refused := "accepted"
 	if err != nil {
 		refused = c.ErrorName(err)
 	}
-	r.Same("what became of 5 MiB", refused, "MESSAGE_TOO_LARGE")
-	produce(r, c, topic, []Record{{Value: []byte("after")}}, Options{})
+	r.RequireEqual("what became of 5 MiB", refused, "MESSAGE_TOO_LARGE")
+	produce(r, c, topic, []Record{{Value: []byte("after")}}, ProducerOptions{})
 	got := readTopic(r, c, topic, 2, 1, false)
-	r.Same("records", len(got), 2)
-	r.Same("3 MiB", got[0].Value, big.Value)
-	r.Same("the record after", string(got[1].Value), "after")
+	r.RequireEqual("records", len(got), 2)
+	r.RequireEqual("3 MiB", got[0].Value, big.Value)
+	r.RequireEqual("the record after", string(got[1].Value), "after")
 }
 
-func recordsReadByAll(r *Run, members []*member) (records []Record) {
+func recordsReadByAll(r *TestRun, members []*groupMember) (records []Record) {
 	for _, m := range members {
 		records = append(records, m.recordsRead(r)...)
 	}
 	return records
 }
 
-// awaitBalanced waits until every partition is assigned to exactly one member and every member
+// awaitBalancedAssignment waits until every partition is assigned to exactly one member and every member
 // has at least one partition.
-func awaitBalanced(r *Run, members []*member, partitions []string) {
-	r.Until(fmt.Sprintf("%d members that share %d partitions", len(members), len(partitions)), 40*time.Second, func() bool {
+func awaitBalancedAssignment(r *TestRun, members []*groupMember, partitions []string) {
+	r.WaitUntil(fmt.Sprintf("%d members that share %d partitions", len(members), len(partitions)), 40*time.Second, func() bool {
 		_ = recordsReadByAll(r, members)
 		var held []string
 		for _, m := range members {
@@ -286,66 +289,66 @@ func awaitBalanced(r *Run, members []*member, partitions []string) {
 	})
 }
 
-func awaitRecords(r *Run, members []*member, want int) {
-	r.Until(fmt.Sprintf("%d records in %d members", want, len(members)), 20*time.Second, func() bool {
+func awaitRecords(r *TestRun, members []*groupMember, want int) {
+	r.WaitUntil(fmt.Sprintf("%d records in %d members", want, len(members)), 20*time.Second, func() bool {
 		return len(recordsReadByAll(r, members)) >= want
 	})
 }
 
-func consumerGroupScript(c Client, r *Run) {
-	topics := []string{r.Name("group-a"), r.Name("group-b")}
+func testConsumerGroup(c Client, r *TestRun) {
+	topics := []string{r.UniqueName("group-a"), r.UniqueName("group-b")}
 	var every, want []string
 	for _, t := range topics {
-		r.Must(c.CreateTopic(t, 2, nil))
+		r.RequireNoError(c.CreateTopic(t, 2, nil))
 		every = append(every, t+"/0", t+"/1")
 		want = append(want, recordValues(numberedRecords(1000, t, 2))...)
 	}
-	pair := []*member{joinGroup(r, c, r.Name("pair"), topics, "classic"), joinGroup(r, c, r.Name("pair"), topics, "classic")}
-	alone := []*member{joinGroup(r, c, r.Name("alone"), topics, "classic")}
-	awaitBalanced(r, pair, every)
-	awaitBalanced(r, alone, every)
+	pair := []*groupMember{joinGroup(r, c, r.UniqueName("pair"), topics, "classic"), joinGroup(r, c, r.UniqueName("pair"), topics, "classic")}
+	alone := []*groupMember{joinGroup(r, c, r.UniqueName("alone"), topics, "classic")}
+	awaitBalancedAssignment(r, pair, every)
+	awaitBalancedAssignment(r, alone, every)
 	for _, t := range topics {
-		produce(r, c, t, numberedRecords(1000, t, 2), Options{})
+		produce(r, c, t, numberedRecords(1000, t, 2), ProducerOptions{})
 	}
 	awaitRecords(r, pair, 2000)
 	awaitRecords(r, alone, 2000)
 	for _, m := range append(pair, alone...) {
 		m.leave(r)
 	}
-	r.Same("what the pair read", sorted(recordValues(recordsReadByAll(r, pair))), sorted(want))
-	r.Same("what the other read", sorted(recordValues(recordsReadByAll(r, alone))), sorted(want))
+	r.RequireEqual("what the pair read", sorted(recordValues(recordsReadByAll(r, pair))), sorted(want))
+	r.RequireEqual("what the other read", sorted(recordValues(recordsReadByAll(r, alone))), sorted(want))
 	for _, g := range []string{"pair", "alone"} {
 		for _, t := range topics {
 			for p := range 2 {
-				at, err := c.Committed(r.Name(g), t, p)
-				r.Must(err)
-				r.Same("committed by "+g, at, int64(500))
+				at, err := c.CommittedOffset(r.UniqueName(g), t, p)
+				r.RequireNoError(err)
+				r.RequireEqual("committed by "+g, at, int64(500))
 			}
 		}
 	}
 }
 
-func rebalanceScript(c Client, r *Run, protocol string) {
-	topic, name := r.Name("moving"), r.Name(protocol)
-	r.Must(c.CreateTopic(topic, 4, nil))
+func testRebalance(c Client, r *TestRun, protocol string) {
+	topic, name := r.UniqueName("moving"), r.UniqueName(protocol)
+	r.RequireNoError(c.CreateTopic(topic, 4, nil))
 	every := []string{topic + "/0", topic + "/1", topic + "/2", topic + "/3"}
 
 	first := joinGroup(r, c, name, []string{topic}, protocol)
-	awaitBalanced(r, []*member{first}, every)
-	produce(r, c, topic, numberedRecords(200, "one", 4), Options{})
-	awaitRecords(r, []*member{first}, 200)
+	awaitBalancedAssignment(r, []*groupMember{first}, every)
+	produce(r, c, topic, numberedRecords(200, "one", 4), ProducerOptions{})
+	awaitRecords(r, []*groupMember{first}, 200)
 
 	second := joinGroup(r, c, name, []string{topic}, protocol)
-	both := []*member{first, second}
-	awaitBalanced(r, both, every)
-	r.Same("partitions of the first", len(first.ownedPartitions()), 2)
-	produce(r, c, topic, numberedRecords(200, "two", 4), Options{})
+	both := []*groupMember{first, second}
+	awaitBalancedAssignment(r, both, every)
+	r.RequireEqual("partitions of the first", len(first.ownedPartitions()), 2)
+	produce(r, c, topic, numberedRecords(200, "two", 4), ProducerOptions{})
 	awaitRecords(r, both, 400)
-	r.Same("records of the second", len(second.recordsRead(r)), 100)
+	r.RequireEqual("records of the second", len(second.recordsRead(r)), 100)
 
 	first.leave(r)
-	awaitBalanced(r, []*member{second}, every)
-	produce(r, c, topic, numberedRecords(200, "three", 4), Options{})
+	awaitBalancedAssignment(r, []*groupMember{second}, every)
+	produce(r, c, topic, numberedRecords(200, "three", 4), ProducerOptions{})
 	awaitRecords(r, both, 600)
 	second.leave(r)
 
@@ -353,136 +356,136 @@ func rebalanceScript(c Client, r *Run, protocol string) {
 	for _, w := range []string{"one", "two", "three"} {
 		want = append(want, recordValues(numberedRecords(200, w, 4))...)
 	}
-	r.Same("what was read", sorted(recordValues(recordsReadByAll(r, both))), sorted(want))
+	r.RequireEqual("what was read", sorted(recordValues(recordsReadByAll(r, both))), sorted(want))
 	for p := range 4 {
 		for _, m := range both {
 			mine := offsetsOf(recordsInPartition(p, m.recordsRead(r)))
-			r.Same(fmt.Sprintf("order in partition %d", p), mine, sorted(mine))
+			r.RequireEqual(fmt.Sprintf("order in partition %d", p), mine, sorted(mine))
 		}
-		at, err := c.Committed(name, topic, p)
-		r.Must(err)
-		r.Same(fmt.Sprintf("committed in partition %d", p), at, int64(150))
+		at, err := c.CommittedOffset(name, topic, p)
+		r.RequireNoError(err)
+		r.RequireEqual(fmt.Sprintf("committed in partition %d", p), at, int64(150))
 	}
 }
 
-func resumeFromCommitScript(c Client, r *Run) {
-	topic, name := r.Name("resume"), r.Name("resume")
-	r.Must(c.CreateTopic(topic, 1, nil))
-	produce(r, c, topic, numberedRecords(100, "r", 1), Options{})
+func testResumeFromCommit(c Client, r *TestRun) {
+	topic, name := r.UniqueName("resume"), r.UniqueName("resume")
+	r.RequireNoError(c.CreateTopic(topic, 1, nil))
+	produce(r, c, topic, numberedRecords(100, "r", 1), ProducerOptions{})
 	part := func(want int, commit int64) []Record {
-		m, err := c.Member(name, []string{topic}, "classic")
-		r.Must(err)
+		m, err := c.NewGroupConsumer(name, []string{topic}, "classic")
+		r.RequireNoError(err)
 		got := pollRecords(r, m, want, topic)
-		r.Must(m.CommitAt(topic, 0, commit))
-		r.Must(m.Close())
-		at, err := c.Committed(name, topic, 0)
-		r.Must(err)
-		r.Same("committed", at, commit)
+		r.RequireNoError(m.CommitOffset(topic, 0, commit))
+		r.RequireNoError(m.Close())
+		at, err := c.CommittedOffset(name, topic, 0)
+		r.RequireNoError(err)
+		r.RequireEqual("committed", at, commit)
 		return got
 	}
-	r.Same("first offset", part(37, 37)[0].Offset, int64(0))
-	r.Same("what came after", recordValues(part(63, 100)), recordValues(numberedRecords(100, "r", 1)[37:]))
+	r.RequireEqual("first offset", part(37, 37)[0].Offset, int64(0))
+	r.RequireEqual("what came after", recordValues(part(63, 100)), recordValues(numberedRecords(100, "r", 1)[37:]))
 }
 
-func offsetsScript(c Client, r *Run) {
-	topic := r.Name("offsets")
-	r.Must(c.CreateTopic(topic, 1, nil))
+func testOffsetLookup(c Client, r *TestRun) {
+	topic := r.UniqueName("offsets")
+	r.RequireNoError(c.CreateTopic(topic, 1, nil))
 	const start = 1_700_000_000_000
 	records := numberedRecords(20, "o", 1)
-	times := r.Part("timestamps", c.Has("timestamps"))
+	times := r.IsPartSupported("timestamps", c.CheckFeatureSupport("timestamps"))
 	for i := range records {
 		if times {
 			records[i].Timestamp = start + int64(i)*1000
 		}
 	}
-	produce(r, c, topic, records, Options{})
-	begin, end, err := c.Offsets(topic, 0)
-	r.Must(err)
-	r.Same("beginning and end", []int64{begin, end}, []int64{0, 20})
+	produce(r, c, topic, records, ProducerOptions{})
+	begin, end, err := c.StartAndEndOffsets(topic, 0)
+	r.RequireNoError(err)
+	r.RequireEqual("beginning and end", []int64{begin, end}, []int64{0, 20})
 	if times {
 		for _, ask := range []struct {
 			what     string
 			ms, want int64
 		}{{"between", start + 5500, 6}, {"exactly", start + 5000, 5}, {"after all", start + 50_000, -1}} {
 			at, err := c.OffsetForTime(topic, 0, ask.ms)
-			r.Must(err)
-			r.Same("offset for a time "+ask.what, at, ask.want)
+			r.RequireNoError(err)
+			r.RequireEqual("offset for a time "+ask.what, at, ask.want)
 		}
 	}
-	reader, err := c.Reader(topic, 1, false, 12)
-	r.Must(err)
+	reader, err := c.NewStandaloneConsumer(topic, 1, false, 12)
+	r.RequireNoError(err)
 	got := pollRecords(r, reader, 8, topic+" from offset 12")
-	r.Must(reader.Close())
-	r.Same("records from offset 12", recordValues(got), recordValues(records[12:]))
+	r.RequireNoError(reader.Close())
+	r.RequireEqual("records from offset 12", recordValues(got), recordValues(records[12:]))
 }
 
-func idempotentProducerScript(c Client, r *Run) {
-	r.Must(c.Has("idempotent"))
-	topic := r.Name("idempotent")
-	r.Must(c.CreateTopic(topic, 2, nil))
-	p, err := c.Producer(Options{Idempotent: true})
-	r.Must(err)
-	r.Waits("5000 acknowledgements")
+func testIdempotentProducer(c Client, r *TestRun) {
+	r.RequireNoError(c.CheckFeatureSupport("idempotent"))
+	topic := r.UniqueName("idempotent")
+	r.RequireNoError(c.CreateTopic(topic, 2, nil))
+	p, err := c.NewProducer(ProducerOptions{Idempotent: true})
+	r.RequireNoError(err)
+	r.SetWaitReason("5000 acknowledgements")
 	for n := range 10 {
 		records := make([]Record, 500)
 		for i := range records {
 			records[i] = Record{Value: fmt.Append(nil, n*500+i), Partition: i % 2}
 		}
 		_, err := p.Send(topic, records)
-		r.Must(err)
+		r.RequireNoError(err)
 	}
-	r.Must(p.Close())
+	r.RequireNoError(p.Close())
 	got := readTopic(r, c, topic, 5000, 2, false)
-	r.Same("records", len(got), 5000)
+	r.RequireEqual("records", len(got), 5000)
 	for partition := range 2 {
 		want := make([]int64, 2500)
 		for i := range want {
 			want[i] = int64(2*i + partition)
 		}
-		r.Same(fmt.Sprintf("partition %d", partition), parseIntValues(r, recordsInPartition(partition, got)), want)
+		r.RequireEqual(fmt.Sprintf("partition %d", partition), parseIntValues(r, recordsInPartition(partition, got)), want)
 	}
 }
 
-func adminScript(c Client, r *Run) {
-	r.Must(c.Has("admin"))
-	topic, name := r.Name("admin"), r.Name("admin")
-	r.Must(c.CreateTopic(topic, 2, map[string]string{"retention.ms": "86400001"}))
+func testAdminOperations(c Client, r *TestRun) {
+	r.RequireNoError(c.CheckFeatureSupport("admin"))
+	topic, name := r.UniqueName("admin"), r.UniqueName("admin")
+	r.RequireNoError(c.CreateTopic(topic, 2, map[string]string{"retention.ms": "86400001"}))
 	partitions := func(want int) func() bool {
-		return func() bool { n, err := c.Partitions(topic); return err == nil && n == want }
+		return func() bool { n, err := c.PartitionCount(topic); return err == nil && n == want }
 	}
-	r.Until("two partitions", 10*time.Second, partitions(2))
-	exists := func() bool { list, err := c.Topics(); r.Must(err); return slices.Contains(list, topic) }
-	r.Same("a topic of that name", exists(), true)
+	r.WaitUntil("two partitions", 10*time.Second, partitions(2))
+	exists := func() bool { list, err := c.Topics(); r.RequireNoError(err); return slices.Contains(list, topic) }
+	r.RequireEqual("a topic of that name", exists(), true)
 	again := "created"
 	if err := c.CreateTopic(topic, 2, nil); err != nil {
 		again = c.ErrorName(err)
 	}
-	r.Same("a second topic of that name", again, "TOPIC_ALREADY_EXISTS")
-	retention := func() string { v, err := c.Config(topic, "retention.ms"); r.Must(err); return v }
-	r.Same("retention.ms", retention(), "86400001")
-	r.Must(c.AlterConfig(topic, "retention.ms", "86400002"))
-	r.Until("the new retention.ms", 10*time.Second, func() bool { return retention() == "86400002" })
-	r.Must(c.AddPartitions(topic, 4))
-	r.Until("four partitions", 10*time.Second, partitions(4))
+	r.RequireEqual("a second topic of that name", again, "TOPIC_ALREADY_EXISTS")
+	retention := func() string { v, err := c.TopicConfig(topic, "retention.ms"); r.RequireNoError(err); return v }
+	r.RequireEqual("retention.ms", retention(), "86400001")
+	r.RequireNoError(c.AlterConfig(topic, "retention.ms", "86400002"))
+	r.WaitUntil("the new retention.ms", 10*time.Second, func() bool { return retention() == "86400002" })
+	r.RequireNoError(c.AddPartitions(topic, 4))
+	r.WaitUntil("four partitions", 10*time.Second, partitions(4))
 
-	produce(r, c, topic, numberedRecords(10, "a", 1), Options{})
+	produce(r, c, topic, numberedRecords(10, "a", 1), ProducerOptions{})
 	left := offsetRange(0, 10)
-	if r.Part("delete records", c.DeleteRecords(topic, 0, 4)) {
+	if r.IsPartSupported("delete records", c.DeleteRecords(topic, 0, 4)) {
 		left = left[4:]
-		begin, end, err := c.Offsets(topic, 0)
-		r.Must(err)
-		r.Same("beginning and end after the deletion", []int64{begin, end}, []int64{4, 10})
+		begin, end, err := c.StartAndEndOffsets(topic, 0)
+		r.RequireNoError(err)
+		r.RequireEqual("beginning and end after the deletion", []int64{begin, end}, []int64{4, 10})
 	}
 	m := joinGroup(r, c, name, []string{topic}, "classic")
-	awaitRecords(r, []*member{m}, len(left))
+	awaitRecords(r, []*groupMember{m}, len(left))
 	m.leave(r)
-	r.Same("records that are left", offsetsOf(m.recordsRead(r)), left)
-	listed := func() bool { list, err := c.Groups(); r.Must(err); return slices.Contains(list, name) }
-	r.Same("the group in the list", listed(), true)
-	if r.Part("delete groups", c.Has("delete groups")) {
-		r.Must(c.DeleteGroup(name))
-		r.Same("the group in the list after its deletion", listed(), false)
+	r.RequireEqual("records that are left", offsetsOf(m.recordsRead(r)), left)
+	listed := func() bool { list, err := c.Groups(); r.RequireNoError(err); return slices.Contains(list, name) }
+	r.RequireEqual("the group in the list", listed(), true)
+	if r.IsPartSupported("delete groups", c.CheckFeatureSupport("delete groups")) {
+		r.RequireNoError(c.DeleteGroup(name))
+		r.RequireEqual("the group in the list after its deletion", listed(), false)
 	}
-	r.Must(c.DeleteTopic(topic))
-	r.Until("the topic to be gone", 10*time.Second, func() bool { return !exists() })
+	r.RequireNoError(c.DeleteTopic(topic))
+	r.WaitUntil("the topic to be gone", 10*time.Second, func() bool { return !exists() })
 }

@@ -2,43 +2,43 @@ package script
 
 import "slices"
 
-// transactionsScript tests committing and aborting transactions, committing offsets within a
+// testTransactions tests committing and aborting transactions, committing offsets within a
 // transaction, and fencing a producer.
-func transactionsScript(c Client, r *Run) {
-	r.Must(c.Has("transactions"))
-	source, topic, name := r.Name("txn-in"), r.Name("txn-out"), r.Name("txn")
-	r.Must(c.CreateTopic(source, 1, nil))
-	r.Must(c.CreateTopic(topic, 1, nil))
-	produce(r, c, source, numberedRecords(10, "in", 1), Options{})
+func testTransactions(c Client, r *TestRun) {
+	r.RequireNoError(c.CheckFeatureSupport("transactions"))
+	source, topic, name := r.UniqueName("txn-in"), r.UniqueName("txn-out"), r.UniqueName("txn")
+	r.RequireNoError(c.CreateTopic(source, 1, nil))
+	r.RequireNoError(c.CreateTopic(topic, 1, nil))
+	produce(r, c, source, numberedRecords(10, "in", 1), ProducerOptions{})
 
-	p, err := c.Producer(Options{TransactionalID: name})
-	r.Must(err)
+	p, err := c.NewProducer(ProducerOptions{TransactionalID: name})
+	r.RequireNoError(err)
 	send := func(p Producer, records []Record) {
-		r.Must(p.Begin())
+		r.RequireNoError(p.BeginTransaction())
 		_, err := p.Send(topic, records)
-		r.Must(err)
+		r.RequireNoError(err)
 	}
-	r.Waits("a first transaction")
+	r.SetWaitReason("a first transaction")
 	send(p, numberedRecords(10, "committed", 1))
-	r.Must(p.Commit())
-	r.Waits("an aborted transaction")
+	r.RequireNoError(p.Commit())
+	r.SetWaitReason("an aborted transaction")
 	send(p, numberedRecords(10, "aborted", 1))
-	r.Must(p.Abort())
+	r.RequireNoError(p.Abort())
 
 	committed := recordValues(numberedRecords(10, "committed", 1))
 	everything := append(slices.Clone(committed), recordValues(numberedRecords(10, "aborted", 1))...)
 	out := checkTransactionalOffsets(c, r, p, send, source, name)
 	committed = append(committed, out...)
 	everything = append(append(everything, out...), "aborted-too-0")
-	r.Same("read committed", recordValues(readTopic(r, c, topic, len(committed), 1, true)), committed)
-	r.Same("read uncommitted", recordValues(readTopic(r, c, topic, len(everything), 1, false)), everything)
+	r.RequireEqual("read committed", recordValues(readTopic(r, c, topic, len(committed), 1, true)), committed)
+	r.RequireEqual("read uncommitted", recordValues(readTopic(r, c, topic, len(everything), 1, false)), everything)
 
-	r.Waits("a second producer with the same id")
-	second, err := c.Producer(Options{TransactionalID: name})
-	r.Must(err)
-	r.Waits("the first producer to be fenced")
+	r.SetWaitReason("a second producer with the same id")
+	second, err := c.NewProducer(ProducerOptions{TransactionalID: name})
+	r.RequireNoError(err)
+	r.SetWaitReason("the first producer to be fenced")
 	outcome := "not fenced"
-	err = p.Begin()
+	err = p.BeginTransaction()
 	if err == nil {
 		_, err = p.Send(topic, numberedRecords(1, "fenced", 1))
 	}
@@ -47,49 +47,49 @@ func transactionsScript(c Client, r *Run) {
 	}
 	if err != nil {
 		outcome = err.Error()
-		if c.Fenced(err) {
+		if c.IsFencedError(err) {
 			outcome = "fenced"
 		}
 	}
-	r.Same("the first producer", outcome, "fenced")
+	r.RequireEqual("the first producer", outcome, "fenced")
 	send(second, numberedRecords(1, "second", 1))
-	r.Must(second.Commit())
-	r.Must(second.Close())
+	r.RequireNoError(second.Commit())
+	r.RequireNoError(second.Close())
 	_ = p.Close() // It may return the fencing error again.
 	committed = append(committed, "second-0")
-	r.Same("read committed at last", recordValues(readTopic(r, c, topic, len(committed), 1, true)), committed)
+	r.RequireEqual("read committed at last", recordValues(readTopic(r, c, topic, len(committed), 1, true)), committed)
 }
 
 // checkTransactionalOffsets sends a group's offsets in two transactions, one committed and one
 // aborted. It returns the record values of the committed transaction.
-func checkTransactionalOffsets(c Client, r *Run, p Producer, send func(Producer, []Record), source, name string) []string {
+func checkTransactionalOffsets(c Client, r *TestRun, p Producer, send func(Producer, []Record), source, name string) []string {
 	at := func() int64 {
-		offset, err := c.Committed(name, source, 0)
-		r.Must(err)
+		offset, err := c.CommittedOffset(name, source, 0)
+		r.RequireNoError(err)
 		return offset
 	}
-	m, err := c.Member(name, []string{source}, "classic")
-	r.Must(err)
+	m, err := c.NewGroupConsumer(name, []string{source}, "classic")
+	r.RequireNoError(err)
 	got := pollRecords(r, m, 10, source)
 	out := make([]Record, len(got))
 	for i, record := range got {
 		out[i] = Record{Value: append([]byte("out-"), record.Value...)}
 	}
-	r.Waits("a transaction with offsets")
+	r.SetWaitReason("a transaction with offsets")
 	send(p, out)
-	r.Must(p.SendOffset(m, name, source, 0, 7))
-	r.Must(p.Commit())
-	r.Must(m.Close())
-	r.Same("offset committed in the transaction", at(), int64(7))
+	r.RequireNoError(p.SendOffsetToTransaction(m, name, source, 0, 7))
+	r.RequireNoError(p.Commit())
+	r.RequireNoError(m.Close())
+	r.RequireEqual("offset committed in the transaction", at(), int64(7))
 
-	r.Waits("an aborted transaction with offsets")
-	m, err = c.Member(name, []string{source}, "classic")
-	r.Must(err)
-	r.Same("where the group went on", offsetsOf(pollRecords(r, m, 3, source)), offsetRange(7, 10))
+	r.SetWaitReason("an aborted transaction with offsets")
+	m, err = c.NewGroupConsumer(name, []string{source}, "classic")
+	r.RequireNoError(err)
+	r.RequireEqual("where the group went on", offsetsOf(pollRecords(r, m, 3, source)), offsetRange(7, 10))
 	send(p, numberedRecords(1, "aborted-too", 1))
-	r.Must(p.SendOffset(m, name, source, 0, 10))
-	r.Must(p.Abort())
-	r.Must(m.Close())
-	r.Same("offset after the abort", at(), int64(7))
+	r.RequireNoError(p.SendOffsetToTransaction(m, name, source, 0, 10))
+	r.RequireNoError(p.Abort())
+	r.RequireNoError(m.Close())
+	r.RequireEqual("offset after the abort", at(), int64(7))
 	return recordValues(out)
 }

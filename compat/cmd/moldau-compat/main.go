@@ -105,7 +105,7 @@ func (o options) runScenarios(ctx context.Context, out, progress io.Writer) erro
 		return listScenarios(out, scenarios)
 	case o.bootstrap == "":
 		return errors.New("--bootstrap HOST:PORT is required")
-	case o.release != "" && !compat.ValidRelease(o.release):
+	case o.release != "" && !compat.IsValidKafkaRelease(o.release):
 		return fmt.Errorf("--release %s: want a release of Kafka, such as 3.9", o.release)
 	case !slices.Contains([]string{"table", "json", "junit", "html"}, o.format):
 		return fmt.Errorf("--format %s: want table, json, junit or html", o.format)
@@ -128,7 +128,7 @@ func (o options) runScenarios(ctx context.Context, out, progress io.Writer) erro
 	if err := write(out); err != nil {
 		return err
 	}
-	if report.Failed() {
+	if report.HasFailures() {
 		return errFailed
 	}
 	return nil
@@ -144,16 +144,16 @@ func (o options) selectScenarios(all []compat.Scenario) []compat.Scenario {
 
 func listScenarios(out io.Writer, scenarios []compat.Scenario) error {
 	for _, s := range scenarios {
-		if _, err := fmt.Fprintf(out, "%s\n    %s%s\n", s.ID, s.Says, formatSince(s)); err != nil {
+		if _, err := fmt.Fprintf(out, "%s\n    %s%s\n", s.ID, s.Says, formatMinKafkaRelease(s)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// formatSince formats the note "(since Kafka X)", where X is the first release with the
+// formatMinKafkaRelease formats the note "(since Kafka X)", where X is the first release with the
 // behavior that the scenario expects.
-func formatSince(s compat.Scenario) string {
+func formatMinKafkaRelease(s compat.Scenario) string {
 	if s.Since == "" {
 		return ""
 	}
@@ -212,10 +212,10 @@ func (o options) printDifferences(out io.Writer, here, there *compat.Report) err
 	return err
 }
 
-func differencesTable(here, there *compat.Report, ds []compat.Difference) string {
+func differencesTable(here, there *compat.Report, ds []compat.ResultDifference) string {
 	var b strings.Builder
 	for _, d := range ds {
-		fmt.Fprintf(&b, "%s\n    %s: %s %s\n    %s: %s %s\n", d.ID, here.Broker(), d.Here, d.HereWhy, there.Broker(), d.There, d.ThereWhy)
+		fmt.Fprintf(&b, "%s\n    %s: %s %s\n    %s: %s %s\n", d.ID, here.BrokerName(), d.Here, d.HereWhy, there.BrokerName(), d.There, d.ThereWhy)
 	}
 	fmt.Fprintf(&b, "%d of %d scenarios end differently\n", len(ds), len(here.Results))
 	return b.String()

@@ -13,39 +13,41 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// Cutter makes connections and can break them at the worst moment for a producer: after the
+// DisconnectingDialer makes connections and can break them at the worst moment for a producer: after the
 // broker has appended the records, and before the client gets the response.
-type Cutter struct {
+type DisconnectingDialer struct {
 	dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	ctx  context.Context //nolint:containedctx // The scenario's context, for clients that dial without one.
 	Left atomic.Int32    // How many connections to break.
 	Cuts atomic.Int32    // How many connections have been broken.
 }
 
-// NewCutter returns a Cutter that breaks no connection until Left is set.
-func NewCutter(t *scenario.T) *Cutter { return &Cutter{dial: t.DialContext, ctx: t.Context()} }
+// NewDisconnectingDialer returns a DisconnectingDialer that breaks no connection until Left is set.
+func NewDisconnectingDialer(t *scenario.T) *DisconnectingDialer {
+	return &DisconnectingDialer{dial: t.DialContext, ctx: t.Context()}
+}
 
 // DialContext makes a connection.
-func (c *Cutter) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+func (c *DisconnectingDialer) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := c.dial(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
-	return &cutConn{Conn: conn, cutter: c}, nil
+	return &disconnectingConn{Conn: conn, cutter: c}, nil
 }
 
 // Dial is DialContext in the form that golang.org/x/net/proxy needs for sarama.
-func (c *Cutter) Dial(network, addr string) (net.Conn, error) {
+func (c *DisconnectingDialer) Dial(network, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, 10*time.Second)
 	defer cancel()
 	return c.DialContext(ctx, network, addr)
 }
 
-// cutConn is a connection that fails instead of returning the response to a Produce request,
-// as long as Cutter.Left is positive.
-type cutConn struct {
+// disconnectingConn is a connection that fails instead of returning the response to a Produce request,
+// as long as DisconnectingDialer.Left is positive.
+type disconnectingConn struct {
 	net.Conn
-	cutter *Cutter
+	cutter *DisconnectingDialer
 
 	mu      sync.Mutex
 	doomed  bool
@@ -55,7 +57,7 @@ type cutConn struct {
 
 // Write forwards b and parses the API key of each request, even if the request is split across
 // several writes.
-func (c *cutConn) Write(b []byte) (int, error) {
+func (c *disconnectingConn) Write(b []byte) (int, error) {
 	c.mu.Lock()
 	for in := b; len(in) > 0; {
 		if c.rest == 0 && len(c.request) == 6 {
@@ -81,7 +83,7 @@ func (c *cutConn) Write(b []byte) (int, error) {
 
 // Read waits for a response before it breaks the connection, because then the broker has
 // certainly appended the records.
-func (c *cutConn) Read(b []byte) (int, error) {
+func (c *disconnectingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.mu.Lock()
 	defer c.mu.Unlock()

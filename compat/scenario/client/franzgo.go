@@ -12,9 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// Franz returns a client of franz-go with short timers. It is closed at the end of the
+// NewFranzGo returns a client of franz-go with short timers. It is closed at the end of the
 // scenario.
-func Franz(t *scenario.T, opts ...kgo.Opt) *kgo.Client {
+func NewFranzGo(t *scenario.T, opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(t.Addr()), kgo.Dialer(t.DialContext), kgo.ClientID("moldau-compat"),
 		kgo.MetadataMinAge(50 * time.Millisecond), kgo.FetchMaxWait(100 * time.Millisecond),
@@ -27,8 +27,8 @@ func Franz(t *scenario.T, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// FranzReads polls until it has n records.
-func FranzReads(t *scenario.T, cl *kgo.Client, n int) (got []*kgo.Record) {
+// FranzPollRecords polls until it has n records.
+func FranzPollRecords(t *scenario.T, cl *kgo.Client, n int) (got []*kgo.Record) {
 	for len(got) < n {
 		fetches := cl.PollFetches(t.Context())
 		if t.Context().Err() != nil {
@@ -42,29 +42,29 @@ func FranzReads(t *scenario.T, cl *kgo.Client, n int) (got []*kgo.Record) {
 	return got
 }
 
-// NumbersFrom returns n consecutive numbers as strings.
-func NumbersFrom(from, n int) (all []string) {
+// ConsecutiveNumbers returns n consecutive numbers as strings.
+func ConsecutiveNumbers(from, n int) (all []string) {
 	for i := range n {
 		all = append(all, strconv.Itoa(from+i))
 	}
 	return all
 }
 
-// FranzValues returns the values of records as strings.
-func FranzValues(records []*kgo.Record) (all []string) {
+// FranzRecordValues returns the values of records as strings.
+func FranzRecordValues(records []*kgo.Record) (all []string) {
 	for _, r := range records {
 		all = append(all, string(r.Value))
 	}
 	return all
 }
 
-// Holding records which partitions a member of a group owns and which were revoked.
-type Holding struct {
+// AssignmentTracker records which partitions a member of a group owns and which were revoked.
+type AssignmentTracker struct {
 	mu            sync.Mutex
 	held, revoked []int32 // Partitions of one topic.
 }
 
-func (h *Holding) onPartitionsAssigned(_ context.Context, _ *kgo.Client, more map[string][]int32) {
+func (h *AssignmentTracker) onPartitionsAssigned(_ context.Context, _ *kgo.Client, more map[string][]int32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, ps := range more {
@@ -73,7 +73,7 @@ func (h *Holding) onPartitionsAssigned(_ context.Context, _ *kgo.Client, more ma
 	slices.Sort(h.held)
 }
 
-func (h *Holding) onPartitionsRevoked(_ context.Context, _ *kgo.Client, less map[string][]int32) {
+func (h *AssignmentTracker) onPartitionsRevoked(_ context.Context, _ *kgo.Client, less map[string][]int32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, ps := range less {
@@ -83,15 +83,15 @@ func (h *Holding) onPartitionsRevoked(_ context.Context, _ *kgo.Client, less map
 	slices.Sort(h.revoked)
 }
 
-// Now returns copies of the lists of currently owned partitions and of revoked partitions.
-func (h *Holding) Now() (held, revoked []int32) {
+// OwnedAndRevoked returns copies of the lists of currently owned partitions and of revoked partitions.
+func (h *AssignmentTracker) OwnedAndRevoked() (held, revoked []int32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Clone(h.held), slices.Clone(h.revoked)
 }
 
-// Opts returns the client options for a member of a group.
-func (h *Holding) Opts(group, topic string, more ...kgo.Opt) []kgo.Opt {
+// ClientOptions returns the client options for a member of a group.
+func (h *AssignmentTracker) ClientOptions(group, topic string, more ...kgo.Opt) []kgo.Opt {
 	return append([]kgo.Opt{
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit(),
 		kgo.HeartbeatInterval(200 * time.Millisecond), kgo.SessionTimeout(10 * time.Second),

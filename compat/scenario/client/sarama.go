@@ -13,8 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// SaramaUser creates sarama clients that use the protocol versions of one Kafka release.
-type SaramaUser struct {
+// SaramaFixture creates sarama clients that use the protocol versions of one Kafka release.
+type SaramaFixture struct {
 	T       *scenario.T
 	Release sarama.KafkaVersion
 }
@@ -23,11 +23,11 @@ type SaramaUser struct {
 // an intermediate and a recent one.
 var SaramaReleases = []sarama.KafkaVersion{sarama.V1_0_0_0, sarama.V2_8_0_0, sarama.V4_0_0_0}
 
-// Config returns a configuration with short timers.
-func (s *SaramaUser) Config() *sarama.Config {
+// NewConfig returns a configuration with short timers.
+func (s *SaramaFixture) NewConfig() *sarama.Config {
 	c := sarama.NewConfig()
 	c.Version, c.ClientID = s.Release, "moldau-compat"
-	c.Net.Proxy.Enable, c.Net.Proxy.Dialer = true, NewCutter(s.T)
+	c.Net.Proxy.Enable, c.Net.Proxy.Dialer = true, NewDisconnectingDialer(s.T)
 	c.Net.MaxOpenRequests = 1
 	c.Metadata.Retry.Backoff = 50 * time.Millisecond
 	c.Metadata.AllowAutoTopicCreation = false
@@ -43,43 +43,43 @@ func (s *SaramaUser) Config() *sarama.Config {
 	return c
 }
 
-// NoError fails the scenario if err is not nil.
-func (s *SaramaUser) NoError(what string, err error) {
+// RequireNoError fails the scenario if err is not nil.
+func (s *SaramaFixture) RequireNoError(what string, err error) {
 	if err != nil {
 		s.T.Fatalf("%s: %v", what, err)
 	}
 }
 
-// AtEnd calls closing at the end of the scenario and ignores its error.
-func (s *SaramaUser) AtEnd(closing func() error) { s.T.Cleanup(func() { _ = closing() }) }
+// CloseOnCleanup calls closing at the end of the scenario and ignores its error.
+func (s *SaramaFixture) CloseOnCleanup(closing func() error) { s.T.Cleanup(func() { _ = closing() }) }
 
-// Seed returns the bootstrap address.
-func (s *SaramaUser) Seed() []string { return []string{s.T.Addr()} }
+// BootstrapAddrs returns the bootstrap address.
+func (s *SaramaFixture) BootstrapAddrs() []string { return []string{s.T.Addr()} }
 
-// Producer returns a producer that is closed at the end of the scenario.
-func (s *SaramaUser) Producer(c *sarama.Config) sarama.SyncProducer {
-	p, err := sarama.NewSyncProducer(s.Seed(), c)
-	s.NoError("a producer", err)
-	s.AtEnd(p.Close)
+// NewProducer returns a producer that is closed at the end of the scenario.
+func (s *SaramaFixture) NewProducer(c *sarama.Config) sarama.SyncProducer {
+	p, err := sarama.NewSyncProducer(s.BootstrapAddrs(), c)
+	s.RequireNoError("a producer", err)
+	s.CloseOnCleanup(p.Close)
 	return p
 }
 
-// Write produces consecutive numbers, to each partition in turn.
-func (s *SaramaUser) Write(p sarama.SyncProducer, topic string, partitions, from, n int) {
+// ProduceNumbers produces consecutive numbers, to each partition in turn.
+func (s *SaramaFixture) ProduceNumbers(p sarama.SyncProducer, topic string, partitions, from, n int) {
 	var all []*sarama.ProducerMessage
 	for i := range n {
 		all = append(all, &sarama.ProducerMessage{Topic: topic, Partition: int32(i % partitions), Value: sarama.StringEncoder(strconv.Itoa(from + i))})
 	}
-	s.NoError("produce", p.SendMessages(all))
+	s.RequireNoError("produce", p.SendMessages(all))
 }
 
-// Read reads n records of a partition from an offset.
-func (s *SaramaUser) Read(c *sarama.Config, topic string, at int64, n int) (got []*sarama.ConsumerMessage) {
-	consumer, err := sarama.NewConsumer(s.Seed(), c)
-	s.NoError("a consumer", err)
-	s.AtEnd(consumer.Close)
+// ReadRecords reads n records of a partition from an offset.
+func (s *SaramaFixture) ReadRecords(c *sarama.Config, topic string, at int64, n int) (got []*sarama.ConsumerMessage) {
+	consumer, err := sarama.NewConsumer(s.BootstrapAddrs(), c)
+	s.RequireNoError("a consumer", err)
+	s.CloseOnCleanup(consumer.Close)
 	partition, err := consumer.ConsumePartition(topic, 0, at)
-	s.NoError("consume", err)
+	s.RequireNoError("consume", err)
 	for len(got) < n {
 		select {
 		case m := <-partition.Messages():
@@ -90,12 +90,12 @@ func (s *SaramaUser) Read(c *sarama.Config, topic string, at int64, n int) (got 
 			s.T.Fatalf("%d of %d records came", len(got), n)
 		}
 	}
-	s.NoError("end of consuming", partition.Close())
+	s.RequireNoError("end of consuming", partition.Close())
 	return got
 }
 
-// SaramaValues returns the values of records as strings.
-func SaramaValues(records []*sarama.ConsumerMessage) (all []string) {
+// SaramaRecordValues returns the values of records as strings.
+func SaramaRecordValues(records []*sarama.ConsumerMessage) (all []string) {
 	for _, r := range records {
 		all = append(all, string(r.Value))
 	}
@@ -113,10 +113,10 @@ type SaramaMember struct {
 	held    int
 }
 
-// Member returns a member that joins the group and reads records in the background.
-func (s *SaramaUser) Member(group, topic string) *SaramaMember {
-	g, err := sarama.NewConsumerGroup(s.Seed(), group, s.Config())
-	s.NoError("a member", err)
+// NewGroupMember returns a member that joins the group and reads records in the background.
+func (s *SaramaFixture) NewGroupMember(group, topic string) *SaramaMember {
+	g, err := sarama.NewConsumerGroup(s.BootstrapAddrs(), group, s.NewConfig())
+	s.RequireNoError("a member", err)
 	m := &SaramaMember{got: make(chan *sarama.ConsumerMessage, 1000), fail: make(chan error, 1)}
 	ctx, cancel := context.WithCancel(s.T.Context())
 	var running sync.WaitGroup
@@ -167,7 +167,7 @@ func (m *SaramaMember) setSession(session sarama.ConsumerGroupSession) error {
 	return nil
 }
 
-// ConsumeClaim implements sarama.ConsumerGroupHandler. It passes the records to Take.
+// ConsumeClaim implements sarama.ConsumerGroupHandler. It passes the records to ReadMemberRecords.
 func (m *SaramaMember) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
 	for record := range claim.Messages() {
 		select {
@@ -196,9 +196,9 @@ func (m *SaramaMember) Commit(records []*sarama.ConsumerMessage) {
 	m.session.Commit()
 }
 
-// Hold waits until each member owns the wanted number of partitions.
-func (s *SaramaUser) Hold(members []*SaramaMember, want ...int) {
-	s.T.Until(fmt.Sprint("members to own ", want, " partitions"), func() bool {
+// WaitForAssignments waits until each member owns the wanted number of partitions.
+func (s *SaramaFixture) WaitForAssignments(members []*SaramaMember, want ...int) {
+	s.T.WaitUntil(fmt.Sprint("members to own ", want, " partitions"), func() bool {
 		var have []int
 		for _, m := range members {
 			have = append(have, m.ownedPartitionCount())
@@ -210,7 +210,7 @@ func (s *SaramaUser) Hold(members []*SaramaMember, want ...int) {
 }
 
 // failOnMemberError fails the scenario if the member has failed.
-func (s *SaramaUser) failOnMemberError(m *SaramaMember) {
+func (s *SaramaFixture) failOnMemberError(m *SaramaMember) {
 	select {
 	case err := <-m.fail:
 		s.T.Fatalf("a member: %v", err)
@@ -218,8 +218,8 @@ func (s *SaramaUser) failOnMemberError(m *SaramaMember) {
 	}
 }
 
-// Take returns the next n records of a member.
-func (s *SaramaUser) Take(m *SaramaMember, n int) (got []*sarama.ConsumerMessage) {
+// ReadMemberRecords returns the next n records of a member.
+func (s *SaramaFixture) ReadMemberRecords(m *SaramaMember, n int) (got []*sarama.ConsumerMessage) {
 	for len(got) < n {
 		select {
 		case r := <-m.got:

@@ -13,10 +13,10 @@ import (
 
 // electScenarios test ElectLeaders.
 var electScenarios = []scenario.Scenario{
-	{ID: "admin.elect.not-needed", Says: "ElectLeaders returns ELECTION_NOT_NEEDED for a partition whose preferred leader leads, and leaves it out if the request names no partitions.", Refs: []string{"KIP-460"}, Run: electNotNeeded},
-	{ID: "admin.elect.unknown", Says: "ElectLeaders returns UNKNOWN_TOPIC_OR_PARTITION for a partition that does not exist.", Refs: []string{"KIP-460"}, Run: electUnknownPartition},
-	{ID: "admin.elect.type", Says: "ElectLeaders returns INVALID_REQUEST for an unknown type of election, at the top and for each partition.", Refs: []string{"KIP-460"}, Run: electRejectsUnknownType},
-	{ID: "admin.elect.whole-answer", Says: "In every version ElectLeaders returns a code and a message for each partition.", Refs: []string{"KIP-460"}, Run: checkElectLeadersResponse},
+	{ID: "admin.elect.not-needed", Says: "ElectLeaders returns ELECTION_NOT_NEEDED for a partition whose preferred leader leads, and leaves it out if the request names no partitions.", Refs: []string{"KIP-460"}, Run: testElectionNotNeeded},
+	{ID: "admin.elect.unknown", Says: "ElectLeaders returns UNKNOWN_TOPIC_OR_PARTITION for a partition that does not exist.", Refs: []string{"KIP-460"}, Run: testElectUnknownPartition},
+	{ID: "admin.elect.type", Says: "ElectLeaders returns INVALID_REQUEST for an unknown type of election, at the top and for each partition.", Refs: []string{"KIP-460"}, Run: testElectRejectsUnknownType},
+	{ID: "admin.elect.whole-answer", Says: "In every version ElectLeaders returns a code and a message for each partition.", Refs: []string{"KIP-460"}, Run: testElectLeadersResponse},
 }
 
 func electLeaders(t *scenario.T, version int16, kind int8, topics map[string][]int32) *kmsg.ElectLeadersResponse {
@@ -27,64 +27,64 @@ func electLeaders(t *scenario.T, version int16, kind int8, topics map[string][]i
 		rt.Topic, rt.Partitions = name, partitions
 		req.Topics = append(req.Topics, rt)
 	}
-	return scenario.Ask[*kmsg.ElectLeadersResponse](t, version, req)
+	return scenario.RoundTrip[*kmsg.ElectLeadersResponse](t, version, req)
 }
 
-func electNotNeeded(t *scenario.T) {
-	topic := t.Topic(2)
-	t.Each(kmsg.ElectLeaders, 0, 2, func(v int16) {
+func testElectionNotNeeded(t *scenario.T) {
+	topic := t.NewTopic(2)
+	t.ForEachVersion(kmsg.ElectLeaders, 0, 2, func(v int16) {
 		for kind := range int8(2) {
 			if v == 0 && kind > 0 {
 				continue
 			}
 			resp := electLeaders(t, v, kind, map[string][]int32{topic: {0, 1}})
-			t.OK("elect", resp.ErrorCode)
-			rt := scenario.One(t, "topics", resp.Topics)
-			scenario.Equal(t, "partitions", len(rt.Partitions), 2)
+			t.RequireNoErrorCode("elect", resp.ErrorCode)
+			rt := scenario.RequireSingle(t, "topics", resp.Topics)
+			scenario.RequireEqual(t, "partitions", len(rt.Partitions), 2)
 			for _, p := range rt.Partitions {
-				t.Code(fmt.Sprint("partition ", p.Partition), p.ErrorCode, kerr.ElectionNotNeeded)
+				t.RequireErrorCode(fmt.Sprint("partition ", p.Partition), p.ErrorCode, kerr.ElectionNotNeeded)
 			}
 		}
 		resp := electLeaders(t, v, 0, nil)
-		t.OK("elect all", resp.ErrorCode)
+		t.RequireNoErrorCode("elect all", resp.ErrorCode)
 		for _, rt := range resp.Topics {
 			if rt.Topic == topic {
-				scenario.Equal(t, "partitions told", len(rt.Partitions), 0)
+				scenario.RequireEqual(t, "partitions told", len(rt.Partitions), 0)
 			}
 		}
 	})
 }
 
-func electUnknownPartition(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.ElectLeaders, 0, 2, func(v int16) {
-		for name, partition := range map[string]int32{topic: 7, t.Name("missing"): 0} {
+func testElectUnknownPartition(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.ElectLeaders, 0, 2, func(v int16) {
+		for name, partition := range map[string]int32{topic: 7, t.UniqueName("missing"): 0} {
 			resp := electLeaders(t, v, 0, map[string][]int32{name: {partition}})
-			p := scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions)
-			t.Code(name, p.ErrorCode, kerr.UnknownTopicOrPartition)
+			p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+			t.RequireErrorCode(name, p.ErrorCode, kerr.UnknownTopicOrPartition)
 		}
 	})
 }
 
-func electRejectsUnknownType(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.ElectLeaders, 1, 2, func(v int16) {
-		for _, name := range []string{topic, t.Name("missing")} {
+func testElectRejectsUnknownType(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.ElectLeaders, 1, 2, func(v int16) {
+		for _, name := range []string{topic, t.UniqueName("missing")} {
 			resp := electLeaders(t, v, 2, map[string][]int32{name: {0}})
-			t.Code("elect", resp.ErrorCode, kerr.InvalidRequest)
-			p := scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions)
-			t.Code("partition", p.ErrorCode, kerr.InvalidRequest)
-			t.Contains("message", p.ErrorMessage, "2")
+			t.RequireErrorCode("elect", resp.ErrorCode, kerr.InvalidRequest)
+			p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+			t.RequireErrorCode("partition", p.ErrorCode, kerr.InvalidRequest)
+			t.RequireContains("message", p.ErrorMessage, "2")
 		}
 		resp := electLeaders(t, v, 2, nil)
-		t.Code("elect all", resp.ErrorCode, kerr.InvalidRequest)
-		scenario.Equal(t, "topics", len(resp.Topics), 0)
+		t.RequireErrorCode("elect all", resp.ErrorCode, kerr.InvalidRequest)
+		scenario.RequireEqual(t, "topics", len(resp.Topics), 0)
 	})
 }
 
-func checkElectLeadersResponse(t *scenario.T) {
-	topic, missing := t.Topic(2), t.Name("missing")
-	t.Each(kmsg.ElectLeaders, 0, 2, func(v int16) {
+func testElectLeadersResponse(t *scenario.T) {
+	topic, missing := t.NewTopic(2), t.UniqueName("missing")
+	t.ForEachVersion(kmsg.ElectLeaders, 0, 2, func(v int16) {
 		got := electLeaders(t, v, 0, map[string][]int32{topic: {0, 2, -1}, missing: {0}})
 		answered := func(n int32, e *kerr.Error, says string) kmsg.ElectLeadersResponseTopicPartition {
 			return kmsg.ElectLeadersResponseTopicPartition{Partition: n, ErrorCode: e.Code, ErrorMessage: &says}
@@ -104,6 +104,6 @@ func checkElectLeadersResponse(t *scenario.T) {
 				slices.SortFunc(rt.Partitions, func(a, b kmsg.ElectLeadersResponseTopicPartition) int { return int(a.Partition - b.Partition) })
 			}
 		}
-		scenario.EqualFields(t, "ElectLeaders", got, want)
+		scenario.RequireEqualFields(t, "ElectLeaders", got, want)
 	})
 }

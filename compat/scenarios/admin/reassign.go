@@ -12,14 +12,14 @@ import (
 
 // reassignScenarios test reassignments.
 var reassignScenarios = []scenario.Scenario{
-	{ID: "admin.reassign.none", Says: "Without a reassignment none is listed and none can be cancelled.", Refs: []string{"KIP-455"}, Run: noReassignmentInProgress},
-	{ID: "admin.reassign.errors", Says: "Reassignments to unknown brokers, of unknown topics or to no replicas are rejected.", Refs: []string{"KIP-455"}, Run: reassignErrors},
-	{ID: "admin.reassign.same", Says: "A reassignment to the current replicas is complete at once.", Refs: []string{"KIP-455"}, Run: reassignToSameReplicas},
-	{ID: "admin.reassign.factor", Says: "From version 1 a request can forbid a change of the replication factor, and the response repeats this flag.", Refs: []string{"KIP-860"}, Since: "4.1", Run: reassignReplicationFactorFlag},
-	{ID: "admin.reassign.whole-answer", Says: "AlterPartitionReassignments returns a code and a message for each partition; ListPartitionReassignments returns the running ones.", Refs: []string{"KIP-455"}, Run: checkReassignResponses},
+	{ID: "admin.reassign.none", Says: "Without a reassignment none is listed and none can be cancelled.", Refs: []string{"KIP-455"}, Run: testNoReassignmentInProgress},
+	{ID: "admin.reassign.errors", Says: "Reassignments to unknown brokers, of unknown topics or to no replicas are rejected.", Refs: []string{"KIP-455"}, Run: testReassignErrors},
+	{ID: "admin.reassign.same", Says: "A reassignment to the current replicas is complete at once.", Refs: []string{"KIP-455"}, Run: testReassignToSameReplicas},
+	{ID: "admin.reassign.factor", Says: "From version 1 a request can forbid a change of the replication factor, and the response repeats this flag.", Refs: []string{"KIP-860"}, Since: "4.1", Run: testReassignReplicationFactorFlag},
+	{ID: "admin.reassign.whole-answer", Says: "AlterPartitionReassignments returns a code and a message for each partition; ListPartitionReassignments returns the running ones.", Refs: []string{"KIP-455"}, Run: testReassignResponses},
 }
 
-func reassign(t *scenario.T, version int16, topic string, partition int32, replicas []int32) int16 {
+func reassignPartition(t *scenario.T, version int16, topic string, partition int32, replicas []int32) int16 {
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
 	rt.Topic = topic
@@ -27,79 +27,79 @@ func reassign(t *scenario.T, version int16, topic string, partition int32, repli
 	rp.Partition, rp.Replicas = partition, replicas
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
-	resp := scenario.Ask[*kmsg.AlterPartitionAssignmentsResponse](t, version, req)
-	t.OK("reassign", resp.ErrorCode)
-	return scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions).ErrorCode
+	resp := scenario.RoundTrip[*kmsg.AlterPartitionAssignmentsResponse](t, version, req)
+	t.RequireNoErrorCode("reassign", resp.ErrorCode)
+	return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode
 }
 
-func noReassignmentInProgress(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
-		t.Code("cancel", reassign(t, v, topic, 0, nil), kerr.NoReassignmentInProgress)
+func testNoReassignmentInProgress(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
+		t.RequireErrorCode("cancel", reassignPartition(t, v, topic, 0, nil), kerr.NoReassignmentInProgress)
 	})
-	t.Each(kmsg.ListPartitionReassignments, 0, 0, func(v int16) {
+	t.ForEachVersion(kmsg.ListPartitionReassignments, 0, 0, func(v int16) {
 		req := kmsg.NewPtrListPartitionReassignmentsRequest()
 		rt := kmsg.NewListPartitionReassignmentsRequestTopic()
 		rt.Topic, rt.Partitions = topic, []int32{0}
 		req.Topics = append(req.Topics, rt)
-		resp := scenario.Ask[*kmsg.ListPartitionReassignmentsResponse](t, v, req)
-		t.OK("list", resp.ErrorCode)
-		scenario.Equal(t, "topics", len(resp.Topics), 0)
+		resp := scenario.RoundTrip[*kmsg.ListPartitionReassignmentsResponse](t, v, req)
+		t.RequireNoErrorCode("list", resp.ErrorCode)
+		scenario.RequireEqual(t, "topics", len(resp.Topics), 0)
 		req.Topics = nil
-		for _, rt := range scenario.Ask[*kmsg.ListPartitionReassignmentsResponse](t, v, req).Topics {
-			scenario.Equal(t, "the topic is in the response", rt.Topic == topic, false)
+		for _, rt := range scenario.RoundTrip[*kmsg.ListPartitionReassignmentsResponse](t, v, req).Topics {
+			scenario.RequireEqual(t, "the topic is in the response", rt.Topic == topic, false)
 		}
 	})
 }
 
-func reassignErrors(t *scenario.T) {
-	topic := t.Topic(1)
-	node := t.Node()
-	t.Each(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
-		t.Code("unknown broker", reassign(t, v, topic, 0, []int32{node + 1000}), kerr.InvalidReplicaAssignment)
-		t.Code("no replicas", reassign(t, v, topic, 0, []int32{}), kerr.InvalidReplicaAssignment)
-		t.Code("the same broker twice", reassign(t, v, topic, 0, []int32{node, node}), kerr.InvalidReplicaAssignment)
-		t.Code("unknown partition", reassign(t, v, topic, 5, []int32{node}), kerr.UnknownTopicOrPartition)
-		t.Code("unknown topic", reassign(t, v, t.Name("missing"), 0, []int32{node}), kerr.UnknownTopicOrPartition)
+func testReassignErrors(t *scenario.T) {
+	topic := t.NewTopic(1)
+	node := t.NodeID()
+	t.ForEachVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
+		t.RequireErrorCode("unknown broker", reassignPartition(t, v, topic, 0, []int32{node + 1000}), kerr.InvalidReplicaAssignment)
+		t.RequireErrorCode("no replicas", reassignPartition(t, v, topic, 0, []int32{}), kerr.InvalidReplicaAssignment)
+		t.RequireErrorCode("the same broker twice", reassignPartition(t, v, topic, 0, []int32{node, node}), kerr.InvalidReplicaAssignment)
+		t.RequireErrorCode("unknown partition", reassignPartition(t, v, topic, 5, []int32{node}), kerr.UnknownTopicOrPartition)
+		t.RequireErrorCode("unknown topic", reassignPartition(t, v, t.UniqueName("missing"), 0, []int32{node}), kerr.UnknownTopicOrPartition)
 	})
 }
 
-func reassignToSameReplicas(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
-		t.OK("reassign", reassign(t, v, topic, 0, t.Replicas()))
-		t.Append(topic, scenario.PlainBatch("a"))
+func testReassignToSameReplicas(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
+		t.RequireNoErrorCode("reassign", reassignPartition(t, v, topic, 0, t.DefaultReplicas()))
+		t.MustProduce(topic, scenario.BatchOfValues("a"))
 	})
 }
 
-func reassignReplicationFactorFlag(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.AlterPartitionAssignments, 1, 1, func(v int16) {
+func testReassignReplicationFactorFlag(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.AlterPartitionAssignments, 1, 1, func(v int16) {
 		for _, may := range []bool{true, false} {
 			req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 			req.AllowReplicationFactorChange = may
 			rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
 			rt.Topic = topic
-			for _, replicas := range [][]int32{t.Replicas(), {}} {
+			for _, replicas := range [][]int32{t.DefaultReplicas(), {}} {
 				rp := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
 				rp.Replicas = replicas
 				rt.Partitions = append(rt.Partitions, rp)
 			}
 			req.Topics = append(req.Topics, rt)
-			resp := scenario.Ask[*kmsg.AlterPartitionAssignmentsResponse](t, v, req)
-			t.OK("reassign", resp.ErrorCode)
-			scenario.Equal(t, "the flag for a changed replication factor", resp.AllowReplicationFactorChange, may)
-			partitions := scenario.One(t, "topics", resp.Topics).Partitions
-			scenario.Equal(t, "partitions", len(partitions), 2)
-			t.OK("the same number", partitions[0].ErrorCode)
-			t.Code("none", partitions[1].ErrorCode, kerr.InvalidReplicaAssignment)
+			resp := scenario.RoundTrip[*kmsg.AlterPartitionAssignmentsResponse](t, v, req)
+			t.RequireNoErrorCode("reassign", resp.ErrorCode)
+			scenario.RequireEqual(t, "the flag for a changed replication factor", resp.AllowReplicationFactorChange, may)
+			partitions := scenario.RequireSingle(t, "topics", resp.Topics).Partitions
+			scenario.RequireEqual(t, "partitions", len(partitions), 2)
+			t.RequireNoErrorCode("the same number", partitions[0].ErrorCode)
+			t.RequireErrorCode("none", partitions[1].ErrorCode, kerr.InvalidReplicaAssignment)
 		}
 	})
 }
 
-func checkReassignResponses(t *scenario.T) {
-	topic, missing := t.Topic(2), t.Name("missing")
-	t.Each(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
+func testReassignResponses(t *scenario.T) {
+	topic, missing := t.NewTopic(2), t.UniqueName("missing")
+	t.ForEachVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 		req.TimeoutMillis = 5000
 		add := func(name string, replicas map[int32][]int32) {
@@ -110,14 +110,14 @@ func checkReassignResponses(t *scenario.T) {
 			}
 			req.Topics = append(req.Topics, rt)
 		}
-		node := t.Replicas()
+		node := t.DefaultReplicas()
 		add(topic, map[int32][]int32{0: node, 1: nil, 2: node, -1: node})
 		add(missing, map[int32][]int32{0: node})
-		got := scenario.Ask[*kmsg.AlterPartitionAssignmentsResponse](t, v, req)
+		got := scenario.RoundTrip[*kmsg.AlterPartitionAssignmentsResponse](t, v, req)
 		refused := func(n int32, e *kerr.Error, says string) kmsg.AlterPartitionAssignmentsResponseTopicPartition {
 			return kmsg.AlterPartitionAssignmentsResponseTopicPartition{Partition: n, ErrorCode: e.Code, ErrorMessage: &says}
 		}
-		want := scenario.FilledPtr(func(r *kmsg.AlterPartitionAssignmentsResponse) {
+		want := scenario.BuildMessagePtr(func(r *kmsg.AlterPartitionAssignmentsResponse) {
 			r.AllowReplicationFactorChange = true
 			r.Topics = []kmsg.AlterPartitionAssignmentsResponseTopic{
 				{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsResponseTopicPartition{
@@ -139,12 +139,12 @@ func checkReassignResponses(t *scenario.T) {
 				})
 			}
 		}
-		scenario.EqualFields(t, "AlterPartitionReassignments", got, want)
+		scenario.RequireEqualFields(t, "AlterPartitionReassignments", got, want)
 	})
-	t.Each(kmsg.ListPartitionReassignments, 0, 0, func(v int16) {
+	t.ForEachVersion(kmsg.ListPartitionReassignments, 0, 0, func(v int16) {
 		req := kmsg.NewPtrListPartitionReassignmentsRequest()
 		req.TimeoutMillis = 5000
 		req.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: topic, Partitions: []int32{0, 1, 2}}}
-		scenario.EqualFields(t, "ListPartitionReassignments", scenario.Ask[*kmsg.ListPartitionReassignmentsResponse](t, v, req), kmsg.NewPtrListPartitionReassignmentsResponse())
+		scenario.RequireEqualFields(t, "ListPartitionReassignments", scenario.RoundTrip[*kmsg.ListPartitionReassignmentsResponse](t, v, req), kmsg.NewPtrListPartitionReassignmentsResponse())
 	})
 }

@@ -9,22 +9,22 @@ import (
 
 // refusedScenarios test requests that a single broker without an authorizer rejects.
 var refusedScenarios = []scenario.Scenario{
-	{ID: "admin.unregister.unknown", Says: "UnregisterBroker returns BROKER_ID_NOT_REGISTERED for a broker that is not registered.", Refs: []string{"KIP-631"}, Run: unregisterUnknownBroker},
-	{ID: "admin.move-log-dir.errors", Says: "AlterReplicaLogDirs returns LOG_DIR_NOT_FOUND for a directory that is not a log directory.", Refs: []string{"KIP-113"}, Run: moveLogDir},
-	{ID: "admin.acls.disabled", Says: "Without an authorizer CreateAcls and DeleteAcls return SECURITY_DISABLED for each ACL.", Run: changeACLs},
+	{ID: "admin.unregister.unknown", Says: "UnregisterBroker returns BROKER_ID_NOT_REGISTERED for a broker that is not registered.", Refs: []string{"KIP-631"}, Run: testUnregisterUnknownBroker},
+	{ID: "admin.move-log-dir.errors", Says: "AlterReplicaLogDirs returns LOG_DIR_NOT_FOUND for a directory that is not a log directory.", Refs: []string{"KIP-113"}, Run: testMoveToUnknownLogDir},
+	{ID: "admin.acls.disabled", Says: "Without an authorizer CreateAcls and DeleteAcls return SECURITY_DISABLED for each ACL.", Run: testAlterACLsWithoutAuthorizer},
 }
 
-func unregisterUnknownBroker(t *scenario.T) {
-	t.Each(kmsg.UnregisterBroker, 0, 0, func(v int16) {
+func testUnregisterUnknownBroker(t *scenario.T) {
+	t.ForEachVersion(kmsg.UnregisterBroker, 0, 0, func(v int16) {
 		req := kmsg.NewPtrUnregisterBrokerRequest()
 		req.BrokerID = 4711
-		t.Code("unregister", scenario.Ask[*kmsg.UnregisterBrokerResponse](t, v, req).ErrorCode, kerr.BrokerIDNotRegistered)
+		t.RequireErrorCode("unregister", scenario.RoundTrip[*kmsg.UnregisterBrokerResponse](t, v, req).ErrorCode, kerr.BrokerIDNotRegistered)
 	})
 }
 
-func moveLogDir(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.AlterReplicaLogDirs, 0, 2, func(v int16) {
+func testMoveToUnknownLogDir(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.AlterReplicaLogDirs, 0, 2, func(v int16) {
 		move := func(dir, topic string, partition int32) int16 {
 			req := kmsg.NewPtrAlterReplicaLogDirsRequest()
 			rd := kmsg.NewAlterReplicaLogDirsRequestDir()
@@ -33,34 +33,34 @@ func moveLogDir(t *scenario.T) {
 			rt.Topic, rt.Partitions = topic, []int32{partition}
 			rd.Topics = append(rd.Topics, rt)
 			req.Dirs = append(req.Dirs, rd)
-			resp := scenario.Ask[*kmsg.AlterReplicaLogDirsResponse](t, v, req)
-			return scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions).ErrorCode
+			resp := scenario.RoundTrip[*kmsg.AlterReplicaLogDirsResponse](t, v, req)
+			return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode
 		}
-		t.Code("no such directory", move("/no/such/directory", topic, 0), kerr.LogDirNotFound)
+		t.RequireErrorCode("no such directory", move("/no/such/directory", topic, 0), kerr.LogDirNotFound)
 		var dir string
-		for _, d := range scenario.Ask[*kmsg.DescribeLogDirsResponse](t, t.Newest(kmsg.DescribeLogDirs, 2), kmsg.NewPtrDescribeLogDirsRequest()).Dirs {
+		for _, d := range scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, t.NewestVersion(kmsg.DescribeLogDirs, 2), kmsg.NewPtrDescribeLogDirsRequest()).Dirs {
 			dir = d.Dir
 		}
-		t.OK("its current log directory", move(dir, topic, 0))
-		t.Code("unknown topic", move(dir, t.Name("missing"), 0), kerr.UnknownTopicOrPartition)
+		t.RequireNoErrorCode("its current log directory", move(dir, topic, 0))
+		t.RequireErrorCode("unknown topic", move(dir, t.UniqueName("missing"), 0), kerr.UnknownTopicOrPartition)
 	})
 }
 
-func changeACLs(t *scenario.T) {
-	t.Each(kmsg.CreateACLs, 0, 3, func(v int16) {
+func testAlterACLsWithoutAuthorizer(t *scenario.T) {
+	t.ForEachVersion(kmsg.CreateACLs, 0, 3, func(v int16) {
 		req := kmsg.NewPtrCreateACLsRequest()
 		c := kmsg.NewCreateACLsRequestCreation()
 		c.ResourceType, c.ResourceName, c.ResourcePatternType = kmsg.ACLResourceTypeTopic, "t", kmsg.ACLResourcePatternTypeLiteral
 		c.Principal, c.Host, c.Operation, c.PermissionType = "User:a", "*", kmsg.ACLOperationRead, kmsg.ACLPermissionTypeAllow
 		req.Creations = append(req.Creations, c)
-		t.Code("create", scenario.One(t, "results", scenario.Ask[*kmsg.CreateACLsResponse](t, v, req).Results).ErrorCode, kerr.SecurityDisabled)
+		t.RequireErrorCode("create", scenario.RequireSingle(t, "results", scenario.RoundTrip[*kmsg.CreateACLsResponse](t, v, req).Results).ErrorCode, kerr.SecurityDisabled)
 	})
-	t.Each(kmsg.DeleteACLs, 0, 3, func(v int16) {
+	t.ForEachVersion(kmsg.DeleteACLs, 0, 3, func(v int16) {
 		req := kmsg.NewPtrDeleteACLsRequest()
 		f := kmsg.NewDeleteACLsRequestFilter()
 		f.ResourceType, f.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 		f.Operation, f.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
 		req.Filters = append(req.Filters, f)
-		t.Code("delete", scenario.One(t, "results", scenario.Ask[*kmsg.DeleteACLsResponse](t, v, req).Results).ErrorCode, kerr.SecurityDisabled)
+		t.RequireErrorCode("delete", scenario.RequireSingle(t, "results", scenario.RoundTrip[*kmsg.DeleteACLsResponse](t, v, req).Results).ErrorCode, kerr.SecurityDisabled)
 	})
 }

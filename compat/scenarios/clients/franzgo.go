@@ -17,13 +17,13 @@ import (
 
 // franzgoScenarios test the franz-go client without consumer groups.
 var franzgoScenarios = []scenario.Scenario{
-	{ID: "clients.franz-go.codecs", Says: "franz-go reads back what it wrote with every codec: null and empty values, headers and timestamps.", Run: franzCodecs},
-	{ID: "clients.franz-go.broken-connections", Says: "A producer of franz-go writes each record once and in order, although some responses are lost with their connections.", Refs: []string{"KIP-98"}, Run: franzSurvivesBrokenConnections},
-	{ID: "clients.franz-go.large", Says: "franz-go reads a record that is larger than all limits of its fetches.", Refs: []string{"KIP-74"}, Run: franzReadsLargeRecord},
-	{ID: "clients.franz-go.out-of-range", Says: "A consumer of franz-go whose offset was deleted continues at the start of the log, or returns an error if it is configured so.", Run: franzOutOfRange},
-	{ID: "clients.franz-go.fenced", Says: "The second producer with a transactional id fences the first, whose records are invisible with read_committed.", Refs: []string{"KIP-98"}, Run: franzFencesOldProducer},
-	{ID: "clients.franz-go.exactly-once", Says: "A group of franz-go that copies a topic in transactions copies each record once, although some are aborted and one is left open.", Refs: []string{"KIP-447"}, Limit: time.Minute, Run: franzExactlyOnce},
-	{ID: "clients.franz-go.admin", Says: "The admin client of franz-go creates, changes, describes and deletes topics and groups.", Run: franzAdmin},
+	{ID: "clients.franz-go.codecs", Says: "franz-go reads back what it wrote with every codec: null and empty values, headers and timestamps.", Run: testFranzCodecs},
+	{ID: "clients.franz-go.broken-connections", Says: "A producer of franz-go writes each record once and in order, although some responses are lost with their connections.", Refs: []string{"KIP-98"}, Run: testFranzSurvivesBrokenConnections},
+	{ID: "clients.franz-go.large", Says: "franz-go reads a record that is larger than all limits of its fetches.", Refs: []string{"KIP-74"}, Run: testFranzReadsLargeRecord},
+	{ID: "clients.franz-go.out-of-range", Says: "A consumer of franz-go whose offset was deleted continues at the start of the log, or returns an error if it is configured so.", Run: testFranzOffsetOutOfRange},
+	{ID: "clients.franz-go.fenced", Says: "The second producer with a transactional id fences the first, whose records are invisible with read_committed.", Refs: []string{"KIP-98"}, Run: testFranzFencesOldProducer},
+	{ID: "clients.franz-go.exactly-once", Says: "A group of franz-go that copies a topic in transactions copies each record once, although some are aborted and one is left open.", Refs: []string{"KIP-447"}, Limit: time.Minute, Run: testFranzExactlyOnce},
+	{ID: "clients.franz-go.admin", Says: "The admin client of franz-go creates, changes, describes and deletes topics and groups.", Run: testFranzAdmin},
 }
 
 // produceWithFranz produces records, which must succeed.
@@ -65,18 +65,18 @@ func checkSameElements(t *scenario.T, what string, got, want []string) {
 		}
 		count[v] = 0
 	}
-	t.Fatalf("%s: %s are missing, %s too many", what, scenario.Plain(missing), scenario.Plain(more))
+	t.Fatalf("%s: %s are missing, %s too many", what, scenario.FormatValue(missing), scenario.FormatValue(more))
 }
 
-func franzCodecs(t *scenario.T) {
-	topic := t.Topic(1)
+func testFranzCodecs(t *scenario.T) {
+	topic := t.NewTopic(1)
 	start := time.UnixMilli(time.Now().UnixMilli())
 	for name, codec := range map[string]kgo.CompressionCodec{
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
 		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 	} {
-		t.Part(name)
-		producer := client.Franz(t, kgo.ProducerBatchCompression(codec), kgo.ProducerLinger(5*time.Millisecond))
+		t.SetFailurePrefix(name)
+		producer := client.NewFranzGo(t, kgo.ProducerBatchCompression(codec), kgo.ProducerLinger(5*time.Millisecond))
 		sent := []*kgo.Record{
 			{Value: []byte("value")},
 			{Key: []byte("key")},
@@ -92,12 +92,12 @@ func franzCodecs(t *scenario.T) {
 			}
 		}
 		produceWithFranz(t, producer, sent...)
-		reader := client.Franz(t, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(sent[0].Offset)}}))
-		for i, r := range client.FranzReads(t, reader, len(sent)) {
-			scenario.Equal(t, fmt.Sprint("record ", i), formatFranzRecord(r), formatFranzRecord(sent[i]))
+		reader := client.NewFranzGo(t, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(sent[0].Offset)}}))
+		for i, r := range client.FranzPollRecords(t, reader, len(sent)) {
+			scenario.RequireEqual(t, fmt.Sprint("record ", i), formatFranzRecord(r), formatFranzRecord(sent[i]))
 		}
 	}
-	t.Part("")
+	t.SetFailurePrefix("")
 }
 
 // formatFranzRecord formats a record as text, distinguishing null values from empty ones.
@@ -116,48 +116,48 @@ func quoteOrNull(b []byte) string {
 	return fmt.Sprintf("%q", b)
 }
 
-func franzSurvivesBrokenConnections(t *scenario.T) {
+func testFranzSurvivesBrokenConnections(t *scenario.T) {
 	const n, cuts = 2000, 5
-	topic := t.Topic(1)
-	lossy := client.NewCutter(t)
-	producer := client.Franz(t, kgo.Dialer(lossy.DialContext), kgo.ProducerBatchMaxBytes(2000), kgo.RetryBackoffFn(func(int) time.Duration { return time.Millisecond }))
+	topic := t.NewTopic(1)
+	lossy := client.NewDisconnectingDialer(t)
+	producer := client.NewFranzGo(t, kgo.Dialer(lossy.DialContext), kgo.ProducerBatchMaxBytes(2000), kgo.RetryBackoffFn(func(int) time.Duration { return time.Millisecond }))
 	produceWithFranz(t, producer, numberedRecords(topic, 1, 0, 1)...)
 	lossy.Left.Store(cuts)
 	produceWithFranz(t, producer, numberedRecords(topic, 1, 1, n-1)...)
-	scenario.Equal(t, "broken connections", lossy.Cuts.Load(), cuts)
-	reader := client.Franz(t, kgo.ConsumeTopics(topic))
-	scenario.EqualLists(t, "values", client.FranzValues(client.FranzReads(t, reader, n)), client.NumbersFrom(0, n))
-	scenario.Equal(t, "end of the log", t.EndOffset(topic), n)
+	scenario.RequireEqual(t, "broken connections", lossy.Cuts.Load(), cuts)
+	reader := client.NewFranzGo(t, kgo.ConsumeTopics(topic))
+	scenario.RequireEqualLists(t, "values", client.FranzRecordValues(client.FranzPollRecords(t, reader, n)), client.ConsecutiveNumbers(0, n))
+	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), n)
 }
 
-func franzReadsLargeRecord(t *scenario.T) {
+func testFranzReadsLargeRecord(t *scenario.T) {
 	const size = 5 << 20
-	topic := t.Topic(1, fmt.Sprint("max.message.bytes=", size+1024))
-	producer := client.Franz(t, kgo.ProducerBatchMaxBytes(size+1024), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	topic := t.NewTopic(1, fmt.Sprint("max.message.bytes=", size+1024))
+	producer := client.NewFranzGo(t, kgo.ProducerBatchMaxBytes(size+1024), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	produceWithFranz(t, producer, &kgo.Record{Topic: topic, Value: make([]byte, size)}, &kgo.Record{Topic: topic, Value: []byte("after")})
-	reader := client.Franz(t, kgo.ConsumeTopics(topic), kgo.FetchMaxBytes(64<<10), kgo.FetchMaxPartitionBytes(1<<10))
-	got := client.FranzReads(t, reader, 2)
-	scenario.Equal(t, "bytes of the large record", len(got[0].Value), size)
-	scenario.Equal(t, "the next record", string(got[1].Value), "after")
+	reader := client.NewFranzGo(t, kgo.ConsumeTopics(topic), kgo.FetchMaxBytes(64<<10), kgo.FetchMaxPartitionBytes(1<<10))
+	got := client.FranzPollRecords(t, reader, 2)
+	scenario.RequireEqual(t, "bytes of the large record", len(got[0].Value), size)
+	scenario.RequireEqual(t, "the next record", string(got[1].Value), "after")
 }
 
-func franzOutOfRange(t *scenario.T) {
-	topic := t.Topic(1)
-	produceWithFranz(t, client.Franz(t), numberedRecords(topic, 1, 0, 10)...)
-	t.OK("delete records", t.DeleteRecords(topic, 4).ErrorCode)
+func testFranzOffsetOutOfRange(t *scenario.T) {
+	topic := t.NewTopic(1)
+	produceWithFranz(t, client.NewFranzGo(t), numberedRecords(topic, 1, 0, 10)...)
+	t.RequireNoErrorCode("delete records", t.DeleteRecords(topic, 4).ErrorCode)
 	at := kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(2)}})
-	scenario.EqualLists(t, "values", client.FranzValues(client.FranzReads(t, client.Franz(t, at), 6)), client.NumbersFrom(4, 6))
-	strict := client.Franz(t, at, kgo.ConsumeResetOffset(kgo.NoResetOffset()))
+	scenario.RequireEqualLists(t, "values", client.FranzRecordValues(client.FranzPollRecords(t, client.NewFranzGo(t, at), 6)), client.ConsecutiveNumbers(4, 6))
+	strict := client.NewFranzGo(t, at, kgo.ConsumeResetOffset(kgo.NoResetOffset()))
 	err := strict.PollFetches(t.Context()).Err()
 	if !errors.Is(err, kerr.OffsetOutOfRange) {
 		t.Fatalf("a consumer without offset reset: got %v, want OFFSET_OUT_OF_RANGE", err)
 	}
 }
 
-func franzFencesOldProducer(t *scenario.T) {
-	topic, id := t.Topic(1), t.TransactionalID()
+func testFranzFencesOldProducer(t *scenario.T) {
+	topic, id := t.NewTopic(1), t.NewTransactionalID()
 	transactional := func() *kgo.Client {
-		cl := client.Franz(t, kgo.TransactionalID(id), kgo.TransactionTimeout(time.Minute))
+		cl := client.NewFranzGo(t, kgo.TransactionalID(id), kgo.TransactionTimeout(time.Minute))
 		if _, _, err := cl.ProducerID(t.Context()); err != nil {
 			t.Fatalf("a producer id: %v", err)
 		}
@@ -179,14 +179,14 @@ func franzFencesOldProducer(t *scenario.T) {
 	if err := second.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
 		t.Fatalf("commit of the second producer: %v", err)
 	}
-	reader := client.Franz(t, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	scenario.EqualLists(t, "committed values", client.FranzValues(client.FranzReads(t, reader, 1)), []string{"by the second producer"})
+	reader := client.NewFranzGo(t, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	scenario.RequireEqualLists(t, "committed values", client.FranzRecordValues(client.FranzPollRecords(t, reader, 1)), []string{"by the second producer"})
 }
 
-func franzExactlyOnce(t *scenario.T) {
+func testFranzExactlyOnce(t *scenario.T) {
 	const n, partitions = 300, 3
-	from, to, group, id := t.Topic(partitions), t.Topic(1), t.Group(), t.TransactionalID()
-	produceWithFranz(t, client.Franz(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), numberedRecords(from, partitions, 0, n)...)
+	from, to, group, id := t.NewTopic(partitions), t.NewTopic(1), t.NewGroupID(), t.NewTransactionalID()
+	produceWithFranz(t, client.NewFranzGo(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), numberedRecords(from, partitions, 0, n)...)
 	copied := 0
 	for session, lives := range []int{4, 6, 1 << 30} { // The first two sessions close in the middle of a transaction.
 		s, err := kgo.NewGroupTransactSession(
@@ -203,8 +203,8 @@ func franzExactlyOnce(t *scenario.T) {
 		}
 		s.Close()
 	}
-	reader := client.Franz(t, kgo.ConsumeTopics(to), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	checkSameElements(t, "copied", client.FranzValues(client.FranzReads(t, reader, n)), client.NumbersFrom(0, n))
+	reader := client.NewFranzGo(t, kgo.ConsumeTopics(to), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	checkSameElements(t, "copied", client.FranzRecordValues(client.FranzPollRecords(t, reader, n)), client.ConsecutiveNumbers(0, n))
 }
 
 // copyRecordsInTransaction copies some records in a transaction and returns how many it committed.
@@ -236,9 +236,9 @@ func copyRecordsInTransaction(t *scenario.T, s *kgo.GroupTransactSession, to str
 	return len(out)
 }
 
-func franzAdmin(t *scenario.T) {
-	admin := kadm.NewClient(client.Franz(t))
-	topic, group := t.Name("admin"), t.Group()
+func testFranzAdmin(t *scenario.T) {
+	admin := kadm.NewClient(client.NewFranzGo(t))
+	topic, group := t.UniqueName("admin"), t.NewGroupID()
 	fine := func(what string, err error) {
 		if err != nil {
 			t.Fatalf("%s: %v", what, err)
@@ -246,9 +246,9 @@ func franzAdmin(t *scenario.T) {
 	}
 	_, err := admin.CreateTopic(t.Context(), 2, 1, map[string]*string{"retention.ms": new("1234567")}, topic)
 	fine("create a topic", err)
-	t.DeleteTopicAtEnd(topic)
+	t.DeleteTopicOnCleanup(topic)
 	t.WaitForPartitions(topic, 2)
-	produceWithFranz(t, client.Franz(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), numberedRecords(topic, 2, 0, 10)...)
+	produceWithFranz(t, client.NewFranzGo(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), numberedRecords(topic, 2, 0, 10)...)
 
 	more, err := admin.CreatePartitions(t.Context(), 1, topic)
 	fine("more partitions", err)
@@ -256,13 +256,13 @@ func franzAdmin(t *scenario.T) {
 	t.WaitForPartitions(topic, 3)
 	topics, err := admin.ListTopics(t.Context(), topic)
 	fine("list topics", err)
-	scenario.Equal(t, "partitions", len(topics[topic].Partitions), 3)
+	scenario.RequireEqual(t, "partitions", len(topics[topic].Partitions), 3)
 
 	altered, err := admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "retention.ms", Value: new("7654321")}, {Op: kadm.AppendConfig, Name: "cleanup.policy", Value: new("compact")}}, topic)
 	fine("alter settings", err)
 	_, err = altered.On(topic, func(r *kadm.AlterConfigsResponse) error { return r.Err })
 	fine("alter settings", err)
-	t.Until("the settings", func() bool {
+	t.WaitUntil("the settings", func() bool {
 		described, err := admin.DescribeTopicConfigs(t.Context(), topic)
 		fine("describe settings", err)
 		got := map[string]string{}
@@ -282,7 +282,7 @@ func franzAdmin(t *scenario.T) {
 	for p, want := range map[int32][2]int64{0: {2, 5}, 1: {0, 5}, 2: {0, 0}} {
 		start, _ := starts.Lookup(topic, p)
 		end, _ := ends.Lookup(topic, p)
-		scenario.Equal(t, fmt.Sprint("offsets of partition ", p), [2]int64{start.Offset, end.Offset}, want)
+		scenario.RequireEqual(t, fmt.Sprint("offsets of partition ", p), [2]int64{start.Offset, end.Offset}, want)
 	}
 
 	fine("commit", admin.CommitAllOffsets(t.Context(), group, kadm.Offsets{topic: {0: {Topic: topic, Partition: 0, At: 4}, 1: {Topic: topic, Partition: 1, At: 1}}}))
@@ -290,12 +290,12 @@ func franzAdmin(t *scenario.T) {
 	fine("lag", err)
 	lag := lags[group]
 	fine("lag", lag.Error())
-	scenario.Equal(t, "lag of the group", lag.Lag.Total(), 5)
+	scenario.RequireEqual(t, "lag of the group", lag.Lag.Total(), 5)
 	removed, err := admin.DeleteGroups(t.Context(), group)
 	fine("delete the group", err)
 	fine("delete the group", removed.Error())
 	gone, err := admin.DeleteTopics(t.Context(), topic)
 	fine("delete the topic", err)
 	fine("delete the topic", gone.Error())
-	t.Until("the topic's end", func() bool { return !t.TopicExists(topic) })
+	t.WaitUntil("the topic's end", func() bool { return !t.TopicExists(topic) })
 }

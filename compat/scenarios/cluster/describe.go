@@ -14,59 +14,59 @@ import (
 
 // describeScenarios test DescribeCluster and other requests about the whole cluster.
 var describeScenarios = []scenario.Scenario{
-	{ID: "cluster.describe", Says: "DescribeCluster returns the cluster id, the brokers and a controller.", Refs: []string{"KIP-700", "nisshi#443", "case A17"}, Run: describeCluster},
-	{ID: "cluster.describe.operations", Says: "DescribeCluster returns authorized operations if the request asks for them.", Refs: []string{"KIP-700", "kafka-ui#3141", "case A17"}, Run: describeClusterOperations},
-	{ID: "cluster.describe.endpoint-type", Says: "A broker returns MISMATCHED_ENDPOINT_TYPE if DescribeCluster asks for controllers, and UNSUPPORTED_ENDPOINT_TYPE for unknown types.", Refs: []string{"KIP-919"}, Since: "3.7", Run: describeClusterEndpoints},
-	{ID: "cluster.acls.disabled", Says: "Without an authorizer DescribeAcls returns SECURITY_DISABLED.", Refs: []string{"kafka-ui#3820"}, Run: describeACLs},
-	{ID: "cluster.features.update", Says: "UpdateFeatures rejects unknown features and unsupported levels.", Refs: []string{"KIP-584", "KIP-1022"}, Run: updateFeatures},
-	{ID: "cluster.describe.whole-answer", Says: "DescribeCluster returns the same brokers as Metadata, and none with an error about the endpoint type.", Refs: []string{"KIP-700", "KIP-919", "KIP-1073"}, Run: checkDescribeClusterResponse},
-	{ID: "cluster.acls.disabled.whole-answer", Says: "Without an authorizer DescribeAcls returns SECURITY_DISABLED and a message.", Run: checkDescribeACLsResponse},
+	{ID: "cluster.describe", Says: "DescribeCluster returns the cluster id, the brokers and a controller.", Refs: []string{"KIP-700", "nisshi#443", "case A17"}, Run: testDescribeCluster},
+	{ID: "cluster.describe.operations", Says: "DescribeCluster returns authorized operations if the request asks for them.", Refs: []string{"KIP-700", "kafka-ui#3141", "case A17"}, Run: testClusterAuthorizedOperations},
+	{ID: "cluster.describe.endpoint-type", Says: "A broker returns MISMATCHED_ENDPOINT_TYPE if DescribeCluster asks for controllers, and UNSUPPORTED_ENDPOINT_TYPE for unknown types.", Refs: []string{"KIP-919"}, Since: "3.7", Run: testDescribeClusterEndpointType},
+	{ID: "cluster.acls.disabled", Says: "Without an authorizer DescribeAcls returns SECURITY_DISABLED.", Refs: []string{"kafka-ui#3820"}, Run: testDescribeACLsWithoutAuthorizer},
+	{ID: "cluster.features.update", Says: "UpdateFeatures rejects unknown features and unsupported levels.", Refs: []string{"KIP-584", "KIP-1022"}, Run: testUpdateFeaturesErrors},
+	{ID: "cluster.describe.whole-answer", Says: "DescribeCluster returns the same brokers as Metadata, and none with an error about the endpoint type.", Refs: []string{"KIP-700", "KIP-919", "KIP-1073"}, Run: testDescribeClusterResponse},
+	{ID: "cluster.acls.disabled.whole-answer", Says: "Without an authorizer DescribeAcls returns SECURITY_DISABLED and a message.", Run: testDescribeACLsResponse},
 }
 
-func describeCluster(t *scenario.T) {
-	t.Each(kmsg.DescribeCluster, 0, 2, func(v int16) {
+func testDescribeCluster(t *scenario.T) {
+	t.ForEachVersion(kmsg.DescribeCluster, 0, 2, func(v int16) {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.EndpointType = 1
-		resp := scenario.Ask[*kmsg.DescribeClusterResponse](t, v, req)
-		t.OK("describe", resp.ErrorCode)
+		resp := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req)
+		t.RequireNoErrorCode("describe", resp.ErrorCode)
 		if resp.ClusterID == "" {
 			t.Fatalf("there is no cluster id")
 		}
 		if v >= 1 {
-			scenario.Equal(t, "endpoint type", resp.EndpointType, 1)
+			scenario.RequireEqual(t, "endpoint type", resp.EndpointType, 1)
 		}
 		ids := map[int32]bool{}
 		for _, b := range resp.Brokers {
 			ids[b.NodeID] = true
-			scenario.Equal(t, "fenced", b.IsFenced, false)
+			scenario.RequireEqual(t, "fenced", b.IsFenced, false)
 			if b.Host == "" || b.Port <= 0 {
 				t.Fatalf("broker %d at host %q port %d", b.NodeID, b.Host, b.Port)
 			}
 		}
-		scenario.Equal(t, "this broker is in the response", ids[t.Node()], true)
-		scenario.Equal(t, "the controller is a broker", ids[resp.ControllerID], true)
-		scenario.Equal(t, "operations not asked for", resp.ClusterAuthorizedOperations, math.MinInt32)
+		scenario.RequireEqual(t, "this broker is in the response", ids[t.NodeID()], true)
+		scenario.RequireEqual(t, "the controller is a broker", ids[resp.ControllerID], true)
+		scenario.RequireEqual(t, "operations not asked for", resp.ClusterAuthorizedOperations, math.MinInt32)
 	})
 }
 
-func describeClusterOperations(t *scenario.T) {
-	t.Each(kmsg.DescribeCluster, 0, 2, func(v int16) {
+func testClusterAuthorizedOperations(t *scenario.T) {
+	t.ForEachVersion(kmsg.DescribeCluster, 0, 2, func(v int16) {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.EndpointType, req.IncludeClusterAuthorizedOperations = 1, true
-		got := scenario.Ask[*kmsg.DescribeClusterResponse](t, v, req).ClusterAuthorizedOperations
+		got := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req).ClusterAuthorizedOperations
 		if got&^(1<<13|1<<14) != scenario.ClusterOperations {
 			t.Fatalf("operations: got %b, want %b", got, scenario.ClusterOperations)
 		}
 	})
 }
 
-func describeClusterEndpoints(t *scenario.T) {
-	t.Each(kmsg.DescribeCluster, 1, 2, func(v int16) {
+func testDescribeClusterEndpointType(t *scenario.T) {
+	t.ForEachVersion(kmsg.DescribeCluster, 1, 2, func(v int16) {
 		for endpoint, want := range map[int8]*kerr.Error{2: kerr.MismatchedEndpointType, 3: kerr.UnsupportedEndpointType, 0: kerr.UnsupportedEndpointType} {
 			req := kmsg.NewPtrDescribeClusterRequest()
 			req.EndpointType = endpoint
-			resp := scenario.Ask[*kmsg.DescribeClusterResponse](t, v, req)
-			t.Code(fmt.Sprint("endpoint type ", endpoint), resp.ErrorCode, want)
+			resp := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req)
+			t.RequireErrorCode(fmt.Sprint("endpoint type ", endpoint), resp.ErrorCode, want)
 			if resp.ErrorMessage == nil {
 				t.Fatalf("there is no error message")
 			}
@@ -74,22 +74,22 @@ func describeClusterEndpoints(t *scenario.T) {
 	})
 }
 
-func describeACLs(t *scenario.T) {
-	t.Each(kmsg.DescribeACLs, 0, 3, func(v int16) {
+func testDescribeACLsWithoutAuthorizer(t *scenario.T) {
+	t.ForEachVersion(kmsg.DescribeACLs, 0, 3, func(v int16) {
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 		req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-		resp := scenario.Ask[*kmsg.DescribeACLsResponse](t, v, req)
-		t.Code("describe", resp.ErrorCode, kerr.SecurityDisabled)
+		resp := scenario.RoundTrip[*kmsg.DescribeACLsResponse](t, v, req)
+		t.RequireErrorCode("describe", resp.ErrorCode, kerr.SecurityDisabled)
 		if resp.ErrorMessage == nil {
 			t.Fatalf("there is no error message")
 		}
-		scenario.Equal(t, "resources", len(resp.Resources), 0)
+		scenario.RequireEqual(t, "resources", len(resp.Resources), 0)
 	})
 }
 
-func updateFeatures(t *scenario.T) {
-	t.Each(kmsg.UpdateFeatures, 0, 2, func(v int16) {
+func testUpdateFeaturesErrors(t *scenario.T) {
+	t.ForEachVersion(kmsg.UpdateFeatures, 0, 2, func(v int16) {
 		for _, f := range []struct {
 			name  string
 			level int16
@@ -99,36 +99,36 @@ func updateFeatures(t *scenario.T) {
 			u.Feature, u.MaxVersionLevel, u.UpgradeType = f.name, f.level, 1
 			req.FeatureUpdates = append(req.FeatureUpdates, u)
 			req.ValidateOnly = v >= 1
-			resp := scenario.Ask[*kmsg.UpdateFeaturesResponse](t, v, req)
+			resp := scenario.RoundTrip[*kmsg.UpdateFeaturesResponse](t, v, req)
 			code := resp.ErrorCode
 			for _, r := range resp.Results {
 				code = r.ErrorCode
 			}
-			t.Code(fmt.Sprint(f), code, kerr.InvalidUpdateVersion)
+			t.RequireErrorCode(fmt.Sprint(f), code, kerr.InvalidUpdateVersion)
 		}
 	})
 }
 
-func checkDescribeClusterResponse(t *scenario.T) {
-	id := scenario.Ask[*kmsg.MetadataResponse](t, t.Newest(kmsg.Metadata, 9), scenario.MetadataRequest()).ClusterID
-	t.Each(kmsg.DescribeCluster, 0, 2, func(v int16) {
+func testDescribeClusterResponse(t *scenario.T) {
+	id := scenario.RoundTrip[*kmsg.MetadataResponse](t, t.NewestVersion(kmsg.Metadata, 9), scenario.MetadataRequest()).ClusterID
+	t.ForEachVersion(kmsg.DescribeCluster, 0, 2, func(v int16) {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.EndpointType = 1
-		want := scenario.FilledPtr(func(r *kmsg.DescribeClusterResponse) {
+		want := scenario.BuildMessagePtr(func(r *kmsg.DescribeClusterResponse) {
 			r.EndpointType, r.ClusterID, r.ClusterAuthorizedOperations = 1, *id, scenario.NotAsked
 			for _, b := range t.Brokers() {
-				r.Brokers = append(r.Brokers, scenario.Filled(func(rb *kmsg.DescribeClusterResponseBroker) {
+				r.Brokers = append(r.Brokers, scenario.BuildMessage(func(rb *kmsg.DescribeClusterResponseBroker) {
 					rb.NodeID, rb.Host, rb.Port, rb.Rack = b.NodeID, b.Host, b.Port, b.Rack
 				}))
 			}
 		})
 		check := func(what string) {
-			got := scenario.Ask[*kmsg.DescribeClusterResponse](t, v, req)
+			got := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req)
 			slices.SortFunc(got.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return int(a.NodeID - b.NodeID) })
 			// Kafka reports an arbitrary broker as the controller, so accept any broker id.
-			scenario.Equal(t, "the controller is a broker", slices.ContainsFunc(want.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.NodeID == got.ControllerID }), true)
+			scenario.RequireEqual(t, "the controller is a broker", slices.ContainsFunc(want.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.NodeID == got.ControllerID }), true)
 			want.ControllerID = got.ControllerID
-			scenario.EqualFields(t, what, got, want)
+			scenario.RequireEqualFields(t, what, got, want)
 		}
 		check("brokers")
 		if v >= 2 {
@@ -140,7 +140,7 @@ func checkDescribeClusterResponse(t *scenario.T) {
 		}
 		for endpoint, says := range map[int8]string{2: "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER", 3: "Unsupported endpoint type 3", 0: "Unsupported endpoint type 0"} {
 			req.EndpointType = endpoint
-			scenario.EqualFields(t, "endpoints of type "+strconv.Itoa(int(endpoint)), scenario.Ask[*kmsg.DescribeClusterResponse](t, v, req), scenario.FilledPtr(func(r *kmsg.DescribeClusterResponse) {
+			scenario.RequireEqualFields(t, "endpoints of type "+strconv.Itoa(int(endpoint)), scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req), scenario.BuildMessagePtr(func(r *kmsg.DescribeClusterResponse) {
 				r.ErrorCode, r.ErrorMessage = kerr.UnsupportedEndpointType.Code, &says
 				if endpoint == 2 {
 					r.ErrorCode = kerr.MismatchedEndpointType.Code
@@ -151,12 +151,12 @@ func checkDescribeClusterResponse(t *scenario.T) {
 	})
 }
 
-func checkDescribeACLsResponse(t *scenario.T) {
-	t.Each(kmsg.DescribeACLs, 0, 3, func(v int16) {
+func testDescribeACLsResponse(t *scenario.T) {
+	t.ForEachVersion(kmsg.DescribeACLs, 0, 3, func(v int16) {
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 		req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-		scenario.EqualFields(t, "DescribeACLs", scenario.Ask[*kmsg.DescribeACLsResponse](t, v, req), scenario.FilledPtr(func(r *kmsg.DescribeACLsResponse) {
+		scenario.RequireEqualFields(t, "DescribeACLs", scenario.RoundTrip[*kmsg.DescribeACLsResponse](t, v, req), scenario.BuildMessagePtr(func(r *kmsg.DescribeACLsResponse) {
 			r.ErrorCode, r.ErrorMessage = kerr.SecurityDisabled.Code, new("No Authorizer is configured on the broker")
 		}))
 	})

@@ -11,12 +11,12 @@ import (
 
 // partitionsScenarios test DescribeTopicPartitions.
 var partitionsScenarios = []scenario.Scenario{
-	{ID: "cluster.topic-partitions.paging", Says: "DescribeTopicPartitions returns each partition on exactly one page, and a cursor for the next page.", Refs: []string{"KIP-966", "franz-go kfake TestDescribeTopicPartitionsCursor", "case O17"}, Since: "3.8", Run: topicPartitionsPaging},
-	{ID: "cluster.topic-partitions.topics", Says: "DescribeTopicPartitions returns topics sorted by name, unknown ones with an error.", Refs: []string{"KIP-966"}, Since: "3.8", Run: topicPartitionsSortedByName},
-	{ID: "cluster.topic-partitions.cursor", Says: "DescribeTopicPartitions returns INVALID_REQUEST for each topic if the cursor has a negative partition.", Refs: []string{"KIP-966"}, Since: "3.8", Run: topicPartitionsNegativeCursor},
-	{ID: "cluster.topic-partitions.cursor-elsewhere", Says: "The topic of a cursor must be one of the requested topics, else each topic returns INVALID_REQUEST; a request for all topics accepts any cursor.", Refs: []string{"KIP-966"}, Since: "3.8", Run: rejectsCursorOfUnrequestedTopic},
-	{ID: "cluster.topic-partitions.limit", Says: "DescribeTopicPartitions treats a partition limit below 1 as 1.", Refs: []string{"KIP-966"}, Since: "3.8", Run: topicPartitionsLimit},
-	{ID: "cluster.topic-partitions.whole-answer", Says: "DescribeTopicPartitions returns every field of topics and partitions, and the cursor of the next page.", Refs: []string{"KIP-966"}, Since: "3.8", Run: checkDescribeTopicPartitionsResponse},
+	{ID: "cluster.topic-partitions.paging", Says: "DescribeTopicPartitions returns each partition on exactly one page, and a cursor for the next page.", Refs: []string{"KIP-966", "franz-go kfake TestDescribeTopicPartitionsCursor", "case O17"}, Since: "3.8", Run: testTopicPartitionsPaging},
+	{ID: "cluster.topic-partitions.topics", Says: "DescribeTopicPartitions returns topics sorted by name, unknown ones with an error.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testTopicPartitionsSortedByName},
+	{ID: "cluster.topic-partitions.cursor", Says: "DescribeTopicPartitions returns INVALID_REQUEST for each topic if the cursor has a negative partition.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testTopicPartitionsNegativeCursor},
+	{ID: "cluster.topic-partitions.cursor-elsewhere", Says: "The topic of a cursor must be one of the requested topics, else each topic returns INVALID_REQUEST; a request for all topics accepts any cursor.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testRejectsCursorOfUnrequestedTopic},
+	{ID: "cluster.topic-partitions.limit", Says: "DescribeTopicPartitions treats a partition limit below 1 as 1.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testTopicPartitionsLimit},
+	{ID: "cluster.topic-partitions.whole-answer", Says: "DescribeTopicPartitions returns every field of topics and partitions, and the cursor of the next page.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testDescribeTopicPartitionsResponse},
 }
 
 func describeTopicPartitions(t *scenario.T, limit int32, cursor *kmsg.DescribeTopicPartitionsRequestCursor, topics ...string) *kmsg.DescribeTopicPartitionsResponse {
@@ -27,39 +27,39 @@ func describeTopicPartitions(t *scenario.T, limit int32, cursor *kmsg.DescribeTo
 		rt.Topic = name
 		req.Topics = append(req.Topics, rt)
 	}
-	return scenario.Ask[*kmsg.DescribeTopicPartitionsResponse](t, 0, req)
+	return scenario.RoundTrip[*kmsg.DescribeTopicPartitionsResponse](t, 0, req)
 }
 
-func topicPartitionsPaging(t *scenario.T) {
-	topic := t.Topic(5)
+func testTopicPartitionsPaging(t *scenario.T) {
+	topic := t.NewTopic(5)
 	var seen []int32
 	var cursor *kmsg.DescribeTopicPartitionsRequestCursor
 	for range 4 {
 		resp := describeTopicPartitions(t, 2, cursor, topic)
-		rt := scenario.One(t, "topics", resp.Topics)
-		t.OK("topic", rt.ErrorCode)
-		t.Text("name", rt.Topic, topic)
-		scenario.Equal(t, "id", rt.TopicID, t.TopicID(topic))
+		rt := scenario.RequireSingle(t, "topics", resp.Topics)
+		t.RequireNoErrorCode("topic", rt.ErrorCode)
+		t.RequireStringEqual("name", rt.Topic, topic)
+		scenario.RequireEqual(t, "id", rt.TopicID, t.TopicID(topic))
 		for _, p := range rt.Partitions {
-			t.OK("partition", p.ErrorCode)
-			scenario.Equal(t, "leader", p.LeaderID, t.Node())
-			scenario.Equal(t, "leader epoch", p.LeaderEpoch, 0)
+			t.RequireNoErrorCode("partition", p.ErrorCode)
+			scenario.RequireEqual(t, "leader", p.LeaderID, t.NodeID())
+			scenario.RequireEqual(t, "leader epoch", p.LeaderEpoch, 0)
 			seen = append(seen, p.Partition)
 		}
 		if resp.NextCursor == nil {
 			break
 		}
-		scenario.Equal(t, "next topic", resp.NextCursor.Topic, topic)
-		scenario.Equal(t, "next partition", resp.NextCursor.Partition, int32(len(seen)))
+		scenario.RequireEqual(t, "next topic", resp.NextCursor.Topic, topic)
+		scenario.RequireEqual(t, "next partition", resp.NextCursor.Partition, int32(len(seen)))
 		c := kmsg.NewDescribeTopicPartitionsRequestCursor()
 		c.Topic, c.Partition = resp.NextCursor.Topic, resp.NextCursor.Partition
 		cursor = &c
 	}
-	scenario.EqualLists(t, "partitions", seen, []int32{0, 1, 2, 3, 4})
+	scenario.RequireEqualLists(t, "partitions", seen, []int32{0, 1, 2, 3, 4})
 }
 
-func topicPartitionsSortedByName(t *scenario.T) {
-	a, b, missing := t.Name("a"), t.Name("b"), t.Name("missing")
+func testTopicPartitionsSortedByName(t *scenario.T) {
+	a, b, missing := t.UniqueName("a"), t.UniqueName("b"), t.UniqueName("missing")
 	t.CreateTopic(a, 2)
 	t.CreateTopic(b, 1)
 	resp := describeTopicPartitions(t, 100, nil, b, missing, a, "a b")
@@ -68,121 +68,121 @@ func topicPartitionsSortedByName(t *scenario.T) {
 		names = append(names, *rt.Topic)
 		switch *rt.Topic {
 		case missing:
-			t.Code("unknown", rt.ErrorCode, kerr.UnknownTopicOrPartition)
+			t.RequireErrorCode("unknown", rt.ErrorCode, kerr.UnknownTopicOrPartition)
 		case "a b":
-			t.Code("bad name", rt.ErrorCode, kerr.InvalidTopicException)
+			t.RequireErrorCode("bad name", rt.ErrorCode, kerr.InvalidTopicException)
 		default:
-			t.OK(*rt.Topic, rt.ErrorCode)
-			scenario.Equal(t, "operations", rt.AuthorizedOperations, scenario.TopicOperations)
+			t.RequireNoErrorCode(*rt.Topic, rt.ErrorCode)
+			scenario.RequireEqual(t, "operations", rt.AuthorizedOperations, scenario.TopicOperations)
 		}
 	}
-	scenario.EqualLists(t, "topics", names, []string{"a b", a, b, missing})
-	scenario.Equal(t, "next page", resp.NextCursor == nil, true)
+	scenario.RequireEqualLists(t, "topics", names, []string{"a b", a, b, missing})
+	scenario.RequireEqual(t, "next page", resp.NextCursor == nil, true)
 	found := 0
 	for _, rt := range describeTopicPartitions(t, 2000, nil).Topics {
 		if *rt.Topic == a || *rt.Topic == b {
 			found++
 		}
 	}
-	scenario.Equal(t, "found among all topics", found, 2)
+	scenario.RequireEqual(t, "found among all topics", found, 2)
 }
 
-func topicPartitionsNegativeCursor(t *scenario.T) {
-	topic := t.Topic(1)
+func testTopicPartitionsNegativeCursor(t *scenario.T) {
+	topic := t.NewTopic(1)
 	c := kmsg.NewDescribeTopicPartitionsRequestCursor()
 	c.Topic, c.Partition = topic, -1
-	rt := scenario.One(t, "topics", describeTopicPartitions(t, 10, &c, topic).Topics)
-	t.Text("topic", rt.Topic, topic)
-	t.Code("negative partition", rt.ErrorCode, kerr.InvalidRequest)
-	scenario.Equal(t, "partitions", len(rt.Partitions), 0)
+	rt := scenario.RequireSingle(t, "topics", describeTopicPartitions(t, 10, &c, topic).Topics)
+	t.RequireStringEqual("topic", rt.Topic, topic)
+	t.RequireErrorCode("negative partition", rt.ErrorCode, kerr.InvalidRequest)
+	scenario.RequireEqual(t, "partitions", len(rt.Partitions), 0)
 }
 
-func rejectsCursorOfUnrequestedTopic(t *scenario.T) {
-	a, b, c := t.Name("a"), t.Name("b"), t.Name("c")
+func testRejectsCursorOfUnrequestedTopic(t *scenario.T) {
+	a, b, c := t.UniqueName("a"), t.UniqueName("b"), t.UniqueName("c")
 	for _, name := range []string{a, b, c} {
 		t.CreateTopic(name, 1)
 	}
 	cursor := kmsg.NewDescribeTopicPartitionsRequestCursor()
-	for _, at := range []string{b, t.Name("missing"), ""} {
+	for _, at := range []string{b, t.UniqueName("missing"), ""} {
 		cursor.Topic = at
 		resp := describeTopicPartitions(t, 10, &cursor, a, c)
-		scenario.Equal(t, "topics", len(resp.Topics), 2)
+		scenario.RequireEqual(t, "topics", len(resp.Topics), 2)
 		for _, rt := range resp.Topics {
-			t.Code("cursor at "+at, rt.ErrorCode, kerr.InvalidRequest)
-			scenario.Equal(t, "partitions", len(rt.Partitions), 0)
+			t.RequireErrorCode("cursor at "+at, rt.ErrorCode, kerr.InvalidRequest)
+			scenario.RequireEqual(t, "partitions", len(rt.Partitions), 0)
 		}
 	}
 	cursor.Topic = a + "." // Sorted between a and b, and no requested topic.
 	found := false
 	for _, rt := range describeTopicPartitions(t, 2000, &cursor).Topics {
-		t.OK("one topic, with a cursor", rt.ErrorCode)
+		t.RequireNoErrorCode("one topic, with a cursor", rt.ErrorCode)
 		found = found || *rt.Topic == b
-		scenario.Equal(t, *rt.Topic+" is before the cursor", *rt.Topic < cursor.Topic, false)
+		scenario.RequireEqual(t, *rt.Topic+" is before the cursor", *rt.Topic < cursor.Topic, false)
 	}
-	scenario.Equal(t, "all topics after the cursor, including the next one", found, true)
+	scenario.RequireEqual(t, "all topics after the cursor, including the next one", found, true)
 }
 
-func topicPartitionsLimit(t *scenario.T) {
-	topic := t.Topic(3)
+func testTopicPartitionsLimit(t *scenario.T) {
+	topic := t.NewTopic(3)
 	for _, limit := range []int32{0, -1, -100} {
 		resp := describeTopicPartitions(t, limit, nil, topic)
-		scenario.Equal(t, fmt.Sprint("partitions with limit ", limit), len(scenario.One(t, "topics", resp.Topics).Partitions), 1)
+		scenario.RequireEqual(t, fmt.Sprint("partitions with limit ", limit), len(scenario.RequireSingle(t, "topics", resp.Topics).Partitions), 1)
 		if resp.NextCursor == nil {
 			t.Fatalf("there is no cursor after the first of three partitions")
 		}
-		scenario.Equal(t, "next partition", resp.NextCursor.Partition, 1)
+		scenario.RequireEqual(t, "next partition", resp.NextCursor.Partition, 1)
 	}
 	other := topic + "b"
 	t.CreateTopic(other, 1)
 	resp := describeTopicPartitions(t, 3, nil, topic, other)
-	scenario.Equal(t, "partitions up to the limit", len(scenario.One(t, "topics", resp.Topics).Partitions), 3)
+	scenario.RequireEqual(t, "partitions up to the limit", len(scenario.RequireSingle(t, "topics", resp.Topics).Partitions), 3)
 	if resp.NextCursor == nil {
 		t.Fatalf("there is no cursor before the second topic")
 	}
-	scenario.Equal(t, "next topic", resp.NextCursor.Topic, other)
-	scenario.Equal(t, "next partition", resp.NextCursor.Partition, 0)
+	scenario.RequireEqual(t, "next topic", resp.NextCursor.Topic, other)
+	scenario.RequireEqual(t, "next partition", resp.NextCursor.Partition, 0)
 }
 
-func checkDescribeTopicPartitionsResponse(t *scenario.T) {
-	a, b, missing := t.Name("a"), t.Name("b"), t.Name("missing")
+func testDescribeTopicPartitionsResponse(t *scenario.T) {
+	a, b, missing := t.UniqueName("a"), t.UniqueName("b"), t.UniqueName("missing")
 	t.CreateTopic(a, 2)
 	t.CreateTopic(b, 3)
 	topic := func(name string, first, behind int32) kmsg.DescribeTopicPartitionsResponseTopic {
-		return scenario.Filled(func(rt *kmsg.DescribeTopicPartitionsResponseTopic) {
+		return scenario.BuildMessage(func(rt *kmsg.DescribeTopicPartitionsResponseTopic) {
 			rt.Topic, rt.TopicID, rt.AuthorizedOperations = &name, t.TopicID(name), scenario.TopicOperations
 			for p := first; p < behind; p++ {
-				rt.Partitions = append(rt.Partitions, scenario.Filled(func(rp *kmsg.DescribeTopicPartitionsResponseTopicPartition) {
-					rp.Partition, rp.LeaderID, rp.LeaderEpoch = p, t.Node(), 0
-					rp.Replicas, rp.ISR = t.Replicas(), t.Replicas()
+				rt.Partitions = append(rt.Partitions, scenario.BuildMessage(func(rp *kmsg.DescribeTopicPartitionsResponseTopicPartition) {
+					rp.Partition, rp.LeaderID, rp.LeaderEpoch = p, t.NodeID(), 0
+					rp.Replicas, rp.ISR = t.DefaultReplicas(), t.DefaultReplicas()
 					rp.EligibleLeaderReplicas, rp.LastKnownELR = []int32{}, []int32{}
 				}))
 			}
 		})
 	}
 	unknown := func(name string, e *kerr.Error) kmsg.DescribeTopicPartitionsResponseTopic {
-		return scenario.Filled(func(rt *kmsg.DescribeTopicPartitionsResponseTopic) {
+		return scenario.BuildMessage(func(rt *kmsg.DescribeTopicPartitionsResponseTopic) {
 			rt.Topic, rt.ErrorCode, rt.AuthorizedOperations = &name, e.Code, scenario.TopicOperations
 		})
 	}
 	cursor := func(topic string, partition int32) *kmsg.DescribeTopicPartitionsResponseNextCursor {
-		return scenario.FilledPtr(func(c *kmsg.DescribeTopicPartitionsResponseNextCursor) { c.Topic, c.Partition = topic, partition })
+		return scenario.BuildMessagePtr(func(c *kmsg.DescribeTopicPartitionsResponseNextCursor) { c.Topic, c.Partition = topic, partition })
 	}
 	answer := func(next *kmsg.DescribeTopicPartitionsResponseNextCursor, topics ...kmsg.DescribeTopicPartitionsResponseTopic) *kmsg.DescribeTopicPartitionsResponse {
-		return scenario.FilledPtr(func(r *kmsg.DescribeTopicPartitionsResponse) { r.NextCursor, r.Topics = next, topics })
+		return scenario.BuildMessagePtr(func(r *kmsg.DescribeTopicPartitionsResponse) { r.NextCursor, r.Topics = next, topics })
 	}
 	bad := unknown("a b", kerr.InvalidTopicException)
-	scenario.EqualFields(t, "all", describeTopicPartitions(t, 100, nil, b, missing, a, "a b"),
+	scenario.RequireEqualFields(t, "all", describeTopicPartitions(t, 100, nil, b, missing, a, "a b"),
 		answer(nil, bad, topic(a, 0, 2), topic(b, 0, 3), unknown(missing, kerr.UnknownTopicOrPartition)))
-	scenario.EqualFields(t, "as many partitions as there are", describeTopicPartitions(t, 5, nil, b, a), answer(nil, topic(a, 0, 2), topic(b, 0, 3)))
-	scenario.EqualFields(t, "one fewer", describeTopicPartitions(t, 4, nil, b, a), answer(cursor(b, 2), topic(a, 0, 2), topic(b, 0, 2)))
-	scenario.EqualFields(t, "all partitions of the first topic", describeTopicPartitions(t, 2, nil, b, a), answer(cursor(b, 0), topic(a, 0, 2)))
+	scenario.RequireEqualFields(t, "as many partitions as there are", describeTopicPartitions(t, 5, nil, b, a), answer(nil, topic(a, 0, 2), topic(b, 0, 3)))
+	scenario.RequireEqualFields(t, "one fewer", describeTopicPartitions(t, 4, nil, b, a), answer(cursor(b, 2), topic(a, 0, 2), topic(b, 0, 2)))
+	scenario.RequireEqualFields(t, "all partitions of the first topic", describeTopicPartitions(t, 2, nil, b, a), answer(cursor(b, 0), topic(a, 0, 2)))
 	from := func(topic string, partition int32) *kmsg.DescribeTopicPartitionsRequestCursor {
-		return scenario.FilledPtr(func(c *kmsg.DescribeTopicPartitionsRequestCursor) { c.Topic, c.Partition = topic, partition })
+		return scenario.BuildMessagePtr(func(c *kmsg.DescribeTopicPartitionsRequestCursor) { c.Topic, c.Partition = topic, partition })
 	}
-	scenario.EqualFields(t, "from a partition of the cursor", describeTopicPartitions(t, 5, from(b, 1), b, a), answer(nil, topic(b, 1, 3)))
-	scenario.EqualFields(t, "the last", describeTopicPartitions(t, 5, from(b, 2), b, a), answer(nil, topic(b, 2, 3)))
-	scenario.EqualFields(t, "from after the last partition", describeTopicPartitions(t, 5, from(a, 2), b, a), answer(nil, topic(a, 2, 2), topic(b, 0, 3)))
+	scenario.RequireEqualFields(t, "from a partition of the cursor", describeTopicPartitions(t, 5, from(b, 1), b, a), answer(nil, topic(b, 1, 3)))
+	scenario.RequireEqualFields(t, "the last", describeTopicPartitions(t, 5, from(b, 2), b, a), answer(nil, topic(b, 2, 3)))
+	scenario.RequireEqualFields(t, "from after the last partition", describeTopicPartitions(t, 5, from(a, 2), b, a), answer(nil, topic(a, 2, 2), topic(b, 0, 3)))
 	refused := unknown(a, kerr.InvalidRequest)
 	refused.AuthorizedOperations = scenario.NotAsked
-	scenario.EqualFields(t, "from a negative partition", describeTopicPartitions(t, 5, from(a, -1), a), answer(nil, refused))
+	scenario.RequireEqualFields(t, "from a negative partition", describeTopicPartitions(t, 5, from(a, -1), a), answer(nil, refused))
 }

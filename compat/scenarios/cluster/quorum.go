@@ -11,13 +11,13 @@ import (
 
 // quorumScenarios test DescribeQuorum.
 var quorumScenarios = []scenario.Scenario{
-	{ID: "cluster.quorum", Says: "DescribeQuorum returns the leader, epoch, high watermark and voters of __cluster_metadata.", Refs: []string{"KIP-595", "KIP-836"}, Run: describeQuorum},
-	{ID: "cluster.quorum.errors", Says: "DescribeQuorum returns UNKNOWN_TOPIC_OR_PARTITION for every partition except __cluster_metadata-0.", Refs: []string{"KIP-595"}, Run: describeQuorumErrors},
-	{ID: "cluster.quorum.whole-answer", Says: "DescribeQuorum returns the leader, the voters and, from version 2, the nodes of the voters.", Refs: []string{"KIP-595", "KIP-836", "KIP-853"}, Run: checkDescribeQuorumResponse},
-	{ID: "cluster.quorum.whole-answer.refused", Says: "If DescribeQuorum names more than __cluster_metadata-0, every partition returns UNKNOWN_TOPIC_OR_PARTITION.", Refs: []string{"KIP-595"}, Run: checkDescribeQuorumErrorResponses},
+	{ID: "cluster.quorum", Says: "DescribeQuorum returns the leader, epoch, high watermark and voters of __cluster_metadata.", Refs: []string{"KIP-595", "KIP-836"}, Run: testDescribeQuorum},
+	{ID: "cluster.quorum.errors", Says: "DescribeQuorum returns UNKNOWN_TOPIC_OR_PARTITION for every partition except __cluster_metadata-0.", Refs: []string{"KIP-595"}, Run: testDescribeQuorumErrors},
+	{ID: "cluster.quorum.whole-answer", Says: "DescribeQuorum returns the leader, the voters and, from version 2, the nodes of the voters.", Refs: []string{"KIP-595", "KIP-836", "KIP-853"}, Run: testDescribeQuorumResponse},
+	{ID: "cluster.quorum.whole-answer.refused", Says: "If DescribeQuorum names more than __cluster_metadata-0, every partition returns UNKNOWN_TOPIC_OR_PARTITION.", Refs: []string{"KIP-595"}, Run: testDescribeQuorumErrorResponses},
 }
 
-func quorumRequest(topic string, partition int32) *kmsg.DescribeQuorumRequest {
+func newDescribeQuorumRequest(topic string, partition int32) *kmsg.DescribeQuorumRequest {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	rt := kmsg.NewDescribeQuorumRequestTopic()
 	rt.Topic = topic
@@ -28,12 +28,12 @@ func quorumRequest(topic string, partition int32) *kmsg.DescribeQuorumRequest {
 	return req
 }
 
-func describeQuorum(t *scenario.T) {
-	t.Each(kmsg.DescribeQuorum, 0, 2, func(v int16) {
-		resp := scenario.Ask[*kmsg.DescribeQuorumResponse](t, v, quorumRequest("__cluster_metadata", 0))
-		t.OK("describe", resp.ErrorCode)
-		p := scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions)
-		t.OK("partition", p.ErrorCode)
+func testDescribeQuorum(t *scenario.T) {
+	t.ForEachVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
+		resp := scenario.RoundTrip[*kmsg.DescribeQuorumResponse](t, v, newDescribeQuorumRequest("__cluster_metadata", 0))
+		t.RequireNoErrorCode("describe", resp.ErrorCode)
+		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+		t.RequireNoErrorCode("partition", p.ErrorCode)
 		if p.LeaderID < 0 || p.LeaderEpoch <= 0 || p.HighWatermark <= 0 {
 			t.Fatalf("leader %d, epoch %d, high watermark %d", p.LeaderID, p.LeaderEpoch, p.HighWatermark)
 		}
@@ -46,91 +46,91 @@ func describeQuorum(t *scenario.T) {
 				}
 			}
 		}
-		scenario.Equal(t, "the leader is a voter", leads, true)
+		scenario.RequireEqual(t, "the leader is a voter", leads, true)
 		if v >= 2 && len(resp.Nodes) == 0 {
 			t.Fatalf("the response has no node")
 		}
 	})
 }
 
-func describeQuorumErrors(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.DescribeQuorum, 0, 2, func(v int16) {
-		for _, req := range []*kmsg.DescribeQuorumRequest{quorumRequest(topic, 0), quorumRequest("__cluster_metadata", 1)} {
-			resp := scenario.Ask[*kmsg.DescribeQuorumResponse](t, v, req)
-			t.OK("describe", resp.ErrorCode)
-			p := scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions)
-			t.Code("partition", p.ErrorCode, kerr.UnknownTopicOrPartition)
+func testDescribeQuorumErrors(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
+		for _, req := range []*kmsg.DescribeQuorumRequest{newDescribeQuorumRequest(topic, 0), newDescribeQuorumRequest("__cluster_metadata", 1)} {
+			resp := scenario.RoundTrip[*kmsg.DescribeQuorumResponse](t, v, req)
+			t.RequireNoErrorCode("describe", resp.ErrorCode)
+			p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+			t.RequireErrorCode("partition", p.ErrorCode, kerr.UnknownTopicOrPartition)
 			if v >= 2 {
-				t.Text("message", resp.ErrorMessage, "")
-				t.Contains("error message of the partition", p.ErrorMessage, "does not host")
+				t.RequireStringEqual("message", resp.ErrorMessage, "")
+				t.RequireContains("error message of the partition", p.ErrorMessage, "does not host")
 			}
 		}
 	})
 }
 
-// checkDescribeQuorumResponse checks the whole DescribeQuorum response. It assumes that every broker is also
+// testDescribeQuorumResponse checks the whole DescribeQuorum response. It assumes that every broker is also
 // a voter.
-func checkDescribeQuorumResponse(t *scenario.T) {
+func testDescribeQuorumResponse(t *scenario.T) {
 	type replicaState = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
-	t.Each(kmsg.DescribeQuorum, 0, 2, func(v int16) {
-		got := scenario.Ask[*kmsg.DescribeQuorumResponse](t, v, quorumRequest("__cluster_metadata", 0))
-		p := scenario.One(t, "partitions", scenario.One(t, "topics", got.Topics).Partitions)
+	t.ForEachVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
+		got := scenario.RoundTrip[*kmsg.DescribeQuorumResponse](t, v, newDescribeQuorumRequest("__cluster_metadata", 0))
+		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", got.Topics).Partitions)
 		slices.SortFunc(p.CurrentVoters, func(a, b replicaState) int { return int(a.ReplicaID - b.ReplicaID) })
 		slices.SortFunc(got.Nodes, func(a, b kmsg.DescribeQuorumResponseNode) int { return int(a.NodeID - b.NodeID) })
-		scenario.Equal(t, "voters", len(p.CurrentVoters), len(t.Brokers()))
+		scenario.RequireEqual(t, "voters", len(p.CurrentVoters), len(t.Brokers()))
 		leader := slices.IndexFunc(p.CurrentVoters, func(s replicaState) bool { return s.ReplicaID == p.LeaderID })
 		if leader < 0 || p.LeaderEpoch <= 0 || p.HighWatermark <= 0 || p.CurrentVoters[leader].LogEndOffset < p.HighWatermark {
-			t.Fatalf("leader %d, epoch %d, high watermark %d, voters %s", p.LeaderID, p.LeaderEpoch, p.HighWatermark, scenario.Plain(p.CurrentVoters))
+			t.Fatalf("leader %d, epoch %d, high watermark %d, voters %s", p.LeaderID, p.LeaderEpoch, p.HighWatermark, scenario.FormatValue(p.CurrentVoters))
 		}
 		want, rp := kmsg.NewPtrDescribeQuorumResponse(), kmsg.NewDescribeQuorumResponseTopicPartition()
 		rp.ErrorMessage, rp.LeaderID, rp.LeaderEpoch, rp.HighWatermark = new(""), p.LeaderID, p.LeaderEpoch, p.HighWatermark
 		for i, b := range t.Brokers() {
 			voter := p.CurrentVoters[i]
 			if v >= 1 {
-				t.Recent("last fetch", voter.LastFetchTimestamp)
-				t.Recent("last caught up", voter.LastCaughtUpTimestamp)
+				t.RequireRecentTimestamp("last fetch", voter.LastFetchTimestamp)
+				t.RequireRecentTimestamp("last caught up", voter.LastCaughtUpTimestamp)
 			}
 			// The directory id is zero if the voters come from controller.quorum.voters.
-			rp.CurrentVoters = append(rp.CurrentVoters, scenario.Filled(func(s *replicaState) {
+			rp.CurrentVoters = append(rp.CurrentVoters, scenario.BuildMessage(func(s *replicaState) {
 				s.ReplicaID, s.ReplicaDirectoryID, s.LogEndOffset = b.NodeID, voter.ReplicaDirectoryID, voter.LogEndOffset
 				s.LastFetchTimestamp, s.LastCaughtUpTimestamp = voter.LastFetchTimestamp, voter.LastCaughtUpTimestamp
 			}))
 			if v < 2 {
 				continue
 			}
-			scenario.Equal(t, "nodes", len(got.Nodes), len(p.CurrentVoters))
+			scenario.RequireEqual(t, "nodes", len(got.Nodes), len(p.CurrentVoters))
 			for _, l := range got.Nodes[i].Listeners {
 				if l.Name == "" || l.Host == "" || l.Port == 0 {
-					t.Fatalf("a listener of the quorum: %s", scenario.Plain(l))
+					t.Fatalf("a listener of the quorum: %s", scenario.FormatValue(l))
 				}
 			}
 			want.Nodes = append(want.Nodes, kmsg.DescribeQuorumResponseNode{NodeID: b.NodeID, Listeners: got.Nodes[i].Listeners})
 		}
 		want.ErrorMessage = new("")
 		want.Topics = []kmsg.DescribeQuorumResponseTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumResponseTopicPartition{rp}}}
-		scenario.EqualFields(t, "DescribeQuorum", got, want)
+		scenario.RequireEqualFields(t, "DescribeQuorum", got, want)
 	})
 }
 
-func checkDescribeQuorumErrorResponses(t *scenario.T) {
-	t.Each(kmsg.DescribeQuorum, 0, 2, func(v int16) {
-		two, also := quorumRequest("__cluster_metadata", 0), quorumRequest("__cluster_metadata", 0)
+func testDescribeQuorumErrorResponses(t *scenario.T) {
+	t.ForEachVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
+		two, also := newDescribeQuorumRequest("__cluster_metadata", 0), newDescribeQuorumRequest("__cluster_metadata", 0)
 		two.Topics[0].Partitions = append(two.Topics[0].Partitions, kmsg.DescribeQuorumRequestTopicPartition{Partition: 1})
-		also.Topics = append(also.Topics, quorumRequest("other", 0).Topics...)
-		for _, req := range []*kmsg.DescribeQuorumRequest{quorumRequest("__cluster_metadata", 1), quorumRequest("other", 0), two, also} {
-			want := scenario.FilledPtr(func(r *kmsg.DescribeQuorumResponse) { r.ErrorMessage = new("") })
+		also.Topics = append(also.Topics, newDescribeQuorumRequest("other", 0).Topics...)
+		for _, req := range []*kmsg.DescribeQuorumRequest{newDescribeQuorumRequest("__cluster_metadata", 1), newDescribeQuorumRequest("other", 0), two, also} {
+			want := scenario.BuildMessagePtr(func(r *kmsg.DescribeQuorumResponse) { r.ErrorMessage = new("") })
 			for _, topic := range req.Topics {
 				rt := kmsg.NewDescribeQuorumResponseTopic()
 				rt.Topic = topic.Topic
 				for _, n := range topic.Partitions {
-					rt.Partitions = append(rt.Partitions, scenario.Filled(func(rp *kmsg.DescribeQuorumResponseTopicPartition) {
+					rt.Partitions = append(rt.Partitions, scenario.BuildMessage(func(rp *kmsg.DescribeQuorumResponseTopicPartition) {
 						rp.Partition, rp.ErrorCode, rp.ErrorMessage = n.Partition, kerr.UnknownTopicOrPartition.Code, &kerr.UnknownTopicOrPartition.Description
 					}))
 				}
 				want.Topics = append(want.Topics, rt)
 			}
-			scenario.EqualFields(t, "DescribeQuorum", scenario.Ask[*kmsg.DescribeQuorumResponse](t, v, req), want)
+			scenario.RequireEqualFields(t, "DescribeQuorum", scenario.RoundTrip[*kmsg.DescribeQuorumResponse](t, v, req), want)
 		}
 	})
 }

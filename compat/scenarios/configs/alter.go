@@ -13,14 +13,14 @@ import (
 
 // alterScenarios test AlterConfigs and configs that cannot be set.
 var alterScenarios = []scenario.Scenario{
-	{ID: "configs.alter.replaces", Says: "AlterConfigs replaces all configs of a topic.", Run: alterReplacesAllConfigs},
-	{ID: "configs.alter.errors", Says: "AlterConfigs rejects unknown topics, configs and values, and changes nothing then.", Run: alterErrors},
-	{ID: "configs.small-segments", Says: "A segment.bytes below 1 MiB returns INVALID_CONFIG.", Refs: []string{"KIP-1030"}, Since: "4.0", Run: rejectsSmallSegmentBytes},
-	{ID: "configs.removed", Says: "Configs of topics that Kafka 4.0 has removed return INVALID_CONFIG.", Refs: []string{"KIP-724"}, Since: "4.0", Run: rejectsRemovedConfigs},
-	{ID: "configs.alter.whole-answer", Says: "In every version AlterConfigs and IncrementalAlterConfigs return a code and a message for each resource.", Run: checkAlterConfigsResponses},
+	{ID: "configs.alter.replaces", Says: "AlterConfigs replaces all configs of a topic.", Run: testAlterReplacesAllConfigs},
+	{ID: "configs.alter.errors", Says: "AlterConfigs rejects unknown topics, configs and values, and changes nothing then.", Run: testAlterErrors},
+	{ID: "configs.small-segments", Says: "A segment.bytes below 1 MiB returns INVALID_CONFIG.", Refs: []string{"KIP-1030"}, Since: "4.0", Run: testRejectsSmallSegmentBytes},
+	{ID: "configs.removed", Says: "Configs of topics that Kafka 4.0 has removed return INVALID_CONFIG.", Refs: []string{"KIP-724"}, Since: "4.0", Run: testRejectsRemovedConfigs},
+	{ID: "configs.alter.whole-answer", Says: "In every version AlterConfigs and IncrementalAlterConfigs return a code and a message for each resource.", Run: testAlterConfigsResponses},
 }
 
-func alterRequest(topic string, settings ...string) *kmsg.AlterConfigsRequest {
+func newAlterConfigsRequest(topic string, settings ...string) *kmsg.AlterConfigsRequest {
 	rr := kmsg.NewAlterConfigsRequestResource()
 	rr.ResourceType, rr.ResourceName = kmsg.ConfigResourceTypeTopic, topic
 	for _, s := range settings {
@@ -37,78 +37,78 @@ func alterRequest(topic string, settings ...string) *kmsg.AlterConfigsRequest {
 	return req
 }
 
-func alterReplacesAllConfigs(t *scenario.T) {
-	t.Each(kmsg.AlterConfigs, 0, 2, func(v int16) {
-		topic := t.Topic(1, "retention.ms=1000000", "segment.bytes=2000000")
-		got := scenario.One(t, "resources", scenario.Ask[*kmsg.AlterConfigsResponse](t, v, alterRequest(topic, "retention.ms=2000000")).Resources)
-		t.OK("alter", got.ErrorCode)
-		scenario.Equal(t, "resource", got.ResourceName, topic)
-		t.WaitForSetting(topic, "retention.ms", "2000000")
-		t.WaitForSetting(topic, "segment.bytes", "1073741824")
-		t.OK("alter without configs", scenario.One(t, "resources", scenario.Ask[*kmsg.AlterConfigsResponse](t, v, alterRequest(topic)).Resources).ErrorCode)
-		t.WaitForSetting(topic, "retention.ms", "604800000")
-		req := alterRequest(topic, "retention.ms=5")
+func testAlterReplacesAllConfigs(t *scenario.T) {
+	t.ForEachVersion(kmsg.AlterConfigs, 0, 2, func(v int16) {
+		topic := t.NewTopic(1, "retention.ms=1000000", "segment.bytes=2000000")
+		got := scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, newAlterConfigsRequest(topic, "retention.ms=2000000")).Resources)
+		t.RequireNoErrorCode("alter", got.ErrorCode)
+		scenario.RequireEqual(t, "resource", got.ResourceName, topic)
+		t.WaitForTopicConfig(topic, "retention.ms", "2000000")
+		t.WaitForTopicConfig(topic, "segment.bytes", "1073741824")
+		t.RequireNoErrorCode("alter without configs", scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, newAlterConfigsRequest(topic)).Resources).ErrorCode)
+		t.WaitForTopicConfig(topic, "retention.ms", "604800000")
+		req := newAlterConfigsRequest(topic, "retention.ms=5")
 		req.ValidateOnly = true
-		t.OK("validate", scenario.One(t, "resources", scenario.Ask[*kmsg.AlterConfigsResponse](t, v, req).Resources).ErrorCode)
-		scenario.Equal(t, "retention.ms", t.TopicSetting(topic, "retention.ms"), "604800000")
+		t.RequireNoErrorCode("validate", scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, req).Resources).ErrorCode)
+		scenario.RequireEqual(t, "retention.ms", t.TopicConfigValue(topic, "retention.ms"), "604800000")
 	})
 }
 
-func alterErrors(t *scenario.T) {
-	topic := t.Topic(1, "retention.ms=1000000")
-	t.Each(kmsg.AlterConfigs, 0, 2, func(v int16) {
+func testAlterErrors(t *scenario.T) {
+	topic := t.NewTopic(1, "retention.ms=1000000")
+	t.ForEachVersion(kmsg.AlterConfigs, 0, 2, func(v int16) {
 		try := func(what string, req *kmsg.AlterConfigsRequest, want *kerr.Error) {
-			got := scenario.One(t, "resources", scenario.Ask[*kmsg.AlterConfigsResponse](t, v, req).Resources)
-			scenario.Equal(t, "resource", got.ResourceName, req.Resources[0].ResourceName)
-			t.Code(what, got.ErrorCode, want)
+			got := scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, req).Resources)
+			scenario.RequireEqual(t, "resource", got.ResourceName, req.Resources[0].ResourceName)
+			t.RequireErrorCode(what, got.ErrorCode, want)
 			if got.ErrorMessage == nil {
 				t.Fatalf("%s: there is no error message", what)
 			}
 		}
-		try("unknown topic", alterRequest(t.Name("missing"), "retention.ms=1"), kerr.UnknownTopicOrPartition)
-		try("unknown setting", alterRequest(topic, "foo.bar=1"), kerr.InvalidConfig)
-		try("bad value", alterRequest(topic, "retention.ms=abc"), kerr.InvalidConfig)
-		try("null", alterRequest(topic, "retention.ms"), kerr.InvalidRequest)
+		try("unknown topic", newAlterConfigsRequest(t.UniqueName("missing"), "retention.ms=1"), kerr.UnknownTopicOrPartition)
+		try("unknown setting", newAlterConfigsRequest(topic, "foo.bar=1"), kerr.InvalidConfig)
+		try("bad value", newAlterConfigsRequest(topic, "retention.ms=abc"), kerr.InvalidConfig)
+		try("null", newAlterConfigsRequest(topic, "retention.ms"), kerr.InvalidRequest)
 		// A request that lists the same resource twice is not tested, because Kafka 4.2 never
 		// responds to it.
 	})
-	scenario.Equal(t, "retention.ms", t.TopicSetting(topic, "retention.ms"), "1000000")
+	scenario.RequireEqual(t, "retention.ms", t.TopicConfigValue(topic, "retention.ms"), "1000000")
 }
 
-func rejectsSmallSegmentBytes(t *scenario.T) {
+func testRejectsSmallSegmentBytes(t *scenario.T) {
 	for _, size := range []string{"14", "1048575"} {
-		name := t.Name("t")
-		got := t.TryCreateTopic(t.Newest(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1, "segment.bytes="+size))
+		name := t.UniqueName("t")
+		got := t.TryCreateTopic(t.NewestVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1, "segment.bytes="+size))
 		if got.ErrorCode == 0 {
-			t.DeleteTopicAtEnd(name)
-			t.Deviates("segment-bytes-minimum", "segment.bytes may be as low as 14")
+			t.DeleteTopicOnCleanup(name)
+			t.ReportKnownDeviation("segment-bytes-minimum", "segment.bytes may be as low as 14")
 		} else {
-			t.Code(size, got.ErrorCode, kerr.InvalidConfig)
+			t.RequireErrorCode(size, got.ErrorCode, kerr.InvalidConfig)
 		}
 	}
-	got := t.TryCreateTopic(t.Newest(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(t.Name("t"), 1, "segment.bytes=13"))
-	t.Code("13", got.ErrorCode, kerr.InvalidConfig)
+	got := t.TryCreateTopic(t.NewestVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(t.UniqueName("t"), 1, "segment.bytes=13"))
+	t.RequireErrorCode("13", got.ErrorCode, kerr.InvalidConfig)
 }
 
-func rejectsRemovedConfigs(t *scenario.T) {
+func testRejectsRemovedConfigs(t *scenario.T) {
 	for _, s := range []string{"message.format.version=2.8", "message.timestamp.difference.max.ms=1000", "message.downconversion.enable=true"} {
-		name := t.Name("t")
-		got := t.TryCreateTopic(t.Newest(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1, s))
+		name := t.UniqueName("t")
+		got := t.TryCreateTopic(t.NewestVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1, s))
 		if got.ErrorCode != 0 {
-			t.Code(s, got.ErrorCode, kerr.InvalidConfig)
+			t.RequireErrorCode(s, got.ErrorCode, kerr.InvalidConfig)
 			continue
 		}
-		t.DeleteTopicAtEnd(name)
-		t.Deviates("removed-topic-settings", "topic configs that Kafka 4.0 has removed are accepted and ignored")
+		t.DeleteTopicOnCleanup(name)
+		t.ReportKnownDeviation("removed-topic-settings", "topic configs that Kafka 4.0 has removed are accepted and ignored")
 		key, _, _ := strings.Cut(s, "=")
-		t.Until("the topic", func() bool { return t.TopicExists(name) })
-		resp := t.DescribeConfigs(t.Newest(kmsg.DescribeConfigs, 2), kmsg.ConfigResourceTypeTopic, name, []string{key}, nil)
-		scenario.Equal(t, "settings described", len(resp.Configs), 0)
+		t.WaitUntil("the topic", func() bool { return t.TopicExists(name) })
+		resp := t.DescribeConfigs(t.NewestVersion(kmsg.DescribeConfigs, 2), kmsg.ConfigResourceTypeTopic, name, []string{key}, nil)
+		scenario.RequireEqual(t, "settings described", len(resp.Configs), 0)
 	}
 }
 
-func checkAlterConfigsResponses(t *scenario.T) {
-	topic, missing, other := t.Topic(1), t.Name("missing"), strconv.Itoa(int(t.Node()+1))
+func testAlterConfigsResponses(t *scenario.T) {
+	topic, missing, other := t.NewTopic(1), t.UniqueName("missing"), strconv.Itoa(int(t.NodeID()+1))
 	names := []string{topic, missing, other, "many"}
 	kind := func(name string) kmsg.ConfigResourceType {
 		if name == topic || name == missing {
@@ -123,10 +123,10 @@ func checkAlterConfigsResponses(t *scenario.T) {
 	want := map[string]told{
 		topic:   {0, nil},
 		missing: {kerr.UnknownTopicOrPartition.Code, new("The topic '" + missing + "' does not exist.")},
-		other:   {kerr.InvalidRequest.Code, new("Unexpected broker id, expected " + t.NodeName() + ", but received " + other)},
+		other:   {kerr.InvalidRequest.Code, new("Unexpected broker id, expected " + t.NodeIDString() + ", but received " + other)},
 		"many":  {kerr.InvalidRequest.Code, new("Node id must be an integer, but it is: many")},
 	}
-	t.Each(kmsg.AlterConfigs, 0, 2, func(v int16) {
+	t.ForEachVersion(kmsg.AlterConfigs, 0, 2, func(v int16) {
 		req, resp := kmsg.NewPtrAlterConfigsRequest(), kmsg.NewPtrAlterConfigsResponse()
 		for _, name := range names {
 			req.Resources = append(req.Resources, kmsg.AlterConfigsRequestResource{
@@ -135,16 +135,16 @@ func checkAlterConfigsResponses(t *scenario.T) {
 			})
 			resp.Resources = append(resp.Resources, kmsg.AlterConfigsResponseResource{ResourceType: kind(name), ResourceName: name, ErrorCode: want[name].code, ErrorMessage: want[name].says})
 		}
-		got := scenario.Ask[*kmsg.AlterConfigsResponse](t, v, req)
+		got := scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, req)
 		for _, r := range []*kmsg.AlterConfigsResponse{got, resp} {
 			slices.SortFunc(r.Resources, func(a, b kmsg.AlterConfigsResponseResource) int {
 				return strings.Compare(a.ResourceName, b.ResourceName)
 			})
 		}
-		scenario.EqualFields(t, "AlterConfigs", got, resp)
-		t.Until("the setting", func() bool { return t.TopicSetting(topic, "retention.ms") == "777" })
+		scenario.RequireEqualFields(t, "AlterConfigs", got, resp)
+		t.WaitUntil("the setting", func() bool { return t.TopicConfigValue(topic, "retention.ms") == "777" })
 	})
-	t.Each(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
+	t.ForEachVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		req, resp := kmsg.NewPtrIncrementalAlterConfigsRequest(), kmsg.NewPtrIncrementalAlterConfigsResponse()
 		for _, name := range names {
 			req.Resources = append(req.Resources, kmsg.IncrementalAlterConfigsRequestResource{
@@ -153,13 +153,13 @@ func checkAlterConfigsResponses(t *scenario.T) {
 			})
 			resp.Resources = append(resp.Resources, kmsg.IncrementalAlterConfigsResponseResource{ResourceType: kind(name), ResourceName: name, ErrorCode: want[name].code, ErrorMessage: want[name].says})
 		}
-		got := scenario.Ask[*kmsg.IncrementalAlterConfigsResponse](t, v, req)
+		got := scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, v, req)
 		for _, r := range []*kmsg.IncrementalAlterConfigsResponse{got, resp} {
 			slices.SortFunc(r.Resources, func(a, b kmsg.IncrementalAlterConfigsResponseResource) int {
 				return strings.Compare(a.ResourceName, b.ResourceName)
 			})
 		}
-		scenario.EqualFields(t, "IncrementalAlterConfigs", got, resp)
-		t.Until("the setting", func() bool { return t.TopicSetting(topic, "retention.ms") == "888" })
+		scenario.RequireEqualFields(t, "IncrementalAlterConfigs", got, resp)
+		t.WaitUntil("the setting", func() bool { return t.TopicConfigValue(topic, "retention.ms") == "888" })
 	})
 }

@@ -15,125 +15,125 @@ import (
 
 // describeScenarios test DescribeConfigs.
 var describeScenarios = []scenario.Scenario{
-	{ID: "configs.describe.topic.all", Says: "DescribeConfigs returns all configs of a topic with defaults, sources and types.", Refs: []string{"KAFKA-12235", "case A11"}, Run: describeAllTopicConfigs},
-	{ID: "configs.describe.topic.keys", Says: "DescribeConfigs returns only the configs that the request names; an empty list stands for all, like null.", Refs: []string{"KAFKA-12235", "nisshi FINDINGS rdk 5", "case A11"}, Run: describeTopicKeys},
-	{ID: "configs.describe.topic.override", Says: "DescribeConfigs returns the source of a config that was set for the topic.", Run: describeTopicOverride},
-	{ID: "configs.describe.topic.synonyms", Says: "From version 1 DescribeConfigs can return synonyms: the sources of a value by priority, the topic's own config first.", Refs: []string{"KIP-226"}, Run: describeSynonyms},
-	{ID: "configs.describe.topic.unknown", Says: "DescribeConfigs returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic and INVALID_TOPIC_EXCEPTION for an invalid name.", Run: describeUnknownTopic},
-	{ID: "configs.describe.documentation", Says: "From version 3 DescribeConfigs returns the documentation of configs if the request asks for it.", Refs: []string{"KIP-569"}, Run: describeDocumentation},
-	{ID: "configs.describe.broker", Says: "DescribeConfigs returns the configs of a broker; those that need a restart are read-only.", Run: describeBroker},
-	{ID: "configs.describe.broker.default", Says: "For a broker resource without a name DescribeConfigs returns only the dynamic configs of the whole cluster.", Refs: []string{"KIP-226"}, Run: describeBrokerDefault},
-	{ID: "configs.describe.broker.other", Says: "DescribeConfigs returns INVALID_REQUEST if the name of the broker resource is another broker's id or no number.", Run: describeRejectsOtherBroker},
-	{ID: "configs.describe.type", Says: "DescribeConfigs returns INVALID_REQUEST for a resource type without configs.", Run: describeBadType},
-	{ID: "configs.describe.logger", Says: "DescribeConfigs returns the levels of the broker's loggers.", Refs: []string{"KIP-412"}, Run: describeLoggers},
-	{ID: "configs.describe.whole-answer", Says: "In every version DescribeConfigs returns every field of a config.", Run: checkDescribeConfigsResponse},
-	{ID: "configs.describe.whole-answer.refused", Says: "DescribeConfigs returns a code and a message for each resource that does not exist.", Run: checkDescribeConfigsErrorResponses},
-	{ID: "configs.describe.whole-answer.kinds", Says: "DescribeConfigs returns every field of configs of brokers, groups and client metrics, and rejects groups and client metrics without a name.", Refs: []string{"KIP-848", "KIP-714"}, Since: "4.0", Run: describeConfigKinds},
-	{ID: "configs.describe.one-bad-type", Says: "An unknown resource type fails the whole DescribeConfigs request.", Run: unknownResourceTypeFailsRequest}, // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "configs.describe.doubles", Says: "DescribeConfigs formats a config of type double as Java does.", Run: describeFormatsDoublesLikeJava},           // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "configs.describe.topic.all", Says: "DescribeConfigs returns all configs of a topic with defaults, sources and types.", Refs: []string{"KAFKA-12235", "case A11"}, Run: testDescribeAllTopicConfigs},
+	{ID: "configs.describe.topic.keys", Says: "DescribeConfigs returns only the configs that the request names; an empty list stands for all, like null.", Refs: []string{"KAFKA-12235", "nisshi FINDINGS rdk 5", "case A11"}, Run: testDescribeSelectedTopicConfigs},
+	{ID: "configs.describe.topic.override", Says: "DescribeConfigs returns the source of a config that was set for the topic.", Run: testDescribeTopicOverride},
+	{ID: "configs.describe.topic.synonyms", Says: "From version 1 DescribeConfigs can return synonyms: the sources of a value by priority, the topic's own config first.", Refs: []string{"KIP-226"}, Run: testDescribeSynonyms},
+	{ID: "configs.describe.topic.unknown", Says: "DescribeConfigs returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic and INVALID_TOPIC_EXCEPTION for an invalid name.", Run: testDescribeUnknownTopic},
+	{ID: "configs.describe.documentation", Says: "From version 3 DescribeConfigs returns the documentation of configs if the request asks for it.", Refs: []string{"KIP-569"}, Run: testDescribeDocumentation},
+	{ID: "configs.describe.broker", Says: "DescribeConfigs returns the configs of a broker; those that need a restart are read-only.", Run: testDescribeBroker},
+	{ID: "configs.describe.broker.default", Says: "For a broker resource without a name DescribeConfigs returns only the dynamic configs of the whole cluster.", Refs: []string{"KIP-226"}, Run: testDescribeBrokerDefault},
+	{ID: "configs.describe.broker.other", Says: "DescribeConfigs returns INVALID_REQUEST if the name of the broker resource is another broker's id or no number.", Run: testDescribeRejectsOtherBroker},
+	{ID: "configs.describe.type", Says: "DescribeConfigs returns INVALID_REQUEST for a resource type without configs.", Run: testDescribeInvalidResourceType},
+	{ID: "configs.describe.logger", Says: "DescribeConfigs returns the levels of the broker's loggers.", Refs: []string{"KIP-412"}, Run: testDescribeLoggers},
+	{ID: "configs.describe.whole-answer", Says: "In every version DescribeConfigs returns every field of a config.", Run: testDescribeConfigsResponse},
+	{ID: "configs.describe.whole-answer.refused", Says: "DescribeConfigs returns a code and a message for each resource that does not exist.", Run: testDescribeConfigsErrorResponses},
+	{ID: "configs.describe.whole-answer.kinds", Says: "DescribeConfigs returns every field of configs of brokers, groups and client metrics, and rejects groups and client metrics without a name.", Refs: []string{"KIP-848", "KIP-714"}, Since: "4.0", Run: testDescribeNonTopicResources},
+	{ID: "configs.describe.one-bad-type", Says: "An unknown resource type fails the whole DescribeConfigs request.", Run: testUnknownResourceTypeFailsRequest}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "configs.describe.doubles", Says: "DescribeConfigs formats a config of type double as Java does.", Run: testDescribeFormatsDoublesLikeJava},           // Found by a differential run, which compares Moldau with Kafka.
 }
 
-func describeAllTopicConfigs(t *scenario.T) {
-	topic := t.Topic(1)
+func testDescribeAllTopicConfigs(t *scenario.T) {
+	topic := t.NewTopic(1)
 	types := map[string]kmsg.ConfigType{
 		"cleanup.policy": kmsg.ConfigTypeList, "retention.ms": kmsg.ConfigTypeLong, "segment.bytes": kmsg.ConfigTypeInt,
 		"min.cleanable.dirty.ratio": kmsg.ConfigTypeDouble, "preallocate": kmsg.ConfigTypeBoolean, "compression.type": kmsg.ConfigTypeString,
 	}
-	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, nil, nil)
-		t.OK("describe", got.ErrorCode)
-		m := scenario.ByName(got.Configs)
+		t.RequireNoErrorCode("describe", got.ErrorCode)
+		m := scenario.ConfigsByName(got.Configs)
 		for _, name := range scenario.TopicSettings {
 			c, ok := m[name]
 			if !ok {
 				t.Fatalf("%s is missing", name)
 			}
-			scenario.Equal(t, name+" is read only", c.ReadOnly, false)
-			scenario.Equal(t, name+" is sensitive", c.IsSensitive, false)
-			scenario.Equal(t, name+" has synonyms", len(c.ConfigSynonyms), 0)
+			scenario.RequireEqual(t, name+" is read only", c.ReadOnly, false)
+			scenario.RequireEqual(t, name+" is sensitive", c.IsSensitive, false)
+			scenario.RequireEqual(t, name+" has synonyms", len(c.ConfigSynonyms), 0)
 			if v >= 3 && types[name] != 0 {
-				scenario.Equal(t, "type of "+name, c.ConfigType, types[name])
+				scenario.RequireEqual(t, "type of "+name, c.ConfigType, types[name])
 			}
 		}
-		scenario.Equal(t, "settings", len(got.Configs), len(scenario.TopicSettings))
+		scenario.RequireEqual(t, "settings", len(got.Configs), len(scenario.TopicSettings))
 		for name, want := range map[string]string{
 			"retention.bytes": "-1", "segment.bytes": "1073741824", "max.message.bytes": "1048588", "compression.type": "producer",
 			"message.timestamp.type": "CreateTime", "min.cleanable.dirty.ratio": "0.5", "flush.messages": "9223372036854775807",
 		} {
-			t.Text(name, m[name].Value, want)
+			t.RequireStringEqual(name, m[name].Value, want)
 			if v >= 1 {
-				scenario.Equal(t, "source of "+name, m[name].Source, kmsg.ConfigSourceDefaultConfig)
+				scenario.RequireEqual(t, "source of "+name, m[name].Source, kmsg.ConfigSourceDefaultConfig)
 			} else {
-				scenario.Equal(t, name+" is a default", m[name].IsDefault, true)
+				scenario.RequireEqual(t, name+" is a default", m[name].IsDefault, true)
 			}
 		}
 	})
 }
 
-func describeTopicKeys(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+func testDescribeSelectedTopicConfigs(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{"retention.ms", "segment.bytes", "no.such.setting"}, nil)
-		t.OK("describe", got.ErrorCode)
-		t.Text("message", got.ErrorMessage, "")
+		t.RequireNoErrorCode("describe", got.ErrorCode)
+		t.RequireStringEqual("message", got.ErrorMessage, "")
 		var names []string
 		for _, c := range got.Configs {
 			names = append(names, c.Name)
 		}
 		slices.Sort(names)
-		scenario.EqualLists(t, "settings", names, []string{"retention.ms", "segment.bytes"})
+		scenario.RequireEqualLists(t, "settings", names, []string{"retention.ms", "segment.bytes"})
 		got = t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{}, nil)
-		scenario.Equal(t, "configs for an empty list", len(got.Configs), len(scenario.TopicSettings))
+		scenario.RequireEqual(t, "configs for an empty list", len(got.Configs), len(scenario.TopicSettings))
 	})
 }
 
-func describeTopicOverride(t *scenario.T) {
-	topic := t.Topic(1, "retention.ms=777", "cleanup.policy=compact")
-	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
-		m := scenario.ByName(t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, nil, nil).Configs)
-		t.Text("retention.ms", m["retention.ms"].Value, "777")
-		t.Text("cleanup.policy", m["cleanup.policy"].Value, "compact")
+func testDescribeTopicOverride(t *scenario.T) {
+	topic := t.NewTopic(1, "retention.ms=777", "cleanup.policy=compact")
+	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+		m := scenario.ConfigsByName(t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, nil, nil).Configs)
+		t.RequireStringEqual("retention.ms", m["retention.ms"].Value, "777")
+		t.RequireStringEqual("cleanup.policy", m["cleanup.policy"].Value, "compact")
 		if v >= 1 {
-			scenario.Equal(t, "source", m["retention.ms"].Source, kmsg.ConfigSourceDynamicTopicConfig)
+			scenario.RequireEqual(t, "source", m["retention.ms"].Source, kmsg.ConfigSourceDynamicTopicConfig)
 		} else {
-			scenario.Equal(t, "is a default", m["retention.ms"].IsDefault, false)
+			scenario.RequireEqual(t, "is a default", m["retention.ms"].IsDefault, false)
 		}
 	})
 }
 
-func describeSynonyms(t *scenario.T) {
-	topic := t.Topic(1, "segment.bytes=2000000")
-	t.Each(kmsg.DescribeConfigs, 1, 4, func(v int16) {
-		m := scenario.ByName(t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, nil, func(r *kmsg.DescribeConfigsRequest) { r.IncludeSynonyms = true }).Configs)
+func testDescribeSynonyms(t *scenario.T) {
+	topic := t.NewTopic(1, "segment.bytes=2000000")
+	t.ForEachVersion(kmsg.DescribeConfigs, 1, 4, func(v int16) {
+		m := scenario.ConfigsByName(t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, nil, func(r *kmsg.DescribeConfigsRequest) { r.IncludeSynonyms = true }).Configs)
 		var got []string
 		for _, s := range m["segment.bytes"].ConfigSynonyms {
 			got = append(got, fmt.Sprintf("%s=%s %s", s.Name, scenario.ValueOr(s.Value, "null"), s.Source))
 		}
-		scenario.EqualLists(t, "synonyms", got, []string{
+		scenario.RequireEqualLists(t, "synonyms", got, []string{
 			"segment.bytes=2000000 DYNAMIC_TOPIC_CONFIG", "log.segment.bytes=1073741824 DEFAULT_CONFIG",
 		})
-		scenario.Equal(t, "synonyms of retention.bytes", len(m["retention.bytes"].ConfigSynonyms) > 0, true)
+		scenario.RequireEqual(t, "synonyms of retention.bytes", len(m["retention.bytes"].ConfigSynonyms) > 0, true)
 	})
 }
 
-func describeUnknownTopic(t *scenario.T) {
-	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
-		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, t.Name("missing"), nil, nil)
-		t.Code("unknown", got.ErrorCode, kerr.UnknownTopicOrPartition)
-		scenario.Equal(t, "settings", len(got.Configs), 0)
-		t.Code("bad name", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, "a b", nil, nil).ErrorCode, kerr.InvalidTopicException)
-		t.Code("no name", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, "", nil, nil).ErrorCode, kerr.InvalidTopicException)
+func testDescribeUnknownTopic(t *scenario.T) {
+	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, t.UniqueName("missing"), nil, nil)
+		t.RequireErrorCode("unknown", got.ErrorCode, kerr.UnknownTopicOrPartition)
+		scenario.RequireEqual(t, "settings", len(got.Configs), 0)
+		t.RequireErrorCode("bad name", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, "a b", nil, nil).ErrorCode, kerr.InvalidTopicException)
+		t.RequireErrorCode("no name", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, "", nil, nil).ErrorCode, kerr.InvalidTopicException)
 	})
 }
 
-func describeDocumentation(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.DescribeConfigs, 3, 4, func(v int16) {
-		c := scenario.One(t, "settings", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{"retention.ms"}, nil).Configs)
+func testDescribeDocumentation(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.DescribeConfigs, 3, 4, func(v int16) {
+		c := scenario.RequireSingle(t, "settings", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{"retention.ms"}, nil).Configs)
 		if c.Documentation != nil {
 			t.Fatalf("documentation that was not asked for: %q", *c.Documentation)
 		}
-		c = scenario.One(t, "settings", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{"retention.ms"},
+		c = scenario.RequireSingle(t, "settings", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{"retention.ms"},
 			func(r *kmsg.DescribeConfigsRequest) { r.IncludeDocumentation = true }).Configs)
 		if c.Documentation == nil || *c.Documentation == "" {
 			t.Fatalf("there is no documentation")
@@ -141,11 +141,11 @@ func describeDocumentation(t *scenario.T) {
 	})
 }
 
-func describeBroker(t *scenario.T) {
-	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
-		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBroker, t.NodeName(), nil, nil)
-		t.OK("describe", got.ErrorCode)
-		m := scenario.ByName(got.Configs)
+func testDescribeBroker(t *scenario.T) {
+	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBroker, t.NodeIDString(), nil, nil)
+		t.RequireNoErrorCode("describe", got.ErrorCode)
+		m := scenario.ConfigsByName(got.Configs)
 		for name, readOnly := range map[string]bool{
 			"num.partitions": true, "log.dirs": true, "listeners": false, "log.retention.ms": false, "message.max.bytes": false,
 			"node.id": true, "auto.create.topics.enable": true, "offsets.topic.num.partitions": true, "num.io.threads": false,
@@ -155,37 +155,37 @@ func describeBroker(t *scenario.T) {
 			if !ok {
 				t.Fatalf("%s is missing", name)
 			}
-			scenario.Equal(t, name+" is read only", c.ReadOnly, readOnly)
+			scenario.RequireEqual(t, name+" is read only", c.ReadOnly, readOnly)
 		}
-		t.Text("node.id", m["node.id"].Value, t.NodeName())
+		t.RequireStringEqual("node.id", m["node.id"].Value, t.NodeIDString())
 		if v >= 1 {
-			scenario.Equal(t, "source of the session timeout", m["group.max.session.timeout.ms"].Source, kmsg.ConfigSourceDefaultConfig)
+			scenario.RequireEqual(t, "source of the session timeout", m["group.max.session.timeout.ms"].Source, kmsg.ConfigSourceDefaultConfig)
 		}
 		c := m["ssl.keystore.password"]
-		scenario.Equal(t, "a password is sensitive", c.IsSensitive, true)
+		scenario.RequireEqual(t, "a password is sensitive", c.IsSensitive, true)
 		if c.Value != nil {
 			t.Fatalf("the response has the value of a password")
 		}
 	})
 }
 
-func describeBrokerDefault(t *scenario.T) {
-	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+func testDescribeBrokerDefault(t *scenario.T) {
+	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBroker, "", nil, nil)
-		t.OK("describe", got.ErrorCode)
+		t.RequireNoErrorCode("describe", got.ErrorCode)
 		for _, c := range got.Configs {
 			if v >= 1 {
-				scenario.Equal(t, "source of "+c.Name, c.Source, kmsg.ConfigSourceDynamicDefaultBrokerConfig)
+				scenario.RequireEqual(t, "source of "+c.Name, c.Source, kmsg.ConfigSourceDynamicDefaultBrokerConfig)
 			}
 		}
 	})
 }
 
-func describeRejectsOtherBroker(t *scenario.T) {
-	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+func testDescribeRejectsOtherBroker(t *scenario.T) {
+	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		for _, name := range []string{"4711", "-1", "abc"} {
 			got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBroker, name, nil, nil)
-			t.Code("broker "+name, got.ErrorCode, kerr.InvalidRequest)
+			t.RequireErrorCode("broker "+name, got.ErrorCode, kerr.InvalidRequest)
 			if got.ErrorMessage == nil {
 				t.Fatalf("there is no error message")
 			}
@@ -193,65 +193,65 @@ func describeRejectsOtherBroker(t *scenario.T) {
 	})
 }
 
-func describeBadType(t *scenario.T) {
-	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+func testDescribeInvalidResourceType(t *scenario.T) {
+	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		for _, kind := range []kmsg.ConfigResourceType{0, 1, 3, 99} {
 			req := kmsg.NewPtrDescribeConfigsRequest()
 			rr := kmsg.NewDescribeConfigsRequestResource()
 			rr.ResourceType, rr.ResourceName = kind, "x"
 			req.Resources = append(req.Resources, rr)
-			got := scenario.One(t, "resources", scenario.Ask[*kmsg.DescribeConfigsResponse](t, v, req).Resources)
-			t.Code(fmt.Sprint("type ", kind), got.ErrorCode, kerr.InvalidRequest)
+			got := scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req).Resources)
+			t.RequireErrorCode(fmt.Sprint("type ", kind), got.ErrorCode, kerr.InvalidRequest)
 		}
 	})
 }
 
-func describeLoggers(t *scenario.T) {
-	t.Each(kmsg.DescribeConfigs, 1, 4, func(v int16) {
-		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBrokerLogger, t.NodeName(), nil, nil)
-		t.OK("describe", got.ErrorCode)
+func testDescribeLoggers(t *scenario.T) {
+	t.ForEachVersion(kmsg.DescribeConfigs, 1, 4, func(v int16) {
+		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBrokerLogger, t.NodeIDString(), nil, nil)
+		t.RequireNoErrorCode("describe", got.ErrorCode)
 		if !slices.ContainsFunc(got.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool { return c.Name == "root" }) {
-			t.Fatalf("the logger root is missing: %s", scenario.Plain(got.Configs))
+			t.Fatalf("the logger root is missing: %s", scenario.FormatValue(got.Configs))
 		}
 		for _, c := range got.Configs {
 			if c.Value == nil || !slices.Contains([]string{"TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL", "OFF"}, strings.ToUpper(*c.Value)) {
-				t.Fatalf("logger %s has level %s", c.Name, scenario.Plain(c.Value))
+				t.Fatalf("logger %s has level %s", c.Name, scenario.FormatValue(c.Value))
 			}
-			scenario.Equal(t, "source", c.Source, kmsg.ConfigSourceDynamicBrokerLoggerConfig)
+			scenario.RequireEqual(t, "source", c.Source, kmsg.ConfigSourceDynamicBrokerLoggerConfig)
 		}
-		t.Code("another broker", t.DescribeConfigs(v, kmsg.ConfigResourceTypeBrokerLogger, "4711", nil, nil).ErrorCode, kerr.InvalidRequest)
+		t.RequireErrorCode("another broker", t.DescribeConfigs(v, kmsg.ConfigResourceTypeBrokerLogger, "4711", nil, nil).ErrorCode, kerr.InvalidRequest)
 	})
 }
 
-func checkDescribeConfigsResponse(t *scenario.T) {
-	topic := t.Topic(1, "retention.ms=12345")
-	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+func testDescribeConfigsResponse(t *scenario.T) {
+	topic := t.NewTopic(1, "retention.ms=12345")
+	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{"retention.ms", "no.such.setting", "delete.retention.ms"}}}
 		for _, synonyms := range []bool{false, true} {
 			req.IncludeSynonyms = synonyms
-			got := scenario.Ask[*kmsg.DescribeConfigsResponse](t, v, req)
+			got := scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req)
 			for _, r := range got.Resources {
 				slices.SortFunc(r.Configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int { return -strings.Compare(a.Name, b.Name) })
 			}
 			synonym := func(name, value string, source kmsg.ConfigSource) kmsg.DescribeConfigsResponseResourceConfigConfigSynonym {
 				return kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: name, Value: &value, Source: source}
 			}
-			own := scenario.Filled(func(c *kmsg.DescribeConfigsResponseResourceConfig) {
+			own := scenario.BuildMessage(func(c *kmsg.DescribeConfigsResponseResourceConfig) {
 				c.Name, c.Value, c.Source, c.ConfigType = "retention.ms", new("12345"), kmsg.ConfigSourceDynamicTopicConfig, kmsg.ConfigTypeLong
 				c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
 					synonym("retention.ms", "12345", kmsg.ConfigSourceDynamicTopicConfig),
 				}
 			})
-			byDefault := scenario.Filled(func(c *kmsg.DescribeConfigsResponseResourceConfig) {
+			byDefault := scenario.BuildMessage(func(c *kmsg.DescribeConfigsResponseResourceConfig) {
 				c.Name, c.Value, c.IsDefault, c.Source, c.ConfigType = "delete.retention.ms", new("86400000"), true, kmsg.ConfigSourceDefaultConfig, kmsg.ConfigTypeLong
 				c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{synonym("log.cleaner.delete.retention.ms", "86400000", kmsg.ConfigSourceDefaultConfig)}
 			})
 			if !synonyms {
 				own.ConfigSynonyms, byDefault.ConfigSynonyms = nil, nil
 			}
-			scenario.EqualFields(t, "DescribeConfigs", got, scenario.FilledPtr(func(r *kmsg.DescribeConfigsResponse) {
-				r.Resources = []kmsg.DescribeConfigsResponseResource{scenario.Filled(func(rr *kmsg.DescribeConfigsResponseResource) {
+			scenario.RequireEqualFields(t, "DescribeConfigs", got, scenario.BuildMessagePtr(func(r *kmsg.DescribeConfigsResponse) {
+				r.Resources = []kmsg.DescribeConfigsResponseResource{scenario.BuildMessage(func(rr *kmsg.DescribeConfigsResponseResource) {
 					rr.ErrorMessage, rr.ResourceType, rr.ResourceName = new(""), kmsg.ConfigResourceTypeTopic, topic
 					rr.Configs = []kmsg.DescribeConfigsResponseResourceConfig{own, byDefault}
 				})}
@@ -260,13 +260,13 @@ func checkDescribeConfigsResponse(t *scenario.T) {
 	})
 }
 
-func checkDescribeConfigsErrorResponses(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+func testDescribeConfigsErrorResponses(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		describe := func(what string, want map[string]kmsg.DescribeConfigsResponseResource, asked ...kmsg.DescribeConfigsRequestResource) {
 			req := kmsg.NewPtrDescribeConfigsRequest()
 			req.Resources = asked
-			got := scenario.Ask[*kmsg.DescribeConfigsResponse](t, v, req)
+			got := scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req)
 			resp := kmsg.NewPtrDescribeConfigsResponse()
 			for _, a := range asked {
 				rr := want[a.ResourceName]
@@ -278,7 +278,7 @@ func checkDescribeConfigsErrorResponses(t *scenario.T) {
 					return strings.Compare(a.ResourceName, b.ResourceName)
 				})
 			}
-			scenario.EqualFields(t, what, got, resp)
+			scenario.RequireEqualFields(t, what, got, resp)
 		}
 		of := func(kind kmsg.ConfigResourceType, name string) kmsg.DescribeConfigsRequestResource {
 			return kmsg.DescribeConfigsRequestResource{ResourceType: kind, ResourceName: name, ConfigNames: []string{"none"}}
@@ -286,12 +286,12 @@ func checkDescribeConfigsErrorResponses(t *scenario.T) {
 		refused := func(e *kerr.Error, says string) kmsg.DescribeConfigsResponseResource {
 			return kmsg.DescribeConfigsResponseResource{ErrorCode: e.Code, ErrorMessage: &says}
 		}
-		other := strconv.Itoa(int(t.Node() + 1))
+		other := strconv.Itoa(int(t.NodeID() + 1))
 		describe("some partitions do not exist", map[string]kmsg.DescribeConfigsResponseResource{
 			topic:     {ErrorMessage: new("")},
 			"missing": refused(kerr.UnknownTopicOrPartition, ""),
 			"a b":     refused(kerr.InvalidTopicException, "Topic name is invalid: 'a b' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"),
-			other:     refused(kerr.InvalidRequest, "Unexpected broker id, expected "+t.NodeName()+" or empty string, but received "+other),
+			other:     refused(kerr.InvalidRequest, "Unexpected broker id, expected "+t.NodeIDString()+" or empty string, but received "+other),
 			"many":    refused(kerr.InvalidRequest, "Broker id must be an integer, but it is: many"),
 		}, of(kmsg.ConfigResourceTypeTopic, topic), of(kmsg.ConfigResourceTypeTopic, "missing"), of(kmsg.ConfigResourceTypeTopic, "a b"),
 			of(kmsg.ConfigResourceTypeBroker, other), of(kmsg.ConfigResourceTypeBroker, "many"))
@@ -303,8 +303,8 @@ func checkDescribeConfigsErrorResponses(t *scenario.T) {
 			for _, all := range [][]kmsg.DescribeConfigsRequestResource{{asked}, {asked, of(kmsg.ConfigResourceTypeTopic, topic)}, {of(kmsg.ConfigResourceTypeTopic, topic), asked}} {
 				req := kmsg.NewPtrDescribeConfigsRequest()
 				req.Resources = all
-				for _, r := range scenario.Ask[*kmsg.DescribeConfigsResponse](t, v, req).Resources {
-					t.Code("an unknown resource type, and the other resources of the request", r.ErrorCode, kerr.InvalidRequest)
+				for _, r := range scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req).Resources {
+					t.RequireErrorCode("an unknown resource type, and the other resources of the request", r.ErrorCode, kerr.InvalidRequest)
 				}
 			}
 		}
@@ -323,13 +323,13 @@ func alterGroupAndMetricsConfigs(t *scenario.T, name string, op kmsg.Incremental
 	}
 	add(kmsg.ConfigResourceTypeGroupConfig, "consumer.session.timeout.ms", "50000")
 	add(kmsg.ConfigResourceTypeClientMetrics, "interval.ms", "60000")
-	for _, r := range scenario.AskOn[*kmsg.IncrementalAlterConfigsResponse](t, t.Dial(), 1, set).Resources {
-		t.OK("alter", r.ErrorCode)
+	for _, r := range scenario.RoundTripOnConn[*kmsg.IncrementalAlterConfigsResponse](t, t.Dial(), 1, set).Resources {
+		t.RequireNoErrorCode("alter", r.ErrorCode)
 	}
 }
 
-func describeConfigKinds(t *scenario.T) {
-	group := t.Name("g")
+func testDescribeNonTopicResources(t *scenario.T) {
+	group := t.UniqueName("g")
 	alterGroupAndMetricsConfigs(t, group, 0)
 	t.Cleanup(func() { alterGroupAndMetricsConfigs(t, group, 1) })
 	type setting = kmsg.DescribeConfigsResponseResourceConfig
@@ -337,7 +337,7 @@ func describeConfigKinds(t *scenario.T) {
 		return kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: name, Value: &value, Source: source}
 	}
 	plainSetting := func(name, value string, kind kmsg.ConfigType) setting {
-		return scenario.Filled(func(c *setting) {
+		return scenario.BuildMessage(func(c *setting) {
 			c.Name, c.Value, c.IsDefault, c.Source, c.ConfigType = name, &value, true, kmsg.ConfigSourceDefaultConfig, kind
 			c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{synonym(name, value, kmsg.ConfigSourceDefaultConfig)}
 		})
@@ -354,10 +354,10 @@ func describeConfigKinds(t *scenario.T) {
 	interval.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{synonym(interval.Name, "60000", 7)}
 	readOnly := plainSetting("socket.listen.backlog.size", "50", kmsg.ConfigTypeInt)
 	readOnly.ReadOnly = true
-	t.Until("the config of the group", func() bool {
-		return t.Setting(kmsg.ConfigResourceTypeGroupConfig, group, own.Name) == "50000"
+	t.WaitUntil("the config of the group", func() bool {
+		return t.ConfigValue(kmsg.ConfigResourceTypeGroupConfig, group, own.Name) == "50000"
 	})
-	t.Each(kmsg.DescribeConfigs, 1, 4, func(v int16) {
+	t.ForEachVersion(kmsg.DescribeConfigs, 1, 4, func(v int16) {
 		for _, c := range []struct {
 			kind kmsg.ConfigResourceType
 			name string
@@ -365,8 +365,8 @@ func describeConfigKinds(t *scenario.T) {
 			e    *kerr.Error
 			says string
 		}{
-			{kind: kmsg.ConfigResourceTypeBroker, name: t.NodeName(), want: readOnly},
-			{kind: kmsg.ConfigResourceTypeBroker, name: t.NodeName(), want: plainSetting("log.cleaner.threads", "1", kmsg.ConfigTypeInt)},
+			{kind: kmsg.ConfigResourceTypeBroker, name: t.NodeIDString(), want: readOnly},
+			{kind: kmsg.ConfigResourceTypeBroker, name: t.NodeIDString(), want: plainSetting("log.cleaner.threads", "1", kmsg.ConfigTypeInt)},
 			{kind: kmsg.ConfigResourceTypeGroupConfig, name: group, want: own},
 			{kind: kmsg.ConfigResourceTypeGroupConfig, name: group, want: plainSetting("consumer.heartbeat.interval.ms", "5000", kmsg.ConfigTypeInt)},
 			{kind: kmsg.ConfigResourceTypeClientMetrics, name: "m", want: unset},
@@ -375,15 +375,15 @@ func describeConfigKinds(t *scenario.T) {
 			{kind: kmsg.ConfigResourceTypeClientMetrics, e: kerr.InvalidRequest, says: "Client metrics subscription name must not be empty"},
 			{kind: kmsg.ConfigResourceTypeBrokerLogger, e: kerr.InvalidRequest, says: "Broker id must not be empty"},
 			{
-				kind: kmsg.ConfigResourceTypeBrokerLogger, name: strconv.Itoa(int(t.Node() + 1)), e: kerr.InvalidRequest,
-				says: "Unexpected broker id, expected " + t.NodeName() + " but received " + strconv.Itoa(int(t.Node()+1)),
+				kind: kmsg.ConfigResourceTypeBrokerLogger, name: strconv.Itoa(int(t.NodeID() + 1)), e: kerr.InvalidRequest,
+				says: "Unexpected broker id, expected " + t.NodeIDString() + " but received " + strconv.Itoa(int(t.NodeID()+1)),
 			},
 		} {
 			req := kmsg.NewPtrDescribeConfigsRequest()
 			req.IncludeSynonyms = true
 			req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: c.kind, ResourceName: c.name, ConfigNames: []string{c.want.Name}}}
-			scenario.EqualFields(t, "DescribeConfigs of "+c.name, scenario.Ask[*kmsg.DescribeConfigsResponse](t, v, req), scenario.FilledPtr(func(r *kmsg.DescribeConfigsResponse) {
-				r.Resources = []kmsg.DescribeConfigsResponseResource{scenario.Filled(func(rr *kmsg.DescribeConfigsResponseResource) {
+			scenario.RequireEqualFields(t, "DescribeConfigs of "+c.name, scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req), scenario.BuildMessagePtr(func(r *kmsg.DescribeConfigsResponse) {
+				r.Resources = []kmsg.DescribeConfigsResponseResource{scenario.BuildMessage(func(rr *kmsg.DescribeConfigsResponseResource) {
 					rr.ResourceType, rr.ResourceName, rr.ErrorMessage = c.kind, c.name, &c.says
 					if c.e != nil {
 						rr.ErrorCode = c.e.Code
@@ -396,32 +396,32 @@ func describeConfigKinds(t *scenario.T) {
 	})
 }
 
-func unknownResourceTypeFailsRequest(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+func testUnknownResourceTypeFailsRequest(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		for _, kind := range []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeTopic, 3} {
 			rr := kmsg.NewDescribeConfigsRequestResource()
 			rr.ResourceType, rr.ResourceName = kind, topic
 			req.Resources = append(req.Resources, rr)
 		}
-		resp := scenario.Ask[*kmsg.DescribeConfigsResponse](t, v, req)
-		scenario.Equal(t, "resources", len(resp.Resources), 2)
+		resp := scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req)
+		scenario.RequireEqual(t, "resources", len(resp.Resources), 2)
 		for _, r := range resp.Resources {
-			t.Code("describe", r.ErrorCode, kerr.InvalidRequest)
-			scenario.Equal(t, "settings", len(r.Configs), 0)
+			t.RequireErrorCode("describe", r.ErrorCode, kerr.InvalidRequest)
+			scenario.RequireEqual(t, "settings", len(r.Configs), 0)
 		}
 	})
 }
 
-func describeFormatsDoublesLikeJava(t *scenario.T) {
+func testDescribeFormatsDoublesLikeJava(t *scenario.T) {
 	for given, want := range map[string]string{"1": "1.0", "0": "0.0", "0.25": "0.25", "0.0005": "5.0E-4", "0.50": "0.5"} {
-		topic := t.Topic(1, "min.cleanable.dirty.ratio="+given)
-		got := t.DescribeConfigs(t.Newest(kmsg.DescribeConfigs, 4), kmsg.ConfigResourceTypeTopic, topic, []string{"min.cleanable.dirty.ratio"}, nil)
-		t.OK("describe", got.ErrorCode)
-		c := scenario.One(t, "settings", got.Configs)
+		topic := t.NewTopic(1, "min.cleanable.dirty.ratio="+given)
+		got := t.DescribeConfigs(t.NewestVersion(kmsg.DescribeConfigs, 4), kmsg.ConfigResourceTypeTopic, topic, []string{"min.cleanable.dirty.ratio"}, nil)
+		t.RequireNoErrorCode("describe", got.ErrorCode)
+		c := scenario.RequireSingle(t, "settings", got.Configs)
 		if c.Value == nil || *c.Value != want {
-			t.Fatalf("%s is described as %s, want %s", given, scenario.Plain(c.Value), want)
+			t.Fatalf("%s is described as %s, want %s", given, scenario.FormatValue(c.Value), want)
 		}
 	}
 }

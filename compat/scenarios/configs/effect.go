@@ -9,45 +9,45 @@ import (
 
 // effectScenarios test the effect of changed configs.
 var effectScenarios = []scenario.Scenario{
-	{ID: "configs.effect.max-message-bytes", Says: "A new max.message.bytes applies to the next Produce.", Run: maxMessageBytesTakesEffect},
-	{ID: "configs.effect.retention-synonyms", Says: "A dynamic log.retention.ms overrides log.retention.hours; without it the earlier value applies again.", Refs: []string{"KAFKA-17584", "case O11"}, Alone: true, Run: retentionChangeTakesEffect},
-	{ID: "configs.effect.timestamp-type", Says: "A new message.timestamp.type applies to the next Produce.", Run: timestampTypeTakesEffect},
-	{ID: "configs.effect.cleanup-policy", Says: "DescribeConfigs returns cleanup.policy exactly as it was set.", Refs: []string{"KAFKA-9216", "case C13"}, Run: cleanupPolicyIsReturnedVerbatim},
+	{ID: "configs.effect.max-message-bytes", Says: "A new max.message.bytes applies to the next Produce.", Run: testMaxMessageBytesTakesEffect},
+	{ID: "configs.effect.retention-synonyms", Says: "A dynamic log.retention.ms overrides log.retention.hours; without it the earlier value applies again.", Refs: []string{"KAFKA-17584", "case O11"}, Alone: true, Run: testRetentionChangeTakesEffect},
+	{ID: "configs.effect.timestamp-type", Says: "A new message.timestamp.type applies to the next Produce.", Run: testTimestampTypeTakesEffect},
+	{ID: "configs.effect.cleanup-policy", Says: "DescribeConfigs returns cleanup.policy exactly as it was set.", Refs: []string{"KAFKA-9216", "case C13"}, Run: testCleanupPolicyIsReturnedVerbatim},
 }
 
-func maxMessageBytesTakesEffect(t *scenario.T) {
-	topic := t.Topic(1)
-	version := t.Newest(kmsg.Produce, 9)
-	t.OK("before", t.Produce(version, topic, scenario.BigBatch(5000).Bytes()).ErrorCode)
-	t.AlterTopic(topic, scenario.Set("max.message.bytes", "1000"))
-	t.Until("the bound", func() bool {
-		return t.Produce(version, topic, scenario.BigBatch(5000).Bytes()).ErrorCode == kerr.MessageTooLarge.Code
+func testMaxMessageBytesTakesEffect(t *scenario.T) {
+	topic := t.NewTopic(1)
+	version := t.NewestVersion(kmsg.Produce, 9)
+	t.RequireNoErrorCode("before", t.Produce(version, topic, scenario.BatchOfSize(5000).Bytes()).ErrorCode)
+	t.AlterTopicConfigs(topic, scenario.SetConfigOp("max.message.bytes", "1000"))
+	t.WaitUntil("the bound", func() bool {
+		return t.Produce(version, topic, scenario.BatchOfSize(5000).Bytes()).ErrorCode == kerr.MessageTooLarge.Code
 	})
-	t.AlterTopic(topic, scenario.Unset("max.message.bytes"))
-	t.Until("no bound", func() bool { return t.Produce(version, topic, scenario.BigBatch(5000).Bytes()).ErrorCode == 0 })
+	t.AlterTopicConfigs(topic, scenario.DeleteConfigOp("max.message.bytes"))
+	t.WaitUntil("no bound", func() bool { return t.Produce(version, topic, scenario.BatchOfSize(5000).Bytes()).ErrorCode == 0 })
 }
 
-func retentionChangeTakesEffect(t *scenario.T) {
-	topic := t.Topic(1)
-	before := t.TopicSetting(topic, "retention.ms")
-	version := t.Newest(kmsg.IncrementalAlterConfigs, 1)
-	t.UnsetAtEnd(version, kmsg.ConfigResourceTypeBroker, "", "log.retention.ms")
-	t.OK("set", t.Alter(version, kmsg.ConfigResourceTypeBroker, "", scenario.Set("log.retention.ms", "7654321")).ErrorCode)
-	t.WaitForSetting(topic, "retention.ms", "7654321")
-	t.OK("delete", t.Alter(version, kmsg.ConfigResourceTypeBroker, "", scenario.Unset("log.retention.ms")).ErrorCode)
-	t.WaitForSetting(topic, "retention.ms", before)
+func testRetentionChangeTakesEffect(t *scenario.T) {
+	topic := t.NewTopic(1)
+	before := t.TopicConfigValue(topic, "retention.ms")
+	version := t.NewestVersion(kmsg.IncrementalAlterConfigs, 1)
+	t.ResetConfigsOnCleanup(version, kmsg.ConfigResourceTypeBroker, "", "log.retention.ms")
+	t.RequireNoErrorCode("set", t.AlterConfigs(version, kmsg.ConfigResourceTypeBroker, "", scenario.SetConfigOp("log.retention.ms", "7654321")).ErrorCode)
+	t.WaitForTopicConfig(topic, "retention.ms", "7654321")
+	t.RequireNoErrorCode("delete", t.AlterConfigs(version, kmsg.ConfigResourceTypeBroker, "", scenario.DeleteConfigOp("log.retention.ms")).ErrorCode)
+	t.WaitForTopicConfig(topic, "retention.ms", before)
 }
 
-func timestampTypeTakesEffect(t *scenario.T) {
-	topic := t.Topic(1)
-	version := t.Newest(kmsg.Produce, 9)
-	scenario.Equal(t, "append time", t.Produce(version, topic, scenario.PlainBatch("a").Bytes()).LogAppendTime, -1)
-	t.AlterTopic(topic, scenario.Set("message.timestamp.type", "LogAppendTime"))
-	t.Until("an append time", func() bool { return t.Produce(version, topic, scenario.PlainBatch("a").Bytes()).LogAppendTime > 0 })
+func testTimestampTypeTakesEffect(t *scenario.T) {
+	topic := t.NewTopic(1)
+	version := t.NewestVersion(kmsg.Produce, 9)
+	scenario.RequireEqual(t, "append time", t.Produce(version, topic, scenario.BatchOfValues("a").Bytes()).LogAppendTime, -1)
+	t.AlterTopicConfigs(topic, scenario.SetConfigOp("message.timestamp.type", "LogAppendTime"))
+	t.WaitUntil("an append time", func() bool { return t.Produce(version, topic, scenario.BatchOfValues("a").Bytes()).LogAppendTime > 0 })
 }
 
-func cleanupPolicyIsReturnedVerbatim(t *scenario.T) {
+func testCleanupPolicyIsReturnedVerbatim(t *scenario.T) {
 	for _, policy := range []string{"compact", "delete", "compact,delete", "delete,compact"} {
-		scenario.Equal(t, "cleanup.policy", t.TopicSetting(t.Topic(1, "cleanup.policy="+policy), "cleanup.policy"), policy)
+		scenario.RequireEqual(t, "cleanup.policy", t.TopicConfigValue(t.NewTopic(1, "cleanup.policy="+policy), "cleanup.policy"), policy)
 	}
 }

@@ -11,72 +11,72 @@ import (
 
 // epochsScenarios test leader epochs (KIP-320, KIP-595).
 var epochsScenarios = []scenario.Scenario{
-	{ID: "fetch.epoch.fencing", Says: "A current leader epoch above the leader's returns UNKNOWN_LEADER_EPOCH; the same epoch, and none, are accepted.", Refs: []string{"KIP-320"}, Run: fetchEpochFencing},
-	{ID: "fetch.epoch.diverging", Says: "If the last fetched epoch ended before the fetch offset, Fetch returns its end offset; an epoch above the leader's returns OFFSET_OUT_OF_RANGE.", Refs: []string{"KIP-595"}, Run: fetchDivergingEpoch},
-	{ID: "fetch.leader-epoch-in-batch", Says: "Batches have the leader epoch in which they were written.", Run: fetchBatchEpoch},
-	{ID: "fetch.whole-answer.diverging", Says: "From version 12, if the last fetched epoch ended before the fetch offset, Fetch returns only the end offset of that epoch.", Refs: []string{"KIP-595"}, Run: checkDivergingEpochResponse},
+	{ID: "fetch.epoch.fencing", Says: "A current leader epoch above the leader's returns UNKNOWN_LEADER_EPOCH; the same epoch, and none, are accepted.", Refs: []string{"KIP-320"}, Run: testFetchEpochFencing},
+	{ID: "fetch.epoch.diverging", Says: "If the last fetched epoch ended before the fetch offset, Fetch returns its end offset; an epoch above the leader's returns OFFSET_OUT_OF_RANGE.", Refs: []string{"KIP-595"}, Run: testFetchDivergingEpoch},
+	{ID: "fetch.leader-epoch-in-batch", Says: "Batches have the leader epoch in which they were written.", Run: testFetchedBatchLeaderEpoch},
+	{ID: "fetch.whole-answer.diverging", Says: "From version 12, if the last fetched epoch ended before the fetch offset, Fetch returns only the end offset of that epoch.", Refs: []string{"KIP-595"}, Run: testDivergingEpochResponse},
 }
 
-func fetchEpochFencing(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("a"))
-	t.Each(kmsg.Fetch, 9, 18, func(v int16) {
+func testFetchEpochFencing(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	t.ForEachVersion(kmsg.Fetch, 9, 18, func(v int16) {
 		for epoch, want := range map[int32]*kerr.Error{-1: nil, 0: nil, 1: kerr.UnknownLeaderEpoch, 1000: kerr.UnknownLeaderEpoch} {
-			req := t.FetchRequest(v, topic, scenario.Fetching{})
+			req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
 			req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
-			p := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
-			t.Code(fmt.Sprintf("epoch %d", epoch), p.ErrorCode, want)
+			p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+			t.RequireErrorCode(fmt.Sprintf("epoch %d", epoch), p.ErrorCode, want)
 		}
 	})
 }
 
-func fetchDivergingEpoch(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("a", "b"))
-	t.Each(kmsg.Fetch, 12, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.Fetching{Offset: 1, LastEpoch: 3})
-		p := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+func testFetchDivergingEpoch(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("a", "b"))
+	t.ForEachVersion(kmsg.Fetch, 12, 18, func(v int16) {
+		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Offset: 1, LastEpoch: 3})
+		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
 		// The leader has epoch 0, so it does not know the end of a later epoch
 		// (Partition.readRecords in Kafka).
-		t.Code("an epoch that does not exist", p.ErrorCode, kerr.OffsetOutOfRange)
-		req = t.FetchRequest(v, topic, scenario.Fetching{Offset: 1})
+		t.RequireErrorCode("an epoch that does not exist", p.ErrorCode, kerr.OffsetOutOfRange)
+		req = t.FetchRequest(v, topic, scenario.PartitionToFetch{Offset: 1})
 		req.Topics[0].Partitions[0].LastFetchedEpoch = 0
-		p = scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
-		t.OK("the same epoch", p.ErrorCode)
-		scenario.EqualLists(t, "offsets", scenario.Offsets(t.Records(p.RecordBatches)), []int64{0, 1})
-		scenario.Equal(t, "diverging epoch", p.DivergingEpoch.Epoch, -1)
+		p = scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+		t.RequireNoErrorCode("the same epoch", p.ErrorCode)
+		scenario.RequireEqualLists(t, "offsets", scenario.RecordOffsets(t.DecodeRecords(p.RecordBatches)), []int64{0, 1})
+		scenario.RequireEqual(t, "diverging epoch", p.DivergingEpoch.Epoch, -1)
 		req.Topics[0].Partitions[0].FetchOffset = 5
-		p = scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
-		t.OK("past the end of its epoch", p.ErrorCode)
-		scenario.Equal(t, "bytes", len(p.RecordBatches), 0)
-		scenario.Equal(t, "diverging epoch", p.DivergingEpoch.Epoch, 0)
-		scenario.Equal(t, "diverging end", p.DivergingEpoch.EndOffset, 2)
+		p = scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+		t.RequireNoErrorCode("past the end of its epoch", p.ErrorCode)
+		scenario.RequireEqual(t, "bytes", len(p.RecordBatches), 0)
+		scenario.RequireEqual(t, "diverging epoch", p.DivergingEpoch.Epoch, 0)
+		scenario.RequireEqual(t, "diverging end", p.DivergingEpoch.EndOffset, 2)
 	})
 }
 
-func fetchBatchEpoch(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("a"))
-	got := scenario.One(t, "batches", t.Batches(t.Fetch(t.Newest(kmsg.Fetch, 11), topic, 0).RecordBatches))
-	scenario.Equal(t, "leader epoch", got.LeaderEpoch, 0)
-	scenario.Equal(t, "producer id", got.Producer, -1)
-	scenario.Equal(t, "producer epoch", got.Epoch, -1)
-	scenario.Equal(t, "sequence", got.Sequence, -1)
+func testFetchedBatchLeaderEpoch(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestVersion(kmsg.Fetch, 11), topic, 0).RecordBatches))
+	scenario.RequireEqual(t, "leader epoch", got.LeaderEpoch, 0)
+	scenario.RequireEqual(t, "producer id", got.Producer, -1)
+	scenario.RequireEqual(t, "producer epoch", got.Epoch, -1)
+	scenario.RequireEqual(t, "sequence", got.Sequence, -1)
 }
 
-func checkDivergingEpochResponse(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("a", "b", "c"))
-	t.Each(kmsg.Fetch, 12, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.Fetching{Offset: 4})
+func testDivergingEpochResponse(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("a", "b", "c"))
+	t.ForEachVersion(kmsg.Fetch, 12, 18, func(v int16) {
+		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Offset: 4})
 		req.Topics[0].Partitions[0].LastFetchedEpoch = 0
 		want := kmsg.NewPtrFetchResponse()
 		want.Topics = []kmsg.FetchResponseTopic{{Topic: topic, TopicID: t.TopicID(topic), Partitions: []kmsg.FetchResponseTopicPartition{
-			scenario.Filled(func(p *kmsg.FetchResponseTopicPartition) {
+			scenario.BuildMessage(func(p *kmsg.FetchResponseTopicPartition) {
 				p.HighWatermark, p.LastStableOffset, p.LogStartOffset, p.RecordBatches = 3, 3, 0, []byte{}
 				p.DivergingEpoch.Epoch, p.DivergingEpoch.EndOffset = 0, 3
 			}),
 		}}}
-		scenario.EqualFields(t, "Fetch", scenario.Ask[*kmsg.FetchResponse](t, v, req), want)
+		scenario.RequireEqualFields(t, "Fetch", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req), want)
 	})
 }

@@ -12,117 +12,117 @@ import (
 
 // limitsScenarios test the size limits of Fetch requests.
 var limitsScenarios = []scenario.Scenario{
-	{ID: "fetch.min-bytes", Says: "A fetch waits until min_bytes are available.", Run: fetchMinBytes},
-	{ID: "fetch.first-batch-whole", Says: "A fetch returns the first batch whole even if it is larger than every limit.", Refs: []string{"KIP-74"}, Run: fetchFirstBatchWhole},
-	{ID: "fetch.partition-max-bytes", Says: "A fetch returns at most partition_max_bytes for each partition.", Refs: []string{"KIP-74"}, Run: fetchPartitionMaxBytes},
-	{ID: "fetch.max-bytes", Says: "A fetch returns at most max_bytes for all partitions together.", Refs: []string{"KIP-74"}, Run: fetchMaxBytes},
-	{ID: "fetch.middle-of-batch", Says: "A fetch from the middle of a batch returns the whole batch.", Run: fetchMiddleOfBatch},
-	{ID: "fetch.max-bytes-zero", Says: "With limits of 0 bytes a fetch still returns the first batch.", Refs: []string{"KIP-74"}, Run: fetchZeroBytes},
-	{ID: "fetch.limits.cut-first", Says: "If the remaining limit is smaller than the first batch of a partition, Fetch returns neither records nor aborted transactions of that partition.", Run: fetchOmitsBatchOverRemainingLimit}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "fetch.min-bytes", Says: "A fetch waits until min_bytes are available.", Run: testFetchMinBytes},
+	{ID: "fetch.first-batch-whole", Says: "A fetch returns the first batch whole even if it is larger than every limit.", Refs: []string{"KIP-74"}, Run: testFetchReturnsWholeFirstBatch},
+	{ID: "fetch.partition-max-bytes", Says: "A fetch returns at most partition_max_bytes for each partition.", Refs: []string{"KIP-74"}, Run: testFetchPartitionMaxBytes},
+	{ID: "fetch.max-bytes", Says: "A fetch returns at most max_bytes for all partitions together.", Refs: []string{"KIP-74"}, Run: testFetchMaxBytes},
+	{ID: "fetch.middle-of-batch", Says: "A fetch from the middle of a batch returns the whole batch.", Run: testFetchMiddleOfBatch},
+	{ID: "fetch.max-bytes-zero", Says: "With limits of 0 bytes a fetch still returns the first batch.", Refs: []string{"KIP-74"}, Run: testFetchWithZeroMaxBytes},
+	{ID: "fetch.limits.cut-first", Says: "If the remaining limit is smaller than the first batch of a partition, Fetch returns neither records nor aborted transactions of that partition.", Run: testFetchOmitsBatchOverRemainingLimit}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
-func fetchMinBytes(t *scenario.T) {
-	topic := t.Topic(1)
-	version := t.Newest(kmsg.Fetch, 11)
-	t.Append(topic, scenario.PlainBatch("a"))
-	req := t.FetchRequest(version, topic, scenario.Fetching{Offset: 0})
+func testFetchMinBytes(t *scenario.T) {
+	topic := t.NewTopic(1)
+	version := t.NewestVersion(kmsg.Fetch, 11)
+	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	req := t.FetchRequest(version, topic, scenario.PartitionToFetch{Offset: 0})
 	req.MinBytes, req.MaxWaitMillis = 1000, 400
 	began := time.Now()
-	p := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, version, req).Topics).Partitions)
+	p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, version, req).Topics).Partitions)
 	if took := time.Since(began); took < 350*time.Millisecond {
 		t.Fatalf("the response came after %v with %d bytes, want at least 1000 bytes or 400 ms", took, len(p.RecordBatches))
 	}
-	scenario.EqualLists(t, "all available data", scenario.Values(t.Records(p.RecordBatches)), []string{"a"})
+	scenario.RequireEqualLists(t, "all available data", scenario.RecordValues(t.DecodeRecords(p.RecordBatches)), []string{"a"})
 }
 
-func fetchFirstBatchWhole(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.BigBatch(5000))
-	t.Append(topic, scenario.BigBatch(5000))
-	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.Fetching{MaxBytes: 1})
+func testFetchReturnsWholeFirstBatch(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfSize(5000))
+	t.MustProduce(topic, scenario.BatchOfSize(5000))
+	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{MaxBytes: 1})
 		req.MaxBytes = 1
-		p := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
-		scenario.EqualLists(t, "offsets", scenario.Offsets(t.Records(p.RecordBatches)), []int64{0})
+		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+		scenario.RequireEqualLists(t, "offsets", scenario.RecordOffsets(t.DecodeRecords(p.RecordBatches)), []int64{0})
 	})
 }
 
-func fetchPartitionMaxBytes(t *scenario.T) {
-	topic := t.Topic(1)
-	size := len(scenario.BigBatch(1000).Bytes())
+func testFetchPartitionMaxBytes(t *scenario.T) {
+	topic := t.NewTopic(1)
+	size := len(scenario.BatchOfSize(1000).Bytes())
 	for range 5 {
-		t.Append(topic, scenario.BigBatch(1000))
+		t.MustProduce(topic, scenario.BatchOfSize(1000))
 	}
-	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.Fetching{MaxBytes: int32(2*size + size/2)})
-		p := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
-		scenario.EqualLists(t, "whole batches", scenario.Offsets(t.Records(p.RecordBatches)), []int64{0, 1})
+	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{MaxBytes: int32(2*size + size/2)})
+		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+		scenario.RequireEqualLists(t, "whole batches", scenario.RecordOffsets(t.DecodeRecords(p.RecordBatches)), []int64{0, 1})
 		if len(p.RecordBatches) > 2*size+size/2 {
 			t.Fatalf("%d bytes, more than the limit of %d", len(p.RecordBatches), 2*size+size/2)
 		}
 	})
 }
 
-func fetchMaxBytes(t *scenario.T) {
-	topic := t.Topic(3)
-	size := len(scenario.BigBatch(1000).Bytes())
-	version := t.Newest(kmsg.Produce, 9)
+func testFetchMaxBytes(t *scenario.T) {
+	topic := t.NewTopic(3)
+	size := len(scenario.BatchOfSize(1000).Bytes())
+	version := t.NewestVersion(kmsg.Produce, 9)
 	for p := range int32(3) {
-		scenario.Ask[*kmsg.ProduceResponse](t, version, t.ProduceRequest(version, -1, topic, scenario.Portion{Partition: p, Records: scenario.BigBatch(1000).Bytes()}))
+		scenario.RoundTrip[*kmsg.ProduceResponse](t, version, t.ProduceRequest(version, -1, topic, scenario.PartitionData{Partition: p, Records: scenario.BatchOfSize(1000).Bytes()}))
 	}
-	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.Fetching{Partition: 0}, scenario.Fetching{Partition: 1}, scenario.Fetching{Partition: 2})
+	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 2})
 		req.MaxBytes = int32(2 * size)
 		total := 0
-		for _, p := range scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions {
-			t.OK("partition", p.ErrorCode)
+		for _, p := range scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions {
+			t.RequireNoErrorCode("partition", p.ErrorCode)
 			total += len(p.RecordBatches)
 		}
-		scenario.Equal(t, "bytes", total, 2*size)
+		scenario.RequireEqual(t, "bytes", total, 2*size)
 	})
 }
 
-func fetchMiddleOfBatch(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("a", "b", "c"))
+func testFetchMiddleOfBatch(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("a", "b", "c"))
 	for _, codec := range []int16{scenario.CodecNone, scenario.CodecGzip} {
-		b := scenario.PlainBatch("d", "e", "f")
+		b := scenario.BatchOfValues("d", "e", "f")
 		b.Codec = codec
-		at := t.Append(topic, b)
-		scenario.EqualLists(t, "offsets", scenario.Offsets(t.Read(topic, at+1)), []int64{at, at + 1, at + 2})
+		at := t.MustProduce(topic, b)
+		scenario.RequireEqualLists(t, "offsets", scenario.RecordOffsets(t.ReadRecords(topic, at+1)), []int64{at, at + 1, at + 2})
 	}
 }
 
-func fetchZeroBytes(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("a"))
-	t.Append(topic, scenario.PlainBatch("b"))
-	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.Fetching{})
+func testFetchWithZeroMaxBytes(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	t.MustProduce(topic, scenario.BatchOfValues("b"))
+	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
 		req.MaxBytes, req.Topics[0].Partitions[0].PartitionMaxBytes = 0, 0
-		p := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
-		t.OK("fetch", p.ErrorCode)
-		scenario.EqualLists(t, "values", scenario.Values(t.Records(p.RecordBatches)), []string{"a"})
+		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+		t.RequireNoErrorCode("fetch", p.ErrorCode)
+		scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.DecodeRecords(p.RecordBatches)), []string{"a"})
 	})
 }
 
-func fetchOmitsBatchOverRemainingLimit(t *scenario.T) {
-	topic := t.Topic(2)
-	t.AppendTo(topic, 0, scenario.PlainBatch("a"))
-	t.AppendTo(topic, 1, scenario.PlainBatch("b"))
+func testFetchOmitsBatchOverRemainingLimit(t *scenario.T) {
+	topic := t.NewTopic(2)
+	t.MustProduceToPartition(topic, 0, scenario.BatchOfValues("a"))
+	t.MustProduceToPartition(topic, 1, scenario.BatchOfValues("b"))
 	size := len(t.Fetch(11, topic, 0).RecordBatches)
-	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for room, want := range map[int]int{0: 0, 1: 0, size - 1: 0, size: size, size + 1: size} {
 			for isolation := range int8(2) {
 				// The first partition always returns a whole batch, regardless of the limits.
 				// The second partition gets only the remainder of MaxBytes.
-				req := t.FetchRequest(v, topic, scenario.Fetching{Partition: 1}, scenario.Fetching{Partition: 0})
+				req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 0})
 				req.MaxBytes, req.IsolationLevel = int32(size+room), isolation
-				parts := scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions
+				parts := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions
 				other := parts[slices.IndexFunc(parts, func(p kmsg.FetchResponseTopicPartition) bool { return p.Partition == 0 })]
-				scenario.Equal(t, fmt.Sprintf("bytes with room for %d of %d", room, size), len(other.RecordBatches), want)
+				scenario.RequireEqual(t, fmt.Sprintf("bytes with room for %d of %d", room, size), len(other.RecordBatches), want)
 				told := isolation == 1 && (room == 0 || want > 0)
-				scenario.Equal(t, fmt.Sprintf("aborted transactions are not null, with room for %d of %d", room, size), other.AbortedTransactions != nil, told)
+				scenario.RequireEqual(t, fmt.Sprintf("aborted transactions are not null, with room for %d of %d", room, size), other.AbortedTransactions != nil, told)
 			}
 		}
 	})

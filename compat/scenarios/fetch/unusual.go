@@ -14,42 +14,42 @@ import (
 
 // unusualScenarios test fetches that consumers seldom send, and every field of the response.
 var unusualScenarios = []scenario.Scenario{
-	{ID: "fetch.zstd-before-v10", Says: "Fetch returns zstd batches in every version, because Kafka 4 does not convert batches for old clients.", Refs: []string{"KIP-110", "KIP-896"}, Since: "4.0", Run: fetchZstdWithOldVersions},
-	{ID: "fetch.duplicate-partition", Says: "A fetch may name a topic twice.", Run: fetchDuplicatePartition},
-	{ID: "fetch.no-topics", Says: "A fetch without topics returns at once.", Run: fetchWithoutTopics},
-	{ID: "fetch.replica.unknown", Says: "A fetch with the id of a broker that is not a replica is rejected.", Run: fetchAsReplica},
-	{ID: "fetch.debugging-consumer", Says: "A fetch with replica id -2 reads like a consumer.", Run: fetchAsDebuggingConsumer},
-	{ID: "fetch.rack", Says: "The rack of a client changes nothing without replica.selector.class.", Refs: []string{"KIP-392"}, Run: fetchRack},
-	{ID: "fetch.whole-answer", Says: "In every version Fetch returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: checkFetchResponse},
+	{ID: "fetch.zstd-before-v10", Says: "Fetch returns zstd batches in every version, because Kafka 4 does not convert batches for old clients.", Refs: []string{"KIP-110", "KIP-896"}, Since: "4.0", Run: testFetchZstdWithOldVersions},
+	{ID: "fetch.duplicate-partition", Says: "A fetch may name a topic twice.", Run: testFetchDuplicatePartition},
+	{ID: "fetch.no-topics", Says: "A fetch without topics returns at once.", Run: testFetchWithoutTopics},
+	{ID: "fetch.replica.unknown", Says: "A fetch with the id of a broker that is not a replica is rejected.", Run: testFetchAsReplica},
+	{ID: "fetch.debugging-consumer", Says: "A fetch with replica id -2 reads like a consumer.", Run: testFetchAsDebuggingConsumer},
+	{ID: "fetch.rack", Says: "The rack of a client changes nothing without replica.selector.class.", Refs: []string{"KIP-392"}, Run: testFetchWithRackID},
+	{ID: "fetch.whole-answer", Says: "In every version Fetch returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: testFetchResponse},
 }
 
-func fetchZstdWithOldVersions(t *scenario.T) {
-	topic := t.Topic(1, "compression.type=zstd")
-	t.Append(topic, scenario.PlainBatch("a"))
-	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
+func testFetchZstdWithOldVersions(t *scenario.T) {
+	topic := t.NewTopic(1, "compression.type=zstd")
+	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		p := t.Fetch(v, topic, 0)
-		t.OK("fetch", p.ErrorCode)
-		scenario.EqualLists(t, "values", scenario.Values(t.Records(p.RecordBatches)), []string{"a"})
+		t.RequireNoErrorCode("fetch", p.ErrorCode)
+		scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.DecodeRecords(p.RecordBatches)), []string{"a"})
 	})
 }
 
-func fetchDuplicatePartition(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("a"))
-	version := t.Newest(kmsg.Fetch, 11)
-	req := t.FetchRequest(version, topic, scenario.Fetching{}, scenario.Fetching{})
-	resp := scenario.Ask[*kmsg.FetchResponse](t, version, req)
-	t.OK("fetch", resp.ErrorCode)
-	t.OK("partition", scenario.One(t, "topics", resp.Topics).Partitions[0].ErrorCode)
+func testFetchDuplicatePartition(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	version := t.NewestVersion(kmsg.Fetch, 11)
+	req := t.FetchRequest(version, topic, scenario.PartitionToFetch{}, scenario.PartitionToFetch{})
+	resp := scenario.RoundTrip[*kmsg.FetchResponse](t, version, req)
+	t.RequireNoErrorCode("fetch", resp.ErrorCode)
+	t.RequireNoErrorCode("partition", scenario.RequireSingle(t, "topics", resp.Topics).Partitions[0].ErrorCode)
 }
 
-func fetchWithoutTopics(t *scenario.T) {
-	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
+func testFetchWithoutTopics(t *scenario.T) {
+	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = -1, 60000, 1, 1<<20, -1
-		resp := scenario.Ask[*kmsg.FetchResponse](t, v, req)
-		t.OK("fetch", resp.ErrorCode)
-		scenario.Equal(t, "topics", len(resp.Topics), 0)
+		resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, req)
+		t.RequireNoErrorCode("fetch", resp.ErrorCode)
+		scenario.RequireEqual(t, "topics", len(resp.Topics), 0)
 	})
 }
 
@@ -62,45 +62,45 @@ func setReplicaID(req *kmsg.FetchRequest, version int16, id int32) {
 	}
 }
 
-func fetchAsReplica(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("a"))
-	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
+func testFetchAsReplica(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for _, id := range []int32{0, 4711} {
-			if slices.Contains(t.Replicas(), id) {
+			if slices.Contains(t.DefaultReplicas(), id) {
 				continue
 			}
-			req := t.FetchRequest(v, topic, scenario.Fetching{})
+			req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
 			setReplicaID(req, v, id)
-			p := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
-			t.Code("fetch as broker "+strconv.Itoa(int(id)), p.ErrorCode, kerr.NotLeaderForPartition)
-			scenario.Equal(t, "bytes", len(p.RecordBatches), 0)
+			p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+			t.RequireErrorCode("fetch as broker "+strconv.Itoa(int(id)), p.ErrorCode, kerr.NotLeaderForPartition)
+			scenario.RequireEqual(t, "bytes", len(p.RecordBatches), 0)
 		}
 	})
 }
 
-func fetchAsDebuggingConsumer(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("a"))
-	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.Fetching{})
+func testFetchAsDebuggingConsumer(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
 		setReplicaID(req, v, -2)
-		p := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
-		t.OK("fetch", p.ErrorCode)
-		scenario.EqualLists(t, "values", scenario.Values(t.Records(p.RecordBatches)), []string{"a"})
+		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+		t.RequireNoErrorCode("fetch", p.ErrorCode)
+		scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.DecodeRecords(p.RecordBatches)), []string{"a"})
 	})
 }
 
-func fetchRack(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("a"))
-	t.Each(kmsg.Fetch, 11, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.Fetching{})
+func testFetchWithRackID(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	t.ForEachVersion(kmsg.Fetch, 11, 18, func(v int16) {
+		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
 		req.Rack = "somewhere"
-		p := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
-		t.OK("fetch", p.ErrorCode)
-		scenario.Equal(t, "preferred replica", p.PreferredReadReplica, -1)
-		scenario.EqualLists(t, "values", scenario.Values(t.Records(p.RecordBatches)), []string{"a"})
+		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+		t.RequireNoErrorCode("fetch", p.ErrorCode)
+		scenario.RequireEqual(t, "preferred replica", p.PreferredReadReplica, -1)
+		scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.DecodeRecords(p.RecordBatches)), []string{"a"})
 	})
 }
 
@@ -124,23 +124,23 @@ func normalizeFetchResponse(resp *kmsg.FetchResponse) *kmsg.FetchResponse {
 	return resp
 }
 
-func checkFetchResponse(t *scenario.T) {
-	topic, other, missing := t.Topic(3), t.Topic(1), t.Name("missing")
-	stored := scenario.PlainBatch("a", "b", "c").Bytes()
-	p := t.Produce(t.Newest(kmsg.Produce, 9), topic, stored)
-	t.OK("produce", p.ErrorCode)
+func testFetchResponse(t *scenario.T) {
+	topic, other, missing := t.NewTopic(3), t.NewTopic(1), t.UniqueName("missing")
+	stored := scenario.BatchOfValues("a", "b", "c").Bytes()
+	p := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, stored)
+	t.RequireNoErrorCode("produce", p.ErrorCode)
 	binary.BigEndian.PutUint32(stored[12:], 0) // Set the leader epoch of the batch to 0.
 	t.DeleteRecords(topic, 1)
-	t.Each(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for isolation := range int8(2) {
-			req := t.FetchRequest(v, topic, scenario.Fetching{Offset: 1}, scenario.Fetching{Partition: 1}, scenario.Fetching{Partition: 2, Offset: 1}, scenario.Fetching{Partition: 3}, scenario.Fetching{Partition: -1})
+			req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Offset: 1}, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 2, Offset: 1}, scenario.PartitionToFetch{Partition: 3}, scenario.PartitionToFetch{Partition: -1})
 			req.IsolationLevel = isolation
 			gone := req.Topics[0]
 			gone.Topic, gone.TopicID, gone.Partitions = missing, scenario.NoTopic, gone.Partitions[1:2]
-			req.Topics = append(req.Topics, gone, t.FetchTopic(v, other, scenario.Fetching{}, scenario.Fetching{Partition: 1}))
-			got := normalizeFetchResponse(scenario.Ask[*kmsg.FetchResponse](t, v, req))
+			req.Topics = append(req.Topics, gone, t.FetchRequestTopic(v, other, scenario.PartitionToFetch{}, scenario.PartitionToFetch{Partition: 1}))
+			got := normalizeFetchResponse(scenario.RoundTrip[*kmsg.FetchResponse](t, v, req))
 			partition := func(n int32, e *kerr.Error, high, start int64, records []byte) kmsg.FetchResponseTopicPartition {
-				return scenario.Filled(func(p *kmsg.FetchResponseTopicPartition) {
+				return scenario.BuildMessage(func(p *kmsg.FetchResponseTopicPartition) {
 					p.Partition, p.HighWatermark, p.LastStableOffset, p.LogStartOffset, p.RecordBatches = n, high, high, start, records
 					if e != nil {
 						p.ErrorCode = e.Code
@@ -165,7 +165,7 @@ func checkFetchResponse(t *scenario.T) {
 			if v >= 13 {
 				want.Topics[2].Partitions[0] = partition(1, kerr.UnknownTopicID, -1, -1, []byte{})
 			}
-			scenario.EqualFields(t, "isolation level "+strconv.Itoa(int(isolation)), got, normalizeFetchResponse(want))
+			scenario.RequireEqualFields(t, "isolation level "+strconv.Itoa(int(isolation)), got, normalizeFetchResponse(want))
 		}
 	})
 }

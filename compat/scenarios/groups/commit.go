@@ -15,187 +15,187 @@ import (
 
 // commitScenarios test committing offsets.
 var commitScenarios = []scenario.Scenario{
-	{ID: "groups.commit.versions", Says: "Every version of OffsetFetch returns what any version of OffsetCommit has committed.", Refs: []string{"case O05"}, Run: commitVersions},
-	{ID: "groups.commit.metadata", Says: "OffsetFetch returns the metadata of a commit, and an empty string for null.", Refs: []string{"nisshi FINDINGS rdk 4", "case G05"}, Run: commitMetadata},
-	{ID: "groups.commit.backwards", Says: "A commit may go backwards or past the end of the log.", Refs: []string{"kop#1500", "case G07"}, Run: commitBackwards},
-	{ID: "groups.commit.metadata-too-large", Says: "Metadata longer than offset.metadata.max.bytes returns OFFSET_METADATA_TOO_LARGE for this partition only.", Run: commitMetadataTooLarge},
-	{ID: "groups.commit.unknown-topic", Says: "A commit returns UNKNOWN_TOPIC_OR_PARTITION for unknown topics and partitions, and UNKNOWN_TOPIC_ID from version 10.", Refs: []string{"KIP-848"}, Run: commitUnknownTopic},
-	{ID: "groups.commit.generation-of-none", Says: "A commit with a generation to a group that does not exist returns ILLEGAL_GENERATION, and GROUP_ID_NOT_FOUND from version 9.", Run: commitWithGenerationToUnknownGroup},
-	{ID: "groups.commit.member", Says: "A commit of a member needs the right member id and generation.", Run: commitAsMember},
-	{ID: "groups.commit.completing", Says: "A commit between JoinGroup and SyncGroup returns REBALANCE_IN_PROGRESS.", Run: commitWhileCompletingRebalance},
-	{ID: "groups.commit.preparing", Says: "A commit before all members have joined again succeeds.", Run: commitWhilePreparingRebalance},
-	{ID: "groups.commit.empty-group-id", Says: "Offsets can be committed with an empty group id, although no member can join that group.", Refs: []string{"KIP-289"}, Run: commitWithEmptyGroupID},
-	{ID: "groups.commit.leader-epoch", Says: "OffsetFetch returns the leader epoch of a commit.", Refs: []string{"KIP-320"}, Run: commitLeaderEpoch},
-	{ID: "groups.commit.no-topics", Says: "A commit without topics returns no topics.", Run: commitWithoutTopics},
-	{ID: "groups.commit.whole-answer", Says: "In every version OffsetCommit returns a code for each partition, including one that does not exist.", Run: checkOffsetCommitResponse},
-	{ID: "groups.commit.refused-makes-group", Says: "A commit creates its group even if all its offsets are rejected because of their metadata.", Run: rejectedCommitCreatesGroup}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "groups.commit.versions", Says: "Every version of OffsetFetch returns what any version of OffsetCommit has committed.", Refs: []string{"case O05"}, Run: testCommitAllVersions},
+	{ID: "groups.commit.metadata", Says: "OffsetFetch returns the metadata of a commit, and an empty string for null.", Refs: []string{"nisshi FINDINGS rdk 4", "case G05"}, Run: testCommitMetadata},
+	{ID: "groups.commit.backwards", Says: "A commit may go backwards or past the end of the log.", Refs: []string{"kop#1500", "case G07"}, Run: testCommitLowerOffset},
+	{ID: "groups.commit.metadata-too-large", Says: "Metadata longer than offset.metadata.max.bytes returns OFFSET_METADATA_TOO_LARGE for this partition only.", Run: testCommitMetadataTooLarge},
+	{ID: "groups.commit.unknown-topic", Says: "A commit returns UNKNOWN_TOPIC_OR_PARTITION for unknown topics and partitions, and UNKNOWN_TOPIC_ID from version 10.", Refs: []string{"KIP-848"}, Run: testCommitUnknownTopic},
+	{ID: "groups.commit.generation-of-none", Says: "A commit with a generation to a group that does not exist returns ILLEGAL_GENERATION, and GROUP_ID_NOT_FOUND from version 9.", Run: testCommitWithGenerationToUnknownGroup},
+	{ID: "groups.commit.member", Says: "A commit of a member needs the right member id and generation.", Run: testCommitAsMember},
+	{ID: "groups.commit.completing", Says: "A commit between JoinGroup and SyncGroup returns REBALANCE_IN_PROGRESS.", Run: testCommitWhileCompletingRebalance},
+	{ID: "groups.commit.preparing", Says: "A commit before all members have joined again succeeds.", Run: testCommitWhilePreparingRebalance},
+	{ID: "groups.commit.empty-group-id", Says: "Offsets can be committed with an empty group id, although no member can join that group.", Refs: []string{"KIP-289"}, Run: testCommitWithEmptyGroupID},
+	{ID: "groups.commit.leader-epoch", Says: "OffsetFetch returns the leader epoch of a commit.", Refs: []string{"KIP-320"}, Run: testCommitLeaderEpoch},
+	{ID: "groups.commit.no-topics", Says: "A commit without topics returns no topics.", Run: testCommitWithoutTopics},
+	{ID: "groups.commit.whole-answer", Says: "In every version OffsetCommit returns a code for each partition, including one that does not exist.", Run: testOffsetCommitResponse},
+	{ID: "groups.commit.refused-makes-group", Says: "A commit creates its group even if all its offsets are rejected because of their metadata.", Run: testRejectedCommitCreatesGroup}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
-func commitVersions(t *scenario.T) {
-	group, topic := t.Group(), t.Topic(1)
+func testCommitAllVersions(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.NewTopic(1)
 	offset := int64(100)
-	t.Each(kmsg.OffsetCommit, 0, 10, func(v int16) {
+	t.ForEachVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
 		offset++
-		t.OK("commit", scenario.One(t, "partitions", t.Commit(v, group, topic, scenario.Committing{Offset: offset, Metadata: new(strconv.FormatInt(offset, 10))})))
-		got := t.Committed(t.Newest(kmsg.OffsetFetch, 7), group, topic, 0)
-		scenario.Equal(t, "offset", got.Offset, offset)
+		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, group, topic, scenario.OffsetToCommit{Offset: offset, Metadata: new(strconv.FormatInt(offset, 10))})))
+		got := t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), group, topic, 0)
+		scenario.RequireEqual(t, "offset", got.Offset, offset)
 	})
-	t.Each(kmsg.OffsetFetch, 0, 10, func(v int16) {
-		got := t.Committed(v, group, topic, 0)
-		t.OK("fetch", got.ErrorCode)
-		scenario.Equal(t, "offset", got.Offset, offset)
-		t.Text("metadata", got.Metadata, strconv.FormatInt(offset, 10))
+	t.ForEachVersion(kmsg.OffsetFetch, 0, 10, func(v int16) {
+		got := t.CommittedOffset(v, group, topic, 0)
+		t.RequireNoErrorCode("fetch", got.ErrorCode)
+		scenario.RequireEqual(t, "offset", got.Offset, offset)
+		t.RequireStringEqual("metadata", got.Metadata, strconv.FormatInt(offset, 10))
 		if v >= 5 {
-			scenario.Equal(t, "leader epoch", got.LeaderEpoch, -1)
+			scenario.RequireEqual(t, "leader epoch", got.LeaderEpoch, -1)
 		}
 	})
 }
 
-func commitMetadata(t *scenario.T) {
-	group, topic := t.Group(), t.Topic(3)
-	version := t.Newest(kmsg.OffsetCommit, 8)
-	t.Commit(version, group, topic,
-		scenario.Committing{Partition: 0, Offset: 1, Metadata: new("x")}, scenario.Committing{Partition: 1, Offset: 1, Metadata: nil}, scenario.Committing{Partition: 2, Offset: 1, Metadata: new("")})
-	t.Each(kmsg.OffsetFetch, 1, 10, func(v int16) {
+func testCommitMetadata(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.NewTopic(3)
+	version := t.NewestVersion(kmsg.OffsetCommit, 8)
+	t.CommitOffsets(version, group, topic,
+		scenario.OffsetToCommit{Partition: 0, Offset: 1, Metadata: new("x")}, scenario.OffsetToCommit{Partition: 1, Offset: 1, Metadata: nil}, scenario.OffsetToCommit{Partition: 2, Offset: 1, Metadata: new("")})
+	t.ForEachVersion(kmsg.OffsetFetch, 1, 10, func(v int16) {
 		for p, want := range []string{"x", "", ""} {
-			t.Text("metadata", t.Committed(v, group, topic, int32(p)).Metadata, want)
+			t.RequireStringEqual("metadata", t.CommittedOffset(v, group, topic, int32(p)).Metadata, want)
 		}
 	})
 }
 
-func commitBackwards(t *scenario.T) {
-	group, topic := t.Group(), t.Topic(1)
-	version := t.Newest(kmsg.OffsetCommit, 8)
+func testCommitLowerOffset(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.NewTopic(1)
+	version := t.NewestVersion(kmsg.OffsetCommit, 8)
 	for _, offset := range []int64{10, 4, 1 << 40, 0} {
-		t.OK("commit", scenario.One(t, "partitions", t.Commit(version, group, topic, scenario.Committing{Offset: offset})))
-		scenario.Equal(t, "offset", t.Committed(t.Newest(kmsg.OffsetFetch, 7), group, topic, 0).Offset, offset)
+		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.CommitOffsets(version, group, topic, scenario.OffsetToCommit{Offset: offset})))
+		scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), group, topic, 0).Offset, offset)
 	}
 }
 
-func commitMetadataTooLarge(t *scenario.T) {
-	group, topic := t.Group(), t.Topic(2)
-	t.Each(kmsg.OffsetCommit, 0, 10, func(v int16) {
-		codes := t.Commit(v, group, topic,
-			scenario.Committing{Partition: 0, Offset: 7, Metadata: new(strings.Repeat("x", 4097))}, scenario.Committing{Partition: 1, Offset: 8, Metadata: new(strings.Repeat("y", 4096))})
-		scenario.Equal(t, "partitions", len(codes), 2)
-		t.Code("4097 bytes", codes[0], kerr.OffsetMetadataTooLarge)
-		t.OK("4096 bytes", codes[1])
+func testCommitMetadataTooLarge(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.NewTopic(2)
+	t.ForEachVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
+		codes := t.CommitOffsets(v, group, topic,
+			scenario.OffsetToCommit{Partition: 0, Offset: 7, Metadata: new(strings.Repeat("x", 4097))}, scenario.OffsetToCommit{Partition: 1, Offset: 8, Metadata: new(strings.Repeat("y", 4096))})
+		scenario.RequireEqual(t, "partitions", len(codes), 2)
+		t.RequireErrorCode("4097 bytes", codes[0], kerr.OffsetMetadataTooLarge)
+		t.RequireNoErrorCode("4096 bytes", codes[1])
 	})
-	fetch := t.Newest(kmsg.OffsetFetch, 7)
-	scenario.Equal(t, "refused", t.Committed(fetch, group, topic, 0).Offset, -1)
-	scenario.Equal(t, "taken", t.Committed(fetch, group, topic, 1).Offset, 8)
+	fetch := t.NewestVersion(kmsg.OffsetFetch, 7)
+	scenario.RequireEqual(t, "refused", t.CommittedOffset(fetch, group, topic, 0).Offset, -1)
+	scenario.RequireEqual(t, "taken", t.CommittedOffset(fetch, group, topic, 1).Offset, 8)
 }
 
-func commitUnknownTopic(t *scenario.T) {
-	group, topic := t.Group(), t.Topic(1)
-	missing := t.Name("missing")
-	t.Each(kmsg.OffsetCommit, 0, 9, func(v int16) {
-		t.Code("topic", scenario.One(t, "partitions", t.Commit(v, group, missing, scenario.Committing{Offset: 1})), kerr.UnknownTopicOrPartition)
+func testCommitUnknownTopic(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.NewTopic(1)
+	missing := t.UniqueName("missing")
+	t.ForEachVersion(kmsg.OffsetCommit, 0, 9, func(v int16) {
+		t.RequireErrorCode("topic", scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, group, missing, scenario.OffsetToCommit{Offset: 1})), kerr.UnknownTopicOrPartition)
 	})
-	t.Each(kmsg.OffsetCommit, 0, 10, func(v int16) {
-		codes := t.Commit(v, group, topic, scenario.Committing{Partition: 7, Offset: 1}, scenario.Committing{Partition: 0, Offset: 2})
-		scenario.Equal(t, "partitions", len(codes), 2)
-		t.Code("partition 7", codes[0], kerr.UnknownTopicOrPartition)
-		t.OK("partition 0", codes[1])
+	t.ForEachVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
+		codes := t.CommitOffsets(v, group, topic, scenario.OffsetToCommit{Partition: 7, Offset: 1}, scenario.OffsetToCommit{Partition: 0, Offset: 2})
+		scenario.RequireEqual(t, "partitions", len(codes), 2)
+		t.RequireErrorCode("partition 7", codes[0], kerr.UnknownTopicOrPartition)
+		t.RequireNoErrorCode("partition 0", codes[1])
 	})
-	t.Each(kmsg.OffsetCommit, 10, 10, func(v int16) {
-		req := t.CommitRequest(v, group, topic, scenario.Committing{Offset: 1})
+	t.ForEachVersion(kmsg.OffsetCommit, 10, 10, func(v int16) {
+		req := t.OffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1})
 		req.Topics[0].TopicID = [16]byte{7}
-		t.Code("id", scenario.One(t, "partitions", t.CommitCodes(v, req)), kerr.UnknownTopicID)
+		t.RequireErrorCode("id", scenario.RequireSingle(t, "partitions", t.SendOffsetCommit(v, req)), kerr.UnknownTopicID)
 	})
 }
 
-func commitWithGenerationToUnknownGroup(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.OffsetCommit, 2, 10, func(v int16) {
-		m := t.Member(t.Group())
+func testCommitWithGenerationToUnknownGroup(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
+		m := t.NewClassicMember(t.NewGroupID())
 		m.Generation, m.ID = 5, "someone"
 		want := kerr.IllegalGeneration
 		if v >= 9 {
 			want = kerr.GroupIDNotFound
 		}
-		t.Code("commit", m.CommitAs(v, topic, 1), want)
+		t.RequireErrorCode("commit", m.CommitOffset(v, topic, 1), want)
 	})
 }
 
-func commitAsMember(t *scenario.T) {
-	topic := t.Topic(1)
-	m := t.Stable(t.Group())
-	t.Each(kmsg.OffsetCommit, 2, 10, func(v int16) {
-		t.OK("member", m.CommitAs(v, topic, 3))
+func testCommitAsMember(t *scenario.T) {
+	topic := t.NewTopic(1)
+	m := t.NewStableGroupMember(t.NewGroupID())
+	t.ForEachVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
+		t.RequireNoErrorCode("member", m.CommitOffset(v, topic, 3))
 		other := *m
 		other.Generation++
-		t.Code("wrong generation", other.CommitAs(v, topic, 4), kerr.IllegalGeneration)
+		t.RequireErrorCode("wrong generation", other.CommitOffset(v, topic, 4), kerr.IllegalGeneration)
 		other = *m
 		other.ID = "nobody"
-		t.Code("unknown member", other.CommitAs(v, topic, 4), kerr.UnknownMemberID)
-		t.Code("nobody", scenario.One(t, "partitions", t.Commit(v, m.Group, topic, scenario.Committing{Offset: 4})), kerr.UnknownMemberID)
+		t.RequireErrorCode("unknown member", other.CommitOffset(v, topic, 4), kerr.UnknownMemberID)
+		t.RequireErrorCode("nobody", scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, m.Group, topic, scenario.OffsetToCommit{Offset: 4})), kerr.UnknownMemberID)
 	})
-	scenario.Equal(t, "offset", t.Committed(t.Newest(kmsg.OffsetFetch, 7), m.Group, topic, 0).Offset, 3)
+	scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), m.Group, topic, 0).Offset, 3)
 }
 
-func commitWhileCompletingRebalance(t *scenario.T) {
-	topic := t.Topic(1)
-	m := t.Member(t.Group()).LeaveAtEnd()
+func testCommitWhileCompletingRebalance(t *scenario.T) {
+	topic := t.NewTopic(1)
+	m := t.NewClassicMember(t.NewGroupID()).LeaveOnCleanup()
 	m.Join()
-	t.Each(kmsg.OffsetCommit, 2, 10, func(v int16) {
-		t.Code("commit", m.CommitAs(v, topic, 3), kerr.RebalanceInProgress)
+	t.ForEachVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
+		t.RequireErrorCode("commit", m.CommitOffset(v, topic, 3), kerr.RebalanceInProgress)
 	})
 }
 
-func commitWhilePreparingRebalance(t *scenario.T) {
-	topic := t.Topic(1)
-	leader, follower := t.SettledPair(t.Group())
+func testCommitWhilePreparingRebalance(t *scenario.T) {
+	topic := t.NewTopic(1)
+	leader, follower := t.JoinAndSyncTwoMembers(t.NewGroupID())
 	p := leader.SendJoin()
-	t.Until("the rebalance", func() bool { return follower.Beat() == kerr.RebalanceInProgress.Code })
-	t.OK("commit", follower.CommitAs(t.Newest(kmsg.OffsetCommit, 8), topic, 9))
+	t.WaitUntil("the rebalance", func() bool { return follower.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.RequireNoErrorCode("commit", follower.CommitOffset(t.NewestVersion(kmsg.OffsetCommit, 8), topic, 9))
 	q := follower.SendJoin()
-	leader.Joined(p)
-	follower.Joined(q)
-	scenario.Equal(t, "offset", t.Committed(t.Newest(kmsg.OffsetFetch, 7), leader.Group, topic, 0).Offset, 9)
+	leader.AwaitJoinResponse(p)
+	follower.AwaitJoinResponse(q)
+	scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), leader.Group, topic, 0).Offset, 9)
 }
 
-// commitWithEmptyGroupID checks that offsets can be committed with an empty group id. Kafka allows
+// testCommitWithEmptyGroupID checks that offsets can be committed with an empty group id. Kafka allows
 // this because it validates the id (GroupCoordinatorService.isGroupIdNotEmpty) only for joins,
 // heartbeats and syncs.
-func commitWithEmptyGroupID(t *scenario.T) {
-	t.Group()
-	topic := t.Topic(1)
-	t.Each(kmsg.OffsetCommit, 2, 10, func(v int16) {
-		t.OK("commit", scenario.One(t, "partitions", t.Commit(v, "", topic, scenario.Committing{Offset: int64(v)})))
-		scenario.Equal(t, "offset", t.Committed(t.Newest(kmsg.OffsetFetch, 7), "", topic, 0).Offset, int64(v))
+func testCommitWithEmptyGroupID(t *scenario.T) {
+	t.NewGroupID()
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
+		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, "", topic, scenario.OffsetToCommit{Offset: int64(v)})))
+		scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), "", topic, 0).Offset, int64(v))
 	})
 }
 
-func commitLeaderEpoch(t *scenario.T) {
-	group, topic := t.Group(), t.Topic(1)
-	t.Each(kmsg.OffsetCommit, 6, 10, func(v int16) {
-		req := t.CommitRequest(v, group, topic, scenario.Committing{Offset: 1})
+func testCommitLeaderEpoch(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.NewTopic(1)
+	t.ForEachVersion(kmsg.OffsetCommit, 6, 10, func(v int16) {
+		req := t.OffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1})
 		req.Topics[0].Partitions[0].LeaderEpoch = int32(v)
-		t.OK("commit", scenario.One(t, "partitions", t.CommitCodes(v, req)))
-		t.Each(kmsg.OffsetFetch, 5, 10, func(f int16) {
-			scenario.Equal(t, "leader epoch", t.Committed(f, group, topic, 0).LeaderEpoch, int32(v))
+		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.SendOffsetCommit(v, req)))
+		t.ForEachVersion(kmsg.OffsetFetch, 5, 10, func(f int16) {
+			scenario.RequireEqual(t, "leader epoch", t.CommittedOffset(f, group, topic, 0).LeaderEpoch, int32(v))
 		})
 	})
 }
 
-func commitWithoutTopics(t *scenario.T) {
-	group := t.Group()
-	t.Each(kmsg.OffsetCommit, 2, 10, func(v int16) {
+func testCommitWithoutTopics(t *scenario.T) {
+	group := t.NewGroupID()
+	t.ForEachVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
 		req := kmsg.NewPtrOffsetCommitRequest()
 		req.Group, req.Generation = group, -1
-		scenario.Equal(t, "topics", len(scenario.Ask[*kmsg.OffsetCommitResponse](t, v, req).Topics), 0)
+		scenario.RequireEqual(t, "topics", len(scenario.RoundTrip[*kmsg.OffsetCommitResponse](t, v, req).Topics), 0)
 	})
 }
 
-func checkOffsetCommitResponse(t *scenario.T) {
-	group, topic, missing := t.Group(), t.Topic(2), t.Name("missing")
-	t.Each(kmsg.OffsetCommit, 0, 10, func(v int16) {
-		req := t.CommitRequest(v, group, topic, scenario.Committing{Offset: 1}, scenario.Committing{Partition: 1, Offset: 2}, scenario.Committing{Partition: 2}, scenario.Committing{Partition: -1})
+func testOffsetCommitResponse(t *scenario.T) {
+	group, topic, missing := t.NewGroupID(), t.NewTopic(2), t.UniqueName("missing")
+	t.ForEachVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
+		req := t.OffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1}, scenario.OffsetToCommit{Partition: 1, Offset: 2}, scenario.OffsetToCommit{Partition: 2}, scenario.OffsetToCommit{Partition: -1})
 		gone := kmsg.NewOffsetCommitRequestTopic()
 		gone.Topic, gone.TopicID, gone.Partitions = missing, [16]byte{7, 7}, req.Topics[0].Partitions[:1]
 		req.Topics = append(req.Topics, gone)
-		got := scenario.Ask[*kmsg.OffsetCommitResponse](t, v, req)
+		got := scenario.RoundTrip[*kmsg.OffsetCommitResponse](t, v, req)
 		unknown, missed := kerr.UnknownTopicOrPartition.Code, kerr.UnknownTopicOrPartition.Code
 		if v >= 10 {
 			missed = kerr.UnknownTopicID.Code
@@ -220,30 +220,30 @@ func checkOffsetCommitResponse(t *scenario.T) {
 				slices.SortFunc(rt.Partitions, func(a, b kmsg.OffsetCommitResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
 			}
 		}
-		scenario.EqualFields(t, "OffsetCommit", got, want)
+		scenario.RequireEqualFields(t, "OffsetCommit", got, want)
 	})
 }
 
-func rejectedCommitCreatesGroup(t *scenario.T) {
-	group, topic := t.Group(), t.Topic(1)
+func testRejectedCommitCreatesGroup(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.NewTopic(1)
 	long := strings.Repeat("x", 4097)
-	t.Each(kmsg.OffsetCommit, 0, 10, func(v int16) {
+	t.ForEachVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
 		refused := func() {
-			code := scenario.One(t, "partitions", t.Commit(v, group, topic, scenario.Committing{Partition: 0, Offset: 7, Metadata: &long}))
-			t.Code("4097 bytes", code, kerr.OffsetMetadataTooLarge)
+			code := scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 7, Metadata: &long}))
+			t.RequireErrorCode("4097 bytes", code, kerr.OffsetMetadataTooLarge)
 		}
 		refused()
-		version := t.Newest(kmsg.DeleteGroups, 1)
-		t.OK("delete", deleteGroup(t, version, group))
-		t.Code("delete again", deleteGroup(t, version, group), kerr.GroupIDNotFound)
+		version := t.NewestVersion(kmsg.DeleteGroups, 1)
+		t.RequireNoErrorCode("delete", deleteGroup(t, version, group))
+		t.RequireErrorCode("delete again", deleteGroup(t, version, group), kerr.GroupIDNotFound)
 		refused()
 		top, _ := t.OffsetDelete(group, topic, 0)
-		t.OK("delete offsets", top)
-		of := t.CommitRequest(v, group, topic, scenario.Committing{Offset: 1})
+		t.RequireNoErrorCode("delete offsets", top)
+		of := t.OffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1})
 		of.MemberID, of.Generation = "nobody", 1
 		if v > 0 { // Version 0 has no generations.
-			t.Code("of a generation", scenario.One(t, "partitions", t.CommitCodes(v, of)), kerr.UnknownMemberID)
+			t.RequireErrorCode("of a generation", scenario.RequireSingle(t, "partitions", t.SendOffsetCommit(v, of)), kerr.UnknownMemberID)
 		}
-		t.OK("delete", deleteGroup(t, version, group))
+		t.RequireNoErrorCode("delete", deleteGroup(t, version, group))
 	})
 }

@@ -9,32 +9,32 @@ import (
 
 // coordinatorScenarios test finding coordinators.
 var coordinatorScenarios = []scenario.Scenario{
-	{ID: "groups.coordinator.find", Says: "In every version FindCoordinator returns the broker, from version 4 for several keys at once.", Refs: []string{"KIP-699"}, Run: findCoordinator},
-	{ID: "groups.coordinator.key-type", Says: "FindCoordinator returns INVALID_REQUEST for an unknown key type.", Run: findCoordinatorUnknownKeyType},
-	{ID: "groups.coordinator.share-key", Says: "FindCoordinator returns INVALID_REQUEST for a share group key that is not group:topic:partition.", Refs: []string{"KIP-932"}, Since: "4.1", Run: findCoordinatorInvalidShareKey},
-	{ID: "groups.coordinator.transactions", Says: "FindCoordinator returns a coordinator for every transactional id, also for an empty one.", Refs: []string{"KIP-98"}, Run: findTransactionCoordinator},
-	{ID: "groups.coordinator.whole-answer", Says: "FindCoordinator returns the node, host and port of the coordinator of a group or transactional id, from version 4 of several in their order.", Refs: []string{"KIP-699"}, Run: checkFindCoordinatorResponse},
+	{ID: "groups.coordinator.find", Says: "In every version FindCoordinator returns the broker, from version 4 for several keys at once.", Refs: []string{"KIP-699"}, Run: testFindCoordinator},
+	{ID: "groups.coordinator.key-type", Says: "FindCoordinator returns INVALID_REQUEST for an unknown key type.", Run: testFindCoordinatorUnknownKeyType},
+	{ID: "groups.coordinator.share-key", Says: "FindCoordinator returns INVALID_REQUEST for a share group key that is not group:topic:partition.", Refs: []string{"KIP-932"}, Since: "4.1", Run: testFindCoordinatorInvalidShareKey},
+	{ID: "groups.coordinator.transactions", Says: "FindCoordinator returns a coordinator for every transactional id, also for an empty one.", Refs: []string{"KIP-98"}, Run: testFindTransactionCoordinator},
+	{ID: "groups.coordinator.whole-answer", Says: "FindCoordinator returns the node, host and port of the coordinator of a group or transactional id, from version 4 of several in their order.", Refs: []string{"KIP-699"}, Run: testFindCoordinatorResponse},
 }
 
-func findCoordinator(t *scenario.T) {
-	group := t.Group()
-	t.Each(kmsg.FindCoordinator, 0, 6, func(v int16) {
+func testFindCoordinator(t *scenario.T) {
+	group := t.NewGroupID()
+	t.ForEachVersion(kmsg.FindCoordinator, 0, 6, func(v int16) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKey, req.CoordinatorKeys = group, []string{group, "another"}
-		resp := scenario.Ask[*kmsg.FindCoordinatorResponse](t, v, req)
+		resp := scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req)
 		if v < 4 {
-			t.OK("find", resp.ErrorCode)
-			scenario.Equal(t, "node", resp.NodeID, t.Node())
+			t.RequireNoErrorCode("find", resp.ErrorCode)
+			scenario.RequireEqual(t, "node", resp.NodeID, t.NodeID())
 			if resp.Host == "" || resp.Port <= 0 {
 				t.Fatalf("host %q port %d", resp.Host, resp.Port)
 			}
 			return
 		}
-		scenario.Equal(t, "coordinators", len(resp.Coordinators), 2)
+		scenario.RequireEqual(t, "coordinators", len(resp.Coordinators), 2)
 		for i, c := range resp.Coordinators {
-			t.OK("find", c.ErrorCode)
-			scenario.Equal(t, "key", c.Key, req.CoordinatorKeys[i])
-			scenario.Equal(t, "node", c.NodeID, t.Node())
+			t.RequireNoErrorCode("find", c.ErrorCode)
+			scenario.RequireEqual(t, "key", c.Key, req.CoordinatorKeys[i])
+			scenario.RequireEqual(t, "node", c.NodeID, t.NodeID())
 			if c.Host == "" || c.Port <= 0 {
 				t.Fatalf("host %q port %d", c.Host, c.Port)
 			}
@@ -42,61 +42,61 @@ func findCoordinator(t *scenario.T) {
 	})
 }
 
-func findCoordinatorUnknownKeyType(t *scenario.T) {
-	t.Each(kmsg.FindCoordinator, 1, 6, func(v int16) {
+func testFindCoordinatorUnknownKeyType(t *scenario.T) {
+	t.ForEachVersion(kmsg.FindCoordinator, 1, 6, func(v int16) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKey, req.CoordinatorKeys, req.CoordinatorType = "k", []string{"k"}, 3
-		resp := scenario.Ask[*kmsg.FindCoordinatorResponse](t, v, req)
+		resp := scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req)
 		if v < 4 {
-			t.Code("find", resp.ErrorCode, kerr.InvalidRequest)
+			t.RequireErrorCode("find", resp.ErrorCode, kerr.InvalidRequest)
 			return
 		}
-		c := scenario.One(t, "coordinators", resp.Coordinators)
-		t.Code("find", c.ErrorCode, kerr.InvalidRequest)
-		scenario.Equal(t, "node", c.NodeID, -1)
-		scenario.Equal(t, "host", c.Host, "")
-		scenario.Equal(t, "port", c.Port, -1)
+		c := scenario.RequireSingle(t, "coordinators", resp.Coordinators)
+		t.RequireErrorCode("find", c.ErrorCode, kerr.InvalidRequest)
+		scenario.RequireEqual(t, "node", c.NodeID, -1)
+		scenario.RequireEqual(t, "host", c.Host, "")
+		scenario.RequireEqual(t, "port", c.Port, -1)
 	})
 }
 
-func findCoordinatorInvalidShareKey(t *scenario.T) {
-	t.Each(kmsg.FindCoordinator, 1, 6, func(v int16) {
+func testFindCoordinatorInvalidShareKey(t *scenario.T) {
+	t.ForEachVersion(kmsg.FindCoordinator, 1, 6, func(v int16) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKey, req.CoordinatorKeys, req.CoordinatorType = "nonsense", []string{"nonsense"}, 2
-		resp := scenario.Ask[*kmsg.FindCoordinatorResponse](t, v, req)
+		resp := scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req)
 		code := resp.ErrorCode
 		if v >= 4 {
-			code = scenario.One(t, "coordinators", resp.Coordinators).ErrorCode
+			code = scenario.RequireSingle(t, "coordinators", resp.Coordinators).ErrorCode
 		}
-		t.Code("find", code, kerr.InvalidRequest)
+		t.RequireErrorCode("find", code, kerr.InvalidRequest)
 	})
 }
 
-func findTransactionCoordinator(t *scenario.T) {
-	if !t.Has(kmsg.AddPartitionsToTxn, 0) {
-		t.NotApplicable("transactions are not served")
+func testFindTransactionCoordinator(t *scenario.T) {
+	if !t.HasAPIVersion(kmsg.AddPartitionsToTxn, 0) {
+		t.SkipNotApplicable("transactions are not served")
 	}
-	id := t.Name("x")
-	t.Each(kmsg.FindCoordinator, 1, 6, func(v int16) {
+	id := t.UniqueName("x")
+	t.ForEachVersion(kmsg.FindCoordinator, 1, 6, func(v int16) {
 		find := func(key string) (code int16, node int32) {
 			req := kmsg.NewPtrFindCoordinatorRequest()
 			req.CoordinatorKey, req.CoordinatorKeys, req.CoordinatorType = key, []string{key}, 1
-			resp := scenario.Ask[*kmsg.FindCoordinatorResponse](t, v, req)
+			resp := scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req)
 			if v < 4 {
 				return resp.ErrorCode, resp.NodeID
 			}
-			c := scenario.One(t, "coordinators", resp.Coordinators)
+			c := scenario.RequireSingle(t, "coordinators", resp.Coordinators)
 			return c.ErrorCode, c.NodeID
 		}
-		t.Until("a coordinator", func() bool { code, node := find(id); return code == 0 && node == t.Node() })
+		t.WaitUntil("a coordinator", func() bool { code, node := find(id); return code == 0 && node == t.NodeID() })
 		code, _ := find("")
-		t.OK("an empty id", code)
+		t.RequireNoErrorCode("an empty id", code)
 	})
 }
 
-func checkFindCoordinatorResponse(t *scenario.T) {
-	group, txnID, b := t.Group(), t.TransactionalID(), t.Broker()
-	t.Each(kmsg.FindCoordinator, 0, 6, func(v int16) {
+func testFindCoordinatorResponse(t *scenario.T) {
+	group, txnID, b := t.NewGroupID(), t.NewTransactionalID(), t.BrokerMetadata()
+	t.ForEachVersion(kmsg.FindCoordinator, 0, 6, func(v int16) {
 		for kind, key := range []string{group, txnID} {
 			if kind == 1 && v == 0 {
 				continue
@@ -106,21 +106,21 @@ func checkFindCoordinatorResponse(t *scenario.T) {
 			want := kmsg.NewPtrFindCoordinatorResponse()
 			want.ErrorMessage, want.NodeID, want.Host, want.Port = new("NONE"), b.NodeID, b.Host, b.Port
 			for _, k := range req.CoordinatorKeys {
-				want.Coordinators = append(want.Coordinators, scenario.Filled(func(c *kmsg.FindCoordinatorResponseCoordinator) {
+				want.Coordinators = append(want.Coordinators, scenario.BuildMessage(func(c *kmsg.FindCoordinatorResponseCoordinator) {
 					c.Key, c.NodeID, c.Host, c.Port, c.ErrorMessage = k, b.NodeID, b.Host, b.Port, new("")
 				}))
 			}
-			scenario.EqualFields(t, "the coordinator of "+key, scenario.Ask[*kmsg.FindCoordinatorResponse](t, v, req), want)
+			scenario.RequireEqualFields(t, "the coordinator of "+key, scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req), want)
 			if v < 1 {
 				continue
 			}
 			req.CoordinatorType, req.CoordinatorKeys = 9, []string{key}
 			refused := kmsg.NewPtrFindCoordinatorResponse()
 			refused.ErrorCode, refused.ErrorMessage, refused.NodeID, refused.Port = kerr.InvalidRequest.Code, new(invalidRequest), -1, -1
-			refused.Coordinators = []kmsg.FindCoordinatorResponseCoordinator{scenario.Filled(func(c *kmsg.FindCoordinatorResponseCoordinator) {
+			refused.Coordinators = []kmsg.FindCoordinatorResponseCoordinator{scenario.BuildMessage(func(c *kmsg.FindCoordinatorResponseCoordinator) {
 				c.Key, c.ErrorCode, c.ErrorMessage, c.NodeID, c.Port = key, kerr.InvalidRequest.Code, new(invalidRequest), -1, -1
 			})}
-			scenario.EqualFields(t, "an unknown resource type", scenario.Ask[*kmsg.FindCoordinatorResponse](t, v, req), refused)
+			scenario.RequireEqualFields(t, "an unknown resource type", scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req), refused)
 		}
 	})
 }

@@ -14,89 +14,89 @@ import (
 
 // describeScenarios test listing and describing groups.
 var describeScenarios = []scenario.Scenario{
-	{ID: "groups.describe.unknown", Says: "DescribeGroups returns the state Dead for an unknown group, and GROUP_ID_NOT_FOUND from version 6.", Refs: []string{"KIP-1043"}, Run: describeUnknownGroup},
-	{ID: "groups.describe.stable", Says: "DescribeGroups returns the protocol, members and assignments of a stable group.", Run: describeStable},
-	{ID: "groups.describe.rebalancing", Says: "While a group rebalances, DescribeGroups returns its members without metadata and assignments.", Run: describeRebalancing},
-	{ID: "groups.describe.operations", Says: "From version 3 DescribeGroups returns authorized operations if the request asks for them.", Refs: []string{"KIP-430"}, Run: describeOperations},
-	{ID: "groups.list.all", Says: "ListGroups returns each group with its protocol type, from version 4 with its state and from version 5 with its type.", Run: listGroupsAll},
-	{ID: "groups.list.states", Says: "ListGroups filters by state and ignores upper and lower case.", Refs: []string{"KIP-518", "redpanda PR 21347", "case G21"}, Run: listGroupsStates},
-	{ID: "groups.list.types", Says: "ListGroups filters by type and ignores upper and lower case.", Refs: []string{"KIP-848"}, Since: "3.8", Run: listGroupsTypes},
-	{ID: "groups.describe.whole-answer", Says: "In every version DescribeGroups returns the state, the protocol and every field of the members.", Run: checkDescribeGroupsResponse},
-	{ID: "groups.list.whole-answer", Says: "ListGroups returns the protocol type, state and type of the groups that match the filters.", Refs: []string{"KIP-518", "KIP-848"}, Run: checkListGroupsResponse},
+	{ID: "groups.describe.unknown", Says: "DescribeGroups returns the state Dead for an unknown group, and GROUP_ID_NOT_FOUND from version 6.", Refs: []string{"KIP-1043"}, Run: testDescribeUnknownGroup},
+	{ID: "groups.describe.stable", Says: "DescribeGroups returns the protocol, members and assignments of a stable group.", Run: testDescribeStableGroup},
+	{ID: "groups.describe.rebalancing", Says: "While a group rebalances, DescribeGroups returns its members without metadata and assignments.", Run: testDescribeRebalancingGroup},
+	{ID: "groups.describe.operations", Says: "From version 3 DescribeGroups returns authorized operations if the request asks for them.", Refs: []string{"KIP-430"}, Run: testDescribeAuthorizedOperations},
+	{ID: "groups.list.all", Says: "ListGroups returns each group with its protocol type, from version 4 with its state and from version 5 with its type.", Run: testListAllGroups},
+	{ID: "groups.list.states", Says: "ListGroups filters by state and ignores upper and lower case.", Refs: []string{"KIP-518", "redpanda PR 21347", "case G21"}, Run: testListGroupsStateFilter},
+	{ID: "groups.list.types", Says: "ListGroups filters by type and ignores upper and lower case.", Refs: []string{"KIP-848"}, Since: "3.8", Run: testListGroupsTypeFilter},
+	{ID: "groups.describe.whole-answer", Says: "In every version DescribeGroups returns the state, the protocol and every field of the members.", Run: testDescribeGroupsResponse},
+	{ID: "groups.list.whole-answer", Says: "ListGroups returns the protocol type, state and type of the groups that match the filters.", Refs: []string{"KIP-518", "KIP-848"}, Run: testListGroupsResponse},
 }
 
-func describeUnknownGroup(t *scenario.T) {
-	group := t.Group()
-	t.Each(kmsg.DescribeGroups, 0, 6, func(v int16) {
+func testDescribeUnknownGroup(t *scenario.T) {
+	group := t.NewGroupID()
+	t.ForEachVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
 		g := t.DescribeGroup(v, group)
-		scenario.Equal(t, "state", g.State, "Dead")
-		scenario.Equal(t, "members", len(g.Members), 0)
-		scenario.Equal(t, "protocol type", g.ProtocolType, "")
+		scenario.RequireEqual(t, "state", g.State, "Dead")
+		scenario.RequireEqual(t, "members", len(g.Members), 0)
+		scenario.RequireEqual(t, "protocol type", g.ProtocolType, "")
 		if v >= 6 {
-			t.Code("describe", g.ErrorCode, kerr.GroupIDNotFound)
-			t.Contains("message", g.ErrorMessage, group)
+			t.RequireErrorCode("describe", g.ErrorCode, kerr.GroupIDNotFound)
+			t.RequireContains("message", g.ErrorMessage, group)
 		} else {
-			t.OK("describe", g.ErrorCode)
+			t.RequireNoErrorCode("describe", g.ErrorCode)
 		}
 	})
 }
 
-func describeStable(t *scenario.T) {
-	m := t.Stable(t.Group())
-	t.Each(kmsg.DescribeGroups, 0, 6, func(v int16) {
+func testDescribeStableGroup(t *scenario.T) {
+	m := t.NewStableGroupMember(t.NewGroupID())
+	t.ForEachVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
 		g := t.DescribeGroup(v, m.Group)
-		t.OK("describe", g.ErrorCode)
-		scenario.Equal(t, "state", g.State, "Stable")
-		scenario.Equal(t, "protocol type", g.ProtocolType, "compat")
-		scenario.Equal(t, "protocol", g.Protocol, "range")
-		dm := scenario.One(t, "members", g.Members)
-		scenario.Equal(t, "member", dm.MemberID, m.ID)
-		scenario.Equal(t, "client id", dm.ClientID, "moldau-compat")
-		scenario.Equal(t, "client host", dm.ClientHost, "/127.0.0.1")
-		scenario.Equal(t, "metadata", string(dm.ProtocolMetadata), "metadata of range")
-		scenario.Equal(t, "assignment", string(dm.MemberAssignment), "assigned to "+m.ID)
+		t.RequireNoErrorCode("describe", g.ErrorCode)
+		scenario.RequireEqual(t, "state", g.State, "Stable")
+		scenario.RequireEqual(t, "protocol type", g.ProtocolType, "compat")
+		scenario.RequireEqual(t, "protocol", g.Protocol, "range")
+		dm := scenario.RequireSingle(t, "members", g.Members)
+		scenario.RequireEqual(t, "member", dm.MemberID, m.ID)
+		scenario.RequireEqual(t, "client id", dm.ClientID, "moldau-compat")
+		scenario.RequireEqual(t, "client host", dm.ClientHost, "/127.0.0.1")
+		scenario.RequireEqual(t, "metadata", string(dm.ProtocolMetadata), "metadata of range")
+		scenario.RequireEqual(t, "assignment", string(dm.MemberAssignment), "assigned to "+m.ID)
 		if v >= 4 && dm.InstanceID != nil {
 			t.Fatalf("instance id %q of a dynamic member", *dm.InstanceID)
 		}
 	})
 }
 
-func describeRebalancing(t *scenario.T) {
-	m := t.Member(t.Group()).LeaveAtEnd()
+func testDescribeRebalancingGroup(t *scenario.T) {
+	m := t.NewClassicMember(t.NewGroupID()).LeaveOnCleanup()
 	m.Join()
 	// Kafka answers JoinGroup before the new group's record is replicated, and describes it only after.
-	t.Until("the group to exist", func() bool { return t.DescribeGroup(0, m.Group).State != "Dead" })
-	t.Each(kmsg.DescribeGroups, 0, 6, func(v int16) {
+	t.WaitUntil("the group to exist", func() bool { return t.DescribeGroup(0, m.Group).State != "Dead" })
+	t.ForEachVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
 		g := t.DescribeGroup(v, m.Group)
-		scenario.Equal(t, "state", g.State, "CompletingRebalance")
-		scenario.Equal(t, "protocol", g.Protocol, "")
-		dm := scenario.One(t, "members", g.Members)
-		scenario.Equal(t, "metadata", len(dm.ProtocolMetadata), 0)
-		scenario.Equal(t, "assignment", len(dm.MemberAssignment), 0)
+		scenario.RequireEqual(t, "state", g.State, "CompletingRebalance")
+		scenario.RequireEqual(t, "protocol", g.Protocol, "")
+		dm := scenario.RequireSingle(t, "members", g.Members)
+		scenario.RequireEqual(t, "metadata", len(dm.ProtocolMetadata), 0)
+		scenario.RequireEqual(t, "assignment", len(dm.MemberAssignment), 0)
 	})
 }
 
-func describeOperations(t *scenario.T) {
-	m := t.Stable(t.Group())
-	t.Each(kmsg.DescribeGroups, 3, 6, func(v int16) {
+func testDescribeAuthorizedOperations(t *scenario.T) {
+	m := t.NewStableGroupMember(t.NewGroupID())
+	t.ForEachVersion(kmsg.DescribeGroups, 3, 6, func(v int16) {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.Groups = []string{m.Group}
-		g := scenario.One(t, "groups", scenario.Ask[*kmsg.DescribeGroupsResponse](t, v, req).Groups)
-		scenario.Equal(t, "not asked for", g.AuthorizedOperations, math.MinInt32)
+		g := scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.DescribeGroupsResponse](t, v, req).Groups)
+		scenario.RequireEqual(t, "not asked for", g.AuthorizedOperations, math.MinInt32)
 		req.IncludeAuthorizedOperations = true
-		g = scenario.One(t, "groups", scenario.Ask[*kmsg.DescribeGroupsResponse](t, v, req).Groups)
+		g = scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.DescribeGroupsResponse](t, v, req).Groups)
 		// The bits stand for the operations read, delete, describe, describe configs and alter
 		// configs.
-		scenario.Equal(t, "operations", g.AuthorizedOperations, 1<<3|1<<6|1<<8|1<<10|1<<11)
+		scenario.RequireEqual(t, "operations", g.AuthorizedOperations, 1<<3|1<<6|1<<8|1<<10|1<<11)
 	})
 }
 
-// listedGroup returns a group from ListGroups, or nil if it is not in the response.
-func listedGroup(t *scenario.T, version int16, group string, states, types []string) *kmsg.ListGroupsResponseGroup {
+// findListedGroup returns a group from ListGroups, or nil if it is not in the response.
+func findListedGroup(t *scenario.T, version int16, group string, states, types []string) *kmsg.ListGroupsResponseGroup {
 	req := kmsg.NewPtrListGroupsRequest()
 	req.StatesFilter, req.TypesFilter = states, types
-	resp := scenario.Ask[*kmsg.ListGroupsResponse](t, version, req)
-	t.OK("ListGroups", resp.ErrorCode)
+	resp := scenario.RoundTrip[*kmsg.ListGroupsResponse](t, version, req)
+	t.RequireNoErrorCode("ListGroups", resp.ErrorCode)
 	for _, g := range resp.Groups {
 		if g.Group == group {
 			return &g
@@ -105,49 +105,49 @@ func listedGroup(t *scenario.T, version int16, group string, states, types []str
 	return nil
 }
 
-func listGroupsAll(t *scenario.T) {
-	m := t.Stable(t.Group())
-	simple, topic := t.Group(), t.Topic(1)
-	t.Commit(t.Newest(kmsg.OffsetCommit, 8), simple, topic, scenario.Committing{Offset: 1})
-	t.Each(kmsg.ListGroups, 0, 5, func(v int16) {
+func testListAllGroups(t *scenario.T) {
+	m := t.NewStableGroupMember(t.NewGroupID())
+	simple, topic := t.NewGroupID(), t.NewTopic(1)
+	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), simple, topic, scenario.OffsetToCommit{Offset: 1})
+	t.ForEachVersion(kmsg.ListGroups, 0, 5, func(v int16) {
 		for group, want := range map[string][2]string{m.Group: {"compat", "Stable"}, simple: {"", "Empty"}} {
-			g := listedGroup(t, v, group, nil, nil)
+			g := findListedGroup(t, v, group, nil, nil)
 			if g == nil {
 				t.Fatalf("%s is not listed", group)
 			}
-			scenario.Equal(t, "protocol type", g.ProtocolType, want[0])
+			scenario.RequireEqual(t, "protocol type", g.ProtocolType, want[0])
 			if v >= 4 {
-				scenario.Equal(t, "state", g.GroupState, want[1])
+				scenario.RequireEqual(t, "state", g.GroupState, want[1])
 			}
 			if v >= 5 {
-				scenario.Equal(t, "type", g.GroupType, "classic")
+				scenario.RequireEqual(t, "type", g.GroupType, "classic")
 			}
 		}
 	})
 }
 
-func listGroupsStates(t *scenario.T) {
-	m, empty := t.Stable(t.Group()), t.Group()
-	t.Commit(t.Newest(kmsg.OffsetCommit, 8), empty, t.Topic(1), scenario.Committing{Offset: 1})
-	t.Each(kmsg.ListGroups, 4, 5, func(v int16) {
+func testListGroupsStateFilter(t *scenario.T) {
+	m, empty := t.NewStableGroupMember(t.NewGroupID()), t.NewGroupID()
+	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), empty, t.NewTopic(1), scenario.OffsetToCommit{Offset: 1})
+	t.ForEachVersion(kmsg.ListGroups, 4, 5, func(v int16) {
 		for filter, want := range map[string]bool{"Stable": true, "stable": true, "STABLE": true, "Empty": false, "Nonsense": false} {
-			scenario.Equal(t, "listed as "+filter, listedGroup(t, v, m.Group, []string{filter}, nil) != nil, want)
+			scenario.RequireEqual(t, "listed as "+filter, findListedGroup(t, v, m.Group, []string{filter}, nil) != nil, want)
 		}
-		scenario.Equal(t, "listed as Empty or Stable", listedGroup(t, v, m.Group, []string{"Empty", "Stable"}, nil) != nil, true)
-		scenario.Equal(t, "the empty group listed as Empty", listedGroup(t, v, empty, []string{"Empty"}, nil) != nil, true)
+		scenario.RequireEqual(t, "listed as Empty or Stable", findListedGroup(t, v, m.Group, []string{"Empty", "Stable"}, nil) != nil, true)
+		scenario.RequireEqual(t, "the empty group listed as Empty", findListedGroup(t, v, empty, []string{"Empty"}, nil) != nil, true)
 		req := kmsg.NewPtrListGroupsRequest()
 		req.StatesFilter = []string{"Empty"}
-		for _, g := range scenario.Ask[*kmsg.ListGroupsResponse](t, v, req).Groups {
-			scenario.Equal(t, "state of "+g.Group+", listed as Empty", g.GroupState, "Empty")
+		for _, g := range scenario.RoundTrip[*kmsg.ListGroupsResponse](t, v, req).Groups {
+			scenario.RequireEqual(t, "state of "+g.Group+", listed as Empty", g.GroupState, "Empty")
 		}
 	})
 }
 
-func listGroupsTypes(t *scenario.T) {
-	m := t.Stable(t.Group())
-	t.Each(kmsg.ListGroups, 5, 5, func(v int16) {
+func testListGroupsTypeFilter(t *scenario.T) {
+	m := t.NewStableGroupMember(t.NewGroupID())
+	t.ForEachVersion(kmsg.ListGroups, 5, 5, func(v int16) {
 		for filter, want := range map[string]bool{"classic": true, "Classic": true, "consumer": false, "share": false} {
-			scenario.Equal(t, "listed as "+filter, listedGroup(t, v, m.Group, nil, []string{filter}) != nil, want)
+			scenario.RequireEqual(t, "listed as "+filter, findListedGroup(t, v, m.Group, nil, []string{filter}) != nil, want)
 		}
 	})
 }
@@ -156,62 +156,62 @@ func listGroupsTypes(t *scenario.T) {
 // describe configs and alter configs.
 const groupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
-func checkDescribeGroupsResponse(t *scenario.T) {
-	m := t.Member(t.Group())
-	m.Instance = new(t.Name("instance"))
-	m.Settle()
-	missing := t.Name("missing")
-	t.Each(kmsg.DescribeGroups, 0, 6, func(v int16) {
+func testDescribeGroupsResponse(t *scenario.T) {
+	m := t.NewClassicMember(t.NewGroupID())
+	m.Instance = new(t.UniqueName("instance"))
+	m.JoinAndSync()
+	missing := t.UniqueName("missing")
+	t.ForEachVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.Groups = []string{m.Group, missing}
 		describe := func() *kmsg.DescribeGroupsResponse {
-			got := scenario.Ask[*kmsg.DescribeGroupsResponse](t, v, req)
+			got := scenario.RoundTrip[*kmsg.DescribeGroupsResponse](t, v, req)
 			slices.SortFunc(got.Groups, func(a, b kmsg.DescribeGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
 			return got
 		}
 		got := describe()
-		scenario.Equal(t, "groups", len(got.Groups), 2)
-		host := scenario.One(t, "members", got.Groups[0].Members).ClientHost
+		scenario.RequireEqual(t, "groups", len(got.Groups), 2)
+		host := scenario.RequireSingle(t, "members", got.Groups[0].Members).ClientHost
 		if !strings.HasPrefix(host, "/") || len(host) < 2 {
 			t.Fatalf("host of a member: %q", host)
 		}
-		stable := scenario.Filled(func(g *kmsg.DescribeGroupsResponseGroup) {
+		stable := scenario.BuildMessage(func(g *kmsg.DescribeGroupsResponseGroup) {
 			g.Group, g.State, g.ProtocolType, g.Protocol = m.Group, "Stable", m.Kind, "range"
-			g.Members = []kmsg.DescribeGroupsResponseGroupMember{scenario.Filled(func(gm *kmsg.DescribeGroupsResponseGroupMember) {
+			g.Members = []kmsg.DescribeGroupsResponseGroupMember{scenario.BuildMessage(func(gm *kmsg.DescribeGroupsResponseGroupMember) {
 				gm.MemberID, gm.InstanceID, gm.ClientID, gm.ClientHost = m.ID, m.Instance, "moldau-compat", host
 				gm.ProtocolMetadata, gm.MemberAssignment = []byte("metadata of range"), []byte("assigned to "+m.ID)
 			})}
 			g.AuthorizedOperations = math.MinInt32
 		})
-		dead := scenario.Filled(func(g *kmsg.DescribeGroupsResponseGroup) {
+		dead := scenario.BuildMessage(func(g *kmsg.DescribeGroupsResponseGroup) {
 			g.Group, g.State, g.AuthorizedOperations = missing, "Dead", math.MinInt32
 			if v >= 6 {
 				g.ErrorCode, g.ErrorMessage = kerr.GroupIDNotFound.Code, new("Group "+missing+" not found.")
 			}
 		})
 		want := &kmsg.DescribeGroupsResponse{Groups: []kmsg.DescribeGroupsResponseGroup{stable, dead}}
-		scenario.EqualFields(t, "without operations", got, want)
+		scenario.RequireEqualFields(t, "without operations", got, want)
 		if v >= 3 {
 			req.IncludeAuthorizedOperations = true
 			want.Groups[0].AuthorizedOperations = groupOperations
 			if v < 6 {
 				want.Groups[1].AuthorizedOperations = groupOperations
 			}
-			scenario.EqualFields(t, "with operations", describe(), want)
+			scenario.RequireEqualFields(t, "with operations", describe(), want)
 		}
 	})
 }
 
-func checkListGroupsResponse(t *scenario.T) {
-	m := t.Stable(t.Group())
-	empty := t.Group()
-	topic := t.Topic(1)
-	t.Commit(t.Newest(kmsg.OffsetCommit, 8), empty, topic, scenario.Committing{Offset: 1})
-	t.Each(kmsg.ListGroups, 0, 5, func(v int16) {
+func testListGroupsResponse(t *scenario.T) {
+	m := t.NewStableGroupMember(t.NewGroupID())
+	empty := t.NewGroupID()
+	topic := t.NewTopic(1)
+	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), empty, topic, scenario.OffsetToCommit{Offset: 1})
+	t.ForEachVersion(kmsg.ListGroups, 0, 5, func(v int16) {
 		list := func(what string, states, types []string, want ...kmsg.ListGroupsResponseGroup) {
 			req := kmsg.NewPtrListGroupsRequest()
 			req.StatesFilter, req.TypesFilter = states, types
-			got := scenario.Ask[*kmsg.ListGroupsResponse](t, v, req)
+			got := scenario.RoundTrip[*kmsg.ListGroupsResponse](t, v, req)
 			got.Groups = slices.DeleteFunc(got.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return g.Group != m.Group && g.Group != empty })
 			resp := &kmsg.ListGroupsResponse{Groups: want}
 			for _, r := range []*kmsg.ListGroupsResponse{got, resp} {
@@ -220,12 +220,12 @@ func checkListGroupsResponse(t *scenario.T) {
 			if len(got.Groups) == 0 {
 				got.Groups = nil // The decoder returns an empty list as nil.
 			}
-			scenario.EqualFields(t, what, got, resp)
+			scenario.RequireEqualFields(t, what, got, resp)
 		}
-		stable := scenario.Filled(func(g *kmsg.ListGroupsResponseGroup) {
+		stable := scenario.BuildMessage(func(g *kmsg.ListGroupsResponseGroup) {
 			g.Group, g.ProtocolType, g.GroupState, g.GroupType = m.Group, m.Kind, "Stable", "classic"
 		})
-		simple := scenario.Filled(func(g *kmsg.ListGroupsResponseGroup) { g.Group, g.GroupState, g.GroupType = empty, "Empty", "classic" })
+		simple := scenario.BuildMessage(func(g *kmsg.ListGroupsResponseGroup) { g.Group, g.GroupState, g.GroupType = empty, "Empty", "classic" })
 		list("all", nil, nil, stable, simple)
 		if v >= 4 {
 			list("stable ones", []string{"stable"}, nil, stable)

@@ -14,61 +14,61 @@ import (
 
 // offsetsScenarios test fetching and deleting offsets that were committed.
 var offsetsScenarios = []scenario.Scenario{
-	{ID: "groups.offset-delete", Says: "OffsetDelete deletes offsets of topics that the group is not subscribed to.", Refs: []string{"KIP-496"}, Run: offsetDelete},
-	{ID: "groups.offset-delete.errors", Says: "OffsetDelete returns GROUP_ID_NOT_FOUND for an unknown group, and NON_EMPTY_GROUP for a group with members of another protocol type than consumer.", Refs: []string{"KIP-496"}, Run: offsetDeleteErrors},
-	{ID: "groups.offset-delete.partly", Says: "OffsetDelete returns each topic once with existing and missing partitions, and checks the group even if no partition exists.", Refs: []string{"KIP-496"}, Run: offsetDeleteWithMissingPartitions},
-	{ID: "groups.offset-fetch.unknown", Says: "OffsetFetch returns offset -1, empty metadata and no error for a partition without a commit.", Run: offsetFetchUnknown},
-	{ID: "groups.offset-fetch.all", Says: "From version 2 OffsetFetch without topics returns all offsets of the group.", Run: offsetFetchAll},
-	{ID: "groups.offset-fetch.batch", Says: "From version 8 OffsetFetch takes several groups.", Refs: []string{"KIP-709"}, Run: offsetFetchBatch},
-	{ID: "groups.offset-fetch.stable", Says: "Without a pending transaction RequireStable changes nothing.", Refs: []string{"KIP-447"}, Run: offsetFetchStable},
-	{ID: "groups.offset-fetch.unknown-id", Says: "From version 10 OffsetFetch returns UNKNOWN_TOPIC_ID for an unknown topic id.", Refs: []string{"KIP-848"}, Since: "4.2", Run: offsetFetchUnknownID},
-	{ID: "groups.offset-fetch.member", Says: "OffsetFetch ignores a wrong member id for a classic group.", Refs: []string{"KIP-848"}, Since: "3.8", Run: offsetFetchMember},
-	{ID: "groups.offset-fetch.whole-answer", Says: "In every version OffsetFetch returns every field of partitions with and without a commit.", Run: checkOffsetFetchResponse},
-	{ID: "groups.offset-delete.whole-answer", Says: "OffsetDelete returns a code for each partition, including one that does not exist.", Run: checkOffsetDeleteResponse},
-	{ID: "groups.offset-delete.nothing-left", Says: "OffsetDelete returns GROUP_ID_NOT_FOUND for an unknown group even if no requested partition exists.", Refs: []string{"KIP-496"}, Run: offsetDeleteUnknownGroupAndPartition},                                      // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "groups.offset-delete.topic-once", Says: "OffsetDelete returns each topic once, with missing partitions first.", Refs: []string{"KIP-496"}, Run: offsetDeleteTopicOnce},                                                                                      // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "groups.offset-fetch.nothing-left", Says: "OffsetFetch rejects a wrong member of a consumer group even if no requested topic exists; otherwise it returns missing topics last.", Refs: []string{"KIP-848"}, Since: "4.2", Run: offsetFetchWithUnknownTopics}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "groups.offset-delete", Says: "OffsetDelete deletes offsets of topics that the group is not subscribed to.", Refs: []string{"KIP-496"}, Run: testOffsetDelete},
+	{ID: "groups.offset-delete.errors", Says: "OffsetDelete returns GROUP_ID_NOT_FOUND for an unknown group, and NON_EMPTY_GROUP for a group with members of another protocol type than consumer.", Refs: []string{"KIP-496"}, Run: testOffsetDeleteErrors},
+	{ID: "groups.offset-delete.partly", Says: "OffsetDelete returns each topic once with existing and missing partitions, and checks the group even if no partition exists.", Refs: []string{"KIP-496"}, Run: testOffsetDeleteWithMissingPartitions},
+	{ID: "groups.offset-fetch.unknown", Says: "OffsetFetch returns offset -1, empty metadata and no error for a partition without a commit.", Run: testOffsetFetchWithoutCommit},
+	{ID: "groups.offset-fetch.all", Says: "From version 2 OffsetFetch without topics returns all offsets of the group.", Run: testOffsetFetchAllTopics},
+	{ID: "groups.offset-fetch.batch", Says: "From version 8 OffsetFetch takes several groups.", Refs: []string{"KIP-709"}, Run: testOffsetFetchMultipleGroups},
+	{ID: "groups.offset-fetch.stable", Says: "Without a pending transaction RequireStable changes nothing.", Refs: []string{"KIP-447"}, Run: testOffsetFetchRequireStable},
+	{ID: "groups.offset-fetch.unknown-id", Says: "From version 10 OffsetFetch returns UNKNOWN_TOPIC_ID for an unknown topic id.", Refs: []string{"KIP-848"}, Since: "4.2", Run: testOffsetFetchUnknownTopicID},
+	{ID: "groups.offset-fetch.member", Says: "OffsetFetch ignores a wrong member id for a classic group.", Refs: []string{"KIP-848"}, Since: "3.8", Run: testOffsetFetchIgnoresMemberID},
+	{ID: "groups.offset-fetch.whole-answer", Says: "In every version OffsetFetch returns every field of partitions with and without a commit.", Run: testOffsetFetchResponse},
+	{ID: "groups.offset-delete.whole-answer", Says: "OffsetDelete returns a code for each partition, including one that does not exist.", Run: testOffsetDeleteResponse},
+	{ID: "groups.offset-delete.nothing-left", Says: "OffsetDelete returns GROUP_ID_NOT_FOUND for an unknown group even if no requested partition exists.", Refs: []string{"KIP-496"}, Run: testOffsetDeleteUnknownGroupAndPartition},                                      // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "groups.offset-delete.topic-once", Says: "OffsetDelete returns each topic once, with missing partitions first.", Refs: []string{"KIP-496"}, Run: testOffsetDeleteListsTopicOnce},                                                                                 // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "groups.offset-fetch.nothing-left", Says: "OffsetFetch rejects a wrong member of a consumer group even if no requested topic exists; otherwise it returns missing topics last.", Refs: []string{"KIP-848"}, Since: "4.2", Run: testOffsetFetchWithUnknownTopics}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
-func offsetDelete(t *scenario.T) {
-	group, a, b := t.Group(), t.Topic(1), t.Topic(1)
-	m := t.Subscribed(group, a)
-	version := t.Newest(kmsg.OffsetCommit, 8)
-	t.OK("commit", m.CommitAs(version, a, 1))
-	t.OK("commit", m.CommitAs(version, b, 2))
+func testOffsetDelete(t *scenario.T) {
+	group, a, b := t.NewGroupID(), t.NewTopic(1), t.NewTopic(1)
+	m := t.NewSubscribedMember(group, a)
+	version := t.NewestVersion(kmsg.OffsetCommit, 8)
+	t.RequireNoErrorCode("commit", m.CommitOffset(version, a, 1))
+	t.RequireNoErrorCode("commit", m.CommitOffset(version, b, 2))
 	top, part := t.OffsetDelete(group, a, 0)
-	t.OK("delete", top)
-	t.Code("subscribed", part, kerr.GroupSubscribedToTopic)
+	t.RequireNoErrorCode("delete", top)
+	t.RequireErrorCode("subscribed", part, kerr.GroupSubscribedToTopic)
 	top, part = t.OffsetDelete(group, b, 0)
-	t.OK("delete", top)
-	t.OK("not subscribed", part)
-	fetch := t.Newest(kmsg.OffsetFetch, 7)
-	scenario.Equal(t, "offset of the first", t.Committed(fetch, group, a, 0).Offset, 1)
-	scenario.Equal(t, "offset of the second", t.Committed(fetch, group, b, 0).Offset, -1)
-	t.OK("leave", m.Leave())
+	t.RequireNoErrorCode("delete", top)
+	t.RequireNoErrorCode("not subscribed", part)
+	fetch := t.NewestVersion(kmsg.OffsetFetch, 7)
+	scenario.RequireEqual(t, "offset of the first", t.CommittedOffset(fetch, group, a, 0).Offset, 1)
+	scenario.RequireEqual(t, "offset of the second", t.CommittedOffset(fetch, group, b, 0).Offset, -1)
+	t.RequireNoErrorCode("leave", m.Leave())
 	top, part = t.OffsetDelete(group, a, 0)
-	t.OK("delete of an empty group", top)
-	t.OK("delete of an empty group", part)
+	t.RequireNoErrorCode("delete of an empty group", top)
+	t.RequireNoErrorCode("delete of an empty group", part)
 }
 
-func offsetDeleteErrors(t *scenario.T) {
-	topic := t.Topic(1)
-	top, _ := t.OffsetDelete(t.Group(), topic, 0)
-	t.Code("unknown group", top, kerr.GroupIDNotFound)
-	m := t.Stable(t.Group())
+func testOffsetDeleteErrors(t *scenario.T) {
+	topic := t.NewTopic(1)
+	top, _ := t.OffsetDelete(t.NewGroupID(), topic, 0)
+	t.RequireErrorCode("unknown group", top, kerr.GroupIDNotFound)
+	m := t.NewStableGroupMember(t.NewGroupID())
 	top, _ = t.OffsetDelete(m.Group, topic, 0)
-	t.Code("a group with members of another protocol type", top, kerr.NonEmptyGroup)
-	group := t.Group()
-	t.Commit(t.Newest(kmsg.OffsetCommit, 8), group, topic, scenario.Committing{Offset: 5})
-	_, part := t.OffsetDelete(group, t.Name("missing"), 0)
-	t.Code("unknown topic", part, kerr.UnknownTopicOrPartition)
+	t.RequireErrorCode("a group with members of another protocol type", top, kerr.NonEmptyGroup)
+	group := t.NewGroupID()
+	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
+	_, part := t.OffsetDelete(group, t.UniqueName("missing"), 0)
+	t.RequireErrorCode("unknown topic", part, kerr.UnknownTopicOrPartition)
 	_, part = t.OffsetDelete(group, topic, 5)
-	t.Code("unknown partition", part, kerr.UnknownTopicOrPartition)
+	t.RequireErrorCode("unknown partition", part, kerr.UnknownTopicOrPartition)
 }
 
-func offsetDeleteWithMissingPartitions(t *scenario.T) {
-	group, topic, missing := t.Group(), t.Topic(2), t.Name("missing")
-	t.Commit(t.Newest(kmsg.OffsetCommit, 8), group, topic, scenario.Committing{Partition: 0, Offset: 5, Metadata: nil}, scenario.Committing{Partition: 1, Offset: 6, Metadata: nil})
+func testOffsetDeleteWithMissingPartitions(t *scenario.T) {
+	group, topic, missing := t.NewGroupID(), t.NewTopic(2), t.UniqueName("missing")
+	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 5, Metadata: nil}, scenario.OffsetToCommit{Partition: 1, Offset: 6, Metadata: nil})
 	asking := func(group string, topics ...string) *kmsg.OffsetDeleteRequest {
 		req := kmsg.NewPtrOffsetDeleteRequest()
 		req.Group = group
@@ -82,135 +82,135 @@ func offsetDeleteWithMissingPartitions(t *scenario.T) {
 			rt.Partitions = append(rt.Partitions, kmsg.OffsetDeleteRequestTopicPartition{Partition: p})
 		}
 	}
-	t.Each(kmsg.OffsetDelete, 0, 0, func(v int16) {
+	t.ForEachVersion(kmsg.OffsetDelete, 0, 0, func(v int16) {
 		req := asking(group, topic, missing)
 		name(&req.Topics[0], 0, 9)
 		name(&req.Topics[1], 0)
-		resp := scenario.Ask[*kmsg.OffsetDeleteResponse](t, v, req)
-		t.OK("delete", resp.ErrorCode)
+		resp := scenario.RoundTrip[*kmsg.OffsetDeleteResponse](t, v, req)
+		t.RequireNoErrorCode("delete", resp.ErrorCode)
 		codes := map[string]int16{}
 		for _, rt := range resp.Topics {
 			for _, p := range rt.Partitions {
 				codes[fmt.Sprint(rt.Topic, "/", p.Partition)] = p.ErrorCode
 			}
 		}
-		scenario.Equal(t, "topics", len(resp.Topics), 2)
-		scenario.Equal(t, "partitions", len(codes), 3)
-		t.OK("the existing partition", codes[topic+"/0"])
-		t.Code("the missing partition", codes[topic+"/9"], kerr.UnknownTopicOrPartition)
-		t.Code("the missing topic", codes[missing+"/0"], kerr.UnknownTopicOrPartition)
-		fetch := t.Newest(kmsg.OffsetFetch, 7)
-		scenario.Equal(t, "the deleted offset", t.Committed(fetch, group, topic, 0).Offset, -1)
-		scenario.Equal(t, "the other offset", t.Committed(fetch, group, topic, 1).Offset, 6)
+		scenario.RequireEqual(t, "topics", len(resp.Topics), 2)
+		scenario.RequireEqual(t, "partitions", len(codes), 3)
+		t.RequireNoErrorCode("the existing partition", codes[topic+"/0"])
+		t.RequireErrorCode("the missing partition", codes[topic+"/9"], kerr.UnknownTopicOrPartition)
+		t.RequireErrorCode("the missing topic", codes[missing+"/0"], kerr.UnknownTopicOrPartition)
+		fetch := t.NewestVersion(kmsg.OffsetFetch, 7)
+		scenario.RequireEqual(t, "the deleted offset", t.CommittedOffset(fetch, group, topic, 0).Offset, -1)
+		scenario.RequireEqual(t, "the other offset", t.CommittedOffset(fetch, group, topic, 1).Offset, 6)
 
-		req = asking(t.Group(), missing)
+		req = asking(t.NewGroupID(), missing)
 		name(&req.Topics[0], 0)
-		resp = scenario.Ask[*kmsg.OffsetDeleteResponse](t, v, req)
-		t.Code("no such group, no such topic", resp.ErrorCode, kerr.GroupIDNotFound)
-		scenario.Equal(t, "topics", len(resp.Topics), 0)
+		resp = scenario.RoundTrip[*kmsg.OffsetDeleteResponse](t, v, req)
+		t.RequireErrorCode("no such group, no such topic", resp.ErrorCode, kerr.GroupIDNotFound)
+		scenario.RequireEqual(t, "topics", len(resp.Topics), 0)
 	})
 }
 
-func offsetFetchUnknown(t *scenario.T) {
-	group, topic := t.Group(), t.Topic(1)
+func testOffsetFetchWithoutCommit(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.NewTopic(1)
 	check := func(v int16) {
-		got := t.Committed(v, group, topic, 0)
-		t.OK("fetch", got.ErrorCode)
-		scenario.Equal(t, "offset", got.Offset, -1)
-		t.Text("metadata", got.Metadata, "")
+		got := t.CommittedOffset(v, group, topic, 0)
+		t.RequireNoErrorCode("fetch", got.ErrorCode)
+		scenario.RequireEqual(t, "offset", got.Offset, -1)
+		t.RequireStringEqual("metadata", got.Metadata, "")
 		if v >= 5 {
-			scenario.Equal(t, "leader epoch", got.LeaderEpoch, -1)
+			scenario.RequireEqual(t, "leader epoch", got.LeaderEpoch, -1)
 		}
 	}
-	t.Each(kmsg.OffsetFetch, 1, 10, check) // The group does not exist.
-	t.Commit(t.Newest(kmsg.OffsetCommit, 8), group, t.Topic(1), scenario.Committing{Offset: 1})
-	t.Each(kmsg.OffsetFetch, 1, 10, check) // The group has offsets of another topic.
+	t.ForEachVersion(kmsg.OffsetFetch, 1, 10, check) // The group does not exist.
+	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, t.NewTopic(1), scenario.OffsetToCommit{Offset: 1})
+	t.ForEachVersion(kmsg.OffsetFetch, 1, 10, check) // The group has offsets of another topic.
 }
 
-func offsetFetchAll(t *scenario.T) {
-	group, topic := t.Group(), t.Topic(2)
-	t.Commit(t.Newest(kmsg.OffsetCommit, 8), group, topic, scenario.Committing{Partition: 0, Offset: 1}, scenario.Committing{Partition: 1, Offset: 2})
-	t.Each(kmsg.OffsetFetch, 2, 10, func(v int16) {
+func testOffsetFetchAllTopics(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.NewTopic(2)
+	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 1}, scenario.OffsetToCommit{Partition: 1, Offset: 2})
+	t.ForEachVersion(kmsg.OffsetFetch, 2, 10, func(v int16) {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.Group = group
 		rg := kmsg.NewOffsetFetchRequestGroup()
 		rg.Group, rg.MemberEpoch = group, -1
 		req.Groups = append(req.Groups, rg)
 		sum := int64(0)
-		ps := t.CommittedBy(v, req)
+		ps := t.SendOffsetFetch(v, req)
 		for _, p := range ps {
 			sum += p.Offset
 		}
-		scenario.Equal(t, "partitions", len(ps), 2)
-		scenario.Equal(t, "sum of offsets", sum, 3)
+		scenario.RequireEqual(t, "partitions", len(ps), 2)
+		scenario.RequireEqual(t, "sum of offsets", sum, 3)
 	})
-	t.Each(kmsg.OffsetFetch, 2, 7, func(v int16) {
+	t.ForEachVersion(kmsg.OffsetFetch, 2, 7, func(v int16) {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.Group, req.Topics = group, []kmsg.OffsetFetchRequestTopic{}
-		scenario.Equal(t, "an empty list returns no offsets", len(t.CommittedBy(v, req)), 0)
+		scenario.RequireEqual(t, "an empty list returns no offsets", len(t.SendOffsetFetch(v, req)), 0)
 	})
 }
 
-func offsetFetchBatch(t *scenario.T) {
-	a, b, topic := t.Group(), t.Group(), t.Topic(1)
-	version := t.Newest(kmsg.OffsetCommit, 8)
-	t.Commit(version, a, topic, scenario.Committing{Offset: 1})
-	t.Commit(version, b, topic, scenario.Committing{Offset: 2})
-	t.Each(kmsg.OffsetFetch, 8, 10, func(v int16) {
+func testOffsetFetchMultipleGroups(t *scenario.T) {
+	a, b, topic := t.NewGroupID(), t.NewGroupID(), t.NewTopic(1)
+	version := t.NewestVersion(kmsg.OffsetCommit, 8)
+	t.CommitOffsets(version, a, topic, scenario.OffsetToCommit{Offset: 1})
+	t.CommitOffsets(version, b, topic, scenario.OffsetToCommit{Offset: 2})
+	t.ForEachVersion(kmsg.OffsetFetch, 8, 10, func(v int16) {
 		req := t.OffsetFetchRequest(v, a, topic, 0)
 		req.Groups = append(req.Groups, t.OffsetFetchRequest(v, b, topic, 0).Groups...)
-		resp := scenario.Ask[*kmsg.OffsetFetchResponse](t, v, req)
+		resp := scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, v, req)
 		got := map[string]int64{}
 		for _, g := range resp.Groups {
-			t.OK(g.Group, g.ErrorCode)
-			got[g.Group] = scenario.One(t, "partitions", scenario.One(t, "topics", g.Topics).Partitions).Offset
+			t.RequireNoErrorCode(g.Group, g.ErrorCode)
+			got[g.Group] = scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", g.Topics).Partitions).Offset
 		}
-		scenario.Equal(t, "groups", len(got), 2)
-		scenario.Equal(t, "first", got[a], 1)
-		scenario.Equal(t, "second", got[b], 2)
+		scenario.RequireEqual(t, "groups", len(got), 2)
+		scenario.RequireEqual(t, "first", got[a], 1)
+		scenario.RequireEqual(t, "second", got[b], 2)
 	})
 }
 
-func offsetFetchStable(t *scenario.T) {
-	group, topic := t.Group(), t.Topic(1)
-	t.Commit(t.Newest(kmsg.OffsetCommit, 8), group, topic, scenario.Committing{Offset: 1})
-	t.Each(kmsg.OffsetFetch, 7, 10, func(v int16) {
+func testOffsetFetchRequireStable(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.NewTopic(1)
+	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 1})
+	t.ForEachVersion(kmsg.OffsetFetch, 7, 10, func(v int16) {
 		req := t.OffsetFetchRequest(v, group, topic, 0)
 		req.RequireStable = true
-		p := scenario.One(t, "partitions", t.CommittedBy(v, req))
-		t.OK("fetch", p.ErrorCode)
-		scenario.Equal(t, "offset", p.Offset, 1)
+		p := scenario.RequireSingle(t, "partitions", t.SendOffsetFetch(v, req))
+		t.RequireNoErrorCode("fetch", p.ErrorCode)
+		scenario.RequireEqual(t, "offset", p.Offset, 1)
 	})
 }
 
-func offsetFetchUnknownID(t *scenario.T) {
-	group, topic := t.Group(), t.Topic(1)
-	t.Each(kmsg.OffsetFetch, 10, 10, func(v int16) {
+func testOffsetFetchUnknownTopicID(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.NewTopic(1)
+	t.ForEachVersion(kmsg.OffsetFetch, 10, 10, func(v int16) {
 		req := t.OffsetFetchRequest(v, group, topic, 0)
 		req.Groups[0].Topics[0].TopicID = [16]byte{7}
-		t.Code("fetch", scenario.One(t, "partitions", t.CommittedBy(v, req)).ErrorCode, kerr.UnknownTopicID)
+		t.RequireErrorCode("fetch", scenario.RequireSingle(t, "partitions", t.SendOffsetFetch(v, req)).ErrorCode, kerr.UnknownTopicID)
 	})
 }
 
-func offsetFetchMember(t *scenario.T) {
-	topic := t.Topic(1)
-	m := t.Stable(t.Group())
-	t.OK("commit", m.CommitAs(t.Newest(kmsg.OffsetCommit, 8), topic, 4))
-	t.Each(kmsg.OffsetFetch, 9, 10, func(v int16) {
+func testOffsetFetchIgnoresMemberID(t *scenario.T) {
+	topic := t.NewTopic(1)
+	m := t.NewStableGroupMember(t.NewGroupID())
+	t.RequireNoErrorCode("commit", m.CommitOffset(t.NewestVersion(kmsg.OffsetCommit, 8), topic, 4))
+	t.ForEachVersion(kmsg.OffsetFetch, 9, 10, func(v int16) {
 		for id, epoch := range map[string]int32{m.ID: m.Generation, "nobody": math.MaxInt32} {
 			req := t.OffsetFetchRequest(v, m.Group, topic, 0)
 			req.Groups[0].MemberID, req.Groups[0].MemberEpoch = &id, epoch
-			scenario.Equal(t, "offset", scenario.One(t, "partitions", t.CommittedBy(v, req)).Offset, 4)
+			scenario.RequireEqual(t, "offset", scenario.RequireSingle(t, "partitions", t.SendOffsetFetch(v, req)).Offset, 4)
 		}
 	})
 }
 
-func checkOffsetFetchResponse(t *scenario.T) {
-	group, topic, other, missing := t.Group(), t.Topic(2), t.Topic(1), t.Name("missing")
-	req := t.CommitRequest(8, group, topic, scenario.Committing{Offset: 5, Metadata: new("m")})
+func testOffsetFetchResponse(t *scenario.T) {
+	group, topic, other, missing := t.NewGroupID(), t.NewTopic(2), t.NewTopic(1), t.UniqueName("missing")
+	req := t.OffsetCommitRequest(8, group, topic, scenario.OffsetToCommit{Offset: 5, Metadata: new("m")})
 	req.Topics[0].Partitions[0].LeaderEpoch = 3
-	t.OK("commit", scenario.One(t, "partitions", t.CommitCodes(t.Newest(kmsg.OffsetCommit, 8), req)))
-	t.Each(kmsg.OffsetFetch, 0, 10, func(v int16) {
+	t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.SendOffsetCommit(t.NewestVersion(kmsg.OffsetCommit, 8), req)))
+	t.ForEachVersion(kmsg.OffsetFetch, 0, 10, func(v int16) {
 		type told struct {
 			partition, epoch int32
 			offset           int64
@@ -254,7 +254,7 @@ func checkOffsetFetchResponse(t *scenario.T) {
 		if v >= 10 {
 			code = kerr.UnknownTopicID.Code
 		}
-		scenario.EqualFields(t, "some", sortOffsetFetchResponse(scenario.Ask[*kmsg.OffsetFetchResponse](t, v, fetch)), answer(group, map[string][]told{
+		scenario.RequireEqualFields(t, "some", sortOffsetFetchResponse(scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, v, fetch)), answer(group, map[string][]told{
 			topic:   {{offset: 5, epoch: 3, metadata: "m"}, {partition: 1, offset: -1, epoch: -1}, {partition: 2, offset: -1, epoch: -1}},
 			other:   {{offset: -1, epoch: -1}},
 			missing: {{offset: -1, epoch: -1, code: code}},
@@ -266,7 +266,7 @@ func checkOffsetFetchResponse(t *scenario.T) {
 		if all.Topics = nil; v >= 8 {
 			all.Groups[0].Topics = nil
 		}
-		scenario.EqualFields(t, "all", sortOffsetFetchResponse(scenario.Ask[*kmsg.OffsetFetchResponse](t, v, all)), answer(group, map[string][]told{topic: {{offset: 5, epoch: 3, metadata: "m"}}}))
+		scenario.RequireEqualFields(t, "all", sortOffsetFetchResponse(scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, v, all)), answer(group, map[string][]told{topic: {{offset: 5, epoch: 3, metadata: "m"}}}))
 	})
 }
 
@@ -288,10 +288,10 @@ func sortOffsetFetchResponse(resp *kmsg.OffsetFetchResponse) *kmsg.OffsetFetchRe
 	return resp
 }
 
-func checkOffsetDeleteResponse(t *scenario.T) {
-	group, topic, missing := t.Group(), t.Topic(2), t.Name("missing")
-	version := t.Newest(kmsg.OffsetCommit, 8)
-	t.Commit(version, group, topic, scenario.Committing{Offset: 5}, scenario.Committing{Partition: 1, Offset: 6})
+func testOffsetDeleteResponse(t *scenario.T) {
+	group, topic, missing := t.NewGroupID(), t.NewTopic(2), t.UniqueName("missing")
+	version := t.NewestVersion(kmsg.OffsetCommit, 8)
+	t.CommitOffsets(version, group, topic, scenario.OffsetToCommit{Offset: 5}, scenario.OffsetToCommit{Partition: 1, Offset: 6})
 	req := kmsg.NewPtrOffsetDeleteRequest()
 	req.Group = group
 	topics := map[string][]int32{topic: {0, 2, -1}, missing: {0}}
@@ -303,8 +303,8 @@ func checkOffsetDeleteResponse(t *scenario.T) {
 		}
 		req.Topics = append(req.Topics, rt)
 	}
-	empty := t.Name("missing") // A topic requested without partitions is returned only if it does not exist.
-	for _, name := range []string{t.Topic(1), empty} {
+	empty := t.UniqueName("missing") // A topic requested without partitions is returned only if it does not exist.
+	for _, name := range []string{t.NewTopic(1), empty} {
 		req.Topics = append(req.Topics, kmsg.OffsetDeleteRequestTopic{Topic: name})
 	}
 	want := kmsg.NewPtrOffsetDeleteResponse()
@@ -317,28 +317,28 @@ func checkOffsetDeleteResponse(t *scenario.T) {
 		}
 		want.Topics = append(want.Topics, rt)
 	}
-	got := scenario.Ask[*kmsg.OffsetDeleteResponse](t, 0, req)
+	got := scenario.RoundTrip[*kmsg.OffsetDeleteResponse](t, 0, req)
 	for _, r := range []*kmsg.OffsetDeleteResponse{got, want} {
 		slices.SortFunc(r.Topics, func(a, b kmsg.OffsetDeleteResponseTopic) int { return cmp.Compare(a.Topic, b.Topic) })
 		for _, rt := range r.Topics {
 			slices.SortFunc(rt.Partitions, func(a, b kmsg.OffsetDeleteResponseTopicPartition) int { return cmp.Compare(a.Partition, b.Partition) })
 		}
 	}
-	scenario.EqualFields(t, "OffsetDelete", got, want)
-	scenario.Equal(t, "the deleted offset", t.Committed(t.Newest(kmsg.OffsetFetch, 7), group, topic, 0).Offset, -1)
-	scenario.Equal(t, "the remaining offset", t.Committed(t.Newest(kmsg.OffsetFetch, 7), group, topic, 1).Offset, 6)
+	scenario.RequireEqualFields(t, "OffsetDelete", got, want)
+	scenario.RequireEqual(t, "the deleted offset", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), group, topic, 0).Offset, -1)
+	scenario.RequireEqual(t, "the remaining offset", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), group, topic, 1).Offset, 6)
 }
 
-func offsetDeleteUnknownGroupAndPartition(t *scenario.T) {
-	top, _ := t.OffsetDelete(t.Group(), t.Name("missing"), 0)
-	t.Code("unknown group and topic", top, kerr.GroupIDNotFound)
-	top, _ = t.OffsetDelete(t.Group(), t.Topic(1), 7)
-	t.Code("unknown group and partition", top, kerr.GroupIDNotFound)
+func testOffsetDeleteUnknownGroupAndPartition(t *scenario.T) {
+	top, _ := t.OffsetDelete(t.NewGroupID(), t.UniqueName("missing"), 0)
+	t.RequireErrorCode("unknown group and topic", top, kerr.GroupIDNotFound)
+	top, _ = t.OffsetDelete(t.NewGroupID(), t.NewTopic(1), 7)
+	t.RequireErrorCode("unknown group and partition", top, kerr.GroupIDNotFound)
 }
 
-func offsetDeleteTopicOnce(t *scenario.T) {
-	group, topic := t.Group(), t.Topic(1)
-	t.Commit(t.Newest(kmsg.OffsetCommit, 8), group, topic, scenario.Committing{Offset: 5})
+func testOffsetDeleteListsTopicOnce(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.NewTopic(1)
+	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
 	req := kmsg.NewPtrOffsetDeleteRequest()
 	req.Group = group
 	rt := kmsg.NewOffsetDeleteRequestTopic()
@@ -349,22 +349,22 @@ func offsetDeleteTopicOnce(t *scenario.T) {
 		rt.Partitions = append(rt.Partitions, rp)
 	}
 	req.Topics = append(req.Topics, rt)
-	resp := scenario.Ask[*kmsg.OffsetDeleteResponse](t, 0, req)
-	t.OK("delete", resp.ErrorCode)
-	parts := scenario.One(t, "topics", resp.Topics).Partitions
-	scenario.Equal(t, "partitions", len(parts), 2)
-	scenario.Equal(t, "the first", parts[0].Partition, 7)
-	t.Code("the first", parts[0].ErrorCode, kerr.UnknownTopicOrPartition)
-	t.OK("the other", parts[1].ErrorCode)
+	resp := scenario.RoundTrip[*kmsg.OffsetDeleteResponse](t, 0, req)
+	t.RequireNoErrorCode("delete", resp.ErrorCode)
+	parts := scenario.RequireSingle(t, "topics", resp.Topics).Partitions
+	scenario.RequireEqual(t, "partitions", len(parts), 2)
+	scenario.RequireEqual(t, "the first", parts[0].Partition, 7)
+	t.RequireErrorCode("the first", parts[0].ErrorCode, kerr.UnknownTopicOrPartition)
+	t.RequireNoErrorCode("the other", parts[1].ErrorCode)
 }
 
-func offsetFetchWithUnknownTopics(t *scenario.T) {
-	group, topic := t.Group(), t.Topic(1)
+func testOffsetFetchWithUnknownTopics(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.NewTopic(1)
 	join := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	join.Group, join.MemberID, join.RebalanceTimeoutMillis, join.SubscribedTopicNames = group, "member", 5000, []string{topic}
 	join.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-	joined := scenario.Ask[*kmsg.ConsumerGroupHeartbeatResponse](t, 1, join)
-	t.OK("join", joined.ErrorCode)
+	joined := scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, 1, join)
+	t.RequireNoErrorCode("join", joined.ErrorCode)
 	fetch := func(member string, ids ...[16]byte) kmsg.OffsetFetchResponseGroup {
 		req := t.OffsetFetchRequest(10, group, topic, 0)
 		rg := &req.Groups[0]
@@ -374,20 +374,20 @@ func offsetFetchWithUnknownTopics(t *scenario.T) {
 			rt.TopicID, rt.Partitions = id, []int32{0}
 			rg.Topics = append(rg.Topics, rt)
 		}
-		return scenario.One(t, "groups", scenario.Ask[*kmsg.OffsetFetchResponse](t, 10, req).Groups)
+		return scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, 10, req).Groups)
 	}
 	missing := [16]byte{7}
 	got := fetch("nobody", missing)
-	t.Code("a wrong member", got.ErrorCode, kerr.UnknownMemberID)
-	scenario.Equal(t, "topics", len(got.Topics), 0)
+	t.RequireErrorCode("a wrong member", got.ErrorCode, kerr.UnknownMemberID)
+	scenario.RequireEqual(t, "topics", len(got.Topics), 0)
 	got = fetch("member", missing)
-	t.OK("the member", got.ErrorCode)
-	t.Code("its topic", scenario.One(t, "partitions", scenario.One(t, "topics", got.Topics).Partitions).ErrorCode, kerr.UnknownTopicID)
+	t.RequireNoErrorCode("the member", got.ErrorCode)
+	t.RequireErrorCode("its topic", scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", got.Topics).Partitions).ErrorCode, kerr.UnknownTopicID)
 	got = fetch("member", missing, t.TopicID(topic))
-	t.OK("the member", got.ErrorCode)
-	scenario.Equal(t, "topics", len(got.Topics), 2)
-	scenario.Equal(t, "the last topic", got.Topics[1].TopicID, missing)
+	t.RequireNoErrorCode("the member", got.ErrorCode)
+	scenario.RequireEqual(t, "topics", len(got.Topics), 2)
+	scenario.RequireEqual(t, "the last topic", got.Topics[1].TopicID, missing)
 
 	join.MemberEpoch, join.RebalanceTimeoutMillis, join.SubscribedTopicNames, join.Topics = -1, -1, nil, nil
-	t.OK("leave", scenario.Ask[*kmsg.ConsumerGroupHeartbeatResponse](t, 1, join).ErrorCode)
+	t.RequireNoErrorCode("leave", scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, 1, join).ErrorCode)
 }

@@ -9,58 +9,58 @@ import (
 
 // idsScenarios test Metadata by topic id (KIP-516).
 var idsScenarios = []scenario.Scenario{
-	{ID: "metadata.topic-id.response", Says: "Metadata returns topic ids from version 10.", Refs: []string{"KIP-516"}, Run: metadataIDs},
-	{ID: "metadata.topic-id.ask", Says: "From version 12 Metadata finds topics by id, and returns UNKNOWN_TOPIC_ID without a name for an unknown id.", Refs: []string{"KIP-516"}, Since: "3.1", Run: metadataByID},
-	{ID: "metadata.topic-id.too-early", Says: "Metadata 10 and 11 return INVALID_REQUEST if the request has a topic id.", Refs: []string{"KIP-516"}, Run: oldVersionsRejectTopicID},
-	{ID: "metadata.whole-answer.by-id", Says: "Metadata by id returns every field of each topic once, and unknown ids without a name.", Refs: []string{"KIP-516"}, Since: "3.1", Run: checkMetadataResponseByID},
-	{ID: "metadata.whole-answer.refused", Says: "A topic id makes Metadata 10 and 11 return INVALID_REQUEST for each topic; from version 12 it makes Metadata ignore names.", Refs: []string{"KIP-516"}, Since: "3.1", Run: metadataWithMixedIDsAndNames},
+	{ID: "metadata.topic-id.response", Says: "Metadata returns topic ids from version 10.", Refs: []string{"KIP-516"}, Run: testMetadataReturnsTopicIDs},
+	{ID: "metadata.topic-id.ask", Says: "From version 12 Metadata finds topics by id, and returns UNKNOWN_TOPIC_ID without a name for an unknown id.", Refs: []string{"KIP-516"}, Since: "3.1", Run: testMetadataByTopicID},
+	{ID: "metadata.topic-id.too-early", Says: "Metadata 10 and 11 return INVALID_REQUEST if the request has a topic id.", Refs: []string{"KIP-516"}, Run: testOldVersionsRejectTopicID},
+	{ID: "metadata.whole-answer.by-id", Says: "Metadata by id returns every field of each topic once, and unknown ids without a name.", Refs: []string{"KIP-516"}, Since: "3.1", Run: testMetadataByIDResponseFields},
+	{ID: "metadata.whole-answer.refused", Says: "A topic id makes Metadata 10 and 11 return INVALID_REQUEST for each topic; from version 12 it makes Metadata ignore names.", Refs: []string{"KIP-516"}, Since: "3.1", Run: testMetadataWithMixedIDsAndNames},
 }
 
-func metadataIDs(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.Metadata, 10, 13, func(v int16) {
-		id := t.MetadataOf(v, topic).TopicID
-		scenario.Equal(t, "the response has a topic id", id != [16]byte{}, true)
-		scenario.Equal(t, "id", id, t.TopicID(topic))
+func testMetadataReturnsTopicIDs(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.Metadata, 10, 13, func(v int16) {
+		id := t.TopicMetadata(v, topic).TopicID
+		scenario.RequireEqual(t, "the response has a topic id", id != [16]byte{}, true)
+		scenario.RequireEqual(t, "id", id, t.TopicID(topic))
 	})
 }
 
-func metadataByID(t *scenario.T) {
-	topic := t.Topic(2)
+func testMetadataByTopicID(t *scenario.T) {
+	topic := t.NewTopic(2)
 	ask1 := func(v int16, id [16]byte) kmsg.MetadataResponseTopic {
 		req := kmsg.NewPtrMetadataRequest()
 		rt := kmsg.NewMetadataRequestTopic()
 		rt.TopicID = id
 		req.Topics = append(req.Topics, rt)
-		return scenario.One(t, "topics", scenario.Ask[*kmsg.MetadataResponse](t, v, req).Topics)
+		return scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
 	}
-	t.Each(kmsg.Metadata, 12, 13, func(v int16) {
+	t.ForEachVersion(kmsg.Metadata, 12, 13, func(v int16) {
 		rt := ask1(v, t.TopicID(topic))
-		t.OK("known", rt.ErrorCode)
-		t.Text("name", rt.Topic, topic)
-		scenario.Equal(t, "partitions", len(rt.Partitions), 2)
+		t.RequireNoErrorCode("known", rt.ErrorCode)
+		t.RequireStringEqual("name", rt.Topic, topic)
+		scenario.RequireEqual(t, "partitions", len(rt.Partitions), 2)
 		rt = ask1(v, [16]byte{6, 6})
-		t.Code("unknown", rt.ErrorCode, kerr.UnknownTopicID)
+		t.RequireErrorCode("unknown", rt.ErrorCode, kerr.UnknownTopicID)
 		if rt.Topic != nil {
 			t.Fatalf("an unknown id has the name %q", *rt.Topic)
 		}
-		scenario.Equal(t, "id", rt.TopicID, [16]byte{6, 6})
+		scenario.RequireEqual(t, "id", rt.TopicID, [16]byte{6, 6})
 	})
 }
 
-func oldVersionsRejectTopicID(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.Metadata, 10, 11, func(v int16) {
+func testOldVersionsRejectTopicID(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.Metadata, 10, 11, func(v int16) {
 		req := scenario.MetadataRequest(topic)
 		req.Topics[0].TopicID = t.TopicID(topic)
-		rt := scenario.One(t, "topics", scenario.Ask[*kmsg.MetadataResponse](t, v, req).Topics)
-		t.Code("topic", rt.ErrorCode, kerr.InvalidRequest)
+		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+		t.RequireErrorCode("topic", rt.ErrorCode, kerr.InvalidRequest)
 	})
 }
 
-func checkMetadataResponseByID(t *scenario.T) {
-	topic := t.Topic(2)
-	t.Each(kmsg.Metadata, 12, 13, func(v int16) {
+func testMetadataByIDResponseFields(t *scenario.T) {
+	topic := t.NewTopic(2)
+	t.ForEachVersion(kmsg.Metadata, 12, 13, func(v int16) {
 		req := kmsg.NewPtrMetadataRequest()
 		for _, id := range [][16]byte{{6, 6}, t.TopicID(topic), t.TopicID(topic)} {
 			rt := kmsg.NewMetadataRequestTopic()
@@ -68,15 +68,15 @@ func checkMetadataResponseByID(t *scenario.T) {
 			req.Topics = append(req.Topics, rt)
 		}
 		got := requestSortedMetadata(t, v, req)
-		unknown := scenario.Filled(func(rt *kmsg.MetadataResponseTopic) {
+		unknown := scenario.BuildMessage(func(rt *kmsg.MetadataResponseTopic) {
 			rt.TopicID, rt.ErrorCode, rt.AuthorizedOperations = [16]byte{6, 6}, kerr.UnknownTopicID.Code, scenario.NotAsked
 		})
-		scenario.EqualFields(t, "by id", got, expectedMetadataResponse(t, v, got, unknown, expectedTopicMetadata(t, topic, 2)))
+		scenario.RequireEqualFields(t, "by id", got, expectedMetadataResponse(t, v, got, unknown, expectedTopicMetadata(t, topic, 2)))
 	})
 }
 
-func metadataWithMixedIDsAndNames(t *scenario.T) {
-	topic, other := t.Topic(1), t.Topic(1)
+func testMetadataWithMixedIDsAndNames(t *scenario.T) {
+	topic, other := t.NewTopic(1), t.NewTopic(1)
 	mixed := func(v int16) *kmsg.MetadataResponse {
 		req := scenario.MetadataRequest(other)
 		rt := kmsg.NewMetadataRequestTopic()
@@ -84,21 +84,21 @@ func metadataWithMixedIDsAndNames(t *scenario.T) {
 		req.Topics = append(req.Topics, rt)
 		return requestSortedMetadata(t, v, req)
 	}
-	t.Each(kmsg.Metadata, 10, 11, func(v int16) {
+	t.ForEachVersion(kmsg.Metadata, 10, 11, func(v int16) {
 		got := mixed(v)
 		refused := func(name string, id [16]byte) kmsg.MetadataResponseTopic {
-			return scenario.Filled(func(rt *kmsg.MetadataResponseTopic) {
+			return scenario.BuildMessage(func(rt *kmsg.MetadataResponseTopic) {
 				rt.ErrorCode, rt.Topic, rt.TopicID, rt.AuthorizedOperations = kerr.InvalidRequest.Code, &name, id, scenario.NotAsked
 			})
 		}
-		want := scenario.FilledPtr(func(r *kmsg.MetadataResponse) {
+		want := scenario.BuildMessagePtr(func(r *kmsg.MetadataResponse) {
 			r.Brokers, r.ClusterID, r.ControllerID, r.AuthorizedOperations = got.Brokers, got.ClusterID, got.ControllerID, scenario.NotAsked
 			r.Topics = []kmsg.MetadataResponseTopic{refused("", t.TopicID(topic)), refused(other, [16]byte{})}
 		})
-		scenario.EqualFields(t, "a name and an id", got, want)
+		scenario.RequireEqualFields(t, "a name and an id", got, want)
 	})
-	t.Each(kmsg.Metadata, 12, 13, func(v int16) {
+	t.ForEachVersion(kmsg.Metadata, 12, 13, func(v int16) {
 		got := mixed(v)
-		scenario.EqualFields(t, "a name and an id", got, expectedMetadataResponse(t, v, got, expectedTopicMetadata(t, topic, 1)))
+		scenario.RequireEqualFields(t, "a name and an id", got, expectedMetadataResponse(t, v, got, expectedTopicMetadata(t, topic, 1)))
 	})
 }

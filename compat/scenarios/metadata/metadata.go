@@ -12,132 +12,132 @@ import (
 
 // metadataScenarios test the topics and brokers in Metadata.
 var metadataScenarios = []scenario.Scenario{
-	{ID: "metadata.no-topics", Says: "Metadata without topics returns the brokers, the controller and the cluster id at once.", Refs: []string{"librdkafka#3620", "case F23"}, Run: metadataNoTopics},
-	{ID: "metadata.all-topics", Says: "Metadata returns all topics for an empty list in version 0, and for null from version 1.", Refs: []string{"case F23", "case O05"}, Run: metadataAll},
-	{ID: "metadata.partitions", Says: "Metadata returns the leader, epoch, replicas and in-sync replicas of each partition.", Refs: []string{"case O05"}, Run: metadataPartitions},
-	{ID: "metadata.duplicate", Says: "Metadata returns a topic that the request names twice.", Refs: []string{"kop PR 1126", "case A23"}, Run: metadataDuplicateTopic},
-	{ID: "metadata.unknown", Says: "Metadata returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic if the request forbids to create it.", Run: metadataUnknownTopic},
-	{ID: "metadata.invalid-name", Says: "Metadata returns INVALID_TOPIC_EXCEPTION for an invalid name.", Run: metadataInvalidTopicName},
-	{ID: "metadata.auto-create", Says: "Metadata creates an unknown topic and returns an error that makes the client ask again.", Run: metadataAutoCreate},
-	{ID: "metadata.internal", Says: "Metadata marks internal topics.", Run: metadataInternal},
-	{ID: "metadata.whole-answer", Says: "In every version Metadata returns the brokers, the cluster id and every field of topics; of unknown topics only the name.", Run: checkMetadataResponse},
+	{ID: "metadata.no-topics", Says: "Metadata without topics returns the brokers, the controller and the cluster id at once.", Refs: []string{"librdkafka#3620", "case F23"}, Run: testMetadataWithoutTopics},
+	{ID: "metadata.all-topics", Says: "Metadata returns all topics for an empty list in version 0, and for null from version 1.", Refs: []string{"case F23", "case O05"}, Run: testMetadataForAllTopics},
+	{ID: "metadata.partitions", Says: "Metadata returns the leader, epoch, replicas and in-sync replicas of each partition.", Refs: []string{"case O05"}, Run: testMetadataReturnsPartitions},
+	{ID: "metadata.duplicate", Says: "Metadata returns a topic that the request names twice.", Refs: []string{"kop PR 1126", "case A23"}, Run: testMetadataDuplicateTopic},
+	{ID: "metadata.unknown", Says: "Metadata returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic if the request forbids to create it.", Run: testMetadataUnknownTopic},
+	{ID: "metadata.invalid-name", Says: "Metadata returns INVALID_TOPIC_EXCEPTION for an invalid name.", Run: testMetadataInvalidTopicName},
+	{ID: "metadata.auto-create", Says: "Metadata creates an unknown topic and returns an error that makes the client ask again.", Run: testMetadataAutoCreatesTopic},
+	{ID: "metadata.internal", Says: "Metadata marks internal topics.", Run: testMetadataMarksInternalTopics},
+	{ID: "metadata.whole-answer", Says: "In every version Metadata returns the brokers, the cluster id and every field of topics; of unknown topics only the name.", Run: testMetadataResponseFields},
 }
 
-func metadataNoTopics(t *scenario.T) {
-	t.Each(kmsg.Metadata, 1, 13, func(v int16) {
-		resp := scenario.Ask[*kmsg.MetadataResponse](t, v, scenario.MetadataRequest())
-		scenario.Equal(t, "topics", len(resp.Topics), 0)
-		t.CheckBrokers(v, resp)
+func testMetadataWithoutTopics(t *scenario.T) {
+	t.ForEachVersion(kmsg.Metadata, 1, 13, func(v int16) {
+		resp := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, scenario.MetadataRequest())
+		scenario.RequireEqual(t, "topics", len(resp.Topics), 0)
+		t.RequireValidBrokers(v, resp)
 	})
 }
 
-func metadataAll(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.Metadata, 0, 13, func(v int16) {
+func testMetadataForAllTopics(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		req := kmsg.NewPtrMetadataRequest()
 		req.AllowAutoTopicCreation = true // Has no effect on a request for all topics.
-		resp := scenario.Ask[*kmsg.MetadataResponse](t, v, req)
-		t.CheckBrokers(v, resp)
+		resp := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req)
+		t.RequireValidBrokers(v, resp)
 		found := false
 		for _, rt := range resp.Topics {
 			found = found || rt.Topic != nil && *rt.Topic == topic
 		}
-		scenario.Equal(t, "the topic is there", found, true)
+		scenario.RequireEqual(t, "the topic is there", found, true)
 	})
 }
 
-func metadataPartitions(t *scenario.T) {
-	topic := t.Topic(3)
-	node := t.Node()
-	t.Each(kmsg.Metadata, 0, 13, func(v int16) {
-		rt := t.MetadataOf(v, topic)
-		t.OK("topic", rt.ErrorCode)
-		scenario.Equal(t, "internal", rt.IsInternal, false)
-		scenario.Equal(t, "partitions", len(rt.Partitions), 3)
+func testMetadataReturnsPartitions(t *scenario.T) {
+	topic := t.NewTopic(3)
+	node := t.NodeID()
+	t.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
+		rt := t.TopicMetadata(v, topic)
+		t.RequireNoErrorCode("topic", rt.ErrorCode)
+		scenario.RequireEqual(t, "internal", rt.IsInternal, false)
+		scenario.RequireEqual(t, "partitions", len(rt.Partitions), 3)
 		for _, p := range rt.Partitions {
-			t.OK("partition", p.ErrorCode)
-			scenario.Equal(t, "leader", p.Leader, node)
+			t.RequireNoErrorCode("partition", p.ErrorCode)
+			scenario.RequireEqual(t, "leader", p.Leader, node)
 			if v >= 7 {
-				scenario.Equal(t, "leader epoch", p.LeaderEpoch, 0)
+				scenario.RequireEqual(t, "leader epoch", p.LeaderEpoch, 0)
 			}
-			scenario.EqualLists(t, "replicas", p.Replicas, t.Replicas())
-			scenario.EqualLists(t, "in sync", p.ISR, t.Replicas())
-			scenario.Equal(t, "offline", len(p.OfflineReplicas), 0)
+			scenario.RequireEqualLists(t, "replicas", p.Replicas, t.DefaultReplicas())
+			scenario.RequireEqualLists(t, "in sync", p.ISR, t.DefaultReplicas())
+			scenario.RequireEqual(t, "offline", len(p.OfflineReplicas), 0)
 		}
 	})
 }
 
-func metadataDuplicateTopic(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.Metadata, 0, 13, func(v int16) {
-		rt := scenario.One(t, "topics", scenario.Ask[*kmsg.MetadataResponse](t, v, scenario.MetadataRequest(topic, topic)).Topics)
-		t.Text("topic", rt.Topic, topic)
-		t.OK("topic", rt.ErrorCode)
-		scenario.Equal(t, "partitions", len(rt.Partitions), 1)
+func testMetadataDuplicateTopic(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
+		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, scenario.MetadataRequest(topic, topic)).Topics)
+		t.RequireStringEqual("topic", rt.Topic, topic)
+		t.RequireNoErrorCode("topic", rt.ErrorCode)
+		scenario.RequireEqual(t, "partitions", len(rt.Partitions), 1)
 	})
 }
 
-func metadataUnknownTopic(t *scenario.T) {
-	t.Each(kmsg.Metadata, 4, 13, func(v int16) {
-		name := t.Name("missing")
-		rt := t.MetadataOf(v, name)
-		t.Code("topic", rt.ErrorCode, kerr.UnknownTopicOrPartition)
-		t.Text("name", rt.Topic, name)
-		scenario.Equal(t, "partitions", len(rt.Partitions), 0)
-		scenario.Equal(t, "id", rt.TopicID, [16]byte{})
-		scenario.Equal(t, "it is there now", t.TopicExists(name), false)
+func testMetadataUnknownTopic(t *scenario.T) {
+	t.ForEachVersion(kmsg.Metadata, 4, 13, func(v int16) {
+		name := t.UniqueName("missing")
+		rt := t.TopicMetadata(v, name)
+		t.RequireErrorCode("topic", rt.ErrorCode, kerr.UnknownTopicOrPartition)
+		t.RequireStringEqual("name", rt.Topic, name)
+		scenario.RequireEqual(t, "partitions", len(rt.Partitions), 0)
+		scenario.RequireEqual(t, "id", rt.TopicID, [16]byte{})
+		scenario.RequireEqual(t, "it is there now", t.TopicExists(name), false)
 	})
 }
 
-func metadataInvalidTopicName(t *scenario.T) {
-	t.Each(kmsg.Metadata, 0, 13, func(v int16) {
+func testMetadataInvalidTopicName(t *scenario.T) {
+	t.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		for _, name := range []string{"", "a b", "..", strings.Repeat("x", 250)} {
 			req := scenario.MetadataRequest(name)
 			req.AllowAutoTopicCreation = true
-			rt := scenario.One(t, "topics", scenario.Ask[*kmsg.MetadataResponse](t, v, req).Topics)
-			t.Code("topic "+name, rt.ErrorCode, kerr.InvalidTopicException)
+			rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+			t.RequireErrorCode("topic "+name, rt.ErrorCode, kerr.InvalidTopicException)
 		}
 	})
 }
 
-func metadataAutoCreate(t *scenario.T) {
-	if t.Setting(kmsg.ConfigResourceTypeBroker, t.NodeName(), "auto.create.topics.enable") != "true" {
-		t.NotApplicable("auto.create.topics.enable is not true")
+func testMetadataAutoCreatesTopic(t *scenario.T) {
+	if t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), "auto.create.topics.enable") != "true" {
+		t.SkipNotApplicable("auto.create.topics.enable is not true")
 	}
-	t.Each(kmsg.Metadata, 0, 13, func(v int16) {
-		name := t.Name("auto")
+	t.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
+		name := t.UniqueName("auto")
 		req := scenario.MetadataRequest(name)
 		req.AllowAutoTopicCreation = true
-		rt := scenario.One(t, "topics", scenario.Ask[*kmsg.MetadataResponse](t, v, req).Topics)
-		t.DeleteTopicAtEnd(name)
+		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+		t.DeleteTopicOnCleanup(name)
 		switch rt.ErrorCode {
 		case kerr.UnknownTopicOrPartition.Code, kerr.LeaderNotAvailable.Code:
 		case 0:
-			t.Deviates("auto-create-wait", "the request that creates a topic returns the topic at once")
+			t.ReportKnownDeviation("auto-create-wait", "the request that creates a topic returns the topic at once")
 		default:
-			t.Code("topic", rt.ErrorCode, kerr.UnknownTopicOrPartition)
+			t.RequireErrorCode("topic", rt.ErrorCode, kerr.UnknownTopicOrPartition)
 		}
-		t.Until("the topic", func() bool { return t.TopicExists(name) })
+		t.WaitUntil("the topic", func() bool { return t.TopicExists(name) })
 	})
 }
 
-func metadataInternal(t *scenario.T) {
-	t.Group()
-	t.Each(kmsg.Metadata, 1, 13, func(v int16) {
-		rt := t.MetadataOf(v, "__consumer_offsets")
-		t.OK("topic", rt.ErrorCode)
-		scenario.Equal(t, "internal", rt.IsInternal, true)
+func testMetadataMarksInternalTopics(t *scenario.T) {
+	t.NewGroupID()
+	t.ForEachVersion(kmsg.Metadata, 1, 13, func(v int16) {
+		rt := t.TopicMetadata(v, "__consumer_offsets")
+		t.RequireNoErrorCode("topic", rt.ErrorCode)
+		scenario.RequireEqual(t, "internal", rt.IsInternal, true)
 	})
 }
 
 // expectedTopicMetadata returns the expected metadata of a topic on this broker.
 func expectedTopicMetadata(t *scenario.T, name string, partitions int32) kmsg.MetadataResponseTopic {
-	return scenario.Filled(func(rt *kmsg.MetadataResponseTopic) {
+	return scenario.BuildMessage(func(rt *kmsg.MetadataResponseTopic) {
 		rt.Topic, rt.TopicID, rt.AuthorizedOperations = &name, t.TopicID(name), scenario.NotAsked
 		for p := range partitions {
-			rt.Partitions = append(rt.Partitions, scenario.Filled(func(rp *kmsg.MetadataResponseTopicPartition) {
-				rp.Partition, rp.Leader, rp.LeaderEpoch = p, t.Node(), 0
-				rp.Replicas, rp.ISR = t.Replicas(), t.Replicas()
+			rt.Partitions = append(rt.Partitions, scenario.BuildMessage(func(rp *kmsg.MetadataResponseTopicPartition) {
+				rp.Partition, rp.Leader, rp.LeaderEpoch = p, t.NodeID(), 0
+				rp.Replicas, rp.ISR = t.DefaultReplicas(), t.DefaultReplicas()
 			}))
 		}
 	})
@@ -146,36 +146,36 @@ func expectedTopicMetadata(t *scenario.T, name string, partitions int32) kmsg.Me
 // expectedMetadataResponse validates the brokers and the cluster id in got, and returns the expected
 // Metadata response with the given topics.
 func expectedMetadataResponse(t *scenario.T, v int16, got *kmsg.MetadataResponse, topics ...kmsg.MetadataResponseTopic) *kmsg.MetadataResponse {
-	t.CheckBrokers(v, got)
+	t.RequireValidBrokers(v, got)
 	for i := range got.Topics {
 		slices.SortFunc(got.Topics[i].Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })
 	}
 	scenario.SortBrokers(got.Brokers)
-	return scenario.FilledPtr(func(r *kmsg.MetadataResponse) {
+	return scenario.BuildMessagePtr(func(r *kmsg.MetadataResponse) {
 		r.ClusterID, r.ControllerID, r.AuthorizedOperations, r.Topics = got.ClusterID, got.ControllerID, scenario.NotAsked, topics
 		r.Brokers = t.Brokers()
 	})
 }
 
-func checkMetadataResponse(t *scenario.T) {
-	topic, missing := t.Topic(2), t.Name("missing")
-	t.Each(kmsg.Metadata, 0, 13, func(v int16) {
+func testMetadataResponseFields(t *scenario.T) {
+	topic, missing := t.NewTopic(2), t.UniqueName("missing")
+	t.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		req := scenario.MetadataRequest(topic)
-		got := scenario.Ask[*kmsg.MetadataResponse](t, v, req)
+		got := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req)
 		want := expectedTopicMetadata(t, topic, 2)
-		scenario.EqualFields(t, "a topic", got, expectedMetadataResponse(t, v, got, want))
+		scenario.RequireEqualFields(t, "a topic", got, expectedMetadataResponse(t, v, got, want))
 		if v < 4 {
 			return // This version would auto-create the unknown topic.
 		}
 		unknown := func(name string, e *kerr.Error) kmsg.MetadataResponseTopic {
-			return scenario.Filled(func(rt *kmsg.MetadataResponseTopic) {
+			return scenario.BuildMessage(func(rt *kmsg.MetadataResponseTopic) {
 				rt.Topic, rt.ErrorCode, rt.AuthorizedOperations = &name, e.Code, scenario.NotAsked
 			})
 		}
 		all := []kmsg.MetadataResponseTopic{unknown("a b", kerr.InvalidTopicException), unknown(missing, kerr.UnknownTopicOrPartition), want}
 		req = scenario.MetadataRequest(missing, topic, "a b")
 		got = requestSortedMetadata(t, v, req)
-		scenario.EqualFields(t, "unknown topics in the same request", got, expectedMetadataResponse(t, v, got, all...))
+		scenario.RequireEqualFields(t, "unknown topics in the same request", got, expectedMetadataResponse(t, v, got, all...))
 		if v < 8 {
 			return
 		}
@@ -184,13 +184,13 @@ func checkMetadataResponse(t *scenario.T) {
 		for i := range all {
 			all[i].AuthorizedOperations = scenario.TopicOperations
 		}
-		scenario.EqualFields(t, "with operations", got, expectedMetadataResponse(t, v, got, all...))
+		scenario.RequireEqualFields(t, "with operations", got, expectedMetadataResponse(t, v, got, all...))
 	})
 }
 
 // requestSortedMetadata sends a request and returns the response with its topics sorted by name.
 func requestSortedMetadata(t *scenario.T, v int16, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
-	got := scenario.Ask[*kmsg.MetadataResponse](t, v, req)
+	got := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req)
 	slices.SortFunc(got.Topics, func(a, b kmsg.MetadataResponseTopic) int {
 		return strings.Compare(scenario.ValueOr(a.Topic, ""), scenario.ValueOr(b.Topic, ""))
 	})

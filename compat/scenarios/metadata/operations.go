@@ -11,45 +11,45 @@ import (
 
 // operationsScenarios test authorized operations (KIP-430).
 var operationsScenarios = []scenario.Scenario{
-	{ID: "metadata.operations.topic", Says: "From version 8 Metadata returns authorized operations of topics if the request asks for them.", Refs: []string{"KIP-430"}, Run: metadataTopicOperations},
-	{ID: "metadata.operations.cluster", Says: "Metadata 8 to 10 return authorized operations of the cluster if the request asks for them.", Refs: []string{"KIP-430", "KIP-700"}, Run: metadataClusterOperations},
-	{ID: "metadata.operations.unknown-topic", Says: "Metadata returns authorized operations also for topics that do not exist.", Refs: []string{"KIP-430"}, Run: authorizedOperationsOfUnknownTopic}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "metadata.operations.topic", Says: "From version 8 Metadata returns authorized operations of topics if the request asks for them.", Refs: []string{"KIP-430"}, Run: testTopicAuthorizedOperations},
+	{ID: "metadata.operations.cluster", Says: "Metadata 8 to 10 return authorized operations of the cluster if the request asks for them.", Refs: []string{"KIP-430", "KIP-700"}, Run: testClusterAuthorizedOperations},
+	{ID: "metadata.operations.unknown-topic", Says: "Metadata returns authorized operations also for topics that do not exist.", Refs: []string{"KIP-430"}, Run: testAuthorizedOperationsOfUnknownTopic}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
-func metadataTopicOperations(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.Metadata, 8, 13, func(v int16) {
+func testTopicAuthorizedOperations(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.Metadata, 8, 13, func(v int16) {
 		req := scenario.MetadataRequest(topic)
-		rt := scenario.One(t, "topics", scenario.Ask[*kmsg.MetadataResponse](t, v, req).Topics)
-		scenario.Equal(t, "not asked for", rt.AuthorizedOperations, math.MinInt32)
+		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+		scenario.RequireEqual(t, "not asked for", rt.AuthorizedOperations, math.MinInt32)
 		req.IncludeTopicAuthorizedOperations = true
-		rt = scenario.One(t, "topics", scenario.Ask[*kmsg.MetadataResponse](t, v, req).Topics)
-		scenario.Equal(t, "operations", rt.AuthorizedOperations, scenario.TopicOperations)
+		rt = scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+		scenario.RequireEqual(t, "operations", rt.AuthorizedOperations, scenario.TopicOperations)
 	})
 }
 
-func metadataClusterOperations(t *scenario.T) {
-	t.Each(kmsg.Metadata, 8, 10, func(v int16) {
+func testClusterAuthorizedOperations(t *scenario.T) {
+	t.ForEachVersion(kmsg.Metadata, 8, 10, func(v int16) {
 		req := scenario.MetadataRequest()
-		scenario.Equal(t, "not asked for", scenario.Ask[*kmsg.MetadataResponse](t, v, req).AuthorizedOperations, math.MinInt32)
+		scenario.RequireEqual(t, "not asked for", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).AuthorizedOperations, math.MinInt32)
 		req.IncludeClusterAuthorizedOperations = true
-		got := scenario.Ask[*kmsg.MetadataResponse](t, v, req).AuthorizedOperations
+		got := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).AuthorizedOperations
 		if got&^(1<<13|1<<14) != scenario.ClusterOperations { // The bits for delegation tokens are optional.
 			t.Fatalf("operations: got %b, want %b", got, scenario.ClusterOperations)
 		}
 	})
 }
 
-func authorizedOperationsOfUnknownTopic(t *scenario.T) {
-	name := t.Name("missing")
-	t.Each(kmsg.Metadata, 8, 13, func(v int16) {
+func testAuthorizedOperationsOfUnknownTopic(t *scenario.T) {
+	name := t.UniqueName("missing")
+	t.ForEachVersion(kmsg.Metadata, 8, 13, func(v int16) {
 		req := kmsg.NewPtrMetadataRequest()
 		req.IncludeTopicAuthorizedOperations = true
 		rt := kmsg.NewMetadataRequestTopic()
 		rt.Topic = &name
 		req.Topics = append(req.Topics, rt)
-		got := scenario.One(t, "topics", scenario.Ask[*kmsg.MetadataResponse](t, v, req).Topics)
-		t.Code("metadata", got.ErrorCode, kerr.UnknownTopicOrPartition)
-		scenario.Equal(t, "operations", got.AuthorizedOperations, scenario.TopicOperations)
+		got := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+		t.RequireErrorCode("metadata", got.ErrorCode, kerr.UnknownTopicOrPartition)
+		scenario.RequireEqual(t, "operations", got.AuthorizedOperations, scenario.TopicOperations)
 	})
 }

@@ -13,17 +13,17 @@ import (
 // answersScenarios test every field of Produce responses, in and outside of
 // transactions.
 var answersScenarios = []scenario.Scenario{
-	{ID: "produce.whole-answer", Says: "In every version Produce returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: checkProduceResponse},
-	{ID: "produce.whole-answer.refused", Says: "A batch out of sequence or with an invalid record returns the log start, and from version 8 the invalid records.", Refs: []string{"KIP-467"}, Run: checkProduceErrorResponses},
-	{ID: "produce.tags", Says: "Produce ignores unknown tagged fields at every level, also in a transaction.", Refs: []string{"KIP-482"}, Run: produceIgnoresUnknownTags},
-	{ID: "produce.transactional.whole-answer", Says: "A transactional Produce returns a result for each partition of several topics, including one that does not exist, and the appended records belong to the transaction.", Refs: []string{"KIP-98", "KIP-890"}, Run: checkTransactionalProduceResponse},
-	{ID: "produce.transactional.refused", Says: "Transactional batches of two producers or two epochs in one request return INVALID_PRODUCER_ID_MAPPING for every partition, and batches of an old epoch INVALID_PRODUCER_EPOCH.", Refs: []string{"KIP-98"}, Run: produceTransactionRefused},
-	{ID: "produce.transactional.not-added", Says: "A partition that the transaction does not have returns INVALID_TXN_STATE, and TRANSACTION_ABORTABLE in version 11.", Refs: []string{"KIP-890"}, Alone: true, Run: produceToPartitionNotInTransaction},
+	{ID: "produce.whole-answer", Says: "In every version Produce returns every field of partitions of several topics, and an error for a partition that does not exist.", Run: testProduceResponseFields},
+	{ID: "produce.whole-answer.refused", Says: "A batch out of sequence or with an invalid record returns the log start, and from version 8 the invalid records.", Refs: []string{"KIP-467"}, Run: testProduceErrorResponses},
+	{ID: "produce.tags", Says: "Produce ignores unknown tagged fields at every level, also in a transaction.", Refs: []string{"KIP-482"}, Run: testProduceIgnoresUnknownTags},
+	{ID: "produce.transactional.whole-answer", Says: "A transactional Produce returns a result for each partition of several topics, including one that does not exist, and the appended records belong to the transaction.", Refs: []string{"KIP-98", "KIP-890"}, Run: testTransactionalProduceResponse},
+	{ID: "produce.transactional.refused", Says: "Transactional batches of two producers or two epochs in one request return INVALID_PRODUCER_ID_MAPPING for every partition, and batches of an old epoch INVALID_PRODUCER_EPOCH.", Refs: []string{"KIP-98"}, Run: testTransactionalProduceErrors},
+	{ID: "produce.transactional.not-added", Says: "A partition that the transaction does not have returns INVALID_TXN_STATE, and TRANSACTION_ABORTABLE in version 11.", Refs: []string{"KIP-890"}, Alone: true, Run: testProduceToPartitionNotInTransaction},
 }
 
 // produceRequest returns a Produce request for several topics. The argument missing names the
 // topic that does not exist on the broker.
-func produceRequest(t *scenario.T, version int16, topics map[string][]scenario.Portion, missing string) *kmsg.ProduceRequest {
+func produceRequest(t *scenario.T, version int16, topics map[string][]scenario.PartitionData, missing string) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 5000
 	for name, portions := range topics {
@@ -53,7 +53,7 @@ func checkProduceResponsesEqual(t *scenario.T, what string, got, want *kmsg.Prod
 			}
 		}
 	}
-	scenario.EqualFields(t, what, got, want)
+	scenario.RequireEqualFields(t, what, got, want)
 }
 
 // acceptAnyErrorMessage returns got if got is non-empty and want is not nil, so that a later comparison
@@ -66,100 +66,100 @@ func acceptAnyErrorMessage(got, want *string) *string {
 }
 
 func partitionErrorResponse(n int32, e *kerr.Error) kmsg.ProduceResponseTopicPartition {
-	return scenario.Filled(func(p *kmsg.ProduceResponseTopicPartition) {
+	return scenario.BuildMessage(func(p *kmsg.ProduceResponseTopicPartition) {
 		p.Partition, p.ErrorCode, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = n, e.Code, -1, -1, -1
 	})
 }
 
-func checkProduceResponse(t *scenario.T) {
-	missing := t.Name("missing")
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
-		topic, stamped := t.Topic(2), t.Topic(1, "message.timestamp.type=LogAppendTime")
-		t.Append(topic, scenario.PlainBatch("a", "b", "c"))
+func testProduceResponseFields(t *scenario.T) {
+	missing := t.UniqueName("missing")
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+		topic, stamped := t.NewTopic(2), t.NewTopic(1, "message.timestamp.type=LogAppendTime")
+		t.MustProduce(topic, scenario.BatchOfValues("a", "b", "c"))
 		t.DeleteRecords(topic, 2)
-		one := func(n int32) scenario.Portion {
-			return scenario.Portion{Partition: n, Records: scenario.PlainBatch("x").Bytes()}
+		one := func(n int32) scenario.PartitionData {
+			return scenario.PartitionData{Partition: n, Records: scenario.BatchOfValues("x").Bytes()}
 		}
-		got := scenario.ProducedInOrder(scenario.Ask[*kmsg.ProduceResponse](t, v, produceRequest(t, v, map[string][]scenario.Portion{
+		got := scenario.SortProduceResponse(scenario.RoundTrip[*kmsg.ProduceResponse](t, v, produceRequest(t, v, map[string][]scenario.PartitionData{
 			topic: {one(0), one(1), one(2), one(-1)}, stamped: {one(0), one(1)}, missing: {one(0)},
 		}, missing)))
 		at := int64(-1)
 		for _, rt := range got.Topics {
 			if len(rt.Partitions) == 2 {
 				at = rt.Partitions[0].LogAppendTime
-				t.Recent("append time", at)
+				t.RequireRecentTimestamp("append time", at)
 			}
 		}
-		appended := scenario.Written(0, 0, 0)
+		appended := scenario.ExpectedProduceSuccess(0, 0, 0)
 		appended.LogAppendTime = at
 		unknown := kerr.UnknownTopicOrPartition
 		want := map[string][]kmsg.ProduceResponseTopicPartition{
-			topic:   {partitionErrorResponse(-1, unknown), scenario.Written(0, 3, 2), scenario.Written(1, 0, 0), partitionErrorResponse(2, unknown)},
+			topic:   {partitionErrorResponse(-1, unknown), scenario.ExpectedProduceSuccess(0, 3, 2), scenario.ExpectedProduceSuccess(1, 0, 0), partitionErrorResponse(2, unknown)},
 			stamped: {appended, partitionErrorResponse(1, unknown)},
 			missing: {partitionErrorResponse(0, unknown)},
 		}
 		if v >= 13 {
 			want[missing] = []kmsg.ProduceResponseTopicPartition{partitionErrorResponse(0, kerr.UnknownTopicID)}
 		}
-		scenario.EqualFields(t, "Produce", got, t.ProducedAnswer(want, missing))
-		scenario.EqualLists(t, "records", scenario.Values(t.Read(topic, 3)), []string{"x"})
+		scenario.RequireEqualFields(t, "Produce", got, t.ExpectedProduceResponse(want, missing))
+		scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(topic, 3)), []string{"x"})
 	})
 }
 
-func checkProduceErrorResponses(t *scenario.T) {
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
-		topic, compacted := t.Topic(1), t.Topic(1, "cleanup.policy=compact")
-		id, epoch := t.ProducerID()
-		first := scenario.NumberedBatch(id, epoch+1, 0, 3)
+func testProduceErrorResponses(t *scenario.T) {
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+		topic, compacted := t.NewTopic(1), t.NewTopic(1, "cleanup.policy=compact")
+		id, epoch := t.NewProducerID()
+		first := scenario.IdempotentBatch(id, epoch+1, 0, 3)
 		for i := range first.Records {
 			first.Records[i].At = time.Now().UnixMilli() - 5000
 		}
-		t.Append(topic, first)
+		t.MustProduce(topic, first)
 		t.DeleteRecords(topic, 2)
 		try := func(what, topic string, b scenario.Batch, want kmsg.ProduceResponseTopicPartition) {
-			got := scenario.Ask[*kmsg.ProduceResponse](t, v, t.ProduceRequest(v, -1, topic, scenario.Portion{Partition: 0, Records: b.Bytes()}))
-			checkProduceResponsesEqual(t, what, got, t.ProducedAnswer(map[string][]kmsg.ProduceResponseTopicPartition{topic: {want}}, ""))
+			got := scenario.RoundTrip[*kmsg.ProduceResponse](t, v, t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: b.Bytes()}))
+			checkProduceResponsesEqual(t, what, got, t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {want}}, ""))
 		}
 		refused := func(e *kerr.Error, start int64) kmsg.ProduceResponseTopicPartition {
 			p := partitionErrorResponse(0, e)
 			p.LogStartOffset = start
 			return p
 		}
-		try("a gap", topic, scenario.NumberedBatch(id, epoch+1, 4, 1), refused(kerr.OutOfOrderSequenceNumber, 2))
-		try("the previous epoch", topic, scenario.NumberedBatch(id, epoch, 0, 1), refused(kerr.InvalidProducerEpoch, 2))
-		try("a new epoch that does not start at sequence 0", topic, scenario.NumberedBatch(id, epoch+2, 1, 1), refused(kerr.OutOfOrderSequenceNumber, 2))
-		again := scenario.Written(0, 0, 2)
+		try("a gap", topic, scenario.IdempotentBatch(id, epoch+1, 4, 1), refused(kerr.OutOfOrderSequenceNumber, 2))
+		try("the previous epoch", topic, scenario.IdempotentBatch(id, epoch, 0, 1), refused(kerr.InvalidProducerEpoch, 2))
+		try("a new epoch that does not start at sequence 0", topic, scenario.IdempotentBatch(id, epoch+2, 1, 1), refused(kerr.OutOfOrderSequenceNumber, 2))
+		again := scenario.ExpectedProduceSuccess(0, 0, 2)
 		again.LogAppendTime = first.Records[2].At // For a duplicate batch, Kafka returns the record timestamp in this field.
 		try("the last batch again", topic, first, again)
-		try("the next", topic, scenario.NumberedBatch(id, epoch+1, 3, 1), scenario.Written(0, 3, 2))
+		try("the next", topic, scenario.IdempotentBatch(id, epoch+1, 3, 1), scenario.ExpectedProduceSuccess(0, 3, 2))
 		keyless := scenario.Batch{Records: []scenario.Record{{Key: []byte("k"), Value: []byte("v")}, {Value: []byte("v")}, {Value: []byte("w")}}}
 		at := refused(kerr.InvalidRecord, 0)
 		at.ErrorMessage = new("why")
 		for _, i := range []int32{1, 2} {
-			at.ErrorRecords = append(at.ErrorRecords, scenario.Filled(func(e *kmsg.ProduceResponseTopicPartitionErrorRecord) {
+			at.ErrorRecords = append(at.ErrorRecords, scenario.BuildMessage(func(e *kmsg.ProduceResponseTopicPartitionErrorRecord) {
 				e.RelativeOffset, e.ErrorMessage = i, new("why")
 			}))
 		}
 		try("records without keys", compacted, keyless, at)
-		try("a batch with a wrong checksum", compacted, scenario.Batch{Records: scenario.PlainBatch("a").Records, CRC: new(uint32(1))}, partitionErrorResponse(0, kerr.CorruptMessage))
+		try("a batch with a wrong checksum", compacted, scenario.Batch{Records: scenario.BatchOfValues("a").Records, CRC: new(uint32(1))}, partitionErrorResponse(0, kerr.CorruptMessage))
 	})
 }
 
-func produceIgnoresUnknownTags(t *scenario.T) {
-	t.Each(kmsg.Produce, 9, 13, func(v int16) {
+func testProduceIgnoresUnknownTags(t *scenario.T) {
+	t.ForEachVersion(kmsg.Produce, 9, 13, func(v int16) {
 		for _, transactional := range []bool{false, true} {
-			topic, other := t.Topic(2), t.Topic(1)
-			batches := map[string][]scenario.Portion{
-				topic: {{Partition: 0, Records: scenario.PlainBatch("a").Bytes()}, {Partition: 1, Records: scenario.PlainBatch("b").Bytes()}}, other: {{Partition: 0, Records: scenario.PlainBatch("c").Bytes()}},
+			topic, other := t.NewTopic(2), t.NewTopic(1)
+			batches := map[string][]scenario.PartitionData{
+				topic: {{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}, {Partition: 1, Records: scenario.BatchOfValues("b").Bytes()}}, other: {{Partition: 0, Records: scenario.BatchOfValues("c").Bytes()}},
 			}
-			var p *scenario.Transactor
+			var p *scenario.TxnProducer
 			if transactional {
-				p = &scenario.Transactor{T: t, Modern: v >= 12, TxnID: t.TransactionalID()}
-				p.Init()
+				p = &scenario.TxnProducer{T: t, Modern: v >= 12, TxnID: t.NewTransactionalID()}
+				p.InitProducerID()
 				for name, portions := range batches {
 					for i := range portions {
 						p.AddPartitions(name, []int32{0, 1}[:len(portions)]...)
-						portions[i].Records = p.Batch(portions[i].Partition, 1).Bytes()
+						portions[i].Records = p.NextBatch(portions[i].Partition, 1).Bytes()
 					}
 				}
 			}
@@ -178,8 +178,8 @@ func produceIgnoresUnknownTags(t *scenario.T) {
 					tags(&req.Topics[i].Partitions[j].UnknownTags)
 				}
 			}
-			scenario.EqualFields(t, "Produce", t.RetryProduce(v, req), t.ProducedAnswer(map[string][]kmsg.ProduceResponseTopicPartition{
-				topic: {scenario.Written(0, 0, 0), scenario.Written(1, 0, 0)}, other: {scenario.Written(0, 0, 0)},
+			scenario.RequireEqualFields(t, "Produce", t.RetryProduce(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{
+				topic: {scenario.ExpectedProduceSuccess(0, 0, 0), scenario.ExpectedProduceSuccess(1, 0, 0)}, other: {scenario.ExpectedProduceSuccess(0, 0, 0)},
 			}, ""))
 			if transactional {
 				p.End(true, topic, other)
@@ -188,54 +188,56 @@ func produceIgnoresUnknownTags(t *scenario.T) {
 	})
 }
 
-func checkTransactionalProduceResponse(t *scenario.T) {
-	missing := t.Name("missing")
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
-		topic, other := t.Topic(2), t.Topic(1)
-		p := &scenario.Transactor{T: t, Modern: v >= 12, TxnID: t.TransactionalID()}
-		p.Init()
+func testTransactionalProduceResponse(t *scenario.T) {
+	missing := t.UniqueName("missing")
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+		topic, other := t.NewTopic(2), t.NewTopic(1)
+		p := &scenario.TxnProducer{T: t, Modern: v >= 12, TxnID: t.NewTransactionalID()}
+		p.InitProducerID()
 		p.AddPartitions(topic, 0, 1)
 		p.AddPartitions(other, 0)
-		one := func(n int32) scenario.Portion { return scenario.Portion{Partition: n, Records: p.Batch(n, 1).Bytes()} }
-		req := produceRequest(t, v, map[string][]scenario.Portion{topic: {one(0), one(1), one(2), one(-1)}, other: {one(0), one(1)}, missing: {one(0)}}, missing)
+		one := func(n int32) scenario.PartitionData {
+			return scenario.PartitionData{Partition: n, Records: p.NextBatch(n, 1).Bytes()}
+		}
+		req := produceRequest(t, v, map[string][]scenario.PartitionData{topic: {one(0), one(1), one(2), one(-1)}, other: {one(0), one(1)}, missing: {one(0)}}, missing)
 		req.TransactionID = &p.TxnID
 		unknown := kerr.UnknownTopicOrPartition
 		want := map[string][]kmsg.ProduceResponseTopicPartition{
-			topic:   {partitionErrorResponse(-1, unknown), scenario.Written(0, 0, 0), scenario.Written(1, 0, 0), partitionErrorResponse(2, unknown)},
-			other:   {scenario.Written(0, 0, 0), partitionErrorResponse(1, unknown)},
+			topic:   {partitionErrorResponse(-1, unknown), scenario.ExpectedProduceSuccess(0, 0, 0), scenario.ExpectedProduceSuccess(1, 0, 0), partitionErrorResponse(2, unknown)},
+			other:   {scenario.ExpectedProduceSuccess(0, 0, 0), partitionErrorResponse(1, unknown)},
 			missing: {partitionErrorResponse(0, unknown)},
 		}
 		if v >= 13 {
 			want[missing] = []kmsg.ProduceResponseTopicPartition{partitionErrorResponse(0, kerr.UnknownTopicID)}
 		}
-		scenario.EqualFields(t, "Produce", t.RetryProduce(v, req), t.ProducedAnswer(want, missing))
+		scenario.RequireEqualFields(t, "Produce", t.RetryProduce(v, req), t.ExpectedProduceResponse(want, missing))
 		describe := kmsg.NewPtrDescribeTransactionsRequest()
 		describe.TransactionalIDs = []string{p.TxnID}
 		var in []string
-		for _, rt := range scenario.Ask[*kmsg.DescribeTransactionsResponse](t, 0, describe).TransactionStates[0].Topics {
+		for _, rt := range scenario.RoundTrip[*kmsg.DescribeTransactionsResponse](t, 0, describe).TransactionStates[0].Topics {
 			slices.Sort(rt.Partitions)
-			in = append(in, rt.Topic+scenario.Plain(rt.Partitions))
+			in = append(in, rt.Topic+scenario.FormatValue(rt.Partitions))
 		}
 		slices.Sort(in)
 		both := []string{topic + "[0 1]", other + "[0]"}
 		slices.Sort(both)
-		scenario.EqualLists(t, "partitions in the transaction", in, both)
+		scenario.RequireEqualLists(t, "partitions in the transaction", in, both)
 		p.End(true, topic, other)
-		scenario.Equal(t, "stable offset", t.FetchCommitted(topic, 0).LastStableOffset, 2)
+		scenario.RequireEqual(t, "stable offset", t.FetchReadCommitted(topic, 0).LastStableOffset, 2)
 	})
 }
 
-func produceTransactionRefused(t *scenario.T) {
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
-		topic := t.Topic(2)
-		p, q := &scenario.Transactor{T: t, Modern: v >= 12, TxnID: t.TransactionalID()}, t.OlderTransactor()
-		p.Init()
-		p.Init() // This raises the epoch above 0.
+func testTransactionalProduceErrors(t *scenario.T) {
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+		topic := t.NewTopic(2)
+		p, q := &scenario.TxnProducer{T: t, Modern: v >= 12, TxnID: t.NewTransactionalID()}, t.NewTxnV1Producer()
+		p.InitProducerID()
+		p.InitProducerID() // This raises the epoch above 0.
 		p.AddPartitions(topic, 0, 1)
 		try := func(what string, a, b scenario.Batch, want ...kmsg.ProduceResponseTopicPartition) {
-			req := t.ProduceRequest(v, -1, topic, scenario.Portion{Partition: 0, Records: a.Bytes()}, scenario.Portion{Partition: 1, Records: b.Bytes()})
+			req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: a.Bytes()}, scenario.PartitionData{Partition: 1, Records: b.Bytes()})
 			req.TransactionID = &p.TxnID
-			checkProduceResponsesEqual(t, what, t.RetryProduce(v, req), t.ProducedAnswer(map[string][]kmsg.ProduceResponseTopicPartition{topic: want}, ""))
+			checkProduceResponsesEqual(t, what, t.RetryProduce(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: want}, ""))
 		}
 		fenced := kerr.InvalidProducerEpoch
 		mapping := func(n int32) kmsg.ProduceResponseTopicPartition {
@@ -243,31 +245,31 @@ func produceTransactionRefused(t *scenario.T) {
 			p.ErrorMessage = new("why")
 			return p
 		}
-		try("two producers", p.Batch(0, 1), q.Batch(1, 1), mapping(0), mapping(1))
-		stale := p.Batch(1, 1)
+		try("two producers", p.NextBatch(0, 1), q.NextBatch(1, 1), mapping(0), mapping(1))
+		stale := p.NextBatch(1, 1)
 		stale.Epoch--
-		try("two epochs", p.Batch(0, 1), stale, mapping(0), mapping(1))
-		both := p.Batch(0, 1)
+		try("two epochs", p.NextBatch(0, 1), stale, mapping(0), mapping(1))
+		both := p.NextBatch(0, 1)
 		both.Epoch--
 		try("the previous epoch", both, stale, partitionErrorResponse(0, fenced), partitionErrorResponse(1, fenced))
-		try("a valid request", p.Batch(0, 1), p.Batch(1, 1), scenario.Written(0, 0, 0), scenario.Written(1, 0, 0))
+		try("a valid request", p.NextBatch(0, 1), p.NextBatch(1, 1), scenario.ExpectedProduceSuccess(0, 0, 0), scenario.ExpectedProduceSuccess(1, 0, 0))
 		p.End(true, topic)
 	})
 }
 
-func produceToPartitionNotInTransaction(t *scenario.T) {
-	t.Each(kmsg.Produce, 3, 11, func(v int16) {
-		topic := t.Topic(2)
-		p := t.OlderTransactor()
+func testProduceToPartitionNotInTransaction(t *scenario.T) {
+	t.ForEachVersion(kmsg.Produce, 3, 11, func(v int16) {
+		topic := t.NewTopic(2)
+		p := t.NewTxnV1Producer()
 		p.AddPartitions(topic, 0)
-		req := t.ProduceRequest(v, -1, topic, scenario.Portion{Partition: 0, Records: p.Batch(0, 1).Bytes()}, scenario.Portion{Partition: 1, Records: p.Batch(1, 1).Bytes()})
+		req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: p.NextBatch(0, 1).Bytes()}, scenario.PartitionData{Partition: 1, Records: p.NextBatch(1, 1).Bytes()})
 		req.TransactionID = &p.TxnID
 		not := partitionErrorResponse(1, kerr.TransactionAbortable)
 		if v < 11 {
 			not = partitionErrorResponse(1, kerr.InvalidTxnState)
 			not.ErrorMessage = new("why")
 		}
-		checkProduceResponsesEqual(t, "Produce", t.RetryProduce(v, req), t.ProducedAnswer(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.Written(0, 0, 0), not}}, ""))
+		checkProduceResponsesEqual(t, "Produce", t.RetryProduce(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0), not}}, ""))
 		p.End(false, topic)
 	})
 }

@@ -14,22 +14,22 @@ import (
 
 // malformedScenarios test batches that no correct client sends.
 var malformedScenarios = []scenario.Scenario{
-	{ID: "produce.malformed.cut-off", Says: "An incomplete batch is rejected, wherever it ends.", Run: rejectsTruncatedBatch},
-	{ID: "produce.malformed.trailing-bytes", Says: "Bytes after a batch are rejected if they could be a batch, and dropped if not.", Run: malformedTrailingBytes},
-	{ID: "produce.malformed.length", Says: "A batch is rejected if its length is too small for a batch.", Run: malformedLength},
-	{ID: "produce.malformed.codec", Says: "A batch with an unknown codec is rejected.", Run: malformedCodec},
-	{ID: "produce.malformed.records", Says: "A batch whose records do not match its header is rejected, although its checksum is right.", Run: malformedRecords},
-	{ID: "produce.malformed.compressed", Says: "A batch whose records are not in the format of its codec returns UNKNOWN_SERVER_ERROR and is not appended, although its checksum is right.", Run: malformedCompressed},
-	{ID: "produce.malformed.magic3", Says: "A batch with a magic above 2 is rejected.", Run: malformedMagic},
-	{ID: "produce.malformed.leader-epoch-ignored", Says: "The broker overwrites the leader epoch in a batch of a client.", Run: malformedEpoch},
-	{ID: "produce.malformed.max-timestamp-mended", Says: "The broker corrects a wrong maximum timestamp of a batch.", Run: malformedMaxTimestamp},
-	{ID: "produce.partition-twice", Says: "If a request names a partition twice, only the last batch is appended and answered.", Run: producePartitionTwice},
-	{ID: "produce.timestamp.negative", Says: "A timestamp below -1 is valid and means a time before 1970.", Run: produceTimestampNegative},
-	{ID: "produce.malformed.cut-request", Says: "An incomplete Produce request closes the connection, wherever it ends.", Run: sendTruncatedProduceRequests},
+	{ID: "produce.malformed.cut-off", Says: "An incomplete batch is rejected, wherever it ends.", Run: testRejectsTruncatedBatch},
+	{ID: "produce.malformed.trailing-bytes", Says: "Bytes after a batch are rejected if they could be a batch, and dropped if not.", Run: testTrailingBytesAfterBatch},
+	{ID: "produce.malformed.length", Says: "A batch is rejected if its length is too small for a batch.", Run: testRejectsTooSmallBatchLength},
+	{ID: "produce.malformed.codec", Says: "A batch with an unknown codec is rejected.", Run: testRejectsUnknownCodec},
+	{ID: "produce.malformed.records", Says: "A batch whose records do not match its header is rejected, although its checksum is right.", Run: testRejectsMalformedRecords},
+	{ID: "produce.malformed.compressed", Says: "A batch whose records are not in the format of its codec returns UNKNOWN_SERVER_ERROR and is not appended, although its checksum is right.", Run: testRejectsCorruptCompressedData},
+	{ID: "produce.malformed.magic3", Says: "A batch with a magic above 2 is rejected.", Run: testRejectsUnknownMagicByte},
+	{ID: "produce.malformed.leader-epoch-ignored", Says: "The broker overwrites the leader epoch in a batch of a client.", Run: testOverwritesBatchLeaderEpoch},
+	{ID: "produce.malformed.max-timestamp-mended", Says: "The broker corrects a wrong maximum timestamp of a batch.", Run: testCorrectsWrongMaxTimestamp},
+	{ID: "produce.partition-twice", Says: "If a request names a partition twice, only the last batch is appended and answered.", Run: testDuplicatePartitionInRequest},
+	{ID: "produce.timestamp.negative", Says: "A timestamp below -1 is valid and means a time before 1970.", Run: testProduceNegativeTimestamp},
+	{ID: "produce.malformed.cut-request", Says: "An incomplete Produce request closes the connection, wherever it ends.", Run: testTruncatedProduceRequests},
 }
 
-// withChecksum sets the checksum of a batch to the right value.
-func withChecksum(b []byte) []byte {
+// withCorrectChecksum sets the checksum of a batch to the right value.
+func withCorrectChecksum(b []byte) []byte {
 	binary.BigEndian.PutUint32(b[17:], crc32.Checksum(b[21:], scenario.Castagnoli))
 	return b
 }
@@ -38,73 +38,73 @@ func withChecksum(b []byte) []byte {
 // nothing was appended.
 func checkBatchRejected(t *scenario.T, what, topic string, records []byte, codes ...*kerr.Error) {
 	before := t.EndOffset(topic)
-	got := t.Produce(t.Newest(kmsg.Produce, 9), topic, records).ErrorCode
+	got := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, records).ErrorCode
 	for _, want := range codes {
 		if got == want.Code {
-			scenario.Equal(t, "end of the log after "+what, t.EndOffset(topic), before)
+			scenario.RequireEqual(t, "end of the log after "+what, t.EndOffset(topic), before)
 			return
 		}
 	}
-	t.Code(what, got, codes[0])
+	t.RequireErrorCode(what, got, codes[0])
 }
 
-func rejectsTruncatedBatch(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("before"))
-	whole := scenario.PlainBatch("a", "b").Bytes()
+func testRejectsTruncatedBatch(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("before"))
+	whole := scenario.BatchOfValues("a", "b").Bytes()
 	for _, n := range []int{1, 11, 12, 16, 17, 20, 21, 60, 61, 62, len(whole) - 1} {
 		checkBatchRejected(t, fmt.Sprint(n, " bytes"), topic, whole[:n], kerr.InvalidRecord, kerr.CorruptMessage)
 	}
 }
 
-func malformedTrailingBytes(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("before"))
+func testTrailingBytesAfterBatch(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("before"))
 	// Kafka drops trailing bytes that are too short to be a batch
 	// (UnifiedLog.trimInvalidBytes).
-	at := t.Append(topic, scenario.PlainBatch("a"))
-	t.OK("11 bytes more", t.Produce(t.Newest(kmsg.Produce, 9), topic, append(scenario.PlainBatch("b").Bytes(), make([]byte, 11)...)).ErrorCode)
-	t.Append(topic, scenario.PlainBatch("c"))
-	scenario.EqualLists(t, "records", scenario.Values(t.Read(topic, at)), []string{"a", "b", "c"})
+	at := t.MustProduce(topic, scenario.BatchOfValues("a"))
+	t.RequireNoErrorCode("11 bytes more", t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, append(scenario.BatchOfValues("b").Bytes(), make([]byte, 11)...)).ErrorCode)
+	t.MustProduce(topic, scenario.BatchOfValues("c"))
+	scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(topic, at)), []string{"a", "b", "c"})
 	for _, extra := range [][]byte{make([]byte, 12), make([]byte, 100)} {
-		checkBatchRejected(t, fmt.Sprint(len(extra), " bytes more"), topic, append(scenario.PlainBatch("a").Bytes(), extra...), kerr.InvalidRecord, kerr.CorruptMessage)
+		checkBatchRejected(t, fmt.Sprint(len(extra), " bytes more"), topic, append(scenario.BatchOfValues("a").Bytes(), extra...), kerr.InvalidRecord, kerr.CorruptMessage)
 	}
 }
 
-func malformedLength(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("before"))
+func testRejectsTooSmallBatchLength(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("before"))
 	for _, n := range []int32{0, -1, 1, 10, 48} {
-		b := scenario.PlainBatch("a").Bytes()
+		b := scenario.BatchOfValues("a").Bytes()
 		binary.BigEndian.PutUint32(b[8:], uint32(n))
 		checkBatchRejected(t, fmt.Sprint("length ", n), topic, b, kerr.CorruptMessage, kerr.InvalidRecord)
 	}
 }
 
-func malformedCodec(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("before"))
+func testRejectsUnknownCodec(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("before"))
 	for codec := int16(5); codec < 8; codec++ {
-		b := scenario.PlainBatch("a")
+		b := scenario.BatchOfValues("a")
 		b.Attrs = codec
-		got := t.Produce(t.Newest(kmsg.Produce, 9), topic, b.Bytes()).ErrorCode
+		got := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, b.Bytes()).ErrorCode
 		switch got {
 		case kerr.InvalidRecord.Code, kerr.UnsupportedCompressionType.Code:
-			t.Deviates("unknown-codec", "%s instead of UNKNOWN_SERVER_ERROR for a codec that does not exist", scenario.CodeName(got))
+			t.ReportKnownDeviation("unknown-codec", "%s instead of UNKNOWN_SERVER_ERROR for a codec that does not exist", scenario.ErrorCodeName(got))
 		default: // In Kafka, CompressionType.forId throws an uncaught exception.
-			t.Code(fmt.Sprint("codec ", codec), got, kerr.UnknownServerError)
+			t.RequireErrorCode(fmt.Sprint("codec ", codec), got, kerr.UnknownServerError)
 		}
-		scenario.Equal(t, "end of the log", t.EndOffset(topic), 1)
+		scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 1)
 	}
 }
 
-func malformedRecords(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("before"))
+func testRejectsMalformedRecords(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("before"))
 	spoilt := func(change func(b []byte)) []byte {
-		b := scenario.PlainBatch("a", "b").Bytes()
+		b := scenario.BatchOfValues("a", "b").Bytes()
 		change(b)
-		return withChecksum(b)
+		return withCorrectChecksum(b)
 	}
 	for what, b := range map[string][]byte{
 		"record longer than the batch":          spoilt(func(b []byte) { b[scenario.BatchHead] = 0x7e }),
@@ -112,12 +112,12 @@ func malformedRecords(t *scenario.T) {
 		"a record longer than its length field": spoilt(func(b []byte) { b[scenario.BatchHead] -= 2 }),
 		"key longer than the record":            spoilt(func(b []byte) { b[scenario.BatchHead+4] = 0x7e }),
 		"bytes after the last record": func() []byte {
-			b := scenario.PlainBatch("a", "b")
+			b := scenario.BatchOfValues("a", "b")
 			b.Extra = []byte{1, 2, 3}
 			return b.Bytes()
 		}(),
 		"too few records": func() []byte {
-			b := scenario.PlainBatch("a", "b")
+			b := scenario.BatchOfValues("a", "b")
 			b.Count, b.LastDelta = new(int32(3)), new(int32(2))
 			return b.Bytes()
 		}(),
@@ -126,107 +126,107 @@ func malformedRecords(t *scenario.T) {
 	}
 }
 
-func malformedCompressed(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("before"))
+func testRejectsCorruptCompressedData(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("before"))
 	for _, codec := range []int16{scenario.CodecGzip, scenario.CodecSnappy, scenario.CodecLz4, scenario.CodecZstd} {
-		b := scenario.PlainBatch("a").Bytes()
+		b := scenario.BatchOfValues("a").Bytes()
 		binary.BigEndian.PutUint16(b[21:], uint16(codec))
-		got := t.Produce(t.Newest(kmsg.Produce, 9), topic, withChecksum(b)).ErrorCode
+		got := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, withCorrectChecksum(b)).ErrorCode
 		switch got {
 		case kerr.InvalidRecord.Code, kerr.CorruptMessage.Code:
-			t.Deviates("undecodable-batch", "%s instead of UNKNOWN_SERVER_ERROR for bytes that are not compressed as they say", scenario.CodeName(got))
+			t.ReportKnownDeviation("undecodable-batch", "%s instead of UNKNOWN_SERVER_ERROR for bytes that are not compressed as they say", scenario.ErrorCodeName(got))
 		default:
-			t.Code(fmt.Sprint("codec ", codec), got, kerr.UnknownServerError)
+			t.RequireErrorCode(fmt.Sprint("codec ", codec), got, kerr.UnknownServerError)
 		}
-		scenario.Equal(t, "end of the log", t.EndOffset(topic), 1)
+		scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 1)
 	}
 }
 
-func malformedMagic(t *scenario.T) {
-	topic := t.Topic(1)
-	b := scenario.PlainBatch("a")
+func testRejectsUnknownMagicByte(t *scenario.T) {
+	topic := t.NewTopic(1)
+	b := scenario.BatchOfValues("a")
 	b.Magic = new(int8(3))
-	t.Append(topic, scenario.PlainBatch("before"))
+	t.MustProduce(topic, scenario.BatchOfValues("before"))
 	checkBatchRejected(t, "magic 3", topic, b.Bytes(), kerr.InvalidRecord, kerr.CorruptMessage)
 }
 
-func malformedEpoch(t *scenario.T) {
-	topic := t.Topic(1)
-	b := scenario.PlainBatch("a").Bytes()
+func testOverwritesBatchLeaderEpoch(t *scenario.T) {
+	topic := t.NewTopic(1)
+	b := scenario.BatchOfValues("a").Bytes()
 	binary.BigEndian.PutUint32(b[12:], 77) // The leader epoch. The checksum does not cover it.
-	t.OK("produce", t.Produce(t.Newest(kmsg.Produce, 9), topic, b).ErrorCode)
-	got := scenario.One(t, "batches", t.Batches(t.Fetch(t.Newest(kmsg.Fetch, 11), topic, 0).RecordBatches))
-	scenario.Equal(t, "leader epoch", got.LeaderEpoch, 0)
+	t.RequireNoErrorCode("produce", t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, b).ErrorCode)
+	got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestVersion(kmsg.Fetch, 11), topic, 0).RecordBatches))
+	scenario.RequireEqual(t, "leader epoch", got.LeaderEpoch, 0)
 }
 
-func malformedMaxTimestamp(t *scenario.T) {
-	topic := t.OldTopic()
+func testCorrectsWrongMaxTimestamp(t *scenario.T) {
+	topic := t.NewUnlimitedRetentionTopic()
 	for _, codec := range []int16{scenario.CodecNone, scenario.CodecLz4} {
-		b := scenario.AtTimes(codec, 1000, 5000, 3000)
+		b := scenario.BatchWithTimestamps(codec, 1000, 5000, 3000)
 		b.MaxTime = new(int64(9999))
-		at := t.Append(topic, b)
-		got := scenario.One(t, "batches", t.Batches(t.Fetch(t.Newest(kmsg.Fetch, 11), topic, at).RecordBatches))
-		scenario.Equal(t, "max timestamp", got.MaxTime, 5000)
+		at := t.MustProduce(topic, b)
+		got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestVersion(kmsg.Fetch, 11), topic, at).RecordBatches))
+		scenario.RequireEqual(t, "max timestamp", got.MaxTime, 5000)
 	}
 }
 
-func producePartitionTwice(t *scenario.T) {
-	topic := t.Topic(1)
-	version := t.Newest(kmsg.Produce, 9)
-	req := t.ProduceRequest(version, -1, topic, scenario.Portion{Partition: 0, Records: scenario.PlainBatch("a").Bytes()}, scenario.Portion{Partition: 0, Records: scenario.PlainBatch("b").Bytes()})
-	resp := scenario.Ask[*kmsg.ProduceResponse](t, version, req)
-	answers := scenario.One(t, "topics", resp.Topics).Partitions
+func testDuplicatePartitionInRequest(t *scenario.T) {
+	topic := t.NewTopic(1)
+	version := t.NewestVersion(kmsg.Produce, 9)
+	req := t.ProduceRequest(version, -1, topic, scenario.PartitionData{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}, scenario.PartitionData{Partition: 0, Records: scenario.BatchOfValues("b").Bytes()})
+	resp := scenario.RoundTrip[*kmsg.ProduceResponse](t, version, req)
+	answers := scenario.RequireSingle(t, "topics", resp.Topics).Partitions
 	for _, p := range answers {
-		scenario.Equal(t, "partition", p.Partition, 0)
-		t.OK("produce", p.ErrorCode)
+		scenario.RequireEqual(t, "partition", p.Partition, 0)
+		t.RequireNoErrorCode("produce", p.ErrorCode)
 	}
 	if len(answers) == 2 {
-		t.Deviates("partition-twice", "if a request names a partition twice, both batches are appended, not only the last one")
-		scenario.EqualLists(t, "base offsets", []int64{answers[0].BaseOffset, answers[1].BaseOffset}, []int64{0, 1})
-		scenario.EqualLists(t, "records", scenario.Values(t.Read(topic, 0)), []string{"a", "b"})
+		t.ReportKnownDeviation("partition-twice", "if a request names a partition twice, both batches are appended, not only the last one")
+		scenario.RequireEqualLists(t, "base offsets", []int64{answers[0].BaseOffset, answers[1].BaseOffset}, []int64{0, 1})
+		scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"a", "b"})
 		return
 	}
-	scenario.Equal(t, "answers", len(answers), 1)
-	scenario.EqualLists(t, "records", scenario.Values(t.Read(topic, 0)), []string{"b"})
+	scenario.RequireEqual(t, "answers", len(answers), 1)
+	scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"b"})
 }
 
-func produceTimestampNegative(t *scenario.T) {
-	topic := t.OldTopic()
-	p := t.Produce(t.Newest(kmsg.Produce, 9), topic, scenario.AtTimes(scenario.CodecNone, -2).Bytes())
-	t.OK("produce", p.ErrorCode)
+func testProduceNegativeTimestamp(t *scenario.T) {
+	topic := t.NewUnlimitedRetentionTopic()
+	p := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, scenario.BatchWithTimestamps(scenario.CodecNone, -2).Bytes())
+	t.RequireNoErrorCode("produce", p.ErrorCode)
 }
 
-// sendTruncatedProduceRequests truncates a Produce request at every possible length and sends each truncated
+// testTruncatedProduceRequests truncates a Produce request at every possible length and sends each truncated
 // request in a frame of matching size.
-func sendTruncatedProduceRequests(t *scenario.T) {
-	topic := t.Topic(1)
+func testTruncatedProduceRequests(t *scenario.T) {
+	topic := t.NewTopic(1)
 	for _, v := range []int16{3, 8, 9, 13} {
-		if !t.Has(kmsg.Produce, v) {
+		if !t.HasAPIVersion(kmsg.Produce, v) {
 			continue
 		}
 		for _, id := range []*string{nil, new("id")} {
-			req := t.ProduceRequest(v, -1, topic, scenario.Portion{Partition: 0, Records: scenario.PlainBatch("a").Bytes()})
+			req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()})
 			req.TransactionID = id
 			req.SetVersion(v)
-			whole := t.Conn().Frame(req, 1)
+			whole := t.Conn().EncodeFrame(req, 1)
 			header := 4 + 8 + 2 + len("moldau-compat")
 			if v >= 9 {
 				header++ // One more byte for the header's tagged fields.
 			}
 			for end := header; end < len(whole); end++ {
-				t.Part(fmt.Sprintf("version %d, cut after %d of %d bytes", v, end-header, len(whole)-header))
+				t.SetFailurePrefix(fmt.Sprintf("version %d, cut after %d of %d bytes", v, end-header, len(whole)-header))
 				c := t.Dial()
 				cut := slices.Clone(whole[:end])
 				binary.BigEndian.PutUint32(cut, uint32(end-4))
 				if err := c.SendRaw(cut); err != nil {
 					t.Fatalf("send: %v", err)
 				}
-				t.Closes(c)
+				t.RequireConnClosed(c)
 				_ = c.Close()
 			}
 		}
 	}
-	t.Part("")
-	scenario.Equal(t, "end of the log", t.EndOffset(topic), 0)
+	t.SetFailurePrefix("")
+	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
 }

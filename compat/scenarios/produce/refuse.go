@@ -16,121 +16,121 @@ import (
 
 // refuseScenarios test batches that Produce rejects.
 var refuseScenarios = []scenario.Scenario{
-	{ID: "produce.max-message-bytes", Says: "A batch larger than max.message.bytes is rejected and not appended.", Refs: []string{"nisshi FINDINGS franz 3", "case P03"}, Run: produceMaxMessageBytes},
-	{ID: "produce.refuse.acks", Says: "An acks value other than -1, 0 and 1 is rejected for every partition.", Run: refuseAcks},
-	{ID: "produce.refuse.unknown-topic", Says: "Produce never creates a topic; an unknown topic returns an error.", Run: refuseUnknownTopic},
-	{ID: "produce.refuse.unknown-topic-id", Says: "Produce 13 names topics by id and returns UNKNOWN_TOPIC_ID for an unknown one.", Refs: []string{"KIP-516"}, Since: "4.1", Run: refuseUnknownTopicID},
-	{ID: "produce.refuse.two-batches", Says: "A partition in a Produce request must have exactly one batch.", Run: refusalScenario(twoBatches, kerr.InvalidRecord)},
-	{ID: "produce.refuse.no-batch", Says: "A partition in a Produce request must have a batch.", Run: refuseNoBatch},
-	{ID: "produce.refuse.crc", Says: "A batch with a wrong checksum returns CORRUPT_MESSAGE.", Run: refusalScenario(wrongCRC, kerr.CorruptMessage)},
-	{ID: "produce.refuse.magic1", Says: "A batch in message format 1 is rejected.", Refs: []string{"KIP-724", "case P19"}, Since: "4.0", Run: refusalScenario(messageSetV1, kerr.InvalidRecord)},
-	{ID: "produce.refuse.empty-batch", Says: "A batch without records is rejected.", Run: refusalScenario(func() []byte { return scenario.Batch{}.Bytes() }, kerr.InvalidRecord)},
-	{ID: "produce.refuse.base-offset", Says: "The base offset in a batch of a client must be 0.", Run: refusalScenario(func() []byte { b := scenario.PlainBatch("a"); b.Base = 5; return b.Bytes() }, kerr.InvalidRecord)},
-	{ID: "produce.refuse.count", Says: "The record count of a batch must be its last offset delta plus one.", Run: refusalScenario(func() []byte { b := scenario.PlainBatch("a", "b"); b.Count = new(int32(3)); return b.Bytes() }, kerr.InvalidRecord)},
-	{ID: "produce.refuse.deltas", Says: "Offset deltas of compressed records must be 0, 1, 2 and so on; those of uncompressed records are not checked.", Run: produceWrongOffsetDeltas},
-	{ID: "produce.refuse.control-batch", Says: "Clients cannot write control batches.", Refs: []string{"franz-go kfake@60b88eaa", "case P11"}, Run: refusalScenario(controlBatch, kerr.InvalidRecord)},
-	{ID: "produce.refuse.negative-sequence", Says: "A batch with a producer id must have a sequence.", Run: refusalScenario(func() []byte { return scenario.NumberedBatch(1, 0, -1, 1).Bytes() }, kerr.InvalidRecord)},
-	{ID: "produce.refuse.zstd-before-v7", Says: "Produce below version 7 must not have zstd batches.", Refs: []string{"KIP-110"}, Run: refuseZstdInOldVersions},
-	{ID: "produce.refuse.compacted-keyless", Says: "A compacted topic rejects records without a key, and the response lists them.", Refs: []string{"KAFKA-8729", "KIP-467", "case P05"}, Run: refuseKeyless},
-	{ID: "produce.refuse.timestamp-bounds", Says: "Timestamps outside of message.timestamp.before.max.ms and message.timestamp.after.max.ms return INVALID_TIMESTAMP.", Refs: []string{"KIP-937"}, Since: "3.6", Run: refuseTimestamps},
-	{ID: "produce.refuse.timestamp-default-bound", Says: "By default a timestamp may be at most one hour in the future.", Since: "4.0", Run: refuseFutureTimestamp},
-	{ID: "produce.refuse.timestamp-beats-key", Says: "A record with an invalid timestamp and without a required key returns INVALID_TIMESTAMP.", Refs: []string{"KAFKA-8729", "case P05"}, Run: timestampErrorOverridesKeyError},
-	{ID: "produce.refuse.log-append-time-bit", Says: "A client must not set the LogAppendTime flag: a topic with LogAppendTime returns INVALID_TIMESTAMP, other topics clear the flag.", Run: refuseLogAppendTimeBit},
-	{ID: "produce.refuse.internal-topic", Says: "Clients cannot produce to __consumer_offsets.", Run: refuseInternalTopic},
-	{ID: "produce.refuse.larger-than-segment", Says: "A batch larger than segment.bytes returns RECORD_LIST_TOO_LARGE.", Run: refuseLargerThanSegment},
-	{ID: "produce.min-isr-above-replicas", Says: "A min.insync.replicas above the number of replicas counts as the number of replicas.", Run: minISRAboveReplicas},
-	{ID: "produce.refuse.transactional-without-id", Says: "A transactional batch in a request without a transactional id is rejected.", Run: refuseTransactionalWithoutID},
-	{ID: "produce.refuse.unfit-before-transaction", Says: "The broker checks whether the version of Produce allows a batch before it checks whether the transaction has the partition.", Refs: []string{"KIP-890"}, Since: "3.6", Run: batchIsValidatedBeforeTransaction}, // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "produce.refuse.cut-transactional", Says: "An incomplete transactional batch returns INVALID_RECORD for its partition, also without a transactional id.", Refs: []string{"KIP-98"}, Run: refuseTruncatedTransactionalBatch},                                      // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "produce.refuse.unfit-before-acks", Says: "The broker checks whether the version of Produce allows a batch before it checks acks.", Run: batchIsValidatedBeforeAcks},                                                                                             // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "produce.max-message-bytes", Says: "A batch larger than max.message.bytes is rejected and not appended.", Refs: []string{"nisshi FINDINGS franz 3", "case P03"}, Run: testProduceMaxMessageBytes},
+	{ID: "produce.refuse.acks", Says: "An acks value other than -1, 0 and 1 is rejected for every partition.", Run: testRejectsInvalidAcks},
+	{ID: "produce.refuse.unknown-topic", Says: "Produce never creates a topic; an unknown topic returns an error.", Run: testRejectsUnknownTopic},
+	{ID: "produce.refuse.unknown-topic-id", Says: "Produce 13 names topics by id and returns UNKNOWN_TOPIC_ID for an unknown one.", Refs: []string{"KIP-516"}, Since: "4.1", Run: testRejectsUnknownTopicID},
+	{ID: "produce.refuse.two-batches", Says: "A partition in a Produce request must have exactly one batch.", Run: batchRejectionScenario(twoConcatenatedBatches, kerr.InvalidRecord)},
+	{ID: "produce.refuse.no-batch", Says: "A partition in a Produce request must have a batch.", Run: testRejectsMissingBatch},
+	{ID: "produce.refuse.crc", Says: "A batch with a wrong checksum returns CORRUPT_MESSAGE.", Run: batchRejectionScenario(batchWithWrongCRC, kerr.CorruptMessage)},
+	{ID: "produce.refuse.magic1", Says: "A batch in message format 1 is rejected.", Refs: []string{"KIP-724", "case P19"}, Since: "4.0", Run: batchRejectionScenario(messageSetV1, kerr.InvalidRecord)},
+	{ID: "produce.refuse.empty-batch", Says: "A batch without records is rejected.", Run: batchRejectionScenario(func() []byte { return scenario.Batch{}.Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.refuse.base-offset", Says: "The base offset in a batch of a client must be 0.", Run: batchRejectionScenario(func() []byte { b := scenario.BatchOfValues("a"); b.Base = 5; return b.Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.refuse.count", Says: "The record count of a batch must be its last offset delta plus one.", Run: batchRejectionScenario(func() []byte { b := scenario.BatchOfValues("a", "b"); b.Count = new(int32(3)); return b.Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.refuse.deltas", Says: "Offset deltas of compressed records must be 0, 1, 2 and so on; those of uncompressed records are not checked.", Run: testProduceWrongOffsetDeltas},
+	{ID: "produce.refuse.control-batch", Says: "Clients cannot write control batches.", Refs: []string{"franz-go kfake@60b88eaa", "case P11"}, Run: batchRejectionScenario(controlBatch, kerr.InvalidRecord)},
+	{ID: "produce.refuse.negative-sequence", Says: "A batch with a producer id must have a sequence.", Run: batchRejectionScenario(func() []byte { return scenario.IdempotentBatch(1, 0, -1, 1).Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.refuse.zstd-before-v7", Says: "Produce below version 7 must not have zstd batches.", Refs: []string{"KIP-110"}, Run: testRejectsZstdInOldVersions},
+	{ID: "produce.refuse.compacted-keyless", Says: "A compacted topic rejects records without a key, and the response lists them.", Refs: []string{"KAFKA-8729", "KIP-467", "case P05"}, Run: testCompactedTopicRejectsNullKey},
+	{ID: "produce.refuse.timestamp-bounds", Says: "Timestamps outside of message.timestamp.before.max.ms and message.timestamp.after.max.ms return INVALID_TIMESTAMP.", Refs: []string{"KIP-937"}, Since: "3.6", Run: testRejectsOutOfRangeTimestamps},
+	{ID: "produce.refuse.timestamp-default-bound", Says: "By default a timestamp may be at most one hour in the future.", Since: "4.0", Run: testRejectsFutureTimestamp},
+	{ID: "produce.refuse.timestamp-beats-key", Says: "A record with an invalid timestamp and without a required key returns INVALID_TIMESTAMP.", Refs: []string{"KAFKA-8729", "case P05"}, Run: testTimestampErrorOverridesKeyError},
+	{ID: "produce.refuse.log-append-time-bit", Says: "A client must not set the LogAppendTime flag: a topic with LogAppendTime returns INVALID_TIMESTAMP, other topics clear the flag.", Run: testRejectsLogAppendTimeFlag},
+	{ID: "produce.refuse.internal-topic", Says: "Clients cannot produce to __consumer_offsets.", Run: testRejectsInternalTopic},
+	{ID: "produce.refuse.larger-than-segment", Says: "A batch larger than segment.bytes returns RECORD_LIST_TOO_LARGE.", Run: testRejectsBatchOverSegmentSize},
+	{ID: "produce.min-isr-above-replicas", Says: "A min.insync.replicas above the number of replicas counts as the number of replicas.", Run: testMinISRAboveReplicaCount},
+	{ID: "produce.refuse.transactional-without-id", Says: "A transactional batch in a request without a transactional id is rejected.", Run: testRejectsMissingTransactionalID},
+	{ID: "produce.refuse.unfit-before-transaction", Says: "The broker checks whether the version of Produce allows a batch before it checks whether the transaction has the partition.", Refs: []string{"KIP-890"}, Since: "3.6", Run: testBatchIsValidatedBeforeTransaction}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "produce.refuse.cut-transactional", Says: "An incomplete transactional batch returns INVALID_RECORD for its partition, also without a transactional id.", Refs: []string{"KIP-98"}, Run: testRejectsTruncatedTransactionalBatch},                                     // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "produce.refuse.unfit-before-acks", Says: "The broker checks whether the version of Produce allows a batch before it checks acks.", Run: testBatchIsValidatedBeforeAcks},                                                                                             // Found by a differential run, which compares Moldau with Kafka.
 }
 
-func produceMaxMessageBytes(t *scenario.T) {
-	topic := t.Topic(1, "max.message.bytes=51200")
+func testProduceMaxMessageBytes(t *scenario.T) {
+	topic := t.NewTopic(1, "max.message.bytes=51200")
 	sized := func(n int) []byte {
 		return scenario.Batch{Records: []scenario.Record{{Key: []byte("k"), Value: slices.Repeat([]byte{'x'}, n)}}}.Bytes()
 	}
 	over := len(sized(51200)) - 51200
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
 		end := t.EndOffset(topic)
-		t.Code("10 MiB", t.Produce(v, topic, sized(10<<20)).ErrorCode, kerr.MessageTooLarge)
-		t.Code("one byte too many", t.Produce(v, topic, sized(51200-over+1)).ErrorCode, kerr.MessageTooLarge)
-		scenario.Equal(t, "end of the log", t.EndOffset(topic), end)
-		t.OK("exactly the limit", t.Produce(v, topic, sized(51200-over)).ErrorCode)
+		t.RequireErrorCode("10 MiB", t.Produce(v, topic, sized(10<<20)).ErrorCode, kerr.MessageTooLarge)
+		t.RequireErrorCode("one byte too many", t.Produce(v, topic, sized(51200-over+1)).ErrorCode, kerr.MessageTooLarge)
+		scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), end)
+		t.RequireNoErrorCode("exactly the limit", t.Produce(v, topic, sized(51200-over)).ErrorCode)
 	})
 }
 
-// refusalScenario returns a scenario function that checks that every Produce version rejects
+// batchRejectionScenario returns a scenario function that checks that every Produce version rejects
 // the batch with the error want and does not append it.
-func refusalScenario(make func() []byte, want *kerr.Error) func(*scenario.T) {
+func batchRejectionScenario(make func() []byte, want *kerr.Error) func(*scenario.T) {
 	return func(t *scenario.T) {
-		topic := t.Topic(1)
-		t.Append(topic, scenario.PlainBatch("before"))
-		t.Each(kmsg.Produce, 3, 13, func(v int16) {
+		topic := t.NewTopic(1)
+		t.MustProduce(topic, scenario.BatchOfValues("before"))
+		t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
 			p := t.Produce(v, topic, make())
-			t.Code("produce", p.ErrorCode, want)
-			scenario.Equal(t, "base offset", p.BaseOffset, -1)
-			scenario.Equal(t, "end of the log", t.EndOffset(topic), 1)
+			t.RequireErrorCode("produce", p.ErrorCode, want)
+			scenario.RequireEqual(t, "base offset", p.BaseOffset, -1)
+			scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 1)
 		})
 	}
 }
 
-func twoBatches() []byte {
-	return append(scenario.PlainBatch("a").Bytes(), scenario.PlainBatch("b").Bytes()...)
+func twoConcatenatedBatches() []byte {
+	return append(scenario.BatchOfValues("a").Bytes(), scenario.BatchOfValues("b").Bytes()...)
 }
 
-func wrongCRC() []byte {
-	b := scenario.PlainBatch("a")
+func batchWithWrongCRC() []byte {
+	b := scenario.BatchOfValues("a")
 	b.CRC = new(uint32(1))
 	return b.Bytes()
 }
 
-// produceWrongOffsetDeltas tests batches with wrong offset deltas. Kafka does not check the deltas of
+// testProduceWrongOffsetDeltas tests batches with wrong offset deltas. Kafka does not check the deltas of
 // uncompressed records (LogValidator.assignOffsetsNonCompressed). For compressed records it
 // fails with UNKNOWN_SERVER_ERROR while rewriting the batch.
-func produceWrongOffsetDeltas(t *scenario.T) {
-	topic := t.Topic(1)
-	b := scenario.PlainBatch("a", "b", "c")
+func testProduceWrongOffsetDeltas(t *scenario.T) {
+	topic := t.NewTopic(1)
+	b := scenario.BatchOfValues("a", "b", "c")
 	b.Records[1].Delta = new(int32(2))
-	version := t.Newest(kmsg.Produce, 9)
-	t.OK("not compressed", t.Produce(version, topic, b.Bytes()).ErrorCode)
+	version := t.NewestVersion(kmsg.Produce, 9)
+	t.RequireNoErrorCode("not compressed", t.Produce(version, topic, b.Bytes()).ErrorCode)
 	end := t.EndOffset(topic)
 	b.Codec = scenario.CodecGzip
 	p := t.Produce(version, topic, b.Bytes())
 	if p.ErrorCode == kerr.InvalidRecord.Code {
-		t.Deviates("compressed-offset-deltas", "INVALID_RECORD instead of UNKNOWN_SERVER_ERROR for offset deltas that are not 0, 1, 2")
+		t.ReportKnownDeviation("compressed-offset-deltas", "INVALID_RECORD instead of UNKNOWN_SERVER_ERROR for offset deltas that are not 0, 1, 2")
 	} else {
-		t.Code("compressed", p.ErrorCode, kerr.UnknownServerError)
+		t.RequireErrorCode("compressed", p.ErrorCode, kerr.UnknownServerError)
 	}
-	scenario.Equal(t, "end of the log", t.EndOffset(topic), end)
+	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), end)
 }
 
 func controlBatch() []byte {
 	key, value := []byte{0, 0, 0, 1}, []byte{0, 0, 0, 0, 0, 0}
-	b := scenario.NumberedBatch(1000, 0, 0, 0)
+	b := scenario.IdempotentBatch(1000, 0, 0, 0)
 	b.Attrs = scenario.AttrControl
 	b.Records = []scenario.Record{{Key: key, Value: value}}
 	return b.Bytes()
 }
 
-// refuseLogAppendTimeBit tests batches in which the producer has set the LogAppendTime flag.
+// testRejectsLogAppendTimeFlag tests batches in which the producer has set the LogAppendTime flag.
 // Kafka checks the flag only if the topic uses LogAppendTime or the record has no timestamp
 // (LogValidator.validateTimestamp).
-func refuseLogAppendTimeBit(t *scenario.T) {
-	b := scenario.PlainBatch("a")
+func testRejectsLogAppendTimeFlag(t *scenario.T) {
+	b := scenario.BatchOfValues("a")
 	b.Attrs = scenario.AttrLogAppendTime
-	create, appended := t.Topic(1), t.Topic(1, "message.timestamp.type=LogAppendTime")
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
+	create, appended := t.NewTopic(1), t.NewTopic(1, "message.timestamp.type=LogAppendTime")
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
 		p := t.Produce(v, create, b.Bytes())
-		t.OK("CreateTime", p.ErrorCode)
-		scenario.Equal(t, "append time", p.LogAppendTime, -1)
-		got := scenario.One(t, "batches", t.Batches(t.Fetch(t.Newest(kmsg.Fetch, 11), create, p.BaseOffset).RecordBatches))
-		scenario.Equal(t, "attributes", got.Attrs, 0)
-		t.Code("LogAppendTime", t.Produce(v, appended, b.Bytes()).ErrorCode, kerr.InvalidTimestamp)
+		t.RequireNoErrorCode("CreateTime", p.ErrorCode)
+		scenario.RequireEqual(t, "append time", p.LogAppendTime, -1)
+		got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestVersion(kmsg.Fetch, 11), create, p.BaseOffset).RecordBatches))
+		scenario.RequireEqual(t, "attributes", got.Attrs, 0)
+		t.RequireErrorCode("LogAppendTime", t.Produce(v, appended, b.Bytes()).ErrorCode, kerr.InvalidTimestamp)
 	})
 	b.Records[0].At = -1
 	b.MaxTime = new(int64(-1))
-	t.Code("CreateTime, no timestamp", t.Produce(t.Newest(kmsg.Produce, 9), create, b.Bytes()).ErrorCode, kerr.InvalidTimestamp)
+	t.RequireErrorCode("CreateTime, no timestamp", t.Produce(t.NewestVersion(kmsg.Produce, 9), create, b.Bytes()).ErrorCode, kerr.InvalidTimestamp)
 }
 
 // messageSetV1 returns a message in format 1, which clients before 0.11 send.
@@ -146,61 +146,61 @@ func messageSetV1() []byte {
 	return append(out, msg...)
 }
 
-func refuseAcks(t *scenario.T) {
-	topic := t.Topic(2)
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
+func testRejectsInvalidAcks(t *scenario.T) {
+	topic := t.NewTopic(2)
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
 		for _, acks := range []int16{-2, 2, 3} {
-			req := t.ProduceRequest(v, acks, topic, scenario.Portion{Partition: 0, Records: scenario.PlainBatch("a").Bytes()}, scenario.Portion{Partition: 1, Records: scenario.PlainBatch("a").Bytes()})
-			ps := scenario.One(t, "topics", scenario.Ask[*kmsg.ProduceResponse](t, v, req).Topics).Partitions
-			scenario.Equal(t, "partitions", len(ps), 2)
+			req := t.ProduceRequest(v, acks, topic, scenario.PartitionData{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}, scenario.PartitionData{Partition: 1, Records: scenario.BatchOfValues("a").Bytes()})
+			ps := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions
+			scenario.RequireEqual(t, "partitions", len(ps), 2)
 			for _, p := range ps {
-				t.Code("produce", p.ErrorCode, kerr.InvalidRequiredAcks)
+				t.RequireErrorCode("produce", p.ErrorCode, kerr.InvalidRequiredAcks)
 			}
 		}
 	})
 }
 
-func refuseUnknownTopic(t *scenario.T) {
-	name := t.Name("missing")
-	t.Each(kmsg.Produce, 3, 12, func(v int16) {
-		t.Code("produce", t.Produce(v, name, scenario.PlainBatch("a").Bytes()).ErrorCode, kerr.UnknownTopicOrPartition)
+func testRejectsUnknownTopic(t *scenario.T) {
+	name := t.UniqueName("missing")
+	t.ForEachVersion(kmsg.Produce, 3, 12, func(v int16) {
+		t.RequireErrorCode("produce", t.Produce(v, name, scenario.BatchOfValues("a").Bytes()).ErrorCode, kerr.UnknownTopicOrPartition)
 	})
 }
 
-func refuseUnknownTopicID(t *scenario.T) {
-	topic := t.Topic(1)
+func testRejectsUnknownTopicID(t *scenario.T) {
+	topic := t.NewTopic(1)
 	t.SetTopicID(topic, [16]byte{1, 2, 3})
-	t.Code("produce", t.Produce(13, topic, scenario.PlainBatch("a").Bytes()).ErrorCode, kerr.UnknownTopicID)
+	t.RequireErrorCode("produce", t.Produce(13, topic, scenario.BatchOfValues("a").Bytes()).ErrorCode, kerr.UnknownTopicID)
 }
 
-func refuseNoBatch(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
-		t.Code("no bytes", t.Produce(v, topic, []byte{}).ErrorCode, kerr.InvalidRecord)
+func testRejectsMissingBatch(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+		t.RequireErrorCode("no bytes", t.Produce(v, topic, []byte{}).ErrorCode, kerr.InvalidRecord)
 	})
 }
 
-func refuseZstdInOldVersions(t *scenario.T) {
-	topic := t.Topic(1)
-	b := scenario.PlainBatch("a")
+func testRejectsZstdInOldVersions(t *scenario.T) {
+	topic := t.NewTopic(1)
+	b := scenario.BatchOfValues("a")
 	b.Codec = scenario.CodecZstd
-	t.Each(kmsg.Produce, 3, 6, func(v int16) {
-		t.Code("produce", t.Produce(v, topic, b.Bytes()).ErrorCode, kerr.UnsupportedCompressionType)
+	t.ForEachVersion(kmsg.Produce, 3, 6, func(v int16) {
+		t.RequireErrorCode("produce", t.Produce(v, topic, b.Bytes()).ErrorCode, kerr.UnsupportedCompressionType)
 	})
-	t.Each(kmsg.Produce, 7, 13, func(v int16) {
-		t.OK("produce", t.Produce(v, topic, b.Bytes()).ErrorCode)
+	t.ForEachVersion(kmsg.Produce, 7, 13, func(v int16) {
+		t.RequireNoErrorCode("produce", t.Produce(v, topic, b.Bytes()).ErrorCode)
 	})
 }
 
-func refuseKeyless(t *scenario.T) {
-	topic := t.Topic(1, "cleanup.policy=compact")
+func testCompactedTopicRejectsNullKey(t *scenario.T) {
+	topic := t.NewTopic(1, "cleanup.policy=compact")
 	b := scenario.Batch{Records: []scenario.Record{{Value: []byte("a")}, {Key: []byte("k"), Value: []byte("b")}, {Value: []byte("c")}}}
 	for _, codec := range []int16{scenario.CodecNone, scenario.CodecLz4} {
 		b.Codec = codec
-		t.Each(kmsg.Produce, 3, 13, func(v int16) {
+		t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
 			p := t.Produce(v, topic, b.Bytes())
-			t.Code("produce", p.ErrorCode, kerr.InvalidRecord)
-			scenario.Equal(t, "end of the log", t.EndOffset(topic), 0)
+			t.RequireErrorCode("produce", p.ErrorCode, kerr.InvalidRecord)
+			scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
 			if v < 8 {
 				return
 			}
@@ -208,7 +208,7 @@ func refuseKeyless(t *scenario.T) {
 			for _, r := range p.ErrorRecords {
 				which = append(which, r.RelativeOffset)
 			}
-			scenario.EqualLists(t, "refused records", which, []int32{0, 2})
+			scenario.RequireEqualLists(t, "refused records", which, []int32{0, 2})
 			if p.ErrorMessage == nil {
 				t.Fatalf("there is no error message")
 			}
@@ -216,140 +216,140 @@ func refuseKeyless(t *scenario.T) {
 	}
 }
 
-func refuseTimestamps(t *scenario.T) {
-	topic := t.Topic(1, "message.timestamp.before.max.ms=60000", "message.timestamp.after.max.ms=60000")
+func testRejectsOutOfRangeTimestamps(t *scenario.T) {
+	topic := t.NewTopic(1, "message.timestamp.before.max.ms=60000", "message.timestamp.after.max.ms=60000")
 	now := time.Now().UnixMilli()
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
 		for _, at := range []int64{now - 3600_000, now + 3600_000, scenario.EpochStart} {
-			p := t.Produce(v, topic, scenario.AtTimes(scenario.CodecNone, now, at).Bytes())
-			t.Code("produce", p.ErrorCode, kerr.InvalidTimestamp)
+			p := t.Produce(v, topic, scenario.BatchWithTimestamps(scenario.CodecNone, now, at).Bytes())
+			t.RequireErrorCode("produce", p.ErrorCode, kerr.InvalidTimestamp)
 			if v >= 8 {
-				scenario.Equal(t, "refused record", scenario.One(t, "refused records", p.ErrorRecords).RelativeOffset, 1)
+				scenario.RequireEqual(t, "refused record", scenario.RequireSingle(t, "refused records", p.ErrorRecords).RelativeOffset, 1)
 			}
 		}
-		t.OK("no timestamp", t.Produce(v, topic, scenario.AtTimes(scenario.CodecNone, -1).Bytes()).ErrorCode)
+		t.RequireNoErrorCode("no timestamp", t.Produce(v, topic, scenario.BatchWithTimestamps(scenario.CodecNone, -1).Bytes()).ErrorCode)
 	})
 }
 
-func refuseFutureTimestamp(t *scenario.T) {
-	topic := t.Topic(1)
-	version := t.Newest(kmsg.Produce, 9)
+func testRejectsFutureTimestamp(t *scenario.T) {
+	topic := t.NewTopic(1)
+	version := t.NewestVersion(kmsg.Produce, 9)
 	now := time.Now().UnixMilli()
-	t.Code("two hours ahead", t.Produce(version, topic, scenario.AtTimes(scenario.CodecNone, now+7200_000).Bytes()).ErrorCode, kerr.InvalidTimestamp)
-	t.OK("a minute ahead", t.Produce(version, topic, scenario.AtTimes(scenario.CodecNone, now+60_000).Bytes()).ErrorCode)
+	t.RequireErrorCode("two hours ahead", t.Produce(version, topic, scenario.BatchWithTimestamps(scenario.CodecNone, now+7200_000).Bytes()).ErrorCode, kerr.InvalidTimestamp)
+	t.RequireNoErrorCode("a minute ahead", t.Produce(version, topic, scenario.BatchWithTimestamps(scenario.CodecNone, now+60_000).Bytes()).ErrorCode)
 }
 
-func timestampErrorOverridesKeyError(t *scenario.T) {
-	topic := t.Topic(1, "cleanup.policy=compact", "message.timestamp.after.max.ms=1000")
+func testTimestampErrorOverridesKeyError(t *scenario.T) {
+	topic := t.NewTopic(1, "cleanup.policy=compact", "message.timestamp.after.max.ms=1000")
 	b := scenario.Batch{Records: []scenario.Record{{Value: []byte("a")}, {Key: []byte("k"), At: time.Now().UnixMilli() + 3600_000}}}
-	p := t.Produce(t.Newest(kmsg.Produce, 9), topic, b.Bytes())
-	t.Code("produce", p.ErrorCode, kerr.InvalidTimestamp)
+	p := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, b.Bytes())
+	t.RequireErrorCode("produce", p.ErrorCode, kerr.InvalidTimestamp)
 	var which []int32
 	for _, r := range p.ErrorRecords {
 		which = append(which, r.RelativeOffset)
 	}
 	slices.Sort(which)
-	scenario.EqualLists(t, "refused records", which, []int32{0, 1})
+	scenario.RequireEqualLists(t, "refused records", which, []int32{0, 1})
 }
 
-func refuseInternalTopic(t *scenario.T) {
-	t.Group() // This creates __consumer_offsets.
+func testRejectsInternalTopic(t *scenario.T) {
+	t.NewGroupID() // This creates __consumer_offsets.
 	const topic = "__consumer_offsets"
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
-		t.Code("produce", t.Produce(v, topic, scenario.PlainBatch("a").Bytes()).ErrorCode, kerr.InvalidTopicException)
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+		t.RequireErrorCode("produce", t.Produce(v, topic, scenario.BatchOfValues("a").Bytes()).ErrorCode, kerr.InvalidTopicException)
 	})
 }
 
-func refuseLargerThanSegment(t *scenario.T) {
-	topic := t.Topic(1, "segment.bytes=1048576", "max.message.bytes=4000000")
+func testRejectsBatchOverSegmentSize(t *scenario.T) {
+	topic := t.NewTopic(1, "segment.bytes=1048576", "max.message.bytes=4000000")
 	b := scenario.Batch{Records: []scenario.Record{{Key: []byte("k"), Value: slices.Repeat([]byte{'x'}, 2<<20)}}}
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
-		t.Code("produce", t.Produce(v, topic, b.Bytes()).ErrorCode, kerr.RecordListTooLarge)
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+		t.RequireErrorCode("produce", t.Produce(v, topic, b.Bytes()).ErrorCode, kerr.RecordListTooLarge)
 	})
-	scenario.Equal(t, "end of the log", t.EndOffset(topic), 0)
+	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
 }
 
-func minISRAboveReplicas(t *scenario.T) {
-	topic := t.Topic(1, fmt.Sprint("min.insync.replicas=", len(t.Replicas())+1))
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
+func testMinISRAboveReplicaCount(t *scenario.T) {
+	topic := t.NewTopic(1, fmt.Sprint("min.insync.replicas=", len(t.DefaultReplicas())+1))
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
 		// The write succeeds because Kafka caps min.insync.replicas at the number of replicas
 		// (Partition.effectiveMinIsr).
-		t.OK("acks=all", t.Produce(v, topic, scenario.PlainBatch("a").Bytes()).ErrorCode)
+		t.RequireNoErrorCode("acks=all", t.Produce(v, topic, scenario.BatchOfValues("a").Bytes()).ErrorCode)
 	})
 }
 
-func refuseTransactionalWithoutID(t *scenario.T) {
-	topic := t.Topic(1)
-	b := scenario.NumberedBatch(12345, 0, 0, 1)
+func testRejectsMissingTransactionalID(t *scenario.T) {
+	topic := t.NewTopic(1)
+	b := scenario.IdempotentBatch(12345, 0, 0, 1)
 	b.Attrs = scenario.AttrTransactional
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
-		t.Code("produce", t.Produce(v, topic, b.Bytes()).ErrorCode, kerr.TransactionalIDAuthorizationFailed)
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+		t.RequireErrorCode("produce", t.Produce(v, topic, b.Bytes()).ErrorCode, kerr.TransactionalIDAuthorizationFailed)
 	})
-	scenario.Equal(t, "end of the log", t.EndOffset(topic), 0)
+	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
 }
 
 // legacyChecksum returns the checksum for message formats 0 and 1.
 func legacyChecksum(b []byte) uint32 { return crc32.ChecksumIEEE(b) }
 
-func batchIsValidatedBeforeTransaction(t *scenario.T) {
-	topic, id := t.Topic(1), t.Name("x")
+func testBatchIsValidatedBeforeTransaction(t *scenario.T) {
+	topic, id := t.NewTopic(1), t.UniqueName("x")
 	init := kmsg.NewPtrInitProducerIDRequest()
 	init.TransactionalID, init.TransactionTimeoutMillis = &id, 60000
-	version := t.Newest(kmsg.InitProducerID, 4)
+	version := t.NewestVersion(kmsg.InitProducerID, 4)
 	var p *kmsg.InitProducerIDResponse
-	t.Until("a producer id", func() bool {
-		p = scenario.Ask[*kmsg.InitProducerIDResponse](t, version, init)
+	t.WaitUntil("a producer id", func() bool {
+		p = scenario.RoundTrip[*kmsg.InitProducerIDResponse](t, version, init)
 		return p.ErrorCode == 0
 	})
-	b := scenario.NumberedBatch(p.ProducerID, p.ProducerEpoch, 0, 1)
+	b := scenario.IdempotentBatch(p.ProducerID, p.ProducerEpoch, 0, 1)
 	b.Attrs |= scenario.AttrTransactional
 	send := func(v int16, records []byte) int16 {
-		req := t.ProduceRequest(v, -1, topic, scenario.Portion{Partition: 0, Records: records})
+		req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: records})
 		req.TransactionID = &id
-		return scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.ProduceResponse](t, v, req).Topics).Partitions).ErrorCode
+		return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions).ErrorCode
 	}
-	t.Code("not in the transaction", send(5, b.Bytes()), kerr.InvalidTxnState)
-	t.Code("two batches", send(5, append(b.Bytes(), b.Bytes()...)), kerr.InvalidRecord)
+	t.RequireErrorCode("not in the transaction", send(5, b.Bytes()), kerr.InvalidTxnState)
+	t.RequireErrorCode("two batches", send(5, append(b.Bytes(), b.Bytes()...)), kerr.InvalidRecord)
 	b.Codec = scenario.CodecZstd
-	t.Code("zstd before version 7", send(5, b.Bytes()), kerr.UnsupportedCompressionType)
+	t.RequireErrorCode("zstd before version 7", send(5, b.Bytes()), kerr.UnsupportedCompressionType)
 }
 
-func refuseTruncatedTransactionalBatch(t *scenario.T) {
-	topic := t.Topic(2)
-	b := scenario.NumberedBatch(12345, 0, 0, 1)
+func testRejectsTruncatedTransactionalBatch(t *scenario.T) {
+	topic := t.NewTopic(2)
+	b := scenario.IdempotentBatch(12345, 0, 0, 1)
 	b.Attrs = scenario.AttrTransactional
 	cut := b.Bytes()[:len(b.Bytes())-3]
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
-		req := t.ProduceRequest(v, -1, topic, scenario.Portion{Partition: 0, Records: cut}, scenario.Portion{Partition: 1, Records: scenario.PlainBatch("a").Bytes()})
-		ps := scenario.One(t, "topics", scenario.Ask[*kmsg.ProduceResponse](t, v, req).Topics).Partitions
-		scenario.Equal(t, "partitions", len(ps), 2)
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+		req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: cut}, scenario.PartitionData{Partition: 1, Records: scenario.BatchOfValues("a").Bytes()})
+		ps := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions
+		scenario.RequireEqual(t, "partitions", len(ps), 2)
 		for _, p := range ps {
 			if p.Partition == 0 {
-				t.Code("the cut batch", p.ErrorCode, kerr.InvalidRecord)
+				t.RequireErrorCode("the cut batch", p.ErrorCode, kerr.InvalidRecord)
 			} else {
-				t.OK("the other", p.ErrorCode)
+				t.RequireNoErrorCode("the other", p.ErrorCode)
 			}
 		}
 	})
-	scenario.Equal(t, "end of the log", t.EndOffset(topic), 0)
+	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
 }
 
-func batchIsValidatedBeforeAcks(t *scenario.T) {
-	topic := t.Topic(1)
-	zstd := scenario.PlainBatch("a")
+func testBatchIsValidatedBeforeAcks(t *scenario.T) {
+	topic := t.NewTopic(1)
+	zstd := scenario.BatchOfValues("a")
 	zstd.Codec = scenario.CodecZstd
 	refused := func(v int16, topic string, acks int16, records []byte, want *kerr.Error) {
-		req := t.ProduceRequest(v, acks, topic, scenario.Portion{Partition: 0, Records: records})
-		p := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.ProduceResponse](t, v, req).Topics).Partitions)
-		t.Code("produce", p.ErrorCode, want)
+		req := t.ProduceRequest(v, acks, topic, scenario.PartitionData{Partition: 0, Records: records})
+		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions)
+		t.RequireErrorCode("produce", p.ErrorCode, want)
 	}
 	refused(6, topic, 2, zstd.Bytes(), kerr.UnsupportedCompressionType)
 	refused(7, topic, 2, zstd.Bytes(), kerr.InvalidRequiredAcks)
-	t.Each(kmsg.Produce, 3, 13, func(v int16) {
-		refused(v, topic, 2, twoBatches(), kerr.InvalidRecord)
-		refused(v, topic, 2, scenario.PlainBatch("a").Bytes()[:70], kerr.InvalidRecord)
+	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+		refused(v, topic, 2, twoConcatenatedBatches(), kerr.InvalidRecord)
+		refused(v, topic, 2, scenario.BatchOfValues("a").Bytes()[:70], kerr.InvalidRecord)
 	})
-	t.Group() // This creates __consumer_offsets.
-	refused(6, "__consumer_offsets", 1, twoBatches(), kerr.InvalidRecord)
-	scenario.Equal(t, "end of the log", t.EndOffset(topic), 0)
+	t.NewGroupID() // This creates __consumer_offsets.
+	refused(6, "__consumer_offsets", 1, twoConcatenatedBatches(), kerr.InvalidRecord)
+	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
 }

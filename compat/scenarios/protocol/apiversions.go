@@ -12,28 +12,28 @@ import (
 
 // apiversionsScenarios test ApiVersions.
 var apiversionsScenarios = []scenario.Scenario{
-	{ID: "protocol.api-versions.unknown-version", Says: "The broker answers an unknown version of ApiVersions in version 0 with UNSUPPORTED_VERSION and keeps the connection open.", Refs: []string{"KIP-511", "redpanda@0a6fac4438", "case O01"}, Run: apiVersionsUnknown},
-	{ID: "protocol.api-versions.header", Says: "The response header of ApiVersions never has tagged fields.", Refs: []string{"KIP-511", "case O01"}, Run: apiVersionsHeader},
-	{ID: "protocol.api-versions.software", Says: "ApiVersions rejects an invalid software name or version of the client.", Refs: []string{"KIP-511"}, Run: apiVersionsSoftware},
-	{ID: "protocol.api-versions.features", Says: "From version 3 ApiVersions returns supported and finalized features; version 3 leaves out those with minimum level 0.", Refs: []string{"KIP-584", "KAFKA-17492"}, Since: "4.0", Run: apiVersionsFeatures},
-	{ID: "protocol.api-versions.same-in-all", Says: "Every version of ApiVersions returns the same APIs.", Run: apiVersionsListsSameAPIs},
-	{ID: "protocol.api-versions.produce-0", Says: "The broker advertises Produce from version 0, because old librdkafka needs it, but closes the connection for versions below 3.", Refs: []string{"KAFKA-18659"}, Since: "4.0", Run: advertisesProduceV0},
-	{ID: "protocol.api-versions.join-0", Says: "The broker advertises JoinGroup from version 0, because old librdkafka needs it.", Refs: []string{"KAFKA-19444"}, Since: "4.0.1", Run: advertisesJoinGroupV0},
-	{ID: "protocol.api-versions.whole-answer", Says: "For an invalid software name ApiVersions returns only INVALID_REQUEST.", Refs: []string{"KIP-511"}, Run: apiVersionsRefused},
+	{ID: "protocol.api-versions.unknown-version", Says: "The broker answers an unknown version of ApiVersions in version 0 with UNSUPPORTED_VERSION and keeps the connection open.", Refs: []string{"KIP-511", "redpanda@0a6fac4438", "case O01"}, Run: testUnknownAPIVersionsVersion},
+	{ID: "protocol.api-versions.header", Says: "The response header of ApiVersions never has tagged fields.", Refs: []string{"KIP-511", "case O01"}, Run: testAPIVersionsHeaderHasNoTags},
+	{ID: "protocol.api-versions.software", Says: "ApiVersions rejects an invalid software name or version of the client.", Refs: []string{"KIP-511"}, Run: testRejectsInvalidClientSoftware},
+	{ID: "protocol.api-versions.features", Says: "From version 3 ApiVersions returns supported and finalized features; version 3 leaves out those with minimum level 0.", Refs: []string{"KIP-584", "KAFKA-17492"}, Since: "4.0", Run: testAPIVersionsReturnsFeatures},
+	{ID: "protocol.api-versions.same-in-all", Says: "Every version of ApiVersions returns the same APIs.", Run: testAllVersionsListSameAPIs},
+	{ID: "protocol.api-versions.produce-0", Says: "The broker advertises Produce from version 0, because old librdkafka needs it, but closes the connection for versions below 3.", Refs: []string{"KAFKA-18659"}, Since: "4.0", Run: testAdvertisesProduceV0},
+	{ID: "protocol.api-versions.join-0", Says: "The broker advertises JoinGroup from version 0, because old librdkafka needs it.", Refs: []string{"KAFKA-19444"}, Since: "4.0.1", Run: testAdvertisesJoinGroupV0},
+	{ID: "protocol.api-versions.whole-answer", Says: "For an invalid software name ApiVersions returns only INVALID_REQUEST.", Refs: []string{"KIP-511"}, Run: testAPIVersionsErrorResponse},
 }
 
-func apiVersions(t *scenario.T, c *scenario.Conn, version int16) *kmsg.ApiVersionsResponse {
+func requestAPIVersions(t *scenario.T, c *scenario.Conn, version int16) *kmsg.ApiVersionsResponse {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau-compat", "1.0"
 	req.SetVersion(version)
-	resp, err := c.Do(req)
+	resp, err := c.RoundTrip(req)
 	if err != nil {
 		t.Fatalf("ApiVersions version %d: %v", version, err)
 	}
 	return resp.(*kmsg.ApiVersionsResponse)
 }
 
-func apiVersionsUnknown(t *scenario.T) {
+func testUnknownAPIVersionsVersion(t *scenario.T) {
 	for _, v := range []int16{99, 127, 32767} {
 		c := t.Dial()
 		frame := []byte{0, 0, 0, 0, 0, 18, 0, 0, 0, 0, 0, 77, 255, 255, 0, 0, 0, 0}
@@ -46,44 +46,44 @@ func apiVersionsUnknown(t *scenario.T) {
 		if err != nil {
 			t.Fatalf("version %d: %v", v, err)
 		}
-		scenario.Equal(t, "correlation id", binary.BigEndian.Uint32(b), 77)
+		scenario.RequireEqual(t, "correlation id", binary.BigEndian.Uint32(b), 77)
 		resp := kmsg.NewPtrApiVersionsResponse()
 		if err := resp.ReadFrom(b[4:]); err != nil {
 			t.Fatalf("a body of version 0: %v", err)
 		}
-		t.Code("ApiVersions", resp.ErrorCode, kerr.UnsupportedVersion)
+		t.RequireErrorCode("ApiVersions", resp.ErrorCode, kerr.UnsupportedVersion)
 		// In this error response, Kafka lists only the supported versions of ApiVersions
 		// itself (ApiVersionsRequest.getErrorResponse).
 		at := slices.IndexFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == 18 })
 		if at < 0 || resp.ApiKeys[at].MaxVersion < 3 {
-			t.Fatalf("the response lacks the versions of ApiVersions: %s", scenario.Plain(resp.ApiKeys))
+			t.Fatalf("the response lacks the versions of ApiVersions: %s", scenario.FormatValue(resp.ApiKeys))
 		}
-		t.OK("the connection is still open", apiVersions(t, c, 3).ErrorCode)
+		t.RequireNoErrorCode("the connection is still open", requestAPIVersions(t, c, 3).ErrorCode)
 	}
 }
 
-func apiVersionsHeader(t *scenario.T) {
-	t.Each(kmsg.ApiVersions, 0, 4, func(v int16) {
-		t.OK("ApiVersions", apiVersions(t, t.Dial(), v).ErrorCode)
+func testAPIVersionsHeaderHasNoTags(t *scenario.T) {
+	t.ForEachVersion(kmsg.ApiVersions, 0, 4, func(v int16) {
+		t.RequireNoErrorCode("ApiVersions", requestAPIVersions(t, t.Dial(), v).ErrorCode)
 	})
 }
 
-func apiVersionsSoftware(t *scenario.T) {
-	t.Each(kmsg.ApiVersions, 3, 4, func(v int16) {
+func testRejectsInvalidClientSoftware(t *scenario.T) {
+	t.ForEachVersion(kmsg.ApiVersions, 3, 4, func(v int16) {
 		for _, bad := range [][2]string{{"", "1.0"}, {"moldau", ""}, {"-moldau", "1"}, {"mol dau", "1"}, {"moldau", "1."}, {"möldau", "1"}} {
 			req := kmsg.NewPtrApiVersionsRequest()
 			req.ClientSoftwareName, req.ClientSoftwareVersion = bad[0], bad[1]
-			resp := scenario.AskOn[*kmsg.ApiVersionsResponse](t, t.Dial(), v, req)
-			t.Code(bad[0]+" "+bad[1], resp.ErrorCode, kerr.InvalidRequest)
-			scenario.Equal(t, "keys", len(resp.ApiKeys), 0)
+			resp := scenario.RoundTripOnConn[*kmsg.ApiVersionsResponse](t, t.Dial(), v, req)
+			t.RequireErrorCode(bad[0]+" "+bad[1], resp.ErrorCode, kerr.InvalidRequest)
+			scenario.RequireEqual(t, "keys", len(resp.ApiKeys), 0)
 		}
-		t.OK("a valid name", apiVersions(t, t.Dial(), v).ErrorCode)
+		t.RequireNoErrorCode("a valid name", requestAPIVersions(t, t.Dial(), v).ErrorCode)
 	})
 }
 
-func apiVersionsFeatures(t *scenario.T) {
-	t.Each(kmsg.ApiVersions, 3, 4, func(v int16) {
-		resp := apiVersions(t, t.Dial(), v)
+func testAPIVersionsReturnsFeatures(t *scenario.T) {
+	t.ForEachVersion(kmsg.ApiVersions, 3, 4, func(v int16) {
+		resp := requestAPIVersions(t, t.Dial(), v)
 		supported := map[string][2]int16{}
 		for _, f := range resp.SupportedFeatures {
 			supported[f.Name] = [2]int16{f.MinVersion, f.MaxVersion}
@@ -91,7 +91,7 @@ func apiVersionsFeatures(t *scenario.T) {
 		finalized := map[string]int16{}
 		for _, f := range resp.FinalizedFeatures {
 			finalized[f.Name] = f.MaxVersionLevel
-			scenario.Equal(t, f.Name+" finalized minimum", f.MinVersionLevel, f.MaxVersionLevel)
+			scenario.RequireEqual(t, f.Name+" finalized minimum", f.MinVersionLevel, f.MaxVersionLevel)
 		}
 		if resp.FinalizedFeaturesEpoch < 0 {
 			t.Fatalf("finalized features epoch %d", resp.FinalizedFeaturesEpoch)
@@ -104,48 +104,48 @@ func apiVersionsFeatures(t *scenario.T) {
 				t.Fatalf("%s has minimum 0, which clients reject in version 3", name)
 			}
 		}
-		if t.Has(kmsg.ConsumerGroupHeartbeat, 0) {
+		if t.HasAPIVersion(kmsg.ConsumerGroupHeartbeat, 0) {
 			_, told := supported["group.version"]
-			scenario.Equal(t, "group.version, whose minimum is 0, is in the response", told, v >= 4)
-			scenario.Equal(t, "group.version finalized", finalized["group.version"], 1)
+			scenario.RequireEqual(t, "group.version, whose minimum is 0, is in the response", told, v >= 4)
+			scenario.RequireEqual(t, "group.version finalized", finalized["group.version"], 1)
 		}
 	})
 }
 
-func apiVersionsListsSameAPIs(t *scenario.T) {
-	want := apiVersions(t, t.Conn(), 0).ApiKeys
-	t.Each(kmsg.ApiVersions, 1, 4, func(v int16) {
+func testAllVersionsListSameAPIs(t *scenario.T) {
+	want := requestAPIVersions(t, t.Conn(), 0).ApiKeys
+	t.ForEachVersion(kmsg.ApiVersions, 1, 4, func(v int16) {
 		got := map[int16][2]int16{}
-		for _, k := range apiVersions(t, t.Conn(), v).ApiKeys {
+		for _, k := range requestAPIVersions(t, t.Conn(), v).ApiKeys {
 			got[k.ApiKey] = [2]int16{k.MinVersion, k.MaxVersion}
 		}
-		scenario.Equal(t, "keys", len(got), len(want))
+		scenario.RequireEqual(t, "keys", len(got), len(want))
 		for _, k := range want {
-			scenario.Equal(t, kmsg.NameForKey(k.ApiKey), got[k.ApiKey], [2]int16{k.MinVersion, k.MaxVersion})
+			scenario.RequireEqual(t, kmsg.NameForKey(k.ApiKey), got[k.ApiKey], [2]int16{k.MinVersion, k.MaxVersion})
 		}
 	})
 }
 
-func advertisesProduceV0(t *scenario.T) {
-	scenario.Equal(t, "lowest advertised", t.Advertised(kmsg.Produce).MinVersion, 0)
-	topic := t.Topic(1)
+func testAdvertisesProduceV0(t *scenario.T) {
+	scenario.RequireEqual(t, "lowest advertised", t.AdvertisedVersions(kmsg.Produce).MinVersion, 0)
+	topic := t.NewTopic(1)
 	for v := range int16(3) {
 		c := t.Dial()
-		t.Send(c, v, t.ProduceRequest(v, -1, topic, scenario.Portion{Partition: 0, Records: scenario.PlainBatch("a").Bytes()}))
-		t.Closes(c)
+		t.SendRequest(c, v, t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}))
+		t.RequireConnClosed(c)
 	}
-	scenario.Equal(t, "end of the log", t.EndOffset(topic), 0)
+	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
 }
 
-func advertisesJoinGroupV0(t *scenario.T) {
-	scenario.Equal(t, "lowest advertised", t.Advertised(kmsg.JoinGroup).MinVersion, 0)
+func testAdvertisesJoinGroupV0(t *scenario.T) {
+	scenario.RequireEqual(t, "lowest advertised", t.AdvertisedVersions(kmsg.JoinGroup).MinVersion, 0)
 }
 
-func apiVersionsRefused(t *scenario.T) {
-	t.Each(kmsg.ApiVersions, 3, 4, func(v int16) {
+func testAPIVersionsErrorResponse(t *scenario.T) {
+	t.ForEachVersion(kmsg.ApiVersions, 3, 4, func(v int16) {
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.ClientSoftwareName, req.ClientSoftwareVersion = "-", "1"
-		scenario.EqualFields(t, "ApiVersions", scenario.AskOn[*kmsg.ApiVersionsResponse](t, t.Dial(), v, req), scenario.FilledPtr(func(r *kmsg.ApiVersionsResponse) {
+		scenario.RequireEqualFields(t, "ApiVersions", scenario.RoundTripOnConn[*kmsg.ApiVersionsResponse](t, t.Dial(), v, req), scenario.BuildMessagePtr(func(r *kmsg.ApiVersionsResponse) {
 			r.ErrorCode = kerr.InvalidRequest.Code
 		}))
 	})

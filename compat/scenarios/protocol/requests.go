@@ -14,39 +14,39 @@ import (
 // requestsScenarios test what all requests have in common: frames, headers, API keys, versions
 // and tagged fields.
 var requestsScenarios = []scenario.Scenario{
-	{ID: "protocol.unsupported.version", Says: "The broker closes the connection for a version that it does not support.", Run: unsupportedVersion},
-	{ID: "protocol.unsupported.key", Says: "The broker closes the connection for an API key that does not exist.", Run: unsupportedKey},
-	{ID: "protocol.frame.negative", Says: "A negative frame length closes the connection.", Run: expectCloseAfterBytes(0xff, 0xff, 0xff, 0xff)},
-	{ID: "protocol.frame.empty", Says: "A frame length of 0 closes the connection.", Run: expectCloseAfterBytes(0, 0, 0, 0)},
-	{ID: "protocol.frame.oversize", Says: "A frame larger than socket.request.max.bytes closes the connection.", Refs: []string{"KAFKA-7639", "case O13"}, Run: expectCloseAfterBytes(0x7f, 0xff, 0xff, 0xff)},
-	{ID: "protocol.frame.short-header", Says: "A frame too short for its header closes the connection.", Run: expectCloseAfterBytes(0, 0, 0, 4, 0, 3, 0, 1)},
-	{ID: "protocol.frame.client-id-length", Says: "A client id longer than its frame closes that connection and no other.", Refs: []string{"redpanda#28", "case O03"}, Run: bogusClientID},
-	{ID: "protocol.frame.garbage-body", Says: "A body that cannot be decoded closes the connection.", Run: garbageBody},
-	{ID: "protocol.frame.huge-array", Says: "An array length beyond the frame closes the connection.", Run: hugeArray},
-	{ID: "protocol.frame.null-array", Says: "The broker closes the connection for a null array in a field that is not nullable.", Run: nullArray},
-	{ID: "protocol.client-id.null", Says: "The client id may be null.", Run: nullClientID},
-	{ID: "protocol.tags.unknown", Says: "Unknown tagged fields in header and body are skipped.", Refs: []string{"KIP-482"}, Run: unknownTags},
-	{ID: "protocol.pipelined", Says: "The broker answers pipelined requests in their order.", Refs: []string{"kafka-python"}, Run: pipelinedRequests},
-	{ID: "protocol.slow-writer", Says: "A request may arrive in many small pieces.", Run: slowWriter},
+	{ID: "protocol.unsupported.version", Says: "The broker closes the connection for a version that it does not support.", Run: testUnsupportedVersion},
+	{ID: "protocol.unsupported.key", Says: "The broker closes the connection for an API key that does not exist.", Run: testUnsupportedAPIKey},
+	{ID: "protocol.frame.negative", Says: "A negative frame length closes the connection.", Run: expectDisconnectAfterSending(0xff, 0xff, 0xff, 0xff)},
+	{ID: "protocol.frame.empty", Says: "A frame length of 0 closes the connection.", Run: expectDisconnectAfterSending(0, 0, 0, 0)},
+	{ID: "protocol.frame.oversize", Says: "A frame larger than socket.request.max.bytes closes the connection.", Refs: []string{"KAFKA-7639", "case O13"}, Run: expectDisconnectAfterSending(0x7f, 0xff, 0xff, 0xff)},
+	{ID: "protocol.frame.short-header", Says: "A frame too short for its header closes the connection.", Run: expectDisconnectAfterSending(0, 0, 0, 4, 0, 3, 0, 1)},
+	{ID: "protocol.frame.client-id-length", Says: "A client id longer than its frame closes that connection and no other.", Refs: []string{"redpanda#28", "case O03"}, Run: testClientIDLongerThanFrame},
+	{ID: "protocol.frame.garbage-body", Says: "A body that cannot be decoded closes the connection.", Run: testMalformedRequestBody},
+	{ID: "protocol.frame.huge-array", Says: "An array length beyond the frame closes the connection.", Run: testArrayLongerThanFrame},
+	{ID: "protocol.frame.null-array", Says: "The broker closes the connection for a null array in a field that is not nullable.", Run: testRejectsNullForRequiredArray},
+	{ID: "protocol.client-id.null", Says: "The client id may be null.", Run: testNullClientID},
+	{ID: "protocol.tags.unknown", Says: "Unknown tagged fields in header and body are skipped.", Refs: []string{"KIP-482"}, Run: testSkipsUnknownTaggedFields},
+	{ID: "protocol.pipelined", Says: "The broker answers pipelined requests in their order.", Refs: []string{"kafka-python"}, Run: testPipelinedRequests},
+	{ID: "protocol.slow-writer", Says: "A request may arrive in many small pieces.", Run: testRequestSentInSmallPieces},
 }
 
-func unsupportedVersion(t *scenario.T) {
+func testUnsupportedVersion(t *scenario.T) {
 	for _, key := range []kmsg.Key{kmsg.Metadata, kmsg.Produce, kmsg.Fetch, kmsg.CreateTopics, kmsg.JoinGroup} {
 		c := t.Dial()
 		if err := c.SendRaw(minimalRequestFrame(key.Int16(), 99)); err != nil {
 			t.Fatalf("send: %v", err)
 		}
-		t.Closes(c)
+		t.RequireConnClosed(c)
 	}
 }
 
-func unsupportedKey(t *scenario.T) {
+func testUnsupportedAPIKey(t *scenario.T) {
 	for _, key := range []int16{-1, 4, 5, 6, 7, 1000, 32767} {
 		c := t.Dial()
 		if err := c.SendRaw(minimalRequestFrame(key, 0)); err != nil {
 			t.Fatalf("send: %v", err)
 		}
-		t.Closes(c)
+		t.RequireConnClosed(c)
 	}
 }
 
@@ -62,31 +62,31 @@ func minimalRequestFrame(key, version int16) []byte {
 	return append(b, make([]byte, 8)...)
 }
 
-func expectCloseAfterBytes(b ...byte) func(*scenario.T) {
+func expectDisconnectAfterSending(b ...byte) func(*scenario.T) {
 	return func(t *scenario.T) {
 		c := t.Dial()
 		if err := c.SendRaw(b); err != nil {
 			t.Fatalf("send: %v", err)
 		}
-		t.Closes(c)
-		t.OK("another connection", apiVersions(t, t.Dial(), 0).ErrorCode)
+		t.RequireConnClosed(c)
+		t.RequireNoErrorCode("another connection", requestAPIVersions(t, t.Dial(), 0).ErrorCode)
 	}
 }
 
-func bogusClientID(t *scenario.T) {
+func testClientIDLongerThanFrame(t *scenario.T) {
 	other := t.Dial()
-	t.OK("another connection", apiVersions(t, other, 0).ErrorCode)
+	t.RequireNoErrorCode("another connection", requestAPIVersions(t, other, 0).ErrorCode)
 	c := t.Dial()
 	if err := c.SendRaw([]byte{0, 0, 0, 12, 0, 3, 0, 1, 0, 0, 0, 1, 0x75, 0x30, 'a', 'b'}); err != nil {
 		t.Fatalf("send: %v", err)
 	}
-	t.Closes(c)
-	t.OK("the other connection is still open", apiVersions(t, other, 0).ErrorCode)
+	t.RequireConnClosed(c)
+	t.RequireNoErrorCode("the other connection is still open", requestAPIVersions(t, other, 0).ErrorCode)
 }
 
-func garbageBody(t *scenario.T) {
+func testMalformedRequestBody(t *scenario.T) {
 	for _, key := range []kmsg.Key{kmsg.Metadata, kmsg.CreateTopics, kmsg.OffsetCommit, kmsg.Fetch, kmsg.Produce} {
-		t.Part(key.Name())
+		t.SetFailurePrefix(key.Name())
 		c := t.Dial()
 		be := binary.BigEndian
 		body := slices.Repeat([]byte{0x7f}, 60)
@@ -98,22 +98,22 @@ func garbageBody(t *scenario.T) {
 		if err := c.SendRaw(append(b, body...)); err != nil {
 			t.Fatalf("send: %v", err)
 		}
-		t.Closes(c)
+		t.RequireConnClosed(c)
 	}
 }
 
-func hugeArray(t *scenario.T) {
+func testArrayLongerThanFrame(t *scenario.T) {
 	c := t.Dial()
 	// Metadata v1 with 2147483647 topics.
 	if err := c.SendRaw([]byte{0, 0, 0, 14, 0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff}); err != nil {
 		t.Fatalf("send: %v", err)
 	}
-	t.Closes(c)
+	t.RequireConnClosed(c)
 }
 
-func nullArray(t *scenario.T) {
+func testRejectsNullForRequiredArray(t *scenario.T) {
 	topics := kmsg.NewPtrMetadataRequest() // Here the list is nullable, and null stands for all topics.
-	scenario.Ask[*kmsg.MetadataResponse](t, 1, topics)
+	scenario.RoundTrip[*kmsg.MetadataResponse](t, 1, topics)
 	c := t.Dial()
 	// DeleteTopics v1 with null topics and timeout 0.
 	if err := c.SendRaw([]byte{0, 0, 0, 18, 0, 20, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0}); err != nil {
@@ -121,7 +121,7 @@ func nullArray(t *scenario.T) {
 	}
 	b, err := c.ReadFrame()
 	if err == nil && len(b) == 12 { // Correlation id, throttle time, no topics.
-		t.Deviates("null-array", "a null array in a field that is not nullable counts as empty")
+		t.ReportKnownDeviation("null-array", "a null array in a field that is not nullable counts as empty")
 		return
 	}
 	if !errors.Is(err, scenario.ErrClosed) {
@@ -129,7 +129,7 @@ func nullArray(t *scenario.T) {
 	}
 }
 
-func nullClientID(t *scenario.T) {
+func testNullClientID(t *scenario.T) {
 	c := t.Dial()
 	// Metadata v1 without topics, correlation id 9.
 	if err := c.SendRaw([]byte{0, 0, 0, 14, 0, 3, 0, 1, 0, 0, 0, 9, 0xff, 0xff, 0, 0, 0, 0}); err != nil {
@@ -139,10 +139,10 @@ func nullClientID(t *scenario.T) {
 	if err != nil {
 		t.Fatalf("%v", err)
 	}
-	scenario.Equal(t, "correlation id", binary.BigEndian.Uint32(b), 9)
+	scenario.RequireEqual(t, "correlation id", binary.BigEndian.Uint32(b), 9)
 }
 
-func unknownTags(t *scenario.T) {
+func testSkipsUnknownTaggedFields(t *scenario.T) {
 	c := t.Dial()
 	be := binary.BigEndian
 	b := []byte{0, 3, 0, 9, 0, 0, 0, 5, 0, 1, 'c'} // Metadata v9.
@@ -156,25 +156,25 @@ func unknownTags(t *scenario.T) {
 	if err != nil {
 		t.Fatalf("%v", err)
 	}
-	scenario.Equal(t, "correlation id", be.Uint32(got), 5)
+	scenario.RequireEqual(t, "correlation id", be.Uint32(got), 5)
 }
 
-func pipelinedRequests(t *scenario.T) {
+func testPipelinedRequests(t *scenario.T) {
 	c := t.Dial()
-	versions := t.Send(c, 0, kmsg.NewPtrApiVersionsRequest())
-	md := t.Send(c, 0, kmsg.NewPtrMetadataRequest())
-	scenario.Receive[*kmsg.ApiVersionsResponse](t, c, versions)
-	scenario.Receive[*kmsg.MetadataResponse](t, c, md)
+	versions := t.SendRequest(c, 0, kmsg.NewPtrApiVersionsRequest())
+	md := t.SendRequest(c, 0, kmsg.NewPtrMetadataRequest())
+	scenario.ReceiveResponse[*kmsg.ApiVersionsResponse](t, c, versions)
+	scenario.ReceiveResponse[*kmsg.MetadataResponse](t, c, md)
 }
 
-func slowWriter(t *scenario.T) {
+func testRequestSentInSmallPieces(t *scenario.T) {
 	c := t.Dial()
 	req := kmsg.NewPtrApiVersionsRequest()
-	for _, b := range c.Frame(req, 1) {
+	for _, b := range c.EncodeFrame(req, 1) {
 		if err := c.SendRaw([]byte{b}); err != nil {
 			t.Fatalf("send: %v", err)
 		}
-		t.Pause(time.Millisecond)
+		t.Sleep(time.Millisecond)
 	}
-	scenario.Receive[*kmsg.ApiVersionsResponse](t, c, scenario.Pending{Correlation: 1, Request: req})
+	scenario.ReceiveResponse[*kmsg.ApiVersionsResponse](t, c, scenario.PendingRequest{Correlation: 1, Request: req})
 }

@@ -9,14 +9,14 @@ import (
 
 // followerScenarios test what a broker answers for a partition that it does not lead.
 var followerScenarios = []scenario.Scenario{
-	{ID: "replication.follower.refuses", Says: "A follower and a broker without a replica return NOT_LEADER_OR_FOLLOWER for requests that need the leader.", Since: "2.6", Run: followerRefuses},
-	{ID: "replication.follower.acks-0", Says: "A follower closes the connection after a Produce with acks=0, so that the client refreshes its metadata.", Run: followerAcksZero},
-	{ID: "replication.follower.fetch", Says: "From version 11 a consumer can fetch from a follower, which has the same bytes as the leader.", Refs: []string{"KIP-392"}, Since: "2.4", Run: followerFetch},
-	{ID: "replication.follower.fetch-waits", Says: "A fetch that waits at a follower returns when a new record is committed.", Refs: []string{"KIP-392"}, Since: "3.4", Run: followerFetchWaits},
-	{ID: "replication.follower.acks-all", Says: "When a Produce with acks=all returns, every in-sync replica has the records.", Run: inCluster(followersHaveAckedRecords)},
-	{ID: "replication.follower.delete-records", Says: "When DeleteRecords returns, every follower has moved its log start.", Refs: []string{"KIP-107"}, Since: "2.4", Run: inCluster(followersApplyDeleteRecords)},
-	{ID: "replication.hint.produce", Says: "From version 10 a Produce to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: produceReturnsLeaderHint},
-	{ID: "replication.hint.fetch", Says: "From version 16 a Fetch with an old epoch or to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: fetchReturnsLeaderHint},
+	{ID: "replication.follower.refuses", Says: "A follower and a broker without a replica return NOT_LEADER_OR_FOLLOWER for requests that need the leader.", Since: "2.6", Run: testFollowerReturnsNotLeader},
+	{ID: "replication.follower.acks-0", Says: "A follower closes the connection after a Produce with acks=0, so that the client refreshes its metadata.", Run: testAcks0ProduceToFollower},
+	{ID: "replication.follower.fetch", Says: "From version 11 a consumer can fetch from a follower, which has the same bytes as the leader.", Refs: []string{"KIP-392"}, Since: "2.4", Run: testFetchFromFollower},
+	{ID: "replication.follower.fetch-waits", Says: "A fetch that waits at a follower returns when a new record is committed.", Refs: []string{"KIP-392"}, Since: "3.4", Run: testFetchFromFollowerWaitsForData},
+	{ID: "replication.follower.acks-all", Says: "When a Produce with acks=all returns, every in-sync replica has the records.", Run: onlyWithThreeBrokers(testFollowersHaveAckedRecords)},
+	{ID: "replication.follower.delete-records", Says: "When DeleteRecords returns, every follower has moved its log start.", Refs: []string{"KIP-107"}, Since: "2.4", Run: onlyWithThreeBrokers(testFollowersApplyDeleteRecords)},
+	{ID: "replication.hint.produce", Says: "From version 10 a Produce to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: testProduceReturnsLeaderHint},
+	{ID: "replication.hint.fetch", Says: "From version 16 a Fetch with an old epoch or to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: testFetchReturnsLeaderHint},
 }
 
 // createTopicLedBySecondBroker creates a topic with one record on a cluster of three brokers: the first broker
@@ -24,133 +24,137 @@ var followerScenarios = []scenario.Scenario{
 // go to the leader.
 func createTopicLedBySecondBroker(t *scenario.T) string {
 	a, b, c := requireThreeBrokers(t)
-	topic := t.Topic(1)
-	t.Reassign(topic, scenario.Assignment{0: {a, b}})
+	topic := t.NewTopic(1)
+	t.Reassign(topic, scenario.ReplicaAssignment{0: {a, b}})
 	moveLeadersTo(t, topic, b)
-	t.Append(topic, scenario.PlainBatch("a"))
-	t.On(c, func() { t.Until("the deletion of the third replica", func() bool { return !hasLog(t, topic) }) })
+	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	t.RunOnBroker(c, func() {
+		t.WaitUntil("the deletion of the third replica", func() bool { return !brokerHasPartitionLog(t, topic) })
+	})
 	return topic
 }
 
-func followerRefuses(t *scenario.T) {
+func testFollowerReturnsNotLeader(t *scenario.T) {
 	a, _, c := requireThreeBrokers(t)
 	topic, want := createTopicLedBySecondBroker(t), kerr.NotLeaderForPartition
 	for role, node := range map[string]int32{"a follower": a, "no replica": c} {
-		t.Use(node)
-		t.Each(kmsg.Produce, 3, 13, func(v int16) { t.Code(role, t.Produce(v, topic, scenario.PlainBatch("b").Bytes()).ErrorCode, want) })
-		t.Each(kmsg.Fetch, 4, 10, func(v int16) { t.Code(role, t.Fetch(v, topic, 0).ErrorCode, want) })
-		t.Each(kmsg.ListOffsets, 1, 10, func(v int16) { t.Code(role, t.ListOffset(v, topic, -1).ErrorCode, want) })
-		t.Each(kmsg.OffsetForLeaderEpoch, 2, 4, func(v int16) { t.Code(role, t.EndOfEpoch(v, topic, 0, -1, 0).ErrorCode, want) })
-		t.Each(kmsg.DeleteRecords, 0, 2, func(v int16) { t.Code(role, t.DeleteRecordsAt(v, topic, 0, 1).ErrorCode, want) })
+		t.UseBroker(node)
+		t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+			t.RequireErrorCode(role, t.Produce(v, topic, scenario.BatchOfValues("b").Bytes()).ErrorCode, want)
+		})
+		t.ForEachVersion(kmsg.Fetch, 4, 10, func(v int16) { t.RequireErrorCode(role, t.Fetch(v, topic, 0).ErrorCode, want) })
+		t.ForEachVersion(kmsg.ListOffsets, 1, 10, func(v int16) { t.RequireErrorCode(role, t.ListOffset(v, topic, -1).ErrorCode, want) })
+		t.ForEachVersion(kmsg.OffsetForLeaderEpoch, 2, 4, func(v int16) { t.RequireErrorCode(role, t.OffsetForLeaderEpoch(v, topic, 0, -1, 0).ErrorCode, want) })
+		t.ForEachVersion(kmsg.DeleteRecords, 0, 2, func(v int16) { t.RequireErrorCode(role, t.DeletePartitionRecords(v, topic, 0, 1).ErrorCode, want) })
 	}
 }
 
-func followerAcksZero(t *scenario.T) {
+func testAcks0ProduceToFollower(t *scenario.T) {
 	_, b, _ := requireThreeBrokers(t)
-	topic := t.Topic(1)
-	t.Use(b)
-	t.Send(t.Conn(), 7, produceRequest(t, 7, 0, topic, "a"))
-	t.Closes(t.Conn())
+	topic := t.NewTopic(1)
+	t.UseBroker(b)
+	t.SendRequest(t.Conn(), 7, produceRequest(t, 7, 0, topic, "a"))
+	t.RequireConnClosed(t.Conn())
 }
 
-func followerFetch(t *scenario.T) {
+func testFetchFromFollower(t *scenario.T) {
 	_, b, _ := requireThreeBrokers(t)
-	topic := t.Topic(1, "message.timestamp.type=LogAppendTime")
+	topic := t.NewTopic(1, "message.timestamp.type=LogAppendTime")
 	for codec := range int16(5) {
-		t.Append(topic, scenario.AtTimes(codec, 1, 2))
+		t.MustProduce(topic, scenario.BatchWithTimestamps(codec, 1, 2))
 	}
 	want := t.Fetch(11, topic, 0).RecordBatches
-	t.Use(b)
+	t.UseBroker(b)
 	waitForHighWatermark(t, topic, 10)
-	t.Each(kmsg.Fetch, 11, 18, func(v int16) {
+	t.ForEachVersion(kmsg.Fetch, 11, 18, func(v int16) {
 		got := t.Fetch(v, topic, 0)
-		t.OK("fetch", got.ErrorCode)
-		scenario.EqualLists(t, "bytes", got.RecordBatches, want)
-		scenario.Equal(t, "stable offset", got.LastStableOffset, 10)
-		t.Code("fetch beyond the end", t.Fetch(v, topic, 11).ErrorCode, kerr.OffsetOutOfRange)
+		t.RequireNoErrorCode("fetch", got.ErrorCode)
+		scenario.RequireEqualLists(t, "bytes", got.RecordBatches, want)
+		scenario.RequireEqual(t, "stable offset", got.LastStableOffset, 10)
+		t.RequireErrorCode("fetch beyond the end", t.Fetch(v, topic, 11).ErrorCode, kerr.OffsetOutOfRange)
 	})
 }
 
-// waitingFetch sends a Fetch request whose maximum wait exceeds the scenario's time limit. It
+// startLongPollFetch sends a Fetch request whose maximum wait exceeds the scenario's time limit. It
 // returns a function that reads the response.
-func waitingFetch(t *scenario.T, version int16, topic string, offset int64) func() kmsg.FetchResponseTopicPartition {
-	conn, req := t.Dial(), t.FetchRequest(version, topic, scenario.Fetching{Offset: offset})
+func startLongPollFetch(t *scenario.T, version int16, topic string, offset int64) func() kmsg.FetchResponseTopicPartition {
+	conn, req := t.Dial(), t.FetchRequest(version, topic, scenario.PartitionToFetch{Offset: offset})
 	req.MaxWaitMillis = 600_000
-	sent := t.Send(conn, version, req)
+	sent := t.SendRequest(conn, version, req)
 	return func() kmsg.FetchResponseTopicPartition {
-		return singleFetchPartition(t, scenario.Receive[*kmsg.FetchResponse](t, conn, sent))
+		return singleFetchPartition(t, scenario.ReceiveResponse[*kmsg.FetchResponse](t, conn, sent))
 	}
 }
 
-func followerFetchWaits(t *scenario.T) {
+func testFetchFromFollowerWaitsForData(t *scenario.T) {
 	a, b, _ := requireThreeBrokers(t)
-	topic := t.Topic(1)
-	t.Use(b)
+	topic := t.NewTopic(1)
+	t.UseBroker(b)
 	waitForHighWatermark(t, topic, 0)
-	receive := waitingFetch(t, 11, topic, 0)
-	t.Use(a)
-	t.Append(topic, scenario.PlainBatch("a"))
-	scenario.EqualLists(t, "values", scenario.Values(t.Records(receive().RecordBatches)), []string{"a"})
+	receive := startLongPollFetch(t, 11, topic, 0)
+	t.UseBroker(a)
+	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.DecodeRecords(receive().RecordBatches)), []string{"a"})
 }
 
-func followersHaveAckedRecords(t *scenario.T) {
-	topic := t.Topic(1, "min.insync.replicas=3")
+func testFollowersHaveAckedRecords(t *scenario.T) {
+	topic := t.NewTopic(1, "min.insync.replicas=3")
 	req := scenario.ListOffsetsRequest(topic, 0, -1, -1)
 	req.ReplicaID = -2 // Kafka's debugging replica id: even a follower returns its log end offset.
 	for range 10 {
-		end := t.Append(topic, scenario.PlainBatch("a")) + 1
-		for _, node := range t.Replicas() {
-			t.On(node, func() {
-				got := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.ListOffsetsResponse](t, 4, req).Topics).Partitions)
-				t.OK("ListOffsets on broker "+t.NodeName(), got.ErrorCode)
-				scenario.Equal(t, "log end on broker "+t.NodeName(), got.Offset, end)
+		end := t.MustProduce(topic, scenario.BatchOfValues("a")) + 1
+		for _, node := range t.DefaultReplicas() {
+			t.RunOnBroker(node, func() {
+				got := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, 4, req).Topics).Partitions)
+				t.RequireNoErrorCode("ListOffsets on broker "+t.NodeIDString(), got.ErrorCode)
+				scenario.RequireEqual(t, "log end on broker "+t.NodeIDString(), got.Offset, end)
 			})
 		}
 	}
 }
 
-func followersApplyDeleteRecords(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("a", "b", "c"))
+func testFollowersApplyDeleteRecords(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("a", "b", "c"))
 	got := t.DeleteRecords(topic, 2)
-	t.OK("delete records", got.ErrorCode)
-	scenario.Equal(t, "low watermark", got.LowWatermark, 2)
-	for _, node := range t.Replicas() {
-		t.Use(node)
-		t.Code("fetch from broker "+t.NodeName(), t.Fetch(11, topic, 1).ErrorCode, kerr.OffsetOutOfRange)
-		scenario.Equal(t, "log start on broker "+t.NodeName(), t.Fetch(11, topic, 2).LogStartOffset, 2)
+	t.RequireNoErrorCode("delete records", got.ErrorCode)
+	scenario.RequireEqual(t, "low watermark", got.LowWatermark, 2)
+	for _, node := range t.DefaultReplicas() {
+		t.UseBroker(node)
+		t.RequireErrorCode("fetch from broker "+t.NodeIDString(), t.Fetch(11, topic, 1).ErrorCode, kerr.OffsetOutOfRange)
+		scenario.RequireEqual(t, "log start on broker "+t.NodeIDString(), t.Fetch(11, topic, 2).LogStartOffset, 2)
 	}
 }
 
-func produceReturnsLeaderHint(t *scenario.T) {
+func testProduceReturnsLeaderHint(t *scenario.T) {
 	a, b, c := requireThreeBrokers(t)
 	topic := createTopicLedBySecondBroker(t)
-	leader, epoch := t.Broker(), partitionOf(t, topic).LeaderEpoch
+	leader, epoch := t.BrokerMetadata(), singlePartitionMetadata(t, topic).LeaderEpoch
 	for role, node := range map[string]int32{"a follower": a, "no replica": c} {
-		t.Use(node)
-		t.Each(kmsg.Produce, 10, 13, func(v int16) {
-			resp := scenario.Ask[*kmsg.ProduceResponse](t, v, produceRequest(t, v, -1, topic, "b"))
+		t.UseBroker(node)
+		t.ForEachVersion(kmsg.Produce, 10, 13, func(v int16) {
+			resp := scenario.RoundTrip[*kmsg.ProduceResponse](t, v, produceRequest(t, v, -1, topic, "b"))
 			hint := singleProducePartition(t, resp).CurrentLeader
-			scenario.Equal(t, role+": leader and epoch", [2]int32{hint.LeaderID, hint.LeaderEpoch}, [2]int32{b, epoch})
-			scenario.Equal(t, role+": address", scenario.Plain(kmsg.MetadataResponseBroker(scenario.One(t, "brokers", resp.Brokers))), scenario.Plain(leader))
+			scenario.RequireEqual(t, role+": leader and epoch", [2]int32{hint.LeaderID, hint.LeaderEpoch}, [2]int32{b, epoch})
+			scenario.RequireEqual(t, role+": address", scenario.FormatValue(kmsg.MetadataResponseBroker(scenario.RequireSingle(t, "brokers", resp.Brokers))), scenario.FormatValue(leader))
 		})
 	}
 }
 
-func fetchReturnsLeaderHint(t *scenario.T) {
+func testFetchReturnsLeaderHint(t *scenario.T) {
 	a, b, c := requireThreeBrokers(t)
 	topic := createTopicLedBySecondBroker(t)
-	leader, epoch := t.Broker(), partitionOf(t, topic).LeaderEpoch
+	leader, epoch := t.BrokerMetadata(), singlePartitionMetadata(t, topic).LeaderEpoch
 	for node, want := range map[int32]*kerr.Error{a: kerr.FencedLeaderEpoch, b: kerr.FencedLeaderEpoch, c: kerr.NotLeaderForPartition} {
-		t.Use(node)
-		t.Each(kmsg.Fetch, 16, 18, func(v int16) {
-			req := t.FetchRequest(v, topic, scenario.Fetching{})
+		t.UseBroker(node)
+		t.ForEachVersion(kmsg.Fetch, 16, 18, func(v int16) {
+			req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
 			req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch - 1
-			resp := scenario.Ask[*kmsg.FetchResponse](t, v, req)
+			resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, req)
 			got := singleFetchPartition(t, resp)
-			t.Code("fetch from broker "+t.NodeName(), got.ErrorCode, want)
-			scenario.Equal(t, "leader and epoch", [2]int32{got.CurrentLeader.LeaderID, got.CurrentLeader.LeaderEpoch}, [2]int32{b, epoch})
-			scenario.Equal(t, "address", scenario.Plain(kmsg.MetadataResponseBroker(scenario.One(t, "brokers", resp.Brokers))), scenario.Plain(leader))
+			t.RequireErrorCode("fetch from broker "+t.NodeIDString(), got.ErrorCode, want)
+			scenario.RequireEqual(t, "leader and epoch", [2]int32{got.CurrentLeader.LeaderID, got.CurrentLeader.LeaderEpoch}, [2]int32{b, epoch})
+			scenario.RequireEqual(t, "address", scenario.FormatValue(kmsg.MetadataResponseBroker(scenario.RequireSingle(t, "brokers", resp.Brokers))), scenario.FormatValue(leader))
 		})
 	}
 }

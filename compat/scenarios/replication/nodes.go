@@ -12,16 +12,16 @@ import (
 // requireThreeBrokers returns the node ids of the broker under test and of the two brokers that are
 // followers for its topics. The scenario does not apply if there are fewer than three brokers.
 func requireThreeBrokers(t *scenario.T) (a, b, c int32) {
-	nodes := t.Replicas()
+	nodes := t.DefaultReplicas()
 	if len(nodes) < 3 {
-		t.NotApplicable("the cluster has fewer than three brokers")
+		t.SkipNotApplicable("the cluster has fewer than three brokers")
 	}
 	return nodes[0], nodes[1], nodes[2]
 }
 
-// inCluster wraps a scenario function so that it runs only if the cluster has at least three
+// onlyWithThreeBrokers wraps a scenario function so that it runs only if the cluster has at least three
 // brokers.
-func inCluster(run func(*scenario.T)) func(*scenario.T) {
+func onlyWithThreeBrokers(run func(*scenario.T)) func(*scenario.T) {
 	return func(t *scenario.T) {
 		requireThreeBrokers(t)
 		run(t)
@@ -32,44 +32,44 @@ func inCluster(run func(*scenario.T)) func(*scenario.T) {
 // subsequent requests to that broker.
 func moveLeadersTo(t *scenario.T, topic string, node int32) {
 	t.MoveLeaders(topic, node)
-	t.Use(node)
+	t.UseBroker(node)
 }
 
-// partitionOf returns the metadata of a topic's only partition.
-func partitionOf(t *scenario.T, topic string) kmsg.MetadataResponseTopicPartition {
-	return scenario.One(t, "partitions of "+topic, t.Partitions(topic))
+// singlePartitionMetadata returns the metadata of a topic's only partition.
+func singlePartitionMetadata(t *scenario.T, topic string) kmsg.MetadataResponseTopicPartition {
+	return scenario.RequireSingle(t, "partitions of "+topic, t.PartitionMetadata(topic))
 }
 
-// sameNodes fails the scenario unless both lists have the same nodes in any order.
-func sameNodes(t *scenario.T, what string, got []int32, want ...int32) {
-	scenario.EqualLists(t, what, slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want)))
+// checkSameNodeIDs fails the scenario unless both lists have the same nodes in any order.
+func checkSameNodeIDs(t *scenario.T, what string, got []int32, want ...int32) {
+	scenario.RequireEqualLists(t, what, slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want)))
 }
 
 // waitForHighWatermark waits until the broker's replica has this high watermark.
 func waitForHighWatermark(t *scenario.T, topic string, hw int64) {
-	t.Until(fmt.Sprintf("high watermark %d on broker %d", hw, t.Node()), func() bool {
+	t.WaitUntil(fmt.Sprintf("high watermark %d on broker %d", hw, t.NodeID()), func() bool {
 		got := t.Fetch(11, topic, hw)
 		return got.ErrorCode == 0 && got.HighWatermark == hw
 	})
 }
 
 func singleFetchPartition(t *scenario.T, resp *kmsg.FetchResponse) kmsg.FetchResponseTopicPartition {
-	return scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions)
+	return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
 }
 
 func singleProducePartition(t *scenario.T, resp *kmsg.ProduceResponse) kmsg.ProduceResponseTopicPartition {
-	return scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions)
+	return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
 }
 
 // produceRequest returns a request with one record for partition 0.
 func produceRequest(t *scenario.T, version, acks int16, topic, value string) *kmsg.ProduceRequest {
-	return t.ProduceRequest(version, acks, topic, scenario.Portion{Records: scenario.PlainBatch(value).Bytes()})
+	return t.ProduceRequest(version, acks, topic, scenario.PartitionData{Records: scenario.BatchOfValues(value).Bytes()})
 }
 
 // describePartition returns what DescribeTopicPartitions says about a topic's only partition.
 func describePartition(t *scenario.T, topic string) kmsg.DescribeTopicPartitionsResponseTopicPartition {
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	req.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: topic}}
-	resp := scenario.Ask[*kmsg.DescribeTopicPartitionsResponse](t, 0, req)
-	return scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions)
+	resp := scenario.RoundTrip[*kmsg.DescribeTopicPartitionsResponse](t, 0, req)
+	return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
 }

@@ -12,10 +12,10 @@ import (
 
 // outageScenarios test a cluster while one broker is stopped.
 var outageScenarios = []scenario.Scenario{
-	outageScenario("replication.outage.failover", "When the leader stops, the next in-sync replica leads with all records; the old leader catches up after its start.", failover),
-	outageScenario("replication.outage.min-isr", "Below min.insync.replicas a leader rejects acks=all, and records with acks=1 stay invisible until the ISR has grown.", belowMinISR),
-	outageScenario("replication.outage.offline", "A stopped broker is fenced, and a partition without another replica has no leader until the broker is back.", partitionGoesOffline),
-	outageScenario("replication.outage.reassign", "A reassignment to a stopped broker is listed until it is cancelled or the broker has caught up.", reassignToStopped),
+	outageScenario("replication.outage.failover", "When the leader stops, the next in-sync replica leads with all records; the old leader catches up after its start.", testLeaderFailover),
+	outageScenario("replication.outage.min-isr", "Below min.insync.replicas a leader rejects acks=all, and records with acks=1 stay invisible until the ISR has grown.", testPartitionBelowMinISR),
+	outageScenario("replication.outage.offline", "A stopped broker is fenced, and a partition without another replica has no leader until the broker is back.", testPartitionGoesOffline),
+	outageScenario("replication.outage.reassign", "A reassignment to a stopped broker is listed until it is cancelled or the broker has caught up.", testReassignToStoppedBroker),
 }
 
 func outageScenario(id, says string, run func(*scenario.T)) scenario.Scenario {
@@ -26,109 +26,109 @@ func outageScenario(id, says string, run func(*scenario.T)) scenario.Scenario {
 // to the second broker.
 func withFirstBrokerStopped(t *scenario.T, f func()) {
 	_, b, _ := requireThreeBrokers(t)
-	t.Use(b)
-	t.WhileStopped(func() {
-		t.Until("the fencing of the stopped broker", func() bool {
-			return len(scenario.Ask[*kmsg.MetadataResponse](t, 9, scenario.MetadataRequest()).Brokers) == len(t.Brokers())-1
+	t.UseBroker(b)
+	t.RunWhileBrokerStopped(func() {
+		t.WaitUntil("the fencing of the stopped broker", func() bool {
+			return len(scenario.RoundTrip[*kmsg.MetadataResponse](t, 9, scenario.MetadataRequest()).Brokers) == len(t.Brokers())-1
 		})
 		f()
 	})
 }
 
-func failover(t *scenario.T) {
+func testLeaderFailover(t *scenario.T) {
 	a, b, c := requireThreeBrokers(t)
-	topic := t.Topic(1, "min.insync.replicas=2")
-	t.Append(topic, scenario.PlainBatch("before"))
+	topic := t.NewTopic(1, "min.insync.replicas=2")
+	t.MustProduce(topic, scenario.BatchOfValues("before"))
 	withFirstBrokerStopped(t, func() {
-		p := partitionOf(t, topic)
-		scenario.Equal(t, "leader", p.Leader, b)
-		sameNodes(t, "in sync", p.ISR, b, c)
-		sameNodes(t, "offline", p.OfflineReplicas, a)
-		sameNodes(t, "offline in DescribeTopicPartitions", describePartition(t, topic).OfflineReplicas, a)
-		t.Code("elect the stopped broker", t.ElectPreferred(topic, 0), kerr.PreferredLeaderNotAvailable)
-		waitToLead(t, topic)
-		t.Append(topic, scenario.PlainBatch("during"))
+		p := singlePartitionMetadata(t, topic)
+		scenario.RequireEqual(t, "leader", p.Leader, b)
+		checkSameNodeIDs(t, "in sync", p.ISR, b, c)
+		checkSameNodeIDs(t, "offline", p.OfflineReplicas, a)
+		checkSameNodeIDs(t, "offline in DescribeTopicPartitions", describePartition(t, topic).OfflineReplicas, a)
+		t.RequireErrorCode("elect the stopped broker", t.ElectPreferredLeader(topic, 0), kerr.PreferredLeaderNotAvailable)
+		waitUntilLeader(t, topic)
+		t.MustProduce(topic, scenario.BatchOfValues("during"))
 	})
 	moveLeadersTo(t, topic, a)
-	scenario.EqualLists(t, "values", scenario.Values(t.Read(topic, 0)), []string{"before", "during"})
+	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"before", "during"})
 }
 
-func belowMinISR(t *scenario.T) {
+func testPartitionBelowMinISR(t *scenario.T) {
 	_, b, _ := requireThreeBrokers(t)
-	topic := t.Topic(1, "min.insync.replicas=3")
-	t.Append(topic, scenario.PlainBatch("before"))
+	topic := t.NewTopic(1, "min.insync.replicas=3")
+	t.MustProduce(topic, scenario.BatchOfValues("before"))
 	withFirstBrokerStopped(t, func() {
-		scenario.Equal(t, "leader", partitionOf(t, topic).Leader, b)
-		waitToLead(t, topic)
-		t.Each(kmsg.Produce, 3, 13, func(v int16) {
-			t.Code("acks=all", t.Produce(v, topic, scenario.PlainBatch("rejected").Bytes()).ErrorCode, kerr.NotEnoughReplicas)
+		scenario.RequireEqual(t, "leader", singlePartitionMetadata(t, topic).Leader, b)
+		waitUntilLeader(t, topic)
+		t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+			t.RequireErrorCode("acks=all", t.Produce(v, topic, scenario.BatchOfValues("rejected").Bytes()).ErrorCode, kerr.NotEnoughReplicas)
 		})
-		t.OK("acks=1", singleProducePartition(t, scenario.Ask[*kmsg.ProduceResponse](t, 9, produceRequest(t, 9, 1, topic, "during"))).ErrorCode)
-		req := t.FetchRequest(11, topic, scenario.Fetching{Offset: 1})
+		t.RequireNoErrorCode("acks=1", singleProducePartition(t, scenario.RoundTrip[*kmsg.ProduceResponse](t, 9, produceRequest(t, 9, 1, topic, "during"))).ErrorCode)
+		req := t.FetchRequest(11, topic, scenario.PartitionToFetch{Offset: 1})
 		req.MaxWaitMillis = 500
-		scenario.Equal(t, "visible bytes", len(singleFetchPartition(t, scenario.Ask[*kmsg.FetchResponse](t, 11, req)).RecordBatches), 0)
+		scenario.RequireEqual(t, "visible bytes", len(singleFetchPartition(t, scenario.RoundTrip[*kmsg.FetchResponse](t, 11, req)).RecordBatches), 0)
 	})
 	waitForHighWatermark(t, topic, 2)
-	scenario.EqualLists(t, "values", scenario.Values(t.Read(topic, 0)), []string{"before", "during"})
+	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"before", "during"})
 }
 
-// waitToLead waits until the broker serves requests as the partition leader. This may happen
+// waitUntilLeader waits until the broker serves requests as the partition leader. This may happen
 // later than its metadata shows it as the leader.
-func waitToLead(t *scenario.T, topic string) {
-	t.Until("the new leader", func() bool { return t.ListOffset(5, topic, -2).ErrorCode == 0 })
+func waitUntilLeader(t *scenario.T, topic string) {
+	t.WaitUntil("the new leader", func() bool { return t.ListOffset(5, topic, -2).ErrorCode == 0 })
 }
 
-func partitionGoesOffline(t *scenario.T) {
+func testPartitionGoesOffline(t *scenario.T) {
 	a, _, _ := requireThreeBrokers(t)
-	topic := t.Topic(1)
-	t.Reassign(topic, scenario.Assignment{0: {a}})
-	t.Append(topic, scenario.PlainBatch("a"))
+	topic := t.NewTopic(1)
+	t.Reassign(topic, scenario.ReplicaAssignment{0: {a}})
+	t.MustProduce(topic, scenario.BatchOfValues("a"))
 	withFirstBrokerStopped(t, func() {
-		p := partitionOf(t, topic)
-		t.Code("partition", p.ErrorCode, kerr.LeaderNotAvailable)
-		scenario.Equal(t, "leader", p.Leader, -1)
-		sameNodes(t, "offline", p.OfflineReplicas, a)
-		t.Code("produce", t.Produce(9, topic, scenario.PlainBatch("b").Bytes()).ErrorCode, kerr.NotLeaderForPartition)
+		p := singlePartitionMetadata(t, topic)
+		t.RequireErrorCode("partition", p.ErrorCode, kerr.LeaderNotAvailable)
+		scenario.RequireEqual(t, "leader", p.Leader, -1)
+		checkSameNodeIDs(t, "offline", p.OfflineReplicas, a)
+		t.RequireErrorCode("produce", t.Produce(9, topic, scenario.BatchOfValues("b").Bytes()).ErrorCode, kerr.NotLeaderForPartition)
 		req := kmsg.NewPtrDescribeClusterRequest()
-		scenario.Equal(t, "brokers", len(scenario.Ask[*kmsg.DescribeClusterResponse](t, 2, req).Brokers), len(t.Brokers())-1)
+		scenario.RequireEqual(t, "brokers", len(scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, 2, req).Brokers), len(t.Brokers())-1)
 		req.IncludeFencedBrokers = true
-		all := scenario.Ask[*kmsg.DescribeClusterResponse](t, 2, req).Brokers
-		scenario.Equal(t, "brokers with the fenced one", len(all), len(t.Brokers()))
+		all := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, 2, req).Brokers
+		scenario.RequireEqual(t, "brokers with the fenced one", len(all), len(t.Brokers()))
 		for _, b := range all {
-			scenario.Equal(t, fmt.Sprintf("broker %d is fenced", b.NodeID), b.IsFenced, b.NodeID == a)
+			scenario.RequireEqual(t, fmt.Sprintf("broker %d is fenced", b.NodeID), b.IsFenced, b.NodeID == a)
 		}
 		everywhere := createReplicatedTopic(t, 1, len(all))
-		t.OK("create a topic with a replica on the fenced broker", everywhere.ErrorCode)
-		scenario.Equal(t, "its in-sync replicas", len(partitionOf(t, everywhere.Topic).ISR), len(all)-1)
+		t.RequireNoErrorCode("create a topic with a replica on the fenced broker", everywhere.ErrorCode)
+		scenario.RequireEqual(t, "its in-sync replicas", len(singlePartitionMetadata(t, everywhere.Topic).ISR), len(all)-1)
 	})
-	t.Use(a)
-	waitToLead(t, topic)
-	scenario.EqualLists(t, "values", scenario.Values(t.Read(topic, 0)), []string{"a"})
+	t.UseBroker(a)
+	waitUntilLeader(t, topic)
+	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"a"})
 }
 
-func reassignToStopped(t *scenario.T) {
+func testReassignToStoppedBroker(t *scenario.T) {
 	a, b, c := requireThreeBrokers(t)
-	topic := t.Topic(1)
-	t.Append(topic, scenario.PlainBatch("a"))
-	t.Reassign(topic, scenario.Assignment{0: {b, c}})
+	topic := t.NewTopic(1)
+	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	t.Reassign(topic, scenario.ReplicaAssignment{0: {b, c}})
 	running := func() []kmsg.ListPartitionReassignmentsResponseTopic {
 		req := kmsg.NewPtrListPartitionReassignmentsRequest()
 		req.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: topic, Partitions: []int32{0}}}
-		return scenario.Ask[*kmsg.ListPartitionReassignmentsResponse](t, 0, req).Topics
+		return scenario.RoundTrip[*kmsg.ListPartitionReassignmentsResponse](t, 0, req).Topics
 	}
 	withFirstBrokerStopped(t, func() {
-		t.StartReassignment(topic, scenario.Assignment{0: {b, a}})
-		p := scenario.One(t, "partitions", scenario.One(t, "topics", running()).Partitions)
-		scenario.EqualLists(t, "replicas", p.Replicas, []int32{b, a, c})
-		sameNodes(t, "adding", p.AddingReplicas, a)
-		sameNodes(t, "removing", p.RemovingReplicas, c)
-		t.StartReassignment(topic, scenario.Assignment{0: nil})
-		scenario.Equal(t, "reassignments after the cancellation", len(running()), 0)
-		sameNodes(t, "replicas after the cancellation", partitionOf(t, topic).Replicas, b, c)
-		t.StartReassignment(topic, scenario.Assignment{0: {b, a}})
+		t.StartReassignment(topic, scenario.ReplicaAssignment{0: {b, a}})
+		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", running()).Partitions)
+		scenario.RequireEqualLists(t, "replicas", p.Replicas, []int32{b, a, c})
+		checkSameNodeIDs(t, "adding", p.AddingReplicas, a)
+		checkSameNodeIDs(t, "removing", p.RemovingReplicas, c)
+		t.StartReassignment(topic, scenario.ReplicaAssignment{0: nil})
+		scenario.RequireEqual(t, "reassignments after the cancellation", len(running()), 0)
+		checkSameNodeIDs(t, "replicas after the cancellation", singlePartitionMetadata(t, topic).Replicas, b, c)
+		t.StartReassignment(topic, scenario.ReplicaAssignment{0: {b, a}})
 	})
-	t.Until("the end of the reassignment", func() bool { return slices.Equal(partitionOf(t, topic).Replicas, []int32{b, a}) })
-	scenario.Equal(t, "reassignments at the end", len(running()), 0)
+	t.WaitUntil("the end of the reassignment", func() bool { return slices.Equal(singlePartitionMetadata(t, topic).Replicas, []int32{b, a}) })
+	scenario.RequireEqual(t, "reassignments at the end", len(running()), 0)
 	moveLeadersTo(t, topic, a)
-	scenario.EqualLists(t, "values", scenario.Values(t.Read(topic, 0)), []string{"a"})
+	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"a"})
 }

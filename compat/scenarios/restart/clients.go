@@ -16,12 +16,12 @@ import (
 
 // clientsScenarios test clients that work while the broker restarts.
 var clientsScenarios = []scenario.Scenario{
-	{ID: "restart.franz-go", Says: "While the broker restarts, an idempotent producer of franz-go writes each record once and in order, and a group reads all of them.", Restarts: true, Run: franzSurvivesBrokerRestart},
-	{ID: "restart.sarama", Says: "While the broker restarts, an idempotent producer of sarama writes each record once and in order, and a group reads all of them.", Restarts: true, Run: saramaSurvivesBrokerRestart},
+	{ID: "restart.franz-go", Says: "While the broker restarts, an idempotent producer of franz-go writes each record once and in order, and a group reads all of them.", Restarts: true, Run: testFranzGoSurvivesBrokerRestart},
+	{ID: "restart.sarama", Says: "While the broker restarts, an idempotent producer of sarama writes each record once and in order, and a group reads all of them.", Restarts: true, Run: testSaramaSurvivesBrokerRestart},
 }
 
-// writer produces consecutive numbers to partition 0 in the background until it is stopped.
-type writer struct {
+// backgroundProducer produces consecutive numbers to partition 0 in the background until it is stopped.
+type backgroundProducer struct {
 	t     *scenario.T
 	topic string
 	halt  func()
@@ -30,9 +30,9 @@ type writer struct {
 	err   error // The error that stopped the writer, or nil after halt. Valid after done is closed.
 }
 
-func newWriter(t *scenario.T, topic string, write func(value string) error) *writer {
+func startBackgroundProducer(t *scenario.T, topic string, write func(value string) error) *backgroundProducer {
 	ctx, cancel := context.WithCancel(t.Context())
-	w := &writer{t: t, topic: topic, halt: cancel, done: make(chan struct{})}
+	w := &backgroundProducer{t: t, topic: topic, halt: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(w.done)
 		for ctx.Err() == nil && w.err == nil {
@@ -46,16 +46,16 @@ func newWriter(t *scenario.T, topic string, write func(value string) error) *wri
 }
 
 // stop stops the writer and returns how many records it has produced.
-func (w *writer) stop() int {
+func (w *backgroundProducer) stop() int {
 	w.halt()
 	<-w.done
 	return w.n
 }
 
-// waitForMore waits until the writer has produced n more records.
-func (w *writer) waitForMore(n int64) {
+// waitForMoreRecords waits until the writer has produced n more records.
+func (w *backgroundProducer) waitForMoreRecords(n int64) {
 	n += w.t.EndOffset(w.topic)
-	w.t.Until(fmt.Sprint(n, " records"), func() bool {
+	w.t.WaitUntil(fmt.Sprint(n, " records"), func() bool {
 		select {
 		case <-w.done:
 			w.t.Fatalf("record %d: %v", w.n, w.err)
@@ -65,10 +65,10 @@ func (w *writer) waitForMore(n int64) {
 	})
 }
 
-// readAll returns the values of all records in partition 0.
-func readAll(t *scenario.T, topic string) (all []string) {
+// readAllRecordValues returns the values of all records in partition 0.
+func readAllRecordValues(t *scenario.T, topic string) (all []string) {
 	for end := t.EndOffset(topic); int64(len(all)) < end; {
-		got := scenario.Values(t.Read(topic, int64(len(all))))
+		got := scenario.RecordValues(t.ReadRecords(topic, int64(len(all))))
 		if len(got) == 0 {
 			t.Fatalf("nothing at offset %d of %d", len(all), end)
 		}
@@ -77,62 +77,62 @@ func readAll(t *scenario.T, topic string) (all []string) {
 	return all
 }
 
-func franzSurvivesBrokerRestart(t *scenario.T) {
-	topic, group := t.Topic(1), t.Group()
-	producer := client.Franz(t)
-	reader := client.Franz(t, new(client.Holding).Opts(group, topic)...)
+func testFranzGoSurvivesBrokerRestart(t *scenario.T) {
+	topic, group := t.NewTopic(1), t.NewGroupID()
+	producer := client.NewFranzGo(t)
+	reader := client.NewFranzGo(t, new(client.AssignmentTracker).ClientOptions(group, topic)...)
 	ctx := t.Context() // Capture it now: cleanup replaces t's context while the writer may still run.
-	w := newWriter(t, topic, func(value string) error {
+	w := startBackgroundProducer(t, topic, func(value string) error {
 		return producer.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr()
 	})
-	w.waitForMore(100)
-	before := client.FranzReads(t, reader, 50)
+	w.waitForMoreRecords(100)
+	before := client.FranzPollRecords(t, reader, 50)
 	if err := reader.CommitUncommittedOffsets(t.Context()); err != nil {
 		t.Fatalf("commit: %v", err)
 	}
-	t.Restart()
+	t.RestartBroker()
 	t.WaitForPartitions(topic, 1)
-	w.waitForMore(100)
+	w.waitForMoreRecords(100)
 	n := w.stop()
-	scenario.EqualLists(t, "what was written", readAll(t, topic), client.NumbersFrom(0, n))
-	got := client.FranzValues(before)
+	scenario.RequireEqualLists(t, "what was written", readAllRecordValues(t, topic), client.ConsecutiveNumbers(0, n))
+	got := client.FranzRecordValues(before)
 	for len(got) < n { // A poll may return an error while the broker restarts.
-		got = append(got, client.FranzValues(client.FranzPollBriefly(t, reader))...)
+		got = append(got, client.FranzRecordValues(client.FranzPollBriefly(t, reader))...)
 		if t.Context().Err() != nil {
 			t.Fatalf("%d of %d records came", len(got), n)
 		}
 	}
-	scenario.EqualLists(t, "what was read", got, client.NumbersFrom(0, n))
+	scenario.RequireEqualLists(t, "what was read", got, client.ConsecutiveNumbers(0, n))
 	if err := reader.CommitUncommittedOffsets(t.Context()); err != nil {
 		t.Fatalf("commit after the restart: %v", err)
 	}
-	scenario.Equal(t, "committed", t.Committed(t.Newest(kmsg.OffsetFetch, 5), group, topic, 0).Offset, int64(n))
+	scenario.RequireEqual(t, "committed", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 5), group, topic, 0).Offset, int64(n))
 	reader.Close()
 }
 
-func saramaSurvivesBrokerRestart(t *scenario.T) {
-	s := &client.SaramaUser{T: t, Release: client.SaramaReleases[len(client.SaramaReleases)-1]}
-	topic, group := t.Topic(1), t.Group()
-	c := s.Config()
+func testSaramaSurvivesBrokerRestart(t *scenario.T) {
+	s := &client.SaramaFixture{T: t, Release: client.SaramaReleases[len(client.SaramaReleases)-1]}
+	topic, group := t.NewTopic(1), t.NewGroupID()
+	c := s.NewConfig()
 	c.Producer.Idempotent = true
 	c.Producer.Retry.Max, c.Producer.Retry.Backoff = 1000, 50*time.Millisecond
 	c.Metadata.Retry.Max = 1000 // Otherwise sarama gives up as soon as a partition has no leader.
-	producer := s.Producer(c)
-	w := newWriter(t, topic, func(value string) error {
+	producer := s.NewProducer(c)
+	w := startBackgroundProducer(t, topic, func(value string) error {
 		_, _, err := producer.SendMessage(&sarama.ProducerMessage{Topic: topic, Value: sarama.StringEncoder(value)})
 		return err
 	})
-	w.waitForMore(100)
-	reader := s.Member(group, topic)
-	before := s.Take(reader, 50)
+	w.waitForMoreRecords(100)
+	reader := s.NewGroupMember(group, topic)
+	before := s.ReadMemberRecords(reader, 50)
 	reader.Commit(before)
 	reader.Leave()
-	t.Restart()
+	t.RestartBroker()
 	t.WaitForPartitions(topic, 1)
-	w.waitForMore(100)
+	w.waitForMoreRecords(100)
 	n := w.stop()
-	scenario.EqualLists(t, "what was written", readAll(t, topic), client.NumbersFrom(0, n))
-	reader = s.Member(group, topic)
-	scenario.EqualLists(t, "what was read after the commit", client.SaramaValues(s.Take(reader, n-50)), client.NumbersFrom(50, n-50))
+	scenario.RequireEqualLists(t, "what was written", readAllRecordValues(t, topic), client.ConsecutiveNumbers(0, n))
+	reader = s.NewGroupMember(group, topic)
+	scenario.RequireEqualLists(t, "what was read after the commit", client.SaramaRecordValues(s.ReadMemberRecords(reader, n-50)), client.ConsecutiveNumbers(50, n-50))
 	reader.Leave()
 }

@@ -10,80 +10,80 @@ import (
 
 // groupsScenarios test groups after a restart.
 var groupsScenarios = []scenario.Scenario{
-	{ID: "restart.offsets", Says: "After a restart committed offsets and their metadata exist, and deleted ones do not.", Restarts: true, Run: restartOffsets},
-	{ID: "restart.group", Says: "After a restart the members of a classic group continue in the same generation with the same assignment.", Refs: []string{"KAFKA-8500"}, Restarts: true, Run: restartGroup},
-	{ID: "restart.consumer-group", Says: "After a restart the members of a consumer group continue in the same epoch with the same assignment.", Refs: []string{"KIP-848"}, Since: "4.0", Restarts: true, Run: restartConsumerGroup},
+	{ID: "restart.offsets", Says: "After a restart committed offsets and their metadata exist, and deleted ones do not.", Restarts: true, Run: testOffsetsSurviveRestart},
+	{ID: "restart.group", Says: "After a restart the members of a classic group continue in the same generation with the same assignment.", Refs: []string{"KAFKA-8500"}, Restarts: true, Run: testClassicGroupSurvivesRestart},
+	{ID: "restart.consumer-group", Says: "After a restart the members of a consumer group continue in the same epoch with the same assignment.", Refs: []string{"KIP-848"}, Since: "4.0", Restarts: true, Run: testConsumerGroupSurvivesRestart},
 }
 
-func restartOffsets(t *scenario.T) {
-	group, topic := t.Group(), t.Topic(3)
-	version := t.Newest(kmsg.OffsetCommit, 8)
+func testOffsetsSurviveRestart(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.NewTopic(3)
+	version := t.NewestVersion(kmsg.OffsetCommit, 8)
 	for partition, metadata := range []*string{new("what it means"), new(""), new("gone")} {
-		t.OK("commit", scenario.One(t, "partitions", t.Commit(version, group, topic, scenario.Committing{Partition: int32(partition), Offset: int64(10 + partition), Metadata: metadata})))
+		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.CommitOffsets(version, group, topic, scenario.OffsetToCommit{Partition: int32(partition), Offset: int64(10 + partition), Metadata: metadata})))
 	}
 	top, part := t.OffsetDelete(group, topic, 2)
-	t.OK("delete", top)
-	t.OK("delete", part)
-	t.Restart()
-	fetch := t.Newest(kmsg.OffsetFetch, 7)
-	t.Until("the coordinator", func() bool {
-		return !scenario.CoordinatorBusy(scenario.Ask[*kmsg.OffsetFetchResponse](t, fetch, t.OffsetFetchRequest(fetch, group, topic, 0)).ErrorCode)
+	t.RequireNoErrorCode("delete", top)
+	t.RequireNoErrorCode("delete", part)
+	t.RestartBroker()
+	fetch := t.NewestVersion(kmsg.OffsetFetch, 7)
+	t.WaitUntil("the coordinator", func() bool {
+		return !scenario.IsCoordinatorBusy(scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, fetch, t.OffsetFetchRequest(fetch, group, topic, 0)).ErrorCode)
 	})
 	for partition, want := range []string{"10 what it means", "11 ", "-1 "} {
-		got := t.Committed(fetch, group, topic, int32(partition))
-		scenario.Equal(t, fmt.Sprint("partition ", partition), fmt.Sprint(got.Offset, " ", *got.Metadata), want)
+		got := t.CommittedOffset(fetch, group, topic, int32(partition))
+		scenario.RequireEqual(t, fmt.Sprint("partition ", partition), fmt.Sprint(got.Offset, " ", *got.Metadata), want)
 	}
 }
 
-func restartGroup(t *scenario.T) {
-	group := t.Group()
-	leader, follower := t.SettledPair(group)
-	alone := t.Member(t.Group())
+func testClassicGroupSurvivesRestart(t *scenario.T) {
+	group := t.NewGroupID()
+	leader, follower := t.JoinAndSyncTwoMembers(group)
+	alone := t.NewClassicMember(t.NewGroupID())
 	alone.Instance = new("instance")
-	alone.Settle()
-	t.Restart()
-	for _, m := range []*scenario.Member{leader, follower, alone} {
+	alone.JoinAndSync()
+	t.RestartBroker()
+	for _, m := range []*scenario.ClassicMember{leader, follower, alone} {
 		m.Conn = t.Dial()
-		t.Until("the coordinator", func() bool { // While the coordinator loads, heartbeats return NONE.
-			return !scenario.CoordinatorBusy(t.DescribeGroup(t.Newest(kmsg.DescribeGroups, 5), m.Group).ErrorCode)
+		t.WaitUntil("the coordinator", func() bool { // While the coordinator loads, heartbeats return NONE.
+			return !scenario.IsCoordinatorBusy(t.DescribeGroup(t.NewestVersion(kmsg.DescribeGroups, 5), m.Group).ErrorCode)
 		})
-		t.OK("heartbeat", m.Beat())
+		t.RequireNoErrorCode("heartbeat", m.HeartbeatNewestVersion())
 	}
-	g := t.DescribeGroup(t.Newest(kmsg.DescribeGroups, 5), group)
-	scenario.Equal(t, "state", g.State, "Stable")
+	g := t.DescribeGroup(t.NewestVersion(kmsg.DescribeGroups, 5), group)
+	scenario.RequireEqual(t, "state", g.State, "Stable")
 	assigned := map[string]string{}
 	for _, m := range g.Members {
 		assigned[m.MemberID] = string(m.MemberAssignment)
 	}
-	scenario.Equal(t, "assignment of the leader", assigned[leader.ID], "for the leader")
-	scenario.Equal(t, "assignment of the follower", assigned[follower.ID], "for the follower")
-	scenario.Equal(t, "members", len(assigned), 2)
+	scenario.RequireEqual(t, "assignment of the leader", assigned[leader.ID], "for the leader")
+	scenario.RequireEqual(t, "assignment of the follower", assigned[follower.ID], "for the follower")
+	scenario.RequireEqual(t, "members", len(assigned), 2)
 
-	again := t.Member(alone.Group)
+	again := t.NewClassicMember(alone.Group)
 	again.Instance = alone.Instance
-	again.LeaveAtEnd()
+	again.LeaveOnCleanup()
 	again.Join()
-	scenario.Equal(t, "generation of the static member after it came back", again.Generation, alone.Generation)
-	scenario.Equal(t, "its assignment", string(again.Sync(nil).MemberAssignment), "assigned to "+alone.ID)
+	scenario.RequireEqual(t, "generation of the static member after it came back", again.Generation, alone.Generation)
+	scenario.RequireEqual(t, "its assignment", string(again.Sync(nil).MemberAssignment), "assigned to "+alone.ID)
 }
 
-func restartConsumerGroup(t *scenario.T) {
-	topic, group := t.Topic(4), t.Group()
-	a, b := t.ConsumerMember(group, "a", topic), t.ConsumerMember(group, "b", topic)
-	scenario.SettleAll(t, []*scenario.ConsumerMember{a}, 4)
-	scenario.SettleAll(t, []*scenario.ConsumerMember{a, b}, 2, 2)
-	epoch, had := a.Epoch, scenario.Plain(a.Has)
-	t.Restart()
+func testConsumerGroupSurvivesRestart(t *scenario.T) {
+	topic, group := t.NewTopic(4), t.NewGroupID()
+	a, b := t.NewConsumerMember(group, "a", topic), t.NewConsumerMember(group, "b", topic)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a}, 4)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a, b}, 2, 2)
+	epoch, had := a.Epoch, scenario.FormatValue(a.Has)
+	t.RestartBroker()
 	for _, m := range []*scenario.ConsumerMember{a, b} {
 		m.Conn = t.Dial()
 		var resp *kmsg.ConsumerGroupHeartbeatResponse
-		t.Until("the coordinator", func() bool { resp = m.TryBeat(nil); return !scenario.CoordinatorBusy(resp.ErrorCode) })
-		t.OK("heartbeat", resp.ErrorCode)
-		scenario.Equal(t, "epoch", resp.MemberEpoch, epoch)
+		t.WaitUntil("the coordinator", func() bool { resp = m.TryHeartbeat(nil); return !scenario.IsCoordinatorBusy(resp.ErrorCode) })
+		t.RequireNoErrorCode("heartbeat", resp.ErrorCode)
+		scenario.RequireEqual(t, "epoch", resp.MemberEpoch, epoch)
 	}
-	scenario.SettleAll(t, []*scenario.ConsumerMember{a, b}, 2, 2)
-	scenario.Equal(t, "partitions of the first member", scenario.Plain(a.Has), had)
-	g := t.DescribeConsumers(group)
-	scenario.Equal(t, "state", g.State, "Stable")
-	scenario.Equal(t, "epoch of the group", g.Epoch, epoch)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a, b}, 2, 2)
+	scenario.RequireEqual(t, "partitions of the first member", scenario.FormatValue(a.Has), had)
+	g := t.DescribeConsumerGroup(group)
+	scenario.RequireEqual(t, "state", g.State, "Stable")
+	scenario.RequireEqual(t, "epoch of the group", g.Epoch, epoch)
 }

@@ -13,30 +13,30 @@ import (
 
 // createScenarios test CreateTopics.
 var createScenarios = []scenario.Scenario{
-	{ID: "topics.create.versions", Says: "CreateTopics returns the partitions, replicas and configs from version 5, and the topic id from version 7.", Refs: []string{"KIP-525", "KIP-516", "redpanda@d94bf32c99", "case A13"}, Run: createVersions},
-	{ID: "topics.create.validate-only", Says: "CreateTopics with validate_only creates nothing and returns the same response as without it.", Refs: []string{"redpanda@d94bf32c99", "case A13"}, Run: createValidateOnly},
-	{ID: "topics.create.defaults", Says: "For -1 partitions or replicas CreateTopics uses the broker's defaults.", Refs: []string{"KIP-464", "kop#591", "case A05"}, Run: createDefaults},
-	{ID: "topics.create.assignment", Says: "CreateTopics uses a manual assignment.", Run: createAssignment},
-	{ID: "topics.create.assignment.invalid", Says: "CreateTopics returns INVALID_REPLICA_ASSIGNMENT for an assignment with gaps, without brokers or with unknown ones.", Refs: []string{"KAFKA-14129", "case A15"}, Run: createBadAssignment},
-	{ID: "topics.create.assignment.and-counts", Says: "CreateTopics returns INVALID_REQUEST for an assignment together with a number of partitions or replicas.", Run: createAssignmentAndCounts},
-	{ID: "topics.create.partial", Says: "An invalid topic in CreateTopics does not affect the others.", Run: createPartialFailure},
-	{ID: "topics.create.nothing", Says: "CreateTopics without topics returns no topics.", Run: createWithoutTopics},
-	{ID: "topics.create.whole-answer", Says: "In every version CreateTopics returns a result for each topic: id, partitions and configs, or a code and a message.", Refs: []string{"KIP-525"}, Run: checkCreateTopicsResponse},
+	{ID: "topics.create.versions", Says: "CreateTopics returns the partitions, replicas and configs from version 5, and the topic id from version 7.", Refs: []string{"KIP-525", "KIP-516", "redpanda@d94bf32c99", "case A13"}, Run: testCreateTopicsInAllVersions},
+	{ID: "topics.create.validate-only", Says: "CreateTopics with validate_only creates nothing and returns the same response as without it.", Refs: []string{"redpanda@d94bf32c99", "case A13"}, Run: testCreateValidateOnly},
+	{ID: "topics.create.defaults", Says: "For -1 partitions or replicas CreateTopics uses the broker's defaults.", Refs: []string{"KIP-464", "kop#591", "case A05"}, Run: testCreateUsesBrokerDefaults},
+	{ID: "topics.create.assignment", Says: "CreateTopics uses a manual assignment.", Run: testCreateWithManualAssignment},
+	{ID: "topics.create.assignment.invalid", Says: "CreateTopics returns INVALID_REPLICA_ASSIGNMENT for an assignment with gaps, without brokers or with unknown ones.", Refs: []string{"KAFKA-14129", "case A15"}, Run: testCreateWithInvalidAssignment},
+	{ID: "topics.create.assignment.and-counts", Says: "CreateTopics returns INVALID_REQUEST for an assignment together with a number of partitions or replicas.", Run: testCreateWithAssignmentAndCounts},
+	{ID: "topics.create.partial", Says: "An invalid topic in CreateTopics does not affect the others.", Run: testCreatePartialFailure},
+	{ID: "topics.create.nothing", Says: "CreateTopics without topics returns no topics.", Run: testCreateWithoutTopics},
+	{ID: "topics.create.whole-answer", Says: "In every version CreateTopics returns a result for each topic: id, partitions and configs, or a code and a message.", Refs: []string{"KIP-525"}, Run: testCreateTopicsResponseFields},
 }
 
-func createVersions(t *scenario.T) {
-	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
-		name := t.Name("t")
+func testCreateTopicsInAllVersions(t *scenario.T) {
+	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+		name := t.UniqueName("t")
 		got := t.TryCreateTopic(v, scenario.CreateTopicRequest(name, 3, "retention.ms=12345", "cleanup.policy=compact,delete"))
-		t.DeleteTopicAtEnd(name)
-		t.OK("create", got.ErrorCode)
+		t.DeleteTopicOnCleanup(name)
+		t.RequireNoErrorCode("create", got.ErrorCode)
 		if got.ErrorMessage != nil {
 			t.Fatalf("a success has the message %q", *got.ErrorMessage)
 		}
 		t.WaitForPartitions(name, 3)
 		checkCreatedTopicDetails(t, v, got, 3)
 		if v >= 7 {
-			scenario.Equal(t, "topic id", got.TopicID, t.TopicID(name))
+			scenario.RequireEqual(t, "topic id", got.TopicID, t.TopicID(name))
 		}
 	})
 }
@@ -47,17 +47,17 @@ func checkCreatedTopicDetails(t *scenario.T, v int16, got kmsg.CreateTopicsRespo
 	if v < 5 {
 		return
 	}
-	scenario.Equal(t, "partitions", got.NumPartitions, partitions)
-	scenario.Equal(t, "replication factor", got.ReplicationFactor, 1)
-	scenario.Equal(t, "config error", got.ConfigErrorCode, 0)
+	scenario.RequireEqual(t, "partitions", got.NumPartitions, partitions)
+	scenario.RequireEqual(t, "replication factor", got.ReplicationFactor, 1)
+	scenario.RequireEqual(t, "config error", got.ConfigErrorCode, 0)
 	seen := map[string]kmsg.CreateTopicsResponseTopicConfig{}
 	for _, c := range got.Configs {
 		seen[c.Name] = c
 	}
-	t.Text("retention.ms", seen["retention.ms"].Value, "12345")
-	scenario.Equal(t, "source of retention.ms", seen["retention.ms"].Source, int8(kmsg.ConfigSourceDynamicTopicConfig))
-	t.Text("segment.bytes", seen["segment.bytes"].Value, "1073741824")
-	scenario.Equal(t, "source of segment.bytes is not the topic", seen["segment.bytes"].Source != int8(kmsg.ConfigSourceDynamicTopicConfig), true)
+	t.RequireStringEqual("retention.ms", seen["retention.ms"].Value, "12345")
+	scenario.RequireEqual(t, "source of retention.ms", seen["retention.ms"].Source, int8(kmsg.ConfigSourceDynamicTopicConfig))
+	t.RequireStringEqual("segment.bytes", seen["segment.bytes"].Value, "1073741824")
+	scenario.RequireEqual(t, "source of segment.bytes is not the topic", seen["segment.bytes"].Source != int8(kmsg.ConfigSourceDynamicTopicConfig), true)
 	for _, name := range scenario.TopicSettings {
 		if _, ok := seen[name]; !ok {
 			t.Fatalf("the configs lack %s", name)
@@ -65,31 +65,31 @@ func checkCreatedTopicDetails(t *scenario.T, v int16, got kmsg.CreateTopicsRespo
 	}
 }
 
-func createValidateOnly(t *scenario.T) {
-	t.Each(kmsg.CreateTopics, 1, 7, func(v int16) {
-		name := t.Name("t")
+func testCreateValidateOnly(t *scenario.T) {
+	t.ForEachVersion(kmsg.CreateTopics, 1, 7, func(v int16) {
+		name := t.UniqueName("t")
 		req := scenario.CreateTopicRequest(name, 4, "retention.ms=12345")
 		req.ValidateOnly = true
 		got := t.TryCreateTopic(v, req)
-		t.OK("validate", got.ErrorCode)
+		t.RequireNoErrorCode("validate", got.ErrorCode)
 		checkCreatedTopicDetails(t, v, got, 4)
-		scenario.Equal(t, "the topic exists", t.TopicExists(name), false)
+		scenario.RequireEqual(t, "the topic exists", t.TopicExists(name), false)
 	})
 }
 
-func createDefaults(t *scenario.T) {
-	t.Each(kmsg.CreateTopics, 4, 7, func(v int16) {
-		name := t.Name("t")
+func testCreateUsesBrokerDefaults(t *scenario.T) {
+	t.ForEachVersion(kmsg.CreateTopics, 4, 7, func(v int16) {
+		name := t.UniqueName("t")
 		req := scenario.CreateTopicRequest(name, -1)
 		req.Topics[0].ReplicationFactor = -1
 		got := t.TryCreateTopic(v, req)
-		t.DeleteTopicAtEnd(name)
-		t.OK("create", got.ErrorCode)
-		want := t.Setting(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(t.Node())), "num.partitions")
-		t.Until("the topic", func() bool { return t.TopicExists(name) })
-		scenario.Equal(t, "partitions", strconv.Itoa(len(t.MetadataOf(t.Newest(kmsg.Metadata, 8), name).Partitions)), want)
+		t.DeleteTopicOnCleanup(name)
+		t.RequireNoErrorCode("create", got.ErrorCode)
+		want := t.ConfigValue(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(t.NodeID())), "num.partitions")
+		t.WaitUntil("the topic", func() bool { return t.TopicExists(name) })
+		scenario.RequireEqual(t, "partitions", strconv.Itoa(len(t.TopicMetadata(t.NewestVersion(kmsg.Metadata, 8), name).Partitions)), want)
 		if v >= 5 {
-			scenario.Equal(t, "partitions", strconv.Itoa(int(got.NumPartitions)), want)
+			scenario.RequireEqual(t, "partitions", strconv.Itoa(int(got.NumPartitions)), want)
 		}
 	})
 }
@@ -109,24 +109,24 @@ func manualAssignmentRequest(name string, replicas map[int32][]int32) *kmsg.Crea
 	return req
 }
 
-func createAssignment(t *scenario.T) {
-	node := t.Node()
-	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
-		name := t.Name("t")
+func testCreateWithManualAssignment(t *scenario.T) {
+	node := t.NodeID()
+	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+		name := t.UniqueName("t")
 		got := t.TryCreateTopic(v, manualAssignmentRequest(name, map[int32][]int32{0: {node}, 1: {node}, 2: {node}}))
-		t.DeleteTopicAtEnd(name)
-		t.OK("create", got.ErrorCode)
+		t.DeleteTopicOnCleanup(name)
+		t.RequireNoErrorCode("create", got.ErrorCode)
 		t.WaitForPartitions(name, 3)
 		if v >= 5 {
-			scenario.Equal(t, "partitions", got.NumPartitions, 3)
-			scenario.Equal(t, "replication factor", got.ReplicationFactor, 1)
+			scenario.RequireEqual(t, "partitions", got.NumPartitions, 3)
+			scenario.RequireEqual(t, "replication factor", got.ReplicationFactor, 1)
 		}
 	})
 }
 
-func createBadAssignment(t *scenario.T) {
-	node := t.Node()
-	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
+func testCreateWithInvalidAssignment(t *scenario.T) {
+	node := t.NodeID()
+	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		for what, a := range map[string]map[int32][]int32{
 			"a hole": {0: {node}, 2: {node}},
 			"assignment that does not start at partition 0": {1: {node}},
@@ -136,72 +136,72 @@ func createBadAssignment(t *scenario.T) {
 			"a negative broker":            {0: {-1}},
 			"a partition without replicas": {0: {node}, 1: {}},
 		} {
-			got := t.TryCreateTopic(v, manualAssignmentRequest(t.Name("t"), a))
-			t.Code(what, got.ErrorCode, kerr.InvalidReplicaAssignment)
+			got := t.TryCreateTopic(v, manualAssignmentRequest(t.UniqueName("t"), a))
+			t.RequireErrorCode(what, got.ErrorCode, kerr.InvalidReplicaAssignment)
 		}
 	})
 }
 
-func createAssignmentAndCounts(t *scenario.T) {
-	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
-		req := manualAssignmentRequest(t.Name("t"), map[int32][]int32{0: {t.Node()}})
+func testCreateWithAssignmentAndCounts(t *scenario.T) {
+	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+		req := manualAssignmentRequest(t.UniqueName("t"), map[int32][]int32{0: {t.NodeID()}})
 		req.Topics[0].NumPartitions = 1
-		t.Code("with partitions", t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidRequest)
-		req = manualAssignmentRequest(t.Name("t"), map[int32][]int32{0: {t.Node()}})
+		t.RequireErrorCode("with partitions", t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidRequest)
+		req = manualAssignmentRequest(t.UniqueName("t"), map[int32][]int32{0: {t.NodeID()}})
 		req.Topics[0].ReplicationFactor = 1
-		t.Code("with replicas", t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidRequest)
+		t.RequireErrorCode("with replicas", t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidRequest)
 	})
 }
 
-func createPartialFailure(t *scenario.T) {
-	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
-		good, bad := t.Name("t"), t.Name("t")
+func testCreatePartialFailure(t *scenario.T) {
+	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+		good, bad := t.UniqueName("t"), t.UniqueName("t")
 		req := scenario.CreateTopicRequest(bad, 0)
 		req.Topics = append(req.Topics, scenario.CreateTopicRequest(good, 1).Topics[0])
-		t.DeleteTopicAtEnd(good)
+		t.DeleteTopicOnCleanup(good)
 		got := map[string]int16{}
-		for _, rt := range scenario.Ask[*kmsg.CreateTopicsResponse](t, v, req).Topics {
+		for _, rt := range scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, req).Topics {
 			got[rt.Topic] = rt.ErrorCode
 		}
-		scenario.Equal(t, "topics in the answer", len(got), 2)
-		t.Code("bad", got[bad], kerr.InvalidPartitions)
-		t.OK("good", got[good])
-		t.Until("the valid topic", func() bool { return t.TopicExists(good) })
-		scenario.Equal(t, "the invalid topic exists", t.TopicExists(bad), false)
+		scenario.RequireEqual(t, "topics in the answer", len(got), 2)
+		t.RequireErrorCode("bad", got[bad], kerr.InvalidPartitions)
+		t.RequireNoErrorCode("good", got[good])
+		t.WaitUntil("the valid topic", func() bool { return t.TopicExists(good) })
+		scenario.RequireEqual(t, "the invalid topic exists", t.TopicExists(bad), false)
 	})
 }
 
-func createWithoutTopics(t *scenario.T) {
-	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
-		scenario.Equal(t, "topics", len(scenario.Ask[*kmsg.CreateTopicsResponse](t, v, kmsg.NewPtrCreateTopicsRequest()).Topics), 0)
+func testCreateWithoutTopics(t *scenario.T) {
+	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+		scenario.RequireEqual(t, "topics", len(scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, kmsg.NewPtrCreateTopicsRequest()).Topics), 0)
 	})
 }
 
-func checkCreateTopicsResponse(t *scenario.T) {
-	version := t.Newest(kmsg.DescribeConfigs, 2)
-	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
-		name, twice := t.Name("t"), t.Name("none")
+func testCreateTopicsResponseFields(t *scenario.T) {
+	version := t.NewestVersion(kmsg.DescribeConfigs, 2)
+	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+		name, twice := t.UniqueName("t"), t.UniqueName("none")
 		req := scenario.CreateTopicRequest(name, 2, "retention.ms=12345")
 		req.Topics = append(req.Topics, scenario.CreateTopicRequest(twice, 0).Topics...)
-		got := scenario.Ask[*kmsg.CreateTopicsResponse](t, v, req)
-		t.DeleteTopicAtEnd(name)
+		got := scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, req)
+		t.DeleteTopicOnCleanup(name)
 		t.WaitForPartitions(name, 2)
 		slices.SortFunc(got.Topics, func(a, b kmsg.CreateTopicsResponseTopic) int { return -strings.Compare(a.Topic, b.Topic) })
-		described := scenario.ByName(t.DescribeConfigs(version, kmsg.ConfigResourceTypeTopic, name, nil, nil).Configs)
-		made := scenario.Filled(func(rt *kmsg.CreateTopicsResponseTopic) {
+		described := scenario.ConfigsByName(t.DescribeConfigs(version, kmsg.ConfigResourceTypeTopic, name, nil, nil).Configs)
+		made := scenario.BuildMessage(func(rt *kmsg.CreateTopicsResponseTopic) {
 			rt.Topic, rt.TopicID, rt.NumPartitions, rt.ReplicationFactor = name, t.TopicID(name), 2, 1
 			for _, c := range described {
 				rt.Configs = append(rt.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: c.Name, Value: c.Value, ReadOnly: c.ReadOnly, Source: int8(c.Source), IsSensitive: c.IsSensitive})
 			}
 		})
-		refused := scenario.Filled(func(rt *kmsg.CreateTopicsResponseTopic) {
+		refused := scenario.BuildMessage(func(rt *kmsg.CreateTopicsResponseTopic) {
 			rt.Topic, rt.ErrorCode, rt.ErrorMessage = twice, kerr.InvalidPartitions.Code, new("Number of partitions was set to an invalid non-positive value.")
 			rt.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 		})
 		for _, rt := range []*kmsg.CreateTopicsResponseTopic{&made, &got.Topics[0]} {
 			slices.SortFunc(rt.Configs, func(a, b kmsg.CreateTopicsResponseTopicConfig) int { return strings.Compare(a.Name, b.Name) })
 		}
-		scenario.EqualFields(t, "CreateTopics", got, scenario.FilledPtr(func(r *kmsg.CreateTopicsResponse) {
+		scenario.RequireEqualFields(t, "CreateTopics", got, scenario.BuildMessagePtr(func(r *kmsg.CreateTopicsResponse) {
 			r.Topics = []kmsg.CreateTopicsResponseTopic{made, refused}
 			slices.SortFunc(r.Topics, func(a, b kmsg.CreateTopicsResponseTopic) int { return -strings.Compare(a.Topic, b.Topic) })
 		}))

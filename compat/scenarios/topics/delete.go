@@ -12,16 +12,16 @@ import (
 
 // deleteScenarios test DeleteTopics.
 var deleteScenarios = []scenario.Scenario{
-	{ID: "topics.delete.versions", Says: "DeleteTopics takes names in every version, and ids from version 6.", Refs: []string{"KIP-516"}, Run: deleteTopics},
-	{ID: "topics.delete.unknown", Says: "DeleteTopics returns UNKNOWN_TOPIC_OR_PARTITION for an unknown name and UNKNOWN_TOPIC_ID for an unknown id.", Refs: []string{"KIP-516"}, Run: deleteUnknown},
-	{ID: "topics.delete.name-and-id", Says: "From version 6 DeleteTopics takes either the name or the id of a topic, and each topic once.", Refs: []string{"KIP-516"}, Run: deleteWithBothNameAndID},
-	{ID: "topics.delete.recreate", Says: "A recreated topic has another id and no records.", Refs: []string{"embedded-kafka#324", "case ST09"}, Run: deleteAndRecreate},
-	{ID: "topics.delete.whole-answer", Says: "In every version DeleteTopics returns a result for each topic, by name or id.", Refs: []string{"KIP-516"}, Run: deleteResponseFields},
+	{ID: "topics.delete.versions", Says: "DeleteTopics takes names in every version, and ids from version 6.", Refs: []string{"KIP-516"}, Run: testDeleteTopics},
+	{ID: "topics.delete.unknown", Says: "DeleteTopics returns UNKNOWN_TOPIC_OR_PARTITION for an unknown name and UNKNOWN_TOPIC_ID for an unknown id.", Refs: []string{"KIP-516"}, Run: testDeleteUnknownTopic},
+	{ID: "topics.delete.name-and-id", Says: "From version 6 DeleteTopics takes either the name or the id of a topic, and each topic once.", Refs: []string{"KIP-516"}, Run: testDeleteWithBothNameAndID},
+	{ID: "topics.delete.recreate", Says: "A recreated topic has another id and no records.", Refs: []string{"embedded-kafka#324", "case ST09"}, Run: testDeleteAndRecreate},
+	{ID: "topics.delete.whole-answer", Says: "In every version DeleteTopics returns a result for each topic, by name or id.", Refs: []string{"KIP-516"}, Run: testDeleteTopicsResponseFields},
 }
 
-func deleteTopics(t *scenario.T) {
-	t.Each(kmsg.DeleteTopics, 0, 6, func(v int16) {
-		name := t.Topic(1)
+func testDeleteTopics(t *scenario.T) {
+	t.ForEachVersion(kmsg.DeleteTopics, 0, 6, func(v int16) {
+		name := t.NewTopic(1)
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.TopicNames = []string{name}
 		req.TimeoutMillis = 5000
@@ -30,41 +30,41 @@ func deleteTopics(t *scenario.T) {
 			rt.Topic = &name
 			req.Topics = append(req.Topics, rt)
 		}
-		got := scenario.One(t, "topics", scenario.Ask[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
-		t.OK("delete", got.ErrorCode)
-		t.Text("topic", got.Topic, name)
-		t.Until("the topic to be deleted", func() bool { return !t.TopicExists(name) })
+		got := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
+		t.RequireNoErrorCode("delete", got.ErrorCode)
+		t.RequireStringEqual("topic", got.Topic, name)
+		t.WaitUntil("the topic to be deleted", func() bool { return !t.TopicExists(name) })
 	})
-	t.Each(kmsg.DeleteTopics, 6, 6, func(v int16) {
-		name := t.Topic(1)
+	t.ForEachVersion(kmsg.DeleteTopics, 6, 6, func(v int16) {
+		name := t.NewTopic(1)
 		rt := kmsg.NewDeleteTopicsRequestTopic()
 		rt.TopicID = t.TopicID(name)
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.Topics = append(req.Topics, rt)
 		req.TimeoutMillis = 5000
-		got := scenario.One(t, "topics", scenario.Ask[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
-		t.OK("delete by id", got.ErrorCode)
-		t.Text("topic", got.Topic, name)
-		scenario.Equal(t, "id", got.TopicID, rt.TopicID)
-		t.Until("the topic to be deleted", func() bool { return !t.TopicExists(name) })
+		got := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
+		t.RequireNoErrorCode("delete by id", got.ErrorCode)
+		t.RequireStringEqual("topic", got.Topic, name)
+		scenario.RequireEqual(t, "id", got.TopicID, rt.TopicID)
+		t.WaitUntil("the topic to be deleted", func() bool { return !t.TopicExists(name) })
 	})
 }
 
-func deleteUnknown(t *scenario.T) {
-	name := t.Name("missing")
-	t.Each(kmsg.DeleteTopics, 0, 5, func(v int16) {
+func testDeleteUnknownTopic(t *scenario.T) {
+	name := t.UniqueName("missing")
+	t.ForEachVersion(kmsg.DeleteTopics, 0, 5, func(v int16) {
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.TopicNames = []string{name}
-		t.Code("delete", scenario.One(t, "topics", scenario.Ask[*kmsg.DeleteTopicsResponse](t, v, req).Topics).ErrorCode, kerr.UnknownTopicOrPartition)
+		t.RequireErrorCode("delete", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics).ErrorCode, kerr.UnknownTopicOrPartition)
 	})
-	t.Each(kmsg.DeleteTopics, 6, 6, func(v int16) {
+	t.ForEachVersion(kmsg.DeleteTopics, 6, 6, func(v int16) {
 		byName, byID := kmsg.NewDeleteTopicsRequestTopic(), kmsg.NewDeleteTopicsRequestTopic()
 		byName.Topic, byID.TopicID = &name, [16]byte{8}
 		for want, rt := range map[*kerr.Error]kmsg.DeleteTopicsRequestTopic{kerr.UnknownTopicOrPartition: byName, kerr.UnknownTopicID: byID} {
 			req := kmsg.NewPtrDeleteTopicsRequest()
 			req.Topics = append(req.Topics, rt)
-			got := scenario.One(t, "topics", scenario.Ask[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
-			t.Code("delete", got.ErrorCode, want)
+			got := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
+			t.RequireErrorCode("delete", got.ErrorCode, want)
 			if got.ErrorMessage == nil {
 				t.Fatalf("there is no error message")
 			}
@@ -72,18 +72,18 @@ func deleteUnknown(t *scenario.T) {
 	})
 }
 
-func deleteWithBothNameAndID(t *scenario.T) {
-	name := t.Topic(1)
-	t.Each(kmsg.DeleteTopics, 6, 6, func(v int16) {
+func testDeleteWithBothNameAndID(t *scenario.T) {
+	name := t.NewTopic(1)
+	t.ForEachVersion(kmsg.DeleteTopics, 6, 6, func(v int16) {
 		try := func(what string, topics ...kmsg.DeleteTopicsRequestTopic) {
 			req := kmsg.NewPtrDeleteTopicsRequest()
 			req.Topics = topics
-			answers := scenario.Ask[*kmsg.DeleteTopicsResponse](t, v, req).Topics
-			scenario.Equal(t, "answers to "+what, len(answers), 1)
+			answers := scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics
+			scenario.RequireEqual(t, "answers to "+what, len(answers), 1)
 			for _, got := range answers {
-				t.Code(what, got.ErrorCode, kerr.InvalidRequest)
+				t.RequireErrorCode(what, got.ErrorCode, kerr.InvalidRequest)
 			}
-			scenario.Equal(t, "the topic exists", t.TopicExists(name), true)
+			scenario.RequireEqual(t, "the topic exists", t.TopicExists(name), true)
 		}
 		both, neither := kmsg.NewDeleteTopicsRequestTopic(), kmsg.NewDeleteTopicsRequestTopic()
 		both.Topic, both.TopicID = &name, t.TopicID(name)
@@ -97,40 +97,40 @@ func deleteWithBothNameAndID(t *scenario.T) {
 	})
 }
 
-func deleteAndRecreate(t *scenario.T) {
-	name := t.Topic(1)
-	t.Append(name, scenario.PlainBatch("old"))
+func testDeleteAndRecreate(t *scenario.T) {
+	name := t.NewTopic(1)
+	t.MustProduce(name, scenario.BatchOfValues("old"))
 	old := t.TopicID(name)
-	t.OK("delete", t.DeleteTopic(name))
-	t.Until("the topic to be deleted", func() bool {
-		got := t.TryCreateTopic(t.Newest(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1))
+	t.RequireNoErrorCode("delete", t.DeleteTopic(name))
+	t.WaitUntil("the topic to be deleted", func() bool {
+		got := t.TryCreateTopic(t.NewestVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1))
 		if got.ErrorCode == kerr.TopicAlreadyExists.Code {
 			return false
 		}
-		t.OK("create", got.ErrorCode)
+		t.RequireNoErrorCode("create", got.ErrorCode)
 		return true
 	})
 	t.ForgetTopicIDs()
 	t.WaitForPartitions(name, 1)
-	t.Until("the new topic", func() bool { t.ForgetTopicIDs(); return t.TopicExists(name) && t.TopicID(name) != old })
-	t.Until("its log", func() bool { return t.EndOffset(name) == 0 })
-	scenario.Equal(t, "base offset", t.Append(name, scenario.PlainBatch("new")), 0)
-	scenario.EqualLists(t, "records", scenario.Values(t.Read(name, 0)), []string{"new"})
+	t.WaitUntil("the new topic", func() bool { t.ForgetTopicIDs(); return t.TopicExists(name) && t.TopicID(name) != old })
+	t.WaitUntil("its log", func() bool { return t.EndOffset(name) == 0 })
+	scenario.RequireEqual(t, "base offset", t.MustProduce(name, scenario.BatchOfValues("new")), 0)
+	scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(name, 0)), []string{"new"})
 }
 
-func deleteResponseFields(t *scenario.T) {
-	t.Each(kmsg.DeleteTopics, 0, 6, func(v int16) {
-		name, missing := t.Topic(1), t.Name("missing")
+func testDeleteTopicsResponseFields(t *scenario.T) {
+	t.ForEachVersion(kmsg.DeleteTopics, 0, 6, func(v int16) {
+		name, missing := t.NewTopic(1), t.UniqueName("missing")
 		id := t.TopicID(name)
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.TopicNames, req.TimeoutMillis = []string{name, missing}, 5000
 		req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: id}, {Topic: &missing}, {TopicID: [16]byte{8}}}
-		got := scenario.Ask[*kmsg.DeleteTopicsResponse](t, v, req)
+		got := scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req)
 		slices.SortFunc(got.Topics, func(a, b kmsg.DeleteTopicsResponseTopic) int {
 			return strings.Compare(scenario.ValueOr(a.Topic, ""), scenario.ValueOr(b.Topic, ""))
 		})
 		answered := func(name *string, id [16]byte, e *kerr.Error) kmsg.DeleteTopicsResponseTopic {
-			return scenario.Filled(func(rt *kmsg.DeleteTopicsResponseTopic) {
+			return scenario.BuildMessage(func(rt *kmsg.DeleteTopicsResponseTopic) {
 				if rt.Topic, rt.TopicID = name, id; e != nil {
 					rt.ErrorCode, rt.ErrorMessage = e.Code, &e.Description
 				}
@@ -140,6 +140,6 @@ func deleteResponseFields(t *scenario.T) {
 		if v >= 6 {
 			want = slices.Insert(want, 0, answered(nil, [16]byte{8}, kerr.UnknownTopicID))
 		}
-		scenario.EqualFields(t, "DeleteTopics", got, scenario.FilledPtr(func(r *kmsg.DeleteTopicsResponse) { r.Topics = want }))
+		scenario.RequireEqualFields(t, "DeleteTopics", got, scenario.BuildMessagePtr(func(r *kmsg.DeleteTopicsResponse) { r.Topics = want }))
 	})
 }

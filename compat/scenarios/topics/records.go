@@ -13,99 +13,99 @@ import (
 
 // recordsScenarios test DeleteRecords.
 var recordsScenarios = []scenario.Scenario{
-	{ID: "topics.delete-records.bounds", Says: "DeleteRecords accepts offsets from 0 to the high watermark; -1 stands for the high watermark.", Refs: []string{"redpanda PR 22905", "case A21"}, Run: deleteRecordsBounds},
-	{ID: "topics.delete-records.errors", Says: "DeleteRecords rejects unknown partitions and compacted and internal topics.", Run: deleteRecordsErrors},
-	{ID: "topics.delete-records.twice", Says: "If DeleteRecords names a partition twice, the last offset counts, and the response has the partition once.", Run: deleteRecordsTwice},
-	{ID: "topics.delete-records.versions", Says: "In every version DeleteRecords moves the log start forward, never back.", Refs: []string{"KIP-107"}, Run: deleteRecordsVersions},
-	{ID: "topics.delete-records.whole-answer", Says: "DeleteRecords returns the new log start of each partition, and an error for one that does not exist.", Run: deleteRecordsResponseFields},
+	{ID: "topics.delete-records.bounds", Says: "DeleteRecords accepts offsets from 0 to the high watermark; -1 stands for the high watermark.", Refs: []string{"redpanda PR 22905", "case A21"}, Run: testDeleteRecordsOffsetBounds},
+	{ID: "topics.delete-records.errors", Says: "DeleteRecords rejects unknown partitions and compacted and internal topics.", Run: testDeleteRecordsErrors},
+	{ID: "topics.delete-records.twice", Says: "If DeleteRecords names a partition twice, the last offset counts, and the response has the partition once.", Run: testDeleteRecordsDuplicatePartition},
+	{ID: "topics.delete-records.versions", Says: "In every version DeleteRecords moves the log start forward, never back.", Refs: []string{"KIP-107"}, Run: testDeleteRecordsInAllVersions},
+	{ID: "topics.delete-records.whole-answer", Says: "DeleteRecords returns the new log start of each partition, and an error for one that does not exist.", Run: testDeleteRecordsResponseFields},
 }
 
-func deleteRecordsBounds(t *scenario.T) {
-	topic := t.Topic(1)
+func testDeleteRecordsOffsetBounds(t *scenario.T) {
+	topic := t.NewTopic(1)
 	for range 10 {
-		t.Append(topic, scenario.PlainBatch("a"))
+		t.MustProduce(topic, scenario.BatchOfValues("a"))
 	}
-	t.Each(kmsg.DeleteRecords, 0, 2, func(v int16) {
+	t.ForEachVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
 		for _, offset := range []int64{11, -2, 1 << 40} {
-			p := t.DeleteRecordsAt(v, topic, 0, offset)
-			t.Code(fmt.Sprintf("offset %d", offset), p.ErrorCode, kerr.OffsetOutOfRange)
-			scenario.Equal(t, "low watermark", p.LowWatermark, -1)
+			p := t.DeletePartitionRecords(v, topic, 0, offset)
+			t.RequireErrorCode(fmt.Sprintf("offset %d", offset), p.ErrorCode, kerr.OffsetOutOfRange)
+			scenario.RequireEqual(t, "low watermark", p.LowWatermark, -1)
 		}
 		for _, offset := range []int64{10, -1} {
-			p := t.DeleteRecordsAt(v, topic, 0, offset)
-			t.OK(fmt.Sprintf("offset %d", offset), p.ErrorCode)
-			scenario.Equal(t, "low watermark", p.LowWatermark, 10)
+			p := t.DeletePartitionRecords(v, topic, 0, offset)
+			t.RequireNoErrorCode(fmt.Sprintf("offset %d", offset), p.ErrorCode)
+			scenario.RequireEqual(t, "low watermark", p.LowWatermark, 10)
 		}
 	})
 }
 
-func deleteRecordsErrors(t *scenario.T) {
-	t.Group() // This creates __consumer_offsets.
-	topic, compacted, both := t.Topic(1), t.Topic(1, "cleanup.policy=compact"), t.Topic(1, "cleanup.policy=compact,delete")
-	t.Append(both, scenario.PlainBatch("a"))
-	t.Each(kmsg.DeleteRecords, 0, 2, func(v int16) {
-		t.Code("unknown partition", t.DeleteRecordsAt(v, topic, 3, 0).ErrorCode, kerr.UnknownTopicOrPartition)
-		t.Code("unknown topic", t.DeleteRecordsAt(v, t.Name("missing"), 0, 0).ErrorCode, kerr.UnknownTopicOrPartition)
-		t.Code("compacted", t.DeleteRecordsAt(v, compacted, 0, 0).ErrorCode, kerr.PolicyViolation)
-		t.OK("compacted and deleted", t.DeleteRecordsAt(v, both, 0, 1).ErrorCode)
-		t.Code("internal", t.DeleteRecordsAt(v, "__consumer_offsets", 0, 0).ErrorCode, kerr.InvalidTopicException)
+func testDeleteRecordsErrors(t *scenario.T) {
+	t.NewGroupID() // This creates __consumer_offsets.
+	topic, compacted, both := t.NewTopic(1), t.NewTopic(1, "cleanup.policy=compact"), t.NewTopic(1, "cleanup.policy=compact,delete")
+	t.MustProduce(both, scenario.BatchOfValues("a"))
+	t.ForEachVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
+		t.RequireErrorCode("unknown partition", t.DeletePartitionRecords(v, topic, 3, 0).ErrorCode, kerr.UnknownTopicOrPartition)
+		t.RequireErrorCode("unknown topic", t.DeletePartitionRecords(v, t.UniqueName("missing"), 0, 0).ErrorCode, kerr.UnknownTopicOrPartition)
+		t.RequireErrorCode("compacted", t.DeletePartitionRecords(v, compacted, 0, 0).ErrorCode, kerr.PolicyViolation)
+		t.RequireNoErrorCode("compacted and deleted", t.DeletePartitionRecords(v, both, 0, 1).ErrorCode)
+		t.RequireErrorCode("internal", t.DeletePartitionRecords(v, "__consumer_offsets", 0, 0).ErrorCode, kerr.InvalidTopicException)
 	})
 }
 
-func deleteRecordsTwice(t *scenario.T) {
-	t.Each(kmsg.DeleteRecords, 0, 2, func(v int16) {
-		topic := t.Topic(2)
+func testDeleteRecordsDuplicatePartition(t *scenario.T) {
+	t.ForEachVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
+		topic := t.NewTopic(2)
 		for range 5 {
-			t.Append(topic, scenario.PlainBatch("a"))
+			t.MustProduce(topic, scenario.BatchOfValues("a"))
 		}
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.TimeoutMillis = 5000
 		for _, named := range [][]kmsg.DeleteRecordsRequestTopicPartition{{{Partition: 0, Offset: 4}, {Partition: 1}, {Partition: 0, Offset: 3}}, {}, {{Partition: 0, Offset: 2}}} {
 			req.Topics = append(req.Topics, kmsg.DeleteRecordsRequestTopic{Topic: topic, Partitions: named})
 		}
-		req.Topics = append(req.Topics, kmsg.DeleteRecordsRequestTopic{Topic: t.Name("nothing")})
-		rt := scenario.One(t, "topics", scenario.Ask[*kmsg.DeleteRecordsResponse](t, v, req).Topics)
-		scenario.Equal(t, "topic", rt.Topic, topic)
+		req.Topics = append(req.Topics, kmsg.DeleteRecordsRequestTopic{Topic: t.UniqueName("nothing")})
+		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DeleteRecordsResponse](t, v, req).Topics)
+		scenario.RequireEqual(t, "topic", rt.Topic, topic)
 		low := map[int32]int64{}
 		for _, p := range rt.Partitions {
-			t.OK(fmt.Sprint("partition ", p.Partition), p.ErrorCode)
+			t.RequireNoErrorCode(fmt.Sprint("partition ", p.Partition), p.ErrorCode)
 			low[p.Partition] = p.LowWatermark
 		}
-		scenario.Equal(t, "answers", len(rt.Partitions), 2)
-		scenario.Equal(t, "low watermark", low[0], 2)
-		scenario.Equal(t, "low watermark of the other partition", low[1], 0)
-		scenario.Equal(t, "log start", t.StartOffset(topic), 2)
+		scenario.RequireEqual(t, "answers", len(rt.Partitions), 2)
+		scenario.RequireEqual(t, "low watermark", low[0], 2)
+		scenario.RequireEqual(t, "low watermark of the other partition", low[1], 0)
+		scenario.RequireEqual(t, "log start", t.StartOffset(topic), 2)
 	})
 }
 
-func deleteRecordsVersions(t *scenario.T) {
-	topic := t.Topic(1)
+func testDeleteRecordsInAllVersions(t *scenario.T) {
+	topic := t.NewTopic(1)
 	for range 10 {
-		t.Append(topic, scenario.PlainBatch("a"))
+		t.MustProduce(topic, scenario.BatchOfValues("a"))
 	}
 	start := int64(0)
-	t.Each(kmsg.DeleteRecords, 0, 2, func(v int16) {
+	t.ForEachVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
 		start += 2
-		scenario.Equal(t, "low watermark", t.DeleteRecordsAt(v, topic, 0, start).LowWatermark, start)
-		scenario.Equal(t, "log start", t.StartOffset(topic), start)
-		p := t.DeleteRecordsAt(v, topic, 0, 1)
-		t.OK("backwards", p.ErrorCode)
-		scenario.Equal(t, "low watermark", p.LowWatermark, start)
-		scenario.Equal(t, "first record", t.Read(topic, start)[0].Offset, start)
+		scenario.RequireEqual(t, "low watermark", t.DeletePartitionRecords(v, topic, 0, start).LowWatermark, start)
+		scenario.RequireEqual(t, "log start", t.StartOffset(topic), start)
+		p := t.DeletePartitionRecords(v, topic, 0, 1)
+		t.RequireNoErrorCode("backwards", p.ErrorCode)
+		scenario.RequireEqual(t, "low watermark", p.LowWatermark, start)
+		scenario.RequireEqual(t, "first record", t.ReadRecords(topic, start)[0].Offset, start)
 	})
 }
 
-func deleteRecordsResponseFields(t *scenario.T) {
-	t.Each(kmsg.DeleteRecords, 0, 2, func(v int16) {
-		name, missing := t.Topic(2), t.Name("missing")
-		t.Append(name, scenario.PlainBatch("a", "b", "c"))
+func testDeleteRecordsResponseFields(t *scenario.T) {
+	t.ForEachVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
+		name, missing := t.NewTopic(2), t.UniqueName("missing")
+		t.MustProduce(name, scenario.BatchOfValues("a", "b", "c"))
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.TimeoutMillis = 5000
 		req.Topics = []kmsg.DeleteRecordsRequestTopic{
 			{Topic: name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: 0, Offset: 2}, {Partition: 1, Offset: 1}, {Partition: 2, Offset: 0}, {Partition: -1, Offset: 0}}},
 			{Topic: missing, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: 0, Offset: 0}}},
 		}
-		got := scenario.Ask[*kmsg.DeleteRecordsResponse](t, v, req)
+		got := scenario.RoundTrip[*kmsg.DeleteRecordsResponse](t, v, req)
 		refused := func(n int32, e *kerr.Error) kmsg.DeleteRecordsResponseTopicPartition {
 			return kmsg.DeleteRecordsResponseTopicPartition{Partition: n, LowWatermark: -1, ErrorCode: e.Code}
 		}
@@ -122,6 +122,6 @@ func deleteRecordsResponseFields(t *scenario.T) {
 				slices.SortFunc(rt.Partitions, func(a, b kmsg.DeleteRecordsResponseTopicPartition) int { return int(a.Partition - b.Partition) })
 			}
 		}
-		scenario.EqualFields(t, "DeleteRecords", got, want)
+		scenario.RequireEqualFields(t, "DeleteRecords", got, want)
 	})
 }

@@ -12,21 +12,21 @@ import (
 
 // refuseScenarios test topics that CreateTopics rejects.
 var refuseScenarios = []scenario.Scenario{
-	{ID: "topics.create.exists", Says: "CreateTopics returns TOPIC_ALREADY_EXISTS for an existing topic.", Run: createExistingTopic},
-	{ID: "topics.create.names", Says: "CreateTopics returns INVALID_TOPIC_EXCEPTION for an invalid name.", Run: createWithInvalidNames},
-	{ID: "topics.create.collision", Says: "CreateTopics returns INVALID_TOPIC_EXCEPTION for a name that differs from an existing one only in dots and underscores.", Run: createWithCollidingName},
+	{ID: "topics.create.exists", Says: "CreateTopics returns TOPIC_ALREADY_EXISTS for an existing topic.", Run: testCreateExistingTopic},
+	{ID: "topics.create.names", Says: "CreateTopics returns INVALID_TOPIC_EXCEPTION for an invalid name.", Run: testCreateWithInvalidNames},
+	{ID: "topics.create.collision", Says: "CreateTopics returns INVALID_TOPIC_EXCEPTION for a name that differs from an existing one only in dots and underscores.", Run: testCreateWithCollidingName},
 	{ID: "topics.create.partitions", Says: "CreateTopics returns INVALID_PARTITIONS for an invalid number of partitions.", Refs: []string{"case A05"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, i int) { r.NumPartitions = []int32{0, -2, -100}[i] }, 3, kerr.InvalidPartitions)},
 	{ID: "topics.create.replication", Says: "CreateTopics returns INVALID_REPLICATION_FACTOR for an invalid replication factor.", Refs: []string{"case A05"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, i int) { r.ReplicationFactor = []int16{0, -2, 3000, 32767}[i] }, 4, kerr.InvalidReplicationFactor)},
-	{ID: "topics.create.too-many-partitions", Says: "CreateTopics rejects a huge number of partitions, and the broker keeps running.", Refs: []string{"redpanda PR 24135", "KAFKA-14996", "case A19"}, Run: createWithTooManyPartitions},
+	{ID: "topics.create.too-many-partitions", Says: "CreateTopics rejects a huge number of partitions, and the broker keeps running.", Refs: []string{"redpanda PR 24135", "KAFKA-14996", "case A19"}, Run: testCreateWithTooManyPartitions},
 	{ID: "topics.create.config.null", Says: "CreateTopics returns INVALID_CONFIG for a config without a value.", Refs: []string{"KAFKA-9695", "case A07"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, _ int) {
-		r.Configs = configs("retention.ms")
+		r.Configs = parseTopicConfigs("retention.ms")
 		r.Configs[0].Value = nil
 	}, 1, kerr.InvalidConfig)},
-	{ID: "topics.create.config.unknown", Says: "CreateTopics returns INVALID_CONFIG for an unknown config.", Refs: []string{"redpanda#135", "case A25"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, _ int) { r.Configs = configs("foo.bar.baz=1") }, 1, kerr.InvalidConfig)},
-	{ID: "topics.create.config.values", Says: "CreateTopics returns INVALID_CONFIG for a value that is out of range.", Run: createWithInvalidConfigs},
-	{ID: "topics.create.duplicate", Says: "CreateTopics returns INVALID_REQUEST for a topic that the request names twice, and does not create it.", Run: createDuplicate},
-	{ID: "topics.create.metadata-topic", Says: "CreateTopics cannot create __cluster_metadata.", Run: createMetadataTopic},
-	{ID: "topics.create.refused-has-no-configs", Says: "From version 5 a topic that CreateTopics did not create has an empty list of configs, not null.", Refs: []string{"KIP-525"}, Run: rejectedTopicHasEmptyConfigs}, // Found by differential testing against Kafka.
+	{ID: "topics.create.config.unknown", Says: "CreateTopics returns INVALID_CONFIG for an unknown config.", Refs: []string{"redpanda#135", "case A25"}, Run: expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, _ int) { r.Configs = parseTopicConfigs("foo.bar.baz=1") }, 1, kerr.InvalidConfig)},
+	{ID: "topics.create.config.values", Says: "CreateTopics returns INVALID_CONFIG for a value that is out of range.", Run: testCreateWithInvalidConfigs},
+	{ID: "topics.create.duplicate", Says: "CreateTopics returns INVALID_REQUEST for a topic that the request names twice, and does not create it.", Run: testCreateRejectsDuplicateNames},
+	{ID: "topics.create.metadata-topic", Says: "CreateTopics cannot create __cluster_metadata.", Run: testCannotCreateMetadataTopic},
+	{ID: "topics.create.refused-has-no-configs", Says: "From version 5 a topic that CreateTopics did not create has an empty list of configs, not null.", Refs: []string{"KIP-525"}, Run: testRejectedTopicHasEmptyConfigs}, // Found by differential testing against Kafka.
 }
 
 // badSettings are topic configs with invalid values.
@@ -37,7 +37,7 @@ var badSettings = []string{
 	"unclean.leader.election.enable=", "max.compaction.lag.ms=0", "leader.replication.throttled.replicas=nonsense",
 }
 
-func configs(settings ...string) []kmsg.CreateTopicsRequestTopicConfig {
+func parseTopicConfigs(settings ...string) []kmsg.CreateTopicsRequestTopicConfig {
 	return scenario.CreateTopicRequest("", 1, settings...).Topics[0].Configs
 }
 
@@ -46,117 +46,117 @@ func configs(settings ...string) []kmsg.CreateTopicsRequestTopicConfig {
 // create it.
 func expectCreateRejected(spoil func(r *kmsg.CreateTopicsRequestTopic, i int), n int, want *kerr.Error) func(*scenario.T) {
 	return func(t *scenario.T) {
-		t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
+		t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 			for i := range n {
-				name := t.Name("refused")
+				name := t.UniqueName("refused")
 				req := scenario.CreateTopicRequest(name, 1)
 				spoil(&req.Topics[0], i)
 				got := t.TryCreateTopic(v, req)
 				if got.ErrorCode == 0 {
-					t.DeleteTopicAtEnd(name)
+					t.DeleteTopicOnCleanup(name)
 				}
-				t.Code("create "+scenario.Plain(req.Topics[0]), got.ErrorCode, want)
+				t.RequireErrorCode("create "+scenario.FormatValue(req.Topics[0]), got.ErrorCode, want)
 				if v >= 1 && (got.ErrorMessage == nil || *got.ErrorMessage == "") {
 					t.Fatalf("there is no error message")
 				}
 				if v >= 5 {
-					scenario.Equal(t, "partitions", got.NumPartitions, -1)
-					scenario.Equal(t, "replication factor", got.ReplicationFactor, -1)
+					scenario.RequireEqual(t, "partitions", got.NumPartitions, -1)
+					scenario.RequireEqual(t, "replication factor", got.ReplicationFactor, -1)
 				}
-				scenario.Equal(t, "the topic exists", t.TopicExists(name), false)
+				scenario.RequireEqual(t, "the topic exists", t.TopicExists(name), false)
 			}
 		})
 	}
 }
 
-// createWithInvalidConfigs tests every invalid config with the newest CreateTopics version, and one
+// testCreateWithInvalidConfigs tests every invalid config with the newest CreateTopics version, and one
 // invalid config with every version.
-func createWithInvalidConfigs(t *scenario.T) {
-	version := t.Newest(kmsg.CreateTopics, 7)
+func testCreateWithInvalidConfigs(t *scenario.T) {
+	version := t.NewestVersion(kmsg.CreateTopics, 7)
 	for _, s := range badSettings {
-		got := t.TryCreateTopic(version, scenario.CreateTopicRequest(t.Name("refused"), 1, s))
-		t.Code(s, got.ErrorCode, kerr.InvalidConfig)
+		got := t.TryCreateTopic(version, scenario.CreateTopicRequest(t.UniqueName("refused"), 1, s))
+		t.RequireErrorCode(s, got.ErrorCode, kerr.InvalidConfig)
 	}
-	expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, _ int) { r.Configs = configs("retention.ms=abc") }, 1, kerr.InvalidConfig)(t)
+	expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, _ int) { r.Configs = parseTopicConfigs("retention.ms=abc") }, 1, kerr.InvalidConfig)(t)
 }
 
-func createExistingTopic(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
+func testCreateExistingTopic(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		got := t.TryCreateTopic(v, scenario.CreateTopicRequest(topic, 1))
-		t.Code("create", got.ErrorCode, kerr.TopicAlreadyExists)
+		t.RequireErrorCode("create", got.ErrorCode, kerr.TopicAlreadyExists)
 		if v >= 1 {
-			t.Contains("message", got.ErrorMessage, topic)
+			t.RequireContains("message", got.ErrorMessage, topic)
 		}
 		req := scenario.CreateTopicRequest(topic, 1)
 		req.ValidateOnly = v >= 1
-		t.Code("validate", t.TryCreateTopic(v, req).ErrorCode, kerr.TopicAlreadyExists)
+		t.RequireErrorCode("validate", t.TryCreateTopic(v, req).ErrorCode, kerr.TopicAlreadyExists)
 	})
 }
 
-func createWithInvalidNames(t *scenario.T) {
-	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
+func testCreateWithInvalidNames(t *scenario.T) {
+	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		for _, name := range []string{"", ".", "..", "a b", "a/b", "ä", "a\x00b", strings.Repeat("x", 250)} {
 			req := scenario.CreateTopicRequest(name, 1)
-			t.Code(fmt.Sprintf("%q", name), t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidTopicException)
+			t.RequireErrorCode(fmt.Sprintf("%q", name), t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidTopicException)
 		}
 	})
-	name := t.Name("long-")
+	name := t.UniqueName("long-")
 	name += strings.Repeat("x", 249-len(name))
 	t.CreateTopic(name, 1)
 }
 
-func createWithCollidingName(t *scenario.T) {
-	a := t.Name("a.b")
+func testCreateWithCollidingName(t *scenario.T) {
+	a := t.UniqueName("a.b")
 	t.CreateTopic(a, 1)
-	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
+	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		got := t.TryCreateTopic(v, scenario.CreateTopicRequest(strings.ReplaceAll(a, ".", "_"), 1))
-		t.Code("create", got.ErrorCode, kerr.InvalidTopicException)
+		t.RequireErrorCode("create", got.ErrorCode, kerr.InvalidTopicException)
 	})
 }
 
-func createWithTooManyPartitions(t *scenario.T) {
-	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
+func testCreateWithTooManyPartitions(t *scenario.T) {
+	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		for _, n := range []int32{2_000_000_000, 10_001} {
-			got := t.TryCreateTopic(v, scenario.CreateTopicRequest(t.Name("t"), n))
+			got := t.TryCreateTopic(v, scenario.CreateTopicRequest(t.UniqueName("t"), n))
 			if got.ErrorCode != kerr.PolicyViolation.Code && got.ErrorCode != kerr.InvalidPartitions.Code {
-				t.Fatalf("%d partitions: got error %s, want POLICY_VIOLATION or INVALID_PARTITIONS", n, scenario.CodeName(got.ErrorCode))
+				t.Fatalf("%d partitions: got error %s, want POLICY_VIOLATION or INVALID_PARTITIONS", n, scenario.ErrorCodeName(got.ErrorCode))
 			}
 		}
 	})
 }
 
-func createDuplicate(t *scenario.T) {
-	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
-		name, other := t.Name("t"), t.Name("t")
+func testCreateRejectsDuplicateNames(t *scenario.T) {
+	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+		name, other := t.UniqueName("t"), t.UniqueName("t")
 		req := scenario.CreateTopicRequest(name, 1)
 		req.Topics = append(req.Topics, scenario.CreateTopicRequest(name, 1).Topics[0], scenario.CreateTopicRequest(other, 1).Topics[0])
-		t.DeleteTopicAtEnd(other)
+		t.DeleteTopicOnCleanup(other)
 		got := map[string]int16{}
-		for _, rt := range scenario.Ask[*kmsg.CreateTopicsResponse](t, v, req).Topics {
+		for _, rt := range scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, req).Topics {
 			got[rt.Topic] = rt.ErrorCode
 		}
-		scenario.Equal(t, "topics in the answer", len(got), 2)
-		t.Code("twice", got[name], kerr.InvalidRequest)
-		t.OK("once", got[other])
-		scenario.Equal(t, "the topic exists", t.TopicExists(name), false)
+		scenario.RequireEqual(t, "topics in the answer", len(got), 2)
+		t.RequireErrorCode("twice", got[name], kerr.InvalidRequest)
+		t.RequireNoErrorCode("once", got[other])
+		scenario.RequireEqual(t, "the topic exists", t.TopicExists(name), false)
 	})
 }
 
-func createMetadataTopic(t *scenario.T) {
-	t.Each(kmsg.CreateTopics, 0, 7, func(v int16) {
-		t.Code("create", t.TryCreateTopic(v, scenario.CreateTopicRequest("__cluster_metadata", 1)).ErrorCode, kerr.InvalidRequest)
+func testCannotCreateMetadataTopic(t *scenario.T) {
+	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+		t.RequireErrorCode("create", t.TryCreateTopic(v, scenario.CreateTopicRequest("__cluster_metadata", 1)).ErrorCode, kerr.InvalidRequest)
 	})
 }
 
-func rejectedTopicHasEmptyConfigs(t *scenario.T) {
-	t.Each(kmsg.CreateTopics, 5, 7, func(v int16) {
-		resp := scenario.Ask[*kmsg.CreateTopicsResponse](t, v, scenario.CreateTopicRequest("not/a/name", 1))
-		got := scenario.One(t, "topics", resp.Topics)
-		t.Code("create", got.ErrorCode, kerr.InvalidTopicException)
+func testRejectedTopicHasEmptyConfigs(t *scenario.T) {
+	t.ForEachVersion(kmsg.CreateTopics, 5, 7, func(v int16) {
+		resp := scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, scenario.CreateTopicRequest("not/a/name", 1))
+		got := scenario.RequireSingle(t, "topics", resp.Topics)
+		t.RequireErrorCode("create", got.ErrorCode, kerr.InvalidTopicException)
 		if got.Configs == nil {
 			t.Fatalf("the configs are null")
 		}
-		scenario.Equal(t, "settings", len(got.Configs), 0)
+		scenario.RequireEqual(t, "settings", len(got.Configs), 0)
 	})
 }

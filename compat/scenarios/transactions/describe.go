@@ -11,93 +11,93 @@ import (
 
 // describeScenarios test listing and describing transactions.
 var describeScenarios = []scenario.Scenario{
-	{ID: "transactions.listed", Says: "An open transaction has the state Ongoing, and DescribeProducers returns its first offset in each partition.", Refs: []string{"KIP-664", "redpanda#11947", "redpanda#15247", "case T15"}, Run: scenario.ByBoth(transactionsListed)},
-	{ID: "transactions.describe.whole-answer", Says: "DescribeTransactions, ListTransactions and DescribeProducers return every field of an open transaction.", Refs: []string{"KIP-664", "KIP-994", "KIP-1152"}, Run: describeTransactionsResponseFields},
-	{ID: "transactions.list.unknown-state-once", Says: "ListTransactions returns an unknown state filter once, even if the request has it several times.", Refs: []string{"KIP-664"}, Since: "3.0", Run: unknownStateFilterReportedOnce}, // Found by differential testing against Kafka.
+	{ID: "transactions.listed", Says: "An open transaction has the state Ongoing, and DescribeProducers returns its first offset in each partition.", Refs: []string{"KIP-664", "redpanda#11947", "redpanda#15247", "case T15"}, Run: scenario.ForEachTxnProtocol(testListAndDescribeTransactions)},
+	{ID: "transactions.describe.whole-answer", Says: "DescribeTransactions, ListTransactions and DescribeProducers return every field of an open transaction.", Refs: []string{"KIP-664", "KIP-994", "KIP-1152"}, Run: testDescribeTransactionsResponseFields},
+	{ID: "transactions.list.unknown-state-once", Says: "ListTransactions returns an unknown state filter once, even if the request has it several times.", Refs: []string{"KIP-664"}, Since: "3.0", Run: testUnknownStateFilterReportedOnce}, // Found by differential testing against Kafka.
 }
 
-func transactionsListed(p *scenario.Transactor) {
-	t, topic := p.T, p.T.Topic(1)
+func testListAndDescribeTransactions(p *scenario.TxnProducer) {
+	t, topic := p.T, p.T.NewTopic(1)
 	describe := func() kmsg.DescribeTransactionsResponseTransactionState {
 		req := kmsg.NewPtrDescribeTransactionsRequest()
 		req.TransactionalIDs = []string{p.TxnID}
-		return scenario.One(t, "transactions", scenario.Ask[*kmsg.DescribeTransactionsResponse](t, 0, req).TransactionStates)
+		return scenario.RequireSingle(t, "transactions", scenario.RoundTrip[*kmsg.DescribeTransactionsResponse](t, 0, req).TransactionStates)
 	}
 	listed := func(states ...string) []string {
 		req := kmsg.NewPtrListTransactionsRequest()
 		req.StateFilters, req.ProducerIDFilters = states, []int64{p.ID}
-		resp := scenario.Ask[*kmsg.ListTransactionsResponse](t, t.Newest(kmsg.ListTransactions, 1), req)
-		t.OK("ListTransactions", resp.ErrorCode)
+		resp := scenario.RoundTrip[*kmsg.ListTransactionsResponse](t, t.NewestVersion(kmsg.ListTransactions, 1), req)
+		t.RequireNoErrorCode("ListTransactions", resp.ErrorCode)
 		var all []string
 		for _, s := range resp.TransactionStates {
-			scenario.Equal(t, "producer id", s.ProducerID, p.ID)
+			scenario.RequireEqual(t, "producer id", s.ProducerID, p.ID)
 			all = append(all, s.TransactionalID+" "+s.TransactionState)
 		}
 		return all
 	}
-	scenario.EqualLists(t, "without a transaction", listed(), []string{p.TxnID + " Empty"})
-	scenario.EqualLists(t, "open ones before the first", listed("Ongoing"), nil)
-	scenario.Equal(t, "state before the first", describe().State, "Empty")
+	scenario.RequireEqualLists(t, "without a transaction", listed(), []string{p.TxnID + " Empty"})
+	scenario.RequireEqualLists(t, "open ones before the first", listed("Ongoing"), nil)
+	scenario.RequireEqual(t, "state before the first", describe().State, "Empty")
 
-	t.Append(topic, scenario.PlainBatch("plain"))
-	p.Write(topic, 2, 0)
-	scenario.EqualLists(t, "open ones", listed("Ongoing"), []string{p.TxnID + " Ongoing"})
+	t.MustProduce(topic, scenario.BatchOfValues("plain"))
+	p.Produce(topic, 2, 0)
+	scenario.RequireEqualLists(t, "open ones", listed("Ongoing"), []string{p.TxnID + " Ongoing"})
 	got := describe()
-	t.OK("describe", got.ErrorCode)
-	scenario.Equal(t, "state", got.State, "Ongoing")
-	scenario.Equal(t, "producer id", got.ProducerID, p.ID)
-	scenario.Equal(t, "epoch", got.ProducerEpoch, p.Epoch)
-	scenario.Equal(t, "timeout", got.TimeoutMillis, 60000)
-	scenario.Equal(t, "start time is set", got.StartTimestamp > 0, true)
-	scenario.Equal(t, "its topic", scenario.One(t, "topics", got.Topics).Topic, topic)
+	t.RequireNoErrorCode("describe", got.ErrorCode)
+	scenario.RequireEqual(t, "state", got.State, "Ongoing")
+	scenario.RequireEqual(t, "producer id", got.ProducerID, p.ID)
+	scenario.RequireEqual(t, "epoch", got.ProducerEpoch, p.Epoch)
+	scenario.RequireEqual(t, "timeout", got.TimeoutMillis, 60000)
+	scenario.RequireEqual(t, "start time is set", got.StartTimestamp > 0, true)
+	scenario.RequireEqual(t, "its topic", scenario.RequireSingle(t, "topics", got.Topics).Topic, topic)
 
 	req := kmsg.NewPtrDescribeProducersRequest()
 	rt := kmsg.NewDescribeProducersRequestTopic()
 	rt.Topic, rt.Partitions = topic, []int32{0}
 	req.Topics = append(req.Topics, rt)
 	producer := func() kmsg.DescribeProducersResponseTopicPartitionActiveProducer {
-		resp := scenario.Ask[*kmsg.DescribeProducersResponse](t, 0, req)
-		described := scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions)
-		t.OK("describe", described.ErrorCode)
-		return scenario.One(t, "producers", described.ActiveProducers)
+		resp := scenario.RoundTrip[*kmsg.DescribeProducersResponse](t, 0, req)
+		described := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+		t.RequireNoErrorCode("describe", described.ErrorCode)
+		return scenario.RequireSingle(t, "producers", described.ActiveProducers)
 	}
 	active := producer()
-	scenario.Equal(t, "producer id", active.ProducerID, p.ID)
-	scenario.Equal(t, "epoch", active.ProducerEpoch, int32(p.Epoch))
-	scenario.Equal(t, "last sequence", active.LastSequence, 1)
-	scenario.Equal(t, "the last timestamp is set", active.LastTimestamp > 0, true)
-	scenario.Equal(t, "start offset of its transaction", active.CurrentTxnStartOffset, 1)
+	scenario.RequireEqual(t, "producer id", active.ProducerID, p.ID)
+	scenario.RequireEqual(t, "epoch", active.ProducerEpoch, int32(p.Epoch))
+	scenario.RequireEqual(t, "last sequence", active.LastSequence, 1)
+	scenario.RequireEqual(t, "the last timestamp is set", active.LastTimestamp > 0, true)
+	scenario.RequireEqual(t, "start offset of its transaction", active.CurrentTxnStartOffset, 1)
 	p.End(true, topic)
-	scenario.Equal(t, "start offset after the end of the transaction", producer().CurrentTxnStartOffset, -1)
-	t.Until("the end of the transaction", func() bool { return describe().State == "CompleteCommit" })
+	scenario.RequireEqual(t, "start offset after the end of the transaction", producer().CurrentTxnStartOffset, -1)
+	t.WaitUntil("the end of the transaction", func() bool { return describe().State == "CompleteCommit" })
 }
 
-func describeTransactionsResponseFields(t *scenario.T) {
-	topic, unknownID := t.Topic(2), t.TransactionalID()
-	p := t.OlderTransactor()
-	p.Write(topic, 3, 0, 1)
+func testDescribeTransactionsResponseFields(t *scenario.T) {
+	topic, unknownID := t.NewTopic(2), t.NewTransactionalID()
+	p := t.NewTxnV1Producer()
+	p.Produce(topic, 3, 0, 1)
 
 	describe := kmsg.NewPtrDescribeTransactionsRequest()
 	describe.TransactionalIDs = []string{p.TxnID, unknownID}
-	got := scenario.Ask[*kmsg.DescribeTransactionsResponse](t, 0, describe)
-	scenario.Equal(t, "transactions", len(got.TransactionStates), 2)
+	got := scenario.RoundTrip[*kmsg.DescribeTransactionsResponse](t, 0, describe)
+	scenario.RequireEqual(t, "transactions", len(got.TransactionStates), 2)
 	state := &got.TransactionStates[0]
 	for i := range state.Topics {
 		slices.Sort(state.Topics[i].Partitions)
 	}
-	t.Recent("start", state.StartTimestamp)
+	t.RequireRecentTimestamp("start", state.StartTimestamp)
 	want := kmsg.NewPtrDescribeTransactionsResponse()
 	want.TransactionStates = []kmsg.DescribeTransactionsResponseTransactionState{
-		scenario.Filled(func(s *kmsg.DescribeTransactionsResponseTransactionState) {
+		scenario.BuildMessage(func(s *kmsg.DescribeTransactionsResponseTransactionState) {
 			s.TransactionalID, s.State, s.TimeoutMillis, s.StartTimestamp = p.TxnID, "Ongoing", 60000, state.StartTimestamp
 			s.ProducerID, s.ProducerEpoch = p.ID, p.Epoch
 			s.Topics = []kmsg.DescribeTransactionsResponseTransactionStateTopic{{Topic: topic, Partitions: []int32{0, 1}}}
 		}),
-		scenario.Filled(func(s *kmsg.DescribeTransactionsResponseTransactionState) {
+		scenario.BuildMessage(func(s *kmsg.DescribeTransactionsResponseTransactionState) {
 			s.TransactionalID, s.ErrorCode = unknownID, kerr.TransactionalIDNotFound.Code
 		}),
 	}
-	scenario.EqualFields(t, "DescribeTransactions", got, want)
+	scenario.RequireEqualFields(t, "DescribeTransactions", got, want)
 	checkDescribeProducers(p, topic)
 	checkListTransactions(p)
 	p.End(true, topic)
@@ -105,29 +105,29 @@ func describeTransactionsResponseFields(t *scenario.T) {
 
 // checkDescribeProducers checks the DescribeProducers response for a producer that wrote three
 // records to each of partitions 0 and 1.
-func checkDescribeProducers(p *scenario.Transactor, topic string) {
-	t, missing := p.T, p.T.Name("missing")
+func checkDescribeProducers(p *scenario.TxnProducer, topic string) {
+	t, missing := p.T, p.T.UniqueName("missing")
 	producers := kmsg.NewPtrDescribeProducersRequest()
 	producers.Topics = []kmsg.DescribeProducersRequestTopic{
 		{Topic: topic, Partitions: []int32{0, 1, 2, -1}}, {Topic: missing, Partitions: []int32{0}}, {Topic: "a b", Partitions: []int32{0}},
 	}
-	found := scenario.Ask[*kmsg.DescribeProducersResponse](t, 0, producers)
+	found := scenario.RoundTrip[*kmsg.DescribeProducersResponse](t, 0, producers)
 	told := kmsg.NewPtrDescribeProducersResponse()
 	rt := kmsg.NewDescribeProducersResponseTopic()
 	rt.Topic = topic
 	for i := range int32(2) {
 		at := found.Topics[0].Partitions[i].ActiveProducers[0].LastTimestamp
-		rt.Partitions = append(rt.Partitions, scenario.Filled(func(rp *kmsg.DescribeProducersResponseTopicPartition) {
+		rt.Partitions = append(rt.Partitions, scenario.BuildMessage(func(rp *kmsg.DescribeProducersResponseTopicPartition) {
 			rp.Partition = i
-			rp.ActiveProducers = []kmsg.DescribeProducersResponseTopicPartitionActiveProducer{scenario.Filled(func(a *kmsg.DescribeProducersResponseTopicPartitionActiveProducer) {
+			rp.ActiveProducers = []kmsg.DescribeProducersResponseTopicPartitionActiveProducer{scenario.BuildMessage(func(a *kmsg.DescribeProducersResponseTopicPartitionActiveProducer) {
 				a.ProducerID, a.ProducerEpoch, a.LastSequence, a.LastTimestamp = p.ID, int32(p.Epoch), 2, at
 				a.CoordinatorEpoch, a.CurrentTxnStartOffset = -1, 0
 			})}
 		}))
-		t.Recent("last timestamp", at)
+		t.RequireRecentTimestamp("last timestamp", at)
 	}
 	refused := func(n int32, e *kerr.Error, message *string) kmsg.DescribeProducersResponseTopicPartition {
-		return scenario.Filled(func(rp *kmsg.DescribeProducersResponseTopicPartition) {
+		return scenario.BuildMessage(func(rp *kmsg.DescribeProducersResponseTopicPartition) {
 			rp.Partition, rp.ErrorCode, rp.ErrorMessage = n, e.Code, message
 		})
 	}
@@ -137,47 +137,47 @@ func checkDescribeProducers(p *scenario.Transactor, topic string) {
 		{Topic: missing, Partitions: []kmsg.DescribeProducersResponseTopicPartition{refused(0, kerr.UnknownTopicOrPartition, &kerr.UnknownTopicOrPartition.Description)}},
 		{Topic: "a b", Partitions: []kmsg.DescribeProducersResponseTopicPartition{refused(0, kerr.InvalidTopicException, new("Topic name is invalid: 'a b' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"))}},
 	}
-	scenario.EqualFields(t, "DescribeProducers", found, told)
+	scenario.RequireEqualFields(t, "DescribeProducers", found, told)
 }
 
 // checkListTransactions checks ListTransactions for the open transaction.
-func checkListTransactions(p *scenario.Transactor) {
+func checkListTransactions(p *scenario.TxnProducer) {
 	t := p.T
-	t.Each(kmsg.ListTransactions, 0, 2, func(v int16) {
+	t.ForEachVersion(kmsg.ListTransactions, 0, 2, func(v int16) {
 		list := kmsg.NewPtrListTransactionsRequest()
 		list.StateFilters, list.ProducerIDFilters, list.DurationFilterMillis = []string{"Ongoing", "NoSuchState"}, []int64{p.ID}, -1
 		wanted := kmsg.NewPtrListTransactionsResponse()
 		wanted.UnknownStateFilters = []string{"NoSuchState"}
-		wanted.TransactionStates = []kmsg.ListTransactionsResponseTransactionState{scenario.Filled(func(s *kmsg.ListTransactionsResponseTransactionState) {
+		wanted.TransactionStates = []kmsg.ListTransactionsResponseTransactionState{scenario.BuildMessage(func(s *kmsg.ListTransactionsResponseTransactionState) {
 			s.TransactionalID, s.ProducerID, s.TransactionState = p.TxnID, p.ID, "Ongoing"
 		})}
-		scenario.EqualFields(t, "ListTransactions", scenario.Ask[*kmsg.ListTransactionsResponse](t, v, list), wanted)
+		scenario.RequireEqualFields(t, "ListTransactions", scenario.RoundTrip[*kmsg.ListTransactionsResponse](t, v, list), wanted)
 		list.StateFilters, wanted.UnknownStateFilters = nil, nil
-		scenario.EqualFields(t, "ListTransactions of all states", scenario.Ask[*kmsg.ListTransactionsResponse](t, v, list), wanted)
+		scenario.RequireEqualFields(t, "ListTransactions of all states", scenario.RoundTrip[*kmsg.ListTransactionsResponse](t, v, list), wanted)
 		none := kmsg.NewPtrListTransactionsResponse()
 		if v >= 1 {
 			list.DurationFilterMillis = 3600000
-			scenario.EqualFields(t, "transactions older than an hour", scenario.Ask[*kmsg.ListTransactionsResponse](t, v, list), none)
+			scenario.RequireEqualFields(t, "transactions older than an hour", scenario.RoundTrip[*kmsg.ListTransactionsResponse](t, v, list), none)
 			list.DurationFilterMillis = -1
 		}
 		if v >= 2 {
 			list.TransactionalIDPattern = &p.TxnID
-			scenario.EqualFields(t, "transactions that match the pattern", scenario.Ask[*kmsg.ListTransactionsResponse](t, v, list), wanted)
+			scenario.RequireEqualFields(t, "transactions that match the pattern", scenario.RoundTrip[*kmsg.ListTransactionsResponse](t, v, list), wanted)
 			list.TransactionalIDPattern = new("no.*")
-			scenario.EqualFields(t, "transactions that do not match the pattern", scenario.Ask[*kmsg.ListTransactionsResponse](t, v, list), none)
+			scenario.RequireEqualFields(t, "transactions that do not match the pattern", scenario.RoundTrip[*kmsg.ListTransactionsResponse](t, v, list), none)
 			list.TransactionalIDPattern = new("(")
 			none.ErrorCode = kerr.InvalidRegularExpression.Code
-			scenario.EqualFields(t, "no pattern", scenario.Ask[*kmsg.ListTransactionsResponse](t, v, list), none)
+			scenario.RequireEqualFields(t, "no pattern", scenario.RoundTrip[*kmsg.ListTransactionsResponse](t, v, list), none)
 		}
 	})
 }
 
-func unknownStateFilterReportedOnce(t *scenario.T) {
-	t.Each(kmsg.ListTransactions, 0, 2, func(v int16) {
+func testUnknownStateFilterReportedOnce(t *scenario.T) {
+	t.ForEachVersion(kmsg.ListTransactions, 0, 2, func(v int16) {
 		req := kmsg.NewPtrListTransactionsRequest()
 		req.StateFilters = []string{"Odd", "Odd"}
-		resp := scenario.Ask[*kmsg.ListTransactionsResponse](t, v, req)
-		t.OK("list", resp.ErrorCode)
-		scenario.Equal(t, "state", scenario.One(t, "unknown states", resp.UnknownStateFilters), "Odd")
+		resp := scenario.RoundTrip[*kmsg.ListTransactionsResponse](t, v, req)
+		t.RequireNoErrorCode("list", resp.ErrorCode)
+		scenario.RequireEqual(t, "state", scenario.RequireSingle(t, "unknown states", resp.UnknownStateFilters), "Odd")
 	})
 }

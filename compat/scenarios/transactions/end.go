@@ -15,64 +15,64 @@ import (
 
 // endScenarios test how transactions end.
 var endScenarios = []scenario.Scenario{
-	{ID: "transactions.control-record", Says: "A transaction ends with a batch of one control record: its key has version and type, its value version and coordinator epoch.", Refs: []string{"KIP-98", "redpanda#179", "quix-streams#1017", "case T13", "case C07"}, Run: scenario.ByBoth(controlRecord)},
-	{ID: "transactions.end.whole-answer", Says: "EndTxn can be repeated with the same outcome but not with the other one, and rejects fenced producers.", Refs: []string{"KIP-98", "KIP-890"}, Run: endTxnResponseFields},
-	{ID: "transactions.markers.whole-answer", Says: "WriteTxnMarkers ends a producer's transaction in each partition that exists.", Refs: []string{"KIP-98", "KIP-664", "KIP-1228"}, Run: writeTxnMarkersResponseFields},
-	{ID: "transactions.log-append-time", Says: "The marker of a transaction has the timestamp type of its topic.", Refs: []string{"KIP-32", "KIP-98"}, Run: scenario.ByBoth(markerUsesTopicTimestampType)}, // Found by differential testing against Kafka.
+	{ID: "transactions.control-record", Says: "A transaction ends with a batch of one control record: its key has version and type, its value version and coordinator epoch.", Refs: []string{"KIP-98", "redpanda#179", "quix-streams#1017", "case T13", "case C07"}, Run: scenario.ForEachTxnProtocol(testEndTxnWritesControlRecord)},
+	{ID: "transactions.end.whole-answer", Says: "EndTxn can be repeated with the same outcome but not with the other one, and rejects fenced producers.", Refs: []string{"KIP-98", "KIP-890"}, Run: testEndTxnResponseFields},
+	{ID: "transactions.markers.whole-answer", Says: "WriteTxnMarkers ends a producer's transaction in each partition that exists.", Refs: []string{"KIP-98", "KIP-664", "KIP-1228"}, Run: testWriteTxnMarkersResponseFields},
+	{ID: "transactions.log-append-time", Says: "The marker of a transaction has the timestamp type of its topic.", Refs: []string{"KIP-32", "KIP-98"}, Run: scenario.ForEachTxnProtocol(testMarkerUsesTopicTimestampType)}, // Found by differential testing against Kafka.
 }
 
-func controlRecord(p *scenario.Transactor) {
+func testEndTxnWritesControlRecord(p *scenario.TxnProducer) {
 	t := p.T
 	for commit, kind := range map[bool]int16{false: 0, true: 1} {
-		topic := t.Topic(1)
+		topic := t.NewTopic(1)
 		before := time.Now().Add(-time.Hour).UnixMilli()
-		p.Write(topic, 2, 0)
+		p.Produce(topic, 2, 0)
 		id, epoch := p.ID, p.Epoch
 		p.End(commit, topic)
-		bs := t.Batches(t.Fetch(11, topic, 0).RecordBatches)
-		scenario.Equal(t, "batches", len(bs), 2)
+		bs := t.DecodeBatches(t.Fetch(11, topic, 0).RecordBatches)
+		scenario.RequireEqual(t, "batches", len(bs), 2)
 		marker := bs[1]
 		// Clients do not see the transaction marker as a record, but a fetch at the marker's
 		// offset still returns its batch.
-		scenario.Equal(t, "base offset of a fetch from the marker", scenario.One(t, "batches", t.Batches(t.Fetch(11, topic, 2).RecordBatches)).Base, 2)
+		scenario.RequireEqual(t, "base offset of a fetch from the marker", scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(11, topic, 2).RecordBatches)).Base, 2)
 		behind := t.Fetch(11, topic, 3)
-		t.OK("a fetch after the marker", behind.ErrorCode)
-		scenario.Equal(t, "bytes after the marker", len(behind.RecordBatches), 0)
-		scenario.Equal(t, "high watermark", behind.HighWatermark, 3)
-		scenario.Equal(t, "offset", marker.Base, 2)
-		scenario.Equal(t, "last offset delta", marker.LastDelta, 0)
-		scenario.Equal(t, "attributes: control and transactional", marker.Attrs, int16(scenario.AttrControl|scenario.AttrTransactional))
-		scenario.Equal(t, "producer id", marker.Producer, id)
+		t.RequireNoErrorCode("a fetch after the marker", behind.ErrorCode)
+		scenario.RequireEqual(t, "bytes after the marker", len(behind.RecordBatches), 0)
+		scenario.RequireEqual(t, "high watermark", behind.HighWatermark, 3)
+		scenario.RequireEqual(t, "offset", marker.Base, 2)
+		scenario.RequireEqual(t, "last offset delta", marker.LastDelta, 0)
+		scenario.RequireEqual(t, "attributes: control and transactional", marker.Attrs, int16(scenario.AttrControl|scenario.AttrTransactional))
+		scenario.RequireEqual(t, "producer id", marker.Producer, id)
 		if p.Modern {
-			scenario.Equal(t, "epoch of the marker", marker.Epoch, epoch+1)
+			scenario.RequireEqual(t, "epoch of the marker", marker.Epoch, epoch+1)
 		} else {
-			scenario.Equal(t, "epoch", marker.Epoch, epoch)
+			scenario.RequireEqual(t, "epoch", marker.Epoch, epoch)
 		}
-		scenario.Equal(t, "sequence", marker.Sequence, -1)
-		r := scenario.One(t, "records", marker.Records)
-		scenario.Equal(t, "headers", len(r.Headers), 0)
-		scenario.Equal(t, "the timestamp is current", r.At > before, true)
-		scenario.Equal(t, "length of the key", len(r.Key), 4)
-		scenario.Equal(t, "version of the key", binary.BigEndian.Uint16(r.Key), 0)
-		scenario.Equal(t, "type", int16(binary.BigEndian.Uint16(r.Key[2:])), kind)
-		scenario.Equal(t, "length of the value", len(r.Value), 6)
-		scenario.Equal(t, "version of the value", binary.BigEndian.Uint16(r.Value), 0)
+		scenario.RequireEqual(t, "sequence", marker.Sequence, -1)
+		r := scenario.RequireSingle(t, "records", marker.Records)
+		scenario.RequireEqual(t, "headers", len(r.Headers), 0)
+		scenario.RequireEqual(t, "the timestamp is current", r.At > before, true)
+		scenario.RequireEqual(t, "length of the key", len(r.Key), 4)
+		scenario.RequireEqual(t, "version of the key", binary.BigEndian.Uint16(r.Key), 0)
+		scenario.RequireEqual(t, "type", int16(binary.BigEndian.Uint16(r.Key[2:])), kind)
+		scenario.RequireEqual(t, "length of the value", len(r.Value), 6)
+		scenario.RequireEqual(t, "version of the value", binary.BigEndian.Uint16(r.Value), 0)
 		if e := int32(binary.BigEndian.Uint32(r.Value[2:])); e < 0 {
 			t.Fatalf("the coordinator epoch is %d", e)
 		}
 	}
 }
 
-func endTxnResponseFields(t *scenario.T) {
-	topic := t.Topic(1)
-	t.Each(kmsg.EndTxn, 0, 5, func(v int16) {
-		p := &scenario.Transactor{T: t, Modern: v >= 5, TxnID: t.TransactionalID()}
-		p.Init()
+func testEndTxnResponseFields(t *scenario.T) {
+	topic := t.NewTopic(1)
+	t.ForEachVersion(kmsg.EndTxn, 0, 5, func(v int16) {
+		p := &scenario.TxnProducer{T: t, Modern: v >= 5, TxnID: t.NewTransactionalID()}
+		p.InitProducerID()
 		end := func(what string, commit bool, epoch int16, want kmsg.EndTxnResponse) {
 			req := kmsg.NewPtrEndTxnRequest()
 			req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.TxnID, p.ID, epoch, commit
-			got := scenario.RetryBusy(t, v, req, func(r *kmsg.EndTxnResponse) []int16 { return []int16{r.ErrorCode} })
-			scenario.EqualFields(t, what, got, &want)
+			got := scenario.RetryWhileCoordinatorBusy(t, v, req, func(r *kmsg.EndTxnResponse) []int16 { return []int16{r.ErrorCode} })
+			scenario.RequireEqualFields(t, what, got, &want)
 			clear(p.Added)
 		}
 		refused := func(code int16) kmsg.EndTxnResponse {
@@ -82,8 +82,8 @@ func endTxnResponseFields(t *scenario.T) {
 			return kmsg.EndTxnResponse{ProducerID: p.ID, ProducerEpoch: epoch}
 		}
 		end("a commit without a transaction", true, p.Epoch, refused(kerr.InvalidTxnState.Code))
-		p.Write(topic, 1, 0)
-		end("a future epoch", true, p.Epoch+1, refused(fencedCode(v, 2)))
+		p.Produce(topic, 1, 0)
+		end("a future epoch", true, p.Epoch+1, refused(producerFencedErrorCode(v, 2)))
 		end("a commit", true, p.Epoch, ended(p.Epoch+1))
 		end("the commit repeated", true, p.Epoch, ended(p.Epoch+1))
 		end("an abort after the commit", false, p.Epoch, refused(kerr.InvalidTxnState.Code))
@@ -91,7 +91,7 @@ func endTxnResponseFields(t *scenario.T) {
 			p.Epoch++
 			clear(p.Next) // The epoch has changed.
 		}
-		p.Write(topic, 1, 0)
+		p.Produce(topic, 1, 0)
 		end("an abort", false, p.Epoch, ended(p.Epoch+1))
 		end("the abort repeated", false, p.Epoch, ended(p.Epoch+1))
 		end("a commit after the abort", true, p.Epoch, refused(kerr.InvalidTxnState.Code))
@@ -100,25 +100,25 @@ func endTxnResponseFields(t *scenario.T) {
 	})
 }
 
-func writeTxnMarkersResponseFields(t *scenario.T) {
-	missing := t.Name("missing")
-	t.Each(kmsg.WriteTxnMarkers, 1, 2, func(v int16) {
+func testWriteTxnMarkersResponseFields(t *scenario.T) {
+	missing := t.UniqueName("missing")
+	t.ForEachVersion(kmsg.WriteTxnMarkers, 1, 2, func(v int16) {
 		for _, commit := range []bool{false, true} {
-			topic, other := t.Topic(2), t.Topic(1)
-			p, q := t.OlderTransactor(), t.OlderTransactor()
-			p.Init() // This raises the epoch above 0.
-			p.Write(topic, 2, 0, 1)
-			q.Write(other, 1, 0)
-			marker := func(of *scenario.Transactor, topics ...kmsg.WriteTxnMarkersRequestMarkerTopic) kmsg.WriteTxnMarkersRequestMarker {
-				return scenario.Filled(func(m *kmsg.WriteTxnMarkersRequestMarker) {
+			topic, other := t.NewTopic(2), t.NewTopic(1)
+			p, q := t.NewTxnV1Producer(), t.NewTxnV1Producer()
+			p.InitProducerID() // This raises the epoch above 0.
+			p.Produce(topic, 2, 0, 1)
+			q.Produce(other, 1, 0)
+			marker := func(of *scenario.TxnProducer, topics ...kmsg.WriteTxnMarkersRequestMarkerTopic) kmsg.WriteTxnMarkersRequestMarker {
+				return scenario.BuildMessage(func(m *kmsg.WriteTxnMarkersRequestMarker) {
 					m.ProducerID, m.ProducerEpoch, m.Committed, m.CoordinatorEpoch, m.Topics = of.ID, of.Epoch, commit, 7, topics
 				})
 			}
 			of := func(topic string, partitions ...int32) kmsg.WriteTxnMarkersRequestMarkerTopic {
 				return kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: topic, Partitions: partitions}
 			}
-			answer := func(of *scenario.Transactor, entries ...topicErrorCodes) kmsg.WriteTxnMarkersResponseMarker {
-				return scenario.Filled(func(m *kmsg.WriteTxnMarkersResponseMarker) {
+			answer := func(of *scenario.TxnProducer, entries ...topicErrorCodes) kmsg.WriteTxnMarkersResponseMarker {
+				return scenario.BuildMessage(func(m *kmsg.WriteTxnMarkersResponseMarker) {
 					m.ProducerID = of.ID
 					for _, e := range entries {
 						rt := kmsg.NewWriteTxnMarkersResponseMarkerTopic()
@@ -133,7 +133,7 @@ func writeTxnMarkersResponseFields(t *scenario.T) {
 			write := func(what string, markers []kmsg.WriteTxnMarkersRequestMarker, want ...kmsg.WriteTxnMarkersResponseMarker) {
 				req, resp := kmsg.NewPtrWriteTxnMarkersRequest(), kmsg.NewPtrWriteTxnMarkersResponse()
 				req.Markers, resp.Markers = markers, want
-				scenario.EqualFields(t, what, sortMarkersResponse(scenario.Ask[*kmsg.WriteTxnMarkersResponse](t, v, req)), sortMarkersResponse(resp))
+				scenario.RequireEqualFields(t, what, sortMarkersResponse(scenario.RoundTrip[*kmsg.WriteTxnMarkersResponse](t, v, req)), sortMarkersResponse(resp))
 			}
 			list := func(all ...kmsg.WriteTxnMarkersRequestMarker) []kmsg.WriteTxnMarkersRequestMarker { return all }
 			unknown := kerr.UnknownTopicOrPartition.Code
@@ -143,20 +143,20 @@ func writeTxnMarkersResponseFields(t *scenario.T) {
 			old := *p
 			old.Epoch--
 			write("the previous epoch", list(marker(&old, of(topic, 0))), answer(&old, topicErrorCodes{topic, map[int32]int16{0: kerr.InvalidProducerEpoch.Code}}))
-			scenario.Equal(t, "end of the log before", t.EndOffset(topic), 2)
+			scenario.RequireEqual(t, "end of the log before", t.EndOffset(topic), 2)
 			write("two producers, and a partition that does not exist", list(marker(p, of(topic, 0, 1, 2)), marker(q, of(other, 0))),
 				answer(p, topicErrorCodes{topic, map[int32]int16{0: 0, 1: 0, 2: unknown}}), answer(q, topicErrorCodes{other, map[int32]int16{0: 0}}))
 			for _, name := range []string{topic, other} {
-				got := t.FetchCommitted(name, 0)
-				scenario.Equal(t, "stable offset of "+name, got.LastStableOffset, got.HighWatermark)
-				scenario.Equal(t, "aborted transactions of "+name, len(got.AbortedTransactions) == 0, commit)
-				bs := t.Batches(got.RecordBatches)
+				got := t.FetchReadCommitted(name, 0)
+				scenario.RequireEqual(t, "stable offset of "+name, got.LastStableOffset, got.HighWatermark)
+				scenario.RequireEqual(t, "aborted transactions of "+name, len(got.AbortedTransactions) == 0, commit)
+				bs := t.DecodeBatches(got.RecordBatches)
 				last := bs[len(bs)-1]
-				scenario.EqualLists(t, "key and value of the marker", slices.Concat(scenario.One(t, "records", last.Records).Key, last.Records[0].Value),
+				scenario.RequireEqualLists(t, "key and value of the marker", slices.Concat(scenario.RequireSingle(t, "records", last.Records).Key, last.Records[0].Value),
 					[]byte{0, 0, 0, byte(boolToInt(commit)), 0, 0, 0, 0, 0, 7})
-				producers := producersOf(t, name)
-				scenario.Equal(t, "transaction of the producer", producers[0].CurrentTxnStartOffset, -1)
-				scenario.Equal(t, "epoch of its coordinator", producers[0].CoordinatorEpoch, 7)
+				producers := describeActiveProducers(t, name)
+				scenario.RequireEqual(t, "transaction of the producer", producers[0].CurrentTxnStartOffset, -1)
+				scenario.RequireEqual(t, "epoch of its coordinator", producers[0].CoordinatorEpoch, 7)
 			}
 			lower := marker(p, of(topic, 0))
 			lower.CoordinatorEpoch = 6
@@ -185,27 +185,27 @@ func sortMarkersResponse(resp *kmsg.WriteTxnMarkersResponse) *kmsg.WriteTxnMarke
 	return resp
 }
 
-// producersOf returns the active producers of the topic's partition 0, as reported by
+// describeActiveProducers returns the active producers of the topic's partition 0, as reported by
 // DescribeProducers.
-func producersOf(t *scenario.T, topic string) []kmsg.DescribeProducersResponseTopicPartitionActiveProducer {
+func describeActiveProducers(t *scenario.T, topic string) []kmsg.DescribeProducersResponseTopicPartitionActiveProducer {
 	req := kmsg.NewPtrDescribeProducersRequest()
 	req.Topics = []kmsg.DescribeProducersRequestTopic{{Topic: topic, Partitions: []int32{0}}}
-	got := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.DescribeProducersResponse](t, 0, req).Topics).Partitions)
-	t.OK("DescribeProducers", got.ErrorCode)
+	got := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DescribeProducersResponse](t, 0, req).Topics).Partitions)
+	t.RequireNoErrorCode("DescribeProducers", got.ErrorCode)
 	return got.ActiveProducers
 }
 
-func markerUsesTopicTimestampType(p *scenario.Transactor) {
+func testMarkerUsesTopicTimestampType(p *scenario.TxnProducer) {
 	t := p.T
 	for settings, stamped := range map[string]int16{"CreateTime": 0, "LogAppendTime": scenario.AttrLogAppendTime} {
-		topic := t.Topic(1, "message.timestamp.type="+settings)
+		topic := t.NewTopic(1, "message.timestamp.type="+settings)
 		before := time.Now().Add(-time.Hour).UnixMilli()
-		p.Write(topic, 1, 0)
+		p.Produce(topic, 1, 0)
 		p.End(true, topic)
-		bs := t.Batches(t.Fetch(11, topic, 0).RecordBatches)
-		scenario.Equal(t, "batches", len(bs), 2)
+		bs := t.DecodeBatches(t.Fetch(11, topic, 0).RecordBatches)
+		scenario.RequireEqual(t, "batches", len(bs), 2)
 		marker := bs[1]
-		scenario.Equal(t, "attributes of the marker", marker.Attrs, scenario.AttrControl|scenario.AttrTransactional|stamped)
-		scenario.Equal(t, "the timestamp of its record is current", scenario.One(t, "records", marker.Records).At > before, true)
+		scenario.RequireEqual(t, "attributes of the marker", marker.Attrs, scenario.AttrControl|scenario.AttrTransactional|stamped)
+		scenario.RequireEqual(t, "the timestamp of its record is current", scenario.RequireSingle(t, "records", marker.Records).At > before, true)
 	}
 }

@@ -9,78 +9,78 @@ import (
 
 // initScenarios test transactional ids and their producers.
 var initScenarios = []scenario.Scenario{
-	{ID: "transactions.timeout", Says: "InitProducerId returns INVALID_TRANSACTION_TIMEOUT for a timeout of 0 or less, or above transaction.max.timeout.ms.", Refs: []string{"redpanda PR 21504", "case T03"}, Run: transactionTimeout},
-	{ID: "transactions.unknown-id", Says: "Requests with a transactional id that was never initialized return INVALID_PRODUCER_ID_MAPPING.", Refs: []string{"redpanda PR 22912", "case T05"}, Run: unknownTransactionalID},
-	{ID: "transactions.init.whole-answer", Says: "InitProducerId returns a producer id and an epoch, and fences a producer with a wrong id or epoch.", Refs: []string{"KIP-98", "KIP-360", "KIP-588"}, Run: initProducerIDResponseFields},
+	{ID: "transactions.timeout", Says: "InitProducerId returns INVALID_TRANSACTION_TIMEOUT for a timeout of 0 or less, or above transaction.max.timeout.ms.", Refs: []string{"redpanda PR 21504", "case T03"}, Run: testInvalidTransactionTimeout},
+	{ID: "transactions.unknown-id", Says: "Requests with a transactional id that was never initialized return INVALID_PRODUCER_ID_MAPPING.", Refs: []string{"redpanda PR 22912", "case T05"}, Run: testUnknownTransactionalID},
+	{ID: "transactions.init.whole-answer", Says: "InitProducerId returns a producer id and an epoch, and fences a producer with a wrong id or epoch.", Refs: []string{"KIP-98", "KIP-360", "KIP-588"}, Run: testInitProducerIDResponseFields},
 }
 
-func transactionTimeout(t *scenario.T) {
+func testInvalidTransactionTimeout(t *scenario.T) {
 	limit := int64(900000)
-	if s := t.Setting(kmsg.ConfigResourceTypeBroker, t.NodeName(), "transaction.max.timeout.ms"); s != "900000" {
-		t.NotApplicable("transaction.max.timeout.ms is %s", s)
+	if s := t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), "transaction.max.timeout.ms"); s != "900000" {
+		t.SkipNotApplicable("transaction.max.timeout.ms is %s", s)
 	}
-	txnID := t.TransactionalID()
-	t.Each(kmsg.InitProducerID, 0, 4, func(v int16) {
+	txnID := t.NewTransactionalID()
+	t.ForEachVersion(kmsg.InitProducerID, 0, 4, func(v int16) {
 		for _, ms := range []int32{3600000, int32(limit) + 1, 0, -1} {
 			resp := t.InitTransactions(v, txnID, ms)
-			t.Code("a timeout of "+scenario.Plain(ms), resp.ErrorCode, kerr.InvalidTransactionTimeout)
-			scenario.Equal(t, "producer id", resp.ProducerID, -1)
+			t.RequireErrorCode("a timeout of "+scenario.FormatValue(ms), resp.ErrorCode, kerr.InvalidTransactionTimeout)
+			scenario.RequireEqual(t, "producer id", resp.ProducerID, -1)
 		}
-		t.OK("the longest timeout", t.InitTransactions(v, txnID, int32(limit)).ErrorCode)
+		t.RequireNoErrorCode("the longest timeout", t.InitTransactions(v, txnID, int32(limit)).ErrorCode)
 	})
 }
 
-func unknownTransactionalID(t *scenario.T) {
-	topic := t.Topic(1)
-	id, epoch := t.ProducerID()
-	p := &scenario.Transactor{T: t, TxnID: t.TransactionalID(), ID: id, Epoch: epoch}
-	t.Each(kmsg.AddPartitionsToTxn, 0, 3, func(v int16) {
+func testUnknownTransactionalID(t *scenario.T) {
+	topic := t.NewTopic(1)
+	id, epoch := t.NewProducerID()
+	p := &scenario.TxnProducer{T: t, TxnID: t.NewTransactionalID(), ID: id, Epoch: epoch}
+	t.ForEachVersion(kmsg.AddPartitionsToTxn, 0, 3, func(v int16) {
 		var code int16
-		t.Until("an answer of the coordinator", func() bool {
-			resp := scenario.Ask[*kmsg.AddPartitionsToTxnResponse](t, v, p.AddPartitionsRequest(topic, 0))
-			code = scenario.One(t, "partitions", scenario.One(t, "topics", resp.Topics).Partitions).ErrorCode
-			return !scenario.CoordinatorBusy(code)
+		t.WaitUntil("an answer of the coordinator", func() bool {
+			resp := scenario.RoundTrip[*kmsg.AddPartitionsToTxnResponse](t, v, p.AddPartitionsRequest(topic, 0))
+			code = scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode
+			return !scenario.IsCoordinatorBusy(code)
 		})
-		t.Code("AddPartitionsToTxn", code, kerr.InvalidProducerIDMapping)
+		t.RequireErrorCode("AddPartitionsToTxn", code, kerr.InvalidProducerIDMapping)
 	})
-	t.Each(kmsg.EndTxn, 0, 5, func(v int16) {
+	t.ForEachVersion(kmsg.EndTxn, 0, 5, func(v int16) {
 		req := kmsg.NewPtrEndTxnRequest()
 		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.TxnID, id, epoch, true
-		t.Code("EndTxn", scenario.Ask[*kmsg.EndTxnResponse](t, v, req).ErrorCode, kerr.InvalidProducerIDMapping)
+		t.RequireErrorCode("EndTxn", scenario.RoundTrip[*kmsg.EndTxnResponse](t, v, req).ErrorCode, kerr.InvalidProducerIDMapping)
 	})
 }
 
-// fencedCode returns the error code that a fenced producer gets: PRODUCER_FENCED if version >=
+// producerFencedErrorCode returns the error code that a fenced producer gets: PRODUCER_FENCED if version >=
 // since, and INVALID_PRODUCER_EPOCH in older API versions.
-func fencedCode(version, since int16) int16 {
+func producerFencedErrorCode(version, since int16) int16 {
 	if version < since {
 		return kerr.InvalidProducerEpoch.Code
 	}
 	return kerr.ProducerFenced.Code
 }
 
-func initProducerIDResponseFields(t *scenario.T) {
-	t.Each(kmsg.InitProducerID, 0, 5, func(v int16) {
+func testInitProducerIDResponseFields(t *scenario.T) {
+	t.ForEachVersion(kmsg.InitProducerID, 0, 5, func(v int16) {
 		initialize := func(what string, id *string, producer int64, epoch int16, want kmsg.InitProducerIDResponse) *kmsg.InitProducerIDResponse {
 			req := kmsg.NewPtrInitProducerIDRequest()
 			req.TransactionalID, req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = id, 60000, producer, epoch
-			got := scenario.RetryBusy(t, v, req, func(r *kmsg.InitProducerIDResponse) []int16 { return []int16{r.ErrorCode} })
+			got := scenario.RetryWhileCoordinatorBusy(t, v, req, func(r *kmsg.InitProducerIDResponse) []int16 { return []int16{r.ErrorCode} })
 			if want.ErrorCode == 0 && want.ProducerID == 0 {
 				if got.ProducerID < 0 {
 					t.Fatalf("%s: producer id %d", what, got.ProducerID)
 				}
 				want.ProducerID = got.ProducerID
 			}
-			scenario.EqualFields(t, what, got, &want)
+			scenario.RequireEqualFields(t, what, got, &want)
 			return got
 		}
 		refused := func(code int16) kmsg.InitProducerIDResponse {
 			return kmsg.InitProducerIDResponse{ErrorCode: code, ProducerID: -1, ProducerEpoch: -1}
 		}
 		plainID := initialize("no transactional id", nil, -1, -1, kmsg.InitProducerIDResponse{}).ProducerID
-		scenario.Equal(t, "another producer has another id", initialize("again", nil, -1, -1, kmsg.InitProducerIDResponse{}).ProducerID != plainID, true)
+		scenario.RequireEqual(t, "another producer has another id", initialize("again", nil, -1, -1, kmsg.InitProducerIDResponse{}).ProducerID != plainID, true)
 		initialize("an empty transactional id", new(""), -1, -1, refused(kerr.InvalidRequest.Code))
-		txnID := t.TransactionalID()
+		txnID := t.NewTransactionalID()
 		first := initialize("a new transactional id", &txnID, -1, -1, kmsg.InitProducerIDResponse{})
 		id := first.ProducerID
 		initialize("the same request again", &txnID, -1, -1, kmsg.InitProducerIDResponse{ProducerID: id, ProducerEpoch: 1})
@@ -93,8 +93,8 @@ func initProducerIDResponseFields(t *scenario.T) {
 		}
 		initialize("the current id and epoch", &txnID, id, 1, kmsg.InitProducerIDResponse{ProducerID: id, ProducerEpoch: 2})
 		initialize("the current id and epoch, repeated", &txnID, id, 1, kmsg.InitProducerIDResponse{ProducerID: id, ProducerEpoch: 2})
-		initialize("the previous epoch", &txnID, id, 0, refused(fencedCode(v, 4)))
-		initialize("a future epoch", &txnID, id, 3, refused(fencedCode(v, 4)))
-		initialize("the id of another producer", &txnID, plainID, 2, refused(fencedCode(v, 4)))
+		initialize("the previous epoch", &txnID, id, 0, refused(producerFencedErrorCode(v, 4)))
+		initialize("a future epoch", &txnID, id, 3, refused(producerFencedErrorCode(v, 4)))
+		initialize("the id of another producer", &txnID, plainID, 2, refused(producerFencedErrorCode(v, 4)))
 	})
 }

@@ -12,57 +12,57 @@ import (
 
 // partitionsScenarios test adding partitions to transactions and producing to them.
 var partitionsScenarios = []scenario.Scenario{
-	{ID: "transactions.topic-deleted", Says: "A transaction can end although a topic that it wrote to was deleted.", Refs: []string{"redpanda#3544", "kop#1386", "case T07"}, Run: scenario.ByBoth(topicDeletedInTransaction)},
-	{ID: "transactions.sequence-restarts", Says: "After InitProducerId for the same transactional id the sequences start at 0 in every partition.", Refs: []string{"redpanda#4261", "case T09"}, Run: scenario.ByBoth(sequenceRestarts)},
-	{ID: "transactions.plain-batch-within", Says: "A non-transactional batch of a producer with an open transaction returns INVALID_TXN_STATE.", Refs: []string{"franz-go kfake@60b88eaa", "case T17"}, Run: scenario.ByBoth(plainBatchDuringTransaction)},
-	{ID: "transactions.add-partitions.whole-answer", Says: "AddPartitionsToTxn adds all partitions or none: a missing partition returns its error, the others OPERATION_NOT_ATTEMPTED.", Refs: []string{"KIP-98"}, Run: addPartitionsResponseFields},
-	{ID: "transactions.add-partitions.batched", Says: "From version 4 AddPartitionsToTxn takes several transactions, and can check partitions without adding them.", Refs: []string{"KIP-890"}, Run: addPartitionsBatched},
-	{ID: "transactions.verification-off", Says: "With transaction.partition.verification.enable=false a producer can write to partitions that the transaction does not have.", Refs: []string{"KIP-890"}, Alone: true, Run: verificationOff},
+	{ID: "transactions.topic-deleted", Says: "A transaction can end although a topic that it wrote to was deleted.", Refs: []string{"redpanda#3544", "kop#1386", "case T07"}, Run: scenario.ForEachTxnProtocol(testTopicDeletedInTransaction)},
+	{ID: "transactions.sequence-restarts", Says: "After InitProducerId for the same transactional id the sequences start at 0 in every partition.", Refs: []string{"redpanda#4261", "case T09"}, Run: scenario.ForEachTxnProtocol(testInitProducerIDResetsSequences)},
+	{ID: "transactions.plain-batch-within", Says: "A non-transactional batch of a producer with an open transaction returns INVALID_TXN_STATE.", Refs: []string{"franz-go kfake@60b88eaa", "case T17"}, Run: scenario.ForEachTxnProtocol(testNonTxnBatchDuringTransaction)},
+	{ID: "transactions.add-partitions.whole-answer", Says: "AddPartitionsToTxn adds all partitions or none: a missing partition returns its error, the others OPERATION_NOT_ATTEMPTED.", Refs: []string{"KIP-98"}, Run: testAddPartitionsResponseFields},
+	{ID: "transactions.add-partitions.batched", Says: "From version 4 AddPartitionsToTxn takes several transactions, and can check partitions without adding them.", Refs: []string{"KIP-890"}, Run: testAddPartitionsBatched},
+	{ID: "transactions.verification-off", Says: "With transaction.partition.verification.enable=false a producer can write to partitions that the transaction does not have.", Refs: []string{"KIP-890"}, Alone: true, Run: testPartitionVerificationDisabled},
 }
 
-func topicDeletedInTransaction(p *scenario.Transactor) {
+func testTopicDeletedInTransaction(p *scenario.TxnProducer) {
 	t := p.T
-	kept, gone := t.Topic(1), t.Name("gone")
+	kept, gone := t.NewTopic(1), t.UniqueName("gone")
 	t.CreateTopic(gone, 1)
-	p.Write(kept, 1, 0)
+	p.Produce(kept, 1, 0)
 	next := p.Next
 	p.Next = map[int32]int32{}
-	p.Write(gone, 1, 0)
+	p.Produce(gone, 1, 0)
 	p.Next = next
-	t.OK("delete", t.DeleteTopic(gone))
+	t.RequireNoErrorCode("delete", t.DeleteTopic(gone))
 	p.End(true, kept)
-	got := t.FetchCommitted(kept, 0)
-	scenario.Equal(t, "stable offset", got.LastStableOffset, 2)
-	scenario.Equal(t, "aborted transactions", len(got.AbortedTransactions), 0)
-	p.Write(kept, 1, 0)
+	got := t.FetchReadCommitted(kept, 0)
+	scenario.RequireEqual(t, "stable offset", got.LastStableOffset, 2)
+	scenario.RequireEqual(t, "aborted transactions", len(got.AbortedTransactions), 0)
+	p.Produce(kept, 1, 0)
 	p.End(true, kept)
-	scenario.Equal(t, "end after the next transaction", t.EndOffset(kept), 4)
+	scenario.RequireEqual(t, "end after the next transaction", t.EndOffset(kept), 4)
 }
 
-func sequenceRestarts(p *scenario.Transactor) {
-	t, topic := p.T, p.T.Topic(3)
+func testInitProducerIDResetsSequences(p *scenario.TxnProducer) {
+	t, topic := p.T, p.T.NewTopic(3)
 	all := []int32{0, 1, 2}
 	id := p.ID
 	for round := range int64(3) {
-		p.Write(topic, 2, all...)
-		p.Write(topic, 1, all...)
+		p.Produce(topic, 2, all...)
+		p.Produce(topic, 1, all...)
 		p.End(round != 1, topic)
-		p.Init() // The sequences restart at 0.
-		scenario.Equal(t, "producer id", p.ID, id)
+		p.InitProducerID() // The sequences restart at 0.
+		scenario.RequireEqual(t, "producer id", p.ID, id)
 	}
 	for _, partition := range all {
-		resp := t.ListOffsetOf(t.Newest(kmsg.ListOffsets, 8), topic, partition, -1, -1)
-		scenario.Equal(t, "end of the log", resp.Offset, 12) // Three rounds of three records and a marker.
+		resp := t.ListPartitionOffset(t.NewestVersion(kmsg.ListOffsets, 8), topic, partition, -1, -1)
+		scenario.RequireEqual(t, "end of the log", resp.Offset, 12) // Three rounds of three records and a marker.
 	}
 }
 
-func plainBatchDuringTransaction(p *scenario.Transactor) {
-	t, topic := p.T, p.T.Topic(1)
-	p.Write(topic, 1, 0)
-	b := scenario.NumberedBatch(p.ID, p.Epoch, 1, 1)
-	t.Code("a plain batch", t.Produce(t.Newest(kmsg.Produce, 9), topic, b.Bytes()).ErrorCode, kerr.InvalidTxnState)
+func testNonTxnBatchDuringTransaction(p *scenario.TxnProducer) {
+	t, topic := p.T, p.T.NewTopic(1)
+	p.Produce(topic, 1, 0)
+	b := scenario.IdempotentBatch(p.ID, p.Epoch, 1, 1)
+	t.RequireErrorCode("a plain batch", t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, b.Bytes()).ErrorCode, kerr.InvalidTxnState)
 	p.End(false, topic)
-	scenario.Equal(t, "end of the log", t.EndOffset(topic), 2)
+	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 2)
 }
 
 // topicErrorCodes holds a topic name and the expected error code of each of its partitions.
@@ -78,7 +78,7 @@ func expectedAddPartitionsResponse(entries ...topicErrorCodes) *kmsg.AddPartitio
 		rt := kmsg.NewAddPartitionsToTxnResponseTopic()
 		rt.Topic = e.topic
 		for p, code := range e.codes {
-			rt.Partitions = append(rt.Partitions, scenario.Filled(func(rp *kmsg.AddPartitionsToTxnResponseTopicPartition) {
+			rt.Partitions = append(rt.Partitions, scenario.BuildMessage(func(rp *kmsg.AddPartitionsToTxnResponseTopicPartition) {
 				rp.Partition, rp.ErrorCode = p, code
 			}))
 		}
@@ -109,14 +109,14 @@ func sortAddPartitionsResponse(resp *kmsg.AddPartitionsToTxnResponse) *kmsg.AddP
 	return resp
 }
 
-func addPartitionsResponseFields(t *scenario.T) {
-	topic, other, missing := t.Topic(2), t.Topic(1), t.Name("missing")
-	t.Each(kmsg.AddPartitionsToTxn, 0, 3, func(v int16) {
-		p := t.OlderTransactor()
+func testAddPartitionsResponseFields(t *scenario.T) {
+	topic, other, missing := t.NewTopic(2), t.NewTopic(1), t.UniqueName("missing")
+	t.ForEachVersion(kmsg.AddPartitionsToTxn, 0, 3, func(v int16) {
+		p := t.NewTxnV1Producer()
 		add := func(what string, want *kmsg.AddPartitionsToTxnResponse, topics ...kmsg.AddPartitionsToTxnRequestTopic) {
 			req := p.AddPartitionsRequest(topic)
 			req.Topics = topics
-			scenario.EqualFields(t, what, sortAddPartitionsResponse(scenario.RetryBusy(t, v, req, func(r *kmsg.AddPartitionsToTxnResponse) (codes []int16) {
+			scenario.RequireEqualFields(t, what, sortAddPartitionsResponse(scenario.RetryWhileCoordinatorBusy(t, v, req, func(r *kmsg.AddPartitionsToTxnResponse) (codes []int16) {
 				for _, rt := range r.Topics {
 					for _, rp := range rt.Partitions {
 						codes = append(codes, rp.ErrorCode)
@@ -134,7 +134,7 @@ func addPartitionsResponseFields(t *scenario.T) {
 			of(topic, 0, 1, 2, -1), of(other, 0))
 		add("a topic that does not exist",
 			expectedAddPartitionsResponse(topicErrorCodes{topic, map[int32]int16{0: not}}, topicErrorCodes{missing, map[int32]int16{0: unknown}}), of(topic, 0), of(missing, 0))
-		t.Group() // This creates __consumer_offsets.
+		t.NewGroupID() // This creates __consumer_offsets.
 		add("an internal topic", expectedAddPartitionsResponse(
 			topicErrorCodes{"__consumer_offsets", map[int32]int16{0: kerr.TopicAuthorizationFailed.Code}}, topicErrorCodes{topic, map[int32]int16{0: not}}),
 			of(topic, 0), of("__consumer_offsets", 0))
@@ -143,32 +143,32 @@ func addPartitionsResponseFields(t *scenario.T) {
 		add("all again", added, of(topic, 0, 1), of(other, 0))
 		id, epoch := p.ID, p.Epoch
 		p.Epoch++
-		add("a future epoch", expectedAddPartitionsResponse(topicErrorCodes{topic, map[int32]int16{0: fencedCode(v, 2)}}), of(topic, 0))
+		add("a future epoch", expectedAddPartitionsResponse(topicErrorCodes{topic, map[int32]int16{0: producerFencedErrorCode(v, 2)}}), of(topic, 0))
 		p.ID, p.Epoch = id+1, epoch
 		add("another producer", expectedAddPartitionsResponse(topicErrorCodes{topic, map[int32]int16{0: kerr.InvalidProducerIDMapping.Code}}), of(topic, 0))
-		p.ID, p.TxnID = id, t.TransactionalID()
+		p.ID, p.TxnID = id, t.NewTransactionalID()
 		add("a transactional id that was never initialized", expectedAddPartitionsResponse(topicErrorCodes{topic, map[int32]int16{0: kerr.InvalidProducerIDMapping.Code}}), of(topic, 0))
 	})
 }
 
-func addPartitionsBatched(t *scenario.T) {
-	topic := t.Topic(3)
-	t.Each(kmsg.AddPartitionsToTxn, 4, 5, func(v int16) {
-		p, q := t.OlderTransactor(), t.OlderTransactor()
+func testAddPartitionsBatched(t *scenario.T) {
+	topic := t.NewTopic(3)
+	t.ForEachVersion(kmsg.AddPartitionsToTxn, 4, 5, func(v int16) {
+		p, q := t.NewTxnV1Producer(), t.NewTxnV1Producer()
 		p.AddPartitions(topic, 0)
-		transaction := func(of *scenario.Transactor, verify bool, partitions ...int32) kmsg.AddPartitionsToTxnRequestTransaction {
-			return scenario.Filled(func(x *kmsg.AddPartitionsToTxnRequestTransaction) {
+		transaction := func(of *scenario.TxnProducer, verify bool, partitions ...int32) kmsg.AddPartitionsToTxnRequestTransaction {
+			return scenario.BuildMessage(func(x *kmsg.AddPartitionsToTxnRequestTransaction) {
 				x.TransactionalID, x.ProducerID, x.ProducerEpoch, x.VerifyOnly = of.TxnID, of.ID, of.Epoch, verify
 				x.Topics = []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: topic, Partitions: partitions}}
 			})
 		}
-		answered := func(of *scenario.Transactor, codes ...int16) kmsg.AddPartitionsToTxnResponseTransaction {
-			return scenario.Filled(func(x *kmsg.AddPartitionsToTxnResponseTransaction) {
+		answered := func(of *scenario.TxnProducer, codes ...int16) kmsg.AddPartitionsToTxnResponseTransaction {
+			return scenario.BuildMessage(func(x *kmsg.AddPartitionsToTxnResponseTransaction) {
 				x.TransactionalID = of.TxnID
 				rt := kmsg.NewAddPartitionsToTxnResponseTransactionTopic()
 				rt.Topic = topic
 				for i, code := range codes {
-					rt.Partitions = append(rt.Partitions, scenario.Filled(func(rp *kmsg.AddPartitionsToTxnResponseTransactionTopicPartition) {
+					rt.Partitions = append(rt.Partitions, scenario.BuildMessage(func(rp *kmsg.AddPartitionsToTxnResponseTransactionTopicPartition) {
 						rp.Partition, rp.ErrorCode = int32(i), code
 					}))
 				}
@@ -178,7 +178,7 @@ func addPartitionsBatched(t *scenario.T) {
 		add := func(what string, req []kmsg.AddPartitionsToTxnRequestTransaction, want ...kmsg.AddPartitionsToTxnResponseTransaction) {
 			in := kmsg.NewPtrAddPartitionsToTxnRequest()
 			in.Transactions = req
-			got := scenario.RetryBusy(t, v, in, func(r *kmsg.AddPartitionsToTxnResponse) (codes []int16) {
+			got := scenario.RetryWhileCoordinatorBusy(t, v, in, func(r *kmsg.AddPartitionsToTxnResponse) (codes []int16) {
 				for _, x := range r.Transactions {
 					for _, rp := range x.Topics[0].Partitions {
 						codes = append(codes, rp.ErrorCode)
@@ -188,7 +188,7 @@ func addPartitionsBatched(t *scenario.T) {
 			})
 			resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 			resp.Transactions = want
-			scenario.EqualFields(t, what, sortAddPartitionsResponse(got), sortAddPartitionsResponse(resp))
+			scenario.RequireEqualFields(t, what, sortAddPartitionsResponse(got), sortAddPartitionsResponse(resp))
 		}
 		list := func(all ...kmsg.AddPartitionsToTxnRequestTransaction) []kmsg.AddPartitionsToTxnRequestTransaction {
 			return all
@@ -205,32 +205,32 @@ func addPartitionsBatched(t *scenario.T) {
 	})
 }
 
-func verificationOff(t *scenario.T) {
+func testPartitionVerificationDisabled(t *scenario.T) {
 	const key = "transaction.partition.verification.enable"
 	set := func(c *scenario.Conn, op kmsg.IncrementalAlterConfigOp) {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
-			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: t.NodeName(),
+			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: t.NodeIDString(),
 			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Op: op, Value: new("false")}},
 		}}
-		resp := scenario.AskOn[*kmsg.IncrementalAlterConfigsResponse](t, c, 1, req)
-		t.OK("set "+key, scenario.One(t, "resources", resp.Resources).ErrorCode)
+		resp := scenario.RoundTripOnConn[*kmsg.IncrementalAlterConfigsResponse](t, c, 1, req)
+		t.RequireNoErrorCode("set "+key, scenario.RequireSingle(t, "resources", resp.Resources).ErrorCode)
 	}
 	set(t.Conn(), 0)
 	t.Cleanup(func() { set(t.Dial(), 1) })
-	t.Until("the setting", func() bool { return t.Setting(kmsg.ConfigResourceTypeBroker, t.NodeName(), key) == "false" })
-	t.Each(kmsg.Produce, 3, 11, func(v int16) {
-		topic, p := t.Topic(1), t.OlderTransactor()
-		req := t.ProduceRequest(v, -1, topic, scenario.Portion{Partition: 0, Records: p.Batch(0, 1).Bytes()})
+	t.WaitUntil("the setting", func() bool { return t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), key) == "false" })
+	t.ForEachVersion(kmsg.Produce, 3, 11, func(v int16) {
+		topic, p := t.NewTopic(1), t.NewTxnV1Producer()
+		req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: p.NextBatch(0, 1).Bytes()})
 		req.TransactionID = &p.TxnID
-		scenario.EqualFields(t, "Produce", t.RetryProduce(v, req), t.ProducedAnswer(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.Written(0, 0, 0)}}, ""))
+		scenario.RequireEqualFields(t, "Produce", t.RetryProduce(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0)}}, ""))
 	})
-	t.Each(kmsg.Produce, 12, 13, func(v int16) { // In these versions the leader still adds the partition to the transaction.
-		topic, p := t.Topic(1), &scenario.Transactor{T: t, Modern: true, TxnID: t.TransactionalID()}
-		p.Init()
-		req := t.ProduceRequest(v, -1, topic, scenario.Portion{Partition: 0, Records: p.Batch(0, 1).Bytes()})
+	t.ForEachVersion(kmsg.Produce, 12, 13, func(v int16) { // In these versions the leader still adds the partition to the transaction.
+		topic, p := t.NewTopic(1), &scenario.TxnProducer{T: t, Modern: true, TxnID: t.NewTransactionalID()}
+		p.InitProducerID()
+		req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: p.NextBatch(0, 1).Bytes()})
 		req.TransactionID = &p.TxnID
-		scenario.EqualFields(t, "Produce", t.RetryProduce(v, req), t.ProducedAnswer(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.Written(0, 0, 0)}}, ""))
+		scenario.RequireEqualFields(t, "Produce", t.RetryProduce(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0)}}, ""))
 		p.End(true, topic)
 	})
 }

@@ -19,17 +19,17 @@ import (
 // TopicID is a topic's id.
 type TopicID = [16]byte
 
-// Partitions is a set of partitions: for each topic a sorted list, which is never empty.
-type Partitions map[TopicID][]int32
+// PartitionSet is a set of partitions: for each topic a sorted list, which is never empty.
+type PartitionSet map[TopicID][]int32
 
 // Has reports whether a partition is in the set.
-func (p Partitions) Has(topic TopicID, partition int32) bool {
+func (p PartitionSet) Has(topic TopicID, partition int32) bool {
 	_, found := slices.BinarySearch(p[topic], partition)
 	return found
 }
 
 // Add adds a partition.
-func (p Partitions) Add(topic TopicID, partition int32) {
+func (p PartitionSet) Add(topic TopicID, partition int32) {
 	list := p[topic]
 	if i, found := slices.BinarySearch(list, partition); !found {
 		p[topic] = slices.Insert(list, i, partition)
@@ -37,10 +37,10 @@ func (p Partitions) Add(topic TopicID, partition int32) {
 }
 
 // Topics lists the topics, sorted.
-func (p Partitions) Topics() []TopicID { return sortedTopicIDs(maps.Keys(p)) }
+func (p PartitionSet) Topics() []TopicID { return sortedTopicIDs(maps.Keys(p)) }
 
 // Len returns the number of partitions.
-func (p Partitions) Len() (n int) {
+func (p PartitionSet) Len() (n int) {
 	for _, list := range p {
 		n += len(list)
 	}
@@ -48,8 +48,8 @@ func (p Partitions) Len() (n int) {
 }
 
 // Clone copies the set.
-func (p Partitions) Clone() Partitions {
-	out := make(Partitions, len(p))
+func (p PartitionSet) Clone() PartitionSet {
+	out := make(PartitionSet, len(p))
 	for topic, list := range p {
 		out[topic] = slices.Clone(list)
 	}
@@ -57,12 +57,12 @@ func (p Partitions) Clone() Partitions {
 }
 
 // Equal reports whether both sets are the same.
-func (p Partitions) Equal(q Partitions) bool {
+func (p PartitionSet) Equal(q PartitionSet) bool {
 	return maps.EqualFunc(p, q, slices.Equal[[]int32])
 }
 
-// Within reports whether q contains all of p.
-func (p Partitions) Within(q Partitions) bool {
+// IsSubsetOf reports whether q contains all of p.
+func (p PartitionSet) IsSubsetOf(q PartitionSet) bool {
 	for topic, list := range p {
 		for _, n := range list {
 			if !q.Has(topic, n) {
@@ -74,7 +74,7 @@ func (p Partitions) Within(q Partitions) bool {
 }
 
 // Overlaps reports whether q contains some of p.
-func (p Partitions) Overlaps(q Partitions) bool {
+func (p PartitionSet) Overlaps(q PartitionSet) bool {
 	for topic, list := range p {
 		for _, n := range list {
 			if q.Has(topic, n) {
@@ -94,7 +94,7 @@ type Member struct {
 	Topics []TopicID
 	// Assigned is the member's part of the previous target assignment. It may contain
 	// deleted topics.
-	Assigned Partitions
+	Assigned PartitionSet
 }
 
 // Group is the input of an assignor, which does not change it.
@@ -106,7 +106,7 @@ type Group struct {
 
 // Assignor computes an assignment: the partitions of each member. Members that are
 // missing in the result get none.
-type Assignor func(Group) map[string]Partitions
+type Assignor func(Group) map[string]PartitionSet
 
 // Names of Kafka's assignors.
 const (
@@ -114,8 +114,8 @@ const (
 	RangeName   = "range"
 )
 
-// ByName returns the assignor with this name.
-func ByName(name string) (Assignor, bool) {
+// AssignorByName returns the assignor with this name.
+func AssignorByName(name string) (Assignor, bool) {
 	switch name {
 	case UniformName:
 		return Uniform, true
@@ -156,9 +156,9 @@ func (g Group) membersSortedByID() []Member {
 	})
 }
 
-func compareTopics(a, b TopicID) int { return bytes.Compare(a[:], b[:]) }
+func compareTopicIDs(a, b TopicID) int { return bytes.Compare(a[:], b[:]) }
 
 // sortedTopicIDs returns topic ids sorted and without duplicates.
 func sortedTopicIDs(ids func(func(TopicID) bool)) []TopicID {
-	return slices.Compact(slices.SortedFunc(ids, compareTopics))
+	return slices.Compact(slices.SortedFunc(ids, compareTopicIDs))
 }

@@ -26,7 +26,7 @@ func groupOf(counts string, lines ...string) Group {
 	for _, line := range lines {
 		head, had, _ := strings.Cut(line, ":")
 		words := strings.Fields(head)
-		m := Member{ID: words[0], Assigned: make(Partitions)}
+		m := Member{ID: words[0], Assigned: make(PartitionSet)}
 		if id, instance, ok := strings.Cut(words[0], "@"); ok {
 			m.ID, m.Instance = id, &instance
 		}
@@ -44,7 +44,7 @@ func groupOf(counts string, lines ...string) Group {
 	return g
 }
 
-func show(out map[string]Partitions) string {
+func show(out map[string]PartitionSet) string {
 	var lines []string
 	for _, id := range slices.Sorted(maps.Keys(out)) {
 		line := id + ":"
@@ -119,7 +119,7 @@ func drawGroup(t *rapid.T) Group {
 	}
 	same := rapid.Bool().Draw(t, "all alike")
 	for i := range rapid.IntRange(0, 6).Draw(t, "members") {
-		m := Member{ID: fmt.Sprintf("m%d", i), Assigned: make(Partitions)}
+		m := Member{ID: fmt.Sprintf("m%d", i), Assigned: make(PartitionSet)}
 		for n := range topics {
 			if same || rapid.Bool().Draw(t, "subscribes") {
 				m.Topics = append(m.Topics, topic(n))
@@ -162,8 +162,8 @@ func TestAssignors(t *testing.T) {
 	}
 }
 
-func checkComplete(t *rapid.T, g Group, out map[string]Partitions) {
-	owners := make(Partitions)
+func checkComplete(t *rapid.T, g Group, out map[string]PartitionSet) {
+	owners := make(PartitionSet)
 	for _, m := range g.Members {
 		for id, list := range out[m.ID] {
 			if !slices.Contains(m.Topics, id) || !slices.IsSorted(list) || len(list) == 0 {
@@ -187,7 +187,7 @@ func checkComplete(t *rapid.T, g Group, out map[string]Partitions) {
 }
 
 // checkEven: no partition could move to a subscriber that has two fewer.
-func checkEven(t *rapid.T, g Group, out map[string]Partitions) {
+func checkEven(t *rapid.T, g Group, out map[string]PartitionSet) {
 	for _, m := range g.Members {
 		for id := range out[m.ID] {
 			for _, other := range g.Members {

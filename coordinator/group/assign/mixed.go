@@ -10,9 +10,9 @@ import (
 // after one or two.
 const balanceRounds = 16
 
-// mixedState is the working state of uniformMixed. A member is represented by its index in
+// mixedTopicsAssignor is the working state of assignUniformMixedTopics. A member is represented by its index in
 // members, which is sorted by id.
-type mixedState struct {
+type mixedTopicsAssignor struct {
 	counts  map[TopicID]int32
 	members []Member
 	readers map[TopicID][]int // The subscribers of each topic.
@@ -22,32 +22,32 @@ type mixedState struct {
 
 const nobody = -1
 
-// uniformMixed computes the assignment when members subscribe to different topics. Each member
+// assignUniformMixedTopics computes the assignment when members subscribe to different topics. Each member
 // keeps its partitions of the topics that it still subscribes to. Each remaining partition
 // goes to the subscriber with the fewest partitions. Then partitions move from the most loaded
 // to the least loaded members, topic by topic, until the balance no longer improves.
-func uniformMixed(g Group) map[string]Partitions {
-	b := newMixedState(g)
+func assignUniformMixedTopics(g Group) map[string]PartitionSet {
+	b := newMixedTopicsAssignor(g)
 	topics := b.topicsMostConstrainedFirst()
 	for _, topic := range topics {
-		b.assignUnowned(topic)
+		b.assignUnownedPartitions(topic)
 	}
 	last := -1 // The last topic with a partition that moved.
 	for range balanceRounds {
 		for i, topic := range topics {
 			if i == last {
-				return b.result()
+				return b.buildAssignment()
 			}
-			if b.balance(topic) || last == -1 {
+			if b.balanceTopic(topic) || last == -1 {
 				last = i
 			}
 		}
 	}
-	return b.result()
+	return b.buildAssignment()
 }
 
-func newMixedState(g Group) *mixedState {
-	b := &mixedState{
+func newMixedTopicsAssignor(g Group) *mixedTopicsAssignor {
+	b := &mixedTopicsAssignor{
 		counts: g.Counts, members: g.membersSortedByID(),
 		readers: make(map[TopicID][]int), owners: make(map[TopicID][]int),
 		load: make([]int, len(g.Members)),
@@ -79,7 +79,7 @@ func newMixedState(g Group) *mixedState {
 
 // topicsMostConstrainedFirst returns the topics with the most constrained first: sorted by most partitions per
 // subscriber, then by fewest subscribers.
-func (b *mixedState) topicsMostConstrainedFirst() []TopicID {
+func (b *mixedTopicsAssignor) topicsMostConstrainedFirst() []TopicID {
 	topics := sortedTopicIDs(func(yield func(TopicID) bool) {
 		for topic := range b.readers {
 			if !yield(topic) {
@@ -97,16 +97,16 @@ func (b *mixedState) topicsMostConstrainedFirst() []TopicID {
 	return topics
 }
 
-// leastLoaded returns the subscriber with the fewest partitions; the first one if there are
+// leastLoadedSubscriber returns the subscriber with the fewest partitions; the first one if there are
 // several.
-func (b *mixedState) leastLoaded(topic TopicID) int {
+func (b *mixedTopicsAssignor) leastLoadedSubscriber(topic TopicID) int {
 	return slices.MinFunc(b.readers[topic], func(i, j int) int {
 		return cmp.Or(cmp.Compare(b.load[i], b.load[j]), cmp.Compare(i, j))
 	})
 }
 
-// assignUnowned assigns the partitions of a topic that have no owner.
-func (b *mixedState) assignUnowned(topic TopicID) {
+// assignUnownedPartitions assigns the partitions of a topic that have no owner.
+func (b *mixedTopicsAssignor) assignUnownedPartitions(topic TopicID) {
 	queue := &memberLoadHeap{members: slices.Clone(b.readers[topic]), load: b.load}
 	heap.Init(queue)
 	for n, owner := range b.owners[topic] {
@@ -138,16 +138,16 @@ func (q *memberLoadHeap) Less(i, j int) bool {
 	return cmp.Or(cmp.Compare(q.load[m], q.load[n]), cmp.Compare(m, n)) < 0
 }
 
-// balance moves partitions of one topic from the subscriber with the most partitions to
+// balanceTopic moves partitions of one topic from the subscriber with the most partitions to
 // the one with the fewest, as long as that makes them more equal. It reports whether any
 // partition moved.
-func (b *mixedState) balance(topic TopicID) (moved bool) {
+func (b *mixedTopicsAssignor) balanceTopic(topic TopicID) (moved bool) {
 	has := make(map[int][]int) // The topic's partitions by owner, sorted.
 	for n, owner := range b.owners[topic] {
 		has[owner] = append(has[owner], n)
 	}
 	for {
-		to := b.leastLoaded(topic)
+		to := b.leastLoadedSubscriber(topic)
 		from := nobody
 		for _, i := range b.readers[topic] {
 			if len(has[i]) > 0 && (from == nobody || b.load[i] >= b.load[from]) {
@@ -167,10 +167,10 @@ func (b *mixedState) balance(topic TopicID) (moved bool) {
 	}
 }
 
-func (b *mixedState) result() map[string]Partitions {
-	out := make(map[string]Partitions, len(b.members))
+func (b *mixedTopicsAssignor) buildAssignment() map[string]PartitionSet {
+	out := make(map[string]PartitionSet, len(b.members))
 	for _, m := range b.members {
-		out[m.ID] = make(Partitions)
+		out[m.ID] = make(PartitionSet)
 	}
 	for topic, owners := range b.owners {
 		for n, i := range owners {

@@ -9,7 +9,7 @@ import (
 // number of partitions and the same subscribers, a member gets the same partition numbers
 // of all of them. Static members come first, sorted by instance id, so that they keep
 // their partitions when they come back with another member id.
-func Range(g Group) map[string]Partitions {
+func Range(g Group) map[string]PartitionSet {
 	members := slices.Clone(g.Members)
 	slices.SortFunc(members, func(a, b Member) int {
 		switch {
@@ -29,9 +29,9 @@ func Range(g Group) map[string]Partitions {
 		}
 	}
 	given := make(map[TopicID]struct{ next, larger int32 }, len(readers))
-	out := make(map[string]Partitions, len(members))
+	out := make(map[string]PartitionSet, len(members))
 	for _, m := range members {
-		has := make(Partitions)
+		has := make(PartitionSet)
 		for _, topic := range sortedTopicIDs(slices.Values(m.Topics)) {
 			count, n := g.Counts[topic], readers[topic]
 			run := given[topic]

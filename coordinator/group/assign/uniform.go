@@ -3,14 +3,14 @@ package assign
 // Uniform distributes the partitions evenly and moves as few as possible. If all members
 // subscribe to the same topics, their numbers of partitions differ by at most one.
 // Otherwise the result is as even as the subscriptions allow.
-func Uniform(g Group) map[string]Partitions {
+func Uniform(g Group) map[string]PartitionSet {
 	if len(g.Members) == 0 {
 		return nil
 	}
 	if g.allSubscribeToSameTopics() {
-		return uniformSameTopics(g)
+		return assignUniformSameTopics(g)
 	}
-	return uniformMixed(g)
+	return assignUniformMixedTopics(g)
 }
 
 // memberQuota records how many more partitions a member can be assigned.
@@ -19,10 +19,10 @@ type memberQuota struct {
 	room   int
 }
 
-// uniformSameTopics computes the assignment when all members subscribe to the same topics. Each
+// assignUniformSameTopics computes the assignment when all members subscribe to the same topics. Each
 // member keeps its current partitions up to its fair share. The remaining partitions go to
 // members that are below their share.
-func uniformSameTopics(g Group) map[string]Partitions {
+func assignUniformSameTopics(g Group) map[string]PartitionSet {
 	members := g.membersSortedByID()
 	topics := sortedTopicIDs(func(yield func(TopicID) bool) {
 		for _, id := range members[0].Topics {
@@ -35,37 +35,37 @@ func uniformSameTopics(g Group) map[string]Partitions {
 	for _, id := range topics {
 		total += int(g.Counts[id])
 	}
-	a := uniformState{
+	a := sameTopicsAssignor{
 		share: total / len(members), larger: total % len(members),
-		out: make(map[string]Partitions, len(members)), taken: make(Partitions),
+		out: make(map[string]PartitionSet, len(members)), taken: make(PartitionSet),
 	}
 	if total == 0 {
 		return a.out
 	}
 	for i, m := range members {
-		a.keepOwned(m, g.Counts, topicSet(topics), len(members)-i)
+		a.keepOwnedPartitions(m, g.Counts, topicSet(topics), len(members)-i)
 	}
-	a.assignRest(topics, g.Counts)
+	a.assignRemainingPartitions(topics, g.Counts)
 	return a.out
 }
 
-// uniformState is the working state of uniformSameTopics.
-type uniformState struct {
+// sameTopicsAssignor is the working state of assignUniformSameTopics.
+type sameTopicsAssignor struct {
 	share  int // The number of partitions for each member.
 	larger int // How many of the remaining members get one extra partition.
 	room   []memberQuota
-	out    map[string]Partitions
-	taken  Partitions
+	out    map[string]PartitionSet
+	taken  PartitionSet
 }
 
-// keepOwned lets a member keep its partitions, up to its share. left is the number of members
+// keepOwnedPartitions lets a member keep its partitions, up to its share. left is the number of members
 // that are not handled yet, including this one.
-func (a *uniformState) keepOwned(m Member, counts map[TopicID]int32, topics map[TopicID]bool, left int) {
+func (a *sameTopicsAssignor) keepOwnedPartitions(m Member, counts map[TopicID]int32, topics map[TopicID]bool, left int) {
 	room, one := a.share, a.larger > 0
 	if one {
 		room++
 	}
-	kept := make(Partitions, len(m.Assigned))
+	kept := make(PartitionSet, len(m.Assigned))
 	for _, topic := range m.Assigned.Topics() {
 		if !topics[topic] {
 			continue
@@ -96,8 +96,8 @@ func (a *uniformState) keepOwned(m Member, counts map[TopicID]int32, topics map[
 	a.out[m.ID] = kept
 }
 
-// assignRest assigns the partitions that no member has kept.
-func (a *uniformState) assignRest(topics []TopicID, counts map[TopicID]int32) {
+// assignRemainingPartitions assigns the partitions that no member has kept.
+func (a *sameTopicsAssignor) assignRemainingPartitions(topics []TopicID, counts map[TopicID]int32) {
 	for _, topic := range topics {
 		for n := range counts[topic] {
 			if a.taken.Has(topic, n) {

@@ -8,18 +8,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// outcome says what to do with a marker after its WriteTxnMarkers error code is received.
-type outcome int8
+// errorCodeAction says what to do with a marker after its WriteTxnMarkers error code is received.
+type errorCodeAction int8
 
 const (
-	markerDone     outcome = iota // The marker is written or not needed.
-	markerRetry                   // Retry: it may succeed later, or on another broker.
-	markerRejected                // Give up: fenced by a newer coordinator or producer.
+	markerDone     errorCodeAction = iota // The marker is written or not needed.
+	markerRetry                           // Retry: it may succeed later, or on another broker.
+	markerRejected                        // Give up: fenced by a newer coordinator or producer.
 )
 
 // classifyErrorCode classifies error codes as Kafka does. Unknown codes are retried, because no
 // marker may get lost.
-func classifyErrorCode(code int16) outcome {
+func classifyErrorCode(code int16) errorCodeAction {
 	switch code {
 	case 0,
 		// The partition does not support transactions, so it contains none.
@@ -34,12 +34,12 @@ func classifyErrorCode(code int16) outcome {
 // markerKey identifies a marker in a response.
 type markerKey struct {
 	producerID int64
-	partition
+	topicPartition
 }
 
 // onResponse handles the response to a request. Markers that the response does not mention
 // are retried: writing a marker twice does no harm.
-func (s *Sender) onResponse(now time.Time, a Answered) {
+func (s *Sender) onResponse(now time.Time, a ResponseEvent) {
 	f := s.requests[a.Request]
 	if f == nil {
 		return
@@ -48,7 +48,7 @@ func (s *Sender) onResponse(now time.Time, a Answered) {
 	s.brokers[f.broker].inFlight--
 	codes := errorCodesByMarker(a.Response)
 	for _, it := range f.items {
-		if s.isJobCurrent(it.job) {
+		if s.isTxnStillPending(it.job) {
 			s.handleErrorCodes(now, f.broker, it, codes)
 		}
 	}
@@ -56,9 +56,9 @@ func (s *Sender) onResponse(now time.Time, a Answered) {
 
 // handleErrorCodes handles the error codes that a broker returned for the partitions of one
 // transaction.
-func (s *Sender) handleErrorCodes(now time.Time, broker int32, it item, codes map[markerKey]int16) {
+func (s *Sender) handleErrorCodes(now time.Time, broker int32, it queuedMarkers, codes map[markerKey]int16) {
 	m := &it.job.Markers
-	var retry []partition
+	var retry []topicPartition
 	for _, p := range it.partitions {
 		code, ok := codes[markerKey{m.ProducerID, p}]
 		switch {
@@ -72,14 +72,14 @@ func (s *Sender) handleErrorCodes(now time.Time, broker int32, it item, codes ma
 				slog.String("topic", p.topic), slog.Int("partition", int(p.n)), slog.Int("broker", int(broker)),
 				slog.String("transactional_id", m.TransactionalID), slog.Int64("producer_id", m.ProducerID),
 				slog.Int("epoch", int(m.Epoch)), slog.String("err", kerr.TypedErrorForCode(code).Message))
-			delete(s.jobs, jobKey{it.job.Partition, m.TransactionalID})
+			delete(s.jobs, pendingTxnKey{it.job.Partition, m.TransactionalID})
 			return
 		}
 	}
 	if len(retry) > 0 {
-		s.retries = append(s.retries, delayedItem{now.Add(s.cfg.Retry), item{it.job, retry}})
+		s.retries = append(s.retries, delayedMarkers{now.Add(s.cfg.Retry), queuedMarkers{it.job, retry}})
 	}
-	s.finishJobIfDone(it.job)
+	s.completeTxnIfAllWritten(it.job)
 }
 
 func errorCodesByMarker(resp *kmsg.WriteTxnMarkersResponse) map[markerKey]int16 {
@@ -90,7 +90,7 @@ func errorCodesByMarker(resp *kmsg.WriteTxnMarkersResponse) map[markerKey]int16 
 	for _, m := range resp.Markers {
 		for _, t := range m.Topics {
 			for _, p := range t.Partitions {
-				codes[markerKey{m.ProducerID, partition{t.Topic, p.Partition}}] = p.ErrorCode
+				codes[markerKey{m.ProducerID, topicPartition{t.Topic, p.Partition}}] = p.ErrorCode
 			}
 		}
 	}

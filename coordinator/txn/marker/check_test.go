@@ -4,13 +4,13 @@ import "fmt"
 
 // check says which invariant of Sender is broken.
 func (s *Sender) check() error {
-	places := make(map[*job]map[partition]int)
-	count := func(it item) {
-		if !s.isJobCurrent(it.job) {
+	places := make(map[*pendingTxn]map[topicPartition]int)
+	count := func(it queuedMarkers) {
+		if !s.isTxnStillPending(it.job) {
 			return
 		}
 		if places[it.job] == nil {
-			places[it.job] = make(map[partition]int)
+			places[it.job] = make(map[topicPartition]int)
 		}
 		for _, p := range it.partitions {
 			places[it.job][p]++
@@ -39,7 +39,7 @@ func (s *Sender) check() error {
 		}
 	}
 	for _, d := range s.retries {
-		count(d.item)
+		count(d.queuedMarkers)
 	}
 	for key, j := range s.jobs {
 		if len(j.left) == 0 {

@@ -16,7 +16,7 @@ import (
 type world struct {
 	s        *Sender
 	now      time.Time
-	leaders  map[partition]int32
+	leaders  map[topicPartition]int32
 	requests []Request
 	written  map[markerKey]bool           // By producer id, which no two transactions share.
 	open     map[int64]map[markerKey]bool // What each transaction that is not done owes.
@@ -29,13 +29,13 @@ type world struct {
 
 func newWorld(t *rapid.T) *world {
 	w := &world{
-		t: t, now: start, leaders: make(map[partition]int32), written: make(map[markerKey]bool),
+		t: t, now: start, leaders: make(map[topicPartition]int32), written: make(map[markerKey]bool),
 		open: make(map[int64]map[markerKey]bool), epoch: 1,
 	}
 	w.s = w.newSender()
 	for _, topic := range []string{"t", "u"} {
 		for n := range int32(3) {
-			w.leaders[partition{topic, n}] = n % 2
+			w.leaders[topicPartition{topic, n}] = n % 2
 		}
 	}
 	return w
@@ -43,7 +43,7 @@ func newWorld(t *rapid.T) *world {
 
 func (w *world) newSender() *Sender {
 	return New(Config{RequestPartitions: 3, InFlight: 2, Leader: func(topic string, n int32) (int32, bool) {
-		leader, ok := w.leaders[partition{topic, n}]
+		leader, ok := w.leaders[topicPartition{topic, n}]
 		return leader, ok
 	}})
 }
@@ -51,7 +51,7 @@ func (w *world) newSender() *Sender {
 func (w *world) step(event any) {
 	for _, owes := range w.open { // What is gone once need not be written, even if it comes again.
 		for m := range owes {
-			if _, exists := w.leaders[m.partition]; !exists {
+			if _, exists := w.leaders[m.topicPartition]; !exists {
 				w.written[m] = true
 			}
 		}
@@ -79,17 +79,17 @@ func (w *world) step(event any) {
 func (w *world) owe(t *rapid.T) {
 	pid := w.nextPID
 	w.nextPID++
-	m := txn.Markers{TransactionalID: fmt.Sprint("id", pid), ProducerID: pid}
+	m := txn.WriteMarkersRequest{TransactionalID: fmt.Sprint("id", pid), ProducerID: pid}
 	owes := make(map[markerKey]bool)
 	for _, topic := range []string{"t", "u"} {
 		parts := rapid.SliceOfNDistinct(rapid.Int32Range(0, 3), 1, 3, rapid.ID[int32]).Draw(t, topic)
-		m.Topics = append(m.Topics, txn.Topic{Name: topic, Partitions: parts})
+		m.Topics = append(m.Topics, txn.TopicPartitions{Name: topic, Partitions: parts})
 		for _, n := range parts {
 			owes[of(pid, topic, n)] = true
 		}
 	}
 	w.open[pid] = owes
-	w.step(Owed{0, w.epoch, m})
+	w.step(SendMarkersEvent{0, w.epoch, m})
 }
 
 // answer answers some request, or not.
@@ -114,7 +114,7 @@ func (w *world) answer(t *rapid.T) {
 		}
 	}
 	if silent {
-		w.step(Answered{Request: q.ID})
+		w.step(ResponseEvent{Request: q.ID})
 		return
 	}
 	w.step(answer(q.ID, codes))
@@ -122,13 +122,13 @@ func (w *world) answer(t *rapid.T) {
 
 // reelect makes the coordinator start again and owe all that is not done.
 func (w *world) reelect(*rapid.T) {
-	w.step(Resigned{0, w.epoch})
+	w.step(CoordinatorResignedEvent{0, w.epoch})
 	w.epoch++
 	for pid := range w.nextPID {
 		if owes := w.open[pid]; owes != nil {
-			m := txn.Markers{TransactionalID: fmt.Sprint("id", pid), ProducerID: pid}
+			m := txn.WriteMarkersRequest{TransactionalID: fmt.Sprint("id", pid), ProducerID: pid}
 			for _, topic := range []string{"t", "u"} {
-				tp := txn.Topic{Name: topic}
+				tp := txn.TopicPartitions{Name: topic}
 				for n := range int32(4) {
 					if owes[of(pid, topic, n)] {
 						tp.Partitions = append(tp.Partitions, n)
@@ -136,25 +136,25 @@ func (w *world) reelect(*rapid.T) {
 				}
 				m.Topics = append(m.Topics, tp)
 			}
-			w.step(Owed{0, w.epoch, m})
+			w.step(SendMarkersEvent{0, w.epoch, m})
 		}
 	}
 }
 
 func (w *world) move(t *rapid.T) {
-	p := partition{rapid.SampledFrom([]string{"t", "u"}).Draw(t, "topic"), rapid.Int32Range(0, 3).Draw(t, "n")}
+	p := topicPartition{rapid.SampledFrom([]string{"t", "u"}).Draw(t, "topic"), rapid.Int32Range(0, 3).Draw(t, "n")}
 	if to := rapid.Int32Range(-2, 2).Draw(t, "leader"); to == -2 {
 		delete(w.leaders, p)
 	} else {
 		w.leaders[p] = to
 	}
-	w.step(Moved{})
+	w.step(LeadersChangedEvent{})
 }
 
 func (w *world) due(*rapid.T) {
 	if !w.wake.IsZero() {
 		w.now = w.wake
-		w.step(Due{})
+		w.step(TimerEvent{})
 	}
 }
 
@@ -174,7 +174,7 @@ func TestWorld(t *testing.T) {
 		for p, leader := range w.leaders {
 			w.leaders[p] = max(leader, 0)
 		}
-		w.step(Moved{})
+		w.step(LeadersChangedEvent{})
 		w.reelect(t) // What was turned away is sent again.
 		for range 1000 {
 			if len(w.requests) == 0 && w.wake.IsZero() {
@@ -197,7 +197,7 @@ func TestWorld(t *testing.T) {
 			}
 			w.step(answer(q.ID, codes))
 		}
-		if len(w.open) > 0 || w.s.Waiting() > 0 {
+		if len(w.open) > 0 || w.s.PendingTxnCount() > 0 {
 			t.Fatalf("%d transactions are not done\n%s", len(w.open), w.log.String())
 		}
 	})

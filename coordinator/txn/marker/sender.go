@@ -12,54 +12,54 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn"
 )
 
-// Owed tells the sender to write a transaction's Markers. Partition is the coordinator's
+// SendMarkersEvent tells the sender to write a transaction's Markers. Partition is the coordinator's
 // partition of __transaction_state, and Epoch is the coordinator epoch. The event replaces
 // earlier markers of the same transactional id.
-type Owed struct {
+type SendMarkersEvent struct {
 	Partition int32
 	Epoch     int32
-	Markers   txn.Markers
+	Markers   txn.WriteMarkersRequest
 }
 
-// Resigned tells the sender that this broker no longer leads the partition of
+// CoordinatorResignedEvent tells the sender that this broker no longer leads the partition of
 // __transaction_state as of Epoch. The new coordinator sends the outstanding markers.
-type Resigned struct {
+type CoordinatorResignedEvent struct {
 	Partition int32
 	Epoch     int32
 }
 
-// Answered reports the response to a Request. Response is nil if no response arrived; the
+// ResponseEvent reports the response to a Request. Response is nil if no response arrived; the
 // markers may or may not be written in that case.
-type Answered struct {
+type ResponseEvent struct {
 	Request  uint64
 	Response *kmsg.WriteTxnMarkersResponse
 }
 
-// Moved tells the sender that partitions may have new leaders, or may be deleted.
-type Moved struct{}
+// LeadersChangedEvent tells the sender that partitions may have new leaders, or may be deleted.
+type LeadersChangedEvent struct{}
 
-// Due tells the sender that the time in Effects.Wake has come.
-type Due struct{}
+// TimerEvent tells the sender that the time in Effects.Wake has come.
+type TimerEvent struct{}
 
-// Request is a request to a broker. The caller reports the response as Answered.
+// Request is a request to a broker. The caller reports the response as ResponseEvent.
 type Request struct {
 	ID     uint64
 	Broker int32
 	Body   *kmsg.WriteTxnMarkersRequest
 }
 
-// Done tells the coordinator of a partition that all markers of a transaction are
+// CompletedTxn tells the coordinator of a partition that all markers of a transaction are
 // written, if the partition is still led here.
-type Done struct {
+type CompletedTxn struct {
 	Partition int32
-	Written   txn.Written
+	Written   txn.MarkersWrittenEvent
 }
 
 // Effects are the actions that the caller must perform after Sender.Step returns.
 type Effects struct {
 	Requests []Request
-	Done     []Done
-	// Wake is the time at which the caller must pass a Due event to Step; zero means never. It
+	Done     []CompletedTxn
+	// Wake is the time at which the caller must pass a TimerEvent event to Step; zero means never. It
 	// replaces the time that the previous Step returned.
 	Wake time.Time
 }
@@ -94,52 +94,52 @@ type Config struct {
 //	a broker with a queue has as many open requests as it may have
 type Sender struct {
 	cfg      Config
-	jobs     map[jobKey]*job
-	brokers  map[int32]*broker
+	jobs     map[pendingTxnKey]*pendingTxn
+	brokers  map[int32]*brokerQueue
 	requests map[uint64]*inFlightRequest
 	lastID   uint64
 	// retries holds the markers that wait for a retry, sorted by time.
-	retries []delayedItem
+	retries []delayedMarkers
 	eff     Effects
 }
 
-// jobKey identifies a transaction by its id and its partition of __transaction_state.
-type jobKey struct {
+// pendingTxnKey identifies a transaction by its id and its partition of __transaction_state.
+type pendingTxnKey struct {
 	partition int32
 	id        string
 }
 
-// job is a transaction that waits for its markers.
-type job struct {
-	Owed
-	left map[partition]struct{} // Partitions whose marker is not confirmed.
+// pendingTxn is a transaction that waits for its markers.
+type pendingTxn struct {
+	SendMarkersEvent
+	left map[topicPartition]struct{} // Partitions whose marker is not confirmed.
 }
 
-type partition struct {
+type topicPartition struct {
 	topic string
 	n     int32
 }
 
-// item is a queue entry with some of the partitions that need a transaction's marker. If its
+// queuedMarkers is a queue entry with some of the partitions that need a transaction's marker. If its
 // job is replaced or dropped, the entry stays in the queue and is skipped later.
-type item struct {
-	job        *job
-	partitions []partition
+type queuedMarkers struct {
+	job        *pendingTxn
+	partitions []topicPartition
 }
 
-type broker struct {
+type brokerQueue struct {
 	inFlight int
-	queue    []item
+	queue    []queuedMarkers
 }
 
 type inFlightRequest struct {
 	broker int32
-	items  []item
+	items  []queuedMarkers
 }
 
-type delayedItem struct {
+type delayedMarkers struct {
 	at time.Time
-	item
+	queuedMarkers
 }
 
 // New returns a Sender without markers.
@@ -158,32 +158,33 @@ func New(cfg Config) *Sender {
 	}
 	return &Sender{
 		cfg:      cfg,
-		jobs:     make(map[jobKey]*job),
-		brokers:  make(map[int32]*broker),
+		jobs:     make(map[pendingTxnKey]*pendingTxn),
+		brokers:  make(map[int32]*brokerQueue),
 		requests: make(map[uint64]*inFlightRequest),
 	}
 }
 
-// Step handles one event: Owed, Resigned, Answered, Moved or Due.
+// Step handles one event: SendMarkersEvent, CoordinatorResignedEvent, ResponseEvent,
+// LeadersChangedEvent or TimerEvent.
 func (s *Sender) Step(now time.Time, event any) Effects {
 	s.eff = Effects{}
 	switch ev := event.(type) {
-	case Owed:
-		s.addJob(now, ev)
-	case Resigned:
-		maps.DeleteFunc(s.jobs, func(k jobKey, j *job) bool {
+	case SendMarkersEvent:
+		s.addPendingTxn(now, ev)
+	case CoordinatorResignedEvent:
+		maps.DeleteFunc(s.jobs, func(k pendingTxnKey, j *pendingTxn) bool {
 			return k.partition == ev.Partition && j.Epoch <= ev.Epoch
 		})
-	case Answered:
+	case ResponseEvent:
 		s.onResponse(now, ev)
-	case Moved:
-		s.reroute(now)
-		s.retry(now, func(delayedItem) bool { return true })
-	case Due:
+	case LeadersChangedEvent:
+		s.resendToNewLeaders(now)
+		s.retryDelayedMarkers(now, func(delayedMarkers) bool { return true })
+	case TimerEvent:
 	default:
 		panic(fmt.Sprintf("BUG: marker sender was given a %T", event))
 	}
-	s.retry(now, func(d delayedItem) bool { return !d.at.After(now) })
+	s.retryDelayedMarkers(now, func(d delayedMarkers) bool { return !d.at.After(now) })
 	s.makeRequests()
 	if len(s.retries) > 0 {
 		s.eff.Wake = s.retries[0].at
@@ -191,41 +192,41 @@ func (s *Sender) Step(now time.Time, event any) Effects {
 	return s.eff
 }
 
-// Waiting returns the number of transactions with outstanding markers.
-func (s *Sender) Waiting() int { return len(s.jobs) }
+// PendingTxnCount returns the number of transactions with outstanding markers.
+func (s *Sender) PendingTxnCount() int { return len(s.jobs) }
 
-// addJob starts sending a transaction's markers, unless a job from a newer coordinator epoch
+// addPendingTxn starts sending a transaction's markers, unless a job from a newer coordinator epoch
 // exists for the same transactional id.
-func (s *Sender) addJob(now time.Time, o Owed) {
-	key := jobKey{o.Partition, o.Markers.TransactionalID}
+func (s *Sender) addPendingTxn(now time.Time, o SendMarkersEvent) {
+	key := pendingTxnKey{o.Partition, o.Markers.TransactionalID}
 	if old := s.jobs[key]; old != nil && old.Epoch > o.Epoch {
 		return
 	}
-	j := &job{Owed: o, left: make(map[partition]struct{})}
-	all := item{job: j}
+	j := &pendingTxn{SendMarkersEvent: o, left: make(map[topicPartition]struct{})}
+	all := queuedMarkers{job: j}
 	for _, t := range o.Markers.Topics {
 		for _, n := range t.Partitions {
-			p := partition{t.Name, n}
+			p := topicPartition{t.Name, n}
 			j.left[p] = struct{}{}
 			all.partitions = append(all.partitions, p)
 		}
 	}
 	s.jobs[key] = j
-	s.route(now, all)
+	s.enqueueForLeaders(now, all)
 }
 
-// isJobCurrent reports whether the job was neither replaced nor dropped.
-func (s *Sender) isJobCurrent(j *job) bool {
-	return s.jobs[jobKey{j.Partition, j.Markers.TransactionalID}] == j
+// isTxnStillPending reports whether the job was neither replaced nor dropped.
+func (s *Sender) isTxnStillPending(j *pendingTxn) bool {
+	return s.jobs[pendingTxnKey{j.Partition, j.Markers.TransactionalID}] == j
 }
 
-// route adds an item's partitions to the queues of their leaders. Partitions without a
+// enqueueForLeaders adds an item's partitions to the queues of their leaders. Partitions without a
 // leader wait for a retry, and deleted ones need no marker.
-func (s *Sender) route(now time.Time, it item) {
-	if !s.isJobCurrent(it.job) {
+func (s *Sender) enqueueForLeaders(now time.Time, it queuedMarkers) {
+	if !s.isTxnStillPending(it.job) {
 		return
 	}
-	byLeader := make(map[int32][]partition)
+	byLeader := make(map[int32][]topicPartition)
 	for _, p := range it.partitions {
 		leader, ok := s.cfg.Leader(p.topic, p.n)
 		if !ok {
@@ -237,46 +238,46 @@ func (s *Sender) route(now time.Time, it item) {
 		byLeader[leader] = append(byLeader[leader], p)
 	}
 	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
-		part := item{it.job, byLeader[leader]}
+		part := queuedMarkers{it.job, byLeader[leader]}
 		if leader < 0 {
-			s.retries = append(s.retries, delayedItem{now.Add(s.cfg.Retry), part})
+			s.retries = append(s.retries, delayedMarkers{now.Add(s.cfg.Retry), part})
 			continue
 		}
 		b := s.brokers[leader]
 		if b == nil {
-			b = new(broker)
+			b = new(brokerQueue)
 			s.brokers[leader] = b
 		}
 		b.queue = append(b.queue, part)
 	}
-	s.finishJobIfDone(it.job)
+	s.completeTxnIfAllWritten(it.job)
 }
 
-// finishJobIfDone reports a job as done if none of its partitions still needs a marker.
-func (s *Sender) finishJobIfDone(j *job) {
-	if len(j.left) > 0 || !s.isJobCurrent(j) {
+// completeTxnIfAllWritten reports a job as done if none of its partitions still needs a marker.
+func (s *Sender) completeTxnIfAllWritten(j *pendingTxn) {
+	if len(j.left) > 0 || !s.isTxnStillPending(j) {
 		return
 	}
 	m := &j.Markers
-	delete(s.jobs, jobKey{j.Partition, m.TransactionalID})
-	s.eff.Done = append(s.eff.Done, Done{
+	delete(s.jobs, pendingTxnKey{j.Partition, m.TransactionalID})
+	s.eff.Done = append(s.eff.Done, CompletedTxn{
 		Partition: j.Partition,
-		Written:   txn.Written{TransactionalID: m.TransactionalID, ProducerID: m.ProducerID, Epoch: m.Epoch},
+		Written:   txn.MarkersWrittenEvent{TransactionalID: m.TransactionalID, ProducerID: m.ProducerID, Epoch: m.Epoch},
 	})
 }
 
-// reroute resends in-flight markers to the new leader if their partition's leader has changed.
+// resendToNewLeaders resends in-flight markers to the new leader if their partition's leader has changed.
 // Otherwise an unresponsive old leader would delay the markers until the request times out.
 // Writing a marker twice does no harm.
-func (s *Sender) reroute(now time.Time) {
+func (s *Sender) resendToNewLeaders(now time.Time) {
 	for _, id := range slices.Sorted(maps.Keys(s.requests)) {
 		r := s.requests[id]
 		for i := range r.items {
 			it := &r.items[i]
-			if !s.isJobCurrent(it.job) {
+			if !s.isTxnStillPending(it.job) {
 				continue
 			}
-			var stay, moved []partition
+			var stay, moved []topicPartition
 			for _, p := range it.partitions {
 				if leader, ok := s.cfg.Leader(p.topic, p.n); ok && leader == r.broker {
 					stay = append(stay, p)
@@ -286,15 +287,15 @@ func (s *Sender) reroute(now time.Time) {
 			}
 			if len(moved) > 0 {
 				it.partitions = stay
-				s.route(now, item{it.job, moved})
+				s.enqueueForLeaders(now, queuedMarkers{it.job, moved})
 			}
 		}
 	}
 }
 
-// retry moves the delayed markers for which ready returns true back to the queues of their
+// retryDelayedMarkers moves the delayed markers for which ready returns true back to the queues of their
 // partition leaders.
-func (s *Sender) retry(now time.Time, ready func(delayedItem) bool) {
+func (s *Sender) retryDelayedMarkers(now time.Time, ready func(delayedMarkers) bool) {
 	n := 0
 	for n < len(s.retries) && ready(s.retries[n]) {
 		n++
@@ -302,7 +303,7 @@ func (s *Sender) retry(now time.Time, ready func(delayedItem) bool) {
 	again := s.retries[:n]
 	s.retries = slices.Clone(s.retries[n:])
 	for _, d := range again {
-		s.route(now, d.item)
+		s.enqueueForLeaders(now, d.queuedMarkers)
 	}
 }
 
@@ -312,7 +313,7 @@ func (s *Sender) makeRequests() {
 	for _, id := range slices.Sorted(maps.Keys(s.brokers)) {
 		b := s.brokers[id]
 		for b.inFlight < s.cfg.InFlight {
-			items := s.takePartitions(b)
+			items := s.dequeuePartitions(b)
 			if len(items) == 0 {
 				break
 			}
@@ -327,12 +328,12 @@ func (s *Sender) makeRequests() {
 	}
 }
 
-// takePartitions dequeues as many partitions from the broker's queue as fit in one request.
-func (s *Sender) takePartitions(b *broker) (items []item) {
+// dequeuePartitions dequeues as many partitions from the broker's queue as fit in one request.
+func (s *Sender) dequeuePartitions(b *brokerQueue) (items []queuedMarkers) {
 	room := s.cfg.RequestPartitions
 	for room > 0 && len(b.queue) > 0 {
 		it := b.queue[0]
-		if !s.isJobCurrent(it.job) {
+		if !s.isTxnStillPending(it.job) {
 			b.queue = b.queue[1:]
 			continue
 		}
@@ -353,7 +354,7 @@ func (s *Sender) takePartitions(b *broker) (items []item) {
 
 // buildRequest builds the WriteTxnMarkers request for items. The connection chooses the request
 // version. Versions below 2 have no field for the transaction protocol version.
-func buildRequest(items []item) *kmsg.WriteTxnMarkersRequest {
+func buildRequest(items []queuedMarkers) *kmsg.WriteTxnMarkersRequest {
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.Version = 2
 	for _, it := range items {

@@ -20,14 +20,14 @@ type rig struct {
 	t       *testing.T
 	s       *Sender
 	now     time.Time
-	leaders map[partition]int32 // Of those that exist.
+	leaders map[topicPartition]int32 // Of those that exist.
 	wake    time.Time
 }
 
 func newRig(t *testing.T, cfg Config) *rig {
-	r := &rig{t: t, now: start, leaders: make(map[partition]int32)}
+	r := &rig{t: t, now: start, leaders: make(map[topicPartition]int32)}
 	cfg.Leader = func(topic string, n int32) (int32, bool) {
-		leader, ok := r.leaders[partition{topic, n}]
+		leader, ok := r.leaders[topicPartition{topic, n}]
 		return leader, ok
 	}
 	r.s = New(cfg)
@@ -37,7 +37,7 @@ func newRig(t *testing.T, cfg Config) *rig {
 // lead makes a broker the leader of a topic's first n partitions.
 func (r *rig) lead(broker int32, topic string, n int32) {
 	for p := range n {
-		r.leaders[partition{topic, p}] = broker
+		r.leaders[topicPartition{topic, p}] = broker
 	}
 }
 
@@ -72,12 +72,12 @@ func show(eff Effects) (lines []string) {
 }
 
 // owed is what partition 3 of __transaction_state owes in an epoch.
-func owed(epoch int32, id string, pid int64, topics ...txn.Topic) Owed {
-	return Owed{3, epoch, txn.Markers{TransactionalID: id, ProducerID: pid, Epoch: 1, Commit: true, Version: 2, Topics: topics}}
+func owed(epoch int32, id string, pid int64, topics ...txn.TopicPartitions) SendMarkersEvent {
+	return SendMarkersEvent{3, epoch, txn.WriteMarkersRequest{TransactionalID: id, ProducerID: pid, Epoch: 1, Commit: true, Version: 2, Topics: topics}}
 }
 
 // answer answers a request; each code is for one partition of one producer.
-func answer(request uint64, codes map[markerKey]int16) Answered {
+func answer(request uint64, codes map[markerKey]int16) ResponseEvent {
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
 	for m, code := range codes {
 		rp := kmsg.NewWriteTxnMarkersResponseMarkerTopicPartition()
@@ -89,17 +89,17 @@ func answer(request uint64, codes map[markerKey]int16) Answered {
 			}},
 		})
 	}
-	return Answered{request, resp}
+	return ResponseEvent{request, resp}
 }
 
-func of(pid int64, topic string, n int32) markerKey { return markerKey{pid, partition{topic, n}} }
+func of(pid int64, topic string, n int32) markerKey { return markerKey{pid, topicPartition{topic, n}} }
 
 func TestMarkersGoToLeaders(t *testing.T) {
 	r := newRig(t, Config{})
 	r.lead(1, "t", 3)
 	r.lead(2, "u", 1)
-	r.leaders[partition{"t", 1}] = 2
-	r.step(owed(7, "a", 100, txn.Topic{Name: "t", Partitions: []int32{0, 1, 2}}, txn.Topic{Name: "u", Partitions: []int32{0}}),
+	r.leaders[topicPartition{"t", 1}] = 2
+	r.step(owed(7, "a", 100, txn.TopicPartitions{Name: "t", Partitions: []int32{0, 1, 2}}, txn.TopicPartitions{Name: "u", Partitions: []int32{0}}),
 		"request 1 to 1: 100/1 commit=true by 7 v2 t[0 2]",
 		"request 2 to 2: 100/1 commit=true by 7 v2 t[1] u[0]")
 	r.step(answer(1, map[markerKey]int16{of(100, "t", 0): 0, of(100, "t", 2): 0}))
@@ -108,7 +108,7 @@ func TestMarkersGoToLeaders(t *testing.T) {
 }
 
 func TestWhatFailsIsTriedAgain(t *testing.T) {
-	for name, fail := range map[string]Answered{
+	for name, fail := range map[string]ResponseEvent{
 		"no answer":           {1, nil},
 		"an answer with less": answer(1, map[markerKey]int16{of(100, "t", 0): 0}),
 		"not leader":          answer(1, map[markerKey]int16{of(100, "t", 0): 0, of(100, "t", 1): kerr.NotLeaderForPartition.Code}),
@@ -119,20 +119,20 @@ func TestWhatFailsIsTriedAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, Config{})
 			r.lead(1, "t", 2)
-			r.step(owed(7, "a", 100, txn.Topic{Name: "t", Partitions: []int32{0, 1}}), "request 1 to 1: 100/1 commit=true by 7 v2 t[0 1]")
+			r.step(owed(7, "a", 100, txn.TopicPartitions{Name: "t", Partitions: []int32{0, 1}}), "request 1 to 1: 100/1 commit=true by 7 v2 t[0 1]")
 			r.step(fail)
 			if want := r.now.Add(100 * time.Millisecond); !r.wake.Equal(want) {
 				t.Fatalf("wakes at %v, want %v", r.wake, want)
 			}
 			r.now = r.wake.Add(-1)
-			r.step(Due{})
+			r.step(TimerEvent{})
 			r.now = r.wake
 			if name == "no answer" {
-				r.step(Due{}, "request 2 to 1: 100/1 commit=true by 7 v2 t[0 1]")
+				r.step(TimerEvent{}, "request 2 to 1: 100/1 commit=true by 7 v2 t[0 1]")
 				r.step(answer(2, map[markerKey]int16{of(100, "t", 0): 0, of(100, "t", 1): 0}), "done 3: a 100/1")
 				return
 			}
-			r.step(Due{}, "request 2 to 1: 100/1 commit=true by 7 v2 t[1]")
+			r.step(TimerEvent{}, "request 2 to 1: 100/1 commit=true by 7 v2 t[1]")
 			r.step(answer(2, map[markerKey]int16{of(100, "t", 1): 0}), "done 3: a 100/1")
 		})
 	}
@@ -141,10 +141,10 @@ func TestWhatFailsIsTriedAgain(t *testing.T) {
 func TestLeaderMoves(t *testing.T) {
 	r := newRig(t, Config{})
 	r.lead(-1, "t", 1)
-	r.step(owed(7, "a", 100, txn.Topic{Name: "t", Partitions: []int32{0}}))
-	r.step(Moved{}) // Not this one.
+	r.step(owed(7, "a", 100, txn.TopicPartitions{Name: "t", Partitions: []int32{0}}))
+	r.step(LeadersChangedEvent{}) // Not this one.
 	r.lead(4, "t", 1)
-	r.step(Moved{}, "request 1 to 4: 100/1 commit=true by 7 v2 t[0]")
+	r.step(LeadersChangedEvent{}, "request 1 to 4: 100/1 commit=true by 7 v2 t[0]")
 }
 
 // TestLeaderHangs checks that markers go to a new leader at once, also if the last one has not
@@ -152,23 +152,23 @@ func TestLeaderMoves(t *testing.T) {
 func TestLeaderHangs(t *testing.T) {
 	r := newRig(t, Config{})
 	r.lead(1, "t", 2)
-	r.step(owed(7, "a", 100, txn.Topic{Name: "t", Partitions: []int32{0, 1}}), "request 1 to 1: 100/1 commit=true by 7 v2 t[0 1]")
-	r.leaders[partition{"t", 1}] = 2
-	r.step(Moved{}, "request 2 to 2: 100/1 commit=true by 7 v2 t[1]")
+	r.step(owed(7, "a", 100, txn.TopicPartitions{Name: "t", Partitions: []int32{0, 1}}), "request 1 to 1: 100/1 commit=true by 7 v2 t[0 1]")
+	r.leaders[topicPartition{"t", 1}] = 2
+	r.step(LeadersChangedEvent{}, "request 2 to 2: 100/1 commit=true by 7 v2 t[1]")
 	r.step(answer(1, map[markerKey]int16{of(100, "t", 0): 0, of(100, "t", 1): kerr.TransactionCoordinatorFenced.Code}))
 	r.step(answer(2, map[markerKey]int16{of(100, "t", 1): 0}), "done 3: a 100/1")
 }
 
 func TestDeletedTopic(t *testing.T) {
 	r := newRig(t, Config{})
-	r.step(owed(7, "a", 100, txn.Topic{Name: "gone", Partitions: []int32{0}}), "done 3: a 100/1")
+	r.step(owed(7, "a", 100, txn.TopicPartitions{Name: "gone", Partitions: []int32{0}}), "done 3: a 100/1")
 	r.lead(1, "t", 1)
 	r.lead(1, "u", 1)
-	r.step(owed(7, "b", 101, txn.Topic{Name: "t", Partitions: []int32{0}}, txn.Topic{Name: "u", Partitions: []int32{0}}),
+	r.step(owed(7, "b", 101, txn.TopicPartitions{Name: "t", Partitions: []int32{0}}, txn.TopicPartitions{Name: "u", Partitions: []int32{0}}),
 		"request 1 to 1: 101/1 commit=true by 7 v2 t[0] u[0]")
-	delete(r.leaders, partition{"u", 0}) // While its marker is on the way.
+	delete(r.leaders, topicPartition{"u", 0}) // While its marker is on the way.
 	r.step(answer(1, map[markerKey]int16{of(101, "t", 0): 0, of(101, "u", 0): kerr.UnknownTopicOrPartition.Code}))
-	r.step(Moved{}, "done 3: b 101/1")
+	r.step(LeadersChangedEvent{}, "done 3: b 101/1")
 }
 
 // TestFenced: a marker that was rejected ends the sending of its
@@ -177,16 +177,16 @@ func TestFenced(t *testing.T) {
 	for _, code := range []int16{kerr.InvalidProducerEpoch.Code, kerr.TransactionCoordinatorFenced.Code} {
 		r := newRig(t, Config{InFlight: 1})
 		r.lead(1, "t", 2)
-		both := txn.Topic{Name: "t", Partitions: []int32{0, 1}}
+		both := txn.TopicPartitions{Name: "t", Partitions: []int32{0, 1}}
 		r.step(owed(7, "z", 99, both), "request 1 to 1: 99/1 commit=true by 7 v2 t[0 1]")
 		r.step(owed(7, "a", 100, both))
 		r.step(owed(7, "b", 101, both))
-		r.step(Answered{1, nil}, "request 2 to 1: 100/1 commit=true by 7 v2 t[0 1] 101/1 commit=true by 7 v2 t[0 1]")
+		r.step(ResponseEvent{1, nil}, "request 2 to 1: 100/1 commit=true by 7 v2 t[0 1] 101/1 commit=true by 7 v2 t[0 1]")
 		r.now = r.wake
 		r.step(answer(2, map[markerKey]int16{of(100, "t", 0): 0, of(100, "t", 1): code, of(101, "t", 0): 0, of(101, "t", 1): 0}),
 			"request 3 to 1: 99/1 commit=true by 7 v2 t[0 1]", "done 3: b 101/1")
-		if r.s.Waiting() != 1 {
-			t.Errorf("%d transactions wait, want z alone", r.s.Waiting())
+		if r.s.PendingTxnCount() != 1 {
+			t.Errorf("%d transactions wait, want z alone", r.s.PendingTxnCount())
 		}
 	}
 }
@@ -196,20 +196,20 @@ func TestFenced(t *testing.T) {
 func TestElections(t *testing.T) {
 	r := newRig(t, Config{})
 	r.lead(1, "t", 1)
-	one := txn.Topic{Name: "t", Partitions: []int32{0}}
+	one := txn.TopicPartitions{Name: "t", Partitions: []int32{0}}
 	r.step(owed(7, "a", 100, one), "request 1 to 1: 100/1 commit=true by 7 v2 t[0]")
 	r.step(owed(9, "a", 100, one), "request 2 to 1: 100/1 commit=true by 9 v2 t[0]")
 	r.step(owed(8, "a", 100, one))
 	r.step(answer(1, map[markerKey]int16{of(100, "t", 0): 0}))
-	r.step(Resigned{3, 8})
-	r.step(Resigned{4, 9})
+	r.step(CoordinatorResignedEvent{3, 8})
+	r.step(CoordinatorResignedEvent{4, 9})
 	r.step(answer(2, map[markerKey]int16{of(100, "t", 0): 0}), "done 3: a 100/1")
 
 	r.step(owed(9, "b", 101, one), "request 3 to 1: 101/1 commit=true by 9 v2 t[0]")
-	r.step(Resigned{3, 10})
+	r.step(CoordinatorResignedEvent{3, 10})
 	r.step(answer(3, map[markerKey]int16{of(101, "t", 0): 0}))
-	if r.s.Waiting() != 0 {
-		t.Errorf("%d transactions wait", r.s.Waiting())
+	if r.s.PendingTxnCount() != 0 {
+		t.Errorf("%d transactions wait", r.s.PendingTxnCount())
 	}
 }
 
@@ -217,9 +217,9 @@ func TestElections(t *testing.T) {
 func TestLimits(t *testing.T) {
 	r := newRig(t, Config{RequestPartitions: 3, InFlight: 2})
 	r.lead(1, "t", 9)
-	r.step(owed(7, "a", 100, txn.Topic{Name: "t", Partitions: []int32{0, 1, 2, 3, 4, 5, 6}}),
+	r.step(owed(7, "a", 100, txn.TopicPartitions{Name: "t", Partitions: []int32{0, 1, 2, 3, 4, 5, 6}}),
 		"request 1 to 1: 100/1 commit=true by 7 v2 t[0 1 2]", "request 2 to 1: 100/1 commit=true by 7 v2 t[3 4 5]")
-	r.step(owed(7, "b", 101, txn.Topic{Name: "t", Partitions: []int32{0, 1, 2}}))
+	r.step(owed(7, "b", 101, txn.TopicPartitions{Name: "t", Partitions: []int32{0, 1, 2}}))
 	r.step(answer(2, map[markerKey]int16{of(100, "t", 3): 0, of(100, "t", 4): 0, of(100, "t", 5): 0}),
 		"request 3 to 1: 100/1 commit=true by 7 v2 t[6] 101/1 commit=true by 7 v2 t[0 1]")
 	r.step(answer(3, map[markerKey]int16{of(100, "t", 6): 0, of(101, "t", 0): 0, of(101, "t", 1): 0}),

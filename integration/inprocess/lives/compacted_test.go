@@ -19,16 +19,16 @@ import (
 // log.cleaner.backoff.ms to a second.
 func TestCompactedRuns(t *testing.T) {
 	within(t, time.Minute, func(t *scenario.T) {
-		topic := t.Topic(1, "cleanup.policy=compact", "segment.bytes=1048576", "min.cleanable.dirty.ratio=0")
+		topic := t.NewTopic(1, "cleanup.policy=compact", "segment.bytes=1048576", "min.cleanable.dirty.ratio=0")
 		for i := range 6 {
 			for range 4 { // Each batch is a segment.
-				t.Append(topic, third("again", "again", "again"))
+				t.MustProduce(topic, third("again", "again", "again"))
 			}
-			t.Append(topic, third("again", "again", fmt.Sprint("key", i)))
+			t.MustProduce(topic, third("again", "again", fmt.Sprint("key", i)))
 		}
-		t.Append(topic, third("again", "again", "end")) // The open segment stays as it is.
+		t.MustProduce(topic, third("again", "again", "end")) // The open segment stays as it is.
 		want := []string{"key0", "key1", "key2", "key3", "key4", "again", "key5", "again", "again", "end"}
-		t.Until("compaction of all but the open segment", func() bool {
+		t.WaitUntil("compaction of all but the open segment", func() bool {
 			keys, empty := readNarrow(t, topic)
 			return slices.Equal(keys, want) && empty == 0
 		})
@@ -48,18 +48,18 @@ func third(keys ...string) scenario.Batch {
 // than a batch, and returns the keys and how many answers brought no record.
 func readNarrow(t *scenario.T, topic string) (keys []string, empty int) {
 	const limit = 610_000
-	version := t.Newest(kmsg.Fetch, 11)
+	version := t.NewestVersion(kmsg.Fetch, 11)
 	end := t.EndOffset(topic)
 	for at := t.StartOffset(topic); at < end; {
-		req := t.FetchRequest(version, topic, scenario.Fetching{Offset: at, MaxBytes: limit})
+		req := t.FetchRequest(version, topic, scenario.PartitionToFetch{Offset: at, MaxBytes: limit})
 		req.MaxBytes = limit
-		p := scenario.One(t, "partitions", scenario.One(t, "topics", scenario.Ask[*kmsg.FetchResponse](t, version, req).Topics).Partitions)
-		t.OK("fetch of "+topic, p.ErrorCode)
-		batches := t.Batches(p.RecordBatches)
+		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, version, req).Topics).Partitions)
+		t.RequireNoErrorCode("fetch of "+topic, p.ErrorCode)
+		batches := t.DecodeBatches(p.RecordBatches)
 		if len(batches) == 0 {
 			t.Fatalf("nothing at offset %d of %d", at, end)
 		}
-		records := t.Records(p.RecordBatches)
+		records := t.DecodeRecords(p.RecordBatches)
 		if len(records) == 0 {
 			empty++
 		}

@@ -31,11 +31,11 @@ func liveFor(t *testing.T, limit time.Duration, f func(l *life), config ...strin
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Config(config...))
-		target, err := scenario.NewTarget(t.Context(), mb.Addr(), mb.Dial)
+		target, err := scenario.NewTargetBroker(t.Context(), mb.Addr(), mb.Dial)
 		if err != nil {
 			t.Fatal(err)
 		}
-		judge(t, scenario.Play(t.Context(), target, scenario.Scenario{Limit: limit, Run: func(t *scenario.T) { f(&life{t, mb}) }}))
+		judge(t, scenario.Execute(t.Context(), target, scenario.Scenario{Limit: limit, Run: func(t *scenario.T) { f(&life{t, mb}) }}))
 	})
 }
 
@@ -43,13 +43,13 @@ func liveFor(t *testing.T, limit time.Duration, f func(l *life), config ...strin
 const lifetime = 1000 * time.Hour
 
 // judge fails the test if a scenario did not pass.
-func judge(t *testing.T, end scenario.Ended) {
+func judge(t *testing.T, end scenario.Result) {
 	t.Helper()
 	if end.Why == "" {
 		return
 	}
 	for _, e := range end.Exchanges {
-		request, response := e.Readable()
+		request, response := e.FormatMessages()
 		t.Logf("> %s\n< %s", request, response)
 	}
 	t.Error(end.Why)
@@ -78,25 +78,25 @@ func (l *life) ends() map[string]func(...int) {
 func TestFreshBroker(t *testing.T) {
 	live(t, func(l *life) {
 		began := time.Now()
-		l.Each(kmsg.Metadata, 0, 13, func(v int16) {
+		l.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
 			for name, topics := range map[string][]kmsg.MetadataRequestTopic{"all": nil, "none": {}} {
 				req := kmsg.NewPtrMetadataRequest()
 				req.Topics = topics
-				resp := scenario.Ask[*kmsg.MetadataResponse](l.T, v, req)
-				scenario.Equal(l.T, name+" topics", len(resp.Topics), 0)
-				l.CheckBrokers(v, resp)
+				resp := scenario.RoundTrip[*kmsg.MetadataResponse](l.T, v, req)
+				scenario.RequireEqual(l.T, name+" topics", len(resp.Topics), 0)
+				l.RequireValidBrokers(v, resp)
 			}
 		})
-		l.Each(kmsg.ListTransactions, 0, 2, func(v int16) {
-			resp := scenario.Ask[*kmsg.ListTransactionsResponse](l.T, v, kmsg.NewPtrListTransactionsRequest())
-			l.OK("ListTransactions", resp.ErrorCode)
-			scenario.Equal(l.T, "transactions", len(resp.TransactionStates), 0)
+		l.ForEachVersion(kmsg.ListTransactions, 0, 2, func(v int16) {
+			resp := scenario.RoundTrip[*kmsg.ListTransactionsResponse](l.T, v, kmsg.NewPtrListTransactionsRequest())
+			l.RequireNoErrorCode("ListTransactions", resp.ErrorCode)
+			scenario.RequireEqual(l.T, "transactions", len(resp.TransactionStates), 0)
 		})
 		producers := kmsg.NewPtrDescribeProducersRequest()
 		producers.Topics = []kmsg.DescribeProducersRequestTopic{{Topic: "none", Partitions: []int32{0}}}
-		described := scenario.Ask[*kmsg.DescribeProducersResponse](l.T, 0, producers)
-		p := scenario.One(l.T, "partitions", scenario.One(l.T, "topics", described.Topics).Partitions)
-		l.Code("producers of no topic", p.ErrorCode, kerr.UnknownTopicOrPartition)
+		described := scenario.RoundTrip[*kmsg.DescribeProducersResponse](l.T, 0, producers)
+		p := scenario.RequireSingle(l.T, "partitions", scenario.RequireSingle(l.T, "topics", described.Topics).Partitions)
+		l.RequireErrorCode("producers of no topic", p.ErrorCode, kerr.UnknownTopicOrPartition)
 		if took := time.Since(began); took > 0 {
 			l.Fatalf("the broker took %v", took)
 		}
@@ -107,10 +107,10 @@ func TestFreshBroker(t *testing.T) {
 // is known after restarts, and answers name the largest epoch not above the asked.
 func TestLeaderEpochs(t *testing.T) {
 	live(t, func(l *life) {
-		topic := l.Topic(1)
-		epoch := func() int32 { return l.MetadataOf(9, topic).Partitions[0].LeaderEpoch }
+		topic := l.NewTopic(1)
+		epoch := func() int32 { return l.TopicMetadata(9, topic).Partitions[0].LeaderEpoch }
 		for range 10 {
-			l.Append(topic, scenario.PlainBatch("a"))
+			l.MustProduce(topic, scenario.BatchOfValues("a"))
 		}
 		l.restart(l.mb.Kill)
 		l.restart(l.mb.Stop) // An epoch in which nothing was written leaves no trace.
@@ -119,25 +119,25 @@ func TestLeaderEpochs(t *testing.T) {
 			l.Fatalf("the leader epoch is %d after two restarts", second)
 		}
 		for range 10 {
-			l.Append(topic, scenario.PlainBatch("b"))
+			l.MustProduce(topic, scenario.BatchOfValues("b"))
 		}
 		l.restart(l.mb.Kill)
 		for asked, want := range map[int32][2]int64{
 			0: {0, 10}, second - 1: {0, 10}, second: {int64(second), 20}, epoch() + 1: {-1, -1},
 		} {
-			p := l.EndOfEpoch(4, topic, 0, -1, asked)
-			l.OK(fmt.Sprint("epoch ", asked), p.ErrorCode)
-			scenario.Equal(l.T, fmt.Sprint("answer to epoch ", asked), [2]int64{int64(p.LeaderEpoch), p.EndOffset}, want)
+			p := l.OffsetForLeaderEpoch(4, topic, 0, -1, asked)
+			l.RequireNoErrorCode(fmt.Sprint("epoch ", asked), p.ErrorCode)
+			scenario.RequireEqual(l.T, fmt.Sprint("answer to epoch ", asked), [2]int64{int64(p.LeaderEpoch), p.EndOffset}, want)
 		}
-		rs := l.Batches(l.Fetch(11, topic, 0).RecordBatches)
-		scenario.Equal(l.T, "epoch of the first batch", rs[0].LeaderEpoch, 0)
-		scenario.Equal(l.T, "epoch of the last batch", rs[19].LeaderEpoch, second)
-		l.Code("an old epoch", l.ListOffsetOf(8, topic, 0, -1, 0).ErrorCode, kerr.FencedLeaderEpoch)
-		p := l.FetchRequest(12, topic, scenario.Fetching{Offset: 15, LastEpoch: second - 1})
-		got := scenario.One(l.T, "partitions", scenario.One(l.T, "topics", scenario.Ask[*kmsg.FetchResponse](l.T, 12, p).Topics).Partitions)
-		l.OK("a fetch that diverges", got.ErrorCode)
-		scenario.Equal(l.T, "diverging epoch", got.DivergingEpoch.Epoch, 0)
-		scenario.Equal(l.T, "diverging end", got.DivergingEpoch.EndOffset, 10)
+		rs := l.DecodeBatches(l.Fetch(11, topic, 0).RecordBatches)
+		scenario.RequireEqual(l.T, "epoch of the first batch", rs[0].LeaderEpoch, 0)
+		scenario.RequireEqual(l.T, "epoch of the last batch", rs[19].LeaderEpoch, second)
+		l.RequireErrorCode("an old epoch", l.ListPartitionOffset(8, topic, 0, -1, 0).ErrorCode, kerr.FencedLeaderEpoch)
+		p := l.FetchRequest(12, topic, scenario.PartitionToFetch{Offset: 15, LastEpoch: second - 1})
+		got := scenario.RequireSingle(l.T, "partitions", scenario.RequireSingle(l.T, "topics", scenario.RoundTrip[*kmsg.FetchResponse](l.T, 12, p).Topics).Partitions)
+		l.RequireNoErrorCode("a fetch that diverges", got.ErrorCode)
+		scenario.RequireEqual(l.T, "diverging epoch", got.DivergingEpoch.Epoch, 0)
+		scenario.RequireEqual(l.T, "diverging end", got.DivergingEpoch.EndOffset, 10)
 	})
 }
 
@@ -146,21 +146,21 @@ func TestLeaderEpochs(t *testing.T) {
 func TestStaticMemberSurvivesRestart(t *testing.T) {
 	live(t, func(l *life) {
 		for name, end := range l.ends() {
-			l.Part(name)
-			m := l.Member(l.Group())
+			l.SetFailurePrefix(name)
+			m := l.NewClassicMember(l.NewGroupID())
 			m.Instance = new("instance-" + name)
 			m.Join()
-			l.OK("sync", m.Sync(map[string]string{m.ID: "x"}).ErrorCode)
+			l.RequireNoErrorCode("sync", m.Sync(map[string]string{m.ID: "x"}).ErrorCode)
 			l.restart(end)
 			m.Conn = l.Dial()
-			l.Until("its heartbeat", func() bool { return m.Beat() == 0 })
-			again := l.Member(m.Group)
+			l.WaitUntil("its heartbeat", func() bool { return m.HeartbeatNewestVersion() == 0 })
+			again := l.NewClassicMember(m.Group)
 			again.Instance = m.Instance
 			again.Join()
-			scenario.Equal(l.T, "the new id is the old one", again.ID == m.ID, false)
-			scenario.Equal(l.T, "generation", again.Generation, m.Generation)
-			l.Code("the old one", m.Beat(), kerr.FencedInstanceID)
-			scenario.Equal(l.T, "assignment", string(again.Sync(nil).MemberAssignment), "x")
+			scenario.RequireEqual(l.T, "the new id is the old one", again.ID == m.ID, false)
+			scenario.RequireEqual(l.T, "generation", again.Generation, m.Generation)
+			l.RequireErrorCode("the old one", m.HeartbeatNewestVersion(), kerr.FencedInstanceID)
+			scenario.RequireEqual(l.T, "assignment", string(again.Sync(nil).MemberAssignment), "x")
 		}
 	})
 }
@@ -169,45 +169,45 @@ func TestStaticMemberSurvivesRestart(t *testing.T) {
 // and counts from when the group became empty.
 func TestOffsetsExpire(t *testing.T) {
 	live(t, func(l *life) {
-		group, topic := l.Group(), l.Topic(1)
-		m := l.Subscribed(group, topic)
-		l.OK("commit", m.CommitAs(8, topic, 5))
+		group, topic := l.NewGroupID(), l.NewTopic(1)
+		m := l.NewSubscribedMember(group, topic)
+		l.RequireNoErrorCode("commit", m.CommitOffset(8, topic, 5))
 		l.sleep(time.Second)
 		m.Conn = l.Dial()
-		l.OK("leave", m.Leave())
+		l.RequireNoErrorCode("leave", m.Leave())
 		for range 3 {
 			l.sleep(30 * time.Minute)
 			l.restart(l.mb.Kill)
-			l.Until("the offset", func() bool { return l.tryCommitted(group, topic) == 5 })
+			l.WaitUntil("the offset", func() bool { return l.tryCommitted(group, topic) == 5 })
 		}
 		l.sleep(29 * time.Minute)
-		scenario.Equal(l.T, "offset a minute before", l.tryCommitted(group, topic), 5)
+		scenario.RequireEqual(l.T, "offset a minute before", l.tryCommitted(group, topic), 5)
 		l.sleep(12 * time.Minute) // It is looked for every ten.
-		scenario.Equal(l.T, "offset after", l.tryCommitted(group, topic), -1)
-		scenario.Equal(l.T, "state", l.GroupState(group), "Dead")
+		scenario.RequireEqual(l.T, "offset after", l.tryCommitted(group, topic), -1)
+		scenario.RequireEqual(l.T, "state", l.GroupState(group), "Dead")
 	}, "offsets.retention.minutes=120")
 }
 
 // TestOffsetsOfMembersDoNotExpire is the other half of KIP-211.
 func TestOffsetsOfMembersDoNotExpire(t *testing.T) {
 	live(t, func(l *life) {
-		group, topic := l.Group(), l.Topic(1)
-		m := l.Member(group)
+		group, topic := l.NewGroupID(), l.NewTopic(1)
+		m := l.NewClassicMember(group)
 		m.Session = 1800000
-		m.Settle()
-		l.OK("commit", m.CommitAs(8, topic, 5))
+		m.JoinAndSync()
+		l.RequireNoErrorCode("commit", m.CommitOffset(8, topic, 5))
 		for range 10 {
 			l.sleep(20 * time.Minute)
 			m.Conn = l.Dial()
-			l.OK("heartbeat", m.Beat())
+			l.RequireNoErrorCode("heartbeat", m.HeartbeatNewestVersion())
 		}
-		scenario.Equal(l.T, "offset", l.tryCommitted(group, topic), 5)
+		scenario.RequireEqual(l.T, "offset", l.tryCommitted(group, topic), 5)
 	}, "offsets.retention.minutes=120")
 }
 
 // tryCommitted is a committed offset, or -2 while the coordinator loads.
 func (l *life) tryCommitted(group, topic string) int64 {
-	resp := scenario.Ask[*kmsg.OffsetFetchResponse](l.T, 7, l.OffsetFetchRequest(7, group, topic, 0))
+	resp := scenario.RoundTrip[*kmsg.OffsetFetchResponse](l.T, 7, l.OffsetFetchRequest(7, group, topic, 0))
 	if resp.ErrorCode != 0 {
 		return -2
 	}
@@ -218,21 +218,21 @@ func (l *life) tryCommitted(group, topic string) int64 {
 // still as large as retention.bytes.
 func TestRetentionBySize(t *testing.T) {
 	live(t, func(l *life) {
-		size := len(scenario.BigBatch(1_000_000).Bytes())
-		topic := l.Topic(1, "segment.bytes=1048576", fmt.Sprint("retention.bytes=", 5*size/2))
+		size := len(scenario.BatchOfSize(1_000_000).Bytes())
+		topic := l.NewTopic(1, "segment.bytes=1048576", fmt.Sprint("retention.bytes=", 5*size/2))
 		for range 3 {
-			l.Append(topic, scenario.BigBatch(1_000_000))
+			l.MustProduce(topic, scenario.BatchOfSize(1_000_000))
 		}
 		l.sleep(time.Hour)
-		scenario.Equal(l.T, "start", l.StartOffset(topic), 0)
-		l.AlterTopic(topic, scenario.Set("retention.bytes", fmt.Sprint(2*size+1)))
+		scenario.RequireEqual(l.T, "start", l.StartOffset(topic), 0)
+		l.AlterTopicConfigs(topic, scenario.SetConfigOp("retention.bytes", fmt.Sprint(2*size+1)))
 		l.sleep(time.Hour)
-		scenario.Equal(l.T, "start, one byte too many to go", l.StartOffset(topic), 0)
-		l.AlterTopic(topic, scenario.Set("retention.bytes", fmt.Sprint(2*size)))
+		scenario.RequireEqual(l.T, "start, one byte too many to go", l.StartOffset(topic), 0)
+		l.AlterTopicConfigs(topic, scenario.SetConfigOp("retention.bytes", fmt.Sprint(2*size)))
 		l.sleep(time.Hour)
-		scenario.Equal(l.T, "start", l.StartOffset(topic), 1)
+		scenario.RequireEqual(l.T, "start", l.StartOffset(topic), 1)
 		l.restart(l.mb.Kill)
-		scenario.Equal(l.T, "start after a kill", l.StartOffset(topic), 1)
+		scenario.RequireEqual(l.T, "start after a kill", l.StartOffset(topic), 1)
 	})
 }
 
@@ -240,15 +240,15 @@ func TestRetentionBySize(t *testing.T) {
 // segment go too.
 func TestRetentionByTime(t *testing.T) {
 	live(t, func(l *life) {
-		topic := l.Topic(1, "retention.ms=3600000")
-		l.Append(topic, scenario.PlainBatch("a"))
+		topic := l.NewTopic(1, "retention.ms=3600000")
+		l.MustProduce(topic, scenario.BatchOfValues("a"))
 		l.sleep(50 * time.Minute)
-		l.Append(topic, scenario.PlainBatch("b"))
+		l.MustProduce(topic, scenario.BatchOfValues("b"))
 		l.sleep(50 * time.Minute)
-		scenario.Equal(l.T, "start while the newest is young", l.StartOffset(topic), 0)
+		scenario.RequireEqual(l.T, "start while the newest is young", l.StartOffset(topic), 0)
 		l.sleep(20 * time.Minute)
-		scenario.Equal(l.T, "start", l.StartOffset(topic), 2)
-		scenario.Equal(l.T, "base offset", l.Append(topic, scenario.PlainBatch("c")), 2)
+		scenario.RequireEqual(l.T, "start", l.StartOffset(topic), 2)
+		scenario.RequireEqual(l.T, "base offset", l.MustProduce(topic, scenario.BatchOfValues("c")), 2)
 	})
 }
 
@@ -256,20 +256,20 @@ func TestRetentionByTime(t *testing.T) {
 // with flush.messages=1 by a power cut.
 func TestRecordsSurvive(t *testing.T) {
 	live(t, func(l *life) {
-		topic := l.Topic(1, "flush.messages=1")
+		topic := l.NewTopic(1, "flush.messages=1")
 		next := int64(0)
 		for name, end := range map[string]func(...int){"stop": l.mb.Stop, "kill": l.mb.Kill, "power cut": l.mb.Crash} {
 			for range 3 {
-				l.Part(name)
+				l.SetFailurePrefix(name)
 				for range 5 {
-					scenario.Equal(l.T, "base offset", l.Append(topic, scenario.PlainBatch(fmt.Sprint(next))), next)
+					scenario.RequireEqual(l.T, "base offset", l.MustProduce(topic, scenario.BatchOfValues(fmt.Sprint(next))), next)
 					next++
 				}
 				l.restart(end)
-				rs := l.Read(topic, 0)
-				scenario.Equal(l.T, "records", int64(len(rs)), next)
+				rs := l.ReadRecords(topic, 0)
+				scenario.RequireEqual(l.T, "records", int64(len(rs)), next)
 				for i, r := range rs {
-					scenario.Equal(l.T, "value", string(r.Value), fmt.Sprint(i))
+					scenario.RequireEqual(l.T, "value", string(r.Value), fmt.Sprint(i))
 				}
 			}
 		}
@@ -280,10 +280,10 @@ func TestRecordsSurvive(t *testing.T) {
 // until the producer is forgotten.
 func TestProducersSurvive(t *testing.T) {
 	live(t, func(l *life) {
-		topic := l.Topic(1)
-		id, epoch := l.ProducerID()
+		topic := l.NewTopic(1)
+		id, epoch := l.NewProducerID()
 		for s := range int32(7) {
-			l.OK("produce", l.ProduceNumbered(topic, id, epoch, s, 1).ErrorCode)
+			l.RequireNoErrorCode("produce", l.ProduceIdempotent(topic, id, epoch, s, 1).ErrorCode)
 		}
 		// A kill is mended by reading the log again: the last five are known. A snapshot,
 		// which a clean stop leaves, has Kafka's format and with it the last one only.
@@ -292,24 +292,24 @@ func TestProducersSurvive(t *testing.T) {
 			run    func(...int)
 			oldest int32
 		}{{"kill", l.mb.Kill, 2}, {"stop", l.mb.Stop, 6}} {
-			l.Part(end.name)
+			l.SetFailurePrefix(end.name)
 			l.restart(end.run)
 			for s := end.oldest; s < 7; s++ {
-				p := l.ProduceNumbered(topic, id, epoch, s, 1)
-				l.OK("duplicate", p.ErrorCode)
-				scenario.Equal(l.T, "base offset of a duplicate", p.BaseOffset, int64(s))
+				p := l.ProduceIdempotent(topic, id, epoch, s, 1)
+				l.RequireNoErrorCode("duplicate", p.ErrorCode)
+				scenario.RequireEqual(l.T, "base offset of a duplicate", p.BaseOffset, int64(s))
 			}
-			l.Code("older", l.ProduceNumbered(topic, id, epoch, end.oldest-1, 1).ErrorCode, kerr.OutOfOrderSequenceNumber)
-			l.Code("gap", l.ProduceNumbered(topic, id, epoch, 8, 1).ErrorCode, kerr.OutOfOrderSequenceNumber)
-			scenario.Equal(l.T, "end", l.EndOffset(topic), 7)
-			other, _ := l.ProducerID()
-			scenario.Equal(l.T, "a producer id is given out again", other == id, false)
+			l.RequireErrorCode("older", l.ProduceIdempotent(topic, id, epoch, end.oldest-1, 1).ErrorCode, kerr.OutOfOrderSequenceNumber)
+			l.RequireErrorCode("gap", l.ProduceIdempotent(topic, id, epoch, 8, 1).ErrorCode, kerr.OutOfOrderSequenceNumber)
+			scenario.RequireEqual(l.T, "end", l.EndOffset(topic), 7)
+			other, _ := l.NewProducerID()
+			scenario.RequireEqual(l.T, "a producer id is given out again", other == id, false)
 		}
-		l.Part("")
+		l.SetFailurePrefix("")
 		l.sleep(25 * time.Hour)
-		p := l.ProduceNumbered(topic, id, epoch, 100, 1)
-		l.OK("any sequence of a forgotten producer", p.ErrorCode)
-		scenario.Equal(l.T, "base offset", p.BaseOffset, 7)
+		p := l.ProduceIdempotent(topic, id, epoch, 100, 1)
+		l.RequireNoErrorCode("any sequence of a forgotten producer", p.ErrorCode)
+		scenario.RequireEqual(l.T, "base offset", p.BaseOffset, 7)
 	})
 }
 
@@ -317,28 +317,28 @@ func TestProducersSurvive(t *testing.T) {
 func TestTopicsSurvive(t *testing.T) {
 	live(t, func(l *life) {
 		for name, end := range l.ends() {
-			l.Part(name)
-			kept, gone := l.Name("kept"), l.Name("gone")
+			l.SetFailurePrefix(name)
+			kept, gone := l.UniqueName("kept"), l.UniqueName("gone")
 			l.CreateTopic(kept, 2, "retention.ms=777777")
 			l.CreateTopic(gone, 1)
 			id := l.TopicID(kept)
-			l.OK("partitions", l.CreatePartitions(1, kept, 3, nil).ErrorCode)
-			l.AlterTopic(kept, scenario.Set("max.message.bytes", "5555"))
-			l.OK("delete", l.DeleteTopic(gone))
+			l.RequireNoErrorCode("partitions", l.CreatePartitions(1, kept, 3, nil).ErrorCode)
+			l.AlterTopicConfigs(kept, scenario.SetConfigOp("max.message.bytes", "5555"))
+			l.RequireNoErrorCode("delete", l.DeleteTopic(gone))
 			for range 5 {
-				l.Append(kept, scenario.PlainBatch("a"))
+				l.MustProduce(kept, scenario.BatchOfValues("a"))
 			}
 			l.DeleteRecords(kept, 2)
 			l.restart(end)
 			l.WaitForPartitions(kept, 3)
 			l.ForgetTopicIDs()
-			scenario.Equal(l.T, "id", l.TopicID(kept), id)
-			scenario.Equal(l.T, "the deleted one is there", l.TopicExists(gone), false)
-			scenario.Equal(l.T, "retention.ms", l.TopicSetting(kept, "retention.ms"), "777777")
-			scenario.Equal(l.T, "max.message.bytes", l.TopicSetting(kept, "max.message.bytes"), "5555")
-			scenario.Equal(l.T, "end", l.EndOffset(kept), 5)
+			scenario.RequireEqual(l.T, "id", l.TopicID(kept), id)
+			scenario.RequireEqual(l.T, "the deleted one is there", l.TopicExists(gone), false)
+			scenario.RequireEqual(l.T, "retention.ms", l.TopicConfigValue(kept, "retention.ms"), "777777")
+			scenario.RequireEqual(l.T, "max.message.bytes", l.TopicConfigValue(kept, "max.message.bytes"), "5555")
+			scenario.RequireEqual(l.T, "end", l.EndOffset(kept), 5)
 			if name == "stop" { // Otherwise the start may be that of the last checkpoint.
-				scenario.Equal(l.T, "start", l.StartOffset(kept), 2)
+				scenario.RequireEqual(l.T, "start", l.StartOffset(kept), 2)
 			}
 		}
 	})
@@ -348,18 +348,18 @@ func TestTopicsSurvive(t *testing.T) {
 // run time, and back.
 func TestRetentionSynonyms(t *testing.T) {
 	live(t, func(l *life) {
-		topic := l.Topic(1)
-		scenario.Equal(l.T, "by the file", l.TopicSetting(topic, "retention.ms"), "3600000")
-		l.OK("set", l.Alter(1, kmsg.ConfigResourceTypeBroker, "", scenario.Set("log.retention.ms", "5000")).ErrorCode)
-		l.WaitForSetting(topic, "retention.ms", "5000")
-		l.Append(topic, scenario.PlainBatch("a"))
+		topic := l.NewTopic(1)
+		scenario.RequireEqual(l.T, "by the file", l.TopicConfigValue(topic, "retention.ms"), "3600000")
+		l.RequireNoErrorCode("set", l.AlterConfigs(1, kmsg.ConfigResourceTypeBroker, "", scenario.SetConfigOp("log.retention.ms", "5000")).ErrorCode)
+		l.WaitForTopicConfig(topic, "retention.ms", "5000")
+		l.MustProduce(topic, scenario.BatchOfValues("a"))
 		l.sleep(10 * time.Minute)
-		scenario.Equal(l.T, "start", l.StartOffset(topic), 1)
-		l.OK("delete", l.Alter(1, kmsg.ConfigResourceTypeBroker, "", scenario.Unset("log.retention.ms")).ErrorCode)
-		l.WaitForSetting(topic, "retention.ms", "3600000")
-		l.Append(topic, scenario.PlainBatch("b"))
+		scenario.RequireEqual(l.T, "start", l.StartOffset(topic), 1)
+		l.RequireNoErrorCode("delete", l.AlterConfigs(1, kmsg.ConfigResourceTypeBroker, "", scenario.DeleteConfigOp("log.retention.ms")).ErrorCode)
+		l.WaitForTopicConfig(topic, "retention.ms", "3600000")
+		l.MustProduce(topic, scenario.BatchOfValues("b"))
 		l.sleep(10 * time.Minute)
-		scenario.Equal(l.T, "start", l.StartOffset(topic), 1)
+		scenario.RequireEqual(l.T, "start", l.StartOffset(topic), 1)
 	}, "log.retention.hours=1")
 }
 
@@ -367,13 +367,13 @@ func TestRetentionSynonyms(t *testing.T) {
 // no goroutine.
 func TestConnectionsLeaveNothing(t *testing.T) {
 	live(t, func(l *life) {
-		topic := l.Topic(1)
+		topic := l.NewTopic(1)
 		l.Reconnect()
 		synctest.Wait()
 		before := runtime.NumGoroutine()
 		for i := range 500 {
 			c := l.Dial()
-			frame := c.Frame(l.FetchRequest(11, topic, scenario.Fetching{}), 1)
+			frame := c.EncodeFrame(l.FetchRequest(11, topic, scenario.PartitionToFetch{}), 1)
 			if i%2 == 0 {
 				frame = frame[:len(frame)/2]
 			}
@@ -393,9 +393,9 @@ func TestConnectionsLeaveNothing(t *testing.T) {
 // TestSessionsEndWithTheBroker: a fetch session is not known after a restart.
 func TestSessionsEndWithTheBroker(t *testing.T) {
 	live(t, func(l *life) {
-		topic := l.Topic(1)
-		s, _ := l.Session(11, topic, scenario.Fetching{})
+		topic := l.NewTopic(1)
+		s, _ := l.NewFetchSession(11, topic, scenario.PartitionToFetch{})
 		l.restart(l.mb.Stop)
-		l.Code("fetch", s.Poll(nil).ErrorCode, kerr.FetchSessionIDNotFound)
+		l.RequireErrorCode("fetch", s.Poll(nil).ErrorCode, kerr.FetchSessionIDNotFound)
 	})
 }

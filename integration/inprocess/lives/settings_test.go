@@ -31,11 +31,11 @@ func within(t *testing.T, limit time.Duration, f func(t *scenario.T), config ...
 		liveFor(t, limit, func(l *life) { f(l.T) }, config...)
 		return
 	}
-	target, err := scenario.NewTarget(t.Context(), addr, nil)
+	target, err := scenario.NewTargetBroker(t.Context(), addr, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	judge(t, scenario.Play(t.Context(), target, scenario.Scenario{Limit: limit, Run: f}))
+	judge(t, scenario.Execute(t.Context(), target, scenario.Scenario{Limit: limit, Run: f}))
 }
 
 // scenarioOf is how the scenario of an id is played.
@@ -50,26 +50,26 @@ func scenarioOf(t *scenario.T, id string) func(t *scenario.T) {
 
 func TestGroupMaxSize(t *testing.T) {
 	with(t, func(t *scenario.T) {
-		group := t.Group()
-		leader, follower := t.SettledPair(group)
-		third := t.Member(group)
-		t.Each(kmsg.JoinGroup, 0, 9, func(v int16) {
-			t.Code("a third member", third.TryJoin(v).ErrorCode, kerr.GroupMaxSizeReached)
+		group := t.NewGroupID()
+		leader, follower := t.JoinAndSyncTwoMembers(group)
+		third := t.NewClassicMember(group)
+		t.ForEachVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
+			t.RequireErrorCode("a third member", third.TryJoin(v).ErrorCode, kerr.GroupMaxSizeReached)
 		})
-		t.OK("the leader stays", leader.Beat())
-		t.OK("the follower leaves", follower.Leave())
+		t.RequireNoErrorCode("the leader stays", leader.HeartbeatNewestVersion())
+		t.RequireNoErrorCode("the follower leaves", follower.Leave())
 		leader.Join()
 		p := third.SendJoin()
-		t.Until("the rebalance", func() bool { return leader.Beat() == kerr.RebalanceInProgress.Code })
+		t.WaitUntil("the rebalance", func() bool { return leader.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
 		leader.Join()
-		third.Joined(p)
+		third.AwaitJoinResponse(p)
 	}, "group.max.size=2")
 }
 
 func TestTopicDeletionDisabled(t *testing.T) {
 	with(t, func(t *scenario.T) {
-		topic := t.Topic(1)
-		t.Each(kmsg.DeleteTopics, 0, 6, func(v int16) {
+		topic := t.NewTopic(1)
+		t.ForEachVersion(kmsg.DeleteTopics, 0, 6, func(v int16) {
 			req := kmsg.NewPtrDeleteTopicsRequest()
 			req.TopicNames = []string{topic}
 			rt := kmsg.NewDeleteTopicsRequestTopic()
@@ -79,23 +79,23 @@ func TestTopicDeletionDisabled(t *testing.T) {
 			if v < 3 {
 				want = kerr.InvalidRequest
 			}
-			got := scenario.One(t, "topics", scenario.Ask[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
-			t.Text("topic", got.Topic, topic)
-			t.Code("delete", got.ErrorCode, want)
+			got := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
+			t.RequireStringEqual("topic", got.Topic, topic)
+			t.RequireErrorCode("delete", got.ErrorCode, want)
 		})
-		scenario.Equal(t, "it is there", t.TopicExists(topic), true)
+		scenario.RequireEqual(t, "it is there", t.TopicExists(topic), true)
 	}, "delete.topic.enable=false")
 }
 
 func TestAutoCreationDisabled(t *testing.T) {
 	with(t, func(t *scenario.T) {
-		t.Each(kmsg.Metadata, 0, 13, func(v int16) {
-			name := t.Name("missing")
+		t.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
+			name := t.UniqueName("missing")
 			req := scenario.MetadataRequest(name)
 			req.AllowAutoTopicCreation = true
-			rt := scenario.One(t, "topics", scenario.Ask[*kmsg.MetadataResponse](t, v, req).Topics)
-			t.Code("topic", rt.ErrorCode, kerr.UnknownTopicOrPartition)
-			scenario.Equal(t, "it is there", t.TopicExists(name), false)
+			rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+			t.RequireErrorCode("topic", rt.ErrorCode, kerr.UnknownTopicOrPartition)
+			scenario.RequireEqual(t, "it is there", t.TopicExists(name), false)
 		})
 	}, "auto.create.topics.enable=false")
 }
@@ -108,36 +108,36 @@ func TestAutoCreationAsKafka(t *testing.T) {
 
 func TestDefaultsOfNewTopics(t *testing.T) {
 	with(t, func(t *scenario.T) {
-		name := t.Name("auto")
+		name := t.UniqueName("auto")
 		req := scenario.MetadataRequest(name)
 		req.AllowAutoTopicCreation = true
-		scenario.Ask[*kmsg.MetadataResponse](t, 9, req)
-		t.Until("the topic", func() bool { return t.TopicExists(name) })
+		scenario.RoundTrip[*kmsg.MetadataResponse](t, 9, req)
+		t.WaitUntil("the topic", func() bool { return t.TopicExists(name) })
 		t.WaitForPartitions(name, 7)
-		scenario.Equal(t, "partitions", len(t.MetadataOf(9, name).Partitions), 7)
-		scenario.Equal(t, "max.message.bytes", t.TopicSetting(name, "max.message.bytes"), "2000")
-		t.Code("produce", t.Produce(9, name, scenario.BigBatch(3000).Bytes()).ErrorCode, kerr.MessageTooLarge)
+		scenario.RequireEqual(t, "partitions", len(t.TopicMetadata(9, name).Partitions), 7)
+		scenario.RequireEqual(t, "max.message.bytes", t.TopicConfigValue(name, "max.message.bytes"), "2000")
+		t.RequireErrorCode("produce", t.Produce(9, name, scenario.BatchOfSize(3000).Bytes()).ErrorCode, kerr.MessageTooLarge)
 		got := t.DescribeConfigs(4, kmsg.ConfigResourceTypeTopic, name, []string{"max.message.bytes"}, nil)
-		scenario.Equal(t, "source", scenario.One(t, "settings", got.Configs).Source, kmsg.ConfigSourceStaticBrokerConfig)
+		scenario.RequireEqual(t, "source", scenario.RequireSingle(t, "settings", got.Configs).Source, kmsg.ConfigSourceStaticBrokerConfig)
 		scenarioOf(t, "topics.create.defaults")(t)
 	}, "num.partitions=7", "message.max.bytes=2000")
 }
 
 func TestOffsetMetadataLimit(t *testing.T) {
 	with(t, func(t *scenario.T) {
-		group, topic := t.Group(), t.Topic(1)
-		t.OK("ten", scenario.One(t, "partitions", t.Commit(8, group, topic, scenario.Committing{Partition: 0, Offset: 1, Metadata: new("0123456789")})))
-		t.Code("eleven", scenario.One(t, "partitions", t.Commit(8, group, topic, scenario.Committing{Partition: 0, Offset: 1, Metadata: new("01234567890")})), kerr.OffsetMetadataTooLarge)
+		group, topic := t.NewGroupID(), t.NewTopic(1)
+		t.RequireNoErrorCode("ten", scenario.RequireSingle(t, "partitions", t.CommitOffsets(8, group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 1, Metadata: new("0123456789")})))
+		t.RequireErrorCode("eleven", scenario.RequireSingle(t, "partitions", t.CommitOffsets(8, group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 1, Metadata: new("01234567890")})), kerr.OffsetMetadataTooLarge)
 	}, "offset.metadata.max.bytes=10")
 }
 
 func TestSessionTimeoutBounds(t *testing.T) {
 	with(t, func(t *scenario.T) {
-		group := t.Group()
+		group := t.NewGroupID()
 		for ms, want := range map[int32]*kerr.Error{99: kerr.InvalidSessionTimeout, 100: kerr.MemberIDRequired, 200: kerr.MemberIDRequired, 201: kerr.InvalidSessionTimeout} {
-			m := t.Member(group)
+			m := t.NewClassicMember(group)
 			m.Session = ms
-			t.Code("join", m.TryJoin(8).ErrorCode, want)
+			t.RequireErrorCode("join", m.TryJoin(8).ErrorCode, want)
 		}
 	}, "group.min.session.timeout.ms=100", "group.max.session.timeout.ms=200")
 }

@@ -27,7 +27,7 @@ func TestReplication(t *testing.T) {
 					t.Fatal(err)
 				}
 				judge(t, report)
-				if _, all := report.Counts(); all.Passed != len(scenarios) {
+				if _, all := report.CountsByCategory(); all.Passed != len(scenarios) {
 					t.Errorf("%d of %d scenarios passed", all.Passed, len(scenarios))
 				}
 			})

@@ -19,16 +19,16 @@ import (
 // made are scenarios that end in every way there is.
 var made = []scenario.Scenario{
 	{ID: "a.passes", Says: "It passes.", Run: func(*scenario.T) {}},
-	{ID: "a.deviates", Says: "It deviates.", Run: func(t *scenario.T) { t.Deviates("null-array", "on purpose") }},
+	{ID: "a.deviates", Says: "It deviates.", Run: func(t *scenario.T) { t.ReportKnownDeviation("null-array", "on purpose") }},
 	{ID: "a.slow", Says: "It is slow.", Slow: true, Run: func(*scenario.T) {}},
-	{ID: "b.not-served", Says: "It is not served.", Run: func(t *scenario.T) { t.Each(kmsg.Metadata, 90, 99, func(int16) {}) }},
+	{ID: "b.not-served", Says: "It is not served.", Run: func(t *scenario.T) { t.ForEachVersion(kmsg.Metadata, 90, 99, func(int16) {}) }},
 	{ID: "b.fails", Says: "It fails.", Since: "4.0", Run: func(t *scenario.T) {
 		t.Cleanup(func() { t.Fatalf("a setting") })
-		resp := scenario.Ask[*kmsg.MetadataResponse](t, 1, scenario.MetadataRequest())
-		scenario.Equal(t, "topics", len(resp.Topics), 7)
+		resp := scenario.RoundTrip[*kmsg.MetadataResponse](t, 1, scenario.MetadataRequest())
+		scenario.RequireEqual(t, "topics", len(resp.Topics), 7)
 	}},
 	{ID: "b.panics", Says: "It panics.", Run: func(*scenario.T) { panic("oh") }},
-	{ID: "b.waits", Says: "It waits for ever.", Limit: 20 * time.Millisecond, Run: func(t *scenario.T) { t.Until("the end of time", func() bool { return false }) }},
+	{ID: "b.waits", Says: "It waits for ever.", Limit: 20 * time.Millisecond, Run: func(t *scenario.T) { t.WaitUntil("the end of time", func() bool { return false }) }},
 }
 
 func play(t *testing.T, r compat.Runner) *compat.Report {
@@ -107,14 +107,14 @@ func TestFailuresAreReadable(t *testing.T) {
 func TestSettingsAreTakenBack(t *testing.T) {
 	const key = "log.retention.ms"
 	change := func(t *scenario.T) {
-		version := t.Newest(kmsg.IncrementalAlterConfigs, 1)
-		t.UnsetAtEnd(version, kmsg.ConfigResourceTypeBroker, "", key)
-		t.OK("set", t.Alter(version, kmsg.ConfigResourceTypeBroker, "", scenario.Set(key, "7654321")).ErrorCode)
+		version := t.NewestVersion(kmsg.IncrementalAlterConfigs, 1)
+		t.ResetConfigsOnCleanup(version, kmsg.ConfigResourceTypeBroker, "", key)
+		t.RequireNoErrorCode("set", t.AlterConfigs(version, kmsg.ConfigResourceTypeBroker, "", scenario.SetConfigOp(key, "7654321")).ErrorCode)
 	}
 	for name, s := range map[string]scenario.Scenario{
 		"past the limit": {Limit: 700 * time.Millisecond, Run: func(t *scenario.T) {
 			change(t)
-			t.Until("the end of time", func() bool { return false })
+			t.WaitUntil("the end of time", func() bool { return false })
 		}},
 		"connection closed": {Run: func(t *scenario.T) {
 			change(t)
@@ -122,7 +122,7 @@ func TestSettingsAreTakenBack(t *testing.T) {
 		}},
 		"refused": {Run: func(t *scenario.T) {
 			change(t)
-			t.UnsetAtEnd(1, kmsg.ConfigResourceTypeBroker, "4711", key)
+			t.ResetConfigsOnCleanup(1, kmsg.ConfigResourceTypeBroker, "4711", key)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -130,7 +130,7 @@ func TestSettingsAreTakenBack(t *testing.T) {
 				mb := brokertest.Start(t)
 				var left string
 				s.ID, s.Alone = "a.sets", true
-				after := scenario.Scenario{ID: "b.reads", Alone: true, Run: func(t *scenario.T) { left = t.Setting(kmsg.ConfigResourceTypeBroker, t.NodeName(), key) }}
+				after := scenario.Scenario{ID: "b.reads", Alone: true, Run: func(t *scenario.T) { left = t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), key) }}
 				report, err := compat.Runner{Bootstrap: mb.Addr(), Dial: mb.Dial}.Run(t.Context(), []scenario.Scenario{s, after})
 				if err != nil {
 					t.Fatal(err)
@@ -156,7 +156,7 @@ func TestFormats(t *testing.T) {
 	if err := json.Unmarshal(b.Bytes(), &again); err != nil {
 		t.Fatal(err)
 	}
-	if len(again.Results) != len(report.Results) || len(again.APIs) != len(report.APIs) || !again.Failed() {
+	if len(again.Results) != len(report.Results) || len(again.APIs) != len(report.APIs) || !again.HasFailures() {
 		t.Errorf("JSON has %d results of %d and %d APIs of %d", len(again.Results), len(report.Results), len(again.APIs), len(report.APIs))
 	}
 	b.Reset()

@@ -42,7 +42,7 @@ func TestScenarios(t *testing.T) {
 		t.Fatal(err)
 	}
 	judge(t, report)
-	_, all := report.Counts()
+	_, all := report.CountsByCategory()
 	t.Logf("%d passed, %d deviate, %d do not apply, in %v", all.Passed, all.Deviates, all.NotApplicable, time.Since(began))
 	if all.Passed < len(report.Results)/2 {
 		t.Errorf("only %d of %d scenarios passed: the suite tells nothing", all.Passed, len(report.Results))
@@ -124,7 +124,7 @@ func TestScenariosAreWellFormed(t *testing.T) {
 			t.Errorf("%s: twice", s.ID)
 		case s.Says == "" || !strings.HasSuffix(s.Says, "."):
 			t.Errorf("%s: %q is no sentence", s.ID, s.Says)
-		case s.Since != "" && !compat.ValidRelease(s.Since):
+		case s.Since != "" && !compat.IsValidKafkaRelease(s.Since):
 			t.Errorf("%s: %q is no release", s.ID, s.Since)
 		case s.Run == nil:
 			t.Errorf("%s: nothing to run", s.ID)
@@ -152,7 +152,7 @@ func TestRestarts(t *testing.T) {
 				t.Fatal(err)
 			}
 			judge(t, report)
-			if _, all := report.Counts(); all.Passed < 10 {
+			if _, all := report.CountsByCategory(); all.Passed < 10 {
 				t.Errorf("%d scenarios passed", all.Passed)
 			}
 			if times > 5 {

@@ -3,7 +3,7 @@
 // are Kafka's.
 //
 // Each file has Encode and Decode functions for its content, and Read and Write functions for
-// the file. Write replaces the file durably. If a file is damaged, the error is an *Error; if a
+// the file. Write replaces the file durably. If a file is damaged, the error is an *CorruptFileError; if a
 // newer release wrote it, a *VersionError. Begin with offsets.go.
 //
 // This package does not decide when files are written or what happens after damage; see
@@ -21,15 +21,15 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// Error describes a damaged file.
-type Error struct {
+// CorruptFileError describes a damaged file.
+type CorruptFileError struct {
 	Path   string // Empty if the data was not read from a file.
 	Line   int    // 1-based; 0 if the error concerns no single line.
 	Text   string // Content of the damaged line.
 	Reason string
 }
 
-func (e *Error) Error() string {
+func (e *CorruptFileError) Error() string {
 	var b strings.Builder
 	b.WriteString("damaged file")
 	if e.Path != "" {
@@ -68,7 +68,7 @@ func (e *VersionError) Error() string {
 
 // addPathToError adds the file's path to an error returned by a Decode function.
 func addPathToError(path string, err error) error {
-	if e, ok := errors.AsType[*Error](err); ok {
+	if e, ok := errors.AsType[*CorruptFileError](err); ok {
 		e.Path = path
 	}
 	if e, ok := errors.AsType[*VersionError](err); ok {
@@ -97,9 +97,9 @@ func readIfExists[T any](fsys vfs.FS, path string, decode func([]byte) (T, error
 	return v, err
 }
 
-// encodeList returns the content of a checkpoint: version 0, the number of entries, and one
+// encodeEntries returns the content of a checkpoint: version 0, the number of entries, and one
 // line per entry.
-func encodeList[T any](entries []T, line func([]byte, T) []byte) []byte {
+func encodeEntries[T any](entries []T, line func([]byte, T) []byte) []byte {
 	b := append([]byte("0\n"), strconv.Itoa(len(entries))...)
 	b = append(b, '\n')
 	for _, e := range entries {
@@ -108,10 +108,10 @@ func encodeList[T any](entries []T, line func([]byte, T) []byte) []byte {
 	return b
 }
 
-// decodeList decodes the format written by encodeList. It calls parse with the fields of each
+// decodeEntries decodes the format written by encodeEntries. It calls parse with the fields of each
 // line; parse returns the reason why they are invalid, or "". As in Kafka, an empty file and a
 // file with only a version have no entries.
-func decodeList(data []byte, fields int, parse func([]string) (reason string)) error {
+func decodeEntries(data []byte, fields int, parse func([]string) (reason string)) error {
 	const version = 0
 	lines := splitLines(data)
 	if len(lines) == 0 {
@@ -119,7 +119,7 @@ func decodeList(data []byte, fields int, parse func([]string) (reason string)) e
 	}
 	v, err := strconv.ParseInt(lines[0], 10, 32)
 	if err != nil || v < version {
-		return &Error{Line: 1, Text: lines[0], Reason: "the version is not a number from 0 on"}
+		return &CorruptFileError{Line: 1, Text: lines[0], Reason: "the version is not a number from 0 on"}
 	}
 	if v != version {
 		return &VersionError{Version: int(v), Max: version}
@@ -129,19 +129,19 @@ func decodeList(data []byte, fields int, parse func([]string) (reason string)) e
 	}
 	count, err := strconv.ParseInt(lines[1], 10, 32)
 	if err != nil || count < 0 {
-		return &Error{Line: 2, Text: lines[1], Reason: "the count of entries is not a number from 0 on"}
+		return &CorruptFileError{Line: 2, Text: lines[1], Reason: "the count of entries is not a number from 0 on"}
 	}
 	for i, line := range lines[2:] {
 		f := strings.Fields(line)
 		if len(f) != fields || strings.IndexAny(line, " \t") == 0 {
-			return &Error{Line: i + 3, Text: line, Reason: fmt.Sprintf("%d fields, want %d", len(f), fields)}
+			return &CorruptFileError{Line: i + 3, Text: line, Reason: fmt.Sprintf("%d fields, want %d", len(f), fields)}
 		}
 		if reason := parse(f); reason != "" {
-			return &Error{Line: i + 3, Text: line, Reason: reason}
+			return &CorruptFileError{Line: i + 3, Text: line, Reason: reason}
 		}
 	}
 	if got := len(lines) - 2; int64(got) != count {
-		return &Error{Reason: fmt.Sprintf("%d entries, the second line says %d", got, count)}
+		return &CorruptFileError{Reason: fmt.Sprintf("%d entries, the second line says %d", got, count)}
 	}
 	return nil
 }

@@ -11,16 +11,16 @@ import (
 // LeaderEpochs is the name of the leader epoch file in a partition's directory.
 const LeaderEpochs = "leader-epoch-checkpoint"
 
-// Epoch is a leader epoch and the offset of its first record.
-type Epoch struct {
+// EpochEntry is a leader epoch and the offset of its first record.
+type EpochEntry struct {
 	Epoch int32
 	Start int64
 }
 
-// Epochs are the leader epochs of a log, oldest first. Epochs and start offsets strictly
+// LeaderEpochList are the leader epochs of a log, oldest first. Epochs and start offsets strictly
 // increase. Replicas compare them to find where their logs diverge (KIP-101, KIP-279). Only
 // the goroutine that writes the log may modify them; readers use a Clone.
-type Epochs []Epoch
+type LeaderEpochList []EpochEntry
 
 // Assign sets the leader epoch of the record at offset start. It removes newer epochs and
 // epochs that begin above start, because they conflict with the new entry. It reports whether
@@ -29,7 +29,7 @@ type Epochs []Epoch
 // If the epoch is already in the list, Assign keeps its start offset. Kafka instead moves the
 // start offset if it has to remove a newer epoch, so that the earlier epochs seem to end at
 // the moved offset.
-func (e *Epochs) Assign(epoch int32, start int64) (changed bool) {
+func (e *LeaderEpochList) Assign(epoch int32, start int64) (changed bool) {
 	keep := len(*e)
 	for keep > 0 && ((*e)[keep-1].Epoch > epoch || (*e)[keep-1].Start > start) {
 		keep--
@@ -42,30 +42,30 @@ func (e *Epochs) Assign(epoch int32, start int64) (changed bool) {
 	if keep > 0 && (*e)[keep-1].Start == start {
 		keep--
 	}
-	*e = append((*e)[:keep], Epoch{epoch, start})
+	*e = append((*e)[:keep], EpochEntry{epoch, start})
 	return true
 }
 
 // Latest returns the newest epoch; false if there is none.
-func (e Epochs) Latest() (Epoch, bool) {
+func (e LeaderEpochList) Latest() (EpochEntry, bool) {
 	if len(e) == 0 {
-		return Epoch{}, false
+		return EpochEntry{}, false
 	}
 	return e[len(e)-1], true
 }
 
-// CutEnd removes the epochs that begin at or above end, after a truncation. It reports whether
+// TruncateFromEnd removes the epochs that begin at or above end, after a truncation. It reports whether
 // there were any.
-func (e *Epochs) CutEnd(end int64) (changed bool) {
+func (e *LeaderEpochList) TruncateFromEnd(end int64) (changed bool) {
 	keep := sort.Search(len(*e), func(i int) bool { return (*e)[i].Start >= end })
 	changed = keep < len(*e)
 	*e = (*e)[:keep]
 	return changed
 }
 
-// CutStart removes the epochs that end at or below start, after a deletion of records. The
+// TruncateFromStart removes the epochs that end at or below start, after a deletion of records. The
 // epoch that contains start now begins there. It reports whether anything changed.
-func (e *Epochs) CutStart(start int64) (changed bool) {
+func (e *LeaderEpochList) TruncateFromStart(start int64) (changed bool) {
 	above := sort.Search(len(*e), func(i int) bool { return (*e)[i].Start > start })
 	if above == 0 || above == 1 && (*e)[0].Start == start {
 		return false
@@ -79,7 +79,7 @@ func (e *Epochs) CutStart(start int64) (changed bool) {
 // no records, it returns the newest older epoch with records, and its end. If all epochs are
 // newer, it returns the start of the first one. If the epoch is unknown, it returns (-1, -1).
 // This is Kafka's OffsetForLeaderEpoch.
-func (e Epochs) End(epoch int32, logEnd int64) (found int32, end int64) {
+func (e LeaderEpochList) End(epoch int32, logEnd int64) (found int32, end int64) {
 	if epoch < 0 {
 		return -1, -1
 	}
@@ -96,8 +96,8 @@ func (e Epochs) End(epoch int32, logEnd int64) (found int32, end int64) {
 	return e[next-1].Epoch, e[next].Start
 }
 
-// At returns the epoch of the record at offset, or -1 if unknown.
-func (e Epochs) At(offset int64) int32 {
+// EpochForOffset returns the epoch of the record at offset, or -1 if unknown.
+func (e LeaderEpochList) EpochForOffset(offset int64) int32 {
 	i := sort.Search(len(e), func(i int) bool { return e[i].Start > offset })
 	if i == 0 {
 		return -1
@@ -106,11 +106,11 @@ func (e Epochs) At(offset int64) int32 {
 }
 
 // Clone returns a copy.
-func (e Epochs) Clone() Epochs { return slices.Clone(e) }
+func (e LeaderEpochList) Clone() LeaderEpochList { return slices.Clone(e) }
 
 // EncodeEpochs returns the content of a leader epoch file.
-func EncodeEpochs(epochs Epochs) []byte {
-	return encodeList(epochs, func(b []byte, e Epoch) []byte {
+func EncodeEpochs(epochs LeaderEpochList) []byte {
+	return encodeEntries(epochs, func(b []byte, e EpochEntry) []byte {
 		b = append(strconv.AppendInt(b, int64(e.Epoch), 10), ' ')
 		return strconv.AppendInt(b, e.Start, 10)
 	})
@@ -118,8 +118,8 @@ func EncodeEpochs(epochs Epochs) []byte {
 
 // DecodeEpochs decodes a leader epoch file. Like Kafka, it drops an entry if a later entry
 // conflicts with it.
-func DecodeEpochs(data []byte) (epochs Epochs, err error) {
-	err = decodeList(data, 2, func(f []string) string {
+func DecodeEpochs(data []byte) (epochs LeaderEpochList, err error) {
+	err = decodeEntries(data, 2, func(f []string) string {
 		epoch, err := strconv.ParseInt(f[0], 10, 32)
 		if err != nil || epoch < 0 {
 			return "the epoch is not a number from 0 on"
@@ -138,11 +138,11 @@ func DecodeEpochs(data []byte) (epochs Epochs, err error) {
 }
 
 // ReadEpochs reads a leader epoch file. A missing file has no epochs.
-func ReadEpochs(fsys vfs.FS, path string) (Epochs, error) {
+func ReadEpochs(fsys vfs.FS, path string) (LeaderEpochList, error) {
 	return readIfExists(fsys, path, DecodeEpochs)
 }
 
 // WriteEpochs replaces a leader epoch file.
-func WriteEpochs(fsys vfs.FS, path string, epochs Epochs) error {
+func WriteEpochs(fsys vfs.FS, path string, epochs LeaderEpochList) error {
 	return vfs.WriteFileAtomic(fsys, path, EncodeEpochs(epochs))
 }

@@ -10,12 +10,12 @@ import (
 )
 
 func TestEpochsGolden(t *testing.T) {
-	want := Epochs{{0, 0}, {3, 17}, {9, 1 << 40}}
+	want := LeaderEpochList{{0, 0}, {3, 17}, {9, 1 << 40}}
 	const golden = "0\n3\n0 0\n3 17\n9 1099511627776\n"
 	if diff := cmp.Diff(golden, string(EncodeEpochs(want))); diff != "" {
 		t.Errorf("EncodeEpochs (-want +got):\n%s", diff)
 	}
-	m := vfs.NewMem()
+	m := vfs.NewMemFS()
 	if got, err := ReadEpochs(m, LeaderEpochs); got != nil || err != nil {
 		t.Errorf("missing file: %v, %v", got, err)
 	}
@@ -28,13 +28,13 @@ func TestEpochsGolden(t *testing.T) {
 
 func TestDecodeEpochs(t *testing.T) {
 	for in, want := range map[string]struct {
-		epochs Epochs
+		epochs LeaderEpochList
 		err    string
 	}{
 		"":                             {nil, ""},
-		"0\n2\n1 5\n2 9\n":             {Epochs{{1, 5}, {2, 9}}, ""},
-		"0\n2\n2 9\n1 5\n":             {Epochs{{1, 5}}, ""}, // The later line counts.
-		"0\n3\n1 5\n2 9\n3 9\n":        {Epochs{{1, 5}, {3, 9}}, ""},
+		"0\n2\n1 5\n2 9\n":             {LeaderEpochList{{1, 5}, {2, 9}}, ""},
+		"0\n2\n2 9\n1 5\n":             {LeaderEpochList{{1, 5}}, ""}, // The later line counts.
+		"0\n3\n1 5\n2 9\n3 9\n":        {LeaderEpochList{{1, 5}, {3, 9}}, ""},
 		"0\n1\n-1 5\n":                 {nil, `damaged file, line 3 "-1 5": the epoch is not a number from 0 on`},
 		"0\n1\n1 -5\n":                 {nil, `damaged file, line 3 "1 -5": the start offset is not a number from 0 on`},
 		"0\n1\n1 5 6\n":                {nil, `damaged file, line 3 "1 5 6": 3 fields, want 2`},
@@ -55,21 +55,21 @@ func TestDecodeEpochs(t *testing.T) {
 
 func TestAssignEpoch(t *testing.T) {
 	for name, tc := range map[string]struct {
-		before  Epochs
+		before  LeaderEpochList
 		epoch   int32
 		start   int64
-		want    Epochs
+		want    LeaderEpochList
 		changed bool
 	}{
-		"first":                        {nil, 5, 10, Epochs{{5, 10}}, true},
-		"next":                         {Epochs{{5, 10}}, 6, 20, Epochs{{5, 10}, {6, 20}}, true},
-		"the same further on":          {Epochs{{5, 10}}, 5, 20, Epochs{{5, 10}}, false},
-		"the same at its start":        {Epochs{{5, 10}}, 5, 10, Epochs{{5, 10}}, false},
-		"the same further back":        {Epochs{{5, 10}}, 5, 9, Epochs{{5, 9}}, true},
-		"no record under the last one": {Epochs{{5, 10}}, 6, 10, Epochs{{6, 10}}, true},
-		"replaces what contradicts":    {Epochs{{1, 0}, {5, 10}, {6, 20}}, 5, 5, Epochs{{1, 0}, {5, 5}}, true},
-		"older epoch further on":       {Epochs{{1, 0}, {5, 10}}, 4, 20, Epochs{{1, 0}, {4, 20}}, true},
-		"one that began before":        {Epochs{{1, 0}, {3, 5}, {5, 10}}, 3, 20, Epochs{{1, 0}, {3, 5}}, true},
+		"first":                        {nil, 5, 10, LeaderEpochList{{5, 10}}, true},
+		"next":                         {LeaderEpochList{{5, 10}}, 6, 20, LeaderEpochList{{5, 10}, {6, 20}}, true},
+		"the same further on":          {LeaderEpochList{{5, 10}}, 5, 20, LeaderEpochList{{5, 10}}, false},
+		"the same at its start":        {LeaderEpochList{{5, 10}}, 5, 10, LeaderEpochList{{5, 10}}, false},
+		"the same further back":        {LeaderEpochList{{5, 10}}, 5, 9, LeaderEpochList{{5, 9}}, true},
+		"no record under the last one": {LeaderEpochList{{5, 10}}, 6, 10, LeaderEpochList{{6, 10}}, true},
+		"replaces what contradicts":    {LeaderEpochList{{1, 0}, {5, 10}, {6, 20}}, 5, 5, LeaderEpochList{{1, 0}, {5, 5}}, true},
+		"older epoch further on":       {LeaderEpochList{{1, 0}, {5, 10}}, 4, 20, LeaderEpochList{{1, 0}, {4, 20}}, true},
+		"one that began before":        {LeaderEpochList{{1, 0}, {3, 5}, {5, 10}}, 3, 20, LeaderEpochList{{1, 0}, {3, 5}}, true},
 	} {
 		got := tc.before.Clone()
 		if changed := got.Assign(tc.epoch, tc.start); changed != tc.changed {
@@ -82,22 +82,22 @@ func TestAssignEpoch(t *testing.T) {
 }
 
 func TestCutEpochs(t *testing.T) {
-	all := Epochs{{2, 6}, {3, 10}, {5, 20}}
-	for end, want := range map[int64]Epochs{0: {}, 6: {}, 7: all[:1], 10: all[:1], 11: all[:2], 20: all[:2], 21: all} {
+	all := LeaderEpochList{{2, 6}, {3, 10}, {5, 20}}
+	for end, want := range map[int64]LeaderEpochList{0: {}, 6: {}, 7: all[:1], 10: all[:1], 11: all[:2], 20: all[:2], 21: all} {
 		got := all.Clone()
-		if changed := got.CutEnd(end); changed != (len(want) < len(all)) {
+		if changed := got.TruncateFromEnd(end); changed != (len(want) < len(all)) {
 			t.Errorf("end %d: changed %v", end, changed)
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("end %d (-want +got):\n%s", end, diff)
 		}
 	}
-	for start, want := range map[int64]Epochs{
+	for start, want := range map[int64]LeaderEpochList{
 		5: all, 6: all, 7: {{2, 7}, {3, 10}, {5, 20}}, 9: {{2, 9}, {3, 10}, {5, 20}},
 		10: {{3, 10}, {5, 20}}, 11: {{3, 11}, {5, 20}}, 20: {{5, 20}}, 99: {{5, 99}},
 	} {
 		got := all.Clone()
-		if changed := got.CutStart(start); changed != !cmp.Equal(want, all) {
+		if changed := got.TruncateFromStart(start); changed != !cmp.Equal(want, all) {
 			t.Errorf("start %d: changed %v", start, changed)
 		}
 		if diff := cmp.Diff(want, got); diff != "" {
@@ -107,7 +107,7 @@ func TestCutEpochs(t *testing.T) {
 }
 
 func TestEndOfEpoch(t *testing.T) {
-	all := Epochs{{2, 6}, {3, 10}, {5, 20}}
+	all := LeaderEpochList{{2, 6}, {3, 10}, {5, 20}}
 	type answer struct {
 		epoch int32
 		end   int64
@@ -119,7 +119,7 @@ func TestEndOfEpoch(t *testing.T) {
 			t.Errorf("end of epoch %d: (%d, %d), want %v", asked, epoch, end, want)
 		}
 	}
-	if epoch, end := (Epochs{}).End(0, 30); epoch != -1 || end != -1 {
+	if epoch, end := (LeaderEpochList{}).End(0, 30); epoch != -1 || end != -1 {
 		t.Errorf("end without epochs: (%d, %d)", epoch, end)
 	}
 }
@@ -128,7 +128,7 @@ func TestEndOfEpoch(t *testing.T) {
 // every record: the slow and sure way to the same answers.
 func TestEpochsAgainstRecords(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var e Epochs
+		var e LeaderEpochList
 		var records []int32 // The epoch of each offset from start on.
 		start, epoch := int64(0), int32(0)
 		end := func() int64 { return start + int64(len(records)) }
@@ -146,12 +146,12 @@ func TestEpochsAgainstRecords(t *testing.T) {
 			"truncate": func(t *rapid.T) {
 				to := rapid.Int64Range(start, end()).Draw(t, "to")
 				records = records[:to-start]
-				e.CutEnd(to)
+				e.TruncateFromEnd(to)
 			},
 			"delete": func(t *rapid.T) {
 				to := rapid.Int64Range(start, end()).Draw(t, "to")
 				records, start = records[to-start:], to
-				e.CutStart(to)
+				e.TruncateFromStart(to)
 			},
 			"reload": func(t *rapid.T) {
 				again, err := DecodeEpochs(EncodeEpochs(e))
@@ -162,7 +162,7 @@ func TestEpochsAgainstRecords(t *testing.T) {
 			},
 			"": func(t *rapid.T) {
 				for i, want := range records {
-					if got := e.At(start + int64(i)); got != want {
+					if got := e.EpochForOffset(start + int64(i)); got != want {
 						t.Fatalf("epoch at %d is %d, want %d; %v", start+int64(i), got, want, e)
 					}
 				}
@@ -179,7 +179,7 @@ func TestEpochsAgainstRecords(t *testing.T) {
 
 // checkEnds asks for the end of every epoch that has records: it must be where the
 // first record of a newer one is, if one is.
-func checkEnds(t *rapid.T, e Epochs, records []int32, start, end int64) {
+func checkEnds(t *rapid.T, e LeaderEpochList, records []int32, start, end int64) {
 	for i, epoch := range records {
 		if i+1 == len(records) || records[i+1] == epoch {
 			continue

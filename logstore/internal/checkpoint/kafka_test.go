@@ -62,7 +62,7 @@ func TestKafkaMetaProperties(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := DecodeMeta(b)
+	m, err := DecodeMetaProperties(b)
 	if err != nil || m.Version != 1 || m.NodeID != 1 || len(m.ClusterID) != 22 || m.Directory == ([16]byte{}) {
 		t.Errorf("read %+v, %v", m, err)
 	}

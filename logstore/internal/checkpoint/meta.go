@@ -18,8 +18,8 @@ const MetaProperties = "meta.properties"
 // metaVersion is the version of meta.properties that is written when a directory is formatted.
 const metaVersion = 1
 
-// Meta is the content of meta.properties.
-type Meta struct {
+// MetaPropertiesContent is the content of meta.properties.
+type MetaPropertiesContent struct {
 	// Version is 1, or 0 if a ZooKeeper-mode broker wrote the file. In version 0 the cluster
 	// id and node id may be missing, and the key of the node id is broker.id.
 	Version   int
@@ -37,8 +37,8 @@ const (
 	keyDirectory = "directory.id"
 )
 
-// EncodeMeta returns the content of meta.properties, sorted by key.
-func EncodeMeta(m Meta) []byte {
+// EncodeMetaProperties returns the content of meta.properties, sorted by key.
+func EncodeMetaProperties(m MetaPropertiesContent) []byte {
 	if m.Version > 0 && (m.ClusterID == "" || m.NodeID < 0) {
 		panic(fmt.Sprintf("BUG: meta.properties without cluster or node: %+v", m))
 	}
@@ -61,7 +61,7 @@ func EncodeMeta(m Meta) []byte {
 		set(node, strconv.Itoa(int(m.NodeID)))
 	}
 	if m.Directory != ([16]byte{}) {
-		set(keyDirectory, FormatID(m.Directory))
+		set(keyDirectory, FormatUUID(m.Directory))
 	}
 	set(keyVersion, strconv.Itoa(m.Version))
 	p.Sort()
@@ -86,12 +86,12 @@ func escapeNonASCII(text string) []byte {
 	return b
 }
 
-// DecodeMeta decodes meta.properties of version 0 or 1.
-func DecodeMeta(data []byte) (Meta, error) {
+// DecodeMetaProperties decodes meta.properties of version 0 or 1.
+func DecodeMetaProperties(data []byte) (MetaPropertiesContent, error) {
 	loader := properties.Loader{Encoding: properties.ISO_8859_1, DisableExpansion: true}
 	p, err := loader.LoadBytes(data)
 	if err != nil {
-		return Meta{}, &Error{Reason: "not a properties file: " + err.Error()}
+		return MetaPropertiesContent{}, &CorruptFileError{Reason: "not a properties file: " + err.Error()}
 	}
 	text, ok := p.Get(keyVersion)
 	if !ok {
@@ -99,15 +99,15 @@ func DecodeMeta(data []byte) (Meta, error) {
 	}
 	version, err := strconv.ParseInt(strings.TrimSpace(text), 10, 32)
 	if err != nil || version < 0 {
-		return Meta{}, invalidValueError(data, keyVersion, text, "not a number from 0 on")
+		return MetaPropertiesContent{}, invalidValueError(data, keyVersion, text, "not a number from 0 on")
 	}
 	if version > metaVersion {
-		return Meta{}, &VersionError{Version: int(version), Max: metaVersion}
+		return MetaPropertiesContent{}, &VersionError{Version: int(version), Max: metaVersion}
 	}
-	m := Meta{Version: int(version), NodeID: -1}
+	m := MetaPropertiesContent{Version: int(version), NodeID: -1}
 	m.ClusterID, ok = p.Get(keyCluster)
 	if (!ok || m.ClusterID == "") && version > 0 {
-		return Meta{}, &Error{Reason: keyCluster + " is missing"}
+		return MetaPropertiesContent{}, &CorruptFileError{Reason: keyCluster + " is missing"}
 	}
 	node := keyNode
 	if version == 0 {
@@ -116,15 +116,15 @@ func DecodeMeta(data []byte) (Meta, error) {
 	if text, ok := p.Get(node); ok {
 		id, err := strconv.ParseInt(text, 10, 32)
 		if err != nil || id < 0 {
-			return Meta{}, invalidValueError(data, node, text, "not a number from 0 on")
+			return MetaPropertiesContent{}, invalidValueError(data, node, text, "not a number from 0 on")
 		}
 		m.NodeID = int32(id)
 	} else if version > 0 {
-		return Meta{}, &Error{Reason: node + " is missing"}
+		return MetaPropertiesContent{}, &CorruptFileError{Reason: node + " is missing"}
 	}
 	if text, ok := p.Get(keyDirectory); ok {
-		if m.Directory, err = ParseID(text); err != nil {
-			return Meta{}, invalidValueError(data, keyDirectory, text, "not 22 characters of URL-safe base64")
+		if m.Directory, err = ParseUUID(text); err != nil {
+			return MetaPropertiesContent{}, invalidValueError(data, keyDirectory, text, "not 22 characters of URL-safe base64")
 		}
 	}
 	return m, nil
@@ -133,7 +133,7 @@ func DecodeMeta(data []byte) (Meta, error) {
 // invalidValueError returns the error for a key with an invalid value. The error includes the line that
 // sets the key, if that line is found.
 func invalidValueError(data []byte, key, value, reason string) error {
-	e := &Error{Reason: fmt.Sprintf("%s=%s is %s", key, shortenLine(value), reason)}
+	e := &CorruptFileError{Reason: fmt.Sprintf("%s=%s is %s", key, shortenLine(value), reason)}
 	for i, line := range splitLines(data) {
 		if strings.HasPrefix(strings.TrimSpace(line), key) {
 			e.Line, e.Text = i+1, line
@@ -142,11 +142,13 @@ func invalidValueError(data []byte, key, value, reason string) error {
 	return e
 }
 
-// ReadMeta reads meta.properties. If the file is missing, the error wraps fs.ErrNotExist; then
+// ReadMetaProperties reads meta.properties. If the file is missing, the error wraps fs.ErrNotExist; then
 // the directory is not formatted.
-func ReadMeta(fsys vfs.FS, path string) (Meta, error) { return read(fsys, path, DecodeMeta) }
+func ReadMetaProperties(fsys vfs.FS, path string) (MetaPropertiesContent, error) {
+	return read(fsys, path, DecodeMetaProperties)
+}
 
-// WriteMeta replaces meta.properties.
-func WriteMeta(fsys vfs.FS, path string, m Meta) error {
-	return vfs.WriteFileAtomic(fsys, path, EncodeMeta(m))
+// WriteMetaProperties replaces meta.properties.
+func WriteMetaProperties(fsys vfs.FS, path string, m MetaPropertiesContent) error {
+	return vfs.WriteFileAtomic(fsys, path, EncodeMetaProperties(m))
 }

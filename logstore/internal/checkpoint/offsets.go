@@ -14,16 +14,16 @@ const (
 	Cleaned        = "cleaner-offset-checkpoint" // Offsets below are compacted.
 )
 
-// Offset is a line of an offset checkpoint.
-type Offset struct {
+// PartitionOffset is a line of an offset checkpoint.
+type PartitionOffset struct {
 	Topic     string
 	Partition int32
 	Offset    int64
 }
 
 // EncodeOffsets returns the content of an offset checkpoint, in the given order.
-func EncodeOffsets(offsets []Offset) []byte {
-	return encodeList(offsets, func(b []byte, o Offset) []byte {
+func EncodeOffsets(offsets []PartitionOffset) []byte {
+	return encodeEntries(offsets, func(b []byte, o PartitionOffset) []byte {
 		b = append(append(b, o.Topic...), ' ')
 		b = append(strconv.AppendInt(b, int64(o.Partition), 10), ' ')
 		return strconv.AppendInt(b, o.Offset, 10)
@@ -32,8 +32,8 @@ func EncodeOffsets(offsets []Offset) []byte {
 
 // DecodeOffsets decodes an offset checkpoint. If a partition has two lines, it returns both;
 // as in Kafka, the later line takes precedence.
-func DecodeOffsets(data []byte) (offsets []Offset, err error) {
-	err = decodeList(data, 3, func(f []string) string {
+func DecodeOffsets(data []byte) (offsets []PartitionOffset, err error) {
+	err = decodeEntries(data, 3, func(f []string) string {
 		partition, err := strconv.ParseInt(f[1], 10, 32)
 		if err != nil || partition < 0 {
 			return "the partition is not a number from 0 on"
@@ -42,7 +42,7 @@ func DecodeOffsets(data []byte) (offsets []Offset, err error) {
 		if err != nil {
 			return "the offset is not a number"
 		}
-		offsets = append(offsets, Offset{f[0], int32(partition), offset})
+		offsets = append(offsets, PartitionOffset{f[0], int32(partition), offset})
 		return ""
 	})
 	if err != nil {
@@ -52,11 +52,11 @@ func DecodeOffsets(data []byte) (offsets []Offset, err error) {
 }
 
 // ReadOffsets reads an offset checkpoint. A missing file has no entries.
-func ReadOffsets(fsys vfs.FS, path string) ([]Offset, error) {
+func ReadOffsets(fsys vfs.FS, path string) ([]PartitionOffset, error) {
 	return readIfExists(fsys, path, DecodeOffsets)
 }
 
 // WriteOffsets replaces an offset checkpoint.
-func WriteOffsets(fsys vfs.FS, path string, offsets []Offset) error {
+func WriteOffsets(fsys vfs.FS, path string, offsets []PartitionOffset) error {
 	return vfs.WriteFileAtomic(fsys, path, EncodeOffsets(offsets))
 }

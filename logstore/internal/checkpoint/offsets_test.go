@@ -13,7 +13,7 @@ import (
 )
 
 func TestOffsetsGolden(t *testing.T) {
-	want := []Offset{{"payments", 0, 42}, {"payments", 10, 1 << 40}, {"a.b-c_d", 0, 0}}
+	want := []PartitionOffset{{"payments", 0, 42}, {"payments", 10, 1 << 40}, {"a.b-c_d", 0, 0}}
 	const golden = "0\n3\npayments 0 42\npayments 10 1099511627776\na.b-c_d 0 0\n"
 	if diff := cmp.Diff(golden, string(EncodeOffsets(want))); diff != "" {
 		t.Errorf("EncodeOffsets (-want +got):\n%s", diff)
@@ -33,16 +33,16 @@ func TestOffsetsGolden(t *testing.T) {
 func TestDecodeOffsets(t *testing.T) {
 	for name, tc := range map[string]struct {
 		in      string
-		want    []Offset
+		want    []PartitionOffset
 		wantErr string
 	}{
 		"empty file":               {"", nil, ""},
 		"version alone":            {"0\n", nil, ""},
 		"no entries":               {"0\n0\n", nil, ""},
-		"no end of line":           {"0\n1\nt 0 5", []Offset{{"t", 0, 5}}, ""},
-		"ends of lines of Windows": {"0\r\n1\r\nt 0 5\r\n", []Offset{{"t", 0, 5}}, ""},
-		"more blanks":              {"0\n1\nt  0\t5 \n", []Offset{{"t", 0, 5}}, ""},
-		"twice":                    {"0\n2\nt 0 5\nt 0 6\n", []Offset{{"t", 0, 5}, {"t", 0, 6}}, ""},
+		"no end of line":           {"0\n1\nt 0 5", []PartitionOffset{{"t", 0, 5}}, ""},
+		"ends of lines of Windows": {"0\r\n1\r\nt 0 5\r\n", []PartitionOffset{{"t", 0, 5}}, ""},
+		"more blanks":              {"0\n1\nt  0\t5 \n", []PartitionOffset{{"t", 0, 5}}, ""},
+		"twice":                    {"0\n2\nt 0 5\nt 0 6\n", []PartitionOffset{{"t", 0, 5}, {"t", 0, 6}}, ""},
 		"other version":            {"1\n0\n", nil, "dir/f has version 1, the newest known here is 0: it was written by a newer release, use that one"},
 		"no version":               {"x\n0\n", nil, `damaged file dir/f, line 1 "x": the version is not a number from 0 on`},
 		"empty version":            {"\n0\n", nil, `damaged file dir/f, line 1 "": the version is not a number from 0 on`},
@@ -59,7 +59,7 @@ func TestDecodeOffsets(t *testing.T) {
 		"zeros after a crash":      {string(make([]byte, 200)), nil, "damaged file dir/f, line 1 \"" + string(bytes.Repeat([]byte(`\x00`), 80)) + `...": the version is not a number from 0 on`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := vfs.NewMem()
+			m := vfs.NewMemFS()
 			path := filepath.Join("dir", "f")
 			mustDo(t, m.MkdirAll("dir", 0o755))
 			mustDo(t, vfs.WriteFileAtomic(m, path, []byte(tc.in)))
@@ -92,7 +92,7 @@ func text(err error) string {
 // checkNamed wants one of the package's errors, or none.
 func checkNamed(t *testing.T, err error) {
 	t.Helper()
-	_, damage := errors.AsType[*Error](err)
+	_, damage := errors.AsType[*CorruptFileError](err)
 	_, version := errors.AsType[*VersionError](err)
 	if err != nil && !damage && !version {
 		t.Errorf("unnamed error %T: %v", err, err)
@@ -100,14 +100,14 @@ func checkNamed(t *testing.T, err error) {
 }
 
 func TestOffsetsOnDisk(t *testing.T) {
-	m := vfs.NewMem()
-	f := vfs.NewFault(m)
+	m := vfs.NewMemFS()
+	f := vfs.NewFaultFS(m)
 	got, err := ReadOffsets(f, HighWatermarks)
 	if got != nil || err != nil {
 		t.Errorf("missing file: %v, %v", got, err)
 	}
 	f.StartTrace("")
-	want := []Offset{{"t", 0, 5}}
+	want := []PartitionOffset{{"t", 0, 5}}
 	mustDo(t, WriteOffsets(f, HighWatermarks, want))
 	const trace = `open replication-offset-checkpoint.tmp create truncate
 write replication-offset-checkpoint.tmp 0+10
@@ -122,7 +122,7 @@ syncdir .
 	if diff := cmp.Diff(want, got); diff != "" || err != nil {
 		t.Errorf("%v (-want +got):\n%s", err, diff)
 	}
-	f.Inject(vfs.Rule{Op: vfs.OpRead, Err: os.ErrPermission})
+	f.Inject(vfs.FaultRule{Op: vfs.OpRead, Err: os.ErrPermission})
 	if _, err := ReadOffsets(f, HighWatermarks); !errors.Is(err, os.ErrPermission) {
 		t.Errorf("unreadable file: %v", err)
 	}

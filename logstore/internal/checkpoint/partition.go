@@ -17,7 +17,7 @@ var colon = regexp.MustCompile(`:\s+`)
 
 // EncodeTopicID returns the content of partition.metadata.
 func EncodeTopicID(id [16]byte) []byte {
-	return fmt.Appendf(nil, "version: 0\ntopic_id: %s", FormatID(id))
+	return fmt.Appendf(nil, "version: 0\ntopic_id: %s", FormatUUID(id))
 }
 
 // DecodeTopicID decodes partition.metadata. Like Kafka, it also accepts newer versions,
@@ -26,12 +26,12 @@ func DecodeTopicID(data []byte) (id [16]byte, err error) {
 	value := func(n int) (text, v string, err error) {
 		all := splitLines(data)
 		if n > len(all) {
-			return "", "", &Error{Line: n, Reason: "the line is missing"}
+			return "", "", &CorruptFileError{Line: n, Reason: "the line is missing"}
 		}
 		text = all[n-1]
 		parts := colon.Split(text, -1)
 		if len(parts) != 2 {
-			return text, "", &Error{Line: n, Text: text, Reason: "not a name and a value"}
+			return text, "", &CorruptFileError{Line: n, Text: text, Reason: "not a name and a value"}
 		}
 		return text, parts[1], nil
 	}
@@ -40,18 +40,18 @@ func DecodeTopicID(data []byte) (id [16]byte, err error) {
 		return id, err
 	}
 	if version, err := strconv.ParseInt(v, 10, 32); err != nil || version < 0 {
-		return id, &Error{Line: 1, Text: text, Reason: "the version is not a number from 0 on"}
+		return id, &CorruptFileError{Line: 1, Text: text, Reason: "the version is not a number from 0 on"}
 	}
 	text, v, err = value(2)
 	if err != nil {
 		return id, err
 	}
-	id, err = ParseID(v)
+	id, err = ParseUUID(v)
 	if err == nil && id == ([16]byte{}) {
 		err = errors.New("no topic has the id of zeros")
 	}
 	if err != nil {
-		return [16]byte{}, &Error{Line: 2, Text: text, Reason: err.Error()}
+		return [16]byte{}, &CorruptFileError{Line: 2, Text: text, Reason: err.Error()}
 	}
 	return id, nil
 }

@@ -14,9 +14,9 @@ import (
 // durable when the broker stopped.
 const CleanShutdown = ".kafka_cleanshutdown"
 
-// shutdownContent is the JSON content of the clean shutdown file. As in Kafka, unknown fields
+// cleanShutdownJSON is the JSON content of the clean shutdown file. As in Kafka, unknown fields
 // are ignored.
-type shutdownContent struct {
+type cleanShutdownJSON struct {
 	Version     int    `json:"version"`
 	BrokerEpoch *int64 `json:"brokerEpoch"`
 }
@@ -27,28 +27,28 @@ func EncodeCleanShutdown(brokerEpoch int64) []byte {
 }
 
 // DecodeCleanShutdown returns the broker epoch recorded at shutdown (KIP-966). Kafka before
-// 4.0 wrote an empty file; decoding it returns an *Error, although the shutdown was clean.
+// 4.0 wrote an empty file; decoding it returns an *CorruptFileError, although the shutdown was clean.
 func DecodeCleanShutdown(data []byte) (brokerEpoch int64, err error) {
-	var c shutdownContent
+	var c cleanShutdownJSON
 	if err := json.Unmarshal(data, &c); err != nil {
-		return -1, &Error{Reason: "not the JSON of a clean shutdown: " + err.Error()}
+		return -1, &CorruptFileError{Reason: "not the JSON of a clean shutdown: " + err.Error()}
 	}
 	if c.BrokerEpoch == nil {
-		return -1, &Error{Reason: "no brokerEpoch"}
+		return -1, &CorruptFileError{Reason: "no brokerEpoch"}
 	}
 	return *c.BrokerEpoch, nil
 }
 
-// TakeCleanShutdown reads the clean shutdown file and durably removes it, so that a later crash
+// ReadAndRemoveCleanShutdown reads the clean shutdown file and durably removes it, so that a later crash
 // is not taken for a clean shutdown. clean reports whether the file existed. The broker epoch
 // is -1 if it is unknown.
-func TakeCleanShutdown(fsys vfs.FS, dir string) (brokerEpoch int64, clean bool, err error) {
+func ReadAndRemoveCleanShutdown(fsys vfs.FS, dir string) (brokerEpoch int64, clean bool, err error) {
 	path := filepath.Join(dir, CleanShutdown)
 	brokerEpoch, err = read(fsys, path, DecodeCleanShutdown)
 	if errors.Is(err, fs.ErrNotExist) {
 		return -1, false, nil
 	}
-	if _, damaged := errors.AsType[*Error](err); err != nil && !damaged {
+	if _, damaged := errors.AsType[*CorruptFileError](err); err != nil && !damaged {
 		return -1, false, err
 	}
 	if err := fsys.Remove(path); err != nil {

@@ -1,9 +1,9 @@
 package mmap
 
-// Memory returns zeroed memory from outside the Go heap, and a function that frees it. Use it
+// AllocateOffHeap returns zeroed memory from outside the Go heap, and a function that frees it. Use it
 // for large, short-lived tables: on the heap they would delay garbage collection. If the system
-// cannot map memory, Memory uses the heap.
-func Memory(sizeBytes int) (bytes []byte, free func()) {
+// cannot map memory, AllocateOffHeap uses the heap.
+func AllocateOffHeap(sizeBytes int) (bytes []byte, free func()) {
 	bytes, err := mapMemory(sizeBytes)
 	if err != nil {
 		return make([]byte, sizeBytes), func() {}

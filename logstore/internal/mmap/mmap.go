@@ -20,12 +20,12 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// closed is the bit that Close sets in Map.state. The lower bits hold the number of active Pin
+// closed is the bit that Close sets in Mapping.state. The lower bits hold the number of active Pin
 // calls.
 const closed = int64(1) << 62
 
-// Map is a mapping of a file from its beginning. Any goroutine may call its methods.
-type Map struct {
+// Mapping is a mapping of a file from its beginning. Any goroutine may call its methods.
+type Mapping struct {
 	data  []byte
 	state atomic.Int64
 }
@@ -33,7 +33,7 @@ type Map struct {
 // Open maps the first size bytes of a file, which may be closed afterwards. The file may be
 // shorter than size and grow later, but bytes past its current end must not be accessed. If
 // the file or the system does not support mappings, the error wraps errors.ErrUnsupported.
-func Open(f vfs.File, size int64) (*Map, error) {
+func Open(f vfs.File, size int64) (*Mapping, error) {
 	fd, ok := f.Fd()
 	if !ok || !Supported {
 		return nil, fmt.Errorf("map file into memory: %w", errors.ErrUnsupported)
@@ -45,15 +45,15 @@ func Open(f vfs.File, size int64) (*Map, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("mmap", err)
 	}
-	return &Map{data: data}, nil
+	return &Mapping{data: data}, nil
 }
 
 // Len returns the number of mapped bytes.
-func (m *Map) Len() int64 { return int64(len(m.data)) }
+func (m *Mapping) Len() int64 { return int64(len(m.data)) }
 
 // Pin returns the mapped bytes and keeps them mapped until Unpin. It returns nil if the map is
 // closed.
-func (m *Map) Pin() []byte {
+func (m *Mapping) Pin() []byte {
 	for {
 		s := m.state.Load()
 		if s&closed != 0 {
@@ -67,7 +67,7 @@ func (m *Map) Pin() []byte {
 
 // Unpin releases the reference taken by Pin. The caller must not use the mapped bytes
 // afterwards.
-func (m *Map) Unpin() {
+func (m *Mapping) Unpin() {
 	s := m.state.Add(-1)
 	if s&^closed == closed-1 || s < 0 {
 		panic("BUG: mmap: more unpins than pins")
@@ -79,7 +79,7 @@ func (m *Map) Unpin() {
 
 // Close unmaps the file. If the map is still pinned, the last Unpin unmaps it instead. Further
 // calls do nothing.
-func (m *Map) Close() {
+func (m *Mapping) Close() {
 	for {
 		s := m.state.Load()
 		if s&closed != 0 {
@@ -95,17 +95,17 @@ func (m *Map) Close() {
 }
 
 // unmap runs exactly once, when the map is closed and has no pins.
-func (m *Map) unmap() {
+func (m *Mapping) unmap() {
 	if err := unmapFile(m.data); err != nil {
 		// munmap fails only if the address or length is wrong.
 		panic(fmt.Sprintf("BUG: mmap: unmap of %d bytes: %v", len(m.data), err))
 	}
 }
 
-// DontNeed removes the pages with the n bytes at off from the process's page tables, so that
+// ReleasePages removes the pages with the n bytes at off from the process's page tables, so that
 // they do not count as resident memory. They stay in the page cache. The caller must hold a
 // pin.
-func (m *Map) DontNeed(off, n int64) error {
+func (m *Mapping) ReleasePages(off, n int64) error {
 	if off < 0 || n < 0 || off > m.Len()-n {
 		panic(fmt.Sprintf("BUG: mmap: range %d+%d outside mapping of %d bytes", off, n, m.Len()))
 	}
@@ -115,5 +115,5 @@ func (m *Map) DontNeed(off, n int64) error {
 	pageBytes := int64(os.Getpagesize())
 	from := off / pageBytes * pageBytes
 	to := min((off+n+pageBytes-1)/pageBytes*pageBytes, m.Len())
-	return os.NewSyscallError("madvise", dontNeed(m.data[from:to]))
+	return os.NewSyscallError("madvise", madviseDontNeed(m.data[from:to]))
 }

@@ -24,7 +24,7 @@ func TestDontNeedLowersResidentMemory(t *testing.T) {
 	if got := residentKB(t, b); got != sizeBytes/1024 {
 		t.Fatalf("%d KB resident after reading %d", got, sizeBytes/1024)
 	}
-	if err := m.DontNeed(0, sizeBytes); err != nil {
+	if err := m.ReleasePages(0, sizeBytes); err != nil {
 		t.Fatal(err)
 	}
 	if got := residentKB(t, b); got != 0 {

@@ -11,4 +11,4 @@ const Supported = false
 func mapFile(uintptr, int) ([]byte, error) { return nil, errors.ErrUnsupported }
 func mapMemory(int) ([]byte, error)        { return nil, errors.ErrUnsupported }
 func unmapFile([]byte) error               { return errors.ErrUnsupported }
-func dontNeed([]byte) error                { return errors.ErrUnsupported }
+func madviseDontNeed([]byte) error         { return errors.ErrUnsupported }

@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-func open(t *testing.T, size int64) (vfs.File, *Map) {
+func open(t *testing.T, size int64) (vfs.File, *Mapping) {
 	t.Helper()
 	if !Supported {
 		t.Skip("no mappings on this system")
@@ -84,7 +84,7 @@ func TestDontNeedKeepsBytes(t *testing.T) {
 	b := m.Pin()
 	defer m.Unpin()
 	for _, r := range [][2]int64{{0, 0}, {0, 1}, {page - 1, 2}, {page, page}, {3 * page, page + 100}, {0, m.Len()}} {
-		if err := m.DontNeed(r[0], r[1]); err != nil {
+		if err := m.ReleasePages(r[0], r[1]); err != nil {
 			t.Errorf("range %v: %v", r, err)
 		}
 		if n := bytes.Count(b, []byte("x")); int64(n) != m.Len() {
@@ -92,14 +92,14 @@ func TestDontNeedKeepsBytes(t *testing.T) {
 		}
 	}
 	for _, r := range [][2]int64{{-1, 1}, {0, m.Len() + 1}, {m.Len(), 1}, {1, -1}} {
-		if !panics(func() { _ = m.DontNeed(r[0], r[1]) }) {
+		if !panics(func() { _ = m.ReleasePages(r[0], r[1]) }) {
 			t.Errorf("range %v is outside and was taken", r)
 		}
 	}
 }
 
 func TestOpenRefuses(t *testing.T) {
-	mem, err := vfs.NewMem().OpenFile("/f", os.O_CREATE|os.O_RDWR, 0)
+	mem, err := vfs.NewMemFS().OpenFile("/f", os.O_CREATE|os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,7 +153,7 @@ func panics(f func()) (did bool) {
 
 func TestMemory(t *testing.T) {
 	for _, size := range []int{24, 4096, 1 << 20} {
-		b, free := Memory(size)
+		b, free := AllocateOffHeap(size)
 		if len(b) != size || !bytes.Equal(b, make([]byte, size)) {
 			t.Errorf("%d bytes, not all zero, for %d", len(b), size)
 		}

@@ -17,4 +17,4 @@ func mapMemory(sizeBytes int) ([]byte, error) {
 
 func unmapFile(data []byte) error { return unix.Munmap(data) }
 
-func dontNeed(pages []byte) error { return unix.Madvise(pages, unix.MADV_DONTNEED) }
+func madviseDontNeed(pages []byte) error { return unix.Madvise(pages, unix.MADV_DONTNEED) }

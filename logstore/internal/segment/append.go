@@ -10,7 +10,7 @@ import (
 
 // WriteBatches appends whole batches to the data file with one write and adds them to the
 // indexes. If the write fails, it truncates the file to its old size. If that fails, too, the
-// error is a *TornError.
+// error is a *TornWriteError.
 func (s *Segment) WriteBatches(batches []byte) error {
 	if err := s.loadTimestamps(); err != nil {
 		return err
@@ -23,7 +23,7 @@ func (s *Segment) WriteBatches(batches []byte) error {
 	pos := s.size.Load()
 	if _, err := f.WriteAt(batches, pos); err != nil {
 		if cut := f.Truncate(pos); cut != nil {
-			return &TornError{Path: s.Path(), Position: pos, Write: err, Cut: cut}
+			return &TornWriteError{Path: s.Path(), Position: pos, Write: err, Cut: cut}
 		}
 		return err
 	}
@@ -38,8 +38,8 @@ func (s *Segment) WriteBatches(batches []byte) error {
 	return nil
 }
 
-// Reserve reserves disk space for n more bytes, if the file system supports that.
-func (s *Segment) Reserve(n int64) error {
+// Preallocate reserves disk space for n more bytes, if the file system supports that.
+func (s *Segment) Preallocate(n int64) error {
 	f, err := s.data.Pin(false)
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func (s *Segment) loadTimestamps() error {
 	if s.lastTime.known {
 		return nil
 	}
-	if _, _, err := s.Newest(); err != nil {
+	if _, _, err := s.MaxTimestampAndOffset(); err != nil {
 		return err
 	}
 	ts, _, err := s.lastTimeEntry()
@@ -93,7 +93,7 @@ func (s *Segment) indexBatch(h batch.Batch, pos int64) {
 // maxRecordTimestamp returns the newest timestamp of the records in a batch. A batch that compaction has
 // emptied has none, although its header still has a timestamp.
 func maxRecordTimestamp(h batch.Batch) int64 {
-	if h.Count() == 0 {
+	if h.RecordCount() == 0 {
 		return NoTimestamp
 	}
 	return h.MaxTimestamp()
@@ -110,7 +110,7 @@ func (s *Segment) maybeAddTimeEntry(ts, offset int64) {
 }
 
 // writeIndexes writes the buffered index entries to their files once enough have accumulated.
-// It ignores errors, because the entries stay buffered; Seal retries the write and reports
+// It ignores errors, because the entries stay buffered; FinalizeIndexes retries the write and reports
 // errors.
 func (s *Segment) writeIndexes() {
 	if s.offsets.needsFlush() && s.offsets.flush() == nil {
@@ -121,14 +121,14 @@ func (s *Segment) writeIndexes() {
 	}
 }
 
-// Seal completes the index files: it adds the final time index entry and writes all entries to
+// FinalizeIndexes completes the index files: it adds the final time index entry and writes all entries to
 // disk. It is called before the segment is closed for writing and at a clean shutdown. It may
 // be called more than once.
-func (s *Segment) Seal() error {
+func (s *Segment) FinalizeIndexes() error {
 	if err := s.loadTimestamps(); err != nil {
 		return err
 	}
-	newest, off, err := s.Newest()
+	newest, off, err := s.MaxTimestampAndOffset()
 	if err != nil {
 		return err
 	}
@@ -163,35 +163,35 @@ func (s *Segment) Sync(sealed bool) error {
 	return errors.Join(s.offsets.sync(), s.times.sync(), s.txns.sync())
 }
 
-// Release closes the files that are not in use.
-func (s *Segment) Release() {
+// CloseIdleFiles closes the files that are not in use.
+func (s *Segment) CloseIdleFiles() {
 	for _, f := range s.files() {
 		f.Close()
 	}
 }
 
-func (s *Segment) files() [4]*File {
-	return [4]*File{&s.data, &s.offsets.file, &s.times.file, &s.txns.file}
+func (s *Segment) files() [4]*PooledFile {
+	return [4]*PooledFile{&s.data, &s.offsets.file, &s.times.file, &s.txns.file}
 }
 
-// Room reports whether the indexes have room for another batch, which ends at offset last.
-func (s *Segment) Room(last, indexBytes int64) bool {
+// HasIndexRoom reports whether the indexes have room for another batch, which ends at offset last.
+func (s *Segment) HasIndexRoom(last, indexBytes int64) bool {
 	switch {
 	case last-s.base > math.MaxInt32:
 		return false
 	case s.offsets.count() >= indexBytes/offsetEntryBytes:
 		return false
-	case s.times.count() >= indexBytes/timeEntryBytes-1: // Reserve one entry for Seal.
+	case s.times.count() >= indexBytes/timeEntryBytes-1: // Reserve one entry for FinalizeIndexes.
 		return false
 	}
 	return true
 }
 
-// Waited returns how old the segment is: the difference between newest, the timestamp of the
+// AgeForRoll returns how old the segment is: the difference between newest, the timestamp of the
 // batch to be appended, and the timestamp of the first batch. If the first batch has none, it
 // is the time since the segment was created.
-func (s *Segment) Waited(newest int64, now time.Time) (time.Duration, error) {
-	first, ok, err := s.FirstTime()
+func (s *Segment) AgeForRoll(newest int64, now time.Time) (time.Duration, error) {
+	first, ok, err := s.FirstBatchTimestamp()
 	if err != nil {
 		return 0, err
 	}
@@ -209,9 +209,9 @@ func (s *Segment) Waited(newest int64, now time.Time) (time.Duration, error) {
 	return time.Duration(ms) * time.Millisecond, nil
 }
 
-// FirstTime returns the maximum timestamp of the first batch, or false if there is none. Only
+// FirstBatchTimestamp returns the maximum timestamp of the first batch, or false if there is none. Only
 // the log's writer may call it.
-func (s *Segment) FirstTime() (int64, bool, error) {
+func (s *Segment) FirstBatchTimestamp() (int64, bool, error) {
 	if s.Size() == 0 {
 		return 0, false, nil
 	}
@@ -232,9 +232,9 @@ func (s *Segment) FirstTime() (int64, bool, error) {
 	return s.firstTime.value, s.firstTime.value >= 0, nil
 }
 
-// Newest returns the newest timestamp of all records, and the last offset of its batch. If
+// MaxTimestampAndOffset returns the newest timestamp of all records, and the last offset of its batch. If
 // there is none, it returns NoTimestamp and the base offset.
-func (s *Segment) Newest() (ts, offset int64, err error) {
+func (s *Segment) MaxTimestampAndOffset() (ts, offset int64, err error) {
 	s.mu.Lock()
 	known := s.mu.known
 	ts, offset = s.mu.maxTS, s.mu.maxOff
@@ -275,5 +275,5 @@ func (s *Segment) setMaxTimestamp(ts, offset int64) {
 	s.mu.Unlock()
 }
 
-// Dirty reports whether index files were written after their last sync.
-func (s *Segment) Dirty() bool { return s.dirty.Load() }
+// HasUnsyncedIndexes reports whether index files were written after their last sync.
+func (s *Segment) HasUnsyncedIndexes() bool { return s.dirty.Load() }

@@ -19,10 +19,10 @@ func (s *Segment) Rename(suffix string) error {
 	return nil
 }
 
-// Hold opens the existing files and keeps them open, so that reads continue while they are
+// KeepFilesOpen opens the existing files and keeps them open, so that reads continue while they are
 // renamed.
-func (s *Segment) Hold() (release func(), err error) {
-	var held []*Handle
+func (s *Segment) KeepFilesOpen() (release func(), err error) {
+	var held []*FileHandle
 	release = func() {
 		for _, h := range held {
 			h.Unpin()
@@ -41,7 +41,7 @@ func (s *Segment) Hold() (release func(), err error) {
 	return release, nil
 }
 
-// IndexBytes returns the sizes of the offset index and the time index.
-func (s *Segment) IndexBytes() (offsets, times int64) {
+// IndexSizes returns the sizes of the offset index and the time index.
+func (s *Segment) IndexSizes() (offsets, times int64) {
 	return s.offsets.count() * offsetEntryBytes, s.times.count() * timeEntryBytes
 }

@@ -8,26 +8,26 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Damage is a damaged range of the data file that is followed by a valid batch.
-type Damage struct {
+// DamageReport is a damaged range of the data file that is followed by a valid batch.
+type DamageReport struct {
 	CorruptError       // Position of the damage and its description.
 	SizeBytes    int64 // Length of the range.
 	From, To     int64 // Offsets that may be lost: [From, To).
 }
 
-// Hole is the damaged range [From, To) of positions in the data file.
-type Hole struct{ From, To int64 }
+// DamagedRange is the damaged range [From, To) of positions in the data file.
+type DamagedRange struct{ From, To int64 }
 
-// Holes returns the damaged ranges that a scan found, in ascending order.
-func (s *Segment) Holes() []Hole {
+// DamagedRanges returns the damaged ranges that a scan found, in ascending order.
+func (s *Segment) DamagedRanges() []DamagedRange {
 	if h := s.holes.Load(); h != nil {
 		return *h
 	}
 	return nil
 }
 
-// SetHoles sets the damaged ranges that reads skip.
-func (s *Segment) SetHoles(holes []Hole) {
+// SetDamagedRanges sets the damaged ranges that reads skip.
+func (s *Segment) SetDamagedRanges(holes []DamagedRange) {
 	if len(holes) > 0 || s.holes.Load() != nil {
 		s.holes.Store(&holes)
 	}
@@ -36,13 +36,13 @@ func (s *Segment) SetHoles(holes []Hole) {
 // dropDamagedRangesFrom forgets the damaged ranges at or above pos, after the data file was truncated to
 // pos.
 func (s *Segment) dropDamagedRangesFrom(pos int64) {
-	s.SetHoles(slices.DeleteFunc(slices.Clone(s.Holes()), func(h Hole) bool { return h.From >= pos }))
+	s.SetDamagedRanges(slices.DeleteFunc(slices.Clone(s.DamagedRanges()), func(h DamagedRange) bool { return h.From >= pos }))
 }
 
 // skipKnownDamage returns the end of the damaged range that begins at pos. If there is none, it
 // returns pos.
 func (s *Segment) skipKnownDamage(pos int64) int64 {
-	for _, h := range s.Holes() {
+	for _, h := range s.DamagedRanges() {
 		if h.From == pos {
 			return h.To
 		}
@@ -50,9 +50,9 @@ func (s *Segment) skipKnownDamage(pos int64) int64 {
 	return pos
 }
 
-// UntilHole returns the start of the next damaged range after pos, or limit if that is lower.
-func (s *Segment) UntilHole(pos, limit int64) int64 {
-	for _, h := range s.Holes() {
+// NextDamagePosition returns the start of the next damaged range after pos, or limit if that is lower.
+func (s *Segment) NextDamagePosition(pos, limit int64) int64 {
+	for _, h := range s.DamagedRanges() {
 		if h.From > pos {
 			return min(h.From, limit)
 		}
@@ -65,17 +65,17 @@ const searchWindowBytes = 64 << 10
 
 // findNextValidBatch returns the position of the first valid batch after the damaged batch at pos. It
 // accepts only a batch that ends within the first size bytes and whose base offset is >= from.
-func (s *Segment) findNextValidBatch(r *reader, pos, size, from int64) (at int64, ok bool, err error) {
+func (s *Segment) findNextValidBatch(r *chunkReader, pos, size, from int64) (at int64, ok bool, err error) {
 	const atMagic = 16
-	if h, err := r.bytes(pos, batch.HeaderLen); err == nil && s.checkHeader(h, pos, size) == nil {
+	if h, err := r.bytesAt(pos, batch.HeaderLen); err == nil && s.checkHeader(h, pos, size) == nil {
 		after := pos + int64(batch.Batch(h).Size()) // Correct if the length field is not damaged.
-		if b, why, err := s.validBatch(r, after, size); why == nil && err == nil && b.BaseOffset() >= from {
+		if b, why, err := s.readValidBatch(r, after, size); why == nil && err == nil && b.BaseOffset() >= from {
 			return after, true, nil
 		}
 	}
 	pos++
 	for pos+batch.HeaderLen <= size {
-		window, err := r.bytes(pos, min(searchWindowBytes, size-pos))
+		window, err := r.bytesAt(pos, min(searchWindowBytes, size-pos))
 		if err != nil {
 			return 0, false, ignoreUnexpectedEOF(err)
 		}
@@ -91,7 +91,7 @@ func (s *Segment) findNextValidBatch(r *reader, pos, size, from int64) (at int64
 				continue
 			}
 		}
-		b, why, err := s.validBatch(r, pos, size)
+		b, why, err := s.readValidBatch(r, pos, size)
 		if _, old := errors.AsType[*OldMagicError](err); err != nil && !old {
 			return 0, false, err
 		}
@@ -107,7 +107,7 @@ func (s *Segment) findNextValidBatch(r *reader, pos, size, from int64) (at int64
 // parameter why is the error of that read. If there is no valid batch below limit, skipDamage
 // returns that error, and the reader continues with the next segment. It reports the damage
 // unless quiet is set.
-func (s *Segment) skipDamage(f *Handle, pos, limit, from int64, why error, quiet bool) (next int64, err error) {
+func (s *Segment) skipDamage(f *FileHandle, pos, limit, from int64, why error, quiet bool) (next int64, err error) {
 	corrupt, ok := errors.AsType[*CorruptError](why)
 	if !ok {
 		return 0, why
@@ -116,9 +116,9 @@ func (s *Segment) skipDamage(f *Handle, pos, limit, from int64, why error, quiet
 		return next, nil // The recovery scan already reported this damage.
 	}
 	size := s.Size()
-	r := newReader(f, pos, size)
+	r := newChunkReader(f, pos, size)
 	defer r.close()
-	if _, why, err := s.validBatch(r, pos, size); why == nil && err == nil {
+	if _, why, err := s.readValidBatch(r, pos, size); why == nil && err == nil {
 		return limit, nil // The batch is valid, but ends above the reader's limit.
 	}
 	next, ok, err = s.findNextValidBatch(r, pos, limit, from)
@@ -126,10 +126,10 @@ func (s *Segment) skipDamage(f *Handle, pos, limit, from int64, why error, quiet
 		return 0, err
 	}
 	if !quiet && s.pool.OnDamage != nil && s.damageAt.Swap(pos+1) != pos+1 {
-		d := Damage{CorruptError: *corrupt, SizeBytes: limit - pos, From: from, To: -1}
+		d := DamageReport{CorruptError: *corrupt, SizeBytes: limit - pos, From: from, To: -1}
 		if ok {
 			d.SizeBytes = next - pos
-			if h, err := r.bytes(next, batch.HeaderLen); err == nil {
+			if h, err := r.bytesAt(next, batch.HeaderLen); err == nil {
 				d.To = batch.Batch(h).BaseOffset()
 			}
 		}

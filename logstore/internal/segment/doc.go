@@ -11,7 +11,7 @@
 // has a timestamp and the last offset of the batch with that timestamp; no earlier record is
 // newer.
 //
-// Files are opened on demand, and closed if they are idle or if the Pool has too many open
+// Files are opened on demand, and closed if they are idle or if the FilePool has too many open
 // files. New index entries are buffered in memory, so that an append needs only one write. A
 // crash loses the buffered entries, and the recovery scan rebuilds them.
 //

@@ -27,20 +27,20 @@ func (e *OldMagicError) Error() string {
 		"copy the topic with a Kafka of release 3, which rewrites it", e.Path, e.Position, e.Magic)
 }
 
-// TornError means that a write failed and the incomplete batch could not be removed. Nothing
+// TornWriteError means that a write failed and the incomplete batch could not be removed. Nothing
 // more may be written to the file.
-type TornError struct {
+type TornWriteError struct {
 	Path     string
 	Position int64 // End of the valid batches.
 	Write    error
 	Cut      error
 }
 
-func (e *TornError) Error() string {
+func (e *TornWriteError) Error() string {
 	return fmt.Sprintf("%s: write at %d failed (%v) and the file could not be cut back (%v)", e.Path, e.Position, e.Write, e.Cut)
 }
 
-func (e *TornError) Unwrap() []error { return []error{e.Write, e.Cut} }
+func (e *TornWriteError) Unwrap() []error { return []error{e.Write, e.Cut} }
 
 // lengthOverhead is the number of bytes of a batch that its length field does not include: the
 // base offset and the length field itself.

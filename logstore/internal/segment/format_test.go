@@ -13,41 +13,41 @@ import (
 // TestFormatPage holds docs/format/indexes.md to what is read from indexes, and to
 // Kafka's own files, which the golden ones are.
 func TestFormatPage(t *testing.T) {
-	for name, decode := range map[string]func(in []byte, n *formattest.Notes) []byte{
-		"index": func(in []byte, n *formattest.Notes) (again []byte) {
+	for name, decode := range map[string]func(in []byte, n *formattest.FieldAnnotations) []byte{
+		"index": func(in []byte, n *formattest.FieldAnnotations) (again []byte) {
 			for ; len(in) > 0; in = in[offsetEntryBytes:] {
 				e := parseOffsetEntry(in)
-				n.Say("relativeOffset", e.rel)
-				n.Say("position", e.pos)
+				n.Add("relativeOffset", e.rel)
+				n.Add("position", e.pos)
 				again = appendOffsetEntry(again, e)
 			}
 			return again
 		},
-		"timeindex": func(in []byte, n *formattest.Notes) (again []byte) {
+		"timeindex": func(in []byte, n *formattest.FieldAnnotations) (again []byte) {
 			for ; len(in) > 0; in = in[timeEntryBytes:] {
 				e := parseTimeEntry(in)
-				n.Say("timestamp", e.ts)
-				n.Say("relativeOffset", e.rel)
+				n.Add("timestamp", e.ts)
+				n.Add("relativeOffset", e.rel)
 				again = appendTimeEntry(again, e)
 			}
 			return again
 		},
-		"txnindex": func(in []byte, n *formattest.Notes) (again []byte) {
+		"txnindex": func(in []byte, n *formattest.FieldAnnotations) (again []byte) {
 			for ; len(in) > 0; in = in[txnEntryBytes:] {
-				a := parseAborted(in)
-				n.Say("version", 0)
-				n.Say("producerId", a.ProducerID)
-				n.Say("firstOffset", a.First)
-				n.Say("lastOffset", a.Last)
-				n.Say("lastStableOffset", a.LastStable)
-				again = producer.AppendAborted(again, a)
+				a := parseAbortedTxn(in)
+				n.Add("version", 0)
+				n.Add("producerId", a.ProducerID)
+				n.Add("firstOffset", a.First)
+				n.Add("lastOffset", a.Last)
+				n.Add("lastStableOffset", a.LastStable)
+				again = producer.AppendAbortedTxn(again, a)
 			}
 			return again
 		},
 	} {
-		golden := formattest.Read(t, name+".hex")
-		in, want := golden.Bytes(), golden.Notes()
-		var got formattest.Notes
+		golden := formattest.ReadGoldenFile(t, name+".hex")
+		in, want := golden.Bytes(), golden.Annotations()
+		var got formattest.FieldAnnotations
 		again := decode(in, &got)
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%s.hex (-said +decoded)\n%s", name, diff)

@@ -17,7 +17,7 @@ var epoch = time.Unix(1700000000, 0)
 func data(base int64, n int) []byte {
 	var all []byte
 	for i := range n {
-		b := batch.NewBuilder(batch.Meta{BaseOffset: base, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1})
+		b := batch.NewBuilder(batch.HeaderFields{BaseOffset: base, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1})
 		for j := range int64(2) {
 			b.Append(epoch.UnixMilli()+int64(i)*10+j, nil, []byte("value"))
 		}
@@ -31,11 +31,11 @@ func data(base int64, n int) []byte {
 // place makes a segment from the bytes of its files; nil is no file.
 func place(t testing.TB, base, interval int64, log, index, timeIndex, txnIndex []byte) *Segment {
 	t.Helper()
-	fs := vfs.NewMem()
+	fs := vfs.NewMemFS()
 	if err := fs.MkdirAll("/d", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	have := Files{-1, -1, -1, -1}
+	have := FileSizes{-1, -1, -1, -1}
 	for kind, file := range map[string]struct {
 		bytes []byte
 		size  *int64
@@ -51,7 +51,7 @@ func place(t testing.TB, base, interval int64, log, index, timeIndex, txnIndex [
 		}
 		*file.size = int64(len(file.bytes))
 	}
-	return Open(NewPool(fs, 10, 10), NewDir("/d"), base, interval, have, epoch)
+	return Open(NewFilePool(fs, 10, 10), NewDir("/d"), base, interval, have, epoch)
 }
 
 // FuzzRecoverSegment: whatever bytes a crash leaves, the scan ends in a segment of
@@ -81,15 +81,15 @@ func FuzzRecoverSegment(f *testing.F) {
 		if err != nil || cut < 0 || (cut > 0) != (reason != nil) || s.Size() != int64(len(in)) {
 			t.Fatalf("cut %d of %d bytes, left %d: %v, %v", cut, len(in), s.Size(), reason, err)
 		}
-		if err := s.CutInvalid(cut); err != nil {
+		if err := s.TruncateInvalidTail(cut); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Sane(true); err != nil {
+		if err := s.SanityCheckIndexes(true); err != nil {
 			t.Fatal(err)
 		}
 		for _, b := range seen {
 			for _, offset := range b {
-				p, ok, err := s.Locate(offset, s.Size())
+				p, ok, err := s.LocateBatch(offset, s.Size())
 				if err != nil || !ok || p.Base != b[0] || p.Next != b[1]+1 {
 					t.Fatalf("offset %d of batch %v is at %+v, %v, %v", offset, b, p, ok, err)
 				}
@@ -105,11 +105,11 @@ func FuzzRecoverSegment(f *testing.F) {
 // sealAll gives every batch-like piece of in a right checksum.
 func sealAll(in []byte) []byte {
 	for rest := in; ; {
-		b, after, err := batch.Next(rest)
+		b, after, err := batch.ParseNext(rest)
 		if err != nil {
 			return in
 		}
-		b.Seal()
+		b.UpdateCRC()
 		rest = after
 	}
 }
@@ -121,22 +121,22 @@ func FuzzIndex(f *testing.F) {
 	size := len(log) / 20
 	e := func(rel, pos int32) []byte { return appendOffsetEntry(nil, offsetEntry{rel, pos}) }
 	f.Add(append(e(5, int32(2*size)), e(9, int32(4*size))...), appendTimeEntry(nil, timeEntry{epoch.UnixMilli() + 21, 5}), []byte{})
-	f.Add(e(5, 7), []byte{1}, producer.AppendAborted(nil, producer.Aborted{ProducerID: 1, First: 100, Last: 101, LastStable: 102}))
+	f.Add(e(5, 7), []byte{1}, producer.AppendAbortedTxn(nil, producer.AbortedTxn{ProducerID: 1, First: 100, Last: 101, LastStable: 102}))
 	f.Add(bytes.Repeat([]byte{0xff}, 24), []byte{}, []byte{})
 	f.Fuzz(func(t *testing.T, index, timeIndex, txnIndex []byte) {
 		s := place(t, 100, 50, log, index, timeIndex, txnIndex)
-		if s.Sane(true) != nil {
+		if s.SanityCheckIndexes(true) != nil {
 			return // It is made anew.
 		}
 		for offset := int64(100); offset < 141; offset++ {
-			p, ok, err := s.Locate(offset, s.Size())
+			p, ok, err := s.LocateBatch(offset, s.Size())
 			if err != nil || ok != (offset < 140) || ok && p.Base != offset/2*2 {
 				t.Fatalf("offset %d found at %+v, %v, %v", offset, p, ok, err)
 			}
 		}
-		_, _, _ = s.FirstAtOrAfter(epoch.UnixMilli()+50, 100, s.Size())
-		_, _, _ = s.Above(10)
-		_, _ = s.Aborted(100, 140, func(producer.Aborted) {})
+		_, _, _ = s.FindRecordByTimestamp(epoch.UnixMilli()+50, 100, s.Size())
+		_, _, _ = s.OffsetUpperBoundAt(10)
+		_, _ = s.ForEachAbortedTxn(100, 140, func(producer.AbortedTxn) {})
 		_, _ = s.End()
 	})
 }

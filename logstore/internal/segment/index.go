@@ -23,7 +23,7 @@ const tailBytes = 4096
 // index is a sorted file of fixed-size entries. The newest entries may still be buffered in
 // memory. A single writer adds entries; any goroutine may search them.
 type index struct {
-	file      File
+	file      PooledFile
 	entrySize int64
 
 	mu sync.Mutex // Never held during a system call.
@@ -129,14 +129,14 @@ func (x *index) searchOnce(above func(entry []byte) bool) (i, n int64, err error
 	x.mu.Unlock()
 	n = stored + int64(len(tail))/x.entrySize
 	if stored == 0 || len(tail) > 0 && !above(tail[:x.entrySize]) {
-		return stored + searchBytes(tail, x.entrySize, above), n, nil
+		return stored + searchEntriesInMemory(tail, x.entrySize, above), n, nil
 	}
 	i, err = x.searchFile(stored, above)
 	return i, n, err
 }
 
-// searchBytes searches entries in memory.
-func searchBytes(entries []byte, size int64, above func([]byte) bool) int64 {
+// searchEntriesInMemory searches entries in memory.
+func searchEntriesInMemory(entries []byte, size int64, above func([]byte) bool) int64 {
 	n := int64(len(entries)) / size
 	return int64(sort.Search(int(n), func(i int) bool {
 		return above(entries[int64(i)*size : int64(i+1)*size])
@@ -172,7 +172,7 @@ func (x *index) searchFile(n int64, above func([]byte) bool) (int64, error) {
 	if _, err := f.ReadAt(block, lo*x.entrySize); err != nil && len(block) > 0 {
 		return 0, err
 	}
-	return lo + searchBytes(block, x.entrySize, above), nil
+	return lo + searchEntriesInMemory(block, x.entrySize, above), nil
 }
 
 // readEntry copies the i-th entry to dst.

@@ -9,39 +9,39 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Place is the position of a batch in the data file.
-type Place struct {
+// BatchPosition is the position of a batch in the data file.
+type BatchPosition struct {
 	Base, Next int64 // First offset of the batch, and the offset after its last one.
 	Position   int64
 	SizeBytes  int64
 }
 
-// Locate returns the first batch that ends at or above offset, among those below the position
+// LocateBatch returns the first batch that ends at or above offset, among those below the position
 // limit; false if there is none. It skips damaged bytes. If no valid batch follows them, the
 // error is a *CorruptError.
-func (s *Segment) Locate(offset, limit int64) (Place, bool, error) {
+func (s *Segment) LocateBatch(offset, limit int64) (BatchPosition, bool, error) {
 	w := s.newHeaderReader(limit)
 	defer w.close()
 	pos, err := s.scanStartPosition(w, offset)
 	if err != nil {
-		return Place{}, false, err
+		return BatchPosition{}, false, err
 	}
 	from := s.base
 	for pos < limit {
 		h, err := w.header(pos)
 		if err != nil {
 			if pos, err = w.skipDamage(pos, from, err); err != nil {
-				return Place{}, false, err
+				return BatchPosition{}, false, err
 			}
 			continue
 		}
 		if h.LastOffset() >= offset {
-			return Place{h.BaseOffset(), h.NextOffset(), pos, int64(h.Size())}, true, nil
+			return BatchPosition{h.BaseOffset(), h.NextOffset(), pos, int64(h.Size())}, true, nil
 		}
 		from = h.NextOffset()
 		pos += int64(h.Size())
 	}
-	return Place{}, false, nil
+	return BatchPosition{}, false, nil
 }
 
 // maxBadEntries is how many damaged index entries scanStartPosition skips before it ignores
@@ -91,9 +91,9 @@ func ignoreEOF(err error) error {
 	return err
 }
 
-// Above returns an exclusive upper bound for the offsets of all batches that begin before the
+// OffsetUpperBoundAt returns an exclusive upper bound for the offsets of all batches that begin before the
 // given file position. It returns false if the index has no entry at or after that position.
-func (s *Segment) Above(position int64) (int64, bool, error) {
+func (s *Segment) OffsetUpperBoundAt(position int64) (int64, bool, error) {
 	i, n, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetEntry(e).pos) >= position })
 	if err != nil || i == n {
 		return 0, false, err
@@ -105,9 +105,9 @@ func (s *Segment) Above(position int64) (int64, bool, error) {
 	return s.base + int64(parseOffsetEntry(b[:]).rel), true, nil
 }
 
-// LastEnd returns the last batch boundary at or below the position limit. The start position
+// LastBatchBoundary returns the last batch boundary at or below the position limit. The start position
 // from must be a batch boundary and must not exceed limit.
-func (s *Segment) LastEnd(from, limit int64) (int64, error) {
+func (s *Segment) LastBatchBoundary(from, limit int64) (int64, error) {
 	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetEntry(e).pos) > limit })
 	if err != nil {
 		return 0, err
@@ -167,9 +167,9 @@ func (s *Segment) End() (int64, error) {
 	return end, nil
 }
 
-// Headers calls visit for the header of each batch until visit returns false. It skips damaged
+// ForEachBatchHeader calls visit for the header of each batch until visit returns false. It skips damaged
 // bytes. A header is valid until visit returns.
-func (s *Segment) Headers(visit func(h batch.Batch) (goOn bool)) error {
+func (s *Segment) ForEachBatchHeader(visit func(h batch.Batch) (goOn bool)) error {
 	size, from := s.Size(), s.base
 	w := s.newHeaderReader(size)
 	defer w.close()
@@ -199,7 +199,7 @@ func (s *Segment) Headers(visit func(h batch.Batch) (goOn bool)) error {
 // only the header of a large one.
 type headerReader struct {
 	s     *Segment
-	f     *Handle
+	f     *FileHandle
 	limit int64
 	err   error // Error from opening the file.
 	quiet bool  // Do not report damage.

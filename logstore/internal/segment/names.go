@@ -48,15 +48,15 @@ type Dir struct{ path atomic.Pointer[string] }
 // NewDir returns a Dir at path.
 func NewDir(path string) *Dir {
 	d := new(Dir)
-	d.Move(path)
+	d.SetPath(path)
 	return d
 }
 
 // Path returns the current path.
 func (d *Dir) Path() string { return *d.path.Load() }
 
-// Move sets the path after the directory was renamed.
-func (d *Dir) Move(path string) { d.path.Store(&path) }
+// SetPath sets the path after the directory was renamed.
+func (d *Dir) SetPath(path string) { d.path.Store(&path) }
 
 // Join returns the path of a file in the directory.
 func (d *Dir) Join(name string) string { return filepath.Join(d.Path(), name) }

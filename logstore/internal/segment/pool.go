@@ -11,45 +11,45 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// Pool limits the open files and mappings of all segments of a store. It may close a file that
+// FilePool limits the open files and mappings of all segments of a store. It may close a file that
 // is not in use; the next use opens it again.
 //
 // The pool never closes a file that is in use, so the number of open files may exceed the
 // limit. The limit on mappings is strict: once it is reached, files are read instead of
 // mapped.
-type Pool struct {
+type FilePool struct {
 	fs                vfs.FS
 	maxFiles, maxMaps int
 
 	// OnDamage is called when a reader skips damaged bytes, but not again for the same
 	// position. It may be nil. Set it before the pool is used.
-	OnDamage func(Damage)
+	OnDamage func(DamageReport)
 
 	mu struct {
-		sync.Mutex // Never held during a system call or while waiting for a File's lock.
+		sync.Mutex // Never held during a system call or while waiting for a PooledFile's lock.
 
-		open []*File // Unordered; open[hand] is the next candidate for eviction.
+		open []*PooledFile // Unordered; open[hand] is the next candidate for eviction.
 		hand int
 		maps int
 	}
 }
 
-// NewPool returns a pool for files of fs with at most maxFiles idle files and maxMaps mappings.
-func NewPool(fs vfs.FS, maxFiles, maxMaps int) *Pool {
-	return &Pool{fs: fs, maxFiles: maxFiles, maxMaps: maxMaps}
+// NewFilePool returns a pool for files of fs with at most maxFiles idle files and maxMaps mappings.
+func NewFilePool(fs vfs.FS, maxFiles, maxMaps int) *FilePool {
+	return &FilePool{fs: fs, maxFiles: maxFiles, maxMaps: maxMaps}
 }
 
-// Open returns the number of open files and of mappings.
-func (p *Pool) Open() (files, maps int) {
+// CountFilesAndMappings returns the number of open files and of mappings.
+func (p *FilePool) CountFilesAndMappings() (files, maps int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.mu.open), p.mu.maps
 }
 
-// Sweep closes files that were not used since the last Sweep.
-func (p *Pool) Sweep() {
+// CloseIdleFiles closes files that were not used since the last CloseIdleFiles.
+func (p *FilePool) CloseIdleFiles() {
 	p.mu.Lock()
-	var closing []*Handle
+	var closing []*FileHandle
 	for i := 0; i < len(p.mu.open); {
 		if h := p.tryEvictLocked(i); h != nil {
 			closing = append(closing, h)
@@ -63,7 +63,7 @@ func (p *Pool) Sweep() {
 
 // addOpenFile adds a file that was just opened, and closes others if there are too many. The caller
 // holds f's lock.
-func (p *Pool) addOpenFile(f *File) {
+func (p *FilePool) addOpenFile(f *PooledFile) {
 	p.mu.Lock()
 	f.slot = len(p.mu.open)
 	p.mu.open = append(p.mu.open, f)
@@ -72,9 +72,9 @@ func (p *Pool) addOpenFile(f *File) {
 	closeAll(closing)
 }
 
-// shrink closes half of the files that are not in use, because the process has no
-// descriptor left. The caller may hold a File's lock.
-func (p *Pool) shrink() {
+// closeHalfOfIdleFiles closes half of the files that are not in use, because the process has no
+// descriptor left. The caller may hold a PooledFile's lock.
+func (p *FilePool) closeHalfOfIdleFiles() {
 	p.mu.Lock()
 	half := len(p.mu.open) / 2
 	closing := p.evictLocked(func() bool { return len(p.mu.open) <= half })
@@ -84,7 +84,7 @@ func (p *Pool) shrink() {
 
 // reserveMapping counts a new mapping towards maxMaps and reports whether there was room. If the
 // limit is reached, it first closes files to free their mappings.
-func (p *Pool) reserveMapping() bool {
+func (p *FilePool) reserveMapping() bool {
 	p.mu.Lock()
 	closing := p.evictLocked(func() bool { return p.mu.maps < p.maxMaps })
 	ok := p.mu.maps < p.maxMaps
@@ -96,7 +96,7 @@ func (p *Pool) reserveMapping() bool {
 	return ok
 }
 
-func (p *Pool) releaseMapping() {
+func (p *FilePool) releaseMapping() {
 	p.mu.Lock()
 	p.mu.maps--
 	p.mu.Unlock()
@@ -104,7 +104,7 @@ func (p *Pool) releaseMapping() {
 
 // evictLocked evicts files until enough() returns true, and returns the handles to close. It
 // may visit each file twice, because the first visit only clears the recently-used flag.
-func (p *Pool) evictLocked(enough func() bool) (closing []*Handle) {
+func (p *FilePool) evictLocked(enough func() bool) (closing []*FileHandle) {
 	for range 2 * len(p.mu.open) {
 		if enough() {
 			break
@@ -122,9 +122,9 @@ func (p *Pool) evictLocked(enough func() bool) (closing []*Handle) {
 }
 
 // tryEvictLocked removes the i-th file from the pool, unless the file is in use or was used
-// since the last eviction attempt. Waiting for the File's lock could deadlock, because other
+// since the last eviction attempt. Waiting for the PooledFile's lock could deadlock, because other
 // code takes that lock before the pool's lock.
-func (p *Pool) tryEvictLocked(i int) *Handle {
+func (p *FilePool) tryEvictLocked(i int) *FileHandle {
 	f := p.mu.open[i]
 	if f.used.Swap(false) || !f.mu.TryLock() {
 		return nil
@@ -138,7 +138,7 @@ func (p *Pool) tryEvictLocked(i int) *Handle {
 
 // detachLocked removes f from the pool. The caller holds both locks. A handle in use stays open
 // until it is unpinned.
-func (p *Pool) detachLocked(f *File) *Handle {
+func (p *FilePool) detachLocked(f *PooledFile) *FileHandle {
 	last := len(p.mu.open) - 1
 	moved := p.mu.open[last]
 	p.mu.open[f.slot], moved.slot = moved, f.slot
@@ -152,40 +152,40 @@ func (p *Pool) detachLocked(f *File) *Handle {
 	return h
 }
 
-func closeAll(hs []*Handle) {
+func closeAll(hs []*FileHandle) {
 	for _, h := range hs {
 		h.close()
 	}
 }
 
-// File is a file of a segment that is open only while it is used. Every segment has four
+// PooledFile is a file of a segment that is open only while it is used. Every segment has four
 // Files, so this struct must stay small.
-type File struct {
+type PooledFile struct {
 	seg  *Segment
 	kind string      // Suffix of the file name.
 	used atomic.Bool // Used since the last eviction attempt.
 
-	mu   sync.Mutex // Held while the file is opened and mapped.
-	h    *Handle    // Nil while the file is closed. Guarded by mu.
-	slot int        // Index in pool.mu.open. Guarded by the pool's lock.
+	mu   sync.Mutex  // Held while the file is opened and mapped.
+	h    *FileHandle // Nil while the file is closed. Guarded by mu.
+	slot int         // Index in pool.mu.open. Guarded by the pool's lock.
 }
 
-// Handle is an open file. From Pin to Unpin it stays usable, even if the file is renamed or
+// FileHandle is an open file. From Pin to Unpin it stays usable, even if the file is renamed or
 // deleted.
-type Handle struct {
+type FileHandle struct {
 	vfs.File
 
-	owner *File
+	owner *PooledFile
 	// Guarded by owner.mu.
 	pins     int
 	detached bool // Close at the last Unpin, because owner.h is another handle now.
-	m        *mmap.Map
+	m        *mmap.Mapping
 	mapped   int64 // Size of m.
 }
 
 // Pin opens the file if necessary and keeps it open until Unpin. If create is true, it creates
 // a missing file.
-func (f *File) Pin(create bool) (*Handle, error) {
+func (f *PooledFile) Pin(create bool) (*FileHandle, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.h == nil {
@@ -195,13 +195,13 @@ func (f *File) Pin(create bool) (*Handle, error) {
 		}
 		file, err := f.seg.pool.fs.OpenFile(f.path(), flag, 0o644)
 		if errors.Is(err, syscall.EMFILE) {
-			f.seg.pool.shrink()
+			f.seg.pool.closeHalfOfIdleFiles()
 			file, err = f.seg.pool.fs.OpenFile(f.path(), flag, 0o644)
 		}
 		if err != nil {
 			return nil, err
 		}
-		f.h = &Handle{File: file, owner: f}
+		f.h = &FileHandle{File: file, owner: f}
 		f.seg.pool.addOpenFile(f)
 	}
 	f.h.pins++
@@ -211,10 +211,10 @@ func (f *File) Pin(create bool) (*Handle, error) {
 	return f.h, nil
 }
 
-func (f *File) path() string { return f.seg.path(f.kind) }
+func (f *PooledFile) path() string { return f.seg.path(f.kind) }
 
 // Unpin ends one use of the handle.
-func (h *Handle) Unpin() {
+func (h *FileHandle) Unpin() {
 	h.owner.mu.Lock()
 	h.pins--
 	last := h.detached && h.pins == 0
@@ -226,7 +226,7 @@ func (h *Handle) Unpin() {
 
 // close closes the mapping and the file. It ignores errors: the data is in the page cache, and
 // the next sync reports write errors.
-func (h *Handle) close() {
+func (h *FileHandle) close() {
 	if h.m != nil {
 		h.m.Close()
 	}
@@ -237,10 +237,10 @@ func (h *Handle) close() {
 // mapping.
 const minMapBytes = 1 << 20
 
-// Map returns a pinned mapping that covers the file up to end, and its bytes. It returns false
+// PinMapping returns a pinned mapping that covers the file up to end, and its bytes. It returns false
 // if the file cannot be mapped or if there are too many mappings. The caller must hold a pin of
 // the handle.
-func (h *Handle) Map(end int64) (*mmap.Map, []byte, bool) {
+func (h *FileHandle) PinMapping(end int64) (*mmap.Mapping, []byte, bool) {
 	if !mmap.Supported {
 		return nil, nil, false
 	}
@@ -254,7 +254,7 @@ func (h *Handle) Map(end int64) (*mmap.Map, []byte, bool) {
 	return h.m, h.m.Pin(), true
 }
 
-func (h *Handle) mapLocked(end int64) bool {
+func (h *FileHandle) mapLocked(end int64) bool {
 	if _, ok := h.Fd(); !ok || h.m == nil && !h.owner.seg.pool.reserveMapping() {
 		return false
 	}
@@ -278,7 +278,7 @@ func (h *Handle) mapLocked(end int64) bool {
 
 // Close closes the file and its mapping. If the file is still pinned, the last Unpin closes
 // them instead. The next Pin reopens the file by its current name.
-func (f *File) Close() {
+func (f *PooledFile) Close() {
 	f.mu.Lock()
 	h := f.h
 	if h == nil {
@@ -296,7 +296,7 @@ func (f *File) Close() {
 }
 
 // remove deletes the file, even if it is open. It ignores a missing file.
-func (f *File) remove() error {
+func (f *PooledFile) remove() error {
 	f.Close()
 	if err := f.seg.pool.fs.Remove(f.path()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err

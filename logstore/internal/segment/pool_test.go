@@ -42,16 +42,16 @@ func (f countedFile) Close() error {
 // A pool that holds all descriptors of the process, because many files were in use at
 // once, closes unused ones instead of failing for good.
 func TestPoolWithoutDescriptors(t *testing.T) {
-	few := &fewFiles{FS: vfs.NewMem(), limit: 10}
+	few := &fewFiles{FS: vfs.NewMemFS(), limit: 10}
 	if err := few.MkdirAll("/d", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	pool := NewPool(few, 5, 0)
-	files := make([]*File, 30)
+	pool := NewFilePool(few, 5, 0)
+	files := make([]*PooledFile, 30)
 	for i := range files {
-		files[i] = &File{seg: Open(pool, NewDir("/d"), int64(i), 0, Files{}, time.Time{}), kind: ".log"}
+		files[i] = &PooledFile{seg: Open(pool, NewDir("/d"), int64(i), 0, FileSizes{}, time.Time{}), kind: ".log"}
 	}
-	var pinned []*Handle
+	var pinned []*FileHandle
 	for _, f := range files[:10] {
 		h, err := f.Pin(true)
 		if err != nil {

@@ -12,8 +12,8 @@ const chunkBytes = 1 << 20
 
 var chunks = sync.Pool{New: func() any { b := make([]byte, chunkBytes); return &b }}
 
-// reader returns ranges of a file in ascending order. It reads large chunks.
-type reader struct {
+// chunkReader returns ranges of a file in ascending order. It reads large chunks.
+type chunkReader struct {
 	f     vfs.File
 	limit int64
 
@@ -23,16 +23,16 @@ type reader struct {
 	at    int64  // File position of the buffered bytes.
 }
 
-func newReader(f vfs.File, start, limit int64) *reader {
+func newChunkReader(f vfs.File, start, limit int64) *chunkReader {
 	c := chunks.Get().(*[]byte)
-	return &reader{f: f, limit: limit, chunk: c, buf: *c, at: start}
+	return &chunkReader{f: f, limit: limit, chunk: c, buf: *c, at: start}
 }
 
-func (r *reader) close() { chunks.Put(r.chunk) }
+func (r *chunkReader) close() { chunks.Put(r.chunk) }
 
-// bytes returns n bytes at pos. They are valid until the next call. If the range extends past
+// bytesAt returns n bytes at pos. They are valid until the next call. If the range extends past
 // the end of the file or the limit, the error is io.ErrUnexpectedEOF.
-func (r *reader) bytes(pos, n int64) ([]byte, error) {
+func (r *chunkReader) bytesAt(pos, n int64) ([]byte, error) {
 	if pos+n > r.limit {
 		return nil, io.ErrUnexpectedEOF
 	}

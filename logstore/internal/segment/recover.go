@@ -11,23 +11,23 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Recovered is the result of Recover: the end offset and any invalid data in the segment.
-type Recovered struct {
-	Damage    []Damage // Damaged ranges that Recover skipped, if asked to skip damage.
-	TailBytes int64    // Number of bytes after the last valid batch.
-	Reason    error    // Why the trailing bytes are invalid; nil if there are none.
-	End       int64    // Offset after the last valid batch.
+// RecoveryResult is the result of Recover: the end offset and any invalid data in the segment.
+type RecoveryResult struct {
+	Damage    []DamageReport // Damaged ranges that Recover skipped, if asked to skip damage.
+	TailBytes int64          // Number of bytes after the last valid batch.
+	Reason    error          // Why the trailing bytes are invalid; nil if there are none.
+	End       int64          // Offset after the last valid batch.
 }
 
 // Recover scans the data file and rebuilds the indexes. It calls visit for each valid batch in
-// order; visit may call AddAborted. If past is true, the scan skips damaged bytes; otherwise
-// it stops at them. Recover does not change the data file; see CutInvalid.
+// order; visit may call AddAbortedTxn. If past is true, the scan skips damaged bytes; otherwise
+// it stops at them. Recover does not change the data file; see TruncateInvalidTail.
 //
 // A batch is valid if it is complete, has format 2 and a correct checksum, and its offset and
 // leader epoch are not lower than those of earlier batches. Kafka does not check the epoch.
 // The epoch check detects truncated batches that reappear after a power failure, directly
 // after the newer batches that replaced them.
-func (s *Segment) Recover(past bool, visit func(b batch.Batch) error) (found Recovered, err error) {
+func (s *Segment) Recover(past bool, visit func(b batch.Batch) error) (found RecoveryResult, err error) {
 	if err := s.deleteIndexes(); err != nil {
 		return found, err
 	}
@@ -41,23 +41,23 @@ func (s *Segment) Recover(past bool, visit func(b batch.Batch) error) (found Rec
 		return found, err
 	}
 	size := info.Size()
-	c := scan{s: s, r: newReader(f, 0, size), size: size, next: s.base, epoch: batch.NoLeaderEpoch}
+	c := recoveryScan{s: s, r: newChunkReader(f, 0, size), size: size, next: s.base, epoch: batch.NoLeaderEpoch}
 	defer c.r.close()
 	valid, err := c.run(past, visit)
 	if err != nil {
 		return found, err
 	}
 	s.size.Store(size)
-	var holes []Hole
+	var holes []DamagedRange
 	for _, d := range c.damage {
-		holes = append(holes, Hole{d.Position, d.Position + d.SizeBytes})
+		holes = append(holes, DamagedRange{d.Position, d.Position + d.SizeBytes})
 	}
-	s.SetHoles(holes)
-	return Recovered{c.damage, size - valid, c.reason, c.next}, s.Seal()
+	s.SetDamagedRanges(holes)
+	return RecoveryResult{c.damage, size - valid, c.reason, c.next}, s.FinalizeIndexes()
 }
 
-// CutInvalid durably removes the invalid bytes at the end of the file.
-func (s *Segment) CutInvalid(bytes int64) error { return s.truncateData(s.Size() - bytes) }
+// TruncateInvalidTail durably removes the invalid bytes at the end of the file.
+func (s *Segment) TruncateInvalidTail(bytes int64) error { return s.truncateData(s.Size() - bytes) }
 
 // deleteIndexes deletes the index files.
 func (s *Segment) deleteIndexes() error {
@@ -75,7 +75,7 @@ func (s *Segment) deleteIndexes() error {
 	}
 	s.txns.size.Store(0)
 	s.size.Store(0)
-	s.SetHoles(nil)
+	s.SetDamagedRanges(nil)
 	s.sinceEntry = 0
 	s.firstTime = optionalInt64{}
 	s.lastTime = optionalInt64{NoTimestamp, true}
@@ -83,21 +83,21 @@ func (s *Segment) deleteIndexes() error {
 	return nil
 }
 
-// scan holds the state of one call to Recover.
-type scan struct {
+// recoveryScan holds the state of one call to Recover.
+type recoveryScan struct {
 	s      *Segment
-	r      *reader
+	r      *chunkReader
 	size   int64
 	next   int64 // Lowest possible offset of the next batch.
 	epoch  int32 // Highest leader epoch so far.
-	damage []Damage
+	damage []DamageReport
 	reason error // Why the scan ended before the end of the file.
 }
 
 // run scans the data file and returns the position after the last valid batch.
-func (c *scan) run(past bool, visit func(batch.Batch) error) (valid int64, err error) {
+func (c *recoveryScan) run(past bool, visit func(batch.Batch) error) (valid int64, err error) {
 	for pos := int64(0); pos < c.size; {
-		b, why, err := c.batch(pos, past)
+		b, why, err := c.readBatch(pos, past)
 		if err != nil {
 			return 0, err
 		}
@@ -119,11 +119,11 @@ func (c *scan) run(past bool, visit func(batch.Batch) error) (valid int64, err e
 		if err != nil || !ok {
 			return valid, err
 		}
-		d := Damage{SizeBytes: next - pos, From: c.next, To: -1}
+		d := DamageReport{SizeBytes: next - pos, From: c.next, To: -1}
 		if corrupt, ok := errors.AsType[*CorruptError](why); ok {
 			d.CorruptError = *corrupt
 		}
-		if h, err := c.r.bytes(next, batch.HeaderLen); err == nil {
+		if h, err := c.r.bytesAt(next, batch.HeaderLen); err == nil {
 			d.To = batch.Batch(h).BaseOffset()
 		}
 		c.damage, c.reason, pos = append(c.damage, d), nil, next
@@ -131,14 +131,14 @@ func (c *scan) run(past bool, visit func(batch.Batch) error) (valid int64, err e
 	return valid, nil
 }
 
-// batch returns the batch at pos, or the reason why it is not valid.
-func (c *scan) batch(pos int64, past bool) (b batch.Batch, why, err error) {
+// readBatch returns the batch at pos, or the reason why it is not valid.
+func (c *recoveryScan) readBatch(pos int64, past bool) (b batch.Batch, why, err error) {
 	if past {
 		if why := c.checkAgainstNextBatch(pos); why != nil {
 			return nil, why, nil
 		}
 	}
-	b, why, err = c.s.validBatch(c.r, pos, c.size)
+	b, why, err = c.s.readValidBatch(c.r, pos, c.size)
 	if why == nil && err == nil {
 		why = c.checkOrder(b, pos)
 	}
@@ -147,7 +147,7 @@ func (c *scan) batch(pos int64, past bool) (b batch.Batch, why, err error) {
 
 // checkOrder returns an error if the batch's offset or leader epoch goes backwards compared
 // with the earlier batches.
-func (c *scan) checkOrder(h batch.Batch, pos int64) error {
+func (c *recoveryScan) checkOrder(h batch.Batch, pos int64) error {
 	switch {
 	case h.BaseOffset() < c.next:
 		return &CorruptError{c.s.Path(), pos, fmt.Sprintf("offset %d follows %d", h.BaseOffset(), c.next-1)}
@@ -160,17 +160,17 @@ func (c *scan) checkOrder(h batch.Batch, pos int64) error {
 // checkAgainstNextBatch returns an error if the offset or the leader epoch of the batch at pos is
 // damaged. The checksum does not cover these fields. They are considered damaged if the next
 // batch is in order relative to the earlier batches, but out of order relative to this batch.
-func (c *scan) checkAgainstNextBatch(pos int64) error {
-	h, err := c.r.bytes(pos, batch.HeaderLen)
+func (c *recoveryScan) checkAgainstNextBatch(pos int64) error {
+	h, err := c.r.bytesAt(pos, batch.HeaderLen)
 	if err != nil || c.s.checkHeader(h, pos, c.size) != nil {
-		return nil // validBatch will report the invalid header.
+		return nil // readValidBatch will report the invalid header.
 	}
 	b := batch.Batch(bytes.Clone(h))
 	if b.BaseOffset() == c.next && b.LeaderEpoch() == c.epoch {
 		return nil
 	}
 	after := pos + int64(b.Size())
-	h, err = c.r.bytes(after, batch.HeaderLen)
+	h, err = c.r.bytesAt(after, batch.HeaderLen)
 	if err != nil || c.s.checkHeader(h, after, c.size) != nil || c.checkOrder(h, after) != nil {
 		return nil
 	}
@@ -180,9 +180,9 @@ func (c *scan) checkAgainstNextBatch(pos int64) error {
 	return &CorruptError{c.s.Path(), pos, fmt.Sprintf("offset %d and leader epoch %d do not fit the next batch", b.BaseOffset(), b.LeaderEpoch())}
 }
 
-// validBatch returns the batch at pos, or the reason why there is none.
-func (s *Segment) validBatch(r *reader, pos, size int64) (b batch.Batch, why, err error) {
-	h, err := r.bytes(pos, batch.HeaderLen)
+// readValidBatch returns the batch at pos, or the reason why there is none.
+func (s *Segment) readValidBatch(r *chunkReader, pos, size int64) (b batch.Batch, why, err error) {
+	h, err := r.bytesAt(pos, batch.HeaderLen)
 	if err != nil {
 		return nil, s.tornBatchError(pos, err), ignoreUnexpectedEOF(err)
 	}
@@ -192,7 +192,7 @@ func (s *Segment) validBatch(r *reader, pos, size int64) (b batch.Batch, why, er
 		}
 		return nil, err, nil
 	}
-	whole, err := r.bytes(pos, int64(batch.Batch(h).Size()))
+	whole, err := r.bytesAt(pos, int64(batch.Batch(h).Size()))
 	if err != nil {
 		return nil, s.tornBatchError(pos, err), ignoreUnexpectedEOF(err)
 	}
@@ -219,8 +219,8 @@ func ignoreUnexpectedEOF(err error) error {
 
 // isOldFormat reports whether there is a valid message of format 0 or 1 at pos, and not a batch
 // with a damaged magic byte.
-func (s *Segment) isOldFormat(r *reader, h batch.Batch, pos int64) bool {
+func (s *Segment) isOldFormat(r *chunkReader, h batch.Batch, pos int64) bool {
 	const crcAt, coveredFrom = 12, 16
-	msg, err := r.bytes(pos, int64(h.Size()))
+	msg, err := r.bytesAt(pos, int64(h.Size()))
 	return err == nil && binary.BigEndian.Uint32(msg[crcAt:]) == crc32.ChecksumIEEE(msg[coveredFrom:])
 }

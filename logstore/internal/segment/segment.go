@@ -17,10 +17,10 @@ const NoTimestamp = -1
 type Segment struct {
 	base     int64
 	dir      *Dir
-	pool     *Pool
+	pool     *FilePool
 	interval int64 // index.interval.bytes.
 
-	data    File
+	data    PooledFile
 	offsets index
 	times   index
 	txns    txnIndex
@@ -30,7 +30,7 @@ type Segment struct {
 	dirty  atomic.Bool            // The index files have changes that are not synced.
 
 	// holes are damaged ranges that a scan found. Reads skip them.
-	holes    atomic.Pointer[[]Hole]
+	holes    atomic.Pointer[[]DamagedRange]
 	damageAt atomic.Int64 // Position of the last reported damage, plus 1.
 
 	// The following fields are used only by the log's writer.
@@ -54,15 +54,15 @@ type optionalInt64 struct {
 	known bool
 }
 
-// Base returns the segment's base offset, which is in its file names. No offset in the segment
+// BaseOffset returns the segment's base offset, which is in its file names. No offset in the segment
 // is lower.
-func (s *Segment) Base() int64 { return s.base }
+func (s *Segment) BaseOffset() int64 { return s.base }
 
 // Size returns the size of all batches in bytes.
 func (s *Segment) Size() int64 { return s.size.Load() }
 
-// Pin keeps the data file open until the handle is unpinned.
-func (s *Segment) Pin() (*Handle, error) { return s.data.Pin(false) }
+// PinDataFile keeps the data file open until the handle is unpinned.
+func (s *Segment) PinDataFile() (*FileHandle, error) { return s.data.Pin(false) }
 
 // Path returns the path of the data file.
 func (s *Segment) Path() string { return s.path(LogSuffix) }
@@ -75,18 +75,18 @@ func (s *Segment) path(kind string) string {
 // ".swap".
 func (s *Segment) SetSuffix(suffix string) { s.suffix.Store(&suffix) }
 
-// Files are the sizes of a segment's files in bytes, from a listing of the directory. -1 means
+// FileSizes are the sizes of a segment's files in bytes, from a listing of the directory. -1 means
 // that the file does not exist.
-type Files struct {
+type FileSizes struct {
 	Log, Index, TimeIndex, TxnIndex int64
 }
 
 var noSuffix = ""
 
-func newSegment(pool *Pool, dir *Dir, base, interval int64, now time.Time) *Segment {
+func newSegment(pool *FilePool, dir *Dir, base, interval int64, now time.Time) *Segment {
 	s := &Segment{base: base, dir: dir, pool: pool, interval: interval, created: now}
 	s.suffix.Store(&noSuffix)
-	file := func(f *File, kind string) { f.seg, f.kind = s, kind }
+	file := func(f *PooledFile, kind string) { f.seg, f.kind = s, kind }
 	file(&s.data, LogSuffix)
 	file(&s.offsets.file, IndexSuffix)
 	file(&s.times.file, TimeIndexSuffix)
@@ -95,17 +95,17 @@ func newSegment(pool *Pool, dir *Dir, base, interval int64, now time.Time) *Segm
 	return s
 }
 
-// New returns an empty segment without files; see Make.
-func New(pool *Pool, dir *Dir, base, interval int64, now time.Time) *Segment {
+// New returns an empty segment without files; see CreateDataFile.
+func New(pool *FilePool, dir *Dir, base, interval int64, now time.Time) *Segment {
 	s := newSegment(pool, dir, base, interval, now)
 	s.lastTime = optionalInt64{NoTimestamp, true}
 	s.mu.known, s.mu.maxTS, s.mu.maxOff = true, NoTimestamp, base
 	return s
 }
 
-// Make creates the data file and reserves reserveBytes of disk space. Index files are created
+// CreateDataFile creates the data file and reserves reserveBytes of disk space. Index files are created
 // when they are first written. Make deletes files that a crash has left.
-func (s *Segment) Make(reserveBytes int64) error {
+func (s *Segment) CreateDataFile(reserveBytes int64) error {
 	for _, kind := range []string{LogSuffix, IndexSuffix, TimeIndexSuffix, TxnIndexSuffix} {
 		if err := s.pool.fs.Remove(s.path(kind)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -126,7 +126,7 @@ func (s *Segment) Make(reserveBytes int64) error {
 }
 
 // Open returns a segment with existing files. It reads nothing.
-func Open(pool *Pool, dir *Dir, base, interval int64, have Files, now time.Time) *Segment {
+func Open(pool *FilePool, dir *Dir, base, interval int64, have FileSizes, now time.Time) *Segment {
 	s := newSegment(pool, dir, base, interval, now)
 	s.size.Store(have.Log)
 	s.offsets.stored, s.offsets.exists = max(have.Index, 0), have.Index >= 0
@@ -135,9 +135,9 @@ func Open(pool *Pool, dir *Dir, base, interval int64, have Files, now time.Time)
 	return s
 }
 
-// Sane returns an error if the index files cannot be used. It checks only their sizes, unless
+// SanityCheckIndexes returns an error if the index files cannot be used. It checks only their sizes, unless
 // thorough is set.
-func (s *Segment) Sane(thorough bool) error {
+func (s *Segment) SanityCheckIndexes(thorough bool) error {
 	switch {
 	case !s.offsets.exists:
 		return errors.New("offset index is missing")

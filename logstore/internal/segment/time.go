@@ -8,19 +8,19 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Found is a record that was found by its timestamp.
-type Found struct {
+// TimestampMatch is a record that was found by its timestamp.
+type TimestampMatch struct {
 	Offset      int64
 	TimestampMs int64
 	Epoch       int32 // Leader epoch of its batch; -1 if unknown.
 }
 
-// FirstAtOrAfter returns the first record with a timestamp at or after ts and an offset at or
+// FindRecordByTimestamp returns the first record with a timestamp at or after ts and an offset at or
 // above from, among the batches below the position limit.
-func (s *Segment) FirstAtOrAfter(ts, from, limit int64) (Found, bool, error) {
+func (s *Segment) FindRecordByTimestamp(ts, from, limit int64) (TimestampMatch, bool, error) {
 	start, err := s.lookupPositionByTime(ts, from)
 	if err != nil {
-		return Found{}, false, err
+		return TimestampMatch{}, false, err
 	}
 	return s.findRecord(start, limit, func(h batch.Batch) bool {
 		return h.MaxTimestamp() >= ts && h.LastOffset() >= from
@@ -29,18 +29,18 @@ func (s *Segment) FirstAtOrAfter(ts, from, limit int64) (Found, bool, error) {
 	})
 }
 
-// FirstNewest returns the first record with the segment's newest timestamp. ts and offset are
-// the results of Newest.
-func (s *Segment) FirstNewest(ts, offset, limit int64) (Found, bool, error) {
+// FindMaxTimestampRecord returns the first record with the segment's newest timestamp. ts and offset are
+// the results of MaxTimestampAndOffset.
+func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (TimestampMatch, bool, error) {
 	start, err := s.lookupPosition(offset)
 	if err != nil {
-		return Found{}, false, err
+		return TimestampMatch{}, false, err
 	}
 	return s.findRecord(start, limit, func(h batch.Batch) bool { return h.MaxTimestamp() == ts },
 		func(_, recordTS int64) bool { return recordTS == ts })
 }
 
-// lookupPositionByTime returns a position at or before the first record that FirstAtOrAfter may return.
+// lookupPositionByTime returns a position at or before the first record that FindRecordByTimestamp may return.
 func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
 	i, _, err := s.times.search(func(e []byte) bool { return parseTimeEntry(e).ts > ts })
 	if err != nil {
@@ -58,14 +58,14 @@ func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
 
 // findRecord returns the first record for which is(offset, ts) is true. It skips batches for which
 // may(header) is false.
-func (s *Segment) findRecord(start, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (Found, bool, error) {
+func (s *Segment) findRecord(start, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (TimestampMatch, bool, error) {
 	w := s.newHeaderReader(limit)
 	defer w.close()
 	for pos := start; pos < limit; {
 		h, err := w.header(pos)
 		if err != nil {
 			if pos, err = w.skipDamage(pos, s.base, err); err != nil {
-				return Found{}, false, err
+				return TimestampMatch{}, false, err
 			}
 			continue
 		}
@@ -74,22 +74,22 @@ func (s *Segment) findRecord(start, limit int64, may func(batch.Batch) bool, is 
 			epoch := h.LeaderEpoch()
 			b := make(batch.Batch, size)
 			if _, err := w.f.ReadAt(b, pos); err != nil {
-				return Found{}, false, err
+				return TimestampMatch{}, false, err
 			}
-			offset, ts, ok, err := firstRecord(b, is)
+			offset, ts, ok, err := firstMatchingRecord(b, is)
 			if err != nil {
-				return Found{}, false, fmt.Errorf("%s: batch at position %d: %w", s.Path(), pos, err)
+				return TimestampMatch{}, false, fmt.Errorf("%s: batch at position %d: %w", s.Path(), pos, err)
 			}
 			if ok {
-				return Found{offset, ts, epoch}, true, nil
+				return TimestampMatch{offset, ts, epoch}, true, nil
 			}
 		}
 		pos += size
 	}
-	return Found{}, false, nil
+	return TimestampMatch{}, false, nil
 }
 
-func firstRecord(b batch.Batch, is func(offset, ts int64) bool) (offset, ts int64, ok bool, err error) {
+func firstMatchingRecord(b batch.Batch, is func(offset, ts int64) bool) (offset, ts int64, ok bool, err error) {
 	s := b.Scan()
 	defer s.Close()
 	for s.Next(io.Discard) {
@@ -100,30 +100,30 @@ func firstRecord(b batch.Batch, is func(offset, ts int64) bool) (offset, ts int6
 	return 0, 0, false, s.Err()
 }
 
-// Batches calls visit for each batch between the positions start and limit, without checking
+// ForEachBatch calls visit for each batch between the positions start and limit, without checking
 // checksums. A batch is valid until visit returns.
-func (s *Segment) Batches(start, limit int64, visit func(b batch.Batch, pos int64) (goOn bool, err error)) error {
+func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos int64) (goOn bool, err error)) error {
 	f, err := s.data.Pin(false)
 	if err != nil {
 		return err
 	}
 	defer f.Unpin()
-	r := newReader(f, start, limit)
+	r := newChunkReader(f, start, limit)
 	defer r.close()
 	for pos := start; pos < limit; {
 		if pos = s.skipKnownDamage(pos); pos >= limit {
 			break
 		}
-		h, err := r.bytes(pos, batch.HeaderLen)
+		h, err := r.bytesAt(pos, batch.HeaderLen)
 		if err != nil {
-			return s.readError(pos, err)
+			return s.wrapReadError(pos, err)
 		}
 		if err := s.checkHeader(h, pos, limit); err != nil {
 			return err
 		}
-		b, err := r.bytes(pos, int64(batch.Batch(h).Size()))
+		b, err := r.bytesAt(pos, int64(batch.Batch(h).Size()))
 		if err != nil {
-			return s.readError(pos, err)
+			return s.wrapReadError(pos, err)
 		}
 		if goOn, err := visit(b, pos); err != nil || !goOn {
 			return err
@@ -133,12 +133,12 @@ func (s *Segment) Batches(start, limit int64, visit func(b batch.Batch, pos int6
 	return nil
 }
 
-// Valid calls visit for each valid batch between the positions start and limit. If past is
+// ForEachValidBatch calls visit for each valid batch between the positions start and limit. If past is
 // true, it skips damaged bytes; otherwise it returns a *CorruptError for them.
-func (s *Segment) Valid(start, limit int64, past bool, visit func(b batch.Batch, pos int64) (goOn bool, err error)) error {
+func (s *Segment) ForEachValidBatch(start, limit int64, past bool, visit func(b batch.Batch, pos int64) (goOn bool, err error)) error {
 	from := s.base
 	for {
-		err := s.Batches(start, limit, func(b batch.Batch, pos int64) (bool, error) {
+		err := s.ForEachBatch(start, limit, func(b batch.Batch, pos int64) (bool, error) {
 			if err := b.CheckCRC(); err != nil {
 				return false, &CorruptError{s.Path(), pos, err.Error()}
 			}
@@ -164,7 +164,7 @@ func (s *Segment) Valid(start, limit int64, past bool, visit func(b batch.Batch,
 	}
 }
 
-func (s *Segment) readError(pos int64, err error) error {
+func (s *Segment) wrapReadError(pos int64, err error) error {
 	if err == io.EOF || err == io.ErrUnexpectedEOF { //nolint:errorlint // The reader returns them unwrapped.
 		return &CorruptError{s.Path(), pos, "the file ends within the batch"}
 	}

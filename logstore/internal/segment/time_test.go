@@ -10,13 +10,13 @@ import (
 // TestNewestBesideAppend: a reader that looks the newest timestamp up in the index of a
 // segment that was just opened must not undo what is appended meanwhile.
 func TestNewestBesideAppend(t *testing.T) {
-	disk := vfs.NewMem()
-	fs := vfs.NewFault(disk)
+	disk := vfs.NewMemFS()
+	fs := vfs.NewFaultFS(disk)
 	if err := fs.MkdirAll("/d", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	s := New(NewPool(fs, 10, 10), NewDir("/d"), 0, 1, epoch)
-	if err := s.Make(0); err != nil {
+	s := New(NewFilePool(fs, 10, 10), NewDir("/d"), 0, 1, epoch)
+	if err := s.CreateDataFile(0); err != nil {
 		t.Fatal(err)
 	}
 	for base := range int64(3) {
@@ -24,16 +24,16 @@ func TestNewestBesideAppend(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := s.Seal(); err != nil {
+	if err := s.FinalizeIndexes(); err != nil {
 		t.Fatal(err)
 	}
-	s = Open(NewPool(fs, 10, 10), NewDir("/d"), 0, 1, Files{s.Size(), s.offsets.stored, s.times.stored, -1}, epoch)
+	s = Open(NewFilePool(fs, 10, 10), NewDir("/d"), 0, 1, FileSizes{s.Size(), s.offsets.stored, s.times.stored, -1}, epoch)
 
-	b := batch.NewBuilder(batch.Plain(6, 0))
+	b := batch.NewBuilder(batch.DefaultHeaderFields(6, 0))
 	want := epoch.UnixMilli() + 1000
 	b.Append(want, nil, nil)
 	appended := false
-	fs.Hook(func(e vfs.Event) {
+	fs.SetBeforeCallHook(func(e vfs.Call) {
 		if e.Op != vfs.OpRead || appended {
 			return
 		}
@@ -43,7 +43,7 @@ func TestNewestBesideAppend(t *testing.T) {
 		}
 	})
 	for i := range 2 {
-		if ts, offset, err := s.Newest(); err != nil || ts != want || offset != 6 {
+		if ts, offset, err := s.MaxTimestampAndOffset(); err != nil || ts != want || offset != 6 {
 			t.Errorf("look-up %d: newest timestamp %d at offset %d, %v; want %d at 6", i, ts, offset, err, want)
 		}
 	}

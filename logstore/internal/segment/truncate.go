@@ -10,7 +10,7 @@ import (
 // the file, so that a power failure cannot make the removed batches reappear after newer
 // batches.
 func (s *Segment) Truncate(to int64, now time.Time) error {
-	p, ok, err := s.Locate(to, s.Size())
+	p, ok, err := s.LocateBatch(to, s.Size())
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (s *Segment) reloadMaxTimestamp() error {
 // MarkDeleted appends ".deleted" to the file names and returns the new paths. Reads in
 // progress continue. Leftover ".deleted" files are removed at startup.
 func (s *Segment) MarkDeleted() ([]string, error) {
-	s.Release() // Windows cannot rename an open file.
+	s.CloseIdleFiles() // Windows cannot rename an open file.
 	var paths []string
 	var errs []error
 	suffix := DeletedSuffix

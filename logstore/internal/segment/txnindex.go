@@ -15,22 +15,22 @@ import (
 // txnEntryBytes is the size of a transaction index entry.
 const txnEntryBytes = producer.AbortedLen
 
-// parseAborted decodes an entry without checking it.
-func parseAborted(b []byte) producer.Aborted {
+// parseAbortedTxn decodes an entry without checking it.
+func parseAbortedTxn(b []byte) producer.AbortedTxn {
 	at := func(i int) int64 { return int64(binary.BigEndian.Uint64(b[i:])) }
-	return producer.Aborted{ProducerID: at(2), First: at(10), Last: at(18), LastStable: at(26)}
+	return producer.AbortedTxn{ProducerID: at(2), First: at(10), Last: at(18), LastStable: at(26)}
 }
 
 // txnIndex is the transaction index. The file exists only if a transaction was aborted.
 type txnIndex struct {
-	file File
+	file PooledFile
 	size atomic.Int64 // Total size of the entries in bytes.
 }
 
 func (x *txnIndex) count() int64 { return x.size.Load() / txnEntryBytes }
 
 // add adds an entry, and creates the file for the first one.
-func (x *txnIndex) add(a producer.Aborted) error {
+func (x *txnIndex) add(a producer.AbortedTxn) error {
 	f, err := x.file.Pin(true)
 	if err != nil {
 		return err
@@ -38,7 +38,7 @@ func (x *txnIndex) add(a producer.Aborted) error {
 	defer f.Unpin()
 	size := x.size.Load()
 	var buf [txnEntryBytes]byte
-	if _, err := f.WriteAt(producer.AppendAborted(buf[:0], a), size); err != nil {
+	if _, err := f.WriteAt(producer.AppendAbortedTxn(buf[:0], a), size); err != nil {
 		return err
 	}
 	x.size.Store(size + txnEntryBytes)
@@ -58,7 +58,7 @@ func (x *txnIndex) sync() error {
 }
 
 // read calls visit for the entries from the i-th on until it returns false.
-func (x *txnIndex) read(i int64, visit func(producer.Aborted) bool) error {
+func (x *txnIndex) read(i int64, visit func(producer.AbortedTxn) bool) error {
 	n := x.count()
 	if i >= n {
 		return nil
@@ -79,7 +79,7 @@ func (x *txnIndex) read(i int64, visit func(producer.Aborted) bool) error {
 			return err
 		}
 		for ; len(chunk) > 0; chunk = chunk[txnEntryBytes:] {
-			if !visit(parseAborted(chunk)) {
+			if !visit(parseAbortedTxn(chunk)) {
 				return nil
 			}
 			i++
@@ -107,7 +107,7 @@ func (x *txnIndex) searchByMarkerOffset(offset int64) (int64, error) {
 			}
 			return true
 		}
-		return parseAborted(b[:]).Last >= offset
+		return parseAbortedTxn(b[:]).Last >= offset
 	})
 	return int64(i), failed
 }
@@ -142,7 +142,7 @@ func (x *txnIndex) validate(base int64, thorough bool) error {
 	}
 	var bad error
 	last := base - 1
-	err := x.read(0, func(a producer.Aborted) bool {
+	err := x.read(0, func(a producer.AbortedTxn) bool {
 		if a.Last <= last || a.First > a.Last {
 			bad = fmt.Errorf("transaction index has marker %d after %d", a.Last, last)
 			return false
@@ -153,15 +153,15 @@ func (x *txnIndex) validate(base int64, thorough bool) error {
 	return errors.Join(err, bad)
 }
 
-// AddAborted adds an aborted transaction. Only the writer may call it.
-func (s *Segment) AddAborted(a producer.Aborted) error {
+// AddAbortedTxn adds an aborted transaction. Only the writer may call it.
+func (s *Segment) AddAbortedTxn(a producer.AbortedTxn) error {
 	s.dirty.Store(true)
 	return s.txns.add(a)
 }
 
-// Aborted calls visit for the aborted transactions of this segment that overlap [from, upTo).
+// ForEachAbortedTxn calls visit for the aborted transactions of this segment that overlap [from, upTo).
 // It returns false if later segments cannot contain any more such transactions.
-func (s *Segment) Aborted(from, upTo int64, visit func(producer.Aborted)) (more bool, err error) {
+func (s *Segment) ForEachAbortedTxn(from, upTo int64, visit func(producer.AbortedTxn)) (more bool, err error) {
 	more = true
 	i, err := s.txns.searchByMarkerOffset(from)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -170,7 +170,7 @@ func (s *Segment) Aborted(from, upTo int64, visit func(producer.Aborted)) (more 
 	if err != nil {
 		return false, err
 	}
-	err = s.txns.read(i, func(a producer.Aborted) bool {
+	err = s.txns.read(i, func(a producer.AbortedTxn) bool {
 		if a.First < upTo {
 			visit(a)
 		}

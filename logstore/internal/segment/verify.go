@@ -9,14 +9,14 @@ import (
 )
 
 // CheckIndexes validates index files that have changed, and returns an error if they cannot be
-// used. Unlike Sane, it reads every entry. It also checks the newest indexed timestamp against
+// used. Unlike SanityCheckIndexes, it reads every entry. It also checks the newest indexed timestamp against
 // its batch, because retention depends on that timestamp.
 func (s *Segment) CheckIndexes() error {
-	if err := s.Sane(true); err != nil {
+	if err := s.SanityCheckIndexes(true); err != nil {
 		return err
 	}
 	offset := offsetEntry{}
-	err := s.offsets.each(func(b []byte) error {
+	err := s.offsets.forEachEntry(func(b []byte) error {
 		e := parseOffsetEntry(b)
 		if e.rel <= offset.rel || e.pos <= offset.pos || int64(e.pos) >= s.Size() {
 			return fmt.Errorf("offset index entry (%d, %d) follows (%d, %d)", e.rel, e.pos, offset.rel, offset.pos)
@@ -28,7 +28,7 @@ func (s *Segment) CheckIndexes() error {
 		return err
 	}
 	last := timeEntry{math.MinInt64, -1}
-	err = s.times.each(func(b []byte) error {
+	err = s.times.forEachEntry(func(b []byte) error {
 		e := parseTimeEntry(b)
 		if e.ts < last.ts || e.rel < last.rel {
 			return fmt.Errorf("time index entry (%d, %d) follows (%d, %d)", e.ts, e.rel, last.ts, last.rel)
@@ -39,7 +39,7 @@ func (s *Segment) CheckIndexes() error {
 	if err != nil || last.rel < 0 || s.Size() == 0 {
 		return err
 	}
-	at, ok, err := s.Locate(s.base+int64(last.rel), s.Size())
+	at, ok, err := s.LocateBatch(s.base+int64(last.rel), s.Size())
 	if err != nil || !ok {
 		return errors.Join(err, errors.New("last time index entry leads to no batch"))
 	}
@@ -52,8 +52,8 @@ func (s *Segment) CheckIndexes() error {
 	return err
 }
 
-// each calls visit for every entry in the file until it returns an error.
-func (x *index) each(visit func(entry []byte) error) error {
+// forEachEntry calls visit for every entry in the file until it returns an error.
+func (x *index) forEachEntry(visit func(entry []byte) error) error {
 	if x.stored == 0 {
 		return nil
 	}
@@ -62,10 +62,10 @@ func (x *index) each(visit func(entry []byte) error) error {
 		return err
 	}
 	defer f.Unpin()
-	r := newReader(f, 0, x.stored)
+	r := newChunkReader(f, 0, x.stored)
 	defer r.close()
 	for at := int64(0); at < x.stored; at += x.entrySize {
-		entry, err := r.bytes(at, x.entrySize)
+		entry, err := r.bytesAt(at, x.entrySize)
 		if err != nil {
 			return err
 		}
@@ -76,9 +76,9 @@ func (x *index) each(visit func(entry []byte) error) error {
 	return nil
 }
 
-// CheckEnd returns an error if the data file does not end with a valid batch. It reads the
+// CheckLastBatch returns an error if the data file does not end with a valid batch. It reads the
 // headers from the last index entry on, and the last batch.
-func (s *Segment) CheckEnd() error {
+func (s *Segment) CheckLastBatch() error {
 	size := s.Size()
 	w := s.newHeaderReader(size)
 	defer w.close()
@@ -96,7 +96,7 @@ func (s *Segment) CheckEnd() error {
 	}
 	b := make(batch.Batch, lastBytes)
 	if _, err := w.f.ReadAt(b, last); err != nil {
-		return s.readError(last, err)
+		return s.wrapReadError(last, err)
 	}
 	if err := b.CheckCRC(); err != nil {
 		return &CorruptError{s.Path(), last, err.Error()}

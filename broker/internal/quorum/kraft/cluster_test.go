@@ -15,11 +15,11 @@ import (
 type entry struct {
 	epoch  int32
 	value  uint32
-	voters *metadata.Voters // nil: not a record of voters.
+	voters *metadata.VotersRecord // nil: not a record of voters.
 }
 
 // votersIn returns the newest voter set in a log; nil if there is none.
-func votersIn(log []entry) *metadata.Voters {
+func votersIn(log []entry) *metadata.VotersRecord {
 	for _, e := range slices.Backward(log) {
 		if e.voters != nil {
 			return e.voters
@@ -56,8 +56,8 @@ func testConfig(id, voters int) Config {
 }
 
 // logOf describes entries as a node finds them when it starts. Each is a batch.
-func logOf(entries []entry) Log {
-	var l Log
+func logOf(entries []entry) LogSummary {
+	var l LogSummary
 	for _, b := range batchesOf(0, entries) {
 		l.append(b, 1)
 	}
@@ -66,11 +66,11 @@ func logOf(entries []entry) Log {
 }
 
 // batchesOf describes entries that begin at an offset.
-func batchesOf(base int64, entries []entry) []Batch {
-	var out []Batch
+func batchesOf(base int64, entries []entry) []BatchSummary {
+	var out []BatchSummary
 	for i, e := range entries {
 		at := base + int64(i)
-		out = append(out, Batch{Base: at, Next: at + 1, Epoch: e.epoch, Voters: e.voters})
+		out = append(out, BatchSummary{Base: at, Next: at + 1, Epoch: e.epoch, Voters: e.voters})
 	}
 	return out
 }
@@ -95,15 +95,15 @@ func TestCloneKnowsAllFields(t *testing.T) {
 		fields int
 	}{
 		{State{}, 16},
-		{Log{}, 7},
-		{votes{}, 2},
-		{follower{}, 5},
-		{leader{}, 4},
+		{LogSummary{}, 7},
+		{voteCounter{}, 2},
+		{followerState{}, 5},
+		{leaderState{}, 4},
 		{resignedState{}, 2},
-		{Progress{}, 6},
-		{peer{}, 3},
-		{waitingFetch{}, 3},
-		{Election{}, 4},
+		{ReplicaProgress{}, 6},
+		{peerRequestState{}, 3},
+		{delayedFetch{}, 3},
+		{ElectionState{}, 4},
 		{VoteRequest{}, 6},
 		{FetchRequest{}, 6},
 		{BeginQuorumEpochRequest{}, 4},

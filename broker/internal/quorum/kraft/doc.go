@@ -12,16 +12,16 @@
 // from another node, a response, an append or a timer tick. Each call returns Effects. The
 // caller performs them in the order of the fields of Effects, and finishes before it calls
 // Step again. Only two effects are asynchronous: sending requests (each response is reported
-// with an Answered event) and syncing the log (completion is reported with a Synced event). If
+// with an RequestCompleted event) and syncing the log (completion is reported with a LogSynced event). If
 // any effect fails, the node must stop, because the State assumes that it succeeded.
 //
-// State.Due returns the time at which the caller must call Step with a Tick, unless another
+// State.NextDeadline returns the time at which the caller must call Step with a Tick, unless another
 // event occurs first.
 //
 // # What a State knows
 //
 // A State does not access the clock, the disk or the network. It tracks only the offsets and
-// epochs of the log (see Log); the caller reads and writes the records. Summarize extracts the
+// epochs of the log (see LogSummary); the caller reads and writes the records. Summarize extracts the
 // information that the State needs from record batches.
 //
 // # Differences from Apache Kafka

@@ -7,7 +7,7 @@ import (
 // Effects lists the actions that the caller must perform after State.Step, in the order of the
 // fields. The zero value means that there is nothing to do.
 type Effects struct {
-	// Persist tells the caller to store State.Election in the quorum-state file. The file and
+	// Persist tells the caller to store State.ElectionState in the quorum-state file. The file and
 	// its directory must be synced before any other effect is performed.
 	Persist bool
 
@@ -17,7 +17,7 @@ type Effects struct {
 
 	// AppendControl asks a new leader to append these records in one control batch at
 	// State.Epoch. nil: nothing to append.
-	AppendControl []metadata.Control
+	AppendControl []metadata.ControlRecord
 
 	// AppendFetched tells a follower to append the records of the FetchResponse that was just
 	// passed to Step.
@@ -34,15 +34,15 @@ type Effects struct {
 	InstallSnapshot *SnapshotID
 
 	// Sync tells the caller to start syncing the log to disk. The caller may keep calling
-	// Step, and passes a Synced event when the sync completes. At most one sync is in progress
+	// Step, and passes a LogSynced event when the sync completes. At most one sync is in progress
 	// at a time.
 	Sync bool
 
 	// Send lists the requests to send. The caller does not wait for the responses.
-	Send []Send
+	Send []OutboundRequest
 
-	// Answer lists responses to earlier Received events.
-	Answer []Answer
+	// Answer lists responses to earlier RequestReceived events.
+	Answer []OutboundResponse
 
 	// Committed says that State.HighWatermark rose.
 	Committed bool
@@ -55,16 +55,16 @@ type Effects struct {
 	Fatal error
 }
 
-// Send is a request to another node.
-type Send struct {
-	ID      uint64 // The caller passes this id back in the Answered event.
+// OutboundRequest is a request to another node.
+type OutboundRequest struct {
+	ID      uint64 // The caller passes this id back in the RequestCompleted event.
 	To      Peer
 	Request Request
 }
 
-// Answer is the response to one Received event.
-type Answer struct {
-	Ticket   Ticket
+// OutboundResponse is the response to one RequestReceived event.
+type OutboundResponse struct {
+	Ticket   RequestID
 	Response Response
 	// Read is the offset range [From, To) of the records for the FetchResponse. The caller
 	// adds the records starting at From, and may stop before To. Both offsets are 0 if there
@@ -72,8 +72,8 @@ type Answer struct {
 	//
 	// For a successful FetchSnapshotResponse, the caller adds the snapshot bytes. If the
 	// snapshot no longer exists, the caller responds with kerr.SnapshotNotFound.
-	Read Range
+	Read OffsetRange
 }
 
-// Range is the half-open offset range [From, To).
-type Range struct{ From, To int64 }
+// OffsetRange is the half-open offset range [From, To).
+type OffsetRange struct{ From, To int64 }

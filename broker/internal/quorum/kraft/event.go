@@ -5,25 +5,25 @@ import (
 )
 
 // Event is the input of a Step: one of the types of this file.
-type Event interface{ event() }
+type Event interface{ isEvent() }
 
-// Tick says that time has passed. See State.Due.
+// Tick says that time has passed. See State.NextDeadline.
 type Tick struct{}
 
-// Received reports a request from another node. The State returns exactly one Answer with the
+// RequestReceived reports a request from another node. The State returns exactly one OutboundResponse with the
 // same Ticket, possibly from a later call to Step.
-type Received struct {
-	Ticket  Ticket
+type RequestReceived struct {
+	Ticket  RequestID
 	Request Request
 }
 
-// Ticket is an id, chosen by the caller, that matches an incoming request with its Answer.
-type Ticket uint64
+// RequestID is an id, chosen by the caller, that matches an incoming request with its OutboundResponse.
+type RequestID uint64
 
-// Answered reports the outcome of a request from Effects.Send. The caller must deliver exactly
-// one Answered event for each request, within controller.quorum.request.timeout.ms.
-type Answered struct {
-	ID uint64 // The Send.ID of the request.
+// RequestCompleted reports the outcome of a request from Effects.Send. The caller must deliver exactly
+// one RequestCompleted event for each request, within controller.quorum.request.timeout.ms.
+type RequestCompleted struct {
+	ID uint64 // The OutboundRequest.ID of the request.
 	// Response is nil if the connection broke, the request timed out or the response was
 	// corrupt. A response that carries an error code is not nil.
 	Response Response
@@ -31,13 +31,13 @@ type Answered struct {
 	Refused bool
 }
 
-// Appended reports that the caller has appended batches to the leader's log, in the leader's
+// BatchesAppended reports that the caller has appended batches to the leader's log, in the leader's
 // epoch. Before appending, the caller must check that State.Role is Leader and that
 // State.Epoch is the epoch for which the records were created.
-type Appended struct{ Batches []Batch }
+type BatchesAppended struct{ Batches []BatchSummary }
 
-// Synced reports that the log sync requested by Effects.Sync has completed.
-type Synced struct{}
+// LogSynced reports that the log sync requested by Effects.Sync has completed.
+type LogSynced struct{}
 
 // SnapshotTaken reports that this node wrote a new snapshot, or that it deleted old snapshots
 // and the records below the oldest remaining snapshot.
@@ -54,23 +54,23 @@ type SnapshotInstalled struct {
 	// KRaftVersion and Voters are what the snapshot's control records say. Voters is nil
 	// with kraft.version 0.
 	KRaftVersion int16
-	Voters       *metadata.Voters
+	Voters       *metadata.VotersRecord
 }
 
-// Resign asks the leader of Epoch to step down, so that the voters elect another one.
+// ResignRequested asks the leader of Epoch to step down, so that the voters elect another one.
 // In another epoch, or if this node does not lead, it does nothing.
-type Resign struct{ Epoch int32 }
+type ResignRequested struct{ Epoch int32 }
 
-// Stop says that this node is going to stop. A leader steps down and tells the other
-// voters. From then on the node does not stand for election. See State.Stopped.
-type Stop struct{}
+// StopRequested says that this node is going to stop. A leader steps down and tells the other
+// voters. From then on the node does not stand for election. See State.CanFinishShutdown.
+type StopRequested struct{}
 
-func (Tick) event()              {}
-func (Received) event()          {}
-func (Answered) event()          {}
-func (Appended) event()          {}
-func (Synced) event()            {}
-func (SnapshotTaken) event()     {}
-func (SnapshotInstalled) event() {}
-func (Resign) event()            {}
-func (Stop) event()              {}
+func (Tick) isEvent()              {}
+func (RequestReceived) isEvent()   {}
+func (RequestCompleted) isEvent()  {}
+func (BatchesAppended) isEvent()   {}
+func (LogSynced) isEvent()         {}
+func (SnapshotTaken) isEvent()     {}
+func (SnapshotInstalled) isEvent() {}
+func (ResignRequested) isEvent()   {}
+func (StopRequested) isEvent()     {}

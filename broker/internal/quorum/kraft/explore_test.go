@@ -90,7 +90,7 @@ type world struct {
 // nodeState is a node with its disk.
 type nodeState struct {
 	state     *State
-	disk      Election
+	disk      ElectionState
 	log       uint32
 	written   uint32 // How many records it has written as a leader.
 	committed uint32 // What it knows to be committed.
@@ -153,8 +153,8 @@ type explorer struct {
 	steps    map[uint64]*outcome // By stepKey.number.
 	verdicts map[[nodes + 2]uint32]verdict
 
-	voters [nodes + 1]*metadata.Voters // By their number.
-	alike  world                       // The first world, if all its nodes are alike.
+	voters [nodes + 1]*metadata.VotersRecord // By their number.
+	alike  world                             // The first world, if all its nodes are alike.
 
 	first   world
 	seen    hashSet // Hashes of worlds.
@@ -187,7 +187,7 @@ func newExplorer(b bounds) *explorer {
 }
 
 func (x *explorer) empty() world {
-	x.alike = x.begin([nodes][]entry{}, [nodes]Election{NoElection, NoElection, NoElection})
+	x.alike = x.begin([nodes][]entry{}, [nodes]ElectionState{NoElection, NoElection, NoElection})
 	return x.alike
 }
 
@@ -196,7 +196,7 @@ func (x *explorer) empty() world {
 // now can still be overwritten.
 func (x *explorer) lostLeaders() world {
 	w := x.begin([nodes][]entry{0: {{epoch: 1, value: 100}}, 2: {{epoch: 2, value: 101}, {epoch: 2, value: 102}}},
-		[nodes]Election{{2, -1, noReplica, false}, {2, -1, ReplicaKey{2, [16]byte{15: 3}}, false}, {3, -1, noReplica, false}})
+		[nodes]ElectionState{{2, -1, noReplica, false}, {2, -1, ReplicaKey{2, [16]byte{15: 3}}, false}, {3, -1, noReplica, false}})
 	w.leaders[1], w.leaders[2] = 1, 3
 	return w
 }
@@ -224,15 +224,15 @@ func (x *explorer) unsyncedCopy() world {
 // votersInLog is a cluster with kraft.version 1, whose first record names the voters.
 func (x *explorer) votersInLog() world {
 	log := []entry{{epoch: 1, value: 100, voters: x.voterSet(nodes)}}
-	w := x.begin([nodes][]entry{log, log, log}, [nodes]Election{{1, -1, noReplica, false}, {1, -1, noReplica, false}, {1, -1, noReplica, false}})
+	w := x.begin([nodes][]entry{log, log, log}, [nodes]ElectionState{{1, -1, noReplica, false}, {1, -1, noReplica, false}, {1, -1, noReplica, false}})
 	w.leaders[1], w.committed = 1, x.logs.id(appendEntries(nil, log), log)
 	return w
 }
 
 // voterSet has the first n nodes.
-func (x *explorer) voterSet(n int) *metadata.Voters {
+func (x *explorer) voterSet(n int) *metadata.VotersRecord {
 	if x.voters[n] == nil {
-		v := &metadata.Voters{Voters: testVoters(n)}
+		v := &metadata.VotersRecord{Voters: testVoters(n)}
 		for i := range v.Voters {
 			v.Voters[i].DirectoryID = testConfig(i, n).Replica.DirectoryID
 		}
@@ -241,7 +241,7 @@ func (x *explorer) voterSet(n int) *metadata.Voters {
 	return x.voters[n]
 }
 
-func (x *explorer) begin(logs [nodes][]entry, elections [nodes]Election) world {
+func (x *explorer) begin(logs [nodes][]entry, elections [nodes]ElectionState) world {
 	w := world{elections: x.bounds.elections, appends: x.bounds.appends, changes: x.bounds.changes, crashes: x.bounds.crashes}
 	for i := range w.nodes {
 		o := x.start(i, nodeState{disk: elections[i], log: x.logs.id(appendEntries(nil, logs[i]), logs[i])})
@@ -314,7 +314,7 @@ func (x *explorer) events(w world, out []event) []event {
 		n, node := &x.nodes[id], uint8(i)
 		// A leader that loses its followers does not notice here, and a pre-vote does not end
 		// without an answer: both make it only harder to go wrong.
-		for _, t := range []timer{electionTimer, fetchTimer} {
+		for _, t := range []timerKind{electionTimer, fetchTimer} {
 			if w.elections > 0 && !n.state.timers[t].IsZero() && n.state.role != Prospective {
 				out = append(out, event{kind: timerFires, node: node, arg: uint32(t)})
 			}

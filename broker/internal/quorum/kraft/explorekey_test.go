@@ -20,7 +20,7 @@ func (s *State) normalize() {
 	if s.role == Unattached {
 		s.peers = nil
 	}
-	s.peers = slices.DeleteFunc(s.peers, func(p peer) bool { return p.request == 0 && p.retryAt.IsZero() })
+	s.peers = slices.DeleteFunc(s.peers, func(p peerRequestState) bool { return p.request == 0 && p.retryAt.IsZero() })
 	for j := range s.peers {
 		p := &s.peers[j]
 		if p.request != 0 {
@@ -30,12 +30,12 @@ func (s *State) normalize() {
 			p.retryAt = later
 		}
 	}
-	slices.SortFunc(s.peers, func(a, b peer) int { return cmp.Compare(a.id, b.id) })
+	slices.SortFunc(s.peers, func(a, b peerRequestState) int { return cmp.Compare(a.id, b.id) })
 	for j := range s.leader.progress {
 		p := &s.leader.progress[j]
-		*p = Progress{Replica: p.Replica, End: p.End}
+		*p = ReplicaProgress{Replica: p.Replica, End: p.End}
 	}
-	slices.SortFunc(s.leader.progress, func(a, b Progress) int { return cmp.Compare(a.Replica.ID, b.Replica.ID) })
+	slices.SortFunc(s.leader.progress, func(a, b ReplicaProgress) int { return cmp.Compare(a.Replica.ID, b.Replica.ID) })
 	s.leader.elected = epoch0
 	slices.Sort(s.votes.granted)
 	slices.Sort(s.votes.refused)
@@ -57,7 +57,7 @@ func (n *nodeState) appendState(b []byte, i int) []byte {
 		}
 	}
 	num(int64(i), int64(s.role), int64(n.written), int64(n.log), int64(n.log>>8), int64(n.log>>16))
-	for _, e := range []Election{s.election, n.disk} {
+	for _, e := range []ElectionState{s.election, n.disk} {
 		num(int64(e.Epoch), int64(e.LeaderID), int64(e.Voted.ID), int64(boolean(e.CatchingUp)))
 	}
 	num(int64(s.leaderEndpoint.Port&1), s.log.Flushed, s.syncing, s.hw)

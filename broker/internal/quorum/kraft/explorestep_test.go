@@ -44,7 +44,7 @@ func (x *explorer) step(i int, key stepKey) *outcome {
 	case timerFires:
 		s.timers[ev.arg] = epoch0
 	case syncEnds:
-		input = Synced{}
+		input = LogSynced{}
 	case appends, changesVoters:
 		n.written++
 		added := entry{epoch: s.Epoch(), value: uint32(i*10) + n.written}
@@ -52,7 +52,7 @@ func (x *explorer) step(i int, key stepKey) *outcome {
 			// The last node leaves, or returns.
 			added.voters = x.voterSet(2*nodes - 1 - len(s.Voters().Voters))
 		}
-		input = Appended{batchesOf(s.End(), []entry{added})}
+		input = BatchesAppended{batchesOf(s.End(), []entry{added})}
 		log = append(slices.Clip(log), added)
 	case crashes:
 		log = log[:s.log.Flushed]
@@ -61,14 +61,14 @@ func (x *explorer) step(i int, key stepKey) *outcome {
 		o.moved = [nodes]bool{true, true, true}
 		return o
 	case sendsAgain:
-		s.peers = slices.DeleteFunc(s.peers, func(p peer) bool { return p.id == int32(ev.arg) })
+		s.peers = slices.DeleteFunc(s.peers, func(p peerRequestState) bool { return p.id == int32(ev.arg) })
 		if s.role == Leader {
 			s.timers[announceTimer] = epoch0
 		}
 	case arrives:
 		trigger = x.messages.values[ev.arg]
 		if trigger.response == nil {
-			input = Received{Ticket(trigger.from), trigger.request}
+			input = RequestReceived{RequestID(trigger.from), trigger.request}
 			break
 		}
 		resp := trigger.response
@@ -77,7 +77,7 @@ func (x *explorer) step(i int, key stepKey) *outcome {
 			c.Batches = batchesOf(s.End(), trigger.entries)
 			resp = &c
 		}
-		input = Answered{ID: requestID(trigger.to), Response: resp}
+		input = RequestCompleted{ID: requestID(trigger.to), Response: resp}
 	}
 	s.lastID = 100 // New requests can be told from old ones.
 	eff := s.Step(epoch0, testRand(), input)
@@ -93,7 +93,7 @@ func requestID(to int) uint64 { return uint64(to + 1) }
 func (x *explorer) start(i int, n nodeState) *outcome {
 	log := x.logs.values[n.log]
 	var eff Effects
-	n.state, eff = New(epoch0, testRand(), testConfig(i, nodes), Stored{n.disk, logOf(log)})
+	n.state, eff = New(epoch0, testRand(), testConfig(i, nodes), PersistedState{n.disk, logOf(log)})
 	return x.carryOut(i, &n, log, eff, nil, false)
 }
 
@@ -103,7 +103,7 @@ func (x *explorer) carryOut(i int, n *nodeState, log []entry, eff Effects, trigg
 	s := n.state
 	log = x.effects(i, n, log, eff, trigger, o)
 	for synced && s.syncing >= 0 && o.failure == "" {
-		log = x.effects(i, n, log, s.Step(epoch0, testRand(), Synced{}), nil, o)
+		log = x.effects(i, n, log, s.Step(epoch0, testRand(), LogSynced{}), nil, o)
 	}
 	if o.failure != "" {
 		return o
@@ -113,7 +113,7 @@ func (x *explorer) carryOut(i int, n *nodeState, log []entry, eff Effects, trigg
 		return o
 	}
 	for to := range o.moved {
-		o.moved[to] = !slices.ContainsFunc(s.peers, func(p peer) bool { return p.request == requestID(to) })
+		o.moved[to] = !slices.ContainsFunc(s.peers, func(p peerRequestState) bool { return p.request == requestID(to) })
 	}
 	known := log[:max(s.hw, 0)]
 	n.log, n.committed = x.logs.id(appendEntries(nil, log), log), x.logs.id(appendEntries(nil, known), known)
@@ -137,7 +137,7 @@ func (x *explorer) effects(i int, n *nodeState, log []entry, eff Effects, trigge
 		return log
 	}
 	if eff.Persist {
-		n.disk = s.Election()
+		n.disk = s.ElectionState()
 	}
 	if eff.Truncate != nil {
 		log = log[:*eff.Truncate]
@@ -171,7 +171,7 @@ func (x *explorer) effects(i int, n *nodeState, log []entry, eff Effects, trigge
 			}
 		}
 		m := &message{from: int(a.Ticket), to: i, response: a.Response}
-		if a.Read != (Range{}) {
+		if a.Read != (OffsetRange{}) {
 			// One batch at a time is the hardest case: a follower may stop anywhere.
 			m.entries = log[a.Read.From : a.Read.From+1]
 		}

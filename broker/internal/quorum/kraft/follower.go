@@ -8,12 +8,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// follower holds the state that a node needs only in the Follower role.
-type follower struct {
+// followerState holds the state that a node needs only in the Follower role.
+type followerState struct {
 	// fetched says that the leader has answered a fetch.
 	fetched bool
 	// catchUpTo is the offset that this node must reach before it may vote: the first high
-	// watermark received from the leader while Election.CatchingUp is set. It is 0 until then.
+	// watermark received from the leader while ElectionState.CatchingUp is set. It is 0 until then.
 	catchUpTo int64
 	// snapshot is the snapshot being fetched, or nil. position is the number of bytes received
 	// so far.
@@ -24,12 +24,12 @@ type follower struct {
 }
 
 // onBeginEpoch handles a BeginQuorumEpoch request, which announces a newly elected leader.
-func (st *step) onBeginEpoch(r *BeginQuorumEpochRequest) ResponseHeader {
+func (st *eventHandler) onBeginEpoch(r *BeginQuorumEpochRequest) ResponseHeader {
 	if err := st.checkVoterRequest(r.Epoch, r.Leader); err != nil {
 		return st.responseHeader(err)
 	}
-	st.learnLeader(r.Epoch, r.Leader, r.LeaderEndpoint)
-	if !st.isMe(r.Voter) {
+	st.updateKnownLeader(r.Epoch, r.Leader, r.LeaderEndpoint)
+	if !st.isLocalReplica(r.Voter) {
 		return st.responseHeader(kerr.InvalidVoterKey)
 	}
 	return st.responseHeader(nil)
@@ -38,12 +38,12 @@ func (st *step) onBeginEpoch(r *BeginQuorumEpochRequest) ResponseHeader {
 // onFetchResponse handles the leader's fetch response, which has either records or an
 // instruction to truncate the log or fetch a snapshot first. It reports whether the response
 // was usable.
-func (st *step) onFetchResponse(r *FetchResponse) bool {
+func (st *eventHandler) onFetchResponse(r *FetchResponse) bool {
 	switch {
 	case st.role != Follower:
 		return false
 	case r.Diverging != nil:
-		st.truncate(st.log.truncationOffset(*r.Diverging))
+		st.truncateLog(st.log.truncationOffset(*r.Diverging))
 	case r.Snapshot != nil:
 		if r.Snapshot.End < st.committedOffset() {
 			st.eff.Fatal = fmt.Errorf("leader %d of the metadata quorum offers a snapshot up to offset %d, but this node has committed records up to %d: "+
@@ -54,22 +54,22 @@ func (st *step) onFetchResponse(r *FetchResponse) bool {
 			f.snapshot, f.position = r.Snapshot, 0
 		}
 	default:
-		if !st.appendFetched(r.Batches) {
+		if !st.appendFetchedBatches(r.Batches) {
 			return false
 		}
 		st.hw = max(st.hw, min(r.HighWatermark, st.log.End))
 		if st.election.CatchingUp && st.follower.catchUpTo == 0 {
 			st.follower.catchUpTo = max(r.HighWatermark, 0)
 		}
-		st.checkCaughtUp()
+		st.allowVotingIfCaughtUp()
 	}
 	st.resetFetchTimeout()
 	return true
 }
 
-// checkCaughtUp lets the node vote again once its log is synced up to the first high watermark
+// allowVotingIfCaughtUp lets the node vote again once its log is synced up to the first high watermark
 // that it received from the leader.
-func (st *step) checkCaughtUp() {
+func (st *eventHandler) allowVotingIfCaughtUp() {
 	if to := st.follower.catchUpTo; to > 0 && st.log.Flushed >= to {
 		st.election.CatchingUp = false
 	}
@@ -78,7 +78,7 @@ func (st *step) checkCaughtUp() {
 // onLeaderConnectionRefused schedules an early election when the leader refuses a connection, because the
 // leader's process has probably exited. If the leader is in fact alive, the other voters
 // reject the pre-vote. Each voter uses a different delay to avoid a split vote.
-func (st *step) onLeaderConnectionRefused() {
+func (st *eventHandler) onLeaderConnectionRefused() {
 	rank := 1
 	for _, v := range st.Voters().Voters {
 		if v.ID < st.cfg.Replica.ID && v.ID != st.election.LeaderID {
@@ -92,7 +92,7 @@ func (st *step) onLeaderConnectionRefused() {
 }
 
 // resetFetchTimeout restarts the follower's fetch timeout.
-func (st *step) resetFetchTimeout() {
+func (st *eventHandler) resetFetchTimeout() {
 	st.follower.fetched = true
 	st.setTimer(fetchTimer, st.cfg.FetchTimeout)
 }
@@ -100,8 +100,8 @@ func (st *step) resetFetchTimeout() {
 // committedOffset is the offset below which this node must never remove a record.
 func (s *State) committedOffset() int64 { return max(s.hw, s.log.Newest.End) }
 
-// truncate removes records that the leader does not have.
-func (st *step) truncate(to int64) {
+// truncateLog removes records that the leader does not have.
+func (st *eventHandler) truncateLog(to int64) {
 	if to < st.committedOffset() {
 		st.eff.Fatal = fmt.Errorf("leader %d of the metadata quorum has other records than this node from offset %d on, but records up to %d are committed: "+
 			"the logs cannot belong to the same quorum, or the leader has lost records", st.election.LeaderID, to, st.committedOffset())
@@ -112,9 +112,9 @@ func (st *step) truncate(to int64) {
 	st.eff.Truncate = &to
 }
 
-// appendFetched appends fetched batches to the log. It returns false if their offsets or
+// appendFetchedBatches appends fetched batches to the log. It returns false if their offsets or
 // epochs do not continue the log.
-func (st *step) appendFetched(batches []Batch) bool {
+func (st *eventHandler) appendFetchedBatches(batches []BatchSummary) bool {
 	end, epoch := st.log.End, st.log.lastEpoch()
 	for _, b := range batches {
 		if b.Base != end || b.Next <= b.Base || b.Epoch < epoch || b.Epoch > st.election.Epoch {
@@ -130,7 +130,7 @@ func (st *step) appendFetched(batches []Batch) bool {
 }
 
 // onFetchSnapshotResponse handles a snapshot chunk from the leader.
-func (st *step) onFetchSnapshotResponse(r *FetchSnapshotResponse) bool {
+func (st *eventHandler) onFetchSnapshotResponse(r *FetchSnapshotResponse) bool {
 	f := &st.follower
 	if st.role != Follower || f.snapshot == nil || r.Snapshot != *f.snapshot || r.Position != f.position ||
 		r.Bytes <= 0 || f.position+r.Bytes > r.Size {
@@ -148,7 +148,7 @@ func (st *step) onFetchSnapshotResponse(r *FetchSnapshotResponse) bool {
 
 // onSnapshotNotFound aborts the download of a snapshot that the leader has deleted. The next fetch
 // response will point to a newer snapshot.
-func (st *step) onSnapshotNotFound(r *FetchSnapshotResponse) bool {
+func (st *eventHandler) onSnapshotNotFound(r *FetchSnapshotResponse) bool {
 	if st.role != Follower || r.Epoch != st.election.Epoch {
 		return false
 	}
@@ -159,12 +159,12 @@ func (st *step) onSnapshotNotFound(r *FetchSnapshotResponse) bool {
 
 // onSnapshotInstalled resets the log so that it starts at the end offset of the installed
 // snapshot.
-func (st *step) onSnapshotInstalled(ev SnapshotInstalled) {
+func (st *eventHandler) onSnapshotInstalled(ev SnapshotInstalled) {
 	id := st.follower.installing
 	if id == nil {
 		panic("BUG: a metadata snapshot was installed without being asked for")
 	}
-	st.log = Log{Start: id.End, End: id.End, Flushed: id.End, Newest: *id, Oldest: *id}
+	st.log = LogSummary{Start: id.End, End: id.End, Flushed: id.End, Newest: *id, Oldest: *id}
 	if ev.Voters != nil {
 		st.log.VoterSets = []VoterSet{{Offset: id.End - 1, KRaftVersion: ev.KRaftVersion, Voters: ev.Voters.Voters}}
 	}
@@ -174,14 +174,14 @@ func (st *step) onSnapshotInstalled(ev SnapshotInstalled) {
 	st.resetFetchTimeout()
 }
 
-// fetchSnapshotRequest asks for the next piece of a snapshot.
-func (s *State) fetchSnapshotRequest() Request {
+// buildFetchSnapshotRequest asks for the next piece of a snapshot.
+func (s *State) buildFetchSnapshotRequest() Request {
 	f := &s.follower
 	return &FetchSnapshotRequest{Replica: s.cfg.Replica, Epoch: s.election.Epoch, Snapshot: *f.snapshot, Position: f.position}
 }
 
-// fetchRequest asks for the records after the end of this log.
-func (s *State) fetchRequest() Request {
+// buildFetchRequest asks for the records after the end of this log.
+func (s *State) buildFetchRequest() Request {
 	return &FetchRequest{
 		Replica: s.cfg.Replica, Epoch: s.election.Epoch, Offset: s.log.End, LastEpoch: s.log.lastEpoch(),
 		HighWatermark: s.hw, MaxWait: maxFetchWait,
@@ -192,6 +192,6 @@ func (s *State) fetchRequest() Request {
 // as an acknowledgement of all earlier records, so a node that counts toward commits must sync
 // its log first.
 func (s *State) canFetch() bool {
-	return !s.stopping && (!s.mustSync() || s.log.Flushed == s.log.End) &&
-		!slices.ContainsFunc(s.peers, func(p peer) bool { return p.request != 0 })
+	return !s.stopping && (!s.requiresLogSync() || s.log.Flushed == s.log.End) &&
+		!slices.ContainsFunc(s.peers, func(p peerRequestState) bool { return p.request != 0 })
 }

@@ -17,8 +17,8 @@ const checkQuorumFactor = 1.5
 // observerTimeout is how long a leader keeps tracking an observer that has stopped fetching.
 const observerTimeout = 5 * time.Minute
 
-// leader holds the state that a node needs only in the Leader role.
-type leader struct {
+// leaderState holds the state that a node needs only in the Leader role.
+type leaderState struct {
 	// epochStart is the log end offset at the time of the election. The leader commits nothing
 	// until a majority has a record of its own epoch, because records of older epochs can be
 	// overwritten even if a majority has them.
@@ -27,11 +27,11 @@ type leader struct {
 	// commit.
 	committed int64
 	elected   time.Time
-	progress  []Progress // One entry for each replica that has fetched.
+	progress  []ReplicaProgress // One entry for each replica that has fetched.
 }
 
-// Progress is what a leader knows of a replica that copies its log.
-type Progress struct {
+// ReplicaProgress is what a leader knows of a replica that copies its log.
+type ReplicaProgress struct {
 	Replica ReplicaKey
 	End     int64 // The replica's log end offset.
 	// FetchedAt is the time of the replica's last fetch. CaughtUpAt is the last time at which
@@ -42,37 +42,37 @@ type Progress struct {
 	heardAt   time.Time // Time of the replica's last Fetch or FetchSnapshot request.
 }
 
-// waitingFetch is a fetch that the leader delays until it has something new to send or the
+// delayedFetch is a fetch that the leader delays until it has something new to send or the
 // wait time expires.
-type waitingFetch struct {
-	ticket  Ticket
+type delayedFetch struct {
+	ticket  RequestID
 	request *FetchRequest
 	until   time.Time
 }
 
 // becomeLeader makes this node the leader of the epoch that it has won, and appends a
 // LeaderChange record.
-func (st *step) becomeLeader() {
+func (st *eventHandler) becomeLeader() {
 	granted := st.votes.granted
 	st.enterRole(Leader)
-	st.setElection(st.election.Epoch, st.cfg.Replica.ID, st.ownEndpoint())
-	st.leader = leader{epochStart: st.log.End, committed: -1, elected: st.now}
+	st.setEpochAndLeader(st.election.Epoch, st.cfg.Replica.ID, st.ownEndpoint())
+	st.leader = leaderState{epochStart: st.log.End, committed: -1, elected: st.now}
 	st.resetLeaderTimers()
 
-	change := &metadata.LeaderChange{LeaderID: st.cfg.Replica.ID}
+	change := &metadata.LeaderChangeMessage{LeaderID: st.cfg.Replica.ID}
 	for _, v := range st.Voters().Voters {
 		change.Voters = append(change.Voters, metadata.Voter{ID: v.ID})
 	}
 	for _, id := range granted {
 		change.GrantingVoters = append(change.GrantingVoters, metadata.Voter{ID: id})
 	}
-	records := append([]metadata.Control{change}, st.voterRecordsForNewLeader()...)
-	b := Batch{Base: st.log.End, Next: st.log.End + int64(len(records)), Epoch: st.election.Epoch}
+	records := append([]metadata.ControlRecord{change}, st.voterRecordsForNewLeader()...)
+	b := BatchSummary{Base: st.log.End, Next: st.log.End + int64(len(records)), Epoch: st.election.Epoch}
 	for _, r := range records {
 		switch r := r.(type) {
-		case *metadata.KRaftVersion:
+		case *metadata.KRaftVersionRecord:
 			b.KRaftVersion = r
-		case *metadata.Voters:
+		case *metadata.VotersRecord:
 			b.Voters = r
 		}
 	}
@@ -82,13 +82,13 @@ func (st *step) becomeLeader() {
 
 // resetLeaderTimers resets the leader's check-quorum and announcement timers for the current voter
 // set.
-func (st *step) resetLeaderTimers() {
-	st.resetQuorumTimer()
+func (st *eventHandler) resetLeaderTimers() {
+	st.resetCheckQuorumTimer()
 	st.setTimer(announceTimer, 0)
 }
 
-// onAppended records the batches that the caller has appended to the leader's log.
-func (st *step) onAppended(ev Appended) {
+// onBatchesAppended records the batches that the caller has appended to the leader's log.
+func (st *eventHandler) onBatchesAppended(ev BatchesAppended) {
 	if st.role != Leader {
 		panic("BUG: records were appended to the metadata log by a node that does not lead")
 	}
@@ -119,50 +119,50 @@ func (s *State) checkLeaderRequest(epoch int32) *kerr.Error {
 
 // onFetchRequest handles a fetch request. It responds immediately if it has anything new for
 // the follower, and otherwise delays the response.
-func (st *step) onFetchRequest(t Ticket, r *FetchRequest) {
+func (st *eventHandler) onFetchRequest(t RequestID, r *FetchRequest) {
 	resp, read := st.buildFetchResponse(r)
 	if resp.Err == nil && resp.Diverging == nil && resp.Snapshot == nil {
 		st.recordFetch(r)
 		resp.HighWatermark = st.leader.committed
 	}
 	if !hasUpdateForFollower(r, resp, read) && r.MaxWait > 0 {
-		st.waiting = append(slices.Clip(st.waiting), waitingFetch{t, r, st.now.Add(r.MaxWait)})
+		st.waiting = append(slices.Clip(st.waiting), delayedFetch{t, r, st.now.Add(r.MaxWait)})
 		return
 	}
-	st.eff.Answer = append(st.eff.Answer, Answer{Ticket: t, Response: resp, Read: read})
+	st.eff.Answer = append(st.eff.Answer, OutboundResponse{Ticket: t, Response: resp, Read: read})
 }
 
 // hasUpdateForFollower says whether a response tells the follower anything that it does not know.
-func hasUpdateForFollower(r *FetchRequest, resp *FetchResponse, read Range) bool {
-	return read != (Range{}) || resp.Err != nil || resp.Diverging != nil || resp.Snapshot != nil ||
+func hasUpdateForFollower(r *FetchRequest, resp *FetchResponse, read OffsetRange) bool {
+	return read != (OffsetRange{}) || resp.Err != nil || resp.Diverging != nil || resp.Snapshot != nil ||
 		r.HighWatermark < resp.HighWatermark
 }
 
 // buildFetchResponse makes the response to a fetch from the log as it is now.
-func (s *State) buildFetchResponse(r *FetchRequest) (*FetchResponse, Range) {
+func (s *State) buildFetchResponse(r *FetchRequest) (*FetchResponse, OffsetRange) {
 	resp := &FetchResponse{ResponseHeader: s.responseHeader(nil), HighWatermark: -1, LogStart: s.log.Start}
 	if r.Offset < 0 || r.LastEpoch < 0 || r.LastEpoch > r.Epoch || r.MaxWait < 0 || r.Replica.ID == s.cfg.Replica.ID {
 		resp.Err = kerr.InvalidRequest
-		return resp, Range{}
+		return resp, OffsetRange{}
 	}
 	if resp.Err = s.checkLeaderRequest(r.Epoch); resp.Err != nil {
-		return resp, Range{}
+		return resp, OffsetRange{}
 	}
 	resp.HighWatermark = s.leader.committed
 	resp.Diverging, resp.Snapshot = s.log.checkFollowerDivergence(r.Offset, r.LastEpoch)
 	if resp.Diverging == nil && resp.Snapshot == nil && r.Offset < s.log.End {
-		return resp, Range{r.Offset, s.log.End}
+		return resp, OffsetRange{r.Offset, s.log.End}
 	}
-	return resp, Range{}
+	return resp, OffsetRange{}
 }
 
 // completeDelayedFetches responds to the delayed fetches that have timed out, or for which the leader
 // now has something new to send.
-func (st *step) completeDelayedFetches(news bool) {
-	if !news && !slices.ContainsFunc(st.waiting, func(w waitingFetch) bool { return !st.now.Before(w.until) }) {
+func (st *eventHandler) completeDelayedFetches(news bool) {
+	if !news && !slices.ContainsFunc(st.waiting, func(w delayedFetch) bool { return !st.now.Before(w.until) }) {
 		return
 	}
-	st.waiting = slices.DeleteFunc(slices.Clone(st.waiting), func(w waitingFetch) bool {
+	st.waiting = slices.DeleteFunc(slices.Clone(st.waiting), func(w delayedFetch) bool {
 		resp, read := st.buildFetchResponse(w.request)
 		if st.role != Leader {
 			resp.Err = kerr.NotLeaderForPartition // Like Kafka, regardless of the current epoch.
@@ -170,13 +170,13 @@ func (st *step) completeDelayedFetches(news bool) {
 		if !hasUpdateForFollower(w.request, resp, read) && st.now.Before(w.until) {
 			return false
 		}
-		st.eff.Answer = append(st.eff.Answer, Answer{Ticket: w.ticket, Response: resp, Read: read})
+		st.eff.Answer = append(st.eff.Answer, OutboundResponse{Ticket: w.ticket, Response: resp, Read: read})
 		return true
 	})
 }
 
 // recordFetch updates a replica's replication progress from its fetch request.
-func (st *step) recordFetch(r *FetchRequest) {
+func (st *eventHandler) recordFetch(r *FetchRequest) {
 	if r.Replica.ID < 0 {
 		return // Not a replica, but a tool that reads the log.
 	}
@@ -191,24 +191,24 @@ func (st *step) recordFetch(r *FetchRequest) {
 }
 
 // markReplicaAlive records that a replica is alive, and returns its progress.
-func (st *step) markReplicaAlive(r ReplicaKey) *Progress {
+func (st *eventHandler) markReplicaAlive(r ReplicaKey) *ReplicaProgress {
 	l := &st.leader
-	l.progress = slices.DeleteFunc(slices.Clone(l.progress), func(p Progress) bool {
+	l.progress = slices.DeleteFunc(slices.Clone(l.progress), func(p ReplicaProgress) bool {
 		return st.now.Sub(p.heardAt) >= observerTimeout && st.Voters().find(p.Replica) == nil
 	})
-	i := slices.IndexFunc(l.progress, func(p Progress) bool { return p.Replica == r })
+	i := slices.IndexFunc(l.progress, func(p ReplicaProgress) bool { return p.Replica == r })
 	if i < 0 {
 		i = len(l.progress)
-		l.progress = append(l.progress, Progress{Replica: r})
+		l.progress = append(l.progress, ReplicaProgress{Replica: r})
 	}
 	l.progress[i].heardAt = st.now
-	st.resetQuorumTimer()
+	st.resetCheckQuorumTimer()
 	return &l.progress[i]
 }
 
-// progressOf returns the progress of a voter; the zero Progress if it has not fetched.
-func (s *State) progressOf(v *metadata.VoterNode) Progress {
-	var newest Progress
+// progressOf returns the progress of a voter; the zero ReplicaProgress if it has not fetched.
+func (s *State) progressOf(v *metadata.VoterNode) ReplicaProgress {
+	var newest ReplicaProgress
 	for _, p := range s.leader.progress {
 		if sameReplica(v, p.Replica) && !p.heardAt.Before(newest.heardAt) {
 			newest = p
@@ -217,11 +217,11 @@ func (s *State) progressOf(v *metadata.VoterNode) Progress {
 	return newest
 }
 
-// resetQuorumTimer sets the check-quorum timer, which makes the leader resign if a majority of
+// resetCheckQuorumTimer sets the check-quorum timer, which makes the leader resign if a majority of
 // the voters has not fetched in time.
-func (st *step) resetQuorumTimer() {
+func (st *eventHandler) resetCheckQuorumTimer() {
 	var heard []time.Time
-	others := st.majority()
+	others := st.majoritySize()
 	for i, v := range st.Voters().Voters {
 		if sameReplica(&v, st.cfg.Replica) {
 			others--
@@ -242,7 +242,7 @@ func (st *step) resetQuorumTimer() {
 }
 
 // updateHighWatermark finds the offset below which a majority has all records.
-func (st *step) updateHighWatermark() {
+func (st *eventHandler) updateHighWatermark() {
 	if st.role != Leader {
 		return
 	}
@@ -258,7 +258,7 @@ func (st *step) updateHighWatermark() {
 		}
 	}
 	slices.SortFunc(ends, func(a, b int64) int { return cmp.Compare(b, a) })
-	if end := ends[st.majority()-1]; end > st.leader.epochStart && end > st.leader.committed {
+	if end := ends[st.majoritySize()-1]; end > st.leader.epochStart && end > st.leader.committed {
 		st.leader.committed = end
 		st.hw = max(st.hw, end)
 	}
@@ -266,7 +266,7 @@ func (st *step) updateHighWatermark() {
 
 // onFetchSnapshotRequest validates a FetchSnapshot request and builds the response. The caller of
 // Step adds the snapshot bytes.
-func (st *step) onFetchSnapshotRequest(r *FetchSnapshotRequest) *FetchSnapshotResponse {
+func (st *eventHandler) onFetchSnapshotRequest(r *FetchSnapshotRequest) *FetchSnapshotResponse {
 	resp := &FetchSnapshotResponse{ResponseHeader: st.responseHeader(st.checkLeaderRequest(r.Epoch)), Snapshot: r.Snapshot, Position: r.Position}
 	switch {
 	case resp.Err != nil:
@@ -280,8 +280,8 @@ func (st *step) onFetchSnapshotRequest(r *FetchSnapshotRequest) *FetchSnapshotRe
 	return resp
 }
 
-// successors lists the other voters, those with the longest log first.
-func (s *State) successors() []ReplicaKey {
+// preferredSuccessors lists the other voters, those with the longest log first.
+func (s *State) preferredSuccessors() []ReplicaKey {
 	type voter struct {
 		key ReplicaKey
 		end int64
@@ -289,7 +289,7 @@ func (s *State) successors() []ReplicaKey {
 	var others []voter
 	for i, v := range s.Voters().Voters {
 		if !sameReplica(&v, s.cfg.Replica) {
-			others = append(others, voter{keyOf(&v), s.progressOf(&s.Voters().Voters[i]).End})
+			others = append(others, voter{replicaKeyOf(&v), s.progressOf(&s.Voters().Voters[i]).End})
 		}
 	}
 	slices.SortStableFunc(others, func(a, b voter) int {
@@ -302,10 +302,10 @@ func (s *State) successors() []ReplicaKey {
 	return keys
 }
 
-// Describe returns the replication progress for DescribeQuorum: voters in the order of Voters,
+// DescribeQuorum returns the replication progress for DescribeQuorum: voters in the order of Voters,
 // and observers sorted by node id. The leader itself is always caught up. End is -1 for voters
 // that have not fetched. A node that is not the leader returns only the ids of the voters.
-func (s *State) Describe(now time.Time) (voters, observers []Progress) {
+func (s *State) DescribeQuorum(now time.Time) (voters, observers []ReplicaProgress) {
 	set := s.Voters()
 	for i, v := range set.Voters {
 		p := s.progressOf(&set.Voters[i])
@@ -315,7 +315,7 @@ func (s *State) Describe(now time.Time) (voters, observers []Progress) {
 		case p.FetchedAt.IsZero():
 			p.End = -1
 		}
-		p.Replica = keyOf(&v)
+		p.Replica = replicaKeyOf(&v)
 		voters = append(voters, p)
 	}
 	for _, p := range s.leader.progress {
@@ -323,6 +323,6 @@ func (s *State) Describe(now time.Time) (voters, observers []Progress) {
 			observers = append(observers, p)
 		}
 	}
-	slices.SortStableFunc(observers, func(a, b Progress) int { return cmp.Compare(a.Replica.ID, b.Replica.ID) })
+	slices.SortStableFunc(observers, func(a, b ReplicaProgress) int { return cmp.Compare(a.Replica.ID, b.Replica.ID) })
 	return voters, observers
 }

@@ -12,8 +12,8 @@ func TestDescribe(t *testing.T) {
 	now := epoch0.Add(time.Hour)
 	ago := func(d time.Duration) time.Time { return now.Add(-d) }
 	key := func(id int32) ReplicaKey { return ReplicaKey{id, [16]byte{1}} }
-	s := &State{cfg: testConfig(0, 3), role: Leader, log: Log{End: 9}}
-	s.leader.progress = []Progress{
+	s := &State{cfg: testConfig(0, 3), role: Leader, log: LogSummary{End: 9}}
+	s.leader.progress = []ReplicaProgress{
 		{Replica: key(8), End: 7, FetchedAt: ago(time.Minute)},
 		{Replica: key(7), End: 9, FetchedAt: ago(time.Second), CaughtUpAt: ago(time.Second)},
 		{Replica: key(6), End: 5, FetchedAt: ago(observerTimeout)}, // Forgotten.
@@ -21,16 +21,16 @@ func TestDescribe(t *testing.T) {
 		{Replica: key(1), End: 8, FetchedAt: ago(3 * time.Second)}, // With an earlier directory.
 		{Replica: ReplicaKey{ID: 1}, End: 6, FetchedAt: ago(time.Hour / 2), heardAt: ago(time.Second)},
 	}
-	voters, observers := s.Describe(now)
-	ignore := cmpopts.IgnoreUnexported(Progress{})
-	if diff := cmp.Diff([]Progress{
+	voters, observers := s.DescribeQuorum(now)
+	ignore := cmpopts.IgnoreUnexported(ReplicaProgress{})
+	if diff := cmp.Diff([]ReplicaProgress{
 		{Replica: ReplicaKey{ID: 0}, End: 9, FetchedAt: now, CaughtUpAt: now},
 		{Replica: ReplicaKey{ID: 1}, End: 6, FetchedAt: ago(time.Hour / 2)},
 		{Replica: ReplicaKey{ID: 2}, End: -1},
 	}, voters, ignore); diff != "" {
 		t.Errorf("voters (+ got):\n%s", diff)
 	}
-	if diff := cmp.Diff([]Progress{
+	if diff := cmp.Diff([]ReplicaProgress{
 		{Replica: key(7), End: 9, FetchedAt: ago(time.Second), CaughtUpAt: ago(time.Second)},
 		{Replica: key(8), End: 7, FetchedAt: ago(time.Minute)},
 	}, observers, ignore); diff != "" {

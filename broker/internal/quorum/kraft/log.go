@@ -28,8 +28,8 @@ type EpochEnd struct {
 	End   int64
 }
 
-// Log describes the metadata log of this node. The State keeps its own copy up to date.
-type Log struct {
+// LogSummary describes the metadata log of this node. The State keeps its own copy up to date.
+type LogSummary struct {
 	Start int64
 	End   int64
 	// Flushed is the offset below which everything is synced.
@@ -54,27 +54,27 @@ type VoterSet struct {
 	Voters       []metadata.VoterNode
 }
 
-// Batch describes a record batch of the metadata log.
-type Batch struct {
+// BatchSummary describes a record batch of the metadata log.
+type BatchSummary struct {
 	Base  int64 // Offset of its first record.
 	Next  int64 // Offset after its last record.
 	Epoch int32
 	// KRaftVersion and Voters are the control records of these types in the batch; nil
 	// for none.
-	KRaftVersion *metadata.KRaftVersion
-	Voters       *metadata.Voters
+	KRaftVersion *metadata.KRaftVersionRecord
+	Voters       *metadata.VotersRecord
 }
 
 // maxControlBytes is the maximum size of the records in one control batch.
 const maxControlBytes = 1 << 20
 
-// Summarize extracts the offsets, epochs and control records that a State needs from record
+// SummarizeBatches extracts the offsets, epochs and control records that a State needs from record
 // batches. The batches must be valid.
-func Summarize(batches []batch.Batch) ([]Batch, error) {
-	out := make([]Batch, 0, len(batches))
+func SummarizeBatches(batches []batch.Batch) ([]BatchSummary, error) {
+	out := make([]BatchSummary, 0, len(batches))
 	for _, b := range batches {
-		s := Batch{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch()}
-		if b.Control() {
+		s := BatchSummary{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch()}
+		if b.IsControl() {
 			if err := s.readControlRecords(b); err != nil {
 				return nil, fmt.Errorf("metadata batch at offset %d: %w", s.Base, err)
 			}
@@ -84,11 +84,11 @@ func Summarize(batches []batch.Batch) ([]Batch, error) {
 	return slices.Clip(out), nil
 }
 
-func (s *Batch) readControlRecords(b batch.Batch) error {
+func (s *BatchSummary) readControlRecords(b batch.Batch) error {
 	it := b.Records(maxControlBytes)
 	defer it.Close()
 	for it.Next() {
-		typ, ok := batch.ControlType(it.Record().Key)
+		typ, ok := batch.ParseControlType(it.Record().Key)
 		if !ok || typ != metadata.ControlVoters && typ != metadata.ControlKRaftVersion {
 			continue
 		}
@@ -97,9 +97,9 @@ func (s *Batch) readControlRecords(b batch.Batch) error {
 			return err
 		}
 		switch r := r.(type) {
-		case *metadata.Voters:
+		case *metadata.VotersRecord:
 			s.Voters = r
-		case *metadata.KRaftVersion:
+		case *metadata.KRaftVersionRecord:
 			s.KRaftVersion = r
 		}
 	}
@@ -107,7 +107,7 @@ func (s *Batch) readControlRecords(b batch.Batch) error {
 }
 
 // append adds a batch to the end.
-func (l *Log) append(b Batch, kraftVersion int16) {
+func (l *LogSummary) append(b BatchSummary, kraftVersion int16) {
 	if n := len(l.Epochs); n == 0 || l.Epochs[n-1].Epoch < b.Epoch {
 		l.Epochs = append(slices.Clip(l.Epochs), EpochStart{b.Epoch, b.Base})
 	}
@@ -123,14 +123,14 @@ func (l *Log) append(b Batch, kraftVersion int16) {
 
 // truncate removes all records at or above an offset. The last voter set below that offset
 // becomes current again.
-func (l *Log) truncate(to int64) {
+func (l *LogSummary) truncate(to int64) {
 	l.End, l.Flushed = to, min(l.Flushed, to)
 	l.Epochs = l.Epochs[:countBelowOffset(l.Epochs, to, func(e EpochStart) int64 { return e.Start })]
 	l.VoterSets = l.VoterSets[:countBelowOffset(l.VoterSets, to, func(v VoterSet) int64 { return v.Offset })]
 }
 
 // pruneBelowLogStart drops epochs and voter sets that ended below the start of the log.
-func (l *Log) pruneBelowLogStart() {
+func (l *LogSummary) pruneBelowLogStart() {
 	if n := countBelowOffset(l.Epochs, l.Start+1, func(e EpochStart) int64 { return e.Start }); n > 0 {
 		l.Epochs = slices.Clone(l.Epochs[n-1:])
 		l.Epochs[0].Start = l.Start
@@ -151,7 +151,7 @@ func countBelowOffset[T any](all []T, offset int64, of func(T) int64) int {
 }
 
 // lastEpoch is the epoch of the last record; 0 if there has never been one.
-func (l *Log) lastEpoch() int32 {
+func (l *LogSummary) lastEpoch() int32 {
 	if n := len(l.Epochs); n > 0 {
 		return l.Epochs[n-1].Epoch
 	}
@@ -159,7 +159,7 @@ func (l *Log) lastEpoch() int32 {
 }
 
 // endOffsetForEpoch returns the largest epoch that is not above the given one, and where it ends.
-func (l *Log) endOffsetForEpoch(epoch int32) EpochEnd {
+func (l *LogSummary) endOffsetForEpoch(epoch int32) EpochEnd {
 	n := len(l.Epochs)
 	for n > 0 && l.Epochs[n-1].Epoch > epoch {
 		n--
@@ -178,7 +178,7 @@ func (l *Log) endOffsetForEpoch(epoch int32) EpochEnd {
 // checkFollowerDivergence checks a follower's fetch offset and last epoch against this log. It returns the
 // diverging epoch if the follower must truncate its log, or a snapshot id if the follower must
 // fetch that snapshot. Both results are nil if the logs match.
-func (l *Log) checkFollowerDivergence(offset int64, lastEpoch int32) (*EpochEnd, *SnapshotID) {
+func (l *LogSummary) checkFollowerDivergence(offset int64, lastEpoch int32) (*EpochEnd, *SnapshotID) {
 	switch {
 	case offset == 0 && l.Newest != SnapshotID{}, // A snapshot is faster than fetching the whole log.
 		offset < l.Start,
@@ -201,7 +201,7 @@ func (l *Log) checkFollowerDivergence(offset int64, lastEpoch int32) (*EpochEnd,
 // If this log also has d.Epoch, the logs match up to the smaller of the two end offsets of
 // that epoch. Otherwise they match at most up to the end of this log's previous epoch, so the
 // follower truncates there and asks the leader again (KIP-101, KIP-279).
-func (l *Log) truncationOffset(d EpochEnd) int64 {
+func (l *LogSummary) truncationOffset(d EpochEnd) int64 {
 	if d.Epoch == 0 {
 		return min(d.End, l.End)
 	}

@@ -34,7 +34,7 @@ type Peer struct {
 // Request is a message to another node: *VoteRequest, *BeginQuorumEpochRequest,
 // *EndQuorumEpochRequest, *FetchRequest or *FetchSnapshotRequest. A Request is never
 // changed once it is made.
-type Request interface{ request() }
+type Request interface{ isRequest() }
 
 // VoteRequest asks a voter for its vote. If PreVote is true, it only asks whether the voter
 // would grant the vote.
@@ -90,11 +90,11 @@ type FetchSnapshotRequest struct {
 	Position int64
 }
 
-func (*VoteRequest) request()             {}
-func (*BeginQuorumEpochRequest) request() {}
-func (*EndQuorumEpochRequest) request()   {}
-func (*FetchRequest) request()            {}
-func (*FetchSnapshotRequest) request()    {}
+func (*VoteRequest) isRequest()             {}
+func (*BeginQuorumEpochRequest) isRequest() {}
+func (*EndQuorumEpochRequest) isRequest()   {}
+func (*FetchRequest) isRequest()            {}
+func (*FetchSnapshotRequest) isRequest()    {}
 
 // Response is the answer to a Request: *VoteResponse, *BeginQuorumEpochResponse,
 // *EndQuorumEpochResponse, *FetchResponse or *FetchSnapshotResponse.
@@ -115,8 +115,8 @@ type ResponseHeader struct {
 
 func (h *ResponseHeader) header() *ResponseHeader { return h }
 
-// ErrorOf returns the error of a response; nil if it has none.
-func ErrorOf(r Response) *kerr.Error { return r.header().Err }
+// ResponseError returns the error of a response; nil if it has none.
+func ResponseError(r Response) *kerr.Error { return r.header().Err }
 
 // VoteResponse answers a VoteRequest.
 type VoteResponse struct {
@@ -144,8 +144,8 @@ type FetchResponse struct {
 	Snapshot *SnapshotID
 	// Batches describes the fetched records. On a follower, the caller fills it in with
 	// Summarize before passing the response to Step. On a leader it stays empty, and
-	// Answer.Read tells the caller which records to add.
-	Batches []Batch
+	// OutboundResponse.Read tells the caller which records to add.
+	Batches []BatchSummary
 }
 
 // FetchSnapshotResponse answers a FetchSnapshotRequest with some bytes of a snapshot.

@@ -77,7 +77,7 @@ type play struct {
 	log     []entry
 	sent    []sentRequest // That both sides have sent, and that wait.
 	leaders map[int32]int32
-	ticket  Ticket
+	ticket  RequestID
 
 	story   []string
 	counts  map[string]int
@@ -101,7 +101,7 @@ func newPlay(o *oracle, seed uint64) *play {
 		p.log = append(p.log, entry{epoch: epoch})
 		epochs = append(epochs, fmt.Sprint(epoch))
 	}
-	e := Election{Epoch: epoch + r.Int32N(2), LeaderID: -1, Voted: noReplica}
+	e := ElectionState{Epoch: epoch + r.Int32N(2), LeaderID: -1, Voted: noReplica}
 	if other := r.Int32N(p.voters); e.Epoch > 0 && other != p.id {
 		switch r.IntN(4) {
 		case 0:
@@ -125,7 +125,7 @@ func newPlay(o *oracle, seed uint64) *play {
 	var eff Effects
 	cfg := testConfig(int(p.id), int(p.voters))
 	cfg.FirstElectionTimeout = 0 // Apache has none.
-	p.state, eff = New(p.now, p.zero, cfg, Stored{e, logOf(p.log)})
+	p.state, eff = New(p.now, p.zero, cfg, PersistedState{e, logOf(p.log)})
 	p.compare("start", eff, nil, "new %d %d %d %d %d %s", p.id, p.voters, e.Epoch, e.LeaderID, e.Voted.ID, list)
 	return p
 }
@@ -257,7 +257,7 @@ func (p *play) step(after time.Duration, ev Event) oracleReply {
 
 // carryOut does what a step asks for. Every sync ends at once, as it does at Apache's client.
 func (p *play) carryOut(eff Effects, trigger []entry) oracleReply {
-	r := oracleReply{answers: map[Ticket]oracleAnswer{}}
+	r := oracleReply{answers: map[RequestID]oracleAnswer{}}
 	for {
 		if eff.Fatal != nil {
 			p.fail("%v", eff.Fatal)
@@ -277,7 +277,7 @@ func (p *play) carryOut(eff Effects, trigger []entry) oracleReply {
 		}
 		for _, a := range eff.Answer {
 			first := int64(-1)
-			if a.Read != (Range{}) {
+			if a.Read != (OffsetRange{}) {
 				first = a.Read.From
 			}
 			r.answers[a.Ticket] = oracleAnswer{a.Response, first}
@@ -285,7 +285,7 @@ func (p *play) carryOut(eff Effects, trigger []entry) oracleReply {
 		if p.state.syncing < 0 {
 			return r
 		}
-		eff = p.state.Step(p.now, p.zero, Synced{})
+		eff = p.state.Step(p.now, p.zero, LogSynced{})
 	}
 }
 
@@ -302,7 +302,7 @@ func (p *play) next() {
 	case n == 7 && p.state.role == Leader:
 		end := p.state.End()
 		p.log = append(p.log, entry{epoch: p.state.Epoch()})
-		p.compare("append", p.state.Step(p.now, p.zero, Appended{batchesOf(end, p.log[end:])}), nil, "append")
+		p.compare("append", p.state.Step(p.now, p.zero, BatchesAppended{batchesOf(end, p.log[end:])}), nil, "append")
 	default:
 		d := []time.Duration{10, 100, 300, 700, 1000, 1500}[p.rand.IntN(6)] * time.Millisecond
 		for i := 0; i < len(p.sent); {
@@ -312,7 +312,7 @@ func (p *play) next() {
 				continue
 			}
 			p.sent = slices.Delete(p.sent, i, i+1)
-			p.compare("failure", p.state.Step(p.now, p.zero, Answered{ID: s.id, Response: nil}), nil, "response %d fail", s.apache)
+			p.compare("failure", p.state.Step(p.now, p.zero, RequestCompleted{ID: s.id, Response: nil}), nil, "response %d fail", s.apache)
 		}
 		p.now = p.now.Add(d)
 		p.compare("time", p.state.Step(p.now, p.zero, Tick{}), nil, "time %d", d.Milliseconds())
@@ -386,7 +386,7 @@ func (p *play) request() {
 	req := testWire.EncodeRequest(r)
 	req.SetVersion(req.MaxVersion())
 	p.ticket++
-	p.compare(kind, p.state.Step(p.now, p.zero, Received{p.ticket, r}), nil, "request %d %d %d %x", p.ticket, req.Key(), req.MaxVersion(), req.AppendTo(nil))
+	p.compare(kind, p.state.Step(p.now, p.zero, RequestReceived{p.ticket, r}), nil, "request %d %d %d %x", p.ticket, req.Key(), req.MaxVersion(), req.AppendTo(nil))
 	if p.story != nil {
 		p.story[max(0, len(p.story)-2)] += fmt.Sprintf(" %T%+v", r, r)
 	}
@@ -395,7 +395,7 @@ func (p *play) request() {
 // respond draws the response to a request that both sides have sent.
 func (p *play) respond(s sentRequest) {
 	if p.rand.IntN(10) == 0 {
-		p.compare("failure", p.state.Step(p.now, p.zero, Answered{ID: s.id, Response: nil}), nil, "response %d fail", s.apache)
+		p.compare("failure", p.state.Step(p.now, p.zero, RequestCompleted{ID: s.id, Response: nil}), nil, "response %d fail", s.apache)
 		return
 	}
 	h := ResponseHeader{LeaderID: -1, Epoch: epochOf(s.request)}
@@ -458,11 +458,11 @@ func (p *play) respond(s sentRequest) {
 	out := testWire.EncodeResponse(req, resp)
 	if f, ok := out.(*kmsg.FetchResponse); ok {
 		for i, e := range entries {
-			b := batch.NewBuilder(batch.Meta{BaseOffset: s.request.(*FetchRequest).Offset + int64(i), LeaderEpoch: e.epoch, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1})
+			b := batch.NewBuilder(batch.HeaderFields{BaseOffset: s.request.(*FetchRequest).Offset + int64(i), LeaderEpoch: e.epoch, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1})
 			b.Append(1, nil, []byte{1})
 			f.Topics[0].Partitions[0].RecordBatches = append(f.Topics[0].Partitions[0].RecordBatches, b.Build()...)
 		}
 	}
-	p.compare("response", p.state.Step(p.now, p.zero, Answered{ID: s.id, Response: resp}), entries, "response %d %x", s.apache, out.AppendTo(nil))
+	p.compare("response", p.state.Step(p.now, p.zero, RequestCompleted{ID: s.id, Response: resp}), entries, "response %d %x", s.apache, out.AppendTo(nil))
 	p.story[max(0, len(p.story)-2)] += fmt.Sprintf(" from node %d: %T%+v", s.to, resp, resp)
 }

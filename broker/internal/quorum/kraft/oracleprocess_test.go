@@ -74,7 +74,7 @@ type oracleReply struct {
 	epoch, leader, vote int32
 	end, hw             int64
 	sent                []sentRequest
-	answers             map[Ticket]oracleAnswer
+	answers             map[RequestID]oracleAnswer
 	updated             bool
 	err                 string
 }
@@ -101,7 +101,7 @@ func (o *oracle) ask(format string, args ...any) (oracleReply, error) {
 	if _, err := fmt.Fprintf(o.in, format+"\n", args...); err != nil {
 		return oracleReply{}, err
 	}
-	r := oracleReply{answers: map[Ticket]oracleAnswer{}}
+	r := oracleReply{answers: map[RequestID]oracleAnswer{}}
 	for o.out.Scan() {
 		kind, rest, _ := strings.Cut(o.out.Text(), " ")
 		switch kind {
@@ -133,7 +133,7 @@ func (o *oracle) ask(format string, args ...any) (oracleReply, error) {
 			}
 			r.sent = append(r.sent, s)
 		case "answer":
-			var ticket Ticket
+			var ticket RequestID
 			var api int16
 			var content string
 			if _, err := fmt.Sscan(rest, &ticket, &api, &content); err != nil {

@@ -10,9 +10,9 @@ import (
 // maxFetchWait is how long a leader may keep a fetch waiting, as in Kafka.
 const maxFetchWait = 500 * time.Millisecond
 
-// peer tracks the request that was sent to another node. At most one request per node is in
+// peerRequestState tracks the request that was sent to another node. At most one request per node is in
 // flight.
-type peer struct {
+type peerRequestState struct {
 	id      int32
 	request uint64    // The id of the request in flight, or 0.
 	retryAt time.Time // Earliest time for the next request; zero means now.
@@ -20,27 +20,27 @@ type peer struct {
 
 // maySendTo says whether a request may be sent to a node.
 func (s *State) maySendTo(id int32) bool {
-	return !slices.ContainsFunc(s.peers, func(p peer) bool {
+	return !slices.ContainsFunc(s.peers, func(p peerRequestState) bool {
 		return p.id == id && (p.request != 0 || !p.retryAt.IsZero())
 	})
 }
 
-func (st *step) send(to Peer, r Request) {
+func (st *eventHandler) send(to Peer, r Request) {
 	if to.Endpoint == (Endpoint{}) || !st.maySendTo(to.ID) {
 		return
 	}
 	st.lastID++
-	p := peer{id: to.ID, request: st.lastID}
-	if i := slices.IndexFunc(st.peers, func(p peer) bool { return p.id == to.ID }); i >= 0 {
+	p := peerRequestState{id: to.ID, request: st.lastID}
+	if i := slices.IndexFunc(st.peers, func(p peerRequestState) bool { return p.id == to.ID }); i >= 0 {
 		st.peers[i] = p
 	} else {
 		st.peers = append(st.peers, p)
 	}
-	st.eff.Send = append(st.eff.Send, Send{ID: st.lastID, To: to, Request: r})
+	st.eff.Send = append(st.eff.Send, OutboundRequest{ID: st.lastID, To: to, Request: r})
 }
 
 // sendRequests sends the requests that the node's current role requires.
-func (st *step) sendRequests() {
+func (st *eventHandler) sendRequests() {
 	for i := range st.peers {
 		if !st.now.Before(st.peers[i].retryAt) {
 			st.peers[i].retryAt = time.Time{}
@@ -57,16 +57,16 @@ func (st *step) sendRequests() {
 		case !st.maySendTo(st.election.LeaderID):
 			st.fetchFromAnyNode() // There may be another leader by now.
 		case st.follower.snapshot != nil:
-			st.send(st.Leader(), st.fetchSnapshotRequest())
+			st.send(st.Leader(), st.buildFetchSnapshotRequest())
 		default:
-			st.send(st.Leader(), st.fetchRequest())
+			st.send(st.Leader(), st.buildFetchRequest())
 		}
 	case Prospective, Candidate:
-		if !st.votes.lost(st.majority(), len(st.Voters().Voters)) {
+		if !st.votes.isElectionLost(st.majoritySize(), len(st.Voters().Voters)) {
 			st.askForVotes()
 		}
 	case Leader:
-		if st.expired(announceTimer) {
+		if st.isTimerExpired(announceTimer) {
 			st.announceLeadership()
 		}
 	case Resigned:
@@ -81,18 +81,18 @@ func (st *step) sendRequests() {
 
 // sendToOtherVoters calls the request function for each other voter, and sends the result
 // unless it is nil.
-func (st *step) sendToOtherVoters(request func(voter ReplicaKey) Request) {
+func (st *eventHandler) sendToOtherVoters(request func(voter ReplicaKey) Request) {
 	for _, v := range st.Voters().Voters {
 		if sameReplica(&v, st.cfg.Replica) {
 			continue
 		}
-		if r := request(keyOf(&v)); r != nil {
+		if r := request(replicaKeyOf(&v)); r != nil {
 			st.send(Peer{v.ID, st.controllerEndpoint(v.Endpoints)}, r)
 		}
 	}
 }
 
-func (st *step) askForVotes() {
+func (st *eventHandler) askForVotes() {
 	st.sendToOtherVoters(func(voter ReplicaKey) Request {
 		if slices.Contains(st.votes.granted, voter.ID) || slices.Contains(st.votes.refused, voter.ID) {
 			return nil
@@ -106,7 +106,7 @@ func (st *step) askForVotes() {
 
 // announceLeadership sends BeginQuorumEpoch to voters that have not fetched recently. It repeats the
 // request, because a voter may have missed it.
-func (st *step) announceLeadership() {
+func (st *eventHandler) announceLeadership() {
 	again := st.cfg.FetchTimeout / 2
 	others := false
 	st.sendToOtherVoters(func(voter ReplicaKey) Request {
@@ -127,7 +127,7 @@ func (st *step) announceLeadership() {
 }
 
 // fetchFromAnyNode fetches from a node that may know the leader.
-func (st *step) fetchFromAnyNode() {
+func (st *eventHandler) fetchFromAnyNode() {
 	var nodes []Peer
 	for i, at := range st.cfg.Bootstrap {
 		if at != st.ownEndpoint() {
@@ -143,13 +143,13 @@ func (st *step) fetchFromAnyNode() {
 	}
 	nodes = slices.DeleteFunc(nodes, func(p Peer) bool { return !st.maySendTo(p.ID) })
 	if len(nodes) > 0 {
-		st.send(nodes[st.rand.IntN(len(nodes))], st.fetchRequest())
+		st.send(nodes[st.rand.IntN(len(nodes))], st.buildFetchRequest())
 	}
 }
 
 // onRequestCompleted handles the response to a request, unless the request is obsolete.
-func (st *step) onRequestCompleted(ev Answered) {
-	i := slices.IndexFunc(st.peers, func(p peer) bool { return p.request == ev.ID })
+func (st *eventHandler) onRequestCompleted(ev RequestCompleted) {
+	i := slices.IndexFunc(st.peers, func(p peerRequestState) bool { return p.request == ev.ID })
 	if i < 0 {
 		return // The node has changed its role since it sent the request.
 	}
@@ -161,21 +161,21 @@ func (st *step) onRequestCompleted(ev Answered) {
 	if ev.Response != nil && st.handleResponse(id, ev.Response) {
 		return
 	}
-	if i := slices.IndexFunc(st.peers, func(p peer) bool { return p.id == id }); i >= 0 {
+	if i := slices.IndexFunc(st.peers, func(p peerRequestState) bool { return p.id == id }); i >= 0 {
 		st.peers[i].retryAt = st.now.Add(st.cfg.RetryBackoff)
 	}
 }
 
 // handleResponse handles a response and reports whether it was usable. After an unusable
 // response, the next request to that node is delayed briefly.
-func (st *step) handleResponse(from int32, resp Response) bool {
+func (st *eventHandler) handleResponse(from int32, resp Response) bool {
 	h := resp.header()
 	if _, vote := resp.(*VoteResponse); vote && h.Err == kerr.UnsupportedVersion && st.role == Prospective {
 		st.becomeCandidate() // The voter's software does not support pre-votes.
 		return true
 	}
 	role, epoch := st.role, st.election.Epoch
-	st.learnLeader(h.Epoch, h.LeaderID, h.LeaderEndpoint)
+	st.updateKnownLeader(h.Epoch, h.LeaderID, h.LeaderEndpoint)
 	if st.election.Epoch != epoch {
 		return true
 	}

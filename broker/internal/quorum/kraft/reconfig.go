@@ -10,11 +10,11 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// WithVoter returns the record that adds a voter (KIP-853). The caller must append it before
+// BuildAddVoterRecord returns the record that adds a voter (KIP-853). The caller must append it before
 // the next call to Step. The new voter must already replicate the log as an observer, so that
 // the quorum does not have to wait for it. Errors wrap the *kerr.Error that Kafka would
 // return.
-func (s *State) WithVoter(now time.Time, v metadata.VoterNode) (*metadata.Voters, error) {
+func (s *State) BuildAddVoterRecord(now time.Time, v metadata.VoterNode) (*metadata.VotersRecord, error) {
 	if err := s.checkVoterChangeAllowed(); err != nil {
 		return nil, err
 	}
@@ -28,12 +28,12 @@ func (s *State) WithVoter(now time.Time, v metadata.VoterNode) (*metadata.Voters
 		return nil, fmt.Errorf("node %d does not run with this directory id, or has not caught up yet: %w", v.ID, kerr.RequestTimedOut)
 	}
 	v.MaxKRaftVersion = s.Voters().KRaftVersion // The new voter already reads this log, so it supports the version.
-	return &metadata.Voters{Voters: append(slices.Clone(voters), v)}, nil
+	return &metadata.VotersRecord{Voters: append(slices.Clone(voters), v)}, nil
 }
 
-// WithoutVoter is like WithVoter, but removes a voter. A leader that removes itself resigns once
-// the record is committed.
-func (s *State) WithoutVoter(r ReplicaKey) (*metadata.Voters, error) {
+// BuildRemoveVoterRecord is like BuildAddVoterRecord, but removes a voter. A leader that removes
+// itself resigns once the record is committed.
+func (s *State) BuildRemoveVoterRecord(r ReplicaKey) (*metadata.VotersRecord, error) {
 	if err := s.checkVoterChangeAllowed(); err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func (s *State) WithoutVoter(r ReplicaKey) (*metadata.Voters, error) {
 	if len(rest) == len(s.Voters().Voters) || len(rest) == 0 {
 		return nil, fmt.Errorf("node %d with this directory id is no voter, or the only one: %w", r.ID, kerr.VoterNotFound)
 	}
-	return &metadata.Voters{Voters: rest}, nil
+	return &metadata.VotersRecord{Voters: rest}, nil
 }
 
 // checkVoterChangeAllowed allows only one voter change at a time, and only after the leader has committed

@@ -7,23 +7,23 @@ import (
 
 // enterRole changes the role and discards the state of the previous role: timers, in-flight
 // requests and follower progress.
-func (st *step) enterRole(r Role) {
+func (st *eventHandler) enterRole(r Role) {
 	st.role = r
 	st.timers = [timerCount]time.Time{}
 	st.peers = nil // Late responses are ignored.
-	st.votes, st.follower, st.resigned = votes{}, follower{}, resignedState{}
-	st.leader = leader{}
+	st.votes, st.follower, st.resigned = voteCounter{}, followerState{}, resignedState{}
+	st.leader = leaderState{}
 }
 
 // becomeUnattached enters the Unattached role, for an epoch in which the leader or the
 // leader's address is unknown.
-func (st *step) becomeUnattached(epoch, leaderID int32) {
+func (st *eventHandler) becomeUnattached(epoch, leaderID int32) {
 	left := st.timers[electionTimer]
-	if st.role == Prospective && st.votes.lost(st.majority(), len(st.Voters().Voters)) {
+	if st.role == Prospective && st.votes.isElectionLost(st.majoritySize(), len(st.Voters().Voters)) {
 		left = time.Time{}
 	}
 	st.enterRole(Unattached)
-	st.setElection(epoch, leaderID, Endpoint{})
+	st.setEpochAndLeader(epoch, leaderID, Endpoint{})
 	if left.IsZero() {
 		left = st.now.Add(st.electionTimeout())
 	}
@@ -31,14 +31,14 @@ func (st *step) becomeUnattached(epoch, leaderID int32) {
 }
 
 // becomeFollower follows the leader of an epoch, whose endpoint must be known.
-func (st *step) becomeFollower(epoch, leaderID int32, at Endpoint) {
+func (st *eventHandler) becomeFollower(epoch, leaderID int32, at Endpoint) {
 	st.enterRole(Follower)
-	st.setElection(epoch, leaderID, at)
+	st.setEpochAndLeader(epoch, leaderID, at)
 	st.setTimer(fetchTimer, st.cfg.FetchTimeout)
 }
 
-// setElection records the epoch and its leader. A new epoch clears the vote.
-func (st *step) setElection(epoch, leaderID int32, at Endpoint) {
+// setEpochAndLeader records the epoch and its leader. A new epoch clears the vote.
+func (st *eventHandler) setEpochAndLeader(epoch, leaderID int32, at Endpoint) {
 	if epoch != st.election.Epoch {
 		st.election.Voted = noReplica
 	}
@@ -48,7 +48,7 @@ func (st *step) setElection(epoch, leaderID int32, at Endpoint) {
 
 // becomeProspective starts requesting pre-votes. It does not change the epoch, the vote or the
 // known leader.
-func (st *step) becomeProspective() {
+func (st *eventHandler) becomeProspective() {
 	st.enterRole(Prospective)
 	st.setTimer(electionTimer, st.electionTimeout())
 	st.votes.record(st.cfg.Replica.ID, true)
@@ -56,9 +56,9 @@ func (st *step) becomeProspective() {
 }
 
 // becomeCandidate begins an election in the next epoch.
-func (st *step) becomeCandidate() {
+func (st *eventHandler) becomeCandidate() {
 	st.enterRole(Candidate)
-	st.setElection(st.election.Epoch+1, -1, Endpoint{})
+	st.setEpochAndLeader(st.election.Epoch+1, -1, Endpoint{})
 	st.election.Voted, st.election.CatchingUp = st.cfg.Replica, false
 	st.setTimer(electionTimer, st.electionTimeout())
 	st.votes.record(st.cfg.Replica.ID, true)
@@ -67,7 +67,7 @@ func (st *step) becomeCandidate() {
 
 // onPreVoteLost handles a lost pre-vote. The node follows its last known leader again if
 // possible, and otherwise becomes Unattached.
-func (st *step) onPreVoteLost() {
+func (st *eventHandler) onPreVoteLost() {
 	if st.election.LeaderID >= 0 && st.election.LeaderID != st.cfg.Replica.ID && st.leaderEndpoint != (Endpoint{}) {
 		st.becomeFollower(st.election.Epoch, st.election.LeaderID, st.leaderEndpoint)
 		return
@@ -75,9 +75,9 @@ func (st *step) onPreVoteLost() {
 	st.becomeUnattached(st.election.Epoch, st.election.LeaderID)
 }
 
-// learnLeader records the leader and epoch that a message names. It changes nothing if
+// updateKnownLeader records the leader and epoch that a message names. It changes nothing if
 // the message is older than what this node knows.
-func (st *step) learnLeader(epoch, leaderID int32, at Endpoint) {
+func (st *eventHandler) updateKnownLeader(epoch, leaderID int32, at Endpoint) {
 	if leaderID == st.cfg.Replica.ID {
 		leaderID = -1 // Ignore other nodes' claims that this node is the leader.
 	}
@@ -105,8 +105,8 @@ type resignedState struct {
 
 // resign steps down as leader. The node stays in the same epoch, so that no other voter
 // mistakes it for a follower.
-func (st *step) resign() {
-	successors := st.successors()
+func (st *eventHandler) resign() {
+	successors := st.preferredSuccessors()
 	st.enterRole(Resigned)
 	st.resigned.successors = successors
 	st.setTimer(electionTimer, st.electionTimeout())
@@ -114,11 +114,11 @@ func (st *step) resign() {
 
 // onEndEpoch handles an EndQuorumEpoch request, which announces that the leader is stepping
 // down.
-func (st *step) onEndEpoch(r *EndQuorumEpochRequest) ResponseHeader {
+func (st *eventHandler) onEndEpoch(r *EndQuorumEpochRequest) ResponseHeader {
 	if err := st.checkVoterRequest(r.Epoch, r.Leader); err != nil {
 		return st.responseHeader(err)
 	}
-	st.learnLeader(r.Epoch, r.Leader, r.LeaderEndpoint)
+	st.updateKnownLeader(r.Epoch, r.Leader, r.LeaderEndpoint)
 	if st.role == Follower && st.election.LeaderID == r.Leader {
 		st.setTimer(fetchTimer, st.successorElectionDelay(r.Successors))
 	}
@@ -129,7 +129,7 @@ func (st *step) onEndEpoch(r *EndQuorumEpochRequest) ResponseHeader {
 // leader has resigned. The first successor does not wait, each further one twice as
 // long as the one before.
 func (s *State) successorElectionDelay(successors []ReplicaKey) time.Duration {
-	i := slices.IndexFunc(successors, s.isMe)
+	i := slices.IndexFunc(successors, s.isLocalReplica)
 	if i < 0 {
 		i = len(successors)
 	}

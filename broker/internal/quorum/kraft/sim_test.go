@@ -92,14 +92,14 @@ type simNode struct {
 	life     int // Rises with each crash.
 	down     bool
 	state    *State
-	election Election
+	election ElectionState
 	log      []entry
 	oldest   SnapshotID
 	newest   SnapshotID
 	pausedTo time.Time
 	wake     time.Time // When the next Tick is queued.
-	tickets  map[Ticket]func(Response, []entry)
-	ticket   Ticket
+	tickets  map[RequestID]func(Response, []entry)
+	ticket   RequestID
 }
 
 // simEvent is something that happens at a time.
@@ -182,7 +182,7 @@ func (c *simCluster) run(d time.Duration) {
 // start starts a node with what is on its disk.
 func (c *simCluster) start(n *simNode) {
 	n.down = false
-	n.tickets, n.wake = map[Ticket]func(Response, []entry){}, time.Time{}
+	n.tickets, n.wake = map[RequestID]func(Response, []entry){}, time.Time{}
 	if int64(len(n.log)) < n.newest.End {
 		// The log lost its end, but a snapshot has it.
 		n.log, n.oldest = c.committed[:n.newest.End], n.newest
@@ -191,7 +191,7 @@ func (c *simCluster) start(n *simNode) {
 	log.Oldest, log.Newest, log.Start = n.oldest, n.newest, n.oldest.End
 	log.pruneBelowLogStart()
 	var eff Effects
-	n.state, eff = New(c.now, c.rand, testConfig(n.id, c.voters), Stored{n.election, log})
+	n.state, eff = New(c.now, c.rand, testConfig(n.id, c.voters), PersistedState{n.election, log})
 	c.carryOut(n, eff, nil)
 }
 
@@ -211,7 +211,7 @@ func (c *simCluster) carryOut(n *simNode, eff Effects, entries []entry) {
 		return
 	}
 	if eff.Persist {
-		n.election = s.Election()
+		n.election = s.ElectionState()
 	}
 	if eff.Truncate != nil {
 		n.log = n.log[:*eff.Truncate]
@@ -234,14 +234,14 @@ func (c *simCluster) carryOut(n *simNode, eff Effects, entries []entry) {
 		defer c.step(n, SnapshotInstalled{}, nil)
 	}
 	if eff.Sync {
-		c.after(c.upTo(30*time.Millisecond), n, func() { c.step(n, Synced{}, nil) })
+		c.after(c.upTo(30*time.Millisecond), n, func() { c.step(n, LogSynced{}, nil) })
 	}
 	for _, send := range eff.Send {
 		c.send(n, send)
 	}
 	for _, a := range eff.Answer {
 		var read []entry
-		if a.Read != (Range{}) {
+		if a.Read != (OffsetRange{}) {
 			read = n.log[a.Read.From:min(a.Read.To, a.Read.From+1+c.rand.Int64N(4))]
 		}
 		answer := n.tickets[a.Ticket]
@@ -253,7 +253,7 @@ func (c *simCluster) carryOut(n *simNode, eff Effects, entries []entry) {
 		answer(a.Response, read)
 	}
 	c.check(n)
-	if due := s.Due(); !due.IsZero() && (n.wake.IsZero() || due.Before(n.wake)) {
+	if due := s.NextDeadline(); !due.IsZero() && (n.wake.IsZero() || due.Before(n.wake)) {
 		n.wake = due
 		c.after(max(due.Sub(c.now), 0), n, func() {
 			if n.wake.Equal(due) {
@@ -275,7 +275,7 @@ func (c *simCluster) append(n *simNode) {
 }
 
 // send takes a request to another node, and the response back.
-func (c *simCluster) send(n *simNode, s Send) {
+func (c *simCluster) send(n *simNode, s OutboundRequest) {
 	to := c.nodes[s.To.ID]
 	link := c.links[n.id][to.id]
 	answered, life := false, n.life
@@ -287,7 +287,7 @@ func (c *simCluster) send(n *simNode, s Send) {
 		if f, ok := resp.(*FetchResponse); ok && len(entries) > 0 {
 			f.Batches = batchesOf(s.Request.(*FetchRequest).Offset, entries)
 		}
-		c.step(n, Answered{ID: s.ID, Response: resp}, entries)
+		c.step(n, RequestCompleted{ID: s.ID, Response: resp}, entries)
 	}
 	c.after(2*time.Second, n, func() { answer(nil, nil) })
 	copies := 1
@@ -329,7 +329,7 @@ func (c *simCluster) receive(n *simNode, r Request, answer func(Response, []entr
 		}
 		answer(resp, entries)
 	}
-	c.step(n, Received{n.ticket, r}, nil)
+	c.step(n, RequestReceived{n.ticket, r}, nil)
 }
 
 // check compares a node with what is known to be committed.
@@ -387,7 +387,7 @@ func (c *simCluster) chaos(d time.Duration) {
 			c.snapshot(n)
 		case 5:
 			if c.leads(n) && c.rand.IntN(4) == 0 {
-				c.step(n, Resign{n.state.Epoch()}, nil)
+				c.step(n, ResignRequested{n.state.Epoch()}, nil)
 			}
 		default:
 			c.write()
@@ -406,7 +406,7 @@ func (c *simCluster) write() {
 			c.append(n)
 			c.stats.Appended++
 		}
-		c.step(n, Appended{batchesOf(end, n.log[end:])}, nil)
+		c.step(n, BatchesAppended{batchesOf(end, n.log[end:])}, nil)
 	}
 }
 

@@ -48,17 +48,17 @@ type Config struct {
 	RetryBackoff time.Duration
 }
 
-// Stored is the state that a node finds on its disk at startup. A power failure can leave a
+// PersistedState is the state that a node finds on its disk at startup. A power failure can leave a
 // log that ends before the newest snapshot. In that case the caller must first empty the log
 // and restart it at the snapshot's end offset.
-type Stored struct {
-	Election Election
-	Log      Log
+type PersistedState struct {
+	Election ElectionState
+	Log      LogSummary
 }
 
-// Election is the election state that must survive a crash: the newest epoch that the node
+// ElectionState is the election state that must survive a crash: the newest epoch that the node
 // knows, and the node's vote in that epoch. It is stored in the file quorum-state.
-type Election struct {
+type ElectionState struct {
 	Epoch    int32
 	LeaderID int32      // -1: unknown.
 	Voted    ReplicaKey // ID -1: no vote.
@@ -69,8 +69,8 @@ type Election struct {
 	CatchingUp bool
 }
 
-// NoElection is the Election of a node that has no file quorum-state.
-var NoElection = Election{LeaderID: -1, Voted: noReplica}
+// NoElection is the ElectionState of a node that has no file quorum-state.
+var NoElection = ElectionState{LeaderID: -1, Voted: noReplica}
 
 // Role is the Raft role of a node in the quorum.
 type Role int8
@@ -107,11 +107,11 @@ type State struct {
 	cfg Config
 
 	role           Role
-	election       Election
+	election       ElectionState
 	leaderEndpoint Endpoint // Address of election.LeaderID; zero if unknown.
 	stopping       bool
 
-	log Log
+	log LogSummary
 	// syncing is the offset up to which the sync in progress covers the log; -1 if
 	// there is none.
 	syncing int64
@@ -120,25 +120,25 @@ type State struct {
 	hw int64
 
 	timers [timerCount]time.Time // Zero: not set.
-	peers  []peer
+	peers  []peerRequestState
 	lastID uint64 // ID of the most recent request.
 	// waiting holds the fetch requests of other nodes that are delayed until there is
 	// something new to return.
-	waiting []waitingFetch
+	waiting []delayedFetch
 
-	votes    votes         // Used in the Prospective and Candidate roles.
-	follower follower      // Used in the Follower role.
-	leader   leader        // Used in the Leader role.
+	votes    voteCounter   // Used in the Prospective and Candidate roles.
+	follower followerState // Used in the Follower role.
+	leader   leaderState   // Used in the Leader role.
 	resigned resignedState // Used in the Resigned role.
 }
 
-// timer identifies one of the deadlines in State.timers.
-type timer int
+// timerKind identifies one of the deadlines in State.timers.
+type timerKind int
 
 const (
 	// electionTimer limits how long an election lasts, or how long the node waits before it
 	// starts an election.
-	electionTimer timer = iota
+	electionTimer timerKind = iota
 	// fetchTimer starts an election if the leader does not answer.
 	fetchTimer
 	// quorumTimer makes the leader resign if too few voters fetch from it.
@@ -150,9 +150,9 @@ const (
 	timerCount
 )
 
-// step is the context of one call of State.Step: the state, the current time, a random source
+// eventHandler is the context of one call of State.Step: the state, the current time, a random source
 // and the effects collected so far.
-type step struct {
+type eventHandler struct {
 	*State
 	now  time.Time
 	rand *rand.Rand
@@ -161,20 +161,20 @@ type step struct {
 
 // New returns the State of a starting node and the initial effects that the caller must carry
 // out. A node that is the only voter becomes leader immediately.
-func New(now time.Time, rnd *rand.Rand, cfg Config, stored Stored) (*State, Effects) {
+func New(now time.Time, rnd *rand.Rand, cfg Config, stored PersistedState) (*State, Effects) {
 	s := &State{cfg: cfg, election: stored.Election, log: stored.Log, syncing: -1, hw: -1}
-	st := &step{State: s, now: now, rand: rnd}
+	st := &eventHandler{State: s, now: now, rand: rnd}
 	before := *s
 	st.chooseInitialRole()
-	st.finish(&before)
+	st.runPostEventActions(&before)
 	return s, st.eff
 }
 
 // chooseInitialRole chooses the node's initial role from its stored state.
-func (st *step) chooseInitialRole() {
+func (st *eventHandler) chooseInitialRole() {
 	if last := st.log.lastEpoch(); last > st.election.Epoch {
 		// The file quorum-state is older than the log: it was lost, or restored.
-		st.election = Election{Epoch: last, LeaderID: -1, Voted: noReplica, CatchingUp: st.election.CatchingUp}
+		st.election = ElectionState{Epoch: last, LeaderID: -1, Voted: noReplica, CatchingUp: st.election.CatchingUp}
 	}
 	switch {
 	case st.election.LeaderID == st.cfg.Replica.ID:
@@ -199,7 +199,7 @@ func (st *step) chooseInitialRole() {
 
 // Step processes one event and returns the effects that the caller must carry out.
 func (s *State) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
-	st := &step{State: s, now: now, rand: rnd}
+	st := &eventHandler{State: s, now: now, rand: rnd}
 	before := *s
 	if s.follower.installing != nil {
 		if _, ok := ev.(SnapshotInstalled); !ok {
@@ -208,24 +208,24 @@ func (s *State) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 	}
 	switch ev := ev.(type) {
 	case Tick:
-	case Received:
+	case RequestReceived:
 		st.onRequest(ev)
-	case Answered:
+	case RequestCompleted:
 		st.onRequestCompleted(ev)
-	case Appended:
-		st.onAppended(ev)
-	case Synced:
-		st.onSynced()
+	case BatchesAppended:
+		st.onBatchesAppended(ev)
+	case LogSynced:
+		st.onLogSynced()
 	case SnapshotTaken:
 		s.log.Start, s.log.Newest, s.log.Oldest = ev.Oldest.End, ev.Newest, ev.Oldest
 		s.log.pruneBelowLogStart()
 	case SnapshotInstalled:
 		st.onSnapshotInstalled(ev)
-	case Resign:
+	case ResignRequested:
 		if s.role == Leader && s.election.Epoch == ev.Epoch {
 			st.resign()
 		}
-	case Stop:
+	case StopRequested:
 		s.stopping = true
 		if s.role == Leader {
 			st.resign()
@@ -233,19 +233,19 @@ func (s *State) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 	default:
 		panic(fmt.Sprintf("BUG: metadata quorum stepped with an unknown event %T", ev))
 	}
-	st.finish(&before)
+	st.runPostEventActions(&before)
 	return st.eff
 }
 
-// finish runs after each event. It handles expired timers, sends the requests that are due,
+// runPostEventActions runs after each event. It handles expired timers, sends the requests that are due,
 // and compares the state with the state before the event.
-func (st *step) finish(before *State) {
+func (st *eventHandler) runPostEventActions(before *State) {
 	if st.follower.installing == nil && st.eff.Fatal == nil {
 		for st.handleTimeouts() {
 		}
 		st.sendRequests()
 	}
-	if st.syncing < 0 && st.log.Flushed < st.log.End && st.mustSync() {
+	if st.syncing < 0 && st.log.Flushed < st.log.End && st.requiresLogSync() {
 		st.syncing = st.log.End
 		st.eff.Sync = true
 	}
@@ -259,7 +259,7 @@ func (st *step) finish(before *State) {
 
 // handleTimeouts changes the role if an expired timer requires it, and reports whether the
 // role changed.
-func (st *step) handleTimeouts() bool {
+func (st *eventHandler) handleTimeouts() bool {
 	if st.stopping && st.role != Leader {
 		st.timers = [timerCount]time.Time{}
 		return false // A node that is shutting down must not be elected.
@@ -271,8 +271,8 @@ func (st *step) handleTimeouts() bool {
 	if !st.mayRunForLeader() && (st.role == Unattached || st.role == Follower) {
 		// Keep the timers running, because the node may become eligible for election at any
 		// time.
-		for _, t := range []timer{electionTimer, fetchTimer} {
-			if st.expired(t) {
+		for _, t := range []timerKind{electionTimer, fetchTimer} {
+			if st.isTimerExpired(t) {
 				st.setTimer(t, st.cfg.FetchTimeout)
 			}
 		}
@@ -280,32 +280,32 @@ func (st *step) handleTimeouts() bool {
 	}
 	switch st.role {
 	case Unattached:
-		if st.expired(electionTimer) {
+		if st.isTimerExpired(electionTimer) {
 			st.becomeProspective()
 			return true
 		}
 	case Prospective:
-		if st.expired(electionTimer) {
+		if st.isTimerExpired(electionTimer) {
 			st.onPreVoteLost()
 			return true
 		}
 	case Candidate:
-		if st.expired(electionTimer) {
+		if st.isTimerExpired(electionTimer) {
 			st.becomeProspective()
 			return true
 		}
 	case Follower:
-		if st.expired(fetchTimer) {
+		if st.isTimerExpired(fetchTimer) {
 			st.becomeProspective()
 			return true
 		}
 	case Leader:
-		if st.expired(quorumTimer) || st.isLeaderRemovedFromVoters() {
+		if st.isTimerExpired(quorumTimer) || st.isLeaderRemovedFromVoters() {
 			st.resign()
 			return true
 		}
 	case Resigned:
-		if st.expired(electionTimer) {
+		if st.isTimerExpired(electionTimer) {
 			// Move to the next epoch, in which no voter regards this node as the leader.
 			st.becomeUnattached(st.election.Epoch+1, -1)
 			// Wait, so that other voters can start an election first. Otherwise this node
@@ -319,7 +319,7 @@ func (st *step) handleTimeouts() bool {
 }
 
 // onRequest handles a request from another node. The response is either immediate or delayed.
-func (st *step) onRequest(ev Received) {
+func (st *eventHandler) onRequest(ev RequestReceived) {
 	var resp Response
 	switch r := ev.Request.(type) {
 	case *VoteRequest:
@@ -336,7 +336,7 @@ func (st *step) onRequest(ev Received) {
 	default:
 		panic(fmt.Sprintf("BUG: metadata quorum got an unknown request %T", r))
 	}
-	st.eff.Answer = append(st.eff.Answer, Answer{Ticket: ev.Ticket, Response: resp})
+	st.eff.Answer = append(st.eff.Answer, OutboundResponse{Ticket: ev.Ticket, Response: resp})
 }
 
 // responseHeader builds a response header from err and the current leader and epoch.
@@ -344,30 +344,30 @@ func (s *State) responseHeader(err *kerr.Error) ResponseHeader {
 	return ResponseHeader{Err: err, LeaderID: s.election.LeaderID, Epoch: s.election.Epoch, LeaderEndpoint: s.leaderEndpoint}
 }
 
-// onSynced records that a log sync has finished, so that the next sync may start.
-func (st *step) onSynced() {
+// onLogSynced records that a log sync has finished, so that the next sync may start.
+func (st *eventHandler) onLogSynced() {
 	if st.syncing < 0 {
 		panic("BUG: the metadata log was synced without being asked")
 	}
 	st.log.Flushed = max(st.log.Flushed, st.syncing)
 	st.syncing = -1
 	st.updateHighWatermark()
-	st.checkCaughtUp()
+	st.allowVotingIfCaughtUp()
 }
 
-// mustSync reports whether this node's log must survive a power failure. Observers that never
+// requiresLogSync reports whether this node's log must survive a power failure. Observers that never
 // become voters need not sync, because they can fetch the log again.
-func (s *State) mustSync() bool { return s.cfg.Controller || s.isVoter() }
+func (s *State) requiresLogSync() bool { return s.cfg.Controller || s.isVoter() }
 
-func (st *step) setTimer(t timer, after time.Duration) { st.timers[t] = st.now.Add(after) }
+func (st *eventHandler) setTimer(t timerKind, after time.Duration) { st.timers[t] = st.now.Add(after) }
 
-func (st *step) expired(t timer) bool {
+func (st *eventHandler) isTimerExpired(t timerKind) bool {
 	return !st.timers[t].IsZero() && !st.now.Before(st.timers[t])
 }
 
 // electionTimeout returns a new random timeout for each election, so that two candidates do
 // not split the vote repeatedly.
-func (st *step) electionTimeout() time.Duration {
+func (st *eventHandler) electionTimeout() time.Duration {
 	t := st.cfg.ElectionTimeout
 	if first := st.cfg.FirstElectionTimeout; first > 0 && st.log.End == 0 && st.election.Epoch <= 1 {
 		// The short timeout cannot disturb a running quorum, because the voters of such a
@@ -379,9 +379,9 @@ func (st *step) electionTimeout() time.Duration {
 	return t + time.Duration(st.rand.Int64N(int64(t)))
 }
 
-// Due returns the next deadline, by which the caller must pass a Tick event to Step. It
+// NextDeadline returns the next deadline, by which the caller must pass a Tick event to Step. It
 // returns zero if there is no deadline.
-func (s *State) Due() time.Time {
+func (s *State) NextDeadline() time.Time {
 	var due time.Time
 	earlier := func(t time.Time) {
 		if !t.IsZero() && (due.IsZero() || t.Before(due)) {
@@ -408,8 +408,8 @@ func (s *State) Role() Role { return s.role }
 // Epoch is the newest epoch that this node knows.
 func (s *State) Epoch() int32 { return s.election.Epoch }
 
-// Election returns the election state that the caller must store when Effects.Persist is set.
-func (s *State) Election() Election { return s.election }
+// ElectionState returns the election state that the caller must store when Effects.Persist is set.
+func (s *State) ElectionState() ElectionState { return s.election }
 
 // Leader returns the leader of the current epoch. The ID is -1 if the leader is unknown. The
 // Endpoint is zero if the leader's address is unknown.
@@ -422,9 +422,9 @@ func (s *State) End() int64 { return s.log.End }
 // if not yet known. The value never decreases.
 func (s *State) HighWatermark() int64 { return s.hw }
 
-// Stopped reports whether the node can finish its shutdown after Stop: it is not a voter, it
+// CanFinishShutdown reports whether the node can finish its shutdown after StopRequested: it is not a voter, it
 // is the only voter, or another node is the leader.
-func (s *State) Stopped() bool {
+func (s *State) CanFinishShutdown() bool {
 	return s.stopping && (!s.isVoter() || s.isOnlyVoter() ||
 		s.election.LeaderID >= 0 && s.election.LeaderID != s.cfg.Replica.ID)
 }

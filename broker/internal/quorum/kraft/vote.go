@@ -7,11 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// votes lists the voters that have granted or refused their vote to a Prospective or
+// voteCounter lists the voters that have granted or refused their vote to a Prospective or
 // Candidate.
-type votes struct{ granted, refused []int32 }
+type voteCounter struct{ granted, refused []int32 }
 
-func (v *votes) record(id int32, granted bool) {
+func (v *voteCounter) record(id int32, granted bool) {
 	if slices.Contains(v.granted, id) || slices.Contains(v.refused, id) {
 		return
 	}
@@ -22,13 +22,15 @@ func (v *votes) record(id int32, granted bool) {
 	}
 }
 
-// lost reports whether so many voters have refused that a majority is no longer possible.
-func (v *votes) lost(majority, voters int) bool { return voters-len(v.refused) < majority }
+// isElectionLost reports whether so many voters have refused that a majority is no longer possible.
+func (v *voteCounter) isElectionLost(majority, voters int) bool {
+	return voters-len(v.refused) < majority
+}
 
 // countVotes turns a Prospective into a Candidate, or a Candidate into the Leader, if a
 // majority has voted for it.
-func (st *step) countVotes() {
-	if len(st.votes.granted) < st.majority() {
+func (st *eventHandler) countVotes() {
+	if len(st.votes.granted) < st.majoritySize() {
 		return
 	}
 	if st.role == Prospective {
@@ -39,7 +41,7 @@ func (st *step) countVotes() {
 }
 
 // onVoteRequest handles another node's Vote request and grants or refuses the vote.
-func (st *step) onVoteRequest(r *VoteRequest) *VoteResponse {
+func (st *eventHandler) onVoteRequest(r *VoteRequest) *VoteResponse {
 	refuse := func(err *kerr.Error) *VoteResponse { return &VoteResponse{ResponseHeader: st.responseHeader(err)} }
 
 	// A candidate has only just started its epoch, so its log cannot contain a record from
@@ -57,10 +59,10 @@ func (st *step) onVoteRequest(r *VoteRequest) *VoteResponse {
 	if r.Epoch > st.election.Epoch {
 		st.becomeUnattached(r.Epoch, -1)
 	}
-	if !st.isMe(r.Voter) {
+	if !st.isLocalReplica(r.Voter) {
 		return refuse(kerr.InvalidVoterKey)
 	}
-	granted := st.wouldVote(r)
+	granted := st.canGrantVote(r)
 	if granted && !r.PreVote && st.election.Voted.ID < 0 {
 		st.election.Voted, st.election.CatchingUp = r.Candidate, false
 		if st.role == Prospective {
@@ -72,8 +74,8 @@ func (st *step) onVoteRequest(r *VoteRequest) *VoteResponse {
 	return &VoteResponse{ResponseHeader: st.responseHeader(nil), Granted: granted}
 }
 
-// wouldVote says whether a candidate gets this node's vote in the current epoch.
-func (s *State) wouldVote(r *VoteRequest) bool {
+// canGrantVote says whether a candidate gets this node's vote in the current epoch.
+func (s *State) canGrantVote(r *VoteRequest) bool {
 	upToDate := cmp.Or(cmp.Compare(r.LastEpoch, s.log.lastEpoch()), cmp.Compare(r.End, s.log.End)) >= 0
 	if s.election.CatchingUp && (r.End > 0 || s.cfg.OthersHaveLog) {
 		return false
@@ -100,20 +102,20 @@ func (s *State) mayRunForLeader() bool {
 }
 
 // restartPreVote restarts the pre-vote, as Kafka does after voting for another node.
-func (st *step) restartPreVote() {
-	st.votes = votes{}
+func (st *eventHandler) restartPreVote() {
+	st.votes = voteCounter{}
 	st.votes.record(st.cfg.Replica.ID, true)
 }
 
 // onVoteResponse handles the response to a Vote request and counts the vote.
-func (st *step) onVoteResponse(from int32, r *VoteResponse) {
+func (st *eventHandler) onVoteResponse(from int32, r *VoteResponse) {
 	if st.role != Prospective && st.role != Candidate {
 		return
 	}
 	st.votes.record(from, r.Granted)
 	if r.Granted {
 		st.countVotes()
-	} else if st.role == Prospective && st.votes.lost(st.majority(), len(st.Voters().Voters)) {
+	} else if st.role == Prospective && st.votes.isElectionLost(st.majoritySize(), len(st.Voters().Voters)) {
 		st.onPreVoteLost()
 	}
 	// A candidate that has lost waits until its election timeout expires.
@@ -130,8 +132,8 @@ func (s *State) checkVoterRequest(epoch, sender int32) *kerr.Error {
 	return nil
 }
 
-// isMe reports whether r, the receiver named in a request, is this node. Old request versions
+// isLocalReplica reports whether r, the receiver named in a request, is this node. Old request versions
 // name no receiver and always match.
-func (s *State) isMe(r ReplicaKey) bool {
+func (s *State) isLocalReplica(r ReplicaKey) bool {
 	return r.ID < 0 || r.ID == s.cfg.Replica.ID && (r.DirectoryID == [16]byte{} || r.DirectoryID == s.cfg.Replica.DirectoryID)
 }

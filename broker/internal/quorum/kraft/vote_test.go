@@ -13,37 +13,37 @@ func TestVotes(t *testing.T) {
 		log[i].epoch = 3
 	}
 	fetched := func(s *State) {
-		s.Step(epoch0, testRand(), Answered{ID: s.peers[0].request, Response: &FetchResponse{
+		s.Step(epoch0, testRand(), RequestCompleted{ID: s.peers[0].request, Response: &FetchResponse{
 			ResponseHeader: ResponseHeader{LeaderID: 0, Epoch: 4, LeaderEndpoint: Endpoint{"node0", 9093}}, HighWatermark: 5,
 		}})
 	}
 	timeout := func(s *State) { s.Step(epoch0.Add(10*time.Second), testRand(), Tick{}) }
 	same := func(*State) {}
 	for name, c := range map[string]struct {
-		election      Election // When node 2 starts.
+		election      ElectionState // When node 2 starts.
 		prepare       func(*State)
 		role          Role
 		preVote, vote bool // Whether a candidate gets them whose log is as long.
 	}{
-		"no vote yet":                      {Election{4, -1, noReplica, false}, same, Unattached, true, true},
-		"a vote for the candidate":         {Election{4, -1, testKey(1), false}, same, Unattached, true, true},
-		"a vote for another node":          {Election{4, -1, testKey(0), false}, same, Unattached, true, false},
-		"a leader that never answered":     {Election{4, 0, noReplica, false}, same, Follower, true, false},
-		"a leader that answered":           {Election{4, 0, noReplica, false}, fetched, Follower, false, false},
-		"no leader for a while":            {Election{4, -1, noReplica, false}, timeout, Prospective, true, true},
-		"a leader that was lost":           {Election{4, 0, noReplica, false}, timeout, Prospective, true, false},
-		"this node has led, and restarted": {Election{4, 2, testKey(2), false}, same, Resigned, true, false},
-		"this node stood, and restarted":   {Election{4, -1, testKey(2), false}, same, Unattached, true, false},
+		"no vote yet":                      {ElectionState{4, -1, noReplica, false}, same, Unattached, true, true},
+		"a vote for the candidate":         {ElectionState{4, -1, testKey(1), false}, same, Unattached, true, true},
+		"a vote for another node":          {ElectionState{4, -1, testKey(0), false}, same, Unattached, true, false},
+		"a leader that never answered":     {ElectionState{4, 0, noReplica, false}, same, Follower, true, false},
+		"a leader that answered":           {ElectionState{4, 0, noReplica, false}, fetched, Follower, false, false},
+		"no leader for a while":            {ElectionState{4, -1, noReplica, false}, timeout, Prospective, true, true},
+		"a leader that was lost":           {ElectionState{4, 0, noReplica, false}, timeout, Prospective, true, false},
+		"this node has led, and restarted": {ElectionState{4, 2, testKey(2), false}, same, Resigned, true, false},
+		"this node stood, and restarted":   {ElectionState{4, -1, testKey(2), false}, same, Unattached, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, preVote := range []bool{true, false} {
 				for end, upToDate := range map[int64]bool{4: false, 5: true, 6: true} {
-					s, _ := New(epoch0, testRand(), testConfig(2, 3), Stored{c.election, logOf(log)})
+					s, _ := New(epoch0, testRand(), testConfig(2, 3), PersistedState{c.election, logOf(log)})
 					c.prepare(s)
 					if s.role != c.role {
 						t.Fatalf("node 2 is %v, want %v", s.role, c.role)
 					}
-					eff := s.Step(epoch0.Add(10*time.Second), testRand(), Received{1, &VoteRequest{
+					eff := s.Step(epoch0.Add(10*time.Second), testRand(), RequestReceived{1, &VoteRequest{
 						Candidate: testKey(1), Voter: testKey(2), Epoch: 4, PreVote: preVote, LastEpoch: 3, End: end,
 					}})
 					want := c.vote && (upToDate || c.election.Voted == testKey(1))

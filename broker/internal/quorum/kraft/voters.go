@@ -32,7 +32,7 @@ func sameReplica(v *metadata.VoterNode, r ReplicaKey) bool {
 	return v.ID == r.ID && (v.DirectoryID == [16]byte{} || v.DirectoryID == r.DirectoryID)
 }
 
-func keyOf(v *metadata.VoterNode) ReplicaKey { return ReplicaKey{v.ID, v.DirectoryID} }
+func replicaKeyOf(v *metadata.VoterNode) ReplicaKey { return ReplicaKey{v.ID, v.DirectoryID} }
 
 // find returns the voter that is the given replica; nil if there is none.
 func (v VoterSet) find(r ReplicaKey) *metadata.VoterNode {
@@ -50,8 +50,8 @@ func (s *State) isVoter() bool { return s.Voters().find(s.cfg.Replica) != nil }
 // isOnlyVoter says whether this node is the whole quorum.
 func (s *State) isOnlyVoter() bool { return len(s.Voters().Voters) == 1 && s.isVoter() }
 
-// majority returns the number of voters that form a majority.
-func (s *State) majority() int { return len(s.Voters().Voters)/2 + 1 }
+// majoritySize returns the number of voters that form a majority.
+func (s *State) majoritySize() int { return len(s.Voters().Voters)/2 + 1 }
 
 // endpointOf returns the address of the voter with the given node id; zero if unknown.
 func (s *State) endpointOf(id int32) Endpoint {
@@ -82,7 +82,7 @@ const maxKRaftVersion = 1
 // voterRecordsForNewLeader returns the control records with which a new leader writes the voter set
 // into the log. They are needed if the voter set exists only in the snapshot written when the
 // storage was formatted, or if this node's own listeners have changed.
-func (s *State) voterRecordsForNewLeader() []metadata.Control {
+func (s *State) voterRecordsForNewLeader() []metadata.ControlRecord {
 	set := s.Voters()
 	if set.KRaftVersion < 1 {
 		return nil
@@ -103,5 +103,5 @@ func (s *State) voterRecordsForNewLeader() []metadata.Control {
 	}
 	voters := slices.Clone(set.Voters)
 	voters[i] = own
-	return []metadata.Control{&metadata.KRaftVersion{KRaftVersion: set.KRaftVersion}, &metadata.Voters{Voters: voters}}
+	return []metadata.ControlRecord{&metadata.KRaftVersionRecord{KRaftVersion: set.KRaftVersion}, &metadata.VotersRecord{Voters: voters}}
 }

@@ -18,23 +18,23 @@ var MetadataTopicID = [16]byte{15: 1}
 // MaxFetchBytes is how much a node asks for in one fetch, as in Kafka.
 const MaxFetchBytes = 8 << 20
 
-// Wire converts between this package's messages and Kafka protocol messages. It is safe for
+// MessageCodec converts between this package's messages and Kafka protocol messages. It is safe for
 // concurrent use.
-type Wire struct {
+type MessageCodec struct {
 	ClusterID string
 	// Listener is the name of the listener by which the controllers are reached.
 	Listener string
 }
 
-// MalformedError says why a message cannot be used.
-type MalformedError struct{ Reason string }
+// MalformedMessageError says why a message cannot be used.
+type MalformedMessageError struct{ Reason string }
 
-func (e *MalformedError) Error() string {
+func (e *MalformedMessageError) Error() string {
 	return "unusable message about the metadata quorum: " + e.Reason
 }
 
 // EncodeRequest converts r to a Kafka protocol request. The caller sets the request version.
-func (w Wire) EncodeRequest(r Request) kmsg.Request {
+func (w MessageCodec) EncodeRequest(r Request) kmsg.Request {
 	cluster := &w.ClusterID
 	switch r := r.(type) {
 	case *VoteRequest:
@@ -94,7 +94,7 @@ func (w Wire) EncodeRequest(r Request) kmsg.Request {
 
 // DecodeRequest decodes a request from another node. If the request is not meant for this
 // quorum, r is nil and refusal is the error response to send.
-func (w Wire) DecodeRequest(req kmsg.Request) (r Request, refusal kmsg.Response) {
+func (w MessageCodec) DecodeRequest(req kmsg.Request) (r Request, refusal kmsg.Response) {
 	switch req := req.(type) {
 	case *kmsg.VoteRequest:
 		if code := w.checkClusterAndTopic(req.ClusterID, len(req.Topics) == 1 && req.Topics[0].Topic == MetadataTopic && len(req.Topics[0].Partitions) == 1); code != 0 {
@@ -160,7 +160,7 @@ func (w Wire) DecodeRequest(req kmsg.Request) (r Request, refusal kmsg.Response)
 	panic(fmt.Sprintf("BUG: %T is no request of the metadata quorum", req))
 }
 
-func (w Wire) decodeFetchRequest(req *kmsg.FetchRequest) (r Request, refusal kmsg.Response) {
+func (w MessageCodec) decodeFetchRequest(req *kmsg.FetchRequest) (r Request, refusal kmsg.Response) {
 	ok := len(req.Topics) == 1 && len(req.Topics[0].Partitions) == 1 &&
 		(req.Version >= 13 && req.Topics[0].TopicID == MetadataTopicID || req.Version < 13 && req.Topics[0].Topic == MetadataTopic)
 	if code := w.checkClusterAndTopic(req.ClusterID, ok); code != 0 {
@@ -180,7 +180,7 @@ func (w Wire) decodeFetchRequest(req *kmsg.FetchRequest) (r Request, refusal kms
 }
 
 // checkClusterAndTopic returns the error code for a request of another cluster or about another log.
-func (w Wire) checkClusterAndTopic(clusterID *string, isMetadata bool) int16 {
+func (w MessageCodec) checkClusterAndTopic(clusterID *string, isMetadata bool) int16 {
 	switch {
 	case clusterID != nil && *clusterID != w.ClusterID:
 		return kerr.InconsistentClusterID.Code
@@ -192,7 +192,7 @@ func (w Wire) checkClusterAndTopic(clusterID *string, isMetadata bool) int16 {
 
 // EncodeResponse converts r to the Kafka protocol response for req. The caller must add the
 // records to a FetchResponse, and the snapshot bytes and size to a FetchSnapshotResponse.
-func (w Wire) EncodeResponse(req kmsg.Request, r Response) kmsg.Response {
+func (w MessageCodec) EncodeResponse(req kmsg.Request, r Response) kmsg.Response {
 	h := r.header()
 	code := int16(0)
 	if h.Err != nil {
@@ -260,11 +260,11 @@ func (w Wire) EncodeResponse(req kmsg.Request, r Response) kmsg.Response {
 
 // errNoPartition means that a successful response does not contain exactly the one requested
 // partition.
-var errNoPartition error = &MalformedError{"it is not about " + MetadataTopic + "-0"}
+var errNoPartition error = &MalformedMessageError{"it is not about " + MetadataTopic + "-0"}
 
 // DecodeResponse decodes a response from another node. For a FetchResponse, the caller must
 // parse the records and set Batches.
-func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
+func (w MessageCodec) DecodeResponse(resp kmsg.Response) (Response, error) {
 	switch resp := resp.(type) {
 	case *kmsg.VoteResponse:
 		if resp.ErrorCode != 0 {
@@ -274,7 +274,7 @@ func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
 			return nil, errNoPartition
 		}
 		p := resp.Topics[0].Partitions[0]
-		h := headerOf(p.ErrorCode, p.LeaderID, p.LeaderEpoch)
+		h := newResponseHeader(p.ErrorCode, p.LeaderID, p.LeaderEpoch)
 		for _, e := range resp.NodeEndpoints {
 			h.setEndpointIfLeader(e.NodeID, e.Host, int32(e.Port))
 		}
@@ -287,7 +287,7 @@ func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
 			return nil, errNoPartition
 		}
 		p := resp.Topics[0].Partitions[0]
-		h := headerOf(p.ErrorCode, p.LeaderID, p.LeaderEpoch)
+		h := newResponseHeader(p.ErrorCode, p.LeaderID, p.LeaderEpoch)
 		for _, e := range resp.NodeEndpoints {
 			h.setEndpointIfLeader(e.NodeID, e.Host, int32(e.Port))
 		}
@@ -300,7 +300,7 @@ func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
 			return nil, errNoPartition
 		}
 		p := resp.Topics[0].Partitions[0]
-		h := headerOf(p.ErrorCode, p.LeaderID, p.LeaderEpoch)
+		h := newResponseHeader(p.ErrorCode, p.LeaderID, p.LeaderEpoch)
 		for _, e := range resp.NodeEndpoints {
 			h.setEndpointIfLeader(e.NodeID, e.Host, int32(e.Port))
 		}
@@ -315,7 +315,7 @@ func (w Wire) DecodeResponse(resp kmsg.Response) (Response, error) {
 			return nil, errNoPartition
 		}
 		p := &resp.Topics[0].Partitions[0]
-		h := headerOf(p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch)
+		h := newResponseHeader(p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch)
 		for _, e := range resp.NodeEndpoints {
 			h.setEndpointIfLeader(e.NodeID, e.Host, int32(e.Port))
 		}
@@ -335,20 +335,20 @@ func decodeFetchResponse(resp *kmsg.FetchResponse) (Response, error) {
 		return nil, errNoPartition
 	}
 	p := &resp.Topics[0].Partitions[0]
-	h := headerOf(p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch)
+	h := newResponseHeader(p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch)
 	for _, b := range resp.Brokers {
 		h.setEndpointIfLeader(b.NodeID, b.Host, b.Port)
 	}
 	out := &FetchResponse{ResponseHeader: h, HighWatermark: p.HighWatermark, LogStart: p.LogStartOffset}
 	if d := p.DivergingEpoch; d.Epoch >= 0 {
 		if d.EndOffset < 0 {
-			return nil, &MalformedError{fmt.Sprintf("the logs diverge in epoch %d at offset %d", d.Epoch, d.EndOffset)}
+			return nil, &MalformedMessageError{fmt.Sprintf("the logs diverge in epoch %d at offset %d", d.Epoch, d.EndOffset)}
 		}
 		out.Diverging = &EpochEnd{d.Epoch, d.EndOffset}
 	}
 	if s := p.SnapshotID; s.Epoch >= 0 || s.EndOffset >= 0 {
 		if s.Epoch < 0 || s.EndOffset <= 0 {
-			return nil, &MalformedError{fmt.Sprintf("there is no snapshot with epoch %d and end offset %d", s.Epoch, s.EndOffset)}
+			return nil, &MalformedMessageError{fmt.Sprintf("there is no snapshot with epoch %d and end offset %d", s.Epoch, s.EndOffset)}
 		}
 		out.Snapshot = &SnapshotID{s.EndOffset, s.Epoch}
 	}
@@ -357,9 +357,9 @@ func decodeFetchResponse(resp *kmsg.FetchResponse) (Response, error) {
 
 // errorHeader returns the header for a response that has only an error code, without leader or
 // epoch.
-func errorHeader(code int16) ResponseHeader { return headerOf(code, -1, -1) }
+func errorHeader(code int16) ResponseHeader { return newResponseHeader(code, -1, -1) }
 
-func headerOf(code int16, leaderID, epoch int32) ResponseHeader {
+func newResponseHeader(code int16, leaderID, epoch int32) ResponseHeader {
 	return ResponseHeader{Err: kerr.TypedErrorForCode(code), LeaderID: leaderID, Epoch: epoch}
 }
 

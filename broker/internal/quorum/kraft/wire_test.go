@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	testWire = Wire{ClusterID: "cluster", Listener: testListener}
+	testWire = MessageCodec{ClusterID: "cluster", Listener: testListener}
 	one, two = ReplicaKey{1, [16]byte{1, 1}}, ReplicaKey{2, [16]byte{2, 2}}
 	atOne    = Endpoint{"one", 9093}
 
@@ -42,7 +42,7 @@ func TestRequestsOnTheWire(t *testing.T) {
 			if diff := cmp.Diff(sent, got); diff != "" {
 				t.Error(diff)
 			}
-			if r, refusal := (Wire{ClusterID: "another"}).DecodeRequest(received); r != nil || refusal == nil {
+			if r, refusal := (MessageCodec{ClusterID: "another"}).DecodeRequest(received); r != nil || refusal == nil {
 				t.Errorf("another cluster takes the request: %+v", r)
 			}
 		})

@@ -36,7 +36,7 @@ func (l *memLog) LastEpoch() int32 {
 	return l.epochs[len(l.epochs)-1].Epoch
 }
 
-func (l *memLog) EpochEnd(epoch int32) (int32, int64) {
+func (l *memLog) EndOffsetForEpoch(epoch int32) (int32, int64) {
 	if epoch < 0 || epoch > l.LastEpoch() {
 		return -1, -1
 	}
@@ -114,10 +114,10 @@ type member struct {
 	brokerEpoch int64
 	savedHW     int64 // As checkpointed; what a restart begins with.
 	cut         bool  // Hears nothing from the controller.
-	view        *View
-	proposal    *Proposal
+	view        *LeaderAndISR
+	proposal    *ISRProposal
 	asked       bool // For the leader's bounds.
-	tickets     map[Ticket]string
+	tickets     map[WaiterID]string
 }
 
 func (m *member) name() string { return string('A' + m.id - 1) }
@@ -126,12 +126,12 @@ func (m *member) name() string { return string('A' + m.id - 1) }
 type request struct {
 	from        int32
 	brokerEpoch int64
-	Fetch
+	FetchRequest
 }
 
 type response struct {
 	to      int32
-	fetched Fetched
+	fetched FetchResponseReceived
 	records []record
 }
 
@@ -140,10 +140,10 @@ type cluster struct {
 	cfg     Config
 	members []*member
 	// The controller's view.
-	part     Assigned
-	brokers  Brokers
+	part     AssignmentReceived
+	brokers  RegisteredBrokers
 	serial   int64
-	tickets  Ticket
+	tickets  WaiterID
 	batch    int // Records per fetch.
 	acked    map[string]int64
 	trace    func(format string, args ...any)
@@ -153,7 +153,7 @@ type cluster struct {
 func newCluster(n int, cfg Config) *cluster {
 	c := &cluster{
 		now: time.Unix(1000, 0), cfg: cfg, batch: 100,
-		part:  Assigned{Leader: -1, LeaderEpoch: 0, PartitionEpoch: 0},
+		part:  AssignmentReceived{Leader: -1, LeaderEpoch: 0, PartitionEpoch: 0},
 		acked: map[string]int64{}, sometime: map[string]int{},
 		trace: func(string, ...any) {},
 	}
@@ -176,9 +176,9 @@ func (c *cluster) start(m *member) {
 	m.brokerEpoch = c.serial
 	m.log.hw = max(min(m.savedHW, m.log.end()), m.log.start)
 	m.log.flushed = m.log.end() // A restart scans and flushes.
-	m.tickets = map[Ticket]string{}
+	m.tickets = map[WaiterID]string{}
 	m.proposal, m.asked, m.view = nil, false, nil
-	m.state = New(m.id, c.cfg, &m.log, Log{Start: m.log.start, End: m.log.end(), Flushed: m.log.flushed, HighWatermark: m.log.hw})
+	m.state = New(m.id, c.cfg, &m.log, InitialLogOffsets{Start: m.log.start, End: m.log.end(), Flushed: m.log.flushed, HighWatermark: m.log.hw})
 	c.setBroker(m.id, Broker{Epoch: m.brokerEpoch})
 }
 
@@ -227,14 +227,14 @@ func (c *cluster) change(leader int32, isr []int32) {
 }
 
 // settle answers a member's proposal as Kafka's controller would.
-func (c *cluster) settle(m *member) Verdict {
+func (c *cluster) settle(m *member) ISRProposalOutcome {
 	p := m.proposal
 	if p == nil {
 		c.trace("%s: nothing proposed", m.name())
 		return Unsettled
 	}
 	m.proposal = nil
-	ans := Answered{Proposal: p.ID}
+	ans := ISRResponseReceived{Proposal: p.ID}
 	var isr []int32
 	for _, x := range p.ISR {
 		isr = append(isr, x.ID)
@@ -242,7 +242,7 @@ func (c *cluster) settle(m *member) Verdict {
 	switch {
 	case p.LeaderEpoch != c.part.LeaderEpoch, p.PartitionEpoch != c.part.PartitionEpoch, c.part.Leader != m.id:
 		ans.Verdict = Unsettled
-	case slices.ContainsFunc(p.ISR, func(x Member) bool {
+	case slices.ContainsFunc(p.ISR, func(x ISRMember) bool {
 		b := c.broker(x.ID)
 		return b.Fenced || x.BrokerEpoch >= 0 && x.BrokerEpoch != b.Epoch
 	}):
@@ -271,7 +271,7 @@ func names(ids []int32) string {
 func (c *cluster) step(m *member, ev Event) Effects {
 	eff := m.state.Step(c.now, ev)
 	if eff.View {
-		m.view = m.state.View()
+		m.view = m.state.LeaderAndISR()
 	}
 	if eff.AssignEpoch >= 0 {
 		m.log.assign(eff.AssignEpoch, m.log.end())
@@ -281,12 +281,12 @@ func (c *cluster) step(m *member, ev Event) Effects {
 		c.trace("%s: truncate to %d", m.name(), cut.Offset)
 		c.sometime["truncate"]++
 		m.log.truncate(cut.Offset)
-		c.step(m, Truncated{Start: m.log.start, End: m.log.end()})
+		c.step(m, LogTruncated{Start: m.log.start, End: m.log.end()})
 	case Fully:
 		c.trace("%s: truncate fully, start at %d", m.name(), cut.Offset)
 		c.sometime["truncate fully"]++
 		m.log.restart(cut.Offset)
-		c.step(m, Truncated{Start: m.log.start, End: m.log.end()})
+		c.step(m, LogTruncated{Start: m.log.start, End: m.log.end()})
 	}
 	if eff.Truncate.BelowHW {
 		c.trace("%s: COMMITTED RECORDS LOST", m.name())
@@ -311,12 +311,12 @@ func (c *cluster) step(m *member, ev Event) Effects {
 	}
 	if eff.Flush {
 		m.log.flushed = m.log.end()
-		c.step(m, Flushed{To: m.log.flushed})
+		c.step(m, LogFlushed{To: m.log.flushed})
 	}
 	return eff
 }
 
-func memberNames(p *Proposal) string {
+func memberNames(p *ISRProposal) string {
 	var ids []int32
 	for _, x := range p.ISR {
 		ids = append(ids, x.ID)
@@ -324,7 +324,7 @@ func memberNames(p *Proposal) string {
 	return names(ids)
 }
 
-func (c *cluster) answer(m *member, a Answer) {
+func (c *cluster) answer(m *member, a WaitResult) {
 	value, ok := m.tickets[a.Ticket]
 	delete(m.tickets, a.Ticket)
 	switch {
@@ -347,48 +347,48 @@ func (c *cluster) produce(m *member, value string, acksAll bool) error {
 	}
 	m.log.append(record{m.view.LeaderEpoch, value})
 	end := m.log.end()
-	c.step(m, Appended{End: end})
+	c.step(m, LeaderAppended{End: end})
 	if c.cfg.FlushedOnly {
 		m.log.flushed = end
-		c.step(m, Flushed{To: end})
+		c.step(m, LogFlushed{To: end})
 	}
 	if acksAll {
 		c.tickets++
 		m.tickets[c.tickets] = value
-		c.step(m, Wait{Ticket: c.tickets, Offset: end})
+		c.step(m, WaitForCommit{Ticket: c.tickets, Offset: end})
 	}
 	return nil
 }
 
 func (c *cluster) ask(m *member) (request, bool) {
-	f, ok := m.state.NextFetch(c.now)
+	f, ok := m.state.NextFetchRequest(c.now)
 	return request{m.id, m.brokerEpoch, f}, ok
 }
 
 // serve answers a fetch at the broker it was sent to.
 func (c *cluster) serve(q request) response {
 	m := c.member(q.Leader)
-	r := response{to: q.from, fetched: Fetched{Request: q.Fetch, Failure: Later}}
+	r := response{to: q.from, fetched: FetchResponseReceived{Request: q.FetchRequest, Failure: Later}}
 	if m.state == nil || m.view == nil {
 		return r
 	}
-	fail := func(f Failure) response { r.fetched.Failure = f; return r }
+	fail := func(f FetchErrorKind) response { r.fetched.Failure = f; return r }
 	if err := m.view.CheckEpoch(q.CurrentEpoch); err != nil {
-		e, ok := errors.AsType[*EpochError](err)
+		e, ok := errors.AsType[*LeaderEpochMismatchError](err)
 		if !ok {
 			panic(err)
 		}
-		if e.Fenced() {
+		if e.IsFenced() {
 			return fail(Fenced)
 		}
 		return r
 	}
-	if m.view.CheckLeader() != nil || m.view.CheckReplica(q.from, true) != nil {
+	if m.view.CheckLeader() != nil || m.view.CheckFollowerMayFetch(q.from, true) != nil {
 		return r
 	}
 	hw, start, end := m.log.hw, m.log.start, m.log.end()
 	if q.LastEpoch >= 0 {
-		d, ok := Compare(&m.log, q.LastEpoch, q.Offset, start)
+		d, ok := CheckLogDivergence(&m.log, q.LastEpoch, q.Offset, start)
 		if !ok {
 			return fail(OutOfRange)
 		}
@@ -434,7 +434,7 @@ func (c *cluster) take(r response) {
 		}
 		m.log.append(r.records...)
 		c.trace("%s: appended up to %d", m.name(), m.log.end())
-		c.step(m, Written{End: m.log.end()})
+		c.step(m, FollowerAppended{End: m.log.end()})
 	}
 }
 
@@ -442,7 +442,7 @@ func (c *cluster) take(r response) {
 func (c *cluster) bounds(m *member) {
 	m.asked = false
 	epoch, leader := m.state.known.LeaderEpoch, m.state.known.Leader
-	b := Bounds{CurrentEpoch: epoch, Failure: Later}
+	b := LeaderOffsetRange{CurrentEpoch: epoch, Failure: Later}
 	if leader > 0 {
 		if l := c.member(leader); l.state != nil && l.view != nil && l.view.CheckLeader() == nil && l.view.LeaderEpoch == epoch {
 			b.Failure, b.Start, b.End = OK, l.log.start, l.log.end()

@@ -15,17 +15,17 @@ func (e *NotLeaderError) Error() string {
 	return fmt.Sprintf("this broker does not lead the partition, broker %d does in leader epoch %d", e.Leader, e.Epoch)
 }
 
-// EpochError means that the leader epoch in a request differs from this broker's leader epoch.
-type EpochError struct {
+// LeaderEpochMismatchError means that the leader epoch in a request differs from this broker's leader epoch.
+type LeaderEpochMismatchError struct {
 	Got  int32 // The leader epoch in the request.
 	Have int32 // This broker's leader epoch.
 }
 
-// Fenced reports whether the request's leader epoch is older than this broker's
+// IsFenced reports whether the request's leader epoch is older than this broker's
 // (FENCED_LEADER_EPOCH). Otherwise the request's epoch is newer (UNKNOWN_LEADER_EPOCH).
-func (e *EpochError) Fenced() bool { return e.Got < e.Have }
+func (e *LeaderEpochMismatchError) IsFenced() bool { return e.Got < e.Have }
 
-func (e *EpochError) Error() string {
+func (e *LeaderEpochMismatchError) Error() string {
 	return fmt.Sprintf("request is for leader epoch %d, this broker knows %d", e.Got, e.Have)
 }
 
@@ -44,14 +44,14 @@ func (e *UnknownReplicaError) Error() string {
 	return fmt.Sprintf("broker %d is not a replica of the partition in leader epoch %d", e.Replica, e.Epoch)
 }
 
-// StaleBrokerError means that a fetch request has an old broker epoch: the follower sent it
+// StaleBrokerEpochError means that a fetch request has an old broker epoch: the follower sent it
 // before its last restart (KIP-903).
-type StaleBrokerError struct {
+type StaleBrokerEpochError struct {
 	Replica   int32
 	Got, Have int64 // Broker epochs from the request and from the registration.
 }
 
-func (e *StaleBrokerError) Error() string {
+func (e *StaleBrokerEpochError) Error() string {
 	return fmt.Sprintf("fetch of broker %d carries broker epoch %d, it is registered with %d", e.Replica, e.Got, e.Have)
 }
 

@@ -6,17 +6,17 @@ import (
 )
 
 // Event is an input of State.Step: one of the types in this file.
-type Event interface{ event() }
+type Event interface{ isEvent() }
 
-// Ticket is an id that matches an Answer to the request that is waiting for it. The caller of
+// WaiterID is an id that matches an WaitResult to the request that is waiting for it. The caller of
 // State.Step chooses the value.
-type Ticket uint64
+type WaiterID uint64
 
-// Assigned carries the partition's assignment as published by the controller. An assignment
+// AssignmentReceived carries the partition's assignment as published by the controller. An assignment
 // older than the current one is ignored. An assignment with the same partition epoch is
 // applied, because the State may have learned that epoch from an AlterPartition response,
 // which lacks the replica list.
-type Assigned struct {
+type AssignmentReceived struct {
 	Leader         int32 // -1 if there is none.
 	LeaderEpoch    int32
 	PartitionEpoch int32
@@ -25,9 +25,9 @@ type Assigned struct {
 	Adding         []int32 // Replicas that a reassignment is adding.
 }
 
-// Brokers lists all registered brokers, ordered by id. Partitions share it, so it is never
+// RegisteredBrokers lists all registered brokers, ordered by id. Partitions share it, so it is never
 // modified.
-type Brokers []Broker
+type RegisteredBrokers []Broker
 
 // Broker is one registered broker.
 type Broker struct {
@@ -37,7 +37,7 @@ type Broker struct {
 	ShuttingDown bool // In controlled shutdown.
 }
 
-func (b Brokers) find(id int32) (Broker, bool) {
+func (b RegisteredBrokers) find(id int32) (Broker, bool) {
 	i, ok := slices.BinarySearchFunc(b, id, func(b Broker, id int32) int { return cmp.Compare(b.ID, id) })
 	if !ok {
 		return Broker{}, false
@@ -45,34 +45,34 @@ func (b Brokers) find(id int32) (Broker, bool) {
 	return b[i], true
 }
 
-// Tuned is the event that replaces the replication configuration.
-type Tuned struct{ Config }
+// ConfigChanged is the event that replaces the replication configuration.
+type ConfigChanged struct{ Config }
 
-// Appended reports the leader's new log end after an append.
-type Appended struct{ End int64 }
+// LeaderAppended reports the leader's new log end after an append.
+type LeaderAppended struct{ End int64 }
 
-// Flushed reports that all records below To are synced.
-type Flushed struct{ To int64 }
+// LogFlushed reports that all records below To are synced.
+type LogFlushed struct{ To int64 }
 
-// Started reports that retention or DeleteRecords has advanced the log start offset.
-type Started struct{ Start int64 }
+// LogStartAdvanced reports that retention or DeleteRecords has advanced the log start offset.
+type LogStartAdvanced struct{ Start int64 }
 
-// Wait asks for an answer once all records below Offset are committed, for a produce with
+// WaitForCommit asks for an answer once all records below Offset are committed, for a produce with
 // acks=all.
-type Wait struct {
-	Ticket Ticket
+type WaitForCommit struct {
+	Ticket WaiterID
 	Offset int64
 }
 
-// WaitLow asks for an answer once no live replica has records below Offset, for
+// WaitForLowWatermark asks for an answer once no live replica has records below Offset, for
 // DeleteRecords.
-type WaitLow struct {
-	Ticket Ticket
+type WaitForLowWatermark struct {
+	Ticket WaiterID
 	Offset int64
 }
 
-// Forget cancels a Wait or WaitLow.
-type Forget struct{ Ticket Ticket }
+// CancelWait cancels a WaitForCommit or WaitForLowWatermark.
+type CancelWait struct{ Ticket WaiterID }
 
 // FollowerFetched reports that the leader served a follower's fetch. Do not report fetches
 // that were answered with an error or a diverging epoch, because their fetch offset does not
@@ -87,25 +87,25 @@ type FollowerFetched struct {
 	HasEpoch bool
 }
 
-// Tick triggers the periodic check that removes lagging followers from the ISR. Kafka runs
+// ISRCheckTick triggers the periodic check that removes lagging followers from the ISR. Kafka runs
 // this check at intervals of replica.lag.time.max.ms / 2.
-type Tick struct{}
+type ISRCheckTick struct{}
 
-// Answered carries the controller's response to a proposed ISR change.
-type Answered struct {
+// ISRResponseReceived carries the controller's response to a proposed ISR change.
+type ISRResponseReceived struct {
 	Proposal uint64
-	Verdict  Verdict
+	Verdict  ISRProposalOutcome
 	// The epochs and ISR that the controller committed. Set only if Verdict is Accepted.
 	LeaderEpoch, PartitionEpoch int32
 	ISR                         []int32
 }
 
-// Verdict classifies the controller's answer to a Proposal.
-type Verdict int8
+// ISRProposalOutcome classifies the controller's answer to a ISRProposal.
+type ISRProposalOutcome int8
 
 const (
 	// Accepted means that the change is committed.
-	Accepted Verdict = iota
+	Accepted ISRProposalOutcome = iota
 	// Reverted means that the controller rejected the ISR change although the partition epoch
 	// was current (INELIGIBLE_REPLICA, OPERATION_NOT_ATTEMPTED). The leader may propose
 	// another change.
@@ -120,10 +120,10 @@ const (
 	Unanswered
 )
 
-// Fetched is the leader's response to a fetch that NextFetch returned.
-type Fetched struct {
-	Request Fetch
-	Failure Failure
+// FetchResponseReceived is the leader's response to a fetch that NextFetchRequest returned.
+type FetchResponseReceived struct {
+	Request FetchRequest
+	Failure FetchErrorKind
 	// Diverging is set if the follower's last epoch ends at another offset in the leader's
 	// log. Then there are no records.
 	Diverging     *EpochEnd
@@ -132,12 +132,12 @@ type Fetched struct {
 	Records       bool // Whether there are records. They begin at Request.Offset.
 }
 
-// Failure classifies the error of a leader's response.
-type Failure int8
+// FetchErrorKind classifies the error of a leader's response.
+type FetchErrorKind int8
 
 const (
 	// OK means no error.
-	OK Failure = iota
+	OK FetchErrorKind = iota
 	// OutOfRange is OFFSET_OUT_OF_RANGE.
 	OutOfRange
 	// Fenced is FENCED_LEADER_EPOCH: the follower does not know the newest leader epoch.
@@ -151,76 +151,76 @@ const (
 	Early
 )
 
-// Bounds carries the leader's earliest and latest offsets, which Effects.AskBounds requested.
-type Bounds struct {
+// LeaderOffsetRange carries the leader's earliest and latest offsets, which Effects.AskBounds requested.
+type LeaderOffsetRange struct {
 	CurrentEpoch int32 // The leader epoch of the request.
-	Failure      Failure
+	Failure      FetchErrorKind
 	Start, End   int64 // Earliest and latest offset of the leader.
 }
 
-// Written reports that the follower appended the records of a response. The log now ends at
+// FollowerAppended reports that the follower appended the records of a response. The log now ends at
 // End.
-type Written struct{ End int64 }
+type FollowerAppended struct{ End int64 }
 
-// WriteFailed reports that the follower could not append all records of a fetch response; its
+// FollowerAppendFailed reports that the follower could not append all records of a fetch response; its
 // log ends at End. The follower fetches the rest again after a backoff, because the cause may
 // be temporary, such as corruption in transit or a full disk.
-type WriteFailed struct{ End int64 }
+type FollowerAppendFailed struct{ End int64 }
 
-// Truncated reports that the requested truncation is done.
-type Truncated struct{ Start, End int64 }
+// LogTruncated reports that the requested truncation is done.
+type LogTruncated struct{ Start, End int64 }
 
-func (Assigned) event()        {}
-func (Brokers) event()         {}
-func (Tuned) event()           {}
-func (Appended) event()        {}
-func (Flushed) event()         {}
-func (Started) event()         {}
-func (Wait) event()            {}
-func (WaitLow) event()         {}
-func (Forget) event()          {}
-func (FollowerFetched) event() {}
-func (Tick) event()            {}
-func (Answered) event()        {}
-func (Fetched) event()         {}
-func (Bounds) event()          {}
-func (Written) event()         {}
-func (WriteFailed) event()     {}
-func (Truncated) event()       {}
+func (AssignmentReceived) isEvent()    {}
+func (RegisteredBrokers) isEvent()     {}
+func (ConfigChanged) isEvent()         {}
+func (LeaderAppended) isEvent()        {}
+func (LogFlushed) isEvent()            {}
+func (LogStartAdvanced) isEvent()      {}
+func (WaitForCommit) isEvent()         {}
+func (WaitForLowWatermark) isEvent()   {}
+func (CancelWait) isEvent()            {}
+func (FollowerFetched) isEvent()       {}
+func (ISRCheckTick) isEvent()          {}
+func (ISRResponseReceived) isEvent()   {}
+func (FetchResponseReceived) isEvent() {}
+func (LeaderOffsetRange) isEvent()     {}
+func (FollowerAppended) isEvent()      {}
+func (FollowerAppendFailed) isEvent()  {}
+func (LogTruncated) isEvent()          {}
 
 // Effects lists the actions that the caller of State.Step must carry out, in field order. An
 // offset or epoch of -1 means no action.
 type Effects struct {
 	// Err is set if the event was rejected. The state is then unchanged.
 	Err error
-	// View tells the caller to publish the new result of State.View.
+	// View tells the caller to publish the new result of State.LeaderAndISR.
 	View bool
 	// AssignEpoch is a new leader epoch that the caller must record as starting at the log end
 	// offset.
 	AssignEpoch int32
-	// Truncate tells the caller to truncate the log and then send a Truncated event.
+	// Truncate tells the caller to truncate the log and then send a LogTruncated event.
 	Truncate Truncation
-	// Append tells the caller to append the fetched records and then send a Written or
-	// WriteFailed event.
+	// Append tells the caller to append the fetched records and then send a FollowerAppended or
+	// FollowerAppendFailed event.
 	Append bool
 	// HighWatermark is the log's new high watermark.
 	HighWatermark int64
 	// AdvanceStart is the follower's new log start offset. The State has already recorded it,
-	// so the caller need not send a Started event.
+	// so the caller need not send a LogStartAdvanced event.
 	AdvanceStart int64
-	// Answers must be delivered to the requests that are waiting after a Wait or WaitLow
+	// Answers must be delivered to the requests that are waiting after a WaitForCommit or WaitForLowWatermark
 	// event.
-	Answers []Answer
+	Answers []WaitResult
 	// Propose is an ISR change that the caller must send to the controller.
-	Propose *Proposal
+	Propose *ISRProposal
 	// AskBounds tells the caller to request the leader's earliest and latest offsets and pass
-	// them back in a Bounds event.
+	// them back in a LeaderOffsetRange event.
 	AskBounds bool
-	// Flush tells the caller to sync the log and then send a Flushed event. Until then no more
-	// records are committed or fetched. Flush is not set after an Appended event, because the
+	// Flush tells the caller to sync the log and then send a LogFlushed event. Until then no more
+	// records are committed or fetched. Flush is not set after an LeaderAppended event, because the
 	// caller shares one sync among several producers.
 	Flush bool
-	// Fetch means that the result of NextFetch may have changed.
+	// Fetch means that the result of NextFetchRequest may have changed.
 	Fetch bool
 }
 
@@ -250,31 +250,31 @@ const (
 	Fully
 )
 
-// Answer is the answer to a Wait or WaitLow.
-type Answer struct {
-	Ticket Ticket
+// WaitResult is the answer to a WaitForCommit or WaitForLowWatermark.
+type WaitResult struct {
+	Ticket WaiterID
 	Err    error
-	// LowWatermark is the smallest log start of the live replicas. Only for WaitLow.
+	// LowWatermark is the smallest log start of the live replicas. Only for WaitForLowWatermark.
 	LowWatermark int64
 }
 
-// Proposal is an ISR change that the leader sends to the controller (AlterPartition). A
+// ISRProposal is an ISR change that the leader sends to the controller (AlterPartition). A
 // partition has at most one pending proposal.
-type Proposal struct {
+type ISRProposal struct {
 	ID             uint64
 	LeaderEpoch    int32
 	PartitionEpoch int32
-	ISR            []Member
+	ISR            []ISRMember
 }
 
-// Member is a replica of a proposed ISR.
-type Member struct {
+// ISRMember is a replica of a proposed ISR.
+type ISRMember struct {
 	ID          int32
 	BrokerEpoch int64 // -1 if the leader does not know it (KIP-903).
 }
 
-// Fetch is a follower's request to its leader.
-type Fetch struct {
+// FetchRequest is a follower's request to its leader.
+type FetchRequest struct {
 	Leader       int32
 	CurrentEpoch int32
 	Offset       int64

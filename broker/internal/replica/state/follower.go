@@ -40,7 +40,7 @@ const (
 
 // becomeFollower makes this broker a follower, or updates the assignment if it is already a
 // follower.
-func (s *State) becomeFollower(a Assigned) Effects {
+func (s *State) becomeFollower(a AssignmentReceived) Effects {
 	eff := noEffects()
 	eff.View = true
 	newEpoch := a.LeaderEpoch > s.known.LeaderEpoch || s.role != Follower
@@ -48,10 +48,10 @@ func (s *State) becomeFollower(a Assigned) Effects {
 	s.known = a
 	s.isr, s.pending, s.followers, s.epochStart = nil, nil, nil, -1
 	for _, w := range s.waits.takeAll() {
-		eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket, Err: s.notLeaderError()})
+		eff.Answers = append(eff.Answers, WaitResult{Ticket: w.ticket, Err: s.notLeaderError()})
 	}
 	for _, w := range s.lowWaits.takeAll() {
-		eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket, Err: s.notLeaderError(), LowWatermark: -1})
+		eff.Answers = append(eff.Answers, WaitResult{Ticket: w.ticket, Err: s.notLeaderError(), LowWatermark: -1})
 	}
 	if !newEpoch {
 		return eff
@@ -70,12 +70,12 @@ func (s *State) becomeFollower(a Assigned) Effects {
 	return eff
 }
 
-// NextFetch returns the next request to the leader, if there is one.
-func (s *State) NextFetch(now time.Time) (Fetch, bool) {
+// NextFetchRequest returns the next request to the leader, if there is one.
+func (s *State) NextFetchRequest(now time.Time) (FetchRequest, bool) {
 	if s.role != Follower || s.fetch.status != fetching || now.Before(s.fetch.after) || s.committableEndOffset() < s.end {
-		return Fetch{}, false
+		return FetchRequest{}, false
 	}
-	return Fetch{
+	return FetchRequest{
 		Leader:        s.known.Leader,
 		CurrentEpoch:  s.known.LeaderEpoch,
 		Offset:        s.end,
@@ -85,21 +85,21 @@ func (s *State) NextFetch(now time.Time) (Fetch, bool) {
 	}, true
 }
 
-// NotBefore returns the time at which the follower's fetch backoff ends. It returns the zero
-// time if only a new event can make NextFetch return a request.
-func (s *State) NotBefore() time.Time {
+// FetchBackoffDeadline returns the time at which the follower's fetch backoff ends. It returns the zero
+// time if only a new event can make NextFetchRequest return a request.
+func (s *State) FetchBackoffDeadline() time.Time {
 	if s.role != Follower || s.fetch.status != fetching {
 		return time.Time{}
 	}
 	return s.fetch.after
 }
 
-// onFetched handles the leader's fetch response. It discards the response if the request is
+// onFetchResponse handles the leader's fetch response. It discards the response if the request is
 // outdated, because the leader has changed or the log was truncated after the request was
 // sent.
-func (s *State) onFetched(now time.Time, ev Fetched) Effects {
+func (s *State) onFetchResponse(now time.Time, ev FetchResponseReceived) Effects {
 	eff := noEffects()
-	if ask, ok := s.NextFetch(now); !ok || ask.CurrentEpoch != ev.Request.CurrentEpoch ||
+	if ask, ok := s.NextFetchRequest(now); !ok || ask.CurrentEpoch != ev.Request.CurrentEpoch ||
 		ask.Offset != ev.Request.Offset || ask.LastEpoch != ev.Request.LastEpoch {
 		return eff
 	}
@@ -152,7 +152,7 @@ func (s *State) truncationOffset(d EpochEnd) int64 {
 	if d.Epoch < 0 {
 		return min(d.End, s.end)
 	}
-	epoch, end := s.epochs.EpochEnd(d.Epoch)
+	epoch, end := s.epochs.EndOffsetForEpoch(d.Epoch)
 	switch {
 	case end < 0:
 		return min(d.End, s.end)
@@ -170,7 +170,7 @@ func (s *State) requestTruncation(kind TruncationKind, offset int64, eff *Effect
 	eff.Truncate = Truncation{Kind: kind, Offset: offset, BelowHW: offset < s.hw}
 }
 
-func (s *State) onTruncated(now time.Time, ev Truncated) Effects {
+func (s *State) onTruncated(now time.Time, ev LogTruncated) Effects {
 	if s.fetch.status != cutting {
 		panic("BUG: log truncated, which was not asked for")
 	}
@@ -190,8 +190,8 @@ func (s *State) onTruncated(now time.Time, ev Truncated) Effects {
 
 func (s *State) startFetchBackoff(now time.Time) { s.fetch.after = now.Add(s.cfg.Backoff) }
 
-// onLeaderBounds handles the leader's earliest and latest offset, after an OFFSET_OUT_OF_RANGE.
-func (s *State) onLeaderBounds(now time.Time, ev Bounds) Effects {
+// onLeaderOffsetRange handles the leader's earliest and latest offset, after an OFFSET_OUT_OF_RANGE.
+func (s *State) onLeaderOffsetRange(now time.Time, ev LeaderOffsetRange) Effects {
 	eff := noEffects()
 	if s.fetch.status != asking || ev.CurrentEpoch != s.known.LeaderEpoch {
 		return eff
@@ -221,19 +221,19 @@ func (s *State) onLeaderBounds(now time.Time, ev Bounds) Effects {
 	return eff
 }
 
-func (s *State) onWritten(ev Written) Effects {
+func (s *State) onFollowerAppended(ev FollowerAppended) Effects {
 	if s.fetch.status != writing || ev.End < s.end {
 		panic(fmt.Sprintf("BUG: follower wrote up to %d, log ended at %d", ev.End, s.end))
 	}
 	eff := noEffects()
 	s.end = ev.End
 	s.fetch.status = fetching
-	eff.Flush = s.wantsFlush()
+	eff.Flush = s.needsFlush()
 	s.adoptLeaderOffsets(&eff)
 	return eff
 }
 
-func (s *State) onWriteFailed(now time.Time, ev WriteFailed) Effects {
+func (s *State) onFollowerAppendFailed(now time.Time, ev FollowerAppendFailed) Effects {
 	if s.fetch.status != writing || ev.End < s.end {
 		panic(fmt.Sprintf("BUG: follower failed to write, log ends at %d and ended at %d", ev.End, s.end))
 	}
@@ -241,14 +241,14 @@ func (s *State) onWriteFailed(now time.Time, ev WriteFailed) Effects {
 	s.fetch.status = fetching
 	s.startFetchBackoff(now)
 	eff := noEffects()
-	eff.Flush, eff.Fetch = s.wantsFlush(), true
+	eff.Flush, eff.Fetch = s.needsFlush(), true
 	return eff
 }
 
 // adoptLeaderOffsets adopts the leader's high watermark and log start offset, but never moves
 // them beyond the end of the follower's log.
 func (s *State) adoptLeaderOffsets(eff *Effects) {
-	s.followHighWatermark(eff)
+	s.adoptLeaderHighWatermark(eff)
 	// The log start offset must not pass the high watermark, because records above the high
 	// watermark may still be truncated.
 	if s.fetch.leaderStart > s.start && s.fetch.leaderStart <= s.hw {
@@ -258,10 +258,10 @@ func (s *State) adoptLeaderOffsets(eff *Effects) {
 	eff.Fetch = true
 }
 
-// followHighWatermark raises the follower's high watermark to the leader's. It never lowers
+// adoptLeaderHighWatermark raises the follower's high watermark to the leader's. It never lowers
 // the value: a new leader may report a lower high watermark, but still has all committed
 // records.
-func (s *State) followHighWatermark(eff *Effects) {
+func (s *State) adoptLeaderHighWatermark(eff *Effects) {
 	if hw := min(s.fetch.leaderHW, s.committableEndOffset()); hw > s.hw {
 		s.hw = hw
 		eff.HighWatermark = hw

@@ -7,15 +7,15 @@ import (
 
 // pendingISR is a proposed change of the ISR whose outcome is unknown.
 type pendingISR struct {
-	Proposal
+	ISRProposal
 	adds int32 // The replica that joins the ISR; -1 if replicas leave it.
 }
 
-// maybeInSync reports whether a replica is in the ISR or is being added by the pending ISR
+// isInMaximalISR reports whether a replica is in the ISR or is being added by the pending ISR
 // change. A replica that is being removed still counts, because the controller may reject the
 // change. A replica that is being added already counts, because the controller may have
 // accepted the change and may elect that replica.
-func (s *State) maybeInSync(id int32) bool {
+func (s *State) isInMaximalISR(id int32) bool {
 	return slices.Contains(s.isr, id) || s.pending != nil && s.pending.adds == id
 }
 
@@ -31,7 +31,7 @@ func (s *State) maximalISRSize() int {
 
 // mayJoinISR reports whether a follower may join the ISR: it is alive, not shutting down, and
 // has fetched since its last registration (KIP-903).
-func (s *State) mayJoinISR(p *Progress) bool {
+func (s *State) mayJoinISR(p *FollowerProgress) bool {
 	b, ok := s.brokers.find(p.ID)
 	return ok && !b.Fenced && !b.ShuttingDown && p.HasEpoch && (p.BrokerEpoch == -1 || p.BrokerEpoch == b.Epoch)
 }
@@ -40,7 +40,7 @@ func (s *State) mayJoinISR(p *Progress) bool {
 // The follower must also have reached the start offset of the current leader epoch, because
 // the previous leader may have committed records up to that offset without this broker
 // knowing.
-func (s *State) expandISR(p *Progress, eff *Effects) {
+func (s *State) expandISR(p *FollowerProgress, eff *Effects) {
 	if s.pending != nil || slices.Contains(s.isr, p.ID) || !s.mayJoinISR(p) || p.End < s.hw || p.End < s.epochStart {
 		return
 	}
@@ -62,10 +62,10 @@ func (s *State) retryISRExpansion(eff *Effects) {
 	}
 }
 
-// tick proposes removing followers that have lagged for too long from the ISR. If no follower
+// onISRCheckTick proposes removing followers that have lagged for too long from the ISR. If no follower
 // lags, it retries adding a caught-up follower of an idle partition, because the controller
 // may have rejected an earlier attempt.
-func (s *State) tick(now time.Time) Effects {
+func (s *State) onISRCheckTick(now time.Time) Effects {
 	if s.role != Leader {
 		return noEffects()
 	}
@@ -81,7 +81,7 @@ func (s *State) tick(now time.Time) Effects {
 			return false
 		}
 		i := followerIndex(s.followers, id)
-		return i < 0 || !s.followers[i].caughtUp(now, s.end, s.cfg.LagTime)
+		return i < 0 || !s.followers[i].isCaughtUp(now, s.end, s.cfg.LagTime)
 	})
 	if len(stay) < len(s.isr) {
 		s.proposeISR(stay, -1, &eff)
@@ -93,13 +93,13 @@ func (s *State) tick(now time.Time) Effects {
 
 func (s *State) proposeISR(isr []int32, adds int32, eff *Effects) {
 	s.proposals++
-	p := &pendingISR{adds: adds, Proposal: Proposal{
+	p := &pendingISR{adds: adds, ISRProposal: ISRProposal{
 		ID:             s.proposals,
 		LeaderEpoch:    s.known.LeaderEpoch,
 		PartitionEpoch: s.known.PartitionEpoch,
 	}}
 	for _, id := range isr {
-		m := Member{ID: id, BrokerEpoch: -1}
+		m := ISRMember{ID: id, BrokerEpoch: -1}
 		if id == s.node {
 			if b, ok := s.brokers.find(id); ok {
 				m.BrokerEpoch = b.Epoch
@@ -110,12 +110,12 @@ func (s *State) proposeISR(isr []int32, adds int32, eff *Effects) {
 		p.ISR = append(p.ISR, m)
 	}
 	s.pending = p
-	eff.Propose = &p.Proposal
+	eff.Propose = &p.ISRProposal
 }
 
 // onISRResponse handles the controller's response to a proposed ISR change. It ignores a
 // response that does not belong to the pending proposal.
-func (s *State) onISRResponse(now time.Time, ev Answered) Effects {
+func (s *State) onISRResponse(now time.Time, ev ISRResponseReceived) Effects {
 	if s.pending == nil || s.pending.ID != ev.Proposal {
 		return noEffects()
 	}
@@ -138,7 +138,7 @@ func (s *State) onISRResponse(now time.Time, ev Answered) Effects {
 		return noEffects()
 	case Unanswered:
 		eff := noEffects()
-		eff.Propose = &s.pending.Proposal
+		eff.Propose = &s.pending.ISRProposal
 		return eff
 	}
 	eff := s.updateWatermarks(now)

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Progress is the replication progress of one follower, as tracked by the leader.
-type Progress struct {
+// FollowerProgress is the replication progress of one follower, as tracked by the leader.
+type FollowerProgress struct {
 	ID int32
 	// End is the end of the follower's log: the offset of its last fetch. It is -1 if the
 	// follower has not fetched since this broker became leader.
@@ -26,21 +26,21 @@ type Progress struct {
 	HasEpoch    bool
 }
 
-// caughtUp reports whether the follower has all of the leader's records, or had them no
+// isCaughtUp reports whether the follower has all of the leader's records, or had them no
 // longer than lag ago.
-func (p *Progress) caughtUp(now time.Time, leaderEnd int64, lag time.Duration) bool {
+func (p *FollowerProgress) isCaughtUp(now time.Time, leaderEnd int64, lag time.Duration) bool {
 	return p.End == leaderEnd || now.Sub(p.LastCaughtUp) <= lag
 }
 
 // recordFetch updates the follower's progress after a fetch. Under constant load a follower
 // never reaches the leader's current log end. So if it reaches the log end that the leader had
 // at the previous fetch, it counts as caught up as of that previous fetch.
-func (p *Progress) recordFetch(now time.Time, ev FollowerFetched) {
+func (p *FollowerProgress) recordFetch(now time.Time, ev FollowerFetched) {
 	switch {
 	case ev.Offset >= ev.LeaderEnd:
-		p.LastCaughtUp = laterOf(p.LastCaughtUp, now)
+		p.LastCaughtUp = laterTime(p.LastCaughtUp, now)
 	case ev.Offset >= p.LeaderEnd:
-		p.LastCaughtUp = laterOf(p.LastCaughtUp, p.LastFetch)
+		p.LastCaughtUp = laterTime(p.LastCaughtUp, p.LastFetch)
 	}
 	p.End, p.LogStart = ev.Offset, ev.LogStart
 	p.LeaderEnd = max(p.LeaderEnd, ev.LeaderEnd)
@@ -48,7 +48,7 @@ func (p *Progress) recordFetch(now time.Time, ev FollowerFetched) {
 	p.BrokerEpoch, p.HasEpoch = ev.BrokerEpoch, true
 }
 
-func laterOf(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b
 	}
@@ -57,7 +57,7 @@ func laterOf(a, b time.Time) time.Time {
 
 // becomeLeader makes this broker the leader, or updates the assignment if it is already the
 // leader.
-func (s *State) becomeLeader(now time.Time, a Assigned) Effects {
+func (s *State) becomeLeader(now time.Time, a AssignmentReceived) Effects {
 	eff := noEffects()
 	eff.View = true
 	// A skipped leader epoch counts as a new leadership. One metadata update can cover several
@@ -95,12 +95,12 @@ func (s *State) becomeLeader(now time.Time, a Assigned) Effects {
 // setFollowers sets the followers and keeps the progress of those that remain.
 func (s *State) setFollowers(replicas []int32) {
 	old := s.followers
-	s.followers = make([]Progress, 0, len(replicas))
+	s.followers = make([]FollowerProgress, 0, len(replicas))
 	for _, id := range replicas {
 		if id == s.node {
 			continue
 		}
-		p := Progress{ID: id, End: -1, LogStart: -1, LeaderEnd: -1}
+		p := FollowerProgress{ID: id, End: -1, LogStart: -1, LeaderEnd: -1}
 		if i := followerIndex(old, id); i >= 0 {
 			p = old[i]
 		}
@@ -116,7 +116,7 @@ func (s *State) resetFollowers(now time.Time, anew bool) {
 	for i := range s.followers {
 		p := &s.followers[i]
 		if anew {
-			*p = Progress{ID: p.ID, End: -1, LogStart: -1, LeaderEnd: -1}
+			*p = FollowerProgress{ID: p.ID, End: -1, LogStart: -1, LeaderEnd: -1}
 		} else {
 			p.LeaderEnd = s.end
 			p.LastFetch, p.LastCaughtUp = time.Time{}, time.Time{}
@@ -130,8 +130,8 @@ func (s *State) resetFollowers(now time.Time, anew bool) {
 	}
 }
 
-func followerIndex(ps []Progress, id int32) int {
-	return slices.IndexFunc(ps, func(p Progress) bool { return p.ID == id })
+func followerIndex(ps []FollowerProgress, id int32) int {
+	return slices.IndexFunc(ps, func(p FollowerProgress) bool { return p.ID == id })
 }
 
 // CheckAppend returns an error if records may not be appended: this broker is not the leader,
@@ -153,7 +153,7 @@ func (s *State) minISR() int {
 	return min(max(s.cfg.MinISR, 1), len(s.followers)+1)
 }
 
-func (s *State) onAppended(now time.Time, ev Appended) Effects {
+func (s *State) onLeaderAppended(now time.Time, ev LeaderAppended) Effects {
 	if s.role != Leader || ev.End < s.end {
 		panic(fmt.Sprintf("BUG: %s appended to %d, log ended at %d", s.role, ev.End, s.end))
 	}
@@ -162,7 +162,7 @@ func (s *State) onAppended(now time.Time, ev Appended) Effects {
 		// fetch sessions skip idle partitions, so no fetch has updated LastCaughtUp.
 		for i := range s.followers {
 			if p := &s.followers[i]; p.End == s.end {
-				p.LastCaughtUp = laterOf(p.LastCaughtUp, now)
+				p.LastCaughtUp = laterTime(p.LastCaughtUp, now)
 			}
 		}
 	}
@@ -194,7 +194,7 @@ func (s *State) advanceHighWatermark(now time.Time, eff *Effects) {
 		hw := s.committableEndOffset()
 		for i := range s.followers {
 			p := &s.followers[i]
-			if p.End < hw && (s.maybeInSync(p.ID) || p.caughtUp(now, s.end, s.cfg.LagTime) && s.mayJoinISR(p)) {
+			if p.End < hw && (s.isInMaximalISR(p.ID) || p.isCaughtUp(now, s.end, s.cfg.LagTime) && s.mayJoinISR(p)) {
 				hw = p.End
 			}
 		}
@@ -204,42 +204,42 @@ func (s *State) advanceHighWatermark(now time.Time, eff *Effects) {
 		}
 	}
 	for _, w := range s.waits.takeUpToOffset(s.hw) {
-		eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket, Err: s.commitError()})
+		eff.Answers = append(eff.Answers, WaitResult{Ticket: w.ticket, Err: s.checkMinISRAfterCommit()})
 	}
 }
 
-// commitError returns the result for a produce request whose records are committed: an error
+// checkMinISRAfterCommit returns the result for a produce request whose records are committed: an error
 // if the ISR has shrunk below min.insync.replicas since the append, otherwise nil.
-func (s *State) commitError() error {
+func (s *State) checkMinISRAfterCommit() error {
 	if n := s.maximalISRSize(); n < s.minISR() {
 		return &NotEnoughReplicasError{InSync: n, Min: s.minISR(), Appended: true}
 	}
 	return nil
 }
 
-func (s *State) onWaitForCommit(ev Wait) Effects {
+func (s *State) onWaitForCommit(ev WaitForCommit) Effects {
 	eff := noEffects()
 	switch {
 	case s.role != Leader:
-		eff.Answers = []Answer{{Ticket: ev.Ticket, Err: s.notLeaderError()}}
+		eff.Answers = []WaitResult{{Ticket: ev.Ticket, Err: s.notLeaderError()}}
 	case ev.Offset <= s.hw:
-		eff.Answers = []Answer{{Ticket: ev.Ticket, Err: s.commitError()}}
+		eff.Answers = []WaitResult{{Ticket: ev.Ticket, Err: s.checkMinISRAfterCommit()}}
 	default:
 		s.waits.put(ev.Ticket, ev.Offset)
 	}
 	return eff
 }
 
-// Committed reports whether a produce request that waits for the high watermark to reach
+// CommitResult reports whether a produce request that waits for the high watermark to reach
 // offset can be answered now. If so, err is the result of that request.
-func (s *State) Committed(offset int64) (done bool, err error) {
+func (s *State) CommitResult(offset int64) (done bool, err error) {
 	if s.role != Leader {
 		return true, s.notLeaderError()
 	}
 	if offset > s.hw {
 		return false, nil
 	}
-	return true, s.commitError()
+	return true, s.checkMinISRAfterCommit()
 }
 
 func (s *State) onFollowerFetched(now time.Time, ev FollowerFetched) Effects {
@@ -255,7 +255,7 @@ func (s *State) onFollowerFetched(now time.Time, ev FollowerFetched) Effects {
 	}
 	b, ok := s.brokers.find(ev.Replica)
 	if ok && !b.Fenced && ev.BrokerEpoch != -1 && b.Epoch > ev.BrokerEpoch {
-		eff.Err = &StaleBrokerError{Replica: ev.Replica, Got: ev.BrokerEpoch, Have: b.Epoch}
+		eff.Err = &StaleBrokerEpochError{Replica: ev.Replica, Got: ev.BrokerEpoch, Have: b.Epoch}
 		return eff
 	}
 	p := &s.followers[i]
@@ -282,10 +282,10 @@ func (s *State) LowWatermark() int64 {
 	return low
 }
 
-func (s *State) onWaitForLowWatermark(ev WaitLow) Effects {
+func (s *State) onWaitForLowWatermark(ev WaitForLowWatermark) Effects {
 	eff := noEffects()
 	if s.role != Leader {
-		eff.Answers = []Answer{{Ticket: ev.Ticket, Err: s.notLeaderError(), LowWatermark: -1}}
+		eff.Answers = []WaitResult{{Ticket: ev.Ticket, Err: s.notLeaderError(), LowWatermark: -1}}
 		return eff
 	}
 	s.lowWaits.put(ev.Ticket, ev.Offset)
@@ -299,9 +299,9 @@ func (s *State) answerLowWatermarkWaiters(eff *Effects) {
 	}
 	low := s.LowWatermark()
 	for _, w := range s.lowWaits.takeUpToOffset(low) {
-		eff.Answers = append(eff.Answers, Answer{Ticket: w.ticket, LowWatermark: low})
+		eff.Answers = append(eff.Answers, WaitResult{Ticket: w.ticket, LowWatermark: low})
 	}
 }
 
 // Followers returns the progress of the followers; none if this broker does not lead.
-func (s *State) Followers() []Progress { return slices.Clone(s.followers) }
+func (s *State) Followers() []FollowerProgress { return slices.Clone(s.followers) }

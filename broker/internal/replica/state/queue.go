@@ -2,16 +2,16 @@ package state
 
 import "slices"
 
-// queue holds waiting requests, sorted by the offset that they wait for. Requests mostly
+// offsetWaiterQueue holds waiting requests, sorted by the offset that they wait for. Requests mostly
 // arrive in offset order, so put usually just appends.
-type queue []offsetWaiter
+type offsetWaiterQueue []offsetWaiter
 
 type offsetWaiter struct {
-	ticket Ticket
+	ticket WaiterID
 	offset int64
 }
 
-func (q *queue) put(t Ticket, offset int64) {
+func (q *offsetWaiterQueue) put(t WaiterID, offset int64) {
 	i := len(*q)
 	for i > 0 && (*q)[i-1].offset > offset {
 		i--
@@ -20,7 +20,7 @@ func (q *queue) put(t Ticket, offset int64) {
 }
 
 // takeUpToOffset removes and returns the waiters whose offset is at or below the given offset.
-func (q *queue) takeUpToOffset(reached int64) []offsetWaiter {
+func (q *offsetWaiterQueue) takeUpToOffset(reached int64) []offsetWaiter {
 	n := 0
 	for n < len(*q) && (*q)[n].offset <= reached {
 		n++
@@ -34,12 +34,12 @@ func (q *queue) takeUpToOffset(reached int64) []offsetWaiter {
 }
 
 // takeAll removes and returns all waiters.
-func (q *queue) takeAll() []offsetWaiter {
+func (q *offsetWaiterQueue) takeAll() []offsetWaiter {
 	done := *q
 	*q = nil
 	return done
 }
 
-func (q *queue) drop(t Ticket) {
+func (q *offsetWaiterQueue) remove(t WaiterID) {
 	*q = slices.DeleteFunc(*q, func(w offsetWaiter) bool { return w.ticket == t })
 }

@@ -142,7 +142,7 @@ func (p *player) play(words []string) {
 	case "lose":
 		id := one().proposal.ID
 		one().proposal = nil
-		c.step(one(), Answered{Proposal: id, Verdict: Unanswered})
+		c.step(one(), ISRResponseReceived{Proposal: id, Verdict: Unanswered})
 	case "wait":
 		p.wait(args[0])
 	case "crash":
@@ -194,17 +194,17 @@ func (p *player) wait(d string) {
 	p.c.now = p.c.now.Add(took)
 	for _, m := range p.c.members {
 		if m.state != nil {
-			p.c.step(m, Tick{})
+			p.c.step(m, ISRCheckTick{})
 		}
 	}
 }
 
 func (p *player) deleteRecords(m *member, to int64) {
 	m.log.advanceStart(to)
-	p.c.step(m, Started{Start: to})
+	p.c.step(m, LogStartAdvanced{Start: to})
 	p.c.tickets++
 	m.tickets[p.c.tickets] = ""
-	p.c.step(m, WaitLow{Ticket: p.c.tickets, Offset: to})
+	p.c.step(m, WaitForLowWatermark{Ticket: p.c.tickets, Offset: to})
 }
 
 func (p *player) printState() {

@@ -89,7 +89,7 @@ func (s *simulation) run(o op) error {
 		s.now = s.now.Add(time.Duration(o.N) * 100 * time.Millisecond)
 		for _, m := range s.members {
 			if m.state != nil {
-				s.step(m, Tick{})
+				s.step(m, ISRCheckTick{})
 			}
 		}
 	case o.Kind == opServe && len(s.asks) > 0:
@@ -130,7 +130,7 @@ func (s *simulation) run(o op) error {
 	case o.Kind == opForgetISR && m.proposal != nil:
 		id := m.proposal.ID
 		m.proposal = nil
-		s.step(m, Answered{Proposal: id, Verdict: Unanswered})
+		s.step(m, ISRResponseReceived{Proposal: id, Verdict: Unanswered})
 	case o.Kind == opKill:
 		s.crash(m, 0)
 		if o.N%2 == 0 {
@@ -143,7 +143,7 @@ func (s *simulation) run(o op) error {
 	case o.Kind == opDelete && m.state.Role() == Leader && m.view.LeaderEpoch == s.part.LeaderEpoch:
 		if to := m.log.start + int64(o.N%4); to <= m.log.hw {
 			m.log.advanceStart(max(to, m.log.start))
-			s.step(m, Started{Start: m.log.start})
+			s.step(m, LogStartAdvanced{Start: m.log.start})
 		}
 	case o.Kind == opBounds && m.asked:
 		s.bounds(m)
@@ -307,7 +307,7 @@ func (s *simulation) heal() error {
 		s.now = s.now.Add(600 * time.Millisecond)
 		s.publish()
 		for _, m := range s.members {
-			s.step(m, Tick{})
+			s.step(m, ISRCheckTick{})
 			if m.proposal != nil {
 				s.settle(m)
 			}

@@ -21,17 +21,17 @@ type Config struct {
 	FlushedOnly bool
 }
 
-// Epochs gives read access to the leader epochs of the replica's log.
-type Epochs interface {
+// LeaderEpochReader gives read access to the leader epochs of the replica's log.
+type LeaderEpochReader interface {
 	// LastEpoch returns the newest epoch; -1 if there is none.
 	LastEpoch() int32
-	// EpochEnd returns the largest epoch that is not above epoch, and the offset at which
+	// EndOffsetForEpoch returns the largest epoch that is not above epoch, and the offset at which
 	// it ends; -1 and -1 if unknown.
-	EpochEnd(epoch int32) (found int32, end int64)
+	EndOffsetForEpoch(epoch int32) (found int32, end int64)
 }
 
-// Log holds the offsets of the replica's log when the State is created.
-type Log struct {
+// InitialLogOffsets holds the offsets of the replica's log when the State is created.
+type InitialLogOffsets struct {
 	Start, End    int64
 	Flushed       int64
 	HighWatermark int64
@@ -63,8 +63,8 @@ func (r Role) String() string { return [...]string{"idle", "leader", "follower"}
 type State struct {
 	node   int32
 	cfg    Config
-	epochs Epochs
-	known  Assigned // The newest assignment; its epochs are -1 if there is none yet.
+	epochs LeaderEpochReader
+	known  AssignmentReceived // The newest assignment; its epochs are -1 if there is none yet.
 	role   Role
 
 	start, end, flushed, hw int64
@@ -73,20 +73,20 @@ type State struct {
 	isr        []int32 // The ISR as committed by the controller.
 	pending    *pendingISR
 	epochStart int64 // Start offset of the current leader epoch; -1 if not the leader.
-	followers  []Progress
-	brokers    Brokers
-	waits      queue // Requests waiting for the high watermark.
-	lowWaits   queue // Requests waiting for the low watermark.
+	followers  []FollowerProgress
+	brokers    RegisteredBrokers
+	waits      offsetWaiterQueue // Requests waiting for the high watermark.
+	lowWaits   offsetWaiterQueue // Requests waiting for the low watermark.
 	proposals  uint64
 
 	fetch fetchState // Used by a follower.
 }
 
 // New returns the state of a replica on broker node. epochs and log describe its log.
-func New(node int32, cfg Config, epochs Epochs, log Log) *State {
+func New(node int32, cfg Config, epochs LeaderEpochReader, log InitialLogOffsets) *State {
 	return &State{
 		node: node, cfg: cfg, epochs: epochs,
-		known: Assigned{Leader: -1, LeaderEpoch: -1, PartitionEpoch: -1},
+		known: AssignmentReceived{Leader: -1, LeaderEpoch: -1, PartitionEpoch: -1},
 		start: log.Start, end: log.End, flushed: log.Flushed, hw: log.HighWatermark,
 		epochStart: -1,
 	}
@@ -101,54 +101,54 @@ func (s *State) Step(now time.Time, ev Event) Effects {
 
 func (s *State) step(now time.Time, ev Event) Effects {
 	switch ev := ev.(type) {
-	case Appended:
-		return s.onAppended(now, ev)
-	case Flushed:
-		return s.onFlush(now, ev)
-	case Wait:
+	case LeaderAppended:
+		return s.onLeaderAppended(now, ev)
+	case LogFlushed:
+		return s.onLogFlushed(now, ev)
+	case WaitForCommit:
 		return s.onWaitForCommit(ev)
 	case FollowerFetched:
 		return s.onFollowerFetched(now, ev)
-	case Assigned:
-		return s.onAssigned(now, ev)
-	case Brokers:
+	case AssignmentReceived:
+		return s.onAssignmentReceived(now, ev)
+	case RegisteredBrokers:
 		s.brokers = ev
 		eff := s.updateWatermarks(now)
 		s.retryISRExpansion(&eff)
 		return eff
-	case Tuned:
+	case ConfigChanged:
 		s.cfg = ev.Config
 		eff := s.updateWatermarks(now)
-		eff.Flush = s.wantsFlush()
+		eff.Flush = s.needsFlush()
 		return eff
-	case Started:
-		return s.onLogStart(ev)
-	case WaitLow:
+	case LogStartAdvanced:
+		return s.onLogStartAdvanced(ev)
+	case WaitForLowWatermark:
 		return s.onWaitForLowWatermark(ev)
-	case Forget:
-		s.waits.drop(ev.Ticket)
-		s.lowWaits.drop(ev.Ticket)
+	case CancelWait:
+		s.waits.remove(ev.Ticket)
+		s.lowWaits.remove(ev.Ticket)
 		return noEffects()
-	case Tick:
-		return s.tick(now)
-	case Answered:
+	case ISRCheckTick:
+		return s.onISRCheckTick(now)
+	case ISRResponseReceived:
 		return s.onISRResponse(now, ev)
-	case Fetched:
-		return s.onFetched(now, ev)
-	case Bounds:
-		return s.onLeaderBounds(now, ev)
-	case Written:
-		return s.onWritten(ev)
-	case WriteFailed:
-		return s.onWriteFailed(now, ev)
-	case Truncated:
+	case FetchResponseReceived:
+		return s.onFetchResponse(now, ev)
+	case LeaderOffsetRange:
+		return s.onLeaderOffsetRange(now, ev)
+	case FollowerAppended:
+		return s.onFollowerAppended(ev)
+	case FollowerAppendFailed:
+		return s.onFollowerAppendFailed(now, ev)
+	case LogTruncated:
 		return s.onTruncated(now, ev)
 	}
 	panic("BUG: replication state stepped with an unknown event") // Printing ev here would make every event escape to the heap.
 }
 
-// onAssigned handles the assignment that the controller published.
-func (s *State) onAssigned(now time.Time, a Assigned) Effects {
+// onAssignmentReceived handles the assignment that the controller published.
+func (s *State) onAssignmentReceived(now time.Time, a AssignmentReceived) Effects {
 	if a.PartitionEpoch < s.known.PartitionEpoch || a.LeaderEpoch < s.known.LeaderEpoch {
 		return noEffects()
 	}
@@ -158,13 +158,13 @@ func (s *State) onAssigned(now time.Time, a Assigned) Effects {
 	} else {
 		eff = s.becomeFollower(a)
 	}
-	eff.Flush = s.wantsFlush()
+	eff.Flush = s.needsFlush()
 	return eff
 }
 
-// wantsFlush reports whether the log has records that cannot be committed until they are
+// needsFlush reports whether the log has records that cannot be committed until they are
 // synced.
-func (s *State) wantsFlush() bool { return s.committableEndOffset() < s.end }
+func (s *State) needsFlush() bool { return s.committableEndOffset() < s.end }
 
 // committableEndOffset returns the offset up to which the local log counts toward the high watermark:
 // the synced offset if FlushedOnly is set, otherwise the log end offset.
@@ -175,7 +175,7 @@ func (s *State) committableEndOffset() int64 {
 	return s.end
 }
 
-func (s *State) onLogStart(ev Started) Effects {
+func (s *State) onLogStartAdvanced(ev LogStartAdvanced) Effects {
 	if ev.Start <= s.start {
 		return noEffects()
 	}
@@ -185,7 +185,7 @@ func (s *State) onLogStart(ev Started) Effects {
 	return eff
 }
 
-func (s *State) onFlush(now time.Time, ev Flushed) Effects {
+func (s *State) onLogFlushed(now time.Time, ev LogFlushed) Effects {
 	s.flushed = max(s.flushed, min(ev.To, s.end))
 	if !s.cfg.FlushedOnly {
 		return noEffects()
@@ -194,7 +194,7 @@ func (s *State) onFlush(now time.Time, ev Flushed) Effects {
 		return s.updateWatermarks(now)
 	}
 	eff := noEffects()
-	s.followHighWatermark(&eff)
+	s.adoptLeaderHighWatermark(&eff)
 	eff.Fetch = true
 	return eff
 }

@@ -11,7 +11,7 @@ import (
 
 var epoch0 = time.Unix(5000, 0)
 
-var alive = Brokers{{ID: 1, Epoch: 11}, {ID: 2, Epoch: 12}, {ID: 3, Epoch: 13}}
+var alive = RegisteredBrokers{{ID: 1, Epoch: 11}, {ID: 2, Epoch: 12}, {ID: 3, Epoch: 13}}
 
 func testConfig() Config {
 	return Config{MinISR: 1, LagTime: 30 * time.Second, Backoff: time.Second}
@@ -21,13 +21,13 @@ func testConfig() Config {
 // n, with the given ISR.
 func leading(t *testing.T, cfg Config, n int, isr ...int32) *State {
 	t.Helper()
-	s := New(1, cfg, &memLog{}, Log{})
+	s := New(1, cfg, &memLog{}, InitialLogOffsets{})
 	s.Step(epoch0, alive)
 	var replicas []int32
 	for i := range n {
 		replicas = append(replicas, int32(i+1))
 	}
-	eff := s.Step(epoch0, Assigned{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: replicas, ISR: isr})
+	eff := s.Step(epoch0, AssignmentReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: replicas, ISR: isr})
 	if eff.AssignEpoch != 1 || !eff.View {
 		t.Fatalf("effects of becoming leader: %+v", eff)
 	}
@@ -41,9 +41,9 @@ func fetchOf(id int32, offset, leaderEnd int64) FollowerFetched {
 func TestLeaderForgetsProgressAfterAnEpochThatItMissed(t *testing.T) {
 	for epoch, want := range map[int32]int64{2: 5, 3: -1} {
 		s := leading(t, testConfig(), 3, 1, 2, 3)
-		s.Step(epoch0, Appended{End: 5})
+		s.Step(epoch0, LeaderAppended{End: 5})
 		s.Step(epoch0, fetchOf(2, 5, 5))
-		eff := s.Step(epoch0, Assigned{Leader: 1, LeaderEpoch: epoch, PartitionEpoch: 3, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}})
+		eff := s.Step(epoch0, AssignmentReceived{Leader: 1, LeaderEpoch: epoch, PartitionEpoch: 3, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}})
 		if eff.HighWatermark != want {
 			t.Errorf("from epoch 1 to %d: high watermark %d, want %d", epoch, eff.HighWatermark, want)
 		}
@@ -54,18 +54,18 @@ func TestFlushedOnlyLeaderCommitsWhatIsFlushed(t *testing.T) {
 	cfg := testConfig()
 	cfg.FlushedOnly = true
 	s := leading(t, cfg, 1, 1)
-	if eff := s.Step(epoch0, Appended{End: 5}); eff.HighWatermark != -1 || eff.Flush {
+	if eff := s.Step(epoch0, LeaderAppended{End: 5}); eff.HighWatermark != -1 || eff.Flush {
 		t.Errorf("append: %+v", eff)
 	}
-	if eff := s.Step(epoch0, Flushed{To: 3}); eff.HighWatermark != 3 {
+	if eff := s.Step(epoch0, LogFlushed{To: 3}); eff.HighWatermark != 3 {
 		t.Errorf("flushed to 3: high watermark %d", eff.HighWatermark)
 	}
 	// The switch back counts everything at once; forward, it asks for a flush.
-	if eff := s.Step(epoch0, Tuned{testConfig()}); eff.HighWatermark != 5 {
+	if eff := s.Step(epoch0, ConfigChanged{testConfig()}); eff.HighWatermark != 5 {
 		t.Errorf("flush.messages unset: high watermark %d", eff.HighWatermark)
 	}
-	s.Step(epoch0, Appended{End: 6})
-	if eff := s.Step(epoch0, Tuned{cfg}); !eff.Flush {
+	s.Step(epoch0, LeaderAppended{End: 6})
+	if eff := s.Step(epoch0, ConfigChanged{cfg}); !eff.Flush {
 		t.Error("flush.messages=1 set: no flush asked for")
 	}
 }
@@ -73,42 +73,42 @@ func TestFlushedOnlyLeaderCommitsWhatIsFlushed(t *testing.T) {
 func TestFlushedOnlyFollowerFetchesAfterFlush(t *testing.T) {
 	cfg := testConfig()
 	cfg.FlushedOnly = true
-	s := New(2, cfg, &memLog{}, Log{})
-	s.Step(epoch0, Assigned{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
-	ask, ok := s.NextFetch(epoch0)
+	s := New(2, cfg, &memLog{}, InitialLogOffsets{})
+	s.Step(epoch0, AssignmentReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
+	ask, ok := s.NextFetchRequest(epoch0)
 	if !ok {
 		t.Fatal("nothing to fetch")
 	}
-	if eff := s.Step(epoch0, Fetched{Request: ask, HighWatermark: 4, Records: true}); !eff.Append {
+	if eff := s.Step(epoch0, FetchResponseReceived{Request: ask, HighWatermark: 4, Records: true}); !eff.Append {
 		t.Fatalf("response with records: %+v", eff)
 	}
-	eff := s.Step(epoch0, Written{End: 4})
+	eff := s.Step(epoch0, FollowerAppended{End: 4})
 	if !eff.Flush || eff.HighWatermark != -1 {
 		t.Errorf("written: %+v", eff)
 	}
-	if _, ok := s.NextFetch(epoch0); ok {
+	if _, ok := s.NextFetchRequest(epoch0); ok {
 		t.Error("fetches before the flush: the leader would count what may be lost")
 	}
-	if eff := s.Step(epoch0, Flushed{To: 4}); eff.HighWatermark != 4 {
+	if eff := s.Step(epoch0, LogFlushed{To: 4}); eff.HighWatermark != 4 {
 		t.Errorf("flushed: high watermark %d", eff.HighWatermark)
 	}
-	if next, ok := s.NextFetch(epoch0); !ok || next.Offset != 4 {
+	if next, ok := s.NextFetchRequest(epoch0); !ok || next.Offset != 4 {
 		t.Errorf("next fetch %+v %v", next, ok)
 	}
 }
 
 func TestEligible(t *testing.T) {
 	for name, tc := range map[string]struct {
-		brokers Brokers
+		brokers RegisteredBrokers
 		epoch   int64
 		want    bool
 	}{
 		"registered":             {alive, 12, true},
 		"without a broker epoch": {alive, -1, true},
 		"newer than we know":     {alive, 99, false},
-		"fenced":                 {Brokers{{ID: 2, Epoch: 12, Fenced: true}}, 12, false},
-		"shutting down":          {Brokers{{ID: 2, Epoch: 12, ShuttingDown: true}}, 12, false},
-		"unregistered":           {Brokers{}, 12, false},
+		"fenced":                 {RegisteredBrokers{{ID: 2, Epoch: 12, Fenced: true}}, 12, false},
+		"shutting down":          {RegisteredBrokers{{ID: 2, Epoch: 12, ShuttingDown: true}}, 12, false},
+		"unregistered":           {RegisteredBrokers{}, 12, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := leading(t, testConfig(), 2, 1)
@@ -125,7 +125,7 @@ func TestEligible(t *testing.T) {
 func TestProposalCarriesBrokerEpochs(t *testing.T) {
 	s := leading(t, testConfig(), 3, 1, 3)
 	eff := s.Step(epoch0, fetchOf(2, 0, 0))
-	want := &Proposal{ID: 1, LeaderEpoch: 1, PartitionEpoch: 1, ISR: []Member{{1, 11}, {3, -1}, {2, 12}}}
+	want := &ISRProposal{ID: 1, LeaderEpoch: 1, PartitionEpoch: 1, ISR: []ISRMember{{1, 11}, {3, -1}, {2, 12}}}
 	if diff := cmp.Diff(want, eff.Propose); diff != "" {
 		t.Error(diff)
 	}
@@ -136,18 +136,18 @@ func TestProposalCarriesBrokerEpochs(t *testing.T) {
 
 func TestAnswered(t *testing.T) {
 	for name, tc := range map[string]struct {
-		ans     Answered
+		ans     ISRResponseReceived
 		pending bool
 		isr     []int32
 	}{
-		"accepted":                {Answered{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}}, false, []int32{1, 2}},
-		"accepted, no change":     {Answered{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 1, ISR: []int32{1, 2}}, false, []int32{1, 2}},
-		"of another leader epoch": {Answered{Proposal: 1, LeaderEpoch: 2, PartitionEpoch: 2, ISR: []int32{1, 2}}, true, []int32{1}},
-		"older than known":        {Answered{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 0, ISR: []int32{1, 2}}, true, []int32{1}},
-		"to another proposal":     {Answered{Proposal: 7, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}}, true, []int32{1}},
-		"reverted":                {Answered{Proposal: 1, Verdict: Reverted}, false, []int32{1}},
-		"unsettled":               {Answered{Proposal: 1, Verdict: Unsettled}, true, []int32{1}},
-		"unanswered":              {Answered{Proposal: 1, Verdict: Unanswered}, true, []int32{1}},
+		"accepted":                {ISRResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}}, false, []int32{1, 2}},
+		"accepted, no change":     {ISRResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 1, ISR: []int32{1, 2}}, false, []int32{1, 2}},
+		"of another leader epoch": {ISRResponseReceived{Proposal: 1, LeaderEpoch: 2, PartitionEpoch: 2, ISR: []int32{1, 2}}, true, []int32{1}},
+		"older than known":        {ISRResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 0, ISR: []int32{1, 2}}, true, []int32{1}},
+		"to another proposal":     {ISRResponseReceived{Proposal: 7, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}}, true, []int32{1}},
+		"reverted":                {ISRResponseReceived{Proposal: 1, Verdict: Reverted}, false, []int32{1}},
+		"unsettled":               {ISRResponseReceived{Proposal: 1, Verdict: Unsettled}, true, []int32{1}},
+		"unanswered":              {ISRResponseReceived{Proposal: 1, Verdict: Unanswered}, true, []int32{1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := leading(t, testConfig(), 2, 1)
@@ -168,9 +168,9 @@ func TestAnswered(t *testing.T) {
 func TestMetadataOfKnownEpochKeepsPending(t *testing.T) {
 	s := leading(t, testConfig(), 3, 1)
 	s.Step(epoch0, fetchOf(2, 0, 0))
-	s.Step(epoch0, Answered{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}})
+	s.Step(epoch0, ISRResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}})
 	s.Step(epoch0, fetchOf(3, 0, 0))
-	a := Assigned{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 2, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}}
+	a := AssignmentReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 2, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}}
 	s.Step(epoch0, a)
 	if s.pending == nil {
 		t.Error("lost by metadata of the same partition epoch")
@@ -194,11 +194,11 @@ func TestIdleFollowerJoins(t *testing.T) {
 		events []Event
 		want   []int32
 	}{
-		"the answer comes first": {[]Event{Answered{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}}}, []int32{1, 2, 3}},
+		"the answer comes first": {[]Event{ISRResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}}}, []int32{1, 2, 3}},
 		"the metadata comes first": {[]Event{
-			Assigned{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 2, Replicas: replicas, ISR: []int32{1, 2}},
+			AssignmentReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 2, Replicas: replicas, ISR: []int32{1, 2}},
 		}, []int32{1, 2, 3}},
-		"the controller refuses": {[]Event{Answered{Proposal: 1, Verdict: Reverted}, Tick{}}, []int32{1, 2}},
+		"the controller refuses": {[]Event{ISRResponseReceived{Proposal: 1, Verdict: Reverted}, ISRCheckTick{}}, []int32{1, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := leading(t, testConfig(), 3, 1)
@@ -225,48 +225,48 @@ func TestIdleFollowerJoins(t *testing.T) {
 // are committed, and commits nothing more.
 func TestMinISRAfterAppend(t *testing.T) {
 	s := leading(t, testConfig(), 2, 1)
-	s.Step(epoch0, Appended{End: 2})
+	s.Step(epoch0, LeaderAppended{End: 2})
 	cfg := testConfig()
 	cfg.MinISR = 2
-	s.Step(epoch0, Tuned{cfg})
-	eff := s.Step(epoch0, Wait{Ticket: 1, Offset: 2})
-	want := []Answer{{Ticket: 1, Err: &NotEnoughReplicasError{InSync: 1, Min: 2, Appended: true}}}
+	s.Step(epoch0, ConfigChanged{cfg})
+	eff := s.Step(epoch0, WaitForCommit{Ticket: 1, Offset: 2})
+	want := []WaitResult{{Ticket: 1, Err: &NotEnoughReplicasError{InSync: 1, Min: 2, Appended: true}}}
 	if diff := cmp.Diff(want, eff.Answers); diff != "" {
 		t.Error(diff)
 	}
-	if _, err := s.Committed(2); err == nil {
+	if _, err := s.CommitResult(2); err == nil {
 		t.Error("Committed does not tell of it")
 	}
-	if eff := s.Step(epoch0, Appended{End: 3}); eff.HighWatermark != -1 {
+	if eff := s.Step(epoch0, LeaderAppended{End: 3}); eff.HighWatermark != -1 {
 		t.Errorf("high watermark %d with too few in sync", eff.HighWatermark)
 	}
-	if eff := s.Step(epoch0, Tuned{testConfig()}); eff.HighWatermark != 3 {
+	if eff := s.Step(epoch0, ConfigChanged{testConfig()}); eff.HighWatermark != 3 {
 		t.Errorf("minimum lowered: high watermark %d", eff.HighWatermark)
 	}
 }
 
 func TestWaitsAreAnsweredInOrder(t *testing.T) {
 	s := leading(t, testConfig(), 2, 1, 2)
-	s.Step(epoch0, Appended{End: 9})
-	for ticket, offset := range map[Ticket]int64{1: 5, 2: 3, 3: 9, 4: 4} {
-		s.Step(epoch0, Wait{Ticket: ticket, Offset: offset})
+	s.Step(epoch0, LeaderAppended{End: 9})
+	for ticket, offset := range map[WaiterID]int64{1: 5, 2: 3, 3: 9, 4: 4} {
+		s.Step(epoch0, WaitForCommit{Ticket: ticket, Offset: offset})
 	}
-	s.Step(epoch0, Forget{Ticket: 4})
-	tickets := func(eff Effects) (ts []Ticket) {
+	s.Step(epoch0, CancelWait{Ticket: 4})
+	tickets := func(eff Effects) (ts []WaiterID) {
 		for _, a := range eff.Answers {
 			ts = append(ts, a.Ticket)
 		}
 		return ts
 	}
-	if got := tickets(s.Step(epoch0, fetchOf(2, 5, 9))); !slices.Equal(got, []Ticket{2, 1}) {
+	if got := tickets(s.Step(epoch0, fetchOf(2, 5, 9))); !slices.Equal(got, []WaiterID{2, 1}) {
 		t.Errorf("at 5 answered %v", got)
 	}
-	eff := s.Step(epoch0, Assigned{Leader: 2, LeaderEpoch: 2, PartitionEpoch: 2, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
+	eff := s.Step(epoch0, AssignmentReceived{Leader: 2, LeaderEpoch: 2, PartitionEpoch: 2, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
 	var lost *NotLeaderError
-	if got := tickets(eff); !slices.Equal(got, []Ticket{3}) || !errors.As(eff.Answers[0].Err, &lost) || lost.Leader != 2 {
+	if got := tickets(eff); !slices.Equal(got, []WaiterID{3}) || !errors.As(eff.Answers[0].Err, &lost) || lost.Leader != 2 {
 		t.Errorf("leadership lost: %+v", eff.Answers)
 	}
-	if eff := s.Step(epoch0, Wait{Ticket: 5, Offset: 1}); !errors.As(eff.Answers[0].Err, &lost) {
+	if eff := s.Step(epoch0, WaitForCommit{Ticket: 5, Offset: 1}); !errors.As(eff.Answers[0].Err, &lost) {
 		t.Errorf("wait at a follower: %+v", eff.Answers)
 	}
 }
@@ -276,26 +276,26 @@ func TestWaitsAreAnsweredInOrder(t *testing.T) {
 func TestFollowerStopsHoldingBack(t *testing.T) {
 	s := leading(t, testConfig(), 2, 1)
 	s.Step(epoch0, fetchOf(2, 0, 0))
-	s.Step(epoch0, Answered{Proposal: 1, Verdict: Reverted})
-	if eff := s.Step(epoch0, Appended{End: 1}); eff.HighWatermark != -1 {
+	s.Step(epoch0, ISRResponseReceived{Proposal: 1, Verdict: Reverted})
+	if eff := s.Step(epoch0, LeaderAppended{End: 1}); eff.HighWatermark != -1 {
 		t.Fatalf("high watermark %d, though broker 2 may join", eff.HighWatermark)
 	}
-	if eff := s.Step(epoch0.Add(30*time.Second), Tick{}); eff.HighWatermark != -1 {
+	if eff := s.Step(epoch0.Add(30*time.Second), ISRCheckTick{}); eff.HighWatermark != -1 {
 		t.Error("let go exactly at the limit")
 	}
-	if eff := s.Step(epoch0.Add(30*time.Second+1), Tick{}); eff.HighWatermark != 1 {
+	if eff := s.Step(epoch0.Add(30*time.Second+1), ISRCheckTick{}); eff.HighWatermark != 1 {
 		t.Errorf("high watermark %d after the lag time", eff.HighWatermark)
 	}
 }
 
 func TestShrinkBoundary(t *testing.T) {
 	s := leading(t, testConfig(), 2, 1, 2)
-	s.Step(epoch0, Appended{End: 1})
-	if eff := s.Step(epoch0.Add(30*time.Second), Tick{}); eff.Propose != nil {
+	s.Step(epoch0, LeaderAppended{End: 1})
+	if eff := s.Step(epoch0.Add(30*time.Second), ISRCheckTick{}); eff.Propose != nil {
 		t.Error("dropped exactly at the limit")
 	}
-	eff := s.Step(epoch0.Add(30*time.Second+1), Tick{})
-	if eff.Propose == nil || !cmp.Equal(eff.Propose.ISR, []Member{{1, 11}}) {
+	eff := s.Step(epoch0.Add(30*time.Second+1), ISRCheckTick{})
+	if eff.Propose == nil || !cmp.Equal(eff.Propose.ISR, []ISRMember{{1, 11}}) {
 		t.Errorf("proposal %+v", eff.Propose)
 	}
 }
@@ -307,31 +307,31 @@ func following(start, hw, end int64) *State {
 	for range end - start {
 		l.append(record{epoch: 2})
 	}
-	s := New(2, testConfig(), l, Log{Start: start, End: end, Flushed: end, HighWatermark: hw})
-	s.Step(epoch0, Assigned{Leader: 1, LeaderEpoch: 3, PartitionEpoch: 7, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
+	s := New(2, testConfig(), l, InitialLogOffsets{Start: start, End: end, Flushed: end, HighWatermark: hw})
+	s.Step(epoch0, AssignmentReceived{Leader: 1, LeaderEpoch: 3, PartitionEpoch: 7, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
 	return s
 }
 
 func TestBounds(t *testing.T) {
 	for name, tc := range map[string]struct {
-		bounds Bounds
+		bounds LeaderOffsetRange
 		want   Truncation
 		next   bool // Fetches again at once, after the truncation.
 	}{
-		"leader ends below us":        {Bounds{CurrentEpoch: 3, Start: 0, End: 15}, Truncation{Kind: To, Offset: 15}, true},
-		"leader ends below our start": {Bounds{CurrentEpoch: 3, Start: 0, End: 5}, Truncation{Kind: Fully, Offset: 5, BelowHW: true}, true},
-		"leader begins above us":      {Bounds{CurrentEpoch: 3, Start: 30, End: 40}, Truncation{Kind: Fully, Offset: 30}, true},
-		"leader begins at our end":    {Bounds{CurrentEpoch: 3, Start: 20, End: 40}, Truncation{}, false},
-		"not answered":                {Bounds{CurrentEpoch: 3, Failure: Later}, Truncation{}, false},
-		"fenced":                      {Bounds{CurrentEpoch: 3, Failure: Fenced}, Truncation{}, false},
+		"leader ends below us":        {LeaderOffsetRange{CurrentEpoch: 3, Start: 0, End: 15}, Truncation{Kind: To, Offset: 15}, true},
+		"leader ends below our start": {LeaderOffsetRange{CurrentEpoch: 3, Start: 0, End: 5}, Truncation{Kind: Fully, Offset: 5, BelowHW: true}, true},
+		"leader begins above us":      {LeaderOffsetRange{CurrentEpoch: 3, Start: 30, End: 40}, Truncation{Kind: Fully, Offset: 30}, true},
+		"leader begins at our end":    {LeaderOffsetRange{CurrentEpoch: 3, Start: 20, End: 40}, Truncation{}, false},
+		"not answered":                {LeaderOffsetRange{CurrentEpoch: 3, Failure: Later}, Truncation{}, false},
+		"fenced":                      {LeaderOffsetRange{CurrentEpoch: 3, Failure: Fenced}, Truncation{}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := following(10, 12, 20)
-			ask, _ := s.NextFetch(epoch0)
-			if eff := s.Step(epoch0, Fetched{Request: ask, Failure: OutOfRange}); !eff.AskBounds {
+			ask, _ := s.NextFetchRequest(epoch0)
+			if eff := s.Step(epoch0, FetchResponseReceived{Request: ask, Failure: OutOfRange}); !eff.AskBounds {
 				t.Fatalf("out of range: %+v", eff)
 			}
-			if eff := s.Step(epoch0, Bounds{CurrentEpoch: 2, End: 1}); eff.Truncate.Kind != Keep {
+			if eff := s.Step(epoch0, LeaderOffsetRange{CurrentEpoch: 2, End: 1}); eff.Truncate.Kind != Keep {
 				t.Fatal("answer of another epoch taken")
 			}
 			eff := s.Step(epoch0, tc.bounds)
@@ -340,14 +340,14 @@ func TestBounds(t *testing.T) {
 			}
 			switch eff.Truncate.Kind {
 			case To:
-				s.Step(epoch0, Truncated{Start: 10, End: eff.Truncate.Offset})
+				s.Step(epoch0, LogTruncated{Start: 10, End: eff.Truncate.Offset})
 			case Fully:
-				s.Step(epoch0, Truncated{Start: eff.Truncate.Offset, End: eff.Truncate.Offset})
+				s.Step(epoch0, LogTruncated{Start: eff.Truncate.Offset, End: eff.Truncate.Offset})
 			}
-			if _, ok := s.NextFetch(epoch0); ok != tc.next {
+			if _, ok := s.NextFetchRequest(epoch0); ok != tc.next {
 				t.Errorf("fetches at once: %v", ok)
 			}
-			if _, ok := s.NextFetch(epoch0.Add(time.Second)); ok != (tc.bounds.Failure != Fenced) {
+			if _, ok := s.NextFetchRequest(epoch0.Add(time.Second)); ok != (tc.bounds.Failure != Fenced) {
 				t.Errorf("fetches after the pause: %v", ok)
 			}
 		})
@@ -357,8 +357,8 @@ func TestBounds(t *testing.T) {
 // A log without epochs, of a foreign broker, cannot be compared: only what is
 // committed stays.
 func TestNoEpochsTruncatesToHighWatermark(t *testing.T) {
-	s := New(2, testConfig(), &memLog{}, Log{End: 9, HighWatermark: 4})
-	eff := s.Step(epoch0, Assigned{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: []int32{1, 2}, ISR: []int32{1}})
+	s := New(2, testConfig(), &memLog{}, InitialLogOffsets{End: 9, HighWatermark: 4})
+	eff := s.Step(epoch0, AssignmentReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: []int32{1, 2}, ISR: []int32{1}})
 	if want := (Truncation{Kind: To, Offset: 4}); eff.Truncate != want {
 		t.Errorf("truncation %+v", eff.Truncate)
 	}
@@ -366,35 +366,35 @@ func TestNoEpochsTruncatesToHighWatermark(t *testing.T) {
 
 func TestFollowerTakesStartOnlyBelowWatermark(t *testing.T) {
 	s := following(0, 0, 5)
-	ask, _ := s.NextFetch(epoch0)
-	if eff := s.Step(epoch0, Fetched{Request: ask, HighWatermark: 2, LogStart: 3}); eff.AdvanceStart != -1 || eff.HighWatermark != 2 {
+	ask, _ := s.NextFetchRequest(epoch0)
+	if eff := s.Step(epoch0, FetchResponseReceived{Request: ask, HighWatermark: 2, LogStart: 3}); eff.AdvanceStart != -1 || eff.HighWatermark != 2 {
 		t.Errorf("start 3 at watermark 2: %+v", eff)
 	}
-	if eff := s.Step(epoch0, Fetched{Request: ask, HighWatermark: 3, LogStart: 3}); eff.AdvanceStart != 3 {
+	if eff := s.Step(epoch0, FetchResponseReceived{Request: ask, HighWatermark: 3, LogStart: 3}); eff.AdvanceStart != 3 {
 		t.Errorf("start 3 at watermark 3: %+v", eff)
 	}
 }
 
 func TestFetchFailures(t *testing.T) {
 	s := following(0, 0, 5)
-	ask, _ := s.NextFetch(epoch0)
-	s.Step(epoch0, Fetched{Request: ask, Failure: Later})
-	if _, ok := s.NextFetch(epoch0.Add(time.Second - 1)); ok || !s.NotBefore().Equal(epoch0.Add(time.Second)) {
+	ask, _ := s.NextFetchRequest(epoch0)
+	s.Step(epoch0, FetchResponseReceived{Request: ask, Failure: Later})
+	if _, ok := s.NextFetchRequest(epoch0.Add(time.Second - 1)); ok || !s.FetchBackoffDeadline().Equal(epoch0.Add(time.Second)) {
 		t.Error("no pause after a failure")
 	}
 	now := epoch0.Add(time.Second)
-	s.Step(now, Fetched{Request: ask, Records: true})
-	s.Step(now, WriteFailed{End: 5})
+	s.Step(now, FetchResponseReceived{Request: ask, Records: true})
+	s.Step(now, FollowerAppendFailed{End: 5})
 	now = now.Add(time.Second)
-	if _, ok := s.NextFetch(now); !ok {
+	if _, ok := s.NextFetchRequest(now); !ok {
 		t.Error("records that were not written are not fetched again")
 	}
-	s.Step(now, Fetched{Request: ask, Failure: Fenced})
-	if _, ok := s.NextFetch(now.Add(time.Hour)); ok {
+	s.Step(now, FetchResponseReceived{Request: ask, Failure: Fenced})
+	if _, ok := s.NextFetchRequest(now.Add(time.Hour)); ok {
 		t.Error("fetches on, though fenced")
 	}
-	s.Step(now, Assigned{Leader: 1, LeaderEpoch: 4, PartitionEpoch: 8, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
-	if f, ok := s.NextFetch(now); !ok || f.CurrentEpoch != 4 {
+	s.Step(now, AssignmentReceived{Leader: 1, LeaderEpoch: 4, PartitionEpoch: 8, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
+	if f, ok := s.NextFetchRequest(now); !ok || f.CurrentEpoch != 4 {
 		t.Error("does not fetch in the new epoch")
 	}
 }
@@ -420,7 +420,7 @@ func TestCompare(t *testing.T) {
 		"below the start":          {4, 5, 8, nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d, ok := Compare(l, tc.last, tc.offset, tc.start)
+			d, ok := CheckLogDivergence(l, tc.last, tc.offset, tc.start)
 			if diff := cmp.Diff(tc.diverging, d); diff != "" {
 				t.Error(diff)
 			}
@@ -432,21 +432,21 @@ func TestCompare(t *testing.T) {
 }
 
 func TestViewChecks(t *testing.T) {
-	v := leading(t, testConfig(), 2, 1).View()
-	var e *EpochError
-	if err := v.CheckEpoch(0); !errors.As(err, &e) || !e.Fenced() {
+	v := leading(t, testConfig(), 2, 1).LeaderAndISR()
+	var e *LeaderEpochMismatchError
+	if err := v.CheckEpoch(0); !errors.As(err, &e) || !e.IsFenced() {
 		t.Error("older epoch:", err)
 	}
-	if err := v.CheckEpoch(2); !errors.As(err, &e) || e.Fenced() {
+	if err := v.CheckEpoch(2); !errors.As(err, &e) || e.IsFenced() {
 		t.Error("newer epoch:", err)
 	}
-	if v.CheckEpoch(1) != nil || v.CheckEpoch(-1) != nil || v.CheckLeader() != nil || v.CheckReplica(2, true) != nil {
+	if v.CheckEpoch(1) != nil || v.CheckEpoch(-1) != nil || v.CheckLeader() != nil || v.CheckFollowerMayFetch(2, true) != nil {
 		t.Error("a good request is refused")
 	}
-	if v.CheckReplica(3, true) == nil || v.CheckReplica(1, true) == nil {
+	if v.CheckFollowerMayFetch(3, true) == nil || v.CheckFollowerMayFetch(1, true) == nil {
 		t.Error("a stranger, or the leader itself, may fetch as a follower")
 	}
-	if following(0, 0, 1).View().CheckLeader() == nil {
+	if following(0, 0, 1).LeaderAndISR().CheckLeader() == nil {
 		t.Error("a follower takes itself for the leader")
 	}
 }
@@ -457,23 +457,23 @@ func TestAppendedDoesNotAllocate(t *testing.T) {
 	end := int64(1000) // Small integers would not be put on the heap anyway.
 	if n := testing.AllocsPerRun(100, func() {
 		end++
-		s.Step(epoch0, Appended{End: end})
+		s.Step(epoch0, LeaderAppended{End: end})
 		s.Step(epoch0, fetchOf(2, end, end))
-		s.Committed(end)
+		s.CommitResult(end)
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
 
 func BenchmarkAppendedThreeReplicas(b *testing.B) {
-	s := New(1, testConfig(), &memLog{}, Log{})
+	s := New(1, testConfig(), &memLog{}, InitialLogOffsets{})
 	s.Step(epoch0, alive)
-	s.Step(epoch0, Assigned{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}})
+	s.Step(epoch0, AssignmentReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}})
 	b.ReportAllocs()
 	var end int64
 	for b.Loop() {
 		end++
-		s.Step(epoch0, Appended{End: end})
+		s.Step(epoch0, LeaderAppended{End: end})
 		s.Step(epoch0, fetchOf(2, end, end))
 		s.Step(epoch0, fetchOf(3, end, end))
 	}
@@ -482,11 +482,11 @@ func BenchmarkAppendedThreeReplicas(b *testing.B) {
 func TestFollowerKnowsTheElectionFirst(t *testing.T) {
 	s, now := following(0, 0, 5), epoch0
 	for _, ms := range []int64{10, 20, 40, 80, 160, 320, 640, 1000, 1000} {
-		ask, _ := s.NextFetch(now)
-		s.Step(now, Fetched{Request: ask, Failure: Early})
-		if got := s.NotBefore().Sub(now); got.Milliseconds() != ms {
+		ask, _ := s.NextFetchRequest(now)
+		s.Step(now, FetchResponseReceived{Request: ask, Failure: Early})
+		if got := s.FetchBackoffDeadline().Sub(now); got.Milliseconds() != ms {
 			t.Fatalf("a pause of %v, want %d ms", got, ms)
 		}
-		now = s.NotBefore()
+		now = s.FetchBackoffDeadline()
 	}
 }

@@ -2,8 +2,8 @@ package state
 
 import "slices"
 
-// View is the part of the state that readers need. It is immutable.
-type View struct {
+// LeaderAndISR is the part of the state that readers need. It is immutable.
+type LeaderAndISR struct {
 	Role           Role
 	Leader         int32 // -1 if there is none.
 	LeaderEpoch    int32
@@ -16,9 +16,9 @@ type View struct {
 	EpochStart int64
 }
 
-// View returns the current View. Publish it whenever Effects.View is set.
-func (s *State) View() *View {
-	return &View{
+// LeaderAndISR returns the current LeaderAndISR. Publish it whenever Effects.View is set.
+func (s *State) LeaderAndISR() *LeaderAndISR {
+	return &LeaderAndISR{
 		Role: s.role, Leader: s.known.Leader,
 		LeaderEpoch: s.known.LeaderEpoch, PartitionEpoch: s.known.PartitionEpoch,
 		Replicas: s.known.Replicas, Adding: s.known.Adding,
@@ -27,39 +27,39 @@ func (s *State) View() *View {
 }
 
 // CheckEpoch compares the leader epoch of a request, -1 if it has none, with this broker's.
-func (v *View) CheckEpoch(current int32) error {
+func (v *LeaderAndISR) CheckEpoch(current int32) error {
 	if current >= 0 && current != v.LeaderEpoch {
-		return &EpochError{Got: current, Have: v.LeaderEpoch}
+		return &LeaderEpochMismatchError{Got: current, Have: v.LeaderEpoch}
 	}
 	return nil
 }
 
 // CheckLeader returns an error if this broker does not lead.
-func (v *View) CheckLeader() error {
+func (v *LeaderAndISR) CheckLeader() error {
 	if v.Role != Leader {
 		return &NotLeaderError{Leader: v.Leader, Epoch: v.LeaderEpoch}
 	}
 	return nil
 }
 
-// CheckReplica returns an error if a broker may not fetch as a follower. hasEpoch is set if
+// CheckFollowerMayFetch returns an error if a broker may not fetch as a follower. hasEpoch is set if
 // its request has a leader epoch.
-func (v *View) CheckReplica(id int32, hasEpoch bool) error {
+func (v *LeaderAndISR) CheckFollowerMayFetch(id int32, hasEpoch bool) error {
 	if id == v.Leader || !slices.Contains(v.Replicas, id) {
 		return &UnknownReplicaError{Replica: id, Epoch: v.LeaderEpoch, HasEpoch: hasEpoch}
 	}
 	return nil
 }
 
-// Compare checks whether a reader's log has diverged from this broker's log, which begins at
+// CheckLogDivergence checks whether a reader's log has diverged from this broker's log, which begins at
 // start. lastEpoch is the epoch of the reader's last record, at offset-1. If the logs have
-// diverged, Compare returns the largest local epoch that is not above lastEpoch, with its end
+// diverged, CheckLogDivergence returns the largest local epoch that is not above lastEpoch, with its end
 // offset.
 //
 // ok is false if the offset is out of range: this log does not know the epoch, or begins
 // above the offset.
-func Compare(epochs Epochs, lastEpoch int32, offset, start int64) (diverging *EpochEnd, ok bool) {
-	epoch, epochEnd := epochs.EpochEnd(lastEpoch)
+func CheckLogDivergence(epochs LeaderEpochReader, lastEpoch int32, offset, start int64) (diverging *EpochEnd, ok bool) {
+	epoch, epochEnd := epochs.EndOffsetForEpoch(lastEpoch)
 	if epoch < 0 || epochEnd < 0 || offset < start {
 		return nil, false
 	}

@@ -43,10 +43,10 @@ func (e *UsageError) Unwrap() error { return e.Err }
 
 func usageErrorf(format string, args ...any) error { return &UsageError{fmt.Errorf(format, args...)} }
 
-// NotThereError means that something named in the command line does not exist.
-type NotThereError struct{ What string }
+// NotFoundError means that something named in the command line does not exist.
+type NotFoundError struct{ What string }
 
-func (e *NotThereError) Error() string { return e.What }
+func (e *NotFoundError) Error() string { return e.What }
 
 // ExitCode returns the exit code for an error.
 func ExitCode(err error) int {
@@ -56,7 +56,7 @@ func ExitCode(err error) int {
 	if _, ok := errors.AsType[*UsageError](err); ok {
 		return ExitUsage
 	}
-	if _, ok := errors.AsType[*NotThereError](err); ok {
+	if _, ok := errors.AsType[*NotFoundError](err); ok {
 		return ExitNotThere
 	}
 	return ExitFailed
@@ -82,7 +82,7 @@ func Commands() []*cobra.Command {
 		flags.StringVarP(&a.bootstrap, "bootstrap", "b", "localhost:9092", "bootstrap brokers as `HOST:PORT[,...]`")
 		flags.DurationVar(&a.timeout, "timeout", 30*time.Second, "give up if the cluster does not answer for this time")
 	}
-	return append(cmds, configCommand(a), dumpLogCommand())
+	return append(cmds, listKnownConfigsCommand(a), dumpLogCommand())
 }
 
 // withFormatFlag adds the flag --format.
@@ -91,13 +91,13 @@ func (a *app) withFormatFlag(c *cobra.Command) *cobra.Command {
 	return c
 }
 
-// client returns a client of the cluster. It connects when the first request is sent.
-func (a *app) client(opts ...kgo.Opt) (*cluster.Client, error) {
+// newClient returns a client of the cluster. It connects when the first request is sent.
+func (a *app) newClient(opts ...kgo.Opt) (*cluster.Client, error) {
 	seeds := strings.Split(a.bootstrap, ",")
 	if a.dial != nil {
 		opts = append(opts, kgo.Dialer(a.dial))
 	}
-	cl, err := cluster.New(a.timeout, append([]kgo.Opt{
+	cl, err := cluster.NewClient(a.timeout, append([]kgo.Opt{
 		kgo.SeedBrokers(seeds...), kgo.ClientID("moldau-cli"), kgo.RequestRetries(3),
 	}, opts...)...)
 	if err != nil {
@@ -111,7 +111,7 @@ func (a *app) withClient(cmd *cobra.Command, f func(context.Context, *cluster.Cl
 	if a.format != "" && a.format != "table" && a.format != "json" {
 		return usageErrorf("--format %s: use table or json", a.format)
 	}
-	cl, err := a.client()
+	cl, err := a.newClient()
 	if err != nil {
 		return err
 	}

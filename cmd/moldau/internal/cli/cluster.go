@@ -84,7 +84,7 @@ func (a *app) showCluster(ctx context.Context, w io.Writer, cl *cluster.Client) 
 	}
 	nodes := newTable("NODE", "ADDRESS", "RACK", "BROKER", "LEADS", "REPLICAS", "QUORUM")
 	for _, n := range h.Nodes {
-		nodes.add(n.ID, n.Address, n.Rack, n.Broker, n.Leads, n.Replicas, n.Quorum)
+		nodes.addRow(n.ID, n.Address, n.Rack, n.Broker, n.Leads, n.Replicas, n.Quorum)
 	}
 	fmt.Fprintln(w)
 	if err := nodes.writeText(w); err != nil || len(h.Problems) == 0 {
@@ -93,9 +93,9 @@ func (a *app) showCluster(ctx context.Context, w io.Writer, cl *cluster.Client) 
 	problems := newTable("TOPIC", "PARTITION", "PROBLEM", "LEADER", "REPLICAS", "ISR")
 	for _, p := range h.Problems[:min(len(h.Problems), shownProblems)] {
 		if p.Leader < 0 {
-			problems.add(p.Topic, p.Partition, "offline", nil, p.Replicas, p.ISR)
+			problems.addRow(p.Topic, p.Partition, "offline", nil, p.Replicas, p.ISR)
 		} else {
-			problems.add(p.Topic, p.Partition, "under-replicated", p.Leader, p.Replicas, p.ISR)
+			problems.addRow(p.Topic, p.Partition, "under-replicated", p.Leader, p.Replicas, p.ISR)
 		}
 	}
 	fmt.Fprintln(w)

@@ -16,22 +16,22 @@ import (
 )
 
 func configsCommand(a *app) *cobra.Command {
-	return parentCommand("configs", "Describe and alter settings of topics and brokers", configsDescribe(a), configsAlter(a))
+	return parentCommand("configs", "Describe and alter settings of topics and brokers", configsDescribeCommand(a), configsAlterCommand(a))
 }
 
-// resource is the topic or the broker whose settings a command reads or changes.
-type resource struct {
+// configResource is the topic or the broker whose settings a command reads or changes.
+type configResource struct {
 	topic  string
 	broker string
 }
 
-func (r *resource) registerFlags(c *cobra.Command) {
+func (r *configResource) registerFlags(c *cobra.Command) {
 	c.Flags().StringVar(&r.topic, "topic", "", "a `topic`")
 	c.Flags().StringVar(&r.broker, "broker", "", "the `id` of a broker, or \"all\" for the defaults of all brokers")
 }
 
 // brokerIDs returns the broker ids to pass to kadm. kadm treats an empty list as all brokers.
-func (r resource) brokerIDs() ([]int32, error) {
+func (r configResource) brokerIDs() ([]int32, error) {
 	switch {
 	case (r.topic == "") == (r.broker == ""):
 		return nil, usageErrorf("use either --topic or --broker")
@@ -45,8 +45,8 @@ func (r resource) brokerIDs() ([]int32, error) {
 	return []int32{int32(id)}, nil
 }
 
-func configsDescribe(a *app) *cobra.Command {
-	var r resource
+func configsDescribeCommand(a *app) *cobra.Command {
+	var r configResource
 	var all bool
 	c := &cobra.Command{
 		Use: "describe", Short: "Show the settings that differ from the defaults, or all", Args: requireArgs(),
@@ -73,11 +73,11 @@ func configsDescribe(a *app) *cobra.Command {
 					slices.SortFunc(rc.Configs, func(x, y kadm.Config) int { return strings.Compare(x.Key, y.Key) })
 					for _, c := range rc.Configs {
 						if all || c.Source != kmsg.ConfigSourceDefaultConfig {
-							t.add(c.Key, c.MaybeValue(), strings.ToLower(c.Source.String()))
+							t.addRow(c.Key, c.MaybeValue(), strings.ToLower(c.Source.String()))
 						}
 					}
 				}
-				return a.print(cmd, t)
+				return a.printTable(cmd, t)
 			})
 		},
 	}
@@ -86,8 +86,8 @@ func configsDescribe(a *app) *cobra.Command {
 	return a.withFormatFlag(c)
 }
 
-func configsAlter(a *app) *cobra.Command {
-	var r resource
+func configsAlterCommand(a *app) *cobra.Command {
+	var r configResource
 	var set, unset []string
 	c := &cobra.Command{
 		Use: "alter", Short: "Change settings, or reset them to their defaults", Args: requireArgs(),
@@ -116,7 +116,7 @@ func configsAlter(a *app) *cobra.Command {
 				var errs []error
 				for _, resp := range got {
 					if resp.Err != nil {
-						errs = append(errs, newRefusedError("settings were not changed", resp.Err, resp.ErrMessage))
+						errs = append(errs, newBrokerResponseError("settings were not changed", resp.Err, resp.ErrMessage))
 					}
 				}
 				return errors.Join(errs...)
@@ -129,8 +129,8 @@ func configsAlter(a *app) *cobra.Command {
 	return c
 }
 
-// configCommand lists the settings that this release knows. It does not contact a broker.
-func configCommand(a *app) *cobra.Command {
+// listKnownConfigsCommand lists the settings that this release knows. It does not contact a broker.
+func listKnownConfigsCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "config [NAME...]",
 		Short: "List the settings of this release and their effect",
@@ -139,8 +139,8 @@ func configCommand(a *app) *cobra.Command {
 			found := map[string]bool{}
 			for _, kind := range []struct {
 				of   string
-				defs []*config.Def
-			}{{"broker", config.Brokers()}, {"topic", config.Topics()}, {"group", config.Groups()}} {
+				defs []*config.Definition
+			}{{"broker", config.BrokerSettings()}, {"topic", config.TopicSettings()}, {"group", config.GroupSettings()}} {
 				for _, d := range kind.defs {
 					if len(names) > 0 && !slices.Contains(names, d.Name) {
 						continue
@@ -150,15 +150,15 @@ func configCommand(a *app) *cobra.Command {
 					if d.NoDefault {
 						value = nil
 					}
-					t.add(d.Name, kind.of, d.Class.String(), value, d.Doc)
+					t.addRow(d.Name, kind.of, d.Class.String(), value, d.Doc)
 				}
 			}
 			for _, name := range names {
 				if !found[name] {
-					return &NotThereError{"there is no setting " + name}
+					return &NotFoundError{"there is no setting " + name}
 				}
 			}
-			return a.print(cmd, t)
+			return a.printTable(cmd, t)
 		},
 	}
 	return a.withFormatFlag(c)

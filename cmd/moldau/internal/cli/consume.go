@@ -55,7 +55,7 @@ The output format may contain
 }
 
 func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
-	layout, err := parseLayout(f.format)
+	layout, err := parseOutputFormat(f.format)
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 	if f.committed {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
-	r := newReader(topic, layout, f, cmd.OutOrStdout())
+	r := newTopicReader(topic, layout, f, cmd.OutOrStdout())
 	defer r.out.Flush() //nolint:errcheck // An earlier write has already returned the error.
 	if f.group != "" {
 		reset, err := groupStartOffset(f.from)
@@ -93,7 +93,7 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 			opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: toKgoOffsets(starts)}))
 		}
 	}
-	cl, err := a.client(opts...)
+	cl, err := a.newClient(opts...)
 	if err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func (a *app) startAndEndOffsets(cmd *cobra.Command, topic string, f consumeFlag
 		want := map[int32]bool{}
 		for _, p := range f.partitions {
 			if _, ok := at[p]; !ok {
-				return &NotThereError{fmt.Sprintf("topic %s has no partition %d", topic, p)}
+				return &NotFoundError{fmt.Sprintf("topic %s has no partition %d", topic, p)}
 			}
 			want[p] = true
 		}
@@ -217,12 +217,12 @@ func startOffsets(ctx context.Context, adm *cluster.Client, topic, from string, 
 	return out, bad
 }
 
-// formatPart writes one part of the output for a record.
-type formatPart func(io.Writer, *kgo.Record) error
+// recordFieldWriter writes one part of the output for a record.
+type recordFieldWriter func(io.Writer, *kgo.Record) error
 
-// parseLayout parses an output format.
-func parseLayout(format string) ([]formatPart, error) {
-	var out []formatPart
+// parseOutputFormat parses an output format.
+func parseOutputFormat(format string) ([]recordFieldWriter, error) {
+	var out []recordFieldWriter
 	var plain strings.Builder
 	flush := func() {
 		if s := plain.String(); s != "" {
@@ -264,7 +264,7 @@ func parseLayout(format string) ([]formatPart, error) {
 }
 
 // fields maps the letters after % to the parts of a record.
-var fields = map[byte]formatPart{
+var fields = map[byte]recordFieldWriter{
 	'v': func(w io.Writer, r *kgo.Record) error { _, err := w.Write(r.Value); return err },
 	'k': func(w io.Writer, r *kgo.Record) error { _, err := w.Write(r.Key); return err },
 	't': func(w io.Writer, r *kgo.Record) error { _, err := io.WriteString(w, r.Topic); return err },

@@ -25,7 +25,7 @@ func doctorCommand(a *app) *cobra.Command {
 		Long: "Ask a broker for the addresses that it advertises, connect to each of them from here,\n" +
 			"and say what to change if that fails.",
 		Args: requireArgs(),
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.doctor(cmd) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.diagnoseConnectivity(cmd) },
 	}
 }
 
@@ -33,14 +33,14 @@ func doctorCommand(a *app) *cobra.Command {
 // problem.
 var errUnreachable = errors.New("clients on this machine cannot reach every broker")
 
-func (a *app) doctor(cmd *cobra.Command) error {
+func (a *app) diagnoseConnectivity(cmd *cobra.Command) error {
 	out := cmd.OutOrStdout()
 	dialer := &net.Dialer{Timeout: dialTimeout}
 	reached := false
 	for _, seed := range strings.Split(a.bootstrap, ",") {
 		c, err := dialer.DialContext(cmd.Context(), "tcp", seed)
 		if err != nil {
-			fmt.Fprintf(out, "bootstrap %s: %v\n  %s\n", seed, err, dialAdvice(err, seed))
+			fmt.Fprintf(out, "bootstrap %s: %v\n  %s\n", seed, err, dialErrorHint(err, seed))
 			continue
 		}
 		fmt.Fprintf(out, "bootstrap %s: connected to %s\n", seed, c.RemoteAddr())
@@ -90,8 +90,8 @@ func (a *app) checkBroker(ctx context.Context, out io.Writer, dialer *net.Dialer
 	return false
 }
 
-// dialAdvice returns a hint for the user about the likely cause of a dial error.
-func dialAdvice(err error, addr string) string {
+// dialErrorHint returns a hint for the user about the likely cause of a dial error.
+func dialErrorHint(err error, addr string) string {
 	var dns *net.DNSError
 	switch {
 	case errors.As(err, &dns):

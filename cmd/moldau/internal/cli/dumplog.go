@@ -52,17 +52,17 @@ func dumpFile(w io.Writer, name string, records bool) error {
 	fmt.Fprintf(w, "%s (%d bytes)\n", name, len(in))
 	switch filepath.Ext(name) {
 	case ".log", ".checkpoint":
-		return dumpBatches(w, in, decoderFor(name), records)
+		return dumpBatches(w, in, decoderForLogFile(name), records)
 	case ".index":
-		return dumpEntries(w, in, 8, func(e []byte) string {
+		return dumpIndexEntries(w, in, 8, func(e []byte) string {
 			return fmt.Sprintf("offset +%d at byte %d", binary.BigEndian.Uint32(e), binary.BigEndian.Uint32(e[4:]))
 		})
 	case ".timeindex":
-		return dumpEntries(w, in, 12, func(e []byte) string {
+		return dumpIndexEntries(w, in, 12, func(e []byte) string {
 			return fmt.Sprintf("timestamp %d at offset +%d", int64(binary.BigEndian.Uint64(e)), binary.BigEndian.Uint32(e[8:]))
 		})
 	case ".txnindex":
-		return dumpEntries(w, in, 34, func(e []byte) string {
+		return dumpIndexEntries(w, in, 34, func(e []byte) string {
 			at := func(i int) int64 { return int64(binary.BigEndian.Uint64(e[i:])) }
 			return fmt.Sprintf("producer %d aborted %d to %d, stable offset then %d", at(2), at(10), at(18), at(26))
 		})
@@ -70,9 +70,9 @@ func dumpFile(w io.Writer, name string, records bool) error {
 	return errors.New("unknown kind of file; use .log, .index, .timeindex, .txnindex or .checkpoint")
 }
 
-// dumpEntries prints the fixed-size entries of an index file. It stops at an all-zero entry,
+// dumpIndexEntries prints the fixed-size entries of an index file. It stops at an all-zero entry,
 // because a running Kafka broker preallocates its index files.
-func dumpEntries(w io.Writer, in []byte, size int, show func([]byte) string) error {
+func dumpIndexEntries(w io.Writer, in []byte, size int, show func([]byte) string) error {
 	for i := 0; len(in) >= size; i++ {
 		if i > 0 && bytes.Equal(in[:size], make([]byte, size)) {
 			return nil
@@ -86,32 +86,32 @@ func dumpEntries(w io.Writer, in []byte, size int, show func([]byte) string) err
 	return nil
 }
 
-// decoder returns a record as text, or "" if it cannot decode it.
-type decoder func(key, value []byte) string
+// recordDecoder returns a record as text, or "" if it cannot decode it.
+type recordDecoder func(key, value []byte) string
 
-// decoderFor returns the record decoder for a log file, or nil if there is none. It derives
+// decoderForLogFile returns the record decoder for a log file, or nil if there is none. It derives
 // the topic from the name of the file's directory.
-func decoderFor(name string) decoder {
+func decoderForLogFile(name string) recordDecoder {
 	abs, err := filepath.Abs(name)
 	if err != nil {
 		abs = name
 	}
 	switch dir := filepath.Base(filepath.Dir(abs)); {
 	case filepath.Ext(name) == ".checkpoint", strings.HasPrefix(dir, "__cluster_metadata-"):
-		return decodeMetadata
+		return decodeMetadataRecord
 	case strings.HasPrefix(dir, "__consumer_offsets-"):
-		return decodeOffsets
+		return decodeConsumerOffsetsRecord
 	case strings.HasPrefix(dir, "__transaction_state-"):
-		return decodeTransaction
+		return decodeTransactionRecord
 	}
 	return nil
 }
 
-func dumpBatches(w io.Writer, in []byte, decode decoder, records bool) error {
+func dumpBatches(w io.Writer, in []byte, decode recordDecoder, records bool) error {
 	position := 0
 	var errs []error
 	for len(in) > 0 {
-		b, rest, err := batch.Next(in)
+		b, rest, err := batch.ParseNext(in)
 		if err != nil {
 			return errors.Join(append(errs, fmt.Errorf("at byte %d: %w", position, err))...)
 		}
@@ -120,9 +120,9 @@ func dumpBatches(w io.Writer, in []byte, decode decoder, records bool) error {
 			state = err.Error()
 		}
 		fmt.Fprintf(w, "  offsets %d to %d, %d records, epoch %d, %s, producer %d/%d seq %d, time %d%s, %d bytes at %d, %s\n",
-			b.BaseOffset(), b.LastOffset(), b.Count(), b.LeaderEpoch(), b.Codec(), b.ProducerID(), b.ProducerEpoch(),
+			b.BaseOffset(), b.LastOffset(), b.RecordCount(), b.LeaderEpoch(), b.Codec(), b.ProducerID(), b.ProducerEpoch(),
 			b.BaseSequence(), b.MaxTimestamp(), batchFlagsText(b), b.Size(), position, state)
-		if records || decode != nil || b.Control() {
+		if records || decode != nil || b.IsControl() {
 			if err := dumpRecords(w, b, decode); err != nil {
 				errs = append(errs, fmt.Errorf("at byte %d: %w", position, err)) // The next batch may be fine.
 			}
@@ -135,10 +135,10 @@ func dumpBatches(w io.Writer, in []byte, decode decoder, records bool) error {
 
 func batchFlagsText(b batch.Batch) string {
 	var s string
-	if b.Transactional() {
+	if b.IsTransactional() {
 		s += ", transactional"
 	}
-	if b.Control() {
+	if b.IsControl() {
 		s += ", control"
 	}
 	if b.LogAppendTime() {
@@ -147,35 +147,35 @@ func batchFlagsText(b batch.Batch) string {
 	return s
 }
 
-func dumpRecords(w io.Writer, b batch.Batch, decode decoder) error {
+func dumpRecords(w io.Writer, b batch.Batch, decode recordDecoder) error {
 	it := b.Records(maxRecordBytes)
 	defer it.Close()
 	for it.Next() {
 		r := it.Record()
 		line := ""
 		switch {
-		case b.Control():
-			line = decodeControl(r.Key, r.Value)
+		case b.IsControl():
+			line = decodeControlRecord(r.Key, r.Value)
 		case decode != nil:
 			line = decode(r.Key, r.Value)
 		}
 		if line == "" {
-			line = fmt.Sprintf("key %s value %s", quoted(r.Key), quoted(r.Value))
+			line = fmt.Sprintf("key %s value %s", quoteOrNull(r.Key), quoteOrNull(r.Value))
 		}
 		fmt.Fprintf(w, "    %d: %s\n", it.Offset(), line)
 	}
 	return it.Err()
 }
 
-func quoted(b []byte) string {
+func quoteOrNull(b []byte) string {
 	if b == nil {
 		return "null"
 	}
 	return fmt.Sprintf("%q", b)
 }
 
-// asJSON formats a decoded record as its name followed by its JSON encoding.
-func asJSON(name string, v any) string {
+// formatRecordAsJSON formats a decoded record as its name followed by its JSON encoding.
+func formatRecordAsJSON(name string, v any) string {
 	out, err := json.Marshal(v)
 	if err != nil {
 		return fmt.Sprintf("%s %+v", name, v)
@@ -183,8 +183,8 @@ func asJSON(name string, v any) string {
 	return name + " " + string(out)
 }
 
-func decodeControl(key, value []byte) string {
-	typ, ok := batch.ControlType(key)
+func decodeControlRecord(key, value []byte) string {
+	typ, ok := batch.ParseControlType(key)
 	if !ok {
 		return ""
 	}
@@ -198,28 +198,29 @@ func decodeControl(key, value []byte) string {
 	if err != nil {
 		return err.Error()
 	}
-	return asJSON(strings.TrimPrefix(fmt.Sprintf("%T", r), "*metadata."), r)
+	name := strings.TrimPrefix(fmt.Sprintf("%T", r), "*metadata.")
+	return formatRecordAsJSON(strings.TrimSuffix(strings.TrimSuffix(name, "Record"), "Message"), r)
 }
 
-func decodeMetadata(_, value []byte) string {
-	r, version, err := metadata.DecodeVersion(value)
+func decodeMetadataRecord(_, value []byte) string {
+	r, version, err := metadata.DecodeWithVersion(value)
 	if err != nil {
 		return err.Error()
 	}
-	return asJSON(fmt.Sprintf("%s v%d", r.Key(), version), r)
+	return formatRecordAsJSON(fmt.Sprintf("%s v%d", r.RecordType(), version), r)
 }
 
-// recordType returns the version number at the start of a coordinator record's key, which
+// coordinatorRecordType returns the version number at the start of a coordinator record's key, which
 // identifies the record type. It returns -1 if the key is too short.
-func recordType(key []byte) int16 {
+func coordinatorRecordType(key []byte) int16 {
 	if len(key) < 2 {
 		return -1
 	}
 	return int16(binary.BigEndian.Uint16(key))
 }
 
-func decodeOffsets(key, value []byte) string {
-	switch typ := recordType(key); typ {
+func decodeConsumerOffsetsRecord(key, value []byte) string {
+	switch typ := coordinatorRecordType(key); typ {
 	case 0, 1:
 		var k kmsg.OffsetCommitKey
 		if k.ReadFrom(key) != nil {
@@ -251,9 +252,9 @@ func decodeOffsets(key, value []byte) string {
 	return ""
 }
 
-func decodeTransaction(key, value []byte) string {
+func decodeTransactionRecord(key, value []byte) string {
 	var k kmsg.TxnMetadataKey
-	if recordType(key) != 0 || k.ReadFrom(key) != nil {
+	if coordinatorRecordType(key) != 0 || k.ReadFrom(key) != nil {
 		return ""
 	}
 	if value == nil {

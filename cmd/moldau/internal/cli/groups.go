@@ -17,10 +17,10 @@ import (
 
 func groupsCommand(a *app) *cobra.Command {
 	return parentCommand("groups", "List, describe, move and delete consumer groups",
-		groupsList(a), groupsDescribe(a), groupsReset(a), groupsDelete(a))
+		groupsListCommand(a), groupsDescribeCommand(a), groupsResetCommand(a), groupsDeleteCommand(a))
 }
 
-func groupsList(a *app) *cobra.Command {
+func groupsListCommand(a *app) *cobra.Command {
 	var states []string
 	c := &cobra.Command{
 		Use: "list", Short: "List groups", Args: requireArgs(),
@@ -32,9 +32,9 @@ func groupsList(a *app) *cobra.Command {
 				}
 				t := newTable("GROUP", "STATE", "PROTOCOL", "COORDINATOR")
 				for _, g := range groups.Sorted() {
-					t.add(g.Group, g.State, g.ProtocolType, g.Coordinator)
+					t.addRow(g.Group, g.State, g.ProtocolType, g.Coordinator)
 				}
-				return a.print(cmd, t)
+				return a.printTable(cmd, t)
 			})
 		},
 	}
@@ -42,7 +42,7 @@ func groupsList(a *app) *cobra.Command {
 	return a.withFormatFlag(c)
 }
 
-func groupsDescribe(a *app) *cobra.Command {
+func groupsDescribeCommand(a *app) *cobra.Command {
 	var members bool
 	c := &cobra.Command{
 		Use: "describe GROUP...", Short: "Show the committed offsets of groups and their lag", Args: requireAtLeastOneArg("GROUP"),
@@ -50,23 +50,23 @@ func groupsDescribe(a *app) *cobra.Command {
 			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				var groups []cluster.Group
 				for _, name := range names {
-					g, err := adm.Groups(ctx, name)
+					g, err := adm.DescribeGroupsOfAnyProtocol(ctx, name)
 					if err != nil {
 						return wrapNotFound("group", name, err)
 					}
 					if g[0].State == "Dead" {
-						return &NotThereError{fmt.Sprintf("group %s does not exist", name)}
+						return &NotFoundError{fmt.Sprintf("group %s does not exist", name)}
 					}
 					groups = append(groups, g...)
 				}
 				if members {
-					return a.print(cmd, membersTable(groups))
+					return a.printTable(cmd, membersTable(groups))
 				}
 				t, err := lagTable(ctx, adm, groups)
 				if err != nil {
 					return err
 				}
-				return a.print(cmd, t)
+				return a.printTable(cmd, t)
 			})
 		},
 	}
@@ -77,25 +77,25 @@ func groupsDescribe(a *app) *cobra.Command {
 func lagTable(ctx context.Context, adm *cluster.Client, groups []cluster.Group) (*table, error) {
 	t := newTable("GROUP", "STATE", "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "HOST")
 	for _, g := range groups {
-		rows, err := adm.Progress(ctx, g)
+		rows, err := adm.GroupLag(ctx, g)
 		if err != nil {
 			return nil, fmt.Errorf("group %s: %w", g.Name, err)
 		}
-		slices.SortFunc(rows, func(x, y cluster.Progress) int { return x.Partition.Compare(y.Partition) })
+		slices.SortFunc(rows, func(x, y cluster.PartitionLag) int { return x.Partition.Compare(y.Partition) })
 		for _, r := range rows {
 			var member, host any
 			if r.Member != nil {
 				member, host = r.Member.ID, r.Member.Host
 			}
-			t.add(g.Name, g.State, r.Partition.Topic, r.Partition.Partition, orNil(r.Committed), orNil(r.End), orNil(r.Lag), member, host)
+			t.addRow(g.Name, g.State, r.Partition.Topic, r.Partition.Partition, valueOrNil(r.Committed), valueOrNil(r.End), valueOrNil(r.Lag), member, host)
 		}
 	}
 	return t, nil
 }
 
-// orNil returns *v, or an untyped nil if v is nil. A table prints an untyped nil as an empty
+// valueOrNil returns *v, or an untyped nil if v is nil. A table prints an untyped nil as an empty
 // cell.
-func orNil[T any](v *T) any {
+func valueOrNil[T any](v *T) any {
 	if v == nil {
 		return nil
 	}
@@ -110,13 +110,13 @@ func membersTable(groups []cluster.Group) *table {
 			if m.Instance != "" {
 				instance = m.Instance
 			}
-			t.add(g.Name, m.ID, instance, m.Client, m.Host, len(m.Assigned))
+			t.addRow(g.Name, m.ID, instance, m.Client, m.Host, len(m.Assigned))
 		}
 	}
 	return t
 }
 
-func groupsReset(a *app) *cobra.Command {
+func groupsResetCommand(a *app) *cobra.Command {
 	var to string
 	var topics []string
 	var dryRun bool
@@ -148,7 +148,7 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *cluster
 		topics = slices.Sorted(maps.Keys(committed))
 	}
 	if len(topics) == 0 {
-		return &NotThereError{fmt.Sprintf("group %s has no committed offsets; name topics with --topic", name)}
+		return &NotFoundError{fmt.Sprintf("group %s has no committed offsets; name topics with --topic", name)}
 	}
 	first, err := adm.ListStartOffsets(ctx, topics...)
 	if err != nil {
@@ -176,7 +176,7 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *cluster
 			}
 			offset := min(max(target(topic, p, lo, hi, at), lo), hi)
 			next.AddOffset(topic, p, offset, -1)
-			t.add(topic, p, at, offset)
+			t.addRow(topic, p, at, offset)
 		}
 	}
 	if !dryRun {
@@ -184,7 +184,7 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *cluster
 			return fmt.Errorf("the offsets of group %s were not changed: %w; if the group has members, stop them first", name, err)
 		}
 	}
-	return a.print(cmd, t)
+	return a.printTable(cmd, t)
 }
 
 // parseResetTarget parses the --to flag and returns a function that computes a partition's new
@@ -219,7 +219,7 @@ func parseResetTarget(ctx context.Context, adm *cluster.Client, to string, topic
 	}, nil
 }
 
-func groupsDelete(a *app) *cobra.Command {
+func groupsDeleteCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete GROUP...", Short: "Delete groups without members, and their committed offsets", Args: requireAtLeastOneArg("GROUP"),
 		RunE: func(cmd *cobra.Command, names []string) error {

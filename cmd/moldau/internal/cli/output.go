@@ -20,15 +20,15 @@ type table struct {
 
 func newTable(columns ...string) *table { return &table{columns: columns, rows: [][]any{}} }
 
-func (t *table) add(cells ...any) {
+func (t *table) addRow(cells ...any) {
 	if len(cells) != len(t.columns) {
 		panic(fmt.Sprintf("BUG: a row of %d cells in a table of %d columns", len(cells), len(t.columns)))
 	}
 	t.rows = append(t.rows, cells)
 }
 
-// print writes the table in the format of --format.
-func (a *app) print(cmd *cobra.Command, t *table) error {
+// printTable writes the table in the format of --format.
+func (a *app) printTable(cmd *cobra.Command, t *table) error {
 	if a.format == "json" {
 		return t.writeJSON(cmd.OutOrStdout())
 	}

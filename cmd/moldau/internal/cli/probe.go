@@ -15,7 +15,7 @@ import (
 // before their end offset. Compaction or deletion may have removed the last records, and the
 // reader must not keep waiting for those. It reports whether any partition has records left or
 // has advanced.
-func (r *reader) probeRemainingRecords(ctx context.Context, cl *kgo.Client, next map[int32]int64, patience time.Duration) (hasRecords bool) {
+func (r *topicReader) probeRemainingRecords(ctx context.Context, cl *kgo.Client, next map[int32]int64, patience time.Duration) (hasRecords bool) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	adm := kadm.NewClient(cl)
@@ -27,10 +27,10 @@ func (r *reader) probeRemainingRecords(ctx context.Context, cl *kgo.Client, next
 	for p, offset := range next {
 		at, waiting, err := r.fetchOnce(ctx, cl.Broker(int(topic.Partitions[p].Leader)), topic.ID, p, offset)
 		if errors.Is(err, kerr.OffsetOutOfRange) {
-			at, err = logStart(ctx, adm, r.topic, p)
+			at, err = logStartOffset(ctx, adm, r.topic, p)
 		}
 		if err == nil && at > offset {
-			r.advance(p, at)
+			r.setNextOffset(p, at)
 			waiting = true
 		}
 		hasRecords = hasRecords || waiting
@@ -41,7 +41,7 @@ func (r *reader) probeRemainingRecords(ctx context.Context, cl *kgo.Client, next
 // fetchOnce sends one fetch request with no wait time. The result "waiting" is true if there
 // are records at or after offset. Otherwise the result "at" is the offset to which the reader
 // can skip.
-func (r *reader) fetchOnce(ctx context.Context, leader *kgo.Broker, id [16]byte, partition int32, offset int64) (at int64, waiting bool, err error) {
+func (r *topicReader) fetchOnce(ctx context.Context, leader *kgo.Broker, id [16]byte, partition int32, offset int64) (at int64, waiting bool, err error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = 0, 1, 1<<20, -1
 	level := kgo.ReadUncommitted()
@@ -83,8 +83,8 @@ func (r *reader) fetchOnce(ctx context.Context, leader *kgo.Broker, id [16]byte,
 	return after, false, found.Err
 }
 
-// logStart returns the first offset of a partition.
-func logStart(ctx context.Context, adm *kadm.Client, topic string, partition int32) (int64, error) {
+// logStartOffset returns the first offset of a partition.
+func logStartOffset(ctx context.Context, adm *kadm.Client, topic string, partition int32) (int64, error) {
 	starts, err := adm.ListStartOffsets(ctx, topic)
 	if err != nil {
 		return 0, err

@@ -55,12 +55,12 @@ func produceCommand(a *app) *cobra.Command {
 // clientOptions returns the options of the client.
 func (f produceFlags) clientOptions(topic string) ([]kgo.Opt, error) {
 	opts := []kgo.Opt{kgo.DefaultProduceTopic(topic), kgo.AllowAutoTopicCreation(), kgo.MaxBufferedRecords(100_000)}
-	codec, ok := cluster.Codec(f.compression)
+	codec, ok := cluster.ParseCompressionCodec(f.compression)
 	if !ok {
 		return nil, usageErrorf("--compression %s: use none, gzip, snappy, lz4 or zstd", f.compression)
 	}
 	opts = append(opts, kgo.ProducerBatchCompression(codec))
-	acks, ok := cluster.Acks(f.acks)
+	acks, ok := cluster.ProducerOptionsForAcks(f.acks)
 	if !ok {
 		return nil, usageErrorf("--acks %s: use all, 1 or 0", f.acks)
 	}
@@ -76,7 +76,7 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	if err != nil {
 		return err
 	}
-	headers, err := parsePairs("--header", f.headers)
+	headers, err := parseKeyValuePairs("--header", f.headers)
 	if err != nil {
 		return err
 	}
@@ -85,13 +85,13 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 		return err
 	}
 	defer closeIn()
-	cl, err := a.client(opts...)
+	cl, err := a.newClient(opts...)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 
-	s := &sender{cl: cl.Raw, f: f, began: time.Now()}
+	s := &lineProducer{cl: cl.Raw, f: f, began: time.Now()}
 	for k, v := range headers {
 		s.headers = append(s.headers, kgo.RecordHeader{Key: k, Value: []byte(v)})
 	}
@@ -116,8 +116,8 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	return a.addErrorHint(err)
 }
 
-// sender sends lines as records.
-type sender struct {
+// lineProducer sends lines as records.
+type lineProducer struct {
 	cl          *kgo.Client
 	f           produceFlags
 	headers     []kgo.RecordHeader
@@ -126,7 +126,7 @@ type sender struct {
 	sent, acked atomic.Int64
 }
 
-func (s *sender) send(ctx context.Context, in io.Reader) error {
+func (s *lineProducer) send(ctx context.Context, in io.Reader) error {
 	lines := bufio.NewReaderSize(in, 1<<20)
 	for ctx.Err() == nil {
 		line, err := readLine(lines)
@@ -159,7 +159,7 @@ func (s *sender) send(ctx context.Context, in io.Reader) error {
 // watchForStall calls s.fail if records are outstanding and the broker acknowledges none of
 // them within timeout. This is needed because the Kafka client retries forever while a
 // record's outcome is unknown. Call stop to end the monitoring.
-func (s *sender) watchForStall(timeout time.Duration) (stop func()) {
+func (s *lineProducer) watchForStall(timeout time.Duration) (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		tick := time.NewTicker(max(timeout/10, time.Millisecond))
@@ -204,7 +204,7 @@ func readLine(r *bufio.Reader) ([]byte, error) {
 }
 
 // reportProgress prints the number of records three times a second until stop is called.
-func (s *sender) reportProgress(w io.Writer) (stop func()) {
+func (s *lineProducer) reportProgress(w io.Writer) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)

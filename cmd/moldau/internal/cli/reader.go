@@ -15,11 +15,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// reader prints the records of a topic. It stops at the given end offsets, or keeps reading if
+// topicReader prints the records of a topic. It stops at the given end offsets, or keeps reading if
 // there are none.
-type reader struct {
+type topicReader struct {
 	topic     string
-	layout    []formatPart
+	layout    []recordFieldWriter
 	committed bool // Skip records of open and aborted transactions.
 	out       *bufio.Writer
 	max       int64
@@ -38,8 +38,8 @@ type reader struct {
 	}
 }
 
-func newReader(topic string, layout []formatPart, f consumeFlags, out io.Writer) *reader {
-	return &reader{
+func newTopicReader(topic string, layout []recordFieldWriter, f consumeFlags, out io.Writer) *topicReader {
+	return &topicReader{
 		topic: topic, layout: layout, committed: f.committed, max: f.max,
 		last: map[int32]*kgo.Record{}, out: bufio.NewWriterSize(out, 64<<10),
 	}
@@ -47,7 +47,7 @@ func newReader(topic string, layout []formatPart, f consumeFlags, out io.Writer)
 
 // setEndOffsets sets the offsets at which the reader stops. If alone is true, the reader is
 // not in a consumer group, and assigns itself all partitions at the offsets in starts.
-func (r *reader) setEndOffsets(starts, ends map[int32]int64, alone bool) {
+func (r *topicReader) setEndOffsets(starts, ends map[int32]int64, alone bool) {
 	r.ends = ends
 	if alone {
 		r.assign(starts)
@@ -55,7 +55,7 @@ func (r *reader) setEndOffsets(starts, ends map[int32]int64, alone bool) {
 }
 
 // assign assigns partitions to the reader, with the given start offsets.
-func (r *reader) assign(starts map[int32]int64) {
+func (r *topicReader) assign(starts map[int32]int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.next == nil {
@@ -71,7 +71,7 @@ func (r *reader) assign(starts map[int32]int64) {
 
 // rebalanceCallbacks returns the client options that keep the reader informed of its consumer group
 // assignment.
-func (r *reader) rebalanceCallbacks() []kgo.Opt {
+func (r *topicReader) rebalanceCallbacks() []kgo.Opt {
 	given := func(_ context.Context, _ *kgo.Client, parts map[string][]int32) {
 		if len(parts[r.topic]) == 0 {
 			r.assign(nil)
@@ -100,7 +100,7 @@ func (r *reader) rebalanceCallbacks() []kgo.Opt {
 }
 
 // unassign removes partitions. The reader waits for its new assignment.
-func (r *reader) unassign(parts []int32) {
+func (r *topicReader) unassign(parts []int32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.assigned = false
@@ -109,8 +109,8 @@ func (r *reader) unassign(parts []int32) {
 	}
 }
 
-// advance records the next offset to read in a partition.
-func (r *reader) advance(partition int32, next int64) {
+// setNextOffset records the next offset to read in a partition.
+func (r *topicReader) setNextOffset(partition int32, next int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if _, ok := r.mu.next[partition]; !ok {
@@ -122,30 +122,30 @@ func (r *reader) advance(partition int32, next int64) {
 	}
 }
 
-// remainingOffsets returns the next offset of each partition that is not at its end.
-func (r *reader) remainingOffsets() (next map[int32]int64, assigned bool) {
+// unfinishedPartitionOffsets returns the next offset of each partition that is not at its end.
+func (r *topicReader) unfinishedPartitionOffsets() (next map[int32]int64, assigned bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return maps.Clone(r.mu.next), r.mu.assigned
 }
 
-// done reports whether the reader may stop.
-func (r *reader) done() bool {
+// isDone reports whether the reader may stop.
+func (r *topicReader) isDone() bool {
 	if r.max > 0 && r.seen >= r.max {
 		return true
 	}
 	if r.ends == nil {
 		return false
 	}
-	next, assigned := r.remainingOffsets()
+	next, assigned := r.unfinishedPartitionOffsets()
 	return assigned && len(next) == 0
 }
 
 // read prints records until the reader is done. It fails if records remain but the cluster
 // sends nothing for longer than the timeout (patience).
-func (r *reader) read(ctx context.Context, cl *kgo.Client, patience time.Duration) error {
+func (r *topicReader) read(ctx context.Context, cl *kgo.Client, patience time.Duration) error {
 	heard := time.Now()
-	for !r.done() {
+	for !r.isDone() {
 		poll, cancel := context.WithTimeout(ctx, time.Second)
 		fs := cl.PollFetches(poll)
 		cancel()
@@ -155,7 +155,7 @@ func (r *reader) read(ctx context.Context, cl *kgo.Client, patience time.Duratio
 		if err := r.printRecords(fs); err != nil {
 			return err
 		}
-		next, assigned := r.remainingOffsets()
+		next, assigned := r.unfinishedPartitionOffsets()
 		switch {
 		case fs.NumRecords() > 0 || r.ends == nil || !assigned:
 			heard = time.Now()
@@ -171,7 +171,7 @@ func (r *reader) read(ctx context.Context, cl *kgo.Client, patience time.Duratio
 }
 
 // printRecords prints the records of a poll.
-func (r *reader) printRecords(fs kgo.Fetches) error {
+func (r *topicReader) printRecords(fs kgo.Fetches) error {
 	for _, e := range fs.Errors() {
 		if !errors.Is(e.Err, context.DeadlineExceeded) {
 			return fmt.Errorf("reading partition %d of %s: %w", e.Partition, r.topic, e.Err)
@@ -185,16 +185,16 @@ func (r *reader) printRecords(fs kgo.Fetches) error {
 		if end, ok := r.ends[rec.Partition]; r.ends != nil && (!ok || rec.Offset >= end) {
 			continue // The record is past the end offset captured at startup.
 		}
-		if err := r.print(rec); err != nil {
+		if err := r.printRecord(rec); err != nil {
 			return err
 		}
 		r.last[rec.Partition] = rec
-		r.advance(rec.Partition, rec.Offset+1)
+		r.setNextOffset(rec.Partition, rec.Offset+1)
 	}
 	return r.out.Flush()
 }
 
-func (r *reader) print(rec *kgo.Record) error {
+func (r *topicReader) printRecord(rec *kgo.Record) error {
 	if rec.Attrs.IsControl() {
 		return nil
 	}
@@ -208,8 +208,8 @@ func (r *reader) print(rec *kgo.Record) error {
 }
 
 // timeoutError returns an error that names the partitions that are not at their end.
-func (r *reader) timeoutError(patience time.Duration) error {
-	next, _ := r.remainingOffsets()
+func (r *topicReader) timeoutError(patience time.Duration) error {
+	next, _ := r.unfinishedPartitionOffsets()
 	var all []string
 	for _, p := range slices.Sorted(maps.Keys(next)) {
 		all = append(all, fmt.Sprintf("partition %d has reached offset %d of %d", p, next[p], r.ends[p]))

@@ -16,10 +16,10 @@ import (
 
 func topicsCommand(a *app) *cobra.Command {
 	return parentCommand("topics", "Create, list, describe, alter and delete topics",
-		topicsList(a), topicsCreate(a), topicsDescribe(a), topicsAlter(a), topicsDelete(a))
+		topicsListCommand(a), topicsCreateCommand(a), topicsDescribeCommand(a), topicsAlterCommand(a), topicsDeleteCommand(a))
 }
 
-func topicsList(a *app) *cobra.Command {
+func topicsListCommand(a *app) *cobra.Command {
 	var internal bool
 	c := &cobra.Command{
 		Use: "list", Short: "List topics", Args: requireArgs(),
@@ -32,10 +32,10 @@ func topicsList(a *app) *cobra.Command {
 				t := newTable("TOPIC", "PARTITIONS", "REPLICAS")
 				for _, d := range topics.Sorted() {
 					if internal || !d.IsInternal {
-						t.add(d.Topic, len(d.Partitions), d.Partitions.NumReplicas())
+						t.addRow(d.Topic, len(d.Partitions), d.Partitions.NumReplicas())
 					}
 				}
-				return a.print(cmd, t)
+				return a.printTable(cmd, t)
 			})
 		},
 	}
@@ -43,7 +43,7 @@ func topicsList(a *app) *cobra.Command {
 	return a.withFormatFlag(c)
 }
 
-func topicsCreate(a *app) *cobra.Command {
+func topicsCreateCommand(a *app) *cobra.Command {
 	var partitions int32
 	var replicas int16
 	var settings []string
@@ -51,7 +51,7 @@ func topicsCreate(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "create TOPIC...", Short: "Create topics", Args: requireAtLeastOneArg("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			set, err := parsePairs("--config", settings)
+			set, err := parseKeyValuePairs("--config", settings)
 			if err != nil {
 				return err
 			}
@@ -70,7 +70,7 @@ func topicsCreate(a *app) *cobra.Command {
 					case ifNotExists && errors.Is(r.Err, kerr.TopicAlreadyExists):
 						fmt.Fprintf(cmd.OutOrStdout(), "topic %s exists already\n", r.Topic)
 					case r.Err != nil:
-						errs = append(errs, newRefusedError("topic "+r.Topic+" was not created", r.Err, r.ErrMessage))
+						errs = append(errs, newBrokerResponseError("topic "+r.Topic+" was not created", r.Err, r.ErrMessage))
 					default:
 						fmt.Fprintf(cmd.OutOrStdout(), "created topic %s\n", r.Topic)
 					}
@@ -86,29 +86,29 @@ func topicsCreate(a *app) *cobra.Command {
 	return c
 }
 
-// refusedError is an error code from a broker. message is the broker's explanation, or
+// brokerResponseError is an error code from a broker. message is the broker's explanation, or
 // empty.
-type refusedError struct {
+type brokerResponseError struct {
 	what    string
 	err     error
 	message string
 }
 
-func (e *refusedError) Error() string {
+func (e *brokerResponseError) Error() string {
 	if known, ok := errors.AsType[*kerr.Error](e.err); ok && e.message != "" {
 		return fmt.Sprintf("%s: %s: %s", e.what, known.Message, e.message)
 	}
 	return fmt.Sprintf("%s: %v", e.what, e.err)
 }
 
-func (e *refusedError) Unwrap() error { return e.err }
+func (e *brokerResponseError) Unwrap() error { return e.err }
 
-func newRefusedError(what string, err error, message string) error {
-	return &refusedError{what, err, message}
+func newBrokerResponseError(what string, err error, message string) error {
+	return &brokerResponseError{what, err, message}
 }
 
-// parsePairs parses the key=value items of a flag.
-func parsePairs(flag string, items []string) (map[string]string, error) {
+// parseKeyValuePairs parses the key=value items of a flag.
+func parseKeyValuePairs(flag string, items []string) (map[string]string, error) {
 	out := map[string]string{}
 	for _, item := range items {
 		k, v, ok := strings.Cut(item, "=")
@@ -120,7 +120,7 @@ func parsePairs(flag string, items []string) (map[string]string, error) {
 	return out, nil
 }
 
-func topicsDescribe(a *app) *cobra.Command {
+func topicsDescribeCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "describe TOPIC...", Short: "Show the partitions of topics", Args: requireAtLeastOneArg("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
@@ -145,25 +145,25 @@ func topicsDescribe(a *app) *cobra.Command {
 					for _, p := range d.Partitions.Sorted() {
 						start, _ := starts.Lookup(d.Topic, p.Partition)
 						end, _ := ends.Lookup(d.Topic, p.Partition)
-						t.add(d.Topic, p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR, start.Offset, end.Offset)
+						t.addRow(d.Topic, p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR, start.Offset, end.Offset)
 					}
 				}
-				return a.print(cmd, t)
+				return a.printTable(cmd, t)
 			})
 		},
 	}
 	return a.withFormatFlag(c)
 }
 
-// wrapNotFound returns a NotThereError if err means that the topic or group does not exist.
+// wrapNotFound returns a NotFoundError if err means that the topic or group does not exist.
 func wrapNotFound(kind, name string, err error) error {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.GroupIDNotFound) {
-		return &NotThereError{fmt.Sprintf("%s %s does not exist", kind, name)}
+		return &NotFoundError{fmt.Sprintf("%s %s does not exist", kind, name)}
 	}
 	return fmt.Errorf("%s %s: %w", kind, name, err)
 }
 
-func topicsAlter(a *app) *cobra.Command {
+func topicsAlterCommand(a *app) *cobra.Command {
 	var partitions int
 	var set, unset []string
 	c := &cobra.Command{
@@ -185,7 +185,7 @@ func topicsAlter(a *app) *cobra.Command {
 					}
 					for _, r := range resps.Sorted() {
 						if r.Err != nil {
-							errs = append(errs, newRefusedError("topic "+r.Topic, r.Err, r.ErrMessage))
+							errs = append(errs, newBrokerResponseError("topic "+r.Topic, r.Err, r.ErrMessage))
 						}
 					}
 				}
@@ -196,7 +196,7 @@ func topicsAlter(a *app) *cobra.Command {
 					}
 					for _, r := range resps {
 						if r.Err != nil {
-							errs = append(errs, newRefusedError("topic "+r.Name, r.Err, r.ErrMessage))
+							errs = append(errs, newBrokerResponseError("topic "+r.Name, r.Err, r.ErrMessage))
 						}
 					}
 				}
@@ -212,7 +212,7 @@ func topicsAlter(a *app) *cobra.Command {
 
 // parseConfigChanges returns the changes that --set and --unset ask for, sorted by name.
 func parseConfigChanges(set, unset []string) ([]kadm.AlterConfig, error) {
-	values, err := parsePairs("--set", set)
+	values, err := parseKeyValuePairs("--set", set)
 	if err != nil {
 		return nil, err
 	}
@@ -227,7 +227,7 @@ func parseConfigChanges(set, unset []string) ([]kadm.AlterConfig, error) {
 	return out, nil
 }
 
-func topicsDelete(a *app) *cobra.Command {
+func topicsDeleteCommand(a *app) *cobra.Command {
 	var ifExists bool
 	c := &cobra.Command{
 		Use: "delete TOPIC...", Short: "Delete topics and their records", Args: requireAtLeastOneArg("TOPIC"),

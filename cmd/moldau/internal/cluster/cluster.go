@@ -23,12 +23,12 @@ type Client struct {
 	*kadm.Client
 
 	Raw *kgo.Client
-	// Timeout limits each request that Ask sends.
+	// Timeout limits each request that SendRequest sends.
 	Timeout time.Duration
 }
 
-// New returns a client. It connects when the first request is sent.
-func New(timeout time.Duration, opts ...kgo.Opt) (*Client, error) {
+// NewClient returns a client. It connects when the first request is sent.
+func NewClient(timeout time.Duration, opts ...kgo.Opt) (*Client, error) {
 	raw, err := kgo.NewClient(append([]kgo.Opt{kgo.RetryTimeout(timeout)}, opts...)...)
 	if err != nil {
 		return nil, err
@@ -36,9 +36,9 @@ func New(timeout time.Duration, opts ...kgo.Opt) (*Client, error) {
 	return &Client{Client: kadm.NewClient(raw), Raw: raw, Timeout: timeout}, nil
 }
 
-// Ask sends one request and returns the response. The request goes to the responsible broker,
+// SendRequest sends one request and returns the response. The request goes to the responsible broker,
 // or to any broker if every broker can handle it.
-func Ask[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R, error) {
+func SendRequest[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	var zero R
@@ -49,9 +49,9 @@ func Ask[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R,
 	return resp.(R), nil
 }
 
-// IsNotServed reports whether a request failed because the brokers do not support its API key
+// IsUnsupportedAPIError reports whether a request failed because the brokers do not support its API key
 // or its version.
-func IsNotServed(err error) bool {
+func IsUnsupportedAPIError(err error) bool {
 	// franz-go does not export these errors.
 	return err != nil && (strings.Contains(err.Error(), "request key is unknown") || strings.Contains(err.Error(), "broker is too old"))
 }
@@ -71,9 +71,9 @@ func (e *BrokerError) Error() string {
 
 func (e *BrokerError) Unwrap() error { return e.Err }
 
-// ErrorOf returns the *BrokerError for an error code and an optional message, or nil
+// ErrorFromCode returns the *BrokerError for an error code and an optional message, or nil
 // if the code is 0.
-func ErrorOf(code int16, message *string) error {
+func ErrorFromCode(code int16, message *string) error {
 	known := kerr.TypedErrorForCode(code)
 	if known == nil {
 		return nil

@@ -18,7 +18,7 @@ import (
 // requestFromAnyBroker sends a request that any broker can answer. If the first broker is unreachable, it
 // tries the other known brokers.
 func requestFromAnyBroker[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R, error) {
-	resp, err := Ask[R](ctx, cl, req)
+	resp, err := SendRequest[R](ctx, cl, req)
 	if !isNetworkError(err) {
 		return resp, err
 	}

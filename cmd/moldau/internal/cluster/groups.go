@@ -31,20 +31,20 @@ type Member struct {
 	Upgraded *bool
 }
 
-// Groups describes groups, sorted by name. It returns the error of the first group
+// DescribeGroupsOfAnyProtocol describes groups, sorted by name. It returns the error of the first group
 // that cannot be described.
-func (cl *Client) Groups(ctx context.Context, names ...string) (found []Group, err error) {
-	err = cl.WhenCoordinated(ctx, func() error {
-		found, err = cl.describe(ctx, names)
+func (cl *Client) DescribeGroupsOfAnyProtocol(ctx context.Context, names ...string) (found []Group, err error) {
+	err = cl.RetryUntilCoordinatorReady(ctx, func() error {
+		found, err = cl.describeGroupsWithFallback(ctx, names)
 		return err
 	})
 	return found, err
 }
 
-// WhenCoordinated calls f and retries it while the group coordinator is unavailable. This is
+// RetryUntilCoordinatorReady calls f and retries it while the group coordinator is unavailable. This is
 // normal in a new cluster, which creates __consumer_offsets only when a client first looks up
 // a coordinator.
-func (cl *Client) WhenCoordinated(ctx context.Context, f func() error) error {
+func (cl *Client) RetryUntilCoordinatorReady(ctx context.Context, f func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	for {
@@ -61,9 +61,9 @@ func (cl *Client) WhenCoordinated(ctx context.Context, f func() error) error {
 	}
 }
 
-// describe first describes all groups with ConsumerGroupDescribe, and then falls back to the
+// describeGroupsWithFallback first describes all groups with ConsumerGroupDescribe, and then falls back to the
 // classic DescribeGroups for the groups that it did not get.
-func (cl *Client) describe(ctx context.Context, names []string) ([]Group, error) {
+func (cl *Client) describeGroupsWithFallback(ctx context.Context, names []string) ([]Group, error) {
 	consumer, err := cl.DescribeConsumerGroups(ctx, names...)
 	if err != nil && len(consumer) == 0 {
 		consumer = nil // Older brokers do not support ConsumerGroupDescribe.
@@ -72,7 +72,7 @@ func (cl *Client) describe(ctx context.Context, names []string) ([]Group, error)
 	var rest []string
 	for _, name := range names {
 		if g, ok := consumer[name]; ok && g.Err == nil {
-			found = append(found, consumerGroup(g))
+			found = append(found, convertConsumerGroup(g))
 		} else {
 			rest = append(rest, name)
 		}
@@ -90,21 +90,21 @@ func (cl *Client) describe(ctx context.Context, names []string) ([]Group, error)
 			if g.Err != nil {
 				return nil, g.Err
 			}
-			found = append(found, classicGroup(g))
+			found = append(found, convertClassicGroup(g))
 		}
 	}
 	slices.SortFunc(found, func(a, b Group) int { return strings.Compare(a.Name, b.Name) })
 	return found, nil
 }
 
-func consumerGroup(g kadm.DescribedConsumerGroup) Group {
+func convertConsumerGroup(g kadm.DescribedConsumerGroup) Group {
 	group := Group{
 		Name: g.Group, State: g.State, Assignor: g.AssignorName, Coordinator: g.Coordinator, Epoch: &g.Epoch, TargetEpoch: &g.AssignmentEpoch,
 	}
 	for _, m := range g.Members {
 		upgraded := m.MemberType == 1
 		member := Member{
-			ID: m.MemberID, Instance: orEmpty(m.InstanceID), Client: m.ClientID, Host: m.ClientHost,
+			ID: m.MemberID, Instance: stringOrEmpty(m.InstanceID), Client: m.ClientID, Host: m.ClientHost,
 			Assigned: partitionList(m.Assignment), Target: partitionList(m.TargetAssignment), Epoch: &m.MemberEpoch,
 		}
 		if m.MemberType >= 0 {
@@ -115,10 +115,10 @@ func consumerGroup(g kadm.DescribedConsumerGroup) Group {
 	return group
 }
 
-func classicGroup(g kadm.DescribedGroup) Group {
+func convertClassicGroup(g kadm.DescribedGroup) Group {
 	group := Group{Name: g.Group, State: g.State, Assignor: g.Protocol, Coordinator: g.Coordinator}
 	for _, m := range g.Members {
-		member := Member{ID: m.MemberID, Instance: orEmpty(m.InstanceID), Client: m.ClientID, Host: m.ClientHost}
+		member := Member{ID: m.MemberID, Instance: stringOrEmpty(m.InstanceID), Client: m.ClientID, Host: m.ClientHost}
 		if a, ok := m.Assigned.AsConsumer(); ok {
 			for _, topic := range a.Topics {
 				for _, p := range topic.Partitions {
@@ -131,7 +131,7 @@ func classicGroup(g kadm.DescribedGroup) Group {
 	return group
 }
 
-func orEmpty(s *string) string {
+func stringOrEmpty(s *string) string {
 	if s == nil {
 		return ""
 	}
@@ -148,9 +148,9 @@ func partitionList(s kadm.TopicsSet) []Partition {
 	return out
 }
 
-// Progress describes how far a group has consumed one partition. A field is nil if the value
+// PartitionLag describes how far a group has consumed one partition. A field is nil if the value
 // does not exist or the broker did not return it.
-type Progress struct {
+type PartitionLag struct {
 	Partition Partition
 	Committed *int64
 	Epoch     *int32 // The leader epoch that was committed with the offset.
@@ -159,10 +159,10 @@ type Progress struct {
 	Member    *Member // Nil if the partition is assigned to no member.
 }
 
-// Progress returns the group's offset and lag for each partition. Assigned partitions come
+// GroupLag returns the group's offset and lag for each partition. Assigned partitions come
 // first, grouped by member, starting with the member that has the most partitions. Unassigned
 // partitions with committed offsets come last.
-func (cl *Client) Progress(ctx context.Context, g Group) ([]Progress, error) {
+func (cl *Client) GroupLag(ctx context.Context, g Group) ([]PartitionLag, error) {
 	committed, err := cl.FetchOffsets(ctx, g.Name)
 	if err != nil {
 		return nil, err
@@ -175,12 +175,12 @@ func (cl *Client) Progress(ctx context.Context, g Group) ([]Progress, error) {
 			}
 		}
 	}
-	var rows []Progress
+	var rows []PartitionLag
 	add := func(partitions []Partition, m *Member) {
 		slices.SortFunc(partitions, Partition.Compare)
 		for _, p := range partitions {
 			delete(unassigned, p)
-			r := Progress{Partition: p, Member: m}
+			r := PartitionLag{Partition: p, Member: m}
 			if c, ok := committed.Lookup(p.Topic, p.Partition); ok && c.At >= 0 {
 				r.Committed = &c.At
 				if c.LeaderEpoch >= 0 {
@@ -203,7 +203,7 @@ func (cl *Client) Progress(ctx context.Context, g Group) ([]Progress, error) {
 	for i, r := range rows {
 		partitions[i] = r.Partition
 	}
-	ends, err := cl.Offsets(ctx, partitions, Latest)
+	ends, err := cl.OffsetsForTimestamp(ctx, partitions, Latest)
 	if err != nil {
 		return nil, err
 	}

@@ -22,9 +22,9 @@ type Health struct {
 	Offline         int    `json:"offline"`
 	// QuorumError is set if the metadata quorum could not be described. The nodes' quorum
 	// roles are then missing.
-	QuorumError string    `json:"quorum_error,omitempty"`
-	Nodes       []Node    `json:"nodes"`    // By id.
-	Problems    []Problem `json:"problems"` // Offline partitions first.
+	QuorumError string               `json:"quorum_error,omitempty"`
+	Nodes       []Node               `json:"nodes"`    // By id.
+	Problems    []UnhealthyPartition `json:"problems"` // Offline partitions first.
 }
 
 // Node is a broker that is up or has replicas, or a member of the quorum.
@@ -38,8 +38,8 @@ type Node struct {
 	Quorum   string `json:"quorum"` // "leader", "voter", "silent voter", "observer" or empty.
 }
 
-// Problem is a partition that is offline or under-replicated.
-type Problem struct {
+// UnhealthyPartition is a partition that is offline or under-replicated.
+type UnhealthyPartition struct {
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
 	Leader    int32   `json:"leader"` // -1 if it is offline.
@@ -58,28 +58,28 @@ func (cl *Client) Health(ctx context.Context) (*Health, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Health{ID: orEmpty(m.ClusterID), Brokers: len(m.Brokers), Topics: len(m.Topics), Problems: []Problem{}}
+	h := &Health{ID: stringOrEmpty(m.ClusterID), Brokers: len(m.Brokers), Topics: len(m.Topics), Problems: []UnhealthyPartition{}}
 	nodes := nodeSet{}
 	for _, b := range m.Brokers {
-		n := nodes.get(b.NodeID)
-		n.Broker, n.Address, n.Rack = "up", net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), orEmpty(b.Rack)
+		n := nodes.getOrCreate(b.NodeID)
+		n.Broker, n.Address, n.Rack = "up", net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), stringOrEmpty(b.Rack)
 	}
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
 			nodes.addPartition(p)
-			h.addPartition(orEmpty(t.Topic), p)
+			h.addPartition(stringOrEmpty(t.Topic), p)
 		}
 	}
-	slices.SortFunc(h.Problems, func(a, b Problem) int {
+	slices.SortFunc(h.Problems, func(a, b UnhealthyPartition) int {
 		offlineFirst := cmp.Compare(min(a.Leader, 0), min(b.Leader, 0))
 		return cmp.Or(offlineFirst, cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 
 	ctx, cancel := context.WithTimeout(ctx, quorumSilence)
 	defer cancel()
-	switch q, _, err := cl.Quorum(ctx); {
+	switch q, _, err := cl.DescribeMetadataQuorum(ctx); {
 	case err == nil:
-		nodes.addQuorum(q)
+		nodes.addQuorumMembers(q)
 	case errors.Is(err, context.DeadlineExceeded):
 		h.QuorumError = "no active controller answers, so the rest may be out of date; a majority of the controllers must run"
 	default:
@@ -100,13 +100,13 @@ func (h *Health) addPartition(topic string, p kmsg.MetadataResponseTopicPartitio
 	default:
 		return
 	}
-	h.Problems = append(h.Problems, Problem{topic, p.Partition, p.Leader, p.Replicas, append([]int32{}, p.ISR...)})
+	h.Problems = append(h.Problems, UnhealthyPartition{topic, p.Partition, p.Leader, p.Replicas, append([]int32{}, p.ISR...)})
 }
 
 // nodeSet merges the information about each node from several responses, keyed by node id.
 type nodeSet map[int32]*Node
 
-func (s nodeSet) get(id int32) *Node {
+func (s nodeSet) getOrCreate(id int32) *Node {
 	if s[id] == nil {
 		s[id] = &Node{ID: id}
 	}
@@ -115,7 +115,7 @@ func (s nodeSet) get(id int32) *Node {
 
 func (s nodeSet) addPartition(p kmsg.MetadataResponseTopicPartition) {
 	for _, id := range p.Replicas {
-		n := s.get(id)
+		n := s.getOrCreate(id)
 		n.Broker = cmp.Or(n.Broker, "down")
 		n.Replicas++
 		if id == p.Leader {
@@ -124,16 +124,16 @@ func (s nodeSet) addPartition(p kmsg.MetadataResponseTopicPartition) {
 	}
 }
 
-func (s nodeSet) addQuorum(q *kmsg.DescribeQuorumResponseTopicPartition) {
+func (s nodeSet) addQuorumMembers(q *kmsg.DescribeQuorumResponseTopicPartition) {
 	for _, o := range q.Observers {
-		s.get(o.ReplicaID).Quorum = "observer"
+		s.getOrCreate(o.ReplicaID).Quorum = "observer"
 	}
 	var now int64 // The leader's current time, which it reports as its own last fetch time.
 	for _, v := range q.CurrentVoters {
 		now = max(now, v.LastFetchTimestamp)
 	}
 	for _, v := range q.CurrentVoters {
-		switch n := s.get(v.ReplicaID); {
+		switch n := s.getOrCreate(v.ReplicaID); {
 		case v.ReplicaID == q.LeaderID:
 			n.Quorum = "leader"
 		case now-v.LastFetchTimestamp > quorumSilence.Milliseconds():

@@ -30,15 +30,15 @@ const (
 	Earliest = -2
 )
 
-// Offset is the result of an offset lookup in one partition: an offset or an error.
-type Offset struct {
+// OffsetResult is the result of an offset lookup in one partition: an offset or an error.
+type OffsetResult struct {
 	At  int64 // -1 if no record is at or after the timestamp.
 	Err error
 }
 
-// Offsets returns, for each partition, the offset of the first record at or after timestamp
+// OffsetsForTimestamp returns, for each partition, the offset of the first record at or after timestamp
 // (in milliseconds). timestamp may also be a special value such as Latest.
-func (cl *Client) Offsets(ctx context.Context, partitions []Partition, timestamp int64) (map[Partition]Offset, error) {
+func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []Partition, timestamp int64) (map[Partition]OffsetResult, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
 	byTopic := map[string][]int32{}
@@ -57,7 +57,7 @@ func (cl *Client) Offsets(ctx context.Context, partitions []Partition, timestamp
 	}
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	found := map[Partition]Offset{}
+	found := map[Partition]OffsetResult{}
 	err := cl.retryOnLeaderChange(ctx, func() error {
 		for _, shard := range cl.Raw.RequestSharded(ctx, req) {
 			if shard.Err != nil {
@@ -69,7 +69,7 @@ func (cl *Client) Offsets(ctx context.Context, partitions []Partition, timestamp
 					if cl.isFailoverError(err) {
 						return err
 					}
-					found[Partition{rt.Topic, rp.Partition}] = Offset{rp.Offset, err}
+					found[Partition{rt.Topic, rp.Partition}] = OffsetResult{rp.Offset, err}
 				}
 			}
 		}

@@ -2,8 +2,8 @@ package cluster
 
 import "github.com/twmb/franz-go/pkg/kgo"
 
-// Codec returns the compression codec of a name, as in Kafka's compression.type.
-func Codec(name string) (codec kgo.CompressionCodec, ok bool) {
+// ParseCompressionCodec returns the compression codec of a name, as in Kafka's compression.type.
+func ParseCompressionCodec(name string) (codec kgo.CompressionCodec, ok bool) {
 	codec, ok = map[string]kgo.CompressionCodec{
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
 		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
@@ -11,9 +11,9 @@ func Codec(name string) (codec kgo.CompressionCodec, ok bool) {
 	return codec, ok
 }
 
-// Acks returns the producer options for a value of Kafka's acks setting: all, -1, 1 or 0.
+// ProducerOptionsForAcks returns the producer options for a value of Kafka's acks setting: all, -1, 1 or 0.
 // Idempotence is enabled only for acks=all (-1).
-func Acks(value string) (opts []kgo.Opt, ok bool) {
+func ProducerOptionsForAcks(value string) (opts []kgo.Opt, ok bool) {
 	switch value {
 	case "all", "-1":
 		return nil, true

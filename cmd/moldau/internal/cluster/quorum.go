@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Quorum returns the quorum state of the metadata partition and the addresses of the quorum's
+// DescribeMetadataQuorum returns the quorum state of the metadata partition and the addresses of the quorum's
 // nodes.
-func (cl *Client) Quorum(ctx context.Context) (*kmsg.DescribeQuorumResponseTopicPartition, []kmsg.DescribeQuorumResponseNode, error) {
+func (cl *Client) DescribeMetadataQuorum(ctx context.Context) (*kmsg.DescribeQuorumResponseTopicPartition, []kmsg.DescribeQuorumResponseNode, error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	rt := kmsg.NewDescribeQuorumRequestTopic()
 	rt.Topic = "__cluster_metadata"
@@ -19,12 +19,12 @@ func (cl *Client) Quorum(ctx context.Context) (*kmsg.DescribeQuorumResponseTopic
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := ErrorOf(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := ErrorFromCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return nil, nil, err
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 		return nil, nil, errors.New("the broker did not describe the one partition of __cluster_metadata")
 	}
 	p := &resp.Topics[0].Partitions[0]
-	return p, resp.Nodes, ErrorOf(p.ErrorCode, p.ErrorMessage)
+	return p, resp.Nodes, ErrorFromCode(p.ErrorCode, p.ErrorMessage)
 }

@@ -2,9 +2,9 @@
 // broker settings. So Moldau's image can replace apache/kafka, confluentinc/cp-kafka,
 // confluentinc/confluent-local, bitnami/kafka and wurstmeister/kafka.
 //
-// Start reading at Read, a pure function that converts a Source into broker settings. names.go
-// maps environment variable names to setting names. mounted.go builds the Source for the
-// current container.
+// Start reading at BuildStartupConfig, a pure function that converts a ConfigSources into broker
+// settings. names.go maps environment variable names to setting names. mounted.go builds the
+// ConfigSources for the current container.
 //
 // This package does not interpret or validate the settings; package broker does that.
 package environment
@@ -17,8 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 )
 
-// Source is the configuration that a container has received.
-type Source struct {
+// ConfigSources is the configuration that a container has received.
+type ConfigSources struct {
 	// Environ holds the environment variables in the format of os.Environ. If a name occurs
 	// twice, the later value wins.
 	Environ []string
@@ -32,9 +32,9 @@ type Source struct {
 	Mounts []string
 }
 
-// Start is the broker's startup configuration, derived from a container's environment
+// StartupConfig is the broker's startup configuration, derived from a container's environment
 // variables and mounted files.
-type Start struct {
+type StartupConfig struct {
 	// Settings are the broker settings, keyed by their Kafka names.
 	Settings map[string]string
 	// ClusterID is the id to format an empty directory with; empty for a random one.
@@ -48,20 +48,20 @@ type Start struct {
 	Warnings []string
 }
 
-// Read builds the broker's configuration from src as the apache/kafka image does: environment
+// BuildStartupConfig builds the broker's configuration from src as the apache/kafka image does: environment
 // variables override the mounted file. The image's defaults apply only if neither the
 // variables nor the file contain any setting. A returned error names the invalid variable and
 // says how to correct it.
-func Read(src Source) (Start, error) {
+func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	env := parseEnviron(src.Environ)
 	if err := rejectSecurityVariables(env); err != nil {
-		return Start{}, err
+		return StartupConfig{}, err
 	}
 	topics, err := parseTopics(env["KAFKA_CREATE_TOPICS"], env["KAFKA_CREATE_TOPICS_SEPARATOR"])
 	if err != nil {
-		return Start{}, err
+		return StartupConfig{}, err
 	}
-	start := Start{ClusterID: clusterID(env), Topics: topics}
+	start := StartupConfig{ClusterID: clusterID(env), Topics: topics}
 	start.LogLevel, start.Warnings = logLevel(env["KAFKA_LOG4J_ROOT_LOGLEVEL"])
 
 	var named map[string]string
@@ -74,7 +74,7 @@ func Read(src Source) (Start, error) {
 	case src.File != nil:
 		start.Settings = maps.Clone(src.File)
 	case len(named) == 0:
-		start.Settings = imageDefaults()
+		start.Settings = containerImageDefaults()
 	default:
 		start.Settings = map[string]string{}
 	}
@@ -82,16 +82,16 @@ func Read(src Source) (Start, error) {
 	addDefaultListeners(start.Settings)
 	start.Warnings = append(start.Warnings, loopbackListenerWarnings(src.listenersVariableName(env), start.Settings)...)
 	if start.Settings["log.dirs"] == "" && start.Settings["log.dir"] == "" {
-		start.Settings["log.dirs"] = dataDir(src.Mounts)
+		start.Settings["log.dirs"] = chooseDataDir(src.Mounts)
 	}
 	return start, nil
 }
 
-// Defaults returns the settings for a broker that was given no configuration. They are the
+// SingleNodeDefaults returns the settings for a broker that was given no configuration. They are the
 // values in Kafka's sample server.properties that differ from Kafka's documented defaults,
 // except for listeners and directories. The rebalance delay of 0 comes from Kafka's sample
 // broker.properties, and lets the first consumer start reading immediately.
-func Defaults() map[string]string {
+func SingleNodeDefaults() map[string]string {
 	return map[string]string{
 		"group.initial.rebalance.delay.ms":                 "0",
 		"offsets.topic.replication.factor":                 "1",
@@ -103,17 +103,17 @@ func Defaults() map[string]string {
 }
 
 // ClusterDefaults returns the default settings for a node whose configuration lists the
-// cluster's controllers. Unlike with Defaults, internal topics keep three replicas, so that
+// cluster's controllers. Unlike with SingleNodeDefaults, internal topics keep three replicas, so that
 // groups and transactions survive the loss of a node.
 func ClusterDefaults() map[string]string {
 	return map[string]string{"group.initial.rebalance.delay.ms": "0"}
 }
 
-// imageDefaults returns the settings for a container that was given no settings.
+// containerImageDefaults returns the settings for a container that was given no settings.
 // advertised.listeners is not set, so the broker advertises to each client the address that
 // the client connected to.
-func imageDefaults() map[string]string {
-	settings := Defaults()
+func containerImageDefaults() map[string]string {
+	settings := SingleNodeDefaults()
 	settings["listeners"] = "PLAINTEXT://:9092"
 	return settings
 }
@@ -141,7 +141,7 @@ func settingsFromEnv(env map[string]string) (map[string]string, []string) {
 		case isKubernetesServiceVariable(name, env[name]):
 			links = append(links, name)
 		default:
-			if key := settingName(name); key != "" {
+			if key := envVarToSettingName(name); key != "" {
 				out[key] = env[name]
 			}
 		}

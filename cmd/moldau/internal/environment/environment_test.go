@@ -23,7 +23,7 @@ func TestNames(t *testing.T) {
 		"KAFKA_MY_KAFKA_THING": "my.thing",
 		"KAFKA_":               "",
 	} {
-		if got := settingName(variable); got != want {
+		if got := envVarToSettingName(variable); got != want {
 			t.Errorf("%s: %q, want %q", variable, got, want)
 		}
 	}
@@ -52,21 +52,21 @@ func TestRead(t *testing.T) {
 	}
 	for name, tc := range map[string]struct {
 		environ []string
-		src     Source // Without Environ.
-		want    Start
+		src     ConfigSources // Without Environ.
+		want    StartupConfig
 	}{
-		"nothing": {want: Start{Settings: with(imageDefaults())}},
+		"nothing": {want: StartupConfig{Settings: with(containerImageDefaults())}},
 		"no variable of Kafka's": {
 			environ: []string{"PATH=/bin", "HOME=/", "broken", "MY_KAFKA_NODE_ID=3"},
-			want:    Start{Settings: with(imageDefaults())},
+			want:    StartupConfig{Settings: with(containerImageDefaults())},
 		},
 		"one variable drops what is packed, and the listeners follow": {
 			environ: []string{"KAFKA_NUM_PARTITIONS=3"},
-			want:    Start{Settings: with(map[string]string{"num.partitions": "3", "listeners": "PLAINTEXT://:9092"})},
+			want:    StartupConfig{Settings: with(map[string]string{"num.partitions": "3", "listeners": "PLAINTEXT://:9092"})},
 		},
 		"listeners from what is advertised": {
 			environ: []string{"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://broker:9092,V6://[::1]:9093,HOST://localhost:19092,"},
-			want: Start{Settings: with(map[string]string{
+			want: StartupConfig{Settings: with(map[string]string{
 				"advertised.listeners": "PLAINTEXT://broker:9092,V6://[::1]:9093,HOST://localhost:19092,",
 				"listeners":            "PLAINTEXT://0.0.0.0:9092,V6://0.0.0.0:9093,HOST://0.0.0.0:19092,",
 			})},
@@ -76,45 +76,45 @@ func TestRead(t *testing.T) {
 				"CLUSTER_ID=4L6g3nShT-eMCtK--X86sw", "KAFKA_NODE_ID=1", "KAFKA_PROCESS_ROLES=broker,controller",
 				"KAFKA_LISTENERS=CONTROLLER://:29093,PLAINTEXT_HOST://:9092,PLAINTEXT://:19092", "KAFKA_LOG_DIRS=/tmp/kraft-combined-logs",
 			},
-			want: Start{ClusterID: "4L6g3nShT-eMCtK--X86sw", Settings: map[string]string{
+			want: StartupConfig{ClusterID: "4L6g3nShT-eMCtK--X86sw", Settings: map[string]string{
 				"node.id": "1", "process.roles": "broker,controller", "log.dirs": "/tmp/kraft-combined-logs",
 				"listeners": "CONTROLLER://:29093,PLAINTEXT_HOST://:9092,PLAINTEXT://:19092",
 			}},
 		},
 		"a mounted file, and a variable over it": {
 			environ: []string{"KAFKA_NUM_PARTITIONS=3"},
-			src:     Source{File: map[string]string{"num.partitions": "2", "listeners": "PLAINTEXT://:1", "log.dir": "/d"}},
-			want:    Start{Settings: map[string]string{"num.partitions": "3", "listeners": "PLAINTEXT://:1", "log.dir": "/d"}},
+			src:     ConfigSources{File: map[string]string{"num.partitions": "2", "listeners": "PLAINTEXT://:1", "log.dir": "/d"}},
+			want:    StartupConfig{Settings: map[string]string{"num.partitions": "3", "listeners": "PLAINTEXT://:1", "log.dir": "/d"}},
 		},
 		"a mounted file alone": {
-			src:  Source{File: map[string]string{"num.partitions": "2"}},
-			want: Start{Settings: with(map[string]string{"num.partitions": "2", "listeners": "PLAINTEXT://:9092"})},
+			src:  ConfigSources{File: map[string]string{"num.partitions": "2"}},
+			want: StartupConfig{Settings: with(map[string]string{"num.partitions": "2", "listeners": "PLAINTEXT://:9092"})},
 		},
 		"bitnami's mounted file turns the variables off": {
 			environ: []string{"KAFKA_CFG_NUM_PARTITIONS=3", "KAFKA_NUM_PARTITIONS=3"},
-			src: Source{
+			src: ConfigSources{
 				File: map[string]string{"num.partitions": "2"}, FileAlone: true,
 				Mounts: []string{"/var/lib/kafka/data", "/bitnami/kafka"},
 			},
-			want: Start{Settings: map[string]string{"num.partitions": "2", "listeners": "PLAINTEXT://:9092", "log.dirs": "/bitnami/kafka/data"}},
+			want: StartupConfig{Settings: map[string]string{"num.partitions": "2", "listeners": "PLAINTEXT://:9092", "log.dirs": "/bitnami/kafka/data"}},
 		},
 		"variables of the JVM and of scripts": {
 			environ: []string{
 				"KAFKA_HEAP_OPTS=-Xmx1g", "KAFKA_JMX_PORT=9101", "KAFKA_JMX_HOSTNAME=localhost", "KAFKA_OPTS=-Dx=y",
 				"KAFKA_REST_HOST_NAME=rest", "KAFKA_VERSION=4.0", "KAFKA_LOG4J_LOGGERS=kafka=WARN", "KAFKA_GC_LOG_OPTS=", "CONFLUENT_SUPPORT_X=1",
 			},
-			want: Start{Settings: with(imageDefaults())},
+			want: StartupConfig{Settings: with(containerImageDefaults())},
 		},
 		"a typo of an old image is a setting, if an unknown one": {
 			environ: []string{"KAFKA_HEAP_OPT=-Xmx1g"},
-			want:    Start{Settings: with(map[string]string{"heap.opt": "-Xmx1g", "listeners": "PLAINTEXT://:9092"})},
+			want:    StartupConfig{Settings: with(map[string]string{"heap.opt": "-Xmx1g", "listeners": "PLAINTEXT://:9092"})},
 		},
 		"bitnami, over the same by its common name": {
 			environ: []string{
 				"KAFKA_CFG_NODE_ID=0", "KAFKA_NODE_ID=5", "KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093",
 				"ALLOW_PLAINTEXT_LISTENER=yes", "KAFKA_ENABLE_KRAFT=yes", "KAFKA_KRAFT_CLUSTER_ID=abc", "KAFKA_EXTRA_FLAGS=-x",
 			},
-			want: Start{ClusterID: "abc", Settings: with(map[string]string{
+			want: StartupConfig{ClusterID: "abc", Settings: with(map[string]string{
 				"node.id": "0", "listeners": "PLAINTEXT://:9092,CONTROLLER://:9093",
 			})},
 		},
@@ -123,7 +123,7 @@ func TestRead(t *testing.T) {
 				"KAFKA_ADVERTISED_HOST_NAME=kafka", "KAFKA_ADVERTISED_PORT=19092", "KAFKA_BROKER_ID=-1",
 				"KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181", "KAFKA_CREATE_TOPICS=Upload:1:1, Seen:3:1:compact,plain",
 			},
-			want: Start{
+			want: StartupConfig{
 				Topics: []broker.Topic{
 					{Name: "Upload", Partitions: 1, Replicas: 1},
 					{Name: "Seen", Partitions: 3, Replicas: 1, Configs: map[string]string{"cleanup.policy": "compact"}},
@@ -137,31 +137,31 @@ func TestRead(t *testing.T) {
 		},
 		"the old name gives way to advertised.listeners": {
 			environ: []string{"KAFKA_ADVERTISED_HOST_NAME=old", "KAFKA_ADVERTISED_LISTENERS=IN://new:9092"},
-			want: Start{Settings: with(map[string]string{
+			want: StartupConfig{Settings: with(map[string]string{
 				"advertised.listeners": "IN://new:9092", "listeners": "IN://0.0.0.0:9092",
 			})},
 		},
 		"the old name takes the listener that there is": {
 			environ: []string{"KAFKA_ADVERTISED_HOST_NAME=old", "KAFKA_LISTENERS=INSIDE://:9094"},
-			want: Start{Settings: with(map[string]string{
+			want: StartupConfig{Settings: with(map[string]string{
 				"advertised.listeners": "INSIDE://old:9092", "listeners": "INSIDE://:9094",
 			})},
 		},
 		"topics one a line": {
 			environ: []string{"KAFKA_CREATE_TOPICS=a:2\n b::1\n", "KAFKA_CREATE_TOPICS_SEPARATOR=\n"},
-			want: Start{
+			want: StartupConfig{
 				Topics:   []broker.Topic{{Name: "a", Partitions: 2}, {Name: "b", Replicas: 1}},
-				Settings: with(imageDefaults()),
+				Settings: with(containerImageDefaults()),
 			},
 		},
 		"a level": {
 			environ: []string{"KAFKA_LOG4J_ROOT_LOGLEVEL=WARN"},
-			want:    Start{LogLevel: "warn", Settings: with(imageDefaults())},
+			want:    StartupConfig{LogLevel: "warn", Settings: with(containerImageDefaults())},
 		},
 		"a level that there is not": {
 			environ: []string{"KAFKA_LOG4J_ROOT_LOGLEVEL=LOUD"},
-			want: Start{
-				Settings: with(imageDefaults()),
+			want: StartupConfig{
+				Settings: with(containerImageDefaults()),
 				Warnings: []string{"KAFKA_LOG4J_ROOT_LOGLEVEL=LOUD is unknown, so the level is INFO; use TRACE, DEBUG, INFO, WARN, ERROR, FATAL or OFF"},
 			},
 		},
@@ -170,8 +170,8 @@ func TestRead(t *testing.T) {
 				"KAFKA_PORT=tcp://10.0.0.1:9092", "KAFKA_PORT_9092_TCP=tcp://10.0.0.1:9092", "KAFKA_PORT_9092_TCP_ADDR=10.0.0.1",
 				"KAFKA_SERVICE_HOST=10.0.0.1", "KAFKA_SERVICE_PORT=9092", "KAFKA_UI_SERVICE_PORT_HTTP=80",
 			},
-			want: Start{
-				Settings: with(imageDefaults()),
+			want: StartupConfig{
+				Settings: with(containerImageDefaults()),
 				Warnings: []string{"Kubernetes sets KAFKA_PORT, KAFKA_PORT_9092_TCP, KAFKA_PORT_9092_TCP_ADDR, KAFKA_SERVICE_HOST, " +
 					"KAFKA_SERVICE_PORT, KAFKA_UI_SERVICE_PORT_HTTP for a service called kafka. They are not settings and are ignored; " +
 					"enableServiceLinks: false in the pod removes them"},
@@ -179,14 +179,14 @@ func TestRead(t *testing.T) {
 		},
 		"an old port is not one of Kubernetes": {
 			environ: []string{"KAFKA_PORT=9095", "KAFKA_ADVERTISED_HOST_NAME=h"},
-			want: Start{Settings: with(map[string]string{
+			want: StartupConfig{Settings: with(map[string]string{
 				"port": "9095", "advertised.listeners": "PLAINTEXT://h:9095", "listeners": "PLAINTEXT://:9095",
 			})},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tc.src.Environ = tc.environ
-			got, err := Read(tc.src)
+			got, err := BuildStartupConfig(tc.src)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -203,40 +203,40 @@ func TestBoundToLoopback(t *testing.T) {
 	const why = " listens on loopback only, so clients outside the container cannot reach it " +
 		"(unless the container uses the host's network); set "
 	for name, tc := range map[string]struct {
-		src  Source
+		src  ConfigSources
 		want []string
 	}{
 		"the example of Docker Hub": {
-			Source{Environ: []string{
+			ConfigSources{Environ: []string{
 				"KAFKA_LISTENERS=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
 				"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092", "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER",
 			}},
 			[]string{"PLAINTEXT://localhost:9092" + why + "KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://localhost:9093"},
 		},
 		"two of three, of bitnami": {
-			Source{Environ: []string{"KAFKA_CFG_LISTENERS=A://127.0.0.1:1,B://:2,C://[::1]:3"}},
+			ConfigSources{Environ: []string{"KAFKA_CFG_LISTENERS=A://127.0.0.1:1,B://:2,C://[::1]:3"}},
 			[]string{"A://127.0.0.1:1,C://[::1]:3" + why + "KAFKA_CFG_LISTENERS=A://:1,B://:2,C://:3"},
 		},
 		"a mounted file": {
-			Source{File: map[string]string{"listeners": "PLAINTEXT://localhost:9092"}},
+			ConfigSources{File: map[string]string{"listeners": "PLAINTEXT://localhost:9092"}},
 			[]string{"PLAINTEXT://localhost:9092" + why + "listeners=PLAINTEXT://:9092"},
 		},
 		"the controller's alone, by another name": {
-			Source{Environ: []string{"KAFKA_LISTENERS=ctl://localhost:9093,IN://kafka:9092", "KAFKA_CONTROLLER_LISTENER_NAMES=CTL"}}, nil,
+			ConfigSources{Environ: []string{"KAFKA_LISTENERS=ctl://localhost:9093,IN://kafka:9092", "KAFKA_CONTROLLER_LISTENER_NAMES=CTL"}}, nil,
 		},
 		"between brokers, as of confluent-local": {
-			Source{Environ: []string{"KAFKA_LISTENERS=PLAINTEXT://localhost:29092,CONTROLLER://localhost:29093,PLAINTEXT_HOST://0.0.0.0:9092"}}, nil,
+			ConfigSources{Environ: []string{"KAFKA_LISTENERS=PLAINTEXT://localhost:29092,CONTROLLER://localhost:29093,PLAINTEXT_HOST://0.0.0.0:9092"}}, nil,
 		},
 		"between brokers is right, for clients is not": {
-			Source{Environ: []string{"KAFKA_LISTENERS=IN://kafka:29092,OUT://localhost:9092", "KAFKA_INTER_BROKER_LISTENER_NAME=IN"}},
+			ConfigSources{Environ: []string{"KAFKA_LISTENERS=IN://kafka:29092,OUT://localhost:9092", "KAFKA_INTER_BROKER_LISTENER_NAME=IN"}},
 			[]string{"OUT://localhost:9092" + why + "KAFKA_LISTENERS=IN://kafka:29092,OUT://:9092"},
 		},
-		"told, not bound": {Source{Environ: []string{"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092"}}, nil},
-		"every interface": {Source{Environ: []string{"KAFKA_LISTENERS=A://0.0.0.0:1,B://[::]:2,C://:3"}}, nil},
-		"nothing":         {Source{}, nil},
+		"told, not bound": {ConfigSources{Environ: []string{"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092"}}, nil},
+		"every interface": {ConfigSources{Environ: []string{"KAFKA_LISTENERS=A://0.0.0.0:1,B://[::]:2,C://:3"}}, nil},
+		"nothing":         {ConfigSources{}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			start, err := Read(tc.src)
+			start, err := BuildStartupConfig(tc.src)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -257,7 +257,7 @@ func TestDataDir(t *testing.T) {
 		"a line that is short": {"37 35", "/var/lib/kafka/data"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := dataDir(mountPoints(tc.mountinfo)); got != tc.want {
+			if got := chooseDataDir(mountPoints(tc.mountinfo)); got != tc.want {
 				t.Errorf("data directory %s, want %s", got, tc.want)
 			}
 		})
@@ -279,7 +279,7 @@ func TestRefused(t *testing.T) {
 		"a topic of five parts":     {[]string{"KAFKA_CREATE_TOPICS=a:1:1:compact:x"}, []string{"more than four parts"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := Read(Source{Environ: tc.environ})
+			_, err := BuildStartupConfig(ConfigSources{Environ: tc.environ})
 			if err == nil {
 				t.Fatal("it was taken")
 			}
@@ -290,10 +290,10 @@ func TestRefused(t *testing.T) {
 			}
 		})
 	}
-	if _, err := Read(Source{Environ: []string{"KAFKA_CLIENT_USERS="}}); err != nil {
+	if _, err := BuildStartupConfig(ConfigSources{Environ: []string{"KAFKA_CLIENT_USERS="}}); err != nil {
 		t.Errorf("an empty variable: %v", err)
 	}
-	if _, err := Read(Source{Environ: []string{"KAFKA_TLS_TYPE=PEM"}}); !errors.As(err, new(*SecurityError)) {
+	if _, err := BuildStartupConfig(ConfigSources{Environ: []string{"KAFKA_TLS_TYPE=PEM"}}); !errors.As(err, new(*UnsupportedSecurityError)) {
 		t.Errorf("%v is no SecurityError", err)
 	}
 }

@@ -18,7 +18,7 @@ func addDefaultListeners(settings map[string]string) {
 		return
 	}
 	if told := settings["advertised.listeners"]; told != "" {
-		settings["listeners"] = EveryInterface(told)
+		settings["listeners"] = ListenersOnAllInterfaces(told)
 		return
 	}
 	settings["listeners"] = "PLAINTEXT://:" + cmp.Or(settings["port"], "9092")
@@ -27,8 +27,8 @@ func addDefaultListeners(settings map[string]string) {
 // hostPart matches the host in NAME://HOST:PORT. An IPv6 address keeps its brackets.
 var hostPart = regexp.MustCompile(`://(\[[^\]]*\]|[^:,]*):`)
 
-// EveryInterface replaces each host in a list of listeners by 0.0.0.0.
-func EveryInterface(listeners string) string {
+// ListenersOnAllInterfaces replaces each host in a list of listeners by 0.0.0.0.
+func ListenersOnAllInterfaces(listeners string) string {
 	return hostPart.ReplaceAllString(listeners, "://0.0.0.0:")
 }
 
@@ -80,7 +80,7 @@ func loopbackClientListeners(listeners []string, settings map[string]string) []s
 
 // listenersVariableName returns the name of the environment variable that configures the listeners, or
 // "listeners" if the value comes from the mounted file.
-func (src Source) listenersVariableName(env map[string]string) string {
+func (src ConfigSources) listenersVariableName(env map[string]string) string {
 	for _, name := range []string{bitnamiPrefix + "LISTENERS", prefix + "LISTENERS"} {
 		if _, ok := env[name]; ok && !src.FileAlone {
 			return name

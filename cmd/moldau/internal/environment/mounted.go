@@ -28,9 +28,9 @@ var volumes = []struct{ mount, dir string }{
 	{"/var/lib/kafka/data", "/var/lib/kafka/data"},
 }
 
-// dataDir chooses the data directory for a container whose settings specify none. It prefers a
+// chooseDataDir chooses the data directory for a container whose settings specify none. It prefers a
 // directory on a volume that the user has mounted.
-func dataDir(mounts []string) string {
+func chooseDataDir(mounts []string) string {
 	for _, v := range volumes {
 		if slices.Contains(mounts, v.mount) {
 			return v.dir
@@ -39,11 +39,11 @@ func dataDir(mounts []string) string {
 	return volumes[len(volumes)-1].dir
 }
 
-// OfContainer reads the environment variables, mounts and settings file of the current
+// ReadContainerConfig reads the environment variables, mounts and settings file of the current
 // container. If base is not empty, it is the path of a settings file to read instead of the
 // mounted file.
-func OfContainer(base string) (Source, error) {
-	src := Source{Environ: os.Environ()}
+func ReadContainerConfig(base string) (ConfigSources, error) {
+	src := ConfigSources{Environ: os.Environ()}
 	// Only Linux has /proc/self/mountinfo. On other systems Mounts stays empty, and the
 	// default data directory is used.
 	if text, err := os.ReadFile("/proc/self/mountinfo"); err == nil {
@@ -51,11 +51,11 @@ func OfContainer(base string) (Source, error) {
 	}
 	if base != "" {
 		var err error
-		src.File, err = ReadFile(base)
+		src.File, err = ReadPropertiesFile(base)
 		return src, err
 	}
 	for _, path := range []string{bitnamiFile, apacheFile} {
-		settings, err := ReadFile(path)
+		settings, err := ReadPropertiesFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -65,8 +65,8 @@ func OfContainer(base string) (Source, error) {
 	return src, nil
 }
 
-// ReadFile reads the settings of a server.properties.
-func ReadFile(path string) (map[string]string, error) {
+// ReadPropertiesFile reads the settings of a server.properties.
+func ReadPropertiesFile(path string) (map[string]string, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the settings file: %w", err)

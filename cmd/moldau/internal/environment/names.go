@@ -11,10 +11,10 @@ const (
 	bitnamiPrefix = "KAFKA_CFG_"
 )
 
-// settingName converts an environment variable name to a setting name, as the Apache and
+// envVarToSettingName converts an environment variable name to a setting name, as the Apache and
 // Confluent images do. It removes every occurrence of KAFKA_. Then one underscore becomes a
 // dot, two become an underscore, and three become a dash.
-func settingName(variable string) string {
+func envVarToSettingName(variable string) string {
 	name := strings.ToLower(strings.ReplaceAll(variable, prefix, ""))
 	name = strings.ReplaceAll(name, "_", ".")
 	name = strings.ReplaceAll(name, "...", "-")

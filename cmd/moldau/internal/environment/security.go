@@ -5,12 +5,12 @@ import (
 	"strings"
 )
 
-// SecurityError means that an environment variable asks for authentication or encryption,
+// UnsupportedSecurityError means that an environment variable asks for authentication or encryption,
 // which this release does not support. The variable is not simply ignored, because the broker
 // would then accept every client.
-type SecurityError struct{ Variable, Asks string }
+type UnsupportedSecurityError struct{ Variable, Asks string }
 
-func (e *SecurityError) Error() string {
+func (e *UnsupportedSecurityError) Error() string {
 	return fmt.Sprintf("%s asks for %s, which this release does not support. "+
 		"Remove the variable and use PLAINTEXT listeners if every client may connect", e.Variable, e.Asks)
 }
@@ -29,18 +29,18 @@ var credentials = []struct{ name, asks string }{
 	{"KAFKA_CERTIFICATE_PASSWORD", "encryption (TLS)"},
 }
 
-// rejectSecurityVariables returns a SecurityError if an environment variable asks for authentication or
-// encryption. It checks only the variables that are not broker settings.
+// rejectSecurityVariables returns a UnsupportedSecurityError if an environment variable asks for
+// authentication or encryption. It checks only the variables that are not broker settings.
 func rejectSecurityVariables(env map[string]string) error {
 	for _, c := range credentials {
 		for _, name := range []string{c.name, c.name + "_FILE"} {
 			if env[name] != "" {
-				return &SecurityError{name, c.asks}
+				return &UnsupportedSecurityError{name, c.asks}
 			}
 		}
 	}
 	if strings.Contains(env["KAFKA_OPTS"], "java.security.auth.login.config") {
-		return &SecurityError{"KAFKA_OPTS", "a JAAS file with users and passwords (SASL)"}
+		return &UnsupportedSecurityError{"KAFKA_OPTS", "a JAAS file with users and passwords (SASL)"}
 	}
 	return nil
 }

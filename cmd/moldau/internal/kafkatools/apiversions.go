@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var apiVersionOptions = []option{
+var apiVersionOptions = []optionSpec{
 	bootstrapServer,
 	adminConfig,
 }
@@ -27,26 +27,26 @@ var clientAPIs = [][2]int16{
 
 const apiVersionsClient = "admin-1"
 
-// apiVersions implements kafka-broker-api-versions. Unlike the other tools, it does not wait
+// apiVersionsMain implements kafka-broker-api-versions. Unlike the other tools, it does not wait
 // for a broker to become available, because health checks need an immediate result.
-func apiVersions(ctx context.Context, e *Env, args []string) error {
+func apiVersionsMain(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(apiVersionOptions, args)
 	if err != nil {
 		return e.exitWithError(err)
 	}
-	if err := e.helpOrVersion(o, args, "This tool helps to retrieve broker version information."); err != nil {
+	if err := e.handleHelpOrVersion(o, args, "This tool helps to retrieve broker version information."); err != nil {
 		return err
 	}
-	if err := e.checkRequired(o, "bootstrap-server"); err != nil {
+	if err := e.checkRequiredOptions(o, "bootstrap-server"); err != nil {
 		return err
 	}
-	if err := o.check("command-config", "bootstrap-server"); err != nil {
+	if err := o.validateValues("command-config", "bootstrap-server"); err != nil {
 		return e.exitWithError(err)
 	}
-	settings, err := loadProperties(o.str("command-config"))
+	settings, err := loadProperties(o.stringValue("command-config"))
 	var seeds []string
 	if err == nil {
-		seeds, err = e.parseBootstrapServers(ctx, o.str("bootstrap-server"))
+		seeds, err = e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	}
 	if err != nil {
 		return e.exitWithError(err)
@@ -64,7 +64,7 @@ func apiVersions(ctx context.Context, e *Env, args []string) error {
 	}
 	slices.SortFunc(brokers, func(a, b kadm.BrokerDetail) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	for _, b := range brokers {
-		node := nodeText(b.NodeID, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), b.Rack)
+		node := formatBrokerNode(b.NodeID, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), b.Rack)
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau", kafkaVersion
 		resp, err := cl.Raw.Broker(int(b.NodeID)).Request(ctx, req)
@@ -77,17 +77,17 @@ func apiVersions(ctx context.Context, e *Env, args []string) error {
 	return nil
 }
 
-// nodeText formats a broker's address, id and rack as Kafka's Java client does.
-func nodeText(id int32, addr string, rack *string) string {
-	return fmt.Sprintf("%s (id: %d rack: %s isFenced: false)", addr, id, deref(rack, "null"))
+// formatBrokerNode formats a broker's address, id and rack as Kafka's Java client does.
+func formatBrokerNode(id int32, addr string, rack *string) string {
+	return fmt.Sprintf("%s (id: %d rack: %s isFenced: false)", addr, id, stringOrDefault(rack, "null"))
 }
 
 // reportMetadataFailure prints that none of the bootstrap servers has answered.
 func (e *Env) reportMetadataFailure(seeds []string) error {
 	nodes := make([]string, len(seeds))
 	for i, seed := range seeds {
-		nodes[i] = nodeText(int32(-1-i), seed, nil)
-		e.warnUnavailable("LegacyAdminClient", apiVersionsClient, -1-i, seed)
+		nodes[i] = formatBrokerNode(int32(-1-i), seed, nil)
+		e.warnBrokerUnavailable("LegacyAdminClient", apiVersionsClient, -1-i, seed)
 	}
 	fmt.Fprintf(e.Err, "Request METADATA failed on brokers [%s]\n", strings.Join(nodes, ", "))
 	return &exitError{1}

@@ -14,16 +14,16 @@ import (
 )
 
 var clusterCommand = &command{prog: "kafka-cluster", help: "Show information about a cluster.", subs: []*command{
-	{prog: "kafka-cluster cluster-id", help: "Print the id of the cluster.", params: clusterParams()},
-	{prog: "kafka-cluster unregister", help: "Remove the registration of a broker.", params: append(clusterParams(),
-		param{long: "--id", short: "-i", required: true, help: "the broker's id"})},
-	{prog: "kafka-cluster list-endpoints", help: "Print the addresses of the brokers.", params: append(clusterParams(),
-		param{long: "--include-fenced-brokers", flag: true, help: "also those that are fenced"})},
+	{prog: "kafka-cluster cluster-id", help: "Print the id of the cluster.", params: commonClusterToolParams()},
+	{prog: "kafka-cluster unregister", help: "Remove the registration of a broker.", params: append(commonClusterToolParams(),
+		paramSpec{long: "--id", short: "-i", required: true, help: "the broker's id"})},
+	{prog: "kafka-cluster list-endpoints", help: "Print the addresses of the brokers.", params: append(commonClusterToolParams(),
+		paramSpec{long: "--include-fenced-brokers", flag: true, help: "also those that are fenced"})},
 }}
 
-// clusterParams returns the parameters that all kafka-cluster subcommands share.
-func clusterParams() []param {
-	return []param{
+// commonClusterToolParams returns the parameters that all kafka-cluster subcommands share.
+func commonClusterToolParams() []paramSpec {
+	return []paramSpec{
 		{long: "--config", help: "the older name of --command-config"},
 		{long: "--command-config", short: "-c", help: "a properties file for the admin client"},
 		{long: "--bootstrap-server", short: "-b", help: "bootstrap brokers, HOST:PORT[,...]"},
@@ -31,8 +31,8 @@ func clusterParams() []param {
 	}
 }
 
-// clusterTool implements the kafka-cluster command.
-func clusterTool(ctx context.Context, e *Env, args []string) error {
+// clusterToolMain implements the kafka-cluster command.
+func clusterToolMain(ctx context.Context, e *Env, args []string) error {
 	p, err := clusterCommand.parse(e, args)
 	if _, ok := errors.AsType[*exitError](err); ok {
 		return &exitError{1} // Exits with 1 even for --help, unlike Kafka's other argparse4j tools.
@@ -55,17 +55,17 @@ func runClusterTool(ctx context.Context, e *Env, p *parsedArgs) error {
 	var id int64
 	if p.command == "unregister" {
 		var err error
-		if id, err = strconv.ParseInt(p.str("--id"), 10, 32); err != nil {
-			return sub.usageError(e, "argument --id/-i: could not convert '%s' to Integer (For input string: %[1]q)", p.str("--id"))
+		if id, err = strconv.ParseInt(p.stringValue("--id"), 10, 32); err != nil {
+			return sub.usageError(e, "argument --id/-i: could not convert '%s' to Integer (For input string: %[1]q)", p.stringValue("--id"))
 		}
 	}
-	settings, err := clusterSettings(e, p)
+	settings, err := loadCommandConfig(e, p)
 	if err != nil {
 		return err
 	}
-	seeds, err := e.parseBootstrapServers(ctx, p.str("--bootstrap-server"))
+	seeds, err := e.parseBootstrapServers(ctx, p.stringValue("--bootstrap-server"))
 	if err != nil {
-		return clientNotCreated(noAdminClient)
+		return clientCreationError(noAdminClient)
 	}
 	call := "listNodes"
 	if p.command == "unregister" {
@@ -73,38 +73,38 @@ func runClusterTool(ctx context.Context, e *Env, p *parsedArgs) error {
 	}
 	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
 	if err != nil {
-		return executionException(err)
+		return wrapInExecutionException(err)
 	}
 	defer cl.Close()
 	switch p.command {
 	case "cluster-id":
 		err = printClusterID(ctx, e.Out, cl)
 	case "unregister":
-		err = unregister(ctx, e, cl, int32(id))
+		err = unregisterBroker(ctx, e, cl, int32(id))
 	case "list-endpoints":
 		err = listEndpoints(ctx, e.Out, cl, p.has("--include-fenced-brokers"))
 	}
 	if err != nil {
-		return executionException(err)
+		return wrapInExecutionException(err)
 	}
 	return nil
 }
 
-// executionException wraps a request's error in an ExecutionException, as Kafka's Java tools
+// wrapInExecutionException wraps a request's error in an ExecutionException, as Kafka's Java tools
 // do, so that the printed message includes the name of the original exception.
-func executionException(err error) error {
-	return &failure{"java.util.concurrent.ExecutionException", exceptionOf(err).String()}
+func wrapInExecutionException(err error) error {
+	return &javaException{"java.util.concurrent.ExecutionException", toJavaException(err).String()}
 }
 
-// clusterSettings reads the file of --command-config, or of the older --config.
-func clusterSettings(e *Env, p *parsedArgs) (properties, error) {
-	file := p.str("--command-config")
+// loadCommandConfig reads the file of --command-config, or of the older --config.
+func loadCommandConfig(e *Env, p *parsedArgs) (properties, error) {
+	file := p.stringValue("--command-config")
 	if p.has("--config") {
 		if file != "" {
 			return nil, errors.New("--config and --command-config cannot be specified together.") //nolint:staticcheck,revive // Kafka's words.
 		}
 		fmt.Fprintln(e.Out, "Option --config has been deprecated and will be removed in a future version. Use --command-config instead.")
-		file = p.str("--config")
+		file = p.stringValue("--config")
 	}
 	return loadProperties(file)
 }
@@ -122,21 +122,21 @@ func printClusterID(ctx context.Context, w io.Writer, cl *cluster.Client) error 
 	return nil
 }
 
-// unregister removes the registration of a broker.
-func unregister(ctx context.Context, e *Env, cl *cluster.Client, id int32) error {
+// unregisterBroker removes the registration of a broker.
+func unregisterBroker(ctx context.Context, e *Env, cl *cluster.Client, id int32) error {
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = id
-	resp, err := cluster.Ask[*kmsg.UnregisterBrokerResponse](ctx, cl, req)
-	if cluster.IsNotServed(err) {
+	resp, err := cluster.SendRequest[*kmsg.UnregisterBrokerResponse](ctx, cl, req)
+	if cluster.IsUnsupportedAPIError(err) {
 		fmt.Fprintln(e.Out, "The target cluster does not support the broker unregistration API.")
 		return nil
 	}
 	if err == nil {
-		err = cluster.ErrorOf(resp.ErrorCode, resp.ErrorMessage)
+		err = cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
 	}
 	if err != nil {
 		e.log("ERROR", "org.apache.kafka.clients.admin.KafkaAdminClient",
-			fmt.Sprintf("[AdminClient clientId=adminclient-1] Unregister broker request for broker ID %d failed: %s", id, exceptionOf(err).message))
+			fmt.Sprintf("[AdminClient clientId=adminclient-1] Unregister broker request for broker ID %d failed: %s", id, toJavaException(err).message))
 		return err
 	}
 	fmt.Fprintf(e.Out, "Broker %d is no longer registered.\n", id)
@@ -146,11 +146,11 @@ func unregister(ctx context.Context, e *Env, cl *cluster.Client, id int32) error
 func listEndpoints(ctx context.Context, w io.Writer, cl *cluster.Client, fenced bool) error {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.EndpointType, req.IncludeFencedBrokers = 1, fenced
-	resp, err := cluster.Ask[*kmsg.DescribeClusterResponse](ctx, cl, req)
+	resp, err := cluster.SendRequest[*kmsg.DescribeClusterResponse](ctx, cl, req)
 	if err != nil {
 		return err
 	}
-	if err := cluster.ErrorOf(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return err
 	}
 	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int { return int(a.NodeID - b.NodeID) })

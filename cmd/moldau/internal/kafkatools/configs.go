@@ -17,7 +17,7 @@ import (
 
 const noQuotas = "this release has no quotas and no SCRAM credentials"
 
-var configOptions = []option{
+var configOptions = []optionSpec{
 	bootstrapServer,
 	{name: "bootstrap-controller", arity: argument, refused: "use --bootstrap-server"},
 	adminConfig,
@@ -66,14 +66,14 @@ var entityTypes = []string{"topics", "clients", "users", "brokers", "ips", "clie
 // configTool is one run of kafka-configs.
 type configTool struct {
 	e     *Env
-	o     *options
+	o     *parsedOptions
 	types []string
 	names []string // "" is the default entity.
 	cl    *cluster.Client
 }
 
-// configs implements the kafka-configs command.
-func configs(ctx context.Context, e *Env, args []string) error {
+// configsToolMain implements the kafka-configs command.
+func configsToolMain(ctx context.Context, e *Env, args []string) error {
 	t := &configTool{e: e}
 	err := t.run(ctx, args)
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
@@ -82,7 +82,7 @@ func configs(ctx context.Context, e *Env, args []string) error {
 	if r, ok := errors.AsType[*unsupportedOptionError](err); ok {
 		return exitIfUnsupportedOption(e, r)
 	}
-	f := exceptionOf(err)
+	f := toJavaException(err)
 	switch f.class {
 	case "java.lang.IllegalArgumentException", errorsPackage + "InvalidConfigurationException", errorsPackage + "UnsupportedVersionException",
 		errorsPackage + "InvalidTopicException":
@@ -119,22 +119,22 @@ func (t *configTool) run(ctx context.Context, args []string) error {
 	if t.o, err = parseOptions(configOptions, args); err != nil {
 		return err
 	}
-	if err := t.e.helpOrVersion(t.o, args, "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group"); err != nil {
+	if err := t.e.handleHelpOrVersion(t.o, args, "This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip, client-metrics or group"); err != nil {
 		return err
 	}
 	if err := t.validateOptions(); err != nil {
 		return err
 	}
-	settings, err := loadProperties(t.o.str("command-config"))
+	settings, err := loadProperties(t.o.stringValue("command-config"))
 	if err != nil {
 		return err
 	}
 	if t.o.has("alter") && len(t.types) != len(t.names) {
-		return illegalArgument("An entity name must be specified for every entity type")
+		return illegalArgumentException("An entity name must be specified for every entity type")
 	}
-	seeds, err := t.e.parseBootstrapServers(ctx, t.o.str("bootstrap-server"))
+	seeds, err := t.e.parseBootstrapServers(ctx, t.o.stringValue("bootstrap-server"))
 	if err != nil {
-		return clientNotCreated(noAdminClient)
+		return clientCreationError(noAdminClient)
 	}
 	var changes []kmsg.IncrementalAlterConfigsRequestResourceConfig
 	if t.o.has("alter") {
@@ -164,25 +164,25 @@ func (t *configTool) run(ctx context.Context, args []string) error {
 func (t *configTool) validateOptions() error {
 	o := t.o
 	if o.has("alter") == o.has("describe") {
-		return t.e.usage(configOptions, "Command must include exactly one action: --describe, --alter")
+		return t.e.exitWithUsage(configOptions, "Command must include exactly one action: --describe, --alter")
 	}
-	if err := t.e.checkExclusive(o, "describe", "alter", "add-config", "delete-config"); err != nil {
+	if err := t.e.checkExclusiveOptions(o, "describe", "alter", "add-config", "delete-config"); err != nil {
 		return err
 	}
-	t.readEntities()
+	t.parseEntityOptions()
 	seen := map[string]bool{}
 	for _, kind := range t.types {
 		if seen[kind] {
-			return illegalArgument("Duplicate entity type(s) specified: " + kind)
+			return illegalArgumentException("Duplicate entity type(s) specified: " + kind)
 		}
 		seen[kind] = true
 	}
 	if !o.has("bootstrap-server") {
-		return illegalArgument("Either --bootstrap-server or --bootstrap-controller must be specified.")
+		return illegalArgumentException("Either --bootstrap-server or --bootstrap-controller must be specified.")
 	}
 	for _, kind := range t.types {
 		if !slices.Contains(entityTypes, kind) {
-			return illegalArgument(fmt.Sprintf("Invalid entity type %s, the entity type must be one of %s with a "+
+			return illegalArgumentException(fmt.Sprintf("Invalid entity type %s, the entity type must be one of %s with a "+
 				"--bootstrap-server or --bootstrap-controller argument", kind, strings.Join(entityTypes, ", ")))
 		}
 		if _, ok := entityKinds[kind]; !ok {
@@ -191,13 +191,13 @@ func (t *configTool) validateOptions() error {
 	}
 	switch {
 	case len(t.types) == 0:
-		return illegalArgument("At least one entity type must be specified")
+		return illegalArgumentException("At least one entity type must be specified")
 	case len(t.types) > 1:
-		return illegalArgument("Only 'users' and 'clients' entity types may be specified together")
+		return illegalArgumentException("Only 'users' and 'clients' entity types may be specified together")
 	case (o.has("entity-name") || o.has("entity-type") || o.has("entity-default")) && t.hasEntityOption():
-		return illegalArgument("--entity-{type,name,default} should not be used in conjunction with specific entity flags")
+		return illegalArgumentException("--entity-{type,name,default} should not be used in conjunction with specific entity flags")
 	}
-	if err := o.check("bootstrap-server", "command-config", "add-config", "add-config-file"); err != nil {
+	if err := o.validateValues("bootstrap-server", "command-config", "add-config", "add-config-file"); err != nil {
 		return err
 	}
 	return t.validateEntities()
@@ -209,35 +209,35 @@ func (t *configTool) validateEntities() error {
 	if named && strings.HasPrefix(kind, "broker") {
 		for _, name := range t.names {
 			if _, err := strconv.ParseInt(name, 10, 32); err != nil && name != "" {
-				return illegalArgument(fmt.Sprintf("The entity name for %s must be a valid integer broker id, but it is: %s", kind, name))
+				return illegalArgumentException(fmt.Sprintf("The entity name for %s must be a valid integer broker id, but it is: %s", kind, name))
 			}
 		}
 	}
 	if o.has("describe") {
 		switch {
 		case kind != "brokers" && o.has("entity-default"):
-			return illegalArgument("--entity-default must not be specified with --describe of " + kind)
+			return illegalArgumentException("--entity-default must not be specified with --describe of " + kind)
 		case kind == "broker-loggers" && !named:
-			return illegalArgument("An entity name must be specified with --describe of " + kind)
+			return illegalArgumentException("An entity name must be specified with --describe of " + kind)
 		}
 		return nil
 	}
 	switch {
 	case kind == "brokers" && len(t.names) == 0:
-		return illegalArgument("An entity-name or default entity must be specified with --alter of users, clients, brokers or ips")
+		return illegalArgumentException("An entity-name or default entity must be specified with --alter of users, clients, brokers or ips")
 	case kind != "brokers" && !named:
-		return illegalArgument("An entity name must be specified with --alter of " + kind)
+		return illegalArgumentException("An entity name must be specified with --alter of " + kind)
 	case o.has("add-config") && o.has("add-config-file"):
-		return illegalArgument("Only one of --add-config or --add-config-file must be specified")
+		return illegalArgumentException("Only one of --add-config or --add-config-file must be specified")
 	case !o.has("add-config") && !o.has("add-config-file") && !o.has("delete-config"):
-		return illegalArgument("At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter")
+		return illegalArgumentException("At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter")
 	}
 	return nil
 }
 
-// readEntities reads the entities from --entity-type and --entity-name, or from options such
+// parseEntityOptions reads the entities from --entity-type and --entity-name, or from options such
 // as --topic.
-func (t *configTool) readEntities() {
+func (t *configTool) parseEntityOptions() {
 	t.types = slices.Clone(t.o.allValues("entity-type"))
 	names := t.o.allValues("entity-name")
 	for _, given := range t.o.given {
@@ -250,7 +250,7 @@ func (t *configTool) readEntities() {
 	}
 	for _, kind := range entityTypes {
 		if k, ok := entityKinds[kind]; ok && t.o.has(k.flag) {
-			t.types, t.names = append(t.types, kind), append(t.names, t.o.str(k.flag))
+			t.types, t.names = append(t.types, kind), append(t.names, t.o.stringValue(k.flag))
 		}
 	}
 	if t.o.has("broker-defaults") {
@@ -272,15 +272,15 @@ var configKey = regexp.MustCompile(`^[$a-zA-Z0-9._-]*$`)
 
 // parseConfigChanges reads --add-config, --add-config-file and --delete-config.
 func (t *configTool) parseConfigChanges() ([]kmsg.IncrementalAlterConfigsRequestResourceConfig, error) {
-	set, err := loadProperties(t.o.str("add-config-file"))
+	set, err := loadProperties(t.o.stringValue("add-config-file"))
 	if err != nil {
 		return nil, err
 	}
 	if t.o.has("add-config") {
-		for _, pair := range splitOutsideBrackets(t.o.str("add-config"), ',') {
+		for _, pair := range splitOutsideBrackets(t.o.stringValue("add-config"), ',') {
 			parts := splitOutsideBrackets(pair, '=')
 			if len(parts) != 2 {
-				return nil, illegalArgument(`requirement failed: Invalid entity config: all configs to be added must be in the format "key=val" or  "key=[val1,val2]" ` +
+				return nil, illegalArgumentException(`requirement failed: Invalid entity config: all configs to be added must be in the format "key=val" or  "key=[val1,val2]" ` +
 					`to group values which contain commas.`)
 			}
 			set[strings.TrimSpace(parts[0])] = strings.TrimSpace(strings.NewReplacer("[", "", "]", "").Replace(parts[1]))
@@ -295,7 +295,7 @@ func (t *configTool) parseConfigChanges() ([]kmsg.IncrementalAlterConfigsRequest
 	}
 	for _, name := range slices.Sorted(maps.Keys(set)) {
 		if !configKey.MatchString(name) {
-			return nil, illegalArgument("Invalid character found for config key: " + name)
+			return nil, illegalArgumentException("Invalid character found for config key: " + name)
 		}
 		c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
 		c.Name, c.Op, c.Value = name, kmsg.IncrementalAlterConfigOpSet, kmsg.StringPtr(set[name])
@@ -328,19 +328,19 @@ func splitOutsideBrackets(s string, at byte) []string {
 
 func (t *configTool) alter(ctx context.Context, changes []kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
 	kind, name := t.types[0], t.names[0]
-	if err := t.checkDeletable(ctx, kind, name); err != nil {
+	if err := t.checkConfigsToDeleteExist(ctx, kind, name); err != nil {
 		return err
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType, r.ResourceName, r.Configs = entityKinds[kind].resource, name, changes
 	req.Resources = append(req.Resources, r)
-	resp, err := cluster.Ask[*kmsg.IncrementalAlterConfigsResponse](ctx, t.cl, req)
+	resp, err := cluster.SendRequest[*kmsg.IncrementalAlterConfigsResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
 	for _, r := range resp.Resources {
-		if err := cluster.ErrorOf(r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
 			return wrapBrokerError(err)
 		}
 	}
@@ -352,8 +352,8 @@ func (t *configTool) alter(ctx context.Context, changes []kmsg.IncrementalAlterC
 	return nil
 }
 
-// checkDeletable returns an error if a setting that is to be deleted is not set.
-func (t *configTool) checkDeletable(ctx context.Context, kind, name string) error {
+// checkConfigsToDeleteExist returns an error if a setting that is to be deleted is not set.
+func (t *configTool) checkConfigsToDeleteExist(ctx context.Context, kind, name string) error {
 	resp, err := t.describeEntity(ctx, kind, name)
 	if err != nil {
 		return err
@@ -368,7 +368,7 @@ func (t *configTool) checkDeletable(ctx context.Context, kind, name string) erro
 		}
 	}
 	if len(invalid) > 0 {
-		return &failure{errorsPackage + "InvalidConfigurationException", "Invalid config(s): " + strings.Join(invalid, ",")}
+		return &javaException{errorsPackage + "InvalidConfigurationException", "Invalid config(s): " + strings.Join(invalid, ",")}
 	}
 	return nil
 }

@@ -24,8 +24,8 @@ func (t *configTool) describe(ctx context.Context) error {
 	if len(t.names) > 0 {
 		names = t.names[:1]
 		if kind == "topics" {
-			if why := invalidTopicName(names[0]); why != "" {
-				return &failure{errorsPackage + "InvalidTopicException", why}
+			if why := invalidTopicNameReason(names[0]); why != "" {
+				return &javaException{errorsPackage + "InvalidTopicException", why}
 			}
 		}
 		if !t.o.has("all") && !slices.Contains(there, names[0]) {
@@ -49,7 +49,7 @@ func (t *configTool) describe(ctx context.Context) error {
 		slices.SortFunc(resp.Configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int { return strings.Compare(a.Name, b.Name) })
 		for _, c := range resp.Configs {
 			if t.o.has("all") || c.Source == dynamicConfigSource(kind, name) {
-				fmt.Fprintf(t.e.Out, "  %s=%s sensitive=%t synonyms={%s}\n", c.Name, deref(c.Value, "null"), c.IsSensitive, formatSynonyms(c.ConfigSynonyms))
+				fmt.Fprintf(t.e.Out, "  %s=%s sensitive=%t synonyms={%s}\n", c.Name, stringOrDefault(c.Value, "null"), c.IsSensitive, formatSynonyms(c.ConfigSynonyms))
 			}
 		}
 	}
@@ -59,7 +59,7 @@ func (t *configTool) describe(ctx context.Context) error {
 func formatSynonyms(of []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym) string {
 	out := make([]string, len(of))
 	for i, s := range of {
-		out[i] = fmt.Sprintf("%s:%s=%s", s.Source, s.Name, deref(s.Value, "null"))
+		out[i] = fmt.Sprintf("%s:%s=%s", s.Source, s.Name, stringOrDefault(s.Value, "null"))
 	}
 	return strings.Join(out, ", ")
 }
@@ -71,14 +71,14 @@ func (t *configTool) describeEntity(ctx context.Context, kind, name string) (*km
 	r := kmsg.NewDescribeConfigsRequestResource()
 	r.ResourceType, r.ResourceName = entityKinds[kind].resource, name
 	req.Resources = append(req.Resources, r)
-	resp, err := cluster.Ask[*kmsg.DescribeConfigsResponse](ctx, t.cl, req)
+	resp, err := cluster.SendRequest[*kmsg.DescribeConfigsResponse](ctx, t.cl, req)
 	if err != nil {
 		return nil, err
 	}
 	if len(resp.Resources) != 1 {
 		return nil, fmt.Errorf("the broker answered for %d resources instead of one", len(resp.Resources))
 	}
-	return &resp.Resources[0], wrapBrokerError(cluster.ErrorOf(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage))
+	return &resp.Resources[0], wrapBrokerError(cluster.ErrorFromCode(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage))
 }
 
 // listEntityNames returns the names of all entities of a type. The default entity has the name "".
@@ -110,14 +110,14 @@ func (t *configTool) listEntityNames(ctx context.Context, kind string) ([]string
 	if kind == "groups" || kind == "client-metrics" {
 		req := kmsg.NewPtrListConfigResourcesRequest()
 		req.ResourceTypes = []int8{int8(entityKinds[kind].resource)}
-		resp, err := cluster.Ask[*kmsg.ListConfigResourcesResponse](ctx, t.cl, req)
+		resp, err := cluster.SendRequest[*kmsg.ListConfigResourcesResponse](ctx, t.cl, req)
 		switch {
-		case cluster.IsNotServed(err) && kind == "groups":
+		case cluster.IsUnsupportedAPIError(err) && kind == "groups":
 			if len(t.names) > 0 {
 				names = append(names, t.names[0]) // The group may have settings even though this broker cannot list them.
 			}
-		case cluster.IsNotServed(err):
-			return nil, &failure{errorsPackage + "UnsupportedVersionException", "The node does not support LIST_CONFIG_RESOURCES"}
+		case cluster.IsUnsupportedAPIError(err):
+			return nil, &javaException{errorsPackage + "UnsupportedVersionException", "The node does not support LIST_CONFIG_RESOURCES"}
 		case err != nil:
 			return nil, err
 		default:
@@ -131,9 +131,9 @@ func (t *configTool) listEntityNames(ctx context.Context, kind string) ([]string
 	return names, nil
 }
 
-// invalidTopicName returns why a name is not valid for a topic, or "". Kafka's client checks
+// invalidTopicNameReason returns why a name is not valid for a topic, or "". Kafka's client checks
 // this before it sends a request.
-func invalidTopicName(name string) string {
+func invalidTopicNameReason(name string) string {
 	switch {
 	case name == "":
 		return "Topic name is invalid: the empty string is not allowed"

@@ -51,9 +51,9 @@ func (p properties) withOverrides(pairs []string) properties {
 	return out
 }
 
-// millis parses a setting as a duration in milliseconds. It returns the given default if the
+// durationFromMillis parses a setting as a duration in milliseconds. It returns the given default if the
 // setting is not a number.
-func (p properties) millis(name string, without time.Duration) time.Duration {
+func (p properties) durationFromMillis(name string, without time.Duration) time.Duration {
 	n, err := strconv.ParseInt(strings.TrimSpace(p[name]), 10, 64)
 	if err != nil {
 		return without
@@ -88,12 +88,12 @@ func (e *Env) connect(ctx context.Context, c connectConfig) (*cluster.Client, er
 	if err := c.settings.checkSecurityProtocol(); err != nil {
 		return nil, err
 	}
-	timeout := c.settings.millis("default.api.timeout.ms", apiTimeout)
+	timeout := c.settings.durationFromMillis("default.api.timeout.ms", apiTimeout)
 	opts := append([]kgo.Opt{
 		kgo.SeedBrokers(c.seeds...), kgo.ClientID(c.clientID),
-		kgo.DialTimeout(c.settings.millis("socket.connection.setup.timeout.ms", 10*time.Second)),
+		kgo.DialTimeout(c.settings.durationFromMillis("socket.connection.setup.timeout.ms", 10*time.Second)),
 	}, c.opts...)
-	cl, err := cluster.New(timeout, opts...)
+	cl, err := cluster.NewClient(timeout, opts...)
 	if err != nil || c.call == "" {
 		return cl, err
 	}
@@ -114,25 +114,25 @@ func (e *Env) waitForBroker(ctx context.Context, cl *cluster.Client, c connectCo
 			return nil
 		}
 		if _, ok := errors.AsType[*net.OpError](err); ok {
-			e.warnUnavailable("AdminClient", c.clientID, -1, c.seeds[0])
+			e.warnBrokerUnavailable("AdminClient", c.clientID, -1, c.seeds[0])
 		}
 		select {
 		case <-ctx.Done():
-			return &failure{errorsPackage + "TimeoutException", "Timed out waiting for a node assignment. Call: " + c.call}
+			return &javaException{errorsPackage + "TimeoutException", "Timed out waiting for a node assignment. Call: " + c.call}
 		case <-time.After(backoff):
 		}
 	}
 }
 
-// warnUnavailable logs the same warning as Kafka's client when a bootstrap server does not
+// warnBrokerUnavailable logs the same warning as Kafka's client when a bootstrap server does not
 // accept connections. Kafka gives bootstrap servers the node IDs -1, -2 and so on.
-func (e *Env) warnUnavailable(client, clientID string, node int, addr string) {
+func (e *Env) warnBrokerUnavailable(client, clientID string, node int, addr string) {
 	e.log("WARN", "org.apache.kafka.clients.NetworkClient", fmt.Sprintf("[%s clientId=%s] Connection to node %d (%s) "+
-		"could not be established. Node may not be available.", client, clientID, node, nodeAddress(addr)))
+		"could not be established. Node may not be available.", client, clientID, node, formatJavaSocketAddress(addr)))
 }
 
-// nodeAddress returns an address as Java prints it, with its IP address.
-func nodeAddress(addr string) string {
+// formatJavaSocketAddress returns an address as Java prints it, with its IP address.
+func formatJavaSocketAddress(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return addr
@@ -177,40 +177,40 @@ func (e *Env) parseBootstrapServers(ctx context.Context, servers string) ([]stri
 }
 
 func invalidServersError(message string) error {
-	return &failure{"org.apache.kafka.common.config.ConfigException", message}
+	return &javaException{"org.apache.kafka.common.config.ConfigException", message}
 }
 
-// clientNotCreated returns the error for a client with invalid settings. The message omits the
+// clientCreationError returns the error for a client with invalid settings. The message omits the
 // cause, because Kafka's tools show the cause only in the stack trace.
-func clientNotCreated(client string) error {
-	return &failure{"org.apache.kafka.common.KafkaException", client}
+func clientCreationError(client string) error {
+	return &javaException{"org.apache.kafka.common.KafkaException", client}
 }
 
-// Error messages for clientNotCreated.
+// Error messages for clientCreationError.
 const (
 	noAdminClient = "Failed to create new KafkaAdminClient"
 	noProducer    = "Failed to construct kafka producer"
 	noConsumer    = "Failed to construct kafka consumer"
 )
 
-// base64ID formats an id as Kafka does.
-func base64ID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
+// formatBase64ID formats an id as Kafka does.
+func formatBase64ID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
-// parseID parses an ID in Kafka's base64 format. Its error messages match Java's.
-func parseID(s string) (id [16]byte, err error) {
+// parseBase64ID parses an ID in Kafka's base64 format. Its error messages match Java's.
+func parseBase64ID(s string) (id [16]byte, err error) {
 	if len(s) > 24 {
-		return id, illegalArgument(fmt.Sprintf("Input string with prefix `%s` is too long to be decoded as a base64 UUID", s[:24]))
+		return id, illegalArgumentException(fmt.Sprintf("Input string with prefix `%s` is too long to be decoded as a base64 UUID", s[:24]))
 	}
 	digits := strings.TrimRight(s, "=")
 	b, err := base64.RawURLEncoding.DecodeString(digits)
 	if at, ok := errors.AsType[base64.CorruptInputError](err); ok && int(at) < len(digits) && len(digits)%4 != 1 {
-		return id, illegalArgument(fmt.Sprintf("Illegal base64 character %x", digits[at]))
+		return id, illegalArgumentException(fmt.Sprintf("Illegal base64 character %x", digits[at]))
 	}
 	if len(digits)%4 == 1 {
-		return id, illegalArgument("Last unit does not have enough valid bits")
+		return id, illegalArgumentException("Last unit does not have enough valid bits")
 	}
 	if len(b) != len(id) {
-		return id, illegalArgument(fmt.Sprintf("Input string `%s` decoded as %d bytes, which is not equal to the expected 16 bytes "+
+		return id, illegalArgumentException(fmt.Sprintf("Input string `%s` decoded as %d bytes, which is not equal to the expected 16 bytes "+
 			"of a base64-encoded UUID", s, len(b)))
 	}
 	return [16]byte(b), nil

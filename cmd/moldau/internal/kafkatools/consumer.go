@@ -17,7 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-var consumerOptions = []option{
+var consumerOptions = []optionSpec{
 	{name: "topic", arity: argument, help: "The topic to read."},
 	{name: "include", arity: argument, help: "A regular expression for the topics to read."},
 	{name: "partition", arity: argument, kind: integer, help: "The partition to read, from its end unless --offset says otherwise."},
@@ -45,8 +45,8 @@ var consumerOptions = []option{
 
 const consumerLogger = "org.apache.kafka.tools.consumer.ConsoleConsumer"
 
-// consoleConsumer implements kafka-console-consumer.
-func consoleConsumer(ctx context.Context, e *Env, args []string) error {
+// consoleConsumerMain implements kafka-console-consumer.
+func consoleConsumerMain(ctx context.Context, e *Env, args []string) error {
 	o, err := parseConsumerArgs(e, args)
 	if err != nil {
 		return e.exitWithUncaughtException(err)
@@ -66,7 +66,7 @@ func consoleConsumer(ctx context.Context, e *Env, args []string) error {
 		return err
 	}
 	e.log("ERROR", consumerLogger, "Unknown error when running consumer: ")
-	fmt.Fprintln(e.Err, exceptionOf(err).String())
+	fmt.Fprintln(e.Err, toJavaException(err).String())
 	return &exitError{1}
 }
 
@@ -78,33 +78,33 @@ func (e *Env) exitWithUncaughtException(err error) error {
 	if r, ok := errors.AsType[*unsupportedOptionError](err); ok {
 		return exitIfUnsupportedOption(e, r)
 	}
-	fmt.Fprintln(e.Err, `Exception in thread "main"`, exceptionOf(err).String())
+	fmt.Fprintln(e.Err, `Exception in thread "main"`, toJavaException(err).String())
 	return &exitError{1}
 }
 
-func parseConsumerArgs(e *Env, args []string) (*options, error) {
+func parseConsumerArgs(e *Env, args []string) (*parsedOptions, error) {
 	o, err := parseOptions(consumerOptions, args)
 	if err != nil {
-		return nil, e.usage(consumerOptions, "%s", err)
+		return nil, e.exitWithUsage(consumerOptions, "%s", err)
 	}
-	if err := e.helpOrVersion(o, args, "This tool helps to read data from Kafka topics and outputs it to standard output."); err != nil {
+	if err := e.handleHelpOrVersion(o, args, "This tool helps to read data from Kafka topics and outputs it to standard output."); err != nil {
 		return nil, err
 	}
 	if o.has("topic") == o.has("include") {
-		return nil, e.usage(consumerOptions, "Exactly one of the following arguments is required: [topic], [include]")
+		return nil, e.exitWithUsage(consumerOptions, "Exactly one of the following arguments is required: [topic], [include]")
 	}
-	if err := o.check("partition"); err != nil {
+	if err := o.validateValues("partition"); err != nil {
 		return nil, err
 	}
 	switch {
 	case o.has("partition") && !o.has("topic"):
-		return nil, e.usage(consumerOptions, "The topic is required when partition is specified.")
+		return nil, e.exitWithUsage(consumerOptions, "The topic is required when partition is specified.")
 	case o.has("partition") && o.has("from-beginning") && o.has("offset"):
-		return nil, e.usage(consumerOptions, "Options from-beginning and offset cannot be specified together.")
+		return nil, e.exitWithUsage(consumerOptions, "Options from-beginning and offset cannot be specified together.")
 	case !o.has("partition") && o.has("offset"):
-		return nil, e.usage(consumerOptions, "The partition is required when offset is specified.")
+		return nil, e.exitWithUsage(consumerOptions, "The partition is required when offset is specified.")
 	}
-	if err := e.checkRequired(o, "bootstrap-server"); err != nil {
+	if err := e.checkRequiredOptions(o, "bootstrap-server"); err != nil {
 		return nil, err
 	}
 	names := []renamedOption{
@@ -113,33 +113,33 @@ func parseConsumerArgs(e *Env, args []string) (*options, error) {
 	}
 	for _, r := range names {
 		if o.has(r.old) && o.has(r.now) {
-			return nil, e.usage(consumerOptions, "Options --%s and --%s cannot be specified together.", r.old, r.now)
+			return nil, e.exitWithUsage(consumerOptions, "Options --%s and --%s cannot be specified together.", r.old, r.now)
 		}
 	}
 	for _, r := range names {
 		o.applyDeprecatedAlias(e, r)
 	}
-	return o, o.check("command-config", "bootstrap-server", "group", "offset", "timeout-ms", "max-messages", "formatter", "isolation-level",
+	return o, o.validateValues("command-config", "bootstrap-server", "group", "offset", "timeout-ms", "max-messages", "formatter", "isolation-level",
 		"topic", "include", "key-deserializer", "value-deserializer", "formatter-config")
 }
 
 // consumerTool holds the state of one run of kafka-console-consumer.
 type consumerTool struct {
 	e        *Env
-	o        *options
+	o        *parsedOptions
 	out      *bufio.Writer
 	settings properties
 	group    string // Empty if no consumer group was specified.
 	offset   int64  // Start offset in --partition. -1 is latest, -2 is earliest.
 	timeout  time.Duration
 	max      int64 // -1 for no limit.
-	format   formatter
+	format   messageFormatter
 	count    int64
 }
 
 // configure reads the settings from options and files.
 func (c *consumerTool) configure() error {
-	file, err := loadProperties(c.o.str("command-config"))
+	file, err := loadProperties(c.o.stringValue("command-config"))
 	if err != nil {
 		return err
 	}
@@ -149,18 +149,18 @@ func (c *consumerTool) configure() error {
 	for _, g := range []struct {
 		name string
 		ok   bool
-	}{{c.o.str("group"), c.o.has("group")}, {file["group.id"], file["group.id"] != ""}, {own["group.id"], own["group.id"] != ""}} {
+	}{{c.o.stringValue("group"), c.o.has("group")}, {file["group.id"], file["group.id"] != ""}, {own["group.id"], own["group.id"] != ""}} {
 		if g.ok && (len(groups) == 0 || groups[0] != g.name) {
 			groups = append(groups, g.name)
 		}
 	}
 	if len(groups) > 1 {
-		return c.e.usage(consumerOptions, "The group ids provided in different places (directly using '--group', via '--consumer-property', "+
+		return c.e.exitWithUsage(consumerOptions, "The group ids provided in different places (directly using '--group', via '--consumer-property', "+
 			"or via '--consumer.config') do not match. Detected group ids: '%s'", strings.Join(groups, "', '"))
 	}
 	if len(groups) == 1 {
 		if c.group = groups[0]; c.o.has("partition") {
-			return c.e.usage(consumerOptions, "Options group and partition cannot be specified together.")
+			return c.e.exitWithUsage(consumerOptions, "Options group and partition cannot be specified together.")
 		}
 	}
 	if reset, ok := c.settings["auto.offset.reset"]; ok && c.o.has("from-beginning") && reset != "earliest" {
@@ -172,7 +172,7 @@ func (c *consumerTool) configure() error {
 		}
 	}
 	if _, ok := c.settings["isolation.level"]; c.o.has("isolation-level") {
-		c.settings["isolation.level"] = c.o.str("isolation-level")
+		c.settings["isolation.level"] = c.o.stringValue("isolation-level")
 	} else if !ok {
 		c.settings["isolation.level"] = "read_uncommitted"
 	}
@@ -180,11 +180,11 @@ func (c *consumerTool) configure() error {
 		return err
 	}
 	c.timeout = time.Duration(math.MaxInt64)
-	if ms := c.o.num("timeout-ms", -1); ms >= 0 && ms < math.MaxInt64/int64(time.Millisecond) {
+	if ms := c.o.intValue("timeout-ms", -1); ms >= 0 && ms < math.MaxInt64/int64(time.Millisecond) {
 		c.timeout = time.Duration(ms) * time.Millisecond
 	}
-	c.max = c.o.num("max-messages", -1)
-	c.format, err = newFormatter(c.e, c.o)
+	c.max = c.o.intValue("max-messages", -1)
+	c.format, err = newMessageFormatter(c.e, c.o)
 	return err
 }
 
@@ -196,7 +196,7 @@ func (c *consumerTool) parseStartOffset() error {
 	if !c.o.has("offset") {
 		return nil
 	}
-	given := c.o.str("offset")
+	given := c.o.stringValue("offset")
 	switch strings.ToLower(given) {
 	case "earliest":
 		c.offset = cluster.Earliest
@@ -205,7 +205,7 @@ func (c *consumerTool) parseStartOffset() error {
 	default:
 		n, err := strconv.ParseInt(given, 10, 64)
 		if err != nil || n < 0 {
-			return c.e.usage(consumerOptions, "The provided offset value '%s' is incorrect. Valid values are 'earliest', 'latest', or a non-negative long.", given)
+			return c.e.exitWithUsage(consumerOptions, "The provided offset value '%s' is incorrect. Valid values are 'earliest', 'latest', or a non-negative long.", given)
 		}
 		c.offset = n
 	}
@@ -216,7 +216,7 @@ func (c *consumerTool) parseStartOffset() error {
 func (c *consumerTool) clientOptions() ([]kgo.Opt, error) {
 	s := c.settings
 	invalid := func(name, words string) error {
-		return &failure{
+		return &javaException{
 			"org.apache.kafka.common.config.ConfigException",
 			fmt.Sprintf("Invalid value %s for configuration %s: %s", s[name], name, words),
 		}
@@ -248,7 +248,7 @@ func (c *consumerTool) clientOptions() ([]kgo.Opt, error) {
 			"The value must be either 'earliest', 'latest', 'none' or of the format 'by_duration:<PnDTnHnMn.nS.>'.")
 	}
 	if p := s["group.protocol"]; p != "" && !strings.EqualFold(p, "classic") {
-		return nil, &failure{
+		return nil, &javaException{
 			"org.apache.kafka.common.config.ConfigException",
 			"group.protocol=" + p + " is not supported by moldau's tools: use classic, the default",
 		}
@@ -263,14 +263,14 @@ func (c *consumerTool) clientOptions() ([]kgo.Opt, error) {
 			at = kgo.NewOffset().AtEnd()
 		}
 		return append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{
-			c.o.str("topic"): {int32(c.o.num("partition", 0)): at},
+			c.o.stringValue("topic"): {int32(c.o.intValue("partition", 0)): at},
 		})), nil
 	case c.o.has("topic"):
-		opts = append(opts, kgo.ConsumeTopics(c.o.str("topic")))
+		opts = append(opts, kgo.ConsumeTopics(c.o.stringValue("topic")))
 	default:
-		expr := "^(?:" + c.o.str("include") + ")$"
+		expr := "^(?:" + c.o.stringValue("include") + ")$"
 		if _, err := regexp.Compile(expr); err != nil {
-			return nil, &failure{"java.util.regex.PatternSyntaxException", err.Error()}
+			return nil, &javaException{"java.util.regex.PatternSyntaxException", err.Error()}
 		}
 		opts = append(opts, kgo.ConsumeRegex(), kgo.ConsumeTopics(expr))
 	}
@@ -283,20 +283,20 @@ func (c *consumerTool) clientOptions() ([]kgo.Opt, error) {
 	if strings.EqualFold(s["enable.auto.commit"], "false") {
 		return append(opts, kgo.DisableAutoCommit()), nil
 	}
-	return append(opts, kgo.AutoCommitMarks(), kgo.AutoCommitInterval(s.millis("auto.commit.interval.ms", 5*time.Second))), nil
+	return append(opts, kgo.AutoCommitMarks(), kgo.AutoCommitInterval(s.durationFromMillis("auto.commit.interval.ms", 5*time.Second))), nil
 }
 
 // run connects to the cluster and prints records until the tool exits.
 func (c *consumerTool) run(ctx context.Context, opts []kgo.Opt) error {
-	seeds, err := c.e.parseBootstrapServers(ctx, c.o.str("bootstrap-server"))
+	seeds, err := c.e.parseBootstrapServers(ctx, c.o.stringValue("bootstrap-server"))
 	if err != nil {
-		return clientNotCreated(noConsumer)
+		return clientCreationError(noConsumer)
 	}
 	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(seeds...))...)
 	if err != nil {
 		return err
 	}
-	err = c.print(ctx, cl)
+	err = c.pollAndPrintRecords(ctx, cl)
 	if c.group != "" && !strings.EqualFold(c.settings["enable.auto.commit"], "false") {
 		_ = cl.CommitMarkedOffsets(context.WithoutCancel(ctx)) // If the group has removed this member, another one commits.
 	}
@@ -311,7 +311,7 @@ func (c *consumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 	return err
 }
 
-func (c *consumerTool) print(ctx context.Context, cl *kgo.Client) error {
+func (c *consumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.Client) error {
 	last := time.Now()
 	for c.max < 0 || c.count < c.max {
 		wait, cancel := ctx, context.CancelFunc(func() {})
@@ -333,7 +333,7 @@ func (c *consumerTool) print(ctx context.Context, cl *kgo.Client) error {
 					return errors.Join(err, c.out.Flush())
 				}
 				c.e.log("ERROR", consumerLogger, "Error processing message, skipping this message: ")
-				fmt.Fprintln(c.e.Err, exceptionOf(err).String())
+				fmt.Fprintln(c.e.Err, toJavaException(err).String())
 			}
 			cl.MarkCommitRecords(r)
 			last = time.Now()
@@ -342,9 +342,9 @@ func (c *consumerTool) print(ctx context.Context, cl *kgo.Client) error {
 			fmt.Fprintln(c.e.Err, "Unable to write to standard out, closing consumer.")
 			return nil
 		}
-		ending := fetchFailure(fetches)
+		ending := firstFatalFetchError(fetches)
 		if ending == nil && fetches.NumRecords() == 0 && time.Since(last) >= c.timeout {
-			ending = &failure{class: errorsPackage + "TimeoutException"}
+			ending = &javaException{class: errorsPackage + "TimeoutException"}
 		}
 		if ending != nil {
 			c.e.log("ERROR", consumerLogger, "Error processing message, terminating consumer process: ")
@@ -355,25 +355,25 @@ func (c *consumerTool) print(ctx context.Context, cl *kgo.Client) error {
 	return nil
 }
 
-// fetchFailure returns the first non-retriable fetch error, or nil. An example is an
+// firstFatalFetchError returns the first non-retriable fetch error, or nil. An example is an
 // out-of-range offset with auto.offset.reset=none.
-func fetchFailure(fetches kgo.Fetches) *failure {
+func firstFatalFetchError(fetches kgo.Fetches) *javaException {
 	for _, e := range fetches.Errors() {
 		if errors.Is(e.Err, context.DeadlineExceeded) || kerr.IsRetriable(e.Err) {
 			continue // There were no records, or the client retries.
 		}
-		f := exceptionOf(e.Err)
+		f := toJavaException(e.Err)
 		place := e.Topic
 		if e.Partition >= 0 {
 			place = cluster.Partition{Topic: e.Topic, Partition: e.Partition}.String()
 		}
 		if strings.Contains(f.message, "no prior committed offset") { // franz-go does not export this error.
-			return &failure{
+			return &javaException{
 				"org.apache.kafka.clients.consumer.NoOffsetForPartitionException",
 				"Undefined offset with no reset policy for partitions: [" + place + "]",
 			}
 		}
-		return &failure{f.class, place + ": " + f.message}
+		return &javaException{f.class, place + ": " + f.message}
 	}
 	return nil
 }

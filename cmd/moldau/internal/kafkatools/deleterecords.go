@@ -15,14 +15,14 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-var deleteRecordsOptions = []option{
+var deleteRecordsOptions = []optionSpec{
 	bootstrapServer,
 	{name: "offset-json-file", arity: argument, help: "Required: delete the records before these offsets: {\"partitions\": [{\"topic\": \"t\", \"partition\": 0, \"offset\": 1}], \"version\": 1}."},
 	adminConfig,
 }
 
-// deletePlan is the content of --offset-json-file.
-type deletePlan struct {
+// offsetJSONFile is the content of --offset-json-file.
+type offsetJSONFile struct {
 	Version    *int `json:"version"`
 	Partitions *[]struct {
 		Topic     string `json:"topic"`
@@ -31,8 +31,8 @@ type deletePlan struct {
 	} `json:"partitions"`
 }
 
-// deleteRecords implements kafka-delete-records.
-func deleteRecords(ctx context.Context, e *Env, args []string) error {
+// deleteRecordsMain implements kafka-delete-records.
+func deleteRecordsMain(ctx context.Context, e *Env, args []string) error {
 	err := runDeleteRecords(ctx, e, args)
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
@@ -45,24 +45,24 @@ func runDeleteRecords(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := e.helpOrVersion(o, args, "This tool helps to delete records of the given partitions down to the specified offset."); err != nil {
+	if err := e.handleHelpOrVersion(o, args, "This tool helps to delete records of the given partitions down to the specified offset."); err != nil {
 		return err
 	}
-	if err := e.checkRequired(o, "bootstrap-server", "offset-json-file"); err != nil {
+	if err := e.checkRequiredOptions(o, "bootstrap-server", "offset-json-file"); err != nil {
 		return err
 	}
-	if err := o.check("command-config", "bootstrap-server", "offset-json-file"); err != nil {
+	if err := o.validateValues("command-config", "bootstrap-server", "offset-json-file"); err != nil {
 		return err
 	}
-	settings, err := loadProperties(o.str("command-config"))
+	settings, err := loadProperties(o.stringValue("command-config"))
 	if err != nil {
 		return err
 	}
-	seeds, err := e.parseBootstrapServers(ctx, o.str("bootstrap-server"))
+	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return clientNotCreated(noAdminClient)
+		return clientCreationError(noAdminClient)
 	}
-	offsets, err := readDeletePlan(o.str("offset-json-file"))
+	offsets, err := readOffsetJSONFile(o.stringValue("offset-json-file"))
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func runDeleteRecords(ctx context.Context, e *Env, args []string) error {
 	for _, r := range resps.Sorted() {
 		p := cluster.Partition{Topic: r.Topic, Partition: r.Partition}
 		if r.Err != nil {
-			fmt.Fprintf(e.Out, "partition: %s\terror: %s\n", p, exceptionOf(r.Err).String())
+			fmt.Fprintf(e.Out, "partition: %s\terror: %s\n", p, toJavaException(r.Err).String())
 		} else {
 			fmt.Fprintf(e.Out, "partition: %s\tlow_watermark: %d\n", p, r.LowWatermark)
 		}
@@ -88,19 +88,19 @@ func runDeleteRecords(ctx context.Context, e *Env, args []string) error {
 	return nil
 }
 
-// readDeletePlan reads the offsets up to which records are deleted.
-func readDeletePlan(file string) (kadm.Offsets, error) {
+// readOffsetJSONFile reads the offsets up to which records are deleted.
+func readOffsetJSONFile(file string) (kadm.Offsets, error) {
 	content, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, &failure{"java.io.IOException", "Unable to read file " + file}
+		return nil, &javaException{"java.io.IOException", "Unable to read file " + file}
 	}
 	if err != nil {
 		return nil, err
 	}
 	invalid := func(message string) error {
-		return &failure{"org.apache.kafka.server.common.AdminOperationException", message}
+		return &javaException{"org.apache.kafka.server.common.AdminOperationException", message}
 	}
-	var plan deletePlan
+	var plan offsetJSONFile
 	if err := json.Unmarshal(content, &plan); err != nil {
 		return nil, invalid("The input string is not a valid JSON")
 	}
@@ -120,7 +120,7 @@ func readDeletePlan(file string) (kadm.Offsets, error) {
 	}
 	if len(twice) > 0 {
 		slices.Sort(twice)
-		return nil, &failure{
+		return nil, &javaException{
 			"org.apache.kafka.server.common.AdminCommandFailedException",
 			"Offset json file contains duplicate topic partitions: " + strings.Join(slices.Compact(twice), ","),
 		}

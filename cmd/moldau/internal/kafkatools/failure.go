@@ -13,26 +13,26 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-// failure represents the Java exception that Kafka's tool would throw. It includes the class
+// javaException represents the Java exception that Kafka's tool would throw. It includes the class
 // name because some scripts search the output for exception names.
-type failure struct {
+type javaException struct {
 	class   string // Fully qualified Java class name.
 	message string
 }
 
-func (f *failure) Error() string { return f.message }
+func (f *javaException) Error() string { return f.message }
 
 // String formats the exception as Java does.
-func (f *failure) String() string {
+func (f *javaException) String() string {
 	if f.message == "" {
 		return f.class
 	}
 	return f.class + ": " + f.message
 }
 
-// illegalArgument returns the exception for a wrong value.
-func illegalArgument(message string) error {
-	return &failure{"java.lang.IllegalArgumentException", message}
+// illegalArgumentException returns the exception for a wrong value.
+func illegalArgumentException(message string) error {
+	return &javaException{"java.lang.IllegalArgumentException", message}
 }
 
 // errorsPackage is the Java package with an exception for each error code.
@@ -55,8 +55,8 @@ var exceptionNames = map[string]string{
 
 // exceptionForErrorCode returns the Java exception for a Kafka error code. If message is empty, the
 // code's default description is used.
-func exceptionForErrorCode(known *kerr.Error, message string) *failure {
-	f := &failure{message: cmp.Or(message, known.Description)}
+func exceptionForErrorCode(known *kerr.Error, message string) *javaException {
+	f := &javaException{message: cmp.Or(message, known.Description)}
 	if name, ok := exceptionNames[known.Message]; ok {
 		f.class = errorsPackage + name
 		return f
@@ -69,9 +69,9 @@ func exceptionForErrorCode(known *kerr.Error, message string) *failure {
 	return f
 }
 
-// exceptionOf returns the exception that Kafka's tool would throw for an error.
-func exceptionOf(err error) *failure {
-	if f, ok := errors.AsType[*failure](err); ok {
+// toJavaException returns the exception that Kafka's tool would throw for an error.
+func toJavaException(err error) *javaException {
+	if f, ok := errors.AsType[*javaException](err); ok {
 		return f
 	}
 	if refused, ok := errors.AsType[*cluster.BrokerError](err); ok {
@@ -81,14 +81,14 @@ func exceptionOf(err error) *failure {
 		return exceptionForErrorCode(known, "")
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return &failure{errorsPackage + "TimeoutException", "The request timed out."}
+		return &javaException{errorsPackage + "TimeoutException", "The request timed out."}
 	}
 	if path, ok := errors.AsType[*os.PathError](err); ok && errors.Is(err, fs.ErrNotExist) {
-		return &failure{"java.nio.file.NoSuchFileException", path.Path}
+		return &javaException{"java.nio.file.NoSuchFileException", path.Path}
 	}
-	return &failure{"java.lang.RuntimeException", err.Error()}
+	return &javaException{"java.lang.RuntimeException", err.Error()}
 }
 
 // formatForLog formats the exception for a log message, without the stack trace. The result ends with
 // a newline, so the rest of the log message starts on the next line.
-func (f *failure) formatForLog() string { return f.String() + "\n" }
+func (f *javaException) formatForLog() string { return f.String() + "\n" }

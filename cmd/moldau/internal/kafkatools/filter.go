@@ -19,7 +19,7 @@ func compileTopicFilter(list string) (func(topic string) bool, error) {
 	expr = strings.TrimRight(strings.TrimLeft(expr, `"'`), `"'`)
 	re, err := regexp.Compile(`^(?:` + expr + `)$`)
 	if err != nil {
-		return nil, &failure{"java.lang.RuntimeException", expr + " is an invalid regex."}
+		return nil, &javaException{"java.lang.RuntimeException", expr + " is an invalid regex."}
 	}
 	return re.MatchString, nil
 }

@@ -12,17 +12,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// formatter prints a record, as one of Kafka's formatter classes does.
-type formatter interface {
+// messageFormatter prints a record, as one of Kafka's formatter classes does.
+type messageFormatter interface {
 	write(w io.Writer, r *kgo.Record) error
 }
 
 // formattersPackage is the Java package of Kafka's formatters.
 const formattersPackage = "org.apache.kafka.tools.consumer."
 
-// newFormatter returns the formatter selected by the command-line options.
-func newFormatter(e *Env, o *options) (formatter, error) {
-	class := o.str("formatter")
+// newMessageFormatter returns the formatter selected by the command-line options.
+func newMessageFormatter(e *Env, o *parsedOptions) (messageFormatter, error) {
+	class := o.stringValue("formatter")
 	if class == "" {
 		class = formattersPackage + "DefaultMessageFormatter"
 	}
@@ -35,21 +35,21 @@ func newFormatter(e *Env, o *options) (formatter, error) {
 		ours = false
 	}
 	if !ours {
-		return nil, e.usage(consumerOptions, "%s", class) // The text of Java's ClassNotFoundException.
+		return nil, e.exitWithUsage(consumerOptions, "%s", class) // The text of Java's ClassNotFoundException.
 	}
 	if o.has("property") && o.has("formatter-property") {
-		return nil, e.usage(consumerOptions, "Options --property and --formatter-property cannot be specified together.")
+		return nil, e.exitWithUsage(consumerOptions, "Options --property and --formatter-property cannot be specified together.")
 	}
 	o.applyDeprecatedAlias(e, renamedOption{
 		"property", "formatter-property",
 		"Option --property is deprecated and will be removed in a future version. Use --formatter-property instead.",
 	})
-	file, err := loadProperties(o.str("formatter-config"))
+	file, err := loadProperties(o.stringValue("formatter-config"))
 	if err != nil {
-		return nil, e.usage(consumerOptions, "%s", exceptionOf(err).message)
+		return nil, e.exitWithUsage(consumerOptions, "%s", toJavaException(err).message)
 	}
 	for option, name := range map[string]string{"key-deserializer": "key.deserializer", "value-deserializer": "value.deserializer"} {
-		if v := o.str(option); v != "" {
+		if v := o.stringValue(option); v != "" {
 			file[name] = v
 		}
 	}
@@ -57,7 +57,7 @@ func newFormatter(e *Env, o *options) (formatter, error) {
 	case "NoOpMessageFormatter":
 		return noOpFormatter{}, nil
 	case "LoggingMessageFormatter":
-		return logFormatter{e, newDefaultFormatter(e, file.withOverrides(o.allValues("formatter-property")))}, nil
+		return loggingMessageFormatter{e, newDefaultFormatter(e, file.withOverrides(o.allValues("formatter-property")))}, nil
 	}
 	return newDefaultFormatter(e, file.withOverrides(o.allValues("formatter-property"))), nil
 }
@@ -67,13 +67,13 @@ type noOpFormatter struct{}
 
 func (noOpFormatter) write(io.Writer, *kgo.Record) error { return nil }
 
-// logFormatter implements Kafka's LoggingMessageFormatter.
-type logFormatter struct {
+// loggingMessageFormatter implements Kafka's LoggingMessageFormatter.
+type loggingMessageFormatter struct {
 	e    *Env
-	then formatter
+	then messageFormatter
 }
 
-func (f logFormatter) write(w io.Writer, r *kgo.Record) error {
+func (f loggingMessageFormatter) write(w io.Writer, r *kgo.Record) error {
 	// Kafka also logs the record, but its tools do not show that log level.
 	return f.then.write(w, r)
 }
@@ -106,7 +106,7 @@ func newDefaultFormatter(e *Env, p properties) *defaultFormatter {
 	f.keySeparator, f.lineSeparator = text("key.separator", "\t"), text("line.separator", "\n")
 	f.headersSeparator, f.nullLiteral = text("headers.separator", ","), text("null.literal", "null")
 	for name, to := range map[string]*deserializer{"key.deserializer": &f.key, "value.deserializer": &f.value, "headers.deserializer": &f.header} {
-		*to = asText
+		*to = deserializeString
 		class, ok := p[name]
 		if !ok {
 			continue
@@ -197,13 +197,13 @@ func (f *defaultFormatter) appendField(line []byte, d deserializer, b []byte) ([
 // deserializer appends a key, a value or a header as text.
 type deserializer func(to, b []byte) ([]byte, error)
 
-func asText(to, b []byte) ([]byte, error) { return append(to, b...), nil }
+func deserializeString(to, b []byte) ([]byte, error) { return append(to, b...), nil }
 
 // fixedSizeDeserializer returns a deserializer for values of a fixed size.
 func fixedSizeDeserializer(name string, size int, text func(b []byte) string) deserializer {
 	return func(to, b []byte) ([]byte, error) {
 		if len(b) != size {
-			return nil, &failure{errorsPackage + "SerializationException", fmt.Sprintf("Size of data received by %s is not %d", name, size)}
+			return nil, &javaException{errorsPackage + "SerializationException", fmt.Sprintf("Size of data received by %s is not %d", name, size)}
 		}
 		return append(to, text(b)...), nil
 	}
@@ -212,15 +212,15 @@ func fixedSizeDeserializer(name string, size int, text func(b []byte) string) de
 // deserializers maps class names to the Kafka deserializers whose values can be printed as
 // text.
 var deserializers = map[string]deserializer{
-	"StringDeserializer":  asText,
+	"StringDeserializer":  deserializeString,
 	"ShortDeserializer":   fixedSizeDeserializer("ShortDeserializer", 2, func(b []byte) string { return strconv.Itoa(int(int16(binary.BigEndian.Uint16(b)))) }),
 	"IntegerDeserializer": fixedSizeDeserializer("IntegerDeserializer", 4, func(b []byte) string { return strconv.Itoa(int(int32(binary.BigEndian.Uint32(b)))) }),
 	"LongDeserializer":    fixedSizeDeserializer("LongDeserializer", 8, func(b []byte) string { return strconv.FormatInt(int64(binary.BigEndian.Uint64(b)), 10) }),
 	"FloatDeserializer": fixedSizeDeserializer("FloatDeserializer", 4, func(b []byte) string {
-		return javaFloat(float64(math.Float32frombits(binary.BigEndian.Uint32(b))), 32)
+		return formatJavaFloat(float64(math.Float32frombits(binary.BigEndian.Uint32(b))), 32)
 	}),
 	"DoubleDeserializer": fixedSizeDeserializer("DoubleDeserializer", 8, func(b []byte) string {
-		return javaFloat(math.Float64frombits(binary.BigEndian.Uint64(b)), 64)
+		return formatJavaFloat(math.Float64frombits(binary.BigEndian.Uint64(b)), 64)
 	}),
 	"BooleanDeserializer": fixedSizeDeserializer("BooleanDeserializer", 1, func(b []byte) string { return strconv.FormatBool(b[0] == 1) }),
 	"BytesDeserializer": func(to, b []byte) ([]byte, error) {
@@ -235,9 +235,9 @@ var deserializers = map[string]deserializer{
 	},
 }
 
-// javaFloat formats a number as Java does: always with a decimal point, and with an exponent
+// formatJavaFloat formats a number as Java does: always with a decimal point, and with an exponent
 // if its magnitude is at least 1e7 or less than 1e-3.
-func javaFloat(v float64, bits int) string {
+func formatJavaFloat(v float64, bits int) string {
 	switch a := math.Abs(v); {
 	case math.IsNaN(v):
 		return "NaN"

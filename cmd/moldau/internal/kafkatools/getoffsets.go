@@ -13,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-var getOffsetsOptions = []option{
+var getOffsetsOptions = []optionSpec{
 	bootstrapOrBrokerList,
 	{name: "topic-partitions", arity: argument, help: "The partitions, TOPIC:PARTITION[,...]. TOPIC is a regular expression, PARTITION is N, N-, -N or N-M."},
 	{name: "topic", arity: argument, help: "A regular expression for the topics; default: all topics."},
@@ -25,26 +25,26 @@ var getOffsetsOptions = []option{
 	{name: "max-wait-ms", arity: argument, kind: integer, help: "Without effect, as in Kafka 3. Kafka 4 has removed it."},
 }
 
-// getOffsets implements kafka-get-offsets.
-func getOffsets(ctx context.Context, e *Env, args []string) error {
+// getOffsetsMain implements kafka-get-offsets.
+func getOffsetsMain(ctx context.Context, e *Env, args []string) error {
 	failed := func(err error) error {
 		if _, ok := errors.AsType[*exitError](err); ok {
 			return err
 		}
-		return exitWithMessage(e, "Error occurred: %s", exceptionOf(err).message)
+		return exitWithMessage(e, "Error occurred: %s", toJavaException(err).message)
 	}
 	const about = "An interactive shell for getting topic-partition offsets."
 	if len(args) == 0 {
-		return e.usage(getOffsetsOptions, about)
+		return e.exitWithUsage(getOffsetsOptions, about)
 	}
 	o, err := parseOptions(getOffsetsOptions, args)
 	if err != nil {
 		return failed(err)
 	}
-	if err := e.helpOrVersion(o, args, about); err != nil {
+	if err := e.handleHelpOrVersion(o, args, about); err != nil {
 		return err
 	}
-	if err := e.checkRequired(o, "bootstrap-server"); err != nil {
+	if err := e.checkRequiredOptions(o, "bootstrap-server"); err != nil {
 		return err
 	}
 	if err := e.validateBootstrapServers(o); err != nil {
@@ -56,14 +56,14 @@ func getOffsets(ctx context.Context, e *Env, args []string) error {
 	return nil
 }
 
-func printOffsets(ctx context.Context, e *Env, o *options) error {
+func printOffsets(ctx context.Context, e *Env, o *parsedOptions) error {
 	if o.has("topic-partitions") && (o.has("topic") || o.has("partitions")) {
-		return illegalArgument("--topic-partitions cannot be used with --topic or --partitions")
+		return illegalArgumentException("--topic-partitions cannot be used with --topic or --partitions")
 	}
-	if err := o.check("time", "topic-partitions", "topic", "partitions", "command-config"); err != nil {
+	if err := o.validateValues("time", "topic-partitions", "topic", "partitions", "command-config"); err != nil {
 		return err
 	}
-	at, err := parseTimeOption(o.str("time"))
+	at, err := parseTimeOption(o.stringValue("time"))
 	if err != nil {
 		return err
 	}
@@ -71,13 +71,13 @@ func printOffsets(ctx context.Context, e *Env, o *options) error {
 	if err != nil {
 		return err
 	}
-	settings, err := loadProperties(o.str("command-config"))
+	settings, err := loadProperties(o.stringValue("command-config"))
 	if err != nil {
 		return err
 	}
-	seeds, err := e.parseBootstrapServers(ctx, o.str("bootstrap-server"))
+	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return clientNotCreated(noAdminClient)
+		return clientCreationError(noAdminClient)
 	}
 	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "GetOffsetShell", call: "listTopics"})
 	if err != nil {
@@ -100,10 +100,10 @@ func printOffsets(ctx context.Context, e *Env, o *options) error {
 		}
 	}
 	if len(partitions) == 0 {
-		return illegalArgument("Could not match any topic-partitions with the specified filters")
+		return illegalArgumentException("Could not match any topic-partitions with the specified filters")
 	}
 	slices.SortFunc(partitions, func(a, b cluster.Partition) int { return strings.Compare(a.String(), b.String()) })
-	offsets, err := cl.Offsets(ctx, partitions, at)
+	offsets, err := cl.OffsetsForTimestamp(ctx, partitions, at)
 	if err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func printOffsets(ctx context.Context, e *Env, o *options) error {
 		switch got, ok := offsets[p]; {
 		case !ok:
 		case got.Err != nil:
-			f := exceptionOf(got.Err)
+			f := toJavaException(got.Err)
 			fmt.Fprintf(e.Err, "Skip getting offsets for topic-partition %s due to error: %s\n", p, f)
 		case got.At >= 0:
 			fmt.Fprintf(e.Out, "%s:%d:%d\n", p.Topic, p.Partition, got.At)
@@ -133,7 +133,7 @@ func parseTimeOption(given string) (int64, error) {
 	}
 	at, err := strconv.ParseInt(given, 10, 64)
 	if err != nil {
-		return 0, illegalArgument("Malformed time argument " + given + ". Please use -1 or latest / -2 or earliest / -3 or max-timestamp / " +
+		return 0, illegalArgumentException("Malformed time argument " + given + ". Please use -1 or latest / -2 or earliest / -3 or max-timestamp / " +
 			"-4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload, or a specified long format timestamp")
 	}
 	return at, nil
@@ -143,15 +143,15 @@ func parseTimeOption(given string) (int64, error) {
 var rulePattern = regexp.MustCompile(`^([^:,]*)(?::(?:([0-9]*)|(?:([0-9]*)-([0-9]*))))?$`)
 
 // partitionFilter returns a filter for the partitions that the options select.
-func partitionFilter(o *options) (func(topic string, partition int32) bool, error) {
+func partitionFilter(o *parsedOptions) (func(topic string, partition int32) bool, error) {
 	if !o.has("topic-partitions") {
 		return topicAndPartitionsFilter(o)
 	}
 	var rules []func(string, int32) bool
-	for rule := range strings.SplitSeq(strings.TrimRight(o.str("topic-partitions"), ","), ",") {
+	for rule := range strings.SplitSeq(strings.TrimRight(o.stringValue("topic-partitions"), ","), ",") {
 		m := rulePattern.FindStringSubmatch(rule)
 		if m == nil {
-			return nil, illegalArgument("org.apache.kafka.tools.TerseException: Invalid rule specification: " + rule)
+			return nil, illegalArgumentException("org.apache.kafka.tools.TerseException: Invalid rule specification: " + rule)
 		}
 		expr := m[1]
 		if expr == "" {
@@ -181,21 +181,21 @@ func partitionFilter(o *options) (func(topic string, partition int32) bool, erro
 	}, nil
 }
 
-func topicAndPartitionsFilter(o *options) (func(topic string, partition int32) bool, error) {
+func topicAndPartitionsFilter(o *parsedOptions) (func(topic string, partition int32) bool, error) {
 	expr := ".*"
 	if o.has("topic") {
-		expr = o.str("topic")
+		expr = o.stringValue("topic")
 	}
 	topic, err := compileTopicFilter(expr)
 	if err != nil {
 		return nil, err
 	}
 	var numbers []int32
-	if list := o.str("partitions"); list != "" {
+	if list := o.stringValue("partitions"); list != "" {
 		for item := range strings.SplitSeq(strings.TrimRight(list, ","), ",") {
 			n, err := strconv.ParseInt(item, 10, 32)
 			if err != nil {
-				return nil, illegalArgument("--partitions expects a comma separated list of numeric partition ids, but received: " + list)
+				return nil, illegalArgumentException("--partitions expects a comma separated list of numeric partition ids, but received: " + list)
 			}
 			numbers = append(numbers, int32(n))
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-var groupOptions = []option{
+var groupOptions = []optionSpec{
 	bootstrapServer,
 	{name: "group", arity: argument, help: "The group; may be repeated."},
 	{name: "topic", arity: argument, help: "TOPIC or TOPIC:PARTITION[,...]; may be repeated."},
@@ -57,13 +57,13 @@ var resetScenarios = []string{
 // groupTool holds the state of one run of kafka-consumer-groups.
 type groupTool struct {
 	e  *Env
-	o  *options
+	o  *parsedOptions
 	cl *cluster.Client
 }
 
-// consumerGroups implements kafka-consumer-groups. Like Kafka's tool, it exits with code 0
+// consumerGroupsMain implements kafka-consumer-groups. Like Kafka's tool, it exits with code 0
 // even if a request fails.
-func consumerGroups(ctx context.Context, e *Env, args []string) error {
+func consumerGroupsMain(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(groupOptions, args)
 	if err != nil {
 		return e.exitWithUncaughtException(err)
@@ -80,9 +80,9 @@ func consumerGroups(ctx context.Context, e *Env, args []string) error {
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	f := exceptionOf(err)
+	f := toJavaException(err)
 	if f.class == "java.lang.IllegalArgumentException" {
-		return e.usage(groupOptions, "%s", f.message)
+		return e.exitWithUsage(groupOptions, "%s", f.message)
 	}
 	message, trace := f.message, f.String()
 	if _, ok := errors.AsType[*brokerError](err); ok {
@@ -94,7 +94,7 @@ func consumerGroups(ctx context.Context, e *Env, args []string) error {
 }
 
 func (t *groupTool) validateRegex() {
-	expr := t.o.str("validate-regex")
+	expr := t.o.stringValue("validate-regex")
 	if _, err := regexp.Compile(expr); err != nil {
 		fmt.Fprintf(t.e.Out, "The regular expression `%s` is invalid: %v.\n", expr, err)
 		return
@@ -125,34 +125,34 @@ func (t *groupTool) validateOptions(args []string) error {
 		return optionError("UnavailableOptionException", "Option(s) [%s] are unavailable given other options on the command line",
 			strings.Join(unavailable, ", "))
 	}
-	if err := e.helpOrVersion(o, args, "This tool helps to list all consumer groups, describe a consumer group, delete consumer group info, or reset consumer group offsets."); err != nil {
+	if err := e.handleHelpOrVersion(o, args, "This tool helps to list all consumer groups, describe a consumer group, delete consumer group info, or reset consumer group offsets."); err != nil {
 		return err
 	}
 	if !o.has("validate-regex") {
-		if err := e.checkRequired(o, "bootstrap-server"); err != nil {
+		if err := e.checkRequiredOptions(o, "bootstrap-server"); err != nil {
 			return err
 		}
 	}
 	grouped := o.has("group") || o.has("all-groups")
 	switch {
 	case o.has("describe") && !grouped:
-		return e.usage(groupOptions, "Option [describe] takes one of these options: [group], [all-groups]")
+		return e.exitWithUsage(groupOptions, "Option [describe] takes one of these options: [group], [all-groups]")
 	case o.has("describe") && o.countPresent("members", "offsets", "state") > 1:
-		return e.usage(groupOptions, "Option [describe] takes at most one of these options: [members], [offsets], [state]")
-	case o.has("describe") && o.str("state") != "":
-		return e.usage(groupOptions, "Option [describe] does not take a value for [state]")
+		return e.exitWithUsage(groupOptions, "Option [describe] takes at most one of these options: [members], [offsets], [state]")
+	case o.has("describe") && o.stringValue("state") != "":
+		return e.exitWithUsage(groupOptions, "Option [describe] does not take a value for [state]")
 	case o.has("delete") && !grouped:
-		return e.usage(groupOptions, "Option [delete] takes one of these options: [group], [all-groups]")
+		return e.exitWithUsage(groupOptions, "Option [delete] takes one of these options: [group], [all-groups]")
 	case o.has("delete") && o.has("topic"):
-		return e.usage(groupOptions, "The consumer does not support topic-specific offset deletion from a consumer group.")
+		return e.exitWithUsage(groupOptions, "The consumer does not support topic-specific offset deletion from a consumer group.")
 	case o.has("delete-offsets") && (!o.has("group") || !o.has("topic")):
-		return e.usage(groupOptions, "Option [delete-offsets] takes the following options: [group], [topic]")
+		return e.exitWithUsage(groupOptions, "Option [delete-offsets] takes the following options: [group], [topic]")
 	}
 	if err := t.validateResetOptions(); err != nil {
 		return err
 	}
 	if o.countPresent(groupActions...) != 1 {
-		return e.usage(groupOptions, "Command must include exactly one action: --%s", strings.Join(groupActions, ", --"))
+		return e.exitWithUsage(groupOptions, "Command must include exactly one action: --%s", strings.Join(groupActions, ", --"))
 	}
 	return nil
 }
@@ -161,7 +161,7 @@ func (t *groupTool) validateResetOptions() error {
 	e, o := t.e, t.o
 	if o.has("reset-offsets") {
 		if o.has("dry-run") && o.has("execute") {
-			return e.usage(groupOptions, "Option [reset-offsets] only accepts one of [execute] and [dry-run]")
+			return e.exitWithUsage(groupOptions, "Option [reset-offsets] only accepts one of [execute] and [dry-run]")
 		}
 		if !o.has("dry-run") && !o.has("execute") {
 			fmt.Fprintln(e.Err, "WARN: No action will be performed as the --execute option is missing. "+
@@ -169,16 +169,16 @@ func (t *groupTool) validateResetOptions() error {
 				"You should add the --dry-run option explicitly if you are scripting this command and want to keep the current default behavior without prompting.")
 		}
 		if !o.has("group") && !o.has("all-groups") {
-			return e.usage(groupOptions, "Option [reset-offsets] takes one of these options: [group], [all-groups]")
+			return e.exitWithUsage(groupOptions, "Option [reset-offsets] takes one of these options: [group], [all-groups]")
 		}
 		for _, s := range resetScenarios {
-			if err := e.checkExclusive(o, s, slices.DeleteFunc(slices.Clone(resetScenarios), func(other string) bool { return other == s })...); err != nil {
+			if err := e.checkExclusiveOptions(o, s, slices.DeleteFunc(slices.Clone(resetScenarios), func(other string) bool { return other == s })...); err != nil {
 				return err
 			}
 		}
 	}
 	for _, r := range [][]string{{"group", "all-groups"}, {"group", "list"}, {"topic", "list", "describe"}} {
-		if err := e.checkExclusive(o, r[0], r[1:]...); err != nil {
+		if err := e.checkExclusiveOptions(o, r[0], r[1:]...); err != nil {
 			return err
 		}
 	}
@@ -187,19 +187,19 @@ func (t *groupTool) validateResetOptions() error {
 
 func (t *groupTool) run(ctx context.Context) error {
 	o := t.o
-	if err := o.check("bootstrap-server", "command-config", "timeout", "to-offset", "shift-by", "to-datetime", "by-duration", "from-file", "state", "type"); err != nil {
+	if err := o.validateValues("bootstrap-server", "command-config", "timeout", "to-offset", "shift-by", "to-datetime", "by-duration", "from-file", "state", "type"); err != nil {
 		return err
 	}
-	settings, err := loadProperties(o.str("command-config"))
+	settings, err := loadProperties(o.stringValue("command-config"))
 	if err != nil {
 		return err
 	}
 	if o.has("timeout") || settings["default.api.timeout.ms"] == "" {
-		settings["default.api.timeout.ms"] = strconv.FormatInt(o.num("timeout", 30000), 10)
+		settings["default.api.timeout.ms"] = strconv.FormatInt(o.intValue("timeout", 30000), 10)
 	}
-	seeds, err := t.e.parseBootstrapServers(ctx, o.str("bootstrap-server"))
+	seeds, err := t.e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return clientNotCreated(noAdminClient)
+		return clientCreationError(noAdminClient)
 	}
 	types, states, err := t.parseListFilters()
 	if err != nil {
@@ -223,30 +223,30 @@ func (t *groupTool) run(ctx context.Context) error {
 	case o.has("delete-offsets"):
 		return t.deleteOffsets(ctx)
 	}
-	return t.reset(ctx)
+	return t.resetOffsets(ctx)
 }
 
 // parseListFilters parses the values of --state and --type.
 func (t *groupTool) parseListFilters() (types, states []string, err error) {
-	for item := range strings.SplitSeq(t.o.str("state"), ",") {
+	for item := range strings.SplitSeq(t.o.stringValue("state"), ",") {
 		item = strings.TrimSpace(item)
-		if t.o.str("state") == "" {
+		if t.o.stringValue("state") == "" {
 			break
 		}
 		i := slices.IndexFunc(groupStates, func(s string) bool { return strings.EqualFold(s, item) })
 		if i < 0 {
-			return nil, nil, illegalArgument(fmt.Sprintf("Invalid state list '%s'. Valid states are: %s", t.o.str("state"), strings.Join(groupStates, ", ")))
+			return nil, nil, illegalArgumentException(fmt.Sprintf("Invalid state list '%s'. Valid states are: %s", t.o.stringValue("state"), strings.Join(groupStates, ", ")))
 		}
 		states = append(states, groupStates[i])
 	}
-	for item := range strings.SplitSeq(t.o.str("type"), ",") {
+	for item := range strings.SplitSeq(t.o.stringValue("type"), ",") {
 		item = strings.TrimSpace(item)
-		if t.o.str("type") == "" {
+		if t.o.stringValue("type") == "" {
 			break
 		}
 		i := slices.IndexFunc(groupTypes, func(s string) bool { return strings.EqualFold(s, item) })
 		if i < 0 {
-			return nil, nil, illegalArgument(fmt.Sprintf("Invalid types list '%s'. Valid types are: %s", strings.ToLower(t.o.str("type")), strings.Join(groupTypes, ", ")))
+			return nil, nil, illegalArgumentException(fmt.Sprintf("Invalid types list '%s'. Valid types are: %s", strings.ToLower(t.o.stringValue("type")), strings.Join(groupTypes, ", ")))
 		}
 		types = append(types, groupTypes[i])
 	}
@@ -266,12 +266,12 @@ func (t *groupTool) listGroups(ctx context.Context, types, states []string) ([]k
 		return nil, err
 	}
 	return slices.DeleteFunc(all.Sorted(), func(g kadm.ListedGroup) bool {
-		return g.ProtocolType != "consumer" && g.ProtocolType != "" || g.GroupType != "" && !slices.Contains(groupTypes, typeName(g.GroupType))
+		return g.ProtocolType != "consumer" && g.ProtocolType != "" || g.GroupType != "" && !slices.Contains(groupTypes, formatGroupType(g.GroupType))
 	}), nil
 }
 
-// typeName formats the type of a group as Kafka's tools do.
-func typeName(s string) string {
+// formatGroupType formats the type of a group as Kafka's tools do.
+func formatGroupType(s string) string {
 	if s == "" {
 		return s
 	}
@@ -305,7 +305,7 @@ func (t *groupTool) list(ctx context.Context, types, states []string) error {
 	}
 	line("GROUP", "TYPE", "STATE")
 	for _, g := range groups {
-		line(g.Group, typeName(g.GroupType), g.State)
+		line(g.Group, formatGroupType(g.GroupType), g.State)
 	}
 	return nil
 }
@@ -336,7 +336,7 @@ func (t *groupTool) delete(ctx context.Context) error {
 		return err
 	}
 	var resps kadm.DeleteGroupResponses
-	if err := t.cl.WhenCoordinated(ctx, func() (err error) {
+	if err := t.cl.RetryUntilCoordinatorReady(ctx, func() (err error) {
 		if resps, err = t.cl.DeleteGroups(ctx, names...); err == nil && len(names) == 1 {
 			err = resps[names[0]].Err
 		}
@@ -359,7 +359,7 @@ func (t *groupTool) delete(ctx context.Context) error {
 	}
 	t.printError("Deletion of some consumer groups failed:")
 	for _, name := range slices.Sorted(maps.Keys(failed)) {
-		fmt.Fprintf(t.e.Out, "* Group '%s' could not be deleted due to: %s\n", name, exceptionOf(failed[name]).String())
+		fmt.Fprintf(t.e.Out, "* Group '%s' could not be deleted due to: %s\n", name, toJavaException(failed[name]).String())
 	}
 	if len(done) > 0 {
 		fmt.Fprintf(t.e.Out, "\nThese consumer groups were deleted successfully: %s\n", strings.Join(done, ", "))
@@ -369,10 +369,10 @@ func (t *groupTool) delete(ctx context.Context) error {
 
 // deleteOffsets deletes committed offsets of a group.
 func (t *groupTool) deleteOffsets(ctx context.Context) error {
-	if err := t.o.check("group"); err != nil {
+	if err := t.o.validateValues("group"); err != nil {
 		return err
 	}
-	group := t.o.str("group")
+	group := t.o.stringValue("group")
 	outcome := map[cluster.Partition]error{}
 	partitions, err := t.resolvePartitionArgs(ctx, t.o.allValues("topic"), func(topic string, err error) error {
 		outcome[cluster.Partition{Topic: topic, Partition: -1}] = err
@@ -386,7 +386,7 @@ func (t *groupTool) deleteOffsets(ctx context.Context) error {
 		set.Add(p.Topic, p.Partition)
 	}
 	var resps kadm.DeleteOffsetsResponses
-	top := t.cl.WhenCoordinated(ctx, func() (err error) {
+	top := t.cl.RetryUntilCoordinatorReady(ctx, func() (err error) {
 		resps, err = t.cl.DeleteOffsets(ctx, group, set)
 		return err
 	})
@@ -397,11 +397,11 @@ func (t *groupTool) deleteOffsets(ctx context.Context) error {
 		}
 		outcome[p] = err
 	}
-	return t.printDeleted(group, outcome)
+	return t.printDeletedOffsets(group, outcome)
 }
 
-// printDeleted prints the result for each partition.
-func (t *groupTool) printDeleted(group string, outcome map[cluster.Partition]error) error {
+// printDeletedOffsets prints the result for each partition.
+func (t *groupTool) printDeletedOffsets(group string, outcome map[cluster.Partition]error) error {
 	var first error
 	width := 15
 	parts := slices.SortedFunc(maps.Keys(outcome), func(a, b cluster.Partition) int {
@@ -417,7 +417,7 @@ func (t *groupTool) printDeleted(group string, outcome map[cluster.Partition]err
 	case first == nil:
 		fmt.Fprintf(t.e.Out, "Request succeeded for deleting offsets from group %s.\n", group)
 	case errors.Is(first, kerr.GroupIDNotFound), errors.Is(first, kerr.InvalidGroupID), errors.Is(first, kerr.NonEmptyGroup), errors.Is(first, kerr.GroupAuthorizationFailed):
-		t.printError("%s", exceptionOf(first).message)
+		t.printError("%s", toJavaException(first).message)
 	case errors.Is(first, kerr.GroupSubscribedToTopic), errors.Is(first, kerr.TopicAuthorizationFailed), errors.Is(first, kerr.UnknownTopicOrPartition):
 		t.printError("Encountered some partition-level error, see the follow-up details.")
 	default:
@@ -430,7 +430,7 @@ func (t *groupTool) printDeleted(group string, outcome map[cluster.Partition]err
 	for _, p := range parts {
 		status, number := "Successful", "-"
 		if err := outcome[p]; err != nil {
-			status = "Error: " + exceptionOf(err).String()
+			status = "Error: " + toJavaException(err).String()
 		}
 		if p.Partition >= 0 {
 			number = strconv.Itoa(int(p.Partition))

@@ -14,7 +14,7 @@ import (
 
 // describeGroups describes the named groups.
 func (t *groupTool) describeGroups(ctx context.Context, names []string) ([]cluster.Group, error) {
-	found, err := t.cl.Groups(ctx, names...)
+	found, err := t.cl.DescribeGroupsOfAnyProtocol(ctx, names...)
 	if _, ok := errors.AsType[*cluster.BrokerError](err); ok {
 		err = wrapBrokerError(err)
 	}
@@ -73,12 +73,12 @@ func (t *groupTool) printState(g cluster.Group) {
 		fmt.Fprint(t.e.Out, members)
 	}
 	row("GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS")
-	row(g.Name, coordinator, cmp.Or(g.Assignor, "-"), g.State, orDash(g.Epoch), orDash(g.TargetEpoch), strconv.Itoa(len(g.Members)))
+	row(g.Name, coordinator, cmp.Or(g.Assignor, "-"), g.State, valueOrDash(g.Epoch), valueOrDash(g.TargetEpoch), strconv.Itoa(len(g.Members)))
 	fmt.Fprintln(t.e.Out)
 }
 
-// orDash formats a value, or returns "-" for nil.
-func orDash[T any](v *T) string {
+// valueOrDash formats a value, or returns "-" for nil.
+func valueOrDash[T any](v *T) string {
 	if v == nil {
 		return "-"
 	}
@@ -116,7 +116,7 @@ func (t *groupTool) printMembers(g cluster.Group) {
 		"CURRENT-EPOCH", "CURRENT-ASSIGNMENT", "TARGET-EPOCH", "TARGET-ASSIGNMENT", "UPGRADED")
 	for _, m := range g.Members {
 		row(g.Name, m.ID, m.Instance, m.Host, m.Client, strconv.Itoa(len(m.Assigned)),
-			orDash(m.Epoch), formatAssignment(m.Assigned), orDash(g.TargetEpoch), formatAssignment(m.Target), orDash(m.Upgraded))
+			valueOrDash(m.Epoch), formatAssignment(m.Assigned), valueOrDash(g.TargetEpoch), formatAssignment(m.Target), valueOrDash(m.Upgraded))
 	}
 }
 
@@ -139,7 +139,7 @@ func formatAssignment(partitions []cluster.Partition) string {
 }
 
 func (t *groupTool) printOffsets(ctx context.Context, g cluster.Group) error {
-	rows, err := t.cl.Progress(ctx, g)
+	rows, err := t.cl.GroupLag(ctx, g)
 	if err != nil {
 		return err
 	}
@@ -161,7 +161,7 @@ func (t *groupTool) printOffsets(ctx context.Context, g cluster.Group) error {
 	line("GROUP", "TOPIC", "PARTITION", "LEADER-EPOCH", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST", "CLIENT-ID")
 	for _, r := range rows {
 		p, m := r.Partition, assignedMember(r)
-		line(g.Name, p.Topic, strconv.Itoa(int(p.Partition)), orDash(r.Epoch), orDash(r.Committed), orDash(r.End), orDash(r.Lag), m.ID, m.Host, m.Client)
+		line(g.Name, p.Topic, strconv.Itoa(int(p.Partition)), valueOrDash(r.Epoch), valueOrDash(r.Committed), valueOrDash(r.End), valueOrDash(r.Lag), m.ID, m.Host, m.Client)
 	}
 	fmt.Fprintln(t.e.Out)
 	return nil
@@ -169,7 +169,7 @@ func (t *groupTool) printOffsets(ctx context.Context, g cluster.Group) error {
 
 // assignedMember returns the member that a partition is assigned to. For an unassigned partition it
 // returns a placeholder whose fields are "-".
-func assignedMember(p cluster.Progress) cluster.Member {
+func assignedMember(p cluster.PartitionLag) cluster.Member {
 	if p.Member == nil {
 		return cluster.Member{ID: "-", Host: "-", Client: "-"}
 	}

@@ -31,12 +31,12 @@ func (t *groupTool) resolvePartitionArgs(ctx context.Context, args []string, mis
 		}
 		parts := strings.Split(arg, ":")
 		if len(parts) != 2 {
-			return nil, illegalArgument("Invalid topic arg '" + arg + "', expected topic name and partitions")
+			return nil, illegalArgumentException("Invalid topic arg '" + arg + "', expected topic name and partitions")
 		}
 		for number := range strings.SplitSeq(parts[1], ",") {
 			p, err := strconv.ParseInt(number, 10, 32)
 			if err != nil {
-				return nil, illegalArgument("Invalid partition '" + number + "' specified in topic arg '" + arg + "''")
+				return nil, illegalArgumentException("Invalid partition '" + number + "' specified in topic arg '" + arg + "''")
 			}
 			out = append(out, cluster.Partition{Topic: parts[0], Partition: int32(p)})
 		}
@@ -67,7 +67,7 @@ type groupOffsets struct {
 	to    map[cluster.Partition]int64
 }
 
-func (t *groupTool) reset(ctx context.Context) error {
+func (t *groupTool) resetOffsets(ctx context.Context) error {
 	names, err := t.selectedGroups(ctx)
 	if err != nil {
 		return err
@@ -75,7 +75,7 @@ func (t *groupTool) reset(ctx context.Context) error {
 	var moves []groupOffsets
 	for _, name := range names {
 		m := groupOffsets{group: name}
-		switch state, err := t.state(ctx, name); {
+		switch state, err := t.fetchGroupState(ctx, name); {
 		case err != nil:
 			return err
 		case state != "Empty" && state != "Dead":
@@ -85,7 +85,7 @@ func (t *groupTool) reset(ctx context.Context) error {
 				return err
 			}
 			if t.o.has("execute") && !t.o.has("dry-run") {
-				if err := t.commit(ctx, m); err != nil {
+				if err := t.commitOffsets(ctx, m); err != nil {
 					return err
 				}
 			}
@@ -99,11 +99,11 @@ func (t *groupTool) reset(ctx context.Context) error {
 	return nil
 }
 
-// state returns the state of a group. A group that does not exist counts as dead.
-func (t *groupTool) state(ctx context.Context, name string) (string, error) {
+// fetchGroupState returns the state of a group. A group that does not exist counts as dead.
+func (t *groupTool) fetchGroupState(ctx context.Context, name string) (string, error) {
 	groups, err := t.describeGroups(ctx, []string{name})
 	if err != nil {
-		if strings.HasSuffix(exceptionOf(err).class, "GroupIdNotFoundException") {
+		if strings.HasSuffix(toJavaException(err).class, "GroupIdNotFoundException") {
 			return "Dead", nil
 		}
 		return "", err
@@ -111,7 +111,7 @@ func (t *groupTool) state(ctx context.Context, name string) (string, error) {
 	return groups[0].State, nil
 }
 
-func (t *groupTool) commit(ctx context.Context, m groupOffsets) error {
+func (t *groupTool) commitOffsets(ctx context.Context, m groupOffsets) error {
 	offsets := kadm.Offsets{}
 	for p, at := range m.to {
 		offsets.AddOffset(p.Topic, p.Partition, at, -1)
@@ -182,34 +182,34 @@ func (t *groupTool) targetOffsets(ctx context.Context, group string) (map[cluste
 	if err != nil {
 		return nil, err
 	}
-	if err := t.checkPartitions(ctx, partitions); err != nil {
+	if err := t.checkPartitionsExist(ctx, partitions); err != nil {
 		return nil, err
 	}
 	switch {
 	case o.has("to-offset"):
-		return t.clampToLog(ctx, sameOffsetForAll(partitions, o.num("to-offset", 0)))
+		return t.clampOffsetsToLogRange(ctx, sameOffsetForAll(partitions, o.intValue("to-offset", 0)))
 	case o.has("to-earliest"):
-		return t.offsetsAt(ctx, partitions, cluster.Earliest)
+		return t.listOffsetsAtTimestamp(ctx, partitions, cluster.Earliest)
 	case o.has("to-latest"):
-		return t.offsetsAt(ctx, partitions, cluster.Latest)
+		return t.listOffsetsAtTimestamp(ctx, partitions, cluster.Latest)
 	case o.has("shift-by"):
 		want := map[cluster.Partition]int64{}
 		for _, p := range partitions {
 			c, ok := committed.Lookup(p.Topic, p.Partition)
 			if !ok || c.At < 0 {
-				return nil, illegalArgument(fmt.Sprintf("Cannot shift offset for partition %s since there is no current committed offset", p))
+				return nil, illegalArgumentException(fmt.Sprintf("Cannot shift offset for partition %s since there is no current committed offset", p))
 			}
-			want[p] = c.At + o.num("shift-by", 0)
+			want[p] = c.At + o.intValue("shift-by", 0)
 		}
-		return t.clampToLog(ctx, want)
+		return t.clampOffsetsToLogRange(ctx, want)
 	case o.has("to-datetime"):
-		at, err := parseDateTime(o.str("to-datetime"))
+		at, err := parseDateTime(o.stringValue("to-datetime"))
 		if err != nil {
 			return nil, err
 		}
 		return t.offsetsForTime(ctx, partitions, at)
 	case o.has("by-duration"):
-		ago, err := parseDuration(o.str("by-duration"))
+		ago, err := parseDuration(o.stringValue("by-duration"))
 		if err != nil {
 			return nil, err
 		}
@@ -219,11 +219,11 @@ func (t *groupTool) targetOffsets(ctx context.Context, group string) (map[cluste
 		if err != nil {
 			return nil, err
 		}
-		return t.clampToLog(ctx, want)
+		return t.clampOffsetsToLogRange(ctx, want)
 	case o.has("to-current"):
 		return t.currentOffsets(ctx, partitions, committed)
 	}
-	return nil, t.e.usage(groupOptions, "Option '[reset-offsets]' requires one of the following scenarios: [[%s]]", strings.Join(resetScenarios, "], ["))
+	return nil, t.e.exitWithUsage(groupOptions, "Option '[reset-offsets]' requires one of the following scenarios: [[%s]]", strings.Join(resetScenarios, "], ["))
 }
 
 // selectedPartitions returns the partitions that the options select.
@@ -244,11 +244,11 @@ func (t *groupTool) selectedPartitions(ctx context.Context, committed kadm.Offse
 	case t.o.has("from-file"):
 		return nil, nil
 	}
-	return nil, t.e.usage(groupOptions, "One of the reset scopes should be defined: --all-topics, --topic.")
+	return nil, t.e.exitWithUsage(groupOptions, "One of the reset scopes should be defined: --all-topics, --topic.")
 }
 
-// checkPartitions returns an error if a partition does not exist.
-func (t *groupTool) checkPartitions(ctx context.Context, partitions []cluster.Partition) error {
+// checkPartitionsExist returns an error if a partition does not exist.
+func (t *groupTool) checkPartitionsExist(ctx context.Context, partitions []cluster.Partition) error {
 	if len(partitions) == 0 {
 		return nil
 	}
@@ -267,7 +267,7 @@ func (t *groupTool) checkPartitions(ctx context.Context, partitions []cluster.Pa
 		}
 	}
 	if len(missing) > 0 {
-		return &failure{
+		return &javaException{
 			errorsPackage + "UnknownTopicOrPartitionException",
 			"The partitions \"" + strings.Join(missing, ",") + "\" do not exist",
 		}
@@ -283,13 +283,13 @@ func sameOffsetForAll(partitions []cluster.Partition, at int64) map[cluster.Part
 	return out
 }
 
-// offsetsAt returns the offset of each partition at a timestamp, for example cluster.Latest.
-func (t *groupTool) offsetsAt(ctx context.Context, partitions []cluster.Partition, place int64) (map[cluster.Partition]int64, error) {
+// listOffsetsAtTimestamp returns the offset of each partition at a timestamp, for example cluster.Latest.
+func (t *groupTool) listOffsetsAtTimestamp(ctx context.Context, partitions []cluster.Partition, place int64) (map[cluster.Partition]int64, error) {
 	out := map[cluster.Partition]int64{}
 	if len(partitions) == 0 {
 		return out, nil
 	}
-	found, err := t.cl.Offsets(ctx, partitions, place)
+	found, err := t.cl.OffsetsForTimestamp(ctx, partitions, place)
 	if err != nil {
 		return nil, err
 	}
@@ -302,15 +302,15 @@ func (t *groupTool) offsetsAt(ctx context.Context, partitions []cluster.Partitio
 	return out, nil
 }
 
-// clampToLog limits each offset to the range between the earliest and the latest offset of its
+// clampOffsetsToLogRange limits each offset to the range between the earliest and the latest offset of its
 // partition.
-func (t *groupTool) clampToLog(ctx context.Context, want map[cluster.Partition]int64) (map[cluster.Partition]int64, error) {
+func (t *groupTool) clampOffsetsToLogRange(ctx context.Context, want map[cluster.Partition]int64) (map[cluster.Partition]int64, error) {
 	partitions := sortedPartitions(want)
-	first, err := t.offsetsAt(ctx, partitions, cluster.Earliest)
+	first, err := t.listOffsetsAtTimestamp(ctx, partitions, cluster.Earliest)
 	if err != nil {
 		return nil, err
 	}
-	last, err := t.offsetsAt(ctx, partitions, cluster.Latest)
+	last, err := t.listOffsetsAtTimestamp(ctx, partitions, cluster.Latest)
 	if err != nil {
 		return nil, err
 	}
@@ -334,7 +334,7 @@ func (t *groupTool) warnOffsetOutOfRange(format string, args ...any) {
 // offsetsForTime returns, for each partition, the offset of the first record at or after the given
 // time. If there is no such record, it returns the partition's end offset.
 func (t *groupTool) offsetsForTime(ctx context.Context, partitions []cluster.Partition, at time.Time) (map[cluster.Partition]int64, error) {
-	out, err := t.offsetsAt(ctx, partitions, at.UnixMilli())
+	out, err := t.listOffsetsAtTimestamp(ctx, partitions, at.UnixMilli())
 	if err != nil {
 		return nil, err
 	}
@@ -343,7 +343,7 @@ func (t *groupTool) offsetsForTime(ctx context.Context, partitions []cluster.Par
 			continue
 		}
 		fmt.Fprintf(t.e.Out, "\nWarn: Partition %d from topic %s is empty. Falling back to latest known offset.\n", p.Partition, p.Topic)
-		end, err := t.offsetsAt(ctx, []cluster.Partition{p}, cluster.Latest)
+		end, err := t.listOffsetsAtTimestamp(ctx, []cluster.Partition{p}, cluster.Latest)
 		if err != nil {
 			return nil, err
 		}
@@ -362,14 +362,14 @@ func (t *groupTool) currentOffsets(ctx context.Context, partitions []cluster.Par
 			without = append(without, p)
 		}
 	}
-	ends, err := t.offsetsAt(ctx, without, cluster.Latest)
+	ends, err := t.listOffsetsAtTimestamp(ctx, without, cluster.Latest)
 	maps.Copy(out, ends)
 	return out, err
 }
 
 // readOffsetsFile reads the new offsets of one group from the file.
 func (t *groupTool) readOffsetsFile(group string) (map[cluster.Partition]int64, error) {
-	content, err := os.ReadFile(t.o.str("from-file"))
+	content, err := os.ReadFile(t.o.stringValue("from-file"))
 	if err != nil {
 		return nil, err
 	}
@@ -412,7 +412,7 @@ func parseDateTime(s string) (time.Time, error) {
 			return at, nil
 		}
 	}
-	return time.Time{}, &failure{"java.text.ParseException", fmt.Sprintf("Unparseable date: %q", s)}
+	return time.Time{}, &javaException{"java.text.ParseException", fmt.Sprintf("Unparseable date: %q", s)}
 }
 
 var duration = regexp.MustCompile(`^([-+]?)P(?:([-+]?[0-9]+)D)?(?:T(?:([-+]?[0-9]+)H)?(?:([-+]?[0-9]+)M)?(?:([-+]?[0-9]+(?:\.[0-9]{0,9})?)S)?)?$`)
@@ -421,7 +421,7 @@ var duration = regexp.MustCompile(`^([-+]?)P(?:([-+]?[0-9]+)D)?(?:T(?:([-+]?[0-9
 func parseDuration(s string) (time.Duration, error) {
 	m := duration.FindStringSubmatch(strings.ToUpper(s))
 	if m == nil || m[2]+m[3]+m[4]+m[5] == "" {
-		return 0, &failure{"java.time.format.DateTimeParseException", "Text cannot be parsed to a Duration"}
+		return 0, &javaException{"java.time.format.DateTimeParseException", "Text cannot be parsed to a Duration"}
 	}
 	var sum time.Duration
 	for i, unit := range []time.Duration{24 * time.Hour, time.Hour, time.Minute, time.Second} {

@@ -34,38 +34,38 @@ type Env struct {
 	Serve func(ctx context.Context, configFile string, overrides map[string]string) error
 }
 
-// tool runs one of Kafka's tools. Run turns its error into the exit code.
-type tool func(ctx context.Context, e *Env, args []string) error
+// toolMainFunc runs one of Kafka's tools. Run turns its error into the exit code.
+type toolMainFunc func(ctx context.Context, e *Env, args []string) error
 
 // tools holds all tools by their names in Kafka's distribution.
-var tools = map[string]tool{
-	"cub":                       cub,
-	"kafka-broker-api-versions": apiVersions,
-	"kafka-cluster":             clusterTool,
-	"kafka-configs":             configs,
-	"kafka-console-consumer":    consoleConsumer,
-	"kafka-console-producer":    consoleProducer,
-	"kafka-consumer-groups":     consumerGroups,
-	"kafka-delete-records":      deleteRecords,
-	"kafka-leader-election":     leaderElection,
-	"kafka-metadata-quorum":     metadataQuorum,
-	"kafka-get-offsets":         getOffsets,
-	"kafka-server-start":        serverStart,
-	"kafka-server-stop":         serverStop,
-	"kafka-storage":             storage,
-	"kafka-topics":              topics,
-	"nc":                        netcat,
-	"ub":                        ub,
-	"zookeeper-server-start":    zooKeeperStart,
-	"zookeeper-server-stop":     zooKeeperStop,
+var tools = map[string]toolMainFunc{
+	"cub":                       confluentCubToolMain,
+	"kafka-broker-api-versions": apiVersionsMain,
+	"kafka-cluster":             clusterToolMain,
+	"kafka-configs":             configsToolMain,
+	"kafka-console-consumer":    consoleConsumerMain,
+	"kafka-console-producer":    consoleProducerMain,
+	"kafka-consumer-groups":     consumerGroupsMain,
+	"kafka-delete-records":      deleteRecordsMain,
+	"kafka-leader-election":     leaderElectionMain,
+	"kafka-metadata-quorum":     metadataQuorumMain,
+	"kafka-get-offsets":         getOffsetsMain,
+	"kafka-server-start":        serverStartMain,
+	"kafka-server-stop":         serverStopMain,
+	"kafka-storage":             storageToolMain,
+	"kafka-topics":              topicsToolMain,
+	"nc":                        netcatMain,
+	"ub":                        confluentUbToolMain,
+	"zookeeper-server-start":    zooKeeperStartMain,
+	"zookeeper-server-stop":     zooKeeperStopMain,
 }
 
-// Names returns the names of all tools, sorted.
-func Names() []string { return slices.Sorted(maps.Keys(tools)) }
+// ToolNames returns the names of all tools, sorted.
+func ToolNames() []string { return slices.Sorted(maps.Keys(tools)) }
 
-// Name returns the tool for the name or path of a program, or "". kafka-topics,
+// ToolNameFromPath returns the tool for the name or path of a program, or "". kafka-topics,
 // kafka-topics.sh and /opt/kafka/bin/kafka-topics.sh are the same tool.
-func Name(program string) string {
+func ToolNameFromPath(program string) string {
 	name := strings.TrimSuffix(strings.TrimSuffix(filepath.Base(program), ".exe"), ".sh")
 	if _, ok := tools[name]; ok {
 		return name
@@ -88,7 +88,7 @@ func Run(ctx context.Context, e *Env, name string, args []string) int {
 		return x.code
 	}
 	// The JVM prints an exception that the tool does not catch, and exits with 1.
-	fmt.Fprintln(e.Err, `Exception in thread "main"`, exceptionOf(err).String())
+	fmt.Fprintln(e.Err, `Exception in thread "main"`, toJavaException(err).String())
 	return 1
 }
 

@@ -47,7 +47,7 @@ func playSession(t *testing.T, name, file string) {
 		}
 		tool, args, stdin := parseLine(t, line, addr, dir)
 		var out, errs bytes.Buffer
-		code := Run(t.Context(), &Env{In: strings.NewReader(stdin), Out: &out, Err: &errs}, Name(tool), args)
+		code := Run(t.Context(), &Env{In: strings.NewReader(stdin), Out: &out, Err: &errs}, ToolNameFromPath(tool), args)
 		text := out.String()
 		if strings.Contains(marks, "any order") {
 			lines := strings.SplitAfter(text, "\n")

@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-var electionOptions = []option{
+var electionOptions = []optionSpec{
 	bootstrapServer,
 	{name: "election-type", arity: argument, help: "Required: preferred makes the first replica the leader; unclean gives an offline partition a leader that may lack records."},
 	{name: "all-topic-partitions", help: "Elect leaders for all partitions that need it."},
@@ -29,8 +29,8 @@ var electionOptions = []option{
 
 var electionTypes = map[string]kadm.ElectLeadersHow{"PREFERRED": kadm.ElectPreferredReplica, "UNCLEAN": kadm.ElectLiveReplica}
 
-// leaderElection implements kafka-leader-election.
-func leaderElection(ctx context.Context, e *Env, args []string) error {
+// leaderElectionMain implements kafka-leader-election.
+func leaderElectionMain(ctx context.Context, e *Env, args []string) error {
 	err := runLeaderElection(ctx, e, args)
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
@@ -43,31 +43,31 @@ func runLeaderElection(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return err
 	}
-	kind := strings.ToUpper(o.str("election-type"))
+	kind := strings.ToUpper(o.stringValue("election-type"))
 	how, ok := electionTypes[kind]
 	if !ok {
-		return exitWithMessage(e, "Cannot parse argument '%s' of option election-type", o.str("election-type"))
+		return exitWithMessage(e, "Cannot parse argument '%s' of option election-type", o.stringValue("election-type"))
 	}
 	var partitions kadm.TopicsSet // Nil means all partitions.
 	if o.has("topic") {
-		partitions.Add(o.str("topic"), int32(o.num("partition", 0)))
+		partitions.Add(o.stringValue("topic"), int32(o.intValue("partition", 0)))
 	} else if o.has("path-to-json-file") {
-		if partitions, err = readElectionPlan(e, o.str("path-to-json-file")); err != nil || len(partitions) == 0 {
+		if partitions, err = readElectionJSONFile(e, o.stringValue("path-to-json-file")); err != nil || len(partitions) == 0 {
 			return err
 		}
 	}
-	file := o.str("command-config")
+	file := o.stringValue("command-config")
 	if o.has("admin.config") {
 		fmt.Fprintln(e.Out, "Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.")
-		file = o.str("admin.config")
+		file = o.stringValue("admin.config")
 	}
 	settings, err := loadProperties(file)
 	if err != nil {
 		return err
 	}
-	seeds, err := e.parseBootstrapServers(ctx, o.str("bootstrap-server"))
+	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return clientNotCreated(noAdminClient)
+		return clientCreationError(noAdminClient)
 	}
 	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "electLeaders"})
 	if err != nil {
@@ -78,16 +78,16 @@ func runLeaderElection(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return err
 	}
-	return printElections(e, kind, results)
+	return printElectionResults(e, kind, results)
 }
 
 // parseElectionArgs parses the command line and checks which options may be combined.
-func parseElectionArgs(e *Env, args []string) (*options, error) {
+func parseElectionArgs(e *Env, args []string) (*parsedOptions, error) {
 	o, err := parseOptions(electionOptions, args)
 	if err != nil {
 		return nil, err
 	}
-	if err := e.helpOrVersion(o, args, "This tool attempts to elect a new leader for a set of topic partitions. "+
+	if err := e.handleHelpOrVersion(o, args, "This tool attempts to elect a new leader for a set of topic partitions. "+
 		"The type of elections supported are preferred replicas and unclean replicas."); err != nil {
 		return nil, err
 	}
@@ -101,14 +101,14 @@ func parseElectionArgs(e *Env, args []string) (*options, error) {
 	case o.has("partition") && !o.has("topic"):
 		return nil, exitWithMessage(e, "Option partition is only allowed if topic is used")
 	}
-	if err := e.checkExclusive(o, "admin.config", "command-config"); err != nil {
+	if err := e.checkExclusiveOptions(o, "admin.config", "command-config"); err != nil {
 		return nil, err
 	}
-	return o, o.check("election-type", "path-to-json-file", "topic", "partition", "admin.config", "command-config", "bootstrap-server")
+	return o, o.validateValues("election-type", "path-to-json-file", "topic", "partition", "admin.config", "command-config", "bootstrap-server")
 }
 
-// readElectionPlan reads the file of --path-to-json-file.
-func readElectionPlan(e *Env, file string) (kadm.TopicsSet, error) {
+// readElectionJSONFile reads the file of --path-to-json-file.
+func readElectionJSONFile(e *Env, file string) (kadm.TopicsSet, error) {
 	content, err := os.ReadFile(file)
 	if err != nil {
 		return nil, exitWithMessage(e, "java.io.IOException: Unable to read file %s", file)
@@ -138,7 +138,7 @@ func readElectionPlan(e *Env, file string) (kadm.TopicsSet, error) {
 	return set, nil
 }
 
-func printElections(e *Env, kind string, results kadm.ElectLeadersResults) error {
+func printElectionResults(e *Env, kind string, results kadm.ElectLeadersResults) error {
 	var elected, unchanged, failed []string
 	for _, topic := range slices.Sorted(maps.Keys(results)) {
 		for _, n := range slices.Sorted(maps.Keys(results[topic])) {

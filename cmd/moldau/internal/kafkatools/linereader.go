@@ -20,7 +20,7 @@ type lineReader struct {
 }
 
 func kafkaException(format string, args ...any) error {
-	return &failure{"org.apache.kafka.common.KafkaException", fmt.Sprintf(format, args...)}
+	return &javaException{"org.apache.kafka.common.KafkaException", fmt.Sprintf(format, args...)}
 }
 
 // newLineReader returns a reader with these properties.
@@ -61,7 +61,7 @@ func newLineReader(p properties) (*lineReader, error) {
 	}
 	var err error
 	if r.headersSeparator, err = regexp.Compile(separator); err != nil {
-		return nil, &failure{"java.util.regex.PatternSyntaxException", err.Error()}
+		return nil, &javaException{"java.util.regex.PatternSyntaxException", err.Error()}
 	}
 	return r, nil
 }

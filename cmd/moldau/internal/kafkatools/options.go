@@ -8,32 +8,32 @@ import (
 	"strings"
 )
 
-// arity says whether an option takes an argument.
-type arity int8
+// optionArgRequirement says whether an option takes an argument.
+type optionArgRequirement int8
 
 const (
-	flagOnly arity = iota // --list
-	argument              // --topic x, --topic=x
-	optional              // --compression-codec, --compression-codec zstd
+	flagOnly optionArgRequirement = iota // --list
+	argument                             // --topic x, --topic=x
+	optional                             // --compression-codec, --compression-codec zstd
 )
 
-// kind is the type of an option's argument.
-type kind int8
+// optionArgType is the type of an option's argument.
+type optionArgType int8
 
 const (
-	text kind = iota
+	text optionArgType = iota
 	integer
 	long
 )
 
-// option describes an option of a tool. It may be written with one dash or two.
-type option struct {
+// optionSpec describes an option of a tool. It may be written with one dash or two.
+type optionSpec struct {
 	name string
 	// formerly is a name of the option that Kafka has removed, but that scripts still use.
 	formerly string
 
-	arity arity
-	kind  kind
+	arity optionArgRequirement
+	kind  optionArgType
 	// commas is true if the argument is a comma-separated list.
 	commas bool
 	help   string
@@ -41,37 +41,37 @@ type option struct {
 	refused string
 }
 
-// options is a parsed command line. The rules are those of joptsimple's OptionParser: names
+// parsedOptions is a parsed command line. The rules are those of joptsimple's OptionParser: names
 // cannot be shortened, an argument is the next word even if it begins with a dash, words
 // that are not options are ignored, and an option may be repeated.
-type options struct {
-	known []option
+type parsedOptions struct {
+	known []optionSpec
 	given []string // In the order of the command line.
 	args  map[string][]string
 }
 
 // defaultOptions are the options of every tool that uses joptsimple.
-var defaultOptions = []option{
+var defaultOptions = []optionSpec{
 	{name: "help", help: "Print this."},
 	{name: "version", help: "Print the version of Kafka whose tools these stand for."},
 }
 
 // Options of most tools that connect to a cluster.
 var (
-	bootstrapServer = option{name: "bootstrap-server", arity: argument, help: "Required: bootstrap brokers, HOST:PORT[,...]."}
+	bootstrapServer = optionSpec{name: "bootstrap-server", arity: argument, help: "Required: bootstrap brokers, HOST:PORT[,...]."}
 	// Before Kafka 4.0, some tools used the name --broker-list for --bootstrap-server.
-	bootstrapOrBrokerList = option{name: "bootstrap-server", formerly: "broker-list", arity: argument, help: bootstrapServer.help}
-	adminConfig           = option{name: "command-config", arity: argument, help: "A properties file for the admin client."}
+	bootstrapOrBrokerList = optionSpec{name: "bootstrap-server", formerly: "broker-list", arity: argument, help: bootstrapServer.help}
+	adminConfig           = optionSpec{name: "command-config", arity: argument, help: "A properties file for the admin client."}
 )
 
 // optionError returns the exception of joptsimple for a wrong command line.
 func optionError(class, format string, args ...any) error {
-	return &failure{class: "joptsimple." + class, message: fmt.Sprintf(format, args...)}
+	return &javaException{class: "joptsimple." + class, message: fmt.Sprintf(format, args...)}
 }
 
 // parseOptions parses a command line.
-func parseOptions(known []option, words []string) (*options, error) {
-	o := &options{known: slices.Concat(defaultOptions, known), args: map[string][]string{}}
+func parseOptions(known []optionSpec, words []string) (*parsedOptions, error) {
+	o := &parsedOptions{known: slices.Concat(defaultOptions, known), args: map[string][]string{}}
 	for len(words) > 0 {
 		word := words[0]
 		words = words[1:]
@@ -91,18 +91,18 @@ func parseOptions(known []option, words []string) (*options, error) {
 	return o, o.rejectUnsupported()
 }
 
-func (o *options) find(name string) (option, bool) {
-	i := slices.IndexFunc(o.known, func(opt option) bool { return opt.name == name || opt.formerly != "" && opt.formerly == name })
+func (o *parsedOptions) findSpec(name string) (optionSpec, bool) {
+	i := slices.IndexFunc(o.known, func(opt optionSpec) bool { return opt.name == name || opt.formerly != "" && opt.formerly == name })
 	if i < 0 {
-		return option{}, false
+		return optionSpec{}, false
 	}
 	return o.known[i], true
 }
 
 // parseLong parses an option with two dashes and returns the words after it.
-func (o *options) parseLong(word string, words []string) ([]string, error) {
+func (o *parsedOptions) parseLong(word string, words []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word, "=")
-	opt, ok := o.find(name)
+	opt, ok := o.findSpec(name)
 	if !ok {
 		return nil, optionError("UnrecognizedOptionException", "%s is not a recognized option", name)
 	}
@@ -112,16 +112,16 @@ func (o *options) parseLong(word string, words []string) ([]string, error) {
 // parseShort parses an option with one dash and returns the remaining arguments. If the name
 // is unknown, joptsimple treats each letter as a separate option. No tool has single-letter
 // options, so the error reports the first letter.
-func (o *options) parseShort(word string, words []string) ([]string, error) {
+func (o *parsedOptions) parseShort(word string, words []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word, "=")
-	opt, ok := o.find(name)
+	opt, ok := o.findSpec(name)
 	if !ok {
 		return nil, optionError("UnrecognizedOptionException", "%c is not a recognized option", []rune(word)[0])
 	}
 	return o.consumeOption(opt, value, hasValue, words)
 }
 
-func (o *options) consumeOption(opt option, value string, hasValue bool, words []string) ([]string, error) {
+func (o *parsedOptions) consumeOption(opt optionSpec, value string, hasValue bool, words []string) ([]string, error) {
 	o.given = append(o.given, opt.name)
 	switch {
 	case opt.arity == flagOnly:
@@ -142,14 +142,14 @@ func (o *options) consumeOption(opt option, value string, hasValue bool, words [
 	return words, nil
 }
 
-func (o *options) looksLikeOption(word string) bool {
+func (o *parsedOptions) looksLikeOption(word string) bool {
 	return strings.HasPrefix(word, "-") && word != "-"
 }
 
 // rejectUnsupported returns an error if the command line has an option that Moldau does not support.
-func (o *options) rejectUnsupported() error {
+func (o *parsedOptions) rejectUnsupported() error {
 	for _, name := range o.given {
-		if opt, _ := o.find(name); opt.refused != "" {
+		if opt, _ := o.findSpec(name); opt.refused != "" {
 			return &unsupportedOptionError{name, opt.refused}
 		}
 	}
@@ -157,36 +157,36 @@ func (o *options) rejectUnsupported() error {
 }
 
 // has reports whether the command line has an option.
-func (o *options) has(name string) bool { return slices.Contains(o.given, name) }
+func (o *parsedOptions) has(name string) bool { return slices.Contains(o.given, name) }
 
 // allValues returns the arguments of an option that may be repeated.
-func (o *options) allValues(name string) []string { return o.args[name] }
+func (o *parsedOptions) allValues(name string) []string { return o.args[name] }
 
-// str returns the argument of an option, or "". Call check first to reject repeated
+// stringValue returns the argument of an option, or "". Call check first to reject repeated
 // options.
-func (o *options) str(name string) string {
+func (o *parsedOptions) stringValue(name string) string {
 	if a := o.args[name]; len(a) > 0 {
 		return a[0]
 	}
 	return ""
 }
 
-// num returns the value of a numeric option, or the default if the option is not given. Call
+// intValue returns the value of a numeric option, or the default if the option is not given. Call
 // check first to reject values that are not numbers.
-func (o *options) num(name string, without int64) int64 {
-	n, err := strconv.ParseInt(o.str(name), 10, 64)
+func (o *parsedOptions) intValue(name string, without int64) int64 {
+	n, err := strconv.ParseInt(o.stringValue(name), 10, 64)
 	if err != nil {
 		return without
 	}
 	return n
 }
 
-// check returns an error if one of the named options is repeated, or if a numeric option has a
+// validateValues returns an error if one of the named options is repeated, or if a numeric option has a
 // non-numeric argument. Kafka's tools detect these errors when they read an option, so pass
 // the names in the order in which Kafka's tool reads them.
-func (o *options) check(names ...string) error {
+func (o *parsedOptions) validateValues(names ...string) error {
 	for _, name := range names {
-		opt, _ := o.find(name)
+		opt, _ := o.findSpec(name)
 		a := o.args[name]
 		if len(a) > 1 {
 			return optionError("MultipleArgumentsForOptionException",
@@ -213,17 +213,17 @@ func (r *unsupportedOptionError) Error() string {
 	return fmt.Sprintf("--%s is not supported by moldau's tools: %s", r.name, r.why)
 }
 
-// usage prints a message and the list of options, and makes the tool exit with code 1. Kafka's
+// exitWithUsage prints a message and the list of options, and makes the tool exit with code 1. Kafka's
 // tools exit with code 1 even for --help.
-func (e *Env) usage(known []option, format string, args ...any) error {
+func (e *Env) exitWithUsage(known []optionSpec, format string, args ...any) error {
 	fmt.Fprintf(e.Err, format+"\n", args...)
 	printOptions(e.Err, slices.Concat(defaultOptions, known))
 	return &exitError{1}
 }
 
 // printOptions prints a line for each option, sorted by name.
-func printOptions(w io.Writer, known []option) {
-	known = slices.SortedFunc(slices.Values(known), func(a, b option) int { return strings.Compare(a.name, b.name) })
+func printOptions(w io.Writer, known []optionSpec) {
+	known = slices.SortedFunc(slices.Values(known), func(a, b optionSpec) int { return strings.Compare(a.name, b.name) })
 	width := len("Option")
 	left := make([]string, len(known))
 	for i, opt := range known {
@@ -247,13 +247,13 @@ func printOptions(w io.Writer, known []option) {
 	}
 }
 
-func (k kind) String() string { return [...]string{"String", "Integer", "Long"}[k] }
+func (k optionArgType) String() string { return [...]string{"String", "Integer", "Long"}[k] }
 
-// helpOrVersion handles --help, --version and an empty command line.
-func (e *Env) helpOrVersion(o *options, words []string, message string) error {
+// handleHelpOrVersion handles --help, --version and an empty command line.
+func (e *Env) handleHelpOrVersion(o *parsedOptions, words []string, message string) error {
 	known := o.known[len(defaultOptions):]
 	if len(words) == 0 || o.has("help") {
-		return e.usage(known, "%s", message)
+		return e.exitWithUsage(known, "%s", message)
 	}
 	if o.has("version") {
 		fmt.Fprintln(e.Out, kafkaVersion)
@@ -265,18 +265,18 @@ func (e *Env) helpOrVersion(o *options, words []string, message string) error {
 // kafkaVersion is the Kafka version whose tools this package imitates.
 const kafkaVersion = "4.2.2"
 
-// checkRequired returns an error if one of the options is missing.
-func (e *Env) checkRequired(o *options, names ...string) error {
+// checkRequiredOptions returns an error if one of the options is missing.
+func (e *Env) checkRequiredOptions(o *parsedOptions, names ...string) error {
 	for _, name := range names {
 		if !o.has(name) {
-			return e.usage(o.known[len(defaultOptions):], "Missing required argument \"[%s]\"", name)
+			return e.exitWithUsage(o.known[len(defaultOptions):], "Missing required argument \"[%s]\"", name)
 		}
 	}
 	return nil
 }
 
 // countPresent returns how many of these options the command line has.
-func (o *options) countPresent(names ...string) int {
+func (o *parsedOptions) countPresent(names ...string) int {
 	n := 0
 	for _, name := range names {
 		if o.has(name) {
@@ -286,15 +286,15 @@ func (o *options) countPresent(names ...string) int {
 	return n
 }
 
-// checkExclusive returns an error if the named option is used together with any option in
+// checkExclusiveOptions returns an error if the named option is used together with any option in
 // others.
-func (e *Env) checkExclusive(o *options, name string, others ...string) error {
+func (e *Env) checkExclusiveOptions(o *parsedOptions, name string, others ...string) error {
 	if !o.has(name) {
 		return nil
 	}
 	for _, other := range others {
 		if o.has(other) {
-			return e.usage(o.known[len(defaultOptions):], "Option \"[%s]\" can't be used with option \"[%s]\"", name, other)
+			return e.exitWithUsage(o.known[len(defaultOptions):], "Option \"[%s]\" can't be used with option \"[%s]\"", name, other)
 		}
 	}
 	return nil

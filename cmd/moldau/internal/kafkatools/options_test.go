@@ -8,7 +8,7 @@ import (
 
 // The parser behaves as joptsimple, which scripts for Kafka were written against.
 func TestParseOptions(t *testing.T) {
-	known := []option{
+	known := []optionSpec{
 		{name: "list"},
 		{name: "topic", arity: argument},
 		{name: "count", arity: argument, kind: integer},
@@ -47,7 +47,7 @@ func TestParseOptions(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			o, err := parseOptions(known, tc.words)
 			if err == nil {
-				err = o.check(tc.check...)
+				err = o.validateValues(tc.check...)
 			}
 			if err != nil || tc.err != "" {
 				if err == nil || err.Error() != tc.err {
@@ -70,8 +70,8 @@ func TestParseOptions(t *testing.T) {
 
 // The parser behaves as argparse4j, but for the layout of its messages.
 func TestParseSubcommands(t *testing.T) {
-	tool := &command{prog: "tool", params: []param{{long: "--server", required: true}}, subs: []*command{{
-		prog: "tool do", params: []param{
+	tool := &command{prog: "tool", params: []paramSpec{{long: "--server", required: true}}, subs: []*command{{
+		prog: "tool do", params: []paramSpec{
 			{long: "--name", short: "-n", required: true},
 			{long: "--nothing", short: "-x", flag: true},
 			{long: "--quick", short: "-q", flag: true},

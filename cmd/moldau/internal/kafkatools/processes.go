@@ -7,20 +7,20 @@ import (
 	"strings"
 )
 
-// server is a broker that runs on this machine.
-type server struct {
+// brokerProcess is a broker that runs on this machine.
+type brokerProcess struct {
 	pid      int
 	settings properties // From the broker's server.properties; empty if the file is unreadable.
 }
 
-// runningServers scans a Linux proc directory for broker processes, that is, processes started
+// findBrokerProcesses scans a Linux proc directory for broker processes, that is, processes started
 // as kafka-server-start or moldau serve.
-func runningServers(proc string) ([]server, error) {
+func findBrokerProcesses(proc string) ([]brokerProcess, error) {
 	entries, err := os.ReadDir(proc)
 	if err != nil {
 		return nil, err
 	}
-	var found []server
+	var found []brokerProcess
 	for _, entry := range entries {
 		pid, err := strconv.Atoi(entry.Name())
 		if err != nil || pid == os.Getpid() {
@@ -35,7 +35,7 @@ func runningServers(proc string) ([]server, error) {
 		if !ok {
 			continue
 		}
-		s := server{pid: pid, settings: properties{}}
+		s := brokerProcess{pid: pid, settings: properties{}}
 		if file != "" && !filepath.IsAbs(file) {
 			file = filepath.Join(proc, entry.Name(), "cwd", file)
 		}

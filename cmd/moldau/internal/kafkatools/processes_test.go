@@ -32,7 +32,7 @@ func TestRunningServers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	found, err := runningServers(proc)
+	found, err := findBrokerProcesses(proc)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-var producerOptions = []option{
+var producerOptions = []optionSpec{
 	{name: "topic", arity: argument, help: "Required: the topic to write to."},
 	bootstrapOrBrokerList,
 	{name: "sync", help: "Wait for each record before the next."},
@@ -48,9 +48,9 @@ var producerOptions = []option{
 // renamedOption is an option with an old and a new name. Using both is an error.
 type renamedOption struct{ old, now, warning string }
 
-// consoleProducer implements kafka-console-producer. It sends each line of standard input as a
+// consoleProducerMain implements kafka-console-producer. It sends each line of standard input as a
 // record.
-func consoleProducer(ctx context.Context, e *Env, args []string) error {
+func consoleProducerMain(ctx context.Context, e *Env, args []string) error {
 	o, err := parseProducerArgs(e, args)
 	if err != nil {
 		return err
@@ -66,16 +66,16 @@ func consoleProducer(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return e.exitWithException(err)
 	}
-	seeds, err := e.parseBootstrapServers(ctx, o.str("bootstrap-server"))
+	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return e.exitWithException(clientNotCreated(noProducer))
+		return e.exitWithException(clientCreationError(noProducer))
 	}
 	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(seeds...))...)
 	if err != nil {
 		return e.exitWithException(err)
 	}
 	defer cl.Close()
-	p := &lineProducer{e: e, cl: cl, topic: o.str("topic"), sync: o.has("sync"), block: settings.millis("max.block.ms", time.Minute)}
+	p := &lineProducer{e: e, cl: cl, topic: o.stringValue("topic"), sync: o.has("sync"), block: settings.durationFromMillis("max.block.ms", time.Minute)}
 	err = p.run(ctx, reader)
 	// Flush even after an error, so that the records already read are sent. Kafka's producer
 	// does the same when the process exits.
@@ -91,7 +91,7 @@ func (e *Env) exitWithException(err error) error {
 	if _, ok := errors.AsType[*exitError](err); ok {
 		return err
 	}
-	f := exceptionOf(err)
+	f := toJavaException(err)
 	if strings.HasPrefix(f.class, "joptsimple.") {
 		fmt.Fprintln(e.Err, f.message)
 	} else {
@@ -100,15 +100,15 @@ func (e *Env) exitWithException(err error) error {
 	return &exitError{1}
 }
 
-func parseProducerArgs(e *Env, args []string) (*options, error) {
+func parseProducerArgs(e *Env, args []string) (*parsedOptions, error) {
 	o, err := parseOptions(producerOptions, args)
 	if err != nil {
-		return nil, e.usage(producerOptions, "%s", err)
+		return nil, e.exitWithUsage(producerOptions, "%s", err)
 	}
-	if err := e.helpOrVersion(o, args, "This tool helps to read data from standard input and publish it to Kafka."); err != nil {
+	if err := e.handleHelpOrVersion(o, args, "This tool helps to read data from standard input and publish it to Kafka."); err != nil {
 		return nil, err
 	}
-	if err := e.checkRequired(o, "topic"); err != nil {
+	if err := e.checkRequiredOptions(o, "topic"); err != nil {
 		return nil, err
 	}
 	names := []renamedOption{
@@ -118,7 +118,7 @@ func parseProducerArgs(e *Env, args []string) (*options, error) {
 	}
 	for _, r := range names {
 		if o.has(r.old) && o.has(r.now) {
-			return nil, e.usage(producerOptions, "Options --%s and --%s cannot be specified together.", r.now, r.old)
+			return nil, e.exitWithUsage(producerOptions, "Options --%s and --%s cannot be specified together.", r.now, r.old)
 		}
 	}
 	for _, r := range []renamedOption{names[1], names[0], names[2]} {
@@ -127,7 +127,7 @@ func parseProducerArgs(e *Env, args []string) (*options, error) {
 	if o.has("max-partition-memory-bytes") {
 		fmt.Fprintln(e.Out, "Warning: --max-partition-memory-bytes is deprecated and will be removed in Apache Kafka 5.0. Use --batch-size instead.")
 	}
-	if reader := o.str("line-reader"); reader != "" && reader != "org.apache.kafka.tools.LineMessageReader" {
+	if reader := o.stringValue("line-reader"); reader != "" && reader != "org.apache.kafka.tools.LineMessageReader" {
 		return nil, exitWithMessage(e, "--line-reader %s is not supported by moldau's tools: only Kafka's LineMessageReader, which is the default", reader)
 	}
 	return o, e.validateBootstrapServers(o)
@@ -135,7 +135,7 @@ func parseProducerArgs(e *Env, args []string) (*options, error) {
 
 // applyDeprecatedAlias copies the arguments of a deprecated option to the option that replaces it, and
 // prints a warning.
-func (o *options) applyDeprecatedAlias(e *Env, r renamedOption) {
+func (o *parsedOptions) applyDeprecatedAlias(e *Env, r renamedOption) {
 	if !o.has(r.old) {
 		return
 	}
@@ -145,25 +145,25 @@ func (o *options) applyDeprecatedAlias(e *Env, r renamedOption) {
 }
 
 // validateBootstrapServers checks the format of --bootstrap-server.
-func (e *Env) validateBootstrapServers(o *options) error {
-	servers := o.str("bootstrap-server")
+func (e *Env) validateBootstrapServers(o *parsedOptions) error {
+	servers := o.stringValue("bootstrap-server")
 	if strings.TrimSpace(servers) == "" {
-		return e.usage(o.known[len(defaultOptions):], "Error while validating the bootstrap address\n")
+		return e.exitWithUsage(o.known[len(defaultOptions):], "Error while validating the bootstrap address\n")
 	}
 	for server := range strings.SplitSeq(strings.TrimRight(servers, ","), ",") {
 		if !serverPattern.MatchString(server) {
-			return e.usage(o.known[len(defaultOptions):], "Please provide valid host:port like host1:9091,host2:9092\n")
+			return e.exitWithUsage(o.known[len(defaultOptions):], "Please provide valid host:port like host1:9091,host2:9092\n")
 		}
 	}
 	return nil
 }
 
 // producerSettings returns the settings of the producer and the line reader.
-func producerSettings(o *options) (properties, *lineReader, error) {
-	if err := o.check("reader-config"); err != nil {
+func producerSettings(o *parsedOptions) (properties, *lineReader, error) {
+	if err := o.validateValues("reader-config"); err != nil {
 		return nil, nil, err
 	}
-	file, err := loadProperties(o.str("reader-config"))
+	file, err := loadProperties(o.stringValue("reader-config"))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -171,14 +171,14 @@ func producerSettings(o *options) (properties, *lineReader, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	settings, err := loadProperties(o.str("command-config"))
+	settings, err := loadProperties(o.stringValue("command-config"))
 	if err != nil {
 		return nil, nil, err
 	}
 	settings = settings.withOverrides(o.allValues("command-property"))
 	settings["compression.type"] = "none"
 	if o.has("compression-codec") {
-		settings["compression.type"] = o.str("compression-codec")
+		settings["compression.type"] = o.stringValue("compression-codec")
 		if settings["compression.type"] == "" {
 			settings["compression.type"] = "gzip"
 		}
@@ -196,11 +196,11 @@ func producerSettings(o *options) (properties, *lineReader, error) {
 		{"metadata.max.age.ms", "metadata-expiry-ms", "300000"},
 		{"max.block.ms", "max-block-ms", "60000"},
 	} {
-		if err := o.check(m[1]); err != nil {
+		if err := o.validateValues(m[1]); err != nil {
 			return nil, nil, err
 		}
 		if _, ok := settings[m[0]]; o.has(m[1]) {
-			settings[m[0]] = o.str(m[1])
+			settings[m[0]] = o.stringValue(m[1])
 		} else if !ok {
 			settings[m[0]] = m[2]
 		}
@@ -211,12 +211,12 @@ func producerSettings(o *options) (properties, *lineReader, error) {
 // producerClientOptions converts the producer settings to franz-go client options.
 func producerClientOptions(s properties) ([]kgo.Opt, error) {
 	invalid := func(name, words string) error {
-		return &failure{
+		return &javaException{
 			"org.apache.kafka.common.config.ConfigException",
 			fmt.Sprintf("Invalid value %s for configuration %s: String must be one of: %s", s[name], name, words),
 		}
 	}
-	codec, ok := cluster.Codec(s["compression.type"])
+	codec, ok := cluster.ParseCompressionCodec(s["compression.type"])
 	if !ok {
 		return nil, invalid("compression.type", "none, gzip, snappy, lz4, zstd")
 	}
@@ -227,10 +227,10 @@ func producerClientOptions(s properties) ([]kgo.Opt, error) {
 	opts := []kgo.Opt{
 		kgo.ProducerBatchCompression(codec), kgo.AllowAutoTopicCreation(), kgo.ClientID(id), kgo.MaxBufferedRecords(100_000),
 		// The input may be typed interactively, so send each line immediately.
-		kgo.ProducerLinger(0), kgo.UnknownTopicRetries(20), kgo.RecordDeliveryTimeout(s.millis("delivery.timeout.ms", 2*time.Minute)),
+		kgo.ProducerLinger(0), kgo.UnknownTopicRetries(20), kgo.RecordDeliveryTimeout(s.durationFromMillis("delivery.timeout.ms", 2*time.Minute)),
 		kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)),
 	}
-	acks, ok := cluster.Acks(s["acks"])
+	acks, ok := cluster.ProducerOptionsForAcks(s["acks"])
 	if !ok {
 		return nil, invalid("acks", "all, -1, 0, 1")
 	}
@@ -299,24 +299,24 @@ func (p *lineProducer) send(ctx context.Context, r *kgo.Record) error {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.e.log("ERROR", callbackLogger, fmt.Sprintf("Error when sending message to topic %s with key: %s, value: %s with error:",
-			r.Topic, byteCount(r.Key), byteCount(r.Value)))
+			r.Topic, formatByteCount(r.Key), formatByteCount(r.Value)))
 		fmt.Fprintln(p.e.Err, p.deliveryException(err).String())
 	})
 	return nil
 }
 
 // deliveryException returns the exception for a record that was not delivered.
-func (p *lineProducer) deliveryException(err error) *failure {
+func (p *lineProducer) deliveryException(err error) *javaException {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kgo.ErrRecordTimeout) {
-		return &failure{
+		return &javaException{
 			errorsPackage + "TimeoutException",
 			fmt.Sprintf("Topic %s not present in metadata after %d ms.", p.topic, p.block.Milliseconds()),
 		}
 	}
-	return exceptionOf(err)
+	return toJavaException(err)
 }
 
-func byteCount(b []byte) string {
+func formatByteCount(b []byte) string {
 	if b == nil {
 		return "null"
 	}

@@ -16,7 +16,7 @@ const oneController = "Moldau cannot change the controllers of a cluster"
 
 var quorumCommand = &command{
 	prog: "kafka-metadata-quorum", help: "Show the quorum of the metadata log.",
-	params: []param{
+	params: []paramSpec{
 		{long: "--command-config", help: "a properties file for the admin client"},
 		{long: "--bootstrap-server", required: true, help: "bootstrap brokers, HOST:PORT[,...]"},
 		{long: "--bootstrap-controller", refused: "use --bootstrap-server"},
@@ -24,7 +24,7 @@ var quorumCommand = &command{
 	subs: []*command{
 		{
 			prog: "kafka-metadata-quorum describe", help: "Show the leader and the progress of the other nodes.",
-			params: []param{
+			params: []paramSpec{
 				{long: "--status", flag: true, help: "a summary"},
 				{long: "--replication", flag: true, help: "a line for each replica"},
 				{long: "--human-readable", flag: true, help: "with --replication: show how long ago each time was"},
@@ -35,8 +35,8 @@ var quorumCommand = &command{
 	},
 }
 
-// metadataQuorum implements kafka-metadata-quorum.
-func metadataQuorum(ctx context.Context, e *Env, args []string) error {
+// metadataQuorumMain implements kafka-metadata-quorum.
+func metadataQuorumMain(ctx context.Context, e *Env, args []string) error {
 	p, err := quorumCommand.parse(e, args)
 	if err == nil {
 		err = describeQuorum(ctx, e, p)
@@ -51,13 +51,13 @@ func metadataQuorum(ctx context.Context, e *Env, args []string) error {
 }
 
 func describeQuorum(ctx context.Context, e *Env, p *parsedArgs) error {
-	settings, err := loadProperties(p.str("--command-config"))
+	settings, err := loadProperties(p.stringValue("--command-config"))
 	if err != nil {
-		return exitWithMessage(e, "Properties file %s does not exist.", p.str("--command-config"))
+		return exitWithMessage(e, "Properties file %s does not exist.", p.stringValue("--command-config"))
 	}
-	seeds, err := e.parseBootstrapServers(ctx, p.str("--bootstrap-server"))
+	seeds, err := e.parseBootstrapServers(ctx, p.stringValue("--bootstrap-server"))
 	if err != nil {
-		return clientNotCreated(noAdminClient)
+		return clientCreationError(noAdminClient)
 	}
 	switch {
 	case p.has("--status") && p.has("--replication"):
@@ -73,14 +73,14 @@ func describeQuorum(ctx context.Context, e *Env, p *parsedArgs) error {
 	}
 	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
 	if err != nil {
-		return &failure{"java.util.concurrent.ExecutionException", exceptionOf(err).String()}
+		return &javaException{"java.util.concurrent.ExecutionException", toJavaException(err).String()}
 	}
 	defer cl.Close()
 	meta, err := cl.BrokerMetadata(ctx)
 	if err != nil {
 		return err
 	}
-	q, nodes, err := cl.Quorum(ctx)
+	q, nodes, err := cl.DescribeMetadataQuorum(ctx)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func describeQuorum(ctx context.Context, e *Env, p *parsedArgs) error {
 		printQuorumStatus(e.Out, meta.Cluster, q, nodes)
 		return nil
 	}
-	printReplication(e.Out, q, p.has("--human-readable"))
+	printQuorumReplication(e.Out, q, p.has("--human-readable"))
 	return nil
 }
 
@@ -121,25 +121,25 @@ func printQuorumStatus(w io.Writer, clusterID string, q *kmsg.DescribeQuorumResp
 	}
 }
 
-// replica is the state of a node in the metadata quorum.
-type replica = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
+// quorumReplicaState is the state of a node in the metadata quorum.
+type quorumReplicaState = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
 
-func findVoterState(q *kmsg.DescribeQuorumResponseTopicPartition, id int32) replica {
+func findVoterState(q *kmsg.DescribeQuorumResponseTopicPartition, id int32) quorumReplicaState {
 	for _, v := range q.CurrentVoters {
 		if v.ReplicaID == id {
 			return v
 		}
 	}
-	return replica{ReplicaID: id, LastFetchTimestamp: -1, LastCaughtUpTimestamp: -1}
+	return quorumReplicaState{ReplicaID: id, LastFetchTimestamp: -1, LastCaughtUpTimestamp: -1}
 }
 
 // formatReplicas formats a list of quorum replicas as kafka-metadata-quorum does.
-func formatReplicas(replicas []replica, nodes []kmsg.DescribeQuorumResponseNode) string {
+func formatReplicas(replicas []quorumReplicaState, nodes []kmsg.DescribeQuorumResponseNode) string {
 	out := make([]string, len(replicas))
 	for i, r := range replicas {
 		text := fmt.Sprintf(`{"id": %d`, r.ReplicaID)
 		if r.ReplicaDirectoryID != [16]byte{} {
-			text += fmt.Sprintf(`, "directoryId": "%s"`, base64ID(r.ReplicaDirectoryID))
+			text += fmt.Sprintf(`, "directoryId": "%s"`, formatBase64ID(r.ReplicaDirectoryID))
 		}
 		var endpoints []string
 		for _, n := range nodes {
@@ -158,10 +158,10 @@ func formatReplicas(replicas []replica, nodes []kmsg.DescribeQuorumResponseNode)
 	return "[" + strings.Join(out, ", ") + "]"
 }
 
-func printReplication(w io.Writer, q *kmsg.DescribeQuorumResponseTopicPartition, human bool) {
+func printQuorumReplication(w io.Writer, q *kmsg.DescribeQuorumResponseTopicPartition, human bool) {
 	leader := findVoterState(q, q.LeaderID)
 	rows := [][]string{{"NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status"}}
-	add := func(r replica, status string) {
+	add := func(r quorumReplicaState, status string) {
 		when := func(ms int64) string {
 			if ms >= 0 && human {
 				return fmt.Sprintf("%d ms ago", time.Since(time.UnixMilli(ms)).Milliseconds())
@@ -169,7 +169,7 @@ func printReplication(w io.Writer, q *kmsg.DescribeQuorumResponseTopicPartition,
 			return strconv.FormatInt(ms, 10)
 		}
 		rows = append(rows, []string{
-			strconv.Itoa(int(r.ReplicaID)), base64ID(r.ReplicaDirectoryID), strconv.FormatInt(r.LogEndOffset, 10),
+			strconv.Itoa(int(r.ReplicaID)), formatBase64ID(r.ReplicaDirectoryID), strconv.FormatInt(r.LogEndOffset, 10),
 			strconv.FormatInt(leader.LogEndOffset-r.LogEndOffset, 10), when(r.LastFetchTimestamp), when(r.LastCaughtUpTimestamp), status,
 		})
 	}
@@ -182,12 +182,12 @@ func printReplication(w io.Writer, q *kmsg.DescribeQuorumResponseTopicPartition,
 	for _, o := range q.Observers {
 		add(o, "Observer")
 	}
-	printTabbed(w, rows)
+	printTabSeparatedTable(w, rows)
 }
 
-// printTabbed prints a table as Kafka's newer tools do: each cell is padded to the width of
+// printTabSeparatedTable prints a table as Kafka's newer tools do: each cell is padded to the width of
 // its column and followed by a tab.
-func printTabbed(w io.Writer, rows [][]string) {
+func printTabSeparatedTable(w io.Writer, rows [][]string) {
 	widths := make([]int, len(rows[0]))
 	for _, row := range rows {
 		for i, cell := range row {

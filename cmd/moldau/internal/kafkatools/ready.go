@@ -13,9 +13,9 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 )
 
-// netcat implements a minimal nc for health checks. It supports only "nc -z HOST PORT", which
+// netcatMain implements a minimal nc for health checks. It supports only "nc -z HOST PORT", which
 // tests whether a port is open.
-func netcat(ctx context.Context, e *Env, args []string) error {
+func netcatMain(ctx context.Context, e *Env, args []string) error {
 	var rest []string
 	zero, verbose := false, false
 	wait := time.Minute
@@ -70,18 +70,18 @@ func netcat(ctx context.Context, e *Env, args []string) error {
 	return nil
 }
 
-// cub is Confluent's tool for containers. It only supports cub kafka-ready -b HOST:PORT
+// confluentCubToolMain is Confluent's tool for containers. It only supports cub kafka-ready -b HOST:PORT
 // BROKERS SECONDS.
-func cub(ctx context.Context, e *Env, args []string) error {
+func confluentCubToolMain(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 || args[0] != "kafka-ready" {
 		return exitWithMessage(e, "cub: moldau knows only cub kafka-ready [-b HOST:PORT] [-c FILE] BROKERS SECONDS")
 	}
-	return kafkaReady(ctx, e, "cub", args[1:])
+	return waitForKafkaReady(ctx, e, "cub", args[1:])
 }
 
-// kafkaReady waits until the requested number of brokers is available or the timeout, given in
+// waitForKafkaReady waits until the requested number of brokers is available or the timeout, given in
 // seconds, expires.
-func kafkaReady(ctx context.Context, e *Env, tool string, args []string) error {
+func waitForKafkaReady(ctx context.Context, e *Env, tool string, args []string) error {
 	servers, file := os.Getenv("KAFKA_BOOTSTRAP_SERVERS"), ""
 	var rest []string
 	for i := 0; i < len(args); i++ {
@@ -154,16 +154,16 @@ func awaitBrokers(ctx context.Context, e *Env, servers string, settings properti
 	}
 }
 
-// ub implements ub, Confluent's newer tool for containers. It supports the commands that the
+// confluentUbToolMain implements ub, Confluent's newer tool for containers. It supports the commands that the
 // startup scripts of Confluent's images use, except template rendering.
-func ub(ctx context.Context, e *Env, args []string) error {
+func confluentUbToolMain(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 {
 		return exitWithMessage(e, "ub: name a command: kafka-ready, ensure, ensure-atleast-one, path or listeners")
 	}
 	rest := args[1:]
 	switch args[0] {
 	case "kafka-ready":
-		return kafkaReady(ctx, e, "ub", rest)
+		return waitForKafkaReady(ctx, e, "ub", rest)
 	case "ensure":
 		for _, name := range rest {
 			if _, ok := os.LookupEnv(name); !ok {
@@ -179,20 +179,20 @@ func ub(ctx context.Context, e *Env, args []string) error {
 		}
 		return exitWithMessage(e, "none of the environment variables %s is set", strings.Join(rest, ", "))
 	case "path":
-		return checkPath(e, rest)
+		return checkPathAccess(e, rest)
 	case "listeners":
 		if len(rest) != 1 || rest[0] == "" {
 			return exitWithMessage(e, "ub listeners needs the advertised listeners")
 		}
-		fmt.Fprintln(e.Out, environment.EveryInterface(rest[0]))
+		fmt.Fprintln(e.Out, environment.ListenersOnAllInterfaces(rest[0]))
 		return nil
 	}
 	return exitWithMessage(e, "ub: %s is not supported by moldau's tools", args[0])
 }
 
-// checkPath checks a path: whether it exists, or whether this process may read, write or
+// checkPathAccess checks a path: whether it exists, or whether this process may read, write or
 // execute it.
-func checkPath(e *Env, args []string) error {
+func checkPathAccess(e *Env, args []string) error {
 	if len(args) != 2 {
 		return exitWithMessage(e, "ub path needs a path and one of existence, readable, writable, executable")
 	}

@@ -24,11 +24,11 @@ var toolClasses = map[string]string{
 	"TopicCommand":             "kafka-topics",
 }
 
-// runClass reads the tools map, so it is registered in init to avoid an initialization cycle.
-func init() { tools["kafka-run-class"] = runClass }
+// kafkaRunClassMain reads the tools map, so it is registered in init to avoid an initialization cycle.
+func init() { tools["kafka-run-class"] = kafkaRunClassMain }
 
-// runClass is kafka-run-class: it runs the tool that a Java class belongs to.
-func runClass(ctx context.Context, e *Env, args []string) error {
+// kafkaRunClassMain is kafka-run-class: it runs the tool that a Java class belongs to.
+func kafkaRunClassMain(ctx context.Context, e *Env, args []string) error {
 	daemon, output := false, "kafka.out"
 	for len(args) > 0 && strings.HasPrefix(args[0], "-") {
 		switch {

@@ -12,10 +12,10 @@ import (
 	"syscall"
 )
 
-var serverOptions = []option{{name: "override", arity: argument, help: "property=value, overrides the file; may be repeated."}}
+var serverOptions = []optionSpec{{name: "override", arity: argument, help: "property=value, overrides the file; may be repeated."}}
 
-// serverStart is kafka-server-start: it runs a broker with a server.properties.
-func serverStart(ctx context.Context, e *Env, args []string) error {
+// serverStartMain is kafka-server-start: it runs a broker with a server.properties.
+func serverStartMain(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 {
 		fmt.Fprintln(e.Out, "USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*")
 		return &exitError{1}
@@ -24,7 +24,7 @@ func serverStart(ctx context.Context, e *Env, args []string) error {
 		return startDaemon("kafka-server-start", "kafkaServer.out", args[1:])
 	}
 	if len(args) == 0 || slices.Contains(args, "--help") {
-		return e.usage(serverOptions, "USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*")
+		return e.exitWithUsage(serverOptions, "USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*")
 	}
 	if slices.Contains(args, "--version") {
 		fmt.Fprintln(e.Out, kafkaVersion)
@@ -34,8 +34,8 @@ func serverStart(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return e.exitWithError(err)
 	}
-	if words := nonOptions(args[1:]); len(words) > 0 {
-		return e.usage(serverOptions, "Found non argument parameters: %s", strings.Join(words, ","))
+	if words := positionalArgs(args[1:]); len(words) > 0 {
+		return e.exitWithUsage(serverOptions, "Found non argument parameters: %s", strings.Join(words, ","))
 	}
 	settings, err := loadProperties(args[0])
 	if err != nil {
@@ -52,8 +52,8 @@ func serverStart(ctx context.Context, e *Env, args []string) error {
 	return nil
 }
 
-// nonOptions returns the words that are neither options nor their arguments.
-func nonOptions(words []string) []string {
+// positionalArgs returns the words that are neither options nor their arguments.
+func positionalArgs(words []string) []string {
 	var out []string
 	for i := 0; i < len(words); i++ {
 		switch {
@@ -93,9 +93,9 @@ func startDaemon(tool, output string, args []string) error {
 	return cmd.Start()
 }
 
-// serverStop is kafka-server-stop: it sends SIGTERM to every broker on this machine.
+// serverStopMain is kafka-server-stop: it sends SIGTERM to every broker on this machine.
 // --node-id and --process-role select brokers by their settings.
-func serverStop(_ context.Context, e *Env, args []string) error {
+func serverStopMain(_ context.Context, e *Env, args []string) error {
 	var nodeID, role string
 	for _, arg := range args {
 		name, value, _ := strings.Cut(arg, "=")
@@ -111,7 +111,7 @@ func serverStop(_ context.Context, e *Env, args []string) error {
 	if nodeID != "" && role != "" {
 		fmt.Fprintln(e.Out, "When both node-id and process-role are provided, the value for node-id will take precedence")
 	}
-	servers, err := runningServers("/proc")
+	servers, err := findBrokerProcesses("/proc")
 	if err != nil {
 		return exitWithMessage(e, "kafka-server-stop needs /proc, which this system lacks: %v; end the process by its id", err)
 	}

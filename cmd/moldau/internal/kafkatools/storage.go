@@ -22,10 +22,10 @@ const releaseVersion = "4.2-IV1"
 var storageCommand = &command{prog: "kafka-storage", help: "Show or format the data directory of a broker.", subs: []*command{
 	{
 		prog: "kafka-storage info", help: "Show the data directory of this node.",
-		params: []param{{long: "--config", short: "-c", required: true, help: "the server.properties"}},
+		params: []paramSpec{{long: "--config", short: "-c", required: true, help: "the server.properties"}},
 	},
 	{
-		prog: "kafka-storage format", help: "Format the data directory for a new cluster.", params: []param{
+		prog: "kafka-storage format", help: "Format the data directory for a new cluster.", params: []paramSpec{
 			{long: "--config", short: "-c", required: true, help: "the server.properties"},
 			{long: "--cluster-id", short: "-t", required: true, help: "the id of the cluster"},
 			{long: "--add-scram", short: "-S", refused: "this release has no SASL"},
@@ -42,8 +42,8 @@ var storageCommand = &command{prog: "kafka-storage", help: "Show or format the d
 	{prog: "kafka-storage random-uuid", help: "Print a random id."},
 }}
 
-// storage implements kafka-storage.
-func storage(_ context.Context, e *Env, args []string) error {
+// storageToolMain implements kafka-storage.
+func storageToolMain(_ context.Context, e *Env, args []string) error {
 	p, err := storageCommand.parse(e, args)
 	if err != nil {
 		return exitIfUnsupportedOption(e, err)
@@ -52,18 +52,18 @@ func storage(_ context.Context, e *Env, args []string) error {
 		fmt.Fprintln(e.Out, randomID())
 		return nil
 	}
-	settings, err := loadProperties(p.str("--config"))
+	settings, err := loadProperties(p.stringValue("--config"))
 	if err != nil {
 		return err
 	}
-	dirs, err := nodeDirectories(settings)
+	dirs, err := configuredDataDirs(settings)
 	if err != nil {
 		return err
 	}
 	if p.command == "info" {
-		return storageInfo(e, dirs)
+		return printStorageInfo(e, dirs)
 	}
-	return storageFormat(e, p, settings, dirs)
+	return formatStorageDirs(e, p, settings, dirs)
 }
 
 // exitIfUnsupportedOption prints an unsupported-option error and makes the tool exit with code 1. It
@@ -84,17 +84,17 @@ func randomID() string {
 		rand.Read(id[:])
 		id[6] = id[6]&0x0f | 0x40
 		id[8] = id[8]&0x3f | 0x80
-		if text := base64ID(id); !strings.HasPrefix(text, "-") {
+		if text := formatBase64ID(id); !strings.HasPrefix(text, "-") {
 			return text
 		}
 	}
 }
 
-// nodeDirectories returns the data directories in the settings, sorted. It fails as Kafka
+// configuredDataDirs returns the data directories in the settings, sorted. It fails as Kafka
 // does if required settings are missing.
-func nodeDirectories(settings properties) ([]string, error) {
+func configuredDataDirs(settings properties) ([]string, error) {
 	invalid := func(message string) error {
-		return &failure{"org.apache.kafka.common.config.ConfigException", message}
+		return &javaException{"org.apache.kafka.common.config.ConfigException", message}
 	}
 	for _, name := range []string{"process.roles", "node.id"} {
 		if settings[name] == "" && (name != "node.id" || settings["broker.id"] == "") {
@@ -109,7 +109,7 @@ func nodeDirectories(settings properties) ([]string, error) {
 	if list == "" {
 		list = settings["log.dir"]
 	}
-	if d, ok := config.Broker("log.dir"); ok && list == "" {
+	if d, ok := config.LookupBrokerSetting("log.dir"); ok && list == "" {
 		list = d.Default
 	}
 	dirs := config.SplitList(list)
@@ -117,9 +117,9 @@ func nodeDirectories(settings properties) ([]string, error) {
 	return dirs, nil
 }
 
-// metaProperties reads the file meta.properties of a data directory. It returns nil if there
+// readMetaProperties reads the file meta.properties of a data directory. It returns nil if there
 // is none.
-func metaProperties(dir string) (properties, error) {
+func readMetaProperties(dir string) (properties, error) {
 	meta, err := loadProperties(filepath.Join(dir, "meta.properties"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -127,7 +127,7 @@ func metaProperties(dir string) (properties, error) {
 	return meta, err
 }
 
-func storageInfo(e *Env, dirs []string) error {
+func printStorageInfo(e *Env, dirs []string) error {
 	var problems, found []string
 	var first properties
 	for _, dir := range dirs {
@@ -143,7 +143,7 @@ func storageInfo(e *Env, dirs []string) error {
 			continue
 		}
 		found = append(found, dir)
-		meta, err := metaProperties(dir)
+		meta, err := readMetaProperties(dir)
 		switch {
 		case err != nil:
 			problems = append(problems, fmt.Sprintf("Error loading %s: %v", filepath.Join(dir, "meta.properties"), err))
@@ -194,11 +194,11 @@ func exitWithMessage(e *Env, format string, args ...any) error {
 	return &exitError{1}
 }
 
-func storageFormat(e *Env, p *parsedArgs, settings properties, dirs []string) error {
-	if v := p.str("--release-version"); v != "" && v != releaseVersion {
+func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string) error {
+	if v := p.stringValue("--release-version"); v != "" && v != releaseVersion {
 		return exitWithMessage(e, "--release-version %s is not supported by moldau's tools: this release formats with %s", v, releaseVersion)
 	}
-	first := broker.FirstVoters{Standalone: p.has("--standalone"), List: p.str("--initial-controllers")}
+	first := broker.FirstVoters{Standalone: p.has("--standalone"), List: p.stringValue("--initial-controllers")}
 	founds, joins := first != broker.FirstVoters{}, p.has("--no-initial-controllers")
 	if founds && joins {
 		return exitWithMessage(e, "--no-initial-controllers is not allowed with --standalone or --initial-controllers")
@@ -211,10 +211,10 @@ func storageFormat(e *Env, p *parsedArgs, settings properties, dirs []string) er
 		return exitWithMessage(e, "Because controller.quorum.voters is not set on this controller, you must specify one of the following: "+
 			"--standalone, --initial-controllers, or --no-initial-controllers.")
 	}
-	id := p.str("--cluster-id")
+	id := p.stringValue("--cluster-id")
 	unformatted := 0
 	for _, dir := range dirs {
-		meta, err := metaProperties(dir)
+		meta, err := readMetaProperties(dir)
 		if err != nil {
 			return err
 		}
@@ -223,7 +223,7 @@ func storageFormat(e *Env, p *parsedArgs, settings properties, dirs []string) er
 			continue
 		}
 		if meta["cluster.id"] != id {
-			return &failure{"java.lang.RuntimeException", fmt.Sprintf("Invalid cluster.id in: %s. Expected %s, but read %s",
+			return &javaException{"java.lang.RuntimeException", fmt.Sprintf("Invalid cluster.id in: %s. Expected %s, but read %s",
 				filepath.Join(dir, "meta.properties"), id, meta["cluster.id"])}
 		}
 		if !p.has("--ignore-formatted") {
@@ -244,13 +244,13 @@ func storageFormat(e *Env, p *parsedArgs, settings properties, dirs []string) er
 	}
 	fmt.Fprintf(e.Out, "Bootstrap metadata: BootstrapMetadata(records=[%s], metadataVersionLevel=%d, source=format command)\n",
 		strings.Join(records, ", "), levels[0].Level)
-	fmt.Fprintf(e.Out, "Formatting %s %s with metadata.version %s.\n", directoryKind(first, settings["node.id"]), dirs[0], releaseVersion)
+	fmt.Fprintf(e.Out, "Formatting %s %s with metadata.version %s.\n", dataDirDescription(first, settings["node.id"]), dirs[0], releaseVersion)
 	return nil
 }
 
-// directoryKind returns the phrase that Kafka uses to describe a node's data directory, such
+// dataDirDescription returns the phrase that Kafka uses to describe a node's data directory, such
 // as "dynamic metadata voter directory".
-func directoryKind(first broker.FirstVoters, node string) string {
+func dataDirDescription(first broker.FirstVoters, node string) string {
 	listed := slices.ContainsFunc(config.SplitList(first.List), func(voter string) bool { return strings.HasPrefix(voter, node+"@") })
 	switch {
 	case first.Standalone || listed:

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// param describes a command-line argument of a Kafka tool that uses the Java library
+// paramSpec describes a command-line argument of a Kafka tool that uses the Java library
 // argparse4j.
-type param struct {
+type paramSpec struct {
 	long, short string // With dashes. short may be empty.
 	flag        bool   // Takes no value.
 	required    bool
@@ -23,7 +23,7 @@ type param struct {
 type command struct {
 	prog   string // The full name, for example "kafka-storage format".
 	help   string
-	params []param
+	params []paramSpec
 	subs   []*command
 	// refused is the reason why Moldau does not support the subcommand.
 	refused string
@@ -37,7 +37,7 @@ type parsedArgs struct {
 
 func (p *parsedArgs) has(long string) bool { _, ok := p.values[long]; return ok }
 
-func (p *parsedArgs) str(long string) string {
+func (p *parsedArgs) stringValue(long string) string {
 	if v := p.values[long]; len(v) > 0 {
 		return v[len(v)-1]
 	}
@@ -116,7 +116,7 @@ func (c *command) parseArgument(e *Env, p *parsedArgs, word string, words []stri
 		p.values[it.long] = nil
 		return words, nil
 	case hasValue:
-	case len(words) == 0 || c.isArgument(words[0]):
+	case len(words) == 0 || c.isFlagName(words[0]):
 		return nil, c.usageError(e, "argument %s: expected one argument", it.names())
 	default:
 		value, words = words[0], words[1:]
@@ -126,11 +126,11 @@ func (c *command) parseArgument(e *Env, p *parsedArgs, word string, words []stri
 }
 
 // matchingParams returns the parameters that match name, which may be abbreviated.
-func (c *command) matchingParams(name string) []param {
-	var fits []param
+func (c *command) matchingParams(name string) []paramSpec {
+	var fits []paramSpec
 	for _, it := range c.params {
 		if it.long == name || it.short == name {
-			return []param{it}
+			return []paramSpec{it}
 		}
 		if strings.HasPrefix(name, "--") && strings.HasPrefix(it.long, name) {
 			fits = append(fits, it)
@@ -139,8 +139,8 @@ func (c *command) matchingParams(name string) []param {
 	return fits
 }
 
-// isArgument reports whether a word is the name of an argument.
-func (c *command) isArgument(word string) bool {
+// isFlagName reports whether a word is the name of an argument.
+func (c *command) isFlagName(word string) bool {
 	name, _, _ := strings.Cut(word, "=")
 	return strings.HasPrefix(word, "-") && len(c.matchingParams(name)) > 0
 }
@@ -170,7 +170,7 @@ func (c *command) subcommandNames() []string {
 	return names
 }
 
-func (it param) names() string {
+func (it paramSpec) names() string {
 	if it.short == "" {
 		return it.long
 	}

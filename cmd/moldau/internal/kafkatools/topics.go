@@ -24,7 +24,7 @@ var topicReports = []string{
 	"under-replicated-partitions", "under-min-isr-partitions", "at-min-isr-partitions", "unavailable-partitions",
 }
 
-var topicOptions = []option{
+var topicOptions = []optionSpec{
 	bootstrapServer,
 	adminConfig,
 	{name: "list", help: "List topics."},
@@ -52,15 +52,15 @@ var topicOptions = []option{
 
 const topicLogger = "org.apache.kafka.tools.TopicCommand"
 
-// topics implements kafka-topics.
-func topics(ctx context.Context, e *Env, args []string) error {
+// topicsToolMain implements kafka-topics.
+func topicsToolMain(ctx context.Context, e *Env, args []string) error {
 	o, err := parseTopicArgs(e, args)
 	if err == nil {
-		err = o.check("command-config", "bootstrap-server")
+		err = o.validateValues("command-config", "bootstrap-server")
 	}
 	var settings properties
 	if err == nil {
-		settings, err = loadProperties(o.str("command-config"))
+		settings, err = loadProperties(o.stringValue("command-config"))
 	}
 	if _, ok := errors.AsType[*exitError](err); ok {
 		return err
@@ -68,13 +68,13 @@ func topics(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return e.exitWithError(err)
 	}
-	seeds, err := e.parseBootstrapServers(ctx, o.str("bootstrap-server"))
+	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return e.exitWithError(clientNotCreated(noAdminClient))
+		return e.exitWithError(clientCreationError(noAdminClient))
 	}
 	t := &topicTool{e: e, o: o, connection: connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1"}}
 	if err := t.run(ctx); err != nil {
-		f := exceptionOf(err)
+		f := toJavaException(err)
 		fmt.Fprintf(e.Out, "Error while executing topic command : %s\n", f.message)
 		e.log("ERROR", topicLogger, f.formatForLog())
 		return &exitError{1}
@@ -84,24 +84,24 @@ func topics(ctx context.Context, e *Env, args []string) error {
 
 // exitWithError prints an error and makes the tool exit with code 1.
 func (e *Env) exitWithError(err error) error {
-	fmt.Fprintln(e.Err, exceptionOf(err).message)
+	fmt.Fprintln(e.Err, toJavaException(err).message)
 	return &exitError{1}
 }
 
 // parseTopicArgs parses the command line and checks which options may be combined.
-func parseTopicArgs(e *Env, args []string) (*options, error) {
+func parseTopicArgs(e *Env, args []string) (*parsedOptions, error) {
 	if len(args) == 0 {
-		return nil, e.usage(topicOptions, "Create, delete, describe, or change a topic.")
+		return nil, e.exitWithUsage(topicOptions, "Create, delete, describe, or change a topic.")
 	}
 	o, err := parseOptions(topicOptions, args)
 	if err != nil {
 		return nil, err
 	}
-	if err := e.helpOrVersion(o, args, "This tool helps to create, delete, describe, or change a topic."); err != nil {
+	if err := e.handleHelpOrVersion(o, args, "This tool helps to create, delete, describe, or change a topic."); err != nil {
 		return nil, err
 	}
 	if o.countPresent(topicActions...) != 1 {
-		return nil, e.usage(topicOptions, "Command must include exactly one action: --list, --describe, --create, --alter or --delete")
+		return nil, e.exitWithUsage(topicOptions, "Command must include exactly one action: --list, --describe, --create, --alter or --delete")
 	}
 	if o.has("delete-config") {
 		fmt.Fprintln(e.Err, "delete-config option is no longer supported and deprecated since version 4.0. "+
@@ -112,29 +112,29 @@ func parseTopicArgs(e *Env, args []string) (*options, error) {
 
 // validateTopicOptions validates the options. The checks run in the same order as in Kafka's tool,
 // because only the first error is reported.
-func validateTopicOptions(e *Env, o *options) error {
+func validateTopicOptions(e *Env, o *parsedOptions) error {
 	if !o.has("bootstrap-server") {
-		return illegalArgument("--bootstrap-server must be specified")
+		return illegalArgumentException("--bootstrap-server must be specified")
 	}
 	if o.has("describe") && o.has("if-exists") {
 		if !o.has("topic") && !o.has("topic-id") {
-			return e.usage(topicOptions, "--topic or --topic-id is required to describe a topic")
+			return e.exitWithUsage(topicOptions, "--topic or --topic-id is required to describe a topic")
 		}
 		if o.has("topic") && o.has("topic-id") {
 			fmt.Fprintln(e.Out, "Only topic id will be used when both --topic and --topic-id are specified and topicId is not Uuid.ZERO_UUID")
 		}
 	}
 	if !o.has("list") && !o.has("describe") {
-		if err := e.checkRequired(o, "topic"); err != nil {
+		if err := e.checkRequiredOptions(o, "topic"); err != nil {
 			return err
 		}
 	}
 	if o.has("alter") {
 		if o.has("config") {
-			return e.usage(topicOptions, "Option combination \"[[bootstrap-server], [config]]\" can't be used with option \"[alter]\""+
+			return e.exitWithUsage(topicOptions, "Option combination \"[[bootstrap-server], [config]]\" can't be used with option \"[alter]\""+
 				" (To alter topic configurations, the kafka-configs tool can be used.)")
 		}
-		if err := e.checkRequired(o, "partitions"); err != nil {
+		if err := e.checkRequiredOptions(o, "partitions"); err != nil {
 			return err
 		}
 	}
@@ -164,7 +164,7 @@ func validateTopicOptions(e *Env, o *options) error {
 		exclusion{"exclude-internal", without("list", "describe")},
 	)
 	for _, r := range rules {
-		if err := e.checkExclusive(o, r.option, r.others...); err != nil {
+		if err := e.checkExclusiveOptions(o, r.option, r.others...); err != nil {
 			return err
 		}
 	}
@@ -174,7 +174,7 @@ func validateTopicOptions(e *Env, o *options) error {
 // topicTool holds the state of one run of kafka-topics.
 type topicTool struct {
 	e          *Env
-	o          *options
+	o          *parsedOptions
 	connection connectConfig
 	cl         *cluster.Client
 }
@@ -203,42 +203,42 @@ func (t *topicTool) connect(ctx context.Context, call string) (err error) {
 	return err
 }
 
-// newTopic builds a topic specification from the options given with --create or --alter.
-func (t *topicTool) newTopic() (*kmsg.CreateTopicsRequestTopic, error) {
-	if err := t.o.check("topic", "partitions", "replication-factor", "replica-assignment"); err != nil {
+// topicSpecFromOptions builds a topic specification from the options given with --create or --alter.
+func (t *topicTool) topicSpecFromOptions() (*kmsg.CreateTopicsRequestTopic, error) {
+	if err := t.o.validateValues("topic", "partitions", "replication-factor", "replica-assignment"); err != nil {
 		return nil, err
 	}
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic = t.o.str("topic")
-	topic.NumPartitions = int32(t.o.num("partitions", -1))
-	factor := t.o.num("replication-factor", -1)
+	topic.Topic = t.o.stringValue("topic")
+	topic.NumPartitions = int32(t.o.intValue("partitions", -1))
+	factor := t.o.intValue("replication-factor", -1)
 	var err error
-	if topic.ReplicaAssignment, err = replicaAssignment(t.o.str("replica-assignment")); err != nil {
+	if topic.ReplicaAssignment, err = parseReplicaAssignment(t.o.stringValue("replica-assignment")); err != nil {
 		return nil, err
 	}
 	if topic.Configs, err = parseTopicConfigs(t.o.allValues("config")); err != nil {
 		return nil, err
 	}
 	if t.o.has("create") {
-		if hasCollisionChars(topic.Topic) {
+		if hasDotOrUnderscore(topic.Topic) {
 			fmt.Fprintln(t.e.Out, "WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide. "+
 				"To avoid issues it is best to use either, but not both.")
 		}
 		if t.o.has("replication-factor") && (factor < 1 || factor > math.MaxInt16) {
-			return nil, illegalArgument("The replication factor must be between 1 and 32767 inclusive")
+			return nil, illegalArgumentException("The replication factor must be between 1 and 32767 inclusive")
 		}
 		if t.o.has("partitions") && topic.NumPartitions < 1 {
-			return nil, illegalArgument("The partitions must be greater than 0")
+			return nil, illegalArgumentException("The partitions must be greater than 0")
 		}
 	}
 	topic.ReplicationFactor = int16(factor)
 	return &topic, nil
 }
 
-func hasCollisionChars(topic string) bool { return strings.ContainsAny(topic, "._") }
+func hasDotOrUnderscore(topic string) bool { return strings.ContainsAny(topic, "._") }
 
-// replicaAssignment parses the brokers of each partition, for example 1:2,2:3.
-func replicaAssignment(list string) ([]kmsg.CreateTopicsRequestTopicReplicaAssignment, error) {
+// parseReplicaAssignment parses the brokers of each partition, for example 1:2,2:3.
+func parseReplicaAssignment(list string) ([]kmsg.CreateTopicsRequestTopicReplicaAssignment, error) {
 	if list == "" {
 		return nil, nil
 	}
@@ -250,7 +250,7 @@ func replicaAssignment(list string) ([]kmsg.CreateTopicsRequestTopicReplicaAssig
 		for broker := range strings.SplitSeq(strings.TrimRight(partition, ":"), ":") {
 			id, err := strconv.ParseInt(strings.TrimSpace(broker), 10, 32)
 			if err != nil {
-				return nil, &failure{"java.lang.NumberFormatException", fmt.Sprintf("For input string: %q", strings.TrimSpace(broker))}
+				return nil, &javaException{"java.lang.NumberFormatException", fmt.Sprintf("For input string: %q", strings.TrimSpace(broker))}
 			}
 			if slices.Contains(a.Replicas, int32(id)) && !slices.Contains(twice, strconv.Itoa(int(id))) {
 				twice = append(twice, strconv.Itoa(int(id)))
@@ -258,24 +258,24 @@ func replicaAssignment(list string) ([]kmsg.CreateTopicsRequestTopicReplicaAssig
 			a.Replicas = append(a.Replicas, int32(id))
 		}
 		if len(twice) > 0 {
-			return nil, &failure{
+			return nil, &javaException{
 				"org.apache.kafka.tools.AdminCommandFailedException",
 				"Partition replica lists may not contain duplicate entries: " + strings.Join(twice, ","),
 			}
 		}
 		out = append(out, a)
 		if len(a.Replicas) != len(out[0].Replicas) {
-			return nil, &failure{
+			return nil, &javaException{
 				"org.apache.kafka.server.common.AdminOperationException",
-				fmt.Sprintf("Partition %d has different replication factor: %s", i, javaList(a.Replicas)),
+				fmt.Sprintf("Partition %d has different replication factor: %s", i, formatJavaList(a.Replicas)),
 			}
 		}
 	}
 	return out, nil
 }
 
-// javaList formats a list as Java does.
-func javaList[T any](items []T) string {
+// formatJavaList formats a list as Java does.
+func formatJavaList[T any](items []T) string {
 	out := make([]string, len(items))
 	for i, item := range items {
 		out[i] = fmt.Sprint(item)
@@ -290,11 +290,11 @@ func parseTopicConfigs(pairs []string) ([]kmsg.CreateTopicsRequestTopicConfig, e
 	for _, pair := range pairs {
 		parts := strings.Split(strings.TrimRight(pair, "="), "=")
 		if len(parts) != 2 {
-			return nil, illegalArgument("requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".")
+			return nil, illegalArgumentException("requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".")
 		}
 		set[strings.TrimSpace(parts[0])] = strings.TrimSpace(parts[1])
 	}
-	if _, err := config.CheckTopic(set, config.Layers{}.TopicValues()); err != nil {
+	if _, err := config.ValidateTopicSettings(set, config.LayeredSettings{}.TopicValues()); err != nil {
 		return nil, invalidConfigException(err)
 	}
 	var out []kmsg.CreateTopicsRequestTopicConfig
@@ -308,19 +308,19 @@ func parseTopicConfigs(pairs []string) ([]kmsg.CreateTopicsRequestTopicConfig, e
 
 // invalidConfigException returns the exception for an invalid setting.
 func invalidConfigException(err error) error {
-	if _, ok := errors.AsType[*config.UnknownError](err); ok {
-		return &failure{errorsPackage + "InvalidConfigurationException", err.Error()}
+	if _, ok := errors.AsType[*config.UnknownTopicSettingError](err); ok {
+		return &javaException{errorsPackage + "InvalidConfigurationException", err.Error()}
 	}
-	return &failure{"org.apache.kafka.common.config.ConfigException", err.Error()}
+	return &javaException{"org.apache.kafka.common.config.ConfigException", err.Error()}
 }
 
 func (t *topicTool) create(ctx context.Context) error {
-	topic, err := t.newTopic()
+	topic, err := t.topicSpecFromOptions()
 	if err != nil {
 		return err
 	}
 	if topic.Topic == "" {
-		return &failure{errorsPackage + "InvalidTopicException", "The given topic name '' cannot be represented in a request."}
+		return &javaException{errorsPackage + "InvalidTopicException", "The given topic name '' cannot be represented in a request."}
 	}
 	if err := t.connect(ctx, "createTopics"); err != nil {
 		return err
@@ -328,17 +328,17 @@ func (t *topicTool) create(ctx context.Context) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = int32(t.cl.Timeout.Milliseconds())
 	req.Topics = append(req.Topics, *topic)
-	resp, err := cluster.Ask[*kmsg.CreateTopicsResponse](ctx, t.cl, req)
+	resp, err := cluster.SendRequest[*kmsg.CreateTopicsResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
 	for _, r := range resp.Topics {
-		err := cluster.ErrorOf(r.ErrorCode, r.ErrorMessage)
+		err := cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage)
 		if err == nil {
 			fmt.Fprintf(t.e.Out, "Created topic %s.\n", r.Topic)
 			continue
 		}
-		if exceptionOf(err).class != errorsPackage+"TopicExistsException" || !t.o.has("if-not-exists") {
+		if toJavaException(err).class != errorsPackage+"TopicExistsException" || !t.o.has("if-not-exists") {
 			return err
 		}
 	}
@@ -347,7 +347,7 @@ func (t *topicTool) create(ctx context.Context) error {
 
 // matchingTopics returns the topics that match --topic, sorted.
 func (t *topicTool) matchingTopics(ctx context.Context) ([]string, error) {
-	if err := t.o.check("topic"); err != nil {
+	if err := t.o.validateValues("topic"); err != nil {
 		return nil, err
 	}
 	if err := t.connect(ctx, "listTopics"); err != nil {
@@ -359,7 +359,7 @@ func (t *topicTool) matchingTopics(ctx context.Context) ([]string, error) {
 	}
 	matches := func(string) bool { return true }
 	if t.o.has("topic") {
-		if matches, err = compileTopicFilter(t.o.str("topic")); err != nil {
+		if matches, err = compileTopicFilter(t.o.stringValue("topic")); err != nil {
 			return nil, err
 		}
 	}
@@ -373,11 +373,11 @@ func (t *topicTool) matchingTopics(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// existingTopics is like matchingTopics, but fails if no topic matches --topic.
-func (t *topicTool) existingTopics(ctx context.Context) ([]string, error) {
+// requireMatchingTopics is like matchingTopics, but fails if no topic matches --topic.
+func (t *topicTool) requireMatchingTopics(ctx context.Context) ([]string, error) {
 	names, err := t.matchingTopics(ctx)
-	if err == nil && len(names) == 0 && t.o.str("topic") != "" && !t.o.has("if-exists") {
-		err = illegalArgument(fmt.Sprintf("Topic '%s' does not exist as expected", t.o.str("topic")))
+	if err == nil && len(names) == 0 && t.o.stringValue("topic") != "" && !t.o.has("if-exists") {
+		err = illegalArgumentException(fmt.Sprintf("Topic '%s' does not exist as expected", t.o.stringValue("topic")))
 	}
 	return names, err
 }
@@ -392,7 +392,7 @@ func (t *topicTool) list(ctx context.Context) error {
 }
 
 func (t *topicTool) delete(ctx context.Context) error {
-	names, err := t.existingTopics(ctx)
+	names, err := t.requireMatchingTopics(ctx)
 	if err != nil || len(names) == 0 {
 		return err
 	}
@@ -404,12 +404,12 @@ func (t *topicTool) delete(ctx context.Context) error {
 		rt.Topic = kmsg.StringPtr(name)
 		req.Topics = append(req.Topics, rt)
 	}
-	resp, err := cluster.Ask[*kmsg.DeleteTopicsResponse](ctx, t.cl, req)
+	resp, err := cluster.SendRequest[*kmsg.DeleteTopicsResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
 	for _, r := range resp.Topics {
-		if err := cluster.ErrorOf(r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
 			return err
 		}
 	}
@@ -417,11 +417,11 @@ func (t *topicTool) delete(ctx context.Context) error {
 }
 
 func (t *topicTool) alter(ctx context.Context) error {
-	topic, err := t.newTopic()
+	topic, err := t.topicSpecFromOptions()
 	if err != nil {
 		return err
 	}
-	names, err := t.existingTopics(ctx)
+	names, err := t.requireMatchingTopics(ctx)
 	if err != nil || len(names) == 0 {
 		return err
 	}
@@ -443,12 +443,12 @@ func (t *topicTool) alter(ctx context.Context) error {
 		}
 		req.Topics = append(req.Topics, rt)
 	}
-	resp, err := cluster.Ask[*kmsg.CreatePartitionsResponse](ctx, t.cl, req)
+	resp, err := cluster.SendRequest[*kmsg.CreatePartitionsResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
 	for _, r := range resp.Topics {
-		if err := cluster.ErrorOf(r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
 			return err
 		}
 	}

@@ -34,7 +34,7 @@ type partitionDescription struct {
 }
 
 func (t *topicTool) describe(ctx context.Context) error {
-	if err := t.o.check("topic-id", "topic", "partition-size-limit-per-response"); err != nil {
+	if err := t.o.validateValues("topic-id", "topic", "partition-size-limit-per-response"); err != nil {
 		return err
 	}
 	described, err := t.describeTopics(ctx)
@@ -86,9 +86,9 @@ func (p partitionDescription) replicationFactor() int {
 	return len(p.replicas)
 }
 
-// inHashMapOrder returns configs in the order of a Java HashMap keyed by their names, which is
+// sortLikeJavaHashMap returns configs in the order of a Java HashMap keyed by their names, which is
 // the order that Kafka's tool prints.
-func inHashMapOrder(configs []kmsg.DescribeConfigsResponseResourceConfig) []kmsg.DescribeConfigsResponseResourceConfig {
+func sortLikeJavaHashMap(configs []kmsg.DescribeConfigsResponseResourceConfig) []kmsg.DescribeConfigsResponseResourceConfig {
 	buckets := uint32(16)
 	for int(buckets)*3/4 < len(configs) {
 		buckets *= 2
@@ -107,16 +107,16 @@ func inHashMapOrder(configs []kmsg.DescribeConfigsResponseResourceConfig) []kmsg
 
 func (t *topicTool) printTopic(d *topicDescription) {
 	var own []string
-	for _, c := range inHashMapOrder(d.configs) {
+	for _, c := range sortLikeJavaHashMap(d.configs) {
 		if c.Source != kmsg.ConfigSourceDefaultConfig {
-			own = append(own, c.Name+"="+deref(c.Value, "null"))
+			own = append(own, c.Name+"="+stringOrDefault(c.Value, "null"))
 		}
 	}
 	if len(own) == 0 && t.o.has("topics-with-overrides") || len(d.partitions) == 0 {
 		return
 	}
 	fmt.Fprintf(t.e.Out, "Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s\n",
-		d.name, base64ID(d.id), len(d.partitions), d.partitions[0].replicationFactor(), strings.Join(own, ","))
+		d.name, formatBase64ID(d.id), len(d.partitions), d.partitions[0].replicationFactor(), strings.Join(own, ","))
 }
 
 func (t *topicTool) printPartition(topic string, p partitionDescription) {
@@ -143,7 +143,7 @@ func joinIDs(ids []int32) string {
 	return strings.Join(out, ",")
 }
 
-func deref(s *string, without string) string {
+func stringOrDefault(s *string, without string) string {
 	if s == nil {
 		return without
 	}
@@ -152,8 +152,8 @@ func deref(s *string, without string) string {
 
 // describeTopics describes the topics selected by --topic-id or --topic.
 func (t *topicTool) describeTopics(ctx context.Context) ([]*topicDescription, error) {
-	if id := t.o.str("topic-id"); id != "" {
-		parsed, err := parseID(id)
+	if id := t.o.stringValue("topic-id"); id != "" {
+		parsed, err := parseBase64ID(id)
 		if err != nil {
 			return nil, err
 		}
@@ -161,12 +161,12 @@ func (t *topicTool) describeTopics(ctx context.Context) ([]*topicDescription, er
 			return t.describeByID(ctx, id, parsed)
 		}
 	}
-	names, err := t.existingTopics(ctx)
+	names, err := t.requireMatchingTopics(ctx)
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
 	found, err := t.describeByName(ctx, names)
-	if cluster.IsNotServed(err) {
+	if cluster.IsUnsupportedAPIError(err) {
 		return t.describeViaMetadata(ctx, names)
 	}
 	return found, err
@@ -188,7 +188,7 @@ func (t *topicTool) describeByID(ctx context.Context, given string, id [16]byte)
 	if t.o.has("if-exists") {
 		return nil, nil
 	}
-	return nil, illegalArgument(fmt.Sprintf("TopicId '%s' does not exist as expected", given))
+	return nil, illegalArgumentException(fmt.Sprintf("TopicId '%s' does not exist as expected", given))
 }
 
 // describeByName describes topics with paginated DescribeTopicPartitions requests, because
@@ -199,7 +199,7 @@ func (t *topicTool) describeByName(ctx context.Context, names []string) ([]*topi
 		return nil, err
 	}
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
-	req.ResponsePartitionLimit = int32(t.o.num("partition-size-limit-per-response", 2000))
+	req.ResponsePartitionLimit = int32(t.o.intValue("partition-size-limit-per-response", 2000))
 	for _, name := range names {
 		rt := kmsg.NewDescribeTopicPartitionsRequestTopic()
 		rt.Topic = name
@@ -208,15 +208,15 @@ func (t *topicTool) describeByName(ctx context.Context, names []string) ([]*topi
 	byName := map[string]*topicDescription{}
 	var found []*topicDescription
 	for {
-		resp, err := cluster.Ask[*kmsg.DescribeTopicPartitionsResponse](ctx, t.cl, req)
+		resp, err := cluster.SendRequest[*kmsg.DescribeTopicPartitionsResponse](ctx, t.cl, req)
 		if err != nil {
 			return nil, err
 		}
 		for _, rt := range resp.Topics {
-			if err := cluster.ErrorOf(rt.ErrorCode, nil); err != nil {
+			if err := cluster.ErrorFromCode(rt.ErrorCode, nil); err != nil {
 				return nil, err
 			}
-			name := deref(rt.Topic, "")
+			name := stringOrDefault(rt.Topic, "")
 			d := byName[name]
 			if d == nil {
 				d = &topicDescription{name: name, id: rt.TopicID}
@@ -299,12 +299,12 @@ func (t *topicTool) addConfigs(ctx context.Context, described []*topicDescriptio
 		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeTopic, d.name
 		req.Resources = append(req.Resources, r)
 	}
-	resp, err := cluster.Ask[*kmsg.DescribeConfigsResponse](ctx, t.cl, req)
+	resp, err := cluster.SendRequest[*kmsg.DescribeConfigsResponse](ctx, t.cl, req)
 	if err != nil {
 		return err
 	}
 	for _, r := range resp.Resources {
-		if err := cluster.ErrorOf(r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
 			return err
 		}
 		for _, d := range described {
@@ -331,14 +331,14 @@ func (t *topicTool) addReassignments(ctx context.Context, described []*topicDesc
 	if len(described) == 0 {
 		return nil
 	}
-	resp, err := cluster.Ask[*kmsg.ListPartitionReassignmentsResponse](ctx, t.cl, req)
-	if cluster.IsNotServed(err) {
+	resp, err := cluster.SendRequest[*kmsg.ListPartitionReassignmentsResponse](ctx, t.cl, req)
+	if cluster.IsUnsupportedAPIError(err) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	if err := cluster.ErrorOf(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		if resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code {
 			return nil
 		}

@@ -9,10 +9,10 @@ import (
 
 const noZooKeeper = "moldau works without ZooKeeper, so no ZooKeeper was started or stopped"
 
-// zooKeeperStart is zookeeper-server-start. Scripts from before Kafka 4 start a ZooKeeper
+// zooKeeperStartMain is zookeeper-server-start. Scripts from before Kafka 4 start a ZooKeeper
 // next to the broker and may wait for its port. This tool listens on the port and closes
 // each connection.
-func zooKeeperStart(ctx context.Context, e *Env, args []string) error {
+func zooKeeperStartMain(ctx context.Context, e *Env, args []string) error {
 	if len(args) > 0 && args[0] == "-daemon" {
 		return startDaemon("zookeeper-server-start", "zookeeper.out", args[1:])
 	}
@@ -43,8 +43,8 @@ func zooKeeperStart(ctx context.Context, e *Env, args []string) error {
 	}
 }
 
-// zooKeeperStop is zookeeper-server-stop. It does nothing.
-func zooKeeperStop(_ context.Context, e *Env, _ []string) error {
+// zooKeeperStopMain is zookeeper-server-stop. It does nothing.
+func zooKeeperStopMain(_ context.Context, e *Env, _ []string) error {
 	_, err := fmt.Fprintln(e.Out, noZooKeeper)
 	return err
 }

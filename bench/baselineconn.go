@@ -10,15 +10,15 @@ import (
 	"net"
 )
 
-// floorConn handles the requests of one connection, one at a time.
-type floorConn struct {
-	floor  *Floor
+// baselineConn handles the requests of one connection, one at a time.
+type baselineConn struct {
+	floor  *BaselineServer
 	conn   *net.TCPConn
 	in     *bufio.Reader
-	name   [256]byte       // The topic being read.
-	batch  []byte          // The batch being received; the buffer is reused.
-	out    []byte          // The response being built.
-	splits []spanInsertion // Where to insert fetched records into out.
+	name   [256]byte             // The topic being read.
+	batch  []byte                // The batch being received; the buffer is reused.
+	out    []byte                // The response being built.
+	splits []fileRangeInResponse // Where to insert fetched records into out.
 }
 
 const (
@@ -29,12 +29,12 @@ const (
 	largestBatch = 16 << 20
 )
 
-func newFloorConn(f *Floor, conn *net.TCPConn) *floorConn {
-	return &floorConn{floor: f, conn: conn, in: bufio.NewReaderSize(conn, smallRead)}
+func newBaselineConn(f *BaselineServer, conn *net.TCPConn) *baselineConn {
+	return &baselineConn{floor: f, conn: conn, in: bufio.NewReaderSize(conn, smallRead)}
 }
 
-// frame reads the rest of a request. After an error all reads fail.
-type frame struct {
+// requestReader reads the rest of a request. After an error all reads fail.
+type requestReader struct {
 	in   *bufio.Reader
 	left int
 	err  error
@@ -43,8 +43,8 @@ type frame struct {
 
 var errFrame = errors.New("a frame ends before its request does")
 
-// bytes reads len(dst) bytes.
-func (r *frame) bytes(dst []byte) {
+// readBytes reads len(dst) bytes.
+func (r *requestReader) readBytes(dst []byte) {
 	if r.err != nil {
 		return
 	}
@@ -56,21 +56,21 @@ func (r *frame) bytes(dst []byte) {
 	_, r.err = io.ReadFull(r.in, dst)
 }
 
-func (r *frame) int16() int16 {
-	r.bytes(r.tmp[:2])
+func (r *requestReader) readInt16() int16 {
+	r.readBytes(r.tmp[:2])
 	return int16(binary.BigEndian.Uint16(r.tmp[:]))
 }
 
-func (r *frame) int32() int32 {
-	r.bytes(r.tmp[:4])
+func (r *requestReader) readInt32() int32 {
+	r.readBytes(r.tmp[:4])
 	return int32(binary.BigEndian.Uint32(r.tmp[:]))
 }
 
-// uvarint reads an unsigned varint.
-func (r *frame) uvarint() int {
+// readUvarint reads an unsigned varint.
+func (r *requestReader) readUvarint() int {
 	var v uint64
 	for shift := 0; shift < 35 && r.err == nil; shift += 7 {
-		r.bytes(r.tmp[:1])
+		r.readBytes(r.tmp[:1])
 		v |= uint64(r.tmp[0]&0x7f) << shift
 		if r.tmp[0] < 0x80 {
 			return int(min(v, 1<<31-1))
@@ -82,10 +82,10 @@ func (r *frame) uvarint() int {
 	return 0
 }
 
-// compactLength reads the length of a compact array or string. Null counts as 0.
-func (r *frame) compactLength() int { return max(r.uvarint()-1, 0) }
+// readCompactLength reads the length of a compact array or string. Null counts as 0.
+func (r *requestReader) readCompactLength() int { return max(r.readUvarint()-1, 0) }
 
-func (r *frame) skip(n int) {
+func (r *requestReader) skip(n int) {
 	if r.err == nil && n > r.left {
 		r.err = errFrame
 	}
@@ -97,28 +97,28 @@ func (r *frame) skip(n int) {
 }
 
 // skipTaggedFields skips tagged fields.
-func (r *frame) skipTaggedFields() {
-	for range r.uvarint() {
-		r.uvarint()
-		r.skip(r.uvarint())
+func (r *requestReader) skipTaggedFields() {
+	for range r.readUvarint() {
+		r.readUvarint()
+		r.skip(r.readUvarint())
 		if r.err != nil {
 			return
 		}
 	}
 }
 
-// request is the header of a request.
-type request struct {
+// requestHeader is the header of a request.
+type requestHeader struct {
 	key, version int16
 	correlation  int32
 }
 
 // serve handles requests until the client disconnects.
-func (c *floorConn) serve(ctx context.Context) error {
-	r := &frame{in: c.in}
+func (c *baselineConn) serve(ctx context.Context) error {
+	r := &requestReader{in: c.in}
 	for {
-		*r = frame{in: c.in, left: 4}
-		size := r.int32()
+		*r = requestReader{in: c.in, left: 4}
+		size := r.readInt32()
 		if r.err != nil {
 			return r.err
 		}
@@ -126,8 +126,8 @@ func (c *floorConn) serve(ctx context.Context) error {
 			return fmt.Errorf("a frame of %d bytes", size)
 		}
 		r.left = int(size)
-		q := request{key: r.int16(), version: r.int16(), correlation: r.int32()}
-		if n := r.int16(); n > 0 { // The client's id.
+		q := requestHeader{key: r.readInt16(), version: r.readInt16(), correlation: r.readInt32()}
+		if n := r.readInt16(); n > 0 { // The client's id.
 			r.skip(int(n))
 		}
 		if hasFlexibleHeader(q) {
@@ -143,7 +143,7 @@ func (c *floorConn) serve(ctx context.Context) error {
 }
 
 // beginResponse starts a response with its header.
-func (c *floorConn) beginResponse(q request) {
+func (c *baselineConn) beginResponse(q requestHeader) {
 	c.out = binary.BigEndian.AppendUint32(c.out[:0], 0)
 	c.out = binary.BigEndian.AppendUint32(c.out, uint32(q.correlation))
 	if hasFlexibleHeader(q) && q.key != keyAPIVersions {
@@ -153,28 +153,28 @@ func (c *floorConn) beginResponse(q request) {
 
 // finishResponse writes the length prefix of the response, which covers c.out plus spanBytes of file
 // data.
-func (c *floorConn) finishResponse(spanBytes int64) {
+func (c *baselineConn) finishResponse(spanBytes int64) {
 	binary.BigEndian.PutUint32(c.out, uint32(int64(len(c.out)-4)+spanBytes))
 }
 
-// produce handles Produce 9 to 11, batch by batch.
-func (c *floorConn) produce(q request, r *frame) error {
-	r.skip(r.compactLength()) // The transactional id.
-	acks := r.int16()
-	r.int32() // The timeout.
+// handleProduce handles Produce 9 to 11, batch by batch.
+func (c *baselineConn) handleProduce(q requestHeader, r *requestReader) error {
+	r.skip(r.readCompactLength()) // The transactional id.
+	acks := r.readInt16()
+	r.readInt32() // The timeout.
 	c.beginResponse(q)
-	topics := r.compactLength()
+	topics := r.readCompactLength()
 	c.out = binary.AppendUvarint(c.out, uint64(topics+1))
 	for range topics {
-		name := c.name[:min(r.compactLength(), len(c.name))]
-		r.bytes(name)
-		topic := c.floor.topic(string(name))
+		name := c.name[:min(r.readCompactLength(), len(c.name))]
+		r.readBytes(name)
+		topic := c.floor.findTopic(string(name))
 		c.out = binary.AppendUvarint(c.out, uint64(len(name)+1))
 		c.out = append(c.out, name...)
-		partitions := r.compactLength()
+		partitions := r.readCompactLength()
 		c.out = binary.AppendUvarint(c.out, uint64(partitions+1))
 		for range partitions {
-			if err := c.producePartition(topic, r); err != nil {
+			if err := c.produceToPartition(topic, r); err != nil {
 				return err
 			}
 		}
@@ -188,7 +188,7 @@ func (c *floorConn) produce(q request, r *frame) error {
 	if r.err != nil {
 		return r.err
 	}
-	c.floor.appended.raise()
+	c.floor.appended.wakeWaiters()
 	c.out = append(c.out, 0, 0, 0, 0, 0) // Throttle time, tags.
 	if acks == 0 {
 		return nil
@@ -198,7 +198,7 @@ func (c *floorConn) produce(q request, r *frame) error {
 	return err
 }
 
-// Kafka error codes that Floor returns.
+// Kafka error codes that BaselineServer returns.
 const (
 	codeUnknownTopic   = 3
 	codeCorruptMessage = 2
@@ -206,9 +206,9 @@ const (
 	codeBadVersion     = 35
 )
 
-func (c *floorConn) producePartition(topic *floorTopic, r *frame) error {
-	index := r.int32()
-	size := r.compactLength()
+func (c *baselineConn) produceToPartition(topic *baselineTopic, r *requestReader) error {
+	index := r.readInt32()
+	size := r.readCompactLength()
 	if size > largestBatch || size > r.left {
 		return errFrame
 	}
@@ -216,7 +216,7 @@ func (c *floorConn) producePartition(topic *floorTopic, r *frame) error {
 		c.batch = make([]byte, size)
 	}
 	batch := c.batch[:size]
-	r.bytes(batch)
+	r.readBytes(batch)
 	r.skipTaggedFields()
 	if r.err != nil {
 		return r.err

@@ -13,15 +13,15 @@ import (
 // copies nothing but needs another system call.
 const copyBelow = 64 << 10
 
-// fetch handles Fetch 12 without sessions.
-func (c *floorConn) fetch(ctx context.Context, q request, req *kmsg.FetchRequest) error {
+// handleFetch handles Fetch 12 without sessions.
+func (c *baselineConn) handleFetch(ctx context.Context, q requestHeader, req *kmsg.FetchRequest) error {
 	deadline := time.Duration(req.MaxWaitMillis) * time.Millisecond
 	var timer <-chan time.Time
 	for {
-		appended := c.floor.appended.wait() // Before reading, so no append is missed.
+		appended := c.floor.appended.waitChannel() // Before reading, so no append is missed.
 		total, unknown := c.buildFetchResponse(q, req)
 		if total > 0 || unknown || req.MinBytes <= 0 || deadline <= 0 {
-			return c.sendFetch(total)
+			return c.sendFetchResponse(total)
 		}
 		if timer == nil {
 			t := time.NewTimer(deadline)
@@ -38,28 +38,28 @@ func (c *floorConn) fetch(ctx context.Context, q request, req *kmsg.FetchRequest
 	}
 }
 
-// spanInsertion marks the position in floorConn.out where a range of a file is inserted into the
+// fileRangeInResponse marks the position in baselineConn.out where a range of a file is inserted into the
 // response.
-type spanInsertion struct {
+type fileRangeInResponse struct {
 	at   int
-	span floorSpan
+	span logFileRange
 }
 
 // buildFetchResponse writes the Fetch response without records into c.out, and the file ranges of the
 // records into c.splits. It returns the total size of these ranges.
-func (c *floorConn) buildFetchResponse(q request, req *kmsg.FetchRequest) (total int64, unknown bool) {
+func (c *baselineConn) buildFetchResponse(q requestHeader, req *kmsg.FetchRequest) (total int64, unknown bool) {
 	c.beginResponse(q)
 	c.splits = c.splits[:0]
 	c.out = append(c.out, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0) // Throttle, error, session id.
 	c.out = binary.AppendUvarint(c.out, uint64(len(req.Topics)+1))
 	left := int64(req.MaxBytes)
 	for _, t := range req.Topics {
-		topic := c.floor.topic(t.Topic)
+		topic := c.floor.findTopic(t.Topic)
 		c.out = binary.AppendUvarint(c.out, uint64(len(t.Topic)+1))
 		c.out = append(c.out, t.Topic...)
 		c.out = binary.AppendUvarint(c.out, uint64(len(t.Partitions)+1))
 		for _, p := range t.Partitions {
-			var span floorSpan
+			var span logFileRange
 			var end int64
 			var code int16
 			switch {
@@ -72,7 +72,7 @@ func (c *floorConn) buildFetchResponse(q request, req *kmsg.FetchRequest) (total
 			}
 			left -= span.size
 			total += span.size
-			c.fetchPartition(p.Partition, code, end, span)
+			c.encodeFetchPartition(p.Partition, code, end, span)
 		}
 		c.out = append(c.out, 0)
 	}
@@ -81,7 +81,7 @@ func (c *floorConn) buildFetchResponse(q request, req *kmsg.FetchRequest) (total
 	return total, unknown
 }
 
-func (c *floorConn) fetchPartition(n int32, code int16, end int64, span floorSpan) {
+func (c *baselineConn) encodeFetchPartition(n int32, code int16, end int64, span logFileRange) {
 	c.out = binary.BigEndian.AppendUint32(c.out, uint32(n))
 	c.out = binary.BigEndian.AppendUint16(c.out, uint16(code))
 	c.out = binary.BigEndian.AppendUint64(c.out, uint64(end)) // High watermark.
@@ -91,20 +91,20 @@ func (c *floorConn) fetchPartition(n int32, code int16, end int64, span floorSpa
 	c.out = append(c.out, 0xff, 0xff, 0xff, 0xff)             // No preferred replica.
 	c.out = binary.AppendUvarint(c.out, uint64(span.size+1))
 	if span.size > 0 {
-		c.splits = append(c.splits, spanInsertion{len(c.out), span})
+		c.splits = append(c.splits, fileRangeInResponse{len(c.out), span})
 	}
 	c.out = append(c.out, 0)
 }
 
-// sendFetch sends the Fetch response in c.out, with the file ranges of c.splits inserted at
+// sendFetchResponse sends the Fetch response in c.out, with the file ranges of c.splits inserted at
 // their positions.
-func (c *floorConn) sendFetch(total int64) error {
+func (c *baselineConn) sendFetchResponse(total int64) error {
 	if total <= copyBelow {
-		return c.sendCopied(total)
+		return c.sendWithoutSendfile(total)
 	}
 	sent := 0
 	for _, s := range c.splits {
-		if err := sendMore(c.conn, c.out[sent:s.at]); err != nil {
+		if err := sendWithMsgMore(c.conn, c.out[sent:s.at]); err != nil {
 			return err
 		}
 		if err := sendFile(c.conn, s.span); err != nil {
@@ -116,7 +116,7 @@ func (c *floorConn) sendFetch(total int64) error {
 	return err
 }
 
-func (c *floorConn) sendCopied(total int64) error {
+func (c *baselineConn) sendWithoutSendfile(total int64) error {
 	if len(c.splits) == 0 {
 		_, err := c.conn.Write(c.out)
 		return err

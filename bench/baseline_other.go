@@ -13,12 +13,12 @@ import (
 
 func datasync(file *os.File) error { return file.Sync() }
 
-func sendMore(conn *net.TCPConn, b []byte) error {
+func sendWithMsgMore(conn *net.TCPConn, b []byte) error {
 	_, err := conn.Write(b)
 	return err
 }
 
-func sendFile(conn *net.TCPConn, s floorSpan) error {
+func sendFile(conn *net.TCPConn, s logFileRange) error {
 	_, err := io.Copy(conn, io.NewSectionReader(s.file, s.position, s.size))
 	return err
 }

@@ -13,7 +13,7 @@ import (
 	"sync"
 )
 
-// Floor is a baseline server for benchmarks, not a real broker. It does only what every broker
+// BaselineServer is a baseline server for benchmarks, not a real broker. It does only what every broker
 // must do, so its cost is the minimum that the protocol, the kernel and the client allow. It
 //
 //   - reads frames, and Produce requests batch by batch, so that the bytes are still in
@@ -26,7 +26,7 @@ import (
 // Floor ignores individual records, producer ids, sequences, epochs, sessions, quotas and
 // access rights. It has no index, segments, retention, recovery or replication, and loses all
 // data when it stops.
-type Floor struct {
+type BaselineServer struct {
 	dir      string
 	listener net.Listener
 	host     string
@@ -36,14 +36,14 @@ type Floor struct {
 	mu struct {
 		sync.Mutex
 
-		topics     map[string]*floorTopic
+		topics     map[string]*baselineTopic
 		producerID int64
 	}
 	appended appendSignal
 }
 
-// NewFloor listens on addr. Its files go into dir, which must exist.
-func NewFloor(addr, dir string, log *slog.Logger) (*Floor, error) {
+// NewBaselineServer listens on addr. Its files go into dir, which must exist.
+func NewBaselineServer(addr, dir string, log *slog.Logger) (*BaselineServer, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, err
@@ -56,17 +56,17 @@ func NewFloor(addr, dir string, log *slog.Logger) (*Floor, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &Floor{dir: dir, listener: l, host: host, port: int32(n), log: log}
-	f.mu.topics = map[string]*floorTopic{}
+	f := &BaselineServer{dir: dir, listener: l, host: host, port: int32(n), log: log}
+	f.mu.topics = map[string]*baselineTopic{}
 	f.appended.mu.ch = make(chan struct{})
 	return f, nil
 }
 
 // Addr returns the address on which the server listens.
-func (f *Floor) Addr() net.Addr { return f.listener.Addr() }
+func (f *BaselineServer) Addr() net.Addr { return f.listener.Addr() }
 
 // Serve accepts connections until ctx ends.
-func (f *Floor) Serve(ctx context.Context) error {
+func (f *BaselineServer) Serve(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { _ = f.listener.Close() })()
 	for {
 		conn, err := f.listener.Accept()
@@ -80,7 +80,7 @@ func (f *Floor) Serve(ctx context.Context) error {
 			defer conn.Close()
 			stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 			defer stop()
-			err := newFloorConn(f, conn.(*net.TCPConn)).serve(ctx)
+			err := newBaselineConn(f, conn.(*net.TCPConn)).serve(ctx)
 			if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) && ctx.Err() == nil {
 				f.log.Warn("connection ended", slog.Any("err", err))
 			}
@@ -88,38 +88,38 @@ func (f *Floor) Serve(ctx context.Context) error {
 	}
 }
 
-// floorTopic is a topic of the baseline server Floor.
-type floorTopic struct {
+// baselineTopic is a topic of the baseline server BaselineServer.
+type baselineTopic struct {
 	name       string
 	flush      bool // The topic has flush.messages=1.
-	partitions []*floorPartition
+	partitions []*baselinePartition
 }
 
-// topic returns a topic, or nil.
-func (f *Floor) topic(name string) *floorTopic {
+// findTopic returns a topic, or nil.
+func (f *BaselineServer) findTopic(name string) *baselineTopic {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.topics[name]
 }
 
-// create creates a topic, unless it exists.
-func (f *Floor) create(name string, partitions int, flush bool) {
+// createTopicIfMissing creates a topic, unless it exists.
+func (f *BaselineServer) createTopicIfMissing(name string, partitions int, flush bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.topics[name] != nil {
 		return
 	}
-	t := &floorTopic{name: name, flush: flush}
+	t := &baselineTopic{name: name, flush: flush}
 	for n := range partitions {
-		t.partitions = append(t.partitions, &floorPartition{
+		t.partitions = append(t.partitions, &baselinePartition{
 			path: filepath.Join(f.dir, fmt.Sprintf("%s-%d.log", name, n)), flush: flush,
 		})
 	}
 	f.mu.topics[name] = t
 }
 
-// remove deletes a topic and its files.
-func (f *Floor) remove(name string) {
+// deleteTopic deletes a topic and its files.
+func (f *BaselineServer) deleteTopic(name string) {
 	f.mu.Lock()
 	t := f.mu.topics[name]
 	delete(f.mu.topics, name)
@@ -133,9 +133,9 @@ func (f *Floor) remove(name string) {
 	}
 }
 
-// partition returns a partition, or nil.
-func (f *Floor) partition(topic string, n int32) *floorPartition {
-	t := f.topic(topic)
+// findPartition returns a partition, or nil.
+func (f *BaselineServer) findPartition(topic string, n int32) *baselinePartition {
+	t := f.findTopic(topic)
 	if t == nil || n < 0 || int(n) >= len(t.partitions) {
 		return nil
 	}
@@ -143,7 +143,7 @@ func (f *Floor) partition(topic string, n int32) *floorPartition {
 }
 
 // nextProducerID returns a new producer id.
-func (f *Floor) nextProducerID() int64 {
+func (f *BaselineServer) nextProducerID() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.producerID++
@@ -161,15 +161,15 @@ type appendSignal struct {
 	}
 }
 
-// wait returns a channel that the next call of raise closes.
-func (s *appendSignal) wait() <-chan struct{} {
+// waitChannel returns a channel that the next call of raise closes.
+func (s *appendSignal) waitChannel() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.waiting = true
 	return s.mu.ch
 }
 
-func (s *appendSignal) raise() {
+func (s *appendSignal) wakeWaiters() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.waiting {

@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// floorVersions are the API versions that Floor supports. franz-go needs them to create a
+// baselineVersions are the API versions that BaselineServer supports. franz-go needs them to create a
 // topic, write to it and read it. All listed versions of an API have the same wire format.
-var floorVersions = []struct{ key, low, high int16 }{
+var baselineVersions = []struct{ key, low, high int16 }{
 	{keyProduce, 9, 11},
 	{keyFetch, 12, 12},
 	{keyListOffsets, 6, 6},
@@ -31,9 +31,9 @@ const (
 	keyInitProducerID = 22
 )
 
-// servesVersion reports whether Floor supports the version of a request.
-func servesVersion(q request) bool {
-	for _, v := range floorVersions {
+// supportsAPIVersion reports whether BaselineServer supports the version of a request.
+func supportsAPIVersion(q requestHeader) bool {
+	for _, v := range baselineVersions {
 		if v.key == q.key {
 			return v.low <= q.version && q.version <= v.high
 		}
@@ -42,26 +42,26 @@ func servesVersion(q request) bool {
 }
 
 // hasFlexibleHeader reports whether the header of a request has tagged fields.
-func hasFlexibleHeader(q request) bool { return q.key != keyAPIVersions || q.version >= 3 }
+func hasFlexibleHeader(q requestHeader) bool { return q.key != keyAPIVersions || q.version >= 3 }
 
 // handleRequest handles one request.
-func (c *floorConn) handleRequest(ctx context.Context, q request, r *frame) error {
-	if !servesVersion(q) {
+func (c *baselineConn) handleRequest(ctx context.Context, q requestHeader, r *requestReader) error {
+	if !supportsAPIVersion(q) {
 		if q.key == keyAPIVersions {
 			// If the request version is too new, respond with version 0, as the protocol
 			// requires.
 			r.skip(r.left)
-			resp := c.floor.apiVersions()
+			resp := c.floor.handleAPIVersions()
 			resp.ErrorCode = codeBadVersion
-			return c.send(request{keyAPIVersions, 0, q.correlation}, resp)
+			return c.sendResponse(requestHeader{keyAPIVersions, 0, q.correlation}, resp)
 		}
 		return fmt.Errorf("API %d version %d is not served by the probe", q.key, q.version)
 	}
 	if q.key == keyProduce {
-		return c.produce(q, r)
+		return c.handleProduce(q, r)
 	}
 	body := make([]byte, r.left)
-	if r.bytes(body); r.err != nil {
+	if r.readBytes(body); r.err != nil {
 		return r.err
 	}
 	req := kmsg.RequestForKey(q.key)
@@ -72,17 +72,17 @@ func (c *floorConn) handleRequest(ctx context.Context, q request, r *frame) erro
 	var resp kmsg.Response
 	switch req := req.(type) {
 	case *kmsg.FetchRequest:
-		return c.fetch(ctx, q, req)
+		return c.handleFetch(ctx, q, req)
 	case *kmsg.ApiVersionsRequest:
-		resp = c.floor.apiVersions()
+		resp = c.floor.handleAPIVersions()
 	case *kmsg.MetadataRequest:
-		resp = c.floor.metadata(req)
+		resp = c.floor.handleMetadata(req)
 	case *kmsg.ListOffsetsRequest:
-		resp = c.floor.listOffsets(req)
+		resp = c.floor.handleListOffsets(req)
 	case *kmsg.CreateTopicsRequest:
-		resp = c.floor.createTopics(req)
+		resp = c.floor.handleCreateTopics(req)
 	case *kmsg.DeleteTopicsRequest:
-		resp = c.floor.deleteTopics(req)
+		resp = c.floor.handleDeleteTopics(req)
 	case *kmsg.InitProducerIDRequest:
 		answer := kmsg.NewPtrInitProducerIDResponse()
 		answer.ProducerID, answer.ProducerEpoch = c.floor.nextProducerID(), 0
@@ -90,10 +90,10 @@ func (c *floorConn) handleRequest(ctx context.Context, q request, r *frame) erro
 	default:
 		return fmt.Errorf("BUG: API %d is offered and not served", q.key)
 	}
-	return c.send(q, resp)
+	return c.sendResponse(q, resp)
 }
 
-func (c *floorConn) send(q request, resp kmsg.Response) error {
+func (c *baselineConn) sendResponse(q requestHeader, resp kmsg.Response) error {
 	resp.SetVersion(q.version)
 	c.beginResponse(q)
 	c.out = resp.AppendTo(c.out)
@@ -102,9 +102,9 @@ func (c *floorConn) send(q request, resp kmsg.Response) error {
 	return err
 }
 
-func (f *Floor) apiVersions() *kmsg.ApiVersionsResponse {
+func (f *BaselineServer) handleAPIVersions() *kmsg.ApiVersionsResponse {
 	resp := kmsg.NewPtrApiVersionsResponse()
-	for _, v := range floorVersions {
+	for _, v := range baselineVersions {
 		k := kmsg.NewApiVersionsResponseApiKey()
 		k.ApiKey, k.MinVersion, k.MaxVersion = v.key, v.low, v.high
 		resp.ApiKeys = append(resp.ApiKeys, k)
@@ -112,14 +112,14 @@ func (f *Floor) apiVersions() *kmsg.ApiVersionsResponse {
 	return resp
 }
 
-const floorNode = 1
+const baselineNode = 1
 
-func (f *Floor) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
+func (f *BaselineServer) handleMetadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	resp := kmsg.NewPtrMetadataResponse()
 	b := kmsg.NewMetadataResponseBroker()
-	b.NodeID, b.Host, b.Port = floorNode, f.host, f.port
+	b.NodeID, b.Host, b.Port = baselineNode, f.host, f.port
 	resp.Brokers = append(resp.Brokers, b)
-	resp.ControllerID = floorNode
+	resp.ControllerID = baselineNode
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if req.Topics == nil {
@@ -136,7 +136,7 @@ func (f *Floor) metadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 }
 
 // topicMetadata returns the metadata of a topic. t is nil if the topic does not exist.
-func topicMetadata(name string, t *floorTopic) kmsg.MetadataResponseTopic {
+func topicMetadata(name string, t *baselineTopic) kmsg.MetadataResponseTopic {
 	d := kmsg.NewMetadataResponseTopic()
 	d.Topic = &name
 	if t == nil {
@@ -145,18 +145,18 @@ func topicMetadata(name string, t *floorTopic) kmsg.MetadataResponseTopic {
 	}
 	for n := range t.partitions {
 		p := kmsg.NewMetadataResponseTopicPartition()
-		p.Partition, p.Leader, p.LeaderEpoch = int32(n), floorNode, 0
-		p.Replicas, p.ISR = []int32{floorNode}, []int32{floorNode}
+		p.Partition, p.Leader, p.LeaderEpoch = int32(n), baselineNode, 0
+		p.Replicas, p.ISR = []int32{baselineNode}, []int32{baselineNode}
 		d.Partitions = append(d.Partitions, p)
 	}
 	return d
 }
 
 // timestampEarliest is the ListOffsets timestamp that requests the first offset. For any other
-// timestamp, Floor returns the end offset.
+// timestamp, BaselineServer returns the end offset.
 const timestampEarliest = -2
 
-func (f *Floor) listOffsets(req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsResponse {
+func (f *BaselineServer) handleListOffsets(req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsResponse {
 	resp := kmsg.NewPtrListOffsetsResponse()
 	for _, t := range req.Topics {
 		answer := kmsg.NewListOffsetsResponseTopic()
@@ -164,7 +164,7 @@ func (f *Floor) listOffsets(req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsRespo
 		for _, q := range t.Partitions {
 			a := kmsg.NewListOffsetsResponseTopicPartition()
 			a.Partition = q.Partition
-			if p := f.partition(t.Topic, q.Partition); p == nil {
+			if p := f.findPartition(t.Topic, q.Partition); p == nil {
 				a.ErrorCode = codeUnknownTopic
 			} else {
 				a.Offset, a.LeaderEpoch = 0, 0
@@ -179,7 +179,7 @@ func (f *Floor) listOffsets(req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsRespo
 	return resp
 }
 
-func (f *Floor) createTopics(req *kmsg.CreateTopicsRequest) *kmsg.CreateTopicsResponse {
+func (f *BaselineServer) handleCreateTopics(req *kmsg.CreateTopicsRequest) *kmsg.CreateTopicsResponse {
 	resp := kmsg.NewPtrCreateTopicsResponse()
 	for _, t := range req.Topics {
 		flush := false
@@ -188,18 +188,18 @@ func (f *Floor) createTopics(req *kmsg.CreateTopicsRequest) *kmsg.CreateTopicsRe
 		}
 		answer := kmsg.NewCreateTopicsResponseTopic()
 		answer.Topic = t.Topic
-		f.create(t.Topic, max(int(t.NumPartitions), 1), flush)
+		f.createTopicIfMissing(t.Topic, max(int(t.NumPartitions), 1), flush)
 		resp.Topics = append(resp.Topics, answer)
 	}
 	return resp
 }
 
-func (f *Floor) deleteTopics(req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResponse {
+func (f *BaselineServer) handleDeleteTopics(req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResponse {
 	resp := kmsg.NewPtrDeleteTopicsResponse()
 	for _, name := range req.TopicNames {
 		answer := kmsg.NewDeleteTopicsResponseTopic()
 		answer.Topic = &name
-		f.remove(name)
+		f.deleteTopic(name)
 		resp.Topics = append(resp.Topics, answer)
 	}
 	return resp

@@ -17,10 +17,10 @@ import (
 )
 
 // startFloor runs a probe for the time of a test.
-func startFloor(t *testing.T) (Target, string) {
+func startFloor(t *testing.T) (TargetBroker, string) {
 	t.Helper()
 	dir := t.TempDir()
-	f, err := NewFloor("127.0.0.1:0", dir, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	f, err := NewBaselineServer("127.0.0.1:0", dir, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func startFloor(t *testing.T) (Target, string) {
 			t.Error(err)
 		}
 	})
-	return Target{Bootstrap: []string{f.Addr().String()}, Partitions: 3}, dir
+	return TargetBroker{Bootstrap: []string{f.Addr().String()}, Partitions: 3}, dir
 }
 
 // TestDriversAgainstFloor plays every driver against the probe, and counts.
@@ -41,28 +41,28 @@ func TestDriversAgainstFloor(t *testing.T) {
 	target, dir := startFloor(t)
 	target.PID = os.Getpid()
 	for name, tc := range map[string]struct {
-		drive          func(ctx context.Context, t Target) (Result, error)
+		drive          func(ctx context.Context, t TargetBroker) (Result, error)
 		records, bytes int64
 		samples        uint64
 	}{
-		"produce": {func(ctx context.Context, t Target) (Result, error) {
+		"produce": {func(ctx context.Context, t TargetBroker) (Result, error) {
 			return Produce(ctx, t, ProduceLoad{RecordBytes: 100, Acks: -1, Connections: 3, Count: 5000})
 		}, 5000, 500_000, 313},
-		"produce one by one with acks 1": {func(ctx context.Context, t Target) (Result, error) {
+		"produce one by one with acks 1": {func(ctx context.Context, t TargetBroker) (Result, error) {
 			return Produce(ctx, t, ProduceLoad{RecordBytes: 100, Acks: 1, OneByOne: true, Count: 50})
 		}, 50, 5000, 50},
-		"produce with fsync": {func(ctx context.Context, t Target) (Result, error) {
+		"produce with fsync": {func(ctx context.Context, t TargetBroker) (Result, error) {
 			t.TopicConfigs = map[string]string{"flush.messages": "1"}
 			return Produce(ctx, t, ProduceLoad{RecordBytes: 100, Acks: -1, OneByOne: true, Connections: 2, Count: 10})
 		}, 10, 1000, 10},
-		"two consume compressed": {func(ctx context.Context, t Target) (Result, error) {
+		"two consume compressed": {func(ctx context.Context, t TargetBroker) (Result, error) {
 			return Consume(ctx, t, ConsumeLoad{Consumers: 2, Fill: ProduceLoad{RecordBytes: 1000, Acks: -1, Compression: "zstd", Count: 999}})
 		}, 2 * (999 + 3), 2 * (999*1000 + 3*int64(len("first"))), 0},
-		"consume by sendfile": {func(ctx context.Context, t Target) (Result, error) {
+		"consume by sendfile": {func(ctx context.Context, t TargetBroker) (Result, error) {
 			return Consume(ctx, t, ConsumeLoad{Fill: ProduceLoad{RecordBytes: 10_000, Acks: -1, Count: 400}})
 		}, 400 + 3, 400*10_000 + 3*int64(len("first")), 0},
-		"end to end": {func(ctx context.Context, t Target) (Result, error) {
-			return EndToEnd(ctx, t, EndToEndLoad{RecordBytes: 100, RatePerSecond: 200, Duration: 200 * time.Millisecond, Acks: -1})
+		"end to end": {func(ctx context.Context, t TargetBroker) (Result, error) {
+			return MeasureEndToEndLatency(ctx, t, EndToEndLoad{RecordBytes: 100, RatePerSecond: 200, Duration: 200 * time.Millisecond, Acks: -1})
 		}, 240, 24_000, 40},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -89,17 +89,17 @@ func TestDriversAgainstFloor(t *testing.T) {
 func TestFloorKeepsOrderAndBytes(t *testing.T) {
 	target, _ := startFloor(t)
 	target.Partitions = 1
-	topic, remove, err := target.topic(t.Context())
+	topic, remove, err := target.ensureTopic(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer remove()
-	cl, err := target.client(kgo.DefaultProduceTopic(topic), kgo.ConsumeTopics(topic))
+	cl, err := target.newClient(kgo.DefaultProduceTopic(topic), kgo.ConsumeTopics(topic))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer cl.CloseAllowingRebalance()
-	values := payloads(3000, 7)
+	values := generatePayloads(3000, 7)
 	for _, v := range values {
 		cl.Produce(t.Context(), &kgo.Record{Value: v}, nil)
 	}
@@ -127,7 +127,7 @@ func TestFloorRefusesDamage(t *testing.T) {
 	good[batchMagicAt] = 2
 	good[batchLengthAt+3] = batchHeaderLen - batchLengthFrom
 	binary.BigEndian.PutUint32(good[batchCRCAt:], crc32.Checksum(good[batchCheckedAt:], castagnoli))
-	p := &floorPartition{path: filepath.Join(t.TempDir(), "x.log")}
+	p := &baselinePartition{path: filepath.Join(t.TempDir(), "x.log")}
 	defer p.close()
 	const leaderEpochAt = 12
 	for i := batchLengthAt; i < len(good); i++ {
@@ -151,7 +151,7 @@ func TestFloorRefusesDamage(t *testing.T) {
 func TestBudget(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	b, err := newBudget(ctx, 0, loadLimit{count: 20})
+	b, err := newRecordBudget(ctx, 0, loadStopCondition{count: 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		b, err := newBudget(ctx, 0, loadLimit{duration: time.Hour})
+		b, err := newRecordBudget(ctx, 0, loadStopCondition{duration: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -183,18 +183,18 @@ func TestBudget(t *testing.T) {
 
 // TestBudgetOfCPU burns CPU time in this process until the budget ends.
 func TestBudgetOfCPU(t *testing.T) {
-	start, err := readCPU(os.Getpid())
+	start, err := readCPUTime(os.Getpid())
 	if err != nil {
 		t.Skip("only Linux tells the CPU time of a process: ", err)
 	}
 	const spend = 20 * time.Millisecond
-	b, err := newBudget(t.Context(), os.Getpid(), loadLimit{cpu: spend})
+	b, err := newRecordBudget(t.Context(), os.Getpid(), loadStopCondition{cpu: spend})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for b.take(1) == 1 {
 	}
-	if end, err := readCPU(os.Getpid()); err != nil || end-start < spend {
+	if end, err := readCPUTime(os.Getpid()); err != nil || end-start < spend {
 		t.Errorf("ends after %v of CPU time, want %v (%v)", end-start, spend, err)
 	}
 }

@@ -21,9 +21,9 @@ func datasync(file *os.File) error {
 	return failed
 }
 
-// sendMore sends b with MSG_MORE, so that the kernel puts b and the file data that follows
+// sendWithMsgMore sends b with MSG_MORE, so that the kernel puts b and the file data that follows
 // into the same TCP segment.
-func sendMore(conn *net.TCPConn, b []byte) error {
+func sendWithMsgMore(conn *net.TCPConn, b []byte) error {
 	const more = 0x8000 // MSG_MORE.
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -51,7 +51,7 @@ func sendMore(conn *net.TCPConn, b []byte) error {
 }
 
 // sendFile sends a range of a file with sendfile.
-func sendFile(conn *net.TCPConn, s floorSpan) error {
+func sendFile(conn *net.TCPConn, s logFileRange) error {
 	to, err := conn.SyscallConn()
 	if err != nil {
 		return err

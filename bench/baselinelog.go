@@ -24,8 +24,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var errBadBatch = errors.New("not a record batch, or its CRC is wrong")
 
-// floorPartition is the file of a partition and the start of each batch in it.
-type floorPartition struct {
+// baselinePartition is the file of a partition and the start of each batch in it.
+type baselinePartition struct {
 	path  string
 	flush bool
 
@@ -36,12 +36,12 @@ type floorPartition struct {
 		closed  bool
 		end     int64 // The next offset.
 		size    int64
-		batches []floorBatch
+		batches []batchIndexEntry
 	}
 }
 
-// floorBatch is the base offset and the position of a batch.
-type floorBatch struct{ base, position int64 }
+// batchIndexEntry is the base offset and the position of a batch.
+type batchIndexEntry struct{ base, position int64 }
 
 // checkBatch checks the batch in b and returns its number of offsets.
 func checkBatch(b []byte) (int64, error) {
@@ -54,7 +54,7 @@ func checkBatch(b []byte) (int64, error) {
 }
 
 // append writes a batch and returns its base offset.
-func (p *floorPartition) append(b []byte) (int64, error) {
+func (p *baselinePartition) append(b []byte) (int64, error) {
 	n, err := checkBatch(b)
 	if err != nil {
 		return 0, err
@@ -66,7 +66,7 @@ func (p *floorPartition) append(b []byte) (int64, error) {
 	return base, err
 }
 
-func (p *floorPartition) write(b []byte, n int64) (int64, *os.File, error) {
+func (p *baselinePartition) write(b []byte, n int64) (int64, *os.File, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.mu.closed {
@@ -84,14 +84,14 @@ func (p *floorPartition) write(b []byte, n int64) (int64, *os.File, error) {
 	if _, err := p.mu.file.WriteAt(b, p.mu.size); err != nil {
 		return 0, nil, err
 	}
-	p.mu.batches = append(p.mu.batches, floorBatch{base, p.mu.size})
+	p.mu.batches = append(p.mu.batches, batchIndexEntry{base, p.mu.size})
 	p.mu.end += n
 	p.mu.size += int64(len(b))
 	return base, p.mu.file, nil
 }
 
-// floorSpan is a range of whole batches in a file.
-type floorSpan struct {
+// logFileRange is a range of whole batches in a file.
+type logFileRange struct {
 	file     *os.File
 	position int64
 	size     int64
@@ -99,34 +99,34 @@ type floorSpan struct {
 
 // read returns whole batches, starting with the one that contains offset: up to maxBytes,
 // but at least one batch. It also returns the end of the log.
-func (p *floorPartition) read(offset, maxBytes int64) (floorSpan, int64) {
+func (p *baselinePartition) read(offset, maxBytes int64) (logFileRange, int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if offset >= p.mu.end || offset < 0 {
-		return floorSpan{}, p.mu.end
+		return logFileRange{}, p.mu.end
 	}
 	all := p.mu.batches
 	first := sort.Search(len(all), func(i int) bool { return all[i].base > offset }) - 1
 	start := all[first].position
 	last := first + sort.Search(len(all)-first, func(i int) bool { return p.batchEndPosition(first+i)-start > maxBytes })
-	return floorSpan{p.mu.file, start, p.batchEndPosition(max(last-1, first)) - start}, p.mu.end
+	return logFileRange{p.mu.file, start, p.batchEndPosition(max(last-1, first)) - start}, p.mu.end
 }
 
 // batchEndPosition returns the position after batch i. The caller holds the lock.
-func (p *floorPartition) batchEndPosition(i int) int64 {
+func (p *baselinePartition) batchEndPosition(i int) int64 {
 	if i+1 < len(p.mu.batches) {
 		return p.mu.batches[i+1].position
 	}
 	return p.mu.size
 }
 
-func (p *floorPartition) endOffset() int64 {
+func (p *baselinePartition) endOffset() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.end
 }
 
-func (p *floorPartition) close() {
+func (p *baselinePartition) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.closed = true
