@@ -217,13 +217,13 @@ func watch(t *testing.T, addr string, pid int) *watcher {
 		t.Fatal(err)
 	}
 	go func() {
+		defer close(w.ended)
 		defer c.Close()
 		tick := time.NewTicker(5 * time.Millisecond)
 		defer tick.Stop()
 		for {
 			select {
 			case <-w.done:
-				w.ended <- nil
 				return
 			case <-tick.C:
 			}
@@ -250,7 +250,11 @@ func (w *watcher) reset() {
 	w.slowest.Store(0)
 }
 
-func (w *watcher) stop() { close(w.done) }
+// stop waits for the last measurement, which needs a running broker.
+func (w *watcher) stop() {
+	close(w.done)
+	<-w.ended
+}
 
 // err is why the other connection ended; nil if it did not.
 func (w *watcher) err() error {
