@@ -23,7 +23,7 @@ import (
 //   - answers a Fetch with parts of these files by sendfile, or by pread and one write if
 //     they are small. A Fetch without new records waits.
 //
-// Floor ignores individual records, producer ids, sequences, epochs, sessions, quotas and
+// BaselineServer ignores individual records, producer ids, sequences, epochs, sessions, quotas and
 // access rights. It has no index, segments, retention, recovery or replication, and loses all
 // data when it stops.
 type BaselineServer struct {
@@ -88,7 +88,7 @@ func (f *BaselineServer) Serve(ctx context.Context) error {
 	}
 }
 
-// baselineTopic is a topic of the baseline server BaselineServer.
+// baselineTopic is a topic that BaselineServer stores.
 type baselineTopic struct {
 	name       string
 	flush      bool // The topic has flush.messages=1.
@@ -150,8 +150,8 @@ func (f *BaselineServer) nextProducerID() int64 {
 	return f.mu.producerID
 }
 
-// appendSignal wakes all waiting fetches after an append to any partition. That is enough for the
-// few consumers of these loads.
+// appendSignal wakes all waiting fetches after an append to any partition. One signal for all
+// partitions is enough, because the benchmarks have few consumers.
 type appendSignal struct {
 	mu struct {
 		sync.Mutex
@@ -161,7 +161,7 @@ type appendSignal struct {
 	}
 }
 
-// waitChannel returns a channel that the next call of raise closes.
+// waitChannel returns a channel that the next call of wakeWaiters closes.
 func (s *appendSignal) waitChannel() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -151,8 +151,8 @@ func (c *baselineConn) beginResponse(q requestHeader) {
 	}
 }
 
-// finishResponse writes the length prefix of the response, which covers c.out plus spanBytes of file
-// data.
+// finishResponse writes the length prefix of the response. The length includes the bytes in c.out
+// and the file data, whose size is spanBytes.
 func (c *baselineConn) finishResponse(spanBytes int64) {
 	binary.BigEndian.PutUint32(c.out, uint32(int64(len(c.out)-4)+spanBytes))
 }

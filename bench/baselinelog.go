@@ -24,7 +24,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var errBadBatch = errors.New("not a record batch, or its CRC is wrong")
 
-// baselinePartition is the file of a partition and the start of each batch in it.
+// baselinePartition holds the log file of a partition and an index of the batches in that file.
 type baselinePartition struct {
 	path  string
 	flush bool
@@ -43,7 +43,8 @@ type baselinePartition struct {
 // batchIndexEntry is the base offset and the position of a batch.
 type batchIndexEntry struct{ base, position int64 }
 
-// checkBatch checks the batch in b and returns its number of offsets.
+// checkBatch checks the length, magic byte and CRC of a record batch. It returns how many offsets
+// the batch uses.
 func checkBatch(b []byte) (int64, error) {
 	if len(b) < batchHeaderLen || b[batchMagicAt] != 2 ||
 		int(binary.BigEndian.Uint32(b[batchLengthAt:])) != len(b)-batchLengthFrom ||

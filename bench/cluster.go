@@ -31,8 +31,9 @@ type clusterBenchSection struct {
 	measure     func(*clusterBench, context.Context) ([]clusterReportRow, error)
 }
 
-// clusterParts run in this order. The idle measurement comes before the restart, because
-// partition leadership moves back to a node some minutes after it restarts.
+// clusterParts lists the sections of the benchmark in the order in which they run. The idle
+// measurement runs before the restart, because partition leadership moves back to a node some
+// minutes after the node restarts.
 var clusterParts = []clusterBenchSection{
 	{"speed", "Speed", true, (*clusterBench).measureSpeed},
 	{"failover", "A producer's longest pause", true, (*clusterBench).measureFailover},
@@ -40,8 +41,8 @@ var clusterParts = []clusterBenchSection{
 	{"restart", "Restart with many partitions", false, (*clusterBench).measureNodeRestart},
 }
 
-// partLimit is the timeout for starting a cluster and for each part of the benchmark, not
-// counting the idle time.
+// partLimit is the timeout for starting a cluster and for each section of the benchmark. The idle
+// time does not count.
 const partLimit = 8 * time.Minute
 
 func clusterCommand() *cobra.Command {
@@ -66,7 +67,7 @@ func clusterCommand() *cobra.Command {
 	return cmd
 }
 
-// run runs the selected parts of the benchmark. Missing a performance target is not an error.
+// run runs the selected sections of the benchmark. Missing a performance target is not an error.
 func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 	parts := slices.DeleteFunc(slices.Clone(clusterParts), func(p clusterBenchSection) bool { return !slices.Contains(b.parts, p.name) })
 	if len(parts) == 0 || len(parts) != len(b.parts) {
@@ -110,7 +111,7 @@ func (b *clusterBench) killExtraClusters(n int) {
 	b.clusters = b.clusters[:n]
 }
 
-// runSection measures a part, prints its section and writes it to the report.
+// runSection runs one section of the benchmark, prints the results and writes them to the report.
 func (b *clusterBench) runSection(ctx context.Context, part clusterBenchSection, out io.Writer) error {
 	limit := partLimit
 	if part.name == "idle" {

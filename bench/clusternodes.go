@@ -49,7 +49,8 @@ func moldauNodeCommand(program string) nodeCommandBuilder {
 	}
 }
 
-// apacheNodeCommand runs Apache Kafka with the heap and the garbage collector of its start script.
+// apacheNodeCommand returns a builder of the command line for an Apache Kafka node. The command
+// uses the same heap size and garbage collector as Kafka's start script.
 func apacheNodeCommand(home string) nodeCommandBuilder {
 	return func(ctx context.Context, settings string) ([]string, error) {
 		format := exec.CommandContext(ctx, filepath.Join(home, "bin", "kafka-storage.sh"),
@@ -108,7 +109,7 @@ func (c *cluster) kill() {
 	}
 }
 
-// asLoadTarget returns the cluster as the target of a load.
+// asLoadTarget returns a TargetBroker that points the benchmark clients at this cluster.
 func (c *cluster) asLoadTarget(partitions int) TargetBroker {
 	t := TargetBroker{Partitions: partitions, Replicas: clusterSize}
 	for _, p := range c.nodes {

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// fillPartitions creates many partitions with one record each on the Moldau cluster, unless
-// that was already done, and returns the cluster.
+// fillPartitions creates many partitions on the Moldau cluster, writes one record to each, and
+// returns the cluster. Later calls reuse the partitions.
 func (b *clusterBench) fillPartitions(ctx context.Context) (*cluster, error) {
 	c := b.clusters[0]
 	if !b.filled {
@@ -107,7 +107,7 @@ func (c *cluster) countISRChanges(ctx context.Context) (sum float64, err error) 
 	return sum, nil
 }
 
-// readMetric returns a metric without labels.
+// readMetric reads the value of a Prometheus metric from a node. The metric must have no labels.
 func readMetric(ctx context.Context, addr, name string) (float64, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/metrics", http.NoBody)
 	if err != nil {

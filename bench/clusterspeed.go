@@ -17,8 +17,9 @@ const (
 // measurementFunc runs a load once and returns the measured value.
 type measurementFunc func() (float64, error)
 
-// measureMedians repeatedly runs load on each cluster, followed by the trials in further. It returns
-// the median result for each cluster and each further trial.
+// measureMedians runs the load on each cluster and then runs the additional measurements. It
+// repeats this several times. It returns one median for each cluster, followed by one for each
+// additional measurement.
 func (b *clusterBench) measureMedians(ctx context.Context, load func(context.Context, *cluster) (float64, error), further ...measurementFunc) ([]float64, error) {
 	trials := make([]measurementFunc, 0, len(b.clusters)+len(further))
 	for _, c := range b.clusters {
@@ -82,7 +83,7 @@ func (b *clusterBench) singleConnectionThroughput(ctx context.Context, c *cluste
 	return r.BytesPerSecond() / (1 << 20), err
 }
 
-// measureP99Latency returns the 99th percentile in milliseconds.
+// measureP99Latency returns the 99th percentile of the latency, in milliseconds.
 func (b *clusterBench) measureP99Latency(ctx context.Context, c *cluster) (float64, error) {
 	r, err := MeasureEndToEndLatency(ctx, c.asLoadTarget(1), EndToEndLoad{
 		RecordBytes: 1024, RatePerSecond: 1000, Acks: -1, Duration: time.Duration(b.scale * float64(2*time.Second)),
@@ -115,8 +116,9 @@ func (b *clusterBench) cpuSecondsPerGiB(ctx context.Context, c *cluster) (float6
 	return r.CPUPerGiB(), err
 }
 
-// baselineCPUPerGiB returns the CPU seconds per GiB that no cluster can avoid: each replica receives,
-// checks and writes the records, and the leader sends them to each follower.
+// baselineCPUPerGiB returns the minimum CPU seconds per GiB that any cluster needs. It counts only
+// the unavoidable work: each replica receives, checks and writes the records, and the leader sends
+// them to each follower.
 func (b *clusterBench) baselineCPUPerGiB(ctx context.Context, probe *brokerProcess) (float64, error) {
 	t := probe.asLoadTarget()
 	t.Partitions = clusterSize

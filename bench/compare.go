@@ -80,7 +80,7 @@ type workloadResult struct {
 	spread float64 // The relative standard error of the cost.
 }
 
-// workloadRow is a workload with its results.
+// workloadRow holds a workload and its result on each broker.
 type workloadRow struct {
 	workload
 
@@ -255,7 +255,7 @@ func (c brokerComparison) logf(format string, args ...any) {
 	fmt.Fprintf(c.progress, time.Now().Format("15:04:05 ")+format+"\n", args...)
 }
 
-// measureStartup measures the start of a broker and leaves it running.
+// measureStartup measures the startup time of a broker and leaves the broker running.
 func (c brokerComparison) measureStartup(ctx context.Context, p *brokerProcess, to *idleBrokerResult) {
 	to.start, to.startErr = c.medianStartupTime(ctx, p)
 	if to.startErr != nil {

@@ -11,12 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// ConsumeLoad describes the load of Consume.
+// ConsumeLoad configures the consumer benchmark, Consume.
 type ConsumeLoad struct {
 	// Consumers is the number of clients. Each reads the whole topic.
 	Consumers int
-	// CPU makes the clients read the topic again until the broker has spent this CPU time.
-	// With 0 they read it once. Each pass uses a new client.
+	// CPU is the broker CPU time at which the benchmark ends. Until then, new clients read the topic
+	// again and again. If CPU is 0, each client reads the topic once.
 	CPU time.Duration
 	// Fill is the load that fills the topic before it is consumed, if TargetBroker.Topic is empty.
 	// Filling is not measured.
@@ -62,7 +62,7 @@ func Consume(ctx context.Context, t TargetBroker, load ConsumeLoad) (Result, err
 	})
 }
 
-// offsetRanges returns the first offset and the end of each partition with records.
+// offsetRanges returns the end offset and the start offset of each non-empty partition.
 func (t TargetBroker) offsetRanges(ctx context.Context, topic string) (ends map[int32]int64, starts map[int32]kgo.Offset, err error) {
 	cl, err := t.newClient()
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// EndToEndLoad describes the load of MeasureEndToEndLatency.
+// EndToEndLoad configures the latency benchmark, MeasureEndToEndLatency.
 type EndToEndLoad struct {
 	// RecordBytes is the size of each value, at least 8.
 	RecordBytes int
@@ -17,7 +17,7 @@ type EndToEndLoad struct {
 	RatePerSecond int
 	// Duration is how long the measurement lasts, not counting the warm-up.
 	Duration time.Duration
-	// Acks is as in ProduceLoad.
+	// Acks is the producer's acks setting: 0, 1, or -1 for all.
 	Acks int
 }
 
@@ -88,8 +88,8 @@ func produceUntilReceived(ctx context.Context, producer, consumer *kgo.Client) e
 	}
 }
 
-// sendAtRate sends records. The first eight bytes of each hold the time since epoch in
-// nanoseconds.
+// sendAtRate sends records at the configured rate. The first eight bytes of each value hold the
+// send time, in nanoseconds since the package variable epoch.
 func sendAtRate(ctx context.Context, cl *kgo.Client, load EndToEndLoad, total int64) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -120,8 +120,8 @@ func sendAtRate(ctx context.Context, cl *kgo.Client, load EndToEndLoad, total in
 // the monotonic clock, so changes of the wall clock do not matter.
 var epoch = time.Now()
 
-// consumeAndMeasureLatency reads total records and measures their latency. The parameter skip is the number of
-// initial records that are not measured.
+// consumeAndMeasureLatency reads the given total number of records and measures their latency. The
+// parameter skip is the number of initial records that are not measured.
 func consumeAndMeasureLatency(ctx context.Context, cl *kgo.Client, skip, total int64, sum *workerResult) error {
 	for seen := int64(0); seen < total; {
 		polled := cl.PollFetches(ctx)

@@ -10,7 +10,7 @@ func durationAtRate(n, perSecond float64) time.Duration {
 	return time.Duration(n / perSecond * float64(time.Second))
 }
 
-// cellOverhead is the time of a run without its load: creating and deleting the topic.
+// cellOverhead is the estimated time that each run needs to create and delete its topic.
 const cellOverhead = 400 * time.Millisecond
 
 // estimatedStartStopTime returns how long a broker takes to start and stop.

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// machineInfo describes where a comparison has run.
+// machineInfo describes the machine on which a comparison ran.
 type machineInfo struct {
 	model, kernel        string
 	cores                int

@@ -15,9 +15,9 @@ type Result struct {
 	Records int64         `json:"records"`
 	Bytes   int64         `json:"bytes"`
 	Elapsed time.Duration `json:"elapsed_ns"`
-	// Latency depends on the load. For Produce it is the time until a record is acknowledged,
-	// and for MeasureEndToEndLatency until the consumer has the record. For Consume it is the duration of a
-	// fetch, and for Transact of a transaction.
+	// Latency depends on the benchmark. Produce measures the time until a record is acknowledged.
+	// MeasureEndToEndLatency measures the time until the consumer has the record. Consume measures
+	// each fetch, and Transact measures each transaction.
 	Latency LatencyPercentiles `json:"latency"`
 	// Broker is the CPU and memory usage of the broker process, TargetBroker.PID.
 	Broker *ResourceUsage `json:"broker,omitempty"`
@@ -25,7 +25,7 @@ type Result struct {
 
 const gib = 1 << 30
 
-// RecordsPerSecond returns the rate.
+// RecordsPerSecond returns the throughput in records per second.
 func (r Result) RecordsPerSecond() float64 {
 	return divideOrZero(float64(r.Records), r.Elapsed.Seconds())
 }
@@ -114,7 +114,7 @@ type recordBudget struct {
 	done    atomic.Bool
 }
 
-// cpuEvery is how often a budget looks at the CPU time of the broker.
+// cpuEvery is how often a recordBudget reads the CPU time of the broker.
 const cpuEvery = 5 * time.Millisecond
 
 // newRecordBudget returns a budget that starts counting now. The caller must cancel ctx to release
@@ -151,8 +151,8 @@ func newRecordBudget(ctx context.Context, pid int, a loadStopCondition) (*record
 	return b, nil
 }
 
-// take returns how many records a worker may send next, at most want. Zero means that the
-// worker must stop.
+// take reserves up to the requested number of records for a worker and returns the reserved number.
+// Zero means that the worker must stop.
 func (b *recordBudget) take(want int64) int64 {
 	if b.done.Load() {
 		return 0

@@ -99,8 +99,8 @@ func (p *brokerProcess) isRunning() bool {
 	}
 }
 
-// contextUntilExit returns a context that is canceled when the process exits or limit has passed.
-// Without it, a client would keep retrying against a dead broker.
+// contextUntilExit returns a context that is canceled when the process exits or the time limit
+// expires. This stops clients from retrying against a dead broker.
 func (p *brokerProcess) contextUntilExit(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancelCause(ctx)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done within %s", formatDuration(limit)))
@@ -160,7 +160,7 @@ func (p *brokerProcess) stop() error {
 	return nil
 }
 
-// kill ends the process as kill -9 does, and waits for its end.
+// kill sends SIGKILL and waits for the process to exit.
 func (p *brokerProcess) kill() error {
 	if p.process == nil {
 		return nil
@@ -234,7 +234,8 @@ func freeAddrs(n int) ([]string, error) {
 	return addrs, nil
 }
 
-// newMoldauProcess returns a peer that runs the Moldau executable program with the given settings.
+// newMoldauProcess returns a brokerProcess that runs the given Moldau executable with the given
+// settings.
 func newMoldauProcess(name, program, dir string, settings ...string) (*brokerProcess, error) {
 	addr, _, err := freeAddr()
 	if err != nil {
@@ -248,7 +249,7 @@ func newMoldauProcess(name, program, dir string, settings ...string) (*brokerPro
 	return &brokerProcess{name: name, addr: addr, argv: argv, log: home + ".log", data: home}, nil
 }
 
-// newBaselineProcess returns a peer that runs the baseline server BaselineServer from the current executable.
+// newBaselineProcess returns a brokerProcess that runs BaselineServer from the current executable.
 func newBaselineProcess(dir string) (*brokerProcess, error) {
 	addr, _, err := freeAddr()
 	if err != nil {
@@ -261,7 +262,8 @@ func newBaselineProcess(dir string) (*brokerProcess, error) {
 	}, err
 }
 
-// newKfakeProcess returns franz-go's kfake, which compat/kfake builds.
+// newKfakeProcess returns a brokerProcess that runs kfake, the fake broker of franz-go. The
+// executable is built from compat/kfake.
 func newKfakeProcess(dir, program string) (*brokerProcess, error) {
 	addr, port, err := freeAddr()
 	return &brokerProcess{name: nameKfake, addr: addr, argv: []string{program, port}, log: filepath.Join(dir, "kfake.log")}, err
@@ -277,9 +279,9 @@ const (
 	apacheController = "19393"
 )
 
-// newApacheKafkaProcess returns a peer that runs Apache Kafka with its own port and data directory. It
-// starts Kafka once with the script compat/apache/control, which fetches the jars and formats
-// the directory. Then it copies the command line of the process and stops the process.
+// newApacheKafkaProcess returns a brokerProcess that runs Apache Kafka with its own port and data
+// directory. It starts Kafka once with the script compat/apache/control, which fetches the jars and
+// formats the directory. Then it saves Kafka's command line for later starts and stops Kafka.
 func newApacheKafkaProcess(ctx context.Context, dir, control string) (*brokerProcess, error) {
 	data := filepath.Join(dir, "apache")
 	env := []string{"APACHE_PORT=" + apachePort, "APACHE_CONTROLLER_PORT=" + apacheController, "APACHE_DATA=" + data}
@@ -301,7 +303,7 @@ func newApacheKafkaProcess(ctx context.Context, dir, control string) (*brokerPro
 	if err != nil {
 		return nil, fmt.Errorf("%s start: %w\n%s", control, err, text)
 	}
-	// The script must also stop the broker after an error.
+	// Stop Kafka on return, even after an error.
 	defer func() { _, _ = script(context.WithoutCancel(ctx), "stop") }()
 	found := servingPID.FindStringSubmatch(text)
 	if found == nil {

@@ -18,7 +18,8 @@ const (
 	sideMargin = 20
 )
 
-// colours can be told apart by people with red-green colour blindness.
+// colours maps each broker to its colour in the chart. People with red-green colour blindness can
+// distinguish these colours.
 var colours = map[string]string{
 	nameOurs:   "#0072b2",
 	nameHeader: "#56b4e9",
@@ -55,7 +56,8 @@ type chartBar struct {
 	ratio float64
 }
 
-// chartBarsForRow returns the known ratios of a row, in the order of the brokers.
+// chartBarsForRow returns the bars of one workload. It skips brokers whose ratio to the baseline is
+// unknown.
 func (f comparisonResults) chartBarsForRow(r workloadRow) []chartBar {
 	var found []chartBar
 	for _, name := range f.peers {
@@ -66,8 +68,8 @@ func (f comparisonResults) chartBarsForRow(r workloadRow) []chartBar {
 	return found
 }
 
-// renderSVGChart draws a bar chart of each broker's cost relative to the baseline server
-// BaselineServer. Each bar starts at 1, the baseline.
+// renderSVGChart draws a bar chart of each broker's cost relative to BaselineServer. Each bar
+// starts at the ratio 1.
 func (f comparisonResults) renderSVGChart() string {
 	var all []float64
 	height := topMargin

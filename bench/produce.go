@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// ProduceLoad describes the load of Produce.
+// ProduceLoad configures the producer benchmark, Produce.
 type ProduceLoad struct {
 	// RecordBytes is the size of each value; there is no key.
 	RecordBytes int
@@ -24,8 +24,8 @@ type ProduceLoad struct {
 	// OneByOne makes each client wait for the acknowledgement before it sends the next
 	// record. So each request has one record.
 	OneByOne bool
-	// Count is the total number of records to send. If it is 0, the load ends when the
-	// broker's CPU time reaches the field CPU or, if CPU is 0 too, after Duration.
+	// Count is the total number of records to send. If Count is 0, the field CPU sets the broker CPU
+	// time at which the load ends. If both are 0, the load ends after Duration.
 	Count    int64
 	CPU      time.Duration
 	Duration time.Duration

@@ -143,7 +143,7 @@ func (c workloadResult) formatFailureCount() string {
 	return fmt.Sprintf(" (%d of %d runs failed)", c.failed, c.runs)
 }
 
-// formatCPUCost prints the CPU cost of a row and its standard error.
+// formatCPUCost formats the CPU cost of a result and its standard error.
 func (r workloadRow) formatCPUCost(c workloadResult) string {
 	if r.by == latencyP99 {
 		return cpuPerRecord.formatValue(c.Result)

@@ -14,7 +14,8 @@ type restartBenchmark struct {
 	name string
 	// done describes, for the report, the event that ends the measurement.
 	done string
-	// count is the number of items from which a rate is computed. 0 means no rate.
+	// count is the number of items that the broker processes after the restart. The report uses it to
+	// show items per second. If count is 0, the report shows no rate.
 	count int64
 	units string
 	want  restartPerformanceGoals
@@ -32,14 +33,14 @@ type restartPerformanceGoals struct {
 	residentBytes int64         // Peak of anonymous plus file-backed memory.
 }
 
-// restartFixture holds the operations on the test data that a broker was filled with before a
-// restart.
+// restartFixture holds the functions that wait for, verify and delete the test data of a restart
+// benchmark.
 type restartFixture struct {
 	// await waits until the broker has finished its work.
 	await func(ctx context.Context, p *brokerProcess) error
 	// check verifies the data after the restart. It is nil if await already verifies the data.
 	check func(ctx context.Context, p *brokerProcess) error
-	// remove deletes the contents.
+	// remove deletes the test data.
 	remove func(ctx context.Context)
 }
 
@@ -51,7 +52,7 @@ type restartResult struct {
 	err             error
 }
 
-// restartReportRow is a restart with its results.
+// restartReportRow holds a restart benchmark and its result on each broker.
 type restartReportRow struct {
 	restartBenchmark
 

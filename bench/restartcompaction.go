@@ -47,7 +47,8 @@ func compactionBenchmark(n int64) restartBenchmark {
 // do not fit into a key table of the default size, so the cleaner reads the log several times.
 const compactionLimit = 20 * time.Minute
 
-// formatMillions formats a count.
+// formatMillions formats a count in millions, such as "1.5 M". It writes counts below 100,000 in
+// full.
 func formatMillions(n int64) string {
 	if n < 100_000 {
 		return strconv.FormatInt(n, 10)
@@ -205,7 +206,7 @@ func lastSegmentBaseOffset(dir string) (int64, error) {
 	return strconv.ParseInt(strings.TrimSuffix(filepath.Base(slices.Max(paths)), ".log"), 10, 64)
 }
 
-// awaitCompaction waits until the cleaner's checkpoint has reached the end.
+// awaitCompaction waits until the log cleaner's checkpoint shows that all keys are compacted.
 func (k *compactionTopic) awaitCompaction(ctx context.Context, p *brokerProcess) error {
 	return retryUntilSuccess(ctx, func() error {
 		cleaned, err := checkpointOffset(filepath.Join(p.data, "cleaner-offset-checkpoint"), k.topic)

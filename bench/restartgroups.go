@@ -182,7 +182,7 @@ type wrongResponseError struct{ err error }
 func (e *wrongResponseError) Error() string { return e.err.Error() }
 func (e *wrongResponseError) Unwrap() error { return e.err }
 
-// retryUntilSuccess calls ask every few milliseconds until it succeeds.
+// retryUntilSuccess calls the given function every few milliseconds until it succeeds.
 func retryUntilSuccess(ctx context.Context, ask func() error) error {
 	again := time.NewTicker(2 * time.Millisecond)
 	defer again.Stop()

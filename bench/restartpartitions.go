@@ -101,7 +101,8 @@ func (c createdTopics) produceToEachPartition(ctx context.Context, t TargetBroke
 	return first.Err()
 }
 
-// awaitEndOffsets requests the end offset of each partition until all have answered.
+// awaitEndOffsets repeats ListOffsets until the broker has returned the end offset of every
+// partition.
 func (c createdTopics) awaitEndOffsets(ctx context.Context, p *brokerProcess) error {
 	cl, err := p.asLoadTarget().newClient()
 	if err != nil {

@@ -18,8 +18,8 @@ func (c brokerComparison) minRuns(w workload, name string) int {
 	return runs
 }
 
-// needsRun reports whether run number n of a workload is needed on a broker, given the
-// broker's results so far in cells.
+// needsRun reports whether a broker needs run number n of a workload. The parameter cells holds the
+// results of the broker's earlier runs.
 func (c brokerComparison) needsRun(w workload, name string, cells []workloadResult, n int) bool {
 	least := c.minRuns(w, name)
 	return n < least || w.runs == 0 && n < mostRuns*least && needsMoreRuns(w, name, cells)
@@ -48,8 +48,8 @@ func needsMoreRuns(w workload, name string, cells []workloadResult) bool {
 	return w.want.cpuToFloor > 0 && name != nameKfake && name != nameApache && standardError(cells, w.by) > exactError
 }
 
-// standardError returns the relative standard error of the mean of a measure. It is 0 after
-// a single run, and if a run has failed.
+// standardError returns the relative standard error of a metric's mean over the runs. It returns 0
+// if there is only one run or if a run has failed.
 func standardError(cells []workloadResult, by comparisonMetric) float64 {
 	if len(cells) < 2 {
 		return 0
@@ -69,15 +69,15 @@ func standardError(cells []workloadResult, by comparisonMetric) float64 {
 	return divideOrZero(math.Sqrt(squares/(n-1)/n), mean)
 }
 
-// hasFailedTwice reports whether a workload has failed twice on a broker. It is not tried
-// again, because each attempt may take cellLimit.
+// hasFailedTwice reports whether a workload has failed twice on a broker. Such a workload is not
+// tried again, because each attempt may last until the timeout cellLimit.
 func hasFailedTwice(cells []workloadResult) bool {
 	return len(cells) == 2 && cells[0].err != nil && cells[1].err != nil
 }
 
-// combineRuns returns the sum of all runs that succeeded. CPU time for the same work varies
-// by a tenth from run to run, so a sum of many short runs is more exact than the median of
-// a few long ones. Latencies cannot be added: they are those of the median run.
+// combineRuns returns the sum of all successful runs. CPU time for the same work varies by about 10
+// % between runs, so the sum of many short runs is more precise than the median of a few long runs.
+// Latencies cannot be added, so combineRuns copies them from the median run.
 func combineRuns(cells []workloadResult, by comparisonMetric) workloadResult {
 	all := medianRun(cells, by)
 	if all.err != nil {
@@ -93,7 +93,7 @@ func combineRuns(cells []workloadResult, by comparisonMetric) workloadResult {
 	return all
 }
 
-// add adds the work and the cost of another run. Memory is the peak of both.
+// add adds the totals of another run to r. For memory, it keeps the higher of the two peaks.
 func (r *Result) add(other Result) {
 	r.Records += other.Records
 	r.Bytes += other.Bytes
@@ -109,8 +109,8 @@ func (r *Result) add(other Result) {
 	r.Broker.FilePeakBytes = max(r.Broker.FilePeakBytes, other.Broker.FilePeakBytes)
 }
 
-// medianRun returns the median run according to the given measure. A failed run counts as worse
-// than any successful run.
+// medianRun returns the median run according to the given metric. A failed run counts as worse than
+// any successful run.
 func medianRun(cells []workloadResult, by comparisonMetric) workloadResult {
 	sorted := slices.Clone(cells)
 	slices.SortStableFunc(sorted, func(a, b workloadResult) int {

@@ -15,7 +15,7 @@ import (
 type TargetBroker struct {
 	// Bootstrap is one or more addresses, host:port.
 	Bootstrap []string
-	// PID is the process of the broker if it runs on this machine, else 0.
+	// PID is the broker's process id, or 0 if the broker does not run on this machine.
 	PID int
 	// Topic is an existing topic. If it is empty, each load creates a topic and deletes it
 	// afterwards.
@@ -38,7 +38,8 @@ func (t TargetBroker) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(t.Bootstrap...), kgo.ClientID("moldau-bench")}, opts...)...)
 }
 
-// ensureTopic returns the topic to use. remove deletes it if this call has created it.
+// ensureTopic returns the topic to use, and creates one if t.Topic is empty. The returned function
+// deletes the topic only if ensureTopic created it.
 func (t TargetBroker) ensureTopic(ctx context.Context) (name string, remove func(), err error) {
 	if t.Topic != "" {
 		return t.Topic, func() {}, nil

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TransactionLoad describes the load of Transact.
+// TransactionLoad configures the transaction benchmark, Transact.
 type TransactionLoad struct {
 	// RecordBytes is the size of each value; there is no key.
 	RecordBytes int
@@ -18,8 +18,8 @@ type TransactionLoad struct {
 	// Producers is the number of clients. Each has its own transactional id, connection and
 	// partition.
 	Producers int
-	// Count is the total number of transactions of all clients. If it is 0, the load ends when
-	// the broker's CPU time reaches the field CPU.
+	// Count is the total number of transactions of all clients. If Count is 0, the field CPU sets the
+	// broker CPU time at which the load ends.
 	Count int64
 	CPU   time.Duration
 }

@@ -40,7 +40,8 @@ func (r workloadRow) ratioToBaseline(name string) (float64, bool) {
 	return r.ratioBetweenBrokers(name, nameBaseline, r.by.valueFromResult)
 }
 
-// ratioBetweenBrokers returns the measured value of the broker name divided by that of the broker base.
+// ratioBetweenBrokers divides the first broker's measured value by the second broker's. It returns
+// false if a value is unknown or the divisor is 0.
 func (r workloadRow) ratioBetweenBrokers(name, base string, of func(Result) float64) (float64, bool) {
 	a, okA := r.cells[name]
 	b, okB := r.cells[base]
@@ -58,7 +59,7 @@ type performanceGoalResult struct {
 	ok      bool
 }
 
-// checkGoals compares a row with its targets.
+// checkGoals compares Moldau's result for a workload with its performance targets.
 func (r workloadRow) checkGoals() []performanceGoalResult {
 	var found []performanceGoalResult
 	add := func(promise string, value float64, unit string, known, ok bool) {

@@ -26,7 +26,7 @@ const (
 	latencyP99
 )
 
-// workload is one row of the comparison.
+// workload is one benchmark that the comparison runs on each broker.
 type workload struct {
 	name string
 	by   comparisonMetric
@@ -38,7 +38,7 @@ type workload struct {
 	except []string
 	// runs limits the number of runs of a slow workload. 0 means no limit.
 	runs int
-	// writes is about how many bytes a run writes at scale 1.
+	// writes is the approximate number of bytes that one run writes when the workloadScale is 1.
 	writes int64
 	// takes estimates how long a run takes on a quiet machine of two cores.
 	takes func(s workloadScale) time.Duration

@@ -126,8 +126,9 @@ func localNetworks() []netip.Prefix {
 	return out
 }
 
-// containerGatewayIPs returns the addresses that container engines give to their host: the first
-// address of each network, unless it is this machine's.
+// containerGatewayIPs returns the addresses that the host may have if this broker runs in a
+// container. Container engines give the host the first address of each network. The result leaves
+// out this machine's own address in each network.
 func containerGatewayIPs(own []netip.Prefix) map[netip.Addr]bool {
 	out := map[netip.Addr]bool{}
 	for _, p := range own {

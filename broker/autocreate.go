@@ -31,8 +31,8 @@ func (r *runningNode) autoCreateTopic(ctx context.Context, topic string) error {
 	return createTopic(ctx, r.control, t)
 }
 
-// recentTopicDeletions remembers which topics were deleted during the last recreateDelay. Any
-// goroutine may use it.
+// recentTopicDeletions remembers each deleted topic for the duration recreateDelay. It is safe for
+// concurrent use.
 type recentTopicDeletions struct {
 	mu struct {
 		sync.Mutex
@@ -41,7 +41,7 @@ type recentTopicDeletions struct {
 	}
 }
 
-// add records that the topics were deleted at time now, and drops expired entries.
+// add records the deletion time of the topics and drops expired entries.
 func (d *recentTopicDeletions) add(topics []*controller.Topic, now time.Time) {
 	if len(topics) == 0 {
 		return
@@ -61,7 +61,7 @@ func (d *recentTopicDeletions) add(topics []*controller.Topic, now time.Time) {
 	}
 }
 
-// contains reports whether a topic was deleted during the last recreateDelay.
+// contains reports whether a topic was deleted less than recreateDelay ago.
 func (d *recentTopicDeletions) contains(topic string, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -326,9 +326,9 @@ func (r *runningNode) preferFatalError(err error) error {
 	}
 }
 
-// setUpAndRegisterBroker creates the components that serve requests, and registers this broker with the
-// controller. It returns only after the broker has caught up with the metadata log, because
-// with outdated partition assignments the broker would treat in-sync replicas as stray.
+// setUpAndRegisterBroker creates the components that serve requests, and registers this broker with
+// the controller. It then waits until the broker has caught up with the metadata log. With outdated
+// metadata, the broker would treat some of its in-sync replicas as not assigned to it.
 func (r *runningNode) setUpAndRegisterBroker(ctx context.Context) error {
 	r.setStartupWaitReason("the controller")
 	r.createReplicasAndCoordinators()
@@ -397,8 +397,8 @@ func (r *runningNode) loadReplicas(ctx context.Context) error {
 	return r.control.restoreEpochsAndProducerID(ctx, r.store.Logs(), r.meta)
 }
 
-// joinCluster applies the metadata, waits until the controller unfences this broker, and until its
-// coordinators are loaded.
+// joinCluster applies the metadata. It then waits until the controller has unfenced this broker and
+// the coordinators have loaded their state.
 func (r *runningNode) joinCluster(ctx context.Context) error {
 	r.setStartupWaitReason("the controller")
 	r.applyMetadataImages()
@@ -493,8 +493,8 @@ func (r *runningNode) applyMetadataImages() {
 		if d := im.Delta(); d.Full || len(d.Brokers) > 0 {
 			r.updateFetcherEndpoints(im)
 		}
-		// Only OldImageError is fatal. Any other error affects a single partition: the error
-		// is logged and the partition goes offline.
+		// Only StaleMetadataImageError is fatal. Any other error affects a single partition: the error is
+		// logged and the partition goes offline.
 		if old, ok := errors.AsType[*replica.StaleMetadataImageError](r.replicas.ApplyMetadataImage(im, r.topicConfigResolver(im))); ok {
 			r.stopWithError(old)
 			return

@@ -30,7 +30,8 @@ func (r *runningNode) warnNoQuorum() {
 	}
 }
 
-// checkVoterAddressUnused returns an error if a controller already answers at this static voter's address.
+// checkVoterAddressUnused returns an error if a controller already answers at this node's address
+// in controller.quorum.voters. In that case two nodes have the same node.id.
 func (r *runningNode) checkVoterAddressUnused(ctx context.Context) error {
 	s := r.settings
 	for _, v := range s.quorum.Voters {
@@ -105,8 +106,8 @@ func (r *runningNode) checkStaticVoters(ctx context.Context) error {
 	return nil
 }
 
-// leaderAndVotersFromResponse returns the leader and the sorted ids of the voters; nil if the response is an
-// error.
+// leaderAndVotersFromResponse returns the leader and the sorted voter ids. The ids are nil if the
+// response has an error.
 func leaderAndVotersFromResponse(resp *kmsg.DescribeQuorumResponse) (leader int32, ids []int32) {
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
 		return -1, nil

@@ -17,7 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// processRoles says what a node does in its cluster. Kafka's process.roles.
+// processRoles holds the parsed setting process.roles: whether a node is a broker, a controller or
+// both.
 type processRoles struct{ Broker, Controller bool }
 
 // parseRoles reads process.roles.
@@ -112,7 +113,8 @@ type quorumSettings struct {
 	// Servers are addresses of controllers of a dynamic quorum. Kafka's
 	// controller.quorum.bootstrap.servers. It is empty if there are Voters.
 	Servers []string
-	// ListsSelf says that this node's own address was among the Servers, and was removed.
+	// ListsSelf is true if controller.quorum.bootstrap.servers includes this node's own address.
+	// Servers omits that address.
 	ListsSelf bool
 }
 
@@ -180,7 +182,8 @@ func clusterIDFromHash(sum []byte) string {
 	}
 }
 
-// toVersion4UUID formats id the way Kafka formats a random (version 4) UUID.
+// toVersion4UUID sets the version and variant bits of a random (version 4) UUID in id. It returns
+// the result in Kafka's base64 format.
 func toVersion4UUID(id [16]byte) string {
 	id[6] = id[6]&0x0f | 0x40
 	id[8] = id[8]&0x3f | 0x80
@@ -194,7 +197,8 @@ func (s *settings) controllerListener() string {
 	return strings.ToUpper(strings.TrimSpace(name))
 }
 
-// kraftConfig describes this node and its quorum.
+// kraftConfig returns the KRaft configuration of this node: its identity, its endpoints, the voters
+// and the timeouts.
 func (s *settings) kraftConfig(meta logstore.MetaProperties) kraft.Config {
 	listener := s.controllerListener()
 	c := kraft.Config{
@@ -255,8 +259,8 @@ func (s *settings) newClusterID() (string, error) {
 	}
 }
 
-// leaderRebalanceInterval returns how often the controller moves leaderships back to the preferred
-// replicas; a negative value for never.
+// leaderRebalanceInterval returns how often the controller moves leadership back to the preferred
+// replicas. A negative value means never.
 func (s *settings) leaderRebalanceInterval() time.Duration {
 	if !s.values.Bool("auto.leader.rebalance.enable") {
 		return -1

@@ -23,8 +23,9 @@ type Config struct {
 	// Settings are broker settings with Kafka's names, as in server.properties. Unknown
 	// names are ignored with a warning.
 	Settings map[string]string
-	// ClusterID is the cluster id. An empty directory is formatted with it, and a formatted
-	// one must have it. If it is empty, a new cluster gets a random id.
+	// ClusterID is the cluster id. An empty data directory is formatted with this id. An already
+	// formatted directory must have the same id. If ClusterID is empty, the broker generates the id of
+	// a new cluster.
 	ClusterID string
 	// KeepClusterID allows an already formatted directory to keep an id that differs from
 	// ClusterID, with a warning. Kafka's Docker images behave the same way.

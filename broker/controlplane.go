@@ -56,9 +56,9 @@ type controlPlane struct {
 	mu struct {
 		sync.Mutex
 
-		// queue holds the published images that are not applied yet, in order. It is
-		// unbounded, because no image may be skipped and the controller must not wait.
-		// Images share their unchanged parts, so they are small.
+		// queue holds the published metadata images that are not applied yet, oldest first. It is
+		// unbounded, because no image may be skipped and the controller must not wait. Images share their
+		// unchanged parts, so they need little memory.
 		queue   []*controller.Image
 		applied int64         // Offset of the newest applied image.
 		serves  bool          // Set once images are also applied to partitions.
@@ -66,8 +66,8 @@ type controlPlane struct {
 	}
 }
 
-// appliedWait is how long an admin request waits, after its commit, until this broker has
-// applied the change. A client that creates a topic can then use it at once.
+// appliedWait limits how long an admin request waits for this broker to apply the committed change.
+// Because of this wait, a client can use a topic right after creating it.
 const appliedWait = time.Second
 
 func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaProperties, cfg Config, othersHaveLog func() bool) (*controlPlane, error) {
@@ -113,7 +113,7 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaPrope
 	return c, nil
 }
 
-// openMetadataLog opens the metadata log and the quorum's node.
+// openMetadataLog opens the metadata log and creates the KRaft node that replicates it.
 func (c *controlPlane) openMetadataLog(s *settings, store *logstore.Store, meta logstore.MetaProperties, cfg Config) error {
 	var err error
 	c.metadataLog, err = store.OpenMetadataLog(logstore.Config{
@@ -246,9 +246,9 @@ func (c *controlPlane) publishMetadataImage(im *controller.Image) {
 	c.mu.Lock()
 	c.image.Store(im)
 	if !c.mu.serves {
-		// The partitions are not loaded yet, so drop the older images. Applying an image older
-		// than the one used for loading would give partitions outdated roles and delete the
-		// logs of newer topics.
+		// The partitions are not loaded yet, so drop the older metadata images. The broker will load the
+		// partitions from the newest image. Applying an older image after that would give partitions
+		// outdated roles and delete the logs of newer topics.
 		c.mu.queue = nil
 		c.setAppliedOffsetLocked(im.Offset)
 	}
@@ -295,7 +295,8 @@ func (c *controlPlane) awaitMetadataOffset(ctx context.Context, offset int64) er
 // isActiveController reports whether the active controller is in this process.
 func (c *controlPlane) isActiveController() bool { return c.node.Status().Leadership != nil }
 
-// locateController says where the active controller is, if it is in another process.
+// locateController returns the address of the active controller, if that controller runs in another
+// process.
 func (c *controlPlane) locateController() (peer.Endpoint, bool) {
 	st := c.node.Status()
 	return peer.Endpoint{Listener: c.listener, Host: st.Leader.Host, Port: int(st.Leader.Port)}, st.Leader.Host != "" && st.Leadership == nil
@@ -336,8 +337,8 @@ func (c *controlPlane) trySendToController(ctx context.Context, req kmsg.Request
 	return resp, err
 }
 
-// forwardTimeout is how long the broker tries to reach the active controller for a client's
-// admin request. The timeout inside the request is left to the controller.
+// forwardTimeout is how long the broker tries to forward a client's admin request to the active
+// controller. The request's own timeout field is handled by the controller.
 const forwardTimeout = 30 * time.Second
 
 // forwardToController sends a client's request to the active controller in another process.
@@ -371,9 +372,9 @@ func (c *controlPlane) CallLocalController(ctx context.Context, req controller.R
 	return out.(kmsg.Response), nil
 }
 
-// callControllerWhenLoaded is like Ask, but waits if this node leads the quorum and its controller is
-// still loading. Kafka's brokers never expose this state to clients, so some clients would not
-// retry.
+// callControllerWhenLoaded sends a request to the controller in this process. If this node leads
+// the quorum and its controller is still loading, the call waits instead of failing. Kafka's
+// brokers never report a loading controller to clients, so some clients would not retry.
 func (c *controlPlane) callControllerWhenLoaded(ctx context.Context, req controller.Request) (kmsg.Response, error) {
 	backoff := peer.Backoff{Min: time.Millisecond, Max: 100 * time.Millisecond}
 	for until := time.Now().Add(forwardTimeout); ; {
@@ -390,8 +391,8 @@ func (c *controlPlane) callControllerWhenLoaded(ctx context.Context, req control
 	}
 }
 
-// CallControllerAndAwaitApply sends a request to the controller and waits until this broker has applied the
-// result, at most appliedWait.
+// CallControllerAndAwaitApply sends a request to the controller and waits until this broker has
+// applied the result. appliedWait limits that wait.
 func (c *controlPlane) CallControllerAndAwaitApply(ctx context.Context, req controller.Request) (kmsg.Response, error) {
 	resp, err := c.callControllerWhenLoaded(ctx, req)
 	if err != nil {
@@ -429,9 +430,11 @@ func (c *controlPlane) appliedOffset() (applied int64, moved <-chan struct{}) {
 	return c.mu.applied, c.mu.moved
 }
 
-// startTrackingAppliedOffset marks the point from which a metadata image counts as applied only when
-// setAppliedOffset is called, instead of when it is published. It returns the first image that
-// takePendingMetadataImages will return. At least one image must have been published.
+// startTrackingAppliedOffset changes when a metadata image counts as applied. Before this call, an
+// image counts as applied when it is published. After this call, only setAppliedOffset marks it as
+// applied.
+//
+// It returns the oldest pending image. At least one image must have been published.
 func (c *controlPlane) startTrackingAppliedOffset() *controller.Image {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -452,9 +455,8 @@ func (c *controlPlane) setAppliedOffsetLocked(offset int64) {
 	c.mu.moved = make(chan struct{})
 }
 
-// snapshotThresholds says when a snapshot is due: after this many bytes of records, or at this
-// age. Kafka's metadata.log.max.record.bytes.between.snapshots and
-// metadata.log.max.snapshot.interval.ms.
+// snapshotThresholds holds the size and time limits that trigger a metadata snapshot. They come
+// from metadata.log.max.record.bytes.between.snapshots and metadata.log.max.snapshot.interval.ms.
 type snapshotThresholds struct {
 	bytes int64
 	age   time.Duration

@@ -52,8 +52,8 @@ func (e *MetaPropertiesError) Error() string {
 		filepath.Join(e.Dir, "meta.properties"), e.Reason, filepath.Join(e.Dir, metadataDir, "quorum-state"))
 }
 
-// openDirectory opens the data directory. It formats an empty one: as a cluster of one node,
-// or for the cluster that the settings name.
+// openDirectory opens the data directory. It formats an empty directory, either for a single-node
+// cluster or for the cluster that the settings describe.
 func openDirectory(cfg Config, s *settings, f initialQuorum, opts logstore.Options) (*logstore.Store, logstore.MetaProperties, error) {
 	if err := checkNoUnrelatedFiles(cfg.FS, s.dir); err != nil {
 		return nil, logstore.MetaProperties{}, err
@@ -167,7 +167,7 @@ func checkNoUnrelatedFiles(fsys vfs.FS, dir string) error {
 			return nil
 		case strings.HasPrefix(name, "."), name == "lost+found", strings.HasSuffix(name, ".tmp"):
 		case name == metadataDir:
-			// An interrupted format leaves only a snapshot.
+			// If formatting was interrupted, the metadata directory contains only a snapshot.
 			inside, err := fsys.ReadDir(filepath.Join(dir, name))
 			if err != nil {
 				return err

@@ -150,7 +150,8 @@ func toQuorumReplica(p kraft.ReplicaProgress) api.QuorumReplica {
 	}
 }
 
-// topicConfigResolver returns a function that resolves topics' configurations in an image.
+// topicConfigResolver returns a function that looks up the effective configuration of a topic in
+// the given metadata image.
 func (r *runningNode) topicConfigResolver(im *controller.Image) func(topic string) replica.TopicConfig {
 	layers := configLayers(r.settings.static, im, r.meta.NodeID)
 	return func(topic string) replica.TopicConfig {

@@ -27,8 +27,9 @@ import (
 // askTimeout is the timeout for asking one controller for the cluster id.
 const askTimeout = 500 * time.Millisecond
 
-// initialQuorum is what a controller needs to format its directory as one of the first voters of a
-// cluster with controller.quorum.bootstrap.servers. It is zero for all other nodes.
+// initialQuorum holds the directory id and the voter set with which a controller formats its data
+// directory. Only the initial voters of a dynamic quorum (controller.quorum.bootstrap.servers) need
+// it. All other nodes use the zero value.
 type initialQuorum struct {
 	directory [16]byte
 	voters    *metadata.VotersRecord // nil if another controller has formatted its directory first.
@@ -163,8 +164,7 @@ func (r *runningNode) fetchControllerIdentities(ctx context.Context) (servers []
 	return servers, answers
 }
 
-// otherControllers returns the addresses of the controllers that the settings name, without
-// this node's.
+// otherControllers returns the addresses of all configured controllers except this node.
 func (s *settings) otherControllers() (out []peer.Endpoint) {
 	listener := s.controllerListener()
 	for _, v := range s.quorum.Voters {

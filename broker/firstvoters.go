@@ -16,10 +16,10 @@ import (
 // controller.quorum.voters (KIP-853). With the zero value, a node learns the voters from its
 // settings or from the other controllers.
 type FirstVoters struct {
-	// Standalone makes this node the only voter. kafka-storage's --standalone.
+	// Standalone makes this node the only voter, like kafka-storage --standalone.
 	Standalone bool
-	// List has the voters as ID@HOST:PORT:DIRECTORY-ID, with commas. kafka-storage's
-	// --initial-controllers.
+	// List is a comma-separated list of voters in the form ID@HOST:PORT:DIRECTORY-ID, as in
+	// kafka-storage --initial-controllers.
 	List string
 }
 

@@ -18,8 +18,8 @@ import (
 // offsetsTopic is the topic that stores groups and committed offsets.
 const offsetsTopic = "__consumer_offsets"
 
-// groupCoordinator is the group coordinator of this process. It has a shard for each partition of
-// __consumer_offsets that this broker leads.
+// groupCoordinator is the group coordinator of this process. It runs one shard (a state machine)
+// for each partition of __consumer_offsets that this broker leads.
 type groupCoordinator struct {
 	*shardedCoordinator
 	nodeID  int32
@@ -122,7 +122,8 @@ func (g *groupCoordinator) resolveTopicPatterns(partition, _ int32, message any)
 	})
 }
 
-// OffsetsPartition implements api.GroupCoordinator.
+// OffsetsPartition returns the partition of __consumer_offsets that stores a group. It implements
+// api.GroupCoordinator.
 func (g *groupCoordinator) OffsetsPartition(groupID string) int32 { return g.partitionForKey(groupID) }
 
 // WriteTxnMarker implements api.GroupCoordinator.

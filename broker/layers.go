@@ -7,8 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// configLayers returns a broker's settings: those of its file, and those stored in the
-// metadata.
+// configLayers returns a broker's static settings from its configuration file, together with its
+// dynamic settings from the metadata.
 func configLayers(static map[string]string, im *controller.Image, nodeID int32) config.LayeredSettings {
 	return config.LayeredSettings{
 		Broker:         im.Config(controller.KindBroker, strconv.Itoa(int(nodeID))),

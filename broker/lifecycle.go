@@ -44,8 +44,8 @@ type registeredListener struct {
 // plaintext is the number of the security protocol PLAINTEXT.
 const plaintext = 0
 
-// newLifecycleManager returns the membership of a broker that is not registered yet.
-// previousEpoch is the broker epoch of the last clean stop, or -1.
+// newLifecycleManager returns a lifecycleManager for a broker that is not registered yet.
+// previousEpoch is the broker epoch at the last clean shutdown, or -1.
 func newLifecycleManager(control *controlPlane, s *settings, meta logstore.MetaProperties, endpoints []registeredListener, previousEpoch int64, log *slog.Logger) *lifecycleManager {
 	m := &lifecycleManager{
 		control: control, log: log, interval: s.values.DurationFromMillis("broker.heartbeat.interval.ms"),
@@ -189,7 +189,7 @@ func (m *lifecycleManager) brokerEpoch() int64 {
 	return m.mu.machine.BrokerEpoch()
 }
 
-// awaitState waits until the broker has reached or passed the lifecycle state want.
+// awaitState waits until the broker has reached or passed the given lifecycle state.
 func (m *lifecycleManager) awaitState(ctx context.Context, want lifecycle.BrokerState) error {
 	for {
 		m.mu.Lock()

@@ -10,7 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// listener is an entry of Kafka's listeners, with its entry of advertised.listeners.
+// listener combines one entry of the setting "listeners" with the matching entry of
+// "advertised.listeners".
 type listener struct {
 	Name     string
 	Protocol string // Only PLAINTEXT is supported.
@@ -50,9 +51,9 @@ func parseEndpoint(key, text string) (endpoint, error) {
 	return endpoint{strings.ToUpper(name), host, port}, nil
 }
 
-// parseListeners combines listeners, advertised.listeners and
-// listener.security.protocol.map. The listeners of controller.listener.names are for other
-// nodes, the rest is for clients.
+// parseListeners combines the settings listeners, advertised.listeners and
+// listener.security.protocol.map. It returns the client listeners and the controller listeners
+// separately. controller.listener.names selects the controller listeners.
 func parseListeners(v config.Values) (clients, controllers []listener, err error) {
 	protocols, err := parseSecurityProtocolMap(v("listener.security.protocol.map"))
 	if err != nil {

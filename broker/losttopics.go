@@ -27,14 +27,13 @@ const (
 	restoreBatch = 1_000
 )
 
-// restoreTopics adds topics back to the metadata log after they were lost because the log's
-// files were corrupted, truncated or deleted. It finds the topics from their partition
-// directories, which would otherwise be set aside as stray. Lost topic settings cannot be
-// recovered.
+// restoreTopics adds lost topics back to the metadata log. Topics are lost when files of that log
+// are corrupted, truncated or deleted. restoreTopics finds the topics from their partition
+// directories, which the broker would otherwise treat as stray. It cannot recover topic settings.
 //
-// The parameter internal describes the coordinators' internal topics as this broker would
-// create them. restoreTopics does nothing if the quorum has other voters, because their
-// metadata is authoritative.
+// The parameter internal describes the coordinators' internal topics as this broker would create
+// them. restoreTopics does nothing if the quorum has other voters, because their metadata is
+// authoritative.
 func (c *controlPlane) restoreTopics(ctx context.Context, store *logstore.Store, meta logstore.MetaProperties, internal ...kmsg.CreateTopicsRequestTopic) error {
 	dirs, err := store.ListPartitionDirs()
 	if err != nil {
@@ -141,7 +140,7 @@ type lostTopicRestorer struct {
 	names   []string
 }
 
-// restoreTopic restores one topic, or the partitions that it lacks.
+// restoreTopic restores a lost topic, or the lost partitions of an existing topic.
 func (r *lostTopicRestorer) restoreTopic(name string, found []partitionDirInfo) {
 	id := r.topicID(name, found)
 	known, ok := r.im.Topic(name)

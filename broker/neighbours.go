@@ -17,8 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// interBrokerClients sends requests to the other brokers of the cluster, over one connection to each.
-// Any goroutine may use it.
+// interBrokerClients sends requests to the other brokers of the cluster, over one connection to
+// each. It is safe for concurrent use.
 type interBrokerClients struct {
 	opts     peer.Options
 	listener string // Name of the inter-broker listener.
@@ -46,7 +46,7 @@ func (n *interBrokerClients) Do(ctx context.Context, id int32, req kmsg.Request)
 	return n.clientForBroker(id, at).Do(ctx, req)
 }
 
-// clientForBroker returns the client of a broker at its present address.
+// clientForBroker returns the client that connects to a broker's current address.
 func (n *interBrokerClients) clientForBroker(id int32, at peer.Endpoint) *peer.Client {
 	n.mu.Lock()
 	defer n.mu.Unlock()

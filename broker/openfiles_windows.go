@@ -1,4 +1,5 @@
 package broker
 
-// maxOpenFiles returns 0, the store's default, because Windows has no such limit.
+// maxOpenFiles returns 0, which selects the log store's default, because Windows has no file
+// descriptor limit to read.
 func maxOpenFiles() int { return 0 }

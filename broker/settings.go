@@ -92,9 +92,9 @@ func resolveSettings(c Config) (*settings, error) {
 // authorizerClass is the setting that enables ACLs.
 const authorizerClass = "authorizer.class.name"
 
-// authorizerAllowsAll reports whether Kafka's authorizer would allow everything to User:ANONYMOUS,
-// the user of all PLAINTEXT clients, while there are no ACLs. Many compose files for tests
-// have such settings.
+// authorizerAllowsAll reports whether Kafka's authorizer would allow User:ANONYMOUS to do
+// everything while no ACLs exist. All PLAINTEXT clients are User:ANONYMOUS. Many Docker Compose
+// files for tests have such settings.
 func authorizerAllowsAll(given map[string]string) bool {
 	switch strings.TrimSpace(given[authorizerClass]) {
 	case "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -110,7 +110,7 @@ func authorizerAllowsAll(given map[string]string) bool {
 	return strings.EqualFold(strings.TrimSpace(given["allow.everyone.if.no.acl.found"]), "true")
 }
 
-// checkACLs returns an error if the settings enable ACLs and the data directory has some.
+// checkACLs returns an error if the settings enable the authorizer and the metadata contains ACLs.
 func (s *settings) checkACLs(im *controller.Image) error {
 	if class := s.static[authorizerClass]; class != "" {
 		for range im.ACLs() {
@@ -262,9 +262,9 @@ func (s *settings) checkInterBrokerListener() error {
 	return &SettingError{"inter.broker.listener.name", name, "it is not in listeners"}
 }
 
-// interBrokerListener is the name of the listener on which brokers talk to each other.
-// Without inter.broker.listener.name it is PLAINTEXT, or the first one if there is none of
-// that name.
+// interBrokerListener returns the name of the listener on which brokers talk to each other. If
+// inter.broker.listener.name is not set, it chooses the listener named PLAINTEXT. If no listener
+// has that name, it chooses the first listener.
 func (s *settings) interBrokerListener() string {
 	if name := s.values("inter.broker.listener.name"); name != "" {
 		return strings.ToUpper(name)

@@ -35,7 +35,8 @@ type shardedCoordinator struct {
 	work sync.WaitGroup // Goroutines that send requests to shards.
 }
 
-// partitionCount is the number of partitions that a topic had when it was first seen.
+// partitionCount records how many partitions a coordinator's internal topic had when this broker
+// first saw the topic.
 type partitionCount struct {
 	topic [16]byte
 	n     int32
@@ -66,7 +67,8 @@ func (p *shardedCoordinator) countPartitions(im *controller.Image) int32 {
 	}
 }
 
-// partitionForKey returns the partition of a key.
+// partitionForKey returns the partition of the internal topic that stores a group id or
+// transactional id.
 func (p *shardedCoordinator) partitionForKey(key string) int32 {
 	return coordinator.PartitionForKey(key, p.countPartitions(p.control.image.Load()))
 }
@@ -82,8 +84,8 @@ func (p *shardedCoordinator) CallAllShards(ctx context.Context, newInput func() 
 	return p.runtime.SubmitToAllShards(ctx, newInput)
 }
 
-// FindCoordinator returns the broker that leads the partition of a key. It creates the topic if
-// it does not exist.
+// FindCoordinator returns the broker that coordinates a group id or transactional id. It creates
+// the internal topic if that topic does not exist.
 func (p *shardedCoordinator) FindCoordinator(ctx context.Context, key string) (int32, error) {
 	if _, ok := p.control.image.Load().Topic(p.topic.Topic); !ok {
 		if err := p.createInternalTopic(ctx); err != nil {
@@ -97,8 +99,9 @@ func (p *shardedCoordinator) FindCoordinator(ctx context.Context, key string) (i
 	return at.Leader, nil
 }
 
-// createInternalTopic creates the topic and waits until its shards are loaded. Kafka does not wait: it
-// answers COORDINATOR_NOT_AVAILABLE, and clients retry.
+// createInternalTopic creates the coordinator's internal topic and waits until the coordinator
+// shards have loaded it. Kafka does not wait: it answers COORDINATOR_NOT_AVAILABLE, and clients
+// retry.
 func (p *shardedCoordinator) createInternalTopic(ctx context.Context) error {
 	t := p.topic
 	if p.fewerReplicas {
@@ -188,7 +191,7 @@ func createTopic(ctx context.Context, control *controlPlane, t kmsg.CreateTopics
 	return fmt.Errorf("topic %s was not created: %w", t.Topic, err)
 }
 
-// awaitTopic waits until this broker serves a topic, at most appliedWait.
+// awaitTopic waits until this broker serves a topic. It gives up after the timeout appliedWait.
 func (c *controlPlane) awaitTopic(ctx context.Context, topic string) {
 	c.awaitMetadataImage(ctx, func(im *controller.Image) bool {
 		_, ok := im.Topic(topic)
@@ -196,8 +199,8 @@ func (c *controlPlane) awaitTopic(ctx context.Context, topic string) {
 	})
 }
 
-// awaitMetadataImage waits until this broker has applied a metadata image for which wanted returns
-// true, but no longer than appliedWait.
+// awaitMetadataImage waits until this broker has applied a metadata image that satisfies the given
+// condition. It gives up after the timeout appliedWait.
 func (c *controlPlane) awaitMetadataImage(ctx context.Context, wanted func(*controller.Image) bool) {
 	ctx, cancel := context.WithTimeout(ctx, appliedWait)
 	defer cancel()

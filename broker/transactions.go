@@ -25,9 +25,9 @@ const (
 	maxRetryAsking = 10 * time.Second
 )
 
-// txnCoordinator is the transaction coordinator of this process. It has a shard for each
-// partition of __transaction_state that this broker leads, and provides what the shards
-// request: markers (txnmarkers.go) and producer ids.
+// txnCoordinator is the transaction coordinator of this process. It runs one shard (a state
+// machine) for each partition of __transaction_state that this broker leads. It writes transaction
+// markers and allocates producer ids for the shards.
 type txnCoordinator struct {
 	*shardedCoordinator
 
@@ -38,8 +38,8 @@ type txnCoordinator struct {
 
 var _ api.TxnCoordinator = (*txnCoordinator)(nil)
 
-// newTxnCoordinator returns a transaction coordinator that does not lead any partition yet. It calls
-// write to write transaction markers to partitions on any broker.
+// newTxnCoordinator returns a transaction coordinator that does not lead any partition yet. The
+// coordinator uses the given writeTxnMarkersFunc to write transaction markers on any broker.
 func newTxnCoordinator(s *settings, control *controlPlane, host Config, ids func(context.Context, int32) (int64, int32, error), write writeTxnMarkersFunc) *txnCoordinator {
 	t := &txnCoordinator{ids: ids}
 	cfg := txn.Config{
@@ -77,8 +77,8 @@ func txnStateTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
 	)
 }
 
-// onLeadershipChange is like shardedCoordinator.onLeadershipChange. If the shard stops, its unsent
-// markers are dropped.
+// onLeadershipChange starts or stops the coordinator shard of a __transaction_state partition when
+// its leadership changes. It drops the unsent transaction markers of a stopped shard.
 func (t *txnCoordinator) onLeadershipChange(l replica.LeadershipChange) {
 	if t.shardedCoordinator.onLeadershipChange(l) && !l.Leads {
 		t.markers.dropMarkersOfShard(l.Partition.Number(), l.Epoch)

@@ -12,10 +12,11 @@ type (
 	Scenario = scenario.Scenario
 	// T is the handle through which a running scenario talks to the broker.
 	T = scenario.T
-	// Version is one version of an API. It records whether the broker responded in that
-	// version and whether the responses were well-formed.
+	// Version is the test result for one version of an API. It records whether the broker responded in
+	// that version and whether the responses were well-formed.
 	Version = scenario.APIVersionResult
-	// Conn is a connection that sends exactly the requests and bytes that it is given.
+	// Conn is a low-level connection to a broker. It sends the caller's requests and raw bytes
+	// unchanged.
 	Conn = scenario.Conn
 	// Exchange is a request with its response.
 	Exchange = scenario.RequestResponsePair
@@ -32,8 +33,8 @@ const (
 // ErrClosed says that the broker closed the connection.
 var ErrClosed = scenario.ErrClosed
 
-// Dial connects to a broker as a client with this id. The deadline of ctx applies to the whole
-// connection.
+// Dial connects to a broker with the given client ID. The deadline of ctx applies to the whole
+// lifetime of the connection.
 func Dial(ctx context.Context, addr, clientID string) (*Conn, error) {
 	return scenario.Dial(ctx, addr, clientID)
 }
@@ -41,5 +42,5 @@ func Dial(ctx context.Context, addr, clientID string) (*Conn, error) {
 // FormatMessage formats a request or response as human-readable text.
 func FormatMessage(m any) string { return scenario.FormatMessage(m) }
 
-// IsValidKafkaRelease reports whether a text is a release of Kafka, such as 3.9 or 4.0.1.
+// IsValidKafkaRelease reports whether the string is a Kafka version number, such as 3.9 or 4.0.1.
 func IsValidKafkaRelease(release string) bool { return scenario.IsValidRelease(release) }

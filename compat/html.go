@@ -26,13 +26,14 @@ var page = template.Must(template.New("page").Funcs(template.FuncMap{
 	"title":   versionTooltip,
 }).Parse(pageText))
 
-// percentRoundedDown rounds down, so that a single failure among thousands does not become 100 %.
+// percentRoundedDown formats a percentage. It rounds down, so that a pass rate with one failure
+// among thousands is not shown as 100%.
 func percentRoundedDown(p float64) string {
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", math.Floor(p*10)/10), ".0") + " %"
 }
 
-// WriteHTML writes the report as one page without external files. If against is not nil, the
-// page shows both reports and marks the differences.
+// WriteHTML writes the report as a self-contained HTML page. If a second report is given, the page
+// shows both reports and marks the differences.
 func (r *Report) WriteHTML(w io.Writer, against *Report) error {
 	return page.Execute(w, newHTMLReportData(r, against))
 }
@@ -82,7 +83,8 @@ type htmlScenarioResult struct {
 	At, Got, Want string
 }
 
-// htmlAPIRow is an API with its versions on each broker.
+// htmlAPIRow is one row of the API table in the HTML report. It shows the versions of one API on
+// each broker.
 type htmlAPIRow struct {
 	Key      int16
 	Name     string
@@ -211,8 +213,8 @@ func buildHTMLAPIRows(reports []*Report) []htmlAPIRow {
 	return all
 }
 
-// indentMessage breaks a readable request or response into indented lines. Short lists and structures
-// stay on one line.
+// indentMessage splits the text form of a request or response into indented lines. Short lists and
+// structures stay on one line.
 func indentMessage(s string) string {
 	const short = 72
 	var b strings.Builder

@@ -41,7 +41,8 @@ func WriteMarkdown(w io.Writer, reports ...*Report) error {
 	return err
 }
 
-// scenarioCategories returns the areas of all reports in order, and "all" at the end.
+// scenarioCategories returns the scenario categories that occur in the reports, such as "produce",
+// followed by "all".
 func scenarioCategories(reports []*Report) []string {
 	var areas []string
 	for _, r := range reports {
@@ -53,8 +54,8 @@ func scenarioCategories(reports []*Report) []string {
 	return append(slices.Compact(areas), "all")
 }
 
-// formatPassRate formats the percentage and the number of an area's applicable scenarios that did not
-// fail.
+// formatPassRate formats how many scenarios of one category did not fail, as a percentage and as a
+// count. It ignores scenarios that do not apply to the broker.
 func (r *Report) formatPassRate(area string) string {
 	areas, all := r.CountsByCategory()
 	for _, c := range append(areas, all) {

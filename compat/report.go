@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// Report has the results of a run.
+// Report holds the results of running the compatibility scenarios against one broker.
 type Report struct {
 	Name      string   `json:"name,omitempty"` // Runner.Name.
 	Bootstrap string   `json:"bootstrap"`
@@ -55,7 +55,8 @@ type OutcomeCounts struct {
 	NotApplicable int    `json:"not_applicable"`
 }
 
-// PassPercent is the share of the applicable scenarios that did not fail, or 100 if none apply.
+// PassPercent returns the percentage of scenarios that did not fail. It ignores scenarios that do
+// not apply to the broker, and returns 100 if none apply.
 func (c OutcomeCounts) PassPercent() float64 {
 	if n := c.Passed + c.Deviates + c.Failed; n > 0 {
 		return 100 * float64(n-c.Failed) / float64(n)
@@ -76,7 +77,8 @@ func (c *OutcomeCounts) add(o Outcome) {
 	}
 }
 
-// CountsByCategory returns the counts of each area, sorted by area, and their sum.
+// CountsByCategory returns the outcome counts for each scenario category, sorted by category name,
+// and the total counts.
 func (r *Report) CountsByCategory() (areas []OutcomeCounts, all OutcomeCounts) {
 	all.Area = "all"
 	for _, res := range r.Results {
@@ -104,7 +106,7 @@ func formatSinceKafkaRelease(release string) string {
 	return " (since Kafka " + release + ")"
 }
 
-// formatFailedCleanups formats the cleanups that failed.
+// formatFailedCleanups returns messages about the cleanup steps that failed after the scenario ran.
 func (r Result) formatFailedCleanups() []string {
 	var lines []string
 	for _, l := range r.Left {

@@ -24,16 +24,16 @@ type Runner struct {
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// Parallel is how many scenarios run at the same time. Default 8.
 	Parallel int
-	// Strict counts deliberate differences as failures. Use it for Apache Kafka itself.
+	// Strict makes a scenario fail even if the broker's deviation from Kafka is known and intended.
+	// Set it when testing Apache Kafka itself.
 	Strict bool
 	// Release is the Kafka release to compare with, such as 3.9. Scenarios that test behavior
 	// added in later releases are skipped. Default: the newest release.
 	Release string
 	// Quick leaves out slow scenarios.
 	Quick bool
-	// Restart stops the broker, with or without a clean shutdown, and starts it again at the
-	// same address with the same data. If it is nil, scenarios that restart the broker do not
-	// apply.
+	// Restart stops the broker, with or without a clean shutdown, and starts it again at the same
+	// address with the same data. If Restart is nil, scenarios that restart the broker are skipped.
 	Restart func(ctx context.Context) error
 	// Stop stops the broker until Restart is called. If Stop is nil, scenarios that need a
 	// cluster with a stopped broker are skipped.
@@ -44,7 +44,7 @@ type Runner struct {
 	Progress func(done, all int, r Result)
 }
 
-// Outcome is the result of a scenario in one word.
+// Outcome is the status of a finished scenario, such as passed or failed.
 type Outcome string
 
 // The possible outcomes of a scenario.
@@ -75,9 +75,9 @@ type RequestResponseText struct {
 	Response string `json:"response"`
 }
 
-// Run runs the scenarios. It returns an error only if the broker is unreachable, or if the
-// cluster's coordinators cannot be moved to this broker before the run and moved back
-// afterwards.
+// Run runs the scenarios and returns a report. A failed scenario is not an error. In a cluster, Run
+// moves the coordinators to the tested broker first, and moves them back at the end. It returns an
+// error only if a move fails or the broker is unreachable.
 func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Report, err error) {
 	target, err := scenario.NewTargetBroker(ctx, r.Bootstrap, r.Dial)
 	if err != nil {
@@ -146,7 +146,8 @@ func (rs *resultCollector) add(r Result) {
 	}
 }
 
-// shouldStop reports whether FailFast ends the run.
+// shouldStop reports whether the run must stop because a scenario has failed and Runner.FailFast is
+// set.
 func (rs *resultCollector) shouldStop() bool {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()

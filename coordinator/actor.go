@@ -10,12 +10,12 @@ import (
 	"time"
 )
 
-// reloadPause is the minimum time between two reloads of a failing shard. A shard that fails
-// again sooner is taken offline, so that a shard that fails on every load does not re-read its
-// log forever. If the shard ran for longer, the last reload evidently helped.
+// reloadPause is the minimum time between two reloads of a failing shard. A shard that fails again
+// within this time is taken offline. Otherwise a shard that always fails would re-read its log
+// forever.
 const reloadPause = time.Hour
 
-// actorState is the state of an actor.
+// actorState is the lifecycle state of a shardActor: loading, active, offline or stopped.
 type actorState int8
 
 const (
@@ -64,14 +64,14 @@ type shardActor struct {
 	published int64
 }
 
-// queuedInput is an input in the queue.
+// queuedInput is a request or event that waits for the shard to handle it.
 type queuedInput struct {
 	ticket RequestID
 	in     any
 }
 
-// replyAwaitingCommit is a reply that is held back until the log is committed up to the offset end. If
-// send is not nil, it is an outgoing message instead of a reply.
+// replyAwaitingCommit is a reply that waits until the log is committed up to the offset in its
+// field end. If the field send is not nil, the entry holds an outgoing message instead of a reply.
 type replyAwaitingCommit struct {
 	end   int64
 	since time.Time
@@ -108,8 +108,8 @@ func (a *shardActor) loadAfterPreviousActorStops(old *shardActor) {
 	a.loadShard()
 }
 
-// submitInput adds an input to the queue and returns the channel for its answer. If the shard is
-// idle, post handles the input before it returns.
+// submitInput adds an input to the shard's queue and returns the channel that will receive the
+// reply. If the shard is idle, submitInput handles the input before it returns.
 func (a *shardActor) submitInput(in any) (<-chan replyOrError, error) {
 	a.mu.Lock()
 	if a.mu.phase != active {
@@ -133,7 +133,7 @@ func (a *shardActor) submitInput(in any) (<-chan replyOrError, error) {
 	return answers, nil
 }
 
-// onCommit is called when the result of log.Committed or log.Err has changed. It runs the
+// onCommit is called when the result of Log.CommittedOffset or Log.Err has changed. It runs the
 // shard on a new goroutine, because the caller may hold the log's lock.
 func (a *shardActor) onCommit() {
 	a.mu.Lock()
@@ -145,7 +145,7 @@ func (a *shardActor) onCommit() {
 	}
 }
 
-// onTimerDue is called when a timer is due.
+// onTimerDue is called when the earliest timer in the shard's timer queue is due.
 func (a *shardActor) onTimerDue() {
 	a.mu.Lock()
 	a.mu.due = true

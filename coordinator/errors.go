@@ -3,8 +3,8 @@ package coordinator
 import "errors"
 
 var (
-	// ErrLoading means that the shard is still being loaded. Retry. Kafka's
-	// COORDINATOR_LOAD_IN_PROGRESS.
+	// ErrLoading means that the shard is still loading its log. The caller should retry. It
+	// corresponds to Kafka's COORDINATOR_LOAD_IN_PROGRESS.
 	ErrLoading = errors.New("coordinator is loading its log")
 
 	// ErrNotCoordinator means that this process does not lead the shard's partition.

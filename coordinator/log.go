@@ -13,13 +13,13 @@ import (
 //
 // The runtime calls Append from one goroutine at a time, and never during Replay.
 type Log interface {
-	// Append writes the records as one batch with the timestamp now, completely or not at
-	// all, and returns the offset of the first record. It does not wait for the commit.
-	// *AppendRejectedError means that nothing was written and the log still works; after any other
-	// error the runtime loads the shard again. Append must not keep the records' bytes.
+	// Append writes the records atomically as one batch with the given timestamp, and returns the
+	// offset of the first record. It does not wait for the commit. An *AppendRejectedError means that
+	// nothing was written and the log still works. After any other error, the runtime reloads the
+	// shard. Append must not keep the records' bytes.
 	Append(now time.Time, recs []Record) (base int64, err error)
 
-	// End returns the offset of the next record.
+	// End returns the log end offset, which the next appended record will get.
 	End() int64
 
 	// CommittedOffset returns the first offset that is not committed. It never decreases during one
@@ -31,9 +31,9 @@ type Log interface {
 	// should be the leader now.
 	Err() error
 
-	// OnCommit sets the function to call when the result of CommittedOffset or Err has changed;
-	// nil removes it. It is called from any goroutine, also during Append, and must not
-	// block.
+	// OnCommit sets the callback that runs when the result of CommittedOffset or Err has changed.
+	// Passing nil removes the callback. The callback may run on any goroutine, even during Append, and
+	// must not block.
 	OnCommit(func())
 
 	// Replay calls f with all batches of the log in order, including uncommitted ones. f

@@ -29,7 +29,7 @@ type Options struct {
 	Deliver func(partition, epoch int32, message any)
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
-	// QueueLimit is how many inputs may wait for one shard. Default DefaultQueueLimit.
+	// QueueLimit is the maximum number of queued inputs per shard. The default is DefaultQueueLimit.
 	QueueLimit int
 	// LoadLimit is how many shards may load at the same time. Default GOMAXPROCS.
 	LoadLimit int
@@ -40,13 +40,12 @@ type Options struct {
 	Metrics *Metrics
 }
 
-// Runtime runs the shards that this process leads. Its methods may be called concurrently,
-// but not from a shard or its log.
+// Runtime runs one shard (state machine) for each coordinator partition that this process leads.
+// Its methods may be called concurrently, but not from a shard or its log.
 //
-// Each shard has at most one owner, the goroutine that handles its queue. A caller that
-// posts an input to an idle shard handles that input itself. If more inputs arrive
-// meanwhile, another goroutine handles them and ends when the queue is empty. An idle shard
-// has no goroutine.
+// Each shard has at most one owner, the goroutine that handles its queue. A caller that submits an
+// input to an idle shard handles that input itself. If more inputs arrive meanwhile, another
+// goroutine handles them and ends when the queue is empty. An idle shard has no goroutine.
 type Runtime struct {
 	opts  Options
 	loads chan struct{} // Holds one token per shard being loaded.
@@ -102,8 +101,9 @@ func (rt *Runtime) BecomeLeader(partition, epoch int32, log Log) {
 }
 
 // ResignLeadership ends this process's leadership of a partition. Waiting callers get
-// ErrNotCoordinator. An epoch older than the last known one is ignored. A negative epoch
-// means that the partition was deleted, so that the epochs of a new topic may start at 0.
+// ErrNotCoordinator. The call is ignored if the epoch is older than the last known epoch. A
+// negative epoch means that the partition was deleted. A recreated partition may then start again
+// at epoch 0.
 func (rt *Runtime) ResignLeadership(partition, epoch int32) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
@@ -120,9 +120,9 @@ func (rt *Runtime) ResignLeadership(partition, epoch int32) {
 	}
 }
 
-// SubmitAndWait passes an input to the shard of a partition and waits for its reply, which is sent
-// once the records before it are committed. If ctx ends first, the input may still take
-// effect.
+// SubmitAndWait passes an input to the shard of a partition and waits for the reply. The reply
+// arrives only after all records that were written before it are committed. If ctx ends first, the
+// input may still take effect.
 func (rt *Runtime) SubmitAndWait(ctx context.Context, partition int32, in any) (any, error) {
 	rt.mu.Lock()
 	a := rt.mu.actors[partition]

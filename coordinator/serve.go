@@ -15,9 +15,9 @@ type workItem struct {
 	job         queuedInput // job.ticket is 0 if this round has no input.
 }
 
-// run handles at most the given number of rounds of work (-1 means no limit), and hands any
-// remaining work to a new goroutine. The calling goroutine must own the shard, and no longer
-// owns it when run returns.
+// run handles at most the given number of work items (-1 means no limit), and hands any remaining
+// work to a new goroutine. The calling goroutine must own the shard, and no longer owns it when run
+// returns.
 func (a *shardActor) run(rounds int) {
 	for ; rounds != 0; rounds-- {
 		w, ok := a.takeNextWorkItem()
@@ -72,8 +72,8 @@ func (a *shardActor) takeNextWorkItem() (workItem, bool) {
 	return w, true
 }
 
-// handleWork handles one round of work. If it returns an error, the caller must discard the
-// shard.
+// handleWork handles one work item: a commit notification, due timers or an input. If it returns an
+// error, the caller must discard the shard.
 func (a *shardActor) handleWork(w workItem) error {
 	if w.commit {
 		if err := a.log.Err(); err != nil {
@@ -120,8 +120,8 @@ func (a *shardActor) fireDueTimers() error {
 	return nil
 }
 
-// step runs one transition of the shard's state machine: it calls decide and executes the
-// returned effects.
+// step runs one transition of the shard's state machine. It calls the given function and executes
+// the returned effects.
 func (a *shardActor) step(t RequestID, in any, decide func(ShardCallContext) Effects) error {
 	m := a.newCallContext()
 	eff := decide(m)
@@ -141,9 +141,9 @@ func (a *shardActor) step(t RequestID, in any, decide func(ShardCallContext) Eff
 	return nil
 }
 
-// appendAndReplay appends eff.Records to the log and replays them into the shard. If the log rejected
-// the records without writing any, write returns that error as refused, and the shard can keep
-// running.
+// appendAndReplay appends eff.Records to the log and applies them to the shard. If the log rejects
+// the records without writing any, the first result holds that error, and the shard can keep
+// running. The second result holds any other error.
 func (a *shardActor) appendAndReplay(m ShardCallContext, eff Effects) (refused, err error) {
 	recs := eff.Records
 	base, err := a.appendRecords(m.Now, eff)
@@ -171,8 +171,8 @@ func (a *shardActor) appendAndReplay(m ShardCallContext, eff Effects) (refused, 
 	return nil, nil
 }
 
-// applyEffects queues the replies and messages of eff until their records are committed, sends
-// those that need not wait, and sets the timers.
+// applyEffects sets the timers in eff and queues its replies and messages. These are sent as soon
+// as all records written so far are committed, which may be immediately.
 func (a *shardActor) applyEffects(now time.Time, eff Effects) {
 	end := a.log.End()
 	for _, r := range eff.Replies {
@@ -201,8 +201,8 @@ func (a *shardActor) applyEffects(now time.Time, eff Effects) {
 // reached CommitTimeout. The runtime keeps this timer in the same queue as the shard's timers.
 type commitTimeoutTimerKey struct{}
 
-// failTimedOutReplies sends an error for each reply that has waited for CommitTimeout, and sets
-// the timer for the next one.
+// failTimedOutReplies sends ErrNotCommitted for each reply that has reached Options.CommitTimeout.
+// It then sets the timeout timer for the oldest remaining reply.
 func (a *shardActor) failTimedOutReplies(now time.Time) {
 	limit := a.rt.opts.CommitTimeout
 	for i := range a.parked {

@@ -34,7 +34,8 @@ type ShardCallContext struct {
 // (To is 0), and sets the timers last.
 type Effects struct {
 	Records []Record
-	// Within is the transaction to which the records belong; nil for none.
+	// Within is the transaction to which the records belong. It is nil if the records are not
+	// transactional.
 	Within  *TxnIdentity
 	Replies []Reply
 	// Sends are messages for Options.Deliver, in order. A message is lost if the leadership
@@ -44,8 +45,8 @@ type Effects struct {
 	Timers []Timer
 }
 
-// Reply is the reply to the waiting caller that To identifies. Replying to the same caller
-// twice is a bug.
+// Reply is a shard's response to a waiting caller. The field To identifies the caller. Replying to
+// the same caller twice is a bug.
 type Reply struct {
 	To   RequestID
 	Body any
@@ -69,12 +70,13 @@ type RecordMetadata struct {
 	ProducerEpoch int16
 }
 
-// Shard is the state machine of one coordinator partition. One goroutine at a time calls
-// its methods.
+// Shard is the state machine of one coordinator partition. One goroutine at a time calls its
+// methods.
 //
-// A shard has two kinds of state. Only Replay and ReplayMarker change its hard state, so
-// replaying the log into a new shard restores it. Soft state, such as waiting callers and
-// session timeouts, is lost when the shard moves; the other methods may change it.
+// A shard has two kinds of state. Only Replay and ReplayMarker change the persistent (hard) state,
+// so replaying the log into a new shard restores it. The other methods may change the in-memory
+// (soft) state, such as waiting callers and session timeouts. Soft state is lost when the shard
+// moves to another broker.
 //
 // No method blocks, does I/O, starts a goroutine or reads a clock.
 type Shard interface {
@@ -82,14 +84,16 @@ type Shard interface {
 	// t either from this call or from a later call.
 	Step(m ShardCallContext, t RequestID, in any) Effects
 
-	// OnAppendRejected is called instead of Replay if the log rejected the records that Step, OnTimer or
-	// Loaded returned. Nothing was written, and the replies and timers of that call are
-	// dropped. The effects of OnAppendRejected replace them and must not contain records. After Step, t
-	// and in are the arguments of Step. After OnTimer they are 0 and the timer's key, and after
-	// Loaded they are 0 and nil.
+	// OnAppendRejected is called instead of Replay if the log rejected the records that Step, OnTimer
+	// or OnLoaded returned. Nothing was written, and the runtime drops the replies and timers of that
+	// call. It executes the effects of OnAppendRejected instead, which must not contain records.
+	//
+	// After Step, the request ID and the input are the same values that Step received. After OnTimer,
+	// they are 0 and the timer's key. After OnLoaded, they are 0 and nil.
 	OnAppendRejected(m ShardCallContext, t RequestID, in any, err error) Effects
 
-	// OnTimer is called when a timer is due. The timer is no longer set.
+	// OnTimer is called when a timer that the shard set through Effects.Timers is due. The runtime
+	// removes the timer before the call.
 	OnTimer(m ShardCallContext, key any) Effects
 
 	// Replay applies one record to the shard's persistent (hard) state. It is called while the

@@ -21,7 +21,7 @@ type timer struct {
 	index int // The timer's position in the heap.
 }
 
-// set sets the timer of a key, or cancels it if at is zero.
+// set sets the deadline of the timer with the given key. A zero time cancels the timer.
 func (ts *timerQueue) set(key any, at time.Time) {
 	t, ok := ts.byKey[key]
 	switch {
@@ -58,7 +58,7 @@ func (ts *timerQueue) popDue(now time.Time) (key any, ok bool) {
 	return t.key, true
 }
 
-// nextDeadline returns the time of the next timer.
+// nextDeadline returns the earliest deadline in the queue.
 func (ts *timerQueue) nextDeadline() (time.Time, bool) {
 	if len(ts.heap) == 0 {
 		return time.Time{}, false

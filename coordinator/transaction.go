@@ -11,30 +11,31 @@ import (
 type TxnIdentity struct {
 	ProducerID int64
 	Epoch      int16
-	// Guard proves to the log that the transaction's coordinator knows of this partition
-	// (KIP-890). It is opaque to this package.
+	// Guard is the verification guard of KIP-890. It proves to the log that this partition was added
+	// to the transaction. This package does not interpret the value.
 	Guard uint64
 }
 
-// TxnMarker is an input that ends a producer's transaction in a shard's log. The runtime
-// writes it like a record and calls ReplayMarker instead of Step. The reply is nil, or the
-// error with which the log refused it.
+// TxnMarker is an input that ends a producer's transaction in a shard's log. The runtime appends
+// the marker to the log and calls Shard.ReplayMarker instead of Shard.Step. The caller gets a nil
+// reply, or the log's error if the log rejected the marker.
 type TxnMarker struct {
 	ProducerID int64
 	Epoch      int16
 	Commit     bool
-	// CoordinatorEpoch is the epoch of the transaction's coordinator, and Version the
-	// transaction version.
+	// CoordinatorEpoch is the epoch of the transaction coordinator. Version is the transaction
+	// protocol version.
 	CoordinatorEpoch int32
 	Version          int16
 }
 
-// TxnLog is a Log that supports transactions. It is required for shards that set
-// Effects.Within or receive Markers.
+// TxnLog is a Log that supports transactions. A shard needs one if it sets Effects.Within or
+// receives TxnMarker inputs.
 type TxnLog interface {
 	Log
 
-	// AppendTransactional is like Append, but writes the records as part of the transaction w.
+	// AppendTransactional writes the records as one batch of the transaction w. The rules of
+	// Log.Append apply.
 	AppendTransactional(now time.Time, w TxnIdentity, recs []Record) (base int64, err error)
 
 	// AppendTxnMarker writes a transaction marker.
@@ -58,7 +59,7 @@ func (a *shardActor) appendRecords(now time.Time, eff Effects) (base int64, err 
 	return a.log.Append(now, eff.Records)
 }
 
-// writeTxnMarker writes a transaction marker and replays it.
+// writeTxnMarker appends a transaction marker to the log and applies it to the shard.
 func (a *shardActor) writeTxnMarker(t RequestID, m TxnMarker) error {
 	now := a.newCallContext().Now
 	err := a.txnLog().AppendTxnMarker(now, m)

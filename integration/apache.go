@@ -42,8 +42,8 @@ func kcatPath(t testing.TB) string {
 	return path
 }
 
-// Apache is a process of Apache Kafka, the reference for all tests. The script
-// compat/apache/control starts and stops it.
+// Apache is an Apache Kafka broker process. The tests use it as the reference implementation. The
+// script compat/apache/control starts and stops it.
 type Apache struct {
 	dir              string
 	port, controller string

@@ -28,8 +28,8 @@ type Broker interface {
 // cores.
 const readyIn = 2 * time.Minute
 
-// waitUntil calls ok every few milliseconds until it returns true. If ctx ends first, the error
-// says what it waited for.
+// waitUntil polls the function ok every few milliseconds until it returns true. If ctx ends first,
+// waitUntil returns an error that describes the expected condition.
 func waitUntil(ctx context.Context, what string, ok func() bool) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// javaClasses compiles the programs in folder java, once for each test process, and returns
-// the class path. It returns an errNoJava if a tool is missing.
+// javaClasses compiles the programs in the directory "java", once per test process, and returns the
+// class path. It returns an errNoJava if a required tool is missing.
 var javaClasses = sync.OnceValues(func() (string, error) {
 	for _, tool := range []string{"java", "javac", "mvn"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -57,8 +57,8 @@ func removeCompiledJavaClasses() {
 	}
 }
 
-// fetchJavaClients fetches the jars of java/pom.xml with Maven, if that file has changed since the
-// last time, and returns them as a class path.
+// fetchJavaClients returns the class path of the jars that java/pom.xml lists. It downloads them
+// with Maven if pom.xml has changed since the last download.
 func fetchJavaClients() (string, error) {
 	dir := filepath.Join(apacheHome(), "clients")
 	stamp := filepath.Join(dir, ".pom")
@@ -107,8 +107,8 @@ func requireJava(t testing.TB) string {
 	return classes
 }
 
-// startJavaProcess runs a Java program and calls line with each line of its output in another
-// goroutine. At the end of the test the program is killed. If the test has failed, its
+// startJavaProcess starts a Java program. A separate goroutine passes each output line to the
+// callback. The program is killed at the end of the test. If the test has failed, the program's
 // standard error is printed.
 func startJavaProcess(t testing.TB, line func(string), class string, args ...string) *javaProcess {
 	t.Helper()

@@ -8,9 +8,9 @@ import (
 	"sync"
 )
 
-// appendTestLine appends line n of the text to dst, without a newline. Each line begins with its
-// number, so all are different. They have different lengths, and none is empty. The text is
-// UTF-8, because Apache's console tools decode it.
+// appendTestLine appends line number n of the generated test data to dst, without a newline. Each
+// line begins with its number, so it is unique and never empty. The lines vary in length. They are
+// valid UTF-8, because Apache's console tools decode them as text.
 func appendTestLine(dst []byte, n int) []byte {
 	const words = "the river Moldau springs in the Šumava, meets the Otava, passes under Prague's bridges\tand ends in the Elbe – "
 	dst = fmt.Appendf(dst, "%07d ", n)
@@ -32,8 +32,8 @@ type testLineGenerator struct {
 	n, next int
 	rest    []byte
 
-	// If the channel until is not nil, Read blocks at line number gate and continues when the
-	// channel is closed.
+	// gate is the line number at which Read blocks. Read continues when the channel "until" is closed.
+	// If that channel is nil, Read never blocks.
 	gate  int
 	until <-chan struct{}
 }

@@ -43,8 +43,8 @@ func removeBinary() {
 	}
 }
 
-// build builds the binary, once for each test process. The flag -binary names one to use
-// instead.
+// build compiles the broker binary once per test process. If the flag -binary is set, build returns
+// that binary instead.
 var build = sync.OnceValues(func() (string, error) {
 	if *binary != "" {
 		return filepath.Abs(*binary)
@@ -95,7 +95,7 @@ func (m *MoldauBroker) Addr() string { return m.addr }
 // Dir implements Broker.
 func (m *MoldauBroker) Dir() string { return m.dir }
 
-// LogOutput returns the log since the first start.
+// LogOutput returns all log messages that the broker has printed since its first start.
 func (m *MoldauBroker) LogOutput() string { return m.log.String() }
 
 // Start implements Broker. The first start uses a free port, later ones use the same port

@@ -52,9 +52,9 @@ func consoleProducer(t *testing.T, addr, topic string) func(context.Context, io.
 	}
 }
 
-// runClientCommand runs a program with lines as input and out as output. It also returns an error if
-// standard error reports a line that was not delivered, because the console producer exits
-// with 0 then.
+// runClientCommand runs a command-line Kafka client with the given standard input and output. It
+// returns an error if the client fails or reports an undelivered record on standard error. The exit
+// code is not enough, because the console producer exits with 0 after a failed delivery.
 func runClientCommand(cmd *exec.Cmd, lines io.Reader, out io.Writer) error {
 	var stderr bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = lines, out, &stderr

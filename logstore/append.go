@@ -21,32 +21,34 @@ type AppendResult struct {
 	// Duplicate says that the batch had been appended before. The other fields describe that
 	// first append. The caller must wait for replication as for a new batch.
 	Duplicate bool
-	// FlushDue says that at least Config.FlushMessages records are not synced. The caller must
-	// call Flush before it acknowledges the batch, without holding its own lock, so that
-	// several callers share one sync.
+	// FlushDue is true if at least Config.FlushMessages records are not synced. The caller must then
+	// call Flush before it acknowledges the batch. The caller must not hold its own lock during Flush,
+	// so that several callers can share one sync.
 	FlushDue bool
 }
 
-// Append appends one batch as the leader. It sets the offsets and the leader epoch in b and
-// writes it. The caller has checked the batch with batch.ValidateForAppend.
+// Append appends one batch as the leader. It sets the offsets and the leader epoch in b and writes
+// it. The caller has checked the batch with batch.ValidateForAppend.
 //
-// If the batch is rejected, the error comes from producer.Check or is a *BatchTooLargeError.
-// After a *StorageError the log is unchanged. After a *LogFailedError the log rejects all writes.
+// If the batch is rejected, the error comes from producer.State.CheckBatch or is a
+// *BatchTooLargeError. After a *StorageError the log is unchanged. After a *LogFailedError the log
+// rejects all writes.
 //
-// Append does not check whether the transaction coordinator knows of the batch's transaction;
-// see AppendWithVerificationGuard.
+// Append does not check whether the transaction coordinator knows of the batch's transaction; see
+// AppendWithVerificationGuard.
 func (l *Log) Append(now time.Time, b batch.Batch, epoch int32, o producer.AppendOrigin) (AppendResult, error) {
 	return l.appendAsLeader(now, b, epoch, o, producer.Trusted, 0)
 }
 
-// AppendWithVerificationGuard is like Append, for a batch that may begin a transaction. g is the
-// verification guard that TxnVerificationGuard returned for the batch.
+// AppendWithVerificationGuard appends, as the leader, a batch that may begin a transaction. g is
+// the verification guard (KIP-890) that TxnVerificationGuard returned for the batch. See Append for
+// the errors.
 func (l *Log) AppendWithVerificationGuard(now time.Time, b batch.Batch, epoch int32, o producer.AppendOrigin, g producer.VerificationGuard) (AppendResult, error) {
 	return l.appendAsLeader(now, b, epoch, o, g, 0)
 }
 
 // TxnVerificationGuard returns the verification guard (KIP-890) for a transactional batch; see
-// producer.State.Verify. Any goroutine may call it.
+// producer.State.StartTxnVerification. Any goroutine may call it.
 func (l *Log) TxnVerificationGuard(now time.Time, v producer.TxnVerificationRequest) (producer.VerificationGuard, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -54,8 +56,8 @@ func (l *Log) TxnVerificationGuard(now time.Time, v producer.TxnVerificationRequ
 }
 
 // AppendMarker appends the control batch that ends a transaction. txnVersion is the transaction
-// version of the WriteTxnMarkers request: from 2 on, the marker must have a higher producer
-// epoch than the data (KIP-890).
+// version of the WriteTxnMarkers request. With version 2 or later, the marker must have a higher
+// producer epoch than the transaction's records (KIP-890).
 func (l *Log) AppendMarker(now time.Time, b batch.Batch, epoch int32, txnVersion int16) (AppendResult, error) {
 	return l.appendAsLeader(now, b, epoch, producer.Coordinator, producer.Trusted, txnVersion)
 }
@@ -100,12 +102,12 @@ func (l *Log) checkProducer(b batch.Batch, m *producer.TxnMarker, o producer.App
 }
 
 // AppendAsFollower appends whole batches from the leader and keeps their offsets and epochs.
-// Offsets may have gaps. It checks checksums and order before it writes anything. If the
-// batches begin below the end of the log, the error is an *UnexpectedAppendOffsetError.
+// Offsets may have gaps. It checks checksums and order before it writes anything. If the batches
+// begin below the log end offset, the error is an *UnexpectedAppendOffsetError.
 //
-// The leader's log start offset may be in the middle of a batch. A follower that starts
-// fetching at that offset receives the whole batch. The follower's data then begins at the
-// batch's base offset, but its log start offset (Start) does not change.
+// The leader's log start offset may be in the middle of a batch. A follower that starts fetching at
+// that offset receives the whole batch. The follower's data then begins at the batch's base offset,
+// but its log start offset does not change.
 func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()

@@ -8,10 +8,11 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
 )
 
-// offsetCheckpointFile is a checkpoint file of the data directory, with one offset for each log. After
-// a failed write, the file may have the old or the new content. The store then assumes the
-// higher of each log's two offsets, because an offset that is too high is the dangerous case,
-// and it does not skip the next write.
+// offsetCheckpointFile is a checkpoint file of the data directory, with one offset for each log.
+//
+// After a failed write, the file may hold a log's old or new offset. The store assumes the higher
+// one, because an offset that is too high can cause data loss after a crash. The next write then
+// replaces the file even if no offset has changed.
 type offsetCheckpointFile struct {
 	name     string
 	most     map[partitionKey]int64 // The highest offsets that the file on disk may contain.
@@ -46,9 +47,9 @@ func sortedCheckpointEntries(values map[partitionKey]int64) []checkpoint.Partiti
 	return list
 }
 
-// collectCheckpointOffsets collects the checkpoint offset of each log by calling tell, and omits logs for which
-// tell returns false. For a log that Load could not open, it calls found to get the offset
-// from the old checkpoint.
+// collectCheckpointOffsets returns the offsets to write to a checkpoint file. The first callback
+// returns the offset of an open log, or false to omit the log. For a log that Load could not open,
+// the second callback selects the offset from the old checkpoints.
 func (s *Store) collectCheckpointOffsets(tell func(*Log) (int64, bool), found func(checkpointOffsets) int64) map[partitionKey]int64 {
 	all := make(map[partitionKey]int64)
 	s.mu.Lock()

@@ -24,7 +24,7 @@ var errCleaningStopped = errors.New("compaction was stopped")
 // in 31 bits.
 const maxCleanedBytes = math.MaxInt32
 
-// cleanBufferBytes is how many bytes are collected before they are written.
+// cleanBufferBytes is the size of the write buffer for compacted segments.
 const cleanBufferBytes = 1 << 20
 
 // planCompaction returns the plan for a round of compaction, and the closed segments.
@@ -286,13 +286,13 @@ func (w *compactedSegmentWriter) flush() error {
 	return err
 }
 
-// finish completes the .cleaned files and syncs them and their directory. This must happen
-// before they replace the source segments.
+// finish completes the .cleaned files and syncs them and their directory. This must happen before
+// they replace the source segments.
 //
-// Crash recovery recognizes leftover source segments by their base offsets, which lie below
-// the end of the new segments. filled is the base offset of the last non-empty source. If
-// compaction removed all batches from that offset on, finish adds an empty segment there to
-// mark the end. Otherwise recovery could keep an old segment and bring back a deleted value.
+// The parameter "filled" is the base offset of the last non-empty source segment. If compaction
+// removed all batches from that offset on, finish adds an empty segment there. The reason is that
+// crash recovery deletes only source segments that begin below the end of the new segments. A
+// source segment that survived could bring back a deleted value.
 func (w *compactedSegmentWriter) finish(filled int64) error {
 	if len(w.made) == 0 { // The source segments had no batches.
 		if err := w.startSegment(); err != nil {
@@ -329,14 +329,13 @@ func (w *compactedSegmentWriter) deleteFiles() error {
 	return errors.Join(errs...)
 }
 
-// swapInCompactedSegments replaces the source segments, which end at offset end, with the compacted segments in
-// fresh, whose files are already durable. Reads that are in progress on the source segments
-// continue. Appends wait during the swap.
+// swapInCompactedSegments replaces the source segments with the compacted segments, whose files
+// must already be durable. end is the offset after the last source segment. Reads that are in
+// progress on the source segments continue. Appends wait during the swap.
 //
 // After a crash, recoverInterruptedCompaction undoes the swap if a .cleaned file still exists, and
 // completes the swap otherwise. Therefore the renames to .swap must be durable before a source
-// segment is removed, and the removals must be durable before a compacted file gets its final
-// name.
+// segment is removed, and the removals must be durable before a compacted file gets its final name.
 func (l *Log) swapInCompactedSegments(c *compactionRound, sources, fresh []*segment.Segment, end int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -430,7 +429,8 @@ func (m LogPosition) moveToNextSegment(sources []*segment.Segment, end int64) Lo
 	return m
 }
 
-// abortedTxns is like Log.AbortedTxns, but searches this snapshot of the log's state.
+// abortedTxns returns the aborted transactions in this snapshot of the log that overlap the offset
+// range [from, upTo).
 func (s *logState) abortedTxns(from, upTo int64) (found []producer.AbortedTxn, err error) {
 	for i := s.segmentIndexOf(from); i < len(s.segments); i++ {
 		more, err := s.segments[i].ForEachAbortedTxn(from, upTo, func(a producer.AbortedTxn) { found = append(found, a) })

@@ -30,7 +30,8 @@ type CleanerConfig struct {
 	Backoff time.Duration
 }
 
-// minBackoff keeps a Backoff of 0 from using a whole CPU.
+// minBackoff is the lower limit of CleanerConfig.Backoff. It prevents an idle log cleaner from
+// running in a busy loop.
 const minBackoff = 100 * time.Millisecond
 
 func (c CleanerConfig) withDefaults() CleanerConfig {
@@ -149,8 +150,8 @@ func (l *Log) compact(r *plannedCompaction) error {
 	return err
 }
 
-// advanceCompactedOffset records that the log is compacted up to offset, unless it was truncated
-// meanwhile.
+// advanceCompactedOffset records that the log is compacted up to offset, unless the log was
+// truncated during the compaction round.
 func (l *Log) advanceCompactedOffset(offset, cuts int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

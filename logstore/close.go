@@ -18,8 +18,8 @@ import (
 // still faster, because a file system sync also waits for the writes of other programs.
 const manyLogs = 256
 
-// closeLogs completes the files of all logs and syncs them. A log that fails does not keep
-// the others from being synced.
+// closeLogs writes the indexes and producer snapshots of all logs, and syncs their files. If one
+// log fails, it still syncs the others.
 func (s *Store) closeLogs() error {
 	open := slices.DeleteFunc(s.allLogs(), func(l *Log) bool { return l.closed.Load() })
 	completed := s.forEachLogParallel("logs closing", open, (*Log).prepareClose)
@@ -31,7 +31,8 @@ func (s *Store) closeLogs() error {
 	return cmp.Or(completed, s.forEachLogParallel("logs syncing", open, (*Log).syncAndCloseFiles))
 }
 
-// forEachLogParallel calls do for all logs in parallel, also after an error. It returns the first error.
+// forEachLogParallel runs the callback for all logs in parallel. It continues after an error and
+// returns the first error.
 func (s *Store) forEachLogParallel(what string, logs []*Log, do func(*Log) error) error {
 	var done atomic.Int64
 	progress := s.newProgressLogger(what, &done, len(logs))
@@ -143,7 +144,7 @@ func (l *Log) renameTempEpochFile() error {
 	return l.runIfEpochFileStale(func(path string, _ checkpoint.LeaderEpochList) error { return vfs.ReplaceWithTempFile(l.fs, path) })
 }
 
-// runIfEpochFileStale calls do if the leader epoch file is out of date.
+// runIfEpochFileStale runs the callback if the leader epoch file is out of date.
 func (l *Log) runIfEpochFileStale(do func(path string, list checkpoint.LeaderEpochList) error) error {
 	l.sync.epochs.Lock()
 	defer l.sync.epochs.Unlock()

@@ -24,8 +24,8 @@ type Config struct {
 	// SegmentIndexBytes is the maximum size of each index of a segment. Default 10 MiB. Kafka's
 	// segment.index.bytes.
 	SegmentIndexBytes int64
-	// IndexIntervalBytes is the size of the batches between two index entries. Default 4096.
-	// Kafka's index.interval.bytes.
+	// IndexIntervalBytes is the number of log bytes between two index entries. Default 4096. Kafka's
+	// index.interval.bytes.
 	IndexIntervalBytes int64
 
 	// RetentionBytes is the size above which old segments are removed. Default and negative: no
@@ -38,14 +38,14 @@ type Config struct {
 	// log start are removed.
 	Delete, Compact bool
 
-	// MinCleanableRatio is the share of new records, from 0 to 1, above which a log is
+	// MinCleanableRatio is the fraction of uncompacted data, from 0 to 1, above which a log is
 	// compacted. Default 0.5; negative means 0. Kafka's min.cleanable.dirty.ratio.
 	MinCleanableRatio float64
 	// MinCompactionLag is the minimum age of a segment's newest record before it is compacted.
 	// Kafka's min.compaction.lag.ms.
 	MinCompactionLag time.Duration
-	// MaxCompactionLag is the age after which a record is compacted, whatever MinCleanableRatio
-	// says. The active segment is closed when it is that old. Default: never. Kafka's
+	// MaxCompactionLag is the age after which a record is compacted, regardless of MinCleanableRatio.
+	// The active segment is rolled when it reaches this age. Default: never. Kafka's
 	// max.compaction.lag.ms.
 	MaxCompactionLag time.Duration
 	// DeleteRetention is how long compaction keeps tombstones, and markers of transactions

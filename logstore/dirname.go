@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Suffixes of directories that are not a partition's live log. Between the partition's name and
-// the suffix is a random id, because a topic of the same name may be created before the
+// These suffixes mark partition directories that do not hold the partition's current log. A random
+// id before the suffix keeps the name unique, because a topic may be recreated before its old
 // directory is deleted.
 const (
 	deleteSuffix = "-delete"

@@ -33,8 +33,8 @@ func (l *Log) LastEpoch() int32 {
 	return latestEpoch(l.mu.epochs)
 }
 
-// EndOffsetForEpoch returns the end offset of a leader epoch, as Kafka's OffsetForLeaderEpoch does. If
-// the epoch has no records here, it returns the end of the newest epoch before it, and that
+// EndOffsetForEpoch returns a leader epoch and its end offset, as Kafka's OffsetForLeaderEpoch
+// does. If the log has no records of the requested epoch, the result describes the closest earlier
 // epoch. It returns (-1, -1) if the epoch is unknown.
 func (l *Log) EndOffsetForEpoch(epoch int32) (found int32, end int64) {
 	l.mu.Lock()
@@ -49,9 +49,9 @@ func (l *Log) EpochForOffset(offset int64) int32 {
 	return l.mu.epochs.EpochForOffset(offset)
 }
 
-// loadEpochs reads the leader epoch file. If the file is damaged or contradicts the batches,
-// loadEpochs rebuilds it: from the manifest if the batches have not changed since the manifest
-// was written, and otherwise from the batches.
+// loadEpochs reads the leader epoch file. If that file has changed since the clean shutdown but the
+// .log files have not, loadEpochs uses the epochs saved in the manifest. Otherwise, if the file is
+// damaged or contradicts the batches, it rebuilds the epochs from the batches.
 func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start int64, was *manifestEntry) error {
 	list, err := checkpoint.ReadEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs))
 	reason := errIfCheckpointCorrupt(err)
@@ -90,8 +90,9 @@ func sameLogFiles(a, b fileStatsByName) bool {
 	return maps.Equal(logs(a), logs(b))
 }
 
-// checkEpochsMatchSegment returns a reason if the leader epochs do not match the newest segment, else nil.
-// start is the log start offset.
+// checkEpochsMatchSegment compares the leader epoch list with the first batch of the newest
+// non-empty segment. The result "reason" describes the mismatch, or is nil if they agree. start is
+// the log start offset.
 func checkEpochsMatchSegment(e checkpoint.LeaderEpochList, segs []*segment.Segment, start int64) (reason, err error) {
 	for _, seg := range slices.Backward(segs) {
 		first, ok, err := firstBatchHeader(seg)

@@ -96,8 +96,8 @@ func (e *DirNotWritableError) Error() string {
 
 func (e *DirNotWritableError) Unwrap() error { return e.Err }
 
-// describeProcessUser returns the user and group id of this process for an error message. It returns nothing
-// on Windows.
+// describeProcessUser returns the user and group id of this process for an error message. It
+// returns "" on Windows.
 func describeProcessUser() string {
 	uid := os.Getuid()
 	if uid < 0 {
@@ -106,7 +106,7 @@ func describeProcessUser() string {
 	return fmt.Sprintf(" by uid %d, gid %d", uid, os.Getgid())
 }
 
-// NewerFormatError means that a newer release wrote a file.
+// NewerFormatError means that a file has a newer format version than this broker can read.
 type NewerFormatError struct {
 	Path       string
 	Have, Want int // Version of the file, and the newest version that this release can read.

@@ -45,8 +45,8 @@ type dirSyncTracker struct{ changed, synced atomic.Int64 }
 // recordChange records a change to the directory and returns the change's sequence number.
 func (u *dirSyncTracker) recordChange() int64 { return u.changed.Add(1) }
 
-// syncIfNeeded calls do to sync the directory, unless the change with the given sequence number is
-// already durable. Any goroutine may call it.
+// syncIfNeeded runs the callback that syncs the directory, unless the change with the given
+// sequence number is already durable. Any goroutine may call it.
 func (u *dirSyncTracker) syncIfNeeded(number int64, do func() error) error {
 	if u.synced.Load() >= number {
 		return nil
@@ -54,8 +54,8 @@ func (u *dirSyncTracker) syncIfNeeded(number int64, do func() error) error {
 	return u.syncAndMarkDurable(do)
 }
 
-// syncAndMarkDurable calls do to sync the directory, and then marks all changes made before the call as
-// durable.
+// syncAndMarkDurable runs the callback that syncs the directory. It then marks all changes made
+// before the sync as durable.
 func (u *dirSyncTracker) syncAndMarkDurable(do func() error) error {
 	upTo := u.changed.Load()
 	if err := do(); err != nil {
@@ -108,8 +108,8 @@ func (l *Log) hasUnsyncedSealedSegments() bool {
 	return len(l.sync.mu.sealed) > 0
 }
 
-// flushTo returns when everything below target is durable. If active is false, the indexes of
-// sealed segments are durable, too.
+// flushTo blocks until all records below the target offset are durable. If the parameter "active"
+// is false, it also waits until the indexes of all sealed segments are durable.
 func (l *Log) flushTo(target int64, active bool) error {
 	for l.sync.flushed.Load() < target || !active && l.hasUnsyncedSealedSegments() {
 		if err := l.Err(); err != nil {
@@ -241,8 +241,9 @@ func (l *Log) syncFile(name string) (err error) {
 	return f.Sync()
 }
 
-// advanceFlushedOffset advances the flushed offset to end, unless the log was truncated since the
-// state st was loaded. The parameter all is true if the active segment was synced too.
+// advanceFlushedOffset advances the flushed offset to the offset "end", unless the log was
+// truncated after the snapshot st was taken. The parameter "all" is true if the active segment was
+// synced too.
 func (l *Log) advanceFlushedOffset(st *logState, end, covered int64, all bool, synced []*sealedSegment) {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()

@@ -19,9 +19,9 @@ type checkpointOffsets struct {
 	start, flushed, hw, cleaned int64 // 0 if the checkpoint has no entry for the log.
 }
 
-// load opens a log whose directory exists. After an unclean shutdown it scans the segments
-// that may not have been durable. The parameter was is the log's manifest entry if files have
-// changed since the manifest was written, and nil otherwise.
+// load opens a log whose directory exists. After an unclean shutdown it scans the segments that may
+// not have been durable. The caller passes the log's manifest entry if files have changed since the
+// manifest was written, and nil otherwise.
 func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifestEntry) error {
 	found, err := l.listDirectory()
 	if err != nil {
@@ -110,8 +110,8 @@ func (l *Log) listDirectory() (logDirListing, error) {
 	return found, l.deleteOrphanedIndexes(orphans)
 }
 
-// addFiles adds the files of the directory. It returns the base offsets of index files that have
-// no .log file.
+// addFiles adds the given files to the listing. It returns the base offsets of index files that
+// have no .log file.
 func (f *logDirListing) addFiles(files fileStatsByName) (orphans []int64) {
 	f.files, f.segments = files, make(map[int64]segment.FileSizes)
 	for name, stamp := range files {
@@ -169,11 +169,11 @@ func (f *logDirListing) openSegments(l *Log, now time.Time) []*segment.Segment {
 }
 
 // reasonToScanSegment returns the reason why a segment must be scanned despite a clean shutdown, or
-// nil. The parameter was is the log's manifest entry, or nil.
+// nil. The given manifest entry may be nil.
 //
 // If only some files of a segment have changed, the segment is scanned. If all files have new
-// modification times but unchanged sizes, the directory was probably copied; then reasonToScanSegment
-// checks only the indexes and the last batch.
+// modification times but unchanged sizes, the directory was probably copied; then
+// reasonToScanSegment checks only the indexes and the last batch.
 func reasonToScanSegment(seg *segment.Segment, newest bool, files fileStatsByName, was *manifestEntry) error {
 	if was == nil {
 		if err := seg.SanityCheckIndexes(newest); err != nil || !newest {
@@ -217,9 +217,9 @@ func checkBatches(segs []*segment.Segment) error {
 	return nil
 }
 
-// repairIndexes rebuilds the indexes of each of the first n segments for which reasonToScanSegment
-// returns a reason. It does not change the batches. It removes invalid bytes only at the end
-// of the log, because new batches would otherwise be appended after those bytes.
+// repairIndexes rebuilds the indexes of each of the first n segments for which the callback
+// reasonToScan returns an error. It does not change the batches. It removes invalid bytes only at
+// the end of the log, because new batches would otherwise be appended after those bytes.
 func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reasonToScan func(i int) error) error {
 	for i, seg := range segs[:n] {
 		reason := reasonToScan(i)
@@ -249,7 +249,7 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reaso
 	return nil
 }
 
-// reportLostRecords logs which records a scan found damaged.
+// reportLostRecords logs an error for each damaged range that the recovery scan found in a segment.
 func (l *Log) reportLostRecords(seg *segment.Segment, found segment.RecoveryResult) {
 	for _, d := range found.Damage {
 		l.store.logDamagedRecords(d)
@@ -410,7 +410,8 @@ func (l *Log) updateEpochsFromBatch(b batch.Batch, start int64) {
 	}
 }
 
-// producerStateAt returns the producer state at offset end, from the segments below it.
+// producerStateAt rebuilds the producer state as of the offset "end". The caller passes the
+// segments that precede this offset.
 func (l *Log) producerStateAt(now time.Time, below []*segment.Segment, end int64) (*producer.State, error) {
 	st := &logState{segments: below, start: end}
 	if n := len(below); n > 0 {
@@ -485,7 +486,7 @@ func (l *Log) loadProducersAtStartup(now time.Time, st *logState, clean bool, sc
 	return l.takeProducerSnapshot(st.end.Offset)
 }
 
-// isTransientFile reports whether a file is being compacted or removed.
+// isTransientFile reports whether a file name ends in .deleted, .cleaned or .swap.
 func isTransientFile(name string) bool {
 	return strings.HasSuffix(name, segment.DeletedSuffix) || strings.HasSuffix(name, segment.CleanedSuffix) ||
 		strings.HasSuffix(name, segment.SwapSuffix)

@@ -81,11 +81,11 @@ type Log struct {
 	sync syncState
 }
 
-// logState is an immutable snapshot of a log for readers. publish replaces it with a new
+// logState is an immutable snapshot of a log for readers. Log.publishState replaces it with a new
 // snapshot.
 type logState struct {
-	// segments has at least one element. Later states share the array, so elements are never
-	// overwritten.
+	// segments has at least one element. Its elements must never be overwritten, because several
+	// snapshots share the underlying array.
 	segments []*segment.Segment
 	start    int64 // First offset that may be read.
 	end      LogPosition
@@ -111,8 +111,8 @@ func (s *logState) segmentIndexOf(offset int64) int {
 	return max(i-1, 0)
 }
 
-// readLimitInSegment returns the byte position in the i-th segment at which a read must stop, given the
-// exclusive upper bound mark.
+// readLimitInSegment returns the byte position in the i-th segment at which a read must stop. The
+// parameter "mark" is the exclusive upper bound of the read.
 func (s *logState) readLimitInSegment(i int, mark LogPosition) int64 {
 	switch seg := s.segments[i]; {
 	case i == len(s.segments)-1 && seg.BaseOffset() < mark.Segment:
@@ -126,8 +126,9 @@ func (s *logState) readLimitInSegment(i int, mark LogPosition) int64 {
 	}
 }
 
-// publishState copies the state, applies change to the copy, updates the last stable offset and
-// makes the copy visible. change may run more than once and must not take a lock.
+// publishState copies the log's state and lets the callback modify the copy. It then updates the
+// last stable offset and makes the copy visible to readers. The callback may run more than once and
+// must not take a lock.
 func (l *Log) publishState(change func(*logState)) {
 	for {
 		next := new(logState)
@@ -157,8 +158,9 @@ func (l *Log) publishState(change func(*logState)) {
 	}
 }
 
-// updateLastStableOffsetLocked sets the last stable offset of s. If it does not know the position of that
-// offset, it returns false and the offset.
+// updateLastStableOffsetLocked sets the last stable offset of s. If the file position of that
+// offset is not cached, it returns the offset and false. The caller must then look up the position
+// on disk.
 func (l *Log) updateLastStableOffsetLocked(s *logState) (missing int64, ok bool) {
 	s.stable = s.hw
 	first, unstable := l.mu.producers.FirstUnstableOffset()
@@ -215,8 +217,9 @@ func (l *Log) LastStablePosition() LogPosition { return l.state.Load().stable }
 // StartOffset returns the log start offset. It may be in the middle of a batch.
 func (l *Log) StartOffset() int64 { return l.state.Load().start }
 
-// SetHighWatermark moves the high watermark to offset, or to the nearest offset in the log, and
-// updates the last stable offset. It reports whether the high watermark changed.
+// SetHighWatermark sets the high watermark and updates the last stable offset. It clamps the given
+// offset between the log start offset and the log end offset. It reports whether the high watermark
+// changed.
 func (l *Log) SetHighWatermark(offset int64) (changed bool) {
 	for {
 		st := l.state.Load()
@@ -319,7 +322,7 @@ func (l *Log) wrapIOError(op string, err error) error {
 }
 
 // checkWritableLocked returns an error if the log is closed or refuses writes. The caller holds
-// writer.
+// l.writer.
 func (l *Log) checkWritableLocked() error {
 	if l.closed.Load() {
 		return &ClosedError{l.Dir()}
@@ -327,7 +330,7 @@ func (l *Log) checkWritableLocked() error {
 	return l.Err()
 }
 
-// name returns the name of the partition as in directories and checkpoints.
+// name returns the name of the partition in the form "topic-0".
 func (l *Log) name() string { return partitionDirName(l.topic, l.partition) }
 
 func (l *Log) filePath(name string) string { return filepath.Join(l.Dir(), name) }

@@ -4,7 +4,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// TimestampAndOffset is a record that was found by its timestamp.
+// TimestampAndOffset is the result of an offset lookup by timestamp.
 type TimestampAndOffset = segment.TimestampMatch
 
 // OffsetByTime returns the first record with a timestamp at or after tsMs; false if there is

@@ -30,11 +30,11 @@ func (s *Store) deleteLater(due time.Time, paths ...string) {
 	}
 }
 
-// RunMaintenance syncs closed segments and logs with a FlushInterval, writes checkpoints, applies
-// retention, deletes removed files, closes idle files and forgets old producers, each if it is
-// due. Call it about once a second.
+// RunMaintenance runs the periodic tasks that are due. It syncs closed segments and logs whose
+// FlushInterval has elapsed. It also writes checkpoints, applies retention, deletes the files of
+// removed segments, closes idle files and expires idle producers. Call it about once a second.
 //
-// An error means that the directory could not be written. The next call tries again.
+// An error means that the data directory could not be written. The next call tries again.
 func (s *Store) RunMaintenance(now time.Time) error {
 	logs := s.allLogs()
 	var errs []error
@@ -91,8 +91,8 @@ func (s *Store) applyRetention(now time.Time) error {
 		return errors.Join(append(errs, err)...)
 	}
 	for _, l := range logs {
-		// Add the elapsed time to now, because checking all logs may have taken long, and the
-		// file deletion delay must start at the current time.
+		// The file deletion delay must start at the current time. Add the elapsed time, because checking
+		// all logs may have taken long.
 		errs = append(errs, ignoreClosedError(l.removeDroppedSegmentFiles(now.Add(s.now().Sub(began)))))
 	}
 	return errors.Join(errs...)
@@ -109,8 +109,8 @@ func (s *Store) allLogs() []*Log {
 	return logs
 }
 
-// requestMaintenance marks the log for the next call of Store.RunMaintenance. Maintain skips unmarked
-// logs, so idle logs cost almost nothing.
+// requestMaintenance marks the log for the next call of Store.RunMaintenance. RunMaintenance skips
+// unmarked logs, so idle logs cost almost nothing.
 func (l *Log) requestMaintenance() {
 	if !l.due.Load() {
 		l.due.Store(true)
@@ -168,8 +168,8 @@ func (s *Store) deleteDueFiles(now time.Time) error {
 	return nil
 }
 
-// closeThreads is the minimum number of logs that Close closes in parallel. Closing mostly
-// waits for syncs, which file systems combine.
+// closeThreads is the minimum number of logs that Close closes in parallel. Closing a log mostly
+// waits for syncs, and file systems can combine concurrent syncs.
 const closeThreads = 8
 
 // Close flushes and closes all logs and writes the checkpoints. At the very end it writes the

@@ -25,7 +25,8 @@ import (
 // have the recorded sizes and modification times.
 const manifestName = ".moldau_manifest"
 
-// manifestVersion is the version of the format. Files of another version are ignored.
+// manifestVersion is the version of the manifest's file format. A manifest with another version is
+// ignored.
 const manifestVersion = 2
 
 // manifestEntry is the manifest's entry for one log.
@@ -40,8 +41,8 @@ type manifestEntry struct {
 	holes     map[int64][]segment.DamagedRange // Damaged ranges of segments, by base offset.
 }
 
-// fileSizeAndModTime is the size and the modification time of a file. If both are the same, the file has
-// not changed.
+// fileSizeAndModTime is the size and the modification time of a file. The store assumes that a file
+// is unchanged if neither value has changed.
 type fileSizeAndModTime struct{ sizeBytes, modTimeNs int64 }
 
 // fileStatsByName holds the size and modification time of each file in a partition's directory, by
@@ -145,8 +146,8 @@ func (s *Store) readManifest(bytes []byte) map[partitionKey]manifestEntry {
 	return all
 }
 
-// loadFromManifest loads a log from its entry in the manifest. It reads no file, except the newest
-// snapshot if there are producers.
+// loadFromManifest loads a log from its entry in the manifest. The only file that it reads is the
+// newest producer snapshot, and only if the log has producer state.
 func (l *Log) loadFromManifest(now time.Time, r manifestEntry) error {
 	var found logDirListing
 	found.addFiles(r.files)
@@ -184,8 +185,9 @@ func (l *Log) loadFromManifest(now time.Time, r manifestEntry) error {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// encodeManifest writes the version and the checksum (CRC-32C), 4 bytes each, then varints: the
-// number of logs and each log.
+// encodeManifest returns the content of the manifest file. The header holds the version and a
+// CRC-32C checksum, 4 bytes each. The number of logs and one entry per log follow, encoded with
+// varints.
 func encodeManifest(all map[partitionKey]manifestEntry) []byte {
 	b := make([]byte, 8)
 	binary.BigEndian.PutUint32(b, manifestVersion)

@@ -28,8 +28,8 @@ func (l *Log) Read(from int64, maxBytes int, upTo LogPosition, minOne bool) (spa
 // concurrently.
 const maxReadTries = 5
 
-// retryIfSegmentRemoved calls do with the current state. If a file does not exist because its segment was
-// removed meanwhile, it calls do again with the new state.
+// retryIfSegmentRemoved runs the callback with the current snapshot of the log. If the callback
+// fails because a segment file was removed concurrently, it runs again with the new snapshot.
 func (l *Log) retryIfSegmentRemoved(do func(*logState) error) error {
 	for try := 1; ; try++ {
 		st := l.state.Load()
@@ -158,8 +158,9 @@ func (l *Log) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 	}
 }
 
-// batches is like Log.Batches, but reads this snapshot of the log's state. If past is true, it
-// skips damaged batches. It returns nil if yield returned false.
+// batches calls yield for each batch in this snapshot of the log that contains offsets in [from,
+// to). If the parameter "past" is true, it skips damaged batches. It returns nil if yield returned
+// false.
 func (s *logState) batches(from, to int64, past bool, yield func(batch.Batch, error) bool) error {
 	for i := s.segmentIndexOf(from); i < len(s.segments); i++ {
 		seg := s.segments[i]

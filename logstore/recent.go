@@ -31,7 +31,7 @@ func (r *batchPositionCache) push(p batchPosition) {
 	r.batches = append(r.batches, p)
 }
 
-// removeAbove removes the batches that end above offset.
+// removeAbove evicts the cached positions of batches that end above offset.
 func (r *batchPositionCache) removeAbove(offset int64) {
 	i := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].next > offset })
 	r.batches = r.batches[:i]
@@ -44,7 +44,7 @@ func (r *batchPositionCache) removeBelow(offset int64) {
 	r.batches = append([]batchPosition(nil), r.batches[i:]...)
 }
 
-// clear removes all batches and frees the memory.
+// clear empties the cache and frees its memory.
 func (r *batchPositionCache) clear() { r.batches = nil }
 
 // find returns the cached position of the batch that contains offset, or of the next batch. It

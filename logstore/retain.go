@@ -143,9 +143,9 @@ func countLeadingSegments(segs []segmentRetentionInfo, goes func(segmentRetentio
 	return len(segs)
 }
 
-// removeOldestSegments removes the n oldest segments. If that includes the active segment, it begins a
-// new one first. It moves the log start before it removes anything, so that no new reader reads
-// a removed segment.
+// removeOldestSegments removes the n oldest segments. If they include the active segment, it first
+// rolls a new segment. It advances the log start offset before it removes anything, so that no new
+// read reaches a removed segment.
 func (l *Log) removeOldestSegments(now time.Time, n int) error {
 	st := l.state.Load()
 	start := st.end.Offset

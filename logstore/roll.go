@@ -64,9 +64,10 @@ func (l *Log) roll(now time.Time, base int64) error {
 	return nil
 }
 
-// syncBeforeRoll syncs data whose loss in a power failure could not be detected by recovery: a
-// lost first segment looks like the result of retention, and a gap in a compacted log looks
-// like the result of compaction. A follower would never fetch the lost records again.
+// syncBeforeRoll syncs data before a segment roll if crash recovery could not detect the loss of
+// that data. There are two such cases. A lost first segment looks like the result of retention. A
+// gap in a compacted log looks like the result of compaction. In both cases, a follower would never
+// fetch the lost records again.
 func (l *Log) syncBeforeRoll(st *logState) error {
 	if l.config.Load().Compact {
 		if err := st.activeSegment().Sync(false); err != nil {

@@ -56,7 +56,7 @@ func (l *Log) writeSnapshot(offset int64, bytes []byte) (err error) {
 	return err
 }
 
-// removeSnapshots deletes the snapshots for which doomed returns true.
+// removeSnapshots deletes each producer snapshot for whose offset the callback returns true.
 func (l *Log) removeSnapshots(doomed func(offset int64) bool) error {
 	var errs []error
 	l.writer.snapshots = slices.DeleteFunc(l.writer.snapshots, func(offset int64) bool {
@@ -108,7 +108,8 @@ func (l *Log) loadProducers(st *logState, end int64, now time.Time) error {
 	return nil
 }
 
-// rebuildProducerState builds and returns the producer state as of offset end; see loadProducers.
+// rebuildProducerState returns the producer state as of the offset "end". It loads the newest valid
+// producer snapshot at or below that offset, and replays the batches after the snapshot.
 func (l *Log) rebuildProducerState(now time.Time, st *logState, end int64) (*producer.State, error) {
 	p := producer.New(l.config.Load().ProducerIDExpiry)
 	p.Reset(min(st.firstOffset(), end)) // Include records below the log start: they cannot be read, but they are part of the producers' state.

@@ -44,8 +44,8 @@ func (s Span) OmittedPartialBatchBytes() int {
 	return int(s.r.held)
 }
 
-// StartPosition returns the first offset that was asked for and the position of the first batch, or the
-// zero LogPosition if the span is empty.
+// StartPosition returns the offset at which the read started, with the file position of the span's
+// first batch. It returns the zero LogPosition if the span is empty.
 func (s Span) StartPosition() LogPosition {
 	if s.r == nil {
 		return LogPosition{}

@@ -28,20 +28,25 @@ type Options struct {
 	Metrics *Metrics     // Default: none.
 	Rand    *rand.Rand   // For segment.jitter.ms. Default: a random seed.
 
-	// LoadThreads is how many logs are opened in parallel. At least closeThreads are closed in
-	// parallel. Default 2. Kafka's num.recovery.threads.per.data.dir.
+	// LoadThreads is the number of logs that are opened in parallel. Shutdown closes max(LoadThreads,
+	// closeThreads) logs in parallel. Default 2. Kafka's num.recovery.threads.per.data.dir.
 	LoadThreads int
-	// MaxFiles limits the open files that are not in use. Files in use are not limited. Default
-	// 8192; set it to half of the process's limit.
+	// MaxFiles is the maximum number of idle files that stay open. Files in use are not limited.
+	// Default 8192; set it to half of the process's file descriptor limit.
 	MaxFiles int
-	// MaxMaps limits the memory mappings. Above it, files are read instead. Default 16384, a
-	// quarter of what Linux allows a process.
+	// MaxMaps is the maximum number of memory mappings. When the limit is reached, files are read with
+	// system calls instead. Default 16384, a quarter of Linux's default limit per process.
 	MaxMaps int
 
-	// HighWatermarkInterval, PointsInterval and RetentionInterval are how often RunMaintenance writes
-	// high watermarks, writes recovery points and log start offsets, and applies retention.
-	// Defaults 5 s, 60 s, 5 min. Kafka's replica.high.watermark.checkpoint.interval.ms,
-	// log.flush.(start.)offset.checkpoint.interval.ms, log.retention.check.interval.ms.
+	// HighWatermarkInterval is how often the high watermarks are checkpointed. Default 5 s. Kafka's
+	// replica.high.watermark.checkpoint.interval.ms.
+	//
+	// PointsInterval is how often the recovery points and log start offsets are checkpointed. Default
+	// 60 s. Kafka's log.flush.offset.checkpoint.interval.ms and
+	// log.flush.start.offset.checkpoint.interval.ms.
+	//
+	// RetentionInterval is how often retention is applied. Default 5 min. Kafka's
+	// log.retention.check.interval.ms.
 	HighWatermarkInterval, PointsInterval, RetentionInterval time.Duration
 	// FirstRetention is the delay between the first call of RunMaintenance and the first retention
 	// check, at most RetentionInterval. Default 0. Kafka's log.initial.task.delay.ms, which
@@ -80,12 +85,12 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Store is one data directory: its logs, its checkpoints, and the lock that keeps other
-// processes out.
+// Store is one data directory: its logs, its checkpoints, and the lock that keeps other processes
+// out.
 //
-// Call Open, then Format if MetaProperties reports a new directory, then OpenMetadataLog if the node is a
-// controller, then Load. After that any goroutine may call the other methods, but RunMaintenance and
-// Close only one at a time.
+// Call Open first. If MetaProperties reports an unformatted directory, call Format. On a
+// controller, call OpenMetadataLog next. Finally call Load. After that, any goroutine may call the
+// other methods, but calls of RunMaintenance and Close must not overlap.
 type Store struct {
 	opt     Options
 	fs      vfs.FS
@@ -315,7 +320,7 @@ func (s *Store) Dir() string { return s.dir }
 // MetaProperties returns the content of meta.properties, and false if the directory is not formatted.
 func (s *Store) MetaProperties() (MetaProperties, bool) { return s.meta, s.formatted }
 
-// Format writes meta.properties. It replaces an existing file without asking.
+// Format writes meta.properties. It overwrites an existing file.
 func (s *Store) Format(m MetaProperties) error {
 	err := checkpoint.WriteMetaProperties(s.fs, s.path(checkpoint.MetaProperties), checkpoint.MetaPropertiesContent{
 		Version: 1, ClusterID: m.ClusterID, NodeID: m.NodeID, Directory: m.DirectoryID,
@@ -353,9 +358,9 @@ func (s *Store) Logs() []*Log {
 	return list
 }
 
-// CreateLog adds an empty log. The first append creates its directory, so an unused partition
-// needs no disk. If the log exists, the error is an *LogExistsError. If Load could not open it,
-// CreateLog returns the error of Load.
+// CreateLog adds an empty log. The first append creates its directory, so an unused partition needs
+// no disk space. If the log exists, the error is a *LogExistsError. If Load failed to open this
+// partition's log, CreateLog returns the error of that failure.
 func (s *Store) CreateLog(topic string, partition int32, id [16]byte, cfg Config) (*Log, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("create %s: %w", partitionDirName(topic, partition), err)

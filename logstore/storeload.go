@@ -33,7 +33,7 @@ const (
 	KeepDelete
 )
 
-// progressInterval is how often loading and closing log their progress.
+// progressInterval is the time between progress messages while the store loads or closes its logs.
 const progressInterval = 10 * time.Second
 
 // Load opens the logs in the data directory, several in parallel. It calls cfg for each
@@ -108,7 +108,7 @@ type failedLog struct {
 }
 
 // loadPartition opens the log of one partition. If its files are damaged beyond repair, only that
-// partition is offline: CreateLog returns the error.
+// partition stays offline. A later CreateLog call for the partition returns the load error.
 func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte) (Config, DirLoadAction)) error {
 	path := s.path(partitionDirName(key.topic, key.partition))
 	files, unsettled, err := listFiles(s.fs, path)
@@ -172,9 +172,10 @@ func isBadFileContentError(err error) bool {
 	return corrupt || batch || old
 }
 
-// readTopicID reads the topic id from a partition's directory. recorded is the id from the
-// manifest if the batches have not changed since, else zero. If the file is damaged or has
-// another id, readTopicID returns recorded and writes the file again.
+// readTopicID reads the topic id from the partition.metadata file in dir. The caller passes the id
+// from the manifest if the batches are unchanged since the shutdown, and zero otherwise. If the
+// file is missing, is damaged or contradicts the manifest, readTopicID returns the caller's id. It
+// also writes that id to the file, unless the id is zero.
 func (s *Store) readTopicID(dir string, recorded [16]byte) ([16]byte, error) {
 	path := filepath.Join(dir, checkpoint.PartitionMetadata)
 	id, err := checkpoint.ReadTopicID(s.fs, path)
@@ -239,7 +240,8 @@ func (s *Store) OpenMetadataLog(cfg Config) (*Log, error) {
 	return l, nil
 }
 
-// forEachParallel calls do for every item, n in parallel, until one call fails.
+// forEachParallel runs the callback for every item, with at most n calls in parallel. It stops when
+// a call fails.
 func forEachParallel[T any](ctx context.Context, n int, items []T, do func(T) error) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -262,8 +264,8 @@ func forEachParallel[T any](ctx context.Context, n int, items []T, do func(T) er
 	return context.Cause(ctx)
 }
 
-// newProgressLogger returns a function to call after each of total steps. It logs the progress now and
-// then.
+// newProgressLogger returns a function that the caller calls after each completed step. That
+// function periodically logs how many steps are done.
 func (s *Store) newProgressLogger(what string, done *atomic.Int64, total int) func() {
 	var mu sync.Mutex
 	told := s.now()

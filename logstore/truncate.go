@@ -8,8 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// Truncate removes every batch that contains an offset at or above to. The log then ends at to,
-// even if the last remaining batch ends lower. Followers truncate to match a new leader.
+// Truncate removes every batch that contains the given offset or a higher one. The given offset
+// becomes the log end offset, even if the last remaining batch ends earlier. Followers truncate to
+// match a new leader.
 func (l *Log) Truncate(to int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -173,7 +174,8 @@ func (l *Log) AdvanceStartOffset(offset int64) error {
 	return l.Err()
 }
 
-// advanceStartOffset is AdvanceStartOffset without its checks.
+// advanceStartOffset raises the log start offset and updates the leader epochs and the producer
+// state. It does not validate the offset.
 func (l *Log) advanceStartOffset(offset int64) {
 	l.mu.Lock()
 	if l.mu.epochs.TruncateFromStart(offset) {
@@ -199,9 +201,9 @@ func (l *Log) removeTrailingSegments(doomed []*segment.Segment) error {
 	return nil
 }
 
-// scheduleSegmentDeletion renames the files of removed segments, and deletes their producer snapshots. The
-// renamed files are deleted Config.FileDeleteDelay after now, because readers may still use
-// them.
+// scheduleSegmentDeletion renames the files of removed segments, and deletes their producer
+// snapshots. The renamed files are deleted only after Config.FileDeleteDelay, because readers may
+// still use them.
 func (l *Log) scheduleSegmentDeletion(now time.Time, doomed []*segment.Segment) error {
 	if len(doomed) == 0 || !l.onDisk.Load() {
 		return nil

@@ -103,8 +103,8 @@ func AppendResponseHeader(dst []byte, key, version int16, correlation int32) []b
 	return dst
 }
 
-// ReadResponseHeader parses the header of a response frame and returns the body after it.
-// key and version are those of the request. The body shares the frame's memory.
+// ReadResponseHeader parses the header of a response frame and returns the body after it. The
+// caller passes the API key and version of the request. The body shares the frame's memory.
 func ReadResponseHeader(frame []byte, key, version int16) (correlation int32, body []byte, err error) {
 	if len(frame) < 4 {
 		return 0, nil, fmt.Errorf("malformed response header: %d bytes are too few", len(frame))

@@ -14,10 +14,9 @@ const (
 	DefaultUnauthenticatedBytes = 512 << 10
 )
 
-// DecodeFactor bounds the memory of a decoded request, as a multiple of its size on the wire.
-// kmsg allocates all elements of an array after checking only the array length against the
-// remaining bytes. In the worst case, a topic in Produce v12, an element takes 88 times its
-// wire size.
+// DecodeFactor is the maximum ratio of a decoded request's memory to its size on the wire. The kmsg
+// decoder allocates a whole array in advance, and checks only that the element count does not
+// exceed the remaining bytes. The worst case is the topic array of Produce v12, with a ratio of 88.
 const DecodeFactor = 90
 
 // FrameSizeLimits bounds the size of request frames in bytes, without the 4 bytes of the size

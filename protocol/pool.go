@@ -23,9 +23,9 @@ const (
 	LargeBuffer = SmallBuffer << ((classes - 1) * classStep)
 )
 
-// BufferPool reuses buffers of a few fixed sizes. New memory costs half a millisecond per MiB
-// in page faults, a pooled buffer 30 ns. Garbage collections free unused buffers. The
-// zero BufferPool is ready to use, from any goroutine.
+// BufferPool reuses buffers of a few fixed sizes. Reusing a buffer takes 30 ns, while new memory
+// costs 0.5 ms per MiB in page faults. Garbage collections free unused buffers. The zero BufferPool
+// is ready to use, from any goroutine.
 type BufferPool struct {
 	classes [classes]sync.Pool
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 )
 
-// AppendPrincipal appends a principal, such as User:alice, as brokers forward it to the
-// controller in an Envelope request (KIP-590). Kafka's DefaultPrincipalData, version 0.
+// AppendPrincipal appends a principal, such as User:alice, as brokers forward it to the controller
+// in an Envelope request (KIP-590). The format is Kafka's DefaultPrincipalData, version 0.
 func AppendPrincipal(dst []byte, principal string) []byte {
 	kind, name, _ := strings.Cut(principal, ":")
 	dst = binary.BigEndian.AppendUint16(dst, 0) // The version.
@@ -20,7 +20,7 @@ func AppendPrincipal(dst []byte, principal string) []byte {
 	return append(dst, 0) // No tagged fields.
 }
 
-// ReadPrincipal reads what AppendPrincipal writes.
+// ReadPrincipal decodes the principal of an Envelope request, such as User:alice.
 func ReadPrincipal(data []byte) (string, error) {
 	b := kbin.Reader{Src: data}
 	if version := b.Int16(); version != 0 {

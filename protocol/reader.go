@@ -14,21 +14,21 @@ const sizeBytes = 4
 // received. It is large enough to receive a typical Produce request in one read.
 const freeBytes = 64 << 10
 
-// aheadBytes is the read-ahead limit for large requests. It is large enough for the fields
-// between two batches, and small enough that moving these bytes to the start of the buffer is
-// cheap.
+// aheadBytes is how many bytes a FrameReader may read beyond the end of a large Peek. It is large
+// enough for the fields between two batches of a Produce request. It is kept small because the
+// extra bytes must later be moved to the start of the buffer.
 const aheadBytes = 64
 
 // ErrFrameEnd reports that the frame has fewer bytes than requested.
 var ErrFrameEnd = errors.New("the request has fewer bytes than its fields need")
 
-// FrameReader reads request frames from a connection: Begin starts the next frame, Peek waits
+// FrameReader reads request frames from a connection: NextFrame starts the next frame, Peek waits
 // for some or all of its bytes, and Skip consumes them.
 //
 // While the client sends nothing, the FrameReader holds no pooled buffer. The first bytes of a
-// frame arrive in a small array of at most 4 KiB. The first 64 KiB of buffer are
-// available to every connection. Beyond that, the buffer only grows when it is full, by a
-// factor of four, so that a client cannot make it large by announcing a large frame.
+// frame arrive in a small array of at most 4 KiB. The first 64 KiB of buffer are available to every
+// connection. Beyond that, the buffer grows only when it is full, to four times its size. So a
+// client cannot force a large allocation just by announcing a large frame.
 //
 // Only one goroutine at a time may use a FrameReader.
 type FrameReader struct {
@@ -98,10 +98,10 @@ func (f *FrameReader) NextFrame(l FrameSizeLimits, authenticated bool) (key int1
 	return key, nil
 }
 
-// growInitialBuffer grows the buffer for a frame's first read to hold n bytes, so that later frames of
-// this size need only one read. A client that sends one record per request sends many frames
-// of similar size, and a second read would cost a tenth of each request's processing time.
-// Frames above SmallBuffer need several reads anyway.
+// growInitialBuffer enlarges the buffer for a frame's first read to at least n bytes. Later frames
+// of this size then need one read instead of two, which saves about 10% of the time for a
+// single-record request. It does nothing if n exceeds SmallBuffer, because such frames need several
+// reads anyway.
 func (f *FrameReader) growInitialBuffer(n int) {
 	if len(f.first) < n && n <= SmallBuffer {
 		f.first = make([]byte, 1<<bits.Len(uint(n-1)))
@@ -152,8 +152,8 @@ func (f *FrameReader) SkipFrame() error {
 }
 
 // ReleaseBuffer returns the buffer to the pool if all its bytes are consumed. Slices returned by
-// Peek then become invalid. Begin also calls ReleaseBuffer, but a caller may call it earlier to free
-// the buffer before doing other work.
+// Peek then become invalid. NextFrame also calls ReleaseBuffer, but a caller may call it earlier to
+// free the buffer before doing other work.
 func (f *FrameReader) ReleaseBuffer() {
 	if f.buf != nil && f.r == f.w {
 		f.Close()
@@ -236,8 +236,8 @@ func (f *FrameReader) fill(n int) error {
 	return f.handleReadError(got, err)
 }
 
-// handleReadError handles a Read that returned both data and an error. It saves io.EOF for the next
-// call, and returns other errors immediately.
+// handleReadError returns the error to report for a Read from the connection. If the Read returned
+// both data and io.EOF, it returns nil and saves io.EOF for the next read.
 func (f *FrameReader) handleReadError(got int, err error) error {
 	if got == 0 {
 		if err == nil {

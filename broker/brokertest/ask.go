@@ -16,9 +16,9 @@ import (
 // errDown is the error of Do while the broker is down.
 var errDown = errors.New("the broker is down: call Restart first")
 
-// Do sends any request to a running node without a client or connection and returns the
-// response. It sets the newest supported version. Hooks do not see the request, and it works while
-// clients are cut off. Use it for requests that Cluster has no method for.
+// Do sends any request directly to a running node, without a client or connection, and returns the
+// response. It uses the newest supported version of the request. Hooks do not see the request. Do
+// also works while Cut disconnects the clients. Use Do for requests that Cluster has no method for.
 func (c *Cluster) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	ids := c.servingNodes()
 	if len(ids) == 0 {

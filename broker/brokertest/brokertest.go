@@ -67,8 +67,8 @@ func Start(t testing.TB, opts ...Option) *Cluster {
 // midnight of 2000-01-01.
 func inSynctestBubble() bool { return time.Now().Year() < 2020 }
 
-// Addrs returns the addresses of all nodes in their order, each as HOST:PORT. They do not change
-// after a restart.
+// Addrs returns the HOST:PORT addresses of all nodes, sorted by node id. A restart does not change
+// them.
 func (c *Cluster) Addrs() []string {
 	addrs := make([]string, len(c.nodes))
 	for i, n := range c.nodes {

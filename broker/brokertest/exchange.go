@@ -96,7 +96,7 @@ func (x *interceptedCall) runNextHookOrBroker(ctx context.Context, from int) (ap
 	return x.next.Serve(ctx, x.call)
 }
 
-// callHookHandler calls a Handler.
+// callHookHandler passes the request to the Handler of a hook and returns the encoded response.
 func (x *interceptedCall) callHookHandler(ctx context.Context, h Handler, rest int) (api.EncodedResponse, error) {
 	hctx, cancel := cancelOnShutdown(ctx, x.call.Conn.Draining)
 	defer cancel()
@@ -120,7 +120,8 @@ func (x *interceptedCall) callHookHandler(ctx context.Context, h Handler, rest i
 	return x.runNextHookOrBroker(ctx, rest)
 }
 
-// applyRequestChanges passes the changes that a Handler made to the request on to the broker.
+// applyRequestChanges encodes the request again, so that the broker sees the changes that a hook
+// made.
 func (x *interceptedCall) applyRequestChanges() {
 	if x.req.Body.GetVersion() != x.call.Version {
 		panic(fmt.Sprintf("a hook changed the version of a %s request from %d to %d: a client cannot read the answer",
@@ -133,7 +134,8 @@ func (x *interceptedCall) applyRequestChanges() {
 	}
 }
 
-// forwardAndDecodeResponse implements Request.Serve.
+// forwardAndDecodeResponse passes the request to the next hook or the broker and decodes the
+// response. It implements Request.Serve.
 func (x *interceptedCall) forwardAndDecodeResponse(ctx context.Context, r *Request) (kmsg.Response, error) {
 	switch {
 	case !r.handled:
@@ -202,8 +204,8 @@ func decodeRequest(call *api.Call) (req kmsg.Request, err error) {
 	return req, req.ReadFrom(bytes.Clone(call.Body))
 }
 
-// decodeResponse decodes a and then releases it. It returns the response and its encoded bytes.
-// The response is nil if the request gets no response.
+// decodeResponse decodes an encoded response and then releases it. It returns the decoded response
+// and the encoded bytes. The response is nil if the request gets no response.
 func decodeResponse(call *api.Call, a api.EncodedResponse) (kmsg.Response, []byte, error) {
 	if a.Release != nil {
 		defer a.Release()

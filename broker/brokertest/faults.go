@@ -5,10 +5,11 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// Crash simulates a power cut of these nodes, or of all without arguments. A node stops at once
-// and loses everything that was not fsynced. As in Kafka this may include acknowledged records,
-// unless another replica has them or log.flush.interval.messages=1 makes the broker fsync before
-// it acknowledges. Restart starts the node again. Crash requires the data in memory.
+// Crash simulates a power failure of the given nodes, or of all nodes if none are given. A node
+// stops at once and loses everything that was not fsynced. As in Kafka this may include
+// acknowledged records, unless another replica has them or log.flush.interval.messages=1 makes the
+// broker fsync before it acknowledges. Restart starts the node again. Crash works only with
+// in-memory storage, which is the default.
 func (c *Cluster) Crash(nodes ...int) {
 	c.t.Helper()
 	if c.opts.disk || c.opts.dir != "" {
@@ -17,9 +18,9 @@ func (c *Cluster) Crash(nodes ...int) {
 	c.crash(c.selectNodes(nodes), vfs.CrashLoseAll)
 }
 
-// Kill simulates kill -9 of these nodes, or of all without arguments. A node stops at once, but
-// everything that it wrote remains, because the operating system keeps running. Restart starts
-// the node again.
+// Kill simulates kill -9 of the given nodes, or of all nodes if none are given. A node stops at
+// once, but everything that it wrote remains, because the operating system keeps running. Restart
+// starts the node again.
 func (c *Cluster) Kill(nodes ...int) {
 	c.t.Helper()
 	c.crash(c.selectNodes(nodes), vfs.CrashKeepAll)
@@ -102,9 +103,9 @@ func (c *Cluster) Heal() {
 	}
 }
 
-// Reset returns the cluster to its state after Start, for tests that share it. It removes the
-// hooks, heals the network, and starts all nodes on new disks with the topics and records of
-// the options. Addresses do not change; connections break.
+// Reset returns the cluster to its state after Start, so that tests can share the cluster. It
+// removes the hooks, undoes Cut and restarts all nodes on empty disks. It then applies the Topic
+// and Records options again. Connections break, but addresses do not change.
 func (c *Cluster) Reset() {
 	c.t.Helper()
 	<-c.turn

@@ -32,9 +32,9 @@ type Request struct {
 // Key returns the API key of the request.
 func (r *Request) Key() kmsg.Key { return kmsg.Key(r.Body.Key()) }
 
-// Serve passes the request to the next hook or the broker and returns the response. The
-// Handler may change and return it. It is nil for a Produce request with acks=0. Only a
-// Handler may call Serve, and only once.
+// Serve passes the request to the next hook or the broker and returns the response. The Handler may
+// change the response before returning it. The response is nil for a Produce request with acks=0.
+// Only a Handler may call Serve, and only once.
 func (r *Request) Serve(ctx context.Context) (kmsg.Response, error) {
 	return r.x.forwardAndDecodeResponse(ctx, r)
 }
@@ -174,10 +174,11 @@ func (r Rule) registerHook(act hookAction) *Hook {
 	return h
 }
 
-// hookAction processes a request. rest is the index of the next hook.
+// hookAction is the function that a hook runs for a matching request. The parameter rest is the
+// index of the next hook.
 type hookAction func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error)
 
-// Hook is an active hook. It is safe for concurrent use.
+// Hook intercepts the client requests that match a Rule. It is safe for concurrent use.
 type Hook struct {
 	hooks *hookRegistry
 	rule  Rule
@@ -223,7 +224,7 @@ func (h *Hook) matches(r *Request) bool {
 	return true
 }
 
-// hookRegistry has the hooks of a cluster in the order of their definition.
+// hookRegistry holds the request hooks of a cluster, oldest first.
 type hookRegistry struct {
 	// defect fails the test to report a bug in a hook or in the broker.
 	defect func(format string, args ...any)

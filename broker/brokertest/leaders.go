@@ -85,8 +85,8 @@ func (c *Cluster) findPartitionLeader(ctx context.Context, topic string, partiti
 	return id, err
 }
 
-// leaderWithHighestEpoch returns the leader of the highest leader epoch that any node knows, or -1 if that
-// epoch has none.
+// leaderWithHighestEpoch asks the nodes for the leader of a partition and returns the answer with
+// the highest leader epoch. It returns -1 if the partition has no leader in that epoch.
 func (c *Cluster) leaderWithHighestEpoch(ctx context.Context, topic string, partition int32) (int, error) {
 	var newest *kmsg.MetadataResponseTopicPartition
 	for _, id := range c.servingNodes() {
@@ -141,8 +141,8 @@ func (c *Cluster) Settle() {
 	c.failOnError(retryUntilSuccess(c.t.Context(), c.checkStable))
 }
 
-// checkStable returns nil if the cluster is stable as defined by Settle. Otherwise the error
-// describes the unmet condition.
+// checkStable returns an error unless all live nodes agree on the leaders and have up-to-date
+// broker lists and ISRs. Settle documents the exact conditions.
 func (c *Cluster) checkStable(ctx context.Context) error {
 	var alive []int32
 	for _, n := range c.nodes {
@@ -171,8 +171,8 @@ func (c *Cluster) checkStable(ctx context.Context) error {
 	return nil
 }
 
-// stablePartitionLeaders returns the leader of each partition, or an error if the metadata does not fit
-// the nodes that are alive.
+// stablePartitionLeaders returns the leader of each partition. It returns an error if the broker
+// list or an ISR in the metadata does not match the live nodes.
 func stablePartitionLeaders(m *kmsg.MetadataResponse, alive []int32) (map[string]int32, error) {
 	sorted := func(ids []int32) []int32 { return slices.Sorted(slices.Values(ids)) }
 	var brokers []int32

@@ -20,7 +20,7 @@ const controllerPort, brokerPort = 1, 2
 // return.
 const maxNodes = 254
 
-// nodeHostAddress returns the address of a node in the network between nodes.
+// nodeHostAddress returns the IP address at which other nodes reach a node.
 func nodeHostAddress(id int) string { return "127.0.1." + strconv.Itoa(id) }
 
 // interNodeNetwork is the network between the nodes. It is always in memory. It is safe for concurrent
@@ -54,7 +54,7 @@ func (l *interNodeNetwork) dialer(from int) func(context.Context, string, string
 			return nil, err
 		}
 		conn, err := l.mem.DialFrom(ctx, nodeHostAddress(from), network, address)
-		// Check reachability after dialing, because a concurrent call of cut may miss this
+		// Check reachability after dialing, because a concurrent call of disconnectNodePair may miss this
 		// connection.
 		if err == nil && !slices.Contains(l.reachableNodes(from), l.ids[host]) {
 			conn.Close()
@@ -81,7 +81,7 @@ func (l *interNodeNetwork) disconnectNode(id int) {
 	}
 }
 
-// disconnectNodePair disconnects two nodes from each other until heal is called.
+// disconnectNodePair disconnects two nodes from each other until restoreAllLinks is called.
 func (l *interNodeNetwork) disconnectNodePair(a, b int) {
 	l.mu.Lock()
 	l.mu.cut[[2]int{a, b}], l.mu.cut[[2]int{b, a}] = true, true

@@ -22,13 +22,13 @@ type clientNetwork interface {
 	// listen returns the broker's listener. Only one may exist at a time.
 	listen(network, address string) (net.Listener, error)
 	dial(ctx context.Context, network, address string) (net.Conn, error)
-	// blockConnections resets all connections and refuses new ones until mend is called.
+	// blockConnections resets all connections and refuses new ones until allowConnections is called.
 	blockConnections()
 	allowConnections()
 	close()
 }
 
-// newClientNetwork returns the network of a node.
+// newClientNetwork creates the TCP or in-memory network through which clients connect to one node.
 func newClientNetwork(o *options, id int) (clientNetwork, error) {
 	switch {
 	case o.memoryNet || inSynctestBubble():
@@ -39,7 +39,7 @@ func newClientNetwork(o *options, id int) (clientNetwork, error) {
 	return newTCPNetwork(o.port + id - 1)
 }
 
-// memoryNetwork is a network in memory.
+// memoryNetwork connects clients to a node in memory, without sockets.
 type memoryNetwork struct {
 	mem     *memnet.Network
 	at      string
@@ -111,7 +111,7 @@ func (s *tcpNetwork) dial(ctx context.Context, network, address string) (net.Con
 	return new(net.Dialer).DialContext(ctx, network, address)
 }
 
-// acceptLoop accepts connections until close.
+// acceptLoop accepts TCP connections until the network is closed.
 func (s *tcpNetwork) acceptLoop() {
 	defer close(s.done)
 	for {
@@ -136,8 +136,8 @@ func (s *tcpNetwork) acceptLoop() {
 	}
 }
 
-// trackConnLocked tracks a connection so that sever can reset it. It occasionally removes
-// closed connections from the list.
+// trackConnLocked tracks a connection so that blockConnections can reset it. It occasionally
+// removes closed connections from the list.
 func (s *tcpNetwork) trackConnLocked(c *net.TCPConn) {
 	if len(s.mu.conns) >= s.mu.prune {
 		open := s.mu.conns[:0]

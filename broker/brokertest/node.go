@@ -27,7 +27,7 @@ type node struct {
 	storage storage       // Guarded by Cluster.turn.
 }
 
-// runningBroker is one run of a node's broker.
+// runningBroker is the broker instance that runs on a node. Each restart creates a new one.
 type runningBroker struct {
 	broker  *broker.Broker
 	ctx     context.Context
@@ -149,7 +149,7 @@ func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
 	return nil
 }
 
-// runningBrokerOfNode returns the process of a node, or nil while the node is down.
+// runningBrokerOfNode returns the broker that runs on a node, or nil while the node is down.
 func (c *Cluster) runningBrokerOfNode(id int) *runningBroker {
 	c.mu.Lock()
 	defer c.mu.Unlock()

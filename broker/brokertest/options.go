@@ -58,7 +58,7 @@ type initialTopic struct {
 	config     map[string]string
 }
 
-// initialRecords has records to write in Start.
+// initialRecords holds records that Start writes to a topic.
 type initialRecords struct {
 	topic   string
 	records []Record
@@ -151,18 +151,19 @@ func Disk() Option { return func(o *options) { o.disk = true } }
 // subdirectories node-1, node-2 and so on.
 func Dir(dir string) Option { return func(o *options) { o.dir = dir } }
 
-// Port sets the port of node 1. Further nodes get the next ports. Default: free ones.
+// Port sets the client port of node 1. The other nodes get the following port numbers. By default
+// each node gets a free port.
 func Port(port int) Option { return func(o *options) { o.port = port } }
 
-// MemoryNetwork uses no sockets; clients must connect with Dial. It is faster and uses no
-// ports. In a testing/synctest bubble it is always on.
+// MemoryNetwork connects clients in memory instead of through sockets. This is faster and needs no
+// ports, but clients must connect with Dial. The option is always on in a testing/synctest bubble.
 func MemoryNetwork() Option { return func(o *options) { o.memoryNet = true } }
 
 // ClusterID sets the cluster id that clients see in Metadata. Default: the nodes choose one.
 func ClusterID(id string) Option { return func(o *options) { o.clusterID = id } }
 
-// Logger gets the broker's log. By default the last lines are kept and printed if the test
-// fails.
+// Logger sets the logger that the brokers write to. By default the last log lines are kept and
+// printed if the test fails.
 func Logger(l *slog.Logger) Option { return func(o *options) { o.logger = l } }
 
 // MaxVersions makes the broker look like an older release. For each API, lookup returns the

@@ -240,8 +240,8 @@ func BatchRecords(batches []byte) ([]Record, error) {
 // maxRecordBytes is the greatest size of a decompressed record.
 const maxRecordBytes = 1 << 30
 
-// appendDecodedRecords decodes record batches and appends their records to the slice all, skipping offsets
-// below from. It also returns the offset after the last record.
+// appendDecodedRecords decodes record batches and appends their records to the given slice. It
+// skips records before the given start offset. It also returns the offset after the last record.
 func appendDecodedRecords(all []Record, in []byte, partition int32, from int64) ([]Record, int64, error) {
 	for len(in) > 0 {
 		b, rest, err := batch.ParseNext(in)

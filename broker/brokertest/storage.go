@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// storage is the disk of a node.
+// storage holds the file system and the data directory of a node, in memory or on disk.
 type storage struct {
 	fs    vfs.FS
 	dir   string

@@ -10,14 +10,15 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/server"
 )
 
-// versionLimiter is a handler that supports each API only up to the version returned by its function
-// highest. It rejects APIs for which highest returns false.
+// versionLimiter is a handler that implements the MaxVersions option. It rejects requests for
+// disabled APIs and for versions newer than the configured maximum.
 type versionLimiter struct {
 	next    server.Handler
 	highest func(key int16) (int16, bool)
 }
 
-// limitVersions applies MaxVersions to a handler.
+// limitVersions wraps a handler so that it supports only the API versions that the MaxVersions
+// option allows.
 func limitVersions(next server.Handler, highest func(key int16) (int16, bool)) server.Handler {
 	if highest == nil {
 		return next

@@ -68,7 +68,8 @@ func localListenerAddress(settings map[string]string) (string, error) {
 	return "", fmt.Errorf("listeners: %q has no listener for clients", settings["listeners"])
 }
 
-// pingTimeout is shorter than the container image's health check timeout of 3 s.
+// pingTimeout is how long the health check waits for the broker. It is shorter than the container
+// image's health check timeout of 3 s.
 const pingTimeout = 2 * time.Second
 
 func ping(ctx context.Context, addr string) error {

@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// serveFlags are the command line of `moldau serve`.
+// serveFlags holds the command-line flags of `moldau serve`.
 type serveFlags struct {
 	configFile      string
 	fromEnvironment bool
@@ -150,7 +150,7 @@ func (f *serveFlags) loadConfig() (broker.Config, error) {
 	return cfg, nil
 }
 
-// loadEnvironment reads the variables and the mounted files of a container.
+// loadEnvironment fills cfg from the container's environment variables and mounted files.
 func (f *serveFlags) loadEnvironment(cfg *broker.Config) error {
 	src, err := environment.ReadContainerConfig(f.configFile)
 	if err != nil {

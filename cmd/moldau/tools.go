@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/kafkatools"
 )
 
-// toolCommand returns `moldau tool NAME`, which runs one of Kafka's command-line tools without
-// needing a link named after that tool.
+// toolCommand returns `moldau tool NAME`, which runs one of Kafka's command-line tools. It is an
+// alternative to starting moldau through a symbolic link that has the tool's name.
 func toolCommand() *cobra.Command {
 	names := kafkatools.ToolNames()
 	return &cobra.Command{

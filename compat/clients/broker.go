@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// runningBroker is a running broker.
+// runningBroker is the broker that the client tests connect to.
 type runningBroker struct {
 	name, version, bootstrap string
 

@@ -33,19 +33,20 @@ type clientUnderTest struct {
 	command             []string      // The program that runs the scripts.
 }
 
-// installStep is an installation step. Several clients may share it.
+// installStep is one step in installing a Kafka client for the tests. Several clients may share a
+// step.
 type installStep struct {
 	name string
 	run  []string
 	dir  string
 }
 
-// allowance is the time limit for all scripts of a client. Each script also has a limit of its
-// own.
+// allowance is the total time limit for running all test scripts of one client. Each script also
+// has its own timeout.
 const allowance = 6 * time.Minute
 
-// allClients returns all clients, in the order in which the report lists them. The parameter here
-// is this module's directory. The client versions come from the lock files.
+// allClients returns all Kafka clients to test, ordered as in the report. Its argument is the
+// directory of this Go module. It reads the client versions from the dependency lock files.
 func allClients(here string) []clientUnderTest {
 	work := filepath.Join(here, ".work")
 	bin := func(name string) string { return filepath.Join(work, "bin", name) }
@@ -103,7 +104,8 @@ func allClients(here string) []clientUnderTest {
 	return list
 }
 
-// pinnedVersion returns the version after a prefix in a file.
+// pinnedVersion reads a client's version from a dependency file. It finds the first line that
+// starts with prefix and returns the rest of that line, or "?" if there is none.
 func pinnedVersion(file, prefix string) string {
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -179,7 +181,7 @@ func (c clientUnderTest) run(ctx context.Context, bootstrap string, s commandLin
 	return results
 }
 
-// readResults reads the results from the output of a client.
+// readResults parses the test script results that a client's test program prints.
 func readResults(out io.Reader) ([]script.Result, error) {
 	var results []script.Result
 	lines := bufio.NewScanner(out)

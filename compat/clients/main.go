@@ -122,8 +122,8 @@ func runAgainstBroker(ctx context.Context, here, name string, s commandLineFlags
 	return nil
 }
 
-// selectClients returns the clients named in the comma-separated list only, or all clients if
-// the list is empty.
+// selectClients returns the clients whose names are in the given comma-separated list, or all
+// clients if the list is empty.
 func selectClients(all []clientUnderTest, only string) ([]clientUnderTest, error) {
 	if only == "" {
 		return all, nil

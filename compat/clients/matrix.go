@@ -8,7 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/compat/clients/script"
 )
 
-// Report has the results of a run.
+// Report holds the test results of all Kafka clients against all tested brokers.
 type Report struct {
 	Brokers []TestedBroker  `json:"brokers"`
 	Clients []ClientResults `json:"clients"`
@@ -31,7 +31,8 @@ type ClientResults struct {
 	Results [][]script.Result `json:"results,omitempty"` // One list for each broker.
 }
 
-// scriptOutcome returns the result of a script in one word.
+// scriptOutcome returns the label for a test script's result in the report table, such as "ok" or
+// "did not run".
 func scriptOutcome(results []script.Result, name string) string {
 	i := slices.IndexFunc(results, func(r script.Result) bool { return r.Script == name })
 	switch {
@@ -45,8 +46,8 @@ func scriptOutcome(results []script.Result, name string) string {
 	return "**failed**"
 }
 
-// formatCell formats one table cell: the outcome of a script against each broker, separated by
-// slashes. If every outcome is a dash, it returns a single dash.
+// formatCell formats one table cell: the outcome of a test script against each broker, separated by
+// slashes. It returns a single dash if every outcome is "not applicable".
 func (c ClientResults) formatCell(name string) string {
 	if c.NotHad != "" {
 		return "not installed"
@@ -61,7 +62,8 @@ func (c ClientResults) formatCell(name string) string {
 	return strings.Join(words, " / ")
 }
 
-// scriptNames returns the names of the scripts that clients of a kind ran, in order.
+// scriptNames returns the names of the test scripts that were run by one kind of client, such as
+// Kafka Streams.
 func (r Report) scriptNames(kind string) []string {
 	var names []string
 	for _, c := range r.Clients {
@@ -76,8 +78,9 @@ func (r Report) scriptNames(kind string) []string {
 	return names
 }
 
-// CountUnexpectedFailures counts the scripts that fail with the first broker and pass with the last one. With a
-// single broker it counts all failures.
+// CountUnexpectedFailures counts the test scripts that fail against the first broker (the broker
+// under test) but pass against the last broker (the reference). With a single broker, it counts all
+// failures.
 func (r Report) CountUnexpectedFailures() int {
 	red := 0
 	for _, c := range r.Clients {
@@ -95,7 +98,7 @@ func (r Report) CountUnexpectedFailures() int {
 	return red
 }
 
-// Markdown formats the report as a page.
+// Markdown formats the report as a Markdown document.
 func (r Report) Markdown() string {
 	var b strings.Builder
 	var names []string

@@ -18,11 +18,10 @@ import (
 	"github.com/moldau-broker/moldau/compat"
 )
 
-// Fuzzer runs random test cases, called worlds, against two brokers and compares the
-// responses.
+// Fuzzer sends the same random requests to two brokers and compares the responses. A sequence of
+// such requests is a test case, also called a world.
 type Fuzzer struct {
-	// Here and There are the addresses of the broker under test and of Apache Kafka,
-	// respectively.
+	// Here is the address of the broker under test. There is the address of Apache Kafka.
 	Here, There string
 	// Seed is the random seed from which the test cases are generated. First is the index of
 	// the first test case to run.
@@ -87,7 +86,8 @@ type FuzzStats struct {
 	APIs             map[string]int // Number of requests, by API.
 }
 
-// Run generates and runs test cases until the limit f.Worlds or f.Duration is reached.
+// Run generates and runs test cases until it reaches the maximum number of test cases (f.Worlds) or
+// the time limit (f.Duration).
 func (f Fuzzer) Run(ctx context.Context) (*FuzzStats, error) {
 	f.Steps, f.Patience = cmp.Or(f.Steps, 40), cmp.Or(f.Patience, 3*time.Second)
 	offered, err := f.commonAPIVersions(ctx)
@@ -178,7 +178,8 @@ const tooLong = "a world took longer than its limit"
 // shrinkLimit is the maximum time spent on shrinking a failing test case.
 const shrinkLimit = time.Minute
 
-// reportDifference shrinks the test case that produced a difference, and prints the result.
+// reportDifference prints a difference between the two brokers. It first shrinks the test case by
+// removing requests that are not needed to reproduce the difference.
 func (r *fuzzRun) reportDifference(ctx context.Context, steps []RequestStep, d *Difference) error {
 	for i, s := range steps { // The steps after the difference are not needed.
 		if s.Number == d.Lines[len(d.Lines)-1].Number {

@@ -242,7 +242,8 @@ func (g *requestGenerator) fetch() {
 	g.steps[len(g.steps)-1].Reads = true
 }
 
-// addSessionFetchRequest starts a fetch session or continues one.
+// addSessionFetchRequest adds a Fetch request to the test case. The request starts or continues a
+// fetch session.
 func (g *requestGenerator) addSessionFetchRequest() {
 	name := pickRandom(g, "s0", "s1")
 	parts := g.randomFetchPartitions()

@@ -30,7 +30,8 @@ func (g *requestGenerator) randomGroup(usual []string) string {
 	return pickRandom(g, usual...)
 }
 
-// encodeSubscription encodes the subscription of a classic member.
+// encodeSubscription encodes a topic subscription for a JoinGroup request of the classic group
+// protocol.
 func encodeSubscription(v *brokerState, topics []string) []byte {
 	m := kmsg.NewConsumerMemberMetadata()
 	m.Version = 1

@@ -12,7 +12,7 @@ var topicActions = []weightedAction{
 	{kmsg.DescribeTopicPartitions, 3, (*requestGenerator).describeTopicPartitions},
 }
 
-// createValidTopics creates topics with a valid request.
+// createValidTopics adds a valid CreateTopics request for the given topics to the test case.
 func (g *requestGenerator) createValidTopics(names []string) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 10000

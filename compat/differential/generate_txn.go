@@ -15,7 +15,8 @@ var transactionActions = []weightedAction{
 	{kmsg.ListTransactions, 2, (*requestGenerator).listTransactions},
 }
 
-// addTransactionRequests adds most of the requests of a valid transaction to the test case.
+// addTransactionRequests adds the requests of one transaction to the test case. It randomly omits
+// some of them.
 func (g *requestGenerator) addTransactionRequests() {
 	name := g.randomTransactionalProducer()
 	for range 1 + g.IntN(2) {

@@ -76,8 +76,8 @@ var known = []KnownDifference{
 			here, there := count(d.answers[0]), count(d.answers[1])
 			// If there are fewer partitions than members, some members get none.
 			given := here > 0 && there > 0 || here+there > 0 && d.API == kmsg.ConsumerGroupHeartbeat && len(d.joinedMembers()) > 1
-			// The assignment of a classic member in a consumer group is in the response to
-			// SyncGroup.
+			// In a KIP-848 consumer group, a member that uses the classic protocol receives its assignment
+			// in the SyncGroup response.
 			assigned := d.API != kmsg.SyncGroup || d.usesServerSideAssignment()
 			return strings.Contains(d.Path, "Assignment") && given && assigned && here-there <= 1 && there-here <= 1
 		},
@@ -187,7 +187,8 @@ var known = []KnownDifference{
 	},
 }
 
-// compressesItself matches a request that makes the broker compress the batches of a topic.
+// compressesItself matches a request that sets a topic's compression.type to a codec, so that the
+// broker itself compresses the batches.
 var compressesItself = regexp.MustCompile(`Name:"compression\.type" (Op:\d+ )?Value:"(gzip|snappy|lz4|zstd)"`)
 
 // divergedFetch matches a Fetch request of version 12 or later, which can report a diverging
@@ -239,8 +240,8 @@ func (d *Difference) usesServerSideAssignment() bool {
 	})
 }
 
-// memberHasLeftGroup reports whether the member that sent the pending request has left the group since
-// then.
+// memberHasLeftGroup reports whether a member left its group after it sent the request whose
+// responses differ.
 func memberHasLeftGroup(d *Difference) bool {
 	who := memberOf.FindStringSubmatch(d.Lines[d.line].Request)
 	return who != nil && slices.ContainsFunc(d.linesForSameGroup(), func(i int) bool {
@@ -260,8 +261,8 @@ func heartbeatsNamingAssignor(d *Difference) []int {
 	})
 }
 
-// wasDynamicMember reports whether the member of this heartbeat was in the group before without an
-// instance id.
+// wasDynamicMember reports whether the member whose heartbeat responses differ had earlier joined
+// the group as a dynamic member (without an instance ID).
 func wasDynamicMember(d *Difference) bool {
 	who := memberOf.FindStringSubmatch(d.Lines[d.line].Request)
 	return who != nil && slices.ContainsFunc(d.linesForSameGroup(), func(i int) bool {

@@ -80,7 +80,8 @@ var unordered = map[string]string{
 	"FetchResponseTopicPartitionAbortedTransaction": "clients sort them",
 }
 
-// normalise returns the comparable form of a request or response.
+// normalise converts a request or response to a tree that can be compared between brokers. It
+// replaces broker-generated values, such as IDs, with symbolic names.
 func (v *brokerState) normalise(m any) *normalisedNode {
 	if f, ok := m.(*kmsg.FetchResponse); ok {
 		m = mergeFetchTopicEntries(f)
@@ -169,10 +170,10 @@ func (v *brokerState) normaliseElements(x reflect.Value, owner, field string) *n
 	return n
 }
 
-// normalisationOrder returns the order in which to normalise the elements of a list. The order matters
-// because broker-generated values, such as IDs, are numbered as they are first seen. An
-// unordered list is sorted by its elements' other fields, so that the numbering is the same
-// for both brokers.
+// normalisationOrder returns the order in which to normalise the elements of a list.
+// Broker-generated values, such as IDs, are numbered as they first appear, and both brokers must
+// get the same numbers. So if Kafka does not define the list's order, the elements are sorted by
+// the fields that the broker does not generate.
 func (v *brokerState) normalisationOrder(x reflect.Value, field string, anyOrder bool) []int {
 	all := make([]int, x.Len())
 	said := make([]string, x.Len())
@@ -192,9 +193,9 @@ func (v *brokerState) normalisationOrder(x reflect.Value, field string, anyOrder
 	return all
 }
 
-// belongsToOtherTestCase reports whether a list element, such as a topic or group, belongs to another
-// test case (foreign), and whether lists of this type can contain such elements at all
-// (filtered).
+// belongsToOtherTestCase checks an element of a list in a response, such as a topic or group. The
+// first result is true if another test case created the element. The second result is true if this
+// type of list can contain elements from other test cases.
 func (v *brokerState) belongsToOtherTestCase(x reflect.Value) (foreign, filtered bool) {
 	switch e := x.Interface().(type) {
 	case kmsg.ListGroupsResponseGroup:
@@ -370,7 +371,7 @@ func (p valueDifference) isExtraErrorMessage() bool {
 	return strings.HasSuffix(p.path, ".ErrorMessage") && p.there == "null" && code != "" && code != "0"
 }
 
-// compareNodes returns the differences between two nodes.
+// compareNodes returns the differences between two normalised responses.
 func compareNodes(a, b *normalisedNode) []valueDifference {
 	var found []valueDifference
 	collectDifferences(a, b, "", [2]*normalisedNode{a, b}, &found)

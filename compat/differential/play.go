@@ -13,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/compat"
 )
 
-// Time limits.
+// Timeouts and retry intervals for running a test case.
 const (
 	worldLimit  = 3 * time.Minute
 	stepLimit   = 20 * time.Second
@@ -82,7 +82,8 @@ func newTestCaseRun(here, there, prefix string, base int64, reread time.Duration
 	}
 }
 
-// onBothBrokers calls do concurrently for both brokers and waits for both calls to return.
+// onBothBrokers calls the given function concurrently for both brokers and waits for both calls to
+// return.
 func (w *testCaseRun) onBothBrokers(do func(i int, s *brokerClient)) {
 	var wg sync.WaitGroup
 	for i, s := range w.sides {
@@ -141,9 +142,9 @@ func (w *testCaseRun) runStep(ctx context.Context, s RequestStep) (*Difference, 
 	return nil, ctx.Err()
 }
 
-// compareResponses compares the two brokers' responses and returns the first difference that is not
-// listed in known.go. If tell is true, it passes the listed differences to the w.known
-// callback.
+// compareResponses compares the two brokers' responses and returns the first unexpected difference.
+// Expected differences are listed in known.go. If the last argument is true, it reports them to the
+// w.known callback.
 func (w *testCaseRun) compareResponses(s RequestStep, got [2]requestResult, line int, tell bool) *Difference {
 	var nodes [2]*normalisedNode
 	for i, side := range w.sides {
@@ -237,7 +238,8 @@ func (s *brokerClient) processResponse(step RequestStep, a requestResult) *norma
 	return s.view.normalise(a.response)
 }
 
-// isBlockingAPI reports whether a request of this API may wait for other members.
+// isBlockingAPI reports whether the broker may delay its response to this API while it waits for
+// other group members.
 func isBlockingAPI(api kmsg.Key) bool { return api == kmsg.JoinGroup || api == kmsg.SyncGroup }
 
 // sendWithRetries sends the step's request, and retries it after a retriable error.

@@ -31,8 +31,8 @@ const (
 	faultKey      batchDefect = "no key"
 )
 
-// batchSpec describes a record batch in broker-independent form, with a symbolic producer name and
-// relative values.
+// batchSpec describes a record batch in a form that works for both brokers. For example, it holds a
+// symbolic producer name instead of a producer ID.
 type batchSpec struct {
 	count    int
 	codec    int16
@@ -136,7 +136,8 @@ func appendBytes(out, b []byte) []byte {
 	return append(binary.AppendVarint(out, int64(len(b))), b...)
 }
 
-// compressors are shared, so that both brokers get the same bytes.
+// compressors returns one compressor for each codec. The requests for both brokers use the same
+// compressors, so that they contain the same bytes.
 var compressors = sync.OnceValue(func() map[int16]kgo.Compressor {
 	all := map[int16]kgo.Compressor{}
 	for codec, with := range map[int16]kgo.CompressionCodec{

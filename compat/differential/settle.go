@@ -10,7 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Special values for the expected number of partitions of a topic.
+// Special values for a topic's expected partition count: the topic must not exist (gone), or it may
+// have any number of partitions (anything).
 const (
 	gone     = 0
 	anything = -1
@@ -176,7 +177,8 @@ func (s *brokerClient) leaveGroup(ctx context.Context, group, name string) {
 	s.roundTrip(ctx, next, false)
 }
 
-// abortOpenTransactions aborts open transactions by requesting a new epoch.
+// abortOpenTransactions aborts the test case's open transactions by requesting a new producer epoch
+// for each transactional ID.
 func (s *brokerClient) abortOpenTransactions(ctx context.Context) {
 	for _, name := range transactionalNames {
 		if _, ok := s.view.producers[name]; !ok {

@@ -112,8 +112,8 @@ func checkExcludedTests(results map[string]testResult, _, excluded map[string]st
 	return wrong
 }
 
-// checkResults returns the allowed tests that did not pass, and the skipped tests that are not
-// excluded. If all is true, excluded tests have to pass too.
+// checkResults reports each test on the allow list that did not pass, and each skipped test that is
+// not excluded. If the argument all is true, excluded tests must pass too.
 func checkResults(results map[string]testResult, allow, excluded map[string]string, all bool) []string {
 	var wrong []string
 	for name, r := range results {
@@ -162,8 +162,8 @@ var reasons = []string{
 	"control", "suite", "race", "answer",
 }
 
-// readTestList reads a list of tests: one name a line and, for an exclusion, its reason. It skips
-// empty lines and lines that start with #.
+// readTestList reads a file with one test name per line. In the list of excluded tests, a reason
+// follows each name. Empty lines and lines that start with # are skipped.
 func readTestList(path string) (map[string]string, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// RequireErrorCode fails the scenario unless the error code got equals want.Code. If want is nil, it
-// expects no error.
+// RequireErrorCode fails the scenario unless the received error code equals want.Code. If want is
+// nil, it expects no error.
 func (t *T) RequireErrorCode(what string, got int16, want *kerr.Error) {
 	var code int16
 	if want != nil {
@@ -22,7 +22,7 @@ func (t *T) RequireErrorCode(what string, got int16, want *kerr.Error) {
 	}
 }
 
-// RequireNoErrorCode fails the scenario if got is an error code.
+// RequireNoErrorCode fails the scenario if the received error code is not 0.
 func (t *T) RequireNoErrorCode(what string, got int16) { t.RequireErrorCode(what, got, nil) }
 
 // RequireEqual fails the scenario unless both values are equal.
@@ -39,7 +39,7 @@ func RequireEqualLists[V comparable](t *T, what string, got, want []V) {
 	}
 }
 
-// RequireContains fails the scenario unless the message contains want.
+// RequireContains fails the scenario unless a nullable string contains the expected text.
 func (t *T) RequireContains(what string, got *string, want string) {
 	switch {
 	case got == nil:
@@ -49,7 +49,7 @@ func (t *T) RequireContains(what string, got *string, want string) {
 	}
 }
 
-// RequireStringEqual fails the scenario unless a nullable string has the value want.
+// RequireStringEqual fails the scenario unless a nullable string has the expected value.
 func (t *T) RequireStringEqual(what string, got *string, want string) {
 	switch {
 	case got == nil:

@@ -177,7 +177,7 @@ func appendNullable(out, b []byte) []byte {
 	return append(binary.AppendVarint(out, int64(len(b))), b...)
 }
 
-// compress compresses with the codecs of franz-go, as its client does.
+// compress compresses b in the same way as the franz-go client.
 func compress(b []byte, codec int16) []byte {
 	if codec == CodecNone || codec > CodecZstd {
 		return b
@@ -281,7 +281,7 @@ func readBatch(in []byte) (DecodedBatch, error) {
 	return b, nil
 }
 
-// recordDecoder decodes records. short is set if the input ended too early.
+// recordDecoder decodes records. It sets its field short if the input ends too early.
 type recordDecoder struct {
 	in    []byte
 	short bool

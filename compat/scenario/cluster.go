@@ -8,7 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The leaders of these topics are the coordinators of groups and of transactions.
+// These internal topics store the state of groups and transactions. Their partition leaders are the
+// coordinators.
 const (
 	OffsetsTopic      = "__consumer_offsets"
 	TransactionsTopic = "__transaction_state"
@@ -63,8 +64,8 @@ func (t *TargetBroker) runAsScenario(ctx context.Context, steps func(*T)) error 
 	return nil
 }
 
-// WaitForCoordinator waits until a group (key type 0) or a transactional id (1) has a coordinator, and
-// returns its node id.
+// WaitForCoordinator waits until a key has a coordinator, and returns the coordinator's node id.
+// keyType is 0 for a group id and 1 for a transactional id.
 func (t *T) WaitForCoordinator(keyType int8, key string) int32 {
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorType, req.CoordinatorKey = keyType, key

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// maxFrame is the largest response that is read. Kafka's clients have the same limit.
+// maxFrame is the maximum size of a response in bytes. Kafka's clients have the same limit.
 const maxFrame = 100 << 20
 
 // Conn is a low-level broker connection that sends exactly what the caller provides: requests
@@ -26,7 +26,7 @@ type Conn struct {
 	answered *apiVersionCoverage // May be nil.
 }
 
-// RequestResponsePair is a request with its response, for the report of a failure.
+// RequestResponsePair holds a request and its response, so that a failure report can show them.
 type RequestResponsePair struct {
 	Request  kmsg.Request
 	Response kmsg.Response // Nil until the response is read.
@@ -55,8 +55,8 @@ func dial(ctx context.Context, dialer func(context.Context, string, string) (net
 	return &Conn{net: c, in: bufio.NewReaderSize(c, 64<<10), client: client, next: 1}, nil
 }
 
-// Dial connects to a broker as a client with this id. The deadline of ctx applies to the whole
-// connection.
+// Dial connects to a broker with the given client id. The deadline of ctx applies to the whole
+// lifetime of the connection.
 func Dial(ctx context.Context, addr, clientID string) (*Conn, error) {
 	return dial(ctx, new(net.Dialer).DialContext, addr, clientID)
 }
@@ -69,7 +69,8 @@ func (c *Conn) EncodeFrame(req kmsg.Request, correlation int32) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.client)).AppendRequest(nil, req, correlation)
 }
 
-// Send writes a request in the version that is set in it. It does not read the response.
+// Send writes a request, encoded in the API version that req specifies. It does not read the
+// response.
 func (c *Conn) Send(req kmsg.Request) (PendingRequest, error) {
 	p := PendingRequest{Correlation: c.next, Request: req}
 	c.next++
@@ -79,7 +80,7 @@ func (c *Conn) Send(req kmsg.Request) (PendingRequest, error) {
 	return p, err
 }
 
-// SendRaw writes bytes.
+// SendRaw writes b to the connection unchanged.
 func (c *Conn) SendRaw(b []byte) error {
 	_, err := c.net.Write(b)
 	return normalizeClosedError(err)
@@ -101,7 +102,8 @@ func (c *Conn) ReadFrame() ([]byte, error) {
 	return b, normalizeClosedError(err)
 }
 
-// Receive reads the next response. It returns an error if this is not the response of p.
+// Receive reads the next response. It returns an error if the response does not belong to the
+// pending request p.
 func (c *Conn) Receive(p PendingRequest) (kmsg.Response, error) {
 	c.exchange = &RequestResponsePair{Request: p.Request}
 	resp, err := c.receive(p)

@@ -82,8 +82,8 @@ func (m *ConsumerMember) OwnedPartitionCount() (n int) {
 	return n
 }
 
-// HeartbeatUntilStable lets all members send heartbeats and follow their assignments until each owns the
-// wanted number of partitions and all have the same epoch.
+// HeartbeatUntilStable makes all members send heartbeats and accept their assignments. It returns
+// when each member owns the expected number of partitions and all members have the same epoch.
 func HeartbeatUntilStable(t *T, members []*ConsumerMember, want ...int) {
 	t.WaitUntil(fmt.Sprint("members with ", want, " partitions"), func() bool {
 		var have []int
@@ -106,7 +106,8 @@ func (m *ConsumerMember) Leave(epoch int32) {
 	m.Has = nil
 }
 
-// RequireHeartbeatError fails the scenario unless the broker rejects a heartbeat with this code.
+// RequireHeartbeatError sends a heartbeat and fails the scenario unless the broker rejects it with
+// the expected error.
 func (m *ConsumerMember) RequireHeartbeatError(what string, want *kerr.Error, change func(r *kmsg.ConsumerGroupHeartbeatRequest)) {
 	m.t.RequireErrorCode(what, m.TryHeartbeat(change).ErrorCode, want)
 }

@@ -71,7 +71,8 @@ func BuildMessage[V any, P interface {
 	return v
 }
 
-// BuildMessagePtr is like BuildMessage and returns a pointer.
+// BuildMessagePtr returns a pointer to a new Kafka protocol struct. The struct starts with its
+// default values, and the callback then modifies it.
 func BuildMessagePtr[V any, P interface {
 	*V
 	Default()

@@ -4,8 +4,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// OffsetDelete deletes a committed offset. It returns the error code of the response and that
-// of the partition.
+// OffsetDelete deletes a committed offset. It returns the top-level error code and the partition's
+// error code.
 func (t *T) OffsetDelete(group, topic string, partition int32) (top, part int16) {
 	req := kmsg.NewPtrOffsetDeleteRequest()
 	req.Group = group
@@ -22,8 +22,8 @@ func (t *T) OffsetDelete(group, topic string, partition int32) (top, part int16)
 	return 0, RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode
 }
 
-// NewSubscribedMember returns the only member of a new group, subscribed to topics like a Java
-// consumer.
+// NewSubscribedMember creates a classic group with one member and returns the member. The member
+// subscribes to the topics in the same way as a Java consumer.
 func (t *T) NewSubscribedMember(group string, topics ...string) *ClassicMember {
 	m := t.NewClassicMember(group)
 	m.Kind = "consumer"

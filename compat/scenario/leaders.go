@@ -12,8 +12,8 @@ import (
 // preferred leader.
 type ReplicaAssignment map[int32][]int32
 
-// PartitionMetadata returns the metadata of a topic's partitions in their order. It returns none if
-// the broker does not know the topic.
+// PartitionMetadata returns the metadata of a topic's partitions, sorted by partition index. The
+// result is empty if the broker does not know the topic.
 func (t *T) PartitionMetadata(topic string) []kmsg.MetadataResponseTopicPartition {
 	all := t.TopicMetadata(t.NewestVersion(kmsg.Metadata, 9), topic).Partitions
 	slices.SortFunc(all, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })

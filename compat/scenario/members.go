@@ -136,7 +136,7 @@ func (m *ClassicMember) Sync(assign map[string]string) *kmsg.SyncGroupResponse {
 	return RoundTripOnConn[*kmsg.SyncGroupResponse](m.T, m.Conn, m.T.NewestVersion(kmsg.SyncGroup, 4), m.SyncRequest(assign))
 }
 
-// Heartbeat sends a heartbeat in this version and returns the error code.
+// Heartbeat sends a heartbeat with the given API version and returns the error code.
 func (m *ClassicMember) Heartbeat(version int16) int16 {
 	req := kmsg.NewPtrHeartbeatRequest()
 	req.Group, req.Generation, req.MemberID, req.InstanceID = m.Group, m.Generation, m.ID, m.Instance
@@ -170,7 +170,8 @@ func (m *ClassicMember) LeaveOnCleanup() *ClassicMember {
 	return m
 }
 
-// NewStableGroupMember creates a group with one member that has its assignment.
+// NewStableGroupMember creates a group with one member. It returns the member after the member has
+// received its assignment.
 func (t *T) NewStableGroupMember(group string, protocols ...string) *ClassicMember {
 	m := t.NewClassicMember(group, protocols...)
 	return m.JoinAndSync()
@@ -220,7 +221,7 @@ func (t *T) DescribeGroup(version int16, group string) kmsg.DescribeGroupsRespon
 	return g
 }
 
-// GroupState returns the state of a group, such as NewStableGroupMember.
+// GroupState returns the state of a group, such as "Stable".
 func (t *T) GroupState(group string) string {
 	return t.DescribeGroup(t.NewestVersion(kmsg.DescribeGroups, 5), group).State
 }
@@ -251,14 +252,14 @@ func (t *T) OffsetCommitRequest(version int16, group, topic string, commits ...O
 	return req
 }
 
-// CommitOffsets commits offsets as a client that is not a member of the group, and returns the error
-// codes in the order of the partitions.
+// CommitOffsets commits offsets as a client that is not a member of the group. It returns one error
+// code for each partition in the response.
 func (t *T) CommitOffsets(version int16, group, topic string, commits ...OffsetToCommit) []int16 {
 	return t.SendOffsetCommit(version, t.OffsetCommitRequest(version, group, topic, commits...))
 }
 
-// SendOffsetCommit sends an OffsetCommit and returns the error codes in the order of the
-// partitions.
+// SendOffsetCommit sends an OffsetCommit request and returns one error code for each partition in
+// the response.
 func (t *T) SendOffsetCommit(version int16, req *kmsg.OffsetCommitRequest) []int16 {
 	var codes []int16
 	for _, rt := range RoundTrip[*kmsg.OffsetCommitResponse](t, version, req).Topics {
@@ -282,7 +283,8 @@ func (t *T) CommittedOffset(version int16, group, topic string, partition int32)
 	return RequireSingle(t, "partitions", t.SendOffsetFetch(version, req))
 }
 
-// OffsetFetchRequest returns an OffsetFetch of one group and topic, for any version.
+// OffsetFetchRequest returns an OffsetFetch request for one group and one topic. It supports every
+// API version.
 func (t *T) OffsetFetchRequest(version int16, group, topic string, partitions ...int32) *kmsg.OffsetFetchRequest {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	if version < 8 {
@@ -304,8 +306,8 @@ func (t *T) OffsetFetchRequest(version int16, group, topic string, partitions ..
 	return req
 }
 
-// SendOffsetFetch sends an OffsetFetch of one group, which must succeed, and returns the
-// partitions in the format of versions below 8.
+// SendOffsetFetch sends an OffsetFetch request for one group. The request must succeed. The
+// partitions are always returned in the response format of version 7 and older.
 func (t *T) SendOffsetFetch(version int16, req *kmsg.OffsetFetchRequest) []kmsg.OffsetFetchResponseTopicPartition {
 	resp := RoundTrip[*kmsg.OffsetFetchResponse](t, version, req)
 	t.RequireNoErrorCode("OffsetFetch", resp.ErrorCode)

@@ -26,8 +26,8 @@ func MetadataRequest(names ...string) *kmsg.MetadataRequest {
 	return req
 }
 
-// RequireValidBrokers fails the scenario unless the response has valid brokers, one of them the
-// controller, and a cluster id.
+// RequireValidBrokers fails the scenario unless the Metadata response lists valid brokers, names
+// one of them as the controller, and has a cluster id.
 func (t *T) RequireValidBrokers(v int16, resp *kmsg.MetadataResponse) {
 	if len(resp.Brokers) == 0 {
 		t.Fatalf("the response has no broker")

@@ -12,22 +12,23 @@ func (t *T) EndOffset(topic string) int64 { return t.OffsetForTimestamp(topic, -
 // StartOffset returns the log start offset of partition 0.
 func (t *T) StartOffset(topic string) int64 { return t.OffsetForTimestamp(topic, -2).Offset }
 
-// OffsetForTimestamp looks up the offset of a timestamp in partition 0. It must succeed. Negative
-// timestamps have the special meanings of ListOffsets.
+// OffsetForTimestamp looks up the offset for a timestamp in partition 0. An error fails the
+// scenario. Negative timestamps have special meanings in ListOffsets, such as -1 for latest and -2
+// for earliest.
 func (t *T) OffsetForTimestamp(topic string, at int64) kmsg.ListOffsetsResponseTopicPartition {
 	p := t.ListOffset(t.NewestVersion(kmsg.ListOffsets, 8), topic, at)
 	t.RequireNoErrorCode("ListOffsets", p.ErrorCode)
 	return p
 }
 
-// ListOffset is like OffsetForTimestamp, but uses the given request version and returns the response
-// even if it contains an error.
+// ListOffset sends a ListOffsets request for a timestamp in partition 0. It returns the partition's
+// response, even if that contains an error.
 func (t *T) ListOffset(version int16, topic string, at int64) kmsg.ListOffsetsResponseTopicPartition {
 	return t.ListPartitionOffset(version, topic, 0, at, -1)
 }
 
-// ListPartitionOffset is like ListOffset for any partition. epoch is the current leader epoch in the
-// request; -1 leaves it out.
+// ListPartitionOffset sends a ListOffsets request for one partition and returns the partition's
+// response. The argument epoch sets CurrentLeaderEpoch; -1 disables the broker's epoch check.
 func (t *T) ListPartitionOffset(version int16, topic string, partition int32, at int64, epoch int32) kmsg.ListOffsetsResponseTopicPartition {
 	resp := RoundTrip[*kmsg.ListOffsetsResponse](t, version, ListOffsetsRequest(topic, partition, at, epoch))
 	return RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions)
@@ -46,7 +47,8 @@ func ListOffsetsRequest(topic string, partition int32, at int64, epoch int32) *k
 	return req
 }
 
-// RequireListedOffset fails the scenario unless ListOffsets returns this offset and timestamp.
+// RequireListedOffset looks up a timestamp in partition 0 with ListOffsets. It fails the scenario
+// unless the response has the expected offset and timestamp.
 func (t *T) RequireListedOffset(version int16, topic string, at, wantOffset, wantAt int64) {
 	p := t.ListOffset(version, topic, at)
 	t.RequireNoErrorCode(fmt.Sprintf("ListOffsets of %d", at), p.ErrorCode)
@@ -61,8 +63,8 @@ func (t *T) RequireListedOffset(version int16, topic string, at, wantOffset, wan
 	}
 }
 
-// OffsetForLeaderEpoch asks for the end offset of a leader epoch. current is the current leader epoch in
-// the request; -1 leaves it out.
+// OffsetForLeaderEpoch asks for the end offset of a leader epoch. The argument current sets
+// CurrentLeaderEpoch; -1 disables the broker's epoch check.
 func (t *T) OffsetForLeaderEpoch(version int16, topic string, partition, current, epoch int32) kmsg.OffsetForLeaderEpochResponseTopicPartition {
 	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 	req.ReplicaID = -1

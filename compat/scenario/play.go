@@ -15,8 +15,7 @@ type Result struct {
 	NotApplicable bool   // The broker does not offer what the scenario needs.
 	Deviates      bool   // The broker differs from Kafka in a way listed in docs/deviations.md.
 	Why           string // Why the scenario did not pass.
-	// Exchanges holds the last request and response of each connection, if Failed or ReportKnownDeviation
-	// is set.
+	// Exchanges holds the last request and response of each connection, if Failed or Deviates is set.
 	Exchanges []RequestResponsePair
 	Left      []string // Cleanups that failed, each with its error.
 	Took      time.Duration

@@ -10,8 +10,8 @@ import (
 // NoTopic is a topic id that does not exist.
 var NoTopic = [16]byte{5, 5, 5}
 
-// ExpectedProduceResponse builds an expected Produce response from the given partitions of each topic.
-// The topic named by the argument missing gets the id NoTopic.
+// ExpectedProduceResponse builds an expected Produce response from the given partitions of each
+// topic. The last argument names a topic that does not exist. That topic gets the id NoTopic.
 func (t *T) ExpectedProduceResponse(topics map[string][]kmsg.ProduceResponseTopicPartition, missing string) *kmsg.ProduceResponse {
 	resp := kmsg.NewPtrProduceResponse()
 	for name, partitions := range topics {
@@ -43,8 +43,8 @@ func ExpectedProduceSuccess(n int32, base, start int64) kmsg.ProduceResponseTopi
 	})
 }
 
-// RetryProduce repeats a Produce request while any partition returns an error code for which
-// IsCoordinatorBusy is true.
+// RetryProduce repeats a Produce request while any partition reports that the coordinator is busy
+// (see IsCoordinatorBusy).
 func (t *T) RetryProduce(v int16, req *kmsg.ProduceRequest) *kmsg.ProduceResponse {
 	return SortProduceResponse(RetryWhileCoordinatorBusy(t, v, req, func(r *kmsg.ProduceResponse) (codes []int16) {
 		for _, rt := range r.Topics {

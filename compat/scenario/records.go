@@ -44,7 +44,8 @@ func (t *T) Produce(version int16, topic string, records []byte) kmsg.ProduceRes
 	return RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions)
 }
 
-// MustProduce produces a batch to partition 0, which must succeed, and returns its base offset.
+// MustProduce produces a batch to partition 0 and returns its base offset. An error fails the
+// scenario.
 func (t *T) MustProduce(topic string, b Batch) int64 {
 	p := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, b.Bytes())
 	t.RequireNoErrorCode("produce to "+topic, p.ErrorCode)
@@ -69,7 +70,7 @@ func (t *T) FetchRequest(version int16, topic string, parts ...PartitionToFetch)
 	return req
 }
 
-// FetchRequestTopic returns one topic of a Fetch request.
+// FetchRequestTopic builds the entry for one topic in a Fetch request.
 func (t *T) FetchRequestTopic(version int16, topic string, parts ...PartitionToFetch) kmsg.FetchRequestTopic {
 	rt := kmsg.NewFetchRequestTopic()
 	rt.Topic = topic

@@ -17,8 +17,8 @@ func (t *T) HasAPIVersion(key kmsg.Key, version int16) bool {
 	return ok && k.MinVersion <= version && version <= k.MaxVersion
 }
 
-// NewestVersion returns the highest advertised version of an API, at most limit. If there is none,
-// the scenario does not apply.
+// NewestVersion returns the highest advertised version of an API that does not exceed the given
+// limit. If there is none, it skips the scenario.
 func (t *T) NewestVersion(key kmsg.Key, limit int16) int16 {
 	k, ok := t.target.versions[key.Int16()]
 	if !ok || k.MinVersion > limit {
@@ -27,8 +27,8 @@ func (t *T) NewestVersion(key kmsg.Key, limit int16) int16 {
 	return min(limit, k.MaxVersion)
 }
 
-// ForEachVersion runs f for every advertised version from lo to hi. If there is none, the scenario does
-// not apply.
+// ForEachVersion runs f for every advertised API version in the range [lo, hi]. If there is none,
+// it skips the scenario.
 func (t *T) ForEachVersion(key kmsg.Key, lo, hi int16, f func(version int16)) {
 	any := false
 	for v := lo; v <= hi; v++ {
@@ -45,14 +45,15 @@ func (t *T) ForEachVersion(key kmsg.Key, lo, hi int16, f func(version int16)) {
 	}
 }
 
-// RoundTrip sends a request on the scenario's first connection and returns the response. If the
-// version is not advertised, the scenario does not apply. If the request changes the metadata
-// of a cluster, RoundTrip returns after all brokers know the change.
+// RoundTrip sends a request on the scenario's first connection and returns the response. It skips
+// the scenario if the broker does not advertise the API version. If the request changes the cluster
+// metadata, RoundTrip waits until all brokers have applied the change.
 func RoundTrip[R kmsg.Response](t *T, version int16, req kmsg.Request) R {
 	return RoundTripOnConn[R](t, t.Conn(), version, req)
 }
 
-// RoundTripOnConn is like RoundTrip, but uses the given connection.
+// RoundTripOnConn sends a request on the given connection and returns the response. See RoundTrip
+// for details.
 func RoundTripOnConn[R kmsg.Response](t *T, c *Conn, version int16, req kmsg.Request) R {
 	if !t.HasAPIVersion(kmsg.Key(req.Key()), version) {
 		t.SkipNotApplicable("%s version %d is not advertised", kmsg.NameForKey(req.Key()), version)

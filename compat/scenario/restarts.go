@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// restartBarrier lets scenarios that restart the broker run in parallel. The broker restarts once
-// every running scenario has asked for it.
+// restartBarrier lets parallel scenarios share one broker restart. The broker restarts when all
+// running scenarios have requested a restart.
 type restartBarrier struct {
 	restart func(ctx context.Context) error
 
@@ -96,8 +96,8 @@ func (r *restartBarrier) restartIfAllWait(ctx context.Context) {
 	r.waiting, r.next = 0, &pendingRestart{done: make(chan struct{})}
 }
 
-// RestartBroker stops the broker and starts it again with the same address and data. It first waits
-// for all other scenarios that restart the broker, and closes the connections.
+// RestartBroker restarts the broker with the same address and data, and then closes the scenario's
+// connections. The restart begins only when all running scenarios have requested it.
 func (t *T) RestartBroker() {
 	if t.restarts == nil {
 		t.Fatalf("BUG: Scenario.Restarts must be true for a scenario that restarts the broker")

@@ -12,18 +12,18 @@ import (
 // Scenario is a compatibility test case: it sends requests to a broker and checks the
 // responses.
 type Scenario struct {
-	// ID is the stable name: the area, then words from general to specific, with dots between
-	// them (produce.idempotent.duplicate-within-5).
+	// ID is the permanent name of the scenario, such as produce.idempotent.duplicate-within-5. Its
+	// dot-separated parts go from general to specific. The first part is the tested area.
 	ID string
 	// Says describes the expected Kafka behavior in one sentence.
 	Says string
 	// Refs lists references for the expected behavior: KIPs, JIRA issues, issues of other
 	// brokers, and cases in docs/reports/0004-cases.md.
 	Refs []string
-	// Since is the first Kafka release that behaves like this. Empty means 2.1, the oldest
+	// Since is the first Kafka release that has the expected behavior. Empty means 2.1, the oldest
 	// release whose clients Kafka 4 supports.
 	Since string
-	// Limit is the time limit. Default DefaultLimit.
+	// Limit is the timeout of the scenario. The default is DefaultLimit.
 	Limit time.Duration
 	// Slow marks scenarios that take seconds because they wait for Kafka's timers.
 	// Runner.Quick leaves them out.
@@ -31,14 +31,14 @@ type Scenario struct {
 	// Alone marks scenarios that would disturb others, for example because they change a
 	// setting of the broker. They run last, one at a time.
 	Alone bool
-	// Restarts marks scenarios that call T.RestartBroker. They run after all others, at the same
-	// time, and share the restarts. Their default limit is RestartLimit.
+	// Restarts marks scenarios that call T.RestartBroker. They run in parallel after all other
+	// scenarios, and share each broker restart. Their default timeout is RestartLimit.
 	Restarts bool
 	// Run executes the scenario. Methods such as T.Fatalf and T.SkipNotApplicable end it early.
 	Run func(t *T)
 }
 
-// Area returns the first word of the ID.
+// Area returns the part of the scenario's ID before the first dot, such as "produce".
 func (s Scenario) Area() string {
 	area, _, _ := strings.Cut(s.ID, ".")
 	return area
@@ -50,7 +50,8 @@ func (s Scenario) NeedsNewerRelease(release string) bool {
 	return release != "" && s.Since != "" && slices.Compare(parseRelease(s.Since), parseRelease(release)) > 0
 }
 
-// IsValidRelease reports whether a text is a release of Kafka, such as 3.9 or 4.0.1.
+// IsValidRelease reports whether the string has the form of a Kafka release number, such as 3.9 or
+// 4.0.1.
 func IsValidRelease(release string) bool { return releases.MatchString(release) }
 
 var releases = regexp.MustCompile(`^\d+(\.\d+)+$`)

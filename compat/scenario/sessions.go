@@ -42,7 +42,7 @@ func (t *T) NewFetchSession(version int16, topic string, parts ...PartitionToFet
 	return s, resp
 }
 
-// MustProduceToPartition produces a batch to a partition, which must succeed.
+// MustProduceToPartition produces a batch to a partition. An error fails the scenario.
 func (t *T) MustProduceToPartition(topic string, partition int32, b Batch) {
 	version := t.NewestVersion(kmsg.Produce, 9)
 	resp := RoundTrip[*kmsg.ProduceResponse](t, version, t.ProduceRequest(version, -1, topic, PartitionData{partition, b.Bytes()}))

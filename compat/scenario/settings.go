@@ -18,8 +18,8 @@ var TopicSettings = []string{
 	"segment.bytes", "segment.index.bytes", "segment.jitter.ms", "segment.ms", "unclean.leader.election.enable",
 }
 
-// DescribeConfigs describes configs of one resource, or all its configs if keys is nil. change
-// may modify the request.
+// DescribeConfigs describes the given config keys of one resource, or all its configs if keys is
+// nil. The callback may modify the request before it is sent.
 func (t *T) DescribeConfigs(version int16, kind kmsg.ConfigResourceType, name string, keys []string, change func(*kmsg.DescribeConfigsRequest)) kmsg.DescribeConfigsResponseResource {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	rr := kmsg.NewDescribeConfigsRequestResource()
@@ -34,7 +34,7 @@ func (t *T) DescribeConfigs(version int16, kind kmsg.ConfigResourceType, name st
 	return got
 }
 
-// ConfigsByName returns configs by their names.
+// ConfigsByName returns a map from config name to config.
 func ConfigsByName(cs []kmsg.DescribeConfigsResponseResourceConfig) map[string]kmsg.DescribeConfigsResponseResourceConfig {
 	m := map[string]kmsg.DescribeConfigsResponseResourceConfig{}
 	for _, c := range cs {
@@ -96,7 +96,7 @@ func (t *T) AlterConfigs(version int16, kind kmsg.ConfigResourceType, name strin
 	return RequireSingle(t, "resources", RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, version, IncrementalAlterRequest(kind, name, changes...)).Resources)
 }
 
-// AlterTopicConfigs changes configs of a topic, which must succeed.
+// AlterTopicConfigs changes configs of a topic. An error fails the scenario.
 func (t *T) AlterTopicConfigs(topic string, changes ...ConfigChange) {
 	t.RequireNoErrorCode("alter "+topic, t.AlterConfigs(t.NewestVersion(kmsg.IncrementalAlterConfigs, 1), kmsg.ConfigResourceTypeTopic, topic, changes...).ErrorCode)
 }

@@ -38,7 +38,7 @@ func (t *T) Fatalf(format string, args ...any) {
 	panic(f)
 }
 
-// SkipNotApplicable ends the scenario because the broker does not offer what it needs.
+// SkipNotApplicable skips the rest of the scenario because the broker lacks a required feature.
 func (t *T) SkipNotApplicable(format string, args ...any) {
 	panic(&failure{text: fmt.Sprintf(format, args...), notApplicable: true})
 }
@@ -81,7 +81,8 @@ func (t *T) Conn() *Conn {
 // Dial makes another connection, which is closed at the end of the scenario.
 func (t *T) Dial() *Conn { return t.DialWithClientID("moldau-compat") }
 
-// DialWithClientID is like Dial for a client with this client id.
+// DialWithClientID opens a new connection that uses the given client id. The connection is closed
+// at the end of the scenario.
 func (t *T) DialWithClientID(clientID string) *Conn {
 	c, err := dial(t.ctx, t.target.dial, t.Addr(), clientID)
 	if err != nil {
@@ -92,8 +93,8 @@ func (t *T) DialWithClientID(clientID string) *Conn {
 	return c
 }
 
-// Cleanup registers a function to call at the end of the scenario. The last one is called
-// first.
+// Cleanup registers a function to call at the end of the scenario. The function that was registered
+// last runs first.
 func (t *T) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
 
 // UniqueName returns a new name, for example for a topic or group, that is unique on the broker.
@@ -102,8 +103,8 @@ func (t *T) UniqueName(kind string) string {
 	return fmt.Sprintf("%s.%s%d", t.prefix, kind, t.serial)
 }
 
-// WaitUntil calls done every few milliseconds until it returns true. If the time limit ends first,
-// the scenario fails with a message that names what it waited for.
+// WaitUntil calls done() every few milliseconds until it returns true. If the scenario times out
+// first, it fails. The first argument describes the condition in the failure message.
 func (t *T) WaitUntil(what string, done func() bool) {
 	wait := 2 * time.Millisecond
 	for !done() {

@@ -74,18 +74,19 @@ func NewTargetBroker(ctx context.Context, addr string, dialer func(ctx context.C
 	return t, nil
 }
 
-// AdvertisedAPIs returns the APIs that the broker advertises, by key.
+// AdvertisedAPIs returns the APIs that the broker advertises, sorted by API key.
 func (t *TargetBroker) AdvertisedAPIs() []kmsg.ApiVersionsResponseApiKey {
 	return slices.SortedFunc(maps.Values(t.versions), func(a, b kmsg.ApiVersionsResponseApiKey) int { return cmp.Compare(a.ApiKey, b.ApiKey) })
 }
 
-// APIVersionResults returns all advertised versions of an API, and how the broker answered in them so far.
+// APIVersionResults returns one result for each advertised version of an API. A result says whether
+// the broker has responded in that version, and whether the responses were well-formed.
 func (t *TargetBroker) APIVersionResults(k kmsg.ApiVersionsResponseApiKey) []APIVersionResult {
 	return t.answered.resultsInRange(k.ApiKey, k.MinVersion, k.MaxVersion)
 }
 
-// SetRestartFunc sets how to stop the broker and start it again with the same address and data.
-// Without it, scenarios that restart the broker do not apply.
+// SetRestartFunc sets the function that restarts the broker with the same address and data. If none
+// is set, scenarios that restart the broker are skipped.
 func (t *TargetBroker) SetRestartFunc(restart func(ctx context.Context) error) {
 	t.restarts = newRestartBarrier(func(ctx context.Context) error {
 		if err := restart(ctx); err != nil {
@@ -98,9 +99,9 @@ func (t *TargetBroker) SetRestartFunc(restart func(ctx context.Context) error) {
 	})
 }
 
-// SetStopFunc sets the function that stops the broker. The function passed to SetRestartFunc must be
-// able to start it again. Unless both are set, scenarios that need a cluster with a stopped
-// broker do not apply.
+// SetStopFunc sets the function that stops the broker. The function passed to SetRestartFunc must
+// be able to start the broker again. Scenarios that need a stopped broker run only if both
+// functions are set.
 func (t *TargetBroker) SetStopFunc(stop func(ctx context.Context) error) { t.stop = stop }
 
 // waitUntilResponsive waits until the broker answers.

@@ -21,7 +21,8 @@ func (t *T) NewUnlimitedRetentionTopic(settings ...string) string {
 	return t.NewTopic(1, append(settings, "retention.ms=-1")...)
 }
 
-// CreateTopic is like NewTopic with a given name.
+// CreateTopic creates a topic with the given name and waits until its partitions are available. The
+// topic is deleted at the end of the scenario.
 func (t *T) CreateTopic(name string, partitions int32, settings ...string) {
 	req := CreateTopicRequest(name, partitions, settings...)
 	if t.target.hasMultipleBrokers() {
@@ -97,7 +98,7 @@ func (t *T) WaitForPartitions(name string, partitions int32) {
 	})
 }
 
-// TopicID returns the id of a topic. It asks Metadata once and remembers the answer.
+// TopicID returns the id of a topic. It gets the id with a Metadata request and caches it.
 func (t *T) TopicID(name string) [16]byte {
 	if id, ok := t.topicIDs[name]; ok {
 		return id
@@ -133,7 +134,7 @@ func (t *T) TryCreateTopic(version int16, req *kmsg.CreateTopicsRequest) kmsg.Cr
 	return got
 }
 
-// TopicExists reports whether Metadata knows a topic.
+// TopicExists sends a Metadata request and reports whether the topic exists.
 func (t *T) TopicExists(name string) bool {
 	code := t.TopicMetadata(t.NewestVersion(kmsg.Metadata, 8), name).ErrorCode
 	if code != kerr.UnknownTopicOrPartition.Code && code != kerr.InvalidTopicException.Code {
@@ -142,8 +143,8 @@ func (t *T) TopicExists(name string) bool {
 	return code == 0
 }
 
-// CreatePartitions increases the number of partitions of a topic to count. change may modify
-// the request.
+// CreatePartitions increases a topic's partition count to the given number. The callback may modify
+// the request before it is sent.
 func (t *T) CreatePartitions(version int16, topic string, count int32, change func(*kmsg.CreatePartitionsRequest)) kmsg.CreatePartitionsResponseTopic {
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.TimeoutMillis = 5000

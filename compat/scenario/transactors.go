@@ -150,7 +150,8 @@ func (p *TxnProducer) Produce(topic string, n int, partitions ...int32) {
 	}
 }
 
-// End commits or aborts the transaction and waits until the partitions have the marker.
+// End commits or aborts the transaction and waits until the transaction marker is written to the
+// partitions.
 func (p *TxnProducer) End(commit bool, topics ...string) {
 	req := kmsg.NewPtrEndTxnRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.TxnID, p.ID, p.Epoch, commit
@@ -193,8 +194,8 @@ func (t *T) NewTxnV1Producer() *TxnProducer {
 	return p
 }
 
-// RetryWhileCoordinatorBusy repeats a request while the response contains an error code for which
-// IsCoordinatorBusy is true.
+// RetryWhileCoordinatorBusy repeats a request while an error code in the response says that the
+// coordinator is busy (see IsCoordinatorBusy).
 func RetryWhileCoordinatorBusy[R kmsg.Response](t *T, version int16, req kmsg.Request, codes func(R) []int16) R {
 	var resp R
 	t.WaitUntil("an answer of the coordinator", func() bool {

@@ -53,8 +53,8 @@ func (s *Shard) checkBrokerEpoch(id int32, epoch int64) (*Broker, *APIError) {
 	return b, nil
 }
 
-// pendingRegistration is a BrokerRegistration request that needs several batches of records,
-// because the broker's previous incarnation must be removed from very many ISRs.
+// pendingRegistration is a BrokerRegistration request that is not finished yet. Removing the
+// broker's previous incarnation from many ISRs can take several batches of records.
 type pendingRegistration struct {
 	ticket coordinator.RequestID
 	req    *kmsg.BrokerRegistrationRequest
@@ -296,9 +296,8 @@ func (s *Shard) nextBrokerState(current brokerControlState, b *Broker, ses *brok
 	return controlStop
 }
 
-// changeBrokerState returns the records that move a broker from the state current to the state next,
-// and the state that the broker reaches. The state stays unchanged if the transition needs
-// more batches of records.
+// changeBrokerState returns the records for a broker's state transition, and the broker's resulting
+// state. If the transition needs more batches of records, the broker stays in its current state.
 func (s *Shard) changeBrokerState(st *inputContext, current, next brokerControlState, b *Broker) ([]metadata.Record, brokerControlState) {
 	switch {
 	case next == controlShutdown:
@@ -340,9 +339,9 @@ func (s *Shard) handleOfflineDirs(b *Broker, offline [][16]byte) []metadata.Reco
 		return assigned && slices.Contains(offline, dir) && slices.Contains(b.Dirs, dir)
 	})
 	if len(online) == 0 || !done {
-		// Do not update the broker's list of directories. If no directory is online, the
-		// broker shuts down by itself, and the record cannot express an empty list. If done is
-		// false, the next heartbeat reports the same offline directories again.
+		// Keep the broker's directory list unchanged in two cases. If all directories are offline, the
+		// record cannot store the empty list, and the broker shuts down anyway. If some partitions are
+		// not updated yet, the next heartbeat must continue the work.
 		return recs
 	}
 	return append(recs, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, LogDirs: online})

@@ -19,8 +19,8 @@ const (
 // directories. It completes a finished reassignment, updates the eligible leader replicas
 // (KIP-966), elects a leader, and returns all of this as one record.
 //
-// Create a partitionChange with Shard.newPartitionChange, set the fields that should change,
-// then call its record method.
+// Create a partitionChange with Shard.newPartitionChange, set the fields that should change, then
+// call toRecord.
 type partitionChange struct {
 	p     *Partition
 	topic [16]byte
@@ -126,7 +126,7 @@ func (c *partitionChange) updateEligibleLeaders() {
 	c.eligible = eligible
 }
 
-// electLeader chooses a leader, and writes it to the record if it is not the current one.
+// electLeader chooses the partition's leader. If the leader changes, it stores the new leader in r.
 func (c *partitionChange) electLeader(r *metadata.PartitionChangeRecord) {
 	leader, unclean := c.chooseLeader()
 	if leader == c.p.Leader {

@@ -24,8 +24,8 @@ type Config struct {
 	// Supported holds the feature levels that this controller supports. Default
 	// SupportedFeatures().
 	Supported map[string]FeatureRange
-	// NumPartitions and ReplicationFactor apply to topics that are created with -1.
-	// Default 1 and 1. Kafka's num.partitions and default.replication.factor.
+	// NumPartitions and ReplicationFactor are used when a CreateTopics request passes -1 for these
+	// values. Both default to 1. Kafka's num.partitions and default.replication.factor.
 	NumPartitions     int32
 	ReplicationFactor int16
 	// MinInsyncReplicas is the cluster-wide min.insync.replicas that is set when a new cluster
@@ -44,17 +44,17 @@ type Config struct {
 	// partitions whose topic allows them. Default 5m; a negative value turns this off. Kafka's
 	// unclean.leader.election.interval.ms.
 	UncleanInterval time.Duration
-	// KRaftVersion returns the finalized level of kraft.version, which is not in the
-	// log's ordinary records. Default: always 1.
+	// KRaftVersion returns the finalized level of kraft.version. The Raft quorum stores this level in
+	// control records, not in metadata records. Default: always 1.
 	KRaftVersion func() int16
 	// Voters returns the node ids of the quorum's voters. Default: only NodeID.
 	Voters func() []int32
 	// Leader returns the quorum's leader id and epoch, which are stored in each metadata
 	// image. Default NodeID and 0.
 	Leader func() (id, epoch int32)
-	// Publish is called with each new metadata image, in offset order. It must return
-	// immediately, because the controller handles no input during the call. It is nil if a
-	// Replica builds the images instead.
+	// Publish is called with each new metadata image, in offset order. It must return immediately,
+	// because the controller handles no input during the call. It is nil if an ImageBuilder builds the
+	// images instead.
 	Publish func(*Image)
 }
 
@@ -83,8 +83,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// ConfigResourceType is the type of a resource that has settings. The numbers are those of
-// Kafka's requests and records.
+// ConfigResourceType is the type of a resource that has settings, such as a topic or a broker.
+// Kafka's requests and records use the same numeric values.
 type ConfigResourceType int8
 
 // Resource types. Settings of broker loggers are not in the metadata: each broker keeps
@@ -104,11 +104,12 @@ type ConfigResource struct {
 
 // ConfigSchema validates settings. All maps are read-only.
 type ConfigSchema interface {
-	// Check validates all settings that a resource would have after a change. before
-	// holds its current settings. The client sees the error's text, with the code
-	// INVALID_CONFIG unless the error is a *APIError.
+	// Check validates all settings that a resource would have after a change. The two maps hold the
+	// settings before and after the change. The client sees the error's text. The error code is
+	// INVALID_CONFIG unless the error is an *APIError.
 	Check(r ConfigResource, before, after map[string]string) error
-	// IsList reports whether a setting is a list, which takes APPEND and SUBTRACT.
+	// IsList reports whether a setting's value is a list. Only lists support the operations APPEND and
+	// SUBTRACT.
 	IsList(kind ConfigResourceType, key string) bool
 	// DefaultValue returns a setting's default value. APPEND and SUBTRACT start from this value if
 	// the resource does not override the setting.

@@ -148,8 +148,8 @@ func splitComma(s string) []string {
 	return parts
 }
 
-// validateAlteredConfigs applies the config records to the map named after, and validates the resulting
-// settings.
+// validateAlteredConfigs validates the settings that a resource would have with the config records
+// applied. It applies the records to the "after" map in place.
 func (s *Shard) validateAlteredConfigs(r ConfigResource, recs []metadata.Record, before, after map[string]string) *APIError {
 	for _, rec := range recs {
 		c := rec.(*metadata.ConfigRecord)
@@ -181,7 +181,7 @@ func (s *Shard) validateAlteredConfigs(r ConfigResource, recs []metadata.Record,
 	return newAPIError(kerr.InvalidConfig, "%s", err.Error())
 }
 
-// utf16Len returns the length of a string in Java, in UTF-16 code units.
+// utf16Len returns the length of s in UTF-16 code units, like Java's String.length.
 func utf16Len(s string) int {
 	n := 0
 	for _, c := range s {
@@ -239,7 +239,7 @@ func (s *Shard) checkResourceExists(r ConfigResource) *APIError {
 	return nil
 }
 
-// resourceConfigChange holds the changes of one resource in a request.
+// resourceConfigChange holds the config changes that a request makes to one resource.
 type resourceConfigChange struct {
 	ConfigResource
 	ops     []ConfigAlteration
@@ -293,8 +293,8 @@ func (s *Shard) alterConfigs(_ *inputContext, req *kmsg.AlterConfigsRequest) ([]
 	return recs, resp
 }
 
-// changeConfigs returns the records of all valid resources, and for each resource its
-// error or nil.
+// changeConfigs validates the config changes of several resources. It returns the records for the
+// valid changes, and one error per resource (nil on success).
 func (s *Shard) changeConfigs(changes []resourceConfigChange) ([]metadata.Record, []*APIError) {
 	times := map[ConfigResource]int{}
 	for _, c := range changes {

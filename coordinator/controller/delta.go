@@ -13,8 +13,8 @@ type MetadataDelta struct {
 	// offset, the reader has missed some images and must process the whole new image instead
 	// of this delta.
 	Since int64
-	// Full says that there was no earlier image, so everything is new. The lists are then
-	// empty.
+	// Full is true if there was no earlier image, so the reader must process the whole image. The
+	// delta's lists are then empty.
 	Full bool
 	// Created, Changed and Deleted list the affected topics. A topic that was deleted and
 	// recreated with the same name is in both Deleted and Created. Deleted holds the last
@@ -25,13 +25,13 @@ type MetadataDelta struct {
 	Configs []ConfigResource
 	// Brokers are the ids of brokers whose registration changed or was removed.
 	Brokers []int32
-	// Features says that a finalized level changed. Security says that an ACL, a
-	// credential or a token changed. Quotas says that a client quota changed.
+	// Features is true if a finalized feature level changed. Security is true if an ACL, a SCRAM
+	// credential or a delegation token changed. Quotas is true if a client quota changed.
 	Features, Security, Quotas bool
 }
 
-// deltaBuilder accumulates the metadata changes from which a MetadataDelta is built. A nil *changes ignores
-// all changes; it is used when there is no earlier image to compare with.
+// deltaBuilder collects metadata changes for a MetadataDelta. A nil *deltaBuilder ignores all
+// changes; it is used when there is no earlier image to compare with.
 type deltaBuilder struct {
 	topics   map[[16]byte]topicChangeKind
 	gone     map[[16]byte]*Topic

@@ -43,8 +43,8 @@ func SupportedFeatures() map[string]FeatureRange {
 	return out
 }
 
-// BootstrapRecords returns the first records of a new cluster's log: the feature levels that
-// Kafka's formatter finalizes by default for this metadata.version.
+// BootstrapRecords returns the first records of a new cluster's metadata log. They set the default
+// feature levels for the given metadata.version, as "kafka-storage.sh format" does.
 func BootstrapRecords(level metadata.VersionLevel) []metadata.Record {
 	out := []metadata.Record{&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(level)}}
 	for _, name := range slices.Sorted(maps.Keys(knownFeatures)) {
@@ -164,7 +164,7 @@ func (s *Shard) clusterWideMinISRRecords() []metadata.Record {
 	return recs
 }
 
-// updateFeature validates one update and returns its record.
+// updateFeature validates the change of one feature level and returns the record for that change.
 func (s *Shard) updateFeature(u kmsg.UpdateFeaturesRequestFeatureUpdate, version int16, proposed map[string]int16) (metadata.Record, *APIError) {
 	refusal := func(why string) *APIError {
 		return newAPIError(kerr.InvalidUpdateVersion, "Invalid update version %d for feature %s. %s", u.MaxVersionLevel, u.Feature, why)

@@ -71,8 +71,8 @@ func (s *Shard) handleProposedISR(broker int32, t *Topic, rp *kmsg.AlterPartitio
 			panic("BUG: " + err.Error())
 		}
 		if r.Leader != broker && r.Leader != metadata.LeaderAsBefore {
-			// The new ISR completed a reassignment that removes this leader. The leader
-			// gets an error although the change is made.
+			// The new ISR completed a reassignment that removes the current leader from the replicas. The
+			// change succeeds, but that leader gets an error because it no longer leads the partition.
 			op.ErrorCode = kerr.NewLeaderElected.Code
 			return r
 		}
@@ -118,7 +118,7 @@ func (s *Shard) checkProposedISR(broker int32, p *Partition, rp *kmsg.AlterParti
 	}
 	for _, m := range rp.NewEpochISR {
 		b, ok := s.brokers.Get(m.BrokerID)
-		// The epoch is -1 if the leader does not know it.
+		// BrokerEpoch is -1 if the partition leader does not know the replica's broker epoch.
 		if !ok || !b.IsActive() || m.BrokerEpoch != -1 && m.BrokerEpoch != b.Epoch {
 			return kerr.IneligibleReplica
 		}

@@ -128,8 +128,8 @@ func (s *Shard) unfenceBroker(st *inputContext, b *Broker) []metadata.Record {
 // batch.
 type electionTimerKey struct{}
 
-// electRemainingLeaders elects leaders for the leaderless partitions that did not fit into the batch
-// written when a broker was unfenced.
+// electRemainingLeaders continues the leader elections that started when a broker was unfenced. It
+// is needed if their records did not all fit into one batch.
 func (s *Shard) electRemainingLeaders(st *inputContext) []metadata.Record {
 	recs, done := s.updatePartitions(emptyBrokerStateChange(), isLeaderless)
 	if !done {
@@ -178,8 +178,8 @@ func (s *Shard) electUncleanLeaders() []metadata.Record {
 	return s.electLeadersForPartitions(electUnclean, isLeaderless, s.isUncleanElectionAllowed)
 }
 
-// electLeadersForPartitions elects leaders for partitions that pick selects, in topics for which allow
-// returns true. A nil allow allows all topics.
+// electLeadersForPartitions elects leaders for the partitions that pass two filters: "pick" selects
+// partitions, and "allow" selects topics. A nil topic filter selects all topics.
 func (s *Shard) electLeadersForPartitions(how electionType, pick func(*Partition) bool, allow func(*Topic) bool) []metadata.Record {
 	var recs []metadata.Record
 	for t := range btreeValues(s.topics) {

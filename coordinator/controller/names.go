@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// maxNameLength is the length of the longest topic name in Kafka.
+// maxNameLength is the maximum length of a topic name in Kafka.
 const maxNameLength = 249
 
 // clusterMetadataTopic is the name of the metadata log. No topic may have it.
@@ -41,7 +41,8 @@ func topicNameCollisionKey(name string) (string, bool) {
 	return strings.ReplaceAll(name, ".", "_") + "\x00", true
 }
 
-// findTopicWithCollidingName returns a topic whose name collides with name.
+// findTopicWithCollidingName returns an existing topic whose name differs from the given name only
+// in '.' and '_'.
 func (s *clusterState) findTopicWithCollidingName(name string) (other string, ok bool) {
 	key, may := topicNameCollisionKey(name)
 	if !may {

@@ -39,8 +39,8 @@ func (s *Shard) createPartitions(st *inputContext, req *kmsg.CreatePartitionsReq
 	return recs, resp
 }
 
-// addPartitions validates the new partitions of one topic and returns their records. It fails
-// if the number of records would exceed room.
+// addPartitions validates the new partitions of one topic and returns their records. The argument
+// "room" is the maximum number of partitions that it may add.
 func (s *Shard) addPartitions(st *inputContext, req *kmsg.CreatePartitionsRequestTopic, room int) ([]metadata.Record, *APIError) {
 	t, ok := s.topics.Get(req.Topic)
 	if !ok {
@@ -60,8 +60,8 @@ func (s *Shard) addPartitions(st *inputContext, req *kmsg.CreatePartitionsReques
 			"Attempted to add %d additional partition(s), but only %d assignment(s) were specified.", add, len(req.Assignment))
 	}
 	if add > room {
-		// Kafka gives the same error, because its list of records overflows. Unlike
-		// Kafka, this controller then creates no partition at all.
+		// The request would create too many records. Kafka returns the same error. Unlike Kafka, this
+		// controller then creates none of the topic's new partitions.
 		return nil, apiErrorWithoutMessage(kerr.UnknownServerError)
 	}
 	factor := len(t.Partitions[0].Replicas)

@@ -53,8 +53,8 @@ func (r *brokerRing) advanceToNextPartition() {
 	r.taken = 0
 }
 
-// newReplicaPlacer returns a placer for these brokers. Brokers without a rack are in one rack
-// together.
+// newReplicaPlacer returns a placer for these brokers. It treats all brokers without a rack as one
+// rack.
 func newReplicaPlacer(rnd *rand.Rand, brokers []*Broker) *replicaPlacer {
 	p := &replicaPlacer{rand: rnd}
 	byName := map[string]*rackBrokers{}
@@ -92,8 +92,8 @@ func newReplicaPlacer(rnd *rand.Rand, brokers []*Broker) *replicaPlacer {
 	return p
 }
 
-// nextReplicas returns the replicas of the next partition, the leader first. There must be at
-// least factor brokers, and an active one among them.
+// nextReplicas returns the replicas of the next partition, the leader first. The replication factor
+// must not exceed the number of brokers, and at least one broker must be active.
 func (p *replicaPlacer) nextReplicas(factor int) []int32 {
 	if p.live > 1 && p.dealt == p.live {
 		p.shuffleRacksAndBrokers()

@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Reserved directory ids: the first 15 bytes are zero, and the last one is below 100.
+// Log directory ids with a special meaning. Kafka reserves the ids 0 to 99 for this purpose.
 var (
 	dirMigrating  = [16]byte{}      // The record is older than KIP-858, which added directories.
 	dirUnassigned = [16]byte{15: 1} // The broker has not chosen a directory yet.
@@ -21,11 +21,12 @@ func isReservedDirID(id [16]byte) bool {
 	return [15]byte(id[:15]) == [15]byte{} && id[15] < 100
 }
 
-// metadataReplayer applies records to a state and collects the changes since the last image.
+// metadataReplayer applies metadata records to the cluster state and collects the changes since the
+// last image.
 //
 // Records between BeginTransaction and EndTransaction are applied immediately, but must not be
-// visible in images until the transaction ends. While the transaction is open, journal.before
-// holds the state at its start. An abort restores that state.
+// visible in images until the transaction ends. The field "before" holds the state from the start
+// of the open transaction. An abort restores that state.
 type metadataReplayer struct {
 	clusterState
 	supported map[string]FeatureRange

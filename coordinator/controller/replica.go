@@ -11,8 +11,8 @@ type ImageBuilder struct {
 	published int64
 }
 
-// NewImageBuilder returns a ImageBuilder that has not replayed any records. supported holds the feature
-// levels that this node supports; nil means SupportedFeatures().
+// NewImageBuilder returns an ImageBuilder that has not replayed any records. supported holds the
+// feature levels that this node supports; nil means SupportedFeatures().
 func NewImageBuilder(clusterID string, supported map[string]FeatureRange) *ImageBuilder {
 	if supported == nil {
 		supported = SupportedFeatures()
@@ -20,16 +20,16 @@ func NewImageBuilder(clusterID string, supported map[string]FeatureRange) *Image
 	return &ImageBuilder{clusterID: clusterID, journal: newMetadataReplayer(supported), published: -1}
 }
 
-// Replay applies one record. After an error the replica must not be used any more.
+// Replay applies one metadata record. After an error, the builder must not be used any more.
 func (r *ImageBuilder) Replay(at coordinator.RecordMetadata, rec coordinator.Record) error {
 	return r.journal.replay(at.Offset, rec.Value)
 }
 
-// ReplayMarker does nothing: the metadata log has no producers.
+// ReplayMarker does nothing, because the metadata log has no transaction markers.
 func (r *ImageBuilder) ReplayMarker(int64, int16, bool) {}
 
-// IsEmpty reports whether the replica has not yet replayed the cluster's bootstrap records,
-// which set metadata.version.
+// IsEmpty reports whether the builder has not yet replayed the cluster's bootstrap records, which
+// set metadata.version.
 func (r *ImageBuilder) IsEmpty() bool { return r.journal.level == 0 }
 
 // Image returns the image at offset, which must be the end of the records replayed so far. It
@@ -47,12 +47,12 @@ func (r *ImageBuilder) Image(offset int64, controllerID, epoch int32) (*Image, b
 	return im, true
 }
 
-// StateSnapshot is a point-in-time copy of a ImageBuilder's state, from which a new active controller
-// starts. Creating a Seed takes constant time regardless of the cluster size.
+// StateSnapshot is a point-in-time copy of an ImageBuilder's state. A newly elected controller
+// starts from this copy. Creating the copy takes constant time regardless of the cluster size.
 type StateSnapshot struct{ state, before *clusterState }
 
-// SnapshotState returns a copy of the replica's state. A newly elected controller passes it to NewFromSnapshot
-// as its initial state.
+// SnapshotState returns a copy of the builder's cluster state. A newly elected controller passes it
+// to NewFromSnapshot as its initial state.
 func (r *ImageBuilder) SnapshotState() *StateSnapshot {
 	s := &StateSnapshot{state: r.journal.writableCopy()}
 	if r.journal.before != nil {
@@ -69,8 +69,8 @@ func (s *clusterState) writableCopy() *clusterState {
 	return &c
 }
 
-// NewFromSnapshot returns a controller whose initial state is seed, the state that a ImageBuilder built
-// from the log so far. It must not be called concurrently with the same seed.
+// NewFromSnapshot returns a controller that starts from a snapshot of an ImageBuilder's state. It
+// must not be called concurrently with the same snapshot.
 func NewFromSnapshot(cfg Config, seed *StateSnapshot) *Shard {
 	s := New(cfg)
 	s.clusterState = *seed.state.writableCopy()

@@ -33,16 +33,16 @@ func (r *APIError) Error() string { return r.Kerr.Message + ": " + r.Message }
 // Unwrap returns the Kafka error.
 func (r *APIError) Unwrap() error { return r.Kerr }
 
-// newAPIError returns a APIError with the Kafka error k and a formatted message.
+// newAPIError returns an APIError with the Kafka error k and a formatted message.
 func newAPIError(k *kerr.Error, format string, args ...any) *APIError {
 	return &APIError{k, fmt.Sprintf(format, args...)}
 }
 
-// apiErrorWithDefaultMessage returns a refusal with Kafka's standard message for the error.
+// apiErrorWithDefaultMessage returns an APIError with Kafka's standard message for the error.
 func apiErrorWithDefaultMessage(k *kerr.Error) *APIError { return &APIError{k, k.Description} }
 
-// apiErrorWithoutMessage returns a APIError without an error message. Kafka responds this way when its
-// Java exception has no message.
+// apiErrorWithoutMessage returns an APIError without an error message. Kafka responds this way when
+// its Java exception has no message.
 func apiErrorWithoutMessage(k *kerr.Error) *APIError { return &APIError{Kerr: k} }
 
 // code returns the error code for a response; 0 if r is nil.

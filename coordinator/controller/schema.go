@@ -149,7 +149,7 @@ const (
 	metricsMatch    = "match"
 )
 
-// matchable lists the client properties that a subscription may match.
+// matchable lists the client properties by which a client metrics subscription can select clients.
 var matchable = []string{"client_instance_id", "client_id", "client_software_name", "client_software_version", "client_source_address", "client_source_port"}
 
 func checkClientMetrics(name string, after map[string]string) error {

@@ -14,11 +14,12 @@ import (
 // Kafka has the same limit. It keeps a batch below 8 MiB.
 const maxRecords = 10_000
 
-// Shard is the active controller. It implements coordinator.Shard and
-// coordinator.CommitListener. Only the runtime calls it.
+// Shard is the active controller. It implements coordinator.Shard and coordinator.CommitListener.
+// Only coordinator.Runtime calls it.
 //
-// The embedded journal is the replicated state, and only Replay changes it. The other fields
-// are local to this process: broker sessions, and images whose records are not committed yet.
+// The embedded metadataReplayer holds the replicated state, and only Replay changes that state. The
+// other fields are local to this process: broker sessions, and images whose records are not
+// committed yet.
 type Shard struct {
 	*metadataReplayer
 	cfg           Config
@@ -54,7 +55,8 @@ func New(cfg Config) *Shard {
 	}
 }
 
-// inputContext holds the input of one call of Step or OnTimer, and the timers that the call sets.
+// inputContext is the context for handling one request or one timer. It also collects the timers
+// that the handler sets.
 type inputContext struct {
 	coordinator.ShardCallContext
 	describable func(topic string) bool
@@ -66,7 +68,7 @@ func (st *inputContext) setTimer(key any, at time.Time) {
 	st.timers = append(st.timers, coordinator.Timer{Key: key, At: at})
 }
 
-// Step implements coordinator.Shard. in must be a Request.
+// Step implements coordinator.Shard. It handles one input, which must be a Request.
 func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	s.queueImageForPublishing()
 	req, ok := in.(Request)

@@ -24,7 +24,8 @@ func SnapshotRecords(im *Image) iter.Seq[coordinator.Record] {
 	}
 }
 
-// snapshotRecords returns the same records as SnapshotRecords, but without encoding them.
+// snapshotRecords returns the unencoded metadata records that rebuild this cluster state from an
+// empty state.
 func (s *clusterState) snapshotRecords() iter.Seq[metadata.Record] {
 	return func(yield func(metadata.Record) bool) {
 		_ = s.featureRecords(yield) && s.nodeRecords(yield) && s.topicRecords(yield) &&

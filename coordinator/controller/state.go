@@ -14,12 +14,12 @@ type Topic struct {
 	Name       string
 	Partitions []*Partition // By partition id.
 
-	// owner implements copy-on-write: a state may modify this Topic in place only if
-	// state.generation equals owner. See mutableTopic.
+	// owner implements copy-on-write: a clusterState may modify this Topic in place only if
+	// clusterState.generation equals owner. See mutableTopic.
 	owner uint64
 }
 
-// Partition is one partition. It is immutable.
+// Partition holds the metadata of one partition. It is immutable.
 type Partition struct {
 	ID             int32
 	Replicas       []int32 // Broker ids, the preferred leader first.
@@ -166,7 +166,8 @@ func (s *clusterState) setPartition(t *Topic, p *Partition) {
 	t.Partitions[p.ID] = p
 }
 
-// configKey is the key of a resource in configs. It sorts by kind, then by name.
+// configKey returns a resource's key in clusterState.configs. Keys sort by resource type, then by
+// name.
 func configKey(r ConfigResource) string { return string(byte(r.Kind)) + r.Name }
 
 func (s *clusterState) config(r ConfigResource) map[string]string {

@@ -182,7 +182,7 @@ func (l *Log) ResumeCommits() {
 // Commit commits everything appended so far.
 func (l *Log) Commit() { l.CommitTo(l.End()) }
 
-// CommitTo commits all records below offset.
+// CommitTo commits all records before the given offset.
 func (l *Log) CommitTo(offset int64) {
 	l.mu.Lock()
 	l.mu.committed = max(l.mu.committed, min(offset, l.mu.end))

@@ -17,8 +17,7 @@ import (
 type ShardSimulator struct {
 	// Log holds the shard's records.
 	Log *Log
-	// Replies holds the replies that were sent, keyed by the ticket (request id) that SubmitInput
-	// returned.
+	// Replies holds the shard's replies, keyed by the request id that SubmitInput returned.
 	Replies map[coordinator.RequestID]coordinator.Reply
 	// OnEvent, if set, is called for each event.
 	OnEvent func(ShardEvent)
@@ -34,8 +33,8 @@ type ShardSimulator struct {
 	published int64 // The last offset given to OnCommitted.
 }
 
-// ShardEvent is something that happened: a timer fired, or the shard wrote a record, replied
-// or sent a message.
+// ShardEvent is one event in a simulation: a timer fired, or the shard wrote a record, replied or
+// sent a message.
 type ShardEvent struct {
 	Due    any // The key of a timer that fired.
 	Record *coordinator.Record
@@ -60,7 +59,7 @@ type outputAwaitingCommit struct {
 // Start is the initial time of every ShardSimulator's simulated clock.
 var Start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// NewShardSimulator returns a machine with a new shard that has loaded an empty log. Machines
+// NewShardSimulator returns a simulator with a new shard that has loaded an empty log. Simulators
 // with the same seed behave the same.
 func NewShardSimulator(newShard func() coordinator.Shard, seed uint64) *ShardSimulator {
 	m := &ShardSimulator{
@@ -74,14 +73,14 @@ func NewShardSimulator(newShard func() coordinator.Shard, seed uint64) *ShardSim
 	return m
 }
 
-// Now returns the machine's time.
+// Now returns the simulated time.
 func (m *ShardSimulator) Now() time.Time { return m.now }
 
 // Shard returns the current shard.
 func (m *ShardSimulator) Shard() coordinator.Shard { return m.shard }
 
-// SubmitInput passes an input to the shard. It returns the ticket under which the reply will be stored
-// in Replies.
+// SubmitInput passes an input to the shard. It returns the request id, which is the key of the
+// reply in Replies.
 func (m *ShardSimulator) SubmitInput(in any) coordinator.RequestID {
 	m.last++
 	t := m.last

@@ -60,7 +60,7 @@ type ScriptRunner struct {
 //	state        print the state that is in the log
 //	soft         print the other state
 //
-// All other commands are passed to ScriptRunner.Parse. Run executes every script twice, and both
+// All other commands are passed to ScriptRunner.Parse. RunScriptFile executes every script twice, and both
 // runs must give the same output. Finally it replays the log into a new shard, which must
 // reach the same state.
 func RunScriptFile(t *testing.T, s ScriptRunner, path string) {

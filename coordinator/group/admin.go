@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// Group types in ListGroups. Kafka also has share and streams.
+// Group types in ListGroups. Kafka also has the types "share" and "streams".
 const (
 	classicType  = "classic"
 	consumerType = "consumer"

@@ -13,8 +13,8 @@ import (
 
 // consumerInMemoryState is the part of a consumer group's state that is not persisted in the log.
 type consumerInMemoryState struct {
-	// hashedAt is the ClusterMetadata.Version at which the hash of the group's subscribed topics was
-	// last checked. It is 0 if there was no check since the shard was loaded.
+	// hashedAt is the ClusterMetadata.Version at which the group last checked its subscribed topics
+	// for changes. It is 0 if there was no check since the shard was loaded.
 	hashedAt int64
 	regexes  regexResolutionState
 	// toldToJoin holds the classic members that were told to join again.
@@ -32,11 +32,13 @@ type consumerGroupUpdate struct {
 	replies []coordinator.Reply
 	timers  []coordinator.Timer
 	sends   []any
-	// hashedAt is the value that apply stores in the group's memory.hashedAt.
+	// hashedAt is the ClusterMetadata.Version at which the subscribed topics were last checked for
+	// changes. The apply method copies it to the group.
 	hashedAt int64
 	// newSubscription means that the member has changed its subscription.
 	newSubscription bool
-	// oldPattern is the regex that a member subscribed to before it replaced another member.
+	// oldPattern is the subscription regex of a member whose member id a static member has taken over.
+	// The regex is deleted if no other member uses it.
 	oldPattern string
 	// noAssign skips computing a new target assignment. It is set when the group is being
 	// downgraded to a classic group.
@@ -52,8 +54,8 @@ func (s *Shard) newGroupUpdate(g *group) *consumerGroupUpdate {
 	return &consumerGroupUpdate{s: s, g: g, now: now, drafted: g.consumers == nil, hashedAt: g.memory.hashedAt}
 }
 
-// startConsumerGroupUpdate looks up a consumer group by id and starts a change to it. If joins is true (a
-// member is joining), it may create the group, or convert a classic group to a consumer group.
+// startConsumerGroupUpdate looks up a consumer group by id and starts an update of that group. If a
+// member is joining, it may create the group, or convert a classic group to a consumer group.
 func (s *Shard) startConsumerGroupUpdate(id string, joins bool) (*consumerGroupUpdate, *apiError) {
 	g := s.groups[id]
 	switch {
@@ -88,8 +90,8 @@ func (ch *consumerGroupUpdate) addRecords(records ...coordinator.Record) {
 	ch.records = append(ch.records, records...)
 }
 
-// mutableState returns a copy of the group's state that this change may modify. The state is
-// copied at most once.
+// mutableState returns a copy of the group's state that this update may modify. The state is copied
+// at most once.
 func (ch *consumerGroupUpdate) mutableState() *consumerGroup {
 	if !ch.drafted {
 		ch.now, ch.drafted = ch.now.mutableCopy(), true
@@ -97,8 +99,8 @@ func (ch *consumerGroupUpdate) mutableState() *consumerGroup {
 	return ch.now
 }
 
-// apply adds the records, replies and timers of this change to the effects that the shard
-// returns to the runtime.
+// apply hands the update's records, replies and timers to the shard, which returns them to
+// coordinator.Runtime for execution.
 func (ch *consumerGroupUpdate) apply() {
 	s := ch.s
 	s.queueRecords(ch.records...)
@@ -288,7 +290,7 @@ func (ch *consumerGroupUpdate) cancelTimer(key timerKey) {
 	ch.timers = append(ch.timers, coordinator.Timer{Key: key})
 }
 
-// cancelRejoinTimer cancels a timer of a member that has joined again.
+// cancelRejoinTimer cancels the timeout within which a classic member must rejoin the group.
 func (ch *consumerGroupUpdate) cancelRejoinTimer(key timerKey) {
 	delete(ch.g.memory.toldToJoin, key.member)
 	ch.cancelTimer(key)

@@ -51,8 +51,8 @@ type group struct {
 	// pending in an open transaction. It is derived from the log.
 	open map[string]map[int32]map[int64]struct{}
 
-	// shownFrom hides the group from read-only requests until Shard.replayed, the number of
-	// replayed records, reaches this value. See keepNewGroupInMemory.
+	// shownFrom delays the visibility of a new group. Read-only requests see the group only after the
+	// shard has replayed this many records (Shard.replayed). See keepNewGroupInMemory.
 	shownFrom int64
 
 	classicGroup
@@ -127,7 +127,7 @@ func (g *classicGroup) isPendingMember(id string) bool {
 	return ok
 }
 
-// transitionTo changes the state.
+// transitionTo moves the group to the state st.
 func (g *classicGroup) transitionTo(st classicGroupState, nowMs int64) {
 	valid := map[classicGroupState][]classicGroupState{
 		empty:      {preparing},
@@ -219,7 +219,8 @@ func (g *classicGroup) updateMember(m *member, protocols []kmsg.JoinGroupRequest
 	g.adjustProtocolCounts(m, 1)
 }
 
-// adjustProtocolCounts adds n to the count of each protocol that m supports. Duplicate names count once.
+// adjustProtocolCounts updates how many members support each protocol: it adds n for each protocol
+// of m. Duplicate protocol names count once.
 func (g *classicGroup) adjustProtocolCounts(m *member, n int) {
 	for i, p := range m.protocols {
 		if slices.ContainsFunc(m.protocols[:i], func(q kmsg.JoinGroupRequestProtocol) bool { return q.Name == p.Name }) {

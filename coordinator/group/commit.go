@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// OffsetCommit versions that change what the coordinator does.
+// OffsetCommit versions in which the coordinator's behavior changes.
 const (
 	commitFirstRetention = 2 // The first version in which the client sets the retention time.
 	commitLastRetention  = 4 // The last version in which the client sets the retention time.
@@ -155,7 +155,7 @@ func offsetCommitErrorResponse(req *kmsg.OffsetCommitRequest, code int16) *kmsg.
 	return resp
 }
 
-// utf16Len returns the length of a string in Java, in UTF-16 units.
+// utf16Len returns the length of s in UTF-16 code units, like Java's String.length.
 func utf16Len(s string) (n int) {
 	for _, r := range s {
 		n++

@@ -19,9 +19,9 @@ type Config struct {
 	// s and 30 min. Kafka's group.min.session.timeout.ms and
 	// group.max.session.timeout.ms.
 	MinSession, MaxSession time.Duration
-	// NewMemberJoinTimeout is how long a new member may wait for its first rebalance. It
-	// cannot send heartbeats meanwhile, so this is the only way to notice that it is
-	// gone. Default 5 min. Kafka has no setting for it.
+	// NewMemberJoinTimeout is how long a new member may wait for its first rebalance. A waiting member
+	// cannot send heartbeats, so only this timeout detects that it has died. Default 5 min. Kafka has
+	// no such setting.
 	NewMemberJoinTimeout time.Duration
 	// MaxSize is how many members a group may have. Default 2^31-1. Kafka's
 	// group.max.size.
@@ -82,12 +82,12 @@ type ConsumerConfig struct {
 	// Default uniform and range. Kafka's group.consumer.assignors, except that custom
 	// assignors are not supported.
 	Assignors []string
-	// Upgrade allows a classic group to become a consumer group when a member joins with
-	// the consumer protocol. Downgrade allows the reverse when no such member is left.
-	// Default both. Kafka's group.consumer.migration.policy.
+	// Upgrade allows a classic group to become a consumer group when a member joins with the consumer
+	// protocol. Downgrade allows the reverse when only classic members are left. Both default to true.
+	// Kafka's group.consumer.migration.policy.
 	Upgrade, Downgrade bool
-	// RegexRefresh is how often the topics that match regular expressions are looked up
-	// again if the cluster does not change. Default 10 min. Kafka's
+	// RegexRefresh is how often subscription regexes are matched against the topics again, even if the
+	// cluster metadata has not changed. Default 10 min. Kafka's
 	// group.consumer.regex.refresh.interval.ms.
 	RegexRefresh time.Duration
 }

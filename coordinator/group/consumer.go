@@ -24,8 +24,8 @@ import (
 //	owners agrees with the members
 //	assignmentEpoch is at most epoch, a member's epoch at most assignmentEpoch
 type consumerGroup struct {
-	// epoch increases when the group needs a new assignment. assignmentEpoch is the epoch
-	// for which target was computed.
+	// epoch is the group epoch, which increases when the group needs a new assignment. assignmentEpoch
+	// is the group epoch for which the target assignment was computed.
 	epoch, assignmentEpoch int32
 	// hash is the metadata hash of the subscribed topics at the current group epoch; see
 	// topicsHash.
@@ -33,11 +33,11 @@ type consumerGroup struct {
 	members map[string]*consumerMember
 	target  map[string]assign.PartitionSet // The target assignment, by member id.
 	regexes map[string]resolvedRegex       // The topics that match each regular expression.
-	// oldMetadata is true if the log holds a keyOldMetadata record for this group. Kafka no
-	// longer writes this record type.
+	// oldMetadata is true if the log still holds an obsolete record that lists the group's topics
+	// (type keyOldMetadata). Only older Kafka releases write such records.
 	oldMetadata bool
 
-	// Indexes over the members.
+	// Lookup tables that are derived from the members.
 	statics  map[string]string                   // Member ids by instance id.
 	owners   map[assign.TopicID]map[int32]string // The id of the member that owns or is revoking each partition.
 	patterns map[string]int                      // The number of members that subscribe to each regex.
@@ -115,7 +115,7 @@ func newConsumerMember(id string) *consumerMember {
 	return &consumerMember{id: id, rebalanceMs: noRebalanceLimit}
 }
 
-// state returns the group's state in ListGroups and ConsumerGroupDescribe.
+// state returns the name of the group's state, as ListGroups and ConsumerGroupDescribe report it.
 func (c *consumerGroup) state() string {
 	switch {
 	case len(c.members) == 0:
@@ -218,7 +218,7 @@ func (c *consumerGroup) adjustRegexAndAssignorCounts(m *consumerMember, n int) {
 	}
 }
 
-// isMemberSubscribed reports whether a member subscribes to a topic, by name or pattern.
+// isMemberSubscribed reports whether any member subscribes to the topic, by name or by regex.
 func (c *consumerGroup) isMemberSubscribed(topic string) bool {
 	for _, m := range c.members {
 		if slices.Contains(m.topics, topic) || slices.Contains(c.regexes[m.regex].topics, topic) {
@@ -240,8 +240,8 @@ func (c *consumerGroup) mutableCopy() *consumerGroup {
 	return &d
 }
 
-// subscribedTopicNames lists the topics to which a member subscribes, by name or pattern, sorted. A
-// pattern matches nothing until its topics are looked up.
+// subscribedTopicNames returns the sorted topics to which a member subscribes, by name or by regex.
+// A regex that is not resolved yet adds no topics.
 func (c *consumerGroup) subscribedTopicNames(m *consumerMember) []string {
 	if m.regex == "" {
 		return m.topics
@@ -267,10 +267,10 @@ func (c *consumerGroup) allSubscribedTopics() []string {
 	return sortedKeys(set)
 }
 
-// preferredAssignor returns the assignor that most members prefer, or the fallback argument "unset" if
-// no member has a preference. In a tie between uniform and range, uniform wins. This matches
-// Kafka, where hash table order breaks the tie (ConsumerGroup.preferredServerAssignor),
-// regardless of the order in group.consumer.assignors.
+// preferredAssignor returns the assignor that most members prefer, or the given default if no
+// member has a preference. In a tie, "uniform" wins over "range", regardless of the order in
+// group.consumer.assignors. Kafka gives the same result because of its hash table order
+// (ConsumerGroup.preferredServerAssignor).
 func (c *consumerGroup) preferredAssignor(unset string) string {
 	best, most := unset, 0
 	for name, n := range c.votes {

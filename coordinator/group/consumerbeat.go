@@ -262,7 +262,8 @@ func (s *Shard) fenceMembers(g *group, members ...*consumerMember) {
 	ch.apply()
 }
 
-// handleConsumerTimer runs when a timer of a consumer group fires.
+// handleConsumerTimer handles an expired timeout in a consumer group, such as a member's session
+// timeout or revocation timeout.
 func (s *Shard) handleConsumerTimer(g *group, k timerKey) {
 	switch k.kind {
 	case sessionTimer:
@@ -346,8 +347,8 @@ func (s *Shard) consumerHeartbeatInterval(group string) time.Duration {
 	return s.groupConfigDuration(group, settingInterval, s.cfg.Consumer.HeartbeatInterval)
 }
 
-// groupConfigDuration returns the duration in a per-group config, whose value is in milliseconds. It
-// returns the fallback argument "unset" if the group does not override the config.
+// groupConfigDuration reads a per-group config in milliseconds and returns it as a duration. It
+// returns the given default if the group does not override the config.
 func (s *Shard) groupConfigDuration(group, name string, unset time.Duration) time.Duration {
 	if ms, err := strconv.ParseInt(s.cluster.GroupConfig(group)[name], 10, 32); err == nil {
 		return millisToDuration(int32(ms))

@@ -25,8 +25,9 @@ func (c *consumerGroup) validateCommit(id string, epoch int32, version int16) in
 	return m.checkCurrentEpoch(epoch)
 }
 
-// validateTxnCommit is like validateCommit, but for TxnOffsetCommit. It accepts a request
-// without a member id, and never returns STALE_MEMBER_EPOCH.
+// validateTxnCommit checks the member id and member epoch of a TxnOffsetCommit request, and returns
+// an error code or 0. It accepts a request that has no member information. A wrong epoch gives
+// ILLEGAL_GENERATION, not STALE_MEMBER_EPOCH.
 func (c *consumerGroup) validateTxnCommit(id string, instance *string, epoch int32) int16 {
 	if epoch == -1 && id == "" && instance == nil || epoch < 0 && len(c.members) == 0 {
 		return 0

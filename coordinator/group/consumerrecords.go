@@ -211,7 +211,7 @@ func (r *recordValueReader) readMember(m *consumerMember) {
 	})
 }
 
-// readCurrentAssignment reads m's current assignment.
+// readCurrentAssignment decodes a current-assignment record into m.
 func (r *recordValueReader) readCurrentAssignment(m *consumerMember) {
 	m.epoch, m.previousEpoch, m.state = r.Int32(), r.Int32(), memberState(r.Int8())
 	if m.state < settled || m.state > unreleased {

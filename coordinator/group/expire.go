@@ -22,7 +22,8 @@ type offsetCleanupProgress struct {
 	topics  []deletedTopicsCleanup
 }
 
-// deletedTopicsCleanup tracks a TopicsDeletedEvent request whose offsets are still being deleted.
+// deletedTopicsCleanup tracks the unfinished deletion of committed offsets for one
+// TopicsDeletedEvent.
 type deletedTopicsCleanup struct {
 	TopicsDeletedEvent
 	ticket coordinator.RequestID

@@ -11,12 +11,12 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// fetchBatchVersion is the first OffsetFetch version with several groups. The caller
-// splits the request, because the groups may be on different shards.
+// fetchBatchVersion is the first OffsetFetch version in which a request can list several groups.
+// The broker splits such a request, because the groups may be on different shards.
 const fetchBatchVersion = 8
 
-// handleOffsetFetch handles OffsetFetch (9), versions 0 to 10, for one group. Null topics mean all
-// topics (from version 2 on). A missing offset is -1.
+// handleOffsetFetch handles OffsetFetch (9), versions 0 to 10, for one group. From version 2 on, a
+// null topic list selects all topics. A partition without a committed offset gets the offset -1.
 func (s *Shard) handleOffsetFetch(t coordinator.RequestID, req *kmsg.OffsetFetchRequest) {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	if req.Version >= fetchBatchVersion {

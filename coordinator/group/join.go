@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// JoinGroup versions that change what the coordinator does. The others only change the
-// encoding or add fields with defaults.
+// JoinGroup versions in which the coordinator's behavior changes. The other versions only change
+// the encoding or add fields with defaults.
 const (
 	joinNeedsMemberID     = 4 // KIP-394: a new member gets an id and must rejoin with it.
 	joinSkipsAssignment   = 9 // KIP-814: a static leader can be told not to assign partitions.
@@ -73,8 +73,8 @@ func (s *Shard) handleJoinGroup(t coordinator.RequestID, rq Request, req *kmsg.J
 	}
 }
 
-// hasCapacityForMember reports whether the group has room for one more member, or already has this
-// one.
+// hasCapacityForMember reports whether the group's size limit allows the given member to join or
+// rejoin.
 func (s *Shard) hasCapacityForMember(g *group, id string) bool {
 	m := g.byID[id]
 	switch g.state {
@@ -99,7 +99,7 @@ func (s *Shard) removeMemberOverSizeLimit(g *group, id string) {
 	}
 }
 
-// joinNewMember handles a join without a member id.
+// joinNewMember handles a JoinGroup request that has no member id.
 func (s *Shard) joinNewMember(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest, g *group) {
 	if req.InstanceID != nil {
 		id := s.newMemberID(*req.InstanceID)
@@ -123,7 +123,7 @@ func (s *Shard) joinNewMember(t coordinator.RequestID, rq Request, req *kmsg.Joi
 	s.queueReply(t, joinErrorResponse(req, id, kerr.MemberIDRequired.Code))
 }
 
-// joinExistingMember handles a join with a member id.
+// joinExistingMember handles a JoinGroup request that has a member id.
 func (s *Shard) joinExistingMember(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest, g *group) {
 	if g.isPendingMember(req.MemberID) {
 		if req.InstanceID != nil { // Pending member ids are only given to dynamic members.
@@ -146,8 +146,8 @@ func (s *Shard) joinExistingMember(t coordinator.RequestID, rq Request, req *kms
 		// The client may not have received the last response, so send it again.
 		s.queueReply(t, s.joinResponse(g, m, req.Version))
 	case g.state == stable && g.leader == m.id:
-		// The leader joins again when it notices a change that is not in the members'
-		// metadata, such as new partitions.
+		// Start a rebalance, because the group leader may have noticed a change that the members'
+		// metadata does not show, such as new partitions.
 		s.updateMember(t, req, g, m, "the leader joined again")
 	default:
 		s.updateMember(t, req, g, m, "a member's metadata changed")

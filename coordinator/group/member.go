@@ -92,7 +92,8 @@ func (s *Shard) handleLeaveGroup(t coordinator.RequestID, req *kmsg.LeaveGroupRe
 	}
 }
 
-// removeLeavingMember removes one member.
+// removeLeavingMember removes one member that a LeaveGroup request lists. It returns the error code
+// for that member.
 func (s *Shard) removeLeavingMember(g *group, l kmsg.LeaveGroupRequestMember) int16 {
 	id := l.MemberID
 	switch {

@@ -7,8 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// startRebalanceOrCompleteJoin runs after a member joined, left or changed. It starts a rebalance,
-// or ends the current one if all members have joined.
+// startRebalanceOrCompleteJoin starts a rebalance after a member joined, left or changed. If a
+// rebalance is already in its join phase and all members have joined, it completes that phase
+// instead.
 func (s *Shard) startRebalanceOrCompleteJoin(g *group, reason string) {
 	if g.canRebalance() {
 		s.prepareRebalance(g, reason)

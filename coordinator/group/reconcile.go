@@ -13,15 +13,15 @@ type assignmentReconciler struct {
 	reads func(assign.TopicID) bool
 	// newSubscription means that the member has just changed its subscription.
 	newSubscription bool
-	// owner returns the member that has a partition; "" if there is none.
+	// owner returns the id of the member that owns a partition, or "" if there is none.
 	owner func(assign.TopicID, int32) string
 	// owned holds the partitions that the member reports as owned; nil if the request omits
 	// the list.
 	owned assign.PartitionSet
 }
 
-// nextMemberState moves a member one step towards its target and returns its next state. That is m
-// itself if the member has to wait or has reached its target. ok is false if m's state is
+// nextMemberState returns the member after one step towards its target assignment. It returns m
+// unchanged if the member has to wait or has reached its target. ok is false if m's state is
 // unknown.
 func (c assignmentReconciler) nextMemberState(m *consumerMember) (next *consumerMember, ok bool) {
 	if !c.newSubscription && m.hasReachedTargetAssignment(c.epoch) {
@@ -55,8 +55,8 @@ func (c assignmentReconciler) nextMemberState(m *consumerMember) (next *consumer
 	return c.moveTowardsTargetAssignment(&fresh), true
 }
 
-// memberMayOwnAnyPartition reports whether the member may still own any partition in p. This is
-// assumed until the member reports a list of owned partitions that contains none of them.
+// memberMayOwnAnyPartition reports whether the member may still own any partition in p. It also
+// returns true if the request does not list the member's owned partitions.
 func (c assignmentReconciler) memberMayOwnAnyPartition(p assign.PartitionSet) bool {
 	return c.owned == nil || c.owned.Overlaps(p)
 }

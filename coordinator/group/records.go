@@ -17,7 +17,8 @@ const (
 	keyGroupMetadata = 2
 )
 
-// Value versions that Kafka 4.2 writes. Older ones can be read.
+// Versions of the record values that Kafka 4.2 writes. The coordinator can also read older
+// versions.
 const (
 	offsetVersion       = 4 // The first version with a topic id.
 	offsetExpireVersion = 1 // The only version with an expiration time.

@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// regexPause is the shortest time between two lookups of the topics that match a group's
-// patterns.
+// regexPause is the minimum time between two lookups of the topics that match a group's
+// subscription regexes.
 const regexPause = 10 * time.Second
 
 // ResolveRegexRequest asks the broker for the topics that match a group's regular expressions. The shard
@@ -22,7 +22,7 @@ const regexPause = 10 * time.Second
 // If no result arrives, the shard asks again.
 type ResolveRegexRequest struct {
 	Group string
-	// Regexes lists all patterns of the group's members, sorted.
+	// Regexes lists the subscription regexes of all group members, sorted.
 	Regexes []string
 	// Cluster is the metadata snapshot whose topics are searched.
 	Cluster ClusterMetadata
@@ -31,7 +31,7 @@ type ResolveRegexRequest struct {
 	Visible func(topic string) bool
 }
 
-// ResolveRegexResult is the shard input that carries the result of a ResolveRegexRequest request. The shard
+// ResolveRegexResult carries the result of a ResolveRegexRequest back to the shard. The shard
 // acknowledges it with a nil reply.
 type ResolveRegexResult struct {
 	Group string
@@ -120,7 +120,7 @@ func (ch *consumerGroupUpdate) changeSubscribedRegex(was, is string) (matched bo
 	return matched, nil
 }
 
-// dropRegexIfUnused removes a pattern to which no member subscribes.
+// dropRegexIfUnused deletes the resolved topics of a regex if no member subscribes to that regex.
 func (ch *consumerGroupUpdate) dropRegexIfUnused(regex string) {
 	if regex != "" && ch.now.patterns[regex] == 0 {
 		ch.deleteResolvedRegex(regex)
@@ -135,8 +135,8 @@ func (ch *consumerGroupUpdate) deleteResolvedRegex(regex string) {
 	ch.addRecords(consumerTombstone(keyRegex, ch.g.id, regex))
 }
 
-// refreshRegexes starts a lookup of the group's patterns if a result is missing or old,
-// or if the cluster has changed.
+// refreshRegexes asks the broker to match the group's subscription regexes against the topics. It
+// does so if a result is missing or too old, or if the cluster metadata has changed.
 func (ch *consumerGroupUpdate) refreshRegexes(rq Request) {
 	used := ch.now.patterns
 	if len(used) == 0 {

@@ -39,7 +39,8 @@ type Request struct {
 	Body kmsg.Request
 }
 
-// TopicsDeletedEvent deletes the committed offsets of deleted topics. The reply is nil.
+// TopicsDeletedEvent tells the shard to delete the committed offsets of deleted topics. The reply
+// is nil.
 type TopicsDeletedEvent struct {
 	Names []string
 	// IDs, if not nil, holds the id of each topic in Names. Offsets that were committed
@@ -64,13 +65,14 @@ type Shard struct {
 	pending map[int64]map[offsetKey]committedOffset
 	cleanup offsetCleanupProgress
 	skipped map[uint16]bool // Unknown record types that were skipped.
-	// replayed is the number of records and markers since the load began.
+	// replayed counts the records and transaction markers that the shard has replayed since it started
+	// loading.
 	replayed int64
 	cluster  ClusterMetadata // The newest cluster metadata received with a request.
 
-	// These fields are reset for each input that the shard handles (a step). If the log
-	// refuses the step's records, undo reverts the step's changes in memory. undo is nil if
-	// there is nothing to revert.
+	// These fields are reset for each input that the shard handles. If the log rejects the input's
+	// records, the undo function reverts the changes in memory. undo is nil if there is nothing to
+	// revert.
 	now     time.Time
 	rand    interface{ Uint64() uint64 }
 	eff     coordinator.Effects
@@ -98,7 +100,8 @@ func New(cfg Config) *Shard {
 	}
 }
 
-// Step implements coordinator.Shard. in is a Request, TopicsDeletedEvent or ResolveRegexResult.
+// Step implements coordinator.Shard. It handles one input: a Request, TopicsDeletedEvent or
+// ResolveRegexResult.
 func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	s.beginInputHandling(m)
 	switch in := in.(type) {
@@ -300,8 +303,8 @@ func (s *Shard) newUUID() string {
 		hi>>32, hi>>16&0xffff, hi&0xffff, lo>>48, lo&(1<<48-1))
 }
 
-// newConsumerID returns an id for a member of a consumer group that has not chosen one.
-// It is a random UUID in Kafka's own text form, which never contains a dash.
+// newConsumerID generates a member id for a consumer that did not send one. The id is a random UUID
+// in Kafka's base64 form, and never contains a dash.
 func (s *Shard) newConsumerID() string {
 	for {
 		hi, lo := s.randomUUID()

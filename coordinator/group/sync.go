@@ -79,8 +79,8 @@ func (s *Shard) storeLeaderAssignment(g *group, req *kmsg.SyncGroupRequest) {
 		parts[a.MemberID] = a.MemberAssignment
 	}
 	for _, m := range g.members {
-		// A member that the leader omitted gets an empty assignment. Copy the bytes,
-		// because they may be part of the request's frame.
+		// A member that the leader omitted gets an empty assignment. Copy the bytes, because they may
+		// point into the request's network buffer.
 		m.assignment = append([]byte{}, parts[m.id]...)
 	}
 	waiting := make(map[*member]waitingJoinOrSync, len(g.members))
@@ -119,7 +119,7 @@ func (s *Shard) resetAssignment(g *group, code int16) {
 	}
 }
 
-// onSyncTimeout removes the members that did not sync in time.
+// onSyncTimeout removes the members that did not send SyncGroup in time.
 func (s *Shard) onSyncTimeout(g *group) {
 	if g.state != completing && g.state != stable || len(g.pendingSync) == 0 {
 		return

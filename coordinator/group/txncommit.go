@@ -7,7 +7,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// TxnOffsetCommit versions that change what the coordinator does.
+// TxnOffsetCommit versions in which the coordinator's behavior changes.
 const (
 	txnCommitHasEpoch  = 2
 	txnCommitNamesByID = 6 // As in OffsetCommit, older versions store no topic id.

@@ -35,9 +35,9 @@ func (s *Shard) addPartitions(t coordinator.RequestID, in AddPartitionsRequest) 
 	s.reply(t, addPartitionsResponse(in, func(string, int32) int16 { return 0 }))
 }
 
-// validateAddPartitions returns an error code unless the producer may add partitions now. It checks for
-// PrepareCommit and PrepareAbort before it compares producer ids, because in these states the
-// client may already use the replacement for a producer id that ran out of epochs.
+// validateAddPartitions returns an error code unless the producer may add partitions now. It checks
+// for the states PrepareCommit and PrepareAbort before it compares producer ids. In these states, a
+// client whose producer id ran out of epochs may already use its new producer id.
 func (e *txnIDState) validateAddPartitions(in AddPartitionsRequest) int16 {
 	switch {
 	case in.TransactionalID == "":

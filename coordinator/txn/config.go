@@ -40,8 +40,8 @@ func DefaultConfig() Config {
 	}
 }
 
-// Levels of transaction.version (KIP-890). Below flexibleRecords, records have value
-// version 0, which has no tagged fields.
+// Levels of transaction.version (KIP-890). At level 0, record values use version 0, which has no
+// tagged fields.
 const (
 	flexibleRecords int16 = 1
 	epochBump       int16 = 2

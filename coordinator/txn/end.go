@@ -129,8 +129,8 @@ func (s *Shard) prepareCommitOrAbort(e *txnIDState, commit bool, version int16) 
 	return next.completedState(s.nowMs()), true
 }
 
-// abortAndFenceProducer aborts e's transaction and bumps the epoch to a value that no client has, which fences
-// the producer. ok is false if a new producer id is needed and none is available.
+// abortAndFenceProducer aborts e's transaction and fences the producer by bumping the epoch to a
+// value that no client has. ok is false if a new producer id is needed and none is available.
 func (s *Shard) abortAndFenceProducer(e *txnIDState) (ok bool) {
 	if version := s.cfg.Version(); version >= epochBump {
 		_, ok = s.prepareCommitOrAbort(e, false, version)

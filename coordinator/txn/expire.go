@@ -8,9 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// maxStepBytes limits the size of the records written each time a timer fires, because a batch
-// must stay below max.message.bytes (1 MiB by default), and because producers wait while the
-// timer is handled.
+// maxStepBytes limits the size of the records that the shard writes when a timer fires. The limit
+// keeps the batch smaller than max.message.bytes (1 MiB by default). It also limits how long
+// producers wait for the shard.
 const maxStepBytes = 256 << 10
 
 // scheduleTimeoutScan sets the timer that aborts timed-out transactions, unless that timer is
@@ -70,8 +70,8 @@ func (s *Shard) deleteExpiredTxnIDs() {
 	}
 }
 
-// expiredTxnIDs lists the ids to delete, sorted. An id with an open or preparing transaction
-// never expires.
+// expiredTxnIDs returns the expired transactional ids, sorted. An id never expires while its
+// transaction is open or is being committed or aborted.
 func (s *Shard) expiredTxnIDs() []string {
 	limit := s.now.Add(-s.cfg.IDExpiration).UnixMilli()
 	var ids []string

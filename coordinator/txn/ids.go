@@ -2,9 +2,9 @@ package txn
 
 import "github.com/twmb/franz-go/pkg/kerr"
 
-// idBatch is the minimum number of producer ids to request at a time. It is small because
-// unused ids are lost when the shard moves to another broker, and because ids are rarely
-// needed: once for a new transactional id, and then once in 32,000 transactions.
+// idBatch is the minimum number of producer ids that a shard requests at a time. It is small
+// because unused ids are lost when the shard moves to another broker. A shard needs few ids: one
+// for each new transactional id, and another after about 32,000 of its transactions.
 const idBatch = 10
 
 // allocateProducerID allocates an unused producer id. The id is never reused, even if the log refuses the

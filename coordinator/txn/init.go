@@ -60,9 +60,8 @@ func (s *Shard) stateAfterInitProducerID(e *txnIDState, id string, was producerI
 			last:        noEpoch,
 		}, 0, ok
 	case e.isPreparing():
-		// This case must come before the producer id check. If the old producer id ran out of
-		// epochs, the client already uses the replacement id, and that check would wrongly
-		// fence the client.
+		// Handle this case before calling acceptsProducer. A client whose producer id ran out of epochs
+		// already uses its new producer id, and acceptsProducer would wrongly reject that id.
 		return nil, kerr.ConcurrentTransactions.Code, true
 	case !e.acceptsProducer(was):
 		return nil, kerr.ProducerFenced.Code, true
@@ -81,14 +80,15 @@ func (s *Shard) stateAfterInitProducerID(e *txnIDState, id string, was producerI
 	return next, code, true
 }
 
-// acceptsProducer reports whether the client's producer id is acceptable: absent, the current
-// id, or the previous id if that ran out of epochs. In the last case the client may not have
-// received the new id yet.
+// acceptsProducer reports whether the producer id in an InitProducerId request is valid. The
+// request may carry no id or the current id. It may also carry the previous id if that id ran out
+// of epochs, because the client may have missed the new id.
 func (e *txnIDState) acceptsProducer(was producerIDAndEpoch) bool {
 	return was.id == noID || was.id == e.producerID || was.id == e.prevProducerID && was.epoch >= lastEpoch
 }
 
-// withNewProducerID returns e with a new producer id, because the old one has no epoch left.
+// withNewProducerID returns the state e with a new producer id. It is used when the old id has run
+// out of epochs.
 func (s *Shard) withNewProducerID(e *txnIDState, was producerIDAndEpoch) (*txnIDState, bool) {
 	pid, ok := s.allocateProducerID()
 	if !ok {
@@ -103,8 +103,8 @@ func (s *Shard) withNewProducerID(e *txnIDState, was producerIDAndEpoch) (*txnID
 	return &next, true
 }
 
-// withNextEpoch returns e with its next epoch, or unchanged if the producer repeats its last
-// request.
+// withNextEpoch returns the state e with the producer epoch incremented. If the request is a retry,
+// the epoch stays the same.
 func (e *txnIDState) withNextEpoch(was producerIDAndEpoch) (*txnIDState, int16) {
 	next := *e
 	switch {

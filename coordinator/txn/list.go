@@ -37,7 +37,7 @@ func (s *Shard) describeTransactions(t coordinator.RequestID, req *kmsg.Describe
 	s.reply(t, resp)
 }
 
-// ListRequest lists the shard's transactional ids that match a filter. The reply is a
+// ListRequest asks the shard for the transactional ids that match a filter. The reply is a
 // []kmsg.ListTransactionsResponseTransactionState, sorted by id.
 type ListRequest struct {
 	Filter ListFilter

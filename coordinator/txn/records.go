@@ -14,8 +14,8 @@ import (
 // their type.
 const keyTransaction = 0
 
-// maxValueVersion is the newest value version that can be read. Version 1 added tagged
-// fields, so later releases can extend it.
+// maxValueVersion is the newest version of a record value that the coordinator can read. Version 1
+// has tagged fields, so later releases can add fields without a new version.
 const maxValueVersion = 1
 
 func recordKey(id string) []byte {
@@ -83,8 +83,9 @@ func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) erro
 	return nil
 }
 
-// transactionFromRecord converts a record value to a transaction. A transaction whose markers are not all
-// written must list its partitions, because otherwise it would appear complete.
+// transactionFromRecord converts a record value to a transaction. It rejects a PrepareCommit or
+// PrepareAbort record without a partition list, because such a transaction would complete without
+// any markers.
 func transactionFromRecord(id string, v *kmsg.TxnMetadataValue) (transaction, error) {
 	t := transaction{
 		id:             id,
@@ -118,7 +119,7 @@ func (s *Shard) logSkippedRecord(at coordinator.RecordMetadata, what string, num
 		slog.Int64("offset", at.Offset), slog.String("unknown", what), slog.Int("number", int(number)))
 }
 
-// setOrDeleteTxnState sets the state of an id, or deletes the id if t is nil.
+// setOrDeleteTxnState sets the state of a transactional id, or deletes the id if t is nil.
 func (s *Shard) setOrDeleteTxnState(id string, t *transaction) {
 	delete(s.ongoing, id)
 	if t == nil {

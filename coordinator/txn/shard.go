@@ -33,9 +33,8 @@ type AddPartitionsRequest struct {
 	ClientVersion int16
 }
 
-// MarkersWrittenEvent tells the shard that all WriteMarkersRequest of a transaction are written or
-// no longer needed. The reply is nil. The message may arrive late, twice, or from an earlier
-// coordinator epoch.
+// MarkersWrittenEvent tells the shard that all markers of a transaction are written or no longer
+// needed. The reply is nil. The event may arrive late, twice, or from an earlier coordinator epoch.
 type MarkersWrittenEvent struct {
 	TransactionalID string
 	ProducerID      int64
@@ -49,8 +48,8 @@ type ProducerIDBlock struct {
 	Count int32
 }
 
-// WriteMarkersRequest asks for the outcome of a transaction to be written to its partitions. The
-// receiver answers with MarkersWrittenEvent.
+// WriteMarkersRequest asks the broker to write commit or abort markers to a transaction's
+// partitions. The broker answers with a MarkersWrittenEvent.
 type WriteMarkersRequest struct {
 	TransactionalID string
 	ProducerID      int64
@@ -63,8 +62,8 @@ type WriteMarkersRequest struct {
 	Topics  []TopicPartitions
 }
 
-// ProducerIDBlockRequest asks for producer ids. The receiver answers with ProducerIDBlock. A shard
-// has at most one such request open.
+// ProducerIDBlockRequest asks the broker for unused producer ids. The broker answers with a
+// ProducerIDBlock. A shard has at most one such request in flight.
 type ProducerIDBlockRequest struct {
 	Count int32
 }
@@ -84,7 +83,8 @@ type Shard struct {
 	ids     map[string]*txnIDState
 	ongoing map[string]struct{}
 
-	// Unused producer ids are [nextID, endID). waiting holds requests that need one.
+	// The range [nextID, endID) holds the unused producer ids. The field "waiting" holds the requests
+	// that wait for a producer id.
 	nextID, endID int64
 	waiting       []pendingRequest
 	flags         revertibleShardState
@@ -128,8 +128,8 @@ func New(cfg Config) *Shard {
 	}
 }
 
-// Step implements coordinator.Shard. in is a Request, AddPartitionsRequest, ListRequest,
-// MarkersWrittenEvent or ProducerIDBlock.
+// Step implements coordinator.Shard. It handles one input: a Request, AddPartitionsRequest,
+// ListRequest, MarkersWrittenEvent or ProducerIDBlock.
 func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	s.beginStep(m)
 	switch in := in.(type) {
@@ -214,7 +214,8 @@ const (
 	completeTimer                  // Retry writing a transaction's completion record.
 )
 
-// timerKey is the key of a shard's timer. Only completeTimer uses id.
+// timerKey identifies one of the shard's timers. The transactional id is set only for
+// completeTimer, which retries the write of a transaction's completion record.
 type timerKey struct {
 	kind timerKind
 	id   string
@@ -281,8 +282,8 @@ func (s *Shard) lookupTxnState(id string) *txnIDState {
 	return s.ids[id]
 }
 
-// appendStateRecord appends the record of e, which becomes the id's state once the record is in the
-// log.
+// appendStateRecord queues a record that stores e as the new state of its transactional id. The
+// state takes effect once the record is in the log.
 func (s *Shard) appendStateRecord(e *txnIDState) {
 	assertValidTransition(s.lookupTxnState(e.id), e.transaction)
 	s.staged[e.id] = e

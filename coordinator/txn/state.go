@@ -20,8 +20,8 @@ const (
 )
 
 const (
-	// maxEpoch is never given to a client. The coordinator uses it to fence a producer
-	// that has lastEpoch.
+	// maxEpoch is the highest producer epoch. Clients never get it, so the coordinator can always
+	// fence a producer by bumping its epoch.
 	maxEpoch int16 = math.MaxInt16
 	// lastEpoch is the highest epoch that a client gets.
 	lastEpoch = maxEpoch - 1
@@ -41,8 +41,8 @@ type transaction struct {
 	// prevProducerID is the old producer id if this record replaced it, and noID otherwise. It
 	// is used to recognize a retry of the request that used up the old id's last epoch.
 	prevProducerID int64
-	// nextProducerID replaces producerID when the transaction is complete, unless it is
-	// noID. It is only set while the outcome is being written.
+	// nextProducerID replaces producerID when the transaction is complete; noID means that the id
+	// stays the same. It is set only in the states PrepareCommit and PrepareAbort.
 	nextProducerID int64
 	epoch          int16
 	timeoutMs      int32
@@ -62,9 +62,9 @@ type transaction struct {
 type txnIDState struct {
 	transaction
 
-	// last is the previous epoch if the producer bumped its own epoch, and noEpoch otherwise.
-	// It lets a retry of that request get the same response. The value is lost in a failover;
-	// the retrying producer is then fenced, which is safe.
+	// last is the previous epoch if the producer itself requested the latest epoch bump, and noEpoch
+	// otherwise. The coordinator uses it to recognize a retry of that request. A failover loses the
+	// value; the retrying producer is then fenced, which is safe.
 	last int16
 	// written is true if all markers are written, but the log refused the completion record,
 	// so that record has to be written again.
@@ -77,17 +77,19 @@ type TopicPartitions struct {
 	Partitions []int32
 }
 
-// isPreparing reports whether the outcome is decided, but not all markers are written.
+// isPreparing reports whether the state is PrepareCommit or PrepareAbort: the outcome is decided,
+// but the transaction is not complete yet.
 func (t *transaction) isPreparing() bool {
 	return t.status == prepareCommit || t.status == prepareAbort
 }
 
-// willCommit reports whether the outcome is to commit.
+// willCommit reports whether the coordinator has decided to commit the transaction.
 func (t *transaction) willCommit() bool {
 	return t.status == prepareCommit || t.status == completeCommit
 }
 
-// isEpochExhausted reports whether the producer id has no epoch left for another client.
+// isEpochExhausted reports whether the producer id has reached the highest epoch that a client can
+// get.
 func (t *transaction) isEpochExhausted() bool { return t.epoch >= lastEpoch }
 
 // nextEpoch returns the epoch plus one, capped at maxEpoch, because an overflow would let
@@ -108,8 +110,8 @@ func findTopic(topics []TopicPartitions, name string) (int, bool) {
 	return slices.BinarySearchFunc(topics, name, func(t TopicPartitions, name string) int { return cmp.Compare(t.Name, name) })
 }
 
-// mergeTopicPartitions returns all partitions of both lists, sorted. It does not change its arguments.
-// add need not be sorted.
+// mergeTopicPartitions returns the sorted union of two partition lists. It does not change its
+// arguments. The second list need not be sorted.
 func mergeTopicPartitions(topics, add []TopicPartitions) []TopicPartitions {
 	topics = slices.Clone(topics)
 	for _, a := range add {
@@ -127,8 +129,7 @@ func mergeTopicPartitions(topics, add []TopicPartitions) []TopicPartitions {
 	return topics
 }
 
-// isValidTransition reports whether a record with status to may follow one with status
-// from.
+// isValidTransition reports whether a transaction may move from the first state to the second.
 func isValidTransition(from, to kmsg.TransactionState) bool {
 	resting := from == empty || from == completeCommit || from == completeAbort
 	switch to {
@@ -148,7 +149,8 @@ func isValidTransition(from, to kmsg.TransactionState) bool {
 	return false
 }
 
-// assertValidTransition panics if a new record contradicts the id's current state.
+// assertValidTransition panics if the new state of a transactional id may not follow its current
+// state.
 func assertValidTransition(from *txnIDState, to transaction) {
 	switch {
 	case from == nil && to.status != empty:

@@ -6,9 +6,10 @@ import (
 	"strings"
 )
 
-// startupSequence describes how a Testcontainers module of another language starts Kafka's image. The
-// container runs a loop that waits for a script. The module copies the script into the
-// container when it knows the mapped port, and then waits for a line in the log.
+// startupSequence describes how a Testcontainers module for a language other than Go starts a Kafka
+// container. The container first waits for a startup script. When the module knows the mapped port,
+// it copies the script into the container. It then waits for a log line that shows that the broker
+// is ready.
 type startupSequence struct {
 	env        map[string]string
 	entrypoint []string // Nil keeps the image's entrypoint.
@@ -32,8 +33,8 @@ func waitForScriptCommand(test, script, runs string) string {
 
 func joinLines(l ...string) string { return strings.Join(l, "\n") + "\n" }
 
-// commonEnv returns the environment variables that almost all Testcontainers modules set, plus
-// those in more.
+// commonEnv returns the environment variables that almost all Testcontainers modules set, plus the
+// given extra variables.
 func commonEnv(more map[string]string) map[string]string {
 	env := map[string]string{
 		"KAFKA_BROKER_ID":                                "1",
@@ -49,8 +50,8 @@ func commonEnv(more map[string]string) map[string]string {
 	return env
 }
 
-// kraftEnv returns the environment variables for a combined broker and controller. Clients use
-// the listener PLAINTEXT on port, and other containers use the listener BROKER.
+// kraftEnv returns the environment variables for a combined broker and controller. Clients use the
+// listener PLAINTEXT on the given port, and other containers use the listener BROKER.
 func kraftEnv(port, broker string) map[string]string {
 	return commonEnv(map[string]string{
 		"CLUSTER_ID":                           "4L6g3nShT-eMCtK--X86sw",

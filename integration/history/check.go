@@ -31,7 +31,7 @@ func FindAnomalies(h *History) []Anomaly {
 	return c.found
 }
 
-// recordPosition is the position of a record.
+// recordPosition identifies a record by its partition and offset.
 type recordPosition struct {
 	partition Partition
 	offset    int64
@@ -99,8 +99,8 @@ func (c *checker) forEachRecord(f func(Record)) {
 	}
 }
 
-// checkOffsetGaps finds logs whose offsets are not 0, 1, 2 and so on (offset-gap). Nothing deletes or
-// compacts records in these runs.
+// checkOffsetGaps finds logs whose offsets are not 0, 1, 2 and so on (anomaly "offset-gap"). Every
+// gap is an error, because the tests never delete or compact records.
 func (c *checker) checkOffsetGaps() {
 	for p, records := range c.Logs {
 		var next int64
@@ -113,8 +113,8 @@ func (c *checker) checkOffsetGaps() {
 	}
 }
 
-// checkOffsets finds offsets with two values (inconsistent-offsets) and values with two offsets
-// (duplicate).
+// checkOffsets finds offsets at which clients saw two different record values (anomaly
+// "inconsistent-offsets"). It also finds values that appear at two offsets (anomaly "duplicate").
 func (c *checker) checkOffsets() {
 	values, offsets := make(map[recordPosition]string), make(map[string]recordPosition)
 	c.forEachRecord(func(r Record) {
@@ -193,10 +193,12 @@ func (c *checker) checkWrites() {
 	}
 }
 
-// forEachConsecutivePair calls f for each pair of consecutive records with the same process and partition.
-// The function "of" selects an operation's records, such as its polls or sends. before is nil
-// for the first record, and after the consumer's positions were reset. within is true if both
-// records belong to the same operation.
+// forEachConsecutivePair calls f for each pair of consecutive records with the same client and
+// partition. The function "of" selects an operation's records, such as its polls or sends.
+//
+// The argument "before" is the previous record. It is nil for the first record, and after the
+// consumer's positions were reset. The argument "within" is true if both records belong to the same
+// operation.
 func (c *checker) forEachConsecutivePair(of func(*Op) []Record, f func(before *Record, r *Record, within bool)) {
 	type step struct {
 		record *Record

@@ -11,9 +11,10 @@ import (
 	"gonum.org/v1/gonum/graph/topo"
 )
 
-// checkDependencyCycles finds operations that cannot be ordered so that each reads only earlier writes (G1c),
-// also if the order must match real time (G1c-realtime). It ignores the order of writes,
-// because Kafka isolates writes only by fencing.
+// checkDependencyCycles finds cycles of operations in which each operation reads a write of the
+// previous one (anomaly "G1c"). It also finds cycles that appear when operations must keep their
+// real-time order (anomaly "G1c-realtime"). It ignores the order between writes, because Kafka lets
+// the writes of different producers interleave.
 func (c *checker) checkDependencyCycles() {
 	reads := simple.NewDirectedGraph()
 	for n := range c.ops {

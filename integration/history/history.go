@@ -34,7 +34,7 @@ const (
 	Aborted                           // Aborted, or the client never asked to commit.
 )
 
-// Op is an operation of one process: a transaction, a plain send, or a poll.
+// Op is one operation of a client: a transaction, a non-transactional send, or a poll.
 type Op struct {
 	Process    int // Identifies the client; a recreated client gets a new number.
 	Begin, End time.Duration
@@ -95,7 +95,7 @@ func (h *History) AddOperation(op Op) {
 	h.Ops = append(h.Ops, op)
 }
 
-// AddWatermarkSample records the end offsets of a partition.
+// AddWatermarkSample records a partition's high watermark and last stable offset.
 func (h *History) AddWatermarkSample(m WatermarkSample) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

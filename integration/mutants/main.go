@@ -49,8 +49,8 @@ func main() {
 	}
 }
 
-// run injects count faults, one at a time, and prints the result of each. The parameter after
-// is the number of faults to skip first.
+// run injects faults into the source code, one at a time, and prints whether the tests detect each
+// fault. It tests the faults with the numbers after+1 to count.
 func run(ctx context.Context, root string, folders []string, after, count int, seed uint64, limit time.Duration, command []string) error {
 	commands, err := splitCommands(command)
 	if err != nil {
@@ -135,7 +135,7 @@ const (
 	by      = "%s, by %d"
 )
 
-// mutationTester builds binaries with faults and runs the commands against them.
+// mutationTester builds binaries with injected faults and runs the test commands against them.
 type mutationTester struct {
 	root, dir string
 	commands  [][]string
@@ -175,7 +175,7 @@ func (p mutationTester) testMutation(ctx context.Context, s mutationSite) (verdi
 	return verdict, nil
 }
 
-// canBuildMutant reports whether the program builds with a fault.
+// canBuildMutant reports whether the program still compiles with the mutation s.
 func (p mutationTester) canBuildMutant(ctx context.Context, s mutationSite) bool {
 	binary, err := p.buildMutant(ctx, s)
 	return err == nil && binary != ""
@@ -207,7 +207,8 @@ func (p mutationTester) buildMutant(ctx context.Context, s mutationSite) (binary
 
 func (p mutationTester) overlayFilePath() string { return filepath.Join(p.dir, "overlay.json") }
 
-// buildWithOverlay builds the binary with some files replaced.
+// buildWithOverlay builds the binary with "go build -overlay", which substitutes source files
+// without changing them on disk.
 func (p mutationTester) buildWithOverlay(ctx context.Context, replace map[string]string) (string, error) {
 	overlay := p.overlayFilePath()
 	text, err := json.Marshal(map[string]any{"Replace": replace})

@@ -14,7 +14,7 @@ type Disk struct {
 	Dir string // The mount point.
 }
 
-// NewDisk mounts an empty disk until the test ends.
+// NewDisk mounts an empty in-memory file system. It is unmounted when the test ends.
 func NewDisk(t *testing.T, sizeBytes int64) Disk {
 	t.Helper()
 	d := Disk{Dir: t.TempDir()}

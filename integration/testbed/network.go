@@ -9,7 +9,7 @@ import (
 // Host is a network namespace with one address.
 type Host struct {
 	IP string
-	// Exec is the beginning of a command line that executes a program on the host.
+	// Exec is the command prefix that runs a program in the host's network namespace.
 	Exec []string
 }
 
@@ -43,9 +43,9 @@ func NewHost(t *testing.T, n int) Host {
 	return h
 }
 
-// DropPackets drops the packets from one host to another until StopDroppingPackets; if ports are given, only
-// the packets to these ports. The sender gets no error, and TCP delivers the data late if the
-// connection survives. The sender must not be Router.
+// DropPackets drops the packets from one host to another until StopDroppingPackets is called. If
+// ports are given, it drops only packets to these ports. The sender gets no error, and TCP delivers
+// the data late if the connection survives. The sender must not be Router.
 func DropPackets(t *testing.T, from, to Host, ports ...int) {
 	t.Helper()
 	rule := fmt.Sprintf("add rule ip testbed cuts ip saddr %s ip daddr %s", from.IP, to.IP)

@@ -44,10 +44,10 @@ type keyHash [2]uint64
 // minSlots is the smallest size of a table.
 const minSlots = 1 << 10
 
-// NewOffsetMap returns a map for the offsets from start on. sizeBytes is its memory limit and load
-// is its maximum load factor (Kafka's log.cleaner.dedupe.buffer.size and
-// log.cleaner.io.buffer.load.factor). The secret makes hash collisions unpredictable. Close
-// frees the memory.
+// NewOffsetMap returns an empty map for the records at or above the offset "start". sizeBytes is
+// its memory limit and load is its maximum load factor (Kafka's log.cleaner.dedupe.buffer.size and
+// log.cleaner.io.buffer.load.factor). The secret makes hash collisions unpredictable. Close frees
+// the memory.
 func NewOffsetMap(start, sizeBytes int64, load float64, secret [16]byte, memory MemoryAllocator) *OffsetMap {
 	m := &OffsetMap{
 		memory: memory, most: int(min(max(sizeBytes/slotBytes, 2), math.MaxInt32)),

@@ -52,10 +52,10 @@ func (p Plan) ShouldRun(r Settings) bool {
 	return p.DirtyBytes > 0 && (p.Overdue || p.DirtyRatio() > r.MinRatio)
 }
 
-// NewPlan plans a compaction round over the closed segments of a log with the offsets [start,
-// end). checkpoint is the offset up to which the log is already compacted, or 0 if unknown.
-// decided is the last stable offset. The round stays below that offset, because later records
-// are not committed or may still be aborted.
+// NewPlan plans a compaction round over the closed segments of a log with the offsets [start, end).
+// The parameter "checkpoint" is the offset up to which the log is already compacted, or 0 if
+// unknown. The parameter "decided" is the last stable offset. Compaction stays below the last
+// stable offset, because later records are not committed or may still be aborted.
 func NewPlan(segs []Segment, r Settings, now time.Time, checkpoint, start, end, decided int64) Plan {
 	p := Plan{From: max(checkpoint, start)}
 	if checkpoint > end {

@@ -33,8 +33,8 @@ func (t *TxnTracker) AddAbortedTxns(list []producer.AbortedTxn) {
 	t.ahead = slices.Compact(t.ahead)
 }
 
-// trackAbortedUpTo starts tracking the expected aborted transactions whose first offset is at or
-// below offset.
+// trackAbortedUpTo starts tracking each transaction from AddAbortedTxns that begins at or below
+// offset.
 func (t *TxnTracker) trackAbortedUpTo(offset int64) {
 	for len(t.ahead) > 0 && t.ahead[0].First <= offset {
 		a := t.ahead[0]
@@ -65,8 +65,9 @@ func (t *TxnTracker) OnDataBatch(b batch.Batch) (aborted bool) {
 	return false
 }
 
-// OnControlBatch handles a control batch. needless reports whether the transaction has no remaining
-// records. If entry is not nil, the marker needs this entry in the transaction index.
+// OnControlBatch handles a transaction marker or another control batch. The result "needless" is
+// true if the marker's transaction has no remaining records. If the returned entry is not nil, the
+// marker needs this entry in the transaction index.
 func (t *TxnTracker) OnControlBatch(b batch.Batch) (needless bool, entry *producer.AbortedTxn, err error) {
 	t.trackAbortedUpTo(b.LastOffset())
 	kind, ok, err := controlBatchType(b)

@@ -11,11 +11,11 @@ import (
 type AppendOrigin int8
 
 const (
-	// Client is a producer: check epoch, sequence and transaction.
+	// Client is the origin of batches from a producer. Their epoch, sequence number and transaction
+	// state are checked.
 	Client AppendOrigin = iota
-	// Coordinator is the group coordinator, which writes offsets inside a transaction, or the
-	// transaction coordinator, which writes markers. They use no sequences: check the epoch
-	// only.
+	// Coordinator is the origin of transactional offset commits and of transaction markers. These
+	// batches have no sequence numbers, so only their epoch is checked.
 	Coordinator
 	// Replica is the origin of batches that are replicated from the leader or replayed at
 	// startup. They are not checked.
@@ -50,7 +50,7 @@ type StaleEpochError struct {
 	ProducerID     int64
 	Epoch, Current int16
 	// Strict means that Epoch had to be strictly greater than Current. This rule applies to
-	// the markers of version 2 transactions.
+	// transaction markers with transaction.version 2 (KIP-890).
 	Strict bool
 }
 
@@ -75,8 +75,8 @@ func (e *SequenceError) Error() string {
 	return fmt.Sprintf("producer %d of epoch %d sent sequence %d, expected %d", e.ProducerID, e.Epoch, e.First, e.Want)
 }
 
-// TxnStateError means that a producer with an open transaction sent a batch that is not part of
-// it. Kafka's INVALID_TXN_STATE.
+// TxnStateError means that a producer with an open transaction sent a batch that is not part of it.
+// It maps to INVALID_TXN_STATE.
 type TxnStateError struct {
 	ProducerID int64
 	TxnFirst   int64 // First offset of the open transaction.
@@ -86,7 +86,7 @@ func (e *TxnStateError) Error() string {
 	return fmt.Sprintf("producer %d sent a batch outside its transaction, which is open since offset %d", e.ProducerID, e.TxnFirst)
 }
 
-// CoordinatorFencedError means that a marker comes from an old transaction coordinator. Kafka's
+// CoordinatorFencedError means that a marker comes from an old transaction coordinator. It maps to
 // TRANSACTION_COORDINATOR_FENCED.
 type CoordinatorFencedError struct {
 	ProducerID     int64
@@ -155,9 +155,9 @@ func (e *producerEntry) checkDataBatch(h batch.Batch, o AppendOrigin) error {
 	return nil
 }
 
-// nextSeq returns the next expected sequence number, or any=true if every sequence is
-// accepted. The expected sequence is 0 in a new epoch, and if the epoch has only a marker and
-// no data batch.
+// nextSeq returns the sequence number that the producer's next batch must have. This is 0 if the
+// epoch is new or has no data batch yet. The second result is true if every sequence number is
+// accepted.
 func (e *producerEntry) nextSeq(epoch int16) (want int32, any bool) {
 	if e.epoch == batch.NoProducerEpoch {
 		return 0, true

@@ -7,10 +7,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// VerificationGuard is a token that proves that the coordinator has added this partition to the producer's
-// transaction (KIP-890). Verify creates the guard before the coordinator is asked. The guard
-// becomes invalid when the transaction begins or ends in this partition, so that a delayed
-// coordinator response cannot begin a transaction. Guards are never reused.
+// VerificationGuard is a token that proves that the coordinator has added this partition to the
+// producer's transaction (KIP-890). StartTxnVerification creates the guard before the coordinator
+// is asked. The guard becomes invalid when the transaction begins or ends in this partition, so
+// that a delayed coordinator response cannot begin a transaction. Guards are never reused.
 type VerificationGuard uint64
 
 const (
@@ -42,10 +42,10 @@ type pendingTxnVerification struct {
 	timestampMs int64
 }
 
-// StartTxnVerification returns the verification guard for the producer's next batch. NoGuard means that the
-// transaction is already open. Otherwise the caller must ask the coordinator whether this
-// partition is part of the transaction, and if so, append the batch with the guard. The error
-// is an *StaleEpochError.
+// StartTxnVerification returns the verification guard for the producer's next batch. NoGuard means
+// that the transaction is already open. Otherwise the caller must ask the coordinator whether this
+// partition is part of the transaction, and if so, append the batch with the guard. The error is a
+// *StaleEpochError.
 func (s *State) StartTxnVerification(v TxnVerificationRequest, nowMs int64) (VerificationGuard, error) {
 	if e, ok := s.producers[v.ProducerID]; ok {
 		switch {
@@ -76,8 +76,8 @@ func (s *State) nextVerificationGuard() VerificationGuard {
 	return s.lastGuard
 }
 
-// InheritGuardCounter takes over the verification guard counter from old, so that no guard value is
-// reused when a log replaces its producer state.
+// InheritGuardCounter copies the verification guard counter from the previous State, so that no
+// guard value is reused when a log replaces its producer state.
 func (s *State) InheritGuardCounter(old *State) { s.lastGuard = max(s.lastGuard, old.lastGuard) }
 
 // endVerification invalidates the producer's verification guard, because its transaction has

@@ -26,8 +26,8 @@ type SnapshotError struct{ Reason string }
 
 func (e *SnapshotError) Error() string { return "damaged producer snapshot: " + e.Reason }
 
-// EncodeSnapshot returns the content of a snapshot file in Kafka's format, version 1. It has only the
-// last batch of each producer, and no transactions that have ended.
+// EncodeSnapshot returns the content of a snapshot file in Kafka's format, version 1. The snapshot
+// stores only the last batch of each producer. It omits completed transactions.
 func (s *State) EncodeSnapshot() []byte { return EncodeSnapshot(s.Entries()) }
 
 // EncodeSnapshot returns the content of a snapshot file with these entries.

@@ -78,7 +78,8 @@ type appendedBatch struct {
 func (a appendedBatch) firstSeq() int32    { return (a.lastSeq - a.offsetDelta) & math.MaxInt32 }
 func (a appendedBatch) firstOffset() int64 { return a.lastOffset - int64(a.offsetDelta) }
 
-// txnOffsetRange is a transaction. last is the offset of its marker, if it has ended.
+// txnOffsetRange is the offset range of one transaction. After the transaction has ended, the field
+// last holds the offset of its marker.
 type txnOffsetRange struct {
 	first, last int64
 	producerID  int64
@@ -92,8 +93,8 @@ type CompletedTxn struct {
 	First      int64 // Offset of its first batch in this partition.
 	Last       int64 // Offset of its marker.
 	Aborted    bool
-	// LastStable is the last stable offset after the end of this transaction, for the
-	// transaction index.
+	// LastStable is the partition's last stable offset after this transaction has ended. The
+	// transaction index stores it.
 	LastStable int64
 }
 
@@ -170,8 +171,8 @@ func (s *State) applyDataBatch(h batch.Batch) {
 	}
 }
 
-// applyMarker ends the producer's transaction, if one is open. In any case it updates the
-// epochs.
+// applyMarker ends the producer's transaction, if one is open. It always updates the producer epoch
+// and the coordinator epoch.
 func (s *State) applyMarker(h batch.Batch, m TxnMarker) (completed *CompletedTxn) {
 	s.endVerification(h)
 	e := s.getOrCreateEntry(h.ProducerID())
@@ -250,9 +251,10 @@ func (s *State) completeTxn(done *CompletedTxn) {
 	}
 }
 
-// FirstUnstableOffset returns the first offset of the oldest transaction that is open, or whose
-// marker is not below the high watermark; false if there is none. The last stable offset is the
-// lower of this and the high watermark, but at least the log start offset.
+// FirstUnstableOffset returns the first offset of the oldest unstable transaction, or false if
+// there is none. A transaction is unstable until the high watermark passes its marker. The last
+// stable offset is the minimum of the returned offset and the high watermark, but at least the log
+// start offset.
 func (s *State) FirstUnstableOffset() (int64, bool) {
 	switch {
 	case len(s.ongoing) == 0 && len(s.unreplicated) == 0:
@@ -303,7 +305,7 @@ func (s *State) isProducerExpired(txnFirst, timestampMs, nowMs int64) bool {
 	return txnFirst < 0 && nowMs-timestampMs >= s.expiry.Milliseconds()
 }
 
-// Entry returns one producer, if it is known.
+// Entry returns the state of one producer, or false if the producer is unknown.
 func (s *State) Entry(producerID int64) (StateEntry, bool) {
 	e, ok := s.producers[producerID]
 	if !ok {
@@ -338,16 +340,16 @@ func (e *producerEntry) toStateEntry(producerID int64) StateEntry {
 	return d
 }
 
-// Reset removes all producers and sets the offset of the next batch to end. After a
-// truncation, the caller should load a snapshot at or below the new log end offset and apply
-// the later batches.
+// Reset removes all producers and sets AppliedEndOffset to the given offset. After a truncation,
+// the caller should load a snapshot at or below the new log end offset and apply the later batches.
 func (s *State) Reset(end int64) {
 	// Keep lastGuard, so that no verification guard is issued twice.
 	*s = State{expiry: s.expiry, mapEnd: end, lastGuard: s.lastGuard}
 }
 
-// LoadSnapshot replaces all producers by the entries of the snapshot at offset end. Like Kafka it drops
-// producers that have expired by nowMs.
+// LoadSnapshot replaces the state of all producers with the entries of a snapshot. The parameter
+// end is the snapshot's offset. Like Kafka, LoadSnapshot drops producers that have expired at time
+// nowMs.
 func (s *State) LoadSnapshot(entries []StateEntry, end, nowMs int64) {
 	s.Reset(end)
 	for _, d := range entries {

@@ -15,9 +15,9 @@ const (
 	CrashLoseAll CrashMode = iota
 	// CrashKeepAll keeps all changes, as kill -9 does.
 	CrashKeepAll
-	// CrashPrefix keeps the changes up to a random point in time, as a journal does. Half of
-	// the time, one point applies to the whole disk. Otherwise each file and the directory
-	// tree get separate points, so a new file may exist but have lost its content.
+	// CrashPrefix keeps the changes made before a random cutoff time, like a journaling file system.
+	// In 50% of the crashes, the whole disk has one cutoff. Otherwise each file and the directory tree
+	// have their own cutoffs, so a new file may exist without its content.
 	CrashPrefix
 	// CrashSubset keeps a random subset of the directory changes and of the written blocks
 	// (512 B or 4 KiB). Lost blocks read as zeros, and a file may extend past its last
@@ -175,8 +175,8 @@ func randomCrashPoint(rng *rand.Rand, seqs []uint64) uint64 {
 	return seqs[i]
 }
 
-// replayEditsBefore returns a file's durable content after applying the unsynced changes whose sequence
-// number is below cut.
+// replayEditsBefore returns a file's durable content after applying the unsynced changes with a
+// sequence number < cut.
 func replayEditsBefore(n *inode, cut uint64) []byte {
 	buf := slices.Clone(n.durable)
 	for _, e := range n.pending {
@@ -265,9 +265,9 @@ func (o directoryChange) apply(entries func(*inode) map[string]*inode) {
 	}
 }
 
-// keepPrerequisiteChanges extends keep: if a directory change is kept, all earlier changes to the same
-// directory entries are kept, too. Real file systems never lose an earlier change to an entry
-// while keeping a later one.
+// keepPrerequisiteChanges marks additional changes as surviving the crash. If a directory change is
+// kept, all earlier changes to the same directory entries are kept, too. Real file systems never
+// lose an earlier change to an entry while keeping a later one.
 func keepPrerequisiteChanges(ops []directoryChange, keep []bool) {
 	needed := map[dirEntryKey]bool{}
 	for i, op := range slices.Backward(ops) {

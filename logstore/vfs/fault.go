@@ -55,7 +55,8 @@ type Call struct {
 	To   string // The new name, for OpRename.
 	Off  int64  // Position, for OpRead, OpWrite and OpAllocate; new size, for OpTruncate.
 	Len  int64  // Number of bytes, for OpRead, OpWrite and OpAllocate.
-	// Creates is set if an OpOpen may create the file, Cuts if it truncates the file.
+	// Creates is true if an OpOpen call may create the file. Cuts is true if the call truncates the
+	// file.
 	Creates, Cuts bool
 }
 
@@ -82,7 +83,7 @@ type FaultRule struct {
 	Skip int
 	// Times is how many calls fail. 0 means one call, and a negative number means all calls.
 	Times int
-	// Err is the error of the calls, such as syscall.EIO or syscall.ENOSPC.
+	// Err is the error that the failing calls return, such as syscall.EIO or syscall.ENOSPC.
 	Err error
 	// PartialBytes is how many bytes a failing write still writes.
 	PartialBytes int
@@ -98,7 +99,7 @@ func (r FaultRule) matches(e Call) bool {
 	return r.Path == "" || matchPathSuffix(r.Path, e.Path) || (e.To != "" && matchPathSuffix(r.Path, e.To))
 }
 
-// matchPathSuffix matches a pattern with the last elements of name.
+// matchPathSuffix reports whether the last elements of a path match the pattern.
 func matchPathSuffix(pattern, name string) bool {
 	elems := splitPath(name)
 	n := strings.Count(pattern, "/") + 1
@@ -173,8 +174,8 @@ func (f *FaultFS) SetBeforeSyncHook(fn func(Call)) {
 	})
 }
 
-// StartTrace begins to record the given kinds of calls. If none is given, it records those that
-// change something. Paths below root are recorded relative to it.
+// StartTrace begins to record the given kinds of calls. If none is given, it records the calls that
+// change files or directories. Paths below root are recorded relative to it.
 func (f *FaultFS) StartTrace(root string, kinds ...Op) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -277,8 +278,8 @@ func unwrapPathError(err error) error {
 	}
 }
 
-// runOrInjectError runs do, unless a rule injects an error instead. It is for operations that cannot fail
-// partially.
+// runOrInjectError runs a file system operation, unless a fault rule injects an error instead. It
+// is for operations that cannot fail partially.
 func (f *FaultFS) runOrInjectError(e Call, do func() error) error {
 	if r := f.beforeCall(e); r != nil {
 		return f.recordCall(e, &fs.PathError{Op: e.Op.String(), Path: e.Path, Err: r.Err})
@@ -286,7 +287,8 @@ func (f *FaultFS) runOrInjectError(e Call, do func() error) error {
 	return f.recordCall(e, do())
 }
 
-// callWithResult is like FaultFS.runOrInjectError, for operations that also return a value.
+// callWithResult runs a file system operation that returns a value, unless a fault rule injects an
+// error instead.
 func callWithResult[T any](f *FaultFS, e Call, do func() (T, error)) (v T, err error) {
 	err = f.runOrInjectError(e, func() error {
 		v, err = do()

@@ -34,8 +34,7 @@ type Mem struct {
 	}
 }
 
-// inode is a file or directory. Like an inode, it stays usable through open files after it is
-// unlinked.
+// inode is a file or directory. As on Unix, open files can still use it after it is unlinked.
 type inode struct {
 	entries map[string]*inode // Current entries of a directory; nil for a file.
 	synced  map[string]*inode // Durable entries of a directory.
@@ -57,7 +56,7 @@ type unsyncedEdit struct {
 	truncate bool // Truncation to off bytes; data is nil.
 }
 
-// apply returns buf after the edit. Gaps are zeros.
+// apply applies the edit to buf and returns the result. It fills any gap with zeros.
 func (e unsyncedEdit) apply(buf []byte) []byte {
 	if e.truncate {
 		return resize(buf, e.off)
@@ -71,8 +70,8 @@ type dirEntryKey struct {
 	name string
 }
 
-// directoryChange is an unsynced directory change: a creation (from is empty), a removal (to is empty)
-// or a rename.
+// directoryChange is an unsynced creation, removal or rename of a directory entry. A creation has
+// an empty "from" field, and a removal has an empty "to" field.
 type directoryChange struct {
 	seq      uint64
 	node     *inode

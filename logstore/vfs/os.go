@@ -55,7 +55,7 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	return wrapAsVolumeSyncer(f), nil // Closing the file releases the lock.
 }
 
-// osFile adds the missing methods of File to *os.File.
+// osFile adapts *os.File to the File interface.
 type osFile struct{ *os.File }
 
 func (f osFile) Fd() (uintptr, bool) { return f.File.Fd(), true }

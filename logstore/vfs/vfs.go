@@ -61,8 +61,8 @@ type File interface {
 	Sync() error
 	// Stat describes the file.
 	Stat() (fs.FileInfo, error)
-	// Allocate reserves disk space for n bytes from off on, without changing the size. If that
-	// is not supported, the error wraps errors.ErrUnsupported, and the caller may continue.
+	// Allocate reserves disk space for the byte range [off, off+n), without changing the file size. If
+	// that is not supported, the error wraps errors.ErrUnsupported, and the caller may continue.
 	Allocate(off, n int64) error
 	// Fd returns the file descriptor, for mmap and sendfile; false if there is none. It is
 	// valid until Close.
@@ -91,8 +91,9 @@ func WriteFileAtomic(fsys FS, path string, data []byte) error {
 	return fsys.SyncDir(filepath.Dir(path))
 }
 
-// WriteTempFile writes the new content of path to path.tmp without syncing it. The sequence WriteTempFile,
-// VolumeSyncer.SyncAll, ReplaceWithTempFile, VolumeSyncer.SyncAll is equivalent to WriteFileAtomic.
+// WriteTempFile writes the new content of path to path.tmp without syncing it. To replace the file
+// atomically and durably, the caller must then call VolumeSyncer.SyncAll, ReplaceWithTempFile, and
+// SyncAll again.
 func WriteTempFile(fsys FS, path string, data []byte) error {
 	return writeWholeFile(fsys, path+tmpSuffix, data, false)
 }

@@ -29,10 +29,10 @@ type ValidationRules struct {
 	// MaxBytes bounds the batch, both as sent and as stored: max.message.bytes. Zero
 	// means no bound.
 	MaxBytes int
-	// HeaderOnly checks only the header and the CRC, which avoids decompression, the
-	// largest part of a broker's work for compressed batches. The records are still
-	// checked if they must be rewritten, if the topic is compacted or has a lower bound
-	// for timestamps, or if the header's timestamps are out of bounds.
+	// HeaderOnly limits validation to the batch header and the CRC. This avoids decompression, which
+	// is the broker's main cost for compressed batches. The records are still checked if they must be
+	// rewritten, if the topic is compacted or has a lower bound for timestamps, or if the header's
+	// timestamps are out of bounds.
 	HeaderOnly bool
 	// AllowZstd accepts zstd, which Produce allows from version 7 on.
 	AllowZstd bool
@@ -51,19 +51,19 @@ func (r *ValidationRules) targetCodec(c codec.Codec) codec.Codec {
 	return c
 }
 
-// ValidateForAppend validates the records that a client sent for one partition, and prepares them for the
-// log. The input must contain exactly one batch. If the topic's rules require it, ValidateForAppend
-// modifies the batch in place, or returns a new batch if the records must be rewritten. The
-// caller must still set the offset and the leader epoch.
+// ValidateForAppend validates the records that a client sent for one partition, and prepares them
+// for the log. The input must contain exactly one batch. If the topic's rules require it,
+// ValidateForAppend modifies the batch in place, or returns a new batch if the records must be
+// rewritten. The caller must still set the offset and the leader epoch.
 //
-// Errors are *CorruptError, *InvalidRecordsError, *TooLargeError and *CodecError. Admit runs its
-// checks in the same order as Kafka, and leaves the input unchanged on error. Like Kafka, it
-// ignores an incomplete batch after the first batch.
+// Errors are *CorruptError, *InvalidRecordsError, *TooLargeError and *CodecError. ValidateForAppend
+// runs its checks in the same order as Kafka, and leaves the input unchanged on error. Like Kafka,
+// it ignores an incomplete batch after the first batch.
 //
-// Admit differs from Kafka where Kafka answers UNKNOWN_SERVER_ERROR. It returns a
-// *InvalidRecordsError for records that cannot be decompressed, and for compressed records whose
-// offset deltas are not 0, 1, 2, …, and a *CodecError for an unknown codec. Kafka stores
-// wrong offset deltas of uncompressed records, so that two records can have the same
+// Where Kafka answers UNKNOWN_SERVER_ERROR, ValidateForAppend returns a more specific error. It
+// returns an *InvalidRecordsError for records that cannot be decompressed, and for compressed
+// records whose offset deltas are not 0, 1, 2, …. It returns a *CodecError for an unknown codec.
+// Kafka stores wrong offset deltas of uncompressed records, so that two records can have the same
 // offset; ValidateForAppend corrects them.
 func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
 	b, err := ParseSingle(in, r.AllowZstd)
@@ -92,9 +92,10 @@ func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
 	return b, nil
 }
 
-// ParseSingle returns the single batch in the input. It runs the checks that Kafka applies to the
-// whole Produce request before looking at the partition; ValidateForAppend repeats these checks. It
-// returns the same errors as ValidateForAppend, but a *InvalidRecordsError lists no records.
+// ParseSingle checks that the input holds exactly one batch, and returns that batch. It runs only
+// the checks that Kafka applies to a Produce request before it looks up the partition.
+// ValidateForAppend includes these checks and uses the same error types. An *InvalidRecordsError
+// from ParseSingle lists no individual records.
 func ParseSingle(in []byte, allowZstd bool) (Batch, error) {
 	b, rest, err := ParseNext(in)
 	switch {

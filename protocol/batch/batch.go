@@ -74,7 +74,7 @@ const smallestLegacyLength = 14
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Batch is one record batch, including its header. The header's methods need only the
+// Batch is one record batch, including its header. Methods that access header fields need only the
 // first HeaderLen bytes; Payload, CheckCRC, UpdateCRC, Records and Scan need the whole batch.
 // ParseNext returns whole batches.
 type Batch []byte
@@ -147,8 +147,8 @@ func (b Batch) setAttributes(a int16) { binary.BigEndian.PutUint16(b[atAttribute
 // Codec returns the compression codec. It may be unknown in a batch from a client.
 func (b Batch) Codec() codec.Codec { return codec.Codec(b.Attributes() & attrCodec) }
 
-// LogAppendTime reports whether MaxTimestamp, the time of the append, is the timestamp of
-// all records.
+// LogAppendTime reports whether the batch's timestamp type is LogAppendTime. If so, MaxTimestamp is
+// the time of the append and applies to all records.
 func (b Batch) LogAppendTime() bool { return b.Attributes()&attrLogAppendTime != 0 }
 
 // IsTransactional reports whether the batch belongs to a transaction.

@@ -16,7 +16,8 @@ type HeaderFields struct {
 	// Codec and Level select the compression; see codec.NewWriter for Level.
 	Codec codec.Codec
 	Level int
-	// LogAppendTime gives all records the largest timestamp that was appended.
+	// LogAppendTime sets the batch's timestamp type to LogAppendTime. All records then have the
+	// largest timestamp passed to Builder.Append.
 	LogAppendTime bool
 	// ProducerID is NoProducerID if the batch is not idempotent. The epoch is then
 	// NoProducerEpoch and the sequence NoSequence.

@@ -14,9 +14,8 @@ type recordValidator struct {
 	rules ValidationRules
 	batch Batch
 
-	// Timestamps from lo to hi are valid. If the batch has the LogAppendTime flag, which
-	// producers must not set, the range is empty, so that checkKeyAndTimestamp is called for
-	// every record.
+	// [lo, hi] is the range of valid timestamps. The range is empty if the producer wrongly set the
+	// LogAppendTime flag. This forces a call of checkKeyAndTimestamp for every record.
 	lo, hi int64
 
 	newest      int64 // The largest timestamp so far.
@@ -27,8 +26,8 @@ type recordValidator struct {
 	timestamp bool  // At least one record has an invalid timestamp.
 }
 
-// checkRecords checks the records of b. It returns their largest timestamp, at least
-// NoTimestamp, and whether their offset deltas are 0, 1, 2, ….
+// checkRecords checks the records of b. It returns their largest timestamp, or NoTimestamp if they
+// have none. It also reports whether their offset deltas are 0, 1, 2, ….
 //
 // As in Kafka, validation errors of individual records are collected. A record that cannot be
 // parsed stops the check, and only its error is returned.
@@ -138,9 +137,9 @@ func (c *recordValidator) checkCompressed() error {
 	return nil
 }
 
-// checkKeyAndTimestamp notes an error for a record whose key is missing or whose timestamp is invalid. It
-// notes at most one error per record, and a missing key takes precedence. Timestamp -1 means
-// "none" and is valid, except in a batch with the LogAppendTime flag. Kafka accepts a batch
+// checkKeyAndTimestamp adds an error for a record whose key is missing or whose timestamp is
+// invalid. It adds at most one error per record, and a missing key takes precedence. Timestamp -1
+// means "none" and is valid, except in a batch with the LogAppendTime flag. Kafka accepts a batch
 // with that flag if its timestamp is in range and the topic uses CreateTime.
 func (c *recordValidator) checkKeyAndTimestamp(index int32, ts int64, hasKey bool) {
 	r := &c.rules
@@ -165,7 +164,7 @@ func (c *recordValidator) addRecordError(index int32, message string) {
 	}
 }
 
-// result returns a *InvalidRecordsError that lists the invalid records, or nil if there are none.
+// result returns an *InvalidRecordsError that lists the invalid records, or nil if there are none.
 func (c *recordValidator) result() error {
 	if c.faulty == 0 {
 		return nil

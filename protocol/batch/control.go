@@ -21,9 +21,9 @@ type ControlRecord struct {
 	Value []byte
 }
 
-// ParseControlType returns the type in the key of a control record. It returns false if the
-// key is too short or its version is negative. Keys of newer versions start like those of
-// version 0.
+// ParseControlType returns the type in the key of a control record. It returns false if the key is
+// too short or its version is negative. It accepts newer key versions, because they store the type
+// at the same position.
 func ParseControlType(key []byte) (int16, bool) {
 	if len(key) < 4 || int16(binary.BigEndian.Uint16(key)) < 0 {
 		return 0, false

@@ -62,7 +62,7 @@ func (e *InvalidRecordsError) Error() string {
 	return fmt.Sprintf("%s; the first, record %d: %s", e.Message, e.Records[0].Index, e.Records[0].Message)
 }
 
-// newInvalidBatchError returns a InvalidRecordsError about the batch as a whole.
+// newInvalidBatchError returns an InvalidRecordsError about the batch as a whole.
 func newInvalidBatchError(format string, args ...any) *InvalidRecordsError {
 	return &InvalidRecordsError{Message: fmt.Sprintf(format, args...)}
 }

@@ -43,14 +43,13 @@ func rebuildWithCodec(b Batch, r *ValidationRules, target codec.Codec) (Batch, e
 	return finishHeader(out.b, attrs, base, newest), nil
 }
 
-// FilterRecords returns a new batch with those records of b for which keep returns true; at
-// least one must stay. keep is called once for each record, in order, with its index.
-// The header and the records' offsets and timestamps stay the same. If deleteHorizonMs
-// is not NoTimestamp, it becomes the time in ms from which compaction may drop the
-// batch's tombstones or marker; see HasDeleteHorizon.
+// FilterRecords returns a new batch with the records that the keep callback accepts. It calls keep
+// once for each record index, in order. The callback must accept at least one record. The header
+// and the records' offsets and timestamps stay the same. Unless deleteHorizonMs is NoTimestamp, it
+// becomes the batch's delete horizon: the time from which compaction may drop tombstones or the
+// marker.
 //
-// Records go from the decompressor to the compressor in pieces: apart from the new
-// batch, FilterRecords takes little memory, however large the records are.
+// FilterRecords streams the records, so it needs little memory apart from the new batch.
 func (b Batch) FilterRecords(keep func(index int32) bool, deleteHorizonMs int64) (Batch, error) {
 	attrs := b.Attributes() & (attrCodec | attrLogAppendTime | attrTransactional | attrControl | attrDeleteHorizon)
 	base := b.BaseTimestamp()

@@ -6,8 +6,8 @@ import (
 	"fmt"
 )
 
-// Record is one record of a batch. Its offset and timestamp are relative to the batch's.
-// A nil Key or Value is null, which is not the same as empty.
+// Record is one record of a batch. Its offset and timestamp are relative to the batch's base offset
+// and base timestamp. A nil Key or Value is null, which is not the same as empty.
 type Record struct {
 	OffsetDelta    int32
 	TimestampDelta int64
@@ -140,7 +140,7 @@ func (r *Record) appendTo(dst []byte) []byte {
 
 func appendVarint(dst []byte, v int64) []byte { return binary.AppendUvarint(dst, zigzag(v)) }
 
-// appendBytes appends p and its length; -1 for null.
+// appendBytes appends the length of p as a varint, and then p. A nil p has the length -1.
 func appendBytes(dst, p []byte) []byte {
 	if p == nil {
 		return appendVarint(dst, -1)
@@ -148,7 +148,7 @@ func appendBytes(dst, p []byte) []byte {
 	return append(appendVarint(dst, int64(len(p))), p...)
 }
 
-// encodedBytesLen returns the number of bytes that appendBytes appends.
+// encodedBytesLen returns the encoded size of p, including its length prefix.
 func encodedBytesLen(p []byte) int {
 	if p == nil {
 		return 1

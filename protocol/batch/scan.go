@@ -8,8 +8,8 @@ type scannedRecord struct {
 }
 
 // readUvarint32 reads an unsigned 32-bit varint at p[i] and returns it with the index of the next
-// byte. The returned index is negative if the varint is invalid or i is out of range. The
-// error thus carries through a series of reads, which needs only one check at the end.
+// byte. The returned index is negative if the varint is invalid or i is out of range. A negative
+// index makes the next read fail too, so the caller needs to check only the last read of a series.
 func readUvarint32(p []byte, i int) (uint32, int) {
 	if uint(i) < uint(len(p)) && p[i] < 0x80 {
 		return uint32(p[i]), i + 1
@@ -28,7 +28,7 @@ func readUvarint32Slow(p []byte, i int) (uint32, int) {
 	return uint32(zigzag(int64(v))), i + n
 }
 
-// unzigzag32 undoes zigzag.
+// unzigzag32 decodes a zigzag-encoded number into a signed integer.
 func unzigzag32(u uint32) int32 { return int32(u>>1) ^ -int32(u&1) }
 
 // skipField returns the index just past a field of n bytes that starts at index i. A null field (n

@@ -94,8 +94,8 @@ func (b Batch) recordTimestamp(delta int64) int64 {
 	return b.BaseTimestamp() + delta
 }
 
-// unreadableRecordError returns the error for a record that cannot be read. left is the
-// number of records after it.
+// unreadableRecordError returns the error for a record that cannot be read. The parameter left is
+// the number of records that follow it in the batch.
 func unreadableRecordError(b Batch, left int32, err error) *CorruptError {
 	return &CorruptError{
 		Offset: b.BaseOffset(),

@@ -1,8 +1,8 @@
 package batch
 
-// Records use signed (zig-zag) varints. A length has 32 bits and at most five bytes, a
-// timestamp delta 64 bits and ten bytes. Like Kafka, these functions drop excess bits,
-// and reject longer numbers.
+// Records use signed (zigzag) varints. A length is a 32-bit varint of at most 5 bytes. A timestamp
+// delta is a 64-bit varint of at most 10 bytes. Like Kafka, these functions reject longer varints
+// and ignore bits that do not fit the integer type.
 
 const (
 	maxVarint32Len = 5
@@ -23,7 +23,8 @@ func varint32(p []byte) (int32, int) {
 	return 0, 0
 }
 
-// varint64 is like varint32, but decodes a 64-bit number.
+// varint64 decodes a signed 64-bit varint and returns its value and its length in bytes. The length
+// is 0 if the varint is truncated or too long.
 func varint64(p []byte) (int64, int) {
 	var u uint64
 	for i := range min(len(p), maxVarint64Len) {
@@ -36,11 +37,11 @@ func varint64(p []byte) (int64, int) {
 	return 0, 0
 }
 
-// zigzag moves the sign into the lowest bit, for binary.AppendUvarint. 32-bit numbers
-// have the same encoding.
+// zigzag encodes a signed integer as an unsigned one, with the sign in the lowest bit. It also
+// works for 32-bit values.
 func zigzag(v int64) uint64 { return uint64(v<<1) ^ uint64(v>>63) }
 
-// uvarintLen returns the length of binary.AppendUvarint's output.
+// uvarintLen returns the size in bytes of u as an unsigned varint.
 func uvarintLen(u uint64) int {
 	n := 1
 	for ; u >= 0x80; u >>= 7 {

@@ -78,9 +78,9 @@ func (w *recordStream) fill(n int) bool {
 	return w.end-w.pos >= n
 }
 
-// grow is like fill, but enlarges the buffer if n exceeds its size. The buffer doubles only
-// when it is full, so a false length field cannot make it more than twice as large as the
-// actual data.
+// grow decompresses until n unread bytes are buffered, and enlarges the buffer if necessary. The
+// buffer doubles only when it is full, so a wrong length field cannot make it more than twice as
+// large as the actual data.
 func (w *recordStream) grow(n int) bool {
 	for !w.fill(min(n, len(w.buf))) || n > len(w.buf) {
 		if w.err != nil {
@@ -93,7 +93,7 @@ func (w *recordStream) grow(n int) bool {
 	return true
 }
 
-// varint32 consumes a 32-bit number; false if there is no valid one.
+// varint32 reads a signed 32-bit varint. It returns false if the varint is missing or invalid.
 func (w *recordStream) varint32() (int32, bool) {
 	w.fill(maxVarint32Len)
 	v, n := varint32(w.unreadBytes())
@@ -101,7 +101,7 @@ func (w *recordStream) varint32() (int32, bool) {
 	return v, n > 0
 }
 
-// varint64 consumes a 64-bit number; false if there is no valid one.
+// varint64 reads a signed 64-bit varint. It returns false if the varint is missing or invalid.
 func (w *recordStream) varint64() (int64, bool) {
 	w.fill(maxVarint64Len)
 	v, n := varint64(w.unreadBytes())
@@ -151,8 +151,8 @@ func (w *recordStream) checkNoTrailingBytes() error {
 	return w.streamErrorOrFallback(nil)
 }
 
-// scan consumes one record and validates it like scanRecord. maxBytes limits the record's
-// size, excluding its length field.
+// scan consumes one record and checks that it is well-formed. maxBytes limits the record's size,
+// excluding its length field.
 func (w *recordStream) scan(maxBytes int64) (scannedRecord, error) {
 	if s, n := scanRecordFast(w.unreadBytes()); n > 0 && int64(n) <= maxBytes {
 		w.advance(n)
@@ -177,8 +177,8 @@ func (w *recordStream) scan(maxBytes int64) (scannedRecord, error) {
 	return s, err
 }
 
-// scanWithKey is like scan, but has no size limit. It writes the record's key to the given
-// writer and reports whether the record has a value.
+// scanWithKey consumes and validates one record of any size. It writes the record's key to the
+// given writer and reports whether the record has a value.
 func (w *recordStream) scanWithKey(key io.Writer) (s scannedRecord, hasValue bool, err error) {
 	size, ok := w.varint32()
 	if !ok || size < 0 {
@@ -268,7 +268,7 @@ func (w *recordStream) scanHeader(end int64) error {
 	return nil
 }
 
-// skipWithinRecord skips n bytes. It returns false if they extend past end, the record's end position.
+// skipWithinRecord skips n bytes. It returns false if they extend past the record's end position.
 func (w *recordStream) skipWithinRecord(n int32, end int64) bool {
 	return w.consumed+int64(n) <= end && w.skip(int64(n))
 }

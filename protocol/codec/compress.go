@@ -10,7 +10,7 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// encoder is the common interface of the libraries' writers.
+// encoder is the interface that the writers of all compression libraries implement.
 type encoder interface {
 	io.WriteCloser
 	Reset(w io.Writer)
@@ -105,13 +105,14 @@ func (w *compressingWriter) Close() error {
 	return err
 }
 
-// uncompressedEncoder is the encoder of None.
+// uncompressedEncoder writes bytes unchanged. It is the encoder for the codec None.
 type uncompressedEncoder struct{ io.Writer }
 
 func (uncompressedEncoder) Close() error    { return nil }
 func (uncompressedEncoder) Reset(io.Writer) {}
 
-// Compress appends the compressed src to dst. For level see NewWriter.
+// Compress compresses src and appends the result to dst. The level is Kafka's
+// compression.<codec>.level, or DefaultLevel.
 func Compress(dst []byte, c Codec, level int, src []byte) ([]byte, error) {
 	if c == None {
 		return append(dst, src...), nil

@@ -24,8 +24,8 @@ const (
 )
 
 // lz4Decoder reads an LZ4 frame with independent blocks. Like Kafka, it ignores the content
-// checksum. Verifying it took a sixth of the time of a compressed Produce request, and the
-// batch has its own CRC.
+// checksum. The batch's CRC already protects the data, and verifying the content checksum took
+// about 17% of the time of a compressed Produce request.
 type lz4Decoder struct {
 	head  [lz4LongestHeader]byte // Backing array for the rewritten frame header.
 	start uncompressedDecoder    // Frame header rewritten to disable the content checksum, if needed.
@@ -87,8 +87,8 @@ func lz4HeaderLen(flags byte) int {
 	return lz4LongestHeader - 8
 }
 
-// lz4HeaderChecksum computes the last byte of a frame's header: the second byte of the
-// xxHash-32 of the 2 or 10 bytes between the magic number and the checksum.
+// lz4HeaderChecksum computes the checksum byte that ends an LZ4 frame header. It hashes the 2 or 10
+// header bytes after the magic number with xxHash-32, and returns the second byte of the hash.
 func lz4HeaderChecksum(head []byte) byte {
 	const p1, p2, p3, p4, p5 uint32 = 2654435761, 2246822519, 3266489917, 668265263, 374761393
 	in := head[4 : len(head)-1]
@@ -149,8 +149,8 @@ func checkLZ4Frame(src []byte) error {
 	return nil
 }
 
-// newLZ4Encoder returns an encoder that writes frames like Kafka's client: independent
-// blocks of 64 KiB, and only the header's checksum.
+// newLZ4Encoder returns an encoder that writes frames like Kafka's client: independent blocks of 64
+// KiB, and no checksums except the header checksum.
 func newLZ4Encoder(level lz4.CompressionLevel) encoder {
 	zw := lz4.NewWriter(nil)
 	err := zw.Apply(
@@ -166,8 +166,8 @@ func newLZ4Encoder(level lz4.CompressionLevel) encoder {
 	return zw
 }
 
-// lz4Level converts compression.lz4.level to the library's level. Kafka's default 9 is
-// the fast compressor, and all other values are levels of the slow one.
+// lz4Level converts compression.lz4.level to the library's level. Kafka's default level 9 selects
+// the fast compressor. All other levels select the slower high-compression mode.
 func lz4Level(level int) lz4.CompressionLevel {
 	switch {
 	case level == DefaultLevel || level == 9:

@@ -76,8 +76,8 @@ func (s *decompressingReader) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// recoverPanic calls a compression library with untrusted data. If the library panics, the data
-// counts as corrupt.
+// recoverPanic runs a call into a compression library and reports a panic as corrupt data. The
+// input is untrusted and may make the library panic.
 func (s *decompressingReader) recoverPanic(call func() error) (err error) {
 	defer func() {
 		if r := recover(); r != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/klauspost/compress/s2"
 )
 
-// snappy-java's framing, which all JVM clients use: a header, then chunks of a big-endian
-// length and a snappy block.
+// Constants of the snappy-java (xerial) stream format, which all JVM clients use. A stream is a
+// header followed by chunks. Each chunk is a big-endian length followed by a snappy block.
 const (
 	xerialMagic     = "\x82SNAPPY\x00"
 	xerialHeaderLen = len(xerialMagic) + 8 // Version and lowest compatible version, both 1.

@@ -96,9 +96,9 @@ func (d *zstdDecoder) limitWindow(src []byte, h zstd.Header) error {
 	if window > zstdLongestWindowBytes {
 		return fmt.Errorf("%w: window of %d bytes, at most %d are supported", ErrCorrupt, window, zstdLongestWindowBytes)
 	}
-	// Clear the single-segment flag, so that the header can hold a window descriptor byte.
-	// This would change the layout only for a one-byte content size field, and frames that
-	// small never reach this code.
+	// Clear the single-segment flag, so that the header can hold a window descriptor byte. The content
+	// size field keeps its length: the flag affects it only in frames under 256 bytes, which never
+	// reach this code.
 	binary.LittleEndian.PutUint32(d.head[:], zstdMagic)
 	d.head[4] = src[4] &^ zstdSingleSegment
 	d.head[5] = zstdWindowByte

@@ -140,8 +140,8 @@ func newSettingsTable(defs []*Definition) settingsTable {
 
 func sortedKeys(m map[string]string) []string { return slices.Sorted(maps.Keys(m)) }
 
-// documentTopicDefaults sets the documentation of broker settings that are defaults of topic
-// settings.
+// documentTopicDefaults fills in the missing Doc of each broker setting that provides a topic
+// setting's default. It takes the text from the topic setting.
 func documentTopicDefaults(brokers, topics settingsTable) settingsTable {
 	for _, t := range topics.byName {
 		for _, syn := range t.Synonyms {

@@ -1,6 +1,6 @@
 package config
 
-// securitySettings lists the settings of secured listeners.
+// securitySettings lists the broker's security settings, such as those for TLS and SASL.
 func securitySettings() []*Definition {
 	return []*Definition{
 		{

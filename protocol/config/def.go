@@ -75,7 +75,7 @@ type Definition struct {
 	// NoDefault means that the value is null unless the user sets it.
 	NoDefault bool
 	Class     SupportLevel
-	// Instead describes, for a setting of class Ignored, what the broker does instead of
+	// Instead describes, for a setting with the support level Ignored, what the broker does instead of
 	// applying it.
 	Instead string
 	Update  UpdateMode
@@ -169,8 +169,9 @@ func (d *Definition) Normalize(value string) (string, error) {
 	return v, nil
 }
 
-// formatJavaDouble formats a number like Java, and so like Kafka: with at least one digit after
-// the point, and with an exponent from 10^7 up and below 10^-3.
+// formatJavaDouble formats a number like Java's Double.toString, which Kafka uses. The result has
+// at least one digit after the decimal point. It has an exponent if the magnitude is >= 10^7 or <
+// 10^-3.
 func formatJavaDouble(f float64) string {
 	if abs := math.Abs(f); abs == 0 || 1e-3 <= abs && abs < 1e7 {
 		s := strconv.FormatFloat(f, 'f', -1, 64)

@@ -37,9 +37,9 @@ type ValueWithSource struct {
 	Source Source
 }
 
-// BrokerSynonyms lists the values of a broker setting, highest precedence first, as
-// DescribeConfigs returns them. The list starts at the first value with exactly the given
-// name. Synonyms in other units, such as log.retention.hours, appear only after that value.
+// BrokerSynonyms returns the synonym list of a broker setting for DescribeConfigs, highest
+// precedence first. The list includes equivalent settings, such as log.retention.hours for
+// log.retention.ms. It omits all entries before the first one with exactly the given name.
 func (l LayeredSettings) BrokerSynonyms(name string) []ValueWithSource {
 	all := l.entries(brokerSynonyms(name))
 	for i, e := range all {
@@ -120,7 +120,7 @@ func (l LayeredSettings) BrokerValue(d *Definition) string {
 	return d.Default
 }
 
-// TopicValues returns a function that finds values of topic settings.
+// TopicValues returns a function that looks up the effective value of a topic setting by name.
 func (l LayeredSettings) TopicValues() Values {
 	return func(name string) string {
 		d, ok := LookupTopicSetting(name)
@@ -131,7 +131,7 @@ func (l LayeredSettings) TopicValues() Values {
 	}
 }
 
-// BrokerValues returns a function that finds values of broker settings.
+// BrokerValues returns a function that looks up the effective value of a broker setting by name.
 func (l LayeredSettings) BrokerValues() Values {
 	return func(name string) string {
 		d, ok := LookupBrokerSetting(name)
@@ -164,8 +164,8 @@ func brokerSynonyms(name string) []string {
 	return []string{name}
 }
 
-// Values returns the value of a setting by its name. Values were checked when they were
-// set, so its methods panic if they cannot parse one.
+// Values is a function that looks up a setting's value by name. Its methods panic if they cannot
+// parse a value, because every value was validated when it was set.
 type Values func(name string) string
 
 // Int returns the named setting as an integer.

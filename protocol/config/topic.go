@@ -53,8 +53,8 @@ func LookupTopicSetting(name string) (*Definition, bool) {
 // TopicSettings lists the topic settings, sorted by name.
 func TopicSettings() []*Definition { return topicDefs.sorted }
 
-// dropped has topic settings that Kafka removed in 4.0. Old tools still send them, so
-// they are accepted and ignored (docs/deviations.md#removed-topic-settings).
+// dropped lists the topic settings that Kafka removed in 4.0. Old tools still send them, so they
+// are accepted and ignored (docs/deviations.md#removed-topic-settings).
 var dropped = map[string]bool{
 	"message.format.version":              true,
 	"message.timestamp.difference.max.ms": true,
@@ -115,7 +115,8 @@ func synonymWithCleanerPrefix(name string) []Synonym { return []Synonym{{"log.cl
 
 var throttledReplicas = regexp.MustCompile(`^\d+:\d+$`)
 
-// checkThrottledReplicas checks a list of throttled replicas: `*`, or pairs of partition and broker.
+// checkThrottledReplicas returns a validator for a list of throttled replicas. It accepts `*` or
+// partition:broker pairs.
 func checkThrottledReplicas() valueValidator {
 	return valueValidator{list: func(items []string) string {
 		if len(items) == 1 && items[0] == "*" {

@@ -11,18 +11,20 @@ import (
 	"testing"
 )
 
-// GoldenField is a field of an example file.
+// GoldenField is one annotated field of a golden file, which is a stored example of a binary
+// format.
 type GoldenField struct {
 	Bytes []byte
 	Note  string // The field's name and value; empty if the file has no annotation.
 }
 
-// GoldenFile holds the fields of an example file, in order.
+// GoldenFile holds the fields of a golden file (a stored example of a binary format), in file
+// order.
 type GoldenFile []GoldenField
 
-// ReadGoldenFile parses the example file docs/format/golden/<name>. Each line holds hexadecimal digits,
-// and the last line of a field also has a note that describes the field. Lines that start with
-// # are comments.
+// ReadGoldenFile parses the golden file docs/format/golden/<name>. Each line holds hexadecimal
+// digits, and the last line of a field also has an annotation that describes the field. Lines that
+// start with # are comments.
 func ReadGoldenFile(t testing.TB, name string) (g GoldenFile) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(moduleRoot(t), "docs", "format", "golden", name))
@@ -78,7 +80,7 @@ func (g GoldenFile) Bytes() (all []byte) {
 	return all
 }
 
-// Annotations returns the notes of all fields.
+// Annotations returns the annotation text of each field.
 func (g GoldenFile) Annotations() (all FieldAnnotations) {
 	for _, f := range g {
 		if f.Note != "" {
@@ -88,11 +90,11 @@ func (g GoldenFile) Annotations() (all FieldAnnotations) {
 	return all
 }
 
-// FieldAnnotations lists decoded fields as "name value" strings, the format of the annotations in an
-// example file.
+// FieldAnnotations lists decoded fields as "name value" strings, the format of the annotations in a
+// golden file.
 type FieldAnnotations []string
 
-// Add appends a note with the field's name and value.
+// Add appends an annotation with the field's name and value.
 func (n *FieldAnnotations) Add(name string, value any) {
 	*n = append(*n, fmt.Sprintf("%s %v", name, value))
 }

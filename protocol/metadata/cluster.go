@@ -53,7 +53,7 @@ func (r *ProducerIDsRecord) fields(c *codec) {
 	c.taggedFields()
 }
 
-// QuotaEntity is one part of the entity that a quota applies to.
+// QuotaEntity is one part of a quota's target, such as a user or a client id.
 type QuotaEntity struct {
 	Type string  // user, client-id or ip.
 	Name *string // nil is the default entity.

@@ -6,12 +6,11 @@ import (
 	"math"
 )
 
-// codec reads or writes the fields of one record, in the order of its schema. A record
-// lists its fields once, so that reading and writing always match.
+// codec reads or writes the fields of one record, in the order of its schema. Each record type uses
+// the same method for reading and writing, so the two always match.
 //
-// Reading stops at the first error: err is set, and all later fields read as zero. Writing
-// never returns an error, but panics if a field is set that does not exist in the chosen
-// record version.
+// Reading stops at the first error: err is set, and all later fields read as zero. Writing never
+// returns an error, but panics if a field is set that does not exist in the chosen record version.
 type codec struct {
 	reading bool
 	version int16
@@ -148,7 +147,8 @@ func (c *codec) compactLength(n int, null bool, size int, what string) int {
 	return -1
 }
 
-// nonNullCompactLength is like codec.length, but treats null as an error.
+// nonNullCompactLength reads or writes the compact length of a string, byte string or array. It
+// treats null as an error.
 func (c *codec) nonNullCompactLength(n, size int, what string) int {
 	got := c.compactLength(n, false, size, what)
 	if got < 0 && c.err == nil {
@@ -249,7 +249,7 @@ type taggedField struct {
 	walk   func()
 }
 
-// taggedFields reads or writes the tagged fields at the end of a struct, by increasing number.
+// taggedFields reads or writes the tagged fields at the end of a struct, sorted by tag number.
 // Unknown tags are ignored when reading, because tagged fields are optional.
 func (c *codec) taggedFields(known ...taggedField) {
 	if c.reading {

@@ -41,8 +41,8 @@ const (
 	Level44IV2 VersionLevel = 33 // Adds controller unregistration (KIP-1312).
 )
 
-// levels lists all metadata.version levels, starting at Level33IV3. changed is true if the
-// level introduced records or fields that older levels cannot represent.
+// levels lists all metadata.version levels, starting at Level33IV3. The field "changed" is true if
+// the level introduced records or fields that older levels cannot represent.
 var levels = []struct {
 	name    string
 	changed bool
@@ -101,7 +101,8 @@ func ParseVersionLevel(s string) (VersionLevel, bool) {
 	return 0, false
 }
 
-// HasFormatChangedSince reports whether a downgrade from l to older can lose records or fields.
+// HasFormatChangedSince reports whether a downgrade from l to the given older level can lose
+// records or fields.
 func (l VersionLevel) HasFormatChangedSince(older VersionLevel) bool {
 	for ; l > older; l-- {
 		if levels[l-Level33IV3].changed {

@@ -37,9 +37,9 @@ const (
 	featureBytes  = 1 + 2 + 2 + 1
 )
 
-// RegisterBrokerRecord registers a broker. In a snapshot it holds the current registration.
-// Version 1 added InControlledShutdown, 2 IsMigratingZkBroker, 3 LogDirs, 4
-// CordonedLogDirs.
+// RegisterBrokerRecord registers a broker. In a snapshot it holds the current registration. Later
+// versions added InControlledShutdown (v1), IsMigratingZkBroker (v2), LogDirs (v3) and
+// CordonedLogDirs (v4).
 type RegisterBrokerRecord struct {
 	BrokerID             int32
 	IsMigratingZkBroker  bool // Always false: ZooKeeper is gone.
@@ -127,8 +127,8 @@ const (
 	ShutdownBegins int8 = 1
 )
 
-// BrokerRegistrationChangeRecord changes parts of a broker's registration.
-// Version 1 added InControlledShutdown, 2 LogDirs, 3 CordonedLogDirs.
+// BrokerRegistrationChangeRecord changes parts of a broker's registration. Later versions added
+// InControlledShutdown (v1), LogDirs (v2) and CordonedLogDirs (v3).
 type BrokerRegistrationChangeRecord struct {
 	BrokerID             int32
 	BrokerEpoch          int64

@@ -45,8 +45,8 @@ const (
 	KeyUnregisterController      RecordType = 29
 )
 
-// recordTypes holds, for each type, Kafka's name, the newest version, and a function that
-// returns a record with default values in its tagged fields.
+// recordTypes maps each record type to its Kafka name, its newest version and a constructor. The
+// constructor sets the tagged fields to their defaults.
 var recordTypes = map[RecordType]struct {
 	name string
 	max  int16

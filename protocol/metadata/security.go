@@ -28,7 +28,7 @@ func (r *AccessControlEntryRecord) fields(c *codec) {
 	c.taggedFields()
 }
 
-// RemoveAccessControlEntryRecord removes the ACL with an id.
+// RemoveAccessControlEntryRecord removes the ACL with the given id.
 type RemoveAccessControlEntryRecord struct {
 	ID [16]byte
 }

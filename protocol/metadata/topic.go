@@ -1,6 +1,6 @@
 package metadata
 
-// TopicRecord creates a topic. It is followed by one PartitionRecord record per partition.
+// TopicRecord creates a topic. It is followed by one PartitionRecord per partition.
 type TopicRecord struct {
 	Name    string
 	TopicID [16]byte

@@ -26,7 +26,8 @@ import (
 // Options configures the handler.
 type Options struct {
 	Metrics prometheus.Gatherer
-	// Ready returns what the broker waits for, or an empty string if clients are served.
+	// Ready returns an empty string if the broker is ready to serve clients. Otherwise it describes
+	// what the broker is waiting for.
 	Ready  func() string
 	Logger *slog.Logger
 }
@@ -57,7 +58,8 @@ func writeText(w http.ResponseWriter, status int, text string) {
 	_, _ = fmt.Fprintln(w, text) // An error means that the client is gone.
 }
 
-// Serve serves l until ctx ends. Then it gives current requests one second to finish.
+// Serve serves HTTP on the listener until ctx is done. It then gives running requests one second to
+// finish.
 func Serve(ctx context.Context, l net.Listener, o Options) error {
 	s := &http.Server{
 		Handler:           Handler(o),

@@ -126,15 +126,15 @@ type configResource struct {
 	name string
 }
 
-// resourceConfigChanges is a resource of a request and the changes of its settings.
+// resourceConfigChanges holds the config changes that a request asks for on one resource.
 type resourceConfigChanges struct {
 	configResource
 	ops []controller.ConfigAlteration
 }
 
-// checkConfigsAlterable returns an error if the configs of a resource cannot be changed through this
-// broker. times is how often the resource appears in the request. Like Kafka, it validates the
-// request before it checks authorization.
+// checkConfigsAlterable returns an error if the configs of a resource cannot be changed through
+// this broker. Like Kafka, it validates the request before it checks authorization. The parameter
+// times counts how often the resource appears in the request.
 func (e *Env) checkConfigsAlterable(c *Conn, r resourceConfigChanges, times int, older bool) *controller.APIError {
 	if times > 1 {
 		return newConfigError(kerr.InvalidRequest, "Each resource must appear at most once.")

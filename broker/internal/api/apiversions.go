@@ -10,15 +10,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Features has the features of the cluster (KIP-584).
+// Features holds the supported and the finalized feature levels of the cluster (KIP-584).
 type Features struct {
 	// Supported has the levels that this release supports, by feature name.
 	Supported map[string]FeatureLevelRange
 	// Finalized has the levels that the cluster uses, by feature name. Level 0 is the
 	// same as no entry.
 	Finalized map[string]int16
-	// Epoch is the offset in the metadata log to which Finalized belongs, or -1 if there
-	// is none yet.
+	// Epoch is the metadata log offset at which the levels in Finalized were read, or -1 if there is
+	// no metadata yet.
 	Epoch int64
 }
 

@@ -15,7 +15,7 @@ type Conn struct {
 	// Controller is set if the listener is in controller.listener.names. Controller listeners
 	// serve a different set of APIs than client listeners.
 	Controller bool
-	// Peer and Local are the addresses of the client and of this end.
+	// Peer is the client's address. Local is the broker's address on this connection.
 	Peer, Local net.Addr
 
 	// Authenticated is false only on SASL listeners, until the client has authenticated.
@@ -73,7 +73,7 @@ type Call struct {
 	// for memory. A handler that is waiting for records then responds immediately. Wanted may
 	// be nil.
 	Wanted <-chan struct{}
-	// AllowLater is set if the caller handles EncodedResponse.Later.
+	// AllowLater is true if the handler may return a delayed response in EncodedResponse.Later.
 	AllowLater bool
 
 	table   map[int16]route // The routes of the listener, for ApiVersions.
@@ -100,7 +100,7 @@ func (c *Call) ClientIDOrEmpty() string {
 	return *c.ClientID
 }
 
-// EncodedResponse is an encoded response.
+// EncodedResponse holds the bytes of a response and tells the server how to send them.
 type EncodedResponse struct {
 	// Parts are written one after another. The first begins with the size of the response
 	// and its header.

@@ -32,9 +32,10 @@ func (t endpointType) String() string {
 	return "BROKER"
 }
 
-// describeCluster serves DescribeCluster (60), versions 0 to 2: the brokers, with the
-// addresses for clients of this listener. Version 1 adds the choice between brokers and
-// controllers, which must fit the listener. Version 2 can include fenced brokers.
+// describeCluster serves DescribeCluster (60), versions 0 to 2. It returns the brokers and their
+// advertised addresses for the client's listener. From version 1 on, the request asks for either
+// brokers or controllers; the choice must match the type of the listener. Version 2 can include
+// fenced brokers.
 func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
 	own := endpointBrokers
@@ -129,11 +130,11 @@ func (e *Env) authorizedOperations(c *Conn, ops []kmsg.ACLOperation, kind kmsg.A
 	return bits
 }
 
-// advertisedEndpoint returns the address of a broker for clients of this listener. ok is false if
-// the broker has no such listener.
+// advertisedEndpoint returns the address that broker b advertises for the client's listener. ok is
+// false if b has no such listener.
 //
-// If this broker has no advertised address configured, endpoint returns the address that the
-// client connected to.
+// If b is the local broker and has no advertised address configured, the result is the address that
+// the client connected to.
 func (e *Env) advertisedEndpoint(c *Conn, b *controller.Broker) (host string, port int32, ok bool) {
 	for _, ep := range b.Endpoints {
 		if ep.Listener != c.Listener {
@@ -149,8 +150,8 @@ func (e *Env) advertisedEndpoint(c *Conn, b *controller.Broker) (host string, po
 	return "", 0, false
 }
 
-// warnIfLoopbackAdvertised calls Misled if the client is on another machine and host is a loopback
-// address.
+// warnIfLoopbackAdvertised calls the warning callback Env.Misled if the advertised host is a
+// loopback address and the client is on another machine.
 func (e *Env) warnIfLoopbackAdvertised(c *Conn, host string) {
 	if e.Misled == nil || !isLoopback(host) {
 		return
@@ -167,8 +168,7 @@ func (e *Env) warnIfLoopbackAdvertised(c *Conn, host string) {
 	e.Misled(c, host)
 }
 
-// isLoopback reports whether a host name or address means the machine of the client
-// itself.
+// isLoopback reports whether a host name or address would make a client connect to its own machine.
 func isLoopback(host string) bool {
 	if strings.EqualFold(strings.TrimSuffix(host, "."), "localhost") {
 		return true
@@ -177,8 +177,7 @@ func isLoopback(host string) bool {
 	return err == nil && ip.Unmap().IsLoopback()
 }
 
-// splitAddr splits a TCP address and removes an IPv6 zone, which is valid only on the
-// other machine.
+// splitAddr splits a TCP address into host and port. ok is false if the address is nil or invalid.
 func splitAddr(a net.Addr) (host string, port int32, ok bool) {
 	if a == nil {
 		return "", 0, false
@@ -236,8 +235,8 @@ type QuorumReplica struct {
 	ID           int32
 	DirectoryID  [16]byte
 	LogEndOffset int64 // -1 if unknown.
-	// FetchedAt is the time of the last fetch, CaughtUpAt the last time at which the node had
-	// the whole log. Both are zero if there was none.
+	// FetchedAt is the time of the replica's last fetch. CaughtUpAt is the last time at which the
+	// replica had the whole log. A zero time means never.
 	FetchedAt, CaughtUpAt time.Time
 	Endpoints             []QuorumEndpoint // Set only for voters.
 }
@@ -249,9 +248,9 @@ type QuorumEndpoint struct {
 	Port uint16
 }
 
-// describeQuorum serves DescribeQuorum (55), versions 0 to 2: the leader of the metadata
-// quorum and the progress of each voter and observer. Version 1 adds the times of fetches, 2 directory
-// ids, endpoints and error messages.
+// describeQuorum serves DescribeQuorum (55), versions 0 to 2. It returns the leader of the metadata
+// quorum and the progress of each voter and observer. Version 1 adds fetch timestamps. Version 2
+// adds directory ids, endpoints and error messages.
 func describeQuorum(ctx context.Context, env *Env, call *Call, req *kmsg.DescribeQuorumRequest) (*kmsg.DescribeQuorumResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
@@ -427,8 +426,8 @@ func listReassignmentsErrorResponse(req *kmsg.ListPartitionReassignmentsRequest,
 	return resp
 }
 
-// controllerErrorCode returns the code for an admin request that the controller did not answer.
-// Clients retry after each of these codes.
+// controllerErrorCode returns the Kafka error code for an admin request that the controller did not
+// answer. It returns only codes that make clients retry.
 func controllerErrorCode(err error) int16 {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):

@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// controllerRoutes lists the APIs served on controller listeners: the APIs that only cluster
-// nodes use, and the entries of the routes table that are served on all listeners.
+// controllerRoutes lists the APIs served on controller listeners. It combines the node-to-node APIs
+// with the client APIs that are served on all listeners.
 var controllerRoutes map[int16]route
 
 // init fills controllerRoutes at run time to avoid an initialization cycle: the Envelope

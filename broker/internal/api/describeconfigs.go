@@ -24,7 +24,8 @@ func describeConfigs(_ context.Context, env *Env, call *Call, req *kmsg.Describe
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	im := env.Image()
 	if slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool { return !hasConfigs(r.ResourceType) }) {
-		// Kafka also refuses all resources, without a specific message.
+		// As in Kafka, one unsupported resource type fails all resources of the request, with a generic
+		// message.
 		return describeConfigsErrorResponse(req, newConfigError(kerr.InvalidRequest, "%s", kerr.InvalidRequest.Description)), nil
 	}
 	var hidden []kmsg.DescribeConfigsResponseResource // Unauthorized resources; Kafka lists them last.
@@ -104,8 +105,8 @@ func describeConfigsErrorResponse(req *kmsg.DescribeConfigsRequest, refusal *con
 	return resp
 }
 
-// authorizeConfigAccess returns a refusal if the client may not do an operation on the settings of a
-// resource.
+// authorizeConfigAccess returns an error if the client is not authorized for the operation on the
+// configs of a resource.
 func (e *Env) authorizeConfigAccess(c *Conn, op kmsg.ACLOperation, kind kmsg.ConfigResourceType, name string) *controller.APIError {
 	switch {
 	case kind == kmsg.ConfigResourceTypeTopic && !e.mayAccessTopic(c, op, name):
@@ -169,9 +170,9 @@ func (d *configDescriber) describeBrokerConfigs(name string) ([]kmsg.DescribeCon
 	return out, nil
 }
 
-// unknownConfigDefs returns definitions for broker settings that are set but not in Kafka's list:
-// settings for one listener, and unknown names. Tools can delete a setting only if it is
-// described.
+// unknownConfigDefs returns definitions for broker settings that are set but have no definition in
+// Kafka. These are per-listener settings and unknown names. DescribeConfigs must list them, because
+// admin tools delete only settings that it lists.
 func unknownConfigDefs(layers config.LayeredSettings) []*config.Definition {
 	names := map[string]bool{}
 	for _, layer := range []map[string]string{layers.Broker, layers.ClusterDefault, layers.Static} {
@@ -247,9 +248,9 @@ func (d *configDescriber) describeClientMetrics(name string) ([]kmsg.DescribeCon
 	return d.describeWithoutInheritance(config.ClientMetricsSettings(), d.im.Config(controller.KindClientMetrics, name), config.SourceClientMetrics, false), nil
 }
 
-// describeWithoutInheritance describes the settings of a resource that inherits no values: each setting
-// is either set on the resource or has its default. The synonym of a setting is the value set
-// on the resource, or else the default if tellsDefault is true.
+// describeWithoutInheritance describes the settings of a resource that inherits no values from
+// other resources. If a setting is set on the resource, its synonym list holds that value.
+// Otherwise the list holds the default value, but only if tellsDefault is true.
 func (d *configDescriber) describeWithoutInheritance(defs []*config.Definition, set map[string]string, source config.Source, tellsDefault bool) []kmsg.DescribeConfigsResponseResourceConfig {
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	for _, def := range defs {
@@ -267,7 +268,8 @@ func (d *configDescriber) describeWithoutInheritance(defs []*config.Definition, 
 	return out
 }
 
-// displayValue returns a value in Kafka's form, which can differ from what the client has set.
+// displayValue normalizes a config value in the way Kafka displays it. It returns an invalid value
+// unchanged.
 func displayValue(def *config.Definition, value string) string {
 	if normal, err := def.Normalize(value); err == nil {
 		return normal

@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
 
-// listGroups serves ListGroups (16), versions 0 to 5: the groups that this broker
-// coordinates. Version 4 adds a filter by state, 5 a filter by type.
+// listGroups serves ListGroups (16), versions 0 to 5. It lists the groups that this broker
+// coordinates. Version 4 adds a filter by group state. Version 5 adds a filter by group type.
 func listGroups(ctx context.Context, env *Env, call *Call, req *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
 	outs, err := env.Groups.CallAllShards(ctx, func() any { return group.Request{ClientID: call.ClientIDOrEmpty(), Body: req} })
@@ -35,10 +35,10 @@ func listGroups(ctx context.Context, env *Env, call *Call, req *kmsg.ListGroupsR
 	return resp, nil
 }
 
-// describeGroups serves DescribeGroups (15), versions 0 to 6: state, members and
-// assignments of classic groups. Version 3 adds authorized operations. From version 6 on,
-// the answer for an unknown group is GROUP_ID_NOT_FOUND, before that a group in the state
-// Dead. As in Kafka, groups that the client may not describe come first.
+// describeGroups serves DescribeGroups (15), versions 0 to 6. It returns the state, members and
+// assignments of classic groups. Version 3 adds authorized operations. From version 6 on, an
+// unknown group gets GROUP_ID_NOT_FOUND. Older versions report it in the state Dead. As in Kafka,
+// groups that the client may not describe come first.
 func describeGroups(ctx context.Context, env *Env, call *Call, req *kmsg.DescribeGroupsRequest) (*kmsg.DescribeGroupsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
 	may, not := env.splitGroupsByAuthorization(call.Conn, kmsg.ACLOperationDescribe, req.Groups)
@@ -152,8 +152,8 @@ func consumerGroupErrorResult(id string, errorCode int16) kmsg.ConsumerGroupDesc
 	return g
 }
 
-// assignedTopics lists the topics that members are assigned now or in the target
-// assignment. Topics that members only subscribe to need no authorization check.
+// assignedTopics lists the topics in the current and target assignments of the group's members. It
+// omits topics that members only subscribe to, because those need no authorization check.
 func assignedTopics(g kmsg.ConsumerGroupDescribeResponseGroup) (topics []string) {
 	for _, m := range g.Members {
 		for _, a := range []kmsg.Assignment{m.Assignment, m.TargetAssignment} {

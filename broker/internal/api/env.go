@@ -14,9 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Env has what handlers need from the rest of the broker. Package broker fills it in
-// once. It does not change while calls are served, and any goroutine may use it. Tests
-// fill in only what the tested handler needs.
+// Env holds the dependencies of the request handlers. Package broker fills it in once. It does not
+// change while requests are served, and it is safe for concurrent use. Tests fill in only what the
+// tested handler needs.
 type Env struct {
 	// NodeID is this broker's node.id.
 	NodeID int32
@@ -25,21 +25,22 @@ type Env struct {
 	// Logger is for messages that an operator may have to act on. It is never used to log
 	// every request.
 	Logger *slog.Logger
-	// Buffers is a pool for encoded responses. If it is nil, they are allocated.
+	// Buffers is a pool of buffers for encoded responses. If it is nil, each response allocates a new
+	// buffer.
 	Buffers *protocol.BufferPool
 
 	// Authorize reports whether a principal may do an operation on a resource. Nil allows
 	// everything, as Kafka does without an authorizer. Handlers call IsAuthorized.
 	Authorize func(conn *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool
-	// Features returns the features of the cluster. Nil means that there are none, and
-	// that their epoch is unknown.
+	// Features returns the feature levels of the cluster. If the field is nil, the broker reports no
+	// features and an unknown feature epoch.
 	Features func() Features
 
 	// Image returns the newest metadata that this broker knows. A handler calls it once
 	// and uses that image for the whole response.
 	Image func() *controller.Image
-	// Reached reports whether a listener advertises to each client the address that the client
-	// connected to. This is the case if no advertised address is configured.
+	// Reached reports whether a listener has no advertised address configured. Such a listener
+	// advertises the address through which the client reached it.
 	Reached func(listener string) bool
 	// Misled, if not nil, is called when the broker advertises a loopback address to a client
 	// on another machine. Without port forwarding, that client will try to connect to its own
@@ -52,16 +53,16 @@ type Env struct {
 	// Control sends a request to the controller and waits until its changes are
 	// committed. It then waits for up to a second until this broker has applied them.
 	Control func(ctx context.Context, req controller.Request) (kmsg.Response, error)
-	// Ask sends a request to the active controller, if it is in this process, and waits
-	// until its changes are committed. Otherwise the error is NOT_CONTROLLER.
+	// Ask sends a request to the controller in this process and waits until the resulting changes are
+	// committed. It fails with NOT_CONTROLLER if the active controller is not in this process.
 	Ask func(ctx context.Context, req controller.Request) (kmsg.Response, error)
 	// Active reports whether the active controller is in this process. Nil means a
 	// cluster of one node.
 	Active func() bool
 	// Forward sends a client's request to the active controller in another process.
 	Forward func(ctx context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error)
-	// MetadataLog serves the requests of other nodes about the metadata log: Fetch,
-	// FetchSnapshot, Vote, BeginQuorumEpoch and EndQuorumEpoch. It also changes the voters.
+	// MetadataLog serves the Raft requests of other nodes: Fetch, FetchSnapshot, Vote,
+	// BeginQuorumEpoch and EndQuorumEpoch. It also serves AddRaftVoter and RemoveRaftVoter.
 	MetadataLog func(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
 	// AutoCreate creates a topic with the default settings, for a Metadata request. Nil
 	// if auto.create.topics.enable is false.
@@ -82,7 +83,7 @@ type Env struct {
 	Replicas ReplicaManager
 	// Fetches holds the fetch sessions. If it is nil, fetch sessions are disabled.
 	Fetches *FetchSessions
-	// FetchMaxBytes limits the records of a Fetch response. Default 55 MiB. Kafka's
+	// FetchMaxBytes limits the total size of the records in a Fetch response. Default 55 MiB. Kafka's
 	// fetch.max.bytes.
 	FetchMaxBytes int
 	// ProducerID returns a new producer id.
@@ -118,8 +119,8 @@ func (e *Env) mayAccessGroup(conn *Conn, op kmsg.ACLOperation, group string) boo
 	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeGroup, group)
 }
 
-// splitGroupsByAuthorization splits groups into those on which the client may do an operation, and the
-// others.
+// splitGroupsByAuthorization splits groups into two lists: the client is authorized for the
+// operation on the first list, but not on the second.
 func (e *Env) splitGroupsByAuthorization(conn *Conn, op kmsg.ACLOperation, groups []string) (may, not []string) {
 	for _, g := range groups {
 		if e.mayAccessGroup(conn, op, g) {

@@ -63,7 +63,7 @@ func clientID(call *Call) []byte {
 	return []byte(*call.ClientID)
 }
 
-// clientIPBytes is the client's IP address in 4 or 16 bytes.
+// clientIPBytes returns the client's IP address as 4 bytes (IPv4) or 16 bytes (IPv6).
 func clientIPBytes(c *Conn) []byte {
 	ip := net.ParseIP(c.Host())
 	switch {

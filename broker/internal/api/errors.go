@@ -48,7 +48,7 @@ func errorCodeOf(err error) int16 {
 	return kerr.UnknownServerError.Code
 }
 
-// replicaErrorCode returns the code for errors of partitions and their logs.
+// replicaErrorCode converts an error from a partition replica or its log to a Kafka error code.
 func replicaErrorCode(err error) (int16, bool) {
 	if e, ok := errors.AsType[*replica.LeaderEpochMismatchError](err); ok {
 		if e.IsFenced() {

@@ -70,7 +70,7 @@ type fetchCall struct {
 	nodes []brokerAddress // The leaders of partitions that this broker does not lead.
 }
 
-// partitionFetchState is one partition of a fetch.
+// partitionFetchState holds the parameters and the result for one partition of a Fetch request.
 type partitionFetchState struct {
 	ask       session.PartitionToRead
 	topic     *controller.Topic  // Nil if the topic does not exist.
@@ -82,8 +82,8 @@ type partitionFetchState struct {
 	included  bool
 }
 
-// debugReplica is the replica id of a consumer for debugging. It can read past the high
-// watermark and from any replica.
+// debugReplica is the replica id that a debugging consumer sends. Such a consumer can read past the
+// high watermark and from any replica.
 const debugReplica = -2
 
 // defaultFetchBytes is the default of fetch.max.bytes.
@@ -112,7 +112,7 @@ func (f *fetchCall) readRequest() {
 	f.minBytes = min(int(f.req.MinBytes), f.maxBytes)
 }
 
-// sessionRequest returns the session part of the request.
+// sessionRequest converts the Fetch request to the form that the fetch session cache uses.
 func (f *fetchCall) sessionRequest() session.FetchRequest {
 	s := session.FetchRequest{
 		SessionID: session.NoSession, Epoch: session.FinalEpoch,
@@ -140,8 +140,8 @@ func (f *fetchCall) sessionRequest() session.FetchRequest {
 	return s
 }
 
-// run reads until there are enough records, or until the maximum wait time of the
-// request.
+// run reads the partitions until there are enough records or the request's maximum wait time has
+// passed.
 func (f *fetchCall) run(ctx context.Context) error {
 	if f.readPartitions(false, !f.isSessionless()) {
 		return nil
@@ -180,7 +180,7 @@ func (f *fetchCall) run(ctx context.Context) error {
 	}
 }
 
-// isSessionless reports whether the client wants no session.
+// isSessionless reports whether the client fetches without a fetch session.
 func (f *fetchCall) isSessionless() bool {
 	return f.req.Version < 7 || f.req.SessionEpoch == session.FinalEpoch
 }
@@ -353,8 +353,8 @@ func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) EncodedResp
 	}}
 }
 
-// addLeaderHint adds the current leader of a partition if this broker does not lead it, or
-// if the client has an old leader epoch.
+// addLeaderHint adds the partition's current leader to the response if this broker is not the
+// leader, or if the client has an old leader epoch.
 func (f *fetchCall) addLeaderHint(r *partitionFetchState) {
 	if f.req.Version < 16 || r.topic == nil {
 		return

@@ -37,16 +37,16 @@ func (f *FetchSessions) Stats() session.CacheStats {
 	return f.mu.cache.Stats()
 }
 
-// sessionNotifier wakes the waiting fetch of a session when a partition changes. It is stored in the
-// session's Tag field.
+// sessionNotifier wakes a waiting Fetch request when a partition in its fetch session changes. It
+// is stored in the session's Tag field.
 type sessionNotifier struct {
 	waiter    *replica.FetchWaiter
 	isolation replica.IsolationLevel
 	passed    chan struct{} // Lets an older fetch of the session pass a wake-up on to the newer fetch.
 }
 
-// watchedPartition holds the partition of a session entry and the subscription to its changes.
-// It is stored in the entry's Tag field.
+// watchedPartition holds a partition of a fetch session and the subscription to its changes. It is
+// stored in session.CachedPartition.Tag.
 type watchedPartition struct {
 	partition *replica.Partition
 	watch     *replica.PartitionWatch
@@ -59,7 +59,7 @@ type requestSessionState struct {
 	listener *sessionNotifier // The session's listener when the fetch began.
 }
 
-// beginFetch finds the session of a fetch.
+// beginFetch finds or creates the fetch session for a Fetch request.
 func (f *FetchSessions) beginFetch(now time.Time, q session.FetchRequest, isolation replica.IsolationLevel) (requestSessionState, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -101,10 +101,10 @@ func unwatchPartition(e *session.CachedPartition) {
 	}
 }
 
-// partitionsToRead returns the partitions to read, including those that have changed since the
-// last call, and the number of partitions in the session. name resolves a topic id to its
-// name. If a newer fetch of the session is running on another connection, partitionsToRead
-// wakes that fetch and ok is false.
+// partitionsToRead returns the partitions to read, including those that have changed since the last
+// call. It also returns the number of partitions in the fetch session. The name callback resolves
+// topic ids. If another connection runs a newer fetch in the same session, partitionsToRead wakes
+// that fetch and ok is false.
 func (f *FetchSessions) partitionsToRead(poll requestSessionState, name func(id [16]byte) string) (asks []session.PartitionToRead, of int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -145,8 +145,8 @@ func (f *FetchSessions) watchPartitions(poll requestSessionState, reads []partit
 	}
 }
 
-// finishFetch completes a fetch in its session. It marks the entries of reads that the response
-// must include, and returns the session id for the response.
+// finishFetch updates the fetch session after the partitions were read. It marks the partitions
+// that the response must include, and returns the session id for the response.
 func (f *FetchSessions) finishFetch(now time.Time, poll requestSessionState, reads []partitionFetchState) (id int32, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -2,8 +2,9 @@ package api
 
 import "github.com/moldau-broker/moldau/logstore/producer"
 
-// fetchResponse is a Fetch response, versions 4 to 18. It is encoded without its records,
-// which are sent from their files. kmsg would copy them.
+// fetchResponse is a Fetch response, versions 4 to 18. It is encoded without the records, which are
+// sent directly from the segment files. The kmsg encoder is not used, because it would copy the
+// records.
 type fetchResponse struct {
 	version    int16
 	throttleMs int32
@@ -56,15 +57,15 @@ func (p *fetchedPartition) size() int {
 	return p.records.Len()
 }
 
-// fileRangeInResponse says where a span of records is inserted into the encoded response. The field
-// at is the byte offset.
+// fileRangeInResponse holds a range of a segment file and the byte offset at which that range is
+// inserted into the encoded response.
 type fileRangeInResponse struct {
 	at   int
 	span Span
 }
 
-// appendTo appends the encoded response without its records to dst, and the positions of
-// the records to cuts.
+// appendTo appends the encoded response, without the records, to dst. It appends the positions
+// where the records belong to the slice cuts.
 func (f *fetchResponse) appendTo(dst []byte, cuts []fileRangeInResponse) ([]byte, []fileRangeInResponse) {
 	w := wireWriter{b: dst, flex: f.version >= 12}
 	w.writeInt32(f.throttleMs)
@@ -166,8 +167,8 @@ func (p *fetchedPartition) appendTags(w *wireWriter) {
 	}
 }
 
-// insertFileRanges returns the parts of an EncodedResponse: the encoded response with the spans at their
-// positions.
+// insertFileRanges splits an encoded response at the positions of the records and inserts the
+// segment file ranges there. It returns the parts in sending order.
 func insertFileRanges(encoded []byte, cuts []fileRangeInResponse) []ResponsePart {
 	parts := make([]ResponsePart, 0, 2*len(cuts)+1)
 	from := 0

@@ -158,8 +158,9 @@ func offsetFetch(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetFetc
 	return resp, nil
 }
 
-// fillLegacyOffsetFetchResponse converts the answer of one group for versions below 8. Versions 0 and 1
-// have no error code for the group, so each partition gets it.
+// fillLegacyOffsetFetchResponse converts the result for one group to the response format of
+// versions 0 to 7. Versions 0 and 1 have no group-level error code, so each partition gets the
+// group's error.
 func fillLegacyOffsetFetchResponse(req *kmsg.OffsetFetchRequest, rg kmsg.OffsetFetchResponseGroup, resp *kmsg.OffsetFetchResponse) {
 	resp.ErrorCode = rg.ErrorCode
 	if rg.ErrorCode != 0 && req.Version < 2 {
@@ -342,8 +343,8 @@ func offsetDelete(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetDel
 	return resp, nil
 }
 
-// topicResultMerger collects answers with one entry for each topic, in the order in which the
-// topics first appear.
+// topicResultMerger merges results so that each topic has one entry. Topics stay in the order in
+// which they were first added.
 type topicResultMerger[T any] struct {
 	topics []T
 	places map[string]int // Indexes in topics, by topic name.

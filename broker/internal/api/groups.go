@@ -49,8 +49,8 @@ func coordinatorErrorCode(err error) int16 {
 	return kerr.CoordinatorNotAvailable.Code
 }
 
-// callGroupCoordinator sends a request to the coordinator shard that owns the group. If the shard does not
-// reply, callGroupCoordinator calls the failed callback to set the error code in the response.
+// callGroupCoordinator sends a request to the coordinator shard that owns the group. If the shard
+// does not reply, the callback parameter named failed sets the error code in the response.
 func callGroupCoordinator[R kmsg.Response](ctx context.Context, env *Env, call *Call, groupID string, body kmsg.Request, failed func(resp R, errorCode int16)) (R, error) {
 	resp := body.ResponseKind().(R)
 	if !env.mayAccessGroup(call.Conn, kmsg.ACLOperationRead, groupID) {
@@ -68,8 +68,9 @@ func callGroupCoordinator[R kmsg.Response](ctx context.Context, env *Env, call *
 	return resp, nil
 }
 
-// findCoordinator serves FindCoordinator (10), versions 0 to 6: which broker coordinates
-// a group or a transactional id. Version 1 adds the type of coordinator, 4 several keys.
+// findCoordinator serves FindCoordinator (10), versions 0 to 6. It returns the broker that
+// coordinates a group or a transactional id. Version 1 adds the coordinator type. Version 4 allows
+// several keys per request.
 func findCoordinator(ctx context.Context, env *Env, call *Call, req *kmsg.FindCoordinatorRequest) (*kmsg.FindCoordinatorResponse, error) {
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
 	keys := req.CoordinatorKeys
@@ -190,7 +191,7 @@ func leaveGroup(ctx context.Context, env *Env, call *Call, req *kmsg.LeaveGroupR
 	})
 }
 
-// groupFeature is the feature that turns on the consumer protocol.
+// groupFeature is the feature that enables the consumer group protocol of KIP-848.
 const groupFeature = "group.version"
 
 // consumerGroupHeartbeat serves ConsumerGroupHeartbeat (68), versions 0 and 1 (KIP-848).
@@ -217,7 +218,7 @@ func consumerGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg
 	})
 }
 
-// isConsumerProtocolEnabled reports whether the consumer protocol is turned on.
+// isConsumerProtocolEnabled reports whether the consumer group protocol of KIP-848 is enabled.
 func (e *Env) isConsumerProtocolEnabled() bool {
 	return e.features().Finalized[groupFeature] >= 1
 }

@@ -13,8 +13,9 @@ import (
 // DescribeCluster response.
 type ControllerIdentity formation.ProbeResponse
 
-// directoryTag is the tagged field with the directory id. Kafka has no such field, because its
-// nodes do not run before they are formatted.
+// directoryTag is the number of the tagged field that carries a node's directory id in a
+// DescribeCluster response. Kafka has no such field, because Kafka nodes cannot run before their
+// storage is formatted.
 const directoryTag = 10_000
 
 // hasLogTag is the tagged field that a node sets if it has metadata records but has not

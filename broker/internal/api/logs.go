@@ -89,8 +89,8 @@ func (v partitionLookup) listOffset(req *kmsg.ListOffsetsRequest, topic string, 
 	return r.ListOffset(p.Timestamp, o)
 }
 
-// listOffsetsErrorCode returns the code of an error. Versions below 5 have no code for a new
-// leader that does not know its high watermark yet (KIP-207).
+// listOffsetsErrorCode converts err to a Kafka error code. Versions older than 5 do not support
+// OFFSET_NOT_AVAILABLE (KIP-207) and get LEADER_NOT_AVAILABLE instead.
 func listOffsetsErrorCode(err error, version int16) int16 {
 	c := errorCodeOf(err)
 	if c == kerr.OffsetNotAvailable.Code && version < 5 {
@@ -296,9 +296,9 @@ func (v partitionLookup) activeProducers(topic string, n int32) ([]kmsg.Describe
 	return active, 0
 }
 
-// describeLogDirs serves DescribeLogDirs (35), versions 0 to 4: the sizes of partitions
-// on the disk of this broker. Version 3 adds an error code for the response, 4 the size
-// of the volume.
+// describeLogDirs serves DescribeLogDirs (35), versions 0 to 4. It returns the disk usage of this
+// broker's partitions. Version 3 adds a top-level error code. Version 4 adds the size of the
+// volume.
 func describeLogDirs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeLogDirsRequest) (*kmsg.DescribeLogDirsResponse, error) {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
@@ -334,8 +334,8 @@ func (e *Env) logDirTopics(req *kmsg.DescribeLogDirsRequest) (topics []kmsg.Desc
 	return topics
 }
 
-// requestedReplicas returns the requested replicas in order, or all if the request names
-// none.
+// requestedReplicas returns the local replicas that the request names, sorted by topic and
+// partition. A null topic list means all replicas.
 func (e *Env) requestedReplicas(req *kmsg.DescribeLogDirsRequest) []*replica.Partition {
 	var found []*replica.Partition
 	if req.Topics == nil {

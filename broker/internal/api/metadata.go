@@ -165,9 +165,9 @@ func (m *topicMetadataBuilder) describeByName(ctx context.Context) []kmsg.Metada
 	return append(out, slices.Concat(missing, uncreated, refused)...)
 }
 
-// autoCreateTopic creates a missing topic if the request and the settings allow it. Kafka answers
-// UNKNOWN_TOPIC_OR_PARTITION, creates the topic meanwhile, and the client asks again.
-// Here the response waits for the topic, unless moldau.auto.create.topics.wait is off
+// autoCreateTopic creates a missing topic if the request and the settings allow it. Moldau delays
+// the response until the topic exists, unless moldau.auto.create.topics.wait is off. Kafka instead
+// answers UNKNOWN_TOPIC_OR_PARTITION and creates the topic in the background
 // (docs/deviations.md#auto-create-wait).
 func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string) (*controller.Topic, error) {
 	allowed := m.req.AllowAutoTopicCreation || m.req.Version < 4
@@ -230,8 +230,8 @@ func (m *topicMetadataBuilder) describePartition(p *controller.Partition) kmsg.M
 	return rp
 }
 
-// removeOfflineReplicas removes replicas that clients cannot reach, and sets REPLICA_NOT_AVAILABLE if
-// there are any.
+// removeOfflineReplicas removes the replicas that clients cannot reach from a partition's metadata.
+// If it removes any, it sets REPLICA_NOT_AVAILABLE.
 func (m *topicMetadataBuilder) removeOfflineReplicas(rp *kmsg.MetadataResponseTopicPartition) {
 	alive := func(ids []int32) (found []int32) {
 		for _, id := range ids {
@@ -351,9 +351,9 @@ func (e *Env) splitTopicsByAuthorization(c *Conn, names []string) (describable, 
 	return describable, hidden
 }
 
-// topicNamesFromCursor returns the sorted names of the requested topics (all topics if the request
-// names none), starting at the cursor. If the request names topics, the cursor's topic must be
-// one of them. Otherwise the cursor may point to a deleted topic.
+// topicNamesFromCursor returns the sorted names of the requested topics, starting at the cursor. If
+// the request names topics, the cursor's topic must be one of them. If it names none, all topics
+// are listed, and the cursor may point to a deleted topic.
 func topicNamesFromCursor(im *controller.Image, req *kmsg.DescribeTopicPartitionsRequest) ([]string, error) {
 	var names []string
 	for _, t := range req.Topics {
@@ -397,7 +397,7 @@ func (e *Env) describePartition(c *Conn, im *controller.Image, p *controller.Par
 	return rp
 }
 
-// emptyIfNil returns an empty list for null.
+// emptyIfNil replaces a nil slice with an empty slice.
 func emptyIfNil(ids []int32) []int32 {
 	if ids == nil {
 		return []int32{}

@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// errRecreated means that a topic was deleted and created again, and that either the
-// replica or the image belongs to the old topic.
+// errRecreated means that a topic was deleted and created again. Either the local replica or the
+// metadata image still refers to the old topic.
 var errRecreated = fmt.Errorf("the topic was made again: %w", kerr.NotLeaderForPartition)
 
 // partitionLookup looks up partitions and their leaders for one request, using a single metadata
@@ -43,7 +43,8 @@ func (v partitionLookup) localReplica(t *controller.Topic, n int32) (*replica.Pa
 	return p, nil
 }
 
-// localReplicaByTopicName is like partition, but takes the topic name.
+// localReplicaByTopicName looks up a topic by name and returns this broker's replica of partition
+// n.
 func (v partitionLookup) localReplicaByTopicName(topic string, n int32) (*replica.Partition, error) {
 	t, ok := v.image.Topic(topic)
 	if !ok {
@@ -52,8 +53,8 @@ func (v partitionLookup) localReplicaByTopicName(topic string, n int32) (*replic
 	return v.localReplica(t, n)
 }
 
-// findLeader returns the leader of a partition. It adds the address of that broker to nodes,
-// unless it is there already (KIP-951).
+// findLeader returns the leader of a partition (KIP-951). It also appends the leader's address to
+// the nodes slice, unless the slice already contains it.
 func (v partitionLookup) findLeader(topic string, n int32, nodes []brokerAddress) (leaderHint, []brokerAddress) {
 	p, ok := v.image.Partition(topic, n)
 	if !ok {

@@ -48,7 +48,7 @@ func produce(ctx context.Context, env *Env, call *Call) (EncodedResponse, error)
 
 var produceRequests = sync.Pool{New: func() any { return new(produceRequest) }}
 
-// returnToPool keeps the memory of q for another request, unless it is very large.
+// returnToPool puts q back into the pool for reuse, unless q holds a lot of memory.
 func (q *produceRequest) returnToPool() {
 	if cap(q.parts) > 4096 {
 		return
@@ -110,8 +110,8 @@ func (p *produceCall) appendBatches(ctx context.Context) error {
 	return r.err
 }
 
-// isTransactional reports whether the request has a transactional id. It ignores errors,
-// because reading the id will return them again.
+// isTransactional reports whether the request has a transactional id. It ignores read errors,
+// because they occur again when the request is parsed.
 func (p *produceCall) isTransactional(in RequestBodyStream) bool {
 	if p.call.Version >= 9 {
 		b, _ := in.Peek(1)
@@ -181,7 +181,7 @@ func startsWithTransactionalBatch(records []byte) (transactional bool, bad *batc
 // format, the attributes field lies within this many bytes.
 const minBatchBytes = 26
 
-// appendTopic appends to the partitions of the next topic in r.
+// appendTopic reads the next topic from the request and appends its batches to their partitions.
 func (p *produceCall) appendTopic(r *produceReader) {
 	t := r.readTopic()
 	if p.elements += t.parts; p.elements > maxElements {
@@ -209,8 +209,8 @@ func (p *produceCall) appendTopic(r *produceReader) {
 	r.skipTaggedFields()
 }
 
-// freeProduceMemory is how many bytes of results a request may have without reserving
-// memory. It is enough for some hundreds of partitions.
+// freeProduceMemory is how many bytes the partition results of a Produce request may use without a
+// memory reservation. It is enough for a few hundred partitions.
 const freeProduceMemory = 64 << 10
 
 // reserveResultMemory records that the results need n more bytes. It reserves the memory once the

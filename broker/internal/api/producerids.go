@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// ProducerIDManager returns new producer ids from blocks that the controller assigns
-// (AllocateProducerIds). Ids are unique in the cluster for ever, because a block is
-// written to the metadata log before its first use. Any goroutine may use it.
+// ProducerIDManager hands out producer ids from blocks that the controller assigns
+// (AllocateProducerIds). The cluster never reuses an id, because each block is written to the
+// metadata log before its first use. ProducerIDManager is safe for concurrent use.
 type ProducerIDManager struct {
 	allot func(context.Context) (start int64, n int32, err error)
 	// block holds the unused ids of the current block. The channel acts as a lock, which a
@@ -18,15 +18,17 @@ type ProducerIDManager struct {
 
 type producerIDBlock struct{ next, end int64 }
 
-// NewProducerIDManager returns ProducerIDManager that call allot for a new block.
+// NewProducerIDManager returns a ProducerIDManager that gets each new block of ids from the allot
+// callback.
 func NewProducerIDManager(allot func(context.Context) (start int64, n int32, err error)) *ProducerIDManager {
 	ids := &ProducerIDManager{allot: allot, block: make(chan producerIDBlock, 1)}
 	ids.block <- producerIDBlock{}
 	return ids
 }
 
-// NextRange returns between 1 and count consecutive new ids, beginning with first. It waits and
-// fails like Next.
+// NextRange allocates consecutive producer ids and returns the first id and the number of ids (1 <=
+// n <= count). It requests a new block if the current one is used up, and fails if that request
+// fails or ctx is done.
 func (ids *ProducerIDManager) NextRange(ctx context.Context, count int32) (first int64, n int32, err error) {
 	b, err := ids.takeBlock(ctx)
 	if err != nil {

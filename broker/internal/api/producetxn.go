@@ -13,8 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// The first Produce version that supports TRANSACTION_ABORTABLE, and the first in which the
-// partition leader adds partitions to the transaction.
+// produceAbortable is the first Produce version that supports TRANSACTION_ABORTABLE. produceAdd is
+// the first version in which the partition leader adds partitions to the transaction.
 const (
 	produceAbortable = 11
 	produceAdd       = 12
@@ -69,8 +69,9 @@ func hasConcurrentTransactionsError(parts []txnPartition) bool {
 	return false
 }
 
-// transactionalBatches finds the transactional batches that could be appended, and their producer. It
-// refuses a request with batches of several producers or epochs.
+// transactionalBatches returns the producer of the request's valid transactional batches, and the
+// local partitions that these batches go to. It rejects the request if the batches have different
+// producer ids or epochs.
 func (p *produceCall) transactionalBatches(body memoryStream) (verify producer.TxnVerificationRequest, parts []txnPartition) {
 	r := newProduceReader(&body, p.call.Version)
 	var q produceRequest
@@ -132,16 +133,16 @@ func resultForAddToTxnFailure(c int16, mode addToTxnMode) produceResult {
 	return produceErrorResult(c)
 }
 
-// addToTxnMode says how partitions join a transaction (KIP-890). It follows from the version
-// of the request.
+// addToTxnMode says whether the broker adds partitions to a transaction or only verifies that the
+// producer has added them (KIP-890). The request version determines the mode.
 type addToTxnMode int8
 
 const (
 	// verifyPlain only verifies that the producer has added the partitions to the transaction.
 	// It is for producers that do not support TRANSACTION_ABORTABLE.
 	verifyPlain addToTxnMode = iota
-	// verifyAbortable is like verifyPlain, but for producers that support
-	// TRANSACTION_ABORTABLE.
+	// verifyAbortable only verifies that the producer has added the partitions to the transaction. It
+	// is for producers that support TRANSACTION_ABORTABLE.
 	verifyAbortable
 	// addPartitions makes the partition leaders add the partitions to the transaction.
 	addPartitions
@@ -160,7 +161,7 @@ func addToTxnModeForVersion(version, abortable, add int16) addToTxnMode {
 	return verifyPlain
 }
 
-// txnPartition is a partition that may join a transaction.
+// txnPartition is a partition that must be part of a transaction before the broker appends to it.
 type txnPartition struct {
 	topic   string
 	n       int32
@@ -173,9 +174,9 @@ type txnPartition struct {
 	code  int16
 }
 
-// ensurePartitionsInTxn makes sure that the coordinator knows every partition that the transaction
-// writes to for the first time. It stores the results in parts. The only possible error is
-// ctx.Err().
+// ensurePartitionsInTxn asks the transaction coordinator to add or verify each partition that the
+// transaction writes to for the first time. It stores each result in the partition's txnPartition.
+// The only possible error is ctx.Err().
 func (e *Env) ensurePartitionsInTxn(ctx context.Context, id string, verify producer.TxnVerificationRequest, mode addToTxnMode, parts []txnPartition) error {
 	if mode != addPartitions && !e.Settings().Bool("transaction.partition.verification.enable") {
 		for i := range parts {

@@ -15,7 +15,7 @@ type uncommittedBatch struct {
 	batch   replica.AppendResult
 }
 
-// allCommitted reports whether the high watermarks have passed all batches.
+// allCommitted reports whether every appended batch is below the high watermark of its partition.
 func (p *produceCall) allCommitted() bool {
 	return !slices.ContainsFunc(p.waiting, func(w uncommittedBatch) bool { return w.replica.HighWatermark() <= w.batch.Last })
 }

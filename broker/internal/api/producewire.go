@@ -42,7 +42,8 @@ func produceErrorResult(code int16) produceResult {
 	return produceResult{code: code, baseOffset: -1, appendTimeMs: -1, logStart: -1, currentLeader: noLeader}
 }
 
-// The smallest sizes of a topic and a partition on the wire, and their sizes in memory.
+// These constants give the minimum encoded size and the in-memory size of a topic entry and a
+// partition entry, in bytes.
 const (
 	minProduceTopicBytes = 3
 	minProducePartBytes  = 6
@@ -81,8 +82,8 @@ func (r *produceReader) readTopic() (t produceTopic) {
 	return t
 }
 
-// readPartition reads one partition and passes its records to the use callback, which may
-// modify them. The callback is not called if the request is truncated.
+// readPartition reads one partition and passes its records to the callback, which may modify them.
+// The callback is not called if the request is truncated.
 func (r *produceReader) readPartition(use func(index int32, records []byte)) {
 	index := r.readInt32()
 	records := r.peekBytesField()
@@ -93,8 +94,8 @@ func (r *produceReader) readPartition(use func(index int32, records []byte)) {
 	r.skipTaggedFields()
 }
 
-// validateProduceEncoding validates a request that is completely in memory. It returns the number of
-// topics and partitions, or an error if the request is malformed. The use callback may be nil.
+// validateProduceEncoding validates a request that is completely in memory. It returns the number
+// of topics and partitions, or an error if the request is malformed. The callback may be nil.
 func validateProduceEncoding(body []byte, version int16, use func(index int32, records []byte)) (topics, parts int, err error) {
 	if use == nil {
 		use = func(int32, []byte) {}

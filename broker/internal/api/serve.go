@@ -51,12 +51,12 @@ func (e *notAuthenticatedError) Error() string {
 		kmsg.NameForKey(e.Key), e.Listener, e.Protocol)
 }
 
-// Serve answers one call. The caller must call Release of the answer after it is written
-// or dropped. An error means that there is no answer and that the connection must be
-// closed.
+// Serve handles one request. The caller must call EncodedResponse.Release after it has written or
+// dropped the response. If Serve returns an error, there is no response and the caller must close
+// the connection.
 //
-// ctx is canceled when the client disconnects. Serve recovers only from panics during
-// decoding, because any other panic is a bug in the broker.
+// ctx is canceled when the client disconnects. Serve recovers only from panics during decoding,
+// because any other panic is a bug in the broker.
 func (e *Env) Serve(ctx context.Context, call *Call) (EncodedResponse, error) {
 	table := routesForListener(call.Conn)
 	r, ok := table[call.Key]
@@ -138,14 +138,14 @@ func (e *Env) bufferReleaseFunc(buf *protocol.Buffer) func() {
 	return func() { e.Buffers.Put(buf) }
 }
 
-// beginFrame appends space for the size of a response, and the response header.
+// beginFrame appends a placeholder for the size prefix, followed by the response header.
 func beginFrame(dst []byte, call *Call, version int16) []byte {
 	dst = append(dst, 0, 0, 0, 0)
 	return protocol.AppendResponseHeader(dst, call.Key, version, call.Correlation)
 }
 
-// endFrame writes the size of the response at the start of frame. elsewhere is how many
-// bytes of the response are not in frame.
+// endFrame fills in the size prefix at the start of a response frame. The parameter elsewhere
+// counts the response bytes that are sent from outside the frame slice.
 func endFrame(frame []byte, elsewhere int) {
 	size := len(frame) - 4 + elsewhere
 	if size > math.MaxInt32 {

@@ -6,12 +6,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// routes lists every API that the broker serves, with its versions and the required ACL
-// permission. The ApiVersions response is built from this table.
+// routes lists every API that the broker serves, with its versions and the required ACL permission.
+// The ApiVersions response is built from this table.
 //
-// The highest version of each API matches Kafka 4.2, although kmsg supports newer versions.
-// The lowest version is below Kafka 4's minimum wherever kmsg can still decode the requests of
-// older clients.
+// The highest version of each API matches Kafka 4.2, although kmsg supports newer versions. The
+// broker also serves old versions that Kafka 4 has removed, where kmsg can still decode them.
 var routes = newRouteTable(map[kmsg.Key]route{
 	kmsg.ApiVersions: routeWithDecoding(0, 4, nothing, apiVersions).servedOnAllListeners().allowedBeforeAuthentication(),
 
@@ -72,9 +71,9 @@ var routes = newRouteTable(map[kmsg.Key]route{
 	kmsg.ConsumerGroupDescribe:  routeWithDecoding(0, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, consumerGroupDescribe),
 })
 
-// requiredPermission is the ACL permission that an API requires: an operation on a resource type.
-// If an API checks several permissions, this is the main one, without which the client gets no
-// results. The handler calls Env.IsAuthorized for each resource.
+// requiredPermission is the ACL permission that a client needs to get any result from an API: an
+// operation on a resource type. The handler checks it by calling Env.IsAuthorized for each
+// resource. Some handlers check additional permissions.
 type requiredPermission struct {
 	operation kmsg.ACLOperation
 	resource  kmsg.ACLResourceType
@@ -91,7 +90,7 @@ var (
 	writeTransactionalID = requiredPermission{kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId}
 )
 
-// route says how one API is served.
+// route holds the handler, the supported versions and the required permission of one API.
 type route struct {
 	min, max      int16
 	advertisedMin int16 // Equals min, except for Produce.
@@ -124,14 +123,14 @@ func routeWithoutDecoding(min, max int16, n requiredPermission, serve func(conte
 	return route{min: min, max: max, advertisedMin: min, need: n, serve: serve}
 }
 
-// servedOnAllListeners also serves the API on controller listeners.
+// servedOnAllListeners marks the API as served on both client and controller listeners.
 func (r route) servedOnAllListeners() route {
 	r.onController = true
 	return r
 }
 
-// forwardedToController serves the API on every listener. Only the active controller answers, and
-// other nodes forward the request to it.
+// forwardedToController marks the API as handled by the active controller. Other nodes accept the
+// request on every listener and forward it.
 func (r route) forwardedToController() route {
 	r.onController, r.forwarded = true, true
 	return r
@@ -145,14 +144,15 @@ func (r route) validatedBeforeForwarding() route {
 	return r
 }
 
-// allowedBeforeAuthentication also serves the API to clients that have not authenticated.
+// allowedBeforeAuthentication marks the API as available to clients that have not authenticated
+// yet.
 func (r route) allowedBeforeAuthentication() route {
 	r.early = true
 	return r
 }
 
-// withAdvertisedMinVersion makes ApiVersions report a minimum version below the lowest version that is
-// actually served.
+// withAdvertisedMinVersion makes ApiVersions advertise an older minimum version than the broker
+// actually serves.
 func (r route) withAdvertisedMinVersion(min int16) route {
 	r.advertisedMin = min
 	return r

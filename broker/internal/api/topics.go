@@ -123,7 +123,7 @@ func (d *deleteAuthorizer) isAllowed(op kmsg.ACLOperation, name string) bool {
 	return d.every || d.env.mayAccessTopic(d.conn, op, name)
 }
 
-// authorizeTopic returns the refusal for a topic, or nil if the client may delete it.
+// authorizeTopic returns the error entry for a topic, or nil if the client may delete the topic.
 func (d *deleteAuthorizer) authorizeTopic(t kmsg.DeleteTopicsRequestTopic) *kmsg.DeleteTopicsResponseTopic {
 	byID := t.TopicID != [16]byte{}
 	switch {

@@ -30,8 +30,8 @@ func (e *Env) mayAccessTransactionalID(conn *Conn, op kmsg.ACLOperation, id stri
 	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeTransactionalId, id)
 }
 
-// callTxnCoordinator sends a request to the shard of its transactional id. If the shard does
-// not answer, errorCode says why.
+// callTxnCoordinator sends a request to the coordinator shard that owns the transactional id. If
+// the shard does not reply, errorCode gives the reason.
 func callTxnCoordinator[R kmsg.Response](ctx context.Context, env *Env, id string, body kmsg.Request) (resp R, errorCode int16, err error) {
 	out, err := env.Transactions.CallShard(ctx, id, txn.Request{Body: body})
 	switch {
@@ -93,8 +93,8 @@ func (e *Env) checkInitProducerID(c *Conn, req *kmsg.InitProducerIDRequest) int1
 	return 0
 }
 
-// addPartitionsBrokers is the first AddPartitionsToTxn version that brokers send, for
-// several transactions at once (KIP-890).
+// addPartitionsBrokers is the first AddPartitionsToTxn version that is sent by brokers instead of
+// producers. From this version on, a request can hold several transactions (KIP-890).
 const addPartitionsBrokers = 4
 
 // addPartitionsToTxn serves AddPartitionsToTxn (24), versions 0 to 5. Up to version 3, a
@@ -139,8 +139,8 @@ func addPartitionsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.Add
 	return resp, nil
 }
 
-// addToTxnIfAuthorized adds the partitions of a client request if the client may write to
-// them. No client may write to internal topics.
+// addToTxnIfAuthorized adds partitions to a transaction if the client may write to them. It always
+// rejects internal topics.
 func (e *Env) addToTxnIfAuthorized(ctx context.Context, call *Call, in kmsg.AddPartitionsToTxnRequestTransaction) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	if !e.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationWrite, in.TransactionalID) {
 		return buildAddToTxnResult(in, func(string, int32) int16 { return kerr.TransactionalIDAuthorizationFailed.Code }), nil
@@ -187,7 +187,8 @@ func (e *Env) addToTxn(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.
 	return addToTxnErrorResult(ctx, in, err)
 }
 
-// addToTxnLocalOrRemote is like addToTxn, but the coordinator may be on another broker.
+// addToTxnLocalOrRemote asks the coordinator to add partitions to a transaction, or to verify that
+// they are in it. The coordinator may be on this broker or on another one.
 func (e *Env) addToTxnLocalOrRemote(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	if e.AddAtCoordinator == nil {
 		return e.addToTxn(ctx, in)
@@ -208,8 +209,8 @@ func addToTxnErrorResult(ctx context.Context, in txn.AddPartitionsRequest, err e
 	return buildAddToTxnResult(in.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return coordinatorErrorCode(err) }), nil
 }
 
-// buildAddToTxnResult builds an AddPartitionsToTxn result, calling code to get the error code of each
-// partition.
+// buildAddToTxnResult builds an AddPartitionsToTxn result. The callback provides the error code of
+// each partition.
 func buildAddToTxnResult(in kmsg.AddPartitionsToTxnRequestTransaction, code func(topic string, n int32) int16) *kmsg.AddPartitionsToTxnResponseTransaction {
 	out := kmsg.NewAddPartitionsToTxnResponseTransaction()
 	out.TransactionalID = in.TransactionalID
@@ -318,9 +319,9 @@ func (e *Env) describeTransaction(ctx context.Context, call *Call, id string) (k
 	return st, nil
 }
 
-// listTransactions serves ListTransactions (66), versions 0 to 2: the transactional ids
-// that this broker coordinates. Version 1 adds a filter by duration, 2 a filter by a
-// pattern of ids.
+// listTransactions serves ListTransactions (66), versions 0 to 2. It lists the transactional ids
+// that this broker coordinates. Version 1 adds a filter by duration. Version 2 adds a filter by id
+// pattern.
 func listTransactions(ctx context.Context, env *Env, call *Call, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
 	filter, unknown, errorCode := txn.NewListFilter(req)

@@ -10,17 +10,18 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
-// The first TxnOffsetCommit version that supports TRANSACTION_ABORTABLE, and the first in
-// which the broker adds the group's __consumer_offsets partition to the transaction.
+// txnOffsetsAbortable is the first TxnOffsetCommit version that supports TRANSACTION_ABORTABLE.
+// txnOffsetsAdd is the first version in which the broker adds the group's __consumer_offsets
+// partition to the transaction.
 const (
 	txnOffsetsAbortable = 4
 	txnOffsetsAdd       = 5
 )
 
-// txnOffsetCommit serves TxnOffsetCommit (28), versions 0 to 5. It commits offsets of a
-// group as part of a transaction. Version 2 adds leader epochs, 3 the member that
-// commits. TRANSACTION_ABORTABLE exists from version 4 on. From version 5 on, this
-// request also adds the group's partition to the transaction (KIP-890).
+// txnOffsetCommit serves TxnOffsetCommit (28), versions 0 to 5. It commits offsets of a group as
+// part of a transaction. Version 2 adds leader epochs. Version 3 identifies the group member.
+// Version 4 adds TRANSACTION_ABORTABLE. From version 5 on, the request also adds the group's
+// __consumer_offsets partition to the transaction (KIP-890).
 func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, error) {
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	merged := newTopicResultMerger(func(into *kmsg.TxnOffsetCommitResponseTopic, more kmsg.TxnOffsetCommitResponseTopic) {
@@ -65,7 +66,7 @@ func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOff
 }
 
 // filterTxnCommitPartitions returns the partitions that exist and that the client may read. It
-// refuses the others.
+// passes all other partitions to the callback, with an error code.
 func (e *Env) filterTxnCommitPartitions(call *Call, req *kmsg.TxnOffsetCommitRequest, refuse func([]kmsg.TxnOffsetCommitRequestTopic, int16)) []kmsg.TxnOffsetCommitRequestTopic {
 	im := e.Image()
 	var known []kmsg.TxnOffsetCommitRequestTopic
@@ -126,7 +127,8 @@ func (e *Env) commitOffsetsInTxn(ctx context.Context, call *Call, req *kmsg.TxnO
 	return nil, txnCommitErrorCode(err), nil
 }
 
-// txnCommitErrorCode returns the code for a commit that was not appended.
+// txnCommitErrorCode returns the Kafka error code for a transactional offset commit that could not
+// be appended to the log.
 func txnCommitErrorCode(err error) int16 {
 	if replicaOrBatch := errorCodeOf(err); replicaOrBatch != kerr.UnknownServerError.Code {
 		return replicaOrBatch

@@ -9,16 +9,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// wireReader reads the fields of a request from a stream. After the first error all
-// further fields are empty, and err has the error.
+// wireReader reads the fields of a request from a stream. It stores the first error in err. After
+// an error, all reads return empty values.
 type wireReader struct {
 	in   RequestBodyStream
 	flex bool // Compact lengths and tagged fields (KIP-482).
 	err  error
 }
 
-// errMalformed means that a length is impossible, or that a field is null that must not
-// be null.
+// errMalformed means that a request has an invalid length, or null in a non-nullable field.
 var errMalformed = errors.New("a length or a null that cannot be")
 
 // readBytes reads n bytes. They are valid until the next field is read.
@@ -73,7 +72,7 @@ func (r *wireReader) readUvarint() uint32 {
 	return uint32(v)
 }
 
-// readLength reads the length of an array or of bytes. Null is -1.
+// readLength reads the length prefix of an array or a bytes field. It returns -1 for null.
 func (r *wireReader) readLength() int {
 	if r.flex {
 		return int(r.readUvarint()) - 1
@@ -132,7 +131,7 @@ func (r *wireReader) peekBytesField() []byte {
 	return b
 }
 
-// skip drops n bytes that peek or blob has returned.
+// skip consumes n bytes that peek or peekBytesField has returned.
 func (r *wireReader) skip(n int) { r.in.Skip(n) }
 
 // skipTaggedFields skips the tagged fields at the end of a structure.
@@ -180,7 +179,7 @@ func (w *wireWriter) writeUUID(v [16]byte) {
 }
 func (w *wireWriter) writeUvarint(v int) { w.b = binary.AppendUvarint(w.b, uint64(v)) }
 
-// writeLength writes the length of an array or of bytes. -1 is null.
+// writeLength writes the length prefix of an array or a bytes field. Pass -1 for null.
 func (w *wireWriter) writeLength(n int) {
 	if w.flex {
 		w.writeUvarint(n + 1)
@@ -264,7 +263,7 @@ type leaderHint struct{ id, epoch int32 }
 // noLeader means that the leader is unknown.
 var noLeader = leaderHint{-1, -1}
 
-// brokerAddress is the address of a broker for clients of this listener.
+// brokerAddress is the address that a broker advertises for the client's listener.
 type brokerAddress struct {
 	id   int32
 	host string

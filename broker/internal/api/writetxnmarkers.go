@@ -15,9 +15,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// writeTxnMarkers serves WriteTxnMarkers (27), versions 1 and 2. It ends transactions in
-// partitions of this broker. The coordinator sends it, or an administrator who aborts a
-// hanging transaction. Version 2 adds the version of the transaction (KIP-1228).
+// writeTxnMarkers serves WriteTxnMarkers (27), versions 1 and 2. It writes commit or abort markers
+// to partitions of this broker. The request comes from the transaction coordinator, or from an
+// administrator who aborts a hanging transaction. Version 2 adds the transaction version
+// (KIP-1228).
 func writeTxnMarkers(ctx context.Context, env *Env, call *Call, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
@@ -117,8 +118,8 @@ func groupMarkerErrorCode(err error) int16 {
 	return errorCodeOf(err)
 }
 
-// buildTxnMarkerResult builds the response entry for a marker, calling code to get the error code of
-// each partition.
+// buildTxnMarkerResult builds the response entry for a marker. The callback provides the error code
+// of each partition.
 func buildTxnMarkerResult(m kmsg.WriteTxnMarkersRequestMarker, code func(topic string, n int32) int16) kmsg.WriteTxnMarkersResponseMarker {
 	rm := kmsg.NewWriteTxnMarkersResponseMarker()
 	rm.ProducerID = m.ProducerID

@@ -24,8 +24,8 @@ type UnformattedController struct {
 	Port      uint16
 }
 
-// ProbeResponse is the response of the node at one address. A member of a cluster gives the cluster
-// id. Any other node gives its own identity.
+// ProbeResponse is a node's reply when it is asked which cluster it belongs to. A cluster member
+// replies with the cluster id. A node without a cluster replies with its own identity.
 type ProbeResponse struct {
 	ClusterID string
 	Node      UnformattedController
@@ -51,9 +51,9 @@ type BootstrapConflictError struct{ Reason, Mend string }
 
 func (e *BootstrapConflictError) Error() string { return e.Reason + ": " + e.Mend }
 
-// ChooseBootstrapPlan returns the BootstrapPlan for a node with an empty data directory. answers is keyed by
-// address and omits servers that did not answer. self is nil for a node without the
-// controller role, which cannot create a cluster.
+// ChooseBootstrapPlan decides whether a node with an empty data directory joins a cluster, creates
+// one or waits. The answers map is keyed by address and omits servers that did not respond. The
+// parameter self is nil if the node is not a controller; such a node cannot create a cluster.
 func ChooseBootstrapPlan(self *UnformattedController, servers []string, answers map[string]ProbeResponse) (BootstrapPlan, error) {
 	cluster, at := "", ""
 	for _, server := range servers {

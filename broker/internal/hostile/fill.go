@@ -37,7 +37,8 @@ func NewRequestGenerator(rng *rand.Rand, topics, groups []string) *RequestGenera
 // perName is how many values are remembered for a field name.
 const perName = 12
 
-// learned has the response fields whose values are used in later requests.
+// learned holds the names of the response fields whose values the generator reuses in later
+// requests.
 var learned = map[string]bool{
 	"MemberID": true, "TopicID": true, "SessionID": true, "ProducerID": true, "ProducerEpoch": true,
 	"Generation": true, "LeaderID": true, "ClusterID": true, "LeaderEpoch": true, "LogDir": true,
@@ -51,7 +52,7 @@ var synonyms = map[string]string{
 	"CurrentLeaderEpoch": "LeaderEpoch", "LastFetchedEpoch": "LeaderEpoch", "ID": "TopicID",
 }
 
-// RememberResponseIDs remembers the ids in a response.
+// RememberResponseIDs stores the ids from a response, so that later requests can use them.
 func (f *RequestGenerator) RememberResponseIDs(resp kmsg.Response) {
 	f.rememberIDFields("", reflect.ValueOf(resp).Elem())
 }
@@ -163,8 +164,8 @@ func (f *RequestGenerator) fillSlice(name string, v reflect.Value, depth int) {
 	}
 }
 
-// tryUseRememberedValue sets v to a remembered value, four times out of five. It returns false if it
-// has not set v.
+// tryUseRememberedValue sets v to a remembered value with a probability of 80%. It returns false if
+// it has not set v.
 func (f *RequestGenerator) tryUseRememberedValue(name string, v reflect.Value) bool {
 	list := f.known[name]
 	if list == nil {
@@ -185,7 +186,7 @@ func (f *RequestGenerator) tryUseRememberedValue(name string, v reflect.Value) b
 	return true
 }
 
-// edges has numbers that often cause faults, such as limits of types.
+// edges lists boundary values that often expose bugs, such as the limits of integer types.
 var edges = []int64{
 	-1, 0, 1, -2, -3, -4, -5, -6, 2, 3, 7, 127, 128, 255, 256, math.MaxInt16, math.MaxInt16 + 1, math.MaxInt32, math.MinInt32,
 	math.MaxInt64, math.MinInt64, 10_000, 100_001, 1 << 20, 1 << 40,
@@ -200,7 +201,7 @@ var likelies = map[string][]int64{
 	"PartitionMaxBytes": {1 << 20, 100, 0}, "MaxBytes": {1 << 20, 100, 0}, "FetchOffset": {0, 0, 1, 2, 5},
 }
 
-// millis has likely values of fields for durations and times.
+// millis lists typical values for duration and timestamp fields, in milliseconds.
 var millis = []int64{0, 1, 100, 6_000, 30_000, -1, math.MaxInt32}
 
 func (f *RequestGenerator) randomInt(name string, bits int) int64 {

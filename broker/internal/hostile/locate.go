@@ -36,8 +36,9 @@ type EncodedRequest struct {
 	Fields       []FieldPosition
 }
 
-// EncodeAndLocateFields encodes a request and finds the positions of its fields. It changes one field
-// after another; the first byte that differs is where the field begins. It restores req.
+// EncodeAndLocateFields encodes a request and finds the byte position of each field. To locate a
+// field, it changes the value, encodes the request again and looks for the first byte that differs.
+// It restores req before it returns.
 func EncodeAndLocateFields(req kmsg.Request) EncodedRequest {
 	l := fieldLocator{req: req, frame: EncodedRequest{Key: req.Key(), Version: req.GetVersion(), Body: req.AppendTo(nil)}}
 	l.walk(kmsg.NameForKey(req.Key()), reflect.ValueOf(req).Elem())
@@ -50,8 +51,8 @@ type fieldLocator struct {
 	scratch []byte
 }
 
-// stretch is the amount added to a length in order to locate it. Adding 257 changes both bytes
-// of a 16-bit length, and the first byte of a varint.
+// stretch is added to a length field so that the changed bytes show the field's position in the
+// encoding. Adding 257 changes both bytes of a 16-bit length, and the first byte of a varint.
 const stretch = 257
 
 func (l *fieldLocator) walk(path string, v reflect.Value) {
@@ -119,7 +120,8 @@ func (l *fieldLocator) walkSlice(path string, v reflect.Value) {
 	}
 }
 
-// lengthField returns a FieldPosition for the length of n bytes or the count of n elements.
+// lengthField returns a FieldPosition that describes the length prefix of n bytes or n array
+// elements.
 func (l *fieldLocator) lengthField(kind FieldKind, n int, path string) FieldPosition {
 	f := FieldPosition{Kind: kind, Width: 4, Path: path}
 	switch {
@@ -131,8 +133,8 @@ func (l *fieldLocator) lengthField(kind FieldKind, n int, path string) FieldPosi
 	return f
 }
 
-// locateByChangingValue encodes the request with another value in v and records the position of the
-// first difference.
+// locateByChangingValue finds the position of field v. It encodes the request with a different
+// value in v and records where the encoding first differs.
 func (l *fieldLocator) locateByChangingValue(v, to reflect.Value, f FieldPosition) {
 	was := reflect.New(v.Type()).Elem()
 	was.Set(v)
@@ -182,7 +184,7 @@ func (f EncodedRequest) BodyWithFieldValue(at FieldPosition, n int64) []byte {
 	return out
 }
 
-// FieldValue returns the number, length or count of a field.
+// FieldValue decodes the integer or the length prefix at the given position.
 func (f EncodedRequest) FieldValue(at FieldPosition) int64 {
 	b := f.Body[at.Offset : at.Offset+at.Width]
 	if at.Compact {

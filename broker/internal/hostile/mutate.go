@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// MutateRequest returns a randomly corrupted body of f and the name of the mutation. Some mutations
-// copy bytes from the second frame, other.
+// MutateRequest returns a randomly corrupted body of request f and the name of the mutation. Some
+// mutations copy bytes from the second request.
 func MutateRequest(rng *rand.Rand, f, other EncodedRequest) (body []byte, how string) {
 	m := mutations[rng.IntN(len(mutations))]
 	body = m.do(rng, f, other)
@@ -96,7 +96,7 @@ func setFieldToNull(rng *rand.Rand, f, other EncodedRequest) []byte {
 		return truncateBody(rng, f, other)
 	}
 	body := f.BodyWithFieldValue(at, -1)
-	// Remove the text as well, so that the rest of the request stays valid.
+	// Remove the field's content as well, so that the rest of the request stays valid.
 	if n := int(f.FieldValue(at)); at.Kind != Array && n > 0 && at.Offset+at.Width+n <= len(body) {
 		return append(body[:at.Offset+at.Width:at.Offset+at.Width], body[at.Offset+at.Width+n:]...)
 	}
@@ -145,8 +145,8 @@ func spliceBodies(rng *rand.Rand, f, other EncodedRequest) []byte {
 	return append(bytes.Clone(f.Body[:from]), other.Body[to:]...)
 }
 
-// appendRandomTaggedFields puts tagged fields at the end of the body, with known and unknown numbers and some
-// wrong lengths.
+// appendRandomTaggedFields puts random tagged fields at the end of the body. It uses both known and
+// unknown tag numbers, and sometimes writes a wrong length.
 func appendRandomTaggedFields(rng *rand.Rand, f, _ EncodedRequest) []byte {
 	body := bytes.Clone(f.Body)
 	at := len(body)

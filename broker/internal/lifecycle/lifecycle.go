@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// BrokerState is a stage in a broker's lifecycle, like Kafka's BrokerState. A broker goes through
-// the states in the order of the constants.
+// BrokerState is a stage in a broker's lifecycle, like Kafka's BrokerState. The order is Starting,
+// Recovery, Running, Leaving, Left.
 type BrokerState uint8
 
 const (
@@ -38,10 +38,10 @@ func (s BrokerState) String() string {
 	return [...]string{"STARTING", "RECOVERY", "RUNNING", "PENDING_CONTROLLED_SHUTDOWN", "SHUTTING_DOWN"}[s]
 }
 
-// Config is what a StateMachine needs to know.
+// Config holds the registration request and the timing settings of a StateMachine.
 type Config struct {
-	// Registration is sent until the controller accepts it. The machine sets only its
-	// PreviousBrokerEpoch.
+	// Registration is the request that the broker repeats until the controller accepts it. The state
+	// machine changes only its PreviousBrokerEpoch field.
 	Registration *kmsg.BrokerRegistrationRequest
 	// PreviousEpoch is the broker epoch of the last clean shutdown, or -1.
 	PreviousEpoch int64
@@ -95,14 +95,14 @@ func (StopRequested) isEvent()    {}
 
 // Effects lists the actions that the caller must perform after StateMachine.Step.
 type Effects struct {
-	// Request must be sent to the active controller. The caller reports the outcome with an
+	// Request must be sent to the active controller. The caller reports the outcome with a
 	// ResponseReceived or RequestFailed event. At most one request is in flight.
 	Request kmsg.Request
 	// Wake is the time at which the caller must call Step with a Tick. It replaces any Wake
 	// time returned earlier.
 	Wake time.Time
-	// Warning is why the controller refused or did not answer. It is set when the reason
-	// changes, not with each attempt.
+	// Warning explains why the controller rejected a request or did not respond. It is set only when
+	// the reason changes.
 	Warning error
 	// Failure is a fatal error: the broker cannot join this cluster, or did not join before
 	// the timeout.

@@ -23,8 +23,7 @@ const shutdownPoll = 50 * time.Millisecond
 type StateMachine struct {
 	cfg   Config
 	state BrokerState
-	// epoch is the broker epoch that the controller gave; -1 if the broker is not
-	// registered.
+	// epoch is the broker epoch that the controller assigned, or -1 if the broker is not registered.
 	epoch    int64
 	previous int64 // The broker epoch before this registration, or -1.
 	applied  int64 // The last metadata log offset that this broker has applied.
@@ -111,7 +110,7 @@ func (m *StateMachine) nextTickTime() time.Time {
 	return m.deadline
 }
 
-// deadlineAfter returns the end of a time limit, or zero if there is none.
+// deadlineAfter returns now + limit, or the zero time if there is no limit.
 func deadlineAfter(now time.Time, limit time.Duration) time.Time {
 	if limit <= 0 {
 		return time.Time{}
@@ -125,9 +124,9 @@ func (m *StateMachine) scheduleRequestNow(now time.Time) {
 	m.urgent = m.inFlight
 }
 
-// onMetadataApplied records the applied metadata offset. Once the broker has applied its own
-// registration (whose offset is the broker epoch), it sends a heartbeat at once, because the
-// controller waits for that offset.
+// onMetadataApplied records the applied metadata offset. When the broker has applied its own
+// registration record, it sends a heartbeat at once, because the controller is waiting for the
+// broker to reach that record. The offset of the record equals the broker epoch.
 func (m *StateMachine) onMetadataApplied(now time.Time, offset int64) {
 	before := m.applied
 	m.applied = offset
@@ -218,7 +217,8 @@ func (m *StateMachine) onHeartbeatResponse(now time.Time, resp *kmsg.BrokerHeart
 	}
 }
 
-// scheduleRetry tries again after the heartbeat interval, as Kafka does.
+// scheduleRetry schedules a retry of the failed request after one heartbeat interval, as Kafka
+// does.
 func (m *StateMachine) scheduleRetry(now time.Time, err error, out *Effects) {
 	m.next, m.urgent = now.Add(m.cfg.HeartbeatInterval), false
 	if m.state == Leaving {
@@ -229,8 +229,8 @@ func (m *StateMachine) scheduleRetry(now time.Time, err error, out *Effects) {
 	}
 }
 
-// beginControlledShutdown begins a controlled shutdown. A broker that leads nothing, or whose leaderships
-// no other broker can take, leaves at once.
+// beginControlledShutdown begins a controlled shutdown. The shutdown completes at once if the
+// broker leads no partitions, or if no other broker can take them over.
 func (m *StateMachine) beginControlledShutdown(now time.Time, alone bool) {
 	switch {
 	case m.state == Running && !alone:

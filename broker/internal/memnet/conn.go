@@ -14,7 +14,7 @@ import (
 // buffer is full. Socket buffers have about the same size.
 const bufferBytes = 64 << 10
 
-// Conn is one end of a connection. Any goroutine may use it, as with net.Conn.
+// Conn is one end of an in-memory connection. It is safe for concurrent use.
 type Conn struct {
 	local, remote net.Addr
 	in, out       *stream
@@ -40,8 +40,9 @@ func (c *Conn) Write(p []byte) (int, error) {
 	return n, c.wrapError("write", err)
 }
 
-// Close ends both directions. The other end still receives what was written, unless this
-// end has unread bytes. Then the other end sees a reset, as with TCP.
+// Close closes both directions of the connection. If this end has unread bytes, the other end sees
+// a connection reset, as with TCP. Otherwise the other end can still read the bytes already
+// written.
 func (c *Conn) Close() error {
 	if c.forget != nil {
 		c.forget()
@@ -75,7 +76,7 @@ func (c *Conn) LocalAddr() net.Addr { return c.local }
 // RemoteAddr returns the address of the other end.
 func (c *Conn) RemoteAddr() net.Addr { return c.remote }
 
-// SetDeadline sets both deadlines.
+// SetDeadline sets the read and write deadlines.
 func (c *Conn) SetDeadline(t time.Time) error {
 	c.in.readBy.set(t)
 	c.out.writeBy.set(t)

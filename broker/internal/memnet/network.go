@@ -24,8 +24,8 @@ import (
 	"syscall"
 )
 
-// Network is a set of listeners that can be dialled by their addresses. Any
-// goroutine may use it.
+// Network is an in-memory network that connects clients to listeners by address. It is safe for
+// concurrent use.
 type Network struct {
 	mu struct {
 		sync.Mutex
@@ -45,8 +45,8 @@ func New() *Network {
 	return n
 }
 
-// Listen opens a listener at an address, which may be any name and port. Port 0 takes a
-// free one. The network argument is ignored.
+// Listen opens a listener at an address with any host name and port. Port 0 selects a free port.
+// The network argument is ignored.
 func (n *Network) Listen(_, address string) (net.Listener, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -71,7 +71,8 @@ func (n *Network) Dial(ctx context.Context, network, address string) (net.Conn, 
 	return n.DialFrom(ctx, "127.0.0.1", network, address)
 }
 
-// DialFrom is like Dial, but from another IP address.
+// DialFrom connects to the listener at an address. The parameter host is the client's source IP
+// address.
 func (n *Network) DialFrom(ctx context.Context, host, _, address string) (net.Conn, error) {
 	n.mu.Lock()
 	l := n.mu.listeners[address]
@@ -113,7 +114,8 @@ func (n *Network) ResetConnsTo(address string) {
 	n.resetMatchingConns(func(_, to string) bool { return to == address })
 }
 
-// ResetConnsBetween resets every connection between two IPv4 addresses, whichever of them dialled.
+// ResetConnsBetween resets every connection between two IPv4 addresses, no matter which side opened
+// it.
 func (n *Network) ResetConnsBetween(a, b string) {
 	on := func(address, host string) bool { return strings.HasPrefix(address, host+":") }
 	n.resetMatchingConns(func(from, to string) bool { return on(from, a) && on(to, b) || on(from, b) && on(to, a) })
@@ -186,8 +188,8 @@ func (l *Listener) Close() error {
 // Addr returns the address for Dial.
 func (l *Listener) Addr() net.Addr { return l.at }
 
-// parseAddr returns a TCPAddr if the host is an IP address, because callers may want its port,
-// and otherwise a name.
+// parseAddr returns a *net.TCPAddr if the host is an IP address, so that callers can read the port.
+// Otherwise it returns a hostnameAddr.
 func parseAddr(at string) net.Addr {
 	host, port, err := net.SplitHostPort(at)
 	if err != nil {

@@ -28,21 +28,20 @@ func (e Endpoint) String() string { return e.Listener + "://" + e.Address() }
 // Options are shared by all connections of a node. A zero duration or size selects the
 // default.
 type Options struct {
-	// Dial opens a connection. It looks up the host's address anew each time.
+	// Dial opens a connection. It resolves the host name on every call.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// ClientID is sent with each request. Kafka sends the node's id.
 	ClientID string
 	Logger   *slog.Logger
-	// RequestTimeout bounds one request, from its first byte to the last of its
-	// response. Default 30 s.
+	// RequestTimeout limits the total time to send a request and read its response. Default 30 s.
 	RequestTimeout time.Duration
-	// SetupTimeout bounds the opening of a connection. Default 10 s. Kafka's
+	// SetupTimeout limits the time to open a connection. Default 10 s. Kafka's
 	// socket.connection.setup.timeout.ms.
 	SetupTimeout time.Duration
-	// BackoffMin and BackoffMax bound the wait before the next attempt to connect
-	// after one that failed. Defaults 50 ms and 500 ms.
+	// BackoffMin and BackoffMax are the shortest and longest delay after a failed connection attempt.
+	// Defaults 50 ms and 500 ms.
 	BackoffMin, BackoffMax time.Duration
-	// MaxResponseBytes bounds a response. Default 100 MiB.
+	// MaxResponseBytes is the maximum size of a response. Default 100 MiB.
 	MaxResponseBytes int
 	// FixedVersions disables ApiVersions negotiation: each request is sent with the version
 	// that the caller has set. Kafka does the same for APIs whose version is determined by
@@ -93,8 +92,8 @@ func (e *ConnectionError) Error() string {
 
 func (e *ConnectionError) Unwrap() error { return e.Err }
 
-// Client sends requests to one listener of one node, one at a time over one
-// connection, which it opens when it is needed. Any goroutine may use it.
+// Client sends requests to one listener of another node. It opens a single connection on demand and
+// sends one request at a time. It is safe for concurrent use.
 type Client struct {
 	opts Options
 	at   Endpoint
@@ -103,13 +102,14 @@ type Client struct {
 	end  context.CancelCauseFunc
 	turn chan struct{} // Holds a token while a request is under way.
 
-	// Only the goroutine that has put the token into the turn channel may use these fields.
+	// The turn channel acts as a lock for these fields. A goroutine takes the lock by sending to the
+	// channel.
 	conn    *conn // Nil while there is no connection.
 	backoff Backoff
 	retryAt time.Time
 }
 
-// NewClient returns a client. It connects with the first request.
+// NewClient returns a client for the endpoint. The client connects when it sends its first request.
 func NewClient(opts Options, at Endpoint) *Client {
 	opts = opts.withDefaults()
 	c := &Client{opts: opts, at: at, turn: make(chan struct{}, 1), backoff: Backoff{Min: opts.BackoffMin, Max: opts.BackoffMax}}
@@ -117,24 +117,24 @@ func NewClient(opts Options, at Endpoint) *Client {
 	return c
 }
 
-// Endpoint is where the requests go.
+// Endpoint returns the listener to which the client sends requests.
 func (c *Client) Endpoint() Endpoint { return c.at }
 
-// Do sends a request and returns the response, which the caller owns. It first waits until
-// earlier requests have completed.
+// Do sends a request and returns the response, which the caller owns. It first waits until earlier
+// requests have completed.
 //
-// Set req to the newest version that the caller supports. If the node only supports older
-// versions, an older version is sent. GetVersion on the response returns the version that was
-// used.
+// Set req to the newest version that the caller supports. If the node only supports older versions,
+// an older version is sent. GetVersion on the response returns the version that was used.
 //
-// Do returns a *ConnectionError, a *UnsupportedVersionError, or a context error if ctx was done before
-// the request was sent. After a *ConnectionError, the next request reconnects.
+// Do returns a *ConnectionError, an *UnsupportedVersionError, or a context error if ctx was done
+// before the request was sent. After a *ConnectionError, the next request reconnects.
 func (c *Client) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	return c.DoWithMinVersion(ctx, req, 0)
 }
 
-// DoWithMinVersion is like Do, but fails with a *UnsupportedVersionError if the node supports only versions
-// below oldest.
+// DoWithMinVersion sends a request and returns the response, like Do. The parameter oldest is the
+// minimum request version. If the node supports only older versions, the error is an
+// *UnsupportedVersionError.
 func (c *Client) DoWithMinVersion(ctx context.Context, req kmsg.Request, oldest int16) (kmsg.Response, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -240,8 +240,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// interruptOnCancel makes reads and writes on stream fail once ctx ends. The returned function stops
-// watching ctx and reports whether it had ended.
+// interruptOnCancel makes reads and writes on the connection fail once ctx is done. The returned
+// function stops watching ctx and reports whether ctx was already done.
 func interruptOnCancel(ctx context.Context, stream net.Conn) (lift func() (ended bool)) {
 	stop := context.AfterFunc(ctx, func() { _ = stream.SetDeadline(time.Unix(1, 0)) })
 	return func() bool { return !stop() }

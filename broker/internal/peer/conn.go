@@ -27,8 +27,8 @@ type conn struct {
 	kept        []byte // The last response's buffer, kept if reuse is true.
 }
 
-// roundTrip sends a request in a version and reads its response. sent says whether the
-// whole request was written.
+// roundTrip sends a request with the given API version and reads the response. The result sent is
+// true if the whole request was written.
 func (c *conn) roundTrip(ctx context.Context, req kmsg.Request, version int16) (resp kmsg.Response, sent bool, err error) {
 	lift := interruptOnCancel(ctx, c.stream)
 	defer func() {

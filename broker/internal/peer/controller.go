@@ -28,8 +28,8 @@ func (e *NoControllerError) Error() string {
 
 func (e *NoControllerError) Unwrap() error { return e.Err }
 
-// ControllerClient sends requests to the active controller over one connection and follows it
-// when another node takes over. Any goroutine may use it.
+// ControllerClient sends requests to the active controller over one connection. It reconnects when
+// another node becomes the active controller. It is safe for concurrent use.
 type ControllerClient struct {
 	opts   Options
 	locate func() (Endpoint, bool)
@@ -42,17 +42,17 @@ type ControllerClient struct {
 	}
 }
 
-// NewControllerClient returns a client of the active controller. locate returns the controller's
-// last known endpoint, or false if there is none. It must not block.
+// NewControllerClient returns a client for the active controller. The locate callback returns the
+// controller's last known endpoint, or false if there is none. The callback must not block.
 func NewControllerClient(opts Options, locate func() (Endpoint, bool)) *ControllerClient {
 	return &ControllerClient{opts: opts.withDefaults(), locate: locate}
 }
 
-// Do sends a request to the active controller and returns its response. It tries again
-// until ctx ends if no controller is known, if the controller cannot be reached, or if it
-// answers NOT_CONTROLLER. So a request may be carried out twice, as with Kafka.
+// Do sends a request to the active controller and returns the response. It retries if the
+// controller is unknown, is unreachable or answers NOT_CONTROLLER. It stops retrying when ctx is
+// done. As with Kafka, a retry can execute a request twice.
 //
-// The error is a *NoControllerError, a *UnsupportedVersionError or ErrClosed.
+// The error is a *NoControllerError, an *UnsupportedVersionError or ErrClosed.
 func (c *ControllerClient) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	backoff := Backoff{Min: c.opts.BackoffMin, Max: c.opts.BackoffMax}
 	for {
@@ -69,8 +69,8 @@ func (c *ControllerClient) Do(ctx context.Context, req kmsg.Request) (kmsg.Respo
 	}
 }
 
-// DoWithoutRetry is like Do but does not retry, so it can also fail with a *ConnectionError or
-// NOT_CONTROLLER.
+// DoWithoutRetry sends a request to the active controller once. In addition to the errors of Do, it
+// can fail with a *ConnectionError or NOT_CONTROLLER.
 func (c *ControllerClient) DoWithoutRetry(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	client, err := c.currentClient()
 	if err != nil {

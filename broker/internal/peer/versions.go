@@ -11,7 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// UnsupportedVersionError says that a node does not serve an API in a version that we speak.
+// UnsupportedVersionError means that the client and the other node have no version of an API in
+// common.
 type UnsupportedVersionError struct {
 	Key, Version int16 // The API key and version of the request.
 	Min, Max     int16 // The versions that the node supports; Max is -1 if it lacks the API.
@@ -64,8 +65,8 @@ func (c *conn) fetchAPIVersions(ctx context.Context) (supportedVersions, error) 
 	}
 }
 
-// levelVersions has the request version for each metadata.version, newest first. Brokers use
-// it for the APIs that they send without an ApiVersions request.
+// levelVersions lists, for each API, the request version to use at each metadata.version, newest
+// first. Brokers send these APIs without ApiVersions negotiation.
 var levelVersions = map[kmsg.Key][]struct {
 	from    metadata.VersionLevel
 	version int16
@@ -88,8 +89,8 @@ var levelVersions = map[kmsg.Key][]struct {
 	kmsg.OffsetForLeaderEpoch: {{metadata.Level33IV3, 4}},
 }
 
-// FollowerAPIVersion is the version in which followers send an API to their leaders at a
-// metadata.version. It panics for APIs that followers do not send.
+// FollowerAPIVersion returns the API version that followers use for requests to partition leaders
+// at the given metadata.version. It panics for APIs that followers do not send.
 func FollowerAPIVersion(l metadata.VersionLevel, key kmsg.Key) int16 {
 	for _, v := range levelVersions[key] {
 		if l >= v.from {

@@ -20,7 +20,8 @@ import (
 // were committed, and could delete their last copy.
 const conflictFile = "quorum-conflict"
 
-// writeConflictMarker stores the reason in conflictFile, and returns it.
+// writeConflictMarker writes the text of the given error to conflictFile. It returns that error,
+// joined with any write error.
 func writeConflictMarker(fsys vfs.FS, dir string, reason error) error {
 	return errors.Join(reason, vfs.WriteFileAtomic(fsys, filepath.Join(dir, conflictFile), []byte(reason.Error())))
 }

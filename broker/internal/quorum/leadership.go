@@ -13,7 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// maxRecords and maxBytes bound one atomic append, as Kafka's controller does.
+// maxRecords and maxBytes limit the size of one atomic append to the metadata log. Kafka's
+// controller has such limits too.
 const (
 	maxRecords = 10_000
 	maxBytes   = 8 << 20
@@ -31,15 +32,16 @@ type Leadership struct {
 	// was none. Only the event loop accesses it.
 	votersEnd int64
 	watch     func() // Called when the high watermark advances; may be nil. Guarded by node.mu.
-	// committed is the last high watermark of this leadership.
+	// committed is the latest high watermark that this node reached as the leader of this epoch.
 	committed atomic.Int64
 }
 
 // Epoch is the epoch of this leadership.
 func (l *Leadership) Epoch() int32 { return l.epoch }
 
-// ControllerLogFrom returns the metadata log as a coordinator.Log for the controller, with Replay starting
-// at offset. The records below offset must be committed and already applied by the controller.
+// ControllerLogFrom returns the metadata log as a coordinator.Log for the controller. Its Replay
+// method starts at the given offset. All earlier records must be committed and already applied by
+// the controller.
 func (l *Leadership) ControllerLogFrom(offset int64) coordinator.Log {
 	return &controllerLog{Leadership: l, from: offset}
 }
@@ -50,7 +52,7 @@ func (l *Leadership) Resign(ctx context.Context) error {
 	return l.node.runOnLoop(ctx, func() { l.node.step(kraft.ResignRequested{Epoch: l.epoch}, eventPayload{}) })
 }
 
-// write calls build with the next log offset, appends the resulting batch, and returns that
+// write appends the batch that the callback builds for the next log offset, and returns that
 // offset. It does not wait until the batch is synced or committed.
 func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, err error) {
 	n := l.node
@@ -75,7 +77,7 @@ func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, e
 // appendAsLeader appends a batch that this node created as the leader. voters is the voter set in
 // the batch, or nil. It runs on the event loop.
 func (n *Node) appendAsLeader(b batch.Batch, voters *metadata.VotersRecord) error {
-	// Reserve detects a full disk before anything is written, so only this append fails. Any
+	// ReserveDiskSpace detects a full disk before anything is written, so only this append fails. Any
 	// other failure stops the node.
 	if err := n.log.ReserveDiskSpace(len(b)); err != nil {
 		return &coordinator.AppendRejectedError{Err: err}
@@ -123,8 +125,8 @@ func (l *controllerLog) End() int64 {
 	return end
 }
 
-// CommittedOffset implements coordinator.Log. It stops rising when the leadership ends, because
-// another leader's records may then replace those of the controller.
+// CommittedOffset implements coordinator.Log. The offset stops advancing when this node loses
+// leadership, because the new leader may overwrite this controller's uncommitted records.
 func (l *controllerLog) CommittedOffset() int64 { return l.committed.Load() }
 
 // Err implements coordinator.Log. It always returns nil, because a failure of the metadata log

@@ -88,7 +88,8 @@ func leaderEpochsOf(log *logstore.Log) (epochs []kraft.EpochStart) {
 	return epochs
 }
 
-// loadVoterSetsFromLog adds the voter sets that the records after the newest snapshot define.
+// loadVoterSetsFromLog reads the log after the newest snapshot and adds each voter set that it
+// finds to the log summary.
 func loadVoterSetsFromLog(out *kraft.LogSummary, log *logstore.Log) error {
 	for b, err := range log.Batches(out.Newest.End, out.End) {
 		if err != nil {
@@ -112,7 +113,7 @@ func loadVoterSetsFromLog(out *kraft.LogSummary, log *logstore.Log) error {
 	return nil
 }
 
-// buildControlBatch is a batch of control records.
+// buildControlBatch builds a batch of control records.
 func buildControlBatch(nowMs int64, base int64, epoch int32, records ...metadata.ControlRecord) batch.Batch {
 	b := batch.NewBuilder(batch.HeaderFields{
 		BaseOffset: base, LeaderEpoch: epoch, Control: true,

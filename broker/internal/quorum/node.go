@@ -22,9 +22,10 @@ type Options struct {
 	FS        vfs.FS
 	Logger    *slog.Logger
 	ClusterID string
-	// Quorum describes this node and its quorum. Zero durations are Kafka's defaults.
+	// Quorum configures this node's identity and the metadata quorum. A zero duration selects Kafka's
+	// default.
 	Quorum kraft.Config
-	// Peers opens the connections to other nodes. Its RequestTimeout is Kafka's
+	// Peers configures the connections to other nodes. Its RequestTimeout is Kafka's
 	// controller.quorum.request.timeout.ms.
 	Peers peer.Options
 	// OthersHaveLog reports whether any other controller has metadata records. Open calls it
@@ -108,7 +109,8 @@ type Status struct {
 	// KRaftVersion is 0 if the voters are configured statically, and 1 if they are stored in
 	// the metadata log.
 	KRaftVersion int16
-	// CatchingUp says that this node does not vote yet; see kraft.ElectionState.
+	// CatchingUp is true if this node may have lost records and must copy them from a leader before it
+	// votes again (see kraft.ElectionState).
 	CatchingUp bool
 	// Leadership lets this node append to the metadata log. It is nil while this node
 	// does not lead, or has not committed a record of its epoch yet.
@@ -131,8 +133,8 @@ func (e *LogOfOtherNodeError) Error() string {
 		"or controller.quorum.bootstrap.servers is missing", e.NodeID, e.Dir)
 }
 
-// Open reads the metadata log and returns a Node. It ignores damaged files if it can recover
-// from the remaining files, and otherwise returns a *UnrecoverableLogError. The node does not vote until
+// Open reads the metadata log and returns a Node. It ignores damaged files if it can recover from
+// the remaining files. Otherwise it returns an *UnrecoverableLogError. The node does not vote until
 // Run is called.
 func Open(opts Options) (*Node, error) {
 	opts = opts.withDefaults()
@@ -189,7 +191,8 @@ func Open(opts Options) (*Node, error) {
 	return n, nil
 }
 
-// countOtherNodes counts the addresses at which this node can ask for the leader.
+// countOtherNodes returns how many nodes this node can contact to find the leader. It counts the
+// bootstrap servers or, if there are none, the other voters that have an address.
 func (n *Node) countOtherNodes() int {
 	count := len(n.opts.Quorum.Bootstrap)
 	if count > 0 {
@@ -203,7 +206,7 @@ func (n *Node) countOtherNodes() int {
 	return count
 }
 
-// stopTimeout is how long a leader that stops waits for another node to take over.
+// stopTimeout is how long the leader waits during shutdown for another voter to take over.
 const stopTimeout = 2 * time.Second
 
 // Run runs the node's event loop until ctx is done or the log fails. An error is fatal for the
@@ -274,7 +277,8 @@ func (n *Node) postToLoop(f func()) {
 	}
 }
 
-// eventPayload holds the bytes that arrived with an event. The state machine does not read them.
+// eventPayload holds the records or the snapshot chunk from a leader's response. The KRaft state
+// machine does not read these bytes.
 type eventPayload struct {
 	records  []byte // The complete batches from a FetchResponse.
 	snapshot []byte // The snapshot chunk from a FetchSnapshotResponse.
@@ -289,8 +293,8 @@ func (n *Node) step(ev kraft.Event, in eventPayload) {
 	}
 }
 
-// applyEffects performs the actions that the KRaft state machine requested, in the order of
-// the fields of kraft.Effects.
+// applyEffects performs the actions that the KRaft state machine requested. It processes the fields
+// of kraft.Effects from first to last.
 func (n *Node) applyEffects(eff kraft.Effects, in eventPayload) error {
 	if eff.Persist {
 		if err := writeState(n.opts.FS, n.log.Dir(), n.state.ElectionState(), n.state.Voters().KRaftVersion, n.opts.Quorum.StaticVoters...); err != nil {
@@ -426,7 +430,8 @@ func (n *Node) Describe(ctx context.Context) (st Status, voters, observers []kra
 	return st, voters, observers, err
 }
 
-// WaitForStatus waits until the wanted function returns true for the status, and returns that status.
+// WaitForStatus waits until the quorum status satisfies the given condition, and returns that
+// status.
 func (n *Node) WaitForStatus(ctx context.Context, wanted func(Status) bool) (Status, error) {
 	for {
 		n.mu.Lock()

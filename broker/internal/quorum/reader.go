@@ -19,11 +19,11 @@ func (n *Node) NewCommittedLogReader() *CommittedLogReader {
 	return &CommittedLogReader{node: n, next: -1}
 }
 
-// Next waits until more records are committed or the leader changes, and passes the new
-// records to apply. If the records come from a snapshot, it calls reset first, because a
-// snapshot replaces all earlier state.
+// Next waits until more records are committed or the leader changes, and passes the new records to
+// the apply callback. If the records come from a snapshot, it first calls the reset callback,
+// because a snapshot replaces all earlier state.
 //
-// Status.Committed of the result is the offset after the last record that was read.
+// In the returned Status, Committed is the offset after the last record that was read.
 func (r *CommittedLogReader) Next(ctx context.Context, reset func(), apply func(batch.Batch) error) (Status, error) {
 	st, err := r.node.WaitForStatus(ctx, func(st Status) bool {
 		return st.Committed > r.next && st.Committed >= 0 || st.Leadership != r.seen.Leadership || st.LeaderID != r.seen.LeaderID
@@ -41,7 +41,7 @@ func (r *CommittedLogReader) Next(ctx context.Context, reset func(), apply func(
 	return st, nil
 }
 
-// read passes all unread batches below the given end offset to apply.
+// read calls the apply callback for each unread batch before the given end offset.
 func (r *CommittedLogReader) read(ctx context.Context, to int64, reset func(), apply func(batch.Batch) error) error {
 	log := r.node.log
 	for r.next < to {

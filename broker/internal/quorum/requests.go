@@ -22,7 +22,7 @@ var versions = map[kmsg.Key]int16{
 	kmsg.Vote: 2, kmsg.BeginQuorumEpoch: 1, kmsg.EndQuorumEpoch: 1, kmsg.Fetch: 18, kmsg.FetchSnapshot: 1,
 }
 
-// preVoteVersion is the first version of Vote that knows pre-votes (KIP-996).
+// preVoteVersion is the first version of Vote that supports pre-votes (KIP-996).
 const preVoteVersion = 2
 
 // peerConnection is the connection to one other node.
@@ -71,8 +71,8 @@ func (n *Node) send(s kraft.OutboundRequest) {
 	})
 }
 
-// ClusterIDMismatchError says that all controllers that this node knows belong to another
-// cluster.
+// ClusterIDMismatchError means that every known controller has a different cluster id than this
+// node.
 type ClusterIDMismatchError struct {
 	At        kraft.Endpoint // The address of one of those controllers.
 	ClusterID string         // This node's cluster id.
@@ -85,9 +85,9 @@ func (e *ClusterIDMismatchError) Error() string {
 		e.At.Host, e.At.Port, e.ClusterID, e.Dir)
 }
 
-// checkClusterID logs an error if a controller responds with INCONSISTENT_CLUSTER_ID. If all
-// known controllers do so, and no controller of this cluster has responded since startup, it
-// stops the node, which would otherwise wait forever.
+// checkClusterID logs an error if a controller responds with INCONSISTENT_CLUSTER_ID. It stops the
+// node if all known controllers return this error and no controller of the node's own cluster has
+// responded since startup. Such a node would wait for a leader forever.
 func (n *Node) checkClusterID(from kraft.Peer, resp kraft.Response) {
 	if resp == nil || n.foreign == nil {
 		return
@@ -220,7 +220,8 @@ func (n *Node) buildResponse(req kmsg.Request, a kraft.OutboundResponse) (kmsg.R
 	return resp, nil
 }
 
-// readRecords reads whole batches of the log: at least one, and then up to maxBytes.
+// readRecords reads complete batches from the log, up to maxBytes. It returns the first batch even
+// if that batch is larger.
 func (n *Node) readRecords(r kraft.OffsetRange, maxBytes int) ([]byte, error) {
 	maxBytes = min(maxBytes, kraft.MaxFetchBytes)
 	var out []byte

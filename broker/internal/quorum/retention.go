@@ -13,12 +13,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// TakeSnapshot writes a snapshot of the log below offset, and then deletes old snapshots and
-// records that exceed the retention limits. offset must be committed and on a batch boundary.
-// records is the metadata state at that offset, encoded as metadata records.
+// TakeSnapshot writes a snapshot that ends at the given offset. It then deletes old snapshots and
+// log records that exceed the retention limits. The offset must be committed and on a batch
+// boundary. The records iterator yields the metadata state at that offset, encoded as metadata
+// records.
 //
-// The file is written on the caller's goroutine. The event loop is blocked only briefly, for
-// bookkeeping.
+// The file is written on the caller's goroutine. The event loop is blocked only briefly.
 func (n *Node) TakeSnapshot(ctx context.Context, offset int64, now time.Time, records iter.Seq[[]byte]) error {
 	c := snapshotContent{id: kraft.SnapshotID{End: offset, Epoch: n.log.EpochForOffset(offset - 1)}, records: records}
 	var err error

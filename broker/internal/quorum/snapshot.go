@@ -63,7 +63,7 @@ type decodedSnapshot struct {
 	batches []batch.Batch
 }
 
-// snapshotContent is what a new snapshot is made of.
+// snapshotContent holds the data to write to a new snapshot file.
 type snapshotContent struct {
 	id              kraft.SnapshotID
 	kraftVersion    int16
@@ -212,7 +212,7 @@ func removeTempSnapshotFiles(fsys vfs.FS, dir string) error {
 	return nil
 }
 
-// writeSnapshot writes a snapshot so that it appears whole or not at all.
+// writeSnapshot writes a snapshot file atomically.
 func writeSnapshot(fsys vfs.FS, dir string, id kraft.SnapshotID, content []byte) error {
 	path := filepath.Join(dir, snapshotFileName(id))
 	part := path + partSuffix

@@ -21,9 +21,9 @@ const stateFile = "quorum-state"
 // got the vote.
 const maxStateVersion = 1
 
-// stateJSON is the JSON format of the quorum-state file. Older Moldau releases, before this
-// KRaft implementation, also wrote a commitOffset and never wrote a leader. Such a file is
-// read as "voted, leader unknown", so the single voter continues in the next epoch.
+// stateJSON is the JSON format of the quorum-state file. Files from older Moldau releases have an
+// extra commitOffset field and no leader. A node reads such a file as "voted, leader unknown".
+// Because it is the only voter, it then continues in the next epoch.
 type stateJSON struct {
 	ClusterID        *string     `json:"clusterId,omitempty"` // Version 0 only.
 	LeaderID         int32       `json:"leaderId"`
@@ -116,8 +116,8 @@ func writeState(fsys vfs.FS, dir string, e kraft.ElectionState, kraftVersion int
 	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, stateFile), encodeState(e, kraftVersion, static...))
 }
 
-// CopyElectionStateFile copies the file with the epoch and the vote to the directory of a new log, so that
-// the node does not vote twice in an epoch.
+// CopyElectionStateFile copies the quorum-state file to the directory of a new metadata log. The
+// file holds the node's epoch and vote, so the copy prevents a second vote in the same epoch.
 func CopyElectionStateFile(fsys vfs.FS, from, to string) error {
 	in, err := vfs.ReadFile(fsys, filepath.Join(from, stateFile))
 	if errors.Is(err, fs.ErrNotExist) || from == to {

@@ -38,8 +38,9 @@ func (n *Node) removeVoter(ctx context.Context, req *kmsg.RemoveRaftVoterRequest
 	return resp
 }
 
-// changeVoters calls decide on the event loop and appends the returned voter set to the log.
-// If wait is true, it waits until the record is committed or this node loses leadership.
+// changeVoters runs the decide callback on the event loop and appends the voter set that it returns
+// to the log. If wait is true, changeVoters blocks until the record is committed or this node loses
+// leadership.
 func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, decide func() (*metadata.VotersRecord, error)) error {
 	if clusterID != nil && *clusterID != n.opts.ClusterID {
 		return kerr.InconsistentClusterID

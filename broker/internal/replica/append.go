@@ -18,7 +18,7 @@ const (
 	AcksNone Acks = 0
 	// AcksLeader waits for the leader only.
 	AcksLeader Acks = 1
-	// AcksAll waits for all in-sync replicas, of which there must be min.insync.replicas.
+	// AcksAll waits for all in-sync replicas. The ISR must have at least min.insync.replicas members.
 	AcksAll Acks = -1
 )
 
@@ -81,11 +81,11 @@ func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (AppendR
 	return p.Append(now, b, AppendOptions{Acks: o.Acks, Origin: producer.Client, Guard: o.Guard})
 }
 
-// TxnVerificationGuard returns the verification guard (KIP-890) for the producer's next transactional batch,
-// if this broker leads the partition. It returns producer.NoGuard if the producer already has
-// an open transaction in this partition. Otherwise the caller asks the transaction coordinator
-// whether the partition is part of the transaction and, if so, appends with the guard. Verify
-// returns this package's errors or *producer.StaleEpochError.
+// TxnVerificationGuard returns the verification guard (KIP-890) for the producer's next
+// transactional batch, if this broker leads the partition. It returns producer.NoGuard if the
+// producer already has an open transaction in this partition. Otherwise the caller asks the
+// transaction coordinator whether the partition is part of the transaction and, if so, appends with
+// the guard. The error is one of this package's errors or *producer.StaleEpochError.
 func (p *Partition) TxnVerificationGuard(now time.Time, v producer.TxnVerificationRequest) (producer.VerificationGuard, error) {
 	if err := p.checkAppendAllowed(AcksLeader); err != nil {
 		return producer.NoGuard, err
@@ -106,8 +106,8 @@ func (p *Partition) checkAppendAllowedLocked(acks Acks) error {
 	return p.owner.state.CheckAppend(acks == AcksAll)
 }
 
-// Append is like Produce, but for a batch that is already validated or that the broker itself
-// built.
+// Append appends a batch to the leader's log. Unlike Produce, it expects a batch that is already
+// validated or that the broker itself built.
 func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (AppendResult, error) {
 	resignations := p.resignations.Load()
 	a, err := p.append(now, b, o, -1)
@@ -126,9 +126,9 @@ func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (Appen
 	return out, nil
 }
 
-// append appends b to the leader's log and reports the new end offset to the replication
-// state. It fails if the current leader epoch differs from epoch, unless epoch is -1. Batches
-// from coordinators are not validated, but get the topic's timestamp type.
+// append appends b to the leader's log and reports the new end offset to the replication state. It
+// fails unless the epoch argument is the current leader epoch or -1. Batches from coordinators are
+// not validated, but get the topic's timestamp type.
 func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch int32) (logstore.AppendResult, error) {
 	if o.Origin == producer.Coordinator && p.config.Load().Rules.LogAppendTime {
 		b.StampAppendTime(now.UnixMilli())
@@ -192,8 +192,9 @@ func (p *Partition) WaitCommitted(ctx context.Context, b AppendResult) error {
 	return a.Err
 }
 
-// submitEventAndWait passes an event to the replication state and waits for the answer, which is matched by
-// a new ticket (a request id). The caller must hold the p.owner lock; await releases it.
+// submitEventAndWait passes an event to the replication state machine and waits for the result. ev
+// builds the event from a new WaiterID, which identifies the result. The caller must hold the
+// p.owner lock, and this method releases it.
 func (p *Partition) submitEventAndWait(ctx context.Context, ev func(state.WaiterID) state.Event) (state.WaitResult, error) {
 	p.owner.tickets++
 	t := p.owner.tickets

@@ -60,8 +60,8 @@ type imageApplier struct {
 // (leader or follower).
 const maxFlushes = 16
 
-// flushLogsInBackground syncs the logs of partitions with a new role in the background. Until then their
-// high watermark stays below the records that may not be on disk.
+// flushLogsInBackground starts syncing the logs of partitions that have just become leader or
+// follower. Their unsynced records cannot be committed until the sync ends.
 func (a *imageApplier) flushLogsInBackground() {
 	if len(a.unflushed) == 0 {
 		return
@@ -195,7 +195,8 @@ func (a *imageApplier) localPartitionsOfTopic(topic string) []*Partition {
 	return slices.SortedFunc(maps.Values(h.(*topicReplicas).partitions), func(x, y *Partition) int { return int(x.number - y.number) })
 }
 
-// removeDeletedTopic removes the replicas of a deleted topic: those whose topic id differs from id.
+// removeDeletedTopic removes the local replicas that have the given topic name but not the given
+// topic id. Such replicas belong to a deleted topic.
 func (a *imageApplier) removeDeletedTopic(topic string, id [16]byte) {
 	if h, ok := a.m.table.Load(topic); !ok || !h.(*topicReplicas).hasOtherTopicID(id) {
 		return
@@ -212,7 +213,8 @@ func (a *imageApplier) removeDeletedTopic(topic string, id [16]byte) {
 	a.deleteLogs(gone)
 }
 
-// applyTopic creates, removes and assigns this broker's partitions of one topic.
+// applyTopic creates and removes this broker's replicas of a topic to match the metadata. It then
+// makes each replica a leader or a follower.
 func (a *imageApplier) applyTopic(t *controller.Topic) {
 	a.removeDeletedTopic(t.Name, t.ID)
 	next := a.m.copyReplicas(t.Name)
@@ -237,7 +239,8 @@ func (a *imageApplier) applyTopic(t *controller.Topic) {
 	}
 }
 
-// assignRole gives a partition its role and calls Options.Leadership if it changed.
+// assignRole makes the replica a leader or a follower, as the metadata requires. It calls
+// Options.Leadership when this broker starts or stops leading in a leader epoch.
 func (a *imageApplier) assignRole(p *Partition, want *controller.Partition) {
 	if p.assigned == want {
 		return // This partition is unchanged.
@@ -325,7 +328,8 @@ func (a *imageApplier) logFailure(message string, off *OfflineError) {
 		slog.String("dir", a.m.store.Dir()), slog.Any("err", off.Err))
 }
 
-// copyReplicas returns a copy of a topic's replicas, to be changed and published.
+// copyReplicas returns a copy of a topic's replica set. The caller may modify the copy and store it
+// with publishReplicas.
 func (m *Manager) copyReplicas(topic string) *topicReplicas {
 	h, ok := m.table.Load(topic)
 	if !ok {

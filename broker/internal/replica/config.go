@@ -25,7 +25,8 @@ type TopicConfig struct {
 // commitRequiresFlush reports whether only synced records may be read and acknowledged.
 func (c *TopicConfig) commitRequiresFlush() bool { return c.Log.FlushMessages == 1 }
 
-// NewTopicConfig converts a topic's settings, resolved with the broker's defaults.
+// NewTopicConfig builds a TopicConfig from a topic's settings. v must already include the broker's
+// defaults.
 func NewTopicConfig(v config.Values) TopicConfig {
 	policy := config.SplitList(v(config.CleanupPolicy))
 	has := func(want string) bool { return slices.Contains(policy, want) }

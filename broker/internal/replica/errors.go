@@ -7,26 +7,28 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 )
 
-// Errors of the replication state.
+// These aliases re-export error types of the packages state and logstore.
 type (
-	// NotLeaderError is NOT_LEADER_OR_FOLLOWER.
+	// NotLeaderError maps to NOT_LEADER_OR_FOLLOWER.
 	NotLeaderError = state.NotLeaderError
-	// LeaderEpochMismatchError is FENCED_LEADER_EPOCH if Fenced, else UNKNOWN_LEADER_EPOCH.
+	// LeaderEpochMismatchError maps to FENCED_LEADER_EPOCH if the request's leader epoch is too old,
+	// and to UNKNOWN_LEADER_EPOCH if it is too new.
 	LeaderEpochMismatchError = state.LeaderEpochMismatchError
-	// UnknownReplicaError is UNKNOWN_LEADER_EPOCH if HasEpoch, else
-	// NOT_LEADER_OR_FOLLOWER.
+	// UnknownReplicaError maps to UNKNOWN_LEADER_EPOCH if the request included a leader epoch, and
+	// otherwise to NOT_LEADER_OR_FOLLOWER.
 	UnknownReplicaError = state.UnknownReplicaError
-	// StaleBrokerEpochError is NOT_LEADER_OR_FOLLOWER.
+	// StaleBrokerEpochError maps to NOT_LEADER_OR_FOLLOWER.
 	StaleBrokerEpochError = state.StaleBrokerEpochError
-	// NotEnoughReplicasError is NOT_ENOUGH_REPLICAS_AFTER_APPEND if Appended, else
-	// NOT_ENOUGH_REPLICAS.
+	// NotEnoughReplicasError maps to NOT_ENOUGH_REPLICAS_AFTER_APPEND if the records were already
+	// appended, and otherwise to NOT_ENOUGH_REPLICAS.
 	NotEnoughReplicasError = state.NotEnoughReplicasError
-	// OffsetError is OFFSET_OUT_OF_RANGE.
+	// OffsetError maps to OFFSET_OUT_OF_RANGE.
 	OffsetError = logstore.OffsetOutOfRangeError
 )
 
-// UnknownPartitionError means that this broker has no replica of the partition. Kafka's
-// UNKNOWN_TOPIC_OR_PARTITION, or NOT_LEADER_OR_FOLLOWER if another broker has one.
+// UnknownPartitionError means that this broker has no replica of the partition. It maps to
+// NOT_LEADER_OR_FOLLOWER if another broker has a replica, and otherwise to
+// UNKNOWN_TOPIC_OR_PARTITION.
 type UnknownPartitionError struct {
 	Topic     string
 	Partition int32
@@ -36,8 +38,8 @@ func (e *UnknownPartitionError) Error() string {
 	return fmt.Sprintf("no replica of %s-%d on this broker", e.Topic, e.Partition)
 }
 
-// OfflineError means that the replica's disk failed. It is unusable until the broker
-// restarts. Kafka's KAFKA_STORAGE_ERROR.
+// OfflineError means that the replica's disk failed. The replica is unusable until the broker
+// restarts. The error maps to KAFKA_STORAGE_ERROR.
 type OfflineError struct {
 	Topic     string
 	Partition int32
@@ -63,8 +65,8 @@ func (e *OffsetNotAvailableError) Error() string {
 	return fmt.Sprintf("high watermark %d has not reached %d, where the leader epoch began", e.HighWatermark, e.EpochStart)
 }
 
-// PolicyViolationError means that a topic with cleanup.policy=compact allows no deletion by offset.
-// Kafka's POLICY_VIOLATION.
+// PolicyViolationError means that DeleteRecords was rejected because the topic has
+// cleanup.policy=compact. It maps to POLICY_VIOLATION.
 type PolicyViolationError struct{ Topic string }
 
 func (e *PolicyViolationError) Error() string {

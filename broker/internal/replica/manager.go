@@ -34,12 +34,13 @@ type Options struct {
 	// under the partition's lock, so it must not block or call any method of the partition
 	// except LeaderAndISR. Default: no partition is fetched.
 	Fetch func(*Partition)
-	// Leadership is called when this broker starts or stops leading a partition, and when
-	// it loses a replica. ApplyMetadataImage calls it, in order. It must not block. Default: no call.
+	// Leadership is called when this broker starts or stops leading a partition, and when a replica is
+	// removed from this broker. ApplyMetadataImage reports these changes in the order in which they
+	// happen. The callback is optional and must not block.
 	Leadership func(LeadershipChange)
-	// CannotLead is called when this broker cannot write to a partition that it leads, while
-	// another replica is in sync. The controller elects that replica only if this broker goes
-	// away. It is called under the partition's lock and must not block. Default: no call.
+	// CannotLead is called when this broker cannot write to a partition that it leads, while another
+	// replica is in sync. The controller elects that replica only if this broker shuts down or is
+	// fenced. The callback is optional. It runs under the partition's lock and must not block.
 	CannotLead func(error)
 
 	background *sync.WaitGroup // Tracks the partitions' background goroutines.
@@ -123,8 +124,8 @@ func New(o Options) *Manager {
 	return m
 }
 
-// LoadLogs opens the logs on disk that the image assigns to this broker and renames the
-// directories of all others to "-stray". cfg returns a topic's configuration.
+// LoadLogs opens the logs on disk that the metadata image assigns to this broker. It renames the
+// directories of all other logs with the suffix "-stray". cfg returns a topic's configuration.
 //
 // If a log's topic id file is missing or damaged, LoadLogs assigns the log to the current topic of
 // the same name.
@@ -167,8 +168,9 @@ func isDamagedTopicID(id, want [16]byte) bool {
 	return id == [16]byte{} || differ > 0 && differ <= oneCharacter
 }
 
-// Partition returns a replica. Errors are *UnknownPartitionError, and *OfflineError if its
-// log could not be opened.
+// Partition returns this broker's replica of partition n of a topic. It returns
+// *UnknownPartitionError if there is no such replica, and *OfflineError if the log could not be
+// opened.
 func (m *Manager) Partition(topic string, n int32) (*Partition, error) {
 	if h, ok := m.table.Load(topic); ok {
 		h := h.(*topicReplicas)
@@ -223,8 +225,8 @@ func (m *Manager) LogDir() LogDir {
 // responses within fetch sessions depend on this check.
 const refreshEvery = 5 * time.Second
 
-// Run maintains the store every second and looks for lagging followers every half LagTime,
-// until ctx ends.
+// Run performs the Manager's periodic tasks until ctx ends. It runs log store maintenance every
+// second, and checks for lagging followers at intervals of replica.lag.time.max.ms / 2.
 func (m *Manager) Run(ctx context.Context) {
 	every := time.NewTicker(time.Second)
 	defer every.Stop()
@@ -300,7 +302,8 @@ func (m *Manager) Close(brokerEpoch int64) error {
 	return m.store.Close(brokerEpoch)
 }
 
-// CloseUncleanly is Close without the clean-shutdown file, as after a crash.
+// CloseUncleanly stops all partitions and closes the store without writing the clean-shutdown file.
+// The next start treats this as a crash.
 func (m *Manager) CloseUncleanly() error {
 	m.stopAllReplicas()
 	return m.store.CloseWithoutFlush()
@@ -315,8 +318,8 @@ func (m *Manager) stopAllReplicas() {
 	m.opt.background.Wait()
 }
 
-// stopReplica stops serving a partition and calls Options.Leadership if this broker led it or
-// loses the replica.
+// stopReplica stops serving a partition. gone is true if the replica is being removed from this
+// broker. It calls Options.Leadership if gone is true or this broker was the leader.
 func (m *Manager) stopReplica(now time.Time, p *Partition, gone bool) {
 	v := p.LeaderAndISR()
 	p.close(now)

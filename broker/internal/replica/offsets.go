@@ -20,7 +20,8 @@ const (
 // ListOffsetOptions describe the sender of a request for an offset.
 type ListOffsetOptions struct {
 	CurrentEpoch int32 // -1 if the request has none.
-	// Client is set for consumers: Isolation limits what they see. Replicas see everything.
+	// Client is true if a consumer sent the request. Isolation applies only to consumers; replicas see
+	// the whole log.
 	Client    bool
 	Isolation IsolationLevel
 	// AnyReplica allows a follower to answer. It is set for requests with Kafka's debugging
@@ -88,8 +89,8 @@ func (p *Partition) ListOffset(timestampMs int64, o ListOffsetOptions) (ListOffs
 	return found, nil
 }
 
-// EndOffsetForEpoch returns the largest leader epoch that is not above epoch, and the offset at
-// which it ends; -1 and -1 if unknown.
+// EndOffsetForEpoch returns the log's largest leader epoch that is less than or equal to the
+// requested epoch, together with its end offset. Both values are -1 if unknown.
 func (p *Partition) EndOffsetForEpoch(currentEpoch, epoch int32, anyReplica bool) (state.EpochEnd, error) {
 	if err := p.checkReadable(currentEpoch, anyReplica); err != nil {
 		return state.EpochEnd{Epoch: -1, End: -1}, err
@@ -98,12 +99,12 @@ func (p *Partition) EndOffsetForEpoch(currentEpoch, epoch int32, anyReplica bool
 	return state.EpochEnd{Epoch: found, End: end}, nil
 }
 
-// DeleteRecords deletes the records below offset, or below the high watermark if offset is
-// -1. It returns when all live replicas have done so, with the smallest log start among
-// them.
+// DeleteRecords deletes the records below the given offset; -1 means the high watermark. It waits
+// until all live replicas have deleted them, and returns the smallest log start offset of those
+// replicas.
 //
-// It can return *OfflineError, *NotLeaderError, *PolicyViolationError, *OffsetError or ctx.Err(). In
-// the last case the leader has already deleted the records, and the other replicas will delete
+// It can return *OfflineError, *NotLeaderError, *PolicyViolationError, *OffsetError or ctx.Err().
+// After ctx.Err(), the leader has already deleted the records, and the other replicas will delete
 // them later.
 func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (lowWatermark int64, err error) {
 	p.owner.Lock()

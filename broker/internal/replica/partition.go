@@ -71,7 +71,7 @@ func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, o *Options) *
 	return p
 }
 
-// unassigned is the view of a partition that has no role yet.
+// unassigned is the LeaderAndISR of a replica that is neither leader nor follower yet.
 var unassigned = &state.LeaderAndISR{Leader: -1, LeaderEpoch: -1, PartitionEpoch: -1, EpochStart: -1}
 
 func (p *Partition) replicationConfig(cfg *TopicConfig) state.Config {
@@ -306,8 +306,8 @@ func isDiskFailure(err error) bool {
 	return isErrorOfType[*logstore.StorageError](err) && !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE)
 }
 
-// completeWaiterLocked delivers an answer to the waiting caller that a.Ticket identifies. That caller
-// may be gone already, because all waiting callers get an error when the replica goes offline.
+// completeWaiterLocked delivers a result to the waiting request whose id is a.Ticket. That request
+// may have ended already, because all waiting requests fail when the replica goes offline.
 func (p *Partition) completeWaiterLocked(a state.WaitResult) {
 	if ch, ok := p.owner.waits[a.Ticket]; ok {
 		ch <- a // Never blocks: ch is buffered and gets only one answer.

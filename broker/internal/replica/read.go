@@ -11,11 +11,11 @@ import (
 // ReadRequest asks for the records of one partition.
 type ReadRequest struct {
 	Offset int64
-	// CurrentEpoch is the leader epoch that the reader knows, LastFetchedEpoch the epoch of
-	// its last record; -1 if the request has none.
+	// CurrentEpoch is the leader epoch that the reader knows. LastFetchedEpoch is the leader epoch of
+	// the reader's last record. Each is -1 if the request does not include it.
 	CurrentEpoch, LastFetchedEpoch int32
-	// MaxBytes limits the records. With MinOne the first batch is returned whole even if it
-	// is larger.
+	// MaxBytes limits the total size of the returned records. If MinOne is set, the first batch is
+	// returned whole even if it exceeds the limit.
 	MaxBytes int
 	MinOne   bool
 
@@ -41,8 +41,8 @@ type ReadResult struct {
 	Span logstore.Span
 	// The partition's offsets, captured just before the read.
 	HighWatermark, Stable, LogStart, End int64
-	// Aborted lists the aborted transactions that a Committed reader must skip. It is nil
-	// for other readers, and if the reader's first batch did not fit.
+	// Aborted lists the aborted transactions that a read_committed consumer must skip. It is nil for
+	// other readers. It is also nil if the first batch exceeded the size limit.
 	Aborted []producer.AbortedTxn
 	// Diverging is set if the reader's log has diverged from this log, and gives the epoch and
 	// offset of the divergence. The result then has no records.
@@ -120,8 +120,8 @@ func (p *Partition) checkReadable(epoch int32, anyReplica bool) error {
 	return v.CheckLeader()
 }
 
-// abortedTxns returns the aborted transactions that a reader of span must skip, even if span
-// is empty because of the size limits.
+// abortedTxns returns the aborted transactions that a read_committed consumer must skip in the
+// fetched log range. It also handles a range that is empty because of the fetch size limits.
 func (p *Partition) abortedTxns(from int64, span logstore.Span, upTo logstore.LogPosition) (found []producer.AbortedTxn, err error) {
 	if span.Len() == 0 && from < upTo.Offset {
 		found, err = p.log.AbortedTxnsForEmptyFetch(from, upTo)

@@ -23,15 +23,16 @@ type coordinatorLog struct {
 	committed atomic.Int64
 }
 
-// AsCoordinatorLog returns the partition as the log of a coordinator's shard. It accepts appends
-// only while this broker leads in the given epoch.
+// AsCoordinatorLog returns the partition as a log in which a coordinator stores its state. The log
+// accepts appends only while this broker is the leader in the given leader epoch.
 func (p *Partition) AsCoordinatorLog(epoch int32) coordinator.Log {
 	return &coordinatorLog{p: p, epoch: epoch}
 }
 
 var _ coordinator.TxnLog = (*coordinatorLog)(nil)
 
-// Append writes the records as one batch, with the checks of AcksAll.
+// Append writes the records as one batch. Like a produce with acks=all, it fails if too few
+// replicas are in sync.
 func (l *coordinatorLog) Append(now time.Time, recs []coordinator.Record) (base int64, err error) {
 	return l.buildAndAppendBatch(now, recs, batch.DefaultHeaderFields(0, l.epoch), producer.NoGuard)
 }
@@ -64,7 +65,8 @@ func (l *coordinatorLog) buildAndAppendBatch(now time.Time, recs []coordinator.R
 	return l.append(now, b.Build(), AppendOptions{Guard: g})
 }
 
-// append appends a coordinator's batch, with the checks of AcksAll.
+// append appends a coordinator's batch. Like a produce with acks=all, it fails if too few replicas
+// are in sync.
 func (l *coordinatorLog) append(now time.Time, b batch.Batch, o AppendOptions) (base int64, err error) {
 	o.Acks, o.Origin = AcksAll, producer.Coordinator
 	a, err := l.p.append(now, b, o, l.epoch)

@@ -17,10 +17,10 @@ const (
 	LogEnd
 )
 
-// FetchWaiter lets one fetch session wait for any number of partitions. Partition.Watch
-// registers a PartitionWatch with each partition; a partition that changes adds its PartitionWatch to the
-// Waiter's list. Methods may be called concurrently, but only one goroutine may receive
-// from WakeupChan.
+// FetchWaiter lets one fetch session wait for changes in any number of partitions. Partition.Watch
+// registers it with a partition. When that partition changes, its PartitionWatch is added to the
+// FetchWaiter's list of changes. Methods may be called concurrently, but only one goroutine may
+// receive from WakeupChan.
 type FetchWaiter struct {
 	wake chan struct{}
 
@@ -90,14 +90,15 @@ type PartitionWatch struct {
 	prev, next *PartitionWatch // List links; guarded by the list's mutex (Watch.in).
 }
 
-// Values of PartitionWatch.mark.
+// These values of PartitionWatch.mark record whether the FetchWaiter has been notified of a change.
 const (
 	unmarked int32 = iota
 	marked         // The watch is in waiter.mu.changed.
 	woken          // Marked, and FetchWaiter.WakeupChan was also signaled.
 )
 
-// watchList is the list of a partition's watches: a ring that begins and ends at root.
+// watchList is a circular linked list of a partition's watches. The field root is its sentinel
+// node.
 type watchList struct {
 	sync.Mutex
 	root  PartitionWatch
@@ -148,7 +149,7 @@ const (
 	changedRole // The leader, leader epoch or offline status changed.
 )
 
-// wakingChanges lists the changes that wake a reader, by its IsolationLevel.
+// wakingChanges maps each IsolationLevel to the partition changes that wake a waiting fetch.
 var wakingChanges = [...]partitionChangeFlags{
 	Uncommitted: changedWatermark | changedRole,
 	Committed:   changedStable | changedRole,

@@ -26,7 +26,7 @@ var errNews = errors.New("more partitions are fetched, or the leader has moved")
 // thousands.
 const gather = 5 * time.Millisecond
 
-// firstBackoff is the pause after the first request that fails.
+// firstBackoff is the initial retry delay after a failed request to the leader.
 const firstBackoff = 10 * time.Millisecond
 
 // fetcher copies the partitions of one leader broker.
@@ -174,8 +174,8 @@ func (f *fetcher) updateSession(now time.Time) (next time.Time) {
 	return next
 }
 
-// updatePartition adds p to the fetch session, updates it or removes it, depending on the
-// result of p.NextFetch.
+// updatePartition adds p to the fetch session, updates it or removes it, depending on the result of
+// p.NextFetchRequest.
 func (f *fetcher) updatePartition(now time.Time, p *replica.Partition) {
 	key := session.PartitionKey{TopicID: p.TopicID(), Partition: p.Number()}
 	want, retry, ok := p.NextFetchRequest(now)

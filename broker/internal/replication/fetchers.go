@@ -28,10 +28,11 @@ type FetcherOptions struct {
 	MaxWait time.Duration
 	// MinBytes is how many bytes a leader waits for. Kafka's replica.fetch.min.bytes.
 	MinBytes int32
-	// MaxBytes bounds the records of a response. Kafka's replica.fetch.response.max.bytes.
+	// MaxBytes limits the total size of the records in a fetch response. Kafka's
+	// replica.fetch.response.max.bytes.
 	MaxBytes int32
-	// PartitionMaxBytes bounds the records of one partition in a response, unless its first
-	// batch is larger. Kafka's replica.fetch.max.bytes.
+	// PartitionMaxBytes limits the size of one partition's records in a fetch response. The first
+	// batch may exceed the limit. Kafka's replica.fetch.max.bytes.
 	PartitionMaxBytes int32
 	// Backoff is the pause after a request that failed. Kafka's replica.fetch.backoff.ms.
 	Backoff time.Duration

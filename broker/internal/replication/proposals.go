@@ -151,8 +151,8 @@ func (p *ISRChangeSender) takeBatch() []partitionISRChange {
 	return out
 }
 
-// requeue requeues unanswered proposals, except for partitions that have queued a newer
-// proposal.
+// requeue puts unanswered ISR proposals back into the queue. It skips partitions that have queued a
+// newer proposal.
 func (p *ISRChangeSender) requeue(batch []partitionISRChange) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -59,8 +59,9 @@ func (a *connLimiter) waitForCapacity(ctx context.Context, l Listener) error {
 	}
 }
 
-// mayAccept reports whether a connection may be accepted now. If not, it returns a channel that
-// is closed when a connection ends, or the time until the rate allows the next one.
+// mayAccept reports whether a connection may be accepted now. If there are too many connections, it
+// returns a channel that is closed when one of them ends. If the accept rate is exceeded, it
+// returns the time to wait.
 func (a *connLimiter) mayAccept(l Listener, now time.Time) (freed <-chan struct{}, pause time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -14,9 +14,8 @@ import (
 // errNoBudget is returned if a request has waited too long for memory.
 var errNoBudget = errors.New("no memory for the request (queued.max.request.bytes)")
 
-// memoryBudget is a memory limit that requests share. Reservations (claims) that do not fit wait in
-// a strict FIFO queue, so that small requests cannot starve a large request. It is safe for
-// concurrent use.
+// memoryBudget is a memory limit that requests share. Reservations that do not fit wait in a strict
+// FIFO queue, so that small requests cannot starve a large request. It is safe for concurrent use.
 type memoryBudget struct {
 	total  int64
 	wait   time.Duration // Maximum time to wait for memory.
@@ -111,8 +110,8 @@ func (b *memoryBudget) acquire(ctx context.Context, n int64) (int64, error) {
 	return n, nil // The claim was granted just now.
 }
 
-// cancelReservation removes a claim from the queue. It returns false if the claim was granted
-// already.
+// cancelReservation removes a waiting reservation from the queue. It returns false if the
+// reservation was already granted.
 func (b *memoryBudget) cancelReservation(c *pendingReservation) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -138,14 +137,13 @@ func (b *memoryBudget) release(n int64) {
 	b.grantToWaitersLocked()
 }
 
-// collectBytes is the size at or above which releasing memory forces a garbage collection
-// before other requests may reserve that memory.
+// collectBytes is the threshold for a forced garbage collection. When a request releases at least
+// this much memory, the collector runs before other requests may reserve that memory.
 const collectBytes = 16 << 20
 
-// releaseAfterGC returns n bytes of no longer referenced memory to the budget. If n is large,
-// it runs the garbage collector first. Otherwise the garbage and the next request's data would
-// be in memory at the same time, and the process would use twice the budget. The connection
-// that sent the large request waits for the collection.
+// releaseAfterGC returns n bytes to the budget. The memory must no longer be referenced. If n is
+// large, it runs the garbage collector first and waits for it. Without this collection, the garbage
+// and the next request's data could together use twice the budget.
 func (b *memoryBudget) releaseAfterGC(n int64) {
 	if n >= collectBytes {
 		debug.FreeOSMemory()

@@ -14,8 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// Handler answers requests. An error closes the connection. A Call and its Body are valid
-// until Serve returns. The data of an Answer must stay valid until its Release is called.
+// Handler answers requests. If Serve returns an error, the server closes the connection. A Call and
+// its Body are valid until Serve returns. The data of an EncodedResponse must stay valid until the
+// server calls its Release function.
 type Handler interface {
 	Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error)
 }
@@ -36,18 +37,18 @@ type Config struct {
 	// Limits has the maximum sizes of requests, such as socket.request.max.bytes.
 	Limits protocol.FrameSizeLimits
 	// QueuedBytes limits the total memory of all requests, except for a small allowance per
-	// connection. Half of QueuedBytes is for raw request bytes (but always enough for the
-	// largest request, and 4 MiB), and half is for decoded requests. An additional sixteenth
-	// is for decoding small requests, so that they need not wait for large requests. A request
-	// other than Produce may be at most QueuedBytes / 2 / protocol.DecodeFactor bytes long:
-	// 1.4 MiB by default.
+	// connection. One half is for decoded requests. The other half is for raw request bytes, and is
+	// raised if needed to at least 4 MiB and the largest request size. Small requests have an
+	// additional QueuedBytes/16 for decoding, so that they need not wait for large requests. A request
+	// other than Produce may be at most QueuedBytes / 2 / protocol.DecodeFactor bytes long: 1.4 MiB by
+	// default.
 	//
-	// Responses that clients have not read yet may use an additional QueuedBytes/4. Above that
-	// limit, the server closes the connection that has been stalled longest, once it has been
-	// stalled for a second. Above twice that limit, the server closes it immediately.
+	// Responses that clients have not read yet may use an additional QueuedBytes/4. Above that limit,
+	// the server closes the connection that has been stalled longest, once it has been stalled for a
+	// second. Above twice that limit, the server closes it immediately.
 	//
-	// Default 256 MiB. Kafka's queued.max.request.bytes, which counts only the bytes of
-	// requests, and is off by default.
+	// The default is 256 MiB. The setting corresponds to Kafka's queued.max.request.bytes, which
+	// counts only raw request bytes and is off by default.
 	QueuedBytes int64
 	// QueuedWait is how long a client may stall while sending a large request if other
 	// requests are waiting for memory. After that, its connection is closed. A request waits
@@ -55,13 +56,12 @@ type Config struct {
 	// clients.
 	QueuedWait time.Duration
 
-	// MaxConnections is the maximum number of open connections. Further clients wait to
-	// be accepted. Default 2147483647; negative allows none. Kafka's max.connections,
-	// where 0 allows none.
+	// MaxConnections is the maximum number of open connections (max.connections, default 2147483647).
+	// Further clients wait to be accepted. A negative value allows no connections, as 0 does in Kafka.
 	MaxConnections int
-	// MaxConnectionsPerIP is the maximum number of connections from one address. Further
-	// ones are closed at once. Default 2147483647; negative allows none. Kafka's
-	// max.connections.per.ip, where 0 allows none.
+	// MaxConnectionsPerIP is the maximum number of connections from one address
+	// (max.connections.per.ip, default 2147483647). Further connections are closed immediately. A
+	// negative value allows no connections, as 0 does in Kafka.
 	MaxConnectionsPerIP int
 	// PerIPOverrides overrides MaxConnectionsPerIP for specific addresses. Kafka's
 	// max.connections.per.ip.overrides.
@@ -83,8 +83,8 @@ type Config struct {
 type Listener struct {
 	// Name is the listener's name, unique within a broker.
 	Name string
-	// Protocol is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. Clients of the last two
-	// must authenticate before most requests.
+	// Protocol is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. With the SASL protocols, most requests
+	// require the client to authenticate first.
 	Protocol string
 	// Bind is the host:port to listen on; the port may be 0.
 	Bind string

@@ -128,8 +128,8 @@ func (c *conn) handleRequest(size int) (api.EncodedResponse, error) {
 	return api.EncodedResponse{}, err
 }
 
-// reserveMemoryAndCallHandler calls the handler after it has reserved the memory that the decoded request
-// may need. Produce needs none, because it is decoded in place.
+// reserveMemoryAndCallHandler reserves memory for decoding the request and then calls the handler.
+// A Produce request needs no reservation, because it is decoded in place.
 func (c *conn) reserveMemoryAndCallHandler(size int) (api.EncodedResponse, error) {
 	defer func() {
 		c.made.release()
@@ -180,8 +180,8 @@ func (c *conn) finishRequest(a api.EncodedResponse, nextArrived bool) error {
 	return err
 }
 
-// errClosedByAnswer is the reason for closing a connection after a response with Answer.Close
-// set.
+// errClosedByAnswer is the reason for closing a connection after a response that has
+// EncodedResponse.Close set.
 var errClosedByAnswer = errors.New("closed after the answer")
 
 // muteForThrottle stops reading from the connection for the throttle time of a quota. It returns
@@ -258,8 +258,8 @@ func (c *conn) close() {
 	c.server.removeConn(c)
 }
 
-// recoverPanic ends only this connection after a panic, unless the panic must stop the
-// process.
+// recoverPanic recovers from a panic and closes only this connection. A panic that began in one of
+// fatalPackages still stops the process.
 func (c *conn) recoverPanic() {
 	r := recover()
 	if r == nil {
@@ -306,7 +306,7 @@ func (c *conn) logClose(err error) {
 	}
 }
 
-// peerLogAttrs describe the connection in a log line. Any goroutine may call it.
+// peerLogAttrs returns the log attributes that identify the connection. Any goroutine may call it.
 func (c *conn) peerLogAttrs() []slog.Attr {
 	return []slog.Attr{
 		slog.Uint64("conn", c.info.ID),
@@ -315,7 +315,7 @@ func (c *conn) peerLogAttrs() []slog.Attr {
 	}
 }
 
-// logAttrs describe the connection and its last request in a log line.
+// logAttrs returns the log attributes that identify the connection and its last request.
 func (c *conn) logAttrs() []slog.Attr {
 	attrs := c.peerLogAttrs()
 	if c.call.Conn != nil {

@@ -7,9 +7,9 @@ import (
 
 const module = "github.com/moldau-broker/moldau/"
 
-// fatalPackages are the packages whose broken invariants must stop the process, because
-// it could otherwise lose acknowledged records or elect two leaders. A panic in any other
-// package ends only the connection that it happened on.
+// fatalPackages lists the packages in which a panic must stop the process. Continuing after such a
+// panic could lose acknowledged records or elect two leaders. A panic in any other package closes
+// only the affected connection.
 var fatalPackages = []string{module + "logstore", module + "broker/internal/quorum"}
 
 // isFatalPanic reports whether a panic began in one of fatalPackages. Call it from a deferred

@@ -56,8 +56,8 @@ func (w *disconnectWatcher) enable(arriving bool) {
 	w.mu.serving, w.mu.arriving, w.mu.wanted = true, arriving, false
 }
 
-// startWhenAllowed starts the disconnect watcher as soon as that is allowed. It is called when the
-// handler calls ctx.Done.
+// startWhenAllowed starts the disconnect watcher, but not before the whole request has arrived. It
+// runs when the handler calls ctx.Done.
 func (w *disconnectWatcher) startWhenAllowed() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -102,15 +102,15 @@ func (w *disconnectWatcher) flushAndWatch() {
 		w.ahead, w.gotAhead = b[0], true
 		return
 	}
-	// A deadline error does not mean that the client disconnected: disarm and Shutdown set a
-	// deadline to interrupt this read.
+	// A deadline error does not mean that the client disconnected. Both w.disable and Server.Shutdown
+	// set a deadline to interrupt this read.
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		w.cancelConn(err)
 	}
 }
 
-// clearDeadline removes the read deadline, because a handler may wait as long as it likes. It
-// returns false if the handler has ended.
+// clearDeadline removes the read deadline, because a handler's wait has no time limit. It returns
+// false if the handler has already returned.
 func (w *disconnectWatcher) clearDeadline() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -25,13 +25,14 @@ var (
 const (
 	// NoSession is the session id of requests and responses without a session.
 	NoSession int32 = 0
-	// firstEpoch is the epoch of a request that asks for a new session.
+	// firstEpoch is the session epoch that a client sends to ask for a new fetch session.
 	firstEpoch int32 = 0
-	// FinalEpoch is the epoch of a request that closes its session and wants no new one.
+	// FinalEpoch is the session epoch that a client sends to close its fetch session without starting
+	// a new one.
 	FinalEpoch int32 = -1
 )
 
-// nextEpoch returns the epoch of the next request. After the largest epoch comes 1.
+// nextEpoch returns the session epoch that follows e. The largest epoch wraps around to 1.
 func nextEpoch(e int32) int32 {
 	switch {
 	case e < 0:

@@ -16,7 +16,8 @@ type Follower struct {
 	dropped   []PartitionKey
 }
 
-// followedPartition is one partition that is fetched.
+// followedPartition holds the fetch state of one partition that the follower fetches from the
+// leader.
 type followedPartition struct {
 	want    FetchParams
 	told    bool // The partition is in the leader's copy of the session.

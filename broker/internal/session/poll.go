@@ -7,8 +7,8 @@ import (
 
 // FetchContext holds the state of one fetch request until its response is built.
 type FetchContext struct {
-	// Session has the partitions of the fetch. Its id is NoSession if the client wants no
-	// session, or has none yet.
+	// Session holds the partitions to fetch. Its ID is NoSession if the client did not ask for a fetch
+	// session, or has not received one yet.
 	Session *Session
 	// Removed lists partitions that the request removed from the session.
 	Removed []*CachedPartition

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// FetchRequest is the session part of a fetch request.
+// FetchRequest holds the fields of a Fetch request that fetch sessions need.
 type FetchRequest struct {
 	SessionID int32 // NoSession before version 7.
 	Epoch     int32 // FinalEpoch before version 7.
@@ -27,7 +27,7 @@ type PartitionKey struct {
 	Partition int32
 }
 
-// RequestedPartition is one partition of a request.
+// RequestedPartition is a partition listed in a Fetch request, with its fetch parameters.
 type RequestedPartition struct {
 	PartitionKey
 	FetchParams
@@ -42,11 +42,11 @@ type FetchParams struct {
 	LastEpoch    int32 // -1 if the request has none.
 }
 
-// CachedPartition is a partition in a session.
+// CachedPartition is the state that a fetch session keeps for one partition between requests.
 type CachedPartition struct {
 	PartitionKey
-	// Tag holds arbitrary data of the caller, which uses it for its subscription to the
-	// partition's changes.
+	// Tag is a field for the caller's own data. The caller stores its subscription to the partition's
+	// changes here.
 	Tag any
 
 	name string // The topic name that ResolveTopicNames found.
@@ -60,7 +60,7 @@ type CachedPartition struct {
 
 // Session is the set of partitions that one client fetches.
 type Session struct {
-	// Tag holds arbitrary data of the caller, which uses it to wait for changes in the
+	// Tag is a field for the caller's own data. The caller uses it to wait for changes in the
 	// session's partitions.
 	Tag any
 
@@ -113,8 +113,8 @@ func (s *Session) normalizeKey(k PartitionKey) PartitionKey {
 	return k
 }
 
-// updatePartitions adds or updates the given partitions in the session. It removes the partitions listed
-// in forgotten and returns their entries.
+// updatePartitions adds or updates the given partitions in the session. It also removes the
+// request's forgotten partitions (those that the client no longer fetches) and returns them.
 func (s *Session) updatePartitions(parts []RequestedPartition, forgotten []PartitionKey) (removed []*CachedPartition) {
 	for _, p := range parts {
 		e := s.entries[s.normalizeKey(p.PartitionKey)]
@@ -136,9 +136,9 @@ func (s *Session) updatePartitions(parts []RequestedPartition, forgotten []Parti
 	return removed
 }
 
-// ResolveTopicNames finds the names of topics that the client gave by id. A session keeps a name
-// even if the topic is deleted. So, as in Kafka, the client gets an error for a deleted
-// topic, not for an unknown id.
+// ResolveTopicNames looks up the names of the topics that the client identified by ID. The session
+// remembers each name, even after the topic is deleted. As in Kafka, the client then gets the error
+// for a missing topic instead of the error for an unknown topic ID.
 func (s *Session) ResolveTopicNames(name func(id [16]byte) string) {
 	if !s.usesIDs {
 		return
@@ -150,8 +150,8 @@ func (s *Session) ResolveTopicNames(name func(id [16]byte) string) {
 	}
 }
 
-// MarkPartitionReady marks a partition to be read at the next poll, because it may have changed. It
-// does nothing if the partition has left the session.
+// MarkPartitionReady records that a partition may have changed, so that the next fetch reads it. It
+// does nothing if the partition was removed from the session.
 func (s *Session) MarkPartitionReady(e *CachedPartition) {
 	if s.entries[s.normalizeKey(e.PartitionKey)] != e {
 		return

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// commitCallback returns a callback that stores the error of a commit.
+// commitCallback returns an offset commit callback that stores the commit's error in *failed.
 func commitCallback(failed *error) func(*kgo.Client, *kmsg.OffsetCommitRequest, *kmsg.OffsetCommitResponse, error) {
 	return func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, answer *kmsg.OffsetCommitResponse, err error) {
 		*failed = err
@@ -19,8 +19,8 @@ func commitCallback(failed *error) func(*kgo.Client, *kmsg.OffsetCommitRequest, 
 	}
 }
 
-// addOffsetToTransaction adds an offset of a group to the open transaction. GroupTransactSession of kgo
-// does this for a client that both consumes and produces.
+// addOffsetToTransaction commits a consumer group's offset as part of the open transaction.
+// kgo.GroupTransactSession offers this only for a client that both consumes and produces.
 func (p *producer) addOffsetToTransaction(ctx context.Context, group, member string, generation int32, topic string, partition int, offset int64) error {
 	id, epoch, err := p.cl.ProducerID(ctx)
 	if err != nil {

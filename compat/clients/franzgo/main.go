@@ -60,7 +60,7 @@ func (c *client) NewProducer(o script.ProducerOptions) (script.Producer, error) 
 	case o.TransactionalID != "":
 		opts = append(opts, kgo.TransactionalID(o.TransactionalID), kgo.TransactionTimeout(20*time.Second))
 	case !o.Idempotent:
-		// Without idempotence a retry could change the order.
+		// Allow only one request in flight, because without idempotence a retry could reorder records.
 		opts = append(opts, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1))
 	}
 	cl, err := kgo.NewClient(opts...)

@@ -99,8 +99,8 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Partiti
 
 func (p *producer) Close() error { return p.w.Close() }
 
-// consumer collects the records of several readers, because kafka-go needs a reader for each
-// partition, also in a group.
+// consumer merges the records from several kafka-go readers. It uses one reader for each partition,
+// even in a consumer group.
 type consumer struct {
 	*script.RecordQueue
 

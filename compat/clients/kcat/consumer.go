@@ -19,7 +19,7 @@ import (
 // bytes; a length of -1 means null.
 const format = `%t %p %o %T %K %S %h\n%k%s`
 
-// consumer is a running kcat.
+// consumer reads records from the output of a kcat process.
 type consumer struct {
 	*script.RecordQueue
 

@@ -90,8 +90,8 @@ func (c *client) NewProducer(o script.ProducerOptions) (script.Producer, error) 
 	return &producer{client: c, args: args}, nil
 }
 
-// producer sends records by running kcat, once for each sequence of records that a single kcat
-// invocation can send.
+// producer sends records by running kcat. Consecutive records share one kcat process where
+// possible.
 type producer struct {
 	script.UnsupportedTransactions
 
@@ -121,8 +121,9 @@ func fitsOnTextLine(r script.Record) bool {
 	return len(r.Headers) == 0 && len(r.Value) > 0 && len(r.Value) < 1000 && !bytes.ContainsAny(append(slices.Clone(r.Key), r.Value...), "\n\t\x00") && (r.Key == nil || len(r.Key) > 0)
 }
 
-// canSendTogether reports whether one kcat invocation can send both records. Either both must be
-// passed as text lines, or both as files with the same key and headers.
+// canSendTogether reports whether one kcat invocation can send both records. kcat reads records
+// either from text lines or from files, so both records must use the same input form. Records read
+// from files must also have the same key and headers.
 func canSendTogether(a, b script.Record) bool {
 	if a.Partition != b.Partition || (a.Key == nil) != (b.Key == nil) {
 		return false

@@ -12,7 +12,8 @@ type Header struct {
 	Value []byte
 }
 
-// Record is a record to send, or a record that was read. Nil stands for null.
+// Record is a record to send, or a record that was read. A nil key or value represents Kafka's
+// null.
 type Record struct {
 	Key, Value []byte
 	Headers    []Header
@@ -21,7 +22,8 @@ type Record struct {
 	Offset     int64
 }
 
-// Any lets the client choose the partition by the record's key.
+// Any is a special partition number that lets the client choose the partition from the record's
+// key.
 const Any = -1
 
 // PartitionOffset is the partition and offset of an acknowledged record.
@@ -49,7 +51,8 @@ type Producer interface {
 	Close() error
 }
 
-// UnsupportedTransactions is embedded in producers without transactions.
+// UnsupportedTransactions provides transaction methods that return ErrNotApplicable. A Producer
+// embeds it if its client library does not support transactions.
 type UnsupportedTransactions struct{}
 
 // BeginTransaction returns ErrNotApplicable.
@@ -78,8 +81,8 @@ type Consumer interface {
 	Close() error
 }
 
-// Client adapts a Kafka client to the scripts. Its methods return ErrNotApplicable for what
-// the client does not support.
+// Client is the interface through which the test scripts use a Kafka client library. A method
+// returns ErrNotApplicable if the library does not support the operation.
 type Client interface {
 	// CheckFeatureSupport returns an error if the client does not support a codec or another named feature.
 	CheckFeatureSupport(feature string) error
@@ -107,7 +110,7 @@ type Client interface {
 	IsFencedError(error) bool
 }
 
-// NewNotApplicableError returns an ErrNotApplicable with its reason.
+// NewNotApplicableError returns an error that wraps ErrNotApplicable and includes the given reason.
 func NewNotApplicableError(reason string) error {
 	return fmt.Errorf("%s: %w", reason, ErrNotApplicable)
 }

@@ -31,7 +31,7 @@ func NewRecordQueue() *RecordQueue {
 	return &RecordQueue{records: make(chan deliveredRecord), failed: make(chan struct{}), polled: map[string]map[int]int64{}}
 }
 
-// Put waits until Poll takes the record, or until done is closed.
+// Put passes a record to Poll. It blocks until Poll takes the record or the done channel is closed.
 func (i *RecordQueue) Put(done <-chan struct{}, topic string, r Record) {
 	select {
 	case i.records <- deliveredRecord{topic, r}:
@@ -49,7 +49,7 @@ func (i *RecordQueue) SetError(err error) {
 	}
 }
 
-// Err returns the first failure.
+// Err returns the first error passed to SetError, or nil.
 func (i *RecordQueue) Err() error {
 	i.mu.Lock()
 	defer i.mu.Unlock()

@@ -19,10 +19,11 @@ import (
 // says what the script was waiting for.
 const limit = 60 * time.Second
 
-// ErrNotApplicable says that a client does not support something. Wrap it with a reason.
+// ErrNotApplicable means that a client library does not support a feature that a test needs. Use
+// NewNotApplicableError to add the reason.
 var ErrNotApplicable = errors.New("not applicable")
 
-// Result is the result of a script, one line in the output.
+// Result is the result of one test script. It is printed as one line of JSON.
 type Result struct {
 	Script        string   `json:"script"`
 	OK            bool     `json:"ok"`
@@ -101,8 +102,8 @@ func (r *TestRun) RequireEqual(what string, got, want any) {
 	}
 }
 
-// WaitUntil calls done until it returns true. It ends the script with a failure after a time
-// limit.
+// WaitUntil calls the condition function repeatedly until it returns true. It fails the test script
+// if the timeout expires first.
 func (r *TestRun) WaitUntil(what string, within time.Duration, done func() bool) {
 	r.SetWaitReason(what)
 	for end := time.Now().Add(within); !done(); time.Sleep(20 * time.Millisecond) {
@@ -156,7 +157,7 @@ func generatePayload(seed, size int) []byte {
 	return value
 }
 
-// namedScript is a script with its name.
+// namedScript is a client test function together with its name.
 type namedScript struct {
 	name string
 	run  func(Client, *TestRun)
@@ -189,8 +190,8 @@ func (o namedScript) execute(dial func(string) (Client, error), bootstrap string
 	return r.mu.result
 }
 
-// Main is the main function of each client's program. It runs the scripts that the flags name
-// and prints a line of JSON for each.
+// Main is the entry point of each client's test program. It runs the test scripts selected by the
+// command-line flags, and prints each result as one line of JSON.
 func Main(dial func(bootstrap string) (Client, error)) {
 	bootstrap := flag.String("bootstrap", "", "HOST:PORT of a broker")
 	name := flag.String("script", "all", "which script to run")

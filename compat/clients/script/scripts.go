@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// all lists the test scripts in the order of the results table. README.md describes them.
+// all lists the test scripts. The results table shows them in this order. README.md describes them.
 var all = []namedScript{
 	{"codecs", testCompressionCodecs},
 	{"headers", testRecordHeaders},

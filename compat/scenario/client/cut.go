@@ -22,7 +22,8 @@ type DisconnectingDialer struct {
 	Cuts atomic.Int32    // How many connections have been broken.
 }
 
-// NewDisconnectingDialer returns a DisconnectingDialer that breaks no connection until Left is set.
+// NewDisconnectingDialer returns a dialer that breaks no connections at first. Set its field Left
+// to the number of connections to break.
 func NewDisconnectingDialer(t *scenario.T) *DisconnectingDialer {
 	return &DisconnectingDialer{dial: t.DialContext, ctx: t.Context()}
 }
@@ -36,7 +37,8 @@ func (c *DisconnectingDialer) DialContext(ctx context.Context, network, addr str
 	return &disconnectingConn{Conn: conn, cutter: c}, nil
 }
 
-// Dial is DialContext in the form that golang.org/x/net/proxy needs for sarama.
+// Dial opens a connection. It implements the Dialer interface of golang.org/x/net/proxy, which
+// sarama uses.
 func (c *DisconnectingDialer) Dial(network, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, 10*time.Second)
 	defer cancel()

@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// NewFranzGo returns a client of franz-go with short timers. It is closed at the end of the
-// scenario.
+// NewFranzGo returns a franz-go client with a short fetch wait and a short minimum metadata age.
+// The client is closed at the end of the scenario.
 func NewFranzGo(t *scenario.T, opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(t.Addr()), kgo.Dialer(t.DialContext), kgo.ClientID("moldau-compat"),

@@ -23,7 +23,8 @@ type SaramaFixture struct {
 // an intermediate and a recent one.
 var SaramaReleases = []sarama.KafkaVersion{sarama.V1_0_0_0, sarama.V2_8_0_0, sarama.V4_0_0_0}
 
-// NewConfig returns a configuration with short timers.
+// NewConfig returns a sarama configuration with short retry backoffs, a short fetch wait and
+// frequent heartbeats.
 func (s *SaramaFixture) NewConfig() *sarama.Config {
 	c := sarama.NewConfig()
 	c.Version, c.ClientID = s.Release, "moldau-compat"
@@ -50,7 +51,7 @@ func (s *SaramaFixture) RequireNoError(what string, err error) {
 	}
 }
 
-// CloseOnCleanup calls closing at the end of the scenario and ignores its error.
+// CloseOnCleanup calls the given function at the end of the scenario and ignores its error.
 func (s *SaramaFixture) CloseOnCleanup(closing func() error) { s.T.Cleanup(func() { _ = closing() }) }
 
 // BootstrapAddrs returns the bootstrap address.
@@ -64,7 +65,8 @@ func (s *SaramaFixture) NewProducer(c *sarama.Config) sarama.SyncProducer {
 	return p
 }
 
-// ProduceNumbers produces consecutive numbers, to each partition in turn.
+// ProduceNumbers produces records with consecutive numbers as values. It distributes them
+// round-robin over the partitions.
 func (s *SaramaFixture) ProduceNumbers(p sarama.SyncProducer, topic string, partitions, from, n int) {
 	var all []*sarama.ProducerMessage
 	for i := range n {
@@ -73,7 +75,7 @@ func (s *SaramaFixture) ProduceNumbers(p sarama.SyncProducer, topic string, part
 	s.RequireNoError("produce", p.SendMessages(all))
 }
 
-// ReadRecords reads n records of a partition from an offset.
+// ReadRecords reads n records from partition 0, starting at the given offset.
 func (s *SaramaFixture) ReadRecords(c *sarama.Config, topic string, at int64, n int) (got []*sarama.ConsumerMessage) {
 	consumer, err := sarama.NewConsumer(s.BootstrapAddrs(), c)
 	s.RequireNoError("a consumer", err)
@@ -102,7 +104,7 @@ func SaramaRecordValues(records []*sarama.ConsumerMessage) (all []string) {
 	return all
 }
 
-// SaramaMember is a member of a group.
+// SaramaMember is a consumer group member that uses the sarama client.
 type SaramaMember struct {
 	got   chan *sarama.ConsumerMessage
 	fail  chan error
@@ -218,7 +220,7 @@ func (s *SaramaFixture) failOnMemberError(m *SaramaMember) {
 	}
 }
 
-// ReadMemberRecords returns the next n records of a member.
+// ReadMemberRecords returns the next n records that the group member consumes.
 func (s *SaramaFixture) ReadMemberRecords(m *SaramaMember, n int) (got []*sarama.ConsumerMessage) {
 	for len(got) < n {
 		select {

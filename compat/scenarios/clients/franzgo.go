@@ -26,15 +26,15 @@ var franzgoScenarios = []scenario.Scenario{
 	{ID: "clients.franz-go.admin", Says: "The admin client of franz-go creates, changes, describes and deletes topics and groups.", Run: testFranzAdmin},
 }
 
-// produceWithFranz produces records, which must succeed.
+// produceWithFranz produces records with a franz-go client. An error fails the scenario.
 func produceWithFranz(t *scenario.T, cl *kgo.Client, records ...*kgo.Record) {
 	if err := cl.ProduceSync(t.Context(), records...).FirstErr(); err != nil {
 		t.Fatalf("produce by franz-go: %v", err)
 	}
 }
 
-// numberedRecords returns n records with consecutive numbers as values, one for each partition
-// in turn.
+// numberedRecords returns n records with consecutive numbers as values. It distributes them
+// round-robin over the partitions.
 func numberedRecords(topic string, partitions, from, n int) (all []*kgo.Record) {
 	for i := range n {
 		all = append(all, &kgo.Record{Topic: topic, Partition: int32(i % partitions), Value: fmt.Append(nil, from+i)})
@@ -207,7 +207,8 @@ func testFranzExactlyOnce(t *scenario.T) {
 	checkSameElements(t, "copied", client.FranzRecordValues(client.FranzPollRecords(t, reader, n)), client.ConsecutiveNumbers(0, n))
 }
 
-// copyRecordsInTransaction copies some records in a transaction and returns how many it committed.
+// copyRecordsInTransaction polls up to 20 records and produces their values to another topic in one
+// transaction. It returns the number of committed records.
 func copyRecordsInTransaction(t *scenario.T, s *kgo.GroupTransactSession, to string, leave, abort bool) int {
 	polled := s.PollRecords(t.Context(), 20)
 	if err := polled.Err(); err != nil {

@@ -24,7 +24,8 @@ var sessionScenarios = []scenario.Scenario{
 	{ID: "fetch.session.deleted-topic", Says: "In a session with topic ids a deleted topic returns UNKNOWN_TOPIC_OR_PARTITION, and a recreated one INCONSISTENT_TOPIC_ID.", Refs: []string{"KIP-516"}, Since: "3.1", Run: testSessionDeletedTopic}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
-// responsePartitions returns the partitions of a response in their order.
+// responsePartitions returns the partition indexes in the order in which the Fetch response lists
+// them.
 func responsePartitions(resp *kmsg.FetchResponse) []int32 {
 	var all []int32
 	for _, rt := range resp.Topics {

@@ -53,7 +53,8 @@ func testFetchWithoutTopics(t *scenario.T) {
 	})
 }
 
-// setReplicaID sets the replica id, which is a tagged field from version 15.
+// setReplicaID sets the replica id of a Fetch request. In version 15 and later, the id is a tagged
+// field.
 func setReplicaID(req *kmsg.FetchRequest, version int16, id int32) {
 	if version >= 15 {
 		req.ReplicaState.ID = id

@@ -64,7 +64,8 @@ func testDescribeStableGroup(t *scenario.T) {
 func testDescribeRebalancingGroup(t *scenario.T) {
 	m := t.NewClassicMember(t.NewGroupID()).LeaveOnCleanup()
 	m.Join()
-	// Kafka answers JoinGroup before the new group's record is replicated, and describes it only after.
+	// Kafka answers JoinGroup before the new group's record is replicated. DescribeGroups shows the
+	// group only after the replication.
 	t.WaitUntil("the group to exist", func() bool { return t.DescribeGroup(0, m.Group).State != "Dead" })
 	t.ForEachVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
 		g := t.DescribeGroup(v, m.Group)

@@ -383,8 +383,8 @@ func testJoinGroupResponse(t *scenario.T) {
 	})
 }
 
-// protocolOfRejectedJoin returns the protocol name expected in the response to a rejected JoinGroup:
-// null from version 7, and an empty string in older versions.
+// protocolOfRejectedJoin returns the protocol name expected in the response to a rejected
+// JoinGroup: null in version 7 and later, and an empty string in older versions.
 func protocolOfRejectedJoin(v int16) *string {
 	if v >= 7 {
 		return nil
@@ -392,7 +392,8 @@ func protocolOfRejectedJoin(v int16) *string {
 	return new("")
 }
 
-// sendJoinWithVersion is like Member.SendJoin, but uses the given request version.
+// sendJoinWithVersion sends the member's JoinGroup request with API version v. It does not wait for
+// the response.
 func sendJoinWithVersion(m *scenario.ClassicMember, v int16) scenario.PendingRequest {
 	if v >= 4 {
 		m.AcquireMemberID()

@@ -143,8 +143,8 @@ func expectedTopicMetadata(t *scenario.T, name string, partitions int32) kmsg.Me
 	})
 }
 
-// expectedMetadataResponse validates the brokers and the cluster id in got, and returns the expected
-// Metadata response with the given topics.
+// expectedMetadataResponse returns the expected Metadata response with the given topics. It also
+// validates the brokers and the cluster id in the received response.
 func expectedMetadataResponse(t *scenario.T, v int16, got *kmsg.MetadataResponse, topics ...kmsg.MetadataResponseTopic) *kmsg.MetadataResponse {
 	t.RequireValidBrokers(v, got)
 	for i := range got.Topics {

@@ -21,8 +21,8 @@ var answersScenarios = []scenario.Scenario{
 	{ID: "produce.transactional.not-added", Says: "A partition that the transaction does not have returns INVALID_TXN_STATE, and TRANSACTION_ABORTABLE in version 11.", Refs: []string{"KIP-890"}, Alone: true, Run: testProduceToPartitionNotInTransaction},
 }
 
-// produceRequest returns a Produce request for several topics. The argument missing names the
-// topic that does not exist on the broker.
+// produceRequest returns a Produce request for several topics. The argument "missing" is the name
+// of a topic that does not exist on the broker.
 func produceRequest(t *scenario.T, version int16, topics map[string][]scenario.PartitionData, missing string) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 5000
@@ -41,8 +41,8 @@ func produceRequest(t *scenario.T, version int16, topics map[string][]scenario.P
 	return req
 }
 
-// checkProduceResponsesEqual compares two Produce responses like EqualFields, but accepts any non-empty
-// error message where want has an error message.
+// checkProduceResponsesEqual fails the scenario unless two Produce responses are equal in every
+// field. Where an error message is expected, it accepts any non-empty text.
 func checkProduceResponsesEqual(t *scenario.T, what string, got, want *kmsg.ProduceResponse) {
 	for i := range min(len(got.Topics), len(want.Topics)) {
 		for j := range min(len(got.Topics[i].Partitions), len(want.Topics[i].Partitions)) {
@@ -56,8 +56,9 @@ func checkProduceResponsesEqual(t *scenario.T, what string, got, want *kmsg.Prod
 	scenario.RequireEqualFields(t, what, got, want)
 }
 
-// acceptAnyErrorMessage returns got if got is non-empty and want is not nil, so that a later comparison
-// accepts any wording. Otherwise it returns want.
+// acceptAnyErrorMessage lets a later comparison accept any wording of an error message. It returns
+// the received message if that is non-empty and a message is expected. Otherwise it returns the
+// expected message.
 func acceptAnyErrorMessage(got, want *string) *string {
 	if got != nil && *got != "" && want != nil {
 		return got

@@ -34,8 +34,8 @@ func withCorrectChecksum(b []byte) []byte {
 	return b
 }
 
-// checkBatchRejected produces a batch. It fails the scenario unless the response has one of the codes and
-// nothing was appended.
+// checkBatchRejected produces a batch. It fails the scenario unless the broker returns one of the
+// given errors and appends nothing.
 func checkBatchRejected(t *scenario.T, what, topic string, records []byte, codes ...*kerr.Error) {
 	before := t.EndOffset(topic)
 	got := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, records).ErrorCode

@@ -60,8 +60,8 @@ func testProduceMaxMessageBytes(t *scenario.T) {
 	})
 }
 
-// batchRejectionScenario returns a scenario function that checks that every Produce version rejects
-// the batch with the error want and does not append it.
+// batchRejectionScenario returns a scenario function that sends a batch with every Produce version.
+// The broker must return the expected error and must not append the batch.
 func batchRejectionScenario(make func() []byte, want *kerr.Error) func(*scenario.T) {
 	return func(t *scenario.T) {
 		topic := t.NewTopic(1)

@@ -88,7 +88,8 @@ func produceInTransaction(p *scenario.TxnProducer, topic string, leader int32) {
 	p.T.RunOnBroker(leader, func() { p.Produce(topic, 2, 0) })
 }
 
-// checkTransactionOutcome waits until the only transaction of a topic has ended, and checks its result.
+// checkTransactionOutcome waits until the only transaction of a topic has ended. It then checks
+// that the transaction was committed or aborted, as expected.
 func checkTransactionOutcome(t *scenario.T, topic string, end int64, committed bool) {
 	t.WaitUntil("the end of the transaction", func() bool { return t.FetchReadCommitted(topic, 0).LastStableOffset >= end })
 	scenario.RequireEqual(t, "the transaction is committed", len(t.FetchReadCommitted(topic, 0).AbortedTransactions) == 0, committed)

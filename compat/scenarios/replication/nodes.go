@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// requireThreeBrokers returns the node ids of the broker under test and of the two brokers that are
-// followers for its topics. The scenario does not apply if there are fewer than three brokers.
+// requireThreeBrokers returns three node ids: the broker under test and the two followers of its
+// topics. It skips the scenario if the cluster has fewer than three brokers.
 func requireThreeBrokers(t *scenario.T) (a, b, c int32) {
 	nodes := t.DefaultReplicas()
 	if len(nodes) < 3 {

@@ -72,8 +72,8 @@ func testPartitionBelowMinISR(t *scenario.T) {
 	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"before", "during"})
 }
 
-// waitUntilLeader waits until the broker serves requests as the partition leader. This may happen
-// later than its metadata shows it as the leader.
+// waitUntilLeader waits until the broker serves requests as the partition leader. The metadata may
+// name the broker as the leader before the broker is ready.
 func waitUntilLeader(t *scenario.T, topic string) {
 	t.WaitUntil("the new leader", func() bool { return t.ListOffset(5, topic, -2).ErrorCode == 0 })
 }

@@ -45,14 +45,14 @@ func startBackgroundProducer(t *scenario.T, topic string, write func(value strin
 	return w
 }
 
-// stop stops the writer and returns how many records it has produced.
+// stop stops the producer and returns how many records it has produced.
 func (w *backgroundProducer) stop() int {
 	w.halt()
 	<-w.done
 	return w.n
 }
 
-// waitForMoreRecords waits until the writer has produced n more records.
+// waitForMoreRecords waits until the producer has written n more records.
 func (w *backgroundProducer) waitForMoreRecords(n int64) {
 	n += w.t.EndOffset(w.topic)
 	w.t.WaitUntil(fmt.Sprint(n, " records"), func() bool {

@@ -101,7 +101,8 @@ func testLeaderEpochsSurviveRestart(t *scenario.T) {
 	t.RequireNoErrorCode("a fetch with the current epoch", fetchErrorCode(t, topic, second))
 }
 
-// fetchErrorCode returns the error code of a fetch with this current leader epoch.
+// fetchErrorCode sends a Fetch request with the given CurrentLeaderEpoch and returns the error
+// code.
 func fetchErrorCode(t *scenario.T, topic string, epoch int32) int16 {
 	version := t.NewestVersion(kmsg.Fetch, 11)
 	req := t.FetchRequest(version, topic, scenario.PartitionToFetch{})

@@ -41,8 +41,8 @@ func testCreateTopicsInAllVersions(t *scenario.T) {
 	})
 }
 
-// checkCreatedTopicDetails checks the CreateTopics response fields that exist from version 5. The topic
-// must have been requested with retention.ms=12345.
+// checkCreatedTopicDetails checks the CreateTopics response fields that exist in version 5 and
+// later. The topic must have been requested with retention.ms=12345.
 func checkCreatedTopicDetails(t *scenario.T, v int16, got kmsg.CreateTopicsResponseTopic, partitions int32) {
 	if v < 5 {
 		return

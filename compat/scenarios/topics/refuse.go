@@ -41,9 +41,9 @@ func parseTopicConfigs(settings ...string) []kmsg.CreateTopicsRequestTopicConfig
 	return scenario.CreateTopicRequest("", 1, settings...).Topics[0].Configs
 }
 
-// expectCreateRejected returns a scenario that tries to create n invalid topics. Every version of
-// CreateTopics must reject each topic with the error code want and a message, and must not
-// create it.
+// expectCreateRejected returns a scenario function that tries to create n invalid topics with every
+// CreateTopics version. The broker must return the expected error code and a message for each
+// topic, and must not create it.
 func expectCreateRejected(spoil func(r *kmsg.CreateTopicsRequestTopic, i int), n int, want *kerr.Error) func(*scenario.T) {
 	return func(t *scenario.T) {
 		t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {

@@ -71,7 +71,8 @@ type topicErrorCodes struct {
 	codes map[int32]int16
 }
 
-// expectedAddPartitionsResponse returns an AddPartitionsToTxn response for versions below 4.
+// expectedAddPartitionsResponse returns the expected AddPartitionsToTxn response for API versions 0
+// to 3.
 func expectedAddPartitionsResponse(entries ...topicErrorCodes) *kmsg.AddPartitionsToTxnResponse {
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 	for _, e := range entries {

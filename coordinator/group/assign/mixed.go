@@ -6,12 +6,12 @@ import (
 	"slices"
 )
 
-// balanceRounds bounds the number of passes over the topics. Most groups are balanced
-// after one or two.
+// balanceRounds limits how many balancing passes the assignor makes over the topics. Most groups
+// are balanced after one or two passes.
 const balanceRounds = 16
 
-// mixedTopicsAssignor is the working state of assignUniformMixedTopics. A member is represented by its index in
-// members, which is sorted by id.
+// mixedTopicsAssignor computes a uniform assignment for members that subscribe to different topics.
+// It identifies a member by its index in the members slice, which is sorted by id.
 type mixedTopicsAssignor struct {
 	counts  map[TopicID]int32
 	members []Member
@@ -77,8 +77,8 @@ func newMixedTopicsAssignor(g Group) *mixedTopicsAssignor {
 	return b
 }
 
-// topicsMostConstrainedFirst returns the topics with the most constrained first: sorted by most partitions per
-// subscriber, then by fewest subscribers.
+// topicsMostConstrainedFirst returns the topics sorted by partitions per subscriber, highest first.
+// In a tie, the topic with fewer subscribers comes first.
 func (b *mixedTopicsAssignor) topicsMostConstrainedFirst() []TopicID {
 	topics := sortedTopicIDs(func(yield func(TopicID) bool) {
 		for topic := range b.readers {

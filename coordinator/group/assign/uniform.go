@@ -49,7 +49,8 @@ func assignUniformSameTopics(g Group) map[string]PartitionSet {
 	return a.out
 }
 
-// sameTopicsAssignor is the working state of assignUniformSameTopics.
+// sameTopicsAssignor computes a uniform assignment for members that all subscribe to the same
+// topics.
 type sameTopicsAssignor struct {
 	share  int // The number of partitions for each member.
 	larger int // How many of the remaining members get one extra partition.
@@ -58,8 +59,8 @@ type sameTopicsAssignor struct {
 	taken  PartitionSet
 }
 
-// keepOwnedPartitions lets a member keep its partitions, up to its share. left is the number of members
-// that are not handled yet, including this one.
+// keepOwnedPartitions lets a member keep its current partitions, up to its fair share. The argument
+// "left" counts the members that still have to be processed, including m.
 func (a *sameTopicsAssignor) keepOwnedPartitions(m Member, counts map[TopicID]int32, topics map[TopicID]bool, left int) {
 	room, one := a.share, a.larger > 0
 	if one {
@@ -82,8 +83,8 @@ func (a *sameTopicsAssignor) keepOwnedPartitions(m Member, counts map[TopicID]in
 		}
 	}
 	if room > 0 && one && left > a.larger {
-		// Leave the additional partition to another member, so that fewer partitions
-		// move.
+		// The partitions do not divide evenly, so some members get one extra. Leave the extra partition
+		// to a later member, which may already own it.
 		room--
 		one = false
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn"
 )
 
-// SendMarkersEvent tells the sender to write a transaction's Markers. Partition is the coordinator's
-// partition of __transaction_state, and Epoch is the coordinator epoch. The event replaces
-// earlier markers of the same transactional id.
+// SendMarkersEvent tells the sender to write the markers of a transaction. Partition is the
+// coordinator's partition of __transaction_state, and Epoch is the coordinator epoch. The event
+// replaces earlier markers of the same transactional id.
 type SendMarkersEvent struct {
 	Partition int32
 	Epoch     int32
@@ -41,15 +41,17 @@ type LeadersChangedEvent struct{}
 // TimerEvent tells the sender that the time in Effects.Wake has come.
 type TimerEvent struct{}
 
-// Request is a request to a broker. The caller reports the response as ResponseEvent.
+// Request is a WriteTxnMarkers request that the caller must send to a broker. The caller reports
+// the response with a ResponseEvent.
 type Request struct {
 	ID     uint64
 	Broker int32
 	Body   *kmsg.WriteTxnMarkersRequest
 }
 
-// CompletedTxn tells the coordinator of a partition that all markers of a transaction are
-// written, if the partition is still led here.
+// CompletedTxn reports that all markers of a transaction are written. The caller passes it to the
+// transaction coordinator, if this broker still leads the coordinator's partition of
+// __transaction_state.
 type CompletedTxn struct {
 	Partition int32
 	Written   txn.MarkersWrittenEvent
@@ -59,7 +61,7 @@ type CompletedTxn struct {
 type Effects struct {
 	Requests []Request
 	Done     []CompletedTxn
-	// Wake is the time at which the caller must pass a TimerEvent event to Step; zero means never. It
+	// Wake is the time at which the caller must pass a TimerEvent to Step; zero means never. It
 	// replaces the time that the previous Step returned.
 	Wake time.Time
 }
@@ -120,8 +122,9 @@ type topicPartition struct {
 	n     int32
 }
 
-// queuedMarkers is a queue entry with some of the partitions that need a transaction's marker. If its
-// job is replaced or dropped, the entry stays in the queue and is skipped later.
+// queuedMarkers is a queue entry with some of the partitions that need a transaction's marker. If
+// the pending transaction is replaced or dropped, the entry stays in the queue and is skipped
+// later.
 type queuedMarkers struct {
 	job        *pendingTxn
 	partitions []topicPartition
@@ -195,8 +198,8 @@ func (s *Sender) Step(now time.Time, event any) Effects {
 // PendingTxnCount returns the number of transactions with outstanding markers.
 func (s *Sender) PendingTxnCount() int { return len(s.jobs) }
 
-// addPendingTxn starts sending a transaction's markers, unless a job from a newer coordinator epoch
-// exists for the same transactional id.
+// addPendingTxn starts sending a transaction's markers, unless the same transactional id has a
+// pending transaction from a newer coordinator epoch.
 func (s *Sender) addPendingTxn(now time.Time, o SendMarkersEvent) {
 	key := pendingTxnKey{o.Partition, o.Markers.TransactionalID}
 	if old := s.jobs[key]; old != nil && old.Epoch > o.Epoch {
@@ -215,13 +218,13 @@ func (s *Sender) addPendingTxn(now time.Time, o SendMarkersEvent) {
 	s.enqueueForLeaders(now, all)
 }
 
-// isTxnStillPending reports whether the job was neither replaced nor dropped.
+// isTxnStillPending reports whether the pending transaction j was neither replaced nor dropped.
 func (s *Sender) isTxnStillPending(j *pendingTxn) bool {
 	return s.jobs[pendingTxnKey{j.Partition, j.Markers.TransactionalID}] == j
 }
 
-// enqueueForLeaders adds an item's partitions to the queues of their leaders. Partitions without a
-// leader wait for a retry, and deleted ones need no marker.
+// enqueueForLeaders queues each partition's marker for the leader of that partition. A partition
+// without a leader waits for a retry. A deleted partition needs no marker.
 func (s *Sender) enqueueForLeaders(now time.Time, it queuedMarkers) {
 	if !s.isTxnStillPending(it.job) {
 		return
@@ -253,7 +256,8 @@ func (s *Sender) enqueueForLeaders(now time.Time, it queuedMarkers) {
 	s.completeTxnIfAllWritten(it.job)
 }
 
-// completeTxnIfAllWritten reports a job as done if none of its partitions still needs a marker.
+// completeTxnIfAllWritten reports a transaction as completed if none of its partitions still needs
+// a marker.
 func (s *Sender) completeTxnIfAllWritten(j *pendingTxn) {
 	if len(j.left) > 0 || !s.isTxnStillPending(j) {
 		return
@@ -352,8 +356,8 @@ func (s *Sender) dequeuePartitions(b *brokerQueue) (items []queuedMarkers) {
 	return items
 }
 
-// buildRequest builds the WriteTxnMarkers request for items. The connection chooses the request
-// version. Versions below 2 have no field for the transaction protocol version.
+// buildRequest builds the WriteTxnMarkers request for the given markers. The connection chooses the
+// request version. Request versions 0 and 1 have no field for the transaction version.
 func buildRequest(items []queuedMarkers) *kmsg.WriteTxnMarkersRequest {
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.Version = 2

@@ -88,7 +88,8 @@ func read[T any](fsys vfs.FS, path string, decode func([]byte) (T, error)) (T, e
 	return v, addPathToError(path, err)
 }
 
-// readIfExists is like read, but returns the zero value and no error if the file is missing.
+// readIfExists reads and decodes a file. If the file is missing, it returns the zero value and no
+// error.
 func readIfExists[T any](fsys vfs.FS, path string, decode func([]byte) (T, error)) (T, error) {
 	v, err := read(fsys, path, decode)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -17,9 +17,9 @@ type EpochEntry struct {
 	Start int64
 }
 
-// LeaderEpochList are the leader epochs of a log, oldest first. Epochs and start offsets strictly
-// increase. Replicas compare them to find where their logs diverge (KIP-101, KIP-279). Only
-// the goroutine that writes the log may modify them; readers use a Clone.
+// LeaderEpochList holds the leader epochs of a log, oldest first. Epochs and start offsets strictly
+// increase. Replicas compare them to find where their logs diverge (KIP-101, KIP-279). Only the
+// goroutine that writes the log may modify the list; readers use a copy from Clone.
 type LeaderEpochList []EpochEntry
 
 // Assign sets the leader epoch of the record at offset start. It removes newer epochs and
@@ -54,8 +54,8 @@ func (e LeaderEpochList) Latest() (EpochEntry, bool) {
 	return e[len(e)-1], true
 }
 
-// TruncateFromEnd removes the epochs that begin at or above end, after a truncation. It reports whether
-// there were any.
+// TruncateFromEnd removes the epochs that begin at or above the new log end offset. It reports
+// whether it removed any.
 func (e *LeaderEpochList) TruncateFromEnd(end int64) (changed bool) {
 	keep := sort.Search(len(*e), func(i int) bool { return (*e)[i].Start >= end })
 	changed = keep < len(*e)
@@ -63,8 +63,8 @@ func (e *LeaderEpochList) TruncateFromEnd(end int64) (changed bool) {
 	return changed
 }
 
-// TruncateFromStart removes the epochs that end at or below start, after a deletion of records. The
-// epoch that contains start now begins there. It reports whether anything changed.
+// TruncateFromStart removes the epochs that end at or below the new log start offset. The epoch
+// that contains this offset then begins at it. TruncateFromStart reports whether anything changed.
 func (e *LeaderEpochList) TruncateFromStart(start int64) (changed bool) {
 	above := sort.Search(len(*e), func(i int) bool { return (*e)[i].Start > start })
 	if above == 0 || above == 1 && (*e)[0].Start == start {
@@ -75,10 +75,11 @@ func (e *LeaderEpochList) TruncateFromStart(start int64) (changed bool) {
 	return true
 }
 
-// End returns where the records of an epoch end, in a log that ends at logEnd. If the epoch has
-// no records, it returns the newest older epoch with records, and its end. If all epochs are
-// newer, it returns the start of the first one. If the epoch is unknown, it returns (-1, -1).
-// This is Kafka's OffsetForLeaderEpoch.
+// End returns a leader epoch and its end offset, as Kafka's OffsetForLeaderEpoch does. The newest
+// epoch ends at logEnd. If the requested epoch is not in the list, the result describes the closest
+// earlier epoch. If there is no earlier epoch, End returns the requested epoch and the start offset
+// of the first entry. It returns (-1, -1) if the requested epoch is negative or newer than all
+// entries.
 func (e LeaderEpochList) End(epoch int32, logEnd int64) (found int32, end int64) {
 	if epoch < 0 {
 		return -1, -1

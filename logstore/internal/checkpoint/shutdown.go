@@ -26,8 +26,8 @@ func EncodeCleanShutdown(brokerEpoch int64) []byte {
 	return fmt.Appendf(nil, `{"version":0,"brokerEpoch":%d}`, brokerEpoch)
 }
 
-// DecodeCleanShutdown returns the broker epoch recorded at shutdown (KIP-966). Kafka before
-// 4.0 wrote an empty file; decoding it returns an *CorruptFileError, although the shutdown was clean.
+// DecodeCleanShutdown returns the broker epoch recorded at shutdown (KIP-966). Kafka before 4.0
+// wrote an empty file; decoding it returns a *CorruptFileError, although the shutdown was clean.
 func DecodeCleanShutdown(data []byte) (brokerEpoch int64, err error) {
 	var c cleanShutdownJSON
 	if err := json.Unmarshal(data, &c); err != nil {

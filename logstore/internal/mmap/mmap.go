@@ -24,7 +24,8 @@ import (
 // calls.
 const closed = int64(1) << 62
 
-// Mapping is a mapping of a file from its beginning. Any goroutine may call its methods.
+// Mapping is a memory-mapped region that starts at the first byte of a file. Any goroutine may call
+// its methods.
 type Mapping struct {
 	data  []byte
 	state atomic.Int64
@@ -51,7 +52,7 @@ func Open(f vfs.File, size int64) (*Mapping, error) {
 // Len returns the number of mapped bytes.
 func (m *Mapping) Len() int64 { return int64(len(m.data)) }
 
-// Pin returns the mapped bytes and keeps them mapped until Unpin. It returns nil if the map is
+// Pin returns the mapped bytes and keeps them mapped until Unpin. It returns nil if the mapping is
 // closed.
 func (m *Mapping) Pin() []byte {
 	for {
@@ -77,7 +78,7 @@ func (m *Mapping) Unpin() {
 	}
 }
 
-// Close unmaps the file. If the map is still pinned, the last Unpin unmaps it instead. Further
+// Close unmaps the file. If the mapping is still pinned, the last Unpin unmaps it instead. Further
 // calls do nothing.
 func (m *Mapping) Close() {
 	for {
@@ -94,7 +95,7 @@ func (m *Mapping) Close() {
 	}
 }
 
-// unmap runs exactly once, when the map is closed and has no pins.
+// unmap removes the memory mapping. It runs exactly once, after Close and the last Unpin.
 func (m *Mapping) unmap() {
 	if err := unmapFile(m.data); err != nil {
 		// munmap fails only if the address or length is wrong.
@@ -102,8 +103,8 @@ func (m *Mapping) unmap() {
 	}
 }
 
-// ReleasePages removes the pages with the n bytes at off from the process's page tables, so that
-// they do not count as resident memory. They stay in the page cache. The caller must hold a
+// ReleasePages removes the pages of the byte range [off, off+n) from the process's page tables, so
+// that they do not count as resident memory. They stay in the page cache. The caller must hold a
 // pin.
 func (m *Mapping) ReleasePages(off, n int64) error {
 	if off < 0 || n < 0 || off > m.Len()-n {

@@ -174,7 +174,8 @@ func (s *Segment) files() [4]*PooledFile {
 	return [4]*PooledFile{&s.data, &s.offsets.file, &s.times.file, &s.txns.file}
 }
 
-// HasIndexRoom reports whether the indexes have room for another batch, which ends at offset last.
+// HasIndexRoom reports whether the indexes have room for another batch. The parameter last is the
+// batch's last offset. indexBytes is the size limit of each index.
 func (s *Segment) HasIndexRoom(last, indexBytes int64) bool {
 	switch {
 	case last-s.base > math.MaxInt32:
@@ -187,9 +188,9 @@ func (s *Segment) HasIndexRoom(last, indexBytes int64) bool {
 	return true
 }
 
-// AgeForRoll returns how old the segment is: the difference between newest, the timestamp of the
-// batch to be appended, and the timestamp of the first batch. If the first batch has none, it
-// is the time since the segment was created.
+// AgeForRoll returns the segment's age, which decides when the log rolls a new segment. The age is
+// the timestamp of the new batch (newest) minus the timestamp of the first batch. If the first
+// batch has no timestamp, the age is the time since the segment was created.
 func (s *Segment) AgeForRoll(newest int64, now time.Time) (time.Duration, error) {
 	first, ok, err := s.FirstBatchTimestamp()
 	if err != nil {
@@ -232,8 +233,8 @@ func (s *Segment) FirstBatchTimestamp() (int64, bool, error) {
 	return s.firstTime.value, s.firstTime.value >= 0, nil
 }
 
-// MaxTimestampAndOffset returns the newest timestamp of all records, and the last offset of its batch. If
-// there is none, it returns NoTimestamp and the base offset.
+// MaxTimestampAndOffset returns the segment's largest record timestamp and the last offset of the
+// batch that contains it. If no record has a timestamp, it returns NoTimestamp and the base offset.
 func (s *Segment) MaxTimestampAndOffset() (ts, offset int64, err error) {
 	s.mu.Lock()
 	known := s.mu.known

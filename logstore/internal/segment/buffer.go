@@ -2,8 +2,8 @@ package segment
 
 import "sync"
 
-// bufferBytes is the size of the buffers for headers and index entries. By default it is also
-// the interval between two index entries.
+// bufferBytes is the size of the read buffers for batch headers and index entries. It equals the
+// default of index.interval.bytes.
 const bufferBytes = 4096
 
 var buffers = sync.Pool{New: func() any { return new([bufferBytes]byte) }}

@@ -5,8 +5,8 @@ import (
 	"io/fs"
 )
 
-// Rename changes the suffix of the files, the data file first. It ignores files that do not
-// exist.
+// Rename replaces the extra suffix of the segment's file names, such as ".swap". It renames the
+// data file first, and ignores missing files.
 func (s *Segment) Rename(suffix string) error {
 	old := *s.suffix.Load()
 	for _, kind := range []string{LogSuffix, IndexSuffix, TimeIndexSuffix, TxnIndexSuffix} {

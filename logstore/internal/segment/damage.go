@@ -63,8 +63,8 @@ func (s *Segment) NextDamagePosition(pos, limit int64) int64 {
 // searchWindowBytes is how much of a damaged file is read at once.
 const searchWindowBytes = 64 << 10
 
-// findNextValidBatch returns the position of the first valid batch after the damaged batch at pos. It
-// accepts only a batch that ends within the first size bytes and whose base offset is >= from.
+// findNextValidBatch returns the position of the first valid batch after the damaged batch at pos.
+// The batch must have an end position <= size and a base offset >= from.
 func (s *Segment) findNextValidBatch(r *chunkReader, pos, size, from int64) (at int64, ok bool, err error) {
 	const atMagic = 16
 	if h, err := r.bytesAt(pos, batch.HeaderLen); err == nil && s.checkHeader(h, pos, size) == nil {
@@ -103,10 +103,10 @@ func (s *Segment) findNextValidBatch(r *chunkReader, pos, size, from int64) (at 
 	return 0, false, nil
 }
 
-// skipDamage returns the position of the next valid batch after a failed read at pos. The
-// parameter why is the error of that read. If there is no valid batch below limit, skipDamage
-// returns that error, and the reader continues with the next segment. It reports the damage
-// unless quiet is set.
+// skipDamage returns the position of the next valid batch after a read at pos has failed. If there
+// is no valid batch before the limit, it returns the error of the failed read (why). The reader
+// then continues with the next segment. Unless quiet is true, skipDamage reports the damage to
+// FilePool.OnDamage.
 func (s *Segment) skipDamage(f *FileHandle, pos, limit, from int64, why error, quiet bool) (next int64, err error) {
 	corrupt, ok := errors.AsType[*CorruptError](why)
 	if !ok {

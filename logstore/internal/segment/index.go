@@ -16,8 +16,8 @@ const (
 	timeEntryBytes   = 12
 )
 
-// tailBytes is how many bytes of index entries are buffered before they are written. This
-// results in about two index writes per thousand appends.
+// tailBytes is how many bytes of index entries are buffered before they are written. The buffer
+// reduces index writes to about 2 per 1,000 appends.
 const tailBytes = 4096
 
 // index is a sorted file of fixed-size entries. The newest entries may still be buffered in
@@ -110,9 +110,9 @@ func (x *index) truncate(n int64) error {
 // concurrently.
 const maxRetries = 8
 
-// search returns the index i of the first entry that satisfies the predicate above, and the
-// total number of entries n. If no entry satisfies it, i equals n. As in sort.Search, the
-// predicate must be false for a prefix of the entries and true for the rest.
+// search returns the index i of the first entry that satisfies the given predicate, and the total
+// number of entries n. If no entry satisfies it, i equals n. As in sort.Search, the predicate must
+// be false for a prefix of the entries and true for the rest.
 func (x *index) search(above func(entry []byte) bool) (i, n int64, err error) {
 	for range maxRetries {
 		i, n, err = x.searchOnce(above)
@@ -135,7 +135,8 @@ func (x *index) searchOnce(above func(entry []byte) bool) (i, n int64, err error
 	return i, n, err
 }
 
-// searchEntriesInMemory searches entries in memory.
+// searchEntriesInMemory returns the index of the first entry in the slice that satisfies the
+// predicate. The parameter size is the length of one entry in bytes.
 func searchEntriesInMemory(entries []byte, size int64, above func([]byte) bool) int64 {
 	n := int64(len(entries)) / size
 	return int64(sort.Search(int(n), func(i int) bool {

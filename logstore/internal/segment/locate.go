@@ -16,9 +16,9 @@ type BatchPosition struct {
 	SizeBytes  int64
 }
 
-// LocateBatch returns the first batch that ends at or above offset, among those below the position
-// limit; false if there is none. It skips damaged bytes. If no valid batch follows them, the
-// error is a *CorruptError.
+// LocateBatch finds the first batch whose last offset is >= offset, or returns false. The parameter
+// limit is the file position where the search stops. LocateBatch skips damaged bytes. If no valid
+// batch follows them, it returns a *CorruptError.
 func (s *Segment) LocateBatch(offset, limit int64) (BatchPosition, bool, error) {
 	w := s.newHeaderReader(limit)
 	defer w.close()
@@ -48,10 +48,10 @@ func (s *Segment) LocateBatch(offset, limit int64) (BatchPosition, bool, error) 
 // the index.
 const maxBadEntries = 4
 
-// scanStartPosition returns a position at or before the batch that contains offset. It is the position
-// of an index entry, or 0. It uses an entry only if there is a batch at its position that
-// begins at or below the entry's offset. So a damaged index makes searches slower but never
-// hides a batch.
+// scanStartPosition returns the file position where a scan for the given offset should start. The
+// position comes from the offset index, or is 0. An index entry is used only if it points to a
+// batch whose base offset does not exceed the entry's offset. So a damaged index makes a search
+// slower, but never hides a batch.
 func (s *Segment) scanStartPosition(w *headerReader, offset int64) (int64, error) {
 	rel := min(offset-s.base, math.MaxInt32)
 	if rel <= 0 {
@@ -82,8 +82,8 @@ func (s *Segment) lookupPosition(offset int64) (int64, error) {
 	return s.scanStartPosition(w, offset)
 }
 
-// ignoreEOF returns nil for errors that mean that the index was truncated meanwhile. The caller
-// then searches from the beginning of the segment.
+// ignoreEOF replaces an end-of-file error with nil. Such an error means that the index was
+// truncated during a lookup. The caller then searches from the beginning of the segment.
 func ignoreEOF(err error) error {
 	if err == io.EOF || err == io.ErrUnexpectedEOF { //nolint:errorlint // ReadAt and at return them unwrapped.
 		return nil
@@ -105,8 +105,8 @@ func (s *Segment) OffsetUpperBoundAt(position int64) (int64, bool, error) {
 	return s.base + int64(parseOffsetEntry(b[:]).rel), true, nil
 }
 
-// LastBatchBoundary returns the last batch boundary at or below the position limit. The start position
-// from must be a batch boundary and must not exceed limit.
+// LastBatchBoundary returns the last file position in [from, limit] where a batch starts or ends.
+// The range must start at such a position and must not be empty.
 func (s *Segment) LastBatchBoundary(from, limit int64) (int64, error) {
 	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetEntry(e).pos) > limit })
 	if err != nil {
@@ -142,8 +142,8 @@ func (s *Segment) LastBatchBoundary(from, limit int64) (int64, error) {
 	return pos, nil
 }
 
-// End returns the offset after the last batch, or the base offset if there is none. It reads
-// from the last index entry on.
+// End returns the offset after the last batch, or the base offset if there is none. It scans the
+// data file, starting at the last indexed batch.
 func (s *Segment) End() (int64, error) {
 	end, size := s.base, s.Size()
 	w := s.newHeaderReader(size)
@@ -244,7 +244,8 @@ func (w *headerReader) header(pos int64) (batch.Batch, error) {
 	return h[:batch.HeaderLen:batch.HeaderLen], nil
 }
 
-// skipDamage returns the position of the next valid batch; see Segment.skipDamage.
+// skipDamage returns the position of the next valid batch after the damaged bytes at pos; see
+// Segment.skipDamage.
 func (w *headerReader) skipDamage(pos, from int64, why error) (next int64, err error) {
 	if w.err != nil {
 		return 0, w.err

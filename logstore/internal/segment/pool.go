@@ -34,7 +34,8 @@ type FilePool struct {
 	}
 }
 
-// NewFilePool returns a pool for files of fs with at most maxFiles idle files and maxMaps mappings.
+// NewFilePool returns a pool that opens files in the given file system. The pool keeps at most
+// maxFiles idle files and maxMaps memory mappings.
 func NewFilePool(fs vfs.FS, maxFiles, maxMaps int) *FilePool {
 	return &FilePool{fs: fs, maxFiles: maxFiles, maxMaps: maxMaps}
 }
@@ -82,8 +83,8 @@ func (p *FilePool) closeHalfOfIdleFiles() {
 	closeAll(closing)
 }
 
-// reserveMapping counts a new mapping towards maxMaps and reports whether there was room. If the
-// limit is reached, it first closes files to free their mappings.
+// reserveMapping reserves one of the pool's maxMaps memory mappings and reports whether it
+// succeeded. If all are taken, it first closes idle files to free their mappings.
 func (p *FilePool) reserveMapping() bool {
 	p.mu.Lock()
 	closing := p.evictLocked(func() bool { return p.mu.maps < p.maxMaps })
@@ -159,7 +160,7 @@ func closeAll(hs []*FileHandle) {
 }
 
 // PooledFile is a file of a segment that is open only while it is used. Every segment has four
-// Files, so this struct must stay small.
+// PooledFiles, so this struct must stay small.
 type PooledFile struct {
 	seg  *Segment
 	kind string      // Suffix of the file name.
@@ -237,9 +238,9 @@ func (h *FileHandle) close() {
 // mapping.
 const minMapBytes = 1 << 20
 
-// PinMapping returns a pinned mapping that covers the file up to end, and its bytes. It returns false
-// if the file cannot be mapped or if there are too many mappings. The caller must hold a pin of
-// the handle.
+// PinMapping maps at least the byte range [0, end) of the file into memory, and returns the pinned
+// mapping and its bytes. It returns false if the file cannot be mapped or if there are too many
+// mappings. The caller must have pinned the handle.
 func (h *FileHandle) PinMapping(end int64) (*mmap.Mapping, []byte, bool) {
 	if !mmap.Supported {
 		return nil, nil, false

@@ -12,7 +12,7 @@ const chunkBytes = 1 << 20
 
 var chunks = sync.Pool{New: func() any { b := make([]byte, chunkBytes); return &b }}
 
-// chunkReader returns ranges of a file in ascending order. It reads large chunks.
+// chunkReader serves forward reads of a file from a buffer, which it fills in large chunks.
 type chunkReader struct {
 	f     vfs.File
 	limit int64

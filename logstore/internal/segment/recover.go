@@ -20,13 +20,13 @@ type RecoveryResult struct {
 }
 
 // Recover scans the data file and rebuilds the indexes. It calls visit for each valid batch in
-// order; visit may call AddAbortedTxn. If past is true, the scan skips damaged bytes; otherwise
-// it stops at them. Recover does not change the data file; see TruncateInvalidTail.
+// order; visit may call AddAbortedTxn. If the parameter past is true, the scan skips damaged bytes;
+// otherwise it stops at them. Recover does not change the data file; see TruncateInvalidTail.
 //
 // A batch is valid if it is complete, has format 2 and a correct checksum, and its offset and
-// leader epoch are not lower than those of earlier batches. Kafka does not check the epoch.
-// The epoch check detects truncated batches that reappear after a power failure, directly
-// after the newer batches that replaced them.
+// leader epoch are not lower than those of earlier batches. Kafka does not check the epoch. Recover
+// checks it because a power failure can bring back batches that a truncation had removed. These old
+// batches then follow newer batches in the file.
 func (s *Segment) Recover(past bool, visit func(b batch.Batch) error) (found RecoveryResult, err error) {
 	if err := s.deleteIndexes(); err != nil {
 		return found, err
@@ -131,7 +131,8 @@ func (c *recoveryScan) run(past bool, visit func(batch.Batch) error) (valid int6
 	return valid, nil
 }
 
-// readBatch returns the batch at pos, or the reason why it is not valid.
+// readBatch reads the batch at pos and checks its checksum, offset and leader epoch. If the batch
+// is invalid, the second result gives the reason.
 func (c *recoveryScan) readBatch(pos int64, past bool) (b batch.Batch, why, err error) {
 	if past {
 		if why := c.checkAgainstNextBatch(pos); why != nil {
@@ -180,7 +181,8 @@ func (c *recoveryScan) checkAgainstNextBatch(pos int64) error {
 	return &CorruptError{c.s.Path(), pos, fmt.Sprintf("offset %d and leader epoch %d do not fit the next batch", b.BaseOffset(), b.LeaderEpoch())}
 }
 
-// readValidBatch returns the batch at pos, or the reason why there is none.
+// readValidBatch reads the batch at pos and checks its header and checksum. If the batch is
+// invalid, the second result gives the reason.
 func (s *Segment) readValidBatch(r *chunkReader, pos, size int64) (b batch.Batch, why, err error) {
 	h, err := r.bytesAt(pos, batch.HeaderLen)
 	if err != nil {
@@ -217,8 +219,8 @@ func ignoreUnexpectedEOF(err error) error {
 	return err
 }
 
-// isOldFormat reports whether there is a valid message of format 0 or 1 at pos, and not a batch
-// with a damaged magic byte.
+// isOldFormat reports whether the bytes at pos are a valid message of format 0 or 1. It returns
+// false for a format 2 batch whose magic byte is damaged.
 func (s *Segment) isOldFormat(r *chunkReader, h batch.Batch, pos int64) bool {
 	const crcAt, coveredFrom = 12, 16
 	msg, err := r.bytesAt(pos, int64(h.Size()))

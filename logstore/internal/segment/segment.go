@@ -103,8 +103,9 @@ func New(pool *FilePool, dir *Dir, base, interval int64, now time.Time) *Segment
 	return s
 }
 
-// CreateDataFile creates the data file and reserves reserveBytes of disk space. Index files are created
-// when they are first written. Make deletes files that a crash has left.
+// CreateDataFile creates the data file and reserves reserveBytes of disk space. It first deletes
+// any files of this segment that remain from a crash. Index files are created later, on their first
+// write.
 func (s *Segment) CreateDataFile(reserveBytes int64) error {
 	for _, kind := range []string{LogSuffix, IndexSuffix, TimeIndexSuffix, TxnIndexSuffix} {
 		if err := s.pool.fs.Remove(s.path(kind)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -125,7 +126,7 @@ func (s *Segment) CreateDataFile(reserveBytes int64) error {
 	return nil
 }
 
-// Open returns a segment with existing files. It reads nothing.
+// Open returns a Segment for files that already exist on disk. It does not read them.
 func Open(pool *FilePool, dir *Dir, base, interval int64, have FileSizes, now time.Time) *Segment {
 	s := newSegment(pool, dir, base, interval, now)
 	s.size.Store(have.Log)

@@ -15,8 +15,8 @@ type TimestampMatch struct {
 	Epoch       int32 // Leader epoch of its batch; -1 if unknown.
 }
 
-// FindRecordByTimestamp returns the first record with a timestamp at or after ts and an offset at or
-// above from, among the batches below the position limit.
+// FindRecordByTimestamp returns the first record with timestamp >= ts and offset >= from. The
+// parameter limit is the file position where the search stops.
 func (s *Segment) FindRecordByTimestamp(ts, from, limit int64) (TimestampMatch, bool, error) {
 	start, err := s.lookupPositionByTime(ts, from)
 	if err != nil {
@@ -40,7 +40,8 @@ func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (TimestampMatc
 		func(_, recordTS int64) bool { return recordTS == ts })
 }
 
-// lookupPositionByTime returns a position at or before the first record that FindRecordByTimestamp may return.
+// lookupPositionByTime uses the indexes to find the file position where a search by timestamp
+// should start. No record before this position has both timestamp >= ts and offset >= from.
 func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
 	i, _, err := s.times.search(func(e []byte) bool { return parseTimeEntry(e).ts > ts })
 	if err != nil {
@@ -56,8 +57,9 @@ func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
 	return s.lookupPosition(from)
 }
 
-// findRecord returns the first record for which is(offset, ts) is true. It skips batches for which
-// may(header) is false.
+// findRecord returns the first matching record in the byte range [start, limit). The first callback
+// selects the batches to search, by their header. The second callback decides whether a record
+// matches.
 func (s *Segment) findRecord(start, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (TimestampMatch, bool, error) {
 	w := s.newHeaderReader(limit)
 	defer w.close()
@@ -133,8 +135,8 @@ func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos
 	return nil
 }
 
-// ForEachValidBatch calls visit for each valid batch between the positions start and limit. If past is
-// true, it skips damaged bytes; otherwise it returns a *CorruptError for them.
+// ForEachValidBatch calls visit for each valid batch between the positions start and limit. If the
+// parameter past is true, it skips damaged bytes; otherwise it returns a *CorruptError for them.
 func (s *Segment) ForEachValidBatch(start, limit int64, past bool, visit func(b batch.Batch, pos int64) (goOn bool, err error)) error {
 	from := s.base
 	for {

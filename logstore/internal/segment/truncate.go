@@ -111,7 +111,7 @@ func (s *Segment) MarkDeleted() ([]string, error) {
 	return paths, errors.Join(errs...)
 }
 
-// Remove deletes the files at once.
+// Remove deletes the segment's files immediately.
 func (s *Segment) Remove() error {
 	var errs []error
 	for _, f := range s.files() {

@@ -57,7 +57,7 @@ func (x *txnIndex) sync() error {
 	return f.Sync()
 }
 
-// read calls visit for the entries from the i-th on until it returns false.
+// read calls visit for each entry, starting at index i. It stops when visit returns false.
 func (x *txnIndex) read(i int64, visit func(producer.AbortedTxn) bool) error {
 	n := x.count()
 	if i >= n {

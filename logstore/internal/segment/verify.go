@@ -8,9 +8,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// CheckIndexes validates index files that have changed, and returns an error if they cannot be
-// used. Unlike SanityCheckIndexes, it reads every entry. It also checks the newest indexed timestamp against
-// its batch, because retention depends on that timestamp.
+// CheckIndexes validates index files that may have changed while the broker was stopped, and
+// returns an error if they cannot be used. Unlike SanityCheckIndexes, it reads every entry. It also
+// checks the newest indexed timestamp against its batch, because retention depends on that
+// timestamp.
 func (s *Segment) CheckIndexes() error {
 	if err := s.SanityCheckIndexes(true); err != nil {
 		return err
@@ -76,8 +77,8 @@ func (x *index) forEachEntry(visit func(entry []byte) error) error {
 	return nil
 }
 
-// CheckLastBatch returns an error if the data file does not end with a valid batch. It reads the
-// headers from the last index entry on, and the last batch.
+// CheckLastBatch returns an error if the data file does not end with a valid batch. It scans the
+// batch headers, starting at the last indexed batch, and then reads the whole last batch.
 func (s *Segment) CheckLastBatch() error {
 	size := s.Size()
 	w := s.newHeaderReader(size)

@@ -4,19 +4,19 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Effects lists the actions that the caller must perform after State.Step, in the order of the
-// fields. The zero value means that there is nothing to do.
+// Effects lists the actions that the caller must perform after State.Step. The caller performs them
+// from the first field to the last. The zero value means that there is nothing to do.
 type Effects struct {
 	// Persist tells the caller to store State.ElectionState in the quorum-state file. The file and
 	// its directory must be synced before any other effect is performed.
 	Persist bool
 
-	// Truncate asks to remove all records from this offset on, and all leader epochs
-	// that begin there or later. nil: no truncation.
+	// Truncate, if not nil, tells the caller to remove all records and leader epochs that start at or
+	// after this offset.
 	Truncate *int64
 
-	// AppendControl asks a new leader to append these records in one control batch at
-	// State.Epoch. nil: nothing to append.
+	// AppendControl, if not nil, holds the control records of a new leader. The caller must append
+	// them as one batch with the leader epoch State.Epoch.
 	AppendControl []metadata.ControlRecord
 
 	// AppendFetched tells a follower to append the records of the FetchResponse that was just
@@ -44,7 +44,7 @@ type Effects struct {
 	// Answer lists responses to earlier RequestReceived events.
 	Answer []OutboundResponse
 
-	// Committed says that State.HighWatermark rose.
+	// Committed is true if State.HighWatermark has advanced.
 	Committed bool
 
 	// LeaderChanged says that State.Role, State.Epoch or State.Leader changed.

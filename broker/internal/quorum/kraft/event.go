@@ -4,14 +4,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Event is the input of a Step: one of the types of this file.
+// Event is an input of State.Step. This file declares all event types.
 type Event interface{ isEvent() }
 
-// Tick says that time has passed. See State.NextDeadline.
+// Tick makes the State check for expired timers. State.NextDeadline tells the caller when to send
+// it.
 type Tick struct{}
 
-// RequestReceived reports a request from another node. The State returns exactly one OutboundResponse with the
-// same Ticket, possibly from a later call to Step.
+// RequestReceived reports a request from another node. Step returns exactly one OutboundResponse
+// for it, possibly in a later call. Both have the same request id in their Ticket field.
 type RequestReceived struct {
 	Ticket  RequestID
 	Request Request
@@ -51,14 +52,14 @@ type SnapshotTaken struct {
 // SnapshotInstalled reports that the caller has installed the snapshot given in
 // Effects.InstallSnapshot. It must be the first event after that effect.
 type SnapshotInstalled struct {
-	// KRaftVersion and Voters are what the snapshot's control records say. Voters is nil
-	// with kraft.version 0.
+	// KRaftVersion and Voters come from the snapshot's control records. Voters is nil if kraft.version
+	// is 0.
 	KRaftVersion int16
 	Voters       *metadata.VotersRecord
 }
 
-// ResignRequested asks the leader of Epoch to step down, so that the voters elect another one.
-// In another epoch, or if this node does not lead, it does nothing.
+// ResignRequested asks this node to step down, so that the voters elect another leader. The event
+// is ignored unless this node is the leader and Epoch is the current epoch.
 type ResignRequested struct{ Epoch int32 }
 
 // StopRequested says that this node is going to stop. A leader steps down and tells the other

@@ -174,7 +174,8 @@ func (st *eventHandler) onSnapshotInstalled(ev SnapshotInstalled) {
 	st.resetFetchTimeout()
 }
 
-// buildFetchSnapshotRequest asks for the next piece of a snapshot.
+// buildFetchSnapshotRequest builds the request for the next chunk of the snapshot that this node is
+// downloading.
 func (s *State) buildFetchSnapshotRequest() Request {
 	f := &s.follower
 	return &FetchSnapshotRequest{Replica: s.cfg.Replica, Epoch: s.election.Epoch, Snapshot: *f.snapshot, Position: f.position}

@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// checkQuorumFactor, multiplied by FetchTimeout, is how long a leader stays leader without
-// receiving fetches from a majority of the voters, as in Kafka.
+// checkQuorumFactor sets the check-quorum timeout, as in Kafka. A leader resigns if a majority of
+// the voters has not fetched within checkQuorumFactor * FetchTimeout.
 const checkQuorumFactor = 1.5
 
 // observerTimeout is how long a leader keeps tracking an observer that has stopped fetching.
@@ -80,8 +80,8 @@ func (st *eventHandler) becomeLeader() {
 	st.eff.AppendControl = records
 }
 
-// resetLeaderTimers resets the leader's check-quorum and announcement timers for the current voter
-// set.
+// resetLeaderTimers resets the check-quorum timer and the timer for sending BeginQuorumEpoch, based
+// on the current voter set.
 func (st *eventHandler) resetLeaderTimers() {
 	st.resetCheckQuorumTimer()
 	st.setTimer(announceTimer, 0)
@@ -138,7 +138,8 @@ func hasUpdateForFollower(r *FetchRequest, resp *FetchResponse, read OffsetRange
 		r.HighWatermark < resp.HighWatermark
 }
 
-// buildFetchResponse makes the response to a fetch from the log as it is now.
+// buildFetchResponse returns the response to a fetch request and the offset range of the records to
+// send with it.
 func (s *State) buildFetchResponse(r *FetchRequest) (*FetchResponse, OffsetRange) {
 	resp := &FetchResponse{ResponseHeader: s.responseHeader(nil), HighWatermark: -1, LogStart: s.log.Start}
 	if r.Offset < 0 || r.LastEpoch < 0 || r.LastEpoch > r.Epoch || r.MaxWait < 0 || r.Replica.ID == s.cfg.Replica.ID {
@@ -241,7 +242,8 @@ func (st *eventHandler) resetCheckQuorumTimer() {
 	st.timers[quorumTimer] = heard[others-1].Add(time.Duration(checkQuorumFactor * float64(st.cfg.FetchTimeout)))
 }
 
-// updateHighWatermark finds the offset below which a majority has all records.
+// updateHighWatermark advances the high watermark to the highest offset that a majority of the
+// voters has reached.
 func (st *eventHandler) updateHighWatermark() {
 	if st.role != Leader {
 		return

@@ -39,8 +39,8 @@ type LogSummary struct {
 	// Newest is the newest snapshot. Oldest is the snapshot at the start of the log; it
 	// is zero if the log begins at offset 0.
 	Newest, Oldest SnapshotID
-	// VoterSets are the voter sets that control records of the newest snapshot and of the
-	// log define, in order. It is empty with kraft.version 0.
+	// VoterSets lists the voter sets found in the newest snapshot and in the log, oldest first. It is
+	// empty if kraft.version is 0.
 	VoterSets []VoterSet
 }
 
@@ -59,8 +59,8 @@ type BatchSummary struct {
 	Base  int64 // Offset of its first record.
 	Next  int64 // Offset after its last record.
 	Epoch int32
-	// KRaftVersion and Voters are the control records of these types in the batch; nil
-	// for none.
+	// KRaftVersion and Voters hold the batch's kraft.version record and voters record. Each is nil if
+	// the batch has no such record.
 	KRaftVersion *metadata.KRaftVersionRecord
 	Voters       *metadata.VotersRecord
 }
@@ -106,7 +106,7 @@ func (s *BatchSummary) readControlRecords(b batch.Batch) error {
 	return it.Err()
 }
 
-// append adds a batch to the end.
+// append updates the summary for a batch that is appended to the log.
 func (l *LogSummary) append(b BatchSummary, kraftVersion int16) {
 	if n := len(l.Epochs); n == 0 || l.Epochs[n-1].Epoch < b.Epoch {
 		l.Epochs = append(slices.Clip(l.Epochs), EpochStart{b.Epoch, b.Base})
@@ -158,7 +158,8 @@ func (l *LogSummary) lastEpoch() int32 {
 	return l.Oldest.Epoch
 }
 
-// endOffsetForEpoch returns the largest epoch that is not above the given one, and where it ends.
+// endOffsetForEpoch returns the log's largest leader epoch that is less than or equal to the given
+// epoch, together with its end offset.
 func (l *LogSummary) endOffsetForEpoch(epoch int32) EpochEnd {
 	n := len(l.Epochs)
 	for n > 0 && l.Epochs[n-1].Epoch > epoch {

@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// ReplicaKey identifies a node and its disk. A node that lost its disk returns with
-// another directory id, and is then another replica.
+// ReplicaKey identifies a node and its disk. A node whose disk was replaced has a new directory id,
+// so it counts as a different replica.
 type ReplicaKey struct {
 	ID int32 // Kafka's node.id; -1 is none.
 	// DirectoryID is zero if it is unknown, as for voters with kraft.version 0.
@@ -17,7 +17,8 @@ type ReplicaKey struct {
 // noReplica is the ReplicaKey value that means "no replica".
 var noReplica = ReplicaKey{ID: -1}
 
-// Endpoint is the address of a controller listener. The zero Endpoint is unknown.
+// Endpoint is the address of a controller listener. The zero value means that the address is
+// unknown.
 type Endpoint struct {
 	Host string
 	Port uint16
@@ -64,7 +65,8 @@ type EndQuorumEpochRequest struct {
 	// Successors are the other voters, those with the longest log first. The first
 	// starts an election at once.
 	Successors []ReplicaKey
-	// LeaderEndpoint is zero in the requests of this package and of Apache Kafka 4.2.
+	// LeaderEndpoint is the leader's address. Neither this package nor Apache Kafka 4.2 sets it when
+	// sending the request.
 	LeaderEndpoint Endpoint
 }
 
@@ -130,8 +132,8 @@ type BeginQuorumEpochResponse struct{ ResponseHeader }
 // EndQuorumEpochResponse answers an EndQuorumEpochRequest.
 type EndQuorumEpochResponse struct{ ResponseHeader }
 
-// FetchResponse answers a FetchRequest with records, or with a reason why there are
-// none: an error, logs that differ, or a snapshot to be fetched first.
+// FetchResponse answers a FetchRequest. It holds records, an error, a diverging epoch, or the id of
+// a snapshot that the follower must fetch first.
 type FetchResponse struct {
 	ResponseHeader
 	HighWatermark int64 // -1: the leader does not know it yet.
@@ -143,7 +145,7 @@ type FetchResponse struct {
 	// Snapshot is the snapshot that the follower has to fetch first; nil if none.
 	Snapshot *SnapshotID
 	// Batches describes the fetched records. On a follower, the caller fills it in with
-	// Summarize before passing the response to Step. On a leader it stays empty, and
+	// SummarizeBatches before passing the response to Step. On a leader it stays empty, and
 	// OutboundResponse.Read tells the caller which records to add.
 	Batches []BatchSummary
 }

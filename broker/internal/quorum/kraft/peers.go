@@ -79,8 +79,8 @@ func (st *eventHandler) sendRequests() {
 	}
 }
 
-// sendToOtherVoters calls the request function for each other voter, and sends the result
-// unless it is nil.
+// sendToOtherVoters sends a request to every voter except this node. The callback builds each
+// request, or returns nil to skip that voter.
 func (st *eventHandler) sendToOtherVoters(request func(voter ReplicaKey) Request) {
 	for _, v := range st.Voters().Voters {
 		if sameReplica(&v, st.cfg.Replica) {

@@ -31,8 +31,9 @@ func (s *State) BuildAddVoterRecord(now time.Time, v metadata.VoterNode) (*metad
 	return &metadata.VotersRecord{Voters: append(slices.Clone(voters), v)}, nil
 }
 
-// BuildRemoveVoterRecord is like BuildAddVoterRecord, but removes a voter. A leader that removes
-// itself resigns once the record is committed.
+// BuildRemoveVoterRecord returns the record that removes a voter (KIP-853). The caller must append
+// it before the next call to Step. A leader that removes itself resigns once the record is
+// committed.
 func (s *State) BuildRemoveVoterRecord(r ReplicaKey) (*metadata.VotersRecord, error) {
 	if err := s.checkVoterChangeAllowed(); err != nil {
 		return nil, err

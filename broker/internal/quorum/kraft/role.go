@@ -125,9 +125,9 @@ func (st *eventHandler) onEndEpoch(r *EndQuorumEpochRequest) ResponseHeader {
 	return st.responseHeader(nil)
 }
 
-// successorElectionDelay is how long a follower waits before it stands for election after its
-// leader has resigned. The first successor does not wait, each further one twice as
-// long as the one before.
+// successorElectionDelay returns how long this follower waits to start an election after its leader
+// has resigned. The first preferred successor does not wait. For the others, the delay doubles with
+// each position in the list.
 func (s *State) successorElectionDelay(successors []ReplicaKey) time.Duration {
 	i := slices.IndexFunc(successors, s.isLocalReplica)
 	if i < 0 {

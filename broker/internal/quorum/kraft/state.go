@@ -26,8 +26,8 @@ type Config struct {
 	// Bootstrap are the addresses of controller.quorum.bootstrap.servers. If there are
 	// none, the static voters are asked for the leader.
 	Bootstrap []Endpoint
-	// Listener is the name of the listener by which this node reaches the controllers:
-	// the first of controller.listener.names.
+	// Listener is the name of the listener that this node uses to connect to the controllers. It is
+	// the first entry of controller.listener.names.
 	Listener string
 	// Endpoints are this node's own controller listeners.
 	Endpoints []metadata.VoterEndpoint
@@ -69,7 +69,7 @@ type ElectionState struct {
 	CatchingUp bool
 }
 
-// NoElection is the ElectionState of a node that has no file quorum-state.
+// NoElection is the ElectionState of a node that has no quorum-state file.
 var NoElection = ElectionState{LeaderID: -1, Voted: noReplica}
 
 // Role is the Raft role of a node in the quorum.
@@ -112,8 +112,8 @@ type State struct {
 	stopping       bool
 
 	log LogSummary
-	// syncing is the offset up to which the sync in progress covers the log; -1 if
-	// there is none.
+	// syncing is the offset up to which the log will be on disk when the running sync ends. It is -1
+	// if no sync is running.
 	syncing int64
 	// hw is the largest high watermark that this node has learned; -1 if it has not learned
 	// one yet.
@@ -173,7 +173,8 @@ func New(now time.Time, rnd *rand.Rand, cfg Config, stored PersistedState) (*Sta
 // chooseInitialRole chooses the node's initial role from its stored state.
 func (st *eventHandler) chooseInitialRole() {
 	if last := st.log.lastEpoch(); last > st.election.Epoch {
-		// The file quorum-state is older than the log: it was lost, or restored.
+		// The log has a newer epoch than the quorum-state file, so the file was lost or restored from an
+		// old copy.
 		st.election = ElectionState{Epoch: last, LeaderID: -1, Voted: noReplica, CatchingUp: st.election.CatchingUp}
 	}
 	switch {
@@ -237,8 +238,8 @@ func (s *State) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 	return st.eff
 }
 
-// runPostEventActions runs after each event. It handles expired timers, sends the requests that are due,
-// and compares the state with the state before the event.
+// runPostEventActions runs after each event. It handles expired timers and sends the requests that
+// are due. It then sets the effects that tell the caller what the event has changed.
 func (st *eventHandler) runPostEventActions(before *State) {
 	if st.follower.installing == nil && st.eff.Fatal == nil {
 		for st.handleTimeouts() {
@@ -370,9 +371,9 @@ func (st *eventHandler) isTimerExpired(t timerKind) bool {
 func (st *eventHandler) electionTimeout() time.Duration {
 	t := st.cfg.ElectionTimeout
 	if first := st.cfg.FirstElectionTimeout; first > 0 && st.log.End == 0 && st.election.Epoch <= 1 {
-		// The short timeout cannot disturb a running quorum, because the voters of such a
-		// quorum refuse the pre-vote. From epoch 2 on the normal timeout applies, in case the
-		// network is too slow for the short timeout.
+		// FirstElectionTimeout is short, but it cannot disturb a quorum that has a leader, because the
+		// voters then reject the pre-vote. Epochs 2 and later use the normal timeout, in case the network
+		// is too slow for the short one.
 		t = first
 	}
 	t = max(t, time.Millisecond)

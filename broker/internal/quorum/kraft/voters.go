@@ -26,8 +26,8 @@ func (s *State) VotersAt(offset int64) VoterSet {
 	return VoterSet{Offset: -1, Voters: s.cfg.StaticVoters}
 }
 
-// sameReplica says whether a voter is the given replica. A voter without a directory id is known
-// by its node id alone.
+// sameReplica reports whether voter v is replica r. If the voter has no directory id, only the node
+// ids are compared.
 func sameReplica(v *metadata.VoterNode, r ReplicaKey) bool {
 	return v.ID == r.ID && (v.DirectoryID == [16]byte{} || v.DirectoryID == r.DirectoryID)
 }
@@ -47,7 +47,7 @@ func (v VoterSet) find(r ReplicaKey) *metadata.VoterNode {
 // isVoter reports whether this node is in the current voter set.
 func (s *State) isVoter() bool { return s.Voters().find(s.cfg.Replica) != nil }
 
-// isOnlyVoter says whether this node is the whole quorum.
+// isOnlyVoter reports whether this node is the only voter in the quorum.
 func (s *State) isOnlyVoter() bool { return len(s.Voters().Voters) == 1 && s.isVoter() }
 
 // majoritySize returns the number of voters that form a majority.
@@ -66,7 +66,8 @@ func (s *State) endpointOf(id int32) Endpoint {
 // ownEndpoint returns the address at which other nodes reach this node.
 func (s *State) ownEndpoint() Endpoint { return s.controllerEndpoint(s.cfg.Endpoints) }
 
-// controllerEndpoint chooses the listener by which this node reaches the controllers.
+// controllerEndpoint returns the endpoint whose listener name is Config.Listener, or the zero
+// Endpoint if there is none.
 func (s *State) controllerEndpoint(endpoints []metadata.VoterEndpoint) Endpoint {
 	for _, e := range endpoints {
 		if e.Name == s.cfg.Listener {

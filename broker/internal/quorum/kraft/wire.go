@@ -22,7 +22,7 @@ const MaxFetchBytes = 8 << 20
 // concurrent use.
 type MessageCodec struct {
 	ClusterID string
-	// Listener is the name of the listener by which the controllers are reached.
+	// Listener is the name of the listener that nodes use to connect to the controllers.
 	Listener string
 }
 
@@ -179,7 +179,8 @@ func (w MessageCodec) decodeFetchRequest(req *kmsg.FetchRequest) (r Request, ref
 	}, nil
 }
 
-// checkClusterAndTopic returns the error code for a request of another cluster or about another log.
+// checkClusterAndTopic returns an error code if a request has the wrong cluster id or is not for
+// the metadata partition. Otherwise it returns 0.
 func (w MessageCodec) checkClusterAndTopic(clusterID *string, isMetadata bool) int16 {
 	switch {
 	case clusterID != nil && *clusterID != w.ClusterID:

@@ -8,8 +8,8 @@ import (
 // Event is an input of State.Step: one of the types in this file.
 type Event interface{ isEvent() }
 
-// WaiterID is an id that matches an WaitResult to the request that is waiting for it. The caller of
-// State.Step chooses the value.
+// WaiterID matches a WaitResult to the request that is waiting for it. The caller of State.Step
+// chooses the value.
 type WaiterID uint64
 
 // AssignmentReceived carries the partition's assignment as published by the controller. An assignment
@@ -57,15 +57,15 @@ type LogFlushed struct{ To int64 }
 // LogStartAdvanced reports that retention or DeleteRecords has advanced the log start offset.
 type LogStartAdvanced struct{ Start int64 }
 
-// WaitForCommit asks for an answer once all records below Offset are committed, for a produce with
-// acks=all.
+// WaitForCommit is the event for a produce request with acks=all. Step returns a WaitResult once
+// all records below Offset are committed.
 type WaitForCommit struct {
 	Ticket WaiterID
 	Offset int64
 }
 
-// WaitForLowWatermark asks for an answer once no live replica has records below Offset, for
-// DeleteRecords.
+// WaitForLowWatermark is the event for a DeleteRecords request. Step returns a WaitResult once all
+// live replicas have deleted the records below Offset.
 type WaitForLowWatermark struct {
 	Ticket WaiterID
 	Offset int64
@@ -100,7 +100,7 @@ type ISRResponseReceived struct {
 	ISR                         []int32
 }
 
-// ISRProposalOutcome classifies the controller's answer to a ISRProposal.
+// ISRProposalOutcome classifies the controller's response to an ISRProposal.
 type ISRProposalOutcome int8
 
 const (
@@ -115,8 +115,8 @@ const (
 	// INVALID_UPDATE_VERSION, INVALID_REQUEST, NEW_LEADER_ELECTED). Until then the leader
 	// proposes no further change.
 	Unsettled
-	// Unanswered means that the change may have been applied: there was no answer, or
-	// another error. The leader proposes the same change again.
+	// Unanswered means that the controller sent no response, or an error that is not listed above. The
+	// ISR change may have been applied. The leader proposes the same change again.
 	Unanswered
 )
 
@@ -188,8 +188,8 @@ func (FollowerAppended) isEvent()      {}
 func (FollowerAppendFailed) isEvent()  {}
 func (LogTruncated) isEvent()          {}
 
-// Effects lists the actions that the caller of State.Step must carry out, in field order. An
-// offset or epoch of -1 means no action.
+// Effects lists the actions that the caller of State.Step must perform. The caller performs them
+// from the first field to the last. An offset or epoch of -1 means no action.
 type Effects struct {
 	// Err is set if the event was rejected. The state is then unchanged.
 	Err error
@@ -217,7 +217,7 @@ type Effects struct {
 	// them back in a LeaderOffsetRange event.
 	AskBounds bool
 	// Flush tells the caller to sync the log and then send a LogFlushed event. Until then no more
-	// records are committed or fetched. Flush is not set after an LeaderAppended event, because the
+	// records are committed or fetched. Flush is not set after a LeaderAppended event, because the
 	// caller shares one sync among several producers.
 	Flush bool
 	// Fetch means that the result of NextFetchRequest may have changed.
@@ -242,11 +242,12 @@ type Truncation struct {
 type TruncationKind int8
 
 const (
-	// Keep truncates nothing.
+	// Keep means that the log is not truncated.
 	Keep TruncationKind = iota
-	// To removes the records from Offset on.
+	// To is the truncation kind that removes all records at or after Truncation.Offset.
 	To
-	// Fully removes all records. The empty log then starts at Offset.
+	// Fully is the truncation kind that removes all records. The empty log then starts at
+	// Truncation.Offset.
 	Fully
 )
 

@@ -26,8 +26,8 @@ type FollowerProgress struct {
 	HasEpoch    bool
 }
 
-// isCaughtUp reports whether the follower has all of the leader's records, or had them no
-// longer than lag ago.
+// isCaughtUp reports whether the follower has all of the leader's records, or was last caught up
+// within the allowed lag time.
 func (p *FollowerProgress) isCaughtUp(now time.Time, leaderEnd int64, lag time.Duration) bool {
 	return p.End == leaderEnd || now.Sub(p.LastCaughtUp) <= lag
 }
@@ -92,7 +92,8 @@ func (s *State) becomeLeader(now time.Time, a AssignmentReceived) Effects {
 	return eff
 }
 
-// setFollowers sets the followers and keeps the progress of those that remain.
+// setFollowers rebuilds the follower list from the partition's replicas. Existing followers keep
+// their replication progress.
 func (s *State) setFollowers(replicas []int32) {
 	old := s.followers
 	s.followers = make([]FollowerProgress, 0, len(replicas))
@@ -147,8 +148,8 @@ func (s *State) CheckAppend(acksAll bool) error {
 	return nil
 }
 
-// minISR returns min.insync.replicas, or the number of replicas if that is smaller. As in
-// Kafka, replicas that are being added count.
+// minISR returns min.insync.replicas, or the number of replicas if that is smaller. As in Kafka,
+// this number includes replicas that a reassignment is adding.
 func (s *State) minISR() int {
 	return min(max(s.cfg.MinISR, 1), len(s.followers)+1)
 }
@@ -230,8 +231,8 @@ func (s *State) onWaitForCommit(ev WaitForCommit) Effects {
 	return eff
 }
 
-// CommitResult reports whether a produce request that waits for the high watermark to reach
-// offset can be answered now. If so, err is the result of that request.
+// CommitResult reports whether an acks=all produce request can be answered now. The request waits
+// for the high watermark to reach the given offset. If done is true, err is the request's result.
 func (s *State) CommitResult(offset int64) (done bool, err error) {
 	if s.role != Leader {
 		return true, s.notLeaderError()

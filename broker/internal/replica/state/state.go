@@ -25,8 +25,8 @@ type Config struct {
 type LeaderEpochReader interface {
 	// LastEpoch returns the newest epoch; -1 if there is none.
 	LastEpoch() int32
-	// EndOffsetForEpoch returns the largest epoch that is not above epoch, and the offset at which
-	// it ends; -1 and -1 if unknown.
+	// EndOffsetForEpoch returns the log's largest leader epoch that is less than or equal to the
+	// requested epoch, together with its end offset. Both values are -1 if unknown.
 	EndOffsetForEpoch(epoch int32) (found int32, end int64)
 }
 
@@ -69,7 +69,7 @@ type State struct {
 
 	start, end, flushed, hw int64
 
-	// Used by a leader.
+	// The following fields are used only while this broker is the leader.
 	isr        []int32 // The ISR as committed by the controller.
 	pending    *pendingISR
 	epochStart int64 // Start offset of the current leader epoch; -1 if not the leader.
@@ -82,7 +82,8 @@ type State struct {
 	fetch fetchState // Used by a follower.
 }
 
-// New returns the state of a replica on broker node. epochs and log describe its log.
+// New returns the initial replication state of a replica. node is this broker's id. The last two
+// arguments give the leader epochs and the offsets of the replica's log.
 func New(node int32, cfg Config, epochs LeaderEpochReader, log InitialLogOffsets) *State {
 	return &State{
 		node: node, cfg: cfg, epochs: epochs,

@@ -2,7 +2,8 @@ package state
 
 import "slices"
 
-// LeaderAndISR is the part of the state that readers need. It is immutable.
+// LeaderAndISR is an immutable snapshot of a partition's leader, epochs and ISR, and of this
+// broker's role.
 type LeaderAndISR struct {
 	Role           Role
 	Leader         int32 // -1 if there is none.
@@ -16,7 +17,8 @@ type LeaderAndISR struct {
 	EpochStart int64
 }
 
-// LeaderAndISR returns the current LeaderAndISR. Publish it whenever Effects.View is set.
+// LeaderAndISR returns a snapshot of the partition's leader, epochs and ISR. The caller must
+// publish a new snapshot whenever Effects.View is set.
 func (s *State) LeaderAndISR() *LeaderAndISR {
 	return &LeaderAndISR{
 		Role: s.role, Leader: s.known.Leader,
@@ -26,7 +28,8 @@ func (s *State) LeaderAndISR() *LeaderAndISR {
 	}
 }
 
-// CheckEpoch compares the leader epoch of a request, -1 if it has none, with this broker's.
+// CheckEpoch returns an error if the request's leader epoch differs from this broker's leader
+// epoch. The value -1 means that the request has no epoch, and is always accepted.
 func (v *LeaderAndISR) CheckEpoch(current int32) error {
 	if current >= 0 && current != v.LeaderEpoch {
 		return &LeaderEpochMismatchError{Got: current, Have: v.LeaderEpoch}
@@ -51,13 +54,13 @@ func (v *LeaderAndISR) CheckFollowerMayFetch(id int32, hasEpoch bool) error {
 	return nil
 }
 
-// CheckLogDivergence checks whether a reader's log has diverged from this broker's log, which begins at
-// start. lastEpoch is the epoch of the reader's last record, at offset-1. If the logs have
-// diverged, CheckLogDivergence returns the largest local epoch that is not above lastEpoch, with its end
-// offset.
+// CheckLogDivergence checks whether a reader's log has diverged from the local log. start is the
+// local log start offset. lastEpoch is the leader epoch of the reader's last record, at offset-1.
+// If the logs have diverged, the result is the largest local epoch that is at most lastEpoch, with
+// its end offset.
 //
-// ok is false if the offset is out of range: this log does not know the epoch, or begins
-// above the offset.
+// ok is false if the offset is out of range: the local log does not know the epoch, or starts after
+// the offset.
 func CheckLogDivergence(epochs LeaderEpochReader, lastEpoch int32, offset, start int64) (diverging *EpochEnd, ok bool) {
 	epoch, epochEnd := epochs.EndOffsetForEpoch(lastEpoch)
 	if epoch < 0 || epochEnd < 0 || offset < start {

@@ -106,7 +106,8 @@ func (a *app) newClient(opts ...kgo.Opt) (*cluster.Client, error) {
 	return cl, nil
 }
 
-// withClient runs f with a client and the timeout of the command.
+// withClient creates a cluster client and calls f with it. The context passed to f expires after
+// the command's timeout.
 func (a *app) withClient(cmd *cobra.Command, f func(context.Context, *cluster.Client) error) error {
 	if a.format != "" && a.format != "table" && a.format != "json" {
 		return usageErrorf("--format %s: use table or json", a.format)

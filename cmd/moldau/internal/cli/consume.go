@@ -106,7 +106,8 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 	return a.addErrorHint(err)
 }
 
-// groupStartOffset returns where a group without committed offsets starts.
+// groupStartOffset converts the --from flag to the offset at which a consumer group starts reading
+// if it has no committed offsets.
 func groupStartOffset(from string) (kgo.Offset, error) {
 	switch from {
 	case "", "beginning":
@@ -217,10 +218,12 @@ func startOffsets(ctx context.Context, adm *cluster.Client, topic, from string, 
 	return out, bad
 }
 
-// recordFieldWriter writes one part of the output for a record.
+// recordFieldWriter prints one element of the output format: a record field, such as the key, or
+// literal text.
 type recordFieldWriter func(io.Writer, *kgo.Record) error
 
-// parseOutputFormat parses an output format.
+// parseOutputFormat parses the format string for printing records. It returns one writer for each %
+// placeholder and each piece of literal text.
 func parseOutputFormat(format string) ([]recordFieldWriter, error) {
 	var out []recordFieldWriter
 	var plain strings.Builder
@@ -263,7 +266,8 @@ func parseOutputFormat(format string) ([]recordFieldWriter, error) {
 	return out, nil
 }
 
-// fields maps the letters after % to the parts of a record.
+// fields maps each placeholder letter of the output format (the letter after %) to the function
+// that prints that record field.
 var fields = map[byte]recordFieldWriter{
 	'v': func(w io.Writer, r *kgo.Record) error { _, err := w.Write(r.Value); return err },
 	'k': func(w io.Writer, r *kgo.Record) error { _, err := w.Write(r.Key); return err },

@@ -27,7 +27,7 @@ func (t *table) addRow(cells ...any) {
 	t.rows = append(t.rows, cells)
 }
 
-// printTable writes the table in the format of --format.
+// printTable prints the table as text or JSON, as selected by the --format flag.
 func (a *app) printTable(cmd *cobra.Command, t *table) error {
 	if a.format == "json" {
 		return t.writeJSON(cmd.OutOrStdout())

@@ -11,10 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// probeRemainingRecords checks whether partitions that have stopped returning records still have records
-// before their end offset. Compaction or deletion may have removed the last records, and the
-// reader must not keep waiting for those. It reports whether any partition has records left or
-// has advanced.
+// probeRemainingRecords checks whether idle partitions still have records before their end offset.
+// Compaction or deletion may have removed the last records, and the reader must not wait for them.
+// It returns true if a partition still has records, or if the reader could skip ahead in a
+// partition.
 func (r *topicReader) probeRemainingRecords(ctx context.Context, cl *kgo.Client, next map[int32]int64, patience time.Duration) (hasRecords bool) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

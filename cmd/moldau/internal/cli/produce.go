@@ -17,8 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-// maxLineBytes is the longest line that produce accepts. It is much more than a broker
-// accepts as a record.
+// maxLineBytes is the maximum length of an input line for `moldau produce`. It is far larger than a
+// broker's default record size limit.
 const maxLineBytes = 128 << 20
 
 type produceFlags struct {
@@ -52,7 +52,7 @@ func produceCommand(a *app) *cobra.Command {
 	return c
 }
 
-// clientOptions returns the options of the client.
+// clientOptions converts the flags of `moldau produce` to franz-go client options.
 func (f produceFlags) clientOptions(topic string) ([]kgo.Opt, error) {
 	opts := []kgo.Opt{kgo.DefaultProduceTopic(topic), kgo.AllowAutoTopicCreation(), kgo.MaxBufferedRecords(100_000)}
 	codec, ok := cluster.ParseCompressionCodec(f.compression)
@@ -116,7 +116,7 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	return a.addErrorHint(err)
 }
 
-// lineProducer sends lines as records.
+// lineProducer produces one Kafka record for each input line.
 type lineProducer struct {
 	cl          *kgo.Client
 	f           produceFlags

@@ -27,7 +27,7 @@ type topicReader struct {
 	last      map[int32]*kgo.Record // The last record read of each partition.
 	ends      map[int32]int64       // End offset per partition; nil means read forever.
 
-	// mu guards the state that the callbacks of a consumer group change.
+	// mu guards the fields that the consumer group's rebalance callbacks change.
 	mu struct {
 		sync.Mutex
 
@@ -45,8 +45,8 @@ func newTopicReader(topic string, layout []recordFieldWriter, f consumeFlags, ou
 	}
 }
 
-// setEndOffsets sets the offsets at which the reader stops. If alone is true, the reader is
-// not in a consumer group, and assigns itself all partitions at the offsets in starts.
+// setEndOffsets sets the offsets at which the reader stops. Pass alone=true if the reader is not in
+// a consumer group. The reader then assigns itself all partitions at the given start offsets.
 func (r *topicReader) setEndOffsets(starts, ends map[int32]int64, alone bool) {
 	r.ends = ends
 	if alone {
@@ -99,7 +99,8 @@ func (r *topicReader) rebalanceCallbacks() []kgo.Opt {
 	}
 }
 
-// unassign removes partitions. The reader waits for its new assignment.
+// unassign removes partitions from the reader's assignment. The reader then waits for the consumer
+// group to send a new assignment.
 func (r *topicReader) unassign(parts []int32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -129,7 +130,8 @@ func (r *topicReader) unfinishedPartitionOffsets() (next map[int32]int64, assign
 	return maps.Clone(r.mu.next), r.mu.assigned
 }
 
-// isDone reports whether the reader may stop.
+// isDone reports whether the reader has read the maximum number of records, or has reached the end
+// offset of every assigned partition.
 func (r *topicReader) isDone() bool {
 	if r.max > 0 && r.seen >= r.max {
 		return true
@@ -141,8 +143,8 @@ func (r *topicReader) isDone() bool {
 	return assigned && len(next) == 0
 }
 
-// read prints records until the reader is done. It fails if records remain but the cluster
-// sends nothing for longer than the timeout (patience).
+// read prints records until it reaches the record limit or the end offsets. It fails if records
+// remain but none arrive within the given timeout.
 func (r *topicReader) read(ctx context.Context, cl *kgo.Client, patience time.Duration) error {
 	heard := time.Now()
 	for !r.isDone() {
@@ -170,7 +172,7 @@ func (r *topicReader) read(ctx context.Context, cl *kgo.Client, patience time.Du
 	return nil
 }
 
-// printRecords prints the records of a poll.
+// printRecords prints the records that one poll of the Kafka client returned.
 func (r *topicReader) printRecords(fs kgo.Fetches) error {
 	for _, e := range fs.Errors() {
 		if !errors.Is(e.Err, context.DeadlineExceeded) {
@@ -207,7 +209,8 @@ func (r *topicReader) printRecord(rec *kgo.Record) error {
 	return nil
 }
 
-// timeoutError returns an error that names the partitions that are not at their end.
+// timeoutError returns an error that lists the partitions that were not read up to their end
+// offset.
 func (r *topicReader) timeoutError(patience time.Duration) error {
 	next, _ := r.unfinishedPartitionOffsets()
 	var all []string

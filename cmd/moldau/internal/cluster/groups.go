@@ -26,8 +26,8 @@ type Member struct {
 	ID, Instance, Client, Host string
 	Assigned, Target           []Partition
 	Epoch                      *int32 // Nil with the classic protocol.
-	// Upgraded reports whether the member uses the consumer protocol. It is nil if the
-	// broker does not say.
+	// Upgraded is true if the member uses the consumer protocol (KIP-848) instead of the classic
+	// protocol. It is nil if the broker does not report this.
 	Upgraded *bool
 }
 
@@ -61,8 +61,8 @@ func (cl *Client) RetryUntilCoordinatorReady(ctx context.Context, f func() error
 	}
 }
 
-// describeGroupsWithFallback first describes all groups with ConsumerGroupDescribe, and then falls back to the
-// classic DescribeGroups for the groups that it did not get.
+// describeGroupsWithFallback first sends ConsumerGroupDescribe for all groups. It then sends the
+// classic DescribeGroups for the groups that the first request could not describe.
 func (cl *Client) describeGroupsWithFallback(ctx context.Context, names []string) ([]Group, error) {
 	consumer, err := cl.DescribeConsumerGroups(ctx, names...)
 	if err != nil && len(consumer) == 0 {

@@ -27,7 +27,8 @@ type Health struct {
 	Problems    []UnhealthyPartition `json:"problems"` // Offline partitions first.
 }
 
-// Node is a broker that is up or has replicas, or a member of the quorum.
+// Node is the status of one broker or controller in the health report. A broker that is down is
+// listed if it still has replicas.
 type Node struct {
 	ID       int32  `json:"node"`
 	Address  string `json:"address"` // For clients. Empty unless the broker is up.
@@ -52,7 +53,8 @@ type UnhealthyPartition struct {
 // about four seconds.
 const quorumSilence = 5 * time.Second
 
-// Health describes the cluster. It also succeeds if the quorum has no leader.
+// Health returns the status of the cluster's nodes and partitions. It succeeds even if the metadata
+// quorum has no leader.
 func (cl *Client) Health(ctx context.Context) (*Health, error) {
 	m, err := requestFromAnyBroker[*kmsg.MetadataResponse](ctx, cl, kmsg.NewPtrMetadataRequest())
 	if err != nil {

@@ -10,13 +10,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Partition names one partition.
+// Partition identifies a partition by its topic name and partition number.
 type Partition struct {
 	Topic     string
 	Partition int32
 }
 
-// Compare orders by topic, then by number.
+// Compare orders partitions by topic name, then by partition number.
 func (p Partition) Compare(q Partition) int {
 	return cmp.Or(strings.Compare(p.Topic, q.Topic), cmp.Compare(p.Partition, q.Partition))
 }

@@ -2,7 +2,8 @@ package cluster
 
 import "github.com/twmb/franz-go/pkg/kgo"
 
-// ParseCompressionCodec returns the compression codec of a name, as in Kafka's compression.type.
+// ParseCompressionCodec converts a value of Kafka's compression.type setting, such as "gzip", to a
+// franz-go codec.
 func ParseCompressionCodec(name string) (codec kgo.CompressionCodec, ok bool) {
 	codec, ok = map[string]kgo.CompressionCodec{
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),

@@ -17,7 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 )
 
-// ConfigSources is the configuration that a container has received.
+// ConfigSources holds the inputs that configure a container: environment variables, a settings file
+// and mount points.
 type ConfigSources struct {
 	// Environ holds the environment variables in the format of os.Environ. If a name occurs
 	// twice, the later value wins.
@@ -37,11 +38,13 @@ type ConfigSources struct {
 type StartupConfig struct {
 	// Settings are the broker settings, keyed by their Kafka names.
 	Settings map[string]string
-	// ClusterID is the id to format an empty directory with; empty for a random one.
+	// ClusterID is the cluster ID used to format an empty data directory. If it is "", the broker
+	// generates a random ID.
 	ClusterID string
 	// Topics lists the topics that must exist before the broker accepts clients.
 	Topics []broker.Topic
-	// LogLevel is a level of slog, or empty if no variable sets it.
+	// LogLevel is the name of a log/slog level. It is empty if no environment variable sets the log
+	// level.
 	LogLevel string
 	// Warnings are messages for the user about environment variables and settings that have no
 	// effect.
@@ -87,10 +90,10 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	return start, nil
 }
 
-// SingleNodeDefaults returns the settings for a broker that was given no configuration. They are the
-// values in Kafka's sample server.properties that differ from Kafka's documented defaults,
-// except for listeners and directories. The rebalance delay of 0 comes from Kafka's sample
-// broker.properties, and lets the first consumer start reading immediately.
+// SingleNodeDefaults returns the settings for a broker that was given no configuration. It copies
+// the non-default values from Kafka's sample server.properties, except for listeners and
+// directories. It also sets the initial rebalance delay to 0, as Kafka's sample broker.properties
+// does, so that the first consumer can start reading immediately.
 func SingleNodeDefaults() map[string]string {
 	return map[string]string{
 		"group.initial.rebalance.delay.ms":                 "0",
@@ -158,7 +161,8 @@ func settingsFromEnv(env map[string]string) (map[string]string, []string) {
 	return out, warnings
 }
 
-// clusterID returns the cluster id from the first variable that sets it.
+// clusterID returns the cluster ID from the environment. If several variables set it, the first one
+// in clusterIDs wins.
 func clusterID(env map[string]string) string {
 	for _, name := range clusterIDs {
 		if id := strings.TrimSpace(env[name]); id != "" {
@@ -168,7 +172,8 @@ func clusterID(env map[string]string) string {
 	return ""
 }
 
-// logLevel translates a level of log4j to slog. It returns a warning for an unknown one.
+// logLevel converts a log4j level name to a log/slog level name. It returns a warning if the level
+// is unknown.
 func logLevel(level string) (string, []string) {
 	switch strings.ToUpper(strings.TrimSpace(level)) {
 	case "":

@@ -94,9 +94,10 @@ func isLoopback(host string) bool {
 	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }
 
-// convertLegacyAdvertisedAddress converts the legacy settings advertised.host.name and advertised.port to
-// advertised.listeners. Kafka removed both settings in 3.0, but wurstmeister's image still
-// sets them. It does nothing if advertised.host.name is not set.
+// convertLegacyAdvertisedAddress converts the legacy settings advertised.host.name and
+// advertised.port to advertised.listeners. Kafka removed both settings in 3.0, but the
+// wurstmeister/kafka container image still sets them. The function does nothing if
+// advertised.host.name is not set.
 func convertLegacyAdvertisedAddress(settings map[string]string) {
 	host := settings["advertised.host.name"]
 	if host == "" {

@@ -74,8 +74,8 @@ func ReadPropertiesFile(path string) (map[string]string, error) {
 	return config.ParseProperties(path, text)
 }
 
-// mountPoints returns the fifth field of each line of /proc/self/mountinfo, which has
-// octal escapes for white space.
+// mountPoints extracts the mount points from the text of /proc/self/mountinfo. The mount point is
+// the fifth field of each line. The file encodes white space in paths as octal escapes.
 func mountPoints(text string) []string {
 	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 	var out []string

@@ -21,8 +21,8 @@ func envVarToSettingName(variable string) string {
 	return strings.ReplaceAll(name, "..", "_")
 }
 
-// bitnamiSettingName returns the setting for a KAFKA_CFG_ variable of bitnami's image. Each
-// underscore becomes a dot, except in sasl_ssl and sasl_plaintext.
+// bitnamiSettingName converts the name of a KAFKA_CFG_ environment variable to a setting name, as
+// the Bitnami image does. Each underscore becomes a dot, except in sasl_ssl and sasl_plaintext.
 func bitnamiSettingName(variable string) string {
 	name := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(variable, bitnamiPrefix), "_", "."))
 	name = strings.ReplaceAll(name, "sasl.ssl", "sasl_ssl")
@@ -45,7 +45,7 @@ var noSettings = []string{
 	"KAFKA_ENABLE_KRAFT", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_INITIAL_CONTROLLERS",
 	"KAFKA_SKIP_KRAFT_STORAGE_INIT", "KAFKA_EXTRA_FLAGS", "KAFKA_NODE_ID_COMMAND", "KAFKA_BASE_DIR",
 	"KAFKA_HOME", "KAFKA_VOLUME_DIR", "KAFKA_CONF_FILE",
-	// Variables of the wurstmeister image.
+	// Variables of the wurstmeister/kafka container image.
 	"KAFKA_CREATE_TOPICS", "KAFKA_CREATE_TOPICS_SEPARATOR",
 }
 

@@ -15,8 +15,9 @@ func (e *UnsupportedSecurityError) Error() string {
 		"Remove the variable and use PLAINTEXT listeners if every client may connect", e.Variable, e.Asks)
 }
 
-// credentials are bitnami's variables for users and certificates. Package broker rejects
-// listeners that need TLS or SASL.
+// credentials lists the Bitnami image's environment variables that configure users and
+// certificates. Listeners that need TLS or SASL are not checked here, because package broker
+// rejects them.
 var credentials = []struct{ name, asks string }{
 	{"KAFKA_CLIENT_USERS", "users with passwords (SASL)"},
 	{"KAFKA_CLIENT_PASSWORDS", "users with passwords (SASL)"},
@@ -29,7 +30,7 @@ var credentials = []struct{ name, asks string }{
 	{"KAFKA_CERTIFICATE_PASSWORD", "encryption (TLS)"},
 }
 
-// rejectSecurityVariables returns a UnsupportedSecurityError if an environment variable asks for
+// rejectSecurityVariables returns an UnsupportedSecurityError if an environment variable asks for
 // authentication or encryption. It checks only the variables that are not broker settings.
 func rejectSecurityVariables(env map[string]string) error {
 	for _, c := range credentials {

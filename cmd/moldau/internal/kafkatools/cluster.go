@@ -96,7 +96,8 @@ func wrapInExecutionException(err error) error {
 	return &javaException{"java.util.concurrent.ExecutionException", toJavaException(err).String()}
 }
 
-// loadCommandConfig reads the file of --command-config, or of the older --config.
+// loadCommandConfig reads the client properties file given with --command-config or with the older
+// --config option.
 func loadCommandConfig(e *Env, p *parsedArgs) (properties, error) {
 	file := p.stringValue("--command-config")
 	if p.has("--config") {

@@ -60,10 +60,11 @@ var entityKinds = map[string]struct {
 	"groups":         {"group", kmsg.ConfigResourceTypeGroupConfig, kmsg.ConfigSourceGroupConfig},
 }
 
-// entityTypes are the values of --entity-type, in the order of Kafka's error message.
+// entityTypes lists the valid values of --entity-type. The order matches the error message that
+// Kafka's tool prints for an invalid value.
 var entityTypes = []string{"topics", "clients", "users", "brokers", "ips", "client-metrics", "groups", "broker-loggers"}
 
-// configTool is one run of kafka-configs.
+// configTool holds the state of one run of kafka-configs.
 type configTool struct {
 	e     *Env
 	o     *parsedOptions
@@ -102,7 +103,8 @@ func configsToolMain(ctx context.Context, e *Env, args []string) error {
 	return &exitError{1}
 }
 
-// brokerError is an error from a broker. Kafka's tools get it inside an ExecutionException.
+// brokerError marks an error as returned by a broker. Kafka's Java tools receive such errors
+// wrapped in an ExecutionException.
 type brokerError struct{ error }
 
 func (b *brokerError) Unwrap() error { return b.error }
@@ -258,7 +260,8 @@ func (t *configTool) parseEntityOptions() {
 	}
 }
 
-// hasEntityOption reports whether an option such as --topic names an entity.
+// hasEntityOption reports whether the command line selects an entity with a shorthand option such
+// as --topic.
 func (t *configTool) hasEntityOption() bool {
 	for _, k := range entityKinds {
 		if t.o.has(k.flag) {

@@ -41,7 +41,8 @@ func loadProperties(file string) (properties, error) {
 	return config.ParseProperties(file, content)
 }
 
-// withOverrides returns the settings with key=value pairs added. A pair may lack the value.
+// withOverrides returns a copy of p with the given key=value pairs applied. A pair without "=" sets
+// its key to "".
 func (p properties) withOverrides(pairs []string) properties {
 	out := maps.Clone(p)
 	for _, pair := range pairs {
@@ -76,14 +77,14 @@ type connectConfig struct {
 	seeds    []string // Bootstrap addresses, from Env.parseBootstrapServers.
 	settings properties
 	clientID string
-	// call is Kafka's name for the first request. It appears in the error message if no broker
-	// answers.
+	// call is the name that Kafka's admin client gives to the tool's first request. The error message
+	// includes it if no broker responds.
 	call string
 	opts []kgo.Opt
 }
 
-// connect returns a client after a broker has answered. It waits as long as Kafka's admin
-// client: for default.api.timeout.ms, by default a minute.
+// connect creates a client and waits until a broker responds. Like Kafka's admin client, it gives
+// up after default.api.timeout.ms (default 1 minute).
 func (e *Env) connect(ctx context.Context, c connectConfig) (*cluster.Client, error) {
 	if err := c.settings.checkSecurityProtocol(); err != nil {
 		return nil, err
@@ -193,7 +194,7 @@ const (
 	noConsumer    = "Failed to construct kafka consumer"
 )
 
-// formatBase64ID formats an id as Kafka does.
+// formatBase64ID formats a UUID as Kafka does: in URL-safe base64 without padding.
 func formatBase64ID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
 // parseBase64ID parses an ID in Kafka's base64 format. Its error messages match Java's.

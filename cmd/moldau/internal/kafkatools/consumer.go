@@ -137,7 +137,8 @@ type consumerTool struct {
 	count    int64
 }
 
-// configure reads the settings from options and files.
+// configure reads the console consumer's settings from the command-line options and properties
+// files.
 func (c *consumerTool) configure() error {
 	file, err := loadProperties(c.o.stringValue("command-config"))
 	if err != nil {

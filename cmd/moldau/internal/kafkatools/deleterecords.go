@@ -88,7 +88,8 @@ func runDeleteRecords(ctx context.Context, e *Env, args []string) error {
 	return nil
 }
 
-// readOffsetJSONFile reads the offsets up to which records are deleted.
+// readOffsetJSONFile reads the file given with --offset-json-file. For each partition, it returns
+// the offset before which records should be deleted.
 func readOffsetJSONFile(file string) (kadm.Offsets, error) {
 	content, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -30,7 +30,7 @@ func (f *javaException) String() string {
 	return f.class + ": " + f.message
 }
 
-// illegalArgumentException returns the exception for a wrong value.
+// illegalArgumentException returns an error that represents Java's IllegalArgumentException.
 func illegalArgumentException(message string) error {
 	return &javaException{"java.lang.IllegalArgumentException", message}
 }
@@ -38,7 +38,8 @@ func illegalArgumentException(message string) error {
 // errorsPackage is the Java package with an exception for each error code.
 const errorsPackage = "org.apache.kafka.common.errors."
 
-// exceptionNames maps error codes to exceptions whose names differ from the code.
+// exceptionNames maps Kafka error names to Java exception names. It lists only the exceptions whose
+// name cannot be derived from the error name.
 var exceptionNames = map[string]string{
 	"TOPIC_ALREADY_EXISTS":       "TopicExistsException",
 	"INVALID_TOPIC_EXCEPTION":    "InvalidTopicException",

@@ -11,9 +11,10 @@ func isInternalTopic(name string) bool {
 	return slices.Contains([]string{"__consumer_offsets", "__transaction_state", "__share_group_state"}, name)
 }
 
-// compileTopicFilter returns a filter for topics, as Kafka's tools do. The list is a regular
-// expression for the whole name, in which a comma means "or". Blanks and quotes around it
-// are ignored. The syntax is RE2, without look-around and back-references.
+// compileTopicFilter compiles a topic pattern into a filter function, as Kafka's tools do. The
+// pattern is a regular expression that must match the whole topic name. A comma means "or". Spaces
+// and surrounding quotes are ignored. The syntax is RE2, which has no look-around or
+// back-references.
 func compileTopicFilter(list string) (func(topic string) bool, error) {
 	expr := strings.ReplaceAll(strings.ReplaceAll(strings.TrimSpace(list), ",", "|"), " ", "")
 	expr = strings.TrimRight(strings.TrimLeft(expr, `"'`), `"'`)

@@ -62,7 +62,7 @@ func newMessageFormatter(e *Env, o *parsedOptions) (messageFormatter, error) {
 	return newDefaultFormatter(e, file.withOverrides(o.allValues("formatter-property"))), nil
 }
 
-// noOpFormatter is NoOpMessageFormatter: it prints nothing.
+// noOpFormatter implements Kafka's NoOpMessageFormatter, which prints nothing.
 type noOpFormatter struct{}
 
 func (noOpFormatter) write(io.Writer, *kgo.Record) error { return nil }
@@ -74,11 +74,13 @@ type loggingMessageFormatter struct {
 }
 
 func (f loggingMessageFormatter) write(w io.Writer, r *kgo.Record) error {
-	// Kafka also logs the record, but its tools do not show that log level.
+	// Kafka's formatter also logs the record, but at a log level that the tools hide. So no log line
+	// is written here.
 	return f.then.write(w, r)
 }
 
-// defaultFormatter is DefaultMessageFormatter: it prints the selected parts of a record.
+// defaultFormatter implements Kafka's DefaultMessageFormatter, which prints the record fields that
+// the user selected.
 type defaultFormatter struct {
 	shown map[string]bool // shown["key"] is the property print.key, and so on.
 
@@ -87,7 +89,7 @@ type defaultFormatter struct {
 	key, value, header deserializer
 }
 
-// columns are the parts of a record, in the order of the output.
+// columns lists the record fields that defaultFormatter can print, from left to right.
 var columns = []string{"timestamp", "partition", "offset", "delivery", "epoch", "headers", "key", "value"}
 
 func newDefaultFormatter(e *Env, p properties) *defaultFormatter {
@@ -146,7 +148,7 @@ func (f *defaultFormatter) write(w io.Writer, r *kgo.Record) error {
 	return nil
 }
 
-// appendColumn appends one part of a record to a line.
+// appendColumn appends the named record field, such as "offset", to the output line.
 func (f *defaultFormatter) appendColumn(line []byte, name string, r *kgo.Record) ([]byte, error) {
 	switch name {
 	case "timestamp":
@@ -194,7 +196,8 @@ func (f *defaultFormatter) appendField(line []byte, d deserializer, b []byte) ([
 	return d(line, b)
 }
 
-// deserializer appends a key, a value or a header as text.
+// deserializer converts the bytes of a record key, value or header to text, and appends the text to
+// a buffer.
 type deserializer func(to, b []byte) ([]byte, error)
 
 func deserializeString(to, b []byte) ([]byte, error) { return append(to, b...), nil }

@@ -120,7 +120,8 @@ func printOffsets(ctx context.Context, e *Env, o *parsedOptions) error {
 	return nil
 }
 
-// offsetTimes are the special timestamps of ListOffsets.
+// offsetTimes maps the keywords of the --time option to the special timestamps of a ListOffsets
+// request.
 var offsetTimes = map[string]int64{"latest": -1, "earliest": -2, "max-timestamp": -3, "earliest-local": -4, "latest-tiered": -5, "earliest-pending-upload": -6}
 
 // parseTimeOption parses --time.

@@ -325,7 +325,8 @@ func (t *groupTool) selectedGroups(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-// printError prints an error as this tool does: on standard output, after an empty line.
+// printError prints an error as kafka-consumer-groups does: on standard output, after an empty
+// line.
 func (t *groupTool) printError(format string, args ...any) {
 	fmt.Fprintf(t.e.Out, "\nError: "+format+"\n", args...)
 }
@@ -400,7 +401,7 @@ func (t *groupTool) deleteOffsets(ctx context.Context) error {
 	return t.printDeletedOffsets(group, outcome)
 }
 
-// printDeletedOffsets prints the result for each partition.
+// printDeletedOffsets prints, for each partition, whether the group's committed offset was deleted.
 func (t *groupTool) printDeletedOffsets(group string, outcome map[cluster.Partition]error) error {
 	var first error
 	width := 15

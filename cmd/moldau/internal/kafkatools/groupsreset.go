@@ -19,8 +19,8 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-// resolvePartitionArgs parses TOPIC and TOPIC:PARTITION[,...]. It calls missing for topics that do
-// not exist.
+// resolvePartitionArgs converts arguments of the form TOPIC or TOPIC:PARTITION[,...] to a list of
+// partitions. It invokes the callback for each topic that it looks up and does not find.
 func (t *groupTool) resolvePartitionArgs(ctx context.Context, args []string, missing func(topic string, err error) error) ([]cluster.Partition, error) {
 	var out []cluster.Partition
 	var whole []string
@@ -61,7 +61,7 @@ func (t *groupTool) resolvePartitionArgs(ctx context.Context, args []string, mis
 	return out, nil
 }
 
-// groupOffsets holds the new offsets of a group.
+// groupOffsets holds the offsets to which a consumer group will be reset.
 type groupOffsets struct {
 	group string
 	to    map[cluster.Partition]int64
@@ -122,8 +122,8 @@ func (t *groupTool) commitOffsets(ctx context.Context, m groupOffsets) error {
 	return t.cl.CommitAllOffsets(ctx, m.group, offsets)
 }
 
-// sortedPartitions returns the partitions in order. Kafka's tool prints them in the order of
-// a hash map.
+// sortedPartitions returns the keys of m, sorted by topic and partition number. This differs from
+// Kafka's tool, which prints partitions in hash map order.
 func sortedPartitions(m map[cluster.Partition]int64) []cluster.Partition {
 	return slices.SortedFunc(maps.Keys(m), cluster.Partition.Compare)
 }
@@ -149,7 +149,7 @@ func (t *groupTool) printNewOffsets(moves []groupOffsets) {
 	fmt.Fprintln(t.e.Out)
 }
 
-// exportCSV prints the offsets in the format of --from-file.
+// exportCSV prints the offsets in the CSV format that the --from-file option reads.
 func (t *groupTool) exportCSV(moves []groupOffsets) error {
 	w := csv.NewWriter(t.e.Out)
 	for _, m := range moves {
@@ -367,7 +367,7 @@ func (t *groupTool) currentOffsets(ctx context.Context, partitions []cluster.Par
 	return out, err
 }
 
-// readOffsetsFile reads the new offsets of one group from the file.
+// readOffsetsFile reads one group's target offsets from the CSV file given with --from-file.
 func (t *groupTool) readOffsetsFile(group string) (map[cluster.Partition]int64, error) {
 	content, err := os.ReadFile(t.o.stringValue("from-file"))
 	if err != nil {

@@ -29,8 +29,8 @@ import (
 type Env struct {
 	In       io.Reader
 	Out, Err io.Writer
-	// Serve runs a broker until ctx ends. The overrides replace settings of configFile, a
-	// server.properties.
+	// Serve runs a broker until ctx is done. configFile is the path of a server.properties file. The
+	// overrides take precedence over the settings in that file.
 	Serve func(ctx context.Context, configFile string, overrides map[string]string) error
 }
 
@@ -63,8 +63,9 @@ var tools = map[string]toolMainFunc{
 // ToolNames returns the names of all tools, sorted.
 func ToolNames() []string { return slices.Sorted(maps.Keys(tools)) }
 
-// ToolNameFromPath returns the tool for the name or path of a program, or "". kafka-topics,
-// kafka-topics.sh and /opt/kafka/bin/kafka-topics.sh are the same tool.
+// ToolNameFromPath returns the name of the Kafka tool that a program path refers to, or "" if there
+// is none. For example, kafka-topics, kafka-topics.sh and /opt/kafka/bin/kafka-topics.sh all refer
+// to the same tool.
 func ToolNameFromPath(program string) string {
 	name := strings.TrimSuffix(strings.TrimSuffix(filepath.Base(program), ".exe"), ".sh")
 	if _, ok := tools[name]; ok {
@@ -87,7 +88,7 @@ func Run(ctx context.Context, e *Env, name string, args []string) int {
 	if x, ok := errors.AsType[*exitError](err); ok {
 		return x.code
 	}
-	// The JVM prints an exception that the tool does not catch, and exits with 1.
+	// Imitate the JVM, which prints an uncaught exception and exits with code 1.
 	fmt.Fprintln(e.Err, `Exception in thread "main"`, toJavaException(err).String())
 	return 1
 }

@@ -107,7 +107,8 @@ func parseElectionArgs(e *Env, args []string) (*parsedOptions, error) {
 	return o, o.validateValues("election-type", "path-to-json-file", "topic", "partition", "admin.config", "command-config", "bootstrap-server")
 }
 
-// readElectionJSONFile reads the file of --path-to-json-file.
+// readElectionJSONFile reads the partitions that need a leader election from the file given with
+// --path-to-json-file.
 func readElectionJSONFile(e *Env, file string) (kadm.TopicsSet, error) {
 	content, err := os.ReadFile(file)
 	if err != nil {

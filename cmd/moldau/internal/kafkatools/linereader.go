@@ -23,7 +23,7 @@ func kafkaException(format string, args ...any) error {
 	return &javaException{"org.apache.kafka.common.KafkaException", fmt.Sprintf(format, args...)}
 }
 
-// newLineReader returns a reader with these properties.
+// newLineReader returns a lineReader configured with the given LineMessageReader properties.
 func newLineReader(p properties) (*lineReader, error) {
 	text := func(name, without string) string {
 		if v, ok := p[name]; ok {
@@ -101,7 +101,8 @@ func (r *lineReader) parseRecord(line string, number int) (*kgo.Record, error) {
 	return rec, err
 }
 
-// bytesOrNull returns a field, or nil if it is the null marker.
+// bytesOrNull returns the field as bytes. It returns nil if the field equals the text that the user
+// configured to mean null (null.marker).
 func (r *lineReader) bytesOrNull(field string) []byte {
 	if r.hasNullMarker && field == r.nullMarker {
 		return nil

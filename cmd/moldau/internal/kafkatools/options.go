@@ -26,10 +26,12 @@ const (
 	long
 )
 
-// optionSpec describes an option of a tool. It may be written with one dash or two.
+// optionSpec describes a command-line option of a Kafka tool. Users may write the option as -name
+// or --name.
 type optionSpec struct {
 	name string
-	// formerly is a name of the option that Kafka has removed, but that scripts still use.
+	// formerly is the option's old name. Kafka no longer accepts the old name, but scripts still use
+	// it.
 	formerly string
 
 	arity optionArgRequirement
@@ -41,16 +43,17 @@ type optionSpec struct {
 	refused string
 }
 
-// parsedOptions is a parsed command line. The rules are those of joptsimple's OptionParser: names
-// cannot be shortened, an argument is the next word even if it begins with a dash, words
-// that are not options are ignored, and an option may be repeated.
+// parsedOptions is a parsed command line. Parsing follows joptsimple, the Java option parser that
+// many Kafka tools use. Options may be repeated but not abbreviated. An option's argument is the
+// next word, even if that word begins with a dash. Other words are ignored.
 type parsedOptions struct {
 	known []optionSpec
 	given []string // In the order of the command line.
 	args  map[string][]string
 }
 
-// defaultOptions are the options of every tool that uses joptsimple.
+// defaultOptions are the options shared by all Kafka tools that use the Java option parser
+// joptsimple.
 var defaultOptions = []optionSpec{
 	{name: "help", help: "Print this."},
 	{name: "version", help: "Print the version of Kafka whose tools these stand for."},
@@ -64,7 +67,8 @@ var (
 	adminConfig           = optionSpec{name: "command-config", arity: argument, help: "A properties file for the admin client."}
 )
 
-// optionError returns the exception of joptsimple for a wrong command line.
+// optionError returns the exception that the Java option parser joptsimple throws for an invalid
+// command line.
 func optionError(class, format string, args ...any) error {
 	return &javaException{class: "joptsimple." + class, message: fmt.Sprintf(format, args...)}
 }
@@ -99,7 +103,7 @@ func (o *parsedOptions) findSpec(name string) (optionSpec, bool) {
 	return o.known[i], true
 }
 
-// parseLong parses an option with two dashes and returns the words after it.
+// parseLong parses an option of the form --name and returns the remaining command-line arguments.
 func (o *parsedOptions) parseLong(word string, words []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word, "=")
 	opt, ok := o.findSpec(name)
@@ -109,9 +113,9 @@ func (o *parsedOptions) parseLong(word string, words []string) ([]string, error)
 	return o.consumeOption(opt, value, hasValue, words)
 }
 
-// parseShort parses an option with one dash and returns the remaining arguments. If the name
-// is unknown, joptsimple treats each letter as a separate option. No tool has single-letter
-// options, so the error reports the first letter.
+// parseShort parses an option of the form -name and returns the remaining arguments. If the name is
+// unknown, the error reports only its first letter. This matches Kafka's option parser
+// (joptsimple), which reads an unknown name as a series of single-letter options.
 func (o *parsedOptions) parseShort(word string, words []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word, "=")
 	opt, ok := o.findSpec(name)
@@ -162,8 +166,8 @@ func (o *parsedOptions) has(name string) bool { return slices.Contains(o.given, 
 // allValues returns the arguments of an option that may be repeated.
 func (o *parsedOptions) allValues(name string) []string { return o.args[name] }
 
-// stringValue returns the argument of an option, or "". Call check first to reject repeated
-// options.
+// stringValue returns the argument of an option, or "". Call validateValues first to reject
+// repeated options.
 func (o *parsedOptions) stringValue(name string) string {
 	if a := o.args[name]; len(a) > 0 {
 		return a[0]
@@ -172,7 +176,7 @@ func (o *parsedOptions) stringValue(name string) string {
 }
 
 // intValue returns the value of a numeric option, or the default if the option is not given. Call
-// check first to reject values that are not numbers.
+// validateValues first to reject values that are not numbers.
 func (o *parsedOptions) intValue(name string, without int64) int64 {
 	n, err := strconv.ParseInt(o.stringValue(name), 10, 64)
 	if err != nil {
@@ -286,8 +290,8 @@ func (o *parsedOptions) countPresent(names ...string) int {
 	return n
 }
 
-// checkExclusiveOptions returns an error if the named option is used together with any option in
-// others.
+// checkExclusiveOptions returns an error if the command line combines the named option with any of
+// the other given options.
 func (e *Env) checkExclusiveOptions(o *parsedOptions, name string, others ...string) error {
 	if !o.has(name) {
 		return nil

@@ -86,7 +86,7 @@ func consoleProducerMain(ctx context.Context, e *Env, args []string) error {
 	return nil
 }
 
-// exitWithException prints an exception that ends the program.
+// exitWithException prints err as a Java exception and returns an error that makes the tool exit.
 func (e *Env) exitWithException(err error) error {
 	if _, ok := errors.AsType[*exitError](err); ok {
 		return err
@@ -281,7 +281,8 @@ func (p *lineProducer) run(ctx context.Context, reader *lineReader) error {
 // send sends one record. If that fails it prints the error, but the exit code stays 0, as in
 // Kafka's tool.
 func (p *lineProducer) send(ctx context.Context, r *kgo.Record) error {
-	// max.block.ms limits the time until the partition of the record is known.
+	// In Kafka's producer, max.block.ms limits the wait for the metadata needed to choose the record's
+	// partition.
 	limited, cancel := context.WithTimeout(ctx, p.block)
 	if p.sync {
 		defer cancel()

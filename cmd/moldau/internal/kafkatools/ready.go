@@ -70,8 +70,8 @@ func netcatMain(ctx context.Context, e *Env, args []string) error {
 	return nil
 }
 
-// confluentCubToolMain is Confluent's tool for containers. It only supports cub kafka-ready -b HOST:PORT
-// BROKERS SECONDS.
+// confluentCubToolMain implements cub, a helper tool in Confluent's container images. It supports
+// only "cub kafka-ready -b HOST:PORT BROKERS SECONDS".
 func confluentCubToolMain(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 || args[0] != "kafka-ready" {
 		return exitWithMessage(e, "cub: moldau knows only cub kafka-ready [-b HOST:PORT] [-c FILE] BROKERS SECONDS")
@@ -190,8 +190,8 @@ func confluentUbToolMain(ctx context.Context, e *Env, args []string) error {
 	return exitWithMessage(e, "ub: %s is not supported by moldau's tools", args[0])
 }
 
-// checkPathAccess checks a path: whether it exists, or whether this process may read, write or
-// execute it.
+// checkPathAccess implements "ub path". Depending on its second argument, it checks that a path
+// exists or is readable, writable or executable.
 func checkPathAccess(e *Env, args []string) error {
 	if len(args) != 2 {
 		return exitWithMessage(e, "ub path needs a path and one of existence, readable, writable, executable")

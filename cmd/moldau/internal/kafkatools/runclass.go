@@ -27,7 +27,8 @@ var toolClasses = map[string]string{
 // kafkaRunClassMain reads the tools map, so it is registered in init to avoid an initialization cycle.
 func init() { tools["kafka-run-class"] = kafkaRunClassMain }
 
-// kafkaRunClassMain is kafka-run-class: it runs the tool that a Java class belongs to.
+// kafkaRunClassMain implements kafka-run-class. It runs the tool that corresponds to the given Java
+// class name.
 func kafkaRunClassMain(ctx context.Context, e *Env, args []string) error {
 	daemon, output := false, "kafka.out"
 	for len(args) > 0 && strings.HasPrefix(args[0], "-") {

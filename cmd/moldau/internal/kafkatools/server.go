@@ -14,7 +14,8 @@ import (
 
 var serverOptions = []optionSpec{{name: "override", arity: argument, help: "property=value, overrides the file; may be repeated."}}
 
-// serverStartMain is kafka-server-start: it runs a broker with a server.properties.
+// serverStartMain implements kafka-server-start. It runs a broker with the settings from a
+// server.properties file.
 func serverStartMain(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 {
 		fmt.Fprintln(e.Out, "USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*")
@@ -93,8 +94,8 @@ func startDaemon(tool, output string, args []string) error {
 	return cmd.Start()
 }
 
-// serverStopMain is kafka-server-stop: it sends SIGTERM to every broker on this machine.
-// --node-id and --process-role select brokers by their settings.
+// serverStopMain implements kafka-server-stop. It sends SIGTERM to every broker on this machine.
+// With --node-id or --process-role, it stops only the brokers whose settings match.
 func serverStopMain(_ context.Context, e *Env, args []string) error {
 	var nodeID, role string
 	for _, arg := range args {

@@ -172,7 +172,8 @@ func printStorageInfo(e *Env, dirs []string) error {
 	return nil
 }
 
-// printParagraph prints a heading and lines, or nothing if there are no lines.
+// printParagraph prints indented lines under a heading. It uses the first heading for a single line
+// and the second heading for several lines. It prints nothing if there are no lines.
 func printParagraph(e *Env, one, several string, lines []string) {
 	if len(lines) == 0 {
 		return

@@ -17,9 +17,9 @@ type paramSpec struct {
 	refused     string // If not empty, the reason why Moldau does not support this argument.
 }
 
-// command is a tool that uses argparse4j, or a subcommand of one. Names of arguments may be
-// shortened if they stay unique, a value may directly follow a short name, and unknown
-// arguments are errors.
+// command describes a Kafka tool or subcommand that parses its arguments with the Java library
+// argparse4j. Users may abbreviate an option name to a unique prefix. A value may follow a short
+// option without a space. Unknown arguments are errors.
 type command struct {
 	prog   string // The full name, for example "kafka-storage format".
 	help   string
@@ -90,7 +90,7 @@ func (c *command) parseInto(e *Env, p *parsedArgs, words []string) error {
 	return nil
 }
 
-// parseArgument parses one argument with its value and returns the words after it.
+// parseArgument parses one option and its value, and returns the remaining command-line arguments.
 func (c *command) parseArgument(e *Env, p *parsedArgs, word string, words []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word, "=")
 	fits := c.matchingParams(name)
@@ -139,7 +139,7 @@ func (c *command) matchingParams(name string) []paramSpec {
 	return fits
 }
 
-// isFlagName reports whether a word is the name of an argument.
+// isFlagName reports whether a command-line word is an option name, as opposed to a value.
 func (c *command) isFlagName(word string) bool {
 	name, _, _ := strings.Cut(word, "=")
 	return strings.HasPrefix(word, "-") && len(c.matchingParams(name)) > 0
@@ -157,7 +157,7 @@ func (c *command) checkRequiredArgs(e *Env, p *parsedArgs) error {
 
 func (c *command) name() string { return c.prog[strings.LastIndex(c.prog, " ")+1:] }
 
-// subcommand returns the subcommand with a name.
+// subcommand returns the subcommand with the given name.
 func (c *command) subcommand(name string) *command {
 	return c.subs[slices.IndexFunc(c.subs, func(s *command) bool { return s.name() == name })]
 }
@@ -185,7 +185,7 @@ func (c *command) usageError(e *Env, format string, args ...any) error {
 	return &exitError{1}
 }
 
-// usageWidth is the width at which argparse4j wraps the usage.
+// usageWidth is the column at which Kafka's argument parser (argparse4j) wraps the usage text.
 const usageWidth = 75
 
 func (c *command) printUsage(w io.Writer) {
@@ -201,7 +201,7 @@ func (c *command) printUsage(w io.Writer) {
 	fmt.Fprintln(w, line)
 }
 
-// usageParts returns the parts of the usage line.
+// usageParts returns the elements of the command's usage line, such as "[-h]".
 func (c *command) usageParts() []string {
 	usageParts := []string{"[-h]"}
 	for _, it := range c.params {

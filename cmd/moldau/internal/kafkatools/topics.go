@@ -19,7 +19,7 @@ import (
 // topicActions are the actions of kafka-topics. A command line must have exactly one.
 var topicActions = []string{"alter", "create", "describe", "list", "delete"}
 
-// topicReports are the options that limit the output of --describe.
+// topicReports lists the options that filter which partitions --describe prints.
 var topicReports = []string{
 	"under-replicated-partitions", "under-min-isr-partitions", "at-min-isr-partitions", "unavailable-partitions",
 }
@@ -195,8 +195,8 @@ func (t *topicTool) run(ctx context.Context) error {
 	return nil
 }
 
-// connect connects to the cluster. call is Kafka's name for the first request; it appears in
-// the error message if no broker answers.
+// connect connects to the cluster. The call parameter is the name that Kafka's admin client gives
+// to the first request. The error message includes it if no broker responds.
 func (t *topicTool) connect(ctx context.Context, call string) (err error) {
 	t.connection.call = call
 	t.cl, err = t.e.connect(ctx, t.connection)
@@ -373,7 +373,8 @@ func (t *topicTool) matchingTopics(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// requireMatchingTopics is like matchingTopics, but fails if no topic matches --topic.
+// requireMatchingTopics returns the topics that match --topic, sorted. It fails if no topic
+// matches.
 func (t *topicTool) requireMatchingTopics(ctx context.Context) ([]string, error) {
 	names, err := t.matchingTopics(ctx)
 	if err == nil && len(names) == 0 && t.o.stringValue("topic") != "" && !t.o.has("if-exists") {

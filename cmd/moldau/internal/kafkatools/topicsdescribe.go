@@ -278,8 +278,8 @@ func (t *topicTool) describeViaMetadata(ctx context.Context, names []string) ([]
 	return sortTopics(found), nil
 }
 
-// sortTopics sorts topics by name and partitions by number. Kafka's tool prints topics in the
-// order of a hash map.
+// sortTopics sorts topics by name and partitions by number. This differs from Kafka's tool, which
+// prints topics in hash map order.
 func sortTopics(found []*topicDescription) []*topicDescription {
 	slices.SortFunc(found, func(a, b *topicDescription) int { return strings.Compare(a.name, b.name) })
 	for _, d := range found {
@@ -288,7 +288,7 @@ func sortTopics(found []*topicDescription) []*topicDescription {
 	return found
 }
 
-// addConfigs adds the settings of the topics.
+// addConfigs fetches the settings of each topic and stores them in the topic's description.
 func (t *topicTool) addConfigs(ctx context.Context, described []*topicDescription) error {
 	if len(described) == 0 {
 		return nil
@@ -316,8 +316,8 @@ func (t *topicTool) addConfigs(ctx context.Context, described []*topicDescriptio
 	return nil
 }
 
-// addReassignments adds running reassignments. It adds none if the broker does not support
-// the request.
+// addReassignments adds the ongoing partition reassignments to the topic descriptions. It does
+// nothing if the broker does not support ListPartitionReassignments.
 func (t *topicTool) addReassignments(ctx context.Context, described []*topicDescription) error {
 	req := kmsg.NewPtrListPartitionReassignmentsRequest()
 	for _, d := range described {
