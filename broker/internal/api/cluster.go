@@ -95,6 +95,9 @@ func (e *Env) describeControllers(ctx context.Context, call *Call, resp *kmsg.De
 			}
 		}
 	}
+	if len(resp.Brokers) == 0 { // Without the tag, this node would look like one with an empty log.
+		resp.UnknownTags.Set(hasLogTag, []byte{1})
+	}
 	return nil
 }
 

@@ -18,8 +18,7 @@ type ControllerIdentity formation.ProbeResponse
 // storage is formatted.
 const directoryTag = 10_000
 
-// hasLogTag is the tagged field that a node sets if it has metadata records but has not
-// applied them yet.
+// hasLogTag is the tagged field that a node sets if it has metadata records but lists no controllers.
 const hasLogTag = 10_001
 
 // Serve answers ApiVersions and DescribeCluster, and closes the connection after other requests.

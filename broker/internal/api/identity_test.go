@@ -1,0 +1,23 @@
+package api
+
+import (
+	"context"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Empty controllers elect a leader among themselves unless another controller reports a log.
+func TestControllerReportsLogBeforeAnyRegistration(t *testing.T) {
+	env := &Env{
+		ClusterID: "cluster", Image: newNode(t, 1).Image,
+		Quorum: func(context.Context) (QuorumState, error) { return QuorumState{LeaderID: -1}, nil },
+	}
+	resp := kmsg.NewPtrDescribeClusterResponse()
+	if err := env.describeControllers(t.Context(), &Call{Conn: &Conn{Listener: "CONTROLLER"}}, resp); err != nil {
+		t.Fatal(err)
+	}
+	if id, ok := ParseControllerIdentity(resp); !ok || !id.HasLog || len(resp.Brokers) > 0 {
+		t.Errorf("the identity is %+v, with %d controllers", id, len(resp.Brokers))
+	}
+}
