@@ -53,7 +53,28 @@ func (r *ProducerIDsRecord) fields(c *codec) {
 	c.taggedFields()
 }
 
-// QuotaEntity is one part of a quota's target, such as a user or a client id.
+// The types of QuotaEntity.
+const (
+	EntityUser     = "user"
+	EntityClientID = "client-id"
+	EntityIP       = "ip"
+)
+
+// IsQuotaEntityType reports whether name is one of the types of QuotaEntity.
+func IsQuotaEntityType(name string) bool {
+	return name == EntityUser || name == EntityClientID || name == EntityIP
+}
+
+// The names of quotas. Each applies per broker.
+const (
+	QuotaProducerBytes  = "producer_byte_rate"       // Bytes per second.
+	QuotaConsumerBytes  = "consumer_byte_rate"       // Bytes per second.
+	QuotaRequestPercent = "request_percentage"       // Percent of one thread's time.
+	QuotaMutations      = "controller_mutation_rate" // Created or deleted partitions per second.
+	QuotaConnections    = "connection_creation_rate" // Connections per second; only for EntityIP.
+)
+
+// QuotaEntity is one part of the entity that a quota applies to.
 type QuotaEntity struct {
 	Type string  // user, client-id or ip.
 	Name *string // nil is the default entity.

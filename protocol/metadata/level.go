@@ -27,8 +27,10 @@ const (
 	Level34IV0 VersionLevel = 8  // RegisterBrokerRecord version 2.
 	Level35IV0 VersionLevel = 9  // Fetch version 14, ListOffsets version 8.
 	Level35IV1 VersionLevel = 10 // Fetch version 15.
+	Level35IV2 VersionLevel = 11 // SCRAM credentials.
 	Level36IV0 VersionLevel = 12 // An ISR shrink no longer raises the leader epoch (KAFKA-15021).
 	Level36IV1 VersionLevel = 13 // Metadata transactions.
+	Level36IV2 VersionLevel = 14 // Delegation tokens.
 	Level37IV0 VersionLevel = 15 // Adds controller registration.
 	Level37IV2 VersionLevel = 17 // Adds the log directories of replicas (KIP-858).
 	Level37IV4 VersionLevel = 19 // Fetch version 16.
@@ -142,6 +144,12 @@ func (l VersionLevel) SupportsReplicaLogDirs() bool { return l >= Level37IV2 }
 
 // SupportsTransactions reports whether metadata transactions are allowed (KIP-868).
 func (l VersionLevel) SupportsTransactions() bool { return l >= Level36IV1 }
+
+// SupportsSCRAM reports whether the metadata log may have SCRAM credentials (KIP-900).
+func (l VersionLevel) SupportsSCRAM() bool { return l >= Level35IV2 }
+
+// SupportsDelegationTokens reports whether the metadata log may have delegation tokens.
+func (l VersionLevel) SupportsDelegationTokens() bool { return l >= Level36IV2 }
 
 // RecordVersion returns the version in which r is written at this level.
 func (l VersionLevel) RecordVersion(r Record) int16 {
