@@ -1,0 +1,140 @@
+// Package jaas parses Java's login configuration, in which Kafka's users write their SASL
+// credentials: the setting sasl.jaas.config, and the file of java.security.auth.login.config.
+//
+// Errors give a position but never quote the text, because it contains passwords.
+package jaas
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// The classes of Kafka's own login modules.
+const (
+	PlainModule       = "org.apache.kafka.common.security.plain.PlainLoginModule"
+	SCRAMModule       = "org.apache.kafka.common.security.scram.ScramLoginModule"
+	OAuthBearerModule = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
+)
+
+// Module is one login module: CLASS required NAME="VALUE" ...;.
+type Module struct {
+	Class   string
+	Options map[string]string
+}
+
+// ParseModule parses the value of sasl.jaas.config, which has exactly one module.
+func ParseModule(text string) (Module, error) {
+	p := newParser(text)
+	m := p.readModule()
+	if p.rest != "" {
+		p.fail("the end after one login module")
+	}
+	return m, p.err
+}
+
+// ParseFile parses a JAAS file. It returns the modules by section name, such as KafkaServer.
+func ParseFile(text string) (map[string][]Module, error) {
+	p := newParser(text)
+	sections := map[string][]Module{}
+	for p.rest != "" {
+		name := p.readValue("a section name")
+		p.expect("{")
+		for p.err == nil && !p.accept("}") {
+			sections[name] = append(sections[name], p.readModule())
+		}
+		p.expect(";")
+	}
+	return sections, p.err
+}
+
+var (
+	spaceOrComment = regexp.MustCompile(`^(?:\s|//.*|(?s:/\*.*?\*/))*`)
+	bareWord       = regexp.MustCompile(`^[^\s{};="'/]+`)
+	quotedString   = regexp.MustCompile(`^(?:"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*')`)
+	escapeSequence = regexp.MustCompile(`\\(?:[0-3][0-7]{2}|[0-7]{1,2}|.)`)
+)
+
+// parser reads tokens from rest. After the first error, rest is empty.
+type parser struct {
+	text, rest string
+	err        error
+}
+
+func newParser(text string) *parser {
+	p := &parser{text: text, rest: text}
+	p.skip(0)
+	return p
+}
+
+// skip drops n bytes, and the space and comments after them.
+func (p *parser) skip(n int) {
+	p.rest = p.rest[n:]
+	p.rest = p.rest[len(spaceOrComment.FindString(p.rest)):]
+}
+
+func (p *parser) fail(expected string) {
+	if p.err == nil {
+		read := p.text[:len(p.text)-len(p.rest)]
+		p.err = fmt.Errorf("invalid JAAS configuration: expected %s in line %d, column %d",
+			expected, strings.Count(read, "\n")+1, len(read)-strings.LastIndex(read, "\n"))
+	}
+	p.rest = ""
+}
+
+func (p *parser) accept(symbol string) bool {
+	found := strings.HasPrefix(p.rest, symbol)
+	if found {
+		p.skip(len(symbol))
+	}
+	return found
+}
+
+func (p *parser) expect(symbol string) {
+	if !p.accept(symbol) {
+		p.fail("'" + symbol + "'")
+	}
+}
+
+// readValue reads a word or a quoted string. expected describes it for the error message.
+func (p *parser) readValue(expected string) string {
+	if quoted := quotedString.FindString(p.rest); quoted != "" {
+		p.skip(len(quoted))
+		return escapeSequence.ReplaceAllStringFunc(quoted[1:len(quoted)-1], unescape)
+	}
+	word := bareWord.FindString(p.rest)
+	if word == "" {
+		p.fail(expected)
+	}
+	p.skip(len(word))
+	return word
+}
+
+// unescape decodes a backslash sequence as Java's StreamTokenizer does.
+func unescape(sequence string) string {
+	if i := strings.Index("abfnrtv", sequence[1:]); i >= 0 {
+		return "\a\b\f\n\r\t\v"[i : i+1]
+	}
+	if code, err := strconv.ParseUint(sequence[1:], 8, 8); err == nil {
+		return string(rune(code))
+	}
+	return sequence[1:]
+}
+
+func (p *parser) readModule() Module {
+	m := Module{Class: p.readValue("the class of a login module"), Options: map[string]string{}}
+	flag := bareWord.FindString(p.rest)
+	if slices.Contains([]string{"required", "requisite", "sufficient", "optional"}, strings.ToLower(flag)) {
+		p.skip(len(flag))
+	} else {
+		p.fail("a flag such as 'required'")
+	}
+	for p.err == nil && !p.accept(";") {
+		name := p.readValue("an option or ';'")
+		p.expect("=")
+		m.Options[name] = p.readValue("a value")
+	}
+	return m
+}
