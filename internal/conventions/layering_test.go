@@ -94,6 +94,12 @@ var homes = []home{
 	{[]string{"github.com/testcontainers"}, []string{"integration"}, false},
 	{[]string{"github.com/spf13/cobra", "github.com/spf13/pflag"}, []string{"cmd", "bench", "compat/cmd"}, false},
 	{[]string{"github.com/magiconair/properties"}, []string{"protocol/config", "logstore/internal/checkpoint"}, false},
+	{
+		[]string{"github.com/pavlo-v-chernykh/keystore-go/v4", "github.com/youmark/pkcs8", "software.sslmate.com/src/go-pkcs12"},
+		[]string{"protocol/keystore"},
+		true,
+	},
+	{[]string{"github.com/go-jose/go-jose/v4"}, []string{"broker/internal/security/oauth"}, true},
 	{[]string{"github.com/tidwall/btree"}, []string{"coordinator"}, false},
 	{
 		[]string{"github.com/twmb/franz-go/pkg/kgo", "github.com/twmb/franz-go/pkg/kadm"},
@@ -128,7 +134,7 @@ var pure = []string{
 // prefix of theirs is in impure: the caller passes in the random source and the logger.
 var (
 	impure   = []string{"os", "net", "context", "sync", "io/fs", "log", "crypto/rand", "math/rand"}
-	harmless = []string{"math/rand/v2", "log/slog"}
+	harmless = []string{"math/rand/v2", "log/slog", "net/netip"}
 )
 
 // clocks lists the functions of package time that read the clock or wait.

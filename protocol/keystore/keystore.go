@@ -1,0 +1,109 @@
+// Package keystore turns Kafka's ssl.* settings into configurations for crypto/tls. It reads
+// keystores and truststores in the formats PEM, JKS and PKCS12, from files or from the settings.
+// The format is detected from the content, because keytool writes PKCS12 even to a file named .jks.
+//
+// Begin with Read. Errors name the setting and the file, but never a password or key.
+package keystore
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+)
+
+// Settings returns the value of a setting such as ssl.keystore.location, or "" if it has none.
+type Settings func(name string) string
+
+// Source holds a keystore and a truststore before they are parsed. It is comparable, so that
+// a caller can detect changes without the cost of parsing.
+type Source struct {
+	keys, trusted store
+	keyPassword   string
+}
+
+// store is the content of a keystore or truststore.
+type store struct {
+	origin            string // The setting and file, for errors. Empty if the store is not configured.
+	content, password string
+}
+
+// Stores holds a parsed keystore and truststore. A field is nil if its store is not configured.
+type Stores struct {
+	Certificate *tls.Certificate
+	Trusted     *x509.CertPool
+}
+
+// Read reads the stores that the settings name.
+func Read(get Settings) (s Source, err error) {
+	inline := get("ssl.keystore.key") + get("ssl.keystore.certificate.chain")
+	if s.keys, err = readStore(get, "ssl.keystore", "ssl.keystore.key", inline); err != nil {
+		return s, err
+	}
+	s.keyPassword = get("ssl.key.password")
+	s.trusted, err = readStore(get, "ssl.truststore", "ssl.truststore.certificates", get("ssl.truststore.certificates"))
+	return s, err
+}
+
+func readStore(get Settings, prefix, inlineSetting, inline string) (store, error) {
+	path := get(prefix + ".location")
+	switch {
+	case path != "" && inline != "":
+		return store{}, fmt.Errorf("%s.location and %s are both set; remove one of them", prefix, inlineSetting)
+	case inline != "":
+		return store{origin: inlineSetting, content: inline}, nil
+	case path == "":
+		return store{}, nil
+	}
+	content, err := readSmallFile(path)
+	if err != nil {
+		return store{}, fmt.Errorf("%s.location: %w", prefix, err)
+	}
+	return store{origin: prefix + ".location " + path, content: string(content), password: get(prefix + ".password")}, nil
+}
+
+// maxStoreBytes is far more than the truststore of an operating system needs.
+const maxStoreBytes = 4 << 20
+
+// readSmallFile rejects devices, pipes and large files, because a remote administrator can set the path.
+func readSmallFile(path string) ([]byte, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	if !info.Mode().IsRegular() || info.Size() > maxStoreBytes {
+		return nil, fmt.Errorf("%s is not a regular file of at most %d MiB", path, maxStoreBytes>>20)
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	content, err := io.ReadAll(io.LimitReader(f, info.Size()))
+	return content, errors.Join(err, f.Close())
+}
+
+// Parse decrypts and parses the stores.
+func (s Source) Parse() (out Stores, err error) {
+	if s.keys.origin != "" {
+		if out.Certificate, err = s.keys.parseKeystore(s.keyPassword); err != nil {
+			return Stores{}, fmt.Errorf("%s: %w", s.keys.origin, err)
+		}
+	}
+	if s.trusted.origin != "" {
+		if out.Trusted, err = s.trusted.parseTruststore(); err != nil {
+			return Stores{}, fmt.Errorf("%s: %w", s.trusted.origin, err)
+		}
+	}
+	return out, nil
+}
+
+// Load reads and parses the stores that the settings name.
+func Load(get Settings) (Stores, error) {
+	source, err := Read(get)
+	if err != nil {
+		return Stores{}, err
+	}
+	return source.Parse()
+}

@@ -1,0 +1,100 @@
+package keystore
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// ServerConfig returns the configuration of a listener. It applies ssl.enabled.protocols,
+// ssl.cipher.suites and ssl.client.auth. Without a keystore, the caller must add a certificate.
+func (s Stores) ServerConfig(get Settings) (*tls.Config, error) {
+	c, err := s.commonConfig(get)
+	if err != nil {
+		return nil, err
+	}
+	c.ClientCAs = s.Trusted
+	// Without a truststore, crypto/tls would accept client certificates of every public authority.
+	switch auth := get("ssl.client.auth"); strings.ToLower(auth) {
+	case "", "none":
+	case "requested":
+		if s.Trusted != nil {
+			c.ClientAuth = tls.VerifyClientCertIfGiven
+		}
+	case "required":
+		if s.Trusted == nil {
+			return nil, errors.New("ssl.client.auth=required needs the issuers of client certificates; set ssl.truststore.location")
+		}
+		c.ClientAuth = tls.RequireAndVerifyClientCert
+	default:
+		return nil, fmt.Errorf("ssl.client.auth cannot be %q; use none, requested or required", auth)
+	}
+	return c, nil
+}
+
+// ClientConfig returns the configuration for a connection to host. Without a truststore it trusts
+// the authorities of the operating system. It checks the host name only if
+// ssl.endpoint.identification.algorithm is not empty, so get must supply Kafka's default, https.
+func (s Stores) ClientConfig(get Settings, host string) (*tls.Config, error) {
+	c, err := s.commonConfig(get)
+	if err != nil {
+		return nil, err
+	}
+	checkHost := get("ssl.endpoint.identification.algorithm") != ""
+	c.ServerName = host
+	c.InsecureSkipVerify = true // VerifyConnection replaces the built-in check, which has other rules for names.
+	c.VerifyConnection = func(state tls.ConnectionState) error {
+		leaf := state.PeerCertificates[0]
+		opts := x509.VerifyOptions{Roots: s.Trusted, Intermediates: x509.NewCertPool()}
+		for _, issuer := range state.PeerCertificates[1:] {
+			opts.Intermediates.AddCert(issuer)
+		}
+		if _, err := leaf.Verify(opts); err != nil || !checkHost {
+			return err
+		}
+		if len(leaf.DNSNames) == 0 && net.ParseIP(host) == nil {
+			// Java falls back to the common name, and many certificates of Kafka clusters rely on that.
+			leaf = &x509.Certificate{DNSNames: []string{leaf.Subject.CommonName}}
+		}
+		return leaf.VerifyHostname(host)
+	}
+	return c, nil
+}
+
+func (s Stores) commonConfig(get Settings) (*tls.Config, error) {
+	c := &tls.Config{MinVersion: tls.VersionTLS12, MaxVersion: tls.VersionTLS13}
+	if s.Certificate != nil {
+		c.Certificates = []tls.Certificate{*s.Certificate}
+	}
+	versions := config.SplitList(cmp.Or(get("ssl.enabled.protocols"), "TLSv1.2,TLSv1.3"))
+	tls12, tls13 := slices.Contains(versions, "TLSv1.2"), slices.Contains(versions, "TLSv1.3")
+	if names := config.SplitList(get("ssl.cipher.suites")); len(names) > 0 {
+		has13 := false
+		for _, suite := range tls.CipherSuites() {
+			switch {
+			case !slices.Contains(names, suite.Name):
+			case slices.Contains(suite.SupportedVersions, tls.VersionTLS13):
+				has13 = true // crypto/tls cannot restrict the suites of TLS 1.3.
+			default:
+				c.CipherSuites = append(c.CipherSuites, suite.ID)
+			}
+		}
+		tls12, tls13 = tls12 && len(c.CipherSuites) > 0, tls13 && has13
+	}
+	switch {
+	case !tls12 && !tls13:
+		return nil, errors.New("ssl.enabled.protocols and ssl.cipher.suites allow neither TLSv1.2 nor TLSv1.3 with a secure cipher suite; remove them")
+	case !tls12:
+		c.MinVersion = tls.VersionTLS13
+	case !tls13:
+		c.MaxVersion = tls.VersionTLS12
+	}
+	return c, nil
+}
