@@ -1,0 +1,68 @@
+// Package acl decides what a client may do, with the rules of Kafka's StandardAuthorizer
+// (KIP-801). It is pure. Begin with Index.Decide.
+//
+// Not here: super users and the audit log (broker/internal/security).
+package acl
+
+import (
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// Binding is one ACL: it allows or denies an operation on resources to a principal at a host.
+type Binding = metadata.AccessControlEntryRecord
+
+// ClusterName is the name of the only resource of the type CLUSTER.
+const ClusterName = "kafka-cluster"
+
+// wildcard stands for all resource names or all hosts, and anyPrincipal for all principals.
+const (
+	wildcard     = "*"
+	anyPrincipal = "User:*"
+)
+
+// Filter selects ACLs, as in DescribeAcls and DeleteAcls. Nil and ANY select everything.
+type Filter kmsg.DeleteACLsRequestFilter
+
+// Matches reports whether the filter selects b.
+func (f *Filter) Matches(b *Binding) bool {
+	return (f.ResourceType == kmsg.ACLResourceTypeAny || int8(f.ResourceType) == b.ResourceType) &&
+		(f.Operation == kmsg.ACLOperationAny || int8(f.Operation) == b.Operation) &&
+		(f.PermissionType == kmsg.ACLPermissionTypeAny || int8(f.PermissionType) == b.PermissionType) &&
+		isNilOr(f.Principal, b.Principal) && isNilOr(f.Host, b.Host) && f.matchesName(b)
+}
+
+func (f *Filter) matchesName(b *Binding) bool {
+	switch {
+	case f.ResourcePatternType != kmsg.ACLResourcePatternTypeMatch:
+		return isNilOr(f.ResourceName, b.ResourceName) &&
+			(f.ResourcePatternType == kmsg.ACLResourcePatternTypeAny || int8(f.ResourcePatternType) == b.PatternType)
+	case f.ResourceName == nil:
+		return true
+	case isPrefixed(b):
+		return strings.HasPrefix(*f.ResourceName, b.ResourceName)
+	}
+	return b.ResourceName == *f.ResourceName || b.ResourceName == wildcard
+}
+
+func isNilOr(filter *string, value string) bool { return filter == nil || *filter == value }
+
+func isPrefixed(b *Binding) bool { return b.PatternType == int8(kmsg.ACLResourcePatternTypePrefixed) }
+
+func isAllow(b *Binding) bool { return b.PermissionType == int8(kmsg.ACLPermissionTypeAllow) }
+
+// coversOperation reports whether b applies to op. Only an ACL that allows implies other operations.
+func coversOperation(b *Binding, op kmsg.ACLOperation) bool {
+	switch kmsg.ACLOperation(b.Operation) {
+	case op, kmsg.ACLOperationAll:
+		return true
+	case kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter:
+		return isAllow(b) && op == kmsg.ACLOperationDescribe
+	case kmsg.ACLOperationAlterConfigs:
+		return isAllow(b) && op == kmsg.ACLOperationDescribeConfigs
+	}
+	return false
+}

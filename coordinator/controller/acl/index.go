@@ -1,0 +1,154 @@
+package acl
+
+import (
+	"iter"
+	"net/netip"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Index is a set of ACLs, ordered for decisions. The zero value is empty. A copy is independent
+// of the original, so any goroutine may read a copy while the owner changes the original.
+type Index struct {
+	// Both arrays are indexed by resource type. The keys of their trees are resource names.
+	literal, prefixed [kmsg.ACLResourceTypeUser + 1]*tree[rulesByPrincipal]
+}
+
+// rulesByPrincipal holds the ACLs of one resource pattern.
+type rulesByPrincipal = *tree[[]rule]
+
+// rule is an ACL with its host parsed. host is invalid if the ACL's host is not an IP address.
+type rule struct {
+	*Binding
+	host netip.Addr
+}
+
+// Add adds an ACL, which must not change afterwards.
+func (x *Index) Add(b *Binding) {
+	host, _ := netip.ParseAddr(b.Host) // As in Kafka, a host name matches no client.
+	x.setRules(b, append(slices.Clip(x.rulesLike(b)), rule{b, host.Unmap().WithZone("")}))
+}
+
+// Remove removes an ACL that was added before.
+func (x *Index) Remove(b *Binding) {
+	x.setRules(b, slices.DeleteFunc(slices.Clone(x.rulesLike(b)), func(r rule) bool { return r.ID == b.ID }))
+}
+
+// Contains reports whether an ACL equals b in everything but its id.
+func (x *Index) Contains(b *Binding) bool {
+	return slices.ContainsFunc(x.rulesLike(b), func(r rule) bool {
+		return r.Host == b.Host && r.Operation == b.Operation && r.PermissionType == b.PermissionType
+	})
+}
+
+// treeFor returns the tree that b belongs in. ACLs of unknown resource types decide nothing.
+func (x *Index) treeFor(b *Binding) **tree[rulesByPrincipal] {
+	kind := int(b.ResourceType)
+	if kind < 0 || kind >= len(x.literal) {
+		kind = int(kmsg.ACLResourceTypeUnknown)
+	}
+	if isPrefixed(b) {
+		return &x.prefixed[kind]
+	}
+	return &x.literal[kind]
+}
+
+// rulesLike returns the rules with the resource pattern and the principal of b.
+func (x *Index) rulesLike(b *Binding) []rule {
+	return (*x.treeFor(b)).get(b.ResourceName).get(b.Principal)
+}
+
+// setRules replaces the result of rulesLike.
+func (x *Index) setRules(b *Binding, rules []rule) {
+	resources := x.treeFor(b)
+	principals := (*resources).get(b.ResourceName).with(b.Principal, rules, len(rules) > 0)
+	*resources = (*resources).with(b.ResourceName, principals, principals != nil)
+}
+
+// Action is what a client wants to do with a resource.
+type Action struct {
+	Principal    string     // Such as User:alice.
+	Host         netip.Addr // Without a zone, and not an IPv4 address mapped to IPv6.
+	Operation    kmsg.ACLOperation
+	ResourceType kmsg.ACLResourceType
+}
+
+// Decision is the result of the ACLs for an action. Of several results, the greatest counts.
+type Decision int8
+
+// The decisions.
+const (
+	NoACLs     Decision = iota // The resource has no ACL, so allow.everyone.if.no.acl.found decides.
+	NotAllowed                 // The resource has ACLs, but none for this action.
+	Allowed
+	Denied
+)
+
+// Decide applies the ACLs to an action on the named resource. It does not allocate, and its
+// time depends on the lengths of the names, not on the number of resources or principals.
+func (x *Index) Decide(a *Action, name string) Decision {
+	literal := x.literal[a.ResourceType]
+	d := max(a.decideBy(literal.get(name)), a.decideBy(literal.get(wildcard)))
+	for t, rest := x.prefixed[a.ResourceType], name; t != nil; t, rest = t.descend(rest) {
+		d = max(d, a.decideBy(t.value))
+	}
+	return d
+}
+
+func (a *Action) decideBy(rules rulesByPrincipal) Decision {
+	if rules == nil {
+		return NoACLs
+	}
+	d := NotAllowed
+	for _, principal := range [...]string{a.Principal, anyPrincipal} {
+		for _, r := range rules.get(principal) {
+			if !coversOperation(r.Binding, a.Operation) || r.Host != wildcard && (r.host != a.Host || !r.host.IsValid()) {
+				continue
+			}
+			if !isAllow(r.Binding) {
+				return Denied
+			}
+			d = Allowed
+		}
+	}
+	return d
+}
+
+// UnusedName is a name that no topic can have.
+const UnusedName = "\x00"
+
+// AllowsAny reports whether an ACL allows the action on at least one resource (KIP-679).
+// It may visit every resource pattern of the action's type.
+func (x *Index) AllowsAny(a *Action) bool {
+	allows := func(resources *tree[rulesByPrincipal], suffix string) bool {
+		for rules := range resources.values {
+			if a.decideBy(rules) == Allowed && x.Decide(a, rules.first()[0].ResourceName+suffix) == Allowed {
+				return true
+			}
+		}
+		return false
+	}
+	return allows(x.prefixed[a.ResourceType], UnusedName) || allows(x.literal[a.ResourceType], "")
+}
+
+// Select lists the ACLs that match a filter. ACLs of one resource pattern follow each other.
+func (x *Index) Select(f *Filter) iter.Seq[*Binding] {
+	return func(yield func(*Binding) bool) {
+		for _, resources := range slices.Concat(x.literal[:], x.prefixed[:]) {
+			candidates := resources.values
+			if f.ResourceName != nil && f.ResourcePatternType != kmsg.ACLResourcePatternTypeMatch {
+				candidates = slices.Values([]rulesByPrincipal{resources.get(*f.ResourceName)})
+			}
+			for principals := range candidates {
+				for rules := range principals.values {
+					for _, r := range rules {
+						if f.Matches(r.Binding) && !yield(r.Binding) {
+							return
+						}
+					}
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package acl
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+)
+
+// tree is an immutable radix tree with string keys; nil is the empty tree. One walk finds all keys
+// that are prefixes of a name, which a B-tree or a map cannot do.
+//
+// The root has an empty label. Every other node has a value or at least two children.
+type tree[V any] struct {
+	label    string // The part of the key between the parent and this node.
+	value    V      // The zero value unless hasValue is set.
+	hasValue bool
+	initials []byte // The first byte of each child's label, sorted.
+	children []*tree[V]
+}
+
+// descend returns the child whose label is a prefix of key, and the rest of key. The child is
+// nil if there is none.
+func (t *tree[V]) descend(key string) (*tree[V], string) {
+	if key == "" {
+		return nil, ""
+	}
+	if i := bytes.IndexByte(t.initials, key[0]); i >= 0 {
+		if rest, ok := strings.CutPrefix(key, t.children[i].label); ok {
+			return t.children[i], rest
+		}
+	}
+	return nil, ""
+}
+
+// get returns the value of key, or the zero value.
+func (t *tree[V]) get(key string) (value V) {
+	for ; t != nil; t, key = t.descend(key) {
+		if key == "" {
+			return t.value
+		}
+	}
+	return value
+}
+
+// with returns a tree in which key has the value or, if present is false, is removed.
+func (t *tree[V]) with(key string, value V, present bool) *tree[V] {
+	var n tree[V]
+	if t != nil {
+		n = *t
+	}
+	switch {
+	case key != "":
+		n.replaceChild(key, value, present)
+	case present:
+		n.value, n.hasValue = value, true
+	default:
+		var zero V
+		n.value, n.hasValue = zero, false
+	}
+	switch {
+	case n.hasValue:
+	case len(n.children) == 0:
+		return nil
+	case len(n.children) == 1 && n.label != "":
+		return n.children[0].withLabel(n.label + n.children[0].label)
+	}
+	return &n
+}
+
+// replaceChild applies with to the child that leads to key. t must not be shared, but its slices may be.
+func (t *tree[V]) replaceChild(key string, value V, present bool) {
+	i, found := slices.BinarySearch(t.initials, key[0])
+	t.initials, t.children = slices.Clone(t.initials), slices.Clone(t.children)
+	if !found {
+		t.initials, t.children = slices.Insert(t.initials, i, key[0]), slices.Insert(t.children, i, &tree[V]{label: key})
+	}
+	child, common := t.children[i], 0
+	for common < min(len(key), len(child.label)) && key[common] == child.label[common] {
+		common++
+	}
+	if rest := child.label[common:]; rest != "" {
+		child = &tree[V]{label: key[:common], initials: []byte{rest[0]}, children: []*tree[V]{child.withLabel(rest)}}
+	}
+	if t.children[i] = child.with(key[common:], value, present); t.children[i] == nil {
+		t.initials, t.children = slices.Delete(t.initials, i, i+1), slices.Delete(t.children, i, i+1)
+	}
+}
+
+func (t *tree[V]) withLabel(label string) *tree[V] {
+	n := *t
+	n.label = label
+	return &n
+}
+
+// first returns the value of the smallest key. The tree must not be empty.
+func (t *tree[V]) first() V {
+	for !t.hasValue {
+		t = t.children[0]
+	}
+	return t.value
+}
+
+// values iterates over the values in the order of their keys.
+func (t *tree[V]) values(yield func(V) bool) {
+	if t != nil {
+		t.walk(yield)
+	}
+}
+
+func (t *tree[V]) walk(yield func(V) bool) bool {
+	if t.hasValue && !yield(t.value) {
+		return false
+	}
+	for _, child := range t.children {
+		if !child.walk(yield) {
+			return false
+		}
+	}
+	return true
+}
