@@ -21,6 +21,10 @@ type Config struct {
 	// Bootstrap holds the records that the controller writes first if the metadata log is
 	// empty. Default BootstrapRecords(Level42IV1).
 	Bootstrap []metadata.Record
+	// FirstUsers are created whenever this controller becomes active in a cluster without users.
+	FirstUsers []*metadata.UserScramCredentialRecord
+	// Tokens configures delegation tokens. Default: disabled.
+	Tokens TokenConfig
 	// Supported holds the feature levels that this controller supports. Default
 	// SupportedFeatures().
 	Supported map[string]FeatureRange

@@ -41,7 +41,7 @@ func (s *Shard) createTopics(st *inputContext, req *kmsg.CreateTopicsRequest) ([
 		resp.Topics = append(resp.Topics, rt)
 	}
 	if len(recs) > maxRecords {
-		return nil, rejectAllTopics(req, resp, newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation."))
+		return nil, rejectAllTopics(req, resp, errTooManyRecords)
 	}
 	for _, t := range req.Topics {
 		switch n := times[t.Topic]; {
@@ -106,6 +106,9 @@ func (s *Shard) createTopic(st *inputContext, t *kmsg.CreateTopicsRequestTopic) 
 	}
 	parts, refusal := s.newPartitions(st.Rand, t)
 	if refusal != nil {
+		return nil, rt, refusal
+	}
+	if refusal := st.chargeMutations(len(parts)); refusal != nil {
 		return nil, rt, refusal
 	}
 	id := s.newTopicID(st.Rand)
@@ -223,9 +226,19 @@ func (s *Shard) newPartition(id int32, replicas []int32) *Partition {
 	return p
 }
 
-// newTopicID returns a random UUID. As in Kafka, its base64 form never starts with a dash,
-// because command-line tools would parse such an id as an option.
+// newTopicID returns a random UUID that no topic has.
 func (s *Shard) newTopicID(rnd *rand.Rand) [16]byte {
+	for {
+		id := newUUID(rnd)
+		if _, taken := s.topicByID(id); !taken {
+			return id
+		}
+	}
+}
+
+// newUUID returns a random UUID. As in Kafka, its base64 form never starts with a dash,
+// because command-line tools would parse such an id as an option.
+func newUUID(rnd *rand.Rand) [16]byte {
 	for {
 		var id [16]byte
 		for i := range 2 {
@@ -237,7 +250,7 @@ func (s *Shard) newTopicID(rnd *rand.Rand) [16]byte {
 		id[6] = id[6]&0x0f | 0x40
 		id[8] = id[8]&0x3f | 0x80
 		const dash = 62 // The value of '-' in base64url.
-		if _, taken := s.topicByID(id); !taken && id[0]>>2 != dash {
+		if id[0]>>2 != dash {
 			return id
 		}
 	}
@@ -245,7 +258,7 @@ func (s *Shard) newTopicID(rnd *rand.Rand) [16]byte {
 
 // deleteTopics handles DeleteTopics. Versions up to 5 identify topics by name; later versions
 // identify them by name or by id.
-func (s *Shard) deleteTopics(_ *inputContext, req *kmsg.DeleteTopicsRequest) ([]metadata.Record, *kmsg.DeleteTopicsResponse) {
+func (s *Shard) deleteTopics(st *inputContext, req *kmsg.DeleteTopicsRequest) ([]metadata.Record, *kmsg.DeleteTopicsResponse) {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	topics := req.Topics
 	for _, name := range req.TopicNames {
@@ -265,6 +278,9 @@ func (s *Shard) deleteTopics(_ *inputContext, req *kmsg.DeleteTopicsRequest) ([]
 	}
 	var recs []metadata.Record
 	for _, d := range s.findTopicsToDelete(topics) {
+		if t, exists := s.topicByID(d.id); exists && d.refusal == nil {
+			d.refusal = st.chargeMutations(len(t.Partitions))
+		}
 		if d.refusal == nil {
 			recs = append(recs, &metadata.RemoveTopicRecord{TopicID: d.id})
 		}
@@ -273,8 +289,7 @@ func (s *Shard) deleteTopics(_ *inputContext, req *kmsg.DeleteTopicsRequest) ([]
 	if len(recs) > maxRecords {
 		resp.Topics = nil
 		for _, t := range topics {
-			resp.Topics = append(resp.Topics, deleteTopicResult(t.Topic, t.TopicID,
-				newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")))
+			resp.Topics = append(resp.Topics, deleteTopicResult(t.Topic, t.TopicID, errTooManyRecords))
 		}
 		return nil, resp
 	}

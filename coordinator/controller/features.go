@@ -73,6 +73,9 @@ func (s *Shard) activationRecords() []metadata.Record {
 		level = s.before.level // Ignore any metadata.version that the aborted transaction set.
 	}
 	if level != 0 {
+		if level.SupportsSCRAM() && s.credentials.Len() == 0 {
+			out = s.appendFirstUsers(out)
+		}
 		return out
 	}
 	var elr bool
@@ -91,6 +94,9 @@ func (s *Shard) activationRecords() []metadata.Record {
 		out = append(out, &metadata.BeginTransactionRecord{Name: new("Bootstrap records")})
 	}
 	out = append(out, s.cfg.Bootstrap...)
+	if level.SupportsSCRAM() {
+		out = s.appendFirstUsers(out)
+	}
 	if elr {
 		// With ELR, leader elections depend on min.insync.replicas, so all brokers must
 		// have the same value.

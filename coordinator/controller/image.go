@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"github.com/moldau-broker/moldau/coordinator/controller/acl"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -122,6 +123,9 @@ func (im *Image) ACLs() iter.Seq[*metadata.AccessControlEntryRecord] {
 	return btreeValues(im.state.acls)
 }
 
+// ACLIndex returns the ACLs for decisions and searches. The caller must not change the index.
+func (im *Image) ACLIndex() *acl.Index { return &im.state.aclIndex }
+
 // SCRAMCredential finds a user's SCRAM credential.
 func (im *Image) SCRAMCredential(mechanism int8, user string) (*metadata.UserScramCredentialRecord, bool) {
 	return im.state.credentials.Get(credentialKey(mechanism, user))
@@ -134,6 +138,11 @@ func (im *Image) SCRAMCredentials() iter.Seq[*metadata.UserScramCredentialRecord
 
 // Quotas lists the client quotas, sorted by entity and name.
 func (im *Image) Quotas() iter.Seq[*metadata.ClientQuotaRecord] { return btreeValues(im.state.quotas) }
+
+// DelegationToken finds a delegation token by id. The token may have expired.
+func (im *Image) DelegationToken(id string) (*metadata.DelegationTokenRecord, bool) {
+	return im.state.tokens.Get(id)
+}
 
 // DelegationTokens lists the delegation tokens, sorted by id.
 func (im *Image) DelegationTokens() iter.Seq[*metadata.DelegationTokenRecord] {

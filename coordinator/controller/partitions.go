@@ -30,7 +30,12 @@ func (s *Shard) createPartitions(st *inputContext, req *kmsg.CreatePartitionsReq
 			continue
 		}
 		r, refusal := s.addPartitions(st, &req.Topics[i], maxRecords-len(recs))
-		recs = append(recs, r...)
+		if refusal == nil {
+			refusal = st.chargeMutations(len(r))
+		}
+		if refusal == nil {
+			recs = append(recs, r...)
+		}
 		respond(t.Topic, refusal)
 	}
 	if req.ValidateOnly {

@@ -107,10 +107,12 @@ func (j *metadataReplayer) applyNodeOrSecurityRecord(r metadata.Record) error {
 func (j *metadataReplayer) applySecurityRecord(r metadata.Record) error {
 	switch r := r.(type) {
 	case *metadata.AccessControlEntryRecord:
+		j.removeACL(r.ID)
 		j.acls.Set(string(r.ID[:]), r)
+		j.aclIndex.Add(r)
 		j.changes.markSecurityChanged()
 	case *metadata.RemoveAccessControlEntryRecord:
-		j.acls.Delete(string(r.ID[:]))
+		j.removeACL(r.ID)
 		j.changes.markSecurityChanged()
 	case *metadata.UserScramCredentialRecord:
 		j.credentials.Set(credentialKey(r.Mechanism, r.Name), r)

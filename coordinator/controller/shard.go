@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"time"
 
@@ -25,6 +26,7 @@ type Shard struct {
 	cfg           Config
 	sessions      map[int32]*brokerSession      // By broker id.
 	registrations map[int32]pendingRegistration // By broker id.
+	tokenIDs      map[[sha256.Size]byte]string  // See tokenIDsByHMAC.
 
 	waiting   []pendingImage // Uncommitted images, by offset.
 	imageEnd  int64          // The log end offset when the newest image was created.
@@ -59,9 +61,11 @@ func New(cfg Config) *Shard {
 // that the handler sets.
 type inputContext struct {
 	coordinator.ShardCallContext
-	describable func(topic string) bool
-	local       bool
-	timers      []coordinator.Timer
+	describable    func(topic string) bool
+	allowMutations func(partitions int) bool
+	principal      string
+	local          bool
+	timers         []coordinator.Timer
 }
 
 func (st *inputContext) setTimer(key any, at time.Time) {
@@ -80,7 +84,7 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 		// append.
 		return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: coordinator.ErrLoading}}}
 	}
-	st := &inputContext{ShardCallContext: m, describable: req.Describable, local: req.Local}
+	st := &inputContext{ShardCallContext: m, describable: req.Describable, allowMutations: req.AllowMutations, principal: req.Principal, local: req.Local}
 	var recs []metadata.Record
 	var replies []coordinator.Reply
 	if r, ok := req.Body.(*kmsg.BrokerRegistrationRequest); ok {
@@ -117,6 +121,20 @@ func (s *Shard) handleRequest(st *inputContext, body kmsg.Request) ([]metadata.R
 		return asResponse(s.alterPartitionReassignments(st, req))
 	case *kmsg.ListPartitionReassignmentsRequest:
 		return asResponse(s.listReassignments(st, req))
+	case *kmsg.CreateACLsRequest:
+		return asResponse(s.createACLs(st, req))
+	case *kmsg.DeleteACLsRequest:
+		return asResponse(s.deleteACLs(req))
+	case *kmsg.AlterUserSCRAMCredentialsRequest:
+		return asResponse(s.alterSCRAMCredentials(req))
+	case *kmsg.AlterClientQuotasRequest:
+		return asResponse(s.alterClientQuotas(req))
+	case *kmsg.CreateDelegationTokenRequest:
+		return asResponse(s.createToken(st, req))
+	case *kmsg.RenewDelegationTokenRequest:
+		return asResponse(s.renewToken(st, req))
+	case *kmsg.ExpireDelegationTokenRequest:
+		return asResponse(s.expireToken(st, req))
 	}
 	return s.handleNodeRequest(st, body)
 }
@@ -202,6 +220,8 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 	case uncleanElectionTimerKey:
 		st.setTimer(key, m.Now.Add(s.cfg.UncleanInterval))
 		recs = s.electUncleanLeaders()
+	case tokenExpiryTimerKey:
+		recs = s.removeExpiredTokens(st)
 	default:
 		panic(fmt.Sprintf("BUG: the controller has no timer %T", key))
 	}
@@ -234,6 +254,9 @@ func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
 	}
 	if s.cfg.UncleanInterval > 0 {
 		st.setTimer(uncleanElectionTimerKey{}, m.Now.Add(s.cfg.UncleanInterval))
+	}
+	if s.cfg.Tokens.Secret != "" {
+		st.setTimer(tokenExpiryTimerKey{}, m.Now.Add(s.cfg.Tokens.CheckInterval))
 	}
 	return s.buildShardActions(st, s.activationRecords())
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"github.com/moldau-broker/moldau/coordinator/controller/acl"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -92,6 +93,7 @@ type clusterState struct {
 
 	quotas      *btree.Map[string, *metadata.ClientQuotaRecord]
 	acls        *btree.Map[string, *metadata.AccessControlEntryRecord]
+	aclIndex    acl.Index // The same ACLs, ordered for decisions.
 	credentials *btree.Map[string, *metadata.UserScramCredentialRecord]
 	tokens      *btree.Map[string, *metadata.DelegationTokenRecord]
 

@@ -1,0 +1,129 @@
+package controller
+
+import (
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator/controller/acl"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// lastACLOperation is TWO_PHASE_COMMIT (KIP-939), for which kmsg has no name.
+const lastACLOperation kmsg.ACLOperation = 15
+
+// errTooManyRecords rejects a request that would write more than maxRecords.
+var errTooManyRecords = newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
+
+// createACLs handles CreateAcls. Creating an ACL that exists succeeds and changes nothing.
+func (s *Shard) createACLs(st *inputContext, req *kmsg.CreateACLsRequest) ([]metadata.Record, *kmsg.CreateACLsResponse) {
+	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
+	var recs []metadata.Record
+	added := map[acl.Binding]bool{}
+	for _, c := range req.Creations {
+		b := acl.Binding{
+			ResourceType: int8(c.ResourceType), ResourceName: c.ResourceName, PatternType: int8(c.ResourcePatternType),
+			Principal: c.Principal, Host: c.Host, Operation: int8(c.Operation), PermissionType: int8(c.PermissionType),
+		}
+		refusal := checkNewACL(c)
+		if refusal == nil && !added[b] && !s.aclIndex.Contains(&b) {
+			added[b] = true
+			b.ID = newUUID(st.Rand)
+			recs = append(recs, &b)
+		}
+		resp.Results = append(resp.Results, kmsg.CreateACLsResponseResult{ErrorCode: refusal.code(), ErrorMessage: refusal.messageOrNil()})
+	}
+	if len(recs) > maxRecords {
+		for i := range resp.Results {
+			resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = errTooManyRecords.code(), errTooManyRecords.messageOrNil()
+		}
+		return nil, resp
+	}
+	return recs, resp
+}
+
+func checkNewACL(c kmsg.CreateACLsRequestCreation) *APIError {
+	switch {
+	case c.ResourceType == kmsg.ACLResourceTypeCluster && c.ResourceName != acl.ClusterName:
+		return newAPIError(kerr.InvalidRequest, "The only valid name for the CLUSTER resource is %s", acl.ClusterName)
+	case c.ResourceName == "":
+		return newAPIError(kerr.InvalidRequest, "Invalid empty resource name")
+	case c.ResourceType <= kmsg.ACLResourceTypeAny || c.ResourceType > kmsg.ACLResourceTypeUser:
+		return newAPIError(kerr.InvalidRequest, "Invalid resourceType %v", c.ResourceType)
+	case c.ResourcePatternType != kmsg.ACLResourcePatternTypeLiteral && c.ResourcePatternType != kmsg.ACLResourcePatternTypePrefixed:
+		return newAPIError(kerr.InvalidRequest, "Invalid patternType %v", c.ResourcePatternType)
+	case c.Operation <= kmsg.ACLOperationAny || c.Operation > lastACLOperation:
+		return newAPIError(kerr.InvalidRequest, "Invalid operation %v", c.Operation)
+	case c.PermissionType != kmsg.ACLPermissionTypeAllow && c.PermissionType != kmsg.ACLPermissionTypeDeny:
+		return newAPIError(kerr.InvalidRequest, "Invalid permissionType %v", c.PermissionType)
+	case !strings.Contains(c.Principal, ":"):
+		return newAPIError(kerr.InvalidRequest,
+			"Could not parse principal from `%s` (no colon is present separating the principal type from the principal name)", c.Principal)
+	}
+	return checkStringLengths(c.ResourceName, c.Principal, c.Host)
+}
+
+// checkStringLengths rejects strings that Apache Kafka could not read from a metadata record.
+func checkStringLengths(texts ...string) *APIError {
+	for _, text := range texts {
+		if len(text) > math.MaxInt16 {
+			return newAPIError(kerr.InvalidRequest, "A name has %d bytes; the maximum is %d.", len(text), math.MaxInt16)
+		}
+	}
+	return nil
+}
+
+// deleteACLs handles DeleteAcls. An ACL that matches several filters is in the result of each.
+func (s *Shard) deleteACLs(req *kmsg.DeleteACLsRequest) ([]metadata.Record, *kmsg.DeleteACLsResponse) {
+	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
+	resp.Results = make([]kmsg.DeleteACLsResponseResult, len(req.Filters))
+	var recs []metadata.Record
+	removed, matches := map[[16]byte]bool{}, 0
+	for i := range req.Filters {
+		filter, result := (*acl.Filter)(&req.Filters[i]), &resp.Results[i]
+		if refusal := checkACLFilter(filter); refusal != nil {
+			result.ErrorCode, result.ErrorMessage = refusal.code(), refusal.messageOrNil()
+			continue
+		}
+		for b := range s.aclIndex.Select(filter) {
+			if !removed[b.ID] {
+				removed[b.ID] = true
+				recs = append(recs, &metadata.RemoveAccessControlEntryRecord{ID: b.ID})
+			}
+			// The second limit bounds the response if many filters overlap.
+			if matches++; len(recs) > maxRecords || matches > 10*maxRecords {
+				refusal := newAPIError(kerr.InvalidRequest, "Cannot remove more than %d acls in a single delete operation.", maxRecords)
+				resp.Results = slices.Repeat([]kmsg.DeleteACLsResponseResult{{ErrorCode: refusal.code(), ErrorMessage: refusal.messageOrNil()}}, len(req.Filters))
+				return nil, resp
+			}
+			result.MatchingACLs = append(result.MatchingACLs, kmsg.DeleteACLsResponseResultMatchingACL{
+				ResourceType: kmsg.ACLResourceType(b.ResourceType), ResourceName: b.ResourceName,
+				ResourcePatternType: kmsg.ACLResourcePatternType(b.PatternType), Principal: b.Principal, Host: b.Host,
+				Operation: kmsg.ACLOperation(b.Operation), PermissionType: kmsg.ACLPermissionType(b.PermissionType),
+			})
+		}
+	}
+	return recs, resp
+}
+
+func checkACLFilter(f *acl.Filter) *APIError {
+	switch {
+	case f.ResourceType < kmsg.ACLResourceTypeAny || f.ResourceType > kmsg.ACLResourceTypeUser,
+		f.ResourcePatternType < kmsg.ACLResourcePatternTypeAny || f.ResourcePatternType > kmsg.ACLResourcePatternTypePrefixed:
+		return newAPIError(kerr.InvalidRequest, "Unknown patternFilter.")
+	case f.Operation < kmsg.ACLOperationAny || f.Operation > lastACLOperation,
+		f.PermissionType < kmsg.ACLPermissionTypeAny || f.PermissionType > kmsg.ACLPermissionTypeAllow:
+		return newAPIError(kerr.InvalidRequest, "Unknown entryFilter.")
+	}
+	return nil
+}
+
+// removeACL removes the ACL with the given id, if it exists.
+func (s *clusterState) removeACL(id [16]byte) {
+	if old, ok := s.acls.Delete(string(id[:])); ok {
+		s.aclIndex.Remove(old)
+	}
+}

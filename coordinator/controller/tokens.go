@@ -1,0 +1,177 @@
+package controller
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/base64"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/scram"
+)
+
+// TokenConfig configures delegation tokens (KIP-48). If Secret is set, the durations must be positive.
+type TokenConfig struct {
+	Secret        string        // Empty disables tokens. Kafka's delegation.token.secret.key.
+	MaxLifetime   time.Duration // Kafka's delegation.token.max.lifetime.ms.
+	RenewPeriod   time.Duration // Kafka's delegation.token.expiry.time.ms.
+	CheckInterval time.Duration // Kafka's delegation.token.expiry.check.interval.ms.
+}
+
+// tokenExpiryTimerKey is the key of the timer that removes expired tokens.
+type tokenExpiryTimerKey struct{}
+
+// TokenOwner returns the principal that will own a new token (KIP-373).
+func TokenOwner(req *kmsg.CreateDelegationTokenRequest, requester string) string {
+	switch {
+	case req.OwnerPrincipalName == nil || *req.OwnerPrincipalName == "":
+		return requester
+	case req.OwnerPrincipalType == nil:
+		return ":" + *req.OwnerPrincipalName
+	}
+	return *req.OwnerPrincipalType + ":" + *req.OwnerPrincipalName
+}
+
+// NewTokenResponse returns a response that has the principals and an error code, but no token.
+func NewTokenResponse(req *kmsg.CreateDelegationTokenRequest, requester string, code int16) *kmsg.CreateDelegationTokenResponse {
+	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
+	resp.ErrorCode = code
+	resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(TokenOwner(req, requester), ":")
+	resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName, _ = strings.Cut(requester, ":")
+	return resp
+}
+
+func (s *Shard) createToken(st *inputContext, req *kmsg.CreateDelegationTokenRequest) ([]metadata.Record, *kmsg.CreateDelegationTokenResponse) {
+	resp := NewTokenResponse(req, st.principal, s.tokensDisabledCode())
+	now, id := st.Now.UnixMilli(), newUUID(st.Rand)
+	t := &metadata.DelegationTokenRecord{
+		TokenID: base64.RawURLEncoding.EncodeToString(id[:]), Owner: TokenOwner(req, st.principal), Requester: st.principal,
+		IssueTimestamp: now, MaxTimestamp: now + limitPeriodMs(req.MaxLifetimeMillis, s.cfg.Tokens.MaxLifetime),
+	}
+	t.ExpirationTimestamp = min(t.MaxTimestamp, now+s.cfg.Tokens.RenewPeriod.Milliseconds())
+	for _, r := range req.Renewers {
+		t.Renewers = append(t.Renewers, r.PrincipalType+":"+r.PrincipalName)
+	}
+	for _, principal := range append([]string{t.Owner, t.Requester}, t.Renewers...) {
+		if !strings.HasPrefix(principal, "User:") {
+			resp.ErrorCode = kerr.InvalidPrincipalType.Code
+		}
+		resp.ErrorCode = cmp.Or(resp.ErrorCode, checkStringLengths(principal).code())
+	}
+	if resp.ErrorCode != 0 {
+		return nil, resp
+	}
+	resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = now, t.ExpirationTimestamp, t.MaxTimestamp
+	resp.TokenID, resp.HMAC = t.TokenID, scram.TokenHMAC(s.cfg.Tokens.Secret, t.TokenID)
+	s.tokenIDsByHMAC()[sha256.Sum256(resp.HMAC)] = t.TokenID
+	return []metadata.Record{t}, resp
+}
+
+// limitPeriodMs returns the requested period, or the limit if the request has none or a longer one.
+func limitPeriodMs(requestedMs int64, limit time.Duration) int64 {
+	if requestedMs <= 0 {
+		return limit.Milliseconds()
+	}
+	return min(requestedMs, limit.Milliseconds())
+}
+
+func (s *Shard) renewToken(st *inputContext, req *kmsg.RenewDelegationTokenRequest) ([]metadata.Record, *kmsg.RenewDelegationTokenResponse) {
+	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
+	t, code := s.findToken(req.HMAC)
+	switch now := st.Now.UnixMilli(); {
+	case code != 0:
+		resp.ErrorCode = code
+	case t.ExpirationTimestamp < now:
+		resp.ErrorCode = kerr.DelegationTokenExpired.Code
+	case !mayRenewToken(&t, st.principal):
+		resp.ErrorCode = kerr.DelegationTokenOwnerMismatch.Code
+	default:
+		t.ExpirationTimestamp = min(t.MaxTimestamp, now+limitPeriodMs(req.RenewTimeMillis, s.cfg.Tokens.RenewPeriod))
+		resp.ExpiryTimestamp = t.ExpirationTimestamp
+		return []metadata.Record{&t}, resp
+	}
+	return nil, resp
+}
+
+// expireToken sets the time at which a token expires. A negative period removes the token.
+func (s *Shard) expireToken(st *inputContext, req *kmsg.ExpireDelegationTokenRequest) ([]metadata.Record, *kmsg.ExpireDelegationTokenResponse) {
+	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
+	t, code := s.findToken(req.HMAC)
+	switch now := st.Now.UnixMilli(); {
+	case code != 0:
+		resp.ErrorCode = code
+	case !mayRenewToken(&t, st.principal):
+		resp.ErrorCode = kerr.DelegationTokenOwnerMismatch.Code
+	case req.ExpiryPeriodMillis < 0:
+		resp.ExpiryTimestamp = now
+		return []metadata.Record{&metadata.RemoveDelegationTokenRecord{TokenID: t.TokenID}}, resp
+	case t.ExpirationTimestamp < now:
+		resp.ErrorCode = kerr.DelegationTokenExpired.Code
+	default:
+		t.ExpirationTimestamp = now + min(t.MaxTimestamp-now, req.ExpiryPeriodMillis)
+		resp.ExpiryTimestamp = t.ExpirationTimestamp
+		return []metadata.Record{&t}, resp
+	}
+	return nil, resp
+}
+
+func mayRenewToken(t *metadata.DelegationTokenRecord, principal string) bool {
+	return t.Owner == principal || slices.Contains(t.Renewers, principal)
+}
+
+// tokensDisabledCode returns the error code for all token requests, or 0 if tokens are enabled.
+func (s *Shard) tokensDisabledCode() int16 {
+	switch {
+	case s.cfg.Tokens.Secret == "":
+		return kerr.DelegationTokenAuthDisabled.Code
+	case !s.level.SupportsDelegationTokens():
+		return kerr.UnsupportedVersion.Code
+	}
+	return 0
+}
+
+// findToken returns a copy of the token with the given HMAC, or an error code.
+func (s *Shard) findToken(mac []byte) (metadata.DelegationTokenRecord, int16) {
+	if code := s.tokensDisabledCode(); code != 0 {
+		return metadata.DelegationTokenRecord{}, code
+	}
+	if t, ok := s.tokens.Get(s.tokenIDsByHMAC()[sha256.Sum256(mac)]); ok {
+		return *t, 0
+	}
+	return metadata.DelegationTokenRecord{}, kerr.DelegationTokenNotFound.Code
+}
+
+// tokenIDsByHMAC returns an index of the tokens, which may include removed ones. Its keys are hashes,
+// so that the time of a lookup reveals nothing about an HMAC.
+func (s *Shard) tokenIDsByHMAC() map[[sha256.Size]byte]string {
+	if s.tokenIDs == nil {
+		s.tokenIDs = map[[sha256.Size]byte]string{}
+		for t := range btreeValues(s.tokens) {
+			s.tokenIDs[sha256.Sum256(scram.TokenHMAC(s.cfg.Tokens.Secret, t.TokenID))] = t.TokenID
+		}
+	}
+	return s.tokenIDs
+}
+
+// removeExpiredTokens returns the records that remove expired tokens, and schedules the next check.
+func (s *Shard) removeExpiredTokens(st *inputContext) []metadata.Record {
+	var recs []metadata.Record
+	next := st.Now.Add(s.cfg.Tokens.CheckInterval)
+	for t := range btreeValues(s.tokens) {
+		if len(recs) == maxRecords {
+			next = st.Now
+			break
+		}
+		if t.ExpirationTimestamp < st.Now.UnixMilli() {
+			recs = append(recs, &metadata.RemoveDelegationTokenRecord{TokenID: t.TokenID})
+		}
+	}
+	s.tokenIDs = nil // The next request builds the index without the removed tokens.
+	st.setTimer(tokenExpiryTimerKey{}, next)
+	return recs
+}
