@@ -1,0 +1,81 @@
+package quota
+
+import (
+	"iter"
+	"net/netip"
+
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// Client identifies a client for quotas.
+type Client struct {
+	User string // The principal's name, without "User:".
+	ID   string // Kafka's client.id.
+}
+
+// selector says which users, client ids or addresses a quota is for.
+type selector struct {
+	kind selectorKind
+	name string
+}
+
+type selectorKind int8
+
+const (
+	absent   selectorKind = iota // All names share the quota.
+	eachName                     // Kafka's default entity: each name has this quota for itself.
+	oneName
+)
+
+// limitKey identifies a configured quota. The quota of an IP address has the address in user.
+type limitKey struct {
+	quota        string
+	user, client selector
+}
+
+// limits holds the configured quotas. It is immutable.
+type limits map[limitKey]float64
+
+func newLimits(records iter.Seq[*metadata.ClientQuotaRecord]) limits {
+	l := limits{}
+	for r := range records {
+		key := limitKey{quota: r.Name}
+		for _, part := range r.Entity {
+			s := selector{kind: eachName}
+			if part.Name != nil {
+				s = selector{oneName, *part.Name}
+			}
+			if ip, err := netip.ParseAddr(s.name); err == nil && part.Type == metadata.EntityIP {
+				s.name = ip.Unmap().String()
+			}
+			if part.Type == metadata.EntityClientID {
+				key.client = s
+			} else {
+				key.user = s
+			}
+		}
+		l[key] = r.Value
+	}
+	return l
+}
+
+// find returns the quota of a client, or 0 if it has none. Clients with the same account share the
+// quota. Users take precedence over client ids, and names over defaults (KIP-55).
+func (l limits) find(quota string, c Client) (limit float64, account limitKey) {
+	user, client := selector{oneName, c.User}, selector{oneName, c.ID}
+	for _, u := range [...]selector{user, {kind: eachName}, {}} {
+		for _, id := range [...]selector{client, {kind: eachName}, {}} {
+			if limit, ok := l[limitKey{quota, u, id}]; ok {
+				account.quota = quota
+				if u.kind != absent {
+					account.user = user
+				}
+				if id.kind != absent {
+					account.client = client
+				}
+				return limit, account
+			}
+		}
+	}
+	return 0, account
+}

@@ -1,0 +1,149 @@
+// Package quota measures what clients use and tells how long to throttle them (KIP-13, KIP-124,
+// KIP-599, KIP-612). Each node counts for itself. limits.go finds the quota of a client, rate.go has
+// the arithmetic, and Manager holds the state.
+//
+// Not here: the throttling itself (api, server).
+package quota
+
+import (
+	"hash/maphash"
+	"iter"
+	"maps"
+	"math"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// maxAccounts bounds memory, because clients choose their ids freely. Beyond it, the new client
+// ids of a user share one account.
+const maxAccounts = 100_000
+
+// Manager holds the quotas and the usage of all clients. Any goroutine may use it.
+type Manager struct {
+	window, mutationWindow Window
+	limits                 atomic.Pointer[limits] // Nil if there are no quotas.
+	seed                   maphash.Seed
+
+	mu struct {
+		sync.Mutex
+
+		accounts map[uint64]*account // By hash, because a client id may have 32 KiB.
+		sweptAt  time.Time
+	}
+}
+
+// account is the usage of the clients that share a quota.
+type account struct {
+	rate    sampledRate
+	bucket  tokenBucket // Only for mutations.
+	expires time.Time   // From then on the account equals a new one.
+}
+
+// NewManager returns a Manager without quotas. mutationWindow is from Kafka's controller.quota.window.*.
+func NewManager(window, mutationWindow Window) *Manager {
+	m := &Manager{window: window, mutationWindow: mutationWindow, seed: maphash.MakeSeed()}
+	m.mu.accounts = map[uint64]*account{}
+	return m
+}
+
+// SetQuotas replaces all quotas. The measured usage stays.
+func (m *Manager) SetQuotas(records iter.Seq[*metadata.ClientQuotaRecord]) {
+	if l := newLimits(records); len(l) > 0 {
+		m.limits.Store(&l)
+	} else {
+		m.limits.Store(nil)
+	}
+}
+
+// HasQuotas reports whether any quota is set. It costs one atomic load, and m may be nil.
+func (m *Manager) HasQuotas() bool { return m != nil && m.limits.Load() != nil }
+
+// withAccount calls use under the lock, if the client has the quota.
+func (m *Manager) withAccount(now time.Time, quota string, c Client, use func(a *account, limit float64)) {
+	l := m.limits.Load()
+	if l == nil {
+		return
+	}
+	limit, key := l.find(quota, c)
+	if limit <= 0 {
+		return
+	}
+	hash := maphash.Comparable(m.seed, key)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if now.Sub(m.mu.sweptAt) >= m.window.length() {
+		m.mu.sweptAt = now
+		maps.DeleteFunc(m.mu.accounts, func(_ uint64, a *account) bool { return now.After(a.expires) })
+	}
+	if len(m.mu.accounts) >= maxAccounts && m.mu.accounts[hash] == nil {
+		key.client = selector{kind: eachName}
+		hash = maphash.Comparable(m.seed, key)
+	}
+	a := m.mu.accounts[hash]
+	if a == nil {
+		a = new(account)
+		m.mu.accounts[hash] = a
+	}
+	use(a, limit)
+	a.expires = now.Add(m.window.length() + throttleTime(-a.bucket.used, limit))
+}
+
+// Charge adds to the usage of a quota such as producer_byte_rate, and returns the throttle time.
+func (m *Manager) Charge(now time.Time, quota string, c Client, amount float64) (throttle time.Duration) {
+	m.withAccount(now, quota, c, func(a *account, limit float64) {
+		a.rate.add(m.window, now, amount)
+		throttle = throttleTime(a.rate.balance(m.window, now, limit), limit)
+	})
+	return throttle
+}
+
+// ChargeRequestTime adds to the usage of request_percentage. As in Kafka, the throttle time is at
+// most one period of the window, because a pause of the broker can inflate the usage.
+func (m *Manager) ChargeRequestTime(now time.Time, c Client, busy time.Duration) time.Duration {
+	return min(m.Charge(now, metadata.QuotaRequestPercent, c, 100*busy.Seconds()), m.window.Period)
+}
+
+// FetchableBytes returns how many bytes a consumer may fetch now, at most math.MaxInt32. It returns 0
+// only if the consumer is throttled, because a consumer without records asks again at once.
+func (m *Manager) FetchableBytes(now time.Time, c Client) int {
+	bytes := float64(math.MaxInt32)
+	m.withAccount(now, metadata.QuotaConsumerBytes, c, func(a *account, limit float64) {
+		if balance := a.rate.balance(m.window, now, limit); balance < 0 {
+			bytes = 0
+		} else {
+			bytes = max(1, min(bytes, balance))
+		}
+	})
+	return int(bytes)
+}
+
+// ChargeMutations counts partitions that a client creates or deletes. If strict is set, a throttle
+// time means that nothing was counted, and the caller must reject the change.
+func (m *Manager) ChargeMutations(now time.Time, c Client, partitions int, strict bool) (throttle time.Duration) {
+	m.withAccount(now, metadata.QuotaMutations, c, func(a *account, limit float64) {
+		balance := a.bucket.balance(m.mutationWindow, now, limit)
+		if !strict || balance >= 0 {
+			a.bucket.used += float64(partitions)
+		}
+		if !strict {
+			balance -= float64(partitions)
+		}
+		throttle = throttleTime(balance, limit)
+	})
+	return throttle
+}
+
+// ChargeConnection counts a new connection. A throttle time means that it was not counted, and the
+// caller must close it after that time.
+func (m *Manager) ChargeConnection(now time.Time, ip netip.Addr) (throttle time.Duration) {
+	m.withAccount(now, metadata.QuotaConnections, Client{User: ip.String()}, func(a *account, limit float64) {
+		if throttle = throttleTime(a.rate.balance(m.window, now, limit)-1, limit); throttle == 0 {
+			a.rate.add(m.window, now, 1)
+		}
+	})
+	return min(throttle, m.window.Period)
+}

@@ -1,0 +1,71 @@
+package quota
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// Window is the time over which usage is averaged: Samples periods of Period each. Kafka's
+// quota.window.num and quota.window.size.seconds. Both must be positive.
+type Window struct {
+	Samples int
+	Period  time.Duration
+}
+
+func (w Window) length() time.Duration { return time.Duration(w.Samples) * w.Period }
+
+// sampledRate measures usage in a sliding window, as Kafka's Rate does. It is pure.
+type sampledRate struct{ samples []sample }
+
+// sample is the usage during one period.
+type sample struct {
+	start, last time.Time
+	amount      float64
+}
+
+func (r *sampledRate) add(w Window, now time.Time, amount float64) {
+	if n := len(r.samples); n == 0 || now.Sub(r.samples[n-1].start) >= w.Period {
+		r.samples = append(r.samples, sample{start: now})
+	}
+	newest := &r.samples[len(r.samples)-1]
+	newest.last, newest.amount = now, newest.amount+amount
+}
+
+// balance returns how much more the client may use now. It is negative if the client has used too much.
+func (r *sampledRate) balance(w Window, now time.Time, perSecond float64) float64 {
+	r.samples = slices.DeleteFunc(r.samples, func(s sample) bool { return now.Sub(s.last) >= w.length() })
+	var elapsed time.Duration
+	used := 0.0
+	for _, s := range r.samples {
+		elapsed, used = max(elapsed, now.Sub(s.start)), used+s.amount
+	}
+	// A new client counts as idle for the rest of the window. Otherwise its first request would
+	// look like a very high rate.
+	elapsed = max(elapsed, w.length()-w.Period+elapsed%w.Period, w.Period)
+	return perSecond*elapsed.Seconds() - used
+}
+
+// tokenBucket limits a rate and allows a burst of one window. Its balance can become negative, so
+// that one large request can pass (KIP-599). The zero value is full. It is pure.
+type tokenBucket struct {
+	used   float64
+	usedAt time.Time
+}
+
+// balance refills the bucket and returns its tokens.
+func (b *tokenBucket) balance(w Window, now time.Time, perSecond float64) float64 {
+	if now.After(b.usedAt) {
+		b.used, b.usedAt = max(0, b.used-perSecond*now.Sub(b.usedAt).Seconds()), now
+	}
+	return perSecond*w.length().Seconds() - b.used
+}
+
+// throttleTime returns how long a client must wait until a negative balance is zero again. The
+// result fits the field throttle_time_ms.
+func throttleTime(balance, perSecond float64) time.Duration {
+	if balance >= 0 {
+		return 0
+	}
+	return time.Duration(min(math.Ceil(-balance/perSecond*1000), math.MaxInt32)) * time.Millisecond
+}
