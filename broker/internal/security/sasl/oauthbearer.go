@@ -1,0 +1,50 @@
+package sasl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"time"
+)
+
+// TokenCheck validates a bearer token, and returns its user and the time when it expires. The
+// client sees the text of an error.
+type TokenCheck func(ctx context.Context, now time.Time, token string) (user string, expires time.Time, err error)
+
+// The first message of an OAUTHBEARER client, and the token in it (RFC 7628). Extensions (KIP-342)
+// are ignored.
+var (
+	oauthClientFirst = regexp.MustCompile(`^n,(?:a=(` + saslName + `))?,(\x01(?:[A-Za-z]+=[^\x01]*\x01)*)\x01$`)
+	oauthToken       = regexp.MustCompile(`\x01auth=(?i:Bearer) +([^\x01]+)\x01`)
+)
+
+const invalidTokenReply = `{"status":"invalid_token"}`
+
+// NewOAuthBearerExchange returns an exchange of the mechanism OAUTHBEARER (KIP-255). As the RFC
+// demands, an invalid token gets a reply, and the exchange fails at the client's next message.
+func NewOAuthBearerExchange(check TokenCheck) Exchange {
+	var rejection error
+	return func(ctx context.Context, now time.Time, message string) (string, *Identity, error) {
+		if rejection != nil {
+			return "", nil, &Failure{Message: invalidTokenReply + ": " + rejection.Error()}
+		}
+		m := oauthClientFirst.FindStringSubmatch(message)
+		if m == nil {
+			return "", nil, errors.New("the OAUTHBEARER message is malformed")
+		}
+		token := oauthToken.FindStringSubmatch(m[2])
+		if token == nil {
+			return "", nil, errors.New("the OAUTHBEARER message has no bearer token")
+		}
+		var id Identity
+		if id.User, id.Expires, rejection = check(ctx, now, token[1]); rejection != nil {
+			return invalidTokenReply, nil, nil
+		}
+		if m[1] != "" && saslNameEscapes.Replace(m[1]) != id.User {
+			return "", nil, &Failure{Message: fmt.Sprintf(
+				"Authentication failed: Client requested an authorization id (%.256s) that is different from the token's principal name (%s)", m[1], id.User)}
+		}
+		return "", &id, nil
+	}
+}

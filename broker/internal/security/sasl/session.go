@@ -1,0 +1,167 @@
+// Package sasl authenticates clients with PLAIN, SCRAM and OAUTHBEARER. Session has the state of
+// one connection, including re-authentication (KIP-368). Each mechanism has its own file.
+//
+// Not here: GSSAPI, the requests that carry the messages (api), and the settings (security).
+package sasl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+// Identity is the result of a successful authentication.
+type Identity struct {
+	User    string
+	Expires time.Time // When the credential expires; zero for never.
+	ByToken bool      // The client used a delegation token.
+}
+
+// Exchange is the broker's side of one authentication. It takes the client's next message and
+// returns the reply. The exchange ends with an identity or an error, and is not called again.
+type Exchange func(ctx context.Context, now time.Time, message string) (reply string, id *Identity, err error)
+
+// Mechanism is a SASL mechanism as one listener offers it.
+type Mechanism struct {
+	Name        string
+	MaxSession  time.Duration // 0 for no limit. Kafka's connections.max.reauth.ms.
+	NewExchange func() Exchange
+}
+
+// Config is the SASL configuration of a listener.
+type Config struct {
+	Mechanisms []Mechanism
+	// FailureDelay delays the response to a failure. Kafka's connection.failed.authentication.delay.ms.
+	FailureDelay time.Duration
+}
+
+// MechanismNames lists the enabled mechanisms.
+func (c *Config) MechanismNames() []string {
+	names := make([]string, len(c.Mechanisms))
+	for i, m := range c.Mechanisms {
+		names[i] = m.Name
+	}
+	return names
+}
+
+// Failure is a failed authentication. The caller must close the connection.
+type Failure struct {
+	Message string // For the client. It does not reveal whether a user exists.
+	Cause   error  // For the broker's log; may be nil. It contains no secret.
+}
+
+func (f *Failure) Error() string {
+	if f.Cause == nil {
+		return f.Message
+	}
+	return f.Message + ": " + f.Cause.Error()
+}
+
+var errOtherAuthorizationID = &Failure{Message: "Authentication failed: Client requested an authorization id that is different from username"}
+
+// maxMessageBytes bounds a client's message. The largest real ones carry a JWT of a few KiB.
+const maxMessageBytes = 64 << 10
+
+// minReauthInterval is the shortest time between two re-authentications, as in Kafka.
+const minReauthInterval = time.Second
+
+// Session is the authentication state of one connection. Only the connection's goroutine may use it.
+//
+// After the first success, the identity's user and ByToken never change.
+type Session struct {
+	*Config
+	mechanism     Mechanism
+	exchange      Exchange  // Not nil from a handshake until the end of its exchange.
+	raw           bool      // Messages have no request header, as after SaslHandshake version 0.
+	identity      *Identity // Nil before the first success.
+	authenticated bool      // False during re-authentication, and after a failure.
+	expires       time.Time // Zero for never.
+	reauthAt      time.Time
+}
+
+// NewSession returns the state of a new connection.
+func (c *Config) NewSession() *Session { return &Session{Config: c} }
+
+// Identity returns the client's identity. ok is false while the client may only authenticate.
+func (s *Session) Identity() (id *Identity, ok bool) { return s.identity, s.authenticated }
+
+// Expires returns when the client must have re-authenticated; zero for never. s may be nil.
+func (s *Session) Expires() time.Time {
+	if s == nil {
+		return time.Time{}
+	}
+	return s.expires
+}
+
+// ExpectsMessage reports whether the caller may call Authenticate. s may be nil.
+func (s *Session) ExpectsMessage() bool { return s != nil && s.exchange != nil }
+
+// ExpectsRawMessage reports whether the client's next frame is a SASL message instead of a request.
+func (s *Session) ExpectsRawMessage() bool { return s.ExpectsMessage() && s.raw }
+
+// Handshake selects a mechanism. The errors are ILLEGAL_SASL_STATE and UNSUPPORTED_SASL_MECHANISM.
+// s may be nil, for a listener without SASL.
+func (s *Session) Handshake(now time.Time, mechanism string, raw bool) *kerr.Error {
+	if s == nil || s.exchange != nil {
+		return kerr.IllegalSaslState
+	}
+	if s.identity != nil {
+		if s.expires.IsZero() || now.Sub(s.reauthAt) < minReauthInterval {
+			return kerr.IllegalSaslState
+		}
+		s.reauthAt, s.authenticated = now, false
+	}
+	i := slices.IndexFunc(s.Mechanisms, func(m Mechanism) bool { return m.Name == mechanism })
+	if i < 0 {
+		return kerr.UnsupportedSaslMechanism
+	}
+	s.raw = raw
+	if s.identity != nil && mechanism != s.mechanism.Name {
+		s.exchange = func(context.Context, time.Time, string) (string, *Identity, error) {
+			return "", nil, &Failure{Message: fmt.Sprintf(
+				"SASL mechanism '%s' requested by client is not supported for re-authentication of mechanism '%s'", mechanism, s.mechanism.Name)}
+		}
+		return nil
+	}
+	s.mechanism, s.exchange = s.Mechanisms[i], s.Mechanisms[i].NewExchange()
+	return nil
+}
+
+// Authenticate processes the client's next message and returns the reply.
+func (s *Session) Authenticate(ctx context.Context, now time.Time, message []byte) ([]byte, *Failure) {
+	if len(message) > maxMessageBytes {
+		return nil, s.fail(fmt.Errorf("the message has %d bytes, more than %d", len(message), maxMessageBytes))
+	}
+	reply, id, err := s.exchange(ctx, now, string(message))
+	switch {
+	case err != nil:
+		return nil, s.fail(err)
+	case id == nil:
+		return []byte(reply), nil
+	case s.identity != nil && (id.User != s.identity.User || id.ByToken != s.identity.ByToken):
+		return nil, s.fail(&Failure{Message: fmt.Sprintf(
+			"Cannot change principals during re-authentication from User.%s: User.%s", s.identity.User, id.User)})
+	}
+	s.exchange, s.identity, s.authenticated, s.expires = nil, id, true, id.Expires
+	if limit := s.mechanism.MaxSession; limit > 0 && (s.expires.IsZero() || s.expires.Sub(now) > limit) {
+		s.expires = now.Add(limit)
+	}
+	return []byte(reply), nil
+}
+
+// fail ends the exchange. Unless err is a *Failure, the client gets Kafka's general message.
+func (s *Session) fail(err error) *Failure {
+	s.exchange = nil
+	if f, ok := errors.AsType[*Failure](err); ok {
+		return f
+	}
+	phase := "authentication"
+	if s.identity != nil {
+		phase = "re-authentication"
+	}
+	return &Failure{"Authentication failed during " + phase + " due to invalid credentials with SASL mechanism " + s.mechanism.Name, err}
+}

@@ -1,0 +1,185 @@
+package sasl
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/scram"
+)
+
+var testNow = time.Unix(1_000_000, 0)
+
+// checkTestToken accepts the tokens hunter2.USER for an hour.
+func checkTestToken(_ context.Context, now time.Time, token string) (string, time.Time, error) {
+	if user, ok := strings.CutPrefix(token, "hunter2."); ok {
+		return user, now.Add(time.Hour), nil
+	}
+	return "", time.Time{}, errors.New("the signature is invalid")
+}
+
+func newTestSession(users *Users, maxSession time.Duration) *Session {
+	passwords := FixedPasswords(map[string]string{"alice": "hunter2", "bob": "hunter2b", "empty": ""})
+	return (&Config{Mechanisms: []Mechanism{
+		{"PLAIN", maxSession, func() Exchange { return NewPlainExchange(passwords) }},
+		{"OAUTHBEARER", maxSession, func() Exchange { return NewOAuthBearerExchange(checkTestToken) }},
+		{"SCRAM-SHA-256", maxSession, func() Exchange { return NewSCRAMExchange(scram.SHA256, users) }},
+		{"SCRAM-SHA-512", maxSession, func() Exchange { return NewSCRAMExchange(scram.SHA512, users) }},
+	}}).NewSession()
+}
+
+// logIn sends a handshake and messages. It returns "user NAME", the client's error, or the last reply.
+func logIn(t *testing.T, s *Session, now time.Time, mechanism string, messages ...string) (result string) {
+	t.Helper()
+	if refusal := s.Handshake(now, mechanism, false); refusal != nil {
+		return refusal.Message
+	}
+	for _, m := range messages {
+		if s.ExpectsMessage() {
+			result = send(t, s, now, m)
+		}
+	}
+	return result
+}
+
+// send is like logIn, for one more message.
+func send(t *testing.T, s *Session, now time.Time, message string) string {
+	t.Helper()
+	reply, failure := s.Authenticate(t.Context(), now, []byte(message))
+	switch id, ok := s.Identity(); {
+	case failure != nil:
+		if ok || s.ExpectsMessage() || strings.Contains(failure.Error(), "hunter2") {
+			t.Errorf("%.80q: the session continues after a failure, or the error has a secret: %v", message, failure)
+		}
+		return failure.Message
+	case ok:
+		return "user " + id.User
+	}
+	return string(reply)
+}
+
+const (
+	plainAlice     = "\x00alice\x00hunter2"
+	bearerAlice    = "n,,\x01auth=Bearer hunter2.alice\x01\x01"
+	generalFailure = "due to invalid credentials"
+	wrongPassword  = "Authentication failed: Invalid username or password"
+)
+
+// firstMessages follows RFC 4616, RFC 7628 and RFC 5802. want is a part of the result of logIn.
+var firstMessages = map[string]struct{ mechanism, message, want string }{
+	"a password":                   {"PLAIN", plainAlice, "user alice"},
+	"a password for oneself":       {"PLAIN", "alice" + plainAlice, "user alice"},
+	"a password for another user":  {"PLAIN", "bob" + plainAlice, "authorization id"},
+	"the password of another user": {"PLAIN", "\x00bob\x00hunter2", wrongPassword},
+	"the password as the name":     {"PLAIN", "\x00hunter2\x00alice", wrongPassword},
+	"an empty password":            {"PLAIN", "\x00empty\x00", "password not specified"},
+	"an empty name":                {"PLAIN", "alice\x00\x00hunter2", "username not specified"},
+	"two fields":                   {"PLAIN", "alice\x00hunter2", "expected 3 tokens, got 2"},
+	"four fields":                  {"PLAIN", plainAlice + "\x00", "expected 3 tokens, got 4"},
+
+	"a token":                  {"OAUTHBEARER", bearerAlice, "user alice"},
+	"a token among extensions": {"OAUTHBEARER", "n,a=a=2Cb,\x01host=h\x01auth=bearer  hunter2.a,b\x01port=1\x01\x01", "user a,b"},
+	"a token for another user": {"OAUTHBEARER", "n,a=bob" + bearerAlice[2:], "authorization id"},
+	"an invalid token":         {"OAUTHBEARER", "n,,\x01auth=Bearer hunter2\x01\x01", `{"status":"invalid_token"}`},
+	"a token in another key":   {"OAUTHBEARER", "n,,\x01xauth=Bearer hunter2.alice\x01\x01", generalFailure},
+	"another scheme":           {"OAUTHBEARER", "n,,\x01auth=Basic hunter2.alice\x01\x01", generalFailure},
+	"text after the token":     {"OAUTHBEARER", bearerAlice + "\n", generalFailure},
+
+	"an unknown extension":   {"SCRAM-SHA-256", "n,a=alice,n=alice,r=abc,x=y", ",i=4096"},
+	"a mandatory extension":  {"SCRAM-SHA-256", "n,,m=x,n=alice,r=abc", generalFailure},
+	"channel binding":        {"SCRAM-SHA-256", "p=tls-unique,,n=alice,r=abc", generalFailure},
+	"SCRAM for another user": {"SCRAM-SHA-256", "n,a=bob,n=alice,r=abc", "authorization id"},
+	"an invalid escape":      {"SCRAM-SHA-256", "n,,n=a=41,r=abc", generalFailure},
+	"no nonce":               {"SCRAM-SHA-512", "n,,n=alice,r=", generalFailure},
+	"a message of PLAIN":     {"SCRAM-SHA-512", plainAlice, generalFailure},
+	"an unknown mechanism":   {"plain", plainAlice, "UNSUPPORTED_SASL_MECHANISM"},
+}
+
+func TestFirstMessage(t *testing.T) {
+	for name, tc := range firstMessages {
+		if got := logIn(t, newTestSession(testUsers, 0), testNow, tc.mechanism, tc.message); !strings.Contains(got, tc.want) {
+			t.Errorf("%s: got %q, want %q", name, got, tc.want)
+		}
+	}
+}
+
+func TestOversizedMessage(t *testing.T) {
+	got := logIn(t, newTestSession(nil, 0), testNow, "OAUTHBEARER", strings.Replace(bearerAlice, "alice", strings.Repeat("a", maxMessageBytes), 1))
+	if !strings.Contains(got, generalFailure) {
+		t.Errorf("got %.80q, want a failure", got)
+	}
+}
+
+func TestRejectedTokenGetsNoSecondAttempt(t *testing.T) {
+	got := logIn(t, newTestSession(nil, 0), testNow, "OAUTHBEARER", firstMessages["an invalid token"].message, bearerAlice)
+	if !strings.Contains(got, "the signature is invalid") {
+		t.Errorf("got %q, want the reason for the first token", got)
+	}
+}
+
+func TestSessionEndsWithTokenOrLimit(t *testing.T) {
+	for limit, want := range map[time.Duration]time.Duration{0: time.Hour, time.Minute: time.Minute, math.MaxInt64: time.Hour} {
+		s := newTestSession(nil, limit)
+		logIn(t, s, testNow, "OAUTHBEARER", bearerAlice)
+		if got := s.Expires().Sub(testNow); got != want {
+			t.Errorf("limit %v: the session lasts %v, want %v", limit, got, want)
+		}
+	}
+}
+
+// TestReauthentication follows KIP-368.
+func TestReauthentication(t *testing.T) {
+	for name, tc := range map[string]struct {
+		limit, after             time.Duration
+		mechanism, message, want string
+		authenticated            bool
+	}{
+		"after one second":          {time.Minute, time.Second, "PLAIN", plainAlice, "user alice", true},
+		"after the session ended":   {time.Minute, time.Hour, "PLAIN", plainAlice, "user alice", true},
+		"twice in one second":       {time.Minute, time.Second - 1, "PLAIN", plainAlice, "ILLEGAL_SASL_STATE", true},
+		"in an endless session":     {0, time.Hour, "PLAIN", plainAlice, "ILLEGAL_SASL_STATE", true},
+		"with a wrong password":     {time.Minute, time.Second, "PLAIN", plainAlice + "x", wrongPassword, false},
+		"as another user":           {time.Minute, time.Second, "PLAIN", "\x00bob\x00hunter2b", "Cannot change principals", false},
+		"with another mechanism":    {time.Minute, time.Second, "OAUTHBEARER", bearerAlice, "not supported for re-authentication", false},
+		"with an unknown mechanism": {time.Minute, time.Second, "GSSAPI", "", "UNSUPPORTED_SASL_MECHANISM", false},
+	} {
+		s, later := newTestSession(nil, tc.limit), testNow.Add(tc.after)
+		for range 2 {
+			logIn(t, s, testNow, "PLAIN", plainAlice)
+		}
+		got := logIn(t, s, later, tc.mechanism, tc.message)
+		if id, ok := s.Identity(); !strings.Contains(got, tc.want) || ok != tc.authenticated || id.User != "alice" {
+			t.Errorf("%s: got %q, want %q; %s is authenticated: %v", name, got, tc.want, id.User, ok)
+		}
+		if extended := s.Expires().Equal(later.Add(tc.limit)); extended != (tc.want == "user alice") {
+			t.Errorf("%s: the session ends after %v", name, s.Expires().Sub(testNow))
+		}
+	}
+}
+
+// FuzzMessages checks that no messages cause a panic or log in without a secret, and that a failure
+// ends the exchange. NONCE stands for the broker's nonce, so that the input reaches the check of the proof.
+func FuzzMessages(f *testing.F) {
+	for _, tc := range firstMessages {
+		f.Add(tc.message, "c=biws,r=NONCE,p="+base64.StdEncoding.EncodeToString(make([]byte, 32)))
+	}
+	f.Fuzz(func(t *testing.T, first, second string) {
+		for _, mechanism := range newTestSession(nil, 0).MechanismNames() {
+			s := newTestSession(testUsers, 0)
+			if reply := logIn(t, s, testNow, mechanism, first); s.ExpectsMessage() {
+				nonce, _, _ := strings.Cut(reply, ",")
+				send(t, s, testNow, strings.Replace(second, "r=NONCE", nonce, 1))
+			}
+			if id, ok := s.Identity(); ok && (strings.HasPrefix(mechanism, "SCRAM") || !strings.Contains(first, "hunter2")) {
+				t.Errorf("%s: logged in as %q", mechanism, id.User)
+			}
+			if s.ExpectsMessage() {
+				t.Errorf("%s expects a third message", mechanism)
+			}
+		}
+	})
+}
