@@ -1,0 +1,144 @@
+package oauth
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+)
+
+const (
+	// minFetchInterval protects the identity provider from clients that invent key ids.
+	minFetchInterval = time.Second
+	// retryInterval is the time between attempts to refresh the keys while the provider fails.
+	retryInterval  = 10 * time.Second
+	fetchTimeout   = 5 * time.Second
+	maxKeySetBytes = 1 << 20
+)
+
+// KeySet caches the public keys of an identity provider (JWKS, RFC 7517). It fetches them at the first
+// use, when they are old, and when a token names an unknown key. While the provider fails, the
+// cached keys stay valid. Any goroutine may use it.
+type KeySet struct {
+	url     *url.URL
+	client  *http.Client
+	maxAge  time.Duration
+	log     *slog.Logger
+	turn    chan struct{} // Holds a value while a goroutine fetches.
+	started atomic.Int64  // The number of fetches that have begun.
+	cached  atomic.Pointer[fetchedKeys]
+}
+
+// fetchedKeys is the state after a fetch. It is immutable.
+type fetchedKeys struct {
+	keys               []jose.JSONWebKey
+	fetchedAt, staleAt time.Time
+}
+
+// NewKeySet returns an empty cache for an http, https or file URL. maxAge is Kafka's
+// sasl.oauthbearer.jwks.endpoint.refresh.ms.
+func NewKeySet(at *url.URL, client *http.Client, maxAge time.Duration, log *slog.Logger) *KeySet {
+	s := &KeySet{url: at, client: client, maxAge: maxAge, log: log, turn: make(chan struct{}, 1)}
+	s.cached.Store(new(fetchedKeys))
+	return s
+}
+
+// withID returns the keys with the given id, or all keys if the id is empty.
+func (f *fetchedKeys) withID(id string) []jose.JSONWebKey {
+	if id == "" {
+		return f.keys
+	}
+	return (&jose.JSONWebKeySet{Keys: f.keys}).Key(id)
+}
+
+// find returns the keys that may have signed a token with the given key id.
+func (s *KeySet) find(ctx context.Context, id string) []jose.JSONWebKey {
+	started, cached := s.started.Load(), s.cached.Load()
+	if keys := cached.withID(id); len(keys) > 0 && time.Now().Before(cached.staleAt) {
+		return keys
+	}
+	select {
+	case s.turn <- struct{}{}:
+		defer func() { <-s.turn }()
+	case <-ctx.Done():
+		return nil
+	}
+	// The callers that have waited share a fetch, if it began after their call or found their key.
+	if newest := s.cached.Load(); s.started.Load() > started || newest != cached && len(newest.withID(id)) > 0 {
+		return newest.withID(id)
+	}
+	select {
+	case <-time.After(time.Until(s.cached.Load().fetchedAt.Add(minFetchInterval))):
+	case <-ctx.Done():
+		return nil
+	}
+	s.refresh(context.WithoutCancel(ctx)) // Other clients need the result even if this one disconnects.
+	return s.cached.Load().withID(id)
+}
+
+func (s *KeySet) refresh(ctx context.Context) {
+	s.started.Add(1)
+	keys, err := s.fetch(ctx)
+	lifetime := s.maxAge
+	if err != nil {
+		keys, lifetime = s.cached.Load().keys, retryInterval
+		s.log.Error("the identity provider's keys were not fetched; check sasl.oauthbearer.jwks.endpoint.url",
+			slog.String("url", s.url.Redacted()), slog.Int("cached_keys", len(keys)), slog.Any("err", err))
+	}
+	now := time.Now()
+	s.cached.Store(&fetchedKeys{keys: keys, fetchedAt: now, staleAt: now.Add(lifetime)})
+}
+
+func (s *KeySet) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	body, err := s.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	var document struct{ Keys []json.RawMessage }
+	if err := json.NewDecoder(io.LimitReader(body, maxKeySetBytes)).Decode(&document); err != nil {
+		return nil, err
+	}
+	if document.Keys == nil {
+		return nil, errors.New(`the document has no member "keys"`)
+	}
+	var keys []jose.JSONWebKey
+	for _, text := range document.Keys {
+		var key jose.JSONWebKey
+		if key.UnmarshalJSON(text) == nil && key.Use != "enc" { // The RFC says to skip keys of unknown types.
+			keys = append(keys, key.Public())
+		}
+	}
+	return keys, nil
+}
+
+func (s *KeySet) open(ctx context.Context) (io.ReadCloser, error) {
+	if s.url.Scheme == "file" {
+		return os.Open(cmp.Or(s.url.Path, s.url.Opaque))
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.url.String(), nil)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := s.client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode != http.StatusOK {
+		resp.Body.Close()
+		return nil, fmt.Errorf("the response is %s", resp.Status)
+	}
+	return resp.Body, nil
+}

@@ -1,0 +1,104 @@
+// Package oauth validates the JSON Web Tokens that clients send with SASL/OAUTHBEARER (KIP-768).
+// Begin with Validator.Validate. Errors say which check failed, and never contain the token.
+package oauth
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+)
+
+// Validator validates tokens. Any goroutine may use it.
+type Validator struct {
+	// Keys has the keys of the identity provider. It is not used if AcceptUnsigned is set.
+	Keys *KeySet
+	// AcceptUnsigned accepts only tokens without a signature, of any issuer and audience. Every
+	// client can then choose its name freely, so this is only for tests.
+	AcceptUnsigned bool
+
+	Issuer    string        // Kafka's sasl.oauthbearer.expected.issuer.
+	Audiences []string      // A token must name one of them. Kafka's sasl.oauthbearer.expected.audience.
+	UserClaim string        // Kafka's sasl.oauthbearer.sub.claim.name.
+	ClockSkew time.Duration // Kafka's sasl.oauthbearer.clock.skew.seconds.
+}
+
+// maxTokenBytes bounds the work for a client that is not authenticated.
+const maxTokenBytes = 16 << 10
+
+// algorithms has no HMAC, because the provider's public key would then be enough to sign a token.
+var algorithms = []jose.SignatureAlgorithm{
+	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
+}
+
+// Validate checks a token, and returns its user and the time when it expires.
+func (v *Validator) Validate(ctx context.Context, now time.Time, token string) (user string, expires time.Time, err error) {
+	var standard jwt.Claims
+	var all map[string]any
+	if err := v.verifiedClaims(ctx, token, &standard, &all); err != nil {
+		return "", expires, err
+	}
+	if err := v.checkClaims(now, standard); err != nil {
+		return "", expires, err
+	}
+	user, _ = all[v.UserClaim].(string)
+	if user = strings.TrimSpace(user); user == "" {
+		return "", expires, fmt.Errorf("the token has no user name in the claim %q (sasl.oauthbearer.sub.claim.name)", v.UserClaim)
+	}
+	return user, standard.Expiry.Time(), nil
+}
+
+// verifiedClaims checks the signature of a token, and decodes its claims into each of claims.
+func (v *Validator) verifiedClaims(ctx context.Context, token string, claims ...any) error {
+	if len(token) > maxTokenBytes {
+		return fmt.Errorf("the token is longer than %d bytes", maxTokenBytes)
+	}
+	if v.AcceptUnsigned {
+		parsed, err := jwt.ParseSigned(token, []jose.SignatureAlgorithm{"none"})
+		if err != nil || parsed.UnsafeClaimsWithoutVerification(claims...) != nil {
+			return errors.New("the token is not an unsigned JWT")
+		}
+		return nil
+	}
+	parsed, err := jwt.ParseSigned(token, algorithms)
+	if err != nil {
+		return errors.New("the token is not a JWT that is signed with RSA, ECDSA or EdDSA")
+	}
+	header := parsed.Headers[0]
+	keys := v.Keys.find(ctx, header.KeyID)
+	if len(keys) == 0 {
+		return errors.New("the broker has no key with the token's key id (sasl.oauthbearer.jwks.endpoint.url)")
+	}
+	for _, key := range keys {
+		if key.Algorithm != "" && key.Algorithm != header.Algorithm || parsed.Claims(key) != nil {
+			continue
+		}
+		if parsed.UnsafeClaimsWithoutVerification(claims...) != nil { // Claims has checked the signature.
+			return errors.New("the token's claims are malformed")
+		}
+		return nil
+	}
+	return errors.New("the token's signature is invalid")
+}
+
+func (v *Validator) checkClaims(now time.Time, c jwt.Claims) error {
+	switch latest := now.Add(v.ClockSkew); {
+	case c.Expiry == nil:
+		return errors.New("the token has no expiry time (exp)")
+	case !c.Expiry.Time().After(now.Add(-v.ClockSkew)):
+		return fmt.Errorf("the token expired at %s", c.Expiry.Time().UTC().Format(time.RFC3339))
+	case c.NotBefore.Time().After(latest), c.IssuedAt.Time().After(latest):
+		return errors.New("the token is not valid yet (nbf, iat); compare the clocks of the broker and the identity provider")
+	case v.AcceptUnsigned:
+	case c.Issuer != v.Issuer:
+		return fmt.Errorf("the token's issuer %q is not sasl.oauthbearer.expected.issuer", c.Issuer)
+	case !slices.ContainsFunc(v.Audiences, c.Audience.Contains):
+		return fmt.Errorf("the token's audience %q is not in sasl.oauthbearer.expected.audience", c.Audience)
+	}
+	return nil
+}
