@@ -1,0 +1,97 @@
+// Package certs maps client certificates to user names as Kafka does (principal.go, name.go), and
+// generates certificates for brokers that have none (authority.go).
+//
+// Not here: reading keystores (protocol/keystore).
+package certs
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// MappingRules is a parsed ssl.principal.mapping.rules (KIP-371).
+type MappingRules []mappingRule
+
+// mappingRule is RULE:pattern/replacement/[LU]. DEFAULT is the zero value.
+type mappingRule struct {
+	pattern, whole *regexp.Regexp // whole is pattern, anchored at both ends.
+	template       string         // The replacement, in the syntax of package regexp.
+	letterCase     string         // L, U or empty.
+}
+
+var (
+	// ruleSyntax matches the next rule. Splitting at commas would break patterns that contain one.
+	ruleSyntax = regexp.MustCompile(`^(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)`)
+	// replacementToken matches what has a special meaning in a replacement of Java.
+	replacementToken = regexp.MustCompile(`\\.|\$\{\w+\}|\$\d*`)
+)
+
+// ParseMappingRules parses a list of rules. Patterns have Go's syntax, which lacks lookaround and
+// backreferences.
+func ParseMappingRules(text string) (MappingRules, error) {
+	var rules MappingRules
+	for {
+		if text = strings.TrimLeft(text, ", \t\r\n"); text == "" {
+			return rules, nil
+		}
+		m := ruleSyntax.FindStringSubmatch(text)
+		if m == nil {
+			return nil, fmt.Errorf("%q does not begin with DEFAULT or RULE:pattern/replacement/[LU]", text)
+		}
+		text = text[len(m[0]):]
+		var r mappingRule
+		if m[1] == "" {
+			var err error
+			if r.pattern, err = regexp.Compile(m[2]); err != nil {
+				return nil, err
+			}
+			if r.whole, err = regexp.Compile(`^(?:` + m[2] + `)$`); err != nil {
+				return nil, err
+			}
+			r.template, r.letterCase = convertJavaReplacement(m[3], r.pattern.NumSubexp()), m[4]
+		}
+		rules = append(rules, r)
+	}
+}
+
+// convertJavaReplacement returns a template for package regexp. Java ends the number of a group
+// at the last digit that still names a group. Kafka keeps a reference to a missing group as text.
+func convertJavaReplacement(replacement string, groups int) string {
+	return replacementToken.ReplaceAllStringFunc(replacement, func(token string) string {
+		switch {
+		case token[0] == '\\':
+			return strings.ReplaceAll(token[1:], "$", "$$")
+		case strings.HasPrefix(token, "${"):
+			return token
+		}
+		for end := len(token); end > 1; end-- {
+			if n, err := strconv.Atoi(token[1:end]); err == nil && n <= groups {
+				return fmt.Sprintf("${%d}%s", n, token[end:])
+			}
+		}
+		return "$" + token
+	})
+}
+
+// UserName applies the first rule that matches the whole distinguished name.
+func (rules MappingRules) UserName(distinguishedName string) (string, error) {
+	for _, r := range rules {
+		if r.pattern == nil {
+			return distinguishedName, nil
+		}
+		if !r.whole.MatchString(distinguishedName) {
+			continue
+		}
+		name := r.pattern.ReplaceAllString(distinguishedName, r.template)
+		switch r.letterCase {
+		case "L":
+			name = strings.ToLower(name)
+		case "U":
+			name = strings.ToUpper(name)
+		}
+		return name, nil
+	}
+	return "", fmt.Errorf("no rule of ssl.principal.mapping.rules matches the certificate of %q", distinguishedName)
+}
