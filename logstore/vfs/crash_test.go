@@ -202,7 +202,7 @@ func TestSyncDirTakesWhatItRestsOn(t *testing.T) {
 	must(t, m.SyncDir("/"))
 	must(t, WriteFileAtomic(m, "/a/x", []byte("1")))
 	must(t, m.Rename("/a/x", "/a/y"))
-	must(t, writeWholeFile(m, "/a/x", []byte("2"), true))
+	must(t, writeWholeFile(m, "/a/x", []byte("2"), 0o644, true))
 	must(t, m.Rename("/a/x", "/b/x"))
 	must(t, m.SyncDir("/b"))
 	after := m.SimulateCrash(rand.New(rand.NewPCG(1, 1)), CrashLoseAll)

@@ -79,8 +79,17 @@ const tmpSuffix = ".tmp"
 // the old or the new content. It writes path.tmp first, which may remain after a crash; the
 // next call overwrites it. Calls for the same path must not overlap.
 func WriteFileAtomic(fsys FS, path string, data []byte) error {
+	return replaceFile(fsys, path, data, 0o644)
+}
+
+// WriteSecretFile is like WriteFileAtomic, but only the file's owner may read the file.
+func WriteSecretFile(fsys FS, path string, data []byte) error {
+	return replaceFile(fsys, path, data, 0o600)
+}
+
+func replaceFile(fsys FS, path string, data []byte, perm fs.FileMode) error {
 	tmp := path + tmpSuffix
-	if err := writeWholeFile(fsys, tmp, data, true); err != nil {
+	if err := writeWholeFile(fsys, tmp, data, perm, true); err != nil {
 		_ = fsys.Remove(tmp) // If this fails, the next call overwrites the file.
 		return err
 	}
@@ -95,7 +104,7 @@ func WriteFileAtomic(fsys FS, path string, data []byte) error {
 // atomically and durably, the caller must then call VolumeSyncer.SyncAll, ReplaceWithTempFile, and
 // SyncAll again.
 func WriteTempFile(fsys FS, path string, data []byte) error {
-	return writeWholeFile(fsys, path+tmpSuffix, data, false)
+	return writeWholeFile(fsys, path+tmpSuffix, data, 0o644, false)
 }
 
 // ReplaceWithTempFile replaces path by the file that WriteTempFile has written.
@@ -103,8 +112,8 @@ func ReplaceWithTempFile(fsys FS, path string) error { return fsys.Rename(path+t
 
 // writeWholeFile creates or overwrites a file. If sync is true, it makes the content durable, but
 // not the directory entry.
-func writeWholeFile(fsys FS, path string, data []byte, sync bool) (err error) {
-	f, err := fsys.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
+func writeWholeFile(fsys FS, path string, data []byte, perm fs.FileMode, sync bool) (err error) {
+	f, err := fsys.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, perm)
 	if err != nil {
 		return err
 	}
