@@ -98,10 +98,26 @@ func (f *FrameReader) NextFrame(l FrameSizeLimits, authenticated bool) (key int1
 	return key, nil
 }
 
-// growInitialBuffer enlarges the buffer for a frame's first read to at least n bytes. Later frames
-// of this size then need one read instead of two, which saves about 10% of the time for a
-// single-record request. It does nothing if n exceeds SmallBuffer, because such frames need several
-// reads anyway.
+// ReadRawFrame reads a whole frame of at most maxBytes that is not a request. The previous frame must
+// be consumed. The result is valid until the next call of a method.
+func (f *FrameReader) ReadRawFrame(maxBytes int) ([]byte, error) {
+	if err := f.awaitBytes(sizeBytes); err != nil {
+		return nil, err
+	}
+	size := f.frameSize()
+	if size < 0 || size > int64(maxBytes) {
+		return nil, &FrameSizeError{Key: -1, Size: size, Max: int64(maxBytes)}
+	}
+	f.r, f.left = f.r+sizeBytes, int(size)
+	frame, err := f.Peek(f.left)
+	f.Skip(len(frame))
+	return frame, err
+}
+
+// growInitialBuffer grows the buffer for a frame's first read to hold n bytes, so that later frames of
+// this size need only one read. A client that sends one record per request sends many frames
+// of similar size, and a second read would cost a tenth of each request's processing time.
+// Frames above SmallBuffer need several reads anyway.
 func (f *FrameReader) growInitialBuffer(n int) {
 	if len(f.first) < n && n <= SmallBuffer {
 		f.first = make([]byte, 1<<bits.Len(uint(n-1)))
