@@ -30,6 +30,8 @@ func (e Endpoint) String() string { return e.Listener + "://" + e.Address() }
 type Options struct {
 	// Dial opens a connection. It resolves the host name on every call.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Credentials returns the TLS and SASL settings for a new connection. Nil means PLAINTEXT.
+	Credentials func(Endpoint) (Credentials, error)
 	// ClientID is sent with each request. Kafka sends the node's id.
 	ClientID string
 	Logger   *slog.Logger
@@ -176,6 +178,9 @@ func (c *Client) DoWithMinVersion(ctx context.Context, req kmsg.Request, oldest 
 // ensureConnected makes sure that there is a connection. After a failure it first waits for the
 // end of the backoff.
 func (c *Client) ensureConnected(ctx context.Context) error {
+	if c.conn != nil && !c.conn.replaceAt.IsZero() && time.Now().After(c.conn.replaceAt) {
+		c.closeConn()
+	}
 	if c.conn != nil {
 		return nil
 	}
@@ -202,8 +207,8 @@ func (c *Client) dialAndFetchVersions(ctx context.Context) error {
 		return err
 	}
 	c.conn = &conn{stream: stream, clientID: []byte(c.opts.ClientID), maxResponse: c.opts.MaxResponseBytes, reuse: c.opts.ReuseMemory}
-	if c.opts.FixedVersions {
-		return nil
+	if err := c.secureConn(ctx); err != nil || c.opts.FixedVersions {
+		return err
 	}
 	c.conn.versions, err = c.conn.fetchAPIVersions(ctx)
 	return err
@@ -212,7 +217,7 @@ func (c *Client) dialAndFetchVersions(ctx context.Context) error {
 // closeConn closes the connection, if there is one.
 func (c *Client) closeConn() {
 	if c.conn != nil {
-		_ = c.conn.stream.Close() // The connection is discarded, so the error does not matter.
+		_ = c.conn.closeSocket() // The connection is discarded, so the error does not matter.
 		c.conn = nil
 	}
 }

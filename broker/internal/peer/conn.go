@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -25,6 +26,8 @@ type conn struct {
 	versions    supportedVersions
 	reuse       bool   // Options.ReuseMemory.
 	kept        []byte // The last response's buffer, kept if reuse is true.
+	// replaceAt is shortly before the SASL session expires, or zero. A new connection then logs in again.
+	replaceAt time.Time
 }
 
 // roundTrip sends a request with the given API version and reads the response. The result sent is

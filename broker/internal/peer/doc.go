@@ -6,7 +6,7 @@
 // ControllerClient is a similar client that always connects to the currently active controller.
 //
 // Begin with Client.Do in client.go. Options.dialEndpoint is the only place that opens
-// connections, so TLS and SASL belong there.
+// connections. login.go adds TLS and SASL.
 //
 // This package does not interpret requests or track the quorum leader (see
 // broker/internal/quorum).

@@ -1,0 +1,80 @@
+package peer
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+)
+
+// Credentials secure a connection to another node.
+type Credentials struct {
+	TLS  *tls.Config    // Nil for no encryption.
+	SASL sasl.Mechanism // Nil for no SASL.
+	// OnRejected is called if the TLS handshake or the login fails. Retries rarely help then.
+	OnRejected func(error)
+}
+
+// secureConn encrypts the new connection and logs in, as the listener requires.
+func (c *Client) secureConn(ctx context.Context) error {
+	if c.opts.Credentials == nil {
+		return nil
+	}
+	credentials, err := c.opts.Credentials(c.at)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.opts.SetupTimeout)
+	defer cancel()
+	if credentials.TLS != nil {
+		encrypted := tls.Client(c.conn.stream, credentials.TLS)
+		c.conn.stream, err = encrypted, encrypted.HandshakeContext(ctx)
+	}
+	if err == nil && credentials.SASL != nil {
+		err = c.conn.logIn(ctx, credentials.SASL, c.at.Address())
+	}
+	if err != nil && ctx.Err() == nil {
+		credentials.OnRejected(err)
+	}
+	return err
+}
+
+// logIn authenticates with SASL. Every release of Kafka with KRaft serves the request versions used here.
+func (c *conn) logIn(ctx context.Context, mechanism sasl.Mechanism, address string) error {
+	began := time.Now()
+	resp, _, err := c.roundTrip(ctx, &kmsg.SASLHandshakeRequest{Mechanism: mechanism.Name()}, 1)
+	if err != nil {
+		return err
+	}
+	if r := resp.(*kmsg.SASLHandshakeResponse); r.ErrorCode != 0 {
+		return fmt.Errorf("the node offers the mechanisms %v, not %s: %w", r.SupportedMechanisms, mechanism.Name(), kerr.ErrorForCode(r.ErrorCode))
+	}
+	session, message, err := mechanism.Authenticate(ctx, address)
+	for done := false; err == nil && !done; {
+		if resp, _, err = c.roundTrip(ctx, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: message}, 2); err != nil {
+			return err
+		}
+		r := resp.(*kmsg.SASLAuthenticateResponse)
+		if r.ErrorCode != 0 {
+			return fmt.Errorf("login with %s: %w", mechanism.Name(), kerr.ErrorForCode(r.ErrorCode))
+		}
+		if lifetimeMs := min(r.SessionLifetimeMillis, math.MaxInt32); lifetimeMs > 0 {
+			c.replaceAt = began.Add(time.Duration(lifetimeMs) * time.Millisecond * 4 / 5)
+		}
+		done, message, err = session.Challenge(r.SASLAuthBytes)
+	}
+	return err
+}
+
+// closeSocket closes the connection. It sends no TLS alert, because that write could block.
+func (c *conn) closeSocket() error {
+	if encrypted, ok := c.stream.(*tls.Conn); ok {
+		return encrypted.NetConn().Close()
+	}
+	return c.stream.Close()
+}
