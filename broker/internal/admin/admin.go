@@ -4,6 +4,7 @@
 //	/metrics       Prometheus metrics
 //	/livez         200 while the process runs
 //	/readyz        200 while clients are served, otherwise 503 and the reason
+//	/ca.pem        the certificate that clients must trust, with moldau.tls=true
 //	/debug/pprof/  profiles, see net/http/pprof
 //
 // Not here: Kafka's own protocol (server, api).
@@ -30,6 +31,8 @@ type Options struct {
 	// what the broker is waiting for.
 	Ready  func() string
 	Logger *slog.Logger
+	// CACertificate is the generated certificate authority as PEM, or nil.
+	CACertificate []byte
 }
 
 // Handler returns the HTTP handler.
@@ -44,8 +47,11 @@ func Handler(o Options) http.Handler {
 		}
 		writeText(w, http.StatusOK, "ok")
 	})
+	if o.CACertificate != nil {
+		mux.HandleFunc("GET /ca.pem", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, string(o.CACertificate)) })
+	}
+	// pprof.Cmdline is not served, because the command line may contain passwords.
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
-	mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)

@@ -25,6 +25,7 @@ func TestHandler(t *testing.T) {
 	waiting := "recovering logs"
 	s := httptest.NewServer(admin.Handler(admin.Options{
 		Metrics: reg, Ready: func() string { return waiting }, Logger: slog.New(slog.DiscardHandler),
+		CACertificate: []byte("the certificate"),
 	}))
 	defer s.Close()
 
@@ -49,6 +50,8 @@ func TestHandler(t *testing.T) {
 	get("/readyz", 200, "ok")
 	get("/metrics", 200, "moldau_test_total 1")
 	get("/debug/pprof/goroutine?debug=1", 200, "goroutine profile")
+	get("/debug/pprof/cmdline", 404, "") // The command line may contain passwords.
+	get("/ca.pem", 200, "the certificate")
 	get("/nothing", 404, "")
 }
 
