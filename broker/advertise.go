@@ -26,7 +26,8 @@ func (r *runningNode) logListeners() {
 			told = net.JoinHostPort(l.AdvertisedHost, port)
 		}
 		r.log.Info("listener", slog.String("name", l.Name), slog.String("bind", bind),
-			slog.String("clients_are_told", cmp.Or(told, "the address that their connection came in on")), slog.String("serves", serves))
+			slog.String("clients_are_told", cmp.Or(told, "the address that their connection came in on")), slog.String("serves", serves),
+			slog.String("protocol", string(l.Protocol)))
 	}
 }
 

@@ -30,6 +30,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replication"
+	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
@@ -40,8 +41,8 @@ import (
 // Kafka's log.initial.task.delay.ms.
 const firstRetention = 30 * time.Second
 
-// Broker is one node, which can be both controller and broker. It opens no files or ports
-// until Run is called.
+// Broker is one node, which can be both controller and broker. It opens no ports and no
+// data directory until Run is called.
 type Broker struct {
 	cfg      Config
 	settings *settings
@@ -51,8 +52,9 @@ type Broker struct {
 	mu struct {
 		sync.Mutex
 
-		waiting string // See Waiting.
-		server  *server.Server
+		waiting   string // See Waiting.
+		server    *server.Server
+		authority []byte // See CACertificate.
 	}
 }
 
@@ -129,6 +131,9 @@ func (b *Broker) Run(ctx context.Context) error {
 		b.log.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("reason", w.Reason))
 	}
 	r := &runningNode{Broker: b, fatal: make(chan error, 1)}
+	if err := r.setUpSecurity(); err != nil {
+		return err
+	}
 	if err := r.checkVoterAddressUnused(ctx); err != nil {
 		return err
 	}
@@ -150,6 +155,7 @@ func (b *Broker) Run(ctx context.Context) error {
 // runningNode is the state of a Broker during Run.
 type runningNode struct {
 	*Broker
+	security *security.Node
 	store    *logstore.Store
 	meta     logstore.MetaProperties
 	control  *controlPlane
@@ -229,9 +235,9 @@ func (r *runningNode) run(ctx context.Context) error {
 	starting, abort := context.WithCancel(ctx)
 	defer abort()
 	r.abort = abort
-	steps := []func(context.Context) error{r.startController, r.setUpAndRegisterBroker, r.loadReplicas, r.joinCluster, r.startServingClients}
+	steps := []func(context.Context) error{r.generateCertificate, r.startController, r.setUpAndRegisterBroker, r.loadReplicas, r.joinCluster, r.startServingClients}
 	if !r.settings.roles.Broker {
-		steps = []func(context.Context) error{r.startController, r.serveControllerOnly}
+		steps = []func(context.Context) error{r.generateCertificate, r.startController, r.serveControllerOnly}
 	}
 	for _, step := range steps {
 		if err := step(starting); err != nil {
@@ -267,7 +273,7 @@ func (r *runningNode) serveControllerOnly(context.Context) error {
 func (r *runningNode) startController(ctx context.Context) error {
 	r.setStartupWaitReason("the metadata log")
 	var err error
-	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, func() bool { return r.otherControllerHasLog(ctx) }); err != nil {
+	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, r.peerConnectionOptions(), func() bool { return r.otherControllerHasLog(ctx) }); err != nil {
 		return err
 	}
 	if err := r.openControllerListeners(); err != nil {
@@ -285,6 +291,7 @@ func (r *runningNode) startController(ctx context.Context) error {
 			r.stopWithError(err)
 		}
 	})
+	r.quorum.Go(func() { r.security.WatchCertificates(qctx) })
 	slow := time.AfterFunc(quorumPatience, r.warnNoQuorum)
 	err = r.control.awaitMetadataOffset(ctx, 0)
 	slow.Stop()
@@ -303,7 +310,7 @@ func (r *runningNode) startController(ctx context.Context) error {
 	if len(r.settings.controllers) > 0 {
 		r.quorum.Go(func() { r.keepControllerRegistered(qctx) })
 	}
-	return r.settings.checkACLs(r.control.image.Load())
+	return nil
 }
 
 // stopWithError stops the broker because of an error.
@@ -442,6 +449,7 @@ func (r *runningNode) joinCluster(ctx context.Context) error {
 // broker is ready.
 func (r *runningNode) startServingClients(ctx context.Context) error {
 	r.createConfiguredTopics(ctx)
+	r.warnUnappliedUsers(ctx)
 	if err := r.openListeners(); err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 func (r *runningNode) endpointsToRegister(srv *server.Server) ([]registeredListener, error) {
 	var out []registeredListener
 	for _, l := range r.settings.listeners {
-		ep := registeredListener{listener: l.Name, host: l.AdvertisedHost, port: uint16(l.AdvertisedPort)}
+		ep := registeredListener{listener: l.Name, host: l.AdvertisedHost, port: uint16(l.AdvertisedPort), protocol: l.Protocol}
 		if ep.port == 0 {
 			ep.port = uint16(l.Port)
 		}
@@ -39,6 +39,7 @@ func (r *runningNode) endpointsToRegister(srv *server.Server) ([]registeredListe
 // openListeners starts accepting connections from clients and other brokers. A second call
 // does nothing.
 func (r *runningNode) openListeners() error {
+	r.security.ReloadCertificates() // Dynamic settings may name other keystores.
 	for _, l := range r.settings.listeners {
 		if err := r.mu.server.Start(l.Name); err != nil {
 			return err
@@ -61,8 +62,8 @@ func (r *runningNode) newServer() (*server.Server, error) {
 	buffers := new(protocol.BufferPool)
 	cfg := server.Config{
 		Handler: r.clientRequestHandler(buffers), Listen: r.cfg.ListenFunc, Logger: r.log,
-		Metrics: r.serverMetrics(), Buffers: buffers,
-		Limits:              protocol.FrameSizeLimits{Produce: int(v.Int("socket.request.max.bytes"))},
+		Metrics: r.serverMetrics(), Buffers: buffers, Quotas: r.control.quotas,
+		Limits:              protocol.FrameSizeLimits{Produce: int(v.Int("socket.request.max.bytes")), Unauthenticated: r.settings.unauthenticatedRequestBytes()},
 		MaxConnections:      zeroLimitToMinusOne(v.Int("max.connections")),
 		MaxConnectionsPerIP: zeroLimitToMinusOne(v.Int("max.connections.per.ip")),
 		AcceptRate:          max(1, int(v.Int("max.connection.creation.rate"))), // Kafka delays a connection by 1 s at most.
@@ -79,7 +80,7 @@ func (r *runningNode) newServer() (*server.Server, error) {
 		return nil, &SettingError{"max.connections.per.ip", "0", "no client could connect; list the allowed addresses in max.connections.per.ip.overrides"}
 	}
 	for _, l := range r.settings.listeners {
-		cfg.Listeners = append(cfg.Listeners, server.Listener{Name: l.Name, Protocol: l.Protocol, Bind: l.BindAddress()})
+		cfg.Listeners = append(cfg.Listeners, r.serverListener(l, false))
 	}
 	return server.New(cfg)
 }

@@ -28,10 +28,11 @@ func (r *runningNode) serveOnControllerListeners(h server.Handler, buffers *prot
 	cfg := server.Config{
 		Handler: h,
 		Listen:  r.cfg.ListenFunc, Logger: r.log, Metrics: r.serverMetrics(), Buffers: buffers,
+		Limits:      protocol.FrameSizeLimits{Unauthenticated: r.settings.unauthenticatedRequestBytes()},
 		IdleTimeout: r.settings.values.DurationFromMillis("connections.max.idle.ms"),
 	}
 	for _, l := range r.settings.controllers {
-		cfg.Listeners = append(cfg.Listeners, server.Listener{Name: l.Name, Protocol: l.Protocol, Bind: l.BindAddress(), Controller: true})
+		cfg.Listeners = append(cfg.Listeners, r.serverListener(l, true))
 	}
 	srv, err := server.New(cfg)
 	if err != nil {
@@ -62,7 +63,7 @@ func (h *controllerHandler) Serve(ctx context.Context, call *api.Call) (api.Enco
 	if h.control.image.Load() == nil {
 		switch kmsg.Key(call.Key) {
 		case kmsg.ApiVersions, kmsg.Vote, kmsg.BeginQuorumEpoch, kmsg.EndQuorumEpoch, kmsg.Fetch, kmsg.FetchSnapshot,
-			kmsg.BrokerRegistration, kmsg.BrokerHeartbeat, kmsg.Envelope:
+			kmsg.BrokerRegistration, kmsg.BrokerHeartbeat, kmsg.Envelope, kmsg.SASLHandshake, kmsg.SASLAuthenticate:
 		case kmsg.DescribeCluster: // Unformatted nodes need the cluster id before they can vote.
 			return api.ControllerIdentity{ClusterID: h.env.ClusterID, HasLog: h.control.node.Status().End > 0}.Serve(ctx, call)
 		default:

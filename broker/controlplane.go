@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strconv"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +15,8 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/quorum"
+	"github.com/moldau-broker/moldau/broker/internal/quota"
+	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
@@ -33,9 +35,12 @@ type controlPlane struct {
 	node        *quorum.Node
 	runtime     *coordinator.Runtime
 	remote      *peer.ControllerClient // The active controller in another process.
+	forClients  *peer.ControllerClient // Like remote, but for requests that clients cause. They must not delay heartbeats.
 	listener    string                 // The name of the controllers' listener.
 	single      bool                   // The cluster is configured with only this node.
 	image       atomic.Pointer[controller.Image]
+	peers       peer.Options   // For connections to controllers.
+	quotas      *quota.Manager // Has the quotas of the newest image.
 	deletions   recentTopicDeletions
 	// othersHaveLog asks the other controllers whether they have metadata records.
 	othersHaveLog func() bool
@@ -70,24 +75,32 @@ type controlPlane struct {
 // Because of this wait, a client can use a topic right after creating it.
 const appliedWait = time.Second
 
-func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaProperties, cfg Config, othersHaveLog func() bool) (*controlPlane, error) {
+func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaProperties, cfg Config, peers peer.Options, othersHaveLog func() bool) (*controlPlane, error) {
 	c := &controlPlane{
 		log: cfg.Logger, clusterID: meta.ClusterID, single: s.isSingleNode(),
-		listener: s.controllerListener(), othersHaveLog: othersHaveLog,
+		listener: s.controllerListener(), othersHaveLog: othersHaveLog, peers: peers, quotas: s.newQuotaManager(),
 		published: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
 	c.mu.moved = make(chan struct{})
 	c.mu.applied = -1
-	err := c.openMetadataLog(s, store, meta, cfg)
+	firstUsers, err := security.NewCredentials(s.users...)
+	if err != nil {
+		return nil, err
+	}
+	formattedUsers, err := quorum.ReadBootstrapUsers(cfg.FS, filepath.Join(s.dir, metadataDir))
+	if err != nil {
+		c.log.Warn("the bootstrap snapshot was not read, so a new cluster will lack the users of --add-scram", slog.Any("err", err))
+	}
+	err = c.openMetadataLog(s, store, meta, cfg)
 	if lost, ok := errors.AsType[*quorum.UnrecoverableLogError](err); ok {
 		err = c.replaceUnusableMetadataLog(lost, s, store, meta, cfg)
 	}
 	if err != nil {
 		return nil, err
 	}
-	c.remote = peer.NewControllerClient(peer.Options{
-		Dial: cfg.DialFunc, ClientID: strconv.Itoa(int(meta.NodeID)), Logger: cfg.Logger,
-	}, c.locateController)
+	peers.RequestTimeout = forwardTimeout
+	c.remote = peer.NewControllerClient(peers, c.locateController)
+	c.forClients = peer.NewControllerClient(peers, c.locateController)
 	c.runtime = coordinator.New(coordinator.Options{
 		Name:    "controller",
 		Logger:  cfg.Logger,
@@ -102,7 +115,9 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaPrope
 				MinInsyncReplicas: int(s.values.Int("min.insync.replicas")),
 				NoTopicDeletion:   !s.values.Bool("delete.topic.enable"),
 				SessionTimeout:    s.values.DurationFromMillis("broker.session.timeout.ms"),
-				Bootstrap:         bootstrapRecords(),
+				Bootstrap:         append(bootstrapRecords(), formattedUsers...),
+				FirstUsers:        firstUsers,
+				Tokens:            s.tokenConfig(),
 				Supported:         supportedFeatures(),
 				Voters:            c.voters,
 				KRaftVersion:      func() int16 { return c.node.Status().KRaftVersion },
@@ -124,13 +139,12 @@ func (c *controlPlane) openMetadataLog(s *settings, store *logstore.Store, meta 
 	if err != nil {
 		return err
 	}
+	peers := c.peers
+	peers.RequestTimeout = s.values.DurationFromMillis("controller.quorum.request.timeout.ms")
 	c.node, err = quorum.Open(quorum.Options{
 		Log: c.metadataLog, FS: cfg.FS, Logger: cfg.Logger, ClusterID: meta.ClusterID,
 		Quorum: s.kraftConfig(meta), OthersHaveLog: c.othersHaveLog,
-		Peers: peer.Options{
-			Dial: cfg.DialFunc, ClientID: strconv.Itoa(int(meta.NodeID)), Logger: cfg.Logger,
-			RequestTimeout: s.values.DurationFromMillis("controller.quorum.request.timeout.ms"),
-		},
+		Peers:          peers,
 		RetentionBytes: s.values.Int("metadata.max.retention.bytes"),
 		RetentionAge:   s.values.DurationFromMillis("metadata.max.retention.ms"),
 	})
@@ -151,7 +165,7 @@ func (c *controlPlane) replaceUnusableMetadataLog(lost *quorum.UnrecoverableLogE
 	} else {
 		c.log.Error("metadata log lost, copying it from the other controllers", attrs...)
 	}
-	if err := writeInitialMetadataSnapshot(cfg, s, meta, nil); err != nil {
+	if err := writeInitialMetadataSnapshot(cfg, s, meta, initialQuorum{}); err != nil {
 		return err
 	}
 	if err := quorum.CopyElectionStateFile(cfg.FS, kept, lost.Dir); err != nil {
@@ -243,6 +257,9 @@ func (c *controlPlane) publishMetadataImage(im *controller.Image) {
 	// Record deletions before storing the image, so that a request that finds a topic missing
 	// also sees that it was just deleted.
 	c.deletions.add(im.Delta().Deleted, time.Now())
+	if d := im.Delta(); d.Full || d.Quotas {
+		c.quotas.SetQuotas(im.Quotas())
+	}
 	c.mu.Lock()
 	c.image.Store(im)
 	if !c.mu.serves {
@@ -330,7 +347,11 @@ func (c *controlPlane) trySendToController(ctx context.Context, req kmsg.Request
 		}
 		return resp, err
 	}
-	resp, err := c.remote.DoWithoutRetry(ctx, req)
+	client := c.remote
+	if req.Key() == int16(kmsg.CreateTopics) {
+		client = c.forClients
+	}
+	resp, err := client.DoWithoutRetry(ctx, req)
 	if _, ok := errors.AsType[*peer.UnsupportedVersionError](err); err != nil && !ok && !errors.Is(err, peer.ErrClosed) {
 		err = fmt.Errorf("%w: %w", errMoved, err)
 	}
@@ -347,7 +368,7 @@ func (c *controlPlane) forwardToController(ctx context.Context, req *kmsg.Envelo
 	defer cancel()
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
 	for !c.isActiveController() {
-		resp, err := c.remote.DoWithoutRetry(ctx, req)
+		resp, err := c.forClients.DoWithoutRetry(ctx, req)
 		if err == nil {
 			return resp.(*kmsg.EnvelopeResponse), nil
 		}
@@ -516,5 +537,6 @@ func (c *controlPlane) metadataLogSize() int64 { return c.metadataLog.Size() }
 // close stops the controller. The quorum node is stopped separately, by canceling its context.
 func (c *controlPlane) close() {
 	c.remote.Close()
+	c.forClients.Close()
 	c.runtime.Close()
 }

@@ -111,7 +111,7 @@ func formatDataDirectory(cfg Config, s *settings, f initialQuorum, store *logsto
 			return meta, err
 		}
 	}
-	if err := writeInitialMetadataSnapshot(cfg, s, meta, f.voters); err != nil {
+	if err := writeInitialMetadataSnapshot(cfg, s, meta, f); err != nil {
 		return meta, err
 	}
 	if err := store.Format(meta); err != nil || f.directory == [16]byte{} {
@@ -123,14 +123,18 @@ func formatDataDirectory(cfg Config, s *settings, f initialQuorum, store *logsto
 	return meta, nil // The id came from the caller of Format.
 }
 
-// writeInitialMetadataSnapshot writes the initial snapshot of a new node's metadata log. voters is nil if
+// writeInitialMetadataSnapshot writes the initial snapshot of a new node's metadata log. f.voters is nil if
 // the node learns the voters from its settings or from the leader.
-func writeInitialMetadataSnapshot(cfg Config, s *settings, meta logstore.MetaProperties, voters *metadata.VotersRecord) error {
+func writeInitialMetadataSnapshot(cfg Config, s *settings, meta logstore.MetaProperties, f initialQuorum) error {
+	voters := f.voters
 	if s.isSingleNode() {
 		voters = &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: meta.NodeID, DirectoryID: meta.DirectoryID, MaxKRaftVersion: 1}}}
 	}
 	var records [][]byte
 	for _, r := range bootstrapRecords() {
+		records = append(records, metadata.Encode(r, 0))
+	}
+	for _, r := range f.users {
 		records = append(records, metadata.Encode(r, 0))
 	}
 	return quorum.WriteBootstrapSnapshot(cfg.FS, filepath.Join(s.dir, metadataDir), voters, records, time.Now().UnixMilli())

@@ -64,6 +64,13 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.Env {
 		Fetches:       api.NewFetchSessions(session.Config{Slots: slots}, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
 		FetchMaxBytes: int(r.settings.values.Int("fetch.max.bytes")),
 		ProducerID:    r.ids.Next,
+
+		Quotas:               r.control.quotas,
+		TokenSecret:          r.settings.tokenConfig().Secret,
+		CheckDynamicSettings: r.security.CheckDynamicSettings,
+	}
+	if r.security.Authorizer != nil {
+		env.Authorizer = r.security.Authorizer
 	}
 	if r.settings.values.Bool("auto.create.topics.enable") {
 		env.AutoCreate = r.autoCreateTopic
@@ -101,7 +108,7 @@ func (r *runningNode) writeTxnMarkers(ctx context.Context, broker int32, req *km
 // peerConnectionOptions are the options of all connections to other nodes.
 func (r *runningNode) peerConnectionOptions() peer.Options {
 	return peer.Options{
-		Dial: r.cfg.DialFunc, ClientID: strconv.Itoa(int(r.settings.nodeID)), Logger: r.log,
+		Dial: r.cfg.DialFunc, Credentials: r.security.PeerCredentials, ClientID: strconv.Itoa(int(r.settings.nodeID)), Logger: r.log,
 		RequestTimeout: r.settings.values.DurationFromMillis("replica.socket.timeout.ms"),
 	}
 }
@@ -210,7 +217,7 @@ func (r *runningNode) startAdminServer() error {
 	next := r.loops.stop
 	r.loops.stop = func() { stop(); next() }
 	r.loops.Go(func() {
-		if err := admin.Serve(ctx, l, admin.Options{Metrics: r.cfg.Gatherer, Ready: r.Waiting, Logger: r.log}); err != nil {
+		if err := admin.Serve(ctx, l, admin.Options{Metrics: r.cfg.Gatherer, Ready: r.Waiting, Logger: r.log, CACertificate: r.CACertificate()}); err != nil {
 			r.log.Error("admin listener failed", slog.Any("err", err))
 		}
 	})

@@ -32,7 +32,8 @@ const askTimeout = 500 * time.Millisecond
 // it. All other nodes use the zero value.
 type initialQuorum struct {
 	directory [16]byte
-	voters    *metadata.VotersRecord // nil if another controller has formatted its directory first.
+	voters    *metadata.VotersRecord                // nil if another controller has formatted its directory first.
+	users     []*metadata.UserScramCredentialRecord // Given to Format.
 }
 
 // discoverCluster discovers which cluster a node with an empty data directory belongs to, so that

@@ -21,9 +21,9 @@ type FeatureLevel struct {
 var errFormatted = errors.New("the data directory is formatted already")
 
 // Format formats the data directory of cfg. Run does that for an empty directory, so Format is
-// only needed to choose the cluster id or the first voters beforehand. It returns the initial
-// feature levels.
-func Format(cfg Config, first FirstVoters) ([]FeatureLevel, error) {
+// only needed to choose the cluster id, the first voters or the first users beforehand (KIP-900;
+// package protocol/scram makes their credentials). It returns the initial feature levels.
+func Format(cfg Config, first FirstVoters, users ...*metadata.UserScramCredentialRecord) ([]FeatureLevel, error) {
 	if cfg.FS == nil {
 		cfg.FS = vfs.OS
 	}
@@ -35,6 +35,7 @@ func Format(cfg Config, first FirstVoters) ([]FeatureLevel, error) {
 	if err != nil {
 		return nil, err
 	}
+	f.users = users
 	if err := checkNoUnrelatedFiles(cfg.FS, s.dir); err != nil {
 		return nil, err
 	}

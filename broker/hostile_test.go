@@ -99,6 +99,9 @@ func serveInMemory(t *testing.T, log *logLines) (r *runningNode, stop func()) {
 		t.Fatal(err)
 	}
 	r = &runningNode{Broker: b, fatal: make(chan error, 1)}
+	if err := r.setUpSecurity(); err != nil {
+		t.Fatal(err)
+	}
 	if err := r.openDataDirectory(initialQuorum{}); err != nil {
 		t.Fatal(err)
 	}

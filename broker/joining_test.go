@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
@@ -215,7 +216,7 @@ func TestInterruptedStartKeepsCleanShutdown(t *testing.T) {
 
 // Images that a node publishes while it catches up are out of date when it loads its logs.
 func TestOnlyTheNewestImageIsAppliedAtStart(t *testing.T) {
-	c := &controlPlane{}
+	c := &controlPlane{quotas: new(quota.Manager)}
 	c.mu.moved = make(chan struct{})
 	shard := controller.New(controller.Config{})
 	for offset := range int64(3) {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/lifecycle"
+	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/logstore"
 )
 
@@ -39,13 +40,11 @@ type lifecycleManager struct {
 type registeredListener struct {
 	listener, host string
 	port           uint16
+	protocol       security.Protocol
 }
 
-// plaintext is the number of the security protocol PLAINTEXT.
-const plaintext = 0
-
-// newLifecycleManager returns a lifecycleManager for a broker that is not registered yet.
-// previousEpoch is the broker epoch at the last clean shutdown, or -1.
+// newLifecycleManager returns the membership of a broker that is not registered yet.
+// previousEpoch is the broker epoch of the last clean stop, or -1.
 func newLifecycleManager(control *controlPlane, s *settings, meta logstore.MetaProperties, endpoints []registeredListener, previousEpoch int64, log *slog.Logger) *lifecycleManager {
 	m := &lifecycleManager{
 		control: control, log: log, interval: s.values.DurationFromMillis("broker.heartbeat.interval.ms"),
@@ -73,7 +72,7 @@ func brokerRegistrationRequest(s *settings, meta logstore.MetaProperties, endpoi
 	}
 	for _, ep := range endpoints {
 		l := kmsg.NewBrokerRegistrationRequestListener()
-		l.Name, l.Host, l.Port, l.SecurityProtocol = ep.listener, ep.host, ep.port, plaintext
+		l.Name, l.Host, l.Port, l.SecurityProtocol = ep.listener, ep.host, ep.port, ep.protocol.ID()
 		req.Listeners = append(req.Listeners, l)
 	}
 	for name, levels := range supportedFeatures() {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -14,7 +15,7 @@ import (
 // "advertised.listeners".
 type listener struct {
 	Name     string
-	Protocol string // Only PLAINTEXT is supported.
+	Protocol security.Protocol
 	Host     string // The host to bind; empty for all interfaces.
 	Port     int    // The port to bind; 0 takes a free one.
 	// AdvertisedHost is the host that clients get. If it is empty, each client gets the
@@ -25,6 +26,11 @@ type listener struct {
 
 // BindAddress returns the address to bind.
 func (l listener) BindAddress() string { return net.JoinHostPort(l.Host, strconv.Itoa(l.Port)) }
+
+// settingName returns the name of a setting that applies only to this listener.
+func (l listener) settingName(name string) string {
+	return "listener.name." + strings.ToLower(l.Name) + "." + name
+}
 
 // endpoint is a parsed NAME://HOST:PORT.
 type endpoint struct {
@@ -104,12 +110,6 @@ func parseListeners(v config.Values) (clients, controllers []listener, err error
 				"it has no entry for the listener " + e.name + "; add " + e.name + ":PLAINTEXT",
 			}
 		}
-		if l.Protocol != "PLAINTEXT" {
-			return nil, nil, &SettingError{
-				"listener.security.protocol.map", e.name + ":" + l.Protocol,
-				"this release serves PLAINTEXT only; encryption and authentication come later",
-			}
-		}
 		clients = append(clients, l)
 	}
 	for name := range advertised {
@@ -144,17 +144,12 @@ func parseAdvertisedListeners(text string) (map[string]endpoint, error) {
 }
 
 // parseSecurityProtocolMap parses listener.security.protocol.map.
-func parseSecurityProtocolMap(text string) (map[string]string, error) {
-	out := map[string]string{}
+func parseSecurityProtocolMap(text string) (map[string]security.Protocol, error) {
+	out := map[string]security.Protocol{}
 	for _, item := range dropEmptyStrings(config.SplitList(text)) {
-		name, protocol, ok := strings.Cut(item, ":")
-		protocol = strings.ToUpper(strings.TrimSpace(protocol))
-		switch protocol {
-		case "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL":
-		default:
-			ok = false
-		}
-		if !ok {
+		name, value, _ := strings.Cut(item, ":")
+		protocol := security.Protocol(strings.ToUpper(strings.TrimSpace(value)))
+		if protocol.ID() < 0 {
 			return nil, &SettingError{
 				"listener.security.protocol.map", item,
 				"each entry is NAME:PROTOCOL with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL",

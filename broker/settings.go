@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -21,7 +21,8 @@ type settings struct {
 	// controllers are the controller listeners, which serve other nodes. Controllers reach
 	// each other through the first one. A single-node cluster may have none.
 	controllers []listener
-	admin       string // HOST:PORT; empty for none.
+	admin       string          // HOST:PORT; empty for none.
+	users       []security.User // From moldau.users.
 	static      map[string]string
 	values      config.Values
 	warnings    []ignoredSettingWarning
@@ -50,26 +51,25 @@ func defaultSettings() map[string]string {
 	}
 }
 
-// resolveSettings checks a Config and adds the defaults. It returns the first error and opens
-// nothing.
+// resolveSettings checks a Config and adds the defaults. It returns the first error.
 func resolveSettings(c Config) (*settings, error) {
 	s := &settings{static: map[string]string{}}
-	for _, name := range slices.Sorted(maps.Keys(c.Settings)) {
-		if name == authorizerClass && authorizerAllowsAll(c.Settings) {
-			s.static[name] = strings.TrimSpace(c.Settings[name])
-			s.warnings = append(s.warnings, ignoredSettingWarning{name, "this release has no ACLs: everything is allowed, " +
-				"as your settings ask for, and requests to create ACLs are refused"})
-			continue
-		}
-		if err := s.addSetting(name, c.Settings[name]); err != nil {
+	given, err := config.ResolveProviders(c.Settings)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(given)) {
+		if err := s.addSetting(name, given[name]); err != nil {
 			return nil, err
 		}
 	}
-	s.warnTLSAndSASLIgnored()
 	if id, ok := s.static["broker.id"]; ok && s.static["node.id"] == "" && id != "-1" {
 		s.static["node.id"] = id
 	}
 	if c.Listen != "" {
+		if hasSecuredListener(s.static) {
+			return nil, &SettingError{"listeners", s.static["listeners"], "--listen would replace it with a listener without TLS and SASL; remove one of the two"}
+		}
 		s.static["listeners"] = "PLAINTEXT://" + c.Listen
 		delete(s.static, "advertised.listeners")
 		delete(s.static, "listener.security.protocol.map")
@@ -86,39 +86,13 @@ func resolveSettings(c Config) (*settings, error) {
 	if err := s.parseListenerSettings(); err != nil {
 		return nil, err
 	}
-	return s, s.checkInterBrokerListener()
-}
-
-// authorizerClass is the setting that enables ACLs.
-const authorizerClass = "authorizer.class.name"
-
-// authorizerAllowsAll reports whether Kafka's authorizer would allow User:ANONYMOUS to do
-// everything while no ACLs exist. All PLAINTEXT clients are User:ANONYMOUS. Many Docker Compose
-// files for tests have such settings.
-func authorizerAllowsAll(given map[string]string) bool {
-	switch strings.TrimSpace(given[authorizerClass]) {
-	case "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-		"kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer":
-	default:
-		return false
-	}
-	for user := range strings.SplitSeq(given["super.users"], ";") {
-		if strings.TrimSpace(user) == "User:ANONYMOUS" {
-			return true
+	for _, step := range []func() error{s.checkInterBrokerListener, s.checkControllerProtocols, s.applySecurityShortcuts} {
+		if err := step(); err != nil {
+			return nil, err
 		}
 	}
-	return strings.EqualFold(strings.TrimSpace(given["allow.everyone.if.no.acl.found"]), "true")
-}
-
-// checkACLs returns an error if the settings enable the authorizer and the metadata contains ACLs.
-func (s *settings) checkACLs(im *controller.Image) error {
-	if class := s.static[authorizerClass]; class != "" {
-		for range im.ACLs() {
-			return &SettingError{authorizerClass, class, "the data directory has ACLs, which this release does not check; " +
-				"take the line out to allow everything to every client"}
-		}
-	}
-	return nil
+	s.warnUnusedSecuritySettings()
+	return s, nil
 }
 
 // addSetting checks and stores one setting of the user.
@@ -140,6 +114,8 @@ func (s *settings) addSetting(name, value string) error {
 		if d.Class == config.Ignored && normal != d.Default {
 			s.warnings = append(s.warnings, ignoredSettingWarning{name, "this release does not have it: " + d.Instead})
 		}
+	case strings.HasPrefix(name, "moldau."): // A misspelled moldau.users would leave the broker open.
+		return fmt.Errorf("setting %s does not exist; `moldau config` lists the settings", name)
 	case config.IsRemovedBrokerSetting(name):
 		s.warnings = append(s.warnings, ignoredSettingWarning{name, "it was taken out of Kafka in 4.0"})
 	case config.PluginOfSetting(name) != "":
@@ -148,23 +124,6 @@ func (s *settings) addSetting(name, value string) error {
 		s.warnings = append(s.warnings, ignoredSettingWarning{name, "it is not one of Kafka's"})
 	}
 	return nil
-}
-
-// warnTLSAndSASLIgnored adds one warning for all TLS and SASL settings. All listeners are
-// PLAINTEXT, so they have no effect. Kafka does not warn, but the user may believe that
-// they protect the broker.
-func (s *settings) warnTLSAndSASLIgnored() {
-	var names []string
-	for _, name := range slices.Sorted(maps.Keys(s.static)) {
-		if d, ok := config.LookupBrokerSetting(name); ok && config.IsSecuritySetting(name) && s.static[name] != d.Default {
-			names = append(names, name)
-		}
-	}
-	if len(names) > 0 {
-		s.warnings = append(s.warnings, ignoredSettingWarning{
-			strings.Join(names, ", "), "every listener is PLAINTEXT: there is no encryption (TLS) and no authentication (SASL)",
-		})
-	}
 }
 
 // parseNodeSettings reads this node's id, rack, role in the cluster and data directory.
@@ -220,18 +179,6 @@ func (s *settings) parseListenerSettings() (err error) {
 		s.controllers = nil
 		return nil
 	}
-	for _, l := range s.controllers {
-		if l.Protocol != "PLAINTEXT" && s.isSingleNode() {
-			s.controllers = nil // A single node needs no controller listener.
-			return nil
-		}
-		if l.Protocol != "PLAINTEXT" {
-			return &SettingError{
-				"listener.security.protocol.map", l.Name + ":" + l.Protocol,
-				"this release serves PLAINTEXT only; encryption and authentication come later",
-			}
-		}
-	}
 	name, _, _ := strings.Cut(s.values("controller.listener.names"), ",")
 	if len(s.controllers) == 0 && !(s.isSingleNode() && s.roles.Broker) {
 		return &SettingError{
@@ -244,12 +191,6 @@ func (s *settings) parseListenerSettings() (err error) {
 
 // checkInterBrokerListener checks that the inter-broker listener exists.
 func (s *settings) checkInterBrokerListener() error {
-	if p := s.values("security.inter.broker.protocol"); p != "PLAINTEXT" {
-		return &SettingError{
-			"security.inter.broker.protocol", p,
-			"this release serves PLAINTEXT only; encryption and authentication come later",
-		}
-	}
 	if !s.roles.Broker {
 		return nil
 	}
@@ -259,15 +200,21 @@ func (s *settings) checkInterBrokerListener() error {
 			return nil
 		}
 	}
+	if s.values("inter.broker.listener.name") == "" {
+		return &SettingError{"security.inter.broker.protocol", name, "no listener has this name; set inter.broker.listener.name instead"}
+	}
 	return &SettingError{"inter.broker.listener.name", name, "it is not in listeners"}
 }
 
-// interBrokerListener returns the name of the listener on which brokers talk to each other. If
-// inter.broker.listener.name is not set, it chooses the listener named PLAINTEXT. If no listener
-// has that name, it chooses the first listener.
+// interBrokerListener is the name of the listener on which brokers talk to each other.
+// Without inter.broker.listener.name it is the value of security.inter.broker.protocol. Without both,
+// it is PLAINTEXT, or the first listener if there is none of that name.
 func (s *settings) interBrokerListener() string {
 	if name := s.values("inter.broker.listener.name"); name != "" {
 		return strings.ToUpper(name)
+	}
+	if name := strings.ToUpper(s.values("security.inter.broker.protocol")); name != "PLAINTEXT" {
+		return name
 	}
 	for _, l := range s.listeners {
 		if l.Name == "PLAINTEXT" {

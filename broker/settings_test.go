@@ -1,15 +1,14 @@
 package broker
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/moldau-broker/moldau/coordinator"
-	"github.com/moldau-broker/moldau/coordinator/controller"
-	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
 func TestResolveListeners(t *testing.T) {
@@ -58,7 +57,29 @@ func TestResolveListeners(t *testing.T) {
 		},
 		"encryption asked for": {
 			settings: map[string]string{"listeners": "SSL://:9093"},
-			wantErr:  "PLAINTEXT only",
+			want:     []listener{{Name: "SSL", Protocol: "SSL", Port: 9093}},
+		},
+		"the shortcuts secure a plaintext listener": {
+			settings: map[string]string{"listeners": "PLAINTEXT://:9092", "moldau.users": "a:b", "moldau.tls": "true"},
+			want:     []listener{{Name: "PLAINTEXT", Protocol: "SASL_SSL", Port: 9092}},
+		},
+		"the shortcuts change nothing if a listener is secured": {
+			settings: map[string]string{"listeners": "PLAINTEXT://:9092,SASL_SSL://:9094", "moldau.users": "a:b", "moldau.tls": "true"},
+			want:     []listener{{Name: "PLAINTEXT", Protocol: "PLAINTEXT", Port: 9092}, {Name: "SASL_SSL", Protocol: "SASL_SSL", Port: 9094}},
+		},
+		"--listen must not replace a secured listener": {
+			listen:   "127.0.0.1:0",
+			settings: map[string]string{"listeners": "SSL://:9093"},
+			wantErr:  "without TLS and SASL",
+		},
+		"--listen must not replace a secured listener beside a controller listener": {
+			listen:   "127.0.0.1:0",
+			settings: map[string]string{"listeners": "SSL://:9092,CONTROLLER://:9093"},
+			wantErr:  "without TLS and SASL",
+		},
+		"a controller listener beside a secured one needs a protocol": {
+			settings: map[string]string{"listeners": "SSL://:9092,CONTROLLER://:9093"},
+			wantErr:  "no entry for the controller listener",
 		},
 		"no protocol for a name": {
 			settings: map[string]string{"listeners": "INSIDE://:9093"},
@@ -110,13 +131,7 @@ func TestResolveSettings(t *testing.T) {
 		"ranges are Kafka's": {
 			map[string]string{"num.partitions": "0"}, "Value must be at least 1", "",
 		},
-		"an unknown name warns": {map[string]string{"heap.opts": "x"}, "", "heap.opts it is not one of Kafka's"},
-		"an authorizer's setting warns": {
-			map[string]string{"super.users": "User:a"}, "", "super.users it is for an authorizer, which this release does not have",
-		},
-		"the authorizer's other setting": {
-			map[string]string{"allow.everyone.if.no.acl.found": "true"}, "", "it is for an authorizer",
-		},
+		"an unknown name warns":       {map[string]string{"heap.opts": "x"}, "", "heap.opts it is not one of Kafka's"},
 		"a setting of tiered storage": {map[string]string{"rsm.config.dir": "/x"}, "", "it is for tiered storage"},
 		"settings of TLS and SASL warn together": {
 			map[string]string{
@@ -128,31 +143,19 @@ func TestResolveSettings(t *testing.T) {
 		},
 		"a default of TLS stays unspoken": {map[string]string{"ssl.client.auth": "none"}, "", ""},
 		"a name of old warns":             {map[string]string{"zookeeper.connect": "zk:2181"}, "", "zookeeper.connect it was taken out"},
-		"an authorizer is refused":        {map[string]string{"authorizer.class.name": "org.apache.X"}, "authorizer.class.name", ""},
-		"an authorizer that allows everything to everybody": {
-			map[string]string{
-				"authorizer.class.name":          "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-				"allow.everyone.if.no.acl.found": "true",
-			},
-			"", "authorizer.class.name this release has no ACLs: everything is allowed",
-		},
-		"an authorizer whose super user is everybody": {
-			map[string]string{
-				"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",
-				"super.users":           "User:admin; User:ANONYMOUS",
-			},
-			"", "authorizer.class.name this release has no ACLs: everything is allowed",
-		},
-		"an authorizer with other super users": {
+		"the settings of the authorizer cause no warning": {
 			map[string]string{
 				"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-				"super.users":           "User:admin",
+				"super.users":           "User:admin", "allow.everyone.if.no.acl.found": "true",
 			},
-			"authorizer.class.name", "",
+			"", "",
 		},
-		"a foreign authorizer may have rules of its own": {
-			map[string]string{"authorizer.class.name": "org.example.Opa", "allow.everyone.if.no.acl.found": "true"},
-			"authorizer.class.name", "",
+		"a user needs a password": {map[string]string{"moldau.users": "a:b,c"}, "entry 2 is not NAME:PASSWORD", ""},
+		"a node of a cluster cannot generate its certificate": {
+			map[string]string{"process.roles": "broker", "controller.quorum.voters": "2@h:9093", "moldau.tls": "true"}, "only a single node", "",
+		},
+		"users in a cluster need a SASL listener": {
+			map[string]string{"process.roles": "broker", "controller.quorum.voters": "2@h:9093", "moldau.users": "a:b"}, "no listener uses SASL", "",
 		},
 		"the replica selector of compose files": {
 			map[string]string{"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"},
@@ -163,7 +166,7 @@ func TestResolveSettings(t *testing.T) {
 		},
 		"no tiered storage": {map[string]string{"remote.log.storage.system.enable": "FALSE"}, "", ""},
 		"quotas of the user's own": {
-			map[string]string{"client.quota.callback.class": "io.strimzi.kafka.quotas.StaticQuotaCallback"}, "", "clients are not throttled",
+			map[string]string{"client.quota.callback.class": "io.strimzi.kafka.quotas.StaticQuotaCallback"}, "", "only the quotas of kafka-configs apply",
 		},
 		"two-phase commits": {map[string]string{"transaction.two.phase.commit.enable": "true"}, "", "asks for a two-phase commit is refused"},
 		"a policy for new topics is refused": {
@@ -181,11 +184,11 @@ func TestResolveSettings(t *testing.T) {
 				"controller.quorum.voters": "1@a:1,2@b:1,3@c:1", "listeners": "PLAINTEXT://a:9092,CONTROLLER://a:1",
 				"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL",
 			},
-			"PLAINTEXT only", "",
+			"", "",
 		},
 		"node ids from 0":              {map[string]string{"node.id": "-1"}, "at least 0", ""},
 		"node 0":                       {map[string]string{"node.id": "0", "controller.quorum.voters": "0@h:9093"}, "", ""},
-		"encryption between brokers":   {map[string]string{"security.inter.broker.protocol": "SSL"}, "PLAINTEXT only", ""},
+		"encryption between brokers":   {map[string]string{"security.inter.broker.protocol": "SSL"}, "no listener has this name", ""},
 		"a broker alone":               {map[string]string{"process.roles": "broker"}, "needs the addresses of its controllers", ""},
 		"two directories":              {map[string]string{"log.dirs": "/a,/b"}, "name one", ""},
 		"inert settings stay unspoken": {map[string]string{"num.io.threads": "4"}, "", ""},
@@ -208,34 +211,31 @@ func TestResolveSettings(t *testing.T) {
 	}
 }
 
-// A data directory with ACLs, written by Apache Kafka, is not served to everybody.
-func TestACLsOfTheDataDirectory(t *testing.T) {
-	s, err := resolveSettings(Config{Settings: map[string]string{
-		"authorizer.class.name":          "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-		"allow.everyone.if.no.acl.found": "true",
-	}})
+func TestSecurityShortcutsCloseThePlaintextControllerListener(t *testing.T) {
+	s, err := resolveSettings(Config{Settings: map[string]string{"listeners": "PLAINTEXT://:9092,CONTROLLER://:9093", "moldau.users": "a:b"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := controller.NewImageBuilder("4L6g3nShT-eMCtK--X86sw", nil)
-	image := func(offset int64, rec metadata.Record) *controller.Image {
-		value := metadata.Encode(rec, metadata.Level42IV1.RecordVersion(rec))
-		if err := r.Replay(coordinator.RecordMetadata{Offset: offset}, coordinator.Record{Value: value}); err != nil {
-			t.Fatal(err)
+	if len(s.controllers) > 0 {
+		t.Errorf("the node would open %v", s.controllers)
+	}
+}
+
+// Run rejects these settings, because the node would start without a protection that they ask for.
+func TestUnsupportedProtectionStopsTheStart(t *testing.T) {
+	for wantErr, given := range map[string]map[string]string{
+		"org.example.Opa":       {"authorizer.class.name": "org.example.Opa", "allow.everyone.if.no.acl.found": "true"},
+		"GSSAPI":                {"listeners": "SASL_PLAINTEXT://:9092", "sasl.enabled.mechanisms": "GSSAPI"},
+		"ssl.keystore.location": {"listeners": "SSL://:9092"},
+	} {
+		b, err := New(Config{Dir: "/data", FS: vfs.NewMemFS(), ListenFunc: noListener, Settings: given})
+		if err == nil {
+			ctx, cancel := context.WithCancel(t.Context())
+			cancel()
+			err = b.Run(ctx)
 		}
-		im, _ := r.Image(offset+1, 1, 1)
-		return im
-	}
-	im := image(0, &metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.Level42IV1)})
-	if err := s.checkACLs(im); err != nil {
-		t.Errorf("without ACLs: %v", err)
-	}
-	im = image(1, &metadata.AccessControlEntryRecord{ID: [16]byte{1}, Principal: "User:a"})
-	if err := s.checkACLs(im); err == nil {
-		t.Error("a broker that checks no ACLs would serve a directory that has one")
-	}
-	s.static = nil
-	if err := s.checkACLs(im); err != nil {
-		t.Errorf("without an authorizer, which in Kafka ignores ACLs too: %v", err)
+		if err == nil || !strings.Contains(err.Error(), wantErr) {
+			t.Errorf("error %v, want one about %q", err, wantErr)
+		}
 	}
 }

@@ -29,6 +29,9 @@ func TestFailureWhileStopping(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := &runningNode{Broker: b, fatal: make(chan error, 1)}
+		if err := r.setUpSecurity(); err != nil {
+			t.Fatal(err)
+		}
 		if err := r.openDataDirectory(initialQuorum{}); err != nil {
 			t.Fatal(err)
 		}

@@ -9,30 +9,34 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 )
 
-// AppendPrincipal appends a principal, such as User:alice, as brokers forward it to the controller
-// in an Envelope request (KIP-590). The format is Kafka's DefaultPrincipalData, version 0.
-func AppendPrincipal(dst []byte, principal string) []byte {
+// AnonymousPrincipal is the principal of a client that has not authenticated.
+const AnonymousPrincipal = "User:ANONYMOUS"
+
+// AppendPrincipal appends a principal, such as User:alice, as brokers forward it to the
+// controller in an Envelope request (KIP-590). Kafka's DefaultPrincipalData, version 0.
+// byToken says that the client authenticated with a delegation token.
+func AppendPrincipal(dst []byte, principal string, byToken bool) []byte {
 	kind, name, _ := strings.Cut(principal, ":")
 	dst = binary.BigEndian.AppendUint16(dst, 0) // The version.
 	dst = kbin.AppendCompactString(dst, kind)
 	dst = kbin.AppendCompactString(dst, name)
-	dst = append(dst, 0)  // Not authenticated by a delegation token.
+	dst = kbin.AppendBool(dst, byToken)
 	return append(dst, 0) // No tagged fields.
 }
 
-// ReadPrincipal decodes the principal of an Envelope request, such as User:alice.
-func ReadPrincipal(data []byte) (string, error) {
+// ReadPrincipal reads what AppendPrincipal writes.
+func ReadPrincipal(data []byte) (principal string, byToken bool, err error) {
 	b := kbin.Reader{Src: data}
 	if version := b.Int16(); version != 0 {
-		return "", fmt.Errorf("principal of the unknown version %d", version)
+		return "", false, fmt.Errorf("principal of the unknown version %d", version)
 	}
 	kind, name := b.CompactString(), b.CompactString()
-	b.Bool()
+	byToken = b.Bool()
 	if err := b.Complete(); err != nil {
-		return "", fmt.Errorf("principal of %d bytes: %w", len(data), err)
+		return "", false, fmt.Errorf("principal of %d bytes: %w", len(data), err)
 	}
 	if kind == "" || name == "" {
-		return "", errors.New("principal without a type or a name")
+		return "", false, errors.New("principal without a type or a name")
 	}
-	return kind + ":" + name, nil
+	return kind + ":" + name, byToken, nil
 }

@@ -8,20 +8,20 @@ import (
 func TestPrincipal(t *testing.T) {
 	// As DefaultKafkaPrincipalBuilder.serialize writes it.
 	const alice = "0000" + "0555736572" + "06616c696365" + "00" + "00"
-	data := AppendPrincipal(nil, "User:alice")
+	data := AppendPrincipal(nil, "User:alice", false)
 	if got := hex.EncodeToString(data); got != alice {
 		t.Errorf("%s, want %s", got, alice)
 	}
-	if got, err := ReadPrincipal(data); err != nil || got != "User:alice" {
+	if got, _, err := ReadPrincipal(data); err != nil || got != "User:alice" {
 		t.Errorf("%q, %v", got, err)
 	}
 	// The name of a certificate has colons.
-	if got, err := ReadPrincipal(AppendPrincipal(nil, "User:CN=a:b")); err != nil || got != "User:CN=a:b" {
+	if got, _, err := ReadPrincipal(AppendPrincipal(nil, "User:CN=a:b", false)); err != nil || got != "User:CN=a:b" {
 		t.Errorf("%q, %v", got, err)
 	}
 	for _, bad := range []string{"", "0001" + alice[4:], alice[:12], "0000" + "01" + "01" + "00" + "00"} {
 		b, _ := hex.DecodeString(bad)
-		if got, err := ReadPrincipal(b); err == nil {
+		if got, _, err := ReadPrincipal(b); err == nil {
 			t.Errorf("%s is read as %q", bad, got)
 		}
 	}

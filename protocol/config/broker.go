@@ -31,8 +31,10 @@ func stripListenerPrefix(name string) string {
 	if !ok {
 		return name
 	}
-	if i := strings.Index(base, "sasl."); i > 0 {
-		return base[i:]
+	for _, start := range []string{"sasl.", "connections.max.reauth.ms"} {
+		if i := strings.Index(base, start); i > 0 {
+			return base[i:]
+		}
 	}
 	return base
 }
@@ -65,8 +67,6 @@ func IsRemovedBrokerSetting(name string) bool {
 // settings. Kafka's list of broker settings omits them, because each plugin reads its own
 // settings. Moldau has no such plugins.
 var plugins = []struct{ prefix, plugin string }{
-	{"super.users", "an authorizer"},
-	{"allow.everyone.if.no.acl.found", "an authorizer"},
 	{"metrics.jmx.", "metrics by JMX"},
 	{"remote.log.metadata.", "tiered storage"},
 	{"rlmm.config.", "tiered storage"},
@@ -94,6 +94,10 @@ const (
 	ProduceValidation = "moldau.produce.validation"
 	AdminListener     = "moldau.admin.listener"
 	AutoCreateWait    = "moldau.auto.create.topics.wait"
+	FirstUsers        = "moldau.users"
+	GenerateTLS       = "moldau.tls"
+	JAASFile          = "moldau.jaas.file"
+	UnsignedTokens    = "moldau.oauthbearer.unsafe"
 )
 
 // moldauOnlySettings lists the settings that only Moldau has.
@@ -113,6 +117,22 @@ func moldauOnlySettings() []*Definition {
 			Name: AutoCreateWait, Type: Boolean, Default: "true", Class: Works,
 			Doc: "Whether a Metadata request that creates a topic waits and returns it. If not, the response has " +
 				"UNKNOWN_TOPIC_OR_PARTITION and the client asks again, as with Kafka.",
+		},
+		{
+			Name: FirstUsers, Type: Password, NoDefault: true, Class: Works,
+			Doc: "NAME:PASSWORD,... of users to create if the cluster has none. On a single node without SASL listeners, it turns SASL on.",
+		},
+		{
+			Name: GenerateTLS, Type: Boolean, Default: "false", Class: Works,
+			Doc: "Whether a single node generates a certificate for listeners without a keystore. If no listener has TLS, it turns TLS on.",
+		},
+		{
+			Name: JAASFile, Type: String, Default: "", Class: Works,
+			Doc: "The JAAS file with the section KafkaServer, which Kafka gets from -Djava.security.auth.login.config.",
+		},
+		{
+			Name: UnsignedTokens, Type: Boolean, Default: "false", Class: Works,
+			Doc: "Whether OAUTHBEARER without a JWKS URL accepts unsigned tokens. Every client can then log in as any user.",
 		},
 	}
 }

@@ -85,12 +85,12 @@ func clusterSettings() []*Definition {
 			Doc: "The controllers as id@host:port.",
 		},
 		{
-			Name: "controller.quota.window.num", Type: Int, Default: "11",
-			Doc: "Quota window; quotas are not served yet.",
+			Name: "controller.quota.window.num", Type: Int, Default: "11", Class: Works, check: atLeast(1),
+			Doc: "The number of periods over which usage is averaged.",
 		},
 		{
-			Name: "controller.quota.window.size.seconds", Type: Int, Default: "1",
-			Doc: "Quota window; quotas are not served yet.",
+			Name: "controller.quota.window.size.seconds", Type: Int, Default: "1", Class: Works, check: atLeast(1),
+			Doc: "The length of each period over which usage is averaged.",
 		},
 		{
 			Name: "controller.socket.timeout.ms", Type: Int, Default: "30000",

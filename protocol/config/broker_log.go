@@ -51,7 +51,7 @@ func logSettings() []*Definition {
 		},
 		{
 			Name: "log.dirs", Type: List, NoDefault: true, Class: Works,
-			Doc: "The data directory; a list of several is not served yet.",
+			Doc: "The data directory; Moldau supports only one.",
 		},
 		{Name: "log.flush.interval.messages", Type: Long, Default: maxLong, Class: Works, Update: ClusterWide, check: atLeast(1)},
 		{Name: "log.flush.interval.ms", Type: Long, NoDefault: true, Class: Works, Update: ClusterWide},

@@ -14,7 +14,7 @@ func networkSettings() []*Definition {
 		{
 			Name: "client.quota.callback.class", Type: ClassRef, NoDefault: true, Class: Ignored,
 			Doc:     "A Java class that computes quotas; no Java runs here.",
-			Instead: "clients are not throttled",
+			Instead: "only the quotas of kafka-configs apply",
 		},
 		{
 			Name: "connections.max.idle.ms", Type: Long, Default: "600000", Class: Works,
@@ -30,7 +30,7 @@ func networkSettings() []*Definition {
 		},
 		{
 			Name: "listener.security.protocol.map", Type: String, Default: "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", Class: Works, Update: PerBroker,
-			Doc: "Which security protocol each listener speaks; PLAINTEXT is the only one served yet.",
+			Doc: "Which security protocol each listener speaks.",
 		},
 		{
 			Name: "listeners", Type: List, Default: "PLAINTEXT://:9092", Class: Works, Update: PerBroker,
@@ -77,12 +77,12 @@ func networkSettings() []*Definition {
 			Doc: "Size of a thread pool or queue that does not exist here.", check: atLeast(1),
 		},
 		{
-			Name: "quota.window.num", Type: Int, Default: "11",
-			Doc: "Quota window; quotas are not served yet.", check: atLeast(1),
+			Name: "quota.window.num", Type: Int, Default: "11", Class: Works,
+			Doc: "The number of periods over which usage is averaged.", check: atLeast(1),
 		},
 		{
-			Name: "quota.window.size.seconds", Type: Int, Default: "1",
-			Doc: "Quota window; quotas are not served yet.", check: atLeast(1),
+			Name: "quota.window.size.seconds", Type: Int, Default: "1", Class: Works,
+			Doc: "The length of each period over which usage is averaged.", check: atLeast(1),
 		},
 		{
 			Name: "request.timeout.ms", Type: Int, Default: "30000", Class: Works,

@@ -4,8 +4,8 @@ package config
 func miscBrokerSettings() []*Definition {
 	return []*Definition{
 		{
-			Name: "config.providers", Type: List, Update: ClusterWide,
-			Doc: "Classes that look values up elsewhere; no Java runs here.",
+			Name: "config.providers", Type: List, Update: ClusterWide, Class: Works,
+			Doc: "Names of providers for references such as ${env:NAME} in static settings: Kafka's providers for files, directories and variables.",
 		},
 		{
 			Name: "delete.records.purgatory.purge.interval.requests", Type: Int, Default: "1",

@@ -2,6 +2,7 @@ package config_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -71,6 +72,9 @@ func TestDefaultsAreValid(t *testing.T) {
 		for _, d := range defs {
 			if d.Doc == "" {
 				t.Errorf("%s has no documentation", d.Name)
+			}
+			if d.Class == config.Works && strings.Contains(d.Doc, "not served yet") {
+				t.Errorf("%s works, but its documentation says: %s", d.Name, d.Doc)
 			}
 			if d.NoDefault {
 				continue
@@ -183,10 +187,24 @@ func FuzzParseProperties(f *testing.F) {
 	})
 }
 
+// TestSecretsAreSensitive checks the settings whose values DescribeConfigs must hide.
+func TestSecretsAreSensitive(t *testing.T) {
+	for _, name := range []string{
+		config.FirstUsers, "delegation.token.secret.key", "ssl.key.password", "ssl.keystore.password", "ssl.truststore.password",
+		"listener.name.in.ssl.keystore.key", "listener.name.in.plain.sasl.jaas.config",
+	} {
+		if d, ok := config.LookupBrokerSetting(name); !ok || !d.IsSensitive() {
+			t.Errorf("%s is unknown or not sensitive", name)
+		}
+	}
+}
+
 func TestListenerPrefix(t *testing.T) {
 	for _, name := range []string{
 		"listener.name.internal.ssl.keystore.location",
 		"listener.name.sasl-in.scram-sha-256.sasl.jaas.config",
+		"listener.name.in.oauthbearer.connections.max.reauth.ms",
+		"super.users",
 		"node.id",
 	} {
 		if _, ok := config.LookupBrokerSetting(name); !ok {

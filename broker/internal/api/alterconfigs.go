@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"maps"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -153,14 +154,14 @@ func (e *Env) checkConfigsAlterable(c *Conn, r resourceConfigChanges, times int,
 		if logger {
 			return e.rejectLoggerChange(r.name)
 		}
-		return e.checkBrokerConfigChange(c, r)
+		return e.checkBrokerConfigChange(c, r, older)
 	}
 	return e.authorizeConfigAccess(c, kmsg.ACLOperationAlterConfigs, r.kind, r.name) // Kafka's controllers include an error message.
 }
 
 // checkBrokerConfigChange rejects unknown operations and changes to another broker's configs. A controller
 // listener accepts changes for any broker.
-func (e *Env) checkBrokerConfigChange(c *Conn, r resourceConfigChanges) *controller.APIError {
+func (e *Env) checkBrokerConfigChange(c *Conn, r resourceConfigChanges, replacesAll bool) *controller.APIError {
 	if r.name != "" {
 		if id, refusal := parseNodeID(r.name); refusal != nil {
 			return refusal
@@ -172,6 +173,23 @@ func (e *Env) checkBrokerConfigChange(c *Conn, r resourceConfigChanges) *control
 		if o.Op < kmsg.IncrementalAlterConfigOpSet || o.Op > kmsg.IncrementalAlterConfigOpSubtract {
 			return newConfigError(kerr.InvalidRequest, "Unknown operations type %d", int8(o.Op))
 		}
+	}
+	if e.CheckDynamicSettings == nil || r.name != strconv.Itoa(int(e.NodeID)) {
+		return nil
+	}
+	after := map[string]string{}
+	if !replacesAll {
+		maps.Copy(after, e.Image().Config(controller.KindBroker, r.name))
+	}
+	for _, o := range r.ops {
+		if o.Op == kmsg.IncrementalAlterConfigOpDelete || o.Value == nil {
+			delete(after, o.Key)
+		} else {
+			after[o.Key] = *o.Value
+		}
+	}
+	if err := e.CheckDynamicSettings(after); err != nil {
+		return newConfigError(kerr.InvalidRequest, "%v", err)
 	}
 	return nil
 }

@@ -71,7 +71,7 @@ func TestRefusedAmongServed(t *testing.T) {
 				return kerr.InvalidReplicationFactor
 			}
 			a := &authorizer{asked: map[string]bool{}, grants: func(right string) bool { return !slices.Contains(tc.refused, right) }}
-			env.Authorize = a.authorize
+			env.Authorizer = authorizeFunc(a.authorize)
 			if diff := cmp.Diff(tc.want, inOrder(t, ask(t, env, tc.req))); diff != "" {
 				t.Error(diff)
 			}

@@ -76,7 +76,7 @@ func TestAuthorizedOperations(t *testing.T) {
 			env := rightsNode(t)
 			env.AutoCreate = nil
 			told := func(grants func(right string) bool) int32 {
-				env.Authorize = (&authorizer{grants: grants, asked: map[string]bool{}}).authorize
+				env.Authorizer = authorizeFunc((&authorizer{grants: grants, asked: map[string]bool{}}).authorize)
 				return tc.bits(ask(t, env, tc.req()))
 			}
 			all := int32(0)

@@ -3,7 +3,10 @@ package api
 import (
 	"context"
 	"net"
+	"net/netip"
 	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 )
 
 // Conn holds the information about a connection that is available to handlers. It is owned by
@@ -22,6 +25,8 @@ type Conn struct {
 	// Without SASL, Principal is User:ANONYMOUS or the name in the client's certificate.
 	Authenticated bool
 	Principal     string
+	ByToken       bool          // The client authenticated with a delegation token.
+	SASL          *sasl.Session // Nil on listeners without SASL.
 
 	// SoftwareName and SoftwareVersion are what the client sent in ApiVersions (KIP-511).
 	// They are empty if it sent none.
@@ -42,6 +47,12 @@ func (c *Conn) Host() string {
 		return c.Peer.String()
 	}
 	return host
+}
+
+// IP returns the client's IP address. It is invalid if the connection has none.
+func (c *Conn) IP() netip.Addr {
+	tcp, _ := c.Peer.(*net.TCPAddr)
+	return tcp.AddrPort().Addr().Unmap().WithZone("")
 }
 
 // Call is one request. Its body is not decoded yet.
@@ -76,8 +87,10 @@ type Call struct {
 	// AllowLater is true if the handler may return a delayed response in EncodedResponse.Later.
 	AllowLater bool
 
-	table   map[int16]route // The routes of the listener, for ApiVersions.
-	charged int64           // Bytes counted but not yet passed to Reserve.
+	table     map[int16]route // The routes of the listener, for ApiVersions.
+	meter     *requestMeter   // Nil if no quota applies.
+	forwarded bool            // The request came in an Envelope.
+	charged   int64           // Bytes counted but not yet passed to Reserve.
 }
 
 // RequestBodyStream is the body of a request that is still being received.
@@ -114,6 +127,8 @@ type EncodedResponse struct {
 	None bool
 	// Close is set if the connection must be closed after the response.
 	Close bool
+	// LoginError is the reason for Close after a failed authentication. The server logs it.
+	LoginError error
 	// Later, if not nil, replaces all other fields: the request has been executed, but its
 	// response is not ready yet. Later blocks until the response is ready and returns it. It
 	// may run on another goroutine while further Produce requests of the connection are

@@ -43,6 +43,11 @@ func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.Descri
 		own = endpointControllers
 	}
 	resp.EndpointType, resp.ControllerID, resp.ClusterAuthorizedOperations = int8(own), -1, unasked
+	// A controller of Kafka requires ALTER. Moldau's nodes also send this request, to find their cluster.
+	if call.Conn.Controller && !env.isClusterNode(call.Conn) && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
+		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
+		return resp, nil
+	}
 	if asked := endpointType(req.EndpointType); asked != own {
 		resp.ErrorCode = kerr.UnsupportedEndpointType.Code
 		resp.ErrorMessage = kmsg.StringPtr(fmt.Sprintf("Unsupported endpoint type %d", asked))
@@ -54,6 +59,12 @@ func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.Descri
 			resp.ErrorCode = kerr.InvalidRequest.Code
 		}
 		return resp, nil
+	}
+	if req.IncludeClusterAuthorizedOperations {
+		resp.ClusterAuthorizedOperations = 0
+		if env.hasClusterPermission(call.Conn, kmsg.ACLOperationDescribe) {
+			resp.ClusterAuthorizedOperations = env.authorizedOperations(call.Conn, clusterOperations, kmsg.ACLResourceTypeCluster, clusterName)
+		}
 	}
 	if own == endpointControllers {
 		return resp, env.describeControllers(ctx, call, resp)
@@ -68,12 +79,6 @@ func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.Descri
 		rb := kmsg.NewDescribeClusterResponseBroker()
 		rb.NodeID, rb.Host, rb.Port, rb.Rack, rb.IsFenced = b.ID, host, port, b.Rack, b.Fenced
 		resp.Brokers = append(resp.Brokers, rb)
-	}
-	if req.IncludeClusterAuthorizedOperations {
-		resp.ClusterAuthorizedOperations = 0
-		if env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
-			resp.ClusterAuthorizedOperations = env.authorizedOperations(call.Conn, clusterOperations, kmsg.ACLResourceTypeCluster, clusterName)
-		}
 	}
 	return resp, nil
 }
@@ -126,7 +131,7 @@ var (
 func (e *Env) authorizedOperations(c *Conn, ops []kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) int32 {
 	var bits int32
 	for _, op := range ops {
-		if e.IsAuthorized(c, op, kind, name) {
+		if e.hasPermission(c, op, kind, name) {
 			bits |= 1 << op
 		}
 	}
@@ -455,17 +460,4 @@ func updateFeatures(ctx context.Context, env *Env, call *Call, req *kmsg.UpdateF
 		return resp, ctx.Err()
 	}
 	return out.(*kmsg.UpdateFeaturesResponse), nil
-}
-
-// describeACLs serves DescribeAcls (29), versions 0 to 3. It always answers
-// SECURITY_DISABLED, as Kafka does without an authorizer.
-func describeACLs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeACLsRequest) (*kmsg.DescribeACLsResponse, error) {
-	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
-	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
-		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
-		return resp, nil
-	}
-	resp.ErrorCode = kerr.SecurityDisabled.Code
-	resp.ErrorMessage = kmsg.StringPtr("No Authorizer is configured on the broker")
-	return resp, nil
 }

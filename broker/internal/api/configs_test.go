@@ -169,7 +169,7 @@ func TestWhatComesBeforeTheRightToAlter(t *testing.T) {
 				t.Errorf("%s, older %t, with all rights, the controller was asked: %t: %s", name, older, asked, diff)
 			}
 			a := &authorizer{asked: map[string]bool{}, grants: func(string) bool { return false }}
-			env.Authorize = a.authorize
+			env.Authorizer = authorizeFunc(a.authorize)
 			env.Control = func(context.Context, controller.Request) (kmsg.Response, error) {
 				return nil, errors.New("the controller was asked")
 			}
@@ -188,7 +188,7 @@ func TestAlterTwice(t *testing.T) {
 		for _, kind := range []kmsg.ConfigResourceType{2, 4, 8, 16, 32, 77} {
 			env := rightsNode(t)
 			a := &authorizer{asked: map[string]bool{}, grants: func(right string) bool { return right == "ALTER_CONFIGS TOPIC t" }}
-			env.Authorize = a.authorize
+			env.Authorizer = authorizeFunc(a.authorize)
 			one := alterCase{kind: kind, name: "1"}
 			other := alterCase{kind: kind, name: "1", ops: []alterOp{{"a", 0, "<null>"}, {"a", 0, "1"}}}
 			want := []string{twice, "", twice, twice, `TOPIC_AUTHORIZATION_FAILED "Topic authorization failed."`}
@@ -335,7 +335,7 @@ func TestListConfigResources(t *testing.T) {
 	if got, code := list(0); code != 0 || len(got) != 1 || got[0].Name != "m" {
 		t.Errorf("version 0: %v, error %d", got, code)
 	}
-	n.Authorize = deny(kmsg.ACLResourceTypeCluster)
+	n.Authorizer = authorizeFunc(deny(kmsg.ACLResourceTypeCluster))
 	if got, code := list(1); code != kerr.ClusterAuthorizationFailed.Code || got != nil {
 		t.Errorf("not allowed: %v, error %d", got, code)
 	}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"reflect"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -75,10 +76,27 @@ func controllerHandler[Q kmsg.Request, R kmsg.Response](errorCode func(R) *int16
 // controller listener Fetch reads only the metadata log.
 func serveRaftRequest[Q kmsg.Request, R kmsg.Response](ctx context.Context, env *Env, call *Call, req Q) (R, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
-		var none R
-		return none, kerr.ClusterAuthorizationFailed // Kafka closes the connection, too.
+		return raftErrorResponse(req, kerr.ClusterAuthorizationFailed.Code).(R), nil
 	}
 	return sendRaftRequest[R](ctx, env, req)
+}
+
+// raftErrorResponse returns the response for a request about the metadata log that fails as a whole.
+func raftErrorResponse(req kmsg.Request, code int16) kmsg.Response {
+	resp := req.ResponseKind()
+	reflect.ValueOf(resp).Elem().FieldByName("ErrorCode").SetInt(int64(code))   // All these responses have the field.
+	if fetched, ok := resp.(*kmsg.FetchResponse); ok && req.GetVersion() < 13 { // Old versions have the error in each partition.
+		for _, t := range req.(*kmsg.FetchRequest).Topics {
+			topic := kmsg.FetchResponseTopic{Topic: t.Topic}
+			for _, p := range t.Partitions {
+				partition := kmsg.NewFetchResponseTopicPartition()
+				partition.Partition, partition.ErrorCode, partition.HighWatermark = p.Partition, code, -1
+				topic.Partitions = append(topic.Partitions, partition)
+			}
+			fetched.Topics = append(fetched.Topics, topic)
+		}
+	}
+	return resp
 }
 
 // addRaftVoter serves AddRaftVoter (80), versions 0 and 1: an observer becomes a voter (KIP-853).

@@ -43,7 +43,7 @@ func TestUnknownIDsAreNotDeleted(t *testing.T) {
 	if diff := cmp.Diff(`{Topics:[{TopicID:id77} {TopicID:id78} {TopicID:id78}]}`, shownAll(ask(t, env, req))); diff != "" {
 		t.Error(diff)
 	}
-	env.Authorize = deny(kmsg.ACLResourceTypeCluster)
+	env.Authorizer = authorizeFunc(deny(kmsg.ACLResourceTypeCluster))
 	want := `{Topics:[{TopicID:id77 UNKNOWN_TOPIC_ID ErrorMessage:"This server does not host this topic ID."} {TopicID:id78} {TopicID:id78}]}`
 	if diff := cmp.Diff(want, shownAll(ask(t, env, req))); diff != "" {
 		t.Error(diff)
@@ -59,7 +59,7 @@ func TestNamedTwiceIsRefused(t *testing.T) {
 		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: kmsg.StringPtr(name)})
 	}
 	env := rightsNode(t)
-	env.Authorize = func(*Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool { return false }
+	env.Authorizer = authorizeFunc(func(*Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool { return false })
 	want := `{Topics:[{Topic:"t" TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Topic authorization failed."} {Topic:"u"} {Topic:"u"}]}`
 	if diff := cmp.Diff(want, shownAll(ask(t, env, req))); diff != "" {
 		t.Error(diff)

@@ -136,8 +136,8 @@ func (n *node1) partition(topic string, p int32) *replica.Partition {
 	return r
 }
 
-// records is a batch with a record for each value, keyed "k".
-func records(values ...string) batch.Batch {
+// batchOf returns a batch with a record for each value, keyed "k".
+func batchOf(values ...string) batch.Batch {
 	return recordsOf(batch.DefaultHeaderFields(0, -1), values...)
 }
 
@@ -169,7 +169,7 @@ func produceOf(version int16, acks int16, topic string, id [16]byte, batches ...
 func (n *node1) fill(topic string, p int32, values ...string) {
 	n.t.Helper()
 	for _, v := range values {
-		if _, err := n.partition(topic, p).Produce(time.Now(), records(v), replica.ProduceOptions{Acks: replica.AcksLeader}); err != nil {
+		if _, err := n.partition(topic, p).Produce(time.Now(), batchOf(v), replica.ProduceOptions{Acks: replica.AcksLeader}); err != nil {
 			n.t.Fatal(err)
 		}
 	}

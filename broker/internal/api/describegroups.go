@@ -23,10 +23,10 @@ func listGroups(ctx context.Context, env *Env, call *Call, req *kmsg.ListGroupsR
 		resp.ErrorCode = coordinatorErrorCode(err)
 		return resp, nil
 	}
-	all := env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe)
+	all := env.hasClusterPermission(call.Conn, kmsg.ACLOperationDescribe)
 	for _, out := range outs {
 		for _, g := range out.(*kmsg.ListGroupsResponse).Groups {
-			if all || env.mayAccessGroup(call.Conn, kmsg.ACLOperationDescribe, g.Group) {
+			if all || env.hasPermission(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup, g.Group) {
 				resp.Groups = append(resp.Groups, g)
 			}
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn"
@@ -29,11 +30,18 @@ type Env struct {
 	// buffer.
 	Buffers *protocol.BufferPool
 
-	// Authorize reports whether a principal may do an operation on a resource. Nil allows
-	// everything, as Kafka does without an authorizer. Handlers call IsAuthorized.
-	Authorize func(conn *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool
-	// Features returns the feature levels of the cluster. If the field is nil, the broker reports no
-	// features and an unknown feature epoch.
+	// Authorizer decides what clients may do. Nil allows everything, as Kafka does without an
+	// authorizer. Handlers call IsAuthorized.
+	Authorizer Authorizer
+	// Quotas throttles clients. It may be nil.
+	Quotas *quota.Manager
+	// TokenSecret is Kafka's delegation.token.secret.key. Empty disables delegation tokens.
+	TokenSecret string
+	// CheckDynamicSettings returns an error if this node cannot use the given dynamic settings
+	// instead of its current ones. It may be nil.
+	CheckDynamicSettings func(map[string]string) error
+	// Features returns the features of the cluster. Nil means that there are none, and
+	// that their epoch is unknown.
 	Features func() Features
 
 	// Image returns the newest metadata that this broker knows. A handler calls it once
@@ -99,42 +107,6 @@ type ReplicaManager interface {
 	Partition(topic string, n int32) (*replica.Partition, error)
 	Partitions() iter.Seq[*replica.Partition]
 	LogDir() replica.LogDir
-}
-
-// clusterName is the name of the cluster resource in ACLs.
-const clusterName = "kafka-cluster"
-
-// IsAuthorized reports whether the client may do an operation on a resource.
-func (e *Env) IsAuthorized(conn *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
-	return e.Authorize == nil || e.Authorize(conn, op, kind, name)
-}
-
-// mayAccessTopic reports whether the client is authorized for an operation on a topic.
-func (e *Env) mayAccessTopic(conn *Conn, op kmsg.ACLOperation, topic string) bool {
-	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeTopic, topic)
-}
-
-// mayAccessGroup reports whether the client is authorized for an operation on a group.
-func (e *Env) mayAccessGroup(conn *Conn, op kmsg.ACLOperation, group string) bool {
-	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeGroup, group)
-}
-
-// splitGroupsByAuthorization splits groups into two lists: the client is authorized for the
-// operation on the first list, but not on the second.
-func (e *Env) splitGroupsByAuthorization(conn *Conn, op kmsg.ACLOperation, groups []string) (may, not []string) {
-	for _, g := range groups {
-		if e.mayAccessGroup(conn, op, g) {
-			may = append(may, g)
-		} else {
-			not = append(not, g)
-		}
-	}
-	return may, not
-}
-
-// mayAccessCluster reports whether the client is authorized for an operation on the cluster.
-func (e *Env) mayAccessCluster(conn *Conn, op kmsg.ACLOperation) bool {
-	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeCluster, clusterName)
 }
 
 func (e *Env) features() Features {

@@ -1,8 +1,10 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net"
+	"net/netip"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -21,7 +23,7 @@ func (e *Env) forwardToController(ctx context.Context, call *Call) (answer Encod
 		Key: call.Key, Version: call.Version, Correlation: call.Correlation, ClientID: clientID(call),
 	})
 	req.RequestData = append(req.RequestData, call.Body...)
-	req.RequestPrincipal = protocol.AppendPrincipal(nil, call.Conn.Principal)
+	req.RequestPrincipal = protocol.AppendPrincipal(nil, call.Conn.Principal, call.Conn.ByToken)
 	req.ClientHostAddress = clientIPBytes(call.Conn)
 	resp, err := e.Forward(ctx, req)
 	if err != nil || resp.ErrorCode != 0 {
@@ -45,15 +47,33 @@ func (e *Env) sendToControllerAsClient(ctx context.Context, call *Call, req kmsg
 		changed := *call
 		changed.Body = req.AppendTo(nil)
 		if answer, ok := e.forwardToController(ctx, &changed); ok {
-			_, body, err := protocol.ReadResponseHeader(answer.Parts[0].Bytes[4:], call.Key, call.Version)
-			if err != nil {
-				return nil, err
-			}
-			resp := req.ResponseKind()
-			return resp, resp.ReadFrom(body)
+			return decodeForwardedResponse(call, answer)
 		}
 	}
-	return e.Control(ctx, controller.Request{Body: req})
+	return e.Control(ctx, controller.Request{Body: req, Principal: call.Conn.Principal})
+}
+
+func decodeForwardedResponse(call *Call, answer EncodedResponse) (kmsg.Response, error) {
+	_, body, err := protocol.ReadResponseHeader(answer.Parts[0].Bytes[4:], call.Key, call.Version)
+	if err != nil {
+		return nil, err
+	}
+	resp := kmsg.ResponseForKey(call.Key)
+	resp.SetVersion(call.Version)
+	return resp, resp.ReadFrom(body)
+}
+
+// throttleForwardedResponse applies the client's quotas to a response of the controller. The controller
+// cannot mute the client's connection, so this broker does it.
+func (e *Env) throttleForwardedResponse(call *Call, answer EncodedResponse) (EncodedResponse, error) {
+	if call.meter == nil {
+		return answer, nil
+	}
+	resp, err := decodeForwardedResponse(call, answer)
+	if err != nil {
+		return EncodedResponse{}, err
+	}
+	return e.serializeResponse(call, call.Version, resp), nil
 }
 
 func clientID(call *Call) []byte {
@@ -65,14 +85,7 @@ func clientID(call *Call) []byte {
 
 // clientIPBytes returns the client's IP address as 4 bytes (IPv4) or 16 bytes (IPv6).
 func clientIPBytes(c *Conn) []byte {
-	ip := net.ParseIP(c.Host())
-	switch {
-	case ip == nil:
-		ip = net.IPv4(127, 0, 0, 1).To4() // An in-memory connection has no IP address.
-	case ip.To4() != nil:
-		ip = ip.To4()
-	}
-	return ip
+	return cmp.Or(c.IP(), netip.IPv4Unspecified()).AsSlice()
 }
 
 // envelope serves Envelope (58), version 0, with which a broker forwards a client's request.
@@ -90,7 +103,7 @@ func envelope(ctx context.Context, env *Env, call *Call, req *kmsg.EnvelopeReque
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		return refuse(kerr.ClusterAuthorizationFailed)
 	}
-	principal, err := protocol.ReadPrincipal(req.RequestPrincipal)
+	principal, byToken, err := protocol.ReadPrincipal(req.RequestPrincipal)
 	if err != nil {
 		return refuse(kerr.PrincipalDeserializationFailure)
 	}
@@ -108,10 +121,10 @@ func envelope(ctx context.Context, env *Env, call *Call, req *kmsg.EnvelopeReque
 		return refuse(kerr.NotController)
 	}
 	conn := *call.Conn
-	conn.Principal, conn.Peer = principal, &net.TCPAddr{IP: req.ClientHostAddress}
+	conn.Principal, conn.ByToken, conn.Peer = principal, byToken, &net.TCPAddr{IP: req.ClientHostAddress}
 	inner := &Call{
 		Key: header.Key, Version: header.Version, Correlation: header.Correlation, Body: body,
-		Conn: &conn, Received: call.Received, Reserve: call.Reserve,
+		Conn: &conn, Received: call.Received, Reserve: call.Reserve, forwarded: true,
 	}
 	if header.ClientID != nil {
 		id := string(header.ClientID)

@@ -20,12 +20,12 @@ import (
 func controllerNode(t *testing.T, active *bool, asker *string) *Env {
 	return &Env{
 		Active: func() bool { return *active },
-		Authorize: func(c *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
+		Authorizer: authorizeFunc(func(c *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
 			if op != kmsg.ACLOperationClusterAction {
 				*asker = c.Principal + " from " + c.Host()
 			}
 			return true
-		},
+		}),
 		Image: newNode(t, 1).Image,
 		Control: func(_ context.Context, req controller.Request) (kmsg.Response, error) {
 			resp := req.Body.ResponseKind().(*kmsg.UpdateFeaturesResponse)
@@ -78,7 +78,7 @@ func TestEnvelopeRefusals(t *testing.T) {
 	header := func(key kmsg.Key) []byte {
 		return protocol.AppendRequestHeader(nil, protocol.RequestHeader{Key: key.Int16()})
 	}
-	alice := protocol.AppendPrincipal(nil, "User:alice")
+	alice := protocol.AppendPrincipal(nil, "User:alice", false)
 	home := []byte{127, 0, 0, 1}
 	tests := map[string]struct {
 		request   []byte

@@ -109,6 +109,9 @@ func (f *fetchCall) readRequest() {
 		f.maxBytes = defaultFetchBytes
 	}
 	f.maxBytes = max(0, min(f.maxBytes, int(f.req.MaxBytes)))
+	if f.call.meter != nil && f.isFromFollower() && f.env.isClusterNode(f.call.Conn) {
+		f.call.meter = nil
+	}
 	f.minBytes = min(int(f.req.MinBytes), f.maxBytes)
 }
 
@@ -154,7 +157,11 @@ func (f *fetchCall) run(ctx context.Context) error {
 			return nil
 		}
 	}
-	timer := time.NewTimer(time.Until(f.began.Add(time.Duration(f.req.MaxWaitMillis) * time.Millisecond)))
+	deadline := f.began.Add(time.Duration(f.req.MaxWaitMillis) * time.Millisecond)
+	if expires := f.call.Conn.SASL.Expires(); !expires.IsZero() && expires.Before(deadline) {
+		deadline = expires // The client must not get records that are written after its session.
+	}
+	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	changed, passed := f.poll.listener.waiter.WakeupChan(), f.poll.listener.passed
 	for {
@@ -201,7 +208,8 @@ func (f *fetchCall) readPartitions(again, watch bool) (enough bool) {
 		f.fetches.watchPartitions(f.poll, f.reads)
 	}
 
-	left, minOne, bytes := f.maxBytes, true, 0
+	allowed := f.call.meter.fetchableBytes()
+	left, minOne, bytes := min(f.maxBytes, allowed), allowed > 0, 0
 	readable := of - len(f.reads) // Starts with the session's unchanged partitions.
 	enough = f.req.MaxWaitMillis <= 0
 	for i := range f.reads {
@@ -219,7 +227,7 @@ func (f *fetchCall) readPartitions(again, watch bool) (enough bool) {
 		bytes += size + r.span.OmittedPartialBatchBytes()
 		enough = enough || r.out.code != 0 || r.out.diverging != nil
 	}
-	return enough || readable == 0 || bytes >= f.minBytes
+	return enough || readable == 0 || bytes >= min(f.minBytes, allowed)
 }
 
 // topicName returns the name of a topic id, or an empty string.
@@ -329,13 +337,19 @@ func (f *fetchCall) releaseRecords() {
 // encodeResponse encodes the response.
 func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) EncodedResponse {
 	resp := fetchResponse{version: f.req.Version, code: errorCode, sessionID: sessionID}
+	bytes := 0
 	for i := range f.reads {
 		if r := &f.reads[i]; r.included {
 			f.addLeaderHint(r)
 			resp.parts = append(resp.parts, r.out)
+			bytes += r.out.size()
 		}
 	}
-	resp.nodes = f.nodes
+	throttle := f.call.meter.finishFetch(bytes)
+	resp.throttleMs = int32(throttle.Milliseconds())
+	if !f.isFromFollower() { // Followers have the addresses in their metadata.
+		resp.nodes = f.nodes
+	}
 	buf := f.env.allocateBuffer(0)
 	out := beginFrame(buf.B[:0], f.call, f.req.Version)
 	out, cuts := resp.appendTo(out, nil)
@@ -345,7 +359,7 @@ func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) EncodedResp
 	}
 	endFrame(out, records)
 	giveBack := f.env.bufferReleaseFunc(buf)
-	return EncodedResponse{Parts: insertFileRanges(out, cuts), Release: func() {
+	return EncodedResponse{Parts: insertFileRanges(out, cuts), Throttle: throttle, Release: func() {
 		f.releaseRecords()
 		if giveBack != nil {
 			giveBack()

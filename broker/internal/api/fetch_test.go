@@ -204,7 +204,7 @@ func TestFetchWaitsForEnough(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
 		n.topic("t", 1, 1)
-		size := len(records("x"))
+		size := len(batchOf("x"))
 		req := fetchOf(12, "t", [16]byte{}, want1{0, 0})
 		req.MaxWaitMillis, req.MinBytes = 10_000, int32(3*size)
 		began := time.Now()
@@ -237,7 +237,7 @@ func TestFetchCountsTheCutBatch(t *testing.T) {
 				n := newNode(t, 1)
 				n.topic("t", 1, 1)
 				n.fill("t", 0, value, value, value, value)
-				size := int32(len(records(value)))
+				size := int32(len(batchOf(value)))
 				req := fetchOf(12, "t", [16]byte{}, want1{0, 0})
 				req.MaxWaitMillis, req.MinBytes = 10_000, 2*size+size/2
 				req.Topics[0].Partitions[0].PartitionMaxBytes = 2*size + size/2
@@ -254,7 +254,7 @@ func TestFetchCountsTheCutBatch(t *testing.T) {
 func TestFetchLimits(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 3)
-	size := int32(len(records("a")))
+	size := int32(len(batchOf("a")))
 	for p := range int32(3) {
 		n.fill("t", p, "a", "b", "c", "d")
 	}
@@ -401,9 +401,9 @@ func TestFetchOfFollowers(t *testing.T) {
 	if hw := n.partition("t", 0).HighWatermark(); hw != 2 {
 		t.Errorf("high watermark %d", hw)
 	}
-	n.Authorize = func(_ *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
+	n.Authorizer = authorizeFunc(func(_ *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
 		return op != kmsg.ACLOperationClusterAction
-	}
+	})
 	if diff := cmp.Diff([]string{"0: error 29"}, told(t, follower(17, 2))); diff != "" {
 		t.Errorf("without the right: %s", diff)
 	}
@@ -426,9 +426,9 @@ func TestFetchNeedsTheRight(t *testing.T) {
 	n := newNode(t, 1)
 	id := n.topic("t", 1, 1)
 	n.fill("t", 0, "secret")
-	n.Authorize = func(_ *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
+	n.Authorizer = authorizeFunc(func(_ *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
 		return op != kmsg.ACLOperationRead
-	}
+	})
 	for _, v := range []int16{12, 13} {
 		if diff := cmp.Diff([]string{"0: error 29"}, told(t, askFetch(t, n, fetchOf(v, "t", id, want1{0, 0})))); diff != "" {
 			t.Errorf("version %d: %s", v, diff)

@@ -212,7 +212,7 @@ func TestFetchSessionUsedAtOnce(t *testing.T) {
 func TestFetchSessionRotates(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 3)
-	size := int32(len(records("a")))
+	size := int32(len(batchOf("a")))
 	for p := range int32(3) {
 		n.fill("t", p, "a", "b")
 	}

@@ -217,7 +217,7 @@ func (e *Env) fetchOffsets(ctx context.Context, call *Call, req *kmsg.OffsetFetc
 	}
 	im := e.Image()
 	for _, t := range answered.Topics {
-		if !e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
+		if !e.hasPermission(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Topic) {
 			continue // If all topics are requested, those that the client may not describe are left out.
 		}
 		if req.Version >= 10 && t.TopicID == [16]byte{} {

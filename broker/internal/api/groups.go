@@ -231,9 +231,7 @@ func (e *Env) newGroupCoordinatorRequest(call *Call, body kmsg.Request) group.Re
 			rq.Cluster = groupMetadataAdapter{im}
 		}
 	}
-	if e.Authorize != nil {
-		rq.Visible = func(topic string) bool { return e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, topic) }
-	}
+	rq.Visible = e.topicFilter(call.Conn, kmsg.ACLOperationDescribe)
 	return rq
 }
 

@@ -21,12 +21,12 @@ const directoryTag = 10_000
 // hasLogTag is the tagged field that a node sets if it has metadata records but lists no controllers.
 const hasLogTag = 10_001
 
-// Serve answers ApiVersions and DescribeCluster, and closes the connection after other requests.
+// Serve answers ApiVersions, SASL requests and DescribeCluster, and closes the connection after other requests.
 func (id ControllerIdentity) Serve(ctx context.Context, call *Call) (EncodedResponse, error) {
 	env := &Env{}
 	r := controllerRoutes[call.Key]
 	switch {
-	case call.Key == int16(kmsg.ApiVersions):
+	case r.early || call.checkAuthenticated() != nil:
 		return env.Serve(ctx, call)
 	case call.Key != int16(kmsg.DescribeCluster) || call.Version < r.min || call.Version > r.max:
 		return EncodedResponse{None: true, Close: true}, nil // This node is not ready yet; the sender will retry.

@@ -138,7 +138,7 @@ func duplicatePartitions(req *kmsg.ListOffsetsRequest) map[topicPartition]bool {
 func offsetForLeaderEpoch(_ context.Context, env *Env, call *Call, req *kmsg.OffsetForLeaderEpochRequest) (*kmsg.OffsetForLeaderEpochResponse, error) {
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 	view := env.newPartitionLookup(call)
-	all := env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction)
+	all := env.isClusterNode(call.Conn)
 	var refused []kmsg.OffsetForLeaderEpochResponseTopic // Unauthorized topics; Kafka lists them last.
 	for _, t := range req.Topics {
 		rt := kmsg.NewOffsetForLeaderEpochResponseTopic()

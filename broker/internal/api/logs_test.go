@@ -185,7 +185,7 @@ func TestDeleteRecords(t *testing.T) {
 	if p := askFetch(t, n, req).Topics[0].Partitions[0]; p.ErrorCode != 0 || p.LogStartOffset != 3 {
 		t.Errorf("fetch at the new start: %+v", p)
 	}
-	if got := askProduce(t, n, produceOf(9, -1, "t", id, records("d"))); got[0] != (produced{0, 3}) {
+	if got := askProduce(t, n, produceOf(9, -1, "t", id, batchOf("d"))); got[0] != (produced{0, 3}) {
 		t.Errorf("produce after all was deleted: %+v", got)
 	}
 }
@@ -286,7 +286,7 @@ func TestDescribeLogDirs(t *testing.T) {
 			t.Fatalf("version %d: %+v", version, resp)
 		}
 		a, b := resp.Dirs[0].Topics[0], resp.Dirs[0].Topics[1]
-		if a.Topic != "a" || b.Topic != "b" || len(b.Partitions) != 2 || b.Partitions[0].Size != 0 || b.Partitions[1].Size != int64(len(records("x"))) {
+		if a.Topic != "a" || b.Topic != "b" || len(b.Partitions) != 2 || b.Partitions[0].Size != 0 || b.Partitions[1].Size != int64(len(batchOf("x"))) {
 			t.Errorf("version %d: %+v %+v", version, a, b)
 		}
 	}
@@ -296,7 +296,7 @@ func TestDescribeLogDirs(t *testing.T) {
 	if dirs := ask(t, n.Env, req).(*kmsg.DescribeLogDirsResponse).Dirs; len(dirs[0].Topics) != 1 || len(dirs[0].Topics[0].Partitions) != 1 {
 		t.Errorf("asked for one: %+v", dirs)
 	}
-	n.Authorize = func(*Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool { return false }
+	n.Authorizer = authorizeFunc(func(*Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool { return false })
 	if resp := ask(t, n.Env, req).(*kmsg.DescribeLogDirsResponse); resp.ErrorCode != kerr.ClusterAuthorizationFailed.Code || len(resp.Dirs) != 0 {
 		t.Errorf("without the right: %+v", resp)
 	}

@@ -39,7 +39,7 @@ func metadata(ctx context.Context, env *Env, call *Call, req *kmsg.MetadataReque
 	resp.AuthorizedOperations = unasked
 	if req.IncludeClusterAuthorizedOperations && req.Version >= 8 && req.Version <= 10 {
 		resp.AuthorizedOperations = 0
-		if env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
+		if env.hasClusterPermission(call.Conn, kmsg.ACLOperationDescribe) {
 			resp.AuthorizedOperations = env.authorizedOperations(call.Conn, clusterOperations, kmsg.ACLResourceTypeCluster, clusterName)
 		}
 	}
@@ -96,7 +96,7 @@ func (m *topicMetadataBuilder) rejectAll() []kmsg.MetadataResponseTopic {
 func (m *topicMetadataBuilder) describeAll() []kmsg.MetadataResponseTopic {
 	out := []kmsg.MetadataResponseTopic{}
 	for t := range m.im.Topics() {
-		if m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationDescribe, t.Name) {
+		if m.env.hasPermission(m.call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Name) {
 			out = append(out, m.describeExistingTopic(t))
 		}
 	}
@@ -177,7 +177,7 @@ func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string)
 		}
 		return nil, kerr.UnknownTopicOrPartition
 	}
-	if !m.env.mayAccessCluster(m.call.Conn, kmsg.ACLOperationCreate) && !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationCreate, name) {
+	if !m.env.hasClusterPermission(m.call.Conn, kmsg.ACLOperationCreate) && !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationCreate, name) {
 		return nil, kerr.TopicAuthorizationFailed
 	}
 	err := m.env.AutoCreate(ctx, name)

@@ -33,14 +33,20 @@ import (
 // rejected together.
 func produce(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
 	p := produceCall{partitionLookup: env.newPartitionLookup(call), q: produceRequests.Get().(*produceRequest)}
-	if err := p.appendBatches(ctx); err != nil {
+	bytes := len(call.Body)
+	if call.Stream != nil {
+		bytes = call.Stream.RemainingFrameBytes()
+	}
+	err := p.appendBatches(ctx)
+	p.throttle = call.meter.finishProduce(bytes, p.q.acks) // Also after an error, because some batches may be stored.
+	if err != nil {
 		if errors.Is(err, protocol.ErrFrameEnd) || errors.Is(err, errMalformed) || errors.Is(err, errTooMany) {
 			err = &decodeError{Key: call.Key, Version: call.Version, Reason: err.Error()}
 		}
 		p.q.returnToPool()
 		return EncodedResponse{}, err
 	}
-	if call.AllowLater && !p.allCommitted() && p.needsNoMemoryReservation() {
+	if call.AllowLater && p.throttle == 0 && !p.allCommitted() && p.needsNoMemoryReservation() {
 		return EncodedResponse{Later: p.copyForDelayedResponse().awaitCommits}, nil
 	}
 	return p.awaitCommits(ctx), nil
@@ -74,6 +80,7 @@ type produceCall struct {
 	mayTxn        bool                             // The client may use the transactional id, and there is a transactional batch.
 	txnPartitions map[topicPartition]*txnPartition // The partitions with transactional batches.
 	waiting       []uncommittedBatch
+	throttle      time.Duration
 }
 
 // appendBatches appends the request's batches to their partitions. It starts while the request is
@@ -344,7 +351,7 @@ func (p *produceCall) addLeaderHints() {
 // connection is closed instead, so that the client refreshes its metadata.
 func (p *produceCall) buildResponse() EncodedResponse {
 	if p.q.acks == 0 {
-		a := EncodedResponse{None: true}
+		a := EncodedResponse{None: true, Throttle: p.throttle}
 		for i := range p.q.parts {
 			a.Close = a.Close || p.q.parts[i].code != 0
 		}
@@ -352,7 +359,7 @@ func (p *produceCall) buildResponse() EncodedResponse {
 	}
 	buf := p.env.allocateBuffer(0)
 	out := beginFrame(buf.B[:0], p.call, p.call.Version)
-	out = p.q.appendResponseBody(out, 0, p.nodes)
+	out = p.q.appendResponseBody(out, int32(p.throttle.Milliseconds()), p.nodes)
 	endFrame(out, 0)
-	return EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: p.env.bufferReleaseFunc(buf)}
+	return EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: p.env.bufferReleaseFunc(buf), Throttle: p.throttle}
 }

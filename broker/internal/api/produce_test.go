@@ -40,7 +40,7 @@ func TestProduceEveryVersion(t *testing.T) {
 	id := n.topic("t", 1, 2)
 	for v := int16(3); v <= 13; v++ {
 		base := int64(v-3) * 2
-		req := produceOf(v, -1, "t", id, records("a", "b"), records("c", "d"))
+		req := produceOf(v, -1, "t", id, batchOf("a", "b"), batchOf("c", "d"))
 		if diff := cmp.Diff([]produced{{0, base}, {0, base}}, askProduce(t, n, req)); diff != "" {
 			t.Errorf("version %d: %s", v, diff)
 		}
@@ -58,9 +58,9 @@ func TestProduceFailsByPartition(t *testing.T) {
 		return c
 	}()
 	n.topic("compacted", 4, 1)
-	corrupt := records("x")
+	corrupt := batchOf("x")
 	corrupt[len(corrupt)-1] ^= 1
-	control := records("x")
+	control := batchOf("x")
 	control[22] |= 1 << 5
 	control.UpdateCRC()
 	keyless := batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
@@ -73,21 +73,21 @@ func TestProduceFailsByPartition(t *testing.T) {
 		req  *kmsg.ProduceRequest
 		want []produced
 	}{
-		"one of three is corrupt": {produceOf(9, -1, "t", id, records("a"), corrupt, records("b")), []produced{{0, 0}, {kerr.CorruptMessage.Code, -1}, {0, 0}}},
-		"an unknown topic":        {produceOf(9, 1, "nope", id, records("a")), []produced{{kerr.UnknownTopicOrPartition.Code, -1}}},
-		"an unknown topic id":     {produceOf(13, 1, "", [16]byte{9}, records("a")), []produced{{kerr.UnknownTopicID.Code, -1}}},
-		"another broker's":        {produceOf(9, 1, "elsewhere", id, records("a")), []produced{{kerr.NotLeaderForPartition.Code, -1}}},
+		"one of three is corrupt": {produceOf(9, -1, "t", id, batchOf("a"), corrupt, batchOf("b")), []produced{{0, 0}, {kerr.CorruptMessage.Code, -1}, {0, 0}}},
+		"an unknown topic":        {produceOf(9, 1, "nope", id, batchOf("a")), []produced{{kerr.UnknownTopicOrPartition.Code, -1}}},
+		"an unknown topic id":     {produceOf(13, 1, "", [16]byte{9}, batchOf("a")), []produced{{kerr.UnknownTopicID.Code, -1}}},
+		"another broker's":        {produceOf(9, 1, "elsewhere", id, batchOf("a")), []produced{{kerr.NotLeaderForPartition.Code, -1}}},
 		"control batch":           {produceOf(9, 1, "t", id, control), []produced{{kerr.InvalidRecord.Code, -1}}},
 		"no batch at all":         {produceOf(9, 1, "t", id, nil), []produced{{kerr.InvalidRecord.Code, -1}}},
-		"two batches":             {produceOf(9, 1, "t", id, append(records("a"), records("b")...)), []produced{{kerr.InvalidRecord.Code, -1}}},
+		"two batches":             {produceOf(9, 1, "t", id, append(batchOf("a"), batchOf("b")...)), []produced{{kerr.InvalidRecord.Code, -1}}},
 		"too large":               {produceOf(9, 1, "t", id, large), []produced{{kerr.MessageTooLarge.Code, -1}}},
-		"acks of two":             {produceOf(9, 2, "t", id, records("a")), []produced{{kerr.InvalidRequiredAcks.Code, -1}}},
-		"an internal topic":       {produceOf(9, 1, consumerOffsets, id, records("a")), []produced{{kerr.InvalidTopicException.Code, -1}}},
+		"acks of two":             {produceOf(9, 2, "t", id, batchOf("a")), []produced{{kerr.InvalidRequiredAcks.Code, -1}}},
+		"an internal topic":       {produceOf(9, 1, consumerOffsets, id, batchOf("a")), []produced{{kerr.InvalidTopicException.Code, -1}}},
 		"no key where compacted":  {produceOf(9, 1, "compacted", id, keyless.Build()), []produced{{kerr.InvalidRecord.Code, -1}}},
 		"zstd, and acks of two":   {produceOf(6, 2, "t", id, recordsOf(zstd, "a")), []produced{{kerr.UnsupportedCompressionType.Code, -1}}},
-		"two, and acks of two":    {produceOf(9, 2, "t", id, append(records("a"), records("b")...), records("a")), []produced{{kerr.InvalidRecord.Code, -1}, {kerr.InvalidRequiredAcks.Code, -1}}},
-		"two, internal topic":     {produceOf(9, 1, consumerOffsets, id, append(records("a"), records("b")...)), []produced{{kerr.InvalidRecord.Code, -1}}},
-		"two, another broker's":   {produceOf(9, 1, "elsewhere", id, append(records("a"), records("b")...)), []produced{{kerr.InvalidRecord.Code, -1}}},
+		"two, and acks of two":    {produceOf(9, 2, "t", id, append(batchOf("a"), batchOf("b")...), batchOf("a")), []produced{{kerr.InvalidRecord.Code, -1}, {kerr.InvalidRequiredAcks.Code, -1}}},
+		"two, internal topic":     {produceOf(9, 1, consumerOffsets, id, append(batchOf("a"), batchOf("b")...)), []produced{{kerr.InvalidRecord.Code, -1}}},
+		"two, another broker's":   {produceOf(9, 1, "elsewhere", id, append(batchOf("a"), batchOf("b")...)), []produced{{kerr.InvalidRecord.Code, -1}}},
 		"zstd before version 7":   {produceOf(6, 1, "t", id, recordsOf(zstd, "a")), []produced{{kerr.UnsupportedCompressionType.Code, -1}}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -98,7 +98,7 @@ func TestProduceFailsByPartition(t *testing.T) {
 		})
 	}
 	t.Run("an unknown partition", func(t *testing.T) {
-		req := produceOf(9, 1, "t", id, records("a"))
+		req := produceOf(9, 1, "t", id, batchOf("a"))
 		req.Topics[0].Partitions[0].Partition = 6
 		if diff := cmp.Diff([]produced{{kerr.UnknownTopicOrPartition.Code, -1}}, askProduce(t, n, req)); diff != "" {
 			t.Error(diff)
@@ -138,7 +138,7 @@ func TestProduceTellsWhoLeads(t *testing.T) {
 	n := newNode(t, 2)
 	n.topic("t", 1, 2, 2)
 	for version, want := range map[int16]int32{9: -1, 10: 2} {
-		resp := ask(t, n.Env, produceOf(version, 1, "t", [16]byte{}, records("a"), records("b"))).(*kmsg.ProduceResponse)
+		resp := ask(t, n.Env, produceOf(version, 1, "t", [16]byte{}, batchOf("a"), batchOf("b"))).(*kmsg.ProduceResponse)
 		for _, p := range resp.Topics[0].Partitions {
 			if p.ErrorCode != kerr.NotLeaderForPartition.Code || p.CurrentLeader.LeaderID != want {
 				t.Errorf("version %d: %+v", version, p)
@@ -204,9 +204,9 @@ func TestTransactionalProduceNeedsAnId(t *testing.T) {
 		want    int16
 		wantTwo int16
 	}{
-		"without one":         {nil, records("plain"), kerr.TransactionalIDAuthorizationFailed.Code, kerr.TransactionalIDAuthorizationFailed.Code},
+		"without one":         {nil, batchOf("plain"), kerr.TransactionalIDAuthorizationFailed.Code, kerr.TransactionalIDAuthorizationFailed.Code},
 		"two producers":       {kmsg.StringPtr("txn"), txn(8), kerr.InvalidProducerIDMapping.Code, kerr.InvalidProducerIDMapping.Code},
-		"no such transaction": {kmsg.StringPtr("txn"), records("plain"), kerr.InvalidProducerIDMapping.Code, 0},
+		"no such transaction": {kmsg.StringPtr("txn"), batchOf("plain"), kerr.InvalidProducerIDMapping.Code, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			req := produceOf(9, -1, "t", [16]byte{}, txn(7), tc.second)
@@ -228,7 +228,7 @@ func TestCutTransactionalBatchNeedsNoId(t *testing.T) {
 	m.ProducerID, m.ProducerEpoch, m.BaseSequence, m.Transactional = 7, 0, 0, true
 	whole := recordsOf(m, "x")
 	for _, id := range []*string{nil, kmsg.StringPtr("txn")} {
-		req := produceOf(9, -1, "t", [16]byte{}, whole[:len(whole)-3], records("plain"))
+		req := produceOf(9, -1, "t", [16]byte{}, whole[:len(whole)-3], batchOf("plain"))
 		req.TransactionID = id
 		if got := askProduce(t, n, req); got[0].Code != kerr.InvalidRecord.Code || got[1].Code != 0 {
 			t.Errorf("%+v", got)
@@ -239,13 +239,13 @@ func TestCutTransactionalBatchNeedsNoId(t *testing.T) {
 func TestProduceNeedsTheRight(t *testing.T) {
 	n := newNode(t, 1)
 	id := n.topic("t", 1, 1)
-	n.Authorize = func(_ *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
+	n.Authorizer = authorizeFunc(func(_ *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
 		return !(op == kmsg.ACLOperationWrite && kind == kmsg.ACLResourceTypeTopic && (name == "t" || name == "nope"))
-	}
+	})
 	for name, req := range map[string]*kmsg.ProduceRequest{
-		"by name":             produceOf(9, -1, "t", id, records("a")),
-		"by id":               produceOf(13, -1, "", id, records("a")),
-		"and it is not there": produceOf(9, -1, "nope", id, records("a")),
+		"by name":             produceOf(9, -1, "t", id, batchOf("a")),
+		"by id":               produceOf(13, -1, "", id, batchOf("a")),
+		"and it is not there": produceOf(9, -1, "nope", id, batchOf("a")),
 	} {
 		if got := askProduce(t, n, req); got[0].Code != kerr.TopicAuthorizationFailed.Code {
 			t.Errorf("%s: %+v", name, got)
@@ -261,14 +261,14 @@ func TestProduceNeedsTheRight(t *testing.T) {
 func TestProduceWithoutAcks(t *testing.T) {
 	n := newNode(t, 1)
 	id := n.topic("t", 1, 1)
-	answer, err := n.Serve(t.Context(), callOf(produceOf(9, 0, "t", id, records("a"))))
+	answer, err := n.Serve(t.Context(), callOf(produceOf(9, 0, "t", id, batchOf("a"))))
 	if err != nil || !answer.None || answer.Close || len(answer.Parts) != 0 {
 		t.Errorf("%+v, %v", answer, err)
 	}
 	if end := n.partition("t", 0).End(); end != 1 {
 		t.Errorf("log ends at %d", end)
 	}
-	answer, err = n.Serve(t.Context(), callOf(produceOf(9, 0, "nope", id, records("a"))))
+	answer, err = n.Serve(t.Context(), callOf(produceOf(9, 0, "nope", id, batchOf("a"))))
 	if err != nil || !answer.None || !answer.Close {
 		t.Errorf("an error: %+v, %v", answer, err)
 	}
@@ -281,10 +281,10 @@ func TestProduceWaitsForReplicas(t *testing.T) {
 		n := newNode(t, 2)
 		id := n.topic("t", 1, 2, 1, 2)
 		began := time.Now()
-		if got := askProduce(t, n, produceOf(9, 1, "t", id, records("a"))); got[0] != (produced{0, 0}) || time.Since(began) != 0 {
+		if got := askProduce(t, n, produceOf(9, 1, "t", id, batchOf("a"))); got[0] != (produced{0, 0}) || time.Since(began) != 0 {
 			t.Errorf("acks=1: %+v after %v", got, time.Since(began))
 		}
-		got := askProduce(t, n, produceOf(9, -1, "t", id, records("b"), records("c")))
+		got := askProduce(t, n, produceOf(9, -1, "t", id, batchOf("b"), batchOf("c")))
 		want := []produced{{kerr.RequestTimedOut.Code, 1}, {kerr.RequestTimedOut.Code, 0}}
 		if diff := cmp.Diff(want, got); diff != "" || time.Since(began) != time.Second {
 			t.Errorf("acks=all after %v: %s", time.Since(began), diff)
@@ -298,7 +298,7 @@ func TestProduceWaitsForReplicas(t *testing.T) {
 func TestProduceRefusesMalformedRequests(t *testing.T) {
 	n := newNode(t, 1)
 	id := n.topic("t", 1, 1)
-	call := callOf(produceOf(9, -1, "t", id, records("a")))
+	call := callOf(produceOf(9, -1, "t", id, batchOf("a")))
 	for i := range call.Body {
 		cut := *call
 		cut.Body = call.Body[:i]
@@ -331,7 +331,7 @@ func TestProduceReservesForManyPartitions(t *testing.T) {
 func TestWhatIsToldOfARefusedBatch(t *testing.T) {
 	n := newNode(t, 1)
 	n.topic("t", 1, 1)
-	control := records("x")
+	control := batchOf("x")
 	control[22] |= 1 << 5
 	control.UpdateCRC()
 	m := batch.DefaultHeaderFields(0, -1)
@@ -344,12 +344,12 @@ func TestWhatIsToldOfARefusedBatch(t *testing.T) {
 		logStart int64
 		message  bool
 	}{
-		"two batches":       {append(records("a"), records("b")...), kerr.InvalidRecord.Code, -1, false},
-		"half a batch":      {records("a")[:40], kerr.InvalidRecord.Code, -1, false},
+		"two batches":       {append(batchOf("a"), batchOf("b")...), kerr.InvalidRecord.Code, -1, false},
+		"half a batch":      {batchOf("a")[:40], kerr.InvalidRecord.Code, -1, false},
 		"a control batch":   {control, kerr.InvalidRecord.Code, 0, false},
 		"a negative number": {recordsOf(m, "x"), kerr.InvalidRecord.Code, 0, false},
 		"a record to come":  {future.Build(), kerr.InvalidTimestamp.Code, 0, true},
-		"bytes behind it":   {append(records("a"), 1, 2, 3), 0, 0, false},
+		"bytes behind it":   {append(batchOf("a"), 1, 2, 3), 0, 0, false},
 	} {
 		p := ask(t, n.Env, produceOf(9, 1, "t", [16]byte{}, tc.batch)).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 		if p.ErrorCode != tc.code || p.LogStartOffset != tc.logStart || (p.ErrorMessage != nil) != tc.message {
@@ -397,13 +397,13 @@ func TestProduceWhileItArrives(t *testing.T) {
 		fail bool
 		ends [3]int64
 	}{
-		{"all of it", produceOf(9, -1, "t", id, records("a"), records("b"), records("c")), 0, []produced{{0, 0}, {0, 0}, {0, 0}}, false, [3]int64{1, 1, 1}},
-		{"by id", produceOf(13, -1, "", id, records("a"), nil, records("c")), 0, []produced{{0, 1}, {87, -1}, {0, 1}}, false, [3]int64{2, 1, 2}},
-		{"before version 9", produceOf(8, -1, "t", id, records("a"), records("b")), 0, []produced{{0, 2}, {0, 1}}, false, [3]int64{3, 2, 2}},
-		{"the last is cut", produceOf(9, -1, "t", id, records("a"), records("b"), records("c")), 10, nil, true, [3]int64{4, 3, 2}},
-		{"transactional without an id", produceOf(9, -1, "t", id, records("a"), txn, records("c")), 0, []produced{{0, 4}, {none, -1}, {none, -1}}, false, [3]int64{5, 3, 2}},
-		{"transactional, no such id", withTxn(produceOf(9, -1, "t", id, txn, records("b"), txn)), 0, []produced{{49, -1}, {0, 3}, {49, -1}}, false, [3]int64{5, 4, 2}},
-		{"transactional, and it is cut", withTxn(produceOf(8, -1, "t", id, records("a"), records("b"), txn)), 10, nil, true, [3]int64{5, 4, 2}},
+		{"all of it", produceOf(9, -1, "t", id, batchOf("a"), batchOf("b"), batchOf("c")), 0, []produced{{0, 0}, {0, 0}, {0, 0}}, false, [3]int64{1, 1, 1}},
+		{"by id", produceOf(13, -1, "", id, batchOf("a"), nil, batchOf("c")), 0, []produced{{0, 1}, {87, -1}, {0, 1}}, false, [3]int64{2, 1, 2}},
+		{"before version 9", produceOf(8, -1, "t", id, batchOf("a"), batchOf("b")), 0, []produced{{0, 2}, {0, 1}}, false, [3]int64{3, 2, 2}},
+		{"the last is cut", produceOf(9, -1, "t", id, batchOf("a"), batchOf("b"), batchOf("c")), 10, nil, true, [3]int64{4, 3, 2}},
+		{"transactional without an id", produceOf(9, -1, "t", id, batchOf("a"), txn, batchOf("c")), 0, []produced{{0, 4}, {none, -1}, {none, -1}}, false, [3]int64{5, 3, 2}},
+		{"transactional, no such id", withTxn(produceOf(9, -1, "t", id, txn, batchOf("b"), txn)), 0, []produced{{49, -1}, {0, 3}, {49, -1}}, false, [3]int64{5, 4, 2}},
+		{"transactional, and it is cut", withTxn(produceOf(8, -1, "t", id, batchOf("a"), batchOf("b"), txn)), 10, nil, true, [3]int64{5, 4, 2}},
 	} {
 		body := tc.req.AppendTo(nil)
 		got, err := askArriving(t, n, tc.req, body[:len(body)-tc.cut])
@@ -488,5 +488,5 @@ func TestProduceTellsWhereItIs(t *testing.T) {
 
 func shownProduce(t *testing.T, n *node1, version int16) kmsg.ProduceResponseTopicPartition {
 	t.Helper()
-	return ask(t, n.Env, produceOf(version, 1, "t", [16]byte{}, records("x"))).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+	return ask(t, n.Env, produceOf(version, 1, "t", [16]byte{}, batchOf("x"))).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 }

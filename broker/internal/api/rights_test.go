@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -34,6 +33,17 @@ type rightsRow struct {
 	// operations says that the answer tells of all operations on a topic whether the
 	// client may, which TestAuthorizedOperations looks at instead.
 	operations bool
+
+	principal    string // Empty for an anonymous client.
+	noAuthorizer string // The response of a broker without an authorizer, if it differs from served.
+}
+
+func (r rightsRow) newCall() *Call {
+	call := callOf(r.req())
+	if r.principal != "" {
+		call.Conn.Principal = r.principal
+	}
+	return call
 }
 
 // lacking is what a client is answered that has every right but these.
@@ -41,7 +51,7 @@ type lacking struct{ rights, want string }
 
 // rightsTable is every route and every right that its handler asks for. The answers are
 // as KafkaApis, ControllerApis, AuthHelper and ConfigAdminManager of Kafka make them.
-var rightsTable = slices.Concat(rightsOfTopics, rightsOfRecords, rightsOfCluster, rightsOfConfigs, rightsOfGroups, rightsOfOffsets, rightsOfTransactions)
+var rightsTable = slices.Concat(rightsOfTopics, rightsOfRecords, rightsOfCluster, rightsOfConfigs, rightsOfGroups, rightsOfOffsets, rightsOfTransactions, rightsOfSecurity)
 
 // rightsIn takes a list of rights apart.
 func rightsIn(list string) []string {
@@ -49,22 +59,6 @@ func rightsIn(list string) []string {
 		return nil
 	}
 	return strings.Split(list, "; ")
-}
-
-// authorizer grants rights and remembers for which it was asked.
-type authorizer struct {
-	grants func(right string) bool
-
-	mu    sync.Mutex
-	asked map[string]bool
-}
-
-func (a *authorizer) authorize(_ *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
-	right := strings.TrimSpace(fmt.Sprintf("%v %v %s", op, kind, name))
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.asked[right] = true
-	return a.grants(right)
 }
 
 var operationsTold = regexp.MustCompile(` AuthorizedOperations:\d+`)
@@ -80,9 +74,9 @@ func TestRights(t *testing.T) {
 				a := &authorizer{grants: grants, asked: map[string]bool{}}
 				env := rightsNode(t)
 				if grants != nil {
-					env.Authorize = a.authorize
+					env.Authorizer = authorizeFunc(a.authorize)
 				}
-				got := shownAll(ask(t, env, row.req()))
+				got := shownAll(serveAndDecode(t, env, row.newCall()))
 				if row.operations {
 					got = operationsTold.ReplaceAllString(got, "")
 				}
@@ -94,7 +88,10 @@ func TestRights(t *testing.T) {
 				}
 				return a.asked
 			}
-			check(t, row.served, nil)
+			if row.noAuthorizer == "" {
+				row.noAuthorizer = row.served
+			}
+			check(t, row.noAuthorizer, nil)
 			t.Run("all", func(t *testing.T) { check(t, row.served, func(string) bool { return true }) })
 			known, refused := map[string]bool{}, map[string]bool{}
 			for _, set := range row.suffice {
@@ -228,12 +225,6 @@ var rightsOfCluster = []rightsRow{
 	ofCluster("UnregisterBroker", "ALTER", func() kmsg.Request { return kmsg.NewPtrUnregisterBrokerRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
 	ofCluster("AddRaftVoter", "ALTER", func() kmsg.Request { return kmsg.NewPtrAddRaftVoterRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
 	ofCluster("RemoveRaftVoter", "ALTER", func() kmsg.Request { return kmsg.NewPtrRemoveRaftVoterRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
-	ofCluster("DescribeAcls", "DESCRIBE", func() kmsg.Request {
-		req := kmsg.NewPtrDescribeACLsRequest()
-		req.Version = 3
-		req.ResourceType, req.ResourcePatternType, req.Operation, req.PermissionType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny, kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-		return req
-	}, `{SECURITY_DISABLED ErrorMessage:"No Authorizer is configured on the broker"}`, `{CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}`),
 	ofCluster("ElectLeaders", "ALTER", func() kmsg.Request { return electing(2) }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED Topics:[{Topic:"t" Partitions:[{Partition:1 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."} {Partition:5 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]} {Topic:"u" Partitions:[{Partition:6 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]}]}`),
 	ofCluster("ElectLeaders version 0", "ALTER", func() kmsg.Request { return electing(0) }, `{}`, `{Topics:[{Topic:"t" Partitions:[{Partition:1 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."} {Partition:5 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]} {Topic:"u" Partitions:[{Partition:6 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]}]}`),
 	ofCluster("AlterPartitionReassignments", "ALTER", func() kmsg.Request {
@@ -395,6 +386,8 @@ func rightsNode(t *testing.T) *Env {
 	n.topic("u", 2, 1)
 	n.topic("r", 3, 1, 1, 2)
 	n.topic(consumerOffsets, 4, 1)
+	n.commit(securityRecords...)
+	n.TokenSecret = "secret"
 	n.fill("t", 0, "x")
 	n.fill("u", 0, "y")
 	n.Groups, n.Transactions, n.Control = obligingGroups{}, obligingTxns{}, obligingControl
@@ -410,11 +403,6 @@ func rightsNode(t *testing.T) *Env {
 		return nil
 	}
 	return n.Env
-}
-
-// deny refuses everything about one kind of resource.
-func deny(kind kmsg.ACLResourceType) func(*Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool {
-	return func(_ *Conn, _ kmsg.ACLOperation, k kmsg.ACLResourceType, _ string) bool { return k != kind }
 }
 
 // obligingGroups is a coordinator of groups g and h.
@@ -557,7 +545,7 @@ func obligingControl(_ context.Context, rq controller.Request) (kmsg.Response, e
 		for _, t := range req.Topics {
 			rt := kmsg.NewCreateTopicsResponseTopic()
 			rt.Topic, rt.NumPartitions = t.Topic, 1
-			if !rq.Describable(t.Topic) {
+			if rq.Describable != nil && !rq.Describable(t.Topic) {
 				rt.ConfigErrorCode = 29
 			}
 			resp.Topics = append(resp.Topics, rt)

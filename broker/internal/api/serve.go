@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"reflect"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -69,12 +68,17 @@ func (e *Env) Serve(ctx context.Context, call *Call) (EncodedResponse, error) {
 		}
 		return EncodedResponse{}, &UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: r.min, Max: r.max}
 	}
-	if !call.Conn.Authenticated && !r.early {
-		return EncodedResponse{}, &notAuthenticatedError{Key: call.Key, Listener: call.Conn.Listener, Protocol: call.Conn.Protocol}
+	if !r.early {
+		if err := call.checkAuthenticated(); err != nil {
+			return EncodedResponse{}, err
+		}
+	}
+	if e.Quotas.HasQuotas() {
+		ctx = e.startMeter(ctx, call, r)
 	}
 	if r.forwarded && !r.checksFirst && e.mustForwardToController(call) {
 		if answer, ok := e.forwardToController(ctx, call); ok {
-			return answer, nil
+			return e.throttleForwardedResponse(call, answer)
 		}
 	}
 	call.table = table
@@ -107,6 +111,7 @@ func decodeRequest(call *Call) (req kmsg.Request, err error) {
 // serializeResponse encodes a response in the given version.
 func (e *Env) serializeResponse(call *Call, version int16, resp kmsg.Response) EncodedResponse {
 	resp.SetVersion(version)
+	throttle := call.meter.applyThrottle(resp)
 	if e.Audit != nil {
 		e.Audit(call, resp)
 	}
@@ -114,13 +119,7 @@ func (e *Env) serializeResponse(call *Call, version int16, resp kmsg.Response) E
 	out := beginFrame(buf.B[:0], call, version)
 	out = resp.AppendTo(out)
 	endFrame(out, 0)
-	answer := EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: e.bufferReleaseFunc(buf)}
-	if t, ok := resp.(kmsg.ThrottleResponse); ok {
-		if ms, after := t.Throttle(); after {
-			answer.Throttle = time.Duration(ms) * time.Millisecond
-		}
-	}
-	return answer
+	return EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: e.bufferReleaseFunc(buf), Throttle: throttle}
 }
 
 func (e *Env) allocateBuffer(n int) *protocol.Buffer {

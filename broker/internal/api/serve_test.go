@@ -29,11 +29,17 @@ func callOf(req kmsg.Request) *Call {
 // ask serves the request and decodes the answer as a client would.
 func ask(t *testing.T, env *Env, req kmsg.Request) kmsg.Response {
 	t.Helper()
-	answer, err := env.Serve(t.Context(), callOf(req))
+	return serveAndDecode(t, env, callOf(req))
+}
+
+func serveAndDecode(t *testing.T, env *Env, call *Call) kmsg.Response {
+	t.Helper()
+	answer, err := env.Serve(t.Context(), call)
 	if err != nil {
 		t.Fatal(err)
 	}
-	resp := req.ResponseKind()
+	resp := kmsg.ResponseForKey(call.Key)
+	resp.SetVersion(call.Version)
 	readAnswer(t, answer, resp)
 	return resp
 }
@@ -131,7 +137,8 @@ func TestThrottleTimeMutesTheConnection(t *testing.T) {
 		resp.ThrottleMillis = 250
 		return resp, nil
 	})
-	for version, want := range map[int16]time.Duration{9: 250 * time.Millisecond, 5: 0} { // From version 6 after the answer (KIP-219).
+	const want = 250 * time.Millisecond
+	for _, version := range []int16{5, 9} { // Before version 6, clients do not wait by themselves (KIP-219).
 		req := kmsg.NewPtrMetadataRequest()
 		req.Version = version
 		answer, err := r.serve(t.Context(), new(Env), callOf(req))
@@ -152,7 +159,7 @@ func TestLoginComesFirst(t *testing.T) {
 		t.Errorf("ApiVersions before login: %v", err)
 	}
 	for key, r := range routes {
-		if r.early {
+		if k := kmsg.Key(key); k == kmsg.ApiVersions || k == kmsg.SASLHandshake || k == kmsg.SASLAuthenticate {
 			continue
 		}
 		call.Key, call.Version, call.Body = key, r.max, nil

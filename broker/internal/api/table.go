@@ -32,7 +32,6 @@ var routes = newRouteTable(map[kmsg.Key]route{
 	kmsg.UnregisterBroker:        routeWithDecoding(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, unregisterBroker).forwardedToController(),
 	kmsg.AddRaftVoter:            routeWithDecoding(0, 1, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, addRaftVoter).forwardedToController(),
 	kmsg.RemoveRaftVoter:         routeWithDecoding(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, removeRaftVoter).forwardedToController(),
-	kmsg.DescribeACLs:            routeWithDecoding(0, 3, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeACLs).servedOnAllListeners(),
 
 	kmsg.CreateTopics:     routeWithDecoding(0, 7, requiredPermission{kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic}, createTopics).forwardedToController(),
 	kmsg.DeleteTopics:     routeWithDecoding(0, 6, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteTopics).forwardedToController(),
@@ -69,6 +68,23 @@ var routes = newRouteTable(map[kmsg.Key]route{
 
 	kmsg.ConsumerGroupHeartbeat: routeWithDecoding(0, 1, readGroup, consumerGroupHeartbeat),
 	kmsg.ConsumerGroupDescribe:  routeWithDecoding(0, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, consumerGroupDescribe),
+
+	kmsg.SASLHandshake:    routeWithoutDecoding(0, 1, nothing, saslHandshake).servedOnAllListeners().allowedBeforeAuthentication(),
+	kmsg.SASLAuthenticate: routeWithoutDecoding(0, 2, nothing, saslAuthenticate).servedOnAllListeners().allowedBeforeAuthentication(),
+
+	kmsg.DescribeACLs: routeWithDecoding(0, 3, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeACLs).servedOnAllListeners(),
+	kmsg.CreateACLs:   routeWithDecoding(0, 3, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, createACLs).forwardedToController(),
+	kmsg.DeleteACLs:   routeWithDecoding(0, 3, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, deleteACLs).forwardedToController(),
+
+	kmsg.DescribeUserSCRAMCredentials: routeWithDecoding(0, 0, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeSCRAMCredentials).servedOnAllListeners(),
+	kmsg.AlterUserSCRAMCredentials:    routeWithDecoding(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, alterSCRAMCredentials).forwardedToController(),
+	kmsg.DescribeClientQuotas:         routeWithDecoding(0, 1, requiredPermission{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster}, describeClientQuotas),
+	kmsg.AlterClientQuotas:            routeWithDecoding(0, 1, requiredPermission{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeCluster}, alterClientQuotas).forwardedToController(),
+
+	kmsg.CreateDelegationToken:   routeWithDecoding(0, 3, nothing, createToken).forwardedToController().validatedBeforeForwarding(),
+	kmsg.RenewDelegationToken:    routeWithDecoding(0, 2, nothing, renewToken).forwardedToController().validatedBeforeForwarding(),
+	kmsg.ExpireDelegationToken:   routeWithDecoding(0, 2, nothing, expireToken).forwardedToController().validatedBeforeForwarding(),
+	kmsg.DescribeDelegationToken: routeWithDecoding(0, 3, nothing, describeTokens).servedOnAllListeners(),
 })
 
 // requiredPermission is the ACL permission that a client needs to get any result from an API: an

@@ -25,6 +25,12 @@ var openToAll = map[kmsg.Key]bool{
 	kmsg.PushTelemetry:             true,
 	kmsg.ListGroups:                true, // Answers with what the client may describe.
 	kmsg.DescribeCluster:           true, // Since Kafka 4.0 of the brokers only.
+
+	// A user needs no ACL for its own tokens.
+	kmsg.CreateDelegationToken:   true,
+	kmsg.RenewDelegationToken:    true,
+	kmsg.ExpireDelegationToken:   true,
+	kmsg.DescribeDelegationToken: true,
 }
 
 // controllerAPIs are those that kversion does not count among a broker's, with

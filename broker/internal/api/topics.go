@@ -15,7 +15,7 @@ import (
 // adds partitions and settings to the response, and version 7 adds topic ids.
 func createTopics(ctx context.Context, env *Env, call *Call, req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
-	every := env.mayAccessCluster(call.Conn, kmsg.ACLOperationCreate)
+	every := env.hasClusterPermission(call.Conn, kmsg.ACLOperationCreate)
 	times := make(map[string]int)
 	for _, t := range req.Topics {
 		times[t.Topic]++
@@ -34,9 +34,9 @@ func createTopics(ctx context.Context, env *Env, call *Call, req *kmsg.CreateTop
 		rt.ErrorMessage = kmsg.StringPtr("Authorization failed.")
 		refused = append(refused, rt)
 	}
-	out, err := env.Control(ctx, controller.Request{Body: &body, Describable: func(topic string) bool {
-		return env.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribeConfigs, topic)
-	}})
+	out, err := env.Control(ctx, controller.Request{
+		Body: &body, Describable: env.topicFilter(call.Conn, kmsg.ACLOperationDescribeConfigs), AllowMutations: call.meter.mutationCheck(req.Version >= 6),
+	})
 	if err != nil {
 		for _, t := range body.Topics {
 			resp.Topics = append(resp.Topics, createTopicErrorResult(t.Topic, kerr.TypedErrorForCode(controllerErrorCode(err))))
@@ -77,7 +77,7 @@ func deleteTopics(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteTop
 		}
 		body.Topics = append(body.Topics, t)
 	}
-	out, err := env.Control(ctx, controller.Request{Body: &body})
+	out, err := env.Control(ctx, controller.Request{Body: &body, AllowMutations: call.meter.mutationCheck(req.Version >= 5)})
 	if err != nil {
 		for _, name := range body.TopicNames {
 			resp.Topics = append(resp.Topics, deleteTopicError(&name, [16]byte{}, controllerErrorCode(err)))
@@ -104,7 +104,7 @@ type deleteAuthorizer struct {
 
 func (e *Env) newDeleteAuthorizer(c *Conn, req *kmsg.DeleteTopicsRequest) deleteAuthorizer {
 	d := deleteAuthorizer{env: e, conn: c, im: e.Image(), names: map[string]int{}, ids: map[[16]byte]int{}}
-	d.every = e.mayAccessCluster(c, kmsg.ACLOperationDelete)
+	d.every = e.hasClusterPermission(c, kmsg.ACLOperationDelete)
 	for _, name := range req.TopicNames {
 		d.names[name]++
 	}
@@ -216,7 +216,7 @@ func createPartitions(ctx context.Context, env *Env, call *Call, req *kmsg.Creat
 		rt.Topic, rt.ErrorCode = t.Topic, kerr.TopicAuthorizationFailed.Code
 		resp.Topics = append(resp.Topics, rt)
 	}
-	out, err := env.Control(ctx, controller.Request{Body: &body})
+	out, err := env.Control(ctx, controller.Request{Body: &body, AllowMutations: call.meter.mutationCheck(req.Version >= 3)})
 	if err != nil {
 		for _, t := range body.Topics {
 			refuse(t.Topic, controllerErrorCode(err))

@@ -84,7 +84,7 @@ func (e *Env) checkInitProducerID(c *Conn, req *kmsg.InitProducerIDRequest) int1
 		case *req.TransactionalID == "":
 			return kerr.InvalidRequest.Code
 		}
-	} else if !e.mayAccessCluster(c, kmsg.ACLOperationIdempotentWrite) && !e.IsAuthorized(c, kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, "") {
+	} else if !e.mayProduceIdempotently(c) {
 		return kerr.ClusterAuthorizationFailed.Code
 	}
 	if (req.ProducerID == -1) != (req.ProducerEpoch == -1) {
@@ -336,7 +336,7 @@ func listTransactions(ctx context.Context, env *Env, call *Call, req *kmsg.ListT
 	}
 	for _, out := range outs {
 		for _, st := range out.([]kmsg.ListTransactionsResponseTransactionState) {
-			if env.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationDescribe, st.TransactionalID) {
+			if env.hasPermission(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId, st.TransactionalID) {
 				resp.TransactionStates = append(resp.TransactionStates, st)
 			}
 		}

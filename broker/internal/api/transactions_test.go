@@ -105,9 +105,9 @@ func TestInitProducerID(t *testing.T) {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
-	env.Authorize = func(_ *Conn, _ kmsg.ACLOperation, kind kmsg.ACLResourceType, _ string) bool {
+	env.Authorizer = authorizeFunc(func(_ *Conn, _ kmsg.ACLOperation, kind kmsg.ACLResourceType, _ string) bool {
 		return kind == kmsg.ACLResourceTypeGroup
-	}
+	})
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.Version, req.ProducerID, req.ProducerEpoch = 4, -1, -1
 	if got := ask(t, env, req).(*kmsg.InitProducerIDResponse); got.ErrorCode != kerr.ClusterAuthorizationFailed.Code {

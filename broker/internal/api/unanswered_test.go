@@ -92,7 +92,7 @@ func TestNoCoordinator(t *testing.T) {
 				if name == "Heartbeat" && errors.Is(err, coordinator.ErrLoading) {
 					want = "{}" // The member has a whole session left when the group is there.
 				}
-				if diff := cmp.Diff(want, shownAll(ask(t, env, rowNamed(t, name).req()))); diff != "" {
+				if diff := cmp.Diff(want, shownAll(serveAndDecode(t, env, rowNamed(t, name).newCall()))); diff != "" {
 					t.Errorf("when %v: %s", err, diff)
 				}
 			})
@@ -119,8 +119,9 @@ func TestClientIsGone(t *testing.T) {
 			env.Groups, env.Transactions = silentGroups{err: context.Canceled}, silentTxns{context.Canceled}
 			env.Control = func(context.Context, controller.Request) (kmsg.Response, error) { return nil, context.Canceled }
 			env.ProducerID = func(context.Context) (int64, error) { return 0, context.Canceled }
+			env.Authorizer = authorizeFunc(deny(kmsg.ACLResourceTypeUnknown)) // Changes of ACLs need an authorizer.
 			cancel()
-			if _, err := env.Serve(ctx, callOf(rowNamed(t, name).req())); !errors.Is(err, context.Canceled) {
+			if _, err := env.Serve(ctx, rowNamed(t, name).newCall()); !errors.Is(err, context.Canceled) {
 				t.Errorf("got %v", err)
 			}
 		})
@@ -130,6 +131,13 @@ func TestClientIsGone(t *testing.T) {
 // uncontrolled are the answers to requests of rightsTable when the controller does not
 // answer; CODE stands for the reason, and TEXT for its text.
 var uncontrolled = map[string]string{
+	"CreateAcls":                     `{Results:[{CODE}]}`,
+	"DeleteAcls":                     `{Results:[{CODE}]}`,
+	"AlterUserScramCredentials":      `{Results:[{User:"a" CODE}]}`,
+	"AlterClientQuotas":              `{Entries:[{CODE Entity:[{Type:"user"}]}]}`,
+	"CreateDelegationToken":          `{CODE PrincipalType:"User" PrincipalName:"a" TokenRequesterPrincipalType:"User" TokenRequesterPrincipalName:"a" ` + tokenFailureFields + `}`,
+	"RenewDelegationToken":           `{CODE ExpiryTimestamp:-1}`,
+	"ExpireDelegationToken":          `{CODE ExpiryTimestamp:-1}`,
 	"UpdateFeatures":                 `{CODE}`,
 	"ElectLeaders":                   `{CODE Topics:[{Topic:"t" Partitions:[{Partition:1 CODE ErrorMessage:"TEXT"} {Partition:5 CODE ErrorMessage:"TEXT"}]} {Topic:"u" Partitions:[{Partition:6 CODE ErrorMessage:"TEXT"}]}]}`,
 	"AlterPartitionReassignments":    `{CODE ErrorMessage:"TEXT" Topics:[{Topic:"t" Partitions:[{Partition:1 CODE ErrorMessage:"TEXT"}]}]}`,
@@ -159,9 +167,9 @@ func TestNoController(t *testing.T) {
 				a := &authorizer{asked: map[string]bool{}, grants: func(right string) bool {
 					return !strings.HasSuffix(right, " u") && !strings.HasSuffix(right, " b") && right != "CREATE CLUSTER "+clusterName && right != "DELETE CLUSTER "+clusterName
 				}}
-				env.Authorize = a.authorize
+				env.Authorizer = authorizeFunc(a.authorize)
 				want := strings.NewReplacer("CODE", told[0], "TEXT", told[1]).Replace(want)
-				if diff := cmp.Diff(want, shownAll(ask(t, env, rowNamed(t, name).req()))); diff != "" {
+				if diff := cmp.Diff(want, shownAll(serveAndDecode(t, env, rowNamed(t, name).newCall()))); diff != "" {
 					t.Errorf("when %v: %s", err, diff)
 				}
 			})

@@ -66,31 +66,31 @@ var partlyUnreadable = map[string]struct {
 }{
 	// Kafka looks at the first batch of each partition until one is transactional. What
 	// it cannot read before that has the whole request refused.
-	"a length too small":                    {"", []sent{{"t", records("a")}, {"t", withLength(records("b"), 3)}}, "all CORRUPT_MESSAGE"},
-	"a negative length":                     {"", []sent{{"t", records("a")}, {"t", withLength(records("b"), -3)}}, "all CORRUPT_MESSAGE"},
-	"a magic of tomorrow":                   {"", []sent{{"t", withMagic(records("a"), 5)}, {"t", records("b")}}, "all CORRUPT_MESSAGE"},
-	"a negative magic":                      {"", []sent{{"t", records("a")}, {"t", withMagic(records("b"), -2)}}, "all CORRUPT_MESSAGE"},
-	"of a topic that may not be written to": {"", []sent{{"deny", withMagic(records("a"), 5)}, {"t", records("b")}}, "all CORRUPT_MESSAGE"},
-	"of a topic that there is not":          {"", []sent{{"t", records("a")}, {"none", withMagic(records("b"), 5)}}, "all CORRUPT_MESSAGE"},
+	"a length too small":                    {"", []sent{{"t", batchOf("a")}, {"t", withLength(batchOf("b"), 3)}}, "all CORRUPT_MESSAGE"},
+	"a negative length":                     {"", []sent{{"t", batchOf("a")}, {"t", withLength(batchOf("b"), -3)}}, "all CORRUPT_MESSAGE"},
+	"a magic of tomorrow":                   {"", []sent{{"t", withMagic(batchOf("a"), 5)}, {"t", batchOf("b")}}, "all CORRUPT_MESSAGE"},
+	"a negative magic":                      {"", []sent{{"t", batchOf("a")}, {"t", withMagic(batchOf("b"), -2)}}, "all CORRUPT_MESSAGE"},
+	"of a topic that may not be written to": {"", []sent{{"deny", withMagic(batchOf("a"), 5)}, {"t", batchOf("b")}}, "all CORRUPT_MESSAGE"},
+	"of a topic that there is not":          {"", []sent{{"t", batchOf("a")}, {"none", withMagic(batchOf("b"), 5)}}, "all CORRUPT_MESSAGE"},
 	"before a transactional one":            {"id", []sent{{"t", withMagic(ofTxn(7), 5)}, {"t", ofTxn(7)}}, "all CORRUPT_MESSAGE"},
 	"before one without the right":          {"other", []sent{{"t", withLength(ofTxn(7), 3)}, {"t", ofTxn(7)}}, "all CORRUPT_MESSAGE"},
 	"before one without an id":              {"", []sent{{"t", withMagic(ofTxn(7), 5)}, {"t", ofTxn(7)}}, "all CORRUPT_MESSAGE"},
-	"no transactional one":                  {"other", []sent{{"t", records("a")}, {"t", withMagic(records("b"), 5)}}, "all CORRUPT_MESSAGE"},
+	"no transactional one":                  {"other", []sent{{"t", batchOf("a")}, {"t", withMagic(batchOf("b"), 5)}}, "all CORRUPT_MESSAGE"},
 
 	// Behind a transactional one it looks no further before it asks for the right.
 	"behind a transactional one":  {"id", []sent{{"t", ofTxn(7)}, {"t", withMagic(ofTxn(7), 5)}, {"t", withLength(ofTxn(7), 3)}}, ", CORRUPT_MESSAGE, CORRUPT_MESSAGE"},
 	"behind one without a right":  {"other", []sent{{"t", ofTxn(7)}, {"t", withMagic(ofTxn(7), 5)}}, "all TRANSACTIONAL_ID_AUTHORIZATION_FAILED"},
 	"behind one without an id":    {"", []sent{{"t", ofTxn(7)}, {"t", withMagic(ofTxn(7), 5)}}, "all TRANSACTIONAL_ID_AUTHORIZATION_FAILED"},
-	"a short one is a batch":      {"other", []sent{{"t", records("a")}, {"t", withLength(ofTxn(7), 20)}}, "all TRANSACTIONAL_ID_AUTHORIZATION_FAILED"},
-	"a right that nobody asks of": {"other", []sent{{"t", records("a")}, {"t", records("b")}}, ", "},
+	"a short one is a batch":      {"other", []sent{{"t", batchOf("a")}, {"t", withLength(ofTxn(7), 20)}}, "all TRANSACTIONAL_ID_AUTHORIZATION_FAILED"},
+	"a right that nobody asks of": {"other", []sent{{"t", batchOf("a")}, {"t", batchOf("b")}}, ", "},
 
 	// The rest is the harm of its partition.
-	"a length too large":     {"", []sent{{"t", records("a")}, {"t", withLength(records("b"), 3000)}}, ", INVALID_RECORD"},
-	"shorter than a header":  {"", []sent{{"t", records("a")}, {"t", withLength(records("b"), 20)}}, ", CORRUPT_MESSAGE"},
-	"a magic of yesterday":   {"", []sent{{"t", records("a")}, {"t", withMagic(records("b"), 1)}}, ", INVALID_RECORD"},
-	"cut":                    {"", []sent{{"t", records("a")}, {"t", cutBatch(records("b"))}}, ", INVALID_RECORD"},
-	"nothing":                {"", []sent{{"t", records("a")}, {"t", batch.Batch{}}}, ", INVALID_RECORD"},
-	"the second batch":       {"", []sent{{"t", records("a")}, {"t", append(records("b"), withMagic(records("c"), 5)...)}}, ", CORRUPT_MESSAGE"},
+	"a length too large":     {"", []sent{{"t", batchOf("a")}, {"t", withLength(batchOf("b"), 3000)}}, ", INVALID_RECORD"},
+	"shorter than a header":  {"", []sent{{"t", batchOf("a")}, {"t", withLength(batchOf("b"), 20)}}, ", CORRUPT_MESSAGE"},
+	"a magic of yesterday":   {"", []sent{{"t", batchOf("a")}, {"t", withMagic(batchOf("b"), 1)}}, ", INVALID_RECORD"},
+	"cut":                    {"", []sent{{"t", batchOf("a")}, {"t", cutBatch(batchOf("b"))}}, ", INVALID_RECORD"},
+	"nothing":                {"", []sent{{"t", batchOf("a")}, {"t", batch.Batch{}}}, ", INVALID_RECORD"},
+	"the second batch":       {"", []sent{{"t", batchOf("a")}, {"t", append(batchOf("b"), withMagic(batchOf("c"), 5)...)}}, ", CORRUPT_MESSAGE"},
 	"cut, transactional":     {"id", []sent{{"t", cutBatch(ofTxn(7))}, {"t", ofTxn(7)}}, "INVALID_RECORD, "},
 	"a second, in a txn":     {"id", []sent{{"t", ofTxn(7)}, {"t", append(ofTxn(7), withMagic(ofTxn(7), 5)...)}}, ", CORRUPT_MESSAGE"},
 	"two batches, in a txn":  {"id", []sent{{"t", ofTxn(7)}, {"t", twoBatches(ofTxn(7))}}, ", INVALID_RECORD"},
@@ -132,9 +132,9 @@ func nodeWithTxn(t *testing.T) (n *node1, logs func() int64) {
 	n.topic("elsewhere", 4, 3, 2)
 	n.topic("r", 5, 3)
 	n.Transactions = &busyTxns{}
-	n.Authorize = func(_ *Conn, _ kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
+	n.Authorizer = authorizeFunc(func(_ *Conn, _ kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
 		return name != "deny" && (kind != kmsg.ACLResourceTypeTransactionalId || name == "id")
-	}
+	})
 	return n, func() (sum int64) {
 		for p := range n.manager.Partitions() {
 			sum += p.End()
@@ -169,14 +169,14 @@ func checkPartly(t *testing.T, want string, resp *kmsg.ProduceResponse) {
 // whole is in no transaction. Apache has INVALID_RECORD for it, as for all that is cut.
 func TestCutShortBatchNeedsNoRight(t *testing.T) {
 	n, _ := nodeWithTxn(t)
-	req := producingTo(9, -1, "other", sent{"t", records("a")}, sent{"t", withLength(ofTxn(7), 48)[:50]})
+	req := producingTo(9, -1, "other", sent{"t", batchOf("a")}, sent{"t", withLength(ofTxn(7), 48)[:50]})
 	checkPartly(t, ", CORRUPT_MESSAGE", ask(t, n.Env, req).(*kmsg.ProduceResponse))
 }
 
 // TestUnreadableProduceWithoutAcks: with acks=0, the broker closes the connection.
 func TestUnreadableProduceWithoutAcks(t *testing.T) {
 	n, logs := nodeWithTxn(t)
-	req := producingTo(9, 0, "", sent{"t", records("a")}, sent{"t", withMagic(records("b"), 5)})
+	req := producingTo(9, 0, "", sent{"t", batchOf("a")}, sent{"t", withMagic(batchOf("b"), 5)})
 	answer, err := n.Serve(t.Context(), callOf(req))
 	if err != nil || !answer.None || !answer.Close || logs() != 0 {
 		t.Errorf("%+v, %v; %d records were written", answer, err, logs())
@@ -186,7 +186,7 @@ func TestUnreadableProduceWithoutAcks(t *testing.T) {
 // TestUnreadableProduceWhileItArrives: of a large request what came before is written.
 func TestUnreadableProduceWhileItArrives(t *testing.T) {
 	n, _ := nodeWithTxn(t)
-	req := produceOf(9, -1, "t", [16]byte{}, records("a"), withMagic(records("b"), 5), records("c"))
+	req := produceOf(9, -1, "t", [16]byte{}, batchOf("a"), withMagic(batchOf("b"), 5), batchOf("c"))
 	got, err := askArriving(t, n, req, req.AppendTo(nil))
 	corrupt := produced{kerr.CorruptMessage.Code, -1}
 	if diff := cmp.Diff([]produced{{0, 0}, corrupt, corrupt}, got); diff != "" || err != nil {

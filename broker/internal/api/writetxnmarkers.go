@@ -20,7 +20,7 @@ import (
 // administrator who aborts a hanging transaction. Version 2 adds the transaction version
 // (KIP-1228).
 func writeTxnMarkers(ctx context.Context, env *Env, call *Call, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
-	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
+	if !env.hasClusterPermission(call.Conn, kmsg.ACLOperationAlter) && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 		for _, m := range req.Markers {
 			resp.Markers = append(resp.Markers, buildTxnMarkerResult(m, func(string, int32) int16 { return kerr.ClusterAuthorizationFailed.Code }))

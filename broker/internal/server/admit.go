@@ -65,7 +65,7 @@ func (a *connLimiter) waitForCapacity(ctx context.Context, l Listener) error {
 func (a *connLimiter) mayAccept(l Listener, now time.Time) (freed <-chan struct{}, pause time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.mu.open >= a.max || l.MaxConnections > 0 && a.mu.listeners[l.Name] >= l.MaxConnections {
+	if a.mu.open >= a.max && !l.InterBroker || l.MaxConnections != 0 && a.mu.listeners[l.Name] >= l.MaxConnections {
 		return a.mu.freed, 0
 	}
 	a.refillTokensLocked(now)

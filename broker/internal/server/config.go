@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/quota"
+	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -69,6 +71,8 @@ type Config struct {
 	// AcceptRate is how many connections are accepted per second. Further ones wait.
 	// Default 2147483647. Kafka's max.connection.creation.rate.
 	AcceptRate int
+	// Quotas limits the rate of new connections from each address. Default: no limit.
+	Quotas *quota.Manager
 
 	// IdleTimeout is how long the server waits for a client to send its next request, or to
 	// read from a response, before it closes the connection. Default 10 min; a negative value
@@ -90,15 +94,17 @@ type Listener struct {
 	Bind string
 	// Controller is set if the listener is in controller.listener.names.
 	Controller bool
-	// MaxConnections limits the connections of this listener; 0 is no limit. Kafka's
+	// InterBroker exempts the listener from Config.MaxConnections, so that clients cannot stop replication.
+	InterBroker bool
+	// MaxConnections limits the connections of this listener; 0 is no limit, negative allows none. Kafka's
 	// listener.name.<name>.max.connections.
 	MaxConnections int
 	// Upgrade, if not nil, runs the TLS handshake. It returns the encrypted connection
 	// and the principal of the client certificate. It must return when ctx ends.
 	Upgrade func(ctx context.Context, nc net.Conn) (upgraded net.Conn, principal string, err error)
+	// SASL has the mechanisms of a SASL_PLAINTEXT or SASL_SSL listener.
+	SASL *sasl.Config
 }
-
-const anonymous = "User:ANONYMOUS"
 
 func (l Listener) usesSASL() bool { return strings.HasPrefix(l.Protocol, "SASL_") }
 

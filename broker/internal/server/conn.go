@@ -43,6 +43,8 @@ type conn struct {
 	room     func(bytes int64) error // Caches c.reserveResponseMemory to avoid one allocation per request.
 	pending  []chan struct{}         // One channel per pending response, oldest first; closed once written.
 	counted  bool                    // True if Server.unread tracks the response being written.
+
+	loginTimer *time.Timer // Runs while the client is not authenticated.
 }
 
 // errShutdown is the reason for closing idle connections at broker shutdown.
@@ -68,7 +70,10 @@ func (c *conn) serve(ctx context.Context) {
 	defer c.close()
 	defer c.recoverPanic()
 
-	err := c.upgradeToTLS(ctx)
+	err := c.checkConnectionRate(ctx)
+	if err == nil {
+		err = c.upgradeToTLS(ctx)
+	}
 	if err == nil {
 		c.in = protocol.NewFrameReader(idleTimeoutReader{c}, c.server.cfg.Buffers, c.reserveReadBuffer)
 		for err == nil {
@@ -79,11 +84,18 @@ func (c *conn) serve(ctx context.Context) {
 		c.awaitPendingResponses(0) //nolint:errcheck // The connection ends anyway.
 	}
 	c.flush() //nolint:errcheck // Responses to earlier requests; the client may be gone.
+	if cause := context.Cause(ctx); errors.Is(cause, errLoginTimeout) {
+		err = cause
+	}
 	c.logClose(err)
 }
 
 // serveNextRequest serves one request.
 func (c *conn) serveNextRequest() error {
+	c.limitLoginTime()
+	if c.info.SASL.ExpectsRawMessage() {
+		return c.serveRawSASLMessage()
+	}
 	size, err := c.readRequest()
 	if err != nil {
 		return err
@@ -138,7 +150,8 @@ func (c *conn) reserveMemoryAndCallHandler(size int) (api.EncodedResponse, error
 	if err := c.awaitEarlierResponses(); err != nil {
 		return api.EncodedResponse{}, err
 	}
-	if c.call.Key != int16(kmsg.Produce) && size > freeDecodeBytes {
+	// The requests before authentication have no arrays, and must not take memory from other clients.
+	if c.info.Authenticated && c.call.Key != int16(kmsg.Produce) && size > freeDecodeBytes {
 		if err := c.reserveDecodingMemory(size); err != nil {
 			return api.EncodedResponse{}, err
 		}
@@ -176,6 +189,9 @@ func (c *conn) finishRequest(a api.EncodedResponse, nextArrived bool) error {
 		if err = c.flush(); err == nil {
 			err = errClosedByAnswer
 		}
+	}
+	if a.LoginError != nil {
+		return &clientCausedError{"authentication", a.LoginError}
 	}
 	return err
 }
@@ -226,7 +242,9 @@ func (c *conn) upgradeToTLS(ctx context.Context) error {
 			return &clientCausedError{"handshake", err}
 		}
 		c.setNetConn(nc)
-		c.info.Principal = principal
+		if !c.listener.usesSASL() {
+			c.info.Principal = principal
+		}
 	}
 	return nil
 }
@@ -246,6 +264,7 @@ func (c *conn) interruptRead() {
 // close closes the connection and releases everything that it held.
 func (c *conn) close() {
 	c.cancel(net.ErrClosed)
+	c.stopLoginTimer()
 	c.nc.Close()
 	for _, done := range c.pending {
 		<-done
@@ -287,7 +306,7 @@ func (c *conn) logClose(err error) {
 	peer, broken := errors.AsType[*clientCausedError](err)
 	if broken {
 		c.server.cfg.Metrics.BrokenPeers.WithLabelValues(peer.reason).Inc()
-		c.server.warner.warn(context.Background(), "connection closed: broken peer", append(c.logAttrs(), slog.Any("err", peer.err))...)
+		c.server.warner.Warn(context.Background(), "connection closed: broken peer", append(c.logAttrs(), slog.Any("err", peer.err))...)
 		return
 	}
 	if !c.server.cfg.Logger.Enabled(context.Background(), slog.LevelDebug) {

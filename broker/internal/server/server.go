@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/ratelog"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -26,7 +27,7 @@ type Server struct {
 	demand    *memoryWaiters         // Counts requests waiting for the frames or decoding budget.
 	unread    *unreadResponseLimiter // Memory of unread responses.
 	admission *connLimiter
-	warner    rateLimitedLogger
+	warner    *ratelog.Logger
 	ids       atomic.Uint64
 
 	ctx      context.Context // The parent of the contexts of all connections.
@@ -66,7 +67,7 @@ func New(cfg Config) (*Server, error) {
 	s.decoding.demand = s.demand
 	s.unread = newUnreadResponseLimiter(s.cfg.QueuedBytes/4, s.cfg.Metrics.QueuedBytes.WithLabelValues("answers"))
 	s.admission = newConnLimiter(s.cfg)
-	s.warner.log = s.cfg.Logger
+	s.warner = ratelog.New(s.cfg.Logger)
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.accepting, s.stopAccepting = context.WithCancel(s.ctx)
 	s.mu.bound = make(map[string]net.Listener)
@@ -232,7 +233,7 @@ func (s *Server) acceptLoop(l Listener, bound net.Listener) {
 // backOffAfterAcceptError logs an Accept error and backs off before the next attempt. The most common
 // cause is a temporary shortage of file descriptors.
 func (s *Server) backOffAfterAcceptError(l Listener, err error, failures int) {
-	s.warner.warn(s.ctx, "cannot accept connections", slog.String("listener", l.Name), slog.Any("err", err))
+	s.warner.Warn(s.ctx, "cannot accept connections", slog.String("listener", l.Name), slog.Any("err", err))
 	pause := min(5*time.Millisecond<<min(failures, 8), time.Second)
 	select {
 	case <-time.After(pause):
@@ -247,7 +248,7 @@ func (s *Server) serveOrRejectConn(l Listener, nc net.Conn) {
 	if !s.admission.tryAddConn(l, ip, time.Now()) {
 		nc.Close()
 		s.cfg.Metrics.Refused.WithLabelValues("ip").Inc()
-		s.warner.warn(s.ctx, "connection refused: too many from one address (max.connections.per.ip)",
+		s.warner.Warn(s.ctx, "connection refused: too many from one address (max.connections.per.ip)",
 			slog.String("listener", l.Name), slog.String("ip", ip))
 		return
 	}
@@ -259,7 +260,9 @@ func (s *Server) serveOrRejectConn(l Listener, nc net.Conn) {
 		Authenticated: !l.usesSASL(), Draining: s.draining,
 	}
 	if !l.usesSASL() {
-		c.info.Principal = anonymous
+		c.info.Principal = protocol.AnonymousPrincipal
+	} else {
+		c.info.SASL = l.SASL.NewSession()
 	}
 	s.mu.Lock()
 	if s.mu.closed {

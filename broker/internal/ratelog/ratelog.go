@@ -1,4 +1,5 @@
-package server
+// Package ratelog limits the rate of warnings that clients can cause.
+package ratelog
 
 import (
 	"context"
@@ -14,8 +15,8 @@ const (
 	warnEvery = time.Second // Interval between warnings after the burst.
 )
 
-// rateLimitedLogger logs warnings about clients, with a rate limit. Any goroutine may use it.
-type rateLimitedLogger struct {
+// Logger logs warnings about clients, with a rate limit. Any goroutine may use it.
+type Logger struct {
 	log *slog.Logger
 
 	mu struct {
@@ -26,7 +27,11 @@ type rateLimitedLogger struct {
 	}
 }
 
-func (w *rateLimitedLogger) warn(ctx context.Context, msg string, attrs ...slog.Attr) {
+// New returns a Logger that writes to log.
+func New(log *slog.Logger) *Logger { return &Logger{log: log} }
+
+// Warn logs a warning, unless there were too many. The next warning then counts the suppressed ones.
+func (w *Logger) Warn(ctx context.Context, msg string, attrs ...slog.Attr) {
 	suppressed, ok := w.mayLog(time.Now())
 	if !ok {
 		return
@@ -39,7 +44,7 @@ func (w *rateLimitedLogger) warn(ctx context.Context, msg string, attrs ...slog.
 
 // mayLog reports whether a line may be written now, and how many lines were suppressed
 // since the last one.
-func (w *rateLimitedLogger) mayLog(now time.Time) (suppressed int, ok bool) {
+func (w *Logger) mayLog(now time.Time) (suppressed int, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.spent.Before(now) {

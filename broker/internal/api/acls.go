@@ -1,0 +1,80 @@
+package api
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/controller/acl"
+)
+
+// describeACLs serves DescribeAcls (29), versions 0 to 3. Version 1 adds prefixed resources (KIP-290).
+func describeACLs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeACLsRequest) (*kmsg.DescribeACLsResponse, error) {
+	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
+		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
+		return resp, nil
+	}
+	if env.Authorizer == nil {
+		resp.ErrorCode, resp.ErrorMessage = kerr.SecurityDisabled.Code, new("No Authorizer is configured on the broker")
+		return resp, nil
+	}
+	resp.ErrorMessage = new("")
+	var last *kmsg.DescribeACLsResponseResource
+	for b := range env.Image().ACLIndex().Select(&acl.Filter{
+		ResourceType: req.ResourceType, ResourceName: req.ResourceName, ResourcePatternType: req.ResourcePatternType,
+		Principal: req.Principal, Host: req.Host, Operation: req.Operation, PermissionType: req.PermissionType,
+	}) {
+		if err := call.reserveResponseMemory(b); err != nil {
+			return nil, err
+		}
+		kind, pattern := kmsg.ACLResourceType(b.ResourceType), kmsg.ACLResourcePatternType(b.PatternType)
+		if last == nil || last.ResourceType != kind || last.ResourcePatternType != pattern || last.ResourceName != b.ResourceName {
+			resp.Resources = append(resp.Resources, kmsg.DescribeACLsResponseResource{ResourceType: kind, ResourceName: b.ResourceName, ResourcePatternType: pattern})
+			last = &resp.Resources[len(resp.Resources)-1]
+		}
+		last.ACLs = append(last.ACLs, kmsg.DescribeACLsResponseResourceACL{
+			Principal: b.Principal, Host: b.Host, Operation: kmsg.ACLOperation(b.Operation), PermissionType: kmsg.ACLPermissionType(b.PermissionType),
+		})
+	}
+	return resp, nil
+}
+
+// createACLs serves CreateAcls (30), versions 0 to 3.
+func createACLs(ctx context.Context, env *Env, call *Call, req *kmsg.CreateACLsRequest) (kmsg.Response, error) {
+	return env.changeACLs(ctx, call, req, func(code int16, message *string) kmsg.Response {
+		return &kmsg.CreateACLsResponse{Results: slices.Repeat([]kmsg.CreateACLsResponseResult{{ErrorCode: code, ErrorMessage: message}}, len(req.Creations))}
+	})
+}
+
+// deleteACLs serves DeleteAcls (31), versions 0 to 3.
+func deleteACLs(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteACLsRequest) (kmsg.Response, error) {
+	return env.changeACLs(ctx, call, req, func(code int16, message *string) kmsg.Response {
+		return &kmsg.DeleteACLsResponse{Results: slices.Repeat([]kmsg.DeleteACLsResponseResult{{ErrorCode: code, ErrorMessage: message}}, len(req.Filters))}
+	})
+}
+
+// errorResponseFunc returns a response in which the whole request fails with one error.
+type errorResponseFunc func(code int16, message *string) kmsg.Response
+
+func (e *Env) changeACLs(ctx context.Context, call *Call, req kmsg.Request, fail errorResponseFunc) (kmsg.Response, error) {
+	if e.Authorizer == nil {
+		return fail(kerr.SecurityDisabled.Code, new("No Authorizer is configured.")), nil
+	}
+	return e.callControllerIfAllowed(ctx, call, kmsg.ACLOperationAlter, req, fail)
+}
+
+// callControllerIfAllowed passes a request to the controller if the client may do op on the cluster.
+func (e *Env) callControllerIfAllowed(ctx context.Context, call *Call, op kmsg.ACLOperation, req kmsg.Request, fail errorResponseFunc) (kmsg.Response, error) {
+	if !e.mayAccessCluster(call.Conn, op) {
+		return fail(kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)), nil
+	}
+	resp, err := e.Control(ctx, controller.Request{Body: req})
+	if err != nil {
+		return fail(controllerErrorCode(err), nil), ctx.Err()
+	}
+	return resp, nil
+}

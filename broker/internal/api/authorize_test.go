@@ -1,0 +1,42 @@
+package api
+
+import (
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator/controller/acl"
+)
+
+// authorizer grants rights and remembers for which it was asked.
+type authorizer struct {
+	grants func(right string) bool
+
+	mu    sync.Mutex
+	asked map[string]bool
+}
+
+func (a *authorizer) authorize(_ *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
+	right := strings.TrimSpace(fmt.Sprintf("%v %v %s", op, kind, name))
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.asked[right] = true
+	return a.grants(right)
+}
+
+// authorizeFunc is an Authorizer. It gets an empty name for "any resource".
+type authorizeFunc func(c *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool
+
+func (f authorizeFunc) Allows(a acl.Action, name string) bool {
+	return f(&Conn{Principal: a.Principal, Peer: &net.TCPAddr{IP: a.Host.AsSlice()}}, a.Operation, a.ResourceType, name)
+}
+func (f authorizeFunc) AllowsAny(a acl.Action) bool { return f.Allows(a, "") }
+func (authorizeFunc) LogDenial(acl.Action, string)  {}
+
+// deny refuses everything about one kind of resource.
+func deny(kind kmsg.ACLResourceType) func(*Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool {
+	return func(_ *Conn, _ kmsg.ACLOperation, k kmsg.ACLResourceType, _ string) bool { return k != kind }
+}

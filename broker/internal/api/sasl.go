@@ -1,0 +1,106 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
+)
+
+var errSessionExpired = errors.New("the SASL session expired, and the client did not re-authenticate (connections.max.reauth.ms, or the token's lifetime)")
+
+// checkAuthenticated returns an error if the client has not authenticated, or if its session has expired.
+func (c *Call) checkAuthenticated() error {
+	if !c.Conn.Authenticated {
+		return &notAuthenticatedError{Key: c.Key, Listener: c.Conn.Listener, Protocol: c.Conn.Protocol}
+	}
+	if expires := c.Conn.SASL.Expires(); !expires.IsZero() && c.Received.After(expires) {
+		return errSessionExpired
+	}
+	return nil
+}
+
+// saslHandshake serves SaslHandshake (17), versions 0 and 1. It selects the mechanism. After
+// version 0 the client sends raw SASL messages, and after version 1 SaslAuthenticate requests.
+func saslHandshake(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
+	decoded, err := decodeRequest(call)
+	if err != nil {
+		return EncodedResponse{}, err
+	}
+	mechanism, conn := decoded.(*kmsg.SASLHandshakeRequest).Mechanism, call.Conn
+	resp := kmsg.NewPtrSASLHandshakeResponse()
+	refusal := conn.SASL.Handshake(time.Now(), mechanism, call.Version == 0)
+	if refusal != kerr.IllegalSaslState {
+		conn.Authenticated, resp.SupportedMechanisms = false, conn.SASL.MechanismNames()
+	}
+	if refusal != nil {
+		resp.ErrorCode = refusal.Code
+	}
+	answer := env.serializeResponse(call, call.Version, resp)
+	if refusal != nil && !conn.Authenticated {
+		return conn.failLogin(ctx, answer, fmt.Errorf("SASL handshake for %.32q: %w", mechanism, refusal)), nil
+	}
+	return answer, nil
+}
+
+// saslAuthenticate serves SaslAuthenticate (36), versions 0 to 2: one message of the mechanism.
+// From version 1 on, the last response has the lifetime of the session (KIP-368).
+func saslAuthenticate(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
+	decoded, err := decodeRequest(call)
+	if err != nil {
+		return EncodedResponse{}, err
+	}
+	resp, conn := kmsg.NewPtrSASLAuthenticateResponse(), call.Conn
+	switch {
+	case conn.Authenticated:
+		resp.ErrorCode, resp.ErrorMessage = kerr.IllegalSaslState.Code, new("SaslAuthenticate request received after successful authentication")
+		return env.serializeResponse(call, call.Version, resp), nil
+	case !conn.SASL.ExpectsMessage():
+		return EncodedResponse{}, errors.New("the client sent SaslAuthenticate before SaslHandshake")
+	}
+	var failure *sasl.Failure
+	if resp.SASLAuthBytes, failure = conn.authenticate(ctx, decoded.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes); failure != nil {
+		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, &failure.Message
+		return conn.failLogin(ctx, env.serializeResponse(call, call.Version, resp), failure), nil
+	}
+	if expires := conn.SASL.Expires(); conn.Authenticated && !expires.IsZero() {
+		resp.SessionLifetimeMillis = max(1, time.Until(expires).Round(time.Millisecond).Milliseconds()) // 0 would mean no limit.
+	}
+	return env.serializeResponse(call, call.Version, resp), nil
+}
+
+// ServeRawSASLMessage answers a message that follows version 0 of SaslHandshake. This format has no
+// error code, so a failure only closes the connection.
+func ServeRawSASLMessage(ctx context.Context, conn *Conn, message []byte) EncodedResponse {
+	reply, failure := conn.authenticate(ctx, message)
+	if failure != nil {
+		return conn.failLogin(ctx, EncodedResponse{None: true}, failure)
+	}
+	return EncodedResponse{Parts: []ResponsePart{{Bytes: kbin.AppendBytes(nil, reply)}}}
+}
+
+// authenticate passes a message to the SASL session. If that completes the login, it sets the principal.
+func (c *Conn) authenticate(ctx context.Context, message []byte) ([]byte, *sasl.Failure) {
+	reply, failure := c.SASL.Authenticate(ctx, time.Now(), message)
+	if id, ok := c.SASL.Identity(); ok {
+		c.Authenticated, c.Principal, c.ByToken = true, "User:"+id.User, id.ByToken
+	}
+	return reply, failure
+}
+
+// failLogin makes answer the last response of the connection. It delays the response to slow down
+// the guessing of passwords (KIP-306).
+func (c *Conn) failLogin(ctx context.Context, answer EncodedResponse, reason error) EncodedResponse {
+	select {
+	case <-time.After(c.SASL.FailureDelay):
+	case <-ctx.Done():
+	}
+	answer.Close, answer.LoginError = true, reason
+	return answer
+}

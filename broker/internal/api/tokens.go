@@ -1,0 +1,108 @@
+package api
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol"
+	records "github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/scram"
+)
+
+// mayManageTokens reports whether the client has authenticated, and not with a delegation token.
+// Otherwise a token could be used to get new tokens forever.
+func (c *Conn) mayManageTokens() bool {
+	return !c.ByToken && c.Principal != protocol.AnonymousPrincipal
+}
+
+// createToken serves CreateDelegationToken (38), versions 0 to 3 (KIP-48). Version 3 can create a
+// token for another user (KIP-373).
+func createToken(ctx context.Context, env *Env, call *Call, req *kmsg.CreateDelegationTokenRequest) (kmsg.Response, error) {
+	conn := call.Conn
+	fail := func(code int16) kmsg.Response {
+		resp := controller.NewTokenResponse(req, conn.Principal, code)
+		resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = -1, -1, -1
+		return resp
+	}
+	owner := controller.TokenOwner(req, conn.Principal)
+	if conn.mayManageTokens() && owner != conn.Principal && !env.IsAuthorized(conn, kmsg.ACLOperationCreateTokens, kmsg.ACLResourceTypeUser, owner) {
+		return fail(kerr.DelegationTokenAuthorizationFailed.Code), nil
+	}
+	return env.changeToken(ctx, call, req, fail)
+}
+
+// renewToken serves RenewDelegationToken (39), versions 0 to 2.
+func renewToken(ctx context.Context, env *Env, call *Call, req *kmsg.RenewDelegationTokenRequest) (kmsg.Response, error) {
+	return env.changeToken(ctx, call, req, func(code int16) kmsg.Response {
+		return &kmsg.RenewDelegationTokenResponse{ErrorCode: code, ExpiryTimestamp: -1}
+	})
+}
+
+// expireToken serves ExpireDelegationToken (40), versions 0 to 2.
+func expireToken(ctx context.Context, env *Env, call *Call, req *kmsg.ExpireDelegationTokenRequest) (kmsg.Response, error) {
+	return env.changeToken(ctx, call, req, func(code int16) kmsg.Response {
+		return &kmsg.ExpireDelegationTokenResponse{ErrorCode: code, ExpiryTimestamp: -1}
+	})
+}
+
+// changeToken passes a request to the controller. The broker must check the client first, because
+// Apache Kafka's controller accepts forwarded requests of anonymous clients.
+func (e *Env) changeToken(ctx context.Context, call *Call, req kmsg.Request, fail func(code int16) kmsg.Response) (kmsg.Response, error) {
+	if !call.Conn.mayManageTokens() {
+		return fail(kerr.DelegationTokenRequestNotAllowed.Code), nil
+	}
+	resp, err := e.sendToControllerAsClient(ctx, call, req)
+	if err != nil {
+		return fail(controllerErrorCode(err)), ctx.Err()
+	}
+	return resp, nil
+}
+
+// describeTokens serves DescribeDelegationToken (41), versions 0 to 3. It returns the tokens that the
+// client owns, has requested, may renew or may describe.
+func describeTokens(_ context.Context, env *Env, call *Call, req *kmsg.DescribeDelegationTokenRequest) (*kmsg.DescribeDelegationTokenResponse, error) {
+	resp, conn := kmsg.NewPtrDescribeDelegationTokenResponse(), call.Conn
+	switch {
+	case !conn.mayManageTokens():
+		resp.ErrorCode = kerr.DelegationTokenRequestNotAllowed.Code
+		return resp, nil
+	case env.TokenSecret == "":
+		resp.ErrorCode = kerr.DelegationTokenAuthDisabled.Code
+		return resp, nil
+	}
+	owners := map[string]bool{}
+	for _, o := range req.Owners {
+		owners[o.PrincipalType+":"+o.PrincipalName] = true
+	}
+	for t := range env.Image().DelegationTokens() {
+		involved := append([]string{t.Owner, t.Requester}, t.Renewers...)
+		if req.Owners != nil && !slices.ContainsFunc(involved, func(p string) bool { return owners[p] }) {
+			continue
+		}
+		if slices.Contains(involved, conn.Principal) ||
+			env.hasPermission(conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeDelegationToken, t.TokenID) ||
+			env.hasPermission(conn, kmsg.ACLOperationDescribeTokens, kmsg.ACLResourceTypeUser, t.Owner) {
+			resp.TokenDetails = append(resp.TokenDetails, describeToken(t, env.TokenSecret))
+		}
+	}
+	return resp, nil
+}
+
+func describeToken(t *records.DelegationTokenRecord, secret string) kmsg.DescribeDelegationTokenResponseTokenDetail {
+	d := kmsg.DescribeDelegationTokenResponseTokenDetail{
+		TokenID: t.TokenID, HMAC: scram.TokenHMAC(secret, t.TokenID),
+		IssueTimestamp: t.IssueTimestamp, ExpiryTimestamp: t.ExpirationTimestamp, MaxTimestamp: t.MaxTimestamp,
+	}
+	d.PrincipalType, d.PrincipalName, _ = strings.Cut(t.Owner, ":")
+	d.TokenRequesterPrincipalType, d.TokenRequesterPrincipalName, _ = strings.Cut(t.Requester, ":")
+	for _, renewer := range t.Renewers {
+		kind, name, _ := strings.Cut(renewer, ":")
+		d.Renewers = append(d.Renewers, kmsg.DescribeDelegationTokenResponseTokenDetailRenewer{PrincipalType: kind, PrincipalName: name})
+	}
+	return d
+}

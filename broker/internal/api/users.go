@@ -1,0 +1,68 @@
+package api
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/scram"
+)
+
+// describeSCRAMCredentials serves DescribeUserScramCredentials (50), version 0 (KIP-554). It returns
+// the mechanisms and iteration counts of the named users, or of all users if the request names none.
+func describeSCRAMCredentials(_ context.Context, env *Env, call *Call, req *kmsg.DescribeUserSCRAMCredentialsRequest) (*kmsg.DescribeUserSCRAMCredentialsResponse, error) {
+	type result = kmsg.DescribeUserSCRAMCredentialsResponseResult
+	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
+		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
+		resp.Results = slices.Repeat([]result{{ErrorCode: resp.ErrorCode, ErrorMessage: resp.ErrorMessage}}, len(req.Users))
+		return resp, nil
+	}
+	im, times := env.Image(), map[string]int{}
+	for _, u := range req.Users {
+		times[u.Name]++
+	}
+	if len(req.Users) == 0 {
+		for c := range im.SCRAMCredentials() {
+			times[c.Name] = 1
+		}
+	}
+	for _, user := range slices.Sorted(maps.Keys(times)) {
+		r := result{User: user}
+		for _, m := range scram.Mechanisms {
+			if c, ok := im.SCRAMCredential(int8(m), user); ok && times[user] == 1 {
+				r.CredentialInfos = append(r.CredentialInfos, kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{Mechanism: c.Mechanism, Iterations: c.Iterations})
+			}
+		}
+		switch {
+		case times[user] > 1:
+			r.ErrorCode, r.ErrorMessage = kerr.DuplicateResource.Code, new("Cannot describe SCRAM credentials for the same user twice in a single request: "+user)
+		case r.CredentialInfos == nil:
+			r.ErrorCode, r.ErrorMessage = kerr.ResourceNotFound.Code, new("Attempt to describe a user credential that does not exist: "+user)
+		}
+		resp.Results = append(resp.Results, r)
+	}
+	return resp, nil
+}
+
+// alterSCRAMCredentials serves AlterUserScramCredentials (51), version 0.
+func alterSCRAMCredentials(ctx context.Context, env *Env, call *Call, req *kmsg.AlterUserSCRAMCredentialsRequest) (kmsg.Response, error) {
+	return env.callControllerIfAllowed(ctx, call, kmsg.ACLOperationAlter, req, func(code int16, message *string) kmsg.Response {
+		var users []string
+		for _, d := range req.Deletions {
+			users = append(users, d.Name)
+		}
+		for _, u := range req.Upsertions {
+			users = append(users, u.Name)
+		}
+		slices.Sort(users)
+		resp := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
+		for _, user := range slices.Compact(users) {
+			resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: user, ErrorCode: code, ErrorMessage: message})
+		}
+		return resp
+	})
+}

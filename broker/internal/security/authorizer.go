@@ -1,0 +1,86 @@
+package security
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+
+	"github.com/moldau-broker/moldau/broker/internal/ratelog"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/controller/acl"
+)
+
+// standardAuthorizer is the value of authorizer.class.name that enables ACLs.
+const standardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+
+// Authorizer decides by the newest ACLs that this node knows. Until the node has read the metadata,
+// it allows only super users. Any goroutine may use it.
+type Authorizer struct {
+	superUsers   map[string]bool // Kafka's super.users.
+	allowIfNoACL bool            // Kafka's allow.everyone.if.no.acl.found.
+	image        func() *controller.Image
+	audit        *ratelog.Logger
+}
+
+// newAuthorizer returns nil if the settings do not enable ACLs.
+func newAuthorizer(cfg Config) (*Authorizer, error) {
+	switch class := cfg.Settings["authorizer.class.name"]; class {
+	case "":
+		return nil, nil
+	case standardAuthorizer:
+	case "kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer": // They had the same rules.
+	default:
+		return nil, fmt.Errorf("authorizer.class.name names the Java class %s, which Moldau cannot run; use %s", class, standardAuthorizer)
+	}
+	a := &Authorizer{
+		superUsers: map[string]bool{}, allowIfNoACL: cfg.Settings["allow.everyone.if.no.acl.found"] == "true",
+		image: cfg.Image, audit: ratelog.New(cfg.Logger.With(slog.String("logger", "kafka.authorizer.logger"))),
+	}
+	for principal := range strings.SplitSeq(cfg.Settings["super.users"], ";") {
+		switch principal = strings.TrimSpace(principal); {
+		case principal == "":
+		case !strings.Contains(principal, ":"):
+			return nil, fmt.Errorf("super.users has %q; write User:%[1]s, and separate users with semicolons", principal)
+		case strings.Contains(strings.ReplaceAll(principal, " ", ""), ",User:"):
+			return nil, fmt.Errorf("super.users has %q; separate users with semicolons", principal)
+		default:
+			a.superUsers[principal] = true
+		}
+	}
+	return a, nil
+}
+
+// Allows reports whether an action on the named resource is allowed. It does not allocate.
+func (a *Authorizer) Allows(action acl.Action, name string) bool {
+	if a.superUsers[action.Principal] {
+		return true
+	}
+	im := a.image()
+	if im == nil {
+		return false
+	}
+	decision := im.ACLIndex().Decide(&action, name)
+	return decision == acl.Allowed || decision == acl.NoACLs && a.allowIfNoACL
+}
+
+// AllowsAny reports whether an action is allowed on at least one resource of its type.
+func (a *Authorizer) AllowsAny(action acl.Action) bool {
+	im := a.image()
+	return a.Allows(action, acl.UnusedName) || im != nil && im.ACLIndex().AllowsAny(&action)
+}
+
+// LogDenial writes an audit line. If there are too many, the next line counts the missing ones.
+func (a *Authorizer) LogDenial(action acl.Action, name string) {
+	reason := "no ACL allows it"
+	if im := a.image(); im == nil {
+		reason = "the ACLs are not loaded yet; controllers must be in super.users"
+	} else if im.ACLIndex().Decide(&action, name) == acl.Denied {
+		reason = "an ACL denies it"
+	}
+	const maxNameBytes = 512 // The client chooses the name.
+	a.audit.Warn(context.Background(), "access denied",
+		slog.String("principal", action.Principal), slog.String("host", action.Host.String()),
+		slog.String("operation", action.Operation.String()), slog.String("resource_type", action.ResourceType.String()),
+		slog.String("resource", name[:min(len(name), maxNameBytes)]), slog.String("reason", reason))
+}

@@ -1,0 +1,53 @@
+package security
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"strings"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/scram"
+)
+
+// User is a user name with its password.
+type User struct{ Name, Password string }
+
+// ParseUsers parses the setting moldau.users: NAME:PASSWORD, separated by commas or line breaks.
+func ParseUsers(text string) ([]User, error) {
+	var users []User
+	for i, item := range config.SplitList(strings.ReplaceAll(text, "\n", ",")) {
+		name, password, _ := strings.Cut(item, ":")
+		if name == "" || password == "" {
+			return nil, fmt.Errorf("setting %s: entry %d is not NAME:PASSWORD; a password cannot contain a comma", config.FirstUsers, i+1)
+		}
+		if strings.HasPrefix(item, "${") || strings.HasPrefix(password, "${") {
+			return nil, fmt.Errorf("setting %s: entry %d has a reference ${...} that was not replaced; check config.providers", config.FirstUsers, i+1)
+		}
+		users = append(users, User{name, password})
+	}
+	return users, nil
+}
+
+// NewCredentials returns the credentials of the users for all SCRAM mechanisms, with random salts.
+func NewCredentials(users ...User) ([]*metadata.UserScramCredentialRecord, error) {
+	var out []*metadata.UserScramCredentialRecord
+	for _, u := range users {
+		for _, m := range scram.Mechanisms {
+			salt := make([]byte, 32)
+			rand.Read(salt)
+			c, err := m.Credential(u.Name, u.Password, salt, scram.MinIterations)
+			if err != nil {
+				return nil, err
+			}
+			out = append(out, c)
+		}
+	}
+	return out, nil
+}
+
+// CheckPassword returns an error unless the metadata has this user with this password.
+func (n *Node) CheckPassword(ctx context.Context, u User) error {
+	return n.users.CheckPassword(ctx, u.Name, u.Password)
+}

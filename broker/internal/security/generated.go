@@ -1,0 +1,66 @@
+package security
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/security/certs"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// authorityFile has the generated certificate authority and its key. It is in the data directory,
+// so that clients still trust the broker after a restart.
+const authorityFile = ".moldau_ca.pem"
+
+// generatedCertificate is the certificate of TLS listeners that have no keystore.
+type generatedCertificate struct {
+	authority *certs.Authority
+	hosts     []string
+	current   atomic.Pointer[tls.Certificate]
+}
+
+// get returns the certificate. It issues a new one if a third of its lifetime is left.
+func (g *generatedCertificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	if cert := g.current.Load(); cert != nil && time.Until(cert.Leaf.NotAfter) > certs.Lifetime/3 {
+		return cert, nil
+	}
+	cert, err := g.authority.Issue(time.Now(), "moldau", g.hosts)
+	g.current.Store(cert)
+	return cert, err
+}
+
+// OpenAuthority reads the certificate authority in the data directory, or creates one. It returns the
+// authority's certificate as PEM. The listeners' certificate will be valid for hosts. With
+// moldau.tls=true, call it before any listener opens.
+func (n *Node) OpenAuthority(fsys vfs.FS, dir string, hosts []string) ([]byte, error) {
+	path := filepath.Join(dir, authorityFile)
+	text, err := vfs.ReadFile(fsys, path)
+	if errors.Is(err, fs.ErrNotExist) {
+		text, err = createAuthorityFile(fsys, path)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("generated certificate authority: %w", err)
+	}
+	if n.generated.authority, err = certs.ParseAuthority(text); err != nil {
+		return nil, fmt.Errorf("%s is damaged: %w; delete it to generate a new certificate authority", path, err)
+	}
+	n.generated.hosts = hosts
+	return n.generated.authority.CertificatePEM(), nil
+}
+
+func createAuthorityFile(fsys vfs.FS, path string) ([]byte, error) {
+	authority, err := certs.NewAuthority(time.Now())
+	if err != nil {
+		return nil, err
+	}
+	text, err := authority.EncodeWithKey()
+	if err != nil {
+		return nil, err
+	}
+	return text, vfs.WriteSecretFile(fsys, path, text)
+}

@@ -1,0 +1,129 @@
+package security
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"log/slog"
+	"slices"
+
+	saslclient "github.com/twmb/franz-go/pkg/sasl"
+	plainclient "github.com/twmb/franz-go/pkg/sasl/plain"
+	scramclient "github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/scram"
+)
+
+// login is how this node authenticates at a listener of other nodes.
+type login struct {
+	mechanism saslclient.Mechanism
+	// credentials verify the same user and password. They are set only for the controller listener.
+	credentials startupCredentials
+	err         error // If not nil, this node cannot log in.
+}
+
+func newLogin(s listenerSettings) (l login, err error) {
+	setting := "sasl.mechanism.inter.broker.protocol"
+	if s.Controller {
+		setting = "sasl.mechanism.controller.protocol"
+	}
+	s = s.withMechanism(cmp.Or(s.static[setting], scram.SHA512.String()))
+	m, isSCRAM := scram.ParseMechanism(s.mechanism)
+	if !isSCRAM && s.mechanism != plainMechanism {
+		return l, fmt.Errorf("%s is %s, which Moldau's nodes cannot use with each other; use one of %s", setting, s.mechanism, defaultMechanisms)
+	}
+	if enabled, ok := s.lookup("sasl.enabled.mechanisms"); ok && s.Accepts && !slices.Contains(config.SplitList(enabled), s.mechanism) {
+		return l, fmt.Errorf("%s is %s; use one of sasl.enabled.mechanisms, which has %s", setting, s.mechanism, enabled)
+	}
+	user, err := loginUser(s)
+	if err != nil {
+		return l, err
+	}
+	switch auth := (scramclient.Auth{User: user.Name, Pass: user.Password}); m {
+	case scram.SHA256:
+		l.mechanism = auth.AsSha256Mechanism()
+	case scram.SHA512:
+		l.mechanism = auth.AsSha512Mechanism()
+	default:
+		l.mechanism = plainclient.Auth{User: user.Name, Pass: user.Password}.AsMechanism()
+	}
+	if s.Controller && s.Accepts {
+		l.credentials, err = NewCredentials(user)
+	}
+	return l, err
+}
+
+// loginUser returns the user of the login module or, if it has none, the first of moldau.users.
+func loginUser(s listenerSettings) (User, error) {
+	if err := s.rejectCustomClasses("sasl.client.callback.handler.class", "sasl.login.class"); err != nil {
+		return User{}, err
+	}
+	options, err := s.jaasOptions()
+	if err != nil || options["username"] != "" {
+		return User{options["username"], options["password"]}, err
+	}
+	users, err := ParseUsers(s.static[config.FirstUsers])
+	if err != nil {
+		return User{}, err
+	}
+	if len(users) == 0 {
+		return User{}, fmt.Errorf("this node has no user to log in to other nodes; set username and password in %ssasl.jaas.config, or set %s",
+			s.mechanismPrefix(), config.FirstUsers)
+	}
+	return users[0], nil
+}
+
+// PeerCredentials returns what this node needs to connect to a listener of another node.
+func (n *Node) PeerCredentials(at peer.Endpoint) (c peer.Credentials, err error) {
+	c.SASL = n.logins[at.Listener].mechanism
+	c.OnRejected = func(err error) {
+		n.warnings.Warn(context.Background(), "secure connection to another node failed; if this repeats, compare the TLS and SASL settings of both nodes",
+			slog.String("node", at.String()), slog.Any("err", err))
+	}
+	if err := n.logins[at.Listener].err; err != nil {
+		c.OnRejected(err)
+		return c, err
+	}
+	if l := n.tls[at.Listener]; l != nil {
+		c.TLS, err = l.current.Load().stores.ClientConfig(l.settings.get, at.Host)
+	}
+	return c, err
+}
+
+// credentialStore returns the users of the cluster. Controllers must authenticate each other before
+// they can read the metadata. Until then, a controller accepts only the user that it logs in as itself.
+func (n *Node) credentialStore() sasl.CredentialStore {
+	if im := n.cfg.Image(); im != nil {
+		return im
+	}
+	var own startupCredentials
+	for _, l := range n.logins {
+		own = append(own, l.credentials...)
+	}
+	return own
+}
+
+// startupCredentials implements sasl.CredentialStore for a node that has no metadata yet.
+type startupCredentials []*metadata.UserScramCredentialRecord
+
+func (s startupCredentials) SCRAMCredential(mechanism int8, user string) (*metadata.UserScramCredentialRecord, bool) {
+	for _, c := range s {
+		if c.Mechanism == mechanism && c.Name == user {
+			return c, true
+		}
+	}
+	return nil, false
+}
+
+func (s startupCredentials) SCRAMCredentials() iter.Seq[*metadata.UserScramCredentialRecord] {
+	return slices.Values(s)
+}
+
+func (startupCredentials) DelegationToken(string) (*metadata.DelegationTokenRecord, bool) {
+	return nil, false
+}

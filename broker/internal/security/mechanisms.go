@@ -1,0 +1,135 @@
+package security
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/security/oauth"
+	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/keystore"
+	"github.com/moldau-broker/moldau/protocol/scram"
+)
+
+const (
+	plainMechanism = "PLAIN"
+	oauthMechanism = "OAUTHBEARER"
+	// defaultMechanisms replaces Kafka's default, GSSAPI, which Moldau does not have.
+	defaultMechanisms = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"
+)
+
+func (n *Node) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
+	names, ok := s.lookup("sasl.enabled.mechanisms")
+	if !ok {
+		names = defaultMechanisms
+	}
+	c := &sasl.Config{FailureDelay: config.Values(s.get).DurationFromMillis("connection.failed.authentication.delay.ms")}
+	for _, name := range config.SplitList(names) {
+		ms := s.withMechanism(name)
+		newExchange, err := n.exchangeFactory(ms)
+		if err != nil {
+			return nil, err
+		}
+		c.Mechanisms = append(c.Mechanisms, sasl.Mechanism{
+			Name: name, NewExchange: newExchange, MaxSession: config.Values(ms.get).DurationFromMillis("connections.max.reauth.ms"),
+		})
+	}
+	if len(c.Mechanisms) == 0 {
+		return nil, errors.New("sasl.enabled.mechanisms is empty; name at least one mechanism")
+	}
+	return c, nil
+}
+
+// exchangeFactory returns the function that begins an authentication with the mechanism of s.
+func (n *Node) exchangeFactory(s listenerSettings) (func() sasl.Exchange, error) {
+	if err := s.rejectCustomClasses("sasl.server.callback.handler.class", "sasl.oauthbearer.jwt.validator.class"); err != nil {
+		return nil, err
+	}
+	options, err := s.jaasOptions()
+	if err != nil {
+		return nil, err
+	}
+	switch m, isSCRAM := scram.ParseMechanism(s.mechanism); {
+	case isSCRAM:
+		return func() sasl.Exchange { return sasl.NewSCRAMExchange(m, n.users) }, nil
+	case s.mechanism == plainMechanism:
+		check := n.passwordCheck(options)
+		return func() sasl.Exchange { return sasl.NewPlainExchange(check) }, nil
+	case s.mechanism == oauthMechanism:
+		check, err := n.tokenCheck(s, options)
+		return func() sasl.Exchange { return sasl.NewOAuthBearerExchange(check) }, err
+	}
+	return nil, fmt.Errorf("sasl.enabled.mechanisms has %s, which Moldau does not support; use %s or %s", s.mechanism, defaultMechanisms, oauthMechanism)
+}
+
+// passwordCheck verifies PLAIN against the options user_NAME of the login module. Without a module,
+// it uses the users in the metadata log.
+func (n *Node) passwordCheck(jaasOptions map[string]string) sasl.PasswordCheck {
+	if jaasOptions == nil {
+		return n.users.CheckPassword
+	}
+	passwords := map[string]string{}
+	for option, password := range jaasOptions {
+		if user, ok := strings.CutPrefix(option, "user_"); ok {
+			passwords[user] = password
+		}
+	}
+	return sasl.FixedPasswords(passwords)
+}
+
+func (n *Node) tokenCheck(s listenerSettings, jaasOptions map[string]string) (sasl.TokenCheck, error) {
+	v, err := n.newTokenValidator(s, jaasOptions)
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context, now time.Time, token string) (string, time.Time, error) {
+		user, expires, err := v.Validate(ctx, now, token)
+		if err != nil { // Log it now, because some clients disconnect before the exchange fails.
+			n.warnings.Warn(ctx, "bearer token rejected", slog.String("listener", s.Name), slog.Any("err", err))
+		}
+		return user, expires, err
+	}, nil
+}
+
+func (n *Node) newTokenValidator(s listenerSettings, jaasOptions map[string]string) (*oauth.Validator, error) {
+	get := config.Values(s.get)
+	v := &oauth.Validator{
+		Issuer: get("sasl.oauthbearer.expected.issuer"), Audiences: config.SplitList(get("sasl.oauthbearer.expected.audience")),
+		UserClaim: get("sasl.oauthbearer.sub.claim.name"), ClockSkew: time.Duration(get.Int("sasl.oauthbearer.clock.skew.seconds")) * time.Second,
+	}
+	location := get("sasl.oauthbearer.jwks.endpoint.url")
+	at, err := url.Parse(location)
+	switch {
+	case location == "" && get.Bool(config.UnsignedTokens):
+		n.cfg.Logger.Warn("OAUTHBEARER accepts unsigned tokens, so every client can log in as any user", slog.String("listener", s.Name))
+		v.AcceptUnsigned = true
+		return v, nil
+	case err != nil || !slices.Contains([]string{"https", "http", "file"}, at.Scheme):
+		return nil, errors.New("OAUTHBEARER needs an https, http or file URL in sasl.oauthbearer.jwks.endpoint.url; " +
+			"for tests with unsigned tokens, set " + config.UnsignedTokens + "=true instead")
+	case v.Issuer == "" || len(v.Audiences) == 0:
+		return nil, errors.New("OAUTHBEARER needs sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience, " +
+			"because tokens for other services would otherwise be valid here")
+	}
+	// As in Kafka, the TLS settings for the identity provider are options of the login module.
+	options := listenerSettings{static: jaasOptions}.get
+	stores, err := keystore.Load(options)
+	if err != nil {
+		return nil, fmt.Errorf("login module of OAUTHBEARER: %w", err)
+	}
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+	if transport.TLSClientConfig, err = stores.ClientConfig(options, at.Hostname()); err != nil {
+		return nil, fmt.Errorf("login module of OAUTHBEARER: %w", err)
+	}
+	// A redirect could lead from https to http, so the client follows none.
+	client := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	v.Keys = oauth.NewKeySet(at, client, get.DurationFromMillis("sasl.oauthbearer.jwks.endpoint.refresh.ms"), n.cfg.Logger)
+	return v, nil
+}

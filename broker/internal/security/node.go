@@ -1,0 +1,129 @@
+// Package security builds the encryption, authentication and authorization of a node from Kafka's
+// settings. docs/security.md describes the settings.
+//
+// Begin with New. tls.go has certificates and their reloading, mechanisms.go the SASL of listeners,
+// login.go the credentials for other nodes, and authorizer.go the ACL decisions. A setting that asks
+// for a protection that Moldau lacks is an error. No error or log line contains a secret.
+package security
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/broker/internal/ratelog"
+	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+)
+
+// Protocol is one of Kafka's security protocols: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
+type Protocol string
+
+// IsSecured reports whether the protocol has TLS, SASL or both.
+func (p Protocol) IsSecured() bool { return p != "PLAINTEXT" }
+
+// UsesTLS reports whether connections are encrypted.
+func (p Protocol) UsesTLS() bool { return p == "SSL" || p == "SASL_SSL" }
+
+// UsesSASL reports whether clients authenticate with SASL.
+func (p Protocol) UsesSASL() bool { return strings.HasPrefix(string(p), "SASL_") }
+
+// protocols lists the protocols by their number in Kafka's requests.
+var protocols = []Protocol{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}
+
+// ID returns the protocol's number in Kafka's requests, or -1 if the protocol is invalid.
+func (p Protocol) ID() int16 { return int16(slices.Index(protocols, p)) }
+
+// WithTLS returns the protocol with encryption added.
+func (p Protocol) WithTLS() Protocol {
+	return Protocol(strings.Replace(string(p), "PLAINTEXT", "SSL", 1))
+}
+
+// WithSASL returns the protocol with SASL added.
+func (p Protocol) WithSASL() Protocol {
+	return Protocol("SASL_" + strings.TrimPrefix(string(p), "SASL_"))
+}
+
+// Listener says how a node uses a listener name.
+type Listener struct {
+	Name       string
+	Protocol   Protocol
+	Controller bool // The name is in controller.listener.names.
+	Accepts    bool // This node accepts connections on the listener.
+	Dials      bool // This node connects to the listener of other nodes.
+}
+
+// Config configures a Node. All fields are required.
+type Config struct {
+	NodeID    int32
+	OnlyVoter bool              // The node may be alone, so it starts even without a login for other nodes.
+	Settings  map[string]string // The node's static settings.
+	Listeners []Listener
+	Image     func() *controller.Image // Returns nil until the node has read the metadata.
+	Logger    *slog.Logger
+}
+
+// Node has the security of all listeners of a node. Any goroutine may use it.
+type Node struct {
+	// Authorizer is nil if ACLs are not enabled.
+	Authorizer *Authorizer
+
+	cfg       Config
+	warnings  *ratelog.Logger
+	users     *sasl.Users
+	generated generatedCertificate
+	reloading chan struct{} // Holds a value while ReloadCertificates runs.
+
+	// The maps are by listener name, and do not change after New.
+	tls    map[string]*tlsListener
+	sasl   map[string]*sasl.Config
+	logins map[string]login
+}
+
+// New checks the settings, and reads the keystores and the JAAS file that they name.
+func New(cfg Config) (*Node, error) {
+	n := &Node{
+		cfg: cfg, warnings: ratelog.New(cfg.Logger), reloading: make(chan struct{}, 1),
+		tls: map[string]*tlsListener{}, sasl: map[string]*sasl.Config{}, logins: map[string]login{},
+	}
+	n.users = sasl.NewUsers(n.credentialStore, cfg.Settings["delegation.token.secret.key"])
+	var err error
+	if n.Authorizer, err = newAuthorizer(cfg); err != nil {
+		return nil, err
+	}
+	for _, l := range cfg.Listeners {
+		if err := n.addListener(listenerSettings{Listener: l, static: cfg.Settings}); err != nil {
+			return nil, fmt.Errorf("listener %s (%s): %w", l.Name, l.Protocol, err)
+		}
+	}
+	return n, nil
+}
+
+func (n *Node) addListener(s listenerSettings) (err error) {
+	if s.Protocol == "PLAINTEXT" && n.Authorizer == nil {
+		return nil
+	}
+	if err := s.rejectCustomClasses("principal.builder.class"); err != nil {
+		return err
+	}
+	if s.Protocol.UsesTLS() {
+		if n.tls[s.Name], err = n.newTLSListener(s); err != nil {
+			return err
+		}
+	}
+	if s.Protocol.UsesSASL() && s.Accepts {
+		if n.sasl[s.Name], err = n.newSASLConfig(s); err != nil {
+			return err
+		}
+	}
+	if s.Protocol.UsesSASL() && s.Dials {
+		if n.logins[s.Name], err = newLogin(s); err != nil && n.cfg.OnlyVoter {
+			n.logins[s.Name], err = login{err: err}, nil
+		}
+	}
+	return err
+}
+
+// SASLConfig returns the SASL configuration of a listener, or nil if it has no SASL.
+func (n *Node) SASLConfig(listener string) *sasl.Config { return n.sasl[listener] }

@@ -1,0 +1,150 @@
+package security
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/keystore"
+)
+
+// reloadInterval is how often keystores are read. Polling the content also works where file
+// notifications do not: on network file systems, and behind the symbolic links of Kubernetes secrets.
+const reloadInterval = time.Second
+
+// isReloadable reports whether a security setting can change while the broker runs (KIP-226).
+func isReloadable(name string) bool {
+	return strings.HasPrefix(name, "ssl.keystore.") || strings.HasPrefix(name, "ssl.truststore.") || name == "ssl.key.password"
+}
+
+// WatchCertificates calls ReloadCertificates until ctx ends. It returns at once if no listener has TLS.
+func (n *Node) WatchCertificates(ctx context.Context) {
+	if len(n.tls) == 0 {
+		return
+	}
+	tick := time.NewTicker(reloadInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			n.ReloadCertificates()
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// ReloadCertificates loads the keystores and truststores whose files or dynamic settings have
+// changed. Open connections are not affected. If a store is invalid, the listener keeps its old one.
+func (n *Node) ReloadCertificates() {
+	n.reloading <- struct{}{}
+	defer func() { <-n.reloading }()
+	for name, l := range n.tls {
+		switch changed, err := l.reload(n.dynamicSettings()); {
+		case err != nil && err.Error() != l.lastFailure:
+			l.lastFailure = err.Error()
+			n.cfg.Logger.Error("new certificates are invalid, the listener keeps the old ones", slog.String("listener", name), slog.Any("err", err))
+		case changed:
+			l.lastFailure = ""
+			n.cfg.Logger.Info("certificates reloaded", slog.String("listener", name))
+		}
+	}
+}
+
+func (n *Node) dynamicSettings() map[string]string {
+	if im := n.cfg.Image(); im != nil {
+		return im.Config(controller.KindBroker, strconv.Itoa(int(n.cfg.NodeID)))
+	}
+	return nil
+}
+
+func (l *tlsListener) readStores(dynamic map[string]string) (keystore.Source, error) {
+	s := l.settings
+	s.dynamic = dynamic
+	return keystore.Read(s.get)
+}
+
+func (l *tlsListener) reload(dynamic map[string]string) (changed bool, err error) {
+	source, err := l.readStores(dynamic)
+	if err != nil || source == l.lastSource {
+		return false, err
+	}
+	l.lastSource = source
+	loaded, err := l.parseStores(source)
+	if err != nil {
+		return false, err
+	}
+	l.current.Store(loaded)
+	return true, nil
+}
+
+// CheckDynamicSettings returns an error if this node could not use new dynamic settings. after has
+// all dynamic settings of the node as they would be after the change.
+func (n *Node) CheckDynamicSettings(after map[string]string) error {
+	before := n.dynamicSettings()
+	changes := func(setting string) bool {
+		old, wasSet := before[setting]
+		value, isSet := after[setting]
+		return value != old || isSet != wasSet
+	}
+	for _, name := range slices.Sorted(maps.Keys(after)) {
+		d, known := config.LookupBrokerSetting(name)
+		secures := known && (config.IsSecuritySetting(name) || d.Name == "principal.builder.class")
+		if secures && changes(name) && (!isReloadable(d.Name) || d.Name == name) {
+			return fmt.Errorf("%s cannot change while the broker runs; only keystores and truststores can, with the prefix listener.name.NAME", name)
+		}
+	}
+	for name, l := range n.tls {
+		differs := func(setting string) bool {
+			return strings.HasPrefix(setting, l.settings.listenerPrefix()) && changes(setting)
+		}
+		if !slices.ContainsFunc(slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after)), differs) {
+			continue
+		}
+		if err := l.checkNewStores(after); err != nil {
+			return fmt.Errorf("listener %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+func (l *tlsListener) checkNewStores(dynamic map[string]string) error {
+	source, err := l.readStores(dynamic)
+	if err != nil {
+		return err
+	}
+	loaded, err := l.parseStores(source)
+	if err != nil {
+		return err
+	}
+	old, next, get := l.current.Load().stores.Certificate, loaded.stores.Certificate, config.Values(l.settings.get)
+	if old == nil || next == nil {
+		return nil
+	}
+	if !get.Bool("ssl.allow.dn.changes") && old.Leaf.Subject.String() != next.Leaf.Subject.String() {
+		return errors.New("the new certificate has another subject; set ssl.allow.dn.changes=true to allow that")
+	}
+	for _, host := range alternativeNames(old.Leaf) {
+		if !get.Bool("ssl.allow.san.changes") && !slices.Contains(alternativeNames(next.Leaf), host) {
+			return fmt.Errorf("the new certificate is not for %s; set ssl.allow.san.changes=true to allow that", host)
+		}
+	}
+	return nil
+}
+
+func alternativeNames(c *x509.Certificate) []string {
+	names := slices.Clone(c.DNSNames)
+	for _, ip := range c.IPAddresses {
+		names = append(names, ip.String())
+	}
+	return names
+}

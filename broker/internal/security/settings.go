@@ -1,0 +1,145 @@
+package security
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/jaas"
+)
+
+// listenerSettings finds the settings of one listener and, if mechanism is set, of one SASL mechanism.
+type listenerSettings struct {
+	Listener
+	mechanism       string
+	static, dynamic map[string]string
+}
+
+func (s listenerSettings) withMechanism(name string) listenerSettings {
+	s.mechanism = name
+	return s
+}
+
+func (s listenerSettings) listenerPrefix() string {
+	return "listener.name." + strings.ToLower(s.Name) + "."
+}
+
+func (s listenerSettings) mechanismPrefix() string {
+	return s.listenerPrefix() + strings.ToLower(s.mechanism) + "."
+}
+
+// lookup returns the most specific value of a setting. ok is false if the setting is not set.
+func (s listenerSettings) lookup(name string) (value string, ok bool) {
+	if value, ok := s.dynamic[s.listenerPrefix()+name]; ok && isReloadable(name) {
+		return strings.TrimSpace(value), true
+	}
+	prefixes := []string{s.mechanismPrefix(), s.listenerPrefix(), ""}
+	if name == "ssl.client.auth" && s.Protocol.UsesSASL() {
+		prefixes = prefixes[:2] // Without a prefix, this setting applies only to SSL listeners (KIP-684).
+	}
+	for _, prefix := range prefixes {
+		if value, ok := s.static[prefix+name]; ok {
+			return value, true
+		}
+	}
+	return "", false
+}
+
+// get returns the value of a setting, or its default.
+func (s listenerSettings) get(name string) string {
+	if value, ok := s.lookup(name); ok {
+		return value
+	}
+	return config.LayeredSettings{}.BrokerValues()(name)
+}
+
+// builtInClasses lists the classes of Kafka whose behaviour Moldau has, without their common package.
+var builtInClasses = []string{
+	"authenticator.DefaultKafkaPrincipalBuilder",
+	"ssl.DefaultSslEngineFactory",
+	"plain.internals.PlainServerCallbackHandler",
+	"scram.internals.ScramServerCallbackHandler",
+	"oauthbearer.OAuthBearerValidatorCallbackHandler",
+	"oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+	"oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler",
+	"oauthbearer.DefaultJwtValidator",
+	"oauthbearer.BrokerJwtValidator",
+}
+
+// rejectCustomClasses returns an error if one of the settings names a Java class that Moldau does not replace.
+func (s listenerSettings) rejectCustomClasses(names ...string) error {
+	for _, name := range names {
+		class := s.get(name)
+		if class != "" && !slices.Contains(builtInClasses, strings.TrimPrefix(class, "org.apache.kafka.common.security.")) {
+			return fmt.Errorf("%s names the Java class %s, which Moldau cannot run; remove the setting to use Kafka's default", name, class)
+		}
+	}
+	return nil
+}
+
+// jaasOptions returns the options of the mechanism's login module, or nil if it has no module.
+// As in Kafka, sasl.jaas.config counts only with the prefixes of listener and mechanism.
+func (s listenerSettings) jaasOptions() (map[string]string, error) {
+	class := jaas.SCRAMModule
+	switch s.mechanism {
+	case plainMechanism:
+		class = jaas.PlainModule
+	case oauthMechanism:
+		class = jaas.OAuthBearerModule
+	}
+	name := s.mechanismPrefix() + "sasl.jaas.config"
+	if s.static[name] == "" {
+		return s.jaasFileOptions(class)
+	}
+	m, err := jaas.ParseModule(s.static[name])
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	if !isBuiltInModule(m.Class) {
+		return nil, fmt.Errorf("%s names the Java class %s, which Moldau cannot run; use %s", name, m.Class, class)
+	}
+	return m.Options, nil
+}
+
+func isBuiltInModule(class string) bool {
+	return class == jaas.PlainModule || class == jaas.SCRAMModule || class == jaas.OAuthBearerModule
+}
+
+// jaasFileOptions returns the options of a login module in the listener's section of the JAAS file.
+func (s listenerSettings) jaasFileOptions(class string) (options map[string]string, err error) {
+	path := s.static[config.JAASFile]
+	if path == "" {
+		return nil, nil
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("JAAS file: %w", err)
+	}
+	sections, err := jaas.ParseFile(string(text))
+	if err != nil {
+		return nil, fmt.Errorf("JAAS file %s: %w", path, err)
+	}
+	modules, ok := sections[strings.ToLower(s.Name)+".KafkaServer"]
+	if !ok {
+		modules = sections["KafkaServer"]
+	}
+	if len(modules) == 0 {
+		return nil, fmt.Errorf("JAAS file %s has no section KafkaServer or %s.KafkaServer", path, strings.ToLower(s.Name))
+	}
+	for _, m := range slices.Backward(modules) {
+		if !isBuiltInModule(m.Class) {
+			return nil, fmt.Errorf("JAAS file %s names the Java class %s, which Moldau cannot run; use %s", path, m.Class, class)
+		}
+		for name, value := range m.Options {
+			if strings.Contains(value, "${") { // The reference itself must not become a password.
+				return nil, fmt.Errorf("JAAS file %s: option %s refers to a Java system property; write the value itself", path, name)
+			}
+		}
+		if m.Class == class {
+			options = m.Options
+		}
+	}
+	return options, nil
+}

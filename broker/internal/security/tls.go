@@ -1,0 +1,101 @@
+package security
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+
+	"github.com/moldau-broker/moldau/broker/internal/security/certs"
+	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/keystore"
+)
+
+// tlsListener has the TLS configuration of one listener.
+type tlsListener struct {
+	settings  listenerSettings // Without dynamic settings.
+	rules     certs.MappingRules
+	generated *generatedCertificate
+	current   atomic.Pointer[loadedStores]
+
+	// Only ReloadCertificates uses these fields.
+	lastSource  keystore.Source // The last content that was parsed, even if it was invalid.
+	lastFailure string          // The last error that was logged.
+}
+
+// loadedStores is a keystore and truststore in use. It is immutable.
+type loadedStores struct {
+	stores keystore.Stores
+	server *tls.Config // Nil if this node only connects to the listener.
+}
+
+func (n *Node) newTLSListener(s listenerSettings) (*tlsListener, error) {
+	if err := s.rejectCustomClasses("ssl.engine.factory.class"); err != nil {
+		return nil, err
+	}
+	rules, err := certs.ParseMappingRules(s.get("ssl.principal.mapping.rules"))
+	if err != nil {
+		return nil, fmt.Errorf("ssl.principal.mapping.rules: %w", err)
+	}
+	l := &tlsListener{settings: s, rules: rules, generated: &n.generated}
+	if l.lastSource, err = keystore.Read(s.get); err != nil {
+		return nil, err
+	}
+	loaded, err := l.parseStores(l.lastSource)
+	l.current.Store(loaded)
+	return l, err
+}
+
+func (l *tlsListener) parseStores(source keystore.Source) (*loadedStores, error) {
+	stores, err := source.Parse()
+	if err != nil {
+		return nil, err
+	}
+	out, s := &loadedStores{stores: stores}, l.settings
+	if !s.Accepts {
+		_, err := stores.ClientConfig(s.get, "")
+		return out, err
+	}
+	if out.server, err = stores.ServerConfig(s.get); err != nil || stores.Certificate != nil {
+		return out, err
+	}
+	if !config.Values(s.get).Bool(config.GenerateTLS) {
+		return nil, errors.New("there is no certificate; set ssl.keystore.location or, on a single node, " + config.GenerateTLS + "=true")
+	}
+	out.server.GetCertificate = l.generated.get
+	return out, nil
+}
+
+// TLSHandshake returns the function that encrypts a listener's connections, or nil if it has no TLS.
+func (n *Node) TLSHandshake(listener string) func(context.Context, net.Conn) (encrypted net.Conn, principal string, err error) {
+	if l := n.tls[listener]; l != nil {
+		return l.handshake
+	}
+	return nil
+}
+
+func (l *tlsListener) handshake(ctx context.Context, plain net.Conn) (net.Conn, string, error) {
+	conn := tls.Server(plain, l.current.Load().server)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
+			err = fmt.Errorf("%w; set the client's security.protocol to %s", err, l.settings.Protocol)
+		}
+		return nil, "", fmt.Errorf("TLS handshake: %w", err)
+	}
+	chain := conn.ConnectionState().PeerCertificates
+	if len(chain) == 0 || l.settings.Protocol.UsesSASL() {
+		return conn, protocol.AnonymousPrincipal, nil
+	}
+	name, err := certs.DistinguishedName(chain[0].RawSubject)
+	if err != nil {
+		return nil, "", err
+	}
+	user, err := l.rules.UserName(name)
+	if err == nil && user == "" {
+		err = fmt.Errorf("the certificate of %q yields an empty user name", name)
+	}
+	return conn, "User:" + user, err
+}

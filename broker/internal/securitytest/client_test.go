@@ -1,0 +1,70 @@
+package securitytest
+
+import (
+	"context"
+	"crypto/tls"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
+)
+
+// newClient returns a franz-go client that produces to the topic. The caller must close it.
+func (bed *testbed) newClient(address string, config *tls.Config, opts ...kgo.Opt) *kgo.Client {
+	bed.t.Helper()
+	client, err := kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(address), kgo.Dialer(bed.dialer(config)), kgo.DefaultProduceTopic(topic),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+	}, opts...)...)
+	stopOnError(bed.t, err)
+	return client
+}
+
+// limitedContext ends the retries of a client, which would otherwise be endless in a failing test.
+func limitedContext(t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func produce(t testing.TB, client *kgo.Client, value string) {
+	t.Helper()
+	stopOnError(t, client.ProduceSync(limitedContext(t), kgo.StringRecord(value)).FirstErr())
+}
+
+// checkConsumed checks the values of the next records.
+func checkConsumed(t testing.TB, client *kgo.Client, want ...string) {
+	t.Helper()
+	var got []string
+	for ctx := limitedContext(t); len(got) < len(want); {
+		fetches := client.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			t.Fatalf("after %d of %d records: %v", len(got), len(want), err)
+		}
+		fetches.EachRecord(func(r *kgo.Record) { got = append(got, string(r.Value)) })
+	}
+	checkEqual(t, "records", got, want)
+}
+
+// runWorkload produces to the empty topic with and without transactions, and consumes it in a group.
+// The names of the group and the transactional id begin with "app".
+func (bed *testbed) runWorkload(address string, config *tls.Config, logins ...sasl.Mechanism) {
+	t, login := bed.t, kgo.SASL(logins...)
+	producer := bed.newClient(address, config, login)
+	defer producer.Close()
+	produce(t, producer, "no transaction")
+
+	transactional := bed.newClient(address, config, login, kgo.TransactionalID("app-producer"))
+	defer transactional.Close()
+	for _, value := range []string{"aborted", "committed"} {
+		stopOnError(t, transactional.BeginTransaction())
+		produce(t, transactional, value)
+		stopOnError(t, transactional.EndTransaction(limitedContext(t), kgo.TransactionEndTry(value == "committed")))
+	}
+
+	// An automatic commit can wait for a mutex, which would stop the clock of the bubble.
+	member := bed.newClient(address, config, login, kgo.ConsumeTopics(topic), kgo.ConsumerGroup("app-group"), kgo.DisableAutoCommit())
+	defer member.Close()
+	checkConsumed(t, member, "no transaction", "committed")
+	stopOnError(t, member.CommitUncommittedOffsets(limitedContext(t)))
+}

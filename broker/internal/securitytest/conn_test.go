@@ -1,0 +1,195 @@
+package securitytest
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+)
+
+// patience is how long a client waits. It is longer than the broker's login timeout.
+const patience = 2 * time.Minute
+
+// conn is one connection. Unlike a real client, it never retries, reconnects or obeys a throttle time.
+type conn struct {
+	net.Conn
+	t               testing.TB
+	sessionLifetime time.Duration // From the last login.
+}
+
+// dialer returns a function that opens connections. They use TLS unless config is nil.
+func (bed *testbed) dialer(config *tls.Config) func(ctx context.Context, network, address string) (net.Conn, error) {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		socket, err := bed.dial(ctx, network, address)
+		if err != nil || config == nil {
+			return socket, err
+		}
+		forHost := config.Clone()
+		forHost.ServerName, _, _ = strings.Cut(address, ":")
+		return tls.Client(socket, forHost), nil
+	}
+}
+
+// connect opens a connection. The TLS handshake happens with the first request.
+func (bed *testbed) connect(address string, config *tls.Config) *conn {
+	bed.t.Helper()
+	socket, err := bed.dialer(config)(bed.t.Context(), "tcp", address)
+	stopOnError(bed.t, err)
+	bed.t.Cleanup(func() { socket.Close() })
+	return &conn{Conn: socket, t: bed.t}
+}
+
+// connectAs logs in at the SASL_PLAINTEXT listener of a single node.
+func (bed *testbed) connectAs(user string) *conn {
+	bed.t.Helper()
+	return bed.connect(saslAddress, nil).mustLogIn(userLogin(user))
+}
+
+// exchangeFrames sends a frame, and returns the broker's next frame without its size.
+func (c *conn) exchangeFrames(frame []byte) ([]byte, error) {
+	if err := c.SetDeadline(time.Now().Add(patience)); err != nil {
+		return nil, err
+	}
+	if _, err := c.Write(frame); err != nil {
+		return nil, err
+	}
+	var size uint32
+	if err := binary.Read(c, binary.BigEndian, &size); err != nil {
+		return nil, err
+	}
+	var body bytes.Buffer
+	_, err := io.CopyN(&body, c, int64(size))
+	return body.Bytes(), err
+}
+
+// roundTrip sends a request in the version that it has.
+func (c *conn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
+	frame, err := c.exchangeFrames(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", kmsg.NameForKey(req.Key()), err)
+	}
+	resp, headerBytes := req.ResponseKind(), 4
+	if resp.IsFlexible() && req.Key() != int16(kmsg.ApiVersions) {
+		headerBytes++
+	}
+	return resp, resp.ReadFrom(frame[headerBytes:])
+}
+
+// send returns the response to a request, with or without error codes.
+func (c *conn) send(req kmsg.Request) kmsg.Response {
+	c.t.Helper()
+	resp, err := c.roundTrip(req)
+	stopOnError(c.t, err)
+	return resp
+}
+
+// expect is like send, and also checks the first error code of the response. want is nil for none.
+func (c *conn) expect(req kmsg.Request, want error) kmsg.Response {
+	c.t.Helper()
+	resp := c.send(req)
+	checkError(c.t, kmsg.NameForKey(req.Key()), firstError(c.t, resp), want)
+	return resp
+}
+
+// expectDisconnect checks that the broker closes the connection at once and does not answer.
+func (c *conn) expectDisconnect(req kmsg.Request) {
+	c.t.Helper()
+	began := time.Now()
+	if resp, err := c.roundTrip(req); resp != nil || time.Since(began) > time.Second {
+		c.t.Errorf("%s version %d: got %s and error %v after %v, want a closed connection",
+			kmsg.NameForKey(req.Key()), req.GetVersion(), formatJSON(c.t, resp), err, time.Since(began))
+	}
+}
+
+// awaitClose waits until the broker closes the connection.
+func (c *conn) awaitClose() {
+	c.t.Helper()
+	stopOnError(c.t, c.SetDeadline(time.Now().Add(patience)))
+	if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
+		c.t.Error("the broker keeps the connection open")
+	}
+}
+
+func (c *conn) logIn(login sasl.Mechanism) error { return c.logInWithHandshake(login, 1) }
+
+func (c *conn) mustLogIn(login sasl.Mechanism) *conn {
+	c.t.Helper()
+	stopOnError(c.t, c.logIn(login))
+	return c
+}
+
+// logInWithHandshake logs in with the given version of SaslHandshake.
+func (c *conn) logInWithHandshake(login sasl.Mechanism, version int16) error {
+	resp, err := c.roundTrip(&kmsg.SASLHandshakeRequest{Version: version, Mechanism: login.Name()})
+	if err != nil {
+		return err
+	}
+	if err := kerr.ErrorForCode(resp.(*kmsg.SASLHandshakeResponse).ErrorCode); err != nil {
+		return err
+	}
+	session, message, err := login.Authenticate(c.t.Context(), "")
+	for done := false; err == nil && !done; {
+		if message, err = c.exchangeSASLMessages(message, version); err == nil {
+			done, message, err = session.Challenge(message)
+		}
+	}
+	return err
+}
+
+func (c *conn) exchangeSASLMessages(message []byte, handshakeVersion int16) ([]byte, error) {
+	if handshakeVersion == 0 {
+		return c.exchangeFrames(kbin.AppendBytes(nil, message))
+	}
+	resp, err := c.roundTrip(&kmsg.SASLAuthenticateRequest{Version: 2, SASLAuthBytes: message})
+	if err != nil {
+		return nil, err
+	}
+	r := resp.(*kmsg.SASLAuthenticateResponse)
+	if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
+		return nil, fmt.Errorf("%w: %s", err, formatJSON(c.t, r))
+	}
+	c.sessionLifetime = time.Duration(r.SessionLifetimeMillis) * time.Millisecond
+	return r.SASLAuthBytes, nil
+}
+
+// checkUser checks as which user the broker sees the client. CreateDelegationToken returns the
+// user even if it fails.
+func (c *conn) checkUser(want string) {
+	c.t.Helper()
+	checkEqual(c.t, "user", c.send(createTokenRequest()).(*kmsg.CreateDelegationTokenResponse).PrincipalName, want)
+}
+
+func formatJSON(t testing.TB, resp kmsg.Response) string {
+	text, err := json.Marshal(resp)
+	checkError(t, "JSON", err, nil)
+	return string(text)
+}
+
+var errorCodeField = regexp.MustCompile(`"ErrorCode":(-?[1-9]\d*)`)
+
+// firstError returns the first error code at any depth of a response, or nil.
+func firstError(t testing.TB, resp kmsg.Response) error {
+	match := errorCodeField.FindStringSubmatch(formatJSON(t, resp))
+	if match == nil {
+		return nil
+	}
+	code, err := strconv.ParseInt(match[1], 10, 16)
+	stopOnError(t, err)
+	return kerr.ErrorForCode(int16(code))
+}

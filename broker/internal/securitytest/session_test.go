@@ -1,0 +1,86 @@
+package securitytest
+
+import (
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	scramclient "github.com/twmb/franz-go/pkg/sasl/scram"
+)
+
+// maxSession is the lifetime of a session with reauthSettings.
+const maxSession = 10 * time.Second
+
+var reauthSettings = settings{"connections.max.reauth.ms": "10000"}
+
+func TestSessionExpiresWithoutReauthentication(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bed := startSingleNode(t, reauthSettings)
+		alice, bob := bed.connectAs("alice"), bed.connectAs("bob")
+		checkEqual(t, "session lifetime", alice.sessionLifetime, maxSession)
+		time.Sleep(maxSession - time.Millisecond)
+		bob.expect(metadataRequest(topic), nil)
+		alice.mustLogIn(userLogin("alice"))
+		time.Sleep(2 * time.Millisecond)
+		bob.expectDisconnect(metadataRequest(topic))
+		alice.expect(metadataRequest(topic), nil)
+
+		time.Sleep(2 * maxSession) // An idle client may also log in again after its session.
+		alice.mustLogIn(userLogin("alice")).checkUser("alice")
+	})
+}
+
+func TestFailedReauthenticationEndsTheSession(t *testing.T) {
+	for name, login := range map[string]sasl.Mechanism{
+		"the user differs":      userLogin("admin"),
+		"the mechanism differs": plain.Auth{User: "alice", Pass: passwordOf("alice")}.AsMechanism(),
+		"the password is wrong": scramclient.Auth{User: "alice", Pass: "wrong"}.AsSha256Mechanism(),
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				alice := startSingleNode(t, reauthSettings).connectAs("alice")
+				checkError(t, "second login", alice.logIn(login), kerr.SaslAuthenticationFailed)
+				alice.expectDisconnect(metadataRequest(topic))
+			})
+		})
+	}
+}
+
+func TestWaitingFetchEndsWithTheSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		alice := startSingleNode(t, reauthSettings).connectAs("alice")
+		began := time.Now()
+		alice.expect(fetchRequest(topic), nil)
+		checkEqual(t, "duration of the fetch", time.Since(began), maxSession)
+	})
+}
+
+func TestSessionEndsWithTheBearerToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bed := newTestbed(t)
+		bed.start(bed.singleNodeConfig(bed.oauthSettings()))
+		alice := bed.connect(saslAddress, nil).mustLogIn(bearerLogin(5 * time.Second))
+		alice.expect(metadataRequest(topic), nil)
+		time.Sleep(5*time.Second + time.Millisecond)
+		alice.expectDisconnect(metadataRequest(topic))
+	})
+}
+
+func TestClientReauthenticatesWithoutErrors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bed := startSingleNode(t, reauthSettings)
+		client := bed.newClient(saslTLSAddress, bed.clientTLS(), kgo.SASL(userLogin("alice")), kgo.ConsumeTopics(topic))
+		defer client.Close()
+		for i := range 10 {
+			produce(t, client, strconv.Itoa(i))
+			checkConsumed(t, client, strconv.Itoa(i))
+			time.Sleep(maxSession / 3)
+		}
+		bed.checkLogged("connection closed: broken peer", 0)
+	})
+}

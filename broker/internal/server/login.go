@@ -1,0 +1,63 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/api"
+)
+
+// loginTimeout is how long a client of a SASL listener may stay connected without being
+// authenticated. Kafka has only its idle timeout, which any request restarts.
+const loginTimeout = time.Minute
+
+var (
+	errLoginTimeout   = errors.New("the client did not finish its SASL authentication within a minute")
+	errConnectionRate = errors.New("the address opens connections too fast (quota connection_creation_rate)")
+)
+
+// limitLoginTime starts or stops the timer that closes a connection which is not authenticated.
+func (c *conn) limitLoginTime() {
+	switch {
+	case c.info.Authenticated:
+		c.stopLoginTimer()
+	case c.loginTimer == nil:
+		c.loginTimer = time.AfterFunc(loginTimeout, func() { c.abort(&clientCausedError{"authentication", errLoginTimeout}) })
+	}
+}
+
+func (c *conn) stopLoginTimer() {
+	if c.loginTimer != nil {
+		c.loginTimer.Stop()
+		c.loginTimer = nil
+	}
+}
+
+// serveRawSASLMessage serves a SASL message that has a size but no request header. Clients send
+// these after version 0 of SaslHandshake.
+func (c *conn) serveRawSASLMessage() error {
+	message, err := c.in.ReadRawFrame(c.server.cfg.Limits.Unauthenticated)
+	if err != nil {
+		return err
+	}
+	return c.finishRequest(api.ServeRawSASLMessage(c.life, &c.info, message), false)
+}
+
+// checkConnectionRate returns an error if the client's address is over its quota. It first waits for
+// the throttle time, so that the client does not reconnect at once (KIP-612).
+func (c *conn) checkConnectionRate(ctx context.Context) error {
+	quotas := c.server.cfg.Quotas
+	if !quotas.HasQuotas() {
+		return nil
+	}
+	throttle := quotas.ChargeConnection(time.Now(), c.info.IP())
+	if throttle == 0 {
+		return nil
+	}
+	select {
+	case <-time.After(throttle):
+	case <-ctx.Done():
+	}
+	return &clientCausedError{"rate", errConnectionRate}
+}

@@ -1,0 +1,228 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/quota"
+	"github.com/moldau-broker/moldau/broker/internal/security"
+	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// applySecurityShortcuts applies moldau.users and moldau.tls. On a single node, each turns its
+// protection on for all client listeners, unless the settings already choose listeners for it.
+func (s *settings) applySecurityShortcuts() (err error) {
+	if s.users, err = security.ParseUsers(s.values(config.FirstUsers)); err != nil {
+		return err
+	}
+	if _, set := s.static[config.FirstUsers]; set && len(s.users) == 0 {
+		return &SettingError{config.FirstUsers, "", "name at least one user, or remove the setting"}
+	}
+	generate := s.values.Bool(config.GenerateTLS)
+	addTLS := generate && !anyListenerUses(s.listeners, security.Protocol.UsesTLS)
+	addSASL := len(s.users) > 0 && s.roles.Broker && !anyListenerUses(s.listeners, security.Protocol.UsesSASL)
+	switch {
+	case generate && !(s.isSingleNode() && s.roles.Broker):
+		return &SettingError{config.GenerateTLS, "true", "only a single node can generate its certificate; set ssl.keystore.location on each node"}
+	case addSASL && !s.isSingleNode():
+		if s.controllerProtocol(s.controllerListener()).UsesSASL() {
+			return nil
+		}
+		return fmt.Errorf("setting %s has no effect, because no listener uses SASL; choose listeners for it in listener.security.protocol.map", config.FirstUsers)
+	case !addTLS && !addSASL:
+		return nil
+	}
+	for i := range s.listeners {
+		l := &s.listeners[i]
+		if addTLS {
+			l.Protocol = l.Protocol.WithTLS()
+		}
+		if addSASL {
+			// Keep client certificates, for which a SASL_SSL listener reads only the setting with its prefix.
+			if auth, own := s.static["ssl.client.auth"], l.settingName("ssl.client.auth"); auth != "" && s.static[own] == "" {
+				s.static[own] = auth
+			}
+			l.Protocol = l.Protocol.WithSASL()
+		}
+	}
+	// A single node needs no controller listener, and an open one would let every client create users.
+	s.controllers = slices.DeleteFunc(s.controllers, func(l listener) bool { return !l.Protocol.UsesSASL() })
+	return nil
+}
+
+// hasSecuredListener reports whether the settings ask for a listener with TLS or SASL. It also works
+// for settings that are incomplete.
+func hasSecuredListener(static map[string]string) bool {
+	protocols, _ := parseSecurityProtocolMap(static["listener.security.protocol.map"])
+	return slices.ContainsFunc(config.SplitList(static["listeners"]), func(text string) bool {
+		name, _, _ := strings.Cut(strings.ToUpper(text), "://")
+		protocol := cmp.Or(protocols[name], security.Protocol(name))
+		return protocol.UsesTLS() || protocol.UsesSASL()
+	})
+}
+
+func anyListenerUses(listeners []listener, uses func(security.Protocol) bool) bool {
+	return slices.ContainsFunc(listeners, func(l listener) bool { return uses(l.Protocol) })
+}
+
+// warnUnusedSecuritySettings adds one warning for all TLS and SASL settings if all listeners are
+// PLAINTEXT. Kafka does not warn, but the user may believe that they protect the broker.
+func (s *settings) warnUnusedSecuritySettings() {
+	if slices.ContainsFunc(s.listenerUses(), func(l security.Listener) bool { return l.Protocol != "PLAINTEXT" }) {
+		return
+	}
+	var names []string
+	for _, name := range slices.Sorted(maps.Keys(s.static)) {
+		if d, ok := config.LookupBrokerSetting(name); ok && config.IsSecuritySetting(name) && s.static[name] != d.Default {
+			names = append(names, name)
+		}
+	}
+	if len(names) > 0 {
+		s.warnings = append(s.warnings, ignoredSettingWarning{
+			strings.Join(names, ", "), "every listener is PLAINTEXT: there is no encryption (TLS) and no authentication (SASL)",
+		})
+	}
+}
+
+// listenerUses lists the listeners on which this node accepts connections or reaches other nodes.
+func (s *settings) listenerUses() []security.Listener {
+	var out []security.Listener
+	cluster := !s.isSingleNode()
+	for _, l := range s.listeners {
+		out = append(out, security.Listener{Name: l.Name, Protocol: l.Protocol, Accepts: true, Dials: l.Name == s.interBrokerListener()})
+	}
+	for _, l := range s.controllers {
+		out = append(out, security.Listener{Name: l.Name, Protocol: l.Protocol, Controller: true, Accepts: true, Dials: cluster && l.Name == s.controllerListener()})
+	}
+	if name := s.controllerListener(); cluster && !slices.ContainsFunc(s.controllers, func(l listener) bool { return l.Name == name }) {
+		out = append(out, security.Listener{Name: name, Protocol: s.controllerProtocol(name), Controller: true, Dials: true})
+	}
+	return out
+}
+
+// controllerProtocol returns the security protocol of a controller listener.
+func (s *settings) controllerProtocol(name string) security.Protocol {
+	protocols, _ := parseSecurityProtocolMap(s.values("listener.security.protocol.map")) // parseListeners has checked it.
+	return cmp.Or(protocols[name], "PLAINTEXT")
+}
+
+// checkControllerProtocols returns an error if a controller listener would be open only because it is
+// missing in listener.security.protocol.map while other listeners are secured. Kafka has the same rule.
+func (s *settings) checkControllerProtocols() error {
+	text := s.values("listener.security.protocol.map")
+	protocols, err := parseSecurityProtocolMap(text)
+	secured := anyListenerUses(s.listeners, security.Protocol.IsSecured)
+	if _, set := s.static["listener.security.protocol.map"]; set && len(s.listeners) == 0 {
+		secured = slices.ContainsFunc(slices.Collect(maps.Values(protocols)), security.Protocol.IsSecured)
+	}
+	for _, l := range s.listenerUses() {
+		if secured && l.Controller && protocols[l.Name] == "" {
+			return &SettingError{"listener.security.protocol.map", text, "it has no entry for the controller listener " + l.Name + "; add one, such as " + l.Name + ":SASL_SSL"}
+		}
+	}
+	return err
+}
+
+// unauthenticatedRequestBytes returns sasl.server.max.receive.size, but at most 32 KiB. Larger requests
+// would need memory from the budget of authenticated clients. The largest bearer token has 16 KiB.
+func (s *settings) unauthenticatedRequestBytes() int {
+	return int(min(s.values.Int("sasl.server.max.receive.size"), 32<<10))
+}
+
+func (s *settings) tokenConfig() controller.TokenConfig {
+	return controller.TokenConfig{
+		Secret:        s.values("delegation.token.secret.key"),
+		MaxLifetime:   s.values.DurationFromMillis("delegation.token.max.lifetime.ms"),
+		RenewPeriod:   s.values.DurationFromMillis("delegation.token.expiry.time.ms"),
+		CheckInterval: s.values.DurationFromMillis("delegation.token.expiry.check.interval.ms"),
+	}
+}
+
+func (s *settings) newQuotaManager() *quota.Manager {
+	window := func(prefix string) quota.Window {
+		return quota.Window{Samples: int(s.values.Int(prefix + "num")), Period: time.Duration(s.values.Int(prefix+"size.seconds")) * time.Second}
+	}
+	return quota.NewManager(window("quota.window."), window("controller.quota.window."))
+}
+
+// setUpSecurity reads the keystores and the SASL and ACL settings.
+func (r *runningNode) setUpSecurity() (err error) {
+	r.security, err = security.New(security.Config{
+		NodeID: r.settings.nodeID, OnlyVoter: r.settings.isSingleNode(), Settings: r.settings.static,
+		Listeners: r.settings.listenerUses(), Image: r.imageOrNil, Logger: r.log,
+	})
+	return err
+}
+
+// imageOrNil returns the newest metadata image, or nil if this node has not read the metadata yet.
+func (r *runningNode) imageOrNil() *controller.Image {
+	if r.control == nil {
+		return nil
+	}
+	return r.control.image.Load()
+}
+
+// generateCertificate prepares the certificate of moldau.tls=true. The certificate is valid for the
+// advertised hosts and for all addresses of this machine.
+func (r *runningNode) generateCertificate(context.Context) error {
+	if !r.settings.values.Bool(config.GenerateTLS) {
+		return nil
+	}
+	hosts := []string{"localhost", "127.0.0.1", "::1", hostName()}
+	for _, l := range r.settings.listeners {
+		hosts = append(hosts, l.AdvertisedHost)
+	}
+	addresses, _ := net.InterfaceAddrs() // After an error, the names above must be enough.
+	for _, a := range addresses {
+		if network, ok := a.(*net.IPNet); ok {
+			hosts = append(hosts, network.IP.String())
+		}
+	}
+	slices.Sort(hosts)
+	authority, err := r.security.OpenAuthority(r.cfg.FS, r.settings.dir, dropEmptyStrings(slices.Compact(hosts)))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.authority = authority
+	return err
+}
+
+// CACertificate returns the PEM certificate that clients must trust if the broker runs with
+// moldau.tls=true. It is nil without that setting, and may be nil before Ready.
+func (b *Broker) CACertificate() []byte {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Clone(b.mu.authority)
+}
+
+// serverListener returns the server's configuration for a listener.
+func (r *runningNode) serverListener(l listener, isController bool) server.Listener {
+	out := server.Listener{
+		Name: l.Name, Protocol: string(l.Protocol), Bind: l.BindAddress(), Controller: isController,
+		Upgrade: r.security.TLSHandshake(l.Name), SASL: r.security.SASLConfig(l.Name),
+		InterBroker: len(r.settings.listeners) > 1 && l.Name == r.settings.interBrokerListener(),
+	}
+	if limit, err := strconv.ParseInt(r.settings.static[l.settingName("max.connections")], 10, 32); err == nil {
+		out.MaxConnections = zeroLimitToMinusOne(limit)
+	}
+	return out
+}
+
+// warnUnappliedUsers logs the users of moldau.users that do not exist or have another password.
+func (r *runningNode) warnUnappliedUsers(ctx context.Context) {
+	for _, u := range r.settings.users {
+		if err := r.security.CheckPassword(ctx, u); err != nil && ctx.Err() == nil {
+			r.log.Warn("moldau.users was not applied, because the cluster already had users; use `moldau users set`",
+				slog.String("user", u.Name), slog.Any("reason", err))
+		}
+	}
+}
