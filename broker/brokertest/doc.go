@@ -13,7 +13,8 @@
 //
 //	kgo.Dialer(mb.Dial)
 //
-// With Nodes(3) the cluster has three nodes, which replicate their partitions.
+// With Nodes(3) the cluster has three nodes, which replicate their partitions. Users, TLS and ACLs
+// turn on authentication, encryption and authorization for clients.
 //
 // Tests can cause failures: of the machine and the network with Crash, Kill, Restart, Cut and Heal,
 // and of single requests with On. Reset prepares the cluster for the next test.

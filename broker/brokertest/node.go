@@ -55,8 +55,14 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 	}
 	maps.Copy(cfg.Settings, c.opts.settings)
 	maps.Copy(cfg.Settings, c.opts.nodeSettings[n.id])
+	// The nodes reach each other in memory, so only the listener for clients needs security.
+	const protocolMap = "listener.security.protocol.map"
+	if cfg.Settings[protocolMap] == "" || len(c.nodes) > 1 || c.opts.clientProtocol != "PLAINTEXT" {
+		cfg.Settings[protocolMap] = fmt.Sprintf("%s:%s,%s:PLAINTEXT,CONTROLLER:PLAINTEXT", clientListener, c.opts.clientProtocol, brokerListener)
+	}
 	if len(c.nodes) == 1 {
-		cfg.Listen, cfg.ListenFunc = n.net.addr(), n.net.listen
+		cfg.Settings["listeners"], cfg.ListenFunc = clientListener+"://"+n.net.addr(), n.net.listen
+		delete(cfg.Settings, "advertised.listeners")
 		return cfg
 	}
 	var voters []string
@@ -64,10 +70,9 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 		voters = append(voters, fmt.Sprintf("%d@%s:%d", v.id, nodeHostAddress(v.id), controllerPort))
 	}
 	maps.Copy(cfg.Settings, map[string]string{
-		"node.id":                        strconv.Itoa(n.id),
-		"controller.quorum.voters":       strings.Join(voters, ","),
-		"inter.broker.listener.name":     brokerListener,
-		"listener.security.protocol.map": clientListener + ":PLAINTEXT," + brokerListener + ":PLAINTEXT",
+		"node.id":                    strconv.Itoa(n.id),
+		"controller.quorum.voters":   strings.Join(voters, ","),
+		"inter.broker.listener.name": brokerListener,
 	})
 	cfg.Settings["listeners"] = fmt.Sprintf("%s://%s,%s://%s:%d,CONTROLLER://%s:%d",
 		clientListener, n.net.addr(), brokerListener, nodeHostAddress(n.id), brokerPort, nodeHostAddress(n.id), controllerPort)

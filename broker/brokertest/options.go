@@ -7,6 +7,8 @@ import (
 	"maps"
 	"strconv"
 	"strings"
+
+	"github.com/moldau-broker/moldau/broker/internal/security"
 )
 
 // Option configures the cluster that Start creates.
@@ -27,11 +29,16 @@ type options struct {
 	logger       *slog.Logger
 	versions     func(key int16) (int16, bool)
 	errs         []error
+
+	clientProtocol security.Protocol
+	users          []string // Each is NAME:PASSWORD.
+	superUsers     []string // Principals. Empty if ACLs are off.
+	caCertificate  []byte
 }
 
 // applyOptions applies and checks options.
 func applyOptions(opts []Option) (*options, error) {
-	o := &options{nodes: 1, settings: map[string]string{}, nodeSettings: map[int]map[string]string{}}
+	o := &options{nodes: 1, clientProtocol: "PLAINTEXT", settings: map[string]string{}, nodeSettings: map[int]map[string]string{}}
 	for _, opt := range opts {
 		opt(o)
 	}
@@ -41,6 +48,7 @@ func applyOptions(opts []Option) (*options, error) {
 	for id := range o.nodeSettings {
 		o.errs = append(o.errs, o.checkNodeID(id))
 	}
+	o.errs = append(o.errs, o.addSecuritySettings())
 	return o, errors.Join(o.errs...)
 }
 
