@@ -16,7 +16,8 @@ func printEnvSettingsCommand() *cobra.Command {
 		Use:   "environment",
 		Short: "Print the settings that a container's variables give",
 		Long: "Print the settings that `moldau serve --from-environment` would use here, in the\n" +
-			"format of server.properties. Warnings go to standard error.",
+			"format of server.properties. Warnings go to standard error. Passwords and the\n" +
+			"values of unknown settings are hidden, except in the file of --write-config.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := f.loadConfig()
@@ -28,6 +29,12 @@ func printEnvSettingsCommand() *cobra.Command {
 			}
 			if f.writeConfig != "" {
 				return writeSettings(f.writeConfig, cfg.Settings)
+			}
+			for name := range cfg.Settings {
+				// An unknown setting may be a password with a misspelled name.
+				if d, known := config.LookupBrokerSetting(name); !known || d.IsSensitive() {
+					cfg.Settings[name] = "[hidden]"
+				}
 			}
 			_, err = cmd.OutOrStdout().Write(config.FormatProperties(cfg.Settings))
 			return err

@@ -39,10 +39,16 @@ func TestEnvironmentCommand(t *testing.T) {
 			t.Errorf("--log-level given is %t: level %s (%v), want %s", given, f.logLevel, err, want)
 		}
 	}
+	for _, name := range []string{"MOLDAU_USERS", "KAFKA_SSL_KEY_PHRASE", "KAFKA_LISTENER_NAME_PLAINTEXT_PLAIN_SASL_JAAS_CONFIG"} {
+		t.Setenv(name, "alice:hunter2")
+	}
+	if out, errs, _ := execute(t, "", "environment", "--config", file); strings.Count(out, "=[hidden]\n") != 3 || strings.Contains(out+errs, "hunter2") {
+		t.Errorf("printed %q and %q, want three hidden values and no password", out, errs)
+	}
 	t.Setenv("KAFKA_CLIENT_USERS", "alice")
 	for _, command := range []string{"environment", "serve --from-environment"} {
 		_, errs, code := execute(t, "", append(strings.Fields(command), "--config", file)...)
-		if code == 0 || !strings.Contains(errs, "KAFKA_CLIENT_USERS asks for users with passwords (SASL)") {
+		if code == 0 || !strings.Contains(errs, "KAFKA_CLIENT_USERS has no effect") {
 			t.Errorf("%s: exit code %d, %q", command, code, errs)
 		}
 	}

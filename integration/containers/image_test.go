@@ -142,26 +142,19 @@ func TestDialects(t *testing.T) {
 	}
 }
 
-// What asks for security ends the container with a line that names the variable or
-// the setting.
+// If the broker cannot give a protection that the variables ask for, the container ends and logs why.
 func TestRefusals(t *testing.T) {
 	for name, tc := range map[string]struct {
 		env  map[string]string
 		says string
 	}{
-		"users of bitnami": {map[string]string{"KAFKA_CLIENT_USERS": "alice"}, "KAFKA_CLIENT_USERS asks for users with passwords (SASL)"},
-		"a JAAS file": {
-			map[string]string{"KAFKA_OPTS": "-Djava.security.auth.login.config=/etc/kafka/kafka_server_jaas.conf"},
-			"KAFKA_OPTS asks for a JAAS file",
+		"users of bitnami need a SASL listener": {map[string]string{"KAFKA_CLIENT_USERS": "alice"}, "KAFKA_CLIENT_USERS has no effect"},
+		"the JAAS file must exist": {
+			map[string]string{"KAFKA_LISTENERS": "SASL_PLAINTEXT://:9092", "KAFKA_OPTS": "-Djava.security.auth.login.config=/jaas.conf"},
+			"JAAS file: open /jaas.conf",
 		},
-		"a secured listener": {
-			map[string]string{"KAFKA_LISTENERS": "SASL_SSL://:9092", "KAFKA_ADVERTISED_LISTENERS": "SASL_SSL://kafka:9092"},
-			"this release serves PLAINTEXT only",
-		},
-		"an authorizer": {
-			map[string]string{"KAFKA_AUTHORIZER_CLASS_NAME": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"},
-			"authorizer.class.name",
-		},
+		"TLS needs a certificate":        {map[string]string{"KAFKA_LISTENERS": "SASL_SSL://:9092"}, "there is no certificate"},
+		"a custom authorizer cannot run": {map[string]string{"KAFKA_AUTHORIZER_CLASS_NAME": "com.example.Authorizer"}, "authorizer.class.name"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := run(t, testcontainers.WithEnv(tc.env), testcontainers.WithWaitStrategy(wait.ForExit()))

@@ -2,9 +2,9 @@
 // broker settings. So Moldau's image can replace apache/kafka, confluentinc/cp-kafka,
 // confluentinc/confluent-local, bitnami/kafka and wurstmeister/kafka.
 //
-// Start reading at BuildStartupConfig, a pure function that converts a ConfigSources into broker
-// settings. names.go maps environment variable names to setting names. mounted.go builds the
-// ConfigSources for the current container.
+// Start reading at BuildStartupConfig, which converts a ConfigSources into broker settings. names.go
+// maps environment variable names to setting names. security.go and bitnami.go convert the variables
+// for users and certificates. mounted.go builds the ConfigSources for the current container.
 //
 // This package does not interpret or validate the settings; package broker does that.
 package environment
@@ -31,6 +31,8 @@ type ConfigSources struct {
 	FileAlone bool
 	// Mounts are the mount points of the container.
 	Mounts []string
+	// ReadFile reads passwords, keystores and JAAS files, like os.ReadFile.
+	ReadFile func(path string) ([]byte, error)
 }
 
 // StartupConfig is the broker's startup configuration, derived from a container's environment
@@ -57,7 +59,7 @@ type StartupConfig struct {
 // says how to correct it.
 func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	env := parseEnviron(src.Environ)
-	if err := rejectSecurityVariables(env); err != nil {
+	if err := src.loadFileVariables(env); err != nil {
 		return StartupConfig{}, err
 	}
 	topics, err := parseTopics(env["KAFKA_CREATE_TOPICS"], env["KAFKA_CREATE_TOPICS_SEPARATOR"])
@@ -83,6 +85,12 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	}
 	maps.Copy(start.Settings, named)
 	addDefaultListeners(start.Settings)
+	correctListenerSettingNames(named, start.Settings)
+	warnings, err := src.addSecuritySettings(env, named, start.Settings)
+	if err != nil {
+		return StartupConfig{}, err
+	}
+	start.Warnings = append(start.Warnings, warnings...)
 	start.Warnings = append(start.Warnings, loopbackListenerWarnings(src.listenersVariableName(env), start.Settings)...)
 	if start.Settings["log.dirs"] == "" && start.Settings["log.dir"] == "" {
 		start.Settings["log.dirs"] = chooseDataDir(src.Mounts)
@@ -141,6 +149,7 @@ func settingsFromEnv(env map[string]string) (map[string]string, []string) {
 	for _, name := range names {
 		switch {
 		case !strings.HasPrefix(name, prefix), strings.HasPrefix(name, bitnamiPrefix), isIgnoredVariable(name):
+		case secretFileVariables[name] != "", isBitnamiSecurityVariable(name): // See addSecuritySettings.
 		case isKubernetesServiceVariable(name, env[name]):
 			links = append(links, name)
 		default:

@@ -1,7 +1,6 @@
 package environment
 
 import (
-	"errors"
 	"maps"
 	"strings"
 	"testing"
@@ -269,10 +268,6 @@ func TestRefused(t *testing.T) {
 		environ []string
 		want    []string // Each part of the error.
 	}{
-		"users of bitnami":          {[]string{"KAFKA_CLIENT_USERS=u"}, []string{"KAFKA_CLIENT_USERS", "SASL", "Remove the variable"}},
-		"passwords from a file":     {[]string{"KAFKA_CLIENT_PASSWORDS_FILE=/run/p"}, []string{"KAFKA_CLIENT_PASSWORDS_FILE", "SASL"}},
-		"encryption of bitnami":     {[]string{"KAFKA_TLS_TYPE=JKS"}, []string{"KAFKA_TLS_TYPE", "TLS"}},
-		"a JAAS file":               {[]string{"KAFKA_OPTS=-Djava.security.auth.login.config=/j.conf"}, []string{"KAFKA_OPTS", "JAAS"}},
 		"a topic without a name":    {[]string{"KAFKA_CREATE_TOPICS=:3"}, []string{"KAFKA_CREATE_TOPICS", "the name is empty", "orders:3:1:compact"}},
 		"a topic of no partition":   {[]string{"KAFKA_CREATE_TOPICS=a:0"}, []string{"0 is not a number of at least 1"}},
 		"a topic of a large number": {[]string{"KAFKA_CREATE_TOPICS=a:1:70000"}, []string{"70000 is not a number"}},
@@ -292,8 +287,5 @@ func TestRefused(t *testing.T) {
 	}
 	if _, err := BuildStartupConfig(ConfigSources{Environ: []string{"KAFKA_CLIENT_USERS="}}); err != nil {
 		t.Errorf("an empty variable: %v", err)
-	}
-	if _, err := BuildStartupConfig(ConfigSources{Environ: []string{"KAFKA_TLS_TYPE=PEM"}}); !errors.As(err, new(*UnsupportedSecurityError)) {
-		t.Errorf("%v is no SecurityError", err)
 	}
 }

@@ -55,7 +55,7 @@ func loopbackListenerWarnings(name string, settings map[string]string) []string 
 // inter-broker listener if another client listener exists, because the confluent-local image
 // binds its inter-broker listener to loopback on purpose.
 func loopbackClientListeners(listeners []string, settings map[string]string) []string {
-	controllers := config.SplitList(strings.ToUpper(cmp.Or(settings["controller.listener.names"], "CONTROLLER")))
+	controllers := controllerListenerNames(settings)
 	betweenBrokers := cmp.Or(settings["inter.broker.listener.name"], "PLAINTEXT")
 	var unreached []string
 	clients := 0
@@ -116,4 +116,39 @@ func convertLegacyAdvertisedAddress(settings map[string]string) {
 	}
 	delete(settings, "advertised.host.name")
 	delete(settings, "advertised.port")
+}
+
+// controllerListenerNames returns the names of the controller listeners in upper case.
+func controllerListenerNames(settings map[string]string) []string {
+	return config.SplitList(strings.ToUpper(cmp.Or(settings["controller.listener.names"], "CONTROLLER")))
+}
+
+// listenerNames returns the sorted names, in upper case, of the listeners that the node opens or connects to.
+func listenerNames(settings map[string]string) []string {
+	names := controllerListenerNames(settings)
+	for _, l := range config.SplitList(settings["listeners"]) {
+		name, _, _ := strings.Cut(l, "://")
+		names = append(names, strings.ToUpper(name))
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// listenersWithProtocol returns the names of the listeners that use one of the security protocols.
+func listenersWithProtocol(settings map[string]string, protocols ...string) []string {
+	byName := map[string]string{}
+	for _, entry := range config.SplitList(strings.ToUpper(settings["listener.security.protocol.map"])) {
+		name, protocol, _ := strings.Cut(entry, ":")
+		byName[strings.TrimSpace(name)] = strings.TrimSpace(protocol)
+	}
+	return slices.DeleteFunc(listenerNames(settings), func(name string) bool { return !slices.Contains(protocols, cmp.Or(byName[name], name)) })
+}
+
+func saslListeners(settings map[string]string) []string {
+	return listenersWithProtocol(settings, "SASL_PLAINTEXT", "SASL_SSL")
+}
+
+// listenerPrefix returns the prefix of the settings that apply to one listener.
+func listenerPrefix(listener string) string {
+	return "listener.name." + strings.ToLower(listener) + "."
 }

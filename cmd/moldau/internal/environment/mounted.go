@@ -43,7 +43,7 @@ func chooseDataDir(mounts []string) string {
 // container. If base is not empty, it is the path of a settings file to read instead of the
 // mounted file.
 func ReadContainerConfig(base string) (ConfigSources, error) {
-	src := ConfigSources{Environ: os.Environ()}
+	src := ConfigSources{Environ: os.Environ(), ReadFile: os.ReadFile}
 	// Only Linux has /proc/self/mountinfo. On other systems Mounts stays empty, and the
 	// default data directory is used.
 	if text, err := os.ReadFile("/proc/self/mountinfo"); err == nil {

@@ -1,9 +1,12 @@
 package environment
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 const (
@@ -27,6 +30,41 @@ func bitnamiSettingName(variable string) string {
 	name := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(variable, bitnamiPrefix), "_", "."))
 	name = strings.ReplaceAll(name, "sasl.ssl", "sasl_ssl")
 	return strings.ReplaceAll(name, "sasl.plaintext", "sasl_plaintext")
+}
+
+var (
+	nameSeparators  = regexp.MustCompile(`[._-]+`)
+	mechanismPrefix = regexp.MustCompile(`^(plain|oauthbearer|scram\.sha\.\d+)\.`)
+	// mechanismSetting matches the settings that a listener has only with the prefix of a mechanism.
+	mechanismSetting = regexp.MustCompile(`^sasl\.(jaas|login|server\.callback)\.`)
+)
+
+// correctListenerSettingNames renames the settings of named, in both maps, whose listener or mechanism
+// has lost its underscores or dashes. Kafka ignores such a setting, although it may ask for a protection.
+func correctListenerSettingNames(named, settings map[string]string) {
+	listeners := listenerNames(settings)
+	for _, name := range slices.Sorted(maps.Keys(named)) {
+		correct := listenerSettingName(name, listeners)
+		if _, exists := named[correct]; !exists {
+			named[correct], settings[correct] = named[name], named[name]
+			delete(named, name)
+			delete(settings, name)
+		}
+	}
+}
+
+// listenerSettingName returns the setting of a listener that differs from name only in its separators.
+// If there is none, it returns name. listeners must be sorted.
+func listenerSettingName(name string, listeners []string) string {
+	dotted := nameSeparators.ReplaceAllString(name, ".")
+	for _, l := range slices.Backward(listeners) { // Try OUT_SSL before OUT.
+		rest, hasPrefix := strings.CutPrefix(dotted, nameSeparators.ReplaceAllString(listenerPrefix(l), "."))
+		_, known := config.LookupBrokerSetting(mechanismPrefix.ReplaceAllString(rest, ""))
+		if hasPrefix && known && !mechanismSetting.MatchString(rest) {
+			return listenerPrefix(l) + strings.Replace(rest, "scram.sha.", "scram-sha-", 1)
+		}
+	}
+	return name
 }
 
 // clusterIDs are the environment variables that can set the cluster id, in order of

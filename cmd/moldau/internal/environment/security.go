@@ -1,47 +1,130 @@
 package environment
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"maps"
+	"regexp"
+	"slices"
 	"strings"
+
+	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// UnsupportedSecurityError means that an environment variable asks for authentication or encryption,
-// which this release does not support. The variable is not simply ignored, because the broker
-// would then accept every client.
-type UnsupportedSecurityError struct{ Variable, Asks string }
+const (
+	// secretsDir is where the Apache and Confluent images expect keystores and their passwords.
+	secretsDir = "/etc/kafka/secrets/"
+	// defaultAdminListener serves /ca.pem if the broker generates its certificate.
+	defaultAdminListener = ":9464"
+)
 
-func (e *UnsupportedSecurityError) Error() string {
-	return fmt.Sprintf("%s asks for %s, which this release does not support. "+
-		"Remove the variable and use PLAINTEXT listeners if every client may connect", e.Variable, e.Asks)
+// secretFileVariables name files in secretsDir. The setting of a _FILENAME variable gets the path of
+// the file, and the setting of a _CREDENTIALS variable gets its content.
+var secretFileVariables = map[string]string{
+	"KAFKA_SSL_KEYSTORE_FILENAME":      "ssl.keystore.location",
+	"KAFKA_SSL_KEYSTORE_CREDENTIALS":   "ssl.keystore.password",
+	"KAFKA_SSL_KEY_CREDENTIALS":        "ssl.key.password",
+	"KAFKA_SSL_TRUSTSTORE_FILENAME":    "ssl.truststore.location",
+	"KAFKA_SSL_TRUSTSTORE_CREDENTIALS": "ssl.truststore.password",
 }
 
-// credentials lists the Bitnami image's environment variables that configure users and
-// certificates. Listeners that need TLS or SASL are not checked here, because package broker
-// rejects them.
-var credentials = []struct{ name, asks string }{
-	{"KAFKA_CLIENT_USERS", "users with passwords (SASL)"},
-	{"KAFKA_CLIENT_PASSWORDS", "users with passwords (SASL)"},
-	{"KAFKA_INTER_BROKER_USER", "a user between brokers (SASL)"},
-	{"KAFKA_INTER_BROKER_PASSWORD", "a user between brokers (SASL)"},
-	{"KAFKA_CONTROLLER_USER", "a user of controllers (SASL)"},
-	{"KAFKA_CONTROLLER_PASSWORD", "a user of controllers (SASL)"},
-	{"KAFKA_TLS_TYPE", "encryption (TLS)"},
-	{"KAFKA_TLS_CLIENT_AUTH", "encryption (TLS)"},
-	{"KAFKA_CERTIFICATE_PASSWORD", "encryption (TLS)"},
+// jaasOption matches the JVM option that names the JAAS file. Java also accepts "==" and a file URL.
+var jaasOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config==?["']?(?:file:(?://)?)?([^\s"']+)`)
+
+// securityConverter converts the security variables whose names are not those of settings.
+type securityConverter struct {
+	src      ConfigSources
+	env      map[string]string
+	named    map[string]string // The settings that have a variable with their own name.
+	settings map[string]string // All settings. The converter adds to them.
+	used     map[string]bool   // The variables of Bitnami's image that had an effect.
 }
 
-// rejectSecurityVariables returns an UnsupportedSecurityError if an environment variable asks for
-// authentication or encryption. It checks only the variables that are not broker settings.
-func rejectSecurityVariables(env map[string]string) error {
-	for _, c := range credentials {
-		for _, name := range []string{c.name, c.name + "_FILE"} {
-			if env[name] != "" {
-				return &UnsupportedSecurityError{name, c.asks}
-			}
+// addSecuritySettings adds the settings for users, keystores and the JAAS file. They override the
+// mounted file, but not the settings in named.
+func (src ConfigSources) addSecuritySettings(env, named, settings map[string]string) (warnings []string, err error) {
+	c := securityConverter{src: src, env: env, named: named, settings: settings, used: map[string]bool{}}
+	c.set(config.FirstUsers, env["MOLDAU_USERS"])
+	c.set(config.GenerateTLS, env["MOLDAU_TLS"])
+	if _, ok := settings[config.AdminListener]; !ok && strings.EqualFold(strings.TrimSpace(settings[config.GenerateTLS]), "true") {
+		settings[config.AdminListener] = defaultAdminListener
+	}
+	for _, step := range []func() error{c.convertJAASOption, c.convertSecretFiles, c.convertBitnamiVariables} {
+		if err := step(); err != nil {
+			return nil, err
 		}
 	}
-	if strings.Contains(env["KAFKA_OPTS"], "java.security.auth.login.config") {
-		return &UnsupportedSecurityError{"KAFKA_OPTS", "a JAAS file with users and passwords (SASL)"}
+	if path := settings[config.JAASFile]; path != "" && settings[config.FirstUsers] == "" && len(saslListeners(settings)) == 0 {
+		warnings = []string{"the JAAS file " + path + " has no effect, because no listener uses SASL; see listener.security.protocol.map"}
+	}
+	return warnings, nil
+}
+
+// set changes a setting, unless value is empty or the setting has its own variable.
+func (c securityConverter) set(name, value string) {
+	if value != "" && c.named[name] == "" {
+		c.settings[name] = value
+	}
+}
+
+func (c securityConverter) convertJAASOption() error {
+	for _, variable := range []string{"JAVA_TOOL_OPTIONS", "KAFKA_OPTS"} { // As in the JVM, the last option wins.
+		matches := jaasOption.FindAllStringSubmatch(c.env[variable], -1)
+		if len(matches) != strings.Count(c.env[variable], "java.security.auth.login.config") {
+			return fmt.Errorf("%s has an invalid option for the JAAS file; write -Djava.security.auth.login.config=PATH", variable)
+		}
+		for _, m := range matches {
+			c.set(config.JAASFile, m[1])
+		}
 	}
 	return nil
+}
+
+func (c securityConverter) convertSecretFiles() (err error) {
+	for _, variable := range slices.Sorted(maps.Keys(secretFileVariables)) {
+		name, value := secretFileVariables[variable], secretsDir+c.env[variable]
+		if c.env[variable] == "" || c.named[name] != "" {
+			continue
+		}
+		if strings.HasSuffix(variable, "_CREDENTIALS") {
+			if value, err = c.src.readSecret(value); err != nil {
+				return fmt.Errorf("%s must name a readable file in %s: %w", variable, secretsDir, err)
+			}
+		}
+		c.set(name, value)
+	}
+	return nil
+}
+
+// loadFileVariables replaces each security variable NAME_FILE by NAME, with the file's content as its value.
+func (src ConfigSources) loadFileVariables(env map[string]string) (err error) {
+	// Compose turns an unset variable of the host into an empty one, which would leave the broker open.
+	for _, name := range []string{"MOLDAU_USERS", "MOLDAU_USERS_FILE", "MOLDAU_TLS"} {
+		if value, set := env[name]; set && value == "" {
+			return fmt.Errorf("%s is empty; give it a value or remove it", name)
+		}
+	}
+	for _, name := range append([]string{"MOLDAU_USERS", "KAFKA_OPTS", "KAFKA_CFG_SASL_ENABLED_MECHANISMS"}, bitnamiSecurityVariables...) {
+		if path := env[name+"_FILE"]; path != "" {
+			if env[name], err = src.readSecret(path); err != nil {
+				return fmt.Errorf("%s_FILE must name a readable file: %w", name, err)
+			}
+			if env[name] == "" {
+				return fmt.Errorf("%s_FILE names an empty file; fill the file or remove the variable", name)
+			}
+		}
+		delete(env, name+"_FILE")
+	}
+	return nil
+}
+
+// readSecret returns the text of a file without its final line breaks. The error lacks the path,
+// because people sometimes put the password itself into a variable that should name its file.
+func (src ConfigSources) readSecret(path string) (string, error) {
+	text, err := src.ReadFile(path)
+	if withPath, ok := errors.AsType[*fs.PathError](err); ok {
+		err = withPath.Err
+	}
+	return strings.TrimRight(string(text), "\r\n"), err
 }

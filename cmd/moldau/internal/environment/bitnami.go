@@ -1,0 +1,203 @@
+package environment
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/jaas"
+)
+
+// bitnamiSecurityVariables configure users and certificates in Bitnami's image.
+var bitnamiSecurityVariables = []string{
+	"KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS", "KAFKA_INTER_BROKER_USER", "KAFKA_INTER_BROKER_PASSWORD",
+	"KAFKA_CONTROLLER_USER", "KAFKA_CONTROLLER_PASSWORD", "KAFKA_CERTIFICATE_PASSWORD", "KAFKA_TLS_TYPE", "KAFKA_TLS_CLIENT_AUTH",
+}
+
+// isBitnamiSecurityVariable also accepts the variables that contain the name of a listener.
+func isBitnamiSecurityVariable(name string) bool {
+	return slices.Contains(bitnamiSecurityVariables, name) ||
+		strings.HasPrefix(name, "KAFKA_TLS_") && (strings.HasSuffix(name, "_CLIENT_AUTH") || strings.HasSuffix(name, "_FILE"))
+}
+
+// convertBitnamiVariables converts Bitnami's users and certificates. A variable without effect is an
+// error, because the user probably believes that it protects the broker.
+func (c securityConverter) convertBitnamiVariables() error {
+	names := slices.Sorted(maps.Keys(c.env))
+	hasVariables := slices.ContainsFunc(names, func(name string) bool {
+		return strings.HasPrefix(name, bitnamiPrefix) || isBitnamiSecurityVariable(name)
+	})
+	if (hasVariables || c.src.FileAlone) && len(saslListeners(c.settings)) > 0 {
+		c.set(config.JAASFile, c.findBitnamiFile("kafka_jaas.conf"))
+	}
+	if hasVariables && !c.src.FileAlone {
+		if err := cmp.Or(c.convertBitnamiTLS(), c.convertBitnamiUsers()); err != nil {
+			return err
+		}
+	}
+	for _, name := range names {
+		switch {
+		case !isBitnamiSecurityVariable(name) || c.env[name] == "" || c.used[name]:
+		case c.src.FileAlone:
+			return fmt.Errorf("%s has no effect, because %s disables the variables; remove one of the two", name, bitnamiFile)
+		case strings.HasPrefix(name, "KAFKA_TLS_") || name == "KAFKA_CERTIFICATE_PASSWORD":
+			return fmt.Errorf("%s has no effect: it is unknown, its listener does not use TLS, or /bitnami/kafka/config/certs "+
+				"has no kafka.keystore.jks (or .pem, with KAFKA_TLS_TYPE=PEM); correct this or remove the variable", name)
+		default:
+			return fmt.Errorf("%s has no effect, because its listener does not use SASL; "+
+				"change KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP or remove the variable", name)
+		}
+	}
+	return nil
+}
+
+// useVariable returns the value of a variable and notes that it has an effect.
+func (c securityConverter) useVariable(name string) string {
+	c.used[name] = true
+	return c.env[name]
+}
+
+// findBitnamiFile returns the path of a file in Bitnami's config directories, or "" if there is none.
+func (c securityConverter) findBitnamiFile(name string) string {
+	for _, dir := range []string{"/bitnami/kafka/config/", "/opt/bitnami/kafka/config/"} {
+		if _, err := c.src.ReadFile(dir + name); !errors.Is(err, fs.ErrNotExist) {
+			return dir + name
+		}
+	}
+	return ""
+}
+
+func (c securityConverter) convertBitnamiTLS() error {
+	listeners := listenersWithProtocol(c.settings, "SSL", "SASL_SSL")
+	if len(listeners) == 0 {
+		return nil
+	}
+	format := strings.ToLower(cmp.Or(c.env["KAFKA_TLS_TYPE"], "JKS"))
+	keystore := c.findBitnamiFile("certs/kafka.keystore." + format)
+	if keystore == "" {
+		return nil
+	}
+	c.used["KAFKA_TLS_TYPE"] = true
+	c.set("ssl.client.auth", cmp.Or(c.useVariable("KAFKA_TLS_CLIENT_AUTH"), "required"))
+	for _, l := range listeners {
+		c.set(listenerPrefix(l)+"ssl.client.auth", c.useVariable("KAFKA_TLS_"+l+"_CLIENT_AUTH"))
+	}
+	c.set("ssl.truststore.location", cmp.Or(c.useVariable("KAFKA_TLS_TRUSTSTORE_FILE"), c.findBitnamiFile("certs/kafka.truststore."+format)))
+	password := c.useVariable("KAFKA_CERTIFICATE_PASSWORD")
+	c.set("ssl.key.password", password)
+	if format != "pem" {
+		c.set("ssl.keystore.location", keystore)
+		c.set("ssl.keystore.password", password)
+		c.set("ssl.truststore.password", password)
+		return nil
+	}
+	// Kafka has no settings for a key and a certificate in two files.
+	chain, chainErr := c.src.ReadFile(keystore)
+	key, keyErr := c.src.ReadFile(strings.TrimSuffix(keystore, ".pem") + ".key")
+	if err := cmp.Or(chainErr, keyErr); err != nil {
+		return fmt.Errorf("KAFKA_TLS_TYPE=PEM needs a certificate and its key: %w", err)
+	}
+	c.set("ssl.keystore.certificate.chain", string(chain))
+	c.set("ssl.keystore.key", string(key))
+	return nil
+}
+
+type user struct{ name, password string }
+
+// convertBitnamiUsers gives each SASL listener its login modules, and sets the first users for SCRAM.
+func (c securityConverter) convertBitnamiUsers() error {
+	listeners, controllerNames := saslListeners(c.settings), controllerListenerNames(c.settings)
+	isController := func(l string) bool { return slices.Contains(controllerNames, l) }
+	clientListeners := slices.DeleteFunc(slices.Clone(listeners), isController)
+	interBroker := strings.ToUpper(cmp.Or(c.settings["inter.broker.listener.name"], c.settings["security.inter.broker.protocol"], "INTERNAL"))
+	// A controller creates the users of the brokers' listeners, although it lacks these listeners.
+	onlyController := strings.TrimSpace(c.settings["process.roles"]) == "controller"
+
+	clients, clientErr := c.readUsers("KAFKA_CLIENT_USERS", onlyController || len(clientListeners) > 0)
+	brokers, brokerErr := c.readUsers("KAFKA_INTER_BROKER_USER", onlyController || slices.Contains(listeners, interBroker))
+	controllers, controllerErr := c.readUsers("KAFKA_CONTROLLER_USER", slices.ContainsFunc(listeners, isController))
+	if err := cmp.Or(clientErr, brokerErr, controllerErr); err != nil {
+		return err
+	}
+	controllerMechanism := c.settings["sasl.mechanism.controller.protocol"]
+	for _, l := range listeners {
+		switch {
+		case isController(l):
+			c.set(listenerPrefix(l)+"sasl.enabled.mechanisms", controllerMechanism)
+			c.setLoginModules(l, controllers, nil)
+		case l == interBroker:
+			c.setLoginModules(l, brokers, clients)
+		default:
+			c.setLoginModules(l, nil, clients)
+		}
+	}
+	// SCRAM users are valid on all listeners, so a node's user becomes one only if the node needs it.
+	if c.settings["sasl.mechanism.inter.broker.protocol"] == "PLAIN" {
+		brokers = nil
+	}
+	if controllerMechanism == "PLAIN" {
+		controllers = nil
+	}
+	return c.setFirstUsers(slices.Concat(clients, brokers, controllers))
+}
+
+// readUsers returns the users of a variable, with their passwords. If needed is false, it returns none
+// and leaves the variables unused. Unlike Bitnami's image, it has no default user or password.
+func (c securityConverter) readUsers(variable string, needed bool) ([]user, error) {
+	if !needed {
+		return nil, nil
+	}
+	isSeparator := func(r rune) bool { return strings.HasSuffix(variable, "_USERS") && strings.ContainsRune(",; ", r) }
+	passwordVariable := strings.Replace(variable, "_USER", "_PASSWORD", 1)
+	names := strings.FieldsFunc(c.useVariable(variable), isSeparator)
+	passwords := strings.FieldsFunc(c.useVariable(passwordVariable), isSeparator)
+	if len(names) != len(passwords) {
+		return nil, fmt.Errorf("%s and %s have %d and %d entries; give each user one password", variable, passwordVariable, len(names), len(passwords))
+	}
+	users := make([]user, len(names))
+	for i, name := range names {
+		users[i] = user{name, passwords[i]}
+	}
+	return users, nil
+}
+
+// setLoginModules sets the login modules of a listener, unless a mounted JAAS file has them. own has
+// the user with which this node logs in, if any. PLAIN accepts own and others.
+func (c securityConverter) setLoginModules(listener string, own, others []user) {
+	if len(own)+len(others) == 0 || c.findBitnamiFile("kafka_jaas.conf") != "" {
+		return
+	}
+	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace
+	options := " required"
+	if len(own) > 0 {
+		options += ` username="` + escape(own[0].name) + `" password="` + escape(own[0].password) + `"`
+		c.set(listenerPrefix(listener)+"scram-sha-256.sasl.jaas.config", jaas.SCRAMModule+options+";")
+		c.set(listenerPrefix(listener)+"scram-sha-512.sasl.jaas.config", jaas.SCRAMModule+options+";")
+	}
+	parts := []string{jaas.PlainModule + options}
+	for _, u := range slices.Concat(others, own) {
+		parts = append(parts, `"user_`+escape(u.name)+`"="`+escape(u.password)+`"`)
+	}
+	c.set(listenerPrefix(listener)+"plain.sasl.jaas.config", strings.Join(parts, " ")+";")
+}
+
+func (c securityConverter) setFirstUsers(users []user) error {
+	if len(users) > 0 && cmp.Or(c.env["MOLDAU_USERS"], c.named[config.FirstUsers]) != "" {
+		return errors.New("MOLDAU_USERS and Bitnami's variables, such as KAFKA_CLIENT_USERS, both list users; remove one of the two")
+	}
+	var entries []string
+	for _, u := range users {
+		if strings.ContainsAny(u.name, ":,") || strings.Contains(u.password, ",") {
+			return errors.New("a user of KAFKA_CLIENT_USERS, KAFKA_INTER_BROKER_USER or KAFKA_CONTROLLER_USER has a colon " +
+				"in its name, or a comma in its name or password; use other characters")
+		}
+		entries = append(entries, u.name+":"+u.password)
+	}
+	c.set(config.FirstUsers, strings.Join(entries, ","))
+	return nil
+}
