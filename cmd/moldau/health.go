@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,7 +27,7 @@ func healthCommand() *cobra.Command {
 		Long: "Send a request to the first client listener in the settings of the broker. The exit\n" +
 			"code is 0 if the broker answers. Without --config the settings are those of\n" +
 			"`moldau serve --from-environment`. A node that is only a controller is asked at its\n" +
-			"controller listener.",
+			"controller listener. The check needs no credentials, even with TLS or SASL.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.fromEnvironment = f.configFile == ""
@@ -33,21 +35,31 @@ func healthCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			addr, err := localListenerAddress(cfg.Settings)
+			if cfg.Settings, err = config.ResolveProviders(cfg.Settings); err != nil {
+				return err
+			}
+			name, addr, err := localListener(cfg.Settings)
 			if err != nil {
 				return err
 			}
-			return ping(cmd.Context(), addr)
+			ctx, cancel := context.WithTimeout(cmd.Context(), pingTimeout)
+			defer cancel()
+			useTLS := expectsTLS(cfg.Settings, name)
+			// The second attempt is for a broker that has further settings on its command line.
+			if err := ping(ctx, addr, useTLS); err != nil && ping(ctx, addr, !useTLS) != nil {
+				return err
+			}
+			return nil
 		},
 	}
 	cmd.Flags().StringVar(&f.configFile, "config", "", "the settings `file` of the broker")
 	return cmd
 }
 
-// localListenerAddress returns the address at which a process on the same machine reaches the first
-// client listener in the settings. For a controller-only node, which has no client listeners,
+// localListener returns the name of the first client listener in the settings, and the address at which
+// a process on the same machine reaches it. For a controller-only node, which has no client listeners,
 // it uses the first controller listener.
-func localListenerAddress(settings map[string]string) (string, error) {
+func localListener(settings map[string]string) (string, string, error) {
 	controllers := config.SplitList(settings["controller.listener.names"])
 	onlyController := strings.TrimSpace(settings["process.roles"]) == "controller"
 	for _, text := range config.SplitList(settings["listeners"]) {
@@ -58,32 +70,55 @@ func localListenerAddress(settings map[string]string) (string, error) {
 		}
 		host, port, err := net.SplitHostPort(address)
 		if err != nil {
-			return "", fmt.Errorf("listeners: %s is not NAME://HOST:PORT: %w", text, err)
+			return "", "", fmt.Errorf("listeners: %s is not NAME://HOST:PORT: %w", text, err)
 		}
 		if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 			host = "localhost"
 		}
-		return net.JoinHostPort(host, port), nil
+		return name, net.JoinHostPort(host, port), nil
 	}
-	return "", fmt.Errorf("listeners: %q has no listener for clients", settings["listeners"])
+	return "", "", fmt.Errorf("listeners: %q has no listener for clients", settings["listeners"])
+}
+
+// expectsTLS reports whether the settings ask for TLS on a listener. The health check tries that
+// first, because the broker logs a client that speaks the wrong protocol.
+func expectsTLS(settings map[string]string, listener string) bool {
+	protocol := listener
+	for _, entry := range config.SplitList(settings["listener.security.protocol.map"]) {
+		if name, mapped, _ := strings.Cut(entry, ":"); strings.EqualFold(strings.TrimSpace(name), listener) {
+			protocol = mapped
+		}
+	}
+	return strings.HasSuffix(strings.ToUpper(protocol), "SSL") || strings.EqualFold(settings[config.GenerateTLS], "true")
 }
 
 // pingTimeout is how long the health check waits for the broker. It is shorter than the container
 // image's health check timeout of 3 s.
 const pingTimeout = 2 * time.Second
 
-func ping(ctx context.Context, addr string) error {
-	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
-	defer cancel()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(addr))
+// ping returns nil if the broker answers a request. A broker that asks for a client certificate has
+// answered too, because the check has no certificate with which it could get further.
+func ping(ctx context.Context, addr string, useTLS bool) error {
+	var askedForCertificate atomic.Bool
+	opts := []kgo.Opt{kgo.SeedBrokers(addr)}
+	if useTLS {
+		opts = append(opts, kgo.DialTLSConfig(&tls.Config{
+			InsecureSkipVerify: true, // The check sends no secret, and the certificate need not name localhost.
+			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+				askedForCertificate.Store(true)
+				return &tls.Certificate{}, nil
+			},
+		}))
+	}
+	cl, err := kgo.NewClient(opts...)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	// Brokers and controllers both serve ApiVersions.
+	// Brokers and controllers both serve ApiVersions, even before a SASL login.
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau-health", "1"
-	if _, err := cl.SeedBrokers()[0].Request(ctx, req); err != nil {
+	if _, err := cl.SeedBrokers()[0].Request(ctx, req); err != nil && !askedForCertificate.Load() {
 		return fmt.Errorf("%s does not answer: %w", addr, err)
 	}
 	return nil

@@ -48,7 +48,7 @@ func serveCommand() *cobra.Command {
 			"those of the files that Kafka ships; with --config they are Kafka's documented\n" +
 			"defaults. `moldau config` lists all settings.\n\n" +
 			"Several nodes form a cluster if all have the same controller.quorum.voters; see\n" +
-			"docs/cluster.md. This release has no TLS, no authentication and no ACLs.\n\n" +
+			"docs/cluster.md. For TLS, authentication and ACLs, see docs/security.md.\n\n" +
 			"Metrics and health are off until they have an address:\n" +
 			"  moldau serve --set moldau.admin.listener=localhost:9464\n" +
 			"serves /metrics for Prometheus, /livez, /readyz and /debug/pprof/ there.\n\n" +
@@ -173,9 +173,9 @@ func (f *serveFlags) loadEnvironment(cfg *broker.Config) error {
 
 // writeSettings writes a server.properties. It overwrites an existing file in place,
 // because a container may run as a user who can write to the file but not to its
-// directory.
+// directory. Only the owner can read a new file, because it may contain passwords.
 func writeSettings(path string, settings map[string]string) error {
-	return os.WriteFile(path, config.FormatProperties(settings), 0o664)
+	return os.WriteFile(path, config.FormatProperties(settings), 0o600)
 }
 
 // writePortFile writes the port of addr as one line. The file appears complete or not at

@@ -1,11 +1,11 @@
 // Package cli has the commands of moldau that work with any Kafka cluster: topics,
-// records, groups, settings, and finding connection problems. `moldau dump-log` reads log
+// records, groups, settings, users, and finding connection problems. `moldau dump-log` reads log
 // files and needs no cluster.
 //
 // There is one file per command. Each command queries the cluster through package cluster, and
 // prints a table or JSON (output.go). Start reading at cli.go, then topics.go.
 //
-// Exit codes: 0 success, 1 failure, 2 wrong command line, 3 a named topic, group or
+// Exit codes: 0 success, 1 failure, 2 wrong command line, 3 a named topic, group, user or
 // setting does not exist.
 //
 // Running a broker is in package main, and Kafka's own command-line tools are in package
@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -67,6 +68,7 @@ type app struct {
 	bootstrap string
 	format    string
 	timeout   time.Duration
+	security  securityFlags
 	dial      func(ctx context.Context, network, addr string) (net.Conn, error) // If nil, the client's default dialer is used.
 }
 
@@ -75,12 +77,13 @@ func Commands() []*cobra.Command {
 	a := &app{}
 	cmds := []*cobra.Command{
 		topicsCommand(a), produceCommand(a), consumeCommand(a), groupsCommand(a),
-		configsCommand(a), clusterCommand(a), doctorCommand(a),
+		configsCommand(a), usersCommand(a), clusterCommand(a), doctorCommand(a),
 	}
 	for _, c := range cmds {
 		flags := c.PersistentFlags()
 		flags.StringVarP(&a.bootstrap, "bootstrap", "b", "localhost:9092", "bootstrap brokers as `HOST:PORT[,...]`")
 		flags.DurationVar(&a.timeout, "timeout", 30*time.Second, "give up if the cluster does not answer for this time")
+		a.security.register(c)
 	}
 	return append(cmds, listKnownConfigsCommand(a), dumpLogCommand())
 }
@@ -91,17 +94,29 @@ func (a *app) withFormatFlag(c *cobra.Command) *cobra.Command {
 	return c
 }
 
-// newClient returns a client of the cluster. It connects when the first request is sent.
-func (a *app) newClient(opts ...kgo.Opt) (*cluster.Client, error) {
+// newClient returns a client of the cluster. With TLS or SASL, it fails if a broker refuses the login.
+func (a *app) newClient(ctx context.Context, opts ...kgo.Opt) (*cluster.Client, error) {
+	security, err := a.security.clientOptions()
+	if err != nil {
+		return nil, err
+	}
 	seeds := strings.Split(a.bootstrap, ",")
 	if a.dial != nil {
 		opts = append(opts, kgo.Dialer(a.dial))
 	}
-	cl, err := cluster.NewClient(a.timeout, append([]kgo.Opt{
+	cl, err := cluster.NewClient(a.timeout, slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(seeds...), kgo.ClientID("moldau-cli"), kgo.RequestRetries(3),
-	}, opts...)...)
+	}, opts, security)...)
 	if err != nil {
 		return nil, usageErrorf("--bootstrap %s: %w", a.bootstrap, err)
+	}
+	if len(security) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, a.timeout)
+		defer cancel()
+		if err := cluster.CheckLogin(ctx, cl.Raw); err != nil {
+			cl.Close()
+			return nil, a.addErrorHint(err)
+		}
 	}
 	return cl, nil
 }
@@ -112,7 +127,7 @@ func (a *app) withClient(cmd *cobra.Command, f func(context.Context, *cluster.Cl
 	if a.format != "" && a.format != "table" && a.format != "json" {
 		return usageErrorf("--format %s: use table or json", a.format)
 	}
-	cl, err := a.newClient()
+	cl, err := a.newClient(cmd.Context())
 	if err != nil {
 		return err
 	}
@@ -128,6 +143,10 @@ func (a *app) addErrorHint(err error) error {
 		return nil
 	}
 	switch {
+	case cluster.IsTLSError(err):
+		return fmt.Errorf("%w; check --ca-file, or the ssl settings of --client-config", err)
+	case cluster.IsLoginError(err):
+		return fmt.Errorf("%s refused the login: %w; check --user, --mechanism and $%s", a.bootstrap, err, passwordVariable)
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("no answer from %s within %v; `moldau doctor --bootstrap %[1]s` looks for the reason", a.bootstrap, a.timeout)
 	case strings.Contains(err.Error(), "unable to dial"):

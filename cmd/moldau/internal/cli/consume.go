@@ -93,7 +93,7 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 			opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: toKgoOffsets(starts)}))
 		}
 	}
-	cl, err := a.newClient(opts...)
+	cl, err := a.newClient(cmd.Context(), opts...)
 	if err != nil {
 		return err
 	}

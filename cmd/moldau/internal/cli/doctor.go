@@ -54,8 +54,8 @@ func (a *app) diagnoseConnectivity(cmd *cobra.Command) error {
 	err := a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 		m, err := adm.BrokerMetadata(ctx)
 		if err != nil {
-			fmt.Fprintf(out, "metadata: %v\n  the address accepts connections, but not Kafka's protocol in plain text: "+
-				"does the listener need TLS or SASL, or is it another program?\n", err)
+			fmt.Fprintf(out, "metadata: %v\n  the address accepts connections, but does not answer Kafka's requests: "+
+				"does the listener need TLS (--tls, --ca-file) or SASL (--user), or is it another program?\n", err)
 			return err
 		}
 		fmt.Fprintf(out, "cluster %s answers with %d broker(s)\n", m.Cluster, len(m.Brokers))

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 	"github.com/moldau-broker/moldau/protocol/batch"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -28,7 +29,8 @@ func dumpLogCommand() *cobra.Command {
 		Short: "Print the contents of log files, of Moldau or Kafka",
 		Long: "Print the contents of files of Moldau or Kafka: segments (.log), indexes (.index,\n" +
 			".timeindex, .txnindex) and metadata snapshots (.checkpoint). It decodes records of the\n" +
-			"metadata log, committed offsets and transactions. It needs no broker.",
+			"metadata log, committed offsets and transactions. It hides the passwords and SCRAM keys\n" +
+			"of the metadata log. It needs no broker.",
 		Args: requireAtLeastOneArg("FILE"),
 		RunE: func(cmd *cobra.Command, files []string) error {
 			var errs []error
@@ -206,6 +208,14 @@ func decodeMetadataRecord(_, value []byte) string {
 	r, version, err := metadata.DecodeWithVersion(value)
 	if err != nil {
 		return err.Error()
+	}
+	switch r := r.(type) {
+	case *metadata.UserScramCredentialRecord:
+		r.Salt, r.StoredKey, r.ServerKey = nil, nil, nil // They are enough to guess the password offline.
+	case *metadata.ConfigRecord:
+		if r.Value != nil && cluster.IsSecretSetting(r.Name) {
+			r.Value = new(cluster.Hidden)
+		}
 	}
 	return formatRecordAsJSON(fmt.Sprintf("%s v%d", r.RecordType(), version), r)
 }

@@ -85,7 +85,7 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 		return err
 	}
 	defer closeIn()
-	cl, err := a.newClient(opts...)
+	cl, err := a.newClient(cmd.Context(), opts...)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
 var apiVersionOptions = []optionSpec{
@@ -59,6 +61,9 @@ func apiVersionsMain(ctx context.Context, e *Env, args []string) error {
 	}
 	defer cl.Close()
 	brokers, err := cl.ListBrokers(ctx)
+	if cluster.IsLoginError(err) {
+		return e.exitWithError(err)
+	}
 	if err != nil {
 		return e.reportMetadataFailure(seeds)
 	}

@@ -5,17 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
-
-const noQuotas = "this release has no quotas and no SCRAM credentials"
 
 var configOptions = []optionSpec{
 	bootstrapServer,
@@ -24,30 +24,30 @@ var configOptions = []optionSpec{
 	{name: "alter", help: "Change settings."},
 	{name: "describe", help: "Show settings."},
 	{name: "all", help: "With --describe: also settings with default values."},
-	{name: "entity-type", arity: argument, help: "topics, brokers, broker-loggers, groups or client-metrics."},
+	{name: "entity-type", arity: argument, help: "topics, brokers, broker-loggers, groups, client-metrics, users, clients or ips."},
 	{name: "entity-name", arity: argument, help: "The name of the entity: a topic, the id of a broker, and so on."},
-	{name: "entity-default", help: "With --entity-type brokers: the defaults of all brokers."},
+	{name: "entity-default", help: "The defaults of all brokers, users, clients or ips."},
 	{name: "add-config", arity: argument, help: "Settings, key=value[,...]; put a value with commas in square brackets."},
 	{name: "add-config-file", arity: argument, help: "A properties file with settings."},
 	{name: "delete-config", arity: argument, commas: true, help: "Settings to reset, separated by commas."},
 	{name: "force", help: "Without effect."},
 	{name: "topic", arity: argument, help: "Short for --entity-type topics --entity-name."},
-	{name: "client", arity: argument, refused: noQuotas},
-	{name: "client-defaults", refused: noQuotas},
-	{name: "user", arity: argument, refused: noQuotas},
-	{name: "user-defaults", refused: noQuotas},
+	{name: "client", arity: argument, help: "Short for --entity-type clients --entity-name."},
+	{name: "client-defaults", help: "Short for --entity-type clients --entity-default."},
+	{name: "user", arity: argument, help: "Short for --entity-type users --entity-name."},
+	{name: "user-defaults", help: "Short for --entity-type users --entity-default."},
 	{name: "broker", arity: argument, help: "Short for --entity-type brokers --entity-name."},
 	{name: "broker-defaults", help: "Short for --entity-type brokers --entity-default."},
 	{name: "broker-logger", arity: argument, help: "Short for --entity-type broker-loggers --entity-name."},
-	{name: "ip", arity: argument, refused: noQuotas},
-	{name: "ip-defaults", refused: noQuotas},
+	{name: "ip", arity: argument, help: "Short for --entity-type ips --entity-name."},
+	{name: "ip-defaults", help: "Short for --entity-type ips --entity-default."},
 	{name: "group", arity: argument, help: "Short for --entity-type groups --entity-name."},
 	{name: "client-metrics", arity: argument, help: "Short for --entity-type client-metrics --entity-name."},
 }
 
 // entityKinds describes the entity types that have settings, keyed by Kafka's --entity-type
 // value. Each entry has the option that selects such an entity, its resource type, and the
-// ConfigSource of its dynamic settings.
+// ConfigSource of its dynamic settings. Types with quotas have only the option.
 var entityKinds = map[string]struct {
 	flag     string
 	resource kmsg.ConfigResourceType
@@ -58,7 +58,13 @@ var entityKinds = map[string]struct {
 	"broker-loggers": {"broker-logger", kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigSourceDynamicBrokerLoggerConfig},
 	"client-metrics": {"client-metrics", kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigSourceClientMetricsConfig},
 	"groups":         {"group", kmsg.ConfigResourceTypeGroupConfig, kmsg.ConfigSourceGroupConfig},
+	"clients":        {flag: "client"},
+	"users":          {flag: "user"},
+	"ips":            {flag: "ip"},
 }
+
+// typesWithDefault lists the entity types that have a default entity.
+var typesWithDefault = []string{"clients", "users", "brokers", "ips"}
 
 // entityTypes lists the valid values of --entity-type. The order matches the error message that
 // Kafka's tool prints for an invalid value.
@@ -94,13 +100,25 @@ func configsToolMain(ctx context.Context, e *Env, args []string) error {
 	if strings.HasPrefix(f.class, "joptsimple.") {
 		return e.exitWithError(err)
 	}
-	fmt.Fprintf(e.Err, "Error while executing config command with args '%s'\n", strings.Join(args, " "))
+	fmt.Fprintf(e.Err, "Error while executing config command with args '%s'\n", strings.Join(hideSecretArgs(args), " "))
 	if _, ok := errors.AsType[*brokerError](err); ok {
 		fmt.Fprintln(e.Err, "java.util.concurrent.ExecutionException: "+f.String())
 	} else {
 		fmt.Fprintln(e.Err, f.String())
 	}
 	return &exitError{1}
+}
+
+// hideSecretArgs returns a copy of args in which each argument that sets a secret is hidden.
+func hideSecretArgs(args []string) []string {
+	args = slices.Clone(args)
+	for i, arg := range args {
+		words := strings.FieldsFunc(arg, func(r rune) bool { return r == ',' || r == '=' || unicode.IsSpace(r) })
+		if strings.Contains(arg, "=") && slices.ContainsFunc(words, cluster.IsSecretSetting) {
+			args[i] = cluster.Hidden
+		}
+	}
+	return args
 }
 
 // brokerError marks an error as returned by a broker. Kafka's Java tools receive such errors
@@ -138,16 +156,19 @@ func (t *configTool) run(ctx context.Context, args []string) error {
 	if err != nil {
 		return clientCreationError(noAdminClient)
 	}
-	var changes []kmsg.IncrementalAlterConfigsRequestResourceConfig
+	var set properties
 	if t.o.has("alter") {
-		if changes, err = t.parseConfigChanges(); err != nil {
+		if set, err = t.parseAddedConfigs(); err != nil {
 			return err
 		}
 	}
 	call := map[string]string{"topics": "listTopics", "brokers": "listNodes", "broker-loggers": "listNodes"}[t.types[0]]
-	if t.o.has("alter") {
+	switch {
+	case t.hasQuotaEntity():
+		call = "describeClientQuotas"
+	case t.o.has("alter"):
 		call = "incrementalAlterConfigs"
-	} else if t.o.has("all") && len(t.names) > 0 || call == "" {
+	case t.o.has("all") && len(t.names) > 0 || call == "":
 		call = "describeConfigs"
 	}
 	t.cl, err = t.e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
@@ -156,7 +177,10 @@ func (t *configTool) run(ctx context.Context, args []string) error {
 	}
 	defer t.cl.Close()
 	if t.o.has("alter") {
-		return t.alter(ctx, changes)
+		return t.alter(ctx, set)
+	}
+	if t.hasQuotaEntity() {
+		return t.describeQuotaEntities(ctx)
 	}
 	return t.describe(ctx)
 }
@@ -187,14 +211,11 @@ func (t *configTool) validateOptions() error {
 			return illegalArgumentException(fmt.Sprintf("Invalid entity type %s, the entity type must be one of %s with a "+
 				"--bootstrap-server or --bootstrap-controller argument", kind, strings.Join(entityTypes, ", ")))
 		}
-		if _, ok := entityKinds[kind]; !ok {
-			return &unsupportedOptionError{"entity-type " + kind, noQuotas}
-		}
 	}
 	switch {
 	case len(t.types) == 0:
 		return illegalArgumentException("At least one entity type must be specified")
-	case len(t.types) > 1:
+	case len(t.types) > 2, len(t.types) == 2 && (!seen["users"] || !seen["clients"]):
 		return illegalArgumentException("Only 'users' and 'clients' entity types may be specified together")
 	case (o.has("entity-name") || o.has("entity-type") || o.has("entity-default")) && t.hasEntityOption():
 		return illegalArgumentException("--entity-{type,name,default} should not be used in conjunction with specific entity flags")
@@ -215,9 +236,15 @@ func (t *configTool) validateEntities() error {
 			}
 		}
 	}
+	if named && kind == "ips" {
+		if _, err := net.LookupHost(t.names[0]); err != nil {
+			return illegalArgumentException("The entity name for ips must be a valid IP or resolvable host, but it is: " + t.names[0])
+		}
+	}
+	hasDefault := slices.Contains(typesWithDefault, kind)
 	if o.has("describe") {
 		switch {
-		case kind != "brokers" && o.has("entity-default"):
+		case !hasDefault && o.has("entity-default"):
 			return illegalArgumentException("--entity-default must not be specified with --describe of " + kind)
 		case kind == "broker-loggers" && !named:
 			return illegalArgumentException("An entity name must be specified with --describe of " + kind)
@@ -225,9 +252,9 @@ func (t *configTool) validateEntities() error {
 		return nil
 	}
 	switch {
-	case kind == "brokers" && len(t.names) == 0:
+	case hasDefault && len(t.names) == 0:
 		return illegalArgumentException("An entity-name or default entity must be specified with --alter of users, clients, brokers or ips")
-	case kind != "brokers" && !named:
+	case !hasDefault && !named:
 		return illegalArgumentException("An entity name must be specified with --alter of " + kind)
 	case o.has("add-config") && o.has("add-config-file"):
 		return illegalArgumentException("Only one of --add-config or --add-config-file must be specified")
@@ -251,12 +278,14 @@ func (t *configTool) parseEntityOptions() {
 		}
 	}
 	for _, kind := range entityTypes {
-		if k, ok := entityKinds[kind]; ok && t.o.has(k.flag) {
+		if k := entityKinds[kind]; t.o.has(k.flag) {
 			t.types, t.names = append(t.types, kind), append(t.names, t.o.stringValue(k.flag))
 		}
 	}
-	if t.o.has("broker-defaults") {
-		t.types, t.names = append(t.types, "brokers"), append(t.names, "")
+	for _, kind := range typesWithDefault {
+		if t.o.has(entityKinds[kind].flag + "-defaults") {
+			t.types, t.names = append(t.types, kind), append(t.names, "")
+		}
 	}
 }
 
@@ -264,17 +293,17 @@ func (t *configTool) parseEntityOptions() {
 // as --topic.
 func (t *configTool) hasEntityOption() bool {
 	for _, k := range entityKinds {
-		if t.o.has(k.flag) {
+		if t.o.has(k.flag) || t.o.has(k.flag+"-defaults") {
 			return true
 		}
 	}
-	return t.o.has("broker-defaults")
+	return false
 }
 
 var configKey = regexp.MustCompile(`^[$a-zA-Z0-9._-]*$`)
 
-// parseConfigChanges reads --add-config, --add-config-file and --delete-config.
-func (t *configTool) parseConfigChanges() ([]kmsg.IncrementalAlterConfigsRequestResourceConfig, error) {
+// parseAddedConfigs reads --add-config and --add-config-file.
+func (t *configTool) parseAddedConfigs() (properties, error) {
 	set, err := loadProperties(t.o.stringValue("add-config-file"))
 	if err != nil {
 		return nil, err
@@ -289,22 +318,12 @@ func (t *configTool) parseConfigChanges() ([]kmsg.IncrementalAlterConfigsRequest
 			set[strings.TrimSpace(parts[0])] = strings.TrimSpace(strings.NewReplacer("[", "", "]", "").Replace(parts[1]))
 		}
 	}
-	var out []kmsg.IncrementalAlterConfigsRequestResourceConfig
-	for _, name := range t.o.allValues("delete-config") {
-		c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		c.Name, c.Op = strings.TrimSpace(name), kmsg.IncrementalAlterConfigOpDelete
-		c.Value = kmsg.StringPtr("")
-		out = append(out, c)
-	}
 	for _, name := range slices.Sorted(maps.Keys(set)) {
 		if !configKey.MatchString(name) {
 			return nil, illegalArgumentException("Invalid character found for config key: " + name)
 		}
-		c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		c.Name, c.Op, c.Value = name, kmsg.IncrementalAlterConfigOpSet, kmsg.StringPtr(set[name])
-		out = append(out, c)
 	}
-	return out, nil
+	return set, nil
 }
 
 // splitOutsideBrackets splits s at each separator that is not inside square brackets. Trailing empty
@@ -329,14 +348,44 @@ func splitOutsideBrackets(s string, at byte) []string {
 	return out
 }
 
-func (t *configTool) alter(ctx context.Context, changes []kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
-	kind, name := t.types[0], t.names[0]
-	if err := t.checkConfigsToDeleteExist(ctx, kind, name); err != nil {
+func (t *configTool) alter(ctx context.Context, set properties) error {
+	apply := t.alterSettings
+	if t.hasQuotaEntity() {
+		apply = t.alterQuotaEntity
+	}
+	if err := apply(ctx, set, t.o.trimmedValues("delete-config")); err != nil {
 		return err
 	}
+	if kind, name := t.types[0], t.names[0]; name == "" {
+		fmt.Fprintf(t.e.Out, "Completed updating default config for %s in the cluster.\n", kind)
+	} else {
+		fmt.Fprintf(t.e.Out, "Completed updating config for %s %s.\n", strings.TrimSuffix(kind, "s"), name)
+	}
+	return nil
+}
+
+func (t *configTool) alterSettings(ctx context.Context, set properties, remove []string) error {
+	kind, name := t.types[0], t.names[0]
+	existing, err := t.describeEntity(ctx, kind, name)
+	if err != nil {
+		return err
+	}
+	if err := t.checkConfigsToDeleteExist(func(key string) bool {
+		return slices.ContainsFunc(existing.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
+			return c.Name == key && c.Source == dynamicConfigSource(kind, name)
+		})
+	}); err != nil {
+		return err
+	}
+	type change = kmsg.IncrementalAlterConfigsRequestResourceConfig
+	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: entityKinds[kind].resource, ResourceName: name}
+	for _, key := range remove {
+		r.Configs = append(r.Configs, change{Name: key, Op: kmsg.IncrementalAlterConfigOpDelete, Value: new("")})
+	}
+	for _, key := range slices.Sorted(maps.Keys(set)) {
+		r.Configs = append(r.Configs, change{Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: new(set[key])})
+	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType, r.ResourceName, r.Configs = entityKinds[kind].resource, name, changes
 	req.Resources = append(req.Resources, r)
 	resp, err := cluster.SendRequest[*kmsg.IncrementalAlterConfigsResponse](ctx, t.cl, req)
 	if err != nil {
@@ -347,29 +396,12 @@ func (t *configTool) alter(ctx context.Context, changes []kmsg.IncrementalAlterC
 			return wrapBrokerError(err)
 		}
 	}
-	if name == "" {
-		fmt.Fprintf(t.e.Out, "Completed updating default config for %s in the cluster.\n", kind)
-	} else {
-		fmt.Fprintf(t.e.Out, "Completed updating config for %s %s.\n", strings.TrimSuffix(kind, "s"), name)
-	}
 	return nil
 }
 
 // checkConfigsToDeleteExist returns an error if a setting that is to be deleted is not set.
-func (t *configTool) checkConfigsToDeleteExist(ctx context.Context, kind, name string) error {
-	resp, err := t.describeEntity(ctx, kind, name)
-	if err != nil {
-		return err
-	}
-	var invalid []string
-	for _, key := range t.o.allValues("delete-config") {
-		key = strings.TrimSpace(key)
-		if !slices.ContainsFunc(resp.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
-			return c.Name == key && c.Source == dynamicConfigSource(kind, name)
-		}) {
-			invalid = append(invalid, key)
-		}
-	}
+func (t *configTool) checkConfigsToDeleteExist(isSet func(key string) bool) error {
+	invalid := slices.DeleteFunc(t.o.trimmedValues("delete-config"), isSet)
 	if len(invalid) > 0 {
 		return &javaException{errorsPackage + "InvalidConfigurationException", "Invalid config(s): " + strings.Join(invalid, ",")}
 	}

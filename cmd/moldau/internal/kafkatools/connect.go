@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -62,14 +63,34 @@ func (p properties) durationFromMillis(name string, without time.Duration) time.
 	return time.Duration(n) * time.Millisecond
 }
 
-// checkSecurityProtocol returns an error if the settings ask for TLS or SASL. A connection in plain
-// text to such a listener would hang.
-func (p properties) checkSecurityProtocol() error {
-	protocol := strings.ToUpper(strings.TrimSpace(p["security.protocol"]))
-	if protocol == "" || protocol == "PLAINTEXT" {
-		return nil
+func (p properties) setupTimeout() time.Duration {
+	return p.durationFromMillis("socket.connection.setup.timeout.ms", cluster.SetupTimeout)
+}
+
+// securityOptions returns the client options for TLS and SASL.
+func (p properties) securityOptions() ([]kgo.Opt, error) {
+	opts, err := cluster.SecurityOptions(p, p.setupTimeout())
+	if err != nil {
+		return nil, &javaException{"org.apache.kafka.common.config.ConfigException", err.Error()}
 	}
-	return fmt.Errorf("security.protocol=%s is not supported by moldau's tools: use PLAINTEXT, or Kafka's own tools", protocol)
+	return opts, nil
+}
+
+// newRecordClient creates a producer or consumer. It fails if a broker refuses the login.
+func newRecordClient(ctx context.Context, seeds []string, settings properties, opts []kgo.Opt) (*kgo.Client, error) {
+	security, err := settings.securityOptions()
+	if err != nil {
+		return nil, err
+	}
+	cl, err := kgo.NewClient(append(slices.Concat(opts, security), kgo.SeedBrokers(seeds...))...)
+	if err != nil || len(security) == 0 {
+		return cl, err
+	}
+	if err := cluster.CheckLogin(ctx, cl); err != nil {
+		cl.Close()
+		return nil, err
+	}
+	return cl, nil
 }
 
 // connectConfig holds the parameters for connecting to a cluster.
@@ -86,14 +107,14 @@ type connectConfig struct {
 // connect creates a client and waits until a broker responds. Like Kafka's admin client, it gives
 // up after default.api.timeout.ms (default 1 minute).
 func (e *Env) connect(ctx context.Context, c connectConfig) (*cluster.Client, error) {
-	if err := c.settings.checkSecurityProtocol(); err != nil {
+	security, err := c.settings.securityOptions()
+	if err != nil {
 		return nil, err
 	}
 	timeout := c.settings.durationFromMillis("default.api.timeout.ms", apiTimeout)
-	opts := append([]kgo.Opt{
-		kgo.SeedBrokers(c.seeds...), kgo.ClientID(c.clientID),
-		kgo.DialTimeout(c.settings.durationFromMillis("socket.connection.setup.timeout.ms", 10*time.Second)),
-	}, c.opts...)
+	opts := slices.Concat([]kgo.Opt{
+		kgo.SeedBrokers(c.seeds...), kgo.ClientID(c.clientID), kgo.DialTimeout(c.settings.setupTimeout()),
+	}, security, c.opts)
 	cl, err := cluster.NewClient(timeout, opts...)
 	if err != nil || c.call == "" {
 		return cl, err
@@ -105,14 +126,31 @@ func (e *Env) connect(ctx context.Context, c connectConfig) (*cluster.Client, er
 	return cl, nil
 }
 
-// waitForBroker waits until a broker answers.
+// connectAdmin connects with the options --bootstrap-server and --command-config. See connectConfig for call.
+func (e *Env) connectAdmin(ctx context.Context, o *parsedOptions, call string) (*cluster.Client, error) {
+	settings, err := loadProperties(o.stringValue("command-config"))
+	if err != nil {
+		return nil, err
+	}
+	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
+	if err != nil {
+		return nil, clientCreationError(noAdminClient)
+	}
+	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
+	if err != nil {
+		return nil, wrapInExecutionException(err)
+	}
+	return cl, nil
+}
+
+// waitForBroker waits until a broker answers or refuses the login.
 func (e *Env) waitForBroker(ctx context.Context, cl *cluster.Client, c connectConfig) error {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	for backoff := reconnectBackoff; ; backoff = min(2*backoff, reconnectAtMost) {
 		err := cl.Raw.Ping(ctx)
-		if err == nil {
-			return nil
+		if err == nil || cluster.IsLoginError(err) {
+			return err
 		}
 		if _, ok := errors.AsType[*net.OpError](err); ok {
 			e.warnBrokerUnavailable("AdminClient", c.clientID, -1, c.seeds[0])

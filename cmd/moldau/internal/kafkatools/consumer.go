@@ -57,9 +57,6 @@ func consoleConsumerMain(ctx context.Context, e *Env, args []string) error {
 	}
 	opts, err := c.clientOptions()
 	if err == nil {
-		err = c.settings.checkSecurityProtocol()
-	}
-	if err == nil {
 		err = c.run(ctx, opts)
 	}
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
@@ -293,7 +290,7 @@ func (c *consumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 	if err != nil {
 		return clientCreationError(noConsumer)
 	}
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(seeds...))...)
+	cl, err := newRecordClient(ctx, seeds, c.settings, opts)
 	if err != nil {
 		return err
 	}

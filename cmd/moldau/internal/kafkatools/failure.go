@@ -52,6 +52,9 @@ var exceptionNames = map[string]string{
 	"NON_EMPTY_GROUP":            "GroupNotEmptyException",
 	"UNSUPPORTED_SASL_MECHANISM": "UnsupportedSaslMechanismException",
 	"NETWORK_EXCEPTION":          "DisconnectException",
+
+	"DELEGATION_TOKEN_AUTH_DISABLED":       "DelegationTokenDisabledException",
+	"DELEGATION_TOKEN_REQUEST_NOT_ALLOWED": "UnsupportedByAuthenticationException",
 }
 
 // exceptionForErrorCode returns the Java exception for a Kafka error code. If message is empty, the
@@ -63,7 +66,7 @@ func exceptionForErrorCode(known *kerr.Error, message string) *javaException {
 		return f
 	}
 	var name strings.Builder
-	for word := range strings.SplitSeq(known.Message, "_") {
+	for word := range strings.SplitSeq(strings.TrimSuffix(known.Message, "_FAILED"), "_") {
 		name.WriteString(word[:1] + strings.ToLower(word[1:]))
 	}
 	f.class = errorsPackage + name.String() + "Exception"
@@ -77,6 +80,13 @@ func toJavaException(err error) *javaException {
 	}
 	if refused, ok := errors.AsType[*cluster.BrokerError](err); ok {
 		return exceptionForErrorCode(refused.Err, refused.Message)
+	}
+	if cluster.IsTLSError(err) {
+		return &javaException{errorsPackage + "SslAuthenticationException", err.Error()}
+	}
+	if errors.Is(err, kerr.SaslAuthenticationFailed) {
+		_, message, _ := strings.Cut(err.Error(), kerr.SaslAuthenticationFailed.Error()+": ") // franz-go appends the broker's message.
+		return exceptionForErrorCode(kerr.SaslAuthenticationFailed, message)
 	}
 	if known, ok := errors.AsType[*kerr.Error](err); ok {
 		return exceptionForErrorCode(known, "")

@@ -40,12 +40,14 @@ type toolMainFunc func(ctx context.Context, e *Env, args []string) error
 // tools holds all tools by their names in Kafka's distribution.
 var tools = map[string]toolMainFunc{
 	"cub":                       confluentCubToolMain,
+	"kafka-acls":                aclsToolMain,
 	"kafka-broker-api-versions": apiVersionsMain,
 	"kafka-cluster":             clusterToolMain,
 	"kafka-configs":             configsToolMain,
 	"kafka-console-consumer":    consoleConsumerMain,
 	"kafka-console-producer":    consoleProducerMain,
 	"kafka-consumer-groups":     consumerGroupsMain,
+	"kafka-delegation-tokens":   delegationTokensMain,
 	"kafka-delete-records":      deleteRecordsMain,
 	"kafka-leader-election":     leaderElectionMain,
 	"kafka-metadata-quorum":     metadataQuorumMain,

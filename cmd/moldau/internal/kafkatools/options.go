@@ -166,6 +166,27 @@ func (o *parsedOptions) has(name string) bool { return slices.Contains(o.given, 
 // allValues returns the arguments of an option that may be repeated.
 func (o *parsedOptions) allValues(name string) []string { return o.args[name] }
 
+// trimmedValues is like allValues, but removes the space around each argument.
+func (o *parsedOptions) trimmedValues(name string) []string {
+	var values []string
+	for _, value := range o.args[name] {
+		values = append(values, strings.TrimSpace(value))
+	}
+	return values
+}
+
+// validatePrincipals returns an error if an argument of the named options is not TYPE:NAME.
+func (o *parsedOptions) validatePrincipals(names ...string) error {
+	for _, name := range names {
+		for _, value := range o.trimmedValues(name) {
+			if !strings.Contains(value, ":") {
+				return illegalArgumentException("expected a string in format principalType:principalName but got " + value)
+			}
+		}
+	}
+	return nil
+}
+
 // stringValue returns the argument of an option, or "". Call validateValues first to reject
 // repeated options.
 func (o *parsedOptions) stringValue(name string) string {

@@ -60,9 +60,6 @@ func consoleProducerMain(ctx context.Context, e *Env, args []string) error {
 	if err == nil {
 		opts, err = producerClientOptions(settings)
 	}
-	if err == nil {
-		err = settings.checkSecurityProtocol()
-	}
 	if err != nil {
 		return e.exitWithException(err)
 	}
@@ -70,7 +67,7 @@ func consoleProducerMain(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return e.exitWithException(clientCreationError(noProducer))
 	}
-	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(seeds...))...)
+	cl, err := newRecordClient(ctx, seeds, settings, opts)
 	if err != nil {
 		return e.exitWithException(err)
 	}

@@ -1,6 +1,7 @@
 package kafkatools
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -82,7 +83,7 @@ func confluentCubToolMain(ctx context.Context, e *Env, args []string) error {
 // waitForKafkaReady waits until the requested number of brokers is available or the timeout, given in
 // seconds, expires.
 func waitForKafkaReady(ctx context.Context, e *Env, tool string, args []string) error {
-	servers, file := os.Getenv("KAFKA_BOOTSTRAP_SERVERS"), ""
+	servers, file, protocol := os.Getenv("KAFKA_BOOTSTRAP_SERVERS"), "", ""
 	var rest []string
 	for i := 0; i < len(args); i++ {
 		name, value, has := strings.Cut(args[i], "=")
@@ -99,9 +100,7 @@ func waitForKafkaReady(ctx context.Context, e *Env, tool string, args []string) 
 		case "-c", "--config":
 			file = take()
 		case "-s", "--security", "--security-protocol":
-			if p := take(); p != "PLAINTEXT" {
-				return exitWithMessage(e, "%s: security protocol %s is not supported by moldau's tools: use PLAINTEXT", tool, p)
-			}
+			protocol = take()
 		default:
 			if strings.HasPrefix(name, "-") {
 				return exitWithMessage(e, "%s kafka-ready: %s is not supported by moldau's tools", tool, name)
@@ -121,6 +120,7 @@ func waitForKafkaReady(ctx context.Context, e *Env, tool string, args []string) 
 	if err != nil {
 		return e.exitWithError(err)
 	}
+	settings["security.protocol"] = cmp.Or(settings["security.protocol"], protocol)
 	return awaitBrokers(ctx, e, servers, settings, brokers, time.Duration(seconds)*time.Second)
 }
 

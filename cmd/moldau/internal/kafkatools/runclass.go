@@ -9,12 +9,14 @@ import (
 // toolClasses maps Java class names to tool names. The package is omitted because Kafka has
 // moved most of these classes between kafka.admin, kafka.tools and org.apache.kafka.tools.
 var toolClasses = map[string]string{
+	"AclCommand":               "kafka-acls",
 	"BrokerApiVersionsCommand": "kafka-broker-api-versions",
 	"ClusterTool":              "kafka-cluster",
 	"ConfigCommand":            "kafka-configs",
 	"ConsoleConsumer":          "kafka-console-consumer",
 	"ConsoleProducer":          "kafka-console-producer",
 	"ConsumerGroupCommand":     "kafka-consumer-groups",
+	"DelegationTokenCommand":   "kafka-delegation-tokens",
 	"DeleteRecordsCommand":     "kafka-delete-records",
 	"GetOffsetShell":           "kafka-get-offsets",
 	"Kafka":                    "kafka-server-start",

@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // releaseVersion is the metadata.version of a newly formatted directory.
@@ -28,7 +29,7 @@ var storageCommand = &command{prog: "kafka-storage", help: "Show or format the d
 		prog: "kafka-storage format", help: "Format the data directory for a new cluster.", params: []paramSpec{
 			{long: "--config", short: "-c", required: true, help: "the server.properties"},
 			{long: "--cluster-id", short: "-t", required: true, help: "the id of the cluster"},
-			{long: "--add-scram", short: "-S", refused: "this release has no SASL"},
+			{long: "--add-scram", short: "-S", help: "a first user, as SCRAM-SHA-512=[name=NAME,password=PASSWORD]"},
 			{long: "--ignore-formatted", short: "-g", flag: true, help: "succeed if the directory is formatted already"},
 			{long: "--release-version", short: "-r", help: "only " + releaseVersion + ", the default"},
 			{long: "--feature", short: "-f", refused: "this release formats with the features that it serves"},
@@ -212,6 +213,14 @@ func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string
 		return exitWithMessage(e, "Because controller.quorum.voters is not set on this controller, you must specify one of the following: "+
 			"--standalone, --initial-controllers, or --no-initial-controllers.")
 	}
+	var users []*metadata.UserScramCredentialRecord
+	for _, arg := range p.values["--add-scram"] {
+		user, err := parseSCRAMArgument(arg)
+		if err != nil {
+			return e.exitWithError(err)
+		}
+		users = append(users, user)
+	}
 	id := p.stringValue("--cluster-id")
 	unformatted := 0
 	for _, dir := range dirs {
@@ -235,7 +244,7 @@ func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string
 		fmt.Fprintln(e.Out, "All of the log directories are already formatted.")
 		return nil
 	}
-	levels, err := broker.Format(broker.Config{Settings: settings, ClusterID: id}, first)
+	levels, err := broker.Format(broker.Config{Settings: settings, ClusterID: id}, first, users...)
 	if err != nil {
 		return exitWithMessage(e, "%v", err)
 	}

@@ -1,0 +1,78 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/jaas"
+)
+
+// passwordVariable holds the password of --user. It is not a flag, because other users of a machine
+// can read command lines.
+const passwordVariable = "MOLDAU_PASSWORD"
+
+// securityFlags holds the flags for TLS and SASL.
+type securityFlags struct {
+	configFile, user, mechanism, caFile string
+	tls                                 bool
+}
+
+func (f *securityFlags) register(c *cobra.Command) {
+	flags := c.PersistentFlags()
+	flags.StringVar(&f.configFile, "client-config", "", "read Kafka's client settings for TLS and SASL from this properties `file`")
+	flags.StringVar(&f.user, "user", "", "log in with this `name` and the password in $"+passwordVariable)
+	flags.StringVar(&f.mechanism, "mechanism", "", "the SASL `mechanism`: SCRAM-SHA-512 (default), SCRAM-SHA-256 or PLAIN")
+	flags.BoolVar(&f.tls, "tls", false, "connect with TLS")
+	flags.StringVar(&f.caFile, "ca-file", "", "connect with TLS, and trust only the certificates in this `file`")
+}
+
+var jaasEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
+
+// clientOptions applies the other flags to the settings of --client-config. A flag can turn TLS or
+// SASL on, but never off.
+func (f *securityFlags) clientOptions() ([]kgo.Opt, error) {
+	settings := map[string]string{}
+	if f.configFile != "" {
+		text, err := os.ReadFile(f.configFile)
+		if err != nil {
+			return nil, fmt.Errorf("--client-config: %w", err)
+		}
+		if settings, err = config.ParseProperties(f.configFile, text); err != nil {
+			return nil, err
+		}
+	}
+	usesTLS, usesSASL, err := cluster.ParseSecurityProtocol(settings["security.protocol"])
+	if err != nil {
+		return nil, err
+	}
+	protocol := "PLAINTEXT"
+	if usesTLS || f.tls || f.caFile != "" {
+		protocol = "SSL"
+	}
+	if usesSASL || f.user != "" {
+		protocol = "SASL_" + protocol
+	} else if f.mechanism != "" {
+		return nil, usageErrorf("--mechanism needs --user")
+	}
+	settings["security.protocol"] = protocol
+	settings["sasl.mechanism"] = cmp.Or(strings.ToUpper(f.mechanism), settings["sasl.mechanism"], "SCRAM-SHA-512")
+	if f.caFile != "" {
+		settings["ssl.truststore.location"], settings["ssl.truststore.certificates"] = f.caFile, ""
+	}
+	if f.user != "" {
+		password := os.Getenv(passwordVariable)
+		if password == "" {
+			return nil, usageErrorf("--user needs the password in the environment variable %s", passwordVariable)
+		}
+		settings["sasl.jaas.config"] = fmt.Sprintf(`%s required username="%s" password="%s";`,
+			jaas.SCRAMModule, jaasEscaper.Replace(f.user), jaasEscaper.Replace(password))
+	}
+	return cluster.SecurityOptions(settings, cluster.SetupTimeout)
+}

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/protocol/scram"
+)
+
+func usersCommand(a *app) *cobra.Command {
+	return parentCommand("users", "List, create and delete users, and change passwords", usersListCommand(a), usersSetCommand(a), usersDeleteCommand(a))
+}
+
+func usersListCommand(a *app) *cobra.Command {
+	return a.withFormatFlag(&cobra.Command{
+		Use: "list", Short: "List the users and their SCRAM mechanisms", Args: requireArgs(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.withClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
+				users, err := cl.DescribeUserSCRAMs(ctx)
+				if err := errors.Join(err, users.Error()); err != nil {
+					return err
+				}
+				t := newTable("USER", "MECHANISM", "ITERATIONS")
+				for _, u := range users.Sorted() {
+					for _, c := range u.CredInfos {
+						t.addRow(u.User, c.Mechanism.String(), c.Iterations)
+					}
+				}
+				return a.printTable(cmd, t)
+			})
+		},
+	})
+}
+
+func usersSetCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "set NAME", Short: "Create a user or change a password", Args: requireArgs("NAME"),
+		Long: "Create a user or change a password, for SCRAM-SHA-256 and SCRAM-SHA-512. The password\n" +
+			"is the first line of standard input.",
+		Example: "  moldau users set alice <password.txt",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			password, err := readPassword(cmd.InOrStdin())
+			if err != nil {
+				return err
+			}
+			return a.withClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
+				for _, m := range scram.Mechanisms {
+					set := []kadm.UpsertSCRAM{{User: args[0], Mechanism: kadm.ScramMechanism(m), Iterations: scram.MinIterations, Password: password}}
+					if err := cl.AlterCredentials(ctx, nil, set); err != nil {
+						return fmt.Errorf("the %v password of user %s was not set: %w", m, args[0], err)
+					}
+				}
+				fmt.Fprintf(cmd.OutOrStdout(), "set the password of %s\n", args[0])
+				return nil
+			})
+		},
+	}
+}
+
+func readPassword(in io.Reader) (string, error) {
+	if f, ok := in.(*os.File); ok && isTerminal(f) {
+		return "", usageErrorf("a terminal would show the password; pass it to standard input from a pipe or a file")
+	}
+	lines := bufio.NewScanner(in)
+	lines.Scan()
+	if lines.Err() == nil && lines.Text() == "" {
+		return "", usageErrorf("the first line of standard input is empty; write the password there")
+	}
+	return lines.Text(), lines.Err()
+}
+
+func usersDeleteCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "delete NAME", Short: "Delete a user; its ACLs, quotas, tokens and connections remain", Args: requireArgs("NAME"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
+				found := false
+				for _, m := range scram.Mechanisms {
+					err := cl.AlterCredentials(ctx, []kadm.DeleteSCRAM{{User: args[0], Mechanism: kadm.ScramMechanism(m)}}, nil)
+					if err != nil && !errors.Is(err, kerr.ResourceNotFound) {
+						return fmt.Errorf("the %v password of user %s was not deleted: %w", m, args[0], err)
+					}
+					found = found || err == nil
+				}
+				if !found {
+					return &NotFoundError{"user " + args[0] + " does not exist"}
+				}
+				fmt.Fprintf(cmd.OutOrStdout(), "deleted %s\n", args[0])
+				return nil
+			})
+		},
+	}
+}

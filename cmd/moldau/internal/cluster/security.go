@@ -1,0 +1,180 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/jaas"
+	"github.com/moldau-broker/moldau/protocol/keystore"
+)
+
+// SetupTimeout is Kafka's default of socket.connection.setup.timeout.ms.
+const SetupTimeout = 10 * time.Second
+
+// SecurityOptions returns the client options for the TLS and SASL settings of a Kafka client. It
+// returns none for PLAINTEXT. setupTimeout limits the time to open a TLS connection.
+func SecurityOptions(settings map[string]string, setupTimeout time.Duration) ([]kgo.Opt, error) {
+	settings, err := config.ResolveProviders(settings)
+	if err != nil {
+		return nil, err
+	}
+	get := func(name string) string {
+		value, ok := settings[name]
+		if !ok && name == "ssl.endpoint.identification.algorithm" {
+			return "https"
+		}
+		return strings.TrimSpace(value)
+	}
+	usesTLS, usesSASL, err := ParseSecurityProtocol(get("security.protocol"))
+	if err != nil {
+		return nil, err
+	}
+	var opts []kgo.Opt
+	if usesTLS {
+		stores, err := keystore.Load(get)
+		if err != nil {
+			return nil, err
+		}
+		opts = append(opts, kgo.Dialer(tlsDialer{stores, get, setupTimeout}.dial))
+	}
+	if usesSASL {
+		mechanism, err := newSASLMechanism(get)
+		if err != nil {
+			return nil, err
+		}
+		opts = append(opts, kgo.SASL(mechanism))
+	}
+	return opts, nil
+}
+
+// ParseSecurityProtocol parses the setting security.protocol. An empty value means PLAINTEXT.
+func ParseSecurityProtocol(text string) (usesTLS, usesSASL bool, err error) {
+	switch name := strings.ToUpper(strings.TrimSpace(text)); name {
+	case "", "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL":
+		return strings.HasSuffix(name, "SSL"), strings.HasPrefix(name, "SASL"), nil
+	}
+	return false, false, fmt.Errorf("security.protocol cannot be %q; use PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", text)
+}
+
+// errHandshake marks a TLS handshake that the client has ended, usually because of the broker's certificate.
+var errHandshake = errors.New("TLS handshake failed")
+
+// tlsDialer opens TLS connections. Any goroutine may use it.
+type tlsDialer struct {
+	stores  keystore.Stores
+	get     keystore.Settings
+	timeout time.Duration
+}
+
+func (d tlsDialer) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := d.stores.ClientConfig(d.get, host)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errHandshake, err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, d.timeout)
+	defer cancel()
+	conn, err := (&tls.Dialer{Config: cfg}).DialContext(ctx, network, addr)
+	// A closed connection is worth another attempt, because a proxy closes it while its broker starts.
+	if err == nil || ctx.Err() != nil || isNetworkError(err) || errors.Is(err, io.EOF) {
+		return conn, err
+	}
+	return nil, fmt.Errorf("%s: %w: %w", addr, errHandshake, err)
+}
+
+func newSASLMechanism(get keystore.Settings) (sasl.Mechanism, error) {
+	name := cmp.Or(get("sasl.mechanism"), "GSSAPI") // Kafka's default.
+	if name != "PLAIN" && name != "SCRAM-SHA-256" && name != "SCRAM-SHA-512" {
+		return nil, fmt.Errorf("sasl.mechanism=%s is not supported by moldau's tools: use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512", name)
+	}
+	module, err := readLoginModule(get("sasl.jaas.config"))
+	if err != nil {
+		return nil, err
+	}
+	auth := scram.Auth{
+		User: module.Options["username"], Pass: module.Options["password"], IsToken: strings.EqualFold(module.Options["tokenauth"], "true"),
+	}
+	switch {
+	case module.Class != jaas.PlainModule && module.Class != jaas.SCRAMModule:
+		return nil, fmt.Errorf("the login module %s is not supported by moldau's tools: use %s or %s", module.Class, jaas.PlainModule, jaas.SCRAMModule)
+	case auth.User == "" || auth.Pass == "":
+		return nil, fmt.Errorf("the login module %s needs the options username and password", module.Class)
+	case name == "PLAIN":
+		return plain.Auth{User: auth.User, Pass: auth.Pass}.AsMechanism(), nil
+	case name == "SCRAM-SHA-256":
+		return auth.AsSha256Mechanism(), nil
+	}
+	return auth.AsSha512Mechanism(), nil
+}
+
+var jaasFileOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config==?(\S+)`)
+
+// readLoginModule parses the value of sasl.jaas.config. If that is empty, it reads the JAAS file that
+// the variable KAFKA_OPTS names, as Kafka's tools do.
+func readLoginModule(setting string) (jaas.Module, error) {
+	if setting != "" {
+		module, err := jaas.ParseModule(setting)
+		if err != nil {
+			return jaas.Module{}, fmt.Errorf("sasl.jaas.config: %w", err)
+		}
+		return module, nil
+	}
+	option := jaasFileOption.FindStringSubmatch(os.Getenv("KAFKA_OPTS"))
+	if option == nil {
+		return jaas.Module{}, errors.New("SASL needs a user and a password; set sasl.jaas.config")
+	}
+	text, err := os.ReadFile(option[1])
+	if err != nil {
+		return jaas.Module{}, fmt.Errorf("the JAAS file of KAFKA_OPTS: %w", err)
+	}
+	sections, err := jaas.ParseFile(string(text))
+	if err != nil {
+		return jaas.Module{}, fmt.Errorf("%s: %w", option[1], err)
+	}
+	if len(sections["KafkaClient"]) == 0 {
+		return jaas.Module{}, fmt.Errorf("%s has no section KafkaClient; add one, or set sasl.jaas.config", option[1])
+	}
+	return sections["KafkaClient"][0], nil
+}
+
+// IsTLSError reports whether the client or the broker has refused a TLS handshake.
+func IsTLSError(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return errors.Is(err, errHandshake) || ok && op.Op == "remote error" // crypto/tls reports the peer's alerts in this way.
+}
+
+// IsLoginError reports whether TLS or SASL has failed, so that another attempt would fail too.
+func IsLoginError(err error) bool {
+	return IsTLSError(err) || errors.Is(err, kerr.SaslAuthenticationFailed) ||
+		errors.Is(err, kerr.UnsupportedSaslMechanism) || errors.Is(err, kerr.IllegalSaslState)
+}
+
+// CheckLogin connects once, and returns an error only if TLS or SASL fails. Producers and consumers
+// need it, because franz-go repeats a failed login in the background and does not report it.
+func CheckLogin(ctx context.Context, cl *kgo.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, SetupTimeout)
+	defer cancel()
+	if err := cl.Ping(ctx); IsLoginError(err) {
+		return err
+	}
+	return nil
+}

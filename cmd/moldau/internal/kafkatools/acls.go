@@ -1,0 +1,193 @@
+package kafkatools
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+)
+
+// aclTool holds the state of one run of kafka-acls.
+type aclTool struct {
+	e       *Env
+	o       *parsedOptions
+	cl      *cluster.Client
+	answers *bufio.Scanner // Reads the user's answers from standard input.
+}
+
+// aclsToolMain implements kafka-acls.
+func aclsToolMain(ctx context.Context, e *Env, args []string) error {
+	o, err := parseACLArgs(e, args)
+	if err != nil {
+		return err
+	}
+	err = (&aclTool{e: e, o: o, answers: bufio.NewScanner(e.In)}).run(ctx)
+	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
+		return err
+	}
+	f := toJavaException(err)
+	fmt.Fprintf(e.Out, "Error while executing ACL command: %s\n%s\n", f.message, f.String())
+	return &exitError{1}
+}
+
+func (t *aclTool) run(ctx context.Context) error {
+	if err := t.o.validateValues("command-config", "bootstrap-server", "resource-pattern-type"); err != nil {
+		return err
+	}
+	acls, err := t.requestedACLs()
+	if err != nil {
+		return err
+	}
+	action, call := t.list, "describeAcls"
+	switch {
+	case t.o.has("add"):
+		action = t.add
+	case t.o.has("remove"):
+		action, call = t.remove, "deleteAcls"
+	}
+	if t.cl, err = t.e.connectAdmin(ctx, t.o, call); err != nil {
+		return err
+	}
+	defer t.cl.Close()
+	if err := action(ctx, acls); err != nil {
+		return wrapInExecutionException(err)
+	}
+	return nil
+}
+
+// describe returns the ACLs of all resources that match a filter.
+func (t *aclTool) describe(ctx context.Context, filter aclPattern) (aclSet, error) {
+	req := kmsg.NewPtrDescribeACLsRequest()
+	req.ResourceType, req.ResourcePatternType = filter.resource, filter.patternType
+	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	if filter != everyResource {
+		req.ResourceName = &filter.name
+	}
+	resp, err := cluster.SendRequest[*kmsg.DescribeACLsResponse](ctx, t.cl, req)
+	if err != nil {
+		return nil, err
+	}
+	found := aclSet{}
+	for _, r := range resp.Resources {
+		entries := aclEntries{}
+		for _, a := range r.ACLs {
+			entries[aclEntry{a.Principal, a.Host, aclOperation(a.Operation), a.PermissionType}] = true
+		}
+		found[aclPattern{r.ResourceType, r.ResourceName, r.ResourcePatternType}] = entries
+	}
+	return found, cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
+}
+
+func (t *aclTool) list(ctx context.Context, filters aclSet) error {
+	all := aclSet{}
+	for filter := range filters {
+		found, err := t.describe(ctx, filter)
+		if err != nil {
+			return err
+		}
+		maps.Copy(all, found)
+	}
+	principals := t.o.trimmedValues("principal")
+	if len(principals) == 0 {
+		t.printACLs(all, "")
+	}
+	for _, principal := range principals {
+		fmt.Fprintf(t.e.Out, "ACLs for principal `%s`\n", principal)
+		t.printACLs(all, principal)
+	}
+	return nil
+}
+
+// printACLs prints the ACLs of one principal, or all ACLs if principal is empty.
+func (t *aclTool) printACLs(acls aclSet, principal string) {
+	for _, pattern := range keysSortedByText(acls) {
+		entries := maps.Clone(acls[pattern])
+		maps.DeleteFunc(entries, func(a aclEntry, _ bool) bool { return principal != "" && a.principal != principal })
+		if len(entries) > 0 {
+			fmt.Fprintf(t.e.Out, "Current ACLs for resource `%v`:\n%v\n", pattern, entries)
+		}
+	}
+}
+
+func (t *aclTool) add(ctx context.Context, acls aclSet) error {
+	for _, p := range keysSortedByText(acls) {
+		existing, err := t.describe(ctx, p)
+		if err != nil {
+			return err
+		}
+		req, added := kmsg.NewPtrCreateACLsRequest(), aclEntries{}
+		for _, a := range keysSortedByText(acls[p]) {
+			if existing[p][a] {
+				fmt.Fprintf(t.e.Out, "Acl (pattern=%v, entry=%v) already exists.\n", p, a)
+				continue
+			}
+			added[a] = true
+			req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
+				ResourceType: p.resource, ResourceName: p.name, ResourcePatternType: p.patternType,
+				Principal: a.principal, Host: a.host, Operation: kmsg.ACLOperation(a.operation), PermissionType: a.permission,
+			})
+		}
+		if len(added) == 0 {
+			continue
+		}
+		fmt.Fprintf(t.e.Out, "Adding ACLs for resource `%v`: \n %v\n", p, added)
+		resp, err := cluster.SendRequest[*kmsg.CreateACLsResponse](ctx, t.cl, req)
+		if err != nil {
+			return err
+		}
+		for _, r := range resp.Results {
+			if err := cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// remove deletes ACLs. For a pattern without entries, it deletes all ACLs that match the pattern.
+func (t *aclTool) remove(ctx context.Context, acls aclSet) error {
+	for _, p := range keysSortedByText(acls) {
+		req := kmsg.NewPtrDeleteACLsRequest()
+		f := kmsg.DeleteACLsRequestFilter{
+			ResourceType: p.resource, ResourceName: &p.name, ResourcePatternType: p.patternType,
+			Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
+		}
+		change := fmt.Sprintf("remove ACLs: \n %v from", acls[p])
+		if len(acls[p]) == 0 {
+			change, req.Filters = "delete all ACLs for", append(req.Filters, f)
+		}
+		for a := range acls[p] {
+			f.Principal, f.Host, f.Operation, f.PermissionType = &a.principal, &a.host, kmsg.ACLOperation(a.operation), a.permission
+			req.Filters = append(req.Filters, f)
+		}
+		if !t.o.has("force") {
+			fmt.Fprintf(t.e.Out, "Are you sure you want to %s resource filter `%v`? (y/n)\n", change, p)
+			if !t.answers.Scan() {
+				return errors.New("standard input has no answer; use --force in scripts")
+			}
+			if !strings.EqualFold(t.answers.Text(), "y") {
+				continue
+			}
+		}
+		resp, err := cluster.SendRequest[*kmsg.DeleteACLsResponse](ctx, t.cl, req)
+		if err != nil {
+			return err
+		}
+		for _, r := range resp.Results {
+			err = errors.Join(err, cluster.ErrorFromCode(r.ErrorCode, r.ErrorMessage))
+			for _, m := range r.MatchingACLs {
+				err = errors.Join(err, cluster.ErrorFromCode(m.ErrorCode, m.ErrorMessage))
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,76 @@
+package kafkatools
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// aclSet holds ACLs by resource. Its parts print themselves as Kafka's Java classes do.
+type aclSet map[aclPattern]aclEntries
+
+// aclPattern names the resources of an ACL, or is a filter for such patterns.
+type aclPattern struct {
+	resource    kmsg.ACLResourceType
+	name        string
+	patternType kmsg.ACLResourcePatternType
+}
+
+var (
+	everyResource   = aclPattern{kmsg.ACLResourceTypeAny, "", kmsg.ACLResourcePatternTypeAny}
+	clusterResource = aclPattern{kmsg.ACLResourceTypeCluster, "kafka-cluster", kmsg.ACLResourcePatternTypeLiteral}
+)
+
+func (p aclPattern) String() string {
+	return fmt.Sprintf("ResourcePattern(resourceType=%v, name=%s, patternType=%v)", p.resource, p.name, p.patternType)
+}
+
+// aclEntry is an ACL without its resource.
+type aclEntry struct {
+	principal, host string
+	operation       aclOperation
+	permission      kmsg.ACLPermissionType
+}
+
+func (a aclEntry) String() string {
+	return fmt.Sprintf("(principal=%s, host=%s, operation=%v, permissionType=%v)", a.principal, a.host, a.operation, a.permission)
+}
+
+// aclEntries is a set of entries. Its text has one indented line for each.
+type aclEntries map[aclEntry]bool
+
+func (entries aclEntries) String() string {
+	var lines strings.Builder
+	for _, a := range keysSortedByText(entries) {
+		fmt.Fprintf(&lines, "\t%v\n", a)
+	}
+	return lines.String()
+}
+
+// aclOperation adds TWO_PHASE_COMMIT (KIP-939) to the operations that kmsg knows.
+type aclOperation kmsg.ACLOperation
+
+const twoPhaseCommit aclOperation = 15
+
+// parseACLOperation accepts names such as DescribeConfigs and DESCRIBE_CONFIGS. Other names are UNKNOWN.
+func parseACLOperation(name string) aclOperation {
+	if strings.EqualFold(strings.ReplaceAll(name, "_", ""), "TwoPhaseCommit") {
+		return twoPhaseCommit
+	}
+	op, _ := kmsg.ParseACLOperation(name) // After an error, op is UNKNOWN.
+	return aclOperation(op)
+}
+
+func (op aclOperation) String() string {
+	if op == twoPhaseCommit {
+		return "TWO_PHASE_COMMIT"
+	}
+	return kmsg.ACLOperation(op).String()
+}
+
+func keysSortedByText[K comparable, V any](m map[K]V) []K {
+	return slices.SortedFunc(maps.Keys(m), func(a, b K) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
+}

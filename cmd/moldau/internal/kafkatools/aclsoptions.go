@@ -1,0 +1,191 @@
+package kafkatools
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+var aclOptions = []optionSpec{
+	bootstrapServer,
+	{name: "bootstrap-controller", arity: argument, refused: "use --bootstrap-server"},
+	adminConfig,
+	{name: "add", help: "Add ACLs."},
+	{name: "remove", help: "Remove ACLs; without a principal, all ACLs of the resources."},
+	{name: "list", help: "Show the ACLs of the named resources, or of all."},
+	{name: "topic", arity: argument, help: "A topic, or * for all."},
+	{name: "group", arity: argument, help: "A group, or * for all."},
+	{name: "transactional-id", arity: argument, help: "A transactional id, or * for all."},
+	{name: "delegation-token", arity: argument, help: "The id of a delegation token, or * for all."},
+	{name: "user-principal", arity: argument, help: "A user as the resource of CreateTokens and DescribeTokens."},
+	{name: "cluster", help: "The cluster as a resource."},
+	{name: "resource-pattern-type", arity: argument, help: "literal (default) or prefixed; with --list and --remove also any or match."},
+	{name: "operation", arity: argument, help: "All (default), Read, Write, Create, Delete, Alter, Describe, DescribeConfigs and so on."},
+	{name: "allow-principal", arity: argument, help: "A principal to allow, such as User:alice or User:*."},
+	{name: "deny-principal", arity: argument, help: "A principal to deny, even if another ACL allows it."},
+	{name: "allow-host", arity: argument, help: "An IP address for --allow-principal; the default is *."},
+	{name: "deny-host", arity: argument, help: "An IP address for --deny-principal; the default is *."},
+	{name: "principal", arity: optional, help: "With --list: only the ACLs of this principal."},
+	{name: "producer", help: "Write, Describe and Create on the topics; Write and Describe on the transactional ids."},
+	{name: "idempotent", help: "With --producer: also IdempotentWrite on the cluster."},
+	{name: "consumer", help: "Read and Describe on the topics; Read on the groups."},
+	{name: "force", help: "Do not ask before removing."},
+}
+
+// aclResources has, for each resource type, its option, its valid operations, and the operations
+// that --producer and --consumer stand for.
+var aclResources = map[kmsg.ACLResourceType]struct {
+	option                    string
+	valid, producer, consumer []string
+}{
+	kmsg.ACLResourceTypeTopic: {
+		option: "topic", valid: []string{"ALL", "READ", "WRITE", "CREATE", "DELETE", "ALTER", "DESCRIBE", "DESCRIBE_CONFIGS", "ALTER_CONFIGS"},
+		producer: []string{"WRITE", "DESCRIBE", "CREATE"}, consumer: []string{"READ", "DESCRIBE"},
+	},
+	kmsg.ACLResourceTypeGroup: {
+		option: "group", valid: []string{"ALL", "READ", "DELETE", "DESCRIBE", "DESCRIBE_CONFIGS", "ALTER_CONFIGS"}, consumer: []string{"READ"},
+	},
+	kmsg.ACLResourceTypeCluster: {
+		option: "cluster", valid: []string{"ALL", "CREATE", "ALTER", "DESCRIBE", "CLUSTER_ACTION", "DESCRIBE_CONFIGS", "ALTER_CONFIGS", "IDEMPOTENT_WRITE"},
+	},
+	kmsg.ACLResourceTypeTransactionalId: {
+		option: "transactional-id", valid: []string{"ALL", "WRITE", "DESCRIBE", "TWO_PHASE_COMMIT"}, producer: []string{"WRITE", "DESCRIBE"},
+	},
+	kmsg.ACLResourceTypeDelegationToken: {option: "delegation-token", valid: []string{"ALL", "DESCRIBE"}},
+	kmsg.ACLResourceTypeUser:            {option: "user-principal", valid: []string{"ALL", "CREATE_TOKENS", "DESCRIBE_TOKENS"}},
+}
+
+// parseACLArgs parses the command line and checks which options may be combined.
+func parseACLArgs(e *Env, args []string) (*parsedOptions, error) {
+	o, err := parseOptions(aclOptions, args)
+	if err != nil {
+		return nil, e.exitWithUsage(aclOptions, "%s", err)
+	}
+	if err := e.handleHelpOrVersion(o, args, "This tool helps to manage acls on kafka."); err != nil {
+		return nil, err
+	}
+	switch {
+	case !o.has("bootstrap-server"):
+		return nil, e.exitWithUsage(aclOptions, "One of --bootstrap-server or --bootstrap-controller must be specified")
+	case o.countPresent("list", "add", "remove") != 1:
+		return nil, e.exitWithUsage(aclOptions, "Command must include exactly one action: --list, --add, --remove. ")
+	}
+	for _, rule := range [][]string{ // The first option excludes the others.
+		{"list", "producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal"},
+		{"producer", "operation", "deny-principal", "deny-host"},
+		{"consumer", "operation", "deny-principal", "deny-host"},
+	} {
+		if err := e.checkExclusiveOptions(o, rule[0], rule[1:]...); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case o.has("principal") && !o.has("list"):
+		return nil, e.exitWithUsage(aclOptions, "The --principal option is only available if --list is set")
+	case o.has("producer") && !o.has("topic"):
+		return nil, e.exitWithUsage(aclOptions, "With --producer you must specify a --topic")
+	case o.has("idempotent") && !o.has("producer"):
+		return nil, e.exitWithUsage(aclOptions, "The --idempotent option is only available if --producer is set")
+	case o.has("consumer") && (o.countPresent("topic", "group") < 2 || !o.has("producer") && o.countPresent("cluster", "transactional-id") > 0):
+		return nil, e.exitWithUsage(aclOptions,
+			"With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option should be specified.")
+	}
+	return o, nil
+}
+
+// requestedACLs returns the ACLs of the command line. Without principals, its patterns have no entries.
+func (t *aclTool) requestedACLs() (aclSet, error) {
+	if err := t.o.validatePrincipals("principal", "allow-principal", "deny-principal"); err != nil {
+		return nil, err
+	}
+	patterns, err := t.requestedPatterns()
+	if err != nil {
+		return nil, err
+	}
+	acls := aclSet{}
+	for _, p := range patterns {
+		operations := t.requestedOperations(p.resource)
+		if len(operations) == 0 {
+			continue // --producer and --consumer do not apply to this resource.
+		}
+		acls[p] = t.requestedEntries(operations)
+		if t.o.has("add") && len(acls[p]) == 0 {
+			return nil, t.e.exitWithUsage(aclOptions, "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.")
+		}
+		for a := range acls[p] {
+			if valid := aclResources[p.resource].valid; !slices.Contains(valid, a.operation.String()) {
+				return nil, t.e.exitWithUsage(aclOptions, "ResourceType %v only supports operations %s", p.resource, formatJavaList(valid))
+			}
+		}
+	}
+	return acls, nil
+}
+
+func (t *aclTool) requestedPatterns() ([]aclPattern, error) {
+	given := cmp.Or(t.o.stringValue("resource-pattern-type"), "literal")
+	patternType, err := kmsg.ParseACLResourcePatternType(given)
+	if err != nil {
+		return nil, optionError("OptionArgumentConversionException", "Cannot parse argument '%s' of option resource-pattern-type", given)
+	}
+	literal := patternType == kmsg.ACLResourcePatternTypeLiteral
+	if t.o.has("add") && !literal && patternType != kmsg.ACLResourcePatternTypePrefixed {
+		return nil, t.e.exitWithUsage(aclOptions, "A '--resource-pattern-type' value of '%v' is not valid when adding acls.", patternType)
+	}
+	var patterns []aclPattern
+	for _, resource := range keysSortedByText(aclResources) {
+		for _, name := range t.o.allValues(aclResources[resource].option) {
+			if resource != kmsg.ACLResourceTypeTransactionalId {
+				name = strings.TrimSpace(name)
+			}
+			patterns = append(patterns, aclPattern{resource, name, patternType})
+		}
+	}
+	switch {
+	case literal && t.o.has("cluster"), t.o.has("idempotent"):
+		return append(patterns, clusterResource), nil
+	case len(patterns) > 0:
+		return patterns, nil
+	case t.o.has("list"):
+		return []aclPattern{everyResource}, nil
+	}
+	return nil, t.e.exitWithUsage(aclOptions,
+		"You must provide at least one resource: --topic <topic> or --cluster or --group <group> or --delegation-token <Delegation Token ID>")
+}
+
+func (t *aclTool) requestedOperations(resource kmsg.ACLResourceType) []string {
+	if t.o.countPresent("operation", "producer", "consumer") == 0 {
+		return []string{"ALL"}
+	}
+	operations := t.o.trimmedValues("operation")
+	if t.o.has("producer") {
+		operations = append(operations, aclResources[resource].producer...)
+	}
+	if t.o.has("consumer") {
+		operations = append(operations, aclResources[resource].consumer...)
+	}
+	if t.o.has("idempotent") && resource == kmsg.ACLResourceTypeCluster {
+		operations = append(operations, "IDEMPOTENT_WRITE")
+	}
+	return operations
+}
+
+// requestedEntries returns an entry for each combination of principal, host and operation.
+func (t *aclTool) requestedEntries(operations []string) aclEntries {
+	entries := aclEntries{}
+	for prefix, permission := range map[string]kmsg.ACLPermissionType{"allow": kmsg.ACLPermissionTypeAllow, "deny": kmsg.ACLPermissionTypeDeny} {
+		hosts := t.o.trimmedValues(prefix + "-host")
+		if len(hosts) == 0 {
+			hosts = []string{"*"}
+		}
+		for _, principal := range t.o.trimmedValues(prefix + "-principal") {
+			for _, host := range hosts {
+				for _, op := range operations {
+					entries[aclEntry{principal, host, parseACLOperation(op), permission}] = true
+				}
+			}
+		}
+	}
+	return entries
+}
