@@ -86,7 +86,7 @@ func (c *cluster) create(topic string, replicas ...int32) {
 	if resp, err := req.RequestWith(c.limited(), c.client()); err != nil || resp.Topics[0].ErrorCode != 0 {
 		c.Fatalf("creating %s: %+v, %v", topic, resp, err)
 	}
-	c.awaitISR(topic, replicas...)
+	c.awaitISR(topic, slices.Sorted(slices.Values(replicas))...)
 }
 
 // load writes a record every 2 ms. progress waits until a record from now on is acknowledged, and

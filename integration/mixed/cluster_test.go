@@ -30,6 +30,13 @@ func eventually(t *testing.T, try func() error) {
 	}
 }
 
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // The settings by which nodes find their controllers.
 const (
 	staticVoters     = "controller.quorum.voters"
@@ -41,6 +48,7 @@ type cluster struct {
 	*testing.T
 	nodes []*node
 	admin *kadm.Client
+	login []kgo.Opt // How clients connect to secure listeners.
 }
 
 // newCluster writes each node's settings: Kafka's own file, the node's id, addresses and directory,
@@ -116,10 +124,10 @@ func (c *cluster) brokers() (addrs []string) {
 
 func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	c.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{
+	cl, err := kgo.NewClient(slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(c.brokers()...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.UnknownTopicRetries(-1), kgo.RetryTimeout(patience), kgo.RequestRetries(1000),
-	}, opts...)...)
+	}, c.login, opts)...)
 	if err != nil {
 		c.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -66,6 +67,7 @@ type node struct {
 	id                   int32
 	addr, controllerAddr string
 	home                 string    // Has the settings file, the log and the data directory.
+	javaOptions          []string  // More options for Apache Kafka's JVM.
 	cmd                  *exec.Cmd // nil while the node is stopped.
 }
 
@@ -74,6 +76,14 @@ func (n *node) String() string { return fmt.Sprintf("node %d (%s)", n.id, n.prod
 func (n *node) is(role string) bool { return strings.Contains(n.roles, role) }
 func (n *node) settings() string    { return filepath.Join(n.home, "server.properties") }
 func (n *node) dir() string         { return filepath.Join(n.home, "data") }
+
+// addSettings appends lines to the settings file. The last line with a key wins.
+func (n *node) addSettings(t *testing.T, lines ...string) {
+	t.Helper()
+	text, err := os.ReadFile(n.settings())
+	must(t, err)
+	must(t, os.WriteFile(n.settings(), fmt.Appendf(text, "\n%s\n", strings.Join(lines, "\n")), 0o600))
+}
 
 // log returns the output since the last start.
 func (n *node) log() string {
@@ -105,6 +115,7 @@ func (n *node) launch(t *testing.T) {
 		cmd = exec.Command("java", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
 			"-Dlog4j2.configurationFile="+filepath.Join(n.product.home(), "bin", "log4j2-server.properties"),
 			"-cp", filepath.Join(n.product.home(), "libs", "*"), "kafka.Kafka", n.settings())
+		cmd.Args = slices.Insert(cmd.Args, 1, n.javaOptions...)
 	}
 	log, err := os.Create(filepath.Join(n.home, "log"))
 	if err != nil {

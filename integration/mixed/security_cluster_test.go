@@ -1,0 +1,154 @@
+//go:build mixed
+
+package mixed
+
+import (
+	"bytes"
+	"crypto/tls"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+)
+
+// TestSecurityMixedCluster runs both products in one cluster with SASL_SSL on every listener, and
+// with ACLs. Nodes log in to controllers with PLAIN.
+func TestSecurityMixedCluster(t *testing.T) {
+	t.Run("Moldau leads a mixed quorum", func(t *testing.T) {
+		nodes := threeOf(moldau)
+		nodes[1].product = apache
+		c := newSecureCluster(t, "SCRAM-SHA-512", nodes)
+		c.start(nodes[0], nodes[2]) // Moldau must be the first controller, because it creates the SCRAM user.
+		c.start(nodes[1])
+		c.replicate()
+		c.administer()
+	})
+	t.Run("Apache is the only controller", func(t *testing.T) {
+		nodes := []*node{{product: apache, roles: combined}, {product: moldau, roles: broker}, {product: moldau, roles: broker}}
+		c := newSecureCluster(t, "PLAIN", nodes)
+		c.start(nodes...)
+		c.replicate()
+		c.administer()
+	})
+}
+
+// newSecureCluster formats the nodes. Its brokers log in to each other with the given mechanism.
+func newSecureCluster(t *testing.T, mechanism string, nodes []*node) secureCluster {
+	stores := newKeystores(t, nil)
+	c := newCluster(t, staticVoters, securitySettings+stores.settings+loginModules([]string{"alice"}, saslSSL, controllerListener)+`
+listener.security.protocol.map=CONTROLLER:SASL_SSL,SASL_SSL:SASL_SSL
+sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
+sasl.mechanism.inter.broker.protocol=`+mechanism+`
+offsets.topic.num.partitions=4
+transaction.state.log.num.partitions=4
+moldau.users=admin:`+password, nodes...)
+	c.login = []kgo.Opt{kgo.DialTLSConfig(stores.clientTLS), kgo.SASL(plainLogin("admin"))}
+	c.admin = kadm.NewClient(c.client())
+	for _, n := range nodes {
+		n.listenOn(t, saslSSL)
+		n.format(t)
+	}
+	return secureCluster{c, stores.clientTLS}
+}
+
+type secureCluster struct {
+	*cluster
+	clientTLS *tls.Config
+}
+
+// replicate lets each node lead a partition, and uses coordinators on all nodes.
+func (c secureCluster) replicate() {
+	for _, leader := range c.nodes {
+		topic := fmt.Sprint("led-by-", leader.id)
+		c.create(topic, leader.id, leader.id%3+1, (leader.id+1)%3+1)
+		committed := c.transact(topic)
+		c.consumeInGroups(topic, committed)
+		if got := c.awaitISR(topic, 1, 2, 3); got != leader.id {
+			c.Errorf("node %d leads %s", got, topic)
+		}
+		readLog := func(n *node) []byte {
+			content, err := os.ReadFile(filepath.Join(n.dir(), topic+"-0", "00000000000000000000.log"))
+			must(c.T, err)
+			return content
+		}
+		for _, n := range c.nodes {
+			eventually(c.T, func() error {
+				if !bytes.Equal(readLog(leader), readLog(n)) {
+					return fmt.Errorf("%v has not copied the log of %v", n, leader)
+				}
+				return nil
+			})
+		}
+	}
+}
+
+// administer sends requests of ordinary users through each node to the controller.
+func (c secureCluster) administer() {
+	alice := plainLogin("alice")
+	operator := parseACL(c.T, "alice", "allow alter cluster kafka-cluster")
+	c.expect(c.nodes[0], plainLogin("admin"), kmsg.CreateACLs, operator, "")
+	c.awaitACL(operator)
+	for _, entry := range c.nodes {
+		user := fmt.Sprint("user", entry.id)
+		auth := scram.Auth{User: user, Pass: password}
+		c.expect(entry, alice, kmsg.AlterUserSCRAMCredentials, scramCredential(c.T, user, scram512), "")
+		acl := parseACL(c.T, user, "allow all topic "+user+"- 127.0.0.1")
+		c.expect(entry, alice, kmsg.CreateACLs, acl, "")
+		c.awaitACL(acl)
+		token := tokenAuth(c.expect(entry, auth.AsSha512Mechanism(), kmsg.CreateDelegationToken, fields{"Renewers": nil}, ""))
+		if token.User == "" {
+			continue // expect has reported the error.
+		}
+		for _, n := range c.nodes {
+			for kind, login := range map[string]sasl.Mechanism{"password": auth.AsSha512Mechanism(), "token": token.AsSha256Mechanism()} {
+				c.expect(n, login, kmsg.CreateTopics, newTopics(fmt.Sprint(user, "-", kind, n.id)), "")
+				c.expect(n, login, kmsg.CreateTopics, newTopics("forbidden"), "TOPIC_AUTHORIZATION_FAILED")
+			}
+			c.expect(n, auth.AsSha512Mechanism(), kmsg.CreateACLs, acl, "CLUSTER_AUTHORIZATION_FAILED")
+			c.expect(n, token.AsSha512Mechanism(), kmsg.CreateDelegationToken, fields{"Renewers": nil}, "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED")
+		}
+	}
+}
+
+// expect sends a request, and checks that the response has the named error, or none if wantError is empty.
+// It repeats the login until the node knows the credential.
+func (c secureCluster) expect(n *node, login sasl.Mechanism, key kmsg.Key, values fields, wantError string) kmsg.Response {
+	c.Helper()
+	var w *wire
+	eventually(c.T, func() error {
+		if w = dial(c.T, n.addr, c.clientTLS); w.logIn(login) != nil {
+			w.Close()
+			return fmt.Errorf("the login to %v failed: %q", n, w.transcript)
+		}
+		return nil
+	})
+	defer w.Close()
+	resp, err := w.request(newRequest(key, values.with(fields{"Version": min(2, key.Request().MaxVersion())})))
+	if err != nil {
+		c.Fatalf("%s through %v: %v", key.Name(), n, err)
+	}
+	if got := summarize(resp, nil); hasError(got) != (wantError != "") || !strings.Contains(got, wantError) {
+		c.Errorf("%s through %v with %s: %s, want the error %q", key.Name(), n, login.Name(), got, wantError)
+	}
+	return resp
+}
+
+// awaitACL waits until all nodes have an ACL.
+func (c secureCluster) awaitACL(acl fields) {
+	c.Helper()
+	for _, n := range c.nodes {
+		eventually(c.T, func() error {
+			if len(c.expect(n, plainLogin("admin"), kmsg.DescribeACLs, acl, "").(*kmsg.DescribeACLsResponse).Resources) == 0 {
+				return fmt.Errorf("%v lacks the ACL %v", n, acl)
+			}
+			return nil
+		})
+	}
+}

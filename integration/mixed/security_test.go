@@ -1,0 +1,276 @@
+//go:build mixed
+
+package mixed
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+)
+
+// TestSecurityMatchesApache starts one node of each product with the same settings, does the same
+// on both, and compares the answers. Each subtest can run alone.
+func TestSecurityMatchesApache(t *testing.T) {
+	nodes := startNodePair(t)
+	run := func(name string, test func(*comparison)) {
+		t.Run(name, func(t *testing.T) {
+			c := newComparison(t, nodes)
+			defer c.report()
+			test(c)
+		})
+	}
+	run("rights", compareRights) // First, because it lists the topics and groups that other subtests leave.
+	run("acls", compareACLRequests)
+	run("users", compareUserRequests)
+	run("quotas", compareQuotaRequests)
+	run("tokens", compareTokenRequests)
+	run("sasl", compareLogins)
+	run("certificates", compareCertificates)
+	run("clients", runClients)
+}
+
+// pairProducts is the order of the products in all arrays of two.
+var pairProducts = [2]product{apache, moldau}
+
+// nodePair is two clusters of one node.
+type nodePair struct {
+	keystores
+	addrs     [2]map[string]string // By the name of the listener.
+	provider  *identityProvider
+	authority *tls.Certificate // Signs the certificates of clients.
+}
+
+func startNodePair(t *testing.T) *nodePair {
+	p := &nodePair{provider: startIdentityProvider(t), authority: newAuthority(t)}
+	p.keystores = newKeystores(t, p.authority.Leaf)
+	users := append(slices.Collect(maps.Keys(aclSets())), "alice", "bob", "carol")
+	settings := securitySettings + p.settings + p.provider.settings() + loginModules(users, saslPlaintext, saslSSL, controllerListener) + `
+listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL
+sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER
+sasl.mechanism.inter.broker.protocol=PLAIN
+listener.name.sasl_ssl.plain.connections.max.reauth.ms=3600000
+ssl.client.auth=required
+ssl.principal.mapping.rules=RULE:^CN=(.*?),OU=mapped$/$1/L,DEFAULT
+offsets.topic.num.partitions=1
+transaction.state.log.num.partitions=1
+group.consumer.session.timeout.ms=3600000
+group.consumer.max.session.timeout.ms=3600000
+`
+	for _, side := range []int{1, 0} { // Moldau first, because it fails sooner if a setting is wrong.
+		n := &node{product: pairProducts[side], roles: combined, javaOptions: []string{allowedURLs + p.provider.keysURL}}
+		c := newCluster(t, staticVoters, settings, n)
+		p.addrs[side] = n.listenOn(t, saslPlaintext, saslSSL, ssl, plaintext)
+		c.formatAndStart()
+	}
+	admin := newComparison(t, p).admin
+	admin.change(kmsg.AlterUserSCRAMCredentials, scramCredential(t, "alice", scram256))
+	admin.change(kmsg.AlterUserSCRAMCredentials, scramCredential(t, "alice", scram512))
+	return p
+}
+
+// tlsFor returns the clients' TLS configuration, or nil if the listener has no TLS.
+func (p *nodePair) tlsFor(listener string) *tls.Config {
+	if strings.HasSuffix(listener, ssl) {
+		return p.clientTLS
+	}
+	return nil
+}
+
+// comparison collects the differences that one subtest finds.
+type comparison struct {
+	*testing.T
+	*nodePair
+	admin       *pairClient
+	count       int
+	differences map[[2]string][]string // The names of the cases that got each pair of answers.
+}
+
+func newComparison(t *testing.T, p *nodePair) *comparison {
+	c := &comparison{T: t, nodePair: p, differences: map[[2]string][]string{}}
+	c.admin = c.connect(saslPlaintext, plainLogin("admin"))
+	return c
+}
+
+// intendedDifferences names the cases whose answers must differ, with a part of Moldau's answer.
+var intendedDifferences = map[string]struct{ reason, moldauSays string }{
+	"SCRAM with an unknown user":      {"deviations.md#scram-unknown-user", secondMessageFails},
+	"SCRAM with an unknown token":     {"deviations.md#scram-unknown-user", secondMessageFails},
+	"a request after the handshake":   {"deviations.md#request-during-login", "ListGroups closed"},
+	"ApiVersions after the handshake": {"deviations.md#request-during-login", "ApiVersions code 0"},
+	"an expired token logs in":        {"deviations.md#expired-token-login", "SASL_AUTHENTICATION_FAILED"},
+	"a quota for a host name":         {"deviations.md#quota-host-names", "INVALID_REQUEST"},
+
+	"create for an unknown resource type":       {"deviations.md#invalid-security-requests", "INVALID_REQUEST"},
+	"delete an unknown operation":               {"deviations.md#invalid-security-requests", "INVALID_REQUEST"},
+	"create for any operation":                  {"deviations.md#invalid-security-requests", "INVALID_REQUEST"},
+	"create for any permission":                 {"deviations.md#invalid-security-requests", "INVALID_REQUEST"},
+	"create for any resource type":              {"deviations.md#invalid-security-requests", "INVALID_REQUEST"},
+	"create with the pattern MATCH":             {"deviations.md#invalid-security-requests", "INVALID_REQUEST"},
+	"a quota with a type twice":                 {"deviations.md#invalid-security-requests", "INVALID_REQUEST"},
+	"describe an unknown operation":             {"deviations.md#invalid-security-requests", "{}"},
+	"create without a password":                 {"deviations.md#invalid-security-requests", "UNACCEPTABLE_CREDENTIAL"},
+	"create for a group as owner":               {"deviations.md#token-owner-is-user", "INVALID_PRINCIPAL_TYPE"},
+	"ApiVersions twice":                         {"deviations.md#request-during-login", "completed=true"},
+	"a JWT that is issued in the future":        {"deviations.md#token-issue-time", "invalid_token"},
+	"a JWT without an issue time":               {"deviations.md#token-issue-time", "completed=true"},
+	"re-authenticate with a disabled mechanism": {"deviations.md#reauthentication-errors", "UNSUPPORTED_SASL_MECHANISM"},
+	"re-authenticate with another mechanism":    {"deviations.md#reauthentication-errors", "SASL_AUTHENTICATION_FAILED"},
+	"a subject with a BMPString":                {"deviations.md#subject-encodings", "CN=ař"},
+	"a subject with a T61String":                {"deviations.md#subject-encodings", "CN=café"},
+}
+
+// unimplementedInApache matches the cases of deviations.md#describe-on-controller.
+var unimplementedInApache = regexp.MustCompile(`^Describe(DelegationToken|UserSCRAMCredentials)\(.* on the controller$`)
+
+const secondMessageFails = "SASLAuthenticate {}; SASLAuthenticate {ErrorCode=SASL_AUTHENTICATION_FAILED}"
+
+func (c *comparison) compare(name string, answers [2]string) {
+	c.count++
+	switch d, intended := intendedDifferences[name]; {
+	case unimplementedInApache.MatchString(name) && strings.Contains(answers[0], "UNKNOWN_SERVER_ERROR"):
+	case intended && (answers[0] == answers[1] || !strings.Contains(answers[1], d.moldauSays)):
+		c.differences[answers] = append(c.differences[answers], name+" (must differ as in "+d.reason+")")
+	case !intended && answers[0] != answers[1]:
+		c.differences[answers] = append(c.differences[answers], name)
+	}
+}
+
+// report prints each pair of different answers once, with a sample of its cases.
+func (c *comparison) report() {
+	var groups []string
+	for answers, names := range c.differences {
+		slices.Sort(names)
+		var sample []string
+		for chunk := range slices.Chunk(names, (len(names)+3)/4) {
+			sample = append(sample, chunk[0])
+		}
+		for len(answers[0]) > 400 && strings.HasPrefix(answers[1], answers[0][:100]) { // Skip a long equal start.
+			answers = [2]string{answers[0][50:], answers[1][50:]}
+		}
+		groups = append(groups, fmt.Sprintf("%s (%d in all)\n  Apache: %.400s\n  Moldau: %.400s", strings.Join(sample, " | "), len(names), answers[0], answers[1]))
+	}
+	c.Logf("%d comparisons", c.count)
+	if slices.Sort(groups); len(groups) > 0 {
+		c.Errorf("%d kinds of differences:\n%s", len(groups), strings.Join(groups, "\n"))
+	}
+}
+
+// perNode is a value in fields that each node has chosen itself, such as the id of a topic.
+type perNode [2]any
+
+// pick takes a value from the responses of both nodes.
+func pick[R kmsg.Response](resps [2]kmsg.Response, value func(R) any) perNode {
+	return perNode{value(resps[0].(R)), value(resps[1].(R))}
+}
+
+type versionRange struct{ oldest, newest int16 }
+
+// pairClient sends each request to both nodes as one user. It reconnects after a node has closed the connection.
+type pairClient struct {
+	c        *comparison
+	listener string
+	login    sasl.Mechanism // nil without SASL.
+	conns    [2]*wire
+	versions map[kmsg.Key]versionRange // What both nodes serve.
+}
+
+func (c *comparison) connect(listener string, login sasl.Mechanism) *pairClient {
+	p := &pairClient{c: c, listener: listener, login: login, versions: map[kmsg.Key]versionRange{}}
+	served := p.require(kmsg.ApiVersions, nil)
+	for _, a := range served[0].(*kmsg.ApiVersionsResponse).ApiKeys {
+		for _, m := range served[1].(*kmsg.ApiVersionsResponse).ApiKeys {
+			if a.ApiKey == m.ApiKey {
+				p.versions[kmsg.Key(a.ApiKey)] = versionRange{max(a.MinVersion, m.MinVersion), min(a.MaxVersion, m.MaxVersion)}
+			}
+		}
+	}
+	return p
+}
+
+// requestFor returns the request for one node. The default is the newest version that both serve.
+func (p *pairClient) requestFor(side int, key kmsg.Key, values fields) kmsg.Request {
+	own := fields{"Version": p.versions[key].newest}.with(values)
+	for name, value := range own {
+		if both, ok := value.(perNode); ok {
+			own[name] = both[side]
+		}
+	}
+	return newRequest(key, own)
+}
+
+func (p *pairClient) send(side int, key kmsg.Key, values fields) (kmsg.Response, error) {
+	if p.conns[side] == nil {
+		p.conns[side] = dial(p.c.T, p.c.addrs[side][p.listener], p.c.tlsFor(p.listener))
+		if w := p.conns[side]; p.login != nil && w.logIn(p.login) != nil {
+			p.c.Fatalf("the login to %s of %s failed: %q", p.listener, pairProducts[side], w.transcript)
+		}
+	}
+	resp, err := p.conns[side].request(p.requestFor(side, key, values))
+	if err != nil {
+		p.conns[side] = nil
+	}
+	return resp, err
+}
+
+// compare compares the summaries of both responses, and returns them.
+func (p *pairClient) compare(name string, key kmsg.Key, values fields) [2]string {
+	answers := [2]string{summarize(p.send(0, key, values)), summarize(p.send(1, key, values))}
+	p.c.compare(name, answers)
+	return answers
+}
+
+// compareEach compares variants of a request in the order of their names, and waits for their effects.
+func (p *pairClient) compareEach(key kmsg.Key, base fields, variants map[string]fields) {
+	for _, name := range slices.Sorted(maps.Keys(variants)) {
+		p.compare(name, key, base.with(variants[name]))
+	}
+	p.c.awaitMetadata()
+}
+
+// require sends a request that must succeed on both nodes. It waits for coordinators that are loading.
+func (p *pairClient) require(key kmsg.Key, values fields) (resps [2]kmsg.Response) {
+	for side := range resps {
+		eventually(p.c.T, func() (err error) {
+			resps[side], err = p.send(side, key, values)
+			if answer := summarize(resps[side], err); hasError(answer) {
+				err = fmt.Errorf("%s on %s: %s", key.Name(), pairProducts[side], answer)
+				if !strings.Contains(answer, "COORDINATOR") {
+					p.c.Fatal(err)
+				}
+			}
+			return err
+		})
+	}
+	return resps
+}
+
+// change is like require for a change of the metadata, and waits for its effect.
+func (p *pairClient) change(key kmsg.Key, values fields) [2]kmsg.Response {
+	resps := p.require(key, values)
+	p.c.awaitMetadata()
+	return resps
+}
+
+// awaitMetadata waits until both brokers have applied all changes so far. It creates an ACL and
+// waits for it, because Apache Kafka applies ACLs after topics, users, quotas and tokens.
+func (c *comparison) awaitMetadata() {
+	marker := parseACL(c.T, "marker", "allow read group "+rand.Text())
+	c.admin.require(kmsg.CreateACLs, marker)
+	eventually(c.T, func() error {
+		for _, resp := range c.admin.require(kmsg.DescribeACLs, marker) {
+			if len(resp.(*kmsg.DescribeACLsResponse).Resources) == 0 {
+				return errors.New("DescribeAcls does not return a new ACL")
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,154 @@
+//go:build mixed
+
+package mixed
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+)
+
+// responseTimeout is shorter than patience, because a test continues after a missing response.
+const responseTimeout = 30 * time.Second
+
+var (
+	errClosed     = errors.New("closed")
+	errNoResponse = errors.New("no response")
+)
+
+// wire is a connection that sends only what a test tells it to send, and never retries.
+type wire struct {
+	net.Conn
+	t          *testing.T
+	transcript []string // The broker's reactions to the steps of a login.
+}
+
+// dial connects with TLS unless config is nil. The first request does the TLS handshake.
+func dial(t *testing.T, addr string, config *tls.Config) *wire {
+	t.Helper()
+	conn, err := net.Dial("tcp", addr)
+	must(t, err)
+	if config != nil {
+		conn = tls.Client(conn, config)
+	}
+	t.Cleanup(func() { conn.Close() })
+	return &wire{Conn: conn, t: t}
+}
+
+// exchange sends a frame that begins with its size, and returns the content of the next frame.
+func (w *wire) exchange(frame []byte) (reply []byte, err error) {
+	size := kbin.Reader{Src: make([]byte, 4)}
+	if err = w.SetDeadline(time.Now().Add(responseTimeout)); err == nil {
+		_, err = w.Write(frame)
+	}
+	if err == nil {
+		_, err = io.ReadFull(w, size.Src)
+	}
+	if err == nil {
+		reply = make([]byte, min(size.Uint32(), 1<<20)) // A TLS alert looks like a huge size.
+		_, err = io.ReadFull(w, reply)
+	}
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return nil, errNoResponse
+	case err != nil:
+		return nil, errClosed
+	}
+	return reply, nil
+}
+
+func encodeRequest(req kmsg.Request) []byte {
+	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 1)
+}
+
+func (w *wire) request(req kmsg.Request) (kmsg.Response, error) {
+	reply, err := w.exchange(encodeRequest(req))
+	if err != nil {
+		return nil, err
+	}
+	resp, in := req.ResponseKind(), kbin.Reader{Src: reply}
+	in.Int32() // The correlation id.
+	if req.IsFlexible() && req.Key() != kmsg.ApiVersions.Int16() {
+		kmsg.SkipTags(&in)
+	}
+	return resp, resp.ReadFrom(in.Src)
+}
+
+// invalidToken begins the message about a rejected bearer token.
+const invalidToken = `{"status":"invalid_token"}`
+
+// step sends a request and adds the reaction to the transcript. It returns the broker's SASL message.
+func (w *wire) step(req kmsg.Request) (message []byte, err error) {
+	resp, err := w.request(req)
+	line := summarize(resp, err)
+	switch resp := resp.(type) {
+	case *kmsg.ApiVersionsResponse:
+		line = fmt.Sprint("code ", resp.ErrorCode)
+	case *kmsg.SASLHandshakeResponse:
+		err = kerr.ErrorForCode(resp.ErrorCode)
+		line += fmt.Sprint(slices.Sorted(slices.Values(resp.SupportedMechanisms)))
+	case *kmsg.SASLAuthenticateResponse:
+		message, err = resp.SASLAuthBytes, kerr.ErrorForCode(resp.ErrorCode)
+		switch text := resp.ErrorMessage; {
+		case resp.SessionLifetimeMillis != 0:
+			line += " for " + (time.Duration(resp.SessionLifetimeMillis) * time.Millisecond).Round(time.Hour).String()
+		case text != nil && strings.HasPrefix(*text, invalidToken):
+			line += invalidToken // Moldau adds the reason: deviations.md#token-errors.
+		case text != nil:
+			line += *text
+		}
+	}
+	w.transcript = append(w.transcript, kmsg.NameForKey(req.Key())+" "+line)
+	return message, err
+}
+
+func handshake(mechanism string) kmsg.Request {
+	return &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: mechanism}
+}
+
+func authenticate(message string) kmsg.Request {
+	return &kmsg.SASLAuthenticateRequest{Version: 2, SASLAuthBytes: []byte(message)}
+}
+
+func (w *wire) logIn(m sasl.Mechanism) error {
+	if _, err := w.step(handshake(m.Name())); err != nil {
+		return err
+	}
+	return w.runMechanism(m, func(message []byte) ([]byte, error) { return w.step(authenticate(string(message))) })
+}
+
+// logInRaw uses version 0 of SaslHandshake, after which SASL messages have no request header.
+func (w *wire) logInRaw(m sasl.Mechanism) error {
+	if _, err := w.step(&kmsg.SASLHandshakeRequest{Mechanism: m.Name()}); err != nil {
+		return err
+	}
+	return w.runMechanism(m, func(message []byte) ([]byte, error) { return w.exchange(kbin.AppendBytes(nil, message)) })
+}
+
+func (w *wire) runMechanism(m sasl.Mechanism, send func([]byte) ([]byte, error)) error {
+	session, message, err := m.Authenticate(w.t.Context(), "")
+	for done := false; err == nil && !done; {
+		if message, err = send(message); err == nil {
+			done, message, err = session.Challenge(message)
+		}
+	}
+	return err
+}
+
+// askPrincipal returns a summary that has the connection's principal. It asks for a delegation token
+// with an invalid renewer, because the refusal names the principal and changes nothing.
+func (w *wire) askPrincipal() string {
+	return summarize(w.request(newRequest(kmsg.CreateDelegationToken, fields{"Version": 2, "PrincipalType": "Group"})))
+}
