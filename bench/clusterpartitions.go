@@ -86,7 +86,7 @@ func (b *clusterBench) measureIdlePartitions(ctx context.Context) ([]clusterRepo
 func (c *cluster) residentMemoryRow() (clusterReportRow, error) {
 	var most int64
 	for _, p := range c.nodes {
-		m, err := readMemory(p.pid())
+		m, err := readProcessMemory(p.pid())
 		if err != nil {
 			return clusterReportRow{}, err
 		}

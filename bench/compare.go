@@ -477,7 +477,7 @@ func (c brokerComparison) measureIdlePartitions(ctx context.Context, peers []*br
 		began := time.Now()
 		limited, cancel := p.contextUntilExit(ctx, cellLimit)
 		made, err := createTopicsWithPartitions(limited, p.asLoadTarget(), c.partitions)
-		defer c.removeTestData(ctx, p, made.deleteFunc(p.asLoadTarget()))
+		defer c.removeTestData(ctx, p, made.newTopicDeleter(p.asLoadTarget()))
 		s.created, s.err = time.Since(began), preferContextCause(limited, err)
 		cancel()
 		if s.err != nil {

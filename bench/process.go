@@ -23,8 +23,8 @@ type ResourceUsage struct {
 // memoryUsage is the resident memory of a process at one moment.
 type memoryUsage struct{ anonBytes, fileBytes int64 }
 
-// parseMemory parses the text of /proc/PID/status.
-func parseMemory(status string) (memoryUsage, error) {
+// parseProcMemoryUsage parses the text of /proc/PID/status.
+func parseProcMemoryUsage(status string) (memoryUsage, error) {
 	var m memoryUsage
 	seen := 0
 	for line := range strings.Lines(status) {
@@ -51,12 +51,12 @@ func parseMemory(status string) (memoryUsage, error) {
 	return m, nil
 }
 
-func readMemory(pid int) (memoryUsage, error) {
+func readProcessMemory(pid int) (memoryUsage, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return memoryUsage{}, err
 	}
-	return parseMemory(string(text))
+	return parseProcMemoryUsage(string(text))
 }
 
 // sampleEvery is the interval between two readings of the memory. A reading takes about 50
@@ -81,7 +81,7 @@ func startResourceMeter(pid int) (*resourceMeter, error) {
 	if m.before, err = readCPUTime(pid); err != nil {
 		return nil, err
 	}
-	first, err := readMemory(pid)
+	first, err := readProcessMemory(pid)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func (m *resourceMeter) samplePeakMemory(peak memoryUsage) {
 		case <-m.stop:
 			running = false // Read once more.
 		}
-		if now, err := readMemory(m.pid); err == nil {
+		if now, err := readProcessMemory(m.pid); err == nil {
 			peak.anonBytes = max(peak.anonBytes, now.anonBytes)
 			peak.fileBytes = max(peak.fileBytes, now.fileBytes)
 		}

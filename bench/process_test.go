@@ -8,12 +8,12 @@ import (
 )
 
 func TestParseMemory(t *testing.T) {
-	got, err := parseMemory("Name:\tx\nRssAnon:\t    2048 kB\nRssFile:\t 3 kB\nRssShmem:\t 9 kB\n")
+	got, err := parseProcMemoryUsage("Name:\tx\nRssAnon:\t    2048 kB\nRssFile:\t 3 kB\nRssShmem:\t 9 kB\n")
 	if want := (memoryUsage{2 << 20, 3 << 10}); got != want || err != nil {
 		t.Errorf("%+v, %v, want %+v", got, err, want)
 	}
 	for _, bad := range []string{"", "RssAnon: 1 kB\n", "RssAnon: x kB\nRssFile: 1 kB\n"} {
-		if got, err := parseMemory(bad); err == nil {
+		if got, err := parseProcMemoryUsage(bad); err == nil {
 			t.Errorf("%q is read as %+v", bad, got)
 		}
 	}

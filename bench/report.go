@@ -118,20 +118,20 @@ func (f comparisonResults) writeWorkloadTable(b *strings.Builder) {
 				continue
 			}
 			if c.err != nil {
-				fmt.Fprintf(b, "| %s | %s%s | failed: %s |\n", r.name, name, c.formatFailureCount(), errorCellText(c.err))
+				fmt.Fprintf(b, "| %s | %s%s | failed: %s |\n", r.name, name, c.formatFailureCount(), formatErrorCell(c.err))
 				continue
 			}
 			fmt.Fprintf(b, "| %s | %s%s | %s | %s | %.0f | %.1f | %s | %s | %s | %s |\n",
-				r.name, name, c.formatFailureCount(), ratioText(r.ratioToBaseline(name)), r.formatCPUCost(c), c.RecordsPerSecond(), c.BytesPerSecond()/(1<<20),
-				formatDuration(c.Latency.P50), formatDuration(c.Latency.P99), formatDuration(c.Latency.P999), memoryText(c.Broker))
+				r.name, name, c.formatFailureCount(), formatRatio(r.ratioToBaseline(name)), r.formatCPUCost(c), c.RecordsPerSecond(), c.BytesPerSecond()/(1<<20),
+				formatDuration(c.Latency.P50), formatDuration(c.Latency.P99), formatDuration(c.Latency.P999), formatMemoryCells(c.Broker))
 		}
 	}
 	b.WriteString("\nThe latency is the time of a record until its acknowledgement or until the consumer has it, of a fetch, or\n" +
 		"of a transaction. A producer at full speed mostly waits in its own buffer.\n\n")
 }
 
-// errorCellText formats an error for a cell of a table.
-func errorCellText(err error) string {
+// formatErrorCell formats an error for a cell of a table.
+func formatErrorCell(err error) string {
 	return strings.NewReplacer("\n", " ", "|", "\\|").Replace(err.Error())
 }
 
@@ -154,15 +154,15 @@ func (r workloadRow) formatCPUCost(c workloadResult) string {
 	return fmt.Sprintf("%s ± %.0f %%", r.by.formatValue(c.Result), 100*c.spread)
 }
 
-func ratioText(x float64, known bool) string {
+func formatRatio(x float64, known bool) string {
 	if !known {
 		return "–"
 	}
 	return fmt.Sprintf("%.2f", x)
 }
 
-// memoryText formats the peak anonymous and file-backed memory as two table cells.
-func memoryText(u *ResourceUsage) string {
+// formatMemoryCells formats the peak anonymous and file-backed memory as two table cells.
+func formatMemoryCells(u *ResourceUsage) string {
 	if u == nil {
 		return "– | –"
 	}
@@ -177,20 +177,20 @@ func (f comparisonResults) writeIdleResults(b *strings.Builder) {
 	for _, name := range f.peers {
 		s := f.atRest[name]
 		if s.startErr != nil {
-			fmt.Fprintf(b, "| %s | failed: %s |\n", name, errorCellText(s.startErr))
+			fmt.Fprintf(b, "| %s | failed: %s |\n", name, formatErrorCell(s.startErr))
 			continue
 		}
 		idle, withPartitions := "– | – | –", "– | – | – | –"
 		if s.idleErr != nil {
-			idle = "failed: " + errorCellText(s.idleErr) + " | – | –"
+			idle = "failed: " + formatErrorCell(s.idleErr) + " | – | –"
 		} else if s.idleFor > 0 {
-			idle = formatCoreUsage(s.idle.CPU, s.idleFor) + " | " + memoryText(&s.idle)
+			idle = formatCoreUsage(s.idle.CPU, s.idleFor) + " | " + formatMemoryCells(&s.idle)
 		}
 		switch {
 		case s.err != nil:
-			withPartitions = "failed: " + errorCellText(s.err) + " | – | – | –"
+			withPartitions = "failed: " + formatErrorCell(s.err) + " | – | – | –"
 		case s.created > 0:
-			withPartitions = fmt.Sprintf("%s | %s | %s", formatDuration(s.created), formatCoreUsage(s.partitions.CPU, s.idleFor), memoryText(&s.partitions))
+			withPartitions = fmt.Sprintf("%s | %s | %s", formatDuration(s.created), formatCoreUsage(s.partitions.CPU, s.idleFor), formatMemoryCells(&s.partitions))
 		}
 		fmt.Fprintf(b, "| %s | %s | %s | %s |\n", name, formatDuration(s.start), idle, withPartitions)
 	}
@@ -215,11 +215,11 @@ func (f comparisonResults) writeRestartResults(b *strings.Builder) {
 				continue
 			}
 			if found.err != nil {
-				fmt.Fprintf(b, "| %s | %s | failed: %s |\n", r.name, name, errorCellText(found.err))
+				fmt.Fprintf(b, "| %s | %s | failed: %s |\n", r.name, name, formatErrorCell(found.err))
 				continue
 			}
 			fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s | %s | %.2f s | %s |\n", r.name, name, formatDuration(found.stopped),
-				formatDuration(found.first), r.done, formatDuration(found.done), r.formatItemsPerSecond(found), found.usage.CPU.Seconds(), memoryText(&found.usage))
+				formatDuration(found.first), r.done, formatDuration(found.done), r.formatItemsPerSecond(found), found.usage.CPU.Seconds(), formatMemoryCells(&found.usage))
 		}
 	}
 	b.WriteString("\n")

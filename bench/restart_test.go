@@ -146,14 +146,14 @@ func TestCompactionSaysHowMuch(t *testing.T) {
 
 func TestCleanedTo(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "cleaner-offset-checkpoint")
-	if _, err := checkpointOffset(path, "a"); err == nil {
+	if _, err := readCheckpointOffset(path, "a"); err == nil {
 		t.Error("a checkpoint that is not there is read")
 	}
 	if err := os.WriteFile(path, []byte("0\n2\nab 0 7\na 1 8\na 0 9\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for topic, want := range map[string]int64{"a": 9, "ab": 7, "b": 0} {
-		if got, err := checkpointOffset(path, topic); got != want || err != nil {
+		if got, err := readCheckpointOffset(path, topic); got != want || err != nil {
 			t.Errorf("%s: %d, %v, want %d", topic, got, err, want)
 		}
 	}

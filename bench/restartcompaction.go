@@ -77,7 +77,7 @@ func fillCompactionTopic(ctx context.Context, p *brokerProcess, n int64) (restar
 		_ = setCleanerBackoff(ctx, t, kadm.DeleteConfig) // On failure, the cleaner just keeps polling more often.
 		remove()
 	}}
-	if err := k.produce(ctx, t); err != nil {
+	if err := k.produceEachKeyTwice(ctx, t); err != nil {
 		return given, err
 	}
 	return given, k.enableCompactionAndRoll(ctx, p)
@@ -123,8 +123,8 @@ func shuffledIndex(i, n int64) int64 {
 	return i * prime % n
 }
 
-// produce writes all keys, and then all keys again in another order.
-func (k *compactionTopic) produce(ctx context.Context, t TargetBroker) error {
+// produceEachKeyTwice writes all keys, and then all keys again in another order.
+func (k *compactionTopic) produceEachKeyTwice(ctx context.Context, t TargetBroker) error {
 	load := ProduceLoad{RecordBytes: versionBytes, Acks: -1, Count: 2 * k.keys}
 	opts, err := load.clientOptions(k.topic)
 	if err != nil {
@@ -209,7 +209,7 @@ func lastSegmentBaseOffset(dir string) (int64, error) {
 // awaitCompaction waits until the log cleaner's checkpoint shows that all keys are compacted.
 func (k *compactionTopic) awaitCompaction(ctx context.Context, p *brokerProcess) error {
 	return retryUntilSuccess(ctx, func() error {
-		cleaned, err := checkpointOffset(filepath.Join(p.data, "cleaner-offset-checkpoint"), k.topic)
+		cleaned, err := readCheckpointOffset(filepath.Join(p.data, "cleaner-offset-checkpoint"), k.topic)
 		if err == nil && cleaned < k.end {
 			err = fmt.Errorf("compacted up to offset %d of %d", cleaned, k.end)
 		}
@@ -217,8 +217,8 @@ func (k *compactionTopic) awaitCompaction(ctx context.Context, p *brokerProcess)
 	})
 }
 
-// checkpointOffset returns the offset in a checkpoint for partition 0 of a topic, or 0.
-func checkpointOffset(path, topic string) (int64, error) {
+// readCheckpointOffset returns the offset in a checkpoint for partition 0 of a topic, or 0.
+func readCheckpointOffset(path, topic string) (int64, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return 0, err

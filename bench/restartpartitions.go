@@ -39,8 +39,8 @@ func createTopicsWithPartitions(ctx context.Context, t TargetBroker, n int) (cre
 	return c, nil
 }
 
-// deleteFunc returns a function that deletes the topics.
-func (c createdTopics) deleteFunc(t TargetBroker) func(context.Context) {
+// newTopicDeleter returns a function that deletes the topics.
+func (c createdTopics) newTopicDeleter(t TargetBroker) func(context.Context) {
 	return func(ctx context.Context) {
 		cl, err := t.newClient()
 		if err != nil {
@@ -66,7 +66,7 @@ func manyPartitionsBenchmark(n int) restartBenchmark {
 			if err == nil {
 				err = c.produceToEachPartition(ctx, t)
 			}
-			return restartFixture{await: c.awaitEndOffsets, remove: c.deleteFunc(t)}, err
+			return restartFixture{await: c.awaitEndOffsets, remove: c.newTopicDeleter(t)}, err
 		},
 		takes: func(name string) time.Duration {
 			if name == nameApache {

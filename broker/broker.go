@@ -339,7 +339,7 @@ func (r *runningNode) preferFatalError(err error) error {
 func (r *runningNode) setUpAndRegisterBroker(ctx context.Context) error {
 	r.setStartupWaitReason("the controller")
 	r.createReplicasAndCoordinators()
-	srv, err := r.newServer()
+	srv, err := r.newClientServer()
 	if err != nil {
 		return err
 	}

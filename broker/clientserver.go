@@ -56,8 +56,8 @@ func (r *runningNode) serverMetrics() *server.Metrics {
 	return r.metrics
 }
 
-// newServer returns the server of the client listeners.
-func (r *runningNode) newServer() (*server.Server, error) {
+// newClientServer returns the server of the client listeners.
+func (r *runningNode) newClientServer() (*server.Server, error) {
 	v := r.settings.values
 	buffers := new(protocol.BufferPool)
 	cfg := server.Config{

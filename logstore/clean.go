@@ -126,7 +126,7 @@ func (c *compactionRound) buildOffsetMap(p compact.Plan) (*compact.OffsetMap, er
 	txns.AddAbortedTxns(aborted)
 	keys := compact.NewOffsetMap(p.From, c.opt.MapBytes, c.opt.MapLoad, c.log.store.cleanerSecret, mmap.AllocateOffHeap)
 	var failed error
-	err = c.st.batches(p.From, p.UpTo, false, func(b batch.Batch, err error) bool {
+	err = c.st.forEachBatch(p.From, p.UpTo, false, func(b batch.Batch, err error) bool {
 		if err == nil {
 			err = c.errIfStopped()
 		}

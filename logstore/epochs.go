@@ -39,7 +39,7 @@ func (l *Log) LastEpoch() int32 {
 func (l *Log) EndOffsetForEpoch(epoch int32) (found int32, end int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mu.epochs.End(epoch, l.state.Load().end.Offset)
+	return l.mu.epochs.EndOffsetForEpoch(epoch, l.state.Load().end.Offset)
 }
 
 // EpochForOffset returns the leader epoch of the record at offset, or -1.

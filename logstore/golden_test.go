@@ -280,7 +280,7 @@ func ourBatches(t *testing.T, l *Log) []goldenBatch {
 // compareIndexes reads the index files entry by entry.
 func compareIndexes(t *testing.T, fsys vfs.FS, l *Log, want goldenLog) {
 	t.Helper()
-	v := &verifier{fs: fsys, dir: l.Dir()}
+	v := &partitionDirVerifier{fs: fsys, dir: l.Dir()}
 	for _, s := range want.Segments {
 		got := goldenSegment{Index: [][2]int64{}, TimeIndex: [][2]int64{}}
 		err := errors.Join(

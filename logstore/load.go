@@ -57,7 +57,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifest
 	var scanned *producer.State
 	if !clean {
 		l.sync.names.recordChange() // The crashed process may have left unsynced directory changes.
-		segs, scanned, err = l.recover(now, segs, p)
+		segs, scanned, err = l.recoverSegments(now, segs, p)
 	} else {
 		err = l.repairIndexes(now, segs, len(segs), func(i int) error { return reasonToScanSegment(segs[i], i+1 == len(segs), found.files, was) })
 	}
@@ -281,14 +281,14 @@ func (l *Log) newBatchReplayFunc(seg *segment.Segment, p *producer.State) func(b
 	}
 }
 
-// recover scans the segments from the recovery point on. It returns the remaining segments and
+// recoverSegments scans the segments from the recovery point on. It returns the remaining segments and
 // the producer state at their end.
 //
 // After a power failure, any unsynced data may be missing, so recover truncates the log at the
 // first invalid batch. The remaining log is a prefix of the written data. If the machine was
 // not rebooted, the kernel has kept all writes, so an invalid batch means corruption, and
 // recover skips only that batch.
-func (l *Log) recover(now time.Time, segs []*segment.Segment, p checkpointOffsets) ([]*segment.Segment, *producer.State, error) {
+func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpointOffsets) ([]*segment.Segment, *producer.State, error) {
 	if len(segs) == 0 {
 		return nil, nil, nil
 	}

@@ -172,7 +172,7 @@ func (l *Log) updateLastStableOffsetLocked(s *logState) (missing int64, ok bool)
 		return 0, true
 	}
 	if !l.mu.located || l.mu.unstable.Offset != first {
-		at, ok := l.mu.recent.positionOf(first)
+		at, ok := l.mu.recent.logPositionOf(first)
 		if !ok {
 			return first, false
 		}
@@ -188,7 +188,7 @@ func (l *Log) positionOfOffset(s *logState, offset int64) (LogPosition, error) {
 		return LogPosition{offset, s.end.Segment, s.end.Position}, nil
 	}
 	l.mu.Lock()
-	at, ok := l.mu.recent.positionOf(offset)
+	at, ok := l.mu.recent.logPositionOf(offset)
 	l.mu.Unlock()
 	if ok {
 		return at, nil

@@ -50,7 +50,7 @@ func (l *Log) readFromState(st *logState, from int64, maxBytes int, upTo LogPosi
 	if from >= upTo.Offset {
 		return Span{}, nil
 	}
-	seg, p, limit, ok, err := l.seek(st, from, upTo)
+	seg, p, limit, ok, err := l.locateBatchForRead(st, from, upTo)
 	if err != nil {
 		return Span{}, l.wrapIOError("read", err)
 	}
@@ -95,9 +95,9 @@ func (l *Log) lastBatchBoundary(seg *segment.Segment, first segment.BatchPositio
 	return seg.LastBatchBoundary(first.Position+first.SizeBytes, limit)
 }
 
-// seek finds the first batch that ends at or above offset, and the position up to which its
+// locateBatchForRead finds the first batch that ends at or above offset, and the position up to which its
 // segment may be read.
-func (l *Log) seek(st *logState, offset int64, upTo LogPosition) (*segment.Segment, segment.BatchPosition, int64, bool, error) {
+func (l *Log) locateBatchForRead(st *logState, offset int64, upTo LogPosition) (*segment.Segment, segment.BatchPosition, int64, bool, error) {
 	i := st.segmentIndexOf(offset)
 	l.mu.Lock()
 	r, ok := l.mu.recent.find(offset)
@@ -143,7 +143,7 @@ func (l *Log) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 				yield(nil, &OffsetOutOfRangeError{next, st.start, st.end.Offset})
 				return
 			}
-			err := st.batches(next, to, l.topic != metadataTopic, func(b batch.Batch, _ error) bool {
+			err := st.forEachBatch(next, to, l.topic != metadataTopic, func(b batch.Batch, _ error) bool {
 				next, tries = b.NextOffset(), 0
 				return yield(b, nil)
 			})
@@ -158,10 +158,10 @@ func (l *Log) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 	}
 }
 
-// batches calls yield for each batch in this snapshot of the log that contains offsets in [from,
+// forEachBatch calls yield for each batch in this snapshot of the log that contains offsets in [from,
 // to). If the parameter "past" is true, it skips damaged batches. It returns nil if yield returned
 // false.
-func (s *logState) batches(from, to int64, past bool, yield func(batch.Batch, error) bool) error {
+func (s *logState) forEachBatch(from, to int64, past bool, yield func(batch.Batch, error) bool) error {
 	for i := s.segmentIndexOf(from); i < len(s.segments); i++ {
 		seg := s.segments[i]
 		if seg.BaseOffset() >= to {
@@ -228,7 +228,7 @@ func (l *Log) AbortedTxnsInSpan(s Span) ([]producer.AbortedTxn, error) {
 // been returned.
 func (l *Log) AbortedTxnsForEmptyFetch(from int64, upTo LogPosition) (found []producer.AbortedTxn, err error) {
 	err = l.retryIfSegmentRemoved(func(st *logState) error {
-		seg, p, _, ok, err := l.seek(st, from, upTo)
+		seg, p, _, ok, err := l.locateBatchForRead(st, from, upTo)
 		if err != nil {
 			return l.wrapIOError("read", err)
 		}

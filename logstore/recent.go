@@ -60,8 +60,8 @@ func (r *batchPositionCache) find(offset int64) (batchPosition, bool) {
 	return r.batches[i], true
 }
 
-// positionOf returns the position of the batch that contains offset.
-func (r *batchPositionCache) positionOf(offset int64) (LogPosition, bool) {
+// logPositionOf returns the position of the batch that contains offset.
+func (r *batchPositionCache) logPositionOf(offset int64) (LogPosition, bool) {
 	p, ok := r.find(offset)
 	return LogPosition{offset, p.Segment, p.Position}, ok
 }

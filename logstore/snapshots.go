@@ -147,7 +147,7 @@ func (l *Log) readSnapshot(offset int64) ([]producer.StateEntry, error) {
 // replayProducers applies the batches up to offset end to the producer state p.
 func replayProducers(p *producer.State, st *logState, end int64) error {
 	var failed error
-	err := st.batches(p.AppliedEndOffset(), end, true, func(b batch.Batch, err error) bool {
+	err := st.forEachBatch(p.AppliedEndOffset(), end, true, func(b batch.Batch, err error) bool {
 		var m *producer.TxnMarker
 		if err == nil {
 			m, err = parseTxnMarker(b)

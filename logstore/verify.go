@@ -39,14 +39,14 @@ func (f *VerificationError) Error() string { return f.Path + ": " + f.What }
 // To be an independent check, VerifyPartitionDir shares only the whole-file decoders with the rest of the
 // storage code.
 func VerifyPartitionDir(fsys vfs.FS, dir string, dense bool) error {
-	v := &verifier{fs: fsys, dir: dir, dense: dense}
+	v := &partitionDirVerifier{fs: fsys, dir: dir, dense: dense}
 	if err := v.run(); err != nil {
 		v.faults = append(v.faults, err)
 	}
 	return errors.Join(v.faults...)
 }
 
-type verifier struct {
+type partitionDirVerifier struct {
 	fs     vfs.FS
 	dir    string
 	dense  bool
@@ -62,11 +62,11 @@ type verifiedBatch struct {
 	empty             bool // Emptied by compaction; its timestamp comes from removed records.
 }
 
-func (v *verifier) addError(path, format string, args ...any) {
+func (v *partitionDirVerifier) addError(path, format string, args ...any) {
 	v.faults = append(v.faults, &VerificationError{path, fmt.Sprintf(format, args...)})
 }
 
-func (v *verifier) run() error {
+func (v *partitionDirVerifier) run() error {
 	entries, err := v.fs.ReadDir(v.dir)
 	if err != nil {
 		return err
@@ -102,10 +102,10 @@ func (v *verifier) run() error {
 	return nil
 }
 
-func (v *verifier) path(name string) string { return filepath.Join(v.dir, name) }
+func (v *partitionDirVerifier) path(name string) string { return filepath.Join(v.dir, name) }
 
 // verifySegment checks one segment and its indexes.
-func (v *verifier) verifySegment(base int64) error {
+func (v *partitionDirVerifier) verifySegment(base int64) error {
 	path := v.path(segment.FileName(base, segment.LogSuffix))
 	bytes, err := vfs.ReadFile(v.fs, path)
 	if err != nil {
@@ -130,7 +130,7 @@ func (v *verifier) verifySegment(base int64) error {
 	return errors.Join(v.verifyOffsetIndex(base, batches), v.verifyTimeIndex(base, batches), v.verifyTxnIndex(base))
 }
 
-func (v *verifier) verifyBatch(path string, pos int64, b batch.Batch, base int64) {
+func (v *partitionDirVerifier) verifyBatch(path string, pos int64, b batch.Batch, base int64) {
 	if err := b.CheckCRC(); err != nil {
 		v.addError(path, "at %d: %v", pos, err)
 		return
@@ -149,7 +149,7 @@ func (v *verifier) verifyBatch(path string, pos int64, b batch.Batch, base int64
 }
 
 // verifyRecords compares the records of a batch with its header.
-func (v *verifier) verifyRecords(path string, pos int64, b batch.Batch) {
+func (v *partitionDirVerifier) verifyRecords(path string, pos int64, b batch.Batch) {
 	newest, count, last := int64(batch.NoTimestamp), int32(0), b.BaseOffset()-1
 	it := b.Scan()
 	defer it.Close()
@@ -171,7 +171,7 @@ func (v *verifier) verifyRecords(path string, pos int64, b batch.Batch) {
 
 // forEachIndexEntry calls visit for each entry of an index file. size is the entry size in bytes. A
 // missing file is treated as empty.
-func (v *verifier) forEachIndexEntry(base int64, kind string, size int, visit func(path string, entry []byte)) error {
+func (v *partitionDirVerifier) forEachIndexEntry(base int64, kind string, size int, visit func(path string, entry []byte)) error {
 	path := v.path(segment.FileName(base, kind))
 	bytes, err := vfs.ReadFile(v.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -189,7 +189,7 @@ func (v *verifier) forEachIndexEntry(base int64, kind string, size int, visit fu
 	return nil
 }
 
-func (v *verifier) verifyOffsetIndex(base int64, batches []verifiedBatch) error {
+func (v *partitionDirVerifier) verifyOffsetIndex(base int64, batches []verifiedBatch) error {
 	before := base
 	return v.forEachIndexEntry(base, segment.IndexSuffix, 8, func(path string, e []byte) {
 		offset, pos := base+int64(int32(binary.BigEndian.Uint32(e))), int64(int32(binary.BigEndian.Uint32(e[4:])))
@@ -206,7 +206,7 @@ func (v *verifier) verifyOffsetIndex(base int64, batches []verifiedBatch) error 
 	})
 }
 
-func (v *verifier) verifyTimeIndex(base int64, batches []verifiedBatch) error {
+func (v *partitionDirVerifier) verifyTimeIndex(base int64, batches []verifiedBatch) error {
 	before := int64(batch.NoTimestamp)
 	return v.forEachIndexEntry(base, segment.TimeIndexSuffix, 12, func(path string, e []byte) {
 		ts, offset := int64(binary.BigEndian.Uint64(e)), base+int64(int32(binary.BigEndian.Uint32(e[8:])))
@@ -229,7 +229,7 @@ func (v *verifier) verifyTimeIndex(base int64, batches []verifiedBatch) error {
 	})
 }
 
-func (v *verifier) verifyTxnIndex(base int64) error {
+func (v *partitionDirVerifier) verifyTxnIndex(base int64) error {
 	path := v.path(segment.FileName(base, segment.TxnIndexSuffix))
 	bytes, err := vfs.ReadFile(v.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -52,7 +52,7 @@ func Start(t testing.TB, opts ...Option) *Cluster {
 		o.logger = slog.New(slog.NewTextHandler(c.log, nil))
 	}
 	for id := 1; id <= o.nodes; id++ {
-		n := &node{id: id, storage: newStorage(t, o, id)}
+		n := &node{id: id, storage: newNodeStorage(t, o, id)}
 		n.net, err = newClientNetwork(o, id)
 		c.failOnError(err)
 		t.Cleanup(n.net.close)

@@ -36,7 +36,7 @@ func (h *hookHandler) Serve(ctx context.Context, call *api.Call) (api.EncodedRes
 		return h.next.Serve(ctx, call)
 	}
 	call.AllowLater = false // No deferred response: hooks must see it.
-	call, err := readBody(call)
+	call, err := readRequestBody(call)
 	if err != nil {
 		return api.EncodedResponse{}, err
 	}
@@ -168,9 +168,9 @@ func (x *interceptedCall) buildEncodedResponse(resp kmsg.Response) api.EncodedRe
 	return encodeResponse(x.call, resp)
 }
 
-// readBody reads the whole body of a streamed request into memory, because hooks need the
+// readRequestBody reads the whole body of a streamed request into memory, because hooks need the
 // complete request.
-func readBody(call *api.Call) (*api.Call, error) {
+func readRequestBody(call *api.Call) (*api.Call, error) {
 	if call.Stream == nil {
 		return call, nil
 	}

@@ -117,7 +117,7 @@ func (c *Cluster) Reset() {
 	c.failOnError(c.stopAll())
 	c.Heal()
 	for _, n := range c.nodes {
-		n.storage = newStorage(c.t, c.opts, n.id)
+		n.storage = newNodeStorage(c.t, c.opts, n.id)
 	}
 	c.failOnError(c.startWithInitialData())
 }

@@ -18,7 +18,7 @@ type storage struct {
 	fault *vfs.FaultFS // Nil unless the data is on disk.
 }
 
-func newStorage(t testing.TB, o *options, id int) storage {
+func newNodeStorage(t testing.TB, o *options, id int) storage {
 	switch {
 	case o.dir != "" && o.nodes > 1:
 		return newDiskStorage(filepath.Join(o.dir, "node-"+strconv.Itoa(id)))

@@ -5,9 +5,9 @@ import (
 )
 
 var configActions = []weightedAction{
-	{kmsg.DescribeConfigs, 3, (*requestGenerator).describeConfigs},
-	{kmsg.AlterConfigs, 1, (*requestGenerator).alterConfigs},
-	{kmsg.IncrementalAlterConfigs, 3, (*requestGenerator).incrementalAlterConfigs},
+	{kmsg.DescribeConfigs, 3, (*requestGenerator).addDescribeConfigsRequest},
+	{kmsg.AlterConfigs, 1, (*requestGenerator).addAlterConfigsRequest},
+	{kmsg.IncrementalAlterConfigs, 3, (*requestGenerator).addIncrementalAlterConfigs},
 }
 
 // topicConfigSamples is a topic configuration key with examples of valid and invalid values.
@@ -73,7 +73,7 @@ func (g *requestGenerator) randomConfigResource() (kmsg.ConfigResourceType, stri
 	return kmsg.ConfigResourceTypeTopic, g.randomTopic()
 }
 
-func (g *requestGenerator) describeConfigs() {
+func (g *requestGenerator) addDescribeConfigsRequest() {
 	type asked struct {
 		kind  kmsg.ConfigResourceType
 		name  string
@@ -100,7 +100,7 @@ func (g *requestGenerator) describeConfigs() {
 	}, nil)
 }
 
-func (g *requestGenerator) alterConfigs() {
+func (g *requestGenerator) addAlterConfigsRequest() {
 	kind, name := g.randomConfigResource()
 	validate := g.oneInNChance(5)
 	var configs []kmsg.AlterConfigsRequestResourceConfig
@@ -119,7 +119,7 @@ func (g *requestGenerator) alterConfigs() {
 	}, nil)
 }
 
-func (g *requestGenerator) incrementalAlterConfigs() {
+func (g *requestGenerator) addIncrementalAlterConfigs() {
 	type asked struct {
 		kind    kmsg.ConfigResourceType
 		name    string

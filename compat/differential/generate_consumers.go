@@ -7,11 +7,11 @@ import (
 )
 
 var consumerActions = []weightedAction{
-	{kmsg.ConsumerGroupHeartbeat, 12, (*requestGenerator).consumerGroupHeartbeat},
-	{kmsg.ConsumerGroupDescribe, 4, (*requestGenerator).consumerGroupDescribe},
+	{kmsg.ConsumerGroupHeartbeat, 12, (*requestGenerator).addConsumerGroupHeartbeat},
+	{kmsg.ConsumerGroupDescribe, 4, (*requestGenerator).addConsumerGroupDescribe},
 }
 
-func (g *requestGenerator) consumerGroupHeartbeat() {
+func (g *requestGenerator) addConsumerGroupHeartbeat() {
 	group, name := g.randomGroup(consumerNames), pickRandom(g, memberNames[:2]...)
 	key := group + "/" + name
 	join := !g.joined[key] || g.oneInNChance(8)
@@ -90,7 +90,7 @@ func (v *brokerState) topicIDSymbol(id [16]byte) string {
 	return v.symbolicName("topic", string(id[:]))
 }
 
-func (g *requestGenerator) consumerGroupDescribe() {
+func (g *requestGenerator) addConsumerGroupDescribe() {
 	names := unique(randomList(g, 2, func() string { return g.randomGroup(consumerNames) }))
 	operations := g.oneInNChance(5)
 	g.addRequest(kmsg.ConsumerGroupDescribe, func(v *brokerState, _ int16) kmsg.Request {

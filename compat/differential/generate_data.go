@@ -10,13 +10,13 @@ import (
 var dataActions = []weightedAction{
 	{kmsg.Produce, 10, (*requestGenerator).produceNonIdempotent},
 	{kmsg.Produce, 8, (*requestGenerator).produceIdempotent},
-	{kmsg.Fetch, 8, (*requestGenerator).fetch},
+	{kmsg.Fetch, 8, (*requestGenerator).addFetchRequest},
 	{kmsg.Fetch, 5, (*requestGenerator).addSessionFetchRequest},
-	{kmsg.ListOffsets, 5, (*requestGenerator).listOffsets},
-	{kmsg.OffsetForLeaderEpoch, 3, (*requestGenerator).offsetForLeaderEpoch},
-	{kmsg.DeleteRecords, 3, (*requestGenerator).deleteRecords},
-	{kmsg.DescribeProducers, 2, (*requestGenerator).describeProducers},
-	{kmsg.DescribeLogDirs, 1, (*requestGenerator).describeLogDirs},
+	{kmsg.ListOffsets, 5, (*requestGenerator).addListOffsetsRequest},
+	{kmsg.OffsetForLeaderEpoch, 3, (*requestGenerator).addOffsetForLeaderEpochRequest},
+	{kmsg.DeleteRecords, 3, (*requestGenerator).addDeleteRecordsRequest},
+	{kmsg.DescribeProducers, 2, (*requestGenerator).addDescribeProducersRequest},
+	{kmsg.DescribeLogDirs, 1, (*requestGenerator).addDescribeLogDirsRequest},
 }
 
 // topicPartition is a partition of a topic.
@@ -231,7 +231,7 @@ func buildFetchTopics(v *brokerState, version int16, parts []fetchPartitionSpec)
 	return topics
 }
 
-func (g *requestGenerator) fetch() {
+func (g *requestGenerator) addFetchRequest() {
 	parts, isolation, bytes := g.randomFetchPartitions(), int8(g.IntN(2)), pickRandom(g, int32(50<<20), 50<<20, 1, 0)
 	g.addRequest(kmsg.Fetch, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrFetchRequest()
@@ -298,7 +298,7 @@ func (g *requestGenerator) addSessionFetchRequest() {
 	})
 }
 
-func (g *requestGenerator) listOffsets() {
+func (g *requestGenerator) addListOffsetsRequest() {
 	type asked struct {
 		topicPartition
 		when    int64
@@ -345,7 +345,7 @@ func (g *requestGenerator) listOffsets() {
 	}, nil)
 }
 
-func (g *requestGenerator) offsetForLeaderEpoch() {
+func (g *requestGenerator) addOffsetForLeaderEpochRequest() {
 	places := g.randomTopicPartitions(3)
 	epoch, current := pickRandom(g, int32(0), 0, 0, 1, -1), pickRandom(g, int32(-1), -1, 0, 1)
 	g.addRequest(kmsg.OffsetForLeaderEpoch, func(v *brokerState, _ int16) kmsg.Request {
@@ -365,7 +365,7 @@ func (g *requestGenerator) offsetForLeaderEpoch() {
 	}, nil)
 }
 
-func (g *requestGenerator) deleteRecords() {
+func (g *requestGenerator) addDeleteRecordsRequest() {
 	places := g.randomTopicPartitions(2)
 	offset := pickRandom(g, int64(-1), 0, 1, 2, 3, 1000, -2)
 	g.addRequest(kmsg.DeleteRecords, func(v *brokerState, _ int16) kmsg.Request {
@@ -385,7 +385,7 @@ func (g *requestGenerator) deleteRecords() {
 	}, nil)
 }
 
-func (g *requestGenerator) describeProducers() {
+func (g *requestGenerator) addDescribeProducersRequest() {
 	names := g.randomTopics(2)
 	partitions := g.randomPartitions(names[0])
 	g.addRequest(kmsg.DescribeProducers, func(v *brokerState, _ int16) kmsg.Request {
@@ -399,7 +399,7 @@ func (g *requestGenerator) describeProducers() {
 	}, nil)
 }
 
-func (g *requestGenerator) describeLogDirs() {
+func (g *requestGenerator) addDescribeLogDirsRequest() {
 	names := g.randomTopics(2)
 	partitions := g.randomPartitions(names[0])
 	g.addRequest(kmsg.DescribeLogDirs, func(v *brokerState, _ int16) kmsg.Request {

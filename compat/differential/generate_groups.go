@@ -7,14 +7,14 @@ import (
 )
 
 var groupActions = []weightedAction{
-	{kmsg.JoinGroup, 6, (*requestGenerator).joinGroup},
-	{kmsg.JoinGroup, 4, (*requestGenerator).joinAndSync},
-	{kmsg.SyncGroup, 4, (*requestGenerator).syncGroup},
-	{kmsg.Heartbeat, 3, (*requestGenerator).heartbeat},
-	{kmsg.LeaveGroup, 2, (*requestGenerator).leaveGroup},
-	{kmsg.DescribeGroups, 3, (*requestGenerator).describeGroups},
-	{kmsg.ListGroups, 2, (*requestGenerator).listGroups},
-	{kmsg.DeleteGroups, 2, (*requestGenerator).deleteGroups},
+	{kmsg.JoinGroup, 6, (*requestGenerator).addRandomJoinGroupRequest},
+	{kmsg.JoinGroup, 4, (*requestGenerator).addRebalanceRequests},
+	{kmsg.SyncGroup, 4, (*requestGenerator).addRandomSyncGroupRequest},
+	{kmsg.Heartbeat, 3, (*requestGenerator).addHeartbeatRequest},
+	{kmsg.LeaveGroup, 2, (*requestGenerator).addLeaveGroupRequest},
+	{kmsg.DescribeGroups, 3, (*requestGenerator).addDescribeGroupsRequest},
+	{kmsg.ListGroups, 2, (*requestGenerator).addListGroupsRequest},
+	{kmsg.DeleteGroups, 2, (*requestGenerator).addDeleteGroupsRequest},
 }
 
 // randomGroup picks a random group name, usually from the given list.
@@ -50,7 +50,7 @@ func staticInstanceID(v *brokerState, member string, static bool) *string {
 	return &id
 }
 
-func (g *requestGenerator) joinGroup() {
+func (g *requestGenerator) addRandomJoinGroupRequest() {
 	g.addJoinGroupRequests(g.randomGroup(classicNames), pickRandom(g, memberNames...), g.oneInNChance(12))
 }
 
@@ -125,9 +125,9 @@ func (g *requestGenerator) addJoinGroupRequests(group, name string, static bool)
 	}
 }
 
-// joinAndSync adds the JoinGroup and SyncGroup requests of a complete rebalance to the test
+// addRebalanceRequests adds the JoinGroup and SyncGroup requests of a complete rebalance to the test
 // case.
-func (g *requestGenerator) joinAndSync() {
+func (g *requestGenerator) addRebalanceRequests() {
 	group := pickRandom(g, classicNames...)
 	members := memberNames[:1+g.IntN(2)]
 	for _, m := range members {
@@ -141,7 +141,7 @@ func (g *requestGenerator) joinAndSync() {
 	}
 }
 
-func (g *requestGenerator) syncGroup() {
+func (g *requestGenerator) addRandomSyncGroupRequest() {
 	g.addSyncGroupRequest(g.randomGroup(classicNames), pickRandom(g, memberNames...), g.randomOffByOne())
 }
 
@@ -181,7 +181,7 @@ func (g *requestGenerator) addSyncGroupRequest(group, name string, off int32) {
 // memberName returns the symbolic name of a member ID.
 func (v *brokerState) memberName(id string) string { return v.normaliseString(id, "MemberID").text }
 
-func (g *requestGenerator) heartbeat() {
+func (g *requestGenerator) addHeartbeatRequest() {
 	group, name, off, static := g.randomGroup(classicNames), pickRandom(g, memberNames...), g.randomOffByOne(), g.oneInNChance(12)
 	g.addRequest(kmsg.Heartbeat, func(v *brokerState, version int16) kmsg.Request {
 		m := v.memberByName(group, name)
@@ -194,7 +194,7 @@ func (g *requestGenerator) heartbeat() {
 	}, nil)
 }
 
-func (g *requestGenerator) leaveGroup() {
+func (g *requestGenerator) addLeaveGroupRequest() {
 	group, static := g.randomGroup(classicNames), g.oneInNChance(6)
 	names := unique(randomList(g, 2, func() string { return pickRandom(g, memberNames...) }))
 	for _, n := range names {
@@ -229,7 +229,7 @@ func (g *requestGenerator) leaveGroup() {
 	})
 }
 
-func (g *requestGenerator) describeGroups() {
+func (g *requestGenerator) addDescribeGroupsRequest() {
 	names := unique(randomList(g, 2, func() string { return g.randomGroup(classicNames) }))
 	operations := g.oneInNChance(5)
 	g.addRequest(kmsg.DescribeGroups, func(v *brokerState, _ int16) kmsg.Request {
@@ -242,7 +242,7 @@ func (g *requestGenerator) describeGroups() {
 	}, nil)
 }
 
-func (g *requestGenerator) listGroups() {
+func (g *requestGenerator) addListGroupsRequest() {
 	var states, types []string
 	if g.oneInNChance(2) {
 		states = randomList(g, 2, func() string {
@@ -264,7 +264,7 @@ func (g *requestGenerator) listGroups() {
 	}, nil)
 }
 
-func (g *requestGenerator) deleteGroups() {
+func (g *requestGenerator) addDeleteGroupsRequest() {
 	names := unique(randomList(g, 2, func() string { return g.randomGroup(groupNames) }))
 	g.addRequest(kmsg.DeleteGroups, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDeleteGroupsRequest()

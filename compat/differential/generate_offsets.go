@@ -7,12 +7,12 @@ import (
 )
 
 var offsetActions = []weightedAction{
-	{kmsg.OffsetCommit, 6, (*requestGenerator).offsetCommit},
-	{kmsg.OffsetFetch, 6, (*requestGenerator).offsetFetch},
-	{kmsg.OffsetDelete, 2, (*requestGenerator).offsetDelete},
+	{kmsg.OffsetCommit, 6, (*requestGenerator).addOffsetCommitRequest},
+	{kmsg.OffsetFetch, 6, (*requestGenerator).addOffsetFetchRequest},
+	{kmsg.OffsetDelete, 2, (*requestGenerator).addOffsetDeleteRequest},
 }
 
-func (g *requestGenerator) offsetCommit() {
+func (g *requestGenerator) addOffsetCommitRequest() {
 	group, places := g.randomGroup(groupNames), g.randomTopicPartitions(3)
 	as, off, offset := "", g.randomOffByOne(), g.Int64N(30)
 	if g.oneInNChance(2) {
@@ -55,7 +55,7 @@ func (g *requestGenerator) offsetCommit() {
 	}, nil)
 }
 
-func (g *requestGenerator) offsetFetch() {
+func (g *requestGenerator) addOffsetFetchRequest() {
 	groups := unique(randomList(g, 2, func() string { return g.randomGroup(groupNames) }))
 	places, all, stable := g.randomTopicPartitions(3), g.oneInNChance(4), g.oneInNChance(2)
 	as, off := "", g.randomOffByOne()
@@ -103,7 +103,7 @@ func (g *requestGenerator) offsetFetch() {
 	}, nil)
 }
 
-func (g *requestGenerator) offsetDelete() {
+func (g *requestGenerator) addOffsetDeleteRequest() {
 	group, places := g.randomGroup(groupNames), g.randomTopicPartitions(2)
 	g.addRequest(kmsg.OffsetDelete, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetDeleteRequest()

@@ -5,12 +5,12 @@ import (
 )
 
 var otherActions = []weightedAction{
-	{kmsg.FindCoordinator, 2, (*requestGenerator).findCoordinator},
-	{kmsg.DescribeCluster, 1, (*requestGenerator).describeCluster},
-	{kmsg.DescribeACLs, 1, (*requestGenerator).describeACLs},
+	{kmsg.FindCoordinator, 2, (*requestGenerator).addFindCoordinatorRequest},
+	{kmsg.DescribeCluster, 1, (*requestGenerator).addDescribeClusterRequest},
+	{kmsg.DescribeACLs, 1, (*requestGenerator).addDescribeACLsRequest},
 }
 
-func (g *requestGenerator) findCoordinator() {
+func (g *requestGenerator) addFindCoordinatorRequest() {
 	kind := pickRandom(g, int8(0), 0, 1, 1)
 	if g.oneInNChance(15) {
 		kind = pickRandom(g, int8(3), -1)
@@ -32,7 +32,7 @@ func (g *requestGenerator) findCoordinator() {
 	}, nil)
 }
 
-func (g *requestGenerator) describeCluster() {
+func (g *requestGenerator) addDescribeClusterRequest() {
 	operations, endpoint, fenced := g.oneInNChance(3), int8(1), g.oneInNChance(3)
 	if g.oneInNChance(8) {
 		endpoint = pickRandom(g, int8(0), 2, 9)
@@ -50,7 +50,7 @@ func (g *requestGenerator) describeCluster() {
 	}, nil)
 }
 
-func (g *requestGenerator) describeACLs() {
+func (g *requestGenerator) addDescribeACLsRequest() {
 	kind, pattern := pickRandom(g, kmsg.ACLResourceTypeAny, kmsg.ACLResourceTypeTopic), pickRandom(g, kmsg.ACLResourcePatternTypeAny, kmsg.ACLResourcePatternTypeLiteral)
 	g.addRequest(kmsg.DescribeACLs, func(_ *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeACLsRequest()

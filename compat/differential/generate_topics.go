@@ -5,11 +5,11 @@ import (
 )
 
 var topicActions = []weightedAction{
-	{kmsg.CreateTopics, 5, (*requestGenerator).createTopics},
-	{kmsg.DeleteTopics, 3, (*requestGenerator).deleteTopics},
-	{kmsg.CreatePartitions, 3, (*requestGenerator).createPartitions},
-	{kmsg.Metadata, 4, (*requestGenerator).metadata},
-	{kmsg.DescribeTopicPartitions, 3, (*requestGenerator).describeTopicPartitions},
+	{kmsg.CreateTopics, 5, (*requestGenerator).addRandomCreateTopicsRequest},
+	{kmsg.DeleteTopics, 3, (*requestGenerator).addDeleteTopicsRequest},
+	{kmsg.CreatePartitions, 3, (*requestGenerator).addCreatePartitionsRequest},
+	{kmsg.Metadata, 4, (*requestGenerator).addMetadataRequest},
+	{kmsg.DescribeTopicPartitions, 3, (*requestGenerator).addDescribeTopicPartitions},
 }
 
 // createValidTopics adds a valid CreateTopics request for the given topics to the test case.
@@ -42,7 +42,7 @@ func (g *requestGenerator) addCreateTopicsRequest(req *kmsg.CreateTopicsRequest)
 	}, nil)
 }
 
-func (g *requestGenerator) createTopics() {
+func (g *requestGenerator) addRandomCreateTopicsRequest() {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis, req.ValidateOnly = 10000, g.oneInNChance(6)
 	for range 1 + g.IntN(2) {
@@ -94,7 +94,7 @@ func (g *requestGenerator) randomReplicaAssignment() (int32, int16, []kmsg.Creat
 	return -1, -1, all
 }
 
-func (g *requestGenerator) deleteTopics() {
+func (g *requestGenerator) addDeleteTopicsRequest() {
 	names := g.randomTopics(2)
 	if g.oneInNChance(12) {
 		names = append(names, names[0])
@@ -125,7 +125,7 @@ func (g *requestGenerator) deleteTopics() {
 	}, nil)
 }
 
-func (g *requestGenerator) createPartitions() {
+func (g *requestGenerator) addCreatePartitionsRequest() {
 	names := g.randomTopics(2)
 	if g.oneInNChance(12) {
 		names = append(names, names[0])
@@ -162,7 +162,7 @@ func (g *requestGenerator) createPartitions() {
 	}, nil)
 }
 
-func (g *requestGenerator) metadata() {
+func (g *requestGenerator) addMetadataRequest() {
 	names := g.randomTopics(3)
 	all, byID, operations, create := g.oneInNChance(8), g.oneInNChance(3), g.oneInNChance(5), g.oneInNChance(12)
 	g.addRequest(kmsg.Metadata, func(v *brokerState, version int16) kmsg.Request {
@@ -193,7 +193,7 @@ func (g *requestGenerator) metadata() {
 	}, nil)
 }
 
-func (g *requestGenerator) describeTopicPartitions() {
+func (g *requestGenerator) addDescribeTopicPartitions() {
 	names := g.randomTopics(3)
 	limit := pickRandom(g, int32(2000), 2000, 1, 2, 3, 0)
 	cursor, at := "", int32(0)

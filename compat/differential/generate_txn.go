@@ -6,13 +6,13 @@ import (
 
 var transactionActions = []weightedAction{
 	{kmsg.EndTxn, 8, (*requestGenerator).addTransactionRequests},
-	{kmsg.InitProducerID, 3, (*requestGenerator).initProducerID},
+	{kmsg.InitProducerID, 3, (*requestGenerator).addRandomInitProducerIDRequest},
 	{kmsg.AddPartitionsToTxn, 2, (*requestGenerator).addRandomPartitionsToTxn},
 	{kmsg.AddOffsetsToTxn, 2, (*requestGenerator).addRandomOffsetsToTxn},
-	{kmsg.TxnOffsetCommit, 3, (*requestGenerator).txnOffsetCommit},
-	{kmsg.EndTxn, 3, (*requestGenerator).endTxn},
-	{kmsg.DescribeTransactions, 2, (*requestGenerator).describeTransactions},
-	{kmsg.ListTransactions, 2, (*requestGenerator).listTransactions},
+	{kmsg.TxnOffsetCommit, 3, (*requestGenerator).addRandomTxnOffsetCommit},
+	{kmsg.EndTxn, 3, (*requestGenerator).addRandomEndTxnRequest},
+	{kmsg.DescribeTransactions, 2, (*requestGenerator).addDescribeTransactionsRequest},
+	{kmsg.ListTransactions, 2, (*requestGenerator).addListTransactionsRequest},
 }
 
 // addTransactionRequests adds the requests of one transaction to the test case. It randomly omits
@@ -96,7 +96,7 @@ func (g *requestGenerator) addInitProducerIDRequest(name, transactional string, 
 	})
 }
 
-func (g *requestGenerator) initProducerID() {
+func (g *requestGenerator) addRandomInitProducerIDRequest() {
 	if g.oneInNChance(10) {
 		g.addInitProducerIDRequest("x0", "!", 0)
 		return
@@ -171,7 +171,7 @@ func (g *requestGenerator) addOffsetsToTxn(name, group string, off int16) {
 	}, nil)
 }
 
-func (g *requestGenerator) txnOffsetCommit() {
+func (g *requestGenerator) addRandomTxnOffsetCommit() {
 	g.addTxnOffsetCommitRequest(g.randomTransactionalProducer(), pickRandom(g, groupNames...), g.randomEpochDelta())
 }
 
@@ -204,7 +204,7 @@ func (g *requestGenerator) addTxnOffsetCommitRequest(name, group string, off int
 	}, nil)
 }
 
-func (g *requestGenerator) endTxn() {
+func (g *requestGenerator) addRandomEndTxnRequest() {
 	g.addEndTxnRequest(g.randomTransactionalProducer(), g.oneInNChance(2), g.randomEpochDelta())
 }
 
@@ -228,7 +228,7 @@ func (g *requestGenerator) addEndTxnRequest(name string, commit bool, off int16)
 	}
 }
 
-func (g *requestGenerator) describeTransactions() {
+func (g *requestGenerator) addDescribeTransactionsRequest() {
 	names := unique(randomList(g, 2, func() string { return pickRandom(g, "x0", "x1", "x0", "x9") }))
 	if g.oneInNChance(15) {
 		names = append(names, "!")
@@ -242,7 +242,7 @@ func (g *requestGenerator) describeTransactions() {
 	}, nil)
 }
 
-func (g *requestGenerator) listTransactions() {
+func (g *requestGenerator) addListTransactionsRequest() {
 	var states []string
 	if g.oneInNChance(3) {
 		states = randomList(g, 2, func() string {

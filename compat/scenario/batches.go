@@ -160,17 +160,17 @@ func appendRecord(out []byte, r Record, timeDelta int64, offsetDelta int32) []by
 	body := []byte{0}
 	body = binary.AppendVarint(body, timeDelta)
 	body = binary.AppendVarint(body, int64(offsetDelta))
-	body = appendNullable(body, r.Key)
-	body = appendNullable(body, r.Value)
+	body = appendNullableBytes(body, r.Key)
+	body = appendNullableBytes(body, r.Value)
 	body = binary.AppendVarint(body, int64(len(r.Headers)))
 	for _, h := range r.Headers {
-		body = appendNullable(body, append([]byte{}, h.Key...))
-		body = appendNullable(body, h.Value)
+		body = appendNullableBytes(body, append([]byte{}, h.Key...))
+		body = appendNullableBytes(body, h.Value)
 	}
 	return append(binary.AppendVarint(out, int64(len(body))), body...)
 }
 
-func appendNullable(out, b []byte) []byte {
+func appendNullableBytes(out, b []byte) []byte {
 	if b == nil {
 		return binary.AppendVarint(out, -1)
 	}

@@ -47,9 +47,9 @@ func ListOffsetsRequest(topic string, partition int32, at int64, epoch int32) *k
 	return req
 }
 
-// RequireListedOffset looks up a timestamp in partition 0 with ListOffsets. It fails the scenario
+// RequireOffsetForTimestamp looks up a timestamp in partition 0 with ListOffsets. It fails the scenario
 // unless the response has the expected offset and timestamp.
-func (t *T) RequireListedOffset(version int16, topic string, at, wantOffset, wantAt int64) {
+func (t *T) RequireOffsetForTimestamp(version int16, topic string, at, wantOffset, wantAt int64) {
 	p := t.ListOffset(version, topic, at)
 	t.RequireNoErrorCode(fmt.Sprintf("ListOffsets of %d", at), p.ErrorCode)
 	RequireEqual(t, fmt.Sprintf("offset of %d", at), p.Offset, wantOffset)

@@ -150,9 +150,9 @@ func (p *TxnProducer) Produce(topic string, n int, partitions ...int32) {
 	}
 }
 
-// End commits or aborts the transaction and waits until the transaction marker is written to the
+// EndTransaction commits or aborts the transaction and waits until the transaction marker is written to the
 // partitions.
-func (p *TxnProducer) End(commit bool, topics ...string) {
+func (p *TxnProducer) EndTransaction(commit bool, topics ...string) {
 	req := kmsg.NewPtrEndTxnRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.TxnID, p.ID, p.Epoch, commit
 	version := p.T.NewestVersion(kmsg.EndTxn, 3)

@@ -334,7 +334,7 @@ func (s *Shard) handleOfflineDirs(b *Broker, offline [][16]byte) []metadata.Reco
 	}
 	u := emptyBrokerStateChange()
 	u.remove = b.ID
-	recs, done := s.updatePartitions(u, func(p *Partition) bool {
+	recs, done := s.updateLeadersAndISRs(u, func(p *Partition) bool {
 		dir, assigned := p.replicaLogDir(b.ID)
 		return assigned && slices.Contains(offline, dir) && slices.Contains(b.Dirs, dir)
 	})
@@ -390,7 +390,7 @@ func (s *Shard) unregisterBroker(st *inputContext, req *kmsg.UnregisterBrokerReq
 	}
 	u := emptyBrokerStateChange()
 	u.remove = b.ID
-	recs, done := s.updatePartitions(u, brokerInISROrELRFilter(b.ID))
+	recs, done := s.updateLeadersAndISRs(u, brokerInISROrELRFilter(b.ID))
 	if !done {
 		refusal := newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
 		resp.ErrorCode, resp.ErrorMessage = refusal.code(), refusal.messageOrNil()

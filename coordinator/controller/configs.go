@@ -257,7 +257,7 @@ func (s *Shard) incrementalAlterConfigs(_ *inputContext, req *kmsg.IncrementalAl
 			changes[i].ops = append(changes[i].ops, ConfigAlteration{c.Name, c.Op, c.Value})
 		}
 	}
-	recs, refusals := s.changeConfigs(changes)
+	recs, refusals := s.alterResourceConfigs(changes)
 	for i, r := range req.Resources {
 		rr := kmsg.NewIncrementalAlterConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
@@ -280,7 +280,7 @@ func (s *Shard) alterConfigs(_ *inputContext, req *kmsg.AlterConfigsRequest) ([]
 			changes[i].ops = append(changes[i].ops, ConfigAlteration{c.Name, kmsg.IncrementalAlterConfigOpSet, c.Value})
 		}
 	}
-	recs, refusals := s.changeConfigs(changes)
+	recs, refusals := s.alterResourceConfigs(changes)
 	for i, r := range req.Resources {
 		rr := kmsg.NewAlterConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
@@ -293,9 +293,9 @@ func (s *Shard) alterConfigs(_ *inputContext, req *kmsg.AlterConfigsRequest) ([]
 	return recs, resp
 }
 
-// changeConfigs validates the config changes of several resources. It returns the records for the
+// alterResourceConfigs validates the config changes of several resources. It returns the records for the
 // valid changes, and one error per resource (nil on success).
-func (s *Shard) changeConfigs(changes []resourceConfigChange) ([]metadata.Record, []*APIError) {
+func (s *Shard) alterResourceConfigs(changes []resourceConfigChange) ([]metadata.Record, []*APIError) {
 	times := map[ConfigResource]int{}
 	for _, c := range changes {
 		times[c.ConfigResource]++
@@ -308,7 +308,7 @@ func (s *Shard) changeConfigs(changes []resourceConfigChange) ([]metadata.Record
 			continue
 		}
 		var r []metadata.Record
-		if r, refusals[i] = s.changeConfig(c); refusals[i] == nil {
+		if r, refusals[i] = s.alterResourceConfig(c); refusals[i] == nil {
 			recs = append(recs, r...)
 		}
 	}
@@ -322,7 +322,7 @@ func (s *Shard) changeConfigs(changes []resourceConfigChange) ([]metadata.Record
 	return recs, refusals
 }
 
-func (s *Shard) changeConfig(c resourceConfigChange) ([]metadata.Record, *APIError) {
+func (s *Shard) alterResourceConfig(c resourceConfigChange) ([]metadata.Record, *APIError) {
 	if refusal := c.checkWellFormed(); refusal != nil {
 		return nil, refusal
 	}

@@ -185,7 +185,7 @@ func (s *Shard) partitionsFromAssignment(t *kmsg.CreateTopicsRequestTopic) ([]*P
 		if byID[a.Partition] != nil {
 			return nil, newAPIError(kerr.InvalidReplicaAssignment, "Found multiple manual partition assignments for partition %d", a.Partition)
 		}
-		if refusal := s.checkAssignment(a.Replicas, factor); refusal != nil {
+		if refusal := s.checkReplicaAssignment(a.Replicas, factor); refusal != nil {
 			return nil, refusal
 		}
 		factor = len(a.Replicas)

@@ -38,13 +38,13 @@ func emptyBrokerStateChange() brokerStateChange { return brokerStateChange{-1, -
 // partitions are changed in later batches.
 const maxPartitionChanges = maxRecords - 10
 
-// updatePartitions returns the change records for the partitions that pick selects, ordered by
+// updateLeadersAndISRs returns the change records for the partitions that pick selects, ordered by
 // topic and partition. done is false if the changes do not all fit into one batch.
 //
-// updatePartitions scans all partitions. The scan takes a few milliseconds for 100,000
+// updateLeadersAndISRs scans all partitions. The scan takes a few milliseconds for 100,000
 // partitions, and only runs when a broker joins or leaves, so an index of partitions by broker
 // is not worth maintaining.
-func (s *Shard) updatePartitions(u brokerStateChange, pick func(*Partition) bool) (recs []metadata.Record, done bool) {
+func (s *Shard) updateLeadersAndISRs(u brokerStateChange, pick func(*Partition) bool) (recs []metadata.Record, done bool) {
 	active := func(id int32) bool {
 		return id != u.remove && id != u.unclean && (id == u.add || s.isBrokerActive(id))
 	}
@@ -76,7 +76,7 @@ func (s *Shard) updatePartitions(u brokerStateChange, pick func(*Partition) bool
 	return recs, true
 }
 
-// These functions select partitions for updatePartitions.
+// These functions select partitions for updateLeadersAndISRs.
 func brokerInISRFilter(id int32) func(*Partition) bool {
 	return func(p *Partition) bool { return slices.Contains(p.ISR, id) }
 }
@@ -102,7 +102,7 @@ func (s *Shard) leadsAnyPartition(id int32) bool {
 func (s *Shard) fenceBroker(b *Broker) (recs []metadata.Record, done bool) {
 	u := emptyBrokerStateChange()
 	u.remove = b.ID
-	recs, done = s.updatePartitions(u, brokerInISRFilter(b.ID))
+	recs, done = s.updateLeadersAndISRs(u, brokerInISRFilter(b.ID))
 	if !done {
 		return recs, false
 	}
@@ -117,7 +117,7 @@ func (s *Shard) unfenceBroker(st *inputContext, b *Broker) []metadata.Record {
 	}
 	u := emptyBrokerStateChange()
 	u.add = b.ID
-	recs, done := s.updatePartitions(u, isLeaderless)
+	recs, done := s.updateLeadersAndISRs(u, isLeaderless)
 	if !done {
 		st.setTimer(electionTimerKey{}, st.Now)
 	}
@@ -131,7 +131,7 @@ type electionTimerKey struct{}
 // electRemainingLeaders continues the leader elections that started when a broker was unfenced. It
 // is needed if their records did not all fit into one batch.
 func (s *Shard) electRemainingLeaders(st *inputContext) []metadata.Record {
-	recs, done := s.updatePartitions(emptyBrokerStateChange(), isLeaderless)
+	recs, done := s.updateLeadersAndISRs(emptyBrokerStateChange(), isLeaderless)
 	if !done {
 		st.setTimer(electionTimerKey{}, st.Now)
 	}
@@ -143,7 +143,7 @@ func (s *Shard) electRemainingLeaders(st *inputContext) []metadata.Record {
 func (s *Shard) moveLeadersOffBroker(b *Broker) []metadata.Record {
 	u := emptyBrokerStateChange()
 	u.remove = b.ID
-	recs, _ := s.updatePartitions(u, brokerInISRFilter(b.ID))
+	recs, _ := s.updateLeadersAndISRs(u, brokerInISRFilter(b.ID))
 	if !b.ShuttingDown {
 		begins := &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, InControlledShutdown: metadata.ShutdownBegins}
 		recs = append([]metadata.Record{begins}, recs...)
@@ -158,10 +158,10 @@ func (s *Shard) removePreviousIncarnation(id int32, clean bool) (recs []metadata
 	u := emptyBrokerStateChange()
 	if s.elrEnabled() && !clean {
 		u.unclean = id
-		return s.updatePartitions(u, brokerInISROrELRFilter(id))
+		return s.updateLeadersAndISRs(u, brokerInISROrELRFilter(id))
 	}
 	u.remove = id
-	return s.updatePartitions(u, brokerInISRFilter(id))
+	return s.updateLeadersAndISRs(u, brokerInISRFilter(id))
 }
 
 // maxElections is the maximum number of leaders that one periodic election run elects.

@@ -78,7 +78,7 @@ func (s *Shard) addPartitions(st *inputContext, req *kmsg.CreatePartitionsReques
 		}
 	}
 	for _, a := range req.Assignment {
-		if refusal := s.checkAssignment(a.Replicas, factor); refusal != nil {
+		if refusal := s.checkReplicaAssignment(a.Replicas, factor); refusal != nil {
 			return nil, refusal
 		}
 		placed = append(placed, a.Replicas)
@@ -94,9 +94,9 @@ func (s *Shard) addPartitions(st *inputContext, req *kmsg.CreatePartitionsReques
 	return recs, nil
 }
 
-// checkAssignment validates a manual list of replicas. factor is the required number of
+// checkReplicaAssignment validates a manual list of replicas. factor is the required number of
 // replicas; -1 accepts any.
-func (s *Shard) checkAssignment(replicas []int32, factor int) *APIError {
+func (s *Shard) checkReplicaAssignment(replicas []int32, factor int) *APIError {
 	const manual = "The manual partition assignment includes "
 	if len(replicas) == 0 {
 		return newAPIError(kerr.InvalidReplicaAssignment, manual+"an empty replica list.")

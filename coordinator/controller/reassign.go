@@ -88,7 +88,7 @@ func (s *Shard) cancelReassignment(c *partitionChange, t *Topic, p *Partition) *
 
 // startReassignment starts a reassignment, or changes the target of one in progress.
 func (s *Shard) startReassignment(c *partitionChange, p *Partition, target []int32, mayResize bool) *APIError {
-	if refusal := s.checkAssignment(target, -1); refusal != nil {
+	if refusal := s.checkReplicaAssignment(target, -1); refusal != nil {
 		return refusal
 	}
 	if now := len(sliceDifference(p.Replicas, p.Removing)); !mayResize && now != len(target) {

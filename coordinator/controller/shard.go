@@ -94,7 +94,7 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 		recs, resp = s.handleRequest(st, req.Body)
 		replies = []coordinator.Reply{{To: t, Body: resp}}
 	}
-	eff := s.buildShardActions(st, recs)
+	eff := s.buildEffects(st, recs)
 	eff.Replies = replies
 	return eff
 }
@@ -164,9 +164,9 @@ func asResponse[R kmsg.Response](recs []metadata.Record, resp R) ([]metadata.Rec
 	return recs, resp
 }
 
-// buildShardActions returns the coordinator.Effects that append recs to the log and set the timers
+// buildEffects returns the coordinator.Effects that append recs to the log and set the timers
 // collected in st.
-func (s *Shard) buildShardActions(st *inputContext, recs []metadata.Record) coordinator.Effects {
+func (s *Shard) buildEffects(st *inputContext, recs []metadata.Record) coordinator.Effects {
 	eff := coordinator.Effects{Timers: st.timers}
 	for _, r := range recs {
 		eff.Records = append(eff.Records, coordinator.Record{Value: metadata.Encode(r, s.level.RecordVersion(r))})
@@ -225,7 +225,7 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 	default:
 		panic(fmt.Sprintf("BUG: the controller has no timer %T", key))
 	}
-	eff := s.buildShardActions(st, recs)
+	eff := s.buildEffects(st, recs)
 	eff.Replies = replies
 	return eff
 }
@@ -258,7 +258,7 @@ func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
 	if s.cfg.Tokens.Secret != "" {
 		st.setTimer(tokenExpiryTimerKey{}, m.Now.Add(s.cfg.Tokens.CheckInterval))
 	}
-	return s.buildShardActions(st, s.activationRecords())
+	return s.buildEffects(st, s.activationRecords())
 }
 
 // queueImageForPublishing queues an image of the current state for publishing, unless nothing changed or

@@ -142,7 +142,7 @@ func (ch *consumerGroupUpdate) updateMember(was, m *consumerMember, rq Request) 
 	}
 	ch.dropRegexIfUnused(ch.oldPattern)
 	ch.refreshRegexes(rq)
-	ch.bumpEpoch(renamed || matched || ch.now.epoch == 0 || ch.now.preferredAssignor(ch.defaultAssignor()) != assignor)
+	ch.maybeBumpGroupEpoch(renamed || matched || ch.now.epoch == 0 || ch.now.preferredAssignor(ch.defaultAssignor()) != assignor)
 	ch.computeTargetAssignment()
 	return nil
 }
@@ -150,9 +150,9 @@ func (ch *consumerGroupUpdate) updateMember(was, m *consumerMember, rq Request) 
 // defaultAssignor returns the assignor to use if no member chooses one.
 func (ch *consumerGroupUpdate) defaultAssignor() string { return ch.s.cfg.Consumer.Assignors[0] }
 
-// bumpEpoch increments the group epoch if the metadata hash of the subscribed topics has
+// maybeBumpGroupEpoch increments the group epoch if the metadata hash of the subscribed topics has
 // changed. If the argument "must" is true, it always increments the epoch.
-func (ch *consumerGroupUpdate) bumpEpoch(must bool) {
+func (ch *consumerGroupUpdate) maybeBumpGroupEpoch(must bool) {
 	version := ch.s.cluster.Version()
 	if !must && ch.hashedAt == version {
 		return

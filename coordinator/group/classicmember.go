@@ -16,19 +16,19 @@ import (
 // and Heartbeat tells it to rejoin when the reconciliation can continue. The generation of
 // such a member is its member epoch, and it is never the group leader.
 
-// consumerMetadata is the metadata of a consumer that joins with the classic protocol.
-type consumerMetadata struct {
+// classicSubscription is the metadata of a consumer that joins with the classic protocol.
+type classicSubscription struct {
 	topics []string
 	rack   *string
 	owned  []kmsg.ConsumerMemberMetadataOwnedPartition
 }
 
-func readSubscription(metadata []byte) (s consumerMetadata, ok bool) {
+func readSubscription(metadata []byte) (s classicSubscription, ok bool) {
 	var m kmsg.ConsumerMemberMetadata
 	if err := m.ReadFrom(metadata); err != nil || m.Version < 0 {
 		return s, false
 	}
-	s = consumerMetadata{topics: slices.Compact(slices.Sorted(slices.Values(m.Topics))), owned: m.OwnedPartitions}
+	s = classicSubscription{topics: slices.Compact(slices.Sorted(slices.Values(m.Topics))), owned: m.OwnedPartitions}
 	if m.Rack != nil && *m.Rack != "" {
 		s.rack = m.Rack
 	}
@@ -167,7 +167,7 @@ func protocolNames(protocols []kmsg.JoinGroupRequestProtocol) map[string]bool {
 
 // ownedPartitions returns the partitions that a classic member reports as owned in its
 // subscription metadata.
-func (s *Shard) ownedPartitions(said consumerMetadata) assign.PartitionSet {
+func (s *Shard) ownedPartitions(said classicSubscription) assign.PartitionSet {
 	p := make(assign.PartitionSet)
 	for _, o := range said.owned {
 		if t, ok := s.cluster.Topic(o.Topic); ok {

@@ -218,8 +218,8 @@ func (c *consumerGroup) adjustRegexAndAssignorCounts(m *consumerMember, n int) {
 	}
 }
 
-// isMemberSubscribed reports whether any member subscribes to the topic, by name or by regex.
-func (c *consumerGroup) isMemberSubscribed(topic string) bool {
+// isAnyMemberSubscribed reports whether any member subscribes to the topic, by name or by regex.
+func (c *consumerGroup) isAnyMemberSubscribed(topic string) bool {
 	for _, m := range c.members {
 		if slices.Contains(m.topics, topic) || slices.Contains(c.regexes[m.regex].topics, topic) {
 			return true

@@ -182,7 +182,7 @@ func (s *Shard) isOffsetExpired(g *group, k offsetKey, c committedOffset) bool {
 // must not be deleted.
 func (g *group) subscribesToTopic(topic string) bool {
 	if g.consumers != nil {
-		return g.consumers.isMemberSubscribed(topic)
+		return g.consumers.isAnyMemberSubscribed(topic)
 	}
 	return g.isSubscribed(topic)
 }

@@ -68,7 +68,7 @@ func (s *Shard) handleJoinGroup(t coordinator.RequestID, rq Request, req *kmsg.J
 	}
 	if isNew {
 		// The group must be in the log before a client gets a response.
-		s.queueRecords(g.newGroupRecord())
+		s.queueRecords(g.emptyGroupRecord())
 		s.undo = func(int16, error) { undo() }
 	}
 }
@@ -216,7 +216,7 @@ func (s *Shard) replaceStaticMember(t coordinator.RequestID, req *kmsg.JoinGroup
 	oldID, oldLeader := m.id, g.leader
 	old := *m
 	s.failWaitingJoin(g, m, oldID, kerr.FencedInstanceID.Code)
-	s.failPendingSync(m, kerr.FencedInstanceID.Code)
+	s.failWaitingSync(m, kerr.FencedInstanceID.Code)
 	g.changeMemberID(m, id)
 	m.isNew = false
 	s.cancelTimer(timerKey{sessionTimer, g.id, oldID})

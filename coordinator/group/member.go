@@ -112,7 +112,7 @@ func (s *Shard) removeLeavingMember(g *group, l kmsg.LeaveGroupRequestMember) in
 	}
 	if m := g.byID[id]; m != nil {
 		s.failWaitingJoin(g, m, "", kerr.UnknownMemberID.Code)
-		s.failPendingSync(m, kerr.UnknownMemberID.Code)
+		s.failWaitingSync(m, kerr.UnknownMemberID.Code)
 	}
 	g.removeMember(id)
 	s.cancelTimer(timerKey{sessionTimer, g.id, id})

@@ -93,7 +93,7 @@ func (w *world) mayForget(k offsetKey, s saved, open bool) error {
 		return fmt.Errorf("%v is forgotten with a transaction open", k)
 	case !old:
 		return fmt.Errorf("%v is forgotten, which was committed at %d, now is %d", k, s.commitMs, nowMs)
-	case g.consumers != nil && g.consumers.isMemberSubscribed(k.topic):
+	case g.consumers != nil && g.consumers.isAnyMemberSubscribed(k.topic):
 		return fmt.Errorf("%v is forgotten while members read the topic", k)
 	}
 	return nil

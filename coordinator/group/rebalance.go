@@ -131,7 +131,7 @@ func (s *Shard) onSessionTimeout(g *group, id string) {
 	}
 	s.cfg.Logger.Info("member's session expired", slog.String("group", g.id), slog.String("member", id))
 	s.failWaitingJoin(g, m, "", kerr.UnknownMemberID.Code)
-	s.failPendingSync(m, kerr.UnknownMemberID.Code)
+	s.failWaitingSync(m, kerr.UnknownMemberID.Code)
 	g.removeMember(id)
 	switch {
 	case g.state == stable || g.state == completing:

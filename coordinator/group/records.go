@@ -86,8 +86,8 @@ func (g *group) metadataRecord() coordinator.Record {
 	return coordinator.Record{Key: groupRecordKey(g.id), Value: v.AppendTo(nil)}
 }
 
-// newGroupRecord returns the record of a new group without members.
-func (g *group) newGroupRecord() coordinator.Record {
+// emptyGroupRecord returns the record of a new group without members.
+func (g *group) emptyGroupRecord() coordinator.Record {
 	v := kmsg.GroupMetadataValue{Version: groupVersion, CurrentStateTimestamp: g.sinceMs}
 	return coordinator.Record{Key: groupRecordKey(g.id), Value: v.AppendTo(nil)}
 }

@@ -186,9 +186,9 @@ func (s *Shard) storeResolvedRegexes(t coordinator.RequestID, in ResolveRegexRes
 		ch.mutableState().regexes[regex] = r
 		ch.addRecords(regexRecord(g.id, regex, r))
 	}
-	// Force bumpEpoch to recompute the hash of the subscribed topics, because the topics that
+	// Force maybeBumpGroupEpoch to recompute the hash of the subscribed topics, because the topics that
 	// match a new regex were not known until now.
 	ch.hashedAt = 0
-	ch.bumpEpoch(differs)
+	ch.maybeBumpGroupEpoch(differs)
 	ch.apply()
 }

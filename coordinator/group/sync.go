@@ -44,7 +44,7 @@ func (s *Shard) handleSyncGroup(t coordinator.RequestID, req *kmsg.SyncGroupRequ
 	case completing:
 		// If an earlier SyncGroup request of this member is still waiting, fail it, because
 		// the client has abandoned it.
-		s.failPendingSync(m, kerr.RebalanceInProgress.Code)
+		s.failWaitingSync(m, kerr.RebalanceInProgress.Code)
 		m.sync = w
 		delete(g.pendingSync, m.id)
 		if g.leader == m.id {
@@ -113,7 +113,7 @@ func (s *Shard) resetAssignment(g *group, code int16) {
 	for _, m := range g.members {
 		m.assignment = []byte{}
 		if m.sync.isWaiting() {
-			s.failPendingSync(m, code)
+			s.failWaitingSync(m, code)
 			s.resetSessionTimer(g, m)
 		}
 	}
@@ -132,8 +132,8 @@ func (s *Shard) onSyncTimeout(g *group) {
 	s.prepareRebalance(g, "members did not sync in time")
 }
 
-// failPendingSync fails the member's waiting SyncGroup request, if any, with the error code.
-func (s *Shard) failPendingSync(m *member, code int16) {
+// failWaitingSync fails the member's waiting SyncGroup request, if any, with the error code.
+func (s *Shard) failWaitingSync(m *member, code int16) {
 	if m.sync.isWaiting() {
 		s.queueReply(m.sync.ticket, syncErrorResponse(m.sync, code))
 		m.sync = waitingJoinOrSync{}

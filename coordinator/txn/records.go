@@ -18,7 +18,7 @@ const keyTransaction = 0
 // has tagged fields, so later releases can add fields without a new version.
 const maxValueVersion = 1
 
-func recordKey(id string) []byte {
+func txnStateRecordKey(id string) []byte {
 	key := kmsg.TxnMetadataKey{Version: keyTransaction, TransactionalID: id}
 	return key.AppendTo(nil)
 }
@@ -42,7 +42,7 @@ func (t *transaction) toRecord(level int16) coordinator.Record {
 			v.Topics[i].Topic, v.Topics[i].Partitions = topic.Name, topic.Partitions
 		}
 	}
-	return coordinator.Record{Key: recordKey(t.id), Value: v.AppendTo(nil)}
+	return coordinator.Record{Key: txnStateRecordKey(t.id), Value: v.AppendTo(nil)}
 }
 
 // Replay implements coordinator.Shard. It skips unknown record types, because a newer

@@ -18,7 +18,7 @@ func value(change func(*kmsg.TxnMetadataValue)) coordinator.Record {
 	v := kmsg.NewTxnMetadataValue()
 	v.Version, v.ProducerID, v.TimeoutMillis = 1, 100, 60_000
 	change(&v)
-	return coordinator.Record{Key: recordKey("a"), Value: v.AppendTo(nil)}
+	return coordinator.Record{Key: txnStateRecordKey("a"), Value: v.AppendTo(nil)}
 }
 
 func TestReplay(t *testing.T) {
@@ -34,13 +34,13 @@ func TestReplay(t *testing.T) {
 			v.State, v.Topics = prepareAbort, []kmsg.TxnMetadataValueTopic{}
 		}), "", 1},
 		"a state that is never written": {value(func(v *kmsg.TxnMetadataValue) { v.State = kmsg.TransactionStateDead }), "state 6 (Dead)", 0},
-		"a newer value":                 {coordinator.Record{Key: recordKey("a"), Value: []byte{0, 2, 1, 2, 3}}, "", 0},
+		"a newer value":                 {coordinator.Record{Key: txnStateRecordKey("a"), Value: []byte{0, 2, 1, 2, 3}}, "", 0},
 		"another type":                  {coordinator.Record{Key: []byte{0, 1, 1, 2, 3}, Value: []byte{0}}, "", 0},
 		"no key":                        {coordinator.Record{Value: []byte{0, 0}}, "key of 0 bytes", 0},
 		"a key cut off":                 {coordinator.Record{Key: []byte{0, 0, 0}, Value: []byte{0, 0}}, "transaction key at offset 5", 0},
-		"a value cut off":               {coordinator.Record{Key: recordKey("a"), Value: []byte{0, 1, 0}}, `id "a" at offset 5`, 0},
-		"a value of one byte":           {coordinator.Record{Key: recordKey("a"), Value: []byte{0}}, "value of 1 bytes", 0},
-		"a tombstone of nobody":         {coordinator.Record{Key: recordKey("a")}, "", 0},
+		"a value cut off":               {coordinator.Record{Key: txnStateRecordKey("a"), Value: []byte{0, 1, 0}}, `id "a" at offset 5`, 0},
+		"a value of one byte":           {coordinator.Record{Key: txnStateRecordKey("a"), Value: []byte{0}}, "value of 1 bytes", 0},
+		"a tombstone of nobody":         {coordinator.Record{Key: txnStateRecordKey("a")}, "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := New(Config{})

@@ -18,10 +18,10 @@ func (a Anomaly) String() string { return a.Name + ": " + a.Text }
 // FindAnomalies returns the anomalies of a history.
 func FindAnomalies(h *History) []Anomaly {
 	c := newChecker(h)
-	c.checkOffsets()
+	c.checkOffsetValueConflicts()
 	c.checkOffsetGaps()
-	c.checkReads()
-	c.checkWrites()
+	c.checkForbiddenReads()
+	c.checkLostWrites()
 	c.checkPollOrder()
 	c.checkSendOrder()
 	c.checkDependencyCycles()
@@ -37,8 +37,8 @@ type recordPosition struct {
 	offset    int64
 }
 
-// checker finds anomalies in a History. It holds lookup tables that several checks share.
-type checker struct {
+// anomalyChecker finds anomalies in a History. It holds lookup tables that several checks share.
+type anomalyChecker struct {
 	*History
 	found  []Anomaly
 	ops    []*Op               // Grouped by process, in execution order.
@@ -47,8 +47,8 @@ type checker struct {
 	final  map[string]struct{} // All record values present at the end of the run.
 }
 
-func newChecker(h *History) *checker {
-	c := &checker{History: h, writer: make(map[string]*Op), read: make(map[string]Record), final: make(map[string]struct{})}
+func newChecker(h *History) *anomalyChecker {
+	c := &anomalyChecker{History: h, writer: make(map[string]*Op), read: make(map[string]Record), final: make(map[string]struct{})}
 	for n := range h.Ops {
 		op := &h.Ops[n]
 		c.ops = append(c.ops, op)
@@ -70,12 +70,12 @@ func newChecker(h *History) *checker {
 	return c
 }
 
-func (c *checker) addAnomaly(name, format string, args ...any) {
+func (c *anomalyChecker) addAnomaly(name, format string, args ...any) {
 	c.found = append(c.found, Anomaly{name, fmt.Sprintf(format, args...)})
 }
 
 // forEachRecord calls f for every record with a known offset.
-func (c *checker) forEachRecord(f func(Record)) {
+func (c *anomalyChecker) forEachRecord(f func(Record)) {
 	for _, op := range c.ops {
 		for _, list := range [][]Record{op.Sends, op.Polls} {
 			for _, r := range list {
@@ -101,7 +101,7 @@ func (c *checker) forEachRecord(f func(Record)) {
 
 // checkOffsetGaps finds logs whose offsets are not 0, 1, 2 and so on (anomaly "offset-gap"). Every
 // gap is an error, because the tests never delete or compact records.
-func (c *checker) checkOffsetGaps() {
+func (c *anomalyChecker) checkOffsetGaps() {
 	for p, records := range c.Logs {
 		var next int64
 		for _, r := range records {
@@ -113,9 +113,9 @@ func (c *checker) checkOffsetGaps() {
 	}
 }
 
-// checkOffsets finds offsets at which clients saw two different record values (anomaly
+// checkOffsetValueConflicts finds offsets at which clients saw two different record values (anomaly
 // "inconsistent-offsets"). It also finds values that appear at two offsets (anomaly "duplicate").
-func (c *checker) checkOffsets() {
+func (c *anomalyChecker) checkOffsetValueConflicts() {
 	values, offsets := make(map[recordPosition]string), make(map[string]recordPosition)
 	c.forEachRecord(func(r Record) {
 		p := recordPosition{r.Partition, r.Offset}
@@ -129,10 +129,10 @@ func (c *checker) checkOffsets() {
 	})
 }
 
-// checkReads finds records that a read_committed client must not receive: aborted records
+// checkForbiddenReads finds records that a read_committed client must not receive: aborted records
 // (G1a), records that nobody sent (phantom), and records of the client's own open transaction
 // (precommitted-read).
-func (c *checker) checkReads() {
+func (c *anomalyChecker) checkForbiddenReads() {
 	look := func(reader *Op, r Record) {
 		switch w := c.writer[r.Value]; {
 		case w == nil:
@@ -155,11 +155,11 @@ func (c *checker) checkReads() {
 	}
 }
 
-// checkWrites finds committed records that are missing at the end of the run. The anomaly is
+// checkLostWrites finds committed records that are missing at the end of the run. The anomaly is
 // "lost-write" if later records of the partition exist, and "unseen" otherwise. It also finds
 // transactions with an unknown outcome that are only partly present ("torn"). Such a
 // transaction counts as committed if a client has read one of its records.
-func (c *checker) checkWrites() {
+func (c *anomalyChecker) checkLostWrites() {
 	last := make(map[Partition]int64)
 	for p, records := range c.Final {
 		for _, r := range records {
@@ -176,7 +176,7 @@ func (c *checker) checkWrites() {
 			how := "acknowledged"
 			if op.Outcome != Committed {
 				read, ok := c.read[r.Value]
-				if !ok || op.Outcome == Aborted { // checkReads reports reads of aborted records (G1a).
+				if !ok || op.Outcome == Aborted { // checkForbiddenReads reports reads of aborted records (G1a).
 					continue
 				}
 				how, r = "read", read // The sender may not know the offset.
@@ -199,7 +199,7 @@ func (c *checker) checkWrites() {
 // The argument "before" is the previous record. It is nil for the first record, and after the
 // consumer's positions were reset. The argument "within" is true if both records belong to the same
 // operation.
-func (c *checker) forEachConsecutivePair(of func(*Op) []Record, f func(before *Record, r *Record, within bool)) {
+func (c *anomalyChecker) forEachConsecutivePair(of func(*Op) []Record, f func(before *Record, r *Record, within bool)) {
 	type step struct {
 		record *Record
 		op     *Op
@@ -234,7 +234,7 @@ func anomalyName(name string, one bool) string {
 
 // checkPollOrder finds consumers that go backwards (nonmonotonic-poll) or skip records that existed at
 // that time (poll-skip).
-func (c *checker) checkPollOrder() {
+func (c *anomalyChecker) checkPollOrder() {
 	c.forEachConsecutivePair(func(op *Op) []Record { return op.Polls }, func(before, r *Record, one bool) {
 		if before == nil {
 			return
@@ -255,7 +255,7 @@ func (c *checker) checkPollOrder() {
 // checkSendOrder finds records of a producer whose offsets are not in send order
 // (nonmonotonic-send). Records of other producers may be interleaved, because Kafka does not
 // isolate writes.
-func (c *checker) checkSendOrder() {
+func (c *anomalyChecker) checkSendOrder() {
 	c.forEachConsecutivePair(func(op *Op) []Record { return op.Sends }, func(before, r *Record, one bool) {
 		if before != nil && r.Offset <= before.Offset {
 			c.addAnomaly(anomalyName("nonmonotonic-send", one), "%s: %s at offset %d was sent after %s at offset %d",
@@ -266,7 +266,7 @@ func (c *checker) checkSendOrder() {
 
 // checkExactlyOnceProcessing finds input records for which an exactly-once consumer group produced no
 // output record (unprocessed) or more than one (processed-twice).
-func (c *checker) checkExactlyOnceProcessing() {
+func (c *anomalyChecker) checkExactlyOnceProcessing() {
 	for _, p := range c.Processed {
 		derived := make(map[string]int)
 		for _, out := range p.Out {
@@ -307,7 +307,7 @@ func inputValueForOutput(op *Op, value string) string {
 // offsets above the high watermark. It ignores responses from an earlier leader epoch,
 // because, as in Kafka, a former leader returns stale offsets until it learns about the new
 // leader.
-func (c *checker) checkWatermarks() {
+func (c *anomalyChecker) checkWatermarks() {
 	last := make(map[Partition]WatermarkSample)
 	for _, m := range c.Marks {
 		before := last[m.Partition]
@@ -329,7 +329,7 @@ func (c *checker) checkWatermarks() {
 
 // checkCommittedOffsets finds committed offsets that decrease or disappear; the tests never reset
 // offsets. Like checkWatermarks, it ignores responses from an earlier leader epoch.
-func (c *checker) checkCommittedOffsets() {
+func (c *anomalyChecker) checkCommittedOffsets() {
 	type key struct {
 		group     string
 		partition Partition

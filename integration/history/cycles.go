@@ -15,7 +15,7 @@ import (
 // previous one (anomaly "G1c"). It also finds cycles that appear when operations must keep their
 // real-time order (anomaly "G1c-realtime"). It ignores the order between writes, because Kafka lets
 // the writes of different producers interleave.
-func (c *checker) checkDependencyCycles() {
+func (c *anomalyChecker) checkDependencyCycles() {
 	reads := simple.NewDirectedGraph()
 	for n := range c.ops {
 		reads.AddNode(simple.Node(n))
@@ -26,7 +26,7 @@ func (c *checker) checkDependencyCycles() {
 	}
 	for n, op := range c.ops {
 		for _, r := range op.Polls {
-			if w := c.writer[r.Value]; w != nil && w != op { // checkReads reports reads of an operation's own records.
+			if w := c.writer[r.Value]; w != nil && w != op { // checkForbiddenReads reports reads of an operation's own records.
 				reads.SetEdge(simple.Edge{F: simple.Node(number[w]), T: simple.Node(n)})
 			}
 		}
@@ -39,7 +39,7 @@ func (c *checker) checkDependencyCycles() {
 }
 
 // reportCycles reports each group of operations that depend on each other in a cycle.
-func (c *checker) reportCycles(name string, g *simple.DirectedGraph) bool {
+func (c *anomalyChecker) reportCycles(name string, g *simple.DirectedGraph) bool {
 	found := false
 	for _, component := range topo.TarjanSCC(g) {
 		if len(component) < 2 {
@@ -62,7 +62,7 @@ func (c *checker) reportCycles(name string, g *simple.DirectedGraph) bool {
 // addRealtimeEdges adds a path from each operation to all operations that began after it ended. The
 // paths go through a chain of nodes that represent points in time, which needs fewer edges
 // than connecting each pair directly.
-func (c *checker) addRealtimeEdges(g *simple.DirectedGraph) {
+func (c *anomalyChecker) addRealtimeEdges(g *simple.DirectedGraph) {
 	type moment struct {
 		at    time.Duration
 		begin bool

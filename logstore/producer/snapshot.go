@@ -72,7 +72,7 @@ func DecodeSnapshot(b []byte) ([]StateEntry, error) {
 	entries := make([]StateEntry, 0, count)
 	seen := make(map[int64]struct{}, count)
 	for ; len(b) > 0; b = b[snapshotLen:] {
-		e := decodeEntry(b)
+		e := decodeSnapshotEntry(b)
 		if _, twice := seen[e.ProducerID]; twice || e.ProducerID < 0 {
 			return nil, &SnapshotError{fmt.Sprintf("producer %d is twice in it, or no producer", e.ProducerID)}
 		}
@@ -82,7 +82,7 @@ func DecodeSnapshot(b []byte) ([]StateEntry, error) {
 	return entries, nil
 }
 
-func decodeEntry(b []byte) StateEntry {
+func decodeSnapshotEntry(b []byte) StateEntry {
 	return StateEntry{
 		ProducerID:       int64(binary.BigEndian.Uint64(b)),
 		Epoch:            int16(binary.BigEndian.Uint16(b[8:])),

@@ -115,9 +115,9 @@ func synonymWithCleanerPrefix(name string) []Synonym { return []Synonym{{"log.cl
 
 var throttledReplicas = regexp.MustCompile(`^\d+:\d+$`)
 
-// checkThrottledReplicas returns a validator for a list of throttled replicas. It accepts `*` or
+// throttledReplicasValidator returns a validator for a list of throttled replicas. It accepts `*` or
 // partition:broker pairs.
-func checkThrottledReplicas() valueValidator {
+func throttledReplicasValidator() valueValidator {
 	return valueValidator{list: func(items []string) string {
 		if len(items) == 1 && items[0] == "*" {
 			return ""
@@ -183,11 +183,11 @@ func topicSettings() []*Definition {
 		},
 		{
 			Name: "follower.replication.throttled.replicas", Type: List, Default: "", Class: Inert,
-			Doc: "The replicas whose fetching is throttled while they are out of sync.", check: checkThrottledReplicas(),
+			Doc: "The replicas whose fetching is throttled while they are out of sync.", check: throttledReplicasValidator(),
 		},
 		{
 			Name: "leader.replication.throttled.replicas", Type: List, Default: "", Class: Inert,
-			Doc: "The replicas whose serving to out-of-sync followers is throttled.", check: checkThrottledReplicas(),
+			Doc: "The replicas whose serving to out-of-sync followers is throttled.", check: throttledReplicasValidator(),
 		},
 		{
 			Name: IndexIntervalBytes, Type: Int, Default: "4096", Class: Works, Synonyms: synonymWithLogPrefix(IndexIntervalBytes),

@@ -288,8 +288,8 @@ func describeQuorum(ctx context.Context, env *Env, call *Call, req *kmsg.Describ
 	if q.LeaderID == env.NodeID {
 		rp.ErrorMessage = kmsg.StringPtr("")
 		rp.LeaderID, rp.LeaderEpoch, rp.HighWatermark = q.LeaderID, q.Epoch, q.HighWatermark
-		rp.CurrentVoters, rp.Observers = replicaStates(q.Voters), replicaStates(q.Observers)
-		resp.Nodes = quorumNodes(q.Voters)
+		rp.CurrentVoters, rp.Observers = toQuorumReplicaStates(q.Voters), toQuorumReplicaStates(q.Observers)
+		resp.Nodes = toQuorumResponseNodes(q.Voters)
 	} else {
 		rp.ErrorCode, rp.ErrorMessage = kerr.NotLeaderForPartition.Code, &kerr.NotLeaderForPartition.Description
 	}
@@ -299,7 +299,7 @@ func describeQuorum(ctx context.Context, env *Env, call *Call, req *kmsg.Describ
 	return resp, nil
 }
 
-func replicaStates(replicas []QuorumReplica) []kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
+func toQuorumReplicaStates(replicas []QuorumReplica) []kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
 	millis := func(t time.Time) int64 {
 		if t.IsZero() {
 			return -1
@@ -316,7 +316,7 @@ func replicaStates(replicas []QuorumReplica) []kmsg.DescribeQuorumResponseTopicP
 	return out
 }
 
-func quorumNodes(voters []QuorumReplica) []kmsg.DescribeQuorumResponseNode {
+func toQuorumResponseNodes(voters []QuorumReplica) []kmsg.DescribeQuorumResponseNode {
 	var out []kmsg.DescribeQuorumResponseNode
 	for _, v := range voters {
 		node := kmsg.NewDescribeQuorumResponseNode()

@@ -268,9 +268,9 @@ func (d *configDescriber) describeWithoutInheritance(defs []*config.Definition, 
 	return out
 }
 
-// displayValue normalizes a config value in the way Kafka displays it. It returns an invalid value
+// normalizeConfigValue normalizes a config value in the way Kafka displays it. It returns an invalid value
 // unchanged.
-func displayValue(def *config.Definition, value string) string {
+func normalizeConfigValue(def *config.Definition, value string) string {
 	if normal, err := def.Normalize(value); err == nil {
 		return normal
 	}
@@ -282,7 +282,7 @@ func (d *configDescriber) describeSetting(def *config.Definition, value string, 
 	e := kmsg.NewDescribeConfigsResponseResourceConfig()
 	e.Name, e.ReadOnly, e.IsSensitive = def.Name, readOnly, def.IsSensitive()
 	if !def.IsSensitive() {
-		e.Value = kmsg.StringPtr(displayValue(def, value))
+		e.Value = kmsg.StringPtr(normalizeConfigValue(def, value))
 	}
 	source := config.SourceDefault
 	if len(synonyms) > 0 {
@@ -299,7 +299,7 @@ func (d *configDescriber) describeSetting(def *config.Definition, value string, 
 			s := kmsg.NewDescribeConfigsResponseResourceConfigConfigSynonym()
 			s.Name, s.Source = syn.Name, kmsg.ConfigSource(syn.Source)
 			if !def.IsSensitive() {
-				s.Value = kmsg.StringPtr(displayValue(def, syn.Value))
+				s.Value = kmsg.StringPtr(normalizeConfigValue(def, syn.Value))
 			}
 			e.ConfigSynonyms = append(e.ConfigSynonyms, s)
 		}

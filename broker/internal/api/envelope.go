@@ -30,7 +30,7 @@ func (e *Env) forwardToController(ctx context.Context, call *Call) (answer Encod
 		return EncodedResponse{}, false
 	}
 	frame := append(make([]byte, 4, 4+len(resp.ResponseData)), resp.ResponseData...)
-	endFrame(frame, 0)
+	endResponseFrame(frame, 0)
 	return EncodedResponse{Parts: []ResponsePart{{Bytes: frame}}}, true
 }
 

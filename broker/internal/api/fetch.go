@@ -33,8 +33,8 @@ func fetch(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
 	if f.fetches == nil {
 		f.fetches = NewFetchSessions(session.Config{Slots: -1}, nil)
 	}
-	f.readRequest()
-	poll, err := f.fetches.beginFetch(f.began, f.sessionRequest(), f.isolation)
+	f.initFromRequest()
+	poll, err := f.fetches.beginFetch(f.began, f.toSessionRequest(), f.isolation)
 	if err != nil {
 		return f.encodeResponse(errorCodeOf(err), session.NoSession), nil
 	}
@@ -58,7 +58,7 @@ type fetchCall struct {
 	partitionLookup
 	req       *kmsg.FetchRequest
 	fetches   *FetchSessions
-	poll      requestSessionState
+	poll      fetchSessionHandle
 	began     time.Time
 	isolation replica.IsolationLevel
 	replicaID int32 // -1 for consumers, debugReplica for debugging, otherwise the id of a follower.
@@ -91,7 +91,7 @@ const defaultFetchBytes = 55 << 20
 
 func (f *fetchCall) isFromFollower() bool { return f.replicaID >= 0 }
 
-func (f *fetchCall) readRequest() {
+func (f *fetchCall) initFromRequest() {
 	f.replicaID, f.epoch = f.req.ReplicaID, -1
 	if f.req.Version >= 15 {
 		f.replicaID, f.epoch = f.req.ReplicaState.ID, f.req.ReplicaState.Epoch
@@ -115,8 +115,8 @@ func (f *fetchCall) readRequest() {
 	f.minBytes = min(int(f.req.MinBytes), f.maxBytes)
 }
 
-// sessionRequest converts the Fetch request to the form that the fetch session cache uses.
-func (f *fetchCall) sessionRequest() session.FetchRequest {
+// toSessionRequest converts the Fetch request to the form that the fetch session cache uses.
+func (f *fetchCall) toSessionRequest() session.FetchRequest {
 	s := session.FetchRequest{
 		SessionID: session.NoSession, Epoch: session.FinalEpoch,
 		UsesIDs: f.req.Version >= 13, Follower: f.isFromFollower(),
@@ -351,13 +351,13 @@ func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) EncodedResp
 		resp.nodes = f.nodes
 	}
 	buf := f.env.allocateBuffer(0)
-	out := beginFrame(buf.B[:0], f.call, f.req.Version)
+	out := beginResponseFrame(buf.B[:0], f.call, f.req.Version)
 	out, cuts := resp.appendTo(out, nil)
 	records := 0
 	for _, c := range cuts {
 		records += c.span.Len()
 	}
-	endFrame(out, records)
+	endResponseFrame(out, records)
 	giveBack := f.env.bufferReleaseFunc(buf)
 	return EncodedResponse{Parts: insertFileRanges(out, cuts), Throttle: throttle, Release: func() {
 		f.releaseRecords()

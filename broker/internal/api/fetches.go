@@ -37,9 +37,9 @@ func (f *FetchSessions) Stats() session.CacheStats {
 	return f.mu.cache.Stats()
 }
 
-// sessionNotifier wakes a waiting Fetch request when a partition in its fetch session changes. It
+// fetchSessionNotifier wakes a waiting Fetch request when a partition in its fetch session changes. It
 // is stored in the session's Tag field.
-type sessionNotifier struct {
+type fetchSessionNotifier struct {
 	waiter    *replica.FetchWaiter
 	isolation replica.IsolationLevel
 	passed    chan struct{} // Lets an older fetch of the session pass a wake-up on to the newer fetch.
@@ -52,36 +52,36 @@ type watchedPartition struct {
 	watch     *replica.PartitionWatch
 }
 
-// requestSessionState is the session state of one Fetch request. Another connection may use the same
+// fetchSessionHandle is the session state of one Fetch request. Another connection may use the same
 // session concurrently, so access to the session requires FetchSessions.mu.
-type requestSessionState struct {
+type fetchSessionHandle struct {
 	*session.FetchContext
-	listener *sessionNotifier // The session's listener when the fetch began.
+	listener *fetchSessionNotifier // The session's listener when the fetch began.
 }
 
 // beginFetch finds or creates the fetch session for a Fetch request.
-func (f *FetchSessions) beginFetch(now time.Time, q session.FetchRequest, isolation replica.IsolationLevel) (requestSessionState, error) {
+func (f *FetchSessions) beginFetch(now time.Time, q session.FetchRequest, isolation replica.IsolationLevel) (fetchSessionHandle, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	poll, err := f.mu.cache.BeginFetch(now, q)
 	if err != nil {
-		return requestSessionState{}, err
+		return fetchSessionHandle{}, err
 	}
 	for _, e := range poll.Removed {
 		unwatchPartition(e)
 	}
 	f.unwatchClosedSessionsLocked(poll)
-	if l, ok := poll.Session.Tag.(*sessionNotifier); ok && l.isolation == isolation {
-		return requestSessionState{poll, l}, nil
+	if l, ok := poll.Session.Tag.(*fetchSessionNotifier); ok && l.isolation == isolation {
+		return fetchSessionHandle{poll, l}, nil
 	}
 	// The session is new, or its isolation level has changed. Read every partition again.
 	for e := range poll.Session.Partitions() {
 		unwatchPartition(e)
 		poll.Session.MarkPartitionReady(e)
 	}
-	l := &sessionNotifier{replica.NewFetchWaiter(), isolation, make(chan struct{}, 1)}
+	l := &fetchSessionNotifier{replica.NewFetchWaiter(), isolation, make(chan struct{}, 1)}
 	poll.Session.Tag = l
-	return requestSessionState{poll, l}, nil
+	return fetchSessionHandle{poll, l}, nil
 }
 
 // unwatchClosedSessionsLocked stops watching the partitions of sessions that have ended.
@@ -105,7 +105,7 @@ func unwatchPartition(e *session.CachedPartition) {
 // call. It also returns the number of partitions in the fetch session. The name callback resolves
 // topic ids. If another connection runs a newer fetch in the same session, partitionsToRead wakes
 // that fetch and ok is false.
-func (f *FetchSessions) partitionsToRead(poll requestSessionState, name func(id [16]byte) string) (asks []session.PartitionToRead, of int, ok bool) {
+func (f *FetchSessions) partitionsToRead(poll fetchSessionHandle, name func(id [16]byte) string) (asks []session.PartitionToRead, of int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, w := range poll.listener.waiter.TakeChangedWatches(nil) {
@@ -124,7 +124,7 @@ func (f *FetchSessions) partitionsToRead(poll requestSessionState, name func(id 
 
 // watchPartitions subscribes the session to changes of the given partitions. Call it before reading
 // them, so that no change is missed.
-func (f *FetchSessions) watchPartitions(poll requestSessionState, reads []partitionFetchState) {
+func (f *FetchSessions) watchPartitions(poll fetchSessionHandle, reads []partitionFetchState) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	l := poll.listener
@@ -147,7 +147,7 @@ func (f *FetchSessions) watchPartitions(poll requestSessionState, reads []partit
 
 // finishFetch updates the fetch session after the partitions were read. It marks the partitions
 // that the response must include, and returns the session id for the response.
-func (f *FetchSessions) finishFetch(now time.Time, poll requestSessionState, reads []partitionFetchState) (id int32, err error) {
+func (f *FetchSessions) finishFetch(now time.Time, poll fetchSessionHandle, reads []partitionFetchState) (id int32, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range reads {
@@ -164,7 +164,7 @@ func (f *FetchSessions) finishFetch(now time.Time, poll requestSessionState, rea
 }
 
 // cancelFetch cleans up after a fetch whose client has disconnected.
-func (f *FetchSessions) cancelFetch(poll requestSessionState) {
+func (f *FetchSessions) cancelFetch(poll fetchSessionHandle) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.unwatchIfSessionlessLocked(poll.FetchContext)

@@ -111,7 +111,7 @@ func (p *produceCall) appendBatches(ctx context.Context) error {
 	p.elements = topics
 	p.now = time.Now()
 	for ; topics > 0 && r.err == nil; topics-- {
-		p.appendTopic(&r)
+		p.appendNextTopicBatches(&r)
 	}
 	r.skipTaggedFields()
 	return r.err
@@ -188,8 +188,8 @@ func startsWithTransactionalBatch(records []byte) (transactional bool, bad *batc
 // format, the attributes field lies within this many bytes.
 const minBatchBytes = 26
 
-// appendTopic reads the next topic from the request and appends its batches to their partitions.
-func (p *produceCall) appendTopic(r *produceReader) {
+// appendNextTopicBatches reads the next topic from the request and appends its batches to their partitions.
+func (p *produceCall) appendNextTopicBatches(r *produceReader) {
 	t := r.readTopic()
 	if p.elements += t.parts; p.elements > maxElements {
 		r.err = cmp.Or(r.err, errTooMany)
@@ -358,8 +358,8 @@ func (p *produceCall) buildResponse() EncodedResponse {
 		return a
 	}
 	buf := p.env.allocateBuffer(0)
-	out := beginFrame(buf.B[:0], p.call, p.call.Version)
+	out := beginResponseFrame(buf.B[:0], p.call, p.call.Version)
 	out = p.q.appendResponseBody(out, int32(p.throttle.Milliseconds()), p.nodes)
-	endFrame(out, 0)
+	endResponseFrame(out, 0)
 	return EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: p.env.bufferReleaseFunc(buf), Throttle: p.throttle}
 }

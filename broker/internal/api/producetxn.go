@@ -25,7 +25,7 @@ const (
 // transaction. In that case the broker retries for a while, because a retry by the client
 // would take longer and send the records again. The only possible error is ctx.Err().
 func (p *produceCall) ensurePartitionsInTxn(ctx context.Context, body memoryStream) error {
-	verify, parts := p.transactionalBatches(body)
+	verify, parts := p.findTransactionalBatches(body)
 	if len(parts) == 0 {
 		return nil
 	}
@@ -69,10 +69,10 @@ func hasConcurrentTransactionsError(parts []txnPartition) bool {
 	return false
 }
 
-// transactionalBatches returns the producer of the request's valid transactional batches, and the
+// findTransactionalBatches returns the producer of the request's valid transactional batches, and the
 // local partitions that these batches go to. It rejects the request if the batches have different
 // producer ids or epochs.
-func (p *produceCall) transactionalBatches(body memoryStream) (verify producer.TxnVerificationRequest, parts []txnPartition) {
+func (p *produceCall) findTransactionalBatches(body memoryStream) (verify producer.TxnVerificationRequest, parts []txnPartition) {
 	r := newProduceReader(&body, p.call.Version)
 	var q produceRequest
 	first := true

@@ -116,9 +116,9 @@ func (e *Env) serializeResponse(call *Call, version int16, resp kmsg.Response) E
 		e.Audit(call, resp)
 	}
 	buf := e.allocateBuffer(protocol.SmallBuffer)
-	out := beginFrame(buf.B[:0], call, version)
+	out := beginResponseFrame(buf.B[:0], call, version)
 	out = resp.AppendTo(out)
-	endFrame(out, 0)
+	endResponseFrame(out, 0)
 	return EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: e.bufferReleaseFunc(buf), Throttle: throttle}
 }
 
@@ -137,15 +137,15 @@ func (e *Env) bufferReleaseFunc(buf *protocol.Buffer) func() {
 	return func() { e.Buffers.Put(buf) }
 }
 
-// beginFrame appends a placeholder for the size prefix, followed by the response header.
-func beginFrame(dst []byte, call *Call, version int16) []byte {
+// beginResponseFrame appends a placeholder for the size prefix, followed by the response header.
+func beginResponseFrame(dst []byte, call *Call, version int16) []byte {
 	dst = append(dst, 0, 0, 0, 0)
 	return protocol.AppendResponseHeader(dst, call.Key, version, call.Correlation)
 }
 
-// endFrame fills in the size prefix at the start of a response frame. The parameter elsewhere
+// endResponseFrame fills in the size prefix at the start of a response frame. The parameter elsewhere
 // counts the response bytes that are sent from outside the frame slice.
-func endFrame(frame []byte, elsewhere int) {
+func endResponseFrame(frame []byte, elsewhere int) {
 	size := len(frame) - 4 + elsewhere
 	if size > math.MaxInt32 {
 		panic(fmt.Sprintf("BUG: api: a response of %d bytes", size))

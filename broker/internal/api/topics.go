@@ -62,7 +62,7 @@ func deleteTopics(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteTop
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	body := *req
 	body.TopicNames, body.Topics = nil, nil
-	may := env.newDeleteAuthorizer(call.Conn, req)
+	may := env.newTopicDeletionAuthorizer(call.Conn, req)
 	for _, name := range req.TopicNames {
 		if refused := may.authorizeByName(name); refused != nil {
 			resp.Topics = append(resp.Topics, *refused)
@@ -91,9 +91,9 @@ func deleteTopics(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteTop
 	return resp, nil
 }
 
-// deleteAuthorizer checks which topics of a DeleteTopics request the client may delete. It skips
+// topicDeletionAuthorizer checks which topics of a DeleteTopics request the client may delete. It skips
 // those that the controller rejects for every client.
-type deleteAuthorizer struct {
+type topicDeletionAuthorizer struct {
 	env   *Env
 	conn  *Conn
 	im    *controller.Image
@@ -102,8 +102,8 @@ type deleteAuthorizer struct {
 	ids   map[[16]byte]int
 }
 
-func (e *Env) newDeleteAuthorizer(c *Conn, req *kmsg.DeleteTopicsRequest) deleteAuthorizer {
-	d := deleteAuthorizer{env: e, conn: c, im: e.Image(), names: map[string]int{}, ids: map[[16]byte]int{}}
+func (e *Env) newTopicDeletionAuthorizer(c *Conn, req *kmsg.DeleteTopicsRequest) topicDeletionAuthorizer {
+	d := topicDeletionAuthorizer{env: e, conn: c, im: e.Image(), names: map[string]int{}, ids: map[[16]byte]int{}}
 	d.every = e.hasClusterPermission(c, kmsg.ACLOperationDelete)
 	for _, name := range req.TopicNames {
 		d.names[name]++
@@ -119,12 +119,12 @@ func (e *Env) newDeleteAuthorizer(c *Conn, req *kmsg.DeleteTopicsRequest) delete
 	return d
 }
 
-func (d *deleteAuthorizer) isAllowed(op kmsg.ACLOperation, name string) bool {
+func (d *topicDeletionAuthorizer) isAllowed(op kmsg.ACLOperation, name string) bool {
 	return d.every || d.env.mayAccessTopic(d.conn, op, name)
 }
 
 // authorizeTopic returns the error entry for a topic, or nil if the client may delete the topic.
-func (d *deleteAuthorizer) authorizeTopic(t kmsg.DeleteTopicsRequestTopic) *kmsg.DeleteTopicsResponseTopic {
+func (d *topicDeletionAuthorizer) authorizeTopic(t kmsg.DeleteTopicsRequestTopic) *kmsg.DeleteTopicsResponseTopic {
 	byID := t.TopicID != [16]byte{}
 	switch {
 	case t.Topic != nil && !byID:
@@ -138,7 +138,7 @@ func (d *deleteAuthorizer) authorizeTopic(t kmsg.DeleteTopicsRequestTopic) *kmsg
 // authorizeByName returns the error entry for a topic requested by name, or nil if the deletion may go
 // to the controller. The error is UNKNOWN_TOPIC_OR_PARTITION only if the client may describe
 // the topic.
-func (d *deleteAuthorizer) authorizeByName(name string) *kmsg.DeleteTopicsResponseTopic {
+func (d *topicDeletionAuthorizer) authorizeByName(name string) *kmsg.DeleteTopicsResponseTopic {
 	if d.names[name] > 1 {
 		return nil
 	}
@@ -158,7 +158,7 @@ func (d *deleteAuthorizer) authorizeByName(name string) *kmsg.DeleteTopicsRespon
 // topic name only if the client may describe the topic. The controller may know an id that
 // this broker does not know yet. Such an id goes to the controller only if the client may
 // delete every topic, because the broker cannot check permissions for an unknown topic.
-func (d *deleteAuthorizer) authorizeByID(id [16]byte) *kmsg.DeleteTopicsResponseTopic {
+func (d *topicDeletionAuthorizer) authorizeByID(id [16]byte) *kmsg.DeleteTopicsResponseTopic {
 	if d.ids[id] > 1 || d.every {
 		return nil
 	}

@@ -109,13 +109,13 @@ func againControl(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 }
 
 func againState(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
-	s, err := decodeState(in)
+	s, err := decodeElectionState(in)
 	n.Add("leaderId", s.LeaderID)
 	n.Add("leaderEpoch", s.Epoch)
 	n.Add("votedId", s.Voted.ID)
 	n.Add("votedDirectoryId", formatID(s.Voted.DirectoryID))
 	n.Add("data_version", maxStateVersion)
-	return encodeState(s, maxStateVersion), err
+	return encodeElectionState(s, maxStateVersion), err
 }
 
 // TestFormatPageSnapshot holds what the page says of a snapshot's batches to encode.

@@ -49,9 +49,9 @@ type voterJSON struct {
 // without a majority of the old voters.
 func checkStoredVoters(fsys vfs.FS, dir string, voters []metadata.VoterNode) error {
 	path := filepath.Join(dir, stateFile)
-	var stored stateJSON
+	var stored electionStateJSON
 	if in, err := vfs.ReadFile(fsys, path); err != nil || json.Unmarshal(in, &stored) != nil || len(stored.CurrentVoters) < 2 {
-		return nil // readState reports a damaged file.
+		return nil // readElectionState reports a damaged file.
 	}
 	var before []int32
 	kept := 0

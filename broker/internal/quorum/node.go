@@ -153,7 +153,7 @@ func Open(opts Options) (*Node, error) {
 	if len(newestVoters(log, opts.Quorum)) == 0 && len(opts.Quorum.Bootstrap) == 0 {
 		return nil, &UnrecoverableLogError{opts.Log.Dir(), "neither its records nor a snapshot name the voters"}
 	}
-	stored, err := readState(opts.FS, opts.Log.Dir())
+	stored, err := readElectionState(opts.FS, opts.Log.Dir())
 	if damaged, ok := errors.AsType[*corruptFileError](err); ok {
 		if opts.Quorum.Controller && len(newestVoters(log, opts.Quorum)) > 1 {
 			return nil, fmt.Errorf("%w; this controller may have voted in an election that still runs: "+
@@ -297,7 +297,7 @@ func (n *Node) step(ev kraft.Event, in eventPayload) {
 // of kraft.Effects from first to last.
 func (n *Node) applyEffects(eff kraft.Effects, in eventPayload) error {
 	if eff.Persist {
-		if err := writeState(n.opts.FS, n.log.Dir(), n.state.ElectionState(), n.state.Voters().KRaftVersion, n.opts.Quorum.StaticVoters...); err != nil {
+		if err := writeElectionState(n.opts.FS, n.log.Dir(), n.state.ElectionState(), n.state.Voters().KRaftVersion, n.opts.Quorum.StaticVoters...); err != nil {
 			return err
 		}
 	}

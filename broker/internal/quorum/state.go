@@ -21,10 +21,10 @@ const stateFile = "quorum-state"
 // got the vote.
 const maxStateVersion = 1
 
-// stateJSON is the JSON format of the quorum-state file. Files from older Moldau releases have an
+// electionStateJSON is the JSON format of the quorum-state file. Files from older Moldau releases have an
 // extra commitOffset field and no leader. A node reads such a file as "voted, leader unknown".
 // Because it is the only voter, it then continues in the next epoch.
-type stateJSON struct {
+type electionStateJSON struct {
 	ClusterID        *string     `json:"clusterId,omitempty"` // Version 0 only.
 	LeaderID         int32       `json:"leaderId"`
 	LeaderEpoch      int32       `json:"leaderEpoch"`
@@ -36,10 +36,10 @@ type stateJSON struct {
 	DataVersion      *int16      `json:"data_version"`
 }
 
-// encodeState returns the contents of the quorum-state file. For kraft.version 0, it includes
+// encodeElectionState returns the contents of the quorum-state file. For kraft.version 0, it includes
 // the additional fields that Kafka requires, such as the static voters.
-func encodeState(e kraft.ElectionState, kraftVersion int16, static ...metadata.VoterNode) []byte {
-	j := stateJSON{LeaderID: e.LeaderID, LeaderEpoch: e.Epoch, VotedID: e.Voted.ID, DataVersion: new(min(kraftVersion, maxStateVersion))}
+func encodeElectionState(e kraft.ElectionState, kraftVersion int16, static ...metadata.VoterNode) []byte {
+	j := electionStateJSON{LeaderID: e.LeaderID, LeaderEpoch: e.Epoch, VotedID: e.Voted.ID, DataVersion: new(min(kraftVersion, maxStateVersion))}
 	j.CatchingUp = e.CatchingUp
 	if kraftVersion == 0 {
 		j.ClusterID, j.AppliedOffset, j.CurrentVoters = new(""), new(int64(0)), []voterJSON{}
@@ -64,9 +64,9 @@ func (e stateVersionError) Error() string {
 	return fmt.Sprintf("data_version is %d, this release reads up to %d: use the release that wrote it, or a newer one", int16(e), maxStateVersion)
 }
 
-// decodeState parses the contents of the quorum-state file.
-func decodeState(in []byte) (kraft.ElectionState, error) {
-	j := stateJSON{LeaderID: -1, VotedID: -1}
+// decodeElectionState parses the contents of the quorum-state file.
+func decodeElectionState(in []byte) (kraft.ElectionState, error) {
+	j := electionStateJSON{LeaderID: -1, VotedID: -1}
 	if err := json.Unmarshal(in, &j); err != nil {
 		return kraft.ElectionState{}, err
 	}
@@ -90,9 +90,9 @@ func decodeState(in []byte) (kraft.ElectionState, error) {
 	return e, nil
 }
 
-// readState reads the quorum-state file in dir. A missing file means that the node has never
+// readElectionState reads the quorum-state file in dir. A missing file means that the node has never
 // voted. If the content is invalid, the error is a *corruptFileError.
-func readState(fsys vfs.FS, dir string) (kraft.ElectionState, error) {
+func readElectionState(fsys vfs.FS, dir string) (kraft.ElectionState, error) {
 	path := filepath.Join(dir, stateFile)
 	in, err := vfs.ReadFile(fsys, path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -101,7 +101,7 @@ func readState(fsys vfs.FS, dir string) (kraft.ElectionState, error) {
 	if err != nil {
 		return kraft.ElectionState{}, err
 	}
-	e, err := decodeState(in)
+	e, err := decodeElectionState(in)
 	if _, newer := errors.AsType[stateVersionError](err); newer {
 		return kraft.ElectionState{}, fmt.Errorf("%s cannot be read: %w", path, err)
 	}
@@ -111,9 +111,9 @@ func readState(fsys vfs.FS, dir string) (kraft.ElectionState, error) {
 	return e, nil
 }
 
-// writeState atomically writes and syncs the quorum-state file in dir.
-func writeState(fsys vfs.FS, dir string, e kraft.ElectionState, kraftVersion int16, static ...metadata.VoterNode) error {
-	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, stateFile), encodeState(e, kraftVersion, static...))
+// writeElectionState atomically writes and syncs the quorum-state file in dir.
+func writeElectionState(fsys vfs.FS, dir string, e kraft.ElectionState, kraftVersion int16, static ...metadata.VoterNode) error {
+	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, stateFile), encodeElectionState(e, kraftVersion, static...))
 }
 
 // CopyElectionStateFile copies the quorum-state file to the directory of a new metadata log. The

@@ -13,7 +13,7 @@ func TestState(t *testing.T) {
 		{Epoch: 7, LeaderID: 2, Voted: kraft.ReplicaKey{ID: 1}},
 		{Epoch: 7, LeaderID: 2, Voted: kraft.ReplicaKey{ID: 1, DirectoryID: directory}},
 	} {
-		got, err := decodeState(encodeState(e, int16(version)))
+		got, err := decodeElectionState(encodeElectionState(e, int16(version)))
 		if diff := cmp.Diff(e, got); diff != "" || err != nil {
 			t.Errorf("kraft.version %d: %v %s", version, err, diff)
 		}
@@ -40,7 +40,7 @@ func TestState(t *testing.T) {
 		"empty votes": {in: `{"leaderEpoch":0,"data_version":1}`, want: kraft.NoElection},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := decodeState([]byte(tc.in))
+			got, err := decodeElectionState([]byte(tc.in))
 			if (err != nil) != tc.bad {
 				t.Fatalf("error %v", err)
 			}
@@ -55,11 +55,11 @@ func TestState(t *testing.T) {
 func FuzzDecodeState(f *testing.F) {
 	f.Add([]byte(`{"leaderId":1,"leaderEpoch":3,"votedId":-1,"data_version":1}`))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		s, err := decodeState(in)
+		s, err := decodeElectionState(in)
 		if err != nil {
 			return
 		}
-		if again, err := decodeState(encodeState(s, 1)); err != nil || again != s {
+		if again, err := decodeElectionState(encodeElectionState(s, 1)); err != nil || again != s {
 			t.Fatalf("%+v became %+v, %v", s, again, err)
 		}
 	})

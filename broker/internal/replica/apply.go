@@ -136,7 +136,7 @@ func (a *imageApplier) applyDelta(d *controller.MetadataDelta) {
 	for _, t := range d.Changed {
 		a.applyTopic(t)
 	}
-	a.setChangedConfigs(d.Configs)
+	a.applyConfigChanges(d.Configs)
 }
 
 // topicConfig returns a topic's configuration. All partitions of the topic share it.
@@ -150,9 +150,9 @@ func (a *imageApplier) topicConfig(topic string) *TopicConfig {
 	return cfg
 }
 
-// setChangedConfigs applies changed settings. Changed broker settings affect all partitions,
+// applyConfigChanges applies changed settings. Changed broker settings affect all partitions,
 // because they are the topics' defaults.
-func (a *imageApplier) setChangedConfigs(changed []controller.ConfigResource) {
+func (a *imageApplier) applyConfigChanges(changed []controller.ConfigResource) {
 	if slices.ContainsFunc(changed, func(r controller.ConfigResource) bool { return r.Kind == controller.KindBroker }) {
 		for p := range a.m.Partitions() {
 			a.updatePartitionConfig(p)

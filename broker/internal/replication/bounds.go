@@ -68,7 +68,7 @@ func (f *fetcher) listOffsets(ctx context.Context, parts []*replica.Partition, w
 		case !ok:
 			b.Failure = state.Later
 		case rp.ErrorCode != 0:
-			b.Failure = failureFromErrorCode(rp.ErrorCode)
+			b.Failure = classifyFetchError(rp.ErrorCode)
 		default:
 			set(b, rp.Offset)
 		}

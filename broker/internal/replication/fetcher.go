@@ -339,14 +339,14 @@ func (f *fetcher) deliverResponse(ctx context.Context, resp *kmsg.FetchResponse)
 
 // toFetchResponseEvent converts one partition of a Fetch response to a state.FetchResponseReceived event.
 func toFetchResponseEvent(asked state.FetchRequest, rp *kmsg.FetchResponseTopicPartition) state.FetchResponseReceived {
-	out := state.FetchResponseReceived{Request: asked, Failure: failureFromErrorCode(rp.ErrorCode), HighWatermark: rp.HighWatermark, LogStart: rp.LogStartOffset}
+	out := state.FetchResponseReceived{Request: asked, Failure: classifyFetchError(rp.ErrorCode), HighWatermark: rp.HighWatermark, LogStart: rp.LogStartOffset}
 	if d := rp.DivergingEpoch; out.Failure == state.OK && d.Epoch >= 0 {
 		out.Diverging = &state.EpochEnd{Epoch: d.Epoch, End: d.EndOffset}
 	}
 	return out
 }
 
-func failureFromErrorCode(code int16) state.FetchErrorKind {
+func classifyFetchError(code int16) state.FetchErrorKind {
 	switch code {
 	case 0:
 		return state.OK

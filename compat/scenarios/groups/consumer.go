@@ -67,7 +67,7 @@ func testFirstHeartbeatValidation(t *scenario.T) {
 			if resp.ErrorMessage == nil || *resp.ErrorMessage == "" {
 				t.Fatalf("%s: there is no error message", what)
 			}
-			scenario.RequireEqual(t, what+": the group is listed", findListedGroup(t, t.NewestVersion(kmsg.ListGroups, 5), group, nil, nil) != nil, false)
+			scenario.RequireEqual(t, what+": the group is listed", findInListGroups(t, t.NewestVersion(kmsg.ListGroups, 5), group, nil, nil) != nil, false)
 		}
 	})
 	t.ForEachVersion(kmsg.ConsumerGroupHeartbeat, 0, 1, func(v int16) {
@@ -155,12 +155,12 @@ func testConsumerLeave(t *scenario.T) {
 	g := t.DescribeConsumerGroup(group)
 	scenario.RequireEqual(t, "state", g.State, "Empty")
 	scenario.RequireEqual(t, "members", len(g.Members), 0)
-	listed := findListedGroup(t, t.NewestVersion(kmsg.ListGroups, 5), group, nil, []string{"consumer"})
+	listed := findInListGroups(t, t.NewestVersion(kmsg.ListGroups, 5), group, nil, []string{"consumer"})
 	if listed == nil {
 		t.Fatalf("the empty group is not listed")
 	}
 	t.RequireNoErrorCode("delete the empty group", deleteGroup(t, t.NewestVersion(kmsg.DeleteGroups, 2), group))
-	scenario.RequireEqual(t, "the group is listed", findListedGroup(t, t.NewestVersion(kmsg.ListGroups, 5), group, nil, nil) != nil, false)
+	scenario.RequireEqual(t, "the group is listed", findInListGroups(t, t.NewestVersion(kmsg.ListGroups, 5), group, nil, nil) != nil, false)
 }
 
 func testConsumerStaticMembership(t *scenario.T) {
@@ -386,10 +386,10 @@ func testClassicToConsumerGroupUpgrade(t *scenario.T) {
 	assignment.Topics = []kmsg.ConsumerMemberAssignmentTopic{{Topic: topic, Partitions: []int32{0, 1}}}
 	classic.Join()
 	t.RequireNoErrorCode("sync", classic.Sync(map[string]string{classic.ID: string(assignment.AppendTo(nil))}).ErrorCode)
-	scenario.RequireEqual(t, "type at first", findListedGroup(t, version, group, nil, nil).GroupType, "classic")
+	scenario.RequireEqual(t, "type at first", findInListGroups(t, version, group, nil, nil).GroupType, "classic")
 	m := t.NewConsumerMember(group, "new", topic)
 	m.Heartbeat()
-	scenario.RequireEqual(t, "type with a member of the consumer protocol", findListedGroup(t, version, group, nil, nil).GroupType, "consumer")
+	scenario.RequireEqual(t, "type with a member of the consumer protocol", findInListGroups(t, version, group, nil, nil).GroupType, "consumer")
 	g := t.DescribeConsumerGroup(group)
 	kinds := map[string]int8{}
 	for _, gm := range g.Members {
@@ -410,7 +410,7 @@ func testClassicToConsumerGroupUpgrade(t *scenario.T) {
 		return m.OwnedPartitionCount() == 1
 	})
 	m.Leave(-1)
-	scenario.RequireEqual(t, "type after it has left", findListedGroup(t, version, group, nil, nil).GroupType, "classic")
+	scenario.RequireEqual(t, "type after it has left", findInListGroups(t, version, group, nil, nil).GroupType, "classic")
 	t.WaitUntil("the classic member to see the second rebalance", func() bool { return classic.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
 	resp := classic.Join()
 	scenario.RequireEqual(t, "members of the classic group", len(resp.Members), 1)

@@ -92,8 +92,8 @@ func testDescribeAuthorizedOperations(t *scenario.T) {
 	})
 }
 
-// findListedGroup returns a group from ListGroups, or nil if it is not in the response.
-func findListedGroup(t *scenario.T, version int16, group string, states, types []string) *kmsg.ListGroupsResponseGroup {
+// findInListGroups returns a group from ListGroups, or nil if it is not in the response.
+func findInListGroups(t *scenario.T, version int16, group string, states, types []string) *kmsg.ListGroupsResponseGroup {
 	req := kmsg.NewPtrListGroupsRequest()
 	req.StatesFilter, req.TypesFilter = states, types
 	resp := scenario.RoundTrip[*kmsg.ListGroupsResponse](t, version, req)
@@ -112,7 +112,7 @@ func testListAllGroups(t *scenario.T) {
 	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), simple, topic, scenario.OffsetToCommit{Offset: 1})
 	t.ForEachVersion(kmsg.ListGroups, 0, 5, func(v int16) {
 		for group, want := range map[string][2]string{m.Group: {"compat", "Stable"}, simple: {"", "Empty"}} {
-			g := findListedGroup(t, v, group, nil, nil)
+			g := findInListGroups(t, v, group, nil, nil)
 			if g == nil {
 				t.Fatalf("%s is not listed", group)
 			}
@@ -132,10 +132,10 @@ func testListGroupsStateFilter(t *scenario.T) {
 	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), empty, t.NewTopic(1), scenario.OffsetToCommit{Offset: 1})
 	t.ForEachVersion(kmsg.ListGroups, 4, 5, func(v int16) {
 		for filter, want := range map[string]bool{"Stable": true, "stable": true, "STABLE": true, "Empty": false, "Nonsense": false} {
-			scenario.RequireEqual(t, "listed as "+filter, findListedGroup(t, v, m.Group, []string{filter}, nil) != nil, want)
+			scenario.RequireEqual(t, "listed as "+filter, findInListGroups(t, v, m.Group, []string{filter}, nil) != nil, want)
 		}
-		scenario.RequireEqual(t, "listed as Empty or Stable", findListedGroup(t, v, m.Group, []string{"Empty", "Stable"}, nil) != nil, true)
-		scenario.RequireEqual(t, "the empty group listed as Empty", findListedGroup(t, v, empty, []string{"Empty"}, nil) != nil, true)
+		scenario.RequireEqual(t, "listed as Empty or Stable", findInListGroups(t, v, m.Group, []string{"Empty", "Stable"}, nil) != nil, true)
+		scenario.RequireEqual(t, "the empty group listed as Empty", findInListGroups(t, v, empty, []string{"Empty"}, nil) != nil, true)
 		req := kmsg.NewPtrListGroupsRequest()
 		req.StatesFilter = []string{"Empty"}
 		for _, g := range scenario.RoundTrip[*kmsg.ListGroupsResponse](t, v, req).Groups {
@@ -148,7 +148,7 @@ func testListGroupsTypeFilter(t *scenario.T) {
 	m := t.NewStableGroupMember(t.NewGroupID())
 	t.ForEachVersion(kmsg.ListGroups, 5, 5, func(v int16) {
 		for filter, want := range map[string]bool{"classic": true, "Classic": true, "consumer": false, "share": false} {
-			scenario.RequireEqual(t, "listed as "+filter, findListedGroup(t, v, m.Group, nil, []string{filter}) != nil, want)
+			scenario.RequireEqual(t, "listed as "+filter, findInListGroups(t, v, m.Group, nil, []string{filter}) != nil, want)
 		}
 	})
 }

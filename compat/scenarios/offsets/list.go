@@ -35,8 +35,8 @@ func testListOffsetsEarliestAndLatest(t *scenario.T) {
 	}
 	t.DeleteRecords(topic, 2)
 	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
-		t.RequireListedOffset(v, topic, -1, 5, -1)
-		t.RequireListedOffset(v, topic, -2, 2, -1)
+		t.RequireOffsetForTimestamp(v, topic, -1, 5, -1)
+		t.RequireOffsetForTimestamp(v, topic, -2, 2, -1)
 	})
 }
 
@@ -46,26 +46,26 @@ func testListOffsetsByTimestamp(t *scenario.T) {
 	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 2500))
 	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 4000, 5000))
 	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
-		t.RequireListedOffset(v, topic, 0, 0, 1000)
-		t.RequireListedOffset(v, topic, 1000, 0, 1000)
-		t.RequireListedOffset(v, topic, 1001, 1, 2000)
-		t.RequireListedOffset(v, topic, 2200, 2, 3000)
-		t.RequireListedOffset(v, topic, 3001, 4, 4000)
-		t.RequireListedOffset(v, topic, 5000, 5, 5000)
+		t.RequireOffsetForTimestamp(v, topic, 0, 0, 1000)
+		t.RequireOffsetForTimestamp(v, topic, 1000, 0, 1000)
+		t.RequireOffsetForTimestamp(v, topic, 1001, 1, 2000)
+		t.RequireOffsetForTimestamp(v, topic, 2200, 2, 3000)
+		t.RequireOffsetForTimestamp(v, topic, 3001, 4, 4000)
+		t.RequireOffsetForTimestamp(v, topic, 5000, 5, 5000)
 	})
 }
 
 func testTimestampAfterLastRecord(t *scenario.T) {
 	topic := t.NewUnlimitedRetentionTopic()
 	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 1000, 2000))
-	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) { t.RequireListedOffset(v, topic, 2001, -1, -1) })
+	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, 2001, -1, -1) })
 }
 
 func testListOffsetsEmptyPartition(t *scenario.T) {
 	topic := t.NewTopic(1)
 	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
-		t.RequireListedOffset(v, topic, 1000, -1, -1)
-		t.RequireListedOffset(v, topic, 0, -1, -1)
+		t.RequireOffsetForTimestamp(v, topic, 1000, -1, -1)
+		t.RequireOffsetForTimestamp(v, topic, 0, -1, -1)
 	})
 	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		for _, at := range []int64{-1, -2} {
@@ -81,30 +81,30 @@ func testListOffsetsInCompressedBatch(t *scenario.T) {
 		topic := t.NewUnlimitedRetentionTopic()
 		t.MustProduce(topic, scenario.BatchWithTimestamps(codec, 100, 300, 200))
 		t.MustProduce(topic, scenario.BatchWithTimestamps(codec, 110, 250, 290))
-		t.ForEachVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireListedOffset(v, topic, -3, 1, 300) })
+		t.ForEachVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -3, 1, 300) })
 		t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
-			t.RequireListedOffset(v, topic, 100, 0, 100)
-			t.RequireListedOffset(v, topic, 101, 1, 300)
-			t.RequireListedOffset(v, topic, 250, 1, 300)
-			t.RequireListedOffset(v, topic, 301, -1, -1)
+			t.RequireOffsetForTimestamp(v, topic, 100, 0, 100)
+			t.RequireOffsetForTimestamp(v, topic, 101, 1, 300)
+			t.RequireOffsetForTimestamp(v, topic, 250, 1, 300)
+			t.RequireOffsetForTimestamp(v, topic, 301, -1, -1)
 		})
 		later := t.NewUnlimitedRetentionTopic()
 		t.MustProduce(later, scenario.BatchWithTimestamps(codec, 100, 110))
 		t.MustProduce(later, scenario.BatchWithTimestamps(codec, 200, 220, 240))
 		t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
-			t.RequireListedOffset(v, later, 105, 1, 110)
-			t.RequireListedOffset(v, later, 111, 2, 200)
-			t.RequireListedOffset(v, later, 230, 4, 240)
+			t.RequireOffsetForTimestamp(v, later, 105, 1, 110)
+			t.RequireOffsetForTimestamp(v, later, 111, 2, 200)
+			t.RequireOffsetForTimestamp(v, later, 230, 4, 240)
 		})
 	}
 }
 
 func testListOffsetsMaxTimestamp(t *scenario.T) {
 	topic := t.NewUnlimitedRetentionTopic()
-	t.ForEachVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireListedOffset(v, topic, -3, -1, -1) })
+	t.ForEachVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -3, -1, -1) })
 	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 1000, 7000, 7000, 2000))
 	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 3000, 7000))
-	t.ForEachVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireListedOffset(v, topic, -3, 1, 7000) })
+	t.ForEachVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -3, 1, 7000) })
 }
 
 func testListTieredStorageOffsets(t *scenario.T) {
@@ -113,9 +113,9 @@ func testListTieredStorageOffsets(t *scenario.T) {
 		t.MustProduce(topic, scenario.BatchOfValues("a"))
 	}
 	t.DeleteRecords(topic, 1)
-	t.ForEachVersion(kmsg.ListOffsets, 8, 11, func(v int16) { t.RequireListedOffset(v, topic, -4, 1, -1) })
-	t.ForEachVersion(kmsg.ListOffsets, 9, 11, func(v int16) { t.RequireListedOffset(v, topic, -5, -1, -1) })
-	t.ForEachVersion(kmsg.ListOffsets, 11, 11, func(v int16) { t.RequireListedOffset(v, topic, -6, -1, -1) })
+	t.ForEachVersion(kmsg.ListOffsets, 8, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -4, 1, -1) })
+	t.ForEachVersion(kmsg.ListOffsets, 9, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -5, -1, -1) })
+	t.ForEachVersion(kmsg.ListOffsets, 11, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -6, -1, -1) })
 }
 
 func testSpecialTimestampsInOldVersions(t *scenario.T) {

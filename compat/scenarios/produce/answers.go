@@ -21,9 +21,9 @@ var answersScenarios = []scenario.Scenario{
 	{ID: "produce.transactional.not-added", Says: "A partition that the transaction does not have returns INVALID_TXN_STATE, and TRANSACTION_ABORTABLE in version 11.", Refs: []string{"KIP-890"}, Alone: true, Run: testProduceToPartitionNotInTransaction},
 }
 
-// produceRequest returns a Produce request for several topics. The argument "missing" is the name
+// newProduceRequest returns a Produce request for several topics. The argument "missing" is the name
 // of a topic that does not exist on the broker.
-func produceRequest(t *scenario.T, version int16, topics map[string][]scenario.PartitionData, missing string) *kmsg.ProduceRequest {
+func newProduceRequest(t *scenario.T, version int16, topics map[string][]scenario.PartitionData, missing string) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 5000
 	for name, portions := range topics {
@@ -81,7 +81,7 @@ func testProduceResponseFields(t *scenario.T) {
 		one := func(n int32) scenario.PartitionData {
 			return scenario.PartitionData{Partition: n, Records: scenario.BatchOfValues("x").Bytes()}
 		}
-		got := scenario.SortProduceResponse(scenario.RoundTrip[*kmsg.ProduceResponse](t, v, produceRequest(t, v, map[string][]scenario.PartitionData{
+		got := scenario.SortProduceResponse(scenario.RoundTrip[*kmsg.ProduceResponse](t, v, newProduceRequest(t, v, map[string][]scenario.PartitionData{
 			topic: {one(0), one(1), one(2), one(-1)}, stamped: {one(0), one(1)}, missing: {one(0)},
 		}, missing)))
 		at := int64(-1)
@@ -164,7 +164,7 @@ func testProduceIgnoresUnknownTags(t *scenario.T) {
 					}
 				}
 			}
-			req := produceRequest(t, v, batches, "")
+			req := newProduceRequest(t, v, batches, "")
 			if transactional {
 				req.TransactionID = &p.TxnID
 			}
@@ -183,7 +183,7 @@ func testProduceIgnoresUnknownTags(t *scenario.T) {
 				topic: {scenario.ExpectedProduceSuccess(0, 0, 0), scenario.ExpectedProduceSuccess(1, 0, 0)}, other: {scenario.ExpectedProduceSuccess(0, 0, 0)},
 			}, ""))
 			if transactional {
-				p.End(true, topic, other)
+				p.EndTransaction(true, topic, other)
 			}
 		}
 	})
@@ -200,7 +200,7 @@ func testTransactionalProduceResponse(t *scenario.T) {
 		one := func(n int32) scenario.PartitionData {
 			return scenario.PartitionData{Partition: n, Records: p.NextBatch(n, 1).Bytes()}
 		}
-		req := produceRequest(t, v, map[string][]scenario.PartitionData{topic: {one(0), one(1), one(2), one(-1)}, other: {one(0), one(1)}, missing: {one(0)}}, missing)
+		req := newProduceRequest(t, v, map[string][]scenario.PartitionData{topic: {one(0), one(1), one(2), one(-1)}, other: {one(0), one(1)}, missing: {one(0)}}, missing)
 		req.TransactionID = &p.TxnID
 		unknown := kerr.UnknownTopicOrPartition
 		want := map[string][]kmsg.ProduceResponseTopicPartition{
@@ -223,7 +223,7 @@ func testTransactionalProduceResponse(t *scenario.T) {
 		both := []string{topic + "[0 1]", other + "[0]"}
 		slices.Sort(both)
 		scenario.RequireEqualLists(t, "partitions in the transaction", in, both)
-		p.End(true, topic, other)
+		p.EndTransaction(true, topic, other)
 		scenario.RequireEqual(t, "stable offset", t.FetchReadCommitted(topic, 0).LastStableOffset, 2)
 	})
 }
@@ -254,7 +254,7 @@ func testTransactionalProduceErrors(t *scenario.T) {
 		both.Epoch--
 		try("the previous epoch", both, stale, partitionErrorResponse(0, fenced), partitionErrorResponse(1, fenced))
 		try("a valid request", p.NextBatch(0, 1), p.NextBatch(1, 1), scenario.ExpectedProduceSuccess(0, 0, 0), scenario.ExpectedProduceSuccess(1, 0, 0))
-		p.End(true, topic)
+		p.EndTransaction(true, topic)
 	})
 }
 
@@ -271,6 +271,6 @@ func testProduceToPartitionNotInTransaction(t *scenario.T) {
 			not.ErrorMessage = new("why")
 		}
 		checkProduceResponsesEqual(t, "Produce", t.RetryProduce(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0), not}}, ""))
-		p.End(false, topic)
+		p.EndTransaction(false, topic)
 	})
 }

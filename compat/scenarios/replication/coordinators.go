@@ -164,7 +164,7 @@ func testTransactionCoordinatorMove(t *scenario.T) {
 	stable := t.OffsetFetchRequest(7, group, topic, 0)
 	stable.RequireStable = true
 	t.RequireErrorCode("the pending offset", scenario.RequireSingle(t, "partitions", t.SendOffsetFetch(7, stable)).ErrorCode, kerr.UnstableOffsetCommit)
-	t.RunOnBroker(b, func() { p.End(true) })
+	t.RunOnBroker(b, func() { p.EndTransaction(true) })
 	t.WaitUntil("the committed offset", func() bool { return t.CommittedOffset(7, group, topic, 0).Offset == 7 })
 	t.RunOnBroker(a, func() { checkTransactionOutcome(t, topic, 3, true) })
 }

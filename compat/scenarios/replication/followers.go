@@ -53,7 +53,7 @@ func testAcks0ProduceToFollower(t *scenario.T) {
 	_, b, _ := requireThreeBrokers(t)
 	topic := t.NewTopic(1)
 	t.UseBroker(b)
-	t.SendRequest(t.Conn(), 7, produceRequest(t, 7, 0, topic, "a"))
+	t.SendRequest(t.Conn(), 7, newProduceRequest(t, 7, 0, topic, "a"))
 	t.RequireConnClosed(t.Conn())
 }
 
@@ -133,7 +133,7 @@ func testProduceReturnsLeaderHint(t *scenario.T) {
 	for role, node := range map[string]int32{"a follower": a, "no replica": c} {
 		t.UseBroker(node)
 		t.ForEachVersion(kmsg.Produce, 10, 13, func(v int16) {
-			resp := scenario.RoundTrip[*kmsg.ProduceResponse](t, v, produceRequest(t, v, -1, topic, "b"))
+			resp := scenario.RoundTrip[*kmsg.ProduceResponse](t, v, newProduceRequest(t, v, -1, topic, "b"))
 			hint := singleProducePartition(t, resp).CurrentLeader
 			scenario.RequireEqual(t, role+": leader and epoch", [2]int32{hint.LeaderID, hint.LeaderEpoch}, [2]int32{b, epoch})
 			scenario.RequireEqual(t, role+": address", scenario.FormatValue(kmsg.MetadataResponseBroker(scenario.RequireSingle(t, "brokers", resp.Brokers))), scenario.FormatValue(leader))

@@ -69,8 +69,8 @@ func testNewLeaderFindsTimestamps(t *scenario.T) {
 	t.MustProduce(topic, scenario.BatchWithTimestamps(0, 1000, 2000))
 	t.MustProduce(topic, scenario.BatchWithTimestamps(1, 3000, 9000, 4000))
 	moveLeadersTo(t, topic, b)
-	t.RequireListedOffset(7, topic, 1500, 1, 2000)
-	t.RequireListedOffset(7, topic, -3, 3, 9000)
+	t.RequireOffsetForTimestamp(7, topic, 1500, 1, 2000)
+	t.RequireOffsetForTimestamp(7, topic, -3, 3, 9000)
 }
 
 func testLeaderChangeFailsPendingFetch(t *scenario.T) {
@@ -105,7 +105,7 @@ func testTransactionSurvivesLeaderChange(p *scenario.TxnProducer) {
 		t.MoveLeaders(topic, b)
 		produceInTransaction(p, topic, b)
 		t.RunOnBroker(b, func() { scenario.RequireEqual(t, "stable offset", t.FetchReadCommitted(topic, 0).LastStableOffset, 0) })
-		p.End(commit)
+		p.EndTransaction(commit)
 		t.MoveLeaders(topic, c)
 		t.RunOnBroker(c, func() { checkTransactionOutcome(t, topic, 5, commit) })
 	}

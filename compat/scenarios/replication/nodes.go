@@ -61,8 +61,8 @@ func singleProducePartition(t *scenario.T, resp *kmsg.ProduceResponse) kmsg.Prod
 	return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
 }
 
-// produceRequest returns a request with one record for partition 0.
-func produceRequest(t *scenario.T, version, acks int16, topic, value string) *kmsg.ProduceRequest {
+// newProduceRequest returns a request with one record for partition 0.
+func newProduceRequest(t *scenario.T, version, acks int16, topic, value string) *kmsg.ProduceRequest {
 	return t.ProduceRequest(version, acks, topic, scenario.PartitionData{Records: scenario.BatchOfValues(value).Bytes()})
 }
 

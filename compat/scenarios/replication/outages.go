@@ -63,7 +63,7 @@ func testPartitionBelowMinISR(t *scenario.T) {
 		t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
 			t.RequireErrorCode("acks=all", t.Produce(v, topic, scenario.BatchOfValues("rejected").Bytes()).ErrorCode, kerr.NotEnoughReplicas)
 		})
-		t.RequireNoErrorCode("acks=1", singleProducePartition(t, scenario.RoundTrip[*kmsg.ProduceResponse](t, 9, produceRequest(t, 9, 1, topic, "during"))).ErrorCode)
+		t.RequireNoErrorCode("acks=1", singleProducePartition(t, scenario.RoundTrip[*kmsg.ProduceResponse](t, 9, newProduceRequest(t, 9, 1, topic, "during"))).ErrorCode)
 		req := t.FetchRequest(11, topic, scenario.PartitionToFetch{Offset: 1})
 		req.MaxWaitMillis = 500
 		scenario.RequireEqual(t, "visible bytes", len(singleFetchPartition(t, scenario.RoundTrip[*kmsg.FetchResponse](t, 11, req)).RecordBatches), 0)

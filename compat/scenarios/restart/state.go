@@ -142,7 +142,7 @@ func testTransactionSurvivesRestart(p *scenario.TxnProducer) {
 		scenario.RequireEqual(t, "stable offset of an open transaction", got.LastStableOffset, 0)
 		scenario.RequireEqual(t, "committed records", len(t.DecodeRecords(got.RecordBatches)), 0)
 		p.Produce(topic, 1, 0)
-		p.End(commit, topic)
+		p.EndTransaction(commit, topic)
 		got = t.FetchReadCommitted(topic, 0)
 		scenario.RequireEqual(t, "stable offset", got.LastStableOffset, 4)
 		scenario.RequireEqual(t, "aborted transactions", len(got.AbortedTransactions), map[bool]int{true: 0, false: 1}[commit])

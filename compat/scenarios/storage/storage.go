@@ -96,8 +96,8 @@ func testTimestampLookupAcrossSegments(t *scenario.T) {
 	}
 	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		for i := range int64(6) {
-			t.RequireListedOffset(v, topic, 1000*(i+1)-1, i, 1000*(i+1))
+			t.RequireOffsetForTimestamp(v, topic, 1000*(i+1)-1, i, 1000*(i+1))
 		}
-		t.RequireListedOffset(v, topic, 6001, -1, -1)
+		t.RequireOffsetForTimestamp(v, topic, 6001, -1, -1)
 	})
 }

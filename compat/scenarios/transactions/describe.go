@@ -67,7 +67,7 @@ func testListAndDescribeTransactions(p *scenario.TxnProducer) {
 	scenario.RequireEqual(t, "last sequence", active.LastSequence, 1)
 	scenario.RequireEqual(t, "the last timestamp is set", active.LastTimestamp > 0, true)
 	scenario.RequireEqual(t, "start offset of its transaction", active.CurrentTxnStartOffset, 1)
-	p.End(true, topic)
+	p.EndTransaction(true, topic)
 	scenario.RequireEqual(t, "start offset after the end of the transaction", producer().CurrentTxnStartOffset, -1)
 	t.WaitUntil("the end of the transaction", func() bool { return describe().State == "CompleteCommit" })
 }
@@ -100,7 +100,7 @@ func testDescribeTransactionsResponseFields(t *scenario.T) {
 	scenario.RequireEqualFields(t, "DescribeTransactions", got, want)
 	checkDescribeProducers(p, topic)
 	checkListTransactions(p)
-	p.End(true, topic)
+	p.EndTransaction(true, topic)
 }
 
 // checkDescribeProducers checks the DescribeProducers response for a producer that wrote three

@@ -28,7 +28,7 @@ func testEndTxnWritesControlRecord(p *scenario.TxnProducer) {
 		before := time.Now().Add(-time.Hour).UnixMilli()
 		p.Produce(topic, 2, 0)
 		id, epoch := p.ID, p.Epoch
-		p.End(commit, topic)
+		p.EndTransaction(commit, topic)
 		bs := t.DecodeBatches(t.Fetch(11, topic, 0).RecordBatches)
 		scenario.RequireEqual(t, "batches", len(bs), 2)
 		marker := bs[1]
@@ -201,7 +201,7 @@ func testMarkerUsesTopicTimestampType(p *scenario.TxnProducer) {
 		topic := t.NewTopic(1, "message.timestamp.type="+settings)
 		before := time.Now().Add(-time.Hour).UnixMilli()
 		p.Produce(topic, 1, 0)
-		p.End(true, topic)
+		p.EndTransaction(true, topic)
 		bs := t.DecodeBatches(t.Fetch(11, topic, 0).RecordBatches)
 		scenario.RequireEqual(t, "batches", len(bs), 2)
 		marker := bs[1]

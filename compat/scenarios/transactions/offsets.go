@@ -75,7 +75,7 @@ func testTxnOffsetMetadataTooLarge(p *scenario.TxnProducer) {
 	open := stable()
 	t.RequireNoErrorCode("the rejected offset during the transaction", open[0].ErrorCode)
 	t.RequireErrorCode("the other offset during the transaction", open[1].ErrorCode, kerr.UnstableOffsetCommit)
-	p.End(true)
+	p.EndTransaction(true)
 	t.WaitUntil("a stable offset", func() bool { return stable()[1].ErrorCode == 0 })
 	ended := stable()
 	t.RequireNoErrorCode("the rejected offset", ended[0].ErrorCode)
@@ -179,7 +179,7 @@ func testTxnOffsetCommitResponseFields(t *scenario.T) {
 		scenario.RequireEqualFields(t, "nothing to commit", sendTxnOffsetCommit(t, v, newTxnOffsetCommitRequest(p, group, topic)), kmsg.NewPtrTxnOffsetCommitResponse())
 		version := t.NewestVersion(kmsg.OffsetFetch, 7)
 		scenario.RequireEqual(t, "offset during the transaction", t.CommittedOffset(version, group, topic, 1).Offset, -1)
-		p.End(true)
+		p.EndTransaction(true)
 		t.WaitUntil("the offsets", func() bool { return t.CommittedOffset(version, group, topic, 1).Offset != -1 })
 		epoch := int32(-1)
 		if v >= 2 {
@@ -232,7 +232,7 @@ func testTxnOffsetCommitErrors(t *scenario.T) {
 			commit("a future generation", joined, kerr.IllegalGeneration.Code, as(m.ID, m.Generation+1))
 			commit("the member", joined, 0, as(m.ID, m.Generation))
 		}
-		p.End(false)
+		p.EndTransaction(false)
 		scenario.RequireEqual(t, "offset after an abort", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), group, topic, 0).Offset, -1)
 	})
 }

@@ -30,12 +30,12 @@ func testTopicDeletedInTransaction(p *scenario.TxnProducer) {
 	p.Produce(gone, 1, 0)
 	p.Next = next
 	t.RequireNoErrorCode("delete", t.DeleteTopic(gone))
-	p.End(true, kept)
+	p.EndTransaction(true, kept)
 	got := t.FetchReadCommitted(kept, 0)
 	scenario.RequireEqual(t, "stable offset", got.LastStableOffset, 2)
 	scenario.RequireEqual(t, "aborted transactions", len(got.AbortedTransactions), 0)
 	p.Produce(kept, 1, 0)
-	p.End(true, kept)
+	p.EndTransaction(true, kept)
 	scenario.RequireEqual(t, "end after the next transaction", t.EndOffset(kept), 4)
 }
 
@@ -46,7 +46,7 @@ func testInitProducerIDResetsSequences(p *scenario.TxnProducer) {
 	for round := range int64(3) {
 		p.Produce(topic, 2, all...)
 		p.Produce(topic, 1, all...)
-		p.End(round != 1, topic)
+		p.EndTransaction(round != 1, topic)
 		p.InitProducerID() // The sequences restart at 0.
 		scenario.RequireEqual(t, "producer id", p.ID, id)
 	}
@@ -61,7 +61,7 @@ func testNonTxnBatchDuringTransaction(p *scenario.TxnProducer) {
 	p.Produce(topic, 1, 0)
 	b := scenario.IdempotentBatch(p.ID, p.Epoch, 1, 1)
 	t.RequireErrorCode("a plain batch", t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, b.Bytes()).ErrorCode, kerr.InvalidTxnState)
-	p.End(false, topic)
+	p.EndTransaction(false, topic)
 	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 2)
 }
 
@@ -232,6 +232,6 @@ func testPartitionVerificationDisabled(t *scenario.T) {
 		req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: p.NextBatch(0, 1).Bytes()})
 		req.TransactionID = &p.TxnID
 		scenario.RequireEqualFields(t, "Produce", t.RetryProduce(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0)}}, ""))
-		p.End(true, topic)
+		p.EndTransaction(true, topic)
 	})
 }

@@ -28,7 +28,7 @@ func testFetchWithReadCommitted(p *scenario.TxnProducer) {
 	scenario.RequireEqual(t, "latest committed offset", listed.Offset, 0)
 
 	id, epoch := p.ID, p.Epoch
-	p.End(false, topic)
+	p.EndTransaction(false, topic)
 	got = t.FetchReadCommitted(topic, 0)
 	scenario.RequireEqual(t, "stable offset", got.LastStableOffset, 7)
 	aborted := scenario.RequireSingle(t, "aborted transactions", got.AbortedTransactions)
@@ -58,7 +58,7 @@ func testAbortedTxnWithoutRecords(p *scenario.TxnProducer) {
 	t.MustProduceToPartition(topic, 1, scenario.BatchOfValues("a"))
 	id := p.ID
 	p.Produce(topic, 2, 0)
-	p.End(false, topic)
+	p.EndTransaction(false, topic)
 	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for offset, want := range []int{1, 1, 1, 0} {
 			req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 0, Offset: int64(offset)})

@@ -77,8 +77,8 @@ func addPathToError(path string, err error) error {
 	return err
 }
 
-// read decodes a file. If it does not exist, the error wraps fs.ErrNotExist.
-func read[T any](fsys vfs.FS, path string, decode func([]byte) (T, error)) (T, error) {
+// readAndDecodeFile decodes a file. If it does not exist, the error wraps fs.ErrNotExist.
+func readAndDecodeFile[T any](fsys vfs.FS, path string, decode func([]byte) (T, error)) (T, error) {
 	data, err := vfs.ReadFile(fsys, path)
 	if err != nil {
 		var none T
@@ -91,7 +91,7 @@ func read[T any](fsys vfs.FS, path string, decode func([]byte) (T, error)) (T, e
 // readIfExists reads and decodes a file. If the file is missing, it returns the zero value and no
 // error.
 func readIfExists[T any](fsys vfs.FS, path string, decode func([]byte) (T, error)) (T, error) {
-	v, err := read(fsys, path, decode)
+	v, err := readAndDecodeFile(fsys, path, decode)
 	if errors.Is(err, fs.ErrNotExist) {
 		return v, nil
 	}

@@ -75,12 +75,12 @@ func (e *LeaderEpochList) TruncateFromStart(start int64) (changed bool) {
 	return true
 }
 
-// End returns a leader epoch and its end offset, as Kafka's OffsetForLeaderEpoch does. The newest
+// EndOffsetForEpoch returns a leader epoch and its end offset, as Kafka's OffsetForLeaderEpoch does. The newest
 // epoch ends at logEnd. If the requested epoch is not in the list, the result describes the closest
-// earlier epoch. If there is no earlier epoch, End returns the requested epoch and the start offset
+// earlier epoch. If there is no earlier epoch, EndOffsetForEpoch returns the requested epoch and the start offset
 // of the first entry. It returns (-1, -1) if the requested epoch is negative or newer than all
 // entries.
-func (e LeaderEpochList) End(epoch int32, logEnd int64) (found int32, end int64) {
+func (e LeaderEpochList) EndOffsetForEpoch(epoch int32, logEnd int64) (found int32, end int64) {
 	if epoch < 0 {
 		return -1, -1
 	}

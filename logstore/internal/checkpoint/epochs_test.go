@@ -115,11 +115,11 @@ func TestEndOfEpoch(t *testing.T) {
 	for asked, want := range map[int32]answer{
 		-1: {-1, -1}, 0: {0, 6}, 1: {1, 6}, 2: {2, 10}, 3: {3, 20}, 4: {3, 20}, 5: {5, 30}, 6: {-1, -1},
 	} {
-		if epoch, end := all.End(asked, 30); (answer{epoch, end}) != want {
+		if epoch, end := all.EndOffsetForEpoch(asked, 30); (answer{epoch, end}) != want {
 			t.Errorf("end of epoch %d: (%d, %d), want %v", asked, epoch, end, want)
 		}
 	}
-	if epoch, end := (LeaderEpochList{}).End(0, 30); epoch != -1 || end != -1 {
+	if epoch, end := (LeaderEpochList{}).EndOffsetForEpoch(0, 30); epoch != -1 || end != -1 {
 		t.Errorf("end without epochs: (%d, %d)", epoch, end)
 	}
 }
@@ -184,16 +184,16 @@ func checkEnds(t *rapid.T, e LeaderEpochList, records []int32, start, end int64)
 		if i+1 == len(records) || records[i+1] == epoch {
 			continue
 		}
-		found, got := e.End(epoch, end)
+		found, got := e.EndOffsetForEpoch(epoch, end)
 		if want := start + int64(i) + 1; found != epoch || got != want {
 			t.Fatalf("epoch %d ends at %d of epoch %d, want %d; %v", epoch, got, found, want, e)
 		}
 	}
 	if last, ok := e.Latest(); ok {
-		if found, got := e.End(last.Epoch, end); found != last.Epoch || got != end {
+		if found, got := e.EndOffsetForEpoch(last.Epoch, end); found != last.Epoch || got != end {
 			t.Fatalf("the newest epoch %d ends at %d of epoch %d, want %d", last.Epoch, got, found, end)
 		}
-		if found, _ := e.End(last.Epoch+1, end); found != -1 {
+		if found, _ := e.EndOffsetForEpoch(last.Epoch+1, end); found != -1 {
 			t.Fatalf("a newer epoch is known: %d", found)
 		}
 	}

@@ -145,7 +145,7 @@ func invalidValueError(data []byte, key, value, reason string) error {
 // ReadMetaProperties reads meta.properties. If the file is missing, the error wraps fs.ErrNotExist; then
 // the directory is not formatted.
 func ReadMetaProperties(fsys vfs.FS, path string) (MetaPropertiesContent, error) {
-	return read(fsys, path, DecodeMetaProperties)
+	return readAndDecodeFile(fsys, path, DecodeMetaProperties)
 }
 
 // WriteMetaProperties replaces meta.properties.

@@ -58,7 +58,7 @@ func DecodeTopicID(data []byte) (id [16]byte, err error) {
 
 // ReadTopicID reads partition.metadata. If the file is missing, the error wraps fs.ErrNotExist.
 func ReadTopicID(fsys vfs.FS, path string) (id [16]byte, err error) {
-	return read(fsys, path, DecodeTopicID)
+	return readAndDecodeFile(fsys, path, DecodeTopicID)
 }
 
 // WriteTopicID replaces partition.metadata.

@@ -44,7 +44,7 @@ func DecodeCleanShutdown(data []byte) (brokerEpoch int64, err error) {
 // is -1 if it is unknown.
 func ReadAndRemoveCleanShutdown(fsys vfs.FS, dir string) (brokerEpoch int64, clean bool, err error) {
 	path := filepath.Join(dir, CleanShutdown)
-	brokerEpoch, err = read(fsys, path, DecodeCleanShutdown)
+	brokerEpoch, err = readAndDecodeFile(fsys, path, DecodeCleanShutdown)
 	if errors.Is(err, fs.ErrNotExist) {
 		return -1, false, nil
 	}

@@ -59,7 +59,7 @@ func (p *FilePool) CloseIdleFiles() {
 		i++
 	}
 	p.mu.Unlock()
-	closeAll(closing)
+	closeHandles(closing)
 }
 
 // addOpenFile adds a file that was just opened, and closes others if there are too many. The caller
@@ -70,7 +70,7 @@ func (p *FilePool) addOpenFile(f *PooledFile) {
 	p.mu.open = append(p.mu.open, f)
 	closing := p.evictLocked(func() bool { return len(p.mu.open) <= p.maxFiles })
 	p.mu.Unlock()
-	closeAll(closing)
+	closeHandles(closing)
 }
 
 // closeHalfOfIdleFiles closes half of the files that are not in use, because the process has no
@@ -80,7 +80,7 @@ func (p *FilePool) closeHalfOfIdleFiles() {
 	half := len(p.mu.open) / 2
 	closing := p.evictLocked(func() bool { return len(p.mu.open) <= half })
 	p.mu.Unlock()
-	closeAll(closing)
+	closeHandles(closing)
 }
 
 // reserveMapping reserves one of the pool's maxMaps memory mappings and reports whether it
@@ -93,7 +93,7 @@ func (p *FilePool) reserveMapping() bool {
 		p.mu.maps++
 	}
 	p.mu.Unlock()
-	closeAll(closing)
+	closeHandles(closing)
 	return ok
 }
 
@@ -153,7 +153,7 @@ func (p *FilePool) detachLocked(f *PooledFile) *FileHandle {
 	return h
 }
 
-func closeAll(hs []*FileHandle) {
+func closeHandles(hs []*FileHandle) {
 	for _, h := range hs {
 		h.close()
 	}

@@ -23,8 +23,8 @@ type followerState struct {
 	installing *SnapshotID
 }
 
-// onBeginEpoch handles a BeginQuorumEpoch request, which announces a newly elected leader.
-func (st *eventHandler) onBeginEpoch(r *BeginQuorumEpochRequest) ResponseHeader {
+// onBeginQuorumEpoch handles a BeginQuorumEpoch request, which announces a newly elected leader.
+func (st *eventHandler) onBeginQuorumEpoch(r *BeginQuorumEpochRequest) ResponseHeader {
 	if err := st.checkVoterRequest(r.Epoch, r.Leader); err != nil {
 		return st.responseHeader(err)
 	}

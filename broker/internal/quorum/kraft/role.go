@@ -112,9 +112,9 @@ func (st *eventHandler) resign() {
 	st.setTimer(electionTimer, st.electionTimeout())
 }
 
-// onEndEpoch handles an EndQuorumEpoch request, which announces that the leader is stepping
+// onEndQuorumEpoch handles an EndQuorumEpoch request, which announces that the leader is stepping
 // down.
-func (st *eventHandler) onEndEpoch(r *EndQuorumEpochRequest) ResponseHeader {
+func (st *eventHandler) onEndQuorumEpoch(r *EndQuorumEpochRequest) ResponseHeader {
 	if err := st.checkVoterRequest(r.Epoch, r.Leader); err != nil {
 		return st.responseHeader(err)
 	}

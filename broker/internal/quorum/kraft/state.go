@@ -326,9 +326,9 @@ func (st *eventHandler) onRequest(ev RequestReceived) {
 	case *VoteRequest:
 		resp = st.onVoteRequest(r)
 	case *BeginQuorumEpochRequest:
-		resp = &BeginQuorumEpochResponse{st.onBeginEpoch(r)}
+		resp = &BeginQuorumEpochResponse{st.onBeginQuorumEpoch(r)}
 	case *EndQuorumEpochRequest:
-		resp = &EndQuorumEpochResponse{st.onEndEpoch(r)}
+		resp = &EndQuorumEpochResponse{st.onEndQuorumEpoch(r)}
 	case *FetchRequest:
 		st.onFetchRequest(ev.Ticket, r)
 		return

@@ -60,7 +60,7 @@ func (a *app) diagnoseConnectivity(cmd *cobra.Command) error {
 		}
 		fmt.Fprintf(out, "cluster %s answers with %d broker(s)\n", m.Cluster, len(m.Brokers))
 		for _, b := range m.Brokers {
-			if !a.checkBroker(ctx, out, dialer, b.NodeID, b.Host, b.Port) {
+			if !a.checkBrokerReachable(ctx, out, dialer, b.NodeID, b.Host, b.Port) {
 				unwell = true
 			}
 		}
@@ -72,8 +72,8 @@ func (a *app) diagnoseConnectivity(cmd *cobra.Command) error {
 	return err
 }
 
-// checkBroker connects to one advertised address and prints the result.
-func (a *app) checkBroker(ctx context.Context, out io.Writer, dialer *net.Dialer, id int32, host string, port int32) bool {
+// checkBrokerReachable connects to one advertised address and prints the result.
+func (a *app) checkBrokerReachable(ctx context.Context, out io.Writer, dialer *net.Dialer, id int32, host string, port int32) bool {
 	addr := net.JoinHostPort(host, strconv.Itoa(int(port)))
 	c, err := dialer.DialContext(ctx, "tcp", addr)
 	if err == nil {

@@ -35,7 +35,7 @@ func dumpLogCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, files []string) error {
 			var errs []error
 			for _, name := range files {
-				if err := dumpFile(cmd.OutOrStdout(), name, records); err != nil {
+				if err := dumpLogOrIndexFile(cmd.OutOrStdout(), name, records); err != nil {
 					errs = append(errs, fmt.Errorf("%s: %w", name, err))
 				}
 			}
@@ -46,7 +46,7 @@ func dumpLogCommand() *cobra.Command {
 	return c
 }
 
-func dumpFile(w io.Writer, name string, records bool) error {
+func dumpLogOrIndexFile(w io.Writer, name string, records bool) error {
 	in, err := os.ReadFile(name)
 	if err != nil {
 		return err

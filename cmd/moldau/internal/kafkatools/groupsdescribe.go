@@ -46,9 +46,9 @@ func (t *groupTool) describe(ctx context.Context) error {
 	return nil
 }
 
-// shouldPrintTable reports whether there is a table to print for the group; rows is the number of table
+// shouldPrintGroupTable reports whether there is a table to print for the group; rows is the number of table
 // rows. It also prints a notice if the group has no members or is rebalancing.
-func (t *groupTool) shouldPrintTable(g cluster.Group, rows int) bool {
+func (t *groupTool) shouldPrintGroupTable(g cluster.Group, rows int) bool {
 	switch g.State {
 	case "Dead":
 		t.printError("Consumer group '%s' does not exist.", g.Name)
@@ -61,7 +61,7 @@ func (t *groupTool) shouldPrintTable(g cluster.Group, rows int) bool {
 }
 
 func (t *groupTool) printState(g cluster.Group) {
-	if !t.shouldPrintTable(g, 1) {
+	if !t.shouldPrintGroupTable(g, 1) {
 		return
 	}
 	coordinator := fmt.Sprintf("%s:%d  (%d)", g.Coordinator.Host, g.Coordinator.Port, g.Coordinator.NodeID)
@@ -88,7 +88,7 @@ func valueOrDash[T any](v *T) string {
 func (t *groupTool) printMembers(g cluster.Group) {
 	w := struct{ group, id, instance, host, client, current, target int }{15, 15, 17, 15, 15, 20, 20}
 	instances, classic, modern := false, false, false
-	if t.shouldPrintTable(g, len(g.Members)) {
+	if t.shouldPrintGroupTable(g, len(g.Members)) {
 		for _, m := range g.Members {
 			w.group, w.id, w.instance = max(w.group, len(g.Name)), max(w.id, len(m.ID)), max(w.instance, len(m.Instance))
 			w.host, w.client = max(w.host, len(m.Host)), max(w.client, len(m.Client))
@@ -143,7 +143,7 @@ func (t *groupTool) printOffsets(ctx context.Context, g cluster.Group) error {
 	if err != nil {
 		return err
 	}
-	if !t.shouldPrintTable(g, len(rows)) {
+	if !t.shouldPrintGroupTable(g, len(rows)) {
 		return nil
 	}
 	w := struct{ group, topic, id, host int }{max(15, len(g.Name)), 15, 15, 15}

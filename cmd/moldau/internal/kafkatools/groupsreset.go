@@ -221,7 +221,7 @@ func (t *groupTool) targetOffsets(ctx context.Context, group string) (map[cluste
 		}
 		return t.clampOffsetsToLogRange(ctx, want)
 	case o.has("to-current"):
-		return t.currentOffsets(ctx, partitions, committed)
+		return t.committedOrEndOffsets(ctx, partitions, committed)
 	}
 	return nil, t.e.exitWithUsage(groupOptions, "Option '[reset-offsets]' requires one of the following scenarios: [[%s]]", strings.Join(resetScenarios, "], ["))
 }
@@ -352,7 +352,7 @@ func (t *groupTool) offsetsForTime(ctx context.Context, partitions []cluster.Par
 	return out, nil
 }
 
-func (t *groupTool) currentOffsets(ctx context.Context, partitions []cluster.Partition, committed kadm.OffsetResponses) (map[cluster.Partition]int64, error) {
+func (t *groupTool) committedOrEndOffsets(ctx context.Context, partitions []cluster.Partition, committed kadm.OffsetResponses) (map[cluster.Partition]int64, error) {
 	var without []cluster.Partition
 	out := map[cluster.Partition]int64{}
 	for _, p := range partitions {

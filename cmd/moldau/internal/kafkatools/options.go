@@ -84,9 +84,9 @@ func parseOptions(known []optionSpec, words []string) (*parsedOptions, error) {
 		case word == "--":
 			return o, o.rejectUnsupported()
 		case strings.HasPrefix(word, "--"):
-			words, err = o.parseLong(word[2:], words)
+			words, err = o.parseLongOption(word[2:], words)
 		case strings.HasPrefix(word, "-") && word != "-":
-			words, err = o.parseShort(word[1:], words)
+			words, err = o.parseShortOption(word[1:], words)
 		}
 		if err != nil {
 			return nil, err
@@ -103,8 +103,8 @@ func (o *parsedOptions) findSpec(name string) (optionSpec, bool) {
 	return o.known[i], true
 }
 
-// parseLong parses an option of the form --name and returns the remaining command-line arguments.
-func (o *parsedOptions) parseLong(word string, words []string) ([]string, error) {
+// parseLongOption parses an option of the form --name and returns the remaining command-line arguments.
+func (o *parsedOptions) parseLongOption(word string, words []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word, "=")
 	opt, ok := o.findSpec(name)
 	if !ok {
@@ -113,10 +113,10 @@ func (o *parsedOptions) parseLong(word string, words []string) ([]string, error)
 	return o.consumeOption(opt, value, hasValue, words)
 }
 
-// parseShort parses an option of the form -name and returns the remaining arguments. If the name is
+// parseShortOption parses an option of the form -name and returns the remaining arguments. If the name is
 // unknown, the error reports only its first letter. This matches Kafka's option parser
 // (joptsimple), which reads an unknown name as a series of single-letter options.
-func (o *parsedOptions) parseShort(word string, words []string) ([]string, error) {
+func (o *parsedOptions) parseShortOption(word string, words []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word, "=")
 	opt, ok := o.findSpec(name)
 	if !ok {
