@@ -88,7 +88,8 @@ func TestWorstArrays(t *testing.T) {
 		grown := w.most.Load() - base
 		t.Logf("%6d KiB, %5d ms, slowest other %4d ms, answer %9d bytes (%v): %v",
 			grown>>10, took.Milliseconds(), w.slowest.Load()/1000, answered, err, b)
-		if grown > budgetBytes+overBudget {
+		// The race detector multiplies the memory of a process, so the limit applies only without it.
+		if !raceDetector && grown > budgetBytes+overBudget {
 			t.Errorf("%v: memory grew by %d MiB", b, grown>>20)
 		}
 	}
