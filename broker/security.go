@@ -19,8 +19,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// applySecurityShortcuts applies moldau.users and moldau.tls. On a single node, each turns its
-// protection on for all client listeners, unless the settings already choose listeners for it.
+// applySecurityShortcuts applies moldau.users and moldau.tls. On a single node, moldau.users enables
+// SASL on all client listeners, unless a client listener already uses SASL. moldau.tls enables TLS
+// in the same way.
 func (s *settings) applySecurityShortcuts() (err error) {
 	if s.users, err = security.ParseUsers(s.values(config.FirstUsers)); err != nil {
 		return err
@@ -48,14 +49,16 @@ func (s *settings) applySecurityShortcuts() (err error) {
 			l.Protocol = l.Protocol.WithTLS()
 		}
 		if addSASL {
-			// Keep client certificates, for which a SASL_SSL listener reads only the setting with its prefix.
+			// A SASL_SSL listener ignores ssl.client.auth without the listener prefix. Copy the
+			// value to the prefixed name, so that client certificates are still checked.
 			if auth, own := s.static["ssl.client.auth"], l.settingName("ssl.client.auth"); auth != "" && s.static[own] == "" {
 				s.static[own] = auth
 			}
 			l.Protocol = l.Protocol.WithSASL()
 		}
 	}
-	// A single node needs no controller listener, and an open one would let every client create users.
+	// Remove the controller listeners without SASL, because any client could create users through
+	// them. A single node does not need a controller listener.
 	s.controllers = slices.DeleteFunc(s.controllers, func(l listener) bool { return !l.Protocol.UsesSASL() })
 	return nil
 }
@@ -75,8 +78,9 @@ func anyListenerUses(listeners []listener, uses func(security.Protocol) bool) bo
 	return slices.ContainsFunc(listeners, func(l listener) bool { return uses(l.Protocol) })
 }
 
-// warnUnusedSecuritySettings adds one warning for all TLS and SASL settings if all listeners are
-// PLAINTEXT. Kafka does not warn, but the user may believe that they protect the broker.
+// warnUnusedSecuritySettings adds a warning if TLS or SASL settings are present but all listeners
+// are PLAINTEXT. Kafka does not warn, but the user may believe that these settings protect the
+// broker.
 func (s *settings) warnUnusedSecuritySettings() {
 	if slices.ContainsFunc(s.listenerUses(), func(l security.Listener) bool { return l.Protocol != "PLAINTEXT" }) {
 		return
@@ -116,8 +120,9 @@ func (s *settings) controllerProtocol(name string) security.Protocol {
 	return cmp.Or(protocols[name], "PLAINTEXT")
 }
 
-// checkControllerProtocols returns an error if a controller listener would be open only because it is
-// missing in listener.security.protocol.map while other listeners are secured. Kafka has the same rule.
+// checkControllerProtocols returns an error if a controller listener is missing from
+// listener.security.protocol.map while other listeners use TLS or SASL. The controller listener
+// would otherwise silently use PLAINTEXT. Kafka has the same rule.
 func (s *settings) checkControllerProtocols() error {
 	text := s.values("listener.security.protocol.map")
 	protocols, err := parseSecurityProtocolMap(text)
@@ -133,8 +138,9 @@ func (s *settings) checkControllerProtocols() error {
 	return err
 }
 
-// unauthenticatedRequestBytes returns sasl.server.max.receive.size, but at most 32 KiB. Larger requests
-// would need memory from the budget of authenticated clients. The largest bearer token has 16 KiB.
+// unauthenticatedRequestBytes returns the size limit for requests before authentication:
+// sasl.server.max.receive.size, but at most 32 KiB. That is enough for the largest bearer token (16
+// KiB). Larger requests would take memory from the budget of authenticated clients.
 func (s *settings) unauthenticatedRequestBytes() int {
 	return int(min(s.values.Int("sasl.server.max.receive.size"), 32<<10))
 }

@@ -114,10 +114,10 @@ func (f *FrameReader) ReadRawFrame(maxBytes int) ([]byte, error) {
 	return frame, err
 }
 
-// growInitialBuffer grows the buffer for a frame's first read to hold n bytes, so that later frames of
-// this size need only one read. A client that sends one record per request sends many frames
-// of similar size, and a second read would cost a tenth of each request's processing time.
-// Frames above SmallBuffer need several reads anyway.
+// growInitialBuffer grows the buffer that receives the start of each frame to at least n bytes.
+// Later frames of this size then need only one read. For a client that sends many small requests, a
+// second read would cost about 10% of the processing time. The buffer does not grow for frames
+// larger than SmallBuffer, which need several reads anyway.
 func (f *FrameReader) growInitialBuffer(n int) {
 	if len(f.first) < n && n <= SmallBuffer {
 		f.first = make([]byte, 1<<bits.Len(uint(n-1)))

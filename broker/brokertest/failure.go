@@ -63,7 +63,9 @@ func fillErrorResponseEntry(src, dst reflect.Value, code int16) {
 	}
 }
 
-// fillErrorResponseList fills a list of a response with one element for each element of the request.
+// fillErrorResponseList fills dst, the response list with the given field name. It finds the
+// matching list in the request struct src, and appends one entry with the error code for each
+// requested item, such as a topic.
 func fillErrorResponseList(src, dst reflect.Value, name string, code int16) {
 	from := sources[name]
 	if from == nil {

@@ -17,8 +17,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Users creates users, given as passwords by name. Clients must then log in with PLAIN,
-// SCRAM-SHA-256 or SCRAM-SHA-512. With Dir, a cluster that already has users keeps those instead.
+// Users creates users from a map of user names to passwords. Clients must then log in with PLAIN,
+// SCRAM-SHA-256 or SCRAM-SHA-512. If the option Dir names a cluster that already has users, the
+// cluster keeps its users and creates no new ones.
 func Users(passwords map[string]string) Option {
 	return func(o *options) {
 		if len(passwords) == 0 {
@@ -39,12 +40,13 @@ func Users(passwords map[string]string) Option {
 // same certificate, also after Restart and Reset. It is valid for 90 days.
 func TLS() Option { return func(o *options) { o.clientProtocol = o.clientProtocol.WithTLS() } }
 
-// ACLs turns authorization on: a user may do only what an ACL allows. superUsers are the names of
-// the users that may do everything. The methods of Cluster may do everything too, so Do can create
-// ACLs. The option needs Users.
+// ACLs turns authorization on: a user may do only what an ACL allows. The users named in superUsers
+// may do everything. The methods of Cluster may also do everything, so a test can create ACLs with
+// Cluster.Do. This option requires the option Users.
 func ACLs(superUsers ...string) Option {
 	return func(o *options) {
-		// Only the nodes and Do are anonymous, because all clients must log in.
+		// The nodes and Cluster.Do use the anonymous principal. It can safely be a super user,
+		// because all other clients must log in.
 		o.superUsers = append(o.superUsers, protocol.AnonymousPrincipal)
 		for _, name := range superUsers {
 			o.superUsers = append(o.superUsers, "User:"+strings.TrimPrefix(name, "User:"))
@@ -84,7 +86,8 @@ func (o *options) addSecuritySettings() error {
 // CACertificate returns the PEM certificate that clients must trust. It is nil without the option TLS.
 func (c *Cluster) CACertificate() []byte { return slices.Clone(c.opts.caCertificate) }
 
-// TLSConfig returns a new configuration for clients that trusts the nodes. It is nil without the option TLS.
+// TLSConfig returns a new client configuration that trusts the certificate of the nodes. It returns
+// nil if the cluster was started without the option TLS.
 func (c *Cluster) TLSConfig() *tls.Config {
 	trusted := x509.NewCertPool()
 	if !trusted.AppendCertsFromPEM(c.opts.caCertificate) {

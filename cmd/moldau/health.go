@@ -45,7 +45,8 @@ func healthCommand() *cobra.Command {
 			ctx, cancel := context.WithTimeout(cmd.Context(), pingTimeout)
 			defer cancel()
 			useTLS := expectsTLS(cfg.Settings, name)
-			// The second attempt is for a broker that has further settings on its command line.
+			// If the ping fails, try again with the opposite TLS choice. The broker's command line
+			// may have settings that this check cannot see.
 			if err := ping(ctx, addr, useTLS); err != nil && ping(ctx, addr, !useTLS) != nil {
 				return err
 			}
@@ -80,8 +81,8 @@ func localListener(settings map[string]string) (string, string, error) {
 	return "", "", fmt.Errorf("listeners: %q has no listener for clients", settings["listeners"])
 }
 
-// expectsTLS reports whether the settings ask for TLS on a listener. The health check tries that
-// first, because the broker logs a client that speaks the wrong protocol.
+// expectsTLS reports whether the settings enable TLS on a listener. The health check tries the
+// expected protocol first, because the broker logs connections that use the wrong protocol.
 func expectsTLS(settings map[string]string, listener string) bool {
 	protocol := listener
 	for _, entry := range config.SplitList(settings["listener.security.protocol.map"]) {
@@ -96,8 +97,8 @@ func expectsTLS(settings map[string]string, listener string) bool {
 // image's health check timeout of 3 s.
 const pingTimeout = 2 * time.Second
 
-// ping returns nil if the broker answers a request. A broker that asks for a client certificate has
-// answered too, because the check has no certificate with which it could get further.
+// ping returns nil if the broker answers a request. It also returns nil if the broker asks for a
+// client certificate. The health check has no certificate, but the broker is evidently running.
 func ping(ctx context.Context, addr string, useTLS bool) error {
 	var askedForCertificate atomic.Bool
 	opts := []kgo.Opt{kgo.SeedBrokers(addr)}

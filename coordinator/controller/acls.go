@@ -93,7 +93,7 @@ func (s *Shard) deleteACLs(req *kmsg.DeleteACLsRequest) ([]metadata.Record, *kms
 				removed[b.ID] = true
 				recs = append(recs, &metadata.RemoveAccessControlEntryRecord{ID: b.ID})
 			}
-			// The second limit bounds the response if many filters overlap.
+			// The limit on matches keeps the response small when many filters match the same ACLs.
 			if matches++; len(recs) > maxRecords || matches > 10*maxRecords {
 				refusal := newAPIError(kerr.InvalidRequest, "Cannot remove more than %d acls in a single delete operation.", maxRecords)
 				resp.Results = slices.Repeat([]kmsg.DeleteACLsResponseResult{{ErrorCode: refusal.code(), ErrorMessage: refusal.messageOrNil()}}, len(req.Filters))

@@ -85,10 +85,12 @@ func (s *Shard) startOrResumeRegistration(st *inputContext, j pendingRegistratio
 	return recs, append(replies, coordinator.Reply{To: j.ticket, Body: resp})
 }
 
-// registerBroker handles BrokerRegistration. A new incarnation stays fenced until its
-// heartbeats show that it has caught up with the metadata log. Its broker epoch is the offset
-// of the first returned record. A nil response means that registerBroker must be called again,
-// because the previous incarnation is still in some ISRs.
+// registerBroker handles BrokerRegistration. A newly started broker stays fenced until its
+// heartbeats show that it has caught up with the metadata log. The new broker epoch is the offset of
+// the first returned record.
+//
+// The response is nil if the broker is still in some ISRs from before its restart. The caller must
+// then call registerBroker again.
 func (s *Shard) registerBroker(st *inputContext, req *kmsg.BrokerRegistrationRequest) ([]metadata.Record, *kmsg.BrokerRegistrationResponse) {
 	resp := req.ResponseKind().(*kmsg.BrokerRegistrationResponse)
 	existing, _ := s.brokers.Get(req.BrokerID)

@@ -72,7 +72,8 @@ func (s *Shard) createToken(st *inputContext, req *kmsg.CreateDelegationTokenReq
 	return []metadata.Record{t}, resp
 }
 
-// limitPeriodMs returns the requested period, or the limit if the request has none or a longer one.
+// limitPeriodMs returns the requested period in milliseconds, but at most the limit. If the
+// requested period is zero or negative, it returns the limit.
 func limitPeriodMs(requestedMs int64, limit time.Duration) int64 {
 	if requestedMs <= 0 {
 		return limit.Milliseconds()
@@ -146,8 +147,9 @@ func (s *Shard) findToken(mac []byte) (metadata.DelegationTokenRecord, int16) {
 	return metadata.DelegationTokenRecord{}, kerr.DelegationTokenNotFound.Code
 }
 
-// tokenIDsByHMAC returns an index of the tokens, which may include removed ones. Its keys are hashes,
-// so that the time of a lookup reveals nothing about an HMAC.
+// tokenIDsByHMAC returns a map from the SHA-256 hash of a token's HMAC to the token id. The map may
+// include removed tokens. The keys are hashed so that the duration of a lookup reveals nothing about
+// an HMAC.
 func (s *Shard) tokenIDsByHMAC() map[[sha256.Size]byte]string {
 	if s.tokenIDs == nil {
 		s.tokenIDs = map[[sha256.Size]byte]string{}

@@ -145,7 +145,8 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 	return s.eff
 }
 
-// handleRequest handles an input whose sender waits for a reply.
+// handleRequest records that a request waits for a reply, and calls the handler for the request's
+// type.
 func (s *Shard) handleRequest(q pendingRequest) {
 	s.asked = append(s.asked, q)
 	switch in := q.in.(type) {

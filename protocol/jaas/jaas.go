@@ -19,7 +19,7 @@ const (
 	OAuthBearerModule = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
 )
 
-// Module is one login module: CLASS required NAME="VALUE" ...;.
+// Module is one JAAS login module, written as `CLASS required NAME="VALUE" ...;`.
 type Module struct {
 	Class   string
 	Options map[string]string
@@ -57,7 +57,7 @@ var (
 	escapeSequence = regexp.MustCompile(`\\(?:[0-3][0-7]{2}|[0-7]{1,2}|.)`)
 )
 
-// parser reads tokens from rest. After the first error, rest is empty.
+// parser parses JAAS text. The rest field holds the unread text, and is empty after the first error.
 type parser struct {
 	text, rest string
 	err        error
@@ -98,7 +98,8 @@ func (p *parser) expect(symbol string) {
 	}
 }
 
-// readValue reads a word or a quoted string. expected describes it for the error message.
+// readValue reads a word or a quoted string. The argument describes the expected value for the error
+// message.
 func (p *parser) readValue(expected string) string {
 	if quoted := quotedString.FindString(p.rest); quoted != "" {
 		p.skip(len(quoted))

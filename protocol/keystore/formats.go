@@ -34,7 +34,8 @@ func (s store) parseKeystore(keyPassword string) (*tls.Certificate, error) {
 	if leaf < 0 {
 		return nil, errors.New("no certificate belongs to the private key")
 	}
-	// A store may have its certificates in any order, and unrelated ones too.
+	// Build the chain by following the issuers from the leaf certificate. A keystore may list
+	// certificates in any order, and may contain unrelated certificates.
 	out := &tls.Certificate{PrivateKey: key, Leaf: certs[leaf]}
 	for i := leaf; i >= 0; {
 		c := certs[i]
@@ -79,7 +80,8 @@ func (s store) decode(withKey bool, keyPassword string) (key any, certs []*x509.
 	return nil, nil, errors.New("the format is not PEM, JKS or PKCS12")
 }
 
-// pemBlock is more tolerant than encoding/pem, because a properties file joins the lines of a block.
+// pemBlock matches a PEM block, even without line breaks. A properties file joins the lines of a
+// block, and encoding/pem cannot read the result.
 var pemBlock = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END`)
 
 func (s store) decodePEM(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
@@ -181,8 +183,10 @@ func (s store) decodePKCS12(withKey bool) (key any, certs []*x509.Certificate, e
 	return key, certs, nil
 }
 
-// dropIssuersOfFirst removes the issuers that follow a key's certificate in a PKCS12 file. Java
-// trusts an issuer only if the file has it a second time, as an entry of its own.
+// dropIssuersOfFirst removes one copy of each certificate in the issuer chain of certs[0], the
+// certificate of the private key. When Java uses a PKCS12 keystore as a truststore, it does not
+// trust this chain. It trusts an issuer only if the file also contains that issuer as a separate
+// entry.
 func dropIssuersOfFirst(certs []*x509.Certificate) []*x509.Certificate {
 	for c := certs[0]; !bytes.Equal(c.RawIssuer, c.RawSubject); {
 		i := slices.IndexFunc(certs, func(issuer *x509.Certificate) bool { return bytes.Equal(issuer.RawSubject, c.RawIssuer) })

@@ -14,7 +14,7 @@ import (
 	"os"
 )
 
-// Settings returns the value of a setting such as ssl.keystore.location, or "" if it has none.
+// Settings returns the value of a setting such as ssl.keystore.location, or "" if it is not set.
 type Settings func(name string) string
 
 // Source holds a keystore and a truststore before they are parsed. It is comparable, so that
@@ -64,10 +64,12 @@ func readStore(get Settings, prefix, inlineSetting, inline string) (store, error
 	return store{origin: prefix + ".location " + path, content: string(content), password: get(prefix + ".password")}, nil
 }
 
-// maxStoreBytes is far more than the truststore of an operating system needs.
+// maxStoreBytes limits the size of a keystore or truststore file. Even the truststore of an
+// operating system is much smaller.
 const maxStoreBytes = 4 << 20
 
-// readSmallFile rejects devices, pipes and large files, because a remote administrator can set the path.
+// readSmallFile reads a regular file. It rejects devices, pipes and large files, because a remote
+// administrator can set the path.
 func readSmallFile(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {

@@ -39,9 +39,10 @@ func (s Stores) ServerConfig(get Settings) (*tls.Config, error) {
 	return c, nil
 }
 
-// ClientConfig returns the configuration for a connection to host. Without a truststore it trusts
-// the authorities of the operating system. It checks the host name only if
-// ssl.endpoint.identification.algorithm is not empty, so get must supply Kafka's default, https.
+// ClientConfig returns the TLS configuration for a connection to host. Without a truststore, the
+// certificate authorities of the operating system are trusted. The host name is checked only if
+// ssl.endpoint.identification.algorithm is not empty. If that setting is not set, the Settings
+// callback must therefore return Kafka's default, "https".
 func (s Stores) ClientConfig(get Settings, host string) (*tls.Config, error) {
 	c, err := s.commonConfig(get)
 	if err != nil {
@@ -60,7 +61,8 @@ func (s Stores) ClientConfig(get Settings, host string) (*tls.Config, error) {
 			return err
 		}
 		if len(leaf.DNSNames) == 0 && net.ParseIP(host) == nil {
-			// Java falls back to the common name, and many certificates of Kafka clusters rely on that.
+			// If a certificate has no DNS names, Java checks its common name instead. Many Kafka
+			// clusters rely on this behaviour.
 			leaf = &x509.Certificate{DNSNames: []string{leaf.Subject.CommonName}}
 		}
 		return leaf.VerifyHostname(host)

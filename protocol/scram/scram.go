@@ -44,7 +44,8 @@ func ParseMechanism(name string) (Mechanism, bool) {
 	return 0, false
 }
 
-// IsValid reports whether m is one of Mechanisms. Only String may be called on other values.
+// IsValid reports whether m is a supported mechanism. For an invalid mechanism, the only other
+// method that may be called is String.
 func (m Mechanism) IsValid() bool { return m == SHA256 || m == SHA512 }
 
 func (m Mechanism) String() string {
@@ -97,7 +98,8 @@ func (m Mechanism) Credential(user, password string, salt []byte, iterations int
 	return m.CredentialFromSalted(user, salted, salt, iterations), nil
 }
 
-// CredentialFromSalted is like Credential, but takes the result of SaltPassword.
+// CredentialFromSalted returns the credential that a broker stores, given a password that is already
+// salted (see SaltPassword).
 func (m Mechanism) CredentialFromSalted(user string, salted, salt []byte, iterations int32) *metadata.UserScramCredentialRecord {
 	return &metadata.UserScramCredentialRecord{
 		Name: user, Mechanism: int8(m), Salt: salt, Iterations: iterations,

@@ -6,7 +6,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
 )
 
-// Authorizer has the methods of security.Authorizer.
+// Authorizer decides whether the ACLs allow an action. security.Authorizer implements it.
 type Authorizer interface {
 	Allows(action acl.Action, name string) bool
 	AllowsAny(action acl.Action) bool
@@ -19,7 +19,8 @@ func (c *Conn) aclAction(op kmsg.ACLOperation, kind kmsg.ACLResourceType) acl.Ac
 	return acl.Action{Principal: c.Principal, Host: c.IP(), Operation: op, ResourceType: kind}
 }
 
-// IsAuthorized reports whether the client may do an operation on a resource. It writes an audit line if not.
+// IsAuthorized reports whether the client may do an operation on a resource. It writes denials to
+// the audit log.
 func (e *Env) IsAuthorized(conn *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
 	allowed := e.hasPermission(conn, op, kind, name)
 	if !allowed {
@@ -28,8 +29,9 @@ func (e *Env) IsAuthorized(conn *Conn, op kmsg.ACLOperation, kind kmsg.ACLResour
 	return allowed
 }
 
-// hasPermission is like IsAuthorized without the audit line. It is for checks that refuse nothing:
-// filtering a list, or trying the first of two sufficient permissions.
+// hasPermission reports whether the client may do an operation on a resource, and logs nothing. Use
+// it where a denial does not fail the request: to filter a list, or when another permission may
+// still allow the request.
 func (e *Env) hasPermission(conn *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
 	return e.Authorizer == nil || e.Authorizer.Allows(conn.aclAction(op, kind), name)
 }

@@ -10,9 +10,9 @@ import (
 // metadata log before its first use. ProducerIDManager is safe for concurrent use.
 type ProducerIDManager struct {
 	allot func(context.Context) (start int64, n int32, err error)
-	// block holds the unused ids of the current block. The channel acts as a lock, which a
-	// caller takes by receiving the value. Unlike waiting for a mutex, this wait can be
-	// canceled.
+	// block holds the range of unused producer ids. The channel also acts as a lock: a goroutine
+	// receives the range to lock it, and sends the range back to unlock it. A mutex is not used,
+	// because a context cannot cancel the wait for a mutex.
 	block chan producerIDBlock
 }
 

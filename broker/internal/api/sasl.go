@@ -49,8 +49,8 @@ func saslHandshake(ctx context.Context, env *Env, call *Call) (EncodedResponse, 
 	return answer, nil
 }
 
-// saslAuthenticate serves SaslAuthenticate (36), versions 0 to 2: one message of the mechanism.
-// From version 1 on, the last response has the lifetime of the session (KIP-368).
+// saslAuthenticate serves SaslAuthenticate (36), versions 0 to 2. Each request carries one SASL
+// message. From version 1 on, the last response contains the session lifetime (KIP-368).
 func saslAuthenticate(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
 	decoded, err := decodeRequest(call)
 	if err != nil {
@@ -94,8 +94,8 @@ func (c *Conn) authenticate(ctx context.Context, message []byte) ([]byte, *sasl.
 	return reply, failure
 }
 
-// failLogin makes answer the last response of the connection. It delays the response to slow down
-// the guessing of passwords (KIP-306).
+// failLogin marks a response so that the connection closes after the response is sent. It also waits
+// before it returns, to slow down password guessing (KIP-306).
 func (c *Conn) failLogin(ctx context.Context, answer EncodedResponse, reason error) EncodedResponse {
 	select {
 	case <-time.After(c.SASL.FailureDelay):

@@ -118,7 +118,8 @@ type route struct {
 	serve         func(context.Context, *Env, *Call) (EncodedResponse, error)
 }
 
-// routeWithDecoding returns the route of an API whose handler takes a decoded request.
+// routeWithDecoding returns an entry for the API table. The entry decodes the request, calls the
+// handler h, and encodes the response.
 func routeWithDecoding[Q kmsg.Request, R kmsg.Response](min, max int16, n requiredPermission, h func(context.Context, *Env, *Call, Q) (R, error)) route {
 	return routeWithoutDecoding(min, max, n, func(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
 		req, err := decodeRequest(call)

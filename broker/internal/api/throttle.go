@@ -14,11 +14,11 @@ import (
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// requestMeter charges one request to the quotas of its client. A request has none if the cluster
-// has no quotas, so all methods accept nil.
+// requestMeter counts one request against the quotas of its client. If the cluster has no quotas,
+// the meter is nil, so all methods accept a nil receiver.
 //
-// Go has no CPU time per goroutine. For request_percentage, the meter counts the time until the
-// handler first waits, without the time spent reading from the client.
+// Go cannot measure the CPU time of a goroutine. For request_percentage, the meter therefore
+// measures the time until the handler first waits, minus the time spent reading from the client.
 type requestMeter struct {
 	quotas     *quota.Manager
 	client     quota.Client
@@ -49,7 +49,8 @@ func (e *Env) startMeter(ctx context.Context, call *Call, r route) context.Conte
 	return meteredContext{ctx, call.meter}
 }
 
-// meteredContext records when the handler first waits.
+// meteredContext records the time of the first call to its Done method. The meter assumes that the
+// handler starts to wait at that time.
 type meteredContext struct {
 	context.Context
 	meter *requestMeter
@@ -71,7 +72,8 @@ func (s meteredStream) Peek(n int) ([]byte, error) {
 	return s.RequestBodyStream.Peek(n)
 }
 
-// finish charges the request's time, and returns the throttle time for that and for mutations.
+// finish counts the request's processing time against the request_percentage quota. It returns the
+// longer of the throttle times for request_percentage and controller_mutation_rate.
 func (m *requestMeter) finish() time.Duration {
 	if m == nil {
 		return 0
@@ -85,7 +87,8 @@ func (m *requestMeter) finish() time.Duration {
 	return max(throttle, m.quotas.ChargeRequestTime(now, m.client, max(busy, 0)))
 }
 
-// finishProduce charges a Produce request. As in Kafka, the time of a request with acks=0 is free.
+// finishProduce counts a Produce request against the quotas, and returns the throttle time. As in
+// Kafka, a request with acks=0 does not count against request_percentage.
 func (m *requestMeter) finishProduce(bytes int, acks int16) time.Duration {
 	if m != nil && acks == 0 {
 		m.timeExempt = true
@@ -105,7 +108,8 @@ func (m *requestMeter) finishFetch(bytes int) time.Duration {
 	return m.finishWithBytes(records.QuotaConsumerBytes, bytes)
 }
 
-// finishWithBytes is like finish, and also charges bytes to the named quota.
+// finishWithBytes counts the bytes against the named quota, and the processing time against
+// request_percentage. It returns the longest throttle time.
 func (m *requestMeter) finishWithBytes(quotaName string, bytes int) time.Duration {
 	if m == nil {
 		return 0
@@ -113,8 +117,9 @@ func (m *requestMeter) finishWithBytes(quotaName string, bytes int) time.Duratio
 	return max(m.finish(), m.quotas.Charge(time.Now(), quotaName, m.client, float64(bytes)))
 }
 
-// mutationCheck returns the function for controller.Request.AllowMutations. Unless strict is set, it
-// allows everything and only throttles, because old clients do not know THROTTLING_QUOTA_EXCEEDED.
+// mutationCheck returns the callback with which the controller checks controller_mutation_rate. If
+// strict is false, the callback allows every change and only sets a throttle time. This mode is for
+// old clients, which do not know THROTTLING_QUOTA_EXCEEDED.
 func (m *requestMeter) mutationCheck(strict bool) func(partitions int) bool {
 	if m == nil {
 		return nil
@@ -128,8 +133,8 @@ func (m *requestMeter) mutationCheck(strict bool) func(partitions int) bool {
 	}
 }
 
-// applyThrottle writes the throttle time into a response, and returns it. A response of the
-// controller may have a throttle time already; the longer one counts.
+// applyThrottle writes the throttle time into a response, and returns that time. If the controller
+// has already put a longer throttle time into the response, the longer time is kept.
 func (m *requestMeter) applyThrottle(resp kmsg.Response) time.Duration {
 	throttle := m.finish()
 	if r, ok := resp.(kmsg.ThrottleResponse); ok {

@@ -14,8 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// mayManageTokens reports whether the client has authenticated, and not with a delegation token.
-// Otherwise a token could be used to get new tokens forever.
+// mayManageTokens reports whether the client has authenticated without using a delegation token.
+// Clients that used a token are excluded, because they could get new tokens forever.
 func (c *Conn) mayManageTokens() bool {
 	return !c.ByToken && c.Principal != protocol.AnonymousPrincipal
 }
@@ -50,8 +50,9 @@ func expireToken(ctx context.Context, env *Env, call *Call, req *kmsg.ExpireDele
 	})
 }
 
-// changeToken passes a request to the controller. The broker must check the client first, because
-// Apache Kafka's controller accepts forwarded requests of anonymous clients.
+// changeToken forwards a delegation token request to the controller. It first checks that the client
+// may manage tokens, because Apache Kafka's controller accepts forwarded requests even from
+// anonymous clients.
 func (e *Env) changeToken(ctx context.Context, call *Call, req kmsg.Request, fail func(code int16) kmsg.Response) (kmsg.Response, error) {
 	if !call.Conn.mayManageTokens() {
 		return fail(kerr.DelegationTokenRequestNotAllowed.Code), nil

@@ -12,11 +12,12 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 )
 
-// Credentials secure a connection to another node.
+// Credentials holds the TLS and SASL configuration for a connection to another node.
 type Credentials struct {
 	TLS  *tls.Config    // Nil for no encryption.
 	SASL sasl.Mechanism // Nil for no SASL.
-	// OnRejected is called if the TLS handshake or the login fails. Retries rarely help then.
+	// OnRejected is called if the TLS handshake or the login fails. A retry rarely fixes such
+	// errors.
 	OnRejected func(error)
 }
 

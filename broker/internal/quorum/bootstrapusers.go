@@ -10,8 +10,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// ReadBootstrapUsers returns the SCRAM credentials with which the node was formatted (KIP-900). dir is
-// the directory of the metadata log. Apache Kafka's formatter writes them to a file next to it.
+// ReadBootstrapUsers returns the SCRAM credentials with which the node was formatted (KIP-900). It
+// reads the bootstrap snapshot in dir, the directory of the metadata log. It also reads
+// bootstrap.checkpoint, which Apache Kafka writes to the parent directory.
 func ReadBootstrapUsers(fsys vfs.FS, dir string) ([]metadata.Record, error) {
 	var users credentialCollector
 	for _, path := range []string{filepath.Join(dir, snapshotFileName(bootstrapID)), filepath.Join(filepath.Dir(dir), "bootstrap.checkpoint")} {

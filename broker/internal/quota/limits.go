@@ -27,7 +27,7 @@ const (
 	oneName
 )
 
-// limitKey identifies a configured quota. The quota of an IP address has the address in user.
+// limitKey identifies a configured quota. For an IP quota, the user field holds the IP address.
 type limitKey struct {
 	quota        string
 	user, client selector
@@ -59,8 +59,9 @@ func newLimits(records iter.Seq[*metadata.ClientQuotaRecord]) limits {
 	return l
 }
 
-// find returns the quota of a client, or 0 if it has none. Clients with the same account share the
-// quota. Users take precedence over client ids, and names over defaults (KIP-55).
+// find returns the client's limit for the named quota, or 0 if no limit applies. It also returns an
+// account key. Clients with the same key share the limit. User quotas take precedence over client id
+// quotas, and quotas for a specific name take precedence over defaults (KIP-55).
 func (l limits) find(quota string, c Client) (limit float64, account limitKey) {
 	user, client := selector{oneName, c.User}, selector{oneName, c.ID}
 	for _, u := range [...]selector{user, {kind: eachName}, {}} {

@@ -1,8 +1,8 @@
-// Package quota measures what clients use and tells how long to throttle them (KIP-13, KIP-124,
-// KIP-599, KIP-612). Each node counts for itself. limits.go finds the quota of a client, rate.go has
-// the arithmetic, and Manager holds the state.
+// Package quota measures the usage of clients and computes throttle times (KIP-13, KIP-124, KIP-599,
+// KIP-612). Each node measures independently. limits.go finds the quota of a client, rate.go
+// computes rates, and Manager holds the state.
 //
-// Not here: the throttling itself (api, server).
+// The packages api and server apply the throttle times.
 package quota
 
 import (
@@ -18,11 +18,11 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// maxAccounts bounds memory, because clients choose their ids freely. Beyond it, the new client
-// ids of a user share one account.
+// maxAccounts limits the memory for usage accounts, because clients can invent any number of client
+// ids. When the limit is reached, all new client ids of a user share one account.
 const maxAccounts = 100_000
 
-// Manager holds the quotas and the usage of all clients. Any goroutine may use it.
+// Manager holds the quotas and the usage of all clients. It is safe for concurrent use.
 type Manager struct {
 	window, mutationWindow Window
 	limits                 atomic.Pointer[limits] // Nil if there are no quotas.
@@ -50,7 +50,7 @@ func NewManager(window, mutationWindow Window) *Manager {
 	return m
 }
 
-// SetQuotas replaces all quotas. The measured usage stays.
+// SetQuotas replaces all quotas. It keeps the usage that was measured so far.
 func (m *Manager) SetQuotas(records iter.Seq[*metadata.ClientQuotaRecord]) {
 	if l := newLimits(records); len(l) > 0 {
 		m.limits.Store(&l)
@@ -62,7 +62,8 @@ func (m *Manager) SetQuotas(records iter.Seq[*metadata.ClientQuotaRecord]) {
 // HasQuotas reports whether any quota is set. It costs one atomic load, and m may be nil.
 func (m *Manager) HasQuotas() bool { return m != nil && m.limits.Load() != nil }
 
-// withAccount calls use under the lock, if the client has the quota.
+// withAccount runs the callback with the client's account and limit, while it holds m.mu. It does
+// nothing if the named quota does not apply to the client.
 func (m *Manager) withAccount(now time.Time, quota string, c Client, use func(a *account, limit float64)) {
 	l := m.limits.Load()
 	if l == nil {
@@ -107,8 +108,9 @@ func (m *Manager) ChargeRequestTime(now time.Time, c Client, busy time.Duration)
 	return min(m.Charge(now, metadata.QuotaRequestPercent, c, 100*busy.Seconds()), m.window.Period)
 }
 
-// FetchableBytes returns how many bytes a consumer may fetch now, at most math.MaxInt32. It returns 0
-// only if the consumer is throttled, because a consumer without records asks again at once.
+// FetchableBytes returns how many bytes a consumer may fetch now, at most math.MaxInt32. The result
+// is at least 1 unless the consumer is throttled. Otherwise the consumer would get an empty response
+// and fetch again immediately.
 func (m *Manager) FetchableBytes(now time.Time, c Client) int {
 	bytes := float64(math.MaxInt32)
 	m.withAccount(now, metadata.QuotaConsumerBytes, c, func(a *account, limit float64) {
@@ -121,8 +123,9 @@ func (m *Manager) FetchableBytes(now time.Time, c Client) int {
 	return int(bytes)
 }
 
-// ChargeMutations counts partitions that a client creates or deletes. If strict is set, a throttle
-// time means that nothing was counted, and the caller must reject the change.
+// ChargeMutations counts the partitions that a client creates or deletes, and returns the throttle
+// time. If strict is true and the throttle time is positive, the partitions were not counted, and
+// the caller must reject the change.
 func (m *Manager) ChargeMutations(now time.Time, c Client, partitions int, strict bool) (throttle time.Duration) {
 	m.withAccount(now, metadata.QuotaMutations, c, func(a *account, limit float64) {
 		balance := a.bucket.balance(m.mutationWindow, now, limit)
@@ -137,8 +140,8 @@ func (m *Manager) ChargeMutations(now time.Time, c Client, partitions int, stric
 	return throttle
 }
 
-// ChargeConnection counts a new connection. A throttle time means that it was not counted, and the
-// caller must close it after that time.
+// ChargeConnection counts a new connection, and returns the throttle time. If that time is positive,
+// the connection was not counted. The caller must then wait for that time and close the connection.
 func (m *Manager) ChargeConnection(now time.Time, ip netip.Addr) (throttle time.Duration) {
 	m.withAccount(now, metadata.QuotaConnections, Client{User: ip.String()}, func(a *account, limit float64) {
 		if throttle = throttleTime(a.rate.balance(m.window, now, limit)-1, limit); throttle == 0 {

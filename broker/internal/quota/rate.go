@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Window is the time over which usage is averaged: Samples periods of Period each. Kafka's
-// quota.window.num and quota.window.size.seconds. Both must be positive.
+// Window is the time span over which usage is averaged. Its length is Samples * Period. The fields
+// are Kafka's quota.window.num and quota.window.size.seconds, and must be positive.
 type Window struct {
 	Samples int
 	Period  time.Duration
@@ -15,7 +15,7 @@ type Window struct {
 
 func (w Window) length() time.Duration { return time.Duration(w.Samples) * w.Period }
 
-// sampledRate measures usage in a sliding window, as Kafka's Rate does. It is pure.
+// sampledRate measures usage in a sliding window, like Kafka's class Rate. It never reads the clock.
 type sampledRate struct{ samples []sample }
 
 // sample is the usage during one period.
@@ -40,14 +40,15 @@ func (r *sampledRate) balance(w Window, now time.Time, perSecond float64) float6
 	for _, s := range r.samples {
 		elapsed, used = max(elapsed, now.Sub(s.start)), used+s.amount
 	}
-	// A new client counts as idle for the rest of the window. Otherwise its first request would
-	// look like a very high rate.
+	// Treat a new client as if it had been idle in the earlier periods of the window. Otherwise its
+	// first request would look like a very high rate.
 	elapsed = max(elapsed, w.length()-w.Period+elapsed%w.Period, w.Period)
 	return perSecond*elapsed.Seconds() - used
 }
 
-// tokenBucket limits a rate and allows a burst of one window. Its balance can become negative, so
-// that one large request can pass (KIP-599). The zero value is full. It is pure.
+// tokenBucket limits a rate. A client may use the quota of a whole window in one burst. The balance
+// can become negative, so that one large request can pass (KIP-599). The zero value is a full
+// bucket. It never reads the clock.
 type tokenBucket struct {
 	used   float64
 	usedAt time.Time

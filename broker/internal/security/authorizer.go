@@ -14,8 +14,8 @@ import (
 // standardAuthorizer is the value of authorizer.class.name that enables ACLs.
 const standardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
-// Authorizer decides by the newest ACLs that this node knows. Until the node has read the metadata,
-// it allows only super users. Any goroutine may use it.
+// Authorizer checks actions against the newest ACLs that this node knows. Until the node has read
+// the metadata, only super users are allowed. An Authorizer is safe for concurrent use.
 type Authorizer struct {
 	superUsers   map[string]bool // Kafka's super.users.
 	allowIfNoACL bool            // Kafka's allow.everyone.if.no.acl.found.
@@ -70,7 +70,8 @@ func (a *Authorizer) AllowsAny(action acl.Action) bool {
 	return a.Allows(action, acl.UnusedName) || im != nil && im.ACLIndex().AllowsAny(&action)
 }
 
-// LogDenial writes an audit line. If there are too many, the next line counts the missing ones.
+// LogDenial writes a denied action to the audit log. The log is rate limited. After lines were
+// dropped, the next line reports their number.
 func (a *Authorizer) LogDenial(action acl.Action, name string) {
 	reason := "no ACL allows it"
 	if im := a.image(); im == nil {

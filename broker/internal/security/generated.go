@@ -13,8 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// authorityFile has the generated certificate authority and its key. It is in the data directory,
-// so that clients still trust the broker after a restart.
+// authorityFile names the file that stores the generated CA certificate and its private key. The
+// file is in the data directory, so that clients still trust the broker after a restart.
 const authorityFile = ".moldau_ca.pem"
 
 // generatedCertificate is the certificate of TLS listeners that have no keystore.
@@ -24,7 +24,8 @@ type generatedCertificate struct {
 	current   atomic.Pointer[tls.Certificate]
 }
 
-// get returns the certificate. It issues a new one if a third of its lifetime is left.
+// get returns the certificate. It renews the certificate when at most a third of the lifetime is
+// left.
 func (g *generatedCertificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if cert := g.current.Load(); cert != nil && time.Until(cert.Leaf.NotAfter) > certs.Lifetime/3 {
 		return cert, nil
@@ -34,9 +35,9 @@ func (g *generatedCertificate) get(*tls.ClientHelloInfo) (*tls.Certificate, erro
 	return cert, err
 }
 
-// OpenAuthority reads the certificate authority in the data directory, or creates one. It returns the
-// authority's certificate as PEM. The listeners' certificate will be valid for hosts. With
-// moldau.tls=true, call it before any listener opens.
+// OpenAuthority loads the certificate authority (CA) from the data directory, or creates a new CA.
+// It returns the CA certificate as PEM. The listeners' certificate will be valid for the given
+// hosts. With moldau.tls=true, call OpenAuthority before any listener opens.
 func (n *Node) OpenAuthority(fsys vfs.FS, dir string, hosts []string) ([]byte, error) {
 	path := filepath.Join(dir, authorityFile)
 	text, err := vfs.ReadFile(fsys, path)

@@ -19,10 +19,11 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// login is how this node authenticates at a listener of other nodes.
+// login holds the SASL credentials that this node uses when it connects to other nodes.
 type login struct {
 	mechanism saslclient.Mechanism
-	// credentials verify the same user and password. They are set only for the controller listener.
+	// credentials lets this node verify other controllers that log in with the same user and
+	// password as this node. It is set only for the controller listener.
 	credentials startupCredentials
 	err         error // If not nil, this node cannot log in.
 }
@@ -58,7 +59,8 @@ func newLogin(s listenerSettings) (l login, err error) {
 	return l, err
 }
 
-// loginUser returns the user of the login module or, if it has none, the first of moldau.users.
+// loginUser returns the user name and password that this node sends to other nodes. They come from
+// the JAAS login module. If the module names no user, the first entry of moldau.users is used.
 func loginUser(s listenerSettings) (User, error) {
 	if err := s.rejectCustomClasses("sasl.client.callback.handler.class", "sasl.login.class"); err != nil {
 		return User{}, err
@@ -95,8 +97,9 @@ func (n *Node) PeerCredentials(at peer.Endpoint) (c peer.Credentials, err error)
 	return c, err
 }
 
-// credentialStore returns the users of the cluster. Controllers must authenticate each other before
-// they can read the metadata. Until then, a controller accepts only the user that it logs in as itself.
+// credentialStore returns the credentials of the cluster's users. Controllers must authenticate each
+// other before they can read the metadata. Until then, the store contains only the user with which
+// this controller logs in to the other controllers.
 func (n *Node) credentialStore() sasl.CredentialStore {
 	if im := n.cfg.Image(); im != nil {
 		return im

@@ -21,7 +21,8 @@ import (
 const (
 	plainMechanism = "PLAIN"
 	oauthMechanism = "OAUTHBEARER"
-	// defaultMechanisms replaces Kafka's default, GSSAPI, which Moldau does not have.
+	// defaultMechanisms is the default of sasl.enabled.mechanisms. Kafka's default is GSSAPI, which
+	// Moldau does not support.
 	defaultMechanisms = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"
 )
 
@@ -69,8 +70,9 @@ func (n *Node) exchangeFactory(s listenerSettings) (func() sasl.Exchange, error)
 	return nil, fmt.Errorf("sasl.enabled.mechanisms has %s, which Moldau does not support; use %s or %s", s.mechanism, defaultMechanisms, oauthMechanism)
 }
 
-// passwordCheck verifies PLAIN against the options user_NAME of the login module. Without a module,
-// it uses the users in the metadata log.
+// passwordCheck returns the function that verifies PLAIN passwords. The passwords come from the
+// user_NAME options of the JAAS login module. If there is no module, the function uses the SCRAM
+// credentials in the metadata log.
 func (n *Node) passwordCheck(jaasOptions map[string]string) sasl.PasswordCheck {
 	if jaasOptions == nil {
 		return n.users.CheckPassword
@@ -128,7 +130,7 @@ func (n *Node) newTokenValidator(s listenerSettings, jaasOptions map[string]stri
 	if transport.TLSClientConfig, err = stores.ClientConfig(options, at.Hostname()); err != nil {
 		return nil, fmt.Errorf("login module of OAUTHBEARER: %w", err)
 	}
-	// A redirect could lead from https to http, so the client follows none.
+	// The HTTP client does not follow redirects, because a redirect could lead from https to http.
 	client := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	v.Keys = oauth.NewKeySet(at, client, get.DurationFromMillis("sasl.oauthbearer.jwks.endpoint.refresh.ms"), n.cfg.Logger)
 	return v, nil

@@ -1,9 +1,10 @@
 // Package security builds the encryption, authentication and authorization of a node from Kafka's
 // settings. docs/security.md describes the settings.
 //
-// Begin with New. tls.go has certificates and their reloading, mechanisms.go the SASL of listeners,
-// login.go the credentials for other nodes, and authorizer.go the ACL decisions. A setting that asks
-// for a protection that Moldau lacks is an error. No error or log line contains a secret.
+// Start reading at New. tls.go and reload.go load certificates, mechanisms.go sets up SASL for
+// listeners, login.go provides the credentials for connections to other nodes, and authorizer.go
+// checks ACLs. If a setting asks for an unsupported security feature, New returns an error. Errors
+// and log lines never contain secrets.
 package security
 
 import (
@@ -45,7 +46,7 @@ func (p Protocol) WithSASL() Protocol {
 	return Protocol("SASL_" + strings.TrimPrefix(string(p), "SASL_"))
 }
 
-// Listener says how a node uses a listener name.
+// Listener describes a listener on which this node accepts connections or connects to other nodes.
 type Listener struct {
 	Name       string
 	Protocol   Protocol
@@ -64,7 +65,7 @@ type Config struct {
 	Logger    *slog.Logger
 }
 
-// Node has the security of all listeners of a node. Any goroutine may use it.
+// Node holds the TLS, SASL and ACL state of a node. It is safe for concurrent use.
 type Node struct {
 	// Authorizer is nil if ACLs are not enabled.
 	Authorizer *Authorizer
@@ -75,7 +76,7 @@ type Node struct {
 	generated generatedCertificate
 	reloading chan struct{} // Holds a value while ReloadCertificates runs.
 
-	// The maps are by listener name, and do not change after New.
+	// The keys of these maps are listener names. The maps do not change after New returns.
 	tls    map[string]*tlsListener
 	sasl   map[string]*sasl.Config
 	logins map[string]login

@@ -17,8 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/keystore"
 )
 
-// reloadInterval is how often keystores are read. Polling the content also works where file
-// notifications do not: on network file systems, and behind the symbolic links of Kubernetes secrets.
+// reloadInterval is how often keystores are checked for changes. The broker polls, because file
+// notifications fail on network file systems and behind the symbolic links of Kubernetes secrets.
 const reloadInterval = time.Second
 
 // isReloadable reports whether a security setting can change while the broker runs (KIP-226).
@@ -87,8 +87,8 @@ func (l *tlsListener) reload(dynamic map[string]string) (changed bool, err error
 	return true, nil
 }
 
-// CheckDynamicSettings returns an error if this node could not use new dynamic settings. after has
-// all dynamic settings of the node as they would be after the change.
+// CheckDynamicSettings returns an error if this node cannot apply a change of its dynamic settings.
+// The argument holds all dynamic settings of the node, including the change.
 func (n *Node) CheckDynamicSettings(after map[string]string) error {
 	before := n.dynamicSettings()
 	changes := func(setting string) bool {

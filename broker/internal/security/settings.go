@@ -55,7 +55,8 @@ func (s listenerSettings) get(name string) string {
 	return config.LayeredSettings{}.BrokerValues()(name)
 }
 
-// builtInClasses lists the classes of Kafka whose behaviour Moldau has, without their common package.
+// builtInClasses lists the Java classes of Kafka whose behaviour Moldau implements. The names omit
+// the package org.apache.kafka.common.security.
 var builtInClasses = []string{
 	"authenticator.DefaultKafkaPrincipalBuilder",
 	"ssl.DefaultSslEngineFactory",
@@ -79,8 +80,9 @@ func (s listenerSettings) rejectCustomClasses(names ...string) error {
 	return nil
 }
 
-// jaasOptions returns the options of the mechanism's login module, or nil if it has no module.
-// As in Kafka, sasl.jaas.config counts only with the prefixes of listener and mechanism.
+// jaasOptions returns the options of the mechanism's JAAS login module, or nil if no module is
+// configured. As in Kafka, sasl.jaas.config is ignored unless its name starts with
+// listener.name.LISTENER.MECHANISM.
 func (s listenerSettings) jaasOptions() (map[string]string, error) {
 	class := jaas.SCRAMModule
 	switch s.mechanism {

@@ -9,7 +9,7 @@ import (
 )
 
 // loginTimeout is how long a client of a SASL listener may stay connected without being
-// authenticated. Kafka has only its idle timeout, which any request restarts.
+// authenticated. Kafka has no such limit. It has only the idle timeout, which every request resets.
 const loginTimeout = time.Minute
 
 var (

@@ -113,8 +113,8 @@ func (r idleTimeoutReader) Read(p []byte) (int, error) {
 			if len(c.pending) == 0 {
 				return 0, err
 			}
-			// Restart the idle timeout, because the client spent part of that time waiting for
-			// the broker's responses.
+			// The client was waiting for responses from the broker, so the connection was not idle.
+			// Restart the idle timeout.
 			c.countPendingResponses()
 			began = time.Now()
 		}

@@ -45,8 +45,8 @@ type FetchParams struct {
 // CachedPartition is the state that a fetch session keeps for one partition between requests.
 type CachedPartition struct {
 	PartitionKey
-	// Tag is a field for the caller's own data. The caller stores its subscription to the partition's
-	// changes here.
+	// Tag holds data for the Fetch handler, which stores its subscription to changes of this
+	// partition here.
 	Tag any
 
 	name string // The topic name that ResolveTopicNames found.

@@ -40,8 +40,8 @@ type ProducerOptions struct {
 	TransactionalID string
 }
 
-// Producer sends records. Methods return ErrNotApplicable if the client does not support
-// transactions.
+// Producer sends records. Its transaction methods return ErrNotApplicable if the client library does
+// not support transactions.
 type Producer interface {
 	Send(topic string, records []Record) ([]PartitionOffset, error)
 	BeginTransaction() error

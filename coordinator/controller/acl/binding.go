@@ -1,7 +1,7 @@
-// Package acl decides what a client may do, with the rules of Kafka's StandardAuthorizer
-// (KIP-801). It is pure. Begin with Index.Decide.
+// Package acl decides what a client may do, with the rules of Kafka's StandardAuthorizer (KIP-801).
+// It does no I/O. Start reading at Index.Decide.
 //
-// Not here: super users and the audit log (broker/internal/security).
+// Super users and the audit log are in broker/internal/security.
 package acl
 
 import (
@@ -24,7 +24,8 @@ const (
 	anyPrincipal = "User:*"
 )
 
-// Filter selects ACLs, as in DescribeAcls and DeleteAcls. Nil and ANY select everything.
+// Filter selects ACLs, as in DescribeAcls and DeleteAcls. A field that is nil or ANY matches every
+// value.
 type Filter kmsg.DeleteACLsRequestFilter
 
 // Matches reports whether the filter selects b.
@@ -54,7 +55,8 @@ func isPrefixed(b *Binding) bool { return b.PatternType == int8(kmsg.ACLResource
 
 func isAllow(b *Binding) bool { return b.PermissionType == int8(kmsg.ACLPermissionTypeAllow) }
 
-// coversOperation reports whether b applies to op. Only an ACL that allows implies other operations.
+// coversOperation reports whether the ACL applies to the operation. An ALLOW ACL also covers implied
+// operations: for example, READ implies DESCRIBE. A DENY ACL does not cover them.
 func coversOperation(b *Binding, op kmsg.ACLOperation) bool {
 	switch kmsg.ACLOperation(b.Operation) {
 	case op, kmsg.ACLOperationAll:

@@ -8,8 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Index is a set of ACLs, ordered for decisions. The zero value is empty. A copy is independent
-// of the original, so any goroutine may read a copy while the owner changes the original.
+// Index is a set of ACLs, organized for fast authorization checks. The zero value is empty. A copy
+// is independent of the original, so any goroutine may read a copy while the owner changes the
+// original.
 type Index struct {
 	// Both arrays are indexed by resource type. The keys of their trees are resource names.
 	literal, prefixed [kmsg.ACLResourceTypeUser + 1]*tree[rulesByPrincipal]
@@ -35,14 +36,15 @@ func (x *Index) Remove(b *Binding) {
 	x.setRules(b, slices.DeleteFunc(slices.Clone(x.rulesLike(b)), func(r rule) bool { return r.ID == b.ID }))
 }
 
-// Contains reports whether an ACL equals b in everything but its id.
+// Contains reports whether the index has an ACL that equals b in all fields except the id.
 func (x *Index) Contains(b *Binding) bool {
 	return slices.ContainsFunc(x.rulesLike(b), func(r rule) bool {
 		return r.Host == b.Host && r.Operation == b.Operation && r.PermissionType == b.PermissionType
 	})
 }
 
-// treeFor returns the tree that b belongs in. ACLs of unknown resource types decide nothing.
+// treeFor returns the tree for the resource type and pattern type of b. ACLs with an unknown
+// resource type go into a separate tree, and do not affect authorization.
 func (x *Index) treeFor(b *Binding) **tree[rulesByPrincipal] {
 	kind := int(b.ResourceType)
 	if kind < 0 || kind >= len(x.literal) {
@@ -59,7 +61,7 @@ func (x *Index) rulesLike(b *Binding) []rule {
 	return (*x.treeFor(b)).get(b.ResourceName).get(b.Principal)
 }
 
-// setRules replaces the result of rulesLike.
+// setRules replaces the rules that have the same resource pattern and principal as b.
 func (x *Index) setRules(b *Binding, rules []rule) {
 	resources := x.treeFor(b)
 	principals := (*resources).get(b.ResourceName).with(b.Principal, rules, len(rules) > 0)
@@ -74,7 +76,8 @@ type Action struct {
 	ResourceType kmsg.ACLResourceType
 }
 
-// Decision is the result of the ACLs for an action. Of several results, the greatest counts.
+// Decision is the result of checking an action against ACLs. If several ACLs apply, the highest
+// value wins, so Denied overrides Allowed.
 type Decision int8
 
 // The decisions.
@@ -132,7 +135,7 @@ func (x *Index) AllowsAny(a *Action) bool {
 	return allows(x.prefixed[a.ResourceType], UnusedName) || allows(x.literal[a.ResourceType], "")
 }
 
-// Select lists the ACLs that match a filter. ACLs of one resource pattern follow each other.
+// Select lists the ACLs that match a filter, grouped by resource pattern.
 func (x *Index) Select(f *Filter) iter.Seq[*Binding] {
 	return func(yield func(*Binding) bool) {
 		for _, resources := range slices.Concat(x.literal[:], x.prefixed[:]) {

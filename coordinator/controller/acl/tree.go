@@ -18,8 +18,8 @@ type tree[V any] struct {
 	children []*tree[V]
 }
 
-// descend returns the child whose label is a prefix of key, and the rest of key. The child is
-// nil if there is none.
+// descend returns the child whose label is a prefix of key, and the rest of key. It returns nil if
+// no child matches.
 func (t *tree[V]) descend(key string) (*tree[V], string) {
 	if key == "" {
 		return nil, ""
@@ -42,7 +42,8 @@ func (t *tree[V]) get(key string) (value V) {
 	return value
 }
 
-// with returns a tree in which key has the value or, if present is false, is removed.
+// with returns a copy of the tree in which the key has the given value. If present is false, the key
+// is removed from the copy instead.
 func (t *tree[V]) with(key string, value V, present bool) *tree[V] {
 	var n tree[V]
 	if t != nil {
@@ -67,7 +68,9 @@ func (t *tree[V]) with(key string, value V, present bool) *tree[V] {
 	return &n
 }
 
-// replaceChild applies with to the child that leads to key. t must not be shared, but its slices may be.
+// replaceChild sets or removes the key in a copy of the matching child, and stores that copy in t.
+// It modifies t, so no other tree may use t. The slices of t may be shared, because they are cloned
+// first.
 func (t *tree[V]) replaceChild(key string, value V, present bool) {
 	i, found := slices.BinarySearch(t.initials, key[0])
 	t.initials, t.children = slices.Clone(t.initials), slices.Clone(t.children)

@@ -15,7 +15,7 @@ import (
 const (
 	day               = 24 * time.Hour
 	authorityLifetime = 3650 * day
-	// Lifetime is how long a certificate of Authority.Issue is valid.
+	// Lifetime is the validity period of the certificates that Authority.Issue generates.
 	Lifetime = 90 * day
 )
 
@@ -35,7 +35,7 @@ func NewAuthority(now time.Time) (*Authority, error) {
 	return &Authority{*cert}, nil
 }
 
-// ParseAuthority reads the result of EncodeWithKey.
+// ParseAuthority parses a PEM certificate and private key, as written by EncodeWithKey.
 func ParseAuthority(text []byte) (*Authority, error) {
 	cert, err := tls.X509KeyPair(text, text)
 	if err != nil {

@@ -9,13 +9,14 @@ import (
 	"strings"
 )
 
-// attributeSET is one relative distinguished name. The suffix makes encoding/asn1 read it as a SET.
+// attributeSET is one relative distinguished name. The type name must end in "SET", so that
+// encoding/asn1 decodes the value as an ASN.1 SET.
 type attributeSET []struct {
 	Type  asn1.ObjectIdentifier
 	Value asn1.RawValue
 }
 
-// keywords has the attribute types that RFC 2253 writes by name.
+// keywords maps the OIDs of attribute types to their short names in RFC 2253.
 var keywords = map[string]string{
 	"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.9": "STREET", "2.5.4.10": "O", "2.5.4.11": "OU",
 	"0.9.2342.19200300.100.1.1": "UID", "0.9.2342.19200300.100.1.25": "DC",

@@ -14,7 +14,8 @@ import (
 // MappingRules is a parsed ssl.principal.mapping.rules (KIP-371).
 type MappingRules []mappingRule
 
-// mappingRule is RULE:pattern/replacement/[LU]. DEFAULT is the zero value.
+// mappingRule is one rule of the form RULE:pattern/replacement/[LU]. The zero value stands for the
+// rule DEFAULT.
 type mappingRule struct {
 	pattern, whole *regexp.Regexp // whole is pattern, anchored at both ends.
 	template       string         // The replacement, in the syntax of package regexp.
@@ -22,9 +23,10 @@ type mappingRule struct {
 }
 
 var (
-	// ruleSyntax matches the next rule. Splitting at commas would break patterns that contain one.
+	// ruleSyntax matches the next rule in a list. The list cannot simply be split at commas, because
+	// a pattern may contain a comma.
 	ruleSyntax = regexp.MustCompile(`^(?:(DEFAULT)|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)`)
-	// replacementToken matches what has a special meaning in a replacement of Java.
+	// replacementToken matches an escape or a group reference in a Java regex replacement string.
 	replacementToken = regexp.MustCompile(`\\.|\$\{\w+\}|\$\d*`)
 )
 
@@ -56,8 +58,9 @@ func ParseMappingRules(text string) (MappingRules, error) {
 	}
 }
 
-// convertJavaReplacement returns a template for package regexp. Java ends the number of a group
-// at the last digit that still names a group. Kafka keeps a reference to a missing group as text.
+// convertJavaReplacement converts a Java regex replacement string to a template for package regexp.
+// As in Java, $12 means group 1 followed by "2" if there is no group 12. As in Kafka, a reference to
+// a missing group stays literal text.
 func convertJavaReplacement(replacement string, groups int) string {
 	return replacementToken.ReplaceAllStringFunc(replacement, func(token string) string {
 		switch {
@@ -75,7 +78,8 @@ func convertJavaReplacement(replacement string, groups int) string {
 	})
 }
 
-// UserName applies the first rule that matches the whole distinguished name.
+// UserName maps a distinguished name to a user name. It uses the first rule that matches the whole
+// distinguished name.
 func (rules MappingRules) UserName(distinguishedName string) (string, error) {
 	for _, r := range rules {
 		if r.pattern == nil {

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// minFetchInterval protects the identity provider from clients that invent key ids.
+	// minFetchInterval is the shortest time between two fetches of the keys. It protects the
+	// identity provider from clients that send many unknown key ids.
 	minFetchInterval = time.Second
 	// retryInterval is the time between attempts to refresh the keys while the provider fails.
 	retryInterval  = 10 * time.Second
@@ -26,9 +27,9 @@ const (
 	maxKeySetBytes = 1 << 20
 )
 
-// KeySet caches the public keys of an identity provider (JWKS, RFC 7517). It fetches them at the first
-// use, when they are old, and when a token names an unknown key. While the provider fails, the
-// cached keys stay valid. Any goroutine may use it.
+// KeySet caches the public keys of an identity provider (JWKS, RFC 7517). It fetches the keys on
+// first use, when the cache is too old, and when a token names an unknown key. If a fetch fails, the
+// cached keys stay valid. A KeySet is safe for concurrent use.
 type KeySet struct {
 	url     *url.URL
 	client  *http.Client
@@ -73,7 +74,8 @@ func (s *KeySet) find(ctx context.Context, id string) []jose.JSONWebKey {
 	case <-ctx.Done():
 		return nil
 	}
-	// The callers that have waited share a fetch, if it began after their call or found their key.
+	// Another goroutine may have fetched the keys while this call waited. Use that result if the
+	// fetch started after this call began, or if the fetch found the wanted key.
 	if newest := s.cached.Load(); s.started.Load() > started || newest != cached && len(newest.withID(id)) > 0 {
 		return newest.withID(id)
 	}

@@ -14,12 +14,12 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 )
 
-// Validator validates tokens. Any goroutine may use it.
+// Validator validates tokens. It is safe for concurrent use.
 type Validator struct {
 	// Keys has the keys of the identity provider. It is not used if AcceptUnsigned is set.
 	Keys *KeySet
-	// AcceptUnsigned accepts only tokens without a signature, of any issuer and audience. Every
-	// client can then choose its name freely, so this is only for tests.
+	// AcceptUnsigned makes the validator accept only unsigned tokens, and ignore their issuer and
+	// audience. Any client can then log in as any user, so use it only in tests.
 	AcceptUnsigned bool
 
 	Issuer    string        // Kafka's sasl.oauthbearer.expected.issuer.
@@ -28,10 +28,11 @@ type Validator struct {
 	ClockSkew time.Duration // Kafka's sasl.oauthbearer.clock.skew.seconds.
 }
 
-// maxTokenBytes bounds the work for a client that is not authenticated.
+// maxTokenBytes limits the token size, so that an unauthenticated client cannot cause much work.
 const maxTokenBytes = 16 << 10
 
-// algorithms has no HMAC, because the provider's public key would then be enough to sign a token.
+// algorithms lists the accepted signature algorithms. HMAC is excluded, because an attacker could
+// sign a token by using the provider's public key as the HMAC secret.
 var algorithms = []jose.SignatureAlgorithm{
 	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
 }
@@ -53,7 +54,8 @@ func (v *Validator) Validate(ctx context.Context, now time.Time, token string) (
 	return user, standard.Expiry.Time(), nil
 }
 
-// verifiedClaims checks the signature of a token, and decodes its claims into each of claims.
+// verifiedClaims checks the signature of a token, and decodes the token's claims into each of the
+// given destinations.
 func (v *Validator) verifiedClaims(ctx context.Context, token string, claims ...any) error {
 	if len(token) > maxTokenBytes {
 		return fmt.Errorf("the token is longer than %d bytes", maxTokenBytes)

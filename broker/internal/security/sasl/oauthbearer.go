@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// TokenCheck validates a bearer token, and returns its user and the time when it expires. The
-// client sees the text of an error.
+// TokenCheck validates a bearer token, and returns the token's user and expiry time. The text of a
+// returned error is sent to the client.
 type TokenCheck func(ctx context.Context, now time.Time, token string) (user string, expires time.Time, err error)
 
-// The first message of an OAUTHBEARER client, and the token in it (RFC 7628). Extensions (KIP-342)
-// are ignored.
+// These patterns match the first message of an OAUTHBEARER client, and the token in that message
+// (RFC 7628). Extensions (KIP-342) are ignored.
 var (
 	oauthClientFirst = regexp.MustCompile(`^n,(?:a=(` + saslName + `))?,(\x01(?:[A-Za-z]+=[^\x01]*\x01)*)\x01$`)
 	oauthToken       = regexp.MustCompile(`\x01auth=(?i:Bearer) +([^\x01]+)\x01`)
@@ -21,8 +21,9 @@ var (
 
 const invalidTokenReply = `{"status":"invalid_token"}`
 
-// NewOAuthBearerExchange returns an exchange of the mechanism OAUTHBEARER (KIP-255). As the RFC
-// demands, an invalid token gets a reply, and the exchange fails at the client's next message.
+// NewOAuthBearerExchange starts an OAUTHBEARER authentication (KIP-255). As RFC 7628 requires, the
+// broker first answers an invalid token with an error message. The authentication fails only when
+// the client sends its next message.
 func NewOAuthBearerExchange(check TokenCheck) Exchange {
 	var rejection error
 	return func(ctx context.Context, now time.Time, message string) (string, *Identity, error) {

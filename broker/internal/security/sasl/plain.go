@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// PasswordCheck returns an error unless the user has this password. Its time should not depend on
-// whether the user exists.
+// PasswordCheck returns an error unless the user has this password. It should take the same time for
+// known and unknown users.
 type PasswordCheck func(ctx context.Context, user, password string) error
 
 // errUnknownUser does not name the user, because people sometimes send their password as the name.
@@ -19,7 +19,7 @@ var errUnknownUser = errors.New("the user does not exist")
 
 func wrongPasswordError(user string) error { return fmt.Errorf("the password of %q is wrong", user) }
 
-// FixedPasswords returns a check against passwords by user name.
+// FixedPasswords returns a PasswordCheck that uses a fixed map of user names to passwords.
 func FixedPasswords(passwords map[string]string) PasswordCheck {
 	hashes := map[string][sha256.Size]byte{} // Comparing hashes hides the length of a password.
 	for user, password := range passwords {

@@ -15,8 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// The messages of a SCRAM client, by the grammar of RFC 5802. Like Kafka, the broker does not
-// support channel binding. No SCRAM library for Go exposes Kafka's extension tokenauth.
+// These patterns parse the messages of a SCRAM client (RFC 5802). Like Kafka, the broker does not
+// support channel binding. The broker has its own parser, because no SCRAM library for Go exposes
+// Kafka's tokenauth extension.
 var (
 	scramClientFirst = regexp.MustCompile(`^(n,(?:a=(` + saslName + `))?,)(n=(` + saslName + `),r=([!-+\--~]+)((?:,[a-zA-Z]+=[^,]*)*))$`)
 	scramClientFinal = regexp.MustCompile(`^(c=([^,]*),r=([^,]*)(?:,[a-zA-Z]+=[^,]*)*),p=([^,]*)$`)
@@ -36,8 +37,8 @@ type scramExchange struct {
 	transcript         string // The signed parts of the messages so far.
 }
 
-// NewSCRAMExchange returns an exchange of a SCRAM mechanism. For an unknown user it continues with
-// an invented salt and fails at the end, as for a wrong password.
+// NewSCRAMExchange starts a SCRAM authentication. An unknown user gets a fake salt and fails only in
+// the last step, so the failure looks like a wrong password.
 func NewSCRAMExchange(m scram.Mechanism, users *Users) Exchange {
 	x := &scramExchange{mechanism: m}
 	return func(ctx context.Context, now time.Time, message string) (string, *Identity, error) {
@@ -82,7 +83,8 @@ func (x *scramExchange) verifyClientFinal(message string) (string, *Identity, er
 	case err != nil || len(proof) != len(signature):
 		return "", nil, errMalformedSCRAM
 	case header != "biws" && header != base64.StdEncoding.EncodeToString([]byte(x.header)):
-		// Some clients send "biws", the base64 form of "n,,", also with an authorization id.
+		// The header "biws" (base64 for "n,,") is always accepted, because some clients send it even
+		// if their first message had an authorization id.
 		return "", nil, errMalformedSCRAM
 	case nonce != x.nonce && nonce != x.clientNonce+x.nonce: // librdkafka before 2.6.1 repeats its own nonce.
 		return "", nil, errors.New("the client did not repeat the nonce")

@@ -22,7 +22,7 @@ type Identity struct {
 }
 
 // Exchange is the broker's side of one authentication. It takes the client's next message and
-// returns the reply. The exchange ends with an identity or an error, and is not called again.
+// returns the reply. After it has returned an identity or an error, it is not called again.
 type Exchange func(ctx context.Context, now time.Time, message string) (reply string, id *Identity, err error)
 
 // Mechanism is a SASL mechanism as one listener offers it.
@@ -35,7 +35,8 @@ type Mechanism struct {
 // Config is the SASL configuration of a listener.
 type Config struct {
 	Mechanisms []Mechanism
-	// FailureDelay delays the response to a failure. Kafka's connection.failed.authentication.delay.ms.
+	// FailureDelay is how long the broker waits before it reports a failed authentication. It is
+	// Kafka's connection.failed.authentication.delay.ms.
 	FailureDelay time.Duration
 }
 
@@ -63,7 +64,8 @@ func (f *Failure) Error() string {
 
 var errOtherAuthorizationID = &Failure{Message: "Authentication failed: Client requested an authorization id that is different from username"}
 
-// maxMessageBytes bounds a client's message. The largest real ones carry a JWT of a few KiB.
+// maxMessageBytes limits the size of a client's SASL message. In practice, the largest messages
+// carry a JWT of a few KiB.
 const maxMessageBytes = 64 << 10
 
 // minReauthInterval is the shortest time between two re-authentications, as in Kafka.
@@ -71,7 +73,7 @@ const minReauthInterval = time.Second
 
 // Session is the authentication state of one connection. Only the connection's goroutine may use it.
 //
-// After the first success, the identity's user and ByToken never change.
+// Identity.User and Identity.ByToken never change after the first successful authentication.
 type Session struct {
 	*Config
 	mechanism     Mechanism
@@ -86,10 +88,12 @@ type Session struct {
 // NewSession returns the state of a new connection.
 func (c *Config) NewSession() *Session { return &Session{Config: c} }
 
-// Identity returns the client's identity. ok is false while the client may only authenticate.
+// Identity returns the client's identity. ok is false before the first successful authentication,
+// during re-authentication, and after a failure.
 func (s *Session) Identity() (id *Identity, ok bool) { return s.identity, s.authenticated }
 
-// Expires returns when the client must have re-authenticated; zero for never. s may be nil.
+// Expires returns the deadline for re-authentication, or the zero time if the session never expires.
+// s may be nil.
 func (s *Session) Expires() time.Time {
 	if s == nil {
 		return time.Time{}

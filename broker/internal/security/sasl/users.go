@@ -22,20 +22,21 @@ type CredentialStore interface {
 	DelegationToken(id string) (*metadata.DelegationTokenRecord, bool)
 }
 
-// Users verifies clients against a CredentialStore. Any goroutine may use it.
+// Users verifies clients against a CredentialStore. It is safe for concurrent use.
 type Users struct {
 	store       func() CredentialStore
 	tokenSecret string
-	// saltKey is the random key for invented salts. A key derived from a password or another chosen
-	// secret would let every client test guesses of that secret offline.
+	// saltKey is a random key from which the fake salts of unknown users are derived. It must not
+	// come from a password or another configured secret, because any client could then use a fake
+	// salt to guess that secret offline.
 	saltKey []byte
-	// hashing has a slot for each password that is being hashed. It keeps half of the cores free
-	// for other clients.
+	// hashing is a semaphore that limits how many passwords are hashed at the same time. It keeps
+	// half of the CPU cores free for other work.
 	hashing chan struct{}
 }
 
-// NewUsers returns Users. store returns the newest credentials. tokenSecret is Kafka's
-// delegation.token.secret.key; if it is empty, no delegation token is valid.
+// NewUsers returns a verifier that gets the newest credentials from the store callback. tokenSecret
+// is Kafka's delegation.token.secret.key. If it is empty, no delegation token is valid.
 func NewUsers(store func() CredentialStore, tokenSecret string) *Users {
 	return &Users{
 		store: store, tokenSecret: tokenSecret, saltKey: []byte(rand.Text()),
@@ -43,14 +44,16 @@ func NewUsers(store func() CredentialStore, tokenSecret string) *Users {
 	}
 }
 
-// account is a credential and the identity that it proves.
+// account holds a SCRAM credential, and the identity that a client gets after it logs in with that
+// credential.
 type account struct {
 	*metadata.UserScramCredentialRecord
 	identity Identity
 	missing  error // If not nil, the credential is invented, and this is the reason.
 }
 
-// verifyStoredKey compares the key that a client's password yields with the stored one.
+// verifyStoredKey returns an error unless the key derived from the client's password equals the
+// account's StoredKey. It always fails for a fake account.
 func (a account) verifyStoredKey(key []byte) error {
 	switch equal := hmac.Equal(key, a.StoredKey); {
 	case a.missing != nil:
@@ -69,8 +72,8 @@ func (u *Users) userAccount(m scram.Mechanism, name string) account {
 	return invented
 }
 
-// inventAccount returns an account that no password matches. Its salt looks like that of a real
-// user, and stays the same while this process runs.
+// inventAccount returns a fake account that no password matches. The fake salt looks like a real
+// user's salt, and stays the same while this process runs.
 func (u *Users) inventAccount(m scram.Mechanism, name string, reason error) account {
 	model := &metadata.UserScramCredentialRecord{Salt: make([]byte, 32), Iterations: scram.MinIterations}
 	for c := range u.store().SCRAMCredentials() {
@@ -106,7 +109,8 @@ func (u *Users) tokenAccount(ctx context.Context, now time.Time, m scram.Mechani
 	return account{UserScramCredentialRecord: c, identity: Identity{User: owner, Expires: time.UnixMilli(t.ExpirationTimestamp), ByToken: true}}
 }
 
-// CheckPassword is a PasswordCheck against a user's SCRAM credential. It prefers SCRAM-SHA-512.
+// CheckPassword verifies a plain password against the user's SCRAM credential. It uses the
+// SCRAM-SHA-512 credential if the user has credentials for both mechanisms.
 func (u *Users) CheckPassword(ctx context.Context, user, password string) error {
 	m := scram.SHA512
 	a, other := u.userAccount(m, user), u.userAccount(scram.SHA256, user)

@@ -14,8 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/jaas"
 )
 
-// passwordVariable holds the password of --user. It is not a flag, because other users of a machine
-// can read command lines.
+// passwordVariable names the environment variable with the password for --user. There is no password
+// flag, because other users of a machine can read command lines.
 const passwordVariable = "MOLDAU_PASSWORD"
 
 // securityFlags holds the flags for TLS and SASL.
@@ -35,8 +35,8 @@ func (f *securityFlags) register(c *cobra.Command) {
 
 var jaasEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
-// clientOptions applies the other flags to the settings of --client-config. A flag can turn TLS or
-// SASL on, but never off.
+// clientOptions returns the client options for TLS and SASL. Flags override the settings in the
+// --client-config file. A flag can turn TLS or SASL on, but never off.
 func (f *securityFlags) clientOptions() ([]kgo.Opt, error) {
 	settings := map[string]string{}
 	if f.configFile != "" {

@@ -27,8 +27,8 @@ import (
 // SetupTimeout is Kafka's default of socket.connection.setup.timeout.ms.
 const SetupTimeout = 10 * time.Second
 
-// SecurityOptions returns the client options for the TLS and SASL settings of a Kafka client. It
-// returns none for PLAINTEXT. setupTimeout limits the time to open a TLS connection.
+// SecurityOptions converts the TLS and SASL settings of a Kafka client to franz-go options. The
+// result is empty for PLAINTEXT. setupTimeout limits the time to open a TLS connection.
 func SecurityOptions(settings map[string]string, setupTimeout time.Duration) ([]kgo.Opt, error) {
 	settings, err := config.ResolveProviders(settings)
 	if err != nil {
@@ -75,7 +75,7 @@ func ParseSecurityProtocol(text string) (usesTLS, usesSASL bool, err error) {
 // errHandshake marks a TLS handshake that the client has ended, usually because of the broker's certificate.
 var errHandshake = errors.New("TLS handshake failed")
 
-// tlsDialer opens TLS connections. Any goroutine may use it.
+// tlsDialer opens TLS connections. It is safe for concurrent use.
 type tlsDialer struct {
 	stores  keystore.Stores
 	get     keystore.Settings
@@ -94,7 +94,8 @@ func (d tlsDialer) dial(ctx context.Context, network, addr string) (net.Conn, er
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	conn, err := (&tls.Dialer{Config: cfg}).DialContext(ctx, network, addr)
-	// A closed connection is worth another attempt, because a proxy closes it while its broker starts.
+	// Do not report a closed connection as a handshake failure, so that the client retries. A proxy
+	// closes connections while the broker behind it is starting.
 	if err == nil || ctx.Err() != nil || isNetworkError(err) || errors.Is(err, io.EOF) {
 		return conn, err
 	}

@@ -19,14 +19,16 @@ var bitnamiSecurityVariables = []string{
 	"KAFKA_CONTROLLER_USER", "KAFKA_CONTROLLER_PASSWORD", "KAFKA_CERTIFICATE_PASSWORD", "KAFKA_TLS_TYPE", "KAFKA_TLS_CLIENT_AUTH",
 }
 
-// isBitnamiSecurityVariable also accepts the variables that contain the name of a listener.
+// isBitnamiSecurityVariable reports whether a variable configures users or certificates in Bitnami's
+// image. This includes variables for one listener, such as KAFKA_TLS_NAME_CLIENT_AUTH.
 func isBitnamiSecurityVariable(name string) bool {
 	return slices.Contains(bitnamiSecurityVariables, name) ||
 		strings.HasPrefix(name, "KAFKA_TLS_") && (strings.HasSuffix(name, "_CLIENT_AUTH") || strings.HasSuffix(name, "_FILE"))
 }
 
-// convertBitnamiVariables converts Bitnami's users and certificates. A variable without effect is an
-// error, because the user probably believes that it protects the broker.
+// convertBitnamiVariables converts Bitnami's variables for users and certificates to broker
+// settings. It returns an error if a variable has no effect, because the user probably believes that
+// the variable protects the broker.
 func (c securityConverter) convertBitnamiVariables() error {
 	names := slices.Sorted(maps.Keys(c.env))
 	hasVariables := slices.ContainsFunc(names, func(name string) bool {
@@ -56,7 +58,7 @@ func (c securityConverter) convertBitnamiVariables() error {
 	return nil
 }
 
-// useVariable returns the value of a variable and notes that it has an effect.
+// useVariable returns the value of an environment variable, and marks the variable as used.
 func (c securityConverter) useVariable(name string) string {
 	c.used[name] = true
 	return c.env[name]
@@ -96,7 +98,8 @@ func (c securityConverter) convertBitnamiTLS() error {
 		c.set("ssl.truststore.password", password)
 		return nil
 	}
-	// Kafka has no settings for a key and a certificate in two files.
+	// Put the file contents into the settings, because Kafka's settings cannot name separate files
+	// for the key and the certificate.
 	chain, chainErr := c.src.ReadFile(keystore)
 	key, keyErr := c.src.ReadFile(strings.TrimSuffix(keystore, ".pem") + ".key")
 	if err := cmp.Or(chainErr, keyErr); err != nil {
@@ -115,7 +118,8 @@ func (c securityConverter) convertBitnamiUsers() error {
 	isController := func(l string) bool { return slices.Contains(controllerNames, l) }
 	clientListeners := slices.DeleteFunc(slices.Clone(listeners), isController)
 	interBroker := strings.ToUpper(cmp.Or(c.settings["inter.broker.listener.name"], c.settings["security.inter.broker.protocol"], "INTERNAL"))
-	// A controller creates the users of the brokers' listeners, although it lacks these listeners.
+	// A controller-only node has no broker listeners, but it must still create the users who log in
+	// on those listeners.
 	onlyController := strings.TrimSpace(c.settings["process.roles"]) == "controller"
 
 	clients, clientErr := c.readUsers("KAFKA_CLIENT_USERS", onlyController || len(clientListeners) > 0)
@@ -136,7 +140,8 @@ func (c securityConverter) convertBitnamiUsers() error {
 			c.setLoginModules(l, nil, clients)
 		}
 	}
-	// SCRAM users are valid on all listeners, so a node's user becomes one only if the node needs it.
+	// A SCRAM user can log in on all listeners. So do not create SCRAM credentials for brokers or
+	// controllers that log in with PLAIN.
 	if c.settings["sasl.mechanism.inter.broker.protocol"] == "PLAIN" {
 		brokers = nil
 	}
@@ -146,8 +151,9 @@ func (c securityConverter) convertBitnamiUsers() error {
 	return c.setFirstUsers(slices.Concat(clients, brokers, controllers))
 }
 
-// readUsers returns the users of a variable, with their passwords. If needed is false, it returns none
-// and leaves the variables unused. Unlike Bitnami's image, it has no default user or password.
+// readUsers returns the users that an environment variable lists, with their passwords. If needed is
+// false, it returns nil and does not mark the variables as used. Unlike in Bitnami's image, there is
+// no default user or password.
 func (c securityConverter) readUsers(variable string, needed bool) ([]user, error) {
 	if !needed {
 		return nil, nil
@@ -166,8 +172,9 @@ func (c securityConverter) readUsers(variable string, needed bool) ([]user, erro
 	return users, nil
 }
 
-// setLoginModules sets the login modules of a listener, unless a mounted JAAS file has them. own has
-// the user with which this node logs in, if any. PLAIN accepts own and others.
+// setLoginModules sets the JAAS login modules of a listener, unless a JAAS file is mounted. This
+// node logs in to other nodes as own[0], if present. The PLAIN module accepts the users of both
+// lists.
 func (c securityConverter) setLoginModules(listener string, own, others []user) {
 	if len(own)+len(others) == 0 || c.findBitnamiFile("kafka_jaas.conf") != "" {
 		return

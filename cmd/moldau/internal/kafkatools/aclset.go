@@ -9,7 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// aclSet holds ACLs by resource. Its parts print themselves as Kafka's Java classes do.
+// aclSet maps resource patterns to their ACL entries. Patterns and entries are printed in the same
+// format as in Kafka's Java tools.
 type aclSet map[aclPattern]aclEntries
 
 // aclPattern names the resources of an ACL, or is a filter for such patterns.
@@ -39,7 +40,7 @@ func (a aclEntry) String() string {
 	return fmt.Sprintf("(principal=%s, host=%s, operation=%v, permissionType=%v)", a.principal, a.host, a.operation, a.permission)
 }
 
-// aclEntries is a set of entries. Its text has one indented line for each.
+// aclEntries is a set of ACL entries. Its String method returns one indented line per entry.
 type aclEntries map[aclEntry]bool
 
 func (entries aclEntries) String() string {

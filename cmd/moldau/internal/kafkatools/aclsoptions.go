@@ -95,7 +95,8 @@ func parseACLArgs(e *Env, args []string) (*parsedOptions, error) {
 	return o, nil
 }
 
-// requestedACLs returns the ACLs of the command line. Without principals, its patterns have no entries.
+// requestedACLs returns the ACLs that the command line describes. If the command line names no
+// principal to allow or deny, the result has resource patterns without entries.
 func (t *aclTool) requestedACLs() (aclSet, error) {
 	if err := t.o.validatePrincipals("principal", "allow-principal", "deny-principal"); err != nil {
 		return nil, err

@@ -40,7 +40,8 @@ func (t *configTool) alterQuotaEntity(ctx context.Context, set properties, remov
 	return t.alterCredentials(ctx, set, remove)
 }
 
-// checkQuotaEntitySettings returns an error if the entity type does not have one of the settings.
+// checkQuotaEntitySettings returns an error if any added or removed setting is not valid for the
+// entity type.
 func (t *configTool) checkQuotaEntitySettings(added, removed []string) error {
 	const message = "Only %s configs can be %s for '%s' using --bootstrap-server. Unexpected config names: %s"
 	if t.types[0] == "ips" {
@@ -101,7 +102,8 @@ func (t *configTool) alterQuotas(ctx context.Context, set properties, remove []s
 	return nil
 }
 
-// quotaFilter selects the entities of the command line. A type without a name selects all its entities.
+// quotaFilter returns a filter for the entities that the command line names. An entity type without
+// a name matches all entities of that type.
 func (t *configTool) quotaFilter() []kmsg.DescribeClientQuotasRequestComponent {
 	filter := make([]kmsg.DescribeClientQuotasRequestComponent, len(t.types))
 	for i, kind := range t.types {

@@ -21,7 +21,8 @@ func isSCRAMMechanism(name string) bool {
 	return ok
 }
 
-// credentialPattern matches the value of a setting such as SCRAM-SHA-256. Nine digits fit into an int32.
+// credentialPattern matches the value of a setting such as SCRAM-SHA-256. The iteration count has at
+// most nine digits, so that it fits into an int32.
 var credentialPattern = regexp.MustCompile(`^(?:iterations=(-?[0-9]{1,9}),)?password=(.+)$`)
 
 // alterCredentials changes the SCRAM credentials of one user. The settings are named after the mechanisms.

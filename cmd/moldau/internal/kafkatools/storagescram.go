@@ -12,8 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// parseSCRAMArgument parses a value of --add-scram, such as SCRAM-SHA-256=[name=alice,password=secret].
-// Unlike Kafka's, its errors never quote the value, because any part of it may belong to a password.
+// parseSCRAMArgument parses a value of --add-scram, such as
+// SCRAM-SHA-256=[name=alice,password=secret]. Unlike in Kafka, error messages never quote the value,
+// because any part of the value may belong to a password.
 func parseSCRAMArgument(arg string) (*metadata.UserScramCredentialRecord, error) {
 	name, list, hasList := strings.Cut(strings.TrimSpace(arg), "=")
 	mechanism, known := scram.ParseMechanism(name)
