@@ -87,7 +87,7 @@ func TestMisledClient(t *testing.T) {
 }
 
 // Without an advertised address every client is told the one that it used, and
-// nobody is advertisedLoopbackWarner; each listener is introduced.
+// the broker logs no warning. It logs one line for each listener.
 func TestReachedAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ask, log := serveAt(t, map[string]string{"listeners": "PLAINTEXT://:9092"})

@@ -41,7 +41,7 @@ type initialQuorum struct {
 // discoverCluster returns no error if ctx is canceled.
 //
 // A broker waits until a controller reports the cluster id. A controller with static voters
-// asks once; if nobody answers, it derives the id from the voter list, as the other
+// asks once; without an answer, it derives the id from the voter list, as the other
 // controllers do. A controller with bootstrap servers uses the protocol in package formation.
 func (r *runningNode) discoverCluster(ctx context.Context) (initialQuorum, error) {
 	s := r.settings

@@ -252,7 +252,7 @@ func TestMisled(t *testing.T) {
 			t.Errorf("%s: %v", name, told)
 		}
 	}
-	new(Env).warnIfLoopbackAdvertised(&Conn{}, "localhost") // Nobody wants to know.
+	new(Env).warnIfLoopbackAdvertised(&Conn{}, "localhost") // Env.Misled is nil.
 }
 
 func TestHost(t *testing.T) {
