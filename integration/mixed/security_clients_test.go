@@ -46,7 +46,7 @@ func runClients(c *comparison) {
 	c.Run("sarama", func(t *testing.T) { runTogether(t, c.prepareRuns(t, "sarama"), runSarama) })
 	c.Run("kcat", func(t *testing.T) {
 		if _, err := exec.LookPath("kcat"); err != nil {
-			t.Skip(err)
+			t.Skipf("SKIP kcat: %v", err)
 		}
 		// kcat has no option for a signed token. Apache Kafka rejects the SCRAM of an older librdkafka:
 		// deviations.md#scram-repeated-nonce.
