@@ -27,6 +27,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/lifecycle"
+	"github.com/moldau-broker/moldau/broker/internal/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 	"github.com/moldau-broker/moldau/broker/internal/replication"
@@ -294,6 +295,10 @@ func (r *runningNode) startController(ctx context.Context) error {
 	r.quorum.Go(func() { r.security.WatchCertificates(qctx) })
 	slow := time.AfterFunc(quorumPatience, r.warnNoQuorum)
 	err = r.control.awaitMetadataOffset(ctx, 0)
+	if err == nil {
+		// Operators stop the next node as soon as this node is ready, so this node must be able to vote by then.
+		_, err = r.control.node.WaitForStatus(ctx, func(st quorum.Status) bool { return !st.CatchingUp })
+	}
 	slow.Stop()
 	if err == nil {
 		err = r.checkVoters(ctx)
@@ -301,7 +306,7 @@ func (r *runningNode) startController(ctx context.Context) error {
 	if err == nil && r.settings.isSingleNode() {
 		err = r.control.restoreTopics(ctx, r.store, r.meta, offsetsTopicCreateRequest(r.settings), txnStateTopicCreateRequest(r.settings))
 	}
-	if errors.Is(err, errNoMetadata) {
+	if errors.Is(err, errNoMetadata) || errors.Is(err, quorum.ErrStopped) {
 		return <-r.fatal // The error from node.Run or followMetadataLog.
 	}
 	if err != nil {

@@ -182,6 +182,10 @@ func (c *cluster) leader() *controllerLog {
 			return newest.ControllerLogFrom(0).(*controllerLog)
 		}
 	}
+	for id, n := range c.nodes {
+		st := n.Status()
+		c.t.Logf("node %d: epoch %d, log end %d, catching up: %v", id, st.Epoch, st.End, st.CatchingUp)
+	}
 	c.t.Fatal("no node leads after a minute")
 	return nil
 }
@@ -200,7 +204,7 @@ func (c *cluster) agreeOn(ids []int32, want ...int) {
 	for _, id := range ids {
 		n := c.nodes[id]
 		ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
-		st, err := n.WaitForStatus(ctx, func(st Status) bool { return st.Committed >= to })
+		st, err := n.WaitForStatus(ctx, func(st Status) bool { return st.Committed >= to && !st.CatchingUp })
 		cancel()
 		if err != nil {
 			c.t.Fatalf("node %d has committed up to %d, the leader is at %d: %v", id, st.Committed, to, err)
@@ -238,6 +242,7 @@ func TestLeadersDie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.start(1, 2, 3, 4)
+		c.agree() // A voter that has missed the first election can vote only after it has caught up.
 		var want []int
 		for i := range 6 {
 			l := c.leader()

@@ -396,7 +396,8 @@ func (n *Node) publishStatus() {
 	n.mu.Lock()
 	last := n.mu.status
 	n.mu.status = next
-	if next.Committed != last.Committed || next.Epoch != last.Epoch || next.LeaderID != last.LeaderID || next.Leadership != last.Leadership {
+	if next.Committed != last.Committed || next.Epoch != last.Epoch || next.LeaderID != last.LeaderID ||
+		next.Leadership != last.Leadership || next.CatchingUp != last.CatchingUp {
 		close(n.mu.changed)
 		n.mu.changed = make(chan struct{})
 	}
